@@ -104,42 +104,62 @@ class Writer:
         wait_until(lambda: len(self.acks) >= have + n, 60, "the writer writes")
 
 
-def switchover(c, leader):
-    to = c.others(leader)[0].name
-    code, text = leader.status("/switchover", "POST", {"leader": leader.name, "candidate": to}, 60)
-    assert code == 200, text
+class Managed:
+    """A cluster of either program, with what bare_postgres.Bare can."""
 
+    def __init__(self, c):
+        self.c, self.members, self.leader = c, c.members, c.leader
 
-def killed_postmaster(c, leader):
-    os.kill(leader.postmaster(), signal.SIGKILL)
+    def settled(self):
+        leader = self.c.wait_leader(60)
+        for m in self.c.others(leader):
+            wait_until(m.streams_from_somebody, 60, m.name + " streams")
+        self.c.wait_followed(leader, 60)
+        return leader
+
+    def switchover(self, leader):
+        to = self.c.others(leader)[0].name
+        code, text = leader.status("/switchover", "POST", {"leader": leader.name, "candidate": to}, 60)
+        assert code == 200, text
+
+    def killed_postmaster(self, leader):
+        os.kill(leader.postmaster(), signal.SIGKILL)
 
 
 def outage(c, what):
     """ms without an acknowledged write."""
-    leader = c.wait_leader(60)
-    for m in c.others(leader):
-        wait_until(m.streams_from_somebody, 60, m.name + " streams")
-    c.wait_followed(leader, 60)
+    leader = c.settled()
     with Writer(c) as w:
         lost, begin = w.lost, len(w.acks) - 1
-        what(c, leader)
+        getattr(c, what)(leader)
         wait_until(lambda: w.lost > lost, 60, "the writer notices")
         w.more(50)
         times = w.acks[begin:]
+    c.settled()  # nothing of this handover runs beside the next
     return max(b - a for a, b in zip(times, times[1:])) * 1000
 
 
-def outages(ours, theirs, runs):
-    for c in (ours, theirs):
+def outages(clusters, runs):
+    for c in clusters.values():
         c.leader().sql("CREATE TABLE probe(v int)")
-    for what in (switchover, killed_postmaster):
-        rows = {"pgregent": [], "Patroni": []}
+    for what in ("switchover", "killed_postmaster"):
+        rows = {who: [] for who in clusters}
         for _ in range(runs):
-            rows["pgregent"].append(outage(ours, what))
-            rows["Patroni"].append(outage(theirs, what))
+            for who, c in clusters.items():
+                rows[who].append(outage(c, what))
         for who, ms in rows.items():
             print("%-10s %-18s writer without a primary: %.0f / %.0f / %.0f ms" % (
-                who, what.__name__.replace("_", " "), min(ms), statistics.median(ms), max(ms)), flush=True)
+                who, what.replace("_", " "), min(ms), statistics.median(ms), max(ms)), flush=True)
+
+
+def handovers(base, ours, theirs, runs):
+    from bare_postgres import Bare
+    bare = Bare(tempfile.mkdtemp(dir=base))
+    try:
+        bare.start()
+        outages({"pgregent": Managed(ours), "Patroni": Managed(theirs), "no agent": bare}, runs)
+    finally:
+        bare.stop()
 
 
 def cpu_ms(pid):
@@ -233,7 +253,7 @@ def main():
                     time.sleep(60)  # what the start left to do is done
                     at_rest(ours, theirs, a.minutes)
                 if a.runs > 0:
-                    outages(ours, theirs, a.runs)
+                    handovers(base, ours, theirs, a.runs)
             finally:
                 theirs.stop()
         finally:
