@@ -1,10 +1,7 @@
 /* See tls_pump.h. */
 #include "common/ext/tls_pump.h"
 
-#include <dlfcn.h>
 #include <errno.h>
-#include <gnutls/gnutls.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,43 +10,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
-
-#define LIBRARY "libgnutls.so.30"
-
-#define TLS_SYMBOLS(X)                                                                             \
-	X(gnutls_global_init)                                                                      \
-	X(gnutls_init)                                                                             \
-	X(gnutls_deinit)                                                                           \
-	X(gnutls_strerror)                                                                         \
-	X(gnutls_set_default_priority)                                                             \
-	X(gnutls_certificate_allocate_credentials)                                                 \
-	X(gnutls_certificate_free_credentials)                                                     \
-	X(gnutls_certificate_set_x509_system_trust)                                                \
-	X(gnutls_certificate_set_x509_trust_file)                                                  \
-	X(gnutls_certificate_set_x509_key_file2)                                                   \
-	X(gnutls_credentials_set)                                                                  \
-	X(gnutls_session_set_verify_cert)                                                          \
-	X(gnutls_transport_set_int2)                                                               \
-	X(gnutls_handshake)                                                                        \
-	X(gnutls_record_send)                                                                      \
-	X(gnutls_record_recv)                                                                      \
-	X(gnutls_record_get_direction)                                                             \
-	X(gnutls_error_is_fatal)
-
-static struct library {
-#define TLS_POINTER(name) __typeof__(&(name)) name;
-	TLS_SYMBOLS(TLS_POINTER)
-#undef TLS_POINTER
-} tls;
-
-static const struct symbol {
-	const char *name;
-	size_t at;
-} symbols[] = {
-#define TLS_ROW(name) { #name, offsetof(struct library, name) },
-	TLS_SYMBOLS(TLS_ROW)
-#undef TLS_ROW
-};
+#include "common/ext/tls_library.h"
 
 struct way {
 	char bytes[16384];
@@ -68,28 +29,6 @@ struct tls_pump {
 };
 
 static void work(struct tls_pump *p);
-
-static enum err_code open_library(struct err *err)
-{
-	static void *library;
-	if (library != NULL)
-		return ERR_OK;
-	void *found = dlopen(LIBRARY, RTLD_NOW | RTLD_LOCAL);
-	if (found == NULL)
-		return err_set(err, ERR_STATE, 0,
-			"TLS needs GnuTLS (Debian: apt-get install libgnutls30): %s", dlerror());
-	for (unsigned i = 0; i < ARRAY_LEN(symbols); i++) {
-		void *symbol = dlsym(found, symbols[i].name);
-		if (symbol == NULL)
-			return err_set(err, ERR_STATE, 0, LIBRARY " has no %s", symbols[i].name);
-		*(void **)((char *)&tls + symbols[i].at) = symbol;
-	}
-	int rc = tls.gnutls_global_init();
-	if (rc < 0)
-		return err_set(err, ERR_STATE, 0, "TLS: %s", tls.gnutls_strerror(rc));
-	library = found;
-	return ERR_OK;
-}
 
 /* ---- the two ends ---- */
 
@@ -263,7 +202,7 @@ enum err_code tls_pump_open(struct tls_pump **out, struct loop *loop, int server
 	p->loop = loop;
 	p->server = server;
 	p->inside = inside;
-	enum err_code rc = open_library(err);
+	enum err_code rc = tls_library_open(err);
 	if (rc == ERR_OK && tls.gnutls_certificate_allocate_credentials(&p->credentials) < 0)
 		rc = err_set(err, ERR_NOMEM, 0, "TLS");
 	if (rc == ERR_OK)

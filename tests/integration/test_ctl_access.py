@@ -12,9 +12,10 @@ import threading
 import pytest
 
 from cluster import Cluster, Member
-from test_api import pki  # noqa: F401
+from test_api import openssl, pki  # noqa: F401
+from test_config import run
 from test_ctl import Ctl
-from util import program, wait_until
+from util import free_port, program, wait_until
 
 
 class Secured(Member):
@@ -43,6 +44,43 @@ def changed(c, name, *pairs):
     with open(path, "w") as f:
         f.write(text)
     return path
+
+
+KEYED = """
+scope: it
+name: n0
+etcd3: {{host: '127.0.0.1:{store}'}}
+restapi:
+  listen: 127.0.0.1:{rest}
+  connect_address: 10.0.0.1:{rest}
+  certfile: {pki}/server.crt
+  keyfile: {pki}/{key}
+  {more}
+postgresql:
+  listen: 127.0.0.1:{pg}
+  connect_address: 10.0.0.1:{pg}
+  data_dir: {work}/data
+  authentication: {{superuser: {{username: a}}, replication: {{username: b}}}}
+"""
+
+
+def test_a_key_that_serves_nobody(work, pki):  # noqa: F811
+    """PostgreSQL would lead while the REST API never listens: the check and the start refuse it alike."""
+    openssl("pkcs8", "-topk8", "-in", pki + "/server.key", "-out", pki + "/locked.key", "-passout", "pass:0123")
+    os.chmod(pki + "/locked.key", 0o644)
+    path = os.path.join(work, "node.yml")
+    with socket.create_server(("127.0.0.1", 0)) as store:
+        for key, more, words in (("server.key", "", None), ("locked.key", "keyfile_password: 0123", None),
+                                 ("client.key", "", "do not match"), ("locked.key", "", "Decryption has failed"),
+                                 ("locked.key", "keyfile_password: guess", "Decryption has failed")):
+            with open(path, "w") as f:
+                f.write(KEYED.format(store=store.getsockname()[1], rest=free_port(), pg=free_port(), pki=pki, key=key, more=more, work=work))
+            checked = run("--validate-config", path)
+            if words is None:
+                assert checked == (0, "", "")
+                continue
+            for code, _, err in (checked, run(path)):
+                assert code == 1 and words in err and "restapi.keyfile %s/%s" % (pki, key) in err, err
 
 
 def test_tls_and_password(work, pki):  # noqa: F811

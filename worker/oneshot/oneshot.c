@@ -18,9 +18,27 @@
 #include "common/dcs/dcs.h"
 #include "common/ext/http.h"
 #include "common/ext/json.h"
+#include "common/ext/tls_library.h"
 #include "common/ext/yaml.h"
 
 #define FINDINGS_MAX (1024 * 1024)
+
+/* With a key that is not its certificate's the REST API would never listen, and nobody would see a
+ * primary. Only these short processes look: GnuTLS would stay in the memory of a worker. */
+static enum err_code rest_key_refused(const json_t *tree, struct err *err)
+{
+	struct err why = ERR_INIT;
+	const char *cert = json_path_text(tree, "restapi.certfile");
+	const char *key = json_path_text(tree, "restapi.keyfile");
+	const char *password = json_path_text(tree, "restapi.keyfile_password");
+	if (cert == NULL ||
+		tls_library_try_pair(cert, key != NULL ? key : cert, password, &why) != ERR_INVAL)
+		return ERR_OK;
+	return err_set(err, ERR_INVAL, 0,
+		"restapi.certfile %s%s%s: %s Needed are a certificate and its own key, and "
+		"restapi.keyfile_password if that is encrypted",
+		cert, key != NULL ? ", restapi.keyfile " : "", key != NULL ? key : "", why.text);
+}
 
 int oneshot_launch(const char *path)
 {
@@ -32,6 +50,8 @@ int oneshot_launch(const char *path)
 		local_fit(&c, NULL); /* the worker tells the notes */
 		rc = config_refused(&c, &err);
 	}
+	if (rc == ERR_OK)
+		rc = rest_key_refused(c.tree, &err);
 	if (rc != ERR_OK) {
 		fprintf(stderr, "%s%s\n", buf_str(&c.notes), err.text);
 		local_done(&c);
@@ -138,6 +158,12 @@ static enum err_code section_refused(const json_t *tree, struct err *err)
 	return rc == ERR_INVAL || rc == ERR_LIMIT ? rc : ERR_OK;
 }
 
+/* Of a file that is missing or empty nothing more is to be said. */
+static bool names_rest_files(const char *told)
+{
+	return strstr(told, "restapi.certfile") != NULL || strstr(told, "restapi.keyfile") != NULL;
+}
+
 /* What the checks found, then what the start refuses all the same. */
 static bool is_good(struct local_config *c, const struct options *o)
 {
@@ -165,6 +191,11 @@ static bool is_good(struct local_config *c, const struct options *o)
 		rc = section_refused(fitted.tree, &err);
 	if (rc != ERR_OK && rc != ERR_NOTFOUND)
 		fprintf(stderr, "%s\n", err.text);
+	if (!names_rest_files(buf_str(&findings)) && !names_rest_files(err.text) &&
+		rest_key_refused(fitted.tree, &err) != ERR_OK) {
+		fprintf(stderr, "%s\n", err.text);
+		count++;
+	}
 	json_decref(fitted.tree);
 	buf_done(&fitted.notes);
 	return count == 0 && rc == ERR_OK;
