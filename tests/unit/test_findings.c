@@ -103,10 +103,31 @@ static void what_a_reload_does_not_do(void **state)
 		"postgresql.data_dir has changed: that needs a restart of the agent\n");
 }
 
+static void rules_for_one_role_alone(void **state)
+{
+	(void)state;
+	json_auto_t *whole =
+		doc("{'pg_hba_replica': ['a'], 'pg_hba': ['b'], 'pg_ident_primary': 'c', "
+		    "'pg_ident_replica': 'd'}");
+	json_auto_t *half = doc("{'pg_hba_replica': ['a'], 'pg_hba': [], 'pg_ident_primary': 'c'}");
+	AUTO(buf) out = BUF_INIT(1000);
+	findings_one_role(NULL, &out);
+	findings_one_role(whole, &out);
+	findings_one_role(half, &out);
+	assert_string_equal(buf_str(&out),
+		"postgresql.pg_hba_replica stands alone: a primary keeps the pg_hba.conf that it "
+		"finds, "
+		"which may be that of a replica; set pg_hba_primary or pg_hba, too\n"
+		"postgresql.pg_ident_primary stands alone: a replica keeps the pg_ident.conf that "
+		"it "
+		"finds, which may be that of a primary; set pg_ident_replica or pg_ident, too\n");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(each_line_once_while_it_holds),
 		cmocka_unit_test(timings_are_told_when_they_change),
-		cmocka_unit_test(the_own_file_wins), cmocka_unit_test(what_a_reload_does_not_do) };
+		cmocka_unit_test(the_own_file_wins), cmocka_unit_test(rules_for_one_role_alone),
+		cmocka_unit_test(what_a_reload_does_not_do) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -200,6 +200,13 @@ static void tell_overridden(struct config *cf)
 	findings_tell(&cf->told.overridden, &lines, LOG_INFO, "dynamic configuration: ");
 }
 
+static void tell_one_role(struct config *cf, const json_t *pg)
+{
+	AUTO(buf) lines = BUF_INIT(1024);
+	findings_one_role(pg, &lines);
+	findings_tell(&cf->told.roles, &lines, LOG_WARNING, "");
+}
+
 static void apply(struct config *cf)
 {
 	struct err err = ERR_INIT;
@@ -217,6 +224,7 @@ static void apply(struct config *cf)
 	pg = usable_section(pg);
 	merge_parameters(cf, pg);
 	tell_overridden(cf);
+	tell_one_role(cf, pg);
 	json_decref(cf->pg_section);
 	cf->pg_section = pg;
 	fill_pgctx(cf);

@@ -85,6 +85,31 @@ void findings_overridden(const json_t *doc, const json_t *local, struct buf *out
 	}
 }
 
+static bool has_rules(const json_t *section, const char *file, const char *suffix)
+{
+	char key[32];
+	return str_format(key, sizeof(key), "%s%s", file, suffix) &&
+	       json_object_get(section, key) != NULL && json_truthy(json_object_get(section, key));
+}
+
+void findings_one_role(const json_t *section, struct buf *out)
+{
+	static const char *const files[] = { "pg_hba", "pg_ident" };
+	for (unsigned i = 0; i < ARRAY_LEN(files); i++) {
+		const char *file = files[i];
+		bool primary = has_rules(section, file, "_primary");
+		if (has_rules(section, file, "") || primary == has_rules(section, file, "_replica"))
+			continue;
+		const char *given = primary ? "primary" : "replica";
+		const char *other = primary ? "replica" : "primary";
+		buf_addf(out,
+			"postgresql.%s_%s stands alone: a %s keeps the %s.conf that it finds, "
+			"which "
+			"may be that of a %s; set %s_%s or %s, too\n",
+			file, given, other, file, given, file, other, file);
+	}
+}
+
 static void compare(const char *section, const char *key, const json_t *first, const json_t *now,
 	struct buf *out)
 {

@@ -8,7 +8,7 @@
 
 /* What was found last time. All is owned; NULL = nothing. */
 struct findings {
-	char *keys, *parameters, *overridden; /* lines */
+	char *keys, *parameters, *overridden, *roles; /* lines */
 	json_t *document;
 };
 
@@ -18,5 +18,8 @@ void findings_tell(char **told, const struct buf *lines, enum log_level level, c
 bool findings_settings_changed(struct findings *f, const json_t *doc);
 /* A line for each value of the dynamic document in whose place the file has another one. */
 void findings_overridden(const json_t *doc, const json_t *local, struct buf *out);
+/* A line for pg_hba and pg_ident each, when the section has rules for one role and none for the
+ * other. */
+void findings_one_role(const json_t *section, struct buf *out);
 /* A line for each setting that differs between two files and that no reload brings into force. */
 void findings_for_restart(const json_t *first, const json_t *now, struct buf *out);
