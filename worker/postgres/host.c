@@ -221,9 +221,26 @@ void host_set_files(struct host *h, int fd)
 	}
 }
 
+/* Of a program that failed and has not said why. */
+static void tell_end(const struct host_reply *end, char *out, size_t len)
+{
+	if (end->timed_out)
+		snprintf(out, len, "it was ended because it took too long");
+	else if (end->cancelled)
+		snprintf(out, len, "cancelled");
+	else
+		snprintf(out, len, "it ended with %s %d",
+			end->exit_class == EXIT_CLASS_CODE ? "status" : "signal", end->exit_code);
+}
+
 static void finish_job(struct host_request *r)
 {
+	char silent[64];
 	r->end.text = buf_str(r->job_flags & JOB_KEEP_STDOUT ? &r->out2 : &r->data);
+	if (r->end.code != ANSWER_OK && r->end.text[0] == '\0') {
+		tell_end(&r->end, silent, sizeof(silent));
+		r->end.text = silent;
+	}
 	r->end.data = buf_str(&r->data);
 	r->end.data_len = r->data.len;
 	struct err err = ERR_INIT;
