@@ -1,4 +1,5 @@
 """Synchronous and quorum commit on real PostgreSQL: whoever is promoted has every acknowledged commit."""
+import contextlib
 import os
 import re
 import signal
@@ -7,7 +8,7 @@ import psycopg2
 import pytest
 
 from cluster import Cluster, Member, WriteProbe
-from util import wait_until
+from util import freeze, wait_until
 
 
 @pytest.fixture
@@ -120,6 +121,15 @@ def test_priority_switchover_goes_to_a_voter_only(make):
         wait_until(lambda: promise(c)[0] == voter and len(promise(c)[1]) == 1, 20, "a promise of the new leader")
         acked(probe, 20)
     assert probe.overlaps() == [] and probe.missing_on(c.leader()) == []
+    # A stop that has to be ended by force: the request is void, and the answer is what the election makes of it.
+    old = c.leader()
+    patch(c, primary_stop_timeout=1)
+    voter = wait_one(c)
+    c.wait_followed(old)
+    with contextlib.closing(psycopg2.connect(host="127.0.0.1", port=old.pg, user="postgres", dbname="postgres")) as stuck:
+        freeze(stuck.get_backend_pid())
+        answer = old.status("/switchover", "POST", {"leader": old.name, "candidate": voter}, 40)
+    assert answer == (200, 'Successfully switched over to "%s"' % voter)
 
 
 def test_node_count_and_standbys_dying(make):

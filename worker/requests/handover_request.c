@@ -87,6 +87,15 @@ static void on_waiters(struct loop *l, void *arg)
 	requests_arm(rq);
 }
 
+/* X72: a request is removed before a leader that could not stop cleanly gives its key back. Who
+ * leads in the end is open until that one starts again. */
+static bool leader_is_going(const struct cluster *c)
+{
+	const struct member *m = cluster_member_peek(c, c->leader);
+	return m != NULL && (str_eq(m->state, "stopping") || str_eq(m->state, "stopped") ||
+				    str_eq(m->state, "crashed"));
+}
+
 /* Each snapshot may be the end of a switchover. */
 void requests_progress(struct requests *rq)
 {
@@ -109,7 +118,8 @@ void requests_progress(struct requests *rq)
 			x->id = 0;
 			requests_answer(rq, id, 200, API_TEXT, text);
 		} else if (!rq->store->c->failover_present &&
-			   rq->store->c->failover_version > x->version && now[0] != '\0') {
+			   rq->store->c->failover_version > x->version && now[0] != '\0' &&
+			   !leader_is_going(rq->store->c)) {
 			x->id = 0;
 			requests_answer(rq, id, 503, API_TEXT,
 				sw ? "Switchover failed" : "Failover failed");
