@@ -2,6 +2,7 @@
 #include "worker/ha/step.h"
 
 #define RELEASE_AGAIN_MS 1000
+#define SUCCESSOR_MS	 1000 /* the same after a handover */
 #define PROMOTION_MS	 5000 /* since the demotion; a promotion takes a second */
 
 /* The states of pg_control in which a primary was not shut down cleanly. */
@@ -346,6 +347,18 @@ static bool waits_for_promotion(struct step *s)
 	return plan_done(s, RULE_4_2, "waiting until %s is promoted, to see what differs", source);
 }
 
+/* Members that share a machine or its disks would make the promotion, for which the writers wait,
+ * longer by a start that nobody waits for. In synchronous mode they may wait for just this one. */
+static bool lets_successor_go_first(struct step *s)
+{
+	int64_t until_ms = s->m->demoted_ms + SUCCESSOR_MS;
+	if (s->m->demoted != DEMOTE_GRACEFUL || s->sync != SYNC_OFF || s->has_lock ||
+		source_is_primary(s) || s->v->now_ms >= until_ms)
+		return false;
+	plan_wake(s, until_ms);
+	return plan_done(s, RULE_4_2, "waiting until %s is promoted", s->leader);
+}
+
 /* The rest of a demotion (4.2): who leads now, and start as its standby. */
 bool rule_after_demotion(struct step *s)
 {
@@ -404,7 +417,7 @@ bool rule_after_demotion(struct step *s)
 	if (control_unclean(s) && s->v->can_rewind && !fresh_copy(s->v->files) &&
 		crash_recovery(s, RULE_B4))
 		return true;
-	if (rewind_step(s) || waits_for_promotion(s))
+	if (rewind_step(s) || waits_for_promotion(s) || lets_successor_go_first(s))
 		return true;
 	char target[LIMIT_NAME];
 	if (!follow_target(s, target))

@@ -8,13 +8,13 @@ static void on_checkpoint(
 	struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
 {
 	struct server *srv = arg;
-	(void)c;
 	(void)res;
 	srv->checkpoint_running = false;
 	if (srv->checkpoint_generation == srv->host.pg.generation)
 		srv->checkpoint_done = f == PGC_OK;
 	if (f != PGC_OK)
 		log_warning("checkpoint after promotion: %s", text);
+	pgc_close(c); /* once for each promotion: its place belongs to the clients */
 	turn_want(srv->g, "checkpoint");
 }
 
