@@ -16,6 +16,7 @@ static void view_store(const struct store *st, struct ha_view *v)
 	v->store_failing_since_ms = st->failing_ms;
 	v->c = st->c;
 	v->c_fresh = st->fresh;
+	v->store_forming = store_forming(st, v->now_ms);
 	v->lock = keeper_lock(&st->keeper, v->now_ms);
 	v->namesake = st->namesake;
 	v->first_lease = st->g->welcome.lease_seq == 0;

@@ -52,6 +52,7 @@ struct etcd_client {
 		struct buf buf;
 		struct loop_timer timer;
 		int64_t pause_ms, began_ms;
+		int64_t patient_ms; /* until then a first answer that does not come is no fault */
 		bool reading, read_failed;
 	} stream;
 };

@@ -45,9 +45,10 @@ void etcd_stream_unread(struct etcd_client *c, const char *why)
 	struct etcd_stream *s = &c->stream;
 	s->reading = false;
 	s->pause_ms = RETRY_MS;
+	bool patient = clock_boot_ms() < s->patient_ms;
 	if (!s->read_failed)
-		log_warning("etcd cannot be read: %s", why);
-	s->read_failed = true;
+		log_line(patient ? LOG_DEBUG : LOG_WARNING, "etcd cannot be read: %s", why);
+	s->read_failed = !patient;
 	view_lost(&c->l->view);
 	read_in(c, RETRY_MS);
 }
@@ -56,7 +57,7 @@ void etcd_stream_begin(struct etcd_client *c, struct dcs_kv *kvs, unsigned count
 {
 	struct etcd_stream *s = &c->stream;
 	s->reading = s->read_failed = false;
-	s->pause_ms = 0;
+	s->pause_ms = s->patient_ms = 0;
 	view_replace(&c->l->view, kvs, count, revision);
 	c->speaks->open_stream(c->l);
 	view_publish(&c->l->view);

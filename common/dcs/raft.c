@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/dcs/etcd3.h"
 #include "common/ext/json.h"
@@ -239,6 +240,8 @@ static enum err_code open_raft(struct dcs **out, const struct dcs_config *cfg, s
 	struct etcd3 *e = (struct etcd3 *)*out;
 	e->l.base.ops = &dcs_raft;
 	e->hosts.current = 0; /* this node's own */
+	if (!cfg->is_ctl)
+		e->client.stream.patient_ms = clock_boot_ms() + RAFT_PATIENCE_MS;
 	return ERR_OK;
 }
 

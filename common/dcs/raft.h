@@ -12,6 +12,8 @@
 #define RAFT_PARTNERS_MAX 8
 #define RAFT_PASSWORD_MIN 12 /* who reaches the ports can try passwords at home */
 #define RAFT_PASSWORD_MAX 1024
+/* Nobody starts all nodes in the same moment: for so long one that is missing is no fault. */
+#define RAFT_PATIENCE_MS 60000
 
 struct raft_place {
 	char host[256]; /* without brackets */

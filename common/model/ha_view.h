@@ -138,6 +138,7 @@ struct ha_view {
 	enum ha_store store;
 	const struct cluster *c; /* last snapshot; never NULL: empty before the first read */
 	bool c_fresh;		 /* C was read at least once */
+	bool store_forming;	 /* it is part of the nodes, which have just been started */
 
 	/* my lease */
 	enum ha_lock lock;

@@ -189,7 +189,8 @@ class Cluster:
         needs_all = getattr(self.store, "needs_all", False)
         together = self.members if needs_all else self.members[:1]
         for m in together:
-            m.start()
+            if m.proc is None or m.proc.proc.poll() is not None:
+                m.start()
         first = self.wait_leader(90) if needs_all else self.members[0]
         wait_until(lambda: self.store.get("leader") == first.name and first.is_primary(), 40, first.name + " leads")
         # The leader key comes first; configuration and identifier are written when the bootstrap has ended.

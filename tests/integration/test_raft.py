@@ -239,6 +239,11 @@ def lead_store(store, name):
 def test_members_are_their_store(work):
     c = Cluster(work, n=2, store=Votes(work, ("n0", "n1", "witness")), ttl=15)
     try:
+        # Nobody starts all nodes in the same moment, and the first one finds no fault in that.
+        first = c.members[0]
+        first.start()
+        wait_until(lambda: "needs its other nodes" in first.proc.text(), 30, "it waits")
+        assert re.findall(".*(?:WARNING|ERROR).*(?:DCS|etcd|store).*", first.proc.text()) == []
         made(c)
         old, other = c.leader(), c.others(c.leader())[0]
         # A store whose leader is lost together with the primary would make all wait longer: it gives the lead away.

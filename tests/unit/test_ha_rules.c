@@ -380,6 +380,12 @@ static void store_failing(struct fx *f)
 	if (f->v.lock == LOCK_HELD)
 		fx_lock(f, LOCK_UNCERTAIN);
 }
+static void store_forms(struct fx *f)
+{
+	store_failing(f);
+	f->v.c_fresh = false;
+	f->v.store_forming = true;
+}
 static void store_failing_strict(struct fx *f)
 {
 	store_failing(f);
@@ -1029,6 +1035,16 @@ static void demoted_crashed_asked(struct fx *f)
 	demoted_crashed(f);
 	f->m.demoted = DEMOTE_GRACEFUL;
 }
+static void demoted_asked_long_ago(struct fx *f)
+{
+	demoted_crashed_asked(f);
+	f->m.demoted_ms = FX_NOW - 1000;
+}
+static void demoted_asked_sync(struct fx *f)
+{
+	demoted_crashed_asked(f);
+	f->set.sync_mode = SYNC_PRIORITY;
+}
 static void demoted_crashed_promoted(struct fx *f)
 {
 	demoted_crashed(f);
@@ -1364,6 +1380,10 @@ static const struct row rows[] = {
 		DEMOTE(DEMOTE_OFFLINE), VERDICT_DROP, "demoted self" },
 	{ "J4 reads fail, renewals do not", "a", LOCK_HELD, 'P', store_failing_reads, "J4", QUIET,
 		VERDICT_HOLD, "DCS is not accessible" },
+	{ "X0 the built-in store waits for its nodes", "", LOCK_NONE, 'd', store_forms, "X0", QUIET,
+		VERDICT_NONE, "needs its other nodes" },
+	{ "J3 ... but a server that runs misses it", "", LOCK_NONE, 'R', store_forms, "J3", QUIET,
+		VERDICT_NONE, "DCS is not accessible" },
 	{ "J4 paused", "a", LOCK_HELD, 'P', store_failing_paused, "J3", QUIET, VERDICT_HOLD,
 		"PAUSE: DCS is not accessible" },
 	{ "the store is not blamed while it answers", "a", LOCK_HELD, 'P', unconfirmed_paused, "J3",
@@ -1559,6 +1579,10 @@ static const struct row rows[] = {
 	{ "4.2 ... it takes long", "b", LOCK_NONE, 'd', demoted_crashed_long_ago, "4.2",
 		TASK(TASK_FOLLOW_AFTER_DEMOTION), VERDICT_NONE, "starting after demotion" },
 	{ "4.2 ... it took over by request", "b", LOCK_NONE, 'd', demoted_crashed_asked, "4.2",
+		QUIET, VERDICT_NONE, "waiting until b is promoted" },
+	{ "4.2 ... for a second at most", "b", LOCK_NONE, 'd', demoted_asked_long_ago, "4.2",
+		TASK(TASK_FOLLOW_AFTER_DEMOTION), VERDICT_NONE, "starting after demotion" },
+	{ "4.2 ... and its commits may wait for me", "b", LOCK_NONE, 'd', demoted_asked_sync, "4.2",
 		TASK(TASK_FOLLOW_AFTER_DEMOTION), VERDICT_NONE, "starting after demotion" },
 	{ "X6 unconfirmed switchover", "a", LOCK_HELD, 'd', demoted_unconfirmed, "X6",
 		TASK(TASK_START_PRIMARY), VERDICT_HOLD,

@@ -180,14 +180,14 @@ static void who_stays_away_is_told_again(void **state)
 	n.partners[0].is = PARTNER_SILENT;
 	n.partners[1].is = PARTNER_WAITS;
 	n.said[0] = 'x';
-	forming_patience(&n, 999 + FORMING_PATIENCE_MS);
+	forming_patience(&n, 999 + RAFT_PATIENCE_MS);
 	assert_true(n.patient_ms > 0 && n.said[0] == 'x' && n.partners[0].is == PARTNER_SILENT);
-	forming_patience(&n, 1000 + FORMING_PATIENCE_MS);
+	forming_patience(&n, 1000 + RAFT_PATIENCE_MS);
 	assert_true(n.patient_ms < 0 && n.said[0] == '\0');
 	assert_true(n.partners[0].is == PARTNER_UNKNOWN && n.partners[1].is == PARTNER_WAITS);
 	/* Once. */
 	n.said[0] = 'x';
-	forming_patience(&n, 10 * FORMING_PATIENCE_MS);
+	forming_patience(&n, 10 * RAFT_PATIENCE_MS);
 	assert_true(n.patient_ms < 0 && n.said[0] == 'x');
 }
 

@@ -433,6 +433,11 @@ bool rule_store_failing(struct step *s)
 	if (s->pg_there && s->v->task == TASK_NONE && s->set->failsafe_mode && !s->primary &&
 		s->v->sql->valid)
 		plan_add(s, HA_SYNC_SLOTS);
+	if (s->v->store_forming && !s->pg_there) {
+		s->plan->log_level = HA_LOG_INFO;
+		return plan_done(s, RULE_X0,
+			"waiting for the first answer of DCS, which needs its other nodes");
+	}
 	enum rule rule = s->pg_there ? RULE_J3 : RULE_J4;
 	if (!store_answers(s))
 		return plan_done(s, rule, "DCS is not accessible");

@@ -280,7 +280,7 @@ static void enter(struct node *n, const struct forming_plan *plan)
 void forming_patience(struct node *n, int64_t now_ms)
 {
 	if (n->patient_ms == 0)
-		n->patient_ms = now_ms + FORMING_PATIENCE_MS;
+		n->patient_ms = now_ms + RAFT_PATIENCE_MS;
 	if (n->patient_ms < 0 || now_ms < n->patient_ms)
 		return;
 	n->patient_ms = -1;

@@ -24,9 +24,8 @@ struct forming_plan {
 	char why[400];
 };
 
-/* Nobody starts all nodes in the same moment: for so long one that is missing is no fault. */
-#define FORMING_PATIENCE_MS 60000
-/* Before each round of questions. When that time ends, whoever is still missing is told anew. */
+/* Before each round of questions. When RAFT_PATIENCE_MS end, whoever is still missing is told anew.
+ */
 void forming_patience(struct node *n, int64_t now_ms);
 
 /* Are these still the members with which the cluster began? etcd makes its number of theirs, and

@@ -7,6 +7,7 @@
 #include "common/core/invariant.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/dcs/raft.h"
 #include "worker/store/keeper.h"
 #include "worker/store/lineage.h"
 
@@ -50,6 +51,11 @@ void store_answered(struct store *st, enum dcs_outcome outcome)
 bool store_failing(const struct store *st, int64_t now_ms)
 {
 	return st->failing_ms != 0 && now_ms - st->failing_ms >= st->g->set.retry_timeout_ms;
+}
+
+bool store_forming(const struct store *st, int64_t now_ms)
+{
+	return !st->fresh && now_ms < st->patient_ms;
 }
 
 /* A replica at rest reads nothing: its watch says that what it knows is current. */
@@ -248,7 +254,8 @@ void store_complain(struct store *st, const struct dcs_event *e)
 			log_debug("store %s: no answer %s", name, e->text);
 			break;
 		}
-		turn_note(st->g, LOG_WARNING, "store %s: no answer %s", name, e->text);
+		turn_note(st->g, store_forming(st, clock_boot_ms()) ? LOG_DEBUG : LOG_WARNING,
+			"store %s: no answer %s", name, e->text);
 		st->silent = true;
 		set_words(st, name, "no answer", e->text);
 		break;
@@ -365,6 +372,8 @@ enum err_code store_start(struct store *st, struct err *err)
 	if (st->c == NULL)
 		return err_set(err, ERR_NOMEM, 0, "cluster");
 	st->ok_ms = clock_boot_ms();
+	if (str_eq(backend, "raft"))
+		st->patient_ms = st->ok_ms + RAFT_PATIENCE_MS;
 	lineage_start(st);
 	dcs_watch(st->dcs, on_watch, st);
 	return ERR_OK;

@@ -50,6 +50,7 @@ struct store {
 	int64_t failing_ms; /* first unanswered operation in a row; 0 = answers */
 	int64_t ok_ms;	    /* last time that an operation was answered, or the watch alive */
 	uint32_t refused;   /* kinds of operations, a bit each, whose refusal was told */
+	int64_t patient_ms; /* until then the built-in store may wait for its other nodes */
 	bool silent;	    /* told that there is no answer */
 	char words[400];    /* the last of them, for who asks on this machine; "" = all is well */
 
@@ -91,6 +92,8 @@ void store_reread(struct store *st); /* the turn awaits it */
 void store_take_read(struct store *st, struct cluster *c);
 void store_take_word(struct store *st, const struct failsafe_word *word);
 void store_want_members(struct store *st, bool want);
+/* The built-in store has not answered yet, and its other nodes may still be started. */
+bool store_forming(const struct store *st, int64_t now_ms);
 bool store_failing(const struct store *st, int64_t now_ms); /* for longer than retry_timeout */
 int64_t store_seen_s(struct store *st);			    /* wall clock of the last sign of it */
 
