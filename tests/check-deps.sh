@@ -12,7 +12,7 @@ allowed() { # file -> space separated prefixes that it may include
 	common/dcs/*) echo "common/core/ common/ext/ common/model/ common/dcs/" ;;
 	supervisor/fence/*) echo "common/core/ supervisor/fence/" ;;
 	supervisor/*) echo "common/core/ supervisor/" ;;
-	worker/ha/*) echo "common/model/ common/core/str.h common/core/list.h common/core/limits.h common/core/invariant.h worker/ha/" ;;
+	worker/ha/*) echo "common/model/ common/core/str.h common/core/utf8.h common/core/list.h common/core/limits.h common/core/invariant.h worker/ha/" ;;
 	worker/postgres/*) echo "common/ worker/postgres/ worker/files/files_msgs.h" ;;
 	worker/files/*) echo "common/core/ common/model/ worker/files/" ;;
 	# The rooms of the worker: each may use those below it, and nothing above or beside.

@@ -8,6 +8,7 @@
 #include "common/core/invariant.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/core/utf8.h"
 #include "common/dcs/decode.h"
 #include "common/ext/json.h"
 #include "worker/postgres/control.h"
@@ -268,6 +269,7 @@ static void order_task(struct worker *w, const struct ha_action *a)
 	o.name_count = a->name_count < LIMIT_MEMBERS ? a->name_count : LIMIT_MEMBERS;
 	memcpy(o.names, names_of(w, a), o.name_count * sizeof(o.names[0]));
 	memcpy(o.rule, w->plan.rule, sizeof(o.rule));
+	utf8_copy(o.cause, sizeof(o.cause), w->plan.reason);
 	task_start(&w->server, &o);
 }
 

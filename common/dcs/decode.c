@@ -371,6 +371,7 @@ static void decode_member(struct member *m, const char *name, const struct dcs_k
 	copy_or_empty(m->version, sizeof(m->version), json_path_str(v, "version"));
 	copy_or_empty(m->replication_state, sizeof(m->replication_state),
 		json_path_str(v, "replication_state"));
+	copy_or_empty(m->stepped_down, sizeof(m->stepped_down), json_path_str(v, "stepped_down"));
 	m->xlog_location = lsn_of(json_object_get(v, "xlog_location"));
 	m->replay_lsn = lsn_of(json_object_get(v, "replay_lsn"));
 	m->receive_lsn = lsn_of(json_object_get(v, "receive_lsn"));

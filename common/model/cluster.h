@@ -15,10 +15,13 @@ struct tags {
 	char replicatefrom[LIMIT_NAME]; /* "" = none */
 };
 
+#define CAUSE_BYTES 128
 struct member {
 	char name[LIMIT_NAME];
 	char conn_url[LIMIT_URL], api_url[LIMIT_URL]; /* "" = none */
 	char state[48], role[24], version[32], replication_state[160];
+	char stepped_down[CAUSE_BYTES]; /* why it stops its primary, in its log's words; "" = not
+					   given */
 	uint64_t xlog_location, replay_lsn, receive_lsn; /* 0 = not given */
 	int64_t timeline;				 /* 0 = not given */
 	bool checkpoint_pending; /* "checkpoint_after_promote": false is there */

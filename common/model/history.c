@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/core/str.h"
+#include "common/core/utf8.h"
 
 static void trim(const char **p, size_t *n)
 {
@@ -20,11 +21,7 @@ static void trim(const char **p, size_t *n)
  * characters. */
 static void copy_reason(struct history_row *row, const char *p, size_t n)
 {
-	if (n > sizeof(row->reason) - 1) {
-		n = sizeof(row->reason) - 1;
-		while (n > 0 && ((unsigned char)p[n] & 0xc0) == 0x80)
-			n--;
-	}
+	n = utf8_fit(p, n, sizeof(row->reason) - 1);
 	if (!str_copy_n(row->reason, sizeof(row->reason), p, n))
 		row->reason[0] = '\0';
 }

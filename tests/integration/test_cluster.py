@@ -68,6 +68,8 @@ def test_switchover_and_back_loses_nothing(cluster):
     assert probe.overlaps() == []
     assert probe.missing_on(c.leader()) == []
     wait_until(lambda: [row[0] for row in c.store.json("history") or []] == [2], 20, "the history has the last promotion alone")
+    once = "SELECT 1 FROM pg_stat_activity WHERE application_name IN ('Patroni leader', 'Patroni checkpoint')"
+    wait_until(lambda: c.leader().sql(once) == [], 20, "what was needed once takes no connection from the clients")
 
 
 def test_node_off_failover_and_rejoin(cluster):

@@ -506,10 +506,12 @@ static void test_reason(void **state)
 	fx_run(f);
 	f->sql.receiver_streaming = false;
 	FX_SET(f->members[1].state, "stopped");
+	FX_SET(f->members[1].stepped_down, "shutting down");
 	fx_leader(f, "");
 	fx_run(f);
 	fx_expect_task(f, TASK_PROMOTE);
-	assert_string_equal(f->m.timeline.reason, "failover: PostgreSQL of b was stopped");
+	assert_string_equal(
+		f->m.timeline.reason, "failover: PostgreSQL of b was stopped: shutting down");
 	assert_null(strstr(f->notes, "given up"));
 	free(f);
 }

@@ -8,6 +8,7 @@
  * are known (worker/files/timelines.h). */
 #include <stdio.h>
 
+#include "common/core/utf8.h"
 #include "worker/ha/step.h"
 
 #define LOOK_SOON_MS  200 /* what it lacks may only be on its way from the disk */
@@ -122,21 +123,8 @@ bool timeline_waits(struct step *s)
 		leader, lack.what, (int)(timeout_ms / 1000));
 }
 
-/* Cut between characters: it goes into JSON. */
-static void set_reason(struct ha_timeline *t, const char *text)
-{
-	size_t n = strlen(text);
-	if (n >= sizeof(t->reason)) {
-		n = sizeof(t->reason) - 1;
-		while (n > 0 && ((unsigned char)text[n] & 0xc0) == 0x80)
-			n--;
-	}
-	memcpy(t->reason, text, n);
-	t->reason[n] = '\0';
-}
-
-/* What can be seen of the leader that went. */
-static void why_it_went(const struct step *s, char *out, size_t size)
+/* What can be seen of the leader that went. Returns what that one says of it, "" = nothing. */
+static const char *why_it_went(const struct step *s, char *out, size_t size)
 {
 	const char *old = s->m->old_leader;
 	const struct member *m = cluster_member_peek(s->c, old);
@@ -152,8 +140,11 @@ static void why_it_went(const struct step *s, char *out, size_t size)
 		snprintf(out, size, "failover: no sign of life from %s", old);
 	else if (str_eq(m->state, "running"))
 		snprintf(out, size, "failover: %s lost its leader key", old);
-	else
+	else {
 		snprintf(out, size, "failover: PostgreSQL of %s was %s", old, m->state);
+		return m->stepped_down;
+	}
+	return "";
 }
 
 /* The key is mine: /history will say why, and the log what is given up. */
@@ -161,7 +152,7 @@ void timeline_won(struct step *s)
 {
 	struct lack lack;
 	char why[400], text[800];
-	why_it_went(s, why, sizeof(why));
+	const char *cause = why_it_went(s, why, sizeof(why));
 	if (!s->primary && lacks(s, &lack)) {
 		const char *leader = lack.leader[0] != '\0' ? lack.leader : "the last leader";
 		plan_note(s, HA_LOG_WARNING,
@@ -170,9 +161,9 @@ void timeline_won(struct step *s)
 			lack.what, leader, leader);
 		snprintf(text, sizeof(text), "%s; given up: %s, of %s", why, lack.what, leader);
 	} else {
-		snprintf(text, sizeof(text), "%s", why);
+		snprintf(text, sizeof(text), "%s%s%s", why, cause[0] != '\0' ? ": " : "", cause);
 	}
-	set_reason(&s->m->timeline, text);
+	utf8_copy(s->m->timeline.reason, sizeof(s->m->timeline.reason), text);
 	no_longer_waits(s);
 }
 
@@ -258,10 +249,7 @@ void ha_replication_note(const struct ha_memory *m, char out[static HA_NOTE_LEN]
 		snprintf(out, HA_NOTE_LEN, "diverged%s%s%s", t->diverged_lsn != 0 ? " at " : "",
 			t->diverged_lsn != 0 ? lsn : "", t->told ? ", reinit needed" : "");
 	} else if (t->waits_for[0] != '\0') {
-		int n = (int)strnlen(t->waits_for, 80);
-		while (n > 0 && t->waits_for[n] != '\0' &&
-			((unsigned char)t->waits_for[n] & 0xc0) == 0x80)
-			n--;
+		int n = (int)utf8_fit(t->waits_for, strlen(t->waits_for), 80);
 		snprintf(out, HA_NOTE_LEN, "waiting for %.*s", n, t->waits_for);
 	}
 }

@@ -386,6 +386,9 @@ void publish_member(struct publish *pb)
 	add_positions(pb, o);
 	hang_describe(pb->server, o);
 	describe_problem(pb, o);
+	/* For the successor, who writes it into /history. */
+	if (pb->server->stepped_down[0] != '\0' && shown_state(pb) != PG_STATE_RUNNING)
+		json_object_set_new(o, "stepped_down", json_string(pb->server->stepped_down));
 	if (pb->requests->scheduled.set)
 		json_object_set_new(o, "scheduled_restart", scheduled_json(pb, true));
 	if (pb->g->set.pause)

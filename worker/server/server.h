@@ -84,7 +84,8 @@ struct server {
 	struct tasks *tasks;
 
 	/* task_demote.c */
-	bool task_released; /* the key was given away */
+	char stepped_down[CAUSE_BYTES]; /* why, if the last task was a demotion; else "" */
+	bool task_released;		/* the key was given away */
 	struct seq_demote *demotion;
 
 	/* task_timeline.c */

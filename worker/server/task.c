@@ -8,6 +8,7 @@
 #include "common/core/invariant.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/core/utf8.h"
 #include "common/ext/dns.h"
 #include "worker/ha/upstream.h"
 #include "worker/postgres/archive.h"
@@ -137,6 +138,8 @@ static void on_done(struct co *co, void *arg)
 					   : srv->tasks->check.out_state == 0 ? REWIND_NOT_NEED
 									      : REWIND_CHECK;
 	}
+	/* Else each standby would keep one of the leader's connections for good. */
+	pgc_close(&srv->pg.remote);
 	if (srv->pg.promote_committed)
 		timeline_used(srv);
 	srv->rewind_check_again = ended == TASK_REWIND && srv->tasks->rewind.check_again;
@@ -440,6 +443,8 @@ void task_start(struct server *srv, const struct task_order *o)
 	srv->task_result = TASK_RESULT_NONE;
 	pgctx_set_promote_committed(&srv->pg, false);
 	srv->tasks->action = *a;
+	utf8_copy(srv->stepped_down, sizeof(srv->stepped_down),
+		a->task == TASK_DEMOTE ? o->cause : "");
 	log_line(a->task == TASK_REWIND_CHECK ? LOG_DEBUG : LOG_INFO, "task %s begins rule=%s",
 		ha_task_word(a->task), o->rule);
 	switch (a->task) {

@@ -7,6 +7,7 @@
 struct task_order {
 	struct ha_action action;
 	char rule[16];
+	char cause[CAUSE_BYTES]; /* the line of that decision */
 	char names[LIMIT_MEMBERS][LIMIT_NAME];
 	unsigned name_count;
 };
