@@ -12,6 +12,7 @@
 #include "worker/postgres/control.h"
 #include "worker/server/errand.h"
 #include "worker/server/hang.h"
+#include "worker/server/opening.h"
 #include "worker/server/upkeep.h"
 #include "worker/store/keeper.h"
 
@@ -280,6 +281,7 @@ static void on_probe(struct probe *p, void *arg)
 		ask_files(srv);
 		runs_without_us(srv);
 	}
+	opening_probed(srv);
 	srv->up->probed(srv->arg);
 	turn_facts(srv->g, FACT_SQL);
 }
@@ -312,6 +314,7 @@ static void on_pg(struct host *h, void *arg)
 		pgctx_set_state(&srv->pg, PG_STATE_STARTING);
 	srv->files.valid = srv->files.valid && runs;
 	hang_watch(srv);
+	opening_watch(srv);
 	co_pg_changed(h);
 	turn_want(srv->g, "postmaster");
 	stale_page(srv->g);

@@ -73,6 +73,15 @@ struct server {
 
 	struct hang hang;
 
+	/* opening.c */
+	struct opening {
+		uint64_t generation; /* of the postmaster that all this is about */
+		int64_t until_ms;
+		struct loop_timer timer;
+		bool asked;
+		bool runs, writes; /* it was seen to */
+	} opening;
+
 	/* task.c */
 	enum ha_task task, task_ended;
 	enum ha_task_result task_result;
