@@ -5,7 +5,8 @@ node costs at rest.
 usage: beside_patroni.py [--seconds N] [--minutes N] [--runs N] [--build DIR] [--first]
 (default 3 seconds for each REST row, 2 minutes at rest, 3 handovers of each kind; 0 leaves that part out)
 Two clusters of three members each on loopback, each with its own store, default timings. All rows are taken in turns, one program after the
-other; processor time at rest in the same minutes. Patroni is the program in PGREGENT_PATRONI, else that of `make integration-debs`. As root
+other; processor time at rest in the same minutes; beside the handovers those of PostgreSQL alone (bare_postgres.py).
+Patroni is the program in PGREGENT_PATRONI, else that of `make integration-debs`. As root
 it turns into the PostgreSQL user by itself; with --first both clusters and the load run before whatever else the machine does (SCHED_FIFO),
 which makes figures of a busy machine comparable."""
 import argparse
