@@ -1098,6 +1098,35 @@ static void standby_replica(struct fx *f)
 	standby_cluster(f);
 	FX_SET(f->v.following, "b");
 }
+/* The remote primary lacks the end of what all of us have. */
+static void standby_all_ahead(struct fx *f)
+{
+	standby_replica(f);
+	rewind_need(f);
+	f->m.rewind_checked_ms = FX_NOW - 1000;
+	f->members[1].timeline = f->sql.timeline;
+	f->members[1].replication_state[0] = '\0';
+}
+static void standby_leader_streams(struct fx *f)
+{
+	standby_all_ahead(f);
+	FX_SET(f->members[1].replication_state, "streaming");
+}
+static void standby_leader_went_on(struct fx *f)
+{
+	standby_all_ahead(f);
+	f->members[1].timeline++;
+}
+static void standby_leader_stays(struct fx *f)
+{
+	standby_all_ahead(f);
+	f->m.rewind_checked_ms = FX_NOW - f->set.ttl_ms;
+}
+static void standby_leader_is_rewound(struct fx *f)
+{
+	standby_leader_stays(f);
+	FX_SET(f->members[1].state, "stopped");
+}
 static void standby_race(struct fx *f)
 {
 	standby_cluster(f);
@@ -1651,6 +1680,17 @@ static const struct row rows[] = {
 		"promoted self to a standby leader by acquiring session lock" },
 	{ "S replica", "b", LOCK_NONE, 'R', standby_replica, "E6", QUIET, VERDICT_NONE,
 		"following a standby leader (b)" },
+	{ "S the leader is rewound first", "b", LOCK_NONE, 'R', standby_all_ahead, "6.5", QUIET,
+		VERDICT_NONE, "waiting until the standby leader b follows the remote member" },
+	{ "S ... however long that takes", "b", LOCK_NONE, 'R', standby_leader_is_rewound, "6.5",
+		QUIET, VERDICT_NONE,
+		"waiting until the standby leader b follows the remote member" },
+	{ "S ... it streams", "b", LOCK_NONE, 'R', standby_leader_streams, "6.5", TASK(TASK_REWIND),
+		VERDICT_NONE, "running pg_rewind from the remote member" },
+	{ "S ... it is on a later timeline", "b", LOCK_NONE, 'R', standby_leader_went_on, "6.5",
+		TASK(TASK_REWIND), VERDICT_NONE, "running pg_rewind from the remote member" },
+	{ "S ... it stays as it is", "b", LOCK_NONE, 'R', standby_leader_stays, "6.5",
+		TASK(TASK_REWIND), VERDICT_NONE, "running pg_rewind from the remote member" },
 	{ "S primary with lock", "a", LOCK_HELD, 'P', standby_cluster, "F4", DEMOTE(DEMOTE_CLUSTER),
 		VERDICT_HOLD, "cannot be a real primary in standby cluster" },
 };

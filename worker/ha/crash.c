@@ -73,6 +73,26 @@ static bool stay_apart(struct step *s, const char *leader)
 		leader);
 }
 
+/* What is rewound cannot be opened before it has WAL of the remote primary, which comes through the
+ * standby leader. Were all rewound at once, and that primary lost just then, no copy would be left
+ * that opens. A leader that runs has a ttl to find out about itself. */
+static bool standby_leader_goes_first(struct step *s)
+{
+	const struct member *m = s->unlocked ? NULL : cluster_member_peek(s->c, s->leader);
+	if (!s->standby || s->has_lock || m == NULL || str_eq(m->name, s->v->name) ||
+		!s->pg_there || !s->v->sql->valid || s->primary)
+		return false;
+	bool arrived =
+		m->timeline > s->v->sql->timeline || str_eq(m->replication_state, "streaming");
+	if (str_eq(m->state, "running") &&
+		(arrived || s->v->now_ms - s->m->rewind_checked_ms >= s->set->ttl_ms))
+		return false;
+	return plan_done(s, RULE_6_5,
+		"pg_rewind is needed, waiting until the standby leader %s follows the remote "
+		"member",
+		s->leader);
+}
+
 /* 6.5, for F6 and B7. True = a task was started. Where no rewind is allowed the check is made all
  * the same, for X82, but no start waits for it. */
 bool rewind_step(struct step *s)
@@ -109,6 +129,8 @@ bool rewind_step(struct step *s)
 			(int)((again_ms - s->v->now_ms + 999) / 1000));
 	}
 	if (s->v->can_rewind && !twin) {
+		if (standby_leader_goes_first(s))
+			return true;
 		const struct pg_control *k = &s->v->files->control;
 		if (!s->pg_there && k->valid && k->state == PG_DB_IN_ARCHIVE_RECOVERY &&
 			crash_recovery(s, RULE_6_5))
