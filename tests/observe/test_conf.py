@@ -179,7 +179,14 @@ def test_haproxy_follows_the_leader(cluster, haproxy):
     old = settled(cluster)
     wait_until(lambda: server_at(haproxy.writes) == old.pg, 10, "writes go to the leader")
     wait_until(lambda: server_at(haproxy.reads) == cluster.others(old)[0].pg, 10, "reads go to the replica")
-    session = connect(haproxy.writes)
+
+    def session_at_leader():
+        """HAProxy takes every server for a good one until it has asked it once."""
+        c = connect(haproxy.writes)
+        if server_of(c) == old.pg:
+            return c
+        return c.close()
+    session = wait_until(session_at_leader, 10, "a session at the leader")
     new = switch(cluster)
     wait_until(lambda: server_at(haproxy.writes) == new.pg, 10, "writes go to the new leader")
     wait_until(lambda: server_of(session) is None, 5, "no session to the old leader is kept")
