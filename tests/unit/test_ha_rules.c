@@ -1756,10 +1756,25 @@ static void test_rows(void **state)
 	assert_int_equal(bad, 0);
 }
 
+/* It may take hours, so it is not for the log alone. */
+static void test_the_wait_for_the_standby_leader_is_shown(void **state)
+{
+	(void)state;
+	struct fx *f = fx_new();
+	fx_pg(f, 'R');
+	fx_leader(f, "b");
+	fx_lock(f, LOCK_NONE);
+	standby_leader_is_rewound(f);
+	fx_run(f);
+	assert_true(f->plan.waits);
+	free(f);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_rows),
+		cmocka_unit_test(test_the_wait_for_the_standby_leader_is_shown),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

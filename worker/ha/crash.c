@@ -87,7 +87,8 @@ static bool standby_leader_goes_first(struct step *s)
 	if (str_eq(m->state, "running") &&
 		(arrived || s->v->now_ms - s->m->rewind_checked_ms >= s->set->ttl_ms))
 		return false;
-	return plan_done(s, RULE_6_5,
+	/* No time bounds a rewind of the leader, so the member list tells of this wait. */
+	return plan_stuck(s, RULE_6_5,
 		"pg_rewind is needed, waiting until the standby leader %s follows the remote "
 		"member",
 		s->leader);
