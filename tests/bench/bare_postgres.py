@@ -5,7 +5,6 @@ import os
 import signal
 import struct
 import subprocess
-import time
 
 import psycopg2
 
@@ -114,7 +113,6 @@ class Bare:
         for pid in children:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
-        while any(map(alive, children)):
-            time.sleep(LOOK_S)
+        wait_until(lambda: not any(map(alive, children)), 60, "its children have ended", every=LOOK_S)
         leader.proc.wait()
         leader.start()
