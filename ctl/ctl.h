@@ -3,6 +3,7 @@
  * Part of pgregentctl. */
 #pragma once
 #include <stdbool.h>
+#include <stdio.h>
 #include <jansson.h>
 
 #include "common/config/local.h"
@@ -44,7 +45,9 @@ struct view {
 	struct cluster *c; /* NULL over the local socket */
 };
 
-/* main.c */
+/* fail.c. The usage line names the command once it is known; until then command is NULL. */
+void usage_set(const char *program, const char *command, const char *words);
+void usage_print(FILE *to);
 _Noreturn void fail(const char *fmt, ...) PRINTF(1, 2);
 _Noreturn void fail_usage(const char *fmt, ...) PRINTF(1, 2);
 

@@ -162,41 +162,6 @@ static const struct command commands[] = {
 static const char *prog_name = "pgregentctl";
 static const struct command *current;
 
-void fail(const char *fmt, ...)
-{
-	va_list ap;
-	(void)fflush(stdout);
-	va_start(ap, fmt);
-	(void)fputs("Error: ", stderr);
-	(void)vfprintf(stderr, fmt, ap);
-	(void)fputs("\n", stderr);
-	va_end(ap);
-	exit(1);
-}
-
-static void print_usage(FILE *to)
-{
-	if (current != NULL)
-		(void)fprintf(to, "Usage: %s %s [OPTIONS] %s\n", prog_name, current->name,
-			current->words);
-	else
-		(void)fprintf(to, "Usage: %s [OPTIONS] COMMAND [ARGS]...\n", prog_name);
-}
-
-void fail_usage(const char *fmt, ...)
-{
-	va_list ap;
-	(void)fflush(stdout);
-	print_usage(stderr);
-	(void)fprintf(stderr, "Try '%s%s%s --help' for help.\n\nError: ", prog_name,
-		current != NULL ? " " : "", current != NULL ? current->name : "");
-	va_start(ap, fmt);
-	(void)vfprintf(stderr, fmt, ap);
-	(void)fputs("\n", stderr);
-	va_end(ap);
-	exit(2);
-}
-
 static void print_options(const struct opt *opts)
 {
 	printf("\nOptions:\n");
@@ -229,7 +194,7 @@ static void print_notes(const char *command)
 
 static void print_help(void)
 {
-	print_usage(stdout);
+	usage_print(stdout);
 	if (current != NULL) {
 		printf("\n  %s\n", current->help);
 		print_notes(current->name);
@@ -299,6 +264,7 @@ static void run(struct ctl *c, const struct command *cmd, int argc, char **argv)
 	static struct args a;
 	struct err err = ERR_INIT;
 	current = cmd;
+	usage_set(prog_name, cmd->name, cmd->words);
 	enum err_code rc = args_read(&a, cmd->opts, false, argc, argv, &err);
 	if (args_has(&a, "help")) {
 		print_help();
@@ -336,6 +302,7 @@ int main(int argc, char **argv)
 	const char *slash = argc > 0 ? strrchr(argv[0], '/') : NULL;
 	if (argc > 0)
 		prog_name = slash != NULL ? slash + 1 : argv[0];
+	usage_set(prog_name, NULL, NULL);
 	companion_fn companion = companion_find(prog_name);
 	if (companion != NULL)
 		return companion(argc, argv);

@@ -12,7 +12,7 @@
 #include "common/core/clock.h"
 #include "common/core/duty.h"
 #include "common/core/str.h"
-#include "common/dcs/raft.h"
+#include "common/dcs/etcd/embedded/embedded.h"
 #include "common/ext/json.h"
 #include "common/model/stores.h"
 #include "ctl/ctl.h"

@@ -10,7 +10,6 @@ RUN apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -qy --no
 	libzookeeper-st-dev
 WORKDIR /src
 COPY Makefile ./
-COPY tests/tests.mk tests/
 COPY common common
 COPY supervisor supervisor
 COPY worker worker

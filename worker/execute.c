@@ -11,7 +11,7 @@
 #include "common/core/utf8.h"
 #include "common/dcs/decode.h"
 #include "common/ext/json.h"
-#include "worker/postgres/control.h"
+#include "worker/postgres/operations/control.h"
 #include "worker/server/errand.h"
 #include "worker/server/keys.h"
 #include "worker/server/slots.h"
@@ -291,7 +291,7 @@ static void pg_action(struct worker *w, const struct ha_action *a, bool awaited)
 	case HA_SYNC_SLOTS: slots_sync(&w->server); break;
 	case HA_FORGET_SLOTS: break; /* every fact query reads the list */
 	case HA_CALLBACK: upkeep_callback(&w->server, a->callback, a->role); break;
-	case HA_WATCHDOG_ARM: watchdog_arm(&w->server, awaited); break;
+	case HA_WATCHDOG_ARM: watchdog_order_arm(&w->server, awaited); break;
 	case HA_WATCHDOG_OFF: watchdog_off(&w->server); break;
 	case HA_RENAME_FAILED: upkeep_set_aside(&w->server); break;
 	case HA_CLEAR_MARK: upkeep_clear_mark(&w->server); break;

@@ -50,7 +50,7 @@ static void on_message(struct ipc_msg *m, void *arg)
 	struct worker *w = arg;
 	if (host_message(&w->server.host, m)) {
 		if (m->type == MSG_WATCHDOG_STATE)
-			watchdog_state(&w->server);
+			watchdog_on_state(&w->server);
 		else if (m->type == MSG_JOB_EVENT)
 			turn_want(&w->g, "job");
 		return;

@@ -27,8 +27,8 @@ static void arm(struct worker *w)
 	wake_at(&w->g, at_ms);
 }
 
-/* Events may make a member decide very often; the log stays readable (declog.h). What is left out
- * is there at level DEBUG. */
+/* Events may make a member decide very often; the log stays readable (worker/base/decision_log.h).
+ * What is left out is there at level DEBUG. */
 static void log_plan(struct worker *w)
 {
 	const struct ha_plan *p = &w->plan;

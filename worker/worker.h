@@ -2,10 +2,10 @@
  * come in (inbox.c), the turn decides (turn.c, view_build.c, the pure rules in worker/ha), and the
  * plan is carried out (execute.c). Each room has its directory and its struct, which its own files
  * alone write; it calls those below it, and reports upwards through the functions that inbox.c
- * gives it. tests/check-deps.sh has the order of the rooms. Included by worker/[a-z]*.c only. */
+ * gives it. tests/lint/layers.sh has the order of the rooms. Included by worker/[a-z]*.c only. */
 #pragma once
 #include "worker/config/config.h"
-#include "worker/ground/ground.h"
+#include "worker/base/base.h"
 #include "worker/peers/peers.h"
 #include "worker/publish/publish.h"
 #include "worker/requests/requests.h"
@@ -13,7 +13,7 @@
 #include "worker/store/store.h"
 
 struct worker {
-	struct ground g;
+	struct worker_base g;
 	struct store store;
 	struct peers peers;
 	struct server server;

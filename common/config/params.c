@@ -1,5 +1,5 @@
 /* Server settings: values, comparison, helpers over sets. See params.h; the set itself is made in
- * worker/postgres/params_set.c. */
+ * worker/postgres/config/parameters.c. */
 #include "common/config/params.h"
 
 #include <inttypes.h>

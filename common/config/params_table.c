@@ -1,7 +1,7 @@
 /* Server settings, their ranges, units and versions. Rows of one name are alternatives: the first
  * one whose versions fit decides. A version of 170012 is the first release known to have the
- * setting. What is not here may exist all the same: PostgreSQL itself is asked (trial.h). See
- * params.h. */
+ * setting. What is not here may exist all the same: PostgreSQL itself is asked
+ * (worker/postgres/config/settings_check.h). See params.h. */
 #include "common/config/params.h"
 
 #include <float.h>

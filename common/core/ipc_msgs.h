@@ -358,7 +358,7 @@ struct msg_dm_ack {
 	uint32_t pad;
 };
 
-/* Worker <-> files: requests below the data directory; see worker/files/files_msgs.h for the
+/* Worker <-> files: requests below the data directory; see common/core/files_msgs.h for the
  * operations. Tail of a request: zero-terminated strings (paths, content); of an answer: what the
  * operation returns. */
 struct msg_files_req {

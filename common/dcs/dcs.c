@@ -1,4 +1,4 @@
-/* The store's interface: dispatch, choice of the backend, paths. See dcs.h. */
+/* The store's interface: dispatch and choice of the backend. See dcs.h. */
 #include "common/dcs/dcs.h"
 
 #include <stdio.h>
@@ -6,12 +6,12 @@
 
 #include "common/core/str.h"
 #include "common/dcs/again.h"
-#include "common/dcs/consul.h"
-#include "common/dcs/etcd2.h"
-#include "common/dcs/etcd3.h"
-#include "common/dcs/kube.h"
-#include "common/dcs/zookeeper.h"
-#include "common/dcs/raft.h"
+#include "common/dcs/consul/consul.h"
+#include "common/dcs/etcd/v2/etcd2.h"
+#include "common/dcs/etcd/v3/etcd3.h"
+#include "common/dcs/kubernetes/kubernetes.h"
+#include "common/dcs/zookeeper/zookeeper.h"
+#include "common/dcs/etcd/embedded/embedded.h"
 #include "common/model/stores.h"
 
 static const struct dcs_ops *const backends[] = {
@@ -131,24 +131,4 @@ void dcs_close(struct dcs *d)
 		return;
 	again_close(d);
 	ops_of(d)->close(d);
-}
-
-enum err_code dcs_prefix(const struct dcs_config *cfg, char *out, size_t out_len, struct err *err)
-{
-	char raw[3 * LIMIT_NAME];
-	bool fits = cfg->citus_group >= 0
-			    ? str_format(raw, sizeof(raw), "/%s/%s/%d/", cfg->namespace_,
-				      cfg->scope, cfg->citus_group)
-			    : str_format(raw, sizeof(raw), "/%s/%s/", cfg->namespace_, cfg->scope);
-	size_t n = 0;
-	if (!fits || strlen(raw) >= out_len)
-		return err_set(err, ERR_LIMIT, 0, "namespace and scope are too long: %s %s",
-			cfg->namespace_, cfg->scope);
-	/* Runs of slashes collapse. */
-	for (const char *p = raw; *p != '\0'; p++) {
-		if (*p != '/' || n == 0 || out[n - 1] != '/')
-			out[n++] = *p;
-	}
-	out[n] = '\0';
-	return ERR_OK;
 }

@@ -76,8 +76,8 @@ struct pg_control {
 };
 
 /* What was being done with the data directory when nobody was left to say how it ended. A word
- * that stays with the directory (see worker/files/mark.h), written before the work begins: what was
- * being filled must never be taken for a server. */
+ * that stays with the directory (see worker/programs/files/unfinished_mark.h), written before the
+ * work begins: what was being filled must never be taken for a server. */
 enum pg_mark {
 	PG_MARK_NONE = 0,
 	PG_MARK_REPLACING, /* removed, or restored over what was there: pg_control proves nothing */

@@ -21,13 +21,13 @@ import threading
 import time
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-sys.path.insert(0, os.path.join(ROOT, "tests", "integration"))
+sys.path.insert(0, os.path.join(ROOT, "tests", "integration", "lib"))
 TURNS = 3
 PATHS = ("/replica", "/replica?lag=1MB", "/patroni")
 
 
 def load(m, path, connections, mode, seconds):
-    out = subprocess.run([util.program("tests/integration/restload"), str(m.rest), path, str(connections), mode, str(seconds)],
+    out = subprocess.run([util.program("tests/integration/tools/restload"), str(m.rest), path, str(connections), mode, str(seconds)],
                          capture_output=True, text=True, timeout=120, check=True).stdout
     rate, p50, p99, not_ok = re.match(r"(\d+) /s  p50 (\d+) us  p99 (\d+) us .*not_200 (\d+)", out).groups()
     assert not_ok == "0", (path, out)
@@ -54,13 +54,13 @@ def rest(ours, theirs, seconds):
 
 def tool(ours, theirs):
     """`list`, as somebody types it: from the start of the program to its end."""
-    libs = {"PYTHONPATH": os.path.join(test_mixed.DEBS, "lib/python3/dist-packages")}
-    patronictl = test_mixed.PATRONI[:-1] + [os.path.join(os.path.dirname(test_mixed.PATRONI[-1]), "patronictl")]
+    libs = {"PYTHONPATH": os.path.join(either_member.DEBS, "lib/python3/dist-packages")}
+    patronictl = either_member.PATRONI[:-1] + [os.path.join(os.path.dirname(either_member.PATRONI[-1]), "patronictl")]
     for who, c, program, env in (("pgregent", ours, [util.program("pgregentctl")], {}), ("Patroni", theirs, patronictl, libs)):
         took, peaks = [], []
         for _ in range(10):
             t0 = time.monotonic()
-            r = subprocess.run([util.program("tests/integration/peakrss"), *program, "-c", c.members[0].yml, "list"], check=True,
+            r = subprocess.run([util.program("tests/integration/tools/peakrss"), *program, "-c", c.members[0].yml, "list"], check=True,
                                stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True, env=dict(os.environ, **env))
             took.append((time.monotonic() - t0) * 1000)
             peaks.append(int(r.stderr.split()[-1]) / 1024)
@@ -234,13 +234,13 @@ def main():
     if a.first:
         os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))
     os.environ["PGREGENT_BUILD"] = a.build
-    global psycopg2, test_mixed, util, Cluster, Either, wait_until
+    global psycopg2, either_member, util, Cluster, Either, wait_until
     import psycopg2
     import util
     leave_root()
-    import test_mixed
+    import either_member
     from cluster import Cluster
-    from test_mixed import Either
+    from either_member import Either
     from util import wait_until
     with tempfile.TemporaryDirectory(prefix="pgbp", dir="/tmp") as base:
         ours = start(base, "pgregent")

@@ -20,7 +20,7 @@ import time
 import urllib.request
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-sys.path.insert(0, os.path.join(ROOT, "tests", "integration"))
+sys.path.insert(0, os.path.join(ROOT, "tests", "integration", "lib"))
 HELPERS = ("worker", "files", "api", "deadman")
 CALM_S = 11  # a helper that ran that long is started again at once; one that dies again and again is waited with
 ROWS = []
@@ -254,7 +254,7 @@ def memory(members, what, bound):
 def with_tls(base, runs):
     """Client certificates between all: agents and store, agents and whoever asks them."""
     from cluster import Member
-    from test_etcd3_secured import SecuredEtcd
+    from secured_etcd import SecuredEtcd
 
     class Secured(Member):
         def __init__(self, cluster, name, **more):
@@ -329,7 +329,7 @@ def listing(n0, runs):
         assert p.wait() == 0
         took.append((time.monotonic() - t0) * 1000)
     # Its own peak, not that of the process that forked it.
-    peak = subprocess.run([util.program("tests/integration/peakrss"), util.program("pgregentctl"), "-c", n0.yml, "list"],
+    peak = subprocess.run([util.program("tests/integration/tools/peakrss"), util.program("pgregentctl"), "-c", n0.yml, "list"],
                           stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, check=True)
     size = int(peak.stderr.split()[-1])
     row("pgregentctl list", "20 ms, 10 MiB", took, floor="peak %.1f MiB" % (size / 1024))

@@ -16,7 +16,7 @@ import sys
 import tempfile
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-sys.path.insert(0, os.path.join(ROOT, "tests", "integration"))
+sys.path.insert(0, os.path.join(ROOT, "tests", "integration", "lib"))
 import util  # noqa: E402
 
 BOUND_MS = 100
@@ -57,7 +57,7 @@ def main():
     ap.add_argument("--runs", type=int, default=5)
     ap.add_argument("--build", default="build/release")
     a = ap.parse_args()
-    tool = os.path.join(ROOT, a.build, "tests/integration/fencetool")
+    tool = os.path.join(ROOT, a.build, "tests/integration/tools/fencetool")
     if not os.path.exists(tool):
         sys.exit(f"{tool} is not built: make integration-bins")
     base = tempfile.mkdtemp(prefix="pgft", dir="/tmp")

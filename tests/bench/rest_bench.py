@@ -7,7 +7,7 @@ import sys
 import tempfile
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(os.path.dirname(HERE), "integration"))
+sys.path.insert(0, os.path.join(os.path.dirname(HERE), "integration", "lib"))
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
 import apirig  # noqa: E402
 import util  # noqa: E402
@@ -16,7 +16,7 @@ SECONDS = sys.argv[1] if len(sys.argv) > 1 else "5"
 
 
 def load(rig, path, connections, mode):
-    out = subprocess.run([util.program("tests/integration/restload"), str(rig.port), path, str(connections), mode, SECONDS],
+    out = subprocess.run([util.program("tests/integration/tools/restload"), str(rig.port), path, str(connections), mode, SECONDS],
                          capture_output=True, text=True, timeout=120, check=True).stdout
     print(f"{path:12} {connections:4} {mode:6} {out.strip()}")
 

@@ -56,7 +56,7 @@ def new_store(base, kind, relays):
 def start(stack, base, kind, program):
     """Its two members, the leader first. PostgreSQL is asked who leads: nobody but Patroni can read its raft."""
     from cluster import Cluster
-    from test_mixed import Either
+    from either_member import Either
     from util import wait_until
     base, relays = tempfile.mkdtemp(dir=base), {}
     store = new_store(base, kind, relays)

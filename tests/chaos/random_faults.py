@@ -4,7 +4,7 @@ killed, the store killed and frozen, switchovers. After each of them the cluster
 beside another, and nothing that was acknowledged may be missing.
 
 usage: random_faults.py [--store NAME] [--faults N] [--seed N] [--build DIR]   (default etcd3, 100 faults, a new seed, build/release)
-Of the store votes (tests/integration/stores.py) single nodes are lost, too.
+Of the store votes (tests/integration/lib/stores.py) single nodes are lost, too.
 As root it turns into the PostgreSQL user. Exit status 1 and what happened when something did."""
 import argparse
 import os

@@ -20,7 +20,7 @@ import tempfile
 import time
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-sys.path.insert(0, os.path.join(ROOT, "tests", "integration"))
+sys.path.insert(0, os.path.join(ROOT, "tests", "integration", "lib"))
 # What a log must not say in a quiet hour.
 ALARMS = re.compile(r"FENCE|it hangs|demot|promoted self|woke late|is replaced|killed pid|CRITICAL|silent")
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# shellcheck disable=SC2154 # deb-test.sh sets them
-# Sourced by deb-test.sh: a clean Debian, copies of it that forget what happened in them, and ways to run something there. All of it is
+# shellcheck disable=SC2154 # run.sh sets them
+# Sourced by run.sh: a clean Debian, copies of it that forget what happened in them, and ways to run something there. All of it is
 # below $dir, in a mount namespace of the test's own.
 
 make_base() { # directory: gets this machine's release of Debian from the mirror that apt is set to, with PostgreSQL, etcd and systemd

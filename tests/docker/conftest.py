@@ -5,7 +5,7 @@ import pytest
 
 import rig
 
-sys.path.append(os.path.join(rig.REPO, "tests", "integration"))  # pace.py
+sys.path.append(os.path.join(rig.REPO, "tests", "integration", "lib"))  # pace.py
 
 
 def pytest_collection_modifyitems(items):

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# A Docker Engine of the test's own, all its files below $dir; sourced by docker-test.sh and docker-quick.sh. No running engine is
+# A Docker Engine of the test's own, all its files below $dir; sourced by run.sh and run-quick.sh. No running engine is
 # touched. The caller says what `missing` means: the machine cannot give something.
 export DOCKER=/usr/bin/docker # the one beside the engine; some machines have a newer client alone, elsewhere
 PATH=$PATH:/usr/sbin:/sbin
@@ -33,7 +33,7 @@ use_dir() { # a directory that may stay, or ""
 # `docker compose` beside docker-compose 1.29: what this machine has, or that of the next Debian, as a plugin of this client alone.
 add_compose() {
 	"$DOCKER" compose version >/dev/null 2>&1 && return
-	tests/unpack-deb.sh trixie "$dir/compose" docker-compose >"$dir/compose.log" 2>&1 || {
+	tests/fetch/unpack-deb.sh trixie "$dir/compose" docker-compose >"$dir/compose.log" 2>&1 || {
 		tail -n 3 "$dir/compose.log"
 		missing "docker compose of Debian 13 cannot be had"
 	}

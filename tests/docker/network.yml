@@ -1,4 +1,4 @@
-# Images are made with the same arguments and in the same network as tests/docker-test.sh has made them before: so all is there, and nothing is
+# Images are made with the same arguments and in the same network as tests/docker/run.sh has made them before: so all is there, and nothing is
 # fetched.
 x-member: &member
   build: {network: host, args: {BASE: "$BASE", PG_MAJOR: "$PG_MAJOR"}}

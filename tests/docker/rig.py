@@ -1,4 +1,4 @@
-"""Containers as a user starts them, on the engine that tests/docker-test.sh has started for them."""
+"""Containers as a user starts them, on the engine that tests/docker/run.sh has started for them."""
 import json
 import os
 import subprocess

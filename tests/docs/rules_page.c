@@ -34,7 +34,7 @@ static const char promises[] =
 	"replica was called off, is outside of it, and so is what somebody does by hand in\n"
 	"maintenance mode. The simulator (`tests/sim`) checks most of them after each event\n"
 	"of its histories, and names the one that was broken; `world_` are those of the\n"
-	"search over the processes of one node (`tests/unit/GUARD.md`).\n";
+	"search over the processes of one node (`tests/unit/guard/README.md`).\n";
 
 static void print_rule(const struct rule_text *t)
 {

@@ -13,7 +13,7 @@
 #include "tests/fuzz/fuzz_ipc.h"
 
 #define main files_main
-#include "worker/files/main.c"
+#include "worker/programs/files/main.c"
 #undef main
 
 static char jail[64];

@@ -1,6 +1,6 @@
 /* The worker as the receiver of what the supervisor, pgregent-files or api sends (see fuzz_ipc.c):
- * its sockets, the requests under way on them (host.c) and what api asks for (requests.c) are real,
- * what follows from a message in the rest of the worker is not. */
+ * its sockets, the requests under way on them (worker/base/supervisor_client.c) and what api asks
+ * for (requests.c) are real, what follows from a message in the rest of the worker is not. */
 #include <poll.h>
 #include <setjmp.h>
 #include <stdlib.h>
@@ -16,11 +16,11 @@
 static _Noreturn void has_exited(int code);
 static int dead_man_ends(struct pollfd *fds, nfds_t n, int timeout_ms);
 #include "common/core/supervised.c"
-#include "worker/ground/link.c"
+#include "worker/base/link.c"
 #undef _exit
 #undef poll
 
-#include "worker/postgres/argv.h"
+#include "worker/postgres/operations/argv.h"
 #include "worker/requests/parts.h"
 #include "worker/worker.h"
 
@@ -135,7 +135,7 @@ STUB(store_want_members, struct store *x, bool want)
 STUB(store_take_read, struct store *x, struct cluster *c)
 STUB(ha_memory_begin, struct ha_memory *m)
 STUB(upkeep_catch_up, struct server *x)
-STUB(watchdog_state, struct server *x)
+STUB(watchdog_on_state, struct server *x)
 STUB(view_snapshot, struct worker *x)
 STUB(config_take_dynamic, struct config *x)
 STUB(execute_exit_due, struct worker *x)

@@ -11,12 +11,12 @@
 #include "common/core/ipc.h"
 #include "common/model/history.h"
 #include "common/model/pgstate.h"
-#include "worker/files/pgcontrol.h"
-#include "worker/files/pgdir.h"
-#include "worker/postgres/conninfo.h"
-#include "worker/postgres/controldata.h"
-#include "worker/postgres/sync_names.h"
-#include "worker/postgres/waldump.h"
+#include "worker/programs/files/pgcontrol.h"
+#include "worker/programs/files/pgdir.h"
+#include "worker/postgres/client/conninfo.h"
+#include "worker/postgres/operations/controldata.h"
+#include "worker/postgres/config/sync_names.h"
+#include "worker/postgres/operations/waldump.h"
 
 /* For the part of conninfo.c that reads the configuration, which is not tried here. */
 void params_text(const json_t *value, struct buf *out)

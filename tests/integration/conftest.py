@@ -8,7 +8,7 @@ import tempfile
 
 import pytest
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "lib"))
 import faults  # noqa: E402
 import util  # noqa: E402
 from sup import Supervisor  # noqa: E402
@@ -19,7 +19,7 @@ NOISE = ("could not connect to the primary server", "Is the server running on th
 
 
 def pytest_configure(config):
-    config.addinivalue_line("markers", "root: needs root (PID namespaces, capabilities); run apart by run-integration.sh")
+    config.addinivalue_line("markers", "root: needs root (PID namespaces, capabilities); run apart by tests/run/integration.sh")
     if os.environ.get("PGREGENT_ETCD_BIN"):
         os.environ["PATH"] = os.environ["PGREGENT_ETCD_BIN"] + ":" + os.environ["PATH"]
     config.addinivalue_line("markers", "etcd3: asks etcd's v3 API itself, so no other store can stand in for it")

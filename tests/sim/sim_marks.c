@@ -1,6 +1,6 @@
 /* What a death leaves half done: the mark beside the data directory (pg_files.mark) and the job
- * that goes on without its worker. The model of worker/files/mark.h and of the jobs that are taken
- * over. Also the two tasks whose interruption matters: clone and pg_rewind. */
+ * that goes on without its worker. The model of worker/programs/files/unfinished_mark.h and of the
+ * jobs that are taken over. Also the two tasks whose interruption matters: clone and pg_rewind. */
 #include "tests/sim/sim.h"
 
 static bool is_job(const struct sim_task *t)

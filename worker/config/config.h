@@ -3,7 +3,7 @@
 #pragma once
 #include "common/config/local.h"
 #include "worker/config/findings.h"
-#include "worker/postgres/put.h"
+#include "worker/postgres/operations/write_file.h"
 #include "worker/server/server.h"
 
 /* What is reported upwards. */
@@ -12,7 +12,7 @@ struct config_events {
 };
 
 struct config {
-	struct ground *g;
+	struct worker_base *g;
 	struct store *store;
 	struct server *server;
 	const struct config_events *up;

@@ -13,7 +13,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/config/config.h"
-#include "worker/postgres/syncfs.h"
+#include "worker/postgres/config/syncfs.h"
 
 #define START_MS      10000
 #define AGAIN_MS      5000 /* between attempts to have a writer */

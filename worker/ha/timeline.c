@@ -5,7 +5,7 @@
  * own directory or archive. Two timelines of one number pass for the same: neither pg_rewind nor a
  * standby sees the difference, and what was acknowledged on one of them is gone without a word. So
  * the task of a promotion tells the store which number it takes, and makes the files of all that
- * are known (worker/files/timelines.h). */
+ * are known (worker/programs/files/timelines.h). */
 #include <stdio.h>
 
 #include "common/core/utf8.h"

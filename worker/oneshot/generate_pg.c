@@ -16,7 +16,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/oneshot/oneshot.h"
-#include "worker/postgres/params_set.h"
+#include "worker/postgres/config/parameters.h"
 
 #define CONNECT_SECONDS "10"
 #define LINE_MAX_BYTES	8192

@@ -1,5 +1,5 @@
 /* --launch and --validate-config. See oneshot.h. */
-#include "worker/postgres/pg_validate.h"
+#include "worker/postgres/config/validate.h"
 #include "worker/config/config.h"
 #include "worker/oneshot/oneshot.h"
 

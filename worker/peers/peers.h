@@ -1,7 +1,7 @@
 /* The room of the other members: questions to them over REST. Rounds run beside each other; nobody
  * waits here. Worker process. */
 #pragma once
-#include "worker/ground/ground.h"
+#include "worker/base/base.h"
 #include "worker/store/store.h"
 
 #define PEER_WHY 240
@@ -29,7 +29,7 @@ struct peers_events {
 };
 
 struct peers {
-	struct ground *g;
+	struct worker_base *g;
 	const struct store *store;
 	const struct peers_events *up;
 	void *arg;

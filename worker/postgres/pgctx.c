@@ -11,9 +11,9 @@
 #include "common/core/str.h"
 #include "common/ext/dns.h"
 #include "common/ext/json.h"
-#include "worker/postgres/conninfo.h"
-#include "worker/postgres/passfile.h"
-#include "worker/postgres/render.h"
+#include "worker/postgres/client/conninfo.h"
+#include "worker/postgres/config/passfile.h"
+#include "worker/postgres/config/render.h"
 
 void pgctx_init(struct pgctx *p, struct host *h, struct loop *loop)
 {

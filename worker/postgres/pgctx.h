@@ -7,9 +7,8 @@
 
 #include "common/model/pgstate.h"
 #include "common/model/settings.h"
-#include "worker/postgres/co.h"
-#include "worker/postgres/conn.h"
-#include "worker/postgres/host.h"
+#include "worker/base/supervisor_client.h"
+#include "worker/postgres/client/co_sql.h"
 
 /* Whom a standby follows. */
 struct pg_target {
@@ -89,7 +88,8 @@ struct pgctx {
 	/* restart pending: name -> {old_value, new_value}; owned, may be NULL */
 	json_t *pending_restart;
 	/* Settings that the server's program refuses: name -> {value as text, note}; NULL = not
-	 * asked yet (trial.h). tried_sign: which set of them it was asked about. */
+	 * asked yet (worker/postgres/config/settings_check.h). tried_sign: which set of them it was
+	 * asked about. */
 	json_t *refused;
 	uint64_t tried_sign;
 	bool tried; /* the answer is about the settings of now */
@@ -105,7 +105,8 @@ struct pgctx {
 	bool custom_bootstrap, keep_recovery;
 	/* bootstrap.c: the store names the cluster; an earlier worker was making it. */
 	bool published, recalled;
-	bool found;			   /* found.c: what an earlier worker left is known */
+	bool found; /* worker/postgres/operations/previous_worker.c: what an earlier worker left is
+		       known */
 	enum pg_callback callback_pending; /* at the end of the next start */
 	/* callbacks.c: those that run; on_reload has a lane of its own. */
 	struct {
@@ -119,10 +120,12 @@ struct pgctx {
 		uint64_t job;
 		int64_t since_ms;
 	} progress;
-	char sockets_told[sizeof(((struct co *)0)->note)]; /* sockets.c: its last warning */
+	char sockets_told[sizeof(((struct co *)0)->note)]; /* worker/postgres/operations/socket_locks.c:
+							      its last warning */
 	bool promote_committed;
 	char last_error[480];
-	/* What was told last, so that the same is not told again: controljob.c, rewind.c. */
+	/* What was told last, so that the same is not told again:
+	 * worker/postgres/operations/controldata_job.c, rewind.c. */
 	uint32_t control_told_version;
 	bool control_told_good;
 	char rewind_told[2][300];

@@ -4,7 +4,7 @@
 #include "worker/requests/requests.h"
 
 struct publish {
-	struct ground *g;
+	struct worker_base *g;
 	struct store *store; /* that the key is written to */
 	const struct server *server;
 	const struct requests *requests;

@@ -164,8 +164,8 @@ void requests_facts(struct requests *rq)
 
 /* ---- the status query ---- */
 
-/* The timeline of a standby that does not stream takes more than one statement (probe.c), and other
- * members elect by it. */
+/* The timeline of a standby that does not stream takes more than one statement
+ * (worker/postgres/client/state_query.c), and other members elect by it. */
 static bool told_by_status(bool in_recovery, bool streaming)
 {
 	return !in_recovery || streaming;

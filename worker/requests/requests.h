@@ -1,8 +1,8 @@
 /* The room of requests: what api asks for, and who waits for its end. Worker process. */
 #pragma once
-#include "worker/ground/ground.h"
+#include "worker/base/base.h"
 #include "worker/peers/peers.h"
-#include "worker/postgres/status.h"
+#include "worker/postgres/client/health_query.h"
 #include "worker/server/server.h"
 #include "worker/store/store.h"
 
@@ -39,7 +39,7 @@ struct waiter {
 };
 
 struct requests {
-	struct ground *g;
+	struct worker_base *g;
 	struct store *store;
 	struct peers *peers;
 	struct server *server;

@@ -7,9 +7,9 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
-#include "worker/files/files_msgs.h"
+#include "common/core/files_msgs.h"
 #include "worker/ha/pulse.h"
-#include "worker/postgres/look.h"
+#include "worker/postgres/process_state.h"
 #include "worker/server/hang.h"
 
 #define OPEN_MS	    3600000 /* the question stays open: a late answer is one, too */

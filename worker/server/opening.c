@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "common/core/clock.h"
-#include "worker/files/files_msgs.h"
+#include "common/core/files_msgs.h"
 
 #define LOOK_MS	    10
 #define LOOK_FOR_MS 3000  /* a recovery that takes longer is not waited for by the millisecond */

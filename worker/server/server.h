@@ -3,13 +3,13 @@
  * struct and change nothing in it; they call. Worker process. */
 #pragma once
 #include "common/model/pulse_state.h"
-#include "worker/ground/ground.h"
+#include "worker/base/base.h"
 #include "worker/peers/peers.h"
-#include "worker/postgres/controljob.h"
-#include "worker/postgres/host.h"
-#include "worker/postgres/look.h"
+#include "worker/postgres/operations/controldata_job.h"
+#include "worker/base/supervisor_client.h"
+#include "worker/postgres/process_state.h"
 #include "worker/postgres/pgctx.h"
-#include "worker/postgres/probe.h"
+#include "worker/postgres/client/state_query.h"
 #include "worker/store/store.h"
 
 /* What is reported upwards. */
@@ -41,7 +41,7 @@ struct hang {
 };
 
 struct server {
-	struct ground *g;
+	struct worker_base *g;
 	struct store *store;
 	struct peers *peers;
 	const struct server_events *up;

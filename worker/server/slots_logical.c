@@ -9,7 +9,7 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
-#include "worker/postgres/slot_copy.h"
+#include "worker/postgres/operations/slot_copy.h"
 #include "worker/server/slots.h"
 #include "worker/server/task.h"
 

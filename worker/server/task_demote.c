@@ -12,8 +12,8 @@
 
 #include "common/core/clock.h"
 #include "common/core/log.h"
-#include "worker/postgres/archive.h"
-#include "worker/postgres/control.h"
+#include "worker/postgres/operations/archive.h"
+#include "worker/postgres/operations/control.h"
 #include "worker/server/keys.h"
 #include "worker/server/observe.h"
 #include "worker/store/keeper.h"

@@ -43,7 +43,7 @@ bool watchdog_failed(const struct server *srv)
 	       srv->watchdog_known && !srv->host.watchdog.usable;
 }
 
-void watchdog_state(struct server *srv)
+void watchdog_on_state(struct server *srv)
 {
 	srv->watchdog_known = true;
 	if (!srv->watchdog_awaited)
@@ -58,7 +58,7 @@ void watchdog_state(struct server *srv)
 	turn_result(srv->g, (struct ha_result){ .outcome = good ? HA_OUT_OK : HA_OUT_DENIED });
 }
 
-void watchdog_arm(struct server *srv, bool awaited)
+void watchdog_order_arm(struct server *srv, bool awaited)
 {
 	struct msg_watchdog_config m;
 	order(srv, &m);
@@ -69,7 +69,7 @@ void watchdog_arm(struct server *srv, bool awaited)
 	srv->watchdog_wanted = true;
 	srv->watchdog_sent = m;
 	if (same)
-		watchdog_state(srv);
+		watchdog_on_state(srv);
 	else
 		link_send(srv->g, MSG_WATCHDOG_CONFIG, 0, &m, NULL, 0, NULL, 0);
 }

@@ -7,7 +7,7 @@
 #include "common/core/invariant.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
-#include "common/dcs/raft.h"
+#include "common/dcs/etcd/embedded/embedded.h"
 #include "worker/store/keeper.h"
 #include "worker/store/lineage.h"
 

@@ -3,7 +3,7 @@
 #pragma once
 #include "common/dcs/dcs.h"
 #include "common/model/ha_view.h"
-#include "worker/ground/ground.h"
+#include "worker/base/base.h"
 #include "worker/ha/keeper_rules.h"
 #include "worker/store/failsafe_word.h"
 
@@ -25,7 +25,7 @@ struct store_claim {
 };
 
 struct store {
-	struct ground *g;
+	struct worker_base *g;
 	const struct store_events *up;
 	void *arg;
 

@@ -1,0 +1,47 @@
+#!/bin/sh
+# Part of `make install`: all that is no program, from the variables of the Makefile. usage: conf/packaging/install.sh PAGES, the directory with the
+# man pages.
+set -eu
+pages=$1
+cd "$(dirname "$0")/../.."
+share=$DESTDIR$PREFIX/share
+put() { # file, where to, name there
+	install -d "$2"
+	install -m 644 "$1" "$2/${3:-${1##*/}}"
+}
+
+# An existing file is somebody's own.
+sample=$DESTDIR$SYSCONFDIR/pgregent/pgregent.yml.sample
+[ -e "$sample" ] || put conf/pgregent.yml.sample "${sample%/*}"
+
+unit() { sed "s,/usr/local/bin,$PREFIX/bin,; s,/etc/pgregent,$SYSCONFDIR/pgregent," conf/packaging/pgregent.service; }
+install -d "$DESTDIR$UNITDIR"
+unit >"$DESTDIR$UNITDIR/pgregent.service"
+# One for each further agent of a node: pgregent@NAME reads NAME.yml.
+unit | sed 's,pgregent\.yml,%i.yml,; s,^Description=pgregent,&: %i,' >"$DESTDIR$UNITDIR/pgregent@.service"
+chmod 644 "$DESTDIR$UNITDIR/pgregent.service" "$DESTDIR$UNITDIR/pgregent@.service"
+
+for page in "$pages"/*.[158]; do put "$page" "$share/man/man${page##*.}"; done
+put conf/packaging/completion.bash "$share/bash-completion/completions" pgregentctl
+put conf/packaging/completion.zsh "$DESTDIR$ZSHDIR" _pgregentctl
+put README.md "$share/doc/pgregent"
+for page in docs/*.md; do put "$page" "$share/doc/pgregent/docs"; done
+# The examples that the manual names, where it says.
+for file in conf/haproxy.cfg conf/keepalived.conf conf/pgbouncer.ini conf/pgregent.yml.sample conf/grafana/* conf/prometheus/* \
+	docker/kubernetes/*; do
+	put "$file" "$share/doc/pgregent/${file%/*}"
+done
+
+# What tools expect of Patroni. One of them reads the first line of patronictl and calls its interpreter, so it must be a script; the
+# link that it goes through keeps the name in what the tool says.
+if [ "$COMPAT" = 1 ]; then
+	bin=$DESTDIR$PREFIX/bin
+	ln -sf pgregent "$bin/patroni"
+	ln -sf ../../bin/pgregentctl "$DESTDIR$PREFIX/lib/pgregent/patronictl"
+	rm -f "$bin/patronictl"
+	printf '#!/bin/sh\nexec %s/lib/pgregent/patronictl "$@"\n' "$PREFIX" >"$bin/patronictl"
+	chmod 755 "$bin/patronictl"
+	ln -sf pgregent.service "$DESTDIR$UNITDIR/patroni.service"
+	ln -sf pgregent@.service "$DESTDIR$UNITDIR/patroni@.service"
+	ln -sf pgregentctl "$share/bash-completion/completions/patronictl"
+fi

@@ -1,0 +1,39 @@
+# Programs that Debian 12 does not have in the version that the tests need, from a newer Debian.
+integration-debs: $(DEBS)/trixie/usr/bin/patroni $(DEBS)/pg17.ready $(DEBS)/kube.ready
+integration-debs: $(DEBS)/zookeeper.ready
+$(DEBS)/zookeeper.ready: tests/fetch/unpack-zookeeper.sh tests/fetch/unpack-deb.sh
+	@tests/fetch/unpack-zookeeper.sh $(DEBS)/zookeeper
+	@[ -e $(DEBS)/zookeeper.unavailable ] || touch $@
+$(DEBS)/trixie/usr/bin/patroni:
+	@mkdir -p $(DEBS)
+	@tests/fetch/unpack-deb.sh trixie $(DEBS)/trixie patroni python3-ydiff >$(DEBS).log 2>&1 || { tail -n 20 $(DEBS).log >&2; exit 1; }
+# Newer Debians have no Consul.
+integration-debs: $(DEBS)/consul.ready
+$(DEBS)/consul.ready: tests/fetch/unpack-program.sh tests/fetch/unpack-deb.sh
+	@tests/fetch/unpack-program.sh $(DEBS)/consul bullseye consul python3-consul
+	@[ -e $(DEBS)/consul.unavailable ] || touch $@
+# PostgreSQL and etcd of other suites: name, suite, packages. Without a network the tests that need one are skipped and named in the
+# last lines; everything else that goes wrong is an error.
+DEBS_pg13 := bullseye postgresql-13 postgresql-client-13
+DEBS_pg17 := trixie postgresql-17 postgresql-client-17
+DEBS_pg18 := forky postgresql-18 postgresql-client-18
+DEBS_etcd35 := trixie etcd-server etcd-client
+VERSIONS ?= 13 14 16 17 18
+ETCDS ?= 35
+$(DEBS)/%.ready: tests/fetch/unpack-postgres.sh tests/fetch/unpack-deb.sh
+	@tests/fetch/unpack-postgres.sh $(DEBS)/$* $(DEBS_$*)
+	@[ -e $(DEBS)/$*.unavailable ] || touch $@
+# Versions that no suite of Debian has.
+$(DEBS)/pg14.ready $(DEBS)/pg16.ready: $(DEBS)/pg%.ready: tests/fetch/conda-postgres.sh
+	@tests/fetch/conda-postgres.sh $(DEBS)/pg$* $*
+	@[ -e $(DEBS)/pg$*.unavailable ] || touch $@
+$(DEBS)/kube.ready: tests/fetch/conda-kube.sh
+	@tests/fetch/conda-kube.sh $(DEBS)/kube
+	@[ -e $(DEBS)/kube.unavailable ] || touch $@
+# Released commits, built as they are: whoever runs one comes from there to this tree.
+RELEASED := ef0ced8 49ce6f8
+integration-released: $(RELEASED:%=build/released/%.ready)
+build/released/%.ready:
+	@tests/fetch/build-released.sh $* build/released/$*
+	@[ -e build/released/$*.unavailable ] || touch $@
+.PHONY: integration-debs integration-released

@@ -1,0 +1,148 @@
+"""From each released commit to this tree, with everything that it stored: in place under load, and by an ordinary restart."""
+import json
+import os
+import shutil
+import signal
+import subprocess
+
+import pytest
+
+import store_raft
+import util
+from cluster import Cluster
+from faults import Writers
+from installed import HELPERS, Installed, hold_a_callback, upgrade_while
+from util import ROOT, alive, as_pg_user, program, wait_until
+
+BUILT = ROOT + "/build/released"
+NAMES = sorted(f for f in (os.listdir(BUILT) if os.path.isdir(BUILT) else ["nothing"]) if f.endswith((".ready", ".unavailable", "nothing")))
+
+
+class Released(Installed):
+    """A member whose programs are those of the released commit, until new_programs()."""
+
+    def program(self, name):
+        return os.path.join(ROOT, "build/released", self.cluster.commit, "build/release", name)
+
+    def new_programs(self):
+        for name in HELPERS:
+            shutil.copy(program(name), self.bin + "/new")
+            os.rename(self.bin + "/new", self.bin + "/" + name)
+
+    def old_ctl(self, *args):
+        env = dict(os.environ, RUNTIME_DIRECTORY=self.run, HOME=self.dir)
+        r = subprocess.run([self.program("pgregentctl"), "-c", self.yml, *args], env=env, stdout=subprocess.PIPE,
+                           stderr=subprocess.STDOUT, timeout=60, **as_pg_user())
+        return r.returncode, r.stdout.decode()
+
+
+@pytest.fixture(params=NAMES)
+def cluster(request, work):
+    name, kind = os.path.splitext(request.param)
+    assert kind, "no released commit is built: make integration builds them"
+    if kind == ".unavailable":
+        pytest.skip("upgrade from %s IS NOT TESTED: this copy of the repository does not have it" % name)
+
+    class Old(Cluster):
+        commit = name
+    c = Old(work, 3, member=Released, ttl=10, loop_wait=1, retry_timeout=3, synchronous_mode=True)
+    yield c
+    c.stop()
+
+
+def test_upgrade_in_place(cluster):
+    """Member by member while clients write: no server ends, nobody else leads, no acknowledged row is missing."""
+    c = cluster
+    c.start()
+    leader = c.leader()
+    leader.sql("CREATE TABLE probe(v bigint, who text)")
+    c.wait_followed(leader)
+    wait_until(lambda: (c.store.json("sync") or {}).get("sync_standby"), 20, "a synchronous standby is there")
+    servers = {m.name: m.postmaster() for m in c.members}
+    stored = {k: c.store.json(k) for k in ("config", "history")}
+    timeline = leader.sql("SELECT timeline_id FROM pg_control_checkpoint()")
+    with Writers(c) as w:
+        for m in c.others(leader) + [leader]:
+            release = hold_a_callback(m)
+            m.new_programs()
+            r = upgrade_while(m, release, "upgrade: jobs run")
+            assert r.returncode == 0 and b"Success" in r.stdout, r.stdout
+            assert os.readlink("/proc/%d/exe" % m.helper("worker")) == os.path.realpath(m.bin + "/pgregent-worker")
+            w.wait_ack(leader)
+        c.wait_followed(leader)
+        assert {m.name: m.postmaster() for m in c.members} == servers
+        assert c.leader() is leader and leader.sql("SELECT timeline_id FROM pg_control_checkpoint()") == timeline
+        assert {k: c.store.json(k) for k in stored} == stored
+        # The lease went on: nobody was without a primary for longer than one attempt of a client.
+        assert w.gap_of(leader.name) < 2
+        # The released command line speaks to the new agents.
+
+        def roles():
+            code, text = leader.old_ctl("list", "-f", "json")
+            assert code == 0, text
+            return {r["Role"]: r["Member"] for r in json.loads(text)}
+        wait_until(lambda: "Sync Standby" in roles(), 20, "it shows the synchronous standby", every=0.5)
+        assert roles()["Leader"] == leader.name
+        sync = roles()["Sync Standby"]
+        code, text = leader.old_ctl("switchover", "--leader", leader.name, "--candidate", sync, "--force")
+        assert code == 0 and "Successfully switched over" in text, text
+        new = c.wait_leader(20, but=leader)
+        w.wait_ack(new)
+    assert w.overlaps() == [] and w.missing_on(new) == []
+
+
+def test_upgrade_to_a_store_of_its_own(cluster):
+    """Its file names the store that the nodes bring along, which the released agent did not know: the new supervisor starts it. That it
+    has to ask for that, however long, holds nothing up: it has the lease in its hands before."""
+    m = cluster.members[0]
+    m.start()
+    wait_until(lambda: cluster.leader() is m and m.is_primary(), 40, "it leads")
+    with open(m.yml) as f:
+        lines = f.read().splitlines(keepends=True)
+    section = {"self_addr": "127.0.0.1:%d" % store_raft.ports(), "data_dir": m.dir}
+    with open(m.yml, "w") as f:
+        f.writelines("raft: %s\n" % json.dumps(section) if line.startswith("etcd3:") else line for line in lines)
+    m.new_programs()
+    shutil.copy(program("pgregent-store"), m.bin)
+    os.mkdir(m.bin + "/real")
+    os.rename(m.bin + "/pgregent-worker", m.bin + "/real/pgregent-worker")
+    with open(m.bin + "/pgregent-worker", "w") as f:
+        f.write("""#!/bin/sh
+            [ "$1" != --launch ] || until [ -e %s/answer ]; do sleep 0.1; done
+            exec %s/real/pgregent-worker "$@"\n""" % (m.dir, m.bin))
+        os.fchmod(f.fileno(), 0o755)
+    r = m.upgrade()
+    assert r.returncode == 0 and b"Success" in r.stdout, r.stdout
+    assert util.processes_with("pgregent-worker --launch " + m.yml), "nobody asks"
+    open(m.dir + "/answer", "w").close()
+    files = store_raft.Files(m.dir, int(section["self_addr"].split(":")[1]))
+    wait_until(lambda: files.value("/service/it/leader") == m.name and m.is_primary(), 60, "it leads in the new store")
+
+
+def test_restart_with_the_new_programs(cluster):
+    """Stopped as the released commit, started as this one: the same cluster, its configuration and its rows; also where the store has
+    lost the configuration, so that it comes from the file in the data directory."""
+    c = cluster
+    c.start()
+    leader = c.leader()
+    leader.sql("CREATE TABLE probe(v bigint, who text); INSERT INTO probe VALUES (1, 'released')")
+    code, text = leader.status("/config", "PATCH", {"maximum_lag_on_failover": 4242424, "postgresql": {"parameters": {"work_mem": "5MB"}}})
+    assert code == 200, text
+    wait_until(lambda: all(m.try_sql("SHOW work_mem") == [("5MB",)] for m in c.members), 20, "the setting is everywhere")
+    wait_until(lambda: all("4242424" in open(m.dir + "/data/patroni.dynamic.json").read() for m in c.members), 20, "and in each file")
+    c.wait_followed(leader)
+    identifier = c.store.get("initialize")
+    for m in c.others(leader) + [leader]:
+        m.proc.signal(signal.SIGTERM)
+        m.proc.wait(30)
+        assert not alive(m.proc.pid)
+    c.store.delete("config")
+    for m in c.members:
+        m.new_programs()
+        m.start_installed()
+    new = c.wait_leader(40)
+    for m in c.others(new):
+        wait_until(m.streams_from_somebody, 40, m.name + " streams")
+    assert c.store.get("initialize") == identifier
+    wait_until(lambda: (c.store.json("config") or {}).get("maximum_lag_on_failover") == 4242424, 20, "the configuration is back")
+    assert new.sql("SELECT v, who FROM probe") == [(1, "released")] and new.sql("SHOW work_mem") == [("5MB",)]

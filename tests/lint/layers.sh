@@ -1,0 +1,143 @@
+#!/usr/bin/env bash
+# make deps: every include line against the table of the layers, every binary's libraries against its allowance.
+set -u
+cd "$(dirname "$0")/../.." || exit 1
+bad=0
+base="common/core/ common/ext/ common/model/"
+allowed() { # file -> regular expressions, separated by spaces, for the start of what it may include
+	case $1 in
+	common/core/*) echo "common/core/" ;;
+	common/ext/*) echo "common/core/ common/ext/" ;;
+	common/model/*) echo "common/core/ common/model/" ;;
+	common/config/*) echo "common/core/ common/ext/ common/model/ common/config/" ;;
+	# A backend uses the shared files of common/dcs and no other backend. Only the table in dcs.c knows them all.
+	common/dcs/dcs.c) echo "$base common/dcs/" ;;
+	common/dcs/etcd/v2/*) echo "$base common/dcs/[^/]*$ common/dcs/etcd/[^/]*$ common/dcs/etcd/v2/ common/dcs/etcd/v3/response.h" ;;
+	common/dcs/etcd/*) echo "$base common/dcs/[^/]*$ common/dcs/etcd/[^/]*$ common/dcs/etcd/v3/ common/dcs/etcd/embedded/" ;;
+	common/dcs/*/*) echo "$base common/dcs/[^/]*$ ${1%/*}/" ;;
+	common/dcs/*) echo "$base common/dcs/[^/]*$" ;;
+	supervisor/fence/*) echo "common/core/ supervisor/fence/" ;;
+	supervisor/*) echo "common/core/ supervisor/" ;;
+	worker/ha/*) echo "common/model/ common/core/str.h common/core/utf8.h common/core/limits.h common/core/invariant.h worker/ha/" ;;
+	worker/programs/files/*) echo "common/core/ common/model/ worker/programs/files/" ;;
+	worker/programs/etcd/*) echo "common/ worker/programs/etcd/" ;;
+	worker/postgres/client/*) echo "common/ worker/base/coroutine.h worker/postgres/client/ worker/postgres/config/recovery.h" ;;
+	worker/postgres/*) echo "common/ worker/base/coroutine.h worker/base/supervisor_client.h worker/postgres/" ;;
+	# The modules of the worker: each may use those below it, and none above or beside it.
+	worker/base/*) echo "common/ worker/base/" ;;
+	worker/store/*) echo "common/ worker/base/ worker/ha/ worker/store/" ;;
+	worker/peers/*) echo "common/ worker/base/ worker/store/ worker/peers/" ;;
+	worker/server/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/ha/ worker/postgres/ worker/server/" ;;
+	worker/config/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/server/ worker/postgres/ worker/config/" ;;
+	worker/requests/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/server/ worker/ha/ worker/postgres/ worker/requests/" ;;
+	worker/publish/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/server/ worker/ha/ worker/postgres/ worker/requests/ worker/publish/" ;;
+	worker/oneshot/*) echo "common/ worker/config/config.h worker/postgres/ worker/oneshot/" ;;
+	worker/*) echo "common/ worker/[^/]*$ worker/(base|store|peers|server|config|requests|publish|oneshot|ha|postgres)/" ;;
+	api/*) echo "common/ api/" ;;
+	ctl/*) echo "common/ ctl/" ;;
+	tests/*) echo "common/ supervisor/ worker/ api/ ctl/ tests/" ;;
+	esac
+}
+while IFS= read -r file; do
+	list=$(allowed "$file")
+	pattern="^(${list// /|})"
+	while IFS= read -r inc; do
+		if [ -z "$list" ] || ! [[ $inc =~ $pattern ]]; then
+			echo "$file may not include $inc"
+			bad=$((bad + 1))
+		fi
+	done < <(sed -nE 's/^[[:space:]]*#[[:space:]]*include[[:space:]]*"([^"]+)".*/\1/p' "$file")
+done < <(git ls-files '*.c' '*.h')
+# A room's struct is written in its own directory: others call. main.c and inbox.c connect the rooms; the settings on the
+# ground floor are made by config.c.
+while IFS= read -r line; do
+	echo "written from outside of its room: $line"
+	bad=$((bad + 1))
+done < <(git ls-files 'worker/*.c' | grep -vE '^worker/(ha|postgres|programs|main\.c|inbox\.c)' | xargs grep -nE \
+	'(->|\.)(g|store|peers|server|config|requests|publish)(->|\.)[][a-z_0-9.>-]*[[:space:]]*(=[^=]|[-+|]=|\+\+|--)' |
+	grep -v 'cf->g->tree = ')
+# common/core is libc only; worker/ha sees of common/core what the table says, also through model headers.
+check_libs() { # program allowed-regex
+	for b in build/release build/san; do
+		[ -x "$b/$1" ] || continue
+		while IFS= read -r lib; do
+			if ! [[ $lib =~ ^(libc|libm|libasan|libubsan|libgcc_s|ld-linux-x86-64|linux-vdso|libpthread|librt|libdl)\.so ]] &&
+				! [[ $lib =~ $2 ]]; then
+				echo "$b/$1 links $lib"
+				bad=$((bad + 1))
+			fi
+		done < <(objdump -p "$b/$1" | awk '$1 == "NEEDED" {print $2}')
+	done
+}
+check_libs pgregent '^libcap\.so'
+check_libs pgregent-deadman '^$'
+check_libs pgregent-files '^$'
+check_libs pgregent-worker '^lib(pq|yaml|jansson|curl|cares).*\.so'
+check_libs pgregent-api '^lib(microhttpd|gnutls|yaml|jansson|cares).*\.so'
+check_libs pgregent-store '^lib(gnutls|yaml|jansson|curl|cares).*\.so'
+check_libs pgregentctl '^lib(pq|yaml|jansson|curl|cares).*\.so'
+# What must never be wrong is what the dead-man is built from, headers included. It has to stay so short that a
+# careful person reads it in an afternoon; blank lines are not counted.
+trusted_max=4000
+trusted_files() { # build directory
+	readelf -sW "$1/pgregent-deadman" | awk '$4 == "FILE" {print $8}' | while read -r unit; do
+		for d in "$1/supervisor/fence/${unit%.c}.d" "$1/common/core/${unit%.c}.d"; do
+			[ -e "$d" ] && tr ' ' '\n' <"$d" | grep -E '^(supervisor|common)/.*\.[ch]$'
+		done
+	done | sort -u
+}
+for b in build/release build/san; do
+	[ -x $b/pgregent-deadman ] || continue
+	mapfile -t trusted < <(trusted_files $b)
+	lines=$(cat "${trusted[@]}" | grep -c .)
+	if [ ${#trusted[@]} -lt 10 ] || [ "$lines" -ge $trusted_max ]; then
+		echo "$b/pgregent-deadman is built from ${#trusted[@]} files with $lines lines, less than $trusted_max are allowed"
+		bad=$((bad + 1))
+	fi
+done
+# What a process must never do, by what it asks of the C library.
+check_calls() { # regex of calls, then files that may not import them
+	local calls=$1
+	shift
+	[ -e "${1:-}" ] || return
+	while read -r file call; do
+		echo "$file calls $call"
+		bad=$((bad + 1))
+	done < <(nm -A --undefined-only "$@" | awk '{sub(/:$/, "", $1); sub(/@.*/, "", $3); print $1, $3}' | grep -xE "[^ ]+ ($calls)")
+}
+run='v?fork|f?exec(v|l)[a-z]*|posix_spawnp?|system|popen|clone|pthread_create'
+resolve='getaddrinfo|gethostby[a-z0-9_]*|res_n?(search|query)'
+users='get(pw|gr)[a-z_]*'
+for b in build/release build/san; do
+	check_calls "$resolve|pthread_create|fopen" $b/pgregent
+	check_calls "$run|$resolve|$users" $b/pgregent-deadman
+	check_calls "f?exec(v|l)[a-z]*|posix_spawnp?|connect|$resolve" $b/pgregent-files
+	check_calls "$run|$resolve|connect" $b/pgregent-api
+	# The worker's program also serves --validate-config and --generate-config, which end by themselves.
+	mapfile -t objects < <(find $b/worker $b/common -name '*.o' 2>/dev/null |
+		grep -vE '/worker/programs/|/config/(program|checks_net)\.o$|/worker/(oneshot/)?generate(_mode)?\.o$')
+	check_calls "$run|$resolve" "${objects[@]}"
+done
+# Pages that are printed from the code are what it prints.
+for page in ${PAGES:-build/release/tests/docs/*_page}; do
+	name=${page##*/}
+	if ! "$page" | diff -q "docs/${name%_page}.md" - >/dev/null; then
+		echo "docs/${name%_page}.md is not what the code prints: make docs"
+		bad=$((bad + 1))
+	fi
+done
+# No rule stands in the table that nothing decides by.
+while read -r rule; do
+	grep -rqE --include='*.c' "\bRULE_$rule\b" worker/ha && continue
+	echo "no decision names the rule $rule of common/model"
+	bad=$((bad + 1))
+done < <(sed -nE 's/^RULE\((\w+),.*/\1/p' common/model/rules_*.def)
+# Names of rules in comments, in the directories that have no other ones any more.
+tests/lint/rule_names.py api common conf ctl supervisor tests worker
+bad=$((bad + $?))
+# Mutations whose text has changed test nothing; that they are still noticed only a long run shows.
+tests/lint/mutation_targets.py
+bad=$((bad + $?))
+echo "deps: $bad violations"
+[ -n "${RESULT_FILE:-}" ] && echo "$((bad == 0)) $bad" >>"$RESULT_FILE"
+[ "$bad" -eq 0 ]

@@ -1,0 +1,570 @@
+/* One asynchronous libpq connection. Worker process; must not block: names are resolved by c-ares.
+ */
+#include "worker/postgres/client/connection.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/invariant.h"
+#include "common/core/log.h"
+#include "common/core/str.h"
+#include "common/ext/dns.h"
+
+bool pgc_params_set(struct pgc_params *p, const char *static_key, const char *value)
+{
+	unsigned i = 0;
+	while (i < p->count && strcmp(p->keys[i], static_key) != 0)
+		i++;
+	if (value == NULL || value[0] == '\0') {
+		if (i < p->count) {
+			free(p->values[i]);
+			p->count--;
+			memmove(&p->keys[i], &p->keys[i + 1], (p->count - i) * sizeof(p->keys[0]));
+			memmove(&p->values[i], &p->values[i + 1],
+				(p->count - i) * sizeof(p->values[0]));
+			p->keys[p->count] = NULL;
+			p->values[p->count] = NULL;
+		}
+		return true;
+	}
+	if (i == PGC_PARAMS_MAX)
+		return false;
+	char *copy = strdup(value);
+	if (copy == NULL)
+		return false;
+	if (i == p->count)
+		p->count++;
+	else
+		free(p->values[i]);
+	p->keys[i] = static_key;
+	p->values[i] = copy;
+	return true;
+}
+
+const char *pgc_params_get(const struct pgc_params *p, const char *key)
+{
+	for (unsigned i = 0; i < p->count; i++) {
+		if (strcmp(p->keys[i], key) == 0)
+			return p->values[i];
+	}
+	return NULL;
+}
+
+bool pgc_params_copy(struct pgc_params *to, const struct pgc_params *from)
+{
+	pgc_params_done(to);
+	for (unsigned i = 0; i < from->count; i++) {
+		if (!pgc_params_set(to, from->keys[i], from->values[i]))
+			return false;
+	}
+	return true;
+}
+
+void pgc_params_done(struct pgc_params *p)
+{
+	for (unsigned i = 0; i < p->count; i++)
+		free(p->values[i]);
+	memset(p, 0, sizeof(*p));
+}
+
+bool pgc_knows(const char *key)
+{
+	bool known = false;
+	/* Of an empty string: all words, and no look at the environment or the users. */
+	PQconninfoOption *all = PQconninfoParse("", NULL);
+	for (const PQconninfoOption *o = all; o != NULL && o->keyword != NULL && !known; o++)
+		known = strcmp(o->keyword, key) == 0;
+	PQconninfoFree(all);
+	return known;
+}
+
+void pgc_init(struct pgc *c, struct loop *loop, const char *purpose)
+{
+	memset(c, 0, sizeof(*c));
+	c->loop = loop;
+	c->purpose = purpose;
+	c->watched_fd = -1;
+}
+
+/* By our own note of it: libpq closes the socket of a broken connection itself and forgets its
+ * number; one left with the loop would turn it for ever, or be somebody else's the next moment. */
+static void unwatch_socket(struct pgc *c)
+{
+	if (c->watched_fd >= 0)
+		loop_fd_remove(c->loop, c->watched_fd);
+	c->watched_fd = -1;
+}
+
+/* The answer of a look-up may come when nobody waits for it any more. */
+struct pgc_lookup {
+	struct pgc *c; /* NULL = given up */
+};
+
+static void drop_connection(struct pgc *c)
+{
+	if (c->lookup != NULL)
+		c->lookup->c = NULL;
+	c->lookup = NULL;
+	PQclear(c->res);
+	c->res = NULL;
+	unwatch_socket(c);
+	if (c->conn != NULL) {
+		PQfinish(c->conn);
+		c->conn = NULL;
+	}
+	c->state = PGC_CLOSED;
+	c->by_walsender = false;
+}
+
+static void drop_statement(struct pgc *c)
+{
+	free(c->sql);
+	c->sql = NULL;
+	for (unsigned i = 0; i < c->arg_count; i++)
+		free(c->args[i]);
+	c->arg_count = 0;
+	loop_timer_stop(c->loop, &c->timer);
+	c->want_reply = false;
+}
+
+void pgc_done(struct pgc *c)
+{
+	if (c->loop == NULL)
+		return;
+	drop_statement(c);
+	drop_connection(c);
+	pgc_params_done(&c->params);
+}
+
+bool pgc_configure(struct pgc *c, const struct pgc_params *params)
+{
+	bool same = c->params.count == params->count;
+	for (unsigned i = 0; same && i < params->count; i++)
+		same = str_eq(pgc_params_get(&c->params, params->keys[i]), params->values[i]);
+	if (same)
+		return true;
+	if (!pgc_params_copy(&c->params, params))
+		return false;
+	if (c->state == PGC_IDLE)
+		drop_connection(c);
+	else
+		c->params_changed = c->state != PGC_CLOSED;
+	return true;
+}
+
+bool pgc_busy(const struct pgc *c)
+{
+	return c->want_reply;
+}
+
+/* Hands the answer over; res is cleared here. */
+static void finish(struct pgc *c, enum pgc_failure f, PGresult *res, const char *text)
+{
+	if (c->want_reply) {
+		pgc_fn fn = c->fn;
+		void *arg = c->arg;
+		drop_statement(c);
+		if (c->state == PGC_BUSY)
+			c->state = PGC_IDLE;
+		if ((c->params_changed || c->by_walsender) && c->state == PGC_IDLE) {
+			c->params_changed = false;
+			drop_connection(c);
+		}
+		fn(c, f, f == PGC_OK ? res : NULL, text, arg);
+	}
+	PQclear(res);
+}
+
+static void copy_line(char *out, size_t len, const char *m)
+{
+	size_t n = m != NULL ? strcspn(m, "\n") : 0;
+	if (n >= len)
+		n = len - 1;
+	memcpy(out, m != NULL ? m : "", n);
+	out[n] = '\0';
+}
+
+/* libpq has no call for the SQLSTATE of a login that failed, but its verbose text has it behind the
+ * severity: "...: FATAL:  53300: sorry, too many clients already". The line of the first address
+ * that a server answered at is taken, without the number; else the first line. */
+static void read_refusal(const char *m, char sqlstate[static 6], char *out, size_t len)
+{
+	static const char digits[] = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZ";
+	sqlstate[0] = '\0';
+	for (const char *line = m; *line != '\0'; line += strcspn(line, "\n") + 1) {
+		size_t n = strcspn(line, "\n");
+		const char *at = memmem(line, n, ":  ", 3);
+		if (at != NULL && strspn(at + 3, digits) == 5 && strncmp(at + 8, ": ", 2) == 0) {
+			memcpy(sqlstate, at + 3, 5);
+			sqlstate[5] = '\0';
+			snprintf(out, len, "%.*s%.*s", (int)(at + 3 - line), line,
+				(int)(line + n - (at + 10)), at + 10);
+			return;
+		}
+		if (line[n] == '\0')
+			break;
+	}
+	copy_line(out, len, m);
+}
+
+static enum pgc_failure refusal_kind(const char *sqlstate)
+{
+	return sqlstate[0] == '\0'		? PGC_CONNECT
+	       : strcmp(sqlstate, "57P03") == 0 ? PGC_REJECTING
+						: PGC_REFUSED;
+}
+
+static void on_socket(struct loop *l, int fd, short revents, void *arg);
+
+static void watch_socket(struct pgc *c, short events)
+{
+	struct err err = ERR_INIT;
+	int fd = PQsocket(c->conn);
+	if (fd != c->watched_fd)
+		unwatch_socket(c);
+	if (fd < 0 || loop_fd_set(c->loop, fd, events, on_socket, c, &err) != ERR_OK)
+		log_error("connection %s: %s", c->purpose, fd < 0 ? "no socket" : err.text);
+	else
+		c->watched_fd = fd;
+}
+
+static void start_connect(struct pgc *c);
+
+static const char *name_peek(const struct pgc *c)
+{
+	const char *host = pgc_params_get(&c->params, "host");
+	bool name = host != NULL && host[0] != '/' && host[0] != '@' && !dns_is_address(host) &&
+		    pgc_params_get(&c->params, "hostaddr") == NULL;
+	return name ? host : NULL;
+}
+
+/* From 12 on walsenders have places of their own, which clients cannot use up, and one that is
+ * connected to a database answers plain statements. It is given back after the statement: a replica
+ * may need it. */
+static bool walsender_helps(const struct pgc *c)
+{
+	return strcmp(c->sqlstate, "53300") == 0 && !c->by_walsender && c->want_reply &&
+	       c->arg_count == 0 && pgc_params_get(&c->params, "replication") == NULL;
+}
+
+static void fail_connect(struct pgc *c)
+{
+	char text[300];
+	bool was_full = c->by_walsender;
+	read_refusal(c->conn != NULL ? PQerrorMessage(c->conn) : "no memory", c->sqlstate, text,
+		sizeof(text));
+	if (c->sqlstate[0] == '\0' && c->names != NULL && name_peek(c) != NULL)
+		dns_doubt(c->names, name_peek(c));
+	if (walsender_helps(c)) {
+		memcpy(c->full, text, sizeof(c->full));
+		drop_connection(c);
+		c->by_walsender = true;
+		start_connect(c);
+		return;
+	}
+	drop_connection(c);
+	enum pgc_failure f = refusal_kind(c->sqlstate);
+	if (was_full && f == PGC_REFUSED) {
+		/* What is to be mended is the first answer. */
+		memcpy(c->sqlstate, "53300", 6);
+		memcpy(text, c->full, sizeof(text));
+	}
+	finish(c, f, NULL, text);
+}
+
+static bool submit(struct pgc *c)
+{
+	const char *values[ARRAY_LEN(c->args)];
+	for (unsigned i = 0; i < c->arg_count; i++)
+		values[i] = c->args[i];
+	c->state = PGC_BUSY;
+	/* Statements with parameters go by the extended protocol; others may hold several commands.
+	 */
+	int ok = c->arg_count > 0 ? PQsendQueryParams(c->conn, c->sql, (int)c->arg_count, NULL,
+					    values, NULL, NULL, 0)
+		 : str_starts(c->sql, "EXECUTE ") /* spares the server its parser */
+			 ? PQsendQueryPrepared(c->conn, c->sql + 8, 0, NULL, NULL, NULL, 0)
+			 : PQsendQuery(c->conn, c->sql);
+	int left = ok ? PQflush(c->conn) : -1;
+	if (left >= 0)
+		watch_socket(c, left > 0 ? POLLIN | POLLOUT : POLLIN);
+	return left >= 0;
+}
+
+static void send_statement(struct pgc *c)
+{
+	if (!submit(c))
+		fail_connect(c);
+}
+
+/* addrs: of the name in host, which libpq wants once for each; NULL: there is nothing to resolve.
+ */
+static void open_connection(struct pgc *c, const struct dns_answer *addrs)
+{
+	const char *keys[PGC_PARAMS_MAX + 4], *values[PGC_PARAMS_MAX + 4];
+	AUTO(buf) hosts = BUF_INIT(4096);
+	AUTO(buf) numbers = BUF_INIT(1024);
+	unsigned n = 0;
+	for (; n < c->params.count; n++) {
+		keys[n] = c->params.keys[n];
+		values[n] = c->params.values[n];
+	}
+	for (unsigned i = 0; addrs != NULL && i < addrs->count; i++) {
+		buf_addf(&hosts, "%s%s", i > 0 ? "," : "", name_peek(c));
+		buf_addf(&numbers, "%s%s", i > 0 ? "," : "", addrs->addrs[i]);
+	}
+	if (addrs != NULL) {
+		/* The last word of a name counts. */
+		keys[n] = "host";
+		values[n++] = buf_str(&hosts);
+		keys[n] = "hostaddr";
+		values[n++] = buf_str(&numbers);
+	}
+	if (c->by_walsender) {
+		keys[n] = "replication";
+		values[n++] = "database";
+	}
+	keys[n] = values[n] = NULL;
+	c->conn = PQconnectStartParams(keys, values, 0);
+	if (c->conn == NULL || PQstatus(c->conn) == CONNECTION_BAD) {
+		fail_connect(c);
+		return;
+	}
+	PQsetErrorVerbosity(c->conn, PQERRORS_VERBOSE); /* see read_refusal */
+	watch_socket(c, POLLOUT);
+}
+
+static void on_addresses(const struct dns_answer *a, void *arg)
+{
+	struct pgc_lookup *lookup = arg;
+	struct pgc *c = lookup->c;
+	free(lookup);
+	if (c == NULL)
+		return;
+	c->lookup = NULL;
+	if (c->params_changed) {
+		start_connect(c);
+		return;
+	}
+	if (a->count > 0) {
+		open_connection(c, a);
+		return;
+	}
+	char text[300];
+	snprintf(text, sizeof(text), "host name \"%.200s\" cannot be resolved", name_peek(c));
+	drop_connection(c);
+	c->sqlstate[0] = '\0';
+	finish(c, PGC_CONNECT, NULL, text);
+}
+
+static void start_connect(struct pgc *c)
+{
+	static const struct dns_answer loopback = { .count = 2, .addrs = { "127.0.0.1", "::1" } };
+	const char *name = name_peek(c);
+	c->state = PGC_CONNECTING;
+	c->params_changed = false;
+	if (name == NULL) {
+		open_connection(c, NULL);
+	} else if (strcmp(name, "localhost") == 0) {
+		open_connection(c, &loopback);
+	} else {
+		INVARIANT(c->names != NULL);
+		c->lookup = malloc(sizeof(*c->lookup));
+		if (c->lookup == NULL) {
+			fail_connect(c);
+			return;
+		}
+		c->lookup->c = c;
+		dns_lookup(c->names, name, on_addresses, c->lookup);
+	}
+}
+
+static void poll_connect(struct pgc *c)
+{
+	PostgresPollingStatusType s = PQconnectPoll(c->conn);
+	/* libpq may have closed that socket and opened another one of the same number: register
+	 * anew each time. */
+	unwatch_socket(c);
+	switch (s) {
+	case PGRES_POLLING_READING:
+	case PGRES_POLLING_WRITING:
+		if (PQsocket(c->conn) >= 0)
+			watch_socket(c, s == PGRES_POLLING_READING ? POLLIN : POLLOUT);
+		return;
+	case PGRES_POLLING_OK:
+		PQsetnonblocking(c->conn, 1);
+		PQsetErrorVerbosity(c->conn, PQERRORS_DEFAULT);
+		c->server_version = PQserverVersion(c->conn);
+		c->state = PGC_IDLE;
+		watch_socket(c, POLLIN);
+		if (c->want_reply)
+			send_statement(c);
+		return;
+	default: fail_connect(c); return;
+	}
+}
+
+/* The connection broke. A statement on a connection that had been idle before may never have been
+ * read: it is sent once more on a new one (all statements here are idempotent). */
+static void on_broken(struct pgc *c)
+{
+	bool again = c->state == PGC_BUSY && c->want_reply && !c->is_retry;
+	char text[300];
+	copy_line(text, sizeof(text), PQerrorMessage(c->conn));
+	drop_connection(c);
+	if (again) {
+		c->is_retry = true;
+		start_connect(c);
+	} else {
+		c->sqlstate[0] = '\0';
+		finish(c, PGC_CONNECT, NULL, text);
+	}
+}
+
+static void answer(struct pgc *c)
+{
+	PGresult *res = c->res;
+	c->res = NULL;
+	if (res == NULL) {
+		on_broken(c);
+		return;
+	}
+	ExecStatusType st = PQresultStatus(res);
+	if (st == PGRES_TUPLES_OK || st == PGRES_COMMAND_OK) {
+		c->sqlstate[0] = '\0';
+		finish(c, PGC_OK, res, "");
+		return;
+	}
+	char text[300];
+	const char *state = PQresultErrorField(res, PG_DIAG_SQLSTATE);
+	const char *message = PQresultErrorField(res, PG_DIAG_MESSAGE_PRIMARY);
+	copy_line(text, sizeof(text), message != NULL ? message : PQresultErrorMessage(res));
+	if (!str_copy(c->sqlstate, sizeof(c->sqlstate), state != NULL ? state : ""))
+		c->sqlstate[0] = '\0';
+	bool dead = PQstatus(c->conn) == CONNECTION_BAD;
+	if (dead)
+		drop_connection(c);
+	finish(c, dead ? PGC_CONNECT : PGC_STATEMENT, res, text);
+}
+
+static void read_results(struct pgc *c)
+{
+	if (!PQconsumeInput(c->conn)) {
+		on_broken(c);
+		return;
+	}
+	if (PQflush(c->conn) == 0 && PQsocket(c->conn) >= 0)
+		watch_socket(c, POLLIN);
+	while (c->state == PGC_BUSY && !PQisBusy(c->conn)) {
+		PGresult *res = PQgetResult(c->conn);
+		if (res == NULL) {
+			answer(c);
+			return;
+		}
+		/* The first error is the answer, else the last result. */
+		ExecStatusType st = c->res != NULL ? PQresultStatus(c->res) : PGRES_COMMAND_OK;
+		if (st == PGRES_TUPLES_OK || st == PGRES_COMMAND_OK) {
+			PQclear(c->res);
+			c->res = res;
+		} else {
+			PQclear(res);
+		}
+	}
+	if (c->state == PGC_IDLE && PQstatus(c->conn) == CONNECTION_BAD)
+		drop_connection(c);
+}
+
+static void on_socket(struct loop *l, int fd, short revents, void *arg)
+{
+	(void)l;
+	(void)fd;
+	(void)revents;
+	struct pgc *c = arg;
+	if (c->conn == NULL)
+		return;
+	if (c->state == PGC_CONNECTING)
+		poll_connect(c);
+	else
+		read_results(c);
+}
+
+static void on_deadline(struct loop *l, void *arg)
+{
+	(void)l;
+	struct pgc *c = arg;
+	bool connecting = c->state == PGC_CONNECTING;
+	drop_connection(c);
+	c->sqlstate[0] = '\0';
+	finish(c, PGC_TIMEOUT, NULL,
+		connecting ? "no connection before the deadline" : "no answer before the deadline");
+}
+
+static void on_start(struct loop *l, void *arg)
+{
+	struct pgc *c = arg;
+	loop_timer_set(l, &c->timer, c->deadline_ms, on_deadline, c);
+	if (c->state == PGC_CLOSED)
+		start_connect(c);
+	else
+		send_statement(c);
+}
+
+/* An open connection takes the statement at once: no other turn of the loop is needed for it.
+ * False: there is none, or it broke, and a new one is opened from the loop. */
+static bool sent_at_once(struct pgc *c)
+{
+	if (c->state != PGC_IDLE)
+		return false;
+	if (!submit(c)) {
+		drop_connection(c);
+		c->is_retry = true;
+		return false;
+	}
+	loop_timer_set(c->loop, &c->timer, c->deadline_ms, on_deadline, c);
+	return true;
+}
+
+enum err_code pgc_exec(struct pgc *c, const char *sql, const char *const *args, unsigned arg_count,
+	int64_t deadline_ms, pgc_fn fn, void *arg, struct err *err)
+{
+	INVARIANT(arg_count <= ARRAY_LEN(c->args));
+	if (c->want_reply)
+		return err_set(err, ERR_STATE, 0, "connection %s is busy", c->purpose);
+	c->sql = strdup(sql);
+	bool ok = c->sql != NULL;
+	c->arg_count = 0;
+	while (ok && c->arg_count < arg_count) {
+		const char *v = args[c->arg_count];
+		c->args[c->arg_count] = v != NULL ? strdup(v) : NULL;
+		ok = v == NULL || c->args[c->arg_count] != NULL;
+		c->arg_count++;
+	}
+	if (!ok) {
+		drop_statement(c);
+		return err_set(err, ERR_NOMEM, 0, "statement");
+	}
+	c->fn = fn;
+	c->arg = arg;
+	c->deadline_ms = deadline_ms;
+	c->want_reply = true;
+	c->is_retry = c->state == PGC_CLOSED;
+	/* From the loop, so that fn is never called from within this call. */
+	if (!sent_at_once(c))
+		loop_timer_set(c->loop, &c->timer, clock_boot_ms(), on_start, c);
+	return ERR_OK;
+}
+
+static void on_closed(struct loop *l, void *arg)
+{
+	(void)l;
+	finish(arg, PGC_CONNECT, NULL, "connection closed");
+}
+
+void pgc_close(struct pgc *c)
+{
+	drop_connection(c);
+	if (c->want_reply)
+		loop_timer_set(c->loop, &c->timer, clock_boot_ms(), on_closed, c);
+}

@@ -1,0 +1,41 @@
+/* See preload.h. */
+#include "worker/postgres/config/preload.h"
+
+#include "common/core/log.h"
+
+#define SQL_MS 3000
+
+/* What the files say, which is what a restart brings. Where libraries are looked for elsewhere,
+ * too, nothing is said. */
+static const char missing_sql[] =
+	"WITH f AS (SELECT setting FROM pg_catalog.pg_file_settings"
+	" WHERE name = 'shared_preload_libraries' ORDER BY seqno DESC LIMIT 1),"
+	" l AS (SELECT pg_catalog.btrim(x, ' \"') AS name FROM f,"
+	" pg_catalog.unnest(pg_catalog.string_to_array(f.setting, ',')) x),"
+	" p AS (SELECT l.name, CASE WHEN l.name LIKE '%/%'"
+	" THEN pg_catalog.replace(l.name, '$libdir', c.setting)"
+	" ELSE c.setting || '/' || l.name END AS path"
+	" FROM l, pg_catalog.pg_config c WHERE c.name = 'PKGLIBDIR' AND l.name <> '')"
+	" SELECT pg_catalog.string_agg(name, ', ') FROM p"
+	" WHERE pg_catalog.current_setting('dynamic_library_path') = '$libdir'"
+	" AND pg_catalog.pg_stat_file(path, true) IS NULL"
+	" AND pg_catalog.pg_stat_file(path || '.so', true) IS NULL";
+
+void seq_preload_step(struct co *co)
+{
+	struct seq_preload *s = (struct seq_preload *)co;
+	CO_BEGIN(co);
+	pgctx_params_local(s->p, &s->p->sql, "3000");
+	co_sql(co, &s->p->sql, missing_sql, NULL, 0, SQL_MS);
+	CO_WAIT(co);
+	if (co->cancelled)
+		CO_RETURN(co, false, "cancelled");
+	if (!co->ok)
+		log_info("shared_preload_libraries could not be looked at: %s", co->note);
+	else if (PQntuples(co->res) == 1 && !PQgetisnull(co->res, 0, 0))
+		CO_RETURN(co, false,
+			"shared_preload_libraries: no library %s on this node, PostgreSQL would "
+			"not start",
+			PQgetvalue(co->res, 0, 0));
+	CO_END(co);
+}

@@ -1,0 +1,184 @@
+/* A new cluster and a new replica, pg_rewind: sequences. Worker process. */
+#pragma once
+#include "worker/postgres/operations/wal_compare.h"
+#include "worker/postgres/operations/archive.h"
+#include "worker/postgres/operations/control.h"
+#include "worker/postgres/operations/previous_worker.h"
+
+/* initdb, first configuration, then start as primary under the lease that `lease` obtains. */
+struct seq_bootstrap {
+	struct co co;
+	struct pgctx *p;
+	/* Ask for the leader key; wakes co with the result (co_wake). */
+	void (*acquire)(struct co *co, uint32_t ticket, void *arg);
+	int64_t (*lease_until)(void *arg);
+	void *arg;
+	bool resume;	/* initdb ended in an earlier life: go on with the leader key */
+	bool set_aside; /* what an earlier life left in the data directory is renamed first */
+	/* private */
+	int64_t acquire_until_ms;
+	bool made; /* by initdb */
+	struct seq_start start;
+	char pwfile[LIMIT_PATH];
+	unsigned file;
+	struct buf rules;
+	struct seq_put put;
+};
+void seq_bootstrap_step(struct co *co);
+
+/* A cluster that a command made becomes ours. */
+struct seq_own {
+	struct co co;
+	struct pgctx *p;
+	int64_t (*lease_until)(void *arg);
+	void *arg;
+	bool hidden; /* it was started with hot_standby off */
+	unsigned file;
+	union {
+		struct seq_found found;
+		struct seq_reload reload;
+		struct seq_stop stop;
+		struct seq_start start;
+	} u;
+};
+
+/* Roles, scripts, grants after the first start. */
+struct seq_post_bootstrap {
+	struct co co;
+	struct pgctx *p;
+	int64_t (*lease_until)(void *arg);
+	void *arg;
+	/* private */
+	unsigned user;
+	bool custom;
+	struct seq_own own;
+};
+void seq_post_bootstrap_step(struct co *co);
+/* The server that runs may be one that an earlier worker was making: then its files are written as
+ * that worker did. */
+void bootstrap_recall(struct pgctx *p, const struct pg_files *files);
+/* The store names the cluster, or does not: a mark beside the data directory counts no more. */
+void bootstrap_published(struct pgctx *p, bool published);
+
+/* Remember what is being done with the data directory (enum pg_mark): durable when it is answered.
+ */
+void mark_data_dir(struct co *co, enum pg_mark mark);
+
+/* Before pg_basebackup, when the data directory is empty (clone_places.c). */
+struct seq_places {
+	struct co co;
+	struct pgctx *p;
+	struct pg_target source;
+	char system_id[32];	  /* of the cluster, "" = not known */
+	char wal_dir[LIMIT_PATH]; /* that it had; the configured one takes its place. "" = none */
+	bool wal_given;		  /* result: the configuration names this very directory */
+	struct buf mappings;	  /* result: options for pg_basebackup, each with its zero */
+	/* private */
+	bool known;
+	/* "PG_15_202209061", then locations here; and the same with those of the source. Each with
+	 * its zero. */
+	struct buf places, origins;
+	const char *taken;
+};
+void seq_places_step(struct co *co);
+void seq_places_done(struct seq_places *s);
+
+/* How far the job is, in the log, until the end is told. */
+void clone_progress_begin(struct pgctx *p, uint64_t job);
+void clone_progress_end(struct pgctx *p);
+
+struct seq_clone {
+	struct co co;
+	struct pgctx *p;
+	char system_id[32];	 /* of the cluster, "" = not known */
+	struct pg_target source; /* TARGET_NONE: methods that need no leader */
+	struct pg_target follow; /* whom to stream from afterwards */
+	bool from_leader;	 /* pg_basebackup only */
+	bool stop_first;	 /* reinit */
+	enum pg_role role;
+	enum pg_mark mark; /* of the directory while it is filled */
+	/* private */
+	size_t method, method_count;
+	int attempt;
+	bool use_basebackup, keep_data;
+	int32_t major; /* of pg_basebackup; 0 = not known */
+	struct seq_stop stop;
+	struct seq_start start;
+	struct seq_places places;
+	char wal_dir[LIMIT_PATH]; /* where the link pg_wal led */
+	char connstring[LIMIT_CONNINFO];
+};
+void seq_clone_step(struct co *co);
+
+/* 6.3: is a rewind needed? out_state: REWIND_NEED, NOT_NEED, or CHECK when it cannot be told (as
+ * numbers of the model). */
+struct seq_rewind_check {
+	struct co co;
+	struct pgctx *p;
+	struct pg_target leader;
+	const char *hostaddr; /* numeric */
+	/* local facts */
+	int64_t local_timeline;
+	uint64_t local_lsn;
+	bool in_recovery, was_shutdown;
+	bool was_twin; /* the check before found 3 */
+	int out_state; /* -1 cannot tell, 0 not needed, 1 needed, 3 needed, but pg_rewind cannot */
+	uint32_t segment; /* size of a WAL segment; 0 = not known */
+	int64_t leader_timeline;
+	uint64_t leader_lsn;
+	uint64_t fork; /* result: where the histories part; 0 = nowhere, or not known */
+	bool other_branch, leader_recovers;
+	bool fresh; /* not started since it was rewound or copied */
+	struct seq_same_wal wal;
+	struct buf leader_history; /* the caller ends it */
+	struct pgc repl;	   /* replication connection; the caller inits and ends it */
+};
+void seq_rewind_check_step(struct co *co);
+
+/* pg_rewind itself, until it ends for another reason than a segment that restore_command brings. */
+struct seq_rewind_run {
+	struct co co;
+	struct pgctx *p;
+	struct pg_target leader;
+	bool adopted;		      /* it runs already, begun by an earlier worker */
+	bool ran;		      /* result: it came to a verdict of its own */
+	bool touched;		      /* ... it may have changed the data directory */
+	bool unneeded, same_timeline; /* what it says of a run that had nothing to do */
+	/* private */
+	struct seq_setting setting;
+	bool good;
+	char restore[LIMIT_CONNINFO], missing[25], fetched_name[25], failure[480];
+	unsigned fetched;
+};
+void seq_rewind_run_step(struct co *co);
+
+/* Single-user crash recovery. The directory of a standby is marked before: it is good for pg_rewind
+ * only. */
+struct seq_crash {
+	struct co co;
+	struct pgctx *p;
+	/* private */
+	struct seq_archive archive;
+	struct seq_control control;
+	unsigned file;
+};
+void seq_crash_step(struct co *co);
+
+struct seq_rewind {
+	struct co co;
+	struct pgctx *p;
+	struct pg_target leader;
+	const char *hostaddr;
+	bool leader_checkpointed; /* its member key has no checkpoint_after_promote */
+	bool ready;		  /* false result: try again later, nothing was tried */
+	bool check_again; /* false result: the check (6.3) and pg_rewind do not agree (X76) */
+	/* private */
+	struct seq_stop stop;
+	struct seq_archive archive;
+	struct seq_control control;
+	struct seq_crash crash;
+	struct seq_rewind_run run;
+	bool remove_failed, marked, recovered;
+	char failure[480];
+};
+void seq_rewind_step(struct co *co);

@@ -1,0 +1,152 @@
+/* Sequences that change the local server: write its configuration, start, stop, restart, reload,
+ * follow, promote. Each is a struct that begins with struct co; see worker/base/coroutine.h. */
+#pragma once
+#include "worker/postgres/operations/controldata_job.h"
+#include "worker/postgres/operations/previous_worker.h"
+#include "worker/postgres/pgctx.h"
+#include "worker/postgres/operations/write_file.h"
+#include "worker/postgres/config/render.h"
+#include "worker/postgres/operations/socket_locks.h"
+#include "worker/postgres/config/settings_check.h"
+
+/* Write postgresql.conf, HBA, ident, passfile and signal files for a role and a target. Result true
+ * = written; `changed` tells whether postgresql.conf, HBA or ident are different now. */
+struct seq_render {
+	struct co co;
+	struct co writer; /* while nobody else writes */
+	struct pgctx *p;
+	enum pg_role role;
+	struct pg_target target;
+	bool new_program; /* PostgreSQL may have been updated: its settings are asked for again */
+	bool for_start;	  /* role not primary: pg_control's floor applies */
+	const struct pg_control *control;
+	bool changed, is_users;
+	struct render_texts texts;
+	struct seq_found found;
+	struct seq_put put;
+	struct seq_trial trial;
+	const char *signal_file;
+};
+void seq_render_step(struct co *co);
+
+struct seq_start {
+	struct co co;
+	struct pgctx *p;
+	enum pg_role role;
+	struct pg_target target;
+	int64_t timeout_ms;	/* 0 = pg_ctl_timeout, and then "still starting" is no failure */
+	int64_t lease_until_ms; /* role primary: the lease it rests on */
+	bool bootstrap;		/* state "starting after custom bootstrap" */
+	bool still_starting;	/* result: not failed, but not accepting either */
+	/* private */
+	struct seq_render render;
+	struct pg_files files;
+	struct seq_control control;
+	struct seq_sockets sockets;
+	int64_t until_ms;
+	uint64_t generation;
+	unsigned tries;
+};
+void seq_start_step(struct co *co);
+
+struct seq_stop {
+	struct co co;
+	struct pgctx *p;
+	enum pg_stop_mode mode;
+	bool checkpoint;
+	int64_t checkpoint_ms; /* how long it is waited for; 0 = timeout_ms, or an hour */
+	int64_t timeout_ms;    /* 0 = none */
+	bool no_callback;      /* within a restart */
+	/* Called once when pg_control says "shut down" (not: in recovery) while the postmaster
+	 * still runs. */
+	void (*on_shutdown)(struct seq_stop *s, uint64_t checkpoint_lsn, void *arg);
+	void *arg;
+	bool shutdown_seen;
+	uint64_t shutdown_lsn;
+	/* private */
+	bool had_postmaster, ordered;
+	struct seq_control control;
+	int64_t ordered_ms; /* to stop */
+};
+void seq_stop_step(struct co *co);
+
+/* Write recovery settings for a target; reload or start or restart. */
+struct seq_follow {
+	struct co co;
+	struct pgctx *p;
+	enum pg_role role;
+	struct pg_target target;
+	int64_t timeout_ms;
+	bool reload_only;
+	/* private */
+	bool change_role;
+	union {
+		struct seq_start start;
+		struct seq_stop stop;
+		struct seq_render render;
+	} u;
+};
+void seq_follow_step(struct co *co);
+
+/* X85: synchronous_standby_names as decided is in force. */
+struct seq_names {
+	struct co co;
+	struct pgctx *p;
+	int64_t asked_ms;
+};
+
+struct seq_promote {
+	struct co co;
+	struct pgctx *p;
+	/* The lease at the moment of asking; 0 = lost. */
+	int64_t (*lease_until)(void *arg);
+	void *arg;
+	int64_t wait_ms;    /* for "in production": loop_wait */
+	uint64_t lsn_limit; /* X44: not from past there; 0 = none */
+	int64_t taken_tli;  /* X80: highest number of a timeline that is known; 0 = none */
+	/* Tells the store which number is taken now; hands the ticket back with its answer. */
+	void (*claim)(struct co *co, uint32_t ticket, int64_t tli, void *arg);
+	bool refused_by_script; /* pre_promote said no */
+	bool unable;		/* X85: this member itself is why; another one may do better */
+	/* private */
+	struct seq_names names;
+	int64_t until_ms, asked_ms;
+	const char *missing;
+	char why[200];
+};
+void seq_promote_step(struct co *co);
+
+/* Rewrite configuration and reload; marks pending restarts. */
+struct seq_reload {
+	struct co co;
+	struct pgctx *p;
+	bool force; /* SIGHUP: reload even if nothing changed */
+	bool no_callback;
+	struct seq_render render;
+	/* private */
+	bool first; /* of this worker, for a server that it has not started */
+	int64_t signalled_ms;
+	unsigned tries;
+};
+void seq_reload_step(struct co *co);
+
+/* PostgreSQL accepts connections after a start: state, pending callback, copies of its
+ * configuration. By the start itself, or by whoever sees it when that did not wait so long (X77).
+ */
+void control_accepted(struct pgctx *p);
+/* One callback script: a new one ends the running one. */
+void control_callback(struct pgctx *p, const char *event, enum pg_role role);
+/* Calls fn once when no script runs any more. False: none does. */
+bool control_callbacks_await(struct pgctx *p, void (*fn)(void *arg), void *arg);
+/* Shell-split a command line into argv; false: unbalanced quotes or too long. */
+MUST_USE bool control_split(struct host_cmd *cmd, const char *text);
+
+/* ---- between the files of these sequences ---- */
+
+/* A script of the configuration; NULL = there is none. */
+const char *control_hook(const struct pgctx *p, const char *key);
+void control_hook_start(struct co *co, const char *key, const char *text, int64_t timeout_ms);
+static inline bool control_gone(const struct pgctx *p)
+{
+	return p->h->pg.state == PG_PROC_NONE;
+}

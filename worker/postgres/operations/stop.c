@@ -1,0 +1,120 @@
+/* The stop of the local server, which tells early when pg_control says "shut down". Worker process.
+ * See control.h. */
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/log.h"
+#include "common/core/files_msgs.h"
+#include "worker/postgres/operations/control.h"
+
+#define STOP_SOON_MS	  5
+#define STOP_SOON_FOR_MS  500
+#define CHECKPOINT_MAX_MS 3600000
+
+static void on_control(struct seq_stop *s)
+{
+	const struct pg_control *c = &s->control.files.control;
+	if (!c->valid || c->state != PG_DB_SHUTDOWNED || s->shutdown_seen)
+		return;
+	s->shutdown_seen = true;
+	s->shutdown_lsn = c->checkpoint_lsn;
+	if (!control_gone(s->p) && s->on_shutdown != NULL)
+		s->on_shutdown(s, s->shutdown_lsn, s->arg);
+}
+
+/* The answer of files; true: pg_controldata has to be asked as well. */
+static bool take_files(struct seq_stop *s)
+{
+	s->control.p = s->p;
+	memset(&s->control.files, 0, sizeof(s->control.files));
+	if (s->co.ok && s->co.data.len == sizeof(s->control.files))
+		memcpy(&s->control.files, s->co.data.data, sizeof(s->control.files));
+	return control_job_due(&s->control.files);
+}
+
+/* When is pg_control read again? Whoever waits for "shut down" in it waits for the next leader: a
+ * server with nothing left to write says so within milliseconds, and ends much later. */
+static int64_t next_look_ms(const struct seq_stop *s)
+{
+	int64_t now_ms = clock_boot_ms();
+	bool soon = s->on_shutdown != NULL && !s->shutdown_seen &&
+		    now_ms - s->ordered_ms < STOP_SOON_FOR_MS;
+	return now_ms + (!s->ordered ? 1000 : soon ? STOP_SOON_MS : 100);
+}
+
+static int64_t checkpoint_ms(const struct seq_stop *s)
+{
+	return s->checkpoint_ms != 0 ? s->checkpoint_ms
+	       : s->timeout_ms != 0  ? s->timeout_ms
+				     : CHECKPOINT_MAX_MS;
+}
+
+void seq_stop_step(struct co *co)
+{
+	struct seq_stop *s = (struct seq_stop *)co;
+	struct pgctx *p = s->p;
+	CO_BEGIN(co);
+	s->shutdown_seen = false;
+	if (control_gone(p)) {
+		pgctx_set_state(p, PG_STATE_STOPPED);
+		CO_RETURN(co, true, "not running");
+	}
+	if (s->checkpoint && s->mode < PG_STOP_IMMEDIATE && p->state != PG_STATE_STARTING) {
+		/* A stop after a checkpoint has little left to write: the outage is shorter. */
+		pgctx_params_local(p, &p->sql, "0");
+		co_sql(co, &p->sql, "CHECKPOINT", NULL, 0, checkpoint_ms(s));
+		CO_WAIT(co);
+		if (!co->ok)
+			log_warning("checkpoint before the stop: %s", co->note);
+	}
+	pgctx_set_state(p, PG_STATE_STOPPING);
+	if (control_hook(p, "before_stop") != NULL && s->mode < PG_STOP_IMMEDIATE) {
+		control_hook_start(
+			co, "before_stop", control_hook(p, "before_stop"), p->set->ttl_ms);
+		CO_WAIT(co);
+		if (!co->ok)
+			log_warning("before_stop: %s", co->note);
+	}
+	/* The connections of our own would hold back a smart stop. */
+	pgc_close(&p->sql);
+	s->ordered = false;
+	while (!control_gone(p)) {
+		/* A supervisor that was stopped refuses what has become too old meanwhile: nobody
+		 * stops PostgreSQL then unless the order is given again. */
+		if (!s->ordered) {
+			co_pg_stop(co, s->mode, s->timeout_ms);
+			CO_WAIT(co);
+			s->ordered = co->ok;
+			s->ordered_ms = clock_boot_ms();
+			if (control_gone(p))
+				break;
+			if (!s->ordered)
+				log_warning("stop order: %s (asked again)", co->note);
+		}
+		co_files(co, FILES_PROBE, 0, 0, 0, NULL, 0, 1000);
+		CO_WAIT(co);
+		if (take_files(s)) {
+			co_call(co, &s->control.co, seq_control_step);
+			CO_WAIT(co);
+		}
+		on_control(s);
+		if (control_gone(p))
+			break;
+		co_wait_pg(co, next_look_ms(s));
+		CO_WAIT(co);
+	}
+	/* The last word of pg_control, for whoever asked for it. */
+	if (!s->shutdown_seen) {
+		co_files(co, FILES_PROBE, 0, 0, 0, NULL, 0, 5000);
+		CO_WAIT(co);
+		if (take_files(s)) {
+			co_call(co, &s->control.co, seq_control_step);
+			CO_WAIT(co);
+		}
+		on_control(s);
+	}
+	pgctx_set_state(p, PG_STATE_STOPPED);
+	if (!s->no_callback)
+		control_callback(p, "on_stop", p->role);
+	CO_END(co);
+}

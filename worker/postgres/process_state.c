@@ -1,0 +1,122 @@
+/* See process_state.h. */
+#include "worker/postgres/process_state.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "common/core/str.h"
+
+static ssize_t read_text(const char *path, char *buf, size_t size)
+{
+	int fd = open(path, O_RDONLY | O_CLOEXEC);
+	if (fd < 0)
+		return -1;
+	ssize_t n = read(fd, buf, size - 1);
+	int e = errno;
+	close(fd);
+	errno = e;
+	buf[n > 0 ? n : 0] = '\0';
+	return n;
+}
+
+/* What follows the name, which may have blanks and parentheses; NULL: nothing is told. */
+static const char *stat_peek(pid_t pid, char *buf, size_t size)
+{
+	char path[40];
+	snprintf(path, sizeof(path), "/proc/%d/stat", (int)pid);
+	return read_text(path, buf, size) > 0 ? strrchr(buf, ')') : NULL;
+}
+
+/* State, and the processor time as far as stat tells it. */
+static bool read_stat(pid_t pid, char *out_state, int64_t *out_us)
+{
+	char buf[1024];
+	unsigned long long user = 0, system = 0;
+	const char *p = stat_peek(pid, buf, sizeof(buf));
+	if (p == NULL || sscanf(p, ") %c %*d %*d %*d %*d %*d %*u %*u %*u %*u %*u %llu %llu",
+				 out_state, &user, &system) != 3)
+		return false;
+	*out_us = (int64_t)(user + system) * 1000000 / sysconf(_SC_CLK_TCK);
+	return true;
+}
+
+/* Finer than a hundredth of a second, where the kernel keeps it. */
+static void read_time(pid_t pid, int64_t *us)
+{
+	char path[40], buf[128];
+	snprintf(path, sizeof(path), "/proc/%d/schedstat", (int)pid);
+	if (read_text(path, buf, sizeof(buf)) > 0)
+		*us = (int64_t)(strtoull(buf, NULL, 10) / 1000);
+}
+
+static void add(pid_t pid, bool is_root, struct pulse_look *out)
+{
+	char state;
+	int64_t us;
+	if (!read_stat(pid, &state, &us)) {
+		/* A child may end at any moment: the next look finds less time in the sum. */
+		out->told = out->told && !is_root && (errno == ENOENT || errno == ESRCH);
+		return;
+	}
+	if (state == 'Z' || state == 'X') {
+		out->told = out->told && !is_root;
+		return;
+	}
+	read_time(pid, &us);
+	out->processes++;
+	out->worked_us += us;
+	out->running += state == 'R';
+	out->waiting += state == 'D';
+	bool stopped = state == 'T' || state == 't';
+	out->stopped += stopped;
+	out->deaf |= is_root && stopped;
+}
+
+void look_at(pid_t postmaster, struct pulse_look *out)
+{
+	char path[64], buf[4096];
+	long number = 0;
+	ssize_t n;
+	out->told = postmaster > 1;
+	if (!out->told)
+		return;
+	add(postmaster, true, out);
+	snprintf(path, sizeof(path), "/proc/%d/task/%d/children", (int)postmaster, (int)postmaster);
+	int fd = open(path, O_RDONLY | O_CLOEXEC);
+	if (fd < 0) {
+		out->told = false;
+		return;
+	}
+	while ((n = read(fd, buf, sizeof(buf))) > 0) {
+		for (ssize_t i = 0; i < n; i++) {
+			if (buf[i] >= '0' && buf[i] <= '9') {
+				number = number * 10 + (buf[i] - '0');
+			} else if (number > 0) {
+				add((pid_t)number, false, out);
+				number = 0;
+			}
+		}
+	}
+	out->told = out->told && n == 0 && out->processes > 1;
+	close(fd);
+}
+
+bool look_stopped(struct look_file *f, pid_t pid)
+{
+	char text[80]; /* the state follows number and name */
+	if (f->pid != pid) {
+		if (f->pid != 0)
+			close(f->fd);
+		snprintf(text, sizeof(text), "/proc/%d/stat", (int)pid);
+		f->fd = pid > 1 ? open(text, O_RDONLY | O_CLOEXEC) : -1;
+		f->pid = f->fd >= 0 ? pid : 0;
+	}
+	ssize_t n = f->pid != 0 ? pread(f->fd, text, sizeof(text) - 1, 0) : 0;
+	text[n > 0 ? n : 0] = '\0';
+	const char *p = strrchr(text, ')');
+	return p != NULL && (str_starts(p, ") T") || str_starts(p, ") t"));
+}

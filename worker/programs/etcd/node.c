@@ -1,0 +1,414 @@
+/* The steps of a node: configuration, certificates, etcd with data, without data, with a majority
+ * or not. pgregent-store process. See node.h. */
+#include "worker/programs/etcd/node.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/random.h>
+#include <sys/signalfd.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "common/core/clock.h"
+#include "common/core/log.h"
+#include "common/core/str.h"
+#include "common/ext/json.h"
+#include "worker/programs/etcd/state_files.h"
+#include "worker/programs/etcd/certificates.h"
+
+#define STEP_MS 1000
+#define REST_MS 10000
+#define END_MS	2500 /* for etcd to end in order; the supervisor gives us 3 s */
+
+void node_says(struct node *n, enum log_level level, const char *fmt, ...)
+{
+	char text[sizeof(n->said)];
+	va_list ap;
+	va_start(ap, fmt);
+	vsnprintf(text, sizeof(text), fmt, ap);
+	va_end(ap);
+	if (strcmp(text, n->said) != 0)
+		log_line(level, "%s", text);
+	memcpy(n->said, text, sizeof(n->said));
+}
+
+/* ---- configuration ---- */
+
+/* Which key says that the PostgreSQL of this node leads. */
+static void read_member(const json_t *tree, struct node *n)
+{
+	const char *name = json_path_str(tree, "name"), *space = json_path_str(tree, "namespace"),
+		   *scope = json_path_str(tree, "scope");
+	struct dcs_config cfg = { .citus_group = -1 };
+	struct err err = ERR_INIT;
+	char prefix[3 * LIMIT_NAME];
+	bool known = json_path_str(tree, "postgresql.data_dir") != NULL && name != NULL &&
+		     scope != NULL && str_copy(cfg.scope, sizeof(cfg.scope), scope) &&
+		     str_copy(cfg.namespace_, sizeof(cfg.namespace_),
+			     space != NULL ? space : "service") &&
+		     dcs_prefix(&cfg, prefix, sizeof(prefix), &err) == ERR_OK &&
+		     str_format(n->leader_key, sizeof(n->leader_key), "%sleader", prefix);
+	if (!known || !str_copy(n->name, sizeof(n->name), name))
+		n->name[0] = '\0';
+}
+
+static enum err_code take_tree(struct node *n, const json_t *tree, struct raft_settings *out,
+	char scope[static LIMIT_NAME], struct err *err)
+{
+	const char *s = json_path_str(tree, "scope");
+	const json_t *section = json_object_get(tree, "raft");
+	read_member(tree, n);
+	if (str_eq_nocase(json_path_str(tree, "log.level"), "DEBUG"))
+		log_set_level(LOG_DEBUG);
+	if (s == NULL || !str_copy(scope, LIMIT_NAME, s))
+		return err_set(err, ERR_INVAL, 0, "scope is not defined.");
+	if (!json_is_object(section))
+		return err_set(err, ERR_INVAL, 0, "there is no section raft");
+	return raft_read(out, section, err);
+}
+
+static enum err_code read_config(
+	struct node *n, struct raft_settings *out, char scope[static LIMIT_NAME], struct err *err)
+{
+	struct local_config c;
+	struct err why = ERR_INIT;
+	enum err_code rc = local_load(&c, n->config, err);
+	if (rc == ERR_OK) {
+		local_fit(&c, NULL);
+		rc = take_tree(n, c.tree, out, scope, err);
+	}
+	/* As the worker does it: a typo that waits in the file, or another store there, is for the
+	 * next start of the agent, and must not cost a vote before. */
+	if (rc != ERR_OK && n->run_dir != NULL && local_restore(&c, n->run_dir, &why) == ERR_OK &&
+		take_tree(n, c.tree, out, scope, &why) == ERR_OK) {
+		log_error("%s; the configuration in force goes on", err->text);
+		rc = ERR_OK;
+	}
+	local_done(&c);
+	return rc;
+}
+
+enum err_code node_read(struct node *n, struct err *err)
+{
+	return read_config(n, &n->set, n->scope, err);
+}
+
+static void say_what_it_is(const struct node *n)
+{
+	if (access(n->set.journal, F_OK) == 0)
+		log_warning("%s is of Patroni's own raft, which speaks another protocol: its "
+			    "members cannot belong to this store, and its keys are not carried "
+			    "over. See docs/migrate.md",
+			n->set.journal);
+	if (n->set.self.text[0] == '\0')
+		log_info("no raft.self_addr: this node has no vote and asks the others");
+	else if (n->set.partner_count == 0)
+		log_warning("a store of one node: it is gone with this machine");
+	else if (n->set.partner_count == 1)
+		log_warning("two nodes alone cannot fail over: when one is away, the other has no "
+			    "majority. Run the third vote on any small machine: pgregent --witness "
+			    "CONFIG");
+}
+
+static const char other_node[] =
+	"scope, raft.self_addr, bind_addr and data_dir are read at the start of the agent only";
+
+static bool is_same_node(const struct node *n, const struct raft_settings *s, const char *scope)
+{
+	return strcmp(n->set.self.text, s->self.text) == 0 &&
+	       strcmp(n->set.bind.text, s->bind.text) == 0 && strcmp(n->set.dir, s->dir) == 0 &&
+	       strcmp(n->scope, scope) == 0;
+}
+
+/* Partners are taken over as they are; etcd starts anew when its password has changed. */
+static void reload(struct node *n)
+{
+	struct raft_settings next;
+	char scope[LIMIT_NAME];
+	struct err err = ERR_INIT;
+	bool changed = false;
+	n->reload = false;
+	if (read_config(n, &next, scope, &err) != ERR_OK) {
+		log_error("%s: the configuration in force stays", err.text);
+		return;
+	}
+	if (!is_same_node(n, &next, scope)) {
+		log_error("%s", other_node);
+		return;
+	}
+	/* Whatever is in force: after an upgrade or a full disk the files may be of another
+	 * password than it. */
+	if (identity_write(&next, n->scope, &changed, &err) != ERR_OK) {
+		log_error("%s: not reloaded", err.text);
+		return;
+	}
+	if (!changed && memcmp(&next, &n->set, sizeof(next)) == 0)
+		return;
+	n->set = next;
+	partners_forget(n);
+	log_info("reloaded%s", changed ? ", with another password" : "");
+	greeter_close(n);
+	if (changed && n->etcd.pid != 0) {
+		n->wanted_end = true;
+		etcd_stop(&n->etcd, SIGTERM);
+	}
+	n->care_ms = 0;
+}
+
+/* ---- processes ---- */
+
+static void reap(struct node *n)
+{
+	int status;
+	pid_t pid;
+	n->reap = false;
+	while ((pid = waitpid(-1, &status, WNOHANG)) > 0) {
+		if (pid == n->etcd.pid) {
+			etcd_ended(&n->etcd, status, n->wanted_end);
+			n->wanted_end = false;
+			n->care_ms = 0;
+		} else if (!greeter_reaped(n, pid)) {
+			log_debug("orphan reaped pid=%d", pid);
+		}
+	}
+}
+
+static void on_signal(struct loop *l, int fd, short revents, void *arg)
+{
+	struct node *n = arg;
+	struct signalfd_siginfo info;
+	(void)l;
+	(void)revents;
+	while (read(fd, &info, sizeof(info)) == (ssize_t)sizeof(info)) {
+		n->stop |= info.ssi_signo == SIGTERM || info.ssi_signo == SIGINT;
+		n->reload |= info.ssi_signo == SIGHUP;
+		n->reap |= info.ssi_signo == SIGCHLD;
+		n->renew |= info.ssi_signo == SIGUSR2;
+	}
+}
+
+static enum err_code open_signals(struct node *n, struct err *err)
+{
+	static const int taken[] = { SIGTERM, SIGINT, SIGHUP, SIGCHLD, SIGUSR1, SIGUSR2 };
+	sigset_t set;
+	sigemptyset(&set);
+	for (unsigned i = 0; i < ARRAY_LEN(taken); i++)
+		sigaddset(&set, taken[i]);
+	signal(SIGPIPE, SIG_IGN);
+	if (sigprocmask(SIG_SETMASK, &set, NULL) < 0)
+		return err_set(err, ERR_SYS, errno, "sigprocmask");
+	n->signal_fd = signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
+	if (n->signal_fd < 0)
+		return err_set(err, ERR_SYS, errno, "signalfd");
+	return loop_fd_set(&n->loop, n->signal_fd, POLLIN, on_signal, n, err);
+}
+
+/* ---- an upgrade: the new program goes on with the etcd of the old one ---- */
+
+#define ADOPT "PGREGENT_STORE_ADOPT" /* pid and descriptor */
+
+/* The next program reads the configuration anew. With one that is refused it would end, and etcd
+ * with it; with another self_addr it would care for an etcd that is not there. */
+static bool may_renew(struct node *n)
+{
+	struct raft_settings next;
+	char scope[LIMIT_NAME];
+	struct err err = ERR_INIT;
+	if (read_config(n, &next, scope, &err) != ERR_OK)
+		log_error("%s: the program before the upgrade goes on", err.text);
+	else if (!is_same_node(n, &next, scope))
+		log_error("%s: the program before the upgrade goes on", other_node);
+	else
+		return true;
+	return false;
+}
+
+static void renew(struct node *n)
+{
+	char path[LIMIT_PATH], text[40];
+	static const char deleted[] = " (deleted)";
+	n->renew = false;
+	if (!may_renew(n))
+		return;
+	ssize_t len = readlink("/proc/self/exe", path, sizeof(path) - 1);
+	path[len > 0 ? len : 0] = '\0';
+	if (str_ends(path, deleted))
+		path[strlen(path) - strlen(deleted)] = '\0';
+	if (n->etcd.pid != 0 && n->etcd.out_fd >= 0 &&
+		str_format(text, sizeof(text), "%d %d", n->etcd.pid, n->etcd.out_fd) &&
+		setenv(ADOPT, text, 1) == 0 && fcntl(n->etcd.out_fd, F_SETFD, 0) < 0)
+		return;
+	log_info("executing %s", path);
+	execv(path, n->argv);
+	log_error("%s: %s", path, strerror(errno));
+	unsetenv(ADOPT);
+}
+
+static enum err_code adopt(struct node *n, struct err *err)
+{
+	int pid = 0, fd = -1;
+	const char *text = getenv(ADOPT);
+	if (text == NULL || sscanf(text, "%d %d", &pid, &fd) != 2)
+		return ERR_OK;
+	unsetenv(ADOPT);
+	return etcd_adopt(&n->etcd, pid, fd, err);
+}
+
+/* ---- steps ---- */
+
+static void start_with_data(struct node *n)
+{
+	struct err err = ERR_INIT;
+	AUTO(buf) members = BUF_INIT(16384);
+	bool alone = n->alone = files_recovery_wanted(&n->set);
+	greeter_close(n);
+	etcd_all_members(&n->set, &members);
+	if (alone)
+		log_warning("as ordered, the store goes on with the data of this node and without "
+			    "its other members; they come back by themselves");
+	if (etcd_start(&n->etcd, &n->set, n->scope, alone ? ETCD_ALONE : ETCD_GOES_ON,
+		    buf_str(&members), &err) == ERR_OK)
+		return;
+	node_waits(n, "%s", err.text);
+	n->etcd.next_start_ms = clock_boot_ms() + STEP_MS;
+}
+
+/* Taken out by the others, as the configuration wants it or because its data seemed lost. Nothing
+ * is in them that the others do not have. */
+static void leave_old_data(struct node *n)
+{
+	struct err err = ERR_INIT;
+	log_warning("the others have taken this node out of the store: its old data are put aside");
+	if (files_put_aside(&n->set, &err) != ERR_OK)
+		node_waits(n, "%s", err.text);
+	else
+		n->etcd.removed = false;
+	n->etcd.next_start_ms = clock_boot_ms() + STEP_MS;
+}
+
+static void step(struct node *n)
+{
+	if (n->reap)
+		reap(n);
+	if (n->reload)
+		reload(n);
+	if (n->renew)
+		renew(n);
+	if (n->set.self.text[0] == '\0')
+		return;
+	if (n->etcd.pid != 0) {
+		if (files_recovery_wanted(&n->set) && !n->wanted_end && !n->alone) {
+			n->wanted_end = n->alone = true;
+			etcd_stop(&n->etcd, SIGKILL);
+			return;
+		}
+		care_step(n);
+		return;
+	}
+	if (clock_boot_ms() < n->etcd.next_start_ms)
+		return;
+	struct err err = ERR_INIT;
+	bool has_data;
+	if (n->etcd.removed)
+		leave_old_data(n);
+	else if (etcd_has_data(&n->set, &has_data, &err) != ERR_OK)
+		node_waits(n, "%s: this node keeps its vote, and starts when it can be read",
+			err.text);
+	else if (has_data)
+		start_with_data(n);
+	else
+		forming_step(n);
+}
+
+static void end(struct node *n)
+{
+	struct err err = ERR_INIT;
+	int64_t until_ms = clock_boot_ms() + END_MS;
+	n->wanted_end = true;
+	greeter_close(n);
+	etcd_stop(&n->etcd, SIGTERM);
+	while (n->etcd.pid != 0) {
+		if (clock_boot_ms() >= until_ms)
+			etcd_stop(&n->etcd, SIGKILL);
+		if (loop_turn(&n->loop, 100, &err) != ERR_OK)
+			return;
+		reap(n);
+	}
+}
+
+static int wait_ms(const struct node *n)
+{
+	if (n->reap || n->reload || n->renew || n->stop)
+		return 0;
+	if (n->set.self.text[0] == '\0')
+		return -1;
+	int64_t now_ms = clock_boot_ms();
+	int64_t at_ms = n->etcd.pid != 0 ? n->care_ms : n->etcd.next_start_ms;
+	int64_t left = at_ms > now_ms ? at_ms - now_ms : 0;
+	/* Without etcd, the partners are asked once a second. */
+	if (n->etcd.pid == 0 && left == 0)
+		left = STEP_MS;
+	return (int)(left < REST_MS ? left : REST_MS);
+}
+
+static bool name_process(struct node *n)
+{
+	unsigned long long number;
+	return getrandom(&number, sizeof(number), 0) == (ssize_t)sizeof(number) &&
+	       str_format(n->id, sizeof(n->id), "%016llx", number);
+}
+
+/* Before anything is written there. Whoever started this process starts it again. Data that cannot
+ * be read are data, and told of later. */
+static enum err_code need_disk(const struct raft_settings *s, struct err *err)
+{
+	struct err unread = ERR_INIT;
+	bool has_data = false;
+	if (s->self.text[0] == '\0' || etcd_has_data(s, &has_data, &unread) != ERR_OK || has_data)
+		return ERR_OK;
+	return files_mounted(s, "/etc/fstab", "/proc/self/mounts", err);
+}
+
+enum err_code node_run(struct node *n, struct err *err)
+{
+	bool changed = false;
+	alive_say(ALIVE_S);
+	loop_init(&n->loop);
+	etcd_init(&n->etcd, &n->loop);
+	n->greeter.fd = -1;
+	enum err_code rc =
+		name_process(n) ? node_read(n, err) : err_set(err, ERR_SYS, errno, "getrandom");
+	if (rc == ERR_OK)
+		rc = need_disk(&n->set, err);
+	/* After an upgrade they are there, and are in use. */
+	if (rc == ERR_OK && getenv(ADOPT) == NULL)
+		rc = identity_write(&n->set, n->scope, &changed, err);
+	/* Clients without a vote have nothing but certificates there, and may share them. */
+	if (rc == ERR_OK && n->set.self.text[0] != '\0')
+		rc = files_lock(&n->set, err);
+	if (rc == ERR_OK && n->set.self.text[0] != '\0')
+		rc = etcd_find(&n->etcd, err);
+	if (rc == ERR_OK)
+		rc = open_signals(n, err);
+	if (rc == ERR_OK)
+		rc = adopt(n, err);
+	if (rc == ERR_OK)
+		rc = http_new(&n->http, &n->loop, err);
+	if (rc != ERR_OK)
+		return rc;
+	say_what_it_is(n);
+	while (!n->stop) {
+		step(n);
+		int wait = wait_ms(n);
+		alive_say(wait >= 0 ? ALIVE_S : 0);
+		if (loop_turn(&n->loop, wait, err) != ERR_OK)
+			return err->code;
+	}
+	end(n);
+	return ERR_OK;
+}

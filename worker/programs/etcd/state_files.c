@@ -1,0 +1,179 @@
+/* See state_files.h. pgregent-store process, and its command --recover-store. */
+#include "worker/programs/etcd/state_files.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <ftw.h>
+#include <mntent.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "worker/programs/etcd/process.h"
+
+#define LOCK_WAIT_MS	5000
+#define RECOVER_WAIT_MS 60000
+
+static void pause_ms(int ms)
+{
+	struct timespec ts = { .tv_nsec = (long)ms * 1000000 };
+	nanosleep(&ts, NULL);
+}
+
+enum err_code files_lock(const struct raft_settings *s, struct err *err)
+{
+	char path[LIMIT_PATH];
+	struct flock l = { .l_type = F_WRLCK, .l_whence = SEEK_SET };
+	if (!raft_file(s, "lock", path, sizeof(path)))
+		return err_set(err, ERR_LIMIT, 0, "raft.data_dir is too long");
+	int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+	if (fd < 0)
+		return err_set(err, ERR_SYS, errno, "%s", path);
+	int64_t until_ms = clock_boot_ms() + LOCK_WAIT_MS;
+	while (fcntl(fd, F_SETLK, &l) < 0) {
+		if (clock_boot_ms() >= until_ms)
+			return err_set(err, ERR_CONFLICT, errno,
+				"another pgregent-store runs on %s", s->dir);
+		pause_ms(50);
+	}
+	return ERR_OK; /* until this process ends */
+}
+
+/* Without slashes at its end, which fstab may have. */
+static size_t dir_len(const char *dir)
+{
+	size_t n = strlen(dir);
+	while (n > 1 && dir[n - 1] == '/')
+		n--;
+	return n;
+}
+
+static bool is_mounted(const char *mounts, const char *dir)
+{
+	size_t n = dir_len(dir);
+	bool found = false;
+	char text[4 * LIMIT_PATH];
+	struct mntent m;
+	FILE *f = setmntent(mounts, "re");
+	while (f != NULL && !found && getmntent_r(f, &m, text, sizeof(text)) != NULL)
+		found = strlen(m.mnt_dir) == n && memcmp(m.mnt_dir, dir, n) == 0;
+	if (f != NULL)
+		endmntent(f);
+	return found || f == NULL; /* without /proc nobody can tell */
+}
+
+/* The root is always there, and not always in the list. */
+static bool is_above(const char *dir, const char *path)
+{
+	size_t n = dir_len(dir);
+	return dir[0] == '/' && n > 1 && strncmp(path, dir, n) == 0 && path[n] == '/';
+}
+
+enum err_code files_mounted(
+	const struct raft_settings *s, const char *fstab, const char *mounts, struct err *err)
+{
+	enum err_code rc = ERR_OK;
+	char text[4 * LIMIT_PATH];
+	struct mntent m;
+	FILE *f = setmntent(fstab, "re");
+	while (f != NULL && rc == ERR_OK && getmntent_r(f, &m, text, sizeof(text)) != NULL) {
+		if (is_above(m.mnt_dir, s->dir) && hasmntopt(&m, MNTOPT_NOAUTO) == NULL &&
+			!is_mounted(mounts, m.mnt_dir))
+			rc = err_set(err, ERR_STATE, 0,
+				"%s is not mounted yet, as %s wants it, and %s has no data of the "
+				"store: it does not begin on what is below",
+				m.mnt_dir, fstab, s->dir);
+	}
+	if (f != NULL)
+		endmntent(f);
+	return rc;
+}
+
+static int remove_one(const char *path, const struct stat *st, int type, struct FTW *ftw)
+{
+	(void)st;
+	(void)type;
+	(void)ftw;
+	return remove(path);
+}
+
+enum err_code files_put_aside(const struct raft_settings *s, struct err *err)
+{
+	char data[LIMIT_PATH], aside[LIMIT_PATH];
+	if (!raft_file(s, "data", data, sizeof(data)) ||
+		!raft_file(s, "data.removed", aside, sizeof(aside)))
+		return err_set(err, ERR_LIMIT, 0, "raft.data_dir is too long");
+	(void)nftw(aside, remove_one, 16, FTW_DEPTH | FTW_PHYS);
+	if (rename(data, aside) < 0 && errno != ENOENT)
+		return err_set(err, ERR_SYS, errno, "%s", data);
+	return ERR_OK;
+}
+
+bool files_recovery_wanted(const struct raft_settings *s)
+{
+	char path[LIMIT_PATH];
+	return raft_file(s, "recover", path, sizeof(path)) && access(path, F_OK) == 0;
+}
+
+void files_recovery_done(const struct raft_settings *s)
+{
+	char path[LIMIT_PATH];
+	if (raft_file(s, "recover", path, sizeof(path)))
+		(void)unlink(path);
+}
+
+int files_recover(const struct raft_settings *s)
+{
+	char path[LIMIT_PATH];
+	struct flock l = { .l_type = F_WRLCK, .l_whence = SEEK_SET };
+	struct err err = ERR_INIT;
+	bool there;
+	if (etcd_has_data(s, &there, &err) != ERR_OK) {
+		fprintf(stderr, "pgregent: %s\n", err.text);
+		return 1;
+	}
+	if (!there) {
+		fprintf(stderr,
+			"pgregent: this node has no data of the store in %s: run the command on "
+			"one "
+			"that has\n",
+			s->dir);
+		return 1;
+	}
+	if (!raft_file(s, "recover", path, sizeof(path)))
+		return 1;
+	int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+	if (fd < 0) {
+		fprintf(stderr, "pgregent: %s: %s\n", path, strerror(errno));
+		return 1;
+	}
+	close(fd);
+	if (!raft_file(s, "lock", path, sizeof(path)))
+		return 1;
+	fd = open(path, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
+	if (fd < 0 || fcntl(fd, F_GETLK, &l) < 0 || l.l_type == F_UNLCK) {
+		printf("The agent of this node does not run: its next start goes on with these "
+		       "data "
+		       "and without the members that are lost.\n");
+		return 0;
+	}
+	if (l.l_pid > 0) /* 0: it runs in another container, and looks by itself */
+		kill(l.l_pid, SIGUSR1);
+	for (int64_t until_ms = clock_boot_ms() + RECOVER_WAIT_MS; files_recovery_wanted(s);
+		pause_ms(100)) {
+		if (clock_boot_ms() >= until_ms) {
+			fprintf(stderr,
+				"pgregent: the store does not answer after %d s; its log says "
+				"why\n",
+				RECOVER_WAIT_MS / 1000);
+			return 1;
+		}
+	}
+	printf("The store answers again. Lost members come back by themselves when their machines "
+	       "do.\n");
+	return 0;
+}
