@@ -12,7 +12,11 @@ PKG      := pkg-config
 PACKAGES := jansson yaml-0.1 libcurl libcares libpq libmicrohttpd gnutls libcap
 SAN      ?= 0
 
-ifeq ($(SAN),1)
+ifeq ($(COVERAGE),1)
+B        := build/coverage
+OPT      := -O0 --coverage
+LINKOPT  := --coverage
+else ifeq ($(SAN),1)
 B        := build/san
 # What the tests run has no warnings. A build for use meets newer compilers and libraries, which have other ones.
 OPT      := -Werror -O1 -g -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer
@@ -148,7 +152,7 @@ clean: ## remove build/
 
 help: ## this list
 	@awk '/^## / {printf "%s%s\n", n++ ? "\n" : "", substr($$0, 4)} /^[a-z-]+:.* ## / {what = $$0; sub(/.* ## /, "", what); \
-		sub(/:.*/, ""); printf "  %-22s%s\n", $$0, what}' $(filter-out %.d,$(MAKEFILE_LIST))
+		sub(/:.*/, ""); printf "  %-24s%s\n", $$0, what}' $(filter-out %.d,$(MAKEFILE_LIST))
 
 .PHONY: all demo install install-programs deb clean help packages
 

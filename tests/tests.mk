@@ -1,5 +1,4 @@
-# Test targets. `make test` is the one that README and CI name: it installs what it needs, builds with
-# sanitizers, runs unit, simulator and integration tests, and ends with "N passed, N failed".
+# Test targets, included by the Makefile. tests/README.md says what is where.
 
 include tests/fetch/fetch.mk
 
@@ -24,13 +23,24 @@ SIM_BIN := $(B)/tests/sim/sim
 $(SIM_BIN): $(call obj,$(wildcard tests/sim/*.c) common/dcs/versions.c) $(HA_A) $(FENCE_A) $(MODEL_A) $(CORE_A)
 	$(call link,$^,-lm)
 
-deps-install:
+## Tests in tiers; each ends with "N passed, N failed, N skipped"
+check: ## 1 minute after a build: unit tests, simulator scenarios and corpus, layering
+	@tests/run/tier.sh check
+test: deps-install ## 15 minutes: also lint, fuzzer corpus, and every feature and DCS on real servers
+	@tests/run/tier.sh test
+test-full: deps-install ## 1 hour: also all integration tests, more seeds and a deeper search
+	@tests/run/tier.sh full
+test-nightly: deps-install ## hours: also all versions, every DCS, new seeds, mutations, fuzzing, chaos
+	@tests/run/tier.sh nightly
+coverage: deps-install ## line coverage by folder; FULL=1 with all integration tests
+	@tests/run/coverage.sh
+.PHONY: check test test-full test-nightly coverage pages integration-stores integration-stores-all
+
+## Single suites
+deps-install: ## install the Debian packages that the tests need
 	@tests/deps-install.sh
 
-test: deps-install
-	@tests/run/tier.sh
-
-unit:
+unit: ## unit tests
 	@$(MAKE) --no-print-directory SAN=1 unit-run
 unit-run: all $(UNIT_BIN)
 	@tests/run/unit.sh $(UNIT_BIN)
@@ -43,27 +53,28 @@ $(B)/tests/integration/tools/stallfs: LIBS_EXT += $(call pkg,--libs fuse3)
 sim-bin: $(SIM_BIN)
 
 SEED ?=
-sim:
+sim: ## the simulator; SEED=n V=1 replays one history
 	@$(MAKE) --no-print-directory SAN=0 sim-run
 sim-run: $(SIM_BIN)
-	@if [ -n "$(SIM_BIN)" ]; then $(SIM_BIN) $(if $(SEED),--seed $(SEED) $(if $(SCENARIO),--scenario tests/sim/scenarios/$(SCENARIO)) $(if $(V),-v),--short $(if $(FROM),--from $(FROM),$(if $(FRESH),--fresh))); fi
+	@$(SIM_BIN) $(if $(SEED),--seed $(SEED) $(if $(SCENARIO),--scenario tests/sim/scenarios/$(SCENARIO)) $(if $(V),-v),\
+		--short $(if $(SEEDS),--seeds $(SEEDS)) $(if $(FROM),--from $(FROM),$(if $(FRESH),--fresh)))
 N ?= 10000
 FROM ?=
-sim-long: 
+sim-long: ## N histories, from seed FROM on
 	@$(MAKE) --no-print-directory SAN=0 $(SIM_BIN:build/san/%=build/release/%)
 	@$(SIM_BIN) --long $(N) $(if $(FROM),--from $(FROM))
 
 # Scenarios, corpus and fresh histories of every profile; fails also when a rule of the table never decided.
-sim-nightly:
+sim-nightly: ## N new histories of every profile
 	@$(MAKE) --no-print-directory SAN=0 sim-bin
 	@nice -n 19 build/release/tests/sim/sim --nightly $(N) --from $(if $(FROM),$(FROM),$$(date +%s)000)
 
-sim-mutations:
+sim-mutations: ## break each HA rule, and see whether the simulator notices
 	@$(MAKE) --no-print-directory SAN=0 sim-bin
 	@tests/sim/mutations.sh $(N_HISTORIES)
 
 # The life of a cluster on each version; VERSIONS="17" and ETCDS="" for some of them.
-integration-versions:
+integration-versions: ## a cluster on other versions of PostgreSQL and etcd; VERSIONS="17"
 	@$(MAKE) --no-print-directory SAN=1 all integration-bins $(VERSIONS:%=$(DEBS)/pg%.ready) $(ETCDS:%=$(DEBS)/etcd%.ready)
 	@PGREGENT_PG_VERSIONS="$(VERSIONS)" tests/run/integration.sh test_versions
 	@set -e; for e in $(ETCDS); do PGREGENT_ETCD_BIN=$(CURDIR)/$(DEBS)/etcd$$e/usr/bin \
@@ -74,34 +85,41 @@ ON_STORES := test_cluster or test_ha_life or test_sync or test_failsafe or test_
 	test_ctl.py or test_ctl_commands or test_rest_cluster
 # Patroni's raft speaks another protocol: there is no cluster of both on it.
 on_store = $(if $(K),$(K),$(ON_STORES)$(if $(filter raft,$(1)),, or test_mixed))
-integration-stores:
+integration-stores: ## the main cluster tests on the other kinds of DCS; STORES="consul"
 	@$(MAKE) --no-print-directory SAN=1 integration-bins integration-debs
 	@set -e; $(foreach s,$(STORES),echo "=== $(s)"; PGREGENT_STORE=$(s) tests/run/integration.sh "$(call on_store,$(s))";)
-integration:
+# Every test that builds a cluster, on each of the other kinds of DCS.
+integration-stores-all: ## all cluster tests on the other kinds of DCS
+	@$(MAKE) --no-print-directory SAN=1 integration-bins integration-debs integration-released
+	@status=0; for store in $(STORES); do echo "=== $$store"; [ $$store = raft ] && except="not test_mixed" || except=; \
+		PGREGENT_STORE=$$store tests/run/integration.sh "$$except" $(addprefix tests/integration/,api cluster ctl faults replication) || \
+		status=1; done; exit $$status
+integration: ## integration tests; K=name selects some (pytest -k)
 	@$(MAKE) --no-print-directory SAN=1 integration-bins integration-debs integration-released
 	@tests/run/integration.sh "$(K)"
 
 include tests/fuzz/fuzz.mk
 
-lint:
+lint: ## clang-format, cppcheck, shellcheck, flake8
 	@tests/lint/lint.sh
 # Pages of the manual that are printed from the code.
 PAGES := $(patsubst tests/docs/%.c,$(B)/tests/docs/%,$(wildcard tests/docs/*_page.c))
 $(PAGES): %: %.o $(CONFIG_A) $(A_EXT)
 	$(call link,$^,$(LIBS_EXT) -lm)
-deps: $(PAGES)
+pages: $(PAGES)
+deps: $(PAGES) ## check includes, libraries and calls against the layers
 	@PAGES="$(PAGES)" tests/lint/layers.sh
-docs: $(PAGES)
+docs: $(PAGES) ## rewrite the pages of the manual that are generated from the code
 	@set -e; for p in $(PAGES); do name=$${p##*/}; $$p >docs/$${name%_page}.md; done
 
 .PHONY: deps-install integration-released test unit unit-run unit-bins integration-bins integration-debs integration-versions sim-bin sim sim-run sim-long sim-nightly sim-mutations integration fuzz lint deps docs
 
 # The search includes guard.c itself and runs without sanitizers, for depth; test_guard runs with them.
 $(B)/tests/unit/guard/test_guard_search.o: OPT := -O3 -g
-guard-mutations:
+guard-mutations: ## break the fencing logic, and see whether its tests notice
 	@tests/unit/guard/mutations.sh $(K)
 # Does the bound of the search hide anything? DEPTH= moves from every start, K= a mutation's name.
-guard-bound:
+guard-bound: ## check that the pruning of the fencing search hides nothing
 	@tests/unit/guard/check-bound.sh $(K)
 .PHONY: guard-mutations guard-bound
 
@@ -115,36 +133,36 @@ bench-supervisor:
 bench-cluster:
 	@$(MAKE) --no-print-directory SAN=0 all
 	@tests/bench/cluster_bench.py $(if $(RUNS),--runs $(RUNS)) $(if $(ONLY),--only $(ONLY))
-bench-patroni:
+bench-patroni: ## benchmarks beside Patroni
 	@$(MAKE) --no-print-directory SAN=0 all integration-bins
 	@tests/bench/beside_patroni.py
 # STORE="consul etcd" for some of them. The packages are what Patroni needs for its raft.
-bench-stores:
+bench-stores: ## cost at rest on each DCS
 	@tests/deps-install.sh python3-pysyncobj python3-cryptography
 	@$(MAKE) --no-print-directory SAN=0 all integration-debs
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/stores_at_rest.py $(if $(MINUTES),--minutes $(MINUTES)) $(STORE)
-bench: bench-fence bench-supervisor bench-cluster
+bench: bench-fence bench-supervisor bench-cluster ## benchmarks of fencing, the supervisor and a cluster
 .PHONY: bench bench-fence bench-supervisor bench-cluster bench-patroni bench-stores
 
 # Kills and stops of every process of a node, and of every pair, under load (tests/chaos). SEED= repeats a run.
 ROUNDS ?= 1000
 CONNECTIONS ?= 200
-chaos: chaos-enforcers
+chaos: chaos-enforcers ## kill and stop the processes of a node under load
 chaos-enforcers:
 	@$(MAKE) --no-print-directory SAN=0 all integration-bins
 	@PGREGENT_BUILD=$(CURDIR)/build/release PYTHONDONTWRITEBYTECODE=1 tests/chaos/enforcers.py --rounds $(ROUNDS) --connections $(CONNECTIONS) $(if $(SEED),--seed $(SEED))
 # 100 faults of all kinds, one after the other, on any store: STORE=etcd, FAULTS=n, SEED=n to repeat a run.
-chaos-faults:
+chaos-faults: ## 100 random faults on a cluster; STORE=etcd
 	@$(MAKE) --no-print-directory SAN=0 all integration-bins
 	@PYTHONDONTWRITEBYTECODE=1 tests/chaos/random_faults.py $(if $(STORE),--store $(STORE)) $(if $(FAULTS),--faults $(FAULTS)) $(if $(SEED),--seed $(SEED))
 # An hour at ttl 5 with every processor busy: nothing may happen.
-soak:
+soak: ## an hour at ttl 5 with busy processors
 	@$(MAKE) --no-print-directory SAN=0 all
 	@PYTHONDONTWRITEBYTECODE=1 tests/chaos/soak.py $(if $(STORE),--store $(STORE)) $(if $(MINUTES),--minutes $(MINUTES))
 .PHONY: chaos chaos-enforcers chaos-faults soak
 
 # The image and the compose cluster, on a Docker Engine of the test's own.
-docker-test:
+docker-test: ## the image and the compose cluster
 	@mkdir -p build/docker && $(CC) -O2 -o build/docker/orphans tests/integration/tools/orphans.c
 	@K="$(K)" tests/docker/run.sh
 docker-quick:
@@ -152,7 +170,7 @@ docker-quick:
 .PHONY: docker-test docker-quick
 
 # The files in conf/ for monitoring and balancers, with the real programs.
-observe-test: deps-install build/grafana.ready
+observe-test: deps-install build/grafana.ready ## conf/ with the real Prometheus, HAProxy, PgBouncer and keepalived
 	@$(MAKE) --no-print-directory SAN=1 all
 	@K="$(K)" tests/observe/run.sh
 # What Grafana's makers say of a dashboard, in types, and the compiler that compares one with them.
@@ -164,7 +182,7 @@ build/grafana.ready:
 .PHONY: observe-test
 
 # The packages and their units in a clean Debian that is made for it.
-deb-test:
+deb-test: ## the packages and their units in a clean Debian
 	@K="$(K)" tests/deb/run.sh
 deb-quick:
 	@tests/deb/run.sh quick

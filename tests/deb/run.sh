@@ -6,17 +6,19 @@
 # are made of.
 set -u
 cd "$(dirname "$0")/../.." || exit 1
+. tests/run/totals.sh
 mode=${1:-all}
 # What the machine cannot give is no failure of the quick part.
 missing() {
 	if [ "$mode" = quick ]; then
-		echo "packages: THEY ARE NOT TESTED: $1"
+		echo "packages: skipped: $1"
+		report "skip 1 packages: $1"
 		exit 0
 	fi
 	echo "packages: $1: 0 passed, 1 failed"
 	exit 1
 }
-[ "$(id -u)" -eq 0 ] || missing "only root can make a system of its own for them"
+[ "$(id -u)" -eq 0 ] || missing "a separate system for them needs root"
 unshare -mpni --propagation private true 2>/dev/null || missing "namespaces cannot be made here"
 # Every mount of the test is in a namespace of its own, and ends with it.
 [ "${PGREGENT_DEB_INSIDE:-}" = $$ ] || PGREGENT_DEB_INSIDE=$$ exec unshare -m --propagation private "$0" "$@"

@@ -4,6 +4,7 @@
 export DOCKER=/usr/bin/docker # the one beside the engine; some machines have a newer client alone, elsewhere
 PATH=$PATH:/usr/sbin:/sbin
 engine_pid=
+. tests/run/totals.sh
 
 docker() { "$DOCKER" "$@"; }
 # Nothing of the caller's engine or login counts.
@@ -12,7 +13,7 @@ unset DOCKER_CONTEXT DOCKER_TLS_VERIFY DOCKER_CERT_PATH
 # Where an engine is installed, of Docker's own packages perhaps, nothing takes its place.
 need_engine() { # packages beside it
 	local log
-	[ "$(id -u)" -eq 0 ] || missing "a Docker Engine is started by root"
+	[ "$(id -u)" -eq 0 ] || missing "a Docker Engine needs root"
 	command -v dockerd >/dev/null || set -- docker.io "$@"
 	log=$(mktemp) || exit 1
 	tests/deps-install.sh "$@" >"$log" 2>&1 || {
@@ -75,22 +76,18 @@ remove_dir() {
 
 # pytest, and its totals in passed and failed.
 run_tests() { # a command that ends with pytest's options
-	local out sum
+	local out
 	out=$(mktemp) || exit 1
 	"$@" 2>&1 | tee "$out"
-	sum=$(grep -E '^[0-9]+ (passed|failed|error|skipped|deselected).* in [0-9.]+s' "$out" | tail -n 1)
+	count_pytest "$out"
 	rm -f "$out"
-	passed=$(grep -oE '[0-9]+ passed' <<<"$sum" | grep -oE '[0-9]+')
-	failed=$(grep -oE '[0-9]+ (failed|error)' <<<"$sum" | awk '{ n += $1 } END { print n + 0 }')
-	passed=${passed:-0}
-	[ "$((passed + failed))" -gt 0 ] || failed=1
 }
 container_tests() { # pytest's options
 	/usr/bin/python3 -B -m pytest -p no:cacheprovider -q --no-header -rfs --durations=10 tests/docker "$@"
 }
 
 finish() { # passed, failed, what
-	[ -n "${RESULT_FILE:-}" ] && [ "$(($1 + $2))" -gt 0 ] && echo "$1 $2" >>"$RESULT_FILE"
+	report "$1 $2"
 	echo "containers: ${3:+$3; }$1 passed, $2 failed"
 	exit "$(($2 > 0))"
 }

@@ -1,12 +1,15 @@
 #!/usr/bin/env bash
 # The part of the container tests that `make test` has time for: one container gets a cluster, and the compose files are valid. The image is
 # made as docker/Dockerfile says, but for what that fetches: programs of build/san, and PostgreSQL as it is installed here.
-# Where no Docker Engine can be started, that is told and no failure.
+# Where no Docker Engine can be started, the tests count as skipped.
 set -u
 cd "$(dirname "$0")/../.." || exit 1
 # shellcheck source=tests/docker/engine.sh
 . tests/docker/engine.sh
-missing() { finish 0 0 "CONTAINERS ARE NOT TESTED: $1"; }
+missing() {
+	report "skip 1 containers: $1"
+	finish 0 0 "skipped: $1"
+}
 
 if [ "${1:-}" != inside ]; then
 	need_engine docker-compose iproute2 iptables python3-pytest python3-psycopg2 python3-yaml

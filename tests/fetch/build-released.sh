@@ -11,8 +11,8 @@ if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
 	exit 0
 fi
 git archive "$commit" | tar -x -C "$dir"
-# The variables of the make that calls this are for its own tree.
-if ! env -u MAKEFLAGS -u MFLAGS -u MAKEOVERRIDES make --no-print-directory -C "$dir" -j"$(nproc)" SAN=0 all >"$dir.log" 2>&1; then
+# The variables of the make that calls this are for its own tree. Optimizing would take most of the time.
+if ! env -u MAKEFLAGS -u MFLAGS -u MAKEOVERRIDES make --no-print-directory -C "$dir" -j"$(nproc)" SAN=0 OPT=-O0 all >"$dir.log" 2>&1; then
 	tail -n 30 "$dir.log" >&2
 	exit 1
 fi

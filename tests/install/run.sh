@@ -3,6 +3,7 @@
 # them, and nothing else came with it; and whatever is built is hardened.
 set -u
 cd "$(dirname "$0")/../.." || exit 1
+. tests/run/totals.sh
 passed=0 failed=0
 dest=$(mktemp -d) || exit 1
 trap 'rm -rf "$dest"' EXIT
@@ -66,7 +67,7 @@ if command -v groff >/dev/null; then
 		check "groff complains of ${page##*/}" [ -z "$(groff -man -Tutf8 -ww -z "$page" 2>&1)" ]
 	done
 else
-	echo "install: THE FORM OF THE MAN PAGES IS NOT TESTED: groff is not installed (package groff-base)"
+	report "skip 3 form of the man pages: groff is not installed (package groff-base)"
 fi
 
 complete_with() { # words of a command line; prints what completion offers for the last one
@@ -105,5 +106,5 @@ for dir in build/san build/release; do
 	done
 done
 echo "install: $passed passed, $failed failed"
-[ -n "${RESULT_FILE:-}" ] && echo "$passed $failed" >>"$RESULT_FILE"
+report "$passed $failed"
 [ "$failed" -eq 0 ]

@@ -26,6 +26,13 @@ def pytest_configure(config):
     config.addinivalue_line("markers", "alone: counts processes of its user or measures; no other test beside it")
 
 
+def pytest_collection_modifyitems(items):
+    if os.geteuid() != 0:
+        for item in items:
+            if item.get_closest_marker("root"):
+                item.add_marker(pytest.mark.skip(reason="needs root"))
+
+
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item, call):
     outcome = yield

@@ -2,6 +2,7 @@
 # make deps: every include line against the table of the layers, every binary's libraries against its allowance.
 set -u
 cd "$(dirname "$0")/../.." || exit 1
+. tests/run/totals.sh
 bad=0
 base="common/core/ common/ext/ common/model/"
 allowed() { # file -> regular expressions, separated by spaces, for the start of what it may include
@@ -132,6 +133,12 @@ while read -r rule; do
 	echo "no decision names the rule $rule of common/model"
 	bad=$((bad + 1))
 done < <(sed -nE 's/^RULE\((\w+),.*/\1/p' common/model/rules_*.def)
+# make test checks each guarantee on real servers.
+while read -r guarantee; do
+	grep -qE "^[a-z].* $guarantee( |$)" tests/integration/quick.txt && continue
+	echo "no test of tests/integration/quick.txt checks the guarantee $guarantee"
+	bad=$((bad + 1))
+done < <(sed -nE 's/^\| \*\*([SV][0-9]+)\*\*.*/\1/p' docs/rules.md)
 # Names of rules in comments, in the directories that have no other ones any more.
 tests/lint/rule_names.py api common conf ctl supervisor tests worker
 bad=$((bad + $?))
@@ -139,5 +146,5 @@ bad=$((bad + $?))
 tests/lint/mutation_targets.py
 bad=$((bad + $?))
 echo "deps: $bad violations"
-[ -n "${RESULT_FILE:-}" ] && echo "$((bad == 0)) $bad" >>"$RESULT_FILE"
+report "$((bad == 0)) $bad"
 [ "$bad" -eq 0 ]

@@ -2,6 +2,7 @@
 # make lint: formatter, banned calls and static analysis for C; shellcheck; flake8. Everything that git knows is looked at.
 set -u
 cd "$(dirname "$0")/../.." || exit 1
+. tests/run/totals.sh
 bad=0
 need() { # program, package
 	command -v "$1" >/dev/null && return
@@ -19,7 +20,8 @@ if need clang-format clang-format; then
 			bad=$((bad + 1))
 		done
 	else
-		echo "lint: FORMAT IS NOT CHECKED: clang-format 14 decides, here is $(clang-format --version)"
+		echo "lint: the format is not checked: it needs clang-format 14, and here is $(clang-format --version)"
+		report "skip 1 format of C files: clang-format is not version 14"
 	fi
 fi
 banned='\b(strcpy|strcat|sprintf|vsprintf|strtok|atoi|atol|alloca|system|popen|gets)[[:space:]]*\('
@@ -32,7 +34,7 @@ if ! tests/lint/function-length.awk "${files[@]}"; then
 	bad=$((bad + 1))
 fi
 if need cppcheck cppcheck; then
-	mapfile -t sources < <(git ls-files 'common/**.c' 'supervisor/*.c' 'worker/**.c' 'api/*.c' 'ctl/*.c')
+	mapfile -t sources < <(git ls-files '*.c' | grep -vxFf tests/lint/cppcheck-exempt.txt)
 	mkdir -p build/cppcheck
 	cppcheck --quiet -j "$(nproc)" --cppcheck-build-dir=build/cppcheck --error-exitcode=1 --inline-suppr --std=c11 --enable=warning,portability \
 		--suppress=missingIncludeSystem --suppress=uninitMemberVar -I. -D_GNU_SOURCE \
@@ -48,5 +50,5 @@ if /usr/bin/python3 -m flake8 --version >/dev/null 2>&1 || need flake8 python3-f
 	/usr/bin/python3 -m flake8 --max-line-length 150 --extend-ignore=F811,W503 "${python[@]}" || bad=$((bad + 1))
 fi
 [ $bad -eq 0 ] && echo "lint: clean"
-[ -n "${RESULT_FILE:-}" ] && echo "$((bad == 0)) $bad" >>"$RESULT_FILE"
+report "$((bad == 0)) $bad"
 [ $bad -eq 0 ]

@@ -18,9 +18,8 @@ out=$(mktemp)
 trap 'rm -f "$out"' EXIT
 if [ "$(id -u)" -eq 0 ]; then tests=(unshare -n "$0" inside); fi
 "${tests[@]}" 2>&1 | tee "$out"
-sum=$(grep -E '^[0-9]+ (passed|failed|error|skipped|deselected).* in [0-9.]+s' "$out" | tail -n 1)
-passed=$(grep -oE '[0-9]+ passed' <<<"$sum" | grep -oE '[0-9]+')
-failed=$(grep -oE '[0-9]+ (failed|error)' <<<"$sum" | awk '{ n += $1 } END { print n + 0 }')
-[ -n "$passed$failed" ] && [ "$((${passed:-0} + failed))" -gt 0 ] || failed=1
-echo "${passed:-0} passed, $failed failed"
+. tests/run/totals.sh
+count_pytest "$out"
+report "$passed $failed"
+echo "$passed passed, $failed failed, $skipped skipped"
 [ "$failed" -eq 0 ]

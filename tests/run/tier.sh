@@ -1,49 +1,102 @@
 #!/usr/bin/env bash
-# make test: every level, one total at the end.
+# Runs one tier of tests and prints one total. usage: tests/run/tier.sh check | test | full | nightly
+# tests/README.md says what each tier is for.
 set -u
 cd "$(dirname "$0")/../.." || exit 1
-export RESULT_FILE
-RESULT_FILE=$(mktemp)
-said=$(mktemp) reasons=$(mktemp)
-trap 'rm -f "$RESULT_FILE" "$said" "$reasons"' EXIT
-jobs=$(nproc)
-status=0
-step() {
-	local name=$1
+. tests/run/totals.sh
+tier=${1:-}
+dir=$(mktemp -d) || exit 1
+trap 'rm -rf "$dir"' EXIT
+export RESULT_FILE=$dir/results
+touch "$RESULT_FILE" "$dir/failures"
+make=(make --no-print-directory)
+
+# A step that reports no count of its own counts as one test, and one that fails counts at least one failure.
+step() { # name, then a command
+	local name=$1 start=$SECONDS results output status
 	shift
-	local before
-	before=$(wc -l <"$RESULT_FILE")
+	results=$(mktemp -p "$dir") output=$(mktemp -p "$dir")
 	echo "=== $name"
-	local start=$SECONDS
-	"$@" 2>&1 | tee "$said"
-	if [ "${PIPESTATUS[0]}" -ne 0 ]; then
-		status=1
+	RESULT_FILE=$results "$@" 2>&1 | tee "$output"
+	status=${PIPESTATUS[0]}
+	if [ "$status" -ne 0 ]; then
+		grep -qE '^[0-9]+ [1-9]' "$results" || echo "0 1" >>"$results"
 		{
 			echo "=== FAILED: $name"
-			grep -E -m 12 '^(== |FAILED|ERROR|SUMMARY|format: |packages: |\[  (FAILED|ERROR) |\[   LINE)' "$said"
+			grep -E -m 12 '^(== |FAILED|ERROR|SUMMARY|format: |packages: |\[  (FAILED|ERROR) |\[   LINE)' "$output"
 			echo "    its last lines:"
-			tail -n 5 "$said"
-		} | cut -c 1-300 >>"$reasons"
-		# A step that died before it could count is one failure.
-		[ "$(wc -l <"$RESULT_FILE")" -eq "$before" ] && echo "0 1" >>"$RESULT_FILE"
+			tail -n 5 "$output"
+		} | cut -c 1-300 >>"$dir/failures"
+	elif [ ! -s "$results" ]; then
+		echo "1 0" >"$results"
 	fi
+	cat "$results" >>"$RESULT_FILE"
 	echo "=== $name took $((SECONDS - start)) s"
+	return "$status"
 }
-step build make --no-print-directory -j"$jobs" SAN=1 all unit-bins integration-bins integration-debs integration-released
-export GUARD_SEARCH_SECONDS=${GUARD_SEARCH_SECONDS:-150}
-step unit make --no-print-directory SAN=1 unit-run
-step lint make --no-print-directory lint
-step rules make --no-print-directory deps
-step install tests/install/run.sh
-step containers tests/docker/run-quick.sh
-step packages tests/deb/run.sh quick
-if [ -e tests/sim/sim_main.c ]; then
-	step "build simulator" make --no-print-directory -j"$jobs" SAN=0 sim-bin
-	step simulator make --no-print-directory sim-run
-fi
-if ls tests/integration/test_*.py >/dev/null 2>&1; then
-	step integration tests/run/integration.sh
-fi
-# Whoever sees only the end of a long log learns there what has failed in each step.
-cat "$reasons"
-awk -v s=$status '{p += $1; f += $2} END {if (s && !f) f = 1; printf "%d passed, %d failed\n", p, f; exit f != 0}' "$RESULT_FILE"
+# Starts a step that runs beside others. join_steps waits for all of them and prints their output, one after the other.
+start_step() {
+	step "$@" >"$(mktemp -p "$dir" parallel.XXXXXX)" 2>&1 &
+}
+join_steps() {
+	wait
+	cat "$dir"/parallel.* && rm "$dir"/parallel.*
+}
+finish() {
+	# The end of a long log repeats what failed in each step.
+	cat "$dir/failures"
+	echo "=== $tier took $SECONDS s"
+	print_totals
+	exit
+}
+
+# Warnings are errors in this build, so the compiler is also the type checker. Downloads wait for the network, hence one job more.
+build() { # targets beside the programs and the unit tests
+	step "build and type check" "${make[@]}" -j"$(($(nproc) + 1))" SAN=1 all unit-bins pages "$@" || finish
+	step "build the simulator" "${make[@]}" -j"$(nproc)" SAN=0 sim-bin || finish
+}
+tests_without_servers() { # seeds for the simulator
+	start_step "unit tests" "${make[@]}" SAN=1 unit-run
+	start_step simulator "${make[@]}" SAN=0 sim-run SEEDS="$1"
+	start_step layers "${make[@]}" SAN=1 deps
+}
+tests_of_a_release() { # seeds for the simulator
+	build integration-bins integration-debs integration-released fuzz-bins
+	tests_without_servers "$1"
+	start_step lint "${make[@]}" lint
+	start_step "fuzzer corpus" "${make[@]}" SAN=1 fuzz-corpus
+	join_steps
+	step "make install" tests/install/run.sh
+	step containers tests/docker/run-quick.sh
+	step packages tests/deb/run.sh quick
+}
+
+case $tier in
+check)
+	build
+	tests_without_servers 0
+	join_steps
+	;;
+test)
+	tests_of_a_release 500
+	step "integration tests of quick.txt" tests/run/integration.sh --quick
+	;;
+full)
+	GUARD_SEARCH_DEPTH=10 tests_of_a_release 4500
+	step "integration tests" tests/run/integration.sh
+	;;
+nightly)
+	GUARD_SEARCH_DEPTH=11 UNIT_TIMEOUT=3600 tests_of_a_release 4500
+	step "integration tests" tests/run/integration.sh
+	for target in integration-versions integration-stores-all "sim-nightly N=100000" sim-mutations guard-mutations guard-bound \
+		"fuzz SECONDS=120" chaos chaos-faults docker-test deb-test observe-test; do
+		# shellcheck disable=SC2086
+		step "$target" "${make[@]}" $target
+	done
+	;;
+*)
+	echo "unknown tier \"$tier\": allowed are check, test, full and nightly" >&2
+	exit 2
+	;;
+esac
+finish

@@ -7,7 +7,7 @@
 #include "tests/sim/sim.h"
 #include "tests/sim/sim_scenario.h"
 
-/* What `make test` runs besides corpus and scenarios: a range that is clean, so that a failure
+/* What --short runs besides corpus and scenarios: a range that is clean, so that a failure
  * is the last change's. --fresh takes seeds that nobody has run before. */
 #define SHORT_FIRST_SEED 30005001ull
 #define SHORT_SEEDS	 4500u
@@ -172,23 +172,25 @@ static int finish(struct run *r, double began)
 		(double)(r->passed + r->failed) * 60 / (took > 0.01 ? took : 0.01));
 	printf("fingerprint %016llx: the same seeds by the same rules give the same\n",
 		(unsigned long long)r->fingerprint);
-	printf("sim: %llu passed, %llu failed\n", (unsigned long long)r->passed,
-		(unsigned long long)r->failed);
+	bool failed = r->failed || (all_rules && unreached);
+	printf("sim: %llu histories, %llu of them broke a guarantee\n",
+		(unsigned long long)(r->passed + r->failed), (unsigned long long)r->failed);
+	if (all_rules && unreached)
+		printf("sim: FAILED, %u rules of the table never decided\n", unreached);
+	/* The whole run counts as one test (tests/run/totals.sh). */
 	const char *file = getenv("RESULT_FILE");
 	FILE *out = file ? fopen(file, "a") : NULL;
 	if (out) {
-		fprintf(out, "%llu %llu\n", (unsigned long long)r->passed,
-			(unsigned long long)r->failed);
+		fprintf(out, "%d %d\nhistories %llu\n", !failed, failed,
+			(unsigned long long)(r->passed + r->failed));
 		fclose(out);
 	}
-	if (all_rules && unreached)
-		printf("sim: FAILED, %u rules of the table never decided\n", unreached);
-	return r->failed || (all_rules && unreached) ? 1 : 0;
+	return failed;
 }
 
-/* Every scenario, the corpus, then fresh seeds until their number or the time is used up. The first
- * of them is printed: --from repeats the run. */
-static int run_short(struct run *r, double budget_s, uint64_t from)
+/* Every scenario, the corpus, then a number of seeds. The first seed is printed: --from repeats the
+ * run. */
+static int run_short(struct run *r, uint64_t seeds, uint64_t from)
 {
 	double began = seconds();
 	uint64_t seed = from ? from : SHORT_FIRST_SEED;
@@ -197,7 +199,7 @@ static int run_short(struct run *r, double budget_s, uint64_t from)
 	scenario_each(r->sim, SCENARIO_DIR, (scenario_fn)history, r);
 	corpus_each(CORPUS_FILE, (corpus_fn)history, r);
 	uint64_t fixed = r->passed + r->failed;
-	for (unsigned i = 0; i < SHORT_SEEDS && seconds() - began < budget_s && r->failed < 50; i++)
+	for (uint64_t i = 0; i < seeds && r->failed < 50; i++)
 		history(r, seed + i, NULL);
 	printf("base seed %llu (again: --short --from %llu): %llu fresh histories after %llu of "
 	       "scenarios and corpus\n",
@@ -264,7 +266,7 @@ static int run_seed(
 static int usage(void)
 {
 	fprintf(stderr,
-		"usage: sim --short [--from SEED | --fresh] [--seconds N] | --long N "
+		"usage: sim --short [--from SEED | --fresh] [--seeds N] | --long N "
 		"[--from SEED] | "
 		"--nightly N [--from SEED] |\n"
 		"  --seed SEED [--drop HEX] [--scenario FILE] [--async] [-v] | "
@@ -312,7 +314,7 @@ int main(int argc, char **argv)
 	struct run r = { .sim = calloc(1, sizeof(struct sim)) };
 	struct sim_scenario scenario, *chosen = NULL;
 	uint64_t count = 0, from = 0, seed = 0, drop = 0;
-	double budget = 150;
+	uint64_t seeds = SHORT_SEEDS;
 	char mode = 0;
 	if (!r.sim)
 		return 2;
@@ -342,8 +344,8 @@ int main(int argc, char **argv)
 			from = strtoull(value, NULL, 10), i++;
 		else if (strcmp(arg, "--store-traits") == 0 && traits_choose(value))
 			i++;
-		else if (strcmp(arg, "--seconds") == 0)
-			budget = strtod(value, NULL), i++;
+		else if (strcmp(arg, "--seeds") == 0)
+			seeds = strtoull(value, NULL, 10), i++;
 		else if (strcmp(arg, "--seed") == 0)
 			mode = 'r', seed = strtoull(value, NULL, 10), i++;
 		else if (strcmp(arg, "--drop") == 0)
@@ -353,7 +355,7 @@ int main(int argc, char **argv)
 		else
 			return usage();
 	}
-	int rc = mode == 's'   ? run_short(&r, budget, from)
+	int rc = mode == 's'   ? run_short(&r, seeds, from)
 		 : mode == 'l' ? run_long(&r, count, from ? from : 1)
 		 : mode == 'n' ? run_nightly(&r, count, from ? from : 1)
 		 : mode == 'c' ? until_caught(&r, count, from ? from : 1)

@@ -2,15 +2,15 @@
 # Does the bound of the guard search hide anything? Each mutation of tests/unit/guard/mutations.txt is searched twice to the
 # same depth, with the bound and with nothing left out: the set of different examples (their number and the sum of their
 # fingerprints) must be the same, and the shortest one must have as many moves. Prints a table; fails at a difference.
-# DEPTH (default 6) from every start. Optional argument: only mutations whose name contains it.
+# DEPTH (default 8) moves from the beginning, two fewer from the other starts. Optional argument: only mutations whose name contains it.
 set -u
 cd "$(dirname "$0")/../../.." || exit 1
-top=$PWD only=${1:-} depth=${DEPTH:-6}
+top=$PWD only=${1:-} depth=${DEPTH:-8}
 dir=$(mktemp -d) || exit 1
 trap 'rm -rf "$dir"' EXIT
 . tests/unit/guard/mutate.sh
 search() { # $1: nothing left out
-	GUARD_SEARCH_FULL=$1 GUARD_SEARCH_COUNT=1 timeout 600 "$dir/search" 600 "$depth" 1 | grep -E 'examples, sum|the bound'
+	GUARD_SEARCH_FULL=$1 GUARD_SEARCH_COUNT=1 timeout 600 "$dir/search" "$depth" 1 | grep -E 'examples, sum|the bound'
 }
 different=0 same=0 empty=0
 for ((i = 0; ; i++)); do

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # make guard-mutations: can the tests of guard_step fail? Each entry of tests/unit/guard/mutations.txt is a deliberate
 # mistake, made in a copy; the table test or the search must catch it. Prints a table; fails when one survives.
-# SECONDS_EACH (default 12) bounds each search. Optional argument: only mutations whose name contains it.
+# DEPTH (default 9) bounds each search. Optional argument: only mutations whose name contains it.
 set -u
 cd "$(dirname "$0")/../../.." || exit 1
-top=$PWD only=${1:-} seconds=${SECONDS_EACH:-12}
+top=$PWD only=${1:-} depth=${DEPTH:-9}
 dir=$(mktemp -d) || exit 1
 trap 'rm -rf "$dir"' EXIT
 . tests/unit/guard/mutate.sh
@@ -28,7 +28,7 @@ for ((i = 0; ; i++)); do
 	fi
 	table=passes search=passes
 	{ timeout 30 "$dir/table" && timeout 30 "$dir/enforcers"; } >"$dir/table.out" 2>&1 || table=caught
-	timeout $((seconds + 60)) "$dir/search" "$seconds" 12 >"$dir/search.out" 2>&1
+	"$dir/search" "$depth" >"$dir/search.out" 2>&1
 	rc=$?
 	[ $rc -ne 0 ] && search=$(awk '/^broken after/ {print "caught, " $3 " moves"} /does not work/ {print "caught, a start"}' "$dir/search.out" | head -1)
 	printf '%-42s %-10s %s\n' "$name" "$table" "${search:-caught}"

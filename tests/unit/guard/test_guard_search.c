@@ -4,7 +4,7 @@
  * example and each state is expanded once; worlds with the same fingerprint (guard_world_hash.c, 64
  * bits) are one state.
  *
- * Two depths: for the write (GUARD_SEARCH_DEPTH, 12) states are left out from which world_bound()
+ * Two depths: for the write (GUARD_SEARCH_DEPTH, 8) states are left out from which world_bound()
  * says that it is too far; for the end that nobody looks for (GUARD_SEARCH_STUCK, 9) there is no
  * such bound, all states are gone on from. GUARD_SEARCH_FULL=1 leaves nothing out;
  * GUARD_SEARCH_COUNT=1 goes on after an example and prints how many different ones there are and a
@@ -13,9 +13,10 @@
  *
  * GUARD_SEARCH_START=0 is the search from the beginning alone.
  *
- * GUARD_SEARCH_SECONDS (default 15), GUARD_SEARCH_DEPTH and GUARD_SEARCH_STUCK or the first three
- * arguments bound it. It is built without sanitizers: guard.c is included here once more, and runs
- * under them in test_guard.c. Exit status 1 and the moves in order when it finds something. */
+ * GUARD_SEARCH_DEPTH and GUARD_SEARCH_STUCK, or the first two arguments, are its only bounds, so a
+ * slow machine searches as far as a fast one. It is built without sanitizers: guard.c is included
+ * here once more, and runs under them in test_guard.c. Exit status 1 and the moves in order when it
+ * finds something. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -36,6 +37,7 @@
 
 #define TABLE_BITS_FIRST 16
 #define NODE_MAX	 (1ull << 27)
+#define DEPTH_MIN	 8 /* fewer moves do not reach all of must_be_reached */
 #define DEPTH_MAX	 40
 
 /* A state by how it was reached first. */
@@ -60,8 +62,6 @@ static struct {
 	bool full, count_only;
 	uint64_t examples, examples_sum;
 	unsigned shortest;
-	time_t end;
-	bool cut;
 } search;
 
 static uint64_t *slot_of(uint64_t key)
@@ -216,14 +216,13 @@ static bool expand(uint32_t index, unsigned depth)
 	return false;
 }
 
-/* Breadth first from stack[0]. True when an example was found; *out_depth: how many moves are
- * complete. */
+/* Breadth first from stack[0]. True when an example was found or the states did not fit;
+ * *out_depth: how many moves are complete. */
 static bool search_from(const char *name, unsigned *out_depth, time_t started)
 {
 	set_table(TABLE_BITS_FIRST, false);
 	search.node_count = search.moves = 0;
 	search.path_length = 0;
-	search.cut = false;
 	add_node(0, 0);
 	add_state(world_hash(&search.stack[0]));
 	uint64_t at = 0;
@@ -232,12 +231,11 @@ static bool search_from(const char *name, unsigned *out_depth, time_t started)
 		for (; at < level_end; at++) {
 			if (expand((uint32_t)at, depth))
 				return true;
-			if ((at & 255) == 0 &&
-				(time(NULL) >= search.end ||
-					search.node_count > NODE_MAX - MV_COUNT * 256))
-				search.cut = true;
-			if (search.cut)
-				return false;
+			if (search.node_count > NODE_MAX - MV_COUNT) {
+				printf("depth %u from \"%s\" needs more than %llu states\n",
+					depth + 1, name, NODE_MAX);
+				return true;
+			}
 		}
 		*out_depth = depth + 1;
 		if (depth + 1 >= 7)
@@ -265,54 +263,50 @@ static const enum w_move extra_must_be_reached[] = { MV_WALL_JUMPS, MV_KILL, MV_
 	MV_PG_FOREIGN };
 
 /* Where the search begins. The first one is the whole; the others lie deeper, where the dangerous
- * moments are. share: of the time, in percent of all. */
+ * moments are. More moves are possible there, so they are searched START_DEPTH_LESS moves less. */
+#define START_DEPTH_LESS 2
 static const struct {
 	const char *name;
 	enum w_move moves[16];
-	unsigned count, share;
+	unsigned count;
 	unsigned extra; /* enum w_extra */
 } starts[] = {
-	{ "nothing runs", { 0 }, 0, 50, 0 },
-	{ "a leader", { MV_RENEW, MV_REPORT, MV_START_PRIMARY, MV_DM0_READS, MV_SUP_READS }, 5, 6,
-		0 },
+	{ "nothing runs", { 0 }, 0, 0 },
+	{ "a leader", { MV_RENEW, MV_REPORT, MV_START_PRIMARY, MV_DM0_READS, MV_SUP_READS }, 5, 0 },
 	{ "a standby that may promote",
-		{ MV_START_STANDBY, MV_DM0_READS, MV_SUP_READS, MV_RENEW, MV_REPORT }, 5, 6, 0 },
+		{ MV_START_STANDBY, MV_DM0_READS, MV_SUP_READS, MV_RENEW, MV_REPORT }, 5, 0 },
 	{ "a promotion in flight",
 		{ MV_START_STANDBY, MV_DM0_READS, MV_SUP_READS, MV_RENEW, MV_REPORT, MV_PROMOTE,
 			MV_DM0_READS, MV_SUP_READS },
-		8, 6, 0 },
+		8, 0 },
 	{ "a hand-over under a leader",
 		{ MV_RENEW, MV_REPORT, MV_START_PRIMARY, MV_DM0_READS, MV_SUP_READS, MV_SUP_DIES,
 			MV_SUP_NEW, MV_DM_NEW },
-		8, 6, 0 },
+		8, 0 },
 	{ "a hand-over under a standby",
 		{ MV_START_STANDBY, MV_DM0_READS, MV_SUP_READS, MV_SUP_DIES, MV_SUP_NEW, MV_DM_NEW,
 			MV_DM1_READS, MV_RENEW, MV_REPORT },
-		9, 6, 0 },
+		9, 0 },
 	{ "a stop of a leader",
 		{ MV_RENEW, MV_REPORT, MV_START_PRIMARY, MV_DM0_READS, MV_SUP_READS, MV_STOP,
 			MV_PG_SHUT_DOWN },
-		7, 6, 0 },
+		7, 0 },
 	{ "failsafe under a leader",
-		{ MV_FAILSAFE, MV_REPORT, MV_START_PRIMARY, MV_DM0_READS, MV_SUP_READS }, 5, 4, 0 },
+		{ MV_FAILSAFE, MV_REPORT, MV_START_PRIMARY, MV_DM0_READS, MV_SUP_READS }, 5, 0 },
 	{ "a leader, and a wall clock that jumps",
-		{ MV_RENEW, MV_REPORT, MV_START_PRIMARY, MV_DM0_READS, MV_SUP_READS }, 5, 2,
-		W_WALL },
+		{ MV_RENEW, MV_REPORT, MV_START_PRIMARY, MV_DM0_READS, MV_SUP_READS }, 5, W_WALL },
 	{ "a promotion, and a wall clock that jumps",
-		{ MV_START_STANDBY, MV_DM0_READS, MV_SUP_READS, MV_RENEW, MV_REPORT }, 5, 2,
-		W_WALL },
+		{ MV_START_STANDBY, MV_DM0_READS, MV_SUP_READS, MV_RENEW, MV_REPORT }, 5, W_WALL },
 	{ "a leader that is killed by order",
-		{ MV_RENEW, MV_REPORT, MV_START_PRIMARY, MV_DM0_READS, MV_SUP_READS }, 5, 2,
-		W_KILL },
+		{ MV_RENEW, MV_REPORT, MV_START_PRIMARY, MV_DM0_READS, MV_SUP_READS }, 5, W_KILL },
 	{ "a frozen supervisor, and orders out of order",
 		{ MV_RENEW, MV_REPORT, MV_START_PRIMARY, MV_DM0_READS, MV_SUP_READS,
 			MV_SUP_FREEZES },
-		6, 2, W_LATE | W_KILL },
+		6, W_LATE | W_KILL },
 	{ "a primary that somebody else starts",
-		{ MV_RENEW, MV_REPORT, MV_PG_FOREIGN, MV_DM0_READS, MV_SUP_READS }, 5, 2,
-		W_FOREIGN },
+		{ MV_RENEW, MV_REPORT, MV_PG_FOREIGN, MV_DM0_READS, MV_SUP_READS }, 5, W_FOREIGN },
 	{ "a leader under a watchdog",
-		{ MV_RENEW, MV_REPORT, MV_START_PRIMARY, MV_DM0_READS, MV_SUP_READS }, 5, 2,
+		{ MV_RENEW, MV_REPORT, MV_START_PRIMARY, MV_DM0_READS, MV_SUP_READS }, 5,
 		W_WATCHDOG },
 };
 #define STARTS (sizeof(starts) / sizeof(starts[0]))
@@ -335,17 +329,14 @@ static bool begin(unsigned start)
 	return true;
 }
 
-/* The dangerous moments first: a mistake is mostly found there within a second. What they leave of
- * their time is the whole search's. */
-static bool search_all(unsigned seconds, unsigned *complete, time_t started)
+/* The dangerous moments first: a mistake is mostly found there within a second. */
+static bool search_all(unsigned depth, unsigned *complete, time_t started)
 {
 	for (unsigned n = 1; n <= STARTS; n++) {
 		unsigned i = n % STARTS;
 		if (search.only_start != i && search.only_start < STARTS)
 			continue;
-		time_t share = i == 0 ? started + seconds - time(NULL)
-				      : (time_t)(seconds * starts[i].share + 99) / 100;
-		search.end = time(NULL) + (share > 1 ? share : 1);
+		search.depth_max = i == 0 ? depth : depth - START_DEPTH_LESS;
 		if (!begin(i) || search_from(starts[i].name, &complete[i], started))
 			return true;
 	}
@@ -354,16 +345,14 @@ static bool search_all(unsigned seconds, unsigned *complete, time_t started)
 
 int main(int argc, char **argv)
 {
-	unsigned seconds = number(argc > 1 ? argv[1] : NULL, "GUARD_SEARCH_SECONDS", 15);
-	unsigned depth_max = number(argc > 2 ? argv[2] : NULL, "GUARD_SEARCH_DEPTH", 12);
-	search.depth_max = depth_max;
-	search.stuck_max = number(argc > 3 ? argv[3] : NULL, "GUARD_SEARCH_STUCK", 9);
+	unsigned depth = number(argc > 1 ? argv[1] : NULL, "GUARD_SEARCH_DEPTH", DEPTH_MIN);
+	search.stuck_max = number(argc > 2 ? argv[2] : NULL, "GUARD_SEARCH_STUCK", 9);
 	search.only_start = number(NULL, "GUARD_SEARCH_START", STARTS);
 	search.full = number(NULL, "GUARD_SEARCH_FULL", 0) != 0;
 	search.count_only = number(NULL, "GUARD_SEARCH_COUNT", 0) != 0;
 	unsigned complete[STARTS] = { 0 };
-	if (depth_max == 0 || depth_max > DEPTH_MAX) {
-		printf("depth %u, allowed are 1 to %d\n", depth_max, DEPTH_MAX);
+	if (depth < DEPTH_MIN || depth > DEPTH_MAX) {
+		printf("depth %u, allowed are %d to %d\n", depth, DEPTH_MIN, DEPTH_MAX);
 		return 2;
 	}
 	search.nodes =
@@ -371,16 +360,15 @@ int main(int argc, char **argv)
 	if (search.nodes == NULL)
 		return 2;
 	invariant_hook = print_forbidden;
-	bool failed = search_all(seconds, complete, time(NULL));
-	for (unsigned i = 0; search.only_start >= STARTS && complete[0] >= 8 &&
-			     i < sizeof(extra_must_be_reached) / sizeof(extra_must_be_reached[0]);
-		i++)
+	bool failed = search_all(depth, complete, time(NULL));
+	bool whole = !failed && search.only_start >= STARTS;
+	for (unsigned i = 0;
+		whole && i < sizeof(extra_must_be_reached) / sizeof(extra_must_be_reached[0]); i++)
 		if (search.reached[extra_must_be_reached[i]] == 0) {
 			printf("never happened: %s\n", world_move_name(extra_must_be_reached[i]));
 			failed = true;
 		}
-	for (unsigned i = 0;
-		complete[0] >= 8 && i < sizeof(must_be_reached) / sizeof(must_be_reached[0]); i++)
+	for (unsigned i = 0; whole && i < sizeof(must_be_reached) / sizeof(must_be_reached[0]); i++)
 		if (search.reached[must_be_reached[i]] == 0) {
 			printf("never happened: %s\n", world_move_name(must_be_reached[i]));
 			failed = true;
@@ -393,8 +381,11 @@ int main(int argc, char **argv)
 	if (search.count_only)
 		printf("%" PRIu64 " examples, sum %016" PRIx64 ", the shortest of %u moves\n",
 			search.examples, search.examples_sum, search.shortest);
-	printf("the write: to %u moves at most; the end that nobody looks for: to %u\n",
-		search.depth_max, search.full ? search.depth_max : search.stuck_max);
+	printf("guard search: %u moves from the beginning, %u from %zu other starts; for an end "
+	       "that "
+	       "nobody looks for, %u at most\n",
+		depth, depth - START_DEPTH_LESS, STARTS - 1,
+		search.full ? depth : search.stuck_max);
 	printf(failed ? "[  FAILED  ] guard_search\n" : "[       OK ] guard_search\n");
 	return failed;
 }

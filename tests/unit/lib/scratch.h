@@ -13,3 +13,6 @@ static inline const char *at(const char *name)
 	snprintf(out, sizeof(path[0]), "%s/%s", base, name);
 	return out;
 }
+
+/* tests/run/unit.sh reports this line as the reason of the skip. */
+#define skip_because(reason) (print_message("skip: %s\n", reason), skip())

@@ -241,7 +241,7 @@ static void test_mark_of_a_mount_point(void **state)
 	const char *data = strdupa(at("data"));
 	if (unshare(CLONE_NEWNS) < 0 || mount("none", "/", NULL, MS_REC | MS_PRIVATE, NULL) < 0 ||
 		mount(data, data, NULL, MS_BIND, NULL) < 0)
-		skip(); /* for root alone */
+		skip_because("needs root");
 	put("data.unfinished", "bootstrap\n");
 	assert_int_equal(probed_mark(), PG_MARK_BOOTSTRAP);
 	assert_int_equal(
