@@ -61,7 +61,7 @@ static void on_message(struct ipc_msg *m, void *arg)
 	case MSG_PROOF_WANTED: probe_ask(&w->server.probe); break;
 	case MSG_PAGE:
 		if (((const struct msg_page *)m->payload)->role == ROLE_WORKER && m->fd_count == 1)
-			publish_take_over(&w->publish, &w->mem, m->fds[0]);
+			publish_take_over(&w->publish, &w->mem.failsafe, m->fds[0]);
 		if (((const struct msg_page *)m->payload)->role == ROLE_SUPERVISOR &&
 			m->fd_count == 1)
 			link_take_page(&w->g, m->fds[0]);

@@ -20,8 +20,9 @@
 static void arm(struct worker *w)
 {
 	int64_t at_ms = w->g.wake.next_run_ms;
-	if (w->mem.awaiting != AWAIT_NONE)
-		at_ms = w->mem.await_deadline_ms != 0 ? w->mem.await_deadline_ms : at_ms;
+	if (w->mem.cycle.awaiting != AWAIT_NONE)
+		at_ms = w->mem.cycle.await_deadline_ms != 0 ? w->mem.cycle.await_deadline_ms
+							    : at_ms;
 	if (w->g.wake.gathering)
 		at_ms = w->gather_until_ms;
 	wake_at(&w->g, at_ms);
@@ -80,7 +81,7 @@ static void plan_next(struct worker *w)
 
 static void decide(struct worker *w)
 {
-	bool begins = w->mem.awaiting == AWAIT_NONE;
+	bool begins = w->mem.cycle.awaiting == AWAIT_NONE;
 	if (begins)
 		w->view_at_ms = clock_boot_ms();
 	view_build(w);
@@ -88,9 +89,9 @@ static void decide(struct worker *w)
 	if (w->view.task_ended != TASK_NONE)
 		task_told(&w->server);
 	ha_step(&w->view, &w->mem, &result, &w->plan);
-	wake_await(&w->g, w->mem.awaiting);
+	wake_await(&w->g, w->mem.cycle.awaiting);
 	log_plan(w);
-	heir_leave(&w->store, &w->view, &w->mem);
+	heir_leave(&w->store, &w->view, &w->mem.failsafe);
 	struct keeper_event verdict = {
 		.kind = KEEPER_VERDICT, .verdict = w->plan.verdict, .at_ms = w->view_at_ms
 	};
@@ -111,17 +112,18 @@ static void advance(struct worker *w)
 	/* A new worker may have its view of the store before a busy supervisor tells what runs. */
 	if (!w->store.dcs || !w->server.host.told || w->g.wake.gathering)
 		return;
-	if (w->mem.awaiting != AWAIT_NONE && !w->g.wake.result.present) {
-		if (w->mem.await_deadline_ms == 0 || now_ms < w->mem.await_deadline_ms) {
+	if (w->mem.cycle.awaiting != AWAIT_NONE && !w->g.wake.result.present) {
+		if (w->mem.cycle.await_deadline_ms == 0 ||
+			now_ms < w->mem.cycle.await_deadline_ms) {
 			arm(w);
 			return;
 		}
 		/* An awaited time has come; anything else has gone unanswered. */
-		bool time = w->mem.awaiting == AWAIT_TIME;
+		bool time = w->mem.cycle.awaiting == AWAIT_TIME;
 		turn_result(
 			&w->g, (struct ha_result){ .outcome = time ? HA_OUT_OK : HA_OUT_UNKNOWN });
 		keeper_await(&w->store, KEEPER_OP_NONE);
-	} else if (w->mem.awaiting == AWAIT_NONE && !w->g.wake.wanted &&
+	} else if (w->mem.cycle.awaiting == AWAIT_NONE && !w->g.wake.wanted &&
 		   now_ms < w->g.wake.next_run_ms) {
 		arm(w);
 		return;

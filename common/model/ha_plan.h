@@ -13,7 +13,7 @@
 #include <stdint.h>
 
 #include "common/core/err.h"
-#include "common/model/ha_timeline.h"
+#include "common/model/ha_memory.h"
 #include "common/model/ha_view.h"
 
 enum ha_action_kind {
@@ -46,7 +46,7 @@ enum ha_action_kind {
 	HA_REREAD,	  /* a fresh linearizable read of C. Await */
 	/* questions */
 	HA_POLL_PEERS,	   /* .names = members to ask (2 s, parallel); address: C's member, else
-			    * memory.old_members,     else C's failsafe map. Await */
+			    * memory.seen.members, else C's failsafe map. Await */
 	HA_FAILSAFE_ROUND, /* POST /failsafe to all other entries, and to the members named (X21).
 			      Await */
 	HA_WAIT,	   /* nothing; call again at .until_ms. Await */
@@ -129,157 +129,12 @@ struct ha_action {
 };
 #define HA_TARGET_REMOTE "\1"
 
-enum ha_await {
-	AWAIT_NONE = 0,
-	AWAIT_DCS,
-	AWAIT_PEERS,
-	AWAIT_FAILSAFE,
-	AWAIT_TIME,
-	AWAIT_REREAD,
-	AWAIT_WATCHDOG
-};
-
 /* May the keeper go on renewing? Fresh for 2 * loop_wait + retry_timeout at most: a worker that no
  * longer decides does not keep the key. */
 enum ha_verdict {
 	VERDICT_NONE = 0, /* nothing to hold */
 	VERDICT_HOLD,	  /* keep the leader key */
 	VERDICT_DROP,	  /* stop renewing */
-};
-
-/* Explicit memory between calls. Zero = fresh start. Plain data: the simulator copies it.
- */
-struct ha_memory {
-	/* stage of the running cycle */
-	uint16_t stage; /* private to worker/ha; 0 = start of a cycle */
-	enum ha_await awaiting;
-	int64_t await_deadline_ms;
-	int stage_arg[4];
-	int64_t started_ms;	     /* first call of this incarnation */
-	int64_t ttl_most_ms;	     /* the longest ttl of this incarnation */
-	int64_t failsafe_emptied;    /* X71: version of the map that was asked to be emptied */
-	int64_t failsafe_emptied_ms; /* ... and when */
-	/* By this incarnation, or by one before it that told all (X74): what may still be written
-	 * as leader is known. */
-	bool lock_was_held;
-	int64_t failsafe_void;	       /* X71: version of a map that nobody can stand on */
-	int64_t failsafe_led_ms;       /* ... a leader that runs Patroni leads with the mode off
-					  since then, 0 = none does */
-	char failsafe_led[LIMIT_NAME]; /* ... this one */
-	int64_t failsafe_led_version;  /* ... its member key as it was seen last */
-	int failsafe_led_writes;       /* ... and how often that has changed since */
-	int64_t failsafe_round_ttl_ms; /* the ttl that the last round was asked with */
-	/* healthy time */
-	char old_leader[LIMIT_NAME];
-	struct {
-		char name[LIMIT_NAME];
-		char api_url[LIMIT_URL];
-		bool nofailover;
-		int failover_priority;
-	} old_members[LIMIT_MEMBERS];
-	unsigned old_member_count;
-	bool rewind_twin;    /* X43: only a new copy helps, as long as this leader leads */
-	bool twin_of_remote; /* ... and that was found in a standby cluster */
-	bool init_cancelled; /* L1: initialize was removed */
-	bool publish_tried;  /* L4 wrote initialize, unanswered: it may be there (X45) */
-	bool detaching;	     /* X56 was planned, the promotion comes next */
-	bool was_paused, recovering, bootstrapping, join_aborted, strict_warned;
-	int64_t leader_timeline, last_timeline;
-	uint64_t last_lsn, prev_lsn;
-	enum ha_task_result promote_result;
-	int64_t crash_recovery_started_ms, start_timeout_ms, race_backoff_ms, released_ms;
-	int64_t start_failed_ms;	  /* of a standby; 0 = the last one did not fail (X78) */
-	int64_t failsafe_active_until_ms; /* leader: own complete round */
-	int64_t failsafe_again_ms;	  /* X75: a round failed, the next one begins then */
-	enum ha_rewind_state rewind_state;
-	char rewound_from[LIMIT_NAME]; /* by the last pg_rewind; "" = not known */
-	bool demote_for_store;	       /* a J2 demotion was started */
-	bool shutdown_seen;
-	/* X84: this member holds the key since it followed the remote primary of a standby cluster
-	 */
-	bool stood_by;
-	int64_t history_asked_ms;
-	/* synchronous replication */
-	char last_ssn[4096];
-	uint64_t primary_flush_lsn;
-	char ready[LIMIT_SYNC_NAMES][LIMIT_NAME];
-	unsigned ready_count;
-	struct {
-		bool running;
-		int steps;
-	} quorum_pass;
-	/* working lists of the running stage: candidates polled, sync step, ... */
-	int64_t schedule_logged_ms;
-	uint64_t last_reason_hash;
-	uint16_t stage_count; /* stages of this cycle so far: bounded */
-	bool stage_pg;	      /* a postmaster was there when the stage began */
-	/* The lock was lost, the store failed, pause was on already then. */
-	bool stage_lost, stage_failing, stage_paused;
-	uint64_t stage_generation;    /* ... this one */
-	enum ha_demote_mode demoted;  /* a demotion was started and PostgreSQL was not started again
-					 since; 0 = no */
-	int64_t demoted_ms;	      /* when it ended; 0 = still runs */
-	char demoted_for[LIMIT_NAME]; /* whom a switchover named when it began */
-	uint64_t rewind_checked_generation; /* a check was made after this postmaster ended */
-	int64_t rewind_checked_ms;	    /* last check that could not tell */
-	int64_t sampled_ms;		    /* when last_lsn was taken */
-	int64_t race_wait_ms;		    /* C4: since when others get time to take the lock */
-	int64_t disable_sync_until_ms;	    /* "do not pick me" (while_not_sync): 0 = off */
-	int64_t restart_due_wall_us;	    /* the schedule that this is for (N3) */
-	bool reinit_force_cancelled;
-	bool restart_seen, reinit_seen; /* asked for when the rules were last gone through */
-	int64_t failsafe_round_ms;	/* when the last round was sent */
-	int64_t crash_task_ms;
-	int64_t release_again_ms;   /* X48: the key of a demotion is not released again before */
-	int64_t promote_refused_ms; /* X47: when the last promotion ended without one */
-	int promote_unable;	    /* X85: so many in a row failed by this member's own fault */
-	bool released_unable;	    /* released_ms is for that reason, not for pre_promote */
-	int64_t retain_ms;
-	int64_t void_version, void_since_ms; /* X72: a request that is being removed, ... */
-	bool void_unheard;		     /* ... while the store did not answer */
-	int64_t sync_version;		     /* of /sync as written by this pass; 0 = as in C */
-	char sync_leader[LIMIT_NAME];
-	int sync_quorum;
-	char sync_voters[LIMIT_SYNC_NAMES][LIMIT_NAME];
-	unsigned sync_voter_count;
-	bool sync_written; /* the sync_* fields are newer than C */
-	int64_t sync_written_ms;
-	/* X21: whom /failsafe may name by a write of ours that is still on its way */
-	struct {
-		char name[LIMIT_NAME];
-		char api_url[LIMIT_URL];
-		int64_t sent_ms;
-	} failsafe_sent[LIMIT_MEMBERS];
-	unsigned failsafe_sent_count;
-	enum sync_mode poll_sync; /* X52: what peers were asked under */
-	bool poll_quorum;
-	int64_t poll_sync_version, poll_failover_version;
-	int64_t store_asked_ms; /* X54 */
-	bool race_decided; /* X51: the key was asked for and PostgreSQL has not led under it yet; */
-	int64_t race_sync_version; /* ... /sync as that decision knew it, -1 = none */
-	bool lock_won; /* X18: the key that is held now is ours by a decision, or PostgreSQL leads
-			  under it */
-	bool sync_unknown;	   /* a write of /sync went unanswered: it may still arrive (X12) */
-	int64_t task_failed_ms[2]; /* last failed clone, rewind: not again before loop_wait */
-	uint64_t ssn_asked_hash;   /* last synchronous_standby_names asked for, and when */
-	int64_t ssn_asked_ms;
-	int64_t last_cycle_ms;
-	int64_t hung_asked_ms;	  /* X90: when others were asked whether they can take over */
-	uint64_t stop_generation; /* A12, L1: this postmaster was told to end at once, ... */
-	int64_t stop_ordered_ms;  /* ... and when */
-	int64_t fencing_ms; /* since when the fence works or waits for its proof; 0 = it does not */
-	int64_t held_ms;    /* when this incarnation was last seen to hold the leader key */
-	int64_t unpromoted_ms; /* since when it holds that key without being a primary; 0 = it does
-				  not */
-	int64_t behind_checked_tli,
-		behind_checked_ms; /* F10: last check for this timeline of the leader */
-	int64_t sync_wait_ms;	   /* quorum RESTART: not before */
-	int64_t left_to_version,
-		left_to_ms; /* X57: request that others are left to answer, since */
-	int64_t next_checked_tli, next_checked_ms; /* F5: last check for this next timeline */
-	int64_t stream_wait_version,
-		stream_wait_ms; /* X50: request, and since when it waits; 0 = never */
-	struct ha_timeline timeline;
 };
 
 struct ha_plan {
@@ -301,14 +156,14 @@ struct ha_plan {
 };
 
 /* X74: what the next worker needs to stand in failsafe mode, should the store be away when it
- * begins. True: there is something to leave, /failsafe as in the view, failsafe_emptied, and
- * failsafe_sent. To be written down before the plan is carried out, and taken over before the first
+ * begins. True: there is something to leave, /failsafe as in the view, emptied_version, and
+ * sent. To be written down before the plan is carried out, and taken over before the first
  * step. */
-bool failsafe_bequeathed(const struct ha_view *view, const struct ha_memory *memory);
-void failsafe_inherit(struct ha_memory *memory, int64_t emptied_version);
+bool failsafe_bequeathed(const struct ha_view *view, const struct ha_failsafe_memory *memory);
+void failsafe_inherit(struct ha_failsafe_memory *memory, int64_t emptied_version);
 /* False: it does not fit; nothing may be inherited then. */
 MUST_USE bool failsafe_inherit_sent(
-	struct ha_memory *memory, const char *name, const char *api_url, int64_t now_ms);
+	struct ha_failsafe_memory *memory, const char *name, const char *api_url, int64_t now_ms);
 
 /* Self-disqualified from elections for a reason that peers cannot see, or tagged so:
  * what the member key and /patroni show as nofailover. The same for nosync, while

@@ -123,7 +123,7 @@ enum err_code failsafe_word_read(
 	{                                                                                          \
 	}
 #pragma clang diagnostic ignored "-Wunused-parameter"
-STUB(publish_take_over, struct publish *x, struct ha_memory *m, int fd)
+STUB(publish_take_over, struct publish *x, struct ha_failsafe_memory *m, int fd)
 STUB(config_send_api, struct config *x)
 STUB(config_load_cache, struct config *x)
 STUB(config_reload, struct config *x)

@@ -185,7 +185,7 @@ void boot_fault(struct sim *s, const struct sim_fault *f, bool begin)
 static bool somebody_bootstraps(const struct sim *s)
 {
 	for (unsigned i = 0; i < s->cfg.member_count; i++)
-		if (s->nodes[i].procs[PROC_WORKER].alive && s->nodes[i].w.memory.bootstrapping)
+		if (s->nodes[i].procs[PROC_WORKER].alive && s->nodes[i].w.memory.bootstrap.running)
 			return true;
 	return false;
 }

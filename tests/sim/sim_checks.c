@@ -257,10 +257,10 @@ void check_task(struct sim *s, int node, const struct ha_action *a)
 		[TASK_COPY_SLOTS] = true,
 		[TASK_REWIND_CHECK] = true };
 	const struct sim_node *n = &s->nodes[node];
-	enum ha_rewind_state rewind = n->w.memory.rewind_state;
+	enum ha_rewind_state rewind = n->w.memory.rewind.state;
 	bool joins = a->task == TASK_REWIND || a->task == TASK_FOLLOW_AFTER_DEMOTION ||
-		     n->w.memory.demoted != 0 || rewind == REWIND_CHECK || rewind == REWIND_NEED ||
-		     rewind == REWIND_SUCCESS;
+		     n->w.memory.demote.mode != 0 || rewind == REWIND_CHECK ||
+		     rewind == REWIND_NEED || rewind == REWIND_SUCCESS;
 	bool asked = s->now_ms - s->checks.manual_ms < 300000 ||
 		     (s->checks.hand_ms[node] && s->now_ms - s->checks.hand_ms[node] < 300000);
 	int64_t retry_ms = worker_settings(s, node)->retry_timeout_ms;

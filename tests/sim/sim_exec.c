@@ -141,7 +141,7 @@ static void touch_member(struct sim *s, int node)
 	w->shown_nofailover = ha_effective_nofailover(&v, &w->memory);
 	m->tags.nofailover |= w->shown_nofailover;
 	m->tags.nosync |= ha_effective_nosync(&v, &w->memory);
-	m->checkpoint_pending = v.lock == LOCK_HELD && w->memory.rewind_state != REWIND_CHECKPOINT;
+	m->checkpoint_pending = v.lock == LOCK_HELD && w->memory.rewind.state != REWIND_CHECKPOINT;
 	if (w->task.kind == TASK_NONE && v.sql->valid) {
 		m->timeline = v.sql->timeline;
 		m->xlog_location = pg_sql_position(v.sql) &

@@ -109,7 +109,7 @@ static void close_poll(struct sim *s, int node)
 	}
 	if (failsafe && w->failsafe_all_ok) {
 		s->nodes[node].failsafe_round_ms = w->peers_asked_true_ms;
-		s->nodes[node].failsafe_round_ttl_ms = w->memory.failsafe_round_ttl_ms;
+		s->nodes[node].failsafe_round_ttl_ms = w->memory.failsafe.round_ttl_ms;
 	}
 	sim_log(s, node, "%s: %u of %u unanswered%s", failsafe ? "failsafe round" : "poll",
 		w->peers_open, w->peer_count, failsafe && w->failsafe_all_ok ? ", all accept" : "");

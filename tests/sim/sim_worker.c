@@ -223,7 +223,7 @@ static void versions_copy(struct versions *to, const struct versions *from)
 
 static void leave_heir(struct sim *s, int node, const struct ha_view *v)
 {
-	const struct ha_memory *m = &s->nodes[node].w.memory;
+	const struct ha_failsafe_memory *m = &s->nodes[node].w.memory.failsafe;
 	struct sim_heir *h = &s->nodes[node].heir;
 	h->there = failsafe_bequeathed(v, m);
 	if (!h->there)
@@ -232,20 +232,20 @@ static void leave_heir(struct sim *s, int node, const struct ha_view *v)
 	h->settings_version = s->nodes[node].w.settings_version;
 	if (traits_has(s, TRAIT_VERSIONS))
 		versions_copy(&h->versions, &s->nodes[node].w.layer.versions);
-	h->emptied = m->failsafe_emptied;
+	h->emptied = m->emptied_version;
 	h->map_count = h->sent_count = 0;
 	for (unsigned i = 0; i < v->c->failsafe_count && i < SIM_NODES; i++)
 		h->map[h->map_count++] = v->c->failsafe[i];
-	for (unsigned i = 0; i < m->failsafe_sent_count && i < SIM_NODES; i++) {
+	for (unsigned i = 0; i < m->sent_count && i < SIM_NODES; i++) {
 		struct failsafe_member *p = &h->sent[h->sent_count++];
-		memcpy(p->name, m->failsafe_sent[i].name, sizeof(p->name));
-		memcpy(p->api_url, m->failsafe_sent[i].api_url, sizeof(p->api_url));
+		memcpy(p->name, m->sent[i].name, sizeof(p->name));
+		memcpy(p->api_url, m->sent[i].api_url, sizeof(p->api_url));
 	}
 }
 
 static void take_heir(struct sim *s, int node)
 {
-	struct ha_memory *m = &s->nodes[node].w.memory;
+	struct ha_failsafe_memory *m = &s->nodes[node].w.memory.failsafe;
 	struct sim_heir *h = &s->nodes[node].heir;
 	h->c = (struct cluster){ 0 };
 	if (!h->there)

@@ -43,8 +43,8 @@ bool bootstrap_empty(struct step *s)
 		return plan_await(s, STAGE_INIT_RACE, AWAIT_DCS, s->set->retry_timeout_ms, RULE_K1);
 	}
 	char source[LIMIT_NAME];
-	int64_t again_ms = s->m->task_failed_ms[0] + s->set->loop_wait_ms;
-	if (s->m->task_failed_ms[0] != 0 && s->v->now_ms < again_ms) {
+	int64_t again_ms = s->m->bootstrap.clone_failed_ms + s->set->loop_wait_ms;
+	if (s->m->bootstrap.clone_failed_ms != 0 && s->v->now_ms < again_ms) {
 		plan_wake(s, again_ms);
 		return plan_done(s, RULE_K2, "bootstrap failed, trying again in %d seconds",
 			(int)((again_ms - s->v->now_ms + 999) / 1000));
@@ -96,9 +96,9 @@ bool stage_init_race(struct step *s)
 		s->plan->log_level = HA_LOG_ERROR;
 		return plan_done(s, RULE_J4, "DCS is not accessible");
 	}
-	s->m->bootstrapping = true;
-	s->m->init_cancelled = s->m->publish_tried = false;
-	s->m->promote_result = TASK_RESULT_NONE;
+	s->m->bootstrap.running = true;
+	s->m->bootstrap.init_cancelled = s->m->bootstrap.publish_tried = false;
+	s->m->promote.result = TASK_RESULT_NONE;
 	/* A half-made directory counts as empty (A12), but initdb wants it so. */
 	struct ha_action *a =
 		plan_task(s, s->standby ? TASK_BOOTSTRAP_STANDBY_LEADER : TASK_BOOTSTRAP);
@@ -118,7 +118,7 @@ static bool bootstrap_clean_up(struct step *s)
 	}
 	plan_add(s, HA_RENAME_FAILED);
 	plan_add(s, HA_EXIT)->code = 1; /* when the directory has been set aside */
-	s->m->bootstrapping = false;
+	s->m->bootstrap.running = false;
 	s->plan->log_level = HA_LOG_CRITICAL;
 	return plan_done(s, RULE_L1, "Failed to bootstrap cluster");
 }
@@ -127,14 +127,14 @@ static bool bootstrap_clean_up(struct step *s)
  * waited for: an agent that ends before the store heard of it would leave it behind for ever. */
 static bool bootstrap_failed(struct step *s)
 {
-	s->m->promote_result = TASK_RESULT_FALSE;
-	if (s->m->publish_tried)
+	s->m->promote.result = TASK_RESULT_FALSE;
+	if (s->m->bootstrap.publish_tried)
 		return plan_reread(s, STAGE_BOOT_PUBLISHED, RULE_X45);
 	/* Somebody else took the leader key: the empty initialize key is that one's now. One that
 	 * names a cluster is never removed: that cluster is there. */
 	bool foreign = (s->leader[0] != '\0' && !str_eq(s->leader, s->v->name)) ||
 		       cluster_init_valid(s->c);
-	if (s->m->init_cancelled || foreign)
+	if (s->m->bootstrap.init_cancelled || foreign)
 		return bootstrap_clean_up(s);
 	plan_note(s, HA_LOG_INFO,
 		"removing initialize key after failed attempt to bootstrap the cluster");
@@ -145,8 +145,8 @@ static bool bootstrap_failed(struct step *s)
 
 static bool bootstrap_over(struct step *s, const char *why)
 {
-	s->m->bootstrapping = s->m->publish_tried = false;
-	s->m->promote_result = TASK_RESULT_NONE;
+	s->m->bootstrap.running = s->m->bootstrap.publish_tried = false;
+	s->m->promote.result = TASK_RESULT_NONE;
 	plan_add(s, HA_CLEAR_MARK);
 	return plan_done(s, RULE_X45, "%s", why);
 }
@@ -155,7 +155,7 @@ static bool bootstrap_over(struct step *s, const char *why)
  * exists: others have cloned it and clients were told of commits, so it has not failed. */
 bool stage_boot_published(struct step *s)
 {
-	if (!s->m->bootstrapping)
+	if (!s->m->bootstrap.running)
 		return cycle_run(s);
 	s->plan->verdict = VERDICT_DROP;
 	if (s->r->outcome != HA_OUT_OK) {
@@ -164,7 +164,7 @@ bool stage_boot_published(struct step *s)
 			"DCS is not accessible, it is not known whether the new cluster was "
 			"published");
 	}
-	s->m->publish_tried = false;
+	s->m->bootstrap.publish_tried = false;
 	/* A data directory that was lost since no longer says what its identifier was. */
 	bool lost = s->v->system_id[0] == '\0';
 	if (!cluster_init_valid(s->c) || (!lost && !str_eq(s->c->init, s->v->system_id)))
@@ -175,7 +175,7 @@ bool stage_boot_published(struct step *s)
 
 bool stage_boot_cancel(struct step *s)
 {
-	if (!s->m->bootstrapping)
+	if (!s->m->bootstrap.running)
 		return cycle_run(s);
 	s->plan->verdict = VERDICT_DROP;
 	if (s->r->outcome != HA_OUT_OK && s->r->outcome != HA_OUT_CONFLICT) {
@@ -184,7 +184,7 @@ bool stage_boot_cancel(struct step *s)
 			"DCS is not accessible, initialize key of the failed bootstrap is not "
 			"removed yet");
 	}
-	s->m->init_cancelled = true;
+	s->m->bootstrap.init_cancelled = true;
 	return bootstrap_clean_up(s);
 }
 
@@ -192,7 +192,7 @@ bool stage_boot_cancel(struct step *s)
  */
 static bool bootstrap_publish(struct step *s)
 {
-	s->m->publish_tried = true;
+	s->m->bootstrap.publish_tried = true;
 	struct ha_action *a = plan_add(s, HA_WRITE_INIT);
 	a->create = !s->c->init_present;
 	/* X49: one that arrives after L1 took the key away would name a cluster that nobody has. */
@@ -205,11 +205,11 @@ static bool bootstrap_publish(struct step *s)
 
 bool rule_bootstrapping(struct step *s)
 {
-	if (!s->m->bootstrapping)
+	if (!s->m->bootstrap.running)
 		return false;
-	if (!s->pg_there || s->m->promote_result == TASK_RESULT_FALSE)
+	if (!s->pg_there || s->m->promote.result == TASK_RESULT_FALSE)
 		return bootstrap_failed(s);
-	if (s->m->promote_result == TASK_RESULT_NONE) {
+	if (s->m->promote.result == TASK_RESULT_NONE) {
 		if (!s->primary)
 			return plan_done(s, RULE_L2, "waiting for end of recovery after bootstrap");
 		plan_set_role(s, PG_ROLE_PRIMARY);
@@ -217,7 +217,7 @@ bool rule_bootstrapping(struct step *s)
 		return plan_done(s, RULE_L3, "running post_bootstrap");
 	}
 	/* X45, of a standby leader: it is not demoted with its key. */
-	if (s->m->publish_tried && cluster_init_valid(s->c) &&
+	if (s->m->bootstrap.publish_tried && cluster_init_valid(s->c) &&
 		str_eq(s->c->init, s->v->system_id) && s->leader[0] != '\0' &&
 		!str_eq(s->leader, s->v->name))
 		return bootstrap_over(s, "the new cluster was published, and has another leader");
@@ -229,7 +229,7 @@ bool rule_bootstrapping(struct step *s)
 
 bool stage_boot_watchdog(struct step *s)
 {
-	if (!s->m->bootstrapping)
+	if (!s->m->bootstrap.running)
 		return cycle_run(s);
 	if (s->r->outcome == HA_OUT_OK || s->set->watchdog_mode == WATCHDOG_AUTOMATIC)
 		return bootstrap_publish(s);
@@ -239,7 +239,7 @@ bool stage_boot_watchdog(struct step *s)
 
 bool stage_boot_leader(struct step *s)
 {
-	if (!s->m->bootstrapping)
+	if (!s->m->bootstrap.running)
 		return cycle_run(s);
 	if (s->r->outcome != HA_OUT_OK) {
 		/* Nothing is lost: the next cycle writes the same keys again. */
@@ -247,8 +247,8 @@ bool stage_boot_leader(struct step *s)
 		return plan_done(
 			s, RULE_L4, "DCS is not accessible, the new cluster is not published yet");
 	}
-	s->m->bootstrapping = false;
-	s->m->promote_result = TASK_RESULT_NONE;
+	s->m->bootstrap.running = false;
+	s->m->promote.result = TASK_RESULT_NONE;
 	plan_add(s, HA_CLEAR_MARK);
 	if (s->sync != SYNC_OFF && !s->standby)
 		plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){ .managed = true,

@@ -24,9 +24,9 @@ static bool fresh_copy(const struct pg_files *f)
  * use. */
 static bool crash_recovery(struct step *s, enum rule rule)
 {
-	if (s->m->crash_recovery_started_ms != 0 || !(s->unlocked || s->v->can_rewind))
+	if (s->m->postgres.crash_recovery_started_ms != 0 || !(s->unlocked || s->v->can_rewind))
 		return false;
-	s->m->crash_recovery_started_ms = s->v->now_ms;
+	s->m->postgres.crash_recovery_started_ms = s->v->now_ms;
 	plan_task(s, TASK_CRASH_RECOVERY);
 	return plan_done(s, rule, "doing crash recovery in a single user mode");
 }
@@ -57,9 +57,9 @@ static bool source_is_primary(const struct step *s)
  * are more frequent. */
 static bool check_due(const struct step *s)
 {
-	return s->m->rewind_state == REWIND_CHECK && source_is_primary(s) &&
-	       (s->m->rewind_checked_ms == 0 ||
-		       s->v->now_ms - s->m->rewind_checked_ms >= s->set->loop_wait_ms);
+	return s->m->rewind.state == REWIND_CHECK && source_is_primary(s) &&
+	       (s->m->rewind.checked_ms == 0 ||
+		       s->v->now_ms - s->m->rewind.checked_ms >= s->set->loop_wait_ms);
 }
 
 /* X43: as a standby it would append the leader's records to others. */
@@ -85,7 +85,7 @@ static bool standby_leader_goes_first(struct step *s)
 	bool arrived =
 		m->timeline > s->v->sql->timeline || str_eq(m->replication_state, "streaming");
 	if (str_eq(m->state, "running") &&
-		(arrived || s->v->now_ms - s->m->rewind_checked_ms >= s->set->ttl_ms))
+		(arrived || s->v->now_ms - s->m->rewind.checked_ms >= s->set->ttl_ms))
 		return false;
 	/* No time bounds a rewind of the leader, so the member list tells of this wait. */
 	return plan_stuck(s, RULE_6_5,
@@ -99,13 +99,13 @@ static bool standby_leader_goes_first(struct step *s)
 bool rewind_step(struct step *s)
 {
 	char source[LIMIT_NAME];
-	bool open = s->m->rewind_state == REWIND_CHECK || s->m->rewind_state == REWIND_NEED;
+	bool open = s->m->rewind.state == REWIND_CHECK || s->m->rewind.state == REWIND_NEED;
 	/* X43: whatever ended meanwhile, a pause for instance, only a check says otherwise. */
-	if (s->m->rewind_twin && !open) {
+	if (s->m->rewind.twin && !open) {
 		rewind_trigger(s);
 		open = true;
 	}
-	bool starts = !rewind_allowed(s) && !s->pg_there && !s->m->rewind_twin;
+	bool starts = !rewind_allowed(s) && !s->pg_there && !s->m->rewind.twin;
 	if (!open || !rewind_source(s, source) || starts)
 		return false;
 	const char *shown = s->standby ? "the remote member" : s->leader;
@@ -117,13 +117,13 @@ bool rewind_step(struct step *s)
 		s->plan->log_level = HA_LOG_DEBUG;
 		return plan_done(s, RULE_6_3, "checking whether this node diverged from %s", shown);
 	}
-	bool twin = s->m->rewind_twin && s->m->rewind_state == REWIND_CHECK;
-	if (!twin && (s->m->rewind_state != REWIND_NEED || !rewind_allowed(s)))
+	bool twin = s->m->rewind.twin && s->m->rewind.state == REWIND_CHECK;
+	if (!twin && (s->m->rewind.state != REWIND_NEED || !rewind_allowed(s)))
 		return false;
 	if (twin && !(s->set->remove_on_diverged && !s->standby))
 		return stay_apart(s, shown);
-	int64_t again_ms = s->m->task_failed_ms[1] + s->set->loop_wait_ms;
-	if (s->m->task_failed_ms[1] != 0 && s->v->now_ms < again_ms) {
+	int64_t again_ms = s->m->rewind.failed_ms + s->set->loop_wait_ms;
+	if (s->m->rewind.failed_ms != 0 && s->v->now_ms < again_ms) {
 		plan_wake(s, again_ms);
 		return plan_done(s, RULE_6_5,
 			"pg_rewind is needed but was not possible, trying again in %d seconds",
@@ -139,7 +139,7 @@ bool rewind_step(struct step *s)
 		struct ha_action *a = plan_task(s, TASK_REWIND);
 		a->flag = s->set->remove_on_rewind_failure || s->set->remove_on_diverged;
 		fits = str_copy(a->target, LIMIT_NAME, source) &&
-		       str_copy(s->m->rewound_from, LIMIT_NAME, source);
+		       str_copy(s->m->rewind.source, LIMIT_NAME, source);
 		INVARIANT(fits);
 		return plan_done(s, RULE_6_5, "running pg_rewind from %s", shown);
 	}
@@ -147,8 +147,8 @@ bool rewind_step(struct step *s)
 		/* X65: nobody can be copied before the new leader is promoted (X53), nor while it
 		 * still makes the cluster (X46): what is here may be of another one (A14). A copy
 		 * that failed is not begun again at once: what there was is gone by then. */
-		again_ms = s->m->task_failed_ms[0] + s->set->loop_wait_ms;
-		bool failed = s->m->task_failed_ms[0] != 0 && s->v->now_ms < again_ms;
+		again_ms = s->m->bootstrap.clone_failed_ms + s->set->loop_wait_ms;
+		bool failed = s->m->bootstrap.clone_failed_ms != 0 && s->v->now_ms < again_ms;
 		if (failed)
 			plan_wake(s, again_ms);
 		if (failed || !source_is_primary(s) || !cluster_init_valid(s->c))
@@ -177,8 +177,8 @@ static bool start_in_recovery(struct step *s, enum ha_task task, enum pg_role ro
 	a->timeout_ms = timeout_ms;
 	bool fits = str_copy(a->target, LIMIT_NAME, target);
 	INVARIANT(fits);
-	s->m->demoted = 0;
-	s->m->demoted_ms = 0;
+	s->m->demote.mode = 0;
+	s->m->demote.ended_ms = 0;
 	return true;
 }
 
@@ -194,19 +194,19 @@ static void drop_ssn(struct step *s)
 bool rewound_for_leader(const struct step *s)
 {
 	char source[LIMIT_NAME];
-	return s->m->rewind_state == REWIND_SUCCESS &&
-	       (s->m->rewound_from[0] == '\0' || !rewind_source(s, source) ||
-		       str_eq(source, s->m->rewound_from));
+	return s->m->rewind.state == REWIND_SUCCESS &&
+	       (s->m->rewind.source[0] == '\0' || !rewind_source(s, source) ||
+		       str_eq(source, s->m->rewind.source));
 }
 
 /* B7: unless the rewind was executed, or the check was already made since this postmaster ended. */
 static bool check_wanted(const struct step *s)
 {
-	switch (s->m->rewind_state) {
+	switch (s->m->rewind.state) {
 	case REWIND_SUCCESS: return !rewound_for_leader(s);
 	case REWIND_FAILED:
 	case REWIND_CHECK: return false;
-	case REWIND_NOT_NEED: return s->m->rewind_checked_generation != s->v->generation;
+	case REWIND_NOT_NEED: return s->m->rewind.checked_generation != s->v->generation;
 	case REWIND_INITIAL:
 	case REWIND_CHECKPOINT:
 	case REWIND_NEED: break;
@@ -218,8 +218,8 @@ static bool check_wanted(const struct step *s)
  * that could not be made (A11) does not keep it from the next start. */
 static bool start_failed_lately(struct step *s)
 {
-	int64_t again_ms = s->m->start_failed_ms + s->set->loop_wait_ms;
-	if (s->m->start_failed_ms == 0 || s->v->now_ms >= again_ms)
+	int64_t again_ms = s->m->postgres.start_failed_ms + s->set->loop_wait_ms;
+	if (s->m->postgres.start_failed_ms == 0 || s->v->now_ms >= again_ms)
 		return false;
 	plan_wake(s, again_ms);
 	return plan_done(s, RULE_X78, "failed to start postgres, trying again in %d seconds",
@@ -236,7 +236,7 @@ static bool recover_as_standby(struct step *s)
 	if (s->has_lock && !s->standby) {
 		/* B6: it starts read-only and promotes in the next cycle (E), never straight into
 		 * writing. */
-		s->m->rewind_state = REWIND_INITIAL;
+		s->m->rewind.state = REWIND_INITIAL;
 		rule = RULE_B6;
 		reason = "starting as readonly because i had the session lock";
 	} else {
@@ -259,7 +259,7 @@ static bool recover_as_standby(struct step *s)
 		}
 		drop_ssn(s);
 	}
-	s->m->recovering = true;
+	s->m->postgres.recovering = true;
 	/* With the lock the start is watched by I3 against primary_start_timeout, not by the task.
 	 */
 	start_in_recovery(s, TASK_RESTART_AFTER_FAILURE, role, target,
@@ -292,7 +292,7 @@ static bool recover(struct step *s, int64_t timeout_ms)
 		struct ha_action *a = plan_task(s, TASK_START_PRIMARY);
 		a->role = PG_ROLE_PRIMARY;
 		a->timeout_ms = timeout_ms;
-		s->m->recovering = true;
+		s->m->postgres.recovering = true;
 		return plan_done(s, RULE_B2, "starting primary after failure");
 	}
 	if (s->v->watchdog_armed)
@@ -345,10 +345,10 @@ static bool undo_handover(struct step *s)
 	struct ha_action *a = plan_task(s, TASK_START_PRIMARY);
 	a->role = PG_ROLE_PRIMARY;
 	a->timeout_ms = s->set->primary_start_timeout_ms;
-	s->m->recovering = true;
-	s->m->demoted = 0;
-	s->m->demoted_ms = 0;
-	s->m->rewind_state = REWIND_INITIAL;
+	s->m->postgres.recovering = true;
+	s->m->demote.mode = 0;
+	s->m->demote.ended_ms = 0;
+	s->m->rewind.state = REWIND_INITIAL;
 	s->plan->log_level = HA_LOG_WARNING;
 	return plan_done(s, RULE_X6,
 		"%s: no member received the shutdown checkpoint, continuing as the leader",
@@ -361,8 +361,8 @@ static bool undo_handover(struct step *s)
 static bool waits_for_promotion(struct step *s)
 {
 	char source[LIMIT_NAME];
-	int64_t until_ms = s->m->demoted_ms + PROMOTION_MS;
-	if (s->m->demoted == DEMOTE_GRACEFUL || s->m->rewind_state != REWIND_CHECK ||
+	int64_t until_ms = s->m->demote.ended_ms + PROMOTION_MS;
+	if (s->m->demote.mode == DEMOTE_GRACEFUL || s->m->rewind.state != REWIND_CHECK ||
 		!rewind_allowed(s) || source_is_primary(s) || !rewind_source(s, source) ||
 		s->v->now_ms >= until_ms)
 		return false;
@@ -374,8 +374,8 @@ static bool waits_for_promotion(struct step *s)
  * longer by a start that nobody waits for. In synchronous mode they may wait for just this one. */
 static bool lets_successor_go_first(struct step *s)
 {
-	int64_t until_ms = s->m->demoted_ms + SUCCESSOR_MS;
-	if (s->m->demoted != DEMOTE_GRACEFUL || s->sync != SYNC_OFF || s->has_lock ||
+	int64_t until_ms = s->m->demote.ended_ms + SUCCESSOR_MS;
+	if (s->m->demote.mode != DEMOTE_GRACEFUL || s->sync != SYNC_OFF || s->has_lock ||
 		source_is_primary(s) || s->v->now_ms >= until_ms)
 		return false;
 	plan_wake(s, until_ms);
@@ -385,19 +385,19 @@ static bool lets_successor_go_first(struct step *s)
 /* The rest of a demotion (4.2): who leads now, and start as its standby. */
 bool rule_after_demotion(struct step *s)
 {
-	enum ha_demote_mode mode = s->m->demoted;
+	enum ha_demote_mode mode = s->m->demote.mode;
 	if (mode == 0 || mode == DEMOTE_SHUTDOWN)
 		return false;
 	/* X30: a standby of nobody would look to the next worker like the end of a bootstrap that
 	 * is still to come. */
-	if (s->m->bootstrapping && !s->m->publish_tried &&
-		s->m->promote_result == TASK_RESULT_FALSE) {
+	if (s->m->bootstrap.running && !s->m->bootstrap.publish_tried &&
+		s->m->promote.result == TASK_RESULT_FALSE) {
 		s->plan->verdict = VERDICT_DROP;
 		return plan_done(s, RULE_X30,
 			"the bootstrap has failed, waiting for DCS to give its key back");
 	}
-	if (s->m->demoted_ms == 0)
-		s->m->demoted_ms = s->v->now_ms;
+	if (s->m->demote.ended_ms == 0)
+		s->m->demote.ended_ms = s->v->now_ms;
 	bool releases = mode == DEMOTE_GRACEFUL || mode == DEMOTE_IMMEDIATE;
 	if (mode == DEMOTE_GRACEFUL && s->has_lock && lock_usable(s) &&
 		s->v->files->control.valid && s->v->files->control.state == PG_DB_SHUTDOWNED &&
@@ -406,7 +406,7 @@ bool rule_after_demotion(struct step *s)
 	if (releases && s->has_lock) {
 		/* The task ended without its release; the key must not stay with a node that
 		 * stepped down. Not at every look: the answer takes its time (X48). */
-		int64_t again_ms = s->m->release_again_ms;
+		int64_t again_ms = s->m->demote.release_again_ms;
 		s->plan->verdict = VERDICT_DROP;
 		if (again_ms != 0 && s->v->now_ms < again_ms) {
 			plan_wake(s, again_ms);
@@ -415,7 +415,7 @@ bool rule_after_demotion(struct step *s)
 		if (handover_void(s))
 			return true;
 		plan_add(s, HA_RELEASE);
-		s->m->release_again_ms = s->v->now_ms + RELEASE_AGAIN_MS;
+		s->m->demote.release_again_ms = s->v->now_ms + RELEASE_AGAIN_MS;
 		return plan_done(s, RULE_X7, "released leader key after demotion");
 	}
 	bool leads = s->standby && s->has_lock;
@@ -430,7 +430,7 @@ bool rule_after_demotion(struct step *s)
 			standby_target(s) ? HA_TARGET_REMOTE : "", 0);
 		return plan_done(s, RULE_4_2, "starting after demotion");
 	}
-	int64_t until_ms = s->m->demoted_ms + 2000;
+	int64_t until_ms = s->m->demote.ended_ms + 2000;
 	if (releases && s->unlocked && s->v->now_ms < until_ms) {
 		/* Others get two seconds to take the key, so that the first start already follows
 		 * them. */

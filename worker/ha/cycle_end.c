@@ -6,7 +6,7 @@
  * was read: on_start would come before A15 could say that this node has to wait. */
 static bool slots_may_run(const struct step *s)
 {
-	if (!s->v->c_fresh || !s->pg_there || s->starting || s->m->bootstrapping ||
+	if (!s->v->c_fresh || !s->pg_there || s->starting || s->m->bootstrap.running ||
 		stop_is_ordered(s) || s->v->store == STORE_FAILING || !s->v->sql->valid)
 		return false;
 	if (s->v->task != TASK_NONE && s->v->task != TASK_PROMOTE)
@@ -47,10 +47,11 @@ static bool map_waits(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	if (!s->has_lock || s->primary || s->standby)
-		m->unpromoted_ms = 0;
-	else if (m->unpromoted_ms == 0)
-		m->unpromoted_ms = s->v->now_ms;
-	return m->unpromoted_ms != 0 && s->v->now_ms - m->unpromoted_ms < s->set->loop_wait_ms;
+		m->leader.unpromoted_ms = 0;
+	else if (m->leader.unpromoted_ms == 0)
+		m->leader.unpromoted_ms = s->v->now_ms;
+	return m->leader.unpromoted_ms != 0 &&
+	       s->v->now_ms - m->leader.unpromoted_ms < s->set->loop_wait_ms;
 }
 
 /* A18, A19 and the writes of E3 that are no renewal. */
@@ -72,10 +73,10 @@ bool finish_cycle(struct step *s)
 	if (s->v->store == STORE_FAILING || !s->v->c_fresh)
 		return true;
 	if (leader) {
-		s->m->failsafe_active_until_ms = 0;
+		s->m->failsafe.active_until_ms = 0;
 		/* Not while the cluster is being made: /status says that it was complete (X40). */
 		bool leads =
-			s->pg_there && !s->m->bootstrapping && s->plan->verdict != VERDICT_DROP;
+			s->pg_there && !s->m->bootstrap.running && s->plan->verdict != VERDICT_DROP;
 		/* A promotion that begins now writes it with the number of its timeline (X80), and
 		 * two at once would take each other for somebody else's. */
 		if (leads && s->v->task == TASK_NONE && !plan_has(s, HA_TASK_START))

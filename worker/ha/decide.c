@@ -30,7 +30,7 @@ static bool rule_store_unknown(struct step *s)
 static bool led_before_the_agent(const struct step *s)
 {
 	bool leads = s->primary || (s->standby && s->paused && s->pg_there);
-	return leads && s->v->first_lease && s->m->held_ms == 0;
+	return leads && s->v->first_lease && s->m->leader.held_ms == 0;
 }
 
 static bool rule_namesake(struct step *s)
@@ -76,16 +76,16 @@ static bool rule_adopt_key(struct step *s)
 	}
 	if (s->v->namesake && !led_before_the_agent(s))
 		return rule_namesake(s);
-	if (s->m->held_ms != 0 && s->v->now_ms - s->m->held_ms < s->set->ttl_ms) {
+	if (s->m->leader.held_ms != 0 && s->v->now_ms - s->m->leader.held_ms < s->set->ttl_ms) {
 		/* This incarnation held it a moment ago: the snapshot is older than the release, or
 		 * the release is still on its way. Adopting now would undo it. */
-		if (s->m->stage_count == 0)
+		if (s->m->cycle.stage_count == 0)
 			return plan_reread(s, STAGE_CONFIRM_LOST, RULE_X2);
 		plan_wake(s, s->v->now_ms + 1000);
 		return plan_done(
 			s, RULE_X2, "waiting for the end of the leader key that was given back");
 	}
-	if (s->m->stage_count >= ADOPT_STAGES_MAX)
+	if (s->m->cycle.stage_count >= ADOPT_STAGES_MAX)
 		return plan_done(s, RULE_X2, "leader key of my name could not be taken over");
 	struct ha_action *a = plan_add(s, HA_ACQUIRE);
 	a->flag = true;
@@ -112,7 +112,7 @@ static bool stage_adopt(struct step *s)
 static bool rule_foreign_key(struct step *s)
 {
 	bool held = s->v->lock == LOCK_HELD || s->v->lock == LOCK_UNCERTAIN;
-	if (!held || s->has_lock || s->m->stage_count > 0)
+	if (!held || s->has_lock || s->m->cycle.stage_count > 0)
 		return false;
 	return plan_reread(s, STAGE_CONFIRM_LOST, RULE_X3);
 }
@@ -155,8 +155,8 @@ static bool rule_keys(struct step *s)
 		return false;
 	/* A cluster counts as initialised only with its roles: while the key is empty it is
 	 * rule_resume's and L4's. */
-	if (!cluster_init_valid(s->c) && strlen(s->v->system_id) >= 10 && !s->m->bootstrapping &&
-		!bootstrap_unfinished(s))
+	if (!cluster_init_valid(s->c) && strlen(s->v->system_id) >= 10 &&
+		!s->m->bootstrap.running && !bootstrap_unfinished(s))
 		plan_add(s, HA_WRITE_INIT)->create = !s->c->init_present;
 	if (cluster_init_valid(s->c) && s->v->files->valid && s->v->files->mark == PG_MARK_ROLES &&
 		s->v->task == TASK_NONE)
@@ -169,15 +169,15 @@ static bool rule_keys(struct step *s)
 /* A11: a start was attempted; did it succeed? */
 static bool rule_recovered(struct step *s)
 {
-	if (!s->m->recovering)
+	if (!s->m->postgres.recovering)
 		return false;
 	bool rewinding =
-		(s->m->rewind_state == REWIND_CHECK || s->m->rewind_state == REWIND_NEED) &&
+		(s->m->rewind.state == REWIND_CHECK || s->m->rewind.state == REWIND_NEED) &&
 		rewind_allowed(s);
 	bool failed = !rewinding && !s->pg_there && s->v->proc != PG_PROC_FENCING;
 	if (failed && s->has_lock && handover_void(s))
 		return true;
-	s->m->recovering = false;
+	s->m->postgres.recovering = false;
 	if (failed) {
 		plan_add(s, HA_WATCHDOG_OFF);
 		if (!s->has_lock)
@@ -193,9 +193,9 @@ static bool rule_recovered(struct step *s)
 		return plan_done(s, RULE_A11,
 			"removed leader key after trying and failing to start postgres");
 	}
-	s->m->crash_recovery_started_ms = 0;
-	if (s->m->rewind_state == REWIND_SUCCESS)
-		s->m->rewind_state = REWIND_INITIAL;
+	s->m->postgres.crash_recovery_started_ms = 0;
+	if (s->m->rewind.state == REWIND_SUCCESS)
+		s->m->rewind.state = REWIND_INITIAL;
 	return false;
 }
 
@@ -205,16 +205,16 @@ static bool rule_recovered(struct step *s)
  * tell a client anything, so whoever leads next is alone (S1). */
 bool fence_overdue(const struct step *s)
 {
-	return s->v->proc == PG_PROC_FENCING && s->m->fencing_ms != 0 &&
-	       s->v->now_ms - s->m->fencing_ms >= s->set->ttl_ms;
+	return s->v->proc == PG_PROC_FENCING && s->m->postgres.fencing_ms != 0 &&
+	       s->v->now_ms - s->m->postgres.fencing_ms >= s->set->ttl_ms;
 }
 
 static void remember_fence(struct step *s)
 {
 	if (s->v->proc != PG_PROC_FENCING) {
-		s->m->fencing_ms = 0;
-	} else if (s->m->fencing_ms == 0) {
-		s->m->fencing_ms = s->v->now_ms;
+		s->m->postgres.fencing_ms = 0;
+	} else if (s->m->postgres.fencing_ms == 0) {
+		s->m->postgres.fencing_ms = s->v->now_ms;
 		if (s->has_lock)
 			plan_add(s, HA_RENEW); /* X67 */
 	}
@@ -300,7 +300,7 @@ static bool rule_system_id(struct step *s)
 	if (!s->pg_there && bootstrap_open(s))
 		return bootstrap_unclaimed(s);
 	if (s->pg_there && !s->primary && !s->starting) {
-		s->m->join_aborted = true;
+		s->m->bootstrap.join_aborted = true;
 		plan_note(s, HA_LOG_ERROR,
 			"Please first start the agent on the node running as primary");
 		struct ha_action *a = plan_add(s, HA_EXIT);
@@ -367,14 +367,14 @@ static bool (*const cycle_rules[])(struct step *) = {
 
 bool cycle_run(struct step *s)
 {
-	if (s->m->stage_count >= LIMIT_HA_STAGES) {
+	if (s->m->cycle.stage_count >= LIMIT_HA_STAGES) {
 		s->plan->log_level = HA_LOG_ERROR;
 		return plan_done(s, RULE_X9,
 			"decision did not end within its stages, next cycle starts anew");
 	}
-	s->m->stage = STAGE_START;
-	s->m->restart_seen = s->v->request.restart;
-	s->m->reinit_seen = s->v->request.reinit;
+	s->m->cycle.stage = STAGE_START;
+	s->m->request.restart_seen = s->v->request.restart;
+	s->m->request.reinit_seen = s->v->request.reinit;
 	for (unsigned i = 0; i < sizeof(cycle_rules) / sizeof(cycle_rules[0]); i++) {
 		if (cycle_rules[i](s))
 			return true;
@@ -385,7 +385,7 @@ bool cycle_run(struct step *s)
 
 static bool stage_poll(struct step *s)
 {
-	enum poll_use use = (enum poll_use)s->m->stage_arg[0];
+	enum poll_use use = (enum poll_use)s->m->poll.use;
 	s->peer_count = s->v->peer_count;
 	switch (use) {
 	case POLL_RACE: return race_polled(s, use);
@@ -427,17 +427,18 @@ static bool (*const stage_rules[STAGE_COUNT])(struct step *) = {
 static bool stage_is_stale(const struct step *s)
 {
 	const struct ha_memory *m = s->m;
-	if (m->stage >= STAGE_COUNT || m->stage_count >= LIMIT_HA_STAGES)
+	if (m->cycle.stage >= STAGE_COUNT || m->cycle.stage_count >= LIMIT_HA_STAGES)
 		return true;
-	if (m->stage_pg != s->pg_there || (s->pg_there && m->stage_generation != s->v->generation))
+	if (m->cycle.began.pg_there != s->pg_there ||
+		(s->pg_there && m->cycle.began.generation != s->v->generation))
 		return true;
-	if ((s->v->lock == LOCK_LOST && !m->stage_lost) ||
-		(s->v->request.shutdown && !m->shutdown_seen))
+	if ((s->v->lock == LOCK_LOST && !m->cycle.began.lock_lost) ||
+		(s->v->request.shutdown && !m->request.shutdown_seen))
 		return true;
 	/* What would be started now stays down in pause: A16 decides. */
-	if (m->stage == STAGE_RECOVER && s->paused && !m->stage_paused)
+	if (m->cycle.stage == STAGE_RECOVER && s->paused && !m->cycle.began.paused)
 		return true;
-	return s->v->store == STORE_FAILING && !m->stage_failing;
+	return s->v->store == STORE_FAILING && !m->cycle.began.store_failing;
 }
 
 /* A2: the healthy time, for the race; and what a leader in sight ends. */
@@ -446,32 +447,32 @@ static void remember_cluster(struct step *s)
 	struct ha_memory *m = s->m;
 	const struct cluster *c = s->c;
 	if (!s->unlocked) {
-		m->race_backoff_ms = 0;
-		m->race_wait_ms = 0;
-		m->left_to_ms = 0;
+		m->race.backoff_ms = 0;
+		m->race.wait_ms = 0;
+		m->switchover.left_to_ms = 0;
 	}
 	if (s->has_lock)
-		m->held_ms = s->v->now_ms;
+		m->leader.held_ms = s->v->now_ms;
 	if (s->v->lock == LOCK_NONE || s->v->lock == LOCK_LOST)
-		m->lock_won = false;
+		m->leader.lock_won = false;
 	else if (s->has_lock &&
 		 (s->primary || (s->standby && s->v->role == PG_ROLE_STANDBY_LEADER)))
-		m->lock_won = true; /* a standby leader's first key is a bootstrap's (L4) */
+		m->leader.lock_won = true; /* a standby leader's first key is a bootstrap's (L4) */
 	const struct member *leader = cluster_leader_peek(c);
-	m->leader_timeline = leader != NULL ? leader->timeline : 0;
+	m->seen.leader_timeline = leader != NULL ? leader->timeline : 0;
 	if (!s->v->c_fresh || timeline_just_won(s) ||
-		(cluster_unlocked(c) && (m->old_leader[0] != '\0' || m->old_member_count > 0)))
+		(cluster_unlocked(c) && (m->seen.leader[0] != '\0' || m->seen.member_count > 0)))
 		return;
-	memcpy(m->old_leader, c->leader_present ? c->leader : "",
+	memcpy(m->seen.leader, c->leader_present ? c->leader : "",
 		c->leader_present ? LIMIT_NAME : 1);
-	m->old_member_count = 0;
+	m->seen.member_count = 0;
 	for (unsigned i = 0; i < c->member_count && i < LIMIT_MEMBERS; i++) {
 		const struct member *from = &c->members[i];
-		memcpy(m->old_members[i].name, from->name, LIMIT_NAME);
-		memcpy(m->old_members[i].api_url, from->api_url, LIMIT_URL);
-		m->old_members[i].nofailover = from->tags.nofailover;
-		m->old_members[i].failover_priority = from->tags.failover_priority;
-		m->old_member_count++;
+		memcpy(m->seen.members[i].name, from->name, LIMIT_NAME);
+		memcpy(m->seen.members[i].api_url, from->api_url, LIMIT_URL);
+		m->seen.members[i].nofailover = from->tags.nofailover;
+		m->seen.members[i].failover_priority = from->tags.failover_priority;
+		m->seen.member_count++;
 	}
 }
 
@@ -481,13 +482,13 @@ static void remember_position(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	if (s->v->sql->valid && s->v->sql->in_recovery && s->v->sql->timeline > 0)
-		m->last_timeline = s->v->sql->timeline;
+		m->wal.timeline = s->v->sql->timeline;
 	if (!s->v->sql->valid ||
-		(m->sampled_ms != 0 && s->v->now_ms - m->sampled_ms < s->set->loop_wait_ms))
+		(m->wal.sampled_ms != 0 && s->v->now_ms - m->wal.sampled_ms < s->set->loop_wait_ms))
 		return;
-	m->prev_lsn = m->last_lsn;
-	m->last_lsn = my_position(s);
-	m->sampled_ms = s->v->now_ms;
+	m->wal.prev_lsn = m->wal.lsn;
+	m->wal.lsn = my_position(s);
+	m->wal.sampled_ms = s->v->now_ms;
 }
 
 static void set_verdict(struct step *s)
@@ -519,8 +520,8 @@ void ha_step(const struct ha_view *view, struct ha_memory *memory, const struct 
 		memory->ttl_most_ms = view->set->ttl_ms;
 	failsafe_looked(&s);
 	bool decided;
-	if (s.r->present && memory->stage != STAGE_START && !stage_is_stale(&s))
-		decided = stage_rules[memory->stage](&s);
+	if (s.r->present && memory->cycle.stage != STAGE_START && !stage_is_stale(&s))
+		decided = stage_rules[memory->cycle.stage](&s);
 	else
 		decided = cycle_run(&s);
 	INVARIANT(decided);
@@ -532,5 +533,4 @@ void ha_step(const struct ha_view *view, struct ha_memory *memory, const struct 
 		finish_cycle(&s);
 	}
 	set_verdict(&s);
-	memory->last_cycle_ms = view->now_ms;
 }

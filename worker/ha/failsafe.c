@@ -47,39 +47,40 @@ static bool map_counts(const struct step *s)
 /* This version may be an empty map by now. */
 static bool asked_to_empty(const struct step *s)
 {
-	return s->m->failsafe_emptied != 0 && s->m->failsafe_emptied == s->c->failsafe_version;
+	return s->m->failsafe.emptied_version != 0 &&
+	       s->m->failsafe.emptied_version == s->c->failsafe_version;
 }
 
 static void look_at_leader(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	const struct member *leader = cluster_leader_peek(s->c);
-	m->lock_was_held |= s->v->lock == LOCK_HELD;
+	m->failsafe.lock_was_held |= s->v->lock == LOCK_HELD;
 	if (s->set->failsafe_mode)
-		m->failsafe_void = 0;
+		m->failsafe.void_version = 0;
 	bool led = !s->set->failsafe_mode && map_there(s) && s->v->c_fresh &&
 		   s->v->store != STORE_FAILING && !cluster_unlocked(s->c) && leader != NULL &&
 		   leader->is_patroni;
-	if (!led || !str_eq(m->failsafe_led, leader->name) || m->failsafe_led_ms == 0) {
-		m->failsafe_led_ms = led ? s->v->now_ms : 0;
-		m->failsafe_led_version = led ? leader->version_no : 0;
-		m->failsafe_led_writes = 0;
-		memcpy(m->failsafe_led, led ? leader->name : "", led ? LIMIT_NAME : 1);
+	if (!led || !str_eq(m->failsafe.led_by, leader->name) || m->failsafe.led_ms == 0) {
+		m->failsafe.led_ms = led ? s->v->now_ms : 0;
+		m->failsafe.led_version = led ? leader->version_no : 0;
+		m->failsafe.led_writes = 0;
+		memcpy(m->failsafe.led_by, led ? leader->name : "", led ? LIMIT_NAME : 1);
 		return;
 	}
-	if (leader->version_no == m->failsafe_led_version)
+	if (leader->version_no == m->failsafe.led_version)
 		return;
-	m->failsafe_led_version = leader->version_no;
-	m->failsafe_led_writes++;
-	if (m->failsafe_led_writes >= LED_WRITES &&
-		s->v->now_ms - m->failsafe_led_ms >= LED_TTLS * m->ttl_most_ms)
-		m->failsafe_void = s->c->failsafe_version;
+	m->failsafe.led_version = leader->version_no;
+	m->failsafe.led_writes++;
+	if (m->failsafe.led_writes >= LED_WRITES &&
+		s->v->now_ms - m->failsafe.led_ms >= LED_TTLS * m->ttl_most_ms)
+		m->failsafe.void_version = s->c->failsafe_version;
 }
 
 void failsafe_looked(struct step *s)
 {
 	look_at_leader(s);
-	s->failsafe_void = s->m->failsafe_void;
+	s->failsafe_void = s->m->failsafe.void_version;
 }
 
 void failsafe_inject(struct step *s)
@@ -141,7 +142,7 @@ static int64_t round_interval_ms(const struct step *s)
 
 static bool hold_by_failsafe(struct step *s)
 {
-	plan_wake(s, s->m->failsafe_round_ms + round_interval_ms(s));
+	plan_wake(s, s->m->failsafe.round_ms + round_interval_ms(s));
 	/* The answers said how far cascading standbys are. */
 	if (s->v->sql->valid && s->v->task == TASK_NONE)
 		plan_add(s, HA_SYNC_SLOTS);
@@ -153,15 +154,15 @@ static bool hold_by_failsafe(struct step *s)
 
 static bool round_accepted(struct step *s)
 {
-	s->m->failsafe_again_ms = 0;
-	s->m->failsafe_active_until_ms = s->m->failsafe_round_ms + s->m->failsafe_round_ttl_ms;
-	plan_add(s, HA_FAILSAFE_HOLD)->until_ms = s->m->failsafe_active_until_ms;
+	s->m->failsafe.again_ms = 0;
+	s->m->failsafe.active_until_ms = s->m->failsafe.round_ms + s->m->failsafe.round_ttl_ms;
+	plan_add(s, HA_FAILSAFE_HOLD)->until_ms = s->m->failsafe.active_until_ms;
 	return hold_by_failsafe(s);
 }
 
 static bool asking_again(struct step *s)
 {
-	plan_wake(s, s->m->failsafe_again_ms);
+	plan_wake(s, s->m->failsafe.again_ms);
 	s->plan->log_level = HA_LOG_WARNING;
 	return plan_done(s, RULE_X75, "not all members accept failsafe mode, asking once more");
 }
@@ -171,10 +172,10 @@ static bool asking_again(struct step *s)
 static bool ask_again(struct step *s)
 {
 	int64_t at_ms = s->v->now_ms + FAILSAFE_AGAIN_MS;
-	if (s->m->failsafe_again_ms != 0 || s->v->lease_until_ms <= 0 ||
+	if (s->m->failsafe.again_ms != 0 || s->v->lease_until_ms <= 0 ||
 		at_ms + FAILSAFE_SHORT_MS > s->v->gentle_at_ms)
 		return false;
-	s->m->failsafe_again_ms = at_ms;
+	s->m->failsafe.again_ms = at_ms;
 	return asking_again(s);
 }
 
@@ -196,8 +197,8 @@ static const char *why_lease_ends(const struct step *s)
 static bool demote_for_store(struct step *s)
 {
 	const char *why = why_lease_ends(s);
-	s->m->failsafe_again_ms = 0;
-	s->m->failsafe_active_until_ms = 0;
+	s->m->failsafe.again_ms = 0;
+	s->m->failsafe.active_until_ms = 0;
 	plan_note(s, HA_LOG_INFO, "demoting self because %s", why);
 	plan_demote(s, DEMOTE_OFFLINE);
 	s->plan->log_level = HA_LOG_ERROR;
@@ -211,15 +212,15 @@ static void sent_to(struct step *s, const struct member *p)
 {
 	struct ha_memory *m = s->m;
 	unsigned i = 0;
-	while (i < m->failsafe_sent_count && !str_eq(m->failsafe_sent[i].name, p->name))
+	while (i < m->failsafe.sent_count && !str_eq(m->failsafe.sent[i].name, p->name))
 		i++;
 	if (i == LIMIT_MEMBERS)
 		return; /* not reached: no more than that are kept below */
-	memcpy(m->failsafe_sent[i].name, p->name, LIMIT_NAME);
-	memcpy(m->failsafe_sent[i].api_url, p->api_url, LIMIT_URL);
-	m->failsafe_sent[i].sent_ms = s->v->now_ms;
-	if (i == m->failsafe_sent_count)
-		m->failsafe_sent_count++;
+	memcpy(m->failsafe.sent[i].name, p->name, LIMIT_NAME);
+	memcpy(m->failsafe.sent[i].api_url, p->api_url, LIMIT_URL);
+	m->failsafe.sent[i].sent_ms = s->v->now_ms;
+	if (i == m->failsafe.sent_count)
+		m->failsafe.sent_count++;
 }
 
 /* X21: whoever is in /failsafe may win a race, so a round that leaves one of them out proves
@@ -229,12 +230,12 @@ static void map_written(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	unsigned kept = 0;
-	for (unsigned i = 0; i < m->failsafe_sent_count; i++) {
-		if (s->v->now_ms - m->failsafe_sent[i].sent_ms < FAILSAFE_WRITE_MS &&
-			cluster_member_peek(s->c, m->failsafe_sent[i].name) == NULL)
-			m->failsafe_sent[kept++] = m->failsafe_sent[i];
+	for (unsigned i = 0; i < m->failsafe.sent_count; i++) {
+		if (s->v->now_ms - m->failsafe.sent[i].sent_ms < FAILSAFE_WRITE_MS &&
+			cluster_member_peek(s->c, m->failsafe.sent[i].name) == NULL)
+			m->failsafe.sent[kept++] = m->failsafe.sent[i];
 	}
-	m->failsafe_sent_count = kept;
+	m->failsafe.sent_count = kept;
 	for (unsigned i = 0; i < s->c->member_count; i++) {
 		if (s->c->members[i].api_url[0] != '\0' &&
 			!str_eq(s->c->members[i].name, s->v->name))
@@ -256,10 +257,10 @@ void failsafe_map_step(struct step *s)
 		return;
 	}
 	if (!map_there(s) ||
-		(asked_to_empty(s) && s->v->now_ms - m->failsafe_emptied_ms < EMPTY_AGAIN_MS))
+		(asked_to_empty(s) && s->v->now_ms - m->failsafe.emptied_ms < EMPTY_AGAIN_MS))
 		return;
-	m->failsafe_emptied = s->c->failsafe_version;
-	m->failsafe_emptied_ms = s->v->now_ms;
+	m->failsafe.emptied_version = s->c->failsafe_version;
+	m->failsafe.emptied_ms = s->v->now_ms;
 	plan_add(s, HA_EMPTY_FAILSAFE)->version = s->c->failsafe_version;
 	plan_note(s, HA_LOG_INFO,
 		"failsafe mode is off: emptying /failsafe, which keeps others from the race "
@@ -280,8 +281,8 @@ static void name_unmapped(struct step *s, struct ha_action *a)
 		if (p->api_url[0] != '\0' && !mapped(s, p->name))
 			plan_name(s, a, p->name);
 	}
-	for (unsigned i = 0; i < m->failsafe_sent_count; i++) {
-		const char *name = m->failsafe_sent[i].name;
+	for (unsigned i = 0; i < m->failsafe.sent_count; i++) {
+		const char *name = m->failsafe.sent[i].name;
 		if (!mapped(s, name) && cluster_member_peek(s->c, name) == NULL)
 			plan_name(s, a, name);
 	}
@@ -293,15 +294,15 @@ static bool failsafe_round(struct step *s)
 	struct ha_memory *m = s->m;
 	if (!s->set->failsafe_mode || !map_there(s) || !in_map(s, s->v->name))
 		return false;
-	if (asked_to_empty(s) || !m->lock_was_held)
+	if (asked_to_empty(s) || !m->failsafe.lock_was_held)
 		return false; /* X71: by us, or by the incarnation before us */
-	if (m->failsafe_again_ms > s->v->now_ms)
+	if (m->failsafe.again_ms > s->v->now_ms)
 		return asking_again(s);
-	if (m->failsafe_again_ms == 0 && m->failsafe_active_until_ms > s->v->now_ms &&
-		s->v->now_ms - m->failsafe_round_ms < round_interval_ms(s))
+	if (m->failsafe.again_ms == 0 && m->failsafe.active_until_ms > s->v->now_ms &&
+		s->v->now_ms - m->failsafe.round_ms < round_interval_ms(s))
 		return hold_by_failsafe(s);
-	m->failsafe_round_ms = s->v->now_ms;
-	m->failsafe_round_ttl_ms = s->set->ttl_ms;
+	m->failsafe.round_ms = s->v->now_ms;
+	m->failsafe.round_ttl_ms = s->set->ttl_ms;
 	struct ha_action *a = plan_add(s, HA_FAILSAFE_ROUND);
 	name_unmapped(s, a);
 	if (s->c->failsafe_count == 1 && a->name_count == 0) {
@@ -309,7 +310,7 @@ static bool failsafe_round(struct step *s)
 		return round_accepted(s);
 	}
 	int64_t left_ms = s->v->gentle_at_ms - s->v->now_ms;
-	bool hurry = m->failsafe_again_ms != 0 && left_ms > 0 && left_ms < FAILSAFE_ROUND_MS;
+	bool hurry = m->failsafe.again_ms != 0 && left_ms > 0 && left_ms < FAILSAFE_ROUND_MS;
 	return plan_await(
 		s, STAGE_FAILSAFE, AWAIT_FAILSAFE, hurry ? left_ms : FAILSAFE_ROUND_MS, RULE_J1);
 }
@@ -326,7 +327,7 @@ static bool store_fails(const struct step *s)
 		return true;
 	/* Of a failed bootstrap nothing is left that a lease could end. The key of it stays
 	 * uncertain where the readers judge its end, and initialize has to go all the same (L1). */
-	if (s->v->lock != LOCK_UNCERTAIN || (s->m->bootstrapping && !s->pg_there))
+	if (s->v->lock != LOCK_UNCERTAIN || (s->m->bootstrap.running && !s->pg_there))
 		return false;
 	/* Renewals go unanswered although reads do not: the round must end before the gentle
 	 * deadline. */
@@ -347,7 +348,7 @@ void failsafe_wake(struct step *s)
  * would have, and in time: its own count of the store's silence has only begun. */
 bool failsafe_heir_acts(struct step *s)
 {
-	if (!s->m->lock_was_held || !s->set->failsafe_mode || !s->primary || s->paused ||
+	if (!s->m->failsafe.lock_was_held || !s->set->failsafe_mode || !s->primary || s->paused ||
 		s->v->lock != LOCK_UNCERTAIN)
 		return false;
 	int64_t at_ms = s->v->gentle_at_ms - FAILSAFE_ROUND_MS;
@@ -356,28 +357,28 @@ bool failsafe_heir_acts(struct step *s)
 	return store_fails(s);
 }
 
-bool failsafe_bequeathed(const struct ha_view *v, const struct ha_memory *m)
+bool failsafe_bequeathed(const struct ha_view *v, const struct ha_failsafe_memory *m)
 {
 	return m->lock_was_held && v->set->failsafe_mode && v->c->failsafe_present &&
 	       v->c->failsafe_count > 0 &&
 	       (v->role == PG_ROLE_PRIMARY || v->role == PG_ROLE_PROMOTED);
 }
 
-void failsafe_inherit(struct ha_memory *m, int64_t emptied_version)
+void failsafe_inherit(struct ha_failsafe_memory *m, int64_t emptied_version)
 {
 	m->lock_was_held = true;
-	m->failsafe_emptied = emptied_version;
+	m->emptied_version = emptied_version;
 }
 
 bool failsafe_inherit_sent(
-	struct ha_memory *m, const char *name, const char *api_url, int64_t now_ms)
+	struct ha_failsafe_memory *m, const char *name, const char *api_url, int64_t now_ms)
 {
-	unsigned i = m->failsafe_sent_count;
-	if (i == LIMIT_MEMBERS || !str_copy(m->failsafe_sent[i].name, LIMIT_NAME, name) ||
-		!str_copy(m->failsafe_sent[i].api_url, LIMIT_URL, api_url))
+	unsigned i = m->sent_count;
+	if (i == LIMIT_MEMBERS || !str_copy(m->sent[i].name, LIMIT_NAME, name) ||
+		!str_copy(m->sent[i].api_url, LIMIT_URL, api_url))
 		return false;
-	m->failsafe_sent[i].sent_ms = now_ms;
-	m->failsafe_sent_count++;
+	m->sent[i].sent_ms = now_ms;
+	m->sent_count++;
 	return true;
 }
 
@@ -406,9 +407,9 @@ static bool primary_cut_off(struct step *s)
 static void ask_store(struct step *s)
 {
 	if (s->v->store != STORE_FAILING ||
-		s->v->now_ms - s->m->store_asked_ms < s->set->loop_wait_ms)
+		s->v->now_ms - s->m->failsafe.store_asked_ms < s->set->loop_wait_ms)
 		return;
-	s->m->store_asked_ms = s->v->now_ms;
+	s->m->failsafe.store_asked_ms = s->v->now_ms;
 	plan_add(s, HA_REREAD); /* not waited for: its answer is a reason for the next cycle */
 }
 

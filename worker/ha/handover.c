@@ -82,7 +82,7 @@ bool failover_ask(struct step *s, enum poll_use use, bool exclude_candidate)
 	struct ha_action *a;
 	bool any = false;
 	poll_begin(s, use, &a);
-	s->m->stage_arg[1] = exclude_candidate;
+	s->m->poll.exclude_candidate = exclude_candidate;
 	for (unsigned i = 0; i < s->c->member_count; i++) {
 		bool able = may_take_over(s, &s->c->members[i], exclude_candidate);
 		any |= able;
@@ -203,15 +203,16 @@ bool handover_void(struct step *s)
 	struct ha_memory *m = s->m;
 	bool heard = s->v->store == STORE_OK;
 	/* What the store never heard was no try. */
-	if (m->void_version != s->c->failover_version || m->void_since_ms == 0 ||
-		(m->void_unheard && heard)) {
-		m->void_version = s->c->failover_version;
-		m->void_since_ms = s->v->now_ms;
+	if (m->switchover.void_version != s->c->failover_version ||
+		m->switchover.void_since_ms == 0 || (m->switchover.void_unheard && heard)) {
+		m->switchover.void_version = s->c->failover_version;
+		m->switchover.void_since_ms = s->v->now_ms;
 	}
-	m->void_unheard = !heard;
-	if (s->v->now_ms - m->void_since_ms >= s->set->loop_wait_ms || !handover_remove(s))
+	m->switchover.void_unheard = !heard;
+	if (s->v->now_ms - m->switchover.void_since_ms >= s->set->loop_wait_ms ||
+		!handover_remove(s))
 		return false;
-	plan_wake(s, m->void_since_ms + s->set->loop_wait_ms);
+	plan_wake(s, m->switchover.void_since_ms + s->set->loop_wait_ms);
 	s->plan->log_level = HA_LOG_WARNING;
 	return plan_done(s, RULE_X72,
 		"%s: removing the request, the leader key is given back for another reason",
@@ -226,15 +227,16 @@ void handover_late(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	const struct cluster *c = s->c;
-	bool asked = m->void_version == c->failover_version && m->void_since_ms != 0 &&
-		     s->v->now_ms - m->void_since_ms < s->set->loop_wait_ms;
+	bool asked = m->switchover.void_version == c->failover_version &&
+		     m->switchover.void_since_ms != 0 &&
+		     s->v->now_ms - m->switchover.void_since_ms < s->set->loop_wait_ms;
 	bool mine = lock_usable(s) || str_eq(c->leader, s->v->name);
-	bool for_them =
-		m->demoted != DEMOTE_SHUTDOWN && str_eq(c->failover_candidate, m->demoted_for);
+	bool for_them = m->demote.mode != DEMOTE_SHUTDOWN &&
+			str_eq(c->failover_candidate, m->demote.candidate);
 	if (s->v->task != TASK_DEMOTE || !mine || asked || for_them || !handover_remove(s))
 		return;
-	m->void_version = c->failover_version;
-	m->void_since_ms = s->v->now_ms;
+	m->switchover.void_version = c->failover_version;
+	m->switchover.void_since_ms = s->v->now_ms;
 	plan_note(s, HA_LOG_WARNING,
 		"%s: removing the request for %s, PostgreSQL is stopping for another reason "
 		"already rule=X72",
@@ -277,13 +279,14 @@ static bool nobody_streams(const struct step *s)
 static bool wait_a_moment(struct step *s, const char *what, int64_t again_ms)
 {
 	struct ha_memory *m = s->m;
-	if (m->stream_wait_version != s->c->failover_version || m->stream_wait_ms == 0) {
-		m->stream_wait_version = s->c->failover_version;
-		m->stream_wait_ms = s->v->now_ms;
+	if (m->switchover.stream_wait_version != s->c->failover_version ||
+		m->switchover.stream_wait_ms == 0) {
+		m->switchover.stream_wait_version = s->c->failover_version;
+		m->switchover.stream_wait_ms = s->v->now_ms;
 		plan_note(s, HA_LOG_INFO, "%s: %s yet, waiting up to %d seconds for it",
 			handover_word(s), what, STREAMING_WAIT_MS / 1000);
 	}
-	if (s->v->now_ms - m->stream_wait_ms >= STREAMING_WAIT_MS)
+	if (s->v->now_ms - m->switchover.stream_wait_ms >= STREAMING_WAIT_MS)
 		return false;
 	plan_wake(s, s->v->now_ms + again_ms);
 	return true;
@@ -316,8 +319,8 @@ bool handover_leader(struct step *s, enum poll_use use)
 	if (!s->primary && !s->starting && !s->standby)
 		return false;
 	/* One that was due may wait longer for its candidate than a time may be in the past. */
-	bool waits = !s->paused && s->m->stream_wait_ms != 0 &&
-		     s->m->stream_wait_version == c->failover_version;
+	bool waits = !s->paused && s->m->switchover.stream_wait_ms != 0 &&
+		     s->m->switchover.stream_wait_version == c->failover_version;
 	if (!waits && (c->failover_scheduled || c->failover_schedule_bad)) {
 		enum due due = schedule_due(
 			s, bare_word(s), c->failover_at_wall_us, c->failover_schedule_bad);
@@ -384,15 +387,16 @@ static bool vote_counts(const struct step *s, const char *name)
 static bool left_long_enough(struct step *s, int turns)
 {
 	struct ha_memory *m = s->m;
-	if (m->left_to_ms == 0 || m->left_to_version != s->c->failover_version) {
-		m->left_to_version = s->c->failover_version;
-		m->left_to_ms = s->v->now_ms;
+	if (m->switchover.left_to_ms == 0 ||
+		m->switchover.left_to_version != s->c->failover_version) {
+		m->switchover.left_to_version = s->c->failover_version;
+		m->switchover.left_to_ms = s->v->now_ms;
 	}
-	if (s->v->now_ms - m->left_to_ms < turns * s->set->ttl_ms)
+	if (s->v->now_ms - m->switchover.left_to_ms < turns * s->set->ttl_ms)
 		return false;
 	plan_note(s, HA_LOG_WARNING,
 		"%s: nobody took the leader key for %d seconds, no longer waiting rule=X57",
-		handover_word(s), (int)((s->v->now_ms - m->left_to_ms) / 1000));
+		handover_word(s), (int)((s->v->now_ms - m->switchover.left_to_ms) / 1000));
 	return true;
 }
 
@@ -528,7 +532,7 @@ static enum may target_polled(struct step *s)
 /* I was the leader. Others could take over: they are left to it, for a while. */
 static enum may leader_polled(struct step *s)
 {
-	if (!failover_possible(s, s->m->stage_arg[1] != 0))
+	if (!failover_possible(s, s->m->poll.exclude_candidate))
 		return MAY_YES;
 	return left_long_enough(s, 2) ? manual_race(s) : MAY_NO;
 }

@@ -7,7 +7,7 @@
 static bool may_step_down(const struct step *s)
 {
 	const struct ha_view *v = s->v;
-	return v->hung && s->primary && !s->standby && !s->paused && !s->m->bootstrapping &&
+	return v->hung && s->primary && !s->standby && !s->paused && !s->m->bootstrap.running &&
 	       s->has_lock && v->lock == LOCK_HELD && v->proc == PG_PROC_RUNNING &&
 	       v->task == TASK_NONE;
 }
@@ -18,13 +18,14 @@ bool rule_hung(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	if (!may_step_down(s)) {
-		m->hung_asked_ms = 0;
+		m->leader.hung_asked_ms = 0;
 		return false;
 	}
-	bool asked = m->hung_asked_ms != 0 && s->v->now_ms < m->hung_asked_ms + ASK_AGAIN_MS;
+	bool asked = m->leader.hung_asked_ms != 0 &&
+		     s->v->now_ms < m->leader.hung_asked_ms + ASK_AGAIN_MS;
 	if (!asked)
-		m->hung_asked_ms = s->v->now_ms;
-	plan_wake(s, m->hung_asked_ms + ASK_AGAIN_MS);
+		m->leader.hung_asked_ms = s->v->now_ms;
+	plan_wake(s, m->leader.hung_asked_ms + ASK_AGAIN_MS);
 	return !asked && failover_ask(s, POLL_HUNG, false);
 }
 
@@ -35,7 +36,7 @@ bool hung_polled(struct step *s, bool possible)
 	if (!possible || !may_step_down(s)) {
 		/* The answers may have taken as long as the next question waits: this decision is
 		 * not the one that asks it. */
-		s->m->hung_asked_ms = s->v->now_ms;
+		s->m->leader.hung_asked_ms = s->v->now_ms;
 		return cycle_run(s);
 	}
 	if (handover_void(s))

@@ -64,12 +64,12 @@ bool rule_resume(struct step *s)
 	bool mine =
 		s->standby ? s->unlocked && s->v->files->valid && s->v->files->mark == PG_MARK_ROLES
 			   : s->has_lock && s->v->lock == LOCK_HELD;
-	if (s->m->bootstrapping || !mine || !s->pg_there || s->v->task != TASK_NONE ||
+	if (s->m->bootstrap.running || !mine || !s->pg_there || s->v->task != TASK_NONE ||
 		!marked(s->v->files) || !bootstrap_open(s))
 		return false;
-	s->m->bootstrapping = true;
-	s->m->init_cancelled = s->m->publish_tried = false;
-	s->m->promote_result = s->standby	  ? TASK_RESULT_TRUE
+	s->m->bootstrap.running = true;
+	s->m->bootstrap.init_cancelled = s->m->bootstrap.publish_tried = false;
+	s->m->promote.result = s->standby	  ? TASK_RESULT_TRUE
 			       : started_again(s) ? TASK_RESULT_FALSE
 						  : TASK_RESULT_NONE;
 	plan_note(s, HA_LOG_WARNING, "going on with an interrupted bootstrap rule=X40");
@@ -78,9 +78,9 @@ bool rule_resume(struct step *s)
 
 static bool bootstrap_again(struct step *s, bool resume)
 {
-	s->m->bootstrapping = true;
-	s->m->init_cancelled = s->m->publish_tried = false;
-	s->m->promote_result = TASK_RESULT_NONE;
+	s->m->bootstrap.running = true;
+	s->m->bootstrap.init_cancelled = s->m->bootstrap.publish_tried = false;
+	s->m->promote.result = TASK_RESULT_NONE;
 	struct ha_action *a =
 		plan_task(s, s->standby ? TASK_BOOTSTRAP_STANDBY_LEADER : TASK_BOOTSTRAP);
 	a->flag = resume;
@@ -140,15 +140,15 @@ bool rule_orphan_job(struct step *s)
 	if (!s->v->orphan_job || s->pg_there)
 		return false;
 	if (s->v->orphan_task == TASK_CRASH_RECOVERY) {
-		s->m->crash_recovery_started_ms = s->v->now_ms;
+		s->m->postgres.crash_recovery_started_ms = s->v->now_ms;
 		plan_task(s, TASK_CRASH_RECOVERY);
 		return plan_done(
 			s, RULE_X41, "taking over the crash recovery of an earlier worker");
 	}
 	if (s->v->orphan_task == TASK_REWIND && !s->unlocked && s->leader_conn_url[0] != '\0' &&
 		!str_eq(s->leader, s->v->name)) {
-		s->m->rewind_state = REWIND_NEED;
-		s->m->rewound_from[0] = '\0'; /* whose files it copies is not known */
+		s->m->rewind.state = REWIND_NEED;
+		s->m->rewind.source[0] = '\0'; /* whose files it copies is not known */
 		bool fits = str_copy(plan_task(s, TASK_REWIND)->target, LIMIT_NAME, s->leader);
 		INVARIANT(fits);
 		return plan_done(s, RULE_X41, "taking over pg_rewind of an earlier worker");
@@ -165,7 +165,7 @@ bool rule_orphan_job(struct step *s)
 bool rule_rewind_interrupted(struct step *s)
 {
 	const struct pg_files *f = s->v->files;
-	if (!f->valid || f->mark != PG_MARK_REWIND || s->m->rewind_state == REWIND_SUCCESS)
+	if (!f->valid || f->mark != PG_MARK_REWIND || s->m->rewind.state == REWIND_SUCCESS)
 		return false;
 	/* It sets this state beside a backup_label when all is written; it wants a cleanly stopped
 	 * server, so no earlier run of PostgreSQL left both. Only then it brings the files to the
@@ -173,14 +173,14 @@ bool rule_rewind_interrupted(struct step *s)
 	 * nobody can tell which. */
 	bool written = f->control.valid && f->control.state == PG_DB_IN_ARCHIVE_RECOVERY &&
 		       f->backup_label;
-	if (written && s->m->rewind_state != REWIND_FAILED && !f->mark_from_before) {
+	if (written && s->m->rewind.state != REWIND_FAILED && !f->mark_from_before) {
 		plan_add(s, HA_CLEAR_MARK);
-		s->m->rewind_state = REWIND_SUCCESS;
-		s->m->rewound_from[0] = '\0';
+		s->m->rewind.state = REWIND_SUCCESS;
+		s->m->rewind.source[0] = '\0';
 		return false;
 	}
 	if (written)
-		s->m->rewind_state = REWIND_FAILED;
+		s->m->rewind.state = REWIND_FAILED;
 	s->plan->log_level = HA_LOG_WARNING;
 	if (s->has_lock && handover_void(s))
 		return true;
@@ -191,9 +191,9 @@ bool rule_rewind_interrupted(struct step *s)
 			"released leader key: an interrupted pg_rewind left "
 			"the data directory between two states");
 	}
-	bool again = s->m->rewind_state != REWIND_FAILED && rewind_allowed(s);
+	bool again = s->m->rewind.state != REWIND_FAILED && rewind_allowed(s);
 	if (again) {
-		s->m->rewind_state = REWIND_NEED;
+		s->m->rewind.state = REWIND_NEED;
 		if (rewind_step(s))
 			return true;
 		if (s->v->can_rewind)

@@ -17,10 +17,10 @@ bool lock_usable(const struct step *s)
 /* pg_rewind from here is safe only after a checkpoint on this timeline. */
 static void checkpoint_step(struct step *s)
 {
-	if (!s->primary || !s->v->sql->valid || s->m->rewind_state == REWIND_CHECKPOINT)
+	if (!s->primary || !s->v->sql->valid || s->m->rewind.state == REWIND_CHECKPOINT)
 		return;
 	if (s->v->control_timeline > 0 && s->v->control_timeline == s->v->sql->timeline)
-		s->m->rewind_state = REWIND_CHECKPOINT;
+		s->m->rewind.state = REWIND_CHECKPOINT;
 	else if (!s->v->checkpoint_running)
 		plan_add(s, HA_CHECKPOINT);
 }
@@ -38,8 +38,8 @@ bool leader_after_handover(struct step *s)
 bool rule_leader_exists(struct step *s)
 {
 	if (!s->has_lock) {
-		s->m->detaching = false;
-		s->m->stood_by = false;
+		s->m->promote.detaching = false;
+		s->m->leader.stood_by = false;
 		bool mine = str_eq(s->leader, s->v->name);
 		if (mine && s->v->lock == LOCK_LOST && !s->primary)
 			return plan_done(s, RULE_E5,
@@ -120,9 +120,9 @@ static bool give_back_unable(struct step *s)
 {
 	if (handover_void(s))
 		return true;
-	s->m->released_ms = s->v->now_ms;
-	s->m->released_unable = true;
-	s->m->promote_unable = 0;
+	s->m->race.released_ms = s->v->now_ms;
+	s->m->race.released_unable = true;
+	s->m->promote.unable_count = 0;
 	return give_back(s, RULE_X85,
 		"releasing the leader key: this member cannot be promoted, see how its last tries "
 		"ended");
@@ -147,8 +147,8 @@ bool leave_upstream(struct step *s)
 static bool detach(struct step *s)
 {
 	const struct ha_view *v = s->v;
-	s->m->detaching = leave_upstream(s);
-	if (!s->m->detaching)
+	s->m->promote.detaching = leave_upstream(s);
+	if (!s->m->promote.detaching)
 		return false;
 	plan_wake(s, v->now_ms + 100);
 	return plan_done(s, RULE_X56,
@@ -160,7 +160,7 @@ static bool detach(struct step *s)
 /* The end of G5: everything that must be true before the promotion is. */
 bool promote_now(struct step *s)
 {
-	enum act_why why = (enum act_why)s->m->stage_arg[0];
+	enum act_why why = (enum act_why)s->m->cycle.act_why;
 	/* S3: not on a lease that is only hoped for. */
 	if (s->v->lock != LOCK_HELD)
 		return plan_done(
@@ -178,16 +178,16 @@ bool promote_now(struct step *s)
 		return true;
 	/* X47: the supervisor said no, or did not answer. What it waits for (the next renewal)
 	 * takes its time, and each try runs pre_promote again. */
-	int64_t again_ms = s->m->promote_refused_ms + PROMOTE_AGAIN_MS;
-	if (s->m->promote_refused_ms != 0 && s->v->now_ms < again_ms) {
+	int64_t again_ms = s->m->promote.refused_ms + PROMOTE_AGAIN_MS;
+	if (s->m->promote.refused_ms != 0 && s->v->now_ms < again_ms) {
 		plan_wake(s, again_ms);
 		return plan_done(s, RULE_X47, "the promotion was not permitted yet, trying again");
 	}
-	s->m->failsafe_active_until_ms = 0;
-	s->m->last_timeline = 0;
-	s->m->promote_refused_ms = 0;
-	s->m->rewind_state = REWIND_INITIAL;
-	s->m->promote_result = TASK_RESULT_NONE;
+	s->m->failsafe.active_until_ms = 0;
+	s->m->wal.timeline = 0;
+	s->m->promote.refused_ms = 0;
+	s->m->rewind.state = REWIND_INITIAL;
+	s->m->promote.result = TASK_RESULT_NONE;
 	struct ha_action *a = plan_task(s, TASK_PROMOTE);
 	a->timeout_ms = s->set->loop_wait_ms;
 	a->lsn = race_timeline_end(s);
@@ -208,7 +208,7 @@ bool promote_now(struct step *s)
 static bool promise_moved(const struct step *s)
 {
 	int64_t version = s->c->sync_key_exists ? s->c->sync_version : -1;
-	return s->m->race_decided && s->sync != SYNC_OFF && version != s->m->race_sync_version &&
+	return s->m->race.decided && s->sync != SYNC_OFF && version != s->m->race.sync_version &&
 	       !str_eq(s->c->sync_leader, s->v->name);
 }
 
@@ -218,7 +218,7 @@ static bool promise_moved(const struct step *s)
  * if it is ahead of all, it wins. */
 static bool stray_key(struct step *s)
 {
-	bool decided = s->m->lock_won && !promise_moved(s);
+	bool decided = s->m->leader.lock_won && !promise_moved(s);
 	/* A pause that began meanwhile does not make up for what another leader acknowledged. */
 	if (decided || s->primary || (s->paused && !promise_moved(s)) || !s->v->sql->valid)
 		return false;
@@ -237,27 +237,27 @@ static bool promotion_forgotten(const struct step *s)
 static bool act_armed(struct step *s, enum act_why why)
 {
 	/* S2: never under a PostgreSQL that became primary all the same. */
-	if (!s->paused && !s->primary && s->m->promote_result == TASK_RESULT_FALSE) {
+	if (!s->paused && !s->primary && s->m->promote.result == TASK_RESULT_FALSE) {
 		if (handover_void(s))
 			return true;
 		plan_note(s, HA_LOG_WARNING,
 			"Releasing the leader key voluntarily because the pre-promote script "
 			"failed");
-		s->m->released_ms = s->v->now_ms;
-		s->m->released_unable = false;
-		s->m->promote_result = TASK_RESULT_NONE;
+		s->m->race.released_ms = s->v->now_ms;
+		s->m->race.released_unable = false;
+		s->m->promote.result = TASK_RESULT_NONE;
 		return give_back(
 			s, RULE_G2, "Promotion cancelled because the pre-promote script failed");
 	}
-	if (!s->paused && !s->primary && s->m->promote_unable >= PROMOTE_TRIES)
+	if (!s->paused && !s->primary && s->m->promote.unable_count >= PROMOTE_TRIES)
 		return give_back_unable(s);
 	if (stray_key(s))
 		return true;
 	if (s->primary) {
-		s->m->race_decided = false;
+		s->m->race.decided = false;
 		plan_set_role(s, PG_ROLE_PRIMARY);
-		s->m->demoted = 0;
-		s->m->demoted_ms = 0;
+		s->m->demote.mode = 0;
+		s->m->demote.ended_ms = 0;
 		history_step(s);
 		return sync_step(s, why) || act_primary_done(s, why);
 	}
@@ -271,7 +271,7 @@ static bool act_armed(struct step *s, enum act_why why)
 	/* Before /sync is written: it would name a member that cannot lead, and bar all others. */
 	if (race_diverged(s))
 		return give_back_diverged(s);
-	s->m->stage_arg[0] = (int)why;
+	s->m->cycle.act_why = (int)why;
 	return sync_prepromote(s) || promote_now(s);
 }
 
@@ -283,7 +283,7 @@ bool act_primary(struct step *s, enum act_why why)
 		plan_add(s, HA_WATCHDOG_ARM); /* its failure is a warning of the executor's */
 		return act_armed(s, why);
 	}
-	s->m->stage_arg[0] = (int)why;
+	s->m->cycle.act_why = (int)why;
 	plan_add(s, HA_WATCHDOG_ARM);
 	return plan_await(s, STAGE_WATCHDOG, AWAIT_WATCHDOG, 2000, RULE_G1);
 }
@@ -294,5 +294,5 @@ bool stage_watchdog(struct step *s)
 		return cycle_run(s);
 	if (s->r->outcome != HA_OUT_OK)
 		return no_watchdog(s);
-	return act_armed(s, (enum act_why)s->m->stage_arg[0]);
+	return act_armed(s, (enum act_why)s->m->cycle.act_why);
 }

@@ -8,13 +8,13 @@ bool pause_changed(struct step *s)
 	if (s->paused) {
 		if (s->v->watchdog_armed)
 			plan_add(s, HA_WATCHDOG_OFF);
-		s->m->was_paused = true;
+		s->m->cycle.was_paused = true;
 		return false;
 	}
-	if (!s->m->was_paused)
+	if (!s->m->cycle.was_paused)
 		return false;
-	s->m->was_paused = false;
-	s->m->rewind_state = REWIND_INITIAL;
+	s->m->cycle.was_paused = false;
+	s->m->rewind.state = REWIND_INITIAL;
 	plan_add(s, HA_FORGET_SLOTS);
 	return true;
 }
@@ -39,7 +39,7 @@ bool pause_sysid_mismatch(struct step *s)
 /* A16 in pause: what is down stays down, except for the end of a manual switchover. */
 bool pause_not_running(struct step *s)
 {
-	if (s->m->demoted != 0 && s->m->demoted != DEMOTE_SHUTDOWN)
+	if (s->m->demote.mode != 0 && s->m->demote.mode != DEMOTE_SHUTDOWN)
 		return false;
 	if (restart_while_down(s))
 		return true;
@@ -52,9 +52,9 @@ bool pause_not_running(struct step *s)
 			s, RULE_A16, "removed leader lock because postgres is not running");
 	}
 	bool rewinding =
-		(s->m->rewind_state == REWIND_CHECK || s->m->rewind_state == REWIND_NEED) &&
+		(s->m->rewind.state == REWIND_CHECK || s->m->rewind.state == REWIND_NEED) &&
 		rewind_allowed(s);
-	if (s->m->rewind_state == REWIND_SUCCESS || rewinding)
+	if (s->m->rewind.state == REWIND_SUCCESS || rewinding)
 		return false;
 	if (s->unlocked)
 		return plan_stuck(s, RULE_A16,
@@ -71,7 +71,7 @@ bool pause_lock_not_primary(struct step *s)
 	if (s->c->failover_present && str_eq(s->c->failover_candidate, s->v->name))
 		return plan_done(s, RULE_E1, "waiting to become primary after promote...");
 	/* X56: a failover by hand that was won goes on when nobody is followed any more. */
-	if (s->standby || s->m->detaching)
+	if (s->standby || s->m->promote.detaching)
 		return false;
 	plan_add(s, HA_RELEASE);
 	s->plan->verdict = VERDICT_DROP;
@@ -83,7 +83,7 @@ bool pause_lock_not_primary(struct step *s)
 bool pause_follow(struct step *s, bool have_target, bool *out_decided)
 {
 	bool rewinding =
-		(s->m->rewind_state == REWIND_CHECK || s->m->rewind_state == REWIND_NEED) &&
+		(s->m->rewind.state == REWIND_CHECK || s->m->rewind.state == REWIND_NEED) &&
 		rewind_allowed(s);
 	*out_decided = false;
 	if (!s->unlocked && rewinding)

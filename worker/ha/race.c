@@ -7,11 +7,11 @@
 
 void poll_begin(struct step *s, enum poll_use use, struct ha_action **out)
 {
-	s->m->poll_sync = s->sync;
-	s->m->poll_quorum = s->quorum_active;
-	s->m->poll_sync_version = s->c->sync_version;
-	s->m->poll_failover_version = s->c->failover_version;
-	s->m->stage_arg[0] = (int)use;
+	s->m->poll.sync_mode = s->sync;
+	s->m->poll.quorum = s->quorum_active;
+	s->m->poll.sync_version = s->c->sync_version;
+	s->m->poll.failover_version = s->c->failover_version;
+	s->m->poll.use = (int)use;
 	*out = plan_add(s, HA_POLL_PEERS);
 }
 
@@ -20,9 +20,9 @@ void poll_begin(struct step *s, enum poll_use use, struct ha_action **out)
  * non-voter that needed votes would need none after a change to priority mode (S4). */
 bool poll_outdated(const struct step *s)
 {
-	return s->m->poll_sync != s->sync || s->m->poll_quorum != s->quorum_active ||
-	       s->m->poll_sync_version != s->c->sync_version ||
-	       s->m->poll_failover_version != s->c->failover_version;
+	return s->m->poll.sync_mode != s->sync || s->m->poll.quorum != s->quorum_active ||
+	       s->m->poll.sync_version != s->c->sync_version ||
+	       s->m->poll.failover_version != s->c->failover_version;
 }
 
 bool race_wants(const struct step *s, const char *name, const char *api_url, bool nofailover)
@@ -62,7 +62,7 @@ bool race_diverged(const struct step *s)
 		end = twin_fork(s);
 	/* The check compared the records themselves: nothing else shows two timelines of one number
 	 * that began at the same position. */
-	return (end != 0 && my_position(s) > end) || (s->m != NULL && s->m->rewind_twin);
+	return (end != 0 && my_position(s) > end) || (s->m != NULL && s->m->rewind.twin);
 }
 
 /* What a cluster wrote itself before it stood by is no measure for the data that it has from the
@@ -313,19 +313,19 @@ static enum may ask_all_known(struct step *s)
 			(!s->sync_active || cluster_sync_matches(c, p->name)))
 			plan_name(s, a, p->name);
 	}
-	for (unsigned i = 0; i < s->m->old_member_count; i++) {
-		bool later = known_later(s, s->m->old_members[i].name);
+	for (unsigned i = 0; i < s->m->seen.member_count; i++) {
+		bool later = known_later(s, s->m->seen.members[i].name);
 		for (unsigned k = 0; failsafe && !later && k < c->failsafe_count; k++)
-			later = str_eq(c->failsafe[k].name, s->m->old_members[i].name);
+			later = str_eq(c->failsafe[k].name, s->m->seen.members[i].name);
 		if (!later &&
-			race_wants(s, s->m->old_members[i].name, s->m->old_members[i].api_url,
-				s->m->old_members[i].nofailover) &&
-			(!s->sync_active || cluster_sync_matches(c, s->m->old_members[i].name)))
-			plan_name(s, a, s->m->old_members[i].name);
+			race_wants(s, s->m->seen.members[i].name, s->m->seen.members[i].api_url,
+				s->m->seen.members[i].nofailover) &&
+			(!s->sync_active || cluster_sync_matches(c, s->m->seen.members[i].name)))
+			plan_name(s, a, s->m->seen.members[i].name);
 	}
 	if (a->name_count == 0) {
 		s->plan->count--;
-		return race_health(s, s->m->old_leader) ? MAY_YES : MAY_NO;
+		return race_health(s, s->m->seen.leader) ? MAY_YES : MAY_NO;
 	}
 	plan_await(s, STAGE_POLL, AWAIT_PEERS, 2500, RULE_D11);
 	return MAY_AWAIT;
@@ -374,13 +374,13 @@ static enum may standby_may(struct step *s)
 
 static enum may eligible(struct step *s)
 {
-	if (s->m->released_ms != 0 && s->v->now_ms - s->m->released_ms < s->set->ttl_ms) {
+	if (s->m->race.released_ms != 0 && s->v->now_ms - s->m->race.released_ms < s->set->ttl_ms) {
 		plan_note(s, HA_LOG_INFO,
 			"backoff: skip leader race after %s and releasing the "
 			"lock voluntarily",
-			s->m->released_unable ? "promotions that failed"
-					      : "pre_promote script failure");
-		plan_wake(s, s->m->released_ms + s->set->ttl_ms);
+			s->m->race.released_unable ? "promotions that failed"
+						   : "pre_promote script failure");
+		plan_wake(s, s->m->race.released_ms + s->set->ttl_ms);
 		return MAY_NO; /* D1 */
 	}
 	if (s->paused && !is_nofailover(s) && s->c->failover_present && !s->c->failover_scheduled) {
@@ -401,12 +401,13 @@ static bool race_backoff(struct step *s)
 {
 	const struct settings *set = s->set;
 	if (s->paused || s->standby || s->c->failover_candidate[0] != '\0' ||
-		set->primary_race_backoff_ms <= 0 || s->m->prev_lsn == 0)
+		set->primary_race_backoff_ms <= 0 || s->m->wal.prev_lsn == 0)
 		return false;
-	if (s->m->race_backoff_ms == 0)
-		s->m->race_backoff_ms = s->v->now_ms;
-	int64_t left = s->m->race_backoff_ms + set->primary_race_backoff_ms - s->v->now_ms;
-	bool moved = left > 0 && s->v->sql->receiver_streaming && my_position(s) > s->m->prev_lsn;
+	if (s->m->race.backoff_ms == 0)
+		s->m->race.backoff_ms = s->v->now_ms;
+	int64_t left = s->m->race.backoff_ms + set->primary_race_backoff_ms - s->v->now_ms;
+	bool moved =
+		left > 0 && s->v->sql->receiver_streaming && my_position(s) > s->m->wal.prev_lsn;
 	if (!moved && left <= set->primary_race_backoff_ms - set->loop_wait_ms)
 		return false;
 	plan_wake(s, s->v->now_ms + (left < set->loop_wait_ms ? left : set->loop_wait_ms));
@@ -426,9 +427,9 @@ static bool not_eligible(struct step *s)
 	/* The new leader of a manual action need not be ahead of this node, and a nofailover node
 	 * may be ahead of all. */
 	rewind_trigger(s);
-	if (s->m->race_wait_ms == 0)
-		s->m->race_wait_ms = s->v->now_ms;
-	int64_t until_ms = s->m->race_wait_ms + 2000;
+	if (s->m->race.wait_ms == 0)
+		s->m->race.wait_ms = s->v->now_ms;
+	int64_t until_ms = s->m->race.wait_ms + 2000;
 	if (s->primary || s->v->now_ms >= until_ms)
 		return follow(s, why);
 	plan_wake(s, until_ms);
@@ -445,8 +446,8 @@ bool race_answer(struct step *s, bool yes)
 	}
 	if (timeline_waits(s))
 		return true;
-	s->m->race_decided = true;
-	s->m->race_sync_version = s->c->sync_key_exists ? s->c->sync_version : -1;
+	s->m->race.decided = true;
+	s->m->race.sync_version = s->c->sync_key_exists ? s->c->sync_version : -1;
 	plan_add(s, HA_ACQUIRE);
 	return plan_await(s, STAGE_ACQUIRE, AWAIT_DCS, s->set->retry_timeout_ms, RULE_C2);
 }
@@ -481,7 +482,7 @@ bool race_polled(struct step *s, enum poll_use use)
 	/* A leader appeared, or PostgreSQL is another thing than when the question was asked. */
 	if (!s->unlocked || s->primary || s->starting || s->paused || poll_outdated(s))
 		return cycle_run(s);
-	return race_answer(s, race_self_ok(s, true) && race_health(s, s->m->old_leader));
+	return race_answer(s, race_self_ok(s, true) && race_health(s, s->m->seen.leader));
 }
 
 /* C2: what the key of a manual action is for is done now. */
@@ -512,9 +513,9 @@ bool stage_acquire(struct step *s)
 	}
 	if (!s->has_lock)
 		return cycle_run(s); /* won and lost again already */
-	s->m->lock_won = true;
-	s->m->promote_unable = 0;
-	s->m->stood_by = false; /* X84: another member may have led unseen in between */
+	s->m->leader.lock_won = true;
+	s->m->promote.unable_count = 0;
+	s->m->leader.stood_by = false; /* X84: another member may have led unseen in between */
 	timeline_won(s);
 	acquired_failover_key(s);
 	if (s->standby)
@@ -532,14 +533,15 @@ const char *ha_nofailover_reason(const struct ha_view *view, const struct ha_mem
 	step_init(&s, view, NULL, NULL, NULL); /* facts only: none of what follows writes */
 	if (s.has_lock || s.primary || s.quorum_active)
 		return NULL;
-	s.failsafe_void = memory->failsafe_void;
-	if (memory->released_ms != 0 && view->now_ms - memory->released_ms < view->set->ttl_ms)
-		return memory->released_unable /* D1 */
+	s.failsafe_void = memory->failsafe.void_version;
+	if (memory->race.released_ms != 0 &&
+		view->now_ms - memory->race.released_ms < view->set->ttl_ms)
+		return memory->race.released_unable /* D1 */
 			       ? "it could not be promoted a moment ago"
 			       : "its pre_promote script refused a promotion a moment ago";
 	if (failsafe_excludes(&s, view->name))
 		return "it is not in /failsafe: a primary cut off from DCS does not ask it";
-	if (race_diverged(&s) || memory->rewind_twin)
+	if (race_diverged(&s) || memory->rewind.twin)
 		return "its last records are not in the history of the cluster";
 	if (view->set->check_timeline && !s.standby && my_timeline(&s) > 0 &&
 		my_timeline(&s) < cluster_timeline(view->c))

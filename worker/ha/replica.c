@@ -12,7 +12,7 @@ bool follow_target(const struct step *s, char out[static LIMIT_NAME])
 	const char *named = upstream_named(s->c, s->leader, s->v->name, t->replicatefrom);
 	out[0] = '\0';
 	/* X43: with no leader in sight the one that replicatefrom names would feed it. */
-	if (t->nostream || (s->m->rewind_twin && s->unlocked))
+	if (t->nostream || (s->m->rewind.twin && s->unlocked))
 		return false;
 	if (standby_target(s))
 		name = HA_TARGET_REMOTE;
@@ -103,15 +103,15 @@ void follow_while_starting(struct step *s)
  * the leader's key shows the new timeline, so that it is looked at once a loop_wait. */
 static bool remote_moved_on(struct step *s)
 {
-	int64_t next = s->m->leader_timeline + 1;
-	if (!s->standby || s->m->leader_timeline <= 0 || s->v->next_history_tli != next ||
-		s->m->rewind_state == REWIND_CHECK)
+	int64_t next = s->m->seen.leader_timeline + 1;
+	if (!s->standby || s->m->seen.leader_timeline <= 0 || s->v->next_history_tli != next ||
+		s->m->rewind.state == REWIND_CHECK)
 		return false;
-	if (s->m->next_checked_tli == next &&
-		s->v->now_ms - s->m->next_checked_ms < s->set->loop_wait_ms)
+	if (s->m->rewind.next_checked_tli == next &&
+		s->v->now_ms - s->m->rewind.next_checked_ms < s->set->loop_wait_ms)
 		return false;
-	s->m->next_checked_tli = next;
-	s->m->next_checked_ms = s->v->now_ms;
+	s->m->rewind.next_checked_tli = next;
+	s->m->rewind.next_checked_ms = s->v->now_ms;
 	return true;
 }
 
@@ -119,18 +119,18 @@ static bool remote_moved_on(struct step *s)
  * was found good. */
 static bool not_compared(const struct step *s)
 {
-	return s->m->rewind_state == REWIND_INITIAL && !s->v->follow_known && s->v->sql->valid &&
+	return s->m->rewind.state == REWIND_INITIAL && !s->v->follow_known && s->v->sql->valid &&
 	       s->v->sql->in_recovery && !s->v->sql->receiver_streaming && my_timeline(s) > 1 &&
-	       my_timeline(s) == s->m->leader_timeline;
+	       my_timeline(s) == s->m->seen.leader_timeline;
 }
 
 /* It was rewound to the remote primary and waits for WAL of that one, and the cluster is promoted.
  * Its upstream is the same member as before, which may never have had that WAL. True once. */
 static bool rewound_in_vain(struct step *s)
 {
-	if (s->standby || !s->starting || !str_eq(s->m->rewound_from, HA_TARGET_REMOTE))
+	if (s->standby || !s->starting || !str_eq(s->m->rewind.source, HA_TARGET_REMOTE))
 		return false;
-	s->m->rewound_from[0] = '\0';
+	s->m->rewind.source[0] = '\0';
 	return true;
 }
 
@@ -174,12 +174,13 @@ static bool follow_as_standby(struct step *s, enum follow_why why, const char *t
 			a->callback = CB_ON_ROLE_CHANGE;
 			a->role = role;
 		}
-		if (s->m->last_timeline > 0 && s->m->last_timeline < s->m->leader_timeline &&
-			s->m->rewind_state != REWIND_CHECK &&
-			(s->m->behind_checked_tli != s->m->leader_timeline ||
-				s->v->now_ms - s->m->behind_checked_ms >= s->set->loop_wait_ms)) {
-			s->m->behind_checked_tli = s->m->leader_timeline;
-			s->m->behind_checked_ms = s->v->now_ms;
+		if (s->m->wal.timeline > 0 && s->m->wal.timeline < s->m->seen.leader_timeline &&
+			s->m->rewind.state != REWIND_CHECK &&
+			(s->m->rewind.behind_checked_tli != s->m->seen.leader_timeline ||
+				s->v->now_ms - s->m->rewind.behind_checked_ms >=
+					s->set->loop_wait_ms)) {
+			s->m->rewind.behind_checked_tli = s->m->seen.leader_timeline;
+			s->m->rewind.behind_checked_ms = s->v->now_ms;
 			rewind_trigger(s);
 			if (rewind_step(s))
 				return true;
@@ -210,13 +211,13 @@ bool follow(struct step *s, enum follow_why why)
 	bool leads = why == FOLLOW_STANDBY_LEADER || why == FOLLOW_STANDBY_PROMOTED;
 	if (why == FOLLOW_NO_LOCK || leads || (s->primary && !s->paused))
 		return follow_now(s, why);
-	s->m->stage_arg[0] = (int)why;
+	s->m->cycle.follow_why = (int)why;
 	return plan_reread(s, STAGE_FOLLOW, follow_words[why].rule);
 }
 
 bool stage_follow(struct step *s)
 {
-	enum follow_why why = (enum follow_why)s->m->stage_arg[0];
+	enum follow_why why = (enum follow_why)s->m->cycle.follow_why;
 	INVARIANT((unsigned)why < sizeof(follow_words) / sizeof(follow_words[0]));
 	if (s->r->outcome != HA_OUT_OK)
 		return plan_done(s, RULE_J3, "DCS is not accessible");

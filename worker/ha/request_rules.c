@@ -53,7 +53,7 @@ enum due schedule_due(struct step *s, const char *what, int64_t at_wall_us, bool
 
 bool ha_effective_nosync(const struct ha_view *view, const struct ha_memory *memory)
 {
-	return view->set->tags.nosync || memory->disable_sync_until_ms != 0;
+	return view->set->tags.nosync || memory->request.nosync_until_ms != 0;
 }
 
 /* A synchronous standby that stops holds up commits; first it asks not to be one. Bounded, and
@@ -63,13 +63,14 @@ bool wait_not_sync(struct step *s)
 	if (s->has_lock || s->primary || s->sync == SYNC_OFF || s->set->tags.nosync || s->paused ||
 		s->v->store == STORE_FAILING)
 		return false;
-	if (s->m->disable_sync_until_ms == 0)
-		s->m->disable_sync_until_ms = s->v->now_ms + 2 * s->set->loop_wait_ms;
-	if (!cluster_sync_is_voter(s->c, s->v->name) || s->v->now_ms >= s->m->disable_sync_until_ms)
+	if (s->m->request.nosync_until_ms == 0)
+		s->m->request.nosync_until_ms = s->v->now_ms + 2 * s->set->loop_wait_ms;
+	if (!cluster_sync_is_voter(s->c, s->v->name) ||
+		s->v->now_ms >= s->m->request.nosync_until_ms)
 		return false;
-	plan_wake(s, s->v->now_ms + 2000 < s->m->disable_sync_until_ms
+	plan_wake(s, s->v->now_ms + 2000 < s->m->request.nosync_until_ms
 			     ? s->v->now_ms + 2000
-			     : s->m->disable_sync_until_ms);
+			     : s->m->request.nosync_until_ms);
 	return plan_done(s, RULE_N1, "Waiting for primary to release us from synchronous standby");
 }
 
@@ -96,8 +97,8 @@ bool rule_shutdown(struct step *s)
 {
 	if (!s->v->request.shutdown)
 		return false;
-	s->m->shutdown_seen = true;
-	if (s->v->task == TASK_DEMOTE && s->m->demoted == DEMOTE_SHUTDOWN &&
+	s->m->request.shutdown_seen = true;
+	if (s->v->task == TASK_DEMOTE && s->m->demote.mode == DEMOTE_SHUTDOWN &&
 		s->v->lock == LOCK_LOST && s->primary)
 		return false; /* H4: no time for a gentle stop any more */
 	if (s->v->task != TASK_NONE) {
@@ -107,7 +108,7 @@ bool rule_shutdown(struct step *s)
 		return plan_done(
 			s, RULE_1_15, "shutting down, %s in progress", ha_task_word(s->v->task));
 	}
-	if (s->paused || s->m->join_aborted) {
+	if (s->paused || s->m->bootstrap.join_aborted) {
 		if (s->v->watchdog_armed)
 			plan_add(s, HA_WATCHDOG_OFF);
 		return shutdown_done(s, true);
@@ -196,9 +197,10 @@ void refuse_unreached(struct step *s)
 			return;
 	for (unsigned i = 0; i < s->plan->count; i++)
 		starts = starts || s->plan->actions[i].kind == HA_TASK_START;
-	if (s->v->request.reinit && s->m->reinit_seen)
+	if (s->v->request.reinit && s->m->request.reinit_seen)
 		plan_add(s, HA_REQUEST_REFUSED)->task = TASK_REINIT;
-	if (s->v->request.restart && s->m->restart_seen && s->v->task == TASK_NONE && !starts)
+	if (s->v->request.restart && s->m->request.restart_seen && s->v->task == TASK_NONE &&
+		!starts)
 		plan_add(s, HA_REQUEST_REFUSED)->task = TASK_RESTART;
 }
 
@@ -215,8 +217,8 @@ static bool restart_now(struct step *s, int64_t timeout_ms, enum rule rule, cons
 	INVARIANT(fits);
 	a->role = s->v->role;
 	a->timeout_ms = timeout_ms > 0 ? timeout_ms : s->set->primary_start_timeout_ms;
-	s->m->start_timeout_ms = a->timeout_ms;
-	s->m->recovering = true;
+	s->m->postgres.start_timeout_ms = a->timeout_ms;
+	s->m->postgres.recovering = true;
 	return plan_done(s, rule, "restart initiated");
 }
 
@@ -235,8 +237,8 @@ static bool scheduled_restart(struct step *s)
 	}
 	/* It was due, and waits only to be no synchronous standby any more: that takes longer than
 	 * a time may be in the past. */
-	if (s->m->disable_sync_until_ms != 0 && !s->paused &&
-		s->m->restart_due_wall_us == r->scheduled_restart_at_wall_us)
+	if (s->m->request.nosync_until_ms != 0 && !s->paused &&
+		s->m->request.restart_due_wall_us == r->scheduled_restart_at_wall_us)
 		return true;
 	enum due due = schedule_due(s, "restart", r->scheduled_restart_at_wall_us, false);
 	/* Its conditions are those of the moment when it is due, and it has that one chance. */
@@ -248,7 +250,7 @@ static bool scheduled_restart(struct step *s)
 		plan_add(s, HA_DROP_SCHEDULED_RESTART);
 	if (due != DUE_NOW || unmet)
 		return false;
-	s->m->restart_due_wall_us = r->scheduled_restart_at_wall_us;
+	s->m->request.restart_due_wall_us = r->scheduled_restart_at_wall_us;
 	return true;
 }
 
@@ -262,13 +264,13 @@ bool restart_while_down(struct step *s)
 		return false;
 	/* pg_rewind may have been cut in the middle: nothing starts in that directory before
 	 * another one went through. */
-	if (s->m->rewind_state == REWIND_NEED)
+	if (s->m->rewind.state == REWIND_NEED)
 		return !rewind_allowed(s) && refuse(s, TASK_RESTART, RULE_N1,
 						     "pg_rewind is needed first, can not restart");
 	char target[LIMIT_NAME];
 	bool checked = rewound_for_leader(s) ||
-		       (s->m->rewind_state == REWIND_NOT_NEED &&
-			       s->m->rewind_checked_generation == s->v->generation);
+		       (s->m->rewind.state == REWIND_NOT_NEED &&
+			       s->m->rewind.checked_generation == s->v->generation);
 	const char *upstream =
 		checked && follow_target(s, target) && target_has_address(s, target) ? target : "";
 	return restart_now(s, s->v->request.restart_timeout_ms, RULE_N1, upstream);
@@ -281,6 +283,6 @@ bool rule_restart(struct step *s)
 	if (s->v->request.scheduled_restart_due || scheduled_restart(s))
 		return restart_now(s, s->v->request.scheduled_restart_timeout_ms, RULE_N3, "");
 	/* Whatever it was that wanted no synchronous standby here has been withdrawn. */
-	s->m->disable_sync_until_ms = 0;
+	s->m->request.nosync_until_ms = 0;
 	return false;
 }

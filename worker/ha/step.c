@@ -132,9 +132,9 @@ bool plan_done(struct step *s, enum rule rule, const char *fmt, ...)
 	if (s->plan->log_level == 0)
 		s->plan->log_level = HA_LOG_INFO;
 	s->plan->await = AWAIT_NONE;
-	s->m->stage = STAGE_START;
-	s->m->stage_count = 0;
-	s->m->awaiting = AWAIT_NONE;
+	s->m->cycle.stage = STAGE_START;
+	s->m->cycle.stage_count = 0;
+	s->m->cycle.awaiting = AWAIT_NONE;
 	return true;
 }
 
@@ -152,19 +152,19 @@ bool plan_stuck(struct step *s, enum rule rule, const char *fmt, ...)
 bool plan_await(
 	struct step *s, enum ha_stage stage, enum ha_await await, int64_t wait_ms, enum rule rule)
 {
-	s->m->stage = (uint16_t)stage;
-	s->m->stage_count++;
-	s->m->awaiting = await;
-	s->m->await_deadline_ms = s->v->now_ms + wait_ms;
-	s->m->stage_pg = s->pg_there;
-	s->m->stage_generation = s->v->generation;
-	s->m->stage_lost = s->v->lock == LOCK_LOST;
-	s->m->stage_failing = s->v->store == STORE_FAILING;
-	s->m->stage_paused = s->paused;
+	s->m->cycle.stage = (uint16_t)stage;
+	s->m->cycle.stage_count++;
+	s->m->cycle.awaiting = await;
+	s->m->cycle.await_deadline_ms = s->v->now_ms + wait_ms;
+	s->m->cycle.began.pg_there = s->pg_there;
+	s->m->cycle.began.generation = s->v->generation;
+	s->m->cycle.began.lock_lost = s->v->lock == LOCK_LOST;
+	s->m->cycle.began.store_failing = s->v->store == STORE_FAILING;
+	s->m->cycle.began.paused = s->paused;
 	bool fits = str_copy(s->plan->rule, sizeof(s->plan->rule), rule_name(rule));
 	INVARIANT(fits);
 	s->plan->await = await;
-	s->plan->await_deadline_ms = s->m->await_deadline_ms;
+	s->plan->await_deadline_ms = s->m->cycle.await_deadline_ms;
 	return true;
 }
 
@@ -189,9 +189,9 @@ struct ha_action *plan_demote(struct step *s, enum ha_demote_mode mode)
 	a->stop_mode = mode == DEMOTE_IMMEDIATE || mode == DEMOTE_IMMEDIATE_NOLOCK
 			       ? PG_STOP_IMMEDIATE
 			       : PG_STOP_FAST;
-	s->m->demoted = mode;
-	s->m->demoted_ms = 0;
-	bool fits = str_copy(s->m->demoted_for, LIMIT_NAME, s->c->failover_candidate);
+	s->m->demote.mode = mode;
+	s->m->demote.ended_ms = 0;
+	bool fits = str_copy(s->m->demote.candidate, LIMIT_NAME, s->c->failover_candidate);
 	INVARIANT(fits);
 	if (mode != DEMOTE_SHUTDOWN)
 		rewind_trigger(s);
@@ -217,8 +217,9 @@ void plan_set_role(struct step *s, enum pg_role role)
 
 bool stop_is_ordered(const struct step *s)
 {
-	return s->m->stop_ordered_ms != 0 && s->m->stop_generation == s->v->generation &&
-	       s->v->now_ms - s->m->stop_ordered_ms < s->set->retry_timeout_ms;
+	return s->m->postgres.stop_ordered_ms != 0 &&
+	       s->m->postgres.stop_generation == s->v->generation &&
+	       s->v->now_ms - s->m->postgres.stop_ordered_ms < s->set->retry_timeout_ms;
 }
 
 void plan_stop_at_once(struct step *s)
@@ -228,8 +229,8 @@ void plan_stop_at_once(struct step *s)
 	struct ha_action *a = plan_add(s, HA_STOP_PG);
 	a->stop_mode = PG_STOP_IMMEDIATE;
 	a->timeout_ms = s->set->retry_timeout_ms;
-	s->m->stop_generation = s->v->generation;
-	s->m->stop_ordered_ms = s->v->now_ms;
+	s->m->postgres.stop_generation = s->v->generation;
+	s->m->postgres.stop_ordered_ms = s->v->now_ms;
 }
 
 uint64_t my_position(const struct step *s)
@@ -263,8 +264,8 @@ bool rewind_allowed(const struct step *s)
 
 void rewind_trigger(struct step *s)
 {
-	if (s->m->rewind_state == REWIND_NEED)
+	if (s->m->rewind.state == REWIND_NEED)
 		return;
-	s->m->rewind_state = REWIND_CHECK;
-	s->m->rewind_checked_ms = 0;
+	s->m->rewind.state = REWIND_CHECK;
+	s->m->rewind.checked_ms = 0;
 }

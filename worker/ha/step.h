@@ -1,7 +1,7 @@
 /* Private to worker/ha: what the rules share while one call of ha_step runs. A rule returns true
- * when it decided: the plan is then complete, or ends with an awaited operation and memory.stage
- * names the rule that takes its answer. Every cycle starts from the facts again, so a stage may be
- * given up at any moment: nothing safe rests on its end. */
+ * when it decided: the plan is then complete, or ends with an awaited operation and
+ * memory.cycle.stage names the rule that takes its answer. Every cycle starts from the facts again,
+ * so a stage may be given up at any moment: nothing safe rests on its end. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
@@ -41,12 +41,12 @@ enum ha_stage {
 	STAGE_START = 0,
 	STAGE_ADOPT,	    /* X2: leader key in my name moved to my lease */
 	STAGE_CONFIRM_LOST, /* X3: C names another while the keeper holds the key: read again */
-	STAGE_POLL,	    /* peers were asked; stage_arg[0] = enum poll_use */
+	STAGE_POLL,	    /* peers were asked; memory.poll.use says for which rule */
 	STAGE_ACQUIRE,
-	STAGE_FOLLOW,	  /* F1: C was read again; stage_arg[0] = enum follow_why */
+	STAGE_FOLLOW,	  /* F1: C was read again; see memory.cycle.follow_why */
 	STAGE_RECOVER,	  /* B5: C was read again */
-	STAGE_WATCHDOG,	  /* G1; stage_arg[0] = enum act_why */
-	STAGE_SYNC,	  /* G3: /sync was written; stage_arg[0] = enum act_why, [1] = step */
+	STAGE_WATCHDOG,	  /* G1; see memory.cycle.act_why */
+	STAGE_SYNC,	  /* G3: /sync was written; see memory.cycle.act_why */
 	STAGE_PREPROMOTE, /* G5 */
 	STAGE_FAILSAFE,	  /* J1 */
 	STAGE_INIT_RACE,  /* K1 */

@@ -54,13 +54,14 @@ static void ask_ssn(struct step *s, const struct sync_state *st, const struct qs
 		if (qset_has(set, (int)i))
 			hash = hash_text(hash, st->names[i]);
 	}
-	bool asked = hash == m->ssn_asked_hash && s->v->now_ms - m->ssn_asked_ms < SSN_RETRY_MS;
-	if (!asked || s->v->now_ms - m->ssn_asked_ms < SSN_LOOK_MAX_MS)
+	bool asked = hash == m->sync.ssn_asked_hash &&
+		     s->v->now_ms - m->sync.ssn_asked_ms < SSN_RETRY_MS;
+	if (!asked || s->v->now_ms - m->sync.ssn_asked_ms < SSN_LOOK_MAX_MS)
 		plan_wake(s, s->v->now_ms + SSN_LOOK_MS);
 	if (asked)
 		return;
-	m->ssn_asked_hash = hash;
-	m->ssn_asked_ms = s->v->now_ms;
+	m->sync.ssn_asked_hash = hash;
+	m->sync.ssn_asked_ms = s->v->now_ms;
 	char text[200];
 	print_set(st, set, text, sizeof(text));
 	plan_note(s, HA_LOG_INFO, "Assigning synchronous_standby_names to %s%d (%s)",
@@ -99,13 +100,13 @@ static enum pass write_sync(struct step *s, const struct sync_state *st, const s
 			    str_copy(names[count++], LIMIT_NAME, st->names[i]);
 		INVARIANT(fits);
 	}
-	memcpy(m->sync_voters, names, count * sizeof(names[0]));
-	m->sync_voter_count = count;
-	m->sync_written = false;
-	m->sync_unknown = true; /* until it is answered */
-	m->sync_quorum = quorum;
-	memcpy(m->sync_leader, s->v->name, LIMIT_NAME);
-	m->quorum_pass.steps++;
+	memcpy(m->sync.voters, names, count * sizeof(names[0]));
+	m->sync.voter_count = count;
+	m->sync.written = false;
+	m->sync.unknown = true; /* until it is answered */
+	m->sync.quorum = quorum;
+	memcpy(m->sync.leader, s->v->name, LIMIT_NAME);
+	m->sync.pass_writes++;
 	plan_await(s, stage, AWAIT_DCS, s->set->retry_timeout_ms,
 		stage == STAGE_SYNC ? RULE_5_5 : RULE_5_6);
 	return PASS_AWAITS;
@@ -124,7 +125,7 @@ static bool strict_step(struct step *s, const struct sync_state *st)
 			       quorum_type != st->ssn.quorum;
 		if (differs)
 			ask_ssn(s, st, &st->voters, n, placeholder);
-		if (!s->m->strict_warned)
+		if (!s->m->sync.strict_warned)
 			plan_note(s, HA_LOG_WARNING,
 				"No active replication connections from Patroni members and "
 				"synchronous_mode_strict "
@@ -132,10 +133,10 @@ static bool strict_step(struct step *s, const struct sync_state *st)
 				differs || placeholder ? ""
 						       : "Continue using old value of "
 							 "synchronous_standby_names. ");
-		s->m->strict_warned = true;
+		s->m->sync.strict_warned = true;
 		return true;
 	}
-	s->m->strict_warned = false;
+	s->m->sync.strict_warned = false;
 	if (!s->set->sync_strict && qset_empty(&st->active) && qset_empty(&st->voters) &&
 		(!qset_empty(&st->listed) || st->ssn.n > 0))
 		ask_ssn_none(s, st);
@@ -268,8 +269,8 @@ static void sync_off(struct step *s)
 static bool sync_pass(struct step *s, enum act_why why)
 {
 	struct sync_state st;
-	s->m->stage_arg[0] = (int)why;
-	if (s->m->quorum_pass.steps >= SYNC_WRITES_MAX) {
+	s->m->cycle.act_why = (int)why;
+	if (s->m->sync.pass_writes >= SYNC_WRITES_MAX) {
 		plan_note(s, HA_LOG_WARNING,
 			"synchronous replication is not settled yet, going on in the next cycle");
 		plan_wake(s, s->v->now_ms + 1000);
@@ -295,7 +296,7 @@ static bool sync_pass(struct step *s, enum act_why why)
 	/* X12: while an unanswered write may still take effect, what it would promise is unknown,
 	 * and a smaller setting could break it (S7). The same content is written again: with its
 	 * answer the version has moved, and the old write is void. */
-	if (s->m->sync_unknown && st.leader == st.me)
+	if (s->m->sync.unknown && st.leader == st.me)
 		return write_sync(s, &st, &st.voters, st.key_quorum, STAGE_SYNC) == PASS_AWAITS;
 	enum pass pass = s->sync == SYNC_QUORUM ? quorum_pass(s, &st) : priority_pass(s, &st);
 	return pass == PASS_AWAITS;
@@ -321,7 +322,7 @@ void sync_keep_strict(struct step *s)
  * at it. */
 void sync_start_strict(struct step *s)
 {
-	if (s->sync == SYNC_OFF || !s->set->sync_strict || s->m->last_ssn[0] != '\0')
+	if (s->sync == SYNC_OFF || !s->set->sync_strict || s->m->sync.last_ssn[0] != '\0')
 		return;
 	plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){
 		.managed = true, .quorum = s->sync == SYNC_QUORUM, .n = 1, .placeholder = true
@@ -330,7 +331,7 @@ void sync_start_strict(struct step *s)
 
 bool sync_step(struct step *s, enum act_why why)
 {
-	s->m->quorum_pass.steps = 0;
+	s->m->sync.pass_writes = 0;
 	if (s->sync == SYNC_OFF) {
 		sync_off(s);
 		return false;
@@ -350,7 +351,7 @@ bool sync_step(struct step *s, enum act_why why)
  * other key than /sync with it, its end does not make it void. */
 void ha_memory_begin(struct ha_memory *m)
 {
-	m->sync_unknown = true;
+	m->sync.unknown = true;
 }
 
 /* The answer to a write of /sync: true = it is ours and newer than C. */
@@ -360,22 +361,21 @@ static bool sync_written(struct step *s)
 	/* A compare that failed settles nothing: what moved the version may be our own write of
 	 * before, and C need not show it yet (S7). It is settled when a write on top of it is
 	 * answered with OK. */
-	m->sync_unknown = s->r->outcome != HA_OUT_OK;
+	m->sync.unknown = s->r->outcome != HA_OUT_OK;
 	if (s->r->outcome != HA_OUT_OK) {
-		m->sync_written = false;
+		m->sync.written = false;
 		plan_note(s, HA_LOG_INFO,
 			"Synchronous replication key updated by someone else, or not written.");
 		return false;
 	}
-	m->sync_written = true;
-	m->sync_written_ms = s->v->now_ms;
-	m->sync_version = s->r->version;
+	m->sync.written = true;
+	m->sync.version = s->r->version;
 	return true;
 }
 
 bool stage_sync(struct step *s)
 {
-	enum act_why why = (enum act_why)s->m->stage_arg[0];
+	enum act_why why = (enum act_why)s->m->cycle.act_why;
 	bool written = sync_written(s);
 	if (!s->has_lock || !s->primary || s->sync == SYNC_OFF || s->v->lock != LOCK_HELD ||
 		!s->v->sql->valid)
@@ -400,12 +400,12 @@ static enum pass prepromote_priority(struct step *s, const struct sync_state *st
 	struct qset none = { { 0 } }, old = old_members(st);
 	if (!s->set->sync_strict) {
 		ask_ssn_none(s, st);
-		if (st->leader == st->me && qset_empty(&st->voters) && !s->m->sync_unknown)
+		if (st->leader == st->me && qset_empty(&st->voters) && !s->m->sync.unknown)
 			return PASS_DONE;
 		return write_sync(s, st, &none, 0, STAGE_PREPROMOTE);
 	}
 	ask_ssn(s, st, &old, qset_empty(&old) ? 1 : qset_count(&old), qset_empty(&old));
-	if (st->leader == st->me && qset_equal(&st->voters, &old) && !s->m->sync_unknown)
+	if (st->leader == st->me && qset_equal(&st->voters, &old) && !s->m->sync.unknown)
 		return PASS_DONE;
 	return write_sync(s, st, &old, 0, STAGE_PREPROMOTE);
 }
@@ -425,7 +425,7 @@ static enum pass prepromote_quorum(struct step *s, const struct sync_state *st)
 	n = n < least ? least : n;
 	ask_ssn(s, st, &old, n, most == 0 && s->set->sync_strict);
 	if (st->leader == st->me)
-		return s->m->sync_unknown
+		return s->m->sync.unknown
 			       ? write_sync(s, st, &st->voters, st->quorum, STAGE_PREPROMOTE)
 			       : PASS_DONE;
 	if (st->leader < 0)
@@ -456,8 +456,8 @@ static bool postponed(struct step *s)
 bool sync_prepromote(struct step *s)
 {
 	struct sync_state st;
-	s->m->quorum_pass.steps = 0;
-	s->m->ssn_asked_hash = 0; /* PostgreSQL forgot it with its role: always written */
+	s->m->sync.pass_writes = 0;
+	s->m->sync.ssn_asked_hash = 0; /* PostgreSQL forgot it with its role: always written */
 	if (s->sync == SYNC_OFF) {
 		sync_off(s);
 		return false;

@@ -217,12 +217,12 @@ static struct sync_key sync_key(struct step *s)
 	const struct cluster *c = s->c;
 	/* By what C shows, never by time: one that cannot be read again stays older (S7). Another
 	 * key that was written since says nothing of this one. */
-	if (m->sync_written && (c->whole_to >= m->sync_version ||
-				       (c->sync_key_exists && c->sync_version >= m->sync_version)))
-		m->sync_written = false;
-	if (m->sync_written)
-		return (struct sync_key){ m->sync_leader, m->sync_quorum, m->sync_voters,
-			m->sync_voter_count, m->sync_version };
+	if (m->sync.written && (c->whole_to >= m->sync.version ||
+				       (c->sync_key_exists && c->sync_version >= m->sync.version)))
+		m->sync.written = false;
+	if (m->sync.written)
+		return (struct sync_key){ m->sync.leader, m->sync.quorum, m->sync.voters,
+			m->sync.voter_count, m->sync.version };
 	return (struct sync_key){ c->sync_leader, c->sync_quorum, c->sync_voters,
 		c->sync_voter_count, c->sync_key_exists ? c->sync_version : -1 };
 }
@@ -401,8 +401,8 @@ static unsigned candidates_read(const struct step *s, const struct sync_key *key
 
 static int ready_find(const struct ha_memory *m, const char *name)
 {
-	for (unsigned i = 0; i < m->ready_count; i++) {
-		if (str_eq_nocase(m->ready[i], name))
+	for (unsigned i = 0; i < m->sync.ready_count; i++) {
+		if (str_eq_nocase(m->sync.ready[i], name))
 			return (int)i;
 	}
 	return -1;
@@ -422,29 +422,29 @@ static bool ssn_lists(const struct ssn *ssn, const char *name)
 static void ssn_changed(struct step *s, const struct ssn *ssn)
 {
 	struct ha_memory *m = s->m;
-	if (str_eq(m->last_ssn, s->v->sql->synchronous_standby_names))
+	if (str_eq(m->sync.last_ssn, s->v->sql->synchronous_standby_names))
 		return;
 	/* X29: under ANY n of more than n whoever is ready may since have missed what n others
 	 * acknowledged. Priority mode names only those who have all. */
 	struct ssn before;
-	bool partly =
-		ssn_parse(m->last_ssn, &before) && before.quorum && before.n < (int)before.count;
-	bool fits =
-		str_copy(m->last_ssn, sizeof(m->last_ssn), s->v->sql->synchronous_standby_names);
+	bool partly = ssn_parse(m->sync.last_ssn, &before) && before.quorum &&
+		      before.n < (int)before.count;
+	bool fits = str_copy(
+		m->sync.last_ssn, sizeof(m->sync.last_ssn), s->v->sql->synchronous_standby_names);
 	INVARIANT(fits); /* both arrays have one size */
 	unsigned kept = 0;
-	for (unsigned i = 0; i < m->ready_count; i++) {
+	for (unsigned i = 0; i < m->sync.ready_count; i++) {
 		/* X15: in quorum mode everybody confirms anew. A name that was ready may lack
 		 * commits that others of the old list acknowledged, and a smaller list or a larger
 		 * n lets it be elected with fewer votes (S5; found by the simulator). */
-		if (s->sync == SYNC_QUORUM || partly || !ssn_lists(ssn, m->ready[i]))
+		if (s->sync == SYNC_QUORUM || partly || !ssn_lists(ssn, m->sync.ready[i]))
 			continue;
 		if (kept != i)
-			memcpy(m->ready[kept], m->ready[i], LIMIT_NAME);
+			memcpy(m->sync.ready[kept], m->sync.ready[i], LIMIT_NAME);
 		kept++;
 	}
-	m->ready_count = kept;
-	m->primary_flush_lsn = s->v->sql->flush_lsn;
+	m->sync.ready_count = kept;
+	m->sync.primary_flush_lsn = s->v->sql->flush_lsn;
 	plan_add(s, HA_POKE_WAL);
 }
 
@@ -453,9 +453,10 @@ static void ready_learn(struct step *s, const struct ssn *ssn, const struct sync
 {
 	struct ha_memory *m = s->m;
 	const char *name = c->member->name;
-	if (!ssn_lists(ssn, name) || ready_find(m, name) >= 0 || m->ready_count >= LIMIT_SYNC_NAMES)
+	if (!ssn_lists(ssn, name) || ready_find(m, name) >= 0 ||
+		m->sync.ready_count >= LIMIT_SYNC_NAMES)
 		return;
-	bool ready = c->lsn >= m->primary_flush_lsn;
+	bool ready = c->lsn >= m->sync.primary_flush_lsn;
 	if (s->sync == SYNC_QUORUM) {
 		ready = ready && (str_eq(c->sender->sync_state, "quorum") ||
 					 (s->v->sql->server_version < 100000 &&
@@ -466,7 +467,7 @@ static void ready_learn(struct step *s, const struct ssn *ssn, const struct sync
 		ready |= key->quorum == 0 && c->voter;
 	}
 	if (ready)
-		memcpy(m->ready[m->ready_count++], name, LIMIT_NAME);
+		memcpy(m->sync.ready[m->sync.ready_count++], name, LIMIT_NAME);
 }
 
 /* Who of the candidates is taken, and who of them is confirmed. */

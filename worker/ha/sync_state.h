@@ -30,5 +30,5 @@ struct sync_state {
 	int max_n; /* how many are wanted, at least one in strict mode */
 };
 
-/* Brings memory.ready up to date too. False: more names than fit, nothing may be decided. */
+/* Brings memory.sync.ready up to date too. False: more names than fit, nothing may be decided. */
 bool sync_state_read(struct step *s, struct sync_state *out);

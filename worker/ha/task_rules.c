@@ -30,52 +30,52 @@ const char *ha_task_word(enum ha_task task)
 /* What it has is the leader's, now. */
 static void data_replaced(struct ha_memory *m)
 {
-	m->rewind_twin = false;
+	m->rewind.twin = false;
 	m->timeline.diverged = m->timeline.told = false;
 }
 
 static void rewind_check_ended(struct step *s, enum ha_task_result result)
 {
 	struct ha_memory *m = s->m;
-	m->rewind_checked_ms = s->v->now_ms;
+	m->rewind.checked_ms = s->v->now_ms;
 	if (!s->pg_there)
-		m->rewind_checked_generation = s->v->generation;
+		m->rewind.checked_generation = s->v->generation;
 	/* Without an answer all that was known stays: a twin that forgot it would follow. */
 	if (result != TASK_RESULT_TRUE)
 		return;
 	enum ha_rewind_state now = s->v->rewind_check_result;
 	/* The state stays CHECK: the leader is asked again, it may be another one then. */
-	m->rewind_twin = s->v->rewind_twin;
-	m->twin_of_remote = m->rewind_twin && s->standby;
-	if (m->rewind_state == REWIND_CHECK && (now == REWIND_NEED || now == REWIND_NOT_NEED))
-		m->rewind_state = now;
+	m->rewind.twin = s->v->rewind_twin;
+	m->rewind.twin_of_remote = m->rewind.twin && s->standby;
+	if (m->rewind.state == REWIND_CHECK && (now == REWIND_NEED || now == REWIND_NOT_NEED))
+		m->rewind.state = now;
 	if (now == REWIND_NOT_NEED)
 		data_replaced(m);
-	else if ((now == REWIND_NEED || m->rewind_twin) && timeline_diverged(s, NULL) &&
-		 !m->rewind_twin)
-		m->rewind_state = REWIND_FAILED;
+	else if ((now == REWIND_NEED || m->rewind.twin) && timeline_diverged(s, NULL) &&
+		 !m->rewind.twin)
+		m->rewind.state = REWIND_FAILED;
 }
 
 static void rewind_ended(struct step *s, enum ha_task_result result)
 {
 	struct ha_memory *m = s->m;
 	bool removes = s->set->remove_on_rewind_failure || s->set->remove_on_diverged;
-	m->task_failed_ms[1] = result == TASK_RESULT_TRUE ? 0 : s->v->now_ms;
+	m->rewind.failed_ms = result == TASK_RESULT_TRUE ? 0 : s->v->now_ms;
 	if (result == TASK_RESULT_TRUE) {
-		m->rewind_state = REWIND_SUCCESS;
-		m->start_failed_ms = 0; /* another directory */
+		m->rewind.state = REWIND_SUCCESS;
+		m->postgres.start_failed_ms = 0; /* another directory */
 		data_replaced(m);
 		/* X84: the cluster may be promoted before this leader is seen to stream. */
-		m->stood_by |= s->has_lock && str_eq(m->rewound_from, HA_TARGET_REMOTE);
+		m->leader.stood_by |= s->has_lock && str_eq(m->rewind.source, HA_TARGET_REMOTE);
 	} else if (result ==
 		   TASK_RESULT_FALSE) { /* with removal the directory is gone: A12 clones */
-		m->rewind_state = removes ? REWIND_INITIAL : REWIND_FAILED;
+		m->rewind.state = removes ? REWIND_INITIAL : REWIND_FAILED;
 		if (!removes)
 			timeline_diverged(s, "pg_rewind failed");
 	} else if (s->v->rewind_check_again) {
 		/* X76: a start as a standby would append the leader's records to others. */
-		m->rewind_state = REWIND_CHECK;
-		m->rewind_checked_ms = 0;
+		m->rewind.state = REWIND_CHECK;
+		m->rewind.checked_ms = 0;
 	}
 }
 
@@ -89,49 +89,50 @@ void task_ended(struct step *s)
 	case TASK_REWIND: rewind_ended(s, result); break;
 	case TASK_PROMOTE:
 		/* FALSE = pre_promote forbade it; everything else leaves the next try to E4. */
-		m->promote_result =
+		m->promote.result =
 			result == TASK_RESULT_FALSE ? TASK_RESULT_FALSE : TASK_RESULT_NONE;
-		m->promote_refused_ms = result == TASK_RESULT_NONE || result == TASK_RESULT_UNABLE
+		m->promote.refused_ms = result == TASK_RESULT_NONE || result == TASK_RESULT_UNABLE
 						? s->v->now_ms
 						: 0;
-		m->promote_unable = result == TASK_RESULT_UNABLE ? m->promote_unable + 1 : 0;
+		m->promote.unable_count =
+			result == TASK_RESULT_UNABLE ? m->promote.unable_count + 1 : 0;
 		/* X67: the supervisor may have dropped a lease that we hold good (its wall clock
 		 * jumped). Only a renewal puts it in force again; until the next regular one each
 		 * try would be refused. */
-		if (m->promote_refused_ms != 0 && s->has_lock)
+		if (m->promote.refused_ms != 0 && s->has_lock)
 			plan_add(s, HA_RENEW);
 		break;
 	case TASK_BOOTSTRAP:
-		m->promote_result =
+		m->promote.result =
 			result == TASK_RESULT_TRUE ? TASK_RESULT_NONE : TASK_RESULT_FALSE;
 		break;
 	case TASK_BOOTSTRAP_STANDBY_LEADER: /* its roles come from the remote primary: L4 next */
 	case TASK_POST_BOOTSTRAP:
-		m->promote_result =
+		m->promote.result =
 			result == TASK_RESULT_TRUE ? TASK_RESULT_TRUE : TASK_RESULT_FALSE;
 		break;
 	case TASK_DEMOTE:
 		/* X30: a new cluster whose primary had to stop before it was published came to
 		 * nothing. As a standby of nobody it would wait for its own promotion for ever
 		 * (L2), and everybody else for it. */
-		if (m->bootstrapping)
-			m->promote_result = TASK_RESULT_FALSE;
-		if (m->demoted != 0)
-			m->demoted_ms = s->v->now_ms;
+		if (m->bootstrap.running)
+			m->promote.result = TASK_RESULT_FALSE;
+		if (m->demote.mode != 0)
+			m->demote.ended_ms = s->v->now_ms;
 		break;
 	case TASK_CLONE:
 	case TASK_REINIT:
-		m->rewind_state = REWIND_INITIAL;
+		m->rewind.state = REWIND_INITIAL;
 		if (result == TASK_RESULT_TRUE)
 			data_replaced(m);
-		m->task_failed_ms[0] = result == TASK_RESULT_TRUE ? 0 : s->v->now_ms;
+		m->bootstrap.clone_failed_ms = result == TASK_RESULT_TRUE ? 0 : s->v->now_ms;
 		break;
 	case TASK_RESTART_AFTER_FAILURE:
 	case TASK_FOLLOW_AFTER_DEMOTION:
 	case TASK_CHANGE_CONNINFO:
-		m->start_failed_ms = result == TASK_RESULT_FALSE ? s->v->now_ms : 0;
+		m->postgres.start_failed_ms = result == TASK_RESULT_FALSE ? s->v->now_ms : 0;
 		break;
-	case TASK_RESTART: m->disable_sync_until_ms = 0; break;
+	case TASK_RESTART: m->request.nosync_until_ms = 0; break;
 	default: break;
 	}
 }
@@ -148,7 +149,8 @@ static bool crash_task_late(struct step *s)
 {
 	if (s->v->task != TASK_CRASH_RECOVERY)
 		return false;
-	int64_t until_ms = s->m->crash_recovery_started_ms + s->set->primary_start_timeout_ms;
+	int64_t until_ms =
+		s->m->postgres.crash_recovery_started_ms + s->set->primary_start_timeout_ms;
 	if (s->v->now_ms < until_ms) {
 		plan_wake(s, until_ms);
 		return false;
@@ -189,8 +191,9 @@ static bool task_without_lock(struct step *s)
 		return false;
 	if (task == TASK_DEMOTE) {
 		/* A gentle stop may take its time only while the key is ours. */
-		bool gentle = s->m->demoted == DEMOTE_GRACEFUL || s->m->demoted == DEMOTE_CLUSTER ||
-			      s->m->demoted == DEMOTE_SHUTDOWN;
+		bool gentle = s->m->demote.mode == DEMOTE_GRACEFUL ||
+			      s->m->demote.mode == DEMOTE_CLUSTER ||
+			      s->m->demote.mode == DEMOTE_SHUTDOWN;
 		if (!gentle || s->v->lock != LOCK_LOST)
 			return false;
 	}
@@ -235,7 +238,7 @@ bool rule_task_running(struct step *s)
 			"out");
 	if (s->has_lock && lock_usable(s))
 		return crash_task_late(s) || start_outdated(s) || lock_updated(s);
-	if (!s->m->bootstrapping && !s->paused && task_without_lock(s))
+	if (!s->m->bootstrap.running && !s->paused && task_without_lock(s))
 		return true;
 	if (start_outdated(s))
 		return true;
@@ -248,8 +251,8 @@ bool rule_task_running(struct step *s)
 
 static int64_t start_left_ms(const struct step *s)
 {
-	int64_t timeout = s->m->start_timeout_ms > 0 ? s->m->start_timeout_ms
-						     : s->set->primary_start_timeout_ms;
+	int64_t timeout = s->m->postgres.start_timeout_ms > 0 ? s->m->postgres.start_timeout_ms
+							      : s->set->primary_start_timeout_ms;
 	return s->v->state_since_ms + timeout - s->v->now_ms;
 }
 
@@ -292,7 +295,7 @@ bool starting_polled(struct step *s, enum poll_use use, bool possible)
 bool rule_starting(struct step *s)
 {
 	if (!s->starting) {
-		s->m->start_timeout_ms = 0;
+		s->m->postgres.start_timeout_ms = 0;
 		return false;
 	}
 	if (s->paused) {

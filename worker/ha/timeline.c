@@ -48,7 +48,7 @@ static bool lacks_timeline(const struct step *s, struct lack *out)
 static bool was_there(const struct step *s)
 {
 	const struct ha_timeline *t = &s->m->timeline;
-	return (t->followed && str_eq(t->followed_leader, s->m->old_leader)) ||
+	return (t->followed && str_eq(t->followed_leader, s->m->seen.leader)) ||
 	       s->v->proc_started_at_ms < s->m->started_ms;
 }
 
@@ -60,7 +60,7 @@ static bool lacks_records(const struct step *s, struct lack *out)
 		return false;
 	str_from_lsn(mine, from);
 	str_from_lsn(last_position, to);
-	memcpy(out->leader, s->m->old_leader, sizeof(out->leader));
+	memcpy(out->leader, s->m->seen.leader, sizeof(out->leader));
 	const struct history_row *last = last_promotion(s);
 	if (out->leader[0] == '\0' && last != NULL)
 		memcpy(out->leader, last->new_leader, sizeof(out->leader));
@@ -126,7 +126,7 @@ bool timeline_waits(struct step *s)
 /* What can be seen of the leader that went. Returns what that one says of it, "" = nothing. */
 static const char *why_it_went(const struct step *s, char *out, size_t size)
 {
-	const char *old = s->m->old_leader;
+	const char *old = s->m->seen.leader;
 	const struct member *m = cluster_member_peek(s->c, old);
 	if (s->c->failover_present && s->c->failover_leader[0] != '\0')
 		snprintf(out, size, "switchover from %s, asked for", s->c->failover_leader);
@@ -171,7 +171,7 @@ void timeline_won(struct step *s)
  * still asked for: timeline_won. */
 bool timeline_just_won(const struct step *s)
 {
-	return s->r->present && s->m->stage == STAGE_ACQUIRE && s->has_lock;
+	return s->r->present && s->m->cycle.stage == STAGE_ACQUIRE && s->has_lock;
 }
 
 /* While there is a leader: is it followed? What was down meanwhile, or follows nobody yet, is not
@@ -193,10 +193,10 @@ void timeline_remember(struct step *s)
 		t->diverged = t->told = false;
 	/* Promoted by hand in a pause: its records are the cluster's now. */
 	if (s->has_lock && s->primary && s->v->sql->valid)
-		s->m->rewind_twin = false;
+		s->m->rewind.twin = false;
 	/* The standby cluster is promoted: the remote primary is no measure for its leader. */
-	if (s->has_lock && !s->standby && s->m->twin_of_remote)
-		s->m->rewind_twin = s->m->twin_of_remote = false;
+	if (s->has_lock && !s->standby && s->m->rewind.twin_of_remote)
+		s->m->rewind.twin = s->m->rewind.twin_of_remote = false;
 }
 
 /* NULL: it will be rewound or made anew, or that is not known yet. */
@@ -205,7 +205,7 @@ static const char *why_not_mended(const struct step *s)
 	const struct pg_files *f = s->v->files;
 	if (s->set->remove_on_diverged && !s->standby)
 		return NULL;
-	if (s->m->rewind_twin)
+	if (s->m->rewind.twin)
 		return "pg_rewind cannot tell two timelines of one number apart";
 	if (s->v->can_rewind)
 		return NULL;

@@ -156,13 +156,13 @@ static const char *api_url_of(const struct peers *ps, const char *name)
 		if (strcmp(ps->store->c->failsafe[i].name, name) == 0)
 			return ps->store->c->failsafe[i].api_url;
 	}
-	for (unsigned i = 0; i < ps->g->mem->failsafe_sent_count; i++) {
-		if (strcmp(ps->g->mem->failsafe_sent[i].name, name) == 0)
-			return ps->g->mem->failsafe_sent[i].api_url;
+	for (unsigned i = 0; i < ps->g->mem->failsafe.sent_count; i++) {
+		if (strcmp(ps->g->mem->failsafe.sent[i].name, name) == 0)
+			return ps->g->mem->failsafe.sent[i].api_url;
 	}
-	for (unsigned i = 0; i < ps->g->mem->old_member_count; i++) {
-		if (strcmp(ps->g->mem->old_members[i].name, name) == 0)
-			return ps->g->mem->old_members[i].api_url;
+	for (unsigned i = 0; i < ps->g->mem->seen.member_count; i++) {
+		if (strcmp(ps->g->mem->seen.members[i].name, name) == 0)
+			return ps->g->mem->seen.members[i].api_url;
 	}
 	return "";
 }

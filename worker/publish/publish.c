@@ -223,7 +223,7 @@ static void publish_names(struct publish *pb)
 	pb->names_generation = generation;
 }
 
-void publish_take_over(struct publish *pb, struct ha_memory *m, int fd)
+void publish_take_over(struct publish *pb, struct ha_failsafe_memory *m, int fd)
 {
 	struct shm old = SHM_INIT;
 	struct err err = ERR_INIT;
@@ -281,8 +281,8 @@ void publish_scalars(struct publish *pb)
 	set(pb, WRK_POSTMASTER_ALIVE,
 		(e->state == PG_PROC_RUNNING || e->state == PG_PROC_STOPPING) && !ended_unseen(pb));
 	int64_t failsafe_ms = pb->store->word_ms != 0 ? pb->store->word_ms + pb->g->set.ttl_ms : 0;
-	if (pb->g->mem->failsafe_active_until_ms > failsafe_ms)
-		failsafe_ms = pb->g->mem->failsafe_active_until_ms;
+	if (pb->g->mem->failsafe.active_until_ms > failsafe_ms)
+		failsafe_ms = pb->g->mem->failsafe.active_until_ms;
 	set(pb, WRK_FAILSAFE_UNTIL_MS, failsafe_ms);
 	set(pb, WRK_FAILSAFE_MODE, pb->g->set.failsafe_mode);
 	set(pb, WRK_SYNC_MODE, pb->g->set.sync_mode);
@@ -373,7 +373,7 @@ void publish_member(struct publish *pb)
 	if (pb->server->pg.proxy_url[0] != '\0')
 		json_object_set_new(o, "proxy_url", json_string(pb->server->pg.proxy_url));
 	bool leads = keeper_lock(&pb->store->keeper, clock_boot_ms()) == LOCK_HELD;
-	if (leads && pb->g->mem->rewind_state != REWIND_CHECKPOINT && !pb->g->set.standby_cluster)
+	if (leads && pb->g->mem->rewind.state != REWIND_CHECKPOINT && !pb->g->set.standby_cluster)
 		json_object_set_new(o, "checkpoint_after_promote", json_false());
 	json_t *tags = tags_of(pb);
 	if (json_object_size(tags) > 0)

@@ -20,4 +20,4 @@ void publish_scalars(struct publish *pb);
 void publish_page(struct publish *pb);	 /* scalars and documents */
 void publish_member(struct publish *pb); /* the member key, when it changed */
 /* The page of the worker before; fd is borrowed. m learns what that one had promised. */
-void publish_take_over(struct publish *pb, struct ha_memory *m, int fd);
+void publish_take_over(struct publish *pb, struct ha_failsafe_memory *m, int fd);

@@ -130,7 +130,7 @@ void requests_progress(struct requests *rq)
 	/* A check for divergence waits until the leader's key says that it is primary; so does
 	 * whoever has to be made anew from it (X65). */
 	bool checks =
-		rq->g->mem->rewind_state == REWIND_CHECK || rq->g->mem->rewind_state == REWIND_NEED;
+		rq->g->mem->rewind.state == REWIND_CHECK || rq->g->mem->rewind.state == REWIND_NEED;
 	store_want_members(rq->store, waiting || checks || cluster_unlocked(rq->store->c));
 	requests_arm(rq);
 }

@@ -244,8 +244,8 @@ static void failsafe(struct requests *rq, uint64_t id, const json_t *body)
 	}
 	store_take_word(rq->store, &word);
 	slots_said_leader(rq->server, word.slots);
-	if (rq->g->mem->last_lsn != 0)
-		m.lsn = (int64_t)rq->g->mem->last_lsn;
+	if (rq->g->mem->wal.lsn != 0)
+		m.lsn = (int64_t)rq->g->mem->wal.lsn;
 	if (ipc_send(rq->g->link.api_fd, MSG_API_ANSWER, id, &m, text, strlen(text), NULL, 0,
 		    &err) != ERR_OK)
 		log_warning("answer to api: %s", err.text);

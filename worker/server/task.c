@@ -319,7 +319,7 @@ static void start_with_leader(struct server *srv, const struct ha_action *a)
 			.leader = leader,
 			.hostaddr = srv->tasks->hostaddr,
 			.out_state = -1,
-			.was_twin = srv->g->mem->rewind_twin,
+			.was_twin = srv->g->mem->rewind.twin,
 			.leader_history = BUF_INIT(LIMIT_HISTORY * 128) };
 		pgc_init(&srv->tasks->check.repl, &srv->g->loop, "leader replication");
 		local_position(srv, &srv->tasks->check);

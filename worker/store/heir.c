@@ -10,19 +10,18 @@
 #include "common/ext/json.h"
 #include "worker/store/store.h"
 
-static json_t *left(const struct cluster *c, const struct ha_memory *m)
+static json_t *left(const struct cluster *c, const struct ha_failsafe_memory *m)
 {
 	json_t *map = json_object(), *sent = json_object();
 	for (unsigned i = 0; i < c->failsafe_count; i++)
 		json_object_set_new(map, c->failsafe[i].name, json_string(c->failsafe[i].api_url));
-	for (unsigned i = 0; i < m->failsafe_sent_count; i++)
-		json_object_set_new(
-			sent, m->failsafe_sent[i].name, json_string(m->failsafe_sent[i].api_url));
+	for (unsigned i = 0; i < m->sent_count; i++)
+		json_object_set_new(sent, m->sent[i].name, json_string(m->sent[i].api_url));
 	json_t *o = json_pack("{s:I,s:I,s:o,s:o}", "version", (json_int_t)c->failsafe_version,
-		"emptied", (json_int_t)m->failsafe_emptied, "map", map, "sent", sent);
+		"emptied", (json_int_t)m->emptied_version, "map", map, "sent", sent);
 	/* Less than all of it would be a round that leaves somebody out (S18). */
 	if (o == NULL || json_object_size(map) != c->failsafe_count ||
-		json_object_size(sent) != m->failsafe_sent_count) {
+		json_object_size(sent) != m->sent_count) {
 		json_decref(o);
 		return NULL;
 	}
@@ -41,7 +40,7 @@ static void put(struct store *st, const char *text)
 		log_error("page: %s", err.text);
 }
 
-void heir_leave(struct store *st, const struct ha_view *v, const struct ha_memory *m)
+void heir_leave(struct store *st, const struct ha_view *v, const struct ha_failsafe_memory *m)
 {
 	json_auto_t *o = failsafe_bequeathed(v, m) ? left(v->c, m) : NULL;
 	char *text = o != NULL ? json_dumps(o, JSON_COMPACT) : NULL;
@@ -58,7 +57,7 @@ void heir_leave(struct store *st, const struct ha_view *v, const struct ha_memor
 
 bool heir_stands(const struct store *st)
 {
-	return !st->fresh && st->g->mem->lock_was_held;
+	return !st->fresh && st->g->mem->failsafe.lock_was_held;
 }
 
 /* NULL: not as expected. */
@@ -84,7 +83,7 @@ static struct failsafe_member *read_map(const json_t *map)
 	return list;
 }
 
-static bool read_sent(struct ha_memory *m, const json_t *sent)
+static bool read_sent(struct ha_failsafe_memory *m, const json_t *sent)
 {
 	const char *name;
 	json_t *url;
@@ -98,7 +97,7 @@ static bool read_sent(struct ha_memory *m, const json_t *sent)
 }
 
 /* All or nothing: m stays as it is when something cannot be read. */
-static bool read_all(struct store *st, struct ha_memory *m, const char *text, size_t len)
+static bool read_all(struct store *st, struct ha_failsafe_memory *m, const char *text, size_t len)
 {
 	struct err err;
 	const json_t *map, *sent;
@@ -109,7 +108,7 @@ static bool read_all(struct store *st, struct ha_memory *m, const char *text, si
 			&map, "sent", &sent) != 0 ||
 		!json_is_object(map) || !json_is_object(sent))
 		return false;
-	AUTO_FREE struct ha_memory *trial = malloc(sizeof(*trial));
+	AUTO_FREE struct ha_failsafe_memory *trial = malloc(sizeof(*trial));
 	if (trial == NULL)
 		return false;
 	*trial = *m;
@@ -140,7 +139,7 @@ static void keep_shown(struct store *st, const struct shm *page)
 	}
 }
 
-void heir_take(struct store *st, struct ha_memory *m, const struct shm *page)
+void heir_take(struct store *st, struct ha_failsafe_memory *m, const struct shm *page)
 {
 	struct err err = ERR_INIT;
 	AUTO(buf) text = BUF_INIT(LIMIT_PAGE_DOC);

@@ -117,9 +117,9 @@ void store_on_touched(struct store *st, void (*fn)(void *arg), void *arg);
 
 /* ---- heir.c: what a worker leaves for the next one ---- */
 
-void heir_leave(struct store *st, const struct ha_view *v, const struct ha_memory *m);
+void heir_leave(struct store *st, const struct ha_view *v, const struct ha_failsafe_memory *m);
 /* From the page of the worker before; m learns what it had promised. */
-void heir_take(struct store *st, struct ha_memory *m, const struct shm *page);
+void heir_take(struct store *st, struct ha_failsafe_memory *m, const struct shm *page);
 bool heir_stands(const struct store *st); /* something was taken, and the store not read yet */
 /* For heir.c: what is known as long as the store says nothing. Takes the list. */
 void store_inherit(struct store *st, struct failsafe_member *take, unsigned count, int64_t version);

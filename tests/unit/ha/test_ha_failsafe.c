@@ -131,7 +131,7 @@ static void test_not_before_the_key_is_ours(void **state)
 	(void)state;
 	for (int held = 0; held < 2; held++) {
 		struct fx *f = leader(true);
-		f->m.lock_was_held = false;
+		f->m.failsafe.lock_was_held = false;
 		fx_lock(f, held ? LOCK_HELD : LOCK_UNCERTAIN);
 		fx_run(f);
 		cut_off(f);
@@ -206,10 +206,10 @@ static struct fx *heir(int64_t emptied)
 	f->c.member_count = 0;
 	f->c.init_present = false;
 	f->v.c_fresh = false;
-	f->m.lock_was_held = false;
+	f->m.failsafe.lock_was_held = false;
 	fx_lock(f, LOCK_UNCERTAIN);
-	failsafe_inherit(&f->m, emptied);
-	assert_true(failsafe_inherit_sent(&f->m, "c", "http://c", f->v.now_ms));
+	failsafe_inherit(&f->m.failsafe, emptied);
+	assert_true(failsafe_inherit_sent(&f->m.failsafe, "c", "http://c", f->v.now_ms));
 	return f;
 }
 
@@ -242,7 +242,7 @@ static void test_heir_of_nothing(void **state)
 		struct fx *f = heir(kind == 0 ? MAP_VERSION : 0);
 		f->failsafe_ok = true;
 		if (kind == 1)
-			f->m.lock_was_held = false;
+			f->m.failsafe.lock_was_held = false;
 		if (kind == 2)
 			f->c.failsafe_present = false;
 		if (kind == 3)
@@ -260,11 +260,11 @@ static void test_what_is_left(void **state)
 	(void)state;
 	for (int kind = 0; kind < 5; kind++) {
 		struct fx *f = leader(true);
-		f->m.lock_was_held = kind != 1;
+		f->m.failsafe.lock_was_held = kind != 1;
 		f->set.failsafe_mode = kind != 2;
 		f->c.failsafe_count = kind == 3 ? 0 : 2;
 		f->v.role = kind == 4 ? PG_ROLE_REPLICA : PG_ROLE_PRIMARY;
-		assert_int_equal(failsafe_bequeathed(&f->v, &f->m), kind == 0);
+		assert_int_equal(failsafe_bequeathed(&f->v, &f->m.failsafe), kind == 0);
 		free(f);
 	}
 }

@@ -69,8 +69,8 @@ static void test_switchover_needs_rewind(void **state)
 	fx_pg(f, 'd');
 	fx_leader(f, "b");
 	f->v.can_rewind = true;
-	f->m.demoted = DEMOTE_IMMEDIATE_NOLOCK;
-	f->m.rewind_state = REWIND_CHECK;
+	f->m.demote.mode = DEMOTE_IMMEDIATE_NOLOCK;
+	f->m.rewind.state = REWIND_CHECK;
 	fx_run(f);
 	fx_expect_task(f, TASK_REWIND_CHECK);
 	f->v.rewind_check_result = REWIND_NEED;
@@ -124,7 +124,7 @@ static void test_bootstrap(void **state)
 	assert_true(init != NULL && take != NULL && init < take);
 	assert_true(fx_find(f, HA_SET_SSN)->ssn.placeholder);
 	assert_int_equal(fx_find(f, HA_CALLBACK)->callback, CB_ON_START);
-	assert_false(f->m.bootstrapping);
+	assert_false(f->m.bootstrap.running);
 	free(f);
 }
 
@@ -134,7 +134,7 @@ static void test_bootstrap_fails(void **state)
 	struct fx *f = fx_new();
 	fx_pg(f, 'd');
 	fx_leader(f, "");
-	f->m.bootstrapping = true;
+	f->m.bootstrap.running = true;
 	f->c.init[0] = '\0';
 	fx_task_ends(f, TASK_BOOTSTRAP, TASK_RESULT_FALSE);
 	fx_run(f);
@@ -152,7 +152,7 @@ static void test_bootstrap_demoted(void **state)
 	struct fx *f = fx_new();
 	fx_pg(f, 'R');
 	fx_leader(f, "");
-	f->m.bootstrapping = true;
+	f->m.bootstrap.running = true;
 	f->c.init[0] = '\0';
 	fx_task_ends(f, TASK_DEMOTE, TASK_RESULT_TRUE);
 	fx_run(f);
@@ -160,7 +160,7 @@ static void test_bootstrap_demoted(void **state)
 	assert_null(fx_find(f, HA_EXIT));
 	fx_pg(f, 'd');
 	/* The key stays until the store is there again, and nothing is started meanwhile. */
-	f->m.demoted = DEMOTE_OFFLINE;
+	f->m.demote.mode = DEMOTE_OFFLINE;
 	f->v.store = STORE_FAILING;
 	fx_run(f);
 	fx_expect(f, "X30");
@@ -170,7 +170,7 @@ static void test_bootstrap_demoted(void **state)
 	fx_leader(f, "a");
 	fx_lock(f, LOCK_UNCERTAIN);
 	f->v.gentle_at_ms = f->v.now_ms - 1;
-	f->m.demoted = 0;
+	f->m.demote.mode = 0;
 	fx_run(f);
 	assert_non_null(fx_find(f, HA_RENAME_FAILED));
 	assert_non_null(fx_find(f, HA_EXIT));
@@ -184,7 +184,7 @@ static void test_watchdog_after_demotion(void **state)
 	struct fx *f = fx_new();
 	fx_pg(f, 'd');
 	fx_leader(f, "a");
-	f->m.demoted = DEMOTE_OFFLINE;
+	f->m.demote.mode = DEMOTE_OFFLINE;
 	f->v.store = STORE_FAILING;
 	f->v.watchdog_armed = true;
 	fx_run(f);
@@ -342,7 +342,7 @@ static void test_stage_bound(void **state)
 	fx_run(f);
 	fx_expect(f, "X2");
 	assert_true(f->stages <= 8);
-	assert_int_equal(f->m.stage, 0);
+	assert_int_equal(f->m.cycle.stage, 0);
 	free(f);
 }
 
@@ -423,7 +423,7 @@ static void test_sync_of_the_worker_before(void **state)
 	assert_null(fx_find(f, HA_WRITE_SYNC));
 	assert_non_null(fx_find(f, HA_SET_SSN));
 	ha_memory_begin(&f->m);
-	f->m.ssn_asked_hash = 0;
+	f->m.sync.ssn_asked_hash = 0;
 	f->write_sync = HA_OUT_UNKNOWN;
 	fx_run(f);
 	assert_non_null(fx_find(f, HA_WRITE_SYNC));
@@ -537,7 +537,7 @@ static void test_restart_after_rewind(void **state)
 		fx_leader(f, "b");
 		f->set.pause = true;
 		f->v.request.restart = true;
-		f->m.rewind_state = rows[i].state;
+		f->m.rewind.state = rows[i].state;
 		fx_run(f);
 		fx_expect_task(f, TASK_RESTART);
 		assert_string_equal(fx_task(f)->target, rows[i].target);
@@ -556,8 +556,8 @@ static void test_rewound_from_another(void **state)
 		fx_leader(f, "b");
 		f->v.can_rewind = true;
 		f->files.control.state = PG_DB_IN_ARCHIVE_RECOVERY;
-		f->m.rewind_state = REWIND_SUCCESS;
-		FX_SET(f->m.rewound_from, from[i]);
+		f->m.rewind.state = REWIND_SUCCESS;
+		FX_SET(f->m.rewind.source, from[i]);
 		fx_run(f);
 		fx_expect(f, i == 0 ? "6.3" : "B8");
 		free(f);
@@ -673,7 +673,7 @@ static void test_fence_without_proof(void **state)
 	assert_null(fx_find(f, HA_TOUCH_MEMBER)); /* it may share the leader key's session */
 	f->v.proc = PG_PROC_NONE;
 	fx_run(f);
-	assert_int_equal(f->m.fencing_ms, 0);
+	assert_int_equal(f->m.postgres.fencing_ms, 0);
 	free(f);
 }
 
@@ -714,9 +714,9 @@ static void test_request_in_the_middle(void **state)
 	struct fx *f = fx_new();
 	fx_leader(f, "b");
 	fx_pg(f, 'd');
-	f->m.start_failed_ms = f->v.now_ms - 1000;
-	f->m.rewind_state = REWIND_NOT_NEED;
-	f->m.rewind_checked_generation = f->v.generation;
+	f->m.postgres.start_failed_ms = f->v.now_ms - 1000;
+	f->m.rewind.state = REWIND_NOT_NEED;
+	f->m.rewind.checked_generation = f->v.generation;
 	f->on_plan = ask_reinit;
 	fx_run(f);
 	fx_expect(f, "X78");

@@ -94,14 +94,14 @@ static void restart_asked(struct fx *f)
 static void cannot_die(struct fx *f)
 {
 	f->v.task = TASK_DEMOTE;
-	f->m.demoted = DEMOTE_IMMEDIATE;
+	f->m.demote.mode = DEMOTE_IMMEDIATE;
 	f->v.proc = PG_PROC_FENCING;
-	f->m.fencing_ms = FX_NOW - f->set.ttl_ms;
+	f->m.postgres.fencing_ms = FX_NOW - f->set.ttl_ms;
 }
 static void dies(struct fx *f)
 {
 	cannot_die(f);
-	f->m.fencing_ms = FX_NOW - 100;
+	f->m.postgres.fencing_ms = FX_NOW - 100;
 }
 static void nothing(struct fx *f)
 {

@@ -99,10 +99,10 @@ static void test_ready_anew(void **state)
 	(void)state;
 	struct fx *f = leader("2 (b,c)", 0, 900);
 	promised(f, "a", 0, "", "");
-	FX_SET(f->m.last_ssn, "ANY 1 (b,c)");
-	FX_SET(f->m.ready[0], "b");
-	FX_SET(f->m.ready[1], "c");
-	f->m.ready_count = 2;
+	FX_SET(f->m.sync.last_ssn, "ANY 1 (b,c)");
+	FX_SET(f->m.sync.ready[0], "b");
+	FX_SET(f->m.sync.ready[1], "c");
+	f->m.sync.ready_count = 2;
 	expect_write(f, "b", 0);
 	expect_write(leader("2 (b,c)", 1, 900), "b", 0);
 	/* A voter without votes has all: it stays through a restart of the worker. */
@@ -113,9 +113,9 @@ static void test_ready_anew(void **state)
 	/* ANY 2 of two is no less than priority. */
 	f = leader("2 (b,c)", 0, 900);
 	promised(f, "a", 0, "b", "");
-	FX_SET(f->m.last_ssn, "ANY 2 (b,c)");
-	FX_SET(f->m.ready[0], "c");
-	f->m.ready_count = 1;
+	FX_SET(f->m.sync.last_ssn, "ANY 2 (b,c)");
+	FX_SET(f->m.sync.ready[0], "c");
+	f->m.sync.ready_count = 1;
 	expect_write(f, "b,c", 0);
 }
 
@@ -137,7 +137,7 @@ static void test_strict_first(void **state)
 		assert_true(set != NULL && write != NULL && set < write);
 		assert_true(set->ssn.placeholder && set->ssn.n == 1 && set->name_count == 0);
 		f->set.sync_strict = false;
-		f->m.ssn_asked_hash = 0;
+		f->m.sync.ssn_asked_hash = 0;
 		fx_run(f);
 		set = fx_find(f, HA_SET_SSN);
 		assert_true(set == NULL || !set->ssn.placeholder);
@@ -403,15 +403,15 @@ static void test_left_for_a_while(void **state)
 		request(f, rows[i].leader, rows[i].candidate);
 		f->c.failover_version = 5;
 		fx_peer(f, "c", 1000);
-		f->m.left_to_version = rows[i].version;
-		f->m.left_to_ms = rows[i].since_ms;
+		f->m.switchover.left_to_version = rows[i].version;
+		f->m.switchover.left_to_ms = rows[i].since_ms;
 		assert_int_equal(wins(f), rows[i].wins);
 	}
 	struct fx *f = fx_new();
 	fx_as_replica(f);
-	f->m.left_to_ms = 1;
+	f->m.switchover.left_to_ms = 1;
 	fx_run(f);
-	assert_int_equal(f->m.left_to_ms, 0);
+	assert_int_equal(f->m.switchover.left_to_ms, 0);
 	free(f);
 }
 
@@ -453,8 +453,8 @@ static void test_asks_the_voters_first(void **state)
 		f->set.sync_node_count = 1;
 		request(f, "a", "b");
 		f->c.failover_version = 5;
-		f->m.stream_wait_version = 5;
-		f->m.stream_wait_ms = rows[i].waited ? FX_NOW - 10000 : 0;
+		f->m.switchover.stream_wait_version = 5;
+		f->m.switchover.stream_wait_ms = rows[i].waited ? FX_NOW - 10000 : 0;
 		fx_peer(f, "b", 1000);
 		if (rows[i].c_answers)
 			fx_peer(f, "c", 900);

@@ -6,8 +6,8 @@ static struct fx *publishing(void)
 {
 	struct fx *f = fx_new();
 	fx_as_leader(f);
-	f->m.bootstrapping = true;
-	f->m.promote_result = TASK_RESULT_TRUE;
+	f->m.bootstrap.running = true;
+	f->m.promote.result = TASK_RESULT_TRUE;
 	f->c.init_present = true;
 	f->c.init_version = 77;
 	f->c.init[0] = '\0';
@@ -34,12 +34,12 @@ static void test_published_is_not_failed(void **state)
 {
 	(void)state;
 	struct fx *f = publishing();
-	f->m.publish_tried = true;
+	f->m.bootstrap.publish_tried = true;
 	FX_SET(f->c.init, f->v.system_id);
 	fx_pg(f, 'd');
 	fx_run(f);
 	fx_expect(f, "X45");
-	assert_false(f->m.bootstrapping);
+	assert_false(f->m.bootstrap.running);
 	assert_null(fx_find(f, HA_CANCEL_INIT));
 	assert_null(fx_find(f, HA_RENAME_FAILED));
 	assert_null(fx_find(f, HA_EXIT));
@@ -62,14 +62,14 @@ static void test_published_and_lost(void **state)
 	};
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
 		struct fx *f = publishing();
-		f->m.publish_tried = true;
+		f->m.bootstrap.publish_tried = true;
 		FX_SET(f->c.init, rows[i].init);
 		fx_pg(f, rows[i].lost ? 'E' : 'd');
 		fx_run(f);
 		if (strcmp(f->plan.rule, rows[i].rule) != 0)
 			fail_msg("row %u: %s", i, f->plan.rule);
 		assert_int_equal(fx_find(f, HA_CANCEL_INIT) != NULL, rows[i].cancels);
-		assert_int_equal(f->m.bootstrapping, rows[i].cancels && f->m.bootstrapping);
+		assert_int_equal(f->m.bootstrap.running, rows[i].cancels && f->m.bootstrap.running);
 		free(f);
 	}
 }
@@ -86,12 +86,12 @@ static void test_published_and_led_by_another(void **state)
 		f->v.role = PG_ROLE_STANDBY_LEADER;
 		fx_leader(f, "b");
 		fx_lock(f, LOCK_LOST);
-		f->m.publish_tried = true;
+		f->m.bootstrap.publish_tried = true;
 		FX_SET(f->c.init, named ? f->v.system_id : "");
 		f->take = HA_OUT_CONFLICT;
 		fx_run(f);
 		fx_expect(f, named ? "X45" : "L4");
-		assert_int_equal(f->m.bootstrapping, !named);
+		assert_int_equal(f->m.bootstrap.running, !named);
 		assert_int_equal(fx_find(f, HA_TAKE_LEADER) == NULL, named);
 		free(f);
 	}
@@ -101,7 +101,7 @@ static void test_unpublished_has_failed(void **state)
 {
 	(void)state;
 	struct fx *f = publishing();
-	f->m.publish_tried = true;
+	f->m.bootstrap.publish_tried = true;
 	fx_pg(f, 'd');
 	fx_run(f);
 	fx_expect(f, "L1");
@@ -132,7 +132,7 @@ static void test_refused_promotion(void **state)
 	fx_as_replica(f);
 	fx_leader(f, "a");
 	fx_lock(f, LOCK_HELD);
-	f->m.lock_won = true;
+	f->m.leader.lock_won = true;
 	fx_run(f);
 	fx_expect(f, "G5");
 	f->v.task_ended = TASK_PROMOTE;
@@ -156,7 +156,7 @@ static void test_release_is_paced(void **state)
 	struct fx *f = fx_new();
 	fx_as_leader(f);
 	fx_pg(f, 'd');
-	f->m.demoted = DEMOTE_IMMEDIATE;
+	f->m.demote.mode = DEMOTE_IMMEDIATE;
 	fx_run(f);
 	fx_expect(f, "X7");
 	assert_non_null(fx_find(f, HA_RELEASE));
@@ -178,7 +178,7 @@ static void test_unable_to_promote(void **state)
 	fx_as_replica(f);
 	fx_leader(f, "a");
 	fx_lock(f, LOCK_HELD);
-	f->m.lock_won = true;
+	f->m.leader.lock_won = true;
 	for (int tries = 0; tries < 2; tries++) {
 		f->v.now_ms += 1000;
 		fx_run(f);

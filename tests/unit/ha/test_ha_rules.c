@@ -51,9 +51,9 @@ static void peer_priority(struct fx *f)
 static void peer_priority_former(struct fx *f)
 {
 	peer_priority(f);
-	FX_SET(f->m.old_leader, "b");
-	f->m.old_member_count = 1;
-	FX_SET(f->m.old_members[0].name, "b");
+	FX_SET(f->m.seen.leader, "b");
+	f->m.seen.member_count = 1;
+	FX_SET(f->m.seen.members[0].name, "b");
 }
 static void peer_ahead_nofailover(struct fx *f)
 {
@@ -125,7 +125,7 @@ static void failsafe_map_without_me(struct fx *f)
 }
 static void released_recently(struct fx *f)
 {
-	f->m.released_ms = FX_NOW - 1000;
+	f->m.race.released_ms = FX_NOW - 1000;
 }
 static void starting_standby(struct fx *f)
 {
@@ -136,19 +136,19 @@ static void starting_standby(struct fx *f)
 static void backoff(struct fx *f)
 {
 	f->set.primary_race_backoff_ms = 40000;
-	f->m.prev_lsn = 500;
-	f->m.sampled_ms = FX_NOW;
+	f->m.wal.prev_lsn = 500;
+	f->m.wal.sampled_ms = FX_NOW;
 	f->sql.receiver_streaming = true;
 }
 static void backoff_late_moving(struct fx *f)
 {
 	backoff(f);
-	f->m.race_backoff_ms = FX_NOW - 30000;
+	f->m.race.backoff_ms = FX_NOW - 30000;
 }
 static void backoff_late_still(struct fx *f)
 {
 	backoff_late_moving(f);
-	f->m.prev_lsn = 1000;
+	f->m.wal.prev_lsn = 1000;
 	peers_level(f);
 }
 static void failover_to(struct fx *f, const char *leader, const char *candidate)
@@ -239,14 +239,14 @@ static void switch_not_streaming(struct fx *f)
 static void switch_never_streaming(struct fx *f)
 {
 	switch_not_streaming(f);
-	f->m.stream_wait_version = f->c.failover_version;
-	f->m.stream_wait_ms = f->v.now_ms - 10000;
+	f->m.switchover.stream_wait_version = f->c.failover_version;
+	f->m.switchover.stream_wait_ms = f->v.now_ms - 10000;
 }
 static void switch_waits_anew(struct fx *f)
 {
 	switch_not_streaming(f);
-	f->m.stream_wait_version = f->c.failover_version - 1;
-	f->m.stream_wait_ms = f->v.now_ms - 10000;
+	f->m.switchover.stream_wait_version = f->c.failover_version - 1;
+	f->m.switchover.stream_wait_ms = f->v.now_ms - 10000;
 }
 static void switch_to_cascading(struct fx *f)
 {
@@ -329,23 +329,23 @@ static void replicatefrom_below_circle(struct fx *f)
 static void rewind_check_promoting(struct fx *f)
 {
 	f->v.can_rewind = true;
-	f->m.rewind_state = REWIND_CHECK;
+	f->m.rewind.state = REWIND_CHECK;
 	FX_SET(f->members[1].role, "promoted");
 }
 static void rewind_check_state(struct fx *f)
 {
 	f->v.can_rewind = true;
-	f->m.rewind_state = REWIND_CHECK;
+	f->m.rewind.state = REWIND_CHECK;
 }
 static void rewind_need(struct fx *f)
 {
 	f->v.can_rewind = true;
-	f->m.rewind_state = REWIND_NEED;
+	f->m.rewind.state = REWIND_NEED;
 }
 static void reinit_diverged(struct fx *f)
 {
 	f->set.remove_on_diverged = true;
-	f->m.rewind_state = REWIND_NEED;
+	f->m.rewind.state = REWIND_NEED;
 }
 static void no_candidates_for_start(struct fx *f)
 {
@@ -436,7 +436,7 @@ static void failsafe_good(struct fx *f)
 static void failsafe_bad(struct fx *f)
 {
 	store_failing(f);
-	f->m.failsafe_again_ms = 1; /* X75: this is the second time */
+	f->m.failsafe.again_ms = 1; /* X75: this is the second time */
 	failsafe_map(f);
 }
 static void failsafe_alone(struct fx *f)
@@ -448,19 +448,19 @@ static void failsafe_alone(struct fx *f)
 static void failsafe_write_under_way(struct fx *f)
 {
 	failsafe_alone(f);
-	FX_SET(f->m.failsafe_sent[0].name, "b");
-	FX_SET(f->m.failsafe_sent[0].api_url, "http://b");
-	f->m.failsafe_sent[0].sent_ms = FX_NOW - 1000;
-	f->m.failsafe_sent_count = 1;
+	FX_SET(f->m.failsafe.sent[0].name, "b");
+	FX_SET(f->m.failsafe.sent[0].api_url, "http://b");
+	f->m.failsafe.sent[0].sent_ms = FX_NOW - 1000;
+	f->m.failsafe.sent_count = 1;
 }
 static void stray_key(struct fx *f)
 {
-	f->m.lock_won = false;
+	f->m.leader.lock_won = false;
 }
 static void made_anew(struct fx *f)
 {
 	fx_as_replica(f);
-	f->m.rewind_state = REWIND_NEED;
+	f->m.rewind.state = REWIND_NEED;
 	f->set.remove_on_diverged = true;
 }
 static void made_anew_not_yet(struct fx *f)
@@ -471,7 +471,7 @@ static void made_anew_not_yet(struct fx *f)
 static void made_anew_failed(struct fx *f)
 {
 	made_anew(f);
-	f->m.task_failed_ms[0] = FX_NOW - 9999;
+	f->m.bootstrap.clone_failed_ms = FX_NOW - 9999;
 }
 static void made_anew_unpublished(struct fx *f)
 {
@@ -508,13 +508,13 @@ static void stray_key_switchover_promoting(struct fx *f)
 static void stray_key_switchover_stays(struct fx *f)
 {
 	stray_key_switchover(f);
-	f->m.void_version = 5;
-	f->m.void_since_ms = FX_NOW - 10000;
+	f->m.switchover.void_version = 5;
+	f->m.switchover.void_since_ms = FX_NOW - 10000;
 }
 static void stray_key_switchover_unheard(struct fx *f)
 {
 	stray_key_switchover_stays(f);
-	f->m.void_unheard = true;
+	f->m.switchover.void_unheard = true;
 }
 static void stray_key_switchover_of_c(struct fx *f)
 {
@@ -571,7 +571,7 @@ static void task_restart(struct fx *f)
 static void task_demote(struct fx *f)
 {
 	f->v.task = TASK_DEMOTE;
-	f->m.demoted = DEMOTE_GRACEFUL;
+	f->m.demote.mode = DEMOTE_GRACEFUL;
 }
 static void task_demote_named_later(struct fx *f)
 {
@@ -581,19 +581,19 @@ static void task_demote_named_later(struct fx *f)
 static void task_demote_named_again(struct fx *f)
 {
 	task_demote_named_later(f);
-	FX_SET(f->m.demoted_for, "b");
+	FX_SET(f->m.demote.candidate, "b");
 }
 static void agent_ends_named(struct fx *f)
 {
 	task_demote_named_again(f);
-	f->m.demoted = DEMOTE_SHUTDOWN;
+	f->m.demote.mode = DEMOTE_SHUTDOWN;
 	f->v.request.shutdown = true;
 }
 static void task_demote_named_asked(struct fx *f)
 {
 	task_demote_named_later(f);
-	f->m.void_version = 5;
-	f->m.void_since_ms = FX_NOW - 100;
+	f->m.switchover.void_version = 5;
+	f->m.switchover.void_since_ms = FX_NOW - 100;
 }
 static void task_demote_failover(struct fx *f)
 {
@@ -603,7 +603,7 @@ static void task_demote_failover(struct fx *f)
 static void task_crash_late(struct fx *f)
 {
 	f->v.task = TASK_CRASH_RECOVERY;
-	f->m.crash_recovery_started_ms = FX_NOW - 300001;
+	f->m.postgres.crash_recovery_started_ms = FX_NOW - 300001;
 	fx_peer(f, "b", 1000);
 }
 static void task_crash_late_switchover(struct fx *f)
@@ -668,13 +668,13 @@ static void no_leader_but_voter(struct fx *f)
 }
 static void boot_recovery(struct fx *f)
 {
-	f->m.bootstrapping = true;
+	f->m.bootstrap.running = true;
 	f->c.init[0] = '\0';
 }
 static void boot_done(struct fx *f)
 {
 	boot_recovery(f);
-	f->m.promote_result = TASK_RESULT_TRUE;
+	f->m.promote.result = TASK_RESULT_TRUE;
 }
 static void boot_failed(struct fx *f)
 {
@@ -787,7 +787,7 @@ static void mark_rewind_ended(struct fx *f)
 static void mark_rewind_not_synced(struct fx *f)
 {
 	mark_rewind_ended(f);
-	f->m.rewind_state = REWIND_FAILED;
+	f->m.rewind.state = REWIND_FAILED;
 }
 static void mark_rewind_from_before(struct fx *f)
 {
@@ -798,7 +798,7 @@ static void rewind_twin(struct fx *f)
 {
 	mark_copying(f);
 	f->files.mark = PG_MARK_NONE;
-	f->m.rewind_state = REWIND_CHECK;
+	f->m.rewind.state = REWIND_CHECK;
 	f->v.task_ended = TASK_REWIND_CHECK;
 	f->v.task_result = TASK_RESULT_TRUE;
 	f->v.rewind_check_result = REWIND_CHECK;
@@ -812,7 +812,7 @@ static void rewind_twin_removed(struct fx *f)
 static void mark_rewind_failed(struct fx *f)
 {
 	mark_rewind(f);
-	f->m.rewind_state = REWIND_FAILED;
+	f->m.rewind.state = REWIND_FAILED;
 }
 static void other_sysid(struct fx *f)
 {
@@ -844,13 +844,13 @@ static void dir_gone(struct fx *f)
 static void dir_gone_told(struct fx *f)
 {
 	dir_gone(f);
-	f->m.stop_generation = f->v.generation;
-	f->m.stop_ordered_ms = FX_NOW - 1000;
+	f->m.postgres.stop_generation = f->v.generation;
+	f->m.postgres.stop_ordered_ms = FX_NOW - 1000;
 }
 static void dir_gone_told_long_ago(struct fx *f)
 {
 	dir_gone_told(f);
-	f->m.stop_ordered_ms = FX_NOW - f->set.retry_timeout_ms;
+	f->m.postgres.stop_ordered_ms = FX_NOW - f->set.retry_timeout_ms;
 }
 static void files_silent(struct fx *f)
 {
@@ -858,7 +858,7 @@ static void files_silent(struct fx *f)
 }
 static void recovering(struct fx *f)
 {
-	f->m.recovering = true;
+	f->m.postgres.recovering = true;
 }
 static void fencing(struct fx *f)
 {
@@ -891,7 +891,7 @@ static void shutdown_named_later(struct fx *f)
 {
 	shutdown_switchover(f);
 	f->v.task = TASK_DEMOTE;
-	f->m.demoted = DEMOTE_SHUTDOWN;
+	f->m.demote.mode = DEMOTE_SHUTDOWN;
 }
 static void shutdown_paused(struct fx *f)
 {
@@ -915,7 +915,7 @@ static void restart_paused(struct fx *f)
 static void restart_paused_rewind(struct fx *f)
 {
 	restart_paused(f);
-	f->m.rewind_state = REWIND_NEED;
+	f->m.rewind.state = REWIND_NEED;
 	f->v.can_rewind = false;
 }
 static void restart_paused_may_rewind(struct fx *f)
@@ -928,9 +928,9 @@ static void restart_paused_may_rewind(struct fx *f)
 static void restart_down(struct fx *f)
 {
 	restart_asked(f);
-	f->m.start_failed_ms = f->v.now_ms - 1000;
-	f->m.rewind_state = REWIND_NOT_NEED;
-	f->m.rewind_checked_generation = f->v.generation;
+	f->m.postgres.start_failed_ms = f->v.now_ms - 1000;
+	f->m.rewind.state = REWIND_NOT_NEED;
+	f->m.rewind.checked_generation = f->v.generation;
 }
 static void restart_store_failing(struct fx *f)
 {
@@ -1008,37 +1008,37 @@ static void reinit_unpublished(struct fx *f)
 static void demoted_offline(struct fx *f)
 {
 	store_failing(f);
-	f->m.demoted = DEMOTE_OFFLINE;
+	f->m.demote.mode = DEMOTE_OFFLINE;
 }
 static void demoted_graceful(struct fx *f)
 {
-	f->m.demoted = DEMOTE_GRACEFUL;
+	f->m.demote.mode = DEMOTE_GRACEFUL;
 	f->v.role = PG_ROLE_DEMOTED;
 	f->files.control.state = PG_DB_SHUTDOWNED;
 }
 static void demoted_early(struct fx *f)
 {
 	demoted_graceful(f);
-	f->m.demoted_ms = FX_NOW - 500;
+	f->m.demote.ended_ms = FX_NOW - 500;
 }
 /* b has the key, and is not promoted yet. */
 static void demoted_crashed(struct fx *f)
 {
 	demoted_early(f);
-	f->m.demoted = DEMOTE_IMMEDIATE;
-	f->m.rewind_state = REWIND_CHECK;
+	f->m.demote.mode = DEMOTE_IMMEDIATE;
+	f->m.rewind.state = REWIND_CHECK;
 	f->v.can_rewind = true;
 	FX_SET(f->members[1].role, "replica");
 }
 static void demoted_crashed_asked(struct fx *f)
 {
 	demoted_crashed(f);
-	f->m.demoted = DEMOTE_GRACEFUL;
+	f->m.demote.mode = DEMOTE_GRACEFUL;
 }
 static void demoted_asked_long_ago(struct fx *f)
 {
 	demoted_crashed_asked(f);
-	f->m.demoted_ms = FX_NOW - 1000;
+	f->m.demote.ended_ms = FX_NOW - 1000;
 }
 static void demoted_asked_sync(struct fx *f)
 {
@@ -1053,7 +1053,7 @@ static void demoted_crashed_promoted(struct fx *f)
 static void demoted_crashed_long_ago(struct fx *f)
 {
 	demoted_crashed(f);
-	f->m.demoted_ms = FX_NOW - 5000;
+	f->m.demote.ended_ms = FX_NOW - 5000;
 }
 static void demoted_unconfirmed(struct fx *f)
 {
@@ -1074,14 +1074,14 @@ static void remote_moved_on(struct fx *f)
 	f->members[0].timeline = f->sql.timeline;
 	f->v.next_history_tli = f->sql.timeline + 1;
 	f->v.can_rewind = true;
-	f->m.rewind_state = REWIND_INITIAL;
+	f->m.rewind.state = REWIND_INITIAL;
 }
 static void remote_checked(struct fx *f)
 {
 	remote_moved_on(f);
-	f->m.next_checked_tli = f->sql.timeline + 1;
-	f->m.next_checked_ms = FX_NOW - 1000;
-	f->m.rewind_state = REWIND_NOT_NEED;
+	f->m.rewind.next_checked_tli = f->sql.timeline + 1;
+	f->m.rewind.next_checked_ms = FX_NOW - 1000;
+	f->m.rewind.state = REWIND_NOT_NEED;
 }
 static void standby_leader_role(struct fx *f)
 {
@@ -1103,7 +1103,7 @@ static void standby_all_ahead(struct fx *f)
 {
 	standby_replica(f);
 	rewind_need(f);
-	f->m.rewind_checked_ms = FX_NOW - 1000;
+	f->m.rewind.checked_ms = FX_NOW - 1000;
 	f->members[1].timeline = f->sql.timeline;
 	f->members[1].replication_state[0] = '\0';
 }
@@ -1120,7 +1120,7 @@ static void standby_leader_went_on(struct fx *f)
 static void standby_leader_stays(struct fx *f)
 {
 	standby_all_ahead(f);
-	f->m.rewind_checked_ms = FX_NOW - f->set.ttl_ms;
+	f->m.rewind.checked_ms = FX_NOW - f->set.ttl_ms;
 }
 static void standby_leader_is_rewound(struct fx *f)
 {
@@ -1718,7 +1718,7 @@ static int check_row(const struct row *row)
 	fx_leader(f, row->leader);
 	fx_lock(f, row->lock);
 	if (row->lock != LOCK_NONE && row->pg == 'P')
-		f->m.rewind_state = REWIND_CHECKPOINT;
+		f->m.rewind.state = REWIND_CHECKPOINT;
 	row->more(f);
 	fx_run(f);
 	int bad = strcmp(f->plan.rule, row->rule) != 0 ||

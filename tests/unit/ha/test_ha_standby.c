@@ -11,7 +11,7 @@ static void test_rewind_disagrees(void **state)
 	fx_pg(f, 'd');
 	fx_leader(f, "b");
 	f->v.can_rewind = true;
-	f->m.rewind_state = REWIND_NEED;
+	f->m.rewind.state = REWIND_NEED;
 	f->files.control.state = PG_DB_SHUTDOWNED_IN_RECOVERY;
 	fx_run(f);
 	fx_expect_task(f, TASK_REWIND);
@@ -40,7 +40,7 @@ static void test_standby_cluster_promoted(void **state)
 	FX_SET(f->set.standby_host, "remote");
 	FX_SET(f->v.following, HA_TARGET_REMOTE);
 	f->v.role = PG_ROLE_STANDBY_LEADER;
-	f->m.lock_won = false;
+	f->m.leader.lock_won = false;
 	fx_run(f);
 	fx_expect(f, "E4");
 	f->set.standby_cluster = false;
@@ -82,7 +82,7 @@ static void test_history_of_the_remote(void **state)
 			fx_run(f);
 			fx_lock(f, LOCK_HELD);
 			fx_leader(f, "a");
-			f->m.lock_won = true;
+			f->m.leader.lock_won = true;
 		}
 		f->set.standby_cluster = false;
 		fx_run(f);
@@ -122,13 +122,13 @@ static void test_promoted_just_after_a_rewind(void **state)
 		fx_pg(f, 'd');
 		fx_leader(f, "a");
 		fx_lock(f, LOCK_HELD);
-		f->m.lock_won = true;
+		f->m.leader.lock_won = true;
 		f->set.standby_cluster = true;
 		FX_SET(f->set.standby_host, "remote");
 		f->history[0] = (struct history_row){ .timeline = 1, .lsn = 500 };
 		FX_SET(f->history[0].time, "2026-01-01T00:00:00+00:00");
 		f->c.history_count = 1;
-		FX_SET(f->m.rewound_from, rows[i].from);
+		FX_SET(f->m.rewind.source, rows[i].from);
 		f->v.task_ended = TASK_REWIND;
 		f->v.task_result = rows[i].result;
 		fx_run(f);
@@ -153,7 +153,7 @@ static void test_promoted_as_a_twin_of_the_remote(void **state)
 		fx_pg(f, 'R');
 		fx_leader(f, "a");
 		fx_lock(f, LOCK_HELD);
-		f->m.lock_won = true;
+		f->m.leader.lock_won = true;
 		f->set.standby_cluster = standby;
 		FX_SET(f->set.standby_host, "remote");
 		f->v.task_ended = TASK_REWIND_CHECK;
@@ -183,7 +183,7 @@ static void test_promoted_while_a_replica_starts(void **state)
 		f->sql.valid = false;
 		f->sql.failed_since_ms = FX_NOW - 1;
 		f->v.state = PG_STATE_STARTING;
-		FX_SET(f->m.rewound_from, rewound ? HA_TARGET_REMOTE : "b");
+		FX_SET(f->m.rewind.source, rewound ? HA_TARGET_REMOTE : "b");
 		fx_run(f);
 		if (rewound)
 			fx_expect_task(f, TASK_REWIND_CHECK);
@@ -200,7 +200,7 @@ static void test_history_of_a_leader_in_between(void **state)
 	(void)state;
 	struct fx *f = fx_new();
 	fx_pg(f, 'R');
-	f->m.stood_by = true;
+	f->m.leader.stood_by = true;
 	f->history[0] = (struct history_row){ .timeline = 1, .lsn = UINT32_MAX };
 	FX_SET(f->history[0].time, "2026-01-01T00:00:00+00:00");
 	f->c.history_count = 1;
@@ -315,8 +315,8 @@ static void test_start_is_redirected(void **state)
 		FX_SET(f->v.following, "b");
 		f->set.standby_cluster = true;
 		FX_SET(f->set.standby_host, "remote");
-		f->m.rewind_state = REWIND_SUCCESS;
-		f->m.recovering = true;
+		f->m.rewind.state = REWIND_SUCCESS;
+		f->m.postgres.recovering = true;
 		f->v.can_rewind = true;
 		f->v.recovery_needs_restart = restart;
 		fx_run(f);
@@ -343,13 +343,13 @@ static void test_start_keeps_its_upstream(void **state)
 		struct fx *f = starting(TASK_NONE, HA_TARGET_REMOTE);
 		fx_leader(f, "");
 		FX_SET(f->v.following, HA_TARGET_REMOTE);
-		f->m.rewind_state = REWIND_INITIAL;
+		f->m.rewind.state = REWIND_INITIAL;
 		if (kind == 1)
 			f->set.tags.nostream = true;
 		if (kind == 2) {
 			fx_pg(f, 'R');
 			f->set.tags.nofailover = true;
-			f->m.race_wait_ms = f->v.now_ms - 2000; /* C4: two seconds for the others */
+			f->m.race.wait_ms = f->v.now_ms - 2000; /* C4: two seconds for the others */
 		}
 		fx_run(f);
 		fx_expect(f, rules[kind]);
@@ -403,8 +403,8 @@ static void test_standby_leader_starts(void **state)
 	 */
 	f = standby_leader_down();
 	f->v.store = STORE_FAILING;
-	f->m.demoted = DEMOTE_CLUSTER;
-	f->m.rewind_state = REWIND_SUCCESS;
+	f->m.demote.mode = DEMOTE_CLUSTER;
+	f->m.rewind.state = REWIND_SUCCESS;
 	fx_run(f);
 	fx_expect_task(f, TASK_FOLLOW_AFTER_DEMOTION);
 	assert_string_equal(fx_task(f)->target, HA_TARGET_REMOTE);
@@ -422,13 +422,13 @@ static void test_start_fails(void **state)
 		fx_pg(f, 'd');
 		fx_leader(f, "b");
 		f->v.can_rewind = checking;
-		f->m.rewind_state = checking ? REWIND_CHECK : REWIND_SUCCESS;
-		f->m.rewind_checked_ms = f->v.now_ms;
+		f->m.rewind.state = checking ? REWIND_CHECK : REWIND_SUCCESS;
+		f->m.rewind.checked_ms = f->v.now_ms;
 		fx_run(f);
 		fx_expect_task(f, TASK_RESTART_AFTER_FAILURE);
 		f->v.now_ms += 15;
 		fx_task_ends(f, TASK_RESTART_AFTER_FAILURE, TASK_RESULT_FALSE);
-		f->m.rewind_checked_ms = f->v.now_ms;
+		f->m.rewind.checked_ms = f->v.now_ms;
 		int64_t failed_ms = f->v.now_ms;
 		fx_run(f);
 		fx_expect(f, checking ? "X78" : "A11");
@@ -439,7 +439,7 @@ static void test_start_fails(void **state)
 		assert_null(fx_task(f));
 		assert_true(f->plan.next_run_ms <= failed_ms + f->set.loop_wait_ms);
 		f->v.now_ms = failed_ms + f->set.loop_wait_ms;
-		f->m.rewind_checked_ms = f->v.now_ms;
+		f->m.rewind.checked_ms = f->v.now_ms;
 		fx_run(f);
 		fx_expect_task(f, TASK_RESTART_AFTER_FAILURE);
 		free(f);
@@ -452,9 +452,9 @@ static void test_start_fails_elsewhere(void **state)
 	(void)state;
 	struct fx *f = standby_leader_down();
 	f->v.can_rewind = true;
-	f->m.recovering = true;
-	f->m.rewind_state = REWIND_CHECK;
-	f->m.rewind_checked_ms = f->v.now_ms;
+	f->m.postgres.recovering = true;
+	f->m.rewind.state = REWIND_CHECK;
+	f->m.rewind.checked_ms = f->v.now_ms;
 	fx_task_ends(f, TASK_RESTART_AFTER_FAILURE, TASK_RESULT_FALSE);
 	fx_run(f);
 	fx_expect(f, "X78");

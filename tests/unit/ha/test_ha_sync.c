@@ -203,8 +203,8 @@ static void test_older_than_the_promise(void **state)
 	sender(f, "b", 1000);
 	assert_true(settle(f, 10));
 	expect(f, "1 (b)", "a", 0, "b");
-	f->m.sync_written = true; /* C has not shown it yet */
-	f->m.sync_version = f->c.sync_version--;
+	f->m.sync.written = true; /* C has not shown it yet */
+	f->m.sync.version = f->c.sync_version--;
 	f->c.whole_to = f->c.sync_version;
 	f->c.revision = 1000;
 	f->c.sync_voter_count = 0;
@@ -330,7 +330,7 @@ static void test_priority_strict(void **state)
 	assert_non_null(
 		strstr(f->notes, "No active replication connections from Patroni members and "
 				 "synchronous_mode_strict is requested"));
-	f->m.ssn_asked_hash = 0; /* this test dropped that action */
+	f->m.sync.ssn_asked_hash = 0; /* this test dropped that action */
 	assert_true(settle(f, 10));
 	expect(f, "1 (" SSN_PLACEHOLDER ")", "a", 0, "");
 	sender(f, "b", 1000);
@@ -357,7 +357,7 @@ static void test_priority_foreign(void **state)
 	const struct ha_action *a = fx_find(f, HA_WRITE_SYNC);
 	assert_non_null(a);
 	assert_int_equal(a->name_count, 0);
-	f->m.ssn_asked_hash = 0; /* this test dropped that action */
+	f->m.sync.ssn_asked_hash = 0; /* this test dropped that action */
 	assert_true(settle(f, 10));
 	expect(f, "1 (b)", "a", 0, "b");
 	free(f);
@@ -586,9 +586,9 @@ static void test_effective_tags(void **state)
 	struct fx *f = fx_new();
 	fx_as_replica(f);
 	assert_false(ha_effective_nofailover(&f->v, &f->m));
-	f->m.released_ms = f->v.now_ms - 1;
+	f->m.race.released_ms = f->v.now_ms - 1;
 	assert_true(ha_effective_nofailover(&f->v, &f->m));
-	f->m.released_ms = 0;
+	f->m.race.released_ms = 0;
 	f->c.history_count = 1;
 	f->history[0] = (struct history_row){ .timeline = 1, .lsn = 999 };
 	assert_true(ha_effective_nofailover(&f->v, &f->m));
@@ -600,7 +600,7 @@ static void test_effective_tags(void **state)
 	FX_SET(f->c.sync_leader, "b");
 	assert_false(ha_effective_nofailover(&f->v, &f->m)); /* its vote is needed */
 	assert_false(ha_effective_nosync(&f->v, &f->m));
-	f->m.disable_sync_until_ms = 5;
+	f->m.request.nosync_until_ms = 5;
 	assert_true(ha_effective_nosync(&f->v, &f->m));
 	free(f);
 }

@@ -57,10 +57,11 @@ static struct life *primary(void)
 		    str_copy(w->store.c->failsafe[0].api_url, LIMIT_URL, "http://a/patroni") &&
 		    str_copy(w->store.c->failsafe[1].name, LIMIT_NAME, "n1") &&
 		    str_copy(w->store.c->failsafe[1].api_url, LIMIT_URL, "http://b/patroni"));
-	w->store.c->failsafe_present = w->store.fresh = w->mem.lock_was_held = true;
+	w->store.c->failsafe_present = w->store.fresh = w->mem.failsafe.lock_was_held = true;
 	w->store.c->failsafe_version = 7;
-	w->mem.failsafe_emptied = 5;
-	assert_true(failsafe_inherit_sent(&w->mem, "n2", "http://c/patroni", clock_boot_ms()));
+	w->mem.failsafe.emptied_version = 5;
+	assert_true(
+		failsafe_inherit_sent(&w->mem.failsafe, "n2", "http://c/patroni", clock_boot_ms()));
 	w->view.role = PG_ROLE_PRIMARY;
 	return w;
 }
@@ -78,25 +79,25 @@ static void test_round_trip(void **state)
 {
 	(void)state;
 	struct life *a = primary(), *b = life_new(), *c = life_new();
-	heir_leave(&a->store, &a->view, &a->mem);
-	heir_take(&b->store, &b->mem, &a->g.page);
+	heir_leave(&a->store, &a->view, &a->mem.failsafe);
+	heir_take(&b->store, &b->mem.failsafe, &a->g.page);
 	/* The second ends before its first decision, or after one that saw no PostgreSQL yet. */
 	b->view.role = PG_ROLE_UNINITIALIZED;
-	heir_leave(&b->store, &b->view, &b->mem);
-	heir_take(&c->store, &c->mem, &b->g.page);
+	heir_leave(&b->store, &b->view, &b->mem.failsafe);
+	heir_take(&c->store, &c->mem.failsafe, &b->g.page);
 	assert_true(heir_stands(&c->store));
 	assert_true(c->store.c->failsafe_present);
 	assert_int_equal(c->store.c->failsafe_version, 7);
-	assert_int_equal(c->mem.failsafe_emptied, 5);
+	assert_int_equal(c->mem.failsafe.emptied_version, 5);
 	assert_int_equal(c->store.c->failsafe_count, 2);
 	for (unsigned i = 0; i < 2; i++) {
 		assert_string_equal(c->store.c->failsafe[i].name, a->store.c->failsafe[i].name);
 		assert_string_equal(
 			c->store.c->failsafe[i].api_url, a->store.c->failsafe[i].api_url);
 	}
-	assert_int_equal(c->mem.failsafe_sent_count, 1);
-	assert_string_equal(c->mem.failsafe_sent[0].name, "n2");
-	assert_string_equal(c->mem.failsafe_sent[0].api_url, "http://c/patroni");
+	assert_int_equal(c->mem.failsafe.sent_count, 1);
+	assert_string_equal(c->mem.failsafe.sent[0].name, "n2");
+	assert_string_equal(c->mem.failsafe.sent[0].api_url, "http://c/patroni");
 	life_end(a);
 	life_end(b);
 	life_end(c);
@@ -107,14 +108,14 @@ static void test_gone_with_the_leadership(void **state)
 {
 	(void)state;
 	struct life *a = primary(), *b = life_new();
-	heir_leave(&a->store, &a->view, &a->mem);
-	heir_take(&b->store, &b->mem, &a->g.page);
+	heir_leave(&a->store, &a->view, &a->mem.failsafe);
+	heir_take(&b->store, &b->mem.failsafe, &a->g.page);
 	assert_true(page_size(b) > 0);
 	b->view.role = PG_ROLE_REPLICA;
-	heir_leave(&b->store, &b->view, &b->mem);
+	heir_leave(&b->store, &b->view, &b->mem.failsafe);
 	assert_int_equal(page_size(b), 0);
 	a->view.role = PG_ROLE_DEMOTED;
-	heir_leave(&a->store, &a->view, &a->mem);
+	heir_leave(&a->store, &a->view, &a->mem.failsafe);
 	assert_int_equal(page_size(a), 0);
 	life_end(a);
 	life_end(b);
@@ -133,11 +134,11 @@ static void test_bad_pages(void **state)
 		assert_int_equal(
 			shm_doc_write(&a->g.page, DOC_HEIR, pages[i], strlen(pages[i]), 1, &err),
 			ERR_OK);
-		heir_take(&b->store, &b->mem, &a->g.page);
+		heir_take(&b->store, &b->mem.failsafe, &a->g.page);
 		assert_false(heir_stands(&b->store));
 		assert_false(b->store.c->failsafe_present);
 		assert_int_equal(b->store.c->failsafe_count, 0);
-		assert_int_equal(b->mem.failsafe_sent_count, 0);
+		assert_int_equal(b->mem.failsafe.sent_count, 0);
 		life_end(a);
 		life_end(b);
 	}
@@ -148,11 +149,11 @@ static void test_late_page(void **state)
 {
 	(void)state;
 	struct life *a = primary(), *b = life_new();
-	heir_leave(&a->store, &a->view, &a->mem);
+	heir_leave(&a->store, &a->view, &a->mem.failsafe);
 	b->store.fresh = true;
-	heir_take(&b->store, &b->mem, &a->g.page);
+	heir_take(&b->store, &b->mem.failsafe, &a->g.page);
 	assert_false(b->store.c->failsafe_present);
-	assert_false(b->mem.lock_was_held);
+	assert_false(b->mem.failsafe.lock_was_held);
 	life_end(a);
 	life_end(b);
 }

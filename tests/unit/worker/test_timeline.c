@@ -352,13 +352,13 @@ static void test_diverged(void **state)
 	char note[HA_NOTE_LEN];
 	struct fx *f = fx_new();
 	fx_as_replica(f);
-	f->m.rewind_state = REWIND_CHECK;
+	f->m.rewind.state = REWIND_CHECK;
 	fx_run(f);
 	fx_expect_task(f, TASK_REWIND_CHECK);
 	for (unsigned i = 0; i < 2; i++) {
 		f->v.rewind_check_result = REWIND_NEED;
 		f->v.rewind_fork = 0x3000060;
-		f->m.rewind_state = REWIND_CHECK;
+		f->m.rewind.state = REWIND_CHECK;
 		fx_task_ends(f, TASK_REWIND_CHECK, TASK_RESULT_TRUE);
 		fx_run(f);
 		assert_null(fx_task(f));
@@ -367,7 +367,7 @@ static void test_diverged(void **state)
 		ha_replication_note(&f->m, note);
 		assert_string_equal(note, "diverged at 0/3000060, reinit needed");
 	}
-	f->m.rewind_state = REWIND_CHECK;
+	f->m.rewind.state = REWIND_CHECK;
 	f->v.rewind_check_result = REWIND_NOT_NEED;
 	fx_task_ends(f, TASK_REWIND_CHECK, TASK_RESULT_TRUE);
 	fx_run(f);
@@ -382,7 +382,7 @@ static void test_twin(void **state)
 	struct fx *f = fx_new();
 	fx_as_replica(f);
 	f->v.can_rewind = true;
-	f->m.rewind_state = REWIND_CHECK;
+	f->m.rewind.state = REWIND_CHECK;
 	f->v.rewind_check_result = REWIND_CHECK;
 	f->v.rewind_twin = true;
 	fx_task_ends(f, TASK_REWIND_CHECK, TASK_RESULT_TRUE);
@@ -402,7 +402,7 @@ static struct fx *twin(void)
 {
 	struct fx *f = fx_new();
 	fx_as_replica(f);
-	f->m.rewind_state = REWIND_CHECK;
+	f->m.rewind.state = REWIND_CHECK;
 	f->v.rewind_check_result = REWIND_CHECK;
 	f->v.rewind_twin = true;
 	fx_task_ends(f, TASK_REWIND_CHECK, TASK_RESULT_TRUE);
@@ -424,13 +424,13 @@ static void no_answer_down(struct fx *f)
 }
 static void pause_ended(struct fx *f)
 {
-	f->m.was_paused = true;
+	f->m.cycle.was_paused = true;
 }
 static void pause_ended_down(struct fx *f)
 {
 	fx_pg(f, 'd');
 	f->files.control.state = PG_DB_SHUTDOWNED_IN_RECOVERY;
-	f->m.was_paused = true;
+	f->m.cycle.was_paused = true;
 }
 static void fed_by_another(struct fx *f)
 {
@@ -456,7 +456,7 @@ static void test_twin_stays(void **state)
 			fx_run(f);
 			const struct ha_action *task = fx_task(f),
 					       *a = fx_find(f, HA_FOLLOW_RELOAD);
-			if (!f->m.rewind_twin || (a != NULL && a->target[0] != '\0') ||
+			if (!f->m.rewind.twin || (a != NULL && a->target[0] != '\0') ||
 				(task != NULL && task->task != TASK_REWIND_CHECK) ||
 				fx_find(f, HA_ACQUIRE) != NULL)
 				fail_msg("%s: %s\n%s", rows[i].what, f->plan.reason, f->notes);
@@ -470,7 +470,7 @@ static void test_twin_stays(void **state)
 	f->v.rewind_check_result = REWIND_NOT_NEED;
 	fx_task_ends(f, TASK_REWIND_CHECK, TASK_RESULT_TRUE);
 	fx_run(f);
-	assert_false(f->m.rewind_twin);
+	assert_false(f->m.rewind.twin);
 	assert_string_equal(fx_find(f, HA_FOLLOW_RELOAD)->target, "b");
 	free(f);
 }

@@ -1,0 +1,234 @@
+/* What the HA rules remember between two calls of ha_step, by subject. Only worker/ha writes it;
+ * the rest of the worker may read it. All zero is a fresh start. It must stay plain data without
+ * pointers, because the simulator copies it. Times named _ms are on the boot-time clock. */
+#pragma once
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "common/model/ha_timeline.h"
+#include "common/model/ha_view.h"
+
+enum ha_await {
+	AWAIT_NONE = 0,
+	AWAIT_DCS,
+	AWAIT_PEERS,
+	AWAIT_FAILSAFE,
+	AWAIT_TIME,
+	AWAIT_REREAD,
+	AWAIT_WATCHDOG
+};
+
+/* The HA cycle in progress. A stage is the part of a cycle that follows an awaited operation. */
+struct ha_cycle_memory {
+	uint16_t stage;	      /* enum ha_stage of worker/ha; 0 = start of a cycle */
+	uint16_t stage_count; /* stages of this cycle so far, at most LIMIT_HA_STAGES */
+	enum ha_await awaiting;
+	int64_t await_deadline_ms;
+	int follow_why; /* enum follow_why of worker/ha: why this member is to follow */
+	int act_why;	/* enum act_why of worker/ha: the leader key is new, or was held */
+	/* The state when the wait began. If it has changed, the cycle starts again. */
+	struct {
+		bool pg_there; /* a postmaster existed */
+		uint64_t generation;
+		bool lock_lost, store_failing, paused;
+	} began;
+	bool was_paused; /* the last cycle ran in pause: the end of pause is still to be handled */
+};
+
+/* The last request for the status of other members. */
+struct ha_poll_memory {
+	int use;		/* enum poll_use of worker/ha: the rule that takes the responses */
+	bool exclude_candidate; /* the candidate named in /failover does not count */
+	/* The responses are discarded if one of these has changed since the request (X52). */
+	enum sync_mode sync_mode;
+	bool quorum;
+	int64_t sync_version, failover_version;
+};
+
+/* The cluster as last read while it had a leader: the leader race uses it after keys expire. */
+struct ha_seen_memory {
+	char leader[LIMIT_NAME];
+	struct {
+		char name[LIMIT_NAME];
+		char api_url[LIMIT_URL];
+		bool nofailover;
+		int failover_priority;
+	} members[LIMIT_MEMBERS];
+	unsigned member_count;
+	int64_t leader_timeline; /* in the member key of the current leader; 0 = not known */
+};
+
+/* This member's own progress in the WAL. */
+struct ha_wal_memory {
+	int64_t timeline;	/* last seen while in recovery; 0 = not known */
+	uint64_t lsn, prev_lsn; /* the last two samples, at least loop_wait apart */
+	int64_t sampled_ms;	/* when lsn was sampled */
+};
+
+/* The leader race. */
+struct ha_race_memory {
+	int64_t backoff_ms;   /* when primary_race_backoff began; 0 = it has not */
+	int64_t wait_ms;      /* since when other members get time to take the leader key (C4) */
+	int64_t released_ms;  /* when the key was released unpromoted: no race for one ttl (D1) */
+	bool released_unable; /* the cause was failed promotions, not pre_promote (X85) */
+	bool decided;	      /* the key was requested, and no primary ran under it yet (X51) */
+	int64_t sync_version; /* of /sync when the key was requested; -1 = no /sync */
+};
+
+/* This member as the holder of the leader key. */
+struct ha_leader_memory {
+	int64_t held_ms; /* when this worker last saw that it holds the key */
+	/* The key that is held now was won in a leader race, or a primary runs under it (X18). */
+	bool lock_won;
+	int64_t unpromoted_ms;	  /* since when the key is held without a primary; 0 = it is not */
+	bool stood_by;		  /* the key has been held since this was a standby leader (X84) */
+	int64_t history_asked_ms; /* when /history was last written before a promotion (X84) */
+	int64_t hung_asked_ms;	  /* when a hung primary last polled for a successor (X90) */
+};
+
+struct ha_promote_memory {
+	/* FALSE = pre_promote failed. During a bootstrap this is the result of the bootstrap
+	 * instead: NONE = post_bootstrap is still to run, TRUE = complete, FALSE = failed. */
+	enum ha_task_result result;
+	int64_t refused_ms; /* when the last attempt ended without a promotion (X47) */
+	int unable_count;   /* attempts in a row that failed for a local cause (X85) */
+	bool detaching;	    /* the standby leaves its upstream before the promotion (X56) */
+};
+
+/* A demotion, from its beginning until PostgreSQL is started again. */
+struct ha_demote_memory {
+	enum ha_demote_mode mode;   /* 0 = no demotion */
+	int64_t ended_ms;	    /* 0 = the task still runs */
+	char candidate[LIMIT_NAME]; /* named in /failover when the demotion began */
+	int64_t release_again_ms;   /* the release of the key is not repeated before (X48) */
+};
+
+/* A manual switchover or failover. Each version is that of /failover, and identifies a request. */
+struct ha_switchover_memory {
+	/* The request that is being removed from the DCS, and since when (X72). */
+	int64_t void_version, void_since_ms;
+	bool void_unheard; /* the DCS was unreachable at the last attempt to remove it */
+	/* The request that is left to other members, and since when (X57). */
+	int64_t left_to_version, left_to_ms;
+	/* The request that waits for a candidate to stream, and since when; 0 = none (X50). */
+	int64_t stream_wait_version, stream_wait_ms;
+};
+
+/* Synchronous replication. */
+struct ha_sync_memory {
+	char last_ssn[4096];	    /* synchronous_standby_names as PostgreSQL last reported it */
+	uint64_t primary_flush_lsn; /* when that setting changed */
+	/* The standbys that have caught up under that setting, and so may be named in /sync. */
+	char ready[LIMIT_SYNC_NAMES][LIMIT_NAME];
+	unsigned ready_count;
+	/* The value of synchronous_standby_names that was last requested, and when. */
+	uint64_t ssn_asked_hash;
+	int64_t ssn_asked_ms;
+	/* /sync as this member last wrote it. */
+	int64_t version;
+	char leader[LIMIT_NAME];
+	int quorum;
+	char voters[LIMIT_SYNC_NAMES][LIMIT_NAME];
+	unsigned voter_count;
+	bool written;	    /* that write succeeded, and the cluster snapshot is older */
+	bool unknown;	    /* a write of /sync got no response and may still apply (X12) */
+	int pass_writes;    /* writes of /sync in this cycle */
+	bool strict_warned; /* the lack of a standby in strict mode has been logged */
+};
+
+/* DCS failsafe mode. */
+struct ha_failsafe_memory {
+	/* This worker held the leader key, or took over the saved state of a worker that did. So
+	 * every write of /failsafe that may still apply is known (X74). */
+	bool lock_was_held;
+	/* The members that /failsafe may name once a write in flight applies (X21). */
+	struct {
+		char name[LIMIT_NAME];
+		char api_url[LIMIT_URL];
+		int64_t sent_ms;
+	} sent[LIMIT_MEMBERS];
+	unsigned sent_count;
+	/* A round is one POST /failsafe from the primary to every other member. */
+	int64_t round_ms;	 /* when the last round was sent */
+	int64_t round_ttl_ms;	 /* the ttl at that time */
+	int64_t active_until_ms; /* the last complete round keeps the primary up until then */
+	int64_t again_ms;	 /* when a failed round is repeated; 0 = none failed (X75) */
+	int64_t store_asked_ms;	 /* when the unreachable DCS was last read again (X54) */
+	/* The version of /failsafe that this member asked the DCS to empty, and when (X71). */
+	int64_t emptied_version, emptied_ms;
+	int64_t void_version; /* of /failsafe, on which no primary can still rely (X71) */
+	/* A Patroni leader with failsafe_mode off, which never empties /failsafe (X71). */
+	char led_by[LIMIT_NAME];
+	int64_t led_ms;	     /* since when it leads; 0 = there is no such leader */
+	int64_t led_version; /* of its member key, as last seen */
+	int led_writes;	     /* changes of that key since led_ms */
+};
+
+/* pg_rewind, and the check whether it is needed. */
+struct ha_rewind_memory {
+	enum ha_rewind_state state;
+	/* The leader has the same timeline ID with a different history. Only a new base backup
+	 * helps while that member leads (X43). */
+	bool twin;
+	bool twin_of_remote;	     /* that was found in a standby cluster */
+	char source[LIMIT_NAME];     /* of the last pg_rewind; "" = not known */
+	int64_t failed_ms;	     /* when pg_rewind last failed: the retry waits loop_wait */
+	uint64_t checked_generation; /* a check was made after this postmaster exited */
+	int64_t checked_ms;	     /* when the last check ended; 0 = the next is due at once */
+	/* The leader's timeline for which a replica behind it was last checked, and when (F10). */
+	int64_t behind_checked_tli, behind_checked_ms;
+	/* The same for the next timeline of the remote primary of a standby cluster (F5). */
+	int64_t next_checked_tli, next_checked_ms;
+};
+
+/* The bootstrap of a new cluster, and the way of a new member into an existing one. */
+struct ha_bootstrap_memory {
+	bool running;		 /* this member bootstraps the cluster; see also promote.result */
+	bool init_cancelled;	 /* /initialize was removed after a failure (L1) */
+	bool publish_tried;	 /* /initialize was written and may exist in the DCS (X45) */
+	bool join_aborted;	 /* the agent exits and leaves a running standby as it is */
+	int64_t clone_failed_ms; /* when a base backup last failed: the retry waits loop_wait */
+};
+
+/* Starts and stops of PostgreSQL. */
+struct ha_postgres_memory {
+	bool recovering; /* a start was ordered, and its outcome is still to be checked */
+	int64_t crash_recovery_started_ms; /* in single-user mode; 0 = not run */
+	int64_t start_timeout_ms;	   /* of a restart; 0 = primary_start_timeout */
+	int64_t start_failed_ms; /* when a standby failed to start; 0 = it did not (X78) */
+	/* The postmaster whose immediate stop was ordered, and when (A12, L1). */
+	uint64_t stop_generation;
+	int64_t stop_ordered_ms;
+	int64_t fencing_ms; /* since when fencing waits for the confirmed exit; 0 = no fencing */
+};
+
+/* Requests to restart, reinitialize or shut down. */
+struct ha_request_memory {
+	bool restart_seen, reinit_seen; /* the request was there when the rules last began */
+	bool shutdown_seen;		/* the rules have begun the shutdown */
+	int64_t restart_due_wall_us;	/* the scheduled restart that is being carried out (N3) */
+	/* Before a restart the member shows nosync, and waits until then at most to be removed
+	 * from the synchronous standbys; 0 = it does not wait. */
+	int64_t nosync_until_ms;
+};
+
+struct ha_memory {
+	int64_t started_ms;  /* the first decision of this worker */
+	int64_t ttl_most_ms; /* the longest ttl that this worker has seen */
+	struct ha_cycle_memory cycle;
+	struct ha_poll_memory poll;
+	struct ha_seen_memory seen;
+	struct ha_wal_memory wal;
+	struct ha_race_memory race;
+	struct ha_leader_memory leader;
+	struct ha_promote_memory promote;
+	struct ha_demote_memory demote;
+	struct ha_switchover_memory switchover;
+	struct ha_sync_memory sync;
+	struct ha_failsafe_memory failsafe;
+	struct ha_rewind_memory rewind;
+	struct ha_bootstrap_memory bootstrap;
+	struct ha_postgres_memory postgres;
+	struct ha_request_memory request;
+	struct ha_timeline timeline;
+};
