@@ -73,7 +73,8 @@ static struct dcs_when when_of(int64_t version)
 
 static void write_sync(struct worker *w, const struct ha_action *a, bool awaited)
 {
-	char *text = encode_sync(w->g.welcome.name, a->quorum, names_of(w, a), a->name_count);
+	char *text =
+		encode_sync(w->g.welcome.name, a->write_sync.quorum, names_of(w, a), a->name_count);
 	if (text == NULL) {
 		if (awaited)
 			turn_result(&w->g, (struct ha_result){ .outcome = HA_OUT_DENIED });
@@ -81,7 +82,7 @@ static void write_sync(struct worker *w, const struct ha_action *a, bool awaited
 	}
 	struct dcs_op op = { .kind = DCS_SET_SYNC,
 		.value = text,
-		.when = when_of(a->version),
+		.when = when_of(a->write_sync.version),
 		.leader_only = true };
 	submit(w, &op, awaited);
 	free(text);
@@ -93,7 +94,7 @@ static void write_failover(struct worker *w, const struct ha_action *a)
 	if (a->kind == HA_REWRITE_FAILOVER)
 		text = encode_failover(NULL, w->store.c->failover_candidate,
 			w->store.c->failover_scheduled ? w->store.c->failover_at_wall_us : 0);
-	store_failover(&w->store, text != NULL ? text : "{}", a->version);
+	store_failover(&w->store, text != NULL ? text : "{}", a->cas.version);
 	free(text);
 }
 
@@ -123,8 +124,8 @@ static void write_init(struct worker *w, const struct ha_action *a)
 {
 	struct dcs_op op = { .kind = DCS_INIT_SET,
 		.value = w->server.system_id,
-		.when = a->create ? DCS_ABSENT : when_of(a->version),
-		.leader_only = a->flag };
+		.when = a->write_init.create ? DCS_ABSENT : when_of(a->write_init.version),
+		.leader_only = a->write_init.leader_only };
 	if (w->server.system_id[0] != '\0')
 		submit(w, &op, false);
 	else
@@ -190,7 +191,7 @@ static void on_scripts_end(void *arg)
  * are to see the last state of this member: nobody writes it after us. */
 static void shutdown_done(struct worker *w, const struct ha_action *a)
 {
-	w->shutdown_leave = a->flag;
+	w->shutdown_leave = a->shutdown_done.leave_postgres;
 	if (w->shutdown_begun)
 		return;
 	w->shutdown_begun = true;
@@ -209,31 +210,33 @@ static void leave(struct worker *w, const struct ha_action *a)
 		w->exit_due = *a;
 		return;
 	}
-	struct msg_shutdown_done m = { .leave_postgres = a->flag, .exit_code = (uint32_t)a->code };
+	struct msg_shutdown_done m = { .leave_postgres = a->exit.leave_postgres,
+		.exit_code = (uint32_t)a->exit.code };
 	link_leaving(&w->g);
-	w->exit_code = a->code;
+	w->exit_code = a->exit.code;
 	link_send(&w->g, MSG_SHUTDOWN_DONE, 0, &m, NULL, 0, NULL, 0);
 }
 
 static void store_action(struct worker *w, const struct ha_action *a, bool awaited)
 {
-	struct dcs_op op = { .when = when_of(a->version) };
+	struct dcs_op op = { .when = when_of(0) };
 	switch (a->kind) {
 	case HA_ACQUIRE:
-		/* With .flag the keeper has adopted, or is adopting, on its own: it answers the
+		/* With .adopt the keeper has adopted, or is adopting, on its own: it answers the
 		 * same command. */
 		keeper_command(w, KEEPER_ACQUIRE, KEEPER_OP_ACQUIRE, awaited);
 		break;
 	case HA_TAKE_LEADER: keeper_command(w, KEEPER_TAKE, KEEPER_OP_TAKE, awaited); break;
 	case HA_RELEASE:
 		stale_publish(&w->g); /* what we are now stands there before the key is free */
-		keys_status(&w->server, a->lsn);
+		keys_status(&w->server, a->release.lsn);
 		keeper_command(w, KEEPER_RELEASE, KEEPER_OP_RELEASE, awaited);
 		break;
 	case HA_WRITE_STATUS: keys_status(&w->server, 0); break;
-	case HA_WRITE_FAILSAFE: keys_failsafe(&w->server, a->flag); break;
+	case HA_WRITE_FAILSAFE: keys_failsafe(&w->server, a->write_failsafe.even_if_equal); break;
 	case HA_EMPTY_FAILSAFE:
 		op.kind = DCS_SET_FAILSAFE;
+		op.when = when_of(a->cas.version);
 		op.leader_only = true;
 		op.value = "{}";
 		submit(w, &op, awaited);
@@ -253,6 +256,7 @@ static void store_action(struct worker *w, const struct ha_action *a, bool await
 	case HA_WRITE_SYNC: write_sync(w, a, awaited); break;
 	case HA_DELETE_SYNC:
 		op.kind = DCS_DELETE_SYNC;
+		op.when = when_of(a->cas.version);
 		op.leader_only = true;
 		submit(w, &op, awaited);
 		break;
@@ -265,7 +269,7 @@ static void store_action(struct worker *w, const struct ha_action *a, bool await
 
 static void order_task(struct worker *w, const struct ha_action *a)
 {
-	struct task_order o = { .action = *a };
+	struct task_order o = { .args = a->task };
 	o.name_count = a->name_count < LIMIT_MEMBERS ? a->name_count : LIMIT_MEMBERS;
 	memcpy(o.names, names_of(w, a), o.name_count * sizeof(o.names[0]));
 	memcpy(o.rule, w->plan.rule, sizeof(o.rule));
@@ -279,18 +283,18 @@ static void pg_action(struct worker *w, const struct ha_action *a, bool awaited)
 	case HA_TASK_START: order_task(w, a); break;
 	case HA_TASK_CANCEL: task_cancel(&w->server); break;
 	case HA_STOP_PG:
-		host_pg_stop(&w->server.host, a->stop_mode, w->g.set.retry_timeout_ms, NULL, NULL);
+		host_pg_stop(&w->server.host, a->stop.mode, w->g.set.retry_timeout_ms, NULL, NULL);
 		break;
-	case HA_FOLLOW_RELOAD: upkeep_follow(&w->server, a); break;
-	case HA_SET_ROLE: pgctx_set_role(&w->server.pg, a->role); break;
-	case HA_SET_STATE: pgctx_set_state(&w->server.pg, a->state); break;
+	case HA_FOLLOW_RELOAD: upkeep_follow(&w->server, &a->follow); break;
+	case HA_SET_ROLE: pgctx_set_role(&w->server.pg, a->set_role.role); break;
+	case HA_SET_STATE: pgctx_set_state(&w->server.pg, a->set_state.state); break;
 	case HA_SET_SSN: upkeep_set_ssn(&w->server, &a->ssn, names_of(w, a), a->name_count); break;
 	case HA_RESUME_REPLAY: errand_resume_replay(&w->server); break;
 	case HA_POKE_WAL: errand_poke_wal(&w->server); break;
 	case HA_CHECKPOINT: errand_checkpoint(&w->server); break;
 	case HA_SYNC_SLOTS: slots_sync(&w->server); break;
 	case HA_FORGET_SLOTS: break; /* every fact query reads the list */
-	case HA_CALLBACK: upkeep_callback(&w->server, a->callback, a->role); break;
+	case HA_CALLBACK: upkeep_callback(&w->server, a->callback.which, a->callback.role); break;
 	case HA_WATCHDOG_ARM: watchdog_order_arm(&w->server, awaited); break;
 	case HA_WATCHDOG_OFF: watchdog_off(&w->server); break;
 	case HA_RENAME_FAILED: upkeep_set_aside(&w->server); break;
@@ -311,7 +315,7 @@ static void ask_for_failsafe(struct worker *w, const struct ha_action *a)
 static void failsafe_hold(struct worker *w, const struct ha_action *a)
 {
 	struct keeper_event ev = { .kind = KEEPER_FAILSAFE,
-		.at_ms = a->until_ms - w->g.set.ttl_ms };
+		.at_ms = a->failsafe_hold.until_ms - w->g.set.ttl_ms };
 	keeper_event(&w->store, &ev);
 }
 
@@ -337,7 +341,9 @@ static void one_action(struct worker *w, const struct ha_action *a, bool awaited
 		requests_drop_schedule(&w->requests);
 		stale_member(&w->g);
 		break;
-	case HA_REQUEST_REFUSED: requests_refused(&w->requests, a->task, w->plan.reason); break;
+	case HA_REQUEST_REFUSED:
+		requests_refused(&w->requests, a->refused.task, w->plan.reason);
+		break;
 	case HA_EXIT: leave(w, a); break;
 	case HA_SHUTDOWN_DONE: shutdown_done(w, a); break;
 	case HA_ACQUIRE:

@@ -85,7 +85,7 @@ enum ha_demote_mode {
  * Graceful and shutdown: pg_control says "shut down" (the postmaster may be gone by then) => poll
  * action.names (position >= the shutdown checkpoint) for at most 3 s, release at once when one has
  * it. Result TRUE = stopped, and released if the mode releases; FALSE = stopped, but nobody
- * confirmed the shutdown checkpoint and action.flag (release regardless) was not set, so the key is
+ * confirmed the shutdown checkpoint and release_regardless was not set, so the key is
  * still ours: ha_step decides (X6, S15). */
 
 enum ha_rewind_state {

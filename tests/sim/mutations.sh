@@ -43,13 +43,13 @@ sync: older commits do not count for the votes (X25) | worker/ha/quorum.c | quor
 handover: a peer that may not lead is waited for (X26, in list and answers; X57 behind it) | worker/ha/handover.c | if (s->unlocked && failsafe_excludes(s, p->name)) | if (false) | worker/ha/handover.c | else if ((s->unlocked || s->v->hung) && race_peer_barred(s, p)) | else if (false) | worker/ha/handover.c | if (s->v->now_ms - m->switchover.left_to_ms < turns * s->set->ttl_ms) | if (true)
 sync: strict mode waits for /sync (X27; X63 behind it) | worker/ha/sync.c | if (s->set->sync_strict && st.ssn.n == 0) | if (false) | worker/ha/failsafe.c | 	sync_keep_strict(s);@@NL@@ | 	(void)s;@@NL@@
 race: /sync is read by the mode of the moment (X28) | worker/ha/step.c | (s->sync == SYNC_QUORUM || v->c->sync_quorum > 0) | s->sync == SYNC_QUORUM
-leader: nobody looks for a dead end (X44, before the task and in it) | worker/ha/leader.c | a->lsn = race_timeline_end(s); |  | worker/ha/leader.c | if (race_diverged(s)) | if (false) | worker/ha/leader.c | if (race_diverged(s)) | if (false)
+leader: nobody looks for a dead end (X44, before the task and in it) | worker/ha/leader.c | a->task.promote.lsn_limit = race_timeline_end(s); |  | worker/ha/leader.c | if (race_diverged(s)) | if (false) | worker/ha/leader.c | if (race_diverged(s)) | if (false)
 ~ leader: a standby on an ended timeline keeps its upstream (X56) | worker/ha/leader.c | if (race_timeline_end(s) == 0 || | if (true || race_timeline_end(s) == 0 ||
 failsafe: the mode, not the map, keeps others out (X71) | worker/ha/failsafe.c | return s->set->failsafe_mode || s->failsafe_void == 0 | return s->set->failsafe_mode; return s->failsafe_void == 0
 failsafe: a primary stands on a map to be emptied (X71) | worker/ha/failsafe.c | if (asked_to_empty(s) || !m->failsafe.lock_was_held) | if (!m->failsafe.lock_was_held)
 failsafe: the next worker does not know of a map to be emptied (X74) | worker/ha/failsafe.c | m->emptied_version = emptied_version; | (void)emptied_version;
 failsafe: the next worker asks nobody beside the map (X74) | worker/ha/failsafe.c | m->sent[i].sent_ms = now_ms;@@NL@@	m->sent_count++; | m->sent[i].sent_ms = now_ms;
-failsafe: nobody empties the map (X71) | worker/ha/failsafe.c | plan_add(s, HA_EMPTY_FAILSAFE)->version = s->c->failsafe_version; | (void)s;
+failsafe: nobody empties the map (X71) | worker/ha/failsafe.c | plan_add(s, HA_EMPTY_FAILSAFE)->cas.version = s->c->failsafe_version; | (void)s;
 hang: nobody gives way (X90) | worker/ha/hung_primary.c | return v->hung && s->primary | return false && s->primary
 hang: silence is enough (X90) | worker/ha/pulse.c | if (first || at_work(p, l)) { | if (first) { (void)at_work;
 hang: a stalled disk is a hang (X90) | worker/ha/pulse.c | if ((p->disk || !readable) && need_ms < DISK_MS) | if (false)
@@ -99,13 +99,13 @@ race: no pause after a pre_promote that failed (D1) | worker/ha/race.c | if (s->
 race: failover_priority is ignored | worker/ha/race.c | if (p->position != my_position(s) || mine >= p->failover_priority) | if (true)
 race: a paused cluster elects (D5) | worker/ha/race.c | if (s->paused || is_nofailover(s)) | if (is_nofailover(s))
 race: a non-voter may take over by request (D7; X69 behind it) | worker/ha/race.c | if (s->c->failover_leader[0] != '\0' && s->sync_active && | if (false && | worker/ha/handover.c | nobody asked D7 whether I have what was acknowledged (S15). */@@NL@@		if (s->c->failover_leader[0] | */@@NL@@		if (false && s->c->failover_leader[0]
-handover: the key goes without the last record (S15) | worker/ha/handover.c | a->flag = s->c->failover_leader[0] == '\0' || s->standby; | a->flag = true;
+handover: the key goes without the last record (S15) | worker/ha/handover.c | a->task.demote.release_regardless = s->c->failover_leader[0] == '\0' || s->standby; | a->task.demote.release_regardless = true;
 handover: maximum_lag is ignored | worker/ha/handover.c | if (race_lagging(s, p->position)) { | if (false) {
 handover: nofailover is ignored (in list and answers) | worker/ha/handover.c | p->tags.nofailover || p->api_url[0] == '\0') | p->api_url[0] == '\0') | worker/ha/handover.c | else if (p->nofailover) | else if (false)
 handover: one vote is enough to hand over | worker/ha/handover.c | return s->quorum_active && !named ? (unsigned)s->c->sync_quorum + 1 : 1; | return 1; (void)named;
 ~ handover: a candidate outside of /sync is waited for (V5) | worker/ha/handover.c | if (target == NULL || target->api_url[0] == '\0' || barred) | if (target == NULL || target->api_url[0] == '\0')
 handover: a candidate that is behind is waited for (X57 behind it) | worker/ha/handover.c | bool behind = p != NULL && | bool behind = false && p != NULL && | worker/ha/handover.c | if (s->v->now_ms - m->switchover.left_to_ms < turns * s->set->ttl_ms) | if (true)
-handover: a request that cannot be carried out stays | worker/ha/handover.c | plan_note(s, HA_LOG_INFO, "Cleaning up failover key");@@NL@@	plan_add(s, HA_CLEAR_FAILOVER)->version = s->c->failover_version; | (void)s;
+handover: a request that cannot be carried out stays | worker/ha/handover.c | plan_note(s, HA_LOG_INFO, "Cleaning up failover key");@@NL@@	plan_add(s, HA_CLEAR_FAILOVER)->cas.version = s->c->failover_version; | (void)s;
 leader: the no of pre_promote is not heard (G2) | worker/ha/leader.c | if (!s->paused && !s->primary && s->m->promote.result == TASK_RESULT_FALSE) { | if (false) {
 leader: /history is not written (4.5) | worker/ha/history_key.c | if (outdated(s) || untimed) | if (outdated(s) && untimed && false)
 leader: /sync is not written before the promotion (5.6) | worker/ha/leader.c | return sync_prepromote(s) || promote_now(s); | return promote_now(s);
@@ -147,7 +147,7 @@ bootstrap: a published cluster is taken for a failed one (X45, twice) | worker/h
 ~ bootstrap: members do not wait while it is not published (X46) | worker/ha/bootstrap_plan.c | bool unpublished = c->init_present && c->init[0] == '\0'; | bool unpublished = false;
 bootstrap: a directory is compared with an unfinished cluster (X46) | worker/ha/decide.c | if (bootstrap_awaited(s)) | if (false)
 bootstrap: reinit copies a cluster that is not published (O) | worker/ha/request_rules.c | if (!cluster_init_valid(s->c)) | if (false)
-~ bootstrap: initialize is put over whatever is there (X49) | worker/ha/bootstrap_plan.c | a->version = s->c->init_present ? s->c->init_version : 0; | a->version = 0;
+~ bootstrap: initialize is put over whatever is there (X49) | worker/ha/bootstrap_plan.c | a->write_init.version = s->c->init_present ? s->c->init_version : 0; | a->write_init.version = 0;
 ~ bootstrap: a primary in use is taken for an unfinished one (X61) | worker/ha/interrupted.c | return bootstrap_open(s) && (!f->valid || marked(f) || !leads); | return bootstrap_open(s);
 bootstrap: a voter is made from an old backup (X62) | worker/ha/bootstrap_plan.c | if (s->sync_active && cluster_sync_matches(c, s->v->name)) | if (false)
 bootstrap: one that had to stop is waited for (X30) | worker/ha/task_rules.c | if (m->bootstrap.running)@@NL@@			m->promote.result = TASK_RESULT_FALSE; | 
@@ -164,7 +164,7 @@ failsafe: strict mode waits for the store (X63) | worker/ha/failsafe.c | 	sync_k
 sync: strict mode waits for an answered renewal (X63) | worker/ha/sync.c | 		sync_keep_strict(s);@@NL@@		return false; | 		return false;
 ~ crash: the same number is the same timeline (X43) | worker/ha/crash.c | bool twin = s->m->rewind.twin && s->m->rewind.state == REWIND_CHECK; | bool twin = false;
 ~ crash: a copy of a leader that is not promoted is begun (X65) | worker/ha/crash.c | if (failed || !source_is_primary(s) || !cluster_init_valid(s->c)) | if (false)
-promote: a number that others took is given again (X80) | worker/ha/leader.c | a->version = cluster_known_timeline(s->c); | a->version = 0;
+promote: a number that others took is given again (X80) | worker/ha/leader.c | a->task.promote.taken_tli = cluster_known_timeline(s->c); | a->task.promote.taken_tli = 0;
 race: the last leader is not waited for (X81) | worker/ha/race.c | if (timeline_waits(s)) | if (false)
 race: the last leader is waited for without end (X81) | worker/ha/timeline.c | if (now_ms >= until_ms) | if (false)
 ~ crash: a diverged member is not shown (X82) | worker/ha/task_rules.c | timeline_diverged(s, NULL) && | false &&

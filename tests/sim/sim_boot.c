@@ -99,7 +99,7 @@ static void run_bootstrap(struct sim *s, int node)
 	int64_t now = node_clock(s, node);
 	switch (t->step) {
 	case 0:
-		if (t->flag) { /* initdb had ended: on with the first start */
+		if (t->resume) { /* initdb had ended: on with the first start */
 			n->pg.fresh = true;
 			take_key(s, node);
 			return;

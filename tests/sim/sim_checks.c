@@ -258,25 +258,25 @@ void check_task(struct sim *s, int node, const struct ha_action *a)
 		[TASK_REWIND_CHECK] = true };
 	const struct sim_node *n = &s->nodes[node];
 	enum ha_rewind_state rewind = n->w.memory.rewind.state;
-	bool joins = a->task == TASK_REWIND || a->task == TASK_FOLLOW_AFTER_DEMOTION ||
+	bool joins = a->task.kind == TASK_REWIND || a->task.kind == TASK_FOLLOW_AFTER_DEMOTION ||
 		     n->w.memory.demote.mode != 0 || rewind == REWIND_CHECK ||
 		     rewind == REWIND_NEED || rewind == REWIND_SUCCESS;
 	bool asked = s->now_ms - s->checks.manual_ms < 300000 ||
 		     (s->checks.hand_ms[node] && s->now_ms - s->checks.hand_ms[node] < 300000);
 	int64_t retry_ms = worker_settings(s, node)->retry_timeout_ms;
 	/* With the answers of a slow store for the key, and for /sync after it. */
-	bool raced = a->task == TASK_PROMOTE && s->checks.raced_ms[node] &&
+	bool raced = a->task.kind == TASK_PROMOTE && s->checks.raced_ms[node] &&
 		     s->now_ms - s->checks.raced_ms[node] < 3 * retry_ms;
 	/* Or it has had the key since before, and /sync took several tries. */
-	raced = raced || (a->task == TASK_PROMOTE && dcs_leader_node(s) == node &&
+	raced = raced || (a->task.kind == TASK_PROMOTE && dcs_leader_node(s) == node &&
 				 s->dcs.leader_since_ms <= s->checks.pause_began_ms);
 	bool late = raced || s->now_ms - s->checks.pause_began_ms < retry_ms;
 	/* X41: what an earlier worker began runs on. */
-	bool goes_on = n->orphan == a->task;
-	if (n->patroni || !worker_settings(s, node)->pause || by_itself[a->task] || asked || late ||
-		joins || goes_on)
+	bool goes_on = n->orphan == a->task.kind;
+	if (n->patroni || !worker_settings(s, node)->pause || by_itself[a->task.kind] || asked ||
+		late || joins || goes_on)
 		return;
-	violation(s, "S17", "%s begins in pause: %s", sim_name(node), ha_task_word(a->task));
+	violation(s, "S17", "%s begins in pause: %s", sim_name(node), ha_task_word(a->task.kind));
 }
 
 /* What the operator ordered to be lost is not held against anybody. */
@@ -539,7 +539,7 @@ void check_plan(struct sim *s, int node, const struct ha_plan *plan)
 	for (unsigned i = 0; i < plan->count; i++) {
 		mix(s, plan->actions[i].kind);
 		if (plan->actions[i].kind == HA_TASK_START &&
-			plan->actions[i].task != TASK_COPY_SLOTS)
+			plan->actions[i].task.kind != TASK_COPY_SLOTS)
 			s->checks.quiet_tasks += s->checks.quiet;
 	}
 	for (unsigned i = 0; i < plan->note_count; i++)

@@ -105,7 +105,7 @@ void copy_rewind(struct sim *s, int node)
 	if (node_clock(s, node) < t->until_ms)
 		return;
 	if (!n->pg.can_rewind || n->rewind_fails) {
-		marks_rewind_failed(s, node, t->flag);
+		marks_rewind_failed(s, node, t->remove_on_failure);
 		task_finish(s, node, TASK_RESULT_FALSE);
 		return;
 	}

@@ -178,8 +178,8 @@ static void write_sync(struct sim *s, int node, const struct ha_action *a, bool 
 	struct sim_op *op =
 		store_op(s, node, a->kind == HA_WRITE_SYNC ? DCS_SET_SYNC : DCS_DELETE_SYNC);
 	op->leader_only = true;
-	op->version = a->version;
-	op->quorum = a->quorum;
+	op->version = a->kind == HA_WRITE_SYNC ? a->write_sync.version : a->cas.version;
+	op->quorum = a->kind == HA_WRITE_SYNC ? a->write_sync.quorum : 0;
 	op->names = mask_of(&s->nodes[node].w.plan, a);
 	submit(s, node, op, awaited);
 }
@@ -188,7 +188,7 @@ static void write_failover(struct sim *s, int node, const struct ha_action *a)
 {
 	const struct sim_worker *w = &s->nodes[node].w;
 	struct sim_op *op = store_op(s, node, DCS_SET_FAILOVER);
-	op->version = a->version;
+	op->version = a->cas.version;
 	if (a->kind == HA_REWRITE_FAILOVER && w->snap)
 		op->failover_candidate = (int8_t)sim_index(w->snap->c.failover_candidate);
 	submit(s, node, op, false);
@@ -208,9 +208,9 @@ static void set_ssn(struct sim *s, int node, const struct ha_action *a)
 static void follow(struct sim *s, int node, const struct ha_action *a)
 {
 	struct sim_worker *w = &s->nodes[node].w;
-	w->following = (int8_t)remote_target(a->target);
+	w->following = (int8_t)remote_target(a->follow.target);
 	w->follow_known = true;
-	w->role = a->role ? a->role : PG_ROLE_REPLICA;
+	w->role = a->follow.role ? a->follow.role : PG_ROLE_REPLICA;
 	pg_follow(s, node, w->following);
 }
 
@@ -221,8 +221,8 @@ static void stop_pg(struct sim *s, int node, const struct ha_action *a)
 		return;
 	struct sim_message m = { .kind = SM_STOP,
 		.generation = n->sup.guard.generation,
-		.mode = a->stop_mode ? a->stop_mode : PG_STOP_FAST,
-		.until_ms = a->timeout_ms,
+		.mode = a->stop.mode ? a->stop.mode : PG_STOP_FAST,
+		.until_ms = a->stop.timeout_ms,
 		.deadline_ms = node_clock(s, node) + 5000 };
 	worker_to_sup(s, node, m); /* nobody waits for it: the rules look again */
 }
@@ -240,10 +240,10 @@ static void order_keeper(struct sim *s, int node, const struct ha_action *a)
 					  : KEEPER_TAKE;
 	if (a->kind == HA_ACQUIRE && !worker_settings(s, node)->pause)
 		s->checks.raced_ms[node] = s->now_ms;
-	if (a->kind == HA_ACQUIRE && a->flag)
-		ev.leader_version = a->version;
-	if (a->kind == HA_RELEASE && a->lsn)
-		write_status(s, node, a->lsn);
+	if (a->kind == HA_ACQUIRE && a->acquire.adopt)
+		ev.leader_version = a->acquire.version;
+	if (a->kind == HA_RELEASE && a->release.lsn)
+		write_status(s, node, a->release.lsn);
 	if (a->kind == HA_RELEASE)
 		w->blocked_on = 1; /* the rest of the plan, and the next decision, come after it */
 	worker_keeper(s, node, ev);
@@ -257,9 +257,9 @@ static void plain_store(struct sim *s, int node, const struct ha_action *a, bool
 				: a->kind == HA_REREAD	    ? DCS_READ
 							    : DCS_SET_CONFIG;
 	struct sim_op *op = store_op(s, node, kind);
-	op->create = a->create;
-	op->leader_only = kind == DCS_INIT_SET && a->flag;
-	op->version = kind == DCS_INIT_SET ? a->version : 0;
+	op->create = kind == DCS_INIT_SET && a->write_init.create;
+	op->leader_only = kind == DCS_INIT_SET && a->write_init.leader_only;
+	op->version = kind == DCS_INIT_SET ? a->write_init.version : 0;
 	op->sysid = s->nodes[node].pg.sysid;
 	op->config = s->nodes[node].w.settings_version;
 	submit(s, node, op, awaited);
@@ -272,9 +272,9 @@ static void postgres_action(struct sim *s, int node, const struct ha_action *a)
 	switch (a->kind) {
 	case HA_STOP_PG: stop_pg(s, node, a); break;
 	case HA_FOLLOW_RELOAD: follow(s, node, a); break;
-	case HA_SET_ROLE: w->role = a->role; break;
+	case HA_SET_ROLE: w->role = a->set_role.role; break;
 	case HA_SET_STATE:
-		w->state = a->state;
+		w->state = a->set_state.state;
 		w->state_since_ms = node_clock(s, node);
 		break;
 	case HA_SET_SSN: set_ssn(s, node, a); break;
@@ -298,8 +298,8 @@ static void postgres_action(struct sim *s, int node, const struct ha_action *a)
 	case HA_RENAME_FAILED: boot_rename_failed(s, node); break;
 	case HA_CLEAR_MARK: n->pg.mark = PG_MARK_NONE; break;
 	case HA_EXIT:
-		check_exit(s, node, a->code);
-		if (a->code)
+		check_exit(s, node, a->exit.code);
+		if (a->exit.code)
 			n->given_up_ms = s->now_ms + 10000;
 		node_kill(s, node, PROC_WORKER);
 		break;
@@ -314,9 +314,9 @@ static void store_action(struct sim *s, int node, const struct ha_action *a, boo
 	case HA_ACQUIRE:
 	case HA_TAKE_LEADER:
 	case HA_RELEASE: order_keeper(s, node, a); break;
-	case HA_WRITE_STATUS: write_status(s, node, a->lsn); break;
-	case HA_WRITE_FAILSAFE: write_failsafe(s, node, a->flag); break;
-	case HA_EMPTY_FAILSAFE: empty_failsafe(s, node, a->version); break;
+	case HA_WRITE_STATUS: write_status(s, node, 0); break;
+	case HA_WRITE_FAILSAFE: write_failsafe(s, node, a->write_failsafe.even_if_equal); break;
+	case HA_EMPTY_FAILSAFE: empty_failsafe(s, node, a->cas.version); break;
 	case HA_WRITE_HISTORY: write_history(s, node); break;
 	case HA_TOUCH_MEMBER: touch_member(s, node); break;
 	case HA_WRITE_SYNC:
@@ -330,7 +330,8 @@ static void store_action(struct sim *s, int node, const struct ha_action *a, boo
 		}
 		worker_keeper(s, node,
 			(struct keeper_event){ .kind = KEEPER_FAILSAFE,
-				.at_ms = a->until_ms - worker_settings(s, node)->ttl_ms });
+				.at_ms = a->failsafe_hold.until_ms -
+					 worker_settings(s, node)->ttl_ms });
 		break;
 	case HA_RENEW: worker_keeper(s, node, (struct keeper_event){ .kind = KEEPER_DOUBT }); break;
 	default: plain_store(s, node, a, awaited); break;

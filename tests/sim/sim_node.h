@@ -89,7 +89,8 @@ struct sim_task {
 	int8_t target;
 	int64_t timeout_ms;
 	int64_t release_until_ms;
-	bool release_asked, promote_committed, released, answered, refused, flag, confirmed, was_up;
+	bool release_asked, promote_committed, released, answered, refused, confirmed, was_up;
+	bool resume, remove_on_failure, release_regardless; /* as in struct ha_task_args */
 	int quorum;
 	uint32_t names;
 	uint32_t request_id;

@@ -58,9 +58,9 @@ static uint64_t effect_of(const struct ha_plan *plan)
 		const struct ha_action *a = &plan->actions[i];
 		switch (a->kind) {
 		case HA_TASK_START:
-			if (a->task == TASK_REWIND_CHECK)
+			if (a->task.kind == TASK_REWIND_CHECK)
 				break;
-			h = h * 31 + 1000 + a->task;
+			h = h * 31 + 1000 + a->task.kind;
 			break;
 		case HA_ACQUIRE:
 		case HA_RELEASE:

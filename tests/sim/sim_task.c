@@ -345,7 +345,8 @@ static void shut_down_seen(struct sim *s, int node)
 static void demote_ended(struct sim *s, int node)
 {
 	struct sim_task *t = task_of(s, node);
-	bool hold = polite(t->demote) && !t->confirmed && !t->flag && !t->release_asked;
+	bool hold =
+		polite(t->demote) && !t->confirmed && !t->release_regardless && !t->release_asked;
 	if (releases(t->demote) && !t->release_asked && !hold)
 		release_key(s, node, polite(t->demote) ? s->nodes[node].pg.checkpoint_lsn : 0);
 	/* It ends when the key is given away, not before: the rules would take it back. */
@@ -459,27 +460,56 @@ void task_request_done(struct sim *s, int node)
 	r->restart_timeout_ms = 0;
 }
 
+static void take_arguments(struct sim_task *t, const struct ha_task_args *args)
+{
+	const char *target = "";
+	switch (args->kind) {
+	case TASK_BOOTSTRAP:
+	case TASK_BOOTSTRAP_STANDBY_LEADER: t->resume = args->bootstrap.resume; break;
+	case TASK_CLONE:
+	case TASK_REINIT: target = args->clone.source; break;
+	case TASK_REWIND:
+	case TASK_REWIND_CHECK:
+		target = args->rewind.source;
+		t->remove_on_failure = args->rewind.remove_on_failure;
+		break;
+	case TASK_START_PRIMARY:
+	case TASK_RESTART:
+	case TASK_RESTART_AFTER_FAILURE:
+	case TASK_CHANGE_CONNINFO:
+	case TASK_FOLLOW_AFTER_DEMOTION:
+		target = args->start.target;
+		t->role = args->start.role;
+		break;
+	case TASK_PROMOTE:
+		t->lsn_limit = args->promote.lsn_limit;
+		t->taken_tli = args->promote.taken_tli;
+		break;
+	case TASK_DEMOTE:
+		t->demote = args->demote.mode;
+		t->kill = args->demote.kill;
+		t->release_regardless = args->demote.release_regardless;
+		t->quorum = args->demote.quorum;
+		break;
+	default: break;
+	}
+	t->target = (int8_t)(target[0] ? remote_target(target) : -1);
+}
+
 void task_start(struct sim *s, int node, const struct ha_action *a)
 {
 	struct sim_worker *w = &s->nodes[node].w;
 	struct sim_task *t = &w->task;
-	if (t->kind && !a->force)
+	if (t->kind && !a->task.force)
 		return;
 	uint32_t serial = t->serial + 1;
 	if (t->kind) /* abandoned */
 		sim_log(s, node, "task %s abandoned", ha_task_word(t->kind));
-	*t = (struct sim_task){ .kind = a->task,
+	*t = (struct sim_task){ .kind = a->task.kind,
 		.serial = serial,
 		.since_ms = node_clock(s, node),
-		.demote = a->demote,
-		.role = a->role,
-		.timeout_ms = a->timeout_ms,
-		.lsn_limit = a->lsn,
-		.taken_tli = a->version,
-		.flag = a->flag,
-		.kill = a->stop_mode == PG_STOP_KILL,
-		.quorum = a->quorum,
-		.target = (int8_t)(a->target[0] ? remote_target(a->target) : -1) };
+		.timeout_ms = a->task.timeout_ms };
+	take_arguments(t, &a->task);
 	for (unsigned i = 0; i < a->name_count; i++) {
 		int n = sim_index(w->plan.names[a->name_first + i]);
 		t->names |= n >= 0 ? 1u << n : 0;

@@ -65,7 +65,7 @@ bool bootstrap_empty(struct step *s)
 			kind_word(s), s->leader);
 	if (!s->unlocked && clone_source(s, false, source)) {
 		struct ha_action *a = plan_task(s, TASK_CLONE);
-		bool fits = str_copy(a->target, LIMIT_NAME, source);
+		bool fits = str_copy(a->task.clone.source, LIMIT_NAME, source);
 		INVARIANT(fits);
 		return plan_done(s, RULE_K2, "trying to bootstrap from %s '%s'",
 			str_eq(source, s->leader) ? "leader" : "replica", source);
@@ -102,7 +102,7 @@ bool stage_init_race(struct step *s)
 	/* A half-made directory counts as empty (A12), but initdb wants it so. */
 	struct ha_action *a =
 		plan_task(s, s->standby ? TASK_BOOTSTRAP_STANDBY_LEADER : TASK_BOOTSTRAP);
-	a->create = data_dir_unfinished(s);
+	a->task.bootstrap.set_aside = data_dir_unfinished(s);
 	return plan_done(s, RULE_K1, "trying to bootstrap a new %s",
 		s->standby ? "standby leader" : "cluster");
 }
@@ -117,7 +117,7 @@ static bool bootstrap_clean_up(struct step *s)
 		return plan_done(s, RULE_L1, "stopping PostgreSQL after a failed bootstrap");
 	}
 	plan_add(s, HA_RENAME_FAILED);
-	plan_add(s, HA_EXIT)->code = 1; /* when the directory has been set aside */
+	plan_add(s, HA_EXIT)->exit.code = 1; /* when the directory has been set aside */
 	s->m->bootstrap.running = false;
 	s->plan->log_level = HA_LOG_CRITICAL;
 	return plan_done(s, RULE_L1, "Failed to bootstrap cluster");
@@ -194,10 +194,10 @@ static bool bootstrap_publish(struct step *s)
 {
 	s->m->bootstrap.publish_tried = true;
 	struct ha_action *a = plan_add(s, HA_WRITE_INIT);
-	a->create = !s->c->init_present;
+	a->write_init.create = !s->c->init_present;
 	/* X49: one that arrives after L1 took the key away would name a cluster that nobody has. */
-	a->version = s->c->init_present ? s->c->init_version : 0;
-	a->flag = s->has_lock && s->v->lock == LOCK_HELD;
+	a->write_init.version = s->c->init_present ? s->c->init_version : 0;
+	a->write_init.leader_only = s->has_lock && s->v->lock == LOCK_HELD;
 	plan_add(s, HA_WRITE_CONFIG);
 	plan_add(s, HA_TAKE_LEADER);
 	return plan_await(s, STAGE_BOOT_LEADER, AWAIT_DCS, s->set->retry_timeout_ms, RULE_L4);
@@ -257,8 +257,8 @@ bool stage_boot_leader(struct step *s)
 			.placeholder = s->set->sync_strict };
 	if (!s->v->callbacks_called) {
 		struct ha_action *a = plan_add(s, HA_CALLBACK);
-		a->callback = CB_ON_START;
-		a->role = s->standby ? PG_ROLE_STANDBY_LEADER : PG_ROLE_PRIMARY;
+		a->callback.which = CB_ON_START;
+		a->callback.role = s->standby ? PG_ROLE_STANDBY_LEADER : PG_ROLE_PRIMARY;
 	}
 	return plan_done(s, RULE_L4, "initialized a new cluster");
 }

@@ -66,7 +66,7 @@ static bool check_due(const struct step *s)
 static bool stay_apart(struct step *s, const char *leader)
 {
 	if (s->pg_there && s->v->following[0] != '\0')
-		plan_add(s, HA_FOLLOW_RELOAD)->role = PG_ROLE_REPLICA;
+		plan_add(s, HA_FOLLOW_RELOAD)->follow.role = PG_ROLE_REPLICA;
 	return plan_done(s, RULE_X43,
 		"own timeline has the number of %s's but another history, which pg_rewind cannot "
 		"mend: reinitialize this member (pgregentctl reinit)",
@@ -111,7 +111,8 @@ bool rewind_step(struct step *s)
 	const char *shown = s->standby ? "the remote member" : s->leader;
 	bool fits;
 	if (check_due(s)) {
-		fits = str_copy(plan_task(s, TASK_REWIND_CHECK)->target, LIMIT_NAME, source);
+		fits = str_copy(
+			plan_task(s, TASK_REWIND_CHECK)->task.rewind.source, LIMIT_NAME, source);
 		INVARIANT(fits);
 		/* Once a loop_wait for a member that cannot follow: its end tells what is new. */
 		s->plan->log_level = HA_LOG_DEBUG;
@@ -137,8 +138,9 @@ bool rewind_step(struct step *s)
 			crash_recovery(s, RULE_6_5))
 			return true;
 		struct ha_action *a = plan_task(s, TASK_REWIND);
-		a->flag = s->set->remove_on_rewind_failure || s->set->remove_on_diverged;
-		fits = str_copy(a->target, LIMIT_NAME, source) &&
+		a->task.rewind.remove_on_failure =
+			s->set->remove_on_rewind_failure || s->set->remove_on_diverged;
+		fits = str_copy(a->task.rewind.source, LIMIT_NAME, source) &&
 		       str_copy(s->m->rewind.source, LIMIT_NAME, source);
 		INVARIANT(fits);
 		return plan_done(s, RULE_6_5, "running pg_rewind from %s", shown);
@@ -157,10 +159,9 @@ bool rewind_step(struct step *s)
 				"possible",
 				shown);
 		struct ha_action *a = plan_task(s, TASK_REINIT);
-		a->stop_mode = PG_STOP_IMMEDIATE;
-		a->timeout_ms = s->set->retry_timeout_ms;
-		if (!clone_source(s, false, a->target)) {
-			fits = str_copy(a->target, LIMIT_NAME, source);
+		a->task.timeout_ms = s->set->retry_timeout_ms;
+		if (!clone_source(s, false, a->task.clone.source)) {
+			fits = str_copy(a->task.clone.source, LIMIT_NAME, source);
 			INVARIANT(fits);
 		}
 		return plan_done(s, RULE_6_5, "reinitializing due to diverged timelines");
@@ -173,9 +174,9 @@ static bool start_in_recovery(struct step *s, enum ha_task task, enum pg_role ro
 	const char *target, int64_t timeout_ms)
 {
 	struct ha_action *a = plan_task(s, task);
-	a->role = role;
-	a->timeout_ms = timeout_ms;
-	bool fits = str_copy(a->target, LIMIT_NAME, target);
+	a->task.start.role = role;
+	a->task.timeout_ms = timeout_ms;
+	bool fits = str_copy(a->task.start.target, LIMIT_NAME, target);
 	INVARIANT(fits);
 	s->m->demote.mode = 0;
 	s->m->demote.ended_ms = 0;
@@ -290,8 +291,8 @@ static bool recover(struct step *s, int64_t timeout_ms)
 		s->v->lock == LOCK_HELD) {
 		sync_start_strict(s);
 		struct ha_action *a = plan_task(s, TASK_START_PRIMARY);
-		a->role = PG_ROLE_PRIMARY;
-		a->timeout_ms = timeout_ms;
+		a->task.start.role = PG_ROLE_PRIMARY;
+		a->task.timeout_ms = timeout_ms;
 		s->m->postgres.recovering = true;
 		return plan_done(s, RULE_B2, "starting primary after failure");
 	}
@@ -339,12 +340,12 @@ static bool undo_handover(struct step *s)
 {
 	if (s->c->failover_present) {
 		struct ha_action *a = plan_add(s, HA_CLEAR_FAILOVER);
-		a->version = s->c->failover_version;
+		a->cas.version = s->c->failover_version;
 	}
 	sync_start_strict(s);
 	struct ha_action *a = plan_task(s, TASK_START_PRIMARY);
-	a->role = PG_ROLE_PRIMARY;
-	a->timeout_ms = s->set->primary_start_timeout_ms;
+	a->task.start.role = PG_ROLE_PRIMARY;
+	a->task.timeout_ms = s->set->primary_start_timeout_ms;
 	s->m->postgres.recovering = true;
 	s->m->demote.mode = 0;
 	s->m->demote.ended_ms = 0;

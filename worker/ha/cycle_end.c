@@ -14,7 +14,7 @@ static bool slots_may_run(const struct step *s)
 	for (unsigned i = 0; i < s->plan->count; i++) {
 		const struct ha_action *a = &s->plan->actions[i];
 		if (a->kind == HA_EXIT || a->kind == HA_SHUTDOWN_DONE ||
-			(a->kind == HA_TASK_START && a->task != TASK_PROMOTE))
+			(a->kind == HA_TASK_START && a->task.kind != TASK_PROMOTE))
 			return false;
 	}
 	return true;
@@ -65,8 +65,8 @@ bool finish_cycle(struct step *s)
 			if (!s->primary && s->v->task != TASK_PROMOTE)
 				rewind_trigger(s);
 			struct ha_action *a = plan_add(s, HA_CALLBACK);
-			a->callback = CB_ON_START;
-			a->role = s->v->role;
+			a->callback.which = CB_ON_START;
+			a->callback.role = s->v->role;
 		}
 		copy_slots(s);
 	}

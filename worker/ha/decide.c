@@ -88,8 +88,8 @@ static bool rule_adopt_key(struct step *s)
 	if (s->m->cycle.stage_count >= ADOPT_STAGES_MAX)
 		return plan_done(s, RULE_X2, "leader key of my name could not be taken over");
 	struct ha_action *a = plan_add(s, HA_ACQUIRE);
-	a->flag = true;
-	a->version = s->c->leader_version;
+	a->acquire.adopt = true;
+	a->acquire.version = s->c->leader_version;
 	return plan_await(s, STAGE_ADOPT, AWAIT_DCS, s->set->retry_timeout_ms, RULE_X2);
 }
 
@@ -157,7 +157,7 @@ static bool rule_keys(struct step *s)
 	 * rule_resume's and L4's. */
 	if (!cluster_init_valid(s->c) && strlen(s->v->system_id) >= 10 &&
 		!s->m->bootstrap.running && !bootstrap_unfinished(s))
-		plan_add(s, HA_WRITE_INIT)->create = !s->c->init_present;
+		plan_add(s, HA_WRITE_INIT)->write_init.create = !s->c->init_present;
 	if (cluster_init_valid(s->c) && s->v->files->valid && s->v->files->mark == PG_MARK_ROLES &&
 		s->v->task == TASK_NONE)
 		plan_add(s, HA_CLEAR_MARK);
@@ -185,8 +185,8 @@ static bool rule_recovered(struct step *s)
 		if (s->v->role == PG_ROLE_PRIMARY || s->v->role == PG_ROLE_STANDBY_LEADER) {
 			plan_set_role(s, PG_ROLE_DEMOTED);
 			struct ha_action *a = plan_add(s, HA_CALLBACK);
-			a->callback = CB_ON_ROLE_CHANGE;
-			a->role = PG_ROLE_DEMOTED;
+			a->callback.which = CB_ON_ROLE_CHANGE;
+			a->callback.role = PG_ROLE_DEMOTED;
 		}
 		plan_add(s, HA_RELEASE);
 		s->plan->verdict = VERDICT_DROP;
@@ -286,7 +286,7 @@ static bool rule_system_id(struct step *s)
 			return false;
 		if (s->paused)
 			return pause_sysid_mismatch(s);
-		plan_add(s, HA_EXIT)->code = 1;
+		plan_add(s, HA_EXIT)->exit.code = 1;
 		s->plan->verdict = VERDICT_DROP;
 		s->plan->log_level = HA_LOG_CRITICAL;
 		return plan_done(s, RULE_A14,
@@ -304,14 +304,14 @@ static bool rule_system_id(struct step *s)
 		plan_note(s, HA_LOG_ERROR,
 			"Please first start the agent on the node running as primary");
 		struct ha_action *a = plan_add(s, HA_EXIT);
-		a->code = 1;
-		a->flag = true;
+		a->exit.code = 1;
+		a->exit.leave_postgres = true;
 		s->plan->log_level = HA_LOG_ERROR;
 		return plan_done(s, RULE_A15,
 			"No initialize key in DCS and PostgreSQL is running as replica, aborting "
 			"start");
 	}
-	plan_add(s, HA_WRITE_INIT)->create = !s->c->init_present;
+	plan_add(s, HA_WRITE_INIT)->write_init.create = !s->c->init_present;
 	return false;
 }
 
@@ -323,7 +323,7 @@ static bool rule_not_running(struct step *s)
 	if (s->paused && pause_not_running(s))
 		return true;
 	if (s->v->state == PG_STATE_RUNNING || s->v->state == PG_STATE_STARTING)
-		plan_add(s, HA_SET_STATE)->state = PG_STATE_CRASHED;
+		plan_add(s, HA_SET_STATE)->set_state.state = PG_STATE_CRASHED;
 	return rule_rewind_interrupted(s) || rule_after_demotion(s) || rule_crashed(s);
 }
 

@@ -156,7 +156,7 @@ static bool round_accepted(struct step *s)
 {
 	s->m->failsafe.again_ms = 0;
 	s->m->failsafe.active_until_ms = s->m->failsafe.round_ms + s->m->failsafe.round_ttl_ms;
-	plan_add(s, HA_FAILSAFE_HOLD)->until_ms = s->m->failsafe.active_until_ms;
+	plan_add(s, HA_FAILSAFE_HOLD)->failsafe_hold.until_ms = s->m->failsafe.active_until_ms;
 	return hold_by_failsafe(s);
 }
 
@@ -252,7 +252,7 @@ void failsafe_map_step(struct step *s)
 	struct ha_memory *m = s->m;
 	if (s->set->failsafe_mode) {
 		struct ha_action *a = plan_add(s, HA_WRITE_FAILSAFE);
-		a->flag = asked_to_empty(s);
+		a->write_failsafe.even_if_equal = asked_to_empty(s);
 		map_written(s);
 		return;
 	}
@@ -261,7 +261,7 @@ void failsafe_map_step(struct step *s)
 		return;
 	m->failsafe.emptied_version = s->c->failsafe_version;
 	m->failsafe.emptied_ms = s->v->now_ms;
-	plan_add(s, HA_EMPTY_FAILSAFE)->version = s->c->failsafe_version;
+	plan_add(s, HA_EMPTY_FAILSAFE)->cas.version = s->c->failsafe_version;
 	plan_note(s, HA_LOG_INFO,
 		"failsafe mode is off: emptying /failsafe, which keeps others from the race "
 		"rule=X71");

@@ -158,11 +158,12 @@ bool failover_possible(struct step *s, bool exclude_candidate)
 
 void failover_names(struct step *s, struct ha_action *a)
 {
+	INVARIANT(a->kind == HA_TASK_START && a->task.kind == TASK_DEMOTE);
 	for (unsigned i = 0; i < s->c->member_count; i++) {
 		if (may_take_over(s, &s->c->members[i], false))
 			plan_name(s, a, s->c->members[i].name);
 	}
-	a->quorum = (int)needed_votes(s, false);
+	a->task.demote.quorum = (int)needed_votes(s, false);
 }
 
 /* ---- E-M ---- */
@@ -180,7 +181,7 @@ bool handover_open(const struct step *s)
 static void clear_key(struct step *s)
 {
 	plan_note(s, HA_LOG_INFO, "Cleaning up failover key");
-	plan_add(s, HA_CLEAR_FAILOVER)->version = s->c->failover_version;
+	plan_add(s, HA_CLEAR_FAILOVER)->cas.version = s->c->failover_version;
 }
 
 /* X72: a switchover to somebody by name counts on a leader that stopped cleanly for it. One that
@@ -193,7 +194,7 @@ bool handover_remove(struct step *s)
 		!str_eq(c->failover_leader, s->v->name) ||
 		str_eq(c->failover_candidate, s->v->name))
 		return false;
-	plan_add(s, HA_CLEAR_FAILOVER)->version = c->failover_version;
+	plan_add(s, HA_CLEAR_FAILOVER)->cas.version = c->failover_version;
 	return true;
 }
 
@@ -302,8 +303,8 @@ static bool step_down(struct step *s)
 	struct ha_action *a = plan_demote(s, DEMOTE_GRACEFUL);
 	/* A failover names its target without asking whether it has everything; a switchover
 	 * promises not to lose (S15). */
-	a->flag = s->c->failover_leader[0] == '\0' || s->standby;
-	a->timeout_ms = s->sync != SYNC_OFF ? s->set->primary_stop_timeout_ms : 0;
+	a->task.demote.release_regardless = s->c->failover_leader[0] == '\0' || s->standby;
+	a->task.timeout_ms = s->sync != SYNC_OFF ? s->set->primary_stop_timeout_ms : 0;
 	failover_names(s, a);
 	return plan_done(s, RULE_E_M, "%s: demoting myself", handover_word(s));
 }
@@ -473,7 +474,7 @@ enum may handover_no_leader(struct step *s)
 		plan_note(s, HA_LOG_WARNING,
 			"%s: removing failover key because failover candidate is not running",
 			handover_word(s));
-		plan_add(s, HA_CLEAR_FAILOVER)->version = c->failover_version;
+		plan_add(s, HA_CLEAR_FAILOVER)->cas.version = c->failover_version;
 		return MAY_GO_ON;
 	}
 	/* Only while /sync names somebody. Switched on just before the leader died it names

@@ -41,7 +41,7 @@ bool hung_polled(struct step *s, bool possible)
 	}
 	if (handover_void(s))
 		return true;
-	plan_demote(s, DEMOTE_IMMEDIATE)->stop_mode = PG_STOP_KILL;
+	plan_demote(s, DEMOTE_IMMEDIATE)->task.demote.kill = true;
 	s->plan->log_level = HA_LOG_ERROR;
 	return plan_done(s, RULE_X90,
 		"PostgreSQL hangs: it has not answered for %d seconds and does nothing; it is "

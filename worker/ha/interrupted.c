@@ -83,8 +83,8 @@ static bool bootstrap_again(struct step *s, bool resume)
 	s->m->promote.result = TASK_RESULT_NONE;
 	struct ha_action *a =
 		plan_task(s, s->standby ? TASK_BOOTSTRAP_STANDBY_LEADER : TASK_BOOTSTRAP);
-	a->flag = resume;
-	a->create = !resume && s->v->files->dir_exists && !s->v->files->dir_empty;
+	a->task.bootstrap.resume = resume;
+	a->task.bootstrap.set_aside = !resume && s->v->files->dir_exists && !s->v->files->dir_empty;
 	s->plan->log_level = HA_LOG_WARNING;
 	return plan_done(s, RULE_X40,
 		resume ? "going on with an interrupted bootstrap after initdb"
@@ -149,7 +149,8 @@ bool rule_orphan_job(struct step *s)
 		!str_eq(s->leader, s->v->name)) {
 		s->m->rewind.state = REWIND_NEED;
 		s->m->rewind.source[0] = '\0'; /* whose files it copies is not known */
-		bool fits = str_copy(plan_task(s, TASK_REWIND)->target, LIMIT_NAME, s->leader);
+		bool fits = str_copy(
+			plan_task(s, TASK_REWIND)->task.rewind.source, LIMIT_NAME, s->leader);
 		INVARIANT(fits);
 		return plan_done(s, RULE_X41, "taking over pg_rewind of an earlier worker");
 	}

@@ -138,9 +138,7 @@ bool leave_upstream(struct step *s)
 	bool restart = v->recovery_settings_differ && v->recovery_needs_restart;
 	if (race_timeline_end(s) == 0 || (v->follow_known && v->following[0] == '\0' && !restart))
 		return false;
-	struct ha_action *a =
-		restart ? plan_task(s, TASK_CHANGE_CONNINFO) : plan_add(s, HA_FOLLOW_RELOAD);
-	a->role = PG_ROLE_REPLICA;
+	plan_follow(s, restart)->role = PG_ROLE_REPLICA;
 	return true;
 }
 
@@ -189,10 +187,10 @@ bool promote_now(struct step *s)
 	s->m->rewind.state = REWIND_INITIAL;
 	s->m->promote.result = TASK_RESULT_NONE;
 	struct ha_action *a = plan_task(s, TASK_PROMOTE);
-	a->timeout_ms = s->set->loop_wait_ms;
-	a->lsn = race_timeline_end(s);
-	a->version = cluster_known_timeline(s->c); /* X80 */
-	if (s->c->status_timeline > a->version)
+	a->task.timeout_ms = s->set->loop_wait_ms;
+	a->task.promote.lsn_limit = race_timeline_end(s);
+	a->task.promote.taken_tli = cluster_known_timeline(s->c); /* X80 */
+	if (s->c->status_timeline > a->task.promote.taken_tli)
 		plan_note(s, HA_LOG_WARNING,
 			"/status says that timeline %lld is taken: that is far beyond all others "
 			"and does not count rule=X80",

@@ -44,7 +44,7 @@ bool pause_not_running(struct step *s)
 	if (restart_while_down(s))
 		return true;
 	if (s->v->state != PG_STATE_STOPPED)
-		plan_add(s, HA_SET_STATE)->state = PG_STATE_STOPPED;
+		plan_add(s, HA_SET_STATE)->set_state.state = PG_STATE_STOPPED;
 	if (s->has_lock) {
 		plan_add(s, HA_RELEASE);
 		s->plan->verdict = VERDICT_DROP;

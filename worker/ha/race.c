@@ -495,8 +495,8 @@ static void acquired_failover_key(struct step *s)
 	plan_note(s, HA_LOG_INFO, "%s failover key after acquiring leader lock...",
 		keep ? "Updating" : "Cleaning up");
 	struct ha_action *a = plan_add(s, keep ? HA_REWRITE_FAILOVER : HA_CLEAR_FAILOVER);
-	a->version =
-		s->c->failover_version; /* CAS: a request that came in between is another one */
+	/* CAS: a request that came in between is another one. */
+	a->cas.version = s->c->failover_version;
 }
 
 bool stage_acquire(struct step *s)

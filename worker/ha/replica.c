@@ -73,10 +73,9 @@ static bool follow_demote(struct step *s, enum follow_why why)
  * streamed may have changed. */
 static void change_target(struct step *s, const char *target, enum pg_role role)
 {
-	struct ha_action *a = s->v->recovery_needs_restart ? plan_task(s, TASK_CHANGE_CONNINFO)
-							   : plan_add(s, HA_FOLLOW_RELOAD);
-	a->role = role;
-	bool fits = str_copy(a->target, LIMIT_NAME, target);
+	struct ha_follow *to = plan_follow(s, s->v->recovery_needs_restart);
+	to->role = role;
+	bool fits = str_copy(to->target, LIMIT_NAME, target);
 	INVARIANT(fits);
 	rewind_trigger(s);
 }
@@ -171,8 +170,8 @@ static bool follow_as_standby(struct step *s, enum follow_why why, const char *t
 		if (role == PG_ROLE_STANDBY_LEADER && s->v->role != role) {
 			plan_set_role(s, role);
 			struct ha_action *a = plan_add(s, HA_CALLBACK);
-			a->callback = CB_ON_ROLE_CHANGE;
-			a->role = role;
+			a->callback.which = CB_ON_ROLE_CHANGE;
+			a->callback.role = role;
 		}
 		if (s->m->wal.timeline > 0 && s->m->wal.timeline < s->m->seen.leader_timeline &&
 			s->m->rewind.state != REWIND_CHECK &&

@@ -78,7 +78,7 @@ bool wait_not_sync(struct step *s)
 
 static bool shutdown_done(struct step *s, bool leave)
 {
-	plan_add(s, HA_SHUTDOWN_DONE)->flag = leave;
+	plan_add(s, HA_SHUTDOWN_DONE)->shutdown_done.leave_postgres = leave;
 	s->plan->verdict = leave && s->has_lock ? VERDICT_HOLD : VERDICT_DROP;
 	if (leave)
 		return plan_done(s, RULE_1_15,
@@ -117,8 +117,9 @@ bool rule_shutdown(struct step *s)
 		if (wait_not_sync(s) || removes_switchover(s))
 			return true;
 		struct ha_action *a = plan_demote(s, DEMOTE_SHUTDOWN);
-		a->flag = true; /* nobody can be asked to go on as primary here */
-		a->timeout_ms = s->sync != SYNC_OFF ? s->set->primary_stop_timeout_ms : 0;
+		/* No member can be asked to go on as primary here. */
+		a->task.demote.release_regardless = true;
+		a->task.timeout_ms = s->sync != SYNC_OFF ? s->set->primary_stop_timeout_ms : 0;
 		if (s->has_lock)
 			failover_names(s, a);
 		return plan_done(s, RULE_1_15, "shutting down, stopping PostgreSQL");
@@ -136,7 +137,7 @@ bool rule_shutdown(struct step *s)
 
 static bool refuse(struct step *s, enum ha_task task, enum rule rule, const char *text)
 {
-	plan_add(s, HA_REQUEST_REFUSED)->task = task;
+	plan_add(s, HA_REQUEST_REFUSED)->refused.task = task;
 	s->plan->log_level = HA_LOG_WARNING;
 	return plan_done(s, rule, "%s", text);
 }
@@ -173,11 +174,10 @@ bool stage_reinit(struct step *s)
 		return refuse(s, TASK_REINIT, RULE_O, text);
 	}
 	struct ha_action *a = plan_task(s, TASK_REINIT);
-	a->force = s->v->request.reinit_force;
-	a->flag = s->v->request.reinit_from_leader;
-	a->stop_mode = PG_STOP_IMMEDIATE;
-	a->timeout_ms = s->set->retry_timeout_ms;
-	if (!clone_source(s, s->v->request.reinit_from_leader, a->target)) {
+	a->task.force = s->v->request.reinit_force;
+	a->task.clone.from_leader = s->v->request.reinit_from_leader;
+	a->task.timeout_ms = s->set->retry_timeout_ms;
+	if (!clone_source(s, s->v->request.reinit_from_leader, a->task.clone.source)) {
 		s->plan->count--;
 		return refuse(
 			s, TASK_REINIT, RULE_O, "leader has no address yet, can not reinitialize");
@@ -198,10 +198,10 @@ void refuse_unreached(struct step *s)
 	for (unsigned i = 0; i < s->plan->count; i++)
 		starts = starts || s->plan->actions[i].kind == HA_TASK_START;
 	if (s->v->request.reinit && s->m->request.reinit_seen)
-		plan_add(s, HA_REQUEST_REFUSED)->task = TASK_REINIT;
+		plan_add(s, HA_REQUEST_REFUSED)->refused.task = TASK_REINIT;
 	if (s->v->request.restart && s->m->request.restart_seen && s->v->task == TASK_NONE &&
 		!starts)
-		plan_add(s, HA_REQUEST_REFUSED)->task = TASK_RESTART;
+		plan_add(s, HA_REQUEST_REFUSED)->refused.task = TASK_RESTART;
 }
 
 /* ---- N ---- */
@@ -213,11 +213,11 @@ static bool restart_now(struct step *s, int64_t timeout_ms, enum rule rule, cons
 	if (wait_not_sync(s))
 		return true;
 	struct ha_action *a = plan_task(s, TASK_RESTART);
-	bool fits = str_copy(a->target, sizeof(a->target), upstream);
+	bool fits = str_copy(a->task.start.target, sizeof(a->task.start.target), upstream);
 	INVARIANT(fits);
-	a->role = s->v->role;
-	a->timeout_ms = timeout_ms > 0 ? timeout_ms : s->set->primary_start_timeout_ms;
-	s->m->postgres.start_timeout_ms = a->timeout_ms;
+	a->task.start.role = s->v->role;
+	a->task.timeout_ms = timeout_ms > 0 ? timeout_ms : s->set->primary_start_timeout_ms;
+	s->m->postgres.start_timeout_ms = a->task.timeout_ms;
 	s->m->postgres.recovering = true;
 	return plan_done(s, rule, "restart initiated");
 }

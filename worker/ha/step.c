@@ -177,18 +177,22 @@ bool plan_reread(struct step *s, enum ha_stage stage, enum rule rule)
 struct ha_action *plan_task(struct step *s, enum ha_task task)
 {
 	struct ha_action *a = plan_add(s, HA_TASK_START);
-	a->task = task;
+	a->task.kind = task;
 	return a;
+}
+
+struct ha_follow *plan_follow(struct step *s, bool restart)
+{
+	if (restart)
+		return &plan_task(s, TASK_CHANGE_CONNINFO)->task.start;
+	return &plan_add(s, HA_FOLLOW_RELOAD)->follow;
 }
 
 struct ha_action *plan_demote(struct step *s, enum ha_demote_mode mode)
 {
 	struct ha_action *a = plan_task(s, TASK_DEMOTE);
-	a->demote = mode;
-	a->force = mode != DEMOTE_GRACEFUL && mode != DEMOTE_CLUSTER;
-	a->stop_mode = mode == DEMOTE_IMMEDIATE || mode == DEMOTE_IMMEDIATE_NOLOCK
-			       ? PG_STOP_IMMEDIATE
-			       : PG_STOP_FAST;
+	a->task.demote.mode = mode;
+	a->task.force = mode != DEMOTE_GRACEFUL && mode != DEMOTE_CLUSTER;
 	s->m->demote.mode = mode;
 	s->m->demote.ended_ms = 0;
 	bool fits = str_copy(s->m->demote.candidate, LIMIT_NAME, s->c->failover_candidate);
@@ -212,7 +216,7 @@ void plan_set_role(struct step *s, enum pg_role role)
 {
 	if (s->v->role == role)
 		return;
-	plan_add(s, HA_SET_ROLE)->role = role;
+	plan_add(s, HA_SET_ROLE)->set_role.role = role;
 }
 
 bool stop_is_ordered(const struct step *s)
@@ -227,8 +231,8 @@ void plan_stop_at_once(struct step *s)
 	if (stop_is_ordered(s))
 		return;
 	struct ha_action *a = plan_add(s, HA_STOP_PG);
-	a->stop_mode = PG_STOP_IMMEDIATE;
-	a->timeout_ms = s->set->retry_timeout_ms;
+	a->stop.mode = PG_STOP_IMMEDIATE;
+	a->stop.timeout_ms = s->set->retry_timeout_ms;
 	s->m->postgres.stop_generation = s->v->generation;
 	s->m->postgres.stop_ordered_ms = s->v->now_ms;
 }

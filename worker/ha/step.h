@@ -97,6 +97,8 @@ bool plan_await(
 	struct step *s, enum ha_stage stage, enum ha_await await, int64_t wait_ms, enum rule rule);
 bool plan_reread(struct step *s, enum ha_stage stage, enum rule rule);
 struct ha_action *plan_task(struct step *s, enum ha_task task);
+/* A change of the upstream: a task if it needs a restart, otherwise a reload. */
+struct ha_follow *plan_follow(struct step *s, bool restart);
 /* Task DEMOTE with the verdict that its mode needs. */
 struct ha_action *plan_demote(struct step *s, enum ha_demote_mode mode);
 void plan_wake(struct step *s, int64_t at_ms); /* next_run at the latest then */
@@ -174,7 +176,7 @@ bool handover_void(struct step *s);	  /* X72 */
 bool handover_remove(struct step *s);	  /* X72, not waited for; true = there was one */
 void handover_late(struct step *s);	  /* X72, while a demotion runs */
 const char *handover_word(const struct step *s);
-/* Names that may take over, for the early release of a clean stop; fills .names and .quorum. */
+/* Names that may take over, for the early release of a clean stop; fills names and quorum. */
 void failover_names(struct step *s, struct ha_action *a);
 
 /* leader.c: E, G */

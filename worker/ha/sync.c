@@ -86,8 +86,8 @@ static enum pass write_sync(struct step *s, const struct sync_state *st, const s
 {
 	struct ha_memory *m = s->m;
 	struct ha_action *a = plan_add(s, HA_WRITE_SYNC);
-	a->version = st->version;
-	a->quorum = quorum;
+	a->write_sync.version = st->version;
+	a->write_sync.quorum = quorum;
 	/* st->names may point into the memory's list, so the new one is made aside. */
 	char names[LIMIT_SYNC_NAMES][LIMIT_NAME];
 	unsigned count = 0;
@@ -260,7 +260,7 @@ static enum pass quorum_pass(struct step *s, const struct sync_state *st)
 static void sync_off(struct step *s)
 {
 	if (s->c->sync_leader[0] != '\0') {
-		plan_add(s, HA_DELETE_SYNC)->version = s->c->sync_version;
+		plan_add(s, HA_DELETE_SYNC)->cas.version = s->c->sync_version;
 		plan_note(s, HA_LOG_INFO, "Disabled synchronous replication");
 	}
 	plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){ .managed = false };

@@ -288,7 +288,7 @@ bool starting_polled(struct step *s, enum poll_use use, bool possible)
 	if (possible && s->c->failover_present)
 		return handover_leader_polled(s, true);
 	if (s->c->failover_present)
-		plan_add(s, HA_CLEAR_FAILOVER)->version = s->c->failover_version;
+		plan_add(s, HA_CLEAR_FAILOVER)->cas.version = s->c->failover_version;
 	return still_starting(s);
 }
 
@@ -299,7 +299,7 @@ bool rule_starting(struct step *s)
 		return false;
 	}
 	if (s->paused) {
-		plan_add(s, HA_SET_STATE)->state = PG_STATE_RUNNING;
+		plan_add(s, HA_SET_STATE)->set_state.state = PG_STATE_RUNNING;
 		s->starting = false;
 		return false;
 	}

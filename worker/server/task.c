@@ -44,7 +44,7 @@ struct tasks {
 	bool kept_running; /* the restart was not even tried */
 	char hostaddr[DNS_LIST_LEN];
 	struct co *running;
-	struct ha_action action;
+	struct ha_task_args args;
 	uint32_t key_ticket;	/* the bootstrap waits for the leader key */
 	struct task_order next; /* a forced start waits for the end of the cancelled one */
 	bool next_set;
@@ -288,11 +288,12 @@ static void local_position(struct server *srv, struct seq_rewind_check *s)
 	}
 }
 
-static void start_with_leader(struct server *srv, const struct ha_action *a)
+static void start_with_leader(struct server *srv, const struct ha_task_args *a)
 {
 	struct pg_target leader;
-	const char *name = a->target[0] != '\0' ? a->target : srv->store->c->leader;
-	if (a->task == TASK_REWIND)
+	bool named = a->kind != TASK_COPY_SLOTS && a->rewind.source[0] != '\0';
+	const char *name = named ? a->rewind.source : srv->store->c->leader;
+	if (a->kind == TASK_REWIND)
 		srv->tasks->rewind =
 			(struct seq_rewind){ .ready = false }; /* nothing was tried so far */
 	if (!task_target_of(srv, name, &leader) || leader.kind == TARGET_NONE) {
@@ -301,7 +302,7 @@ static void start_with_leader(struct server *srv, const struct ha_action *a)
 	}
 	if (leader.kind == TARGET_REMOTE)
 		pgctx_one_host(&leader, srv->remote_turn);
-	if (a->task == TASK_REWIND) {
+	if (a->kind == TASK_REWIND) {
 		const struct member *m = cluster_member_peek(srv->store->c, leader.name);
 		srv->tasks->rewind = (struct seq_rewind){ .p = &srv->pg,
 			.leader = leader,
@@ -309,7 +310,7 @@ static void start_with_leader(struct server *srv, const struct ha_action *a)
 			.leader_checkpointed = m != NULL && !m->checkpoint_pending,
 			.remove_failed = srv->g->set.remove_on_rewind_failure ||
 					 srv->g->set.remove_on_diverged };
-	} else if (a->task == TASK_COPY_SLOTS) {
+	} else if (a->kind == TASK_COPY_SLOTS) {
 		srv->tasks->copy = (struct seq_copy_slots){
 			.p = &srv->pg, .leader = leader, .hostaddr = srv->tasks->hostaddr
 		};
@@ -329,11 +330,11 @@ static void start_with_leader(struct server *srv, const struct ha_action *a)
 
 /* ---- start ---- */
 
-static void start_clone(struct server *srv, const struct ha_action *a, bool reinit)
+static void start_clone(struct server *srv, const struct ha_task_args *a, bool reinit)
 {
 	struct pg_target source;
-	bool remote = a->task == TASK_BOOTSTRAP_STANDBY_LEADER;
-	if (!task_target_of(srv, remote ? HA_TARGET_REMOTE : a->target, &source)) {
+	bool remote = a->kind == TASK_BOOTSTRAP_STANDBY_LEADER;
+	if (!task_target_of(srv, remote ? HA_TARGET_REMOTE : a->clone.source, &source)) {
 		fail_now(srv, "the source has no address");
 		return;
 	}
@@ -341,9 +342,9 @@ static void start_clone(struct server *srv, const struct ha_action *a, bool rein
 	srv->tasks->clone = (struct seq_clone){ .p = &srv->pg,
 		.source = source,
 		.follow = source,
-		.from_leader = reinit && a->flag,
+		.from_leader = reinit && a->clone.from_leader,
 		.stop_first = reinit,
-		.mark = a->task == TASK_BOOTSTRAP_STANDBY_LEADER ? PG_MARK_BOOTSTRAP
+		.mark = a->kind == TASK_BOOTSTRAP_STANDBY_LEADER ? PG_MARK_BOOTSTRAP
 								 : PG_MARK_COPYING,
 		.role = remote ? PG_ROLE_STANDBY_LEADER : PG_ROLE_REPLICA };
 	/* Cloned from a replica: stream from whom the rules say, usually the leader. */
@@ -360,13 +361,13 @@ static void start_clone(struct server *srv, const struct ha_action *a, bool rein
 	start(srv, &srv->tasks->clone.co, seq_clone_step);
 }
 
-static void start_follow(struct server *srv, const struct ha_action *a)
+static void start_follow(struct server *srv, const struct ha_task_args *a)
 {
 	srv->tasks->follow = (struct seq_follow){ .p = &srv->pg,
-		.role = a->role == PG_ROLE_STANDBY_LEADER ? a->role : PG_ROLE_REPLICA,
+		.role = a->start.role == PG_ROLE_STANDBY_LEADER ? a->start.role : PG_ROLE_REPLICA,
 		.timeout_ms = a->timeout_ms };
-	if (!task_target_of(srv, a->target, &srv->tasks->follow.target))
-		log_warning("%s has no address: starting without an upstream", a->target);
+	if (!task_target_of(srv, a->start.target, &srv->tasks->follow.target))
+		log_warning("%s has no address: starting without an upstream", a->start.target);
 	start(srv, &srv->tasks->follow.co, seq_follow_step);
 }
 
@@ -394,15 +395,15 @@ static void restart_step(struct co *co)
 		CO_RETURN(co, false, "cancelled");
 	pgctx_set_callback(&srv->pg, CALLBACK_RESTART);
 	bool primary = srv->pg.role == PG_ROLE_PRIMARY || srv->pg.role == PG_ROLE_PROMOTED;
-	const char *upstream = srv->tasks->action.target;
+	const char *upstream = srv->tasks->args.start.target;
 	struct pg_target target;
 	if (primary || upstream[0] == '\0' || !task_target_of(srv, upstream, &target))
 		target = srv->pg.target;
 	srv->tasks->start = (struct seq_start){ .p = &srv->pg,
 		.role = primary ? PG_ROLE_PRIMARY : srv->pg.role,
 		.target = target,
-		.timeout_ms = srv->tasks->action.timeout_ms != 0
-				      ? srv->tasks->action.timeout_ms
+		.timeout_ms = srv->tasks->args.timeout_ms != 0
+				      ? srv->tasks->args.timeout_ms
 				      : srv->g->set.primary_start_timeout_ms,
 		.lease_until_ms = primary ? lease_until(srv) : 0 };
 	co_call(co, &srv->tasks->start.co, seq_start_step);
@@ -414,7 +415,7 @@ static void restart_step(struct co *co)
 	CO_END(co);
 }
 
-static void start_primary(struct server *srv, const struct ha_action *a)
+static void start_primary(struct server *srv, const struct ha_task_args *a)
 {
 	srv->tasks->start = (struct seq_start){ .p = &srv->pg,
 		.role = PG_ROLE_PRIMARY,
@@ -425,10 +426,10 @@ static void start_primary(struct server *srv, const struct ha_action *a)
 
 void task_start(struct server *srv, const struct task_order *o)
 {
-	const struct ha_action *a = &o->action;
+	const struct ha_task_args *a = &o->args;
 	if (srv->task != TASK_NONE) {
 		if (!a->force) {
-			log_error("task %s is refused: %s runs", ha_task_word(a->task),
+			log_error("task %s is refused: %s runs", ha_task_word(a->kind),
 				ha_task_word(srv->task));
 			return;
 		}
@@ -437,21 +438,21 @@ void task_start(struct server *srv, const struct task_order *o)
 		task_cancel(srv);
 		return;
 	}
-	srv->up->task_taken(a->task, srv->arg);
-	srv->task = a->task;
+	srv->up->task_taken(a->kind, srv->arg);
+	srv->task = a->kind;
 	srv->task_since_ms = clock_boot_ms();
 	srv->task_result = TASK_RESULT_NONE;
 	pgctx_set_promote_committed(&srv->pg, false);
-	srv->tasks->action = *a;
+	srv->tasks->args = *a;
 	utf8_copy(srv->stepped_down, sizeof(srv->stepped_down),
-		a->task == TASK_DEMOTE ? o->cause : "");
-	log_line(a->task == TASK_REWIND_CHECK ? LOG_DEBUG : LOG_INFO, "task %s begins rule=%s",
-		ha_task_word(a->task), o->rule);
-	switch (a->task) {
+		a->kind == TASK_DEMOTE ? o->cause : "");
+	log_line(a->kind == TASK_REWIND_CHECK ? LOG_DEBUG : LOG_INFO, "task %s begins rule=%s",
+		ha_task_word(a->kind), o->rule);
+	switch (a->kind) {
 	case TASK_BOOTSTRAP:
 		srv->tasks->bootstrap = (struct seq_bootstrap){ .p = &srv->pg,
-			.resume = a->flag,
-			.set_aside = a->create,
+			.resume = a->bootstrap.resume,
+			.set_aside = a->bootstrap.set_aside,
 			.acquire = acquire_for_bootstrap,
 			.lease_until = lease_until,
 			.arg = srv };
@@ -483,7 +484,7 @@ void task_start(struct server *srv, const struct task_order *o)
 			.lease_until = lease_until,
 			.arg = srv,
 			.wait_ms = srv->g->set.loop_wait_ms,
-			.lsn_limit = a->lsn,
+			.lsn_limit = a->promote.lsn_limit,
 			.taken_tli = timeline_taken(srv),
 			.claim = timeline_claim };
 		start(srv, &srv->tasks->promote.co, seq_promote_step);

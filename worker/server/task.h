@@ -5,7 +5,7 @@
 /* What a plan orders, with what belongs to it in the plan: a task that has to wait for the end of
  * another one begins when the plan is gone. */
 struct task_order {
-	struct ha_action action;
+	struct ha_task_args args;
 	char rule[16];
 	char cause[CAUSE_BYTES]; /* the line of that decision */
 	char names[LIMIT_MEMBERS][LIMIT_NAME];

@@ -303,10 +303,10 @@ void demote_step(struct co *co)
 struct co *demote_prepare(struct server *srv, const struct task_order *o)
 {
 	struct seq_demote *d = srv->demotion;
-	const struct ha_action *a = &o->action;
-	d->mode = a->demote;
-	d->release_regardless = a->flag;
-	d->kill = a->stop_mode == PG_STOP_KILL;
+	const struct ha_task_args *a = &o->args;
+	d->mode = a->demote.mode;
+	d->release_regardless = a->demote.release_regardless;
+	d->kill = a->demote.kill;
 	d->hand.begun = d->hand.ended = false;
 	memcpy(d->names, o->names, sizeof(d->names));
 	d->name_count = o->name_count;

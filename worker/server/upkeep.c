@@ -36,17 +36,17 @@ static void on_follow_reload(struct co *co, void *arg)
 	probe_ask(&srv->probe);
 }
 
-void upkeep_follow(struct server *srv, const struct ha_action *a)
+void upkeep_follow(struct server *srv, const struct ha_follow *to)
 {
 	if (co_busy(&srv->upkeep->follow.co))
 		return;
 	struct pg_target target;
-	if (!task_target_of(srv, a->target, &target)) {
-		log_warning("%s has no address: the upstream stays", a->target);
+	if (!task_target_of(srv, to->target, &target)) {
+		log_warning("%s has no address: the upstream stays", to->target);
 		return;
 	}
 	srv->upkeep->follow = (struct seq_follow){
-		.p = &srv->pg, .role = a->role, .target = target, .reload_only = true
+		.p = &srv->pg, .role = to->role, .target = target, .reload_only = true
 	};
 	co_start(&srv->upkeep->follow.co, &srv->host, seq_follow_step, on_follow_reload, srv);
 }

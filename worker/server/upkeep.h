@@ -9,7 +9,7 @@ void upkeep_reload_new(struct server *srv); /* what was left for the end of a bo
 void upkeep_catch_up(struct server *srv);   /* a reload that had to wait */
 void upkeep_found(struct server *srv); /* a server that no task of ours started, with its role */
 void upkeep_role(struct server *srv);  /* the files are those of another role: written anew */
-void upkeep_follow(struct server *srv, const struct ha_action *a);
+void upkeep_follow(struct server *srv, const struct ha_follow *to);
 void upkeep_set_ssn(struct server *srv, const struct ha_ssn *ssn, const char (*names)[LIMIT_NAME],
 	unsigned count);
 /* The last of these may come into force at any moment: what the server shows is not what counts. */

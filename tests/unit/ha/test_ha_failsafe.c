@@ -46,7 +46,7 @@ static void test_map_is_emptied(void **state)
 	fx_run(f);
 	const struct ha_action *a = fx_find(f, HA_EMPTY_FAILSAFE);
 	assert_non_null(a);
-	assert_int_equal(a->version, MAP_VERSION);
+	assert_int_equal(a->cas.version, MAP_VERSION);
 	assert_null(fx_find(f, HA_WRITE_FAILSAFE));
 	f->v.now_ms += 1000;
 	fx_run(f);
@@ -95,12 +95,12 @@ static void test_never_on_a_map_to_be_emptied(void **state)
 	fx_run(f);
 	const struct ha_action *a = fx_find(f, HA_WRITE_FAILSAFE);
 	assert_non_null(a);
-	assert_true(a->flag);
+	assert_true(a->write_failsafe.even_if_equal);
 	f->c.failsafe_version++;
 	fx_run(f);
 	a = fx_find(f, HA_WRITE_FAILSAFE);
 	assert_non_null(a);
-	assert_false(a->flag);
+	assert_false(a->write_failsafe.even_if_equal);
 	cut_off(f);
 	assert_true(decided(f, "J1"));
 	free(f);

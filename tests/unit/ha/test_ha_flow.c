@@ -28,8 +28,8 @@ static void test_switchover(void **state)
 	fx_run(f);
 	fx_expect(f, "E-M");
 	const struct ha_action *demote = fx_task(f);
-	assert_int_equal(demote->demote, DEMOTE_GRACEFUL);
-	assert_false(demote->flag); /* nobody confirmed: not released */
+	assert_int_equal(demote->task.demote.mode, DEMOTE_GRACEFUL);
+	assert_false(demote->task.demote.release_regardless); /* nobody confirmed: not released */
 	assert_string_equal(f->names[demote - f->actions], "b");
 	f->v.task = TASK_DEMOTE;
 	fx_run(f);
@@ -58,7 +58,7 @@ static void test_switchover(void **state)
 	fx_task_ends(f, TASK_REWIND_CHECK, TASK_RESULT_TRUE);
 	fx_run(f);
 	fx_expect_task(f, TASK_FOLLOW_AFTER_DEMOTION);
-	assert_string_equal(fx_task(f)->target, "b");
+	assert_string_equal(fx_target(fx_task(f)), "b");
 	free(f);
 }
 
@@ -123,7 +123,7 @@ static void test_bootstrap(void **state)
 			       *take = fx_find(f, HA_TAKE_LEADER);
 	assert_true(init != NULL && take != NULL && init < take);
 	assert_true(fx_find(f, HA_SET_SSN)->ssn.placeholder);
-	assert_int_equal(fx_find(f, HA_CALLBACK)->callback, CB_ON_START);
+	assert_int_equal(fx_find(f, HA_CALLBACK)->callback.which, CB_ON_START);
 	assert_false(f->m.bootstrap.running);
 	free(f);
 }
@@ -141,7 +141,7 @@ static void test_bootstrap_fails(void **state)
 	fx_expect(f, "L1");
 	assert_non_null(fx_find(f, HA_CANCEL_INIT));
 	assert_non_null(fx_find(f, HA_RENAME_FAILED));
-	assert_int_equal(fx_find(f, HA_EXIT)->code, 1);
+	assert_int_equal(fx_find(f, HA_EXIT)->exit.code, 1);
 	free(f);
 }
 
@@ -228,7 +228,7 @@ static void test_store_away(void **state)
 	assert_true(f->plan.next_run_ms == f->v.gentle_at_ms);
 	f->v.now_ms = f->v.gentle_at_ms;
 	fx_run(f);
-	assert_int_equal(fx_task(f)->demote, DEMOTE_OFFLINE);
+	assert_int_equal(fx_task(f)->task.demote.mode, DEMOTE_OFFLINE);
 	assert_int_equal(f->plan.verdict, VERDICT_DROP);
 	f->v.task = TASK_DEMOTE;
 	fx_run(f);
@@ -237,7 +237,7 @@ static void test_store_away(void **state)
 	fx_pg(f, 'd');
 	fx_run(f);
 	fx_expect_task(f, TASK_FOLLOW_AFTER_DEMOTION);
-	assert_string_equal(fx_task(f)->target, "");
+	assert_string_equal(fx_target(fx_task(f)), "");
 	fx_task_ends(f, TASK_FOLLOW_AFTER_DEMOTION, TASK_RESULT_TRUE);
 	fx_pg(f, 'R');
 	f->v.store = STORE_OK;
@@ -264,7 +264,7 @@ static void test_failsafe_rounds(void **state)
 	fx_run(f);
 	fx_expect(f, "J1");
 	const struct ha_action *hold = fx_find(f, HA_FAILSAFE_HOLD);
-	assert_true(hold->until_ms == f->v.now_ms + f->set.ttl_ms);
+	assert_true(hold->failsafe_hold.until_ms == f->v.now_ms + f->set.ttl_ms);
 	/* ha J1: the round's answers move the slots of cascading standbys. */
 	assert_non_null(fx_find(f, HA_SYNC_SLOTS));
 	f->v.now_ms += 5000;
@@ -277,7 +277,7 @@ static void test_failsafe_rounds(void **state)
 	fx_run(f);
 	assert_non_null(fx_find(f, HA_FAILSAFE_ROUND));
 	fx_expect(f, "J2");
-	assert_int_equal(fx_task(f)->demote, DEMOTE_OFFLINE);
+	assert_int_equal(fx_task(f)->task.demote.mode, DEMOTE_OFFLINE);
 	free(f);
 }
 
@@ -493,7 +493,7 @@ static void test_slots_and_callback(void **state)
 	fx_run(f);
 	fx_expect(f, "A18");
 	fx_expect_task(f, TASK_COPY_SLOTS);
-	assert_int_equal(fx_find(f, HA_CALLBACK)->callback, CB_ON_START);
+	assert_int_equal(fx_find(f, HA_CALLBACK)->callback.which, CB_ON_START);
 	f->v.task = TASK_COPY_SLOTS;
 	fx_run(f);
 	fx_expect(f, "H5");
@@ -540,7 +540,7 @@ static void test_restart_after_rewind(void **state)
 		f->m.rewind.state = rows[i].state;
 		fx_run(f);
 		fx_expect_task(f, TASK_RESTART);
-		assert_string_equal(fx_task(f)->target, rows[i].target);
+		assert_string_equal(fx_target(fx_task(f)), rows[i].target);
 		free(f);
 	}
 }

@@ -164,8 +164,8 @@ static void test_rows(void **state)
 		bool killed = false, fenced = false;
 		for (unsigned k = 0; k < f->action_count; k++) {
 			const struct ha_action *a = &f->actions[k];
-			killed |= a->kind == HA_TASK_START && a->task == TASK_DEMOTE &&
-				  a->demote == DEMOTE_IMMEDIATE && a->stop_mode == PG_STOP_KILL;
+			killed |= a->kind == HA_TASK_START && a->task.kind == TASK_DEMOTE &&
+				  a->task.demote.mode == DEMOTE_IMMEDIATE && a->task.demote.kill;
 			fenced |= a->kind == HA_FENCE;
 			/* S2: the task releases the key, after the proof. */
 			assert_int_not_equal(a->kind, HA_RELEASE);

@@ -77,7 +77,7 @@ static void expect_write(struct fx *f, const char *voters, int quorum)
 	for (unsigned i = 0; i < f->action_count; i++)
 		write = f->actions[i].kind == HA_WRITE_SYNC ? &f->actions[i] : write;
 	assert_string_equal(f->names[write - f->actions], voters);
-	assert_int_equal(write->quorum, quorum);
+	assert_int_equal(write->write_sync.quorum, quorum);
 	free(f);
 }
 
@@ -228,8 +228,9 @@ static void test_dead_end(void **state)
 			assert_int_equal(f->plan.verdict, VERDICT_DROP);
 		} else {
 			assert_non_null(task);
-			assert_int_equal(task->task, TASK_PROMOTE);
-			assert_int_equal(task->lsn, 1000); /* not from past there */
+			assert_int_equal(task->task.kind, TASK_PROMOTE);
+			assert_int_equal(
+				task->task.promote.lsn_limit, 1000); /* not from past there */
 		}
 		free(f);
 	}
@@ -527,16 +528,16 @@ static void test_follows_nobody_first(void **state)
 	fx_run(f);
 	assert_string_equal(f->plan.rule, "X56");
 	assert_non_null(fx_find(f, HA_FOLLOW_RELOAD));
-	assert_string_equal(fx_find(f, HA_FOLLOW_RELOAD)->target, "");
+	assert_string_equal(fx_find(f, HA_FOLLOW_RELOAD)->follow.target, "");
 	assert_null(fx_task(f));
 	f->v.following[0] = '\0';
 	f->v.recovery_settings_differ = f->v.recovery_needs_restart = true; /* before 13 */
 	fx_run(f);
-	assert_int_equal(fx_task(f)->task, TASK_CHANGE_CONNINFO);
+	assert_int_equal(fx_task(f)->task.kind, TASK_CHANGE_CONNINFO);
 	f->v.recovery_settings_differ = f->v.recovery_needs_restart = false;
 	fx_run(f);
-	assert_int_equal(fx_task(f)->task, TASK_PROMOTE);
-	assert_int_equal(fx_task(f)->lsn, 2000);
+	assert_int_equal(fx_task(f)->task.kind, TASK_PROMOTE);
+	assert_int_equal(fx_task(f)->task.promote.lsn_limit, 2000);
 	free(f);
 }
 
@@ -595,7 +596,7 @@ static void test_jobs_on_the_directory_go_on(void **state)
 		f->v.task = tasks[i];
 		fx_run(f);
 		const struct ha_action *t = fx_task(f);
-		bool demoted = t != NULL && t->task == TASK_DEMOTE;
+		bool demoted = t != NULL && t->task.kind == TASK_DEMOTE;
 		assert_true(demoted == (tasks[i] == TASK_RESTART));
 		free(f);
 	}

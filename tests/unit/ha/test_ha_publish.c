@@ -23,9 +23,9 @@ static void test_write_names_the_revision(void **state)
 	fx_expect(f, "L4");
 	const struct ha_action *init = fx_find(f, HA_WRITE_INIT);
 	assert_non_null(init);
-	assert_false(init->create);
-	assert_true(init->flag);
-	assert_int_equal(init->version, 77);
+	assert_false(init->write_init.create);
+	assert_true(init->write_init.leader_only);
+	assert_int_equal(init->write_init.version, 77);
 	free(f);
 }
 

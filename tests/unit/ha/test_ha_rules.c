@@ -1729,8 +1729,9 @@ static int check_row(const struct row *row)
 		if (row->action < 0)
 			bad |= decides(a->kind);
 		else if ((int)a->kind == row->action &&
-			 (a->kind != HA_TASK_START || row->detail == (int)a->task ||
-				 (a->task == TASK_DEMOTE && row->detail == 100 + (int)a->demote)))
+			 (a->kind != HA_TASK_START || row->detail == (int)a->task.kind ||
+				 (a->task.kind == TASK_DEMOTE &&
+					 row->detail == 100 + (int)a->task.demote.mode)))
 			hit = a;
 	}
 	if (row->action >= 0 && hit == NULL)
@@ -1738,10 +1739,13 @@ static int check_row(const struct row *row)
 	if (bad) {
 		print_error("row \"%s\": rule %s verdict %d reason \"%s\"\n%s", row->name,
 			f->plan.rule, f->plan.verdict, f->plan.reason, f->notes);
-		for (unsigned i = 0; i < f->action_count; i++)
+		for (unsigned i = 0; i < f->action_count; i++) {
+			const struct ha_action *a = &f->actions[i];
+			enum ha_task task = a->kind == HA_TASK_START ? a->task.kind : TASK_NONE;
 			print_error("   action %d task %d demote %d target \"%s\" names %s\n",
-				f->actions[i].kind, f->actions[i].task, f->actions[i].demote,
-				f->actions[i].target, f->names[i]);
+				a->kind, task, task == TASK_DEMOTE ? (int)a->task.demote.mode : 0,
+				fx_target(a), f->names[i]);
+		}
 	}
 	free(f);
 	return bad != 0;

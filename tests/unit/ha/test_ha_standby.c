@@ -327,7 +327,7 @@ static void test_start_is_redirected(void **state)
 		assert_non_null(a);
 		if (restart)
 			fx_expect_task(f, TASK_CHANGE_CONNINFO);
-		assert_string_equal(a->target, HA_TARGET_REMOTE);
+		assert_string_equal(fx_target(a), HA_TARGET_REMOTE);
 		assert_null(fx_find(f, HA_ACQUIRE));
 		free(f);
 	}
@@ -357,7 +357,7 @@ static void test_start_keeps_its_upstream(void **state)
 		if ((a == NULL) != (kind == 0))
 			fail_msg("row %u: %s %s", kind, f->plan.rule, f->plan.reason);
 		if (a != NULL)
-			assert_string_equal(a->target, "");
+			assert_string_equal(a->follow.target, "");
 		free(f);
 	}
 }
@@ -379,8 +379,8 @@ static void test_standby_leader_starts(void **state)
 	fx_task_ends(f, TASK_FOLLOW_AFTER_DEMOTION, TASK_RESULT_CANCELLED);
 	fx_run(f);
 	fx_expect(f, "I5");
-	assert_string_equal(fx_find(f, HA_FOLLOW_RELOAD)->target, HA_TARGET_REMOTE);
-	assert_int_equal(fx_find(f, HA_FOLLOW_RELOAD)->role, PG_ROLE_STANDBY_LEADER);
+	assert_string_equal(fx_find(f, HA_FOLLOW_RELOAD)->follow.target, HA_TARGET_REMOTE);
+	assert_int_equal(fx_find(f, HA_FOLLOW_RELOAD)->follow.role, PG_ROLE_STANDBY_LEADER);
 	FX_SET(f->v.following, HA_TARGET_REMOTE);
 	fx_run(f);
 	fx_expect(f, "I5");
@@ -407,8 +407,8 @@ static void test_standby_leader_starts(void **state)
 	f->m.rewind.state = REWIND_SUCCESS;
 	fx_run(f);
 	fx_expect_task(f, TASK_FOLLOW_AFTER_DEMOTION);
-	assert_string_equal(fx_task(f)->target, HA_TARGET_REMOTE);
-	assert_int_equal(fx_task(f)->role, PG_ROLE_STANDBY_LEADER);
+	assert_string_equal(fx_target(fx_task(f)), HA_TARGET_REMOTE);
+	assert_int_equal(fx_task(f)->task.start.role, PG_ROLE_STANDBY_LEADER);
 	free(f);
 }
 

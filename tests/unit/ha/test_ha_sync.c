@@ -386,7 +386,7 @@ static void test_off(void **state)
 	fx_run(f);
 	const struct ha_action *del = fx_find(f, HA_DELETE_SYNC), *set = fx_find(f, HA_SET_SSN);
 	assert_true(del != NULL && set != NULL && del < set);
-	assert_int_equal(del->version, 4);
+	assert_int_equal(del->cas.version, 4);
 	assert_false(set->ssn.managed);
 	free(f);
 }
@@ -490,12 +490,12 @@ static void expect_before_promotion(
 	const struct ha_action *task = fx_task(f), *write = fx_find(f, HA_WRITE_SYNC),
 			       *set = fx_find(f, HA_SET_SSN);
 	assert_true(task != NULL && write != NULL && set != NULL);
-	assert_int_equal(task->task, TASK_PROMOTE);
+	assert_int_equal(task->task.kind, TASK_PROMOTE);
 	assert_true(set < task && write < task);
 	assert_int_equal(set->ssn.n, n);
 	assert_string_equal(f->names[set - f->actions], ssn_names);
 	assert_string_equal(f->names[write - f->actions], voters);
-	assert_int_equal(write->quorum, quorum);
+	assert_int_equal(write->write_sync.quorum, quorum);
 	free(f);
 }
 

@@ -282,14 +282,14 @@ static inline struct ha_result fx_answer(struct fx *f)
 		const struct ha_action *a = &f->plan.actions[f->plan.count - 1];
 		r.outcome = f->write_sync;
 		if (r.outcome == HA_OUT_OK &&
-			a->version != (f->c.sync_key_exists ? f->c.sync_version : -1))
+			a->write_sync.version != (f->c.sync_key_exists ? f->c.sync_version : -1))
 			r.outcome = HA_OUT_CONFLICT;
 		if (r.outcome != HA_OUT_OK)
 			break;
 		f->c.sync_key_exists = true;
 		r.version = ++f->c.sync_version;
 		FX_SET(f->c.sync_leader, f->v.name);
-		f->c.sync_quorum = a->quorum;
+		f->c.sync_quorum = a->write_sync.quorum;
 		f->c.sync_voter_count = a->name_count;
 		for (unsigned i = 0; i < a->name_count; i++)
 			FX_SET(f->voters[i], f->plan.names[a->name_first + i]);
@@ -342,6 +342,25 @@ static inline const struct ha_action *fx_task(const struct fx *f)
 	return fx_find(f, HA_TASK_START);
 }
 
+/* The member that an action follows, clones or rewinds from; "" if the action has none. */
+static inline const char *fx_target(const struct ha_action *a)
+{
+	if (a->kind != HA_TASK_START)
+		return a->kind == HA_FOLLOW_RELOAD ? a->follow.target : "";
+	switch (a->task.kind) {
+	case TASK_CLONE:
+	case TASK_REINIT: return a->task.clone.source;
+	case TASK_REWIND:
+	case TASK_REWIND_CHECK: return a->task.rewind.source;
+	case TASK_START_PRIMARY:
+	case TASK_RESTART:
+	case TASK_RESTART_AFTER_FAILURE:
+	case TASK_CHANGE_CONNINFO:
+	case TASK_FOLLOW_AFTER_DEMOTION: return a->task.start.target;
+	default: return "";
+	}
+}
+
 static inline void fx_expect(const struct fx *f, const char *rule)
 {
 	if (strcmp(f->plan.rule, rule) != 0)
@@ -352,7 +371,7 @@ static inline void fx_expect_task(const struct fx *f, enum ha_task task)
 {
 	const struct ha_action *a = fx_task(f);
 	assert_non_null(a);
-	assert_int_equal(a->task, task);
+	assert_int_equal(a->task.kind, task);
 }
 
 static inline void fx_task_ends(struct fx *f, enum ha_task task, enum ha_task_result result)

@@ -185,7 +185,7 @@ static void test_status_far_beyond(void **state)
 	f->c.status_timeline = 4000000;
 	fx_run(f);
 	fx_expect_task(f, TASK_PROMOTE);
-	assert_int_equal(fx_task(f)->version, 1);
+	assert_int_equal(fx_task(f)->task.promote.taken_tli, 1);
 	assert_non_null(strstr(f->notes, "timeline 4000000 is taken"));
 	free(f);
 }
@@ -246,7 +246,8 @@ static void test_wait(void **state)
 	f->v.now_ms += 1;
 	fx_run(f);
 	fx_expect_task(f, TASK_PROMOTE);
-	assert_int_equal(fx_task(f)->version, 2); /* the number that is passed over */
+	assert_int_equal(
+		fx_task(f)->task.promote.taken_tli, 2); /* the number that is passed over */
 	assert_non_null(
 		strstr(f->notes, "leading without timeline 2 from 0/3E8 on, which b wrote"));
 	assert_non_null(strstr(f->m.timeline.reason, "given up: timeline 2 from 0/3E8 on, of b"));
@@ -267,7 +268,7 @@ static void test_wait_without_upstream(void **state)
 	fx_expect(f, "X81");
 	const struct ha_action *a = fx_find(f, HA_FOLLOW_RELOAD);
 	assert_non_null(a);
-	assert_string_equal(a->target, "");
+	assert_string_equal(a->follow.target, "");
 	f->members[2].timeline = 2; /* c was with b, and may not lead: the rest comes from there */
 	fx_run(f);
 	fx_expect(f, "X81");
@@ -389,7 +390,7 @@ static void test_twin(void **state)
 	fx_run(f);
 	fx_expect(f, "X43");
 	const struct ha_action *a = fx_find(f, HA_FOLLOW_RELOAD);
-	assert_true(a != NULL && a->target[0] == '\0');
+	assert_true(a != NULL && a->follow.target[0] == '\0');
 	assert_non_null(strstr(f->notes, "two timelines of one number"));
 	assert_non_null(ha_nofailover_reason(&f->v, &f->m));
 	fx_leader(f, "");
@@ -456,8 +457,8 @@ static void test_twin_stays(void **state)
 			fx_run(f);
 			const struct ha_action *task = fx_task(f),
 					       *a = fx_find(f, HA_FOLLOW_RELOAD);
-			if (!f->m.rewind.twin || (a != NULL && a->target[0] != '\0') ||
-				(task != NULL && task->task != TASK_REWIND_CHECK) ||
+			if (!f->m.rewind.twin || (a != NULL && a->follow.target[0] != '\0') ||
+				(task != NULL && task->task.kind != TASK_REWIND_CHECK) ||
 				fx_find(f, HA_ACQUIRE) != NULL)
 				fail_msg("%s: %s\n%s", rows[i].what, f->plan.reason, f->notes);
 			if (task != NULL)
@@ -471,7 +472,7 @@ static void test_twin_stays(void **state)
 	fx_task_ends(f, TASK_REWIND_CHECK, TASK_RESULT_TRUE);
 	fx_run(f);
 	assert_false(f->m.rewind.twin);
-	assert_string_equal(fx_find(f, HA_FOLLOW_RELOAD)->target, "b");
+	assert_string_equal(fx_find(f, HA_FOLLOW_RELOAD)->follow.target, "b");
 	free(f);
 }
 
