@@ -29,7 +29,7 @@ def test_a_replica_beyond_the_maximum_lag_is_promoted_only_by_hand(make):
     assert c.leader() is None and not n1.is_primary()
     n1.status("/failover", "POST", {"candidate": "n1"}, 30)
     assert c.wait_leader(30) is n1
-    wait_until(lambda: c.store.get("failover") is None, 20, "the failover request is removed")
+    wait_until(lambda: not c.store.json("failover"), 20, "the failover request is removed")
 
 
 def test_the_preferred_member_leads_after_the_next_election(make):

@@ -65,7 +65,8 @@ def test_upgrade_in_place(cluster):
         for m in c.others(leader) + [leader]:
             release = hold_a_callback(m)
             m.new_programs()
-            r = upgrade_while(m, release, "upgrade: jobs run")
+            # The first release refuses while a job runs, and pgregentctl asks again. Later releases wait for the job.
+            r = upgrade_while(m, release, "upgrade: jobs run" if c.commit == "ef0ced8" else "job ended name=upgrade check")
             assert r.returncode == 0 and b"Success" in r.stdout, r.stdout
             assert os.readlink("/proc/%d/exe" % m.helper("worker")) == os.path.realpath(m.bin + "/pgregent-worker")
             w.wait_ack(leader)
