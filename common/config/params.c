@@ -465,12 +465,3 @@ void params_pretty(const char *value, const char *vartype, const char *unit, str
 		return;
 	}
 }
-
-int64_t params_auto_wal_buffers(int64_t shared_buffers, int64_t segment_bytes, int64_t block_bytes)
-{
-	int64_t blocks = shared_buffers / 32;
-	if (blocks < 8)
-		blocks = 8;
-	int64_t segment = block_bytes > 0 ? segment_bytes / block_bytes : 2048;
-	return blocks < segment ? blocks : segment;
-}

@@ -62,9 +62,6 @@ void params_hint(const char *name, int32_t version, struct buf *out);
 bool params_equal(const char *vartype, const char *unit, const char *setting, const char *wanted);
 /* For people: 16384 of 8kB -> "128MB". As given when there is no unit that divides evenly. */
 void params_pretty(const char *value, const char *vartype, const char *unit, struct buf *out);
-/* wal_buffers of -1 or unset is shared_buffers / 32 blocks, at least 8, at most one segment. Both
- * in blocks. */
-int64_t params_auto_wal_buffers(int64_t shared_buffers, int64_t segment_bytes, int64_t block_bytes);
 
 /* ---- helpers over sets ---- */
 

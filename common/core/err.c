@@ -35,10 +35,3 @@ enum err_code err_wrap(struct err *err, const char *fmt, ...)
 	memcpy(err->text, text, sizeof(text));
 	return err->code;
 }
-
-const char *err_code_name(enum err_code code)
-{
-	static const char *const names[] = { "ok", "sys", "nomem", "limit", "parse", "proto",
-		"timeout", "state", "notfound", "denied", "conflict", "inval", "again", "closed" };
-	return (unsigned)code < ARRAY_LEN(names) ? names[code] : "?";
-}

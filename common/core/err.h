@@ -40,5 +40,3 @@ enum err_code err_set(struct err *err, enum err_code code, int sys_errno, const 
 	PRINTF(4, 5);
 /* Put "<text>: " before the present text; returns the code that is already there. */
 enum err_code err_wrap(struct err *err, const char *fmt, ...) PRINTF(2, 3);
-/* A constant word for a code, "sys", "limit", ... */
-const char *err_code_name(enum err_code code);

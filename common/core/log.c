@@ -85,11 +85,6 @@ void log_set_level(enum log_level level)
 	sink.level = level;
 }
 
-enum log_level log_get_level(void)
-{
-	return sink.level;
-}
-
 uint64_t log_lost(void)
 {
 	return sink.lost;

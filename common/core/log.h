@@ -33,7 +33,6 @@ int log_stderr(void);
  */
 bool log_take(int fd);
 void log_set_level(enum log_level level);
-enum log_level log_get_level(void);
 /* Lines lost since the start. */
 uint64_t log_lost(void);
 /* One event. file, func: NULL when not known. */

@@ -147,5 +147,4 @@ bool cluster_init_valid(const struct cluster *c); /* at least 10 digits */
 bool cluster_sync_matches(const struct cluster *c, const char *name);
 bool cluster_sync_is_voter(const struct cluster *c, const char *name);
 struct cluster *cluster_new(void); /* empty; NULL without memory */
-struct cluster *cluster_clone(const struct cluster *c);
 void cluster_free(struct cluster *c);

@@ -57,7 +57,6 @@ enum pg_control_fault {
 	PG_CONTROL_VERSION_UNKNOWN,
 	PG_CONTROL_CRC,
 };
-const char *pg_control_fault_word(enum pg_control_fault fault);
 
 struct pg_control {
 	bool valid;		     /* read and its CRC is right */

@@ -33,18 +33,6 @@ static void release(struct host_request *r)
 	r->fn = NULL;
 }
 
-void host_done(struct host *h)
-{
-	for (unsigned i = 0; i < HOST_REQUESTS_MAX; i++) {
-		if (h->requests[i].id != 0)
-			release(&h->requests[i]);
-	}
-	if (h->files_fd >= 0) {
-		loop_fd_remove(h->loop, h->files_fd);
-		close(h->files_fd);
-	}
-}
-
 static struct host_request *find(struct host *h, uint64_t id)
 {
 	for (unsigned i = 0; id != 0 && i < HOST_REQUESTS_MAX; i++) {

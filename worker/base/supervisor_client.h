@@ -83,7 +83,6 @@ struct host {
 };
 
 void host_init(struct host *h, struct loop *loop);
-void host_done(struct host *h);
 /* The supervisor has said who we are. */
 void host_hello(struct host *h, const struct msg_welcome *m, int sup_fd);
 /* New or lost connections; requests under way on a lost one are answered FAILED. */

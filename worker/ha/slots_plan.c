@@ -306,11 +306,3 @@ bool slots_force_feedback(const struct slots_in *in)
 	}
 	return false;
 }
-
-bool slots_wanted_at_all(const struct slots_in *in)
-{
-	if (!slots_supported(in) || !can_advance(in))
-		return false;
-	return in->set->member_slots_ttl_ms > 0 ||
-	       (in->set->permanent_count > 0 && (in->leads || !in->set->tags.nofailover));
-}

@@ -55,4 +55,3 @@ bool slots_name_on_primary(
 	const struct slots_in *in, const char *node, char out[static LIMIT_SLOT_NAME]);
 /* 7.6. */
 bool slots_force_feedback(const struct slots_in *in);
-bool slots_wanted_at_all(const struct slots_in *in); /* slots are to be queried with the facts */

@@ -25,17 +25,6 @@ void pgctx_init(struct pgctx *p, struct host *h, struct loop *loop)
 	pgc_init(&p->remote, loop, "leader");
 }
 
-void pgctx_done(struct pgctx *p)
-{
-	pgc_done(&p->sql);
-	pgc_done(&p->remote);
-	json_decref(p->pending_restart);
-	json_decref(p->recovery);
-	json_decref(p->custom_recovery);
-	json_decref(p->refused);
-	free(p->pass);
-}
-
 static void changed(struct pgctx *p)
 {
 	if (p->on_change != NULL)

@@ -120,8 +120,9 @@ struct pgctx {
 		uint64_t job;
 		int64_t since_ms;
 	} progress;
-	char sockets_told[sizeof(((struct co *)0)->note)]; /* worker/postgres/operations/socket_locks.c:
-							      its last warning */
+	char sockets_told[sizeof(
+		((struct co *)0)->note)]; /* worker/postgres/operations/socket_locks.c:
+					     its last warning */
 	bool promote_committed;
 	char last_error[480];
 	/* What was told last, so that the same is not told again:
@@ -132,7 +133,6 @@ struct pgctx {
 };
 
 void pgctx_init(struct pgctx *p, struct host *h, struct loop *loop);
-void pgctx_done(struct pgctx *p);
 void pgctx_set_role(struct pgctx *p, enum pg_role role);
 void pgctx_set_state(struct pgctx *p, enum pg_state state);
 void pgctx_set_major(struct pgctx *p, int32_t major);

@@ -348,9 +348,7 @@ static void test_garbage(void **state)
 		};
 		struct cluster *c = decode_cluster(kvs, 2, 1, 1);
 		assert_non_null(cluster_member_peek(c, "ok"));
-		struct cluster *copy = cluster_clone(c);
 		cluster_free(c);
-		cluster_free(copy);
 	}
 	for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
 		static const char fills[] = "[{\"1x";

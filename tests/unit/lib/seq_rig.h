@@ -188,13 +188,41 @@ static inline int set_up(void **state)
 	return 0;
 }
 
+/* The worker keeps its pgctx and host until it exits, so only tests free them. */
+static inline void rig_free_pgctx(struct pgctx *p)
+{
+	pgc_done(&p->sql);
+	pgc_done(&p->remote);
+	json_decref(p->pending_restart);
+	json_decref(p->recovery);
+	json_decref(p->custom_recovery);
+	json_decref(p->refused);
+	free(p->pass);
+}
+
+static inline void rig_free_host(struct host *h)
+{
+	for (unsigned i = 0; i < HOST_REQUESTS_MAX; i++) {
+		struct host_request *request = &h->requests[i];
+		if (request->id == 0)
+			continue;
+		loop_timer_stop(h->loop, &request->timer);
+		buf_done(&request->data);
+		buf_done(&request->out2);
+	}
+	if (h->files_fd >= 0) {
+		loop_fd_remove(h->loop, h->files_fd);
+		close(h->files_fd);
+	}
+}
+
 static inline int tear_down(void **state)
 {
 	(void)state;
 	loop_fd_remove(&r.loop, r.host.sup_fd);
 	close(r.host.sup_fd);
-	pgctx_done(&r.pg);
-	host_done(&r.host);
+	rig_free_pgctx(&r.pg);
+	rig_free_host(&r.host);
 	loop_fd_remove(&r.loop, r.sup);
 	loop_fd_remove(&r.loop, r.files);
 	close(r.sup);

@@ -173,11 +173,10 @@ static void test_scripts(void **state)
 	assert_true(argv_custom_bootstrap(&a, boot, "demo", "/data", &notes));
 	assert_words(&a, "c|--scope=demo|--datadir=/data|--time=now");
 	a = (struct argv)ARGV_INIT;
-	assert_true(argv_script(&a, "sudo /vip.sh", "on_role_change\0primary\0demo", 27, &notes));
-	assert_words(&a, "sudo|/vip.sh|on_role_change|primary|demo");
-	a = (struct argv)ARGV_INIT;
-	assert_false(argv_script(&a, " ", NULL, 0, &notes));
-	assert_false(argv_script(&a, "'x", NULL, 0, &notes));
+	json_auto_t *blank = js("{\"command\": \" \"}");
+	assert_false(argv_custom_bootstrap(&a, blank, "demo", "/data", &notes));
+	json_auto_t *open_quote = js("{\"command\": \"'x\"}");
+	assert_false(argv_custom_bootstrap(&a, open_quote, "demo", "/data", &notes));
 	argv_done(&a);
 	AUTO(buf) out = BUF_INIT(4096);
 	argv_archive_command(

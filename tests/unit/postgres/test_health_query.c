@@ -198,7 +198,7 @@ static void test_question(void **state)
 		ask();
 		assert_string_equal(t.senders, "[{}]");
 	}
-	status_done(&t.query);
+	pgc_done(&t.query.conn);
 	loop_done(&t.loop);
 	assert_int_equal(waitpid(pid, &status, 0), pid);
 	assert_int_equal(status, 0);

@@ -312,9 +312,6 @@ static void test_compare(void **state)
 		params_pretty(rows[i].value, rows[i].type, rows[i].unit, &out);
 		assert_string_equal(buf_str(&out), rows[i].text);
 	}
-	assert_int_equal(params_auto_wal_buffers(16384, 16777216, 8192), 512);
-	assert_int_equal(params_auto_wal_buffers(16, 16777216, 8192), 8);
-	assert_int_equal(params_auto_wal_buffers(1 << 20, 16777216, 8192), 2048);
 }
 
 static void test_text(void **state)

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "common/core/str.h"
 #include "worker/postgres/operations/controldata.h"
 #include "worker/postgres/operations/waldump.h"
 
@@ -30,18 +31,18 @@ static void test_records(void **state)
 	assert_string_equal(r.rmgr, "XLOG");
 	assert_int_equal(r.lsn, 0x182e220);
 	assert_int_equal(r.prev, 0x182e1e8);
-	assert_true(waldump_is_shutdown_checkpoint(&r, 0x182e220));
-	assert_false(waldump_is_shutdown_checkpoint(&r, 0x182e228));
-	assert_false(waldump_is_switch(&r, 0x182e220));
+	assert_true(str_starts(r.desc, "CHECKPOINT_SHUTDOWN redo "));
+	assert_true(str_ends(r.desc, "; shutdown"));
 	assert_true(waldump_record(SWITCH_15, &r));
-	assert_true(waldump_is_switch(&r, 0x182e1e8));
-	assert_false(waldump_is_shutdown_checkpoint(&r, 0x182e1e8));
+	assert_int_equal(r.lsn, 0x182e1e8);
+	assert_string_equal(r.desc, "SWITCH");
 	/* 10 prints bkp in between, old ones "xlog switch". */
 	assert_true(waldump_record(
 		"rmgr: XLOG        len (rec/tot):     24/    24, tx: 0, lsn: 0/0182E1E8, prev "
 		"0/0182E1B0, bkp: 0000, desc: xlog switch\n",
 		&r));
-	assert_true(waldump_is_switch(&r, 0x182e1e8));
+	assert_int_equal(r.lsn, 0x182e1e8);
+	assert_string_equal(r.desc, "xlog switch");
 	static const char *const bad[] = { "", "\n", "rmgr: XLOG",
 		"rmgr: XLOG len (rec/tot): 1/ 1, tx: 0, lsn: 0/1, desc: x",
 		"rmgr: XLOG len (rec/tot): 1/ 1, tx: 0, lsn: , prev 0/1, desc: x",
@@ -97,24 +98,6 @@ static void test_checkpoint_end(void **state)
 			waldump_checkpoint_end(rows[i].out, rows[i].err, 0x182e220), rows[i].end);
 }
 
-static void test_missing_segment(void **state)
-{
-	(void)state;
-	char name[25];
-	assert_true(waldump_missing_segment(
-		"pg_rewind: servers diverged\npg_rewind: error: could not open file "
-		"\"/data/pg_wal/0000000A00006AA100000068\": No such file or directory\n",
-		name));
-	assert_string_equal(name, "0000000A00006AA100000068");
-	static const char *const none[] = { "", "could not open file \"",
-		"could not open file \"x\": no",
-		"could not open file \"/data/pg_wal/0000000A00006AA10000006\": No such file",
-		"could not open file \"/data/base/00000000A00006AA100000068\": No such file",
-		"could not open file \"/data/pg_wal/0000000g00006AA100000068\": No such file" };
-	for (size_t i = 0; i < ARRAY_LEN(none); i++)
-		assert_false(waldump_missing_segment(none[i], name));
-}
-
 #define CONTROL_15                                                                                 \
 	"pg_control version number:            1300\nDatabase system identifier:           "       \
 	"7230104962017001234\n"                                                                    \
@@ -157,7 +140,6 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_records),
 		cmocka_unit_test(test_checkpoint_end),
-		cmocka_unit_test(test_missing_segment),
 		cmocka_unit_test(test_controldata),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

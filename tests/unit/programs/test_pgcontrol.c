@@ -189,7 +189,10 @@ static void test_changed(void **state)
 		native.checkpoint_tli, lsn);
 	struct waldump_record r;
 	assert_true(waldump_record(buf_str(&out[0]), &r));
-	assert_true(waldump_is_shutdown_checkpoint(&r, native.checkpoint_lsn));
+	assert_string_equal(r.rmgr, "XLOG");
+	assert_int_equal(r.lsn, native.checkpoint_lsn);
+	assert_int_not_equal(r.prev, 0);
+	assert_true(str_starts(r.desc, "CHECKPOINT_SHUTDOWN") && str_ends(r.desc, "shutdown"));
 	uint64_t end =
 		waldump_checkpoint_end(buf_str(&out[0]), buf_str(&out[1]), native.checkpoint_lsn);
 	assert_true(end > native.checkpoint_lsn && end < native.checkpoint_lsn + 256);

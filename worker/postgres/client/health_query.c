@@ -164,8 +164,3 @@ void status_init(struct status_query *q, struct loop *loop, status_fn fn, void *
 	*q = (struct status_query){ .fn = fn, .arg = arg };
 	pgc_init(&q->conn, loop, "restapi");
 }
-
-void status_done(struct status_query *q)
-{
-	pgc_done(&q->conn);
-}

@@ -31,7 +31,6 @@ struct status_query {
 };
 
 void status_init(struct status_query *q, struct loop *loop, status_fn fn, void *arg);
-void status_done(struct status_query *q);
 /* Ask now; fn is called once, never from within. False: a question is under way, or no memory. */
 MUST_USE bool status_ask(struct status_query *q, int32_t major, int64_t deadline_ms);
 /* One row of it; *out borrows from res. False: not the expected shape. */

@@ -286,14 +286,6 @@ void probe_init(struct probe *p, struct loop *loop, probe_fn fn, void *arg)
 	p->arg = arg;
 }
 
-void probe_done(struct probe *p)
-{
-	pgc_done(&p->conn);
-	pgc_done(&p->repl);
-	probe_facts_done(&p->facts);
-	free(p->sql.text);
-}
-
 void probe_set_generation(struct probe *p, uint64_t generation)
 {
 	if (p->generation == generation)

@@ -41,7 +41,6 @@ struct probe {
 };
 
 void probe_init(struct probe *p, struct loop *loop, probe_fn fn, void *arg);
-void probe_done(struct probe *p);
 /* The postmaster changed (or ended: 0): what was known is void. */
 void probe_set_generation(struct probe *p, uint64_t generation);
 /* It takes connections: it answered, also when that was a refusal of ours. */

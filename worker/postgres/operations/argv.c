@@ -390,16 +390,6 @@ bool argv_custom_bootstrap(struct argv *a, const json_t *section, const char *sc
 	return true;
 }
 
-bool argv_script(
-	struct argv *a, const char *command, const char *args, size_t args_len, struct buf *notes)
-{
-	if (!split_or_note(a, command, notes))
-		return false;
-	for (size_t at = 0; at < args_len; at += strlen(args + at) + 1)
-		argv_add(a, args + at);
-	return true;
-}
-
 void argv_archive_command(
 	const char *command, const char *wal_dir, const char *segment, struct buf *out)
 {

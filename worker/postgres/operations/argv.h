@@ -56,10 +56,6 @@ MUST_USE bool argv_clone_method(struct argv *a, const char *method, const json_t
 	const char *scope, const char *data_dir, const char *connstring, struct buf *notes);
 MUST_USE bool argv_custom_bootstrap(struct argv *a, const json_t *section, const char *scope,
 	const char *data_dir, struct buf *notes);
-/* Command, then its arguments, each with a zero (NULL: none). Callbacks: "on_start", role, scope;
- * post_bootstrap: conninfo. */
-MUST_USE bool argv_script(
-	struct argv *a, const char *command, const char *args, size_t args_len, struct buf *notes);
 /* %p %f %r %% in an archive or restore command. */
 void argv_archive_command(
 	const char *command, const char *wal_dir, const char *segment, struct buf *out);

@@ -4,7 +4,6 @@
 #include <ctype.h>
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
 
 #include "common/core/str.h"
 
@@ -78,20 +77,6 @@ bool waldump_record(const char *out_text, struct waldump_record *out)
 	return true;
 }
 
-bool waldump_is_shutdown_checkpoint(const struct waldump_record *r, uint64_t lsn)
-{
-	size_t n = strlen(r->desc);
-	return strcmp(r->rmgr, "XLOG") == 0 && r->lsn == lsn && r->prev != 0 &&
-	       strncasecmp(r->desc, "checkpoint", 10) == 0 && n >= 8 &&
-	       strcasecmp(r->desc + n - 8, "shutdown") == 0;
-}
-
-bool waldump_is_switch(const struct waldump_record *r, uint64_t lsn)
-{
-	return r->lsn == lsn &&
-	       (strcmp(r->desc, "SWITCH") == 0 || strcmp(r->desc, "xlog switch") == 0);
-}
-
 static bool one_line(const char *text)
 {
 	size_t n = strlen(text);
@@ -118,22 +103,4 @@ uint64_t waldump_checkpoint_end(const char *out_text, const char *err_text, uint
 	if (!str_starts(p, ": wanted ") && !str_starts(p, ": expected at least "))
 		return 0;
 	return str_ends(p, "got 0") || strstr(p, ", got 0\n") != NULL ? next : 0;
-}
-
-bool waldump_missing_segment(const char *text, char out[static 25])
-{
-	static const char mark[] = "could not open file \"";
-	for (const char *p = text; (p = strstr(p, mark)) != NULL;) {
-		p += sizeof(mark) - 1;
-		const char *eol = strchr(p, '\n');
-		const char *end = strstr(p, "\": ");
-		if (end == NULL || (eol != NULL && end > eol) || end - p < 32)
-			continue;
-		const char *name = end - 24;
-		bool wal = strncmp(name - 8, "/pg_wal/", 8) == 0 ||
-			   (end - p >= 33 && strncmp(name - 9, "/pg_xlog/", 9) == 0);
-		if (wal && strspn(name, "0123456789ABCDEF") >= 24)
-			return str_copy_n(out, 25, name, 24);
-	}
-	return false;
 }
