@@ -41,6 +41,26 @@ static void test_ssn(void **state)
 		{ "2", true, 0, 1, "2" },
 		{ "1, 2", true, 0, 1, "1,2" },
 		{ "ANY 1 (1,99999999999)", true, 1, 1, "1,99999999999" },
+		{ "FiRsT", true, 0, 1, "FiRsT" },
+		{ "\"1\"", true, 0, 1, "1" },
+		{ " a , b ", true, 0, 1, "a,b" },
+		{ "ANY 4(\"a\",*,b)", true, 1, 4, SSN_PLACEHOLDER },
+		{ "ANY 1(" SSN_PLACEHOLDER ")", true, 1, 1, "" },
+		{ "FIRST 2 (a,\"B-c\")", true, 0, 2, "a,B-c" },
+		{ "\"a\"\"b\"", true, 0, 1, "a\"b" },
+		{ "a,A", true, 0, 1, "a" },
+		{ "any,first", true, 0, 1, "any,first" },
+		{ "first_node,anyone", true, 0, 1, "first_node,anyone" },
+		{ "1", true, 0, 1, "1" },
+		{ "2 (1,99999999999)", true, 0, 2, "1,99999999999" },
+		{ "m\xc3\xbcller", true, 0, 1, "m\xc3\xbcller" },
+		/* PostgreSQL's grammar has no empty list. */
+		{ "ANY 1 ()", false, 0, 0, "" },
+		{ "ANY 4(\"a\" b,\"c c\")", false, 0, 0, "" },
+		{ "FIRST 4(\"a\",)", false, 0, 0, "" },
+		{ "2 (,)", false, 0, 0, "" },
+		{ "a;b", false, 0, 0, "" },
+		{ "2 (a) b", false, 0, 0, "" },
 	};
 	for (unsigned i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
 		static struct ssn ssn;

@@ -1,4 +1,4 @@
-/* worker/postgres/sync_names: both directions, byte for byte. */
+/* worker/postgres/config/sync_names: the value that is written, byte for byte. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,61 +7,8 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "worker/ha/sync_state.h"
 #include "worker/postgres/config/sync_names.h"
-
-static void test_parse(void **state)
-{
-	(void)state;
-	static const struct {
-		const char *text;
-		bool ok;
-		enum ssn_type type;
-		int num;
-		bool star;
-		const char *names; /* joined with | */
-	} rows[] = {
-		{ "", true, SSN_OFF, 0, false, "" },
-		{ "   ", true, SSN_OFF, 0, false, "" },
-		{ "FiRsT", true, SSN_PRIORITY, 1, false, "FiRsT" },
-		{ "\"1\"", true, SSN_PRIORITY, 1, false, "1" },
-		{ " a , b ", true, SSN_PRIORITY, 1, false, "a|b" },
-		{ "ANY 4(\"a\",*,b)", true, SSN_QUORUM, 4, true, SYNC_PLACEHOLDER },
-		{ "*", true, SSN_PRIORITY, 1, true, SYNC_PLACEHOLDER },
-		{ "ANY 1(" SYNC_PLACEHOLDER ")", true, SSN_QUORUM, 1, false, "" },
-		{ SYNC_PLACEHOLDER, true, SSN_PRIORITY, 1, false, "" },
-		{ "2 (a,b)", true, SSN_PRIORITY, 2, false, "a|b" },
-		{ "FIRST 2 (a,\"B-c\")", true, SSN_PRIORITY, 2, false, "a|B-c" },
-		{ "\"a\"\"b\"", true, SSN_PRIORITY, 1, false, "a\"b" },
-		{ "a,A", true, SSN_PRIORITY, 1, false, "a" },
-		{ "any,first", true, SSN_PRIORITY, 1, false, "any|first" },
-		{ "first_node,anyone", true, SSN_PRIORITY, 1, false, "first_node|anyone" },
-		{ "ANY 1 ()", true, SSN_QUORUM, 1, false, "" },
-		{ "1", true, SSN_PRIORITY, 1, false, "1" },
-		{ "1, 2", true, SSN_PRIORITY, 1, false, "1|2" },
-		{ "2 (1,99999999999)", true, SSN_PRIORITY, 2, false, "1|99999999999" },
-		{ "m\xc3\xbcller", true, SSN_PRIORITY, 1, false, "m\xc3\xbcller" },
-		{ "a,", false, 0, 0, false, "" },
-		{ "ANY 4(\"a\" b,\"c c\")", false, 0, 0, false, "" },
-		{ "FIRST 4(\"a\",)", false, 0, 0, false, "" },
-		{ "2 (,)", false, 0, 0, false, "" },
-		{ "\"a", false, 0, 0, false, "" },
-		{ "a;b", false, 0, 0, false, "" },
-		{ "ANY 99999999999 (a)", false, 0, 0, false, "" },
-		{ "2 (a) b", false, 0, 0, false, "" },
-	};
-	for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-		static struct sync_names s;
-		if (sync_names_parse(rows[i].text, &s) != rows[i].ok)
-			fail_msg("\"%s\"", rows[i].text);
-		AUTO(buf) joined = BUF_INIT(4096);
-		for (unsigned n = 0; n < s.count; n++)
-			buf_addf(&joined, "%s%s", n > 0 ? "|" : "", s.names[n]);
-		assert_int_equal(s.type, rows[i].type);
-		assert_int_equal(s.num, rows[i].num);
-		assert_int_equal(s.has_star, rows[i].star);
-		assert_string_equal(buf_str(&joined), rows[i].names);
-	}
-}
 
 static void test_write(void **state)
 {
@@ -107,8 +54,8 @@ static void test_write(void **state)
 		if (set)
 			assert_string_equal(buf_str(&out), rows[i].text);
 		/* What we write we read. */
-		static struct sync_names back;
-		assert_true(sync_names_parse(buf_str(&out), &back));
+		static struct ssn back;
+		assert_true(ssn_parse(buf_str(&out), &back));
 	}
 }
 
@@ -137,7 +84,6 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(reads_the_setting_of_a_file),
-		cmocka_unit_test(test_parse),
 		cmocka_unit_test(test_write),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

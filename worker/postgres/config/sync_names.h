@@ -1,4 +1,5 @@
-/* synchronous_standby_names, read and written. Pure; run by the worker. */
+/* Writes the value of synchronous_standby_names, and finds it in postgresql.conf. The value is
+ * parsed by ssn_parse() in worker/ha/sync_state.h. Pure; run by the worker. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
@@ -7,20 +8,6 @@
 #include "common/core/limits.h"
 
 #define SYNC_PLACEHOLDER "__patroni_strict_sync_replica_placeholder__"
-
-enum ssn_type { SSN_OFF = 0, SSN_PRIORITY, SSN_QUORUM };
-
-struct sync_names {
-	enum ssn_type type;
-	int num;       /* how many must confirm */
-	bool has_star; /* "*": names then is the placeholder alone */
-	unsigned count;
-	char names[LIMIT_SYNC_NAMES]
-		  [LIMIT_NAME]; /* as written, each once (ASCII case does not count) */
-};
-
-/* The placeholder alone reads as no names. False: not understood; *out is OFF then. */
-MUST_USE bool sync_names_parse(const char *text, struct sync_names *out);
 
 /* What to write for a set of names (any order, each at most once). num < 0: as many as names.
  * quorum: the mode of the cluster. server_version as 150020. Appends to out; false: the setting is
