@@ -37,8 +37,12 @@ static const char *token_quoted(const char *p, struct token *t)
 	t->quoted = true;
 	t->kind = TOKEN_NAME;
 	while (*p != '\0') {
-		if (*p == '"' && p[1] != '"')
+		if (*p == '"' && p[1] != '"') {
+			/* PostgreSQL takes the star as a wildcard even in quotes. */
+			if (str_eq(t->text, "*"))
+				t->kind = TOKEN_STAR;
 			return p + 1;
+		}
 		if (*p == '"')
 			p++;
 		if (used + 1 >= sizeof(t->text))
@@ -76,9 +80,10 @@ static const char *token_next(const char *p, struct token *t)
 		t->text[used++] = *p++;
 	}
 	int64_t value;
-	/* One that is too large for a count may still be a name. */
-	if (number && str_to_i64(t->text, &value) && value <= 1000000)
-		t->number = (int)value;
+	/* A number of any size may be a name. As a count it must not become 0, which means off. */
+	if (number)
+		t->number = str_to_i64(t->text, &value) && value < SSN_COUNT_MAX ? (int)value
+										 : SSN_COUNT_MAX;
 	return p;
 }
 

@@ -6,6 +6,7 @@
 #include "worker/ha/step.h"
 
 #define SSN_PLACEHOLDER "__patroni_strict_sync_replica_placeholder__"
+#define SSN_COUNT_MAX	1000000 /* a larger count of standbys is read as this one */
 
 /* Parsed synchronous_standby_names. */
 struct ssn {

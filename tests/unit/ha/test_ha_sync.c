@@ -13,66 +13,71 @@ struct ssn_row {
 	const char *names; /* comma separated */
 };
 
+static const struct ssn_row ssn_rows[] = {
+	{ "", true, 0, 0, "" },
+	{ "  ", true, 0, 0, "" },
+	{ "b", true, 0, 1, "b" },
+	{ "a,b", true, 0, 1, "a,b" },
+	{ "2 (a,b)", true, 0, 2, "a,b" },
+	{ "FIRST 2 (\"x-1\" , b)", true, 0, 2, "x-1,b" },
+	{ "any 1(a,B)", true, 1, 1, "a,B" },
+	{ "ANY 1 (\"q\"\"r\")", true, 1, 1, "q\"r" },
+	{ "first", true, 0, 1, "first" },
+	{ "any", true, 0, 1, "any" },
+	{ "*", true, 0, 1, SSN_PLACEHOLDER },
+	{ "ANY 2 (a, *)", true, 1, 2, SSN_PLACEHOLDER },
+	{ SSN_PLACEHOLDER, true, 0, 1, "" },
+	{ "ANY 1 (" SSN_PLACEHOLDER ")", true, 1, 1, "" },
+	{ "a,A,b", true, 0, 1, "a,b" },
+	{ "a b", false, 0, 0, "" },
+	{ "a,", false, 0, 0, "" },
+	{ "ANY 1 (a", false, 0, 0, "" },
+	{ "ANY 1 (a) b", false, 0, 0, "" },
+	{ "\"a", false, 0, 0, "" },
+	{ "1 ()", false, 0, 0, "" },
+	{ "2", true, 0, 1, "2" },
+	{ "1, 2", true, 0, 1, "1,2" },
+	{ "ANY 1 (1,99999999999)", true, 1, 1, "1,99999999999" },
+	{ "FiRsT", true, 0, 1, "FiRsT" },
+	{ "\"1\"", true, 0, 1, "1" },
+	{ " a , b ", true, 0, 1, "a,b" },
+	{ "ANY 4(\"a\",*,b)", true, 1, 4, SSN_PLACEHOLDER },
+	{ "ANY 1(" SSN_PLACEHOLDER ")", true, 1, 1, "" },
+	{ "FIRST 2 (a,\"B-c\")", true, 0, 2, "a,B-c" },
+	{ "\"a\"\"b\"", true, 0, 1, "a\"b" },
+	{ "a,A", true, 0, 1, "a" },
+	{ "any,first", true, 0, 1, "any,first" },
+	{ "first_node,anyone", true, 0, 1, "first_node,anyone" },
+	{ "1", true, 0, 1, "1" },
+	{ "2 (1,99999999999)", true, 0, 2, "1,99999999999" },
+	{ "m\xc3\xbcller", true, 0, 1, "m\xc3\xbcller" },
+	/* PostgreSQL's grammar has no empty list. */
+	{ "ANY 1 ()", false, 0, 0, "" },
+	{ "ANY 4(\"a\" b,\"c c\")", false, 0, 0, "" },
+	{ "FIRST 4(\"a\",)", false, 0, 0, "" },
+	{ "2 (,)", false, 0, 0, "" },
+	{ "a;b", false, 0, 0, "" },
+	{ "2 (a) b", false, 0, 0, "" },
+	/* PostgreSQL accepts these three. */
+	{ "ANY 2000000 (a)", true, 1, SSN_COUNT_MAX, "a" },
+	{ "ANY 99999999999 (a)", true, 1, SSN_COUNT_MAX, "a" },
+	{ "a,\"*\"", true, 0, 1, SSN_PLACEHOLDER },
+};
+
 static void test_ssn(void **state)
 {
 	(void)state;
-	static const struct ssn_row rows[] = {
-		{ "", true, 0, 0, "" },
-		{ "  ", true, 0, 0, "" },
-		{ "b", true, 0, 1, "b" },
-		{ "a,b", true, 0, 1, "a,b" },
-		{ "2 (a,b)", true, 0, 2, "a,b" },
-		{ "FIRST 2 (\"x-1\" , b)", true, 0, 2, "x-1,b" },
-		{ "any 1(a,B)", true, 1, 1, "a,B" },
-		{ "ANY 1 (\"q\"\"r\")", true, 1, 1, "q\"r" },
-		{ "first", true, 0, 1, "first" },
-		{ "any", true, 0, 1, "any" },
-		{ "*", true, 0, 1, SSN_PLACEHOLDER },
-		{ "ANY 2 (a, *)", true, 1, 2, SSN_PLACEHOLDER },
-		{ SSN_PLACEHOLDER, true, 0, 1, "" },
-		{ "ANY 1 (" SSN_PLACEHOLDER ")", true, 1, 1, "" },
-		{ "a,A,b", true, 0, 1, "a,b" },
-		{ "a b", false, 0, 0, "" },
-		{ "a,", false, 0, 0, "" },
-		{ "ANY 1 (a", false, 0, 0, "" },
-		{ "ANY 1 (a) b", false, 0, 0, "" },
-		{ "\"a", false, 0, 0, "" },
-		{ "1 ()", false, 0, 0, "" },
-		{ "2", true, 0, 1, "2" },
-		{ "1, 2", true, 0, 1, "1,2" },
-		{ "ANY 1 (1,99999999999)", true, 1, 1, "1,99999999999" },
-		{ "FiRsT", true, 0, 1, "FiRsT" },
-		{ "\"1\"", true, 0, 1, "1" },
-		{ " a , b ", true, 0, 1, "a,b" },
-		{ "ANY 4(\"a\",*,b)", true, 1, 4, SSN_PLACEHOLDER },
-		{ "ANY 1(" SSN_PLACEHOLDER ")", true, 1, 1, "" },
-		{ "FIRST 2 (a,\"B-c\")", true, 0, 2, "a,B-c" },
-		{ "\"a\"\"b\"", true, 0, 1, "a\"b" },
-		{ "a,A", true, 0, 1, "a" },
-		{ "any,first", true, 0, 1, "any,first" },
-		{ "first_node,anyone", true, 0, 1, "first_node,anyone" },
-		{ "1", true, 0, 1, "1" },
-		{ "2 (1,99999999999)", true, 0, 2, "1,99999999999" },
-		{ "m\xc3\xbcller", true, 0, 1, "m\xc3\xbcller" },
-		/* PostgreSQL's grammar has no empty list. */
-		{ "ANY 1 ()", false, 0, 0, "" },
-		{ "ANY 4(\"a\" b,\"c c\")", false, 0, 0, "" },
-		{ "FIRST 4(\"a\",)", false, 0, 0, "" },
-		{ "2 (,)", false, 0, 0, "" },
-		{ "a;b", false, 0, 0, "" },
-		{ "2 (a) b", false, 0, 0, "" },
-	};
-	for (unsigned i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+	for (unsigned i = 0; i < sizeof(ssn_rows) / sizeof(ssn_rows[0]); i++) {
 		static struct ssn ssn;
 		char names[256] = "";
-		bool ok = ssn_parse(rows[i].text, &ssn);
+		bool ok = ssn_parse(ssn_rows[i].text, &ssn);
 		for (unsigned k = 0; k < ssn.count; k++) {
 			fx_append(names, sizeof(names), k > 0 ? "," : "");
 			fx_append(names, sizeof(names), ssn.names[k]);
 		}
-		if (ok != rows[i].ok || ssn.quorum != rows[i].quorum || ssn.n != rows[i].n ||
-			strcmp(names, rows[i].names) != 0)
-			fail_msg("\"%s\": ok %d quorum %d n %d names %s", rows[i].text, ok,
+		if (ok != ssn_rows[i].ok || ssn.quorum != ssn_rows[i].quorum ||
+			ssn.n != ssn_rows[i].n || strcmp(names, ssn_rows[i].names) != 0)
+			fail_msg("\"%s\": ok %d quorum %d n %d names %s", ssn_rows[i].text, ok,
 				ssn.quorum, ssn.n, names);
 	}
 }
