@@ -6,9 +6,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/core/buf.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/config/value.h"
+#include "common/ext/b64.h"
 #include "common/ext/json.h"
 
 /* The accept queue: Patroni's 5 loses connections in a burst of checks; more costs nothing. */
@@ -94,24 +96,10 @@ static enum err_code read_listen(
 	return ERR_OK;
 }
 
-static bool base64(const char *in, size_t len, char *out, size_t out_len)
+static bool set_basic_token(struct api_settings *s, const char *login)
 {
-	static const char set[] =
-		"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-	if ((len + 2) / 3 * 4 + 1 > out_len)
-		return false;
-	size_t o = 0;
-	for (size_t i = 0; i < len; i += 3) {
-		uint32_t v = (uint32_t)(uint8_t)in[i] << 16;
-		v |= i + 1 < len ? (uint32_t)(uint8_t)in[i + 1] << 8 : 0;
-		v |= i + 2 < len ? (uint8_t)in[i + 2] : 0;
-		out[o++] = set[v >> 18];
-		out[o++] = set[v >> 12 & 63];
-		out[o++] = i + 1 < len ? set[v >> 6 & 63] : '=';
-		out[o++] = i + 2 < len ? set[v & 63] : '=';
-	}
-	out[o] = '\0';
-	return true;
+	AUTO_FREE char *token = b64_encode(login, strlen(login));
+	return token != NULL && str_copy(s->basic_token, sizeof(s->basic_token), token);
 }
 
 /* Who sets half of a login, or one that cannot be kept, wants one: what is in force stays, and
@@ -131,8 +119,7 @@ static void read_auth(struct api_settings *s, const struct api_settings *old)
 	} else if (user != NULL || password != NULL || (json_truthy(a) && !json_is_object(a))) {
 		wrong = "username and password are wanted, both or none";
 	}
-	if (wrong == NULL && (flat == NULL || base64(flat, strlen(flat), s->basic_token,
-						      sizeof(s->basic_token))))
+	if (wrong == NULL && (flat == NULL || set_basic_token(s, flat)))
 		return;
 	memcpy(s->basic_token, old->basic_token, sizeof(s->basic_token));
 	if (s->basic_token[0] == '\0')

@@ -9,8 +9,8 @@
 #include "common/core/clock.h"
 #include "common/core/invariant.h"
 #include "common/core/str.h"
-#include "common/dcs/b64.h"
 #include "common/dcs/consul/consul.h"
+#include "common/ext/b64.h"
 #include "common/ext/json.h"
 
 /* Long enough to outlive the search for another leader; what a dead process leaves goes by itself

@@ -10,7 +10,7 @@
 #include "common/core/clock.h"
 #include "common/core/invariant.h"
 #include "common/core/str.h"
-#include "common/dcs/b64.h"
+#include "common/ext/b64.h"
 #include "common/ext/json.h"
 
 #define DELAY_MS 500 /* Consul does not say how long a key stays refused */

@@ -8,8 +8,8 @@
 
 #include "common/core/limits.h"
 #include "common/core/str.h"
-#include "common/dcs/b64.h"
 #include "common/dcs/view.h"
+#include "common/ext/b64.h"
 #include "common/ext/json.h"
 
 #define RIGHTS                                                                                     \

@@ -10,7 +10,7 @@
 
 #include "common/core/log.h"
 #include "common/core/str.h"
-#include "common/dcs/b64.h"
+#include "common/ext/b64.h"
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
 

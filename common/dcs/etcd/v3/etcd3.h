@@ -2,9 +2,9 @@
  * exported to the rest; the other declarations are shared by the files of the backend. */
 #pragma once
 #include "common/core/rng.h"
-#include "common/dcs/b64.h"
 #include "common/dcs/etcd/client.h"
 #include "common/dcs/troubles.h"
+#include "common/ext/b64.h"
 #include "common/ext/http.h"
 
 extern const struct dcs_ops dcs_etcd3;

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "common/core/buf.h"
-#include "common/dcs/b64.h"
+#include "common/ext/b64.h"
 
 static const char alphabet[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 

@@ -1,4 +1,4 @@
-/* Base64 as stores want it in JSON: standard alphabet, padded. Pure. */
+/* Base64 for the DCS and for HTTP basic authentication: standard alphabet, padded. Pure. */
 #pragma once
 #include <jansson.h>
 #include <stddef.h>
