@@ -7,6 +7,8 @@
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 
+#define FIELD_MAX 24 /* a timeline ID or an LSN as text */
+
 static void trim(const char **p, size_t *n)
 {
 	while (*n > 0 && isspace((unsigned char)(*p)[0])) {
@@ -26,47 +28,65 @@ static void copy_reason(struct history_row *row, const char *p, size_t n)
 		row->reason[0] = '\0';
 }
 
-static bool parse_line(const char *p, size_t n, struct history_row *row)
+/* Copies the field at *p, which ends at white space, and moves *p to the end of the field. */
+static bool take_field(const char **p, const char *end, char out[static FIELD_MAX])
+{
+	while (*p < end && isspace((unsigned char)**p))
+		(*p)++;
+	const char *start = *p;
+	while (*p < end && !isspace((unsigned char)**p))
+		(*p)++;
+	return str_copy_n(out, FIELD_MAX, start, (size_t)(*p - start));
+}
+
+static bool parse_line(const char *p, size_t n, struct history_row *row, bool *out_three_fields)
 {
 	trim(&p, &n);
-	const char *tab1 = n > 0 ? memchr(p, '\t', n) : NULL;
-	if (tab1 == NULL)
-		return false;
-	const char *end = p + n;
-	const char *tab2 = memchr(tab1 + 1, '\t', (size_t)(end - tab1 - 1));
-	/* Exactly three fields: a tab in the reason does not come from PostgreSQL. */
-	if (tab2 == NULL || memchr(tab2 + 1, '\t', (size_t)(end - tab2 - 1)) != NULL)
-		return false;
-	char number[24], lsn[24];
+	const char *line = p, *end = p + n;
+	char id[FIELD_MAX], lsn[FIELD_MAX];
 	memset(row, 0, sizeof(*row));
-	if (!str_copy_n(number, sizeof(number), p, (size_t)(tab1 - p)) ||
-		!str_to_i64(number, &row->timeline) || row->timeline <= 0 ||
-		row->timeline > UINT32_MAX)
-		return false;
-	if (!str_copy_n(lsn, sizeof(lsn), tab1 + 1, (size_t)(tab2 - tab1 - 1)) ||
+	if (!take_field(&p, end, id) || !str_to_i64(id, &row->timeline) || row->timeline <= 0 ||
+		row->timeline > UINT32_MAX || !take_field(&p, end, lsn) ||
 		!str_to_lsn(lsn, &row->lsn))
 		return false;
-	copy_reason(row, tab2 + 1, (size_t)(end - tab2 - 1));
+	const char *tab = line + strlen(id), *reason = p < end ? p + 1 : end;
+	*out_three_fields = *tab == '\t' && tab + 1 + strlen(lsn) == p && p < end && *p == '\t' &&
+			    memchr(reason, '\t', (size_t)(end - reason)) == NULL;
+	copy_reason(row, reason, (size_t)(end - reason));
 	return true;
+}
+
+bool history_next_row(struct history_reader *r, struct history_row *out)
+{
+	while (r->at < r->len) {
+		const char *line = r->text + r->at;
+		const char *newline = memchr(line, '\n', r->len - r->at);
+		size_t n = newline != NULL ? (size_t)(newline - line) : r->len - r->at;
+		r->at += n + 1;
+		if (parse_line(line, n, out, &r->three_fields))
+			return true;
+	}
+	return false;
+}
+
+static void put_row(
+	struct history_row *out, unsigned max, unsigned *count, const struct history_row *row)
+{
+	if (*count == max) {
+		memmove(out, out + 1, (max - 1) * sizeof(*out));
+		(*count)--;
+	}
+	out[(*count)++] = *row;
 }
 
 unsigned history_parse(const char *text, size_t len, struct history_row *rows, unsigned max)
 {
+	struct history_reader reader = { .text = text, .len = len };
+	struct history_row row;
 	unsigned count = 0;
-	if (max == 0)
-		return 0;
-	for (size_t at = 0; at < len;) {
-		const char *nl = memchr(text + at, '\n', len - at);
-		size_t n = nl != NULL ? (size_t)(nl - (text + at)) : len - at;
-		struct history_row row;
-		if (parse_line(text + at, n, &row)) {
-			if (count == max) {
-				memmove(rows, rows + 1, (max - 1) * sizeof(*rows));
-				count--;
-			}
-			rows[count++] = row;
-		}
-		at += n + 1;
+	while (max > 0 && history_next_row(&reader, &row)) {
+		if (reader.three_fields)
+			put_row(rows, max, &count, &row);
 	}
 	return count;
 }
@@ -146,16 +166,6 @@ static const struct history_row *row_of(const struct history_row *rows, unsigned
 			return &rows[i];
 	}
 	return NULL;
-}
-
-static void put_row(
-	struct history_row *out, unsigned max, unsigned *count, const struct history_row *row)
-{
-	if (*count == max) {
-		memmove(out, out + 1, (max - 1) * sizeof(*out));
-		(*count)--;
-	}
-	out[(*count)++] = *row;
 }
 
 unsigned history_fill(const struct history_row *rows, unsigned count, int64_t tli,

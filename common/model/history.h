@@ -1,9 +1,20 @@
 /* Timeline history: the text of <tli>.history files and of TIMELINE_HISTORY answers. Pure. */
 #pragma once
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
 #include "common/model/cluster.h"
+
+/* Set text and len, and leave the rest zero. text need not end in a zero. */
+struct history_reader {
+	const char *text;
+	size_t len, at;
+	bool three_fields; /* the last row had exactly three fields, with one tab between them */
+};
+/* Reads the next line that PostgreSQL takes as a row: a timeline ID, an LSN and an optional reason,
+ * separated by white space. Other lines are skipped. False at the end of the text. */
+bool history_next_row(struct history_reader *r, struct history_row *out);
 
 /* Lines "parent timeline <tab> LSN <tab> reason" to rows, ascending as in the file; time and
  * new_leader stay empty. Lines without three fields are passed over (comments, the end of a torn

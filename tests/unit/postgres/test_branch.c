@@ -24,6 +24,10 @@ static void test_switch_point(void **state)
 	assert_false(branch_switch_point("", 1, &lsn));
 	assert_false(branch_switch_point("1\tnonsense\tx\n", 1, &lsn));
 	assert_true(lsn == 0x100000000);
+	/* PostgreSQL takes any white space between the fields, and needs no reason. */
+	assert_true(branch_switch_point(" 1  0/10\n", 1, &lsn) && lsn == 0x10);
+	assert_true(
+		branch_switch_point("1\t0/20\tat restore point \"a\tb\"", 1, &lsn) && lsn == 0x20);
 }
 
 static void test_same(void **state)
@@ -57,6 +61,8 @@ static void test_same(void **state)
 	/* Forked straight from 1, twice. */
 	assert_false(branch_same(&one, 1, "1\t0/2000000\tx\n", 2));
 	assert_false(branch_same(&one, 1, "", 2));
+	/* A line of blanks is no row. */
+	assert_true(branch_same(own, 1, " \n1\t0/3000000\tx\n", 2));
 }
 
 int main(void)
