@@ -1,6 +1,5 @@
 /* query: SQL at one member. libpq is loaded here and only here: linked, it would cost every other
  * command the start of its libraries. Part of pgregentctl. */
-#include <dlfcn.h>
 #include <libpq-fe.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,6 +9,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/ext/library.h"
 #include "ctl/ctl.h"
 
 #define SQL_MAX	    1048576
@@ -44,25 +44,19 @@ struct query {
 
 static void load_libpq(struct libpq *pq)
 {
-	void *lib = dlopen("libpq.so.5", RTLD_NOW | RTLD_LOCAL);
-	if (lib == NULL)
-		fail("query needs PostgreSQL's client library: %s", dlerror());
-	const struct {
-		const char *name;
-		void *slot;
-	} wanted[] = { { "PQconnectdbParams", &pq->connect }, { "PQstatus", &pq->status },
-		{ "PQerrorMessage", &pq->error }, { "PQfinish", &pq->finish },
-		{ "PQexec", &pq->exec }, { "PQresultStatus", &pq->result_status },
+	static const struct library library = { .file = "libpq.so.5",
+		.if_missing = "query needs PostgreSQL's client library" };
+	const struct library_symbol wanted[] = { { "PQconnectdbParams", &pq->connect },
+		{ "PQstatus", &pq->status }, { "PQerrorMessage", &pq->error },
+		{ "PQfinish", &pq->finish }, { "PQexec", &pq->exec },
+		{ "PQresultStatus", &pq->result_status },
 		{ "PQresultErrorField", &pq->error_field }, { "PQclear", &pq->clear },
 		{ "PQntuples", &pq->rows }, { "PQnfields", &pq->columns }, { "PQfname", &pq->name },
 		{ "PQftype", &pq->type }, { "PQgetisnull", &pq->is_null },
 		{ "PQgetvalue", &pq->value } };
-	for (size_t i = 0; i < ARRAY_LEN(wanted); i++) {
-		void *f = dlsym(lib, wanted[i].name);
-		if (f == NULL)
-			fail("libpq.so.5 has no %s", wanted[i].name);
-		memcpy(wanted[i].slot, &f, sizeof(f));
-	}
+	struct err err = ERR_INIT;
+	if (library_load(&library, wanted, ARRAY_LEN(wanted), &err) != ERR_OK)
+		fail("%s", err.text);
 }
 
 static char *read_sql(const char *path)

@@ -5,24 +5,23 @@
 #define curl_url_get curl_url_get_declared /* its first argument is const in newer versions */
 #include <curl/curl.h>
 #undef curl_url_get
-#include <dlfcn.h>
 #include <stdarg.h>
 
+#include "common/ext/library.h"
 #include "ctl/ctl.h"
 
 #undef curl_easy_setopt
 #undef curl_easy_getinfo
 #undef curl_multi_setopt
 
-static void *function(const char *name)
+static void load(const char *name, void *slot)
 {
-	static void *library;
-	if (library == NULL)
-		library = dlopen("libcurl.so.4", RTLD_NOW | RTLD_GLOBAL);
-	void *found = library != NULL ? dlsym(library, name) : NULL;
-	if (found == NULL)
-		fail("This needs libcurl: %s", dlerror());
-	return found;
+	static const struct library library = {
+		.file = "libcurl.so.4", .if_missing = "This needs libcurl", .global = true
+	};
+	struct err err = ERR_INIT;
+	if (library_load(&library, &(struct library_symbol){ name, slot }, 1, &err) != ERR_OK)
+		fail("%s", err.text);
 }
 
 #define FORWARD(result, name, parameters, arguments)                                               \
@@ -30,7 +29,7 @@ static void *function(const char *name)
 	{                                                                                          \
 		static __typeof__(&name) real;                                                     \
 		if (real == NULL)                                                                  \
-			real = (__typeof__(&name))function(#name);                                 \
+			load(#name, &real);                                                        \
 		return real arguments;                                                             \
 	}
 /* One more argument, a number or a pointer of the width of a register. */
@@ -40,7 +39,7 @@ static void *function(const char *name)
 		static __typeof__(&name) real;                                                     \
 		va_list ap;                                                                        \
 		if (real == NULL)                                                                  \
-			real = (__typeof__(&name))function(#name);                                 \
+			load(#name, &real);                                                        \
 		va_start(ap, o);                                                                   \
 		void *value = va_arg(ap, void *);                                                  \
 		va_end(ap);                                                                        \

@@ -1,43 +1,34 @@
 /* See tls_library.h. */
 #include "common/ext/tls_library.h"
 
-#include <dlfcn.h>
-#include <stddef.h>
-
 #include "common/core/str.h"
-
-#define LIBRARY "libgnutls.so.30"
+#include "common/ext/library.h"
 
 struct tls_library tls;
 
-static const struct symbol {
-	const char *name;
-	size_t at;
-} symbols[] = {
-#define TLS_ROW(name) { #name, offsetof(struct tls_library, name) },
+static const struct library library = {
+	.file = "libgnutls.so.30",
+	.if_missing = "TLS needs GnuTLS (Debian: apt-get install libgnutls30)",
+};
+
+static const struct library_symbol symbols[] = {
+#define TLS_ROW(name) { #name, &tls.name },
 	TLS_SYMBOLS(TLS_ROW)
 #undef TLS_ROW
 };
 
 enum err_code tls_library_open(struct err *err)
 {
-	static void *library;
-	if (library != NULL)
+	static bool ready;
+	if (ready)
 		return ERR_OK;
-	void *found = dlopen(LIBRARY, RTLD_NOW | RTLD_LOCAL);
-	if (found == NULL)
-		return err_set(err, ERR_STATE, 0,
-			"TLS needs GnuTLS (Debian: apt-get install libgnutls30): %s", dlerror());
-	for (unsigned i = 0; i < ARRAY_LEN(symbols); i++) {
-		void *symbol = dlsym(found, symbols[i].name);
-		if (symbol == NULL)
-			return err_set(err, ERR_STATE, 0, LIBRARY " has no %s", symbols[i].name);
-		*(void **)((char *)&tls + symbols[i].at) = symbol;
-	}
+	enum err_code loaded = library_load(&library, symbols, ARRAY_LEN(symbols), err);
+	if (loaded != ERR_OK)
+		return loaded;
 	int rc = tls.gnutls_global_init();
 	if (rc < 0)
 		return err_set(err, ERR_STATE, 0, "TLS: %s", tls.gnutls_strerror(rc));
-	library = found;
+	ready = true;
 	return ERR_OK;
 }
 

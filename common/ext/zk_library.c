@@ -1,41 +1,33 @@
 /* See zk_library.h. */
 #include "common/ext/zk_library.h"
 
-#include <dlfcn.h>
-#include <stddef.h>
-
-#define LIBRARY "libzookeeper_st.so.2"
+#include "common/core/str.h"
+#include "common/ext/library.h"
 
 struct zk_library zk;
 
-static const struct symbol {
-	const char *name;
-	size_t at;
-} symbols[] = {
-#define ZK_ROW(name) { #name, offsetof(struct zk_library, name) },
+static const struct library library = {
+	.file = "libzookeeper_st.so.2",
+	.if_missing =
+		"ZooKeeper's client library is needed (Debian: apt-get install libzookeeper-st2)",
+	.if_too_old = ": 3.5 or newer is needed",
+};
+
+static const struct library_symbol symbols[] = {
+#define ZK_ROW(name) { #name, &zk.name },
 	ZK_SYMBOLS(ZK_ROW)
 #undef ZK_ROW
 };
 
 enum err_code zk_library_open(struct err *err)
 {
-	static void *library;
-	if (library != NULL)
+	static bool ready;
+	if (ready)
 		return ERR_OK;
-	void *found = dlopen(LIBRARY, RTLD_NOW | RTLD_LOCAL);
-	if (found == NULL)
-		return err_set(err, ERR_STATE, 0,
-			"ZooKeeper's client library is needed (Debian: apt-get install "
-			"libzookeeper-st2): %s",
-			dlerror());
-	for (unsigned i = 0; i < ARRAY_LEN(symbols); i++) {
-		void *p = dlsym(found, symbols[i].name);
-		if (p == NULL)
-			return err_set(err, ERR_STATE, 0,
-				LIBRARY " has no %s: 3.5 or newer is needed", symbols[i].name);
-		*(void **)((char *)&zk + symbols[i].at) = p;
-	}
+	enum err_code loaded = library_load(&library, symbols, ARRAY_LEN(symbols), err);
+	if (loaded != ERR_OK)
+		return loaded;
 	zk.zoo_set_debug_level(0); /* it would write to the standard error output */
-	library = found;
+	ready = true;
 	return ERR_OK;
 }

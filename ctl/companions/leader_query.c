@@ -2,7 +2,6 @@
  * every command of the tool the start of its libraries. */
 #include "ctl/companions/leader_query.h"
 
-#include <dlfcn.h>
 #include <libpq-fe.h>
 #include <poll.h>
 #include <stdlib.h>
@@ -10,6 +9,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
+#include "common/ext/library.h"
 
 #define CONNECT_S "10"
 #define ANSWER_MS 10000
@@ -36,26 +36,16 @@ struct libpq {
 
 static enum err_code load(struct libpq *pq, struct err *err)
 {
-	void *lib = dlopen("libpq.so.5", RTLD_NOW | RTLD_LOCAL);
-	if (lib == NULL)
-		return err_set(err, ERR_NOTFOUND, 0, "PostgreSQL's client library: %s", dlerror());
-	const struct {
-		const char *name;
-		void *slot;
-	} wanted[] = { { "PQconnectdb", &pq->connect }, { "PQstatus", &pq->status },
-		{ "PQerrorMessage", &pq->error }, { "PQfinish", &pq->finish },
-		{ "PQsendQuery", &pq->send }, { "PQsocket", &pq->socket },
-		{ "PQconsumeInput", &pq->consume }, { "PQisBusy", &pq->busy },
-		{ "PQgetResult", &pq->result }, { "PQntuples", &pq->rows },
-		{ "PQgetvalue", &pq->value }, { "PQclear", &pq->clear } };
-	for (size_t i = 0; i < ARRAY_LEN(wanted); i++) {
-		void *f = dlsym(lib, wanted[i].name);
-		if (f == NULL)
-			return err_set(
-				err, ERR_NOTFOUND, 0, "libpq.so.5 has no %s", wanted[i].name);
-		memcpy(wanted[i].slot, &f, sizeof(f));
-	}
-	return ERR_OK;
+	static const struct library library = { .file = "libpq.so.5",
+		.if_missing = "PostgreSQL's client library" };
+	const struct library_symbol wanted[] = { { "PQconnectdb", &pq->connect },
+		{ "PQstatus", &pq->status }, { "PQerrorMessage", &pq->error },
+		{ "PQfinish", &pq->finish }, { "PQsendQuery", &pq->send },
+		{ "PQsocket", &pq->socket }, { "PQconsumeInput", &pq->consume },
+		{ "PQisBusy", &pq->busy }, { "PQgetResult", &pq->result },
+		{ "PQntuples", &pq->rows }, { "PQgetvalue", &pq->value },
+		{ "PQclear", &pq->clear } };
+	return library_load(&library, wanted, ARRAY_LEN(wanted), err);
 }
 
 /* False: the server went away, or is silent for too long. */
