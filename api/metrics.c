@@ -7,9 +7,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "api/timestamp.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/timestamp.h"
 
 #define STATE_VALUES                                                                               \
 	"# Values: 0=initdb, 1=initdb_failed, 2=custom_bootstrap, 3=custom_bootstrap_failed, "     \
@@ -53,7 +53,7 @@ static void moment(const struct writer *w, const char *name, const char *help, c
 	struct timestamp t = { 0 };
 	char text[48];
 	const char *s = json_string_value(value);
-	if (s == NULL || !timestamp_parse(s, &t)) {
+	if (s == NULL || !timestamp_parse(s, TIMESTAMP_STRICT, &t)) {
 		sample(w, name, "gauge", help, "", "0");
 		return;
 	}

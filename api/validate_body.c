@@ -7,10 +7,10 @@
 #include <string.h>
 
 #include "api/snapshot.h"
-#include "api/timestamp.h"
 #include "common/config/value.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/timestamp.h"
 
 static void PRINTF(3, 4) say(struct verdict *v, unsigned status, const char *fmt, ...)
 {
@@ -62,7 +62,7 @@ static bool schedule_ok(const json_t *value, const char *action, const struct va
 {
 	struct timestamp t;
 	const char *text = json_string_value(value);
-	if (text == NULL || !timestamp_parse(text, &t))
+	if (text == NULL || !timestamp_parse(text, TIMESTAMP_STRICT, &t))
 		say(v, 422,
 			"Unable to parse scheduled timestamp. It should be in an unambiguous "
 			"format, "

@@ -9,6 +9,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/timestamp.h"
 
 static void copy_or_empty(char *dst, size_t len, const char *src)
 {
@@ -491,4 +492,14 @@ char *encode_failover(const char *leader, const char *candidate, int64_t schedul
 		rc |= json_object_set_new(o, "scheduled_at", json_string(text));
 	}
 	return rc == 0 ? json_compact(o) : NULL;
+}
+
+bool decode_time(const char *text, int64_t *out_wall_us, bool *out_no_zone)
+{
+	struct timestamp t;
+	if (!timestamp_parse(text, TIMESTAMP_STORED, &t))
+		return false;
+	*out_wall_us = t.wall_us;
+	*out_no_zone = !t.has_zone;
+	return true;
 }

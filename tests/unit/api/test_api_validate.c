@@ -7,9 +7,9 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "api/timestamp.h"
 #include "api/validate_body.h"
 #include "common/ext/json.h"
+#include "common/model/timestamp.h"
 
 /* 2026-01-01 00:00:00 UTC */
 #define NOW_US 1767225600000000
@@ -349,7 +349,7 @@ static void test_timestamp(void **state)
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
 		struct timestamp t = { 0 };
 		char iso[40];
-		assert_int_equal(timestamp_parse(rows[i].text, &t), rows[i].ok);
+		assert_int_equal(timestamp_parse(rows[i].text, TIMESTAMP_STRICT, &t), rows[i].ok);
 		if (!rows[i].ok)
 			continue;
 		assert_int_equal(t.wall_us, rows[i].wall_us);
