@@ -5,6 +5,7 @@
 
 #include "common/config/checks.h"
 #include "common/core/str.h"
+#include "common/model/defaults.h"
 
 #define NO_MIN INT64_MIN
 
@@ -31,210 +32,269 @@
 		.path = (p), .type = SCHEMA_##t, .extra = true, __VA_ARGS__                        \
 	}
 
-#define ETCD_ROWS(s)                                                                               \
-	SOME(s, SECTION), SOME(s ".host", CHECK, .check = check_reachable),                        \
-		SOME(s ".hosts", ANY, .check = check_hosts), SOME(s ".srv", TEXT),                 \
-		SOME(s ".srv_suffix", TEXT), SOME(s ".url", TEXT), SOME(s ".proxy", TEXT),         \
-		OPT(s ".protocol", TEXT), OPT(s ".username", TEXT), OPT(s ".password", TEXT),      \
-		OPT(s ".cacert", TEXT), OPT(s ".cert", TEXT), OPT(s ".key", TEXT),                 \
-		ALSO(s ".port", INT, .max = 65535), ALSO(s ".use_proxies", BOOL),                  \
-		ALSO(s ".version_prefix", TEXT), ALSO(s ".discovery_srv", TEXT, .old = true),      \
-		ALSO(s ".srv_domain", TEXT, .old = true)
+/* The last argument of a row describes the setting: when a change takes effect, what it does, and
+ * other fields of struct about. */
+#define ABOUT(w, text, ...)                                                                        \
+	.about = &(const struct about)                                                             \
+	{                                                                                          \
+		.when = ABOUT_##w, .says = (text), __VA_ARGS__                                     \
+	}
+/* Groups of rows that occur in several sections are described in one of them: DOC is ABOUT there,
+ * and NO_ABOUT in the others. The table `same` below leads to the description. */
+#define NO_ABOUT(...) .about = NULL
+
+/* clang-format off */
+#define ETCD_ROWS(s, DOC) \
+	SOME(s, SECTION), \
+	SOME(s ".host", CHECK, .check = check_reachable, DOC(AGENT, "one server of etcd", .values = "HOST:PORT", .place = 10)), \
+	SOME(s ".hosts", ANY, .check = check_hosts, DOC(AGENT, "several", .values = "list of HOST:PORT, or a text with commas", .place = 20)), \
+	SOME(s ".srv", TEXT, DOC(AGENT, "the servers are found by SRV records", .values = "domain", .place = 50)), \
+	SOME(s ".srv_suffix", TEXT, DOC(AGENT, "appended to the service name in these records", .place = 60)), \
+	SOME(s ".url", TEXT, DOC(AGENT, "one server, with scheme and login", .values = "URL", .place = 30)), \
+	SOME(s ".proxy", TEXT, DOC(AGENT, "as `url`, and no other address is used", .values = "URL", .place = 40)), \
+	OPT(s ".protocol", TEXT, DOC(AGENT, "for addresses without one", .values = "`http`, `https`", .by_default = DEFAULT_ETCD_PROTOCOL)), \
+	OPT(s ".username", TEXT, DOC(RELOAD, "login")), \
+	OPT(s ".password", TEXT, DOC(RELOAD, "its password")), \
+	OPT(s ".cacert", TEXT, DOC(AGENT, "the only authorities that are trusted", .values = "file", .by_default = "the system's")), \
+	OPT(s ".cert", TEXT, DOC(AGENT, "client certificate", .values = "file")), \
+	OPT(s ".key", TEXT, DOC(AGENT, "its key", .values = "file")), \
+	ALSO(s ".port", INT, .max = 65535, DOC(AGENT, "for addresses without one", .by_default = DEFAULT_AS_TEXT(DEFAULT_ETCD_PORT), .place = 70)), \
+	ALSO(s ".use_proxies", BOOL, DOC(AGENT, "only the configured addresses are used, not those that etcd advertises")), \
+	ALSO(s ".version_prefix", TEXT, DOC(AGENT, "first part of the gateway's paths", .values = "`/v3`, `/v3beta`", .by_default = "found out")), \
+	ALSO(s ".discovery_srv", TEXT, .old = true), \
+	ALSO(s ".srv_domain", TEXT, .old = true)
 
 /* What else libpq knows of a connection. */
-#define MORE_WORDS(s)                                                                              \
-	ALSO(s ".service", ANY), ALSO(s ".connect_timeout", ANY), ALSO(s ".client_encoding", ANY), \
-		ALSO(s ".options", ANY), ALSO(s ".keepalives", ANY),                               \
-		ALSO(s ".keepalives_idle", ANY), ALSO(s ".keepalives_interval", ANY),              \
-		ALSO(s ".keepalives_count", ANY), ALSO(s ".tcp_user_timeout", ANY),                \
-		ALSO(s ".sslcertmode", ANY), ALSO(s ".sslsni", ANY),                               \
-		ALSO(s ".sslcompression", ANY), ALSO(s ".requirepeer", ANY),                       \
-		ALSO(s ".require_auth", ANY), ALSO(s ".ssl_min_protocol_version", ANY),            \
-		ALSO(s ".ssl_max_protocol_version", ANY), ALSO(s ".min_protocol_version", ANY),    \
-		ALSO(s ".max_protocol_version", ANY), ALSO(s ".krbsrvname", ANY),                  \
-		ALSO(s ".gsslib", ANY), ALSO(s ".gssdelegation", ANY),                             \
-		ALSO(s ".load_balance_hosts", ANY)
+#define MORE_WORDS(s, DOC) \
+	ALSO(s ".service", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".connect_timeout", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".client_encoding", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".options", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".keepalives", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".keepalives_idle", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".keepalives_interval", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".keepalives_count", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".tcp_user_timeout", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".sslcertmode", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".sslsni", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".sslcompression", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".requirepeer", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".require_auth", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".ssl_min_protocol_version", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".ssl_max_protocol_version", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".min_protocol_version", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".max_protocol_version", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".krbsrvname", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".gsslib", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".gssdelegation", ANY, DOC(RELOAD, "")), \
+	ALSO(s ".load_balance_hosts", ANY, DOC(RELOAD, ""))
 
-#define USER_ROWS(s)                                                                               \
-	REQ(s ".username", TEXT), OPT(s ".password", TEXT), ALSO(s ".sslmode", TEXT),              \
-		ALSO(s ".sslcert", TEXT), ALSO(s ".sslkey", TEXT), ALSO(s ".sslpassword", TEXT),   \
-		ALSO(s ".sslrootcert", TEXT), ALSO(s ".sslcrl", TEXT), ALSO(s ".sslcrldir", TEXT), \
-		ALSO(s ".gssencmode", TEXT), ALSO(s ".channel_binding", TEXT),                     \
-		ALSO(s ".sslnegotiation", TEXT), MORE_WORDS(s)
+#define USER_ROWS(s, DOC) \
+	REQ(s ".username", TEXT, DOC(RELOAD, "name of the role; the same words stand below `replication` and `rewind`. Roles are made with a new cluster, later changes need SQL as well")), \
+	OPT(s ".password", TEXT, DOC(RELOAD, "its password")), \
+	ALSO(s ".sslmode", TEXT, DOC(RELOAD, "this and all words below: as libpq defines them")), \
+	ALSO(s ".sslcert", TEXT, DOC(RELOAD, "")), \
+	ALSO(s ".sslkey", TEXT, DOC(RELOAD, "")), \
+	ALSO(s ".sslpassword", TEXT, DOC(RELOAD, "")), \
+	ALSO(s ".sslrootcert", TEXT, DOC(RELOAD, "")), \
+	ALSO(s ".sslcrl", TEXT, DOC(RELOAD, "")), \
+	ALSO(s ".sslcrldir", TEXT, DOC(RELOAD, "")), \
+	ALSO(s ".gssencmode", TEXT, DOC(RELOAD, "")), \
+	ALSO(s ".channel_binding", TEXT, DOC(RELOAD, "")), \
+	ALSO(s ".sslnegotiation", TEXT, DOC(RELOAD, "")), \
+	MORE_WORDS(s, DOC)
 
-#define BY_ROLE(p, t, kind)                                                                        \
-	ALSO(p "_primary", t, .pg = SCHEMA_PG_##kind),                                             \
-		ALSO(p "_replica", t, .pg = SCHEMA_PG_##kind),                                     \
-		ALSO(p "_standby_leader", t, .pg = SCHEMA_PG_##kind)
+#define BY_ROLE(p, t, kind, ...) \
+	ALSO(p "_primary", t, .pg = SCHEMA_PG_##kind, __VA_ARGS__), \
+	ALSO(p "_replica", t, .pg = SCHEMA_PG_##kind), \
+	ALSO(p "_standby_leader", t, .pg = SCHEMA_PG_##kind)
 
 /* What the file and the dynamic configuration may both have in their section postgresql. */
-#define PG_ROWS(s)                                                                                 \
-	ALSO(s ".database", TEXT), ALSO(s ".config_base_name", TEXT),                              \
-		ALSO(s ".custom_conf", TEXT), ALSO(s ".use_unix_socket", BOOL),                    \
-		ALSO(s ".use_unix_socket_repl", BOOL), ALSO(s ".krbsrvname", TEXT),                \
-		BY_ROLE(s ".parameters", MAP, PARAMETERS), BY_ROLE(s ".pg_hba", TEXTS, HBA),       \
-		BY_ROLE(s ".pg_ident", TEXTS, IDENT),                                              \
-		ALSO(s ".remove_data_directory_on_rewind_failure", BOOL),                          \
-		ALSO(s ".remove_data_directory_on_diverged_timelines", BOOL),                      \
-		ALSO(s ".create_replica_methods", TEXTS),                                          \
-		ALSO(s ".create_replica_method", TEXTS, .old = true),                              \
-		ALSO(s ".recovery_conf", MAP, .pg = SCHEMA_PG_RECOVERY),                           \
-		ALSO(s ".callbacks", SECTION), ALSO(s ".callbacks.on_start", TEXT),                \
-		ALSO(s ".callbacks.on_stop", TEXT), ALSO(s ".callbacks.on_restart", TEXT),         \
-		ALSO(s ".callbacks.on_reload", TEXT), ALSO(s ".callbacks.on_role_change", TEXT),   \
-		ALSO(s ".pre_promote", TEXT), ALSO(s ".before_stop", TEXT)
+#define PG_ROWS(s, DOC) \
+	ALSO(s ".database", TEXT, DOC(AGENT, "database that the agent connects to", .by_default = DEFAULT_DATABASE, .place = 30)), \
+	ALSO(s ".config_base_name", TEXT, DOC(AGENT, "`NAME.conf` and `NAME.base.conf`", .by_default = DEFAULT_CONFIG_BASE_NAME, .place = 40)), \
+	ALSO(s ".custom_conf", TEXT, DOC(RELOAD, "included instead of `postgresql.base.conf`", .values = "file", .place = 50)), \
+	ALSO(s ".use_unix_socket", BOOL, DOC(RELOAD, "the agent connects by Unix socket", .place = 130)), \
+	ALSO(s ".use_unix_socket_repl", BOOL, DOC(RELOAD, "the same for replication connections to its own server", .place = 140)), \
+	ALSO(s ".krbsrvname", TEXT, DOC(RELOAD, "Kerberos service name", .place = 150)), \
+	BY_ROLE(s ".parameters", MAP, PARAMETERS, DOC(RELOAD, "laid over `parameters` while the member has that role", .values = "map", .place = 70)), \
+	BY_ROLE(s ".pg_hba", TEXTS, HBA, DOC(RELOAD, "the whole file while the member has that role", .values = "lines of pg_hba.conf", .place = 90)), \
+	BY_ROLE(s ".pg_ident", TEXTS, IDENT, DOC(RELOAD, "the whole file while the member has that role", .values = "lines of pg_ident.conf", .place = 110)), \
+	ALSO(s ".remove_data_directory_on_rewind_failure", BOOL, DOC(NEXT, "copy the member anew when pg_rewind fails", .place = 190)), \
+	ALSO(s ".remove_data_directory_on_diverged_timelines", BOOL, DOC(NEXT, "copy the member anew when it has records of its own and may not be rewound", .place = 200)), \
+	ALSO(s ".create_replica_methods", TEXTS, DOC(NEXT, "how a new replica gets its data; the first method that succeeds. Each but `basebackup` has a section `postgresql.METHOD` with `command`", .by_default = "`[basebackup]`", .place = 210)), \
+	ALSO(s ".create_replica_method", TEXTS, .old = true), \
+	ALSO(s ".recovery_conf", MAP, .pg = SCHEMA_PG_RECOVERY, DOC(RELOAD, "recovery settings of replicas, `restore_command` for example", .values = "map", .place = 120)), \
+	ALSO(s ".callbacks", SECTION), \
+	ALSO(s ".callbacks.on_start", TEXT, DOC(NEXT, "runs after PostgreSQL has started, with the action, the role and the scope as arguments; nobody waits for it", .values = "command")), \
+	ALSO(s ".callbacks.on_stop", TEXT, DOC(NEXT, "after a stop", .values = "command")), \
+	ALSO(s ".callbacks.on_restart", TEXT, DOC(NEXT, "after a restart", .values = "command")), \
+	ALSO(s ".callbacks.on_reload", TEXT, DOC(NEXT, "after a reload", .values = "command")), \
+	ALSO(s ".callbacks.on_role_change", TEXT, DOC(NEXT, "after a promotion or demotion", .values = "command")), \
+	ALSO(s ".pre_promote", TEXT, DOC(NEXT, "runs before a promotion; if it fails, the member gives the leader key back", .values = "command")), \
+	ALSO(s ".before_stop", TEXT, DOC(NEXT, "runs before a stop, which waits for it", .values = "command"))
 
-#define SLOT_ROWS(s)                                                                               \
-	ALSO(s, SECTION), ALSO(s ".*", SECTION), ALSO(s ".*.type", TEXT),                          \
-		ALSO(s ".*.database", TEXT), ALSO(s ".*.plugin", TEXT),                            \
-		ALSO(s ".*.cluster_type", TEXT)
+#define SLOT_ROWS(s, DOC) \
+	ALSO(s, SECTION), \
+	ALSO(s ".*", SECTION), \
+	ALSO(s ".*.type", TEXT, DOC(RELOAD, "a permanent replication slot; logical when `database` and `plugin` are set", .values = "`physical`, `logical`", .place = 200)), \
+	ALSO(s ".*.database", TEXT, DOC(RELOAD, "database of a logical slot", .place = 210)), \
+	ALSO(s ".*.plugin", TEXT, DOC(RELOAD, "its output plugin", .place = 220)), \
+	ALSO(s ".*.cluster_type", TEXT, DOC(RELOAD, "only in that kind of cluster", .values = "`primary`, `standby`", .place = 230))
 
 #define DCS    "bootstrap.dcs"
 #define PARAM  DCS ".postgresql.parameters."
 #define BINARY "postgresql.bin_name."
 
 const struct schema_row schema_rows[] = {
-	REQ("name", CHECK, .check = check_name),
-	REQ("scope", TEXT),
-	ALSO("namespace", TEXT),
-	OPT("thread_pool_size", INT, .min = 5),
-	OPT("thread_stack_size", INT, .min = 65536, .multiple = 65536),
+	REQ("name", CHECK, .check = check_name, ABOUT(AGENT, "name of this member, different on each; also its `application_name` and, converted, the name of its replication slot")),
+	REQ("scope", TEXT, ABOUT(AGENT, "name of the cluster, the same in the files of all members; also `cluster_name` of PostgreSQL", .place = 10)),
+	ALSO("namespace", TEXT, ABOUT(AGENT, "first part of all keys in the store: `/service/SCOPE/`", .by_default = DEFAULT_NAMESPACE)),
+	OPT("thread_pool_size", INT, .min = 5, ABOUT(NEVER, "threads of Patroni")),
+	OPT("thread_stack_size", INT, .min = 65536, .multiple = 65536, ABOUT(NEVER, "threads of Patroni")),
+
 	OPT("log", SECTION),
-	OPT("log.type", ENUM, .words = "plain|json"),
-	OPT("log.level", ENUM, .words = "DEBUG|INFO|WARN|WARNING|ERROR|FATAL|CRITICAL",
-		.fold = true),
-	OPT("log.traceback_level", ENUM, .words = "DEBUG|ERROR", .fold = true),
-	OPT("log.format", ANY, .check = check_log_format),
-	OPT("log.dateformat", TEXT),
-	OPT("log.static_fields", MAP),
-	OPT("log.max_queue_size", INT, .min = NO_MIN),
-	OPT("log.dir", CHECK, .check = check_log_dir),
-	OPT("log.file_num", INT, .min = NO_MIN),
-	OPT("log.file_size", INT, .min = NO_MIN),
-	OPT("log.mode", INT, .min = 0, .max = 511),
-	OPT("log.loggers", MAP),
-	OPT("log.deduplicate_heartbeat_logs", BOOL),
+	OPT("log.type", ENUM, .words = "plain|json", ABOUT(RELOAD, "lines for people, or a JSON object in each line", .by_default = DEFAULT_LOG_TYPE)),
+	OPT("log.level", ENUM, .words = "DEBUG|INFO|WARN|WARNING|ERROR|FATAL|CRITICAL", .fold = true, ABOUT(RELOAD, "the least important lines that are written", .by_default = DEFAULT_LOG_LEVEL)),
+	OPT("log.traceback_level", ENUM, .words = "DEBUG|ERROR", .fold = true, ABOUT(RELOAD, "`DEBUG` leaves the details of errors out while `log.level` is higher", .by_default = DEFAULT_LOG_TRACEBACK_LEVEL)),
+	OPT("log.format", ANY, .check = check_log_format, ABOUT(RELOAD, "form of a line", .values = "text with `%(asctime)s` and the like; with `json` a list of fields", .by_default = DEFAULT_LOG_FORMAT)),
+	OPT("log.dateformat", TEXT, ABOUT(RELOAD, "form of the time in it", .values = "as for strftime", .by_default = "YYYY-MM-DD HH:MM:SS,mmm")),
+	OPT("log.static_fields", MAP, ABOUT(RELOAD, "added to each JSON object")),
+	OPT("log.max_queue_size", INT, .min = NO_MIN, ABOUT(RELOAD, "lines that may wait for a slow reader; what is dropped is counted and told", .by_default = DEFAULT_AS_TEXT(DEFAULT_LOG_MAX_QUEUE_SIZE))),
+	OPT("log.dir", CHECK, .check = check_log_dir, ABOUT(RELOAD, "lines go to `patroni.log` there instead of standard error", .values = "directory")),
+	OPT("log.file_num", INT, .min = NO_MIN, ABOUT(RELOAD, "older files that are kept", .by_default = DEFAULT_AS_TEXT(DEFAULT_LOG_FILE_NUM))),
+	OPT("log.file_size", INT, .min = NO_MIN, ABOUT(RELOAD, "bytes after which a new file begins", .by_default = DEFAULT_AS_TEXT(DEFAULT_LOG_FILE_SIZE))),
+	OPT("log.mode", INT, .min = 0, .max = 511, ABOUT(RELOAD, "permissions of the file", .values = "octal, like 0644")),
+	OPT("log.loggers", MAP, ABOUT(RELOAD, "a level for each part: `patroni.dcs: DEBUG`")),
+	OPT("log.deduplicate_heartbeat_logs", BOOL, ABOUT(RELOAD, "leave out a `no action` line that repeats the one before")),
+
 	OPT("ctl", SECTION),
-	OPT("ctl.insecure", BOOL),
-	OPT("ctl.cacert", TEXT),
-	OPT("ctl.certfile", TEXT),
-	OPT("ctl.keyfile", TEXT),
-	OPT("ctl.keyfile_password", TEXT),
+	OPT("ctl.insecure", BOOL, ABOUT(RELOAD, "`pgregentctl` does not check certificates")),
+	OPT("ctl.cacert", TEXT, ABOUT(RELOAD, "authorities for the members' certificates", .values = "file", .by_default = "`restapi.cafile`")),
+	OPT("ctl.certfile", TEXT, ABOUT(RELOAD, "client certificate", .values = "file")),
+	OPT("ctl.keyfile", TEXT, ABOUT(RELOAD, "its key", .values = "file")),
+	OPT("ctl.keyfile_password", TEXT, ABOUT(RELOAD, "password of the key")),
 	ALSO("ctl.authentication", SECTION),
-	ALSO("ctl.authentication.username", TEXT),
-	ALSO("ctl.authentication.password", TEXT),
+	ALSO("ctl.authentication.username", TEXT, ABOUT(RELOAD, "login that `pgregentctl` and the agents use at the members' REST API", .by_default = "as `restapi`", .place = 10)),
+	ALSO("ctl.authentication.password", TEXT, ABOUT(RELOAD, "its password", .by_default = "as `restapi`", .place = 20)),
 	ALSO("ctl.auth", TEXT, .old = true),
+
 	REQ("restapi", SECTION),
-	OPT("restapi.thread_pool_size", INT, .min = 5),
-	REQ("restapi.listen", CHECK, .check = check_listen),
-	REQ("restapi.connect_address", CHECK, .check = check_connect_address),
+	OPT("restapi.thread_pool_size", INT, .min = 5, ABOUT(NEVER, "threads of Patroni")),
+	REQ("restapi.listen", CHECK, .check = check_listen, ABOUT(RELOAD, "where the REST API listens", .values = "HOST:PORT; no host or `*` for all addresses", .place = 10)),
+	REQ("restapi.connect_address", CHECK, .check = check_connect_address, ABOUT(RELOAD, "where the other members and `pgregentctl` reach it", .values = "HOST:PORT", .by_default = "as `listen`", .place = 20)),
 	OPT("restapi.authentication", SECTION, .guards = true),
-	REQ("restapi.authentication.username", TEXT),
-	REQ("restapi.authentication.password", TEXT),
+	REQ("restapi.authentication.username", TEXT, ABOUT(RELOAD, "login for requests that change something; only together with the password", .place = 30)),
+	REQ("restapi.authentication.password", TEXT, ABOUT(RELOAD, "its password", .place = 40)),
 	ALSO("restapi.auth", TEXT, .old = true),
-	OPT("restapi.certfile", TEXT),
-	OPT("restapi.keyfile", TEXT),
-	OPT("restapi.keyfile_password", TEXT),
-	OPT("restapi.cafile", TEXT),
-	OPT("restapi.ciphers", TEXT),
-	OPT("restapi.verify_client", ENUM, .words = "none|optional|required"),
-	OPT("restapi.allowlist", TEXTS, .guards = true),
-	OPT("restapi.allowlist_include_members", BOOL),
-	OPT("restapi.http_extra_headers", MAP),
-	OPT("restapi.https_extra_headers", MAP),
-	OPT("restapi.request_queue_size", INT, .min = 0, .max = 4096),
-	OPT("restapi.server_tokens", ENUM, .words = "minimal|productonly|original", .fold = true),
+	OPT("restapi.certfile", TEXT, ABOUT(RELOAD, "certificate; with it the API speaks TLS. A renewed file is noticed at a reload", .values = "file", .place = 50)),
+	OPT("restapi.keyfile", TEXT, ABOUT(RELOAD, "its key, where `certfile` does not have it", .values = "file", .place = 60)),
+	OPT("restapi.keyfile_password", TEXT, ABOUT(RELOAD, "password of the key", .place = 70)),
+	OPT("restapi.cafile", TEXT, ABOUT(RELOAD, "authorities whose client certificates are accepted", .values = "file", .place = 80)),
+	OPT("restapi.ciphers", TEXT, ABOUT(RELOAD, "allowed ciphers", .values = "list as OpenSSL writes it", .place = 90)),
+	OPT("restapi.verify_client", ENUM, .words = "none|optional|required", ABOUT(RELOAD, "who needs a client certificate: nobody, whoever changes something (`optional`), everybody", .by_default = "none", .place = 100)),
+	OPT("restapi.allowlist", TEXTS, .guards = true, ABOUT(RELOAD, "who may change something; without it everybody who can log in", .values = "list of hosts, addresses and networks", .place = 110)),
+	OPT("restapi.allowlist_include_members", BOOL, ABOUT(RELOAD, "the members may as well", .place = 120)),
+	OPT("restapi.http_extra_headers", MAP, ABOUT(RELOAD, "added to each answer", .place = 130)),
+	OPT("restapi.https_extra_headers", MAP, ABOUT(RELOAD, "added to each answer over TLS", .place = 140)),
+	OPT("restapi.request_queue_size", INT, .min = 0, .max = 4096, ABOUT(AGENT, "connections that may wait to be accepted; fewer than 128 count as 128", .by_default = DEFAULT_AS_TEXT(DEFAULT_REQUEST_QUEUE_SIZE), .place = 150)),
+	OPT("restapi.server_tokens", ENUM, .words = "minimal|productonly|original", .fold = true, ABOUT(RELOAD, "how much the header `Server` tells", .by_default = "original", .place = 160)),
+
 	OPT("bootstrap", SECTION),
 	REQ(DCS, SECTION),
-	OPT(DCS ".ttl", NUMBER, .min = 3, .patroni_min = 20),
-	OPT(DCS ".loop_wait", NUMBER, .min = 1),
-	OPT(DCS ".retry_timeout", NUMBER, .min = 1, .patroni_min = 3),
-	OPT(DCS ".maximum_lag_on_failover", NUMBER),
-	OPT(DCS ".maximum_lag_on_syncnode", NUMBER, .min = -1),
-	OPT(DCS ".member_slots_ttl", NUMBER, .unit = "s"),
-	OPT(DCS ".last_leader_timeout", NUMBER, .max = 31536000),
+	OPT(DCS ".ttl", NUMBER, .min = 3, .patroni_min = 20, ABOUT(RELOAD, "seconds that the leader key lives without being renewed. 20 at least while a member runs Patroni", .by_default = DEFAULT_AS_TEXT(DEFAULT_TTL_S), .place = 10)),
+	OPT(DCS ".loop_wait", NUMBER, .min = 1, ABOUT(RELOAD, "seconds between two decisions when nothing happens", .by_default = DEFAULT_AS_TEXT(DEFAULT_LOOP_WAIT_S), .place = 20)),
+	OPT(DCS ".retry_timeout", NUMBER, .min = 1, .patroni_min = 3, ABOUT(RELOAD, "seconds for which the store may be silent. 3 at least while a member runs Patroni", .by_default = DEFAULT_AS_TEXT(DEFAULT_RETRY_TIMEOUT_S), .place = 30)),
+	OPT(DCS ".maximum_lag_on_failover", NUMBER, ABOUT(RELOAD, "bytes that a member may be behind and still become leader", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAXIMUM_LAG_ON_FAILOVER), .place = 40)),
+	OPT(DCS ".maximum_lag_on_syncnode", NUMBER, .min = -1, ABOUT(RELOAD, "a synchronous standby that is further behind is replaced", .values = "bytes; -1: off", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAXIMUM_LAG_ON_SYNCNODE), .place = 140)),
+	OPT(DCS ".member_slots_ttl", NUMBER, .unit = "s", ABOUT(RELOAD, "seconds for which the replication slot of an absent member is kept", .by_default = DEFAULT_AS_TEXT(DEFAULT_MEMBER_SLOTS_TTL_S), .place = 190)),
+	OPT(DCS ".last_leader_timeout", NUMBER, .max = 31536000, ABOUT(RELOAD, "seconds that a member which lacks what the last leader wrote waits for that one before it leads; 0: not at all", .by_default = "`ttl`", .place = 90)),
 	OPT(DCS ".postgresql", SECTION),
 	OPT(DCS ".postgresql.parameters", SECTION, .open = true, .pg = SCHEMA_PG_PARAMETERS),
-	OPT(PARAM "max_connections", NUMBER, .min = 1, .max = 262143),
-	OPT(PARAM "max_locks_per_transaction", NUMBER, .min = 10, .max = 2147483647),
-	OPT(PARAM "max_prepared_transactions", NUMBER, .max = 262143),
-	OPT(PARAM "max_replication_slots", NUMBER, .max = 262143),
-	OPT(PARAM "max_wal_senders", NUMBER, .max = 262143),
-	OPT(PARAM "max_worker_processes", NUMBER, .max = 262143),
+	OPT(PARAM "max_connections", NUMBER, .min = 1, .max = 262143, ABOUT(RESTART, "must be the same on all members, so it counts in the dynamic configuration alone; 25 at least", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_CONNECTIONS))),
+	OPT(PARAM "max_locks_per_transaction", NUMBER, .min = 10, .max = 2147483647, ABOUT(RESTART, "the same; 32 at least", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_LOCKS_PER_TRANSACTION))),
+	OPT(PARAM "max_prepared_transactions", NUMBER, .max = 262143, ABOUT(RESTART, "the same", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_PREPARED_TRANSACTIONS))),
+	OPT(PARAM "max_replication_slots", NUMBER, .max = 262143, ABOUT(RESTART, "the same; 4 at least", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_REPLICATION_SLOTS))),
+	OPT(PARAM "max_wal_senders", NUMBER, .max = 262143, ABOUT(RESTART, "the same; 3 at least", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_WAL_SENDERS))),
+	OPT(PARAM "max_worker_processes", NUMBER, .max = 262143, ABOUT(RESTART, "the same; 2 at least", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_WORKER_PROCESSES))),
 	OPT(DCS ".postgresql.use_pg_rewind", BOOL),
 	OPT(DCS ".postgresql.rewind", OPTIONS),
 	OPT(DCS ".postgresql.basebackup", OPTIONS),
 	OPT(DCS ".postgresql.pg_hba", TEXTS, .pg = SCHEMA_PG_HBA),
 	OPT(DCS ".postgresql.pg_ident", TEXTS, .pg = SCHEMA_PG_IDENT),
 	OPT(DCS ".postgresql.pg_ctl_timeout", NUMBER),
-	OPT(DCS ".postgresql.use_slots", BOOL),
+	OPT(DCS ".postgresql.use_slots", BOOL, ABOUT(RELOAD, "members stream with replication slots", .by_default = DEFAULT_USE_SLOTS ? "on" : "off", .place = 350)),
 	ALSO(DCS ".postgresql.bin_dir", TEXT),
 	ALSO(DCS ".postgresql.bin_name", SECTION),
 	ALSO(DCS ".postgresql.bin_name.*", TEXT),
-	PG_ROWS(DCS ".postgresql"),
-	OPT(DCS ".primary_start_timeout", NUMBER),
-	OPT(DCS ".primary_stop_timeout", NUMBER),
-	OPT(DCS ".primary_hang_timeout", ANY, .check = check_hang_timeout),
+	PG_ROWS(DCS ".postgresql", NO_ABOUT),
+	OPT(DCS ".primary_start_timeout", NUMBER, ABOUT(RELOAD, "seconds that a crashed primary may take to start before another member takes over; 0: at once", .by_default = DEFAULT_AS_TEXT(DEFAULT_PRIMARY_START_TIMEOUT_S), .place = 60)),
+	OPT(DCS ".primary_stop_timeout", NUMBER, ABOUT(RELOAD, "seconds that a stop of the primary may take in synchronous mode before it is killed; 0: no limit", .by_default = DEFAULT_AS_TEXT(DEFAULT_PRIMARY_STOP_TIMEOUT_S), .place = 70)),
+	OPT(DCS ".primary_hang_timeout", ANY, .check = check_hang_timeout, ABOUT(RELOAD, "how long PostgreSQL of the leader may answer nothing before another member takes over", .values = "seconds; 0: never", .by_default = "half of `ttl`, 5 at least", .place = 80)),
 	OPT(DCS ".standby_cluster", SECTION),
-	SOME(DCS ".standby_cluster.host", TEXT),
-	SOME(DCS ".standby_cluster.port", INT, .min = NO_MIN, .max = 65535),
-	SOME(DCS ".standby_cluster.restore_command", TEXT),
-	OPT(DCS ".standby_cluster.primary_slot_name", TEXT),
-	OPT(DCS ".standby_cluster.create_replica_methods", TEXTS),
-	OPT(DCS ".standby_cluster.archive_cleanup_command", TEXT),
-	OPT(DCS ".standby_cluster.recovery_min_apply_delay", TEXT),
-	OPT(DCS ".synchronous_mode", ANY, .check = check_synchronous_mode),
-	OPT(DCS ".synchronous_mode_strict", BOOL),
-	OPT(DCS ".synchronous_node_count", NUMBER, .min = 1),
-	ALSO(DCS ".max_timelines_history", NUMBER),
-	ALSO(DCS ".check_timeline", BOOL),
+	SOME(DCS ".standby_cluster.host", TEXT, ABOUT(RELOAD, "this cluster follows the primary there", .values = "host, or several with commas", .place = 280)),
+	SOME(DCS ".standby_cluster.port", INT, .min = NO_MIN, .max = 65535, ABOUT(RELOAD, "its port", .by_default = DEFAULT_AS_TEXT(DEFAULT_STANDBY_CLUSTER_PORT), .place = 290)),
+	SOME(DCS ".standby_cluster.restore_command", TEXT, ABOUT(RELOAD, "fetches WAL from an archive", .place = 310)),
+	OPT(DCS ".standby_cluster.primary_slot_name", TEXT, ABOUT(RELOAD, "replication slot there; it has to exist", .place = 300)),
+	OPT(DCS ".standby_cluster.create_replica_methods", TEXTS, ABOUT(NEXT, "how the first member of this cluster is copied", .by_default = "`[basebackup]`", .place = 340)),
+	OPT(DCS ".standby_cluster.archive_cleanup_command", TEXT, ABOUT(RELOAD, "removes what is no longer needed there", .place = 320)),
+	OPT(DCS ".standby_cluster.recovery_min_apply_delay", TEXT, ABOUT(RELOAD, "the standby leader stays that far behind", .place = 330)),
+	OPT(DCS ".synchronous_mode", ANY, .check = check_synchronous_mode, ABOUT(RELOAD, "a commit is acknowledged when a standby has it, and only such a standby becomes leader", .values = "on, off, `quorum`", .by_default = "off", .place = 110)),
+	OPT(DCS ".synchronous_mode_strict", BOOL, ABOUT(RELOAD, "commits wait rather than go on without a synchronous standby", .place = 120)),
+	OPT(DCS ".synchronous_node_count", NUMBER, .min = 1, ABOUT(RELOAD, "how many synchronous standbys", .by_default = DEFAULT_AS_TEXT(DEFAULT_SYNCHRONOUS_NODE_COUNT), .place = 130)),
+	ALSO(DCS ".max_timelines_history", NUMBER, ABOUT(RELOAD, "promotions that `pgregentctl history` keeps; 0: all", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_TIMELINES_HISTORY), .place = 180)),
+	ALSO(DCS ".check_timeline", BOOL, ABOUT(RELOAD, "only members on the newest timeline may become leader", .place = 50)),
 	ALSO(DCS ".master_start_timeout", NUMBER, .old = true),
 	ALSO(DCS ".master_stop_timeout", NUMBER, .old = true),
-	ALSO(DCS ".primary_race_backoff", NUMBER),
-	ALSO(DCS ".failsafe_mode", BOOL),
-	ALSO(DCS ".pause", BOOL),
-	ALSO(DCS ".pause_enforce", BOOL),
-	SLOT_ROWS(DCS ".slots"),
-	SLOT_ROWS(DCS ".permanent_replication_slots"),
-	SLOT_ROWS(DCS ".permanent_slots"),
+	ALSO(DCS ".primary_race_backoff", NUMBER, ABOUT(RELOAD, "seconds that replicas which still receive WAL wait before they compete for the leader key", .by_default = DEFAULT_AS_TEXT(DEFAULT_PRIMARY_RACE_BACKOFF_S), .place = 100)),
+	ALSO(DCS ".failsafe_mode", BOOL, ABOUT(RELOAD, "the primary goes on without the store as long as all members agree", .place = 150)),
+	ALSO(DCS ".pause", BOOL, ABOUT(RELOAD, "maintenance mode: `pgregentctl pause` and `resume` set it", .place = 160)),
+	ALSO(DCS ".pause_enforce", BOOL, ABOUT(RELOAD, "the lease is enforced in maintenance mode, too", .place = 170)),
+	SLOT_ROWS(DCS ".slots", ABOUT),
+	SLOT_ROWS(DCS ".permanent_replication_slots", NO_ABOUT),
+	SLOT_ROWS(DCS ".permanent_slots", NO_ABOUT),
 	ALSO(DCS ".ignore_slots", ANY),
 	ALSO(DCS ".ignore_slots.*", SECTION),
-	ALSO(DCS ".ignore_slots.*.name", TEXT),
-	ALSO(DCS ".ignore_slots.*.type", TEXT),
-	ALSO(DCS ".ignore_slots.*.database", TEXT),
-	ALSO(DCS ".ignore_slots.*.plugin", TEXT),
+	ALSO(DCS ".ignore_slots.*.name", TEXT, ABOUT(RELOAD, "slots that others manage; all given words must fit", .place = 240)),
+	ALSO(DCS ".ignore_slots.*.type", TEXT, ABOUT(RELOAD, "the same by type", .place = 250)),
+	ALSO(DCS ".ignore_slots.*.database", TEXT, ABOUT(RELOAD, "the same by database", .place = 260)),
+	ALSO(DCS ".ignore_slots.*.plugin", TEXT, ABOUT(RELOAD, "the same by plugin", .place = 270)),
 	ALSO("bootstrap.admin", SECTION),
-	ALSO("bootstrap.admin.username", TEXT),
-	ALSO("bootstrap.admin.password", TEXT),
-	OPT("bootstrap.initdb", OPTIONS, .pg = SCHEMA_PG_INITDB),
-	OPT("bootstrap.method", TEXT),
-	ALSO("bootstrap.pg_hba", TEXTS, .pg = SCHEMA_PG_HBA),
-	ALSO("bootstrap.post_bootstrap", TEXT),
+	ALSO("bootstrap.admin.username", TEXT, ABOUT(CLUSTER, "a role that may make roles and databases, made in the new cluster")),
+	ALSO("bootstrap.admin.password", TEXT, ABOUT(CLUSTER, "its password")),
+	OPT("bootstrap.initdb", OPTIONS, .pg = SCHEMA_PG_INITDB, ABOUT(CLUSTER, "options of initdb", .values = "list like `- encoding: UTF8`, `- data-checksums`", .place = 20)),
+	OPT("bootstrap.method", TEXT, ABOUT(CLUSTER, "how the first member gets its data; the section has `command`", .values = "name of a section below `bootstrap`", .by_default = "initdb", .place = 10)),
+	ALSO("bootstrap.pg_hba", TEXTS, .pg = SCHEMA_PG_HBA, ABOUT(CLUSTER, "appended to the new file when `postgresql.pg_hba` is not set", .values = "lines of pg_hba.conf", .place = 30)),
+	ALSO("bootstrap.post_bootstrap", TEXT, ABOUT(CLUSTER, "runs once in the new cluster, with a connection string as last argument; if it fails, the cluster is not made", .values = "command")),
 	ALSO("bootstrap.post_init", TEXT),
 	ALSO("bootstrap.users", ANY, .old = true, .check = check_users),
+
 	SOME("consul", SECTION),
-	SOME("consul.host", CHECK, .check = check_reachable),
-	SOME("consul.url", TEXT),
-	OPT("consul.port", INT, .min = NO_MIN, .max = 65535),
-	OPT("consul.scheme", TEXT),
-	OPT("consul.token", TEXT),
-	OPT("consul.verify", BOOL),
-	OPT("consul.cacert", TEXT),
-	OPT("consul.cert", TEXT),
-	OPT("consul.key", TEXT),
-	OPT("consul.dc", TEXT),
-	OPT("consul.checks", TEXTS),
-	OPT("consul.register_service", BOOL),
-	OPT("consul.service_tags", TEXTS),
-	OPT("consul.service_check_interval", TEXT),
-	OPT("consul.service_check_tls_server_name", TEXT),
-	OPT("consul.consistency", ENUM, .words = "default|consistent|stale"),
-	ETCD_ROWS("etcd"),
-	ETCD_ROWS("etcd3"),
+	SOME("consul.host", CHECK, .check = check_reachable, ABOUT(AGENT, "the agent of Consul on this node", .values = "HOST:PORT", .by_default = DEFAULT_CONSUL_HOST ":" DEFAULT_AS_TEXT(DEFAULT_CONSUL_PORT))),
+	SOME("consul.url", TEXT, ABOUT(AGENT, "the same with its scheme", .values = "URL")),
+	OPT("consul.port", INT, .min = NO_MIN, .max = 65535, ABOUT(AGENT, "for a `host` without one", .by_default = DEFAULT_AS_TEXT(DEFAULT_CONSUL_PORT))),
+	OPT("consul.scheme", TEXT, ABOUT(AGENT, "for a `host`", .values = "`http`, `https`", .by_default = DEFAULT_CONSUL_SCHEME)),
+	OPT("consul.token", TEXT, ABOUT(RELOAD, "ACL token")),
+	OPT("consul.verify", BOOL, ABOUT(AGENT, "`off`: the agent's certificate is not looked at, unless `cacert` is given", .by_default = "on")),
+	OPT("consul.cacert", TEXT, ABOUT(AGENT, "the only authorities that are trusted", .values = "file", .by_default = "the system's")),
+	OPT("consul.cert", TEXT, ABOUT(AGENT, "client certificate", .values = "file")),
+	OPT("consul.key", TEXT, ABOUT(AGENT, "its key, where `cert` does not have it", .values = "file")),
+	OPT("consul.dc", TEXT, ABOUT(RELOAD, "datacenter", .by_default = "the agent's")),
+	OPT("consul.checks", TEXTS, ABOUT(AGENT, "health checks of the node whose failure ends the session, and so the leadership", .values = "list", .by_default = "none")),
+	OPT("consul.register_service", BOOL, ABOUT(RELOAD, "members are services of Consul, with their role as a tag")),
+	OPT("consul.service_tags", TEXTS, ABOUT(RELOAD, "more tags", .values = "list")),
+	OPT("consul.service_check_interval", TEXT, ABOUT(RELOAD, "how often the agent looks whether the member has its role", .values = "like 5s", .by_default = DEFAULT_CONSUL_CHECK_INTERVAL)),
+	OPT("consul.service_check_tls_server_name", TEXT, ABOUT(RELOAD, "name in the certificate of the REST API, for that check")),
+	OPT("consul.consistency", ENUM, .words = "default|consistent|stale", ABOUT(NEVER, "every read is consistent", .by_default = "consistent")),
+
+	ETCD_ROWS("etcd", NO_ABOUT),
+
+	ETCD_ROWS("etcd3", ABOUT),
+
 	SOME("exhibitor", SECTION),
-	REQ("exhibitor.hosts", TEXTS),
-	REQ("exhibitor.port", INT, .min = NO_MIN, .max = 65535),
-	OPT("exhibitor.poll_interval", INT, .min = 1),
+	REQ("exhibitor.hosts", TEXTS, ABOUT(AGENT, "servers of Exhibitor, which knows those of ZooKeeper. All other keys of `zookeeper` hold here, too", .values = "list of names")),
+	REQ("exhibitor.port", INT, .min = NO_MIN, .max = 65535, ABOUT(AGENT, "of Exhibitor", .values = "1 to 65535")),
+	OPT("exhibitor.poll_interval", INT, .min = 1, ABOUT(AGENT, "how often it is asked", .values = "seconds", .by_default = DEFAULT_AS_TEXT(DEFAULT_EXHIBITOR_POLL_INTERVAL_S))),
 	ALSO("exhibitor.use_ssl", BOOL),
 	ALSO("exhibitor.cacert", TEXT),
 	ALSO("exhibitor.cert", TEXT),
@@ -243,103 +303,111 @@ const struct schema_row schema_rows[] = {
 	ALSO("exhibitor.verify", BOOL),
 	ALSO("exhibitor.set_acls", MAP),
 	ALSO("exhibitor.auth_data", MAP),
+
 	SOME("kubernetes", SECTION),
-	REQ("kubernetes.labels", MAP),
-	OPT("kubernetes.bypass_api_service", BOOL),
-	OPT("kubernetes.namespace", TEXT, .check = check_pod_namespace),
-	OPT("kubernetes.scope_label", TEXT),
-	OPT("kubernetes.role_label", TEXT),
-	OPT("kubernetes.leader_label_value", TEXT),
-	OPT("kubernetes.follower_label_value", TEXT),
-	OPT("kubernetes.standby_leader_label_value", TEXT),
-	OPT("kubernetes.tmp_role_label", TEXT),
-	OPT("kubernetes.use_endpoints", BOOL),
-	OPT("kubernetes.pod_ip", ANY, .check = check_pod_ip),
-	OPT("kubernetes.ports", ANY, .check = check_ports),
-	OPT("kubernetes.cacert", TEXT),
-	ALSO("kubernetes.context", TEXT),
-	OPT("kubernetes.retriable_http_codes", ANY, .check = check_http_codes),
-	OPT("kubernetes.bootstrap_labels", MAP),
+	REQ("kubernetes.labels", MAP, ABOUT(AGENT, "labels of the cluster's pods; every object gets them, and is found by them", .values = "map", .place = 10)),
+	OPT("kubernetes.bypass_api_service", BOOL, ABOUT(RELOAD, "the API servers are asked themselves, not through their Service")),
+	OPT("kubernetes.namespace", TEXT, .check = check_pod_namespace, ABOUT(AGENT, "where the pods are; a `namespace` at the top of the file counts before it", .by_default = DEFAULT_KUBE_NAMESPACE, .place = 30)),
+	OPT("kubernetes.scope_label", TEXT, ABOUT(AGENT, "label with the name of the cluster", .by_default = DEFAULT_KUBE_SCOPE_LABEL, .place = 20)),
+	OPT("kubernetes.role_label", TEXT, ABOUT(RELOAD, "label of a pod that tells its role", .by_default = DEFAULT_KUBE_ROLE_LABEL, .place = 50)),
+	OPT("kubernetes.leader_label_value", TEXT, ABOUT(RELOAD, "its value on the leader", .by_default = DEFAULT_KUBE_LEADER_LABEL_VALUE, .place = 60)),
+	OPT("kubernetes.follower_label_value", TEXT, ABOUT(RELOAD, "its value on a replica", .by_default = DEFAULT_KUBE_FOLLOWER_LABEL_VALUE, .place = 70)),
+	OPT("kubernetes.standby_leader_label_value", TEXT, ABOUT(RELOAD, "its value on the leader of a standby cluster", .by_default = DEFAULT_KUBE_STANDBY_LEADER_LABEL_VALUE, .place = 80)),
+	OPT("kubernetes.tmp_role_label", TEXT, ABOUT(RELOAD, "a second label with `primary` or `replica`, for Services while the values above are changed", .place = 90)),
+	OPT("kubernetes.use_endpoints", BOOL, ABOUT(AGENT, "state lies in Endpoints instead of ConfigMaps, and the Service `SCOPE` leads to the leader", .place = 40)),
+	OPT("kubernetes.pod_ip", ANY, .check = check_pod_ip, ABOUT(RELOAD, "where the Service finds this member when it leads", .values = "address", .by_default = "the pod's own", .place = 110)),
+	OPT("kubernetes.ports", ANY, .check = check_ports, ABOUT(RELOAD, "`port`, `name` and `protocol` as in the Service", .values = "list of maps", .by_default = "port 5432", .place = 120)),
+	OPT("kubernetes.cacert", TEXT, ABOUT(AGENT, "the only authorities that are trusted", .values = "file", .by_default = "that of the service account", .place = 130)),
+	ALSO("kubernetes.context", TEXT, ABOUT(AGENT, "context of the kubeconfig, outside of a pod", .by_default = DEFAULT_KUBE_CONTEXT, .place = 140)),
+	OPT("kubernetes.retriable_http_codes", ANY, .check = check_http_codes, ABOUT(RELOAD, "answers after which is asked again, besides 429, 500, 503 and 504", .values = "list of numbers")),
+	OPT("kubernetes.bootstrap_labels", MAP, ABOUT(RELOAD, "labels of a pod while its data directory is being made", .values = "map", .place = 100)),
+
 	SOME("raft", SECTION),
-	REQ("raft.self_addr", CHECK, .check = check_connect_address),
-	OPT("raft.bind_addr", CHECK, .check = check_listen),
-	REQ("raft.partner_addrs", ANY, .check = check_partners),
-	OPT("raft.data_dir", TEXT),
-	OPT("raft.password", TEXT),
-	OPT("raft.min_timeout", REAL, .above = true),
-	OPT("raft.max_timeout", REAL, .above = true),
-	OPT("raft.connection_timeout", REAL, .above = true),
-	OPT("raft.append_entries_period", REAL, .above = true),
-	OPT("raft.connection_retry_time", REAL),
-	OPT("raft.leader_fallback_timeout", REAL, .above = true),
+	REQ("raft.self_addr", CHECK, .check = check_connect_address, ABOUT(AGENT, "where the other nodes reach this one; its etcd has this port, and PORT + 100 for clients", .values = "HOST:PORT", .by_default = "no vote", .place = 10)),
+	OPT("raft.bind_addr", CHECK, .check = check_listen, ABOUT(AGENT, "where it listens", .values = "HOST:PORT", .by_default = "`self_addr`; all addresses when that is a name", .place = 20)),
+	REQ("raft.partner_addrs", ANY, .check = check_partners, ABOUT(RELOAD, "`self_addr` of all other nodes, the witness as well", .values = "list of HOST:PORT, or a text with commas", .place = 30)),
+	OPT("raft.data_dir", TEXT, ABOUT(AGENT, "what etcd keeps, and the certificates of the store", .values = "directory", .by_default = "the working directory", .place = 40)),
+	OPT("raft.password", TEXT, ABOUT(RELOAD, "the same on all nodes: who has it may join, read and write. Needed unless all addresses are loopback", .values = "12 characters or more", .place = 50)),
+	OPT("raft.min_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),
+	OPT("raft.max_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),
+	OPT("raft.connection_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),
+	OPT("raft.append_entries_period", REAL, .above = true, ABOUT(NEVER, "a timing of Patroni's raft", .place = 60)),
+	OPT("raft.connection_retry_time", REAL, ABOUT(NEVER, "the same")),
+	OPT("raft.leader_fallback_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),
+
 	SOME("zookeeper", SECTION),
-	REQ("zookeeper.hosts", ANY, .check = check_hosts),
-	OPT("zookeeper.use_ssl", BOOL),
-	OPT("zookeeper.cacert", TEXT),
-	OPT("zookeeper.cert", TEXT),
-	OPT("zookeeper.key", TEXT),
-	OPT("zookeeper.key_password", TEXT),
-	OPT("zookeeper.verify", BOOL),
-	OPT("zookeeper.set_acls", MAP),
-	OPT("zookeeper.auth_data", MAP),
+	REQ("zookeeper.hosts", ANY, .check = check_hosts, ABOUT(AGENT, "the servers of ZooKeeper; with `/path` at the end all keys lie below that", .values = "list of HOST:PORT, or a text with commas")),
+	OPT("zookeeper.use_ssl", BOOL, ABOUT(AGENT, "TLS, for all servers")),
+	OPT("zookeeper.cacert", TEXT, ABOUT(AGENT, "the only authorities that are trusted", .values = "file", .by_default = "the system's")),
+	OPT("zookeeper.cert", TEXT, ABOUT(AGENT, "client certificate", .values = "file")),
+	OPT("zookeeper.key", TEXT, ABOUT(AGENT, "its key", .values = "file")),
+	OPT("zookeeper.key_password", TEXT, ABOUT(AGENT, "password of that file")),
+	OPT("zookeeper.verify", BOOL, ABOUT(AGENT, "the server's certificate must come from those authorities. Its name is not compared, as Patroni does it", .by_default = "on")),
+	OPT("zookeeper.set_acls", MAP, ABOUT(AGENT, "rights of the nodes that are made. Who: `SCHEME:ID`, or the subject of a certificate", .values = "map: who to list of `CREATE`, `READ`, `WRITE`, `DELETE`, `ADMIN`, `ALL`", .by_default = "anybody: all")),
+	OPT("zookeeper.auth_data", MAP, ABOUT(AGENT, "logins, `digest: USER:PASSWORD` for example", .values = "map: scheme to text")),
 	ALSO("zookeeper.exhibitor", MAP, .old = true),
+
 	OPT("citus", SECTION),
 	REQ("citus.database", TEXT),
 	REQ("citus.group", INT),
+
 	REQ("postgresql", SECTION),
-	REQ("postgresql.listen", CHECK, .check = check_listen_many),
-	REQ("postgresql.connect_address", CHECK, .check = check_connect_address),
-	OPT("postgresql.proxy_address", CHECK, .check = check_connect_address),
+	REQ("postgresql.listen", CHECK, .check = check_listen_many, ABOUT(RESTART, "`listen_addresses` and `port` of PostgreSQL", .values = "HOST[,HOST]:PORT", .place = 10)),
+	REQ("postgresql.connect_address", CHECK, .check = check_connect_address, ABOUT(RELOAD, "where the other members reach PostgreSQL", .values = "HOST:PORT", .by_default = "from `listen`", .place = 20)),
+	OPT("postgresql.proxy_address", CHECK, .check = check_connect_address, ABOUT(RELOAD, "address of a pooler in front; published for clients of the store", .values = "HOST:PORT", .place = 30)),
 	REQ("postgresql.authentication", SECTION),
 	REQ("postgresql.authentication.replication", SECTION),
-	USER_ROWS("postgresql.authentication.replication"),
+	USER_ROWS("postgresql.authentication.replication", NO_ABOUT),
 	REQ("postgresql.authentication.superuser", SECTION),
-	USER_ROWS("postgresql.authentication.superuser"),
+	USER_ROWS("postgresql.authentication.superuser", ABOUT),
 	OPT("postgresql.authentication.rewind", SECTION),
-	USER_ROWS("postgresql.authentication.rewind"),
-	REQ("postgresql.data_dir", CHECK, .check = check_data_dir),
+	USER_ROWS("postgresql.authentication.rewind", NO_ABOUT),
+	REQ("postgresql.data_dir", CHECK, .check = check_data_dir, ABOUT(AGENT, "data directory", .values = "directory", .place = 40)),
 	OPT("postgresql.bin_name", SECTION),
 	OPT(BINARY "pg_ctl", CHECK, .check = check_binary),
 	OPT(BINARY "initdb", CHECK, .check = check_binary),
 	OPT(BINARY "pg_controldata", CHECK, .check = check_binary),
 	OPT(BINARY "pg_basebackup", CHECK, .check = check_binary),
-	OPT(BINARY "postgres", CHECK, .check = check_binary),
+	OPT(BINARY "postgres", CHECK, .check = check_binary, ABOUT(NEXT, "another name for a program in `bin_dir`; the same for `pg_ctl`, `initdb`, `pg_controldata`, `pg_basebackup`, `pg_isready`, `pg_rewind` and `pg_waldump`", .values = "name", .place = 20)),
 	OPT(BINARY "pg_isready", CHECK, .check = check_binary),
 	OPT(BINARY "pg_rewind", CHECK, .check = check_binary),
 	ALSO(BINARY "pg_waldump", TEXT),
 	/* Looked at also when it is not there: then the programs are those of PATH. */
-	OPT("postgresql.bin_dir", ANY, .check = check_bin_dir),
-	OPT("postgresql.parameters", SECTION, .open = true, .pg = SCHEMA_PG_PARAMETERS),
-	OPT("postgresql.parameters.unix_socket_directories", TEXT, .pg = SCHEMA_PG_VALUE),
-	OPT("postgresql.pg_hba", TEXTS, .pg = SCHEMA_PG_HBA),
-	OPT("postgresql.pg_ident", TEXTS, .pg = SCHEMA_PG_IDENT),
-	OPT("postgresql.pg_ctl_timeout", NUMBER),
-	OPT("postgresql.use_pg_rewind", BOOL),
-	OPT("postgresql.rewind", OPTIONS),
-	OPT("postgresql.basebackup", OPTIONS),
-	ALSO("postgresql.config_dir", TEXT),
-	ALSO("postgresql.pgpass", TEXT, .check = check_pgpass),
-	PG_ROWS("postgresql"),
+	OPT("postgresql.bin_dir", ANY, .check = check_bin_dir, ABOUT(AGENT, "PostgreSQL's programs", .values = "directory", .by_default = "`PATH`", .place = 10)),
+	OPT("postgresql.parameters", SECTION, .open = true, .pg = SCHEMA_PG_PARAMETERS, ABOUT(RELOAD, "PostgreSQL's settings, by name. What needs a restart waits for one", .values = "map", .place = 60)),
+	OPT("postgresql.parameters.unix_socket_directories", TEXT, .pg = SCHEMA_PG_VALUE, ABOUT(RESTART, "the agent uses the first one, see `use_unix_socket`")),
+	OPT("postgresql.pg_hba", TEXTS, .pg = SCHEMA_PG_HBA, ABOUT(RELOAD, "the whole file", .values = "lines of pg_hba.conf", .place = 80)),
+	OPT("postgresql.pg_ident", TEXTS, .pg = SCHEMA_PG_IDENT, ABOUT(RELOAD, "the whole file", .values = "lines of pg_ident.conf", .place = 100)),
+	OPT("postgresql.pg_ctl_timeout", NUMBER, ABOUT(NEXT, "seconds that a start or a stop may take", .by_default = DEFAULT_AS_TEXT(DEFAULT_PG_CTL_TIMEOUT_S), .place = 160)),
+	OPT("postgresql.use_pg_rewind", BOOL, ABOUT(NEXT, "a member that has records of its own is rewound; needs data checksums or `wal_log_hints`", .place = 170)),
+	OPT("postgresql.rewind", OPTIONS, ABOUT(NEXT, "more options for pg_rewind", .values = "list like `- progress`", .place = 180)),
+	OPT("postgresql.basebackup", OPTIONS, ABOUT(NEXT, "more options for pg_basebackup", .values = "list like `- checkpoint: fast`")),
+	ALSO("postgresql.config_dir", TEXT, ABOUT(AGENT, "where postgresql.conf, pg_hba.conf and pg_ident.conf are", .values = "directory", .by_default = "`data_dir`", .place = 50)),
+	ALSO("postgresql.pgpass", TEXT, .check = check_pgpass, ABOUT(AGENT, "password file that the agent writes", .values = "file", .by_default = "`~/pgpass`", .place = 60)),
+	PG_ROWS("postgresql", ABOUT),
 	/* Spellings from before 1.0. */
 	ALSO("postgresql.name", TEXT, .old = true),
 	ALSO("postgresql.superuser", MAP, .old = true),
 	ALSO("postgresql.replication", MAP, .old = true),
 	ALSO("postgresql.pg_rewind", MAP, .old = true),
+
 	OPT("watchdog", SECTION),
-	OPT("watchdog.mode", ANY, .check = check_watchdog_mode),
-	OPT("watchdog.device", TEXT),
-	ALSO("watchdog.driver", TEXT),
-	OPT("watchdog.safety_margin", INT, .min = -1),
+	OPT("watchdog.mode", ANY, .check = check_watchdog_mode, ABOUT(RELOAD, "a hardware watchdog resets the machine when nothing else ends a primary in time; `required`: nobody leads without it", .values = "`automatic`, `required`, `off`", .by_default = "automatic")),
+	OPT("watchdog.device", TEXT, ABOUT(RELOAD, "the device", .values = "file", .by_default = DEFAULT_WATCHDOG_DEVICE)),
+	ALSO("watchdog.driver", TEXT, ABOUT(RELOAD, "`testing` for a device that is no device")),
+	OPT("watchdog.safety_margin", INT, .min = -1, ABOUT(RELOAD, "seconds between its reset and the end of the lease, 1 at least; -1: half of the lease", .by_default = DEFAULT_AS_TEXT(DEFAULT_WATCHDOG_SAFETY_MARGIN_S))),
+
 	OPT("tags", SECTION, .open = true),
-	ONE("tags.nofailover", BOOL),
-	ONE("tags.failover_priority", INT),
-	OPT("tags.clonefrom", BOOL),
-	OPT("tags.noloadbalance", BOOL),
-	OPT("tags.replicatefrom", TEXT),
-	ONE("tags.nosync", BOOL),
-	ONE("tags.sync_priority", INT),
-	OPT("tags.nostream", BOOL),
+	ONE("tags.nofailover", BOOL, ABOUT(RELOAD, "never becomes leader", .place = 10)),
+	ONE("tags.failover_priority", INT, ABOUT(RELOAD, "of members with the same records the one with the higher number leads; 0: never", .by_default = DEFAULT_AS_TEXT(DEFAULT_TAG_PRIORITY), .place = 20)),
+	OPT("tags.clonefrom", BOOL, ABOUT(RELOAD, "new replicas are copied from it rather than from the leader")),
+	OPT("tags.noloadbalance", BOOL, ABOUT(RELOAD, "`GET /replica` answers 503", .place = 50)),
+	OPT("tags.replicatefrom", TEXT, ABOUT(RELOAD, "streams from that member instead of the leader", .values = "name of a member")),
+	ONE("tags.nosync", BOOL, ABOUT(RELOAD, "never a synchronous standby", .place = 30)),
+	ONE("tags.sync_priority", INT, ABOUT(RELOAD, "the higher number is chosen first as synchronous standby; 0: never", .by_default = DEFAULT_AS_TEXT(DEFAULT_TAG_PRIORITY), .place = 40)),
+	OPT("tags.nostream", BOOL, ABOUT(RELOAD, "follows by the archive alone")),
 };
+/* clang-format on */
 const unsigned schema_row_count = ARRAY_LEN(schema_rows);
 
 const char *schema_last_key(const char *path)
@@ -368,4 +436,48 @@ const struct schema_row *schema_find(const char *path)
 			return &schema_rows[i];
 	}
 	return NULL;
+}
+
+static const struct about *own_about(const char *path)
+{
+	for (unsigned i = 0; i < schema_row_count; i++) {
+		if (strcmp(schema_rows[i].path, path) == 0)
+			return schema_rows[i].about;
+	}
+	return NULL;
+}
+
+/* Places where the same setting may stand as well, and where it is described. */
+static const struct {
+	const char *from, *to;
+} same[] = {
+	{ "bootstrap.dcs.postgresql.", "postgresql." },
+	{ "bootstrap.dcs.permanent_replication_slots.", "bootstrap.dcs.slots." },
+	{ "bootstrap.dcs.permanent_slots.", "bootstrap.dcs.slots." },
+	{ "bootstrap.post_init", "bootstrap.post_bootstrap" },
+	{ "postgresql.authentication.replication.", "postgresql.authentication.superuser." },
+	{ "postgresql.authentication.rewind.", "postgresql.authentication.superuser." },
+	{ "etcd.", "etcd3." },
+	{ "exhibitor.", "zookeeper." },
+};
+
+const struct about *schema_about(const char *path)
+{
+	char at[128];
+	const struct about *a = own_about(path);
+	for (unsigned i = 0; a == NULL && i < ARRAY_LEN(same); i++) {
+		if (str_starts(path, same[i].from) &&
+			str_format(at, sizeof(at), "%s%s", same[i].to, path + strlen(same[i].from)))
+			return schema_about(at);
+	}
+	if (a != NULL)
+		return a;
+	/* Each role has its own: the primary's is described. */
+	const char *role = strstr(path, "_replica");
+	if (role == NULL || role[strlen("_replica")] != '\0')
+		role = strstr(path, "_standby_leader");
+	if (role != NULL && str_format(at, sizeof(at), "%.*s_primary", (int)(role - path), path))
+		return own_about(at);
+	return str_starts(path, "postgresql.bin_name.") ? own_about("postgresql.bin_name.postgres")
+							: NULL;
 }

@@ -1,5 +1,6 @@
-/* Every setting of the configuration: one row each. A section's rows follow it; the order is the
- * order of the findings of --validate-config. Worker, api and pgregentctl use it. */
+/* Every setting of the configuration: one row each, with its checks and its description. A
+ * section's rows follow it; the order is the order of the findings of --validate-config. Worker,
+ * api and pgregentctl use it. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
@@ -32,6 +33,26 @@ enum schema_pg {
 	SCHEMA_PG_VALUE,      /* of one setting: a text, or a list of them */
 };
 
+enum about_when {
+	ABOUT_RELOAD = 0, /* at a reload, or when the dynamic configuration changes */
+	ABOUT_NEXT,	  /* read when it is needed the next time */
+	ABOUT_RESTART,	  /* PostgreSQL has to be restarted; `list` shows "pending restart" */
+	ABOUT_AGENT,	  /* the agent has to be restarted */
+	ABOUT_CLUSTER,	  /* applies while a new cluster is bootstrapped */
+	ABOUT_NEVER,	  /* accepted, without effect here */
+};
+
+/* What docs/settings.md prints about a setting. */
+struct about {
+	enum about_when when;
+	const char *says;	/* "": the setting is only named, below the table of its section */
+	const char *values;	/* NULL: derived from the type and range of the row */
+	const char *by_default; /* NULL: none, and "off" for a BOOL */
+	/* Within a section of the page, settings with a place come first, in ascending order. The
+	 * others follow in the order of the table. */
+	unsigned place;
+};
+
 struct validate;
 struct schema_row;
 typedef void (*schema_check_fn)(
@@ -56,12 +77,16 @@ struct schema_row {
 	const char *unit;  /* NUMBER: what it counts */
 	const char *words; /* ENUM: separated by "|" */
 	schema_check_fn check;
+	const struct about *about; /* NULL: see schema_about() */
 };
 
 extern const struct schema_row schema_rows[];
 extern const unsigned schema_row_count;
 /* The row of "log.level"; members of a section with a "*" row have that one. NULL: no such key. */
 const struct schema_row *schema_find(const char *path);
+/* The description of a setting. A setting that may occur in several sections is described in one of
+ * them. NULL: a section, an old spelling, or no setting. */
+const struct about *schema_about(const char *path);
 /* Does the row stand for this path? "a.*.b" does for "a.x.b". */
 bool schema_matches(const char *row, const char *path);
 /* "level" of "log.level". */

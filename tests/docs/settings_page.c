@@ -1,8 +1,11 @@
-/* Prints docs/settings.md from the table of settings and their descriptions. */
+/* Prints docs/settings.md from the table of settings. */
+#include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
-#include "common/config/about.h"
+#include "common/config/schema.h"
+#include "common/core/buf.h"
 #include "common/core/str.h"
 
 #define SHARED "bootstrap.dcs."
@@ -85,10 +88,10 @@ static void print_range(const struct schema_row *row)
 		printf(", at most %lld", (long long)row->max);
 }
 
-static void print_values(const struct about *a, const struct schema_row *row)
+static void print_values(const struct schema_row *row)
 {
-	if (a->values != NULL) {
-		fputs(a->values, stdout);
+	if (row->about->values != NULL) {
+		fputs(row->about->values, stdout);
 		return;
 	}
 	switch (row->type) {
@@ -111,59 +114,76 @@ static void print_values(const struct about *a, const struct schema_row *row)
 }
 
 /* Also without its section there would be no agent. */
-static bool is_needed(const struct about *a, const struct schema_row *row)
+static bool is_needed(const struct schema_row *row)
 {
 	char above[128];
-	const char *dot = strrchr(a->path, '.');
-	if (row->need != SCHEMA_REQUIRED || a->by_default != NULL)
+	const char *dot = strrchr(row->path, '.');
+	if (row->need != SCHEMA_REQUIRED || row->about->by_default != NULL)
 		return false;
 	const struct schema_row *section =
-		dot != NULL && str_copy_n(above, sizeof(above), a->path, (size_t)(dot - a->path))
+		dot != NULL && str_copy_n(
+				       above, sizeof(above), row->path, (size_t)(dot - row->path))
 			? schema_find(above)
 			: NULL;
 	return dot == NULL || (section != NULL && section->need == SCHEMA_REQUIRED);
 }
 
-/* A store that this version does not have is not described. */
-static bool is_empty(const struct section *s)
+static int by_place(const void *a, const void *b)
 {
-	for (unsigned i = 0; i < about_row_count; i++) {
-		if (section_of(about_rows[i].path) == s)
-			return false;
+	const struct schema_row *x = *(const struct schema_row *const *)a;
+	const struct schema_row *y = *(const struct schema_row *const *)b;
+	unsigned first = x->about->place != 0 ? x->about->place : UINT_MAX;
+	unsigned second = y->about->place != 0 ? y->about->place : UINT_MAX;
+	return first != second ? (first > second) - (first < second) : (x > y) - (x < y);
+}
+
+/* The described rows of a section, in the order of the page. Returns their number. */
+static unsigned rows_of(const struct section *s, const struct schema_row **out)
+{
+	unsigned count = 0;
+	for (unsigned i = 0; i < schema_row_count; i++) {
+		if (schema_rows[i].about != NULL && section_of(schema_rows[i].path) == s)
+			out[count++] = &schema_rows[i];
 	}
-	return true;
+	qsort(out, count, sizeof(*out), by_place);
+	return count;
+}
+
+static void print_row(const struct section *s, const struct schema_row *row)
+{
+	const struct about *a = row->about;
+	const char *implied = row->type == SCHEMA_BOOL ? "off" : "";
+	printf("| `%s`%s | ", row->path + strlen(s->prefix), is_needed(row) ? " (needed)" : "");
+	print_values(row);
+	printf(" | %s | %s | %s |\n", a->by_default != NULL ? a->by_default : implied,
+		when[a->when], a->says);
 }
 
 static void print_section(const struct section *s)
 {
-	const char *rest = NULL;
-	if (is_empty(s))
+	AUTO_FREE const struct schema_row **rows = calloc(schema_row_count, sizeof(*rows));
+	if (rows == NULL)
+		abort();
+	unsigned count = rows_of(s, rows);
+	bool further = false;
+	if (count == 0)
 		return;
 	printf("\n## %s\n\n", s->title);
 	if (s->says != NULL)
 		printf("%s\n\n", s->says);
 	puts("| key | value | default | in force | meaning |\n| --- | --- | --- | --- | --- |");
-	for (unsigned i = 0; i < about_row_count; i++) {
-		const struct about *a = &about_rows[i];
-		const struct schema_row *row = schema_find(a->path);
-		if (section_of(a->path) != s || row == NULL)
-			continue;
-		if (a->says[0] == '\0') { /* explained by the one before */
-			rest = rest != NULL ? rest : a->path;
-			continue;
-		}
-		printf("| `%s`%s | ", a->path + strlen(s->prefix),
-			is_needed(a, row) ? " (needed)" : "");
-		print_values(a, row);
-		printf(" | %s | %s | %s |\n", a->by_default != NULL ? a->by_default : "",
-			when[a->when], a->says);
+	for (unsigned i = 0; i < count; i++) {
+		if (rows[i]->about->says[0] != '\0')
+			print_row(s, rows[i]);
+		else
+			further = true;
 	}
-	if (rest == NULL)
+	if (!further)
 		return;
 	fputs("\nFurther words:", stdout);
-	for (unsigned i = 0; i < about_row_count; i++) {
-		if (section_of(about_rows[i].path) == s && about_rows[i].says[0] == '\0')
-			printf(" `%s`", schema_last_key(about_rows[i].path));
+	for (unsigned i = 0; i < count; i++) {
+		if (rows[i]->about->says[0] == '\0')
+			printf(" `%s`", schema_last_key(rows[i]->path));
 	}
 	puts(".");
 }

@@ -4,9 +4,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/config/about.h"
 #include "common/config/dynamic.h"
 #include "common/config/params.h"
+#include "common/config/schema.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -118,7 +118,7 @@ static void compare(const char *section, const char *key, const json_t *first, c
 		!str_format(
 			path, sizeof(path), "%s%s%s", section, *section != '\0' ? "." : "", key))
 		return;
-	const struct about *a = about_find(path);
+	const struct about *a = schema_about(path);
 	if (a != NULL && a->when == ABOUT_AGENT)
 		buf_addf(out, "%s has changed: that needs a restart of the agent\n", path);
 }

@@ -1,4 +1,4 @@
-/* No setting without a description, no description without a setting. */
+/* No setting without a description, and no setting in two rows. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "common/config/about.h"
+#include "common/config/schema.h"
 #include "common/core/str.h"
 #include "common/dcs/dcs.h"
 #include "common/model/stores.h"
@@ -35,39 +35,37 @@ static void each_setting_is_described(void **state)
 {
 	(void)state;
 	for (unsigned i = 0; i < schema_row_count; i++) {
-		if (is_described(&schema_rows[i]) && about_find(schema_rows[i].path) == NULL)
-			fail_msg("common/config/about.c says nothing of %s", schema_rows[i].path);
+		if (is_described(&schema_rows[i]) && schema_about(schema_rows[i].path) == NULL)
+			fail_msg("common/config/schema.c says nothing of %s", schema_rows[i].path);
 	}
 }
 
-static void each_description_has_a_setting(void **state)
+static void each_setting_has_one_row(void **state)
 {
 	(void)state;
-	for (unsigned i = 0; i < about_row_count; i++) {
-		if (schema_find(about_rows[i].path) == NULL)
-			fail_msg("%s is no setting of schema.c", about_rows[i].path);
+	for (unsigned i = 0; i < schema_row_count; i++) {
 		for (unsigned k = 0; k < i; k++)
-			assert_string_not_equal(about_rows[i].path, about_rows[k].path);
+			assert_string_not_equal(schema_rows[i].path, schema_rows[k].path);
 	}
 }
 
 static void one_description_serves_all_places(void **state)
 {
 	(void)state;
-	const struct about *a = about_find("postgresql.pg_hba_primary");
+	const struct about *a = schema_about("postgresql.pg_hba_primary");
 	assert_non_null(a);
-	assert_ptr_equal(about_find("bootstrap.dcs.postgresql.pg_hba_standby_leader"), a);
-	assert_ptr_equal(about_find("etcd.hosts"), about_find("etcd3.hosts"));
-	assert_ptr_equal(about_find("postgresql.authentication.rewind.password"),
-		about_find("postgresql.authentication.superuser.password"));
-	assert_null(about_find("postgresql.no_such_thing"));
+	assert_ptr_equal(schema_about("bootstrap.dcs.postgresql.pg_hba_standby_leader"), a);
+	assert_ptr_equal(schema_about("etcd.hosts"), schema_about("etcd3.hosts"));
+	assert_ptr_equal(schema_about("postgresql.authentication.rewind.password"),
+		schema_about("postgresql.authentication.superuser.password"));
+	assert_null(schema_about("postgresql.no_such_thing"));
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(each_setting_is_described),
-		cmocka_unit_test(each_description_has_a_setting),
+		cmocka_unit_test(each_setting_has_one_row),
 		cmocka_unit_test(one_description_serves_all_places),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
