@@ -12,9 +12,10 @@
 #include "common/config/value.h"
 #include "common/ext/b64.h"
 #include "common/ext/json.h"
+#include "common/model/defaults.h"
 
 /* The accept queue: Patroni's 5 loses connections in a burst of checks; more costs nothing. */
-#define BACKLOG_MIN 128
+#define BACKLOG_MIN DEFAULT_REQUEST_QUEUE_SIZE
 #define NOBODY	    "\n" /* as a token it matches no request: no header has a line end */
 
 bool net_parse(const char *text, struct net *out)

@@ -6,6 +6,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/defaults.h"
 #include "ctl/choice.h"
 
 #define POLL_MS 2000
@@ -16,7 +17,8 @@ void cmd_reload(struct ctl *c, const struct args *a)
 	choice_make(c, a, a->words + 1, a->word_count - 1, choice_role(a), false, &ch);
 	choice_confirm(&ch, "reload", NULL);
 	const json_t *lw = json_object_get(ch.v.config, "loop_wait");
-	long long loop_wait = json_is_number(lw) ? (long long)json_number_value(lw) : 10;
+	long long loop_wait =
+		json_is_number(lw) ? (long long)json_number_value(lw) : DEFAULT_LOOP_WAIT_S;
 	for (unsigned i = 0; i < ch.count; i++) {
 		struct answer ans;
 		const char *name = member_str(ch.members[i], "name");

@@ -6,6 +6,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/defaults.h"
 #include "ctl/ctl.h"
 
 #define PATCH_WAIT_MS 40000
@@ -86,8 +87,10 @@ static void wait_all(struct ctl *c, const struct view *before, bool paused)
 	const char *action = paused ? "pause" : "resume";
 	struct err err = ERR_INIT;
 	const json_t *lw = json_object_get(before->config, "loop_wait");
-	int64_t loop_wait = json_is_number(lw) ? (int64_t)json_number_value(lw)
-					       : source_timing_ms(c, "loop_wait", 10000) / 1000;
+	int64_t loop_wait =
+		json_is_number(lw)
+			? (int64_t)json_number_value(lw)
+			: source_timing_ms(c, "loop_wait", DEFAULT_LOOP_WAIT_S * 1000) / 1000;
 	int64_t end_ms = clock_boot_ms() + (loop_wait + 1) * 1000;
 	printf("'%s' request sent, waiting until it is recognized by all nodes\n", action);
 	(void)fflush(stdout);

@@ -14,6 +14,7 @@
 #include "common/core/str.h"
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/ext/json.h"
+#include "common/model/defaults.h"
 #include "common/model/stores.h"
 #include "ctl/ctl.h"
 
@@ -129,7 +130,7 @@ static void apply_dcs_url(struct ctl *c)
 		json_decref(section);
 		section = json_object();
 	}
-	set_host(section, name, host, port > 0 ? port : s != NULL ? s->port : 2379);
+	set_host(section, name, host, port > 0 ? port : s != NULL ? s->port : DEFAULT_ETCD_PORT);
 	for (unsigned i = 0; i < store_name_count; i++)
 		(void)json_object_del(c->tree, store_names[i].name);
 	(void)json_object_set_new(c->tree, name, section);
@@ -350,9 +351,10 @@ static void open_for(struct ctl *c, const char *scope)
 	const char *ns = json_string_value(json_object_get(c->tree, "namespace"));
 	const json_t *group = json_path(c->tree, "citus.group");
 	struct dcs_config cfg = { .section = json_object_get(c->tree, c->backend),
-		.ttl_ms = source_timing_ms(c, "ttl", 30000),
-		.loop_wait_ms = source_timing_ms(c, "loop_wait", 10000),
-		.retry_timeout_ms = source_timing_ms(c, "retry_timeout", 10000),
+		.ttl_ms = source_timing_ms(c, "ttl", DEFAULT_TTL_S * 1000),
+		.loop_wait_ms = source_timing_ms(c, "loop_wait", DEFAULT_LOOP_WAIT_S * 1000),
+		.retry_timeout_ms =
+			source_timing_ms(c, "retry_timeout", DEFAULT_RETRY_TIMEOUT_S * 1000),
 		.is_ctl = true,
 		.namespace_given = ns != NULL,
 		.citus_group = c->group >= 0		? c->group
@@ -361,7 +363,8 @@ static void open_for(struct ctl *c, const char *scope)
 	if (!str_copy(cfg.backend, sizeof(cfg.backend), c->backend) ||
 		!str_copy(cfg.name, sizeof(cfg.name), "pgregentctl") ||
 		!str_copy(cfg.scope, sizeof(cfg.scope), scope) ||
-		!str_copy(cfg.namespace_, sizeof(cfg.namespace_), ns != NULL ? ns : "service") ||
+		!str_copy(cfg.namespace_, sizeof(cfg.namespace_),
+			ns != NULL ? ns : DEFAULT_NAMESPACE) ||
 		!str_copy(c->dcs_scope, sizeof(c->dcs_scope), scope))
 		fail("Cluster name %s is longer than %d bytes", scope, LIMIT_NAME - 1);
 	if (dcs_open(&c->dcs, &cfg, &c->loop, c->http, &err) != ERR_OK)
@@ -409,7 +412,9 @@ static void submit(struct ctl *c, const struct dcs_op *op, struct wait *w)
 {
 	struct err err = ERR_INIT;
 	/* The store ends every operation by its budget; this bound is for a fault in it. */
-	int64_t end_ms = clock_boot_ms() + 3 * source_timing_ms(c, "retry_timeout", 10000) + 5000;
+	int64_t end_ms = clock_boot_ms() +
+			 3 * source_timing_ms(c, "retry_timeout", DEFAULT_RETRY_TIMEOUT_S * 1000) +
+			 5000;
 	(void)dcs_submit(c->dcs, op, on_done, w);
 	while (!w->done) {
 		if (loop_turn(&c->loop, 200, &err) != ERR_OK)

@@ -10,6 +10,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/defaults.h"
 
 bool dynamic_bool(const json_t *map, const char *key, bool def)
 {
@@ -76,11 +77,11 @@ static enum err_code timings(
 	const json_t *doc, bool low, bool loud, struct settings *s, struct err *err)
 {
 	int64_t ttl, loop_wait, retry;
-	enum err_code rc = get_time(doc, "ttl", 30, &ttl, err);
+	enum err_code rc = get_time(doc, "ttl", DEFAULT_TTL_S, &ttl, err);
 	if (rc == ERR_OK)
-		rc = get_time(doc, "loop_wait", 10, &loop_wait, err);
+		rc = get_time(doc, "loop_wait", DEFAULT_LOOP_WAIT_S, &loop_wait, err);
 	if (rc == ERR_OK)
-		rc = get_time(doc, "retry_timeout", 10, &retry, err);
+		rc = get_time(doc, "retry_timeout", DEFAULT_RETRY_TIMEOUT_S, &retry, err);
 	if (rc != ERR_OK)
 		return rc;
 	int64_t min_ttl = low ? 3 : 20, min_retry = low ? 1 : 3;
@@ -204,7 +205,7 @@ static void sync_settings(const json_t *doc, struct settings *s)
 		       : dynamic_bool(doc, "synchronous_mode", false) ? SYNC_PRIORITY
 								      : SYNC_OFF;
 	s->sync_strict = dynamic_bool(doc, "synchronous_mode_strict", false);
-	int64_t n = get_int(doc, "synchronous_node_count", 1);
+	int64_t n = get_int(doc, "synchronous_node_count", DEFAULT_SYNCHRONOUS_NODE_COUNT);
 	s->sync_node_count = n < 1 ? 1 : n > LIMIT_MEMBERS ? LIMIT_MEMBERS : (int)n;
 }
 
@@ -221,6 +222,17 @@ static int64_t last_leader_timeout(const json_t *doc, const struct settings *s, 
 			    "%lld seconds), %lld is used",
 			(long long)n, (long long)LAST_LEADER_MAX_S, (long long)(s->ttl_ms / 1000));
 	return s->ttl_ms;
+}
+
+static int64_t member_slots_ttl_ms(const json_t *doc)
+{
+	char text[64];
+	int64_t slots_ttl = DEFAULT_MEMBER_SLOTS_TTL_S;
+	const json_t *mst = json_object_get(doc, "member_slots_ttl");
+	if (mst != NULL && json_text(mst, text, sizeof(text)) &&
+		!value_parse_int(text, "s", &slots_ttl))
+		slots_ttl = DEFAULT_MEMBER_SLOTS_TTL_S;
+	return (int64_t)within((double)slots_ttl, SECONDS_MAX) * 1000;
 }
 
 static void standby_settings(const json_t *doc, struct settings *s)
@@ -251,13 +263,13 @@ static void watchdog_settings(const json_t *local, struct settings *s)
 	else if (word != NULL && strcasecmp(word, "automatic") != 0 &&
 		 strcasecmp(word, "auto") != 0)
 		s->watchdog_mode = WATCHDOG_OFF;
-	int64_t margin_ms = get_ms(wd, "safety_margin", 5);
+	int64_t margin_ms = get_ms(wd, "safety_margin", DEFAULT_WATCHDOG_SAFETY_MARGIN_S);
 	s->watchdog_margin_ms = margin_ms < 0 ? -1 : margin_ms;
 }
 
 static int tag_number(const json_t *tags, const char *key)
 {
-	int64_t n = get_int(tags, key, 1);
+	int64_t n = get_int(tags, key, DEFAULT_TAG_PRIORITY);
 	return n < 0 ? 0 : n > 1000000 ? 1000000 : (int)n;
 }
 
@@ -317,14 +329,19 @@ enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_
 	json_auto_t *pg = dynamic_postgresql(doc, local);
 	enum err_code rc = timings(doc, low_limits, loud, &s, err);
 	if (rc != ERR_OK) {
-		s.ttl_ms = out->ttl_ms != 0 ? out->ttl_ms : 30000;
-		s.loop_wait_ms = out->loop_wait_ms != 0 ? out->loop_wait_ms : 10000;
-		s.retry_timeout_ms = out->retry_timeout_ms != 0 ? out->retry_timeout_ms : 10000;
+		s.ttl_ms = out->ttl_ms != 0 ? out->ttl_ms : DEFAULT_TTL_S * 1000;
+		s.loop_wait_ms =
+			out->loop_wait_ms != 0 ? out->loop_wait_ms : DEFAULT_LOOP_WAIT_S * 1000;
+		s.retry_timeout_ms = out->retry_timeout_ms != 0 ? out->retry_timeout_ms
+								: DEFAULT_RETRY_TIMEOUT_S * 1000;
 	}
-	s.maximum_lag_on_failover = get_int(doc, "maximum_lag_on_failover", 1048576);
-	s.maximum_lag_on_syncnode = get_int(doc, "maximum_lag_on_syncnode", -1);
-	s.max_timelines_history =
-		(int)within((double)get_int(doc, "max_timelines_history", 0), INT32_MAX);
+	s.maximum_lag_on_failover =
+		get_int(doc, "maximum_lag_on_failover", DEFAULT_MAXIMUM_LAG_ON_FAILOVER);
+	s.maximum_lag_on_syncnode =
+		get_int(doc, "maximum_lag_on_syncnode", DEFAULT_MAXIMUM_LAG_ON_SYNCNODE);
+	s.max_timelines_history = (int)within(
+		(double)get_int(doc, "max_timelines_history", DEFAULT_MAX_TIMELINES_HISTORY),
+		INT32_MAX);
 	s.check_timeline = dynamic_bool(doc, "check_timeline", false);
 	const char *start = json_object_get(doc, "primary_start_timeout") != NULL
 				    ? "primary_start_timeout"
@@ -332,23 +349,19 @@ enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_
 	const char *stop = json_object_get(doc, "primary_stop_timeout") != NULL
 				   ? "primary_stop_timeout"
 				   : "master_stop_timeout";
-	s.primary_start_timeout_ms = get_ms(doc, start, 300);
-	s.primary_stop_timeout_ms = get_ms(doc, stop, 0);
-	s.primary_race_backoff_ms = get_ms(doc, "primary_race_backoff", 0);
+	s.primary_start_timeout_ms = get_ms(doc, start, DEFAULT_PRIMARY_START_TIMEOUT_S);
+	s.primary_stop_timeout_ms = get_ms(doc, stop, DEFAULT_PRIMARY_STOP_TIMEOUT_S);
+	s.primary_race_backoff_ms =
+		get_ms(doc, "primary_race_backoff", DEFAULT_PRIMARY_RACE_BACKOFF_S);
 	s.primary_hang_timeout_ms = hang_timeout(doc, s.ttl_ms, loud);
 	s.last_leader_timeout_ms = last_leader_timeout(doc, &s, loud);
 	sync_settings(doc, &s);
 	s.failsafe_mode = dynamic_bool(doc, "failsafe_mode", false);
 	s.pause = dynamic_bool(doc, "pause", false);
 	s.pause_enforce = dynamic_bool(doc, "pause_enforce", false);
-	char text[64];
-	int64_t slots_ttl = 1800;
-	const json_t *mst = json_object_get(doc, "member_slots_ttl");
-	if (mst != NULL && json_text(mst, text, sizeof(text)) &&
-		!value_parse_int(text, "s", &slots_ttl))
-		slots_ttl = 1800;
-	s.member_slots_ttl_ms = (int64_t)within((double)slots_ttl, SECONDS_MAX) * 1000;
-	s.use_slots = dynamic_bool(json_object_get(doc, "postgresql"), "use_slots", true);
+	s.member_slots_ttl_ms = member_slots_ttl_ms(doc);
+	s.use_slots =
+		dynamic_bool(json_object_get(doc, "postgresql"), "use_slots", DEFAULT_USE_SLOTS);
 	standby_settings(doc, &s);
 	s.use_pg_rewind = dynamic_bool(pg, "use_pg_rewind", false);
 	s.remove_on_rewind_failure =
@@ -449,7 +462,7 @@ static void warn_pair(const json_t *tags, const char *flag, const char *priority
 		!json_text(f, ft, sizeof(ft)) || !json_text(p, pt, sizeof(pt)))
 		return;
 	bool no = dynamic_bool(tags, flag, false);
-	int64_t n = get_int(tags, priority, 1);
+	int64_t n = get_int(tags, priority, DEFAULT_TAG_PRIORITY);
 	if (no == (n > 0))
 		log_warning(
 			"Conflicting configuration between %s: %s and %s: %s. Defaulting to %s: %s",

@@ -8,6 +8,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
+#include "common/model/defaults.h"
 #include "common/model/stores.h"
 
 #define WIDTH 80
@@ -22,11 +23,15 @@ static json_t *address_of(const char *address, int port)
 static json_t *dynamic_defaults(void)
 {
 	return json_pack("{s:i,s:i,s:i,s:{s:b,s:{s:s,s:i,s:i,s:i,s:i,s:i,s:i,s:s,s:s}}}",
-		"loop_wait", 10, "retry_timeout", 10, "ttl", 30, "postgresql", "use_slots", 1,
-		"parameters", "hot_standby", "on", "max_connections", 100,
-		"max_locks_per_transaction", 64, "max_prepared_transactions", 0,
-		"max_replication_slots", 10, "max_wal_senders", 10, "max_worker_processes", 8,
-		"track_commit_timestamp", "off", "wal_log_hints", "on");
+		"loop_wait", DEFAULT_LOOP_WAIT_S, "retry_timeout", DEFAULT_RETRY_TIMEOUT_S, "ttl",
+		DEFAULT_TTL_S, "postgresql", "use_slots", DEFAULT_USE_SLOTS, "parameters",
+		"hot_standby", DEFAULT_HOT_STANDBY, "max_connections", DEFAULT_MAX_CONNECTIONS,
+		"max_locks_per_transaction", DEFAULT_MAX_LOCKS_PER_TRANSACTION,
+		"max_prepared_transactions", DEFAULT_MAX_PREPARED_TRANSACTIONS,
+		"max_replication_slots", DEFAULT_MAX_REPLICATION_SLOTS, "max_wal_senders",
+		DEFAULT_MAX_WAL_SENDERS, "max_worker_processes", DEFAULT_MAX_WORKER_PROCESSES,
+		"track_commit_timestamp", DEFAULT_TRACK_COMMIT_TIMESTAMP, "wal_log_hints",
+		DEFAULT_WAL_LOG_HINTS);
 }
 
 json_t *generate_template(const json_t *env_tree, const char *host, const char *address)
@@ -36,15 +41,15 @@ json_t *generate_template(const json_t *env_tree, const char *host, const char *
 				   "s:{s:i,s:i,s:b,s:b,s:b},s:{s:o}}",
 		"scope", GENERATE_UNKNOWN, "name", host != NULL ? host : GENERATE_UNKNOWN,
 		"restapi", "connect_address", address_of(address, 8008), "listen",
-		address_of(address, 8008), "log", "type", "plain", "level", "INFO",
-		"traceback_level", "ERROR", "format", "%(asctime)s %(levelname)s: %(message)s",
-		"max_queue_size", 1000, "postgresql", "data_dir", GENERATE_UNKNOWN,
-		"connect_address", address_of(address, 5432), "listen", address_of(address, 5432),
-		"bin_dir", "", "authentication", "superuser", "username", "postgres", "password",
-		GENERATE_UNKNOWN, "replication", "username", "replicator", "password",
-		GENERATE_UNKNOWN, "tags", "failover_priority", 1, "sync_priority", 1,
-		"noloadbalance", 0, "clonefrom", 1, "nostream", 0, "bootstrap", "dcs",
-		dynamic_defaults());
+		address_of(address, 8008), "log", "type", DEFAULT_LOG_TYPE, "level",
+		DEFAULT_LOG_LEVEL, "traceback_level", DEFAULT_LOG_TRACEBACK_LEVEL, "format",
+		DEFAULT_LOG_FORMAT, "max_queue_size", DEFAULT_LOG_MAX_QUEUE_SIZE, "postgresql",
+		"data_dir", GENERATE_UNKNOWN, "connect_address", address_of(address, 5432),
+		"listen", address_of(address, 5432), "bin_dir", "", "authentication", "superuser",
+		"username", "postgres", "password", GENERATE_UNKNOWN, "replication", "username",
+		"replicator", "password", GENERATE_UNKNOWN, "tags", "failover_priority",
+		DEFAULT_TAG_PRIORITY, "sync_priority", DEFAULT_TAG_PRIORITY, "noloadbalance", 0,
+		"clonefrom", 1, "nostream", 0, "bootstrap", "dcs", dynamic_defaults());
 	if (config != NULL)
 		json_patch(config, env_tree);
 	return config;
@@ -69,7 +74,8 @@ bool generate_sample(json_t *config, int32_t version)
 					  user != NULL ? user : "replicator", method))) == 0 &&
 		  json_object_set_new(params,
 			  version < 130000 ? "wal_keep_segments" : "wal_keep_size",
-			  version < 130000 ? json_integer(8) : json_string("128MB")) == 0 &&
+			  version < 130000 ? json_integer(DEFAULT_WAL_KEEP_SEGMENTS)
+					   : json_string(DEFAULT_WAL_KEEP_SIZE)) == 0 &&
 		  json_object_set_new(params, "wal_level",
 			  json_string(version < 90600 ? "hot_standby" : "replica")) == 0 &&
 		  json_object_set_new(dcs_pg, "use_pg_rewind", json_boolean(rewind)) == 0;

@@ -12,12 +12,12 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/defaults.h"
 
 #define LINE_MAX_BYTES 4000
 #define PARTS_MAX      48
 #define LOGGERS_MAX    64
 #define TEXT_MAX       512
-#define DEFAULT_FORMAT "%(asctime)s %(levelname)s: %(message)s"
 
 enum field {
 	F_TEXT = 0,
@@ -426,7 +426,7 @@ static enum err_code read_list(
 					key);
 		}
 	}
-	return s->part_count > 0 ? ERR_OK : read_template(s, DEFAULT_FORMAT, err);
+	return s->part_count > 0 ? ERR_OK : read_template(s, DEFAULT_LOG_FORMAT, err);
 }
 
 static enum err_code read_format(
@@ -449,7 +449,7 @@ static enum err_code read_format(
 		buf_addf(notes, "log.format: a text%s is allowed; the default is used\n",
 			s->json ? " or a list" : " (with type plain)");
 	return read_template(
-		s, json_is_string(format) ? json_string_value(format) : DEFAULT_FORMAT, err);
+		s, json_is_string(format) ? json_string_value(format) : DEFAULT_LOG_FORMAT, err);
 }
 
 static enum err_code read_levels(

@@ -9,6 +9,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/defaults.h"
 #include "common/model/timestamp.h"
 
 static void copy_or_empty(char *dst, size_t len, const char *src)
@@ -54,9 +55,11 @@ static bool tag_bool(const json_t *v)
 static int tag_priority(const json_t *tags, const char *flag, const char *priority, bool *out_no)
 {
 	const json_t *f = json_object_get(tags, flag), *p = json_object_get(tags, priority);
-	int64_t n = 1;
+	int64_t n = DEFAULT_TAG_PRIORITY;
 	if (p != NULL && !json_is_null(p))
-		n = json_is_string(p) && !str_to_i64(json_string_value(p), &n) ? 1 : int_of(p);
+		n = json_is_string(p) && !str_to_i64(json_string_value(p), &n)
+			    ? DEFAULT_TAG_PRIORITY
+			    : int_of(p);
 	*out_no = f != NULL && !json_is_null(f) ? tag_bool(f) : n <= 0;
 	if (*out_no)
 		return 0;

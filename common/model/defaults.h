@@ -1,6 +1,7 @@
 /* Defaults of settings: the code that reads a setting, the sample configuration and the table in
- * common/config/schema.c all take them from here. A switch that is not listed is off. The file is
- * in common/model because the DCS backends may not include common/config. */
+ * common/config/schema.c take them from here. A default that is only a branch in the reading code,
+ * as for most switches, is not listed. The file is in common/model because the DCS backends may not
+ * include common/config. */
 #pragma once
 
 /* A numeric default as a string literal. Numbers below must therefore be plain literals. */

@@ -2,13 +2,14 @@
  * for their sections. Whoever lists stores takes them from here. Worker, files, api and pgregentctl
  * use it. */
 #pragma once
+#include "common/model/defaults.h"
 
 /* FIRST and NEXT get the name of the section and the port of a --dcs-url without one; 0: that
  * option does not know the store. */
 #define STORES(FIRST, NEXT)                                                                        \
-	FIRST("consul", 8500)                                                                      \
-	NEXT("etcd", 2379)                                                                         \
-	NEXT("etcd3", 2379)                                                                        \
+	FIRST("consul", DEFAULT_CONSUL_PORT)                                                       \
+	NEXT("etcd", DEFAULT_ETCD_PORT)                                                            \
+	NEXT("etcd3", DEFAULT_ETCD_PORT)                                                           \
 	NEXT("exhibitor", 8181)                                                                    \
 	NEXT("kubernetes", 0)                                                                      \
 	NEXT("raft", 2222)                                                                         \

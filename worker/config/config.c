@@ -22,6 +22,7 @@
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/ext/json.h"
 #include "common/core/files_msgs.h"
+#include "common/model/defaults.h"
 #include "worker/postgres/config/address.h"
 #include "worker/postgres/operations/bootstrap.h"
 #include "worker/postgres/config/parameters.h"
@@ -138,9 +139,10 @@ static void fill_pgctx(struct config *cf)
 	text = json_path_text(pg, "config_dir");
 	absolute(p->config_dir, sizeof(p->config_dir), text != NULL ? text : p->data_dir);
 	text = json_path_text(pg, "database");
-	snprintf(p->database, sizeof(p->database), "%s", text != NULL ? text : "postgres");
+	snprintf(p->database, sizeof(p->database), "%s", text != NULL ? text : DEFAULT_DATABASE);
 	text = json_path_text(pg, "config_base_name");
-	snprintf(p->conf_name, sizeof(p->conf_name), "%s", text != NULL ? text : "postgresql");
+	snprintf(p->conf_name, sizeof(p->conf_name), "%s",
+		text != NULL ? text : DEFAULT_CONFIG_BASE_NAME);
 	text = json_path_text(pg, "pgpass");
 	const struct passwd *pw = text == NULL ? getpwuid(geteuid()) : NULL;
 	char path[LIMIT_PATH];

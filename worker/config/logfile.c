@@ -12,15 +12,13 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/defaults.h"
 #include "worker/config/config.h"
 #include "worker/postgres/config/syncfs.h"
 
-#define START_MS      10000
-#define AGAIN_MS      5000 /* between attempts to have a writer */
-#define RECORD_BYTES  1024 /* what one line takes in the socket's queue, roughly */
-#define DEFAULT_SIZE  25000000
-#define DEFAULT_NUM   4
-#define DEFAULT_QUEUE 1000
+#define START_MS     10000
+#define AGAIN_MS     5000 /* between attempts to have a writer */
+#define RECORD_BYTES 1024 /* what one line takes in the socket's queue, roughly */
 
 static int64_t number(const json_t *section, const char *key, int64_t def)
 {
@@ -76,7 +74,8 @@ static enum err_code connect_writer(struct config *cf, struct err *err)
 		return err_set(err, ERR_SYS, errno, "socket");
 	/* max_queue_size: what waits for the disk waits in the socket; more is dropped and counted.
 	 */
-	int64_t room = number(section(cf), "max_queue_size", DEFAULT_QUEUE) * RECORD_BYTES;
+	int64_t room =
+		number(section(cf), "max_queue_size", DEFAULT_LOG_MAX_QUEUE_SIZE) * RECORD_BYTES;
 	int bytes = room < 16384 ? 16384 : room > 64 * 1024 * 1024 ? 64 * 1024 * 1024 : (int)room;
 	setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &bytes, sizeof(bytes));
 	if (connect(fd, (struct sockaddr *)&a, sizeof(a)) < 0) {
@@ -128,8 +127,8 @@ static void start(struct config *cf)
 	host_cmd_arg(&cmd, "--log-writer");
 	host_cmd_arg(&cmd, socket);
 	host_cmd_arg(&cmd, cf->logfile.dir);
-	host_cmd_argf(&cmd, "%lld", (long long)number(s, "file_size", DEFAULT_SIZE));
-	host_cmd_argf(&cmd, "%lld", (long long)number(s, "file_num", DEFAULT_NUM));
+	host_cmd_argf(&cmd, "%lld", (long long)number(s, "file_size", DEFAULT_LOG_FILE_SIZE));
+	host_cmd_argf(&cmd, "%lld", (long long)number(s, "file_num", DEFAULT_LOG_FILE_NUM));
 	host_cmd_argf(&cmd, "%lld", (long long)bits);
 	cf->logfile.starting = true;
 	host_job(&cf->server->host, "log file", &cmd, NULL, 0, START_MS, 1000, on_started, cf);

@@ -1,4 +1,5 @@
 /* --launch and --validate-config. See oneshot.h. */
+#include "common/model/defaults.h"
 #include "worker/postgres/config/validate.h"
 #include "worker/config/config.h"
 #include "worker/oneshot/oneshot.h"
@@ -131,9 +132,10 @@ static void tell_ignored_stores(const json_t *tree)
  * this machine lacks, the account of a pod for instance, is no fault of the file. */
 static enum err_code section_refused(const json_t *tree, struct err *err)
 {
-	struct dcs_config cfg = {
-		.ttl_ms = 30000, .loop_wait_ms = 10000, .retry_timeout_ms = 10000, .citus_group = -1
-	};
+	struct dcs_config cfg = { .ttl_ms = DEFAULT_TTL_S * 1000,
+		.loop_wait_ms = DEFAULT_LOOP_WAIT_S * 1000,
+		.retry_timeout_ms = DEFAULT_RETRY_TIMEOUT_S * 1000,
+		.citus_group = -1 };
 	const char *ns = json_path_str(tree, "namespace");
 	char others[200];
 	struct loop loop;
@@ -142,7 +144,8 @@ static enum err_code section_refused(const json_t *tree, struct err *err)
 	if (dcs_choose(tree, cfg.backend, others, sizeof(others), err) != ERR_OK ||
 		!json_text(json_object_get(tree, "name"), cfg.name, sizeof(cfg.name)) ||
 		!json_text(json_object_get(tree, "scope"), cfg.scope, sizeof(cfg.scope)) ||
-		!str_copy(cfg.namespace_, sizeof(cfg.namespace_), ns != NULL ? ns : "service"))
+		!str_copy(cfg.namespace_, sizeof(cfg.namespace_),
+			ns != NULL ? ns : DEFAULT_NAMESPACE))
 		return ERR_OK; /* the other checks have a word for these */
 	cfg.section = json_object_get(tree, cfg.backend);
 	cfg.namespace_given = ns != NULL;

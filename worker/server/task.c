@@ -10,6 +10,7 @@
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 #include "common/ext/dns.h"
+#include "common/model/defaults.h"
 #include "worker/ha/upstream.h"
 #include "worker/postgres/operations/archive.h"
 #include "worker/postgres/operations/bootstrap.h"
@@ -70,8 +71,9 @@ bool task_target_of(struct server *srv, const char *name, struct pg_target *out)
 		return str_copy(out->name, sizeof(out->name), name) &&
 		       str_copy(out->host, sizeof(out->host), srv->g->set.standby_host) &&
 		       str_copy(out->port, sizeof(out->port),
-			       srv->g->set.standby_port[0] != '\0' ? srv->g->set.standby_port
-								   : "5432");
+			       srv->g->set.standby_port[0] != '\0'
+				       ? srv->g->set.standby_port
+				       : DEFAULT_AS_TEXT(DEFAULT_STANDBY_CLUSTER_PORT));
 	}
 	const struct member *m = cluster_member_peek(srv->store->c, name);
 	const char *url = m != NULL ? m->conn_url : "";

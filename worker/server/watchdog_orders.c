@@ -6,6 +6,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/defaults.h"
 
 #define MARGIN_MIN_MS 1000 /* the supervisor opens no device with less */
 
@@ -31,7 +32,8 @@ static void order(const struct server *srv, struct msg_watchdog_config *out)
 		      : strcmp(driver, "testing") == 0		       ? 2
 								       : 0;
 	out->timeout_ms = timeout_ms(srv);
-	if (!str_copy(out->device, sizeof(out->device), device != NULL ? device : "/dev/watchdog"))
+	if (!str_copy(out->device, sizeof(out->device),
+		    device != NULL ? device : DEFAULT_WATCHDOG_DEVICE))
 		log_error("watchdog.device is too long: %s", device);
 }
 

@@ -8,6 +8,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/dcs/etcd/embedded/embedded.h"
+#include "common/model/defaults.h"
 #include "worker/store/keeper.h"
 #include "worker/store/lineage.h"
 
@@ -349,7 +350,8 @@ static void fill_config(
 	if (!str_copy(cfg->backend, sizeof(cfg->backend), backend) ||
 		!str_copy(cfg->name, sizeof(cfg->name), st->g->welcome.name) ||
 		!str_copy(cfg->scope, sizeof(cfg->scope), st->g->welcome.scope) ||
-		!str_copy(cfg->namespace_, sizeof(cfg->namespace_), ns != NULL ? ns : "service"))
+		!str_copy(cfg->namespace_, sizeof(cfg->namespace_),
+			ns != NULL ? ns : DEFAULT_NAMESPACE))
 		log_error("namespace %s is too long", ns);
 }
 

@@ -7,6 +7,7 @@
 #include "common/core/invariant.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/defaults.h"
 
 static int by_text(const void *a, const void *b)
 {
@@ -44,7 +45,8 @@ enum err_code consul_service_words(struct consul_service_words *out, const json_
 	str_service_name(scope, out->name);
 	if (!str_format(out->id, sizeof(out->id), "%s/%s", scope, member))
 		return err_set(err, ERR_LIMIT, 0, "scope or name is too long");
-	if (!str_copy(out->interval, sizeof(out->interval), interval != NULL ? interval : "5s"))
+	if (!str_copy(out->interval, sizeof(out->interval),
+		    interval != NULL ? interval : DEFAULT_CONSUL_CHECK_INTERVAL))
 		return err_set(err, ERR_INVAL, 0,
 			"consul.service_check_interval: a duration like 5s is allowed");
 	if (!str_copy(out->tls_name, sizeof(out->tls_name), tls_name != NULL ? tls_name : ""))

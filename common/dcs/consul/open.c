@@ -5,8 +5,8 @@
 #include "common/core/str.h"
 #include "common/dcs/consul/consul.h"
 #include "common/ext/json.h"
+#include "common/model/defaults.h"
 
-#define PORT	"8500"
 #define ADDRESS "CONSUL_HTTP_ADDR"
 #define TOKEN	"CONSUL_HTTP_TOKEN"
 
@@ -47,7 +47,7 @@ static bool take_scheme(
 	const char *sep = strstr(address, "://");
 	size_t n = sep != NULL ? (size_t)(sep - address) : 0;
 	if (configured == NULL)
-		configured = "http";
+		configured = DEFAULT_CONSUL_SCHEME;
 	if (variables && is_one_of(variable("CONSUL_HTTP_SSL"), yes))
 		return str_copy(out, 8, "https");
 	return (sep != NULL ? str_copy_n(out, 8, address, n) : str_copy(out, 8, configured)) &&
@@ -63,7 +63,7 @@ static enum err_code set_base(struct consul *c, const json_t *section, struct er
 	char own[8], port[16] = "";
 	bool by_variable = host == NULL && configured == NULL && variable(ADDRESS)[0] != '\0';
 	if (host == NULL)
-		host = by_variable ? variable(ADDRESS) : "127.0.0.1";
+		host = by_variable ? variable(ADDRESS) : DEFAULT_CONSUL_HOST;
 	const char *sep = strstr(host, "://");
 	if (!take_scheme(host, scheme, scheme == NULL && (sep == NULL || by_variable), own))
 		return err_set(err, ERR_INVAL, 0, "%s %s: http or https is allowed",
@@ -84,7 +84,7 @@ static enum err_code set_base(struct consul *c, const json_t *section, struct er
 	if (url == NULL && configured != NULL && !json_text(configured, port, sizeof(port)))
 		port[0] = '\0';
 	if (n == 0 || !str_format(c->base, sizeof(c->base), "%s://%.*s:%s", own, (int)n, host,
-			      port[0] != '\0' ? port : PORT))
+			      port[0] != '\0' ? port : DEFAULT_AS_TEXT(DEFAULT_CONSUL_PORT)))
 		return err_set(err, ERR_INVAL, 0, "consul: host or url is needed");
 	return ERR_OK;
 }

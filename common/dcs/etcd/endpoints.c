@@ -5,6 +5,7 @@
 #include "common/core/str.h"
 #include "common/dcs/etcd/endpoints.h"
 #include "common/ext/json.h"
+#include "common/model/defaults.h"
 
 int64_t etcd_int(const json_t *v)
 {
@@ -151,12 +152,13 @@ enum err_code etcd_hosts_set(
 	if (rc != ERR_OK)
 		return rc;
 	h->seed_count = 0;
-	if (!str_copy(h->protocol, sizeof(h->protocol), protocol != NULL ? protocol : "http") ||
+	if (!str_copy(h->protocol, sizeof(h->protocol),
+		    protocol != NULL ? protocol : DEFAULT_ETCD_PROTOCOL) ||
 		(strcmp(h->protocol, "http") != 0 && strcmp(h->protocol, "https") != 0))
 		return err_set(err, ERR_INVAL, 0, "%s.protocol %s: http or https is allowed", word,
 			protocol);
 	if (port == 0)
-		port = 2379;
+		port = DEFAULT_ETCD_PORT;
 	h->fixed = url != NULL || json_truthy(json_object_get(section, "use_proxies"));
 	if (url == NULL)
 		url = json_path_str(section, "url");

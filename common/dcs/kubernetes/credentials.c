@@ -13,6 +13,7 @@
 #include "common/ext/b64.h"
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
+#include "common/model/defaults.h"
 
 #define ACCOUNT		 "/var/run/secrets/kubernetes.io/serviceaccount/"
 #define TOKEN_AGE_MS	 60000
@@ -160,7 +161,7 @@ static enum err_code outside(struct kube_access *a, const json_t *section, struc
 	char path[LIMIT_PATH];
 	const char *context = text_of(section, "context");
 	if (context[0] == '\0')
-		context = "kind-kind";
+		context = DEFAULT_KUBE_CONTEXT;
 	bool fits = env("KUBECONFIG")[0] != '\0'
 			    ? str_copy(path, sizeof(path), env("KUBECONFIG"))
 			    : str_format(path, sizeof(path), "%s/.kube/config", env("HOME"));

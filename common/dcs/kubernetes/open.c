@@ -6,6 +6,7 @@
 #include "common/core/str.h"
 #include "common/dcs/kubernetes/kubernetes.h"
 #include "common/ext/json.h"
+#include "common/model/defaults.h"
 
 static bool take_text(char *dst, size_t len, const json_t *section, const char *key,
 	const char *usual, struct err *err)
@@ -63,7 +64,7 @@ static enum err_code take_labels(
 			"kubernetes.labels is missing: a map with the labels of the cluster's "
 			"pods");
 	if (!take_text(scope_label, sizeof(scope_label), cfg->section, "scope_label",
-		    "cluster-name", err))
+		    DEFAULT_KUBE_SCOPE_LABEL, err))
 		return err->code;
 	s->labels = texts_of(labels);
 	json_object_set_new(s->labels, scope_label, json_string(cfg->scope));
@@ -140,8 +141,8 @@ static enum err_code take_names(
 					  : str_copy(s->base, sizeof(s->base), cfg->scope);
 	if (!fits)
 		return err_set(err, ERR_LIMIT, 0, "scope is too long: %s", cfg->scope);
-	if (!take_text(s->namespace_, sizeof(s->namespace_), cfg->section, "namespace", "default",
-		    err))
+	if (!take_text(s->namespace_, sizeof(s->namespace_), cfg->section, "namespace",
+		    DEFAULT_KUBE_NAMESPACE, err))
 		return err->code;
 	if (cfg->namespace_given &&
 		!str_copy(s->namespace_, sizeof(s->namespace_), cfg->namespace_))
@@ -171,15 +172,17 @@ static enum err_code take_settings(
 	s->bypass = json_truthy(json_object_get(c, "bypass_api_service"));
 	take_ports(s, json_object_get(c, "ports"));
 	take_codes(s, json_object_get(c, "retriable_http_codes"));
-	if (take_text(s->role_label, sizeof(s->role_label), c, "role_label", "role", err) &&
+	if (take_text(s->role_label, sizeof(s->role_label), c, "role_label",
+		    DEFAULT_KUBE_ROLE_LABEL, err) &&
 		take_text(s->tmp_role_label, sizeof(s->tmp_role_label), c, "tmp_role_label", "",
 			err) &&
 		take_text(s->leader_value, sizeof(s->leader_value), c, "leader_label_value",
-			"primary", err) &&
+			DEFAULT_KUBE_LEADER_LABEL_VALUE, err) &&
 		take_text(s->follower_value, sizeof(s->follower_value), c, "follower_label_value",
-			"replica", err) &&
+			DEFAULT_KUBE_FOLLOWER_LABEL_VALUE, err) &&
 		take_text(s->standby_value, sizeof(s->standby_value), c,
-			"standby_leader_label_value", "primary", err) &&
+			"standby_leader_label_value", DEFAULT_KUBE_STANDBY_LEADER_LABEL_VALUE,
+			err) &&
 		take_text(s->pod_ip, sizeof(s->pod_ip), c, "pod_ip", "", err))
 		return ERR_OK;
 	return err->code;

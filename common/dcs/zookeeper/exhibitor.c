@@ -10,6 +10,7 @@
 #include "common/dcs/zookeeper/exhibitor.h"
 #include "common/dcs/zookeeper/zookeeper.h"
 #include "common/ext/json.h"
+#include "common/model/defaults.h"
 
 #define ANSWER_MS      3100
 #define AGAIN_FIRST_MS 5000
@@ -110,7 +111,7 @@ enum err_code exhibitor_set(
 	struct exhibitor *x, struct zookeeper *z, const json_t *section, struct err *err)
 {
 	const json_t *hosts = json_object_get(section, "hosts");
-	int64_t port = 0, seconds = 300;
+	int64_t port = 0, seconds = DEFAULT_EXHIBITOR_POLL_INTERVAL_S;
 	char text[24];
 	x->z = z;
 	x->count = 0;

@@ -10,6 +10,7 @@
 #include "common/core/limits.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/defaults.h"
 #include "worker/postgres/config/sync_names.h"
 
 #define VALUE_MAX 65536
@@ -19,17 +20,21 @@ const struct param_ours params_ours[] = {
 	{ "port", NULL, false, 0, 0, true },
 	{ "cluster_name", NULL, false, 90500, 0, true },
 	{ "wal_level", "hot_standby", false, 0, 0, true },
-	{ "hot_standby", "on", false, 0, 0, true },
-	{ "max_connections", "100", true, 0, 0, true },
-	{ "max_wal_senders", "10", true, 0, 0, true },
-	{ "max_prepared_transactions", "0", true, 0, 0, true },
-	{ "max_locks_per_transaction", "64", true, 0, 0, true },
-	{ "track_commit_timestamp", "off", false, 90500, 0, true },
-	{ "max_replication_slots", "10", true, 90400, 0, true },
-	{ "max_worker_processes", "8", true, 90400, 0, true },
-	{ "wal_log_hints", "on", false, 90400, 0, true },
-	{ "wal_keep_size", "128MB", false, 130000, 0, false },
-	{ "wal_keep_segments", "8", true, 0, 130000, false },
+	{ "hot_standby", DEFAULT_HOT_STANDBY, false, 0, 0, true },
+	{ "max_connections", DEFAULT_AS_TEXT(DEFAULT_MAX_CONNECTIONS), true, 0, 0, true },
+	{ "max_wal_senders", DEFAULT_AS_TEXT(DEFAULT_MAX_WAL_SENDERS), true, 0, 0, true },
+	{ "max_prepared_transactions", DEFAULT_AS_TEXT(DEFAULT_MAX_PREPARED_TRANSACTIONS), true, 0,
+		0, true },
+	{ "max_locks_per_transaction", DEFAULT_AS_TEXT(DEFAULT_MAX_LOCKS_PER_TRANSACTION), true, 0,
+		0, true },
+	{ "track_commit_timestamp", DEFAULT_TRACK_COMMIT_TIMESTAMP, false, 90500, 0, true },
+	{ "max_replication_slots", DEFAULT_AS_TEXT(DEFAULT_MAX_REPLICATION_SLOTS), true, 90400, 0,
+		true },
+	{ "max_worker_processes", DEFAULT_AS_TEXT(DEFAULT_MAX_WORKER_PROCESSES), true, 90400, 0,
+		true },
+	{ "wal_log_hints", DEFAULT_WAL_LOG_HINTS, false, 90400, 0, true },
+	{ "wal_keep_size", DEFAULT_WAL_KEEP_SIZE, false, 130000, 0, false },
+	{ "wal_keep_segments", DEFAULT_AS_TEXT(DEFAULT_WAL_KEEP_SEGMENTS), true, 0, 130000, false },
 };
 const unsigned params_ours_count = ARRAY_LEN(params_ours);
 

@@ -14,6 +14,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/files_msgs.h"
+#include "common/model/defaults.h"
 #include "worker/postgres/operations/argv.h"
 #include "worker/postgres/config/file_text.h"
 #include "worker/postgres/client/state_query.h"
@@ -24,12 +25,11 @@
 #define START_ORDER_MS 10000 /* a start that the supervisor did not carry out by then is void */
 /* Between looks at a server that starts or stops: whoever waits for the role wants to know at once,
  * but a recovery of hours need not be asked ten times a second. */
-#define POLL_FIRST_MS	 20
-#define POLL_SOON_MS	 100
-#define POLL_SOON_TRIES	 100
-#define POLL_LAST_MS	 500
-#define DEFAULT_START_MS 60000 /* pg_ctl_timeout */
-#define PENDING_TRIES	 5     /* a file with errors in it is never loaded */
+#define POLL_FIRST_MS	20
+#define POLL_SOON_MS	100
+#define POLL_SOON_TRIES 100
+#define POLL_LAST_MS	500
+#define PENDING_TRIES	5 /* a file with errors in it is never loaded */
 
 /* ---- small things ---- */
 
@@ -104,7 +104,7 @@ static int64_t start_limit(const struct seq_start *s)
 	if (json_is_number(t))
 		return json_number_value(t) > 0 ? (int64_t)(json_number_value(t) * 1000)
 						: INT64_MAX / 4;
-	return DEFAULT_START_MS;
+	return DEFAULT_PG_CTL_TIMEOUT_S * 1000;
 }
 
 static int64_t poll_ms(unsigned tries)

@@ -18,6 +18,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/defaults.h"
 #include "worker/programs/etcd/state_files.h"
 #include "worker/programs/etcd/certificates.h"
 
@@ -50,7 +51,7 @@ static void read_member(const json_t *tree, struct node *n)
 	bool known = json_path_str(tree, "postgresql.data_dir") != NULL && name != NULL &&
 		     scope != NULL && str_copy(cfg.scope, sizeof(cfg.scope), scope) &&
 		     str_copy(cfg.namespace_, sizeof(cfg.namespace_),
-			     space != NULL ? space : "service") &&
+			     space != NULL ? space : DEFAULT_NAMESPACE) &&
 		     dcs_prefix(&cfg, prefix, sizeof(prefix), &err) == ERR_OK &&
 		     str_format(n->leader_key, sizeof(n->leader_key), "%sleader", prefix);
 	if (!known || !str_copy(n->name, sizeof(n->name), name))
