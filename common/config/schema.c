@@ -46,19 +46,19 @@
 /* clang-format off */
 #define ETCD_ROWS(s, DOC) \
 	SOME(s, SECTION), \
-	SOME(s ".host", CHECK, .check = check_reachable, DOC(AGENT, "one server of etcd", .values = "HOST:PORT", .place = 10)), \
-	SOME(s ".hosts", ANY, .check = check_hosts, DOC(AGENT, "several", .values = "list of HOST:PORT, or a text with commas", .place = 20)), \
-	SOME(s ".srv", TEXT, DOC(AGENT, "the servers are found by SRV records", .values = "domain", .place = 50)), \
-	SOME(s ".srv_suffix", TEXT, DOC(AGENT, "appended to the service name in these records", .place = 60)), \
-	SOME(s ".url", TEXT, DOC(AGENT, "one server, with scheme and login", .values = "URL", .place = 30)), \
-	SOME(s ".proxy", TEXT, DOC(AGENT, "as `url`, and no other address is used", .values = "URL", .place = 40)), \
+	SOME(s ".host", CHECK, .check = check_reachable, DOC(AGENT, "one server of etcd", .values = "HOST:PORT")), \
+	SOME(s ".hosts", ANY, .check = check_hosts, DOC(AGENT, "several", .values = "list of HOST:PORT, or a text with commas")), \
+	SOME(s ".srv", TEXT, DOC(AGENT, "the servers are found by SRV records", .values = "domain")), \
+	SOME(s ".srv_suffix", TEXT, DOC(AGENT, "appended to the service name in these records")), \
+	SOME(s ".url", TEXT, DOC(AGENT, "one server, with scheme and login", .values = "URL")), \
+	SOME(s ".proxy", TEXT, DOC(AGENT, "as `url`, and no other address is used", .values = "URL")), \
 	OPT(s ".protocol", TEXT, DOC(AGENT, "for addresses without one", .values = "`http`, `https`", .by_default = DEFAULT_ETCD_PROTOCOL)), \
 	OPT(s ".username", TEXT, DOC(RELOAD, "login")), \
 	OPT(s ".password", TEXT, DOC(RELOAD, "its password")), \
 	OPT(s ".cacert", TEXT, DOC(AGENT, "the only authorities that are trusted", .values = "file", .by_default = "the system's")), \
 	OPT(s ".cert", TEXT, DOC(AGENT, "client certificate", .values = "file")), \
 	OPT(s ".key", TEXT, DOC(AGENT, "its key", .values = "file")), \
-	ALSO(s ".port", INT, .max = 65535, DOC(AGENT, "for addresses without one", .by_default = DEFAULT_AS_TEXT(DEFAULT_ETCD_PORT), .place = 70)), \
+	ALSO(s ".port", INT, .max = 65535, DOC(AGENT, "for addresses without one", .by_default = DEFAULT_AS_TEXT(DEFAULT_ETCD_PORT))), \
 	ALSO(s ".use_proxies", BOOL, DOC(AGENT, "only the configured addresses are used, not those that etcd advertises")), \
 	ALSO(s ".version_prefix", TEXT, DOC(AGENT, "first part of the gateway's paths", .values = "`/v3`, `/v3beta`", .by_default = "found out")), \
 	ALSO(s ".discovery_srv", TEXT, .old = true), \
@@ -111,20 +111,20 @@
 
 /* What the file and the dynamic configuration may both have in their section postgresql. */
 #define PG_ROWS(s, DOC) \
-	ALSO(s ".database", TEXT, DOC(AGENT, "database that the agent connects to", .by_default = DEFAULT_DATABASE, .place = 30)), \
-	ALSO(s ".config_base_name", TEXT, DOC(AGENT, "`NAME.conf` and `NAME.base.conf`", .by_default = DEFAULT_CONFIG_BASE_NAME, .place = 40)), \
-	ALSO(s ".custom_conf", TEXT, DOC(RELOAD, "included instead of `postgresql.base.conf`", .values = "file", .place = 50)), \
-	ALSO(s ".use_unix_socket", BOOL, DOC(RELOAD, "the agent connects by Unix socket", .place = 130)), \
-	ALSO(s ".use_unix_socket_repl", BOOL, DOC(RELOAD, "the same for replication connections to its own server", .place = 140)), \
-	ALSO(s ".krbsrvname", TEXT, DOC(RELOAD, "Kerberos service name", .place = 150)), \
-	BY_ROLE(s ".parameters", MAP, PARAMETERS, DOC(RELOAD, "laid over `parameters` while the member has that role", .values = "map", .place = 70)), \
-	BY_ROLE(s ".pg_hba", TEXTS, HBA, DOC(RELOAD, "the whole file while the member has that role", .values = "lines of pg_hba.conf", .place = 90)), \
-	BY_ROLE(s ".pg_ident", TEXTS, IDENT, DOC(RELOAD, "the whole file while the member has that role", .values = "lines of pg_ident.conf", .place = 110)), \
-	ALSO(s ".remove_data_directory_on_rewind_failure", BOOL, DOC(NEXT, "copy the member anew when pg_rewind fails", .place = 190)), \
-	ALSO(s ".remove_data_directory_on_diverged_timelines", BOOL, DOC(NEXT, "copy the member anew when it has records of its own and may not be rewound", .place = 200)), \
-	ALSO(s ".create_replica_methods", TEXTS, DOC(NEXT, "how a new replica gets its data; the first method that succeeds. Each but `basebackup` has a section `postgresql.METHOD` with `command`", .by_default = "`[basebackup]`", .place = 210)), \
+	ALSO(s ".database", TEXT, DOC(AGENT, "database that the agent connects to", .by_default = DEFAULT_DATABASE)), \
+	ALSO(s ".config_base_name", TEXT, DOC(AGENT, "`NAME.conf` and `NAME.base.conf`", .by_default = DEFAULT_CONFIG_BASE_NAME)), \
+	ALSO(s ".custom_conf", TEXT, DOC(RELOAD, "included instead of `postgresql.base.conf`", .values = "file")), \
+	ALSO(s ".use_unix_socket", BOOL, DOC(RELOAD, "the agent connects by Unix socket")), \
+	ALSO(s ".use_unix_socket_repl", BOOL, DOC(RELOAD, "the same for replication connections to its own server")), \
+	ALSO(s ".krbsrvname", TEXT, DOC(RELOAD, "Kerberos service name")), \
+	BY_ROLE(s ".parameters", MAP, PARAMETERS, DOC(RELOAD, "laid over `parameters` while the member has that role", .values = "map")), \
+	BY_ROLE(s ".pg_hba", TEXTS, HBA, DOC(RELOAD, "the whole file while the member has that role", .values = "lines of pg_hba.conf")), \
+	BY_ROLE(s ".pg_ident", TEXTS, IDENT, DOC(RELOAD, "the whole file while the member has that role", .values = "lines of pg_ident.conf")), \
+	ALSO(s ".remove_data_directory_on_rewind_failure", BOOL, DOC(NEXT, "copy the member anew when pg_rewind fails")), \
+	ALSO(s ".remove_data_directory_on_diverged_timelines", BOOL, DOC(NEXT, "copy the member anew when it has records of its own and may not be rewound")), \
+	ALSO(s ".create_replica_methods", TEXTS, DOC(NEXT, "how a new replica gets its data; the first method that succeeds. Each but `basebackup` has a section `postgresql.METHOD` with `command`", .by_default = "`[basebackup]`")), \
 	ALSO(s ".create_replica_method", TEXTS, .old = true), \
-	ALSO(s ".recovery_conf", MAP, .pg = SCHEMA_PG_RECOVERY, DOC(RELOAD, "recovery settings of replicas, `restore_command` for example", .values = "map", .place = 120)), \
+	ALSO(s ".recovery_conf", MAP, .pg = SCHEMA_PG_RECOVERY, DOC(RELOAD, "recovery settings of replicas, `restore_command` for example", .values = "map")), \
 	ALSO(s ".callbacks", SECTION), \
 	ALSO(s ".callbacks.on_start", TEXT, DOC(NEXT, "runs after PostgreSQL has started, with the action, the role and the scope as arguments; nobody waits for it", .values = "command")), \
 	ALSO(s ".callbacks.on_stop", TEXT, DOC(NEXT, "after a stop", .values = "command")), \
@@ -137,10 +137,10 @@
 #define SLOT_ROWS(s, DOC) \
 	ALSO(s, SECTION), \
 	ALSO(s ".*", SECTION), \
-	ALSO(s ".*.type", TEXT, DOC(RELOAD, "a permanent replication slot; logical when `database` and `plugin` are set", .values = "`physical`, `logical`", .place = 200)), \
-	ALSO(s ".*.database", TEXT, DOC(RELOAD, "database of a logical slot", .place = 210)), \
-	ALSO(s ".*.plugin", TEXT, DOC(RELOAD, "its output plugin", .place = 220)), \
-	ALSO(s ".*.cluster_type", TEXT, DOC(RELOAD, "only in that kind of cluster", .values = "`primary`, `standby`", .place = 230))
+	ALSO(s ".*.type", TEXT, DOC(RELOAD, "a permanent replication slot; logical when `database` and `plugin` are set", .values = "`physical`, `logical`")), \
+	ALSO(s ".*.database", TEXT, DOC(RELOAD, "database of a logical slot")), \
+	ALSO(s ".*.plugin", TEXT, DOC(RELOAD, "its output plugin")), \
+	ALSO(s ".*.cluster_type", TEXT, DOC(RELOAD, "only in that kind of cluster", .values = "`primary`, `standby`"))
 
 #define DCS    "bootstrap.dcs"
 #define PARAM  DCS ".postgresql.parameters."
@@ -148,7 +148,7 @@
 
 const struct schema_row schema_rows[] = {
 	REQ("name", CHECK, .check = check_name, ABOUT(AGENT, "name of this member, different on each; also its `application_name` and, converted, the name of its replication slot")),
-	REQ("scope", TEXT, ABOUT(AGENT, "name of the cluster, the same in the files of all members; also `cluster_name` of PostgreSQL", .place = 10)),
+	REQ("scope", TEXT, ABOUT(AGENT, "name of the cluster, the same in the files of all members; also `cluster_name` of PostgreSQL")),
 	ALSO("namespace", TEXT, ABOUT(AGENT, "first part of all keys in the store: `/service/SCOPE/`", .by_default = DEFAULT_NAMESPACE)),
 	OPT("thread_pool_size", INT, .min = 5, ABOUT(NEVER, "threads of Patroni")),
 	OPT("thread_stack_size", INT, .min = 65536, .multiple = 65536, ABOUT(NEVER, "threads of Patroni")),
@@ -175,40 +175,40 @@ const struct schema_row schema_rows[] = {
 	OPT("ctl.keyfile", TEXT, ABOUT(RELOAD, "its key", .values = "file")),
 	OPT("ctl.keyfile_password", TEXT, ABOUT(RELOAD, "password of the key")),
 	ALSO("ctl.authentication", SECTION),
-	ALSO("ctl.authentication.username", TEXT, ABOUT(RELOAD, "login that `pgregentctl` and the agents use at the members' REST API", .by_default = "as `restapi`", .place = 10)),
-	ALSO("ctl.authentication.password", TEXT, ABOUT(RELOAD, "its password", .by_default = "as `restapi`", .place = 20)),
+	ALSO("ctl.authentication.username", TEXT, ABOUT(RELOAD, "login that `pgregentctl` and the agents use at the members' REST API", .by_default = "as `restapi`")),
+	ALSO("ctl.authentication.password", TEXT, ABOUT(RELOAD, "its password", .by_default = "as `restapi`")),
 	ALSO("ctl.auth", TEXT, .old = true),
 
 	REQ("restapi", SECTION),
 	OPT("restapi.thread_pool_size", INT, .min = 5, ABOUT(NEVER, "threads of Patroni")),
-	REQ("restapi.listen", CHECK, .check = check_listen, ABOUT(RELOAD, "where the REST API listens", .values = "HOST:PORT; no host or `*` for all addresses", .place = 10)),
-	REQ("restapi.connect_address", CHECK, .check = check_connect_address, ABOUT(RELOAD, "where the other members and `pgregentctl` reach it", .values = "HOST:PORT", .by_default = "as `listen`", .place = 20)),
+	REQ("restapi.listen", CHECK, .check = check_listen, ABOUT(RELOAD, "where the REST API listens", .values = "HOST:PORT; no host or `*` for all addresses")),
+	REQ("restapi.connect_address", CHECK, .check = check_connect_address, ABOUT(RELOAD, "where the other members and `pgregentctl` reach it", .values = "HOST:PORT", .by_default = "as `listen`")),
 	OPT("restapi.authentication", SECTION, .guards = true),
-	REQ("restapi.authentication.username", TEXT, ABOUT(RELOAD, "login for requests that change something; only together with the password", .place = 30)),
-	REQ("restapi.authentication.password", TEXT, ABOUT(RELOAD, "its password", .place = 40)),
+	REQ("restapi.authentication.username", TEXT, ABOUT(RELOAD, "login for requests that change something; only together with the password")),
+	REQ("restapi.authentication.password", TEXT, ABOUT(RELOAD, "its password")),
 	ALSO("restapi.auth", TEXT, .old = true),
-	OPT("restapi.certfile", TEXT, ABOUT(RELOAD, "certificate; with it the API speaks TLS. A renewed file is noticed at a reload", .values = "file", .place = 50)),
-	OPT("restapi.keyfile", TEXT, ABOUT(RELOAD, "its key, where `certfile` does not have it", .values = "file", .place = 60)),
-	OPT("restapi.keyfile_password", TEXT, ABOUT(RELOAD, "password of the key", .place = 70)),
-	OPT("restapi.cafile", TEXT, ABOUT(RELOAD, "authorities whose client certificates are accepted", .values = "file", .place = 80)),
-	OPT("restapi.ciphers", TEXT, ABOUT(RELOAD, "allowed ciphers", .values = "list as OpenSSL writes it", .place = 90)),
-	OPT("restapi.verify_client", ENUM, .words = "none|optional|required", ABOUT(RELOAD, "who needs a client certificate: nobody, whoever changes something (`optional`), everybody", .by_default = "none", .place = 100)),
-	OPT("restapi.allowlist", TEXTS, .guards = true, ABOUT(RELOAD, "who may change something; without it everybody who can log in", .values = "list of hosts, addresses and networks", .place = 110)),
-	OPT("restapi.allowlist_include_members", BOOL, ABOUT(RELOAD, "the members may as well", .place = 120)),
-	OPT("restapi.http_extra_headers", MAP, ABOUT(RELOAD, "added to each answer", .place = 130)),
-	OPT("restapi.https_extra_headers", MAP, ABOUT(RELOAD, "added to each answer over TLS", .place = 140)),
-	OPT("restapi.request_queue_size", INT, .min = 0, .max = 4096, ABOUT(AGENT, "connections that may wait to be accepted; fewer than 128 count as 128", .by_default = DEFAULT_AS_TEXT(DEFAULT_REQUEST_QUEUE_SIZE), .place = 150)),
-	OPT("restapi.server_tokens", ENUM, .words = "minimal|productonly|original", .fold = true, ABOUT(RELOAD, "how much the header `Server` tells", .by_default = "original", .place = 160)),
+	OPT("restapi.certfile", TEXT, ABOUT(RELOAD, "certificate; with it the API speaks TLS. A renewed file is noticed at a reload", .values = "file")),
+	OPT("restapi.keyfile", TEXT, ABOUT(RELOAD, "its key, where `certfile` does not have it", .values = "file")),
+	OPT("restapi.keyfile_password", TEXT, ABOUT(RELOAD, "password of the key")),
+	OPT("restapi.cafile", TEXT, ABOUT(RELOAD, "authorities whose client certificates are accepted", .values = "file")),
+	OPT("restapi.ciphers", TEXT, ABOUT(RELOAD, "allowed ciphers", .values = "list as OpenSSL writes it")),
+	OPT("restapi.verify_client", ENUM, .words = "none|optional|required", ABOUT(RELOAD, "who needs a client certificate: nobody, whoever changes something (`optional`), everybody", .by_default = "none")),
+	OPT("restapi.allowlist", TEXTS, .guards = true, ABOUT(RELOAD, "who may change something; without it everybody who can log in", .values = "list of hosts, addresses and networks")),
+	OPT("restapi.allowlist_include_members", BOOL, ABOUT(RELOAD, "the members may as well")),
+	OPT("restapi.http_extra_headers", MAP, ABOUT(RELOAD, "added to each answer")),
+	OPT("restapi.https_extra_headers", MAP, ABOUT(RELOAD, "added to each answer over TLS")),
+	OPT("restapi.request_queue_size", INT, .min = 0, .max = 4096, ABOUT(AGENT, "connections that may wait to be accepted; fewer than 128 count as 128", .by_default = DEFAULT_AS_TEXT(DEFAULT_REQUEST_QUEUE_SIZE))),
+	OPT("restapi.server_tokens", ENUM, .words = "minimal|productonly|original", .fold = true, ABOUT(RELOAD, "how much the header `Server` tells", .by_default = "original")),
 
 	OPT("bootstrap", SECTION),
 	REQ(DCS, SECTION),
-	OPT(DCS ".ttl", NUMBER, .min = 3, .patroni_min = 20, ABOUT(RELOAD, "seconds that the leader key lives without being renewed. 20 at least while a member runs Patroni", .by_default = DEFAULT_AS_TEXT(DEFAULT_TTL_S), .place = 10)),
-	OPT(DCS ".loop_wait", NUMBER, .min = 1, ABOUT(RELOAD, "seconds between two decisions when nothing happens", .by_default = DEFAULT_AS_TEXT(DEFAULT_LOOP_WAIT_S), .place = 20)),
-	OPT(DCS ".retry_timeout", NUMBER, .min = 1, .patroni_min = 3, ABOUT(RELOAD, "seconds for which the store may be silent. 3 at least while a member runs Patroni", .by_default = DEFAULT_AS_TEXT(DEFAULT_RETRY_TIMEOUT_S), .place = 30)),
-	OPT(DCS ".maximum_lag_on_failover", NUMBER, ABOUT(RELOAD, "bytes that a member may be behind and still become leader", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAXIMUM_LAG_ON_FAILOVER), .place = 40)),
-	OPT(DCS ".maximum_lag_on_syncnode", NUMBER, .min = -1, ABOUT(RELOAD, "a synchronous standby that is further behind is replaced", .values = "bytes; -1: off", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAXIMUM_LAG_ON_SYNCNODE), .place = 140)),
-	OPT(DCS ".member_slots_ttl", NUMBER, .unit = "s", ABOUT(RELOAD, "seconds for which the replication slot of an absent member is kept", .by_default = DEFAULT_AS_TEXT(DEFAULT_MEMBER_SLOTS_TTL_S), .place = 190)),
-	OPT(DCS ".last_leader_timeout", NUMBER, .max = 31536000, ABOUT(RELOAD, "seconds that a member which lacks what the last leader wrote waits for that one before it leads; 0: not at all", .by_default = "`ttl`", .place = 90)),
+	OPT(DCS ".ttl", NUMBER, .min = 3, .patroni_min = 20, ABOUT(RELOAD, "seconds that the leader key lives without being renewed. 20 at least while a member runs Patroni", .by_default = DEFAULT_AS_TEXT(DEFAULT_TTL_S))),
+	OPT(DCS ".loop_wait", NUMBER, .min = 1, ABOUT(RELOAD, "seconds between two decisions when nothing happens", .by_default = DEFAULT_AS_TEXT(DEFAULT_LOOP_WAIT_S))),
+	OPT(DCS ".retry_timeout", NUMBER, .min = 1, .patroni_min = 3, ABOUT(RELOAD, "seconds for which the store may be silent. 3 at least while a member runs Patroni", .by_default = DEFAULT_AS_TEXT(DEFAULT_RETRY_TIMEOUT_S))),
+	OPT(DCS ".maximum_lag_on_failover", NUMBER, ABOUT(RELOAD, "bytes that a member may be behind and still become leader", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAXIMUM_LAG_ON_FAILOVER))),
+	OPT(DCS ".maximum_lag_on_syncnode", NUMBER, .min = -1, ABOUT(RELOAD, "a synchronous standby that is further behind is replaced", .values = "bytes; -1: off", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAXIMUM_LAG_ON_SYNCNODE))),
+	OPT(DCS ".member_slots_ttl", NUMBER, .unit = "s", ABOUT(RELOAD, "seconds for which the replication slot of an absent member is kept", .by_default = DEFAULT_AS_TEXT(DEFAULT_MEMBER_SLOTS_TTL_S))),
+	OPT(DCS ".last_leader_timeout", NUMBER, .max = 31536000, ABOUT(RELOAD, "seconds that a member which lacks what the last leader wrote waits for that one before it leads; 0: not at all", .by_default = "`ttl`")),
 	OPT(DCS ".postgresql", SECTION),
 	OPT(DCS ".postgresql.parameters", SECTION, .open = true, .pg = SCHEMA_PG_PARAMETERS),
 	OPT(PARAM "max_connections", NUMBER, .min = 1, .max = 262143, ABOUT(RESTART, "must be the same on all members, so it counts in the dynamic configuration alone; 25 at least", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_CONNECTIONS))),
@@ -223,48 +223,48 @@ const struct schema_row schema_rows[] = {
 	OPT(DCS ".postgresql.pg_hba", TEXTS, .pg = SCHEMA_PG_HBA),
 	OPT(DCS ".postgresql.pg_ident", TEXTS, .pg = SCHEMA_PG_IDENT),
 	OPT(DCS ".postgresql.pg_ctl_timeout", NUMBER),
-	OPT(DCS ".postgresql.use_slots", BOOL, ABOUT(RELOAD, "members stream with replication slots", .by_default = DEFAULT_USE_SLOTS ? "on" : "off", .place = 350)),
+	OPT(DCS ".postgresql.use_slots", BOOL, ABOUT(RELOAD, "members stream with replication slots", .by_default = DEFAULT_USE_SLOTS ? "on" : "off")),
 	ALSO(DCS ".postgresql.bin_dir", TEXT),
 	ALSO(DCS ".postgresql.bin_name", SECTION),
 	ALSO(DCS ".postgresql.bin_name.*", TEXT),
 	PG_ROWS(DCS ".postgresql", NO_ABOUT),
-	OPT(DCS ".primary_start_timeout", NUMBER, ABOUT(RELOAD, "seconds that a crashed primary may take to start before another member takes over; 0: at once", .by_default = DEFAULT_AS_TEXT(DEFAULT_PRIMARY_START_TIMEOUT_S), .place = 60)),
-	OPT(DCS ".primary_stop_timeout", NUMBER, ABOUT(RELOAD, "seconds that a stop of the primary may take in synchronous mode before it is killed; 0: no limit", .by_default = DEFAULT_AS_TEXT(DEFAULT_PRIMARY_STOP_TIMEOUT_S), .place = 70)),
-	OPT(DCS ".primary_hang_timeout", ANY, .check = check_hang_timeout, ABOUT(RELOAD, "how long PostgreSQL of the leader may answer nothing before another member takes over", .values = "seconds; 0: never", .by_default = "half of `ttl`, 5 at least", .place = 80)),
+	OPT(DCS ".primary_start_timeout", NUMBER, ABOUT(RELOAD, "seconds that a crashed primary may take to start before another member takes over; 0: at once", .by_default = DEFAULT_AS_TEXT(DEFAULT_PRIMARY_START_TIMEOUT_S))),
+	OPT(DCS ".primary_stop_timeout", NUMBER, ABOUT(RELOAD, "seconds that a stop of the primary may take in synchronous mode before it is killed; 0: no limit", .by_default = DEFAULT_AS_TEXT(DEFAULT_PRIMARY_STOP_TIMEOUT_S))),
+	OPT(DCS ".primary_hang_timeout", ANY, .check = check_hang_timeout, ABOUT(RELOAD, "how long PostgreSQL of the leader may answer nothing before another member takes over", .values = "seconds; 0: never", .by_default = "half of `ttl`, 5 at least")),
 	OPT(DCS ".standby_cluster", SECTION),
-	SOME(DCS ".standby_cluster.host", TEXT, ABOUT(RELOAD, "this cluster follows the primary there", .values = "host, or several with commas", .place = 280)),
-	SOME(DCS ".standby_cluster.port", INT, .min = NO_MIN, .max = 65535, ABOUT(RELOAD, "its port", .by_default = DEFAULT_AS_TEXT(DEFAULT_STANDBY_CLUSTER_PORT), .place = 290)),
-	SOME(DCS ".standby_cluster.restore_command", TEXT, ABOUT(RELOAD, "fetches WAL from an archive", .place = 310)),
-	OPT(DCS ".standby_cluster.primary_slot_name", TEXT, ABOUT(RELOAD, "replication slot there; it has to exist", .place = 300)),
-	OPT(DCS ".standby_cluster.create_replica_methods", TEXTS, ABOUT(NEXT, "how the first member of this cluster is copied", .by_default = "`[basebackup]`", .place = 340)),
-	OPT(DCS ".standby_cluster.archive_cleanup_command", TEXT, ABOUT(RELOAD, "removes what is no longer needed there", .place = 320)),
-	OPT(DCS ".standby_cluster.recovery_min_apply_delay", TEXT, ABOUT(RELOAD, "the standby leader stays that far behind", .place = 330)),
-	OPT(DCS ".synchronous_mode", ANY, .check = check_synchronous_mode, ABOUT(RELOAD, "a commit is acknowledged when a standby has it, and only such a standby becomes leader", .values = "on, off, `quorum`", .by_default = "off", .place = 110)),
-	OPT(DCS ".synchronous_mode_strict", BOOL, ABOUT(RELOAD, "commits wait rather than go on without a synchronous standby", .place = 120)),
-	OPT(DCS ".synchronous_node_count", NUMBER, .min = 1, ABOUT(RELOAD, "how many synchronous standbys", .by_default = DEFAULT_AS_TEXT(DEFAULT_SYNCHRONOUS_NODE_COUNT), .place = 130)),
-	ALSO(DCS ".max_timelines_history", NUMBER, ABOUT(RELOAD, "promotions that `pgregentctl history` keeps; 0: all", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_TIMELINES_HISTORY), .place = 180)),
-	ALSO(DCS ".check_timeline", BOOL, ABOUT(RELOAD, "only members on the newest timeline may become leader", .place = 50)),
+	SOME(DCS ".standby_cluster.host", TEXT, ABOUT(RELOAD, "this cluster follows the primary there", .values = "host, or several with commas")),
+	SOME(DCS ".standby_cluster.port", INT, .min = NO_MIN, .max = 65535, ABOUT(RELOAD, "its port", .by_default = DEFAULT_AS_TEXT(DEFAULT_STANDBY_CLUSTER_PORT))),
+	SOME(DCS ".standby_cluster.restore_command", TEXT, ABOUT(RELOAD, "fetches WAL from an archive")),
+	OPT(DCS ".standby_cluster.primary_slot_name", TEXT, ABOUT(RELOAD, "replication slot there; it has to exist")),
+	OPT(DCS ".standby_cluster.create_replica_methods", TEXTS, ABOUT(NEXT, "how the first member of this cluster is copied", .by_default = "`[basebackup]`")),
+	OPT(DCS ".standby_cluster.archive_cleanup_command", TEXT, ABOUT(RELOAD, "removes what is no longer needed there")),
+	OPT(DCS ".standby_cluster.recovery_min_apply_delay", TEXT, ABOUT(RELOAD, "the standby leader stays that far behind")),
+	OPT(DCS ".synchronous_mode", ANY, .check = check_synchronous_mode, ABOUT(RELOAD, "a commit is acknowledged when a standby has it, and only such a standby becomes leader", .values = "on, off, `quorum`", .by_default = "off")),
+	OPT(DCS ".synchronous_mode_strict", BOOL, ABOUT(RELOAD, "commits wait rather than go on without a synchronous standby")),
+	OPT(DCS ".synchronous_node_count", NUMBER, .min = 1, ABOUT(RELOAD, "how many synchronous standbys", .by_default = DEFAULT_AS_TEXT(DEFAULT_SYNCHRONOUS_NODE_COUNT))),
+	ALSO(DCS ".max_timelines_history", NUMBER, ABOUT(RELOAD, "promotions that `pgregentctl history` keeps; 0: all", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_TIMELINES_HISTORY))),
+	ALSO(DCS ".check_timeline", BOOL, ABOUT(RELOAD, "only members on the newest timeline may become leader")),
 	ALSO(DCS ".master_start_timeout", NUMBER, .old = true),
 	ALSO(DCS ".master_stop_timeout", NUMBER, .old = true),
-	ALSO(DCS ".primary_race_backoff", NUMBER, ABOUT(RELOAD, "seconds that replicas which still receive WAL wait before they compete for the leader key", .by_default = DEFAULT_AS_TEXT(DEFAULT_PRIMARY_RACE_BACKOFF_S), .place = 100)),
-	ALSO(DCS ".failsafe_mode", BOOL, ABOUT(RELOAD, "the primary goes on without the store as long as all members agree", .place = 150)),
-	ALSO(DCS ".pause", BOOL, ABOUT(RELOAD, "maintenance mode: `pgregentctl pause` and `resume` set it", .place = 160)),
-	ALSO(DCS ".pause_enforce", BOOL, ABOUT(RELOAD, "the lease is enforced in maintenance mode, too", .place = 170)),
+	ALSO(DCS ".primary_race_backoff", NUMBER, ABOUT(RELOAD, "seconds that replicas which still receive WAL wait before they compete for the leader key", .by_default = DEFAULT_AS_TEXT(DEFAULT_PRIMARY_RACE_BACKOFF_S))),
+	ALSO(DCS ".failsafe_mode", BOOL, ABOUT(RELOAD, "the primary goes on without the store as long as all members agree")),
+	ALSO(DCS ".pause", BOOL, ABOUT(RELOAD, "maintenance mode: `pgregentctl pause` and `resume` set it")),
+	ALSO(DCS ".pause_enforce", BOOL, ABOUT(RELOAD, "the lease is enforced in maintenance mode, too")),
 	SLOT_ROWS(DCS ".slots", ABOUT),
 	SLOT_ROWS(DCS ".permanent_replication_slots", NO_ABOUT),
 	SLOT_ROWS(DCS ".permanent_slots", NO_ABOUT),
 	ALSO(DCS ".ignore_slots", ANY),
 	ALSO(DCS ".ignore_slots.*", SECTION),
-	ALSO(DCS ".ignore_slots.*.name", TEXT, ABOUT(RELOAD, "slots that others manage; all given words must fit", .place = 240)),
-	ALSO(DCS ".ignore_slots.*.type", TEXT, ABOUT(RELOAD, "the same by type", .place = 250)),
-	ALSO(DCS ".ignore_slots.*.database", TEXT, ABOUT(RELOAD, "the same by database", .place = 260)),
-	ALSO(DCS ".ignore_slots.*.plugin", TEXT, ABOUT(RELOAD, "the same by plugin", .place = 270)),
+	ALSO(DCS ".ignore_slots.*.name", TEXT, ABOUT(RELOAD, "slots that others manage; all given words must fit")),
+	ALSO(DCS ".ignore_slots.*.type", TEXT, ABOUT(RELOAD, "the same by type")),
+	ALSO(DCS ".ignore_slots.*.database", TEXT, ABOUT(RELOAD, "the same by database")),
+	ALSO(DCS ".ignore_slots.*.plugin", TEXT, ABOUT(RELOAD, "the same by plugin")),
 	ALSO("bootstrap.admin", SECTION),
 	ALSO("bootstrap.admin.username", TEXT, ABOUT(CLUSTER, "a role that may make roles and databases, made in the new cluster")),
 	ALSO("bootstrap.admin.password", TEXT, ABOUT(CLUSTER, "its password")),
-	OPT("bootstrap.initdb", OPTIONS, .pg = SCHEMA_PG_INITDB, ABOUT(CLUSTER, "options of initdb", .values = "list like `- encoding: UTF8`, `- data-checksums`", .place = 20)),
-	OPT("bootstrap.method", TEXT, ABOUT(CLUSTER, "how the first member gets its data; the section has `command`", .values = "name of a section below `bootstrap`", .by_default = "initdb", .place = 10)),
-	ALSO("bootstrap.pg_hba", TEXTS, .pg = SCHEMA_PG_HBA, ABOUT(CLUSTER, "appended to the new file when `postgresql.pg_hba` is not set", .values = "lines of pg_hba.conf", .place = 30)),
+	OPT("bootstrap.initdb", OPTIONS, .pg = SCHEMA_PG_INITDB, ABOUT(CLUSTER, "options of initdb", .values = "list like `- encoding: UTF8`, `- data-checksums`")),
+	OPT("bootstrap.method", TEXT, ABOUT(CLUSTER, "how the first member gets its data; the section has `command`", .values = "name of a section below `bootstrap`", .by_default = "initdb")),
+	ALSO("bootstrap.pg_hba", TEXTS, .pg = SCHEMA_PG_HBA, ABOUT(CLUSTER, "appended to the new file when `postgresql.pg_hba` is not set", .values = "lines of pg_hba.conf")),
 	ALSO("bootstrap.post_bootstrap", TEXT, ABOUT(CLUSTER, "runs once in the new cluster, with a connection string as last argument; if it fails, the cluster is not made", .values = "command")),
 	ALSO("bootstrap.post_init", TEXT),
 	ALSO("bootstrap.users", ANY, .old = true, .check = check_users),
@@ -305,33 +305,33 @@ const struct schema_row schema_rows[] = {
 	ALSO("exhibitor.auth_data", MAP),
 
 	SOME("kubernetes", SECTION),
-	REQ("kubernetes.labels", MAP, ABOUT(AGENT, "labels of the cluster's pods; every object gets them, and is found by them", .values = "map", .place = 10)),
+	REQ("kubernetes.labels", MAP, ABOUT(AGENT, "labels of the cluster's pods; every object gets them, and is found by them", .values = "map")),
 	OPT("kubernetes.bypass_api_service", BOOL, ABOUT(RELOAD, "the API servers are asked themselves, not through their Service")),
-	OPT("kubernetes.namespace", TEXT, .check = check_pod_namespace, ABOUT(AGENT, "where the pods are; a `namespace` at the top of the file counts before it", .by_default = DEFAULT_KUBE_NAMESPACE, .place = 30)),
-	OPT("kubernetes.scope_label", TEXT, ABOUT(AGENT, "label with the name of the cluster", .by_default = DEFAULT_KUBE_SCOPE_LABEL, .place = 20)),
-	OPT("kubernetes.role_label", TEXT, ABOUT(RELOAD, "label of a pod that tells its role", .by_default = DEFAULT_KUBE_ROLE_LABEL, .place = 50)),
-	OPT("kubernetes.leader_label_value", TEXT, ABOUT(RELOAD, "its value on the leader", .by_default = DEFAULT_KUBE_LEADER_LABEL_VALUE, .place = 60)),
-	OPT("kubernetes.follower_label_value", TEXT, ABOUT(RELOAD, "its value on a replica", .by_default = DEFAULT_KUBE_FOLLOWER_LABEL_VALUE, .place = 70)),
-	OPT("kubernetes.standby_leader_label_value", TEXT, ABOUT(RELOAD, "its value on the leader of a standby cluster", .by_default = DEFAULT_KUBE_STANDBY_LEADER_LABEL_VALUE, .place = 80)),
-	OPT("kubernetes.tmp_role_label", TEXT, ABOUT(RELOAD, "a second label with `primary` or `replica`, for Services while the values above are changed", .place = 90)),
-	OPT("kubernetes.use_endpoints", BOOL, ABOUT(AGENT, "state lies in Endpoints instead of ConfigMaps, and the Service `SCOPE` leads to the leader", .place = 40)),
-	OPT("kubernetes.pod_ip", ANY, .check = check_pod_ip, ABOUT(RELOAD, "where the Service finds this member when it leads", .values = "address", .by_default = "the pod's own", .place = 110)),
-	OPT("kubernetes.ports", ANY, .check = check_ports, ABOUT(RELOAD, "`port`, `name` and `protocol` as in the Service", .values = "list of maps", .by_default = "port 5432", .place = 120)),
-	OPT("kubernetes.cacert", TEXT, ABOUT(AGENT, "the only authorities that are trusted", .values = "file", .by_default = "that of the service account", .place = 130)),
-	ALSO("kubernetes.context", TEXT, ABOUT(AGENT, "context of the kubeconfig, outside of a pod", .by_default = DEFAULT_KUBE_CONTEXT, .place = 140)),
+	OPT("kubernetes.namespace", TEXT, .check = check_pod_namespace, ABOUT(AGENT, "where the pods are; a `namespace` at the top of the file counts before it", .by_default = DEFAULT_KUBE_NAMESPACE)),
+	OPT("kubernetes.scope_label", TEXT, ABOUT(AGENT, "label with the name of the cluster", .by_default = DEFAULT_KUBE_SCOPE_LABEL)),
+	OPT("kubernetes.role_label", TEXT, ABOUT(RELOAD, "label of a pod that tells its role", .by_default = DEFAULT_KUBE_ROLE_LABEL)),
+	OPT("kubernetes.leader_label_value", TEXT, ABOUT(RELOAD, "its value on the leader", .by_default = DEFAULT_KUBE_LEADER_LABEL_VALUE)),
+	OPT("kubernetes.follower_label_value", TEXT, ABOUT(RELOAD, "its value on a replica", .by_default = DEFAULT_KUBE_FOLLOWER_LABEL_VALUE)),
+	OPT("kubernetes.standby_leader_label_value", TEXT, ABOUT(RELOAD, "its value on the leader of a standby cluster", .by_default = DEFAULT_KUBE_STANDBY_LEADER_LABEL_VALUE)),
+	OPT("kubernetes.tmp_role_label", TEXT, ABOUT(RELOAD, "a second label with `primary` or `replica`, for Services while the values above are changed")),
+	OPT("kubernetes.use_endpoints", BOOL, ABOUT(AGENT, "state lies in Endpoints instead of ConfigMaps, and the Service `SCOPE` leads to the leader")),
+	OPT("kubernetes.pod_ip", ANY, .check = check_pod_ip, ABOUT(RELOAD, "where the Service finds this member when it leads", .values = "address", .by_default = "the pod's own")),
+	OPT("kubernetes.ports", ANY, .check = check_ports, ABOUT(RELOAD, "`port`, `name` and `protocol` as in the Service", .values = "list of maps", .by_default = "port 5432")),
+	OPT("kubernetes.cacert", TEXT, ABOUT(AGENT, "the only authorities that are trusted", .values = "file", .by_default = "that of the service account")),
+	ALSO("kubernetes.context", TEXT, ABOUT(AGENT, "context of the kubeconfig, outside of a pod", .by_default = DEFAULT_KUBE_CONTEXT)),
 	OPT("kubernetes.retriable_http_codes", ANY, .check = check_http_codes, ABOUT(RELOAD, "answers after which is asked again, besides 429, 500, 503 and 504", .values = "list of numbers")),
-	OPT("kubernetes.bootstrap_labels", MAP, ABOUT(RELOAD, "labels of a pod while its data directory is being made", .values = "map", .place = 100)),
+	OPT("kubernetes.bootstrap_labels", MAP, ABOUT(RELOAD, "labels of a pod while its data directory is being made", .values = "map")),
 
 	SOME("raft", SECTION),
-	REQ("raft.self_addr", CHECK, .check = check_connect_address, ABOUT(AGENT, "where the other nodes reach this one; its etcd has this port, and PORT + 100 for clients", .values = "HOST:PORT", .by_default = "no vote", .place = 10)),
-	OPT("raft.bind_addr", CHECK, .check = check_listen, ABOUT(AGENT, "where it listens", .values = "HOST:PORT", .by_default = "`self_addr`; all addresses when that is a name", .place = 20)),
-	REQ("raft.partner_addrs", ANY, .check = check_partners, ABOUT(RELOAD, "`self_addr` of all other nodes, the witness as well", .values = "list of HOST:PORT, or a text with commas", .place = 30)),
-	OPT("raft.data_dir", TEXT, ABOUT(AGENT, "what etcd keeps, and the certificates of the store", .values = "directory", .by_default = "the working directory", .place = 40)),
-	OPT("raft.password", TEXT, ABOUT(RELOAD, "the same on all nodes: who has it may join, read and write. Needed unless all addresses are loopback", .values = "12 characters or more", .place = 50)),
+	REQ("raft.self_addr", CHECK, .check = check_connect_address, ABOUT(AGENT, "where the other nodes reach this one; its etcd has this port, and PORT + 100 for clients", .values = "HOST:PORT", .by_default = "no vote")),
+	OPT("raft.bind_addr", CHECK, .check = check_listen, ABOUT(AGENT, "where it listens", .values = "HOST:PORT", .by_default = "`self_addr`; all addresses when that is a name")),
+	REQ("raft.partner_addrs", ANY, .check = check_partners, ABOUT(RELOAD, "`self_addr` of all other nodes, the witness as well", .values = "list of HOST:PORT, or a text with commas")),
+	OPT("raft.data_dir", TEXT, ABOUT(AGENT, "what etcd keeps, and the certificates of the store", .values = "directory", .by_default = "the working directory")),
+	OPT("raft.password", TEXT, ABOUT(RELOAD, "the same on all nodes: who has it may join, read and write. Needed unless all addresses are loopback", .values = "12 characters or more")),
 	OPT("raft.min_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),
 	OPT("raft.max_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),
 	OPT("raft.connection_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),
-	OPT("raft.append_entries_period", REAL, .above = true, ABOUT(NEVER, "a timing of Patroni's raft", .place = 60)),
+	OPT("raft.append_entries_period", REAL, .above = true, ABOUT(NEVER, "a timing of Patroni's raft")),
 	OPT("raft.connection_retry_time", REAL, ABOUT(NEVER, "the same")),
 	OPT("raft.leader_fallback_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),
 
@@ -352,9 +352,9 @@ const struct schema_row schema_rows[] = {
 	REQ("citus.group", INT),
 
 	REQ("postgresql", SECTION),
-	REQ("postgresql.listen", CHECK, .check = check_listen_many, ABOUT(RESTART, "`listen_addresses` and `port` of PostgreSQL", .values = "HOST[,HOST]:PORT", .place = 10)),
-	REQ("postgresql.connect_address", CHECK, .check = check_connect_address, ABOUT(RELOAD, "where the other members reach PostgreSQL", .values = "HOST:PORT", .by_default = "from `listen`", .place = 20)),
-	OPT("postgresql.proxy_address", CHECK, .check = check_connect_address, ABOUT(RELOAD, "address of a pooler in front; published for clients of the store", .values = "HOST:PORT", .place = 30)),
+	REQ("postgresql.listen", CHECK, .check = check_listen_many, ABOUT(RESTART, "`listen_addresses` and `port` of PostgreSQL", .values = "HOST[,HOST]:PORT")),
+	REQ("postgresql.connect_address", CHECK, .check = check_connect_address, ABOUT(RELOAD, "where the other members reach PostgreSQL", .values = "HOST:PORT", .by_default = "from `listen`")),
+	OPT("postgresql.proxy_address", CHECK, .check = check_connect_address, ABOUT(RELOAD, "address of a pooler in front; published for clients of the store", .values = "HOST:PORT")),
 	REQ("postgresql.authentication", SECTION),
 	REQ("postgresql.authentication.replication", SECTION),
 	USER_ROWS("postgresql.authentication.replication", NO_ABOUT),
@@ -362,28 +362,28 @@ const struct schema_row schema_rows[] = {
 	USER_ROWS("postgresql.authentication.superuser", ABOUT),
 	OPT("postgresql.authentication.rewind", SECTION),
 	USER_ROWS("postgresql.authentication.rewind", NO_ABOUT),
-	REQ("postgresql.data_dir", CHECK, .check = check_data_dir, ABOUT(AGENT, "data directory", .values = "directory", .place = 40)),
+	REQ("postgresql.data_dir", CHECK, .check = check_data_dir, ABOUT(AGENT, "data directory", .values = "directory")),
 	OPT("postgresql.bin_name", SECTION),
 	OPT(BINARY "pg_ctl", CHECK, .check = check_binary),
 	OPT(BINARY "initdb", CHECK, .check = check_binary),
 	OPT(BINARY "pg_controldata", CHECK, .check = check_binary),
 	OPT(BINARY "pg_basebackup", CHECK, .check = check_binary),
-	OPT(BINARY "postgres", CHECK, .check = check_binary, ABOUT(NEXT, "another name for a program in `bin_dir`; the same for `pg_ctl`, `initdb`, `pg_controldata`, `pg_basebackup`, `pg_isready`, `pg_rewind` and `pg_waldump`", .values = "name", .place = 20)),
+	OPT(BINARY "postgres", CHECK, .check = check_binary, ABOUT(NEXT, "another name for a program in `bin_dir`; the same for `pg_ctl`, `initdb`, `pg_controldata`, `pg_basebackup`, `pg_isready`, `pg_rewind` and `pg_waldump`", .values = "name")),
 	OPT(BINARY "pg_isready", CHECK, .check = check_binary),
 	OPT(BINARY "pg_rewind", CHECK, .check = check_binary),
 	ALSO(BINARY "pg_waldump", TEXT),
 	/* Looked at also when it is not there: then the programs are those of PATH. */
-	OPT("postgresql.bin_dir", ANY, .check = check_bin_dir, ABOUT(AGENT, "PostgreSQL's programs", .values = "directory", .by_default = "`PATH`", .place = 10)),
-	OPT("postgresql.parameters", SECTION, .open = true, .pg = SCHEMA_PG_PARAMETERS, ABOUT(RELOAD, "PostgreSQL's settings, by name. What needs a restart waits for one", .values = "map", .place = 60)),
+	OPT("postgresql.bin_dir", ANY, .check = check_bin_dir, ABOUT(AGENT, "PostgreSQL's programs", .values = "directory", .by_default = "`PATH`")),
+	OPT("postgresql.parameters", SECTION, .open = true, .pg = SCHEMA_PG_PARAMETERS, ABOUT(RELOAD, "PostgreSQL's settings, by name. What needs a restart waits for one", .values = "map")),
 	OPT("postgresql.parameters.unix_socket_directories", TEXT, .pg = SCHEMA_PG_VALUE, ABOUT(RESTART, "the agent uses the first one, see `use_unix_socket`")),
-	OPT("postgresql.pg_hba", TEXTS, .pg = SCHEMA_PG_HBA, ABOUT(RELOAD, "the whole file", .values = "lines of pg_hba.conf", .place = 80)),
-	OPT("postgresql.pg_ident", TEXTS, .pg = SCHEMA_PG_IDENT, ABOUT(RELOAD, "the whole file", .values = "lines of pg_ident.conf", .place = 100)),
-	OPT("postgresql.pg_ctl_timeout", NUMBER, ABOUT(NEXT, "seconds that a start or a stop may take", .by_default = DEFAULT_AS_TEXT(DEFAULT_PG_CTL_TIMEOUT_S), .place = 160)),
-	OPT("postgresql.use_pg_rewind", BOOL, ABOUT(NEXT, "a member that has records of its own is rewound; needs data checksums or `wal_log_hints`", .place = 170)),
-	OPT("postgresql.rewind", OPTIONS, ABOUT(NEXT, "more options for pg_rewind", .values = "list like `- progress`", .place = 180)),
+	OPT("postgresql.pg_hba", TEXTS, .pg = SCHEMA_PG_HBA, ABOUT(RELOAD, "the whole file", .values = "lines of pg_hba.conf")),
+	OPT("postgresql.pg_ident", TEXTS, .pg = SCHEMA_PG_IDENT, ABOUT(RELOAD, "the whole file", .values = "lines of pg_ident.conf")),
+	OPT("postgresql.pg_ctl_timeout", NUMBER, ABOUT(NEXT, "seconds that a start or a stop may take", .by_default = DEFAULT_AS_TEXT(DEFAULT_PG_CTL_TIMEOUT_S))),
+	OPT("postgresql.use_pg_rewind", BOOL, ABOUT(NEXT, "a member that has records of its own is rewound; needs data checksums or `wal_log_hints`")),
+	OPT("postgresql.rewind", OPTIONS, ABOUT(NEXT, "more options for pg_rewind", .values = "list like `- progress`")),
 	OPT("postgresql.basebackup", OPTIONS, ABOUT(NEXT, "more options for pg_basebackup", .values = "list like `- checkpoint: fast`")),
-	ALSO("postgresql.config_dir", TEXT, ABOUT(AGENT, "where postgresql.conf, pg_hba.conf and pg_ident.conf are", .values = "directory", .by_default = "`data_dir`", .place = 50)),
-	ALSO("postgresql.pgpass", TEXT, .check = check_pgpass, ABOUT(AGENT, "password file that the agent writes", .values = "file", .by_default = "`~/pgpass`", .place = 60)),
+	ALSO("postgresql.config_dir", TEXT, ABOUT(AGENT, "where postgresql.conf, pg_hba.conf and pg_ident.conf are", .values = "directory", .by_default = "`data_dir`")),
+	ALSO("postgresql.pgpass", TEXT, .check = check_pgpass, ABOUT(AGENT, "password file that the agent writes", .values = "file", .by_default = "`~/pgpass`")),
 	PG_ROWS("postgresql", ABOUT),
 	/* Spellings from before 1.0. */
 	ALSO("postgresql.name", TEXT, .old = true),
@@ -398,13 +398,13 @@ const struct schema_row schema_rows[] = {
 	OPT("watchdog.safety_margin", INT, .min = -1, ABOUT(RELOAD, "seconds between its reset and the end of the lease, 1 at least; -1: half of the lease", .by_default = DEFAULT_AS_TEXT(DEFAULT_WATCHDOG_SAFETY_MARGIN_S))),
 
 	OPT("tags", SECTION, .open = true),
-	ONE("tags.nofailover", BOOL, ABOUT(RELOAD, "never becomes leader", .place = 10)),
-	ONE("tags.failover_priority", INT, ABOUT(RELOAD, "of members with the same records the one with the higher number leads; 0: never", .by_default = DEFAULT_AS_TEXT(DEFAULT_TAG_PRIORITY), .place = 20)),
+	ONE("tags.nofailover", BOOL, ABOUT(RELOAD, "never becomes leader")),
+	ONE("tags.failover_priority", INT, ABOUT(RELOAD, "of members with the same records the one with the higher number leads; 0: never", .by_default = DEFAULT_AS_TEXT(DEFAULT_TAG_PRIORITY))),
 	OPT("tags.clonefrom", BOOL, ABOUT(RELOAD, "new replicas are copied from it rather than from the leader")),
-	OPT("tags.noloadbalance", BOOL, ABOUT(RELOAD, "`GET /replica` answers 503", .place = 50)),
+	OPT("tags.noloadbalance", BOOL, ABOUT(RELOAD, "`GET /replica` answers 503")),
 	OPT("tags.replicatefrom", TEXT, ABOUT(RELOAD, "streams from that member instead of the leader", .values = "name of a member")),
-	ONE("tags.nosync", BOOL, ABOUT(RELOAD, "never a synchronous standby", .place = 30)),
-	ONE("tags.sync_priority", INT, ABOUT(RELOAD, "the higher number is chosen first as synchronous standby; 0: never", .by_default = DEFAULT_AS_TEXT(DEFAULT_TAG_PRIORITY), .place = 40)),
+	ONE("tags.nosync", BOOL, ABOUT(RELOAD, "never a synchronous standby")),
+	ONE("tags.sync_priority", INT, ABOUT(RELOAD, "the higher number is chosen first as synchronous standby; 0: never", .by_default = DEFAULT_AS_TEXT(DEFAULT_TAG_PRIORITY))),
 	OPT("tags.nostream", BOOL, ABOUT(RELOAD, "follows by the archive alone")),
 };
 /* clang-format on */

@@ -48,9 +48,6 @@ struct about {
 	const char *says;	/* "": the setting is only named, below the table of its section */
 	const char *values;	/* NULL: derived from the type and range of the row */
 	const char *by_default; /* NULL: none, and "off" for a BOOL */
-	/* Within a section of the page, settings with a place come first, in ascending order. The
-	 * others follow in the order of the table. */
-	unsigned place;
 };
 
 struct validate;

@@ -1,5 +1,4 @@
 /* Prints docs/settings.md from the table of settings. */
-#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -128,16 +127,7 @@ static bool is_needed(const struct schema_row *row)
 	return dot == NULL || (section != NULL && section->need == SCHEMA_REQUIRED);
 }
 
-static int by_place(const void *a, const void *b)
-{
-	const struct schema_row *x = *(const struct schema_row *const *)a;
-	const struct schema_row *y = *(const struct schema_row *const *)b;
-	unsigned first = x->about->place != 0 ? x->about->place : UINT_MAX;
-	unsigned second = y->about->place != 0 ? y->about->place : UINT_MAX;
-	return first != second ? (first > second) - (first < second) : (x > y) - (x < y);
-}
-
-/* The described rows of a section, in the order of the page. Returns their number. */
+/* The described rows of a section. Returns their number. */
 static unsigned rows_of(const struct section *s, const struct schema_row **out)
 {
 	unsigned count = 0;
@@ -145,7 +135,6 @@ static unsigned rows_of(const struct section *s, const struct schema_row **out)
 		if (schema_rows[i].about != NULL && section_of(schema_rows[i].path) == s)
 			out[count++] = &schema_rows[i];
 	}
-	qsort(out, count, sizeof(*out), by_place);
 	return count;
 }
 

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/core/invariant.h"
+#include "common/model/defaults.h"
 #include "worker/ha/keeper_state.h"
 
 static struct keeper_action *add(struct keeper_plan *plan, enum keeper_action_kind kind)
@@ -30,9 +31,9 @@ void keeper_init(struct keeper *k, uint64_t lease_seq, int64_t inherited_until_m
 		.phase = KEEPER_START,
 		.seq = lease_seq,
 		.ack_seq = lease_seq,
-		.ttl_ms = 30000,
-		.loop_wait_ms = 10000,
-		.retry_timeout_ms = 10000,
+		.ttl_ms = DEFAULT_TTL_S * 1000,
+		.loop_wait_ms = DEFAULT_LOOP_WAIT_S * 1000,
+		.retry_timeout_ms = DEFAULT_RETRY_TIMEOUT_S * 1000,
 		/* The predecessor held the key for a reason; one freshness period to come to a
 		   verdict of our own. */
 		.verdict = VERDICT_HOLD,
