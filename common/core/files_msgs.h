@@ -112,6 +112,8 @@ enum files_op {
 	FILES_TIMELINES_HOLD,
 	/* arg = timeline: those that a promotion left which never came. value = removed. */
 	FILES_TIMELINES_DROP,
+	/* bytes: struct files_wal_scan. Answer: the same struct, one slice of the WAL further. */
+	FILES_WAL_SCAN,
 	FILES_OP_COUNT,
 };
 
@@ -142,3 +144,14 @@ struct files_stat {
 	int32_t sys_errno; /* why it could not be looked at; ENOENT = not there */
 };
 _Static_assert(sizeof(struct files_stat) == 32, "layout is the contract");
+
+/* Progress of the search for the end of a standby's WAL. */
+struct files_wal_scan {
+	uint64_t end;	       /* of the last valid record; the scan continues here */
+	uint64_t last_start;   /* that record does not start before this LSN */
+	uint32_t timeline;     /* that the standby is replaying */
+	uint32_t end_timeline; /* of the last valid record; 0 = none was found yet */
+	uint32_t segment_bytes;
+	uint32_t finished; /* no valid record follows */
+};
+_Static_assert(sizeof(struct files_wal_scan) == 32, "layout is the contract");

@@ -107,6 +107,8 @@ struct pg_files {
 struct pg_walsender {
 	int32_t pid;
 	char application_name[LIMIT_NAME];
+	char slot[LIMIT_SLOT_NAME]; /* that it holds; "" = none */
+	char client_addr[48];
 	char sync_state[12];			   /* async potential sync quorum */
 	uint64_t write_lsn, flush_lsn, replay_lsn; /* 0 = null */
 };
@@ -132,6 +134,9 @@ struct pg_sql {
 			       unknown */
 	uint64_t flush_lsn; /* primary */
 	uint64_t replay_lsn, receive_lsn, written_lsn, latest_end_lsn; /* standby; 0 = null */
+	/* A standby that has not streamed since its start gets receive_lsn from a scan of pg_wal.
+	 * Until that scan has finished, the standby may have more WAL than these LSNs say. */
+	bool wal_end_unknown;
 	bool replay_paused;
 	bool receiver_streaming;
 	char receiver_conninfo[LIMIT_CONNINFO];

@@ -51,6 +51,7 @@ static void senders(const struct sim *s, int node, struct pg_sql *sql)
 			.flush_lsn = p->standby[i].flush,
 			.replay_lsn = p->standby[i].flush };
 		sim_put(w->application_name, sizeof(w->application_name), sim_name((int)i));
+		sim_put(w->slot, sizeof(w->slot), sim_name((int)i));
 		const char *state = "async";
 		if (p->ssn.set && (p->ssn.names & (1u << i)))
 			state = p->ssn.quorum	     ? "quorum"

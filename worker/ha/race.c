@@ -356,6 +356,12 @@ static enum may standby_may(struct step *s)
 			"not taking part in the race: PostgreSQL does not answer rule=X55");
 		return MAY_NO;
 	}
+	if (s->v->sql->wal_end_unknown) {
+		plan_note(s, HA_LOG_INFO,
+			"not taking part in the race: the end of the WAL in pg_wal is not known "
+			"yet rule=X55");
+		return MAY_NO;
+	}
 	if (handover_open(s)) { /* D7 */
 		if (s->c->failover_leader[0] != '\0' && s->sync_active &&
 			!cluster_sync_matches(s->c, s->v->name))

@@ -330,7 +330,7 @@ static void add_positions(const struct publish *pb, json_t *o)
 	bool shown = pb->server->pg.state == PG_STATE_RUNNING ||
 		     pb->server->pg.state == PG_STATE_RESTARTING ||
 		     pb->server->pg.state == PG_STATE_STARTING;
-	if (busy || !shown || !f->valid)
+	if (busy || !shown || !f->valid || f->wal_end_unknown)
 		return;
 	json_object_set_new(o, "xlog_location", json_integer((json_int_t)pg_sql_position(f)));
 	if (f->in_recovery) {

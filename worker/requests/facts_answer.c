@@ -146,8 +146,9 @@ void requests_facts(struct requests *rq)
 		struct waiter *x = &rq->waiters[i];
 		if (x->id == 0 || x->kind != API_PG_FACTS)
 			continue;
-		/* The statement must have been sent after the request came. */
-		if (f->valid && f->asked_at_ms < x->since_ms)
+		/* The statement must have been sent after the request came. An LSN that is too low
+		 * would be a vote for a member that lacks commits (S5). */
+		if (f->valid && (f->asked_at_ms < x->since_ms || f->wal_end_unknown))
 			continue;
 		uint64_t id = requests_release(x);
 		if (f->valid)

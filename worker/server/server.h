@@ -73,6 +73,12 @@ struct server {
 
 	struct hang hang;
 
+	/* wal_end.c */
+	struct {
+		bool runs;
+		uint32_t epoch; /* of probe.wal_end, when the scan began */
+	} wal_scan;
+
 	/* opening.c */
 	struct opening {
 		uint64_t generation; /* of the postmaster that all this is about */

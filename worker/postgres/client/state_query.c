@@ -92,7 +92,9 @@ void probe_sql(struct buf *out, int32_t major, bool want_slots)
 		      "s.sync_state,"
 		      " pg_catalog.pg_wal_lsn_diff(s.write_lsn, '0/0')::bigint, "
 		      "pg_catalog.pg_wal_lsn_diff(s.flush_lsn, '0/0')::bigint,"
-		      " pg_catalog.pg_wal_lsn_diff(s.replay_lsn, '0/0')::bigint)) FROM "
+		      " pg_catalog.pg_wal_lsn_diff(s.replay_lsn, '0/0')::bigint, a.client_addr,"
+		      " (SELECT min(slot_name::text) FROM pg_catalog.pg_get_replication_slots()"
+		      " WHERE active_pid = s.pid))) FROM "
 		      "pg_catalog.pg_stat_get_wal_senders() s"
 		      " JOIN pg_catalog.pg_stat_get_activity(NULL) a ON a.pid = s.pid WHERE "
 		      "s.state = 'streaming') END,"
@@ -174,6 +176,8 @@ static enum err_code read_senders(const char *text, struct pg_sql *f, struct err
 			    s->application_name, sizeof(s->application_name), item_text(row, 1)) ||
 			!str_copy(s->sync_state, sizeof(s->sync_state), item_text(row, 2)))
 			continue;
+		snprintf(s->client_addr, sizeof(s->client_addr), "%s", item_text(row, 6));
+		snprintf(s->slot, sizeof(s->slot), "%s", item_text(row, 7));
 		s->write_lsn = item_u64(row, 3);
 		s->flush_lsn = item_u64(row, 4);
 		s->replay_lsn = item_u64(row, 5);
@@ -286,12 +290,32 @@ void probe_init(struct probe *p, struct loop *loop, probe_fn fn, void *arg)
 	p->arg = arg;
 }
 
+static void forget_wal_end(struct probe *p)
+{
+	p->wal_end.known = p->wal_end.wanted = false;
+	p->wal_end.epoch++;
+}
+
+bool probe_needs_wal_end(const struct probe *p)
+{
+	return p->facts.valid && p->wal_end.wanted;
+}
+
+void probe_set_wal_end(struct probe *p, uint64_t lsn, int64_t timeline)
+{
+	p->wal_end.known = true;
+	p->wal_end.wanted = false;
+	p->wal_end.lsn = lsn;
+	p->wal_end.timeline = timeline;
+}
+
 void probe_set_generation(struct probe *p, uint64_t generation)
 {
 	if (p->generation == generation)
 		return;
 	p->generation = generation;
 	p->known_tli = 0;
+	forget_wal_end(p);
 	p->identified = false;
 	p->identify_failed_ms = 0;
 	probe_facts_done(&p->facts);
@@ -326,6 +350,25 @@ static void know_timeline(struct probe *p, int64_t tli)
 		p->known_tli = tli;
 	if (p->facts.timeline < p->known_tli)
 		p->facts.timeline = p->known_tli;
+}
+
+static void add_wal_end(struct probe *p)
+{
+	struct pg_sql *f = &p->facts;
+	int backend_pid = PQbackendPID(p->conn.conn);
+	bool never_streamed = f->in_recovery && f->receive_lsn == 0;
+	if (!never_streamed || backend_pid != p->wal_end.backend_pid)
+		forget_wal_end(p);
+	p->wal_end.backend_pid = backend_pid;
+	p->replay_timeline = f->timeline;
+	f->wal_end_unknown = never_streamed && !p->wal_end.known;
+	/* Replay passes the end when restore_command delivers WAL, or when a restart point removed
+	 * a segment ahead of the scan. */
+	p->wal_end.wanted = never_streamed && (!p->wal_end.known || p->wal_end.lsn < f->replay_lsn);
+	if (p->wal_end.known && p->wal_end.lsn > f->replay_lsn) {
+		f->receive_lsn = p->wal_end.lsn;
+		know_timeline(p, p->wal_end.timeline);
+	}
 }
 
 static void on_identity(
@@ -425,6 +468,7 @@ static void on_answer(struct pgc *c, enum pgc_failure f, PGresult *res, const ch
 		p->facts.failed_since_ms = 0;
 		p->facts.rejecting = p->facts.refused = false;
 		trouble_over(p);
+		add_wal_end(p);
 		if (identify(p))
 			return;
 	} else if (!stale) {

@@ -27,6 +27,17 @@ struct probe {
 	int64_t timeout_ms;  /* of one query */
 	uint64_t generation; /* postmaster that the facts are about */
 	uint64_t asked_generation;
+	/* The end of the WAL in pg_wal (worker/server/wal_end.h). The epoch changes whenever the
+	 * standby may have streamed since it was found. */
+	struct {
+		bool known;
+		uint64_t lsn;
+		int64_t timeline;
+		uint32_t epoch;
+		int backend_pid; /* of the query's connection; a crash recovery ends it */
+		bool wanted;
+	} wal_end;
+	int64_t replay_timeline; /* a timeline that the replay has reached */
 	int64_t known_tli; /* highest timeline that this standby was seen to stream or replay */
 	/* IDENTIFY_SYSTEM was asked of this postmaster when it had replayed up to there. */
 	bool identified;
@@ -47,6 +58,10 @@ void probe_set_generation(struct probe *p, uint64_t generation);
 bool probe_runs(const struct probe *p);
 /* Ask now; while a query is out, ask again when it ends. */
 void probe_ask(struct probe *p);
+/* The standby has not streamed since its start, and the end of its WAL is unknown or passed. */
+bool probe_needs_wal_end(const struct probe *p);
+/* The next query adds it to its result. */
+void probe_set_wal_end(struct probe *p, uint64_t lsn, int64_t timeline);
 /* A slot was advanced by us: the facts know it without another query. */
 void probe_slot_moved(struct probe *p, const char *slot, uint64_t restart_lsn);
 /* The statement for a major version. */

@@ -18,6 +18,7 @@
 #include "worker/programs/files/inspect_dir.h"
 #include "worker/programs/files/socket_locks.h"
 #include "worker/programs/files/timelines.h"
+#include "worker/programs/files/wal_scan.h"
 
 struct args {
 	const struct msg_files_req *req;
@@ -273,6 +274,19 @@ static enum err_code op_history(
 	return pgdir_history(&o->fs, a->req->arg, &out->data, &out->value, err);
 }
 
+static enum err_code op_wal_scan(
+	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
+{
+	struct files_wal_scan scan;
+	if (a->rest_len != sizeof(scan))
+		return err_set(err, ERR_INVAL, EINVAL, "request of %zu bytes", a->rest_len);
+	memcpy(&scan, a->rest, sizeof(scan));
+	enum err_code rc = wal_scan(&o->fs, &scan, err);
+	if (rc == ERR_OK)
+		buf_add(&out->data, &scan, sizeof(scan));
+	return rc;
+}
+
 static enum err_code op_timelines_hold(
 	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
 {
@@ -404,6 +418,7 @@ static const struct op {
 	[FILES_HISTORY] = { "history", op_history, 0, REST_NONE },
 	[FILES_TIMELINES_HOLD] = { "hold timelines", op_timelines_hold, 0, REST_NONE },
 	[FILES_TIMELINES_DROP] = { "drop timelines", op_timelines_drop, 0, REST_NONE },
+	[FILES_WAL_SCAN] = { "scan WAL", op_wal_scan, 0, REST_BYTES },
 	[FILES_SIZE] = { "size", op_slow, 1, REST_NONE },
 	[FILES_REMOVE_DATA_DIR] = { "remove data directory", op_slow, 0, REST_NONE },
 	[FILES_RENAME_FAILED] = { "set data directory aside", op_slow, 0, REST_NONE },

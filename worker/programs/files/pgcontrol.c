@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "common/core/buf.h"
+#include "worker/programs/files/crc32c.h"
 
 /* Offsets of ControlFileData. PostgreSQL 17 put wal_level into a hole of the checkpoint copy, 18 a
  * flag behind the checksum version, which moves the CRC and nothing that is read here. */
@@ -43,17 +44,6 @@ static const struct {
 #define READ_TRIES 5
 
 /* Castagnoli, reflected. Bit by bit: it runs over 300 bytes, a table would not pay. */
-static uint32_t crc32c(const unsigned char *p, size_t n)
-{
-	uint32_t crc = 0xffffffffu;
-	for (size_t i = 0; i < n; i++) {
-		crc ^= p[i];
-		for (int bit = 0; bit < 8; bit++)
-			crc = crc >> 1 ^ (0x82f63b78u & -(crc & 1));
-	}
-	return ~crc;
-}
-
 static uint32_t u32(const unsigned char *p, size_t at)
 {
 	uint32_t v;
@@ -97,7 +87,7 @@ void pgcontrol_parse(const void *bytes, size_t len, struct pg_control *out)
 	if (len < crc_at + sizeof(uint32_t))
 		return;
 	out->fault = PG_CONTROL_CRC;
-	if (crc32c(p, crc_at) != u32(p, crc_at) || u32(p, AT_STATE) > PG_DB_IN_PRODUCTION)
+	if (crc32c(0, p, crc_at) != u32(p, crc_at) || u32(p, AT_STATE) > PG_DB_IN_PRODUCTION)
 		return;
 	out->state = (enum pg_db_state)u32(p, AT_STATE);
 	out->checkpoint_lsn = u64(p, AT_CHECKPOINT);

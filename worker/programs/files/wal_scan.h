@@ -1,0 +1,12 @@
+/* Finds the end of the WAL in pg_wal that a standby can replay, by reading the records as its
+ * startup process will. Run by pgregent-files; it only reads. */
+#pragma once
+#include "common/core/files_msgs.h"
+#include "worker/programs/files/fs.h"
+
+/* One call reads about so much, so that other requests do not wait long. */
+#define WAL_SCAN_SLICE_BYTES (8 * 1024 * 1024)
+
+/* Advances *scan over valid records. A missing segment or an invalid record is the end of the WAL
+ * and no error; a file that exists and cannot be read is an error. */
+MUST_USE enum err_code wal_scan(const struct fs *fs, struct files_wal_scan *scan, struct err *err);

@@ -1,0 +1,9 @@
+/* The end of the WAL of a standby that has not streamed since its start. PostgreSQL forgets the
+ * received LSN when it restarts, and starts a walreceiver only after it has replayed all of pg_wal.
+ * Until then it reports less WAL than it has acknowledged, so pgregent-files reads the WAL instead
+ * (S4, S5). Worker process. */
+#pragma once
+#include "worker/server/server.h"
+
+/* Call after each state query: starts a scan when the result of the query needs one. */
+void wal_end_find(struct server *srv);
