@@ -111,6 +111,17 @@ static unsigned replica_code(const struct health_facts *f, const struct health_q
 	return YES;
 }
 
+/* S21. This needs no query, so the answer never waits for PostgreSQL. A new worker does not know
+ * the role at first, and its start must not close the sessions of a load balancer. */
+static bool accepts_writes(const struct health_facts *f)
+{
+	if (f->mem_role == PG_ROLE_UNINITIALIZED)
+		return true;
+	/* A restart begins with a checkpoint, during which the server still accepts writes. */
+	bool open = f->mem_state == PG_STATE_RUNNING || f->mem_state == PG_STATE_RESTARTING;
+	return open && health_role(f) == PG_ROLE_PRIMARY;
+}
+
 static struct codes evaluate(const struct health_facts *f, const struct health_query *q)
 {
 	struct codes c = { NO, NO, NO, replica_code(f, q) };
@@ -126,7 +137,7 @@ static struct codes evaluate(const struct health_facts *f, const struct health_q
 		c.replica = NO;
 	} else if (f->lease_valid) {
 		c.leader = YES;
-		c.primary = YES;
+		c.primary = accepts_writes(f) ? YES : NO;
 	}
 	return c;
 }

@@ -107,6 +107,7 @@ struct pgctx {
 	bool published, recalled;
 	bool found; /* worker/postgres/operations/previous_worker.c: what an earlier worker left is
 		       known */
+	uint64_t promoting_generation; /* of the postmaster whose on_role_change is due; 0 = none */
 	enum pg_callback callback_pending; /* at the end of the next start */
 	/* callbacks.c: those that run; on_reload has a lane of its own. */
 	struct {

@@ -96,6 +96,14 @@ static bool leader_is_going(const struct cluster *c)
 				    str_eq(m->state, "crashed"));
 }
 
+/* A client that gets "Successfully switched over" sends its first write at once. */
+static bool leader_serves(const struct cluster *c)
+{
+	const struct member *m = cluster_member_peek(c, c->leader);
+	return m != NULL && (str_eq(m->role, "primary") || str_eq(m->role, "master") ||
+				    str_eq(m->role, "standby_leader"));
+}
+
 /* Each snapshot may be the end of a switchover. */
 void requests_progress(struct requests *rq)
 {
@@ -108,7 +116,8 @@ void requests_progress(struct requests *rq)
 		bool sw = x->kind == API_SWITCHOVER;
 		const char *now = cluster_unlocked(rq->store->c) ? "" : rq->store->c->leader;
 		uint64_t id = x->id;
-		if (now[0] != '\0' && strcmp(now, x->leader) != 0) {
+		bool moved = now[0] != '\0' && strcmp(now, x->leader) != 0;
+		if (moved && leader_serves(rq->store->c)) {
 			if (x->candidate[0] == '\0' || strcmp(x->candidate, now) == 0)
 				snprintf(text, sizeof(text), "Successfully %s over to \"%s\"",
 					sw ? "switched" : "failed", now);
@@ -117,7 +126,7 @@ void requests_progress(struct requests *rq)
 					sw ? "Switched" : "Failed", now, x->candidate);
 			x->id = 0;
 			requests_answer(rq, id, 200, API_TEXT, text);
-		} else if (!rq->store->c->failover_present &&
+		} else if (!moved && !rq->store->c->failover_present &&
 			   rq->store->c->failover_version > x->version && now[0] != '\0' &&
 			   !leader_is_going(rq->store->c)) {
 			x->id = 0;

@@ -14,6 +14,7 @@
 #include "worker/server/hang.h"
 #include "worker/server/opening.h"
 #include "worker/server/upkeep.h"
+#include "worker/server/wal_end.h"
 #include "worker/store/keeper.h"
 
 #define FACTS_MS	 60000 /* a slow disk: the answer still counts when it comes */
@@ -142,6 +143,7 @@ static void files_told(struct server *srv)
 {
 	srv->files_asked = false;
 	runs_without_us(srv);
+	wal_end_find(srv);
 	turn_facts(srv->g, FACT_FILES);
 }
 
@@ -274,6 +276,8 @@ static void on_probe(struct probe *p, void *arg)
 			accepts_connections(srv);
 		if (!srv->pg_seen)
 			take_over(srv, f->in_recovery);
+		if (!f->in_recovery)
+			control_writable(&srv->pg);
 		follow_promotion(srv);
 		upkeep_role(srv);
 	} else if (f->failed_since_ms != 0 && has_postmaster(srv)) {
@@ -281,6 +285,7 @@ static void on_probe(struct probe *p, void *arg)
 		ask_files(srv);
 		runs_without_us(srv);
 	}
+	wal_end_find(srv);
 	opening_probed(srv);
 	srv->up->probed(srv->arg);
 	turn_facts(srv->g, FACT_SQL);

@@ -77,3 +77,17 @@ void control_callback(struct pgctx *p, const char *event, enum pg_role role)
 	}
 	host_cmd_done(&cmd);
 }
+
+void control_defer_promotion_callback(struct pgctx *p)
+{
+	p->promoting_generation = p->h->pg.generation;
+	p->callbacks_called = true; /* on_role_change takes the place of on_start */
+}
+
+void control_writable(struct pgctx *p)
+{
+	if (p->promoting_generation == 0 || p->promoting_generation != p->h->pg.generation)
+		return;
+	p->promoting_generation = 0;
+	control_callback(p, "on_role_change", PG_ROLE_PRIMARY);
+}

@@ -7,6 +7,7 @@
 #include "worker/postgres/operations/write_file.h"
 #include "worker/postgres/config/render.h"
 #include "worker/postgres/operations/socket_locks.h"
+#include "worker/postgres/operations/walsenders.h"
 #include "worker/postgres/config/settings_check.h"
 
 /* Write postgresql.conf, HBA, ident, passfile and signal files for a role and a target. Result true
@@ -67,6 +68,7 @@ struct seq_stop {
 	bool had_postmaster, ordered;
 	struct seq_control control;
 	int64_t ordered_ms; /* to stop */
+	struct walsenders walsenders;
 };
 void seq_stop_step(struct co *co);
 
@@ -136,6 +138,10 @@ void seq_reload_step(struct co *co);
 void control_accepted(struct pgctx *p);
 /* One callback script: a new one ends the running one. */
 void control_callback(struct pgctx *p, const char *event, enum pg_role role);
+/* on_role_change of a promotion runs when control_writable reports that this postmaster has left
+ * recovery, because the script sends clients to the server. */
+void control_defer_promotion_callback(struct pgctx *p);
+void control_writable(struct pgctx *p);
 /* Calls fn once when no script runs any more. False: none does. */
 bool control_callbacks_await(struct pgctx *p, void (*fn)(void *arg), void *arg);
 /* Shell-split a command line into argv; false: unbalanced quotes or too long. */

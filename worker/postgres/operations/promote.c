@@ -179,7 +179,7 @@ void seq_promote_step(struct co *co)
 	if (!co->ok)
 		CO_RETURN(co, false, "promotion signal refused: %s", co->note);
 	pgctx_set_role(p, PG_ROLE_PROMOTED);
-	control_callback(p, "on_role_change", PG_ROLE_PRIMARY);
+	control_defer_promotion_callback(p);
 	s->until_ms = clock_boot_ms() + s->wait_ms;
 	while (clock_boot_ms() < s->until_ms && !co->cancelled && !control_gone(p)) {
 		probe_ask(p->probe);
