@@ -6,8 +6,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/pidfd.h>
 #include <unistd.h>
 
+#include "common/core/buf.h"
 #include "common/core/str.h"
 
 static ssize_t read_text(const char *path, char *buf, size_t size)
@@ -26,9 +28,7 @@ static ssize_t read_text(const char *path, char *buf, size_t size)
 /* What follows the name, which may have blanks and parentheses; NULL: nothing is told. */
 static const char *stat_peek(pid_t pid, char *buf, size_t size)
 {
-	char path[40];
-	snprintf(path, sizeof(path), "/proc/%d/stat", (int)pid);
-	return read_text(path, buf, size) > 0 ? strrchr(buf, ')') : NULL;
+	return process_read(pid, "stat", buf, size) ? strrchr(buf, ')') : NULL;
 }
 
 /* State, and the processor time as far as stat tells it. */
@@ -47,9 +47,8 @@ static bool read_stat(pid_t pid, char *out_state, int64_t *out_us)
 /* Finer than a hundredth of a second, where the kernel keeps it. */
 static void read_time(pid_t pid, int64_t *us)
 {
-	char path[40], buf[128];
-	snprintf(path, sizeof(path), "/proc/%d/schedstat", (int)pid);
-	if (read_text(path, buf, sizeof(buf)) > 0)
+	char buf[128];
+	if (process_read(pid, "schedstat", buf, sizeof(buf)))
 		*us = (int64_t)(strtoull(buf, NULL, 10) / 1000);
 }
 
@@ -76,33 +75,72 @@ static void add(pid_t pid, bool is_root, struct pulse_look *out)
 	out->deaf |= is_root && stopped;
 }
 
-void look_at(pid_t postmaster, struct pulse_look *out)
+bool process_each_child(pid_t parent, void (*fn)(pid_t child, void *arg), void *arg)
 {
 	char path[64], buf[4096];
 	long number = 0;
 	ssize_t n;
-	out->told = postmaster > 1;
-	if (!out->told)
-		return;
-	add(postmaster, true, out);
-	snprintf(path, sizeof(path), "/proc/%d/task/%d/children", (int)postmaster, (int)postmaster);
-	int fd = open(path, O_RDONLY | O_CLOEXEC);
-	if (fd < 0) {
-		out->told = false;
-		return;
-	}
+	snprintf(path, sizeof(path), "/proc/%d/task/%d/children", (int)parent, (int)parent);
+	int fd = parent > 1 ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+	if (fd < 0)
+		return false;
 	while ((n = read(fd, buf, sizeof(buf))) > 0) {
 		for (ssize_t i = 0; i < n; i++) {
 			if (buf[i] >= '0' && buf[i] <= '9') {
 				number = number * 10 + (buf[i] - '0');
 			} else if (number > 0) {
-				add((pid_t)number, false, out);
+				fn((pid_t)number, arg);
 				number = 0;
 			}
 		}
 	}
-	out->told = out->told && n == 0 && out->processes > 1;
 	close(fd);
+	return n == 0;
+}
+
+static void add_child(pid_t child, void *out)
+{
+	add(child, false, out);
+}
+
+void look_at(pid_t postmaster, struct pulse_look *out)
+{
+	out->told = postmaster > 1;
+	if (!out->told)
+		return;
+	add(postmaster, true, out);
+	bool listed = process_each_child(postmaster, add_child, out);
+	out->told = out->told && listed && out->processes > 1;
+}
+
+bool process_read(pid_t pid, const char *file, char *buf, size_t size)
+{
+	char path[64];
+	snprintf(path, sizeof(path), "/proc/%d/%s", (int)pid, file);
+	return read_text(path, buf, size) > 0;
+}
+
+bool process_waits_for_disk(pid_t pid)
+{
+	char state;
+	int64_t us;
+	return read_stat(pid, &state, &us) && state == 'D';
+}
+
+bool process_signal_child(pid_t parent, pid_t child, int signo)
+{
+	char buf[1024];
+	int found = 0;
+	/* The descriptor keeps naming this process, even if its pid is reused after the check. */
+	AUTO_FD fd = pidfd_open(child, 0);
+	if (fd < 0)
+		return false;
+	const char *p = stat_peek(child, buf, sizeof(buf));
+	if (p == NULL || sscanf(p, ") %*c %d", &found) != 1 || found != parent) {
+		errno = ESRCH;
+		return false;
+	}
+	return pidfd_send_signal(fd, signo, NULL, 0) == 0;
 }
 
 bool look_stopped(struct look_file *f, pid_t pid)

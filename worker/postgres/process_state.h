@@ -1,6 +1,6 @@
 /* What the processes of a PostgreSQL do at this moment, from /proc: the postmaster and its
- * children. Worker process. Reads nothing that waits for a stuck process (no command line, no
- * maps), signals nobody. */
+ * children. Worker process. look_at reads nothing that waits for a stuck process (no command
+ * line, no maps). */
 #pragma once
 #include <sys/types.h>
 
@@ -15,3 +15,11 @@ struct look_file {
 };
 /* Stopped by a signal or a debugger. Cheap enough for a server that answers. */
 bool look_stopped(struct look_file *f, pid_t pid);
+
+/* Returns false when the children cannot be listed. */
+bool process_each_child(pid_t parent, void (*fn)(pid_t child, void *arg), void *arg);
+/* The start of a file in /proc/PID, with a zero after it. */
+bool process_read(pid_t pid, const char *file, char *buf, size_t size);
+bool process_waits_for_disk(pid_t pid);
+/* Fails with ESRCH when that process has exited or is no child of the parent. */
+bool process_signal_child(pid_t parent, pid_t child, int signo);

@@ -42,6 +42,16 @@ static int64_t next_look_ms(const struct seq_stop *s)
 	return now_ms + (!s->ordered ? 1000 : soon ? STOP_SOON_MS : 100);
 }
 
+static void watch_walsenders(struct seq_stop *s)
+{
+	const struct pg_control *c = &s->control.files.control;
+	bool written = c->valid &&
+		       (c->state == PG_DB_SHUTDOWNED || c->state == PG_DB_SHUTDOWNED_IN_RECOVERY);
+	if (s->ordered && s->mode == PG_STOP_FAST)
+		walsenders_terminate_stalled(
+			&s->walsenders, s->p->h->pg.pid, s->ordered_ms, written, clock_boot_ms());
+}
+
 static int64_t checkpoint_ms(const struct seq_stop *s)
 {
 	return s->checkpoint_ms != 0 ? s->checkpoint_ms
@@ -78,6 +88,7 @@ void seq_stop_step(struct co *co)
 	/* The connections of our own would hold back a smart stop. */
 	pgc_close(&p->sql);
 	s->ordered = false;
+	s->walsenders.count = 0;
 	while (!control_gone(p)) {
 		/* A supervisor that was stopped refuses what has become too old meanwhile: nobody
 		 * stops PostgreSQL then unless the order is given again. */
@@ -100,6 +111,7 @@ void seq_stop_step(struct co *co)
 		on_control(s);
 		if (control_gone(p))
 			break;
+		watch_walsenders(s);
 		co_wait_pg(co, next_look_ms(s));
 		CO_WAIT(co);
 	}
