@@ -143,6 +143,31 @@ static bool strict_step(struct step *s, const struct sync_state *st)
 	return false;
 }
 
+/* ---- a foreign client under the name of a member ---- */
+
+static bool impostor_acknowledges(const struct sync_state *st)
+{
+	struct qset counted = qset_and(st->impersonated, qset_or(st->listed, st->voters));
+	return st->leader == st->me && !qset_empty(&counted);
+}
+
+/* X92: the impostor may be the only one that has some acknowledged commits. So /sync names no
+ * standby until the setting is free of that name and the standbys have caught up (S4, S5). */
+static enum pass drop_impostors(struct step *s, const struct sync_state *st)
+{
+	struct qset none = { { 0 } };
+	int count = qset_count(&st->active);
+	s->m->sync.ready_count = 0;
+	s->m->sync.primary_flush_lsn = s->v->sql->flush_lsn;
+	if (!qset_empty(&st->voters))
+		return write_sync(s, st, &none, 0, STAGE_SYNC);
+	if (count == 0 && s->set->sync_strict)
+		ask_ssn(s, st, &none, 1, true);
+	else
+		ask_ssn(s, st, &st->active, count < st->max_n ? count : st->max_n, false);
+	return PASS_DONE;
+}
+
 /* ---- priority: each voter has everything (5.5) ---- */
 
 static enum pass priority_pass(struct step *s, const struct sync_state *st)
@@ -298,6 +323,8 @@ static bool sync_pass(struct step *s, enum act_why why)
 	 * answer the version has moved, and the old write is void. */
 	if (s->m->sync.unknown && st.leader == st.me)
 		return write_sync(s, &st, &st.voters, st.key_quorum, STAGE_SYNC) == PASS_AWAITS;
+	if (impostor_acknowledges(&st))
+		return drop_impostors(s, &st) == PASS_AWAITS;
 	enum pass pass = s->sync == SYNC_QUORUM ? quorum_pass(s, &st) : priority_pass(s, &st);
 	return pass == PASS_AWAITS;
 }

@@ -326,6 +326,56 @@ static void tell_names(struct step *s)
 	}
 }
 
+/* X92: any client may use the application_name of a member, and PostgreSQL then takes its
+ * acknowledgements for that member's. The member's own walsender holds the member's slot. Without
+ * slots, only a second walsender of that name gives an impostor away. */
+static const struct pg_walsender *impostor_of(const struct step *s, const char *name)
+{
+	const struct pg_sql *sql = s->v->sql;
+	bool by_slot = s->set->use_slots && sql->slots_valid, seen = false;
+	char slot[LIMIT_SLOT_NAME];
+	str_slot_name(name, slot);
+	for (unsigned i = 0; i < sql->walsender_count; i++) {
+		const struct pg_walsender *w = &sql->walsenders[i];
+		if (!sender_is(s, w, name))
+			continue;
+		if (by_slot ? !str_eq(w->slot, slot) : seen)
+			return w;
+		seen = true;
+	}
+	return NULL;
+}
+
+static void find_impostors(struct step *s, struct sync_state *st)
+{
+	for (int i = 0; i < (int)st->name_count; i++) {
+		const struct member *m = member_nocase(s, st->names[i]);
+		if (i == st->me || (m != NULL ? namesake(s, m) != NULL : !qset_has(&st->voters, i)))
+			continue;
+		const struct pg_walsender *w = impostor_of(s, st->names[i]);
+		if (w == NULL)
+			continue;
+		qset_add(&st->impersonated, i);
+		plan_note(s, HA_LOG_WARNING,
+			"replication connection from %s uses the name %s, %s: %s cannot be "
+			"synchronous "
+			"until it closes rule=X92",
+			w->client_addr[0] != '\0' ? w->client_addr : "a Unix socket", st->names[i],
+			s->set->use_slots ? "but not that member's slot" : "as another one does",
+			st->names[i]);
+	}
+}
+
+static void warn_of_commit_level(struct step *s)
+{
+	const char *level = s->v->sql->synchronous_commit;
+	if (str_eq(level, "off") || str_eq(level, "local"))
+		plan_note(s, HA_LOG_WARNING,
+			"synchronous_commit is %s: commits do not wait for a standby in spite of "
+			"synchronous_mode, and a failover can lose them",
+			level);
+}
+
 static bool may_be_sync(const struct step *s, const struct member *m)
 {
 	return m != NULL && str_eq(m->state, "running") && !m->tags.nosync &&
@@ -374,25 +424,20 @@ static bool better(const struct candidate *a, const struct candidate *b)
 	return a->lsn > b->lsn;
 }
 
-/* One walsender of each member; the later row of a name wins, as in Patroni. */
-static unsigned candidates_read(const struct step *s, const struct sync_key *key,
-	struct candidate out[static LIMIT_MEMBERS])
+/* The walsender of each member that may be synchronous, the best one first. */
+static unsigned candidates_read(const struct step *s, const struct sync_state *st,
+	const struct sync_key *key, struct candidate out[static LIMIT_MEMBERS])
 {
 	unsigned count = 0;
 	for (unsigned i = 0; i < s->v->sql->walsender_count; i++) {
 		const struct pg_walsender *w = &s->v->sql->walsenders[i];
 		struct candidate c = { member_of_sender(s, w), w, sender_lsn(s, w), false };
-		if (!may_be_sync(s, c.member) || c.lsn == 0 || should_cascade(s, c.member))
+		if (!may_be_sync(s, c.member) || c.lsn == 0 || should_cascade(s, c.member) ||
+			qset_has(&st->impersonated, name_bit(st, c.member->name)))
 			continue;
 		c.voter = key_names(key, c.member->name);
-		unsigned at = 0;
-		while (at < count && out[at].member != c.member)
-			at++;
-		if (at == LIMIT_MEMBERS)
-			continue;
-		out[at] = c;
-		if (at == count)
-			count++;
+		if (count < LIMIT_MEMBERS)
+			out[count++] = c;
 	}
 	for (unsigned i = 1; i < count; i++) { /* insertion sort: stable, and the list is short */
 		struct candidate c = out[i];
@@ -538,8 +583,10 @@ bool sync_state_read(struct step *s, struct sync_state *st)
 		return true;
 	ssn_changed(s, &st->ssn);
 	tell_names(s);
+	warn_of_commit_level(s);
+	find_impostors(s, st);
 	struct candidate list[LIMIT_MEMBERS];
-	unsigned count = candidates_read(s, &key, list);
+	unsigned count = candidates_read(s, st, &key, list);
 	for (unsigned i = 0; i < count; i++)
 		ready_learn(s, &st->ssn, &key, &list[i]);
 	take(s, st, list, count);

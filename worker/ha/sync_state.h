@@ -28,7 +28,8 @@ struct sync_state {
 	int key_quorum;	 /* as /sync has it, in whatever mode */
 	int64_t version; /* of /sync, -1 = to be created */
 	struct qset voters, listed, active, confirmed;
-	int max_n; /* how many are wanted, at least one in strict mode */
+	struct qset impersonated; /* another client streams under that name (X92) */
+	int max_n;		  /* how many are wanted, at least one in strict mode */
 };
 
 /* Brings memory.sync.ready up to date too. False: more names than fit, nothing may be decided. */

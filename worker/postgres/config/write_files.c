@@ -46,6 +46,12 @@ static void clean_auto_conf(struct co *co)
 	co_files(co, FILES_AUTO_CONF_CLEAN, 0, 0, 0, names.data, names.len, FILES_MS);
 }
 
+static void clean_auto_conf_ssn(struct co *co)
+{
+	static const char name[] = "synchronous_standby_names";
+	co_files(co, FILES_AUTO_CONF_CLEAN, 0, 0, 0, name, sizeof(name), FILES_MS);
+}
+
 static void file_op2(struct co *co, enum files_op op, uint64_t arg, const char *dir, const char *a,
 	const char *b)
 {
@@ -190,6 +196,20 @@ static void write_step(struct co *co)
 		CO_WAIT(co);
 		if (!co->ok)
 			RENDER_FAIL(s, co, "postgresql.auto.conf");
+	}
+	/* ALTER SYSTEM overrides our file, and commits would not wait for the standbys that /sync
+	 * names (S7). */
+	if (p->ssn_managed) {
+		clean_auto_conf_ssn(co);
+		CO_WAIT(co);
+		if (!co->ok)
+			RENDER_FAIL(s, co, "postgresql.auto.conf");
+		if (co->value > 0)
+			log_warning("removed synchronous_standby_names from postgresql.auto.conf: "
+				    "ALTER "
+				    "SYSTEM cannot override synchronous_mode; change that with "
+				    "pgregentctl edit-config");
+		s->changed |= co->value > 0;
 	}
 	render_texts_done(&(s)->texts);
 	CO_END(co);
