@@ -16,6 +16,12 @@ ifeq ($(COVERAGE),1)
 B        := build/coverage
 OPT      := -O0 --coverage
 LINKOPT  := --coverage
+else ifeq ($(LIBFUZZER),1)
+# Set by `make fuzz` (tests/fuzz/fuzz.mk). Warnings are left to gcc, for which WARN is written.
+B        := build/fuzz
+override CC := clang
+OPT      := -O1 -gline-tables-only -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=undefined -w
+LINKOPT  := -fsanitize=fuzzer,address,undefined
 else ifeq ($(SAN),1)
 B        := build/san
 # What the tests run has no warnings. A build for use meets newer compilers and libraries, which have other ones.

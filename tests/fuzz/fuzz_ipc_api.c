@@ -1,19 +1,18 @@
-/* pgregent-api as the receiver of what the supervisor or the worker sends (see fuzz_ipc.c): its
- * sockets, the settings, the facts and the commands that wait for the worker are real; HTTP, ports
- * and names are not. */
+/* pgregent-api as the receiver of what the supervisor or the worker sends (see lib/conversation.c):
+ * its sockets, the settings, the facts and the commands that wait for the worker are real; HTTP,
+ * ports and names are not. */
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "common/config/value.h"
-#include "common/core/invariant.h"
-#include "tests/fuzz/fuzz_ipc.h"
-
-#include "api/link_api.c"
-
+#include "api/api.h"
+#include "api/link_api.h"
 #include "api/snapshot.h"
 #include "api/validate_body.h"
+#include "common/config/logging.h"
+#include "common/config/value.h"
+#include "tests/fuzz/lib/conversation.h"
 
 #define CLIENTS 8
 
@@ -27,12 +26,8 @@ static int far_end = -1, other_end = -1; /* of the socket under test; of the sup
 /* Each request ends in exactly one answer. */
 static void answered(struct request *r, const void *text, size_t len)
 {
-	static volatile unsigned sink;
-	unsigned sum = 0;
 	INVARIANT(r->started);
-	for (size_t i = 0; i < len; i++)
-		sum += ((const unsigned char *)text)[i];
-	sink = sum;
+	fuzz_touch(text, len);
 	r->started = false;
 }
 
@@ -84,7 +79,7 @@ enum err_code ports_open_local(struct ports *p, const char *runtime_dir, struct 
 	return ERR_OK;
 }
 
-#pragma clang diagnostic ignored "-Wunused-parameter"
+#pragma GCC diagnostic ignored "-Wunused-parameter"
 #define STUB(name, ...)                                                                            \
 	void name(__VA_ARGS__)                                                                     \
 	{                                                                                          \
@@ -92,15 +87,6 @@ enum err_code ports_open_local(struct ports *p, const char *runtime_dir, struct 
 STUB(request_wait, struct request *r)
 STUB(names_reload, struct names *n, const struct api_settings *s)
 STUB(ports_apply, struct ports *p)
-STUB(last_fence_prepare, const char *data_dir, const char *runtime_dir, int sup_fd,
-	int64_t started_ms)
-STUB(last_fence_on_duty, void)
-STUB(last_fence_run, last_fence_root_fn root)
-
-bool last_fence_due(void)
-{
-	return false;
-}
 
 /* ---- the process ---- */
 
@@ -118,20 +104,15 @@ void target_start(void)
 		ipc_pair(pair, &err) != ERR_OK || link_open(&lnk, &api, &err) != ERR_OK)
 		abort();
 	close(sup[1]);
-	if (FUZZ_FROM == ROLE_SUPERVISOR) {
+	if (fuzz_sender == ROLE_SUPERVISOR) {
 		far_end = sup[0];
 		close(pair[0]);
 		close(pair[1]);
 		return;
 	}
-	struct msg_welcome w = { .incarnation = 1,
-		.data_dir = "/data",
-		.runtime_dir = "/run",
-		.name = "n1",
-		.scope = "s" };
 	struct msg_peer peer = { .role = ROLE_WORKER, .incarnation = 1 };
-	if (ipc_send(sup[0], MSG_WELCOME, 0, &w, NULL, 0, NULL, 0, &err) != ERR_OK ||
-		ipc_send(sup[0], MSG_PEER, 0, &peer, NULL, 0, &pair[1], 1, &err) != ERR_OK)
+	fuzz_welcome(sup[0]);
+	if (ipc_send(sup[0], MSG_PEER, 0, &peer, NULL, 0, &pair[1], 1, &err) != ERR_OK)
 		abort();
 	close(pair[1]);
 	far_end = pair[0];
@@ -148,7 +129,7 @@ void target_turn(void)
 	fuzz_drain(far_end);
 	fuzz_drain(other_end);
 	/* A worker gone mad ends its own connection, never us. */
-	INVARIANT(FUZZ_FROM != ROLE_WORKER || !lnk.sup.ended);
+	INVARIANT(fuzz_sender != ROLE_WORKER || !lnk.sup.ended);
 	INVARIANT(!lnk.sup.fence || (lnk.sup.gone && lnk.sup.welcomed));
 }
 
@@ -173,13 +154,15 @@ static void new_request(uint8_t what)
 		action_start(r);
 }
 
-/* A client comes, or leaves; the supervisor dies. */
+/* A client comes, or leaves; the supervisor sends WELCOME, or dies. */
 void target_event(uint8_t what)
 {
 	struct request *r = &clients[what % CLIENTS];
-	if (what % 32 == 31 && FUZZ_FROM == ROLE_SUPERVISOR && far_end >= 0) {
+	if (what % 32 == 31 && fuzz_sender == ROLE_SUPERVISOR && far_end >= 0) {
 		close(far_end);
 		far_end = -1;
+	} else if (what % 32 == 30 && fuzz_sender == ROLE_SUPERVISOR && far_end >= 0) {
+		fuzz_welcome(far_end);
 	} else if ((what & 0x60) == 0x60 && r->started) {
 		action_forget(r);
 		facts_forget(r);
@@ -206,7 +189,5 @@ int target_socket(void)
 	return far_end;
 }
 
-enum ipc_role target_role(void)
-{
-	return ROLE_API;
-}
+const enum ipc_role target_role = ROLE_API;
+const enum ipc_role target_senders[4] = { ROLE_WORKER, ROLE_SUPERVISOR, ROLE_WORKER, ROLE_WORKER };

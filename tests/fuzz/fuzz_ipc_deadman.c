@@ -1,13 +1,12 @@
-/* The dead-man as the receiver of what a supervisor sends (see fuzz_ipc.c). */
+/* The dead-man as the receiver of what a supervisor sends (see lib/conversation.c). */
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "common/core/clock.h"
-#include "common/core/invariant.h"
 #include "supervisor/fence/dm_core.h"
-#include "tests/fuzz/fuzz_ipc.h"
+#include "tests/fuzz/lib/conversation.h"
 
 static struct dm dm;
 static int far_end;
@@ -33,6 +32,7 @@ void target_start(void)
 	struct err err = ERR_INIT;
 	if (ipc_pair(pair, &err) != ERR_OK)
 		abort();
+	sandbox_invents_files = true;
 	far_end = pair[0];
 	dm_init(&dm, pair[1], clock_boot_ms());
 }
@@ -73,7 +73,6 @@ int target_socket(void)
 	return far_end;
 }
 
-enum ipc_role target_role(void)
-{
-	return ROLE_DEADMAN;
-}
+const enum ipc_role target_role = ROLE_DEADMAN;
+const enum ipc_role target_senders[4] = { ROLE_SUPERVISOR, ROLE_SUPERVISOR, ROLE_SUPERVISOR,
+	ROLE_SUPERVISOR };

@@ -1,5 +1,5 @@
-/* The supervisor as the receiver: from a socket to guard_step and back (see fuzz_ipc.c). FUZZ_FROM
- * is ROLE_WORKER, ROLE_FILES, ROLE_API or ROLE_DEADMAN; the other processes behave. */
+/* The supervisor as the receiver, from a socket to guard_step and back (see lib/conversation.c).
+ * The processes other than the sender follow the protocol. */
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -7,12 +7,11 @@
 #include <unistd.h>
 
 #include "common/core/clock.h"
-#include "common/core/invariant.h"
 #include "common/core/str.h"
 #include "supervisor/ending.h"
 #include "supervisor/spawn.h"
 #include "supervisor/sup.h"
-#include "tests/fuzz/fuzz_ipc.h"
+#include "tests/fuzz/lib/conversation.h"
 
 static struct sup sup;
 static struct killtree scratch;
@@ -65,15 +64,26 @@ static void acknowledge(void)
 	struct msg_dm_ack ack = { .seq = sup.guard.state_seq,
 		.generation = sup.pm.pid != 0 ? sup.pm.generation : 0,
 		.now_ms = clock_boot_ms() };
-	if (FUZZ_FROM != ROLE_DEADMAN && far_end[ROLE_DEADMAN] >= 0 &&
+	if (fuzz_sender != ROLE_DEADMAN && far_end[ROLE_DEADMAN] >= 0 &&
 		ipc_send(far_end[ROLE_DEADMAN], MSG_DM_ACK, 0, &ack, NULL, 0, NULL, 0, &err) !=
 			ERR_OK)
+		return;
+}
+
+/* pgregent-files finds no postmaster.pid. Without this response PostgreSQL is never started. */
+static void report_no_pid_file(void)
+{
+	static const struct msg_pmpid none;
+	struct err err = ERR_INIT;
+	if (far_end[ROLE_FILES] >= 0 && ipc_send(far_end[ROLE_FILES], MSG_PMPID, sup.pm.ask_id,
+						&none, NULL, 0, NULL, 0, &err) != ERR_OK)
 		return;
 }
 
 void target_start(void)
 {
 	struct err err = ERR_INIT;
+	sandbox_invents_files = true;
 	memset(&sup, 0, sizeof(sup));
 	for (unsigned r = 0; r < ROLE_COUNT; r++)
 		far_end[r] = -1;
@@ -149,8 +159,10 @@ void target_event(uint8_t what)
 		pid = sup.pm.pid;
 	else if (what % 8 == 5)
 		pid = sup.jobs.slot[what / 8 % LIMIT_JOBS].pid;
-	else if (what % 8 == 6)
+	else if (what % 16 == 6)
 		acknowledge();
+	else if (what % 16 == 14)
+		report_no_pid_file();
 	else
 		for (unsigned i = 0; i < ARRAY_LEN(roles); i++)
 			greet(roles[i]);
@@ -167,10 +179,8 @@ void target_end(void)
 
 int target_socket(void)
 {
-	return far_end[FUZZ_FROM];
+	return far_end[fuzz_sender];
 }
 
-enum ipc_role target_role(void)
-{
-	return ROLE_SUPERVISOR;
-}
+const enum ipc_role target_role = ROLE_SUPERVISOR;
+const enum ipc_role target_senders[4] = { ROLE_WORKER, ROLE_FILES, ROLE_API, ROLE_DEADMAN };

@@ -1,6 +1,7 @@
-/* The worker as the receiver of what the supervisor, pgregent-files or api sends (see fuzz_ipc.c):
- * its sockets, the requests under way on them (worker/base/supervisor_client.c) and what api asks
- * for (requests.c) are real, what follows from a message in the rest of the worker is not. */
+/* The worker as the receiver of what the supervisor, pgregent-files or api sends (see
+ * lib/conversation.c): its sockets, the requests under way on them
+ * (worker/base/supervisor_client.c) and what api asks for (requests.c) are real, what follows from
+ * a message in the rest of the worker is not. */
 #include <poll.h>
 #include <setjmp.h>
 #include <stdlib.h>
@@ -8,20 +9,16 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "common/core/invariant.h"
-#include "tests/fuzz/fuzz_ipc.h"
-
-#define _exit(code)	 has_exited(code)
-#define poll(fds, n, ms) dead_man_ends(fds, n, ms)
-static _Noreturn void has_exited(int code);
-static int dead_man_ends(struct pollfd *fds, nfds_t n, int timeout_ms);
-#include "common/core/supervised.c"
-#include "worker/base/link.c"
-#undef _exit
-#undef poll
-
+#include "common/core/clock.h"
+#include "tests/fuzz/lib/conversation.h"
+#include "worker/base/link.h"
 #include "worker/postgres/operations/argv.h"
 #include "worker/requests/parts.h"
+#include "worker/server/observe.h"
+#include "worker/server/slots.h"
+#include "worker/server/upkeep.h"
+#include "worker/server/watchdog_orders.h"
+#include "worker/store/keeper.h"
 #include "worker/worker.h"
 
 #define SUBMITTED_MAX 64
@@ -37,17 +34,23 @@ static struct {
 
 static jmp_buf turn_began;
 
-static _Noreturn void has_exited(int code)
+__typeof__(_exit) __wrap__exit;
+__typeof__(poll) __real_poll;
+int __wrap_poll(struct pollfd *fds, nfds_t n, int timeout_ms);
+
+void __wrap__exit(int code)
 {
 	(void)code;
 	exited = true;
 	longjmp(turn_began, 1);
 }
 
-/* Whoever waits for nothing but its end sees it. */
-static int dead_man_ends(struct pollfd *fds, nfds_t n, int timeout_ms)
+/* A worker without a supervisor waits for the dead-man to exit, which happens at once. */
+int __wrap_poll(struct pollfd *fds, nfds_t n, int timeout_ms)
 {
-	INVARIANT(n == 1 && timeout_ms < 0);
+	if (timeout_ms >= 0)
+		return __real_poll(fds, n, timeout_ms);
+	INVARIANT(n == 1);
 	shutdown(fds->fd, SHUT_RDWR);
 	return 1;
 }
@@ -118,50 +121,42 @@ enum err_code failsafe_word_read(
 	return json_object_size(body) % 2 == 0 ? ERR_OK : err_set(err, ERR_INVAL, 0, "odd");
 }
 
-#define STUB(name, ...)                                                                            \
-	void name(__VA_ARGS__)                                                                     \
-	{                                                                                          \
-	}
-#pragma clang diagnostic ignored "-Wunused-parameter"
-STUB(publish_take_over, struct publish *x, struct ha_failsafe_memory *m, int fd)
-STUB(config_send_api, struct config *x)
-STUB(config_load_cache, struct config *x)
-STUB(config_reload, struct config *x)
-STUB(observe_keep_proving, struct server *x)
-STUB(observe_files_new, struct server *x)
-STUB(store_answered, struct store *x, enum dcs_outcome outcome)
-STUB(store_take_word, struct store *x, const struct failsafe_word *word)
-STUB(store_want_members, struct store *x, bool want)
-STUB(store_take_read, struct store *x, struct cluster *c)
-STUB(ha_memory_begin, struct ha_memory *m)
-STUB(upkeep_catch_up, struct server *x)
-STUB(watchdog_on_state, struct server *x)
-STUB(view_snapshot, struct worker *x)
-STUB(config_take_dynamic, struct config *x)
-STUB(execute_exit_due, struct worker *x)
-STUB(requests_facts, struct requests *x)
-STUB(requests_on_status, struct status_query *q, enum pgc_failure f, const struct pg_status *s,
-	void *arg)
-STUB(status_init, struct status_query *q, struct loop *l, status_fn fn, void *arg)
-STUB(pgctx_params_local, const struct pgctx *p, struct pgc *conn, const char *timeout)
-STUB(keeper_event, struct store *x, const struct keeper_event *ev)
-STUB(keeper_ack, struct store *x, const struct msg_lease_ack *ack)
-STUB(probe_ask, struct probe *p)
-STUB(slots_said_member, struct server *x, const char *member, int64_t lsn)
-STUB(slots_said_leader, struct server *x, const json_t *slots)
-STUB(requests_ask_facts, struct requests *x, uint64_t id)
-STUB(turn_start, struct worker *x)
-STUB(local_upgrade, struct requests *x, uint64_t id)
-STUB(local_status, struct requests *x, uint64_t id)
-STUB(last_fence_prepare, const char *data_dir, const char *runtime_dir, int sup_fd,
-	int64_t started_ms)
-STUB(last_fence_on_duty, void)
-STUB(last_fence_run, last_fence_root_fn root)
-
-bool last_fence_due(void)
+static void do_nothing(void)
 {
-	return false;
 }
+
+/* For functions that return nothing. An alias does not have to follow changes of the parameters. */
+#pragma GCC diagnostic ignored "-Wattribute-alias"
+#define STUB(name) __typeof__(name) name __attribute__((alias("do_nothing")))
+STUB(publish_take_over);
+STUB(config_send_api);
+STUB(config_load_cache);
+STUB(config_reload);
+STUB(observe_keep_proving);
+STUB(observe_files_new);
+STUB(store_answered);
+STUB(store_take_word);
+STUB(store_want_members);
+STUB(store_take_read);
+STUB(ha_memory_begin);
+STUB(upkeep_catch_up);
+STUB(watchdog_on_state);
+STUB(view_snapshot);
+STUB(config_take_dynamic);
+STUB(execute_exit_due);
+STUB(requests_facts);
+STUB(requests_on_status);
+STUB(status_init);
+STUB(pgctx_params_local);
+STUB(keeper_event);
+STUB(keeper_ack);
+STUB(probe_ask);
+STUB(slots_said_member);
+STUB(slots_said_leader);
+STUB(requests_ask_facts);
+STUB(turn_start);
+STUB(local_upgrade);
+STUB(local_status);
 
 bool argv_failed(const struct argv *a)
 {
@@ -209,23 +204,25 @@ void target_start(void)
 	w.store.fresh = true;
 	w.g.set.ttl_ms = 30000;
 	w.g.set.failsafe_mode = true;
-	memcpy(w.g.welcome.name, "n2", 3);
 	fill_cluster();
 	if (ipc_pair(sup, &err) != ERR_OK || ipc_pair(pair, &err) != ERR_OK)
 		abort();
-	begin(&w.g, &inbox_events, &w, sup[1]);
+	fuzz_welcome(sup[0]);
+	if (dup2(sup[1], SUPERVISOR_FD) < 0 || link_hello(&w.g, &inbox_events, &w, &err) != ERR_OK)
+		abort();
+	close(sup[1]);
+	memcpy(w.g.welcome.name, "n2", 3);
 	w.server.host.next_id = 1;
 	host_set_supervisor(&w.server.host, w.g.link.sup.fd);
-	w.g.link.sup.welcomed = true;
-	if (supervised_listen(&w.g.link.sup, &err) != ERR_OK)
+	if (link_start(&w.g, &err) != ERR_OK)
 		abort();
-	if (FUZZ_FROM == ROLE_SUPERVISOR) {
+	if (fuzz_sender == ROLE_SUPERVISOR) {
 		far_end = sup[0];
 		host_set_files(&w.server.host, pair[1]);
 		other_end = pair[0];
 		return;
 	}
-	if (FUZZ_FROM == ROLE_FILES)
+	if (fuzz_sender == ROLE_FILES)
 		host_set_files(&w.server.host, pair[1]);
 	else
 		link_take_api(&w.g, pair[1]);
@@ -241,7 +238,7 @@ void target_turn(void)
 	fuzz_drain(far_end);
 	fuzz_drain(other_end);
 	/* The word of files or api ends its own connection, never us. */
-	INVARIANT(FUZZ_FROM == ROLE_SUPERVISOR || (!exited && w.g.link.sup.fd >= 0));
+	INVARIANT(fuzz_sender == ROLE_SUPERVISOR || (!exited && w.g.link.sup.fd >= 0));
 }
 
 static void on_reply(struct host *h, const struct host_reply *r, void *arg)
@@ -249,11 +246,9 @@ static void on_reply(struct host *h, const struct host_reply *r, void *arg)
 	(void)h;
 	(void)arg;
 	/* What a caller does with it: reads the texts to their ends, and the data by its length. */
-	static volatile size_t sink;
-	size_t sum = r->text != NULL ? strlen(r->text) : 0;
-	for (size_t i = 0; i < r->data_len; i++)
-		sum += (unsigned char)r->data[i];
-	sink = sum;
+	if (r->text != NULL)
+		fuzz_touch(r->text, strlen(r->text));
+	fuzz_touch(r->data, r->data_len);
 }
 
 static void start_job(uint8_t what)
@@ -292,7 +287,11 @@ void target_end(void)
 {
 	for (unsigned i = 0; i < SUBMITTED_MAX; i++)
 		answer_of_store(i, DCS_UNKNOWN);
-	host_done(&w.server.host);
+	/* The worker exits without freeing the requests that are under way. */
+	for (unsigned i = 0; i < HOST_REQUESTS_MAX; i++) {
+		buf_done(&w.server.host.requests[i].data);
+		buf_done(&w.server.host.requests[i].out2);
+	}
 	loop_done(&w.g.loop);
 	cluster_free(w.store.c);
 	close(far_end);
@@ -305,7 +304,5 @@ int target_socket(void)
 	return far_end;
 }
 
-enum ipc_role target_role(void)
-{
-	return ROLE_WORKER;
-}
+const enum ipc_role target_role = ROLE_WORKER;
+const enum ipc_role target_senders[4] = { ROLE_API, ROLE_SUPERVISOR, ROLE_FILES, ROLE_API };

@@ -1,161 +1,38 @@
-/* The receiving end of a socket between our processes, fed with whole conversations: what a peer
- * gone mad, or taken over, may send. One target for each direction (FUZZ_FROM: the sender's role),
- * with the real code of the receiver from the socket inwards. No process is started, signalled or
- * waited for, no file is opened: those calls end in stubs (named on the compiler's command line),
- * and the clock moves when the input says so.
+/* Turns an input into a conversation on a socket between two of our processes: whatever a broken or
+ * compromised sender may send, events of the receiver, and the passing of time. The receiver
+ * (fuzz_ipc_*.c) runs its real code from the socket inwards.
  *
  * What must hold: no invariant fails, the sanitizers are silent, descriptors do not leak, and a
  * bad message ends the connection and nothing else. */
+#include "tests/fuzz/lib/conversation.h"
+
 #include <errno.h>
 #include <fcntl.h>
-#include <stdarg.h>
-#include <stdint.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
-#include <sys/mman.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "common/core/buf.h"
-#include "common/core/clock.h"
-#include "common/core/invariant.h"
-#include "common/core/killtree.h"
-#include "common/core/log.h"
-#include "tests/fuzz/fuzz_ipc.h"
-
 #define OPS_MAX	 96
-#define LEAK_MAX 80 /* descriptors above those of the start: more than any state may hold */
+#define FIRST_FD 4   /* 3 is reserved for a child process's socket to the supervisor */
+#define SAVED_FD 512 /* above every descriptor of a receiver */
+#define LEAK_MAX 80  /* open descriptors: more than any state may hold */
+/* The corpus keeps its meaning when a message is added, because this modulus stays the same. */
+#define TYPE_CODES 64
+_Static_assert(MSG_COUNT <= TYPE_CODES, "every message type needs a code");
+
+struct fuzz_input {
+	const uint8_t *at;
+	size_t left;
+};
+
+enum ipc_role fuzz_sender;
 
 static struct {
-	int64_t now_ms;
 	pid_t next_pid;
-	int first_fd;
 	struct ipc_rx frame;
 } fuzz;
-
-/* ---- stubs ---- */
-
-int64_t clock_boot_ms(void)
-{
-	return fuzz.now_ms;
-}
-
-int64_t clock_boot_us(void)
-{
-	return fuzz.now_ms * 1000;
-}
-
-int64_t clock_wall_us(void)
-{
-	return 1700000000000000 + fuzz.now_ms * 1000;
-}
-
-int64_t clock_wall_offset_ms(void)
-{
-	return 1700000000000;
-}
-
-int64_t clock_monotonic_us(void)
-{
-	return fuzz.now_ms * 1000;
-}
-
-/* A timer that never runs: time passes here when the input says so. */
-int clock_timerfd_new(void)
-{
-	return fuzz_descriptor();
-}
-
-int clock_timerfd_arm(int fd, int64_t at_ms)
-{
-	(void)at_ms;
-	INVARIANT(fd >= 0);
-	return 0;
-}
-
-void clock_iso8601(int64_t wall_us, char *out, size_t out_len)
-{
-	(void)wall_us;
-	if (out_len > 0)
-		*out = '\0';
-}
-
-int fuzz_open(const char *path, int flags, ...);
-int fuzz_open(const char *path, int flags, ...)
-{
-	(void)flags;
-	return memfd_create(path, MFD_CLOEXEC);
-}
-
-int fuzz_access(const char *path, int mode);
-int fuzz_access(const char *path, int mode)
-{
-	(void)mode;
-	return *path == '/' ? 0 : -1;
-}
-
-int fuzz_kill(pid_t pid, int signo);
-int fuzz_kill(pid_t pid, int signo)
-{
-	/* 0, 1 and -1 would be whole groups, or the machine. */
-	INVARIANT((pid > 1 || pid < -1) && signo > 0);
-	return 0;
-}
-
-int fuzz_pidfd_open(pid_t pid, unsigned flags);
-int fuzz_pidfd_open(pid_t pid, unsigned flags)
-{
-	(void)flags;
-	if (pid % 3 == 0) {
-		errno = ESRCH;
-		return -1;
-	}
-	return eventfd(pid % 3 == 1, EFD_CLOEXEC | EFD_NONBLOCK); /* readable: it has ended */
-}
-
-int fuzz_pidfd_send_signal(int pidfd, int signo, void *info, unsigned flags);
-int fuzz_pidfd_send_signal(int pidfd, int signo, void *info, unsigned flags)
-{
-	(void)info;
-	(void)flags;
-	INVARIANT(pidfd >= 0 && signo > 0);
-	return 0;
-}
-
-void killtree_run(struct killtree *kt, const struct killtree_target *t, bool by_holders,
-	struct killtree_report *out)
-{
-	(void)kt;
-	(void)by_holders;
-	INVARIANT(t->root == 0 || t->root > 1);
-	*out = (struct killtree_report){ .root_signalled = true,
-		.root_stopped = true,
-		.denied = (unsigned)(fuzz.now_ms % 7 == 0) };
-}
-
-unsigned killtree_kill_holders(struct killtree *kt, const struct killtree_target *t,
-	const pid_t *spare, unsigned spare_count, struct killtree_report *out)
-{
-	(void)spare;
-	(void)spare_count;
-	killtree_run(kt, t, true, out);
-	return 0;
-}
-
-void killtree_learn_exe(struct killtree_target *t)
-{
-	t->exe = (struct killtree_exe){ .dev = 1, .ino = (ino_t)t->root };
-}
-
-bool killtree_root_holds_life(struct killtree *kt, const struct killtree_target *t)
-{
-	(void)kt;
-	return t->root % 2 == 0;
-}
-
-/* ---- the conversation ---- */
 
 pid_t fuzz_new_pid(void)
 {
@@ -175,6 +52,18 @@ void fuzz_drain(int fd)
 	static char drop[LIMIT_IPC_FRAME];
 	while (fd >= 0 && recv(fd, drop, sizeof(drop), MSG_DONTWAIT) > 0)
 		;
+}
+
+void fuzz_welcome(int fd)
+{
+	static const struct msg_welcome w = { .incarnation = 1,
+		.data_dir = "/data",
+		.runtime_dir = "/run",
+		.name = "n1",
+		.scope = "s" };
+	struct err err = ERR_INIT;
+	enum err_code rc = ipc_send(fd, MSG_WELCOME, 0, &w, NULL, 0, NULL, 0, &err);
+	INVARIANT(rc == ERR_OK || rc == ERR_CLOSED || rc == ERR_AGAIN);
 }
 
 static uint8_t next_byte(struct fuzz_input *in)
@@ -225,7 +114,7 @@ static void send_raw(int fd, const void *bytes, size_t len, unsigned fd_count)
 static void plausible_times(char *payload, size_t size, uint8_t where, int8_t offset)
 {
 	size_t fields = size / sizeof(int64_t);
-	int64_t at_ms = fuzz.now_ms + offset * 100;
+	int64_t at_ms = sandbox_now_ms + offset * 100;
 	if (fields > 0 && where < 0xf0)
 		memcpy(payload + where % fields * sizeof(int64_t), &at_ms, sizeof(at_ms));
 }
@@ -251,7 +140,8 @@ static enum msg_type next_allowed(enum msg_type type, enum ipc_role from, enum i
  */
 static void send_message(int fd, struct fuzz_input *in, enum ipc_role from, enum ipc_role to)
 {
-	enum msg_type type = MSG_NONE + 1 + next_byte(in) % (MSG_COUNT - 1);
+	unsigned code = next_byte(in) % TYPE_CODES;
+	enum msg_type type = code > MSG_NONE && code < MSG_COUNT ? code : MSG_NONE + 1;
 	uint8_t shape = next_byte(in);
 	/* As a rule one that the receiver does not refuse at the first look. */
 	if ((shape & 0x80) == 0)
@@ -284,7 +174,7 @@ static void one_operation(struct fuzz_input *in)
 	uint8_t op = next_byte(in);
 	int fd = target_socket();
 	switch (op % 8) {
-	case 0: fuzz.now_ms += (int64_t)next_byte(in) * (op & 0x80 ? 200 : 5); break;
+	case 0: sandbox_now_ms += (int64_t)next_byte(in) * (op & 0x80 ? 200 : 5); break;
 	case 1: target_event(next_byte(in)); break;
 	case 2: {
 		size_t n = next_bytes(in, fuzz.frame.bytes, next_byte(in));
@@ -294,31 +184,31 @@ static void one_operation(struct fuzz_input *in)
 	}
 	default:
 		if (fd >= 0)
-			send_message(fd, in, FUZZ_FROM, target_role());
+			send_message(fd, in, fuzz_sender, target_role);
 	}
 	target_turn();
 }
 
-int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
-int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+void fuzz_one(const char *bytes, size_t size, const char *text)
 {
-	struct fuzz_input in = { .at = data, .left = size };
-	if (fuzz.first_fd == 0) {
-		/* Kept: the number of a helper's socket to the supervisor. */
-		fuzz.first_fd = dup(0);
-		INVARIANT(fuzz.first_fd == 3);
-		log_open("", open("/dev/null", O_WRONLY | O_CLOEXEC), LOG_CRITICAL);
-		fuzz.first_fd = 5;
-	}
-	fuzz.now_ms = 1000000;
+	struct fuzz_input in = { .at = (const uint8_t *)bytes, .left = size };
+	(void)text;
+	/* libFuzzer's -merge writes its results to descriptor 3. */
+	int saved = fcntl(FIRST_FD - 1, F_DUPFD_CLOEXEC, SAVED_FD);
+	close_range(FIRST_FD - 1, SAVED_FD - 1, 0);
+	int reserved = fuzz_descriptor();
+	INVARIANT(reserved == FIRST_FD - 1);
 	fuzz.next_pid = 1000;
+	fuzz_sender = target_senders[next_byte(&in) % ARRAY_LEN(target_senders)];
 	target_start();
 	for (unsigned i = 0; i < OPS_MAX && in.left > 0; i++)
 		one_operation(&in);
 	int top = fuzz_descriptor();
-	INVARIANT(top < fuzz.first_fd + LEAK_MAX);
-	close(top);
+	INVARIANT(top < FIRST_FD + LEAK_MAX);
 	target_end();
-	close_range((unsigned)fuzz.first_fd, ~0u, 0);
-	return 0;
+	close_range(FIRST_FD - 1, SAVED_FD - 1, 0);
+	if (saved >= 0) {
+		dup2(saved, FIRST_FD - 1);
+		close(saved);
+	}
 }
