@@ -281,6 +281,9 @@ static bool decode_history_row(const json_t *row, struct history_row *out)
 	const json_t *tli = json_array_get(row, 0), *lsn = json_array_get(row, 1);
 	if (!json_is_integer(tli) || !json_is_integer(lsn))
 		return false;
+	/* A timeline ID has 32 bits, and the readers of a row add to it. */
+	if (json_integer_value(tli) < 0 || json_integer_value(tli) > UINT32_MAX)
+		return false;
 	memset(out, 0, sizeof(*out));
 	out->timeline = json_integer_value(tli);
 	out->lsn = lsn_of(lsn);

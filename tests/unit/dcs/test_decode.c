@@ -282,8 +282,8 @@ static void test_history(void **state)
 	c = one("history", "[]");
 	assert_int_equal(cluster_timeline(c), 1);
 	cluster_free(c);
-	static const char *const broken[] = { "", "{}", "[1]", "[[]]", "[[\"1\",2]]", "[[1]]",
-		"x" };
+	static const char *const broken[] = { "", "{}", "[1]", "[[]]", "[[\"1\",2]]", "[[1]]", "x",
+		"[[-1,2]]", "[[4294967296,2]]" };
 	for (size_t i = 0; i < sizeof(broken) / sizeof(broken[0]); i++) {
 		c = one("history", broken[i]);
 		assert_int_equal(cluster_timeline(c), 0);
