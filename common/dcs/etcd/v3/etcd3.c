@@ -55,6 +55,8 @@ json_t *etcd_range_json(const struct etcd3 *e)
 
 /* ---- answers ---- */
 
+#define LEASE_TTL_MAX_S 9000000000 /* etcd's MaxLeaseTTL */
+
 enum what { WHAT_GRANT, WHAT_KEEP, WHAT_TXN, WHAT_PROOF, WHAT_PLAIN, WHAT_READ };
 
 struct sent {
@@ -86,6 +88,13 @@ static void read_proof(const char *lease, const json_t *body, struct dcs_said *s
 		said->reply = DCS_REPLY_COMPARE;
 }
 
+/* 0 = the lease has expired, or the response has no TTL that etcd would grant. */
+static int64_t ttl_ms_of(const json_t *seconds)
+{
+	int64_t ttl_s = etcd_int(seconds);
+	return ttl_s > 0 && ttl_s <= LEASE_TTL_MAX_S ? ttl_s * 1000 : 0;
+}
+
 static void read_ok(
 	struct etcd3 *e, const struct sent *s, const json_t *body, struct dcs_said *said)
 {
@@ -96,13 +105,13 @@ static void read_ok(
 	switch (what) {
 	case WHAT_GRANT:
 		said->lease = json_string_value(json_object_get(body, "ID"));
-		said->ttl_ms = etcd_int(json_object_get(body, "TTL")) * 1000;
+		said->ttl_ms = ttl_ms_of(json_object_get(body, "TTL"));
 		if (said->lease == NULL || said->ttl_ms <= 0)
 			said->reply = DCS_REPLY_UNKNOWN;
 		break;
 	case WHAT_KEEP:
 		/* An answer without TTL is how etcd says that it has expired. */
-		said->ttl_ms = etcd_int(json_path(body, "result.TTL")) * 1000;
+		said->ttl_ms = ttl_ms_of(json_path(body, "result.TTL"));
 		if (said->ttl_ms <= 0)
 			said->reply = DCS_REPLY_GONE;
 		break;
