@@ -157,8 +157,8 @@ void etcd2_watch_open(struct dcs_layer *l)
 	AUTO(buf) url = BUF_INIT(8192);
 	char query[96];
 	e->owed = 0; /* it was of the stream before */
-	(void)snprintf(query, sizeof(query), "recursive=true&wait=true&stream=true&waitIndex=%lld",
-		(long long)l->view.revision + 1);
+	(void)snprintf(query, sizeof(query), "recursive=true&wait=true&stream=true&waitIndex=%llu",
+		(unsigned long long)l->view.revision + 1);
 	if (!etcd2_url(e, etcd_hosts_current(&e->hosts), "", query, &url))
 		return;
 	struct http_request req = { .method = "GET", .url = buf_str(&url) };
