@@ -18,6 +18,31 @@ bool yaml_word_in(const char *s, const char *const *words)
 	return false;
 }
 
+/* "190:20:30". A number that does not fit stays a string, as in the other bases. */
+static bool as_base60_int(const char *p, json_int_t *out)
+{
+	json_int_t v = 0;
+	for (;;) {
+		json_int_t part = 0;
+		size_t len = 0;
+		for (; isdigit((unsigned char)*p) || (*p == '_' && v == 0); p++, len++) {
+			if (*p != '_' && (__builtin_mul_overflow(part, 10, &part) ||
+						 __builtin_add_overflow(part, *p - '0', &part)))
+				return false;
+		}
+		if (len == 0 || (v != 0 && (part > 59 || len > 2)))
+			return false;
+		if (__builtin_mul_overflow(v, 60, &v) || __builtin_add_overflow(v, part, &v))
+			return false;
+		if (*p == '\0')
+			break;
+		if (*p++ != ':')
+			return false;
+	}
+	*out = v;
+	return true;
+}
+
 /* Integers of YAML 1.1: binary, octal, decimal, hexadecimal, base 60, with underscores. */
 static bool as_int(const char *s, json_int_t *out)
 {
@@ -39,21 +64,9 @@ static bool as_int(const char *s, json_int_t *out)
 		base = 8;
 		p += 1;
 	} else if (p[0] >= '1' && p[0] <= '9' && strchr(p, ':') != NULL) {
-		json_int_t v = 0;
-		for (;;) {
-			json_int_t part = 0;
-			size_t len = 0;
-			for (; isdigit((unsigned char)*p) || (*p == '_' && v == 0); p++, len++)
-				part = *p == '_' ? part : part * 10 + (*p - '0');
-			if (len == 0 || (v != 0 && (part > 59 || len > 2)))
-				return false;
-			v = v * 60 + part;
-			if (*p == '\0')
-				break;
-			if (*p++ != ':')
-				return false;
-		}
-		*out = neg ? -v : v;
+		if (!as_base60_int(p, out))
+			return false;
+		*out = neg ? -*out : *out;
 		return true;
 	} else if (!(strcmp(p, "0") == 0 ||
 			   (*p >= '1' && *p <= '9' && p[strspn(p, "0123456789_")] == '\0'))) {
