@@ -130,10 +130,11 @@ struct ha_sync_memory {
 	int quorum;
 	char voters[LIMIT_SYNC_NAMES][LIMIT_NAME];
 	unsigned voter_count;
-	bool written;	    /* that write succeeded, and the cluster snapshot is older */
-	bool unknown;	    /* a write of /sync got no response and may still apply (X12) */
-	int pass_writes;    /* writes of /sync in this cycle */
-	bool strict_warned; /* the lack of a standby in strict mode has been logged */
+	bool written;		  /* that write succeeded, and the cluster snapshot is older */
+	bool unknown;		  /* a write of /sync got no response and may still apply (X12) */
+	int pass_writes;	  /* writes of /sync in this cycle */
+	bool commit_level_warned; /* a synchronous_commit that waits for no standby was logged */
+	bool strict_warned;	  /* the lack of a standby in strict mode has been logged */
 };
 
 /* DCS failsafe mode. */

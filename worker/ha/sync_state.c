@@ -369,11 +369,13 @@ static void find_impostors(struct step *s, struct sync_state *st)
 static void warn_of_commit_level(struct step *s)
 {
 	const char *level = s->v->sql->synchronous_commit;
-	if (str_eq(level, "off") || str_eq(level, "local"))
+	bool local = str_eq(level, "off") || str_eq(level, "local");
+	if (local && !s->m->sync.commit_level_warned)
 		plan_note(s, HA_LOG_WARNING,
 			"synchronous_commit is %s: commits do not wait for a standby in spite of "
 			"synchronous_mode, and a failover can lose them",
 			level);
+	s->m->sync.commit_level_warned = local;
 }
 
 static bool may_be_sync(const struct step *s, const struct member *m)
