@@ -4,7 +4,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/core/str.h"
 #include "common/ext/json.h"
+
+#define IDENTITY_WAIT_MS 5000 /* a member waits 2 s for a PostgreSQL that hangs */
 
 bool choice_named(const char *const *names, unsigned count, const char *name)
 {
@@ -79,6 +82,24 @@ void choice_report(struct ctl *c, const char *what, const char *name, const stru
 		ans->body != NULL ? ans->body : "");
 	if (ans->status == 0)
 		c->status = 1;
+}
+
+/* A member that does not answer is reported by the command itself. */
+bool choice_reaches(struct ctl *c, const char *what, const json_t *member)
+{
+	struct answer ans;
+	const char *name = member_str(member, "name");
+	rest_call(c, member, "GET", "/patroni", NULL, IDENTITY_WAIT_MS, &ans);
+	json_auto_t *doc = ans.status != 0 ? json_read(ans.body, strlen(ans.body), NULL) : NULL;
+	answer_done(&ans);
+	const char *who = json_path_str(doc, "patroni.name");
+	if (who == NULL || str_eq(who, name))
+		return true;
+	printf("Failed: %s for member %s, member %s answers at its address %s; correct "
+	       "restapi.connect_address of %s\n",
+		what, name, who, member_str(member, "api_url"), name);
+	c->status = 1;
+	return false;
 }
 
 const char *choice_role(const struct args *a)

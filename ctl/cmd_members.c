@@ -41,6 +41,8 @@ static bool reinit_one(struct ctl *c, const struct args *a, const json_t *m, boo
 {
 	struct answer ans;
 	const char *name = member_str(m, "name");
+	if (!choice_reaches(c, "reinitialize", m))
+		return false;
 	json_t *body = json_object();
 	(void)json_object_set_new(body, "force", json_boolean(force));
 	(void)json_object_set_new(body, "from_leader", json_boolean(args_has(a, "from-leader")));

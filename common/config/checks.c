@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/config/dynamic.h"
 #include "common/config/program.h"
 #include "common/config/validate.h"
 #include "common/config/value.h"
@@ -102,12 +103,7 @@ CHECK(log_format)
 CHECK(synchronous_mode)
 {
 	(void)row;
-	char text[64];
-	bool b;
-	bool ok = json_text(value, text, sizeof(text)) &&
-		  (value_parse_bool(text, &b) ||
-			  (json_is_string(value) && strcasecmp(text, "quorum") == 0));
-	if (!ok)
+	if (!dynamic_sync_mode_valid(value))
 		validate_fail(v, path, value,
 			"invalid value for synchronous_mode (allowed: on, off, quorum)");
 }

@@ -197,6 +197,14 @@ static void ignore_slots(const json_t *doc, struct settings *s)
 	}
 }
 
+bool dynamic_sync_mode_valid(const json_t *value)
+{
+	char text[64];
+	bool on;
+	return json_text(value, text, sizeof(text)) &&
+	       (value_parse_bool(text, &on) || strcasecmp(text, "quorum") == 0);
+}
+
 static void sync_settings(const json_t *doc, struct settings *s)
 {
 	const json_t *mode = json_object_get(doc, "synchronous_mode");

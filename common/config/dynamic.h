@@ -24,3 +24,5 @@ void dynamic_warn_tags(const json_t *tags);
 json_t *dynamic_tags(const json_t *tags);
 /* Boolean setting: bool(p), then truthiness; def when absent. */
 bool dynamic_bool(const json_t *map, const char *key, bool def);
+/* True for a Boolean value and for "quorum". */
+bool dynamic_sync_mode_valid(const json_t *value);

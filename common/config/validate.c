@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/config/open_rest.h"
 #include "common/config/local.h"
 #include "common/config/show.h"
 #include "common/config/value.h"
@@ -339,6 +340,8 @@ unsigned validate_tree(const json_t *root, const struct validate_options *option
 		.warnings = warnings };
 	walk(&v, 0, schema_row_count, root);
 	validate_walk(&v, (json_t *)root);
+	if (rest_is_open(root))
+		validate_warn(&v, "restapi.listen", OPEN_REST_WARNING);
 	return v.errors;
 }
 

@@ -31,6 +31,20 @@ static void misfit(struct validate *v, const char *path, const struct schema_row
 		buf_str(&used));
 }
 
+/* No type of the table describes these values, and a wrong one means asynchronous replication. */
+static void synchronous_mode(struct validate *v, const char *path, const json_t *value)
+{
+	AUTO(buf) shown = BUF_INIT(4096);
+	if (json_is_null(value) || dynamic_sync_mode_valid(value))
+		return;
+	show_value(path, value, &shown);
+	validate_warn(v, path,
+		"%s: allowed are on, off and quorum; it counts as off, so replication is "
+		"asynchronous "
+		"(strict mode is synchronous_mode: on with synchronous_mode_strict: true)",
+		buf_str(&shown));
+}
+
 /* Tags are published as they stand in the file. */
 static bool published(const char *path)
 {
@@ -244,6 +258,8 @@ static void member(struct validate *v, const char *path, const struct schema_row
 	size_t i;
 	if (value != NULL && v->whole && row->extra && row->check != NULL)
 		row->check(v, path, value, row);
+	if (value != NULL && !v->whole && str_eq(path, VALIDATE_DYNAMIC ".synchronous_mode"))
+		synchronous_mode(v, path, value);
 	if (value != NULL && row->pg != SCHEMA_PG_NONE && pg != NULL && pg->check != NULL)
 		pg->check(v, row->pg, path, value);
 	if (str_eq(path, "bootstrap.method"))

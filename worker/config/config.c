@@ -13,6 +13,7 @@
 
 #include "common/config/dynamic.h"
 #include "common/config/logging.h"
+#include "common/config/open_rest.h"
 #include "common/config/value.h"
 #include "common/core/bigtail.h"
 #include "common/core/clock.h"
@@ -209,6 +210,14 @@ static void tell_one_role(struct config *cf, const json_t *pg)
 	findings_tell(&cf->told.roles, &lines, LOG_WARNING, "");
 }
 
+static void warn_of_open_rest(struct config *cf)
+{
+	AUTO(buf) line = BUF_INIT(1024);
+	if (rest_is_open(cf->local.tree))
+		buf_adds(&line, "restapi.listen " OPEN_REST_WARNING "\n");
+	findings_tell(&cf->told.open_rest, &line, LOG_WARNING, "");
+}
+
 static void apply(struct config *cf)
 {
 	struct err err = ERR_INIT;
@@ -227,6 +236,7 @@ static void apply(struct config *cf)
 	merge_parameters(cf, pg);
 	tell_overridden(cf);
 	tell_one_role(cf, pg);
+	warn_of_open_rest(cf);
 	json_decref(cf->pg_section);
 	cf->pg_section = pg;
 	fill_pgctx(cf);

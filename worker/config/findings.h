@@ -8,7 +8,7 @@
 
 /* What was found last time. All is owned; NULL = nothing. */
 struct findings {
-	char *keys, *parameters, *overridden, *roles; /* lines */
+	char *keys, *parameters, *overridden, *roles, *open_rest; /* lines */
 	json_t *document;
 };
 

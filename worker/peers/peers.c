@@ -131,12 +131,18 @@ static void on_position(const struct http_reply *r, void *arg)
 		struct err err = ERR_INIT;
 		struct ha_peer *p = &q->round->peers[q->index];
 		json_auto_t *doc = r->status != 0 ? json_read(r->body, r->len, &err) : NULL;
-		if (json_is_object(doc))
+		/* After a copied connect_address, one member's vote would count twice (S5). */
+		const char *who = json_path_str(doc, "patroni.name");
+		bool other = who != NULL && !str_eq(who, p->name);
+		if (json_is_object(doc) && !other)
 			read_peer(p, doc);
 		if (!p->answered) {
 			char *why = q->round->silent[q->index];
 			snprintf(why, PEER_WHY, "%.110s: %.120s", q->url,
-				r->status != 0 ? "no position in the answer" : r->text);
+				other		 ? "another member answers there; check "
+						   "restapi.connect_address"
+				: r->status != 0 ? "no position in the answer"
+						 : r->text);
 			/* A task asks again and again; a request tells it in its answer. */
 			if (q->round == &q->ps->round)
 				log_line(

@@ -165,6 +165,35 @@ static json_t *scheduled_json(const struct publish *pb, bool with_start)
 	return o;
 }
 
+/* A connect_address that was copied from another member's file sends commands and replicas there.
+ */
+static bool describe_shared_address(const struct publish *pb, char *out, size_t len)
+{
+	const struct cluster *c = pb->store->c;
+	for (unsigned i = 0; i < c->member_count; i++) {
+		const struct member *m = &c->members[i];
+		bool rest = m->api_url[0] != '\0' && str_eq(m->api_url, pb->g->api_url);
+		bool pg = m->conn_url[0] != '\0' && str_eq(m->conn_url, pb->server->pg.conn_url);
+		if ((rest || pg) && !str_eq(m->name, pb->g->welcome.name)) {
+			snprintf(out, len,
+				"%s.connect_address is the same as that of member %s: each member "
+				"needs its own",
+				rest ? "restapi" : "postgresql", m->name);
+			return true;
+		}
+	}
+	return false;
+}
+
+static void warn_of_shared_address(struct publish *pb)
+{
+	char text[480];
+	bool shared = describe_shared_address(pb, text, sizeof(text));
+	if (shared && !pb->shared_address_warned)
+		log_warning("%s", text);
+	pb->shared_address_warned = shared;
+}
+
 /* What keeps this member from its work, in words, for the member list. */
 static void describe_problem(const struct publish *pb, json_t *out)
 {
@@ -178,6 +207,8 @@ static void describe_problem(const struct publish *pb, json_t *out)
 					  : strlen(pb->g->wake.problem);
 		if (str_copy_n(text, sizeof(text), pb->g->wake.problem, len))
 			json_object_set_new(out, "problem", json_string(text));
+	} else if (describe_shared_address(pb, text, sizeof(text))) {
+		json_object_set_new(out, "problem", json_string(text));
 	}
 }
 
@@ -366,6 +397,7 @@ void publish_member(struct publish *pb)
 	if (!pb->store->fresh || pb->store->dcs == NULL || !pb->server->peers->name_checked)
 		return;
 	explain_nofailover(pb);
+	warn_of_shared_address(pb);
 	json_auto_t *o = json_pack("{s:s,s:s,s:s,s:s,s:s,s:s}", "conn_url", pb->server->pg.conn_url,
 		"api_url", pb->g->api_url, "state", pg_state_word(shown_state(pb)), "role",
 		pg_role_word(pb->server->pg.role), "version", "4.1.4", "pgregent",

@@ -13,6 +13,7 @@ struct publish {
 	uint64_t page_serial;	     /* of the snapshot that the page has */
 	uint64_t names_generation;   /* of the addresses that the page has */
 	const char *nofailover_told; /* why this member shows a tag that nobody has set */
+	bool shared_address_warned;
 };
 
 MUST_USE enum err_code publish_start(struct publish *pb, struct err *err);

@@ -1,0 +1,55 @@
+"""Mistakes in a configuration that would cost data if they passed in silence."""
+import re
+import signal
+
+import pytest
+
+from ctl_rig import Ctl
+from faults import pg_start
+from run_pgregent import run
+from util import wait_until
+
+OPEN = "accepts changes from other hosts without authentication"
+
+
+def reload_with(m, pattern, replacement):
+    with open(m.yml) as f:
+        text, count = re.subn(pattern, replacement, f.read(), count=1)
+    assert count == 1
+    with open(m.yml, "w") as f:
+        f.write(text)
+    m.proc.signal(signal.SIGHUP)
+
+
+def test_a_copied_connect_address_and_an_unknown_synchronous_mode(make):
+    c = make(n=2)
+    n0, n1 = c.members
+    ctl = Ctl(c)
+    reload_with(n1, "connect_address: 127.0.0.1:%d" % n1.rest, "connect_address: 127.0.0.1:%d" % n0.rest)
+    wait_until(lambda: "n1: restapi.connect_address is the same as that of member n0" in ctl.ok("list"), 20, "list names the pair")
+    assert "WARNING: restapi.connect_address is the same as that of member n0" in n1.proc.text()
+    started = pg_start(n0)
+    for command in ("restart", "reinit"):
+        r = ctl.run(command, "it", "n1", "--force")
+        assert r.returncode == 1 and b"member n0 answers at its address" in r.stdout and b"Success" not in r.stdout
+    assert pg_start(n0) == started
+
+    r = ctl.run("edit-config", "--force", "-s", "synchronous_mode=strict")
+    assert b"synchronous_mode_strict" in r.stdout + r.stderr
+    wait_until(lambda: "it counts as off, so replication is asynchronous" in n0.proc.text(), 20, "the leader warns")
+
+
+@pytest.mark.parametrize("section, warns", [
+    ("listen: '0.0.0.0:8008'", True),
+    ("listen: '[::]:8008'", True),
+    ("listen: '0.0.0.0:8008', verify_client: required", True),
+    ("listen: '127.0.0.2:8008'", False),
+    ("listen: '[::1]:8008'", False),
+    ("listen: '0.0.0.0:8008', authentication: {username: a, password: b}", False),
+    ("listen: '0.0.0.0:8008', allowlist: [127.0.0.1]", False),
+])
+def test_validation_warns_of_an_open_rest_api(work, section, warns):
+    with open(work + "/c.yml", "w") as f:
+        f.write("restapi: {%s}\n" % section)
+    _, out, err = run("--validate-config", "--ignore-listen-port", work + "/c.yml")
+    assert (OPEN in out + err) == warns, out + err
