@@ -98,8 +98,6 @@ integration: ## integration tests; K=name selects some (pytest -k)
 	@$(MAKE) --no-print-directory SAN=1 integration-bins integration-debs integration-released
 	@tests/run/integration.sh "$(K)"
 
-include tests/fuzz/fuzz.mk
-
 lint: ## clang-format, cppcheck, shellcheck, flake8
 	@tests/lint/lint.sh
 # Pages of the manual that are printed from the code.
@@ -187,3 +185,6 @@ deb-test: ## the packages and their units in a clean Debian
 deb-quick:
 	@tests/deb/run.sh quick
 .PHONY: deb-test deb-quick
+
+## Fuzzing
+include tests/fuzz/fuzz.mk

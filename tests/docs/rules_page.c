@@ -29,10 +29,9 @@ static const char promises[] =
 	"\n"
 	"# Promises\n"
 	"\n"
-	"What holds whatever dies, hangs or is cut off, as long as PostgreSQL itself keeps\n"
-	"its word: a transaction with `synchronous_commit: off`, or one whose wait for a\n"
-	"replica was called off, is outside of it, and so is what somebody does by hand in\n"
-	"maintenance mode. The simulator (`tests/sim`) checks most of them after each event\n"
+	"What holds when processes die, hang or are cut off. [guarantees.md](guarantees.md)\n"
+	"lists the known exceptions.\n"
+	"The simulator (`tests/sim`) checks most of them after each event\n"
 	"of its histories, and names the one that was broken; `world_` are those of the\n"
 	"search over the processes of one node (`tests/unit/guard/README.md`).\n";
 
