@@ -34,7 +34,7 @@ if ! tests/lint/function-length.awk "${files[@]}"; then
 	bad=$((bad + 1))
 fi
 if need cppcheck cppcheck; then
-	mapfile -t sources < <(git ls-files '*.c' | grep -vxFf tests/lint/cppcheck-exempt.txt)
+	mapfile -t sources < <(git ls-files '*.c')
 	mkdir -p build/cppcheck
 	cppcheck --quiet -j "$(nproc)" --cppcheck-build-dir=build/cppcheck --error-exitcode=1 --inline-suppr --std=c11 --enable=warning,portability \
 		--suppress=missingIncludeSystem --suppress=uninitMemberVar -I. -D_GNU_SOURCE \

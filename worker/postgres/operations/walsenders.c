@@ -128,7 +128,8 @@ static void check_child(pid_t pid, void *arg)
 	struct walsender_seen *seen = title != NULL ? find_seen(c->w, pid, c->now_ms) : NULL;
 	if (seen == NULL)
 		return;
-	/* After the first signal, a walsender may block again as it sends the error to its client. */
+	/* After the first signal, a walsender may block again as it sends the error to its client.
+	 */
 	if (seen->terminated) {
 		(void)process_signal_child(c->postmaster, pid, SIGTERM);
 		return;
