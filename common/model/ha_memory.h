@@ -121,6 +121,14 @@ struct ha_sync_memory {
 	/* The standbys that have caught up under that setting, and so may be named in /sync. */
 	char ready[LIMIT_SYNC_NAMES][LIMIT_NAME];
 	unsigned ready_count;
+	/* The standbys that are behind another one, and since when their LSN has not moved (X98).
+	 */
+	struct ha_standby_behind {
+		int32_t walsender_pid;
+		uint64_t lsn;
+		int64_t since_ms;
+	} behind[LIMIT_MEMBERS];
+	unsigned behind_count;
 	/* The value of synchronous_standby_names that was last requested, and when. */
 	uint64_t ssn_asked_hash;
 	int64_t ssn_asked_ms;

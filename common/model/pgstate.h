@@ -125,6 +125,7 @@ struct pg_slot {
 struct pg_sql {
 	bool valid;		 /* the last query was answered */
 	int64_t asked_at_ms;	 /* just before it was sent */
+	int64_t connected_at_ms; /* first query on this connection; a crash recovery ends it */
 	int64_t failed_since_ms; /* 0 = answers; else first failure in a row */
 	bool rejecting; /* "the database system is starting up" and the like: alive, not ready */
 	bool refused;	/* it answered with another error: it runs, but not for us */

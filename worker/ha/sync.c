@@ -5,10 +5,11 @@
  * on what it was asked for. */
 #include "worker/ha/sync_state.h"
 
-#define SYNC_WRITES_MAX 8    /* of /sync in one cycle; more than any pass of either machine needs */
-#define SSN_LOOK_MS	200  /* a reload takes a millisecond; then PostgreSQL is asked again */
-#define SSN_LOOK_MAX_MS 1000 /* ... quickly for so long */
-#define SSN_RETRY_MS	9000 /* the setting was asked for but is still not reported */
+#define SYNC_WRITES_MAX	  8 /* of /sync in one cycle; more than any pass of either machine needs */
+#define SSN_LOOK_MS	  200  /* a reload takes a millisecond; then PostgreSQL is asked again */
+#define SSN_LOOK_MAX_MS	  1000 /* ... quickly for so long */
+#define SSN_RETRY_MS	  9000 /* the setting was asked for but is still not reported */
+#define RECONNECT_LOOK_MS 500
 
 enum pass { PASS_DONE = 0, PASS_AWAITS };
 
@@ -325,6 +326,16 @@ static bool sync_pass(struct step *s, enum act_why why)
 		return write_sync(s, &st, &st.voters, st.key_quorum, STAGE_SYNC) == PASS_AWAITS;
 	if (impostor_acknowledges(&st))
 		return drop_impostors(s, &st) == PASS_AWAITS;
+	/* X99: a primary that crashes often dies soon after, and then only /sync can name a
+	 * successor. Commits wait meanwhile, so nothing that /sync says becomes untrue. */
+	if (st.leader == st.me && !qset_empty(&st.reconnecting)) {
+		char text[200];
+		print_set(&st, &st.reconnecting, text, sizeof(text));
+		plan_note(s, HA_LOG_INFO,
+			"waiting for synchronous standby %s to reconnect rule=X99", text);
+		plan_wake(s, s->v->now_ms + RECONNECT_LOOK_MS);
+		return false;
+	}
 	enum pass pass = s->sync == SYNC_QUORUM ? quorum_pass(s, &st) : priority_pass(s, &st);
 	return pass == PASS_AWAITS;
 }

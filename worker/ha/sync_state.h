@@ -3,21 +3,8 @@
  * the view and the memory. Private to worker/ha. */
 #pragma once
 #include "worker/ha/quorum.h"
+#include "worker/ha/ssn.h"
 #include "worker/ha/step.h"
-
-#define SSN_PLACEHOLDER "__patroni_strict_sync_replica_placeholder__"
-#define SSN_COUNT_MAX	1000000 /* a larger count of standbys is read as this one */
-
-/* Parsed synchronous_standby_names. */
-struct ssn {
-	bool quorum; /* ANY */
-	int n;	     /* 0 = off */
-	char names[LIMIT_SYNC_NAMES][LIMIT_NAME];
-	unsigned count;
-};
-/* False: not parsable, *out is "off". The placeholder alone reads as no names; "*" reads as the
- * placeholder. */
-bool ssn_parse(const char *text, struct ssn *out);
 
 struct sync_state {
 	const char *names[QUORUM_NAMES];
@@ -29,7 +16,9 @@ struct sync_state {
 	int64_t version; /* of /sync, -1 = to be created */
 	struct qset voters, listed, active, confirmed;
 	struct qset impersonated; /* another client streams under that name (X92) */
-	int max_n;		  /* how many are wanted, at least one in strict mode */
+	struct qset
+		reconnecting; /* standbys of /sync that have not returned since a restart (X99) */
+	int max_n;	      /* how many are wanted, at least one in strict mode */
 };
 
 /* Brings memory.sync.ready up to date too. False: more names than fit, nothing may be decided. */

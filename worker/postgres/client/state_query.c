@@ -315,6 +315,7 @@ void probe_set_generation(struct probe *p, uint64_t generation)
 		return;
 	p->generation = generation;
 	p->known_tli = 0;
+	p->backend_pid = 0;
 	forget_wal_end(p);
 	p->identified = false;
 	p->identify_failed_ms = 0;
@@ -352,14 +353,23 @@ static void know_timeline(struct probe *p, int64_t tli)
 		p->facts.timeline = p->known_tli;
 }
 
+/* A crash recovery keeps the postmaster, so only a new connection shows that one may have run. */
+static void notice_new_connection(struct probe *p)
+{
+	int backend_pid = PQbackendPID(p->conn.conn);
+	if (backend_pid == p->backend_pid)
+		return;
+	p->backend_pid = backend_pid;
+	p->facts.connected_at_ms = p->asked_at_ms;
+	forget_wal_end(p);
+}
+
 static void add_wal_end(struct probe *p)
 {
 	struct pg_sql *f = &p->facts;
-	int backend_pid = PQbackendPID(p->conn.conn);
 	bool never_streamed = f->in_recovery && f->receive_lsn == 0;
-	if (!never_streamed || backend_pid != p->wal_end.backend_pid)
+	if (!never_streamed)
 		forget_wal_end(p);
-	p->wal_end.backend_pid = backend_pid;
 	p->replay_timeline = f->timeline;
 	f->wal_end_unknown = never_streamed && !p->wal_end.known;
 	/* Replay passes the end when restore_command delivers WAL, or when a restart point removed
@@ -468,6 +478,7 @@ static void on_answer(struct pgc *c, enum pgc_failure f, PGresult *res, const ch
 		p->facts.failed_since_ms = 0;
 		p->facts.rejecting = p->facts.refused = false;
 		trouble_over(p);
+		notice_new_connection(p);
 		add_wal_end(p);
 		if (identify(p))
 			return;

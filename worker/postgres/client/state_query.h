@@ -34,9 +34,9 @@ struct probe {
 		uint64_t lsn;
 		int64_t timeline;
 		uint32_t epoch;
-		int backend_pid; /* of the query's connection; a crash recovery ends it */
 		bool wanted;
 	} wal_end;
+	int backend_pid;	 /* that answered the last query */
 	int64_t replay_timeline; /* a timeline that the replay has reached */
 	int64_t known_tli; /* highest timeline that this standby was seen to stream or replay */
 	/* IDENTIFY_SYSTEM was asked of this postmaster when it had replayed up to there. */
