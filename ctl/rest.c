@@ -147,6 +147,7 @@ static void perform(struct ctl *c, const char *url, const char *unix_socket, con
 		.body_len = text != NULL ? strlen(text) : 0,
 		.unix_socket = unix_socket,
 		.connect_ms = CONNECT_MS,
+		.resolve_first = true,
 		/* libcurl repeats whatever it sent on a connection that turns out to be closed. */
 		.fresh = strcmp(method, "GET") != 0,
 		/* Some answers take as long as a restart: a host that is gone is noticed. */

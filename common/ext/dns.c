@@ -1,23 +1,20 @@
 /* Names to addresses by c-ares. See dns.h. */
 #include "common/ext/dns.h"
 
-#include <arpa/inet.h>
 #include <ares.h>
-#include <netdb.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
 #include "common/core/buf.h"
 #include "common/core/clock.h"
+#include "common/core/invariant.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/ext/dns_addresses.h"
 
-#define CACHE_MAX 64
-#define CACHE_FRESH_MS                                                                             \
-	600000		 /* addresses are kept that long; an older one serves while look-ups fail  \
-			  */
-#define REFRESH_MS 10000 /* at most so often for one name */
+#define CACHE_MAX  64
+#define REFRESH_MS 1000 /* between two background look-ups of one name, at least */
 #define TRY_MS	   1000
 #define TRIES	   2
 #define LOOK_MS	   1000 /* at the system's files, at most so often */
@@ -30,7 +27,9 @@ static const char *const system_files[] = { "/etc/resolv.conf", "/etc/hosts", "/
 struct entry {
 	char name[256];
 	struct dns_answer answer;
-	int64_t at_ms;
+	int64_t expires_ms; /* the end of the TTL; 0 = the entry is free */
+	int64_t asked_ms;   /* the last background look-up */
+	bool pinned;	    /* by dns_lookup_cached: refreshed in the background, evicted last */
 };
 
 struct query {
@@ -40,6 +39,7 @@ struct query {
 	dns_fn fn;
 	dns_srv_fn srv_fn;
 	void *arg;
+	bool pins; /* the entry of its name */
 	struct dns_answer answer;
 	struct loop_timer timer;
 };
@@ -64,12 +64,6 @@ struct dns {
 	} marks[ARRAY_LEN(system_files)];
 	bool closing;
 };
-
-bool dns_is_address(const char *name)
-{
-	unsigned char b[16];
-	return inet_pton(AF_INET, name, b) == 1 || inet_pton(AF_INET6, name, b) == 1;
-}
 
 static void free_query(struct query *q)
 {
@@ -163,8 +157,12 @@ static enum err_code open_channel(struct dns *d, ares_channel *out, struct err *
 		.tries = TRIES,
 		.sock_state_cb = on_socket_state,
 		.sock_state_cb_data = d };
-	int rc = ares_init_options(
-		out, &o, ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_SOCK_STATE_CB);
+	int mask = ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_SOCK_STATE_CB;
+#ifdef ARES_OPT_QUERY_CACHE
+	/* From 1.31 on c-ares has a cache of its own, unless qcache_max_ttl is set to 0. */
+	mask |= ARES_OPT_QUERY_CACHE;
+#endif
+	int rc = ares_init_options(out, &o, mask);
 	if (rc == ARES_SUCCESS && d->servers[0] != '\0') {
 		rc = ares_set_servers_ports_csv(*out, d->servers);
 		if (rc != ARES_SUCCESS)
@@ -245,8 +243,8 @@ static void follow_system(struct dns *d)
 	}
 	log_info("%s has changed: names are looked up anew", file);
 	for (unsigned i = 0; i < CACHE_MAX; i++) {
-		if (d->cache[i].at_ms != 0)
-			d->cache[i].at_ms = 1; /* expired */
+		if (d->cache[i].expires_ms != 0)
+			d->cache[i].expires_ms = 1;
 	}
 	d->channel = fresh;
 	ares_destroy(old); /* its look-ups come back and are sent again */
@@ -267,7 +265,7 @@ void dns_free(struct dns *d)
 static struct entry *cached(struct dns *d, const char *name)
 {
 	for (unsigned i = 0; i < CACHE_MAX; i++) {
-		if (d->cache[i].at_ms != 0 && strcmp(d->cache[i].name, name) == 0)
+		if (d->cache[i].expires_ms != 0 && strcmp(d->cache[i].name, name) == 0)
 			return &d->cache[i];
 	}
 	return NULL;
@@ -282,21 +280,23 @@ static void finish(struct query *q)
 	loop_timer_set(q->d->loop, &q->timer, clock_boot_ms(), deliver, q);
 }
 
-static void keep(struct dns *d, const char *name, const struct dns_answer *a, int64_t at_ms)
+static struct entry *keep(
+	struct dns *d, const char *name, const struct dns_answer *a, int64_t expires_ms)
 {
 	struct entry *e = cached(d, name);
-	bool same = e != NULL && e->answer.count == a->count &&
-		    memcmp(e->answer.addrs, a->addrs, sizeof(a->addrs)) == 0;
-	if (e == NULL)
-		e = &d->cache[d->next++ % CACHE_MAX];
-	if (!same)
+	if (e == NULL || !dns_same(&e->answer, a))
 		d->generation++;
-	e->at_ms = 0;
-	if (!str_copy(e->name, sizeof(e->name), name))
-		return;
+	if (e == NULL) {
+		for (unsigned i = 0; i < CACHE_MAX && (e == NULL || e->pinned); i++)
+			e = &d->cache[d->next++ % CACHE_MAX];
+		*e = (struct entry){ 0 };
+		bool fits = str_copy(e->name, sizeof(e->name), name);
+		INVARIANT(fits);
+	}
 	e->answer = *a;
 	e->answer.stale = true;
-	e->at_ms = at_ms != 0 ? at_ms : 1;
+	e->expires_ms = expires_ms;
+	return e;
 }
 
 /* Said once, and again when it is over. */
@@ -321,32 +321,26 @@ static void ask(struct dns *d, struct query *q);
 
 static void on_addrinfo(void *arg, int status, int timeouts, struct ares_addrinfo *res)
 {
-	(void)timeouts;
 	struct query *q = arg;
 	struct dns *d = q->d;
 	if (status == ARES_EDESTRUCTION && !d->closing) {
 		ask(d, q);
 		return;
 	}
-	if (status == ARES_SUCCESS) {
-		for (const struct ares_addrinfo_node *n = res->nodes; n != NULL; n = n->ai_next) {
-			if (q->answer.count == DNS_ADDRS_MAX)
-				break;
-			char *out = q->answer.addrs[q->answer.count];
-			if (getnameinfo(n->ai_addr, n->ai_addrlen, out, 64, NULL, 0,
-				    NI_NUMERICHOST) == 0)
-				q->answer.count++;
-		}
-	}
+	int64_t ttl_ms = status == ARES_SUCCESS ? dns_read_addresses(res, &q->answer) * 1000LL : 0;
 	if (res != NULL)
 		ares_freeaddrinfo(res);
+	/* The former address of a name that no longer exists may belong to another host by now. */
+	bool absent = (status == ARES_ENOTFOUND || status == ARES_ENODATA) && timeouts == 0;
 	struct entry *e = cached(d, q->name);
 	if (q->answer.count > 0) {
-		keep(d, q->name, &q->answer, clock_boot_ms());
+		keep(d, q->name, &q->answer, clock_boot_ms() + ttl_ms)->pinned |= q->pins;
 		tell(d, q->name, NULL);
-	} else if (e != NULL) {
+	} else if (e != NULL && !absent) {
 		q->answer = e->answer;
 	} else if (!d->closing) {
+		if (e != NULL)
+			e->pinned = false;
 		tell(d, q->name, ares_strerror(status));
 	}
 	finish(q);
@@ -360,18 +354,34 @@ static void ask(struct dns *d, struct query *q)
 		arm(d);
 }
 
-/* An expired address goes on serving while a look-up for the next caller is under way. */
+/* The cached addresses go on serving while a look-up for the next caller is under way. */
 static void refresh(struct dns *d, struct entry *e)
 {
-	struct query *q = new_query(d);
+	int64_t now_ms = clock_boot_ms();
+	struct query *q = now_ms - e->asked_ms >= REFRESH_MS ? new_query(d) : NULL;
 	if (q == NULL)
 		return;
 	memcpy(q->name, e->name, sizeof(q->name));
-	e->at_ms = clock_boot_ms() - CACHE_FRESH_MS + REFRESH_MS; /* not with every caller */
+	e->asked_ms = now_ms;
 	ask(d, q);
 }
 
-static void look_up(struct dns *d, const char *name, bool anew, dns_fn fn, void *arg)
+/* The caller gets the cached addresses; the look-up goes on as a refresh. */
+static void on_waited(struct loop *l, void *arg)
+{
+	(void)l;
+	struct query *q = arg;
+	const struct entry *e = cached(q->d, q->name);
+	dns_fn fn = q->fn;
+	if (e == NULL || fn == NULL)
+		return;
+	struct dns_answer a = e->answer;
+	q->fn = NULL;
+	fn(&a, q->arg);
+}
+
+/* NULL: there is nothing to look up, and fn has its answer or gets it in the next turn. */
+static struct query *begin(struct dns *d, const char *name, dns_fn fn, void *arg)
 {
 	follow_system(d);
 	struct query *q = new_query(d);
@@ -380,41 +390,82 @@ static void look_up(struct dns *d, const char *name, bool anew, dns_fn fn, void 
 		if (q != NULL)
 			free_query(q);
 		fn(&none, arg);
-		return;
+		return NULL;
 	}
 	q->fn = fn;
 	q->arg = arg;
-	struct entry *e = cached(d, name);
-	if (dns_is_address(name)) {
-		q->answer.count = 1;
-		if (!str_copy(q->answer.addrs[0], 64, name))
-			q->answer.count = 0;
-		finish(q);
-	} else if (e != NULL && !anew) {
-		q->answer = e->answer;
-		finish(q);
-		if (clock_boot_ms() - e->at_ms >= CACHE_FRESH_MS)
-			refresh(d, e);
-	} else {
-		ask(d, q);
-	}
+	if (!dns_is_address(name))
+		return q;
+	q->answer.count = str_copy(q->answer.addrs[0], sizeof(q->answer.addrs[0]), name);
+	finish(q);
+	return NULL;
+}
+
+void dns_lookup_within(struct dns *d, const char *name, int64_t wait_ms, dns_fn fn, void *arg)
+{
+	struct query *q = begin(d, name, fn, arg);
+	if (q == NULL)
+		return;
+	loop_timer_set(d->loop, &q->timer, clock_boot_ms() + wait_ms, on_waited, q);
+	ask(d, q);
 }
 
 void dns_lookup(struct dns *d, const char *name, dns_fn fn, void *arg)
 {
-	look_up(d, name, false, fn, arg);
+	dns_lookup_within(d, name, DNS_WAIT_MS, fn, arg);
 }
 
 void dns_lookup_anew(struct dns *d, const char *name, dns_fn fn, void *arg)
 {
-	look_up(d, name, true, fn, arg);
+	struct query *q = begin(d, name, fn, arg);
+	if (q != NULL)
+		ask(d, q);
+}
+
+void dns_lookup_cached(struct dns *d, const char *name, dns_fn fn, void *arg)
+{
+	struct query *q = begin(d, name, fn, arg);
+	if (q == NULL)
+		return;
+	struct entry *e = cached(d, name);
+	if (e == NULL) {
+		q->pins = true;
+		ask(d, q);
+		return;
+	}
+	e->pinned = true;
+	q->answer = e->answer;
+	finish(q);
+	/* The other servers too: their addresses are needed when this one fails. */
+	int64_t now_ms = clock_boot_ms();
+	for (e = d->cache; e < d->cache + CACHE_MAX; e++) {
+		if (e->pinned && now_ms >= e->expires_ms)
+			refresh(d, e);
+	}
+}
+
+bool dns_is_expired(struct dns *d, const char *name)
+{
+	follow_system(d);
+	const struct entry *e = cached(d, name);
+	return e == NULL || clock_boot_ms() >= e->expires_ms;
+}
+
+void dns_cancel(struct dns *d, const void *arg)
+{
+	for (struct query *q = d->queries; q != NULL; q = q->next) {
+		if (q->arg == arg)
+			q->fn = NULL;
+	}
 }
 
 void dns_doubt(struct dns *d, const char *name)
 {
 	struct entry *e = cached(d, name);
-	if (e != NULL && clock_boot_ms() - e->at_ms >= REFRESH_MS)
-		refresh(d, e);
+	if (e == NULL)
+		return;
+	e->expires_ms = 1;
+	refresh(d, e);
 }
 
 uint64_t dns_known_generation(const struct dns *d)
@@ -426,7 +477,7 @@ void dns_known_write(const struct dns *d, struct buf *out)
 {
 	for (unsigned i = 0; i < CACHE_MAX; i++) {
 		const struct entry *e = &d->cache[i];
-		if (e->at_ms == 0)
+		if (e->expires_ms == 0)
 			continue;
 		buf_adds(out, e->name);
 		for (unsigned k = 0; k < e->answer.count; k++)
@@ -465,9 +516,8 @@ static bool read_line(struct dns *d, char *line)
 		a.count++;
 	}
 	if (a.count == 0 || cached(d, name) != NULL)
-		return false; /* what we asked ourselves is newer */
-	keep(d, name, &a, clock_boot_ms() - CACHE_FRESH_MS);
-	serve_waiting(d, cached(d, name));
+		return false;			/* what we asked ourselves is newer */
+	serve_waiting(d, keep(d, name, &a, 1)); /* expired */
 	return true;
 }
 
@@ -538,17 +588,4 @@ void dns_lookup_srv(struct dns *d, const char *name, dns_srv_fn fn, void *arg)
 	q->srv_fn = fn;
 	q->arg = arg;
 	ask_srv(q);
-}
-
-void dns_list(const struct dns_answer *a, char out[static DNS_LIST_LEN])
-{
-	size_t at = 0;
-	out[0] = '\0';
-	for (unsigned i = 0; i < a->count; i++) {
-		size_t n = strnlen(a->addrs[i], sizeof(a->addrs[i]) - 1);
-		if (i > 0)
-			out[at++] = ',';
-		memcpy(out + at, a->addrs[i], n);
-		out[at += n] = '\0';
-	}
 }

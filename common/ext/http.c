@@ -1,6 +1,7 @@
 /* Asynchronous HTTP client: its calls, from the look-up of the name to the answer. See http.h. */
 #include "common/ext/http.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -8,11 +9,14 @@
 #include "common/core/clock.h"
 #include "common/core/invariant.h"
 #include "common/core/limits.h"
+#include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/http_call.h"
 
 #define HEADERS_MAX 16384
 #define PATIENT_MS  15000 /* longer than from one renewal to the next */
+#define RECHECK_MS  200	  /* without a connection to a cached address: the name is resolved again */
+#define NAME_SHARE  4	  /* a name server gets at most this fraction of a request's time */
 
 enum err_code http_new_plain(struct http **out, struct loop *loop, struct err *err)
 {
@@ -48,6 +52,7 @@ enum err_code http_new(struct http **out, struct loop *loop, struct err *err)
 void http_call_free(struct http_call *c)
 {
 	loop_timer_stop(c->h->loop, &c->timer);
+	dns_cancel(c->h->dns, c);
 	*c->prev_next = c->next;
 	if (c->next != NULL)
 		c->next->prev_next = c->prev_next;
@@ -64,13 +69,10 @@ void http_free(struct http *h)
 {
 	if (h == NULL)
 		return;
-	/* Look-ups under way come back once more from dns_free and must find their calls. */
-	for (struct http_call *c = h->calls; c != NULL; c = c->next)
-		c->cancelled = true;
-	dns_free(h->dns);
-	http_idle_done(&h->idle);
 	while (h->calls != NULL)
 		http_call_free(h->calls);
+	dns_free(h->dns);
+	http_idle_done(&h->idle);
 	http_curl_done(h);
 	free(h);
 }
@@ -80,7 +82,7 @@ struct dns *http_dns(struct http *h)
 	return h->dns;
 }
 
-void http_call_answer(struct http_call *c, const struct http_reply *r)
+static void answer(struct http_call *c, const struct http_reply *r)
 {
 	if (!c->cancelled)
 		c->done(r, c->arg);
@@ -95,63 +97,116 @@ void http_call_fail(struct http_call *c, const char *text, bool timed_out)
 		.body = "",
 		.headers = "",
 		.sent_at_ms = c->sent_at_ms };
-	http_call_answer(c, &r);
+	answer(c, &r);
+}
+
+static void start(struct http_call *c, const struct dns_answer *addrs);
+
+static void on_held(struct loop *l, void *arg)
+{
+	(void)l;
+	struct http_call *c = arg;
+	http_call_fail(c, c->error, c->held_timed_out);
+}
+
+static bool is_unsent(const struct http_call *c)
+{
+	return c->plain != NULL ? plain_unsent(c->plain) : http_curl_unsent(c);
+}
+
+/* A request of which nothing has left yet goes to the addresses that the name has now. */
+static void on_rechecked(const struct dns_answer *a, void *arg)
+{
+	struct http_call *c = arg;
+	c->recheck = RECHECK_DONE;
+	if (c->cancelled)
+		return;
+	if (a->count > 0 && !dns_same(a, &c->addrs) && is_unsent(c)) {
+		log_info("could not connect to %s at its cached address %s: trying its new address "
+			 "%s",
+			c->host, c->addrs.addrs[0], a->addrs[0]);
+		c->held = false;
+		c->error[0] = '\0';
+		http_curl_stop(c);
+		start(c, a);
+	} else if (c->held) {
+		on_held(c->h->loop, c);
+	}
+}
+
+static void on_recheck(struct loop *l, void *arg)
+{
+	(void)l;
+	struct http_call *c = arg;
+	if (c->cancelled || c->recheck != RECHECK_NONE || !is_unsent(c))
+		return;
+	c->recheck = RECHECK_ASKED;
+	dns_lookup_anew(c->h->dns, c->host, on_rechecked, c);
+}
+
+/* A member is asked only once, so its failure waits for the name server, up to the deadline. A DCS
+ * request must not wait: it fails at once, and its next attempt gets the new address. */
+void http_call_ended(struct http_call *c, const struct http_reply *r)
+{
+	if (r->unsent && c->resolve_first && c->addrs.stale && c->recheck != RECHECK_DONE &&
+		!c->cancelled) {
+		if (r->text != c->error)
+			(void)snprintf(c->error, sizeof(c->error), "%s", r->text);
+		c->held = true;
+		c->held_timed_out = r->timed_out;
+		http_curl_stop(c);
+		if (c->deadline_ms != 0)
+			loop_timer_set(c->h->loop, &c->timer, c->deadline_ms, on_held, c);
+		on_recheck(c->h->loop, c);
+		return;
+	}
+	/* A host that accepts and does not answer may be one that the name has left. */
+	if ((r->unsent || r->timed_out) && c->addrs.count > 0)
+		dns_doubt(c->h->dns, c->host);
+	answer(c, r);
 }
 
 static void on_plain(const struct http_reply *r, void *arg)
 {
-	struct http_call *c = arg;
-	c->plain = NULL; /* it ends by itself */
-	/* One that accepts and does not answer may be a host that the name has left. */
-	if ((r->unsent || r->timed_out) && !dns_is_address(c->host))
-		dns_doubt(c->h->dns, c->host);
-	http_call_answer(c, r);
+	http_call_ended(arg, r);
 }
 
-/* Its name has addresses by now. */
+/* addrs: of its name; NULL when the host is an address. */
 static void start(struct http_call *c, const struct dns_answer *addrs)
 {
+	int64_t now_ms = clock_boot_ms();
+	loop_timer_stop(c->h->loop, &c->timer);
+	if (addrs != NULL)
+		c->addrs = *addrs;
+	if (c->addrs.stale)
+		loop_timer_set(c->h->loop, &c->timer, now_ms + RECHECK_MS, on_recheck, c);
 	if (c->plain == NULL) {
 		http_curl_start(c, addrs);
 		return;
 	}
 	/* This process may have been stopped since it decided to ask. */
-	if (c->deadline_ms != 0 && clock_boot_ms() >= c->deadline_ms) {
+	if (c->deadline_ms != 0 && now_ms >= c->deadline_ms) {
 		http_call_fail(c, "no time left", true);
 		return;
 	}
-	loop_timer_stop(c->h->loop, &c->timer);
 	struct dns_answer itself = { .count = 1 };
 	if (addrs == NULL && !str_copy(itself.addrs[0], sizeof(itself.addrs[0]), c->host))
 		itself.count = 0;
 	plain_start(c->plain, addrs != NULL ? addrs : &itself);
 }
 
-/* The name is still being looked up at the deadline. The call itself ends when the look-up does. */
 static void on_name_late(struct loop *l, void *arg)
 {
 	(void)l;
-	struct http_call *c = arg;
-	struct http_reply r = { .text = "no answer from the name server",
-		.timed_out = true,
-		.unsent = true,
-		.body = "",
-		.headers = "",
-		.sent_at_ms = c->sent_at_ms };
-	c->cancelled = true;
-	c->done(&r, c->arg);
+	http_call_fail(arg, "no answer from the name server", true);
 }
 
 static void on_resolved(const struct dns_answer *a, void *arg)
 {
-	struct http_call *c = arg;
-	c->looking_up = false;
-	if (c->cancelled)
-		http_call_free(c);
-	else if (a->count == 0)
-		http_call_fail(c, "name cannot be resolved", false);
+	if (a->count == 0)
+		http_call_fail(arg, "name cannot be resolved", false);
 	else
-		start(c, a);
+		start(arg, a);
 }
 
 static void on_early(struct loop *l, void *arg)
@@ -168,8 +223,13 @@ static void on_early(struct loop *l, void *arg)
 	}
 	if (c->deadline_ms != 0)
 		loop_timer_set(c->h->loop, &c->timer, c->deadline_ms, on_name_late, c);
-	c->looking_up = true;
-	dns_lookup(c->h->dns, c->host, on_resolved, c);
+	int64_t wait_ms = (c->deadline_ms - clock_boot_ms()) / NAME_SHARE;
+	if (c->deadline_ms == 0 || wait_ms > DNS_WAIT_MS)
+		wait_ms = DNS_WAIT_MS;
+	if (c->resolve_first)
+		dns_lookup_within(c->h->dns, c->host, wait_ms, on_resolved, c);
+	else
+		dns_lookup_cached(c->h->dns, c->host, on_resolved, c);
 }
 
 static void prepare(struct http_call *c, const struct http_request *req)
@@ -202,6 +262,7 @@ struct http_call *http_send(struct http *h, const struct http_request *req, http
 	c->arg = arg;
 	c->deadline_ms = req->deadline_ms;
 	c->connect_ms = req->connect_ms;
+	c->resolve_first = req->resolve_first;
 	c->user_ms = req->keepalive_ttl_ms;
 	c->idle_ms = req->keepalive_idle_ms;
 	c->body.max = LIMIT_HTTP_BODY;
@@ -221,11 +282,8 @@ void http_cancel(struct http_call *c)
 	c->cancelled = true;
 	if (c->started)
 		http_curl_soon(c->h);
-	else if (!c->looking_up)
-		http_call_free(c);
 	else
-		loop_timer_stop(c->h->loop, &c->timer);
-	/* else: a look-up is under way and frees it */
+		http_call_free(c);
 }
 
 bool http_header(const struct http_reply *r, const char *name, char *out, size_t len)

@@ -49,6 +49,9 @@ struct http_request {
 	int64_t deadline_ms; /* 0: none (streams) */
 	int64_t connect_ms;  /* 0: half of what is left, at least 1 s */
 	bool fresh;	     /* a connection of its own */
+	/* For members: the name is resolved again first, and no kept connection to it is used.
+	 * Without it cached addresses serve at once, as a lease renewal needs it. */
+	bool resolve_first;
 	bool once; /* an end without an answer is told: libcurl would send it again, and a write
 		      upon a condition then finds its own work */
 	const char *unix_socket; /* connect there, the URL's host is only a name; NULL = TCP */

@@ -18,9 +18,12 @@ struct http_call {
 	http_done_fn done;
 	http_chunk_fn chunk;
 	void *arg;
-	bool started, cancelled, looking_up;
-	bool shakes_hands; /* for itself alone: fresh, over TLS, and no stream */
-	unsigned sendings; /* of a request that may be sent once */
+	bool started, cancelled, resolve_first;
+	struct dns_answer addrs; /* of the name, as they are being tried; none for an address */
+	enum { RECHECK_NONE = 0, RECHECK_ASKED, RECHECK_DONE } recheck; /* of cached addresses */
+	bool held, held_timed_out; /* a failure that waits for the recheck; its text is in error */
+	bool shakes_hands;	   /* for itself alone: fresh, over TLS, and no stream */
+	unsigned sendings;	   /* of a request that may be sent once */
 	char error[CURL_ERROR_SIZE];
 	struct loop_timer
 		timer; /* failures before the start, and the deadline while a name is looked up */
@@ -38,8 +41,9 @@ struct http {
 	int64_t patient_until_ms; /* see http_needs_patience */
 };
 
-/* http.c: the end of a call, which is gone then. */
-void http_call_answer(struct http_call *c, const struct http_reply *r);
+/* http.c: the end of an attempt. The call is gone then, unless another address may be tried. */
+void http_call_ended(struct http_call *c, const struct http_reply *r);
+/* The end of a call, which is gone then. */
 void http_call_fail(struct http_call *c, const char *text, bool timed_out);
 void http_call_free(struct http_call *c);
 
@@ -48,6 +52,8 @@ MUST_USE bool http_curl_ready(struct http *h);
 void http_curl_prepare(struct http_call *c, const struct http_request *req);
 /* Hand the request to libcurl; addrs: of the name in it, NULL when it is an address. */
 void http_curl_start(struct http_call *c, const struct dns_answer *addrs);
-void http_curl_soon(struct http *h); /* what is cancelled goes in the next turn */
+bool http_curl_unsent(const struct http_call *c); /* not a byte of the request has left */
+void http_curl_stop(struct http_call *c);	  /* it may be started again */
+void http_curl_soon(struct http *h);		  /* what is cancelled goes in the next turn */
 void http_curl_call_done(struct http_call *c);
 void http_curl_done(struct http *h);

@@ -32,12 +32,25 @@ void http_curl_done(struct http *h)
 	loop_timer_stop(h->loop, &h->sweep);
 }
 
+bool http_curl_unsent(const struct http_call *c)
+{
+	long sent = 0; /* bytes of the request's head */
+	curl_easy_getinfo(c->easy, CURLINFO_REQUEST_SIZE, &sent);
+	return sent == 0 && c->sendings == 0;
+}
+
+void http_curl_stop(struct http_call *c)
+{
+	if (c->started)
+		curl_multi_remove_handle(c->h->multi, c->easy);
+	c->started = false;
+}
+
 void http_curl_call_done(struct http_call *c)
 {
 	if (c->easy == NULL)
 		return;
-	if (c->started)
-		curl_multi_remove_handle(c->h->multi, c->easy);
+	http_curl_stop(c);
 	curl_easy_cleanup(c->easy);
 	curl_slist_free_all(c->headers);
 	curl_slist_free_all(c->resolve);
@@ -61,9 +74,7 @@ static void read_done(struct http *h)
 			.sent_at_ms = c->sent_at_ms };
 		curl_easy_getinfo(c->easy, CURLINFO_RESPONSE_CODE, &r.status);
 		if (rc != CURLE_OK) {
-			long sent = 0; /* bytes of the request's head */
-			curl_easy_getinfo(c->easy, CURLINFO_REQUEST_SIZE, &sent);
-			r.unsent = sent == 0 && c->sendings == 0;
+			r.unsent = http_curl_unsent(c);
 			r.status = 0;
 			r.text = c->error[0] != '\0' ? c->error : curl_easy_strerror(rc);
 			r.too_large = c->reply.failed;
@@ -73,11 +84,8 @@ static void read_done(struct http *h)
 			r.got_nothing = rc == CURLE_GOT_NOTHING || c->sendings > 1;
 			if (c->sendings > 1)
 				r.text = "the connection ended without an answer";
-			if ((rc == CURLE_COULDNT_CONNECT || rc == CURLE_OPERATION_TIMEDOUT) &&
-				!dns_is_address(c->host))
-				dns_doubt(h->dns, c->host);
 		}
-		http_call_answer(c, &r);
+		http_call_ended(c, &r);
 	}
 }
 
@@ -214,8 +222,14 @@ static void set_addresses(struct http_call *c, const struct dns_answer *a)
 			v6 ? "[" : "", a->addrs[i], v6 ? "]" : "");
 		n += (size_t)w;
 	}
+	curl_slist_free_all(c->resolve);
 	c->resolve = curl_slist_append(NULL, line);
 	curl_easy_setopt(c->easy, CURLOPT_RESOLVE, c->resolve);
+	/* libcurl finds a kept connection by the name, whatever address it leads to. */
+	if (c->resolve_first) {
+		curl_easy_setopt(c->easy, CURLOPT_FRESH_CONNECT, 1L);
+		curl_easy_setopt(c->easy, CURLOPT_FORBID_REUSE, 1L);
+	}
 }
 
 /* A handshake is work for a server, also one that is given up. Repeats of a renewal, five a second,
@@ -255,7 +269,6 @@ void http_curl_start(struct http_call *c, const struct dns_answer *addrs)
 	}
 	curl_easy_setopt(c->easy, CURLOPT_CONNECTTIMEOUT_MS,
 		(long)(c->connect_ms != 0 ? c->connect_ms : 5000));
-	loop_timer_stop(c->h->loop, &c->timer);
 	c->sent_at_ms = now_ms;
 	if (curl_multi_add_handle(c->h->multi, c->easy) != CURLM_OK) {
 		http_call_fail(c, "libcurl refused the request", false);

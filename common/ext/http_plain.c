@@ -99,16 +99,22 @@ void plain_cancel(struct plain *p)
 	free(p);
 }
 
+bool plain_unsent(const struct plain *p)
+{
+	return p->sent == 0 && !p->left;
+}
+
 static void finish(struct plain *p, struct http_reply *r)
 {
+	close_socket(p);
+	loop_timer_stop(p->loop, &p->timer);
 	r->sent_at_ms = p->began_ms;
 	if (r->status == 0) {
 		r->body = r->headers = "";
 		r->len = 0;
-		r->unsent = p->sent == 0 && !p->left;
+		r->unsent = plain_unsent(p);
 	}
 	p->done(r, p->arg);
-	plain_cancel(p);
 }
 
 static void fail(struct plain *p, const char *text)
@@ -437,6 +443,8 @@ static void begin_connecting(struct plain *p)
 
 void plain_start(struct plain *p, const struct dns_answer *addrs)
 {
+	close_socket(p);
+	p->connected = p->reused = false;
 	p->addrs = *addrs;
 	p->began_ms = clock_boot_ms();
 	if (p->idle != NULL && !p->fresh)
@@ -501,6 +509,7 @@ struct plain *plain_new(struct loop *loop, const struct http_request *req, struc
 	if (plain_url(req->url, p->host, sizeof(p->host), p->port, sizeof(p->port)) &&
 		str_copy(p->path.sun_path, sizeof(p->path.sun_path), path) &&
 		str_format(p->place, sizeof(p->place), "%s%s:%s", path, p->host, p->port)) {
+		p->fresh |= req->resolve_first && !dns_is_address(p->host);
 		write_request(p, req);
 		if (!p->out.failed)
 			return p;

@@ -10,13 +10,14 @@ struct plain;
 
 /* Host and port of a URL that this module can serve; false: libcurl's. */
 MUST_USE bool plain_url(const char *url, char *host, size_t host_len, char *port, size_t port_len);
-/* Everything is copied. done is called once, after the start and from the loop, and the exchange is
- * gone then. NULL: no memory, or not this module's. idle: where its connection comes from, unless
- * it was idle since before idle_since_ms, and where it goes; NULL: it has one of its own. */
+/* Everything is copied. done is called at the end of each start, and may cancel the exchange or
+ * start it again. NULL: no memory, or not this module's. idle: where its connection comes from,
+ * unless it was idle since before idle_since_ms, and where it goes; NULL: it has one of its own. */
 struct plain *plain_new(struct loop *loop, const struct http_request *req, struct http_idle *idle,
 	int64_t idle_since_ms, http_done_fn done, void *arg);
-/* addrs are tried in turn; not used with a Unix socket. */
+/* addrs are tried in turn; not used with a Unix socket. May be repeated while it is unsent. */
 void plain_start(struct plain *p, const struct dns_answer *addrs);
+bool plain_unsent(const struct plain *p); /* not a byte of the request has left */
 /* Who is silent for ttl_ms is gone; the first question after idle_ms. ttl_ms 0: nothing is set. */
 void plain_keepalive(int fd, int64_t ttl_ms, int64_t idle_ms);
-void plain_cancel(struct plain *p); /* done is not called any more */
+void plain_cancel(struct plain *p); /* frees it; done is not called any more */

@@ -52,6 +52,7 @@ static void prepare(struct peers *ps, struct http_request *req)
 	peers_access(ps->g->tree, req);
 	req->deadline_ms = clock_boot_ms() + PEER_MS;
 	req->connect_ms = PEER_MS;
+	req->resolve_first = true;
 }
 
 static void rules_answered(void *arg)

@@ -3,12 +3,14 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/core/clock.h"
 #include "common/core/invariant.h"
 #include "common/core/str.h"
 #include "common/dcs/zookeeper/zookeeper.h"
 #include "common/ext/json.h"
 
-#define PORT 2181
+#define PORT	      2181
+#define SEARCH_GAP_MS 500 /* between two look-ups of one name, at least */
 
 /* Of the section, for messages. */
 static const char *word(const struct zookeeper *z)
@@ -53,6 +55,15 @@ const char *zk_hosts_at(const struct zookeeper *z, unsigned n, int *out_port)
 	return s->found.addrs[n];
 }
 
+bool zk_hosts_have(const struct zookeeper *z, const char *address)
+{
+	for (unsigned i = 0; i < z->server_count; i++) {
+		if (dns_has(&z->servers[i].found, address))
+			return true;
+	}
+	return false;
+}
+
 int64_t *zk_hosts_gives(struct zookeeper *z, unsigned n)
 {
 	struct zk_server *s = (struct zk_server *)server_of(z, &n);
@@ -80,14 +91,14 @@ void zk_hosts_ask_anew(struct zookeeper *z)
 
 static void on_found(const struct dns_answer *a, void *arg)
 {
-	struct zk_search search = *(struct zk_search *)arg;
-	struct zookeeper *z = search.z;
+	struct zk_search ended = *(struct zk_search *)arg;
+	struct zookeeper *z = ended.z;
 	free(arg);
 	if (z == NULL)
 		return;
-	struct zk_server *s = &z->servers[search.server];
+	struct zk_server *s = &z->servers[ended.server];
 	s->search = NULL;
-	if (a->count == 0)
+	if (a->count == 0 || dns_same(a, &s->found))
 		return;
 	s->found = *a;
 	memset(s->gives_ms, 0, sizeof(s->gives_ms));
@@ -96,21 +107,39 @@ static void on_found(const struct dns_answer *a, void *arg)
 		zk_place_found(&z->leases[i]);
 }
 
+static void search(struct zookeeper *z, unsigned server)
+{
+	struct zk_server *s = &z->servers[server];
+	int64_t now_ms = clock_boot_ms();
+	if (s->search != NULL || dns_is_address(s->host) || now_ms - s->searched_ms < SEARCH_GAP_MS)
+		return;
+	s->search = malloc(sizeof(*s->search));
+	if (s->search == NULL)
+		return;
+	*s->search = (struct zk_search){ z, server };
+	if (s->found.count == 0) {
+		/* The previous worker may have left an address. */
+		dns_lookup_cached(http_dns(z->http), s->host, on_found, s->search);
+		return;
+	}
+	s->searched_ms = now_ms;
+	dns_lookup_anew(http_dns(z->http), s->host, on_found, s->search);
+}
+
 void zk_hosts_search(struct zookeeper *z)
 {
-	struct dns *dns = http_dns(z->http);
 	for (unsigned i = 0; i < z->server_count; i++) {
-		struct zk_server *s = &z->servers[i];
-		if (s->search != NULL || dns_is_address(s->host))
-			continue;
-		s->search = malloc(sizeof(*s->search));
-		if (s->search == NULL)
-			continue;
-		*s->search = (struct zk_search){ z, i };
-		if (s->found.count > 0)
-			dns_doubt(dns, s->host);
-		dns_lookup(dns, s->host, on_found, s->search);
+		const struct zk_server *s = &z->servers[i];
+		if (!dns_is_address(s->host) &&
+			(s->found.count == 0 || dns_is_expired(http_dns(z->http), s->host)))
+			search(z, i);
 	}
+}
+
+void zk_hosts_doubt(struct zookeeper *z)
+{
+	for (unsigned i = 0; i < z->server_count; i++)
+		search(z, i);
 }
 
 void zk_hosts_drop(struct zookeeper *z)

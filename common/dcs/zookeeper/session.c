@@ -34,9 +34,16 @@ static bool wanted(const struct zk_place *p)
 
 static void name_of(const struct zk_place *p, char out[static 80])
 {
+	snprintf(out, 80, "%s:%d", p->address, p->port);
+}
+
+/* As zk_hosts_gives; NULL when the list has changed since the connection was begun. */
+static int64_t *gives_of(struct zk_place *p)
+{
 	int port = 0;
 	const char *address = zk_hosts_at(p->z, p->server, &port);
-	snprintf(out, 80, "%s:%d", address != NULL ? address : "?", port);
+	return str_eq(address, p->address) && port == p->port ? zk_hosts_gives(p->z, p->server)
+							      : NULL;
 }
 
 /* A session that ends sooner or later than the configured ttl. */
@@ -72,7 +79,7 @@ static void on_up(void *arg)
 {
 	struct zk_place *p = arg;
 	int64_t promised_ms = zk_line_session_ms(p->line);
-	int64_t *gives_ms = zk_hosts_gives(p->z, p->server);
+	int64_t *gives_ms = gives_of(p);
 	char where[80];
 	name_of(p, where);
 	trouble_ends(&p->z->troubles, where, clock_boot_ms());
@@ -145,13 +152,12 @@ static void on_ended(enum zk_end why, const char *text, void *arg)
 	}
 	if (!was_up && p != &z->scout)
 		trouble_begins(&z->troubles, where, text, NULL, clock_boot_ms());
-	int64_t *gives_ms = zk_hosts_gives(z, p->server);
+	int64_t *gives_ms = gives_of(p);
 	if (gives_ms != NULL) /* it may come back with another configuration */
 		*gives_ms = 0;
+	zk_hosts_doubt(z);
 	p->server++;
 	p->failed++;
-	if (p->failed % (zk_hosts_count(z) + 1) == 0)
-		zk_hosts_search(z);
 	if (wanted(p))
 		later(p, pause_ms(p));
 }
@@ -228,6 +234,8 @@ static void open_line(struct zk_place *p)
 		.ended = on_ended,
 		.changed = on_changed,
 		.arg = p };
+	memcpy(p->address, address, sizeof(p->address));
+	p->port = port;
 	p->began_ms = clock_boot_ms();
 	if (zk_line_open(&p->line, &cfg, z->l.loop, &err) != ERR_OK) {
 		p->line = NULL;
@@ -263,6 +271,9 @@ void zk_place_need(struct zk_place *p)
 
 void zk_place_found(struct zk_place *p)
 {
+	/* An address that its server has left may be silent until the connection times out. */
+	if (p->line != NULL && !p->up && !zk_hosts_have(p->z, p->address))
+		drop_line(p);
 	if (p->line == NULL && wanted(p))
 		later(p, 0);
 }
@@ -272,8 +283,10 @@ void zk_place_found(struct zk_place *p)
 void zk_place_anew(struct zk_place *p, bool other_server)
 {
 	p->repeats = other_server ? p->repeats + 1 : 0;
-	if (other_server && p->line != NULL)
+	if (other_server && p->line != NULL) {
+		zk_hosts_doubt(p->z);
 		p->server++;
+	}
 	if (p->up) {
 		zk_line_close(p->former);
 		zk_line_mute(p->line);

@@ -145,6 +145,7 @@ static void on_ping(struct loop *loop, void *arg)
 		zk_view_begin(z);
 	else
 		ask(z);
+	zk_hosts_search(z);
 	if (z->main.up)
 		zk_place_scout(z);
 	loop_timer_set(loop, &z->ping, clock_boot_ms() + (ms > PING_MIN_MS ? ms : PING_MIN_MS),

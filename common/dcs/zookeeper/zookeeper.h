@@ -34,6 +34,7 @@ struct zk_server {
 	struct dns_answer found;
 	int64_t gives_ms[DNS_ADDRS_MAX]; /* to a session, at each address; 0 = not known */
 	struct zk_search *search;	 /* under way; NULL = none */
+	int64_t searched_ms;
 };
 
 /* A session, and the connection that it has right now. */
@@ -48,9 +49,11 @@ struct zk_place {
 	clientid_t id;
 	char lease[DCS_LEASE]; /* as the nodes name their owner; "" = no session yet */
 	int64_t promised_ms;
-	int64_t began_ms;	 /* the connection */
-	int64_t lives_ms;	 /* the session, at least until then */
-	unsigned server;	 /* it goes to */
+	int64_t began_ms; /* the connection */
+	int64_t lives_ms; /* the session, at least until then */
+	unsigned server;  /* it goes to */
+	char address[64]; /* of the connection: the server's name may have another one by now */
+	int port;
 	unsigned failed;	 /* connections in a row */
 	unsigned repeats;	 /* of a renewal, that have taken another server */
 	struct loop_timer timer; /* the next connection, or the end of one that nobody uses */
@@ -91,7 +94,7 @@ struct zookeeper {
 /* session.c */
 void zk_place_init(struct zookeeper *z, struct zk_place *p);
 void zk_place_need(struct zk_place *p);	 /* a connection, soon */
-void zk_place_found(struct zk_place *p); /* servers have addresses now */
+void zk_place_found(struct zk_place *p); /* servers have other addresses now */
 void zk_place_anew(struct zk_place *p, bool other_server);
 void zk_place_close(struct zk_place *p);
 /* One server that is not known yet is asked what it gives: who has to leave another in a hurry need
@@ -106,7 +109,10 @@ int64_t zk_share_ms(const struct zookeeper *z); /* of a budget, for one server *
 MUST_USE enum err_code zk_hosts_set(struct zookeeper *z, const json_t *section, struct err *err);
 /* Another list than before. False: it is the same, or err says what is wrong. */
 bool zk_hosts_replace(struct zookeeper *z, const char *list, struct err *err);
-void zk_hosts_search(struct zookeeper *z); /* names to addresses */
+/* Resolves the names without an address or with an expired TTL. No connection waits for that. */
+void zk_hosts_search(struct zookeeper *z);
+void zk_hosts_doubt(struct zookeeper *z); /* a connection has failed: resolves all names again */
+bool zk_hosts_have(const struct zookeeper *z, const char *address);
 void zk_hosts_drop(struct zookeeper *z);
 unsigned zk_hosts_count(const struct zookeeper *z); /* addresses that are known */
 const char *zk_hosts_at(const struct zookeeper *z, unsigned n, int *out_port);

@@ -172,10 +172,10 @@ class Proxy:
     """A TCP proxy that can be cut. `mute`: connections are taken and stay open, nothing passes; `refuse`: nobody listens, what was
     open is reset."""
 
-    def __init__(self, to_port):
+    def __init__(self, to_port, host="127.0.0.1", port=None):
         self.to, self.how, self.lock = to_port, None, threading.Lock()
-        self.port = free_port()
-        self.url = "127.0.0.1:%d" % self.port
+        self.host, self.port = host, port or free_port()
+        self.url = "%s:%d" % (host, self.port)
         self.open, self.listener = [], None
         self.heal()
 
@@ -184,7 +184,7 @@ class Proxy:
         self.how = None
         self.reset()
         if self.listener is None:
-            self.listener = socket.create_server(("127.0.0.1", self.port))
+            self.listener = socket.create_server((self.host, self.port))
             threading.Thread(target=self.accept, args=(self.listener,), daemon=True).start()
 
     def cut(self, how):

@@ -14,11 +14,12 @@ def wire(name):
 
 
 class NameServer:
-    """Answers `host` for every name below the domain and what stands in `srv` (service -> [(host, port)]) while it is not mute, on an
-    address of its own on loopback."""
+    """Answers `host` for every name below the domain that is not in `hosts` (name -> address), and what stands in `srv` (service ->
+    [(host, port)]) while it is not mute, on an address of its own on loopback."""
 
     def __init__(self, domain):
         self.domain, self.srv, self.asked, self.mute, self.host = domain, {}, [], False, "127.0.0.1"
+        self.hosts, self.ttl = {}, 1
         self.address = "127.%d.%d.%d" % tuple(random.randint(1, 250) for _ in range(3))
         self.sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.sock.bind((self.address, 53))
@@ -28,7 +29,8 @@ class NameServer:
         if kind == 33:
             rows = self.srv.get(name, [])
             return [struct.pack(">HHH", 1, 1, port) + wire(host) for host, port in rows]
-        return [socket.inet_aton(self.host)] if kind == 1 and name.endswith("." + self.domain) and not name.startswith("_") else []
+        address = self.hosts.get(name, self.host)
+        return [socket.inet_aton(address)] if kind == 1 and name.endswith("." + self.domain) and not name.startswith("_") else []
 
     def serve(self):
         while True:
@@ -49,7 +51,7 @@ class NameServer:
             known = found or (name.endswith("." + self.domain) and not name.startswith("_"))
             out = query[:2] + struct.pack(">HHHHH", 0x8580 if known else 0x8583, 1, len(found), 0, 0) + question
             for data in found:
-                out += b"\xc0\x0c" + struct.pack(">HHIH", kind, 1, 1, len(data)) + data
+                out += b"\xc0\x0c" + struct.pack(">HHIH", kind, 1, self.ttl, len(data)) + data
             try:
                 self.sock.sendto(out, peer)
             except OSError:

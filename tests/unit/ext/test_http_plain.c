@@ -186,6 +186,7 @@ static void test_next_address(void **state)
 	struct err err = ERR_INIT;
 	while (!t.done)
 		assert_int_equal(loop_turn(&t.loop, 1000, &err), ERR_OK);
+	plain_cancel(p);
 	assert_string_equal(t.body, "here");
 	assert_int_equal(waitpid(pid, NULL, 0), pid);
 	end();
