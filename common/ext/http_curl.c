@@ -179,7 +179,7 @@ static size_t on_body(char *bytes, size_t size, size_t n, void *arg)
 	if (c->chunk != NULL) {
 		long status = 0;
 		curl_easy_getinfo(c->easy, CURLINFO_RESPONSE_CODE, &status);
-		if (status < 400)
+		if (status < 300)
 			return c->chunk(bytes, size * n, c->arg) && !c->cancelled ? size * n : 0;
 	}
 	buf_add(&c->reply, bytes, size * n);

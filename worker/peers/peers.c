@@ -1,6 +1,5 @@
 /* Questions to the other members over REST: positions for the race, the failsafe round, the name
- * check at start. In parallel, 2 s each, less for a member that stops; bodies count, status codes
- * do not, as between members of Patroni. Worker process. */
+ * check at start. In parallel, 2 s each, less for a member that stops. Worker process. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -131,7 +130,9 @@ static void on_position(const struct http_reply *r, void *arg)
 	if (still_asked(q)) {
 		struct err err = ERR_INIT;
 		struct ha_peer *p = &q->round->peers[q->index];
-		json_auto_t *doc = r->status != 0 ? json_read(r->body, r->len, &err) : NULL;
+		/* A member returns its status with 200, or with 503 when it is not running. */
+		bool own = r->status == 200 || r->status == 503;
+		json_auto_t *doc = own ? json_read(r->body, r->len, &err) : NULL;
 		/* After a copied connect_address, one member's vote would count twice (S5). */
 		const char *who = json_path_str(doc, "patroni.name");
 		bool other = who != NULL && !str_eq(who, p->name);

@@ -89,7 +89,7 @@ static void on_reply(const struct http_reply *r, void *arg)
 	int64_t now_ms = clock_boot_ms();
 	k->http = NULL;
 	json_auto_t *body = r->status != 0 ? json_read(r->body, r->len, NULL) : NULL;
-	consul_read_answer(r, body, &k->last);
+	consul_read_answer(k->url, r, body, &k->last);
 	if (r->status == 0 && !k->ask.fresh)
 		http_unanswered(c->http, r);
 	if (k->last.hint != NULL)

@@ -12,6 +12,7 @@
 #include "common/ext/b64.h"
 #include "common/ext/json.h"
 
+#define FOREIGN "this is no answer of Consul: another service listens there"
 #define RIGHTS                                                                                     \
 	"the token needs key_prefix and service_prefix of this cluster with write, and "           \
 	"session_prefix \"\" with write"
@@ -157,7 +158,18 @@ static void read_status(const struct http_reply *r, struct consul_said *out)
 	out->undone = lasting || r->status == 429;
 }
 
-void consul_read_answer(const struct http_reply *r, const json_t *body, struct consul_said *out)
+/* A proxy may return 200 by itself, so the body has to be what Consul returns for this path. */
+static bool is_expected(const char *path, const struct http_reply *r, const json_t *body)
+{
+	if (strstr(path, "/v1/kv/") != NULL || strstr(path, "/v1/session/renew/") != NULL)
+		return json_is_array(body);
+	if (strstr(path, "/v1/txn") != NULL)
+		return json_object_get(body, "Results") != NULL;
+	return body != NULL || r->len == 0;
+}
+
+void consul_read_answer(
+	const char *path, const struct http_reply *r, const json_t *body, struct consul_said *out)
 {
 	*out = (struct consul_said){ .verdict = CONSUL_SAYS_OK };
 	const json_t *errors = json_object_get(body, "Errors");
@@ -165,16 +177,22 @@ void consul_read_answer(const struct http_reply *r, const json_t *body, struct c
 		take_words(out, r->text, strlen(r->text));
 		out->verdict = CONSUL_SAYS_AGAIN;
 		out->undone = r->unsent;
+	} else if (r->status != 200 && r->status < 400) {
+		(void)snprintf(out->text, sizeof(out->text), "HTTP %ld", r->status);
+		out->verdict = CONSUL_SAYS_AGAIN;
+		out->hint = FOREIGN;
 	} else if (json_array_size(errors) > 0) {
 		read_txn(errors, out);
 		return;
 	} else if (r->status >= 400) {
 		take_words(out, r->body, r->len);
 		read_status(r, out);
-	} else if (body == NULL && r->len > 0) {
+	} else if (!is_expected(path, r, body)) {
 		take_words(out, r->body, r->len);
+		if (out->text[0] == '\0')
+			(void)snprintf(out->text, sizeof(out->text), "HTTP 200 without a body");
 		out->verdict = CONSUL_SAYS_AGAIN;
-		out->hint = "this is no answer of Consul: another service listens there";
+		out->hint = FOREIGN;
 	}
 	for (size_t i = 0; i < ARRAY_LEN(by_foreign_words) && out->hint == NULL; i++) {
 		if (strstr(out->text, by_foreign_words[i].words) != NULL)

@@ -28,8 +28,9 @@ struct consul_said {
 
 #define CONSUL_TTL_MIN_MS 10000 /* of a session, unless the server says otherwise */
 
-/* body: of r, when it is JSON. */
-void consul_read_answer(const struct http_reply *r, const json_t *body, struct consul_said *out);
+/* path: of the request, or its URL. body: of r, when it is JSON. */
+void consul_read_answer(
+	const char *path, const struct http_reply *r, const json_t *body, struct consul_said *out);
 /* "1m30s", "15.0s", "500ms"; 0: not understood. */
 int64_t consul_duration_ms(const char *text);
 int64_t consul_index(const struct http_reply *r); /* X-Consul-Index; 0 = none */

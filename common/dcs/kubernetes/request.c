@@ -1,5 +1,6 @@
 /* One request to the Kubernetes API: servers, token, budget, and which answers are none. Worker and
  * ctl. */
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -221,6 +222,15 @@ static void tell(struct kube_call *c, long status, const char *text)
 		trouble_ends(&c->k->troubles, what, clock_boot_ms());
 }
 
+/* A proxy may redirect, or return a page of its own: the API returns the object or list. */
+static bool is_success(const struct kube_call *c, long status, const json_t *body)
+{
+	if (strcmp(c->method, "DELETE") == 0)
+		return (status == 200 || status == 202) && json_path_str(body, "kind") != NULL;
+	return (status == 200 || status == 201) &&
+	       json_path_str(body, "metadata.resourceVersion") != NULL;
+}
+
 static void on_reply(const struct http_reply *r, void *arg)
 {
 	struct kube_call *c = arg;
@@ -241,6 +251,13 @@ static void on_reply(const struct http_reply *r, void *arg)
 	if (!str_format(
 		    text, sizeof(text), "HTTP %ld %.200s", r->status, words != NULL ? words : ""))
 		text[0] = '\0';
+	if (r->status < 400 && !is_success(c, r->status, body)) {
+		(void)snprintf(text, sizeof(text), "HTTP %ld is no response of the Kubernetes API",
+			r->status);
+		c->before = true;
+		retry(c, text, retry_after_ms(r));
+		return;
+	}
 	tell(c, r->status, text);
 	int64_t pause_ms = retry_after_ms(r);
 	if (r->status >= 300 && (asks_again(k, r->status) || pause_ms != 0)) {
@@ -251,11 +268,6 @@ static void on_reply(const struct http_reply *r, void *arg)
 	if (r->status == 401 && c->tokens++ < 2) {
 		kube_access_token(&k->access, true, clock_boot_ms());
 		retry(c, text, 0);
-		return;
-	}
-	if (r->status < 300 && !json_is_object(body)) {
-		c->before = true;
-		retry(c, "the answer is no JSON object", 0);
 		return;
 	}
 	if (k->server_count > 0 && !c->fresh)

@@ -294,7 +294,8 @@ def test_token_and_rights(scope):
 def test_servers_without_their_service(scope):
     """bypass_api_service: their addresses are those of the Endpoints `kubernetes`."""
     behind = Gate(scope.store)
-    servers = {"subsets": [{"addresses": [{"ip": "127.0.0.1"}], "ports": [{"name": "https", "port": behind.port}]}]}
+    servers = {"metadata": {"resourceVersion": "1"},
+               "subsets": [{"addresses": [{"ip": "127.0.0.1"}], "ports": [{"name": "https", "port": behind.port}]}]}
     service = Gate(scope.store, lambda path, body: (200, json.dumps(servers)) if path.endswith("/default/endpoints/kubernetes") else None)
     for gate in (behind, service):
         scope.world(gate)

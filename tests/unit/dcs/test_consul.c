@@ -26,6 +26,8 @@ static const struct row {
 	{ 200, "{\"ID\":\"cf6c14c6\"}", CONSUL_SAYS_OK, false, NULL },
 	{ 200, "", CONSUL_SAYS_OK, false, NULL },
 	{ 200, "<html>", CONSUL_SAYS_AGAIN, false, "another service" },
+	{ 204, "", CONSUL_SAYS_AGAIN, false, "another service" },
+	{ 307, "", CONSUL_SAYS_AGAIN, false, "another service" },
 	{ 404, "", CONSUL_SAYS_NONE, true, NULL },
 	{ 404, "Session id 'cf6c14c6' not found", CONSUL_SAYS_NONE, true, NULL },
 	{ 500, "Invalid Session TTL '1000000000', must be between [2s=24h0m0s]", CONSUL_SAYS_SHORT,
@@ -79,7 +81,7 @@ static void each_answer_has_its_meaning(void **state)
 			.headers = "" };
 		struct consul_said said;
 		json_auto_t *body = json_read(r.body, r.len, NULL);
-		consul_read_answer(&r, body, &said);
+		consul_read_answer("", &r, body, &said);
 		if (said.verdict != row->verdict || said.undone != row->undone ||
 			(row->hint == NULL) != (said.hint == NULL) ||
 			(row->hint != NULL && strstr(said.hint, row->hint) == NULL))
@@ -102,11 +104,11 @@ static void durations_are_those_of_consul(void **state)
 		.headers = "" };
 	struct consul_said said;
 	r.len = strlen(r.body);
-	consul_read_answer(&r, NULL, &said);
+	consul_read_answer("", &r, NULL, &said);
 	assert_int_equal(said.min_ttl_ms, 12000);
 	r.body = "Invalid Session TTL, and nothing that can be read";
 	r.len = strlen(r.body);
-	consul_read_answer(&r, NULL, &said);
+	consul_read_answer("", &r, NULL, &said);
 	assert_int_equal(said.min_ttl_ms, CONSUL_TTL_MIN_MS);
 }
 

@@ -191,6 +191,26 @@ static void test_late_answer_does_not_count(void **state)
 	worker_drop(w, &b);
 }
 
+static void test_redirect_is_no_position(void **state)
+{
+	(void)state;
+	static const char moved[] =
+		"HTTP/1.0 307 Moved\r\n\r\n{\"xlog\":{\"received_location\":7}}";
+	struct member_b b;
+	struct worker *w = worker_new(&b);
+	int64_t until = clock_boot_ms() + BOUND_MS;
+	assert_true(peers_ask_aside(&w->peers, names, 1, aside_done, NULL, NULL));
+	take(w, &b);
+	assert_int_equal(write(b.asked, moved, strlen(moved)), strlen(moved));
+	assert_int_equal(close(b.asked), 0);
+	while (ended_aside == 0) {
+		assert_true(clock_boot_ms() < until);
+		turn(w);
+	}
+	assert_false(w->peers.aside.peers[0].answered);
+	worker_drop(w, &b);
+}
+
 /* Nobody has an address: the end comes all the same, and from the loop. */
 static void test_nobody_to_ask(void **state)
 {
@@ -338,6 +358,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_failsafe_round_beside_a_request),
 		cmocka_unit_test(test_late_answer_does_not_count),
+		cmocka_unit_test(test_redirect_is_no_position),
 		cmocka_unit_test(test_nobody_to_ask),
 		cmocka_unit_test(test_silence_of_one_that_stops),
 		cmocka_unit_test(test_refused_handover_names_candidates),

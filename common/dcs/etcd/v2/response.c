@@ -35,7 +35,7 @@ static const struct {
 static void read_foreign(const struct http_reply *r, const json_t *body, struct etcd2_said *out)
 {
 	struct etcd_said s;
-	etcd_read_answer(r, body, &s);
+	etcd_read_answer(r, r->status >= 400 ? body : NULL, &s);
 	memcpy(out->text, s.text, sizeof(out->text));
 	out->verdict = ETCD2_ELSEWHERE;
 	out->undone = s.undone;
@@ -55,7 +55,8 @@ void etcd2_read_answer(const struct http_reply *r, const json_t *body, struct et
 {
 	int64_t code = etcd_int(json_object_get(body, "errorCode"));
 	*out = (struct etcd2_said){ .verdict = ETCD2_OK };
-	if (json_is_object(body) && code == 0 && r->status >= 200 && r->status < 300)
+	if (json_path_str(body, "action") != NULL && code == 0 &&
+		(r->status == 200 || r->status == 201))
 		return;
 	if (code == 0) {
 		read_foreign(r, body, out);

@@ -197,7 +197,10 @@ static void on_reply(const struct http_reply *r, void *arg)
 		return;
 	}
 	json_auto_t *body = r->status != 0 ? json_read(r->body, r->len, NULL) : NULL;
-	etcd_read_answer(r, body, &said);
+	if (c->is_version)
+		etcd_read_answer(r, body, &said);
+	else
+		etcd_read_call_answer(r, body, &said);
 	if (!e->l.is_ctl && etcd_said_doubtful(&said)) {
 		int64_t now_ms = clock_boot_ms();
 		e->doubtful_ms = e->doubtful_ms != 0 ? e->doubtful_ms : now_ms;

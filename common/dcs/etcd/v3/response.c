@@ -229,11 +229,20 @@ void etcd_read_answer(const struct http_reply *r, const json_t *body, struct etc
 		out->verdict = ETCD_SAYS_ELSEWHERE;
 		out->undone = r->unsent;
 		out->hint = foreign_hint(r->text);
-	} else if (!json_is_object(body)) {
+	} else if (!json_is_object(body) || (r->status != 200 && r->status < 400)) {
 		read_foreign(r, out);
 	} else if (r->status >= 400 || json_object_get(body, "error") != NULL) {
 		read_error(r, body, out);
 	}
+}
+
+void etcd_read_call_answer(const struct http_reply *r, const json_t *body, struct etcd_said *out)
+{
+	etcd_read_answer(r, body, out);
+	/* etcd omits false and 0, so a proxy's {} would be a failed compare or an expired lease. */
+	if (out->verdict == ETCD_SAYS_OK && !json_is_object(json_object_get(body, "header")) &&
+		!json_is_object(json_object_get(body, "result")))
+		read_foreign(r, out);
 }
 
 void etcd_said_text(const struct etcd_said *s, char *out, size_t len)

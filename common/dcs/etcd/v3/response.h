@@ -26,6 +26,8 @@ struct etcd_said {
 
 /* body: the answer as JSON, NULL when it is none or there was no answer. */
 void etcd_read_answer(const struct http_reply *r, const json_t *body, struct etcd_said *out);
+/* The same for a call of the v3 API, whose success has a header, or a result in a stream. */
+void etcd_read_call_answer(const struct http_reply *r, const json_t *body, struct etcd_said *out);
 bool etcd_said_doubtful(const struct etcd_said *s); /* the hint holds only if it is so often */
 /* The server's words, then what to do. */
 void etcd_said_text(const struct etcd_said *s, char *out, size_t len);
