@@ -37,14 +37,27 @@ void etcd_init(struct etcd *e, struct loop *loop)
 
 /* ---- the program ---- */
 
-/* etcd takes its flags from the environment, too, and ends when one stands in both places. */
+/* etcd takes its flags from the environment, too, and exits when a flag is set in both places. It
+ * would also reach its peers through a proxy that is meant for another program. */
+static bool is_withheld(const char *name)
+{
+	static const char *const proxies[] = { "http_proxy", "https_proxy", "all_proxy",
+		"no_proxy" };
+	for (unsigned i = 0; i < ARRAY_LEN(proxies); i++) {
+		if (str_eq_nocase(name, proxies[i]))
+			return true;
+	}
+	/* This one is no flag: on some architectures etcd does not start without it. */
+	return str_starts(name, "ETCD_") && !str_eq(name, "ETCD_UNSUPPORTED_ARCH");
+}
+
 static void clean_environment(void)
 {
 	for (char **v = environ; *v != NULL;) {
 		char name[128];
 		size_t n = strcspn(*v, "=");
-		if (!str_starts(*v, "ETCD_") || !str_copy_n(name, sizeof(name), *v, n) ||
-			unsetenv(name) < 0)
+		if ((*v)[n] != '=' || !str_copy_n(name, sizeof(name), *v, n) ||
+			!is_withheld(name) || unsetenv(name) < 0)
 			v++;
 	}
 }
@@ -286,7 +299,10 @@ enum err_code etcd_start(struct etcd *e, const struct raft_settings *s, const ch
 {
 	int fds[2];
 	struct etcd_args args;
-	enum err_code rc = etcd_args_make(&args, s, scope, begin, members, e->after_35, err);
+	/* The package may have been upgraded since the last start, and flags differ by version. */
+	enum err_code rc = etcd_find(e, err);
+	if (rc == ERR_OK)
+		rc = etcd_args_make(&args, s, scope, begin, members, e->after_35, err);
 	if (rc != ERR_OK)
 		return rc;
 	args.argv[0] = e->program;
