@@ -243,7 +243,7 @@ def test_members_are_their_store(work):
         first = c.members[0]
         first.start()
         wait_until(lambda: "needs its other nodes" in first.proc.text(), 30, "it waits")
-        assert re.findall(".*(?:WARNING|ERROR).*(?:DCS|etcd|store).*", first.proc.text()) == []
+        assert re.findall(".*(?:WARNING|ERROR)(?!.*known bug in etcd).*(?:DCS|etcd|store).*", first.proc.text()) == []
         made(c)
         old, other = c.leader(), c.others(c.leader())[0]
         # A store whose leader is lost together with the primary would make all wait longer: it gives the lead away.

@@ -65,3 +65,19 @@ def test_version_is_read_before_each_start(witness):
     witness.install("3.5.27")
     os.kill(witness.node.etcd(), signal.SIGKILL)
     witness.logs("etcd 3.5.27 started")
+
+
+def test_unsafe_version_creates_no_cluster_and_keeps_one_running(witness):
+    witness.install("3.5.5")
+    witness.start()
+    witness.logs("could not create the embedded etcd cluster: etcd 3.5.5")
+    assert "started pid" not in witness.node.text()
+    witness.install("3.5.23")
+    witness.serves()
+    assert "known bug" not in witness.node.text()
+    witness.node.kill()
+    witness.install("3.5.5")
+    witness.start()
+    witness.serves()
+    for fixed in ("3.5.6", "3.5.13", "3.5.23"):
+        witness.logs("starting it anyway, upgrade to %s or later" % fixed)

@@ -16,6 +16,7 @@
 #define DEFRAG_MS   60000
 #define FULL_MS	    60000
 #define DEFRAG_FROM (32 * 1024 * 1024) /* smaller files are not worth a pause */
+#define BEHIND_MAX  1000 /* Raft entries; from 5000 on etcd may send a snapshot instead of them */
 
 static void take_text(const json_t *answer, const char *path, char out[static 24])
 {
@@ -32,6 +33,8 @@ bool member_state(struct node *n, const char *base, struct member_state *out)
 	take_text(r, "header.revision", out->revision);
 	out->size = etcd_int(json_object_get(r, "dbSize"));
 	out->used = etcd_int(json_object_get(r, "dbSizeInUse"));
+	out->committed = etcd_int(json_object_get(r, "raftIndex"));
+	out->applied = etcd_int(json_object_get(r, "raftAppliedIndex"));
 	return out->id[0] != '\0';
 }
 
@@ -89,10 +92,17 @@ static bool give_back(struct node *n, const char *own, bool full, bool *helped)
 		if (clock_boot_ms() < p->space_ms || !member_state(n, base, &m) ||
 			!str_eq(m.leader, self.id))
 			continue;
+		if (!full && (m.size <= DEFRAG_FROM || m.used >= m.size / 2))
+			continue;
+		/* In older versions a snapshot that arrives meanwhile corrupts the member. */
+		if (self.committed - m.applied > BEHIND_MAX) {
+			log_info("could not defragment etcd member %s: it is behind the leader; "
+				 "trying again later entries=%lld",
+				place->text, (long long)(self.committed - m.applied));
+			continue;
+		}
 		if (full)
 			compact(n, base, &m);
-		else if (m.size <= DEFRAG_FROM || m.used >= m.size / 2)
-			continue;
 		if (!defragment(n, place->text, base, &m, helped)) {
 			p->space_ms = clock_boot_ms() + UPKEEP_MS;
 			return false;

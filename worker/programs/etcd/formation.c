@@ -9,8 +9,10 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "worker/programs/etcd/known_bugs.h"
 
-#define CHANGE_MS 5000
+#define VERSION_AGAIN_MS 3000
+#define CHANGE_MS	 5000
 
 static void add_members(const json_t *members, struct buf *out)
 {
@@ -291,6 +293,23 @@ void forming_patience(struct node *n, int64_t now_ms)
 	}
 }
 
+/* A cluster that exists starts with any version: a refusal would take its majority away. */
+static bool may_found(struct node *n)
+{
+	struct err err = ERR_INIT;
+	if (etcd_find(&n->etcd, &err) != ERR_OK)
+		node_waits(n, "%s", err.text);
+	else if (etcd_version_is_unsafe(n->etcd.version))
+		node_waits(n,
+			"could not create the embedded etcd cluster: etcd %s can lose data in a "
+			"crash; waiting until 3.5.6 or later is installed as %s",
+			n->etcd.version, n->etcd.program);
+	else
+		return true;
+	n->etcd.next_start_ms = clock_boot_ms() + VERSION_AGAIN_MS;
+	return false;
+}
+
 void forming_step(struct node *n)
 {
 	struct forming_plan plan = { .what = FORM_WAIT };
@@ -315,6 +334,8 @@ void forming_step(struct node *n)
 			plan.why);
 		break;
 	case FORM_FOUND:
+		if (!may_found(n))
+			break;
 		log_info("all nodes are there, it begins: %s", members);
 		start(n, ETCD_FOUNDS, members);
 		break;

@@ -118,6 +118,7 @@ bool care_aside_due(int64_t *next_ms, int64_t now_ms);
 struct member_state {
 	char id[24], leader[24], revision[24]; /* numbers, as etcd writes them; "" = unknown */
 	int64_t size, used;		       /* of its file, bytes */
+	int64_t committed, applied;	       /* Raft indexes */
 };
 bool member_state(struct node *n, const char *base, struct member_state *out);
 void space_step(struct node *n, const char *base);

@@ -19,6 +19,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/programs/etcd/arguments.h"
+#include "worker/programs/etcd/known_bugs.h"
 
 #define PIPE_BYTES   (1024 * 1024)
 #define VERSION_MS   10000
@@ -305,6 +306,9 @@ enum err_code etcd_start(struct etcd *e, const struct raft_settings *s, const ch
 		rc = etcd_args_make(&args, s, scope, begin, members, e->after_35, err);
 	if (rc != ERR_OK)
 		return rc;
+	if (begin == ETCD_ALONE || !str_eq(e->warned, e->version))
+		etcd_warn_of_bugs(e->version, begin == ETCD_ALONE);
+	memcpy(e->warned, e->version, sizeof(e->warned));
 	args.argv[0] = e->program;
 	close_out(e);
 	if (pipe2(fds, O_CLOEXEC | O_NONBLOCK) < 0) {

@@ -22,9 +22,10 @@ enum etcd_begin {
 struct etcd {
 	struct loop *loop;
 	char program[LIMIT_PATH], version[32];
-	bool after_35; /* its flags have other names from 3.6 on */
-	pid_t pid;     /* 0 = none runs */
-	int out_fd;    /* what it says; -1 = closed */
+	char warned[32]; /* the version whose known bugs were logged */
+	bool after_35;	 /* its flags have other names from 3.6 on */
+	pid_t pid;	 /* 0 = none runs */
+	int out_fd;	 /* what it says; -1 = closed */
 	char line[4096];
 	size_t line_len;
 	bool line_cut;
