@@ -209,12 +209,13 @@ static void list(struct zookeeper *z, const char *dir)
 
 /* ---- the whole ---- */
 
-/* The nodes above tell when one below them went: without them an empty scope would have no age. */
+/* The nodes above tell when one below them went: without them an empty scope would have no age.
+ * From ZooKeeper 3.8.4 and 3.9.2 on that needs the right to read them, which a member may lack. */
 static void on_above(const struct zk_reply *r, void *arg)
 {
 	struct fetch *f = arg;
 	struct zookeeper *z = f->z;
-	bool lives = end(f, r);
+	bool lives = end(f, r->rc == ZNOAUTH ? &(struct zk_reply){ .rc = ZNONODE } : r);
 	free(f);
 	if (lives)
 		zk_view_check(z);
@@ -244,7 +245,9 @@ void zk_view_begin(struct zookeeper *z)
 	}
 	/* A server that is behind the others must not show what was before. */
 	zk_barrier(&z->main, on_fresh, begin(z, "", path));
-	for (char *p = strrchr(path, '/'); p != NULL; p = strrchr(path, '/')) {
+	size_t root_len = strlen(z->root); /* nothing above a chroot is read */
+	for (char *p = strrchr(path, '/'); p != NULL && p >= path + root_len;
+		p = strrchr(path, '/')) {
 		char unused[ZK_PATH];
 		p[p == path] = '\0';
 		zk_exists(z->main.line, path, false, on_above, begin(z, "", unused));

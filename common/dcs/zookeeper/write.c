@@ -30,6 +30,7 @@ struct zk_write {
 	bool is_leader;
 	bool fresh;  /* the look is no older than the request: it may say no */
 	bool marks;  /* a node that was written no more than made is written once */
+	bool hidden; /* a node of the look may not be read */
 	int refused; /* why a node above could not be made; 0 = none was refused */
 	struct seen parent_node, leader, key;
 	struct Stat written;
@@ -243,9 +244,14 @@ static void took(struct zk_op *op, struct seen *s, const struct zk_reply *r)
 		if (s->there)
 			s->stat = *r->stat;
 		/* Not absent, only not read, by a server that is too busy: asked again. */
-		op->lost |= r->rc != ZOK && r->rc != ZNONODE;
+		op->lost |= r->rc != ZOK && r->rc != ZNONODE && r->rc != ZNOAUTH;
+		op->write->hidden |= r->rc == ZNOAUTH;
 	}
-	if (zk_op_took(op, r->rc))
+	if (!zk_op_took(op, r->rc))
+		return;
+	if (op->write->hidden)
+		zk_op_answer(op, DCS_REPLY_DENIED, zk.zerror(ZNOAUTH));
+	else
 		decide(op);
 }
 
@@ -275,6 +281,7 @@ static void look(struct zk_op *op)
 	struct zk_line *line = op->place->line;
 	if (!zk_op_goes_on(op))
 		return;
+	w->hidden = false;
 	op->open = 1; /* until all is asked */
 	if (w->fresh) {
 		op->open++;

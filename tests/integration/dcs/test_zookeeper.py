@@ -264,11 +264,11 @@ def test_tls_rights_and_a_path(work):
         assert ok(a.op("read"))["leader"] == "pg1"
         ask = client(s.url)
         ask.start(10)
-        assert ask.exists("/some/path/service/batman/leader")
         with pytest.raises(Exception) as refused:
             ask.get("/some/path/service/batman/leader")
         assert "NoAuth" in repr(refused.value)
         ask.add_auth("digest", "pg:secret")
+        assert ask.exists("/some/path/service/batman/leader")
         assert ask.get_acls("/some/path/service/batman")[0][0].id.scheme == "digest"
         ask.stop()
         for name, changed in (("nobody", {"cert": None, "key": None}), ("stranger", {"cacert": work + "/pg1.crt"})):
@@ -277,6 +277,33 @@ def test_tls_rights_and_a_path(work):
         stranger = tool("pg2", auth_data=None)
         assert stranger.op("config value={}")["outcome"] == "denied"
         assert stranger.op("read")["outcome"] == "denied", "what must not be read is not an empty cluster"
+    finally:
+        for t in made:
+            t.close()
+        s.stop()
+
+
+@pytest.mark.parametrize("chroot", ["/pg", ""])
+def test_below_a_closed_root(work, chroot):
+    """Only an administrator may read the nodes above the one that was made for the members."""
+    s, made = Store(work), []
+    try:
+        s.start()
+        admin = client(s.url)
+        admin.start(30)
+        from kazoo.security import make_digest_acl
+        admin.add_auth("digest", "admin:secret")
+        admin.create(chroot or "/service")
+        admin.set_acls("/", [make_digest_acl("admin", "secret", all=True)])
+        admin.stop()
+        made.append(Tool(work, {"hosts": [s.url + chroot]}, ttl=20000, retry=10000))
+        a = made[0]
+        assert ok(a.op("read"))["leader"] is None
+        ok(a.op("acquire"))
+        ok(a.op("renew"))
+        a.send("watch")
+        a.event(lambda e: e["current"] and e["leader"] == "pg1")
+        assert "not authenticated" not in log_of(a)
     finally:
         for t in made:
             t.close()
