@@ -13,7 +13,8 @@
 #include "common/ext/b64.h"
 #include "common/ext/json.h"
 
-#define DELAY_MS 500 /* Consul does not say how long a key stays refused */
+#define DELAY_MS	  500	/* Consul does not say how long a key stays refused */
+#define LOCK_DELAY_MAX_MS 60000 /* Consul silently cuts a longer lock delay to this */
 
 /* ---- answers ---- */
 
@@ -68,6 +69,14 @@ static void answer(struct consul *c, struct sent *s, const struct dcs_said *said
 
 /* ---- sessions ---- */
 
+/* When a health check ends the session, only the lock delay keeps a Patroni member from taking the
+ * leader key. So the lease must not be longer than that delay can be. */
+static int64_t promise_ms(const struct consul *c, int64_t session_ms)
+{
+	bool checked = json_array_size(c->checks) > 0;
+	return checked && session_ms > LOCK_DELAY_MAX_MS ? LOCK_DELAY_MAX_MS : session_ms;
+}
+
 /* a: of a renewal. Something between us and Consul may lead to several agents. */
 static void note_node(struct consul *c, const struct consul_answer *a)
 {
@@ -82,7 +91,7 @@ static void on_granted(struct consul *c, const struct consul_session *session,
 	struct dcs_said said = said_of(a);
 	if (session != NULL) {
 		said.lease = session->id;
-		said.ttl_ms = session->ttl_ms;
+		said.ttl_ms = promise_ms(c, session->ttl_ms);
 		said.sent_at_ms = session->sent_at_ms;
 		note_node(c, a);
 		consul_service_again(c);
@@ -129,7 +138,7 @@ static void on_kept(struct consul *c, const struct consul_answer *a, void *arg)
 	if (said.reply == DCS_REPLY_OK)
 		note_node(c, a);
 	const char *ttl = json_path_str(json_array_get(a->body, 0), "TTL");
-	said.ttl_ms = ttl != NULL ? consul_duration_ms(ttl) : 0;
+	said.ttl_ms = ttl != NULL ? promise_ms(c, consul_duration_ms(ttl)) : 0;
 	if (a->said->verdict == CONSUL_SAYS_NONE)
 		said.reply = DCS_REPLY_GONE;
 	else if (said.reply == DCS_REPLY_OK && said.ttl_ms <= 0)

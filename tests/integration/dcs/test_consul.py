@@ -139,6 +139,11 @@ def test_checks_and_a_long_lease(consul, tool):
     assert consul.ask("PUT", "/agent/check/register", json.dumps({"Name": "mine", "TTL": "1h", "Status": "passing"}).encode())[0] == 200
     a, b = tool(consul, "pg1", {"checks": ["mine"]}, ttl=130000), tool(consul, "pg2", ttl=130000)
     util.wait_until(lambda: a.op("acquire")["outcome"] == "ok", 10, "the check is known to the servers")
+    assert a.op("renew")["ttl"] == 60000
+    assert a.op("release")["outcome"] == "ok"
+    assert b.op("acquire")["ttl"] == 65000, "without checks the whole session counts"
+    assert b.op("release")["outcome"] == "ok"
+    assert a.op("acquire")["ttl"] == 60000
     assert consul.ask("PUT", "/agent/check/fail/mine")[0] == 200
     util.wait_until(lambda: b.op("read")["leader"] is None, 5, "the session is gone")
     assert "Consul has lost the node of pg1" in b.op("acquire budget=600")["text"]
