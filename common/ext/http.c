@@ -298,6 +298,8 @@ bool http_header(const struct http_reply *r, const char *name, char *out, size_t
 				v++;
 				left--;
 			}
+			while (left > 0 && (v[left - 1] == ' ' || v[left - 1] == '\t'))
+				left--;
 			return str_copy_n(out, len, v, left);
 		}
 		p += line;

@@ -389,6 +389,8 @@ static void set_options(struct http_call *c, const struct http_request *req)
 		/* libcurl would sign it although it is not sent. */
 		if (req->aws_sigv4 == NULL)
 			add_header(c, "Expect:");
+	} else if (plain_expects_body(req->method)) {
+		add_header(c, "Content-Length: 0");
 	}
 	for (unsigned i = 0; i < ARRAY_LEN(req->headers) && req->headers[i] != NULL; i++)
 		add_header(c, req->headers[i]);

@@ -1,6 +1,4 @@
-/* Plain HTTP. See http_plain.h. Asked once, the request is one of HTTP/1.0: the answer ends with
- * its length or with the connection and never comes in pieces. Over a connection that is kept it is
- * one of HTTP/1.1. */
+/* Plain HTTP/1.1 (RFC 9110, 9112). See http_plain.h. */
 #include "common/ext/http_plain.h"
 
 #include <arpa/inet.h>
@@ -10,7 +8,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -18,9 +15,11 @@
 #include "common/core/clock.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
+#include "common/ext/http_head.h"
 
 #define CONNECT_MS  5000
 #define HEADERS_MAX 16384
+#define INTERIM_MAX 16
 
 static const char not_http[] = "the answer is not one of HTTP/1";
 static const char cut_off[] = "the connection ended in the middle of the answer";
@@ -33,7 +32,7 @@ struct plain {
 	char host[256], port[8];
 	struct sockaddr_un path; /* sun_path empty: TCP */
 	int fd;			 /* -1 = none */
-	struct http_idle *idle;	 /* NULL: HTTP/1.0 */
+	struct http_idle *idle;	 /* NULL: no connection is kept */
 	char place[300];	 /* the key of its connection there */
 	int64_t idle_since_ms;	 /* one from before that is not used */
 	bool connected;
@@ -44,6 +43,8 @@ struct plain {
 	int64_t keepalive_ttl_ms, keepalive_idle_ms;
 	struct buf out, in;
 	size_t sent, body_at; /* 0 = the headers still come */
+	struct http_head head;
+	unsigned interim; /* 1xx responses so far */
 	http_done_fn done;
 	void *arg;
 };
@@ -127,18 +128,28 @@ static void fail_too_large(struct plain *p)
 	finish(p, &(struct http_reply){ .text = "the answer is too large", .too_large = true });
 }
 
-/* The headers have come: they become a text of their own. */
-static bool read_head(struct plain *p)
-{
-	char *end = p->in.len > 0 ? strstr(p->in.data, "\r\n\r\n") : NULL;
-	if (end == NULL)
-		return false;
-	end[2] = '\0';
-	p->body_at = (size_t)(end + 4 - p->in.data);
-	return true;
-}
-
 enum answer { ANSWER_MORE, ANSWER_WHOLE, ANSWER_BAD, ANSWER_TOO_LARGE };
+
+/* The headers of the final response become a string of their own; 1xx responses are skipped. */
+static enum answer read_head(struct plain *p)
+{
+	while (p->body_at == 0) {
+		char *end = p->in.len > 0 ? strstr(p->in.data, "\r\n\r\n") : NULL;
+		if (end == NULL)
+			return ANSWER_MORE;
+		end[2] = '\0';
+		size_t len = (size_t)(end + 4 - p->in.data);
+		if (!http_head_read(p->in.data, &p->head))
+			return ANSWER_BAD;
+		if (p->head.status >= 200)
+			p->body_at = len;
+		else if (p->head.status == 101 || ++p->interim > INTERIM_MAX)
+			return ANSWER_BAD;
+		else
+			buf_consume(&p->in, len);
+	}
+	return ANSWER_WHOLE;
+}
 
 /* Behind the last piece: more headers, as etcd's gateway has them with a refusal, and an empty
  * line. Nobody asks for them. */
@@ -165,7 +176,10 @@ static enum answer join_pieces(struct plain *p, size_t *out_len)
 			if (line == NULL)
 				return ANSWER_MORE;
 			size_t size = strtoul(data + at, &end, 16);
-			if (end == data + at || (*end != '\r' && *end != ';' && *end != ' '))
+			size_t digits = strspn(data + at, "0123456789abcdefABCDEF");
+			const char *rest = end + strspn(end, " \t");
+			if (digits == 0 || end != data + at + digits ||
+				(rest != line && *rest != ';'))
 				return ANSWER_BAD;
 			if (size > p->in.max)
 				return ANSWER_TOO_LARGE;
@@ -174,6 +188,8 @@ static enum answer join_pieces(struct plain *p, size_t *out_len)
 				break;
 			if (p->in.len - at < size + 2)
 				return ANSWER_MORE;
+			if (memcmp(data + at + size, "\r\n", 2) != 0)
+				return ANSWER_BAD;
 			if (joining)
 				memmove(data + to, data + at, size);
 			to += size;
@@ -191,17 +207,12 @@ static enum answer join_pieces(struct plain *p, size_t *out_len)
 /* What the headers say of the body. out_clean: nothing but it has come, and its end is known. */
 static enum answer take_body(struct plain *p, struct http_reply *r, bool ended, bool *out_clean)
 {
-	char value[24];
-	uint64_t announced = 0;
-	bool bodiless = p->idle != NULL && (p->headless || r->status == 204 || r->status == 304);
-	bool pieces = !bodiless && http_header(r, "Transfer-Encoding", value, sizeof(value));
+	bool bodiless = p->headless || r->status == 204 || r->status == 304;
 	*out_clean = true;
-	if (pieces)
-		return p->idle != NULL && strcasecmp(value, "chunked") == 0
-			       ? join_pieces(p, &r->len)
-			       : ANSWER_BAD;
-	bool sized = bodiless || (http_header(r, "Content-Length", value, sizeof(value)) &&
-					 str_to_u64(value, &announced));
+	if (!bodiless && p->head.chunked)
+		return join_pieces(p, &r->len);
+	bool sized = bodiless || p->head.sized;
+	uint64_t announced = bodiless ? 0 : p->head.length;
 	*out_clean = sized && r->len == announced;
 	if (sized ? r->len < announced : !ended)
 		return ANSWER_MORE;
@@ -210,12 +221,9 @@ static enum answer take_body(struct plain *p, struct http_reply *r, bool ended, 
 }
 
 /* Nothing of this exchange is left on the connection, and the server does not end it. */
-static void keep_connection(struct plain *p, const struct http_reply *r)
+static void keep_connection(struct plain *p)
 {
-	char value[24];
-	if (p->fresh || !str_starts(r->headers, "HTTP/1.1") ||
-		(http_header(r, "Connection", value, sizeof(value)) &&
-			strcasecmp(value, "close") == 0))
+	if (p->fresh || p->head.closes)
 		return;
 	loop_fd_remove(p->loop, p->fd);
 	http_idle_keep(p->idle, p->place, p->fd, clock_boot_ms());
@@ -225,27 +233,27 @@ static void keep_connection(struct plain *p, const struct http_reply *r)
 /* ended: nothing more comes. */
 static void read_answer(struct plain *p, bool ended)
 {
-	if (p->body_at == 0 && !read_head(p)) {
+	enum answer head = read_head(p);
+	if (head == ANSWER_BAD) {
+		fail(p, not_http);
+		return;
+	}
+	if (head == ANSWER_MORE) {
 		if (p->in.len > HEADERS_MAX)
 			fail(p, "the headers of the answer are too large");
-		else if (ended && p->in.len > 0)
+		else if (ended && (p->in.len > 0 || p->interim > 0))
 			fail(p, cut_off);
 		else if (ended)
 			finish(p, &(struct http_reply){
 					  .text = "Empty reply from server", .got_nothing = true });
 		return;
 	}
-	struct http_reply r = { .text = "",
+	struct http_reply r = { .status = p->head.status,
+		.text = "",
 		.headers = p->in.data,
 		.body = p->in.data + p->body_at,
 		.len = p->in.len - p->body_at };
 	bool clean;
-	if (str_starts(r.headers, "HTTP/1.1 ") || str_starts(r.headers, "HTTP/1.0 "))
-		r.status = strtol(r.headers + strlen("HTTP/1.1 "), NULL, 10);
-	if (r.status < 200 || r.status > 999) {
-		fail(p, not_http);
-		return;
-	}
 	switch (take_body(p, &r, ended, &clean)) {
 	case ANSWER_BAD: fail(p, not_http); return;
 	case ANSWER_TOO_LARGE: fail_too_large(p); return;
@@ -256,7 +264,7 @@ static void read_answer(struct plain *p, bool ended)
 	case ANSWER_WHOLE: break;
 	}
 	if (p->idle != NULL && !ended && clean)
-		keep_connection(p, &r);
+		keep_connection(p);
 	finish(p, &r);
 }
 
@@ -309,7 +317,7 @@ static void watch(struct plain *p, short events)
  * not sent again after that: nobody knows whether it was carried out. */
 static bool goes_on_anew(struct plain *p)
 {
-	if (!p->reused || p->in.len > 0 || (p->once && p->sent > 0))
+	if (!p->reused || p->in.len > 0 || p->interim > 0 || (p->once && p->sent > 0))
 		return false;
 	p->left = p->left || p->sent > 0;
 	p->sent = 0;
@@ -458,17 +466,26 @@ void plain_start(struct plain *p, const struct dns_answer *addrs)
 	send_request(p);
 }
 
+bool plain_expects_body(const char *method)
+{
+	return str_eq(method, "PUT") || str_eq(method, "POST") || str_eq(method, "PATCH");
+}
+
 static void write_request(struct plain *p, const struct http_request *req)
 {
 	const char *target = req->url + strlen("http://");
 	size_t place = strcspn(target, "/?");
-	buf_addf(&p->out, "%s %s%s HTTP/1.%c\r\nHost: %.*s\r\n%s", req->method,
-		target[place] == '/' ? "" : "/", target + place, p->idle != NULL ? '1' : '0',
-		(int)place, target, "User-Agent: " HTTP_USER_AGENT "\r\nAccept: */*\r\n");
+	buf_addf(&p->out, "%s %s%s HTTP/1.1\r\nHost: %.*s\r\n%s", req->method,
+		target[place] == '/' ? "" : "/", target + place, (int)place, target,
+		"User-Agent: " HTTP_USER_AGENT "\r\nAccept: */*\r\n");
 	if (req->body != NULL)
 		buf_addf(&p->out, "Content-Type: %s\r\nContent-Length: %zu\r\n",
 			req->content_type != NULL ? req->content_type : "application/json",
 			req->body_len);
+	else if (plain_expects_body(req->method))
+		buf_adds(&p->out, "Content-Length: 0\r\n");
+	if (p->idle == NULL || p->fresh)
+		buf_adds(&p->out, "Connection: close\r\n");
 	for (unsigned i = 0; i < ARRAY_LEN(req->headers) && req->headers[i] != NULL; i++)
 		buf_addf(&p->out, "%s\r\n", req->headers[i]);
 	buf_adds(&p->out, "\r\n");

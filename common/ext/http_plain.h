@@ -18,6 +18,8 @@ struct plain *plain_new(struct loop *loop, const struct http_request *req, struc
 /* addrs are tried in turn; not used with a Unix socket. May be repeated while it is unsent. */
 void plain_start(struct plain *p, const struct dns_answer *addrs);
 bool plain_unsent(const struct plain *p); /* not a byte of the request has left */
+/* A request with this method has a Content-Length even without a body (RFC 9110, 8.6). */
+bool plain_expects_body(const char *method);
 /* Who is silent for ttl_ms is gone; the first question after idle_ms. ttl_ms 0: nothing is set. */
 void plain_keepalive(int fd, int64_t ttl_ms, int64_t idle_ms);
 void plain_cancel(struct plain *p); /* frees it; done is not called any more */

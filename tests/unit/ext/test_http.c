@@ -309,6 +309,8 @@ static void what_ends_an_answer(void **state)
 			200, "abc", 1 },
 		{ "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 1\r\n\r\nx", 200, "x",
 			2 },
+		{ "HTTP/1.1 200 OK\r\nConnection: a, Close\r\nContent-Length: 1\r\n\r\nx", 200, "x",
+			2 },
 		{ "HTTP/1.0 200 OK\r\nContent-Length: 1\r\n\r\nx", 200, "x", 2 },
 		/* More than was announced: of whom would the rest be? */
 		{ "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\nxy", 200, "x", 2 },

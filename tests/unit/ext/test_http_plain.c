@@ -92,6 +92,9 @@ static void end(void)
 	loop_done(&t.loop);
 }
 
+#define CHUNKED "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
+#define SIZED	"HTTP/1.1 200 OK\r\nContent-Length: "
+
 static void test_answers(void **state)
 {
 	(void)state;
@@ -108,8 +111,26 @@ static void test_answers(void **state)
 		{ "", 0, "", "Empty reply" },
 		{ "HTTP/1.0 200 OK\r\nContent-", 0, "", "middle" },
 		{ "SSH-2.0-OpenSSH\r\n\r\n", 0, "", "not one of HTTP" },
-		{ "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n", 0,
-			"", "not one of HTTP" },
+		{ CHUNKED "2\r\nok\r\n0\r\n\r\n", 200, "ok", "" },
+		{ CHUNKED "2\r\nokXX0\r\n\r\n", 0, "", "not one of HTTP" },
+		{ CHUNKED "0x2\r\nok\r\n0\r\n\r\n", 0, "", "not one of HTTP" },
+		{ CHUNKED "2 x\r\nok\r\n0\r\n\r\n", 0, "", "not one of HTTP" },
+		{ "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked \r\n\r\n2\r\nok\r\n0\r\n\r\n", 200,
+			"ok", "" },
+		{ "HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", 0, "",
+			"not one of HTTP" },
+		{ "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Early Hints\r\nLink: x\r\n\r\n"
+		  "HTTP/1.1 200 OK\r\n\r\nok",
+			200, "ok", "" },
+		{ "HTTP/1.1 100 Continue\r\n\r\n", 0, "", "middle" },
+		{ "HTTP/1.1 101 Switching Protocols\r\n\r\n", 0, "", "not one of HTTP" },
+		{ "HTTP/1.1 200x\r\n\r\n", 0, "", "not one of HTTP" },
+		{ SIZED "2 \t\r\n\r\nok and more", 200, "ok", "" },
+		{ SIZED "\r\n 2\r\n\r\nok and more", 200, "ok", "" },
+		{ SIZED "2, 2\r\n\r\nok and more", 200, "ok", "" },
+		{ SIZED "2\r\nContent-Length: 3\r\n\r\nok!", 0, "", "not one of HTTP" },
+		{ SIZED "two\r\n\r\nok", 0, "", "not one of HTTP" },
+		{ SIZED "-2\r\n\r\nok", 0, "", "not one of HTTP" },
 	};
 	begin();
 	for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
@@ -147,12 +168,24 @@ static void test_request(void **state)
 		.body_len = 2,
 		.headers = { "authorization: x" } });
 	snprintf(want, sizeof(want),
-		"POST /v3/kv?a=b HTTP/1.0\r\nHost: 127.0.0.1:%u\r\nUser-Agent: %s\r\n"
+		"POST /v3/kv?a=b HTTP/1.1\r\nHost: 127.0.0.1:%u\r\nUser-Agent: %s\r\n"
 		"Accept: */*\r\nContent-Type: application/json\r\nContent-Length: 2\r\n"
-		"authorization: x\r\n\r\n{}",
+		"Connection: close\r\nauthorization: x\r\n\r\n{}",
 		port, HTTP_USER_AGENT);
 	assert_string_equal(t.body, want);
 	assert_int_equal(waitpid(pid, NULL, 0), pid);
+	/* A PUT without a body has a length, by libcurl too. */
+	for (unsigned libcurl = 0; libcurl < 2; libcurl++) {
+		pid = serve(lfd, NULL, false);
+		ask(&(struct http_request){
+			.method = "PUT", .url = url, .redirects_max = libcurl });
+		assert_non_null(strstr(t.body, "\r\nContent-Length: 0\r\n"));
+		assert_int_equal(waitpid(pid, NULL, 0), pid);
+	}
+	char value[8];
+	assert_true(http_header(
+		&(struct http_reply){ .headers = "A:  b \t\r\n" }, "a", value, sizeof(value)));
+	assert_string_equal(value, "b");
 	/* An answer that never comes, and one that is larger than it may be. */
 	pid = serve(lfd, NULL, true);
 	ask(&(struct http_request){
