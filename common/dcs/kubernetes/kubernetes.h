@@ -46,6 +46,7 @@ struct kube_stream {
 	bool listing, ready, failed, refused;
 	char version[KUBE_VERSION]; /* from where the watch goes on */
 	int64_t began_ms, heard_ms;
+	int64_t backoff_ms, not_before_ms; /* while the server is overloaded; 0 = it is not */
 };
 
 struct kube_settings {
@@ -107,11 +108,12 @@ struct kube {
 /* ---- request.c: one request, with its budget ---- */
 
 struct kube_said {
-	long status;	    /* 0: nobody knows */
-	const json_t *body; /* an object, also of type Status; NULL = none */
-	const char *text;   /* of an error */
-	bool before;	    /* an attempt without a clear answer may have been carried out */
-	int64_t sent_at_ms; /* the attempt that was answered */
+	long status;		/* 0: nobody knows */
+	const json_t *body;	/* an object, also of type Status; NULL = none */
+	const char *text;	/* of an error */
+	bool before;		/* an attempt without a clear answer may have been carried out */
+	int64_t sent_at_ms;	/* the attempt that was answered */
+	int64_t retry_after_ms; /* see kube_retry_after_ms, of the last attempt */
 };
 typedef void (*kube_said_fn)(struct kube *k, const struct kube_said *said, void *arg);
 struct kube_request {
@@ -174,6 +176,8 @@ json_t *kube_labels(const struct kube *k, const char *member, bool leads);
 /* NULL: they are right, or cannot be told. */
 json_t *kube_subsets(struct kube *k, const json_t *leader_doc);
 void kube_pod_check(struct kube *k); /* do my labels say who leads? */
+/* The pause that the server asks for by Retry-After; 0 = none. */
+int64_t kube_retry_after_ms(const struct http_reply *r);
 void kube_service(struct kube *k, enum kube_slot slot);
 
 /* ---- write.c, kube_read.c, watch.c ---- */

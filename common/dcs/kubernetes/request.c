@@ -162,6 +162,7 @@ static void retry(struct kube_call *c, const char *why, int64_t pause_ms)
 	int64_t now_ms = clock_boot_ms();
 	if (!str_copy_n(c->last_error, sizeof(c->last_error), why, sizeof(c->last_error) - 1))
 		c->last_error[0] = '\0';
+	int64_t asked_ms = pause_ms;
 	c->server++;
 	c->tried++;
 	if (pause_ms == 0 && c->tried >= k->server_count) {
@@ -171,7 +172,7 @@ static void retry(struct kube_call *c, const char *why, int64_t pause_ms)
 	}
 	if (now_ms + pause_ms + ATTEMPT_LEAST_MS >= c->deadline_ms) {
 		k->servers_ms = 0;
-		finish(c, &(struct kube_said){ .text = c->last_error });
+		finish(c, &(struct kube_said){ .text = c->last_error, .retry_after_ms = asked_ms });
 		return;
 	}
 	loop_timer_set(k->l.loop, &c->timer, now_ms + pause_ms, on_timer, c);
@@ -189,7 +190,7 @@ static bool asks_again(const struct kube *k, long status)
 	return false;
 }
 
-static int64_t retry_after_ms(const struct http_reply *r)
+int64_t kube_retry_after_ms(const struct http_reply *r)
 {
 	char text[16];
 	int64_t s;
@@ -255,11 +256,11 @@ static void on_reply(const struct http_reply *r, void *arg)
 		(void)snprintf(text, sizeof(text), "HTTP %ld is no response of the Kubernetes API",
 			r->status);
 		c->before = true;
-		retry(c, text, retry_after_ms(r));
+		retry(c, text, kube_retry_after_ms(r));
 		return;
 	}
 	tell(c, r->status, text);
-	int64_t pause_ms = retry_after_ms(r);
+	int64_t pause_ms = kube_retry_after_ms(r);
 	if (r->status >= 300 && (asks_again(k, r->status) || pause_ms != 0)) {
 		c->before |= r->status != 429;
 		retry(c, text, pause_ms);

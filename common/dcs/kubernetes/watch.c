@@ -28,8 +28,23 @@ static void on_retry(struct loop *l, void *arg)
 
 static void again_in(struct kube_stream *s, int64_t pause_ms)
 {
+	int64_t at_ms = clock_boot_ms() + pause_ms;
 	if (!s->k->l.closing && s->k->l.view.fn != NULL)
-		loop_timer_set(s->k->l.loop, &s->timer, clock_boot_ms() + pause_ms, on_retry, s);
+		loop_timer_set(s->k->l.loop, &s->timer,
+			at_ms > s->not_before_ms ? at_ms : s->not_before_ms, on_retry, s);
+}
+
+/* The server is overloaded, so the pause doubles, up to the interval at which a watch is checked.
+ * asked_ms: its Retry-After, which counts up to one ttl. True: the pause is longer than that
+ * interval. */
+static bool back_off(struct kube_stream *s, int64_t asked_ms)
+{
+	int64_t ttl_ms = s->k->l.ttl_ms, max_ms = ttl_ms / 6 > RETRY_MS ? ttl_ms / 6 : RETRY_MS;
+	s->backoff_ms = s->backoff_ms == 0 ? RETRY_MS : s->backoff_ms * 2;
+	s->backoff_ms = s->backoff_ms < max_ms ? s->backoff_ms : max_ms;
+	asked_ms = asked_ms < ttl_ms ? asked_ms : ttl_ms;
+	s->not_before_ms = clock_boot_ms() + (asked_ms > s->backoff_ms ? asked_ms : s->backoff_ms);
+	return asked_ms > max_ms;
 }
 
 /* The view stays current while a list is read anew: it is no older than it was. */
@@ -109,6 +124,7 @@ static bool on_chunk(const char *bytes, size_t len, void *arg)
 	struct kube_stream *s = arg;
 	size_t seen = s->buf.len; /* without an end of line */
 	s->heard_ms = clock_boot_ms();
+	s->backoff_ms = 0;
 	tell_refusal(s, 200);
 	buf_add(&s->buf, bytes, len);
 	if (s->buf.failed) {
@@ -135,6 +151,14 @@ static void on_end(const struct http_reply *r, void *arg)
 	s->http = NULL;
 	if (r->status != 0)
 		tell_refusal(s, r->status);
+	int64_t asked_ms = r->status >= 300 ? kube_retry_after_ms(r) : 0;
+	if (asked_ms == 0 && r->status != 429 && r->status < 500) {
+		s->backoff_ms = 0;
+	} else if (back_off(s, asked_ms)) {
+		lost(s, "the API server refused the watch; waiting for its Retry-After",
+			s->began_ms);
+		return;
+	}
 	renew(s, r->status == 0 ? r->text : r->status >= 300 ? "refused" : "end of stream");
 }
 
@@ -179,6 +203,8 @@ static void on_list(struct kube *k, const struct kube_said *said, void *arg)
 	const char *version = json_path_str(said->body, "metadata.resourceVersion");
 	if (said->status != 200 || version == NULL ||
 		!str_copy(s->version, sizeof(s->version), version)) {
+		if (said->retry_after_ms != 0)
+			(void)back_off(s, said->retry_after_ms);
 		lost(s, said->text, a.at_ms);
 		return;
 	}

@@ -211,6 +211,25 @@ def test_retriable_http_codes(scope, codes, repeated):
     assert refused and got["outcome"] == ("ok" if repeated else "denied"), got
 
 
+@pytest.mark.parametrize("what, headers, pauses", [("watch", {}, [1, 2]), ("watch", {"Retry-After": "3"}, [3]), ("list", {"Retry-After": "4"}, [4])])
+def test_pause_after_too_many_requests(scope, what, headers, pauses):
+    asked = []
+
+    def say(path, body):
+        if "/endpoints?" not in path or ("watch=true" in path) != (what == "watch"):
+            return None
+        asked.append(time.monotonic())
+        return (429, "{}", headers) if len(asked) <= len(pauses) else None
+    gate = Gate(scope.store, say)
+    scope.world(gate)
+    a, b = scope.tool("a"), scope.tool("b", section=scope.section(gate.port, "http"), ttl=30000)
+    b.send("watch")
+    wait_until(lambda: len(asked) > len(pauses), 30, "it is asked for again")
+    assert all(later - earlier > pause - 0.01 for earlier, later, pause in zip(asked, asked[1:], pauses)), asked
+    assert a.op("acquire")["outcome"] == "ok"
+    b.event(lambda d: d.get("leader") == scope.pod("a"))
+
+
 def test_history_that_the_server_has_dropped(scope):
     """410 Gone, in the stream: what is missed is read anew."""
     gone = []

@@ -6,7 +6,7 @@ import time
 
 
 class Gate:
-    """`say(path, body)` gives None (etcd answers itself), or (status, text) in place of etcd's answer; it may take its time. With `after`,
+    """`say(path, body)` gives None (etcd answers itself), or (status, text[, headers]) in its place; it may take its time. With `after`,
     etcd has carried the request out before. `ahead`: seconds by which its clock seems to be ahead. Another store is one with a method
     connect(), which gives an http.client connection."""
 
@@ -32,6 +32,8 @@ class Gate:
                         return
                     r.read()
                 self.send_response(said[0])
+                for name, value in dict(*said[2:]).items():
+                    self.send_header(name, value)
                 self.send_header("content-length", str(len(said[1])))
                 self.end_headers()
                 self.wfile.write(said[1].encode())
