@@ -191,8 +191,8 @@ def test_space_is_used_up(votes):
         return all(put(v, "eA==") for v in three) and not three[0].files.ask("/v3/maintenance/alarm", {"action": "GET"}).get("alarms")
     wait_until(all_write, 60, "all write again", every=0.2)
     # One after the other, or there would be no majority meanwhile: the node whose etcd leads does it for all.
-    given = [dict(re.findall(r"(127[.0-9]+:\d+): (\d+) MiB of the disk given back", v.proc.text())) for v in three]
-    assert max(len(places) for places in given) > 1 and max(int(x) for places in given for x in places.values()) > 10, given
+    given = [re.findall(r"(127[.0-9]+:\d+): (\d+) MiB of the disk given back", v.proc.text()) for v in three]
+    assert max(len(dict(lines)) for lines in given) > 1 and max(int(mib) for lines in given for _, mib in lines) > 10, given
 
 
 @pytest.mark.root
