@@ -188,6 +188,27 @@ static int finish(struct run *r, double began)
 	return failed;
 }
 
+static bool profile_named(const char *option)
+{
+	for (int i = PROFILE_PLAIN + 1; i < PROFILE_COUNT; i++)
+		if (strcmp(profiles[i].option, option) == 0) {
+			chosen_profile = (enum profile)i;
+			return true;
+		}
+	return false;
+}
+
+/* A seed of the corpus is run in the profile that its line names. */
+static bool corpus_history(struct run *r, uint64_t seed, const char *option)
+{
+	enum profile before = chosen_profile;
+	bool known = option[0] == '\0' || profile_named(option);
+	INVARIANT(known);
+	bool good = history(r, seed, NULL);
+	chosen_profile = before;
+	return good;
+}
+
 /* Every scenario, the corpus, then a number of seeds. The first seed is printed: --from repeats the
  * run. */
 static int run_short(struct run *r, uint64_t seeds, uint64_t from)
@@ -197,7 +218,7 @@ static int run_short(struct run *r, uint64_t seeds, uint64_t from)
 	printf("base seed %llu\n", (unsigned long long)seed); /* known, whatever happens below */
 	fflush(stdout);
 	scenario_each(r->sim, SCENARIO_DIR, (scenario_fn)history, r);
-	corpus_each(CORPUS_FILE, (corpus_fn)history, r);
+	corpus_each(CORPUS_FILE, corpus_history, r);
 	uint64_t fixed = r->passed + r->failed;
 	for (uint64_t i = 0; i < seeds && r->failed < 50; i++)
 		history(r, seed + i, NULL);
@@ -229,7 +250,7 @@ static int run_nightly(struct run *r, uint64_t count, uint64_t from)
 	double began = seconds();
 	all_rules = true;
 	scenario_each(r->sim, SCENARIO_DIR, (scenario_fn)history, r);
-	corpus_each(CORPUS_FILE, (corpus_fn)history, r);
+	corpus_each(CORPUS_FILE, corpus_history, r);
 	for (int profile = PROFILE_PLAIN; profile < PROFILE_COUNT && r->failed < 50; profile++) {
 		chosen_profile = (enum profile)profile;
 		for (uint64_t i = 0; i < count / PROFILE_COUNT && r->failed < 50; i++)
@@ -285,7 +306,7 @@ static int until_caught(struct run *r, uint64_t count, uint64_t from)
 {
 	r->quiet = r->stop_at_first = true;
 	bool caught = !scenario_each(r->sim, SCENARIO_DIR, (scenario_fn)history, r);
-	caught = caught || !corpus_each(CORPUS_FILE, (corpus_fn)history, r);
+	caught = caught || !corpus_each(CORPUS_FILE, corpus_history, r);
 	for (int p = PROFILE_PLAIN; p < PROFILE_COUNT && !caught; p++) {
 		chosen_profile = (enum profile)p;
 		for (uint64_t i = from; i < from + count && !caught; i++)
@@ -297,16 +318,6 @@ static int until_caught(struct run *r, uint64_t count, uint64_t from)
 	else
 		printf("SURVIVED %llu histories\n", (unsigned long long)r->passed);
 	return caught ? 0 : 1;
-}
-
-static bool profile_named(const char *option)
-{
-	for (int i = PROFILE_PLAIN + 1; i < PROFILE_COUNT; i++)
-		if (strcmp(profiles[i].option, option) == 0) {
-			chosen_profile = (enum profile)i;
-			return true;
-		}
-	return false;
 }
 
 int main(int argc, char **argv)

@@ -332,8 +332,11 @@ bool corpus_each(const char *path, corpus_fn fn, struct run *r)
 	while (in && fgets(text, sizeof(text), in)) {
 		char *end = NULL;
 		uint64_t seed = strtoull(text, &end, 10);
-		if (end != text)
-			good &= fn(r, seed, NULL);
+		if (end == text)
+			continue;
+		char *rest = NULL;
+		const char *option = strtok_r(end, " \n", &rest);
+		good &= fn(r, seed, option && strncmp(option, "--", 2) == 0 ? option : "");
 	}
 	if (in)
 		fclose(in);

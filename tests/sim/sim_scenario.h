@@ -54,7 +54,7 @@ struct sim_scenario {
 
 struct run;
 typedef bool (*scenario_fn)(struct run *r, uint64_t seed, const struct sim_scenario *scenario);
-typedef bool (*corpus_fn)(struct run *r, uint64_t seed, const struct sim_scenario *none);
+typedef bool (*corpus_fn)(struct run *r, uint64_t seed, const char *profile_option);
 
 /* False, with a line on stderr that names the file, the line and what is wrong. */
 bool scenario_read(const char *path, struct sim_scenario *out);

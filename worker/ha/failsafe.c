@@ -384,6 +384,8 @@ bool failsafe_inherit_sent(
 
 static bool primary_cut_off(struct step *s)
 {
+	if (s->standby)
+		return standby_demote_cut_off(s);
 	sync_keep_strict(s);
 	if (s->v->lock == LOCK_HELD && lease_allows(s)) {
 		/* Only reads fail; the key is proven ours, and that is what counts. */
@@ -450,7 +452,7 @@ bool rule_store_failing(struct step *s)
 
 bool stage_failsafe(struct step *s)
 {
-	if (!store_fails(s) || !s->primary || s->paused || s->v->task == TASK_DEMOTE)
+	if (!store_fails(s) || !s->primary || s->paused || s->standby || s->v->task == TASK_DEMOTE)
 		return cycle_run(s);
 	/* A round that its deadline ended has been accepted by nobody, whatever came until then. */
 	if (s->r->outcome == HA_OUT_OK && s->r->failsafe_ok)

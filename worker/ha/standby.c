@@ -20,3 +20,13 @@ bool standby_demote(struct step *s, const char *reason)
 		failover_names(s, a);
 	return plan_done(s, RULE_F4, "%s", reason);
 }
+
+/* Neither a lease nor failsafe mode lets a primary write beside the remote primary (S16). The
+ * leader key cannot be released now, so it expires (F4). */
+bool standby_demote_cut_off(struct step *s)
+{
+	s->m->failsafe.again_ms = 0;
+	s->m->failsafe.active_until_ms = 0;
+	plan_demote(s, DEMOTE_OFFLINE);
+	return plan_done(s, RULE_F4, "cannot be a real primary in a standby cluster");
+}

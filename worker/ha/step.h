@@ -256,7 +256,8 @@ bool pause_follow(struct step *s, bool have_target, bool *out_decided);
 
 /* standby.c */
 bool standby_demote(struct step *s, const char *reason);
-bool standby_target(const struct step *s); /* the remote member is the one to follow */
+bool standby_demote_cut_off(struct step *s); /* the same while the DCS is unreachable */
+bool standby_target(const struct step *s);   /* the remote member is the one to follow */
 
 /* request_rules.c: N, O, shutdown */
 bool rule_shutdown(struct step *s);
