@@ -133,10 +133,24 @@ static bool rewound_in_vain(struct step *s)
 	return true;
 }
 
+/* The standby leader may have been rewound to a lower timeline ID, or within its timeline. Neither
+ * a history file nor a new upstream reports that to a replica, which only stops streaming (F5). */
+static bool left_behind(const struct step *s)
+{
+	const struct member *leader = cluster_leader_peek(s->c);
+	enum ha_rewind_state state = s->m->rewind.state;
+	if (!s->standby || s->has_lock || s->paused || s->set->tags.nostream || leader == NULL ||
+		!s->v->sql->valid || s->v->sql->receiver_streaming)
+		return false;
+	return str_eq(leader->replication_state, "streaming") && state != REWIND_CHECK &&
+	       state != REWIND_NEED && state != REWIND_FAILED &&
+	       s->v->now_ms - s->m->rewind.checked_ms >= s->set->ttl_ms;
+}
+
 /* F5 to F11. */
 static bool follow_as_standby(struct step *s, enum follow_why why, const char *target)
 {
-	if (remote_moved_on(s))
+	if (remote_moved_on(s) || left_behind(s))
 		rewind_trigger(s); /* F5 */
 	if (not_compared(s) || rewound_in_vain(s))
 		rewind_trigger(s);
