@@ -30,6 +30,7 @@ bool leader_after_handover(struct step *s)
 	checkpoint_step(s);
 	if (s->standby) {
 		history_of_remote(s);
+		standby_drop_sync(s);
 		return follow(s, FOLLOW_STANDBY_LEADER);
 	}
 	return act_primary(s, ACT_HAD_LOCK);

@@ -30,3 +30,19 @@ bool standby_demote_cut_off(struct step *s)
 	plan_demote(s, DEMOTE_OFFLINE);
 	return plan_done(s, RULE_F4, "cannot be a real primary in a standby cluster");
 }
+
+/* /sync names the members that had every commit of this cluster's last primary. Once WAL comes from
+ * the remote primary it is wrong, and after a promotion of the cluster it would keep the members
+ * with the most WAL out of the leader race (X93). */
+void standby_drop_sync(struct step *s)
+{
+	const struct ha_view *v = s->v;
+	if (s->c->sync_leader[0] == '\0' || v->lock != LOCK_HELD || !v->sql->valid ||
+		!v->follow_known || !str_eq(v->following, HA_TARGET_REMOTE))
+		return;
+	bool archive_only = s->set->standby_host[0] == '\0';
+	if (!v->sql->receiver_streaming && !archive_only)
+		return;
+	plan_add(s, HA_DELETE_SYNC)->cas.version = s->c->sync_version;
+	plan_note(s, HA_LOG_INFO, "deleting /sync: this is a standby cluster now rule=X93");
+}
