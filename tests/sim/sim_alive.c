@@ -47,12 +47,21 @@ static bool reference_waits(const struct sim *s)
 	return false;
 }
 
+/* The members that could lead have lost their data, and the others are tagged nofailover (S13). */
+static bool only_nofailover_left(const struct sim *s)
+{
+	for (unsigned i = 0; i < s->cfg.member_count; i++)
+		if (!s->nodes[i].pg.dir_empty && !s->nodes[i].tags.nofailover)
+			return false;
+	return true;
+}
+
 /* A failover by hand (no votes were asked for) to one that was lost before it was promoted, and
  * those who could outvote it are not in its map (D9): whoever ordered that has to say what is to be
  * lost. So has whoever promotes a cluster none of whose members can be opened. */
 static bool left_to_the_operator(const struct sim *s)
 {
-	if (reference_waits(s))
+	if (reference_waits(s) || only_nofailover_left(s))
 		return true;
 	return s->checks.won_by_hand >= 0 && settings_sync_mode(sim_config_now(s)) == SYNC_QUORUM &&
 	       voters_out_of_the_map(s);
