@@ -115,6 +115,7 @@ void boot_empty(struct sim *s);
 void boot_profile(struct sim *s, uint64_t seed);
 void boot_wipe(struct sim *s, int node);
 void boot_whole(struct sim *s, int node); /* a directory that was a cluster before */
+void boot_upgrade(struct sim *s);
 void boot_task(struct sim *s, int node);
 void boot_fault(struct sim *s, const struct sim_fault *f, bool begin);
 void boot_heal(struct sim *s);

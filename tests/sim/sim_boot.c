@@ -80,6 +80,26 @@ void boot_whole(struct sim *s, int node)
 	p->control = PG_DB_SHUTDOWNED;
 }
 
+/* A major upgrade of a stopped cluster: pg_upgrade on the last primary, empty directories on the
+ * other members, and /initialize is deleted. */
+void boot_upgrade(struct sim *s)
+{
+	int node = s->branches[s->branch_count - 1].node;
+	INVARIANT(node >= 0);
+	struct sim_pg *p = &s->nodes[node].pg;
+	uint64_t lsn = (p->lsn | 0xffffff) + 1 + 0x28;
+	for (unsigned i = 0; i < s->cfg.member_count; i++) {
+		INVARIANT(s->nodes[i].pg.phase == PGP_NONE);
+		boot_wipe(s, (int)i);
+		s->nodes[i].pg.heard_tli = 0;
+	}
+	for (unsigned i = 0; i < s->branch_count; i++)
+		s->branches[i].acked_lsn = s->branches[i].acked_sync_lsn = 0;
+	boot_whole(s, node);
+	p->lsn = p->replay_lsn = p->checkpoint_lsn = lsn;
+	dcs_clear_init(s);
+}
+
 /* As the real one: PostgreSQL runs as a primary only under the lease. */
 static void take_key(struct sim *s, int node)
 {

@@ -277,6 +277,8 @@ void fault_event(struct sim *s, unsigned index, bool begin)
 		s->nodes[f->hit].start_fails = begin;
 	else if (f->kind == FAULT_PG_NO_RELOAD)
 		s->nodes[f->hit].reload_fails = begin;
+	else if (f->kind == FAULT_OP_UPGRADE)
+		boot_upgrade(s);
 	else if (f->kind >= FAULT_PG_STALL)
 		hang_fault(s, f, begin);
 	else if (f->kind >= FAULT_OP_DEMOTE_CLUSTER)

@@ -346,6 +346,7 @@ static bool (*const cycle_rules[])(struct step *) = {
 	rule_store_failing, /* J */
 	rule_foreign_key,   /* X3 */
 	rule_resume,	    /* X40: before A6 says that the cluster is complete */
+	rule_major_upgrade, /* X94: before A6 and A15 write /initialize */
 	rule_keys,	    /* A6, A7 */
 	rule_reinit,	    /* O */
 	rule_task_running,  /* H */
@@ -420,6 +421,7 @@ static bool (*const stage_rules[STAGE_COUNT])(struct step *) = {
 	[STAGE_BOOT_CANCEL] = stage_boot_cancel,
 	[STAGE_BOOT_PUBLISHED] = stage_boot_published,
 	[STAGE_REINIT] = stage_reinit,
+	[STAGE_UPGRADE] = stage_upgrade,
 };
 
 /* The world changed under the stage so much that its answer decides nothing any more: start the

@@ -55,6 +55,7 @@ enum ha_stage {
 	STAGE_BOOT_CANCEL,    /* L1: initialize was removed */
 	STAGE_BOOT_PUBLISHED, /* X45: C was read again */
 	STAGE_REINIT,	      /* O: C was read again */
+	STAGE_UPGRADE,	      /* X94: the leader key was requested */
 	STAGE_COUNT,
 };
 
@@ -142,6 +143,10 @@ void hung_while_stopping(struct step *s);
 void history_step(struct step *s);	  /* G3 */
 void history_of_remote(struct step *s);	  /* X84, of a standby leader */
 bool history_comes_first(struct step *s); /* X84, before a promotion */
+
+/* major_upgrade.c: X94 */
+bool rule_major_upgrade(struct step *s);
+bool stage_upgrade(struct step *s);
 
 /* race.c: C, D */
 bool rule_no_leader(struct step *s);
