@@ -60,6 +60,7 @@ static void view_pg(const struct server *srv, struct ha_view *v)
 	v->checkpoint_running = srv->checkpoint_running;
 	v->checkpoint_done = srv->checkpoint_done;
 	v->callbacks_called = srv->pg.callbacks_called;
+	v->on_stop_called = srv->pg.on_stop_called;
 	v->rewind_check_result = srv->rewind_check_result;
 	v->rewind_twin = srv->rewind_twin;
 	v->rewind_fork = srv->rewind_fork;

@@ -208,7 +208,8 @@ struct ha_postgres_memory {
 	/* The postmaster whose immediate stop was ordered, and when (A12, L1). */
 	uint64_t stop_generation;
 	int64_t stop_ordered_ms;
-	int64_t fencing_ms; /* since when fencing waits for the confirmed exit; 0 = no fencing */
+	enum pg_role ran_as; /* the last role of a running postmaster, for on_stop */
+	int64_t fencing_ms;  /* since when fencing waits for the confirmed exit; 0 = no fencing */
 };
 
 /* Requests to restart, reinitialize or shut down. */

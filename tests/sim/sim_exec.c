@@ -289,7 +289,11 @@ static void postgres_action(struct sim *s, int node, const struct ha_action *a)
 		w->checkpoint_done = true;
 		n->pg.checkpoint_tli = s->branches[n->pg.branch].tli;
 		break;
-	case HA_CALLBACK: w->callbacks_called = true; break;
+	case HA_CALLBACK:
+		w->callbacks_called = true;
+		w->on_stop_called = a->callback.which == CB_ON_STOP;
+		n->on_stop_count += w->on_stop_called;
+		break;
 	case HA_FENCE:
 		worker_to_sup(s, node,
 			(struct sim_message){

@@ -155,6 +155,7 @@ struct sim_worker {
 	enum pg_state state;
 	int64_t state_since_ms;
 	int8_t following;
+	bool on_stop_called;
 	bool follow_known, callbacks_called, checkpoint_done, checkpoint_running;
 	enum ha_rewind_state rewind_result;
 	struct sim_task task;
@@ -203,8 +204,9 @@ struct sim_node {
 	int64_t clock_offset_ms, wall_offset_ms;
 	int clock_ppm;
 	struct tags tags;
-	bool start_fails;  /* a setting that is wrong, a port that is taken */
-	bool reload_fails; /* ... and the server runs since before it was */
+	unsigned on_stop_count; /* calls that a rule made, not a task */
+	bool start_fails;	/* a setting that is wrong, a port that is taken */
+	bool reload_fails;	/* ... and the server runs since before it was */
 	bool pre_promote_fails, replay_stuck, shutdown_done;
 	bool rewind_fails;
 	bool files_slow;  /* nobody can read or write the data directory */

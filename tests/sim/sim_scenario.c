@@ -71,6 +71,8 @@ static bool read_expect(struct sim_scenario *sc, char **rest)
 		sc->leader = value[0];
 	else if (strcmp(what, "follower") == 0 && value && sim_index(value) >= 0)
 		sc->follower = value[0];
+	else if (strcmp(what, "on_stop") == 0 && value && sim_index(value) >= 0)
+		sc->on_stop = value[0];
 	else if (strcmp(what, "promotions") == 0 && value)
 		sc->promotions_max = (int)strtol(value, NULL, 10);
 	else if (strcmp(what, "outage") == 0 && value)
@@ -281,6 +283,8 @@ void scenario_judge(struct sim *s, const struct sim_scenario *sc)
 		violation(s, "EXPECT",
 			"no acknowledged commit for %" PRId64 " ms, at most %" PRId64 " expected",
 			s->checks.longest_outage_ms, sc->outage_max_ms);
+	if (sc->on_stop && s->nodes[sc->on_stop - 'a'].on_stop_count != 1)
+		violation(s, "EXPECT", "on_stop was not called once on %c", sc->on_stop);
 	if (sc->no_hand && s->checks.init_removed)
 		violation(s, "EXPECT", "a failed bootstrap left /initialize behind");
 	unsigned names =

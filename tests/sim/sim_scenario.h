@@ -14,7 +14,7 @@
  *   expect kept (the leader at the end has every acknowledged commit)
  *   expect no_failover | failover | promotions N (at most) | outage S (acknowledged commits) */
 /* Also: priority NODE N (failover_priority), expect leader NODE, expect follower NODE (at
- * the end). */
+ * the end), expect on_stop NODE. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
@@ -47,6 +47,7 @@ struct sim_scenario {
 	int promotions_min, promotions_max; /* -1 = not judged; the first election counts as one */
 	char leader, follower;		    /* leads at the end, does not; 0 = not judged */
 	int64_t outage_max_ms;		    /* 0 = not judged */
+	char on_stop; /* a rule calls on_stop once on this member; 0 = not judged */
 	bool kept;
 	bool no_hand;	     /* nobody had to remove /initialize (V10) */
 	unsigned sync_names; /* synchronous standbys at the end; 0 = not judged */

@@ -83,7 +83,7 @@ static void ask_start(struct sim *s, int node, uint32_t kind)
 			.deadline_ms = node_clock(s, node) + 2000 });
 	n->w.state = PG_STATE_STARTING;
 	n->w.state_since_ms = node_clock(s, node);
-	n->w.checkpoint_done = false;
+	n->w.checkpoint_done = n->w.on_stop_called = false;
 	t->until_ms = node_clock(s, node) + 3000;
 }
 
@@ -393,6 +393,7 @@ static void run_demote(struct sim *s, int node)
 		return;
 	n->w.role = PG_ROLE_DEMOTED;
 	n->w.state = PG_STATE_STOPPED;
+	n->w.on_stop_called |= t->was_up;
 	n->w.follow_known = false;
 	demote_ended(s, node);
 }

@@ -269,6 +269,7 @@ void view_build(struct sim *s, int node, struct ha_view *v, const struct ha_resu
 					   : "");
 	v->recovery_settings_differ = w->recovery_differs;
 	v->callbacks_called = w->callbacks_called;
+	v->on_stop_called = w->on_stop_called;
 	v->control_timeline = scratch.files.valid ? n->pg.checkpoint_tli : 0;
 	v->checkpoint_done = w->checkpoint_done;
 	v->checkpoint_running = w->checkpoint_running;

@@ -220,6 +220,28 @@ static void remember_fence(struct step *s)
 	}
 }
 
+/* A task runs on_stop for the postmaster that it stops. Fencing and the immediate stop of a rule
+ * need the callback too, because it may be what takes a virtual IP address off this node. */
+static void remember_stop(struct step *s)
+{
+	const struct ha_view *v = s->v;
+	struct ha_postgres_memory *p = &s->m->postgres;
+	if (s->pg_there && v->role != PG_ROLE_UNINITIALIZED)
+		p->ran_as = v->role;
+	bool ordered = p->stop_ordered_ms != 0 && p->stop_generation == v->generation;
+	bool fenced = v->proc == PG_PROC_NONE && v->exit_class == EXIT_CLASS_FENCED;
+	if (v->task != TASK_NONE || s->m->bootstrap.running)
+		return;
+	/* A new worker cannot tell whether the callback has run. Twice is better than never. */
+	if (fenced && !v->callbacks_called) {
+		struct ha_action *a = plan_add(s, HA_CALLBACK);
+		a->callback.which = CB_ON_STOP;
+		a->callback.role = PG_ROLE_PRIMARY;
+	} else if (fenced || ordered) {
+		plan_on_stop(s);
+	}
+}
+
 /* X4: while the fence works or waits for its proof, no postmaster may be started and none can be
  * talked to. */
 static bool rule_fencing(struct step *s)
@@ -227,6 +249,16 @@ static bool rule_fencing(struct step *s)
 	if (s->v->proc != PG_PROC_FENCING)
 		return false;
 	return plan_done(s, RULE_X4, "waiting for the proof that PostgreSQL was killed");
+}
+
+/* Without a data directory PostgreSQL is not started again, also if it has exited by itself. */
+static void stopped_for_good(struct step *s)
+{
+	enum pg_state state = s->v->state;
+	plan_on_stop(s);
+	if (state == PG_STATE_RUNNING || state == PG_STATE_STARTING || state == PG_STATE_STOPPING ||
+		state == PG_STATE_CRASHED)
+		plan_add(s, HA_SET_STATE)->set_state.state = PG_STATE_STOPPED;
 }
 
 /* A12: the data directory went away or was never there. S2: the key goes only after PostgreSQL has.
@@ -246,6 +278,8 @@ static bool rule_data_dir(struct step *s)
 	plan_set_role(s, PG_ROLE_UNINITIALIZED);
 	if (s->pg_there)
 		plan_stop_at_once(s);
+	else
+		stopped_for_good(s);
 	plan_add(s, HA_WATCHDOG_OFF);
 	if (s->has_lock && s->pg_there)
 		return plan_done(s, RULE_A12, "stopping PostgreSQL as data dir is %s",
@@ -516,6 +550,7 @@ void ha_step(const struct ha_view *view, struct ha_memory *memory, const struct 
 	task_ended(&s);
 	pause_changed(&s);
 	remember_fence(&s);
+	remember_stop(&s);
 	if (memory->started_ms == 0)
 		memory->started_ms = view->now_ms;
 	if (view->set->ttl_ms > memory->ttl_most_ms)

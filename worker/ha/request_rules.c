@@ -126,6 +126,7 @@ bool rule_shutdown(struct step *s)
 	}
 	if (s->v->proc == PG_PROC_FENCING)
 		return plan_done(s, RULE_X4, "waiting for the proof that PostgreSQL was killed");
+	plan_on_stop(s); /* for a PostgreSQL that has crashed */
 	if (removes_switchover(s))
 		return true;
 	if (s->has_lock)

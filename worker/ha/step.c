@@ -237,6 +237,19 @@ void plan_stop_at_once(struct step *s)
 	s->m->postgres.stop_ordered_ms = s->v->now_ms;
 }
 
+void plan_on_stop(struct step *s)
+{
+	enum pg_role role = s->m->postgres.ran_as;
+	if (s->v->proc != PG_PROC_NONE || role == PG_ROLE_UNINITIALIZED)
+		return;
+	s->m->postgres.ran_as = PG_ROLE_UNINITIALIZED;
+	if (!s->v->callbacks_called || s->v->on_stop_called)
+		return;
+	struct ha_action *a = plan_add(s, HA_CALLBACK);
+	a->callback.which = CB_ON_STOP;
+	a->callback.role = role;
+}
+
 uint64_t my_position(const struct step *s)
 {
 	return s->v->sql->valid ? pg_sql_position(s->v->sql) : 0;

@@ -107,6 +107,8 @@ void plan_set_role(struct step *s, enum pg_role role);
 /* Outside of a task. The supervisor turns harder by itself when the time is over: until then it is
  * told once. */
 void plan_stop_at_once(struct step *s);
+/* Runs on_stop once for a postmaster that has exited, unless a task has run it. */
+void plan_on_stop(struct step *s);
 bool stop_is_ordered(const struct step *s);
 uint64_t my_position(const struct step *s);
 int64_t my_timeline(const struct step *s); /* 0 = unknown */

@@ -98,7 +98,8 @@ struct pgctx {
 	/* callbacks */
 	bool rendering; /* a sequence writes the configuration files: one at a time */
 	bool callbacks_called, bootstrapping;
-	bool accept_due; /* of the last start: nobody has seen it accept connections yet */
+	bool on_stop_called; /* callbacks.c: it was the last callback, on_reload aside */
+	bool accept_due;     /* of the last start: nobody has seen it accept connections yet */
 	/* recovery_conf of a custom bootstrap until the new cluster is whole; owned; NULL = none */
 	json_t *custom_recovery;
 	/* Bootstrapping by a command: its files, its recovery settings if it keeps them. */

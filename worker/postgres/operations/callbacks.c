@@ -52,8 +52,10 @@ void control_callback(struct pgctx *p, const char *event, enum pg_role role)
 	bool reload = strcmp(event, "on_reload") == 0;
 	if (p->bootstrapping)
 		return;
-	if (!reload)
+	if (!reload) {
 		p->callbacks_called = true;
+		p->on_stop_called = strcmp(event, "on_stop") == 0;
+	}
 	const char *text =
 		json_string_value(json_object_get(json_object_get(p->pg, "callbacks"), event));
 	if (text == NULL || text[0] == '\0')

@@ -1,0 +1,24 @@
+"""on_stop runs when PostgreSQL stops outside of a demotion: the callback may be what removes a virtual IP address."""
+import os
+
+from callbacks import CallbackMember, Called
+from cluster import Cluster
+from util import wait_until
+
+
+def test_on_stop_runs_when_the_data_directory_is_lost(work):
+    c = Cluster(work, n=1, member=CallbackMember)
+    n0 = c.members[0]
+    try:
+        c.start()
+        wait_until(n0.called, 20, "on_start has run")
+        calls = Called(n0)
+        os.chmod(n0.dir + "/data", 0)
+        calls.are("on_stop primary")
+        wait_until(lambda: (c.store.json("members/n0") or {}).get("state") == "stopped", 20, "the member key says stopped")
+        wait_until(lambda: c.leader() is None, 20, "the leader key is released")
+        assert calls.rows() == []
+    finally:
+        if os.path.isdir(n0.dir + "/data"):
+            os.chmod(n0.dir + "/data", 0o700)
+        c.stop()
