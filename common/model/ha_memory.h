@@ -70,7 +70,7 @@ struct ha_race_memory {
 	int64_t backoff_ms;   /* when primary_race_backoff began; 0 = it has not */
 	int64_t wait_ms;      /* since when other members get time to take the leader key (C4) */
 	int64_t released_ms;  /* when the key was released unpromoted: no race for one ttl (D1) */
-	bool released_unable; /* the cause was failed promotions, not pre_promote (X85) */
+	bool released_unable; /* the cause was the promotion, not pre_promote (X85, X95) */
 	bool decided;	      /* the key was requested, and no primary ran under it yet (X51) */
 	int64_t sync_version; /* of /sync when the key was requested; -1 = no /sync */
 };
@@ -93,6 +93,18 @@ struct ha_promote_memory {
 	int64_t refused_ms; /* when the last attempt ended without a promotion (X47) */
 	int unable_count;   /* attempts in a row that failed for a local cause (X85) */
 	bool detaching;	    /* the standby leaves its upstream before the promotion (X56) */
+	/* A promotion that was signalled and has not finished (G4, X95). */
+	uint64_t generation; /* of its postmaster; 0 = there is none */
+	int64_t since_wall_us;
+	uint64_t replay_lsn; /* as last seen */
+	int64_t replayed_ms; /* when replay_lsn last changed */
+	int64_t polled_ms;   /* when other members were last polled for a successor */
+	/* The members that take over once PostgreSQL is stopped. */
+	char successors[LIMIT_SYNC_NAMES][LIMIT_NAME];
+	unsigned successor_count;
+	/* How often this member gave way on this timeline: each time doubles its patience. */
+	int64_t gave_way_tli;
+	int gave_way_count;
 };
 
 /* A demotion, from its beginning until PostgreSQL is started again. */

@@ -277,6 +277,8 @@ void fault_event(struct sim *s, unsigned index, bool begin)
 		s->nodes[f->hit].start_fails = begin;
 	else if (f->kind == FAULT_PG_NO_RELOAD)
 		s->nodes[f->hit].reload_fails = begin;
+	else if (f->kind == FAULT_PG_STUCK_PROMOTE)
+		s->nodes[f->hit].promote_stuck_ms = !begin ? 0 : f->arg ? f->arg * 1000 : INT32_MAX;
 	else if (f->kind == FAULT_OP_UPGRADE)
 		boot_upgrade(s);
 	else if (f->kind >= FAULT_PG_STALL)

@@ -204,9 +204,10 @@ struct sim_node {
 	int64_t clock_offset_ms, wall_offset_ms;
 	int clock_ppm;
 	struct tags tags;
-	unsigned on_stop_count; /* calls that a rule made, not a task */
-	bool start_fails;	/* a setting that is wrong, a port that is taken */
-	bool reload_fails;	/* ... and the server runs since before it was */
+	unsigned on_stop_count;	  /* calls that a rule made, not a task */
+	int64_t promote_stuck_ms; /* each promotion waits so long for restore_command */
+	bool start_fails;	  /* a setting that is wrong, a port that is taken */
+	bool reload_fails;	  /* ... and the server runs since before it was */
 	bool pre_promote_fails, replay_stuck, shutdown_done;
 	bool rewind_fails;
 	bool files_slow;  /* nobody can read or write the data directory */

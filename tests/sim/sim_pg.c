@@ -349,6 +349,11 @@ static void phase_event(struct sim *s, int node, enum pg_phase phase)
 	switch (phase) {
 	case PGP_STANDBY: pg_consistent(s, node); break;
 	case PGP_PRIMARY:
+		if (p->phase == PGP_PROMOTING &&
+			s->now_ms - p->phase_ms < s->nodes[node].promote_stuck_ms) {
+			later(s, node, 500, PGP_PRIMARY);
+			return;
+		}
 		if (p->phase == PGP_PROMOTING || p->phase == PGP_RECOVERY)
 			become_primary(s, node);
 		break;

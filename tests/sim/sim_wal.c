@@ -11,7 +11,8 @@ static bool sends(const struct sim *s, int node)
 	const struct sim_node *n = &s->nodes[node];
 	return n->on && !n->vm_paused && !n->pg.frozen &&
 	       (n->pg.phase == PGP_PRIMARY || n->pg.phase == PGP_STANDBY ||
-		       n->pg.phase == PGP_STOPPING);
+		       n->pg.phase == PGP_STOPPING ||
+		       (n->pg.phase == PGP_PROMOTING && n->promote_stuck_ms));
 }
 
 static bool receives(const struct sim *s, int node)

@@ -354,6 +354,8 @@ static bool rule_not_running(struct step *s)
 {
 	if (s->pg_there)
 		return false;
+	if (promotion_stopped(s))
+		return true;
 	if (s->paused && pause_not_running(s))
 		return true;
 	if (s->v->state == PG_STATE_RUNNING || s->v->state == PG_STATE_STARTING)
@@ -432,6 +434,9 @@ static bool stage_poll(struct step *s)
 	case POLL_START_TIMEOUT: return starting_polled(s, use, failover_possible(s, false));
 	case POLL_CRASH_TASK: return task_crash_polled(s, failover_possible(s, false));
 	case POLL_CRASHED: return crashed_polled(s, failover_possible(s, false));
+	case POLL_PROMOTION: return promotion_polled(s);
+	case POLL_PROMOTION_FAILOVER:
+		return promotion_failover_polled(s, failover_possible(s, false));
 	case POLL_HUNG: return hung_polled(s, failover_possible(s, false));
 	}
 	return cycle_run(s);
@@ -455,6 +460,7 @@ static bool (*const stage_rules[STAGE_COUNT])(struct step *) = {
 	[STAGE_BOOT_CANCEL] = stage_boot_cancel,
 	[STAGE_BOOT_PUBLISHED] = stage_boot_published,
 	[STAGE_REINIT] = stage_reinit,
+	[STAGE_GIVE_WAY] = stage_give_way,
 	[STAGE_UPGRADE] = stage_upgrade,
 };
 
@@ -551,6 +557,7 @@ void ha_step(const struct ha_view *view, struct ha_memory *memory, const struct 
 	pause_changed(&s);
 	remember_fence(&s);
 	remember_stop(&s);
+	promotion_remember(&s);
 	if (memory->started_ms == 0)
 		memory->started_ms = view->now_ms;
 	if (view->set->ttl_ms > memory->ttl_most_ms)

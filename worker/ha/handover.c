@@ -316,7 +316,7 @@ bool handover_leader(struct step *s, enum poll_use use)
 		return false;
 	/* X11: a leader that is not primary yet is promoted first. It may hold acknowledged commits
 	 * that no candidate has, and only the clean stop of a primary shows whether one received
-	 * them (S15). */
+	 * them (S15). A manual failover makes no such promise: see promotion_overruled. */
 	if (!s->primary && !s->starting && !s->standby)
 		return false;
 	/* One that was due may wait longer for its candidate than a time may be in the past. */

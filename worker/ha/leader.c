@@ -49,7 +49,7 @@ bool rule_leader_exists(struct step *s)
 	}
 	if (s->paused && pause_lock_not_primary(s))
 		return true;
-	if (handover_leader(s, POLL_HANDOVER))
+	if (promotion_overruled(s) || handover_leader(s, POLL_HANDOVER))
 		return true;
 	return leader_after_handover(s);
 }
@@ -86,7 +86,7 @@ static bool leader_reason(struct step *s, enum act_why why)
 /* The end of G3 and G4, also when it comes after writes of /sync. */
 bool act_primary_done(struct step *s, enum act_why why)
 {
-	return leader_reason(s, why);
+	return promotion_report(s) || leader_reason(s, why);
 }
 
 /* A PostgreSQL that was told to promote may still do it: it is stopped before the key goes (S2),

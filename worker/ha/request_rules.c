@@ -7,7 +7,7 @@
 /* ---- schedules ---- */
 
 /* Wall time as text; civil calendar from days, without the C library's time zones. */
-static void iso_time(int64_t wall_us, char out[static 40])
+void iso_time(int64_t wall_us, char out[static 40])
 {
 	int64_t sec = wall_us / 1000000, days = sec / 86400, rest = sec % 86400;
 	int64_t z = days + 719468, era = z / 146097, doe = z - era * 146097;

@@ -56,20 +56,23 @@ enum ha_stage {
 	STAGE_BOOT_PUBLISHED, /* X45: C was read again */
 	STAGE_REINIT,	      /* O: C was read again */
 	STAGE_UPGRADE,	      /* X94: the leader key was requested */
+	STAGE_GIVE_WAY,	      /* X95: /sync was written */
 	STAGE_COUNT,
 };
 
 enum poll_use {
-	POLL_RACE = 1,	     /* D11 */
-	POLL_MANUAL_TARGET,  /* D-M: the named candidate */
-	POLL_MANUAL_LEADER,  /* D-M: I was the leader: is somebody else able? */
-	POLL_MANUAL_RACE,    /* D-M: health check among the rest */
-	POLL_HANDOVER,	     /* E-M from E4 */
-	POLL_HANDOVER_START, /* E-M from I5 */
-	POLL_START_TIMEOUT,  /* I3 */
-	POLL_CRASH_TASK,     /* H1 */
-	POLL_CRASHED,	     /* B1 */
-	POLL_HUNG,	     /* X90 */
+	POLL_RACE = 1,		 /* D11 */
+	POLL_MANUAL_TARGET,	 /* D-M: the named candidate */
+	POLL_MANUAL_LEADER,	 /* D-M: I was the leader: is somebody else able? */
+	POLL_MANUAL_RACE,	 /* D-M: health check among the rest */
+	POLL_HANDOVER,		 /* E-M from E4 */
+	POLL_HANDOVER_START,	 /* E-M from I5 */
+	POLL_START_TIMEOUT,	 /* I3 */
+	POLL_CRASH_TASK,	 /* H1 */
+	POLL_CRASHED,		 /* B1 */
+	POLL_HUNG,		 /* X90 */
+	POLL_PROMOTION,		 /* X95 */
+	POLL_PROMOTION_FAILOVER, /* E-M before the promotion has finished */
 };
 
 enum act_why { ACT_HAD_LOCK = 0, ACT_ACQUIRED };
@@ -194,6 +197,15 @@ bool stage_watchdog(struct step *s);
 bool act_primary_done(struct step *s, enum act_why why);
 bool lock_usable(const struct step *s); /* Patroni's "lock update succeeded" */
 
+/* promotion.c: G4, X95 */
+void promotion_remember(struct step *s);
+bool promotion_overruled(struct step *s);
+bool promotion_polled(struct step *s);
+bool promotion_failover_polled(struct step *s, bool possible);
+bool promotion_stopped(struct step *s);
+bool stage_give_way(struct step *s);
+bool promotion_report(struct step *s); /* true = decided */
+
 /* timeline.c: X80 to X82 */
 void timeline_remember(struct step *s);
 bool timeline_waits(struct step *s); /* true = decided: not yet */
@@ -274,6 +286,7 @@ bool stage_reinit(struct step *s);
 void refuse_unreached(struct step *s);	 /* N, O: a rule before them has ended the cycle */
 bool restart_while_down(struct step *s); /* N1 in pause */
 bool rule_restart(struct step *s);
+void iso_time(int64_t wall_us, char out[static 40]);
 enum due { DUE_NO = 0, DUE_NOW, DUE_STALE };
 enum due schedule_due(struct step *s, const char *what, int64_t at_wall_us, bool bad);
 /* while_not_sync: true = still waiting to be released from the voters. */

@@ -237,7 +237,8 @@ bool rule_task_running(struct step *s)
 			"waiting for the proof that PostgreSQL was killed, the leader key runs "
 			"out");
 	if (s->has_lock && lock_usable(s))
-		return crash_task_late(s) || start_outdated(s) || lock_updated(s);
+		return crash_task_late(s) || promotion_overruled(s) || start_outdated(s) ||
+		       lock_updated(s);
 	if (!s->m->bootstrap.running && !s->paused && task_without_lock(s))
 		return true;
 	if (start_outdated(s))

@@ -1,0 +1,70 @@
+"""A promotion that does not finish, because restore_command blocks as on a dead network mount."""
+import json
+import os
+
+import pytest
+
+from cluster import Cluster, Member
+from util import wait_until
+
+
+class ArchiveMember(Member):
+    """Its restore_command finds nothing, and blocks while the file `block` exists. n1 comes first in a leader race."""
+
+    def __init__(self, cluster, name):
+        super().__init__(cluster, name, tags={"failover_priority": 2} if name == "n1" else None)
+        self.block = os.path.join(cluster.base, name + ".block")
+        command = "while [ -e %s ] && [ -e %s/standby.signal ]; do sleep 0.1; done; exit 1" % (self.block, self.dir + "/data")
+        with open(self.yml) as f:
+            text = f.read()
+        with open(self.yml, "w") as f:
+            f.write(text.replace("  parameters:\n", "  recovery_conf: {restore_command: %s}\n  parameters:\n" % json.dumps(command), 1))
+
+
+def lose_the_leader(c):
+    """n1 takes the leader key and cannot finish its promotion."""
+    c.start()
+    n0, n1, n2 = c.members
+    c.wait_followed(n0)
+    if "synchronous_mode" in c.dcs:
+        wait_until(lambda: (c.store.json("sync") or {}).get("sync_standby") == "n1,n2", 30, "/sync names both replicas")
+    n0.sql("CREATE TABLE t AS SELECT 1 AS v")
+    for m in (n1, n2):
+        wait_until(lambda: m.try_sql("SELECT v FROM t") == [(1,)], 20, m.name + " has the row")
+    open(n1.block, "w").close()
+    n0.kill_all()
+    c.store.delete("leader")
+    wait_until(lambda: "task promote begins" in n1.proc.text(), 40, "n1 begins its promotion")
+    return n1, n2
+
+
+def problem_of(m):
+    code, text = m.status("/cluster")
+    return next((r.get("problem", "") for r in json.loads(text)["members"] if r["name"] == m.name), "") if code == 200 else ""
+
+
+@pytest.mark.parametrize("dcs", [{}, {"synchronous_mode": True, "synchronous_node_count": 2}], ids=["async", "sync"])
+def test_a_stuck_promotion_gives_way(work, dcs):
+    c = Cluster(work, member=ArchiveMember, **dcs)
+    try:
+        n1, n2 = lose_the_leader(c)
+        assert c.wait_leader(60) is n2
+        assert n2.sql("SELECT v FROM t") == [(1,)]
+        assert "could not finish the promotion" in n1.proc.text()
+        os.remove(n1.block)
+        wait_until(n1.streams_from_somebody, 40, "n1 streams")
+    finally:
+        c.stop()
+
+
+def test_a_stuck_promotion_is_listed_and_obeys_a_failover(work):
+    c = Cluster(work, member=ArchiveMember, ttl=120)
+    try:
+        n1, n2 = lose_the_leader(c)
+        wait_until(lambda: problem_of(n1).startswith("promotion in progress since 2"), 30, "the member list shows the promotion")
+        code, text = n1.status("/failover", "POST", {"candidate": "n2"}, 60)
+        assert code in (200, 503), text  # 503: a busy machine needs longer than the request waits
+        assert c.wait_leader(30) is n2
+        assert "manual failover: demoting myself" in n1.proc.text()
+    finally:
+        c.stop()
