@@ -301,6 +301,8 @@ void fault_event(struct sim *s, unsigned index, bool begin)
 
 void faults_heal(struct sim *s)
 {
+	for (unsigned i = 0; i < s->cfg.member_count; i++)
+		s->nodes[i].streamed_at_heal = s->nodes[i].pg.streaming;
 	for (unsigned i = 0; i < s->faults.count; i++)
 		if (s->faults.list[i].hit >= 0 && s->faults.list[i].for_ms)
 			fault_event(s, i, false);

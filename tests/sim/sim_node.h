@@ -206,8 +206,9 @@ struct sim_node {
 	struct tags tags;
 	unsigned on_stop_count;	  /* calls that a rule made, not a task */
 	int64_t promote_stuck_ms; /* each promotion waits so long for restore_command */
-	bool start_fails;	  /* a setting that is wrong, a port that is taken */
-	bool reload_fails;	  /* ... and the server runs since before it was */
+	bool streamed_at_heal;
+	bool start_fails;  /* a setting that is wrong, a port that is taken */
+	bool reload_fails; /* ... and the server runs since before it was */
 	bool pre_promote_fails, replay_stuck, shutdown_done;
 	bool rewind_fails;
 	bool files_slow;  /* nobody can read or write the data directory */

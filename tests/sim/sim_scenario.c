@@ -73,6 +73,8 @@ static bool read_expect(struct sim_scenario *sc, char **rest)
 		sc->follower = value[0];
 	else if (strcmp(what, "on_stop") == 0 && value && sim_index(value) >= 0)
 		sc->on_stop = value[0];
+	else if (strcmp(what, "streams") == 0 && value && sim_index(value) >= 0)
+		sc->streams = value[0];
 	else if (strcmp(what, "promotions") == 0 && value)
 		sc->promotions_max = (int)strtol(value, NULL, 10);
 	else if (strcmp(what, "outage") == 0 && value)
@@ -285,6 +287,8 @@ void scenario_judge(struct sim *s, const struct sim_scenario *sc)
 			s->checks.longest_outage_ms, sc->outage_max_ms);
 	if (sc->on_stop && s->nodes[sc->on_stop - 'a'].on_stop_count != 1)
 		violation(s, "EXPECT", "on_stop was not called once on %c", sc->on_stop);
+	if (sc->streams && !s->nodes[sc->streams - 'a'].streamed_at_heal)
+		violation(s, "EXPECT", "%c did not stream before the heal", sc->streams);
 	if (sc->no_hand && s->checks.init_removed)
 		violation(s, "EXPECT", "a failed bootstrap left /initialize behind");
 	unsigned names =

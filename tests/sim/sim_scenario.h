@@ -14,7 +14,7 @@
  *   expect kept (the leader at the end has every acknowledged commit)
  *   expect no_failover | failover | promotions N (at most) | outage S (acknowledged commits) */
 /* Also: priority NODE N (failover_priority), expect leader NODE, expect follower NODE (at
- * the end), expect on_stop NODE. */
+ * the end), expect on_stop NODE, expect streams NODE (just before the heal). */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
@@ -48,6 +48,7 @@ struct sim_scenario {
 	char leader, follower;		    /* leads at the end, does not; 0 = not judged */
 	int64_t outage_max_ms;		    /* 0 = not judged */
 	char on_stop; /* a rule calls on_stop once on this member; 0 = not judged */
+	char streams; /* this member streams when the faults end; 0 = not judged */
 	bool kept;
 	bool no_hand;	     /* nobody had to remove /initialize (V10) */
 	unsigned sync_names; /* synchronous standbys at the end; 0 = not judged */

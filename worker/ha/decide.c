@@ -558,6 +558,7 @@ void ha_step(const struct ha_view *view, struct ha_memory *memory, const struct 
 	remember_fence(&s);
 	remember_stop(&s);
 	promotion_remember(&s);
+	follow_remember(&s);
 	if (memory->started_ms == 0)
 		memory->started_ms = view->now_ms;
 	if (view->set->ttl_ms > memory->ttl_most_ms)

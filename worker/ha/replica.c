@@ -3,6 +3,31 @@
 #include "worker/ha/step.h"
 #include "worker/ha/upstream.h"
 
+/* An upstream gets one ttl for a restart. A new worker that finds its standby streaming although
+ * the upstream is down keeps what the previous worker decided (F2). */
+void follow_remember(struct step *s)
+{
+	struct ha_memory *m = s->m;
+	const struct ha_view *v = s->v;
+	const char *named = upstream_named(s->c, s->leader, v->name, s->set->tags.replicatefrom);
+	if (s->has_lock || str_eq(named, s->leader) || !upstream_is_down(s->c, named)) {
+		m->upstream_down_ms = 0;
+		m->upstream_left = false;
+		return;
+	}
+	if (m->upstream_down_ms == 0)
+		m->upstream_down_ms = v->now_ms;
+	bool left_before = !v->follow_known && v->sql->valid && v->sql->receiver_streaming;
+	if (m->upstream_left || s->unlocked || s->paused ||
+		(!left_before && v->now_ms - m->upstream_down_ms < s->set->ttl_ms))
+		return;
+	m->upstream_left = true;
+	plan_note(s, HA_LOG_WARNING,
+		"PostgreSQL is not running on %s, which replicatefrom names: following the leader "
+		"until it runs again rule=F2",
+		named);
+}
+
 /* F2. A member that is named by replicatefrom but gone gives way to the leader; so does a circle of
  * such names. */
 bool follow_target(const struct step *s, char out[static LIMIT_NAME])
@@ -16,7 +41,7 @@ bool follow_target(const struct step *s, char out[static LIMIT_NAME])
 		return false;
 	if (standby_target(s))
 		name = HA_TARGET_REMOTE;
-	else if (named[0] != '\0')
+	else if (named[0] != '\0' && !s->m->upstream_left)
 		name = named;
 	else if (!s->unlocked && s->leader[0] != '\0')
 		name = s->leader;

@@ -74,7 +74,8 @@ static bool member_expected_active(const struct slots_in *in, const struct membe
 		from = "";
 	if (!in->leads)
 		return str_eq(from, in->me) && !str_eq(m->name, in->leader);
-	return from[0] == '\0' || str_eq(from, in->me) || cluster_member_peek(in->c, from) == NULL;
+	return from[0] == '\0' || str_eq(from, in->me) ||
+	       cluster_member_peek(in->c, from) == NULL || upstream_is_down(in->c, from);
 }
 
 /* Members keep their slots on every node that may lead one day, so that a new leader still has the

@@ -217,6 +217,7 @@ bool timeline_diverged(struct step *s, const char *failure);
 /* replica.c: F */
 bool follow(struct step *s, enum follow_why why);
 bool stage_follow(struct step *s);
+void follow_remember(struct step *s);
 
 /* F2. False = none; out may be HA_TARGET_REMOTE. */
 bool follow_target(const struct step *s, char out[static LIMIT_NAME]);

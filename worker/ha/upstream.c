@@ -30,3 +30,9 @@ const char *upstream_named(
 		return "";
 	return from;
 }
+
+bool upstream_is_down(const struct cluster *c, const char *from)
+{
+	const struct member *m = cluster_member_peek(c, from);
+	return m != NULL && m->state[0] != '\0' && !str_eq(m->state, "running");
+}

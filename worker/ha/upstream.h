@@ -11,3 +11,5 @@ const char *upstream_named(
 /* Does that circle exist? */
 bool upstream_is_circle(
 	const struct cluster *c, const char *leader, const char *name, const char *from);
+/* The member exists, and its key says that PostgreSQL does not run there. */
+bool upstream_is_down(const struct cluster *c, const char *from);

@@ -1,0 +1,32 @@
+"""What the agent does for a running replica by itself."""
+import os
+import signal
+
+from cluster import Cluster, Member
+from util import wait_until
+
+
+def sender_port(m):
+    rows = m.try_sql("SELECT sender_port FROM pg_stat_wal_receiver WHERE status = 'streaming'")
+    return rows[0][0] if rows else None
+
+
+def test_a_cascading_replica_leaves_an_upstream_that_is_down(work):
+    c = Cluster(work, member=lambda cluster, name: Member(cluster, name, tags={"replicatefrom": "n1"} if name == "n2" else None))
+    try:
+        c.start()
+        n0, n1, n2 = c.members
+        wait_until(lambda: sender_port(n2) == n1.pg, 30, "n2 streams from n1")
+        conf = n1.dir + "/data/postgresql.base.conf"
+        with open(conf) as f:
+            good = f.read()
+        with open(conf, "a") as f:
+            f.write("this is no setting\n")
+        os.kill(n1.postmaster(), signal.SIGINT)
+        n0.sql("CREATE TABLE t AS SELECT 1 AS v")
+        wait_until(lambda: sender_port(n2) == n0.pg and n2.try_sql("SELECT v FROM t") == [(1,)], 40, "n2 streams from the leader")
+        with open(conf, "w") as f:
+            f.write(good)
+        wait_until(lambda: sender_port(n2) == n1.pg, 40, "n2 streams from n1 again")
+    finally:
+        c.stop()
