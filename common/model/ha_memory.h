@@ -63,6 +63,7 @@ struct ha_wal_memory {
 	int64_t timeline;	/* last seen while in recovery; 0 = not known */
 	uint64_t lsn, prev_lsn; /* the last two samples, at least loop_wait apart */
 	int64_t sampled_ms;	/* when lsn was sampled */
+	bool pause_logged;	/* that replay is paused by a user has been logged (F7) */
 };
 
 /* The leader race. */

@@ -139,6 +139,11 @@ struct pg_sql {
 	 * Until that scan has finished, the standby may have more WAL than these LSNs say. */
 	bool wal_end_unknown;
 	bool replay_paused;
+	/* The settings in effect that a standby needs at least as high as its primary. */
+	struct {
+		int32_t max_connections, max_prepared_xacts, max_locks_per_xact,
+			max_worker_processes, max_wal_senders;
+	} limits;
 	bool receiver_streaming;
 	char receiver_conninfo[LIMIT_CONNINFO];
 	char receiver_slot[LIMIT_SLOT_NAME];

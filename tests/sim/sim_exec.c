@@ -278,7 +278,12 @@ static void postgres_action(struct sim *s, int node, const struct ha_action *a)
 		w->state_since_ms = node_clock(s, node);
 		break;
 	case HA_SET_SSN: set_ssn(s, node, a); break;
-	case HA_RESUME_REPLAY: n->replay_stuck = false; break;
+	case HA_RESUME_REPLAY:
+		if (!n->sup.guard.promote_sent)
+			violation(
+				s, "RULE", "%s resumes replay that a user paused", sim_name(node));
+		n->replay_stuck = false;
+		break;
 	case HA_POKE_WAL:
 		if (n->pg.phase == PGP_PRIMARY) {
 			n->pg.lsn += 64;

@@ -102,6 +102,7 @@ static void view_sql(struct sim *s, int node, int64_t now)
 	}
 	sql->replay_lsn = p->replay_lsn;
 	sql->receive_lsn = sql->written_lsn = sql->latest_end_lsn = p->lsn;
+	sql->replay_paused = n->replay_stuck;
 	sql->receiver_streaming = p->streaming;
 	sql->slots_valid = true;
 }

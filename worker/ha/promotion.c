@@ -99,6 +99,11 @@ bool promotion_overruled(struct step *s)
 		return plan_done(s, RULE_X95, "stopping PostgreSQL so that %s can take over",
 			p->successors[0]);
 	}
+	/* Before version 13 the promotion signal does not end a pause of replay (F7). */
+	if (under_way(s) && s->v->sql->replay_paused) {
+		plan_note(s, HA_LOG_INFO, "resuming WAL replay for the promotion rule=F7");
+		plan_add(s, HA_RESUME_REPLAY);
+	}
 	bool requested = failover_requested(s);
 	if (!requested && !stalled(s))
 		return false;

@@ -172,6 +172,40 @@ static bool left_behind(const struct step *s)
 	       s->v->now_ms - s->m->rewind.checked_ms >= s->set->ttl_ms;
 }
 
+/* From version 14 on, PostgreSQL pauses replay when the primary has raised one of these settings
+ * above its own. It writes the primary's values to pg_control first. */
+static bool paused_for_settings(const struct ha_view *v)
+{
+	const struct pg_control *k = &v->files->control;
+	const struct pg_sql *f = v->sql;
+	return f->server_version >= 140000 && v->files->valid && k->valid &&
+	       (k->max_connections > f->limits.max_connections ||
+		       k->max_prepared_xacts > f->limits.max_prepared_xacts ||
+		       k->max_locks_per_xact > f->limits.max_locks_per_xact ||
+		       k->max_worker_processes > f->limits.max_worker_processes ||
+		       k->max_wal_senders > f->limits.max_wal_senders);
+}
+
+/* Any other pause is a user's, who may be saving rows that the primary has dropped (F7). */
+static void resume_replay(struct step *s)
+{
+	if (!s->v->sql->valid || s->paused)
+		return;
+	bool paused = s->v->sql->replay_paused;
+	if (paused && paused_for_settings(s->v)) {
+		plan_note(s, HA_LOG_INFO,
+			"resuming WAL replay: PostgreSQL paused it because a setting is lower than "
+			"on "
+			"the primary, and will restart rule=F7");
+		plan_add(s, HA_RESUME_REPLAY);
+	} else if (paused && !s->m->wal.pause_logged) {
+		plan_note(s, HA_LOG_INFO,
+			"WAL replay is paused: if a user paused it, it stays so until "
+			"pg_wal_replay_resume(), a restart or a promotion rule=F7");
+	}
+	s->m->wal.pause_logged = paused;
+}
+
 /* F5 to F11. */
 static bool follow_as_standby(struct step *s, enum follow_why why, const char *target)
 {
@@ -181,9 +215,7 @@ static bool follow_as_standby(struct step *s, enum follow_why why, const char *t
 		rewind_trigger(s);
 	if (rewind_step(s)) /* F6 */
 		return true;
-	if (!s->paused && s->v->sql->valid && s->v->sql->server_version >= 140000 &&
-		s->v->sql->replay_paused)
-		plan_add(s, HA_RESUME_REPLAY); /* F7 */
+	resume_replay(s);
 	/* X77: it cannot lead, and what it waits for may still come: from the remote primary of a
 	 * cluster that is none of a standby any more, or from a leader that comes back. */
 	if (s->starting && target[0] == '\0' && s->v->following[0] != '\0' &&

@@ -23,6 +23,11 @@ enum col {
 	COL_REPLAY,
 	COL_RECEIVE,
 	COL_PAUSED,
+	COL_MAX_CONNECTIONS,
+	COL_MAX_PREPARED,
+	COL_MAX_LOCKS,
+	COL_MAX_WORKERS,
+	COL_MAX_SENDERS,
 	COL_START,
 	COL_RCV_STATUS,
 	COL_RCV_TLI,
@@ -79,6 +84,11 @@ void probe_sql(struct buf *out, int32_t major, bool want_slots)
 		"pg_catalog.pg_wal_lsn_diff(pg_catalog.pg_last_wal_receive_lsn(), '0/0')::bigint "
 		"END,"
 		" CASE WHEN r.rec THEN pg_catalog.pg_is_wal_replay_paused() ELSE false END,"
+		" pg_catalog.current_setting('max_connections'),"
+		" pg_catalog.current_setting('max_prepared_transactions'),"
+		" pg_catalog.current_setting('max_locks_per_transaction'),"
+		" pg_catalog.current_setting('max_worker_processes'),"
+		" pg_catalog.current_setting('max_wal_senders'),"
 		" (extract(epoch FROM pg_catalog.pg_postmaster_start_time()) * 1000000)::bigint,"
 		" w.status, w.received_tli, w.slot_name, w.conninfo,"
 		" pg_catalog.pg_wal_lsn_diff(w.latest_end_lsn, '0/0')::bigint,");
@@ -248,6 +258,11 @@ enum err_code probe_take_row(const PGresult *res, struct pg_sql *f, struct err *
 	f->written_lsn = col_u64(res, COL_RCV_WRITTEN);
 	f->latest_end_lsn = col_u64(res, COL_RCV_END);
 	f->replay_paused = PQgetvalue(res, 0, COL_PAUSED)[0] == 't';
+	f->limits.max_connections = (int32_t)col_u64(res, COL_MAX_CONNECTIONS);
+	f->limits.max_prepared_xacts = (int32_t)col_u64(res, COL_MAX_PREPARED);
+	f->limits.max_locks_per_xact = (int32_t)col_u64(res, COL_MAX_LOCKS);
+	f->limits.max_worker_processes = (int32_t)col_u64(res, COL_MAX_WORKERS);
+	f->limits.max_wal_senders = (int32_t)col_u64(res, COL_MAX_SENDERS);
 	f->start_time_us = (int64_t)col_u64(res, COL_START);
 	f->timeline = (int64_t)col_u64(res, COL_TIMELINE);
 	char status[32];
