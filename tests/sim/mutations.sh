@@ -169,6 +169,13 @@ race: the last leader is not waited for (X81) | worker/ha/race.c | if (timeline_
 race: the last leader is waited for without end (X81) | worker/ha/timeline.c | if (now_ms >= until_ms) | if (false)
 ~ crash: a diverged member is not shown (X82) | worker/ha/task_rules.c | timeline_diverged(s, NULL) && | false &&
 ~ keeper: an adopted key is kept instead of released (X48) | worker/ha/keeper_rules.c | if (k->phase == KEEPER_ADOPTING && k->key_version == 0)@@NL@@			k->key_version = k->adopt_version; | 
+standby: a primary goes on in failsafe mode (F4) | worker/ha/failsafe.c | if (s->standby)@@NL@@		return standby_demote_cut_off(s); | 
+standby: a replica that is left behind never checks (F5) | worker/ha/replica.c | remote_moved_on(s) || left_behind(s) | remote_moved_on(s)
+standby: /sync of the old primary stays (X93) | worker/ha/leader.c | standby_drop_sync(s); | 
+upgrade: the old /history counts (X94) | worker/ha/major_upgrade.c | !upgraded(s)) | true)
+promotion: a stalled one keeps the key (X95) | worker/ha/promotion.c | if (!requested && !stalled(s)) | if (!requested)
+promotion: the limit never grows (X95) | worker/ha/promotion.c | << p->gave_way_count | << 0
+replica: an upstream that is down is followed (F2) | worker/ha/replica.c | m->upstream_left = true; | return;
 ROWS
 }
 
