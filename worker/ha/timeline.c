@@ -179,6 +179,11 @@ bool timeline_just_won(const struct step *s)
 void timeline_remember(struct step *s)
 {
 	struct ha_timeline *t = &s->m->timeline;
+	/* The standby cluster is promoted: the remote primary is no measure for its leader, also if
+	 * that member's leader key has expired meanwhile. */
+	bool led = s->has_lock || (s->unlocked && str_eq(s->m->seen.leader, s->v->name));
+	if (led && !s->standby && s->m->rewind.twin_of_remote)
+		s->m->rewind.twin = s->m->rewind.twin_of_remote = false;
 	if (s->unlocked || s->injected || timeline_just_won(s))
 		return;
 	no_longer_waits(s);
@@ -194,9 +199,6 @@ void timeline_remember(struct step *s)
 	/* Promoted by hand in a pause: its records are the cluster's now. */
 	if (s->has_lock && s->primary && s->v->sql->valid)
 		s->m->rewind.twin = false;
-	/* The standby cluster is promoted: the remote primary is no measure for its leader. */
-	if (s->has_lock && !s->standby && s->m->rewind.twin_of_remote)
-		s->m->rewind.twin = s->m->rewind.twin_of_remote = false;
 }
 
 /* NULL: it will be rewound or made anew, or that is not known yet. */
