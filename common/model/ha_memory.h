@@ -134,7 +134,7 @@ struct ha_sync_memory {
 	/* The standbys that have caught up under that setting, and so may be named in /sync. */
 	char ready[LIMIT_SYNC_NAMES][LIMIT_NAME];
 	unsigned ready_count;
-	/* The standbys that are behind another one, and since when their LSN has not moved (X98).
+	/* The standbys that are behind another one, and since when their LSN has not moved (X96).
 	 */
 	struct ha_standby_behind {
 		int32_t walsender_pid;

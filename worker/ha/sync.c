@@ -326,13 +326,13 @@ static bool sync_pass(struct step *s, enum act_why why)
 		return write_sync(s, &st, &st.voters, st.key_quorum, STAGE_SYNC) == PASS_AWAITS;
 	if (impostor_acknowledges(&st))
 		return drop_impostors(s, &st) == PASS_AWAITS;
-	/* X99: a primary that crashes often dies soon after, and then only /sync can name a
+	/* X97: a primary that crashes often dies soon after, and then only /sync can name a
 	 * successor. Commits wait meanwhile, so nothing that /sync says becomes untrue. */
 	if (st.leader == st.me && !qset_empty(&st.reconnecting)) {
 		char text[200];
 		print_set(&st, &st.reconnecting, text, sizeof(text));
 		plan_note(s, HA_LOG_INFO,
-			"waiting for synchronous standby %s to reconnect rule=X99", text);
+			"waiting for synchronous standby %s to reconnect rule=X97", text);
 		plan_wake(s, s->v->now_ms + RECONNECT_LOOK_MS);
 		return false;
 	}

@@ -289,7 +289,7 @@ static unsigned candidates_read(const struct step *s, const struct sync_state *s
 	return count;
 }
 
-/* X98: PostgreSQL keeps the walsender of a standby that is cut off until wal_sender_timeout, and
+/* X96: PostgreSQL keeps the walsender of a standby that is cut off until wal_sender_timeout, and
  * commits wait for that standby all the time. Returns how many candidates remain. */
 static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned count)
 {
@@ -315,7 +315,7 @@ static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned co
 				plan_note(s, HA_LOG_WARNING,
 					"synchronous standby %s has acknowledged nothing for %d s, "
 					"and "
-					"another standby is ahead: it is replaced rule=X98",
+					"another standby is ahead: it is replaced rule=X96",
 					list[i].member->name, (int)((now_ms - b.since_ms) / 1000));
 			continue;
 		}
@@ -331,7 +331,7 @@ static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned co
 	return kept;
 }
 
-/* X99: these members are healthy, and only wait for their next attempt to connect. */
+/* X97: these members are healthy, and only wait for their next attempt to connect. */
 static void find_reconnecting(const struct step *s, struct sync_state *st)
 {
 	int64_t since_ms = s->v->sql->connected_at_ms;

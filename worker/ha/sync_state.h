@@ -17,7 +17,7 @@ struct sync_state {
 	struct qset voters, listed, active, confirmed;
 	struct qset impersonated; /* another client streams under that name (X92) */
 	struct qset
-		reconnecting; /* standbys of /sync that have not returned since a restart (X99) */
+		reconnecting; /* standbys of /sync that have not returned since a restart (X97) */
 	int max_n;	      /* how many are wanted, at least one in strict mode */
 };
 

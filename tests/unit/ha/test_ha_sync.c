@@ -280,6 +280,31 @@ static void test_fewer_standbys_under_load(void **state)
 	fx_run(f);
 	expect(f, "2 (b,c)", "a", 0, "c");
 	f->v.now_ms += 10000; /* the list that PostgreSQL never took is asked for again */
+	f->senders[0].flush_lsn = 1004;
+	f->senders[1].flush_lsn = 1003;
+	fx_lock(f, LOCK_HELD);
+	assert_true(settle(f, 10));
+	expect(f, "1 (c)", "a", 0, "c");
+	free(f);
+}
+
+/* X96: a standby is stalled only if another one is ahead of it and it does not move. */
+static void test_stalled_standby(void **state)
+{
+	(void)state;
+	struct fx *f = leader(SYNC_PRIORITY);
+	sender(f, "b", 1000);
+	assert_true(settle(f, 10));
+	sender(f, "c", 1000);
+	f->v.now_ms += 10000;
+	fx_lock(f, LOCK_HELD);
+	assert_true(settle(f, 10));
+	expect(f, "1 (b)", "a", 0, "b");
+	assert_true(f->plan.next_run_ms <= f->v.now_ms + f->set.ttl_ms / 6);
+	f->senders[1].flush_lsn = 2000;
+	assert_true(settle(f, 10));
+	expect(f, "1 (b)", "a", 0, "b");
+	f->v.now_ms += f->set.ttl_ms / 10;
 	fx_lock(f, LOCK_HELD);
 	assert_true(settle(f, 10));
 	expect(f, "1 (c)", "a", 0, "c");
@@ -678,6 +703,7 @@ int main(void)
 		cmocka_unit_test(test_priority_waits),
 		cmocka_unit_test(test_list_on_its_way),
 		cmocka_unit_test(test_fewer_standbys_under_load),
+		cmocka_unit_test(test_stalled_standby),
 		cmocka_unit_test(test_older_than_the_promise),
 		cmocka_unit_test(test_names),
 		cmocka_unit_test(test_priority_strict),
