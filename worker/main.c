@@ -16,6 +16,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "worker/oneshot/oneshot.h"
+#include "worker/server/archive_check.h"
 #include "worker/server/observe.h"
 #include "worker/server/slots.h"
 #include "worker/server/watchdog_orders.h"
@@ -34,6 +35,7 @@ static void after_turn(struct loop *l, void *arg)
 	if (w->store.fresh && !w->peers.name_checked)
 		peers_check_name(&w->peers);
 	slots_sync_again(&w->server);
+	archive_check_follow(&w->server);
 	watchdog_follow_lease(&w->server);
 	observe_keep_proving(&w->server);
 	stale_publish(&w->g);

@@ -1,6 +1,7 @@
 /* The room of the own server: its parts, ready to be used. Worker process. */
 #include "worker/server/server.h"
 
+#include "worker/server/archive_check.h"
 #include "worker/server/errand.h"
 #include "worker/server/hang.h"
 #include "worker/server/observe.h"
@@ -21,10 +22,11 @@ enum err_code server_init(struct server *srv, struct err *err)
 	srv->tasks = tasks_new(srv);
 	srv->demotion = demotion_new(srv);
 	srv->upkeep = upkeep_new();
+	srv->archive_check = archive_check_new(srv);
 	srv->slots = slots_new(srv);
 	srv->logical = slots_logical_new(srv);
 	if (srv->tasks == NULL || srv->demotion == NULL || srv->upkeep == NULL ||
-		srv->slots == NULL || srv->logical == NULL)
+		srv->slots == NULL || srv->logical == NULL || srv->archive_check == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");
 	return ERR_OK;
 }

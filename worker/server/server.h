@@ -113,6 +113,8 @@ struct server {
 
 	struct upkeep *upkeep; /* upkeep.c */
 
+	struct archive_check *archive_check; /* archive_check.c */
+
 	/* errand.c */
 	bool checkpoint_running, checkpoint_done; /* the one after a promotion */
 	struct pgc checkpoint;

@@ -9,11 +9,9 @@
 #include <unistd.h>
 
 #include "common/core/str.h"
+#include "common/model/timeline_placeholder.h"
 
-static const char text[] =
-	"# pgregent: another member began the timeline of this number, and this server was "
-	"promoted\n"
-	"# past it. The file keeps the number from being given twice; no recovery follows it.\n";
+static const char text[] = TIMELINE_PLACEHOLDER;
 
 static void path_of(const struct fs *fs, uint32_t tli, char out[static LIMIT_PATH + 32])
 {
