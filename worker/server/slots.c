@@ -193,7 +193,8 @@ static bool drop_one(struct server *srv, const struct slots_in *in)
 			(want->logical != s->logical ||
 				(want->logical && (strcmp(want->database, s->database) != 0 ||
 							  strcmp(want->plugin, s->plugin) != 0)));
-		bool unwanted = want == NULL || s->invalidated;
+		/* A recreated logical slot would let its consumer skip changes without an error. */
+		bool unwanted = want == NULL || (s->invalidated && !s->logical);
 		bool stale = blocks_sync(srv, in, s);
 		bool drop =
 			differs || stale ||

@@ -25,6 +25,14 @@ struct unproven {
 	uint32_t primary_xmin;
 };
 
+/* An invalidated slot that was dealt with: reported on a primary, offered for a copy on a standby.
+ */
+struct invalid {
+	char name[LIMIT_SLOT_NAME];
+	uint64_t lsn; /* what the consumer had confirmed on the primary */
+	bool on_standby;
+};
+
 struct slots_logical {
 	struct pgc create, advance, leader;
 	char advancing[LIMIT_SLOT_NAME];
@@ -32,9 +40,12 @@ struct slots_logical {
 	char create_error[200], advance_error[200], leader_error[200];
 	/* to be copied by the task */
 	struct slot_to_copy copy[LIMIT_SLOTS];
+	uint64_t copy_lsn[LIMIT_SLOTS]; /* of each on the primary */
 	unsigned copy_count;
 	char again[LIMIT_SLOT_NAME]; /* could not be advanced: its WAL is gone here */
 	int64_t copy_after_ms;
+	struct invalid invalid[LIMIT_SLOTS];
+	unsigned invalid_count;
 	/* readiness */
 	struct unproven queue[LIMIT_SLOTS];
 	unsigned queue_count;
@@ -84,6 +95,70 @@ static const struct pg_slot *existing(const struct server *srv, const char *name
 			return &srv->probe.facts.slots[i];
 	}
 	return NULL;
+}
+
+/* ---- invalidated slots ---- */
+
+static bool is_invalid(const struct server *srv, const char *name)
+{
+	const struct pg_slot *s = existing(srv, name);
+	return s != NULL && s->logical && s->invalidated && !s->synced;
+}
+
+static bool invalid_known(const struct server *srv, const char *name, uint64_t lsn)
+{
+	for (unsigned i = 0; i < srv->logical->invalid_count; i++) {
+		const struct invalid *known = &srv->logical->invalid[i];
+		if (str_eq(known->name, name) && known->lsn == lsn)
+			return true;
+	}
+	return false;
+}
+
+static void invalid_remember(struct server *srv, const char *name, uint64_t lsn)
+{
+	struct slots_logical *l = srv->logical;
+	unsigned i = 0;
+	while (i < l->invalid_count && !str_eq(l->invalid[i].name, name))
+		i++;
+	if (i == LIMIT_SLOTS || !str_copy(l->invalid[i].name, LIMIT_SLOT_NAME, name))
+		return;
+	l->invalid[i].lsn = lsn;
+	l->invalid[i].on_standby = srv->probe.facts.in_recovery;
+	l->invalid_count += i == l->invalid_count;
+}
+
+/* Forgets slots that were replaced, and all of them after a change of role. */
+static void invalid_forget(struct server *srv)
+{
+	struct slots_logical *l = srv->logical;
+	unsigned kept = 0;
+	for (unsigned i = 0; i < l->invalid_count; i++) {
+		if (is_invalid(srv, l->invalid[i].name) &&
+			l->invalid[i].on_standby == srv->probe.facts.in_recovery)
+			l->invalid[kept++] = l->invalid[i];
+	}
+	l->invalid_count = kept;
+}
+
+static void invalid_report(struct server *srv, const struct slots_plan *plan)
+{
+	char lsn[20];
+	for (unsigned i = 0; i < plan->count; i++) {
+		const char *name = plan->slot[i].name;
+		const struct pg_slot *s = existing(srv, name);
+		if (s == NULL || !is_invalid(srv, name) ||
+			invalid_known(srv, name, s->confirmed_flush_lsn))
+			continue;
+		invalid_remember(srv, name, s->confirmed_flush_lsn);
+		str_from_lsn(s->confirmed_flush_lsn, lsn);
+		log_warning(
+			"logical replication slot %s was invalidated: its consumer cannot get the "
+			"changes after %s. The slot is kept so that the consumer fails. Run "
+			"SELECT pg_drop_replication_slot('%s') to have it recreated, and give the "
+			"consumer a new snapshot",
+			name, lsn, name);
+	}
 }
 
 /* ---- on the primary ---- */
@@ -186,12 +261,17 @@ static void list_copies(struct server *srv, const struct slots_plan *plan)
 	srv->logical->copy_count = 0;
 	for (unsigned i = 0; i < plan->count; i++) {
 		const struct slot_wanted *want = &plan->slot[i];
-		bool again = str_eq(srv->logical->again, want->name);
+		/* The primary's slot may be invalid too, so it is asked once for each position. */
+		bool invalid = is_invalid(srv, want->name);
+		bool again = invalid ? !invalid_known(srv, want->name, want->lsn)
+				     : str_eq(srv->logical->again, want->name);
 		/* Without a position the primary does not have it either. */
 		if (!want->logical || want->lsn == 0 ||
 			(existing(srv, want->name) != NULL && !again))
 			continue;
 		struct slot_to_copy *c = &srv->logical->copy[srv->logical->copy_count];
+		c->invalid_here = invalid;
+		srv->logical->copy_lsn[srv->logical->copy_count] = want->lsn;
 		if (str_copy(c->name, sizeof(c->name), want->name) &&
 			str_copy(c->database, sizeof(c->database), want->database) &&
 			str_copy(c->plugin, sizeof(c->plugin), want->plugin))
@@ -213,6 +293,8 @@ void slots_copy_begin(struct server *srv, struct seq_copy_slots *s)
 {
 	memcpy(s->want, srv->logical->copy, sizeof(s->want));
 	s->count = srv->logical->copy_count;
+	for (unsigned i = 0; i < s->count; i++)
+		invalid_remember(srv, s->want[i].name, srv->logical->copy_lsn[i]);
 }
 
 /* A failed copy costs a restart of the server at worst: not oftener than Patroni does. */
@@ -240,7 +322,7 @@ static void queue_new(struct server *srv)
 	srv->logical->queue_count = 0;
 	for (unsigned i = 0; i < f->slot_count && srv->logical->queue_count < LIMIT_SLOTS; i++) {
 		const struct pg_slot *s = &f->slots[i];
-		if (!s->logical || s->failover || slots_ignored(&srv->g->set, s))
+		if (!s->logical || s->failover || s->invalidated || slots_ignored(&srv->g->set, s))
 			continue;
 		struct unproven *u = &srv->logical->queue[srv->logical->queue_count++];
 		*u = (struct unproven){ .seen = false };
@@ -377,7 +459,9 @@ void slots_promoting(struct server *srv)
 void slots_logical_sync(
 	struct server *srv, const struct slots_in *in, const struct slots_plan *plan)
 {
+	invalid_forget(srv);
 	if (!srv->probe.facts.in_recovery) {
+		invalid_report(srv, plan);
 		srv->logical->queue_count = srv->logical->copy_count = 0;
 		create_one(srv, plan);
 		return;

@@ -10,7 +10,7 @@
 #define SQL_MS	 5000
 #define FILES_MS 30000
 
-enum col { COL_NAME, COL_DATABASE, COL_PLUGIN, COL_STATE };
+enum col { COL_NAME, COL_DATABASE, COL_PLUGIN, COL_INVALID, COL_STATE };
 
 /* pg_read_binary_file is what the rewind user may call; a slot of a standby is no source. */
 static void ask_states(struct seq_copy_slots *s)
@@ -22,12 +22,13 @@ static void ask_states(struct seq_copy_slots *s)
 		buf_addf(&names, "%s%s", i > 0 ? "," : "", s->want[i].name);
 	buf_adds(&names, "}");
 	buf_addf(&sql,
-		"SELECT slot_name, datname, plugin, pg_catalog.encode("
+		"SELECT slot_name, datname, plugin, %s, pg_catalog.encode("
 		"pg_catalog.pg_read_binary_file('pg_replslot/' || slot_name || '/state'), 'hex')"
 		" FROM pg_catalog.pg_get_replication_slots()"
 		" JOIN pg_catalog.pg_database ON datoid = oid"
 		" WHERE%s slot_type = 'logical' AND NOT pg_catalog.pg_is_in_recovery()"
 		" AND slot_name = ANY($1::pg_catalog.name[])",
+		s->p->major >= 13 ? "wal_status = 'lost'" : "false",
 		s->p->major >= 17 ? " NOT failover AND" : "");
 	const char *args[] = { buf_str(&names) };
 	if (sql.failed || names.failed)
@@ -69,7 +70,8 @@ static bool row_fits(const struct seq_copy_slots *s, int row)
 		if (!str_eq(want->name, name))
 			continue;
 		if (str_eq(want->database, database) && str_eq(want->plugin, plugin))
-			return true;
+			return !want->invalid_here ||
+			       PQgetvalue(s->rows, row, COL_INVALID)[0] != 't';
 		log_warning("Will not copy the logical slot \"%s\" due to the configuration "
 			    "mismatch: configuration=%s/%s, slot on the primary=%s/%s",
 			name, want->database, want->plugin, database, plugin);

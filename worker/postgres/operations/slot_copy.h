@@ -13,6 +13,7 @@ struct seq_copy_slots {
 	const char *hostaddr;
 	struct slot_to_copy {
 		char name[LIMIT_SLOT_NAME], database[LIMIT_SLOT_NAME], plugin[LIMIT_SLOT_NAME];
+		bool invalid_here; /* only a valid slot of the primary is worth a restart then */
 	} want[LIMIT_SLOTS];
 	unsigned count;
 	/* private */
