@@ -11,6 +11,8 @@ void requests_limit(struct waiter *x, int64_t after_ms); /* since it came */
 void requests_arm(struct requests *rq);			 /* the next waiter whose time is up */
 void requests_handover(struct requests *rq, uint64_t id, enum api_kind kind, const json_t *body);
 void requests_handover_delete(struct requests *rq, uint64_t id);
+/* reinit_check.c: passes the request on to the rules once a base backup is known to be possible. */
+void requests_reinit_checked(struct requests *rq, uint64_t id, bool force, bool from_leader);
 /* config_change.c */
 void requests_change_config(struct requests *rq, uint64_t id, const json_t *body, bool put);
 /* facts_answer.c */

@@ -208,11 +208,9 @@ static void reinitialize(struct requests *rq, uint64_t id, const json_t *body)
 		snprintf(text, sizeof(text), "%s already in progress",
 			ha_task_word(rq->server->task));
 		requests_answer(rq, id, 503, API_TEXT, text);
-	} else if (requests_wait(rq, id, API_REINITIALIZE) != NULL) {
-		rq->asked.reinit = true;
-		rq->asked.reinit_force = force;
-		rq->asked.reinit_from_leader = json_truthy(json_object_get(body, "from_leader"));
-		turn_want(rq->g, "reinitialize");
+	} else {
+		requests_reinit_checked(
+			rq, id, force, json_truthy(json_object_get(body, "from_leader")));
 	}
 }
 

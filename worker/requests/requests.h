@@ -46,7 +46,8 @@ struct requests {
 	const struct requests_events *up;
 	void *arg;
 
-	struct ha_request asked; /* what the next decision is to see */
+	struct ha_request asked;	   /* what the next decision is to see */
+	struct reinit_check *reinit_check; /* reinit_check.c; made at its first use */
 	struct scheduled_restart scheduled;
 	bool ready_sent;     /* api listens: the service manager knows */
 	uint64_t upgrade_id; /* request that waits for the supervisor's word; 0 = none */

@@ -1,0 +1,152 @@
+/* Before a reinitialization deletes the data directory, a replication login to the source has to
+ * succeed. Worker process. Nothing here touches the local server or its data. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/log.h"
+#include "common/core/str.h"
+#include "common/ext/json.h"
+#include "worker/requests/parts.h"
+#include "worker/server/task.h"
+
+#define LOGIN_MS    5000
+#define ALL_MS	    15000 /* the REST API waits 30 s, and the rules read the DCS afterwards */
+#define SOURCES_MAX 8
+
+struct reinit_check {
+	struct co co;
+	struct requests *rq;
+	struct pgc conn;
+	uint64_t id; /* of the request */
+	bool force, from_leader;
+	struct pg_target sources[SOURCES_MAX];
+	unsigned source_count, at;
+	int64_t until_ms;
+};
+
+/* A method with no_leader works without a replication connection. */
+static bool needs_login(const struct pgctx *p, bool from_leader)
+{
+	const json_t *methods = json_object_get(p->pg, "create_replica_methods");
+	if (json_array_size(methods) == 0)
+		methods = json_object_get(p->pg, "create_replica_method");
+	for (size_t i = 0; !from_leader && i < json_array_size(methods); i++) {
+		const char *name = json_string_value(json_array_get(methods, i));
+		if (name != NULL && !str_eq(name, "basebackup") &&
+			json_truthy(json_object_get(json_object_get(p->pg, name), "no_leader")))
+			return false;
+	}
+	return true;
+}
+
+static void add_source(struct reinit_check *c, const char *name)
+{
+	if (c->source_count < SOURCES_MAX &&
+		task_target_of(c->rq->server, name, &c->sources[c->source_count]))
+		c->source_count++;
+}
+
+/* The members among which clone_source() of worker/ha chooses. One that works is enough, because a
+ * failed base backup is repeated from another. */
+static void list_sources(struct reinit_check *c)
+{
+	const struct cluster *cluster = c->rq->store->c;
+	c->source_count = 0;
+	for (unsigned i = 0; !c->from_leader && i < cluster->member_count; i++) {
+		const struct member *m = &cluster->members[i];
+		if (m->tags.clonefrom && str_eq(m->state, "running") &&
+			!str_eq(m->name, c->rq->g->welcome.name) &&
+			!str_eq(m->name, cluster->leader))
+			add_source(c, m->name);
+	}
+	if (c->source_count == 0)
+		add_source(c, cluster->leader);
+}
+
+/* Logs in as pg_basebackup does, which also finds a password in postgresql.pgpass. */
+static void log_in(struct reinit_check *c)
+{
+	const struct pgctx *p = &c->rq->server->pg;
+	const struct pg_target *source = &c->sources[c->at];
+	struct pgc_params params = { .count = 0 };
+	bool ok = pgctx_params_remote(p, &c->conn, "replication", "", source->host, source->port) &&
+		  pgc_params_copy(&params, &c->conn.params) &&
+		  pgc_params_set(&params, "replication", "true") &&
+		  pgc_params_set(&params, "options", NULL) &&
+		  (pgc_params_get(&params, "passfile") != NULL || !pgc_knows("passfile") ||
+			  pgc_params_set(&params, "passfile", p->pgpass)) &&
+		  pgc_configure(&c->conn, &params);
+	pgc_params_done(&params);
+	if (ok)
+		co_sql(&c->co, &c->conn, "IDENTIFY_SYSTEM", NULL, 0, LOGIN_MS);
+	else
+		co_wake(&c->co, co_ticket(&c->co), false, "connection parameters are too long");
+}
+
+static void check_step(struct co *co)
+{
+	struct reinit_check *c = (struct reinit_check *)co;
+	CO_BEGIN(co);
+	for (c->at = 0;; c->at++) {
+		log_in(c);
+		CO_WAIT(co);
+		if (co->ok || c->at + 1 == c->source_count ||
+			clock_boot_ms() + LOGIN_MS > c->until_ms)
+			CO_RETURN(co, co->ok, "%s", co->note);
+	}
+	CO_END(co);
+}
+
+static void pass_on(struct requests *rq, uint64_t id, bool force, bool from_leader)
+{
+	if (requests_wait(rq, id, API_REINITIALIZE) == NULL)
+		return;
+	rq->asked.reinit = true;
+	rq->asked.reinit_force = force;
+	rq->asked.reinit_from_leader = from_leader;
+	turn_want(rq->g, "reinitialize");
+}
+
+static void on_checked(struct co *co, void *arg)
+{
+	struct reinit_check *c = arg;
+	char text[sizeof(co->result_text) + LIMIT_NAME + 128];
+	pgc_close(&c->conn); /* the base backup needs the WAL sender */
+	if (co->result_ok) {
+		pass_on(c->rq, c->id, c->force, c->from_leader);
+		return;
+	}
+	snprintf(text, sizeof(text),
+		"could not open a replication connection to %s, can not reinitialize; the data "
+		"directory is untouched: %s",
+		c->sources[c->at].name, co->result_text);
+	log_warning("%s", text);
+	requests_answer(c->rq, c->id, 503, API_TEXT, text);
+}
+
+void requests_reinit_checked(struct requests *rq, uint64_t id, bool force, bool from_leader)
+{
+	if (rq->reinit_check == NULL &&
+		(rq->reinit_check = calloc(1, sizeof(*rq->reinit_check))) != NULL)
+		pgc_init(&rq->reinit_check->conn, &rq->g->loop, "reinit check");
+	struct reinit_check *c = rq->reinit_check;
+	if (c == NULL || co_busy(&c->co)) {
+		requests_answer(rq, id, 503, API_TEXT,
+			c == NULL ? "out of memory" : "reinitialize already in progress");
+		return;
+	}
+	c->rq = rq;
+	c->id = id;
+	c->force = force;
+	c->from_leader = from_leader;
+	c->until_ms = clock_boot_ms() + ALL_MS;
+	list_sources(c);
+	/* The rules refuse an uninitialized cluster, and a leader without an address, by name. */
+	if (c->source_count == 0 || !cluster_init_valid(rq->store->c) ||
+		!needs_login(&rq->server->pg, from_leader))
+		pass_on(rq, id, force, from_leader);
+	else
+		co_start(&c->co, &rq->server->host, check_step, on_checked, c);
+}
