@@ -118,15 +118,15 @@ static void test_programs(void **state)
 	json_auto_t *backup = js("[{\"compress\": \"gzip\"}, \"verbose\", {\"max-rate\": "
 				 "\"100M\"}, {\"host\": \"x\"}]");
 	argv_basebackup(&a, "pg_basebackup", "/data", "host=h user=u", backup, 150004, &notes);
-	assert_words(&a, "pg_basebackup|--pgdata=/data|-X|stream|--dbname=host=h "
+	assert_words(&a, "pg_basebackup|--pgdata=/data|--no-password|-X|stream|--dbname=host=h "
 			 "user=u|--verbose|--max-rate=100M");
 	a = (struct argv)ARGV_INIT;
 	json_auto_t *server = js("{\"compress\": \"server-gzip\"}");
 	argv_basebackup(&a, "b", "/d", "x", server, 150000, &notes);
-	assert_words(&a, "b|--pgdata=/d|-X|stream|--dbname=x|--compress=server-gzip");
+	assert_words(&a, "b|--pgdata=/d|--no-password|-X|stream|--dbname=x|--compress=server-gzip");
 	a = (struct argv)ARGV_INIT;
 	argv_basebackup(&a, "b", "/d", "x", server, 140000, &notes);
-	assert_words(&a, "b|--pgdata=/d|-X|stream|--dbname=x");
+	assert_words(&a, "b|--pgdata=/d|--no-password|-X|stream|--dbname=x");
 	a = (struct argv)ARGV_INIT;
 	json_auto_t *rewind = js("[\"progress\", \"dry-run\"]");
 	argv_rewind(

@@ -69,6 +69,8 @@ static void test_pgpass(void **state)
 		{ "host=h port=5432 user=u password=p:\\\\x", "h:5432:*:u:p\\:\\\\x\n" },
 		{ "password=p", "*:*:*:*:p\n" },
 		{ "host='h1, h2' port=1 user=u password=p", "h1:1:*:u:p\nh2:1:*:u:p\n" },
+		{ "host=h1,h2,h3 port=1,2, user=u password=p",
+			"h1:1:*:u:p\nh2:2:*:u:p\nh3:*:*:u:p\n" },
 		{ "host=/tmp port=1 user=u password=p", "/tmp:1:*:u:p\nlocalhost:1:*:u:p\n" },
 		{ "host=::1 port=1 user=u password=p", "\\:\\:1:1:*:u:p\n" },
 	};

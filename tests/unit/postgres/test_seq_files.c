@@ -14,7 +14,7 @@ static void test_places(void **state)
 	(void)state;
 	static const struct step steps[] = {
 		{ .job = "tablespaces",
-			.words = "/bin/psql|-XAtqd|",
+			.words = "/bin/psql|-XAtqwd|",
 			.out = "PG_15_202209061\n/ts\n/a=b\n/far\n" },
 		{ .op = FILES_CLEAR_LEFTOVERS, .words = "7", .value = 1 },
 		{ .op = FILES_COPY_PLACES, .words = "/wal", .tail = "==++", .tail_len = 4 },

@@ -305,6 +305,19 @@ void conninfo_format(const struct conninfo *c, int32_t major, struct buf *out)
 	}
 }
 
+/* libpq pairs a list of ports with the list of hosts; a single port serves all hosts. */
+static void add_port(struct buf *out, const char *ports, unsigned host_index)
+{
+	char one[CONNINFO_VALUE_MAX];
+	const char *p = ports != NULL ? ports : "";
+	for (; host_index > 0 && strchr(p, ',') != NULL; host_index--)
+		p = strchr(p, ',') + 1;
+	p += strspn(p, " ");
+	bool named = str_copy_n(one, sizeof(one), p, strcspn(p, ", ")) && one[0] != '\0';
+	buf_adds(out, ":");
+	escape(out, named ? one : "*", ":\\");
+}
+
 bool conninfo_pgpass(const struct conninfo *c, struct buf *out)
 {
 	const char *password = conninfo_get(c, "password"), *host = conninfo_get(c, "host");
@@ -312,15 +325,14 @@ bool conninfo_pgpass(const struct conninfo *c, struct buf *out)
 	if (password == NULL)
 		return false;
 	AUTO(buf) rest = BUF_INIT(8192);
-	buf_adds(&rest, ":");
-	escape(&rest, port != NULL && port[0] != '\0' ? port : "*", ":\\");
 	buf_adds(&rest, ":*:");
 	escape(&rest, user != NULL && user[0] != '\0' ? user : "*", ":\\");
 	buf_adds(&rest, ":");
 	escape(&rest, password[0] != '\0' ? password : "*", ":\\");
 	buf_adds(&rest, "\n");
 	bool socket = false, local = false;
-	for (const char *p = host != NULL && host[0] != '\0' ? host : "*"; *p != '\0';) {
+	unsigned index = 0, socket_index = 0;
+	for (const char *p = host != NULL && host[0] != '\0' ? host : "*"; *p != '\0'; index++) {
 		char one[CONNINFO_VALUE_MAX];
 		size_t n = strcspn(p, ","), len = n;
 		const char *start = p;
@@ -332,14 +344,19 @@ bool conninfo_pgpass(const struct conninfo *c, struct buf *out)
 			len--;
 		if (len > 0 && str_copy_n(one, sizeof(one), start, len)) {
 			socket |= one[0] == '/';
+			socket_index = one[0] == '/' ? index : socket_index;
 			local |= strcmp(one, "localhost") == 0;
 			escape(out, one, ":\\");
+			add_port(out, port, index);
 			buf_adds(out, buf_str(&rest));
 		}
 		p += n + (p[n] == ',');
 	}
-	if (socket && !local)
-		buf_addf(out, "localhost%s", buf_str(&rest));
+	if (socket && !local) {
+		buf_adds(out, "localhost");
+		add_port(out, port, socket_index);
+		buf_adds(out, buf_str(&rest));
+	}
 	return true;
 }
 

@@ -241,6 +241,8 @@ void argv_basebackup(struct argv *a, const char *program, const char *data_dir,
 	struct argv extra = ARGV_INIT;
 	argv_add(a, program);
 	argv_addf(a, "--pgdata=%s", data_dir);
+	/* Without a terminal it would ask for a missing password in an endless loop. */
+	argv_add(a, "--no-password");
 	argv_add(a, "-X");
 	argv_add(a, "stream");
 	argv_addf(a, "--dbname=%s", conninfo);

@@ -66,7 +66,7 @@ static void ask_source(struct seq_places *s)
 	AUTO(buf) dsn = BUF_INIT(LIMIT_CONNINFO);
 	bool ok = pgctx_program(s->p, "psql", program, sizeof(program)) && source_dsn(s, &dsn);
 	host_cmd_arg(&cmd, program);
-	host_cmd_arg(&cmd, "-XAtqd");
+	host_cmd_arg(&cmd, "-XAtqwd");
 	host_cmd_arg(&cmd, buf_str(&dsn));
 	for (unsigned i = 0; i < ARRAY_LEN(questions); i++) {
 		host_cmd_arg(&cmd, "-c");
