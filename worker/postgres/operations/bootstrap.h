@@ -144,6 +144,8 @@ struct seq_rewind_run {
 	bool ran;		      /* result: it came to a verdict of its own */
 	bool touched;		      /* ... it may have changed the data directory */
 	bool unneeded, same_timeline; /* what it says of a run that had nothing to do */
+	/* Result: the source is to blame, not this data directory. */
+	bool source_lost, source_refused;
 	/* private */
 	struct seq_setting setting;
 	bool good;

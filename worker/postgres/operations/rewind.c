@@ -414,7 +414,7 @@ run:
 	/* A leader that went away meanwhile is no verdict on this directory. */
 	co_sql(co, &p->remote, "SELECT 1", NULL, 0, SQL_MS);
 	CO_WAIT(co);
-	if (!co->ok) {
+	if (!co->ok || s->run.source_lost) {
 		s->ready = false;
 		CO_RETURN(co, false, "leader went away during pg_rewind");
 	}
@@ -422,6 +422,12 @@ run:
 	if (!s->run.ran) {
 		s->ready = false;
 		CO_RETURN(co, false, "pg_rewind did not run: %s", s->failure);
+	}
+	/* A missing privilege, for example, can be granted while this member waits. */
+	if (s->run.source_refused && !s->remove_failed) {
+		s->ready = false;
+		CO_RETURN(co, false, "the source returned an error, pg_rewind will be repeated: %s",
+			s->failure);
 	}
 	if (s->remove_failed) {
 		log_warning("pg_rewind failed: the data directory is removed as configured");

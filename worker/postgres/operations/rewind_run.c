@@ -124,14 +124,40 @@ static bool segment_to_fetch(struct seq_rewind_run *s)
 	return true;
 }
 
+static bool printed(const struct seq_rewind_run *s, const char *const *messages)
+{
+	for (; *messages != NULL; messages++) {
+		if (strstr(buf_str(&s->co.data), *messages) != NULL)
+			return true;
+	}
+	return false;
+}
+
+/* These are messages of pg_rewind and libpq, which run with LC_ALL=C. */
+static const char *const connection_lost[] = { "could not receive data from server",
+	"could not send data to server", "server closed the connection unexpectedly",
+	"SSL SYSCALL error", "SSL connection has been closed unexpectedly",
+	"terminating connection", "no connection to the server", "timeout expired",
+	"Is the server running", NULL };
+static const char *const source_errors[] = { "could not fetch file list",
+	"could not fetch remote file", "unexpected result while fetching remote files",
+	"error running query", "connection to server", "could not connect to server", NULL };
+/* pg_rewind lists the source's files and reads the local WAL before it changes anything. */
+static const char *const before_changes[] = { "could not fetch file list",
+	"could not read WAL record at", NULL };
+
 static void look(struct seq_rewind_run *s)
 {
 	/* 126 and 127: there is no such program. One that was killed has said something before. */
 	s->ran |= s->co.exit_code >= 0 ? s->co.exit_code < 126 : s->co.data.len > 0;
-	/* Its line before the first change; a process that was killed may have said nothing, and
-	 * the beginning of a long output is not kept. */
-	s->touched |= s->co.exit_code < 0 || s->co.data.len >= LIMIT_JOB_OUTPUT ||
-		      strstr(buf_str(&s->co.data), "rewinding from last common checkpoint") != NULL;
+	/* This line is its last before the first change. A process that was killed may have printed
+	 * nothing, and the beginning of a long output is not kept. */
+	s->touched |=
+		s->co.exit_code < 0 || s->co.data.len >= LIMIT_JOB_OUTPUT ||
+		(strstr(buf_str(&s->co.data), "rewinding from last common checkpoint") != NULL &&
+			(s->co.ok || !printed(s, before_changes)));
+	s->source_lost = !s->co.ok && printed(s, connection_lost);
+	s->source_refused = !s->co.ok && printed(s, source_errors);
 	s->missing[0] = '\0';
 	s->unneeded = strstr(buf_str(&s->co.data), "no rewind required") != NULL;
 	s->same_timeline = strstr(buf_str(&s->co.data), "on the same timeline") != NULL;
@@ -151,6 +177,7 @@ void seq_rewind_run_step(struct co *co)
 	struct pgctx *p = s->p;
 	CO_BEGIN(co);
 	s->touched = s->good = s->unneeded = s->same_timeline = false;
+	s->source_lost = s->source_refused = false;
 	s->fetched = 0;
 	s->restore[0] = s->fetched_name[0] = '\0';
 	if (s->adopted && co_job_adopt(co, "pg_rewind")) {
