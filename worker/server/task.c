@@ -332,6 +332,13 @@ static void start_with_leader(struct server *srv, const struct ha_task_args *a)
 
 /* ---- start ---- */
 
+static bool source_left(const struct pg_target *source, void *arg)
+{
+	const struct server *srv = arg;
+	return source->kind == TARGET_MEMBER &&
+	       cluster_member_peek(srv->store->c, source->name) == NULL;
+}
+
 static void start_clone(struct server *srv, const struct ha_task_args *a, bool reinit)
 {
 	struct pg_target source;
@@ -346,6 +353,8 @@ static void start_clone(struct server *srv, const struct ha_task_args *a, bool r
 		.follow = source,
 		.from_leader = reinit && a->clone.from_leader,
 		.stop_first = reinit,
+		.source_left = source_left,
+		.arg = srv,
 		.mark = a->kind == TASK_BOOTSTRAP_STANDBY_LEADER ? PG_MARK_BOOTSTRAP
 								 : PG_MARK_COPYING,
 		.role = remote ? PG_ROLE_STANDBY_LEADER : PG_ROLE_REPLICA };

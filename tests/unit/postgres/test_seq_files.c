@@ -126,7 +126,7 @@ static void test_copy_method(void **state)
 		{ "{\"basebackup\": [{\"compress\": \"server-zstd\"}]}", NULL, "15.18 (Debian)",
 			"|--compress=server-zstd" },
 		{ "{\"basebackup\": [{\"compress\": \"server-zstd\"}, \"verbose\"]}", NULL, "14.2",
-			" port=1|--verbose" },
+			" keepalives_count=4 tcp_user_timeout=6000|--verbose" },
 		{ "{\"create_replica_methods\": []}", NULL, "15.1", "|--pgdata=/data" },
 		{ "{\"create_replica_methods\": [\"own\"]}", "{}", "15.1", "|--pgdata=/data" },
 		{ "{\"create_replica_methods\": [\"own\"]}",

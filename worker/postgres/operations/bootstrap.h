@@ -97,6 +97,9 @@ struct seq_clone {
 	bool stop_first;	 /* reinit */
 	enum pg_role role;
 	enum pg_mark mark; /* of the directory while it is filled */
+	/* True if the source has left the cluster, so that a retry is pointless. May be NULL. */
+	bool (*source_left)(const struct pg_target *source, void *arg);
+	void *arg;
 	/* private */
 	size_t method, method_count;
 	int attempt;

@@ -11,6 +11,7 @@
 #include "common/core/files_msgs.h"
 #include "worker/postgres/operations/argv.h"
 #include "worker/postgres/operations/bootstrap.h"
+#include "worker/postgres/operations/source_timeouts.h"
 #include "worker/postgres/config/render.h"
 
 #define FILES_MS	    30000
@@ -148,9 +149,12 @@ static void run_basebackup(struct seq_clone *s)
 	struct argv argv = ARGV_INIT;
 	AUTO(buf) notes = BUF_INIT(LIMIT_CONNINFO);
 	char program[LIMIT_PATH];
+	AUTO(buf) dsn = BUF_INIT(LIMIT_CONNINFO * 2);
+	buf_adds(&dsn, s->connstring);
+	source_timeouts_add(s->p, "replication", s->major, &dsn);
 	bool ok = pgctx_program(s->p, "pg_basebackup", program, sizeof(program));
 	if (ok)
-		argv_basebackup(&argv, program, s->p->data_dir, s->connstring,
+		argv_basebackup(&argv, program, s->p->data_dir, buf_str(&dsn),
 			json_object_get(s->p->pg, "basebackup"), s->major * 10000, &notes);
 	render_log_notes(&notes);
 	add_places(&argv, s);
@@ -218,6 +222,14 @@ static void take_wal_dir(struct seq_clone *s)
 		s->wal_dir[0] = '\0';
 }
 
+static bool source_left(const struct seq_clone *s)
+{
+	if (s->source_left == NULL || !s->source_left(&s->source, s->arg))
+		return false;
+	log_info("not retrying pg_basebackup from %s: it has left the cluster", s->source.name);
+	return true;
+}
+
 void seq_clone_step(struct co *co)
 {
 	struct seq_clone *s = (struct seq_clone *)co;
@@ -259,6 +271,8 @@ void seq_clone_step(struct co *co)
 			if (s->attempt > 0) {
 				co_sleep(co, BASEBACKUP_PAUSE_MS);
 				CO_WAIT(co);
+				if (source_left(s))
+					break;
 			}
 			/* While it is removed, or restored over what is there, pg_control may look
 			 * whole. */

@@ -8,6 +8,7 @@
 #include "common/core/files_msgs.h"
 #include "worker/postgres/operations/argv.h"
 #include "worker/postgres/operations/bootstrap.h"
+#include "worker/postgres/operations/source_timeouts.h"
 #include "worker/postgres/client/conninfo.h"
 #include "worker/postgres/config/render.h"
 
@@ -44,6 +45,7 @@ static bool source_conninfo(const struct seq_rewind_run *s, struct buf *out)
 	if (ok && p->major >= 10 && strchr(s->leader.host, ',') != NULL)
 		ok = conninfo_set(&c, "target_session_attrs", "read-write");
 	conninfo_format(&c, p->major, out);
+	source_timeouts_add(p, "rewind", p->major, out);
 	return ok && !out->failed;
 }
 
