@@ -13,6 +13,7 @@
 #include "common/config/container.h"
 #include "common/config/dynamic.h"
 #include "common/config/local.h"
+#include "common/config/program.h"
 #include "common/config/validate.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
@@ -23,6 +24,7 @@
 #include "common/ext/yaml.h"
 
 #define FINDINGS_MAX (1024 * 1024)
+#define VERSION_MIN  100000 /* the agent's queries use the function names of version 10 */
 
 /* With a key that is not its certificate's the REST API would never listen, and nobody would see a
  * primary. Only these short processes look: GnuTLS would stay in the memory of a worker. */
@@ -41,6 +43,25 @@ static enum err_code rest_key_refused(const json_t *tree, struct err *err)
 		cert, key != NULL ? ", restapi.keyfile " : "", key != NULL ? key : "", why.text);
 }
 
+/* A program that cannot be run is reported by other checks, or may be installed later. */
+static enum err_code version_refused(const json_t *tree, struct err *err)
+{
+	struct err why = ERR_INIT;
+	char major[16];
+	const char *dir = json_path_text(tree, "postgresql.bin_dir");
+	const char *name = json_path_text(tree, "postgresql.bin_name.postgres");
+	if (program_version(dir, name != NULL ? name : "postgres", major, sizeof(major), &why) !=
+		ERR_OK)
+		return ERR_OK;
+	int32_t version = program_version_number(major);
+	if (version == 0 || version >= VERSION_MIN)
+		return ERR_OK;
+	return err_set(err, ERR_INVAL, 0,
+		"PostgreSQL %s in %s is too old: set postgresql.bin_dir to a supported version, 13 "
+		"to 18",
+		major, dir != NULL ? dir : "PATH");
+}
+
 int oneshot_launch(const char *path)
 {
 	struct err err = ERR_INIT;
@@ -53,6 +74,8 @@ int oneshot_launch(const char *path)
 	}
 	if (rc == ERR_OK)
 		rc = rest_key_refused(c.tree, &err);
+	if (rc == ERR_OK)
+		rc = version_refused(c.tree, &err);
 	if (rc != ERR_OK) {
 		fprintf(stderr, "%s%s\n", buf_str(&c.notes), err.text);
 		local_done(&c);
@@ -196,6 +219,10 @@ static bool is_good(struct local_config *c, const struct options *o)
 		fprintf(stderr, "%s\n", err.text);
 	if (!names_rest_files(buf_str(&findings)) && !names_rest_files(err.text) &&
 		rest_key_refused(fitted.tree, &err) != ERR_OK) {
+		fprintf(stderr, "%s\n", err.text);
+		count++;
+	}
+	if (version_refused(fitted.tree, &err) != ERR_OK) {
 		fprintf(stderr, "%s\n", err.text);
 		count++;
 	}
