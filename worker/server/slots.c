@@ -7,6 +7,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "worker/server/slots.h"
+#include "worker/server/slots_failover.h"
 #include "worker/server/upkeep.h"
 
 #define SLOT_MS 5000
@@ -14,6 +15,7 @@
 struct slots_work {
 	struct pgc conn;
 	struct slots_plan plan;
+	struct slots_failover *failover;
 	char last_error[200];
 	char moving[LIMIT_SLOT_NAME]; /* the statement under way advances this one; "" = another */
 	uint64_t moving_to;
@@ -35,8 +37,11 @@ struct slots_work {
 struct slots_work *slots_new(struct server *srv)
 {
 	struct slots_work *k = calloc(1, sizeof(*k));
-	if (k != NULL)
-		pgc_init(&k->conn, &srv->g->loop, "slots");
+	if (k == NULL || (k->failover = slots_failover_new(srv)) == NULL) {
+		free(k);
+		return NULL;
+	}
+	pgc_init(&k->conn, &srv->g->loop, "slots");
 	return k;
 }
 
@@ -171,16 +176,8 @@ static const struct pg_slot *existing(const struct server *srv, const char *name
 	return NULL;
 }
 
-/* Left over from being primary; PostgreSQL refuses to sync over it. */
-static bool blocks_sync(
-	const struct server *srv, const struct slots_in *in, const struct pg_slot *s)
-{
-	return srv->probe.facts.in_recovery && in->leader[0] != '\0' &&
-	       strcmp(in->leader, in->me) != 0 && s->logical && s->failover && !s->synced;
-}
-
 /* What has to go; true = a statement was sent. */
-static bool drop_one(struct server *srv, const struct slots_in *in)
+static bool drop_one(struct server *srv)
 {
 	const struct pg_sql *f = &srv->probe.facts;
 	for (unsigned i = 0; i < f->slot_count; i++) {
@@ -195,16 +192,14 @@ static bool drop_one(struct server *srv, const struct slots_in *in)
 							  strcmp(want->plugin, s->plugin) != 0)));
 		/* A recreated logical slot would let its consumer skip changes without an error. */
 		bool unwanted = want == NULL || (s->invalidated && !s->logical);
-		bool stale = blocks_sync(srv, in, s);
 		bool drop =
-			differs || stale ||
+			differs ||
 			(unwanted && !srv->slots->plan.overflow && !srv->g->set.pause &&
 				!slots_ignored(&srv->g->set, s) && !(s->logical && s->failover));
 		if (!drop || s->active)
 			continue;
 		log_info("dropping replication slot %s: %s", s->name,
-			stale ? "a failover slot from before, in the way of the one to be synced"
-			: differs      ? "its definition differs"
+			differs	       ? "its definition differs"
 			: want == NULL ? "not wanted here"
 				       : "its WAL is gone");
 		const char *args[] = { s->name };
@@ -279,7 +274,8 @@ void slots_sync(struct server *srv)
 	struct slots_in in = plan_input(srv);
 	slots_plan_make(&in, &srv->slots->plan);
 	tell_collision(srv);
-	if (drop_one(srv, &in))
+	slots_failover_sync(srv->slots->failover, in.leader);
+	if (drop_one(srv))
 		return;
 	slots_logical_sync(srv, &in, &srv->slots->plan);
 	for (unsigned i = 0; i < srv->slots->plan.count; i++) {

@@ -238,8 +238,8 @@ static void advance_one(struct server *srv, const struct slots_plan *plan)
 		const struct slot_wanted *want =
 			&plan->slot[srv->logical->advance_next++ % plan->count];
 		const struct pg_slot *s = want->logical ? existing(srv, want->name) : NULL;
-		if (s == NULL || !s->logical || s->synced || s->active || s->invalidated ||
-			s->confirmed_flush_lsn >= advance_to(srv, want))
+		if (s == NULL || !s->logical || s->synced || s->failover || s->active ||
+			s->invalidated || s->confirmed_flush_lsn >= advance_to(srv, want))
 			continue;
 		str_from_lsn(advance_to(srv, want), lsn);
 		const char *args[] = { want->name, lsn };
