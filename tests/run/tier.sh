@@ -60,8 +60,8 @@ tests_without_servers() { # seeds for the simulator
 	start_step simulator "${make[@]}" SAN=0 sim-run SEEDS="$1"
 	start_step layers "${make[@]}" SAN=1 deps
 }
-tests_of_a_release() { # seeds for the simulator
-	build integration-bins integration-debs integration-released fuzz-bins
+tests_of_a_release() { # seeds for the simulator, then variables for the build
+	build integration-bins integration-debs integration-released fuzz-bins "${@:2}"
 	tests_without_servers "$1"
 	start_step lint "${make[@]}" lint
 	start_step "fuzzer corpus" "${make[@]}" SAN=1 fuzz-corpus
@@ -78,7 +78,8 @@ check)
 	join_steps
 	;;
 test)
-	tests_of_a_release 500
+	# quick.txt has the upgrade from the last release only.
+	tests_of_a_release 500 RELEASED=49ce6f8
 	step "integration tests of quick.txt" tests/run/integration.sh --quick
 	;;
 full)

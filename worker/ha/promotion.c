@@ -134,12 +134,11 @@ bool promotion_failover_polled(struct step *s, bool possible)
 	return plan_done(s, RULE_E_M, "manual failover: demoting myself");
 }
 
-/* A member with all the WAL of this one has every commit that this one could have kept. Until a
- * standby has asked for streaming, pg_wal may hold more than it reports. */
+/* A member with all the WAL of this one has every commit that this one could have kept. */
 static bool can_take_over(struct step *s, const struct ha_peer *p)
 {
 	return p->answered && p->in_recovery && !p->nofailover && !p->watchdog_failed &&
-	       s->v->sql->receive_lsn != 0 && p->timeline == my_timeline(s) &&
+	       !s->v->sql->wal_end_unknown && p->timeline == my_timeline(s) &&
 	       p->position >= my_position(s) && !race_lagging(s, p->position) &&
 	       !race_peer_barred(s, p);
 }

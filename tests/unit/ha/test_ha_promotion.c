@@ -68,7 +68,7 @@ static void test_goes_on(void **state)
 		case 2: f->peers[0].timeline++; break;
 		case 3: f->peers[0].nofailover = true; break;
 		case 4: f->peers[0].answered = false; break;
-		default: f->sql.receive_lsn = 0; /* the end of its own WAL is not known */
+		default: f->sql.wal_end_unknown = true;
 		}
 		fx_run(f);
 		assert_string_equal(f->plan.rule, "G4");
