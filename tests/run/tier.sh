@@ -11,7 +11,7 @@ export RESULT_FILE=$dir/results
 touch "$RESULT_FILE" "$dir/failures"
 make=(make --no-print-directory)
 
-# A step that reports no count of its own counts as one test, and one that fails counts at least one failure.
+# A step other than a build that reports no count of its own counts as one test, and a step that fails counts at least one failure.
 step() { # name, then a command
 	local name=$1 start=$SECONDS results output status
 	shift
@@ -27,7 +27,7 @@ step() { # name, then a command
 			echo "    its last lines:"
 			tail -n 5 "$output"
 		} | cut -c 1-300 >>"$dir/failures"
-	elif [ ! -s "$results" ]; then
+	elif [ ! -s "$results" ] && [[ $name != build* ]]; then
 		echo "1 0" >"$results"
 	fi
 	cat "$results" >>"$RESULT_FILE"
