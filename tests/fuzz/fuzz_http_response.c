@@ -83,6 +83,7 @@ static struct result exchange(bool keep_alive, const char *bytes, size_t size, s
 	for (unsigned i = 0; i < TURNS_MAX && result.calls == 0; i++)
 		turn(&loop);
 	INVARIANT(result.calls == 1);
+	plain_cancel(p);
 	close(server_fd);
 	server_fd = -1;
 	http_idle_done(&idle);

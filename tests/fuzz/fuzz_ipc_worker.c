@@ -292,6 +292,7 @@ void target_end(void)
 		buf_done(&w.server.host.requests[i].data);
 		buf_done(&w.server.host.requests[i].out2);
 	}
+	free(w.requests.reinit_check);
 	loop_done(&w.g.loop);
 	cluster_free(w.store.c);
 	close(far_end);
