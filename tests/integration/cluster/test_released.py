@@ -1,6 +1,7 @@
 """From each released commit to this tree, with everything that it stored: in place under load, and by an ordinary restart."""
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -11,11 +12,12 @@ import store_raft
 import util
 from cluster import Cluster
 from faults import Writers
-from installed import HELPERS, Installed, hold_a_callback, upgrade_while
+from installed import Installed, hold_a_callback, upgrade_while
 from util import ROOT, alive, as_pg_user, program, wait_until
 
 BUILT = ROOT + "/build/released"
-NAMES = sorted(f for f in (os.listdir(BUILT) if os.path.isdir(BUILT) else ["nothing"]) if f.endswith((".ready", ".unavailable", "nothing")))
+with open(ROOT + "/tests/fetch/fetch.mk") as makefile:
+    RELEASED = re.search(r"^RELEASED := (.*)", makefile.read(), re.M)[1].split()
 
 
 class Released(Installed):
@@ -24,8 +26,18 @@ class Released(Installed):
     def program(self, name):
         return os.path.join(ROOT, "build/released", self.cluster.commit, "build/release", name)
 
+    def use_embedded_etcd(self):
+        """Returns a client of that etcd."""
+        with open(self.yml) as f:
+            lines = f.read().splitlines(keepends=True)
+        port = store_raft.ports()
+        section = {"self_addr": "127.0.0.1:%d" % port, "data_dir": self.dir}
+        with open(self.yml, "w") as f:
+            f.writelines("raft: %s\n" % json.dumps(section) if line.startswith("etcd3:") else line for line in lines)
+        return store_raft.Files(self.dir, port)
+
     def new_programs(self):
-        for name in HELPERS:
+        for name in self.programs:
             shutil.copy(program(name), self.bin + "/new")
             os.rename(self.bin + "/new", self.bin + "/" + name)
 
@@ -36,12 +48,12 @@ class Released(Installed):
         return r.returncode, r.stdout.decode()
 
 
-@pytest.fixture(params=NAMES)
+@pytest.fixture(params=RELEASED)
 def cluster(request, work):
-    name, kind = os.path.splitext(request.param)
-    assert kind, "no released commit is built: make integration builds them"
-    if kind == ".unavailable":
+    name = request.param
+    if os.path.exists("%s/%s.unavailable" % (BUILT, name)):
         pytest.skip("upgrade from %s IS NOT TESTED: this copy of the repository does not have it" % name)
+    assert os.path.exists("%s/%s.ready" % (BUILT, name)), name + " is not built: make integration builds it"
 
     class Old(Cluster):
         commit = name
@@ -92,17 +104,14 @@ def test_upgrade_in_place(cluster):
     assert w.overlaps() == [] and w.missing_on(new) == []
 
 
+@pytest.mark.parametrize("cluster", ["ef0ced8"], indirect=True)
 def test_upgrade_to_a_store_of_its_own(cluster):
     """Its file names the store that the nodes bring along, which the released agent did not know: the new supervisor starts it. That it
     has to ask for that, however long, holds nothing up: it has the lease in its hands before."""
     m = cluster.members[0]
     m.start()
     wait_until(lambda: cluster.leader() is m and m.is_primary(), 40, "it leads")
-    with open(m.yml) as f:
-        lines = f.read().splitlines(keepends=True)
-    section = {"self_addr": "127.0.0.1:%d" % store_raft.ports(), "data_dir": m.dir}
-    with open(m.yml, "w") as f:
-        f.writelines("raft: %s\n" % json.dumps(section) if line.startswith("etcd3:") else line for line in lines)
+    files = m.use_embedded_etcd()
     m.new_programs()
     shutil.copy(program("pgregent-store"), m.bin)
     os.mkdir(m.bin + "/real")
@@ -116,8 +125,32 @@ def test_upgrade_to_a_store_of_its_own(cluster):
     assert r.returncode == 0 and b"Success" in r.stdout, r.stdout
     assert util.processes_with("pgregent-worker --launch " + m.yml), "nobody asks"
     open(m.dir + "/answer", "w").close()
-    files = store_raft.Files(m.dir, int(section["self_addr"].split(":")[1]))
     wait_until(lambda: files.value("/service/it/leader") == m.name and m.is_primary(), 60, "it leads in the new store")
+
+
+@pytest.mark.parametrize("cluster", [name for name in RELEASED if name != "ef0ced8"], indirect=True)
+def test_the_embedded_etcd_of_a_release(cluster):
+    """Its data and certificates serve the new programs, after an upgrade in place and after a restart."""
+    m = cluster.members[0]
+    files = m.use_embedded_etcd()
+    m.programs += ("pgregent-store",)
+    m.start()
+    identifier = wait_until(lambda: m.is_primary() and files.value("/service/it/initialize"), 60, "the cluster is bootstrapped")
+    assert m.status("/config", "PATCH", {"note": "kept"})[0] == 200
+    server = m.postmaster()
+    m.new_programs()
+    r = m.upgrade()
+    assert r.returncode == 0 and b"Success" in r.stdout, r.stdout
+    wait_until(lambda: "etcd runs on pid=" in m.proc.text() and m.status("/primary")[0] == 200, 30, "the new programs lead")
+    assert m.postmaster() == server
+    m.proc.signal(signal.SIGTERM)
+    assert m.proc.wait(60) == 0
+    # Without this file the configuration can only come from the etcd.
+    os.remove(m.dir + "/data/patroni.dynamic.json")
+    m.start_installed()
+    wait_until(lambda: files.value("/service/it/leader") == m.name and m.is_primary(), 60, "it leads again")
+    assert files.value("/service/it/initialize") == identifier
+    assert json.loads(files.value("/service/it/config"))["note"] == "kept"
 
 
 def test_restart_with_the_new_programs(cluster):

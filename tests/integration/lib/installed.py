@@ -13,6 +13,7 @@ HELPERS = ("pgregent", "pgregent-worker", "pgregent-files", "pgregent-api", "pgr
 
 class Installed(Member):
     """Runs from a directory of its own, whose program can be replaced as a package does it."""
+    programs = HELPERS
 
     def program(self, name):
         """What is installed first."""
@@ -21,7 +22,7 @@ class Installed(Member):
     def start(self):
         self.bin = self.dir + "/bin"
         os.mkdir(self.bin)
-        for name in HELPERS:
+        for name in self.programs:
             shutil.copy(self.program(name), self.bin + "/" + name)
         self.start_installed()
 

@@ -161,11 +161,11 @@ def descendants(pid):
 
 
 def below_named(pid, name):
-    """The process of that program below pid; None: none runs."""
+    """The process of that program below pid; None: none runs. One that only prints its version does not count."""
     for p in descendants(pid):
         with contextlib.suppress(OSError):
-            with open(f"/proc/{p}/comm") as f:
-                if f.read().strip() == name and alive(p):
+            with open(f"/proc/{p}/comm") as comm, open(f"/proc/{p}/cmdline") as cmdline:
+                if comm.read().strip() == name and (line := cmdline.read()) and "--version" not in line and alive(p):
                     return p
     return None
 
