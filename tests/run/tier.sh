@@ -65,10 +65,11 @@ tests_of_a_release() { # seeds for the simulator, then variables for the build
 	tests_without_servers "$1"
 	start_step lint "${make[@]}" lint
 	start_step "fuzzer corpus" "${make[@]}" SAN=1 fuzz-corpus
-	join_steps
 	step "make install" tests/install/run.sh
+	# These two may both call apt, so they run one after the other.
 	step containers tests/docker/run-quick.sh
 	step packages tests/deb/run.sh quick
+	join_steps
 }
 
 case $tier in
