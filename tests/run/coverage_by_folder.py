@@ -35,7 +35,7 @@ def main() -> int:
     print(f"{'folder':32}{'lines':>8}{'covered':>9}")
     for folder in sorted(total, key=lambda name: (name == "total", name)):
         print(f"{folder:32}{total[folder]:8}{covered[folder] / total[folder]:9.1%}")
-    print("A process that a test kills with SIGKILL writes no counters, so the true coverage is higher.")
+    print("A killed process loses some of its counters, so the true coverage is higher.")
     return 0
 
 
