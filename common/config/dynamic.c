@@ -108,18 +108,17 @@ static enum err_code timings(
 	return ERR_OK;
 }
 
-/* Less would not be enough to tell a hung server from a slow one. */
-static int64_t hang_timeout(const json_t *doc, int64_t ttl_ms, bool loud)
+/* Less would not be enough to tell a server that is stuck from a slow one. */
+static int64_t stuck_timeout(
+	const json_t *doc, const char *key, int64_t def_ms, int64_t def_min_ms, bool loud)
 {
-	int64_t least_ms = LIMIT_HANG_MIN_S * 1000;
-	int64_t def_ms = ttl_ms / 2 > least_ms ? ttl_ms / 2 : least_ms;
-	int64_t s = get_int(doc, "primary_hang_timeout", def_ms / 1000);
+	def_ms = def_ms > def_min_ms ? def_ms : def_min_ms;
+	int64_t s = get_int(doc, key, def_ms / 1000);
 	bool good = s == 0 || (s >= LIMIT_HANG_MIN_S && s <= LIMIT_HANG_MAX_S);
 	if (!good && loud)
-		log_warning(
-			"dynamic configuration: primary_hang_timeout: %lld is not allowed (0, or "
-			"%d to %d seconds), %lld is used",
-			(long long)s, LIMIT_HANG_MIN_S, LIMIT_HANG_MAX_S,
+		log_warning("dynamic configuration: %s: %lld is not allowed (0, or %d to %d "
+			    "seconds), %lld is used",
+			key, (long long)s, LIMIT_HANG_MIN_S, LIMIT_HANG_MAX_S,
 			(long long)(def_ms / 1000));
 	return good ? s * 1000 : def_ms;
 }
@@ -361,7 +360,10 @@ enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_
 	s.primary_stop_timeout_ms = get_ms(doc, stop, DEFAULT_PRIMARY_STOP_TIMEOUT_S);
 	s.primary_race_backoff_ms =
 		get_ms(doc, "primary_race_backoff", DEFAULT_PRIMARY_RACE_BACKOFF_S);
-	s.primary_hang_timeout_ms = hang_timeout(doc, s.ttl_ms, loud);
+	s.primary_hang_timeout_ms = stuck_timeout(
+		doc, "primary_hang_timeout", s.ttl_ms / 2, LIMIT_HANG_MIN_S * 1000, loud);
+	s.primary_outage_timeout_ms = stuck_timeout(
+		doc, "primary_outage_timeout", s.ttl_ms, DEFAULT_OUTAGE_TIMEOUT_MIN_S * 1000, loud);
 	s.last_leader_timeout_ms = last_leader_timeout(doc, &s, loud);
 	sync_settings(doc, &s);
 	s.failsafe_mode = dynamic_bool(doc, "failsafe_mode", false);

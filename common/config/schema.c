@@ -231,6 +231,7 @@ const struct schema_row schema_rows[] = {
 	OPT(DCS ".primary_start_timeout", NUMBER, ABOUT(RELOAD, "seconds that a crashed primary may take to start before another member takes over; 0: at once", .by_default = DEFAULT_AS_TEXT(DEFAULT_PRIMARY_START_TIMEOUT_S))),
 	OPT(DCS ".primary_stop_timeout", NUMBER, ABOUT(RELOAD, "seconds that a stop of the primary may take in synchronous mode before it is killed; 0: no limit", .by_default = DEFAULT_AS_TEXT(DEFAULT_PRIMARY_STOP_TIMEOUT_S))),
 	OPT(DCS ".primary_hang_timeout", ANY, .check = check_hang_timeout, ABOUT(RELOAD, "how long PostgreSQL of the leader may answer nothing before another member takes over", .values = "seconds; 0: never", .by_default = "half of `ttl`, 5 at least")),
+	OPT(DCS ".primary_outage_timeout", ANY, .check = check_hang_timeout, ABOUT(RELOAD, "how long the leader may accept no commits before another member takes over; WAL recovery does not count", .values = "seconds; 0: never", .by_default = "`ttl`, " DEFAULT_AS_TEXT(DEFAULT_OUTAGE_TIMEOUT_MIN_S) " at least")),
 	OPT(DCS ".standby_cluster", SECTION),
 	SOME(DCS ".standby_cluster.host", TEXT, ABOUT(RELOAD, "this cluster follows the primary there", .values = "host, or several with commas")),
 	SOME(DCS ".standby_cluster.port", INT, .min = NO_MIN, .max = 65535, ABOUT(RELOAD, "its port", .by_default = DEFAULT_AS_TEXT(DEFAULT_STANDBY_CLUSTER_PORT))),

@@ -127,7 +127,6 @@ struct ha_task_args {
 			bool kill; /* SIGKILL in place of the mode's shutdown (X90) */
 			/* Release the leader key even if no standby has the shutdown checkpoint. */
 			bool release_regardless;
-			int quorum; /* how many of the names must have that checkpoint */
 		} demote;
 	};
 };

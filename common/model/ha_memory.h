@@ -85,6 +85,32 @@ struct ha_leader_memory {
 	bool stood_by;		  /* the key has been held since this was a standby leader (X84) */
 	int64_t history_asked_ms; /* when /history was last written before a promotion (X84) */
 	int64_t hung_asked_ms;	  /* when a hung primary last polled for a successor (X90) */
+	/* How often this member gave up the key during an outage, and on which timeline. */
+	int gave_way_count;
+	int64_t gave_way_tli;
+};
+
+enum ha_outage_cause {
+	OUTAGE_NONE = 0,
+	OUTAGE_RECOVERY, /* PostgreSQL starts, or replays WAL before its promotion */
+	OUTAGE_STOPPING,
+	OUTAGE_DOWN,
+	OUTAGE_UNPROMOTED,
+	OUTAGE_HUNG,
+	OUTAGE_NO_STANDBY, /* in strict synchronous mode */
+};
+
+/* The leader key is held, and PostgreSQL accepts no commits (X98). All zero while it does. */
+struct ha_outage_memory {
+	enum ha_outage_cause cause;
+	int64_t since_ms;
+	/* The time up to counted_ms: in WAL recovery, and for any other cause. */
+	int64_t recovery_ms, waited_ms, counted_ms;
+	int64_t shut_down_ms; /* since when only the postmaster's exit is awaited; 0 = it is not */
+	int64_t polled_ms;    /* when other members were last polled for a successor */
+	bool stop_cut;	      /* a fast shutdown was made immediate */
+	bool gave_way;	      /* a demotion was ordered */
+	bool warned;	      /* that nobody can take over has been logged */
 };
 
 struct ha_promote_memory {
@@ -99,13 +125,16 @@ struct ha_promote_memory {
 	int64_t since_wall_us;
 	uint64_t replay_lsn; /* as last seen */
 	int64_t replayed_ms; /* when replay_lsn last changed */
-	int64_t polled_ms;   /* when other members were last polled for a successor */
+	/* The end of this standby's WAL as last seen under the leader key; 0 = not known. */
+	uint64_t end_lsn, end_generation;
+	int64_t end_tli;
 	/* The members that take over once PostgreSQL is stopped. */
 	char successors[LIMIT_SYNC_NAMES][LIMIT_NAME];
 	unsigned successor_count;
-	/* How often this member gave way on this timeline: each time doubles its patience. */
-	int64_t gave_way_tli;
-	int gave_way_count;
+	/* The promotion was stopped on its new timeline. Once PostgreSQL is a standby again, other
+	 * members have until second_try_ms to catch up and take over. */
+	bool second_try;
+	int64_t second_try_ms;
 };
 
 /* A demotion, from its beginning until PostgreSQL is started again. */
@@ -123,8 +152,10 @@ struct ha_switchover_memory {
 	bool void_unheard; /* the DCS was unreachable at the last attempt to remove it */
 	/* The request that is left to other members, and since when (X57). */
 	int64_t left_to_version, left_to_ms;
-	/* The request that waits for a candidate to stream, and since when; 0 = none (X50). */
+	/* The request that waits for its candidate, and since when; 0 = none (X50, X59). */
 	int64_t stream_wait_version, stream_wait_ms;
+	uint64_t stream_wait_lsn; /* the primary's LSN at that time */
+	bool stream_wait_logged;
 };
 
 /* Synchronous replication. */
@@ -134,12 +165,13 @@ struct ha_sync_memory {
 	/* The standbys that have caught up under that setting, and so may be named in /sync. */
 	char ready[LIMIT_SYNC_NAMES][LIMIT_NAME];
 	unsigned ready_count;
-	/* The standbys that are behind another one, and since when their LSN has not moved (X96).
+	/* The standbys that are behind the primary, and since when their LSN has not moved (X96).
 	 */
 	struct ha_standby_behind {
 		int32_t walsender_pid;
-		uint64_t lsn;
-		int64_t since_ms;
+		uint64_t lsn, flush_lsn;
+		int64_t since_ms;	/* lsn is behind another standby's; 0 = it is not */
+		int64_t flush_since_ms; /* flush_lsn is behind the primary's; 0 = it is not */
 	} behind[LIMIT_MEMBERS];
 	unsigned behind_count;
 	/* The value of synchronous_standby_names that was last requested, and when. */
@@ -244,6 +276,7 @@ struct ha_memory {
 	struct ha_wal_memory wal;
 	struct ha_race_memory race;
 	struct ha_leader_memory leader;
+	struct ha_outage_memory outage;
 	struct ha_promote_memory promote;
 	struct ha_demote_memory demote;
 	struct ha_switchover_memory switchover;

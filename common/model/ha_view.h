@@ -82,11 +82,8 @@ enum ha_demote_mode {
 };
 /* What TASK_DEMOTE does: stop, role := demoted, release where the mode says so. Starting again is
  * another decision (TASK_FOLLOW_AFTER_DEMOTION), because it needs the cluster as it is then.
- * Graceful and shutdown: pg_control says "shut down" (the postmaster may be gone by then) => poll
- * action.names (position >= the shutdown checkpoint) for at most 3 s, release at once when one has
- * it. Result TRUE = stopped, and released if the mode releases; FALSE = stopped, but nobody
- * confirmed the shutdown checkpoint and release_regardless was not set, so the key is
- * still ours: ha_step decides (X6, S15). */
+ * Result TRUE = stopped, and released if the mode releases; FALSE = stopped, and the key is kept
+ * because no candidate has the shutdown checkpoint (X6, S15). See worker/ha/demotion.h. */
 
 enum ha_rewind_state {
 	REWIND_INITIAL = 0,

@@ -30,8 +30,9 @@ struct settings {
 	int64_t primary_start_timeout_ms; /* 0 = fail over at once */
 	int64_t primary_stop_timeout_ms;  /* 0 = off; only while sync is on */
 	int64_t primary_race_backoff_ms;
-	int64_t primary_hang_timeout_ms; /* 0 = a hung primary is left alone */
-	int64_t last_leader_timeout_ms;	 /* X81; 0 = off */
+	int64_t primary_hang_timeout_ms;   /* 0 = a hung primary is left alone */
+	int64_t primary_outage_timeout_ms; /* 0 = the leader key is kept without commits */
+	int64_t last_leader_timeout_ms;	   /* X81; 0 = off */
 	enum sync_mode
 		sync_mode; /* as configured; a standby cluster ignores it (settings_sync_mode) */
 	bool sync_strict;

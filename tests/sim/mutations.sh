@@ -156,7 +156,7 @@ leader: one that cannot be promoted keeps the key (X85) | worker/ha/leader.c | i
 ~ leader: a refused promotion is tried at once (X47) | worker/ha/leader.c | if (s->m->promote.refused_ms != 0 && s->v->now_ms < again_ms) { | if (false) {
 race: a vote from a later timeline counts (X68) | worker/ha/race.c | if (s->quorum_active && p->timeline > my_timeline(s)) { | if (false) {
 ~ handover: it begins before the leader is promoted (X11) | worker/ha/handover.c | if (!s->primary && !s->starting && !s->standby)@@NL@@		return false;@@NL@@	/* One that was due | /* One that was due
-~ handover: nobody looks whether a candidate streams (X50) | worker/ha/handover.c | static bool nobody_streams(const struct step *s)@@NL@@{ | static bool nobody_streams(const struct step *s)@@NL@@{@@NL@@	if (s)@@NL@@		return false;
+handover: nobody looks whether a candidate receives WAL (X50) | worker/ha/handover.c | possible && candidate_receives(s) | possible && candidate_receives(s) >= 0
 ~ handover: who led when it was asked for takes it for granted (X58) | worker/ha/handover.c | (!s->quorum_active || str_eq(s->c->sync_leader, s->v->name)); | (!s->quorum_active || true);
 ~ handover: the voters are not asked first (X59) | worker/ha/handover.c | return !s->unlocked && c->failover_present && c->failover_candidate[0] | return false && !s->unlocked && c->failover_present && c->failover_candidate[0]
 handover: in pause a candidate need not be in /sync (X69) | worker/ha/handover.c | nobody asked D7 whether I have what was acknowledged (S15). */@@NL@@		if (s->c->failover_leader[0] | */@@NL@@		if (false && s->c->failover_leader[0]
@@ -173,8 +173,17 @@ standby: a primary goes on in failsafe mode (F4) | worker/ha/failsafe.c | if (s-
 standby: a replica that is left behind never checks (F5) | worker/ha/replica.c | remote_moved_on(s) || left_behind(s) | remote_moved_on(s)
 standby: /sync of the old primary stays (X93) | worker/ha/leader.c | standby_drop_sync(s); | 
 upgrade: the old /history counts (X94) | worker/ha/major_upgrade.c | !upgraded(s)) | true)
-promotion: a stalled one keeps the key (X95) | worker/ha/promotion.c | if (!requested && !stalled(s)) | if (!requested)
-promotion: the limit never grows (X95) | worker/ha/promotion.c | << p->gave_way_count | << 0
+promotion: a stalled one keeps the key (X95) | worker/ha/outage.c | if (promotion_hand_over(s)) | if (false)
+outage: the limits never grow (X95, X98) | worker/ha/outage.c | << s->m->leader.gave_way_count | << (s->m->leader.gave_way_count & 0)
+outage: it has no bound (X98) | worker/ha/outage.c | time_left_ms(s) <= 0; | time_left_ms(s) <= -1000000;
+outage: a restart waits for the archiver (X99) | worker/ha/outage.c | if (o->shut_down_ms == 0 | if (o->shut_down_ms >= 0
+outage: a switchover that was cut short goes on (X6) | worker/ha/crash.c | s->m->outage.stop_cut && | false &&
+demotion: a switchover releases the key in any case (S15) | worker/ha/demotion.c | hopeless ? DEMOTION_KEEP | hopeless ? DEMOTION_RELEASE
+sync: a stalled standby stays (X96) | worker/ha/sync_state.c | return over; | return false;
+sync: no change while a stop is prepared (V16) | worker/ha/task_rules.c | return stops && | return false && stops &&
+sync: a standby gets no time to reconnect (X97) | worker/ha/sync_state.c | qset_add(&st->reconnecting, i); | continue;
+sync: a stranger counts as the member (X92) | worker/ha/sync_state.c | qset_add(&st->impersonated, i); | 
+race: a restarted standby trusts its replay LSN (X55) | worker/ha/race.c | if (s->v->sql->wal_end_unknown) { | if (false) {
 replica: an upstream that is down is followed (F2) | worker/ha/replica.c | m->upstream_left = true; | return;
 ROWS
 }

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "common/core/invariant.h"
+#include "common/model/defaults.h"
 #include "tests/sim/sim_checks.h"
 #include "tests/sim/sim_dcs.h"
 #include "tests/sim/sim_faults.h"
@@ -55,6 +56,7 @@ enum sim_kind {
 	EV_HEAL,
 	EV_CHECK,
 	EV_END,
+	EV_WAL_END,	 /* the scan of pg_wal has finished */
 	EV_KEEP_SESSION, /* at the worker; a: since when nobody did */
 };
 
@@ -68,6 +70,7 @@ struct sim_config {
 	bool empty;	       /* begins without a cluster: somebody has to make one */
 	unsigned store_traits; /* enum sim_trait */
 	bool short_copies;     /* what is rewound is consistent only with WAL of its leader */
+	bool unkind;	       /* sim_unkind.c */
 	int64_t duration_ms, heal_ms;
 	unsigned loss_per_mille, dup_per_mille, unanswered_per_mille;
 	int64_t net_delay_ms;
@@ -149,6 +152,19 @@ void late_check_end(struct sim *s);
 void hang_profile(struct sim *s, uint64_t seed);
 void hang_fault(struct sim *s, const struct sim_fault *f, bool begin);
 
+/* sim_unkind.c: steps that never end, connections that linger, facts that are not true */
+void unkind_profile(struct sim *s, uint64_t seed);
+void unkind_fault(struct sim *s, const struct sim_fault *f, bool begin);
+void unkind_view(struct sim *s, int node, struct ha_view *v, struct pg_sql *sql);
+void unkind_started(struct sim *s, int node, uint64_t replayed_before);
+void unkind_put_address(struct member *m, unsigned address);
+void unkind_write_upstream(struct sim *s, int node, int upstream);
+bool unkind_address_right(const struct sim *s, int from, int to);
+bool unkind_link_open(const struct sim *s, int from, int to); /* for replication */
+bool unkind_lingers(struct sim *s, int primary, int standby);
+bool unkind_senders_hold_exit(const struct sim *s, int node);
+bool unkind_wal_end_unknown(const struct sim *s, int node);
+
 /* sim_remote.c: the remote primary of a standby cluster, backups */
 void remote_profile(struct sim *s, uint64_t seed);
 void remote_begin(struct sim *s);
@@ -181,6 +197,11 @@ __attribute__((format(printf, 3, 4))) void sim_print(
 void trace_begin(struct sim *s);
 void trace_end(struct sim *s);
 void trace_free(void);
+static inline int64_t sim_outage_timeout_ms(const struct settings *set)
+{
+	int64_t least_ms = DEFAULT_OUTAGE_TIMEOUT_MIN_S * 1000;
+	return set->ttl_ms > least_ms ? set->ttl_ms : least_ms;
+}
 static inline const char *sim_name(int node)
 {
 	static const char *const names[] = { "a", "b", "c", "d", "e", "f", "g" };

@@ -584,8 +584,10 @@ void check_manual(struct sim *s, int leader, int candidate)
 void check_sync_written(struct sim *s)
 {
 	int leader = dcs_leader_node(s);
-	if (leader >= 0)
-		mix(s, (uint64_t)leader * 43 + (uint64_t)s->dcs.now.c.sync_quorum);
+	if (leader < 0)
+		return;
+	mix(s, (uint64_t)leader * 43 + (uint64_t)s->dcs.now.c.sync_quorum);
+	check_trust_restored(s, leader);
 }
 
 void check_exit(struct sim *s, int node, int code)

@@ -53,7 +53,11 @@ struct sim_checks {
 	bool dir_lost;	   /* what was acknowledged may exist nowhere any more */
 	bool init_removed; /* by an operator */
 	int64_t longest_outage_ms;
-	uint64_t fact_epoch; /* grows with each fault, order and change of leader */
+	/* sim_serves.c: the time without commits under one leader key and one worker. */
+	int64_t unserved_ms, serves_looked_ms, serves_key_ms;
+	uint32_t serves_incarnation;
+	int64_t untrusted_ms; /* of the last call of check_untrusted_ack */
+	uint64_t fact_epoch;  /* grows with each fault, order and change of leader */
 	struct sim_habit habits[SIM_NODES];
 	uint64_t trace_hash; /* of everything decided: the same seed gives the same */
 };
@@ -73,6 +77,9 @@ unsigned rules_print(void);		      /* returns how many of the table never decide
 void check_init(struct sim *s);
 void check_node_off(struct sim *s, int node);
 void check_ack(struct sim *s, int node, uint64_t lsn, bool sync);
+/* sim_serves.c */
+void check_untrusted_ack(struct sim *s, int node, uint64_t lsn);
+void check_trust_restored(struct sim *s, int node);
 void check_promoted(struct sim *s, int node, int16_t branch);
 void check_started_primary(struct sim *s, int node);
 void check_promote_signal(struct sim *s, int node);
@@ -84,7 +91,8 @@ void check_config_changed(struct sim *s);
 void check_manual(struct sim *s, int leader, int candidate);
 void check_sync_written(struct sim *s);
 void check_exit(struct sim *s, int node, int code);
-void check_alive(struct sim *s); /* liveness, when the bound after the heal is over */
+void check_alive(struct sim *s);  /* liveness, when the bound after the heal is over */
+void check_serves(struct sim *s); /* V16, several times a second */
 void check_at_end(struct sim *s);
 __attribute__((format(printf, 3, 4))) void violation(
 	struct sim *s, const char *what, const char *fmt, ...);

@@ -133,6 +133,7 @@ static void touch_member(struct sim *s, int node)
 	sim_put(m->name, sizeof(m->name), sim_name(node));
 	sim_put_conn_url(m->conn_url, m->name);
 	sim_put_api_url(m->api_url, m->name);
+	unkind_put_address(m, n->address);
 	sim_put(m->state, sizeof(m->state), pg_state_word(w->state));
 	sim_put(m->role, sizeof(m->role),
 		w->role == PG_ROLE_PROMOTED ? "primary" : pg_role_word(w->role));
@@ -211,6 +212,7 @@ static void follow(struct sim *s, int node, const struct ha_action *a)
 	w->following = (int8_t)remote_target(a->follow.target);
 	w->follow_known = true;
 	w->role = a->follow.role ? a->follow.role : PG_ROLE_REPLICA;
+	unkind_write_upstream(s, node, w->following);
 	pg_follow(s, node, w->following);
 }
 

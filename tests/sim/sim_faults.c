@@ -51,6 +51,7 @@ static void edit_ttl(struct settings *set, uint32_t arg)
 	static const int64_t wait[] = { 5000, 10000, 10000, 2000 };
 	static const int64_t retry[] = { 5000, 10000, 10000, 3000 };
 	set->ttl_ms = set->last_leader_timeout_ms = ttl[arg % 4];
+	set->primary_outage_timeout_ms = sim_outage_timeout_ms(set);
 	set->loop_wait_ms = wait[arg % 4];
 	set->retry_timeout_ms = retry[arg % 4];
 }
@@ -273,7 +274,9 @@ void fault_event(struct sim *s, unsigned index, bool begin)
 	} else {
 		sim_log(s, f->hit, "fault %u %s ends", index, fault_name(f->kind));
 	}
-	if (f->kind == FAULT_PG_NO_START)
+	if (f->kind >= FAULT_REPLICATION_CUT)
+		unkind_fault(s, f, begin);
+	else if (f->kind == FAULT_PG_NO_START)
 		s->nodes[f->hit].start_fails = begin;
 	else if (f->kind == FAULT_PG_NO_RELOAD)
 		s->nodes[f->hit].reload_fails = begin;

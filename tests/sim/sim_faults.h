@@ -25,7 +25,8 @@
 	X(STORE_LOST) X(STORE_HOLDS) X(RULES_STOP) X(OP_DEMOTE_CLUSTER) X(OP_PROMOTE_CLUSTER) \
 	X(REMOTE_DOWN) X(REMOTE_FAILOVER) X(REMOTE_CUT) X(PG_NO_START) \
 	X(PG_STALL) X(PG_LOCKED) X(PG_BUSY) X(PG_NO_RELOAD) X(OP_UPGRADE) \
-	X(PG_STUCK_PROMOTE)
+	X(PG_STUCK_PROMOTE) \
+	X(REPLICATION_CUT) X(REPLAY_SLOW) X(NEW_ADDRESS) X(SSN_OVERRIDDEN) X(IMPOSTOR)
 /* clang-format on */
 
 enum sim_fault_kind {
@@ -42,6 +43,7 @@ struct sim_fault {
 	int64_t at_ms, for_ms; /* for_ms 0: an instant */
 	int8_t node;	       /* -1: whoever leads then */
 	int8_t hit;	       /* who it was; -1 = it did not begin */
+	int8_t other;	       /* the other end of a link that it cut; -1 = all members */
 	uint32_t arg;
 };
 

@@ -39,6 +39,7 @@ enum profile {
 	PROFILE_LATE,
 	PROFILE_SITES,
 	PROFILE_MIXED,
+	PROFILE_UNKIND,
 	PROFILE_COUNT
 };
 static const struct {
@@ -48,9 +49,10 @@ static const struct {
 	[PROFILE_PLAIN] = { "plain", "", NULL },
 	[PROFILE_EMPTY] = { "empty", "--empty", boot_profile },		 /* without a cluster */
 	[PROFILE_TOPOLOGY] = { "topology", "--topology", topo_profile }, /* members that differ */
-	[PROFILE_LATE] = { "late", "--late", late_profile },	   /* late facts, a lost store */
-	[PROFILE_SITES] = { "sites", "--sites", remote_profile },  /* standby clusters, backups */
-	[PROFILE_MIXED] = { "mixed", "--mixed", patroni_profile }, /* beside Patroni */
+	[PROFILE_LATE] = { "late", "--late", late_profile },	     /* late facts, a lost store */
+	[PROFILE_SITES] = { "sites", "--sites", remote_profile },    /* standby clusters, backups */
+	[PROFILE_MIXED] = { "mixed", "--mixed", patroni_profile },   /* beside Patroni */
+	[PROFILE_UNKIND] = { "unkind", "--unkind", unkind_profile }, /* steps that never end */
 };
 static enum profile chosen_profile;
 
@@ -292,7 +294,8 @@ static int usage(void)
 		"--nightly N [--from SEED] |\n"
 		"  --seed SEED [--drop HEX] [--scenario FILE] [--async] [-v] | "
 		"--until-caught N [--from SEED]\n"
-		"  [--empty | --topology | --late | --sites | --mixed] how histories begin; "
+		"  [--empty | --topology | --late | --sites | --mixed | --unkind] how histories "
+		"begin; "
 		"[--all-rules] unreached "
 		"rules fail\n"
 		"  --store-traits versions,half,delay,no_session,no_txn,readers or all: a store "

@@ -11,8 +11,9 @@
 #define SIM_ENDS   (SIM_NODES + 3)
 
 struct sim_net {
-	uint8_t cut[SIM_ENDS][SIM_ENDS]; /* [from][to]: how many faults cut it */
-	int64_t slow_ms[SIM_ENDS];	 /* added to whatever enters or leaves */
+	uint8_t cut[SIM_ENDS][SIM_ENDS];	     /* [from][to]: how many faults cut it */
+	uint8_t replication_cut[SIM_ENDS][SIM_ENDS]; /* the same for the port of PostgreSQL */
+	int64_t slow_ms[SIM_ENDS];		     /* added to whatever enters or leaves */
 	unsigned loss_per_mille[SIM_ENDS];
 	struct {
 		int64_t until_ms;

@@ -5,6 +5,7 @@
 #include "supervisor/fence/guard.h"
 #include "tests/sim/sim_pg.h"
 #include "tests/sim/sim_traits.h"
+#include "worker/ha/demotion.h"
 #include "worker/ha/keeper_rules.h"
 
 enum sim_proc { PROC_NONE = 0, PROC_SUP, PROC_DM, PROC_WORKER, PROC_API, PROC_COUNT };
@@ -84,14 +85,15 @@ struct sim_task {
 	uint32_t serial;
 	int step;
 	int64_t since_ms, until_ms;
-	enum ha_demote_mode demote;
+	struct demotion demotion;
+	enum demotion_next next;
+	int64_t look_ms;
 	enum pg_role role;
 	int8_t target;
 	int64_t timeout_ms;
 	int64_t release_until_ms;
-	bool release_asked, promote_committed, released, answered, refused, confirmed, was_up;
-	bool resume, remove_on_failure, release_regardless; /* as in struct ha_task_args */
-	int quorum;
+	bool release_asked, promote_committed, released, answered, refused, was_up;
+	bool resume, remove_on_failure; /* as in struct ha_task_args */
 	uint32_t names;
 	uint32_t request_id;
 	uint64_t generation, lsn_limit;
@@ -102,7 +104,6 @@ struct sim_task {
 	enum ha_outcome claimed;
 	enum pg_stop_mode stop_mode; /* asked for; 0 none */
 	int64_t stop_asked_ms, stop_timeout_ms;
-	bool kill;
 };
 
 /* A member that runs Patroni's rules (sim_patroni.c). */
@@ -210,7 +211,8 @@ struct sim_node {
 	bool start_fails;  /* a setting that is wrong, a port that is taken */
 	bool reload_fails; /* ... and the server runs since before it was */
 	bool pre_promote_fails, replay_stuck, shutdown_done;
-	bool rewind_fails;
+	bool rewind_fails, replay_slow;
+	unsigned address, known_address[SIM_NODES]; /* its own; those that its worker last read */
 	bool files_slow;  /* nobody can read or write the data directory */
 	int64_t probe_ms; /* PostgreSQL takes so long to answer a new worker */
 	bool initdb_fails, post_bootstrap_fails, clone_fails;
@@ -315,4 +317,5 @@ void hang_view(const struct sim *s, int node, struct ha_view *v);
 void hang_check_killed(struct sim *s, int node);
 /* sim_peer.c */
 void peer_poll(struct sim *s, int node, const struct ha_action *a, bool failsafe);
+void peer_status(const struct sim *s, int node, struct ha_peer *p); /* its GET /patroni */
 void peer_event(struct sim *s, const struct sim_event *ev);

@@ -32,7 +32,7 @@ void peer_poll(struct sim *s, int node, const struct ha_action *a, bool failsafe
 		sim_put(p->name, sizeof(p->name), sim_name(i));
 		w->peers_open++;
 		int64_t delay = net_delay(s, node, i);
-		if (delay < 0)
+		if (delay < 0 || !unkind_address_right(s, node, i))
 			continue;
 		struct sim_message *m = arena_take(&s->arena, ARENA_MESSAGE, sizeof(*m));
 		m->kind = failsafe ? SM_FAILSAFE : SM_POLL;
@@ -48,14 +48,14 @@ void peer_poll(struct sim *s, int node, const struct ha_action *a, bool failsafe
 		s, s->now_ms + wait, EV_PEER_ANSWER, node, PROC_WORKER, w->poll_serial, 1, NULL);
 }
 
-static void answer_poll(struct sim *s, int node, struct ha_peer *p)
+void peer_status(const struct sim *s, int node, struct ha_peer *p)
 {
 	const struct sim_node *n = &s->nodes[node];
 	sim_put(p->name, sizeof(p->name), sim_name(node));
 	p->nofailover = n->tags.nofailover || n->w.shown_nofailover;
 	topo_peer(s, node, p);
 	p->failover_priority = n->tags.nofailover ? 0 : n->tags.failover_priority;
-	p->answered = !n->pg.hung && !n->pg.frozen &&
+	p->answered = !n->pg.hung && !n->pg.frozen && !unkind_wal_end_unknown(s, node) &&
 		      (n->pg.phase == PGP_STANDBY || n->pg.phase == PGP_PROMOTING ||
 			      n->pg.phase == PGP_PRIMARY);
 	if (!p->answered)
@@ -86,7 +86,7 @@ static void request(struct sim *s, const struct sim_event *ev)
 {
 	struct sim_message *m = ev->ptr;
 	if (m->kind == SM_POLL)
-		answer_poll(s, ev->node, &m->peer);
+		peer_status(s, ev->node, &m->peer);
 	else
 		answer_failsafe(s, ev->node, m->from, m->until_ms, &m->peer);
 	int64_t delay = net_delay(s, ev->node, m->from);

@@ -110,7 +110,9 @@ void pg_spawn(struct sim *s, int node, uint32_t kind)
 	p->stop_mode = 0;
 	p->first_ack_ms = p->last_ack_ms = 0;
 	p->standby_signal = kind == PG_START_STANDBY;
+	uint64_t replayed = p->replay_lsn;
 	p->replay_lsn = p->lsn;
+	unkind_started(s, node, replayed);
 	p->ssn = p->ssn_file;
 	memset(p->standby, 0, sizeof(p->standby));
 	bool inconsistent = kind == PG_START_PRIMARY && p->lsn < p->needs_lsn;
@@ -323,7 +325,7 @@ static void shut(struct sim *s, int node)
 	if (p->phase != PGP_STOPPING)
 		return;
 	/* PostgreSQL waits until its walsenders sent everything to whoever is connected. */
-	if (wal_senders_behind(s, node) && s->now_ms - p->phase_ms < 60000) {
+	if (!s->cfg.unkind && wal_senders_behind(s, node) && s->now_ms - p->phase_ms < 60000) {
 		later(s, node, 20, PGP_SHUT);
 		return;
 	}
@@ -368,12 +370,15 @@ static void phase_event(struct sim *s, int node, enum pg_phase phase)
 	case PGP_NONE:
 		if (p->stop_mode >= PG_STOP_IMMEDIATE && p->phase != PGP_SHUT)
 			pg_kill(s, node, EXIT_CLASS_CODE, "immediate stop");
+		else if (p->stop_mode < PG_STOP_IMMEDIATE && unkind_senders_hold_exit(s, node))
+			later(s, node, 50, PGP_NONE);
 		else
 			ended(s, node, EXIT_CLASS_CODE);
 		break;
 	default: break;
 	}
-	node_turn_soon(s, node, 2);
+	if (p->phase != PGP_SHUT || phase == PGP_SHUT)
+		node_turn_soon(s, node, 2);
 }
 
 void pg_event(struct sim *s, const struct sim_event *ev)

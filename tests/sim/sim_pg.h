@@ -86,6 +86,7 @@ struct sim_pg {
 		bool connected;
 		uint64_t flush;
 		bool known;
+		int64_t silent_ms; /* since when its connection is cut; 0 = it is not */
 	} standby[SIM_NODES];
 	struct sim_commit waiting[SIM_WAITING];
 	unsigned waiting_count;
@@ -94,6 +95,14 @@ struct sim_pg {
 	bool looks;	       /* in recovery still: it has replayed what it has, and streams */
 	int16_t heard_branch;  /* whose history files it fetched last; 0 none */
 	uint64_t arriving_lsn; /* sent to us, under way; 0 none */
+	/* sim_unkind.c */
+	int64_t wal_end_known_ms;  /* when the scan of pg_wal ends */
+	bool backlog;		   /* no walreceiver runs before pg_wal is replayed */
+	unsigned upstream_address; /* in primary_conninfo */
+	uint32_t impostor;	   /* the bit of the member whose name a stranger uses */
+	bool ssn_overridden, ssn_override_removed; /* by ALTER SYSTEM; the next reload ends it */
+	int64_t untrusted_ms;			   /* when the last of these two began */
+	uint64_t untrusted_lsn; /* the last commit that was acknowledged because of them */
 	/* knobs of faults */
 	int64_t recovery_ms, promote_ms, stop_ms, archive_ms, lag_ms;
 	int64_t recovers_until_ms; /* the long recovery that is running, by the true clock */

@@ -85,6 +85,7 @@ static void choose_settings(struct sim *s, struct rng *r)
 	if (sim_chance(r, 200))
 		set->primary_stop_timeout_ms = 5000;
 	set->last_leader_timeout_ms = set->ttl_ms;
+	set->primary_outage_timeout_ms = sim_outage_timeout_ms(set);
 }
 
 static void choose_cluster(struct sim *s, struct rng *r)
@@ -204,6 +205,7 @@ static void client(struct sim *s)
 		if (pg_accepts_writes(s, i) && !s->nodes[i].pg.unpublished &&
 			sim_chance(&s->rng, 800))
 			pg_client_write(s, i);
+	check_serves(s);
 	sim_at(s, s->now_ms + sim_range(&s->rng, 100, 500), EV_CLIENT, -1, 0, 0, NULL);
 }
 
@@ -270,6 +272,8 @@ void sim_run(struct sim *s)
 		s->events++;
 		if (ev.node < 0)
 			outside(s, &ev);
+		else if (ev.kind == EV_WAL_END)
+			node_turn_soon(s, ev.node, 0);
 		else
 			node_event(s, &ev);
 	}

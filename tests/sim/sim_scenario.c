@@ -102,6 +102,7 @@ static bool read_setting(struct sim_scenario *sc, const char *key, const char *v
 		{ "end", &sc->end_ms }, { "race_backoff", &set->primary_race_backoff_ms },
 		{ "stop_timeout", &set->primary_stop_timeout_ms },
 		{ "hang_timeout", &set->primary_hang_timeout_ms },
+		{ "outage_timeout", &set->primary_outage_timeout_ms },
 		{ "last_leader_timeout", &set->last_leader_timeout_ms } };
 	struct {
 		const char *key;
@@ -110,9 +111,9 @@ static bool read_setting(struct sim_scenario *sc, const char *key, const char *v
 		{ "check_timeline", &set->check_timeline }, { "empty", &sc->empty },
 		{ "bootstrap", &set->have_bootstrap }, { "custom", &set->custom_bootstrap },
 		{ "no_leader", &set->no_leader_methods }, { "standby", &set->standby_cluster },
-		{ "remote", &sc->remote }, { "archiving", &sc->archiving },
-		{ "short_copies", &sc->short_copies }, { "logical_slots", &sc->logical_slots },
-		{ "use_pg_rewind", &set->use_pg_rewind },
+		{ "remote", &sc->remote }, { "unkind", &sc->unkind },
+		{ "archiving", &sc->archiving }, { "short_copies", &sc->short_copies },
+		{ "logical_slots", &sc->logical_slots }, { "use_pg_rewind", &set->use_pg_rewind },
 		{ "remove_on_diverged", &set->remove_on_diverged } };
 	for (unsigned i = 0; i < sizeof(times) / sizeof(times[0]); i++)
 		if (strcmp(key, times[i].key) == 0) {
@@ -171,6 +172,7 @@ static void defaults(struct sim_scenario *sc, const char *path)
 		.maximum_lag_on_failover = 1048576,
 		.maximum_lag_on_syncnode = -1,
 		.primary_start_timeout_ms = 300000,
+		.primary_outage_timeout_ms = -1,
 		.last_leader_timeout_ms = -1, /* one ttl */
 		.sync_node_count = 1,
 		.member_slots_ttl_ms = 1800000,
@@ -229,7 +231,10 @@ void scenario_apply(struct sim *s, const struct sim_scenario *sc)
 	s->settings[1] = sc->set;
 	if (sc->set.last_leader_timeout_ms < 0)
 		s->settings[1].last_leader_timeout_ms = sc->set.ttl_ms;
+	if (sc->set.primary_outage_timeout_ms < 0)
+		s->settings[1].primary_outage_timeout_ms = sim_outage_timeout_ms(&sc->set);
 	s->settings_count = 1;
+	s->cfg.unkind = sc->unkind;
 	s->cfg.empty = sc->empty;
 	s->cfg.remote = sc->remote || sc->set.standby_cluster;
 	s->cfg.archiving = sc->archiving;

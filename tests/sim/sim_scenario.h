@@ -10,7 +10,7 @@
  *   short_copies 0|1 (what was rewound needs WAL of its leader)
  *   logical_slots 0|1    patroni NODE (it runs Patroni's rules; asynchronous clusters only)
  *   fault KIND at S [for S] [on NODE|leader] [arg N]
- *   last_leader_timeout S (one ttl unless given)
+ *   last_leader_timeout S (one ttl unless given)    outage_timeout S    unkind 0|1
  *   expect kept (the leader at the end has every acknowledged commit)
  *   expect no_failover | failover | promotions N (at most) | outage S (acknowledged commits) */
 /* Also: priority NODE N (failover_priority), expect leader NODE, expect follower NODE (at
@@ -40,7 +40,7 @@ struct sim_scenario {
 	int64_t heal_ms, end_ms;
 	uint64_t first_seed;
 	bool empty; /* no cluster yet */
-	bool logical_slots, short_copies;
+	bool logical_slots, short_copies, unkind;
 	bool remote, archiving; /* another site; a demoted leader keeps its key */
 	struct sim_fault faults[SIM_FAULTS];
 	unsigned fault_count;

@@ -75,6 +75,7 @@ static void ask_start(struct sim *s, int node, uint32_t kind)
 	t->answered = t->refused = false;
 	t->request_id = ++n->w.next_id;
 	n->pg.upstream = n->w.following;
+	unkind_write_upstream(s, node, n->w.following);
 	worker_to_sup(s, node,
 		(struct sim_message){ .kind = SM_START,
 			.id = t->request_id,
@@ -278,39 +279,23 @@ static void run_promote(struct sim *s, int node)
 
 /* ---- demote ---- */
 
-/* A demoted cluster's leader leads on: with archiving it keeps the key. */
-static bool releases(enum ha_demote_mode mode)
+/* The poll of the candidates, answered at once. */
+static void ask_candidates(struct sim *s, int node)
 {
-	return mode == DEMOTE_GRACEFUL || mode == DEMOTE_IMMEDIATE || mode == DEMOTE_SHUTDOWN;
-}
-
-static bool polite(enum ha_demote_mode mode)
-{
-	return mode == DEMOTE_GRACEFUL || mode == DEMOTE_SHUTDOWN;
-}
-
-/* Somebody may have its last word, and take over. */
-static bool asks_peers(const struct sim *s, enum ha_demote_mode mode)
-{
-	return polite(mode) || (mode == DEMOTE_CLUSTER && !s->cfg.archiving && s->cfg.remote);
-}
-
-/* Asked over the network, as 3.6 does it. */
-static bool confirmed(struct sim *s, int node)
-{
-	struct sim_node *n = &s->nodes[node];
-	int have = 0;
-	for (unsigned i = 0; i < s->cfg.member_count; i++) {
+	struct sim_task *t = task_of(s, node);
+	struct ha_peer peers[SIM_NODES] = { 0 };
+	unsigned count = 0;
+	for (int i = 0; i < (int)s->cfg.member_count; i++) {
 		const struct sim_node *o = &s->nodes[i];
-		if (!(n->w.task.names & (1u << i)) || !o->on || !o->procs[PROC_API].alive ||
-			o->procs[PROC_API].frozen)
+		if (!(t->names & (1u << i)))
 			continue;
-		if (net_open(s, node, (int)i) && net_open(s, (int)i, node) &&
-			o->pg.phase == PGP_STANDBY && !o->pg.hung &&
-			branch_contains(s, o->pg.branch, o->pg.lsn, n->pg.branch, n->pg.lsn))
-			have++;
+		if (o->procs[PROC_API].alive && !o->procs[PROC_API].frozen && !o->vm_paused &&
+			net_open(s, node, i) && net_open(s, i, node) &&
+			unkind_address_right(s, node, i))
+			peer_status(s, i, &peers[count]);
+		count++;
 	}
-	return have >= (n->w.task.quorum > 1 ? n->w.task.quorum : 1);
+	demotion_heard(&t->demotion, peers, count, node_clock(s, node), node_clock(s, node));
 }
 
 static void release_key(struct sim *s, int node, uint64_t lsn)
@@ -342,60 +327,65 @@ static void shut_down_seen(struct sim *s, int node)
 	worker_to_sup(s, node, m);
 }
 
-static void demote_ended(struct sim *s, int node)
+/* The model of hand_step in worker/server/task_demote.c. */
+static void hand_over(struct sim *s, int node)
 {
 	struct sim_task *t = task_of(s, node);
-	bool hold =
-		polite(t->demote) && !t->confirmed && !t->release_regardless && !t->release_asked;
-	if (releases(t->demote) && !t->release_asked && !hold)
-		release_key(s, node, polite(t->demote) ? s->nodes[node].pg.checkpoint_lsn : 0);
-	/* It ends when the key is given away, not before: the rules would take it back. */
-	if (t->release_asked && !t->released && node_clock(s, node) < t->release_until_ms)
+	int64_t now = node_clock(s, node);
+	if (t->next != DEMOTION_ASK || (now < t->look_ms && t->demotion.exited_ms))
 		return;
-	finish(s, node, hold ? TASK_RESULT_FALSE : TASK_RESULT_TRUE);
+	t->next = demotion_next(&t->demotion, stopped(s, node), false, now);
+	if (t->next == DEMOTION_ASK) {
+		ask_candidates(s, node);
+		t->next = demotion_next(&t->demotion, stopped(s, node), false, now);
+		t->look_ms = demotion_look_ms(&t->demotion, now);
+	}
+	if (t->next == DEMOTION_RELEASE) {
+		s->nodes[node].w.role = PG_ROLE_DEMOTED;
+		release_key(s, node, t->demotion.checkpoint_lsn);
+	} else if (t->next == DEMOTION_KEEP && !stopped(s, node)) {
+		ask_stop(s, node, PG_STOP_IMMEDIATE, worker_settings(s, node)->retry_timeout_ms);
+	}
 }
 
 static void run_demote(struct sim *s, int node)
 {
 	struct sim_node *n = &s->nodes[node];
 	struct sim_task *t = &n->w.task;
+	struct demotion *d = &t->demotion;
+	struct demotion_stop how = demotion_stop_of(d, worker_settings(s, node));
 	int64_t now = node_clock(s, node);
 	if (t->step == 0) {
-		bool hard = t->demote == DEMOTE_IMMEDIATE || t->demote == DEMOTE_IMMEDIATE_NOLOCK;
 		t->was_up = !stopped(s, node);
 		if (t->was_up)
-			ask_stop(s, node,
-				t->kill ? PG_STOP_KILL
-				: hard	? PG_STOP_IMMEDIATE
-					: PG_STOP_FAST,
-				t->timeout_ms ? t->timeout_ms
-				: hard	      ? 5000
-					      : 0);
+			ask_stop(s, node, how.mode, how.timeout_ms);
 		t->step = 1;
 		return;
 	}
-	bool clean =
-		n->pg.control == PG_DB_SHUTDOWNED || n->pg.control == PG_DB_SHUTDOWNED_IN_RECOVERY;
-	if ((n->pg.phase == PGP_SHUT || (stopped(s, node) && clean && t->was_up)) && t->step == 1) {
+	/* A demoted cluster's leader leads on: with archiving it keeps the key. */
+	bool releases = demotion_releases(d) && !(d->mode == DEMOTE_CLUSTER && s->cfg.archiving);
+	bool clean = t->was_up && n->pg.control == PG_DB_SHUTDOWNED;
+	bool early = how.releases_early && clean && n->pg.phase == PGP_SHUT;
+	if (t->step == 1 && (early || stopped(s, node))) {
 		t->step = 2;
-		t->until_ms = now + 3000;
-		n->w.role = PG_ROLE_DEMOTED;
 		if (n->pg.phase == PGP_SHUT)
 			shut_down_seen(s, node);
+		demotion_shut_down(d, clean ? n->pg.checkpoint_lsn : 0, t->stop_asked_ms, now);
 	}
-	if (t->step == 2 && asks_peers(s, t->demote) && !t->confirmed && confirmed(s, node)) {
-		t->confirmed = true;
-		if (!t->release_asked)
-			release_key(s, node, n->pg.checkpoint_lsn);
-	}
-	if (!stopped(s, node) ||
-		(t->step == 2 && asks_peers(s, t->demote) && !t->confirmed && now < t->until_ms))
+	if (t->step == 2 && releases)
+		hand_over(s, node);
+	/* It ends when the key is given away, not before: the rules would take it back. */
+	bool handing = releases && (t->next == DEMOTION_ASK || (t->release_asked && !t->released &&
+								       now < t->release_until_ms));
+	if (!stopped(s, node))
 		return;
 	n->w.role = PG_ROLE_DEMOTED;
 	n->w.state = PG_STATE_STOPPED;
 	n->w.on_stop_called |= t->was_up;
 	n->w.follow_known = false;
-	demote_ended(s, node);
+	bool failed = releases && t->next == DEMOTION_KEEP && d->mode != DEMOTE_CLUSTER;
+	if (!handing)
+		finish(s, node, failed ? TASK_RESULT_FALSE : TASK_RESULT_TRUE);
 }
 
 /* ---- the driver ---- */
@@ -486,12 +476,6 @@ static void take_arguments(struct sim_task *t, const struct ha_task_args *args)
 		t->lsn_limit = args->promote.lsn_limit;
 		t->taken_tli = args->promote.taken_tli;
 		break;
-	case TASK_DEMOTE:
-		t->demote = args->demote.mode;
-		t->kill = args->demote.kill;
-		t->release_regardless = args->demote.release_regardless;
-		t->quorum = args->demote.quorum;
-		break;
 	default: break;
 	}
 	t->target = (int8_t)(target[0] ? remote_target(target) : -1);
@@ -511,6 +495,8 @@ void task_start(struct sim *s, int node, const struct ha_action *a)
 		.since_ms = node_clock(s, node),
 		.timeout_ms = a->task.timeout_ms };
 	take_arguments(t, &a->task);
+	if (t->kind == TASK_DEMOTE)
+		t->demotion = demotion_of(&a->task, a->name_count);
 	for (unsigned i = 0; i < a->name_count; i++) {
 		int n = sim_index(w->plan.names[a->name_first + i]);
 		t->names |= n >= 0 ? 1u << n : 0;

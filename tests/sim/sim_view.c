@@ -9,7 +9,7 @@
 static struct {
 	struct pg_sql sql;
 	struct pg_files files;
-	struct pg_walsender senders[SIM_NODES];
+	struct pg_walsender senders[SIM_NODES + 1];
 	struct history_row history[SIM_HISTORY];
 	struct settings set; /* as the configuration says, with this member's tags */
 } scratch;
@@ -280,7 +280,8 @@ void view_build(struct sim *s, int node, struct ha_view *v, const struct ha_resu
 	v->local_history = scratch.history;
 	v->local_history_tli = s->branches[n->pg.branch].tli;
 	v->next_history_tli = next_history(s, node);
-	v->ssn_on_its_way = memcmp(&n->pg.ssn, &n->pg.ssn_file, sizeof(n->pg.ssn)) != 0;
+	v->ssn_on_its_way = !n->pg.ssn_overridden &&
+			    memcmp(&n->pg.ssn, &n->pg.ssn_file, sizeof(n->pg.ssn)) != 0;
 	v->postmaster_start_us = scratch.sql.start_time_us;
 	v->task = w->task.kind;
 	v->task_since_ms = w->task.since_ms;
@@ -294,5 +295,6 @@ void view_build(struct sim *s, int node, struct ha_view *v, const struct ha_resu
 	view_failsafe(w, v);
 	hang_view(s, node, v);
 	topo_view(s, node, v);
+	unkind_view(s, node, v, &scratch.sql);
 	v->request = w->request;
 }

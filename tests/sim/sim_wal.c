@@ -11,7 +11,7 @@ static bool sends(const struct sim *s, int node)
 	const struct sim_node *n = &s->nodes[node];
 	return n->on && !n->vm_paused && !n->pg.frozen &&
 	       (n->pg.phase == PGP_PRIMARY || n->pg.phase == PGP_STANDBY ||
-		       n->pg.phase == PGP_STOPPING ||
+		       n->pg.phase == PGP_STOPPING || unkind_senders_hold_exit(s, node) ||
 		       (n->pg.phase == PGP_PROMOTING && n->promote_stuck_ms));
 }
 
@@ -48,7 +48,7 @@ bool wal_senders_behind(const struct sim *s, int node)
 	for (unsigned i = 0; i < s->cfg.member_count; i++) {
 		const struct sim_pg *p = &s->nodes[i].pg;
 		if (s->nodes[node].pg.standby[i].connected && p->streaming && p->upstream == node &&
-			receives(s, (int)i) && net_open(s, node, (int)i) &&
+			receives(s, (int)i) && unkind_link_open(s, node, (int)i) &&
 			p->lsn < s->nodes[node].pg.lsn)
 			return true;
 	}
@@ -71,7 +71,8 @@ static void notice_gone(struct sim *s, int node)
 	struct sim_pg *u = &s->nodes[node].pg;
 	for (unsigned i = 0; i < s->cfg.member_count; i++) {
 		const struct sim_pg *p = &s->nodes[i].pg;
-		if (u->standby[i].connected && (!p->streaming || p->upstream != node))
+		if (u->standby[i].connected && (!p->streaming || p->upstream != node) &&
+			!unkind_lingers(s, node, (int)i))
 			u->standby[i].connected = false;
 	}
 }
@@ -87,18 +88,20 @@ static void tick(struct sim *s, int node, int64_t generation)
 	if (!receives(s, node))
 		return;
 	/* What was received is replayed to its end, also after the upstream has gone. */
-	if (!s->nodes[node].replay_stuck)
+	if (!s->nodes[node].replay_stuck && !s->nodes[node].replay_slow)
 		p->replay_lsn = p->lsn;
+	p->backlog &= s->nodes[node].replay_slow;
 	int u = p->upstream;
-	bool can = u >= 0 && sends(s, u) && net_open(s, node, u) && net_open(s, u, node) &&
-		   pg_can_stream(s, node, u);
+	bool found = u >= 0 && (u >= SIM_NODES || p->upstream_address == s->nodes[u].address);
+	bool can = found && !p->backlog && sends(s, u) && unkind_link_open(s, node, u) &&
+		   unkind_link_open(s, u, node) && pg_can_stream(s, node, u);
 	/* The history files come first, also from one that it then cannot stream from. */
-	if (u >= 0 && !p->streaming && sends(s, u) && net_open(s, node, u) &&
-		net_open(s, u, node) && p->sysid == s->nodes[u].pg.sysid &&
+	if (u >= 0 && !p->streaming && sends(s, u) && unkind_link_open(s, node, u) &&
+		unkind_link_open(s, u, node) && p->sysid == s->nodes[u].pg.sysid &&
 		pg_heard_tli(s, &s->nodes[u].pg) > p->heard_tli)
 		p->heard_tli = pg_heard_tli(s, &s->nodes[u].pg);
-	if (u == SIM_REMOTE && !p->streaming && sends(s, u) && net_open(s, node, u) &&
-		net_open(s, u, node) && p->sysid == s->nodes[u].pg.sysid)
+	if (u == SIM_REMOTE && !p->streaming && sends(s, u) && unkind_link_open(s, node, u) &&
+		unkind_link_open(s, u, node) && p->sysid == s->nodes[u].pg.sysid)
 		p->heard_branch = s->nodes[u].pg.branch;
 	if (p->streaming && (!can || !s->nodes[u].pg.standby[node].connected))
 		hang_up(s, node);
@@ -106,9 +109,11 @@ static void tick(struct sim *s, int node, int64_t generation)
 	 * (WaitForWALToBecomeAvailable looks for it first); one that streams goes on while WAL is
 	 * left to replay. */
 	if (!p->streaming && can && p->phase != PGP_PROMOTING &&
-		s->nodes[u].pg.phase != PGP_STOPPING) {
+		s->nodes[u].pg.phase < PGP_STOPPING) {
 		p->streaming = true;
+		p->wal_end_known_ms = 0;
 		s->nodes[u].pg.standby[node].connected = true;
+		s->nodes[u].pg.standby[node].silent_ms = 0;
 		s->nodes[u].pg.standby[node].flush = p->lsn;
 		sim_log(s, node, "postgres: streams from %s at %" PRIX64, sim_name(u), p->lsn);
 		node_turn_soon(s, u, 50);
@@ -117,12 +122,12 @@ static void tick(struct sim *s, int node, int64_t generation)
 		wal_send(s, u, node);
 }
 
-static bool satisfied(const struct sim_pg *p, uint64_t lsn)
+static bool satisfied(const struct sim_pg *p, uint64_t lsn, uint32_t impostor)
 {
 	const struct sim_ssn *n = &p->ssn;
 	if (!n->set)
 		return true;
-	int have = 0;
+	int have = (n->names & impostor) != 0;
 	for (int i = 0; i < SIM_NODES; i++)
 		if ((n->names & (1u << i)) && p->standby[i].connected && p->standby[i].flush >= lsn)
 			have++;
@@ -136,8 +141,10 @@ void wal_release_waiting(struct sim *s, int node)
 		return;
 	unsigned kept = 0;
 	for (unsigned i = 0; i < p->waiting_count; i++) {
-		if (satisfied(p, p->waiting[i].lsn))
+		if (satisfied(p, p->waiting[i].lsn, 0) && !p->ssn_overridden)
 			check_ack(s, node, p->waiting[i].lsn, p->ssn.set);
+		else if (satisfied(p, p->waiting[i].lsn, p->impostor))
+			check_untrusted_ack(s, node, p->waiting[i].lsn);
 		else
 			p->waiting[kept++] = p->waiting[i];
 	}
@@ -147,8 +154,10 @@ void wal_release_waiting(struct sim *s, int node)
 void pg_set_ssn(struct sim *s, int node, struct sim_ssn ssn)
 {
 	struct sim_pg *p = &s->nodes[node].pg;
-	if (memcmp(&p->ssn_file, &ssn, sizeof(ssn)) == 0)
+	/* The worker removes a value of ALTER SYSTEM when it writes its own. */
+	if (memcmp(&p->ssn_file, &ssn, sizeof(ssn)) == 0 && !p->ssn_overridden)
 		return;
+	p->ssn_override_removed = p->ssn_overridden;
 	p->ssn_file = ssn;
 	if (p->phase == PGP_NONE)
 		return;
@@ -174,6 +183,9 @@ static void reloaded(struct sim *s, int node)
 		sim_at(s, s->now_ms + 100, EV_PG_RELOAD, node, 0, 0, NULL);
 		return;
 	}
+	if (p->ssn_overridden && !p->ssn_override_removed)
+		return;
+	p->ssn_overridden = false;
 	p->ssn = p->ssn_file;
 	wal_release_waiting(s, node);
 }
@@ -195,14 +207,15 @@ static void arrives(struct sim *s, const struct sim_event *ev)
 		return;
 	p->arriving_lsn = 0;
 	int u = p->upstream;
-	if (!receives(s, ev->node) || !net_open(s, u, ev->node) || !pg_can_stream(s, ev->node, u))
+	if (!receives(s, ev->node) || !unkind_link_open(s, u, ev->node) ||
+		!pg_can_stream(s, ev->node, u))
 		return;
 	/* A standby learns the sender's timelines on the way. */
 	p->branch = s->nodes[u].pg.branch;
 	if (p->heard_tli < s->nodes[u].pg.heard_tli)
 		p->heard_tli = s->nodes[u].pg.heard_tli;
 	p->lsn = lsn;
-	if (!s->nodes[ev->node].replay_stuck)
+	if (!s->nodes[ev->node].replay_stuck && !s->nodes[ev->node].replay_slow)
 		p->replay_lsn = lsn;
 	if (p->phase == PGP_RECOVERY) {
 		pg_consistent(s, ev->node);
@@ -248,7 +261,7 @@ void pg_client_write(struct sim *s, int node)
 	p->lsn += 8 * (1 + rng_below(&s->rng, 200));
 	p->replay_lsn = p->lsn;
 	wal_send_all(s, node);
-	if (!p->ssn.set) {
+	if (!p->ssn.set && !p->ssn_overridden) {
 		check_ack(s, node, p->lsn, false);
 		return;
 	}
@@ -256,4 +269,6 @@ void pg_client_write(struct sim *s, int node)
 		p->waiting_count =
 			SIM_WAITING / 2; /* clients gave up: cancelled, not acknowledged */
 	p->waiting[p->waiting_count++] = (struct sim_commit){ .lsn = p->lsn, .at_ms = s->now_ms };
+	if (p->impostor || p->ssn_overridden)
+		wal_release_waiting(s, node);
 }

@@ -356,6 +356,17 @@ static bool undo_handover(struct step *s)
 		handover_word(s));
 }
 
+/* Without synchronous replication no standby is known to have the last commits of a stop that X98
+ * cut short. A manual failover accepts their loss, and a standby cluster has none of its own. */
+static bool handover_failed(const struct step *s)
+{
+	const struct pg_control *k = &s->v->files->control;
+	bool cut = s->m->outage.stop_cut && !s->sync_active && !s->v->files->standby_signal &&
+		   !s->v->files->recovery_conf;
+	return lock_usable(s) && !s->standby && !handover_is_failover(s) && k->valid &&
+	       (k->state == PG_DB_SHUTDOWNED || cut);
+}
+
 /* Before it was promoted the new leader cannot tell where its timeline begins. One that crashed as
  * a primary, and starts meanwhile, has to be stopped again for pg_rewind a moment later. Somebody
  * who was asked to hand over has nothing of its own, and is wanted as a standby at once. */
@@ -400,9 +411,7 @@ bool rule_after_demotion(struct step *s)
 	if (s->m->demote.ended_ms == 0)
 		s->m->demote.ended_ms = s->v->now_ms;
 	bool releases = mode == DEMOTE_GRACEFUL || mode == DEMOTE_IMMEDIATE;
-	if (mode == DEMOTE_GRACEFUL && s->has_lock && lock_usable(s) &&
-		s->v->files->control.valid && s->v->files->control.state == PG_DB_SHUTDOWNED &&
-		!s->standby) /* it has become one meanwhile */
+	if (mode == DEMOTE_GRACEFUL && handover_failed(s))
 		return undo_handover(s);
 	if (releases && s->has_lock) {
 		/* The task ended without its release; the key must not stay with a node that

@@ -376,6 +376,7 @@ static bool rule_facts_unknown(struct step *s)
 /* Ordered: the first rule that decides ends the cycle. */
 static bool (*const cycle_rules[])(struct step *) = {
 	rule_store_unknown, /* X0 */
+	rule_outage,	    /* X98: before every rule that may wait with the key */
 	rule_shutdown,	    /* 1.15 */
 	rule_adopt_key,	    /* X2 */
 	rule_lock_lost,	    /* X1, E5 */
@@ -434,9 +435,8 @@ static bool stage_poll(struct step *s)
 	case POLL_START_TIMEOUT: return starting_polled(s, use, failover_possible(s, false));
 	case POLL_CRASH_TASK: return task_crash_polled(s, failover_possible(s, false));
 	case POLL_CRASHED: return crashed_polled(s, failover_possible(s, false));
-	case POLL_PROMOTION: return promotion_polled(s);
-	case POLL_PROMOTION_FAILOVER:
-		return promotion_failover_polled(s, failover_possible(s, false));
+	case POLL_OUTAGE: return outage_polled(s);
+	case POLL_OUTAGE_FAILOVER: return outage_failover_polled(s, failover_possible(s, false));
 	case POLL_HUNG: return hung_polled(s, failover_possible(s, false));
 	}
 	return cycle_run(s);
@@ -558,6 +558,7 @@ void ha_step(const struct ha_view *view, struct ha_memory *memory, const struct 
 	remember_fence(&s);
 	remember_stop(&s);
 	promotion_remember(&s);
+	outage_remember(&s);
 	follow_remember(&s);
 	if (memory->started_ms == 0)
 		memory->started_ms = view->now_ms;

@@ -163,7 +163,6 @@ void failover_names(struct step *s, struct ha_action *a)
 		if (may_take_over(s, &s->c->members[i], false))
 			plan_name(s, a, s->c->members[i].name);
 	}
-	a->task.demote.quorum = (int)needed_votes(s, false);
 }
 
 /* ---- E-M ---- */
@@ -182,6 +181,21 @@ static void clear_key(struct step *s)
 {
 	plan_note(s, HA_LOG_INFO, "Cleaning up failover key");
 	plan_add(s, HA_CLEAR_FAILOVER)->cas.version = s->c->failover_version;
+}
+
+bool handover_is_failover(const struct step *s)
+{
+	const struct cluster *c = s->c;
+	return c->failover_present && c->failover_leader[0] == '\0' && !c->failover_scheduled &&
+	       !c->failover_schedule_bad && c->failover_candidate[0] != '\0' &&
+	       !str_eq(c->failover_candidate, s->v->name);
+}
+
+void handover_refuse(struct step *s)
+{
+	plan_note(s, HA_LOG_WARNING, "%s: no healthy members found, %s is not possible",
+		handover_word(s), bare_word(s));
+	clear_key(s);
 }
 
 /* X72: a switchover to somebody by name counts on a leader that stopped cleanly for it. One that
@@ -250,52 +264,59 @@ static const char *title_word(const struct step *s)
 	return s->c->failover_leader[0] != '\0' ? "Switchover" : "Manual Failover";
 }
 
-/* X50: a candidate that lost its connection a moment ago (the primary was restarted, its
- * walreceiver sleeps wal_retrieve_retry_interval) cannot receive the shutdown checkpoint; stopping
- * now is an outage that ends with X6. One that streams from another standby, or from the archive
- * alone, is not seen here: after the wait it is tried all the same. */
-#define STREAMING_WAIT_MS 10000
+#define CANDIDATE_WAIT_MS 10000 /* longer than a walreceiver sleeps between two connections */
+#define NEW_WAL_MS	  1000	/* the primary may be unable to write WAL, on a full disk */
+#define LOOK_AGAIN_MS	  20
 
-static bool nobody_streams(const struct step *s)
+/* Returns how long the request has waited. WAL is written at first, so that the position of a
+ * candidate shows whether replication works now. */
+static int64_t begin_wait(struct step *s)
 {
-	const struct cluster *c = s->c;
-	if (c->failover_leader[0] == '\0' || s->standby || !s->primary || !s->v->sql->valid)
-		return false;
-	bool any = false;
-	for (unsigned i = 0; i < c->member_count; i++) {
-		const struct member *m = &c->members[i];
-		if (!may_take_over(s, m, false))
-			continue;
-		if (m->tags.replicatefrom[0] != '\0')
-			return false;
-		any = true;
-		for (unsigned k = 0; k < s->v->sql->walsender_count; k++) {
-			if (sender_is(s, &s->v->sql->walsenders[k], m->name))
-				return false;
-		}
+	struct ha_switchover_memory *m = &s->m->switchover;
+	if (m->stream_wait_version != s->c->failover_version || m->stream_wait_ms == 0) {
+		m->stream_wait_version = s->c->failover_version;
+		m->stream_wait_ms = s->v->now_ms;
+		m->stream_wait_lsn = s->primary ? my_position(s) : 0;
+		m->stream_wait_logged = false;
+		if (m->stream_wait_lsn != 0 && s->c->failover_leader[0] != '\0')
+			plan_add(s, HA_POKE_WAL);
 	}
-	return any;
+	return s->v->now_ms - m->stream_wait_ms;
 }
 
-static bool wait_a_moment(struct step *s, const char *what, int64_t again_ms)
+/* X50: a walsender outlives its connection until wal_sender_timeout, so only WAL that arrived after
+ * the request shows that a candidate can receive the shutdown checkpoint. Without that the stop
+ * would be an outage that ends with X6. */
+static bool candidate_receives(struct step *s)
 {
-	struct ha_memory *m = s->m;
-	if (m->switchover.stream_wait_version != s->c->failover_version ||
-		m->switchover.stream_wait_ms == 0) {
-		m->switchover.stream_wait_version = s->c->failover_version;
-		m->switchover.stream_wait_ms = s->v->now_ms;
+	uint64_t asked_lsn = s->m->switchover.stream_wait_lsn;
+	if (s->c->failover_leader[0] == '\0' || s->standby || !s->primary || !s->v->sql->valid ||
+		asked_lsn == 0)
+		return true;
+	bool no_new_wal = my_position(s) == asked_lsn && begin_wait(s) >= NEW_WAL_MS;
+	for (unsigned i = 0; i < s->peer_count; i++) {
+		const struct ha_peer *p = &s->v->peers[i];
+		const struct member *m = cluster_member_peek(s->c, p->name);
+		if (m != NULL && may_take_over(s, m, false) && p->answered && !p->nofailover &&
+			(p->position > asked_lsn || (no_new_wal && p->position == asked_lsn)))
+			return true;
+	}
+	return false;
+}
+
+/* Writes go on meanwhile. Most waits are over within milliseconds, and are not worth a line. */
+static bool wait_for_candidate(struct step *s, const char *what)
+{
+	int64_t waited_ms = begin_wait(s);
+	if (waited_ms >= CANDIDATE_WAIT_MS)
+		return false;
+	if (waited_ms >= NEW_WAL_MS && !s->m->switchover.stream_wait_logged) {
+		s->m->switchover.stream_wait_logged = true;
 		plan_note(s, HA_LOG_INFO, "%s: %s yet, waiting up to %d seconds for it",
-			handover_word(s), what, STREAMING_WAIT_MS / 1000);
+			handover_word(s), what, CANDIDATE_WAIT_MS / 1000);
 	}
-	if (s->v->now_ms - m->switchover.stream_wait_ms >= STREAMING_WAIT_MS)
-		return false;
-	plan_wake(s, s->v->now_ms + again_ms);
+	plan_wake(s, s->v->now_ms + (waited_ms < 2000 ? LOOK_AGAIN_MS + waited_ms / 2 : 1000));
 	return true;
-}
-
-static bool wait_for_streaming(struct step *s)
-{
-	return nobody_streams(s) && wait_a_moment(s, "no candidate streams from me", 250);
 }
 
 static bool step_down(struct step *s)
@@ -316,7 +337,7 @@ bool handover_leader(struct step *s, enum poll_use use)
 		return false;
 	/* X11: a leader that is not primary yet is promoted first. It may hold acknowledged commits
 	 * that no candidate has, and only the clean stop of a primary shows whether one received
-	 * them (S15). A manual failover makes no such promise: see promotion_overruled. */
+	 * them (S15). A manual failover makes no such promise: see outage.c. */
 	if (!s->primary && !s->starting && !s->standby)
 		return false;
 	/* One that was due may wait longer for its candidate than a time may be in the past. */
@@ -341,13 +362,12 @@ bool handover_leader(struct step *s, enum poll_use use)
 		plan_note(s, HA_LOG_WARNING,
 			"%s is possible only to a specific candidate in a paused state",
 			title_word(s));
-	} else if (wait_for_streaming(s)) {
-		return false;
-	} else if (failover_ask(s, use, false)) {
-		return true;
 	} else {
-		plan_note(s, HA_LOG_WARNING, "%s: no healthy members found, %s is not possible",
-			handover_word(s), bare_word(s));
+		(void)begin_wait(s);
+		if (failover_ask(s, use, false))
+			return true;
+		handover_refuse(s);
+		return false;
 	}
 	clear_key(s);
 	return false;
@@ -358,14 +378,20 @@ bool handover_leader_polled(struct step *s, bool possible)
 {
 	if (!s->has_lock || !lock_usable(s) || !s->c->failover_present || s->v->task != TASK_NONE)
 		return cycle_run(s);
-	if (possible)
+	if (poll_outdated(s))
+		return cycle_run(s);
+	if (possible && candidate_receives(s))
 		return step_down(s);
-	/* X59: a voter that was just started, or that lags, is heard or dropped in a moment. */
-	if (votes_short(s) && wait_a_moment(s, "the votes for the candidate are not there", 1000))
+	if (possible && wait_for_candidate(s, "no candidate has received new WAL"))
 		return leader_after_handover(s);
-	plan_note(s, HA_LOG_WARNING, "%s: no healthy members found, %s is not possible",
-		handover_word(s), bare_word(s));
-	clear_key(s);
+	/* X59: a voter that was just started, or that lags, is heard or dropped in a moment. */
+	if (votes_short(s) && wait_for_candidate(s, "the votes for the candidate are not there"))
+		return leader_after_handover(s);
+	if (possible)
+		plan_note(s, HA_LOG_WARNING,
+			"switchover: no candidate has received WAL that was written after the "
+			"request; PostgreSQL is not stopped rule=X50");
+	handover_refuse(s);
 	return leader_after_handover(s);
 }
 

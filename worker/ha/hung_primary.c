@@ -55,7 +55,9 @@ void hung_while_stopping(struct step *s)
 {
 	enum ha_task task = s->v->task;
 	bool stops = task == TASK_RESTART || task == TASK_DEMOTE;
-	if (!s->v->hung || !stops || s->v->proc != PG_PROC_STOPPING || s->paused)
+	/* The CHECKPOINT before the stop hangs as well. */
+	bool before = s->v->proc == PG_PROC_RUNNING && !s->starting;
+	if (!s->v->hung || !stops || (s->v->proc != PG_PROC_STOPPING && !before) || s->paused)
 		return;
 	plan_note(s, HA_LOG_ERROR, "PostgreSQL hangs while it is stopped: it is killed rule=X91");
 	plan_add(s, HA_FENCE);

@@ -49,7 +49,7 @@ bool rule_leader_exists(struct step *s)
 	}
 	if (s->paused && pause_lock_not_primary(s))
 		return true;
-	if (promotion_overruled(s) || handover_leader(s, POLL_HANDOVER))
+	if (handover_leader(s, POLL_HANDOVER))
 		return true;
 	return leader_after_handover(s);
 }
@@ -86,6 +86,8 @@ static bool leader_reason(struct step *s, enum act_why why)
 /* The end of G3 and G4, also when it comes after writes of /sync. */
 bool act_primary_done(struct step *s, enum act_why why)
 {
+	if (s->v->task != TASK_NONE)
+		return lock_updated(s);
 	return promotion_report(s) || leader_reason(s, why);
 }
 
@@ -265,7 +267,7 @@ static bool act_armed(struct step *s, enum act_why why)
 		return sync_step(s, why) || act_primary_done(s, why);
 	if (!s->v->sql->valid)
 		return plan_done(s, RULE_X10, "not promoting while PostgreSQL does not answer");
-	if (history_comes_first(s))
+	if (promotion_left_to_others(s) || history_comes_first(s))
 		return true;
 	/* Before /sync is written: it would name a member that cannot lead, and bar all others. */
 	if (race_diverged(s))

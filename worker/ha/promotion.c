@@ -2,8 +2,7 @@
  * the leader key and takes no writes. Runs in the worker and in the simulator; pure. */
 #include "worker/ha/step.h"
 
-#define POLL_AGAIN_MS 2000 /* a member that can take over may appear at any moment */
-#define DOUBLINGS_MAX 10
+#define CATCH_UP_MS 8000 /* longer than a walreceiver sleeps between two connections */
 
 static bool under_way(const struct step *s)
 {
@@ -14,10 +13,20 @@ void promotion_remember(struct step *s)
 {
 	const struct ha_view *v = s->v;
 	struct ha_promote_memory *p = &s->m->promote;
-	if (my_timeline(s) > p->gave_way_tli)
-		p->gave_way_count = 0;
+	if (!s->has_lock || s->standby || (v->sql->valid && !v->sql->in_recovery) ||
+		v->generation != p->end_generation)
+		p->end_lsn = 0;
+	if (s->has_lock && !s->standby && v->sql->valid && v->sql->in_recovery) {
+		p->end_lsn = v->sql->wal_end_unknown ? 0 : my_position(s);
+		p->end_tli = my_timeline(s);
+		p->end_generation = v->generation;
+	}
 	if (!s->has_lock || (s->pg_there && v->generation != s->m->postgres.stop_generation))
 		p->successor_count = 0;
+	if (p->second_try && p->second_try_ms == 0 && p->end_lsn != 0 && s->pg_there)
+		p->second_try_ms = v->now_ms + CATCH_UP_MS;
+	if (!s->has_lock || s->primary || (p->second_try_ms != 0 && v->now_ms >= p->second_try_ms))
+		p->second_try = false;
 	if (!under_way(s)) {
 		p->generation = 0;
 		return;
@@ -33,144 +42,90 @@ void promotion_remember(struct step *s)
 	}
 }
 
-/* If a promotion takes longer than ttl/2 on every member, a fixed limit would pass the leader key
- * around for ever. So the limit doubles each time until some promotion has finished. */
 static int64_t stalled_at_ms(const struct step *s)
 {
+	return s->m->promote.replayed_ms + outage_doubled_ms(s, s->set->ttl_ms / 2);
+}
+
+bool promotion_stalled(const struct step *s)
+{
 	const struct ha_promote_memory *p = &s->m->promote;
-	return p->replayed_ms + (s->set->ttl_ms / 2 << p->gave_way_count);
-}
-
-static bool stalled(const struct step *s)
-{
-	return under_way(s) && s->v->task == TASK_NONE && s->v->now_ms >= stalled_at_ms(s);
-}
-
-/* The request by which this member has just won the leader key may still be in the snapshot, so a
- * failover counts only after loop_wait. A switchover waits for the promotion (X11). */
-static bool failover_requested(const struct step *s)
-{
-	const struct cluster *c = s->c;
-	int64_t since_ms = s->m->leader.unpromoted_ms;
-	return c->failover_present && c->failover_leader[0] == '\0' && !c->failover_scheduled &&
-	       !c->failover_schedule_bad && c->failover_candidate[0] != '\0' &&
-	       !str_eq(c->failover_candidate, s->v->name) && since_ms != 0 &&
-	       s->v->now_ms - since_ms >= s->set->loop_wait_ms;
-}
-
-static bool may_step_down(const struct step *s)
-{
-	return s->has_lock && s->v->lock == LOCK_HELD && s->pg_there && !s->primary && !s->paused &&
-	       !s->standby && (s->v->task == TASK_NONE || s->v->task == TASK_PROMOTE);
-}
-
-/* /sync is no guide here: this member has rewritten it for its own promotion. */
-static bool poll_members(struct step *s)
-{
-	struct ha_action *a;
-	poll_begin(s, POLL_PROMOTION, &a);
-	for (unsigned i = 0; i < s->c->member_count; i++) {
-		const struct member *m = &s->c->members[i];
-		if (race_wants(s, m->name, m->api_url, m->tags.nofailover))
-			plan_name(s, a, m->name);
-	}
-	if (a->name_count == 0) {
-		s->plan->count--;
+	if (s->v->task != TASK_NONE)
 		return false;
-	}
-	return plan_await(s, STAGE_POLL, AWAIT_PEERS, 2500, RULE_X95);
+	return under_way(s) ? s->v->now_ms >= stalled_at_ms(s)
+			    : p->second_try && p->second_try_ms != 0;
 }
 
-static void refuse_failover(struct step *s)
+bool promotion_replays(const struct step *s)
 {
-	plan_note(s, HA_LOG_WARNING,
-		"manual failover: no healthy members found, failover is not possible");
-	plan_add(s, HA_CLEAR_FAILOVER)->cas.version = s->c->failover_version;
+	return under_way(s) && s->v->now_ms < stalled_at_ms(s);
 }
 
-/* True = decided. Called for a leader that is not primary, also while the promotion task runs. */
-bool promotion_overruled(struct step *s)
+static void stop_for_successor(struct step *s)
 {
-	struct ha_promote_memory *p = &s->m->promote;
-	if (!may_step_down(s))
-		return false;
-	if (p->successor_count > 0) {
+	if (s->v->task != TASK_NONE)
+		plan_add(s, HA_TASK_CANCEL);
+	if (s->v->hung)
+		plan_add(s, HA_FENCE);
+	else
 		plan_stop_at_once(s);
+}
+
+bool promotion_stopping(struct step *s)
+{
+	const struct ha_promote_memory *p = &s->m->promote;
+	if (p->successor_count > 0 && s->pg_there && !s->v->request.shutdown) {
+		stop_for_successor(s);
 		return plan_done(s, RULE_X95, "stopping PostgreSQL so that %s can take over",
 			p->successors[0]);
 	}
 	/* Before version 13 the promotion signal does not end a pause of replay (F7). */
-	if (under_way(s) && s->v->sql->replay_paused) {
+	if (under_way(s) && s->v->sql->replay_paused && s->m->cycle.stage_count == 0) {
 		plan_note(s, HA_LOG_INFO, "resuming WAL replay for the promotion rule=F7");
 		plan_add(s, HA_RESUME_REPLAY);
 	}
-	bool requested = failover_requested(s);
-	if (!requested && !stalled(s))
-		return false;
-	if (s->v->now_ms < p->polled_ms + POLL_AGAIN_MS) {
-		plan_wake(s, p->polled_ms + POLL_AGAIN_MS);
-		return false;
-	}
-	p->polled_ms = s->v->now_ms;
-	if (!requested)
-		return poll_members(s);
-	if (failover_ask(s, POLL_PROMOTION_FAILOVER, false))
-		return true;
-	refuse_failover(s);
 	return false;
-}
-
-/* The stop is immediate, because a clean one would wait for the same startup process. */
-bool promotion_failover_polled(struct step *s, bool possible)
-{
-	s->m->promote.polled_ms = s->v->now_ms;
-	if (!may_step_down(s) || !failover_requested(s) || poll_outdated(s))
-		return cycle_run(s);
-	if (!possible) {
-		refuse_failover(s);
-		return cycle_run(s);
-	}
-	plan_demote(s, DEMOTE_IMMEDIATE);
-	return plan_done(s, RULE_E_M, "manual failover: demoting myself");
 }
 
 /* A member with all the WAL of this one has every commit that this one could have kept. */
 static bool can_take_over(struct step *s, const struct ha_peer *p)
 {
+	const struct ha_promote_memory *m = &s->m->promote;
 	return p->answered && p->in_recovery && !p->nofailover && !p->watchdog_failed &&
-	       !s->v->sql->wal_end_unknown && p->timeline == my_timeline(s) &&
-	       p->position >= my_position(s) && !race_lagging(s, p->position) &&
-	       !race_peer_barred(s, p);
-}
-
-static int stalled_s(const struct step *s)
-{
-	return (int)((s->v->now_ms - s->m->promote.replayed_ms) / 1000);
+	       p->timeline == m->end_tli && p->position >= m->end_lsn &&
+	       !race_lagging(s, p->position) && !race_peer_barred(s, p);
 }
 
 /* PostgreSQL is stopped first and the leader key is kept: the promotion may finish at any moment,
  * and only the stopped data directory shows that it has not (X95). */
-bool promotion_polled(struct step *s)
+bool promotion_hand_over(struct step *s)
 {
 	struct ha_promote_memory *p = &s->m->promote;
-	p->polled_ms = s->v->now_ms;
-	if (!may_step_down(s) || !stalled(s))
-		return cycle_run(s);
+	if (p->end_lsn == 0 || !s->pg_there || s->v->request.shutdown || s->v->task == TASK_DEMOTE)
+		return false;
 	for (unsigned i = 0; i < s->peer_count && p->successor_count < LIMIT_SYNC_NAMES; i++) {
 		if (can_take_over(s, &s->v->peers[i]))
 			memcpy(p->successors[p->successor_count++], s->v->peers[i].name,
 				LIMIT_NAME);
 	}
 	if (p->successor_count == 0)
-		return cycle_run(s);
-	p->gave_way_tli = my_timeline(s);
-	p->gave_way_count += p->gave_way_count < DOUBLINGS_MAX;
-	plan_stop_at_once(s);
+		return false;
+	bool stalled = promotion_stalled(s) && !p->second_try;
+	int64_t since_ms = stalled ? p->replayed_ms : s->m->outage.since_ms;
+	if (!p->second_try)
+		outage_count_attempt(s, p->end_tli);
+	/* plan_stop_at_once records this too, but a kill does not. */
+	s->m->postgres.stop_generation = s->v->generation;
+	stop_for_successor(s);
 	s->plan->log_level = HA_LOG_ERROR;
 	return plan_done(s, RULE_X95,
-		"could not finish the promotion: no WAL was replayed for %d seconds; stopping "
-		"PostgreSQL so that %s can take over",
-		stalled_s(s), p->successors[0]);
+		"could not finish the promotion: %s for %d seconds; stopping PostgreSQL so that %s "
+		"can take over",
+		stalled ? "no WAL was replayed"
+		: s->v->task == TASK_PROMOTE && !s->v->promote_sent
+			? "pre_promote has been running"
+			: "PostgreSQL has been in recovery",
+		(int)((s->v->now_ms - since_ms) / 1000), p->successors[0]);
 }
 
 /* The member stays out of the race for one ttl (D1). */
@@ -198,6 +153,9 @@ bool promotion_stopped(struct step *s)
 	if (p->successor_count == 0)
 		return false;
 	if (s->paused || s->v->lock != LOCK_HELD || !never_promoted(s->v->files)) {
+		/* recovery_end_command, for one, runs after the timeline has changed. */
+		p->second_try = s->v->files->control.state == PG_DB_IN_ARCHIVE_RECOVERY;
+		p->second_try_ms = 0;
 		p->successor_count = 0;
 		return false;
 	}
@@ -227,6 +185,16 @@ bool stage_give_way(struct step *s)
 	return cycle_run(s);
 }
 
+/* True = decided. The same promotion would stall again, and again too late to hand over. */
+bool promotion_left_to_others(struct step *s)
+{
+	if (!s->m->promote.second_try || s->paused)
+		return false;
+	plan_wake(s, s->v->now_ms + 1000);
+	return plan_stuck(s, RULE_X95,
+		"the last promotion did not finish: waiting for another member to catch up");
+}
+
 /* The line of a cycle in which the promotion has not finished (G4). */
 bool promotion_report(struct step *s)
 {
@@ -234,7 +202,7 @@ bool promotion_report(struct step *s)
 	if (!under_way(s))
 		return false;
 	iso_time(s->m->promote.since_wall_us, since);
-	if (!stalled(s)) {
+	if (!promotion_stalled(s)) {
 		plan_wake(s, stalled_at_ms(s));
 		return plan_stuck(s, RULE_G4, "promotion in progress since %s", since);
 	}

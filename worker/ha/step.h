@@ -61,18 +61,18 @@ enum ha_stage {
 };
 
 enum poll_use {
-	POLL_RACE = 1,		 /* D11 */
-	POLL_MANUAL_TARGET,	 /* D-M: the named candidate */
-	POLL_MANUAL_LEADER,	 /* D-M: I was the leader: is somebody else able? */
-	POLL_MANUAL_RACE,	 /* D-M: health check among the rest */
-	POLL_HANDOVER,		 /* E-M from E4 */
-	POLL_HANDOVER_START,	 /* E-M from I5 */
-	POLL_START_TIMEOUT,	 /* I3 */
-	POLL_CRASH_TASK,	 /* H1 */
-	POLL_CRASHED,		 /* B1 */
-	POLL_HUNG,		 /* X90 */
-	POLL_PROMOTION,		 /* X95 */
-	POLL_PROMOTION_FAILOVER, /* E-M before the promotion has finished */
+	POLL_RACE = 1,	      /* D11 */
+	POLL_MANUAL_TARGET,   /* D-M: the named candidate */
+	POLL_MANUAL_LEADER,   /* D-M: I was the leader: is somebody else able? */
+	POLL_MANUAL_RACE,     /* D-M: health check among the rest */
+	POLL_HANDOVER,	      /* E-M from E4 */
+	POLL_HANDOVER_START,  /* E-M from I5 */
+	POLL_START_TIMEOUT,   /* I3 */
+	POLL_CRASH_TASK,      /* H1 */
+	POLL_CRASHED,	      /* B1 */
+	POLL_HUNG,	      /* X90 */
+	POLL_OUTAGE,	      /* X95, X98 */
+	POLL_OUTAGE_FAILOVER, /* E-M while PostgreSQL cannot be stopped cleanly */
 };
 
 enum act_why { ACT_HAD_LOCK = 0, ACT_ACQUIRED };
@@ -181,10 +181,12 @@ bool handover_no_leader_polled(struct step *s, enum poll_use use);
 /* 3.6; true = asked, false = nobody to ask (impossible). */
 bool failover_ask(struct step *s, enum poll_use use, bool exclude_candidate);
 bool failover_possible(struct step *s, bool exclude_candidate);
-bool handover_open(const struct step *s); /* a request that counts now */
-bool handover_void(struct step *s);	  /* X72 */
-bool handover_remove(struct step *s);	  /* X72, not waited for; true = there was one */
-void handover_late(struct step *s);	  /* X72, while a demotion runs */
+bool handover_open(const struct step *s);	 /* a request that counts now */
+bool handover_is_failover(const struct step *s); /* a manual failover to another member */
+void handover_refuse(struct step *s);		 /* no candidate can take over */
+bool handover_void(struct step *s);		 /* X72 */
+bool handover_remove(struct step *s);		 /* X72, not waited for; true = there was one */
+void handover_late(struct step *s);		 /* X72, while a demotion runs */
 const char *handover_word(const struct step *s);
 /* Names that may take over, for the early release of a clean stop; fills names and quorum. */
 void failover_names(struct step *s, struct ha_action *a);
@@ -197,11 +199,21 @@ bool stage_watchdog(struct step *s);
 bool act_primary_done(struct step *s, enum act_why why);
 bool lock_usable(const struct step *s); /* Patroni's "lock update succeeded" */
 
+/* outage.c: X98, X99 */
+void outage_remember(struct step *s);
+bool rule_outage(struct step *s);
+bool outage_polled(struct step *s);
+bool outage_failover_polled(struct step *s, bool possible);
+void outage_count_attempt(struct step *s, int64_t timeline);
+int64_t outage_doubled_ms(const struct step *s, int64_t limit_ms);
+
 /* promotion.c: G4, X95 */
 void promotion_remember(struct step *s);
-bool promotion_overruled(struct step *s);
-bool promotion_polled(struct step *s);
-bool promotion_failover_polled(struct step *s, bool possible);
+bool promotion_replays(const struct step *s); /* it was signalled, and WAL replay advances */
+bool promotion_stalled(const struct step *s);
+bool promotion_hand_over(struct step *s); /* by the responses of a poll; true = decided */
+bool promotion_stopping(struct step *s);  /* true = decided */
+bool promotion_left_to_others(struct step *s);
 bool promotion_stopped(struct step *s);
 bool stage_give_way(struct step *s);
 bool promotion_report(struct step *s); /* true = decided */
@@ -229,6 +241,7 @@ bool target_has_address(const struct step *s, const char *target);
 
 /* task_rules.c: H, I */
 bool rule_task_running(struct step *s);
+bool lock_updated(struct step *s); /* the line of H2 */
 bool task_crash_polled(struct step *s, bool possible);
 bool rule_starting(struct step *s);
 bool starting_polled(struct step *s, enum poll_use use, bool possible);

@@ -289,45 +289,72 @@ static unsigned candidates_read(const struct step *s, const struct sync_state *s
 	return count;
 }
 
+/* Since when the standby is behind without any progress. */
+static struct ha_standby_behind behind_since(
+	const struct step *s, const struct candidate *c, uint64_t top)
+{
+	const struct ha_sync_memory *m = &s->m->sync;
+	struct ha_standby_behind b = { .walsender_pid = c->sender->pid,
+		.lsn = c->lsn,
+		.flush_lsn = c->sender->flush_lsn,
+		.since_ms = c->lsn < top ? s->v->now_ms : 0,
+		.flush_since_ms = c->sender->flush_lsn < s->v->sql->flush_lsn ? s->v->now_ms : 0 };
+	for (unsigned k = 0; k < m->behind_count; k++) {
+		const struct ha_standby_behind *was = &m->behind[k];
+		if (was->walsender_pid != b.walsender_pid)
+			continue;
+		if (was->lsn == b.lsn && was->since_ms != 0 && b.since_ms != 0)
+			b.since_ms = was->since_ms;
+		if (was->flush_lsn == b.flush_lsn && was->flush_since_ms != 0 &&
+			b.flush_since_ms != 0)
+			b.flush_since_ms = was->flush_since_ms;
+	}
+	return b;
+}
+
+/* A limit of 0 is none. */
+static bool stalled(struct step *s, const struct candidate *c, int64_t since_ms, int64_t limit_ms,
+	const char *why)
+{
+	if (since_ms == 0 || limit_ms == 0)
+		return false;
+	bool over = s->v->now_ms - since_ms >= limit_ms;
+	if (c->voter && over && !s->m->sync.strict_warned)
+		plan_note(s, HA_LOG_WARNING,
+			"synchronous standby %s has acknowledged nothing for %d s, and %s rule=X96",
+			c->member->name, (int)((s->v->now_ms - since_ms) / 1000), why);
+	else if (c->voter && !over && since_ms + limit_ms < s->v->now_ms + s->set->loop_wait_ms)
+		plan_wake(s, since_ms + limit_ms);
+	return over;
+}
+
 /* X96: PostgreSQL keeps the walsender of a standby that is cut off until wal_sender_timeout, and
- * commits wait for that standby all the time. Returns how many candidates remain. */
+ * commits wait for that standby all the time. It is replaced soon if another one is ahead. Else its
+ * removal weakens the guarantee, and comes later. Returns how many candidates remain. */
 static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned count)
 {
-	struct ha_sync_memory *m = &s->m->sync;
 	struct ha_standby_behind behind[LIMIT_MEMBERS];
-	unsigned behind_count = 0, kept = 0;
+	unsigned kept = 0;
 	uint64_t top = 0;
-	int64_t now_ms = s->v->now_ms, limit_ms = s->set->ttl_ms / 10;
-	limit_ms = limit_ms > STALLED_MIN_MS ? limit_ms : STALLED_MIN_MS;
-	for (unsigned i = 0; i < count; i++)
+	int64_t replace_ms =
+		s->set->ttl_ms / 10 > STALLED_MIN_MS ? s->set->ttl_ms / 10 : STALLED_MIN_MS;
+	for (unsigned i = 0; s->sync == SYNC_PRIORITY && i < count; i++)
 		top = list[i].lsn > top ? list[i].lsn : top;
 	for (unsigned i = 0; i < count; i++) {
-		struct ha_standby_behind b = { list[i].sender->pid, list[i].lsn, now_ms };
-		for (unsigned k = 0; k < m->behind_count; k++) {
-			if (m->behind[k].walsender_pid == b.walsender_pid &&
-				m->behind[k].lsn == b.lsn)
-				b.since_ms = m->behind[k].since_ms;
-		}
-		if (b.lsn < top)
-			behind[behind_count++] = b;
-		if (b.lsn < top && now_ms - b.since_ms >= limit_ms) {
-			if (list[i].voter)
-				plan_note(s, HA_LOG_WARNING,
-					"synchronous standby %s has acknowledged nothing for %d s, "
-					"and "
-					"another standby is ahead: it is replaced rule=X96",
-					list[i].member->name, (int)((now_ms - b.since_ms) / 1000));
-			continue;
-		}
-		if (b.lsn < top && list[i].voter)
-			plan_wake(s, b.since_ms + limit_ms);
-		list[kept++] = list[i];
+		const struct candidate *c = &list[i];
+		behind[i] = behind_since(s, c, top);
+		if (!stalled(s, c, behind[i].since_ms, replace_ms,
+			    "another standby is ahead: it is replaced") &&
+			!stalled(s, c, behind[i].flush_since_ms,
+				s->set->primary_outage_timeout_ms / 2,
+				"WAL waits for it: it no longer counts as connected"))
+			list[kept++] = *c;
 	}
-	memcpy(m->behind, behind, behind_count * sizeof(behind[0]));
-	m->behind_count = behind_count;
+	memcpy(s->m->sync.behind, behind, count * sizeof(behind[0]));
+	s->m->sync.behind_count = count;
 	/* With one cycle in loop_wait, commits would wait for longer than ttl/3. */
-	if (count > 1 && s->set->ttl_ms / 6 >= STALLED_MIN_MS)
-		plan_wake(s, now_ms + s->set->ttl_ms / 6);
+	if (s->sync == SYNC_PRIORITY && count > 1 && s->set->ttl_ms / 6 >= STALLED_MIN_MS)
+		plan_wake(s, s->v->now_ms + s->set->ttl_ms / 6);
 	return kept;
 }
 
@@ -483,8 +510,7 @@ bool sync_state_read(struct step *s, struct sync_state *st)
 	find_impostors(s, st);
 	struct candidate list[LIMIT_MEMBERS];
 	unsigned count = candidates_read(s, st, &key, list);
-	if (s->sync == SYNC_PRIORITY)
-		count = drop_stalled(s, list, count);
+	count = drop_stalled(s, list, count);
 	find_reconnecting(s, st);
 	for (unsigned i = 0; i < count; i++)
 		ready_learn(s, &st->ssn, &key, &list[i]);

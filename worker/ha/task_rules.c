@@ -139,7 +139,7 @@ void task_ended(struct step *s)
 
 /* ---- H ---- */
 
-static bool lock_updated(struct step *s)
+bool lock_updated(struct step *s)
 {
 	return plan_done(s, RULE_H2, "updated leader lock during %s", ha_task_word(s->v->task));
 }
@@ -226,6 +226,15 @@ static bool start_outdated(struct step *s)
 		s->v->following[0] != '\0' ? s->v->following : "nobody");
 }
 
+/* The CHECKPOINT and before_stop of a stop may take minutes, in which clients still commit. They
+ * must not wait for a synchronous standby that is lost meanwhile (V16). */
+static bool sync_before_stop(struct step *s)
+{
+	bool stops = s->v->task == TASK_RESTART || s->v->task == TASK_DEMOTE;
+	return stops && s->sync != SYNC_OFF && s->v->proc == PG_PROC_RUNNING && !s->starting &&
+	       !s->paused && !s->standby && sync_step(s, ACT_HAD_LOCK);
+}
+
 bool rule_task_running(struct step *s)
 {
 	if (s->v->task == TASK_NONE)
@@ -237,7 +246,7 @@ bool rule_task_running(struct step *s)
 			"waiting for the proof that PostgreSQL was killed, the leader key runs "
 			"out");
 	if (s->has_lock && lock_usable(s))
-		return crash_task_late(s) || promotion_overruled(s) || start_outdated(s) ||
+		return crash_task_late(s) || start_outdated(s) || sync_before_stop(s) ||
 		       lock_updated(s);
 	if (!s->m->bootstrap.running && !s->paused && task_without_lock(s))
 		return true;

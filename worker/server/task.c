@@ -397,9 +397,11 @@ static void restart_step(struct co *co)
 			CO_RETURN(co, false, "%s", co->note);
 	}
 	pgctx_set_state(&srv->pg, PG_STATE_RESTARTING);
-	srv->tasks->stop = (struct seq_stop){
-		.p = &srv->pg, .mode = PG_STOP_FAST, .checkpoint = true, .no_callback = true
-	};
+	srv->tasks->stop = (struct seq_stop){ .p = &srv->pg,
+		.mode = PG_STOP_FAST,
+		.checkpoint = true,
+		.no_callback = true,
+		.skip_archive_backlog = true };
 	co_call(co, &srv->tasks->stop.co, seq_stop_step);
 	CO_WAIT(co);
 	if (co->cancelled)

@@ -10,15 +10,21 @@ from util import wait_until
 
 class ArchiveMember(Member):
     """Its restore_command finds nothing, and blocks while the file `block` exists. n1 comes first in a leader race."""
+    setting, command = "restore_command", "while [ -e {block} ] && [ -e standby.signal ]; do sleep 0.1; done; exit 1"
 
     def __init__(self, cluster, name):
         super().__init__(cluster, name, tags={"failover_priority": 2} if name == "n1" else None)
         self.block = os.path.join(cluster.base, name + ".block")
-        command = "while [ -e %s ] && [ -e %s/standby.signal ]; do sleep 0.1; done; exit 1" % (self.block, self.dir + "/data")
+        line = "  recovery_conf: {%s: %s}\n" % (self.setting, json.dumps(self.command.format(block=self.block)))
         with open(self.yml) as f:
             text = f.read()
         with open(self.yml, "w") as f:
-            f.write(text.replace("  parameters:\n", "  recovery_conf: {restore_command: %s}\n  parameters:\n" % json.dumps(command), 1))
+            f.write(text.replace("  parameters:\n", line + "  parameters:\n", 1))
+
+
+class EndCommandMember(ArchiveMember):
+    """PostgreSQL runs this command when it has already begun the new timeline."""
+    setting, command = "recovery_end_command", "while [ -e {block} ]; do sleep 0.1; done"
 
 
 def lose_the_leader(c):
@@ -44,8 +50,9 @@ def problem_of(m):
 
 
 @pytest.mark.parametrize("dcs", [{}, {"synchronous_mode": True, "synchronous_node_count": 2}], ids=["async", "sync"])
-def test_a_stuck_promotion_gives_way(work, dcs):
-    c = Cluster(work, member=ArchiveMember, **dcs)
+@pytest.mark.parametrize("member", [ArchiveMember, EndCommandMember], ids=["restore_command", "recovery_end_command"])
+def test_a_stuck_promotion_gives_way(work, member, dcs):
+    c = Cluster(work, member=member, **dcs)
     try:
         n1, n2 = lose_the_leader(c)
         assert c.wait_leader(60) is n2

@@ -23,8 +23,8 @@ static void test_switchover(void **state)
 	fx_as_leader(f);
 	f->v.can_rewind = true;
 	switch_key(f, "a", "b");
-	fx_streams(f, "b");
 	peer_ready(f);
+	f->peers[0].position += 64; /* the record that is written for the request */
 	fx_run(f);
 	fx_expect(f, "E-M");
 	const struct ha_action *demote = fx_task(f);

@@ -456,7 +456,7 @@ static void test_asks_the_voters_first(void **state)
 		f->c.failover_version = 5;
 		f->m.switchover.stream_wait_version = 5;
 		f->m.switchover.stream_wait_ms = rows[i].waited ? FX_NOW - 10000 : 0;
-		fx_peer(f, "b", 1000);
+		fx_peer(f, "b", 1064);
 		if (rows[i].c_answers)
 			fx_peer(f, "c", 900);
 		fx_run(f);

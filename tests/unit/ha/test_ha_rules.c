@@ -224,34 +224,38 @@ static void switch_me_b_able(struct fx *f)
 	failover_to(f, "a", "");
 	fx_peer(f, "b", 1000);
 }
+/* The poll comes after the record that the leader writes for the request. */
 static void switch_from_me(struct fx *f)
 {
 	failover_to(f, "a", "b");
-	fx_peer(f, "b", 1000);
-	fx_streams(f, "b");
+	fx_peer(f, "b", 1064);
 }
 static void switch_not_streaming(struct fx *f)
 {
 	failover_to(f, "a", "b");
 	fx_peer(f, "b", 1000);
-	fx_streams(f, "c");
+	fx_streams(f, "b");
 }
-static void switch_never_streaming(struct fx *f)
+static void switch_waited(struct fx *f, int64_t ms)
 {
 	switch_not_streaming(f);
 	f->m.switchover.stream_wait_version = f->c.failover_version;
-	f->m.switchover.stream_wait_ms = f->v.now_ms - 10000;
+	f->m.switchover.stream_wait_ms = f->v.now_ms - ms;
+	f->m.switchover.stream_wait_lsn = 1000;
+}
+static void switch_never_streaming(struct fx *f)
+{
+	switch_waited(f, 10000);
+	f->sql.flush_lsn = 1064;
 }
 static void switch_waits_anew(struct fx *f)
 {
-	switch_not_streaming(f);
-	f->m.switchover.stream_wait_version = f->c.failover_version - 1;
-	f->m.switchover.stream_wait_ms = f->v.now_ms - 10000;
+	switch_never_streaming(f);
+	f->m.switchover.stream_wait_version--;
 }
-static void switch_to_cascading(struct fx *f)
+static void switch_without_new_wal(struct fx *f)
 {
-	switch_not_streaming(f);
-	FX_SET(f->c.members[1].tags.replicatefrom, "c");
+	switch_waited(f, 1000);
 }
 static void switch_from_me_lagging(struct fx *f)
 {
@@ -1317,9 +1321,9 @@ static const struct row rows[] = {
 		VERDICT_HOLD, "no action. I am (a), the leader with the lock" },
 	{ "X50 another request waits anew", "a", LOCK_HELD, 'P', switch_waits_anew, "E4", QUIET,
 		VERDICT_HOLD, "no action. I am (a), the leader with the lock" },
-	{ "X50 waited long enough", "a", LOCK_HELD, 'P', switch_never_streaming, "E-M",
-		DEMOTE(DEMOTE_GRACEFUL), VERDICT_HOLD, "switchover: demoting myself" },
-	{ "X50 cascading candidate", "a", LOCK_HELD, 'P', switch_to_cascading, "E-M",
+	{ "X50 waited long enough", "a", LOCK_HELD, 'P', switch_never_streaming, "E4",
+		HA_CLEAR_FAILOVER, 0, VERDICT_HOLD, "leader with the lock" },
+	{ "X50 the primary cannot write WAL", "a", LOCK_HELD, 'P', switch_without_new_wal, "E-M",
 		DEMOTE(DEMOTE_GRACEFUL), VERDICT_HOLD, "switchover: demoting myself" },
 	{ "E-M failover", "a", LOCK_HELD, 'P', manual_failover, "E-M", DEMOTE(DEMOTE_GRACEFUL),
 		VERDICT_HOLD, "manual failover: demoting myself" },

@@ -55,9 +55,10 @@ struct seq_stop {
 	struct pgctx *p;
 	enum pg_stop_mode mode;
 	bool checkpoint;
-	int64_t checkpoint_ms; /* how long it is waited for; 0 = timeout_ms, or an hour */
-	int64_t timeout_ms;    /* 0 = none */
-	bool no_callback;      /* within a restart */
+	int64_t checkpoint_ms;	   /* how long it is waited for; 0 = timeout_ms, or an hour */
+	int64_t timeout_ms;	   /* 0 = none */
+	bool no_callback;	   /* within a restart */
+	bool skip_archive_backlog; /* this server starts again, and archives the rest then */
 	/* Called once when pg_control says "shut down" (not: in recovery) while the postmaster
 	 * still runs. */
 	void (*on_shutdown)(struct seq_stop *s, uint64_t checkpoint_lsn, void *arg);

@@ -96,16 +96,32 @@ static uint64_t bytes_read(pid_t pid)
 	return bytes;
 }
 
-/* The title of a walsender: "postgres: [CLUSTER: ]walsender USER HOST(PORT) ...". */
-static const char *walsender_title(pid_t pid, char *buf, size_t size)
+static bool read_title(pid_t pid, char *buf, size_t size)
 {
 	/* Reading the title of a process that waits for the disk could block. */
-	if (process_waits_for_disk(pid) || !process_read(pid, "cmdline", buf, size))
-		return NULL;
-	const char *title = strstr(buf, ": walsender ");
+	return !process_waits_for_disk(pid) && process_read(pid, "cmdline", buf, size);
+}
+
+/* The title of a walsender: "postgres: [CLUSTER: ]walsender USER HOST(PORT) ...". */
+static const char *walsender_title(const char *text)
+{
+	const char *title = strstr(text, ": walsender ");
 	if (title == NULL)
-		title = strstr(buf, ": wal sender process "); /* PostgreSQL 10 */
+		title = strstr(text, ": wal sender process "); /* PostgreSQL 10 */
 	return title != NULL ? title + 2 : NULL;
+}
+
+static void check_archiver(const struct check *c, pid_t pid, const char *text)
+{
+	if (!c->w->end_archiver || !c->checkpoint_written ||
+		c->now_ms - c->stop_began_ms < WALSENDER_GRACE_MS ||
+		strstr(text, ": archiver") == NULL)
+		return;
+	c->w->end_archiver = false;
+	log_warning("the archiver holds up the shutdown: the remaining WAL is archived after the "
+		    "start pid=%d",
+		(int)pid);
+	(void)process_signal_child(c->postmaster, pid, SIGTERM);
 }
 
 static struct walsender_seen *find_seen(struct walsenders *w, pid_t pid, int64_t now_ms)
@@ -124,7 +140,10 @@ static void check_child(pid_t pid, void *arg)
 {
 	const struct check *c = arg;
 	char buf[256];
-	const char *title = walsender_title(pid, buf, sizeof(buf));
+	if (!read_title(pid, buf, sizeof(buf)))
+		return;
+	check_archiver(c, pid, buf);
+	const char *title = walsender_title(buf);
 	struct walsender_seen *seen = title != NULL ? find_seen(c->w, pid, c->now_ms) : NULL;
 	if (seen == NULL)
 		return;

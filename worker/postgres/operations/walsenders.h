@@ -13,6 +13,9 @@
 
 /* What was seen of the walsenders during one stop. Zeroed at first. */
 struct walsenders {
+	/* After the same time the archiver is told to finish its current file and start no other.
+	 */
+	bool end_archiver;
 	int64_t checked_ms;
 	unsigned count;
 	struct walsender_seen {

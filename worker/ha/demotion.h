@@ -1,0 +1,50 @@
+/* The decisions within a demotion: how PostgreSQL is stopped, and when the leader key is released.
+ * The worker and the simulator carry them out. Pure.
+ *
+ * A postmaster whose pg_control says "shut down" writes no more, but it may archive for minutes. So
+ * the key is released as soon as a candidate has the shutdown checkpoint (V11). If none gets it, a
+ * switchover keeps the key (S15), and any other demotion releases it all the same. */
+#pragma once
+#include "common/model/ha_action.h"
+
+struct demotion {
+	enum ha_demote_mode mode;
+	bool release_regardless, kill;
+	unsigned candidates;	 /* members that may take over */
+	uint64_t checkpoint_lsn; /* where the shutdown checkpoint begins; 0 = not known */
+	int64_t ordered_ms;	 /* when PostgreSQL was told to stop */
+	int64_t shut_down_ms;	 /* when the checkpoint was seen, or the stop ended without one */
+	int64_t exited_ms;	 /* when the postmaster was first seen gone; 0 = it runs */
+	uint64_t best_lsn;	 /* of the most advanced candidate */
+	int64_t progress_ms;	 /* when best_lsn last grew; shut_down_ms at first */
+	bool confirmed;		 /* a candidate has the checkpoint */
+	bool refuted;		 /* every candidate lacks it, and can get no more WAL */
+};
+
+struct demotion_stop {
+	enum pg_stop_mode mode;
+	bool checkpoint;       /* a CHECKPOINT first, while writes are still accepted */
+	int64_t checkpoint_ms; /* how long that is waited for; 0 = the default of a stop */
+	int64_t timeout_ms;    /* until the stop becomes harder; 0 = never */
+	bool releases_early;   /* demotion_shut_down is called before the postmaster has exited */
+	bool restarts_here;    /* no other member takes over, so writes wait for the exit */
+};
+
+enum demotion_next {
+	DEMOTION_ASK,	  /* poll the candidates, and look again by demotion_look_ms */
+	DEMOTION_RELEASE, /* write the last LSN, then release the leader key */
+	DEMOTION_KEEP,	  /* keep the key, and end a postmaster that still runs */
+};
+
+struct demotion demotion_of(const struct ha_task_args *args, unsigned candidates);
+struct demotion_stop demotion_stop_of(const struct demotion *d, const struct settings *set);
+/* False: the demotion ends with the stop, and the leader key is not its business. */
+bool demotion_releases(const struct demotion *d);
+void demotion_shut_down(struct demotion *d, uint64_t lsn, int64_t ordered_ms, int64_t now_ms);
+/* The responses so far to a poll that was sent at asked_ms. */
+void demotion_heard(struct demotion *d, const struct ha_peer *peers, unsigned count,
+	int64_t asked_ms, int64_t now_ms);
+enum demotion_next demotion_next(struct demotion *d, bool exited, bool cancelled, int64_t now_ms);
+/* When the next poll is due, and when a poll without responses is no longer waited for. */
+int64_t demotion_look_ms(const struct demotion *d, int64_t now_ms);
+int64_t demotion_deadline_ms(const struct demotion *d);
