@@ -29,6 +29,16 @@ static bool stopped_by_hand(const struct step *s)
 	       f->open_pid == 0 && f->control.valid && f->control.state != PG_DB_IN_CRASH_RECOVERY;
 }
 
+/* A server that was told to promote counts as a primary while it does not respond, but pg_control
+ * may show that it is none yet. That file is read once in each cycle. */
+static bool still_in_recovery(const struct step *s)
+{
+	const struct pg_files *f = s->v->files;
+	return !s->v->sql->valid && f->valid && f->control.valid &&
+	       f->control.state == PG_DB_IN_ARCHIVE_RECOVERY &&
+	       s->v->now_ms - f->read_at_ms <= 2 * s->set->loop_wait_ms;
+}
+
 /* A primary that is only slow to respond, or has no connection left for the agent, may well serve
  * its clients, so an outage needs evidence (V12). */
 static enum ha_outage_cause cause_now(const struct step *s)
@@ -46,7 +56,7 @@ static enum ha_outage_cause cause_now(const struct step *s)
 		return OUTAGE_HUNG;
 	if (s->starting || v->sql->rejecting || promotion_replays(s))
 		return OUTAGE_RECOVERY;
-	if (!s->primary)
+	if (!s->primary || still_in_recovery(s))
 		return OUTAGE_UNPROMOTED;
 	bool waits = s->sync != SYNC_OFF && s->set->sync_strict && s->m->sync.strict_warned;
 	return waits && v->sql->valid ? OUTAGE_NO_STANDBY : OUTAGE_NONE;

@@ -2,7 +2,8 @@
  * the leader key and takes no writes. Runs in the worker and in the simulator; pure. */
 #include "worker/ha/step.h"
 
-#define CATCH_UP_MS 8000 /* longer than a walreceiver sleeps between two connections */
+#define STALLED_MIN_MS 3000
+#define CATCH_UP_MS    8000 /* longer than a walreceiver sleeps between two connections */
 
 static bool under_way(const struct step *s)
 {
@@ -17,8 +18,11 @@ void promotion_remember(struct step *s)
 		v->generation != p->end_generation)
 		p->end_lsn = 0;
 	if (s->has_lock && !s->standby && v->sql->valid && v->sql->in_recovery) {
+		/* Near its end a promotion reports the new timeline, with the LSN of the old one.
+		 */
+		if (!v->promote_sent || p->end_lsn == 0)
+			p->end_tli = my_timeline(s);
 		p->end_lsn = v->sql->wal_end_unknown ? 0 : my_position(s);
-		p->end_tli = my_timeline(s);
 		p->end_generation = v->generation;
 	}
 	if (!s->has_lock || (s->pg_there && v->generation != s->m->postgres.stop_generation))
@@ -42,9 +46,12 @@ void promotion_remember(struct step *s)
 	}
 }
 
+/* The handover itself takes a moment, and writes are to resume within ttl/2. */
 static int64_t stalled_at_ms(const struct step *s)
 {
-	return s->m->promote.replayed_ms + outage_doubled_ms(s, s->set->ttl_ms / 2);
+	int64_t limit_ms = s->set->ttl_ms * 2 / 5;
+	limit_ms = limit_ms > STALLED_MIN_MS ? limit_ms : STALLED_MIN_MS;
+	return s->m->promote.replayed_ms + outage_doubled_ms(s, limit_ms);
 }
 
 bool promotion_stalled(const struct step *s)
@@ -91,9 +98,11 @@ bool promotion_stopping(struct step *s)
 static bool can_take_over(struct step *s, const struct ha_peer *p)
 {
 	const struct ha_promote_memory *m = &s->m->promote;
-	return p->answered && p->in_recovery && !p->nofailover && !p->watchdog_failed &&
-	       p->timeline == m->end_tli && p->position >= m->end_lsn &&
-	       !race_lagging(s, p->position) && !race_peer_barred(s, p);
+	return p->answered && p->in_recovery && p->timeline != 0 && !p->nofailover &&
+	       !p->watchdog_failed &&
+	       (p->timeline == m->end_tli || p->timeline == my_timeline(s)) &&
+	       p->position >= m->end_lsn && !race_lagging(s, p->position) &&
+	       !race_peer_barred(s, p);
 }
 
 /* PostgreSQL is stopped first and the leader key is kept: the promotion may finish at any moment,
