@@ -27,6 +27,9 @@ struct facts {
 	struct loop_timer timer;
 	struct buf text; /* of the last answer, and what it reads as */
 	json_t *read;
+	int64_t reuse_until_ms; /* of `read`, by role questions; 0 after a query that failed */
+	int64_t second_ends_ms;
+	unsigned role_count; /* role questions in the second that ends then */
 };
 
 /* Commands that wait for the worker. */
@@ -67,6 +70,9 @@ void action_worker_gone(struct api *a);
 void action_forget(struct request *r);
 /* facts.c */
 void facts_want(struct request *r);
+/* Counts a role question. Returns a recent result for its body, borrowed, or NULL when the request
+ * needs a query of its own. `page` was made without a query. */
+const json_t *facts_reusable(struct api *a, const struct health_facts *page);
 /* A role or lease question, whose status is known: true, it waits a moment for the facts that its
  * body gains by. False: it is answered now. */
 bool facts_wait_a_moment(struct request *r);

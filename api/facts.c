@@ -1,5 +1,6 @@
 /* The facts of PostgreSQL, asked of the worker once for all requests that came in before the
- * question was sent, never once for requests that came in later. Api process. */
+ * question was sent. Only a flood of role questions, whose status does not depend on the facts,
+ * reuses an earlier result. Api process. */
 #include <string.h>
 
 #include "api/api.h"
@@ -16,6 +17,11 @@
 #define ROLE_MS	 25
 #define ROLE_MAX 2
 #define SLOW_MS	 1000 /* so often one of them may find PostgreSQL slow */
+
+/* This many role questions a second each get a query of their own, so that a client that commits
+ * and then reads the LSN finds its commit. The others reuse a result of at most this age. */
+#define ROLE_FRESH_PER_S 100
+#define ROLE_REUSE_MS	 10
 
 static void serve_all(struct request **list, const json_t *facts)
 {
@@ -117,6 +123,26 @@ static void wait_for_facts(struct request *r, int wait_ms)
 	request_wait(r);
 }
 
+const json_t *facts_reusable(struct api *a, const struct health_facts *page)
+{
+	struct facts *f = &a->facts;
+	if (page->now_ms >= f->second_ends_ms) {
+		f->second_ends_ms = page->now_ms + 1000;
+		f->role_count = 0;
+	}
+	if (f->role_count < ROLE_FRESH_PER_S) {
+		f->role_count++;
+		return NULL;
+	}
+	if (page->now_ms >= f->reuse_until_ms || page->mem_state != PG_STATE_RUNNING)
+		return NULL;
+	/* A result from before a change of role must not overrule the worker (S21). */
+	bool in_recovery = json_is_true(json_object_get(f->read, "in_recovery"));
+	bool standby =
+		page->mem_role == PG_ROLE_REPLICA || page->mem_role == PG_ROLE_STANDBY_LEADER;
+	return (in_recovery ? standby : page->mem_role == PG_ROLE_PRIMARY) ? f->read : NULL;
+}
+
 bool facts_wait_a_moment(struct request *r)
 {
 	struct api *a = r->api;
@@ -200,6 +226,7 @@ bool facts_answer(struct api *a, const struct ipc_msg *m)
 			facts = NULL;
 		}
 	}
+	f->reuse_until_ms = facts != NULL ? f->sent_at_ms + ROLE_REUSE_MS : 0;
 	serve_all(&f->attached, facts);
 	json_decref(facts);
 	arm(a);

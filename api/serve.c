@@ -104,10 +104,14 @@ static void serve_health(struct request *r)
 	view_facts(&r->api->view, clock_boot_ms(), NULL, &f);
 	r->role_question = health_leader_question(r->path) ||
 			   (r->route->kind == ROUTE_READINESS && f.lease_valid);
-	if (!r->role_question)
+	if (!r->role_question) {
 		facts_want(r); /* the code of a replica needs them */
-	else if (route_status_only(r->verb, r->route) || !facts_wait_a_moment(r))
-		serve(r, NULL, false);
+		return;
+	}
+	bool has_body = !route_status_only(r->verb, r->route);
+	const json_t *recent = has_body ? facts_reusable(r->api, &f) : NULL;
+	if (recent != NULL || !has_body || !facts_wait_a_moment(r))
+		serve_with_facts(r, recent);
 }
 
 static void serve_cluster(struct request *r)
