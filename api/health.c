@@ -115,6 +115,9 @@ static unsigned replica_code(const struct health_facts *f, const struct health_q
  * the role at first, and its start must not close the sessions of a load balancer. */
 static bool accepts_writes(const struct health_facts *f)
 {
+	/* The supervisor knows this also while the worker hangs or is being replaced. */
+	if (f->postmaster_down)
+		return false;
 	if (f->mem_role == PG_ROLE_UNINITIALIZED)
 		return true;
 	/* A restart begins with a checkpoint, during which the server still accepts writes. */

@@ -17,6 +17,7 @@ struct health_facts {
 	bool paused, standby_cluster;
 	bool failsafe_active;
 	bool postmaster_alive;
+	bool postmaster_down; /* the supervisor has none, or is stopping or killing it */
 	enum pg_role mem_role;
 	enum pg_state mem_state;
 	int64_t now_ms, next_cycle_ms, ttl_ms;

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "api/snapshot.h"
+#include "common/core/ipc_msgs.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -160,6 +161,7 @@ void view_facts(struct view *v, int64_t now_ms, const json_t *query, struct heal
 	f.standby_cluster = view_get(v, WRK_STANDBY_CLUSTER) != 0;
 	f.failsafe_active = view_get(v, WRK_FAILSAFE_UNTIL_MS) > now_ms;
 	f.postmaster_alive = view_get(v, WRK_POSTMASTER_ALIVE) != 0;
+	f.postmaster_down = view_supervisor(v, SUP_PG_STATE) != PG_PROC_RUNNING;
 	f.mem_role = (enum pg_role)view_get(v, WRK_ROLE);
 	/* Before any worker has published the state is not "initdb", which is 0. */
 	f.mem_state = view_known(v) ? (enum pg_state)view_get(v, WRK_STATE) : PG_STATE_STOPPED;

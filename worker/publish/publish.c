@@ -20,6 +20,7 @@
 #include "common/ext/json.h"
 #include "common/model/history.h"
 #include "worker/server/hang.h"
+#include "worker/server/recovering.h"
 #include "worker/server/watchdog_orders.h"
 #include "worker/store/keeper.h"
 
@@ -299,7 +300,7 @@ void publish_scalars(struct publish *pb)
 	bool failing = store_failing(pb->store, clock_boot_ms());
 	set(pb, WRK_PID, getpid());
 	set(pb, WRK_ROLE, pb->server->pg.role);
-	set(pb, WRK_STATE, shown_state(pb));
+	set(pb, WRK_STATE, recovering_now(pb->server) ? PG_STATE_STARTING : shown_state(pb));
 	set(pb, WRK_PAUSED, pb->g->set.pause);
 	set(pb, WRK_TTL_MS, pb->g->set.ttl_ms);
 	set(pb, WRK_LOOP_WAIT_MS, pb->g->set.loop_wait_ms);

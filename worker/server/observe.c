@@ -13,6 +13,7 @@
 #include "worker/server/errand.h"
 #include "worker/server/hang.h"
 #include "worker/server/opening.h"
+#include "worker/server/recovering.h"
 #include "worker/server/upkeep.h"
 #include "worker/server/wal_end.h"
 #include "worker/store/keeper.h"
@@ -287,6 +288,7 @@ static void on_probe(struct probe *p, void *arg)
 	}
 	wal_end_find(srv);
 	opening_probed(srv);
+	recovering_probed(srv);
 	srv->up->probed(srv->arg);
 	turn_facts(srv->g, FACT_SQL);
 }
@@ -398,6 +400,7 @@ void observe_mark_cleared(struct server *srv)
 void observe_init(struct server *srv)
 {
 	probe_init(&srv->probe, &srv->g->loop, on_probe, srv);
+	recovering_init(srv);
 	srv->pg.probe = &srv->probe;
 	srv->host.on_pg = on_pg;
 	srv->host.on_pg_arg = srv;

@@ -56,6 +56,10 @@ struct server {
 	char system_id[32];
 	bool promotion_lasts; /* its task has ended before it */
 	struct loop_timer promotion_timer, proof_timer;
+	struct {
+		uint64_t generation; /* of the postmaster that rejects connections; 0 = none */
+		struct loop_timer timer;
+	} recovering;
 	bool pg_seen; /* somebody follows its start: a task, or we since it accepts connections */
 	bool files_asked, control_runs;
 	int64_t files_asked_ms;

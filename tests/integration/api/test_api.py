@@ -16,7 +16,7 @@ import pytest
 
 import apirig
 import util
-from apirig import CLUSTER, KIND, REPLICA_FACTS
+from apirig import CLUSTER, KIND, PRIMARY_FACTS, REPLICA_FACTS, ROLE, STOPPED
 from names import serving
 from pace import Pace, undisturbed
 from pki import pki  # noqa: F401: fixtures
@@ -46,6 +46,15 @@ def test_before_the_worker_published(rig):
     assert rig.status("/liveness") == 503
     assert rig.status("/cluster") == 503
     assert rig.status("/config") == 502
+
+
+def test_a_worker_that_does_not_know_the_role_yet(rig):
+    """A new worker must not close the sessions of a load balancer, but without a postmaster the member is not the primary."""
+    rig.publish("uninitialized")
+    assert rig.status("/primary", "HEAD") == 200
+    for state in ("NONE", "STARTING", "STOPPING", "FENCING"):
+        rig.sup(pg_state=apirig.PROC["PG_PROC_" + state])
+        assert (rig.status("/primary"), rig.status("/leader")) == (503, 200), state
 
 
 def test_primary_documents(rig):
@@ -187,6 +196,40 @@ def test_leader_documents_are_whole(rig):
         util.wait_until(lambda: "xlog" in rig.json(path)[1], 10, path + " has the position")
     _, whole = rig.json("/patroni")
     util.wait_until(lambda: rig.json("/")[1] == whole, 10, "GET / is what GET /patroni is")
+
+
+def flood(rig, path):
+    """200 requests in one write, which exceeds the role questions that get a query of their own. Returns (status, document) of each."""
+    request = b"GET %s HTTP/1.1\r\nHost: x\r\n" % path.encode()
+    text = rig.raw((request + b"\r\n") * 199 + request + b"Connection: close\r\n\r\n", 60).decode()
+    answers = [(int(part[:3]), json.loads(part.split("\r\n\r\n")[1])) for part in text.split("HTTP/1.1 ")[1:]]
+    assert len(answers) == 200
+    return answers
+
+
+def test_a_flood_of_role_questions_shares_queries(rig):
+    rig.publish()
+
+    def shared():
+        before, answers = rig.asked(), flood(rig, "/primary")
+        assert all(status == 200 for status, _ in answers)
+        return rig.asked() - before < 150 and all("xlog" in d for _, d in answers)
+    util.wait_until(shared, 60, "whole documents from fewer queries than requests")
+    # The status never comes from a reused result.
+    for change in ({"role": ROLE["demoted"]}, {"role": ROLE["promoted"]}, {"state": STOPPED}, {"lease_until_ms": 0}):
+        rig.publish()
+        flood(rig, "/primary")
+        rig.facts(None)
+        rig.set(**change)
+        assert {status for status, _ in flood(rig, "/primary")} == {503}, change
+
+
+def test_role_questions_at_an_ordinary_rate_have_a_query_each(rig):
+    rig.publish()
+    for location in range(1, 51):
+        rig.facts({**PRIMARY_FACTS, "xlog": {"location": location}})
+        assert rig.json("/primary")[1].get("xlog", {"location": location}) == {"location": location}  # a late result is left out
+    assert rig.asked() > 0
 
 
 def calm(rig):

@@ -36,6 +36,7 @@ WRK = enum("shm_worker_scalar")
 SUP = enum("shm_sup_scalar")
 DOC = enum("shm_worker_doc")
 KIND = enum("api_kind")
+PROC = enum("pg_proc_state")
 ROLE = {"uninitialized": 0, "replica": 1, "primary": 2, "standby_leader": 3, "demoted": 4, "promoted": 5}
 RUNNING, STOPPED = 5, 12
 
@@ -135,7 +136,7 @@ class Rig:
                   "max_lag_on_failover": 1048576, "last_lsn": (cluster or {}).get("last_lsn", 0)}
         values.update(more)
         self.set(**values)
-        self.sup(policy=0, lease_until_ms="+25000" if lease else 0)
+        self.sup(policy=0, pg_state=PROC["PG_PROC_RUNNING"], lease_until_ms="+25000" if lease else 0)
         self.doc("cluster", cluster)
         self.doc("config", {"ttl": 30, "loop_wait": 10})
         self.doc("history", [[1, 1000, "no recovery target specified"]])

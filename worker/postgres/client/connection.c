@@ -484,10 +484,13 @@ static void on_socket(struct loop *l, int fd, short revents, void *arg)
 	struct pgc *c = arg;
 	if (c->conn == NULL)
 		return;
+	bool was_idle = c->state == PGC_IDLE;
 	if (c->state == PGC_CONNECTING)
 		poll_connect(c);
 	else
 		read_results(c);
+	if (was_idle && c->state == PGC_CLOSED && c->on_idle_lost != NULL)
+		c->on_idle_lost(c->on_idle_lost_arg);
 }
 
 static void on_deadline(struct loop *l, void *arg)

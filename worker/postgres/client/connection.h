@@ -53,6 +53,9 @@ struct pgc {
 	enum { PGC_CLOSED, PGC_CONNECTING, PGC_IDLE, PGC_BUSY } state;
 	bool params_changed; /* reconnect before the next statement */
 	bool by_walsender;   /* this connection has a place of those kept for replication */
+	/* Optional: the server has closed the connection while no statement was under way. */
+	void (*on_idle_lost)(void *arg);
+	void *on_idle_lost_arg;
 	/* the one statement */
 	char *sql;
 	char *args[8];

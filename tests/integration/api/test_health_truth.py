@@ -1,0 +1,39 @@
+"""/primary of a real member answers 503 as soon as any of its processes knows that PostgreSQL accepts no writes (S21)."""
+import json
+import signal
+
+from faults import kill
+from util import freeze, pid_state, wait_until
+
+
+def test_the_postmaster_dies_while_the_worker_hangs(make):
+    """With this ttl the supervisor replaces the worker only after 50 s."""
+    n0 = make(n=1, ttl=300).leader()
+    wait_until(lambda: n0.status("/primary")[0] == 200, 20, "/primary answers 200")
+    worker = n0.helper("worker")
+    freeze(worker)
+    try:
+        assert n0.status("/primary")[0] == 200
+        kill(n0.postmaster())
+        wait_until(lambda: n0.status("/primary")[0] == 503, 20, "/primary answers 503")
+        assert n0.status("/leader")[0] == 200 and pid_state(worker) == "T"
+    finally:
+        kill(worker, signo=signal.SIGCONT)
+    wait_until(lambda: n0.status("/primary")[0] == 200, 60, "/primary answers 200 again")
+    n0.sql("INSERT INTO probe VALUES (1, 'after the restart')")
+
+
+def test_a_backend_crashes_and_the_postmaster_survives(make):
+    """No HA cycle and no check for a hang falls into this test, and HEAD causes no query: the agent has to notice by itself."""
+    n0 = make(n=1, ttl=300, loop_wait=100, primary_hang_timeout=0).leader()
+    wait_until(lambda: n0.status("/primary", "HEAD")[0] == 200, 20, "/primary answers 200")
+    postmaster = n0.postmaster()
+    slow, crashed = (n0.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = '%s'" % kind)[0][0] for kind in ("checkpointer", "walwriter"))
+    # The postmaster rejects connections while it waits for this child to exit. After 5 s it kills the child.
+    freeze(slow)
+    kill(crashed)
+    wait_until(lambda: n0.status("/primary", "HEAD")[0] == 503, 20, "/primary answers 503")
+    assert json.loads(n0.status()[1])["state"] == "starting" or n0.is_primary()
+    wait_until(lambda: n0.status("/primary", "HEAD")[0] == 200, 40, "/primary answers 200 again")
+    n0.sql("INSERT INTO probe VALUES (1, 'after the recovery')")
+    assert n0.postmaster() == postmaster
