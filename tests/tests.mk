@@ -134,13 +134,18 @@ bench-cluster:
 bench-patroni: ## benchmarks beside Patroni
 	@$(MAKE) --no-print-directory SAN=0 all integration-bins
 	@tests/bench/beside_patroni.py
+# ONLY="row row" for some rows. With PGREGENT_BUILD=DIR the programs in DIR are measured as they are.
+bench-outages: build/released-optimized/ef0ced8.ready ## time without writes in each kind of outage, beside Patroni (as root)
+	@tests/deps-install.sh nftables
+	@$(MAKE) --no-print-directory SAN=0 integration-debs $(if $(PGREGENT_BUILD),,all integration-bins)
+	@PYTHONDONTWRITEBYTECODE=1 tests/bench/outages.py $(ONLY)
 # STORE="consul etcd" for some of them. The packages are what Patroni needs for its raft.
 bench-stores: ## cost at rest on each DCS
 	@tests/deps-install.sh python3-pysyncobj python3-cryptography
 	@$(MAKE) --no-print-directory SAN=0 all integration-debs
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/stores_at_rest.py $(if $(MINUTES),--minutes $(MINUTES)) $(STORE)
 bench: bench-fence bench-supervisor bench-cluster ## benchmarks of fencing, the supervisor and a cluster
-.PHONY: bench bench-fence bench-supervisor bench-cluster bench-patroni bench-stores
+.PHONY: bench bench-fence bench-supervisor bench-cluster bench-patroni bench-outages bench-stores
 
 # Kills and stops of every process of a node, and of every pair, under load (tests/chaos). SEED= repeats a run.
 ROUNDS ?= 1000

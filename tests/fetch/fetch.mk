@@ -36,4 +36,7 @@ integration-released: $(RELEASED:%=build/released/%.ready)
 build/released/%.ready:
 	@tests/fetch/build-released.sh $* build/released/$*
 	@[ -e build/released/$*.unavailable ] || touch $@
+build/released-optimized/%.ready:
+	@tests/fetch/build-released.sh $* build/released-optimized/$* --optimize
+	@[ -e build/released-optimized/$*.unavailable ] || touch $@
 .PHONY: integration-debs integration-released

@@ -28,7 +28,8 @@ class Either(Member):
         if pm and alive(pm):
             pids |= {pm, *descendants(pm)}
         pids |= {p for p in (self.helper(h) for h in ("worker", "files", "api", "deadman")) if p}
-        for pid in pids:
+        # The agent comes first, because it would replace its children.
+        for pid in [self.proc.pid, *(pids - {self.proc.pid})]:
             try:
                 os.kill(pid, 9)
             except OSError:
