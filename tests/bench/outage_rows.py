@@ -16,6 +16,8 @@ from sync_key import promise
 from util import freeze, wait_until
 
 TTL = 30
+DEFAULT_TIMINGS = {"ttl": TTL, "loop_wait": 10, "retry_timeout": 10}
+START_S = 240
 Measure = Callable[..., ContextManager[Clients]]
 
 
@@ -27,6 +29,17 @@ class Row:
     members: int = 3
     member: type = Member
     dcs: dict[str, Any] = field(default_factory=dict)
+
+
+def start_cluster(c: Cluster) -> None:
+    """With more patience than Cluster.start(): several clusters start at once, and Patroni needs some HA cycles of 10 s for it."""
+    first, *others = c.members
+    first.start()
+    wait_until(lambda: c.store.get("initialize") and c.leader() is first and first.is_primary(), START_S, "n0 leads", every=0.5)
+    for m in others:
+        m.start()
+    for m in others:
+        wait_until(m.streams_from_somebody, START_S, m.name + " streams", every=0.5)
 
 
 def drop_packets(*ports: int) -> None:

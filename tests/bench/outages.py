@@ -27,7 +27,7 @@ import primary_rate  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from either_member import Either  # noqa: E402
 from outage_clients import Clients  # noqa: E402
-from outage_rows import ROWS, TTL, Row  # noqa: E402
+from outage_rows import DEFAULT_TIMINGS, ROWS, Row, start_cluster  # noqa: E402
 from own_network import own_network  # noqa: E402
 from util import give_to_pg_user  # noqa: E402
 
@@ -62,9 +62,9 @@ def member_class(row: Row, which: str) -> type:
 def running_cluster(row: Row, program: str, work: str, starts: Semaphore) -> Iterator[Cluster]:
     with contextlib.ExitStack() as stack:
         with starts:
-            c = Cluster(work, n=row.members, member=member_class(row, program), ttl=TTL, loop_wait=10, retry_timeout=10, **row.dcs)
+            c = Cluster(work, n=row.members, member=member_class(row, program), **DEFAULT_TIMINGS, **row.dcs)
             stack.callback(power_off, c)
-            c.start()
+            start_cluster(c)
         c.members[0].sql("CREATE TABLE probe(v int)")
         c.wait_followed(c.members[0], 60)
         yield c
@@ -148,6 +148,7 @@ def report(names: list[str], programs: list[str], results: dict[tuple[str, str],
         good = good and not missed
         cells = "".join(cell(results[name, p], cap_s) for p in programs)
         print(("%-20s %-54s %4g s  %s%s" % (name, row.title, row.bound_s, cells, "BOUND MISSED" if missed else "")).rstrip())
+    print("load average %.1f on %d CPUs" % (os.getloadavg()[1], os.cpu_count()))
     for (name, program), result in sorted(results.items()):
         if result.remark:
             print("%s, %s: %s" % (name, program, result.remark))

@@ -10,6 +10,7 @@ import tempfile
 from cluster import Cluster, Member
 from either_member import Either
 from installed import Installed
+from outage_rows import DEFAULT_TIMINGS, start_cluster
 from util import ROOT, give_to_pg_user, program
 
 RELEASE = "ef0ced8"
@@ -44,9 +45,10 @@ def run(base: str) -> None:
         for who, member in kinds.items():
             work = tempfile.mkdtemp(dir=base)
             give_to_pg_user(work)
-            c = Cluster(work, n=2, member=member, ttl=30, loop_wait=10, retry_timeout=10)
+            c = Cluster(work, n=2, member=member, **DEFAULT_TIMINGS)
             stack.callback(c.stop)
-            leaders[who] = c.start().leader()
+            start_cluster(c)
+            leaders[who] = c.members[0]
         # Patroni closes each connection.
         rates = {(who, mode): [] for mode in ("keep", "close") for who in kinds if (who, mode) != ("Patroni", "keep")}
         for _ in range(TURNS):
