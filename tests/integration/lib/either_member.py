@@ -27,7 +27,6 @@ class Either(Member):
         pm = self.postmaster()
         if pm and alive(pm):
             pids |= {pm, *descendants(pm)}
-        pids |= {p for p in (self.helper(h) for h in ("worker", "files", "api", "deadman")) if p}
         # The agent comes first, because it would replace its children.
         for pid in [self.proc.pid, *(pids - {self.proc.pid})]:
             try:

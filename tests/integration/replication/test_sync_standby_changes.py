@@ -29,11 +29,14 @@ def test_the_standby_leads_when_the_primary_crashes_and_then_dies(make):
     wait_promise(c, ["n1"])
     n0.sql("INSERT INTO probe VALUES (1, 'acknowledged')")
     startup = n1.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'")[0][0]
+    worker = n0.helper("worker")
     # The startup process starts each walreceiver, so n1 does not reconnect while it is stopped.
     freeze(startup)
     try:
         kill(n0.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'")[0][0])
         wait_until(lambda: "waiting for synchronous standby n1 to reconnect" in n0.proc.text() or promise(c)[1] == [], 30, "n0 has recovered")
+        # On a busy machine kill_all() needs longer to find the processes than n0 waits for its standby.
+        kill(n0.proc.pid, worker, signo=signal.SIGSTOP)
         n0.kill_all()
     finally:
         kill(startup, signo=signal.SIGCONT)
