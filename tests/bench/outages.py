@@ -5,7 +5,7 @@ usage: outages.py [--cap SECONDS] [--program NAME] [--keep] [ROW...]
 Each row has one cluster of each program, with its own etcd, in its own process and network namespace; that needs root. All clusters are
 set up first. Then the faults begin a few seconds apart, and the clusters wait side by side.
 PGREGENT_BUILD names the directory of our programs (build/release). Patroni is PGREGENT_PATRONI, else that of `make integration-debs`.
-The exit status is 1 when pgregent misses a bound or a row cannot be measured."""
+The machine should be idle. The exit status is 1 when pgregent misses a bound or a row cannot be measured."""
 import argparse
 import contextlib
 import multiprocessing
@@ -107,8 +107,8 @@ def run_row(row: Row, program: str, work: str, cap_s: float, starts: Semaphore, 
 def run_rows(names: list[str], programs: list[str], base: str, cap_s: float) -> dict[tuple[str, str], Result]:
     starts, pipes, processes = multiprocessing.Semaphore(STARTS_AT_ONCE), {}, []
     try:
-        # Patroni's outages are the long ones, so its faults begin first.
-        for program in reversed(programs):
+        # Our short outages come first: the clients of Patroni's long ones cost CPU time, which would distort a figure of seconds.
+        for program in programs:
             for name in names:
                 work = os.path.join(base, name + "-" + program)
                 os.mkdir(work)
