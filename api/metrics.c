@@ -174,6 +174,34 @@ static void renewals(const struct writer *w)
 	plain(w, "pgregent_lease_renewal_seconds_count", text);
 }
 
+/* PostgreSQL allows only small letters, digits and underscores in the name of a slot, so a label
+ * needs no escaping. */
+static void wal_space(const struct writer *w)
+{
+	const json_t *d = w->in->wal_space;
+	const char *slot;
+	json_t *bytes;
+	if (number(d, "total") > 0) {
+		count(w, "pgregent_wal_volume_size_bytes", "gauge",
+			"Size of the file system of pg_wal.", number(d, "total"));
+		count(w, "pgregent_wal_volume_free_bytes", "gauge",
+			"Free space on the file system of pg_wal.", number(d, "free"));
+		count(w, "pgregent_wal_recycled_bytes", "gauge",
+			"Segments in pg_wal that wait to be reused.", number(d, "recycled"));
+		flag(w, "pgregent_wal_volume_low", "1 if the WAL volume is nearly full.",
+			json_is_true(json_object_get(d, "low")));
+	}
+	count(w, "pgregent_slot_wal_budget_bytes", "gauge", "slot_wal_budget; 0 if it is not set.",
+		number(d, "budget"));
+	head(w, "pgregent_slot_retained_wal_bytes", "gauge",
+		"WAL that a replication slot retains.");
+	json_object_foreach(json_object_get(d, "slots"), slot, bytes)
+	{
+		labelled(w, "pgregent_slot_retained_wal_bytes", "slot", slot,
+			json_integer_value(bytes));
+	}
+}
+
 static void own_part(const struct writer *w)
 {
 	static const char *const processes[METRICS_PROCESSES] = { [METRICS_WORKER] = "worker",
@@ -237,4 +265,5 @@ void metrics_write(const struct metrics_input *in, struct buf *out)
 	count(&w, "patroni_failover_priority", "gauge", "Failover priority of this node.",
 		failover_priority(in->tags));
 	own_part(&w);
+	wal_space(&w);
 }

@@ -9,7 +9,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 
-#define METRICS_MAX (64 * 1024)
+#define METRICS_MAX (256 * 1024) /* a line for each of LIMIT_SLOTS slots, too */
 
 static void serve_status(
 	struct request *r, unsigned status, const struct health_facts *f, const json_t *facts)
@@ -64,6 +64,7 @@ static void serve_metrics(struct request *r, const struct health_facts *f, const
 		.failsafe_enabled = view_get(&a->view, WRK_FAILSAFE_MODE) != 0,
 		.failsafe_member =
 			json_object_get(view_doc(&a->view, DOC_FAILSAFE), a->settings.name) != NULL,
+		.wal_space = json_object_get(view_doc(&a->view, DOC_MEMBER), "wal_space"),
 		.tags = json_object_get(view_doc(&a->view, DOC_MEMBER), "tags") };
 	own_metrics(&a->view, f, &in);
 	if (status != NULL)

@@ -94,6 +94,8 @@ static void write_failover(struct worker *w, const struct ha_action *a)
 	if (a->kind == HA_REWRITE_FAILOVER)
 		text = encode_failover(NULL, w->store.c->failover_candidate,
 			w->store.c->failover_scheduled ? w->store.c->failover_at_wall_us : 0);
+	if (a->kind == HA_REQUEST_SWITCHOVER)
+		text = encode_failover(w->g.welcome.name, names_of(w, a)[0], 0);
 	store_failover(&w->store, text != NULL ? text : "{}", a->cas.version);
 	free(text);
 }
@@ -252,6 +254,7 @@ static void store_action(struct worker *w, const struct ha_action *a, bool await
 		break;
 	case HA_WRITE_CONFIG: write_config(w, awaited); break;
 	case HA_CLEAR_FAILOVER:
+	case HA_REQUEST_SWITCHOVER:
 	case HA_REWRITE_FAILOVER: write_failover(w, a); break;
 	case HA_WRITE_SYNC: write_sync(w, a, awaited); break;
 	case HA_DELETE_SYNC:
@@ -358,6 +361,7 @@ static void one_action(struct worker *w, const struct ha_action *a, bool awaited
 	case HA_TAKE_LEADER:
 	case HA_CLEAR_FAILOVER:
 	case HA_REWRITE_FAILOVER:
+	case HA_REQUEST_SWITCHOVER:
 	case HA_WRITE_SYNC:
 	case HA_DELETE_SYNC:
 	case HA_WRITE_HISTORY:

@@ -52,6 +52,8 @@ static void view_pg(const struct server *srv, struct ha_view *v)
 	v->state_since_ms = srv->pg.state_since_ms;
 	v->sql = &srv->probe.facts;
 	v->files = &srv->files;
+	v->space = srv->disk.space;
+	v->rewind_need = srv->rewind_need;
 	v->can_rewind =
 		srv->g->set.use_pg_rewind && srv->files.control.valid &&
 		(srv->files.control.wal_log_hints || srv->files.control.checksum_version != 0);

@@ -242,6 +242,24 @@ static int64_t member_slots_ttl_ms(const json_t *doc)
 	return (int64_t)within((double)slots_ttl, SECONDS_MAX) * 1000;
 }
 
+/* A value that is not allowed means no budget: a guessed one could cost a slot. */
+static int64_t slot_wal_budget_bytes(const json_t *doc, bool loud)
+{
+	char text[64] = "";
+	int64_t mb;
+	const json_t *v = json_object_get(doc, "slot_wal_budget");
+	if (v == NULL || json_is_null(v))
+		return 0;
+	if (json_text(v, text, sizeof(text)) && value_parse_int(text, "MB", &mb) &&
+		mb >= SLOT_WAL_BUDGET_MIN_MB && mb <= INT32_MAX)
+		return mb * 1024 * 1024;
+	if (loud)
+		log_warning("dynamic configuration: slot_wal_budget: \"%s\" is not allowed (a size "
+			    "of at least %dMB, such as 10GB, or null), slots are not limited",
+			text, SLOT_WAL_BUDGET_MIN_MB);
+	return 0;
+}
+
 static void standby_settings(const json_t *doc, struct settings *s)
 {
 	const json_t *sc = json_object_get(doc, "standby_cluster");
@@ -370,6 +388,8 @@ enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_
 	s.pause = dynamic_bool(doc, "pause", false);
 	s.pause_enforce = dynamic_bool(doc, "pause_enforce", false);
 	s.member_slots_ttl_ms = member_slots_ttl_ms(doc);
+	s.slot_wal_budget_bytes = slot_wal_budget_bytes(doc, loud);
+	s.switchover_on_low_wal_space = dynamic_bool(doc, "switchover_on_low_wal_space", true);
 	s.use_slots =
 		dynamic_bool(json_object_get(doc, "postgresql"), "use_slots", DEFAULT_USE_SLOTS);
 	standby_settings(doc, &s);

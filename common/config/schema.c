@@ -208,6 +208,8 @@ const struct schema_row schema_rows[] = {
 	OPT(DCS ".maximum_lag_on_failover", NUMBER, ABOUT(RELOAD, "bytes that a member may be behind and still become leader", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAXIMUM_LAG_ON_FAILOVER))),
 	OPT(DCS ".maximum_lag_on_syncnode", NUMBER, .min = -1, ABOUT(RELOAD, "a synchronous standby that is further behind is replaced", .values = "bytes; -1: off", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAXIMUM_LAG_ON_SYNCNODE))),
 	OPT(DCS ".member_slots_ttl", NUMBER, .unit = "s", ABOUT(RELOAD, "seconds for which the replication slot of an absent member is kept", .by_default = DEFAULT_AS_TEXT(DEFAULT_MEMBER_SLOTS_TTL_S))),
+	OPT(DCS ".slot_wal_budget", NUMBER, .unit = "MB", .min = SLOT_WAL_BUDGET_MIN_MB, .max = 2147483647, ABOUT(RELOAD, "a replication slot that retains more WAL is given up", .by_default = "no limit")),
+	OPT(DCS ".switchover_on_low_wal_space", BOOL, ABOUT(RELOAD, "a primary whose WAL volume is about to fill switches over to a replica with more space", .by_default = "true")),
 	OPT(DCS ".last_leader_timeout", NUMBER, .max = 31536000, ABOUT(RELOAD, "seconds that a member which lacks what the last leader wrote waits for that one before it leads; 0: not at all", .by_default = "`ttl`")),
 	OPT(DCS ".postgresql", SECTION),
 	OPT(DCS ".postgresql.parameters", SECTION, .open = true, .pg = SCHEMA_PG_PARAMETERS),

@@ -114,6 +114,8 @@ enum files_op {
 	FILES_TIMELINES_DROP,
 	/* bytes: struct files_wal_scan. Answer: the same struct, one slice of the WAL further. */
 	FILES_WAL_SCAN,
+	/* Answer: struct pg_space (common/model/disk_space.h). */
+	FILES_SPACE,
 	FILES_OP_COUNT,
 };
 

@@ -383,6 +383,7 @@ static void decode_member(struct member *m, const char *name, const struct dcs_k
 	m->replay_lsn = lsn_of(json_object_get(v, "replay_lsn"));
 	m->receive_lsn = lsn_of(json_object_get(v, "receive_lsn"));
 	m->timeline = int_of(json_object_get(v, "timeline"));
+	m->wal_room = int_of(json_object_get(v, "wal_room"));
 	const json_t *cp = json_object_get(v, "checkpoint_after_promote");
 	m->checkpoint_pending = cp != NULL && !json_truthy(cp);
 	m->pause = json_truthy(json_object_get(v, "pause"));

@@ -24,6 +24,7 @@ struct member {
 					   given */
 	uint64_t xlog_location, replay_lsn, receive_lsn; /* 0 = not given */
 	int64_t timeline;				 /* 0 = not given */
+	int64_t wal_room;	 /* bytes of WAL that its volume can still take; 0 = not given */
 	bool checkpoint_pending; /* "checkpoint_after_promote": false is there */
 	bool pause, pending_restart;
 	bool is_pgregent; /* the field "pgregent" is there: low ttl allowed */

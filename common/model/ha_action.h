@@ -28,11 +28,13 @@ enum ha_action_kind {
 	HA_TAKE_LEADER,	   /* end of bootstrap: keep or create the leader key. Await */
 	HA_CLEAR_FAILOVER, /* .cas: set /failover to {} */
 	HA_REWRITE_FAILOVER, /* .cas: keep the candidate only (pause) */
-	HA_WRITE_SYNC,	     /* .write_sync, names = voters; this member is the leader. Await */
-	HA_DELETE_SYNC,	     /* .cas */
-	HA_WRITE_HISTORY,    /* from the local history file */
-	HA_TOUCH_MEMBER,     /* member key (suppressed when equal) */
-	HA_REREAD,	     /* a fresh linearizable read of the cluster. Await */
+	/* .cas, names = the candidate: set /failover to a switchover from this member (X111) */
+	HA_REQUEST_SWITCHOVER,
+	HA_WRITE_SYNC,	  /* .write_sync, names = voters; this member is the leader. Await */
+	HA_DELETE_SYNC,	  /* .cas */
+	HA_WRITE_HISTORY, /* from the local history file */
+	HA_TOUCH_MEMBER,  /* member key (suppressed when equal) */
+	HA_REREAD,	  /* a fresh linearizable read of the cluster. Await */
 	/* Other members. */
 	/* names = members to poll (2 s, in parallel). The address is from the member key, else from
 	 * memory.seen.members, else from /failsafe. Await */

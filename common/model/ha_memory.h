@@ -235,6 +235,25 @@ struct ha_rewind_memory {
 	int64_t next_checked_tli, next_checked_ms;
 };
 
+/* Disk space (X110 to X112). Room is the WAL that can still be written, in bytes. */
+struct ha_space_memory {
+	struct ha_space_sample {
+		int64_t at_ms, room;
+	} older, newer;
+	int64_t fill_rate;	/* bytes a second since the older sample */
+	int64_t published_room; /* for the member key; 0 = none */
+	bool low;
+	int64_t warned_ms;
+	/* The switchovers that this member has requested since the room became low. */
+	int request_count;
+	int64_t requested_ms, retry_ms;
+	char candidate[LIMIT_NAME];
+	bool obstacle_logged;
+	/* What the last attempt to rewind lacked, and when that ended. */
+	struct space_need rewind_need;
+	int64_t rewind_measured_ms;
+};
+
 /* The bootstrap of a new cluster, and the way of a new member into an existing one. */
 struct ha_bootstrap_memory {
 	bool running;		 /* this member bootstraps the cluster; see also promote.result */
@@ -283,6 +302,7 @@ struct ha_memory {
 	struct ha_sync_memory sync;
 	struct ha_failsafe_memory failsafe;
 	struct ha_rewind_memory rewind;
+	struct ha_space_memory space;
 	struct ha_bootstrap_memory bootstrap;
 	struct ha_postgres_memory postgres;
 	struct ha_request_memory request;

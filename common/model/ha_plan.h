@@ -73,6 +73,11 @@ bool ha_effective_nosync(const struct ha_view *view, const struct ha_memory *mem
  * has diverged for good (X82); "" = neither. */
 void ha_replication_note(const struct ha_memory *memory, char out[static HA_NOTE_LEN]);
 
+#define HA_SPACE_TEXT_LEN 240
+/* That the WAL volume is nearly full, for the member list (X110); "" = it is not. */
+void ha_space_warning(const struct ha_view *view, const struct ha_memory *memory,
+	char out[static HA_SPACE_TEXT_LEN]);
+
 /* Before the first decision of a worker, on memory that is all zero. */
 void ha_memory_begin(struct ha_memory *memory);
 

@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include "common/model/cluster.h"
+#include "common/model/disk_space.h"
 #include "common/model/pgstate.h"
 #include "common/model/settings.h"
 
@@ -158,6 +159,8 @@ struct ha_view {
 	int64_t state_since_ms;
 	const struct pg_sql *sql;
 	const struct pg_files *files;
+	struct pg_space space;
+	struct space_need rewind_need; /* TASK_REWIND ended for lack of this; else 0 (X112) */
 	bool can_rewind; /* pg_rewind is there, and the data allows it; learnt beforehand */
 	bool recovery_settings_differ; /* wanted for the target below differ from what is
 					  set */

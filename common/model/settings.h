@@ -40,6 +40,8 @@ struct settings {
 	bool failsafe_mode;
 	bool pause, pause_enforce;
 	int64_t member_slots_ttl_ms;
+	int64_t slot_wal_budget_bytes;	  /* X114; 0 = off */
+	bool switchover_on_low_wal_space; /* X111 */
 	bool use_slots;
 	/* standby cluster */
 	bool standby_cluster;

@@ -168,6 +168,34 @@ tests:
       - eval_time: 16m
         alertname: PgregentFenced
 
+  - name: a WAL volume fills, and slots retain WAL with a budget (a) and without one (b)
+    interval: 10s
+    input_series:
+      - {series: 'pgregent_wal_volume_low{scope="shop",name="b"}', values: '0x5 1x60'}
+      - {series: 'pgregent_slot_wal_budget_bytes{scope="shop",name="a"}', values: '1073741824x60'}
+      - {series: 'pgregent_slot_wal_budget_bytes{scope="shop",name="b"}', values: '0x60'}
+      - {series: 'pgregent_wal_volume_free_bytes{scope="shop",name="b"}', values: '500000000x60'}
+      - {series: 'pgregent_wal_recycled_bytes{scope="shop",name="b"}', values: '200000000x60'}
+      - {series: 'pgregent_slot_retained_wal_bytes{scope="shop",name="a",slot="cdc"}', values: '629145600x60'}
+      - {series: 'pgregent_slot_retained_wal_bytes{scope="shop",name="a",slot="b"}', values: '500000000x60'}
+      - {series: 'pgregent_slot_retained_wal_bytes{scope="shop",name="b",slot="cdc"}', values: '629145600x60'}
+      - {series: 'pgregent_slot_retained_wal_bytes{scope="shop",name="b",slot="c"}', values: '838860800x60'}
+    alert_rule_test:
+      - eval_time: 1m30s
+        alertname: PgregentWalVolumeLow
+      - eval_time: 3m
+        alertname: PgregentWalVolumeLow
+        exp_alerts:
+          - exp_labels: {severity: critical, scope: shop, name: b}
+            exp_annotations: {summary: 'shop: the WAL volume of b is nearly full'}
+      - eval_time: 6m
+        alertname: PgregentSlotRetainsWal
+        exp_alerts:
+          - exp_labels: {severity: warning, scope: shop, name: a, slot: cdc}
+            exp_annotations: {summary: 'shop: slot cdc retains 600MiB of WAL on a'}
+          - exp_labels: {severity: warning, scope: shop, name: b, slot: c}
+            exp_annotations: {summary: 'shop: slot c retains 800MiB of WAL on b'}
+
   - name: the store is silent
     interval: 10s
     input_series:

@@ -37,6 +37,24 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.name }} is {{ $value | humanize1024 }}B behind the leader"
 
+      # The member judges by the space left and the fill rate: docs/disk-space.md.
+      - alert: PgregentWalVolumeLow
+        expr: pgregent_wal_volume_low == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.scope }}: the WAL volume of {{ $labels.name }} is nearly full"
+
+      # The slot has used half of what it can get: of the budget if there is one, or of the volume.
+      - alert: PgregentSlotRetainsWal
+        expr: >-
+          pgregent_slot_retained_wal_bytes > ignoring (slot) group_left () (pgregent_slot_wal_budget_bytes > 0) / 2
+          or pgregent_slot_retained_wal_bytes > ignoring (slot) group_left () (pgregent_wal_volume_free_bytes + pgregent_wal_recycled_bytes)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: slot {{ $labels.slot }} retains {{ $value | humanize1024 }}B of WAL on {{ $labels.name }}"
+
       # Every promotion makes a new timeline. Members that do not know theirs say 0.
       - alert: PgregentLeaderChanged
         expr: >-

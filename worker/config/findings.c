@@ -43,7 +43,7 @@ bool findings_settings_changed(struct findings *f, const json_t *doc)
 {
 	static const char *const keys[] = { "ttl", "loop_wait", "retry_timeout",
 		"primary_hang_timeout", "primary_outage_timeout", "last_leader_timeout", "slots",
-		"permanent_slots", "permanent_replication_slots" };
+		"permanent_slots", "permanent_replication_slots", "slot_wal_budget" };
 	bool changed = false;
 	for (unsigned i = 0; i < ARRAY_LEN(keys); i++)
 		changed |= differ(

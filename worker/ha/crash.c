@@ -26,6 +26,8 @@ static bool crash_recovery(struct step *s, enum rule rule)
 {
 	if (s->m->postgres.crash_recovery_started_ms != 0 || !(s->unlocked || s->v->can_rewind))
 		return false;
+	if (space_recovery_waits(s, rule))
+		return true;
 	s->m->postgres.crash_recovery_started_ms = s->v->now_ms;
 	plan_task(s, TASK_CRASH_RECOVERY);
 	return plan_done(s, rule, "doing crash recovery in a single user mode");
@@ -123,6 +125,8 @@ bool rewind_step(struct step *s)
 		return false;
 	if (twin && !(s->set->remove_on_diverged && !s->standby))
 		return stay_apart(s, shown);
+	if (space_rewind_waits(s))
+		return true;
 	int64_t again_ms = s->m->rewind.failed_ms + s->set->loop_wait_ms;
 	if (s->m->rewind.failed_ms != 0 && s->v->now_ms < again_ms) {
 		plan_wake(s, again_ms);

@@ -556,6 +556,7 @@ void ha_step(const struct ha_view *view, struct ha_memory *memory, const struct 
 	task_ended(&s);
 	pause_changed(&s);
 	remember_fence(&s);
+	space_remember(&s);
 	remember_stop(&s);
 	promotion_remember(&s);
 	outage_remember(&s);

@@ -28,6 +28,7 @@ static void checkpoint_step(struct step *s)
 bool leader_after_handover(struct step *s)
 {
 	checkpoint_step(s);
+	space_request_switchover(s);
 	if (s->standby) {
 		history_of_remote(s);
 		standby_drop_sync(s);

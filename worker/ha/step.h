@@ -144,6 +144,12 @@ bool rule_hung(struct step *s);
 bool hung_polled(struct step *s, bool possible);
 void hung_while_stopping(struct step *s);
 
+/* wal_space.c: X110 to X112 */
+void space_remember(struct step *s);
+void space_request_switchover(struct step *s);
+bool space_recovery_waits(struct step *s, enum rule rule); /* true = decided: not yet */
+bool space_rewind_waits(struct step *s);
+
 /* history_key.c */
 void history_step(struct step *s);	  /* G3 */
 void history_of_remote(struct step *s);	  /* X84, of a standby leader */

@@ -19,6 +19,7 @@
 #include "common/ext/http.h"
 #include "common/ext/json.h"
 #include "common/model/history.h"
+#include "worker/server/disk_watch.h"
 #include "worker/server/hang.h"
 #include "worker/server/recovering.h"
 #include "worker/server/watchdog_orders.h"
@@ -210,6 +211,9 @@ static void describe_problem(const struct publish *pb, json_t *out)
 			json_object_set_new(out, "problem", json_string(text));
 	} else if (describe_shared_address(pb, text, sizeof(text))) {
 		json_object_set_new(out, "problem", json_string(text));
+	} else if (pb->g->mem->space.low) {
+		ha_space_warning(pb->view, pb->g->mem, text);
+		json_object_set_new(out, "problem", json_string(text));
 	}
 }
 
@@ -232,6 +236,7 @@ static json_t *member_doc(const struct publish *pb)
 	if (pb->g->mem->timeline.diverged)
 		json_object_set_new(o, "diverged", json_true());
 	requests_lasting_facts(pb->requests, o);
+	disk_watch_describe(pb->server, o);
 	hang_describe(pb->server, o);
 	describe_problem(pb, o);
 	return o;
@@ -417,6 +422,8 @@ void publish_member(struct publish *pb)
 		json_object_set(o, "pending_restart_reason", pb->server->pg.pending_restart);
 	}
 	add_positions(pb, o);
+	if (pb->g->mem->space.published_room > 0)
+		json_object_set_new(o, "wal_room", json_integer(pb->g->mem->space.published_room));
 	hang_describe(pb->server, o);
 	describe_problem(pb, o);
 	/* For the successor, who writes it into /history. */

@@ -10,6 +10,7 @@
 #include "common/core/str.h"
 #include "common/core/files_msgs.h"
 #include "worker/postgres/operations/control.h"
+#include "worker/server/disk_watch.h"
 #include "worker/server/errand.h"
 #include "worker/server/hang.h"
 #include "worker/server/opening.h"
@@ -187,6 +188,7 @@ static void on_files(struct host *h, const struct host_reply *r, void *arg)
 /* Whoever was asked before is gone. */
 void observe_files_new(struct server *srv)
 {
+	disk_watch_files_new(srv);
 	srv->files_asked = false;
 }
 
@@ -377,6 +379,7 @@ void observe_ask(struct server *srv)
 	/* A hung server is asked, but not waited for. With a running server the disk is not waited
 	 * for: a stalled one must not cost a decision. */
 	wake_due(srv->g, asked && !srv->hang.pulse.hung, !has_postmaster(srv) || !srv->files.valid);
+	disk_watch_ask(srv); /* first, so that its answer is there with that of ask_files */
 	/* In every cycle: a server whose directory is gone goes on answering (A12). */
 	ask_files(srv);
 	if (asked) {

@@ -5,6 +5,7 @@
 #include "worker/server/errand.h"
 #include "worker/server/hang.h"
 #include "worker/server/observe.h"
+#include "worker/server/slot_retention.h"
 #include "worker/server/slots.h"
 #include "worker/server/task.h"
 #include "worker/server/task_demote.h"
@@ -23,10 +24,12 @@ enum err_code server_init(struct server *srv, struct err *err)
 	srv->demotion = demotion_new(srv);
 	srv->upkeep = upkeep_new();
 	srv->archive_check = archive_check_new(srv);
+	srv->retention = slot_retention_new(srv);
 	srv->slots = slots_new(srv);
 	srv->logical = slots_logical_new(srv);
 	if (srv->tasks == NULL || srv->demotion == NULL || srv->upkeep == NULL ||
-		srv->slots == NULL || srv->logical == NULL || srv->archive_check == NULL)
+		srv->slots == NULL || srv->logical == NULL || srv->archive_check == NULL ||
+		srv->retention == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");
 	return ERR_OK;
 }

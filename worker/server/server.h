@@ -83,6 +83,15 @@ struct server {
 		uint32_t epoch; /* of probe.wal_end, when the scan began */
 	} wal_scan;
 
+	/* disk_watch.c */
+	struct disk_watch {
+		struct pg_space space;
+		bool asked;
+		int64_t decided_room; /* that the rules have seen, or were woken for */
+		struct loop_timer timer;
+	} disk;
+	struct slot_retention *retention; /* slot_retention.c */
+
 	/* opening.c */
 	struct opening {
 		uint64_t generation; /* of the postmaster that all this is about */
@@ -99,6 +108,7 @@ struct server {
 	enum ha_rewind_state rewind_check_result;
 	bool rewind_twin, rewind_check_again;
 	uint64_t rewind_fork;
+	struct space_need rewind_need;
 	unsigned remote_turn; /* which of several remote hosts is asked next for a rewind */
 	struct tasks *tasks;
 

@@ -6,6 +6,7 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "worker/server/slot_retention.h"
 #include "worker/server/slots.h"
 #include "worker/server/slots_failover.h"
 #include "worker/server/upkeep.h"
@@ -218,6 +219,8 @@ static bool physical_one(struct server *srv, const struct slots_in *in,
 {
 	const char *args[] = { want->name, NULL };
 	char lsn[20];
+	if (slot_retention_defers(srv, want->name))
+		return false;
 	if (s == NULL) {
 		log_info("creating replication slot %s", want->name);
 		run(srv, "SELECT pg_catalog.pg_create_physical_replication_slot($1, true)", args,
@@ -274,6 +277,7 @@ void slots_sync(struct server *srv)
 	struct slots_in in = plan_input(srv);
 	slots_plan_make(&in, &srv->slots->plan);
 	tell_collision(srv);
+	slot_retention_check(srv);
 	slots_failover_sync(srv->slots->failover, in.leader);
 	if (drop_one(srv))
 		return;

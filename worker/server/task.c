@@ -145,6 +145,7 @@ static void on_done(struct co *co, void *arg)
 	if (srv->pg.promote_committed)
 		timeline_used(srv);
 	srv->rewind_check_again = ended == TASK_REWIND && srv->tasks->rewind.check_again;
+	srv->rewind_need = srv->tasks->rewind.lacks;
 	/* Of several remote hosts one is the primary. */
 	if ((ended == TASK_REWIND_CHECK && srv->rewind_check_result == REWIND_CHECK) ||
 		(ended == TASK_REWIND && !co->result_ok))
@@ -310,6 +311,7 @@ static void start_with_leader(struct server *srv, const struct ha_task_args *a)
 			.leader = leader,
 			.hostaddr = srv->tasks->hostaddr,
 			.leader_checkpointed = m != NULL && !m->checkpoint_pending,
+			.space = { .p = &srv->pg, .local_lsn = srv->files.control.checkpoint_redo },
 			.remove_failed = srv->g->set.remove_on_rewind_failure ||
 					 srv->g->set.remove_on_diverged };
 	} else if (a->kind == TASK_COPY_SLOTS) {

@@ -18,7 +18,7 @@ def make(work):
     undo = []
 
     def of(mount, n=3):
-        c = Cluster(work, n=n)
+        c = Cluster(work, n=n, switchover_on_low_wal_space=False)
         disk = mount(c.members[0].dir + "/data")
         undo.extend((c.stop, disk.close))
         return made(c), disk
@@ -79,6 +79,7 @@ def test_disk_full(make):
         w.wait_ack(new)
         assert "No space left on device" in n0.proc.text()
         disk.free()
+        disk.grow(160 << 20)  # pg_rewind copies the new leader's WAL beside the old
         assert settled(c) is new
         w.wait_ack(new)
     w.handed_over(n0, new)

@@ -42,6 +42,18 @@ class SmallDisk:
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=%d,mode=0700" % size, "none", path], check=True, timeout=10)
         give_to_pg_user(path)
 
+    def free_bytes(self):
+        st = os.statvfs(self.path)
+        return st.f_bavail * st.f_frsize
+
+    def grow(self, by):
+        st = os.statvfs(self.path)
+        subprocess.run(["mount", "-o", "remount,size=%d" % (st.f_blocks * st.f_frsize + by), self.path], check=True, timeout=10)
+
+    def fill_until(self, left):
+        with open(self.path + "/filler", "wb") as f:
+            os.posix_fallocate(f.fileno(), 0, self.free_bytes() - left)
+
     def fill(self):
         """Until not a byte fits."""
         with open(self.path + "/filler", "wb", buffering=0) as f:

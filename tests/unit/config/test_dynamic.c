@@ -123,6 +123,25 @@ static void test_no_number(void **state)
 	settings_done(&s);
 }
 
+static void test_slot_wal_budget(void **state)
+{
+	(void)state;
+	static const struct {
+		const char *doc;
+		int64_t mb;
+	} rows[] = { { "{}", 0 }, { "{\"slot_wal_budget\": \"10GB\"}", 10240 },
+		{ "{\"slot_wal_budget\": 128}", 128 }, { "{\"slot_wal_budget\": 127}", 0 },
+		{ "{\"slot_wal_budget\": 10000000000}", 0 },
+		{ "{\"slot_wal_budget\": \"10gb\"}", 0 } };
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		struct settings s = { 0 };
+		assert_int_equal(take(rows[i].doc, true, &s), ERR_OK);
+		assert_int_equal(s.slot_wal_budget_bytes, rows[i].mb << 20);
+		assert_true(s.switchover_on_low_wal_space);
+		settings_done(&s);
+	}
+}
+
 static void test_pause_enforce(void **state)
 {
 	(void)state;
@@ -141,6 +160,7 @@ int main(void)
 		cmocka_unit_test(test_hang_timeout),
 		cmocka_unit_test(test_no_number),
 		cmocka_unit_test(test_pause_enforce),
+		cmocka_unit_test(test_slot_wal_budget),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

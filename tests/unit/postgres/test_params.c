@@ -187,6 +187,29 @@ static const char *text(const json_t *set, const char *name)
 	return out;
 }
 
+static void test_slot_budget(void **state)
+{
+	static const struct {
+		int32_t major;
+		const char *own, *want;
+	} rows[] = { { 13, "null", "1024MB" }, { 13, "-1", "1024MB" }, { 13, "\"2GB\"", "1024MB" },
+		{ 13, "\"512MB\"", "512MB" }, { 12, NULL, "(none)" } };
+	(void)state;
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		char pg[100] = "{}";
+		json_t *s, *r;
+		if (rows[i].own != NULL)
+			snprintf(pg, sizeof(pg),
+				"{\"parameters\": {\"max_slot_wal_keep_size\": %s}}", rows[i].own);
+		compute(pg,
+			(struct params_env){ .major = rows[i].major, .slot_wal_budget_mb = 1024 },
+			&s, &r);
+		assert_string_equal(text(s, "max_slot_wal_keep_size"), rows[i].want);
+		json_decref(s);
+		json_decref(r);
+	}
+}
+
 static void test_compute(void **state)
 {
 	(void)state;
@@ -388,6 +411,7 @@ int main(void)
 		cmocka_unit_test(test_objections),
 		cmocka_unit_test(test_merge),
 		cmocka_unit_test(test_compute),
+		cmocka_unit_test(test_slot_budget),
 		cmocka_unit_test(test_listen),
 		cmocka_unit_test(test_floor),
 		cmocka_unit_test(test_compare),

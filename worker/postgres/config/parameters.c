@@ -272,6 +272,21 @@ static bool apply_wal_keep(json_t *set, int32_t major)
 	       params_set_new(set, "wal_keep_segments", json_integer((n + 8) / 16));
 }
 
+/* Only PostgreSQL can invalidate a slot (X114). A lower limit of the user's stays. */
+static bool apply_slot_budget(json_t *set, const struct params_env *e)
+{
+	AUTO(buf) text = BUF_INIT(VALUE_MAX);
+	char size[40];
+	int64_t mb;
+	const char *own = text_of(set, "max_slot_wal_keep_size", &text);
+	if (e->slot_wal_budget_mb == 0 || e->major < 13 ||
+		(own != NULL && value_parse_int(own, "MB", &mb) && mb >= 0 &&
+			mb <= e->slot_wal_budget_mb))
+		return true;
+	snprintf(size, sizeof(size), "%" PRId64 "MB", e->slot_wal_budget_mb);
+	return set_text(set, "max_slot_wal_keep_size", size);
+}
+
 /* citus stands first in shared_preload_libraries, once. */
 static bool apply_citus_libraries(json_t *set)
 {
@@ -383,7 +398,7 @@ enum err_code params_compute(const json_t *pg, const struct params_env *e, json_
 	ok = ok && set_text(set, "cluster_name", e->scope) &&
 	     set_text(set, "listen_addresses", buf_str(&hosts)) && set_text(set, "port", port_text);
 	ok = ok && apply_ssn(set, e) && apply_wal_level(set, e->major) &&
-	     apply_wal_keep(set, e->major) && apply_citus(set, e);
+	     apply_wal_keep(set, e->major) && apply_slot_budget(set, e) && apply_citus(set, e);
 	if (ok)
 		drop_newer(set, e->major);
 	ok = ok && make_absolute(set, "hba_file", e->config_dir) &&

@@ -37,8 +37,9 @@ struct params_env {
 	const char *config_dir;
 	const char *overlay; /* "parameters_primary" and so on; NULL = none */
 	bool sync_mode, sync_strict_primary;
-	const char *ssn;	   /* managed synchronous_standby_names; NULL = none yet */
-	bool hot_standby_feedback; /* permanent logical slots: forced on */
+	const char *ssn;	    /* managed synchronous_standby_names; NULL = none yet */
+	bool hot_standby_feedback;  /* permanent logical slots: forced on */
+	int64_t slot_wal_budget_mb; /* the most for max_slot_wal_keep_size; 0 = no budget */
 	bool citus;
 	const char *citus_host; /* host of the local connection */
 };

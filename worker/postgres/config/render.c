@@ -220,6 +220,7 @@ static void params_env_of(
 	if (str_format(overlay, len, "parameters_%s", role_suffix(role)))
 		env->overlay = overlay;
 	env->hot_standby_feedback = p->hot_standby_feedback;
+	env->slot_wal_budget_mb = p->set->slot_wal_budget_bytes / (1024 * 1024);
 }
 
 int32_t render_version(const struct pgctx *p)

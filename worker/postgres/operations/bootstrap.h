@@ -4,6 +4,7 @@
 #include "worker/postgres/operations/archive.h"
 #include "worker/postgres/operations/control.h"
 #include "worker/postgres/operations/previous_worker.h"
+#include "worker/postgres/operations/rewind_space.h"
 
 /* initdb, first configuration, then start as primary under the lease that `lease` obtains. */
 struct seq_bootstrap {
@@ -149,6 +150,7 @@ struct seq_rewind_run {
 	bool unneeded, same_timeline; /* what it says of a run that had nothing to do */
 	/* Result: the source is to blame, not this data directory. */
 	bool source_lost, source_refused;
+	bool out_of_space; /* result: a local volume was full */
 	/* private */
 	struct seq_setting setting;
 	bool good;
@@ -177,6 +179,8 @@ struct seq_rewind {
 	bool leader_checkpointed; /* its member key has no checkpoint_after_promote */
 	bool ready;		  /* false result: try again later, nothing was tried */
 	bool check_again; /* false result: the check (6.3) and pg_rewind do not agree (X76) */
+	struct seq_rewind_space space; /* the caller prepares it */
+	struct space_need lacks; /* false result: this much disk space is needed first (X112) */
 	/* private */
 	struct seq_stop stop;
 	struct seq_archive archive;

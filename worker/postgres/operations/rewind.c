@@ -351,6 +351,13 @@ void seq_rewind_step(struct co *co)
 		}
 		s->ready = true;
 	}
+	co_call(co, &s->space.co, seq_rewind_space_step);
+	CO_WAIT(co);
+	if (!co->ok) {
+		s->ready = false;
+		s->lacks = s->space.need;
+		CO_RETURN(co, false, "pg_rewind is postponed: %s", co->note);
+	}
 	if (co->cancelled)
 		CO_RETURN(co, false, "cancelled");
 	/* The segments of the old timeline may be nowhere else: the new primary has recycled its
@@ -411,6 +418,12 @@ run:
 		CO_RETURN(co, false, "cancelled");
 	if (s->check_again)
 		CO_RETURN(co, false, "pg_rewind: %s", s->failure);
+	/* The estimate was too low. That is no reason to delete the data directory. */
+	if (s->run.out_of_space) {
+		s->ready = false;
+		CO_RETURN(co, false, "pg_rewind ran out of disk space and will be repeated: %s",
+			s->failure);
+	}
 	/* A leader that went away meanwhile is no verdict on this directory. */
 	co_sql(co, &p->remote, "SELECT 1", NULL, 0, SQL_MS);
 	CO_WAIT(co);

@@ -144,6 +144,8 @@ static const char *const connection_lost[] = { "could not receive data from serv
 static const char *const source_errors[] = { "could not fetch file list",
 	"could not fetch remote file", "unexpected result while fetching remote files",
 	"error running query", "connection to server", "could not connect to server", NULL };
+static const char *const space_errors[] = { "No space left on device", "Disk quota exceeded",
+	NULL };
 /* pg_rewind lists the source's files and reads the local WAL before it changes anything. */
 static const char *const before_changes[] = { "could not fetch file list",
 	"could not read WAL record at", NULL };
@@ -160,6 +162,7 @@ static void look(struct seq_rewind_run *s)
 			(s->co.ok || !printed(s, before_changes)));
 	s->source_lost = !s->co.ok && printed(s, connection_lost);
 	s->source_refused = !s->co.ok && printed(s, source_errors);
+	s->out_of_space = !s->co.ok && printed(s, space_errors);
 	s->missing[0] = '\0';
 	s->unneeded = strstr(buf_str(&s->co.data), "no rewind required") != NULL;
 	s->same_timeline = strstr(buf_str(&s->co.data), "on the same timeline") != NULL;
@@ -179,7 +182,7 @@ void seq_rewind_run_step(struct co *co)
 	struct pgctx *p = s->p;
 	CO_BEGIN(co);
 	s->touched = s->good = s->unneeded = s->same_timeline = false;
-	s->source_lost = s->source_refused = false;
+	s->source_lost = s->source_refused = s->out_of_space = false;
 	s->fetched = 0;
 	s->restore[0] = s->fetched_name[0] = '\0';
 	if (s->adopted && co_job_adopt(co, "pg_rewind")) {

@@ -13,6 +13,7 @@
 #include "common/core/ipc.h"
 #include "common/core/str.h"
 #include "worker/programs/files/unfinished_mark.h"
+#include "worker/programs/files/disk_space.h"
 #include "worker/programs/files/external_dirs.h"
 #include "worker/programs/files/pgdir.h"
 #include "worker/programs/files/inspect_dir.h"
@@ -46,6 +47,17 @@ static enum err_code op_probe(
 	probe_data_dir(&o->fs, &p);
 	buf_add(&out->data, &p, sizeof(p));
 	return ERR_OK;
+}
+
+static enum err_code op_space(
+	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
+{
+	(void)a;
+	struct pg_space space;
+	enum err_code rc = disk_space_measure(&o->fs, &space, err);
+	if (rc == ERR_OK)
+		buf_add(&out->data, &space, sizeof(space));
+	return rc;
 }
 
 static enum err_code op_check_data_dir(
@@ -405,6 +417,7 @@ static const struct op {
 	enum rest rest;
 } table[FILES_OP_COUNT] = {
 	[FILES_PROBE] = { "probe", op_probe, 0, REST_NONE },
+	[FILES_SPACE] = { "measure disk space", op_space, 0, REST_NONE },
 	[FILES_CHECK_DATA_DIR] = { "check data directory", op_check_data_dir, 0, REST_NONE },
 	[FILES_READ] = { "read", op_read, 1, REST_NONE },
 	[FILES_WRITE_ATOMIC] = { "write", op_write_atomic, 1, REST_BYTES },
