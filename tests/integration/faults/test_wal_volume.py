@@ -99,6 +99,7 @@ def test_full_volume_waits_for_space_with_its_wal(make):
         found = wait_listed(n0, r"n0: waiting for disk space before %s: the WAL volume .* free_bytes=(\d+) needed_bytes=(\d+)" % operation)
         free, needed = int(found.group(1)), int(found.group(2))
         assert free == disk.free_bytes() < needed
+        assert operation != "pg_rewind" or needed >= (3 + 2) * SEGMENT, "the new segments of the leader count"
         assert unarchived <= segments() and "job started name=" + operation not in n0.proc.text()
         # The leader may add a segment to what pg_rewind has to copy.
         disk.grow(needed - free + (4 * SEGMENT if operation == "pg_rewind" else 0))
