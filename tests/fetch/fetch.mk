@@ -17,14 +17,16 @@ $(DEBS)/consul.ready: tests/fetch/unpack-program.sh tests/fetch/unpack-deb.sh
 DEBS_pg13 := bullseye postgresql-13 postgresql-client-13
 DEBS_pg17 := trixie postgresql-17 postgresql-client-17
 DEBS_pg18 := forky postgresql-18 postgresql-client-18
+DEBS_pg19 := experimental postgresql-19 postgresql-client-19
 DEBS_etcd35 := trixie etcd-server etcd-client
-VERSIONS ?= 13 14 16 17 18
-ETCDS ?= 35
+DEBS_etcdsid := sid etcd-server etcd-client
+VERSIONS ?= 10 11 12 13 14 16 17 18 19
+ETCDS ?= 35 sid
 $(DEBS)/%.ready: tests/fetch/unpack-postgres.sh tests/fetch/unpack-deb.sh
 	@tests/fetch/unpack-postgres.sh $(DEBS)/$* $(DEBS_$*)
 	@[ -e $(DEBS)/$*.unavailable ] || touch $@
 # Versions that no suite of Debian has.
-$(DEBS)/pg14.ready $(DEBS)/pg16.ready: $(DEBS)/pg%.ready: tests/fetch/conda-postgres.sh
+$(patsubst %,$(DEBS)/pg%.ready,10 11 12 14 16): $(DEBS)/pg%.ready: tests/fetch/conda-postgres.sh
 	@tests/fetch/conda-postgres.sh $(DEBS)/pg$* $*
 	@[ -e $(DEBS)/pg$*.unavailable ] || touch $@
 $(DEBS)/kube.ready: tests/fetch/conda-kube.sh

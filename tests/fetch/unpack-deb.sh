@@ -21,6 +21,12 @@ echo "deb [signed-by=$key] $mirror $suite main" >"$dir/apt/sources.list"
 options=(-o Dir::Etc::SourceList="$dir/apt/sources.list" -o Dir::Etc::SourceParts=/dev/null -o Dir::State::Lists="$dir/apt/lists"
 	-o Dir::Cache="$dir/apt" -o Dir::Cache::Archives="$dir/apt/archives" -o Dir::State::Status=/dev/null -o APT::Get::List-Cleanup=0
 	-o APT::Sandbox::User=root -o Acquire::Retries=3 -o Acquire::Languages=none)
+# Experimental is an addition to unstable, and apt takes a package from it only when it is pinned.
+if [ "$suite" = experimental ]; then
+	echo "deb [signed-by=$key] $mirror unstable main" >>"$dir/apt/sources.list"
+	printf 'Package: %s libpq*\nPin: release a=experimental\nPin-Priority: 990\n' "$*" >"$dir/apt/preferences"
+	options+=(-o Dir::Etc::Preferences="$dir/apt/preferences")
+fi
 apt-get "${options[@]}" -q update
 # Libraries only: the languages and the compiler that a server could use as well are large, and nothing here uses them.
 if [ -n "${LIBRARIES:-}" ]; then
