@@ -72,7 +72,8 @@ void seq_stop_step(struct co *co)
 	if (s->checkpoint && s->mode < PG_STOP_IMMEDIATE && p->state != PG_STATE_STARTING) {
 		/* A stop after a checkpoint has little left to write: the outage is shorter. */
 		pgctx_params_local(p, &p->sql, "0");
-		co_sql(co, &p->sql, "CHECKPOINT", NULL, 0, checkpoint_ms(s));
+		co_sql(co, &p->sql, p->major >= 19 ? "CHECKPOINT (FLUSH_UNLOGGED)" : "CHECKPOINT",
+			NULL, 0, checkpoint_ms(s));
 		CO_WAIT(co);
 		if (!co->ok)
 			log_warning("checkpoint before the stop: %s", co->note);
