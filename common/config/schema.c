@@ -214,7 +214,7 @@ const struct schema_row schema_rows[] = {
 	OPT(DCS ".postgresql", SECTION),
 	OPT(DCS ".postgresql.parameters", SECTION, .open = true, .pg = SCHEMA_PG_PARAMETERS),
 	OPT(PARAM "max_connections", NUMBER, .min = 1, .max = 262143, ABOUT(RESTART, "must be the same on all members, so it counts in the dynamic configuration alone; 25 at least", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_CONNECTIONS))),
-	OPT(PARAM "max_locks_per_transaction", NUMBER, .min = 10, .max = 2147483647, ABOUT(RESTART, "the same; 32 at least", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_LOCKS_PER_TRANSACTION))),
+	OPT(PARAM "max_locks_per_transaction", NUMBER, .min = 10, .max = 2147483647, ABOUT(RESTART, "the same; 32 at least", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_LOCKS_PER_TRANSACTION) "; twice that from PostgreSQL 19 on")),
 	OPT(PARAM "max_prepared_transactions", NUMBER, .max = 262143, ABOUT(RESTART, "the same", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_PREPARED_TRANSACTIONS))),
 	OPT(PARAM "max_replication_slots", NUMBER, .max = 262143, ABOUT(RESTART, "the same; 4 at least", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_REPLICATION_SLOTS))),
 	OPT(PARAM "max_wal_senders", NUMBER, .max = 262143, ABOUT(RESTART, "the same; 3 at least", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_WAL_SENDERS))),

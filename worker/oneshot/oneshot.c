@@ -57,8 +57,8 @@ static enum err_code version_refused(const json_t *tree, struct err *err)
 	if (version == 0 || version >= VERSION_MIN)
 		return ERR_OK;
 	return err_set(err, ERR_INVAL, 0,
-		"PostgreSQL %s in %s is too old: set postgresql.bin_dir to a supported version, 13 "
-		"to 18",
+		"PostgreSQL %s in %s is too old: set postgresql.bin_dir to a supported version, 10 "
+		"to 19",
 		major, dir != NULL ? dir : "PATH");
 }
 

@@ -12,10 +12,12 @@ from util import ROOT, wait_until
 
 VERSIONS = os.environ.get("PGREGENT_PG_VERSIONS", "17").split()
 # Known from that version on, or up to it; with a value that is not its default. Without a restart first.
-NEW = {13: ("hash_mem_multiplier", "2.5"), 14: ("idle_session_timeout", "1h"), 15: ("recursive_worktable_factor", "9"),
-       16: ("vacuum_buffer_usage_limit", "512kB"), 17: ("event_triggers", "off"), 18: ("md5_password_warnings", "off")}
+NEW = {10: ("max_pred_locks_per_page", "3"), 11: ("enable_partition_pruning", "off"), 12: ("plan_cache_mode", "force_custom_plan"),
+       13: ("hash_mem_multiplier", "2.5"), 14: ("idle_session_timeout", "1h"), 15: ("recursive_worktable_factor", "9"),
+       16: ("vacuum_buffer_usage_limit", "512kB"), 17: ("event_triggers", "off"), 18: ("md5_password_warnings", "off"),
+       19: ("enable_eager_aggregate", "off")}
 GONE = {14: "operator_precedence_warning", 15: "stats_temp_directory", 16: "force_parallel_mode", 17: "db_user_namespace",
-        18: "old_snapshot_threshold"}
+        18: "old_snapshot_threshold", 19: "escape_string_warning"}
 
 
 @pytest.fixture
@@ -113,12 +115,16 @@ def test_life(make, version):
     assert n0.sql("SHOW server_version_num")[0][0].startswith(str(version))
     assert '"server_version": %d' % version in n0.status()[1]
     parameters(c, version)
+    assert n0.sql("SHOW max_locks_per_transaction") == [("128" if version >= 19 else "64",)]
+    assert ("is read by pg_controldata" in log_of(n0)) == (version < 12)
     with Writers(c) as w:
         switch(c, n1)
         w.wait_ack(n1)
         switch(c, n0)
         w.wait_ack(n0)
     assert w.overlaps() == [] and w.missing_on(n0) == []
+    assert "checkpoint before the stop" not in log_of(n0)
+    assert version < 19 or "flush-unlogged" in log_of(n0)
     with Writers(c) as w:
         old, new = diverge(c)
         w.wait_ack(new)
@@ -141,8 +147,9 @@ def test_life(make, version):
     wait_until(old.streams_from_somebody, 60, "and streams again")
 
 
-@pytest.mark.parametrize("version", VERSIONS, indirect=True)
+@pytest.mark.parametrize("version", [v for v in VERSIONS if int(v) >= 11], indirect=True)
 def test_slots_and_quorum(make, version):
+    """PostgreSQL 10 cannot advance a slot, so it has no permanent logical slots."""
     c = make(synchronous_mode="quorum", postgresql={"parameters": {"wal_level": "logical"}},
              slots={"one": {"type": "logical", "database": "postgres", "plugin": PLUGIN}, "other": {"type": "physical"}})
     n0, n1, n2 = c.members

@@ -33,7 +33,7 @@ def run(work, version, *options):
 @pytest.mark.parametrize("options", [(), ("--validate-config",)])
 def test_version_9_6_is_refused(work, options):
     r = run(work, "9.6.24", *options)
-    line = "PostgreSQL 9.6 in %s is too old: set postgresql.bin_dir to a supported version, 13 to 18" % work
+    line = "PostgreSQL 9.6 in %s is too old: set postgresql.bin_dir to a supported version, 10 to 19" % work
     assert r.returncode == 1 and (r.stdout + r.stderr).splitlines().count(line) == 1
     assert not os.path.exists(work + "/data")
 

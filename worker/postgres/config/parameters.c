@@ -169,8 +169,9 @@ enum err_code params_merge(const json_t *dynamic, const json_t *local, json_t **
 	json_auto_t *set = json_object();
 	bool ok = set != NULL;
 	for (unsigned i = 0; ok && i < params_ours_count; i++) {
-		/* These two follow from one another, by version (4.2 step 7). */
-		if (!str_starts(params_ours[i].name, "wal_keep_"))
+		/* The defaults of these depend on the version, which params_compute knows. */
+		if (!str_starts(params_ours[i].name, "wal_keep_") &&
+			!str_eq(params_ours[i].name, "max_locks_per_transaction"))
 			ok = params_set_new(
 				set, params_ours[i].name, preset_value(&params_ours[i]));
 	}
@@ -287,6 +288,14 @@ static bool apply_slot_budget(json_t *set, const struct params_env *e)
 	return set_text(set, "max_slot_wal_keep_size", size);
 }
 
+/* PostgreSQL 19 sizes the lock table differently, and needs twice the value for as many locks. */
+static bool apply_max_locks(json_t *set, int32_t major)
+{
+	int value = DEFAULT_MAX_LOCKS_PER_TRANSACTION * (major >= 19 ? 2 : 1);
+	return params_get(set, "max_locks_per_transaction") != NULL ||
+	       params_set_new(set, "max_locks_per_transaction", json_integer(value));
+}
+
 /* citus stands first in shared_preload_libraries, once. */
 static bool apply_citus_libraries(json_t *set)
 {
@@ -398,7 +407,8 @@ enum err_code params_compute(const json_t *pg, const struct params_env *e, json_
 	ok = ok && set_text(set, "cluster_name", e->scope) &&
 	     set_text(set, "listen_addresses", buf_str(&hosts)) && set_text(set, "port", port_text);
 	ok = ok && apply_ssn(set, e) && apply_wal_level(set, e->major) &&
-	     apply_wal_keep(set, e->major) && apply_slot_budget(set, e) && apply_citus(set, e);
+	     apply_wal_keep(set, e->major) && apply_slot_budget(set, e) &&
+	     apply_max_locks(set, e->major) && apply_citus(set, e);
 	if (ok)
 		drop_newer(set, e->major);
 	ok = ok && make_absolute(set, "hba_file", e->config_dir) &&

@@ -15,7 +15,7 @@
 
 #define OUTPUT_MAX     65536
 #define ROUNDS_MAX     4
-#define NEWEST_VERSION 180099 /* judged by this one when there is no program to ask */
+#define NEWEST_VERSION 190099 /* judged by this one when there is no program to ask */
 
 /* ---- the program ---- */
 

@@ -10,8 +10,9 @@
 #include "common/core/buf.h"
 #include "worker/programs/files/crc32c.h"
 
-/* Offsets of ControlFileData. PostgreSQL 17 put wal_level into a hole of the checkpoint copy, 18 a
- * flag behind the checksum version, which moves the CRC and nothing that is read here. */
+/* Offsets of ControlFileData up to PostgreSQL 18. PostgreSQL 17 put wal_level into a hole of the
+ * checkpoint copy, 18 a flag behind the checksum version, which moves the CRC and nothing that is
+ * read here. In 19 the checkpoint copy is longer, which moves all that follows it. */
 enum {
 	AT_SYSTEM_ID = 0,
 	AT_VERSION = 8,
@@ -28,17 +29,18 @@ enum {
 	AT_MAX_WAL_SENDERS = 188,
 	AT_MAX_PREPARED = 192,
 	AT_MAX_LOCKS = 196,
-	AT_WAL_SEGMENT = 228,
-	AT_CHECKSUMS = 252,
 };
 
-static const struct {
+static const struct layout {
 	uint32_t version;
-	size_t crc_at;
+	size_t shift; /* of the fields from AT_MIN_RECOVERY on */
+	size_t wal_segment_at, checksums_at, crc_at;
 } layouts[] = {
-	{ 1300, 288 }, /* 13 to 16 */
-	{ 1700, 288 },
-	{ 1800, 292 },
+	{ 1201, 0, 228, 252, 288 },
+	{ 1300, 0, 228, 252, 288 }, /* 13 to 16 */
+	{ 1700, 0, 228, 252, 288 },
+	{ 1800, 0, 228, 252, 292 },
+	{ 1905, 8, 240, 268, 308 },
 };
 
 #define READ_TRIES 5
@@ -58,13 +60,13 @@ static uint64_t u64(const unsigned char *p, size_t at)
 	return v;
 }
 
-static size_t crc_offset(uint32_t version)
+static const struct layout *layout_peek(uint32_t version)
 {
 	for (size_t i = 0; i < ARRAY_LEN(layouts); i++) {
 		if (layouts[i].version == version)
-			return layouts[i].crc_at;
+			return &layouts[i];
 	}
-	return 0;
+	return NULL;
 }
 
 void pgcontrol_parse(const void *bytes, size_t len, struct pg_control *out)
@@ -79,10 +81,11 @@ void pgcontrol_parse(const void *bytes, size_t len, struct pg_control *out)
 	/* These two stand at the same place in every version. */
 	out->system_id = u64(p, AT_SYSTEM_ID);
 	out->control_version = u32(p, AT_VERSION);
-	size_t crc_at = crc_offset(out->control_version);
+	const struct layout *layout = layout_peek(out->control_version);
 	out->fault = PG_CONTROL_VERSION_UNKNOWN;
-	if (crc_at == 0)
+	if (layout == NULL)
 		return;
+	size_t crc_at = layout->crc_at;
 	out->fault = PG_CONTROL_SHORT;
 	if (len < crc_at + sizeof(uint32_t))
 		return;
@@ -93,6 +96,9 @@ void pgcontrol_parse(const void *bytes, size_t len, struct pg_control *out)
 	out->checkpoint_lsn = u64(p, AT_CHECKPOINT);
 	out->checkpoint_redo = u64(p, AT_REDO);
 	out->checkpoint_tli = u32(p, AT_TLI);
+	out->wal_segment_size = u32(p, layout->wal_segment_at);
+	out->checksum_version = u32(p, layout->checksums_at);
+	p += layout->shift;
 	out->min_recovery_lsn = u64(p, AT_MIN_RECOVERY);
 	out->min_recovery_tli = u32(p, AT_MIN_RECOVERY_TLI);
 	out->wal_log_hints = p[AT_WAL_LOG_HINTS] != 0;
@@ -101,8 +107,6 @@ void pgcontrol_parse(const void *bytes, size_t len, struct pg_control *out)
 	out->max_wal_senders = (int32_t)u32(p, AT_MAX_WAL_SENDERS);
 	out->max_prepared_xacts = (int32_t)u32(p, AT_MAX_PREPARED);
 	out->max_locks_per_xact = (int32_t)u32(p, AT_MAX_LOCKS);
-	out->wal_segment_size = u32(p, AT_WAL_SEGMENT);
-	out->checksum_version = u32(p, AT_CHECKSUMS);
 	out->fault = PG_CONTROL_GOOD;
 	out->valid = true;
 }

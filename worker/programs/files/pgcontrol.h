@@ -1,5 +1,5 @@
 /* pg_control read natively, with its CRC-32C. Run by pgregent-files; the layout is that of 64-bit
- * builds of PostgreSQL 13 to 18 in the byte order of this machine. Other versions are reported as
+ * builds of PostgreSQL 12 to 19 in the byte order of this machine. Other versions are reported as
  * such, never guessed at. */
 #pragma once
 #include <stddef.h>
