@@ -222,7 +222,7 @@ static json_t *member_entry(const struct cluster_view *c, const char *name, cons
 {
 	static const char *const stored[] = { "timeline", "pending_restart",
 		"pending_restart_reason", "scheduled_restart", "tags", "not_answering_since",
-		"not_answering_reason", "problem" };
+		"not_answering_reason", "problem", "slot_copies" };
 	struct doc d = { .json = json_object() };
 	bool leader = str_eq(name, snapshot_leader(c->cluster));
 	const char *role = "replica";
@@ -241,6 +241,8 @@ static json_t *member_entry(const struct cluster_view *c, const char *name, cons
 	host_port(&d, json_path_str(data, "conn_url"));
 	for (unsigned i = 0; i < ARRAY_LEN(stored); i++)
 		put(&d, stored[i], json_object_get(data, stored[i]));
+	if (json_object_size(json_object_get(d.json, "slot_copies")) == 0)
+		json_object_del(d.json, "slot_copies");
 	if (!leader) {
 		json_int_t last = json_integer_value(json_object_get(c->cluster, "last_lsn"));
 		uint64_t top = last > 0 ? (uint64_t)last : 0;

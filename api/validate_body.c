@@ -176,11 +176,31 @@ static void handover_checks(struct handover *h, bool failover, const json_t *sch
 		say(v, 400, "Switchover target and source are the same");
 }
 
+/* A truth word, as text or as the value that reads so; null and "" are no. */
+static bool word_of(const json_t *body, const char *key, bool *out, struct verdict *v)
+{
+	const json_t *value = json_object_get(body, key);
+	char text[16];
+	if (value == NULL || json_is_null(value) || str_eq(json_string_value(value), ""))
+		return true;
+	bool yes = false;
+	if (!json_text(value, text, sizeof(text)) || !value_parse_bool(text, &yes)) {
+		char allowed[80];
+		snprintf(allowed, sizeof(allowed), "%s must be true or false", key);
+		refuse_type(v, allowed, key, value);
+		return false;
+	}
+	*out = *out || yes;
+	return true;
+}
+
 void validate_switchover(
 	const json_t *body, bool failover, const struct validate_env *env, struct verdict *out)
 {
 	struct handover h = { .action = failover ? "failover" : "switchover" };
+	bool allow_slot_loss = false;
 	if (!name_of(body, "leader", h.leader, out) ||
+		!word_of(body, "allow_slot_loss", &allow_slot_loss, out) ||
 		!name_of(body, "candidate", h.candidate, out))
 		return;
 	if (h.candidate[0] == '\0' && !name_of(body, "member", h.candidate, out))
@@ -200,6 +220,8 @@ void validate_switchover(
 		json_object_set_new(out->forward, "candidate", json_string(h.candidate));
 	if (h.scheduled)
 		json_object_set_new(out->forward, "scheduled_at", json_string(h.iso));
+	if (allow_slot_loss)
+		json_object_set_new(out->forward, "allow_slot_loss", json_true());
 }
 
 /* ---- restart ---- */
@@ -311,24 +333,6 @@ void validate_restart(const json_t *body, const struct validate_env *env, struct
 }
 
 /* ---- others ---- */
-
-/* A truth word, as text or as the value that reads so; null and "" are no. */
-static bool word_of(const json_t *body, const char *key, bool *out, struct verdict *v)
-{
-	const json_t *value = json_object_get(body, key);
-	char text[16];
-	if (value == NULL || json_is_null(value) || str_eq(json_string_value(value), ""))
-		return true;
-	bool yes = false;
-	if (!json_text(value, text, sizeof(text)) || !value_parse_bool(text, &yes)) {
-		char allowed[80];
-		snprintf(allowed, sizeof(allowed), "%s must be true or false", key);
-		refuse_type(v, allowed, key, value);
-		return false;
-	}
-	*out = *out || yes;
-	return true;
-}
 
 void validate_reinitialize(const json_t *body, struct verdict *out)
 {

@@ -13,7 +13,7 @@ struct handover {
 	const struct args *a;
 	struct view v;
 	const char *action;
-	bool switchover, force;
+	bool switchover, force, allow_slot_loss;
 	char leader[LIMIT_NAME], candidate[LIMIT_NAME], at[64];
 };
 
@@ -166,6 +166,8 @@ static void fall_back(struct handover *h, const struct answer *ans)
 		(void)json_object_set_new(body, "member", json_string(h->candidate));
 	if (h->at[0] != '\0')
 		(void)json_object_set_new(body, "scheduled_at", json_string(h->at));
+	if (h->allow_slot_loss)
+		(void)json_object_set_new(body, "allow_slot_loss", json_true());
 	AUTO_FREE char *text = json_compact(body);
 	json_decref(body);
 	if (text == NULL || source_write(h->c, DCS_SET_FAILOVER, text, DCS_ANY) != DCS_OK)
@@ -200,6 +202,8 @@ static void ask(struct handover *h)
 		h->candidate[0] != '\0' ? json_string(h->candidate) : json_null());
 	if (h->at[0] != '\0')
 		(void)json_object_set_new(body, "scheduled_at", json_string(h->at));
+	if (h->allow_slot_loss)
+		(void)json_object_set_new(body, "allow_slot_loss", json_true());
 	const json_t *to = !h->c->store ? NULL
 					: member_find(&h->v, h->v.leader[0] != '\0' ? h->v.leader
 										    : h->candidate);
@@ -228,6 +232,7 @@ static void handover(struct ctl *c, const struct args *a, bool switchover)
 		.a = a,
 		.action = switchover ? "switchover" : "failover",
 		.switchover = switchover,
+		.allow_slot_loss = switchover && args_has(a, "allow-slot-loss"),
 		.force = args_has(a, "force") };
 	if (h.force && c->group < 0 && json_truthy(json_object_get(c->tree, "citus")))
 		fail("For Citus clusters the --group must me specified");

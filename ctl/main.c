@@ -78,7 +78,9 @@ static const struct opt dsn_opts[] = { GROUP, ROLE,
 	{ 'm', "member", NULL, true, NULL, "Name of the member" }, HELP, END };
 static const struct opt switchover_opts[] = { GROUP, FORCE,
 	{ 0, "leader", "primary", true, NULL, "The name of the current leader" },
-	{ 0, "candidate", NULL, true, NULL, "The name of the candidate" }, SCHED, HELP, END };
+	{ 0, "candidate", NULL, true, NULL, "The name of the candidate" },
+	{ 0, "allow-slot-loss", NULL, false, NULL, "Also if the candidate lacks a logical slot" },
+	SCHED, HELP, END };
 static const struct opt failover_opts[] = { GROUP, FORCE,
 	{ 0, "candidate", NULL, true, NULL, "The name of the candidate" }, HELP, END };
 static const struct opt restart_opts[] = { GROUP, FORCE, ROLE,

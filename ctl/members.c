@@ -298,6 +298,19 @@ static void tree_rows(struct tree *t, const json_t *members)
 		hang(t, json_array_get(members, i), i, 1);
 }
 
+static void print_lacking_slots(const json_t *m)
+{
+	const char *slot;
+	json_t *state;
+	json_object_foreach(json_object_get(m, "slot_copies"), slot, state)
+	{
+		const char *reason =
+			slot_state_reason(slot_state_of_word(json_string_value(state)));
+		if (reason != NULL)
+			printf(" " SLOT_LACK_FORMAT "\n", member_str(m, "name"), slot, reason);
+	}
+}
+
 static void print_footer(const struct view *v)
 {
 	if (json_truthy(json_object_get(v->doc, "pause")))
@@ -311,6 +324,7 @@ static void print_footer(const struct view *v)
 	{
 		if (member_str(m, "problem")[0] != '\0')
 			printf(" %s: %s\n", member_str(m, "name"), member_str(m, "problem"));
+		print_lacking_slots(m);
 	}
 	const json_t *s = json_object_get(v->doc, "scheduled_switchover");
 	if (!json_is_object(s))

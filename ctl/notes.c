@@ -29,7 +29,8 @@ static const struct {
 		   "one node that is not needed: switch over if it leads, then stop its service." },
 	{ "switchover", "A planned change of the leader: nothing acknowledged is lost. It is asked "
 			"for whom,\n"
-			"and when; --force asks nothing. Without a leader: `failover`." },
+			"and when; --force asks nothing. Without a leader: `failover`.\n"
+			"A candidate that lacks a logical slot is refused, also with --force." },
 	{ "failover", "For a cluster without a leader, or when the rules keep a member from "
 		      "leading. What\n"
 		      "the candidate has not received is lost." },

@@ -91,11 +91,15 @@ static void write_sync(struct worker *w, const struct ha_action *a, bool awaited
 static void write_failover(struct worker *w, const struct ha_action *a)
 {
 	char *text = NULL;
-	if (a->kind == HA_REWRITE_FAILOVER)
+	if (a->kind == HA_REWRITE_FAILOVER && a->name_count > 0)
+		text = encode_failover(w->store.c->failover_leader, w->plan.names[a->name_first], 0,
+			w->store.c->failover_allow_slot_loss);
+	else if (a->kind == HA_REWRITE_FAILOVER)
 		text = encode_failover(NULL, w->store.c->failover_candidate,
-			w->store.c->failover_scheduled ? w->store.c->failover_at_wall_us : 0);
+			w->store.c->failover_scheduled ? w->store.c->failover_at_wall_us : 0,
+			false);
 	if (a->kind == HA_REQUEST_SWITCHOVER)
-		text = encode_failover(w->g.welcome.name, names_of(w, a)[0], 0);
+		text = encode_failover(w->g.welcome.name, names_of(w, a)[0], 0, false);
 	store_failover(&w->store, text != NULL ? text : "{}", a->cas.version);
 	free(text);
 }

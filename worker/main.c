@@ -18,7 +18,9 @@
 #include "worker/oneshot/oneshot.h"
 #include "worker/server/archive_check.h"
 #include "worker/server/observe.h"
+#include "worker/server/slot_report.h"
 #include "worker/server/slots.h"
+#include "worker/server/standby_slots_apply.h"
 #include "worker/server/watchdog_orders.h"
 #include "worker/store/keeper.h"
 #include "worker/worker.h"
@@ -35,6 +37,8 @@ static void after_turn(struct loop *l, void *arg)
 	if (w->store.fresh && !w->peers.name_checked)
 		peers_check_name(&w->peers);
 	slots_sync_again(&w->server);
+	slot_report_follow(&w->server);
+	standby_slots_follow(&w->server);
 	archive_check_follow(&w->server);
 	watchdog_follow_lease(&w->server);
 	observe_keep_proving(&w->server);

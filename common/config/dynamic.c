@@ -390,6 +390,7 @@ enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_
 	s.member_slots_ttl_ms = member_slots_ttl_ms(doc);
 	s.slot_wal_budget_bytes = slot_wal_budget_bytes(doc, loud);
 	s.switchover_on_low_wal_space = dynamic_bool(doc, "switchover_on_low_wal_space", true);
+	s.manage_standby_slots = dynamic_bool(doc, "manage_synchronized_standby_slots", false);
 	s.use_slots =
 		dynamic_bool(json_object_get(doc, "postgresql"), "use_slots", DEFAULT_USE_SLOTS);
 	standby_settings(doc, &s);

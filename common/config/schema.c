@@ -253,6 +253,7 @@ const struct schema_row schema_rows[] = {
 	ALSO(DCS ".failsafe_mode", BOOL, ABOUT(RELOAD, "the primary goes on without the store as long as all members agree")),
 	ALSO(DCS ".pause", BOOL, ABOUT(RELOAD, "maintenance mode: `pgregentctl pause` and `resume` set it")),
 	ALSO(DCS ".pause_enforce", BOOL, ABOUT(RELOAD, "the lease is enforced in maintenance mode, too")),
+	ALSO(DCS ".manage_synchronized_standby_slots", BOOL, ABOUT(RELOAD, "`synchronized_standby_slots` names the members that could be promoted; PostgreSQL 17 and later")),
 	SLOT_ROWS(DCS ".slots", ABOUT),
 	SLOT_ROWS(DCS ".permanent_replication_slots", NO_ABOUT),
 	SLOT_ROWS(DCS ".permanent_slots", NO_ABOUT),

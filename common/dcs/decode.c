@@ -217,6 +217,7 @@ static void decode_failover(struct cluster *c, const struct dcs_kv *kv)
 			json_string_value(json_object_get(v, "leader")));
 		copy_or_empty(c->failover_candidate, sizeof(c->failover_candidate),
 			json_string_value(json_object_get(v, "member")));
+		c->failover_allow_slot_loss = tag_bool(json_object_get(v, "allow_slot_loss"));
 		const json_t *at = json_object_get(v, "scheduled_at");
 		if (at != NULL && !json_is_null(at) && json_truthy(at)) {
 			bool no_zone = false;
@@ -344,6 +345,25 @@ static void decode_failsafe(struct cluster *c, const struct dcs_kv *kv)
 	c->failsafe_present = c->failsafe_json != NULL;
 }
 
+static void decode_member_slots(struct member *m, const json_t *value)
+{
+	const char *name;
+	json_t *state, *map = json_object_get(value, "slot_copies");
+	if (map == NULL)
+		map = json_object_get(value, "logical_slots");
+	m->slots_reported = json_is_object(map);
+	size_t n = json_object_size(map) < LIMIT_SLOTS ? json_object_size(map) : LIMIT_SLOTS;
+	if (n == 0 || (m->slots = calloc(n, sizeof(*m->slots))) == NULL)
+		return;
+	json_object_foreach(map, name, state)
+	{
+		if (m->slot_count < n &&
+			str_copy(m->slots[m->slot_count].name, LIMIT_SLOT_NAME, name))
+			m->slots[m->slot_count++].state =
+				slot_state_of_word(json_string_value(state));
+	}
+}
+
 static void decode_member(struct member *m, const char *name, const struct dcs_kv *kv)
 {
 	struct err err;
@@ -390,6 +410,7 @@ static void decode_member(struct member *m, const char *name, const struct dcs_k
 	m->pending_restart = json_truthy(json_object_get(v, "pending_restart"));
 	m->is_pgregent = json_object_get(v, "pgregent") != NULL;
 	m->is_patroni = !m->is_pgregent && (m->conn_url[0] != '\0' || m->api_url[0] != '\0');
+	decode_member_slots(m, v);
 	const json_t *tags = json_object_get(v, "tags");
 	decode_tags(json_is_object(tags) ? tags : NULL, &m->tags);
 }
@@ -481,7 +502,8 @@ char *encode_sync(const char *leader, int quorum, const char (*voters)[LIMIT_NAM
 	return json_compact(o);
 }
 
-char *encode_failover(const char *leader, const char *candidate, int64_t scheduled_wall_us)
+char *encode_failover(
+	const char *leader, const char *candidate, int64_t scheduled_wall_us, bool allow_slot_loss)
 {
 	json_auto_t *o = json_object();
 	int rc = 0;
@@ -489,6 +511,8 @@ char *encode_failover(const char *leader, const char *candidate, int64_t schedul
 		rc |= json_object_set_new(o, "leader", json_string(leader));
 	if (candidate != NULL && candidate[0] != '\0')
 		rc |= json_object_set_new(o, "member", json_string(candidate));
+	if (allow_slot_loss)
+		rc |= json_object_set_new(o, "allow_slot_loss", json_true());
 	if (scheduled_wall_us != 0) {
 		char text[40];
 		clock_iso8601(scheduled_wall_us, text, sizeof(text));

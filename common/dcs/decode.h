@@ -25,7 +25,8 @@ bool decode_same(const char *a, const char *b);
 
 /* Compact JSON; freed by the caller, NULL without memory. */
 char *encode_sync(const char *leader, int quorum, const char (*voters)[LIMIT_NAME], unsigned count);
-char *encode_failover(const char *leader, const char *candidate,
-	int64_t scheduled_wall_us); /* NULL/0 = left out */
+/* scheduled_wall_us: 0 = now. */
+char *encode_failover(
+	const char *leader, const char *candidate, int64_t scheduled_wall_us, bool allow_slot_loss);
 /* Time with zone to microseconds since 1970; false: not understood, or no zone. */
 bool decode_time(const char *text, int64_t *out_wall_us, bool *out_no_zone);

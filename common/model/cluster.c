@@ -129,8 +129,10 @@ void cluster_free(struct cluster *c)
 {
 	if (c == NULL)
 		return;
-	for (unsigned i = 0; i < c->member_count; i++)
+	for (unsigned i = 0; i < c->member_count; i++) {
 		free(c->members[i].json);
+		free(c->members[i].slots);
+	}
 	free(c->members);
 	free(c->config_json);
 	free(c->slots);

@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include "common/core/limits.h"
+#include "common/model/slot_state.h"
 
 /* Effective tags: the boolean, when given, beats the priority. */
 struct tags {
@@ -30,6 +31,9 @@ struct member {
 	bool is_pgregent; /* the field "pgregent" is there: low ttl allowed */
 	bool is_patroni;  /* looks like a running Patroni: it has an address, and no such field */
 	struct tags tags;
+	bool slots_reported;	   /* logical_slots or slot_copies is there */
+	struct slot_report *slots; /* their entries; owned by the cluster */
+	unsigned slot_count;
 	char session[48];   /* lease or session that owns the key; "" = none */
 	int64_t version_no; /* of the key, for write suppression */
 	char *json;	    /* the value as stored; owned by the cluster */
@@ -86,6 +90,7 @@ struct cluster {
 	int64_t failover_version;
 	char failover_leader[LIMIT_NAME], failover_candidate[LIMIT_NAME];
 	bool failover_scheduled, failover_schedule_bad; /* bad: no zone or unparsable */
+	bool failover_allow_slot_loss;
 	int64_t failover_at_wall_us;
 	char failover_at[48]; /* as it stands in the store, for display */
 	/* sync */

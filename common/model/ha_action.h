@@ -27,7 +27,8 @@ enum ha_action_kind {
 	HA_WRITE_CONFIG,   /* own dynamic configuration. Await */
 	HA_TAKE_LEADER,	   /* end of bootstrap: keep or create the leader key. Await */
 	HA_CLEAR_FAILOVER, /* .cas: set /failover to {} */
-	HA_REWRITE_FAILOVER, /* .cas: keep the candidate only (pause) */
+	/* .cas: keep the candidate only (pause); names = a new candidate (X116) */
+	HA_REWRITE_FAILOVER,
 	/* .cas, names = the candidate: set /failover to a switchover from this member (X111) */
 	HA_REQUEST_SWITCHOVER,
 	HA_WRITE_SYNC,	  /* .write_sync, names = voters; this member is the leader. Await */

@@ -121,6 +121,9 @@ struct pg_slot {
 	uint64_t xmin, catalog_xmin; /* 0 = null */
 };
 
+/* Bytes of synchronized_standby_slots: more than 60 slots with names of the greatest length. */
+#define LIMIT_STANDBY_SLOTS 4096
+
 /* One answer of the fact query. */
 struct pg_sql {
 	bool valid;		 /* the last query was answered */
@@ -150,6 +153,7 @@ struct pg_sql {
 	bool has_restore_command;
 	char synchronous_standby_names[4096];
 	char synchronous_commit[16];
+	char synchronized_standby_slots[LIMIT_STANDBY_SLOTS]; /* "" before 17 */
 	struct pg_walsender
 		*walsenders; /* streaming ones; owned by the probe, borrowed by readers */
 	unsigned walsender_count;

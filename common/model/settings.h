@@ -43,6 +43,7 @@ struct settings {
 	int64_t slot_wal_budget_bytes;	  /* X114; 0 = off */
 	bool switchover_on_low_wal_space; /* X111 */
 	bool use_slots;
+	bool manage_standby_slots; /* as configured; see settings_manage_standby_slots */
 	/* standby cluster */
 	bool standby_cluster;
 	char standby_host[LIMIT_URL], standby_port[LIMIT_PORTS], standby_slot[LIMIT_SLOT_NAME];
@@ -66,6 +67,10 @@ struct settings {
 static inline enum sync_mode settings_sync_mode(const struct settings *s)
 {
 	return s->standby_cluster ? SYNC_OFF : s->sync_mode;
+}
+static inline bool settings_manage_standby_slots(const struct settings *s, int32_t major)
+{
+	return s->manage_standby_slots && s->use_slots && major >= 17;
 }
 void settings_done(struct settings *s); /* frees the arrays */
 /* The enforcers' own: so long before the end of the lease they kill PostgreSQL. */

@@ -381,7 +381,7 @@ bool handover_leader_polled(struct step *s, bool possible)
 	if (poll_outdated(s))
 		return cycle_run(s);
 	if (possible && candidate_receives(s))
-		return step_down(s);
+		return slots_hold_switchover(s) || step_down(s);
 	if (possible && wait_for_candidate(s, "no candidate has received new WAL"))
 		return leader_after_handover(s);
 	/* X59: a voter that was just started, or that lags, is heard or dropped in a moment. */

@@ -197,6 +197,9 @@ const char *handover_word(const struct step *s);
 /* Names that may take over, for the early release of a clean stop; fills names and quorum. */
 void failover_names(struct step *s, struct ha_action *a);
 
+/* slot_ready.c: X115, X116. True = decided: the leader does not stop for the switchover now. */
+bool slots_hold_switchover(struct step *s);
+
 /* leader.c: E, G */
 bool rule_leader_exists(struct step *s);
 bool leader_after_handover(struct step *s); /* E4 after E-M said nothing */

@@ -85,6 +85,10 @@ struct pgctx {
 	bool ssn_known, ssn_managed;
 	char ssn[4096];
 	bool hot_standby_feedback; /* forced on */
+	/* standby_slots_apply.c: synchronized_standby_slots where it is managed. Until that file
+	 * has decided, write_files.c keeps what postgresql.conf has. */
+	bool standby_slots_known;
+	char standby_slots[LIMIT_STANDBY_SLOTS];
 	/* restart pending: name -> {old_value, new_value}; owned, may be NULL */
 	json_t *pending_restart;
 	/* Settings that the server's program refuses: name -> {value as text, note}; NULL = not

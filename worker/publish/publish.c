@@ -22,6 +22,7 @@
 #include "worker/server/disk_watch.h"
 #include "worker/server/hang.h"
 #include "worker/server/recovering.h"
+#include "worker/server/slot_report.h"
 #include "worker/server/watchdog_orders.h"
 #include "worker/store/keeper.h"
 
@@ -78,7 +79,8 @@ static json_t *cluster_head(const struct cluster *c)
 	if (c->failover_present) {
 		AUTO_FREE char *text = encode_failover(c->failover_leader, c->failover_candidate,
 			c->failover_scheduled && !c->failover_schedule_bad ? c->failover_at_wall_us
-									   : 0);
+									   : 0,
+			c->failover_allow_slot_loss);
 		json_object_set_new(o, "failover",
 			text != NULL ? json_read(text, strlen(text), &err) : json_null());
 	} else {
@@ -424,6 +426,7 @@ void publish_member(struct publish *pb)
 	add_positions(pb, o);
 	if (pb->g->mem->space.published_room > 0)
 		json_object_set_new(o, "wal_room", json_integer(pb->g->mem->space.published_room));
+	slot_report_describe(pb->server, o);
 	hang_describe(pb->server, o);
 	describe_problem(pb, o);
 	/* For the successor, who writes it into /history. */

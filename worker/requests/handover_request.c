@@ -11,6 +11,8 @@
 #include "common/ext/json.h"
 #include "worker/requests/parts.h"
 
+#define LACKS_MAX 10 /* slots that a refusal names; `pgregentctl list` shows all */
+
 /* ---- waiting ---- */
 
 struct waiter *requests_wait(struct requests *rq, uint64_t id, enum api_kind kind)
@@ -104,6 +106,36 @@ static bool leader_serves(const struct cluster *c)
 				    str_eq(m->role, "standby_leader"));
 }
 
+/* The leader has removed the request. If candidates lack a logical slot, that is why (X115). */
+static void answer_failure(struct requests *rq, uint64_t id, const struct waiter *x)
+{
+	const struct cluster *c = rq->store->c;
+	const struct member *leader = cluster_leader_peek(c);
+	bool sw = x->kind == API_SWITCHOVER, checked = sw && !x->allow_slot_loss && leader != NULL;
+	AUTO(buf) text = BUF_INIT(16 * 1024);
+	unsigned lines = 0;
+	for (unsigned i = 0; checked && i < c->member_count; i++) {
+		const struct member *m = &c->members[i];
+		if (m == leader || m->tags.nofailover ||
+			(x->candidate[0] != '\0' && !str_eq(m->name, x->candidate)))
+			continue;
+		for (unsigned k = 0; k < leader->slot_count && lines < LACKS_MAX; k++) {
+			const char *slot = leader->slots[k].name, *reason = slot_lack(m, slot);
+			if (reason != NULL)
+				buf_addf(&text, "%s" SLOT_LACK_FORMAT,
+					lines++ > 0 ? "; " : "switchover is not possible: ",
+					m->name, slot, reason);
+		}
+	}
+	buf_adds(&text,
+		". To switch over regardless, use --allow-slot-loss (REST: allow_slot_loss)");
+	if (lines > 0 && !text.failed)
+		requests_answer(rq, id, 412, API_TEXT, buf_str(&text));
+	else
+		requests_answer(
+			rq, id, 503, API_TEXT, sw ? "Switchover failed" : "Failover failed");
+}
+
 /* Each snapshot may be the end of a switchover. */
 void requests_progress(struct requests *rq)
 {
@@ -130,8 +162,7 @@ void requests_progress(struct requests *rq)
 			   rq->store->c->failover_version > x->version && now[0] != '\0' &&
 			   !leader_is_going(rq->store->c)) {
 			x->id = 0;
-			requests_answer(rq, id, 503, API_TEXT,
-				sw ? "Switchover failed" : "Failover failed");
+			answer_failure(rq, id, x);
 		} else {
 			waiting = true;
 		}
@@ -173,7 +204,8 @@ static void on_key_written(const struct dcs_event *e, void *arg)
 
 static void write_key(struct waiter *x)
 {
-	AUTO_FREE char *text = encode_failover(x->from, x->candidate, x->at_wall_us);
+	AUTO_FREE char *text =
+		encode_failover(x->from, x->candidate, x->at_wall_us, x->allow_slot_loss);
 	struct dcs_op op = { .kind = DCS_SET_FAILOVER, .value = text };
 	if (text != NULL) {
 		dcs_submit(x->rq->store->dcs, &op, on_key_written, x);
@@ -246,6 +278,7 @@ void requests_handover(struct requests *rq, uint64_t id, enum api_kind kind, con
 	if (x == NULL)
 		return;
 	x->rq = rq;
+	x->allow_slot_loss = json_is_true(json_object_get(body, "allow_slot_loss"));
 	/* A failover with a leader given goes on as a switchover. */
 	if (leader != NULL)
 		x->kind = API_SWITCHOVER;

@@ -34,7 +34,7 @@ struct waiter {
 	char leader[LIMIT_NAME], candidate[LIMIT_NAME];
 	char from[LIMIT_NAME]; /* leader as given: a switchover */
 	int64_t at_wall_us, version;
-	bool sent, scheduled;
+	bool sent, scheduled, allow_slot_loss;
 	struct requests *rq;
 };
 

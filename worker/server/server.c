@@ -6,7 +6,9 @@
 #include "worker/server/hang.h"
 #include "worker/server/observe.h"
 #include "worker/server/slot_retention.h"
+#include "worker/server/slot_report.h"
 #include "worker/server/slots.h"
+#include "worker/server/standby_slots_apply.h"
 #include "worker/server/task.h"
 #include "worker/server/task_demote.h"
 #include "worker/server/upkeep.h"
@@ -27,6 +29,10 @@ enum err_code server_init(struct server *srv, struct err *err)
 	srv->retention = slot_retention_new(srv);
 	srv->slots = slots_new(srv);
 	srv->logical = slots_logical_new(srv);
+	srv->slot_reporter = slot_reporter_new(srv);
+	srv->standby_slots = standby_slots_new();
+	if (srv->slot_reporter == NULL || srv->standby_slots == NULL)
+		return err_set(err, ERR_NOMEM, 0, "server");
 	if (srv->tasks == NULL || srv->demotion == NULL || srv->upkeep == NULL ||
 		srv->slots == NULL || srv->logical == NULL || srv->archive_check == NULL ||
 		srv->retention == NULL)

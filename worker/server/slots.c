@@ -98,7 +98,7 @@ void slots_said_leader(struct server *srv, const json_t *slots)
 	slots_sync(srv);
 }
 
-static struct slots_in plan_input(const struct server *srv)
+struct slots_in slots_input(const struct server *srv)
 {
 	const struct slots_work *k = srv->slots;
 	int64_t now_ms = clock_boot_ms();
@@ -125,7 +125,7 @@ void slots_feedback(struct server *srv)
 {
 	if (!srv->store->fresh)
 		return;
-	struct slots_in in = plan_input(srv);
+	struct slots_in in = slots_input(srv);
 	bool on = slots_force_feedback(&in);
 	if (on == srv->pg.hot_standby_feedback)
 		return;
@@ -274,7 +274,7 @@ void slots_sync(struct server *srv)
 	if (!srv->store->fresh || !srv->g->set.use_slots || !f->valid || !f->slots_valid ||
 		pgc_busy(&srv->slots->conn) || srv->pg.state != PG_STATE_RUNNING)
 		return;
-	struct slots_in in = plan_input(srv);
+	struct slots_in in = slots_input(srv);
 	slots_plan_make(&in, &srv->slots->plan);
 	tell_collision(srv);
 	slot_retention_check(srv);

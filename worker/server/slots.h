@@ -5,6 +5,7 @@
 
 struct slots_work *slots_new(struct server *srv); /* NULL = no memory */
 void slots_sync(struct server *srv);
+struct slots_in slots_input(const struct server *srv);
 void slots_sync_again(struct server *srv); /* when a change of ours has been looked at */
 void slots_look_again(struct server *srv); /* there was one */
 void slots_feedback(struct server *srv);   /* hot_standby_feedback is forced on, or no more */

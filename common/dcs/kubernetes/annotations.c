@@ -22,7 +22,8 @@ static const struct row {
 	{ "config", KUBE_CONFIG, .note = "config" },
 	{ "initialize", KUBE_CONFIG, .note = "initialize" },
 	{ "history", KUBE_CONFIG, .note = "history" },
-	{ "failover", KUBE_FAILOVER, NULL, { "leader", "member", "scheduled_at" }, 0 },
+	{ "failover", KUBE_FAILOVER, NULL,
+		{ "leader", "member", "scheduled_at", "allow_slot_loss" }, 0 },
 	{ "sync", KUBE_SYNC, NULL, { "leader", "sync_standby", "quorum" }, 0 },
 	{ "members/", KUBE_POD, .note = "status" },
 };

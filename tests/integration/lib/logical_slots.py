@@ -1,7 +1,20 @@
 """Logical replication slots as the tests read and consume them."""
-from util import wait_until
+import os
+
+import pytest
+
+from util import ROOT, wait_until
 
 PLUGIN = "test_decoding"
+
+
+def use_postgresql_17(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Failover slots need it."""
+    top = os.path.join(ROOT, "build/debs/pg17")
+    if os.path.exists(top + ".unavailable"):
+        with open(top + ".unavailable") as f:
+            pytest.skip("PostgreSQL 17 IS NOT TESTED: " + f.read().strip())
+    monkeypatch.setenv("PGREGENT_PG_BIN", top + "/usr/lib/postgresql/17/bin")
 
 
 def slots(m):

@@ -1,26 +1,20 @@
-"""A switchover to a member that has not synchronized a failover slot does not drop the slot's last copy. Needs PostgreSQL 17."""
-import os
-
-import pytest
+"""A forced switchover to a member that has not synchronized a failover slot does not drop the slot's last copy. Needs PostgreSQL 17."""
+import re
 
 from cluster import Cluster
-from logical_slots import PLUGIN, consume
-from util import ROOT, wait_until
+from logical_slots import PLUGIN, consume, use_postgresql_17
+from util import wait_until
 
 
 def switch(c, old, new):
     c.wait_followed(old)
-    code, text = old.status("/switchover", "POST", {"leader": old.name, "candidate": new.name}, 60)
+    code, text = old.status("/switchover", "POST", {"leader": old.name, "candidate": new.name, "allow_slot_loss": True}, 60)
     assert code == 200, text
     wait_until(new.is_primary, 40, new.name + " leads")
 
 
 def test_the_last_copy_is_kept(work, monkeypatch):
-    top = os.path.join(ROOT, "build/debs/pg17")
-    if os.path.exists(top + ".unavailable"):
-        with open(top + ".unavailable") as f:
-            pytest.skip("PostgreSQL 17 IS NOT TESTED: " + f.read().strip())
-    monkeypatch.setenv("PGREGENT_PG_BIN", top + "/usr/lib/postgresql/17/bin")
+    use_postgresql_17(monkeypatch)
     # Without hot_standby_feedback nothing is synchronized.
     c = Cluster(work, 2, postgresql={"parameters": {"wal_level": "logical", "sync_replication_slots": "on", "hot_standby_feedback": "off"}})
     n0, n1 = c.members
@@ -31,7 +25,7 @@ def test_the_last_copy_is_kept(work, monkeypatch):
         n0.sql("INSERT INTO t VALUES ('before')")
         switch(c, n0, n1)
         n1.sql("INSERT INTO t VALUES ('between')")
-        wait_until(lambda: " slot fs: " in n0.proc.text(), 60, "n0 decides about its slot")
+        wait_until(lambda: re.search("(failover|replication) slot fs: ", n0.proc.text()), 60, "n0 decides about its slot")
         assert "keeping failover slot fs: leader n1 does not have it" in n0.proc.text()
         switch(c, n1, n0)
         assert [row.split("'")[1] for row in consume(n0, "fs")] == ["before", "between"]

@@ -36,6 +36,7 @@ enum col {
 	COL_RCV_END,
 	COL_RCV_WRITTEN,
 	COL_RESTORE,
+	COL_STANDBY_SLOTS,
 	COL_SYNC_COMMIT,
 	COL_SSN,
 	COL_SENDERS,
@@ -95,6 +96,7 @@ void probe_sql(struct buf *out, int32_t major, bool want_slots)
 	buf_adds(out, major >= 13 ? " pg_catalog.pg_wal_lsn_diff(w.written_lsn, '0/0')::bigint,"
 				  : " NULL::bigint,");
 	buf_adds(out, major >= 12 ? " pg_catalog.current_setting('restore_command')," : " '',");
+	buf_adds(out, " pg_catalog.current_setting('synchronized_standby_slots', true),");
 	buf_adds(out, " pg_catalog.current_setting('synchronous_commit'), "
 		      "pg_catalog.current_setting('synchronous_standby_names'),"
 		      " CASE WHEN NOT r.rec THEN (SELECT "
@@ -274,6 +276,8 @@ enum err_code probe_take_row(const PGresult *res, struct pg_sql *f, struct err *
 	col_text(res, COL_RCV_SLOT, f->receiver_slot, sizeof(f->receiver_slot));
 	col_text(res, COL_RCV_CONNINFO, f->receiver_conninfo, sizeof(f->receiver_conninfo));
 	f->has_restore_command = PQgetvalue(res, 0, COL_RESTORE)[0] != '\0';
+	col_text(res, COL_STANDBY_SLOTS, f->synchronized_standby_slots,
+		sizeof(f->synchronized_standby_slots));
 	col_text(res, COL_SYNC_COMMIT, f->synchronous_commit, sizeof(f->synchronous_commit));
 	col_text(res, COL_SSN, f->synchronous_standby_names, sizeof(f->synchronous_standby_names));
 	if (!PQgetisnull(res, 0, COL_SENDERS)) {

@@ -415,6 +415,8 @@ enum err_code params_compute(const json_t *pg, const struct params_env *e, json_
 	     make_absolute(set, "ident_file", e->config_dir);
 	ok = ok && split_recovery(set, pg, e->major, recovery);
 	ok = ok && (!e->hot_standby_feedback || set_text(set, "hot_standby_feedback", "on"));
+	ok = ok && (e->standby_slots == NULL ||
+			   set_text(set, "synchronized_standby_slots", e->standby_slots));
 	if (!ok)
 		return err_set(err, ERR_NOMEM, 0, "parameters");
 	*out_params = json_incref(set);

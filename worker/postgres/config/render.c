@@ -221,6 +221,8 @@ static void params_env_of(
 		env->overlay = overlay;
 	env->hot_standby_feedback = p->hot_standby_feedback;
 	env->slot_wal_budget_mb = p->set->slot_wal_budget_bytes / (1024 * 1024);
+	env->standby_slots =
+		settings_manage_standby_slots(p->set, p->major) ? p->standby_slots : NULL;
 }
 
 int32_t render_version(const struct pgctx *p)
@@ -271,6 +273,8 @@ enum err_code render_params(struct pgctx *p, enum pg_role role, json_t **out, st
 	enum err_code rc = params_compute(p->pg, &env, out, &recovery, &notes, err);
 	if (rc == ERR_OK && env.sync_mode)
 		params_del(*out, "synchronous_standby_names");
+	if (rc == ERR_OK && env.standby_slots != NULL)
+		params_del(*out, "synchronized_standby_slots");
 	json_decref(recovery);
 	return rc;
 }

@@ -111,14 +111,18 @@ static bool conf_value(const char *p, const char *end, char *out, size_t size)
 
 bool sync_names_of_conf(const char *text, size_t len, char *out, size_t size)
 {
-	static const char name[] = "synchronous_standby_names";
+	return setting_of_conf("synchronous_standby_names", text, len, out, size);
+}
+
+bool setting_of_conf(const char *name, const char *text, size_t len, char *out, size_t size)
+{
 	const char *end = text + len;
 	bool found = false;
 	for (const char *line = text; line < end;) {
 		const char *stop = memchr(line, '\n', (size_t)(end - line));
 		stop = stop != NULL ? stop : end;
-		const char *after = line + sizeof(name) - 1;
-		if (after < stop && memcmp(line, name, sizeof(name) - 1) == 0 &&
+		const char *after = line + strlen(name);
+		if (after < stop && memcmp(line, name, strlen(name)) == 0 &&
 			(*after == ' ' || *after == '=' || *after == '\t'))
 			found = conf_value(after, stop, out, size);
 		line = stop + 1;

@@ -18,3 +18,5 @@ MUST_USE bool sync_names_write(const char (*names)[LIMIT_NAME], unsigned count, 
 /* The setting in the text of a postgresql.conf as we, or Patroni, write it: the last uncommented
  * line counts. False: there is none, or it does not fit; *out is "" then. */
 MUST_USE bool sync_names_of_conf(const char *text, size_t len, char *out, size_t size);
+/* The same for any setting. */
+bool setting_of_conf(const char *name, const char *text, size_t len, char *out, size_t size);

@@ -85,6 +85,16 @@ static void take_ssn(struct pgctx *p, const struct co *co)
 	}
 }
 
+#define STANDBY_SLOTS "synchronized_standby_slots"
+
+/* An empty list after a restart of the agent would let logical consumers pass the standbys. */
+static void take_standby_slots(struct pgctx *p, const struct co *co)
+{
+	if (!p->standby_slots_known && co->ok)
+		setting_of_conf(STANDBY_SLOTS, buf_str(&co->data), co->data.len, p->standby_slots,
+			sizeof(p->standby_slots));
+}
+
 #define RENDER_FAIL(s, co, what)                                                                   \
 	do {                                                                                       \
 		render_texts_done(&(s)->texts);                                                    \
@@ -125,6 +135,7 @@ static void write_step(struct co *co)
 		RENDER_FAIL(s, co, conf);
 	if (!p->ssn_known)
 		take_ssn(p, co);
+	take_standby_slots(p, co);
 	s->is_users = co->ok && !conf_is_ours(buf_str(&co->data), co->data.len);
 	s->texts = (struct render_texts)RENDER_TEXTS_INIT;
 	if (render_all(p, s->role, &s->target, s->for_start ? s->control : NULL, &s->texts, &err) !=
@@ -209,6 +220,18 @@ static void write_step(struct co *co)
 				    "ALTER "
 				    "SYSTEM cannot override synchronous_mode; change that with "
 				    "pgregentctl edit-config");
+		s->changed |= co->value > 0;
+	}
+	if (settings_manage_standby_slots(p->set, p->major)) {
+		co_files(co, FILES_AUTO_CONF_CLEAN, 0, 0, 0, STANDBY_SLOTS, sizeof(STANDBY_SLOTS),
+			FILES_MS);
+		CO_WAIT(co);
+		if (!co->ok)
+			RENDER_FAIL(s, co, "postgresql.auto.conf");
+		if (co->value > 0)
+			log_warning(
+				"removed " STANDBY_SLOTS " from postgresql.auto.conf: the agent "
+				"manages it");
 		s->changed |= co->value > 0;
 	}
 	render_texts_done(&(s)->texts);
