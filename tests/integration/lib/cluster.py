@@ -211,9 +211,8 @@ class Cluster:
     def wait_leader(self, bound, but=None):
         def there():
             m = self.leader()
-            return m is not None and m is not but and m.is_primary()
-        wait_until(there, bound, "a leader besides %s" % (but.name if but else "nobody"))
-        return self.leader()
+            return m is not None and m is not but and m.is_primary() and m
+        return wait_until(there, bound, "a leader besides %s" % (but.name if but else "nobody"))
 
     def wait_listed(self, m, what, bound=20):
         """`what(row)` holds for each member in what m's REST API says of the cluster: m's own view, which follows the store."""
