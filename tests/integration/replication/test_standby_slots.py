@@ -26,8 +26,9 @@ class Consumer:
 
     def connect(self, m):
         self.stop()
+        log = os.path.join(self.work, "consumer%d.log" % len(self.runs))
         self.runs.append(Process([pg_bin("pg_recvlogical"), "-h", "127.0.0.1", "-p", str(m.pg), "-U", "postgres", "-d", "postgres", "-S", "fs",
-                                  "--start", "--no-loop", "-s", "1", "-F", "1", "-f", "-"], os.path.join(self.work, "consumer%d.log" % len(self.runs))))
+                                  "--start", "--no-loop", "-s", "1", "-F", "1", "-f", "-"], log))
 
     def has(self, value):
         return any("'%s'" % value in run.text() for run in self.runs)
@@ -75,6 +76,13 @@ def test_the_list_follows_the_members(work, monkeypatch):
         wait_until(lambda: "removed synchronized_standby_slots from postgresql.auto.conf" in n0.proc.text(), 30, "the override is removed")
         wait_list(n0, "n1,n2")
         consumer.gets(n0, "first")
+
+        # A new worker writes the configuration before it has seen the standbys, and must not empty the list by that.
+        start = len(n0.proc.text())
+        kill(n0.helper("worker"))
+        wait_until(lambda: "synchronized_standby_slots = 'n1,n2'" in n0.proc.text()[start:], 30, "the new worker decides")
+        consumer.gets(n0, "again")
+        assert 'parameter "synchronized_standby_slots" changed' not in n0.proc.text()[start:]
 
         c.wait_followed(n0)
         n0.sql("INSERT INTO t VALUES ('during')")

@@ -193,6 +193,26 @@ static void test_failover(void **state)
 	assert_int_equal(us, 1500000);
 }
 
+static void test_slot_reports(void **state)
+{
+	(void)state;
+	struct cluster *c = one("members/b",
+		"{\"slot_copies\":{\"a\":\"ready\",\"b\":\"wal_missing\",\"c\":\"new\",\"d\":5}}");
+	assert_null(slot_lack(&c->members[0], "a"));
+	assert_string_equal(slot_lack(&c->members[0], "b"), slot_state_reason(SLOT_WAL_MISSING));
+	for (const char *name = "c\0d\0e\0"; *name != '\0'; name += 2)
+		assert_string_equal(
+			slot_lack(&c->members[0], name), slot_state_reason(SLOT_UNREPORTED));
+	cluster_free(c);
+	c = one("members/b", "{\"state\":\"running\"}"); /* Patroni */
+	assert_null(slot_lack(&c->members[0], "a"));
+	cluster_free(c);
+	/* Kubernetes returns every field as a string. */
+	c = one("failover", "{\"leader\":\"a\",\"allow_slot_loss\":\"True\"}");
+	assert_true(c->failover_allow_slot_loss);
+	cluster_free(c);
+}
+
 static void test_sync(void **state)
 {
 	(void)state;
@@ -376,6 +396,7 @@ int main(void)
 		cmocka_unit_test(test_status),
 		cmocka_unit_test(test_position_timeline),
 		cmocka_unit_test(test_failover),
+		cmocka_unit_test(test_slot_reports),
 		cmocka_unit_test(test_sync),
 		cmocka_unit_test(test_lists_over_the_limits),
 		cmocka_unit_test(test_history),

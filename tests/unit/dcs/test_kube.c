@@ -40,7 +40,9 @@ static void keys_are_annotations(void **state)
 			"'optime_timeline': null}" },
 		{ "sync", "{\"leader\":\"a\",\"quorum\":1,\"sync_standby\":\"b,c\"}",
 			"{'leader': 'a', 'quorum': '1', 'sync_standby': 'b,c'}" },
-		{ "failover", "{}", "{'leader': null, 'member': null, 'scheduled_at': null}" },
+		{ "failover", "{}",
+			"{'leader': null, 'member': null, 'scheduled_at': null, 'allow_slot_loss': "
+			"null}" },
 		{ "members/a", "{\"state\":\"running\"}", "{'status': '{\"state\":\"running\"}'}" },
 	};
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
