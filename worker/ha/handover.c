@@ -277,7 +277,7 @@ static int64_t begin_wait(struct step *s)
 		m->stream_wait_version = s->c->failover_version;
 		m->stream_wait_ms = s->v->now_ms;
 		m->stream_wait_lsn = s->primary ? my_position(s) : 0;
-		m->stream_wait_logged = false;
+		m->stream_wait_logged = m->slot_wait_logged = false;
 		if (m->stream_wait_lsn != 0 && s->c->failover_leader[0] != '\0')
 			plan_add(s, HA_POKE_WAL);
 	}

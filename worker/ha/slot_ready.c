@@ -120,11 +120,9 @@ static void name_candidate(struct step *s, const char *name)
 static bool waits_for_reports(struct step *s, bool log)
 {
 	struct ha_switchover_memory *m = &s->m->switchover;
-	if (m->stream_wait_version != s->c->failover_version || m->stream_wait_ms == 0) {
-		m->stream_wait_version = s->c->failover_version;
-		m->stream_wait_ms = s->v->now_ms;
-		note_lacking(s, HA_LOG_INFO, log ? "switchover is waiting" : NULL);
-	}
+	if (log && !m->slot_wait_logged)
+		note_lacking(s, HA_LOG_INFO, "switchover is waiting");
+	m->slot_wait_logged |= log;
 	return s->v->now_ms - m->stream_wait_ms < REPORT_WAIT_MS;
 }
 
