@@ -31,7 +31,7 @@ struct health_facts {
 	bool sync_standby, quorum_standby;
 	uint64_t received_lsn, replayed_lsn, latest_end_lsn;
 	char replication_state[160];
-	bool diverged;		   /* its last records are not the cluster's */
+	bool diverged;		   /* or broken in another way: it cannot follow the leader */
 	const json_t *filter_tags; /* borrowed; NULL = none */
 };
 

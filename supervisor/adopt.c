@@ -33,8 +33,9 @@ enum adopt_verdict adopt_judge(
 	const struct msg_pmpid *file, const struct adopt_facts *f, const char **out_why)
 {
 	*out_why = "";
+	/* A loss of power can leave the file empty, and PostgreSQL refuses to start then. */
 	if (file->pid == 0)
-		return ADOPT_NONE;
+		return file->file_id != 0 ? ADOPT_STALE : ADOPT_NONE;
 	if (!f->alive || f->related)
 		return ADOPT_STALE;
 	if (f->cwd_known && !f->cwd_is_data_dir)

@@ -19,6 +19,7 @@
 #include "worker/server/archive_check.h"
 #include "worker/server/observe.h"
 #include "worker/server/slot_report.h"
+#include "worker/server/repair.h"
 #include "worker/server/slots.h"
 #include "worker/server/standby_slots_apply.h"
 #include "worker/server/watchdog_orders.h"
@@ -40,6 +41,7 @@ static void after_turn(struct loop *l, void *arg)
 	slot_report_follow(&w->server);
 	standby_slots_follow(&w->server);
 	archive_check_follow(&w->server);
+	repair_follow(&w->server);
 	watchdog_follow_lease(&w->server);
 	observe_keep_proving(&w->server);
 	stale_publish(&w->g);

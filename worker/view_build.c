@@ -4,6 +4,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
+#include "worker/server/repair.h"
 #include "worker/server/slots.h"
 #include "worker/server/task.h"
 #include "worker/server/upkeep.h"
@@ -124,6 +125,7 @@ void view_build(struct worker *w)
 		target = srv->pg.target;
 	pgctx_check_recovery(&srv->pg, &srv->probe.facts, &target, &differs, &needs_restart);
 	view_pg(srv, v);
+	v->repair = repair_facts_peek(srv);
 	v->recovery_settings_differ = differs;
 	v->recovery_needs_restart = needs_restart;
 	v->watchdog_failed = watchdog_failed(&w->server);

@@ -121,7 +121,7 @@
 	BY_ROLE(s ".pg_hba", TEXTS, HBA, DOC(RELOAD, "the whole file while the member has that role", .values = "lines of pg_hba.conf")), \
 	BY_ROLE(s ".pg_ident", TEXTS, IDENT, DOC(RELOAD, "the whole file while the member has that role", .values = "lines of pg_ident.conf")), \
 	ALSO(s ".remove_data_directory_on_rewind_failure", BOOL, DOC(NEXT, "copy the member anew when pg_rewind fails")), \
-	ALSO(s ".remove_data_directory_on_diverged_timelines", BOOL, DOC(NEXT, "copy the member anew when it has records of its own and may not be rewound")), \
+	ALSO(s ".remove_data_directory_on_diverged_timelines", BOOL, DOC(NEXT, "reinitialize a replica that has diverged and cannot be rewound, whose next WAL is removed, or whose data is damaged")), \
 	ALSO(s ".create_replica_methods", TEXTS, DOC(NEXT, "how a new replica gets its data; the first method that succeeds. Each but `basebackup` has a section `postgresql.METHOD` with `command`", .by_default = "`[basebackup]`")), \
 	ALSO(s ".create_replica_method", TEXTS, .old = true), \
 	ALSO(s ".recovery_conf", MAP, .pg = SCHEMA_PG_RECOVERY, DOC(RELOAD, "recovery settings of replicas, `restore_command` for example", .values = "map")), \

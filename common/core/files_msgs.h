@@ -116,6 +116,11 @@ enum files_op {
 	FILES_WAL_SCAN,
 	/* Answer: struct pg_space (common/model/disk_space.h). */
 	FILES_SPACE,
+	/* arg = timeline in pg_control, 0 = not known. Answer: struct files_wal_last. */
+	FILES_WAL_LAST,
+	/* FAILED: a volume is full, read-only or missing (worker/programs/files/storage_check.h).
+	 */
+	FILES_CHECK_STORAGE,
 	FILES_OP_COUNT,
 };
 
@@ -157,3 +162,12 @@ struct files_wal_scan {
 	uint32_t finished; /* no valid record follows */
 };
 _Static_assert(sizeof(struct files_wal_scan) == 32, "layout is the contract");
+
+/* The last WAL in pg_wal, on the highest timeline that has a segment there. */
+struct files_wal_last {
+	uint64_t system_id;
+	uint64_t end;	   /* of the last record */
+	uint32_t timeline; /* 0 = there is no WAL */
+	uint32_t pad;
+};
+_Static_assert(sizeof(struct files_wal_last) == 24, "layout is the contract");

@@ -95,7 +95,7 @@ enum shm_worker_doc {
 	 * {configured tags without the false built-ins; absent = tags},
 	 * "database_system_identifier", "pending_restart_reason": {..}, "scheduled_restart": {..},
 	 * "store_trouble": what the store refuses or does not answer, in words,
-	 * "diverged": true};
+	 * "diverged": true, "broken": true for removed WAL or damaged data};
 	 * every key may be absent. */
 	DOC_MEMBER,
 	DOC_FAILSAFE, /* last seen /failsafe key: {"<member>": "<api_url>"} */

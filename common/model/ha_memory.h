@@ -307,6 +307,7 @@ struct ha_memory {
 	struct ha_postgres_memory postgres;
 	struct ha_request_memory request;
 	struct ha_timeline timeline;
+	struct ha_repair repair;
 	/* Since when PostgreSQL does not run on the member named by replicatefrom; 0 = it runs. */
 	int64_t upstream_down_ms;
 	bool upstream_left; /* the leader is followed in its place (F2) */

@@ -10,6 +10,7 @@
  * short: the call that brings the result sees the new facts. */
 #pragma once
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 #include "common/core/err.h"
@@ -77,6 +78,11 @@ void ha_replication_note(const struct ha_memory *memory, char out[static HA_NOTE
 /* That the WAL volume is nearly full, for the member list (X110); "" = it is not. */
 void ha_space_warning(const struct ha_view *view, const struct ha_memory *memory,
 	char out[static HA_SPACE_TEXT_LEN]);
+/* Only a new base backup helps this replica, so its health checks fail (X105, X106). */
+bool ha_repair_needed(const struct ha_memory *memory);
+/* What is wrong with this replica and what happens next, for the member list. False: nothing. */
+bool ha_repair_problem(
+	const struct settings *set, const struct ha_memory *memory, char *out, size_t size);
 
 /* Before the first decision of a worker, on memory that is all zero. */
 void ha_memory_begin(struct ha_memory *memory);

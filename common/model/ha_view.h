@@ -7,6 +7,7 @@
 
 #include "common/model/cluster.h"
 #include "common/model/disk_space.h"
+#include "common/model/ha_repair.h"
 #include "common/model/pgstate.h"
 #include "common/model/settings.h"
 
@@ -58,6 +59,7 @@ enum ha_task {
 	TASK_RESTART,
 	TASK_COPY_SLOTS,
 	TASK_REWIND_CHECK, /* 6.3: asks the leader; result in pg.rewind_check */
+	TASK_TRIAL_START,  /* X106: a start without clients; result in view.repair */
 	TASK_COUNT,
 };
 const char *ha_task_word(enum ha_task task); /* "restart", "reinitialize", "promote", ... for
@@ -160,7 +162,8 @@ struct ha_view {
 	const struct pg_sql *sql;
 	const struct pg_files *files;
 	struct pg_space space;
-	struct space_need rewind_need; /* TASK_REWIND ended for lack of this; else 0 (X112) */
+	struct space_need rewind_need;	   /* TASK_REWIND ended for lack of this; else 0 (X112) */
+	const struct repair_facts *repair; /* NULL = nobody checks for a broken replica */
 	bool can_rewind; /* pg_rewind is there, and the data allows it; learnt beforehand */
 	bool recovery_settings_differ; /* wanted for the target below differ from what is
 					  set */

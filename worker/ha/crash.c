@@ -247,7 +247,7 @@ static bool recover_as_standby(struct step *s)
 	} else {
 		if (check_wanted(s))
 			rewind_trigger(s);
-		if (rewind_step(s) || start_failed_lately(s))
+		if (rewind_step(s) || repair_before_start(s) || start_failed_lately(s))
 			return true;
 		if (s->has_lock) {
 			role = PG_ROLE_STANDBY_LEADER;

@@ -386,6 +386,7 @@ static bool (*const cycle_rules[])(struct step *) = {
 	rule_major_upgrade, /* X94: before A6 and A15 write /initialize */
 	rule_keys,	    /* A6, A7 */
 	rule_reinit,	    /* O */
+	rule_repair,	    /* X107, X108 */
 	rule_task_running,  /* H */
 	rule_hung,     /* X90: before I, a new worker takes a server that is silent for starting */
 	rule_starting, /* I */
@@ -561,6 +562,7 @@ void ha_step(const struct ha_view *view, struct ha_memory *memory, const struct 
 	promotion_remember(&s);
 	outage_remember(&s);
 	follow_remember(&s);
+	repair_remember(&s);
 	if (memory->started_ms == 0)
 		memory->started_ms = view->now_ms;
 	if (view->set->ttl_ms > memory->ttl_most_ms)

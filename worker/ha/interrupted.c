@@ -198,11 +198,11 @@ bool rule_rewind_interrupted(struct step *s)
 		if (rewind_step(s))
 			return true;
 		if (s->v->can_rewind)
-			return plan_done(s, RULE_X42,
+			return plan_stuck(s, RULE_X42,
 				"an interrupted pg_rewind must be repeated: waiting for a leader");
 	}
 	s->plan->log_level = HA_LOG_ERROR;
-	return plan_done(s, RULE_X42,
+	return plan_stuck(s, RULE_X42,
 		"an interrupted pg_rewind left the data directory between two states and cannot be "
 		"repeated: reinitialize this member (pgregentctl reinit)");
 }

@@ -167,7 +167,8 @@ bool stage_reinit(struct step *s)
 	if (!cluster_init_valid(s->c))
 		return refuse(s, TASK_REINIT, RULE_O,
 			"Cluster is not initialized yet, can not reinitialize");
-	if (s->v->task != TASK_NONE && !s->v->request.reinit_force) {
+	bool force = s->v->request.reinit_force || repair_start_is_futile(s);
+	if (s->v->task != TASK_NONE && !force) {
 		char text[96];
 		bool fits = str_format(
 			text, sizeof(text), "%s already in progress", ha_task_word(s->v->task));
@@ -175,7 +176,7 @@ bool stage_reinit(struct step *s)
 		return refuse(s, TASK_REINIT, RULE_O, text);
 	}
 	struct ha_action *a = plan_task(s, TASK_REINIT);
-	a->task.force = s->v->request.reinit_force;
+	a->task.force = force;
 	a->task.clone.from_leader = s->v->request.reinit_from_leader;
 	a->task.timeout_ms = s->set->retry_timeout_ms;
 	if (!clone_source(s, s->v->request.reinit_from_leader, a->task.clone.source)) {

@@ -235,6 +235,12 @@ bool timeline_just_won(const struct step *s);
 /* failure: why the rewind came to nothing, or NULL. True = nothing mends it. */
 bool timeline_diverged(struct step *s, const char *failure);
 
+/* repair.c: X105 to X109 */
+void repair_remember(struct step *s);
+bool rule_repair(struct step *s);
+bool repair_start_is_futile(const struct step *s); /* the running task may be cancelled */
+bool repair_before_start(struct step *s); /* true = decided: the standby is not started now */
+
 /* replica.c: F */
 bool follow(struct step *s, enum follow_why why);
 bool stage_follow(struct step *s);

@@ -22,6 +22,7 @@ const char *ha_task_word(enum ha_task task)
 		[TASK_RESTART] = "restart",
 		[TASK_COPY_SLOTS] = "copy_logical_slots",
 		[TASK_REWIND_CHECK] = "checking for divergence",
+		[TASK_TRIAL_START] = "trial start",
 	};
 	INVARIANT((unsigned)task < TASK_COUNT);
 	return words[task];

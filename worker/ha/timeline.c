@@ -250,6 +250,9 @@ void ha_replication_note(const struct ha_memory *m, char out[static HA_NOTE_LEN]
 		str_from_lsn(t->diverged_lsn, lsn);
 		snprintf(out, HA_NOTE_LEN, "diverged%s%s%s", t->diverged_lsn != 0 ? " at " : "",
 			t->diverged_lsn != 0 ? lsn : "", t->told ? ", reinit needed" : "");
+	} else if (ha_repair_needed(m)) {
+		snprintf(out, HA_NOTE_LEN, "%s, reinit needed",
+			m->repair.fault == FAULT_WAL_REMOVED ? "WAL removed" : "damaged");
 	} else if (t->waits_for[0] != '\0') {
 		int n = (int)utf8_fit(t->waits_for, strlen(t->waits_for), 80);
 		snprintf(out, HA_NOTE_LEN, "waiting for %.*s", n, t->waits_for);

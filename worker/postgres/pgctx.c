@@ -115,6 +115,12 @@ void pgctx_set_promote_committed(struct pgctx *p, bool committed)
 	p->promote_committed = committed;
 }
 
+void pgctx_suspend_restore(struct pgctx *p, bool suspended)
+{
+	p->settings_serial += p->restore_suspended != suspended;
+	p->restore_suspended = suspended;
+}
+
 void pgctx_set_error(struct pgctx *p, const char *text)
 {
 	snprintf(p->last_error, sizeof(p->last_error), "%s", text);

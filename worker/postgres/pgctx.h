@@ -89,6 +89,7 @@ struct pgctx {
 	 * has decided, write_files.c keeps what postgresql.conf has. */
 	bool standby_slots_known;
 	char standby_slots[LIMIT_STANDBY_SLOTS];
+	bool restore_suspended; /* a standby gets no restore_command (X108) */
 	/* restart pending: name -> {old_value, new_value}; owned, may be NULL */
 	json_t *pending_restart;
 	/* Settings that the server's program refuses: name -> {value as text, note}; NULL = not
@@ -156,6 +157,7 @@ void pgctx_set_accept_due(struct pgctx *p, bool due);
 void pgctx_set_callback(struct pgctx *p, enum pg_callback callback);
 void pgctx_set_promote_committed(struct pgctx *p, bool committed);
 void pgctx_set_error(struct pgctx *p, const char *text);
+void pgctx_suspend_restore(struct pgctx *p, bool suspended);
 /* A program of PostgreSQL: bin_dir and bin_name applied. */
 MUST_USE bool pgctx_program(const struct pgctx *p, const char *program, char *out, size_t len);
 /* Connection parameters to our own server as superuser, statement_timeout in ms as text. */

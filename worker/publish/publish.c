@@ -203,7 +203,15 @@ static void describe_problem(const struct publish *pb, json_t *out)
 {
 	char text[480];
 	bool runs = pb->server->host.pg.state == PG_PROC_RUNNING;
-	if (runs && pb->server->probe.trouble[0] != '\0') {
+	if (ha_repair_problem(&pb->g->set, pb->g->mem, text, sizeof(text))) {
+		json_object_set_new(out, "problem", json_string(text));
+	} else if (pb->g->mem->timeline.diverged && pb->g->mem->timeline.told &&
+		   !pb->server->probe.facts.valid) {
+		/* The state shows this only while PostgreSQL accepts connections. */
+		json_object_set_new(out, "problem",
+			json_string("diverged from the leader, and cannot be rewound; run "
+				    "pgregentctl reinit"));
+	} else if (runs && pb->server->probe.trouble[0] != '\0') {
 		json_object_set_new(out, "problem", json_string(pb->server->probe.trouble));
 	} else if (pb->g->wake.problem[0] != '\0') {
 		const char *rule = strstr(pb->g->wake.problem, " rule=");
@@ -237,6 +245,8 @@ static json_t *member_doc(const struct publish *pb)
 		json_object_set_new(o, "scheduled_restart", scheduled_json(pb, false));
 	if (pb->g->mem->timeline.diverged)
 		json_object_set_new(o, "diverged", json_true());
+	if (ha_repair_needed(pb->g->mem))
+		json_object_set_new(o, "broken", json_true());
 	requests_lasting_facts(pb->requests, o);
 	disk_watch_describe(pb->server, o);
 	hang_describe(pb->server, o);

@@ -8,6 +8,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "worker/postgres/operations/identify.h"
 #include "worker/requests/parts.h"
 #include "worker/server/task.h"
 
@@ -65,21 +66,9 @@ static void list_sources(struct reinit_check *c)
 		add_source(c, cluster->leader);
 }
 
-/* Logs in as pg_basebackup does, which also finds a password in postgresql.pgpass. */
 static void log_in(struct reinit_check *c)
 {
-	const struct pgctx *p = &c->rq->server->pg;
-	const struct pg_target *source = &c->sources[c->at];
-	struct pgc_params params = { .count = 0 };
-	bool ok = pgctx_params_remote(p, &c->conn, "replication", "", source->host, source->port) &&
-		  pgc_params_copy(&params, &c->conn.params) &&
-		  pgc_params_set(&params, "replication", "true") &&
-		  pgc_params_set(&params, "options", NULL) &&
-		  (pgc_params_get(&params, "passfile") != NULL || !pgc_knows("passfile") ||
-			  pgc_params_set(&params, "passfile", p->pgpass)) &&
-		  pgc_configure(&c->conn, &params);
-	pgc_params_done(&params);
-	if (ok)
+	if (identify_configure(&c->rq->server->pg, &c->conn, &c->sources[c->at]))
 		co_sql(&c->co, &c->conn, "IDENTIFY_SYSTEM", NULL, 0, LOGIN_MS);
 	else
 		co_wake(&c->co, co_ticket(&c->co), false, "connection parameters are too long");

@@ -199,12 +199,14 @@ static void reinitialize(struct requests *rq, uint64_t id, const json_t *body)
 {
 	bool force = json_truthy(json_object_get(body, "force"));
 	char text[120];
+	/* The start of a broken replica may never end: the rules decide whether it gives way. */
+	bool broken = ha_repair_needed(rq->g->mem) || rq->g->mem->timeline.told;
 	if (cluster_unlocked(rq->store->c)) {
 		requests_answer(
 			rq, id, 503, API_TEXT, "Cluster has no leader, can not reinitialize");
 	} else if (strcmp(rq->store->c->leader, rq->g->welcome.name) == 0) {
 		requests_answer(rq, id, 503, API_TEXT, "I am the leader, can not reinitialize");
-	} else if (rq->server->task != TASK_NONE && !force) {
+	} else if (rq->server->task != TASK_NONE && !force && !broken) {
 		snprintf(text, sizeof(text), "%s already in progress",
 			ha_task_word(rq->server->task));
 		requests_answer(rq, id, 503, API_TEXT, text);

@@ -7,6 +7,7 @@
 #include "worker/server/observe.h"
 #include "worker/server/slot_retention.h"
 #include "worker/server/slot_report.h"
+#include "worker/server/repair.h"
 #include "worker/server/slots.h"
 #include "worker/server/standby_slots_apply.h"
 #include "worker/server/task.h"
@@ -27,6 +28,7 @@ enum err_code server_init(struct server *srv, struct err *err)
 	srv->upkeep = upkeep_new();
 	srv->archive_check = archive_check_new(srv);
 	srv->retention = slot_retention_new(srv);
+	srv->repair = repair_new(srv);
 	srv->slots = slots_new(srv);
 	srv->logical = slots_logical_new(srv);
 	srv->slot_reporter = slot_reporter_new(srv);
@@ -35,7 +37,7 @@ enum err_code server_init(struct server *srv, struct err *err)
 		return err_set(err, ERR_NOMEM, 0, "server");
 	if (srv->tasks == NULL || srv->demotion == NULL || srv->upkeep == NULL ||
 		srv->slots == NULL || srv->logical == NULL || srv->archive_check == NULL ||
-		srv->retention == NULL)
+		srv->retention == NULL || srv->repair == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");
 	return ERR_OK;
 }

@@ -128,6 +128,7 @@ struct server {
 	struct upkeep *upkeep; /* upkeep.c */
 
 	struct archive_check *archive_check; /* archive_check.c */
+	struct repair *repair;		     /* repair.c */
 
 	/* errand.c */
 	bool checkpoint_running, checkpoint_done; /* the one after a promotion */

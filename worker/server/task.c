@@ -16,7 +16,9 @@
 #include "worker/postgres/operations/bootstrap.h"
 #include "worker/postgres/config/preload.h"
 #include "worker/postgres/operations/slot_copy.h"
+#include "worker/postgres/operations/trial_start.h"
 #include "worker/server/observe.h"
+#include "worker/server/repair.h"
 #include "worker/server/slots.h"
 #include "worker/server/task_demote.h"
 #include "worker/server/task_timeline.h"
@@ -489,6 +491,9 @@ void task_start(struct server *srv, const struct task_order *o)
 	case TASK_REWIND:
 	case TASK_REWIND_CHECK:
 	case TASK_COPY_SLOTS: start_with_leader(srv, a); break;
+	case TASK_TRIAL_START:
+		start(srv, repair_prepare_trial(srv, a->timeout_ms), seq_trial_start_step);
+		break;
 	case TASK_START_PRIMARY: start_primary(srv, a); break;
 	case TASK_RESTART_AFTER_FAILURE:
 	case TASK_CHANGE_CONNINFO:

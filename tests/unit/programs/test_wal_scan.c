@@ -116,6 +116,35 @@ static void test_records_over_pages_and_slices(void **state)
 	assert_int_equal(scan_from(end, previous).end, end);
 }
 
+static void expect_last(uint64_t own_timeline, uint32_t timeline, uint64_t end)
+{
+	struct err err = ERR_INIT;
+	struct files_wal_last last;
+	assert_int_equal(wal_find_last(&fs, own_timeline, &last, &err), ERR_OK);
+	assert_int_equal(last.timeline, timeline);
+	assert_int_equal(last.end, end);
+}
+
+static void test_the_last_wal(void **state)
+{
+	(void)state;
+	uint64_t end = 0;
+	expect_last(0, 0, 0);
+	while (insert < 3 * SEGMENT + 5 * PAGE)
+		end = add_record(20001, 0);
+	write_segments(1, 1, 1);
+	write_segments(1, 3, 3);				      /* behind a gap */
+	write_file("000000010000000000000009", wal + FIRST, SEGMENT); /* recycled */
+	expect_last(0, 1, end);
+	/* What pg_rewind has left of a timeline does not count. */
+	uint64_t later = add_record(100, 0);
+	write_segments(2, 3, 3);
+	expect_last(1, 1, end);
+	expect_last(2, 2, later);
+	write_file("00000002.history", "1\t0/300000\tx\n", 13);
+	expect_last(0, 2, later);
+}
+
 static void test_a_segment_switch(void **state)
 {
 	(void)state;
@@ -221,6 +250,7 @@ int main(void)
 		cmocka_unit_test(test_checksum),
 		TEST(test_records_over_pages_and_slices),
 		TEST(test_a_segment_switch),
+		TEST(test_the_last_wal),
 		TEST(test_an_incomplete_or_damaged_record_is_the_end),
 		TEST(test_old_content_of_a_recycled_segment),
 		TEST(test_the_newest_timeline_is_followed),

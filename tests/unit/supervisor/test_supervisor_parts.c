@@ -18,7 +18,8 @@
 static void test_adopt_judge(void **state)
 {
 	(void)state;
-	const struct msg_pmpid none = { 0 }, file = { .pid = 100, .start_time_s = 1000 },
+	const struct msg_pmpid none = { 0 }, empty = { .file_id = 7 },
+			       file = { .pid = 100, .start_time_s = 1000 },
 			       single = { .pid = -100, .start_time_s = 1000 };
 	const struct {
 		const char *name;
@@ -27,6 +28,7 @@ static void test_adopt_judge(void **state)
 		enum adopt_verdict want;
 	} rows[] = {
 		{ "no file", &none, { .alive = true }, ADOPT_NONE },
+		{ "an empty file", &empty, { .alive = false }, ADOPT_STALE },
 		{ "dead", &file, { .alive = false }, ADOPT_STALE },
 		{ "our own helper has that number", &file, { .alive = true, .related = true },
 			ADOPT_STALE },

@@ -12,74 +12,6 @@
 #include "common/core/str.h"
 #include "common/ext/dns.h"
 
-bool pgc_params_set(struct pgc_params *p, const char *static_key, const char *value)
-{
-	unsigned i = 0;
-	while (i < p->count && strcmp(p->keys[i], static_key) != 0)
-		i++;
-	if (value == NULL || value[0] == '\0') {
-		if (i < p->count) {
-			free(p->values[i]);
-			p->count--;
-			memmove(&p->keys[i], &p->keys[i + 1], (p->count - i) * sizeof(p->keys[0]));
-			memmove(&p->values[i], &p->values[i + 1],
-				(p->count - i) * sizeof(p->values[0]));
-			p->keys[p->count] = NULL;
-			p->values[p->count] = NULL;
-		}
-		return true;
-	}
-	if (i == PGC_PARAMS_MAX)
-		return false;
-	char *copy = strdup(value);
-	if (copy == NULL)
-		return false;
-	if (i == p->count)
-		p->count++;
-	else
-		free(p->values[i]);
-	p->keys[i] = static_key;
-	p->values[i] = copy;
-	return true;
-}
-
-const char *pgc_params_get(const struct pgc_params *p, const char *key)
-{
-	for (unsigned i = 0; i < p->count; i++) {
-		if (strcmp(p->keys[i], key) == 0)
-			return p->values[i];
-	}
-	return NULL;
-}
-
-bool pgc_params_copy(struct pgc_params *to, const struct pgc_params *from)
-{
-	pgc_params_done(to);
-	for (unsigned i = 0; i < from->count; i++) {
-		if (!pgc_params_set(to, from->keys[i], from->values[i]))
-			return false;
-	}
-	return true;
-}
-
-void pgc_params_done(struct pgc_params *p)
-{
-	for (unsigned i = 0; i < p->count; i++)
-		free(p->values[i]);
-	memset(p, 0, sizeof(*p));
-}
-
-bool pgc_knows(const char *key)
-{
-	bool known = false;
-	/* Of an empty string: all words, and no look at the environment or the users. */
-	PQconninfoOption *all = PQconninfoParse("", NULL);
-	for (const PQconninfoOption *o = all; o != NULL && o->keyword != NULL && !known; o++)
-		known = strcmp(o->keyword, key) == 0;
-	PQconninfoFree(all);
-	return known;
-}
-
 void pgc_init(struct pgc *c, struct loop *loop, const char *purpose)
 {
 	memset(c, 0, sizeof(*c));
@@ -209,6 +141,13 @@ static void read_refusal(const char *m, char sqlstate[static 6], char *out, size
 	copy_line(out, len, m);
 }
 
+static void read_detail(struct pgc *c)
+{
+	static const char label[] = "\nDETAIL:  ";
+	const char *at = c->conn != NULL ? strstr(PQerrorMessage(c->conn), label) : NULL;
+	copy_line(c->detail, sizeof(c->detail), at != NULL ? at + sizeof(label) - 1 : NULL);
+}
+
 static enum pgc_failure refusal_kind(const char *sqlstate)
 {
 	return sqlstate[0] == '\0'		? PGC_CONNECT
@@ -255,6 +194,7 @@ static void fail_connect(struct pgc *c)
 	bool was_full = c->by_walsender;
 	read_refusal(c->conn != NULL ? PQerrorMessage(c->conn) : "no memory", c->sqlstate, text,
 		sizeof(text));
+	read_detail(c);
 	if (c->sqlstate[0] == '\0' && c->names != NULL && name_peek(c) != NULL)
 		dns_doubt(c->names, name_peek(c));
 	if (walsender_helps(c)) {
@@ -449,6 +389,29 @@ static void answer(struct pgc *c)
 	finish(c, dead ? PGC_CONNECT : PGC_STATEMENT, res, text);
 }
 
+/* Returns true when the WAL stream has ended without WAL, and its result or error comes next. */
+static bool stream_ended(struct pgc *c)
+{
+	char *message = NULL;
+	int length;
+	while ((length = PQgetCopyData(c->conn, &message, 1)) > 0) {
+		bool wal = message[0] == 'w';
+		PQfreemem(message);
+		if (wal) {
+			drop_connection(c);
+			c->sqlstate[0] = '\0';
+			finish(c, PGC_OK, NULL, "");
+			return false;
+		}
+	}
+	if (length == 0)
+		return false;
+	if (length == -1)
+		return true;
+	on_broken(c);
+	return false;
+}
+
 static void read_results(struct pgc *c)
 {
 	if (!PQconsumeInput(c->conn)) {
@@ -461,6 +424,20 @@ static void read_results(struct pgc *c)
 		PGresult *res = PQgetResult(c->conn);
 		if (res == NULL) {
 			answer(c);
+			return;
+		}
+		if (PQresultStatus(res) == PGRES_COPY_BOTH) {
+			PQclear(res);
+			if (!stream_ended(c))
+				return;
+			continue;
+		}
+		/* libpq would return this result for ever: the server has ended its stream. */
+		if (PQresultStatus(res) == PGRES_COPY_IN) {
+			PQclear(res);
+			drop_connection(c);
+			c->sqlstate[0] = '\0';
+			finish(c, PGC_STATEMENT, NULL, "the stream ended without WAL");
 			return;
 		}
 		/* The first error is the answer, else the last result. */

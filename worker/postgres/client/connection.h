@@ -68,6 +68,7 @@ struct pgc {
 	int64_t deadline_ms;
 	struct loop_timer timer;
 	char sqlstate[6];
+	char detail[160];   /* the DETAIL line of the last login that failed */
 	int server_version; /* of the last connection, 0 = none */
 	char full[300];	    /* what the server said when it had no free connection */
 };
@@ -80,7 +81,8 @@ bool pgc_busy(const struct pgc *c);
 /* Connect if needed, run sql with arg_count text parameters, answer by fn before deadline_ms (boot
  * time). A connection that turns out to be dead when the statement is sent is opened again once.
  * Where all connections are used, a statement without parameters goes through a walsender.
- * ERR_STATE: busy. */
+ * START_REPLICATION succeeds without a result when the first WAL arrives, and closes the
+ * connection. ERR_STATE: busy. */
 MUST_USE enum err_code pgc_exec(struct pgc *c, const char *sql, const char *const *args,
 	unsigned arg_count, int64_t deadline_ms, pgc_fn fn, void *arg, struct err *err);
 /* Close now; a pending statement fails with PGC_CONNECT from the next loop turn. */

@@ -131,6 +131,10 @@ enum err_code recovery_want(const struct recovery_env *e, struct recovery *out, 
 		ok = ok && want_slot(e, out);
 	}
 	ok = ok && override_from_standby(e, out->settings);
+	if (ok && e->no_restore && e->major >= 12)
+		ok = set_text(out->settings, "restore_command", "");
+	else if (ok && e->no_restore)
+		json_object_del(out->settings, "restore_command");
 	if (!ok) {
 		recovery_done(out);
 		return err_set(err, ERR_NOMEM, 0, "recovery settings");

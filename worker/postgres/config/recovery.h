@@ -19,6 +19,7 @@ struct recovery_env {
 	const json_t *conf;	/* recovery_conf in force (params_compute); may be NULL */
 	const json_t *standby;	/* standby_cluster; may be NULL */
 	bool use_slots, nostream;
+	bool no_restore; /* restore_command is left out, wherever it is set */
 	/* whom to follow; all NULL when from is NONE */
 	enum recovery_source from;
 	const char *from_name, *host, *port, *dbname;

@@ -173,6 +173,7 @@ static enum err_code want_recovery(const struct pgctx *p, const struct pg_target
 		.conf = conf,
 		.standby = p->standby,
 		.use_slots = p->set->use_slots,
+		.no_restore = p->restore_suspended,
 		/* The first start after a copy names its source, whatever the tags say. */
 		.nostream = p->set->tags.nostream && t->kind != TARGET_REMOTE,
 		.from = RECOVERY_FROM_NONE };

@@ -92,7 +92,7 @@ static void say_ended(struct co *co, const struct pgctx *p)
 {
 	char place[340];
 	log_place(p, place, sizeof(place));
-	co_say(co, "postmaster ended class=%u code=%d: PostgreSQL did not start, %s",
+	co_say(co, START_EXITED " class=%u code=%d: PostgreSQL did not start, %s",
 		p->h->pg.exit_class, p->h->pg.exit_code, place);
 }
 
@@ -156,6 +156,16 @@ void control_accepted(struct pgctx *p)
 		p->h, FILES_BACKUP_CONFIGS, 0, 0, 0, 0, tail.data, tail.len, FILES_MS, NULL, NULL);
 }
 
+/* Each successful start saves a copy, and PostgreSQL does not start without the file. */
+static void restore_hba(struct seq_start *s)
+{
+	static const char name[] = "pg_hba.conf";
+	AUTO(buf) tail = BUF_INIT(LIMIT_PATH * 2);
+	buf_add(&tail, s->p->config_dir, strlen(s->p->config_dir) + 1);
+	buf_add(&tail, name, sizeof(name));
+	co_files(&s->co, FILES_RESTORE_CONFIGS, 0, 0, 0, tail.data, tail.len, FILES_MS);
+}
+
 static uint64_t control_timeline(const struct pg_control *c)
 {
 	return c->min_recovery_tli > c->checkpoint_tli ? c->min_recovery_tli : c->checkpoint_tli;
@@ -209,6 +219,13 @@ void seq_start_step(struct co *co)
 		goto failed;
 	p->written_role = s->role;
 	p->files_in_force = true;
+	if (s->role == PG_ROLE_REPLICA && p->h->pg.exit_class == EXIT_CLASS_CODE &&
+		p->h->pg.exit_code != 0) {
+		restore_hba(s);
+		CO_WAIT(co);
+		if (co->ok && co->value > 0)
+			log_warning("pg_hba.conf was missing: restored it from pg_hba.conf.backup");
+	}
 	/* One that is started under a lease has no time for it, and had its server on this node a
 	 * moment ago. */
 	if (!exited_cleanly(p) && s->lease_until_ms == 0) {

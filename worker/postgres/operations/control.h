@@ -30,6 +30,9 @@ struct seq_render {
 };
 void seq_render_step(struct co *co);
 
+/* The error of a start begins so if a postmaster ran, whose own log has the cause. */
+#define START_EXITED "postmaster ended"
+
 struct seq_start {
 	struct co co;
 	struct pgctx *p;

@@ -18,6 +18,7 @@
 #include "worker/programs/files/pgdir.h"
 #include "worker/programs/files/inspect_dir.h"
 #include "worker/programs/files/socket_locks.h"
+#include "worker/programs/files/storage_check.h"
 #include "worker/programs/files/timelines.h"
 #include "worker/programs/files/wal_scan.h"
 
@@ -299,6 +300,24 @@ static enum err_code op_wal_scan(
 	return rc;
 }
 
+static enum err_code op_wal_last(
+	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
+{
+	struct files_wal_last last;
+	enum err_code rc = wal_find_last(&o->fs, a->req->arg, &last, err);
+	if (rc == ERR_OK)
+		buf_add(&out->data, &last, sizeof(last));
+	return rc;
+}
+
+static enum err_code op_check_storage(
+	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
+{
+	(void)a;
+	(void)out;
+	return storage_check(&o->fs, err);
+}
+
 static enum err_code op_timelines_hold(
 	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
 {
@@ -432,6 +451,8 @@ static const struct op {
 	[FILES_TIMELINES_HOLD] = { "hold timelines", op_timelines_hold, 0, REST_NONE },
 	[FILES_TIMELINES_DROP] = { "drop timelines", op_timelines_drop, 0, REST_NONE },
 	[FILES_WAL_SCAN] = { "scan WAL", op_wal_scan, 0, REST_BYTES },
+	[FILES_WAL_LAST] = { "find the last WAL", op_wal_last, 0, REST_NONE },
+	[FILES_CHECK_STORAGE] = { "check storage", op_check_storage, 0, REST_NONE },
 	[FILES_SIZE] = { "size", op_slow, 1, REST_NONE },
 	[FILES_REMOVE_DATA_DIR] = { "remove data directory", op_slow, 0, REST_NONE },
 	[FILES_RENAME_FAILED] = { "set data directory aside", op_slow, 0, REST_NONE },

@@ -9,6 +9,7 @@
 
 #include "common/core/buf.h"
 #include "common/core/str.h"
+#include "worker/programs/files/datadir.h"
 
 #define PMPID_NAME	"postmaster.pid"
 #define PMPID_BYTES_MAX 8192 /* PostgreSQL writes eight short lines, two of them paths */
@@ -168,6 +169,10 @@ enum err_code pmpid_remove(const char *data_dir, uint64_t file_id, int32_t pid, 
 	if (now.file_id != file_id || now.pid != pid)
 		return err_set(err, ERR_CONFLICT, 0,
 			PMPID_NAME " changed since it was read: pid=%d, expected %d", now.pid, pid);
+	/* A file without a pid may be that of a postmaster which is just writing it. */
+	if (pid == 0 && datadir_user(data_dir) != 0)
+		return err_set(err, ERR_CONFLICT, 0,
+			PMPID_NAME " has no pid, and PostgreSQL runs in the data directory");
 	if (unlinkat(dir, PMPID_NAME, 0) < 0 && errno != ENOENT)
 		return err_set(err, ERR_SYS, errno, "remove " PMPID_NAME);
 	if (fsync(dir) < 0)

@@ -2,6 +2,7 @@
  * PostgreSQL 10 on, and the content of a record is only checksummed. See wal_scan.h. */
 #include "worker/programs/files/wal_scan.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -10,6 +11,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/core/buf.h"
 #include "common/model/cluster.h"
 #include "worker/programs/files/crc32c.h"
 #include "worker/programs/files/pgdir.h"
@@ -257,4 +259,96 @@ enum err_code wal_scan(const struct fs *fs, struct files_wal_scan *scan, struct 
 	if (r.fd >= 0)
 		close(r.fd);
 	return r.rc;
+}
+
+/* ---- the last WAL ---- */
+
+/* Returns an open descriptor, or -1 if the file is not the segment that its name says: a recycled
+ * one has a future name and an old LSN. *out_errno is set if the file cannot be read. */
+static int open_written(int dir, const char *name, struct segment_header *out, int *out_errno)
+{
+	uint32_t high, low;
+	if (sscanf(name + 8, "%8" SCNx32 "%8" SCNx32, &high, &low) != 2)
+		return -1;
+	int fd = openat(dir, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+	ssize_t n = fd >= 0 ? pread(fd, out, sizeof(*out), 0) : -1;
+	if (n < 0 && errno != ENOENT)
+		*out_errno = errno;
+	if (n == (ssize_t)sizeof(*out) && is_power_of_two(out->segment_bytes) &&
+		out->segment_bytes >= SEGMENT_BYTES_MIN && is_power_of_two(out->page_bytes) &&
+		out->page_bytes >= PAGE_BYTES_MIN && out->page_bytes <= PAGE_BYTES_MAX &&
+		out->page.lsn == ((uint64_t)high << 32) + (uint64_t)low * out->segment_bytes)
+		return fd;
+	if (fd >= 0)
+		close(fd);
+	return -1;
+}
+
+/* pg_rewind may leave a segment of the timeline that it discards, without the history file. */
+static bool is_discarded(int dir, const char *name, uint64_t own_timeline)
+{
+	char history[20];
+	uint32_t timeline;
+	snprintf(history, sizeof(history), "%.8s.history", name);
+	return sscanf(name, "%8" SCNx32, &timeline) == 1 && timeline > 1 &&
+	       timeline != own_timeline && faccessat(dir, history, F_OK, 0) < 0 && errno == ENOENT;
+}
+
+/* The LSN of the first record on the last page where one begins. If one record fills the segment,
+ * that is the end of the segment. */
+static uint64_t last_record_start(int fd, const struct segment_header *first)
+{
+	for (uint32_t offset = first->segment_bytes; offset > 0;) {
+		struct page_header h;
+		offset -= first->page_bytes;
+		if (pread(fd, &h, sizeof(h), offset) != (ssize_t)sizeof(h) ||
+			h.lsn != first->page.lsn + offset)
+			continue;
+		uint64_t skipped = offset == 0 ? sizeof(*first) : sizeof(h);
+		if (h.flags & CONTINUES_RECORD)
+			skipped += round_up(h.continued_bytes, _Alignof(struct record_header));
+		if (skipped <= first->page_bytes)
+			return h.lsn + skipped;
+	}
+	return first->page.lsn + first->segment_bytes;
+}
+
+enum err_code wal_find_last(
+	const struct fs *fs, uint64_t own_timeline, struct files_wal_last *out, struct err *err)
+{
+	char path[LIMIT_PATH + 8], best[25] = "";
+	struct segment_header header = { .system_id = 0 }, candidate;
+	AUTO_FD best_fd = -1;
+	int failure = 0;
+	*out = (struct files_wal_last){ .timeline = 0 };
+	snprintf(path, sizeof(path), "%s/pg_wal", fs->data_dir);
+	DIR *dir = opendir(path);
+	if (dir == NULL)
+		return errno == ENOENT ? ERR_OK : err_set(err, ERR_SYS, errno, "open %s", path);
+	for (struct dirent *e; (e = readdir(dir)) != NULL;) {
+		if (strlen(e->d_name) != 24 || strspn(e->d_name, "0123456789ABCDEF") != 24 ||
+			strcmp(e->d_name, best) <= 0 ||
+			is_discarded(dirfd(dir), e->d_name, own_timeline))
+			continue;
+		int fd = open_written(dirfd(dir), e->d_name, &candidate, &failure);
+		if (fd < 0)
+			continue;
+		fd_close(&best_fd);
+		best_fd = fd;
+		header = candidate;
+		memcpy(best, e->d_name, sizeof(best));
+	}
+	closedir(dir);
+	if (failure != 0)
+		return err_set(err, ERR_SYS, failure, "read a segment in %s", path);
+	struct files_wal_scan scan = { .segment_bytes = header.segment_bytes };
+	if (best_fd < 0 || sscanf(best, "%8" SCNx32, &scan.timeline) != 1)
+		return ERR_OK;
+	scan.end = last_record_start(best_fd, &header);
+	enum err_code rc = wal_scan(fs, &scan, err);
+	if (rc == ERR_OK)
+		*out = (struct files_wal_last){
+			.system_id = header.system_id, .end = scan.end, .timeline = scan.timeline
+		};
+	return rc;
 }

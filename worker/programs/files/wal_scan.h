@@ -10,3 +10,7 @@
 /* Advances *scan over valid records. A missing segment or an invalid record is the end of the WAL
  * and no error; a file that exists and cannot be read is an error. */
 MUST_USE enum err_code wal_scan(const struct fs *fs, struct files_wal_scan *scan, struct err *err);
+
+/* Finds the last WAL in pg_wal without pg_control, and also behind a damaged or missing segment. */
+MUST_USE enum err_code wal_find_last(
+	const struct fs *fs, uint64_t own_timeline, struct files_wal_last *out, struct err *err);
