@@ -29,6 +29,12 @@ def java():
     return own[0] if own else "java"
 
 
+def command(config, options):
+    jars = sorted(glob.glob(DEBS + "/usr/share/java/zookeeper*-3*.jar")) + ["%s/usr/share/java/%s.jar" % (DEBS, j) for j in JARS]
+    return [java(), "-Xmx64m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dzookeeper.forceSync=no", *options,
+            "-cp", ":".join(j for j in jars if os.path.exists(j)), "org.apache.zookeeper.server.quorum.QuorumPeerMain", config]
+
+
 def client(hosts):
     """Debian's Python client; it connects again by itself."""
     if DEBS + "/usr/lib/python3/dist-packages" not in sys.path:
@@ -69,12 +75,7 @@ class Store(KeyStore):
 
     def run(self):
         self.configure()
-        jars = sorted(glob.glob(DEBS + "/usr/share/java/zookeeper*-3*.jar")) + ["%s/usr/share/java/%s.jar" % (DEBS, j) for j in JARS]
-        self.proc = Process([java(), "-Xmx64m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dzookeeper.forceSync=no",
-                             "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
-                             "-cp", ":".join(j for j in jars if os.path.exists(j)),
-                             "org.apache.zookeeper.server.quorum.QuorumPeerMain", self.dir + "/zoo.cfg"],
-                            self.dir + ".log", **as_pg_user())
+        self.proc = Process(command(self.dir + "/zoo.cfg", ["-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]), self.dir + ".log", **as_pg_user())
 
     def mode(self):
         """leader, follower, standalone; None: it does not serve."""

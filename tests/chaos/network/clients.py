@@ -1,0 +1,88 @@
+"""The threads that record events: for each host a writer and a health check, and one thread that measures scheduling delay."""
+import http.client
+import itertools
+import threading
+import time
+from typing import Any
+
+import psycopg2
+
+from .hosts import Host
+from .judge import Commit, Events, Health, Refusal, Span
+
+REST_PORT, PG_PORT = 8008, 5432
+WRITE_EVERY_S, RETRY_EVERY_S, HEALTH_EVERY_S = 0.1, 0.2, 0.4
+TICK_S, LATE_S = 0.05, 0.03
+INSERT = "INSERT INTO probe VALUES (%s) RETURNING substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)"
+
+
+def connect(host: Host, options: str = "") -> Any:
+    """The Unix socket makes this a client on that host: no network fault separates it from its server."""
+    conn = psycopg2.connect(host=host.runtime, port=PG_PORT, user="postgres", dbname="postgres", connect_timeout=5,
+                            options="-c log_min_messages=fatal " + options)
+    conn.autocommit = True
+    return conn
+
+
+class Clients:
+    """The threads run until the process exits. They only append to the lists."""
+
+    def __init__(self, hosts: list[Host]) -> None:
+        self.commits: list[Commit] = []
+        self.refusals: list[Refusal] = []
+        self.health: list[Health] = []
+        self.delays: list[Span] = []
+        self.values = itertools.count(1)
+        self.threads = [threading.Thread(target=job, args=(host,), daemon=True) for host in hosts for job in (self.write, self.check_health)]
+        self.threads.append(threading.Thread(target=self.measure_delay, daemon=True))
+        for thread in self.threads:
+            thread.start()
+
+    def write(self, host: Host) -> None:
+        """A commit has no timeout, because a cancelled wait for the synchronous standby is reported as a success."""
+        conn = None
+        while True:
+            value, sent, pause = next(self.values), time.monotonic(), RETRY_EVERY_S
+            try:
+                conn = conn or connect(host)
+                cursor = conn.cursor()
+                cursor.execute(INSERT, (value,))
+                self.commits.append(Commit(host.name, sent, time.monotonic(), value, int(cursor.fetchone()[0], 16)))
+                pause = WRITE_EVERY_S
+            except psycopg2.Error:
+                self.refusals.append(Refusal(host.name, sent, time.monotonic()))
+                if conn is not None and conn.closed:
+                    conn = None
+            time.sleep(pause)
+
+    def check_health(self, host: Host) -> None:
+        conn = http.client.HTTPConnection(host.address, REST_PORT, timeout=2)
+        while True:
+            sent = time.monotonic()
+            try:
+                conn.request("GET", "/primary")
+                response = conn.getresponse()
+                response.read()
+                self.health.append(Health(host.name, sent, time.monotonic(), response.status))
+            except (OSError, http.client.HTTPException):
+                conn.close()
+            time.sleep(HEALTH_EVERY_S)
+
+    def measure_delay(self) -> None:
+        due = time.monotonic() + TICK_S
+        while True:
+            time.sleep(TICK_S)
+            now = time.monotonic()
+            if now - due > LATE_S:
+                self.delays.append(Span(due, now))
+            due = now + TICK_S
+
+    def silent_s(self) -> float:
+        return time.monotonic() - self.commits[-1].got
+
+    def since(self, begin: float) -> Events:
+        if not all(thread.is_alive() for thread in self.threads):
+            raise RuntimeError("a client thread has exited, so the recorded events are incomplete")
+        end = time.monotonic()
+        return Events(end, [c for c in self.commits if begin <= c.got <= end], [r for r in self.refusals if begin <= r.got <= end],
+                      [h for h in self.health if begin <= h.sent and h.got <= end], delays=[d for d in self.delays if d.end >= begin])

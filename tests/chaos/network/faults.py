@@ -1,0 +1,196 @@
+"""The faults. Each one starts on a healthy cluster, and has removed its rules and started its hosts again when it returns.
+Hosts are chosen by role, so that a seed gives the same faults whichever member wins an election."""
+import contextlib
+import random
+import threading
+import time
+from typing import Iterator
+
+from .clients import PG_PORT, REST_PORT
+from .dcs import request
+from .hosts import Drop, Host
+from .judge import Span, stall_bound
+from .members import Cluster
+
+# The name of each fault, which is a method of Fault, and how often it is drawn.
+WEIGHTS = {"isolation": 3, "one_direction": 2, "bridge": 2, "port": 5, "loss": 2, "flapping": 2, "power_cut": 3, "freeze": 2, "switchover": 3,
+           "dcs_outage": 1, "power_cut_and_dcs_outage": 1, "blackout": 0.5}
+NO_STANDBY = "the leader has no reliable connection to any standby"
+NO_MAJORITY = "the DCS has no majority"
+DCS_BACK_S = 60
+
+
+def both_ways(host: Host, peers: list[Host], ports: tuple[int, ...] = (), percent: int = 100) -> list[Drop]:
+    return [Drop(a, b, ports, percent) for peer in peers if peer is not host for a, b in ((host, peer), (peer, host))]
+
+
+class Fault:
+    def __init__(self, cluster: Cluster, number: int) -> None:
+        self.cluster, self.setup = cluster, cluster.setup
+        self.rng = random.Random(f"{self.setup.seed} {self.setup.store} {self.setup.mode} {number}")
+        kinds = self.setup.kinds or list(WEIGHTS)
+        self.kind = self.rng.choices(kinds, [WEIGHTS[k] for k in kinds])[0]
+        self.leader, *self.standbys = cluster.roles
+        self.host = self.rng.choices(cluster.roles, (5, 3, 2))[0]
+        # A short fault ends at any moment up to the end of the lease. A long one lasts until the cluster has coped with it.
+        self.short_s = self.rng.uniform(0.5, self.setup.lease + 1) if self.rng.random() < 0.35 else 0.0
+        self.excused: list[Span] = []
+        self.frozen: list[Span] = []
+        self.request: threading.Thread | None = None
+        self.response = ""
+
+    def inject(self) -> str:
+        """Returns a description."""
+        begin = time.monotonic()
+        text = getattr(self, self.kind)()
+        self.cluster.switch.drop([])
+        text += f", {time.monotonic() - begin:.1f} s"
+        if self.request:
+            self.request.join()
+        return text + self.response
+
+    def name(self, host: Host) -> str:
+        if host not in self.cluster.members:
+            return "the control plane"
+        synchronous = host is self.standbys[0] and self.setup.mode in ("sync", "strict")
+        return ("leader " if host is self.leader else "sync standby " if synchronous else "standby ") + host.name
+
+    def others(self) -> list[Host]:
+        return [host for host in self.cluster.roles + self.cluster.hosts[3:] if host is not self.host]
+
+    def hold(self, excused: bool = False) -> None:
+        """A long fault that ended before writes resume would hide a stall, so it lasts until the bound is clearly exceeded."""
+        time.sleep(self.short_s or self.setup.lease + 2)
+        limit_s = stall_bound(self.setup.store, self.setup.ttl, True) + 5
+        while not self.short_s and not excused and 0.5 < self.cluster.clients.silent_s() < limit_s:
+            time.sleep(0.1)
+
+    @contextlib.contextmanager
+    def excuse(self, reason: str) -> Iterator[None]:
+        begin = time.monotonic()
+        yield
+        if reason:
+            self.excused.append(Span(begin, time.monotonic(), reason))
+
+    def without_standby(self) -> str:
+        """The excuse for a fault that impairs both replication connections of a leader that can keep its key."""
+        return NO_STANDBY if self.setup.synchronous and self.host is self.leader else ""
+
+    def cut(self, drops: list[Drop], reason: str = "") -> None:
+        with self.excuse(reason):
+            self.cluster.switch.drop(drops)
+            self.hold(bool(reason))
+
+    def wait_for_dcs(self) -> None:
+        end = time.monotonic() + DCS_BACK_S
+        running = [host for host in self.cluster.dcs.servers if host.unshare]
+        while not all(self.cluster.dcs.serves(host) for host in running) and time.monotonic() < end:
+            time.sleep(0.2)
+
+    def cut_dcs(self, reason: str) -> None:
+        with self.excuse(reason):
+            self.cluster.switch.drop([Drop(a, b, self.cluster.dcs.ports) for a in self.cluster.hosts for b in self.cluster.hosts if a is not b])
+            self.hold(bool(reason))
+            self.cluster.switch.drop([])
+            self.wait_for_dcs()
+
+    def isolation(self) -> str:
+        self.cut(both_ways(self.host, self.others()))
+        return f"isolation of {self.name(self.host)}"
+
+    def one_direction(self) -> str:
+        outgoing = self.rng.random() < 0.5
+        self.cut([Drop(self.host, peer) if outgoing else Drop(peer, self.host) for peer in self.others()])
+        return f"all packets {'from' if outgoing else 'to'} {self.name(self.host)} dropped"
+
+    def bridge(self) -> str:
+        """Two hosts cannot reach each other, and both reach the third."""
+        peer = self.rng.choice(self.others())
+        self.cut(both_ways(self.host, [peer]))
+        return f"link between {self.name(self.host)} and {self.name(peer)} cut"
+
+    def draw_port(self) -> tuple[str, tuple[int, ...]]:
+        return self.rng.choices([("PostgreSQL", (PG_PORT,)), ("REST", (REST_PORT,)), ("DCS", self.cluster.dcs.ports)], (3, 1, 3))[0]
+
+    def port(self) -> str:
+        service, ports = self.draw_port()
+        peers = [self.rng.choice(self.others()[:2])] if service != "DCS" and self.rng.random() < 0.5 else self.others()
+        self.cut(both_ways(self.host, peers, ports), self.without_standby() if service == "PostgreSQL" and len(peers) > 1 else "")
+        return f"{service} port cut between {self.name(self.host)} and {self.name(peers[0]) if len(peers) == 1 else 'all others'}"
+
+    def loss(self) -> str:
+        percent = self.rng.choice((5, 15, 30, 50))
+        self.cut(both_ways(self.host, self.others(), percent=percent), self.without_standby())
+        return f"{percent} % packet loss at {self.name(self.host)}"
+
+    def flapping(self) -> str:
+        down_s, up_s = self.rng.uniform(0.3, self.setup.lease / 2), self.rng.uniform(0.3, 1.5)
+        times = max(2, round((self.setup.lease + 2) / (down_s + up_s)))
+        with self.excuse(self.without_standby()):
+            for left in reversed(range(times)):
+                self.cluster.switch.drop(both_ways(self.host, self.others()))
+                time.sleep(down_s)
+                self.cluster.switch.drop([])
+                time.sleep(up_s if left else 0)
+        return f"link of {self.name(self.host)} {times} times down for {down_s:.1f} s and up for {up_s:.1f} s"
+
+    def power_cut(self) -> str:
+        self.host.power_off()
+        self.hold()
+        self.host.power_on()
+        return f"power cut of {self.name(self.host)}"
+
+    def freeze(self) -> str:
+        """The kernel of a frozen container still acknowledges packets, and that of a frozen VM does not."""
+        machine = self.rng.random() < 0.5
+        self.cluster.switch.drop(both_ways(self.host, self.others()) if machine else [])
+        begin = time.monotonic()
+        self.host.freeze()
+        self.hold()
+        self.cluster.switch.drop([])
+        self.frozen.append(Span(begin, time.monotonic(), self.host.name))
+        self.host.thaw()
+        return f"freeze of {self.name(self.host)} as a {'VM' if machine else 'container'}"
+
+    def switchover(self) -> str:
+        """A standby is cut off, and up to 2 s later the leader is asked to switch over to it or to the other standby."""
+        self.host = self.rng.choice(self.standbys)
+        candidate = self.standbys[0] if self.setup.mode in ("sync", "strict") else self.rng.choice(self.standbys)
+        service, ports = self.draw_port() if self.rng.random() < 0.7 else ("every", ())
+        self.cluster.switch.drop(both_ways(self.host, self.others(), ports))
+        time.sleep(self.rng.uniform(0, 2))
+
+        def ask() -> None:
+            status, text = request(self.leader, REST_PORT, "/switchover", {"leader": self.leader.name, "candidate": candidate.name}, timeout=60)
+            self.response = f" ({status} {str(text).strip()[:70]})"
+        self.request = threading.Thread(target=ask, daemon=True)
+        self.request.start()
+        self.hold()
+        return f"switchover to {candidate.name} with {service} port of {self.name(self.host)} cut"
+
+    def dcs_outage(self) -> str:
+        self.cut_dcs("" if self.setup.failsafe else NO_MAJORITY)
+        return "DCS ports cut between all hosts"
+
+    def power_cut_and_dcs_outage(self) -> str:
+        """The leader has to stop while a standby is dead, and to start again without it. Failsafe mode needs every member."""
+        self.host = self.rng.choice(self.standbys)
+        self.host.power_off()
+        self.cut_dcs(NO_MAJORITY)
+        self.short_s = 0.0
+        self.hold()
+        self.host.power_on()
+        return f"power cut of {self.name(self.host)}, at first with the DCS ports cut between all hosts"
+
+    def blackout(self) -> str:
+        with self.excuse("all members are off, or the DCS has not started yet"):
+            order = self.rng.sample(self.cluster.roles, 3)
+            self.cluster.switch.drop([drop for host in order for drop in both_ways(host, self.cluster.hosts)])
+            for host in order:
+                host.power_off()
+            self.cluster.switch.drop([])
+            for host in order:
+                time.sleep(self.rng.uniform(0, 1))
+                host.power_on()
+            self.wait_for_dcs()
+        return "power cut of all members"

@@ -1,0 +1,175 @@
+"""Judges the recorded events of one fault. It has no I/O and no clock; all times are seconds on one monotonic clock.
+tests/chaos/README.md gives the reasons for the bounds and the exceptions."""
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+MARGIN_S = 5.0  # writes resume within ttl and this margin
+# These DCS start the ttl of every key again when they elect a leader, so the election adds to the bound.
+ELECTION_S = {"etcd3": 3.0, "raft": 4.5, "consul": 5.0, "zookeeper": 3.0}
+THAW_S = 1.0  # a frozen primary is killed within this time after it continues
+HEALTH_LAG_S = 1.0  # /primary may lag behind PostgreSQL by this time
+OVERLOAD_S = 1.0  # a process that is this late can miss a lease renewal or start an election of the DCS
+
+
+class Commit(NamedTuple):
+    host: str
+    sent: float
+    got: float
+    value: int
+    timeline: int
+
+
+class Refusal(NamedTuple):
+    """A write that failed: the server is a standby, or takes no connections."""
+    host: str
+    sent: float
+    got: float
+
+
+class Health(NamedTuple):
+    """A response to GET /primary."""
+    host: str
+    sent: float
+    got: float
+    status: int
+
+
+class Span(NamedTuple):
+    begin: float
+    end: float
+    what: str = ""
+
+
+@dataclass
+class Events:
+    """From the last commit before a fault until the cluster is healthy again, or until the wait for that has timed out."""
+    end: float
+    commits: list[Commit]
+    refusals: list[Refusal] = field(default_factory=list)
+    health: list[Health] = field(default_factory=list)
+    lost: list[int] = field(default_factory=list)  # acknowledged values that the primary lacks at the end
+    excused: list[Span] = field(default_factory=list)  # no member could accept commits, and why
+    frozen: list[Span] = field(default_factory=list)  # with the name of the host
+    delays: list[Span] = field(default_factory=list)  # a process that was ready to run had to wait
+    unhealed: str = ""
+
+
+class Finding(NamedTuple):
+    kind: str
+    at: float
+    text: str
+    overload: bool = False  # the machine was too slow for a verdict
+
+
+@dataclass
+class Verdict:
+    findings: list[Finding] = field(default_factory=list)
+    split_s: float = 0.0
+    after_thaw: int = 0
+    wrong_health: int = 0
+    stall_s: float = 0.0
+    excused_s: float = 0.0
+    delay_s: float = 0.0
+
+
+def stall_bound(store: str, ttl: int, dcs_elected: bool) -> float:
+    return ttl + MARGIN_S + (ELECTION_S.get(store, 0.0) if dcs_elected else 0.0)
+
+
+def terms(commits: list[Commit]) -> list[list[Commit]]:
+    """The commits of each primary, in the order in which the primaries began. Every promotion starts a new timeline."""
+    found: dict[tuple[str, int], list[Commit]] = {}
+    for c in sorted(commits, key=lambda c: c.got):
+        found.setdefault((c.host, c.timeline), []).append(c)
+    return list(found.values())
+
+
+def delay_within(events: Events, begin: float, end: float) -> list[float]:
+    return [min(d.end, end) - max(d.begin, begin) for d in events.delays if d.end > begin and d.begin < end]
+
+
+def judge_split_brain(events: Events, synchronous: bool, verdict: Verdict) -> None:
+    """A response can reach a slow writer late. So a commit that was sent before the next primary began counts only if it is lost."""
+    lost, primaries = set(events.lost), terms(events.commits)
+    for i, old in enumerate(primaries):
+        new = next((term[0] for term in primaries[i + 1:] if term[0].host != old[0].host), None)
+        late = [c for c in old if new and (c.sent > new.got or c.got > new.got and c.value in lost)]
+        thaws = [f.end for f in events.frozen if f.what == old[0].host and not synchronous]
+        wrong = [c for c in late if not any(0 <= c.got - t <= THAW_S + sum(delay_within(events, t, c.got)) for t in thaws)]
+        verdict.after_thaw += len(late) - len(wrong)
+        if new and wrong:
+            verdict.split_s += wrong[-1].got - new.got
+            verdict.findings.append(Finding("split brain", wrong[0].got, f"{old[0].host} acknowledged {len(wrong)} commits on timeline "
+                                            f"{old[0].timeline} after {new.host} had begun on timeline {new.timeline}"))
+
+
+def health_error(h: Health, events: Events, primaries: list[list[Commit]]) -> str:
+    if h.status != 200:
+        own = [c for c in events.commits if c.host == h.host]
+        steady = all(any(begin <= c.sent and c.got <= begin + HEALTH_LAG_S for c in own)
+                     for begin in (h.sent - 2 * HEALTH_LAG_S, h.sent - HEALTH_LAG_S, h.got, h.got + HEALTH_LAG_S))
+        return f"{h.status} while it acknowledged commits" if steady else ""
+    for term in primaries:
+        if term[0].host != h.host and term[0].got < h.sent and h.got < term[-1].sent:
+            return f"200 while {term[0].host} acknowledged commits"
+    writes = sorted((w for w in (*events.commits, *events.refusals) if w.host == h.host), key=lambda w: w.sent)
+    before = [i for i, w in enumerate(writes) if w.got < h.sent - HEALTH_LAG_S]
+    after = [i for i, w in enumerate(writes) if w.sent > h.got]
+    if before and after:
+        around = writes[before[-1]:after[0] + 1]
+        # A write that waited for a standby or in a frozen server and failed later says nothing about the time in between.
+        if all(isinstance(w, Refusal) and w.got - w.sent < HEALTH_LAG_S for w in around):
+            return "200 while its PostgreSQL refused writes"
+    return ""
+
+
+def judge_health(events: Events, verdict: Verdict) -> None:
+    primaries = terms(events.commits)
+    wrong: dict[tuple[str, str], list[Health]] = {}
+    for h in events.health:
+        if error := health_error(h, events, primaries):
+            wrong.setdefault((h.host, error), []).append(h)
+    for (host, error), answers in wrong.items():
+        late = max(delay_within(events, answers[0].sent - 2 * HEALTH_LAG_S, answers[-1].got), default=0.0)
+        overload = late >= HEALTH_LAG_S / 2 and answers[-1].got - answers[0].sent <= 2 * late
+        verdict.wrong_health += 0 if overload else len(answers)
+        verdict.findings.append(Finding("wrong /primary", answers[0].sent, f"{host} answered {error}, {len(answers)} times", overload))
+
+
+def unexcused(begin: float, end: float, excused: list[Span]) -> Span:
+    """The longest part of a stall in which a member could have accepted commits."""
+    parts = []
+    for e in sorted(excused):
+        if e.end > begin and e.begin < end:
+            parts.append(Span(begin, max(begin, e.begin)))
+            begin = min(e.end, end)
+    return max(parts + [Span(begin, end)], key=lambda s: s.end - s.begin)
+
+
+def judge_stalls(events: Events, bound_s: float, verdict: Verdict) -> None:
+    times = sorted(c.got for c in events.commits) + [events.end]
+    for begin, end in zip(times, times[1:]):
+        part = unexcused(begin, end, events.excused)
+        length = part.end - part.begin
+        verdict.stall_s = max(verdict.stall_s, length)
+        if length < end - begin:
+            verdict.excused_s = max(verdict.excused_s, end - begin)
+        if length > bound_s:
+            delays = delay_within(events, part.begin, part.end)
+            overload = length - sum(delays) <= bound_s or max(delays, default=0.0) >= OVERLOAD_S and length <= 2 * bound_s
+            verdict.findings.append(Finding("stall", part.begin, f"no commit for {length:.1f} s, the bound is {bound_s:.1f} s; "
+                                            f"scheduling delays in that time: {sum(delays):.1f} s", overload))
+
+
+def judge(events: Events, synchronous: bool, bound_s: float) -> Verdict:
+    """Overload never excuses split brain, a lost commit or a failure to heal."""
+    verdict = Verdict(delay_s=max((d.end - d.begin for d in events.delays), default=0.0))
+    judge_split_brain(events, synchronous, verdict)
+    if events.lost and (synchronous or len(terms(events.commits)) == 1):
+        at = min((c.got for c in events.commits if c.value in events.lost), default=events.end)
+        verdict.findings.append(Finding("lost commits", at, f"{len(events.lost)} acknowledged values are missing, first {events.lost[:5]}"))
+    if events.unhealed:
+        verdict.findings.append(Finding("not healed", events.end, events.unhealed))
+    judge_health(events, verdict)
+    judge_stalls(events, bound_s, verdict)
+    return verdict

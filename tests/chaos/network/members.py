@@ -1,0 +1,144 @@
+"""Three members on three hosts: their configuration, and the test of whether the cluster is healthy."""
+import contextlib
+import os
+import time
+from dataclasses import dataclass
+from typing import Any
+
+import psycopg2
+
+import util
+
+from . import dcs
+from .clients import PG_PORT, REST_PORT, Clients, connect
+from .hosts import Host, Switch, run
+
+MODES: dict[str, dict[str, Any]] = {
+    "async": {},
+    "sync": {"synchronous_mode": True},
+    "strict": {"synchronous_mode": True, "synchronous_mode_strict": True},
+    "quorum": {"synchronous_mode": "quorum"},
+    "quorum-strict": {"synchronous_mode": "quorum", "synchronous_mode_strict": True},
+}
+START_S = 240
+
+
+@dataclass
+class Setup:
+    """One cluster of a run, and the faults that it gets: those from number `first` to number `last` of its seed."""
+    store: str
+    mode: str
+    failsafe: bool
+    lease: int
+    seed: int
+    kinds: list[str]
+    first: int
+    last: int
+    logs: str = ""
+
+    @property
+    def ttl(self) -> int:
+        """A Consul session gets half of ttl."""
+        return 2 * self.lease if self.store == "consul" else self.lease
+
+    @property
+    def synchronous(self) -> bool:
+        return self.mode != "async"
+
+
+def sql(host: Host, text: str) -> list[tuple[Any, ...]]:
+    with contextlib.closing(connect(host, "-c statement_timeout=20s -c synchronous_commit=local")) as conn:
+        cursor = conn.cursor()
+        cursor.execute(text)
+        return cursor.fetchall() if cursor.description else []
+
+
+class Cluster:
+    def __init__(self, setup: Setup) -> None:
+        self.setup, self.switch = setup, Switch()
+        disks = setup.logs + "/disks"
+        os.mkdir(disks)
+        run(["mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", disks])
+        self.hosts = [Host(n, disks, setup.logs) for n in range(1, 5 if setup.store == "kubernetes" else 4)]
+        self.members = self.hosts[:3]
+        self.dcs = dcs.KINDS[setup.store](self.hosts[3:] or self.members)
+        self.dcs.prepare(self.members)
+        for host in self.members:
+            host.services["pgregent"] = [util.program("pgregent"), dcs.write(host.disk + "/pgregent.yml", self.configuration(host))]
+            host.power_on()
+        self.clients = Clients(self.members)
+        # The leader, then the standby that is synchronous or first by name, then the other standby.
+        self.roles: list[Host] = []
+        util.wait_until(self.create_table, START_S, "a member is primary", every=0.3)
+        if problem := self.wait_healthy(START_S):
+            raise RuntimeError("the new cluster is not healthy: " + problem)
+
+    def configuration(self, host: Host) -> dict[str, Any]:
+        """The timeouts of PostgreSQL and TCP keep their defaults, because stalls come from them. Small WAL segments save processor time."""
+        s = self.setup
+        dynamic = {"ttl": s.ttl, "loop_wait": max(1, s.lease // 4), "retry_timeout": s.lease // 3, "failsafe_mode": s.failsafe, **MODES[s.mode],
+                   "postgresql": {"use_pg_rewind": True, "remove_data_directory_on_rewind_failure": True, "parameters": {"max_connections": 30}}}
+        rest, postgres = f"{host.address}:{REST_PORT}", f"{host.address}:{PG_PORT}"
+        return {"scope": "chaos", "name": host.name, s.store: self.dcs.section(host), "restapi": {"listen": rest, "connect_address": rest},
+                "bootstrap": {"dcs": dynamic, "initdb": ["data-checksums", "no-sync", {"wal-segsize": "1"}, {"locale": "C"}]},
+                "postgresql": {"listen": postgres, "connect_address": postgres, "data_dir": host.disk + "/data", "pgpass": host.disk + "/pgpass",
+                               "bin_dir": os.path.dirname(util.pg_bin("postgres")),
+                               "pg_hba": ["local all all trust", "local replication all trust", "host all all 10.77.0.0/24 trust",
+                                          "host replication all 10.77.0.0/24 trust"],
+                               "authentication": {"superuser": {"username": "postgres"},
+                                                  "replication": {"username": "replicator", "password": "repl-pass"}},
+                               "parameters": {"unix_socket_directories": host.runtime, "shared_buffers": "16MB", "autovacuum": "off",
+                                              "dynamic_shared_memory_type": "sysv", "logging_collector": "off"}}}
+
+    def create_table(self) -> bool:
+        for host in self.members:
+            with contextlib.suppress(psycopg2.Error):
+                if dcs.request(host, REST_PORT, "/primary")[0] == 200:
+                    sql(host, "CREATE TABLE IF NOT EXISTS probe (value int)")
+                    return True
+        return False
+
+    def problem(self) -> str:
+        """What keeps the cluster from surviving the next fault, or "". The cheap tests come first."""
+        if not self.clients.commits or self.clients.silent_s() > 1:
+            return "no member acknowledges commits"
+        leader = next(host for host in self.members if host.name == self.clients.commits[-1].host)
+        status, listing = dcs.request(leader, REST_PORT, "/cluster", timeout=5)
+        rows = {row["name"]: row for row in listing["members"]} if status == 200 else {}
+        standbys = sorted((h for h in self.members if h is not leader), key=lambda h: rows.get(h.name, {}).get("role") != "sync_standby")
+        roles, states = {"async": (["replica"] * 2, ["async"] * 2), "quorum": (["quorum_standby"] * 2, ["quorum"] * 2)}.get(
+            self.setup.mode.split("-")[0], (["sync_standby", "replica"], ["sync", "async"]))
+        listed = [(rows.get(h.name, {}).get("role"), rows.get(h.name, {}).get("state")) for h in (leader, *standbys)]
+        if listed != [("leader", "running"), (roles[0], "streaming"), (roles[1], "streaming")]:
+            return f"{leader.name} lists " + ", ".join(f"{h.name} as {role} {state}" for h, (role, state) in zip((leader, *standbys), listed))
+        try:
+            senders = dict(sql(leader, "SELECT application_name, sync_state FROM pg_stat_replication WHERE state = 'streaming'"))
+            if [senders.get(h.name) for h in standbys] != states:
+                return f"pg_stat_replication of {leader.name} has {senders}"
+            recent = self.clients.commits[max(0, len(self.clients.commits) - 3)].value
+            for host in standbys:
+                if sql(host, f"SELECT pg_is_in_recovery() FROM probe WHERE value = {recent}") != [(True,)]:
+                    return f"{host.name} does not replay the commits of {leader.name}"
+        except psycopg2.Error as e:
+            return "could not query a member: " + str(e).strip()
+        for host in self.members:
+            path = "/primary" if host is leader else "/replica"
+            if (status := dcs.request(host, REST_PORT, path, timeout=5)[0]) != 200:
+                return f"{host.name} answers {path} with {status}"
+        if not self.dcs.whole():
+            return "a server of the DCS is not part of the majority"
+        self.roles = [leader, *standbys]
+        return ""
+
+    def wait_healthy(self, bound_s: float) -> str:
+        """Returns the last problem when the cluster does not become healthy in time. One healthy moment can be a leftover from
+        before the fault, so the same roles have to be seen twice."""
+        end, seen = time.monotonic() + bound_s, None
+        while True:
+            problem = self.problem()
+            if not problem and seen == self.roles:
+                return ""
+            if problem and time.monotonic() > end:
+                return problem
+            seen = None if problem else self.roles
+            time.sleep(0.5)

@@ -1,0 +1,60 @@
+"""The process that runs one cluster. It prints one line of JSON for each fault, and exits early when the cluster does not heal."""
+import dataclasses
+import datetime
+import json
+import time
+
+import psycopg2
+
+from .faults import Fault
+from .judge import judge, stall_bound
+from .members import Cluster, Setup, sql
+
+HEAL_S = 90  # longer than wal_sender_timeout and wal_receiver_timeout
+
+
+def time_of_day(monotonic: float) -> str:
+    """In the form of the logs of the members."""
+    return datetime.datetime.fromtimestamp(time.time() - time.monotonic() + monotonic).strftime("%H:%M:%S.%f")[:-3]
+
+
+def heal(cluster: Cluster) -> tuple[str, set[int]]:
+    """Returns what has not healed, and the acknowledged values that the primary lacks."""
+    end = time.monotonic() + HEAL_S
+    while True:
+        problem = cluster.wait_healthy(end - time.monotonic())
+        commits = list(cluster.clients.commits)
+        primary = next(host for host in cluster.members if host.name == commits[-1].host)
+        try:
+            return problem, {c.value for c in commits} - {value for value, in sql(primary, "SELECT value FROM probe")}
+        except psycopg2.Error as e:
+            if time.monotonic() > end:
+                return problem or f"could not read the values on {primary.name}: {e}", set()
+
+
+def run_cluster(setup: Setup) -> None:
+    cluster = Cluster(setup)
+    known_lost: set[int] = set()
+    judged_until = cluster.clients.commits[-1].got
+    for number in range(setup.first, setup.last + 1):
+        fault, dcs_leader = Fault(cluster, number), cluster.dcs.leader()
+        begin = time.monotonic()
+        text = fault.inject()
+        removed = time.monotonic()
+        problem, lost = heal(cluster)
+        events = cluster.clients.since(judged_until)
+        events.lost, events.excused, events.frozen = sorted(lost - known_lost), fault.excused, fault.frozen
+        events.unhealed = problem and f"{HEAL_S} s after the fault: {problem}"
+        known_lost, judged_until = known_lost | lost, max(c.got for c in events.commits)
+        # A DCS that lost its majority can elect the same server again.
+        elected = cluster.dcs.leader() is not dcs_leader or fault.kind in ("dcs_outage", "power_cut_and_dcs_outage", "blackout")
+        verdict = judge(events, setup.synchronous, stall_bound(setup.store, setup.ttl, elected))
+        if verdict.findings:
+            with open(f"{setup.logs}/fault-{number}.json", "w") as f:
+                json.dump(dataclasses.asdict(events), f)
+        print(json.dumps({**dataclasses.asdict(verdict), "number": number, "text": text, "at": time_of_day(begin), "elected": elected,
+                          "findings": [{**f._asdict(), "at": time_of_day(f.at)} for f in verdict.findings], "heal_s": events.end - removed,
+                          "commits": len(events.commits) - 1, "lost": len(events.lost), "unhealed": bool(problem),
+                          "excuse": fault.excused[0].what if fault.excused else "", "leader": cluster.roles[0].name}), flush=True)
+        if problem:
+            return
