@@ -1,5 +1,6 @@
 """Whatever tells clients that a member is the primary does so only when that member accepts writes."""
 import os
+import signal
 from concurrent.futures import ThreadPoolExecutor
 
 from cluster import Member
@@ -48,3 +49,48 @@ def test_health_check_response_and_callback_wait_for_the_promotion(make):
     n1.sql("INSERT INTO probe VALUES (1, 'first')")
     assert n1.status("/primary")[0] == 200
     assert wait_until(n1.calls, 20, "on_role_change has run") == ["primary f"]
+
+
+class SlowCrashRecovery(Member):
+    """Crash recovery in single-user mode waits until the file "go" exists."""
+
+    def __init__(self, cluster, name):
+        super().__init__(cluster, name)
+        real, own = os.path.dirname(pg_bin("postgres")), self.dir + "/bin"
+        os.mkdir(own)
+        for program in set(os.listdir(real)) - {"postgres"}:
+            os.symlink(f"{real}/{program}", f"{own}/{program}")
+        with open(own + "/postgres", "w") as f:
+            f.write(f'#!/bin/sh\ncase "$*" in *--single*) touch {self.dir}/held; until [ -e {self.dir}/go ]; do sleep 0.05; done; esac\n'
+                    f'exec {real}/postgres "$@"\n')
+            os.fchmod(f.fileno(), 0o755)
+        with open(self.yml) as f:
+            text = f.read()
+        with open(self.yml, "w") as f:
+            f.write(text.replace("bin_dir: " + real, "bin_dir: " + own))
+
+
+def test_a_rebooted_leader_is_no_primary_during_crash_recovery(make):
+    (n0,) = make(n=1, member=SlowCrashRecovery, ttl=60, loop_wait=1, retry_timeout=10).members
+    n0.kill_all()
+    n0.proc.wait()
+    n0.start()
+    try:
+        wait_until(lambda: os.path.exists(n0.dir + "/held") and n0.status("/leader")[0] == 200, 30, "it has the key, and crash recovery is held")
+        assert [n0.status(path)[0] for path in ("/primary", "/read-write", "/read-only")] == [503] * 3
+    finally:
+        open(n0.dir + "/go", "w").close()
+    wait_until(lambda: n0.status("/primary")[0] == 200, 30, "it is primary again")
+    assert n0.is_primary()
+
+
+def test_a_leader_whose_postmaster_died_during_a_dcs_outage_is_no_primary(make):
+    """The lease is still in effect, and no HA cycle changes the state while the DCS is unreachable."""
+    c = make(n=1, ttl=120, loop_wait=1, retry_timeout=2)
+    (n0,) = c.members
+    c.store.proc.kill()
+    wait_until(lambda: "DCS is not accessible" in n0.proc.text(), 60, "the agent has noticed the outage")
+    assert n0.status("/primary")[0] == 200
+    os.kill(n0.postmaster(), signal.SIGKILL)
+    wait_until(lambda: n0.status("/primary")[0] == 503, 15, "/primary fails")
+    assert n0.status("/leader")[0] == 200
