@@ -158,11 +158,18 @@ chaos-enforcers:
 chaos-faults: ## 100 random faults on a cluster; STORE=etcd
 	@$(MAKE) --no-print-directory SAN=0 all integration-bins
 	@PYTHONDONTWRITEBYTECODE=1 tests/chaos/random_faults.py $(if $(STORE),--store $(STORE)) $(if $(FAULTS),--faults $(FAULTS)) $(if $(SEED),--seed $(SEED))
+# Needs root. tests/chaos/README.md lists the variables. A given PGREGENT_BUILD is used as it is.
+chaos-network: ## 500 network faults and power cuts on three hosts, on every DCS; STORE=raft MODE=strict
+	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) $(if $(filter etcd3 etcd raft,$(STORE)),,integration-debs) deps-install
+	@PGREGENT_BUILD=$(or $(PGREGENT_BUILD),$(CURDIR)/build/release) PYTHONDONTWRITEBYTECODE=1 tests/chaos/network_faults.py \
+		$(if $(STORE),--store $(STORE)) $(if $(MODE),--mode $(MODE)) $(if $(FAULTS),--faults $(FAULTS)) $(if $(SEED),--seed $(SEED)) \
+		$(if $(FAILSAFE),--failsafe $(FAILSAFE)) $(if $(KIND),--kind $(KIND)) $(if $(FIRST),--first $(FIRST)) $(if $(TTL),--ttl $(TTL)) \
+		$(if $(CLUSTERS),--jobs $(CLUSTERS))
 # An hour at ttl 5 with every processor busy: nothing may happen.
 soak: ## an hour at ttl 5 with busy processors
 	@$(MAKE) --no-print-directory SAN=0 all
 	@PYTHONDONTWRITEBYTECODE=1 tests/chaos/soak.py $(if $(STORE),--store $(STORE)) $(if $(MINUTES),--minutes $(MINUTES))
-.PHONY: chaos chaos-enforcers chaos-faults soak
+.PHONY: chaos chaos-enforcers chaos-faults chaos-network soak
 
 # The image and the compose cluster, on a Docker Engine of the test's own.
 docker-test: ## the image and the compose cluster

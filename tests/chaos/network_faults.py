@@ -24,6 +24,7 @@ from network.members import MODES, Setup
 
 Result = dict[str, Any]
 FAULT_LIMIT_S = 600  # a cluster that reports nothing for this long is killed
+NOTABLE_DELAY_S = 0.2
 
 
 def title(setup: Setup) -> str:
@@ -33,7 +34,7 @@ def title(setup: Setup) -> str:
 def plan(stores: list[str], modes: list[str], count: int, seed: int, lease: int, failsafe: str = "", kinds: Iterable[str] = (),
          first: int = 1) -> list[Setup]:
     """One cluster for each DCS and mode, with equal shares of the faults. Every second one has failsafe_mode, unless that is given."""
-    pairs = [(store, mode) for store in stores for mode in modes]
+    pairs = [(store, mode) for mode in modes for store in stores]
     served = random.Random(seed).sample(pairs, count % len(pairs))
     setups = []
     for store, mode in pairs:
@@ -118,6 +119,8 @@ def describe(setup: Setup, r: Result) -> str:
     excused = f" ({r['excused_s']:.1f} s in all: {r['excuse']})" if r["excused_s"] > r["stall_s"] + 0.5 else ""
     lines = [f"{r['at']} {title(setup)} #{r['number']}: {r['text']}; {'DCS election, ' if r['elected'] else ''}stall {r['stall_s']:.1f} s{excused}, "
              + ("not healed" if r["unhealed"] else f"healthy after {r['heal_s']:.1f} s, {r['leader']} leads")]
+    if r["delay_s"] >= NOTABLE_DELAY_S:
+        lines[0] += f"; scheduling delays of up to {r['delay_s']:.1f} s"
     lines += [f"  {'OVERLOAD, no verdict' if f['overload'] else 'VIOLATION'}: {f['kind']} at {f['at']}: {f['text']}" for f in r["findings"]]
     if r["findings"]:
         kinds = " KIND=" + ",".join(setup.kinds) if setup.kinds else ""
