@@ -24,7 +24,7 @@ from network.members import MODES, Setup
 
 Result = dict[str, Any]
 FAULT_LIMIT_S = 600  # a cluster that reports nothing for this long is killed
-NOTABLE_DELAY_S = 0.2
+NOTABLE_DELAY_S = 0.5
 
 
 def title(setup: Setup) -> str:

@@ -1,6 +1,8 @@
-"""The threads that record events: for each host a writer and a health check, and one thread that measures scheduling delay."""
+"""The threads that record events: for each host a writer and a health check, and two threads that measure scheduling delay."""
+import contextlib
 import http.client
 import itertools
+import os
 import threading
 import time
 from typing import Any
@@ -12,7 +14,7 @@ from .judge import Commit, Events, Health, Refusal, Span
 
 REST_PORT, PG_PORT = 8008, 5432
 WRITE_EVERY_S, RETRY_EVERY_S, HEALTH_EVERY_S = 0.1, 0.2, 0.4
-TICK_S, LATE_S = 0.05, 0.03
+TICK_S, LATE_S, SAMPLE_EVERY_S = 0.05, 0.03, 0.5
 INSERT = "INSERT INTO probe VALUES (%s) RETURNING substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)"
 
 
@@ -22,6 +24,17 @@ def connect(host: Host, options: str = "") -> Any:
                             options="-c log_min_messages=fatal " + options)
     conn.autocommit = True
     return conn
+
+
+def run_queue_waits() -> dict[str, float]:
+    """The seconds that each thread has waited for a processor. /proc shows the processes of this cluster alone."""
+    waits = {}
+    for pid in filter(str.isdecimal, os.listdir("/proc")):
+        with contextlib.suppress(OSError, IndexError):
+            for thread in os.listdir(f"/proc/{pid}/task"):
+                with open(f"/proc/{pid}/task/{thread}/schedstat", "rb", buffering=0) as f:
+                    waits[thread] = int(f.read().split()[1]) / 1e9
+    return waits
 
 
 class Clients:
@@ -34,7 +47,7 @@ class Clients:
         self.delays: list[Span] = []
         self.values = itertools.count(1)
         self.threads = [threading.Thread(target=job, args=(host,), daemon=True) for host in hosts for job in (self.write, self.check_health)]
-        self.threads.append(threading.Thread(target=self.measure_delay, daemon=True))
+        self.threads += [threading.Thread(target=job, daemon=True) for job in (self.measure_own_delay, self.measure_server_delay)]
         for thread in self.threads:
             thread.start()
 
@@ -68,7 +81,7 @@ class Clients:
                 conn.close()
             time.sleep(HEALTH_EVERY_S)
 
-    def measure_delay(self) -> None:
+    def measure_own_delay(self) -> None:
         due = time.monotonic() + TICK_S
         while True:
             time.sleep(TICK_S)
@@ -76,6 +89,19 @@ class Clients:
             if now - due > LATE_S:
                 self.delays.append(Span(due, now))
             due = now + TICK_S
+
+    def measure_server_delay(self) -> None:
+        """A thread that mostly sleeps is served first on a busy machine, and a server that starts is not. So during a stall the
+        longest wait of any process counts, too."""
+        before: dict[str, float] = {}
+        while True:
+            time.sleep(SAMPLE_EVERY_S)
+            waits = run_queue_waits() if self.commits and self.silent_s() > SAMPLE_EVERY_S else {}
+            longest = max((wait - before.get(thread, 0.0) for thread, wait in waits.items()), default=0.0) if before else 0.0
+            if longest > LATE_S:
+                now = time.monotonic()
+                self.delays.append(Span(now - longest, now))
+            before = waits
 
     def silent_s(self) -> float:
         return time.monotonic() - self.commits[-1].got

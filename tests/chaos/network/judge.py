@@ -85,7 +85,13 @@ def terms(commits: list[Commit]) -> list[list[Commit]]:
 
 
 def delay_within(events: Events, begin: float, end: float) -> list[float]:
-    return [min(d.end, end) - max(d.begin, begin) for d in events.delays if d.end > begin and d.begin < end]
+    """The length of each delay in this time. What overlaps counts once."""
+    lengths = []
+    for d in sorted(events.delays):
+        if min(d.end, end) > max(d.begin, begin):
+            lengths.append(min(d.end, end) - max(d.begin, begin))
+            begin = d.end
+    return lengths
 
 
 def judge_split_brain(events: Events, synchronous: bool, verdict: Verdict) -> None:

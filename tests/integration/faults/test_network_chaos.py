@@ -70,6 +70,7 @@ CASES = {
     "a stall that outlasts its excuse": (failover(32, excused=[Span(3, 20)]), True, ["stall"]),
     "a stall before its excuse": (failover(30, excused=[Span(15, 29)]), True, ["stall"]),
     "a stall on a slow machine": (failover(15, delays=[Span(5, 7)]), False, ["stall?"]),
+    "one delay, measured twice": (failover(15, delays=[Span(5, 5.7), Span(5.1, 5.7)]), False, ["stall"]),
     "a delay outside of the stall": (failover(15, delays=[Span(20, 25)]), False, ["stall"]),
     "a delay that is too short for the stall": (failover(35, delays=[Span(5, 7)]), False, ["stall"]),
 }
