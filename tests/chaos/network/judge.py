@@ -136,6 +136,9 @@ def judge_health(events: Events, verdict: Verdict) -> None:
         if error := health_error(h, events, primaries):
             wrong.setdefault((h.host, error), []).append(h)
     for (host, error), answers in wrong.items():
+        # A primary that comes out of failsafe mode answers 503 until it has written the leader key again.
+        if answers[0].status != 200 and answers[-1].sent - answers[0].got < HEALTH_LAG_S:
+            continue
         late = max(delay_within(events, answers[0].sent - 2 * HEALTH_LAG_S, answers[-1].got), default=0.0)
         overload = late >= HEALTH_LAG_S / 2 and answers[-1].got - answers[0].sent <= 2 * late
         verdict.wrong_health += 0 if overload else len(answers)
