@@ -23,7 +23,7 @@ from network import dcs, faults, hosts, one_cluster
 from network.members import MODES, Setup
 
 Result = dict[str, Any]
-FAULT_LIMIT_S = 600  # a cluster that reports nothing for this long is killed
+FAULT_LIMIT_S = 900  # a cluster that reports nothing for this long is killed
 NOTABLE_DELAY_S = 0.5
 
 
@@ -62,22 +62,25 @@ class Run:
                 child.kill()
 
     def cluster(self, setup: Setup) -> None:
-        """The faults that are left after a failure to heal go to a new cluster."""
+        """The faults that are left after a failure to heal go to a new cluster. A cluster that did not start is tried once more."""
+        attempt = 1
         while setup.first <= setup.last and not self.cancelled:
-            setup = dataclasses.replace(setup, logs=f"{self.base}/{setup.store}.{setup.mode}.{setup.first}")
+            setup = dataclasses.replace(setup, logs=f"{self.base}/{setup.store}.{setup.mode}.{setup.first}" + ("" if attempt == 1 else ".again"))
             os.mkdir(setup.logs)
             os.chmod(setup.logs, 0o755)
             results, status = self.child(setup)
             failed = status != 0 and not self.cancelled
             if failed:
                 with open(setup.logs + "/cluster.log") as log:
-                    self.errors.append(f"could not run {title(setup)} (status {status}): {log.read()[-600:].strip()}\n  logs: {setup.logs}")
+                    cause = log.read().strip().rpartition("\n")[2]
+                self.errors.append(f"could not run {title(setup)} (status {status}): {cause}\n  logs: {setup.logs}")
                 print(self.errors[-1], flush=True)
             elif not self.keep and not any(r["findings"] for r in results):
                 shutil.rmtree(setup.logs)
-            if not results:
+            if results:
+                setup, attempt = dataclasses.replace(setup, first=results[-1]["number"] + 1), 1
+            elif (attempt := attempt + 1) > 2:
                 return
-            setup = dataclasses.replace(setup, first=results[-1]["number"] + 1)
 
     def child(self, setup: Setup) -> tuple[list[Result], int]:
         argv = ["setpriv", "--pdeathsig", "KILL", *hosts.UNSHARE, sys.executable, "-B", os.path.abspath(__file__), "--cluster",

@@ -10,7 +10,7 @@ from typing import Any
 import psycopg2
 
 from .hosts import Host
-from .judge import Commit, Events, Health, Refusal, Span
+from .judge import Commit, Events, Health, Refusal, Span, delay_within
 
 REST_PORT, PG_PORT = 8008, 5432
 WRITE_EVERY_S, RETRY_EVERY_S, HEALTH_EVERY_S = 0.1, 0.2, 0.4
@@ -45,6 +45,7 @@ class Clients:
         self.refusals: list[Refusal] = []
         self.health: list[Health] = []
         self.delays: list[Span] = []
+        self.slow_healing = False
         self.values = itertools.count(1)
         self.threads = [threading.Thread(target=job, args=(host,), daemon=True) for host in hosts for job in (self.write, self.check_health)]
         self.threads += [threading.Thread(target=job, daemon=True) for job in (self.measure_own_delay, self.measure_server_delay)]
@@ -91,12 +92,12 @@ class Clients:
             due = now + TICK_S
 
     def measure_server_delay(self) -> None:
-        """A thread that mostly sleeps is served first on a busy machine, and a server that starts is not. So during a stall the
-        longest wait of any process counts, too."""
+        """A thread that mostly sleeps is served first on a busy machine, and a server that starts is not. So during a stall or slow
+        healing, the longest wait of any thread counts, too."""
         before: dict[str, float] = {}
         while True:
             time.sleep(SAMPLE_EVERY_S)
-            waits = run_queue_waits() if self.commits and self.silent_s() > SAMPLE_EVERY_S else {}
+            waits = run_queue_waits() if self.slow_healing or self.commits and self.silent_s() > SAMPLE_EVERY_S else {}
             longest = max((wait - before.get(thread, 0.0) for thread, wait in waits.items()), default=0.0) if before else 0.0
             if longest > LATE_S:
                 now = time.monotonic()
@@ -105,6 +106,11 @@ class Clients:
 
     def silent_s(self) -> float:
         return time.monotonic() - self.commits[-1].got
+
+    def expired(self, begin: float, bound_s: float) -> bool:
+        """Scheduling delays extend a bound, to three times its length at most."""
+        now = time.monotonic()
+        return now - begin > min(3 * bound_s, bound_s + sum(delay_within(self.delays, begin, now)))
 
     def since(self, begin: float) -> Events:
         if not all(thread.is_alive() for thread in self.threads):

@@ -62,7 +62,8 @@ class Fault:
         """A long fault that ended before writes resume would hide a stall, so it lasts until the bound is clearly exceeded."""
         time.sleep(self.short_s or self.setup.lease + 2)
         limit_s = stall_bound(self.setup.store, self.setup.ttl, True) + 5
-        while not self.short_s and not excused and 0.5 < self.cluster.clients.silent_s() < limit_s:
+        clients = self.cluster.clients
+        while not self.short_s and not excused and clients.silent_s() > 0.5 and not clients.expired(clients.commits[-1].got, limit_s):
             time.sleep(0.1)
 
     @contextlib.contextmanager

@@ -42,12 +42,14 @@ class Host:
         self.init = 0
         self.stopped: list[int] = []
 
-    def power_on(self) -> None:
+    def power_on(self, with_agent: bool = True) -> None:
         util.remove_tree(self.runtime)
         make_directory(self.runtime)
         script = ["echo", "read -r _", "ip link set lo up", f"ip address add {self.address}/24 dev eth0", "ip link set eth0 up"]
         for name, argv in self.services.items():
             log = shlex.quote(f"{self.logs}/{self.name}-{name}.log")
+            if name == "pgregent":
+                script.append("read -r _")
             script.append(f"setsid {shlex.join(AS_POSTGRES + argv)} </dev/null >>{log} 2>&1 &")
         self.unshare = subprocess.Popen(UNSHARE + ["sh", "-ec", "\n".join(script + ["wait", "read -r _"])], stdin=subprocess.PIPE,
                                         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=self.env, cwd=self.disk, bufsize=0)
@@ -57,6 +59,12 @@ class Host:
         (self.init,) = util.descendants(self.unshare.pid)
         run(["ip", "-batch", "-"], f"link add name {self.name} type veth peer name eth0 address 02:77:00:00:00:{self.number:02x} netns {self.init}\n"
                                    f"link set dev {self.name} master switch up\n")
+        self.unshare.stdin.write(b"\n")
+        if with_agent and "pgregent" in self.services:
+            self.start_agent()
+
+    def start_agent(self) -> None:
+        assert self.unshare and self.unshare.stdin
         self.unshare.stdin.write(b"\n")
 
     def power_off(self) -> None:

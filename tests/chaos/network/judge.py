@@ -84,10 +84,10 @@ def terms(commits: list[Commit]) -> list[list[Commit]]:
     return list(found.values())
 
 
-def delay_within(events: Events, begin: float, end: float) -> list[float]:
+def delay_within(delays: list[Span], begin: float, end: float) -> list[float]:
     """The length of each delay in this time. What overlaps counts once."""
     lengths = []
-    for d in sorted(events.delays):
+    for d in sorted(delays):
         if min(d.end, end) > max(d.begin, begin):
             lengths.append(min(d.end, end) - max(d.begin, begin))
             begin = d.end
@@ -101,7 +101,7 @@ def judge_split_brain(events: Events, synchronous: bool, verdict: Verdict) -> No
         new = next((term[0] for term in primaries[i + 1:] if term[0].host != old[0].host), None)
         late = [c for c in old if new and (c.sent > new.got or c.got > new.got and c.value in lost)]
         thaws = [f.end for f in events.frozen if f.what == old[0].host and not synchronous]
-        wrong = [c for c in late if not any(0 <= c.got - t <= THAW_S + sum(delay_within(events, t, c.got)) for t in thaws)]
+        wrong = [c for c in late if not any(0 <= c.got - t <= THAW_S + sum(delay_within(events.delays, t, c.got)) for t in thaws)]
         verdict.after_thaw += len(late) - len(wrong)
         if new and wrong:
             verdict.split_s += wrong[-1].got - new.got
@@ -139,7 +139,7 @@ def judge_health(events: Events, verdict: Verdict) -> None:
         # A primary that comes out of failsafe mode answers 503 until it has written the leader key again.
         if answers[0].status != 200 and answers[-1].sent - answers[0].got < HEALTH_LAG_S:
             continue
-        late = max(delay_within(events, answers[0].sent - 2 * HEALTH_LAG_S, answers[-1].got), default=0.0)
+        late = max(delay_within(events.delays, answers[0].sent - 2 * HEALTH_LAG_S, answers[-1].got), default=0.0)
         overload = late >= HEALTH_LAG_S / 2 and answers[-1].got - answers[0].sent <= 2 * late
         verdict.wrong_health += 0 if overload else len(answers)
         verdict.findings.append(Finding("wrong /primary", answers[0].sent, f"{host} answered {error}, {len(answers)} times", overload))
@@ -164,7 +164,7 @@ def judge_stalls(events: Events, bound_s: float, verdict: Verdict) -> None:
         if length < end - begin:
             verdict.excused_s = max(verdict.excused_s, end - begin)
         if length > bound_s:
-            delays = delay_within(events, part.begin, part.end)
+            delays = delay_within(events.delays, part.begin, part.end)
             overload = length - sum(delays) <= bound_s or max(delays, default=0.0) >= OVERLOAD_S and length <= 2 * bound_s
             verdict.findings.append(Finding("stall", part.begin, f"no commit for {length:.1f} s, the bound is {bound_s:.1f} s; "
                                             f"scheduling delays in that time: {sum(delays):.1f} s", overload))

@@ -20,7 +20,8 @@ MODES: dict[str, dict[str, Any]] = {
     "quorum": {"synchronous_mode": "quorum"},
     "quorum-strict": {"synchronous_mode": "quorum", "synchronous_mode_strict": True},
 }
-START_S = 240
+START_S, HEAL_S = 240, 90  # healing may take longer than wal_sender_timeout and wal_receiver_timeout
+SLOW_HEALING_S = 20
 
 
 @dataclass
@@ -65,12 +66,16 @@ class Cluster:
         self.dcs.prepare(self.members)
         for host in self.members:
             host.services["pgregent"] = [util.program("pgregent"), dcs.write(host.disk + "/pgregent.yml", self.configuration(host))]
-            host.power_on()
+            host.power_on(with_agent=False)
+        if setup.store != "raft":
+            util.wait_until(self.dcs.whole, START_S, "the DCS has started", every=0.3)
+        for host in self.members:
+            host.start_agent()
         self.clients = Clients(self.members)
         # The leader, then the standby that is synchronous or first by name, then the other standby.
         self.roles: list[Host] = []
         util.wait_until(self.create_table, START_S, "a member is primary", every=0.3)
-        if problem := self.wait_healthy(START_S):
+        if problem := self.wait_healthy(time.monotonic(), HEAL_S):
             raise RuntimeError("the new cluster is not healthy: " + problem)
 
     def configuration(self, host: Host) -> dict[str, Any]:
@@ -130,15 +135,17 @@ class Cluster:
         self.roles = [leader, *standbys]
         return ""
 
-    def wait_healthy(self, bound_s: float) -> str:
+    def wait_healthy(self, begin: float, bound_s: float) -> str:
         """Returns the last problem when the cluster does not become healthy in time. One healthy moment can be a leftover from
         before the fault, so the same roles have to be seen twice."""
-        end, seen = time.monotonic() + bound_s, None
+        seen = None
         while True:
             problem = self.problem()
             if not problem and seen == self.roles:
+                self.clients.slow_healing = False
                 return ""
-            if problem and time.monotonic() > end:
+            self.clients.slow_healing = time.monotonic() - begin > SLOW_HEALING_S
+            if problem and self.clients.expired(begin, bound_s):
                 return problem
             seen = None if problem else self.roles
             time.sleep(0.5)

@@ -7,10 +7,8 @@ import time
 import psycopg2
 
 from .faults import Fault
-from .judge import judge, stall_bound
-from .members import Cluster, Setup, sql
-
-HEAL_S = 90  # longer than wal_sender_timeout and wal_receiver_timeout
+from .judge import delay_within, judge, stall_bound
+from .members import HEAL_S, Cluster, Setup, sql
 
 
 def time_of_day(monotonic: float) -> str:
@@ -20,15 +18,15 @@ def time_of_day(monotonic: float) -> str:
 
 def heal(cluster: Cluster) -> tuple[str, set[int]]:
     """Returns what has not healed, and the acknowledged values that the primary lacks."""
-    end = time.monotonic() + HEAL_S
+    begin = time.monotonic()
     while True:
-        problem = cluster.wait_healthy(end - time.monotonic())
+        problem = cluster.wait_healthy(begin, HEAL_S)
         commits = list(cluster.clients.commits)
         primary = next(host for host in cluster.members if host.name == commits[-1].host)
         try:
             return problem, {c.value for c in commits} - {value for value, in sql(primary, "SELECT value FROM probe")}
         except psycopg2.Error as e:
-            if time.monotonic() > end:
+            if cluster.clients.expired(begin, HEAL_S):
                 return problem or f"could not read the values on {primary.name}: {e}", set()
 
 
@@ -44,7 +42,8 @@ def run_cluster(setup: Setup) -> None:
         problem, lost = heal(cluster)
         events = cluster.clients.since(judged_until)
         events.lost, events.excused, events.frozen = sorted(lost - known_lost), fault.excused, fault.frozen
-        events.unhealed = problem and f"{HEAL_S} s after the fault: {problem}"
+        events.unhealed = problem and (f"{events.end - removed:.0f} s after the fault: {problem}; scheduling delays in that time: "
+                                       f"{sum(delay_within(events.delays, removed, events.end)):.0f} s")
         known_lost, judged_until = known_lost | lost, max(c.got for c in events.commits)
         # A DCS that lost its majority can elect the same server again.
         elected = cluster.dcs.leader() is not dcs_leader or fault.kind in ("dcs_outage", "power_cut_and_dcs_outage", "blackout")
