@@ -18,6 +18,12 @@ static bool is_hole(enum rule rule)
 	return rule == RULE_A17 || rule == RULE_X9;
 }
 
+/* The model has no damaged files and no archive, so only real servers reach these. */
+static bool is_modelled(enum rule rule)
+{
+	return !is_hole(rule) && rule != RULE_X106 && rule != RULE_X107 && rule != RULE_X108;
+}
+
 /* Decisions come again and again: the rule of a name is looked for once. */
 static enum rule rule_of(const char *name)
 {
@@ -143,7 +149,7 @@ unsigned rules_print(void)
 	unsigned used = 0, wanted = 0;
 	printf("rules:");
 	for (enum rule i = 0; i < RULE_COUNT; i++) {
-		if (is_hole(i))
+		if (!is_modelled(i))
 			continue;
 		wanted++;
 		used += fired[i] > 0;
@@ -153,7 +159,7 @@ unsigned rules_print(void)
 	printf("\n%u of %u rules decided (%.1f %%)%s", used, wanted, 100.0 * used / wanted,
 		used < wanted ? "; unreached:" : "");
 	for (enum rule i = 0; i < RULE_COUNT; i++)
-		if (!fired[i] && !is_hole(i))
+		if (!fired[i] && is_modelled(i))
 			printf(" %s", rule_name(i));
 	printf("\n%llu timeline numbers were used twice, %llu times with loss\n",
 		(unsigned long long)sim_coverage.timelines_reused,
