@@ -7,33 +7,33 @@
 static const char intro[] =
 	"# Rules\n"
 	"\n"
-	"Each decision of a member stands in its log and ends in the rule that made it,\n"
-	"`rule=X45` for instance. This page says what each rule decides, and what you can do;\n"
-	"where that is empty, nothing has to be done. `pgregentctl why X45` says the same in\n"
-	"the terminal.\n"
+	"A member logs each decision with the rule that made it, for example `rule=X45`.\n"
+	"This page explains each rule and what you can do. If that column is empty, no action\n"
+	"is needed. `pgregentctl why X45` prints the same text.\n"
 	"\n"
-	"The member that may write has the *leader key* in the *store* (etcd), and renews it\n"
-	"all the time; the *lease* says how long it lasts without that. `/sync`, `/failsafe`,\n"
-	"`/history` and the like are other keys of the cluster there. A *request* is a\n"
-	"switchover or failover that somebody asked for. *Maintenance mode* begins with\n"
-	"`pgregentctl pause`. The commands are explained in [operate.md](operate.md).\n"
+	"The leader holds the *leader key* in the *DCS* and keeps renewing it. The *lease* is\n"
+	"how long the key stays valid without a renewal. `/sync`, `/failsafe`, `/history` and\n"
+	"similar names are other keys of the cluster in the DCS. *Maintenance mode* begins with\n"
+	"`pgregentctl pause`. *Quorum mode* is `synchronous_mode: quorum`, and *strict mode* is\n"
+	"`synchronous_mode_strict`. [concepts.md](concepts.md) defines the other terms, and\n"
+	"[operate.md](operate.md) explains the commands.\n"
 	"\n"
-	"Rules with the letters A to O decide as Patroni does, those with X are our own. A\n"
-	"name in *italics* ends no decision: it is a condition inside of others, and may\n"
-	"stand in a line before them. *Keeps* names the [promises](#promises) that the rule\n"
-	"is for.\n"
+	"Numbered rules and rules with the letters A to O correspond to Patroni's decisions.\n"
+	"Rules with X exist only in pgregent. A name in *italics* is a condition within other\n"
+	"rules. It is never the result of an HA cycle, but may appear in an earlier log line.\n"
+	"The column *keeps* names the [guarantees](#promises) that the rule upholds.\n"
 	"\n"
-	"This page is written by `make docs` from `common/model/rules.def`.\n";
+	"`make docs` generates this page from `common/model/rules.def`.\n";
 
 static const char promises[] =
 	"\n"
 	"# Promises\n"
 	"\n"
-	"What holds when processes die, hang or are cut off. [guarantees.md](guarantees.md)\n"
-	"lists the known exceptions.\n"
-	"The simulator (`tests/sim`) checks most of them after each event\n"
-	"of its histories, and names the one that was broken; `world_` are those of the\n"
-	"search over the processes of one node (`tests/unit/guard/README.md`).\n";
+	"These guarantees describe what holds when processes die, hang or lose the network.\n"
+	"They have exceptions, which [guarantees.md](guarantees.md) lists.\n"
+	"The simulator (`tests/sim`) checks most of them after each simulated event and names\n"
+	"any that is violated. Those that start with `world_` are checked by a state search\n"
+	"over the processes of one node (`tests/unit/guard/README.md`).\n";
 
 static void print_rule(const struct rule_text *t)
 {
@@ -54,9 +54,9 @@ int main(void)
 			fputs(promises, stdout);
 		promised = promise;
 		if (t->kind == RULE_KIND_GROUP && promise)
-			printf("\n## %s\n\n| promise | what holds |\n| --- | --- |\n", t->name);
+			printf("\n## %s\n\n| guarantee | what holds |\n| --- | --- |\n", t->name);
 		else if (t->kind == RULE_KIND_GROUP)
-			printf("\n## %s\n\n| rule | what is decided, and when | what you can do | "
+			printf("\n## %s\n\n| rule | condition and action | what you can do | "
 			       "keeps |\n"
 			       "| --- | --- | --- | --- |\n",
 				t->name);

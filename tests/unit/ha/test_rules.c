@@ -103,7 +103,7 @@ static void test_why(void **state)
 	assert_false(why_write(to, "rule="));
 	assert_int_equal(fclose(to), 0);
 	assert_true(strncmp(text, "X45: ", 5) == 0);
-	assert_non_null(strstr(text, "\n  Keeps S12: A cluster is made once"));
+	assert_non_null(strstr(text, "\n  Keeps S12: A cluster is bootstrapped once"));
 	assert_non_null(strstr(text, "\nA11: "));
 	assert_non_null(strstr(text, "What you can do: Read the log of PostgreSQL"));
 	for (const char *p = text; *p != '\0'; p += strcspn(p, "\n") + 1)
