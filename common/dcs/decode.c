@@ -410,6 +410,8 @@ static void decode_member(struct member *m, const char *name, const struct dcs_k
 	m->pending_restart = json_truthy(json_object_get(v, "pending_restart"));
 	m->is_pgregent = json_object_get(v, "pgregent") != NULL;
 	m->is_patroni = !m->is_pgregent && (m->conn_url[0] != '\0' || m->api_url[0] != '\0');
+	m->reports_switchover = json_is_boolean(json_object_get(v, "switchover_seen"));
+	m->switchover_seen = json_is_true(json_object_get(v, "switchover_seen"));
 	decode_member_slots(m, v);
 	const json_t *tags = json_object_get(v, "tags");
 	decode_tags(json_is_object(tags) ? tags : NULL, &m->tags);

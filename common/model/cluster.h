@@ -31,6 +31,9 @@ struct member {
 	bool is_pgregent; /* the field "pgregent" is there: low ttl allowed */
 	bool is_patroni;  /* looks like a running Patroni: it has an address, and no such field */
 	struct tags tags;
+	/* The field "switchover_seen" is there, and its value: the member has read the switchover
+	 * request in /failover, and can write to the DCS (X50). */
+	bool reports_switchover, switchover_seen;
 	bool slots_reported;	   /* logical_slots or slot_copies is there */
 	struct slot_report *slots; /* their entries; owned by the cluster */
 	unsigned slot_count;

@@ -155,6 +155,7 @@ struct ha_switchover_memory {
 	/* The request that waits for its candidate, and since when; 0 = none (X50, X59). */
 	int64_t stream_wait_version, stream_wait_ms;
 	uint64_t stream_wait_lsn; /* the primary's LSN at that time */
+	int64_t undone_ms;	  /* when a switchover was last cancelled after its stop (X6) */
 	bool stream_wait_logged, slot_wait_logged;
 };
 

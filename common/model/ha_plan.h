@@ -74,6 +74,9 @@ bool ha_effective_nosync(const struct ha_view *view, const struct ha_memory *mem
  * has diverged for good (X82); "" = neither. */
 void ha_replication_note(const struct ha_memory *memory, char out[static HA_NOTE_LEN]);
 
+/* For the member key: /failover asks for a switchover in which this member may take over (X50). */
+bool ha_switchover_seen(const struct cluster *c, const char *name);
+
 #define HA_SPACE_TEXT_LEN 240
 /* That the WAL volume is nearly full, for the member list (X110); "" = it is not. */
 void ha_space_warning(const struct ha_view *view, const struct ha_memory *memory,

@@ -156,7 +156,8 @@ leader: one that cannot be promoted keeps the key (X85) | worker/ha/leader.c | i
 ~ leader: a refused promotion is tried at once (X47) | worker/ha/leader.c | if (s->m->promote.refused_ms != 0 && s->v->now_ms < again_ms) { | if (false) {
 race: a vote from a later timeline counts (X68) | worker/ha/race.c | if (s->quorum_active && p->timeline > my_timeline(s)) { | if (false) {
 ~ handover: it begins before the leader is promoted (X11) | worker/ha/handover.c | if (!s->primary && !s->starting && !s->standby)@@NL@@		return false;@@NL@@	/* One that was due | /* One that was due
-handover: nobody looks whether a candidate receives WAL (X50) | worker/ha/handover.c | possible && candidate_receives(s) | possible && candidate_receives(s) >= 0
+handover: nobody looks whether a candidate receives WAL (X50) | worker/ha/candidate_ready.c | !receives_wal(s, p)) | (!receives_wal(s, p) && false))
+handover: nobody looks whether a candidate reaches the DCS (X50) | worker/ha/candidate_ready.c | !m->reports_switchover | m->reports_switchover
 ~ handover: who led when it was asked for takes it for granted (X58) | worker/ha/handover.c | (!s->quorum_active || str_eq(s->c->sync_leader, s->v->name)); | (!s->quorum_active || true);
 ~ handover: the voters are not asked first (X59) | worker/ha/handover.c | return !s->unlocked && c->failover_present && c->failover_candidate[0] | return false && !s->unlocked && c->failover_present && c->failover_candidate[0]
 handover: in pause a candidate need not be in /sync (X69) | worker/ha/handover.c | nobody asked D7 whether I have what was acknowledged (S15). */@@NL@@		if (s->c->failover_leader[0] | */@@NL@@		if (false && s->c->failover_leader[0]

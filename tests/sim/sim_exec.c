@@ -137,7 +137,8 @@ static void touch_member(struct sim *s, int node)
 	sim_put(m->state, sizeof(m->state), pg_state_word(w->state));
 	sim_put(m->role, sizeof(m->role),
 		w->role == PG_ROLE_PROMOTED ? "primary" : pg_role_word(w->role));
-	m->is_pgregent = true;
+	m->is_pgregent = m->reports_switchover = true;
+	m->switchover_seen = ha_switchover_seen(v.c, m->name);
 	m->tags = n->tags;
 	w->shown_nofailover = ha_effective_nofailover(&v, &w->memory);
 	m->tags.nofailover |= w->shown_nofailover;
@@ -152,15 +153,17 @@ static void touch_member(struct sim *s, int node)
 	}
 	uint64_t hash = hash_word(m->state) ^ hash_word(m->role) * 3 ^ hash_tags(&m->tags) * 5 ^
 			(uint64_t)m->timeline * 977 ^ m->xlog_location ^
-			(uint64_t)m->checkpoint_pending << 60 ^ (uint64_t)n->pg.streaming << 61;
+			(uint64_t)m->checkpoint_pending << 60 ^ (uint64_t)n->pg.streaming << 61 ^
+			(uint64_t)m->switchover_seen << 62;
 	const struct member *seen = w->snap ? cluster_member_peek(&w->snap->c, m->name) : NULL;
 	int64_t now = node_clock(s, node);
 	/* As the real one: compared with what the store says, so that a write that was lost is
 	 * made again; a little later, because the answer takes its time. */
-	bool there = seen &&
-		     (now - w->member_new_ms < 2000 || (strcmp(seen->role, m->role) == 0 &&
-							       strcmp(seen->state, m->state) == 0 &&
-							       seen->timeline == m->timeline));
+	bool there = seen && (now - w->member_new_ms < 2000 ||
+				     (strcmp(seen->role, m->role) == 0 &&
+					     strcmp(seen->state, m->state) == 0 &&
+					     seen->timeline == m->timeline &&
+					     seen->switchover_seen == m->switchover_seen));
 	/* Equal: only the session is kept alive, and not at every event. */
 	if (there && hash == w->member_hash &&
 		now - w->member_ms < worker_settings(s, node)->ttl_ms / 3) {

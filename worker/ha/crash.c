@@ -353,6 +353,7 @@ static bool undo_handover(struct step *s)
 	s->m->postgres.recovering = true;
 	s->m->demote.mode = 0;
 	s->m->demote.ended_ms = 0;
+	s->m->switchover.undone_ms = s->v->now_ms;
 	s->m->rewind.state = REWIND_INITIAL;
 	s->plan->log_level = HA_LOG_WARNING;
 	return plan_done(s, RULE_X6,

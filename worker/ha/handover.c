@@ -59,7 +59,7 @@ static bool votes_short(const struct step *s)
 	return votes < need;
 }
 
-static bool may_take_over(const struct step *s, const struct member *p, bool exclude_candidate)
+bool may_take_over(const struct step *s, const struct member *p, bool exclude_candidate)
 {
 	const struct cluster *c = s->c;
 	const char *candidate = c->failover_present ? c->failover_candidate : "";
@@ -264,61 +264,6 @@ static const char *title_word(const struct step *s)
 	return s->c->failover_leader[0] != '\0' ? "Switchover" : "Manual Failover";
 }
 
-#define CANDIDATE_WAIT_MS 10000 /* longer than a walreceiver sleeps between two connections */
-#define NEW_WAL_MS	  1000	/* the primary may be unable to write WAL, on a full disk */
-#define LOOK_AGAIN_MS	  20
-
-/* Returns how long the request has waited. WAL is written at first, so that the position of a
- * candidate shows whether replication works now. */
-static int64_t begin_wait(struct step *s)
-{
-	struct ha_switchover_memory *m = &s->m->switchover;
-	if (m->stream_wait_version != s->c->failover_version || m->stream_wait_ms == 0) {
-		m->stream_wait_version = s->c->failover_version;
-		m->stream_wait_ms = s->v->now_ms;
-		m->stream_wait_lsn = s->primary ? my_position(s) : 0;
-		m->stream_wait_logged = m->slot_wait_logged = false;
-		if (m->stream_wait_lsn != 0 && s->c->failover_leader[0] != '\0')
-			plan_add(s, HA_POKE_WAL);
-	}
-	return s->v->now_ms - m->stream_wait_ms;
-}
-
-/* X50: a walsender outlives its connection until wal_sender_timeout, so only WAL that arrived after
- * the request shows that a candidate can receive the shutdown checkpoint. Without that the stop
- * would be an outage that ends with X6. */
-static bool candidate_receives(struct step *s)
-{
-	uint64_t asked_lsn = s->m->switchover.stream_wait_lsn;
-	if (s->c->failover_leader[0] == '\0' || s->standby || !s->primary || !s->v->sql->valid ||
-		asked_lsn == 0)
-		return true;
-	bool no_new_wal = my_position(s) == asked_lsn && begin_wait(s) >= NEW_WAL_MS;
-	for (unsigned i = 0; i < s->peer_count; i++) {
-		const struct ha_peer *p = &s->v->peers[i];
-		const struct member *m = cluster_member_peek(s->c, p->name);
-		if (m != NULL && may_take_over(s, m, false) && p->answered && !p->nofailover &&
-			(p->position > asked_lsn || (no_new_wal && p->position == asked_lsn)))
-			return true;
-	}
-	return false;
-}
-
-/* Writes go on meanwhile. Most waits are over within milliseconds, and are not worth a line. */
-static bool wait_for_candidate(struct step *s, const char *what)
-{
-	int64_t waited_ms = begin_wait(s);
-	if (waited_ms >= CANDIDATE_WAIT_MS)
-		return false;
-	if (waited_ms >= NEW_WAL_MS && !s->m->switchover.stream_wait_logged) {
-		s->m->switchover.stream_wait_logged = true;
-		plan_note(s, HA_LOG_INFO, "%s: %s yet, waiting up to %d seconds for it",
-			handover_word(s), what, CANDIDATE_WAIT_MS / 1000);
-	}
-	plan_wake(s, s->v->now_ms + (waited_ms < 2000 ? LOOK_AGAIN_MS + waited_ms / 2 : 1000));
-	return true;
-}
-
 static bool step_down(struct step *s)
 {
 	struct ha_action *a = plan_demote(s, DEMOTE_GRACEFUL);
@@ -363,7 +308,7 @@ bool handover_leader(struct step *s, enum poll_use use)
 			"%s is possible only to a specific candidate in a paused state",
 			title_word(s));
 	} else {
-		(void)begin_wait(s);
+		(void)candidate_begin_wait(s);
 		if (failover_ask(s, use, false))
 			return true;
 		handover_refuse(s);
@@ -380,22 +325,24 @@ bool handover_leader_polled(struct step *s, bool possible)
 		return cycle_run(s);
 	if (poll_outdated(s))
 		return cycle_run(s);
-	if (possible && candidate_receives(s))
+	const char *lack = possible ? candidates_lack(s) : NULL;
+	if (possible && lack == NULL)
 		return slots_hold_switchover(s) || step_down(s);
-	if (possible && wait_for_candidate(s, "no candidate has received new WAL"))
+	if (possible && candidate_wait(s, lack))
 		return leader_after_handover(s);
 	/* X59: a voter that was just started, or that lags, is heard or dropped in a moment. */
-	if (votes_short(s) && wait_for_candidate(s, "the votes for the candidate are not there"))
+	if (votes_short(s) && candidate_wait(s, "the votes for the candidate are not there"))
 		return leader_after_handover(s);
 	if (possible)
-		plan_note(s, HA_LOG_WARNING,
-			"switchover: no candidate has received WAL that was written after the "
-			"request; PostgreSQL is not stopped rule=X50");
+		plan_note(s, HA_LOG_WARNING, "switchover: %s; PostgreSQL is not stopped rule=X50",
+			lack);
 	handover_refuse(s);
 	return leader_after_handover(s);
 }
 
 /* ---- D-M ---- */
+
+#define TURN_MIN_MS 3000
 
 /* Whoever led when the request was made is not asked, because it is the one that gave way. But
  * others may have led since (the request outlives a leader that could not remove it), and then it
@@ -407,7 +354,7 @@ static bool vote_counts(const struct step *s, const char *name)
 }
 
 /* X57: whoever is named, or might take over, may be healthy in every answer and still not lead: its
- * votes are not there, its store, its watchdog or its script say no. It has one ttl for it, the
+ * votes are not there, its store, its watchdog or its script say no. It has one turn for it, the
  * others after it another; then it goes by the votes and the health of all who are left, as if
  * nobody had been named. Nothing is given up by that: who may lead is decided as in any race (V1,
  * V5). */
@@ -419,8 +366,15 @@ static bool left_long_enough(struct step *s, int turns)
 		m->switchover.left_to_version = s->c->failover_version;
 		m->switchover.left_to_ms = s->v->now_ms;
 	}
-	if (s->v->now_ms - m->switchover.left_to_ms < turns * s->set->ttl_ms)
+	/* A candidate that has just confirmed the request needs milliseconds for the key. */
+	const struct member *named = cluster_member_peek(s->c, s->c->failover_candidate);
+	int64_t turn_ms = s->set->ttl_ms;
+	if (named != NULL && named->switchover_seen)
+		turn_ms = turn_ms / 6 > TURN_MIN_MS ? turn_ms / 6 : TURN_MIN_MS;
+	if (s->v->now_ms - m->switchover.left_to_ms < turns * turn_ms) {
+		plan_wake(s, m->switchover.left_to_ms + turns * turn_ms);
 		return false;
+	}
 	plan_note(s, HA_LOG_WARNING,
 		"%s: nobody took the leader key for %d seconds, no longer waiting rule=X57",
 		handover_word(s), (int)((s->v->now_ms - m->switchover.left_to_ms) / 1000));

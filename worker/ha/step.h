@@ -199,6 +199,12 @@ void failover_names(struct step *s, struct ha_action *a);
 
 /* slot_ready.c: X115, X116. True = decided: the leader does not stop for the switchover now. */
 bool slots_hold_switchover(struct step *s);
+bool may_take_over(const struct step *s, const struct member *p, bool exclude_candidate);
+
+/* candidate_ready.c: X50 */
+int64_t candidate_begin_wait(struct step *s);
+const char *candidates_lack(struct step *s);
+bool candidate_wait(struct step *s, const char *what); /* false = the time is over */
 
 /* leader.c: E, G */
 bool rule_leader_exists(struct step *s);

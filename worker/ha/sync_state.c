@@ -364,6 +364,9 @@ static void find_reconnecting(const struct step *s, struct sync_state *st)
 	int64_t since_ms = s->v->sql->connected_at_ms;
 	if (since_ms == 0 || s->v->now_ms - since_ms >= RECONNECT_MS)
 		return;
+	/* The standby of a switchover that was cancelled has just shown that it is cut off. */
+	if (s->m->switchover.undone_ms != 0 && since_ms - s->m->switchover.undone_ms < RECONNECT_MS)
+		return;
 	for (int i = 0; i < (int)st->name_count; i++) {
 		const struct member *m = member_nocase(s, st->names[i]);
 		if (qset_has(&st->voters, i) && qset_has(&st->listed, i) && may_be_sync(s, m) &&

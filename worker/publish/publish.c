@@ -436,6 +436,8 @@ void publish_member(struct publish *pb)
 	add_positions(pb, o);
 	if (pb->g->mem->space.published_room > 0)
 		json_object_set_new(o, "wal_room", json_integer(pb->g->mem->space.published_room));
+	json_object_set_new(o, "switchover_seen",
+		json_boolean(ha_switchover_seen(pb->store->c, pb->g->welcome.name)));
 	slot_report_describe(pb->server, o);
 	hang_describe(pb->server, o);
 	describe_problem(pb, o);

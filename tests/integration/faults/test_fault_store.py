@@ -12,26 +12,9 @@ import urllib.request
 import pytest
 
 import stores
-from faults import EtcdOfThree, LeaseWatch, Proxy, Writers, pg_start, settled, wait_until
+from faults import EtcdOfThree, LeaseWatch, Proxy, Writers, pg_start, settled, through_proxies, wait_until
 
 TTL = 6
-
-
-def through_proxies(store):
-    """Each member reaches the store through a proxy of its own."""
-    store.proxies, stop, make_known = {}, store.stop, store.section
-
-    def section(name):
-        make_known(name)
-        store.proxies[name] = Proxy(store.client)
-        return store.section_at(store.proxies[name].port)
-
-    def stop_all():
-        stop()
-        for p in store.proxies.values():
-            p.close()
-    store.section, store.stop = section, stop_all
-    return store
 
 
 @pytest.mark.parametrize("how", ["mute", "refuse"])

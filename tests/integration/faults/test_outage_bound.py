@@ -10,8 +10,9 @@ import threading
 import psycopg2
 import pytest
 
+import stores
 from cluster import Member, WriteProbe
-from faults import kill
+from faults import kill, through_proxies
 from util import as_pg_user, freeze, pg_bin, wait_until
 
 ARCHIVE = "while [ -e ../archive.hangs ]; do sleep 0.1; done; if [ -e ../archive.slow ]; then sleep 1; fi"
@@ -151,6 +152,17 @@ def test_a_switchover_to_a_candidate_that_receives_nothing_is_refused(make):
         code, text = n0.status("/switchover", "POST", {"leader": "n0", "candidate": "n1"}, 60)
         wait_for_line(n0, "PostgreSQL is not stopped rule=X50")
     assert code == 503, text
+    assert c.leader() is n0 and n0.postmaster() == before
+
+
+def test_a_switchover_to_a_candidate_without_the_dcs_is_refused(make, work):
+    c = started(make, n=2, ttl=120, store=through_proxies(stores.new(work)))
+    n0, n1 = c.members
+    before = n0.postmaster()
+    c.store.proxies["n1"].cut("mute")
+    post_aside(n0, "/switchover", {"leader": "n0", "candidate": "n1"})
+    wait_for_line(n0, "no candidate has confirmed the request in the DCS; PostgreSQL is not stopped")
+    c.store.proxies["n1"].heal()
     assert c.leader() is n0 and n0.postmaster() == before
 
 

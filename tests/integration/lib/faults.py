@@ -247,6 +247,23 @@ class Proxy:
                     pass
 
 
+def through_proxies(store):
+    """Each member reaches the store through a proxy of its own."""
+    store.proxies, stop, make_known = {}, store.stop, store.section
+
+    def section(name):
+        make_known(name)
+        store.proxies[name] = Proxy(store.client)
+        return store.section_at(store.proxies[name].port)
+
+    def stop_all():
+        stop()
+        for p in store.proxies.values():
+            p.close()
+    store.section, store.stop = section, stop_all
+    return store
+
+
 class SlowToConnect(Proxy):
     """As a busy server with TLS: each new connection takes more than a second."""
 

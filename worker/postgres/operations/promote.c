@@ -11,6 +11,8 @@
 #include "worker/postgres/client/state_query.h"
 
 #define PROMOTE_ORDER_MS 3000 /* the promote file must exist by then, or the order is void */
+#define WAKE_EVERY_MS	 300
+#define WAKE_FOR_MS	 5000 /* the default of wal_retrieve_retry_interval */
 #define NAMES_ASK_MS	 1000
 #define NAMES_LOOK_MS	 20 /* a reload takes a few milliseconds */
 
@@ -98,6 +100,17 @@ static void seq_names_step(struct co *co)
 	CO_END(co);
 }
 
+/* A startup process that gets the signal while its walreceiver is starting goes to sleep for
+ * wal_retrieve_retry_interval all the same. A reload wakes it. */
+static void wake_startup_process(struct seq_promote *s)
+{
+	int64_t now_ms = clock_boot_ms();
+	if (now_ms - s->asked_ms < WAKE_EVERY_MS || now_ms > s->until_ms - s->wait_ms + WAKE_FOR_MS)
+		return;
+	s->asked_ms = now_ms;
+	host_pg_signal(s->p->h, SIGHUP, 0, NULL, NULL);
+}
+
 void seq_promote_step(struct co *co)
 {
 	struct seq_promote *s = (struct seq_promote *)co;
@@ -180,7 +193,8 @@ void seq_promote_step(struct co *co)
 		CO_RETURN(co, false, "promotion signal refused: %s", co->note);
 	pgctx_set_role(p, PG_ROLE_PROMOTED);
 	control_defer_promotion_callback(p);
-	s->until_ms = clock_boot_ms() + s->wait_ms;
+	s->asked_ms = clock_boot_ms();
+	s->until_ms = s->asked_ms + s->wait_ms;
 	while (clock_boot_ms() < s->until_ms && !co->cancelled && !control_gone(p)) {
 		probe_ask(p->probe);
 		co_wait_pg(co, clock_boot_ms() + 50);
@@ -190,6 +204,7 @@ void seq_promote_step(struct co *co)
 			pgctx_follow_nobody(p);
 			CO_RETURN(co, true, "promoted");
 		}
+		wake_startup_process(s);
 	}
 	/* Not yet: the next cycles see it (G3, G4). */
 	CO_RETURN(co, true, "promotion under way");
