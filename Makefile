@@ -4,7 +4,7 @@
 
 .DEFAULT_GOAL := all
 
-VERSION  := 0.1.0
+VERSION  := 0.2.0
 PREFIX   ?= /usr/local
 DESTDIR  ?=
 CC       ?= gcc

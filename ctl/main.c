@@ -90,7 +90,8 @@ static const struct opt restart_opts[] = { GROUP, FORCE, ROLE,
 	{ 0, "timeout", NULL, true, NULL, "Fail over if the restart takes longer" }, HELP, END };
 static const struct opt member_opts[] = { GROUP, FORCE, ROLE, HELP, END };
 static const struct opt reinit_opts[] = { GROUP, FORCE,
-	{ 0, "from-leader", NULL, false, NULL, "Get the copy from the leader" }, WAIT, HELP, END };
+	{ 0, "from-leader", NULL, false, NULL, "Take the base backup from the leader" },
+	{ 0, "wait", NULL, false, NULL, "Wait until PostgreSQL runs again" }, HELP, END };
 static const struct opt query_opts[] = { GROUP, { 0, "format", NULL, true, NULL, "Output format" },
 	{ 'f', "file", NULL, true, NULL, "Execute the SQL commands from this file, - is stdin" },
 	{ 0, "password", NULL, false, NULL, "Force password prompt" },
