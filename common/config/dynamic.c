@@ -347,6 +347,25 @@ static bool has_no_leader_method(const json_t *pg)
 	return false;
 }
 
+static void primary_timeouts(const json_t *doc, bool loud, struct settings *s)
+{
+	const char *start = json_object_get(doc, "primary_start_timeout") != NULL
+				    ? "primary_start_timeout"
+				    : "master_start_timeout";
+	const char *stop = json_object_get(doc, "primary_stop_timeout") != NULL
+				   ? "primary_stop_timeout"
+				   : "master_stop_timeout";
+	s->primary_start_timeout_ms = get_ms(doc, start, DEFAULT_PRIMARY_START_TIMEOUT_S);
+	s->primary_stop_timeout_ms = get_ms(doc, stop, DEFAULT_PRIMARY_STOP_TIMEOUT_S);
+	s->primary_race_backoff_ms =
+		get_ms(doc, "primary_race_backoff", DEFAULT_PRIMARY_RACE_BACKOFF_S);
+	s->primary_hang_timeout_ms = stuck_timeout(
+		doc, "primary_hang_timeout", s->ttl_ms / 2, LIMIT_HANG_MIN_S * 1000, loud);
+	s->primary_outage_timeout_ms = stuck_timeout(doc, "primary_outage_timeout", s->ttl_ms,
+		DEFAULT_OUTAGE_TIMEOUT_MIN_S * 1000, loud);
+	s->last_leader_timeout_ms = last_leader_timeout(doc, s, loud);
+}
+
 enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_limits, bool loud,
 	struct settings *out, struct err *err)
 {
@@ -368,21 +387,7 @@ enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_
 		(double)get_int(doc, "max_timelines_history", DEFAULT_MAX_TIMELINES_HISTORY),
 		INT32_MAX);
 	s.check_timeline = dynamic_bool(doc, "check_timeline", false);
-	const char *start = json_object_get(doc, "primary_start_timeout") != NULL
-				    ? "primary_start_timeout"
-				    : "master_start_timeout";
-	const char *stop = json_object_get(doc, "primary_stop_timeout") != NULL
-				   ? "primary_stop_timeout"
-				   : "master_stop_timeout";
-	s.primary_start_timeout_ms = get_ms(doc, start, DEFAULT_PRIMARY_START_TIMEOUT_S);
-	s.primary_stop_timeout_ms = get_ms(doc, stop, DEFAULT_PRIMARY_STOP_TIMEOUT_S);
-	s.primary_race_backoff_ms =
-		get_ms(doc, "primary_race_backoff", DEFAULT_PRIMARY_RACE_BACKOFF_S);
-	s.primary_hang_timeout_ms = stuck_timeout(
-		doc, "primary_hang_timeout", s.ttl_ms / 2, LIMIT_HANG_MIN_S * 1000, loud);
-	s.primary_outage_timeout_ms = stuck_timeout(
-		doc, "primary_outage_timeout", s.ttl_ms, DEFAULT_OUTAGE_TIMEOUT_MIN_S * 1000, loud);
-	s.last_leader_timeout_ms = last_leader_timeout(doc, &s, loud);
+	primary_timeouts(doc, loud, &s);
 	sync_settings(doc, &s);
 	s.failsafe_mode = dynamic_bool(doc, "failsafe_mode", false);
 	s.pause = dynamic_bool(doc, "pause", false);

@@ -40,7 +40,7 @@ sync: whoever was ready stays ready (X15, X29) | worker/ha/sync_state.c | if (s-
 sync: ready under ANY n is ready in priority mode (X29) | worker/ha/sync_state.c | s->sync == SYNC_QUORUM || partly || | s->sync == SYNC_QUORUM ||
 sync: older commits do not count for the votes (X25) | worker/ha/quorum.c | quorum = max(quorum, votes_for_older(w, &voters)); | 
 ~ race: a peer that may not lead is waited for (X26) | worker/ha/race.c | if (failsafe_excludes(s, p->name)) | if (false)
-handover: a peer that may not lead is waited for (X26, in list and answers; X57 behind it) | worker/ha/handover.c | if (s->unlocked && failsafe_excludes(s, p->name)) | if (false) | worker/ha/handover.c | else if ((s->unlocked || s->v->hung) && race_peer_barred(s, p)) | else if (false) | worker/ha/handover.c | if (s->v->now_ms - m->switchover.left_to_ms < turns * s->set->ttl_ms) | if (true)
+handover: a peer that may not lead is waited for (X26, in list and answers; X57 behind it) | worker/ha/handover.c | if (s->unlocked && failsafe_excludes(s, p->name)) | if (false) | worker/ha/handover.c | else if ((s->unlocked || s->v->hung) && race_peer_barred(s, p)) | else if (false) | worker/ha/handover.c | if (s->v->now_ms - m->switchover.left_to_ms < turns * turn_ms) | if (turn_ms)
 sync: strict mode waits for /sync (X27; X63 behind it) | worker/ha/sync.c | if (s->set->sync_strict && st.ssn.n == 0) | if (false) | worker/ha/failsafe.c | 	sync_keep_strict(s);@@NL@@ | 	(void)s;@@NL@@
 race: /sync is read by the mode of the moment (X28) | worker/ha/step.c | (s->sync == SYNC_QUORUM || v->c->sync_quorum > 0) | s->sync == SYNC_QUORUM
 leader: nobody looks for a dead end (X44, before the task and in it) | worker/ha/leader.c | a->task.promote.lsn_limit = race_timeline_end(s); |  | worker/ha/leader.c | if (race_diverged(s)) | if (false) | worker/ha/leader.c | if (race_diverged(s)) | if (false)
@@ -104,7 +104,7 @@ handover: maximum_lag is ignored | worker/ha/handover.c | if (race_lagging(s, p-
 handover: nofailover is ignored (in list and answers) | worker/ha/handover.c | p->tags.nofailover || p->api_url[0] == '\0') | p->api_url[0] == '\0') | worker/ha/handover.c | else if (p->nofailover) | else if (false)
 handover: one vote is enough to hand over | worker/ha/handover.c | return s->quorum_active && !named ? (unsigned)s->c->sync_quorum + 1 : 1; | return 1; (void)named;
 ~ handover: a candidate outside of /sync is waited for (V5) | worker/ha/handover.c | if (target == NULL || target->api_url[0] == '\0' || barred) | if (target == NULL || target->api_url[0] == '\0')
-handover: a candidate that is behind is waited for (X57 behind it) | worker/ha/handover.c | bool behind = p != NULL && | bool behind = false && p != NULL && | worker/ha/handover.c | if (s->v->now_ms - m->switchover.left_to_ms < turns * s->set->ttl_ms) | if (true)
+handover: a candidate that is behind is waited for (X57 behind it) | worker/ha/handover.c | bool behind = p != NULL && | bool behind = false && p != NULL && | worker/ha/handover.c | if (s->v->now_ms - m->switchover.left_to_ms < turns * turn_ms) | if (turn_ms)
 handover: a request that cannot be carried out stays | worker/ha/handover.c | plan_note(s, HA_LOG_INFO, "Cleaning up failover key");@@NL@@	plan_add(s, HA_CLEAR_FAILOVER)->cas.version = s->c->failover_version; | (void)s;
 leader: the no of pre_promote is not heard (G2) | worker/ha/leader.c | if (!s->paused && !s->primary && s->m->promote.result == TASK_RESULT_FALSE) { | if (false) {
 leader: /history is not written (4.5) | worker/ha/history_key.c | if (outdated(s) || untimed) | if (outdated(s) && untimed && false)
@@ -117,7 +117,7 @@ rules: an interrupted pg_rewind is not seen (X42) | worker/ha/interrupted.c | if
 rules: a task does not keep the other rules away (H) | worker/ha/decide.c | rule_task_running, | 
 ~ rules: a won key stays won after it was lost (X18) | worker/ha/decide.c | if (s->v->lock == LOCK_NONE || s->v->lock == LOCK_LOST)@@NL@@		m->leader.lock_won = false; | if (false)@@NL@@		m->leader.lock_won = false;
 replica: nobody rewinds (F6) | worker/ha/replica.c | if (rewind_step(s)) /* F6 */@@NL@@		return true; |  
-crash: a handover that nobody confirmed goes on (X6; X72 behind it) | worker/ha/crash.c | if (mode == DEMOTE_GRACEFUL && s->has_lock && lock_usable(s) && | if (false && | worker/ha/handover.c | if (!c->failover_present || s->paused || c->failover_candidate[0] | if (s->paused || !s->paused || c->failover_candidate[0]
+crash: a handover that nobody confirmed goes on (X6; X72 behind it) | worker/ha/crash.c | if (mode == DEMOTE_GRACEFUL && handover_failed(s)) | if (false && handover_failed(s)) | worker/ha/handover.c | if (!c->failover_present || s->paused || c->failover_candidate[0] | if (s->paused || !s->paused || c->failover_candidate[0]
 ~ crash: the key of one that stepped down stays (X7) | worker/ha/crash.c | if (releases && s->has_lock) { | if (false) {
 ~ crash: nobody looks whether it diverged (B7) | worker/ha/crash.c | if (check_wanted(s))@@NL@@			rewind_trigger(s); | (void)check_wanted;
 pause: what is down is started (A16) | worker/ha/decide.c | if (s->paused && pause_not_running(s))@@NL@@		return true; | (void)pause_not_running;

@@ -12,7 +12,7 @@ import urllib.request
 import pytest
 
 import stores
-from faults import EtcdOfThree, LeaseWatch, Proxy, Writers, pg_start, settled, through_proxies, wait_until
+from faults import EtcdOfThree, LeaseWatch, Writers, pg_start, settled, through_proxies, wait_until
 
 TTL = 6
 

@@ -73,7 +73,7 @@ static void run_row(const struct row *r, unsigned number)
 		m->slot_count = strchr("PE", r->members[i]) == NULL;
 		fx_streams(f, m->name);
 		if (r->members[i] != 'D')
-			fx_peer(f, m->name, 1000);
+			fx_peer(f, m->name, 1064); /* with the WAL of the request */
 	}
 	f->c.failover_present = true;
 	f->c.failover_version = f->m.switchover.stream_wait_version = 5;

@@ -91,7 +91,7 @@ static void a_late_position_is_no_release(void **state)
 	r.srv.host.loop = &r.loop;
 	struct seq_demote *d = r.srv.demotion = demotion_new(&r.srv);
 	assert_non_null(d);
-	d->release_regardless = true;
+	d->state.release_regardless = true;
 	hand_begin(d, 1000);
 	void (*late)(void *arg) = r.on_status;
 	assert_non_null(late);
