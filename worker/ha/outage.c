@@ -295,8 +295,10 @@ bool rule_outage(struct step *s)
 	bool requested = failover_due(s);
 	if (!requested && !overdue(s) && !promotion_stalled(s))
 		return false;
-	if (s->v->now_ms < o->polled_ms + POLL_AGAIN_MS) {
-		plan_wake(s, o->polled_ms + POLL_AGAIN_MS);
+	/* Another rule's poll may have taken so long that the two would alternate in one cycle. */
+	if (s->v->now_ms < o->polled_ms + POLL_AGAIN_MS || s->peer_count > 0) {
+		int64_t at_ms = o->polled_ms + POLL_AGAIN_MS;
+		plan_wake(s, at_ms > s->v->now_ms ? at_ms : s->v->now_ms + 1);
 		return false;
 	}
 	o->polled_ms = s->v->now_ms;
