@@ -108,9 +108,13 @@ struct ha_outage_memory {
 	int64_t recovery_ms, waited_ms, counted_ms;
 	int64_t shut_down_ms; /* since when only the postmaster's exit is awaited; 0 = it is not */
 	int64_t polled_ms;    /* when other members were last polled for a successor */
-	bool stop_cut;	      /* a fast shutdown was made immediate */
-	bool gave_way;	      /* a demotion was ordered */
-	bool warned;	      /* that nobody can take over has been logged */
+	/* The lease has expired without a response, and for how long reads worked meanwhile (X100).
+	 */
+	bool unconfirmed, store_ok, rested;
+	int64_t unconfirmed_ms;
+	bool stop_cut; /* a fast shutdown was made immediate */
+	bool gave_way; /* a demotion was ordered */
+	bool warned;   /* that nobody can take over has been logged */
 };
 
 struct ha_promote_memory {

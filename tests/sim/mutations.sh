@@ -177,6 +177,7 @@ upgrade: the old /history counts (X94) | worker/ha/major_upgrade.c | !upgraded(s
 promotion: a stalled one keeps the key (X95) | worker/ha/outage.c | if (promotion_hand_over(s)) | if (false)
 outage: the limits never grow (X95, X98) | worker/ha/outage.c | << s->m->leader.gave_way_count | << (s->m->leader.gave_way_count & 0)
 outage: it has no bound (X98) | worker/ha/outage.c | time_left_ms(s) <= 0; | time_left_ms(s) <= -1000000;
+outage: unconfirmed renewals go on (X100) | worker/ha/outage.c | return rests; | return false;
 outage: a restart waits for the archiver (X99) | worker/ha/outage.c | if (o->shut_down_ms == 0 | if (o->shut_down_ms >= 0
 outage: a switchover that was cut short goes on (X6) | worker/ha/crash.c | s->m->outage.stop_cut && | false &&
 demotion: a switchover releases the key in any case (S15) | worker/ha/demotion.c | hopeless ? DEMOTION_KEEP | hopeless ? DEMOTION_RELEASE

@@ -576,6 +576,8 @@ void ha_step(const struct ha_view *view, struct ha_memory *memory, const struct 
 	INVARIANT(decided);
 	if (fence_overdue(&s) && str_eq(s.leader, view->name))
 		plan->verdict = VERDICT_DROP;
+	if (outage_lets_key_expire(&s))
+		plan->verdict = VERDICT_DROP;
 	if (plan->await == AWAIT_NONE) {
 		refuse_unreached(&s);
 		failsafe_wake(&s);

@@ -77,10 +77,18 @@ void outage_remember(struct step *s)
 	}
 	if (o->cause == OUTAGE_NONE)
 		o->since_ms = v->now_ms;
+	else if (o->unconfirmed)
+		o->unconfirmed_ms += o->store_ok ? v->now_ms - o->counted_ms : 0;
 	else if (o->cause == OUTAGE_RECOVERY)
 		o->recovery_ms += v->now_ms - o->counted_ms;
 	else
 		o->waited_ms += v->now_ms - o->counted_ms;
+	/* Without a lease nothing can be promoted or started, so that time is not held against it.
+	 */
+	o->unconfirmed = v->lock == LOCK_UNCERTAIN && v->now_ms >= v->lease_until_ms && !s->primary;
+	o->store_ok = v->store == STORE_OK;
+	if (v->lock == LOCK_HELD)
+		o->unconfirmed_ms = 0;
 	o->cause = cause;
 	o->counted_ms = v->now_ms;
 	const struct pg_control *c = &v->files->control;
@@ -131,6 +139,29 @@ static int lasted_s(const struct step *s)
 static int64_t stop_patience_ms(const struct step *s)
 {
 	return s->set->ttl_ms / 3 > STOP_MIN_MS ? s->set->ttl_ms / 3 : STOP_MIN_MS;
+}
+
+/* X100: renewals may reach the DCS although no response comes back in time. They would keep the key
+ * alive for a member that cannot serve. After an outage of the DCS the key may still exist, though,
+ * and then a renewal is the quickest way back. So while reads work, renewals are tried in turns. */
+bool outage_lets_key_expire(struct step *s)
+{
+	struct ha_outage_memory *o = &s->m->outage;
+	int64_t try_ms = s->set->retry_timeout_ms;
+	int64_t rest_ms = s->set->ttl_ms + s->set->loop_wait_ms + s->set->retry_timeout_ms;
+	if (o->cause == OUTAGE_NONE || s->v->lock != LOCK_UNCERTAIN ||
+		s->set->primary_outage_timeout_ms == 0)
+		return false;
+	if (s->v->now_ms < s->v->lease_until_ms)
+		plan_wake(s, s->v->lease_until_ms);
+	bool rests = o->unconfirmed &&
+		     (!o->store_ok || o->unconfirmed_ms % (try_ms + rest_ms) >= try_ms);
+	if (rests && !o->rested)
+		plan_note(s, HA_LOG_WARNING,
+			"the lease has expired without a response from the DCS: no longer renewing "
+			"the leader key rule=X100");
+	o->rested |= rests;
+	return rests;
 }
 
 /* ---- who can serve ---- */

@@ -214,9 +214,10 @@ bool stage_watchdog(struct step *s);
 bool act_primary_done(struct step *s, enum act_why why);
 bool lock_usable(const struct step *s); /* Patroni's "lock update succeeded" */
 
-/* outage.c: X98, X99 */
+/* outage.c: X98 to X100 */
 void outage_remember(struct step *s);
 bool rule_outage(struct step *s);
+bool outage_lets_key_expire(struct step *s);
 bool outage_polled(struct step *s);
 bool outage_failover_polled(struct step *s, bool possible);
 void outage_count_attempt(struct step *s, int64_t timeline);

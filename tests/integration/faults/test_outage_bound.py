@@ -166,6 +166,16 @@ def test_a_switchover_to_a_candidate_without_the_dcs_is_refused(make, work):
     assert c.leader() is n0 and n0.postmaster() == before
 
 
+def test_a_leader_whose_renewals_arrive_without_a_response(make, work):
+    c = started(make, n=2, store=through_proxies(stores.new(work)))
+    n0, n1 = c.members
+    c.store.proxies["n0"].cut("one_way")
+    assert c.wait_leader(60, but=n0) is n1
+    assert "no longer renewing the leader key" in n0.proc.text()
+    c.store.proxies["n0"].heal()
+    wait_until(n0.streams_from_somebody, 60, "n0 streams")
+
+
 @pytest.mark.parametrize("archiver", ["works", "hangs"])
 def test_a_candidate_that_is_cut_off_at_the_last_moment(make, archiver):
     c = started(make, n=2)

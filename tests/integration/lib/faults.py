@@ -170,7 +170,7 @@ class EtcdOfThree:
 
 class Proxy:
     """A TCP proxy that can be cut. `mute`: connections are taken and stay open, nothing passes; `refuse`: nobody listens, what was
-    open is reset."""
+    open is reset; `one_way`: requests pass, and responses do not."""
 
     def __init__(self, to_port, host="127.0.0.1", port=None):
         self.to, self.how, self.lock = to_port, None, threading.Lock()
@@ -234,7 +234,7 @@ class Proxy:
                 data = x.recv(65536)
                 if not data:
                     break
-                if self.how is None:
+                if self.how is None or (self.how == "one_way" and y.getpeername()[1] == self.to):
                     self.passes(x, y)
                     y.sendall(data)
         except OSError:

@@ -131,6 +131,30 @@ static void test_a_failover_is_obeyed_during_a_start(void **state)
 	free(f);
 }
 
+/* Reads work, and the renewals get no response. */
+static void test_an_unconfirmed_key_is_left_to_expire(void **state)
+{
+	(void)state;
+	static const struct {
+		int64_t after_ms;
+		enum ha_verdict verdict;
+	} rows[] = { { 0, VERDICT_HOLD }, { 9000, VERDICT_HOLD }, { 1000, VERDICT_DROP },
+		{ 49000, VERDICT_DROP }, { 1000, VERDICT_HOLD } };
+	struct fx *f = leader();
+	fx_pg(f, 'R');
+	f->v.lock = LOCK_UNCERTAIN;
+	f->v.lease_until_ms = f->v.gentle_at_ms = FX_NOW - 1;
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		f->v.now_ms += rows[i].after_ms;
+		fx_run(f);
+		assert_int_equal(f->plan.verdict, rows[i].verdict);
+	}
+	/* The time without a lease is no reason to give way now. */
+	run_after(f, 1000);
+	fx_expect_task(f, TASK_PROMOTE);
+	free(f);
+}
+
 static enum demotion_next hear(struct demotion *d, uint64_t lsn, bool exited, int64_t now_ms)
 {
 	struct ha_peer p = { .answered = lsn != 0, .in_recovery = true, .position = lsn };
@@ -181,6 +205,7 @@ int main(void)
 		cmocka_unit_test(test_recovery_has_the_start_timeout),
 		cmocka_unit_test(test_the_archiver_is_not_waited_for),
 		cmocka_unit_test(test_a_failover_is_obeyed_during_a_start),
+		cmocka_unit_test(test_an_unconfirmed_key_is_left_to_expire),
 		cmocka_unit_test(test_when_a_demotion_releases_the_key),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
