@@ -64,10 +64,12 @@ void errand_resume_replay(struct server *srv)
  * per setting, so it is kept until the connection is free. */
 void errand_poke_wal(struct server *srv)
 {
-	srv->poke_due = !small_sql(srv,
-		"SELECT pg_catalog.set_config('synchronous_commit', 'off', true),"
-		" pg_catalog.txid_current()",
-		"WAL for a new synchronous standby");
+	/* A stop needs the connection for its checkpoint, and then closes it. */
+	srv->poke_due = srv->task != TASK_DEMOTE && srv->task != TASK_RESTART &&
+			!small_sql(srv,
+				"SELECT pg_catalog.set_config('synchronous_commit', 'off', true),"
+				" pg_catalog.txid_current()",
+				"could not write a WAL record for the standbys");
 }
 
 void errand_again(struct server *srv)

@@ -73,6 +73,11 @@ struct seq_stop {
 	struct seq_control control;
 	int64_t ordered_ms; /* to stop */
 	struct walsenders walsenders;
+	struct seq_stop_checkpoint {
+		struct co co;
+		struct seq_stop *stop;
+		int64_t until_ms;
+	} before;
 };
 void seq_stop_step(struct co *co);
 

@@ -9,6 +9,7 @@
 
 #define STOP_SOON_MS	  5
 #define STOP_SOON_FOR_MS  500
+#define BUSY_MAX_MS	  3000
 #define CHECKPOINT_MAX_MS 3600000
 
 static void on_control(struct seq_stop *s)
@@ -52,11 +53,39 @@ static void watch_walsenders(struct seq_stop *s)
 			&s->walsenders, s->p->h->pg.pid, s->ordered_ms, written, clock_boot_ms());
 }
 
+static bool checkpoint_wanted(const struct seq_stop *s)
+{
+	return s->checkpoint && s->mode < PG_STOP_IMMEDIATE && s->p->state != PG_STATE_STARTING;
+}
+
 static int64_t checkpoint_ms(const struct seq_stop *s)
 {
 	return s->checkpoint_ms != 0 ? s->checkpoint_ms
 	       : s->timeout_ms != 0  ? s->timeout_ms
 				     : CHECKPOINT_MAX_MS;
+}
+
+/* A stop after a checkpoint has little left to write: the outage is shorter. */
+static void checkpoint_step(struct co *co)
+{
+	struct seq_stop_checkpoint *c = (struct seq_stop_checkpoint *)co;
+	struct pgctx *p = c->stop->p;
+	CO_BEGIN(co);
+	/* The statement that writes WAL for a switchover may still use the connection. */
+	c->until_ms = clock_boot_ms() + BUSY_MAX_MS;
+	while (pgc_busy(&p->sql) && clock_boot_ms() < c->until_ms && !co->cancelled) {
+		co_sleep(co, STOP_SOON_MS);
+		CO_WAIT(co);
+	}
+	if (co->cancelled)
+		CO_RETURN(co, false, "cancelled");
+	pgctx_params_local(p, &p->sql, "0");
+	co_sql(co, &p->sql, p->major >= 19 ? "CHECKPOINT (FLUSH_UNLOGGED)" : "CHECKPOINT", NULL, 0,
+		checkpoint_ms(c->stop));
+	CO_WAIT(co);
+	if (!co->ok)
+		log_warning("checkpoint before the stop: %s", co->note);
+	CO_END(co);
 }
 
 void seq_stop_step(struct co *co)
@@ -69,14 +98,10 @@ void seq_stop_step(struct co *co)
 		pgctx_set_state(p, PG_STATE_STOPPED);
 		CO_RETURN(co, true, "not running");
 	}
-	if (s->checkpoint && s->mode < PG_STOP_IMMEDIATE && p->state != PG_STATE_STARTING) {
-		/* A stop after a checkpoint has little left to write: the outage is shorter. */
-		pgctx_params_local(p, &p->sql, "0");
-		co_sql(co, &p->sql, p->major >= 19 ? "CHECKPOINT (FLUSH_UNLOGGED)" : "CHECKPOINT",
-			NULL, 0, checkpoint_ms(s));
+	if (checkpoint_wanted(s)) {
+		s->before = (struct seq_stop_checkpoint){ .stop = s };
+		co_call(co, &s->before.co, checkpoint_step);
 		CO_WAIT(co);
-		if (!co->ok)
-			log_warning("checkpoint before the stop: %s", co->note);
 	}
 	pgctx_set_state(p, PG_STATE_STOPPING);
 	if (control_hook(p, "before_stop") != NULL && s->mode < PG_STOP_IMMEDIATE) {
