@@ -285,6 +285,13 @@ static void take_response(struct step *s)
 	bool confirmed = about_wal ? take_supply(s) : r->fault != FAULT_WAL_REMOVED;
 	if (!clone_helps(r->fault) || r->order.source[0] == '\0')
 		return;
+	/* The obstacle may have been the cause of the failure too, like a volume that is mounted
+	 * only now. So PostgreSQL has to fail again before its data is deleted. */
+	if (f->clone_safe && r->fault == FAULT_DAMAGE_AT_START && r->obstacle[0] != '\0') {
+		clear_fault(s);
+		r->trial_ms = 0;
+		return;
+	}
 	if (f->clone_safe || f->obstacle[0] != '\0')
 		set_obstacle(s, f->obstacle);
 	if (confirmed && f->clone_safe)
