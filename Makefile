@@ -60,6 +60,7 @@ CORE_SRC   := $(call src,common/core)
 EXT_SRC    := $(call src,common/ext)
 MODEL_SRC  := $(call src,common/model)
 CONFIG_SRC := $(call src,common/config)
+STATUS_SRC := $(call src,common/status)
 DCS_SRC    := $(call src,common/dcs)
 HA_SRC     := $(call src,worker/ha)
 FILES_SRC  := $(call src,worker/programs/files)
@@ -77,10 +78,10 @@ $(B)/lib$(1).a: $$(call obj,$$($(1)_SRC))
 	@rm -f $$@
 	@ar rcsTP $$@ $$^
 endef
-$(foreach n,CORE EXT MODEL CONFIG DCS HA FILES WORKER FENCE SUP API ETCD CTL,$(eval $(call archive,$(n))))
+$(foreach n,CORE EXT MODEL CONFIG STATUS DCS HA FILES WORKER FENCE SUP API ETCD CTL,$(eval $(call archive,$(n))))
 
 # Later archives first: the linker resolves from left to right.
-A_EXT    := $(EXT_A) $(MODEL_A) $(CORE_A)
+A_EXT    := $(STATUS_A) $(EXT_A) $(MODEL_A) $(CORE_A)
 A_WORKER := $(WORKER_A) $(HA_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
 
 PROGRAMS := $(addprefix $(B)/,pgregent pgregent-deadman pgregent-worker pgregent-files pgregent-api pgregent-store pgregentctl)

@@ -7,6 +7,7 @@
 #include "api/http_server.h"
 #include "api/names.h"
 #include "api/ports.h"
+#include "api/reports.h"
 #include "api/settings_rest.h"
 #include "api/view_pages.h"
 #include "common/core/ipc.h"
@@ -54,6 +55,7 @@ struct api {
 	struct facts facts;
 	struct status_text status;
 	struct pending pending;
+	struct report reports[REPORT_COUNT];
 	struct names names;
 	struct http http;
 	struct ports ports;

@@ -158,6 +158,7 @@ static void on_completed(
 		return;
 	facts_forget(r);
 	action_forget(r);
+	reports_forget(r);
 	r->conn->in_request = false;
 	r->conn->served = true;
 	r->conn->waiting = NULL;

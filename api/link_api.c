@@ -63,6 +63,7 @@ static void drop_worker(struct api *a)
 		return;
 	facts_worker_gone(a);
 	action_worker_gone(a);
+	reports_worker_gone(a);
 }
 
 static void on_settings(struct api *a, const struct ipc_msg *m)
@@ -107,7 +108,7 @@ static void on_answer(struct api *a, const struct ipc_msg *received)
 		m.tail = buf_str(&body);
 		m.tail_len = body.len;
 	}
-	if (!facts_answer(a, &m))
+	if (!facts_answer(a, &m) && !reports_answer(a, &m))
 		action_answer(a, &m);
 }
 

@@ -10,6 +10,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/timestamp.h"
+#include "common/status/catalogue.h"
 
 #define STATE_VALUES                                                                               \
 	"# Values: 0=initdb, 1=initdb_failed, 2=custom_bootstrap, 3=custom_bootstrap_failed, "     \
@@ -202,6 +203,27 @@ static void wal_space(const struct writer *w)
 	}
 }
 
+static void conditions(const struct writer *w)
+{
+	int64_t by_entry[ENTRY_COUNT] = { 0 }, by_level[LEVEL_CRITICAL + 1] = { 0 };
+	for (size_t i = 0; i < json_array_size(w->in->conditions); i++)
+		by_entry[entry_named(
+			json_path_str(json_array_get(w->in->conditions, i), "name"))]++;
+	head(w, "pgregent_condition", "gauge",
+		"How often this condition holds on the member; absent if it does not.");
+	for (enum entry_id id = ENTRY_NONE + 1; id < ENTRY_COUNT; id++) {
+		by_level[entry_of(id)->level] += by_entry[id];
+		if (by_entry[id] > 0)
+			labelled(w, "pgregent_condition", "condition", entry_of(id)->name,
+				by_entry[id]);
+	}
+	head(w, "pgregent_conditions", "gauge",
+		"Conditions of this level that hold on the member.");
+	for (enum entry_level level = LEVEL_INFO; level <= LEVEL_CRITICAL; level++)
+		labelled(w, "pgregent_conditions", "level", entry_level_word(level),
+			by_level[level]);
+}
+
 static void own_part(const struct writer *w)
 {
 	static const char *const processes[METRICS_PROCESSES] = { [METRICS_WORKER] = "worker",
@@ -266,4 +288,5 @@ void metrics_write(const struct metrics_input *in, struct buf *out)
 		failover_priority(in->tags));
 	own_part(&w);
 	wal_space(&w);
+	conditions(&w);
 }

@@ -22,8 +22,9 @@ struct metrics_input {
 	bool failsafe_enabled, failsafe_member;
 	const json_t *tags; /* effective tags, may be NULL */
 	/* What Patroni does not have. */
-	int64_t lag_bytes;	 /* -1 = none to tell */
-	const json_t *wal_space; /* the worker's figures of disk space and slots, may be NULL */
+	int64_t lag_bytes;	  /* -1 = none to tell */
+	const json_t *wal_space;  /* the worker's figures of disk space and slots, may be NULL */
+	const json_t *conditions; /* as the worker stores them, may be NULL */
 	int64_t lease_left_ms, ttl_ms, fences;
 	int64_t restarts[METRICS_PROCESSES];
 	int64_t renewals[SHM_RENEWAL_CLASSES], renewals_ms, renewals_late;

@@ -19,6 +19,10 @@
 	{                                                                                          \
 		.verb = "GET", .segment = path, .kind = route_kind                                 \
 	}
+#define REPORT(path, k)                                                                            \
+	{                                                                                          \
+		.verb = "GET", .segment = path, .kind = ROUTE_REPORT, .action = k                  \
+	}
 #define ACT(v, path, k, body_need, ms)                                                             \
 	{                                                                                          \
 		.verb = v, .segment = path, .kind = ROUTE_ACTION, .action = k, .body = body_need,  \
@@ -34,6 +38,10 @@ static const struct route table[] = {
 	SAFE("history", ROUTE_HISTORY),
 	SAFE("config", ROUTE_CONFIG),
 	SAFE("failsafe", ROUTE_FAILSAFE),
+	REPORT("pgregent/status", API_REPORT_STATUS),
+	REPORT("pgregent/member", API_REPORT_MEMBER),
+	REPORT("pgregent/events", API_REPORT_EVENTS),
+	SAFE("pgregent", ROUTE_NOT_FOUND),
 	ACT("PATCH", "config", API_CONFIG_PATCH, BODY_REQUIRED, STORE_MS),
 	ACT("PUT", "config", API_CONFIG_PUT, BODY_REQUIRED, STORE_MS),
 	ACT("POST", "failsafe", API_FAILSAFE, BODY_REQUIRED, PEER_MS),
@@ -69,8 +77,9 @@ static const struct route unsupported = { .kind = ROUTE_UNSUPPORTED };
 const struct route *route_find(const char *verb, const char *path)
 {
 	const char *segment = path + strspn(path, "/");
-	size_t len = strcspn(segment, "/");
 	for (unsigned i = 0; i < ARRAY_LEN(table); i++) {
+		/* Patroni's routes match by the first segment alone, and ours by the whole path. */
+		size_t len = strcspn(segment, strchr(table[i].segment, '/') != NULL ? "" : "/");
 		if (strcmp(table[i].verb, verb) == 0 && strlen(table[i].segment) == len &&
 			strncmp(table[i].segment, segment, len) == 0)
 			return &table[i];

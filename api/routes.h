@@ -17,6 +17,8 @@ enum route_kind {
 	ROUTE_HISTORY,
 	ROUTE_CONFIG,
 	ROUTE_FAILSAFE,
+	ROUTE_REPORT,	   /* the worker builds the document that `action` names */
+	ROUTE_NOT_FOUND,   /* below /pgregent/ */
 	ROUTE_ACTION,	   /* goes to the worker as `action` */
 	ROUTE_UNSUPPORTED, /* 501 */
 };

@@ -65,6 +65,7 @@ static void serve_metrics(struct request *r, const struct health_facts *f, const
 		.failsafe_member =
 			json_object_get(view_doc(&a->view, DOC_FAILSAFE), a->settings.name) != NULL,
 		.wal_space = json_object_get(view_doc(&a->view, DOC_MEMBER), "wal_space"),
+		.conditions = json_object_get(view_doc(&a->view, DOC_MEMBER), "conditions"),
 		.tags = json_object_get(view_doc(&a->view, DOC_MEMBER), "tags") };
 	own_metrics(&a->view, f, &in);
 	if (status != NULL)
@@ -196,6 +197,11 @@ void serve_request(struct request *r)
 		serve_document(r, DOC_CONFIG, "no dynamic configuration is known");
 		break;
 	case ROUTE_FAILSAFE: serve_document(r, DOC_FAILSAFE, "no failsafe key is known"); break;
+	case ROUTE_REPORT: reports_serve(r); break;
+	case ROUTE_NOT_FOUND:
+		reply_json(r, 404,
+			json_pack("{s:s}", "error", "no such route; see /pgregent/openapi.json"));
+		break;
 	case ROUTE_ACTION:
 		if (!r->route->local_only || r->listener->local) {
 			action_start(r);

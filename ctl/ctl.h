@@ -48,6 +48,9 @@ struct view {
 /* fail.c. The usage line names the command once it is known; until then command is NULL. */
 void usage_set(const char *program, const char *command, const char *words);
 void usage_print(FILE *to);
+/* Later errors begin with this text, and exit with this status, also those of usage unless it is 1.
+ */
+void fail_context(const char *prefix, int exit_status);
 _Noreturn void fail(const char *fmt, ...) PRINTF(1, 2);
 _Noreturn void fail_usage(const char *fmt, ...) PRINTF(1, 2);
 
@@ -68,6 +71,10 @@ void source_socket(struct ctl *c, const char *word);
 /* Each agent of this node: c->socket is its own while fn runs. One that was killed has left its
  * socket. */
 void source_each_agent(struct ctl *c, void (*fn)(struct ctl *c));
+/* Opens the DCS or finds the socket that serves this cluster. */
+void source_connect(struct ctl *c, const char *scope);
+/* Reads the DCS, for a caller that can go on without it. NULL: it does not respond. */
+struct cluster *source_try_read(struct ctl *c, const char *scope, struct err *err);
 void source_read(struct ctl *c, const char *scope, struct view *v);
 void source_done(struct view *v);
 /* A write to the store and its outcome; ends the run on no answer. */
@@ -90,6 +97,9 @@ void rest_call(struct ctl *c, const json_t *member, const char *method, const ch
 	const json_t *body, int64_t wait_ms, struct answer *out);
 void rest_call_url(struct ctl *c, const char *url, const char *method, const json_t *body,
 	int64_t wait_ms, struct answer *out);
+/* The same GET to all members at once; out has one element for each. */
+void rest_get_each(struct ctl *c, const json_t *members, const char *path, int64_t wait_ms,
+	struct answer *out);
 void answer_done(struct answer *a);
 /* Login, certificate and CA of an agent's configuration into our own where that has none. */
 void access_fill(json_t *own, const json_t *agent);
@@ -142,4 +152,6 @@ void cmd_upgrade(struct ctl *c, const struct args *a);
 void cmd_demote_cluster(struct ctl *c, const struct args *a);
 void cmd_promote_cluster(struct ctl *c, const struct args *a);
 void cmd_health(struct ctl *c, const struct args *a);
+void cmd_status(struct ctl *c, const struct args *a);
+void cmd_events(struct ctl *c, const struct args *a);
 void cmd_why(struct ctl *c, const struct args *a);

@@ -6,6 +6,14 @@
 
 static const char *prog_name = "pgregentctl";
 static const char *command_name, *command_words;
+static char error_prefix[256];
+static int error_status = 1;
+
+void fail_context(const char *prefix, int exit_status)
+{
+	(void)snprintf(error_prefix, sizeof(error_prefix), "%s", prefix);
+	error_status = exit_status;
+}
 
 void usage_set(const char *program, const char *command, const char *words)
 {
@@ -19,11 +27,11 @@ void fail(const char *fmt, ...)
 	va_list ap;
 	(void)fflush(stdout);
 	va_start(ap, fmt);
-	(void)fputs("Error: ", stderr);
+	(void)fprintf(stderr, "Error: %s", error_prefix);
 	(void)vfprintf(stderr, fmt, ap);
 	(void)fputs("\n", stderr);
 	va_end(ap);
-	exit(1);
+	exit(error_status);
 }
 
 void usage_print(FILE *to)
@@ -46,5 +54,5 @@ void fail_usage(const char *fmt, ...)
 	(void)vfprintf(stderr, fmt, ap);
 	(void)fputs("\n", stderr);
 	va_end(ap);
-	exit(2);
+	exit(error_status != 1 ? error_status : 2);
 }

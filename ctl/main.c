@@ -109,7 +109,17 @@ static const struct opt upgrade_opts[] = {
 	{ 0, "all", NULL, false, NULL, "Every agent that runs on this node" }, HELP, END
 };
 static const struct opt health_opts[] = { HELP, END };
-static const struct opt why_opts[] = { HELP, END };
+static const struct opt why_opts[] = { { 'm', "member", NULL, true, NULL,
+					       "Explain this member, even if a rule has its name" },
+	{ 0, "cluster", NULL, true, NULL, "Name of the cluster, if several run on this node" },
+	HELP, END };
+static const struct opt status_opts[] = { { 'f', "format", NULL, true, "pretty|json",
+						  "Output format" },
+	{ 'W', "watch", NULL, false, NULL, "Repeat every 2 seconds" },
+	{ 'w', "interval", NULL, true, NULL, "Repeat at this interval in seconds" }, HELP, END };
+static const struct opt events_opts[] = { { 'f', "format", NULL, true, "pretty|json",
+						  "Output format" },
+	{ 0, "since", NULL, true, NULL, "An age such as 15m, 2h or 3d, or a time" }, HELP, END };
 static const struct opt promote_opts[] = { FORCE, HELP, END };
 
 struct command {
@@ -126,6 +136,8 @@ static const struct command commands[] = {
 		cmd_dsn },
 	{ "edit-config", "[CLUSTER_NAME]", "Edit cluster configuration", edit_opts, 0, 1,
 		cmd_edit_config },
+	{ "events", "[CLUSTER_NAME]", "Show the events of all members in one timeline", events_opts,
+		0, 1, cmd_events },
 	{ "failover", "[CLUSTER_NAME]", "Failover to a replica", failover_opts, 0, 1,
 		cmd_failover },
 	{ "flush", "CLUSTER_NAME [MEMBER_NAMES]... {restart|switchover}",
@@ -150,6 +162,8 @@ static const struct command commands[] = {
 	{ "resume", "[CLUSTER_NAME]", "Resume auto failover", pause_opts, 0, 1, cmd_resume },
 	{ "show-config", "[CLUSTER_NAME]", "Show cluster configuration", group_opts, 0, 1,
 		cmd_show_config },
+	{ "status", "[CLUSTER_NAME]", "Show the health of the cluster, and what is wrong",
+		status_opts, 0, 1, cmd_status },
 	{ "switchover", "[CLUSTER_NAME]", "Switchover to a replica", switchover_opts, 0, 1,
 		cmd_switchover },
 	{ "topology", "[CLUSTER_NAMES]...", "Prints ASCII topology for given cluster",
@@ -158,8 +172,9 @@ static const struct command commands[] = {
 		upgrade_opts, 0, 1, cmd_upgrade },
 	{ "version", "[CLUSTER_NAME] [MEMBER_NAMES]...", "Output version of the tool or a cluster",
 		group_opts, 0, ARGS_WORDS_MAX, cmd_version },
-	{ "why", "RULE...", "Explain a rule that the log names", why_opts, 0, ARGS_WORDS_MAX,
-		cmd_why },
+	{ "why", "[MEMBER|RULE|CONDITION]...",
+		"Explain the state of the cluster or a member, or a rule", why_opts, 0,
+		ARGS_WORDS_MAX, cmd_why },
 };
 
 static const char *prog_name = "pgregentctl";
@@ -268,6 +283,9 @@ static void run(struct ctl *c, const struct command *cmd, int argc, char **argv)
 	struct err err = ERR_INIT;
 	current = cmd;
 	usage_set(prog_name, cmd->name, cmd->words);
+	if (cmd->run ==
+		cmd_status) /* For a monitoring system, 1 and 2 are verdicts and 3 is an error. */
+		fail_context("", 3);
 	enum err_code rc = args_read(&a, cmd->opts, false, argc, argv, &err);
 	if (args_has(&a, "help")) {
 		print_help();
@@ -280,11 +298,11 @@ static void run(struct ctl *c, const struct command *cmd, int argc, char **argv)
 			a.word_count == 0 ? "CLUSTER_NAME" : "{restart|switchover}");
 	if (a.word_count > cmd->max_words)
 		fail_usage("Got unexpected extra argument (%s)", a.words[cmd->max_words]);
-	if (cmd->run == cmd_why) { /* it asks neither a cluster nor the configuration */
+	take_group(c, &a);
+	if (cmd->run == cmd_why) { /* A rule is explained without a cluster or a configuration. */
 		cmd->run(c, &a);
 		return;
 	}
-	take_group(c, &a);
 	source_open(c);
 	cmd->run(c, &a);
 	source_close(c);

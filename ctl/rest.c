@@ -135,16 +135,12 @@ static void send_one(struct ctl *c, struct http_request *req, struct call *call,
 			fail("%s", err.text);
 }
 
-static void perform(struct ctl *c, const char *url, const char *unix_socket, const char *method,
-	const json_t *body, int64_t wait_ms, struct answer *out)
+/* The request borrows url and the configuration. */
+static struct http_request request_for(
+	struct ctl *c, const char *url, const char *unix_socket, const char *method)
 {
-	*out = (struct answer){ 0 };
-	struct call call = { .out = out };
-	AUTO_FREE char *text = body != NULL ? json_python(body) : NULL;
 	struct http_request req = { .method = method,
 		.url = url,
-		.body = text,
-		.body_len = text != NULL ? strlen(text) : 0,
 		.unix_socket = unix_socket,
 		.connect_ms = CONNECT_MS,
 		.resolve_first = true,
@@ -159,6 +155,18 @@ static void perform(struct ctl *c, const char *url, const char *unix_socket, con
 		fill_tls(c, &req.tls);
 		fill_login(c, &req);
 	}
+	return req;
+}
+
+static void perform(struct ctl *c, const char *url, const char *unix_socket, const char *method,
+	const json_t *body, int64_t wait_ms, struct answer *out)
+{
+	*out = (struct answer){ 0 };
+	struct call call = { .out = out };
+	AUTO_FREE char *text = body != NULL ? json_python(body) : NULL;
+	struct http_request req = request_for(c, url, unix_socket, method);
+	req.body = text;
+	req.body_len = text != NULL ? strlen(text) : 0;
 	/* Only what never reached the server is sent again: a handover must not be asked for twice.
 	 */
 	for (int i = 0; i < TRIES && (i == 0 || (out->status == 0 && !call.connected)); i++)
@@ -171,24 +179,69 @@ void rest_call_url(struct ctl *c, const char *url, const char *method, const jso
 	perform(c, url, NULL, method, body, wait_ms, out);
 }
 
-void rest_call(struct ctl *c, const json_t *member, const char *method, const char *path,
-	const json_t *body, int64_t wait_ms, struct answer *out)
-{
+struct destination {
 	char url[LIMIT_URL * 2];
+	const char *unix_socket;
+};
+
+/* False: the member has no address, which is then the answer. */
+static bool find_destination(const struct ctl *c, const json_t *member, const char *path,
+	struct destination *to, struct answer *out)
+{
+	to->unix_socket = NULL;
 	if (member == NULL || (!c->store && str_eq(member_str(member, "name"), c->socket_member))) {
-		put_format(url, sizeof(url), "http://127.0.0.1%s", path);
-		perform(c, url, c->socket, method, body, wait_ms, out);
-		return;
+		put_format(to->url, sizeof(to->url), "http://127.0.0.1%s", path);
+		to->unix_socket = c->socket;
+		return true;
 	}
 	const char *api = member_str(member, "api_url"), *p = strstr(api, "://");
 	if (p == NULL) {
 		*out = (struct answer){ .body = strdup("the member has no api_url") };
-		return;
+		return false;
 	}
 	size_t len = (size_t)(p + 3 - api) + strcspn(p + 3, "/?#");
-	if (!str_format(url, sizeof(url), "%.*s%s", (int)len, api, path))
+	if (!str_format(to->url, sizeof(to->url), "%.*s%s", (int)len, api, path))
 		fail("The address %s is too long", api);
-	perform(c, url, NULL, method, body, wait_ms, out);
+	return true;
+}
+
+void rest_call(struct ctl *c, const json_t *member, const char *method, const char *path,
+	const json_t *body, int64_t wait_ms, struct answer *out)
+{
+	struct destination to;
+	if (find_destination(c, member, path, &to, out))
+		perform(c, to.url, to.unix_socket, method, body, wait_ms, out);
+}
+
+void rest_get_each(
+	struct ctl *c, const json_t *members, const char *path, int64_t wait_ms, struct answer *out)
+{
+	struct err err = ERR_INIT;
+	size_t count = json_array_size(members);
+	struct parallel {
+		struct call call;
+		struct destination to;
+	} *calls = calloc(count + 1, sizeof(*calls));
+	if (calls == NULL)
+		fail("out of memory");
+	for (size_t i = 0; i < count; i++) {
+		struct parallel *p = &calls[i];
+		out[i] = (struct answer){ 0 };
+		p->call.out = &out[i];
+		p->call.done =
+			!find_destination(c, json_array_get(members, i), path, &p->to, &out[i]);
+		if (p->call.done)
+			continue;
+		struct http_request req = request_for(c, p->to.url, p->to.unix_socket, "GET");
+		req.deadline_ms = clock_boot_ms() + wait_ms;
+		(void)http_send(c->http, &req, on_reply, NULL, &p->call);
+	}
+	for (size_t i = 0; i < count; i++) {
+		while (!calls[i].call.done)
+			if (loop_turn(&c->loop, 500, &err) != ERR_OK)
+				fail("%s", err.text);
+	}
+	free(calls);
 }
 
 void answer_done(struct answer *a)

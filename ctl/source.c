@@ -335,8 +335,7 @@ static void open_socket(struct ctl *c, const char *scope)
 	}
 }
 
-/* The store or the socket, whichever serves this scope. */
-static void open_for(struct ctl *c, const char *scope)
+void source_connect(struct ctl *c, const char *scope)
 {
 	struct err err = ERR_INIT;
 	if (!c->store) {
@@ -443,6 +442,17 @@ static json_t *parse(const char *text)
 	return text != NULL ? json_read(text, strlen(text), NULL) : NULL;
 }
 
+struct cluster *source_try_read(struct ctl *c, const char *scope, struct err *err)
+{
+	struct wait w = { .done = false };
+	source_connect(c, scope);
+	submit(c, &(struct dcs_op){ .kind = DCS_READ }, &w);
+	if (w.ev.outcome == DCS_OK && w.ev.cluster != NULL)
+		return w.ev.cluster;
+	err_set(err, ERR_CLOSED, 0, "%s", w.ev.text);
+	return NULL;
+}
+
 static void read_store(struct ctl *c, const char *scope, struct view *v)
 {
 	struct wait w = { .done = false };
@@ -509,7 +519,7 @@ static void read_socket(struct ctl *c, const char *scope, struct view *v)
 void source_read(struct ctl *c, const char *scope, struct view *v)
 {
 	memset(v, 0, sizeof(*v));
-	open_for(c, scope);
+	source_connect(c, scope);
 	if (scope != NULL && !str_copy(v->scope, sizeof(v->scope), scope))
 		fail("Cluster name %s is longer than %d bytes", scope, LIMIT_NAME - 1);
 	if (c->store)

@@ -22,6 +22,7 @@ static void take_peer(struct worker *w, struct ipc_msg *m)
 		host_set_files(&w->server.host, fd);
 		observe_files_new(&w->server);
 		config_load_cache(&w->config);
+		saved_load(&w->explain);
 		turn_want(&w->g, "files");
 		break;
 	case ROLE_API:
@@ -73,7 +74,8 @@ static void on_message(struct ipc_msg *m, void *arg)
 static void on_request(const struct ipc_msg *m, void *arg)
 {
 	struct worker *w = arg;
-	requests_message(&w->requests, m);
+	if (!report_request(&w->explain, m))
+		requests_message(&w->requests, m);
 }
 
 /* No turn of the loop comes after this: what follows from it for others is published here. */
@@ -101,6 +103,7 @@ static void on_settled(void *arg)
 {
 	struct worker *w = arg;
 	requests_progress(&w->requests);
+	changes_record(&w->explain);
 }
 
 static void on_unproven(void *arg)
@@ -138,6 +141,7 @@ static void on_probed(void *arg)
 {
 	struct worker *w = arg;
 	requests_facts(&w->requests);
+	report_facts_arrived(&w->explain);
 }
 
 static void on_task_taken(enum ha_task task, void *arg)
@@ -196,9 +200,16 @@ void inbox_open(struct worker *w)
 	w->peers.store = w->server.store = w->config.store = w->requests.store = &w->store;
 	w->server.peers = w->requests.peers = &w->peers;
 	w->config.server = w->requests.server = &w->server;
+	w->explain.g = &w->g;
+	w->explain.store = &w->store;
+	w->explain.server = &w->server;
+	w->explain.config = &w->config;
+	w->explain.requests = &w->requests;
+	w->explain.view = &w->view;
 	w->publish = (struct publish){ .g = &w->g,
 		.store = &w->store,
 		.server = &w->server,
 		.requests = &w->requests,
+		.conditions = &w->explain.conditions,
 		.view = &w->view };
 }

@@ -44,6 +44,7 @@ static void after_turn(struct loop *l, void *arg)
 	repair_follow(&w->server);
 	watchdog_follow_lease(&w->server);
 	observe_keep_proving(&w->server);
+	saved_follow(&w->explain);
 	stale_publish(&w->g);
 }
 
@@ -185,6 +186,7 @@ static enum err_code run(struct worker *w, const char *config, struct err *err)
 		 " incarnation=%llu scope=%s name=%s ttl=%lld loop_wait=%lld",
 		(unsigned long long)w->g.welcome.incarnation, w->g.welcome.scope, w->g.welcome.name,
 		(long long)w->g.set.ttl_ms / 1000, (long long)w->g.set.loop_wait_ms / 1000);
+	explain_start(&w->explain);
 	return loop_run(&w->g.loop, err);
 }
 

@@ -99,6 +99,7 @@ static void decide(struct worker *w)
 	if (w->plan.await == AWAIT_NONE)
 		wake_stands(&w->g, w->plan.waits ? w->plan.reason : "");
 	execute_plan(w);
+	explain_decided(&w->explain, &w->plan);
 	if (w->plan.await == AWAIT_NONE) {
 		plan_next(w);
 		stale_page(&w->g);

@@ -6,6 +6,7 @@
 #pragma once
 #include "worker/config/config.h"
 #include "worker/base/base.h"
+#include "worker/explain/explain.h"
 #include "worker/peers/peers.h"
 #include "worker/publish/publish.h"
 #include "worker/requests/requests.h"
@@ -19,6 +20,7 @@ struct worker {
 	struct server server;
 	struct config config;
 	struct requests requests;
+	struct explain explain;
 	struct publish publish;
 
 	/* turn.c */

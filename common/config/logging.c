@@ -281,9 +281,22 @@ static void write_record(const struct log_record *r)
 		log_raw(buf_str(&line));
 }
 
+static struct {
+	logging_tap_fn fn;
+	void *arg;
+} tap;
+
+void logging_set_tap(logging_tap_fn fn, void *arg)
+{
+	tap.fn = fn;
+	tap.arg = arg;
+}
+
 /* A healthy cycle says one line: its "Lock owner" is shown only when something else follows. */
 static void sink(const struct log_record *r)
 {
+	if (tap.fn != NULL)
+		tap.fn(r, tap.arg);
 	if (r->level < level_of(logging_name(r)))
 		return;
 	if (now.level != LOG_INFO) {

@@ -12,7 +12,7 @@
 #define SHOWN_MAX 1000 /* bytes of one value: a message stays one line of the log */
 #define HIDDEN	  "***"
 
-static bool is_secret(const char *key)
+bool show_is_secret(const char *key)
 {
 	static const char *const keys[] = { "token", "auth", "auth_data", "set_acls", "secret" };
 	for (unsigned i = 0; i < ARRAY_LEN(keys); i++) {
@@ -64,7 +64,7 @@ static json_t *hide(const char *key, const json_t *v)
 	json_t *item;
 	size_t i;
 	bool login = json_is_string(v) && strcasecmp(key, "authentication") == 0;
-	if ((is_secret(key) || login) && json_truthy(v))
+	if ((show_is_secret(key) || login) && json_truthy(v))
 		return json_string(HIDDEN);
 	if (json_is_string(v))
 		return hide_text(json_string_value(v));

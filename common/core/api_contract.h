@@ -20,6 +20,7 @@
  *   SWITCHOVER, FAILOVER  {"leader"?, "candidate"?, "scheduled_at"? (ISO 8601)}: checked
  *                  on the page's snapshot; whether somebody can take over the worker asks.
  *   SWITCHOVER_DELETE, RESTART_DELETE, RELOAD, SIGTERM, UPGRADE, STATUS_LOCAL  no tail.
+ *   REPORT_STATUS, REPORT_MEMBER, REPORT_EVENTS  no tail. Answer 200: the document.
  *   RESTART        {"schedule"? (ISO 8601), "role"?, "postgres_version"?, "timeout"? (seconds),
  *                  "restart_pending"? (as sent)}
  *   REINITIALIZE   {"force": bool, "from_leader": bool}

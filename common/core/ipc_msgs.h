@@ -396,8 +396,11 @@ enum api_kind {
 	API_FAILSAFE, /* POST /failsafe */
 	API_CITUS,
 	API_SIGTERM,
-	API_UPGRADE,	  /* local socket only */
-	API_STATUS_LOCAL, /* local socket only: what `pgregentctl` shows of this agent */
+	API_UPGRADE,	   /* local socket only */
+	API_STATUS_LOCAL,  /* local socket only: what `pgregentctl` shows of this agent */
+	API_REPORT_STATUS, /* GET /pgregent/status, and likewise the next two */
+	API_REPORT_MEMBER,
+	API_REPORT_EVENTS,
 };
 /* A body that no frame holds comes in a descriptor instead of a tail (bigtail.h). */
 struct msg_api_answer {

@@ -11,6 +11,7 @@ allowed() { # file -> regular expressions, separated by spaces, for the start of
 	common/ext/*) echo "common/core/ common/ext/" ;;
 	common/model/*) echo "common/core/ common/model/" ;;
 	common/config/*) echo "common/core/ common/ext/ common/model/ common/config/" ;;
+	common/status/*) echo "$base common/status/" ;;
 	# A backend uses the shared files of common/dcs and no other backend. Only the table in dcs.c knows them all.
 	common/dcs/dcs.c) echo "$base common/dcs/" ;;
 	common/dcs/etcd/v2/*) echo "$base common/dcs/[^/]*$ common/dcs/etcd/[^/]*$ common/dcs/etcd/v2/ common/dcs/etcd/v3/response.h" ;;
@@ -31,9 +32,10 @@ allowed() { # file -> regular expressions, separated by spaces, for the start of
 	worker/server/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/ha/ worker/postgres/ worker/server/" ;;
 	worker/config/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/server/ worker/postgres/ worker/config/" ;;
 	worker/requests/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/server/ worker/ha/ worker/postgres/ worker/requests/" ;;
-	worker/publish/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/server/ worker/ha/ worker/postgres/ worker/requests/ worker/publish/" ;;
+	worker/explain/*) echo "common/ worker/(base|store|peers|server|config|ha|postgres|requests|explain)/" ;;
+	worker/publish/*) echo "common/ worker/(base|store|peers|server|ha|postgres|requests|explain|publish)/" ;;
 	worker/oneshot/*) echo "common/ worker/config/config.h worker/postgres/ worker/oneshot/" ;;
-	worker/*) echo "common/ worker/[^/]*$ worker/(base|store|peers|server|config|requests|publish|oneshot|ha|postgres)/" ;;
+	worker/*) echo "common/ worker/[^/]*$ worker/(base|store|peers|server|config|requests|explain|publish|oneshot|ha|postgres)/" ;;
 	api/*) echo "common/ api/" ;;
 	ctl/*) echo "common/ ctl/" ;;
 	tests/*) echo "common/ supervisor/ worker/ api/ ctl/ tests/" ;;
@@ -55,7 +57,7 @@ while IFS= read -r line; do
 	echo "written from outside of its room: $line"
 	bad=$((bad + 1))
 done < <(git ls-files 'worker/*.c' | grep -vE '^worker/(ha|postgres|programs|main\.c|inbox\.c)' | xargs grep -nE \
-	'(->|\.)(g|store|peers|server|config|requests|publish)(->|\.)[][a-z_0-9.>-]*[[:space:]]*(=[^=]|[-+|]=|\+\+|--)' |
+	'(->|\.)(g|store|peers|server|config|requests|explain|publish)(->|\.)[][a-z_0-9.>-]*[[:space:]]*(=[^=]|[-+|]=|\+\+|--)' |
 	grep -v 'cf->g->tree = ')
 # common/core is libc only; worker/ha sees of common/core what the table says, also through model headers.
 check_libs() { # program allowed-regex

@@ -10,6 +10,7 @@
 #include "common/ext/http.h"
 #include "common/model/ha_plan.h"
 #include "common/model/settings.h"
+#include "worker/base/journal.h"
 #include "worker/base/link.h"
 #include "worker/base/stale.h"
 #include "worker/base/wake.h"
@@ -26,4 +27,5 @@ struct worker_base {
 	struct link link;
 	struct wake wake;
 	struct stale stale;
+	struct journal journal;
 };

@@ -19,6 +19,7 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/core/utf8.h"
 #include "common/dcs/decode.h"
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/ext/json.h"
@@ -416,6 +417,7 @@ static enum err_code take_over(struct config *cf, enum err_code rc, struct err *
 		log_error("configuration in force before: %s", why.text);
 		return rc;
 	}
+	utf8_copy(cf->file_error, sizeof(cf->file_error), err->text);
 	log_error("%s; the configuration in force goes on, and the next start of the agent will "
 		  "fail",
 		err->text);
@@ -510,7 +512,10 @@ void config_reload(struct config *cf)
 		(long long)ts.tv_sec * 1000000 + ts.tv_nsec / 1000);
 	link_notify(cf->g, text);
 	json_auto_t *first = json_incref(json_path(cf->local.tree, VALIDATE_DYNAMIC));
-	if (local_reload(&cf->local, &changed, &err) != ERR_OK)
+	bool loaded = local_reload(&cf->local, &changed, &err) == ERR_OK;
+	bool valid = loaded && config_refused(&cf->local, &err) == ERR_OK;
+	utf8_copy(cf->file_error, sizeof(cf->file_error), valid ? "" : err.text);
+	if (!loaded)
 		log_error("Failed to reload config_file=%s: %s", cf->local.path, err.text);
 	else if (!changed)
 		log_info("No local configuration items changed.");

@@ -32,7 +32,8 @@ struct config {
 	bool all_pgregent;
 	bool loud; /* what is wrong with the settings is told, next time */
 	struct findings told;
-	json_t *first_tree; /* local.tree when this worker began; owned */
+	char file_error[480]; /* why the next start would refuse the file; "" = it would not */
+	json_t *first_tree;   /* local.tree when this worker began; owned */
 	uint64_t api_serial;
 
 	/* logfile.c: log.dir */

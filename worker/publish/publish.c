@@ -26,6 +26,9 @@
 #include "worker/server/watchdog_orders.h"
 #include "worker/store/keeper.h"
 
+/* The keys of LIMIT_MEMBERS members have to fit into one document in shared memory. */
+#define KEY_CONDITIONS_BYTES 900
+
 enum err_code publish_start(struct publish *pb, struct err *err)
 {
 	enum err_code rc =
@@ -169,62 +172,17 @@ static json_t *scheduled_json(const struct publish *pb, bool with_start)
 	return o;
 }
 
-/* A connect_address that was copied from another member's file sends commands and replicas there.
- */
-static bool describe_shared_address(const struct publish *pb, char *out, size_t len)
+static void describe_conditions(const struct publish *pb, enum conditions_use use, json_t *out)
 {
-	const struct cluster *c = pb->store->c;
-	for (unsigned i = 0; i < c->member_count; i++) {
-		const struct member *m = &c->members[i];
-		bool rest = m->api_url[0] != '\0' && str_eq(m->api_url, pb->g->api_url);
-		bool pg = m->conn_url[0] != '\0' && str_eq(m->conn_url, pb->server->pg.conn_url);
-		if ((rest || pg) && !str_eq(m->name, pb->g->welcome.name)) {
-			snprintf(out, len,
-				"%s.connect_address is the same as that of member %s: each member "
-				"needs its own",
-				rest ? "restapi" : "postgresql", m->name);
-			return true;
-		}
-	}
-	return false;
-}
-
-static void warn_of_shared_address(struct publish *pb)
-{
-	char text[480];
-	bool shared = describe_shared_address(pb, text, sizeof(text));
-	if (shared && !pb->shared_address_warned)
-		log_warning("%s", text);
-	pb->shared_address_warned = shared;
-}
-
-/* What keeps this member from its work, in words, for the member list. */
-static void describe_problem(const struct publish *pb, json_t *out)
-{
-	char text[480];
-	bool runs = pb->server->host.pg.state == PG_PROC_RUNNING;
-	if (ha_repair_problem(&pb->g->set, pb->g->mem, text, sizeof(text))) {
-		json_object_set_new(out, "problem", json_string(text));
-	} else if (pb->g->mem->timeline.diverged && pb->g->mem->timeline.told &&
-		   !pb->server->probe.facts.valid) {
-		/* The state shows this only while PostgreSQL accepts connections. */
-		json_object_set_new(out, "problem",
-			json_string("diverged from the leader, and cannot be rewound; run "
-				    "pgregentctl reinit"));
-	} else if (runs && pb->server->probe.trouble[0] != '\0') {
-		json_object_set_new(out, "problem", json_string(pb->server->probe.trouble));
-	} else if (pb->g->wake.problem[0] != '\0') {
-		const char *rule = strstr(pb->g->wake.problem, " rule=");
-		size_t len = rule != NULL ? (size_t)(rule - pb->g->wake.problem)
-					  : strlen(pb->g->wake.problem);
-		if (str_copy_n(text, sizeof(text), pb->g->wake.problem, len))
-			json_object_set_new(out, "problem", json_string(text));
-	} else if (describe_shared_address(pb, text, sizeof(text))) {
-		json_object_set_new(out, "problem", json_string(text));
-	} else if (pb->g->mem->space.low) {
-		ha_space_warning(pb->view, pb->g->mem, text);
-		json_object_set_new(out, "problem", json_string(text));
-	}
+	AUTO(buf) problem = BUF_INIT(ENTRY_TEXT_BYTES);
+	if (pb->conditions->count == 0)
+		return;
+	json_auto_t *list = conditions_stored(pb->conditions, use,
+		use == CONDITIONS_MEMBER_KEY ? KEY_CONDITIONS_BYTES : SIZE_MAX);
+	if (json_array_size(list) > 0)
+		json_object_set(out, "conditions", list);
+	if (conditions_problem(pb->conditions, &problem))
+		json_object_set_new(out, "problem", json_string(buf_str(&problem)));
 }
 
 static json_t *member_doc(const struct publish *pb)
@@ -250,7 +208,7 @@ static json_t *member_doc(const struct publish *pb)
 	requests_lasting_facts(pb->requests, o);
 	disk_watch_describe(pb->server, o);
 	hang_describe(pb->server, o);
-	describe_problem(pb, o);
+	describe_conditions(pb, CONDITIONS_ALL, o);
 	return o;
 }
 
@@ -415,7 +373,6 @@ void publish_member(struct publish *pb)
 	if (!pb->store->fresh || pb->store->dcs == NULL || !pb->server->peers->name_checked)
 		return;
 	explain_nofailover(pb);
-	warn_of_shared_address(pb);
 	json_auto_t *o = json_pack("{s:s,s:s,s:s,s:s,s:s,s:s}", "conn_url", pb->server->pg.conn_url,
 		"api_url", pb->g->api_url, "state", pg_state_word(shown_state(pb)), "role",
 		pg_role_word(pb->server->pg.role), "version", "4.1.4", "pgregent",
@@ -440,7 +397,7 @@ void publish_member(struct publish *pb)
 		json_boolean(ha_switchover_seen(pb->store->c, pb->g->welcome.name)));
 	slot_report_describe(pb->server, o);
 	hang_describe(pb->server, o);
-	describe_problem(pb, o);
+	describe_conditions(pb, CONDITIONS_MEMBER_KEY, o);
 	/* For the successor, who writes it into /history. */
 	if (pb->server->stepped_down[0] != '\0' && shown_state(pb) != PG_STATE_RUNNING)
 		json_object_set_new(o, "stepped_down", json_string(pb->server->stepped_down));

@@ -1,6 +1,7 @@
 /* The room of what others see of this member: the shared page for api, the member key. It reads the
  * other rooms, and changes nothing in them. Worker process. */
 #pragma once
+#include "worker/explain/conditions.h"
 #include "worker/requests/requests.h"
 
 struct publish {
@@ -8,12 +9,12 @@ struct publish {
 	struct store *store; /* that the key is written to */
 	const struct server *server;
 	const struct requests *requests;
+	const struct conditions *conditions;
 	const struct ha_view *view; /* of the last decision */
 
 	uint64_t page_serial;	     /* of the snapshot that the page has */
 	uint64_t names_generation;   /* of the addresses that the page has */
 	const char *nofailover_told; /* why this member shows a tag that nobody has set */
-	bool shared_address_warned;
 };
 
 MUST_USE enum err_code publish_start(struct publish *pb, struct err *err);

@@ -27,6 +27,7 @@ struct repair {
 	struct seq_clone_check clone;
 	struct seq_trial_start trial;
 	pid_t restore_pid;
+	char finding[480]; /* of the last check of the upstream */
 };
 
 struct repair *repair_new(struct server *srv)
@@ -97,6 +98,25 @@ static void clear_response(struct repair_facts *f)
 	f->detail[0] = f->obstacle[0] = '\0';
 }
 
+static const char *finding_of(const struct repair *r)
+{
+	switch (r->facts.supply) {
+	case SUPPLY_LOCAL: return "PostgreSQL first replays the WAL that it already has";
+	case SUPPLY_ARCHIVE: return "the next WAL is only in the archive";
+	case SUPPLY_UPSTREAM:
+		return "the upstream accepts a replication connection and has the WAL, so the "
+		       "replication slot is the likely cause";
+	default: return r->co.result_text;
+	}
+}
+
+const char *repair_last_finding(const struct server *srv)
+{
+	const struct repair *r = srv->repair;
+	bool current = r->finding[0] != '\0' && str_eq(r->order.upstream, srv->pg.following);
+	return current ? r->finding : "the upstream has not been checked yet";
+}
+
 static void on_checked(struct co *co, void *arg)
 {
 	struct repair *r = arg;
@@ -106,6 +126,7 @@ static void on_checked(struct co *co, void *arg)
 	log_debug("check of the replica ended: %s", co->result_text);
 	if (co->cancelled)
 		clear_response(&r->facts);
+	utf8_copy(r->finding, sizeof(r->finding), co->cancelled ? "" : finding_of(r));
 	r->facts.serial = r->order.serial;
 	turn_want(r->srv->g, "replica check");
 }

@@ -111,6 +111,10 @@ struct server {
 	struct space_need rewind_need;
 	unsigned remote_turn; /* which of several remote hosts is asked next for a rewind */
 	struct tasks *tasks;
+	struct {
+		enum ha_task task; /* TASK_NONE = the last operation on the data did not fail */
+		char reason[480];
+	} failure;
 
 	/* task_demote.c */
 	char stepped_down[CAUSE_BYTES]; /* why, if the last task was a demotion; else "" */

@@ -21,6 +21,7 @@
 #include "worker/server/repair.h"
 #include "worker/server/slots.h"
 #include "worker/server/task_demote.h"
+#include "worker/server/task_events.h"
 #include "worker/server/task_timeline.h"
 #include "worker/server/upkeep.h"
 #include "worker/store/keeper.h"
@@ -155,6 +156,7 @@ static void on_done(struct co *co, void *arg)
 	log_line(timeline_end_level(srv, ended, co), "task %s ended after_ms=%lld result=%s: %s",
 		ha_task_word(ended), (long long)(clock_boot_ms() - srv->task_since_ms),
 		co->result_ok ? "ok" : "failed", co->result_text);
+	task_record_end(srv, co);
 	srv->task = TASK_NONE;
 	srv->task_ended = ended;
 	srv->tasks->running = NULL;
@@ -465,6 +467,7 @@ void task_start(struct server *srv, const struct task_order *o)
 		a->kind == TASK_DEMOTE ? o->cause : "");
 	log_line(a->kind == TASK_REWIND_CHECK ? LOG_DEBUG : LOG_INFO, "task %s begins rule=%s",
 		ha_task_word(a->kind), o->rule);
+	task_record_start(srv, o);
 	switch (a->kind) {
 	case TASK_BOOTSTRAP:
 		srv->tasks->bootstrap = (struct seq_bootstrap){ .p = &srv->pg,

@@ -224,6 +224,10 @@ void store_complain(struct store *st, const struct dcs_event *e)
 	bool told = (st->refused & bit) != 0;
 	switch (e->outcome) {
 	case DCS_OK:
+		if (e->sent_at_ms != 0) {
+			st->latency_at_ms = clock_boot_ms();
+			st->latency_ms = st->latency_at_ms - e->sent_at_ms;
+		}
 		if (told)
 			log_info("store %s: no longer denied", name);
 		st->refused &= ~bit;

@@ -51,8 +51,9 @@ struct store {
 	int64_t ok_ms;	    /* last time that an operation was answered, or the watch alive */
 	uint32_t refused;   /* kinds of operations, a bit each, whose refusal was told */
 	int64_t patient_ms; /* until then the built-in store may wait for its other nodes */
-	bool silent;	    /* told that there is no answer */
-	char words[400];    /* the last of them, for who asks on this machine; "" = all is well */
+	int64_t latency_ms, latency_at_ms; /* of the last write or renewal, and when it ended */
+	bool silent;			   /* told that there is no answer */
+	char words[400]; /* the last of them, for who asks on this machine; "" = all is well */
 
 	/* writes */
 	int64_t mended_version; /* of the leader key, whose value somebody else wrote */

@@ -242,6 +242,7 @@ void seq_clone_step(struct co *co)
 		co_call(co, &s->stop.co, seq_stop_step);
 		CO_WAIT(co);
 	}
+	pgctx_set_error(p, "");
 	pgctx_set_role(p, PG_ROLE_UNINITIALIZED);
 	pgctx_set_state(p, PG_STATE_CREATING_REPLICA);
 	co_files(co, FILES_WAL_LINK, 0, 0, 0, NULL, 0, FILES_MS);
@@ -286,6 +287,7 @@ void seq_clone_step(struct co *co)
 				CO_WAIT(co);
 				if (!co->ok) {
 					log_error("removal of the data directory: %s", co->note);
+					pgctx_set_error(p, co->note);
 					if (co->cancelled)
 						break;
 					continue;
@@ -304,6 +306,7 @@ void seq_clone_step(struct co *co)
 				CO_WAIT(co);
 				if (!co->ok) {
 					log_error("no copy is made: %s", co->note);
+					pgctx_set_error(p, co->note);
 					continue;
 				}
 				ask_version(s);
@@ -329,6 +332,7 @@ void seq_clone_step(struct co *co)
 			if (co->ok)
 				goto copied;
 			log_error("replica method %s failed: %s", method_name(s), co->note);
+			pgctx_set_error(p, co->note);
 			if (co->cancelled)
 				break;
 		}
@@ -344,8 +348,10 @@ void seq_clone_step(struct co *co)
 		}
 	}
 	pgctx_set_state(p, PG_STATE_STOPPED);
-	CO_RETURN(co, false, "failed to bootstrap replica: no method succeeded");
+	CO_RETURN(co, false, "no method succeeded%s%s", p->last_error[0] != '\0' ? ": " : "",
+		p->last_error);
 copied:
+	pgctx_set_error(p, "");
 	co_files(co, FILES_SETTLE_COPY, 0, 0, 0, NULL, 0, FILES_MS);
 	CO_WAIT(co);
 	if (!co->ok && co->sys_errno != ENOSYS)

@@ -121,6 +121,21 @@ static bool is_loopback(const char *host)
 	       (number && str_starts(host, "127."));
 }
 
+unsigned raft_node_count(const json_t *tree)
+{
+	char backend[16], others[200];
+	const json_t *partners = json_path(tree, "raft.partner_addrs");
+	const char *self = json_path_text(tree, "raft.self_addr");
+	if (json_object_get(tree, "raft") == NULL ||
+		dcs_choose(tree, backend, others, sizeof(others), NULL) != ERR_OK ||
+		!str_eq(backend, "raft"))
+		return 0;
+	unsigned nodes = self != NULL;
+	for (size_t i = 0; i < json_array_size(partners); i++)
+		nodes += !str_eq(json_string_value(json_array_get(partners, i)), self);
+	return nodes;
+}
+
 bool raft_is_local(const struct raft_settings *s)
 {
 	bool local = (s->self.text[0] == '\0' || is_loopback(s->self.host)) &&

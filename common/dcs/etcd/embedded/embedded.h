@@ -34,6 +34,8 @@ struct raft_settings {
 
 /* ERR_INVAL names the key and what is allowed. */
 MUST_USE enum err_code raft_read(struct raft_settings *out, const json_t *section, struct err *err);
+/* The voting nodes that a whole configuration names; 0 = it uses another DCS. */
+unsigned raft_node_count(const json_t *tree);
 /* Only this machine can reach it. */
 bool raft_is_local(const struct raft_settings *s);
 /* A file that opens the store: "ca.crt", "client.crt", "client.key". */

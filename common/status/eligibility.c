@@ -1,0 +1,94 @@
+/* See eligibility.h. */
+#include "common/status/eligibility.h"
+
+#include <string.h>
+
+#include "common/core/str.h"
+#include "common/core/utf8.h"
+#include "common/ext/json.h"
+
+json_t *member_key_conditions(const struct member *m)
+{
+	/* Healthy members have none, so their keys are not parsed again in every cycle. */
+	if (m->json == NULL || strstr(m->json, "\"conditions\"") == NULL)
+		return NULL;
+	json_auto_t *key = json_read(m->json, strlen(m->json), NULL);
+	json_t *list = json_object_get(key, "conditions");
+	return json_is_array(list) ? json_incref(list) : NULL;
+}
+
+int64_t eligibility_lag_bytes(const struct cluster *c, uint64_t lsn)
+{
+	uint64_t last = cluster_last_position(c);
+	return last > lsn ? (int64_t)(last - lsn) : 0;
+}
+
+void sync_standbys_text(const struct cluster *c, struct buf *out)
+{
+	for (unsigned i = 0; i < c->sync_voter_count; i++)
+		buf_addf(out, "%s%s", i > 0 ? ", " : "", c->sync_voters[i]);
+}
+
+static void set_obstacle(struct obstacle *out, enum entry_id id, struct fields fields)
+{
+	out->id = id;
+	out->fields = fields;
+}
+
+void eligibility_of_standby(const struct cluster *c, const struct settings *set, const char *name,
+	uint64_t lsn, int64_t timeline, struct obstacle *out)
+{
+	enum sync_mode mode = settings_sync_mode(set);
+	bool synchronous = mode != SYNC_OFF && c->sync_leader[0] != '\0';
+	bool by_quorum = (mode == SYNC_QUORUM || c->sync_quorum > 0) && c->sync_voter_count > 0;
+	int64_t lag_bytes = eligibility_lag_bytes(c, lsn);
+	out->id = ENTRY_NONE;
+	if (synchronous && !by_quorum && !cluster_sync_matches(c, name)) {
+		AUTO(buf) holders = BUF_INIT(LIMIT_MEMBERS * (LIMIT_NAME + 2));
+		buf_addf(&holders, "%s%s", c->sync_leader, c->sync_voter_count > 0 ? ", " : "");
+		sync_standbys_text(c, &holders);
+		utf8_copy(out->text, sizeof(out->text), buf_str(&holders));
+		set_obstacle(out, CONDITION_INELIGIBLE_NOT_SYNCHRONOUS,
+			(struct fields){ .member = out->text });
+	} else if (lag_bytes > set->maximum_lag_on_failover) {
+		set_obstacle(out, CONDITION_INELIGIBLE_LAG,
+			(struct fields){
+				.bytes = lag_bytes, .limit_bytes = set->maximum_lag_on_failover });
+	} else if (set->check_timeline && !set->standby_cluster && timeline != 0 &&
+		   timeline < cluster_timeline(c)) {
+		set_obstacle(out, CONDITION_INELIGIBLE_TIMELINE,
+			(struct fields){ .timeline = timeline, .limit = cluster_timeline(c) });
+	}
+}
+
+static bool has_condition(const json_t *conditions, enum entry_id id)
+{
+	for (size_t i = 0; i < json_array_size(conditions); i++) {
+		if (str_eq(json_path_str(json_array_get(conditions, i), "name"),
+			    entry_of(id)->name))
+			return true;
+	}
+	return false;
+}
+
+void eligibility_of_member(const struct cluster *c, const struct settings *set,
+	const struct member *m, struct obstacle *out)
+{
+	json_auto_t *conditions = member_key_conditions(m);
+	bool standby = str_eq(m->state, "running") && m->xlog_location != 0;
+	/* A member key is up to loop_wait older than the leader's LSN, so under load every replica
+	 * would seem to lag. A pgregent member that streams reports a real lag itself. */
+	bool keeps_up = m->is_pgregent && str_eq(m->replication_state, "streaming") &&
+			!has_condition(conditions, CONDITION_REPLICA_LAGS) && !cluster_unlocked(c);
+	if (!standby)
+		set_obstacle(out, CONDITION_INELIGIBLE_DOWN, (struct fields){ .state = m->state });
+	else if (str_starts(m->replication_state, "diverged"))
+		set_obstacle(out, CONDITION_DIVERGED, (struct fields){ 0 });
+	else if (m->tags.nofailover)
+		set_obstacle(out, CONDITION_INELIGIBLE_NOFAILOVER, (struct fields){ 0 });
+	else if (has_condition(conditions, CONDITION_WATCHDOG_UNUSABLE))
+		set_obstacle(out, CONDITION_WATCHDOG_UNUSABLE, (struct fields){ 0 });
+	else
+		eligibility_of_standby(c, set, m->name, keeps_up ? UINT64_MAX : m->xlog_location,
+			m->timeline, out);
+}

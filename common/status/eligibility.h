@@ -1,0 +1,26 @@
+/* Whether a member could be promoted in an automatic failover, as far as the DCS shows it. This
+ * predicts the leader race of worker/ha/race.c for people, and no decision depends on it. No I/O.
+ */
+#pragma once
+#include "common/model/cluster.h"
+#include "common/model/settings.h"
+#include "common/status/catalogue.h"
+
+struct obstacle {
+	enum entry_id id; /* ENTRY_NONE = the member is eligible */
+	struct fields fields;
+	char text[FIELD_TEXT_BYTES]; /* fields may point here */
+};
+
+/* For a member as its key describes it. */
+void eligibility_of_member(const struct cluster *c, const struct settings *set,
+	const struct member *m, struct obstacle *out);
+/* For a running standby whose LSN and timeline are known exactly. */
+void eligibility_of_standby(const struct cluster *c, const struct settings *set, const char *name,
+	uint64_t lsn, int64_t timeline, struct obstacle *out);
+/* How far an LSN is behind the one that the leader last wrote to the DCS. */
+int64_t eligibility_lag_bytes(const struct cluster *c, uint64_t lsn);
+/* The synchronous standbys of /sync, separated by commas. */
+void sync_standbys_text(const struct cluster *c, struct buf *out);
+/* The array "conditions" of a member key as a new reference, or NULL. */
+json_t *member_key_conditions(const struct member *m);

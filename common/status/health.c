@@ -1,0 +1,292 @@
+/* The assessment of a status document: whether the cluster accepts writes, whether it would survive
+ * the loss of its leader, and how much it could lose. See status.h. */
+#include <string.h>
+
+#include "common/core/str.h"
+#include "common/ext/json.h"
+#include "common/status/catalogue.h"
+#include "common/status/status.h"
+
+#define EMBEDDED_NODES_MIN 3 /* fewer lose their quorum with any one node */
+
+static bool is_true(const json_t *object, const char *path)
+{
+	return json_is_true(json_path(object, path));
+}
+
+static int64_t number(const json_t *object, const char *path)
+{
+	return json_integer_value(json_path(object, path));
+}
+
+static bool is_live(const json_t *member)
+{
+	return str_eq(json_path_str(member, "source"), "agent");
+}
+
+static enum entry_level level_of(const json_t *condition)
+{
+	return entry_level_of_word(json_path_str(condition, "level"));
+}
+
+/* ---- conditions ---- */
+
+/* Every member reports a condition of the whole cluster; the one that saw it first counts. */
+static void add_condition(json_t *list, json_t *condition)
+{
+	bool of_cluster = json_is_null(json_object_get(condition, "member"));
+	for (size_t i = 0; of_cluster && i < json_array_size(list); i++) {
+		const json_t *other = json_array_get(list, i);
+		if (!str_eq(json_path_str(other, "name"), json_path_str(condition, "name")) ||
+			!str_eq(json_path_str(other, "fields.slot"),
+				json_path_str(condition, "fields.slot")))
+			continue;
+		if (status_time_us(json_object_get(condition, "since")) <
+			status_time_us(json_object_get(other, "since")))
+			json_array_set(list, i, condition);
+		return;
+	}
+	json_array_append(list, condition);
+}
+
+static json_t *all_conditions(const json_t *members)
+{
+	json_t *list = json_array();
+	for (int level = LEVEL_CRITICAL; level >= LEVEL_INFO; level--) {
+		for (size_t i = 0; i < json_array_size(members); i++) {
+			const json_t *own =
+				json_object_get(json_array_get(members, i), "conditions");
+			for (size_t k = 0; k < json_array_size(own); k++) {
+				if ((int)level_of(json_array_get(own, k)) == level)
+					add_condition(list, json_array_get(own, k));
+			}
+		}
+	}
+	return list;
+}
+
+static const json_t *condition_with(const json_t *member, unsigned flags, enum entry_id wanted)
+{
+	const json_t *list = json_object_get(member, "conditions");
+	for (size_t i = 0; i < json_array_size(list); i++) {
+		enum entry_id id = entry_named(json_path_str(json_array_get(list, i), "name"));
+		if (id != ENTRY_NONE && (id == wanted || (entry_of(id)->flags & flags) != 0))
+			return json_array_get(list, i);
+	}
+	return NULL;
+}
+
+/* ---- the three questions ---- */
+
+/* Takes ok: true, false, or null for not known. */
+static json_t *answer(json_t *ok, const struct buf *text)
+{
+	return json_pack("{s:o,s:s}", "ok", ok, "text", buf_str(text));
+}
+
+static void add_name(struct buf *text, const json_t *member)
+{
+	const char *name = json_path_str(member, "name");
+	buf_add_shown(text, name != NULL ? name : "?");
+}
+
+/* The last snapshot may be old, so without the DCS only a member's own report makes it leader. */
+static void correct_leader(json_t *status)
+{
+	const json_t *members = json_object_get(status, "members");
+	for (size_t i = 0; i < json_array_size(members); i++) {
+		json_t *m = json_array_get(members, i);
+		bool named = str_eq(json_path_str(m, "name"), json_path_str(status, "leader"));
+		if (is_live(m) && is_true(m, "accepts_writes")) {
+			json_object_set(status, "leader", json_object_get(m, "name"));
+			json_object_set_new(m, "role", json_string("leader"));
+		} else if (is_live(m) && named && !is_true(m, "holds_leader_key")) {
+			json_object_set_new(status, "leader", json_null());
+			json_object_set_new(m, "role", json_string("replica"));
+		}
+	}
+}
+
+static json_t *assess_writes(const json_t *status, const json_t *leader)
+{
+	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
+	const json_t *blocked = condition_with(leader, BLOCKS_WRITES, ENTRY_NONE);
+	bool dcs = is_true(status, "dcs.reachable");
+	if (leader == NULL) {
+		buf_adds(&text, dcs ? "no: the cluster has no leader"
+				    : "no: the DCS does not respond, and no member that was asked "
+				      "is a primary");
+		return answer(json_false(), &text);
+	}
+	if (!dcs && !is_live(leader)) {
+		buf_adds(&text, "unknown: the DCS does not respond; the last known leader was ");
+		add_name(&text, leader);
+		return answer(json_null(), &text);
+	}
+	bool writes = is_true(leader, "accepts_writes") && blocked == NULL;
+	if (is_true(status, "settings.standby_cluster") && !writes) {
+		buf_adds(&text, "no: this is a standby cluster, led by ");
+		add_name(&text, leader);
+		return answer(json_false(), &text);
+	}
+	buf_adds(&text, writes ? "yes, on " : "no: ");
+	add_name(&text, leader);
+	if (!writes) {
+		const char *why = json_path_str(
+			blocked != NULL ? blocked : leader, blocked != NULL ? "message" : "state");
+		buf_adds(
+			&text, blocked != NULL ? ": " : " is not a running primary; its state is ");
+		buf_add_shown(&text, why != NULL ? why : "unknown");
+	}
+	return answer(json_boolean(writes), &text);
+}
+
+static bool is_synchronous(const json_t *member)
+{
+	const char *role = json_path_str(member, "role");
+	return str_eq(role, "sync_standby") || str_eq(role, "quorum_standby");
+}
+
+static bool is_candidate(const json_t *member, const json_t *leader)
+{
+	return member != leader && json_is_null(json_object_get(member, "failover_obstacle")) &&
+	       number(member, "failover_priority") > 0 && !is_true(member, "unreachable") &&
+	       condition_with(member, 0, CONDITION_DCS_UNREACHABLE) == NULL;
+}
+
+/* The leader race is won by the highest LSN, and among equals by the highest priority. */
+static bool wins_against(const json_t *a, const json_t *b)
+{
+	if (number(a, "lag_bytes") != number(b, "lag_bytes"))
+		return number(a, "lag_bytes") < number(b, "lag_bytes");
+	return number(a, "failover_priority") > number(b, "failover_priority");
+}
+
+static const json_t *best_candidate(const json_t *members, const json_t *leader)
+{
+	const json_t *best = NULL;
+	for (size_t i = 0; i < json_array_size(members); i++) {
+		const json_t *m = json_array_get(members, i);
+		if (is_candidate(m, leader) && (best == NULL || wins_against(m, best)))
+			best = m;
+	}
+	return best;
+}
+
+static bool quorum_responds(const json_t *status)
+{
+	const json_t *members = json_object_get(status, "members");
+	int64_t voters = 0;
+	if (number(status, "settings.quorum") == 0 ||
+		str_eq(json_path_str(status, "settings.synchronous_mode"), "off"))
+		return true;
+	for (size_t i = 0; i < json_array_size(members); i++) {
+		const json_t *m = json_array_get(members, i);
+		voters += is_synchronous(m) && !is_true(m, "unreachable") &&
+			  json_is_string(json_object_get(m, "lsn"));
+	}
+	return voters > number(status, "settings.quorum");
+}
+
+/* NULL: nothing but the candidates decides. */
+static const char *cluster_obstacle(const json_t *status, const json_t *leader)
+{
+	int64_t nodes = number(status, "dcs.embedded_nodes");
+	if (!is_true(status, "dcs.reachable"))
+		return "no: a failover needs the DCS";
+	if (is_true(status, "settings.pause"))
+		return "no: the cluster is in maintenance mode";
+	if (leader != NULL && json_array_size(json_object_get(status, "members")) == 1)
+		return "no: the cluster has no replica";
+	if (leader != NULL && nodes > 0 && nodes < EMBEDDED_NODES_MIN)
+		return "no: the embedded etcd has fewer than three nodes, and would lose its "
+		       "quorum";
+	if (!quorum_responds(status))
+		return "no: too few quorum standbys run to tell which of them has every commit";
+	return NULL;
+}
+
+/* Replicas that are equally good race for the leader key, so all of them are named. */
+static void add_equals(
+	struct buf *text, const json_t *members, const json_t *leader, const json_t *best)
+{
+	unsigned equals = 0;
+	for (size_t i = 0; i < json_array_size(members); i++) {
+		const json_t *m = json_array_get(members, i);
+		if (m == best || !is_candidate(m, leader) || wins_against(best, m) || ++equals > 2)
+			continue;
+		buf_adds(text, " or ");
+		add_name(text, m);
+	}
+	if (equals > 2)
+		buf_addf(text, " or one of %u more", equals - 2);
+}
+
+static json_t *assess_failover(const json_t *status, const json_t *leader, const json_t *best)
+{
+	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
+	const char *obstacle = cluster_obstacle(status, leader);
+	bool possible = obstacle == NULL && best != NULL;
+	if (possible) {
+		buf_adds(&text, leader != NULL ? "yes, " : "");
+		add_name(&text, best);
+		add_equals(&text, json_object_get(status, "members"), leader, best);
+		buf_adds(&text, leader != NULL ? " would take over" : " looks eligible");
+	} else {
+		buf_adds(&text, obstacle != NULL ? obstacle : "no: no replica can be promoted");
+	}
+	json_t *out = answer(json_boolean(possible), &text);
+	json_object_set(out, "candidate", possible ? json_object_get(best, "name") : json_null());
+	return out;
+}
+
+static json_t *assess_data_loss(const json_t *status, const json_t *leader, const json_t *best)
+{
+	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
+	const json_t *members = json_object_get(status, "members");
+	bool synchronous = false;
+	for (size_t i = 0; i < json_array_size(members); i++)
+		synchronous |= is_synchronous(json_array_get(members, i));
+	synchronous &= condition_with(leader, 0, CONDITION_COMMITS_NOT_SYNCHRONOUS) == NULL;
+	if (best == NULL) {
+		buf_adds(&text, "unknown: there is no candidate to compare with");
+	} else if (synchronous) {
+		buf_adds(&text, "no acknowledged commit: replication is synchronous");
+	} else {
+		text_of_bytes(number(best, "lag_bytes"), &text);
+		buf_adds(&text, " of WAL now; replication is asynchronous, so up to ");
+		text_of_bytes(number(status, "settings.maximum_lag_on_failover"), &text);
+		buf_adds(&text, " plus the last ");
+		text_of_duration(number(status, "settings.ttl_ms"), &text);
+	}
+	return json_pack("{s:o,s:b,s:s}", "bytes",
+		best == NULL ? json_null()
+			     : json_integer(synchronous ? 0 : number(best, "lag_bytes")),
+		"synchronous", synchronous, "text", buf_str(&text));
+}
+
+void status_assess(json_t *status)
+{
+	const json_t *members = json_object_get(status, "members");
+	if (!is_true(status, "dcs.reachable"))
+		correct_leader(status);
+	const json_t *leader = status_member(status, json_path_str(status, "leader"));
+	const json_t *best = best_candidate(members, leader);
+	json_t *conditions = all_conditions(members);
+	json_t *writes = assess_writes(status, leader);
+	json_t *failover = assess_failover(status, leader, best);
+	bool serves = is_true(writes, "ok") ||
+		      (leader != NULL && is_true(status, "settings.standby_cluster"));
+	enum entry_level level = json_array_size(conditions) > 0
+					 ? level_of(json_array_get(conditions, 0))
+					 : LEVEL_INFO;
+	if (!serves)
+		level = LEVEL_CRITICAL;
+	else if (level == LEVEL_INFO && !is_true(failover, "ok"))
+		level = LEVEL_WARNING;
+	json_object_set_new(status, "conditions", conditions);
+	json_object_set_new(status, "health",
+		json_pack("{s:s,s:o,s:o,s:o}", "level",
+			level == LEVEL_INFO ? "ok" : entry_level_word(level), "writes", writes,
+			"failover", failover, "data_loss", assess_data_loss(status, leader, best)));
+}

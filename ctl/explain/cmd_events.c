@@ -1,0 +1,94 @@
+/* pgregentctl events: the events of all members in one timeline. Part of pgregentctl. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/ext/json.h"
+#include "common/status/status.h"
+#include "ctl/explain/gather.h"
+#include "ctl/explain/text.h"
+
+#define AGE_MAX	     1000000
+#define NAME_COLUMNS 24 /* a longer name shifts its own line only */
+
+/* "90s", "15m", "2h", "3d", or a point in time as --scheduled takes it. */
+static int64_t since_us_of(const char *text)
+{
+	static const struct {
+		const char *unit;
+		int64_t seconds;
+	} units[] = { { "s", 1 }, { "m", 60 }, { "min", 60 }, { "h", 3600 }, { "d", 86400 } };
+	char *unit, iso[64];
+	if (text == NULL)
+		return 0;
+	long long count = strtoll(text, &unit, 10);
+	for (unsigned i = 0; i < ARRAY_LEN(units) && unit != text && count >= 0 && count <= AGE_MAX;
+		i++) {
+		if (str_eq_nocase(unit + strspn(unit, " "), units[i].unit))
+			return clock_wall_us() - count * units[i].seconds * 1000000;
+	}
+	if (text[0] == '\0' || !when_parse(text, iso, sizeof(iso)))
+		fail_usage("Invalid value for '--since': '%s' is neither an age (90s, 15m, 2h, 3d) "
+			   "nor a "
+			   "time (2031-01-01T03:00, 03:00).",
+			text);
+	json_auto_t *time = json_string(iso);
+	return iso[0] != '\0' ? status_time_us(time) : clock_wall_us();
+}
+
+void events_print_one(const json_t *event, unsigned name_columns)
+{
+	AUTO(buf) label = BUF_INIT(ENTRY_TEXT_BYTES);
+	AUTO(buf) text = BUF_INIT(2 * ENTRY_TEXT_BYTES);
+	const char *member = member_str(event, "member"), *kind = member_str(event, "kind");
+	bool ended = str_eq(kind, "ended");
+	const char *level = ended ? "resolved" : member_str(event, "level");
+	text_add_time(&label, status_time_us(json_object_get(event, "time")), true);
+	buf_addf(&label, "  %-*s  %-8s ", (int)name_columns, member[0] != '\0' ? member : "-",
+		level);
+	buf_addf(&text, "%s %s=%s", member_str(event, "message"),
+		str_eq(kind, "event") ? "event" : "condition", member_str(event, "name"));
+	text_paragraph(ended ? COLOUR_GREEN : text_colour_of_level(level), buf_str(&label), 4,
+		buf_str(&text));
+}
+
+unsigned events_name_columns(const json_t *events)
+{
+	size_t columns = 1;
+	for (size_t i = 0; i < json_array_size(events); i++) {
+		size_t len = strlen(member_str(json_array_get(events, i), "member"));
+		columns = len > columns && len <= NAME_COLUMNS ? len : columns;
+	}
+	return (unsigned)columns;
+}
+
+void cmd_events(struct ctl *c, const struct args *a)
+{
+	int64_t since_us = since_us_of(args_value(a, "since"));
+	json_auto_t *status =
+		gather_status(c, source_scope(c, a->word_count > 0 ? a->words[0] : NULL));
+	json_auto_t *missing = json_array(), *shown = json_array();
+	json_auto_t *events = gather_events(c, status, missing);
+	size_t index;
+	json_t *row;
+	json_array_foreach(events, index, row)
+	{
+		if (status_time_us(json_object_get(row, "time")) >= since_us)
+			json_array_append(shown, row);
+	}
+	if (str_eq(args_value(a, "format"), "json")) {
+		text_print_json(shown, false);
+	} else {
+		unsigned name_columns = events_name_columns(shown);
+		json_array_foreach(shown, index, row) events_print_one(row, name_columns);
+	}
+	(void)fflush(stdout);
+	json_array_foreach(missing, index, row)
+	{
+		AUTO(buf) name = BUF_INIT(ENTRY_TEXT_BYTES);
+		buf_add_shown(&name, member_str(row, "name"));
+		(void)fprintf(stderr, "Warning: the events of %s are missing: %s\n", buf_str(&name),
+			member_str(row, "reason"));
+	}
+}

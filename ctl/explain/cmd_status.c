@@ -1,0 +1,217 @@
+/* pgregentctl status: the cluster on one screen, health first. The exit status is that of a Nagios
+ * plugin. Part of pgregentctl. */
+#include <string.h>
+#include <unistd.h>
+
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/ext/json.h"
+#include "common/status/status.h"
+#include "ctl/explain/gather.h"
+#include "ctl/explain/text.h"
+
+enum { EXIT_OK, EXIT_WARNING, EXIT_CRITICAL };
+
+#define SCREEN_BYTES	(4 * 1024 * 1024)
+#define CELL_BYTES	1024
+#define INDENT		12
+#define SLOTS_SHOWN	10
+#define WATCH_DEFAULT_S 2
+#define WATCH_MAX_S	86400
+
+static int64_t number(const json_t *object, const char *path)
+{
+	return json_integer_value(json_path(object, path));
+}
+
+static json_t *cell(const struct buf *text)
+{
+	return json_string(buf_str(text));
+}
+
+static json_t *measure_cell(const json_t *value, void (*format)(int64_t, struct buf *))
+{
+	AUTO(buf) text = BUF_INIT(CELL_BYTES);
+	if (json_is_integer(value) && json_integer_value(value) == 0 && format == text_of_bytes)
+		buf_adds(&text, "0");
+	else if (json_is_integer(value))
+		format(json_integer_value(value), &text);
+	return cell(&text);
+}
+
+static json_t *disk_cell(const json_t *member)
+{
+	AUTO(buf) text = BUF_INIT(CELL_BYTES);
+	int64_t total = number(member, "disk.wal_total_bytes");
+	int64_t free_bytes = number(member, "disk.wal_free_bytes");
+	if (total > 0) {
+		text_of_bytes(free_bytes, &text);
+		buf_addf(&text, " (%d%%)", (int)(100.0 * (double)free_bytes / (double)total));
+	}
+	return cell(&text);
+}
+
+static json_t *failover_cell(const json_t *status, const json_t *member)
+{
+	const char *obstacle = json_path_str(member, "failover_obstacle.name");
+	if (str_eq(member_str(member, "name"), json_path_str(status, "leader")))
+		return json_string("");
+	if (json_is_true(json_object_get(member, "unreachable")))
+		return json_string("unreachable");
+	if (obstacle == NULL)
+		return json_string("eligible");
+	return json_sprintf("no: %s", obstacle + (str_starts(obstacle, "ineligible_") ? 11 : 0));
+}
+
+static json_t *progress_cell(const json_t *member)
+{
+	const char *text = json_path_str(member, "progress.text");
+	return json_string(text != NULL ? text : member_str(member, "operation"));
+}
+
+static void print_members(const json_t *status)
+{
+	static const struct table_column columns[] = { { "", "Member", false },
+		{ "", "Role", false }, { "", "State", false }, { "", "TL", true },
+		{ "", "Lag", true }, { "", "Failover", false }, { "", "Free for WAL", true },
+		{ "", "DCS", true }, { "", "In progress", false } };
+	json_auto_t *rows = json_array();
+	AUTO(buf) out = BUF_INIT(SCREEN_BYTES);
+	bool busy = false;
+	size_t index;
+	json_t *m;
+	json_array_foreach(json_object_get(status, "members"), index, m)
+	{
+		json_t *progress = progress_cell(m), *timeline = json_object_get(m, "timeline");
+		busy |= json_string_length(progress) > 0;
+		json_array_append_new(rows,
+			json_pack("[s,s,s,o,o,o,o,o,o]", member_str(m, "name"),
+				member_str(m, "role"), member_str(m, "state"),
+				json_is_integer(timeline) ? json_incref(timeline) : json_string(""),
+				measure_cell(json_object_get(m, "lag_bytes"), text_of_bytes),
+				failover_cell(status, m), disk_cell(m),
+				json_is_false(json_path(m, "dcs.reachable"))
+					? json_string("down")
+					: measure_cell(
+						  json_path(m, "dcs.latency_ms"), text_of_duration),
+				progress));
+	}
+	struct table table = {
+		.columns = columns, .column_count = ARRAY_LEN(columns) - !busy, .rows = rows
+	};
+	if (!table_write(&table, TABLE_PRETTY, &out))
+		fail("The table is too large");
+	printf("\n%s", buf_str(&out));
+}
+
+static void print_lease(const json_t *status, const json_t *leader)
+{
+	AUTO(buf) text = BUF_INIT(CELL_BYTES);
+	if (!json_is_integer(json_object_get(leader, "lease_left_ms")))
+		return;
+	text_of_duration(number(leader, "lease_left_ms"), &text);
+	buf_adds(&text, " left of ");
+	text_of_duration(number(status, "settings.ttl_ms"), &text);
+	text_paragraph(COLOUR_NONE, "Lease:", INDENT, buf_str(&text));
+}
+
+static void print_archive(const json_t *leader)
+{
+	AUTO(buf) text = BUF_INIT(CELL_BYTES);
+	const json_t *archive = json_object_get(leader, "archive");
+	int64_t last_us = status_time_us(json_object_get(archive, "last_time"));
+	if (!json_is_object(archive))
+		return;
+	if (str_eq(member_str(archive, "mode"), "off")) {
+		text_paragraph(COLOUR_NONE, "Archive:", INDENT, "off");
+		return;
+	}
+	if (last_us != 0) {
+		buf_addf(&text, "last file %s at ", member_str(archive, "last_wal"));
+		text_add_time(&text, last_us, false);
+	} else {
+		buf_adds(&text, "no file archived yet");
+	}
+	buf_addf(&text, ", %lld waiting", (long long)number(archive, "waiting"));
+	text_paragraph(COLOUR_NONE, "Archive:", INDENT, buf_str(&text));
+}
+
+/* The slots that retain the most WAL come first. */
+static void print_slots(const json_t *leader)
+{
+	json_auto_t *slots = json_copy(json_object_get(leader, "slots"));
+	AUTO(buf) text = BUF_INIT(CELL_BYTES);
+	for (unsigned shown = 0; shown < SLOTS_SHOWN && json_array_size(slots) > 0; shown++) {
+		size_t largest = 0;
+		for (size_t i = 1; i < json_array_size(slots); i++) {
+			if (number(json_array_get(slots, i), "retained_bytes") >
+				number(json_array_get(slots, largest), "retained_bytes"))
+				largest = i;
+		}
+		const json_t *slot = json_array_get(slots, largest);
+		buf_reset(&text);
+		buf_addf(&text, "%s (%s, %s) retains ", member_str(slot, "name"),
+			member_str(slot, "type"),
+			json_is_true(json_object_get(slot, "invalid"))	? "invalid"
+			: json_is_true(json_object_get(slot, "active")) ? "active"
+									: "inactive");
+		text_of_bytes(number(slot, "retained_bytes"), &text);
+		text_paragraph(COLOUR_NONE, shown == 0 ? "Slots:" : "", INDENT, buf_str(&text));
+		json_array_remove(slots, largest);
+	}
+	if (json_array_size(slots) > 0)
+		printf("%*sand %zu more; --format json lists all\n", INDENT, "",
+			json_array_size(slots));
+}
+
+static void print_status(const json_t *status)
+{
+	const json_t *leader = status_member(status, json_path_str(status, "leader"));
+	const json_t *conditions = json_object_get(status, "conditions");
+	text_print_health(status);
+	for (size_t i = 0; i < json_array_size(conditions); i++) {
+		printf("\n");
+		text_print_condition(status, json_array_get(conditions, i));
+	}
+	print_members(status);
+	if (!json_is_true(json_path(status, "dcs.reachable")))
+		printf("The list of members is the last one that was read from the DCS.\n");
+	print_lease(status, leader);
+	print_archive(leader);
+	print_slots(leader);
+}
+
+static double status_interval(const struct args *a)
+{
+	const char *text = args_value(a, "interval");
+	int64_t seconds = WATCH_DEFAULT_S;
+	if (text != NULL && (!str_to_i64(text, &seconds) || seconds < 1 || seconds > WATCH_MAX_S))
+		fail_usage("Invalid value for '--interval': '%s' is not a number of seconds from 1 "
+			   "to %d.",
+			text, WATCH_MAX_S);
+	return text != NULL || args_has(a, "watch") ? (double)seconds : 0;
+}
+
+void cmd_status(struct ctl *c, const struct args *a)
+{
+	bool json = str_eq(args_value(a, "format"), "json");
+	double interval = status_interval(a);
+	int64_t at_us = clock_monotonic_us();
+	const char *scope = source_scope(c, a->word_count > 0 ? a->words[0] : NULL);
+	for (;;) {
+		json_auto_t *status = gather_status(c, scope);
+		const char *level = json_path_str(status, "health.level");
+		c->status = str_eq(level, "ok")	       ? EXIT_OK
+			    : str_eq(level, "warning") ? EXIT_WARNING
+						       : EXIT_CRITICAL;
+		if (interval > 0 && !json)
+			printf("%s", isatty(STDOUT_FILENO) ? "\033[H\033[2J" : "\n");
+		if (json)
+			text_print_json(status, interval > 0);
+		else
+			print_status(status);
+		if (interval <= 0 || fflush(stdout) != 0)
+			return;
+		watch_sleep(interval, &at_us);
+	}
+}

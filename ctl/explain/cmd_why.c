@@ -1,0 +1,339 @@
+/* pgregentctl why: the causes of the present state of a cluster or of one member, and of its last
+ * change of leader; or the meaning of a rule or a condition. Part of pgregentctl. */
+#include <string.h>
+
+#include "common/core/str.h"
+#include "common/ext/json.h"
+#include "common/model/rules.h"
+#include "common/status/status.h"
+#include "ctl/explain/gather.h"
+#include "ctl/explain/text.h"
+#include "ctl/why.h"
+
+#define INDENT		 12
+#define RECENT_US	 (600 * 1000000LL)
+#define RECENT_MAX	 5
+#define AFTER_CHANGE_US	 (15 * 1000000LL) /* the losers of a race record it a cycle later */
+#define CHANGE_LINES_MAX 14
+
+static int64_t time_of(const json_t *object)
+{
+	return status_time_us(json_object_get(object, "time"));
+}
+
+static bool is_named(const json_t *event, enum entry_id id)
+{
+	return str_eq(json_path_str(event, "name"), entry_of(id)->name);
+}
+
+static bool is_trouble(const json_t *event)
+{
+	return !str_eq(member_str(event, "level"), "info") &&
+	       !str_eq(member_str(event, "kind"), "ended");
+}
+
+static void print_heading(const char *text)
+{
+	printf("\n");
+	text_print(COLOUR_BOLD, text);
+	printf("\n");
+}
+
+/* The last rows, and the hint of each kind of event that has one. */
+static void print_events(const json_t *events, size_t most)
+{
+	json_auto_t *hinted = json_object();
+	size_t count = json_array_size(events);
+	for (size_t i = count > most ? count - most : 0; i < count; i++) {
+		const json_t *event = json_array_get(events, i);
+		const char *hint = member_str(event, "hint"), *name = member_str(event, "name");
+		events_print_one(event, events_name_columns(events));
+		if (hint[0] != '\0' && str_eq(member_str(event, "kind"), "event") &&
+			json_object_get(hinted, name) == NULL)
+			text_paragraph(COLOUR_BOLD, "  To do:", INDENT, hint);
+		json_object_set_new(hinted, name, json_true());
+	}
+}
+
+/* ---- the last change of leader ---- */
+
+static bool explains_change(const json_t *event, int64_t change_us)
+{
+	static const enum entry_id steps[] = { EVENT_SWITCHOVER_REQUESTED, EVENT_DEMOTING,
+		EVENT_AGENT_STOPPING, EVENT_MEMBER_LEFT, EVENT_LEADER_KEY_FREED };
+	if (is_named(event, EVENT_LEADER_RACE_LOST))
+		return time_of(event) >= change_us - 1000000;
+	if (time_of(event) > change_us)
+		return false;
+	for (unsigned i = 0; i < ARRAY_LEN(steps); i++) {
+		if (is_named(event, steps[i]))
+			return true;
+	}
+	return is_trouble(event) && !is_named(event, EVENT_LOG_WARNING_LINE);
+}
+
+/* A failover has its cause up to two ttl earlier: the leader's last renewal, and the lease. */
+static json_t *events_of_change(const json_t *status, const json_t *events, int64_t change_us)
+{
+	int64_t from_us =
+		change_us - 2000 * json_integer_value(json_path(status, "settings.ttl_ms"));
+	json_t *out = json_array(), *event;
+	size_t index;
+	json_array_foreach(events, index, event)
+	{
+		if (time_of(event) < from_us || time_of(event) > change_us + AFTER_CHANGE_US)
+			continue;
+		if (is_named(event, EVENT_LEADER_CHANGED) && time_of(event) < change_us)
+			json_array_clear(out);
+		else if (time_of(event) == change_us || explains_change(event, change_us))
+			json_array_append(out, event);
+	}
+	return out;
+}
+
+static const json_t *last_named(const json_t *events, enum entry_id id, const char *member)
+{
+	for (size_t i = json_array_size(events); i > 0; i--) {
+		const json_t *event = json_array_get(events, i - 1);
+		if (is_named(event, id) &&
+			(member == NULL || str_eq(member_str(event, "member"), member)))
+			return event;
+	}
+	return NULL;
+}
+
+static void print_last_change(const json_t *status, const json_t *events)
+{
+	static const char unhelpful[] = "no recovery target specified; ";
+	const json_t *history = json_object_get(status, "history");
+	const json_t *row = json_array_get(history, json_array_size(history) - 1);
+	const json_t *change = last_named(events, EVENT_LEADER_CHANGED, NULL);
+	const char *reason = member_str(row, "reason");
+	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
+	if (row == NULL)
+		return;
+	print_heading("Last change of leader");
+	if (time_of(row) != 0)
+		text_add_time(&text, time_of(row), false);
+	buf_addf(&text, "%s%s was promoted at LSN %s: %s", text.len > 0 ? ": " : "",
+		member_str(row, "new_leader")[0] != '\0' ? member_str(row, "new_leader")
+							 : "a member",
+		member_str(row, "lsn"),
+		reason + (str_starts(reason, unhelpful) ? strlen(unhelpful) : 0));
+	text_paragraph(COLOUR_NONE, "", 0, buf_str(&text));
+	if (change == NULL)
+		return;
+	json_auto_t *steps = events_of_change(status, events, time_of(change));
+	print_events(steps, CHANGE_LINES_MAX);
+}
+
+/* Conditions are left out: those that still hold were printed above. */
+static void print_recent_trouble(const json_t *status, const json_t *events, const char *member)
+{
+	json_auto_t *recent = json_array();
+	size_t index;
+	json_t *event;
+	json_array_foreach(events, index, event)
+	{
+		if (is_trouble(event) && str_eq(member_str(event, "kind"), "event") &&
+			time_of(status) - time_of(event) < RECENT_US &&
+			(member == NULL || str_eq(member_str(event, "member"), member)))
+			json_array_append(recent, event);
+	}
+	if (json_array_size(recent) == 0)
+		return;
+	print_heading("Latest warnings of the last 10 minutes (pgregentctl events has all)");
+	print_events(recent, RECENT_MAX);
+}
+
+/* ---- the present ---- */
+
+static size_t print_conditions(const json_t *status, const char *member)
+{
+	const json_t *conditions = json_object_get(status, "conditions");
+	size_t shown = 0;
+	for (size_t i = 0; i < json_array_size(conditions); i++) {
+		const json_t *condition = json_array_get(conditions, i);
+		const char *owner = json_path_str(condition, "member");
+		if (member != NULL && owner != NULL && !str_eq(owner, member))
+			continue;
+		printf("\n");
+		text_print_condition(status, condition);
+		shown++;
+	}
+	return shown;
+}
+
+/* An obstacle that the member also reports as a condition is not repeated. */
+static void print_obstacle(const json_t *member)
+{
+	const json_t *obstacle = json_object_get(member, "failover_obstacle");
+	const json_t *conditions = json_object_get(member, "conditions");
+	AUTO(buf) text = BUF_INIT(2 * ENTRY_TEXT_BYTES);
+	if (!json_is_object(obstacle))
+		return;
+	for (size_t i = 0; i < json_array_size(conditions); i++) {
+		if (str_eq(member_str(json_array_get(conditions, i), "name"),
+			    member_str(obstacle, "name")))
+			return;
+	}
+	buf_addf(&text, "%s: %s", member_str(member, "name"), member_str(obstacle, "message"));
+	printf("\n");
+	text_paragraph(COLOUR_NONE, "Failover:", INDENT, buf_str(&text));
+	text_paragraph(COLOUR_BOLD, "  To do:", INDENT, member_str(obstacle, "hint"));
+}
+
+static void print_work(const json_t *member)
+{
+	const char *progress = json_path_str(member, "progress.text");
+	const char *work = progress != NULL ? progress : member_str(member, "operation");
+	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
+	if (work[0] == '\0')
+		return;
+	buf_addf(&text, "%s: %s", member_str(member, "name"), work);
+	text_paragraph(COLOUR_NONE, "Running:", INDENT, buf_str(&text));
+}
+
+static void why_cluster(const json_t *status, const json_t *events)
+{
+	const json_t *members = json_object_get(status, "members");
+	text_print_health(status);
+	for (size_t i = 0; i < json_array_size(members); i++)
+		print_work(json_array_get(members, i));
+	if (print_conditions(status, NULL) == 0)
+		printf("\nNo member reports a condition.\n");
+	for (size_t i = 0; !json_is_true(json_path(status, "health.failover.ok")) &&
+			   i < json_array_size(members);
+		i++)
+		print_obstacle(json_array_get(members, i));
+	print_last_change(status, events);
+	print_recent_trouble(status, events, NULL);
+}
+
+/* Which slot keeps the most WAL, for the question why pg_wal is large. */
+static void print_retention(const json_t *member)
+{
+	const json_t *slots = json_object_get(member, "slots"), *largest = NULL;
+	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
+	json_int_t most = 0, waiting = json_integer_value(json_path(member, "archive.waiting"));
+	for (size_t i = 0; i < json_array_size(slots); i++) {
+		json_int_t bytes =
+			json_integer_value(json_path(json_array_get(slots, i), "retained_bytes"));
+		largest = bytes > most ? json_array_get(slots, i) : largest;
+		most = bytes > most ? bytes : most;
+	}
+	if (largest != NULL) {
+		text_of_bytes(most, &text);
+		buf_addf(&text, " for replication slot %s", member_str(largest, "name"));
+	}
+	if (waiting > 0)
+		buf_addf(&text, "%s%lld files for the archiver", text.len > 0 ? "; " : "",
+			(long long)waiting);
+	if (text.len > 0)
+		text_paragraph(COLOUR_NONE, "WAL kept:", INDENT, buf_str(&text));
+}
+
+static void why_member(const json_t *status, const json_t *events, const json_t *member)
+{
+	const char *name = member_str(member, "name"), *upstream = member_str(member, "upstream");
+	const json_t *race = last_named(events, EVENT_LEADER_RACE_LOST, name);
+	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
+	buf_addf(&text, "%s, %s%s%s", member_str(member, "role"), member_str(member, "state"),
+		upstream[0] != '\0' ? ", upstream " : "", upstream);
+	text_print(COLOUR_BOLD, "Member ");
+	text_print(COLOUR_BOLD, name);
+	text_paragraph(COLOUR_NONE, ": ", 0, buf_str(&text));
+	if (member_str(member, "decision")[0] != '\0')
+		text_paragraph(COLOUR_NONE, "Decision:", INDENT, member_str(member, "decision"));
+	print_work(member);
+	print_retention(member);
+	if (!str_eq(name, json_path_str(status, "leader")) &&
+		json_is_null(json_object_get(member, "failover_obstacle")))
+		text_paragraph(COLOUR_NONE, "Failover:", INDENT, "eligible for promotion");
+	print_obstacle(member);
+	if (print_conditions(status, name) == 0)
+		printf("\n%s\n", str_eq(member_str(member, "source"), "agent")
+					 ? "This member reports no condition."
+					 : "This member's agent cannot report conditions.");
+	if (race != NULL) {
+		print_heading("Last leader race that it did not win");
+		events_print_one(race, 1);
+	}
+	print_recent_trouble(status, events, name);
+}
+
+/* ---- words ---- */
+
+static bool explain_entry(const char *word)
+{
+	const char *equals = strchr(word, '=');
+	enum entry_id id = entry_named(equals != NULL ? equals + 1 : word);
+	if (id == ENTRY_NONE)
+		return false;
+	const struct entry *e = entry_of(id);
+	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
+	printf("%s: %s of level %s\n", e->name, e->is_condition ? "a condition" : "an event",
+		entry_level_word(e->level));
+	entry_render_template(e->message, &text);
+	text_paragraph(COLOUR_NONE, "Message:", INDENT, buf_str(&text));
+	buf_reset(&text);
+	entry_render_template(e->hint, &text);
+	if (text.len > 0)
+		text_paragraph(COLOUR_NONE, "To do:", INDENT, buf_str(&text));
+	return true;
+}
+
+static _Noreturn void fail_unknown(const json_t *status, const char *word)
+{
+	const json_t *members = json_object_get(status, "members");
+	AUTO(buf) text = BUF_INIT(LIMIT_MEMBERS * 4 * LIMIT_NAME);
+	buf_adds(&text, "there is no rule '");
+	buf_add_shown(&text, word);
+	buf_adds(&text, "', and no condition or member of that name. The members are:");
+	for (size_t i = 0; i < json_array_size(members); i++) {
+		buf_adds(&text, i > 0 ? ", " : " ");
+		buf_add_shown(&text, member_str(json_array_get(members, i), "name"));
+	}
+	fail("%s", buf_str(&text));
+}
+
+static void why_live(struct ctl *c, const char *cluster, const char *word)
+{
+	char context[LIMIT_NAME + 80] = "";
+	if (word != NULL)
+		snprintf(context, sizeof(context),
+			"there is no rule '%s', and could not look for a member of that name: ",
+			word);
+	fail_context(context, 1);
+	source_open(c);
+	json_auto_t *status = gather_status(c, source_scope(c, cluster));
+	json_auto_t *events = gather_events(c, status, NULL);
+	const json_t *member = status_member(status, word);
+	fail_context("", 1);
+	if (member != NULL)
+		why_member(status, events, member);
+	else if (word == NULL || str_eq(word, json_path_str(status, "scope")))
+		why_cluster(status, events);
+	else
+		fail_unknown(status, word);
+	source_close(c);
+	*c = (struct ctl){ .prog = c->prog,
+		.config_path = c->config_path,
+		.dcs_url = c->dcs_url,
+		.insecure = c->insecure,
+		.group = c->group };
+}
+
+/* A rule needs no cluster, so it takes precedence; --member is for a member with a rule's name. */
+void cmd_why(struct ctl *c, const struct args *a)
+{
+	const char *cluster = args_value(a, "cluster"), *member = args_value(a, "member");
+	if (a->word_count == 0 || member != NULL)
+		why_live(c, cluster, member);
+	for (unsigned i = 0; i < a->word_count; i++) {
+		if (i > 0 || member != NULL)
+			printf("\n");
+		if (!why_write(stdout, a->words[i]) && !explain_entry(a->words[i]))
+			why_live(c, cluster, a->words[i]);
+	}
+}

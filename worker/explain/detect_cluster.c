@@ -1,0 +1,157 @@
+/* Conditions of the DCS and of the cluster, and why this member does not become leader. Worker
+ * process. */
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/dcs/etcd/embedded/embedded.h"
+#include "common/ext/json.h"
+#include "common/status/eligibility.h"
+#include "worker/explain/explain.h"
+
+static void detect_dcs_failure(struct explain *ex)
+{
+	unsigned nodes = raft_node_count(ex->g->tree);
+	const json_t *partners = json_path(ex->g->tree, "raft.partner_addrs");
+	AUTO(buf) list = BUF_INIT(ENTRY_TEXT_BYTES);
+	for (size_t i = 0; i < json_array_size(partners); i++) {
+		const char *address = json_string_value(json_array_get(partners, i));
+		buf_addf(&list, "%s%s", i > 0 ? ", " : "", address != NULL ? address : "?");
+	}
+	if (nodes > 1)
+		condition_holds(&ex->conditions, CONDITION_EMBEDDED_ETCD_UNAVAILABLE,
+			.count = nodes, .limit = nodes / 2 + 1, .setting = buf_str(&list));
+	else
+		condition_holds(&ex->conditions, CONDITION_DCS_UNREACHABLE,
+			.reason = ex->store->words[0] != '\0' ? ex->store->words
+							      : "the connection was lost");
+}
+
+/* Returns whether the snapshot is current. */
+static bool detect_dcs(struct explain *ex)
+{
+	const struct store *st = ex->store;
+	const struct settings *set = &ex->g->set;
+	int64_t now_ms = clock_boot_ms();
+	bool failing = store_failing(st, now_ms);
+	if (failing && !store_forming(st, now_ms))
+		detect_dcs_failure(ex);
+	else if (st->refused != 0)
+		condition_holds(&ex->conditions, CONDITION_DCS_REFUSES, .reason = st->words);
+	else if (st->latency_ms > set->retry_timeout_ms / 2 &&
+		 now_ms - st->latency_at_ms < set->ttl_ms / 2)
+		condition_holds(&ex->conditions, CONDITION_DCS_SLOW, .duration_ms = st->latency_ms,
+			.limit_ms = set->retry_timeout_ms);
+	if (failing && ex->g->mem->failsafe.active_until_ms > now_ms &&
+		ex->server->pg.role == PG_ROLE_PRIMARY)
+		condition_holds(&ex->conditions, CONDITION_FAILSAFE_ACTIVE, .count = 0);
+	return st->fresh && !failing;
+}
+
+static void detect_own_obstacle(struct explain *ex)
+{
+	const struct pg_sql *f = &ex->server->probe.facts;
+	const struct settings *set = &ex->g->set;
+	const char *last_leader = ex->g->mem->timeline.waits_for;
+	struct obstacle obstacle = { .id = ENTRY_NONE };
+	if (set->pause)
+		return;
+	if (!f->valid) {
+		condition_holds(&ex->conditions, CONDITION_INELIGIBLE_DOWN,
+			.state = pg_state_word(ex->server->pg.state));
+	} else if (set->tags.nofailover) {
+		condition_holds(&ex->conditions, CONDITION_INELIGIBLE_NOFAILOVER, .count = 0);
+	} else if (last_leader[0] != '\0') {
+		condition_holds(&ex->conditions, CONDITION_WAITS_FOR_LAST_LEADER,
+			.member = last_leader, .limit_ms = set->last_leader_timeout_ms);
+	} else {
+		eligibility_of_standby(ex->store->c, set, ex->g->welcome.name, pg_sql_position(f),
+			f->timeline, &obstacle);
+		if (obstacle.id == ENTRY_NONE) {
+			obstacle.id = CONDITION_INELIGIBLE;
+			decision_fields(ex,
+				ex->last_notes[0] != '\0' ? ex->last_notes : ex->g->wake.decision,
+				obstacle.text, &obstacle.fields);
+		}
+		conditions_hold(&ex->conditions, obstacle.id, &obstacle.fields);
+	}
+}
+
+static void detect_candidates(struct explain *ex)
+{
+	const struct cluster *c = ex->store->c;
+	struct obstacle obstacle;
+	bool clones = false;
+	for (unsigned i = 0; i < c->member_count; i++) {
+		if (str_eq(c->members[i].name, c->leader))
+			continue;
+		eligibility_of_member(c, &ex->g->set, &c->members[i], &obstacle);
+		if (obstacle.id == ENTRY_NONE)
+			return;
+		clones |= str_eq(c->members[i].state, "creating replica");
+	}
+	/* The first base backups of a new cluster are no fault. */
+	if (c->member_count > 1 && !clones)
+		condition_holds(&ex->conditions, CONDITION_NO_FAILOVER_CANDIDATE, .count = 0);
+}
+
+/* The leader lists the slots of present and recent members in /status. */
+static void detect_missing_members(struct explain *ex)
+{
+	const struct cluster *c = ex->store->c;
+	char present[LIMIT_MEMBERS][LIMIT_SLOT_NAME];
+	for (unsigned i = 0; i < c->member_count; i++)
+		str_slot_name(c->members[i].name, present[i]);
+	for (unsigned k = 0; k < c->retain_count; k++) {
+		unsigned i = 0;
+		while (i < c->member_count && !str_eq(present[i], c->retain_slots[k]))
+			i++;
+		if (i == c->member_count)
+			condition_holds(&ex->conditions, CONDITION_MEMBER_MISSING,
+				.slot = c->retain_slots[k],
+				.limit_ms = ex->g->set.member_slots_ttl_ms);
+	}
+}
+
+/* A connect_address that was copied from another member's file sends commands and replicas there.
+ */
+static void detect_duplicate_address(struct explain *ex)
+{
+	const struct cluster *c = ex->store->c;
+	for (unsigned i = 0; i < c->member_count; i++) {
+		const struct member *m = &c->members[i];
+		bool rest = m->api_url[0] != '\0' && str_eq(m->api_url, ex->g->api_url);
+		bool pg = m->conn_url[0] != '\0' && str_eq(m->conn_url, ex->server->pg.conn_url);
+		if ((rest || pg) && !str_eq(m->name, ex->g->welcome.name)) {
+			condition_holds(&ex->conditions, CONDITION_DUPLICATE_ADDRESS,
+				.member = m->name,
+				.setting = rest ? "restapi.connect_address"
+						: "postgresql.connect_address");
+			return;
+		}
+	}
+}
+
+void detect_cluster(struct explain *ex)
+{
+	const struct cluster *c = ex->store->c;
+	if (ex->g->set.pause)
+		condition_holds(&ex->conditions, CONDITION_MAINTENANCE_MODE, .count = 0);
+	if (!detect_dcs(ex))
+		return;
+	detect_duplicate_address(ex);
+	if (ex->store->namesake)
+		condition_holds(&ex->conditions, CONDITION_DUPLICATE_NAME, .count = 0);
+	if (c->failover_present && c->failover_scheduled)
+		condition_holds(
+			&ex->conditions, CONDITION_SWITCHOVER_SCHEDULED, .at = c->failover_at);
+	if (!cluster_init_valid(c))
+		return;
+	detect_missing_members(ex);
+	if (!cluster_unlocked(c)) {
+		detect_candidates(ex);
+		return;
+	}
+	condition_holds(&ex->conditions, CONDITION_NO_LEADER, .count = 0);
+	detect_own_obstacle(ex);
+}

@@ -1,0 +1,176 @@
+/* Conditions of the local PostgreSQL: a replica that is broken or behind, a leader that accepts no
+ * commits, an operation that fails. Worker process. */
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/status/eligibility.h"
+#include "worker/explain/explain.h"
+#include "worker/ha/pulse.h"
+#include "worker/ha/upstream.h"
+#include "worker/server/repair.h"
+#include "worker/server/task_events.h"
+
+#define REPLAY_IDLE_MS 10000 /* a standby that replays from the archive is not stuck */
+
+/* PostgreSQL does not translate the names of its files and settings, so they tell the causes apart
+ * in any language. */
+static enum entry_id entry_of_fault(const struct ha_repair *r)
+{
+	switch (r->fault) {
+	case FAULT_WAL_REMOVED: return CONDITION_WAL_REMOVED;
+	case FAULT_START: return CONDITION_START_FAILS;
+	case FAULT_RESTORE_HANGS: return CONDITION_RESTORE_COMMAND_HANGS;
+	case FAULT_LOGIN_REFUSED:
+		return strstr(r->reason, "pg_hba.conf") != NULL ? CONDITION_REPLICATION_HBA_MISSING
+		       : strstr(r->reason, "max_wal_senders") != NULL
+			       ? CONDITION_WAL_SENDERS_EXHAUSTED
+			       : CONDITION_REPLICATION_LOGIN_FAILS;
+	default: return CONDITION_DATA_DAMAGED;
+	}
+}
+
+/* Returns whether a cause was found that explains any other symptom of a replica. */
+static bool detect_broken_replica(struct explain *ex)
+{
+	const struct ha_memory *mem = ex->g->mem;
+	char text[FIELD_TEXT_BYTES];
+	if (ha_repair_problem(&ex->g->set, mem, text, sizeof(text)))
+		condition_holds(&ex->conditions, entry_of_fault(&mem->repair), .reason = text,
+			.member = ex->server->pg.following);
+	else if (mem->timeline.diverged && mem->timeline.told)
+		condition_holds(&ex->conditions, CONDITION_DIVERGED, .count = 0);
+	else
+		return false;
+	return true;
+}
+
+static void detect_replication(struct explain *ex)
+{
+	const struct pg_sql *f = &ex->server->probe.facts;
+	const struct cluster *c = ex->store->c;
+	const struct settings *set = &ex->g->set;
+	const struct pg_target *upstream = &ex->server->pg.target;
+	const char *following = ex->server->pg.following;
+	int64_t now_ms = clock_boot_ms(), lag_bytes = eligibility_lag_bytes(c, pg_sql_position(f));
+	bool restores =
+		f->has_restore_command && now_ms - ex->g->mem->repair.replayed_ms < REPLAY_IDLE_MS;
+	bool remote = str_eq(following, HA_TARGET_REMOTE);
+	if (f->replay_paused)
+		condition_holds(&ex->conditions, CONDITION_REPLAY_PAUSED,
+			.bytes = (int64_t)(pg_sql_position(f) - f->replay_lsn));
+	if (cluster_unlocked(c) || store_failing(ex->store, now_ms))
+		return;
+	if (!f->receiver_streaming && !set->tags.nostream && !restores && !f->replay_paused &&
+		(remote ? set->standby_host[0] != '\0' : following[0] != '\0'))
+		condition_holds(&ex->conditions, CONDITION_NOT_STREAMING,
+			.member = remote ? upstream->host : following,
+			.reason = remote ? "the WAL receiver is not connected to the remote primary"
+					 : repair_last_finding(ex->server));
+	if (lag_bytes > set->maximum_lag_on_failover && !str_eq(c->leader, ex->g->welcome.name))
+		condition_holds(&ex->conditions, CONDITION_REPLICA_LAGS, .bytes = lag_bytes,
+			.limit_bytes = set->maximum_lag_on_failover);
+}
+
+static enum entry_id entry_of_shutdown(const struct pg_control *control)
+{
+	if (control->valid && control->state == PG_DB_SHUTDOWNING)
+		return CONDITION_SHUTDOWN_WAITS_FOR_CHECKPOINT;
+	return control->valid && control->state == PG_DB_SHUTDOWNED
+		       ? CONDITION_SHUTDOWN_WAITS_FOR_WAL
+		       : CONDITION_SHUTDOWN_WAITS_FOR_BACKENDS;
+}
+
+static void detect_outage(struct explain *ex)
+{
+	const struct settings *set = &ex->g->set;
+	const struct pulse *pulse = &ex->server->hang.pulse;
+	enum entry_id id = ENTRY_NONE;
+	struct fields values = { .limit_ms = set->primary_outage_timeout_ms };
+	switch (ex->g->mem->outage.cause) {
+	case OUTAGE_RECOVERY:
+		id = CONDITION_LEADER_RECOVERS;
+		values.limit_ms = set->primary_start_timeout_ms;
+		break;
+	case OUTAGE_STOPPING: id = entry_of_shutdown(&ex->server->files.control); break;
+	case OUTAGE_DOWN: id = CONDITION_LEADER_DOWN; break;
+	case OUTAGE_UNPROMOTED: id = CONDITION_PROMOTION_UNFINISHED; break;
+	case OUTAGE_NO_STANDBY: id = CONDITION_STRICT_WITHOUT_STANDBY; break;
+	case OUTAGE_HUNG:
+	case OUTAGE_NONE: break;
+	}
+	if (id != ENTRY_NONE)
+		conditions_hold(&ex->conditions, id, &values);
+	if (pulse->lasting)
+		condition_holds(&ex->conditions, CONDITION_LEADER_HANGS,
+			.reason = pulse_word(pulse->why), .limit_ms = set->primary_hang_timeout_ms);
+}
+
+static void detect_synchronous(struct explain *ex)
+{
+	const struct settings *set = &ex->g->set;
+	const struct ha_memory *mem = ex->g->mem;
+	if (mem->switchover.stream_wait_version != 0 && ex->store->c->failover_present &&
+		mem->switchover.stream_wait_version == ex->store->c->failover_version)
+		condition_holds(&ex->conditions, CONDITION_SWITCHOVER_WAITS, .count = 0);
+	if (settings_sync_mode(set) == SYNC_OFF || set->pause)
+		return;
+	if (mem->sync.commit_level_warned)
+		condition_holds(&ex->conditions, CONDITION_COMMITS_NOT_SYNCHRONOUS,
+			.setting = ex->server->probe.facts.synchronous_commit);
+	if (!set->sync_strict && ex->store->c->sync_voter_count == 0)
+		condition_holds(&ex->conditions, CONDITION_NO_SYNCHRONOUS_STANDBY, .count = 0);
+}
+
+static void detect_queries_fail(struct explain *ex)
+{
+	const struct probe *probe = &ex->server->probe;
+	if (ex->server->host.pg.state != PG_PROC_RUNNING || probe->trouble[0] == '\0')
+		return;
+	enum entry_id id = str_eq(probe->said_state, "53300") ? CONDITION_CONNECTIONS_EXHAUSTED
+			   : probe->facts.refused	      ? CONDITION_AGENT_LOGIN_FAILS
+							      : CONDITION_POSTGRES_NOT_RESPONDING;
+	condition_holds(&ex->conditions, id, .reason = probe->trouble);
+}
+
+/* Returns whether the agent's last operation or decision explains why PostgreSQL does not run. */
+static bool detect_agent_waits(struct explain *ex)
+{
+	const struct server *srv = ex->server;
+	char text[FIELD_TEXT_BYTES];
+	struct fields values;
+	if (ex->g->wake.problem[0] != '\0') {
+		decision_fields(ex, ex->g->wake.problem, text, &values);
+		conditions_hold(&ex->conditions, CONDITION_RULE_WAITS, &values);
+		return true;
+	}
+	if (srv->failure.task == TASK_NONE || srv->probe.facts.valid)
+		return false;
+	condition_holds(&ex->conditions, CONDITION_OPERATION_FAILS,
+		.operation = task_label(srv->failure.task), .reason = srv->failure.reason);
+	return true;
+}
+
+void detect_postgres(struct explain *ex)
+{
+	const struct server *srv = ex->server;
+	const struct pg_sql *f = &srv->probe.facts;
+	bool broken = detect_broken_replica(ex);
+	bool explained = broken || detect_agent_waits(ex);
+	if (!broken)
+		detect_queries_fail(ex);
+	detect_outage(ex);
+	if (ex->view->watchdog_failed)
+		condition_holds(&ex->conditions, CONDITION_WATCHDOG_UNUSABLE, .count = 0);
+	if (f->valid && f->in_recovery && !broken)
+		detect_replication(ex);
+	if (f->valid && !f->in_recovery)
+		detect_synchronous(ex);
+	if (!explained && srv->host.pg.state == PG_PROC_NONE && srv->task == TASK_NONE &&
+		ex->g->mem->outage.cause == OUTAGE_NONE) {
+		char text[FIELD_TEXT_BYTES];
+		struct fields values;
+		decision_fields(ex, ex->g->wake.decision, text, &values);
+		values.state = pg_state_word(srv->pg.state);
+		conditions_hold(&ex->conditions, CONDITION_POSTGRES_DOWN, &values);
+	}
+}

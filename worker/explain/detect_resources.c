@@ -1,0 +1,62 @@
+/* Conditions of disk space and replication slots. Worker process. */
+#include "worker/explain/explain.h"
+#include "worker/ha/slot_budget.h"
+
+#define DATA_FREE_MIN_BYTES	(256 * SPACE_MB)
+#define INACTIVE_SLOT_MAX_BYTES (256 * SPACE_MB)
+
+static void detect_space(struct explain *ex)
+{
+	const struct pg_space *space = &ex->server->disk.space;
+	char text[HA_SPACE_TEXT_LEN];
+	ha_space_warning(ex->view, ex->g->mem, text);
+	if (text[0] != '\0')
+		condition_holds(&ex->conditions, CONDITION_WAL_VOLUME_LOW, .reason = text);
+	if (space->wal_total != 0 && !space->same_volume && space->data_free < DATA_FREE_MIN_BYTES)
+		condition_holds(&ex->conditions, CONDITION_DATA_VOLUME_LOW,
+			.bytes = space->data_free, .limit_bytes = DATA_FREE_MIN_BYTES);
+}
+
+/* A standby's copies of slots are never active, and they retain what the primary's slots do. */
+static void detect_slots(struct explain *ex)
+{
+	const struct pg_sql *f = &ex->server->probe.facts;
+	struct slot_budget_in in = { .set = &ex->g->set, .space = &ex->server->disk.space };
+	int64_t limit_bytes = slot_warning_bytes(&in);
+	if (!f->valid || !str_eq(ex->store->c->leader, ex->g->welcome.name))
+		return;
+	for (unsigned i = 0; i < f->slot_count; i++) {
+		const struct pg_slot *slot = &f->slots[i];
+		int64_t bytes = slot_retained_bytes(f, slot);
+		if (slot->invalidated && slot->logical)
+			condition_holds(
+				&ex->conditions, CONDITION_SLOT_INVALIDATED, .slot = slot->name);
+		else if (limit_bytes > 0 && bytes >= limit_bytes)
+			condition_holds(&ex->conditions, CONDITION_SLOT_NEAR_LIMIT,
+				.slot = slot->name, .bytes = bytes, .limit_bytes = limit_bytes);
+		else if (!slot->active && bytes > INACTIVE_SLOT_MAX_BYTES)
+			condition_holds(&ex->conditions, CONDITION_SLOT_INACTIVE,
+				.slot = slot->name, .bytes = bytes,
+				.limit_bytes = INACTIVE_SLOT_MAX_BYTES);
+	}
+}
+
+static void detect_slot_copies(struct explain *ex)
+{
+	const struct member *me = cluster_member_peek(ex->store->c, ex->g->welcome.name);
+	if (me == NULL || !ex->server->probe.facts.in_recovery)
+		return;
+	for (unsigned i = 0; i < me->slot_count; i++) {
+		const char *reason = slot_state_reason(me->slots[i].state);
+		if (reason != NULL)
+			condition_holds(&ex->conditions, CONDITION_SLOT_COPY_UNUSABLE,
+				.slot = me->slots[i].name, .reason = reason);
+	}
+}
+
+void detect_resources(struct explain *ex)
+{
+	detect_space(ex);
+	detect_slots(ex);
+	detect_slot_copies(ex);
+}

@@ -1,0 +1,83 @@
+/* When events and conditions are derived. See explain.h. Worker process. */
+#include "worker/explain/explain.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "common/config/logging.h"
+#include "common/core/clock.h"
+#include "common/core/utf8.h"
+#include "common/model/rules.h"
+
+void explain_start(struct explain *ex)
+{
+	const struct msg_welcome *welcome = &ex->g->welcome;
+	ex->conditions.g = ex->g;
+	logging_set_tap(journal_take_log_line, ex->g);
+	if (welcome->incarnation > 1)
+		event(ex->g, EVENT_PROCESS_RESTARTED, .process = "pgregent-worker");
+	else
+		event(ex->g, EVENT_AGENT_STARTED, .setting = PGREGENT_VERSION);
+}
+
+void explain_update(struct explain *ex)
+{
+	int64_t now_ms = clock_boot_ms();
+	changes_record(ex);
+	if (ex->view->set == NULL)
+		return; /* Before the first decision the facts are incomplete. */
+	conditions_begin(&ex->conditions, now_ms);
+	detect_cluster(ex);
+	detect_postgres(ex);
+	detect_resources(ex);
+	detect_config(ex);
+	detect_vitals(ex);
+	conditions_end(&ex->conditions, now_ms);
+	if (!ex->conditions.changed)
+		return;
+	stale_page(ex->g);
+	/* An agent that shuts down decides itself when its member key is written for the last time.
+	 */
+	if (!ex->view->request.shutdown)
+		stale_member(ex->g);
+}
+
+/* The rules log the deciding facts as notes, and a cycle may consist of several decisions. */
+static void collect_notes(struct explain *ex, const struct ha_plan *plan)
+{
+	for (unsigned i = 0; i < plan->note_count; i++) {
+		char joined[sizeof(ex->notes) + sizeof(plan->notes[0]) + 2];
+		if (plan->note_level[i] < HA_LOG_INFO || strstr(ex->notes, plan->notes[i]) != NULL)
+			continue;
+		snprintf(joined, sizeof(joined), "%s%s%s", ex->notes,
+			ex->notes[0] != '\0' ? "; " : "", plan->notes[i]);
+		utf8_copy(ex->notes, sizeof(ex->notes), joined);
+	}
+}
+
+void explain_decided(struct explain *ex, const struct ha_plan *plan)
+{
+	collect_notes(ex, plan);
+	changes_record(ex);
+	changes_decided(ex, plan);
+	if (plan->await != AWAIT_NONE)
+		return;
+	memcpy(ex->last_notes, ex->notes, sizeof(ex->last_notes));
+	memcpy(ex->rule, plan->rule, sizeof(ex->rule));
+	ex->notes[0] = '\0';
+	explain_update(ex);
+	vitals_follow(ex);
+}
+
+void decision_fields(const struct explain *ex, const char *decision,
+	char text[static FIELD_TEXT_BYTES], struct fields *out)
+{
+	const struct rule_text *rule = rule_text_of(ex->rule);
+	utf8_copy(text, FIELD_TEXT_BYTES, decision);
+	char *suffix = strstr(text, " rule=");
+	if (suffix != NULL)
+		*suffix = '\0';
+	*out = (struct fields){
+		.reason = text, .rule = ex->rule, .action = rule != NULL ? rule->act : ""
+	};
+}

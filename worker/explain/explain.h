@@ -1,0 +1,104 @@
+/* What this member tells people: its conditions, the events that it observes, and its part of the
+ * status document. It reads the other modules and changes none of their state, and no HA decision
+ * depends on it. Worker process. */
+#pragma once
+#include "common/status/catalogue.h"
+#include "worker/config/config.h"
+#include "worker/explain/conditions.h"
+#include "worker/requests/requests.h"
+
+#define EXPLAIN_WAITERS 4 /* pgregent-api has one request of each kind under way */
+
+/* The state in which the last events were derived (changes.c). */
+struct last_seen {
+	uint64_t snapshot_serial; /* 0 = no snapshot yet */
+	char leader[LIMIT_NAME];  /* the last one there was */
+	bool unlocked;
+	json_t *members; /* an object with their names as keys; owned */
+	json_t *config;	 /* owned */
+	int64_t history_timeline, failover_version;
+	char sync_standbys[FIELD_TEXT_BYTES];
+	enum pg_role role;
+	uint64_t exited_generation;
+	bool supervisor_known, shutdown;
+	int64_t fences, restarts[4];
+};
+
+/* Why this member did not take the free leader key (changes.c). */
+struct race_notes {
+	bool open;  /* there is no leader, or the outcome is not recorded yet */
+	bool ended; /* another member has won */
+	char reason[FIELD_TEXT_BYTES];
+};
+
+/* A sample of PostgreSQL's statistics that no HA decision needs (vitals.c). */
+struct vitals {
+	json_t *sample; /* owned; NULL = none of the running postmaster */
+	int64_t sampled_ms, asked_ms;
+	uint64_t generation;
+	unsigned settings_serial;
+	int64_t settings_changed_ms;
+	bool runs, error_logged;
+	bool archiver_idle; /* it archived nothing between the last two samples */
+	bool watched;	    /* a condition depends on the sample, so each cycle takes a new one */
+};
+
+struct explain {
+	struct worker_base *g;
+	const struct store *store;
+	struct server *server;
+	const struct config *config;
+	struct requests *requests;
+	const struct ha_view *view; /* of the last decision */
+
+	struct conditions conditions;
+	struct last_seen seen;
+	struct race_notes race;
+	struct vitals vitals;
+	char notes[FIELD_TEXT_BYTES];	   /* of the HA cycle in progress */
+	char last_notes[FIELD_TEXT_BYTES]; /* of the last complete one */
+	char rule[16];			   /* that ended it */
+
+	/* report.c */
+	struct {
+		uint64_t id; /* 0 = free */
+		enum api_kind kind;
+	} waiters[EXPLAIN_WAITERS];
+	struct loop_timer report_timer;
+
+	/* saved.c */
+	enum { SAVED_UNREAD, SAVED_READING, SAVED_IDLE, SAVED_WRITING } saved;
+	bool save_failed;
+	struct loop_timer save_timer;
+};
+
+/* explain.c */
+void explain_start(struct explain *ex);
+void explain_decided(struct explain *ex, const struct ha_plan *plan); /* after each decision */
+void explain_update(struct explain *ex); /* derives events and conditions from the present state */
+
+/* changes.c */
+void changes_record(struct explain *ex);
+void changes_decided(struct explain *ex, const struct ha_plan *plan);
+
+/* detect_*.c: each calls condition_holds for what is the case now. */
+void detect_cluster(struct explain *ex);
+void detect_postgres(struct explain *ex);
+void detect_resources(struct explain *ex);
+void detect_config(struct explain *ex);
+/* The last decision without its rule, and what that rule advises. */
+void decision_fields(const struct explain *ex, const char *decision,
+	char text[static FIELD_TEXT_BYTES], struct fields *out);
+
+/* vitals.c */
+void vitals_follow(struct explain *ex); /* takes a sample if one is due */
+void vitals_ask(struct explain *ex);
+void detect_vitals(struct explain *ex);
+
+/* report.c. False: the request is of another kind. */
+bool report_request(struct explain *ex, const struct ipc_msg *m);
+void report_facts_arrived(struct explain *ex);
+
+/* saved.c: the journal and the conditions outlast this process in the runtime directory. */
+void saved_load(struct explain *ex); /* when pgregent-files is connected */
+void saved_follow(struct explain *ex);

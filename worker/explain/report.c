@@ -1,0 +1,242 @@
+/* The documents below /pgregent/: this member's report, the cluster's status, and the events. They
+ * are built only on request, so a node that nobody asks pays nothing for them. Worker process. */
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/dcs/etcd/embedded/embedded.h"
+#include "common/ext/json.h"
+#include "common/status/status.h"
+#include "worker/explain/explain.h"
+#include "worker/ha/app_name.h"
+#include "worker/ha/slot_budget.h"
+#include "worker/requests/parts.h"
+#include "worker/server/task_events.h"
+#include "worker/store/keeper.h"
+
+#define FRESH_MS      500 /* facts of this age are used without a query */
+#define QUERY_WAIT_MS 500 /* after that the report has the facts of the last HA cycle */
+
+static json_t *text_or_null(const char *text)
+{
+	json_t *value = text != NULL && text[0] != '\0' ? json_string(text) : NULL;
+	return value != NULL ? value : json_null();
+}
+
+static json_t *conditions_described(const struct explain *ex)
+{
+	json_auto_t *stored = conditions_stored(&ex->conditions, CONDITIONS_ALL, SIZE_MAX);
+	json_t *out = json_array();
+	for (size_t i = 0; i < json_array_size(stored); i++)
+		json_array_append_new(out, entry_describe(json_array_get(stored, i),
+						   ex->g->welcome.name, ex->g->welcome.scope));
+	return out;
+}
+
+static json_t *slots_of(const struct pg_sql *f)
+{
+	json_t *out = json_array();
+	for (unsigned i = 0; f->valid && i < f->slot_count; i++) {
+		const struct pg_slot *slot = &f->slots[i];
+		json_array_append_new(
+			out, json_pack("{s:s,s:s,s:b,s:b,s:I}", "name", slot->name, "type",
+				     slot->logical ? "logical" : "physical", "active", slot->active,
+				     "invalid", slot->invalidated, "retained_bytes",
+				     (json_int_t)slot_retained_bytes(f, slot)));
+	}
+	return out;
+}
+
+static const char *member_of_sender(
+	const struct cluster *c, const struct pg_sql *f, const struct pg_walsender *sender)
+{
+	char shown[APP_NAME_MAX];
+	for (unsigned i = 0; i < c->member_count; i++) {
+		if (app_name(c->members[i].name, f->server_version, shown) &&
+			str_eq(shown, sender->application_name))
+			return c->members[i].name;
+	}
+	return sender->application_name;
+}
+
+static json_t *standbys_of(const struct cluster *c, const struct pg_sql *f)
+{
+	json_t *out = json_array();
+	for (unsigned i = 0; f->valid && i < f->walsender_count; i++) {
+		const struct pg_walsender *w = &f->walsenders[i];
+		uint64_t end = pg_sql_position(f);
+		json_array_append_new(out,
+			json_pack("{s:s,s:s,s:o}", "name", member_of_sender(c, f, w), "sync_state",
+				w->sync_state, "lag_bytes",
+				w->flush_lsn == 0
+					? json_null()
+					: json_integer(end > w->flush_lsn
+							       ? (json_int_t)(end - w->flush_lsn)
+							       : 0)));
+	}
+	return out;
+}
+
+static json_t *disk_of(const struct pg_space *space)
+{
+	if (space->wal_total == 0)
+		return json_null();
+	return json_pack("{s:I,s:I,s:I}", "wal_free_bytes", (json_int_t)space->wal_free,
+		"wal_total_bytes", (json_int_t)space->wal_total, "data_free_bytes",
+		(json_int_t)space->data_free);
+}
+
+static json_t *archive_of(const struct explain *ex)
+{
+	const json_t *archive = json_object_get(ex->vitals.sample, "archive");
+	if (!json_is_object(archive) || !ex->server->probe.facts.valid)
+		return json_null();
+	return json_pack("{s:O,s:O,s:O,s:I}", "mode", json_object_get(archive, "mode"), "last_wal",
+		json_object_get(archive, "last_wal"), "last_time",
+		json_object_get(archive, "last_time"), "waiting",
+		(json_int_t)ex->server->disk.space.unarchived);
+}
+
+static bool dcs_is_reachable(const struct explain *ex)
+{
+	return ex->store->fresh && !store_failing(ex->store, clock_boot_ms());
+}
+
+static const char *state_of(const struct explain *ex, char note[static HA_NOTE_LEN])
+{
+	const struct pg_sql *f = &ex->server->probe.facts;
+	if (!f->valid || !f->in_recovery || ex->server->pg.state != PG_STATE_RUNNING)
+		return pg_state_word(ex->server->pg.state);
+	ha_replication_note(ex->g->mem, note);
+	return note[0] != '\0'		? note
+	       : f->receiver_streaming	? "streaming"
+	       : f->has_restore_command ? "in archive recovery"
+					: pg_state_word(ex->server->pg.state);
+}
+
+static void add_postgres(const struct explain *ex, json_t *out)
+{
+	const struct server *srv = ex->server;
+	const struct pg_sql *f = &srv->probe.facts;
+	char lsn[20], note[HA_NOTE_LEN];
+	bool runs = srv->host.pg.state == PG_PROC_RUNNING && srv->pg.state == PG_STATE_RUNNING;
+	bool standby = f->valid && f->in_recovery;
+	str_from_lsn(pg_sql_position(f), lsn);
+	json_object_set_new(out, "state", text_or_null(state_of(ex, note)));
+	json_object_set_new(out, "accepts_writes",
+		json_boolean(runs && srv->pg.role == PG_ROLE_PRIMARY && !standby && !f->rejecting));
+	json_object_set_new(out, "lsn", text_or_null(f->valid ? lsn : NULL));
+	json_object_set_new(out, "timeline",
+		f->valid && f->timeline != 0 ? json_integer(f->timeline) : json_null());
+	json_object_set_new(out, "upstream", text_or_null(standby ? srv->pg.following : NULL));
+	json_object_set_new(out, "replay_lag_bytes",
+		standby ? json_integer((json_int_t)(pg_sql_position(f) - f->replay_lsn))
+			: json_null());
+	json_object_set_new(
+		out, "server_version", f->valid ? json_integer(f->server_version) : json_null());
+	json_object_set_new(out, "standbys", standbys_of(ex->store->c, f));
+	json_object_set_new(out, "slots", slots_of(f));
+	json_object_set_new(out, "archive", archive_of(ex));
+	json_object_set_new(out, "disk", disk_of(&srv->disk.space));
+}
+
+static json_t *member_report(const struct explain *ex)
+{
+	const struct store *st = ex->store;
+	int64_t now_ms = clock_boot_ms();
+	int64_t left_ms = keeper_lease_until_ms(&st->keeper) - now_ms;
+	json_auto_t *decision = journal_fields(
+		ex->g, EVENT_LOG_WARNING_LINE, &(struct fields){ .reason = ex->g->wake.decision });
+	json_t *out = json_pack("{s:s,s:s,s:o,s:s,s:s,s:o,s:b,s:o,s:{s:b,s:o},s:O,s:o,s:o,s:n}",
+		"name", ex->g->welcome.name, "scope", ex->g->welcome.scope, "time",
+		status_time(clock_wall_us()), "agent", "pgregent", "version", PGREGENT_VERSION,
+		"api_url", text_or_null(ex->g->api_url), "holds_leader_key", left_ms > 0,
+		"lease_left_ms", left_ms > 0 ? json_integer(left_ms) : json_null(), "dcs",
+		"reachable", dcs_is_reachable(ex), "latency_ms",
+		st->latency_at_ms != 0 && dcs_is_reachable(ex) ? json_integer(st->latency_ms)
+							       : json_null(),
+		"decision", json_object_get(decision, "reason"), "operation",
+		text_or_null(ex->server->task != TASK_NONE ? task_label(ex->server->task) : NULL),
+		"conditions", conditions_described(ex), "progress");
+	add_postgres(ex, out);
+	return out;
+}
+
+static json_t *cluster_status(const struct explain *ex)
+{
+	struct status_source source = { .scope = ex->g->welcome.scope,
+		.observer = ex->g->welcome.name,
+		.cluster = ex->store->c,
+		.set = &ex->g->set,
+		.dcs_reachable = dcs_is_reachable(ex),
+		.embedded_nodes = raft_node_count(ex->g->tree),
+		.wall_us = clock_wall_us() };
+	json_t *status = status_build(&source);
+	json_auto_t *own = member_report(ex);
+	if (status != NULL) {
+		status_merge_report(status, own);
+		status_assess(status);
+	}
+	return status;
+}
+
+static void respond(struct explain *ex, uint64_t id, enum api_kind kind)
+{
+	json_auto_t *doc =
+		kind == API_REPORT_STATUS ? cluster_status(ex)
+		: kind == API_REPORT_MEMBER
+			? member_report(ex)
+			: json_pack("{s:s,s:o,s:o}", "name", ex->g->welcome.name, "time",
+				  status_time(clock_wall_us()), "events", journal_describe(ex->g));
+	AUTO_FREE char *text = doc != NULL ? json_compact(doc) : NULL;
+	requests_answer(ex->requests, id, text != NULL ? 200 : 503,
+		text != NULL ? API_JSON : API_TEXT,
+		text != NULL ? text : "could not build the document: out of memory");
+}
+
+static void respond_to_all(struct loop *l, void *arg)
+{
+	struct explain *ex = arg;
+	loop_timer_stop(l, &ex->report_timer);
+	explain_update(ex);
+	for (unsigned i = 0; i < EXPLAIN_WAITERS; i++) {
+		uint64_t id = ex->waiters[i].id;
+		ex->waiters[i].id = 0;
+		if (id != 0)
+			respond(ex, id, ex->waiters[i].kind);
+	}
+}
+
+void report_facts_arrived(struct explain *ex)
+{
+	if (ex->report_timer.at_ms != 0 && !ex->vitals.runs && !ex->server->probe.pending)
+		respond_to_all(&ex->g->loop, ex);
+}
+
+bool report_request(struct explain *ex, const struct ipc_msg *m)
+{
+	const struct msg_api_req *request = m->payload;
+	const struct pg_sql *f = &ex->server->probe.facts;
+	int64_t now_ms = clock_boot_ms();
+	if (m->type != MSG_API_REQ || m->id == 0 || request->kind < API_REPORT_STATUS ||
+		request->kind > API_REPORT_EVENTS)
+		return false;
+	unsigned i = 0;
+	while (i < EXPLAIN_WAITERS && ex->waiters[i].id != 0)
+		i++;
+	if (request->kind == API_REPORT_EVENTS || i == EXPLAIN_WAITERS) {
+		changes_record(ex);
+		respond(ex, m->id, (enum api_kind)request->kind);
+		return true;
+	}
+	ex->waiters[i].id = m->id;
+	ex->waiters[i].kind = (enum api_kind)request->kind;
+	if (ex->report_timer.at_ms != 0)
+		return true;
+	if (f->valid && now_ms - f->asked_at_ms >= FRESH_MS)
+		probe_ask(&ex->server->probe);
+	if (now_ms - ex->vitals.asked_ms >= FRESH_MS)
+		vitals_ask(ex);
+	loop_timer_set(&ex->g->loop, &ex->report_timer, now_ms + QUERY_WAIT_MS, respond_to_all, ex);
+	report_facts_arrived(ex);
+	return true;
+}

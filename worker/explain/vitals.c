@@ -1,0 +1,162 @@
+/* A query for what goes wrong in PostgreSQL without affecting the HA rules: the archiver, waiting
+ * commits, errors in its files. It shares the connection of the health checks, which fall back to
+ * the HA cycle's query while it runs. Worker process. */
+#include "common/core/clock.h"
+#include "common/ext/json.h"
+#include "worker/explain/explain.h"
+
+#define QUERY_MS	3000
+#define INTERVAL_CYCLES 6
+#define RELOAD_CYCLES	3 /* the files are written and read some time after the change */
+#define CLIENTS_PERCENT 95
+#define XID_AGE_WARNING 1600000000 /* where VACUUM enters its failsafe mode */
+#define XID_AGE_LIMIT	2144000000
+
+/* pg_file_settings also reports a valid value that needs a restart as an error. */
+static const char query[] =
+	"WITH a AS (SELECT * FROM pg_catalog.pg_stat_activity)"
+	" SELECT pg_catalog.json_build_object("
+	"'clients', (SELECT pg_catalog.count(*) FROM a WHERE backend_type = 'client backend'),"
+	"'client_limit', pg_catalog.current_setting('max_connections')::int"
+	" - pg_catalog.current_setting('superuser_reserved_connections')::int,"
+	"'waiting_commits', (SELECT pg_catalog.count(*) FROM a WHERE wait_event = 'SyncRep'"
+	" AND pg_catalog.clock_timestamp() - query_start > '2 s'),"
+	"'replay_wait', (SELECT wait_event_type || ':' || wait_event FROM a"
+	" WHERE backend_type = 'startup' AND (wait_event_type = 'Lock'"
+	" OR wait_event_type LIKE 'Buffer%' OR wait_event LIKE 'RecoveryConflict%')),"
+	"'standby_delay', pg_catalog.current_setting('max_standby_streaming_delay'),"
+	"'read_only', (SELECT pg_catalog.lower(setting) IN ('on', 'true', 'yes', '1')"
+	" FROM pg_catalog.pg_file_settings WHERE applied"
+	" AND pg_catalog.lower(name) = 'default_transaction_read_only' LIMIT 1),"
+	"'xid_age', (SELECT pg_catalog.max(pg_catalog.age(datfrozenxid))"
+	" FROM pg_catalog.pg_database),"
+	"'archive', (SELECT pg_catalog.json_build_object("
+	"'mode', pg_catalog.current_setting('archive_mode'), 'count', archived_count,"
+	"'last_wal', last_archived_wal, 'last_time', last_archived_time,"
+	"'failed_wal', CASE WHEN last_failed_time > COALESCE(last_archived_time, '-infinity')"
+	" THEN last_failed_wal END) FROM pg_catalog.pg_stat_archiver),"
+	"'hba', (SELECT pg_catalog.json_build_object('line', line_number, 'error', error)"
+	" FROM pg_catalog.pg_hba_file_rules WHERE error IS NOT NULL OR type IS NULL LIMIT 1),"
+	"'setting', (SELECT pg_catalog.json_build_object('error', error, 'place',"
+	" pg_catalog.concat(f.name || ' in ', f.sourcefile, ' line ', f.sourceline))"
+	" FROM pg_catalog.pg_file_settings f WHERE error IS NOT NULL AND NOT EXISTS (SELECT"
+	" FROM pg_catalog.pg_settings s WHERE s.context = 'postmaster'"
+	" AND pg_catalog.lower(s.name) = pg_catalog.lower(f.name)) AND f.sourcefile IS NOT NULL"
+	" LIMIT 1))";
+
+static int64_t number(const json_t *sample, const char *path)
+{
+	return json_integer_value(json_path(sample, path));
+}
+
+static void on_result(struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
+{
+	struct explain *ex = arg;
+	struct vitals *v = &ex->vitals;
+	(void)c;
+	v->runs = false;
+	json_t *sample = NULL;
+	if (f == PGC_OK && PQntuples(res) == 1)
+		sample = json_read(PQgetvalue(res, 0, 0), (size_t)PQgetlength(res, 0, 0), NULL);
+	if (f == PGC_STATEMENT && !v->error_logged)
+		log_warning(
+			"could not read the statistics and file errors of PostgreSQL: %s", text);
+	v->error_logged = f == PGC_STATEMENT;
+	v->archiver_idle = v->sample != NULL && sample != NULL &&
+			   number(sample, "archive.count") == number(v->sample, "archive.count");
+	json_decref(v->sample);
+	v->sample = sample;
+	v->sampled_ms = v->asked_ms;
+	explain_update(ex);
+	report_facts_arrived(ex);
+}
+
+void vitals_ask(struct explain *ex)
+{
+	struct vitals *v = &ex->vitals;
+	struct pgc *conn = &ex->requests->status.conn;
+	int64_t now_ms = clock_boot_ms();
+	if (v->runs || !ex->server->probe.facts.valid || conn->state != PGC_IDLE ||
+		ex->server->task != TASK_NONE)
+		return;
+	v->runs = pgc_exec(conn, query, NULL, 0, now_ms + QUERY_MS, on_result, ex, NULL) == ERR_OK;
+	v->asked_ms = now_ms;
+	v->generation = ex->server->host.pg.generation;
+}
+
+void vitals_follow(struct explain *ex)
+{
+	struct vitals *v = &ex->vitals;
+	int64_t now_ms = clock_boot_ms(), loop_ms = ex->g->set.loop_wait_ms;
+	if (v->settings_serial != ex->server->pg.settings_serial) {
+		v->settings_serial = ex->server->pg.settings_serial;
+		v->settings_changed_ms = now_ms;
+	}
+	bool closely = v->watched || now_ms - v->settings_changed_ms < RELOAD_CYCLES * loop_ms ||
+		       v->generation != ex->server->host.pg.generation;
+	if (now_ms - v->asked_ms >= (closely ? 0 : (INTERVAL_CYCLES - 1) * loop_ms) + loop_ms / 2)
+		vitals_ask(ex);
+}
+
+static void detect_archiving(struct explain *ex, const json_t *sample)
+{
+	const char *mode = json_path_str(sample, "archive.mode");
+	const char *failed = json_path_str(sample, "archive.failed_wal");
+	int64_t waiting = ex->server->disk.space.unarchived;
+	if (waiting == 0 || !(str_eq(mode, "always") ||
+				    (str_eq(mode, "on") && !ex->server->probe.facts.in_recovery)))
+		return;
+	/* PostgreSQL counts no failure if the command is not found, hangs, or is empty. */
+	if (failed != NULL)
+		condition_holds(&ex->conditions, CONDITION_ARCHIVING_FAILS, .segment = failed,
+			.count = waiting);
+	else if (ex->vitals.archiver_idle)
+		condition_holds(&ex->conditions, CONDITION_ARCHIVING_STALLS, .count = waiting);
+}
+
+static void detect_primary(struct explain *ex, const json_t *sample)
+{
+	struct conditions *cs = &ex->conditions;
+	if (number(sample, "waiting_commits") > 0 && ex->g->mem->outage.cause != OUTAGE_NO_STANDBY)
+		condition_holds(cs, CONDITION_COMMITS_WAIT,
+			.count = number(sample, "waiting_commits"),
+			.setting = ex->server->probe.facts.synchronous_standby_names);
+	if (json_is_true(json_object_get(sample, "read_only")))
+		condition_holds(cs, CONDITION_PRIMARY_READ_ONLY, .count = 0);
+	if (number(sample, "xid_age") > XID_AGE_WARNING)
+		condition_holds(cs, CONDITION_WRAPAROUND_NEAR, .count = number(sample, "xid_age"),
+			.limit = XID_AGE_LIMIT);
+}
+
+void detect_vitals(struct explain *ex)
+{
+	struct conditions *cs = &ex->conditions;
+	const struct pg_sql *f = &ex->server->probe.facts;
+	const json_t *sample = ex->vitals.sample, *hba = json_object_get(sample, "hba");
+	unsigned holds_before = cs->holds;
+	if (sample == NULL || !f->valid || ex->vitals.generation != ex->server->host.pg.generation)
+		return;
+	/* A condition has lasted for its delay only if a later sample still shows it. */
+	cs->observed_ms = ex->vitals.sampled_ms;
+	detect_archiving(ex, sample);
+	if (!f->in_recovery)
+		detect_primary(ex, sample);
+	else if (json_path_str(sample, "replay_wait") != NULL)
+		condition_holds(cs, CONDITION_REPLAY_BLOCKED,
+			.reason = json_path_str(sample, "replay_wait"),
+			.bytes = (int64_t)(pg_sql_position(f) - f->replay_lsn),
+			.setting = json_path_str(sample, "standby_delay"));
+	if (number(sample, "clients") * 100 >= number(sample, "client_limit") * CLIENTS_PERCENT)
+		condition_holds(cs, CONDITION_CONNECTIONS_NEARLY_EXHAUSTED,
+			.count = number(sample, "clients"),
+			.limit = number(sample, "client_limit"));
+	if (json_is_object(hba))
+		condition_holds(cs, CONDITION_HBA_INVALID, .count = number(hba, "line"),
+			.reason = json_path_str(hba, "error") != NULL ? json_path_str(hba, "error")
+								      : "the line is not valid");
+	if (json_is_object(json_object_get(sample, "setting")))
+		condition_holds(cs, CONDITION_SETTINGS_FILE_INVALID,
+			.setting = json_path_str(sample, "setting.place"),
+			.reason = json_path_str(sample, "setting.error"));
+	ex->vitals.watched = cs->holds != holds_before;
+}
