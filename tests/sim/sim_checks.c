@@ -1,4 +1,5 @@
-/* The checker: safety at every event that matters, liveness after the heal. */
+/* The checker: its state, and the safety of each commit, task, promotion order and release.
+ * sim_elections.c checks who becomes the leader, and sim_alive.c liveness after the heal. */
 #include "tests/sim/sim_checks.h"
 
 #include <stdarg.h>
@@ -8,10 +9,6 @@
 #include "common/core/margin.h"
 #include "tests/sim/sim.h"
 #include "worker/ha/keeper_state.h"
-
-#define SETTLE_MS                                                                                  \
-	60000 /* after a mode was switched on or off the two sides may disagree so long            \
-	       */
 
 void check_init(struct sim *s)
 {
@@ -45,13 +42,13 @@ void violation(struct sim *s, const char *what, const char *fmt, ...)
 	sim_log(s, -1, "VIOLATION %s: %s", what, s->checks.text);
 }
 
-static void mix(struct sim *s, uint64_t v)
+void check_mix(struct sim *s, uint64_t v)
 {
 	s->checks.trace_hash = (s->checks.trace_hash ^ v) * 1099511628211u;
 }
 
 /* Pause is outside the promise, and so is the moment in which it ends. */
-static bool in_pause(const struct sim *s)
+bool check_in_pause(const struct sim *s)
 {
 	const struct settings *set = sim_config_now(s);
 	return (set && set->pause) || s->now_ms - s->checks.pause_ended_ms < SETTLE_MS;
@@ -61,14 +58,15 @@ static bool in_pause(const struct sim *s)
 static bool node_in_pause(struct sim *s, int node)
 {
 	struct sim_node *n = &s->nodes[node];
-	if (in_pause(s) || worker_settings(s, node)->pause || n->sup.guard.policy == POLICY_PAUSED)
+	if (check_in_pause(s) || worker_settings(s, node)->pause ||
+		n->sup.guard.policy == POLICY_PAUSED)
 		n->last_paused_ms = s->now_ms;
 	return n->last_paused_ms && s->now_ms - n->last_paused_ms < SETTLE_MS;
 }
 
-static bool settled(const struct sim *s)
+bool check_settled(const struct sim *s)
 {
-	return s->now_ms - s->checks.sync_changed_ms > SETTLE_MS && !in_pause(s);
+	return s->now_ms - s->checks.sync_changed_ms > SETTLE_MS && !check_in_pause(s);
 }
 
 static bool lease_or_failsafe(const struct sim *s, int node)
@@ -105,7 +103,7 @@ static void check_sync_promise(struct sim *s, int node)
 	const struct cluster *c = &s->dcs.now.c;
 	const struct sim_ssn *n = &s->nodes[node].pg.ssn;
 	uint32_t v = voters(s), me = 1u << node;
-	if (!settled(s) || settings_sync_mode(set) == SYNC_OFF ||
+	if (!check_settled(s) || settings_sync_mode(set) == SYNC_OFF ||
 		strcmp(c->sync_leader, sim_name(node)) != 0 || !v)
 		return;
 	if (!n->set) {
@@ -137,7 +135,7 @@ static bool strict_in_force(struct sim *s, int node)
 	/* ... and one that was starting when it came is told when it is up. */
 	if (since_ms >= n->pg.started_ms && n->pg.phase_ms > since_ms)
 		since_ms = n->pg.phase_ms;
-	return settings_sync_mode(set) != SYNC_OFF && set->sync_strict && !in_pause(s) &&
+	return settings_sync_mode(set) != SYNC_OFF && set->sync_strict && !check_in_pause(s) &&
 	       s->now_ms - since_ms > set->ttl_ms + PG_RELOAD_MAX_MS;
 }
 
@@ -279,181 +277,6 @@ void check_task(struct sim *s, int node, const struct ha_action *a)
 	violation(s, "S17", "%s begins in pause: %s", sim_name(node), ha_task_word(a->task.kind));
 }
 
-/* What the operator ordered to be lost is not held against anybody. */
-static void forget_acked(struct sim *s)
-{
-	for (unsigned i = 0; i < s->branch_count; i++)
-		s->branches[i].acked_lsn = s->branches[i].acked_sync_lsn = 0;
-}
-
-static bool by_hand(const struct sim *s, int node)
-{
-	return s->checks.manual_candidate == node && s->now_ms - s->checks.manual_ms < 300000;
-}
-
-static bool by_word_of_the_operator(const struct sim *s, int node)
-{
-	return (by_hand(s, node) && s->checks.manual_lossy) || s->checks.won_by_hand == node;
-}
-
-static void check_nothing_lost(
-	struct sim *s, int node, int16_t branch, uint64_t lsn, const char *how)
-{
-	for (int16_t i = 0; i < (int16_t)s->branch_count; i++) {
-		uint64_t acked = s->branches[i].acked_sync_lsn;
-		if (!acked || branch_contains(s, branch, lsn, i, acked))
-			continue;
-		if (s->checks.timeline_reused) { /* two histories under one number: see README.md */
-			sim_coverage.lost_by_reuse++;
-			forget_acked(s);
-		} else
-			violation(s, "S4",
-				"%s %s at %" PRIX64 " without the acknowledged commit %" PRIX64
-				" of timeline %" PRId64 " (%s)",
-				sim_name(node), how, lsn, acked, s->branches[i].tli,
-				sim_name(s->branches[i].node));
-	}
-}
-
-/* S9: what is past the end of its timeline, as /history tells it, is a branch of its own and must
- * not lead. */
-static void check_divergence(struct sim *s, int node, const struct sim_branch *b)
-{
-	const struct cluster *c = &s->dcs.now.c;
-	/* A failover names its target whatever that one has; a switchover does not. */
-	if (s->nodes[node].patroni)
-		return; /* Patroni is not judged */
-	if (in_pause(s) || by_word_of_the_operator(s, node))
-		return;
-	for (unsigned i = 0; i < c->history_count; i++)
-		if (c->history[i].timeline == b->tli - 1 && b->start_lsn > c->history[i].lsn)
-			violation(s, "S9",
-				"%s is promoted at %" PRIX64 " although timeline %" PRId64
-				" ended at %" PRIX64,
-				sim_name(node), b->start_lsn, b->tli - 1, c->history[i].lsn);
-}
-
-/* S14: what /status said is what an automatic election may at most be behind, by
- * maximum_lag_on_failover. */
-static void check_lag(struct sim *s, int node, uint64_t lsn)
-{
-	const struct settings *set = sim_config_now(s);
-	const struct cluster *c = &s->dcs.now.c;
-	if (s->nodes[node].patroni)
-		return; /* Patroni is not judged */
-	if (in_pause(s) || s->checks.manual_ms > s->now_ms - 300000 || !c->status_present)
-		return;
-	uint64_t last = cluster_last_position(c);
-	if (last > lsn && last - lsn > (uint64_t)set->maximum_lag_on_failover)
-		violation(s, "S14", "%s promoted at %" PRIX64 ", /status says %" PRIX64,
-			sim_name(node), lsn, last);
-}
-
-/* S15: the key was given to this one by name, so it has everything that was acknowledged, whatever
- * the mode. */
-static void check_handed_over(struct sim *s, int node, const struct sim_branch *b)
-{
-	bool handed = s->checks.handed_to == node && !in_pause(s) && !s->checks.timeline_reused &&
-		      !s->checks.dir_lost && !s->nodes[node].patroni;
-	s->checks.handed_to = -1;
-	for (int16_t i = 0; handed && i < (int16_t)s->branch_count; i++) {
-		uint64_t acked = s->branches[i].acked_lsn;
-		if (i == s->checks.handed_branch && acked &&
-			!branch_contains(s, b->parent, b->start_lsn, i, acked))
-			violation(s, "S15",
-				"%s is promoted at %" PRIX64 " by a switchover, without the "
-				"acknowledged commit %" PRIX64,
-				sim_name(node), b->start_lsn, acked);
-	}
-}
-
-static bool somebody_is_reference(const struct sim *s)
-{
-	for (unsigned i = 0; i < s->cfg.member_count; i++)
-		if (s->nodes[i].patroni)
-			return true;
-	return false;
-}
-
-static bool has_twin(const struct sim *s, int16_t branch)
-{
-	bool found = false;
-	for (int16_t i = 0; i < (int16_t)s->branch_count; i++)
-		found |= i != branch && s->branches[i].tli == s->branches[branch].tli;
-	return found;
-}
-
-void check_promoted(struct sim *s, int node, int16_t branch)
-{
-	const struct sim_branch *b = &s->branches[branch];
-	const struct settings *set = sim_config_now(s);
-	mix(s, (uint64_t)s->now_ms * 31 + (uint64_t)node);
-	s->checks.quiet_promotions += s->checks.quiet;
-	if (by_word_of_the_operator(s, node))
-		forget_acked(s);
-	/* A node that was suspended in the middle of a promotion ends it in the moment before its
-	 * fence. What it would acknowledge then is S1. */
-	const struct sim_node *n = &s->nodes[node];
-	bool last_words =
-		n->resumed_ms && s->now_ms - n->resumed_ms <= 150 && !dcs_lease_of(s, node);
-	if (settings_sync_mode(set) != SYNC_OFF && !last_words)
-		check_nothing_lost(s, node, b->parent, b->start_lsn, "is promoted");
-	/* A new cluster has no promises of before. */
-	if (s->checks.not_promised == node && !s->nodes[node].patroni && !n->pg.unpublished)
-		violation(s, "S8",
-			"%s is promoted although /sync named another leader and nobody else",
-			sim_name(node));
-	check_handed_over(s, node, b);
-	if (!last_words) {
-		check_lag(s, node, b->start_lsn);
-		check_divergence(s, node, b);
-	}
-	remote_check_promoted(s, node);
-	bool first = s->nodes[node].pg.pitr; /* nobody else has it */
-	/* It had told the store of its number; the others have passed over it since. */
-	bool passed_over = last_words && !has_twin(s, branch);
-	if (b->tli <= s->checks.max_tli && !first && !passed_over) {
-		/* S22: two histories under one number pass for one. A member that runs Patroni
-		 * takes the next number that its own node has not heard of; the number of another
-		 * site, or of a store that lost its keys, nobody here can know. */
-		if (!somebody_is_reference(s) && !s->cfg.remote && !s->checks.store_lost)
-			violation(s, "S22",
-				"%s begins timeline %" PRId64 ", which was begun before",
-				sim_name(node), b->tli);
-		sim_coverage.timelines_reused++;
-		s->checks.timeline_reused = true;
-		s->checks.liveness_exempt = true;
-	}
-	if (b->tli > s->checks.max_tli)
-		s->checks.max_tli = b->tli;
-	/* Elections are what the tag is about: one that had the key before it was tagged, and still
-	 * has it, is promoted again after a crash or a fence like any other leader (B6, E4). */
-	topo_check_promoted(s, node, by_hand(s, node) || in_pause(s) || s->nodes[node].patroni);
-	bool old_tag = s->checks.key_since_ms - s->nodes[node].nofailover_ms > SETTLE_MS;
-	if (s->nodes[node].tags.nofailover && old_tag && !s->nodes[node].patroni &&
-		!by_hand(s, node) && !in_pause(s))
-		violation(s, "S13", "%s is tagged nofailover and was promoted", sim_name(node));
-	/* An interrupted bootstrap that goes on: nobody else has it, no client was there. */
-	/* Or its key was refused by a revision that a stalled watch gave, and is repaired after it.
-	 */
-	bool own = (n->pg.unpublished || s->checks.store_lost ||
-			   s->dcs.watch_stalled_ms[node] > s->now_ms) &&
-		   !boot_sysid(s);
-	if (s->nodes[node].pg.sysid != boot_sysid(s) && !own)
-		violation(
-			s, "S11", "%s belongs to another cluster and was promoted", sim_name(node));
-}
-
-void check_started_primary(struct sim *s, int node)
-{
-	const struct sim_pg *p = &s->nodes[node].pg;
-	mix(s, (uint64_t)s->now_ms * 37 + (uint64_t)node);
-	/* Without the lease it is about to be fenced, and what it acknowledges is S1. */
-	if (settings_sync_mode(sim_config_now(s)) != SYNC_OFF && !in_pause(s) &&
-		dcs_lease_of(s, node))
-		check_nothing_lost(s, node, p->branch, p->lsn, "starts as primary");
-}
-
 void check_promote_signal(struct sim *s, int node)
 {
 	bool deaf;
@@ -475,69 +298,11 @@ void check_release(struct sim *s, int node)
 			sim_name(node));
 }
 
-/* S10: the key makes a leader of a primary that runs. /history says that its timeline is left. */
-static void check_old_timeline(struct sim *s, int node)
-{
-	const struct cluster *c = &s->dcs.now.c;
-	int64_t tli = s->branches[s->nodes[node].pg.branch].tli;
-	const struct settings *set = worker_settings(s, node);
-	if (s->nodes[node].patroni)
-		return; /* Patroni is not judged */
-	if (!pg_accepts_writes(s, node) || (set && set->pause) || s->checks.timeline_reused)
-		return;
-	for (unsigned i = 0; i < c->history_count; i++)
-		if (c->history[i].timeline >= tli)
-			violation(s, "S10",
-				"%s takes the key as a primary of timeline %" PRId64
-				", which /history says has ended",
-				sim_name(node), tli);
-}
-
-#define KEY_CHANGES_MAX	   8 /* in that time */
-#define KEY_CHANGES_MAX_MS 5000
-
-/* OSC: each owner of the key is a new fact, so the rules' own checker does not see it. */
-static void check_key_changes(struct sim *s, int node)
-{
-	struct sim_checks *k = &s->checks;
-	if (s->now_ms - k->key_changes_ms > KEY_CHANGES_MAX_MS) {
-		k->key_changes_ms = s->now_ms;
-		k->key_changes = 0;
-	}
-	if (++k->key_changes > KEY_CHANGES_MAX && !s->nodes[node].patroni)
-		violation(s, "OSC", "the leader key was taken %u times within %" PRId64 " ms",
-			k->key_changes, s->now_ms - k->key_changes_ms);
-}
-
-/* S8: without voters nobody but the last leader has what was acknowledged. With a quorum that one's
- * own vote tells that somebody else has it, too. */
-static bool promised_to_another(const struct sim *s, int node)
-{
-	const struct cluster *c = &s->dcs.now.c;
-	return settings_sync_mode(sim_config_now(s)) == SYNC_PRIORITY && settled(s) &&
-	       c->sync_key_exists && c->sync_leader[0] != '\0' && c->sync_voter_count == 0 &&
-	       strcmp(c->sync_leader, sim_name(node)) != 0 && !by_hand(s, node);
-}
-
-void check_acquired(struct sim *s, int node, enum dcs_op_kind kind)
-{
-	rules_new_fact(s);
-	mix(s, (uint64_t)s->now_ms * 41 + (uint64_t)node * 7 + kind);
-	if (kind != DCS_ADOPT) {
-		s->checks.key_since_ms = s->now_ms;
-		s->checks.won_by_hand =
-			by_hand(s, node) && s->checks.manual_lossy ? (int8_t)node : -1;
-		s->checks.not_promised = promised_to_another(s, node) ? (int8_t)node : -1;
-		check_old_timeline(s, node);
-		check_key_changes(s, node);
-	}
-}
-
 void check_plan(struct sim *s, int node, const struct ha_plan *plan)
 {
 	rules_decided(s, node, plan);
 	for (unsigned i = 0; i < plan->count; i++) {
-		mix(s, plan->actions[i].kind);
+		check_mix(s, plan->actions[i].kind);
 		if (plan->actions[i].kind == HA_TASK_START &&
 			plan->actions[i].task.kind != TASK_COPY_SLOTS)
 			s->checks.quiet_tasks += s->checks.quiet;
@@ -586,7 +351,7 @@ void check_sync_written(struct sim *s)
 	int leader = dcs_leader_node(s);
 	if (leader < 0)
 		return;
-	mix(s, (uint64_t)leader * 43 + (uint64_t)s->dcs.now.c.sync_quorum);
+	check_mix(s, (uint64_t)leader * 43 + (uint64_t)s->dcs.now.c.sync_quorum);
 	check_trust_restored(s, leader);
 }
 
@@ -596,7 +361,7 @@ void check_exit(struct sim *s, int node, int code)
 	/* A15 waits for the primary by coming back; just now that one may have written the key. */
 	if (s->checks.store_lost && strcmp(s->nodes[node].w.plan.rule, "A15") == 0)
 		return;
-	if (code != 0 && cluster && s->nodes[node].pg.sysid == cluster && !in_pause(s))
+	if (code != 0 && cluster && s->nodes[node].pg.sysid == cluster && !check_in_pause(s))
 		violation(s, "EXIT", "the worker of %s gave up with status %d: %s", sim_name(node),
 			code, s->nodes[node].w.plan.reason);
 }

@@ -6,6 +6,9 @@
 #include "common/model/ha_plan.h"
 #include "tests/sim/sim_pg.h"
 
+/* After a mode was switched on or off, the members may disagree about it for this long. */
+#define SETTLE_MS 60000
+
 /* What a node decides again and again (sim_rules.c). */
 #define SIM_DEEDS 16
 struct sim_deed {
@@ -80,12 +83,17 @@ void check_ack(struct sim *s, int node, uint64_t lsn, bool sync);
 /* sim_serves.c */
 void check_untrusted_ack(struct sim *s, int node, uint64_t lsn);
 void check_trust_restored(struct sim *s, int node);
+/* sim_elections.c */
+void check_acquired(struct sim *s, int node, enum dcs_op_kind kind);
 void check_promoted(struct sim *s, int node, int16_t branch);
 void check_started_primary(struct sim *s, int node);
+/* sim_checks.c */
+void check_mix(struct sim *s, uint64_t v); /* into trace_hash */
+bool check_in_pause(const struct sim *s);
+bool check_settled(const struct sim *s); /* no recent pause or switch of synchronous mode */
 void check_promote_signal(struct sim *s, int node);
 void check_task(struct sim *s, int node, const struct ha_action *a); /* begins */
 void check_release(struct sim *s, int node);
-void check_acquired(struct sim *s, int node, enum dcs_op_kind kind);
 void check_plan(struct sim *s, int node, const struct ha_plan *plan);
 void check_config_changed(struct sim *s);
 void check_manual(struct sim *s, int leader, int candidate);
