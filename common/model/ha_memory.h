@@ -147,6 +147,7 @@ struct ha_demote_memory {
 	int64_t ended_ms;	    /* 0 = the task still runs */
 	char candidate[LIMIT_NAME]; /* named in /failover when the demotion began */
 	int64_t release_again_ms;   /* the release of the key is not repeated before (X48) */
+	bool for_failover;	    /* a manual failover was requested when the demotion began */
 };
 
 /* A manual switchover or failover. Each version is that of /failover, and identifies a request. */
@@ -160,6 +161,8 @@ struct ha_switchover_memory {
 	int64_t stream_wait_version, stream_wait_ms;
 	uint64_t stream_wait_lsn; /* the primary's LSN at that time */
 	int64_t undone_ms;	  /* when a switchover was last cancelled after its stop (X6) */
+	/* Since when a manual failover waits for a task, and when its candidate was last polled. */
+	int64_t busy_since_ms, busy_polled_ms;
 	bool stream_wait_logged, slot_wait_logged;
 };
 

@@ -375,19 +375,20 @@ static bool rule_facts_unknown(struct step *s)
 
 /* Ordered: the first rule that decides ends the cycle. */
 static bool (*const cycle_rules[])(struct step *) = {
-	rule_store_unknown, /* X0 */
-	rule_outage,	    /* X98: before every rule that may wait with the key */
-	rule_shutdown,	    /* 1.15 */
-	rule_adopt_key,	    /* X2 */
-	rule_lock_lost,	    /* X1, E5 */
-	rule_store_failing, /* J */
-	rule_foreign_key,   /* X3 */
-	rule_resume,	    /* X40: before A6 says that the cluster is complete */
-	rule_major_upgrade, /* X94: before A6 and A15 write /initialize */
-	rule_keys,	    /* A6, A7 */
-	rule_reinit,	    /* O */
-	rule_repair,	    /* X107, X108 */
-	rule_task_running,  /* H */
+	rule_store_unknown,	  /* X0 */
+	rule_outage,		  /* X98: before every rule that may wait with the key */
+	rule_failover_interrupts, /* E-M: the same */
+	rule_shutdown,		  /* 1.15 */
+	rule_adopt_key,		  /* X2 */
+	rule_lock_lost,		  /* X1, E5 */
+	rule_store_failing,	  /* J */
+	rule_foreign_key,	  /* X3 */
+	rule_resume,		  /* X40: before A6 says that the cluster is complete */
+	rule_major_upgrade,	  /* X94: before A6 and A15 write /initialize */
+	rule_keys,		  /* A6, A7 */
+	rule_reinit,		  /* O */
+	rule_repair,		  /* X107, X108 */
+	rule_task_running,	  /* H */
 	rule_hung,     /* X90: before I, a new worker takes a server that is silent for starting */
 	rule_starting, /* I */
 	rule_bootstrapping, /* L */
@@ -438,6 +439,7 @@ static bool stage_poll(struct step *s)
 	case POLL_CRASHED: return crashed_polled(s, failover_possible(s, false));
 	case POLL_OUTAGE: return outage_polled(s);
 	case POLL_OUTAGE_FAILOVER: return outage_failover_polled(s, failover_possible(s, false));
+	case POLL_BUSY_FAILOVER: return failover_interrupt_polled(s, failover_possible(s, false));
 	case POLL_HUNG: return hung_polled(s, failover_possible(s, false));
 	}
 	return cycle_run(s);

@@ -9,15 +9,22 @@
 #define SOON_FOR_MS   300
 #define ASK_AGAIN_MS  100
 /* A cascading standby gets its WAL after the postmaster has exited. */
-#define IN_FLIGHT_MS 200
-#define STOP_MIN_MS  2000
+#define IN_FLIGHT_MS	200
+#define STOP_MIN_MS	2000
+#define PATIENCE_MIN_MS 5000 /* a normal stop on a busy machine must never be cut short */
 
 struct demotion demotion_of(const struct ha_task_args *args, unsigned candidates)
 {
 	return (struct demotion){ .mode = args->demote.mode,
 		.release_regardless = args->demote.release_regardless,
 		.kill = args->demote.kill,
+		.interrupts = args->force,
 		.candidates = candidates };
+}
+
+int64_t demotion_patience_ms(const struct settings *set)
+{
+	return set->ttl_ms / 3 > PATIENCE_MIN_MS ? set->ttl_ms / 3 : PATIENCE_MIN_MS;
 }
 
 struct demotion_stop demotion_stop_of(const struct demotion *d, const struct settings *set)
@@ -33,6 +40,9 @@ struct demotion_stop demotion_stop_of(const struct demotion *d, const struct set
 		 * not to take longer. */
 		.checkpoint = graceful || (exits && d->candidates > 0),
 		.checkpoint_ms = exits || failover ? CHECKPOINT_MS : 0,
+		/* The script may be what has held up the cancelled task. */
+		.script_ms = failover && d->interrupts ? demotion_patience_ms(set) : 0,
+		.abandonable = graceful,
 		.timeout_ms =
 			settings_sync_mode(set) != SYNC_OFF ? set->primary_stop_timeout_ms : 0,
 		.releases_early = (graceful || exits) && d->candidates > 0,

@@ -10,6 +10,7 @@
 struct demotion {
 	enum ha_demote_mode mode;
 	bool release_regardless, kill;
+	bool interrupts;	 /* it has cancelled another task, if there was one */
 	unsigned candidates;	 /* members that may take over */
 	uint64_t checkpoint_lsn; /* where the shutdown checkpoint begins; 0 = not known */
 	int64_t ordered_ms;	 /* when PostgreSQL was told to stop */
@@ -25,6 +26,8 @@ struct demotion_stop {
 	enum pg_stop_mode mode;
 	bool checkpoint;       /* a CHECKPOINT first, while writes are still accepted */
 	int64_t checkpoint_ms; /* how long that is waited for; 0 = the default of a stop */
+	int64_t script_ms;     /* how long before_stop may run; 0 = the default of a stop */
+	bool abandonable;      /* a cancellation before the stop leaves PostgreSQL running */
 	int64_t timeout_ms;    /* until the stop becomes harder; 0 = never */
 	bool releases_early;   /* demotion_shut_down is called before the postmaster has exited */
 	bool restarts_here;    /* no other member takes over, so writes wait for the exit */
@@ -38,6 +41,8 @@ enum demotion_next {
 
 struct demotion demotion_of(const struct ha_task_args *args, unsigned candidates);
 struct demotion_stop demotion_stop_of(const struct demotion *d, const struct settings *set);
+/* How long a step of a stop may hold up a manual failover, or the start of a restart. */
+int64_t demotion_patience_ms(const struct settings *set);
 /* False: the demotion ends with the stop, and the leader key is not its business. */
 bool demotion_releases(const struct demotion *d);
 void demotion_shut_down(struct demotion *d, uint64_t lsn, int64_t ordered_ms, int64_t now_ms);

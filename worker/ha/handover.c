@@ -264,9 +264,10 @@ static const char *title_word(const struct step *s)
 	return s->c->failover_leader[0] != '\0' ? "Switchover" : "Manual Failover";
 }
 
-static bool step_down(struct step *s)
+bool handover_step_down(struct step *s)
 {
 	struct ha_action *a = plan_demote(s, DEMOTE_GRACEFUL);
+	a->task.force = s->v->task != TASK_NONE;
 	/* A failover names its target without asking whether it has everything; a switchover
 	 * promises not to lose (S15). */
 	a->task.demote.release_regardless = s->c->failover_leader[0] == '\0' || s->standby;
@@ -327,7 +328,7 @@ bool handover_leader_polled(struct step *s, bool possible)
 		return cycle_run(s);
 	const char *lack = possible ? candidates_lack(s) : NULL;
 	if (possible && lack == NULL)
-		return slots_hold_switchover(s) || step_down(s);
+		return slots_hold_switchover(s) || handover_step_down(s);
 	if (possible && candidate_wait(s, lack))
 		return leader_after_handover(s);
 	/* X59: a voter that was just started, or that lags, is heard or dropped in a moment. */

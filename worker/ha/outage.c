@@ -1,11 +1,11 @@
 /* The leader key is held, and PostgreSQL accepts no commits. Whatever the cause, that ends after
  * primary_outage_timeout if another member can serve (V16): first the obstacle is removed, then
  * the leader key is released. Pure. */
+#include "worker/ha/demotion.h"
 #include "worker/ha/step.h"
 
 #define POLL_AGAIN_MS  2000 /* a member that can take over may appear at any moment */
 #define STOP_LOOK_MS   1000 /* no event tells that the shutdown checkpoint is written */
-#define STOP_MIN_MS    5000 /* a normal stop on a busy machine must never be cut short */
 #define DOUBLINGS_MAX  10
 #define STRICT_MEMBERS 2 /* a new leader and its synchronous standby */
 
@@ -136,11 +136,6 @@ static int lasted_s(const struct step *s)
 	return (int)((s->v->now_ms - s->m->outage.since_ms) / 1000);
 }
 
-static int64_t stop_patience_ms(const struct step *s)
-{
-	return s->set->ttl_ms / 3 > STOP_MIN_MS ? s->set->ttl_ms / 3 : STOP_MIN_MS;
-}
-
 /* X100: renewals may reach the DCS although no response comes back in time. They would keep the key
  * alive for a member that cannot serve. After an outage of the DCS the key may still exist, though,
  * and then a renewal is the quickest way back. So while reads work, renewals are tried in turns. */
@@ -182,8 +177,8 @@ static bool failover_due(struct step *s)
 		     o->cause != OUTAGE_HUNG && o->cause != OUTAGE_STOPPING;
 	if (clean || !handover_is_failover(s))
 		return false;
-	int64_t at_ms = o->since_ms +
-			(o->cause == OUTAGE_STOPPING ? stop_patience_ms(s) : s->set->loop_wait_ms);
+	int64_t at_ms = o->since_ms + (o->cause == OUTAGE_STOPPING ? demotion_patience_ms(s->set)
+								   : s->set->loop_wait_ms);
 	if (s->v->now_ms < at_ms)
 		plan_wake(s, at_ms);
 	return s->v->now_ms >= at_ms;
@@ -235,7 +230,7 @@ static bool end_finished_shutdown(struct step *s)
 	const struct ha_outage_memory *o = &s->m->outage;
 	if (o->cause == OUTAGE_STOPPING)
 		plan_wake(s, s->v->now_ms + STOP_LOOK_MS);
-	if (o->shut_down_ms == 0 || s->v->now_ms - o->shut_down_ms < stop_patience_ms(s) ||
+	if (o->shut_down_ms == 0 || s->v->now_ms - o->shut_down_ms < demotion_patience_ms(s->set) ||
 		s->set->primary_outage_timeout_ms == 0 || s->v->request.shutdown ||
 		stop_is_ordered(s))
 		return false;
@@ -262,7 +257,7 @@ static bool cut_stop_short(struct step *s)
 
 /* S2: the demotion releases the key when PostgreSQL has exited. Without a postmaster the key can
  * go at once, which spares a job on the data directory, and needs no task to end. */
-static void step_down(struct step *s)
+void outage_step_down(struct step *s)
 {
 	enum ha_task task = s->v->task;
 	bool spared = task == TASK_REWIND || task == TASK_CLONE || task == TASK_REINIT ||
@@ -276,7 +271,7 @@ static void step_down(struct step *s)
 	/* A task that stops PostgreSQL ends only with the postmaster. */
 	if (s->m->outage.cause == OUTAGE_HUNG)
 		plan_add(s, HA_FENCE);
-	else if (s->m->outage.cause == OUTAGE_STOPPING)
+	else if (s->m->outage.cause == OUTAGE_STOPPING || s->v->proc == PG_PROC_STOPPING)
 		plan_stop_at_once(s);
 	if (task != TASK_DEMOTE || s->m->demote.mode != DEMOTE_IMMEDIATE)
 		plan_demote(s, DEMOTE_IMMEDIATE)->task.demote.kill =
@@ -295,7 +290,7 @@ static bool give_way(struct step *s)
 	s->m->race.released_unable = true;
 	/* Should the demotion not end, the next look releases the key without it. */
 	s->m->outage.waited_ms = outage_doubled_ms(s, s->set->primary_outage_timeout_ms);
-	step_down(s);
+	outage_step_down(s);
 	s->plan->log_level = HA_LOG_ERROR;
 	return plan_done(s, RULE_X98,
 		"no commit was possible for %d seconds, because %s: demoting self so that another "
@@ -371,6 +366,6 @@ bool outage_failover_polled(struct step *s, bool possible)
 	}
 	if (s->v->request.shutdown)
 		return cut_stop_short(s);
-	step_down(s);
+	outage_step_down(s);
 	return plan_done(s, RULE_E_M, "manual failover: demoting myself");
 }

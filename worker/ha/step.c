@@ -195,6 +195,7 @@ struct ha_action *plan_demote(struct step *s, enum ha_demote_mode mode)
 	a->task.force = mode != DEMOTE_GRACEFUL && mode != DEMOTE_CLUSTER;
 	s->m->demote.mode = mode;
 	s->m->demote.ended_ms = 0;
+	s->m->demote.for_failover = handover_is_failover(s);
 	bool fits = str_copy(s->m->demote.candidate, LIMIT_NAME, s->c->failover_candidate);
 	INVARIANT(fits);
 	if (mode != DEMOTE_SHUTDOWN)

@@ -73,6 +73,7 @@ enum poll_use {
 	POLL_HUNG,	      /* X90 */
 	POLL_OUTAGE,	      /* X95, X98 */
 	POLL_OUTAGE_FAILOVER, /* E-M while PostgreSQL cannot be stopped cleanly */
+	POLL_BUSY_FAILOVER,   /* E-M during a task, while no outage is counted */
 };
 
 enum act_why { ACT_HAD_LOCK = 0, ACT_ACQUIRED };
@@ -181,6 +182,7 @@ bool poll_outdated(const struct step *s); /* X52 */
 /* handover.c: E-M, D-M, 3.6 */
 bool handover_leader(struct step *s, enum poll_use use); /* E-M: true = decided */
 bool handover_leader_polled(struct step *s, bool possible);
+bool handover_step_down(struct step *s); /* a clean demotion; it cancels a running task */
 enum may { MAY_NO = 0, MAY_YES, MAY_GO_ON, MAY_AWAIT };
 enum may handover_no_leader(struct step *s); /* D-M */
 bool handover_no_leader_polled(struct step *s, enum poll_use use);
@@ -196,6 +198,10 @@ void handover_late(struct step *s);		 /* X72, while a demotion runs */
 const char *handover_word(const struct step *s);
 /* Names that may take over, for the early release of a clean stop; fills names and quorum. */
 void failover_names(struct step *s, struct ha_action *a);
+
+/* failover_interrupt.c: E-M */
+bool rule_failover_interrupts(struct step *s);
+bool failover_interrupt_polled(struct step *s, bool possible);
 
 /* slot_ready.c: X115, X116. True = decided: the leader does not stop for the switchover now. */
 bool slots_hold_switchover(struct step *s);
@@ -220,6 +226,7 @@ bool rule_outage(struct step *s);
 bool outage_lets_key_expire(struct step *s);
 bool outage_polled(struct step *s);
 bool outage_failover_polled(struct step *s, bool possible);
+void outage_step_down(struct step *s); /* without waiting for PostgreSQL or for the task */
 void outage_count_attempt(struct step *s, int64_t timeline);
 int64_t outage_doubled_ms(const struct step *s, int64_t limit_ms);
 

@@ -43,6 +43,7 @@ struct tasks {
 	struct restart {
 		struct co co;
 		struct server *srv;
+		enum pg_state state_before;
 	} restart;
 	struct co failed;  /* of a task that cannot even begin */
 	bool kept_running; /* the restart was not even tried */
@@ -120,9 +121,11 @@ static enum ha_task_result result_of(struct server *srv, const struct co *co)
 
 static void restart_done(struct server *srv, const struct co *co)
 {
-	char text[sizeof(co->result_text) + 32] = "restart failed";
+	char text[sizeof(co->result_text) + CAUSE_BYTES] = "restart failed";
 	bool waits = srv->pg.state == PG_STATE_STARTING;
-	if (srv->tasks->start.still_starting || waits)
+	if (co->cancelled && srv->tasks->next_set)
+		snprintf(text, sizeof(text), "restart cancelled: %s", srv->tasks->next.cause);
+	else if (srv->tasks->start.still_starting || waits)
 		snprintf(text, sizeof(text), "postgres is still starting");
 	else if (srv->tasks->kept_running)
 		snprintf(text, sizeof(text), "restart failed: %s", co->result_text);
@@ -402,14 +405,18 @@ static void restart_step(struct co *co)
 		if (!co->ok)
 			CO_RETURN(co, false, "%s", co->note);
 	}
+	srv->tasks->restart.state_before = srv->pg.state;
 	pgctx_set_state(&srv->pg, PG_STATE_RESTARTING);
 	srv->tasks->stop = (struct seq_stop){ .p = &srv->pg,
 		.mode = PG_STOP_FAST,
 		.checkpoint = true,
 		.no_callback = true,
+		.abandonable = true,
 		.skip_archive_backlog = true };
 	co_call(co, &srv->tasks->stop.co, seq_stop_step);
 	CO_WAIT(co);
+	if (srv->tasks->stop.abandoned)
+		pgctx_set_state(&srv->pg, srv->tasks->restart.state_before);
 	if (co->cancelled)
 		CO_RETURN(co, false, "cancelled");
 	pgctx_set_callback(&srv->pg, CALLBACK_RESTART);

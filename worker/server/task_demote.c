@@ -32,6 +32,7 @@ struct seq_demote {
 	struct demotion state;
 	char names[LIMIT_MEMBERS][LIMIT_NAME]; /* of the candidates */
 	uint32_t ticket;
+	enum pg_state state_before;
 	struct seq_stop stop;
 	struct seq_archive_last archive;
 	struct seq_hand hand;
@@ -215,6 +216,8 @@ static void stop_prepare(struct seq_demote *d)
 		.mode = how.mode,
 		.checkpoint = how.checkpoint,
 		.checkpoint_ms = how.checkpoint_ms,
+		.script_ms = how.script_ms,
+		.abandonable = how.abandonable,
 		.timeout_ms = how.timeout_ms,
 		.skip_archive_backlog = how.restarts_here,
 		.on_shutdown = how.releases_early ? on_shut_down : NULL,
@@ -225,9 +228,14 @@ void demote_step(struct co *co)
 {
 	struct seq_demote *d = (struct seq_demote *)co;
 	CO_BEGIN(co);
+	d->state_before = d->srv->pg.state;
 	stop_prepare(d);
 	co_call(co, &d->stop.co, seq_stop_step);
 	CO_WAIT(co);
+	if (d->stop.abandoned) {
+		pgctx_set_state(&d->srv->pg, d->state_before);
+		CO_RETURN(co, false, "cancelled");
+	}
 	now_demoted(d->srv);
 	if (d->state.mode == DEMOTE_CLUSTER) {
 		/* The other cluster may read from the archive alone: without our last record it

@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import psycopg2
 import pytest
@@ -128,6 +129,37 @@ def test_a_manual_failover_is_obeyed_during_a_shutdown(make):
         post_aside(n1, "/failover", {"candidate": "n1"})
         assert c.wait_leader(60, but=n0) is n1
     assert "manual failover: demoting myself" in n0.proc.text()
+
+
+@pytest.mark.parametrize("operation, step, pause", [("restart", "checkpoint", False), ("restart", "before_stop", True),
+                                                    ("switchover", "checkpoint", False)])
+def test_a_manual_failover_cancels_the_preparation_of_a_stop(make, operation, step, pause):
+    c = started(make, n=2, ttl=15, primary_outage_timeout=0)
+    n0, n1 = c.members
+    if pause:
+        assert n0.status("/config", "PATCH", {"pause": True})[0] == 200
+        for m in c.members:
+            wait_for_line(m, "PAUSE: ")
+    n0.sql("INSERT INTO probe VALUES (1, 'acknowledged')")
+    with ThreadPoolExecutor(1) as pool, frozen(pid_of(n0, "checkpointer")) if step == "checkpoint" else contextlib.nullcontext():
+        if step == "before_stop":
+            n0.put("before_stop", "sleep 3600")
+        first = pool.submit(n0.status, "/" + operation, "POST", {"leader": "n0", "candidate": "n1"} if operation == "switchover" else {}, 120)
+        if step == "checkpoint":
+            wait_until(lambda: n0.try_sql("SELECT 1 FROM pg_stat_activity WHERE query LIKE 'CHECKPOINT%' AND state = 'active'"), 30,
+                       "the checkpoint waits")
+        else:
+            wait_for_line(n0, "job started name=before_stop")
+        post_aside(n1, "/failover", {"candidate": "n1"})
+        wait_until(lambda: c.leader() is n1 and accepts_commits(n1), 90, "n1 accepts commits")
+        if operation == "restart":
+            code, text = first.result()
+            assert code == 503 and text.startswith("restart cancelled: ") and "manual failover" in text, text
+    assert n1.sql("SELECT v FROM probe WHERE v = 1") == [(1,)]
+    log = n0.proc.text()
+    assert log.index("manual failover: demoting myself") < log.index("postmaster stopping")
+    # After pg_rewind, a standby can need one more WAL record of the primary to become consistent.
+    wait_until(lambda: accepts_commits(n1) and n0.streams_from_somebody(), 60, "n0 streams")
 
 
 @pytest.mark.parametrize("trouble, line", [("hangs", "no longer waiting for archive_command"), ("slow", "the archiver holds up the shutdown")])

@@ -58,9 +58,11 @@ struct seq_stop {
 	struct pgctx *p;
 	enum pg_stop_mode mode;
 	bool checkpoint;
-	int64_t checkpoint_ms;	   /* how long it is waited for; 0 = timeout_ms, or an hour */
-	int64_t timeout_ms;	   /* 0 = none */
-	bool no_callback;	   /* within a restart */
+	int64_t checkpoint_ms; /* how long it is waited for; 0 = timeout_ms, or an hour */
+	int64_t script_ms;     /* how long before_stop may run; 0 = ttl */
+	int64_t timeout_ms;    /* 0 = none */
+	bool no_callback;      /* within a restart, unless that is cancelled */
+	bool abandonable;      /* a cancellation before the stop order leaves the server running */
 	bool skip_archive_backlog; /* this server starts again, and archives the rest then */
 	/* Called once when pg_control says "shut down" (not: in recovery) while the postmaster
 	 * still runs. */
@@ -68,16 +70,17 @@ struct seq_stop {
 	void *arg;
 	bool shutdown_seen;
 	uint64_t shutdown_lsn;
+	bool abandoned; /* the caller has to set the state of the server again */
 	/* private */
 	bool had_postmaster, ordered;
 	struct seq_control control;
 	int64_t ordered_ms; /* to stop */
 	struct walsenders walsenders;
-	struct seq_stop_checkpoint {
+	struct seq_stop_part {
 		struct co co;
 		struct seq_stop *stop;
 		int64_t until_ms;
-	} before;
+	} prepare, before;
 };
 void seq_stop_step(struct co *co);
 

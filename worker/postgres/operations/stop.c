@@ -68,7 +68,7 @@ static int64_t checkpoint_ms(const struct seq_stop *s)
 /* A stop after a checkpoint has little left to write: the outage is shorter. */
 static void checkpoint_step(struct co *co)
 {
-	struct seq_stop_checkpoint *c = (struct seq_stop_checkpoint *)co;
+	struct seq_stop_part *c = (struct seq_stop_part *)co;
 	struct pgctx *p = c->stop->p;
 	CO_BEGIN(co);
 	/* The statement that writes WAL for a switchover may still use the connection. */
@@ -85,6 +85,39 @@ static void checkpoint_step(struct co *co)
 	CO_WAIT(co);
 	if (!co->ok)
 		log_warning("checkpoint before the stop: %s", co->note);
+	/* The statement still occupies the connection, which the next task needs. */
+	if (co->cancelled)
+		pgc_close(&p->sql);
+	CO_END(co);
+}
+
+static bool abandons(struct seq_stop *s)
+{
+	s->abandoned = s->abandonable && s->co.cancelled && !control_gone(s->p);
+	return s->abandoned;
+}
+
+/* While commits are still accepted: the CHECKPOINT, then before_stop. */
+static void prepare_step(struct co *co)
+{
+	struct seq_stop *s = ((struct seq_stop_part *)co)->stop;
+	struct pgctx *p = s->p;
+	CO_BEGIN(co);
+	if (checkpoint_wanted(s) && !co->cancelled) {
+		s->before = (struct seq_stop_part){ .stop = s };
+		co_call(co, &s->before.co, checkpoint_step);
+		CO_WAIT(co);
+	}
+	if (abandons(s))
+		CO_RETURN(co, false, "cancelled");
+	pgctx_set_state(p, PG_STATE_STOPPING);
+	if (control_hook(p, "before_stop") != NULL && s->mode < PG_STOP_IMMEDIATE) {
+		control_hook_start(co, "before_stop", control_hook(p, "before_stop"),
+			s->script_ms != 0 ? s->script_ms : p->set->ttl_ms);
+		CO_WAIT(co);
+		if (!co->ok)
+			log_warning("before_stop: %s", co->note);
+	}
 	CO_END(co);
 }
 
@@ -98,19 +131,12 @@ void seq_stop_step(struct co *co)
 		pgctx_set_state(p, PG_STATE_STOPPED);
 		CO_RETURN(co, true, "not running");
 	}
-	if (checkpoint_wanted(s)) {
-		s->before = (struct seq_stop_checkpoint){ .stop = s };
-		co_call(co, &s->before.co, checkpoint_step);
-		CO_WAIT(co);
-	}
+	s->prepare = (struct seq_stop_part){ .stop = s };
+	co_call(co, &s->prepare.co, prepare_step);
+	CO_WAIT(co);
+	if (abandons(s))
+		CO_RETURN(co, false, "cancelled");
 	pgctx_set_state(p, PG_STATE_STOPPING);
-	if (control_hook(p, "before_stop") != NULL && s->mode < PG_STOP_IMMEDIATE) {
-		control_hook_start(
-			co, "before_stop", control_hook(p, "before_stop"), p->set->ttl_ms);
-		CO_WAIT(co);
-		if (!co->ok)
-			log_warning("before_stop: %s", co->note);
-	}
 	/* The connections of our own would hold back a smart stop. */
 	pgc_close(&p->sql);
 	s->ordered = false;
@@ -152,7 +178,7 @@ void seq_stop_step(struct co *co)
 		on_control(s);
 	}
 	pgctx_set_state(p, PG_STATE_STOPPED);
-	if (!s->no_callback)
+	if (!s->no_callback || co->cancelled)
 		control_callback(p, "on_stop", p->role);
 	CO_END(co);
 }
