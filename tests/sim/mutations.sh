@@ -7,15 +7,17 @@
 # not marked "~", or when a text is not found any more: a mutation that changes nothing tests nothing.
 #
 # usage: tests/sim/mutations.sh [HISTORIES [NAME]]
+# BUILD names the directory below build/ whose objects are reused; the default is build/release.
 set -u
 cd "$(dirname "$0")/../.." || exit 1
 max=${1:-150}
 only=${2:-}
+build=${BUILD:-build/release}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 tar -cf - --exclude=./build --exclude=./.git . | tar -xf - -C "$work"
 mkdir -p "$work/original" && cp -a --parents worker/ha supervisor "$work/original"
-mkdir -p "$work/build" && [ -d build/release ] && cp -a build/release "$work/build/"
+mkdir -p "$work/build" && [ -d "$build" ] && cp -a "$build" "$work/build/"
 
 table() {
 	cat <<'ROWS'
@@ -180,6 +182,7 @@ outage: it has no bound (X98) | worker/ha/outage.c | time_left_ms(s) <= 0; | tim
 outage: unconfirmed renewals go on (X100) | worker/ha/outage.c | return rests; | return false;
 outage: a restart waits for the archiver (X99) | worker/ha/outage.c | if (o->shut_down_ms == 0 | if (o->shut_down_ms >= 0
 outage: a switchover that was cut short goes on (X6) | worker/ha/crash.c | s->m->outage.stop_cut && | false &&
+handover: a failover waits for a restart (E-M) | worker/ha/failover_interrupt.c | return v->task != TASK_NONE || !s->pg_there; | return false;
 demotion: a switchover releases the key in any case (S15) | worker/ha/demotion.c | hopeless ? DEMOTION_KEEP | hopeless ? DEMOTION_RELEASE
 sync: a stalled standby stays (X96) | worker/ha/sync_state.c | return over; | return false;
 sync: no change while a stop is prepared (V16) | worker/ha/task_rules.c | return stops && | return false && stops &&
@@ -228,11 +231,11 @@ while IFS= read -r row; do
 		restore
 		continue
 	fi
-	if ! make -C "$work" --no-print-directory -s SAN=0 WARN=-w sim-bin >"$work/log" 2>&1; then
+	if ! make -C "$work" --no-print-directory -s B="$build" SAN=0 WARN=-w sim-bin >"$work/log" 2>&1; then
 		printf '%-58s DOES NOT COMPILE\n' "$name"
 		bad=$((bad + 1))
 	else
-		result=$(cd "$work" && timeout 900 build/release/tests/sim/sim --until-caught "$max" 2>&1 | tail -1)
+		result=$(cd "$work" && timeout 900 "$build/tests/sim/sim" --until-caught "$max" 2>&1 | tail -1)
 		[ -n "$result" ] || result="TIMED OUT, OR CRASHED"
 		case $result in
 		caught* | *INVARIANT* | *invariant*) caught=$((caught + 1)) ;;

@@ -227,7 +227,9 @@ static void run_promote(struct sim *s, int node)
 	case 0:
 		if (!may_promote(s, node))
 			return;
-		if (t->lsn_limit && n->pg.lsn > t->lsn_limit) { /* X44 */
+		/* X44: like the worker, it has only the LSN that PostgreSQL reports. */
+		uint64_t lsn = unkind_wal_end_unknown(s, node) ? n->pg.replay_lsn : n->pg.lsn;
+		if (t->lsn_limit && lsn > t->lsn_limit) {
 			finish(s, node, TASK_RESULT_NONE);
 			return;
 		}
