@@ -122,6 +122,8 @@ def describe(setup: Setup, r: Result) -> str:
     excused = f" ({r['excused_s']:.1f} s in all: {r['excuse']})" if r["excused_s"] > r["stall_s"] + 0.5 else ""
     lines = [f"{r['at']} {title(setup)} #{r['number']}: {r['text']}; {'DCS election, ' if r['elected'] else ''}stall {r['stall_s']:.1f} s{excused}, "
              + ("not healed" if r["unhealed"] else f"healthy after {r['heal_s']:.1f} s, {r['leader']} leads")]
+    if r["elections"]:
+        lines[0] += f"; DCS elections during stalls: {r['elections']}, {r['leaderless_s']:.1f} s without a DCS leader"
     if r["delay_s"] >= NOTABLE_DELAY_S:
         lines[0] += f"; scheduling delays of up to {r['delay_s']:.1f} s"
     lines += [f"  {'OVERLOAD, no verdict' if f['overload'] else 'VIOLATION'}: {f['kind']} at {f['at']}: {f['text']}" for f in r["findings"]]

@@ -18,6 +18,7 @@ WEIGHTS = {"isolation": 3, "one_direction": 2, "bridge": 2, "port": 5, "loss": 2
 NO_STANDBY = "the leader has no reliable connection to any standby"
 NO_MAJORITY = "the DCS has no majority"
 DCS_BACK_S = 60
+HOLD_BOUNDS = 4  # the DCS may elect again and again for as long as a fault lasts
 
 
 def both_ways(host: Host, peers: list[Host], ports: tuple[int, ...] = (), percent: int = 100) -> list[Drop]:
@@ -63,7 +64,10 @@ class Fault:
         time.sleep(self.short_s or self.setup.lease + 2)
         limit_s = stall_bound(self.setup.store, self.setup.ttl, True) + 5
         clients = self.cluster.clients
-        while not self.short_s and not excused and clients.silent_s() > 0.5 and not clients.expired(clients.commits[-1].got, limit_s):
+        while not self.short_s and not excused and 0.5 < clients.silent_s() < HOLD_BOUNDS * limit_s:
+            last_commit = clients.commits[-1].got
+            if clients.expired(max([last_commit] + [e.end for e in self.cluster.dcs_watch.elections_since(last_commit)]), limit_s):
+                return
             time.sleep(0.1)
 
     @contextlib.contextmanager

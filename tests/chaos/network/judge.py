@@ -4,8 +4,9 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 MARGIN_S = 5.0  # writes resume within ttl and this margin
-# These DCS start the ttl of every key again when they elect a leader, so the election adds to the bound.
-ELECTION_S = {"etcd3": 3.0, "raft": 4.5, "consul": 5.0, "zookeeper": 3.0}
+# These DCS start the ttl of every key again when they elect a leader, and add this time to it.
+RESTARTS_TTL = {"etcd3": 1.0, "raft": 1.5, "consul": 0.0, "zookeeper": 0.0}
+ELECTION = "the DCS elected a leader, and started the ttl again"
 THAW_S = 1.0  # a frozen primary is killed within this time after it continues
 HEALTH_LAG_S = 1.0  # /primary may lag behind PostgreSQL by this time
 OVERLOAD_S = 1.0  # a process that is this late can miss a lease renewal or start an election of the DCS
@@ -32,6 +33,13 @@ class Health(NamedTuple):
     sent: float
     got: float
     status: int
+
+
+class Claim(NamedTuple):
+    """Whether a server of the DCS reported that it is the leader of the DCS."""
+    host: str
+    got: float
+    leads: bool
 
 
 class Span(NamedTuple):
@@ -73,7 +81,20 @@ class Verdict:
 
 
 def stall_bound(store: str, ttl: int, dcs_elected: bool) -> float:
-    return ttl + MARGIN_S + (ELECTION_S.get(store, 0.0) if dcs_elected else 0.0)
+    return ttl + MARGIN_S + (RESTARTS_TTL.get(store, 0.0) if dcs_elected else 0.0)
+
+
+def elections(claims: list[Claim]) -> list[Span]:
+    """From the last moment at which any server led, to the moment at which one leads that did not before. That can be the same server."""
+    found = []
+    led: dict[str, bool] = {}
+    last_led = min((c.got for c in claims), default=0.0)
+    for c in sorted(claims, key=lambda c: c.got):
+        if c.leads and led.get(c.host) is False:
+            found.append(Span(last_led, c.got, ELECTION))
+        led[c.host] = c.leads
+        last_led = c.got if c.leads else last_led
+    return found
 
 
 def terms(commits: list[Commit]) -> list[list[Commit]]:

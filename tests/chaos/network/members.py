@@ -11,6 +11,7 @@ import util
 
 from . import dcs
 from .clients import PG_PORT, REST_PORT, Clients, connect
+from .dcs_watch import DcsWatch
 from .hosts import Host, Switch, run
 
 MODES: dict[str, dict[str, Any]] = {
@@ -72,6 +73,7 @@ class Cluster:
         for host in self.members:
             host.start_agent()
         self.clients = Clients(self.members)
+        self.dcs_watch = DcsWatch(setup.store, self.dcs, self.clients)
         # The leader, then the standby that is synchronous or first by name, then the other standby.
         self.roles: list[Host] = []
         util.wait_until(self.create_table, START_S, "a member is primary", every=0.3)

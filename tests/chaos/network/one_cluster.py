@@ -41,12 +41,14 @@ def run_cluster(setup: Setup) -> None:
         removed = time.monotonic()
         problem, lost = heal(cluster)
         events = cluster.clients.since(judged_until)
-        events.lost, events.excused, events.frozen = sorted(lost - known_lost), fault.excused, fault.frozen
+        elections = cluster.dcs_watch.elections_since(judged_until)
+        events.lost, events.excused, events.frozen = sorted(lost - known_lost), fault.excused + elections, fault.frozen
         events.unhealed = problem and (f"{events.end - removed:.0f} s after the fault: {problem}; scheduling delays in that time: "
                                        f"{sum(delay_within(events.delays, removed, events.end)):.0f} s")
         known_lost, judged_until = known_lost | lost, max(c.got for c in events.commits)
         # A DCS that lost its majority can elect the same server again.
-        elected = cluster.dcs.leader() is not dcs_leader or fault.kind in ("dcs_outage", "power_cut_and_dcs_outage", "blackout")
+        lost_majority = fault.kind in ("dcs_outage", "power_cut_and_dcs_outage", "blackout")
+        elected = bool(elections) or lost_majority or cluster.dcs.leader() is not dcs_leader
         verdict = judge(events, setup.synchronous, stall_bound(setup.store, setup.ttl, elected))
         if verdict.findings:
             with open(f"{setup.logs}/fault-{number}.json", "w") as f:
@@ -54,6 +56,7 @@ def run_cluster(setup: Setup) -> None:
         print(json.dumps({**dataclasses.asdict(verdict), "number": number, "text": text, "at": time_of_day(begin), "elected": elected,
                           "findings": [{**f._asdict(), "at": time_of_day(f.at)} for f in verdict.findings], "heal_s": events.end - removed,
                           "commits": len(events.commits) - 1, "lost": len(events.lost), "unhealed": bool(problem),
-                          "excuse": fault.excused[0].what if fault.excused else "", "leader": cluster.roles[0].name}), flush=True)
+                          "elections": len(elections), "leaderless_s": sum(e.end - e.begin for e in elections),
+                          "excuse": events.excused[0].what if events.excused else "", "leader": cluster.roles[0].name}), flush=True)
         if problem:
             return

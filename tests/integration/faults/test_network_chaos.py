@@ -8,7 +8,7 @@ import util
 
 sys.path.insert(0, os.path.join(util.ROOT, "tests", "chaos"))
 import network_faults  # noqa: E402
-from network.judge import Commit, Events, Health, Refusal, Span, judge, stall_bound  # noqa: E402
+from network.judge import Claim, Commit, Events, Health, Refusal, Span, elections, judge, stall_bound  # noqa: E402
 
 
 @pytest.mark.root
@@ -42,6 +42,13 @@ def refused(host, begin, end):
     return [Refusal(host, t, t + 0.01) for t in ticks(begin, end)]
 
 
+def dcs_led_by(*terms):
+    """Each term is a server and the time in which it reports that it leads the DCS. All servers are asked from second 3 on."""
+    return elections([Claim(host, t, any(h == host and begin <= t < end for h, begin, end in terms))
+                      for t in ticks(3, 40) for host in ("n1", "n2", "n3")])
+
+
+SERIES = [("n1", 0, 4), ("n2", 6, 12), ("n2", 14, 20), ("n3", 22, 40)]
 LATE = Commit("n1", 2.99, 12, 7, 1)
 # The events, whether replication is synchronous, and the findings. A question mark means overload.
 CASES = {
@@ -70,6 +77,11 @@ CASES = {
     "an excused stall": (failover(30, excused=[Span(3, 20)]), True, []),
     "a stall that outlasts its excuse": (failover(32, excused=[Span(3, 20)]), True, ["stall"]),
     "a stall before its excuse": (failover(30, excused=[Span(15, 29)]), True, ["stall"]),
+    "a stall beside a DCS that keeps its leader": (failover(15, excused=dcs_led_by(("n2", 0, 40))), False, ["stall"]),
+    "a series of DCS elections": (failover(32, excused=dcs_led_by(*SERIES)), False, []),
+    "a stall that outlasts the last DCS election": (failover(34, excused=dcs_led_by(*SERIES)), False, ["stall"]),
+    "a stall before a DCS election": (failover(20, excused=dcs_led_by(("n1", 0, 16), ("n2", 18, 40))), False, ["stall"]),
+    "a DCS leader that is cut off and does not know": (failover(16, excused=dcs_led_by(("n1", 0, 7), ("n2", 6, 40))), False, []),
     "a stall on a slow machine": (failover(15, delays=[Span(5, 7)]), False, ["stall?"]),
     "one delay, measured twice": (failover(15, delays=[Span(5, 5.7), Span(5.1, 5.7)]), False, ["stall"]),
     "a delay outside of the stall": (failover(15, delays=[Span(20, 25)]), False, ["stall"]),
