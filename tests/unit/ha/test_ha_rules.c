@@ -603,6 +603,7 @@ static void task_demote_failover(struct fx *f)
 {
 	task_demote_named_later(f);
 	FX_SET(f->c.failover_leader, "");
+	f->m.demote.for_failover = true;
 }
 static void task_crash_late(struct fx *f)
 {
