@@ -12,7 +12,18 @@ put() { # file, where to, name there
 
 # An existing file is somebody's own.
 sample=$DESTDIR$SYSCONFDIR/pgregent/pgregent.yml.sample
-[ -e "$sample" ] || put conf/pgregent.yml.sample "${sample%/*}"
+if [ ! -e "$sample" ]; then
+	# An ordinary user may install below PREFIX without the right to write to /etc.
+	nearest=${sample%/*}
+	while [ ! -e "$nearest" ]; do nearest=$(dirname "$nearest"); done
+	if [ -w "$nearest" ]; then
+		[ -d "${sample%/*}" ] || install -d "${sample%/*}"
+		install -m 644 conf/pgregent.yml.sample "$sample"
+	else
+		echo "note: $nearest is not writable, so the sample configuration is only in $share/doc/pgregent/conf;" \
+			"SYSCONFDIR=DIR names another place" >&2
+	fi
+fi
 
 unit() { sed "s,/usr/local/bin,$PREFIX/bin,; s,/etc/pgregent,$SYSCONFDIR/pgregent," conf/packaging/pgregent.service; }
 install -d "$DESTDIR$UNITDIR"

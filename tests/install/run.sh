@@ -95,6 +95,19 @@ done
 check "make install without COMPAT leaves the script" make -s --no-print-directory SAN=1 install PREFIX="$own" SYSCONFDIR="$own/etc"
 check "make install writes through patronictl" [ "$(readlink "$own/bin/patronictl")/$("$own/bin/pgregentctl" --help | head -n 1)" = "pgregentctl/Usage: pgregentctl [OPTIONS] COMMAND [ARGS]..." ]
 
+# An ordinary user cannot write to /etc, and gets everything below PREFIX all the same.
+user=$dest/user
+as_user=()
+[ "$(id -u)" -ne 0 ] || as_user=(setpriv --reuid=65534 --regid=65534 --clear-groups)
+mkdir -p "$user/tree/docker" "$user/etc" "$user/prefix"
+cp -r conf docs README.md "$user/tree" && cp -r docker/kubernetes "$user/tree/docker" && cp -r "$man/man8" "$user/tree/man"
+chmod -R a+rX "$user" && chmod 711 "$dest" && chmod 555 "$user/etc" && chmod 777 "$user/prefix"
+note=$(DESTDIR='' PREFIX=$user/prefix SYSCONFDIR=$user/etc UNITDIR=$user/prefix/units ZSHDIR=$user/prefix/zsh COMPAT=0 \
+	"${as_user[@]}" "$user/tree/conf/packaging/install.sh" "$user/tree/man" 2>&1)
+check "the installation by an ordinary user fails: $note" [ $? -eq 0 ]
+check "an ordinary user gets no note on the sample: $note" grep -q "^note: $user/etc is not writable" <<<"$note"
+check "an ordinary user gets no sample" [ -e "$user/prefix/share/doc/pgregent/conf/pgregent.yml.sample" ]
+
 for dir in build/san build/release; do
 	for p in pgregent pgregentctl pgregent-worker pgregent-files pgregent-api pgregent-store pgregent-deadman; do
 		[ -x "$dir/$p" ] || continue
