@@ -108,6 +108,25 @@ static void answer_from_page(struct request *r)
 	reply_json(r, 200, v != NULL ? json_incref((json_t *)v) : json_object());
 }
 
+/* Patroni's clients rely on the status and the body, so warnings go into headers. Few and short
+ * ones, because a proxy may allow only 4 kB for all headers. */
+static void answer_config(struct request *r, const char *text, size_t len)
+{
+	const char *last = memrchr(text, '\n', len), *document = last != NULL ? last + 1 : text;
+	reply_doc(r, 200, document, len - (size_t)(document - text),
+		(struct reply_extra){ .lsn = -1, .json = true });
+	for (unsigned count = 0; text < document && count < API_WARNINGS_MAX; count++) {
+		char value[320] = "";
+		for (size_t n = 0; *text != '\n'; text++) {
+			if (n + 1 < sizeof(value))
+				value[n++] = *text >= ' ' && *text <= '~' ? *text : '?';
+		}
+		text++;
+		if (MHD_add_response_header(r->response, "Pgregent-Warning", value) != MHD_YES)
+			log_warning("could not add a warning to the response: %s", value);
+	}
+}
+
 static void answer_request(struct request *r, const struct ipc_msg *m)
 {
 	const struct msg_api_answer *head = m->payload;
@@ -119,6 +138,10 @@ static void answer_request(struct request *r, const struct ipc_msg *m)
 	log_info("answer status=%u id=%llu", head->status, (unsigned long long)m->id);
 	if (config && head->status == 200 && m->tail_len == 0) {
 		answer_from_page(r);
+		return;
+	}
+	if (config && head->status == 200 && head->content == API_JSON) {
+		answer_config(r, m->tail, m->tail_len);
 		return;
 	}
 	if (head->content == API_PAGE) {

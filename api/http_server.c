@@ -207,7 +207,9 @@ static void begin(struct request *r, const char *verb)
 		r->mhd, MHD_HEADER_KIND, MHD_HTTP_HEADER_CONTENT_LENGTH);
 	uint64_t bytes = 0;
 	r->has_length = length != NULL;
-	r->too_large = length != NULL && (!str_to_u64(length, &bytes) || bytes > API_BODY_MAX);
+	if (r->route->action == API_CONFIG_PATCH || r->route->action == API_CONFIG_PUT)
+		r->body.max = API_CONFIG_BODY_MAX;
+	r->too_large = length != NULL && (!str_to_u64(length, &bytes) || bytes > r->body.max);
 	if (r->route->guarded)
 		authorize(r);
 }
@@ -284,8 +286,8 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *mhd, const c
 		if (r->too_large) {
 			char text[80];
 			snprintf(text, sizeof(text),
-				"the request body is too large: at most %d bytes are allowed",
-				API_BODY_MAX);
+				"the request body is too large: at most %zu bytes are allowed",
+				r->body.max);
 			reply_page(r, 413, text);
 			return queue(r);
 		}

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "api/api.h"
+#include "common/core/api_contract.h"
 #include "common/core/bigtail.h"
 #include "common/core/clock.h"
 #include "common/core/last_fence.h"
@@ -44,10 +45,18 @@ void link_report(struct api *a, bool listening, const char *text)
 enum err_code link_ask(struct api *a, enum api_kind kind, uint64_t id, int64_t deadline_ms,
 	const char *tail, size_t len, struct err *err)
 {
-	struct msg_api_req q = { .kind = kind, .deadline_ms = deadline_ms };
+	struct msg_api_req q = {
+		.kind = kind, .flags = API_REQ_WARNINGS, .deadline_ms = deadline_ms
+	};
+	AUTO_FD fd = -1;
 	if (a->worker_fd < 0)
 		return err_set(err, ERR_CLOSED, 0, "no worker");
-	return ipc_send(a->worker_fd, MSG_API_REQ, id, &q, tail, len, NULL, 0, err);
+	if (len <= BIGTAIL_FROM)
+		return ipc_send(a->worker_fd, MSG_API_REQ, id, &q, tail, len, NULL, 0, err);
+	enum err_code rc = bigtail_make(tail, len, &fd, err);
+	return rc != ERR_OK ? rc
+			    : ipc_send(a->worker_fd, MSG_API_REQ, id, &q, API_BODY_IN_FD,
+				      strlen(API_BODY_IN_FD), &fd, 1, err);
 }
 
 static void drop_worker(struct api *a)

@@ -22,10 +22,30 @@ struct writer {
 	struct buf *out;
 };
 
+void metrics_label(struct buf *out, const char *label, const char *value)
+{
+	buf_addf(out, "%s=\"", label);
+	for (const char *p = value; *p != '\0'; p++) {
+		if (*p == '"' || *p == '\\' || *p == '\n')
+			buf_adds(out, "\\");
+		buf_add(out, *p == '\n' ? "n" : p, 1);
+	}
+	buf_adds(out, "\"");
+}
+
+/* The name of a sample and the labels that all samples have, without the closing brace. */
+static void begin_sample(const struct writer *w, const char *name)
+{
+	buf_addf(w->out, "%s{", name);
+	metrics_label(w->out, "scope", w->in->scope);
+	buf_adds(w->out, ",");
+	metrics_label(w->out, "name", w->in->name);
+}
+
 static void plain(const struct writer *w, const char *name, const char *value)
 {
-	buf_addf(w->out, "%s{scope=\"%s\",name=\"%s\"} %s\n", name, w->in->scope, w->in->name,
-		value);
+	begin_sample(w, name);
+	buf_addf(w->out, "} %s\n", value);
 }
 
 static void sample(const struct writer *w, const char *name, const char *type, const char *help,
@@ -145,8 +165,10 @@ static void head(const struct writer *w, const char *name, const char *type, con
 static void labelled(
 	const struct writer *w, const char *name, const char *label, const char *is, int64_t value)
 {
-	buf_addf(w->out, "%s{scope=\"%s\",name=\"%s\",%s=\"%s\"} %" PRId64 "\n", name, w->in->scope,
-		w->in->name, label, is, value);
+	begin_sample(w, name);
+	buf_adds(w->out, ",");
+	metrics_label(w->out, label, is);
+	buf_addf(w->out, "} %" PRId64 "\n", value);
 }
 
 static const char *seconds_text(int64_t ms, char out[static 32])
@@ -175,8 +197,6 @@ static void renewals(const struct writer *w)
 	plain(w, "pgregent_lease_renewal_seconds_count", text);
 }
 
-/* PostgreSQL allows only small letters, digits and underscores in the name of a slot, so a label
- * needs no escaping. */
 static void wal_space(const struct writer *w)
 {
 	const json_t *d = w->in->wal_space;

@@ -30,4 +30,6 @@ struct metrics_input {
 	int64_t renewals[SHM_RENEWAL_CLASSES], renewals_ms, renewals_late;
 };
 
+/* Appends label="value", escaped for the text format. Write every label with it. */
+void metrics_label(struct buf *out, const char *label, const char *value);
 void metrics_write(const struct metrics_input *in, struct buf *out);

@@ -5,6 +5,7 @@
 #include "api/api.h"
 #include "api/documents.h"
 #include "api/metrics.h"
+#include "common/config/change.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -116,6 +117,13 @@ static void serve_health(struct request *r)
 		serve_with_facts(r, recent);
 }
 
+static void copy_field(json_t *to, const json_t *from, const char *key)
+{
+	json_t *value = json_object_get(from, key);
+	if (value != NULL)
+		(void)json_object_set(to, key, value);
+}
+
 static void serve_cluster(struct request *r)
 {
 	struct view *v = &r->api->view;
@@ -140,6 +148,12 @@ static void serve_cluster(struct request *r)
 	json_t *doc = document_cluster(&c);
 	if (trouble != NULL)
 		(void)json_object_set(doc, "store_trouble", trouble);
+	if (json_truthy(json_object_get(c.cluster, "members_omitted")))
+		copy_field(doc, c.cluster, "members_omitted");
+	if (r->listener->local) {
+		copy_field(doc, c.cluster, "initialize");
+		copy_field(doc, c.cluster, "config_unreadable");
+	}
 	reply_json(r, 200, doc);
 }
 
@@ -150,6 +164,14 @@ static void serve_document(struct request *r, enum shm_worker_doc doc, const cha
 		reply_json(r, 200, json_incref((json_t *)v));
 	else
 		reply_page(r, 502, absent);
+}
+
+static void serve_config(struct request *r)
+{
+	char absent[200] = "no dynamic configuration is known";
+	if (json_object_get(view_doc(&r->api->view, DOC_CLUSTER), "config_unreadable") != NULL)
+		(void)snprintf(absent, sizeof(absent), CHANGE_UNREADABLE, LIMIT_DCS_VALUE);
+	serve_document(r, DOC_CONFIG, absent);
 }
 
 static void serve_history(struct request *r)
@@ -193,9 +215,7 @@ void serve_request(struct request *r)
 	case ROUTE_METRICS: facts_want(r); break;
 	case ROUTE_CLUSTER: serve_cluster(r); break;
 	case ROUTE_HISTORY: serve_history(r); break;
-	case ROUTE_CONFIG:
-		serve_document(r, DOC_CONFIG, "no dynamic configuration is known");
-		break;
+	case ROUTE_CONFIG: serve_config(r); break;
 	case ROUTE_FAILSAFE: serve_document(r, DOC_FAILSAFE, "no failsafe key is known"); break;
 	case ROUTE_REPORT: reports_serve(r); break;
 	case ROUTE_NOT_FOUND:

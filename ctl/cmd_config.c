@@ -5,7 +5,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "common/config/params.h"
+#include "common/config/change.h"
 #include "common/config/validate.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -16,25 +16,37 @@
 
 #define PATCH_WAIT_MS 40000
 
+static void print_warnings(const struct buf *lines)
+{
+	for (const char *p = buf_str(lines); *p != '\0';) {
+		size_t n = strcspn(p, "\n");
+		(void)fprintf(stderr, "Warning: %.*s\n", (int)n, p);
+		p += n + (p[n] == '\n');
+	}
+}
+
 static json_t *read_mapping(const char *path)
 {
 	struct err err = ERR_INIT;
+	AUTO(buf) notes = BUF_INIT(65536);
+	struct yaml_source want = { .notes = &notes };
 	json_t *v;
 	if (strcmp(path, "-") == 0) {
 		AUTO(buf) in = BUF_INIT(LIMIT_CONFIG_FILE);
 		char chunk[4096];
-		for (size_t n; (n = fread(chunk, 1, sizeof(chunk), stdin)) > 0;)
+		for (size_t n; !in.failed && (n = fread(chunk, 1, sizeof(chunk), stdin)) > 0;)
 			buf_add(&in, chunk, n);
 		if (in.failed)
 			fail("Standard input is larger than %d bytes", LIMIT_CONFIG_FILE);
-		v = yaml_read(buf_str(&in), in.len, &err);
+		v = yaml_read_source(buf_str(&in), in.len, &want, &err);
 	} else {
-		v = yaml_read_file(path, &err);
+		v = yaml_read_file_source(path, &want, &err);
 	}
 	if (v == NULL)
 		fail(strcmp(path, "-") == 0 ? "standard input: %s" : "%s", err.text);
 	if (!json_is_object(v))
 		fail("%s: the configuration must be a mapping", path);
+	print_warnings(&notes);
 	return v;
 }
 
@@ -77,7 +89,10 @@ static void set_one(json_t *config, const char *text, bool parameter)
 	if (!str_format(path, sizeof(path), "%s%.*s", parameter ? "postgresql.parameters." : "",
 		    (int)len, from))
 		fail("Invalid parameter setting %s: the name is too long", text);
-	json_t *value = yaml_read(eq + 1, strlen(eq + 1), &err);
+	AUTO(buf) notes = BUF_INIT(65536);
+	struct yaml_source want = { .notes = &notes, .key = path };
+	json_t *value = yaml_read_source(eq + 1, strlen(eq + 1), &want, &err);
+	print_warnings(&notes);
 	if (value == NULL)
 		fail("Invalid parameter setting %s: %s", text, err.text);
 	static const char below[] = "postgresql.parameters.";
@@ -230,26 +245,6 @@ static void write_config(struct ctl *c, const struct view *v, const json_t *conf
 	answer_done(&ans);
 }
 
-/* Each member drops such a setting, and says so in its log alone. */
-static void warn_of_parameters(const json_t *before, const json_t *after)
-{
-	static const char path[] = "postgresql.parameters";
-	const char *name;
-	json_t *value;
-	json_object_foreach(json_path(after, path), name, value)
-	{
-		AUTO(buf) text = BUF_INIT(LIMIT_CONFIG_FILE);
-		AUTO(buf) objection = BUF_INIT(LIMIT_CONFIG_FILE);
-		if (json_equal(value, json_object_get(json_path(before, path), name)))
-			continue;
-		params_objection(name, value, &objection);
-		params_text(value, &text);
-		if (objection.len > 0)
-			(void)fprintf(stderr, "Warning: %s.%s %s %s\n", path, name, buf_str(&text),
-				buf_str(&objection));
-	}
-}
-
 /* What has no effect or cannot be used is told before the question, once it is new. */
 static void warn(const json_t *before, const json_t *after)
 {
@@ -282,13 +277,17 @@ static void warn(const json_t *before, const json_t *after)
 				"PostgreSQL is set with -p %s=VALUE\n",
 				key, key);
 	}
-	warn_of_parameters(before, after);
+	buf_reset(&lines);
+	change_check_parameters(before, after, &lines);
+	print_warnings(&lines);
 }
 
 void cmd_edit_config(struct ctl *c, const struct args *a)
 {
 	struct view v;
 	source_read(c, source_scope(c, a->word_count > 0 ? a->words[0] : NULL), &v);
+	if (v.config_unreadable)
+		fail(CHANGE_UNREADABLE, LIMIT_DCS_VALUE);
 	if (v.config == NULL)
 		fail("The config key does not exist in the cluster %s", v.scope);
 	AUTO(buf) before = BUF_INIT(LIMIT_CONFIG_FILE);
@@ -299,6 +298,9 @@ void cmd_edit_config(struct ctl *c, const struct args *a)
 	bool quiet = args_has(a, "quiet"), force = args_has(a, "force");
 	bool from_stdin =
 		str_eq(args_value(a, "apply"), "-") || str_eq(args_value(a, "replace"), "-");
+	struct err err = ERR_INIT;
+	if (config != NULL && change_check_size(v.config, config, &err) != ERR_OK)
+		fail("Config modification refused: %s", err.text);
 	if (config == NULL || !yaml_write(config, &after))
 		fail("The configuration is too large");
 	if (json_equal(config, v.config)) {

@@ -29,6 +29,38 @@ static bool may_lead(const json_t *m)
 	       !value_parse_int(text, NULL, &priority) || priority > 0;
 }
 
+/* Adds a line on a member that may_lead rejects, with the way to make it eligible. */
+static void explain_tag(const struct handover *h, const json_t *m, struct buf *out)
+{
+	const char *name = member_str(m, "name");
+	const char *tag =
+		json_truthy(json_path(m, "tags.nofailover")) ? "nofailover" : "failover_priority";
+	buf_addf(out,
+		"\n%s is excluded by its tag %s. Remove tags.%s from its configuration file, then "
+		"run: %s reload %s %s --force",
+		name, tag, tag, h->c->prog, h->v.scope, name);
+}
+
+/* The first line is the one of patronictl. only: the candidate; NULL: all members. */
+static _Noreturn void refuse_candidates(const struct handover *h, const json_t *only)
+{
+	AUTO(buf) why = BUF_INIT(LIMIT_CONFIG_FILE);
+	size_t index;
+	json_t *m;
+	json_array_foreach(json_object_get(h->v.doc, "members"), index, m)
+	{
+		if ((only == NULL || m == only) && !str_eq(member_str(m, "name"), h->v.leader))
+			explain_tag(h, m, &why);
+	}
+	buf_adds(&why, why.len == 0 ? "\nThe cluster has no replica whose agent runs."
+				    : "\nIf the file has no such tag, the agent has set it, and "
+				      "logs the reason: \"this member shows the tag nofailover\".");
+	if (only == NULL)
+		fail("No candidates found to %s to%s", h->action, buf_str(&why));
+	fail("Member %s does not exist in cluster %s or is tagged as nofailover%s", h->candidate,
+		h->v.scope, buf_str(&why));
+}
+
 static void choose_leader(struct handover *h)
 {
 	if (!h->switchover) {
@@ -59,7 +91,7 @@ static void choose_candidate(struct handover *h)
 		m) if (strcmp(member_str(m, "name"), h->v.leader) != 0 && may_lead(m))
 		buf_addf(&names, "%s'%s'", count++ > 0 ? ", " : "", member_str(m, "name"));
 	if (count == 0)
-		fail("No candidates found to %s to", h->action);
+		refuse_candidates(h, NULL);
 	const char *given = args_value(h->a, "candidate");
 	if (given == NULL && !h->force) {
 		AUTO(buf) text = BUF_INIT(LIMIT_MEMBERS * LIMIT_NAME * 2 + 64);
@@ -77,7 +109,9 @@ static void choose_candidate(struct handover *h)
 	if (strcmp(h->candidate, h->v.leader) == 0)
 		fail("Member %s is already the leader of cluster %s", h->candidate, h->v.scope);
 	const json_t *c = member_find(&h->v, h->candidate);
-	if (c == NULL || !may_lead(c))
+	if (c != NULL && !may_lead(c))
+		refuse_candidates(h, c);
+	if (c == NULL)
 		fail("Member %s does not exist in cluster %s or is tagged as nofailover",
 			h->candidate, h->v.scope);
 }

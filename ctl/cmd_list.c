@@ -4,6 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/config/change.h"
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
@@ -70,6 +71,19 @@ static const char *scope_arg(struct ctl *c, const struct args *a)
 	return source_scope(c, a->word_count > 0 ? a->words[0] : NULL);
 }
 
+/* PostgreSQL writes these words for every promotion, and people mistake them for its cause. Rows
+ * that Patroni wrote have nothing after them, and stay as they are. */
+static void shorten_reasons(json_t *history)
+{
+	static const char usual[] = "no recovery target specified; ";
+	for (size_t i = 0; i < json_array_size(history); i++) {
+		json_t *row = json_array_get(history, i);
+		const char *reason = json_string_value(json_array_get(row, 2));
+		if (reason != NULL && str_starts(reason, usual))
+			(void)json_array_set_new(row, 2, json_string(reason + strlen(usual)));
+	}
+}
+
 void cmd_history(struct ctl *c, const struct args *a)
 {
 	static const struct table_column columns[] = { { "TL", "TL", true }, { "LSN", "LSN", true },
@@ -84,6 +98,8 @@ void cmd_history(struct ctl *c, const struct args *a)
 		json_array_size(row) <
 			ARRAY_LEN(columns)) if (json_array_append_new(row, json_string("")) != 0)
 		fail("no memory");
+	if (isatty(STDOUT_FILENO) && table_format_of(args_value(a, "format")) == TABLE_PRETTY)
+		shorten_reasons(v.history);
 	struct table t = {
 		.columns = columns, .column_count = ARRAY_LEN(columns), .rows = v.history
 	};
@@ -99,7 +115,13 @@ void cmd_show_config(struct ctl *c, const struct args *a)
 	struct view v;
 	source_read(c, scope_arg(c, a), &v);
 	AUTO(buf) out = BUF_INIT(LIMIT_DCS_TREE);
+	if (v.config_unreadable)
+		fail(CHANGE_UNREADABLE, LIMIT_DCS_VALUE);
 	if (v.config != NULL) {
+		size_t size = change_size(v.config);
+		if (size > LIMIT_DYNAMIC)
+			(void)fprintf(
+				stderr, "Warning: " CHANGE_OVER_LIMIT "\n", size, LIMIT_DYNAMIC);
 		if (!yaml_write(v.config, &out))
 			fail("The configuration is too large");
 		printf("%s\n", buf_str(&out));

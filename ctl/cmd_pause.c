@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/config/change.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -122,6 +123,8 @@ static void toggle(struct ctl *c, const struct args *a, bool paused)
 	struct view v;
 	struct answer ans;
 	source_read(c, scope_arg(c, a), &v);
+	if (v.config_unreadable)
+		fail(CHANGE_UNREADABLE, LIMIT_DCS_VALUE);
 	if (document_paused(v.config) == paused)
 		fail(paused ? "Cluster is already paused" : "Cluster is not paused");
 	json_t *body = json_object();

@@ -41,6 +41,8 @@ struct view {
 	json_t *doc;	/* as GET /cluster answers */
 	json_t *config; /* NULL = no key */
 	int64_t config_version;
+	bool config_unreadable; /* the key is too large, so config is NULL */
+	unsigned members_omitted;
 	json_t *history;   /* array */
 	struct cluster *c; /* NULL over the local socket */
 };

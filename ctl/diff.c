@@ -1,5 +1,4 @@
-/* Longest common subsequence over the part that differs; texts are configurations, a few hundred
- * lines. See diff.h. */
+/* Longest common subsequence over the part that differs. See diff.h. */
 #include "ctl/diff.h"
 
 #include <stdint.h>
@@ -7,10 +6,12 @@
 #include <string.h>
 
 #define CONTEXT 3
+/* Of the table for the part that differs. A larger part is shown as replaced in full. */
+#define CELLS_MAX (4096 * 4096)
 
 struct text {
-	const char *line[DIFF_LINES_MAX];
-	size_t len[DIFF_LINES_MAX];
+	const char **line; /* owned, as is len */
+	size_t *len;
 	unsigned count;
 };
 
@@ -21,15 +22,20 @@ struct edit {
 
 struct diff {
 	struct text a, b;
-	struct edit edits[2 * DIFF_LINES_MAX];
+	struct edit *edits; /* owned */
 	unsigned count;
 };
 
 static bool split(struct text *t, const char *s)
 {
+	size_t most = 1;
+	for (const char *p = s; *p != '\0'; p++)
+		most += *p == '\n';
+	t->line = calloc(most, sizeof(*t->line));
+	t->len = calloc(most, sizeof(*t->len));
+	if (t->line == NULL || t->len == NULL)
+		return false;
 	while (*s != '\0') {
-		if (t->count == DIFF_LINES_MAX)
-			return false;
 		size_t len = strcspn(s, "\n");
 		t->line[t->count] = s;
 		t->len[t->count++] = len;
@@ -52,6 +58,13 @@ static void put(struct diff *d, char kind, unsigned a, unsigned b)
 static bool middle(struct diff *d, unsigned head, unsigned a_end, unsigned b_end)
 {
 	unsigned n = a_end - head, m = b_end - head;
+	if ((uint64_t)n * m > CELLS_MAX) {
+		for (unsigned a = head; a < a_end; a++)
+			put(d, '-', a, head);
+		for (unsigned b = head; b < b_end; b++)
+			put(d, '+', a_end, b);
+		return true;
+	}
 	uint16_t *len = calloc((size_t)(n + 1) * (m + 1), sizeof(*len));
 	if (len == NULL)
 		return false;
@@ -85,6 +98,9 @@ static bool middle(struct diff *d, unsigned head, unsigned a_end, unsigned b_end
 static bool compare(struct diff *d)
 {
 	unsigned head = 0, a_end = d->a.count, b_end = d->b.count;
+	d->edits = calloc((size_t)a_end + b_end + 1, sizeof(*d->edits));
+	if (d->edits == NULL)
+		return false;
 	while (head < a_end && head < b_end && same(d, head, head)) {
 		put(d, ' ', head, head);
 		head++;
@@ -130,11 +146,23 @@ static void put_hunk(const struct diff *d, unsigned from, unsigned to, struct bu
 	}
 }
 
+static void diff_free(struct diff *d)
+{
+	if (d == NULL)
+		return;
+	free(d->a.line);
+	free(d->a.len);
+	free(d->b.line);
+	free(d->b.len);
+	free(d->edits);
+	free(d);
+}
+
 bool diff_write(const char *before, const char *after, struct buf *out)
 {
 	struct diff *d = calloc(1, sizeof(*d));
 	if (d == NULL || !split(&d->a, before) || !split(&d->b, after) || !compare(d)) {
-		free(d);
+		diff_free(d);
 		return false;
 	}
 	bool first = true;
@@ -152,6 +180,6 @@ bool diff_write(const char *before, const char *after, struct buf *out)
 		put_hunk(d, from, to, out);
 		i = to - 1;
 	}
-	free(d);
+	diff_free(d);
 	return !out->failed;
 }

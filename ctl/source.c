@@ -453,6 +453,15 @@ struct cluster *source_try_read(struct ctl *c, const char *scope, struct err *er
 	return NULL;
 }
 
+/* init: the value of the key /initialize; NULL: there is none. */
+static void set_system_id(struct view *v, const char *init)
+{
+	put_copy(v->system_id, sizeof(v->system_id),
+		init == NULL	  ? "uninitialized"
+		: init[0] == '\0' ? "initializing"
+				  : init);
+}
+
 static void read_store(struct ctl *c, const char *scope, struct view *v)
 {
 	struct wait w = { .done = false };
@@ -460,19 +469,13 @@ static void read_store(struct ctl *c, const char *scope, struct view *v)
 	if (w.ev.outcome != DCS_OK || w.ev.cluster == NULL)
 		fail("Can not read cluster %s from %s: %s", scope, c->told, w.ev.text);
 	v->c = w.ev.cluster;
-	if (v->c->member_count == LIMIT_MEMBERS)
-		(void)fprintf(stderr,
-			"Warning: %d members are read of cluster %s; if it has more, they are not "
-			"taken into account\n",
-			LIMIT_MEMBERS, scope);
+	v->members_omitted = v->c->members_omitted;
+	v->config_unreadable = v->c->config_unreadable;
 	v->config = v->c->config_valid ? parse(v->c->config_json) : NULL;
 	v->config_version = v->c->config_version;
 	v->history = v->c->history_valid ? parse(v->c->history_json) : NULL;
 	v->doc = document_make(v->c, scope, v->config);
-	put_copy(v->system_id, sizeof(v->system_id),
-		!v->c->init_present  ? "uninitialized"
-		: v->c->init[0] == 0 ? "initializing"
-				     : v->c->init);
+	set_system_id(v, v->c->init_present ? v->c->init : NULL);
 	if (!cluster_unlocked(v->c))
 		put_copy(v->leader, sizeof(v->leader), v->c->leader);
 }
@@ -507,7 +510,12 @@ static void read_socket(struct ctl *c, const char *scope, struct view *v)
 	if (scope != NULL && real != NULL && strcmp(scope, real) != 0)
 		fail("The agent at %s serves cluster %s, not %s", c->socket, real, scope);
 	put_copy(v->scope, sizeof(v->scope), real != NULL ? real : "");
-	put_copy(v->system_id, sizeof(v->system_id), id != NULL ? id : "initializing");
+	/* An agent of an earlier release reports only the identifier of its own data directory. */
+	const json_t *init = json_object_get(v->doc, "initialize");
+	set_system_id(v, init != NULL ? json_string_value(init) : id != NULL ? id : "unknown");
+	v->members_omitted =
+		(unsigned)json_integer_value(json_object_get(v->doc, "members_omitted"));
+	v->config_unreadable = json_is_true(json_object_get(v->doc, "config_unreadable"));
 	put_copy(c->socket_member, sizeof(c->socket_member), name != NULL ? name : "");
 	json_decref(own);
 	size_t index;
@@ -526,6 +534,13 @@ void source_read(struct ctl *c, const char *scope, struct view *v)
 		read_store(c, scope, v);
 	else
 		read_socket(c, scope, v);
+	if (v->members_omitted > 0)
+		(void)fprintf(stderr,
+			"Warning: %zu members are read of cluster %s, and %u more are left out: "
+			"the "
+			"limit is %d members, or %d bytes for their keys\n",
+			json_array_size(json_object_get(v->doc, "members")), v->scope,
+			v->members_omitted, LIMIT_MEMBERS, LIMIT_PAGE_DOC);
 	if (!json_is_array(v->history)) {
 		json_decref(v->history);
 		v->history = json_array();

@@ -5,6 +5,7 @@
 #include <dirent.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <sys/stat.h>
@@ -191,6 +192,33 @@ CHECK(ports)
 		if (str_format(at, sizeof(at), "%s.%zu", path, i))
 			check_port(v, at, item);
 	}
+}
+
+static bool port_list_ok(const char *text)
+{
+	for (;;) {
+		char *end;
+		long port = strtol(text, &end, 10); /* libpq takes an empty one for the default */
+		end += strspn(end, " ");
+		if (port < 0 || port > 65535 || (*end != ',' && *end != '\0'))
+			return false;
+		if (*end == '\0')
+			return true;
+		text = end + 1;
+	}
+}
+
+CHECK(port_list)
+{
+	(void)row;
+	static const char allowed[] = "a port, at most 65535, or one for each host: \"5432,5433\"";
+	char text[LIMIT_PORTS];
+	if (json_is_null(value) || (json_text(value, text, sizeof(text)) && port_list_ok(text)))
+		return;
+	if (v->whole)
+		validate_fail(v, path, value, "Wrong value (allowed: %s)", allowed);
+	else
+		validate_warn(v, path, "is invalid; allowed: %s", allowed);
 }
 
 CHECK(http_codes)

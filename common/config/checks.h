@@ -23,6 +23,7 @@ CHECK(hang_timeout);
 CHECK(pod_namespace);
 CHECK(pod_ip);
 CHECK(ports);
+CHECK(port_list); /* a port, or several with commas; pure */
 CHECK(http_codes);
 CHECK(data_dir);
 CHECK(binary);

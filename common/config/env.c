@@ -310,16 +310,38 @@ static bool split(const char *entry, char *name, size_t name_len, const char **o
 	return true;
 }
 
+static const char *const etcd_users[][3] = { { "ETCD_USERNAME", "etcd", "username" },
+	{ "ETCD_PASSWORD", "etcd", "password" }, { "ETCD3_USERNAME", "etcd3", "username" },
+	{ "ETCD3_PASSWORD", "etcd3", "password" } };
+
 /* The user and password of etcd count only when its section got something else. */
 static void set_etcd_user(json_t *tree, const char *name, const char *value)
 {
-	static const char *const rows[][3] = { { "ETCD_USERNAME", "etcd", "username" },
-		{ "ETCD_PASSWORD", "etcd", "password" }, { "ETCD3_USERNAME", "etcd3", "username" },
-		{ "ETCD3_PASSWORD", "etcd3", "password" } };
-	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
-		json_t *section = json_object_get(tree, rows[i][1]);
-		if (strcmp(name, rows[i][0]) == 0 && section != NULL && value[0] != '\0')
-			json_object_set_new(section, rows[i][2], json_string(value));
+	for (unsigned i = 0; i < ARRAY_LEN(etcd_users); i++) {
+		json_t *section = json_object_get(tree, etcd_users[i][1]);
+		if (strcmp(name, etcd_users[i][0]) == 0 && section != NULL && value[0] != '\0')
+			json_object_set_new(section, etcd_users[i][2], json_string(value));
+	}
+}
+
+void env_note_unused(char **environ_block, const json_t *tree, struct buf *notes)
+{
+	char name[LIMIT_NAME];
+	const char *value;
+	for (char **e = environ_block; *e != NULL; e++) {
+		if (!split(*e, name, sizeof(name), &value) || value[0] == '\0')
+			continue;
+		for (unsigned i = 0; i < ARRAY_LEN(etcd_users); i++) {
+			const char *section = etcd_users[i][1];
+			if (str_eq(name, etcd_users[i][0]) &&
+				json_object_get(tree, section) == NULL)
+				buf_addf(notes,
+					"PATRONI_%s has no effect without another variable of its "
+					"section, such as PATRONI_%.*s_HOSTS; set that too, or set "
+					"%s.%s in the file\n",
+					name, (int)strlen(section), name, section,
+					etcd_users[i][2]);
+		}
 	}
 }
 

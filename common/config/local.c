@@ -41,19 +41,27 @@ static void name_lines(json_t *lines, const char *file)
 	}
 }
 
+static void collect(struct local_config *c, const char *name, json_t *doc, json_t *lines)
+{
+	if (c->files != NULL)
+		json_array_append_new(c->files, json_pack("{s:s,s:O,s:o}", "name", name, "tree",
+							doc, "lines", json_copy(lines)));
+}
+
 /* file: its name when it is one of several, else NULL. */
 static enum err_code add_file(
 	struct local_config *c, json_t *tree, const char *path, const char *file, struct err *err)
 {
 	AUTO(buf) notes = BUF_INIT(65536);
 	json_auto_t *lines = json_object();
-	struct yaml_source want = { text_keys, lines, &notes };
+	struct yaml_source want = { .text_keys = text_keys, .lines = lines, .notes = &notes };
 	json_auto_t *doc = yaml_read_file_source(path, &want, err);
 	if (doc == NULL)
 		return err->code;
 	if (!json_is_object(doc))
 		return err_set(err, ERR_PARSE, 0,
 			"invalid config file %s: it does not contain a dict", path);
+	collect(c, path, doc, lines);
 	if (file != NULL)
 		name_lines(lines, file);
 	for (const char *s = buf_str(&notes); *s != '\0';) {
@@ -146,12 +154,13 @@ static void legacy(json_t *tree)
 static enum err_code read_variable(
 	struct local_config *c, const char *text, json_t *tree, struct err *err)
 {
-	struct yaml_source want = { text_keys, c->lines, &c->notes };
+	struct yaml_source want = { .text_keys = text_keys, .lines = c->lines, .notes = &c->notes };
 	json_auto_t *doc = yaml_read_source(text, strlen(text), &want, err);
 	if (doc == NULL)
 		return err_wrap(err, "PATRONI_CONFIGURATION");
 	if (!json_is_object(doc))
 		return err_set(err, ERR_PARSE, 0, "PATRONI_CONFIGURATION is no mapping");
+	collect(c, "PATRONI_CONFIGURATION", doc, c->lines);
 	json_object_update(tree, doc);
 	return ERR_OK;
 }
@@ -161,6 +170,7 @@ static enum err_code read_variable(
 static enum err_code build(struct local_config *c, const char *text, struct err *err)
 {
 	struct local_config next = *c;
+	unsigned failures = json_memory_failures();
 	next.tree = c->base != NULL ? json_deep_copy(c->base) : json_object();
 	next.lines = json_object();
 	next.notes = (struct buf)BUF_INIT(NOTES_MAX);
@@ -175,6 +185,13 @@ static enum err_code build(struct local_config *c, const char *text, struct err 
 		legacy(next.tree);
 		if (c->base != NULL)
 			container_fill_raft(next.tree, c->base);
+		if (text == NULL)
+			env_note_unused(environ, c->env, &next.notes);
+		if (json_memory_failures() != failures)
+			rc = err_set(err, ERR_NOMEM, 0,
+				"could not read the configuration: out of memory");
+	}
+	if (rc == ERR_OK) {
 		struct local_config old = *c;
 		*c = next;
 		next = old;
@@ -225,10 +242,13 @@ enum err_code local_load(struct local_config *c, const char *path, struct err *e
 	c->from_env = !exists;
 	if (c->path == NULL)
 		return err_set(err, ERR_NOMEM, 0, "configuration");
+	unsigned failures = json_memory_failures();
 	enum err_code rc = read_container(c, err);
 	const char *whole = c->base == NULL ? getenv("PATRONI_CONFIGURATION") : NULL;
 	bool variable = !exists && whole != NULL && whole[0] != '\0';
 	c->env = variable ? json_object() : env_tree(environ);
+	if (rc == ERR_OK && json_memory_failures() != failures)
+		rc = err_set(err, ERR_NOMEM, 0, "could not read the environment: out of memory");
 	return rc != ERR_OK ? rc : build(c, variable ? whole : NULL, err);
 }
 
@@ -247,6 +267,22 @@ enum err_code local_reload(struct local_config *c, bool *out_changed, struct err
 	}
 	*out_changed = !json_same(old, c->tree);
 	return ERR_OK;
+}
+
+json_t *local_files(const struct local_config *c, struct err *err)
+{
+	const char *whole = c->base == NULL ? getenv("PATRONI_CONFIGURATION") : NULL;
+	json_auto_t *tree = json_object(), *lines = json_object(), *files = json_array();
+	struct local_config again = {
+		.path = c->path, .lines = lines, .files = files, .notes = BUF_INIT(NOTES_MAX)
+	};
+	enum err_code rc = ERR_OK;
+	if (c->path[0] != '\0')
+		rc = read_path(&again, tree, err);
+	else if (whole != NULL && whole[0] != '\0')
+		rc = read_variable(&again, whole, tree, err);
+	buf_done(&again.notes);
+	return rc == ERR_OK ? json_incref(files) : NULL;
 }
 
 void local_done(struct local_config *c)

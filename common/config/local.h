@@ -16,6 +16,7 @@ struct local_config {
 	char *container_notes; /* what is to be told of it; owned */
 	json_t *tree;	       /* file with the environment over it; owned */
 	json_t *lines;	       /* where its keys stand, see yaml.h; owned */
+	json_t *files;	       /* collects the result of local_files; otherwise NULL */
 	struct buf notes;      /* what is wrong with it and stops nothing: a line each */
 	bool from_env;	       /* PATRONI_CONFIGURATION or environment alone: cannot be reloaded */
 	const struct validate_pg *pg; /* of local_fit */
@@ -30,6 +31,9 @@ MUST_USE enum err_code local_load(struct local_config *c, const char *path, stru
 void local_fit(struct local_config *c, const struct validate_pg *pg);
 /* Read the file again. *out_changed; on an error the old tree stays. */
 MUST_USE enum err_code local_reload(struct local_config *c, bool *out_changed, struct err *err);
+/* Reads the files again, and returns each one separately, in the order in which they are merged:
+ * [{"name": path or "PATRONI_CONFIGURATION", "tree": {..}, "lines": {..}}]. New reference. */
+json_t *local_files(const struct local_config *c, struct err *err);
 void local_done(struct local_config *c);
 
 /* Values without which an agent cannot go on, or addresses that it must understand. */

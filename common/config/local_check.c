@@ -48,6 +48,22 @@ static void check_required(const json_t *tree, struct buf *found)
 	}
 }
 
+/* These values become parts of DCS keys, file names and the lines that the supervisor reads. */
+static void check_printable(const json_t *tree, struct buf *found)
+{
+	static const char *const paths[] = { "name", "scope", "namespace", "postgresql.data_dir" };
+	for (unsigned i = 0; i < ARRAY_LEN(paths); i++) {
+		AUTO(buf) shown = BUF_INIT(LIMIT_CONFIG_FILE);
+		const char *v = json_path_str(tree, paths[i]);
+		buf_add_shown(&shown, v != NULL ? v : "");
+		if (v != NULL && !str_eq(v, buf_str(&shown)))
+			add(found,
+				"%s \"%.100s\" contains a control character: only printable "
+				"characters are allowed",
+				paths[i], buf_str(&shown));
+	}
+}
+
 static void check_name(const json_t *tree, struct buf *found)
 {
 	static const char *const names[] = { "name", "scope", "namespace" };
@@ -188,6 +204,7 @@ enum err_code local_check(const struct local_config *c, struct err *err)
 		return err_set(err, ERR_INVAL, 0, "%s", buf_str(&found));
 	check_required(c->tree, &found);
 	check_name(c->tree, &found);
+	check_printable(c->tree, &found);
 	check_addresses(c->tree, &found);
 	check_users(c->tree, &found);
 	check_passfile(c->tree, &found);

@@ -236,7 +236,7 @@ const struct schema_row schema_rows[] = {
 	OPT(DCS ".primary_outage_timeout", ANY, .check = check_hang_timeout, ABOUT(RELOAD, "how long the leader may accept no commits before another member takes over; WAL recovery does not count", .values = "seconds, 5 to 86400; 0: never", .by_default = "`ttl`, " DEFAULT_AS_TEXT(DEFAULT_OUTAGE_TIMEOUT_MIN_S) " at least")),
 	OPT(DCS ".standby_cluster", SECTION),
 	SOME(DCS ".standby_cluster.host", TEXT, ABOUT(RELOAD, "this cluster follows the primary there", .values = "host, or several with commas")),
-	SOME(DCS ".standby_cluster.port", INT, .min = NO_MIN, .max = 65535, ABOUT(RELOAD, "its port", .by_default = DEFAULT_AS_TEXT(DEFAULT_STANDBY_CLUSTER_PORT))),
+	SOME(DCS ".standby_cluster.port", ANY, .check = check_port_list, ABOUT(RELOAD, "its port", .values = "port, or one for each host with commas: `5432,5433`", .by_default = DEFAULT_AS_TEXT(DEFAULT_STANDBY_CLUSTER_PORT))),
 	SOME(DCS ".standby_cluster.restore_command", TEXT, ABOUT(RELOAD, "fetches WAL from an archive")),
 	OPT(DCS ".standby_cluster.primary_slot_name", TEXT, ABOUT(RELOAD, "replication slot there; it has to exist")),
 	OPT(DCS ".standby_cluster.create_replica_methods", TEXTS, ABOUT(NEXT, "how the first member of this cluster is copied", .by_default = "`[basebackup]`")),

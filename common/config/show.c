@@ -1,6 +1,8 @@
 /* Values in messages. See show.h. */
 #include "common/config/show.h"
 
+#include <ctype.h>
+#include <stddef.h>
 #include <string.h>
 #include <strings.h>
 
@@ -12,22 +14,54 @@
 #define SHOWN_MAX 1000 /* bytes of one value: a message stays one line of the log */
 #define HIDDEN	  "***"
 
+/* Does a name such as "ldapbindpasswd" or "AWS_SECRET_ACCESS_KEY" stand for a secret? */
+static bool names_secret(const char *name)
+{
+	static const char *const parts[] = { "password", "passwd", "passphrase", "secret" };
+	size_t len = strlen(name);
+	if (strcasecmp(name, "password_encryption") == 0)
+		return false;
+	for (unsigned i = 0; i < ARRAY_LEN(parts); i++) {
+		if (strcasestr(name, parts[i]) != NULL)
+			return true;
+	}
+	return (len >= 5 && strcasecmp(name + len - 5, "token") == 0) ||
+	       (len >= 4 &&
+		       (strcasecmp(name + len - 4, "_key") == 0 ||
+			       strcasecmp(name + len - 4, "-key") == 0 ||
+			       strcasecmp(name + len - 4, "pass") == 0) &&
+		       strcasecmp(name, "pgpass") != 0);
+}
+
 bool show_is_secret(const char *key)
 {
-	static const char *const keys[] = { "token", "auth", "auth_data", "set_acls", "secret" };
+	static const char *const keys[] = { "auth", "auth_data", "set_acls", "authorization" };
 	for (unsigned i = 0; i < ARRAY_LEN(keys); i++) {
 		if (strcasecmp(key, keys[i]) == 0)
 			return true;
 	}
-	return strcasestr(key, "password") != NULL || strcasestr(key, "passwd") != NULL;
+	return names_secret(key);
+}
+
+/* Is s preceded by "NAME=", "NAME:" or "--NAME ", with the name of a secret? */
+static bool follows_secret_name(const char *text, const char *s)
+{
+	char name[64];
+	if (s == text || strchr("=: ", s[-1]) == NULL)
+		return false;
+	const char *begin = s - 1;
+	while (begin > text && s - begin < (ptrdiff_t)sizeof(name) &&
+		(isalnum((unsigned char)begin[-1]) || begin[-1] == '_' || begin[-1] == '-'))
+		begin--;
+	return (s[-1] != ' ' || str_starts(begin, "--")) &&
+	       str_copy_n(name, sizeof(name), begin, (size_t)(s - 1 - begin)) && names_secret(name);
 }
 
 /* The end of a password that stands inside of a text: "scheme://user:SECRET@host",
  * "password=SECRET host=...", "password:SECRET" without its blank. NULL: none begins at s. */
 static const char *secret_end(const char *text, const char *s)
 {
-	bool sign = s - text >= 9 && (s[-1] == '=' || s[-1] == ':');
-	if (sign && strncasecmp(s - 9, "password", 8) == 0) {
+	if (follows_secret_name(text, s)) {
 		char quote = *s == '\'' || *s == '"' ? *s : ' ';
 		const char *end = strchr(s + (quote != ' '), quote);
 		return end != NULL ? end : s + strlen(s);

@@ -1,9 +1,13 @@
 /* Every key of a document against the table. See validate.h. */
 #include <string.h>
 
+#include "common/config/auth_lines.h"
+#include "common/config/change.h"
+#include "common/config/checks.h"
 #include "common/config/dynamic.h"
 #include "common/config/fit.h"
 #include "common/config/near.h"
+#include "common/config/pairs.h"
 #include "common/config/show.h"
 #include "common/config/validate.h"
 #include "common/core/str.h"
@@ -43,6 +47,18 @@ static void synchronous_mode(struct validate *v, const char *path, const json_t 
 		"asynchronous "
 		"(strict mode is synchronous_mode: on with synchronous_mode_strict: true)",
 		buf_str(&shown));
+}
+
+/* A start only warns, because bootstrap.dcs is not used once the cluster exists. */
+static void first_dynamic_size(struct validate *v, const char *path, const json_t *value)
+{
+	struct err err = ERR_INIT;
+	if (!json_is_object(value) || change_check_size(NULL, value, &err) == ERR_OK)
+		return;
+	if (v->whole)
+		validate_fail(v, path, NULL, "%s", err.text);
+	else
+		validate_warn(v, path, "is too large: %s", err.text);
 }
 
 /* Tags are published as they stand in the file. */
@@ -260,6 +276,12 @@ static void member(struct validate *v, const char *path, const struct schema_row
 		row->check(v, path, value, row);
 	if (value != NULL && !v->whole && str_eq(path, VALIDATE_DYNAMIC ".synchronous_mode"))
 		synchronous_mode(v, path, value);
+	if (value != NULL && !v->whole && row->check == check_port_list)
+		check_port_list(v, path, value, row);
+	if (row->pg == SCHEMA_PG_HBA || row->pg == SCHEMA_PG_IDENT)
+		auth_lines_check(v, row->pg, path, value);
+	if (str_eq(path, VALIDATE_DYNAMIC))
+		first_dynamic_size(v, path, value);
 	if (value != NULL && row->pg != SCHEMA_PG_NONE && pg != NULL && pg->check != NULL)
 		pg->check(v, row->pg, path, value);
 	if (str_eq(path, "bootstrap.method"))
@@ -312,4 +334,6 @@ void validate_walk(struct validate *v, json_t *root)
 {
 	v->budget = KEYS_MAX;
 	walk(v, v->base, false, root);
+	if (v->base[0] == '\0')
+		pairs_check(v, root);
 }

@@ -33,5 +33,14 @@
 
 /* A request body that can be forwarded: one message holds it. A longer one is refused with 413. */
 #define API_BODY_MAX (LIMIT_IPC_FRAME - 1024)
+/* The body of PATCH and PUT /config may have indentation and nulls that the result does not have.
+ * If it does not fit into a message, it is sent in a descriptor (bigtail.h), with API_BODY_IN_FD as
+ * the tail. A worker of an earlier release refuses that tail; it would take none for {}. */
+#define API_CONFIG_BODY_MAX (8 * LIMIT_DYNAMIC)
+#define API_BODY_IN_FD	    "null"
+/* In the flags of API_REQ: the answer 200 to CONFIG_PATCH and CONFIG_PUT may have lines of warnings
+ * before the document, which is the last line. */
+#define API_REQ_WARNINGS 1u
+#define API_WARNINGS_MAX 8
 /* api waits so long for the facts; then positions are left out. */
 #define API_FACTS_MS 500

@@ -5,7 +5,7 @@
 #define LIMIT_PATH	   1024		 /* file names that we handle, with the zero */
 #define LIMIT_PORTS	   128		 /* of the remote hosts of a standby cluster, with commas */
 #define LIMIT_URL	   512		 /* conn_url, api_url */
-#define LIMIT_MEMBERS	   128		 /* a larger listing is refused, never cut */
+#define LIMIT_MEMBERS	   128		 /* further keys are counted and reported */
 #define LIMIT_SLOTS	   256		 /* slots of one server that we look at */
 #define LIMIT_SLOT_NAME	   64		 /* NAMEDATALEN of PostgreSQL */
 #define LIMIT_HISTORY	   1024		 /* rows of the history key; the newest are kept */
@@ -23,7 +23,8 @@
 #define LIMIT_FDS	   4096
 #define LIMIT_API_ANSWER   (4 * 1024 * 1024) /* a configuration as Python prints it */
 #define LIMIT_HTTP_BODY	   (4 * 1024 * 1024)
-#define LIMIT_PAGE_DOC	   (256 * 1024) /* a document of the worker's page, so a configuration too */
+#define LIMIT_PAGE_DOC	   LIMIT_DCS_VALUE /* a document of the worker's page: any readable key */
+#define LIMIT_DYNAMIC	   (256 * 1024) /* dynamic configuration as compact JSON; fits each DCS */
 #define LIMIT_CONNINFO	   4096
 #define LIMIT_PLAN_ACTIONS 24 /* actions of one decision */
 #define LIMIT_HA_STAGES	   24 /* awaited operations of one decision cycle; then it ends */

@@ -87,6 +87,8 @@ enum shm_worker_doc {
 	/* The snapshot of the cluster: {"leader": "<name>"|null, "sync": {"leader": .., "voters":
 	 * [..], "quorum": n}|null, "failover": {"leader","member","scheduled_at"}|null, "last_lsn":
 	 * n, "members": [{"name": .., "data": <value of the member key>}, ...] sorted by name}.
+	 * "members_omitted": keys that are not among them; "initialize": that key's value|null;
+	 * "config_unreadable": true if /config is too large.
 	 * Other groups of a Citus cluster: "other_api_urls": ["..."] (for the allowlist). */
 	DOC_CLUSTER = 0,
 	DOC_CONFIG,  /* dynamic configuration as stored: an object */

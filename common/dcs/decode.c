@@ -437,6 +437,8 @@ static void decode_one(struct cluster *c, const struct dcs_kv *kv)
 			c->init_present = true;
 		else if (strcmp(k, "sync") == 0)
 			decode_sync(c, &there);
+		else if (strcmp(k, "config") == 0)
+			c->config_present = c->config_unreadable = true;
 		return;
 	}
 	if (strcmp(k, "leader") == 0)
@@ -458,8 +460,12 @@ static void decode_one(struct cluster *c, const struct dcs_kv *kv)
 	else if (strcmp(k, "failsafe") == 0)
 		decode_failsafe(c, kv);
 	else if (str_starts(k, "members/") && strchr(k + 8, '/') == NULL && k[8] != '\0' &&
-		 strlen(k + 8) < LIMIT_NAME && c->member_count < LIMIT_MEMBERS)
-		decode_member(&c->members[c->member_count++], k + 8, kv);
+		 strlen(k + 8) < LIMIT_NAME) {
+		if (c->member_count < LIMIT_MEMBERS)
+			decode_member(&c->members[c->member_count++], k + 8, kv);
+		else
+			c->members_omitted++;
+	}
 }
 
 struct cluster *decode_cluster(

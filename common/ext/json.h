@@ -9,6 +9,9 @@
 
 /* Parse one document; depth at most LIMIT_JSON_DEPTH. NULL with err on anything else. */
 json_t *json_read(const char *text, size_t len, struct err *err);
+/* How often jansson has failed to get memory since the first call. Its copies and merges omit
+ * values in that case, so compare the count before and after them. */
+unsigned json_memory_failures(void);
 /* "a.b.c" through objects; NULL when a step is missing. Borrowed. */
 json_t *json_path(const json_t *root, const char *path);
 const char *json_path_str(const json_t *root, const char *path); /* NULL: absent or no string */

@@ -1,6 +1,7 @@
 /* YAML 1.1 into jansson values. See yaml.h. */
 #include "common/ext/yaml.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,6 +15,7 @@
 #define ANCHORS_MAX 128
 #define NODES_MAX   100000 /* after the expansion of aliases */
 #define PATH_BYTES  1024
+#define TOO_LARGE   "larger than %d bytes, the limit for a YAML file"
 
 struct reader {
 	yaml_parser_t p;
@@ -23,8 +25,11 @@ struct reader {
 		char name[64];
 		char *path; /* where it is defined; owned */
 		json_t *value;
+		size_t line;
+		bool suspect; /* it stands before a plain value, and no alias has used it */
 	} anchors[ANCHORS_MAX];
 	unsigned anchor_count, node_count, depth;
+	size_t alias_bytes;    /* of the strings and keys that aliases have repeated */
 	char path[PATH_BYTES]; /* "restapi.listen"; of the node that is read */
 	struct yaml_quoted quoted;
 	const struct yaml_source *want;
@@ -41,7 +46,10 @@ static json_t *read_node(struct reader *r, yaml_event_t *ev);
 static bool next(struct reader *r, yaml_event_t *ev)
 {
 	if (!yaml_parser_parse(&r->p, ev)) {
-		yaml_explain(&r->p, r->text, &r->quoted, r->err);
+		if (r->p.error == YAML_MEMORY_ERROR)
+			err_set(r->err, ERR_NOMEM, 0, "out of memory");
+		else
+			yaml_explain(&r->p, r->text, &r->quoted, r->err);
 		return false;
 	}
 	if (ev->type == YAML_SCALAR_EVENT)
@@ -90,7 +98,8 @@ static void note(struct reader *r, size_t line, const char *key, const char *wha
 {
 	if (r->want->notes == NULL)
 		return;
-	buf_addf(r->want->notes, "line %zu: ", line + 1);
+	if (r->want->key == NULL)
+		buf_addf(r->want->notes, "line %zu: ", line + 1);
 	buf_add_shown(r->want->notes, key);
 	buf_addf(r->want->notes, "%s\n", what);
 }
@@ -106,22 +115,40 @@ static bool set_anchor(struct reader *r, const yaml_char_t *name, yaml_mark_t at
 		fail(r, at, "more than 128 anchors, or the name of one has over 63 bytes");
 		return false;
 	}
+	r->anchors[r->anchor_count].line = at.line;
 	r->anchors[r->anchor_count].path = strdup(r->path);
 	r->anchors[r->anchor_count++].value = json_incref(v);
 	return true;
 }
 
-static unsigned count_nodes(const json_t *v)
+/* "password: &Green tea" is the value "tea" with an anchor. Its name may be part of a secret. */
+static void note_unused_anchors(struct reader *r)
 {
-	unsigned n = 1;
+	for (unsigned i = 0; i < r->anchor_count; i++) {
+		if (r->anchors[i].suspect && r->anchors[i].path != NULL)
+			note(r, r->anchors[i].line, r->anchors[i].path,
+				" loses its first word, which YAML reads as an anchor: a value "
+				"that "
+				"begins with & needs quotes");
+	}
+}
+
+/* Counts what an alias repeats. False: the copy would be nested too deeply. */
+static bool count_copy(struct reader *r, const json_t *v, unsigned depth)
+{
 	const char *key;
 	json_t *item;
 	size_t i;
-	if (json_is_object(v))
-		json_object_foreach((json_t *)v, key, item) n += count_nodes(item);
-	else if (json_is_array(v))
-		json_array_foreach(v, i, item) n += count_nodes(item);
-	return n;
+	bool ok = depth <= LIMIT_JSON_DEPTH;
+	r->node_count++;
+	r->alias_bytes += json_string_length(v);
+	json_object_foreach((json_t *)v, key, item)
+	{
+		r->alias_bytes += strlen(key);
+		ok = ok && count_copy(r, item, depth + 1);
+	}
+	json_array_foreach(v, i, item) ok = ok && count_copy(r, item, depth + 1);
+	return ok;
 }
 
 static json_t *read_alias(struct reader *r, const yaml_event_t *ev)
@@ -129,9 +156,16 @@ static json_t *read_alias(struct reader *r, const yaml_event_t *ev)
 	for (unsigned i = r->anchor_count; i-- > 0;) {
 		if (strcmp(r->anchors[i].name, (const char *)ev->data.alias.anchor) != 0)
 			continue;
-		r->node_count += count_nodes(r->anchors[i].value);
-		if (r->node_count > NODES_MAX)
-			return fail(r, ev->start_mark, "aliases expand to too many nodes");
+		char what[80];
+		if (!count_copy(r, r->anchors[i].value, r->depth))
+			return fail(r, ev->start_mark, "nested too deeply");
+		bool nodes = r->node_count > NODES_MAX;
+		snprintf(what, sizeof(what),
+			"aliases expand to too many %s: at most %d are allowed",
+			nodes ? "nodes" : "bytes", nodes ? NODES_MAX : LIMIT_CONFIG_FILE);
+		if (nodes || r->alias_bytes > LIMIT_CONFIG_FILE)
+			return fail(r, ev->start_mark, what);
+		r->anchors[i].suspect = false;
 		mark_used(r, r->anchors[i].path);
 		return json_deep_copy(r->anchors[i].value);
 	}
@@ -182,6 +216,38 @@ static void note_lost_item(struct reader *r, const yaml_event_t *ev)
 	}
 }
 
+/* Inside or at the end of a plain scalar such a character is legal, and cannot be seen. */
+static void note_odd_blank(struct reader *r, size_t line, const char *text)
+{
+	for (const char *s = text; r->want->notes != NULL && *s != '\0'; s++) {
+		const char *name = (*s & 0x80) != 0 ? yaml_odd_blank(s) : NULL;
+		char what[160];
+		if (name == NULL)
+			continue;
+		snprintf(what, sizeof(what),
+			" contains a %s, which YAML keeps; remove it, or quote the value", name);
+		note(r, line, r->path, what);
+		return;
+	}
+}
+
+/* YAML 1.1 reads 030 as 24 and 1:30 as 90. Only file permissions are meant to be octal. */
+static void note_base(struct reader *r, size_t line, const char *text, const json_t *v)
+{
+	const char *digits = text + (*text == '-' || *text == '+');
+	bool octal = digits[0] == '0' && isdigit((unsigned char)digits[1]);
+	char what[160];
+	if (!json_is_integer(v) || (!octal && strchr(text, ':') == NULL))
+		return;
+	if (octal && (llabs(json_integer_value(v)) < 8 || str_ends(r->path, "mode") ||
+			     str_ends(r->path, "permissions") || str_ends(r->path, "umask")))
+		return;
+	snprintf(what, sizeof(what), " is %lld, because YAML reads a number with %s",
+		(long long)json_integer_value(v),
+		octal ? "a leading zero as octal" : "a colon in base 60");
+	note(r, line, r->path, what);
+}
+
 static json_t *read_scalar(struct reader *r, const yaml_event_t *ev)
 {
 	const char *text = (const char *)ev->data.scalar.value;
@@ -198,6 +264,8 @@ static json_t *read_scalar(struct reader *r, const yaml_event_t *ev)
 					   "value "
 					   "that begins with ! needs quotes");
 	}
+	if (ev->data.scalar.style == YAML_PLAIN_SCALAR_STYLE)
+		note_odd_blank(r, ev->start_mark.line, text);
 	if (!ev->data.scalar.plain_implicit)
 		return json_string(text);
 	if (text[0] == '\0' && ev->data.scalar.anchor != NULL)
@@ -208,7 +276,9 @@ static json_t *read_scalar(struct reader *r, const yaml_event_t *ev)
 		note(r, ev->start_mark.line, r->path,
 			" begins with a typographic quotation mark, which becomes part of the "
 			"value");
-	return yaml_scalar(text);
+	json_t *v = yaml_scalar(text);
+	note_base(r, ev->start_mark.line, text, v);
+	return v;
 }
 
 static bool merge_map(struct reader *r, json_t *map, const json_t *from, yaml_mark_t at)
@@ -282,11 +352,9 @@ static bool read_member(struct reader *r, yaml_event_t *ev, json_t *map, json_t 
 	yaml_event_t value;
 	if (!read_key(r, ev, key, &merge) || !next(r, &value))
 		return false;
-	if (!merge && json_object_get(map, key) != NULL)
-		note(r, at.line, r->path[0] != '\0' ? r->path : key,
-			r->path[0] != '\0' ? ": a key is given twice; the last one counts"
-					   : " is given twice; the last one counts");
 	size_t old = enter(r, key, at.line);
+	if (!merge && json_object_get(map, key) != NULL)
+		note(r, at.line, r->path, " is given twice; the last one counts");
 	keep_text(r, key, &value);
 	json_t *v = read_node(r, &value);
 	yaml_event_delete(&value);
@@ -389,6 +457,10 @@ static json_t *read_node(struct reader *r, yaml_event_t *ev)
 		json_decref(v);
 		return NULL;
 	}
+	if (v != NULL && anchor != NULL && ev->type == YAML_SCALAR_EVENT)
+		r->anchors[r->anchor_count - 1].suspect =
+			ev->data.scalar.style == YAML_PLAIN_SCALAR_STYLE &&
+			ev->data.scalar.length > 0;
 	return v;
 }
 
@@ -434,20 +506,29 @@ json_t *yaml_read_source(
 	memset(&r, 0, sizeof(r));
 	r.err = err;
 	r.want = want;
+	snprintf(r.path, sizeof(r.path), "%s", want->key != NULL ? want->key : "");
 	if (len > LIMIT_CONFIG_FILE) {
-		err_set(err, ERR_LIMIT, 0, "over %d bytes", LIMIT_CONFIG_FILE);
+		err_set(err, ERR_LIMIT, 0, TOO_LARGE, LIMIT_CONFIG_FILE);
 		return NULL;
 	}
 	if (yaml_decode(text, len, &decoded, err) != ERR_OK)
 		return NULL;
 	r.text = buf_str(&decoded);
 	if (!yaml_parser_initialize(&r.p)) {
-		err_set(err, ERR_NOMEM, 0, "yaml");
+		err_set(err, ERR_NOMEM, 0, "out of memory");
 		return NULL;
 	}
 	yaml_parser_set_encoding(&r.p, YAML_UTF8_ENCODING);
 	yaml_parser_set_input_string(&r.p, (const unsigned char *)r.text, decoded.len);
+	unsigned failures = json_memory_failures();
 	json_t *doc = read_document(&r);
+	if (json_memory_failures() != failures) {
+		json_decref(doc);
+		doc = NULL;
+		err_set(err, ERR_NOMEM, 0, "out of memory");
+	}
+	if (doc != NULL)
+		note_unused_anchors(&r);
 	yaml_parser_delete(&r.p);
 	for (unsigned i = 0; i < r.anchor_count; i++) {
 		json_decref(r.anchors[i].value);
@@ -472,15 +553,21 @@ json_t *yaml_read_file_source(const char *path, const struct yaml_source *want, 
 	}
 	AUTO(buf) b = BUF_INIT(LIMIT_CONFIG_FILE);
 	char piece[8192];
-	size_t n;
-	while ((n = fread(piece, 1, sizeof(piece), f)) > 0)
+	size_t n, total = 0;
+	while (!b.failed && (n = fread(piece, 1, sizeof(piece), f)) > 0) {
 		buf_add(&b, piece, n);
-	bool bad = ferror(f);
-	fclose(f);
-	if (bad || b.failed) {
-		err_set(err, bad ? ERR_SYS : ERR_LIMIT, bad ? EIO : 0, "%s", path);
-		return NULL;
+		total += n;
 	}
+	int read_errno = ferror(f) ? errno : 0;
+	fclose(f);
+	if (read_errno != 0)
+		err_set(err, ERR_SYS, read_errno, "%s", path);
+	else if (total > LIMIT_CONFIG_FILE)
+		err_set(err, ERR_LIMIT, 0, "%s: " TOO_LARGE, path, LIMIT_CONFIG_FILE);
+	else if (b.failed)
+		err_set(err, ERR_NOMEM, 0, "%s: out of memory", path);
+	if (read_errno != 0 || b.failed)
+		return NULL;
 	json_t *v = yaml_read_source(buf_str(&b), b.len, want, err);
 	if (v == NULL)
 		err_wrap(err, "%s", path);

@@ -19,6 +19,8 @@ struct yaml_source {
 	json_t *lines;
 	/* Lines about what is legal and hardly meant: a key that is given twice and the like. */
 	struct buf *notes;
+	/* The key whose value the text is, for the notes; NULL: the text is a whole file. */
+	const char *key;
 };
 json_t *yaml_read_source(
 	const char *text, size_t len, const struct yaml_source *want, struct err *err);

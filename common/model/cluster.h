@@ -68,6 +68,7 @@ struct cluster {
 	char init[32]; /* "" while bootstrap runs, else the system identifier */
 	/* config */
 	bool config_present, config_valid;
+	bool config_unreadable; /* present, and larger than LIMIT_DCS_VALUE */
 	int64_t config_version; /* modify version; 0 = no valid config */
 	char *config_json;	/* owned; NULL when absent or not valid */
 	/* leader */
@@ -117,6 +118,7 @@ struct cluster {
 	/* members, sorted by name */
 	struct member *members; /* owned */
 	unsigned member_count;
+	unsigned members_omitted; /* keys beyond LIMIT_MEMBERS */
 	/* of the snapshot */
 	int64_t revision;   /* of the newest change in it, which may be one of our own */
 	int64_t whole_to;   /* nothing is missing up to this revision */

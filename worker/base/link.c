@@ -92,9 +92,9 @@ static void on_api(struct loop *l, int fd, short revents, void *arg)
 	if (rc == ERR_AGAIN)
 		return;
 	if (rc == ERR_OK) {
+		g->link.up->request(&m, g->link.arg);
 		for (int k = 0; k < m.fd_count; k++)
 			close(m.fds[k]);
-		g->link.up->request(&m, g->link.arg);
 		return;
 	}
 	if (rc != ERR_CLOSED)

@@ -327,7 +327,7 @@ static void adopt_document(struct config *cf, json_t *take)
 	save_cache(cf);
 }
 
-void config_take_dynamic(struct config *cf)
+static void take_dynamic(struct config *cf)
 {
 	struct err err;
 	const struct cluster *c = cf->store->c;
@@ -352,6 +352,14 @@ void config_take_dynamic(struct config *cf)
 		cf->loud = true;
 		apply(cf);
 	}
+}
+
+void config_take_dynamic(struct config *cf)
+{
+	AUTO(buf) lines = BUF_INIT(1024);
+	take_dynamic(cf);
+	findings_sizes(cf->store->c, cf->dynamic, &lines);
+	findings_tell(&cf->told.sizes, &lines, LOG_WARNING, "");
 }
 
 static void on_cached(struct host *h, const struct host_reply *r, void *arg)

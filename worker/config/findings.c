@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/config/change.h"
 #include "common/config/dynamic.h"
 #include "common/config/params.h"
 #include "common/config/schema.h"
@@ -108,6 +109,21 @@ void findings_one_role(const json_t *section, struct buf *out)
 			"may be that of a %s; set %s_%s or %s, too\n",
 			file, given, other, file, given, file, other, file);
 	}
+}
+
+void findings_sizes(const struct cluster *c, const json_t *doc, struct buf *out)
+{
+	if (c->members_omitted > 0)
+		buf_addf(out,
+			"the DCS has more than %d member keys; the others are ignored: remove "
+			"members, or keys that no agent uses\n",
+			LIMIT_MEMBERS);
+	if (c->config_unreadable)
+		buf_addf(out, CHANGE_UNREADABLE "\n", LIMIT_DCS_VALUE);
+	bool large = c->config_valid && strlen(c->config_json) > LIMIT_DYNAMIC;
+	size_t size = large ? change_size(doc) : 0;
+	if (size > LIMIT_DYNAMIC)
+		buf_addf(out, CHANGE_OVER_LIMIT "\n", size, LIMIT_DYNAMIC);
 }
 
 static void compare(const char *section, const char *key, const json_t *first, const json_t *now,

@@ -5,10 +5,11 @@
 
 #include "common/core/buf.h"
 #include "common/core/log.h"
+#include "common/model/cluster.h"
 
 /* What was found last time. All is owned; NULL = nothing. */
 struct findings {
-	char *keys, *parameters, *overridden, *roles, *open_rest; /* lines */
+	char *keys, *parameters, *overridden, *roles, *open_rest, *sizes; /* lines */
 	json_t *document;
 };
 
@@ -21,5 +22,7 @@ void findings_overridden(const json_t *doc, const json_t *local, struct buf *out
 /* A line for pg_hba and pg_ident each, when the section has rules for one role and none for the
  * other. */
 void findings_one_role(const json_t *section, struct buf *out);
+/* A line for each limit that the keys in the DCS exceed. doc: the configuration in effect. */
+void findings_sizes(const struct cluster *c, const json_t *doc, struct buf *out);
 /* A line for each setting that differs between two files and that no reload brings into force. */
 void findings_for_restart(const json_t *first, const json_t *now, struct buf *out);

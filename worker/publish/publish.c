@@ -45,22 +45,23 @@ static void set(struct publish *pb, enum shm_worker_scalar index, int64_t value)
 	shm_scalar_set(&pb->g->page, index, value);
 }
 
-static void put_doc(struct publish *pb, enum shm_worker_doc doc, json_t *take)
-{
-	struct err err = ERR_INIT;
-	AUTO_FREE char *text = take != NULL ? json_python(take) : NULL;
-	json_decref(take);
-	if (shm_doc_write(&pb->g->page, doc, text != NULL ? text : "",
-		    text != NULL ? strlen(text) : 0, clock_boot_ms(), &err) != ERR_OK)
-		log_error("published document %d: %s", doc, err.text);
-}
-
 static void put_text(struct publish *pb, enum shm_worker_doc doc, const char *text)
 {
 	struct err err = ERR_INIT;
 	if (shm_doc_write(&pb->g->page, doc, text != NULL ? text : "",
-		    text != NULL ? strlen(text) : 0, clock_boot_ms(), &err) != ERR_OK)
-		log_error("published document %d: %s", doc, err.text);
+		    text != NULL ? strlen(text) : 0, clock_boot_ms(), &err) == ERR_OK)
+		return;
+	log_error("could not publish a document for the REST API index=%d: %s", doc, err.text);
+	/* The previous document would be served as if it were current. */
+	if (shm_doc_write(&pb->g->page, doc, "", 0, clock_boot_ms(), &err) != ERR_OK)
+		log_error("could not withdraw the previous document index=%d: %s", doc, err.text);
+}
+
+static void put_doc(struct publish *pb, enum shm_worker_doc doc, json_t *take)
+{
+	AUTO_FREE char *text = take != NULL ? json_python(take) : NULL;
+	json_decref(take);
+	put_text(pb, doc, text);
 }
 
 static json_t *cluster_head(const struct cluster *c)
@@ -99,7 +100,12 @@ static void put_cluster(struct publish *pb)
 {
 	const struct cluster *c = pb->store->c;
 	json_auto_t *head = cluster_head(c);
+	json_object_set_new(
+		head, "initialize", c->init_present ? json_string(c->init) : json_null());
+	if (c->config_unreadable)
+		json_object_set_new(head, "config_unreadable", json_true());
 	AUTO_FREE char *begin = json_compact(head);
+	unsigned omitted = c->members_omitted;
 	AUTO(buf) doc = BUF_INIT(LIMIT_PAGE_DOC);
 	const char *comma = "";
 	if (begin != NULL)
@@ -110,17 +116,19 @@ static void put_cluster(struct publish *pb)
 		AUTO_FREE char *quoted = name != NULL ? json_compact(name) : NULL;
 		if (quoted == NULL)
 			continue; /* not UTF-8 */
-		buf_addf(&doc, "%s{\"name\":%s,\"data\":%s}", comma, quoted,
-			m->json != NULL ? m->json : "{}");
+		const char *data = m->json != NULL ? m->json : "{}";
+		size_t frame_bytes = 64; /* around this member, and at the end of the document */
+		if (doc.len + strlen(quoted) + strlen(data) + frame_bytes > LIMIT_PAGE_DOC) {
+			omitted++;
+			continue;
+		}
+		buf_addf(&doc, "%s{\"name\":%s,\"data\":%s}", comma, quoted, data);
 		comma = ",";
 	}
-	buf_addf(&doc, "]}");
+	buf_addf(&doc, "],\"members_omitted\":%u}", omitted);
 	if (begin == NULL || doc.failed)
-		log_error("the members cannot be shown: their keys have more than %d bytes, or "
-			  "there is no memory",
-			LIMIT_PAGE_DOC);
-	else
-		put_text(pb, DOC_CLUSTER, buf_str(&doc));
+		log_error("could not publish the members for the REST API: out of memory");
+	put_text(pb, DOC_CLUSTER, begin == NULL || doc.failed ? NULL : buf_str(&doc));
 }
 
 /* A node at rest shows the same snapshot for hours. How fresh it is, scalars tell. */

@@ -5,13 +5,18 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/config/change.h"
+#include "common/config/validate.h"
+#include "common/core/api_contract.h"
 #include "common/ext/json.h"
+#include "worker/postgres/config/parameters.h"
 #include "worker/requests/parts.h"
 
 struct config_write {
 	struct requests *rq;
 	uint64_t id;
 	bool put, reread;
+	bool warnings; /* the API process can take them with the answer */
 	json_t *body;
 	char *text; /* as it is written */
 };
@@ -24,6 +29,40 @@ static void done(struct config_write *c, int status, enum api_content content, c
 	json_decref(c->body);
 	free(c->text);
 	free(c);
+}
+
+/* The values of the request that have no effect, a line each. */
+static void add_warnings(const json_t *body, struct buf *out)
+{
+	static const struct validate_pg names = { .is_setting = params_is_setting };
+	static const struct validate_options options = { .pg = &names };
+	struct err err = ERR_INIT;
+	AUTO(buf) lines = BUF_INIT(16384);
+	const char *name;
+	json_t *value;
+	json_auto_t *given = json_object(), *merged = NULL;
+	validate_keys(body, VALIDATE_DYNAMIC, &options, &lines);
+	change_check_parameters(NULL, body, &lines);
+	/* The parameters that all members share have higher minimums than in PostgreSQL. */
+	json_object_foreach(json_path(body, "postgresql.parameters"), name, value)
+	{
+		if (params_ours_find(name) != NULL && !json_is_null(value))
+			json_object_set(given, name, value);
+	}
+	if (params_merge(given, NULL, &merged, &lines, &err) != ERR_OK)
+		return;
+	const char *end = lines.len > 0 ? memrchr(lines.data, '\n', lines.len) : NULL;
+	if (end != NULL)
+		buf_add(out, lines.data, (size_t)(end - lines.data) + 1);
+}
+
+static void succeed(struct config_write *c, const char *document)
+{
+	AUTO(buf) text = BUF_INIT(LIMIT_API_ANSWER);
+	if (c->warnings)
+		add_warnings(c->body, &text);
+	buf_adds(&text, document);
+	done(c, 200, API_JSON, text.failed ? document : buf_str(&text));
 }
 
 static void on_fresh(const struct dcs_event *e, void *arg)
@@ -65,7 +104,7 @@ static void on_config(const struct dcs_event *e, void *arg)
 	if (e->outcome == DCS_OK) {
 		AUTO_FREE char *text = python_of(c->text);
 		turn_want(c->rq->g, "configuration changed");
-		done(c, 200, API_JSON, text != NULL ? text : c->text);
+		succeed(c, text != NULL ? text : c->text);
 	} else if (e->outcome != DCS_CONFLICT) {
 		done(c, 502, API_PAGE, e->text);
 	} else if (!ask_store(c)) {
@@ -81,8 +120,11 @@ static void change(struct config_write *c)
 				      ? json_read(now->config_json, strlen(now->config_json), &err)
 				      : NULL;
 	if (!c->put && !json_is_object(stored)) {
+		err_set(&err, ERR_LIMIT, 0, CHANGE_UNREADABLE, LIMIT_DCS_VALUE);
 		if (!ask_store(c))
-			done(c, 503, API_PAGE, "there is no configuration in the store");
+			done(c, 503, API_PAGE,
+				now->config_unreadable ? err.text
+						       : "there is no configuration in the store");
 		return;
 	}
 	json_auto_t *next = json_deep_copy(c->put ? c->body : stored);
@@ -93,7 +135,7 @@ static void change(struct config_write *c)
 	if (!changed) {
 		AUTO_FREE char *same = json_python(c->put ? c->body : stored);
 		turn_want(c->rq->g, "configuration");
-		done(c, 200, API_JSON, same != NULL ? same : "{}");
+		succeed(c, same != NULL ? same : "{}");
 		return;
 	}
 	free(c->text);
@@ -102,13 +144,8 @@ static void change(struct config_write *c)
 		done(c, 502, API_PAGE, "no memory");
 		return;
 	}
-	if (strlen(c->text) > LIMIT_PAGE_DOC) {
-		/* No member could show it any more. */
-		char text[160];
-		snprintf(text, sizeof(text),
-			"the configuration would have %zu bytes, at most %d are allowed",
-			strlen(c->text), LIMIT_PAGE_DOC);
-		done(c, 413, API_PAGE, text);
+	if (change_check_size(stored, next, &err) != ERR_OK) {
+		done(c, err.code == ERR_LIMIT ? 413 : 502, API_PAGE, err.text);
 		return;
 	}
 	struct dcs_op op = { .kind = DCS_SET_CONFIG,
@@ -117,7 +154,8 @@ static void change(struct config_write *c)
 	dcs_submit(c->rq->store->dcs, &op, on_config, c);
 }
 
-void requests_change_config(struct requests *rq, uint64_t id, const json_t *body, bool put)
+void requests_change_config(
+	struct requests *rq, uint64_t id, const struct msg_api_req *q, const json_t *body)
 {
 	struct config_write *c = calloc(1, sizeof(*c));
 	json_t *own = json_deep_copy(body);
@@ -127,6 +165,10 @@ void requests_change_config(struct requests *rq, uint64_t id, const json_t *body
 		requests_answer(rq, id, 502, API_PAGE, "no memory");
 		return;
 	}
-	*c = (struct config_write){ .rq = rq, .id = id, .put = put, .body = own };
+	*c = (struct config_write){ .rq = rq,
+		.id = id,
+		.put = q->kind == API_CONFIG_PUT,
+		.warnings = (q->flags & API_REQ_WARNINGS) != 0,
+		.body = own };
 	change(c);
 }

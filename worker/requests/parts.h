@@ -14,7 +14,8 @@ void requests_handover_delete(struct requests *rq, uint64_t id);
 /* reinit_check.c: passes the request on to the rules once a base backup is known to be possible. */
 void requests_reinit_checked(struct requests *rq, uint64_t id, bool force, bool from_leader);
 /* config_change.c */
-void requests_change_config(struct requests *rq, uint64_t id, const json_t *body, bool put);
+void requests_change_config(
+	struct requests *rq, uint64_t id, const struct msg_api_req *q, const json_t *body);
 /* facts_answer.c */
 void requests_ask_facts(struct requests *rq, uint64_t id);
 void requests_on_status(

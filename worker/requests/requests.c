@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/core/api_contract.h"
 #include "common/core/bigtail.h"
 #include "common/core/clock.h"
 #include "common/core/log.h"
@@ -267,6 +268,17 @@ void requests_settings(struct requests *rq)
 	pgctx_params_local(&rq->server->pg, &rq->status.conn, "2000");
 }
 
+/* A long body comes in a descriptor. */
+static json_t *read_body(const struct ipc_msg *m, struct err *err)
+{
+	AUTO(buf) text = BUF_INIT(3 * API_CONFIG_BODY_MAX); /* escaped as ASCII */
+	if (m->fd_count == 0)
+		return m->tail_len > 0 ? json_read(m->tail, m->tail_len, err) : json_object();
+	if (bigtail_read(m->fds[0], &text, err) != ERR_OK)
+		return NULL;
+	return json_read(buf_str(&text), text.len, err);
+}
+
 void requests_message(struct requests *rq, const struct ipc_msg *m)
 {
 	struct err err = ERR_INIT;
@@ -288,7 +300,7 @@ void requests_message(struct requests *rq, const struct ipc_msg *m)
 		requests_ask_facts(rq, m->id);
 		return;
 	}
-	json_auto_t *body = m->tail_len > 0 ? json_read(m->tail, m->tail_len, &err) : json_object();
+	json_auto_t *body = read_body(m, &err);
 	if (!json_is_object(body)) {
 		requests_answer(rq, m->id, 400, API_PAGE, "body is not a JSON object");
 		return;
@@ -300,8 +312,8 @@ void requests_message(struct requests *rq, const struct ipc_msg *m)
 		return;
 	}
 	switch (q->kind) {
-	case API_CONFIG_PATCH: requests_change_config(rq, m->id, body, false); break;
-	case API_CONFIG_PUT: requests_change_config(rq, m->id, body, true); break;
+	case API_CONFIG_PATCH:
+	case API_CONFIG_PUT: requests_change_config(rq, m->id, q, body); break;
 	case API_SWITCHOVER:
 	case API_FAILOVER: requests_handover(rq, m->id, (enum api_kind)q->kind, body); break;
 	case API_SWITCHOVER_DELETE: requests_handover_delete(rq, m->id); break;

@@ -329,7 +329,7 @@ def test_commands(rig):
     assert s == 409 and b"409 - lost" in body and h["Content-Type"].startswith("text/html")
     assert rig.status("/config", "PATCH", body="[]") == 400
     assert rig.status("/config", "PATCH", body="{") == 400
-    assert rig.status("/config", "PATCH", body="x" * 70000) == 413
+    assert b"at most 2097152 bytes" in rig.raw(b"PATCH /config HTTP/1.1\r\nHost: x\r\nContent-Length: 2097153\r\n\r\n")
     assert rig.raw(b"PATCH /config HTTP/1.1\r\nHost: x\r\n\r\n").startswith(b"HTTP/1.1 411")
     s, text = rig.text("POST", "/nothing")
     assert s == 501 and "Server does not support this operation" in text and "Unsupported method (&#x27;" not in text

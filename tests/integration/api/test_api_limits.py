@@ -68,7 +68,7 @@ def test_long_facts(rig):
 
 def test_too_long_a_body_names_the_limit(rig):
     rig.publish()
-    s, text = rig.text("PATCH", "/config", json.dumps({"x": "y" * 70000}))
+    s, text = rig.text("POST", "/restart", json.dumps({"x": "y" * 70000}))
     assert s == 413 and "at most 64512 bytes are allowed" in text
 
 

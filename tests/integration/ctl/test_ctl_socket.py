@@ -128,14 +128,14 @@ def test_reinit_wait(it):
 
 def test_config_changed_meanwhile(it):
     """Lists are sent whole: a change that somebody else made since would go."""
-    it.config = {"ttl": 30, "postgresql": {"pg_hba": ["a"]}}
+    it.config = {"ttl": 30, "postgresql": {"pg_hba": ["# a"]}}
     seen = []
 
     def config(body):
         seen.append(1)
         return 200, dict(it.config, ttl=29 + len(seen))
     it.answers["n0", "GET", "/config"] = config
-    code, _, err = it.run("edit-config", "-s", "postgresql.pg_hba=[a, b]", "--force")
+    code, _, err = it.run("edit-config", "-s", "postgresql.pg_hba=['# a', '# b']", "--force")
     assert code == 1 and err == "Error: Config modification aborted due to concurrent changes\n" and not it.asked("PATCH", "/config")
     del it.answers["n0", "GET", "/config"]
     assert "Configuration changed" in it.run("edit-config", "-s", "ttl=40", "--force")[1]

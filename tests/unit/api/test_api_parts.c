@@ -275,6 +275,13 @@ static void test_metrics(void **state)
 	assert_non_null(strstr(buf_str(&out), "# TYPE patroni_xlog_location counter\n"));
 	assert_non_null(strstr(buf_str(&out), "\n# Values: 0=initdb, 1=initdb_failed, "));
 	assert_int_equal(buf_str(&out)[out.len - 1], '\n');
+	in.name = "a\"b\\";
+	in.scope = "s\nt";
+	buf_reset(&out);
+	metrics_write(&in, &out);
+	for (const char *p = buf_str(&out); *p != '\0'; p = strchr(p, '\n') + 1)
+		assert_true(*p == '#' ||
+			    str_starts(strchr(p, '{'), "{scope=\"s\\nt\",name=\"a\\\"b\\\\\""));
 	/* Without an answer of PostgreSQL both vanish. */
 	json_object_del(d, "server_version");
 	buf_reset(&out);

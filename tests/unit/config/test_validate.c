@@ -236,7 +236,8 @@ static void test_dynamic(void **state)
 			"bootstrap.dcs.standby_cluster.restore_command  is not defined.\n" },
 		{ "{bootstrap: {dcs: {standby_cluster: {port: 65536}}}}",
 			"bootstrap.dcs.standby_cluster.port 65536 didn't pass validation: Wrong "
-			"value (allowed: an integer, at most 65535)\n" },
+			"value (allowed: a port, at most 65535, or one for each host: "
+			"\"5432,5433\")\n" },
 		{ "{bootstrap: {dcs: {postgresql: {parameters: {max_connections: 0}}}}}",
 			"bootstrap.dcs.postgresql.parameters.max_connections 0 didn't pass "
 			"validation: Wrong value (allowed: an integer, at least 1, at most "

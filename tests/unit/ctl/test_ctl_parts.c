@@ -169,6 +169,15 @@ static void test_diff(void **state)
 	assert_string_equal(buf_str(&out),
 		"--- \n+++ \n@@ -1,4 +1,4 @@\n-1\n+0\n 2\n 3\n 4\n@@ -6,4 +6,4 @@\n 6\n 7\n 8\n"
 		"-9\n+0\n");
+	/* Too many differing lines to compare each with each. */
+	AUTO(buf) before = BUF_INIT(1 << 20), after = BUF_INIT(1 << 20), large = BUF_INIT(1 << 20);
+	for (int i = 0; i < 5000; i++) {
+		buf_addf(&before, "a%d\n", i);
+		buf_addf(&after, "b%d\n", i);
+	}
+	assert_true(diff_write(buf_str(&before), buf_str(&after), &large));
+	assert_non_null(strstr(buf_str(&large), "@@ -1,5000 +1,5000 @@\n-a0\n"));
+	assert_non_null(strstr(buf_str(&large), "\n-a4999\n+b0\n"));
 	buf_done(&out);
 }
 

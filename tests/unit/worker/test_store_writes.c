@@ -148,6 +148,7 @@ static unsigned answered(int fd)
 /* The view may be behind the store: a conflict is asked about before anybody hears of one. */
 static void test_config_of_an_old_view(void **state)
 {
+	static const struct msg_api_req as_patch = { .kind = API_CONFIG_PATCH };
 	(void)state;
 	struct fake f;
 	struct worker *w = worker_new(&f);
@@ -157,7 +158,7 @@ static void test_config_of_an_old_view(void **state)
 	w->g.link.api_fd = api[0];
 	w->store.c = view("{\"ttl\":30}", 5, 10);
 	w->store.fresh = w->store.watch_current = w->config.all_pgregent = true;
-	requests_change_config(&w->requests, 1, patch, false);
+	requests_change_config(&w->requests, 1, &as_patch, patch);
 	assert_int_equal(f.sent[0].kind, DCS_SET_CONFIG);
 	assert_int_equal(f.sent[0].version, 5);
 	answer(&f, 0, DCS_CONFLICT);
@@ -168,13 +169,13 @@ static void test_config_of_an_old_view(void **state)
 	answer(&f, 2, DCS_OK);
 	assert_int_equal(answered(api[1]), 200);
 	/* Twice is somebody else. */
-	requests_change_config(&w->requests, 2, patch, false);
+	requests_change_config(&w->requests, 2, &as_patch, patch);
 	answer(&f, 3, DCS_CONFLICT);
 	read_answer(w, &f, 4, view("{\"ttl\":26}", 13, 14));
 	answer(&f, 5, DCS_CONFLICT);
 	assert_int_equal(answered(api[1]), 409);
 	/* The watch was faster than the answer. */
-	requests_change_config(&w->requests, 3, patch, false);
+	requests_change_config(&w->requests, 3, &as_patch, patch);
 	answer(&f, 6, DCS_CONFLICT);
 	cluster_free(w->store.c);
 	w->store.c = view("{\"ttl\":27,\"y\":2}", 17, 18);
@@ -184,7 +185,7 @@ static void test_config_of_an_old_view(void **state)
 	assert_int_equal(answered(api[1]), 502);
 	/* None there, or as it was asked for: the store is asked, too. */
 	w->store.c->config_valid = false;
-	requests_change_config(&w->requests, 4, patch, false);
+	requests_change_config(&w->requests, 4, &as_patch, patch);
 	read_answer(w, &f, 9, view("{\"ttl\":20}", 19, 20));
 	assert_int_equal(answered(api[1]), 200);
 	assert_int_equal(f.count, 10);

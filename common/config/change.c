@@ -1,0 +1,64 @@
+/* Checks of a change of the dynamic configuration. See change.h. */
+#include "common/config/change.h"
+
+#include <stdint.h>
+#include <string.h>
+
+#include "common/config/params.h"
+#include "common/config/show.h"
+#include "common/core/limits.h"
+#include "common/ext/json.h"
+
+/* The worker renews the lease in the same loop. PostgreSQL has about 400 parameters. */
+#define PARAMETERS_MAX 1000
+
+size_t change_size(const json_t *config)
+{
+	json_auto_t *rest = json_copy((json_t *)config);
+	if (json_is_boolean(json_object_get(rest, "pause")))
+		json_object_del(rest, "pause");
+	AUTO_FREE char *text = rest != NULL ? json_compact(rest) : NULL;
+	return text != NULL ? strlen(text) : SIZE_MAX;
+}
+
+enum err_code change_check_size(const json_t *before, const json_t *after, struct err *err)
+{
+	size_t size = change_size(after);
+	if (size <= LIMIT_DYNAMIC)
+		return ERR_OK;
+	size_t old_size = before != NULL ? change_size(before) : 0;
+	if (size == SIZE_MAX || old_size == SIZE_MAX)
+		return err_set(err, ERR_NOMEM, 0, "out of memory");
+	if (size <= old_size)
+		return ERR_OK;
+	return err_set(err, ERR_LIMIT, 0,
+		"the dynamic configuration would have %zu bytes as JSON, at most %d are allowed",
+		size, LIMIT_DYNAMIC);
+}
+
+void change_check_parameters(const json_t *before, const json_t *after, struct buf *out)
+{
+	static const char path[] = "postgresql.parameters";
+	const json_t *old = json_path(before, path);
+	unsigned checked = 0;
+	const char *name;
+	json_t *value;
+	json_object_foreach(json_path(after, path), name, value)
+	{
+		AUTO(buf) objection = BUF_INIT(LIMIT_CONFIG_FILE);
+		if (json_equal(value, json_object_get(old, name)))
+			continue;
+		if (out->failed || checked++ == PARAMETERS_MAX)
+			return;
+		params_objection(name, value, &objection);
+		if (objection.len == 0)
+			continue;
+		buf_addf(out, "%s.", path);
+		buf_add_shown(out, name);
+		buf_adds(out, " ");
+		show_value(name, value, out);
+		buf_adds(out, " ");
+		buf_add_shown(out, buf_str(&objection));
+		buf_adds(out, "\n");
+	}
+}
