@@ -197,6 +197,7 @@ static int one_shot(const struct options *o)
 	case MODE_RUN: return -1;
 	case MODE_LAUNCH: return oneshot_launch(o->config);
 	case MODE_VALIDATE: return oneshot_validate(o);
+	case MODE_EXPLAIN: return oneshot_explain(o);
 	case MODE_GENERATE_SAMPLE:
 	case MODE_GENERATE: return oneshot_generate(o);
 	case MODE_VERSION: return printf("pgregent %s\n", PGREGENT_VERSION) < 0;

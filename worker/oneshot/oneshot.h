@@ -9,6 +9,7 @@
 
 int oneshot_launch(const char *path);
 int oneshot_validate(const struct options *o);
+int oneshot_explain(const struct options *o);  /* explain_config.c */
 int oneshot_generate(const struct options *o); /* --generate-config and its sample */
 
 /* generate_pg.c: what a running server says, into the tree. */

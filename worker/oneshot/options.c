@@ -7,14 +7,15 @@
 
 const char options_usage[] =
 	"usage: pgregent [-h] [--version] [--validate-config | --generate-sample-config |\n"
-	"                --generate-config] [--dsn DSN] [--ignore-listen-port] [--print]\n"
-	"                [configfile]\n"
+	"                --generate-config | --explain-config] [--dsn DSN]\n"
+	"                [--ignore-listen-port] [--print] [configfile]\n"
 	"\n"
 	"  configfile                file or directory; without it the environment is used\n"
 	"                            (PATRONI_CONFIGURATION, PATRONI_*)\n"
 	"  -h, --help                this text\n"
 	"  --version                 the version\n"
 	"  --validate-config         check the configuration and exit\n"
+	"  --explain-config          print each value in effect with its source, and exit\n"
 	"  --generate-sample-config  write a sample configuration to configfile, else to stdout\n"
 	"  --generate-config         the same from a running PostgreSQL\n"
 	"  --dsn DSN                 with --generate-config: how to connect, as superuser\n"
@@ -34,6 +35,7 @@ static const struct {
 	{ "help", 'h', MODE_HELP },
 	{ "version", '\0', MODE_VERSION },
 	{ "validate-config", '\0', MODE_VALIDATE },
+	{ "explain-config", '\0', MODE_EXPLAIN },
 	{ "generate-sample-config", '\0', MODE_GENERATE_SAMPLE },
 	{ "generate-config", '\0', MODE_GENERATE },
 	{ "launch", '\0', MODE_LAUNCH },

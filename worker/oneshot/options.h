@@ -8,6 +8,7 @@ enum option_mode {
 	MODE_RUN = 0,
 	MODE_LAUNCH, /* for the supervisor: what it must know of the configuration */
 	MODE_VALIDATE,
+	MODE_EXPLAIN,
 	MODE_GENERATE_SAMPLE,
 	MODE_GENERATE,
 	MODE_VERSION,

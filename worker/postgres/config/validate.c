@@ -19,10 +19,10 @@
 
 /* ---- the program ---- */
 
-static bool find_program(const struct validate *v, char *out, size_t len)
+static bool find_program(const json_t *tree, char *out, size_t len)
 {
-	const char *name = json_path_str(v->root, "postgresql.bin_name.postgres");
-	return program_find(json_path_str(v->root, "postgresql.bin_dir"),
+	const char *name = json_path_str(tree, "postgresql.bin_name.postgres");
+	return program_find(json_path_str(tree, "postgresql.bin_dir"),
 		name != NULL && name[0] != '\0' ? name : "postgres", out, len);
 }
 
@@ -44,6 +44,13 @@ static bool ask(const char *program, const json_t *params, int32_t version, json
 			return false;
 	}
 	return false;
+}
+
+bool pg_validate_ask(const json_t *tree, const json_t *params, int32_t version, json_t *refused)
+{
+	char program[LIMIT_PATH];
+	return find_program(tree, program, sizeof(program)) &&
+	       ask(program, params, version, refused);
 }
 
 static int32_t version_of(const struct validate *v)
@@ -106,7 +113,6 @@ static void judge(struct validate *v, const char *path, const char *name, const 
 
 static void check_parameters(struct validate *v, const char *path, const json_t *map)
 {
-	char program[LIMIT_PATH];
 	int32_t version = version_of(v);
 	json_auto_t *rest = json_object(), *refused = json_object();
 	const char *name;
@@ -124,8 +130,7 @@ static void check_parameters(struct validate *v, const char *path, const json_t 
 		else
 			json_object_set(rest, name, value);
 	}
-	bool asked =
-		find_program(v, program, sizeof(program)) && ask(program, rest, version, refused);
+	bool asked = pg_validate_ask(v->root, rest, version, refused);
 	json_object_foreach(rest, name, value)
 	{
 		const json_t *row = json_object_get(refused, name);

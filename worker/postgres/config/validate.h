@@ -4,3 +4,6 @@
 #include "common/config/validate.h"
 
 extern const struct validate_pg pg_validate;
+/* Asks the server program that a member's configuration, tree, names. It adds the parameters that
+ * it rejects to refused, as trial_read does. False: the program could not be asked. */
+bool pg_validate_ask(const json_t *tree, const json_t *params, int32_t version, json_t *refused);
