@@ -12,8 +12,8 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 
-static const char gone[] = "the worker ended before it answered; the outcome is unknown";
-static const char late[] = "no answer in time; the operation may still be in progress";
+static const char gone[] = "the worker exited before it responded; the outcome is unknown";
+static const char late[] = "timed out; the operation may still be in progress";
 
 /* ---- waiting for the worker ---- */
 
@@ -83,7 +83,7 @@ static void forward(struct request *r, const char *tail, size_t len)
 	if (rc != ERR_OK) {
 		reply_text(r, 503,
 			rc == ERR_CLOSED ? "the worker is not running"
-					 : "the worker does not answer");
+					 : "the worker does not respond");
 		return;
 	}
 	log_info("request verb=%s path=%s id=%llu", r->verb, r->path, (unsigned long long)id);
@@ -132,7 +132,7 @@ static void answer_request(struct request *r, const struct ipc_msg *m)
 	const struct msg_api_answer *head = m->payload;
 	bool config = r->route->action == API_CONFIG_PATCH || r->route->action == API_CONFIG_PUT;
 	if (head->status < 200 || head->status > 599 || !text_ok(m)) {
-		reply_text(r, 500, "malformed answer of the worker");
+		reply_text(r, 500, "malformed response from the worker");
 		return;
 	}
 	log_info("answer status=%u id=%llu", head->status, (unsigned long long)m->id);

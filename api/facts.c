@@ -83,8 +83,8 @@ static void on_timer(struct loop *l, void *arg)
 	(void)l;
 	if (f->id != 0 && now_ms - f->sent_at_ms >= API_FACTS_MS && !f->hanging) {
 		f->hanging = true;
-		log_warning(
-			"facts of PostgreSQL late_ms=%lld", (long long)(now_ms - f->sent_at_ms));
+		log_warning("PostgreSQL's state is overdue from the worker late_ms=%lld",
+			(long long)(now_ms - f->sent_at_ms));
 		/* Those that came later would only wait behind it. */
 		serve_all(&f->next, NULL);
 	}
@@ -220,7 +220,7 @@ bool facts_answer(struct api *a, const struct ipc_msg *m)
 	if (head->status == 200) {
 		facts = read_facts(f, m->tail, m->tail_len, &err);
 		if (!json_is_object(facts)) {
-			log_error("facts of PostgreSQL: %s",
+			log_error("could not parse PostgreSQL's state from the worker: %s",
 				facts == NULL ? err.text : "not an object");
 			json_decref(facts);
 			facts = NULL;

@@ -352,7 +352,7 @@ static void run(struct listener *l)
 {
 	l->kick = false;
 	if (MHD_run(l->daemon) != MHD_YES)
-		log_error("http: the library refuses to run");
+		log_error("could not process HTTP requests: libmicrohttpd returned an error");
 }
 
 static void on_epoll(struct loop *loop, int fd, short revents, void *arg)
@@ -401,8 +401,8 @@ static enum err_code start_daemon(struct listener *l, const struct http_tls *tls
 		MHD_OPTION_NOTIFY_CONNECTION, on_connection, l, MHD_OPTION_ARRAY, options,
 		MHD_OPTION_END);
 	if (l->daemon == NULL)
-		return err_set(err, ERR_INVAL, 0, "the HTTP library does not start%s",
-			tls != NULL ? ": certificate, key or ciphers" : "");
+		return err_set(err, ERR_INVAL, 0, "could not start the HTTP server%s",
+			tls != NULL ? ": check the certificate, key and ciphers" : "");
 	const union MHD_DaemonInfo *info = MHD_get_daemon_info(l->daemon, MHD_DAEMON_INFO_EPOLL_FD);
 	INVARIANT(info != NULL);
 	l->epoll_fd = info->listen_fd;

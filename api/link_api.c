@@ -25,7 +25,7 @@ static bool on_welcome(void *arg, const struct msg_welcome *w)
 		return false;
 	/* Without it the TCP port still serves. */
 	if (ports_open_local(&k->api->ports, w->runtime_dir, &err) != ERR_OK)
-		log_error("local socket: %s", err.text);
+		log_error("could not open the local socket: %s", err.text);
 	supervised_ready(&k->sup);
 	return true;
 }
@@ -39,7 +39,7 @@ void link_report(struct api *a, bool listening, const char *text)
 	snprintf(s.text, sizeof(s.text), "%s", text);
 	if (a->worker_fd >= 0 &&
 		ipc_send(a->worker_fd, MSG_API_STATE, 0, &s, NULL, 0, NULL, 0, &err) != ERR_OK)
-		log_warning("worker: %s", err.text);
+		log_warning("could not send the REST API's state to the worker: %s", err.text);
 }
 
 enum err_code link_ask(struct api *a, enum api_kind kind, uint64_t id, int64_t deadline_ms,
@@ -87,14 +87,14 @@ static void on_settings(struct api *a, const struct ipc_msg *m)
 		rc = settings_read(&a->settings, here && m->tail != NULL ? m->tail : buf_str(&big),
 			here ? m->tail_len : big.len, &err);
 	if (rc != ERR_OK) {
-		log_error("settings: %s", err.text);
+		log_error("could not apply the REST API settings: %s", err.text);
 		link_report(a, a->ports.tcp != NULL, err.text);
 		return;
 	}
 	a->configured = true;
 	AUTO(buf) notes = BUF_INIT(16384); /* the worker has told them already */
 	if (logging_apply(json_object_get(a->settings.raw, "log"), &notes, &err) != ERR_OK)
-		log_error("%s: the log settings in force stay", err.text);
+		log_error("%s: keeping the current log settings", err.text);
 	names_reload(&a->names, &a->settings);
 	a->ports.complained = false; /* what is wrong with these is news */
 	ports_apply(&a->ports);
@@ -109,7 +109,7 @@ static void on_answer(struct api *a, const struct ipc_msg *received)
 	struct msg_api_answer head = { .status = 500, .content = API_TEXT, .lsn = -1 };
 	if (m.tail_len == 0 && m.fd_count == 1) {
 		if (bigtail_read(m.fds[0], &body, &err) != ERR_OK) {
-			log_error("answer of the worker: %s", err.text);
+			log_error("could not read the worker's response: %s", err.text);
 			buf_reset(&body);
 			buf_adds(&body, err.text);
 			m.payload = &head;
@@ -134,7 +134,8 @@ static void on_worker(struct loop *l, int fd, short revents, void *arg)
 		return;
 	if (rc != ERR_OK) {
 		if (rc != ERR_CLOSED)
-			log_error("worker: %s", err.text);
+			log_error(
+				"could not send the REST API's state to the worker: %s", err.text);
 		drop_worker(a);
 		return;
 	}
@@ -158,7 +159,7 @@ static void on_peer(struct api *a, struct ipc_msg *m)
 	m->fd_count = 0;
 	a->facts.hanging = false;
 	if (loop_fd_set(&a->loop, a->worker_fd, POLLIN, on_worker, a, &err) != ERR_OK)
-		log_error("worker: %s", err.text);
+		log_error("could not send the REST API's state to the worker: %s", err.text);
 }
 
 static void on_page(struct link *k, const struct ipc_msg *m)
@@ -168,7 +169,8 @@ static void on_page(struct link *k, const struct ipc_msg *m)
 	if (m->fd_count != 1 || (p->role != ROLE_SUPERVISOR && p->role != ROLE_WORKER))
 		return;
 	if (view_page(&k->api->view, (enum ipc_role)p->role, m->fds[0], &err) != ERR_OK)
-		log_error("page of %s: %s", ipc_role_name((enum ipc_role)p->role), err.text);
+		log_error("could not map the shared-memory status of %s: %s",
+			ipc_role_name((enum ipc_role)p->role), err.text);
 	if (p->role == ROLE_SUPERVISOR)
 		supervised_ping(&k->sup); /* now that the ttl is known */
 }

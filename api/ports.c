@@ -30,7 +30,7 @@ enum err_code ports_open_local(struct ports *p, const char *runtime_dir, struct 
 {
 	struct sockaddr_un sa = { .sun_family = AF_UNIX };
 	if (!str_format(sa.sun_path, sizeof(sa.sun_path), "%s/api.sock", runtime_dir))
-		return err_set(err, ERR_LIMIT, 0, "run-time directory %s: the name is too long",
+		return err_set(err, ERR_LIMIT, 0, "runtime directory %s: the name is too long",
 			runtime_dir);
 	AUTO_FD fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	if (fd < 0)
@@ -131,11 +131,11 @@ static enum err_code choose_ciphers(
 	AUTO(buf) unknown = BUF_INIT(SETTINGS_TEXT);
 	enum err_code rc = tls_priorities(p->api->settings.ciphers, priorities, &unknown, err);
 	if (rc == ERR_OK && unknown.len > 0 && !p->complained)
-		log_warning("restapi.ciphers: not known and passed over: %s", buf_str(&unknown));
+		log_warning("restapi.ciphers: ignoring unknown names: %s", buf_str(&unknown));
 	if (rc == ERR_OK || p->tcp != NULL)
 		return rc;
 	if (!p->complained)
-		log_error("%s. Until it is corrected the default ciphers serve", err->text);
+		log_error("%s. Using the default ciphers until this is corrected", err->text);
 	return tls_priorities(NULL, priorities, &unknown, err);
 }
 
@@ -210,7 +210,7 @@ static void on_retry(struct loop *l, void *arg)
 static void failed(struct ports *p, const char *text)
 {
 	if (!p->complained) {
-		log_error("listen failed, tried again every %d s: %s", RETRY_MS / 1000, text);
+		log_error("could not listen, retrying every %d s: %s", RETRY_MS / 1000, text);
 		link_report(p->api, p->tcp != NULL, text);
 	}
 	p->complained = true;

@@ -34,7 +34,7 @@ static void answer(struct request *r, unsigned status, struct MHD_Response *resp
 static void header(struct MHD_Response *response, const char *name, const char *value)
 {
 	if (MHD_add_response_header(response, name, value) != MHD_YES)
-		log_warning("header %s: refused by the HTTP library", name);
+		log_warning("could not add HTTP header %s: libmicrohttpd rejected it", name);
 }
 
 void reply_line(struct request *r, unsigned status)

@@ -83,11 +83,11 @@ static enum err_code read_listen(
 	s->backlog = backlog > BACKLOG_MIN && backlog <= 4096 ? (int)backlog : BACKLOG_MIN;
 	if (!split_listen(listen, s->listen_host, sizeof(s->listen_host), &port)) {
 		err_set(err, ERR_INVAL, 0,
-			"restapi.listen \"%s\": host:port is wanted, port 1 to 65535",
+			"restapi.listen \"%s\": expected host:port, port 1 to 65535",
 			listen != NULL ? listen : "");
 		if (old->listen_port == 0)
 			return ERR_INVAL;
-		log_error("%s; the address in force stays", err->text);
+		log_error("%s; keeping the current address", err->text);
 		memcpy(s->listen_host, old->listen_host, sizeof(s->listen_host));
 		port = old->listen_port;
 	}
@@ -118,7 +118,7 @@ static void read_auth(struct api_settings *s, const struct api_settings *old)
 		else
 			wrong = "username and password are too long";
 	} else if (user != NULL || password != NULL || (json_truthy(a) && !json_is_object(a))) {
-		wrong = "username and password are wanted, both or none";
+		wrong = "set both username and password, or neither";
 	}
 	if (wrong == NULL && (flat == NULL || set_basic_token(s, flat)))
 		return;
@@ -127,8 +127,8 @@ static void read_auth(struct api_settings *s, const struct api_settings *old)
 		memcpy(s->basic_token, NOBODY, sizeof(NOBODY));
 	log_error("restapi.authentication: %s; %s",
 		wrong != NULL ? wrong : "username and password are too long",
-		old->basic_token[0] != '\0' ? "the login in force stays"
-					    : "requests that need it are refused");
+		old->basic_token[0] != '\0' ? "keeping the current credentials"
+					    : "requests that need authentication are refused");
 }
 
 static void read_tls(struct api_settings *s)
@@ -147,8 +147,8 @@ static void read_tls(struct api_settings *s)
 	else if (str_eq_nocase(verify, "required"))
 		s->verify_client = VERIFY_REQUIRED;
 	else
-		log_error("restapi.verify_client \"%s\": none, optional or required is wanted; "
-			  "taken as none",
+		log_error("restapi.verify_client \"%s\": expected none, optional or required; "
+			  "using none",
 			verify);
 }
 
@@ -161,7 +161,7 @@ static void read_allowlist(struct api_settings *s)
 	size_t i;
 	json_t *v;
 	if (json_truthy(list) && !json_is_array(list)) {
-		log_error("restapi.allowlist: a list is wanted; nobody is let in");
+		log_error("restapi.allowlist: expected a list; no client is allowed");
 		s->allowlist_given = true;
 	}
 	json_array_foreach(list, i, v)
@@ -170,13 +170,13 @@ static void read_allowlist(struct api_settings *s)
 		struct net net;
 		s->allowlist_given = true;
 		if (text == NULL || text[0] == '\0') {
-			log_error("restapi.allowlist: entry %zu is not a text, skipped", i + 1);
+			log_error("restapi.allowlist: entry %zu is not a string, skipped", i + 1);
 		} else if (net_parse(text, &net)) {
 			left_out += s->net_count == SETTINGS_NETS;
 			if (s->net_count < SETTINGS_NETS)
 				s->nets[s->net_count++] = net;
 		} else if (strchr(text, '/') != NULL) {
-			log_error("restapi.allowlist entry=\"%s\" is no network, skipped", text);
+			log_error("restapi.allowlist entry=\"%s\" is not a network, skipped", text);
 		} else {
 			left_out += s->name_count == SETTINGS_NAMES;
 			if (s->name_count < SETTINGS_NAMES)
@@ -184,9 +184,8 @@ static void read_allowlist(struct api_settings *s)
 		}
 	}
 	if (left_out > 0)
-		log_error(
-			"restapi.allowlist: up to %d addresses and %d names are allowed; the last "
-			"%u let nobody in",
+		log_error("restapi.allowlist: up to %d addresses and %d names are allowed; the "
+			  "last %u are ignored",
 			SETTINGS_NETS, SETTINGS_NAMES, left_out);
 	bool word = false;
 	if (json_is_string(members) && value_parse_bool(json_string_value(members), &word))
@@ -208,11 +207,12 @@ static void read_headers(
 			json_object_set_new(map, name, json_string(text));
 		const char *value = json_string_value(json_object_get(map, name));
 		if (*count == SETTINGS_HEADERS)
-			log_error("restapi.%s: over %d headers: \"%s\" is left out", key,
+			log_error("restapi.%s: more than %d headers: ignoring \"%s\"", key,
 				SETTINGS_HEADERS, name);
 		else if (value == NULL || strpbrk(value, "\r\n") != NULL ||
 			 strpbrk(name, "\r\n: ") != NULL || name[0] == '\0')
-			log_error("restapi.%s: \"%s\" is no header of one line and is left out",
+			log_error(
+				"restapi.%s: \"%s\" is not a valid one-line header and is ignored",
 				key, name);
 		else
 			out[(*count)++] = (struct header){ name, value };
@@ -231,8 +231,8 @@ static void read_tokens(struct api_settings *s)
 		ok = str_format(s->server, sizeof(s->server), "pgregent/%s", s->version);
 	if (tokens != NULL && !str_eq_nocase(tokens, "minimal") &&
 		!str_eq_nocase(tokens, "productonly") && !str_eq_nocase(tokens, "original"))
-		log_warning("restapi.server_tokens \"%s\": original, minimal or productonly is "
-			    "wanted; taken as original",
+		log_warning("restapi.server_tokens \"%s\": expected original, minimal or "
+			    "productonly; using original",
 			tokens);
 	if (!ok)
 		s->server[0] = '\0';

@@ -70,7 +70,8 @@ const json_t *view_doc(struct view *v, enum shm_worker_doc doc)
 	if (v->scratch.len > 0) {
 		parsed = json_read(v->scratch.data, v->scratch.len, &err);
 		if (parsed == NULL)
-			log_error("document of the worker's page index=%d: %s", doc, err.text);
+			log_error("could not parse the worker's shared-memory status index=%d: %s",
+				doc, err.text);
 	}
 	json_decref(v->docs[doc].json);
 	v->docs[doc].json = parsed;

@@ -95,7 +95,7 @@ bool choice_reaches(struct ctl *c, const char *what, const json_t *member)
 	const char *who = json_path_str(doc, "patroni.name");
 	if (who == NULL || str_eq(who, name))
 		return true;
-	printf("Failed: %s for member %s, member %s answers at its address %s; correct "
+	printf("Failed: %s for member %s, member %s responds at its address %s; correct "
 	       "restapi.connect_address of %s\n",
 		what, name, who, member_str(member, "api_url"), name);
 	c->status = 1;

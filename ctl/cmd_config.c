@@ -273,8 +273,8 @@ static void warn(const json_t *before, const json_t *after)
 			continue;
 		if (schema_find(path) == NULL && strstr(buf_str(&lines), told) == NULL)
 			(void)fprintf(stderr,
-				"Warning: %s is no setting of the cluster. One of "
-				"PostgreSQL is set with -p %s=VALUE\n",
+				"Warning: %s is not a cluster setting. Set a PostgreSQL parameter "
+				"with -p %s=VALUE\n",
 				key, key);
 	}
 	buf_reset(&lines);

@@ -184,11 +184,11 @@ static void confirm(struct handover *h)
 static void fall_back(struct handover *h, const struct answer *ans)
 {
 	if (!h->c->store && ans->reached)
-		fail("No answer of the agent at %s (%s): the %s may be under way. See '%s list' "
-		     "before you ask again",
+		fail("No response from the agent at %s (%s): the %s may be in progress. Check '%s "
+		     "list' before you try again",
 			h->c->socket, ans->body, h->action, h->c->prog);
 	if (!h->c->store)
-		fail("The agent at %s cannot be asked for a %s: %s", h->c->socket, h->action,
+		fail("Could not ask the agent at %s for a %s: %s", h->c->socket, h->action,
 			ans->body);
 	char stamp[48];
 	when_stamp(stamp, sizeof(stamp), 5);
@@ -205,7 +205,7 @@ static void fall_back(struct handover *h, const struct answer *ans)
 	AUTO_FREE char *text = json_compact(body);
 	json_decref(body);
 	if (text == NULL || source_write(h->c, DCS_SET_FAILOVER, text, DCS_ANY) != DCS_OK)
-		fail("The request could not be written to the store");
+		fail("Could not write the request to the DCS");
 	members_print(&h->v, TABLE_PRETTY, false, false);
 }
 

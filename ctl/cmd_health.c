@@ -17,7 +17,7 @@ void cmd_health(struct ctl *c, const struct args *a)
 	source_socket(c, NULL);
 	rest_call(c, NULL, "GET", path, NULL, ASK_MS, &ans);
 	if (ans.status == 0)
-		fail("The agent at %s does not answer: %s", c->socket, ans.body);
+		fail("The agent at %s does not respond: %s", c->socket, ans.body);
 	printf("%s: %ld\n", check, ans.status);
 	c->status = ans.status != 200;
 	answer_done(&ans);

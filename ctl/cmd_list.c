@@ -171,7 +171,7 @@ static void member_version(struct ctl *c, const json_t *m)
 	const char *version = json_path_str(doc, "patroni.version");
 	if (version == NULL) {
 		printf("%s: failed to get version: %s\n", name,
-			ans.status == 0 ? ans.body : "the answer has no version");
+			ans.status == 0 ? ans.body : "the response has no version");
 	} else {
 		printf("%s: Patroni %s", name, version);
 		json_int_t n = json_integer_value(json_object_get(doc, "server_version"));

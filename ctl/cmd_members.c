@@ -89,8 +89,8 @@ static enum progress look(struct ctl *c, const json_t *m, enum progress before)
 	if (now == REINIT_ENDED)
 		printf("Reinitialize is completed on: %s\n", name);
 	if (now == REINIT_DOWN && before == REINIT_DOWN) {
-		printf("Failed: reinitialize for member %s, its PostgreSQL is: %s. The log there "
-		       "says why\n",
+		printf("Failed: reinitialize for member %s, its PostgreSQL is: %s. See that "
+		       "member's log\n",
 			name, state);
 		c->status = 1;
 		now = REINIT_ENDED;

@@ -160,7 +160,7 @@ void cmd_remove(struct ctl *c, const struct args *a)
 		fail("For Citus clusters the --group must me specified");
 	source_read(c, a->words[0], &v);
 	if (c->dcs == NULL)
-		fail("remove needs the store: give its configuration with -c");
+		fail("remove needs access to the DCS: give a configuration file with -c");
 	members_print(&v, table_format_of(args_value(a, "format")), false, false);
 	prompt_text("Please confirm the cluster name to remove", NULL, answer, sizeof(answer));
 	if (strcmp(answer, v.scope) != 0)

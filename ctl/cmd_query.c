@@ -175,7 +175,7 @@ static void print_rows(
 		json_t *row = json_array();
 		for (int k = 0; k < count; k++)
 			if (json_array_append_new(row, cell(pq, r, i, k)) != 0)
-				fail("The result has a value that is no text in UTF-8");
+				fail("The result has a value that is not valid UTF-8");
 		(void)json_array_append_new(rows, row);
 	}
 	struct table t = { .columns = columns, .column_count = (unsigned)count, .rows = rows };
@@ -289,8 +289,8 @@ void cmd_query(struct ctl *c, const struct args *a)
 	if (args_has(a, "password")) {
 		/* The statements have used standard input up. */
 		if (file != NULL && str_eq(file, "-") && freopen("/dev/tty", "r", stdin) == NULL)
-			fail("--password asks on a terminal when the statements come from standard "
-			     "input, and there is none");
+			fail("--password needs a terminal when the statements come from standard "
+			     "input");
 		prompt_hidden("Password", password, sizeof(password));
 		q.password = password;
 	}

@@ -113,12 +113,12 @@ static void upgrade_from(struct ctl *c, const json_t *before)
 		return;
 	if (now == NULL)
 		complain(c,
-			"The agent gave no answer within %d s after the upgrade was ordered; its "
-			"log says how it went",
+			"The agent did not respond within %d s of the upgrade request; see its log "
+			"for the result",
 			UP_MS / 1000);
 	else if (strcmp(text(now, "upgrade"), "done") != 0)
 		complain(c,
-			"The new program did not come up; pgregent %s runs again (pid %lld), "
+			"The new program did not start; pgregent %s runs again (pid %lld), "
 			"PostgreSQL was not touched",
 			text(now, "version"), (long long)number(now, "supervisor_pid"));
 	else
@@ -140,7 +140,7 @@ static void upgrade_if_there(struct ctl *c)
 	if (before != NULL)
 		upgrade_from(c, before);
 	else if (reached)
-		complain(c, "The agent at %s does not answer", c->socket);
+		complain(c, "The agent at %s does not respond", c->socket);
 }
 
 void cmd_upgrade(struct ctl *c, const struct args *a)
@@ -155,6 +155,6 @@ void cmd_upgrade(struct ctl *c, const struct args *a)
 	source_socket(c, a->word_count > 0 ? a->words[0] : NULL);
 	json_auto_t *before = status(c, &reached);
 	if (before == NULL)
-		fail("The agent at %s does not answer", c->socket);
+		fail("The agent at %s does not respond", c->socket);
 	upgrade_from(c, before);
 }

@@ -15,7 +15,7 @@
 #define ROLES	"leader|primary|standby-leader|replica|standby|any"
 #define GROUP                                                                                      \
 	{                                                                                          \
-		0, "group", NULL, true, NULL, "Citus group"                                        \
+		0, "group", NULL, true, NULL, "Citus group (Citus is not supported yet)"           \
 	}
 #define FORCE                                                                                      \
 	{                                                                                          \
@@ -27,11 +27,11 @@
 	}
 #define ROLE                                                                                       \
 	{                                                                                          \
-		'r', "role", NULL, true, ROLES, "Members with this role"                           \
+		'r', "role", NULL, true, ROLES, "Select the members with this role"                \
 	}
 #define WAIT                                                                                       \
 	{                                                                                          \
-		0, "wait", NULL, false, NULL, "Wait until all members follow"                      \
+		0, "wait", NULL, false, NULL, "Wait until all members have applied the change"     \
 	}
 #define WATCH2                                                                                     \
 	{                                                                                          \
@@ -47,7 +47,7 @@
 	}
 #define SCHED                                                                                      \
 	{                                                                                          \
-		0, "scheduled", NULL, true, NULL, "Time to do it, ISO 8601; or now"                \
+		0, "scheduled", NULL, true, NULL, "When to do it: an ISO 8601 timestamp, or now"   \
 	}
 #define END                                                                                        \
 	{                                                                                          \
@@ -79,7 +79,8 @@ static const struct opt dsn_opts[] = { GROUP, ROLE,
 static const struct opt switchover_opts[] = { GROUP, FORCE,
 	{ 0, "leader", "primary", true, NULL, "The name of the current leader" },
 	{ 0, "candidate", NULL, true, NULL, "The name of the candidate" },
-	{ 0, "allow-slot-loss", NULL, false, NULL, "Also if the candidate lacks a logical slot" },
+	{ 0, "allow-slot-loss", NULL, false, NULL,
+		"Proceed even if the candidate lacks a logical slot" },
 	SCHED, HELP, END };
 static const struct opt failover_opts[] = { GROUP, FORCE,
 	{ 0, "candidate", NULL, true, NULL, "The name of the candidate" }, HELP, END };
@@ -87,7 +88,8 @@ static const struct opt restart_opts[] = { GROUP, FORCE, ROLE,
 	{ 0, "any", NULL, false, NULL, "Restart a single member only" },
 	{ 0, "pending", NULL, false, NULL, "Restart if pending" },
 	{ 0, "pg-version", NULL, true, NULL, "Restart if the PostgreSQL version is less" }, SCHED,
-	{ 0, "timeout", NULL, true, NULL, "Fail over if the restart takes longer" }, HELP, END };
+	{ 0, "timeout", NULL, true, NULL, "Fail over if the restart takes longer than this" }, HELP,
+	END };
 static const struct opt member_opts[] = { GROUP, FORCE, ROLE, HELP, END };
 static const struct opt reinit_opts[] = { GROUP, FORCE,
 	{ 0, "from-leader", NULL, false, NULL, "Take the base backup from the leader" },
@@ -106,7 +108,7 @@ static const struct opt demote_opts[] = { FORCE,
 	{ 0, "restore-command", NULL, true, NULL, "Command to restore WAL of the remote primary" },
 	{ 0, "primary-slot-name", NULL, true, NULL, "Slot to use on the remote node" }, HELP, END };
 static const struct opt upgrade_opts[] = {
-	{ 0, "all", NULL, false, NULL, "Every agent that runs on this node" }, HELP, END
+	{ 0, "all", NULL, false, NULL, "Upgrade every agent on this node" }, HELP, END
 };
 static const struct opt health_opts[] = { HELP, END };
 static const struct opt why_opts[] = { { 'm', "member", NULL, true, NULL,
@@ -142,8 +144,8 @@ static const struct command commands[] = {
 		cmd_failover },
 	{ "flush", "CLUSTER_NAME [MEMBER_NAMES]... {restart|switchover}",
 		"Discard scheduled events", member_opts, 2, ARGS_WORDS_MAX, cmd_flush },
-	{ "health", "[CHECK]", "Ask the agent of this node whether it is well", health_opts, 0, 1,
-		cmd_health },
+	{ "health", "[CHECK]", "Run a health check against the agent on this node", health_opts, 0,
+		1, cmd_health },
 	{ "history", "[CLUSTER_NAME]", "Show the history of failovers/switchovers", format_opts, 0,
 		1, cmd_history },
 	{ "list", "[CLUSTER_NAMES]...", "List the members of a cluster", list_opts, 0,
@@ -168,7 +170,8 @@ static const struct command commands[] = {
 		cmd_switchover },
 	{ "topology", "[CLUSTER_NAMES]...", "Prints ASCII topology for given cluster",
 		topology_opts, 0, ARGS_WORDS_MAX, cmd_topology },
-	{ "upgrade", "[CLUSTER_NAME]", "Execute the new program of the agent on this node in place",
+	{ "upgrade", "[CLUSTER_NAME]",
+		"Switch this node's agent to the installed version; PostgreSQL keeps running",
 		upgrade_opts, 0, 1, cmd_upgrade },
 	{ "version", "[CLUSTER_NAME] [MEMBER_NAMES]...", "Output version of the tool or a cluster",
 		group_opts, 0, ARGS_WORDS_MAX, cmd_version },

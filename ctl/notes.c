@@ -10,46 +10,52 @@ static const struct {
 } notes[] = {
 	{ "edit-config",
 		"Without an option the configuration opens in $EDITOR.\n"
-		"  -p max_connections=150    a setting of PostgreSQL\n"
-		"  -s ttl=30                 a setting of the cluster\n"
-		"  -s synchronous_mode=on    null as value removes one\n"
-		"Members take a change over at once. What needs a restart is marked in `list`;\n"
-		"`restart CLUSTER --pending` brings it into force. A setting in a member's own "
-		"file wins." },
+		"  -p max_connections=150    set a PostgreSQL parameter\n"
+		"  -s ttl=30                 set a cluster setting\n"
+		"  -s synchronous_mode=on    the value null removes a setting\n"
+		"Members apply a change at once. `list` marks the members that need a restart;\n"
+		"`restart CLUSTER --pending` restarts them. A member's own file takes "
+		"precedence." },
 	{ "restart",
-		"PostgreSQL restarts, the agent goes on. Replicas come first, the leader last (a\n"
-		"lower max_connections the other way round), and nobody after one that failed.\n"
-		"  restart CLUSTER --pending                           whoever needs it\n"
+		"Restarts PostgreSQL, not the agent. Replicas restart first and the leader last\n"
+		"(the reverse after lowering max_connections). Stops at the first failure.\n"
+		"  restart CLUSTER --pending               only members with a pending restart\n"
 		"  restart CLUSTER MEMBER --scheduled 2031-01-01T03:00+01:00\n"
-		"A time that is past today is refused, not taken for tomorrow's." },
-	{ "list", "Lag is in MB. TL is the timeline: it grows with each new leader." },
-	{ "topology", "Lag is in MB. Whoever stands below another one follows it." },
-	{ "pause", "Nobody fails over, and an agent that stops leaves its PostgreSQL running. For "
-		   "work on\n"
-		   "one node that is not needed: switch over if it leads, then stop its service." },
-	{ "switchover", "A planned change of the leader: nothing acknowledged is lost. It is asked "
-			"for whom,\n"
-			"and when; --force asks nothing. Without a leader: `failover`.\n"
-			"A candidate that lacks a logical slot is refused, also with --force." },
-	{ "failover", "For a cluster without a leader, or when the rules keep a member from "
-		      "leading. What\n"
-		      "the candidate has not received is lost." },
-	{ "reinit", "The member's data directory is deleted and copied anew from another member." },
-	{ "health", "Ends with 0 when the answer is 200. CHECK is a health check of the REST "
-		    "interface:\n"
-		    "liveness (the default), readiness, primary, replica, ..." },
+		"A time in the past is refused; it does not mean tomorrow." },
+	{ "list", "Lag is in MB. TL is the timeline ID, which increases with each promotion." },
+	{ "topology",
+		"Lag is in MB. Each replica is indented below the member that it streams from." },
+	{ "pause", "Turns on maintenance mode: there is no automatic failover, and an agent that "
+		   "stops\n"
+		   "leaves PostgreSQL running. Work on a single node does not need it: switch over "
+		   "if\n"
+		   "the node is the leader, then stop its service." },
+	{ "switchover",
+		"A planned change of the leader: no acknowledged commit is lost. Prompts for the\n"
+		"candidate and the time unless --force is given. Without a leader, use "
+		"`failover`.\n"
+		"A candidate that lacks a logical slot is refused, even with --force." },
+	{ "failover",
+		"Promotes a replica when the cluster has no leader, or when the replica would not "
+		"be\n"
+		"chosen automatically. Commits that the candidate has not received are lost." },
+	{ "reinit",
+		"Deletes the member's data directory and clones it again from another member." },
+	{ "health",
+		"Exits with 0 if the HTTP status is 200. CHECK is a health check of the REST API:\n"
+		"liveness (the default), readiness, primary, replica, ..." },
 	{ "why", "The log of a member ends each decision in its rule: `why X45` for rule=X45." },
-	{ "history", "When each leader took over, from whom, and why." },
-	{ "remove", "The cluster's keys in the store are deleted; data directories stay. Stop all "
-		    "members\n"
-		    "before. It needs -c." },
+	{ "history", "Shows when each leader was promoted, which leader it replaced, and why." },
+	{ "remove", "Deletes the cluster's keys from the DCS; data directories are kept. Stop all\n"
+		    "members first. Requires -c." },
 	{ "query", "  query -c 'SELECT pg_is_in_recovery()' -m MEMBER -U postgres" },
-	{ "reload", "The member reads its configuration file again." },
-	{ "", "On a node without options it asks the agent there; with -c it reads the store.\n"
+	{ "reload", "Makes the member read its configuration file again." },
+	{ "", "Without options, pgregentctl uses the agent on this node; with -c it reads the "
+	      "DCS.\n"
 	      "\n"
-	      "A node is to be switched off:\n"
-	      "  pgregentctl switchover        if it leads; then stop its service\n"
-	      "A setting of PostgreSQL:\n"
+	      "To shut down a node:\n"
+	      "  pgregentctl switchover        if it is the leader; then stop its service\n"
+	      "To change a PostgreSQL parameter:\n"
 	      "  pgregentctl edit-config -p max_connections=150\n"
 	      "  pgregentctl restart CLUSTER --pending" },
 };

@@ -91,7 +91,7 @@ static void take_access(struct ctl *c)
 	if (local_restore(&agent, dir, &err) == ERR_OK)
 		access_fill(c->tree, agent.tree);
 	if (other && seteuid(me) < 0)
-		fail("User %u cannot be taken on again: %m", me);
+		fail("Could not switch back to user %u: %m", me);
 	local_done(&agent);
 }
 

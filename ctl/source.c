@@ -188,7 +188,7 @@ static void become_owner(const char *path)
 	struct stat st;
 	if (geteuid() == 0 && access(path, W_OK) < 0 && stat(path, &st) == 0 &&
 		(setegid(st.st_gid) < 0 || seteuid(st.st_uid) < 0))
-		fail("%s cannot be written, and user %u cannot be taken on: %m", path, st.st_uid);
+		fail("%s is not writable, and could not switch to user %u: %m", path, st.st_uid);
 }
 
 /* Those of the first directory that has any. */
@@ -226,8 +226,8 @@ static bool find_socket(struct ctl *c, const char *scope, const char *name)
 		put_format(c->socket, sizeof(c->socket), "%.*s", (int)f.all.len - 1, f.all.data);
 	buf_done(&f.all);
 	if (f.count == 0 && f.ended > 0)
-		fail("The agent%s%s does not run on this host: start its service, or name its "
-		     "configuration with -c to ask the store",
+		fail("The agent%s%s does not run on this host: start its service, or give its "
+		     "configuration with -c to read the DCS",
 			scope != NULL ? " of cluster " : "", scope != NULL ? scope : "");
 	if (f.count == 0)
 		return false;
@@ -235,7 +235,8 @@ static bool find_socket(struct ctl *c, const char *scope, const char *name)
 	struct stat st;
 	if (euidaccess(c->socket, W_OK) < 0 && errno == EACCES && stat(c->socket, &st) == 0) {
 		const struct passwd *p = getpwuid(st.st_uid);
-		fail("%s is for root and its owner%s%s: use sudo, or name a configuration with -c",
+		fail("%s is accessible only to root and its owner%s%s: use sudo, or give a "
+		     "configuration with -c",
 			c->socket, p != NULL ? " " : "", p != NULL ? p->pw_name : "");
 	}
 	return true;
@@ -388,8 +389,7 @@ void source_socket(struct ctl *c, const char *word)
 	const char *scope =
 		word != NULL ? word : json_string_value(json_object_get(c->tree, "scope"));
 	if (c->socket[0] == '\0' && !find_socket(c, scope, NULL))
-		fail("No agent%s%s was found on this host: this command goes over its local "
-		     "socket, "
+		fail("No agent%s%s was found on this host: this command needs its local socket, "
 		     "below $RUNTIME_DIRECTORY, /run/pgregent, $XDG_RUNTIME_DIR/pgregent or "
 		     "/tmp/pgregent-<uid>",
 			scope != NULL ? " of cluster " : "", scope != NULL ? scope : "");
@@ -428,7 +428,7 @@ enum dcs_outcome source_write(
 {
 	struct wait w = { .done = false };
 	if (c->dcs == NULL)
-		fail("This needs the store: give its configuration with -c");
+		fail("This command needs access to the DCS: give a configuration file with -c");
 	submit(c, &(struct dcs_op){ .kind = kind, .value = value, .when = when }, &w);
 	if (w.ev.outcome == DCS_DENIED)
 		fail("%s refused the write: %s", c->told, w.ev.text);
@@ -488,7 +488,7 @@ static json_t *socket_get(struct ctl *c, const char *path, bool needed)
 	json_t *doc =
 		a.status != 0 && a.body != NULL ? json_read(a.body, strlen(a.body), NULL) : NULL;
 	if (needed && (doc == NULL || a.status != 200))
-		fail("The agent at %s gave no answer to GET %s: %ld %s", c->socket, path, a.status,
+		fail("The agent at %s did not respond to GET %s: %ld %s", c->socket, path, a.status,
 			a.body != NULL ? a.body : "");
 	if (a.status >= 400 && strcmp(path, "/patroni") != 0) {
 		json_decref(doc);

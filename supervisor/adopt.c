@@ -54,8 +54,8 @@ enum adopt_verdict adopt_judge(
 		f->start_s - file->start_time_s > REUSED_S)
 		return ADOPT_STALE;
 	if (f->cwd_known) {
-		*out_why = "its start time is not the server's: end it, or remove "
-			   "postmaster.pid if it is no PostgreSQL";
+		*out_why = "its start time differs from postmaster.pid: stop it, or remove "
+			   "postmaster.pid if it is not PostgreSQL";
 		return ADOPT_UNPROVEN;
 	}
 	/* Not all can be read (another user, a restricted /proc): the start time alone must tell.
@@ -147,7 +147,7 @@ enum adopt_verdict adopt_prove(struct killtree *scratch, struct killtree_target 
 		 * ended. */
 		pidfd = pidfd_open(pid, 0);
 		if (pidfd < 0 && errno != ESRCH && errno != EINVAL && errno != ENOENT) {
-			*out_why = "no descriptor of the process can be had";
+			*out_why = "could not open a pidfd for the process";
 			return ADOPT_UNPROVEN;
 		}
 		if (pidfd >= 0)

@@ -54,7 +54,7 @@ static void start(struct sup *s)
 	}
 	if (rc != ERR_OK) {
 		fd_close(&pair[0]);
-		log_error("dead-man not started: %s", err.text);
+		log_error("could not start the dead-man: %s", err.text);
 		d->next_start_ms = s->now_ms + BACKOFF_MAX_MS;
 		return;
 	}
@@ -78,7 +78,7 @@ void deadlink_replace(struct sup *s, const char *why)
 {
 	if (s->end.phase < END_DEADMAN &&
 		(s->dm.state == DEADLINK_STARTING || s->dm.state == DEADLINK_UP)) {
-		log_error("dead-man replaced pid=%d: %s", s->dm.pid,
+		log_error("replacing the dead-man pid=%d: %s", s->dm.pid,
 			*why != '\0' ? why : "it is gone");
 		kill_it(s);
 	}
@@ -92,7 +92,7 @@ bool deadlink_reaped(struct sup *s, pid_t pid, int status)
 	bool was_up = d->state == DEADLINK_UP;
 	struct exit_info e = exit_of_status(status);
 	if (s->end.phase < END_HELPERS)
-		log_warning("dead-man ended pid=%d %s=%d", pid, exit_class_name(e.cls), e.code);
+		log_warning("dead-man exited pid=%d %s=%d", pid, exit_class_name(e.cls), e.code);
 	fd_close(&d->fd);
 	d->pid = 0;
 	d->restarts++;
@@ -117,7 +117,7 @@ void deadlink_end(struct sup *s)
 		/* One that cannot be told is killed below, or leaves with the postmaster. */
 		if (*fds[i] >= 0 &&
 			ipc_send(*fds[i], MSG_DM_END, 0, NULL, NULL, 0, NULL, 0, &err) != ERR_OK)
-			log_warning("dead-man: %s", err.text);
+			log_warning("could not watch the dead-man: %s", err.text);
 	}
 	if (d->state != DEADLINK_UP)
 		kill_it(s);
@@ -200,7 +200,7 @@ void deadlink_connect_helper(struct sup *s, unsigned helper)
 	struct msg_peer to_dm = { .role = h->role, .incarnation = h->incarnation };
 	helper_send(s, helper, MSG_PEER, 0, &to_helper, NULL, 0, &pair[0], 1);
 	if (ipc_send(fd, MSG_PEER, 0, &to_dm, NULL, 0, &pair[1], 1, &err) != ERR_OK)
-		log_warning("dead-man: %s", err.text);
+		log_warning("could not watch the dead-man: %s", err.text);
 	close(pair[0]);
 	close(pair[1]);
 }
@@ -211,7 +211,7 @@ void deadlink_before_exec(struct sup *s)
 	struct msg_ping m = { .sent_at_ms = -1 };
 	struct err err = ERR_INIT;
 	if (s->dm.fd >= 0 && ipc_send(s->dm.fd, MSG_PING, 0, &m, NULL, 0, NULL, 0, &err) != ERR_OK)
-		log_debug("dead-man: %s", err.text);
+		log_debug("could not watch the dead-man: %s", err.text);
 }
 
 void deadlink_log(struct sup *s)
@@ -220,7 +220,7 @@ void deadlink_log(struct sup *s)
 	/* Not to the one of before: it may be of a program that does not know this message. */
 	if (s->dm.state == DEADLINK_UP && ipc_send(s->dm.fd, MSG_LOG, 0, NULL, NULL, 0, &s->log_fd,
 						  s->log_fd >= 0, &err) != ERR_OK)
-		log_warning("dead-man: log: %s", err.text);
+		log_warning("could not pass the log to the dead-man: %s", err.text);
 }
 
 static void connect_helpers(struct sup *s)
@@ -299,9 +299,9 @@ static void release_old(struct sup *s)
 	s->dm.old_told = true;
 	connect_helpers(s);
 	if (ipc_send(s->dm.old_fd, MSG_DM_END, 0, NULL, NULL, 0, NULL, 0, &err) != ERR_OK)
-		log_warning("dead-man before ours: %s", err.text);
+		log_warning("could not stop the previous dead-man: %s", err.text);
 	else
-		log_info("hand-over done: our dead-man has taken over");
+		log_info("takeover finished: the new dead-man enforces the lease");
 }
 
 void deadlink_receive(struct sup *s)
@@ -386,7 +386,7 @@ void deadlink_tick(struct sup *s, int64_t now_ms)
 	else if (d->state == DEADLINK_STARTING && now_ms >= start_until_ms(d))
 		deadlink_replace(s, "not ready in time");
 	if (now_ms >= stopped_until_ms(d)) {
-		deadlink_replace(s, "the dead-man is silent, a signal has stopped it");
+		deadlink_replace(s, "the dead-man does not respond: a signal has stopped it");
 		sup_guard_fact(s, (struct guard_event){ .kind = GUARD_EV_PEER_DEAD });
 	}
 	flush(s);

@@ -47,7 +47,8 @@ static void watchdog_level(struct sup *s, enum guard_watchdog level)
 static void ask_proof(struct sup *s, int64_t until_ms)
 {
 	struct msg_proof_wanted w = { .generation = s->pm.generation, .deadline_ms = until_ms };
-	log_warning("standby proof is late generation=%llu", (unsigned long long)w.generation);
+	log_warning("report that PostgreSQL is in recovery is overdue generation=%llu",
+		(unsigned long long)w.generation);
 	helper_send(s, HELPER_WORKER, MSG_PROOF_WANTED, 0, &w, NULL, 0, NULL, 0);
 }
 
@@ -58,9 +59,9 @@ static struct guard_actions step(struct sup *s, struct guard_event ev)
 	struct guard_actions a = guard_step(&s->guard, &ev, s->now_ms);
 	s->want = a;
 	if ((a.flags & GUARD_THAWED) != 0)
-		log_warning("woke late: this process was frozen or the node starved");
+		log_warning("woke up late: this process was frozen, or the node is overloaded");
 	if ((a.flags & GUARD_WALL_JUMP) != 0)
-		log_warning("wall clock jumped: the lease is void until it is renewed");
+		log_warning("wall clock jumped: the lease is invalid until it is renewed");
 	/* The fence first: all else can wait for it. */
 	if ((a.flags & (GUARD_FENCE | GUARD_SWEEP)) != 0)
 		postmaster_begin_fence(s, (a.flags & GUARD_FENCE) != 0, a.reason);
@@ -193,7 +194,7 @@ static void on_proof(struct sup *s, const struct ipc_msg *m)
 	struct guard_event ev = { .kind = GUARD_EV_PROOF, .proof = m->payload };
 	struct guard_actions a = sup_guard(s, ev);
 	if ((a.flags & GUARD_REFUSED) != 0)
-		log_info("a proof that PostgreSQL is a standby does not count generation=%llu: %s",
+		log_info("ignoring report that PostgreSQL is in recovery generation=%llu: %s",
 			(unsigned long long)ev.proof->generation, a.reason);
 }
 
@@ -249,7 +250,7 @@ static void on_page(struct sup *s, struct helper *h, struct ipc_msg *m)
 {
 	struct page *p = &s->pages[h->role == ROLE_API ? PAGE_API : PAGE_WORKER];
 	if (m->fd_count != 1 || h->role == ROLE_FILES) {
-		helper_kill(s, h, "PAGE without a page");
+		helper_kill(s, h, "PAGE message without shared memory");
 		return;
 	}
 	if (p->fd >= 0)

@@ -18,7 +18,7 @@ static void send_order(struct sup *s, uint32_t kind)
 
 void ending_reload(struct sup *s)
 {
-	log_info("reload: passed on to the worker");
+	log_info("reload requested: forwarding it to the worker");
 	if (s->end.phase == END_NO)
 		send_order(s, ORDER_RELOAD);
 }
@@ -62,7 +62,8 @@ void ending_worker_done(struct sup *s, const struct msg_shutdown_done *m)
 {
 	if (s->end.phase > END_ORDERED)
 		return;
-	log_info("worker is done leave_postgres=%u exit_code=%u", m->leave_postgres, m->exit_code);
+	log_info("worker finished its shutdown leave_postgres=%u exit_code=%u", m->leave_postgres,
+		m->exit_code);
 	if (s->end.phase == END_NO)
 		notify_send(&s->notify, "STOPPING=1");
 	s->end.exit_code = m->exit_code <= 255 ? (int)m->exit_code : 1;
@@ -72,10 +73,10 @@ void ending_worker_done(struct sup *s, const struct msg_shutdown_done *m)
 			(s->guard.kind == PG_START_STANDBY && !s->guard.promote_sent) ||
 			(m->leave_postgres == LEAVE_AS_FOUND && s->pm.foreign && s->pm.as_found);
 	if (m->leave_postgres != 0 && !harmless)
-		log_warning("PostgreSQL is not left running: it may write and nobody would enforce "
-			    "the lease");
+		log_warning("not leaving PostgreSQL running: it may accept writes, and no process "
+			    "would enforce the lease");
 	s->end.leave_postgres = m->leave_postgres != 0 && harmless;
-	stop_postgres(s, "the worker has ended without stopping it");
+	stop_postgres(s, "the worker exited without stopping it");
 }
 
 /* The worker is at it while it has ordered a stop, or runs a job (before_stop), or has said
@@ -97,7 +98,7 @@ static void end_helpers(struct sup *s, int64_t now_ms)
 void ending_tick(struct sup *s, int64_t now_ms)
 {
 	if (s->end.phase == END_ORDERED && worker_gave_up(s, now_ms))
-		stop_postgres(s, "the worker does not carry out the shutdown");
+		stop_postgres(s, "the worker did not finish the shutdown in time");
 	if (s->guard.pm_state == PG_PROC_STOPPING || jobs_running(&s->jobs) > 0)
 		s->end.progress_ms = now_ms;
 	bool postgres_done = s->guard.pm_state == PG_PROC_NONE || s->end.leave_postgres;

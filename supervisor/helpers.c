@@ -95,7 +95,7 @@ static void kill_old_worker(struct sup *s)
 	 * number can have come in between, as the lock ends with the process. */
 	bool upgraded = upgrade_legacy()->present && s->helpers[HELPER_WORKER].incarnation == 0;
 	log_line(upgraded ? LOG_INFO : LOG_WARNING,
-		"worker of an earlier supervisor still runs, killed pid=%d", fl.l_pid);
+		"killed the worker of a previous supervisor pid=%d", fl.l_pid);
 	kill(fl.l_pid, SIGKILL);
 }
 
@@ -129,7 +129,7 @@ static void helper_start(struct sup *s, struct helper *h, int64_t now_ms)
 	if (rc != ERR_OK) {
 		if (pair[0] >= 0)
 			close(pair[0]);
-		log_error("%s not started: %s", name, err.text);
+		log_error("could not start %s: %s", name, err.text);
 		h->failures++;
 		h->next_start_ms = now_ms + BACKOFF_MAX_MS;
 		return;
@@ -164,7 +164,7 @@ static void end_helper(struct sup *s, struct helper *h, enum log_level level, co
 		return;
 	h->renewed = level == LOG_INFO;
 	log_line(level, "%s %s pid=%d: %s", ipc_role_name(h->role),
-		h->renewed ? "begins anew" : "killed", h->pid, why);
+		h->renewed ? "is restarted" : "killed", h->pid, why);
 	end_service(h, s->now_ms);
 	kill(h->pid, SIGKILL);
 	set_state(h, HELPER_ENDING, s->now_ms);
@@ -209,7 +209,7 @@ bool helpers_reaped(struct sup *s, pid_t pid, int status, int64_t now_ms)
 	struct exit_info e = exit_of_status(status);
 	if (s->end.phase < END_HELPERS && (h->failures < 3 || h->failures % LOG_EVERY == 0))
 		log_line(h->renewed ? LOG_INFO : LOG_WARNING,
-			"%s ended pid=%d %s=%d failures=%u restart_in_ms=%lld",
+			"%s exited pid=%d %s=%d failures=%u restart_in_ms=%lld",
 			ipc_role_name(h->role), pid, exit_class_name(e.cls), e.code, h->failures,
 			(long long)(h->next_start_ms - now_ms));
 	sup_publish(s);
@@ -309,7 +309,7 @@ void helpers_tick(struct sup *s, int64_t now_ms)
 			helper_kill(s, h, "not ready in time");
 		else if (h->state == HELPER_READY &&
 			 silence_holds(&h->silence, s->guard.ttl_ms, now_ms))
-			helper_kill(s, h, "silent");
+			helper_kill(s, h, "it does not respond");
 		else if (h->state == HELPER_DOWN && now_ms >= h->next_start_ms &&
 			 s->end.phase < END_POSTGRES)
 			helper_start(s, h, now_ms);
@@ -368,7 +368,7 @@ static void connect_two(struct sup *s, unsigned a, unsigned b)
 	if (!s->helpers[a].greeted || !s->helpers[b].greeted)
 		return;
 	if (ipc_pair(pair, &err) != ERR_OK) {
-		log_error("%s and %s not connected: %s", ipc_role_name(s->helpers[a].role),
+		log_error("could not connect %s and %s: %s", ipc_role_name(s->helpers[a].role),
 			ipc_role_name(s->helpers[b].role), err.text);
 		return;
 	}

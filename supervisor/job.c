@@ -215,13 +215,14 @@ void job_start(struct sup *s, const struct ipc_msg *m)
 	if (m->id == 0 || JOB_IS_OWN(m->id) || find(&s->jobs, m->id) != NULL ||
 		s->end.phase >= END_POSTGRES) {
 		helper_answer(s, HELPER_WORKER, m->id, ANSWER_REFUSED,
-			"job id %llu is in use, or we are ending", (unsigned long long)m->id);
+			"job id %llu is in use, or the agent is shutting down",
+			(unsigned long long)m->id);
 		return;
 	}
 	struct job *j = take_slot(&s->jobs);
 	if (j == NULL) {
-		helper_answer(
-			s, HELPER_WORKER, m->id, ANSWER_REFUSED, "%d jobs run already", LIMIT_JOBS);
+		helper_answer(s, HELPER_WORKER, m->id, ANSWER_REFUSED,
+			"%d jobs are already running", LIMIT_JOBS);
 		return;
 	}
 	j->id = m->id;
@@ -394,7 +395,7 @@ void jobs_tick(struct sup *s, int64_t now_ms)
 			s->jobs.idle = false;
 		if (j->state == JOB_RUNNING && j->deadline_ms != 0 && now_ms >= j->deadline_ms) {
 			j->timed_out = true;
-			log_warning("job over its time name=%s id=%llu", j->name,
+			log_warning("job timed out name=%s id=%llu", j->name,
 				(unsigned long long)j->id);
 			term(j, now_ms);
 		}

@@ -33,7 +33,7 @@ void kept_answered(struct sup *s, const struct job *j)
 	if (j->exit.cls == EXIT_CLASS_CODE && j->exit.code == 0)
 		s->kept.wanted = launch_wants_store(said);
 	else
-		log_warning("it is not known whether a store is wanted: %s", said);
+		log_warning("could not tell whether the embedded etcd is configured: %s", said);
 }
 
 void kept_init(struct sup *s)
@@ -71,7 +71,7 @@ static void start(struct sup *s, int64_t now_ms)
 	if (rc == ERR_OK)
 		rc = spawn_child(&s->privs, &sp, &k->pid, NULL, &err);
 	if (rc != ERR_OK) {
-		log_error("store not started: %s", err.text);
+		log_error("could not start pgregent-store: %s", err.text);
 		k->pid = 0;
 		k->next_start_ms = now_ms + PAUSE_MAX_MS;
 		return;
@@ -79,7 +79,7 @@ static void start(struct sup *s, int64_t now_ms)
 	k->since_ms = now_ms;
 	k->stopped_ms = 0;
 	k->told = false;
-	log_info("store started pid=%d", k->pid);
+	log_info("pgregent-store started pid=%d", k->pid);
 }
 
 /* By SIGSTOP or a debugger. No alarm ends it then; the kernel tells its parent, and wakes it. */
@@ -89,10 +89,10 @@ static void look_for_stop(struct kept *k, int64_t now_ms)
 		k->stopped_ms = 0;
 	} else if (k->stopped_ms == 0) {
 		k->stopped_ms = now_ms;
-		log_warning("store is stopped pid=%d", k->pid);
+		log_warning("pgregent-store was stopped by a signal pid=%d", k->pid);
 	} else if (now_ms >= k->stopped_ms + STOPPED_MS) {
-		log_warning("store was stopped for %d s, and is killed pid=%d", STOPPED_MS / 1000,
-			k->pid);
+		log_warning("pgregent-store has been stopped for %d s: killing it pid=%d",
+			STOPPED_MS / 1000, k->pid);
 		kill(k->pid, SIGKILL);
 		k->stopped_ms = now_ms;
 	}
@@ -128,7 +128,7 @@ bool kept_reaped(struct sup *s, pid_t pid, int status, int64_t now_ms)
 	k->restarts++;
 	k->pid = 0;
 	if (!k->told)
-		log_warning("store ended pid=%d %s=%d restart_in_ms=%lld", pid,
+		log_warning("pgregent-store exited pid=%d %s=%d restart_in_ms=%lld", pid,
 			exit_class_name(e.cls), e.code, (long long)(k->next_start_ms - now_ms));
 	return true;
 }

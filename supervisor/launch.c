@@ -271,7 +271,7 @@ static enum err_code read_output(int fd, char *out, size_t size, struct err *err
 		struct pollfd p = { .fd = fd, .events = POLLIN };
 		if (left <= 0 || poll(&p, 1, (int)left) == 0)
 			return err_set(err, ERR_TIMEOUT, 0,
-				"pgregent-worker --launch: no answer within %d ms", LAUNCH_MS);
+				"pgregent-worker --launch: no response within %d ms", LAUNCH_MS);
 		ssize_t n = read(fd, out + len, size - 1 - len);
 		if (n < 0 && errno == EINTR)
 			continue;
@@ -319,7 +319,7 @@ static enum err_code run_launch(struct launch *l, const struct privs *p, char *o
 		;
 	if (rc == ERR_OK && status != 0) {
 		*out_status = WIFEXITED(status) ? WEXITSTATUS(status) : 1;
-		rc = err_set(err, ERR_INVAL, 0, "pgregent-worker --launch ended with status %d",
+		rc = err_set(err, ERR_INVAL, 0, "pgregent-worker --launch exited with status %d",
 			*out_status);
 	}
 	return rc;
@@ -334,7 +334,8 @@ enum err_code launch_instance(struct launch *l, const struct privs *p, const cha
 	if (known == NULL)
 		rc = run_launch(l, p, out, sizeof(out), out_status, err);
 	else if (!str_copy(out, sizeof(out), known))
-		rc = err_set(err, ERR_LIMIT, 0, "the instance of the program before");
+		rc = err_set(err, ERR_LIMIT, 0,
+			"the launch settings from before the upgrade are too long");
 	if (rc != ERR_OK)
 		return rc;
 	for (char *line = out, *next; *line != '\0'; line = next) {
@@ -384,8 +385,8 @@ static enum err_code open_dir(int at, const char *path, mode_t mode, const struc
 	if (made && (fchmod(fd, mode) < 0 || (give && fchown(fd, p->uid, p->gid) < 0)))
 		return err_set(err, ERR_SYS, errno, "set owner and mode of %s", path);
 	if (!made && st.st_uid != p->uid && st.st_uid != geteuid())
-		return err_set(
-			err, ERR_DENIED, 0, "%s belongs to uid %u, not to us", path, st.st_uid);
+		return err_set(err, ERR_DENIED, 0, "%s belongs to uid %u, not to the agent's user",
+			path, st.st_uid);
 	*out_fd = fd;
 	fd = -1;
 	return ERR_OK;
@@ -436,12 +437,12 @@ enum err_code launch_runtime_dir(struct launch *l, const struct privs *p, struct
 			break;
 	}
 	if (rc != ERR_OK)
-		return err_wrap(err, "run-time directory");
+		return err_wrap(err, "runtime directory");
 	/* A Unix socket's name has 108 bytes. */
 	if (!str_format(l->runtime_dir,
 		    sizeof(((struct sockaddr_un *)0)->sun_path) - sizeof("/deadman.sock"), "%s/%s",
 		    base, sub))
 		return err_set(err, ERR_LIMIT, 0,
-			"run-time directory %s/%s is too long for socket names", base, sub);
+			"runtime directory %s/%s is too long for socket names", base, sub);
 	return ERR_OK;
 }

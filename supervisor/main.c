@@ -86,7 +86,8 @@ static enum err_code open_standard(struct err *err)
 		int flags = fcntl(fd, F_GETFL);
 		if (flags >= 0 && fstat(fd, &st) == 0 && S_ISREG(st.st_mode) &&
 			fcntl(fd, F_SETFL, flags | O_APPEND) < 0)
-			log_warning("standard output cannot be appended to: %s", strerror(errno));
+			log_warning("could not set standard output to append mode: %s",
+				strerror(errno));
 	}
 	return ERR_OK;
 }
@@ -222,6 +223,6 @@ int main(int argc, char **argv)
 	log_info("supervisor of %s.%s pid=%d data_dir=%s runtime_dir=%s", sup.launch.scope,
 		sup.launch.name, getpid(), sup.launch.data_dir, sup.launch.runtime_dir);
 	status = sup_loop(&sup);
-	log_info("supervisor ended status=%d", status);
+	log_info("supervisor exiting status=%d", status);
 	return status;
 }

@@ -17,7 +17,7 @@
 /* A start may wait for the store without limit; "systemctl status" says so to whoever waits with
  * it.
  */
-#define EXTEND_BY "EXTEND_TIMEOUT_USEC=30000000\nSTATUS=waits for an answer of the store"
+#define EXTEND_BY "EXTEND_TIMEOUT_USEC=30000000\nSTATUS=waiting for the DCS to respond"
 #define READY	  "READY=1"
 
 void notify_open(struct notify *n, const char *socket_name, uint64_t watchdog_usec)

@@ -27,7 +27,7 @@
 static void set_text(struct postmaster *pm, bool unproven, const char *text)
 {
 	if (unproven && !pm->unproven)
-		log_error("postmaster.pid is not ours to judge: %s", text);
+		log_error("cannot tell whether postmaster.pid is stale: %s", text);
 	pm->unproven = unproven;
 	snprintf(pm->text, sizeof(pm->text), "%s", text);
 }
@@ -106,7 +106,8 @@ void postmaster_start(struct sup *s, const struct ipc_msg *m)
 	if (r->stage != START_IDLE || s->guard.pm_state != PG_PROC_NONE ||
 		s->end.phase >= END_POSTGRES) {
 		helper_answer(s, HELPER_WORKER, m->id, ANSWER_REFUSED, "%s",
-			s->end.phase >= END_POSTGRES ? "we are ending" : "a postmaster exists");
+			s->end.phase >= END_POSTGRES ? "the agent is shutting down"
+						     : "a postmaster exists");
 		return;
 	}
 	r->id = m->id;
@@ -256,7 +257,7 @@ static void start_proceed(struct sup *s)
 	r->stage = START_END_FILES;
 	if (guard_files_must_end(&s->guard))
 		helper_renew(s, &s->helpers[HELPER_FILES],
-			"what it was to do for the last PostgreSQL must not reach the next");
+			"its pending writes were meant for the previous PostgreSQL");
 	else
 		start_fork(s);
 }
@@ -267,7 +268,7 @@ void pm_start_tick(struct sup *s, int64_t now_ms)
 	if (r->stage == START_IDLE)
 		return;
 	if (r->stage != START_GATE && s->end.phase >= END_POSTGRES)
-		pm_start_refuse(s, ANSWER_REFUSED, "we are ending");
+		pm_start_refuse(s, ANSWER_REFUSED, "the agent is shutting down");
 	else if (r->stage == START_END_FILES && s->helpers[HELPER_FILES].state != HELPER_ENDING)
 		start_fork(s);
 	else if (r->stage == START_GATE && guard_synced(&s->guard, r->hold_seq) &&
@@ -316,7 +317,7 @@ static bool sweep_leftover(struct sup *s)
 	struct guard_event ev = { .kind = GUARD_EV_ADOPT, .generation = s->pm.generation + 1 };
 	if ((sup_guard(s, ev).flags & GUARD_REFUSED) != 0)
 		return false;
-	log_warning("there is no postmaster, but what one left behind: it is killed");
+	log_warning("killing processes left behind by a postmaster that has exited");
 	s->pm.generation++;
 	s->pm.is_child = s->pm.foreign = false;
 	s->pm.exit = (struct exit_info){ .cls = EXIT_CLASS_UNKNOWN };
@@ -363,13 +364,13 @@ void postmaster_pmpid(struct sup *s, struct ipc_msg *m)
 	} else if (sweep_leftover(s)) {
 		if (starting)
 			pm_start_refuse(s, ANSWER_REFUSED,
-				"backends of a postmaster that has ended are being killed");
+				"backends of a postmaster that has exited are being killed");
 	} else if ((starting || first) && v == ADOPT_STALE) {
 		/* The first time also without a start: whatever runs on the directory before it
 		 * (single-user recovery, pg_rewind) takes a number that is in use again for a
 		 * postmaster. */
 		struct msg_pmpid_remove rm = { .file_id = f->file_id, .pid = f->pid };
-		log_warning("stale postmaster.pid pid=%d is removed", f->pid);
+		log_warning("removing stale postmaster.pid pid=%d", f->pid);
 		if (starting)
 			pm->start.stage = START_REMOVE_PID;
 		ask_files(s, MSG_PMPID_REMOVE, &rm);

@@ -99,7 +99,7 @@ static void reap(struct sup *s)
 			!helpers_reaped(s, pid, status, s->now_ms) &&
 			!kept_reaped(s, pid, status, s->now_ms) &&
 			!jobs_reaped(s, pid, status, s->now_ms))
-			log_debug("orphan reaped pid=%d status=%d", pid, status);
+			log_debug("reaped an orphaned process pid=%d status=%d", pid, status);
 	}
 }
 
@@ -121,7 +121,7 @@ static void read_all(struct sup *s, const struct pollfd *p)
 	if (p[SLOT_TIMER].revents != 0) {
 		s->timer_at_ms = 0;
 		if (read(s->timer_fd, &ticks, sizeof(ticks)) < 0 && errno != EAGAIN)
-			log_error("timer: %s", strerror(errno));
+			log_error("could not set the timer: %s", strerror(errno));
 	}
 	if (p[SLOT_WALL].revents != 0 && read(s->wall_fd, &ticks, sizeof(ticks)) < 0 &&
 		errno == ECANCELED)
@@ -161,7 +161,7 @@ static void set_timer(struct sup *s)
 	s->timer_at_ms = at_ms;
 	if (clock_timerfd_arm(s->timer_fd, at_ms) < 0) {
 		s->timer_at_ms = 0;
-		log_error("timer: %s", strerror(errno));
+		log_error("could not set the timer: %s", strerror(errno));
 	}
 }
 

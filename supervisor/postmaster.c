@@ -83,7 +83,7 @@ static void apply_stop(struct sup *s, uint32_t mode)
 		pm->harder_at_ms = s->now_ms + pm->stop_timeout_ms;
 	if (pm->stop_mode >= mode)
 		return; /* never softer than what was sent */
-	log_info("PostgreSQL is stopped mode=%s pid=%d", names[mode], pm->pid);
+	log_info("stopping PostgreSQL mode=%s pid=%d", names[mode], pm->pid);
 	pm->stop_mode = mode;
 	pm->harder_at_ms = pm->stop_timeout_ms > 0 ? s->now_ms + pm->stop_timeout_ms : 0;
 	if (mode == PG_STOP_KILL)
@@ -138,7 +138,7 @@ void postmaster_stop_decided(struct sup *s, uint32_t mode, int64_t timeout_ms, c
 {
 	if (is_stopped_sooner(s, mode, timeout_ms))
 		return;
-	log_warning("PostgreSQL is stopped by the supervisor: %s", why);
+	log_warning("the supervisor is stopping PostgreSQL: %s", why);
 	s->pm.stop_timeout_ms = timeout_ms;
 	apply_stop(s, mode);
 }
@@ -202,7 +202,7 @@ void postmaster_begin_fence(struct sup *s, bool fence, const char *why)
 {
 	struct postmaster *pm = &s->pm;
 	if (!fence && *why == '\0')
-		why = "the postmaster has ended";
+		why = "the postmaster has exited";
 	struct killtree_target t = postmaster_target(s);
 	if (fence) {
 		log_error("FENCE generation=%llu pid=%d: %s", (unsigned long long)pm->generation,
@@ -225,10 +225,11 @@ static void ended(struct sup *s, struct exit_info e)
 	}
 	if (pm->exit.cls != EXIT_CLASS_FENCED)
 		pm->exit = e;
-	log_info("PostgreSQL ended pid=%d generation=%llu %s=%d", pm->pid,
+	log_info("PostgreSQL exited pid=%d generation=%llu %s=%d", pm->pid,
 		(unsigned long long)pm->generation, exit_class_name(pm->exit.cls), pm->exit.code);
 	if (pm->start.stage == START_GATE)
-		pm_start_refuse(s, ANSWER_FAILED, "the postmaster ended before it began");
+		pm_start_refuse(
+			s, ANSWER_FAILED, "the postmaster exited before it was allowed to start");
 	fence_root_gone(&pm->fence);
 	postmaster_forget(pm);
 	sup_guard_fact(
@@ -260,14 +261,14 @@ void postmaster_level(struct sup *s, const struct guard_actions *a)
 {
 	struct postmaster *pm = &s->pm;
 	if (pm->line_r >= 0 && lifeline_arm(pm->line_r, a->lifeline_armed) < 0)
-		log_error("lifeline not changed: %s", strerror(errno));
+		log_error("could not change the kill-on-exit pipe: %s", strerror(errno));
 }
 
 void postmaster_release(struct sup *s)
 {
 	struct postmaster *pm = &s->pm;
 	if (pm->line_r >= 0 && lifeline_arm(pm->line_r, false) < 0)
-		log_error("lifeline not disarmed: %s", strerror(errno));
+		log_error("could not disarm the kill-on-exit pipe: %s", strerror(errno));
 	log_info("PostgreSQL is left running pid=%d", pm->pid);
 }
 

@@ -77,7 +77,7 @@ static enum err_code lookup_user(const char *user, struct lookup *out, struct er
 	while (waitpid(pid, NULL, 0) < 0 && errno == EINTR)
 		;
 	if (n == -2)
-		return err_set(err, ERR_TIMEOUT, 0, "user \"%s\": no answer within %d ms", user,
+		return err_set(err, ERR_TIMEOUT, 0, "user \"%s\": no response within %d ms", user,
 			LOOKUP_MS);
 	if (n != (ssize_t)sizeof(*out))
 		return err_set(err, ERR_SYS, 0, "user \"%s\": the look-up failed", user);
@@ -133,7 +133,7 @@ static const struct {
 	{ CAP_KILL, true, "CAP_KILL", "to stop and fence PostgreSQL" },
 	{ CAP_SETUID, true, "CAP_SETUID", "to start PostgreSQL as its user" },
 	{ CAP_SETGID, true, "CAP_SETGID", "to start PostgreSQL with its groups" },
-	{ CAP_SETPCAP, true, "CAP_SETPCAP", "to take capabilities from helpers" },
+	{ CAP_SETPCAP, true, "CAP_SETPCAP", "to drop the capabilities of child processes" },
 	{ CAP_SYS_NICE, false, "CAP_SYS_NICE", "real-time scheduling of the fence" },
 	{ CAP_IPC_LOCK, false, "CAP_IPC_LOCK", "memory locked against paging" },
 	{ CAP_SYS_RESOURCE, false, "CAP_SYS_RESOURCE", "lowered OOM score" },
@@ -176,14 +176,14 @@ enum err_code privs_step_down(const struct privs *p, struct err *err)
 		cap_free(have);
 	/* The group stays: what we open again later we may open as its member. */
 	if (!all && seteuid(p->uid) < 0)
-		return err_set(err, ERR_SYS, errno, "act as user %u", p->uid);
+		return err_set(err, ERR_SYS, errno, "could not switch to user %u", p->uid);
 	return ERR_OK;
 }
 
 enum err_code privs_step_up(const struct privs *p, struct err *err)
 {
 	if (p->root && geteuid() != 0 && seteuid(0) < 0)
-		return err_set(err, ERR_SYS, errno, "act as root again");
+		return err_set(err, ERR_SYS, errno, "could not switch back to root");
 	return ERR_OK;
 }
 
@@ -251,13 +251,14 @@ void privs_harden(struct privs *p, const char *oom_saved)
 			strerror(errno));
 	if (mlockall(MCL_CURRENT | MCL_FUTURE) < 0)
 		log_line(refusal_level(errno),
-			"memory not locked, the fence may wait for paging: %s", strerror(errno));
+			"could not lock memory, so paging may delay fencing: %s", strerror(errno));
 	if (!str_copy(p->oom_saved, sizeof(p->oom_saved), oom_saved) || *oom_saved == '\0')
 		read_oom(p);
 	p->oom_lowered = write_text(OOM_PATH, "-1000");
 	/* A unit of systemd lowers it before us, by as much as we may have. */
 	if (!p->oom_lowered && p->oom_saved[0] != '-')
-		log_line(refusal_level(errno), "OOM score not lowered: %s", strerror(errno));
+		log_line(
+			refusal_level(errno), "could not lower the OOM score: %s", strerror(errno));
 }
 
 /* ---- in the child ---- */

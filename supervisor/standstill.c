@@ -23,8 +23,8 @@ bool standstill_begin(int64_t fence_at_ms, int64_t now_ms)
 void standstill_end(int64_t begun_ms)
 {
 	if (kill(-1, SIGCONT) < 0 && errno != ESRCH)
-		log_error("what was stopped in this container does not go on: %s", strerror(errno));
-	log_warning("this container was frozen past the end of the lease: all in it stood still "
-		    "until that was looked at ms=%lld",
+		log_error("could not resume the processes of this container: %s", strerror(errno));
+	log_warning("container resumed after the leader lease expired; its processes were held for "
+		    "the fencing check ms=%lld",
 		(long long)(clock_boot_ms() - begun_ms));
 }

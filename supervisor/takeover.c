@@ -56,8 +56,9 @@ static enum err_code open_file(const struct sup *s, const char *name, int *out, 
 	if (fd < 0 || fstat(fd, &st) < 0)
 		return err_set(err, ERR_SYS, errno, "open %s/%s", s->launch.runtime_dir, name);
 	if (!S_ISREG(st.st_mode) || st.st_nlink != 1 || st.st_size != 0)
-		return err_set(err, ERR_DENIED, 0, "%s/%s is not an empty file of its own",
-			s->launch.runtime_dir, name);
+		return err_set(err, ERR_DENIED, 0,
+			"%s/%s must be an empty regular file with one link", s->launch.runtime_dir,
+			name);
 	if (s->privs.root && (fchown(fd, s->privs.uid, getegid()) < 0 || fchmod(fd, 0660) < 0))
 		return err_set(err, ERR_SYS, errno, "owner of %s/%s", s->launch.runtime_dir, name);
 	*out = fd;
@@ -242,8 +243,8 @@ void takeover_inherit(struct sup *s)
 				s->dm.old_pid = peer.pid;
 			s->dm.old_fd = fd;
 			s->inherited = true;
-			log_info("taken over from the dead-man generation=%llu postmaster=%d "
-				 "lease_left_ms=%lld",
+			log_info("took over PostgreSQL from the dead-man generation=%llu "
+				 "postmaster=%d lease_left_ms=%lld",
 				(unsigned long long)s->pm.generation, s->pm.pid,
 				(long long)(s->guard.lease_until_ms - s->now_ms));
 			deadlink_postmaster_changed(s);
@@ -253,6 +254,6 @@ void takeover_inherit(struct sup *s)
 			close(fd);
 		silent = got < 0;
 	}
-	log_warning("the dead-man cannot be reached: a running PostgreSQL will be adopted with a "
-		    "short grace");
+	log_warning("could not reach the previous dead-man: a running PostgreSQL will be adopted "
+		    "with a short grace period");
 }

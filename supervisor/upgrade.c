@@ -54,7 +54,7 @@ bool upgrade_check_ok(const char *output, unsigned len)
 static void keep_over_exec(int fd, bool keep)
 {
 	if (fd >= 0 && fcntl(fd, F_SETFD, keep ? 0 : FD_CLOEXEC) < 0)
-		log_error("descriptor %d: %s", fd, strerror(errno));
+		log_error("could not change the flags of descriptor %d: %s", fd, strerror(errno));
 }
 
 /* The present environment with another entry of ours; static, as its caller may be a signal
@@ -98,7 +98,7 @@ void upgrade_exec(struct sup *s)
 	alarm(2 * CHECK_MS / 1000);
 	if (fits && exe >= 0)
 		execve(s->upgrade.path, s->argv, environment_with(entry));
-	log_error("upgrade: exec %s: %s", s->upgrade.path, strerror(errno));
+	log_error("upgrade: could not execute %s: %s", s->upgrade.path, strerror(errno));
 	alarm(0);
 	keep_over_exec(s->lock_fd, false);
 	keep_over_exec(s->data_lock_fd, false);
@@ -121,7 +121,7 @@ static const char *why_never(const struct sup *s)
 {
 	const struct job *j = jobs_open(&s->jobs, INT64_MAX);
 	if (s->end.phase != END_NO)
-		return "we are ending";
+		return "the agent is shutting down";
 	if (j != NULL && s->guard.pm_state != PG_PROC_RUNNING)
 		return why_job(j);
 	if (s->pm.start.stage != START_IDLE || s->guard.pm_state == PG_PROC_FENCING)
@@ -141,7 +141,7 @@ static const char *why_not_now(const struct sup *s)
 	if (j != NULL)
 		return why_job(j);
 	if (!guard_synced(&s->guard, s->guard.state_seq))
-		return "the dead-man does not know the newest state";
+		return "the dead-man has not acknowledged the latest state";
 	return NULL;
 }
 
@@ -179,7 +179,7 @@ void upgrade_checked(struct sup *s, const struct job *j)
 		     upgrade_check_ok(j->out[0].ring, (unsigned)j->out[0].total);
 	if (!u->checked)
 		helper_answer(s, HELPER_WORKER, u->id, ANSWER_REFUSED,
-			"%s is not a pgregent that starts (%s=%d)", u->path,
+			"%s failed the start check for a pgregent program (%s=%d)", u->path,
 			exit_class_name(j->exit.cls), j->exit.code);
 }
 
@@ -220,7 +220,7 @@ static void on_faults(void (*handler)(int))
 void upgrade_roll_back(void)
 {
 	static const char note[] =
-		"pgregent: the new program did not come up: back to the old one\n";
+		"pgregent: the new program did not start: returning to the old one\n";
 	if (!way_back.guarded)
 		return;
 	alarm(0);
@@ -300,7 +300,7 @@ void upgrade_runtime_base(char *out, size_t size)
 		*cut = '\0';
 	}
 	if (!str_copy(out, size, lock))
-		log_error("run-time directory %s: the name is too long", lock);
+		log_error("runtime directory %s: the name is too long", lock);
 }
 
 enum upgrade_end upgrade_outcome(void)

@@ -106,10 +106,10 @@ bool watchdog_disarm(struct watchdog *w)
 	if (w->fd < 0)
 		return false;
 	if (write_all(w->fd, "V") < 0)
-		log_warning("watchdog: cannot be disarmed: %s", strerror(errno));
+		log_warning("watchdog: could not disarm the device: %s", strerror(errno));
 	else if (!w->can_disarm)
-		log_warning("watchdog: closed, but %s goes on (nowayout): it resets the machine in "
-			    "%" PRId64 " s unless something feeds it",
+		log_warning("watchdog: closed, but %s stays armed (nowayout): it resets the "
+			    "machine in %" PRId64 " s unless another process resets its timer",
 			w->config.device, w->timeout_ms / 1000);
 	else
 		log_info("watchdog: disarmed device=%s", w->config.device);

@@ -135,12 +135,12 @@ static void write_init(struct worker *w, const struct ha_action *a)
 	if (w->server.system_id[0] != '\0')
 		submit(w, &op, false);
 	else
-		log_error("system identifier is not known: initialize is not written");
+		log_error("could not write /initialize: the system identifier is unknown");
 }
 
 static void fence_now(struct worker *w)
 {
-	log_error("fence ordered rule=%s", w->plan.rule);
+	log_error("fencing requested rule=%s", w->plan.rule);
 	host_pg_stop(&w->server.host, PG_STOP_KILL, 0, NULL, NULL);
 }
 
@@ -174,7 +174,7 @@ static void on_shutdown_late(struct loop *l, void *arg)
 {
 	struct worker *w = arg;
 	(void)l;
-	log_warning("the %s is not waited for any longer",
+	log_warning("no longer waiting for the %s",
 		w->shutdown_scripts ? "callback" : "last write of the member key");
 	shutdown_say(w);
 }
@@ -270,7 +270,7 @@ static void store_action(struct worker *w, const struct ha_action *a, bool await
 	case HA_WRITE_HISTORY: keys_history(&w->server); break;
 	case HA_TOUCH_MEMBER: touch_member(w); break; /* in the order of the plan */
 	case HA_REREAD: store_reread(&w->store); break;
-	default: INVARIANT(!"not a store action");
+	default: INVARIANT(!"not a DCS action");
 	}
 }
 

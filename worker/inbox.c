@@ -39,7 +39,7 @@ static void on_order(const struct msg_order *o, void *arg)
 	if (o->kind == ORDER_RELOAD) {
 		config_reload(&w->config);
 	} else if (o->kind == ORDER_SHUTDOWN && !w->shutdown_asked) {
-		log_info("shutdown ordered");
+		log_info("shutdown requested");
 		w->shutdown_asked = true;
 		link_notify(&w->g, "STOPPING=1");
 		turn_want(&w->g, "shutdown");
@@ -67,7 +67,9 @@ static void on_message(struct ipc_msg *m, void *arg)
 			m->fd_count == 1)
 			link_take_page(&w->g, m->fds[0]);
 		break;
-	default: log_warning("supervisor sent %s", msg_type_name(m->type)); break;
+	default:
+		log_warning("unexpected message from the supervisor: %s", msg_type_name(m->type));
+		break;
 	}
 }
 

@@ -110,9 +110,8 @@ static enum err_code script_environment(struct worker *w, struct err *err)
 			continue;
 		size_t size = strlen(entry) + 1;
 		if (bytes + size > SCRIPT_ENV_MAX) {
-			log_warning(
-				"environment variable %.*s: scripts do not get it, over %d bytes "
-				"of PATRONI_* and KUBERNETES_*",
+			log_warning("environment variable %.*s is not passed to scripts: PATRONI_* "
+				    "and KUBERNETES_* exceed %d bytes",
 				(int)strcspn(entry, "="), entry, SCRIPT_ENV_MAX);
 			continue;
 		}

@@ -49,8 +49,7 @@ CHECK(log_dir)
 	struct stat st;
 	if (dir[0] != '\0' && (stat(dir, &st) < 0 || !S_ISDIR(st.st_mode) || access(dir, W_OK) < 0))
 		validate_warn(v, path,
-			"%s is no directory that can be written: lines will go to standard error",
-			dir);
+			"%s is not a writable directory: the log will go to standard error", dir);
 }
 
 /* No error: the directory may be one that the service makes when it starts. */
@@ -139,8 +138,8 @@ CHECK(pod_namespace)
 	const char *s = json_string_value(value);
 	if (s != NULL &&
 		(s[0] == '\0' || strspn(s, "abcdefghijklmnopqrstuvwxyz0123456789-") != strlen(s)))
-		validate_fail(
-			v, path, value, "Wrong value (allowed: small letters, digits and \"-\")");
+		validate_fail(v, path, value,
+			"Wrong value (allowed: lowercase letters, digits and \"-\")");
 }
 
 CHECK(pod_ip)

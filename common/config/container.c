@@ -38,7 +38,7 @@ static const struct {
 static const struct {
 	const char *name, *instead;
 } refused[] = {
-	{ "CRONTAB", "no cron runs here: run such jobs beside the container" },
+	{ "CRONTAB", "the image has no cron: run such jobs outside the container" },
 	{ "BACKUP_SCHEDULE",
 		"base backups are started from outside: `backup base` in the container" },
 	{ "BACKUP_NUM_TO_RETAIN", "delete old backups with wal-g or pgbackrest" },
@@ -52,10 +52,10 @@ static const struct {
 	{ "SSL_RESTAPI_CERTIFICATE", "mount the file and name it in SSL_RESTAPI_CERTIFICATE_FILE" },
 	{ "SSL_RESTAPI_PRIVATE_KEY", "mount the file and name it in SSL_RESTAPI_PRIVATE_KEY_FILE" },
 	{ "SSL_RESTAPI_CA", "mount the file and name it in SSL_RESTAPI_CA_FILE" },
-	{ "SPILO_PROVIDER", "no cloud provider is asked for anything" },
-	{ "EIP_ALLOCATION", "addresses are moved by a callback: CALLBACK_SCRIPT" },
-	{ "WAL_SWIFT_BUCKET", "set what wal-g reads for Swift, and SPILO_CONFIGURATION" },
-	{ "WALE_SWIFT_PREFIX", "set what wal-g reads for Swift, and SPILO_CONFIGURATION" },
+	{ "SPILO_PROVIDER", "the image does not query a cloud provider" },
+	{ "EIP_ALLOCATION", "move addresses with a callback: CALLBACK_SCRIPT" },
+	{ "WAL_SWIFT_BUCKET", "set wal-g's variables for Swift, and SPILO_CONFIGURATION" },
+	{ "WALE_SWIFT_PREFIX", "set wal-g's variables for Swift, and SPILO_CONFIGURATION" },
 };
 
 const char *container_var(char *const *env, const char *name)
@@ -144,7 +144,8 @@ static void add_places(struct container *c)
 				"%s/pgdata/pgroot/data", home != NULL ? home : "/home/postgres"));
 	if (version != NULL && !str_eq(version, c->host->pg_version))
 		container_wrong(c, "PGVERSION=%.16s: this image has PostgreSQL %s", version,
-			c->host->pg_version[0] != '\0' ? c->host->pg_version : "in another place");
+			c->host->pg_version[0] != '\0' ? c->host->pg_version
+						       : "in another location");
 	if (c->host->pg_version[0] != '\0')
 		put(c, "postgresql.bin_dir",
 			json_sprintf("/usr/lib/postgresql/%s/bin", c->host->pg_version));
@@ -182,8 +183,8 @@ static void add_bootstrap(struct container *c)
 	for (unsigned i = 0; i < ARRAY_LEN(owners) && password != NULL && admin != NULL; i++) {
 		if (str_eq(admin, owners[i] != NULL ? owners[i] : defaults[i]))
 			container_wrong(c,
-				"PGUSER_ADMIN=%s is the role of the agent itself, which would get "
-				"another password: name another one",
+				"PGUSER_ADMIN=%s is a role that the agent uses, and its password "
+				"would change: choose another name",
 				admin);
 	}
 	if (locale == NULL)
@@ -229,8 +230,8 @@ static void add_memory(struct container *c)
 	if (c->host->shm_mb >= 0 && c->host->shm_mb <= 64)
 		buf_addf(c->notes,
 			"/dev/shm has %lld MB: parallel queries need more and then fail with "
-			"\"could not resize shared memory segment\"; docker run --shm-size=1g, or "
-			"shm_size in a compose file, gives it\n",
+			"\"could not resize shared memory segment\"; use docker run --shm-size=1g, "
+			"or shm_size in a compose file\n",
 			(long long)c->host->shm_mb);
 }
 
@@ -331,7 +332,7 @@ static void tell_unknown(struct container *c)
 	}
 	for (unsigned i = 0; i < ARRAY_LEN(refused); i++) {
 		if (container_var(c->env, refused[i].name) != NULL)
-			buf_addf(c->notes, "%s is not taken: %s\n", refused[i].name,
+			buf_addf(c->notes, "%s is ignored: %s\n", refused[i].name,
 				refused[i].instead);
 	}
 }
@@ -394,7 +395,7 @@ enum err_code container_over(char *const *env, json_t **out, struct err *err)
 		return err_wrap(err, "%s", name);
 	if (!json_is_object(v)) {
 		json_decref(v);
-		return err_set(err, ERR_PARSE, 0, "%s is no mapping", name);
+		return err_set(err, ERR_PARSE, 0, "%s is not a mapping", name);
 	}
 	drop_nulls(v, 0);
 	*out = v;
@@ -444,6 +445,6 @@ void container_missing(const json_t *tree, struct buf *found)
 			buf_addf(found, "%s%s", found->len > 0 ? "; " : "", rows[i].text);
 	}
 	if (!store)
-		buf_addf(found, "%sno store is named: set ETCD3_HOSTS, for example",
+		buf_addf(found, "%sno DCS is configured: set ETCD3_HOSTS, for example",
 			found->len > 0 ? "; " : "");
 }

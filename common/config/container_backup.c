@@ -118,7 +118,7 @@ static void add_clone(struct container *c)
 		if (place == NULL || (str_ends(place, "_BUCKET") &&
 					     container_var(c->env, "CLONE_SCOPE") == NULL))
 			container_wrong(c,
-				"CLONE_METHOD=%s needs the place of the backup: "
+				"CLONE_METHOD=%s needs the location of the backup: "
 				"CLONE_WALG_S3_PREFIX for example, or CLONE_WAL_S3_BUCKET and "
 				"CLONE_SCOPE",
 				method);
@@ -137,8 +137,9 @@ static void check_standby(struct container *c)
 	const char *place = first_set(c, "STANDBY_");
 	if (place != NULL && container_var(c->env, "STANDBY_HOST") == NULL)
 		container_wrong(c,
-			"STANDBY_%s is set without STANDBY_HOST: what follows an archive alone is "
-			"described by bootstrap.dcs.standby_cluster of SPILO_CONFIGURATION instead",
+			"STANDBY_%s is set without STANDBY_HOST: for a standby cluster that only "
+			"restores from an archive, set bootstrap.dcs.standby_cluster in "
+			"SPILO_CONFIGURATION instead",
 			place);
 }
 

@@ -133,12 +133,12 @@ static enum err_code name_user(struct err *err)
 	/* The library that reads it takes no group of the system but 100. */
 	if (!str_format(line, sizeof(line), "pgregent:x:%u:%u::/home/postgres:/bin/bash\n", uid,
 		    gid < 500 ? 100 : gid))
-		return err_set(err, ERR_LIMIT, 0, "name of user %u", uid);
+		return err_set(err, ERR_LIMIT, 0, "could not register a name for user %u", uid);
 	if (mkdir(USERS_DIR, 0755) < 0 && errno != EEXIST)
 		return err_set(err, ERR_SYS, errno,
 			"user %u has no name here, and " USERS_DIR
-			" cannot be made to give it one (a read-only container needs "
-			"--tmpfs /run)",
+			" cannot be created to give it one (a read-only container needs --tmpfs "
+			"/run)",
 			uid);
 	AUTO_FD fd = open(
 		USERS_DIR "/passwd", O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0644);
@@ -164,7 +164,7 @@ static enum err_code mend_mode(const char *data_dir, mode_t mode, struct err *er
 	if ((mode & 0027) == 0 || chmod(data_dir, mode & 07750) == 0)
 		return ERR_OK;
 	return err_set(err, ERR_SYS, errno,
-		"data directory %s has mode %04o, and PostgreSQL wants 0700 or 0750", data_dir,
+		"data directory %s has mode %04o, and PostgreSQL requires 0700 or 0750", data_dir,
 		(unsigned)(mode & 07777));
 }
 
@@ -188,7 +188,7 @@ enum err_code container_check_data_dir(const char *data_dir, struct err *err)
 	}
 	if (access(at, W_OK) < 0)
 		return err_set(err, ERR_DENIED, 0,
-			"data directory %s cannot be made: user %u may not write to %s, which "
+			"data directory %s cannot be created: user %u may not write to %s, which "
 			"belongs to user %u (chown %u the volume)",
 			data_dir, geteuid(), at, st.st_uid, geteuid());
 	return own ? mend_mode(at, st.st_mode, err) : ERR_OK;
@@ -209,8 +209,8 @@ static enum err_code check_version(const char *data_dir, const char *bin_dir, st
 	if (data_len == 0 || (data_len == has_len && strncmp(data, has, (size_t)has_len) == 0))
 		return ERR_OK;
 	return err_set(err, ERR_INVAL, 0,
-		"data directory %s is of PostgreSQL %.*s, and this image has %.*s: take an image "
-		"with PG_MAJOR=%.*s, or bring the data over with pg_upgrade",
+		"data directory %s is from PostgreSQL %.*s, and this image has %.*s: use an image "
+		"with PG_MAJOR=%.*s, or upgrade the data with pg_upgrade",
 		data_dir, data_len, data, has_len, has, data_len, data);
 }
 

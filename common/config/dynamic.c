@@ -68,7 +68,7 @@ static enum err_code get_time(
 		*out = (int64_t)within((double)n, SECONDS_MAX);
 	else
 		return err_set(err, ERR_INVAL, 0,
-			"dynamic configuration: %s: %s is no number of seconds", key,
+			"dynamic configuration: %s: %s is not a number of seconds", key,
 			json_is_string(v) ? json_string_value(v) : "value");
 	return ERR_OK;
 }

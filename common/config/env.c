@@ -163,7 +163,7 @@ static json_t *convert_yaml(
 	json_t *v = yaml_read(buf_str(&b), b.len, &err);
 	if (v == NULL || (open == '[' ? !json_is_array(v) : !json_is_object(v))) {
 		/* Its value may be a secret. */
-		log_error("environment: %s%s is no %s%s%s; it has no effect", family, name,
+		log_error("environment: %s%s is not a %s%s%s; it has no effect", family, name,
 			open == '[' ? "list" : "map", v == NULL ? ": " : "",
 			v == NULL ? err.text : "");
 		json_decref(v);

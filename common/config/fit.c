@@ -16,7 +16,7 @@ static enum fit fit_map(const json_t *value, struct buf *allowed)
 		return FIT_BETTER;
 	buf_adds(allowed, "a map is allowed");
 	if (json_is_string(value) && strchr(json_string_value(value), ':') != NULL)
-		buf_adds(allowed, " (\"key: value\": is the blank after the colon missing?)");
+		buf_adds(allowed, " (\"key: value\": is the space after the colon missing?)");
 	return FIT_BAD;
 }
 
@@ -40,7 +40,7 @@ static enum fit fit_text(
 		*out_new = json_string(text);
 		return FIT_BETTER;
 	}
-	buf_adds(allowed, "a text is allowed");
+	buf_adds(allowed, "a string is allowed");
 	if (json_is_boolean(value))
 		buf_adds(allowed, " (a word like on or no needs quotes)");
 	return FIT_BAD;
@@ -146,7 +146,7 @@ static enum fit fit_texts(
 		return FIT_BETTER;
 	}
 	if (!json_is_array(value)) {
-		buf_adds(allowed, "a list of texts is allowed");
+		buf_adds(allowed, "a list of strings is allowed");
 		return json_truthy(value) ? FIT_BAD : FIT_BETTER;
 	}
 	json_t *list = json_array();
@@ -167,7 +167,7 @@ static enum fit fit_texts(
 	else
 		*out_new = list;
 	if (bad > 0)
-		buf_adds(allowed, "a list of texts is allowed");
+		buf_adds(allowed, "a list of strings is allowed");
 	return bad > 0 ? FIT_BAD : same ? FIT_OK : FIT_BETTER;
 }
 

@@ -124,10 +124,11 @@ static void add_bootstrap(struct buf *out, const json_t *dcs)
 {
 	static const char *const first[] = { "loop_wait", "retry_timeout", "ttl" };
 	buf_adds(out,
-		"\n# Read only while the cluster has no configuration in the store: later changes\n"
+		"\n"
+		"# Read only while the cluster has no configuration in the DCS: later changes\n"
 		"# in this section have no effect.\n"
 		"bootstrap:\n"
-		"  # Becomes <store>:/<namespace>/<scope>/config when the cluster is initialized; "
+		"  # Becomes <dcs>:/<namespace>/<scope>/config when the cluster is initialized; "
 		"all\n"
 		"  # members use it. Change it afterwards with `patronictl edit-config`.\n"
 		"  dcs:\n");

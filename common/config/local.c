@@ -159,7 +159,7 @@ static enum err_code read_variable(
 	if (doc == NULL)
 		return err_wrap(err, "PATRONI_CONFIGURATION");
 	if (!json_is_object(doc))
-		return err_set(err, ERR_PARSE, 0, "PATRONI_CONFIGURATION is no mapping");
+		return err_set(err, ERR_PARSE, 0, "PATRONI_CONFIGURATION is not a mapping");
 	collect(c, "PATRONI_CONFIGURATION", doc, c->lines);
 	json_object_update(tree, doc);
 	return ERR_OK;
@@ -237,7 +237,7 @@ enum err_code local_load(struct local_config *c, const char *path, struct err *e
 	c->notes = (struct buf)BUF_INIT(NOTES_MAX);
 	bool exists = path != NULL && path[0] != '\0' && access(path, F_OK) == 0;
 	if (path != NULL && path[0] != '\0' && !exists)
-		log_warning("configuration %s does not exist: the environment alone is used", path);
+		log_warning("configuration %s does not exist: using only the environment", path);
 	c->path = strdup(exists ? path : "");
 	c->from_env = !exists;
 	if (c->path == NULL)

@@ -96,7 +96,7 @@ static void check_addresses(const json_t *tree, struct buf *found)
 			continue;
 		if (text == NULL || !local_address_ok(need, text))
 			add(found, "%s %s: host%s is allowed", need->path,
-				text != NULL ? text : "(not a text)",
+				text != NULL ? text : "(not a string)",
 				need->port < 0 ? ":port" : "[:port]");
 	}
 }
@@ -118,7 +118,7 @@ static void check_users(const json_t *tree, struct buf *found)
 		const json_t *u = json_object_get(auth, users[i]);
 		const json_t *name = json_object_get(u, "username");
 		if (u != NULL && (!json_is_object(u) || (name != NULL && !json_is_string(name))))
-			add(found, "postgresql.authentication.%s.username: a text is needed",
+			add(found, "postgresql.authentication.%s.username: a string is needed",
 				users[i]);
 	}
 	if (json_is_object(auth) && json_path_str(auth, "replication.username") == NULL)
@@ -172,12 +172,12 @@ static void check_certificates(const json_t *tree, struct buf *found)
 		if (path != NULL && access(path, R_OK) < 0)
 			add(found, "%s %s cannot be read: %m", files[i].path, path);
 		else if (path != NULL && lacks_pem(path, files[i].mark, files[i].may_be_empty))
-			add(found, "%s %s holds no %s in PEM format", files[i].path, path,
+			add(found, "%s %s contains no %s in PEM format", files[i].path, path,
 				files[i].what);
 	}
 	if (found->len == before && json_path_text(tree, "restapi.keyfile") == NULL &&
 		lacks_pem(cert, key, false))
-		add(found, "restapi.certfile %s holds no private key: restapi.keyfile is needed",
+		add(found, "restapi.certfile %s contains no private key: restapi.keyfile is needed",
 			cert);
 }
 
@@ -190,7 +190,7 @@ static void check_store(const json_t *tree, struct buf *found)
 		add(found, "%s", local_no_store);
 	/* Its keys stand elsewhere in the store: going on would found a second cluster there. */
 	if (json_object_get(tree, "citus") != NULL && json_truthy(json_object_get(tree, "citus")))
-		add(found, "citus: Citus clusters are not built yet");
+		add(found, "citus: Citus clusters are not supported yet");
 }
 
 enum err_code local_check(const struct local_config *c, struct err *err)

@@ -67,7 +67,8 @@ static void keep_store(struct local_config *c, const json_t *old)
 	if (now == NULL || was == NULL || strcmp(now, was) == 0)
 		return;
 	buf_addf(&c->notes,
-		"%s: another store is taken at the next start of the agent; %s stays in force\n",
+		"%s: a change of the DCS takes effect at the next start of the agent; %s stays in "
+		"use\n",
 		now, was);
 	for (unsigned i = 0; i < store_name_count; i++) {
 		const json_t *section = json_object_get(old, store_names[i].name);
@@ -89,7 +90,7 @@ void local_keep_needed(struct local_config *c, const json_t *old)
 		buf_addf(&c->notes, "%s ", need->path);
 		if (now != NULL)
 			show_value(need->path, now, &c->notes);
-		buf_addf(&c->notes, "%s; the value in force stays\n",
+		buf_addf(&c->notes, "%s; keeping the current value\n",
 			now == NULL ? "is not defined" : " cannot be used");
 		put(c->tree, need->path, was);
 	}

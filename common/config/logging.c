@@ -346,7 +346,7 @@ static enum err_code add_literal(struct setup *s, const char *text, size_t len, 
 		return ERR_OK;
 	if (p == NULL || !str_copy_n(p->text, sizeof(p->text), text, len))
 		return err_set(err, ERR_INVAL, 0,
-			"log.format: more than %d parts, or a text of over %d bytes", PARTS_MAX,
+			"log.format: more than %d parts, or a string of over %d bytes", PARTS_MAX,
 			TEXT_MAX - 1);
 	return ERR_OK;
 }
@@ -363,7 +363,7 @@ static enum err_code add_field(struct setup *s, const char **at, struct err *err
 		!str_copy_n(p->spec, sizeof(p->spec), end + 1, spec + 1))
 		return err_set(err, ERR_INVAL, 0,
 			"log.format: %%%.40s: %%(name)s is allowed, with asctime, levelname, "
-			"message, name, process and the like as name, and s, d or f behind it",
+			"message, name, process and the like as name, and s, d or f after it",
 			*at);
 	if (letter == 'i')
 		p->spec[spec] = 'd';
@@ -411,7 +411,7 @@ static void add_json_field(struct setup *s, const char *name, const char *shown,
 	enum field f = field_named(name, strlen(name));
 	struct part *p = f != F_TEXT ? new_part(s) : NULL;
 	if (p == NULL || !str_copy(p->text, sizeof(p->text), shown)) {
-		buf_addf(notes, "log.format: field %s is not known and left out\n", name);
+		buf_addf(notes, "log.format: field %s is unknown and ignored\n", name);
 		s->part_count -= p != NULL;
 		return;
 	}
@@ -429,13 +429,13 @@ static enum err_code read_list(
 		if (json_is_string(item))
 			add_json_field(s, json_string_value(item), json_string_value(item), notes);
 		else if (!json_is_object(item))
-			buf_adds(notes, "log.format: each item should be a text or a map\n");
+			buf_adds(notes, "log.format: each item should be a string or a map\n");
 		json_object_foreach(item, key, shown)
 		{
 			if (json_is_string(shown))
 				add_json_field(s, key, json_string_value(shown), notes);
 			else
-				buf_addf(notes, "log.format.%s: the new name should be a text\n",
+				buf_addf(notes, "log.format.%s: the new name should be a string\n",
 					key);
 		}
 	}
@@ -452,14 +452,14 @@ static enum err_code read_format(
 	if (date != NULL && !json_is_null(date) &&
 		(!json_is_string(date) ||
 			!str_copy(s->dateformat, sizeof(s->dateformat), json_string_value(date))))
-		buf_addf(notes, "log.dateformat: a text of up to %zu bytes is allowed\n",
+		buf_addf(notes, "log.dateformat: a string of up to %zu bytes is allowed\n",
 			sizeof(s->dateformat) - 1);
 	if (json_is_object(fields))
 		s->static_fields = json_deep_copy(fields);
 	if (s->json && json_is_array(format))
 		return read_list(s, format, notes, err);
 	if (format != NULL && !json_is_null(format) && !json_is_string(format))
-		buf_addf(notes, "log.format: a text%s is allowed; the default is used\n",
+		buf_addf(notes, "log.format: a string%s is allowed; the default is used\n",
 			s->json ? " or a list" : " (with type plain)");
 	return read_template(
 		s, json_is_string(format) ? json_string_value(format) : DEFAULT_LOG_FORMAT, err);
@@ -476,7 +476,8 @@ static enum err_code read_levels(
 	if (level != NULL && !json_is_null(level) &&
 		!logging_level(json_string_value(level), &s->level))
 		return err_set(err, ERR_INVAL, 0, "log.level %s: %s",
-			json_is_string(level) ? json_string_value(level) : "(not a text)", allowed);
+			json_is_string(level) ? json_string_value(level) : "(not a string)",
+			allowed);
 	json_object_foreach(json_object_get(section, "loggers"), name, v)
 	{
 		if (s->logger_count == LOGGERS_MAX ||

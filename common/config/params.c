@@ -204,7 +204,7 @@ static void add_allowed(const struct param_row *row, struct buf *out)
 	if (row->unit == NULL)
 		return;
 	const char *unit = row->unit + strspn(row->unit, "0123456789");
-	buf_addf(out, ", plain (it counts %s) or with a unit: %s; case matters", row->unit,
+	buf_addf(out, ", without a unit (in %s) or with a unit: %s; case matters", row->unit,
 		strchr(unit, 'B') != NULL ? "B, kB, MB, GB, TB" : "us, ms, s, min, h, d");
 }
 

@@ -72,7 +72,7 @@ static enum err_code read_output(pid_t pid, int fd, char *out, size_t len, struc
 	while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
 		;
 	if (!ended || !WIFEXITED(status) || WEXITSTATUS(status) != 0)
-		return err_set(err, ERR_STATE, 0, "it ended with status %d", status);
+		return err_set(err, ERR_STATE, 0, "it exited with status %d", status);
 	return ERR_OK;
 }
 
@@ -142,7 +142,7 @@ enum err_code program_version(
 	if (rc != ERR_OK)
 		return err_wrap(err, "%s --version", path);
 	if (!major_of(text, out_major, out_len))
-		return err_set(err, ERR_PARSE, 0, "%s --version says: %.100s", path, text);
+		return err_set(err, ERR_PARSE, 0, "%s --version printed: %.100s", path, text);
 	return ERR_OK;
 }
 

@@ -87,7 +87,7 @@ static void add_range(const struct schema_row *row, struct buf *out)
 {
 	buf_adds(out, row->type == SCHEMA_REAL ? "a number" : "an integer");
 	if (row->unit != NULL)
-		buf_addf(out, ", plain (%s) or with a unit", row->unit);
+		buf_addf(out, ", without a unit (in %s) or with one", row->unit);
 	if (row->min != INT64_MIN)
 		buf_addf(out, ", %s %lld", row->above ? "above" : "at least", (long long)row->min);
 	if (row->max != 0)
@@ -119,7 +119,7 @@ static void check_number(struct validate *v, const json_t *value, const struct s
 			"%lld instead and its --validate-config refuses this file\n",
 			row->path, text, (long long)row->patroni_min);
 	else if (str_eq(row->path, VALIDATE_DYNAMIC ".ttl") && n > LIMIT_LEASE_MS / 1000)
-		validate_warn(v, row->path, "%s counts as %d, the most that is allowed", text,
+		validate_warn(v, row->path, "%s is reduced to %d, the maximum", text,
 			(int)(LIMIT_LEASE_MS / 1000));
 }
 
@@ -186,7 +186,7 @@ static void check_value(struct validate *v, const json_t *value, const struct sc
 	switch (row->type) {
 	case SCHEMA_SECTION:
 		if (json_is_string(value) && strchr(json_string_value(value), ':') != NULL)
-			type = "a dictionary (is the blank after a colon missing?)";
+			type = "a dictionary (is the space after a colon missing?)";
 		else if (!json_is_object(value))
 			type = "a dictionary";
 		break;

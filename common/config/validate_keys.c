@@ -29,8 +29,8 @@ static void misfit(struct validate *v, const char *path, const struct schema_row
 	if (instead != NULL)
 		show_value(path, instead, &used);
 	validate_warn(v, path, "%s: %s; %s%s", buf_str(&shown), buf_str(allowed),
-		instead != NULL ? "it counts as "
-		: row->guards	? "nobody is let in by it"
+		instead != NULL ? "it is treated as "
+		: row->guards	? "it allows no client"
 				: "it has no effect",
 		buf_str(&used));
 }
@@ -43,9 +43,9 @@ static void synchronous_mode(struct validate *v, const char *path, const json_t 
 		return;
 	show_value(path, value, &shown);
 	validate_warn(v, path,
-		"%s: allowed are on, off and quorum; it counts as off, so replication is "
-		"asynchronous "
-		"(strict mode is synchronous_mode: on with synchronous_mode_strict: true)",
+		"%s: allowed are on, off and quorum; it is treated as off, so replication is "
+		"asynchronous (strict mode is synchronous_mode: on with synchronous_mode_strict: "
+		"true)",
 		buf_str(&shown));
 }
 
@@ -210,7 +210,7 @@ static void unknown(struct validate *v, const char *section, const char *key, co
 		validate_warn(
 			v, path, "has no effect unless postgresql.create_replica_methods names it");
 	} else {
-		validate_warn(v, path, "has no effect: it is no setting");
+		validate_warn(v, path, "has no effect: unknown setting");
 	}
 }
 
@@ -238,7 +238,7 @@ static void bootstrap_method(
 	if (name != NULL && name[0] != '\0' && !str_eq(name, "initdb") &&
 		json_path_str(json_object_get(map, name), "command") == NULL)
 		validate_warn(v, path,
-			"has no effect without bootstrap.%s.command: initdb makes a new cluster",
+			"has no effect without bootstrap.%s.command: initdb creates a new cluster",
 			name);
 }
 

@@ -21,7 +21,8 @@ enum err_code bigtail_make(const void *bytes, size_t len, int *out_fd, struct er
 		if (n < 0 && errno == EINTR)
 			continue;
 		if (n <= 0)
-			return err_set(err, ERR_SYS, errno, "write %zu bytes to memory", len);
+			return err_set(
+				err, ERR_SYS, errno, "could not write %zu bytes to memory", len);
 		done += (size_t)n;
 	}
 	if (fcntl(fd, F_ADD_SEALS, SEALS) < 0)
@@ -36,11 +37,13 @@ enum err_code bigtail_read(int fd, struct buf *out, struct err *err)
 	struct stat st;
 	int seals = fcntl(fd, F_GET_SEALS);
 	if (seals < 0 || (seals & SEALS) != SEALS)
-		return err_set(err, ERR_PROTO, 0, "the descriptor of a tail is not sealed");
+		return err_set(
+			err, ERR_PROTO, 0, "the memory file of a large message is not sealed");
 	if (fstat(fd, &st) < 0)
 		return err_set(err, ERR_SYS, errno, "fstat");
 	if ((size_t)st.st_size > out->max - out->len)
-		return err_set(err, ERR_LIMIT, 0, "a tail of %lld bytes, at most %zu are read",
+		return err_set(err, ERR_LIMIT, 0,
+			"a message body of %lld bytes exceeds the limit of %zu",
 			(long long)st.st_size, out->max - out->len);
 	char piece[PIECE];
 	for (off_t at = 0; at < st.st_size;) {
@@ -48,11 +51,12 @@ enum err_code bigtail_read(int fd, struct buf *out, struct err *err)
 		if (n < 0 && errno == EINTR)
 			continue;
 		if (n <= 0)
-			return err_set(err, ERR_SYS, errno, "read of a tail");
+			return err_set(err, ERR_SYS, errno, "could not read a message body");
 		buf_add(out, piece, (size_t)n);
 		at += n;
 	}
-	return out->failed
-		       ? err_set(err, ERR_NOMEM, 0, "a tail of %lld bytes", (long long)st.st_size)
-		       : ERR_OK;
+	return out->failed ? err_set(err, ERR_NOMEM, 0,
+				     "could not allocate a message body of %lld bytes",
+				     (long long)st.st_size)
+			   : ERR_OK;
 }

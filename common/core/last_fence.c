@@ -46,8 +46,7 @@ void last_fence_prepare(
 	if (!str_copy(last.data_dir, sizeof(last.data_dir), data_dir) ||
 		!str_format(last.life, sizeof(last.life), "%s/life", runtime_dir) ||
 		!str_format(last.lock, sizeof(last.lock), "%s/lock", runtime_dir))
-		log_error(
-			"names of the run-time directory are too long: no fence from this process");
+		log_error("runtime directory path is too long: this process cannot fence");
 	if (!realdir(data_dir, last.real_dir, sizeof(last.real_dir)))
 		last.real_dir[0] = '\0'; /* no working directory has this name */
 }
@@ -83,7 +82,8 @@ void last_fence_on_duty(void)
 		return;
 	last.duty_fd = duty_watch(last.lock, last.supervisor);
 	if (last.duty_fd < 0)
-		log_warning("cannot be seen on duty: %s: %s", last.lock, strerror(errno));
+		log_warning(
+			"could not take the liveness lock on %s: %s", last.lock, strerror(errno));
 }
 
 bool last_fence_due(void)
@@ -101,7 +101,8 @@ bool last_fence_due(void)
 		if (duty_watched(last.lock, last.supervisor) || clock_boot_ms() >= until_ms)
 			return false;
 		if (!told)
-			log_info("another supervisor or dead-man is here: watched until relieved");
+			log_info(
+				"another supervisor or dead-man runs: waiting for it to take over");
 		nanosleep(&pause, NULL);
 	}
 	return true;
@@ -121,7 +122,7 @@ void last_fence_run(last_fence_root_fn root)
 	if (last.real_dir[0] != '\0')
 		target.data_dir = last.real_dir;
 	struct killtree_report report = { 0 };
-	log_error("supervisor and dead-man are gone: PostgreSQL is killed");
+	log_error("supervisor and dead-man are gone: killing PostgreSQL");
 	/* These first: that needs no disk. */
 	bool clean = (target.life_ino == 0 && target.data_dir == NULL) ||
 		     killtree_run_blocking(&last.kt, &target, deadline_ms, &report);

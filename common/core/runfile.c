@@ -47,7 +47,7 @@ enum err_code runfile_read(const char *dir, const char *name, struct buf *out, s
 	if (fd < 0 || fstat(fd, &st) < 0)
 		return err_set(err, ERR_SYS, errno, "%s", path);
 	if (st.st_uid != geteuid() || !S_ISREG(st.st_mode))
-		return err_set(err, ERR_STATE, 0, "%s is not ours", path);
+		return err_set(err, ERR_STATE, 0, "%s is not a regular file of this user", path);
 	ssize_t n;
 	while ((n = read(fd, piece, sizeof(piece))) > 0)
 		buf_add(out, piece, (size_t)n);

@@ -70,22 +70,23 @@ enum err_code shm_map(struct shm *out, int fd, struct err *err)
 {
 	struct stat st;
 	if (fstat(fd, &st) < 0)
-		return err_set(err, ERR_SYS, errno, "shared page: fstat");
+		return err_set(err, ERR_SYS, errno, "shared memory: fstat");
 	int seals = fcntl(fd, F_GET_SEALS);
 	const int want = F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_FUTURE_WRITE;
 	if (seals < 0 || (seals & want) != want)
-		return err_set(err, ERR_PROTO, 0, "shared page: not sealed");
+		return err_set(err, ERR_PROTO, 0, "shared memory: not sealed");
 	if (st.st_size < (off_t)sizeof(struct shm_region))
-		return err_set(err, ERR_PROTO, 0, "shared page: size %lld", (long long)st.st_size);
+		return err_set(
+			err, ERR_PROTO, 0, "shared memory: size %lld", (long long)st.st_size);
 	void *p = mmap(NULL, (size_t)st.st_size, PROT_READ, MAP_SHARED, fd, 0);
 	if (p == MAP_FAILED)
-		return err_set(err, ERR_SYS, errno, "shared page: mmap");
+		return err_set(err, ERR_SYS, errno, "shared memory: mmap");
 	const struct shm_region *r = p;
 	if (r->magic != SHM_MAGIC || r->version != SHM_VERSION || r->doc_count > SHM_DOCS_MAX ||
 		r->doc_max > LIMIT_SHM_DOC ||
 		region_size(r->doc_count, r->doc_max) != (size_t)st.st_size) {
 		munmap(p, (size_t)st.st_size);
-		return err_set(err, ERR_PROTO, 0, "shared page: unknown layout");
+		return err_set(err, ERR_PROTO, 0, "shared memory: unknown layout");
 	}
 	out->region = p;
 	out->size = (size_t)st.st_size;
@@ -157,7 +158,7 @@ enum err_code shm_doc_read(const struct shm *s, unsigned doc, struct buf *out, i
 	const struct shm_region *r = s->region;
 	buf_reset(out);
 	if (r == NULL || doc >= r->doc_count)
-		return err_set(err, ERR_NOTFOUND, 0, "document %u: no page", doc);
+		return err_set(err, ERR_NOTFOUND, 0, "document %u: no shared memory", doc);
 	const struct shm_doc *d = &r->docs[doc];
 	for (int attempt = 0; attempt < 16; attempt++) {
 		uint64_t gen = atomic_load_explicit(&d->generation, memory_order_acquire);

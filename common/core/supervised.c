@@ -17,7 +17,7 @@
 void supervised_end(struct supervised *v, const char *why)
 {
 	if (!v->ended)
-		log_info("end reason=\"%s\"", why);
+		log_info("exiting reason=\"%s\"", why);
 	v->ended = true;
 	loop_stop(v->loop);
 }
@@ -28,7 +28,7 @@ void supervised_send(
 	struct err err = ERR_INIT;
 	enum err_code rc = ipc_send(v->fd, type, id, payload, NULL, 0, &fd, fd >= 0, &err);
 	if (rc != ERR_OK && rc != ERR_CLOSED && type != MSG_PING)
-		log_warning("supervisor: %s", err.text);
+		log_warning("could not communicate with the supervisor: %s", err.text);
 }
 
 /* ---- signs of life (alive.h) ---- */
@@ -73,7 +73,7 @@ static void on_works_at(int64_t at_ms, void *arg)
 	if (!timer_serves(v, at_ms, beat)) {
 		v->timer_at_ms = at_ms + beat;
 		if (clock_timerfd_arm(v->timer_fd, v->timer_at_ms) < 0)
-			supervised_end(v, "the supervisor's timer cannot be set");
+			supervised_end(v, "could not set the hang detection timer");
 	}
 	on_beat(v->loop, v);
 }
@@ -113,7 +113,7 @@ static void check_enforcers(struct supervised *v)
 	if (!v->gone || v->deadman_fd >= 0)
 		return;
 	v->fence = must_fence(v);
-	supervised_end(v, v->fence ? "both enforcers are gone" : "supervisor gone");
+	supervised_end(v, v->fence ? "supervisor and dead-man are gone" : "supervisor gone");
 }
 
 static void close_fds(struct ipc_msg *m)
@@ -178,7 +178,7 @@ static void take_deadman(struct supervised *v, int fd)
 	v->deadman_fd = fd;
 	v->farewell = false;
 	if (loop_fd_set(v->loop, v->deadman_fd, POLLIN, on_deadman, v, &err) != ERR_OK)
-		log_error("dead-man: %s", err.text);
+		log_error("could not watch the dead-man: %s", err.text);
 	/* Last: others that wait may go as soon as they see it. */
 	if (v->welcomed)
 		last_fence_on_duty();
@@ -241,7 +241,7 @@ static void take_message(struct supervised *v, struct ipc_msg *m)
 		if (v->ops->order != NULL)
 			v->ops->order(v->arg, m->payload);
 		else if (((const struct msg_order *)m->payload)->kind == ORDER_SHUTDOWN)
-			supervised_end(v, "order of the supervisor");
+			supervised_end(v, "requested by the supervisor");
 		break;
 	case MSG_PEER:
 		if (((const struct msg_peer *)m->payload)->role == ROLE_DEADMAN) {
@@ -289,7 +289,8 @@ static void on_supervisor(struct loop *l, int fd, short revents, void *arg)
 		}
 		if (rc != ERR_OK) {
 			if (rc != ERR_CLOSED)
-				log_error("supervisor: %s", err.text);
+				log_error(
+					"could not communicate with the supervisor: %s", err.text);
 			lost(v);
 			return;
 		}

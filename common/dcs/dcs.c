@@ -69,8 +69,8 @@ enum err_code dcs_known(const char *backend, struct err *err)
 	if (dcs_backend(backend) != NULL)
 		return ERR_OK;
 	dcs_list(list, sizeof(list));
-	return err_set(
-		err, ERR_STATE, 0, "store %s is not built yet: this version has %s", backend, list);
+	return err_set(err, ERR_STATE, 0, "DCS %s is not supported: this version supports %s",
+		backend, list);
 }
 
 enum err_code dcs_open(struct dcs **out, const struct dcs_config *cfg, struct loop *loop,

@@ -190,7 +190,7 @@ const struct dcs_ops *dcs_backend(const char *name);
  * Several: *out_others lists the rest for a warning. */
 MUST_USE enum err_code dcs_choose(const json_t *local_tree, char out_backend[static 16],
 	char *out_others, size_t others_len, struct err *err);
-#define DCS_SEVERAL "several store sections in the configuration: %s is used, not %s"
+#define DCS_SEVERAL "several DCS sections in the configuration: %s is used, not %s"
 /* The stores of this version: "etcd3, ...". */
 void dcs_list(char *out, size_t len);
 /* Can this version use the store? Else the reason and what to do. */

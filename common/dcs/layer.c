@@ -105,8 +105,8 @@ static void tell_former(struct dcs_task *t, enum dcs_outcome outcome)
 {
 	char text[160];
 	(void)snprintf(text, sizeof(text),
-		"%s has begun anew: whoever led before may do so until the lease of then has run "
-		"out",
+		"%s was restored or wiped: the previous leader may remain primary until its lease "
+		"expires",
 		t->l->transport->word);
 	task_finish(t, outcome, text, NULL);
 }
@@ -203,22 +203,25 @@ static void on_compare_failed(struct dcs_task *t, const struct dcs_said *said)
 			(l->lease[0] != '\0' && strcmp(t->lease, l->lease) != 0))) {
 		/* Another renewal has moved it to another lease of mine, or is doing so: the next
 		 * one looks there. */
-		task_finish(t, DCS_UNKNOWN, "the key is on another lease by now", NULL);
+		task_finish(t, DCS_UNKNOWN, "the key now belongs to another lease", NULL);
 		return;
 	}
 	note_holder(t, false);
-	l->transport->view_old(l, "a compare failed: the view may be old");
+	l->transport->view_old(
+		l, "compare-and-swap failed: the cached cluster state may be outdated");
 	/* Ended too early, or deleted: who counts on his lease may take it again. */
 	if (said->absent && t->op.kind == DCS_RENEW) {
-		task_finish_gone(t, "nobody has the leader key");
+		task_finish_gone(t, "no member holds the leader key");
 		return;
 	}
 	/* A key that an earlier attempt of this very request has changed fails the compare, too. */
 	if (said->before && t->op.kind != DCS_RENEW && !t->looking)
 		task_finish(t, DCS_UNKNOWN,
-			"a compare failed, perhaps by an earlier attempt that had no answer", NULL);
+			"compare-and-swap failed, perhaps because an earlier attempt without a "
+			"response succeeded",
+			NULL);
 	else
-		task_finish(t, DCS_CONFLICT, "a compare failed", NULL);
+		task_finish(t, DCS_CONFLICT, "compare-and-swap failed", NULL);
 }
 
 static void on_said(struct dcs_layer *l, const struct dcs_said *said, void *arg)
@@ -252,8 +255,8 @@ static void on_said(struct dcs_layer *l, const struct dcs_said *said, void *arg)
 	/* An etcd that was replaced as leader and has not heard of it may have answered the
 	 * keepalive: the lease ends earlier than it says. The next attempt finds the new one. */
 	if (t->reign != 0 && said->reign > t->reign && t->op.kind != DCS_TOUCH_MEMBER) {
-		task_finish(t, DCS_UNKNOWN, "the store has a new leader since the lease was kept",
-			NULL);
+		task_finish(t, DCS_UNKNOWN,
+			"the DCS has elected a new leader since the lease was renewed", NULL);
 		return;
 	}
 	if (takes_key(t->op.kind) && !may_take_key(t)) {
@@ -311,7 +314,7 @@ static void send_leader(struct dcs_task *t)
 	};
 	/* The key may have been given away while the lease was granted: it is not taken back. */
 	if (t->creates && !t->looking && !layer_may_create(l)) {
-		task_finish_gone(t, "the leader key was given away, or its lease has expired");
+		task_finish_gone(t, "the leader key was released, or its lease has expired");
 		return;
 	}
 	/* From here on the key may be held by this lease, also when the answer is lost. */
@@ -377,7 +380,7 @@ static bool guard_by_version(struct dcs_task *t)
 {
 	struct dcs_call *c = &t->call;
 	if (t->l->held_until_ms <= clock_boot_ms()) {
-		task_finish(t, DCS_CONFLICT, "this member does not lead", NULL);
+		task_finish(t, DCS_CONFLICT, "this member is not the leader", NULL);
 		return false;
 	}
 	if (c->when.is == DCS_WHEN_ANY)

@@ -192,7 +192,7 @@ static void on_idle_kept(struct dcs_layer *l, const struct dcs_said *said, void 
 		log_info("%s lease has expired", l->transport->word);
 		lease_drop(l, asked);
 	} else if (said->reply == DCS_REPLY_UNKNOWN) {
-		l->transport->view_doubt(l, "a keepalive went unanswered");
+		l->transport->view_doubt(l, "a keepalive got no response");
 	}
 }
 

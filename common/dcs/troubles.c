@@ -37,7 +37,7 @@ void trouble_begins(
 	}
 	memcpy(one->words, text, sizeof(text));
 	one->said_ms = now_ms;
-	log_warning("store: %s: %s", what, text);
+	log_warning("DCS problem: %s: %s", what, text);
 }
 
 void trouble_ends(struct troubles *t, const char *what, int64_t now_ms)
@@ -45,7 +45,7 @@ void trouble_ends(struct troubles *t, const char *what, int64_t now_ms)
 	struct trouble *one = what[0] != '\0' ? find(t, what) : NULL;
 	if (one == NULL)
 		return;
-	log_info("store: %s: over after %lld s: %s", what,
+	log_info("DCS problem resolved: %s: after %lld s: %s", what,
 		(long long)((now_ms - one->since_ms) / 1000), one->words);
 	memset(one, 0, sizeof(*one));
 }

@@ -148,7 +148,7 @@ static void on_socket_state(void *arg, ares_socket_t fd, int readable, int writa
 	else if (loop_fd_set(d->loop, fd,
 			 (short)((readable ? POLLIN : 0) | (writable ? POLLOUT : 0)), on_fd, d,
 			 &err) != ERR_OK)
-		log_warning("dns: %s", err.text);
+		log_warning("could not watch a DNS socket: %s", err.text);
 }
 
 static enum err_code open_channel(struct dns *d, ares_channel *out, struct err *err)
@@ -237,11 +237,11 @@ static void follow_system(struct dns *d)
 	if (file == NULL)
 		return;
 	if (open_channel(d, &fresh, &err) != ERR_OK) {
-		log_warning(
-			"%s has changed, but names are looked up as before: %s", file, err.text);
+		log_warning("%s has changed, but could not be loaded; keeping the DNS settings: %s",
+			file, err.text);
 		return;
 	}
-	log_info("%s has changed: names are looked up anew", file);
+	log_info("%s has changed: resolving host names again", file);
 	for (unsigned i = 0; i < CACHE_MAX; i++) {
 		if (d->cache[i].expires_ms != 0)
 			d->cache[i].expires_ms = 1;
@@ -532,7 +532,8 @@ void dns_known_read(struct dns *d, const char *text)
 		line = strtok_r(NULL, "\n", &save))
 		count += read_line(d, line);
 	if (count > 0)
-		log_info("addresses of %u names are taken over from the worker before", count);
+		log_info("restored the cached addresses of %u host names from the previous worker",
+			count);
 }
 
 static void ask_srv(struct query *q);

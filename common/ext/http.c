@@ -198,7 +198,7 @@ static void start(struct http_call *c, const struct dns_answer *addrs)
 static void on_name_late(struct loop *l, void *arg)
 {
 	(void)l;
-	http_call_fail(arg, "no answer from the name server", true);
+	http_call_fail(arg, "no response from the name server", true);
 }
 
 static void on_resolved(const struct dns_answer *a, void *arg)

@@ -79,11 +79,11 @@ static void read_done(struct http *h)
 			r.text = c->error[0] != '\0' ? c->error : curl_easy_strerror(rc);
 			r.too_large = c->reply.failed;
 			if (r.too_large)
-				r.text = "the answer is too large";
+				r.text = "the response is too large";
 			r.timed_out = rc == CURLE_OPERATION_TIMEDOUT;
 			r.got_nothing = rc == CURLE_GOT_NOTHING || c->sendings > 1;
 			if (c->sendings > 1)
-				r.text = "the connection ended without an answer";
+				r.text = "the connection was closed without a response";
 		}
 		http_call_ended(c, &r);
 	}
@@ -297,7 +297,7 @@ static bool parse_url(struct http_call *c, const char *url)
 	if (!ok) {
 		const char *login_end = strrchr(url, '@');
 		c->host[0] = '\0';
-		snprintf(c->error, sizeof(c->error), "URL %.200s is not understood",
+		snprintf(c->error, sizeof(c->error), "URL %.200s is not valid",
 			login_end != NULL ? login_end + 1 : url);
 	}
 	curl_free(host);

@@ -21,8 +21,8 @@
 #define HEADERS_MAX 16384
 #define INTERIM_MAX 16
 
-static const char not_http[] = "the answer is not one of HTTP/1";
-static const char cut_off[] = "the connection ended in the middle of the answer";
+static const char not_http[] = "the response is not HTTP/1";
+static const char cut_off[] = "the connection was closed in the middle of the response";
 
 struct plain {
 	struct loop *loop;
@@ -125,7 +125,7 @@ static void fail(struct plain *p, const char *text)
 
 static void fail_too_large(struct plain *p)
 {
-	finish(p, &(struct http_reply){ .text = "the answer is too large", .too_large = true });
+	finish(p, &(struct http_reply){ .text = "the response is too large", .too_large = true });
 }
 
 enum answer { ANSWER_MORE, ANSWER_WHOLE, ANSWER_BAD, ANSWER_TOO_LARGE };
@@ -240,7 +240,7 @@ static void read_answer(struct plain *p, bool ended)
 	}
 	if (head == ANSWER_MORE) {
 		if (p->in.len > HEADERS_MAX)
-			fail(p, "the headers of the answer are too large");
+			fail(p, "the response headers are too large");
 		else if (ended && (p->in.len > 0 || p->interim > 0))
 			fail(p, cut_off);
 		else if (ended)

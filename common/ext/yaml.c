@@ -190,7 +190,7 @@ static bool blanks_ok(struct reader *r, const yaml_event_t *ev)
 			at.column++;
 		if (name == NULL || (s > text && s[-1] != ':'))
 			continue;
-		snprintf(what, sizeof(what), "a %s%s: YAML wants an ordinary blank", name,
+		snprintf(what, sizeof(what), "a %s%s: YAML requires an ordinary space", name,
 			s > text ? " after the colon" : "");
 		fail(r, at, what);
 		return false;
@@ -209,8 +209,8 @@ static void note_lost_item(struct reader *r, const yaml_event_t *ev)
 		if (blanks + 1 < len && s[blanks] == '-' && s[blanks + 1] == ' ' &&
 			(n < ev->end_mark.line || ev->end_mark.column > blanks)) {
 			note(r, n, r->path,
-				" goes on in this line; for an item of its own its \"- \" stands "
-				"too far right");
+				" continues in this line; for a separate item its \"- \" is "
+				"indented too far");
 			return;
 		}
 	}
@@ -323,8 +323,8 @@ static bool read_key(
 {
 	if (ev->type != YAML_SCALAR_EVENT) {
 		fail(r, ev->start_mark,
-			"a key must be a text; a value that begins with { or [ needs quotes, and a "
-			"template like {{ x }} must be filled in");
+			"a key must be a string; a value that begins with { or [ needs quotes, and "
+			"a template like {{ x }} must be filled in");
 		return false;
 	}
 	const char *text = (const char *)ev->data.scalar.value;

@@ -78,7 +78,7 @@ static void no_key(const char *text, struct place p, struct err *err)
 		return;
 	}
 	p.column += n;
-	say(err, p, "no blank after the colon");
+	say(err, p, "no space after the colon");
 }
 
 /* A colon where no key can end: the value of its line holds it, or what stands above went on into
@@ -106,12 +106,12 @@ static void second_colon(const char *text, struct place p, struct err *err)
 	s = yaml_line(text, above, &len);
 	struct place there = { above, strspn(s, " ") + 1 };
 	if (strncmp(s, "<<<<<<<", 7) == 0 || strncmp(s, "=======", 7) == 0) {
-		say(err, there, "a mark of a merge conflict");
+		say(err, there, "a merge conflict marker");
 	} else if (key_colon(s, len) != NULL || s[there.column - 1] == '-') {
 		there = (struct place){ p.line, indent + 1 };
 		say(err, there,
-			"wrong indentation: this line stands further right than the one above, "
-			"which has a value already");
+			"wrong indentation: this line is indented more than the one above, which "
+			"already has a value");
 	} else {
 		no_key(text, there, err);
 	}
@@ -133,10 +133,10 @@ static void expected_key(
 	if (q->seen && q->end_line == p.line && before > s &&
 		(before[-1] == '"' || before[-1] == '\''))
 		say(err, p,
-			"text behind the closing quote: put the whole value in quotes (a ' inside "
+			"text after the closing quote: put the whole value in quotes (a ' inside "
 			"of '...' is written twice)");
 	else if (before > s && (before[-1] == ']' || before[-1] == '}'))
-		say(err, p, "text behind the closing bracket: put the whole value in quotes");
+		say(err, p, "text after the closing bracket: put the whole value in quotes");
 	else if (here[0] == '-' && (here[1] == ' ' || here[1] == '\n'))
 		say(err, p, "an item of a list among keys: wrong indentation");
 	else if (before == s)
@@ -153,7 +153,7 @@ static void needs_quotes(const char *text, struct place p, struct err *err)
 	char what[80];
 	const char *s = at(text, p);
 	if (*s == '\t') {
-		say(err, p, "a tab: YAML wants blanks for the indentation");
+		say(err, p, "a tab: YAML requires spaces for indentation");
 		return;
 	}
 	if (*s == '\0' || *s == '\r' || *s == '\n') {
@@ -163,7 +163,7 @@ static void needs_quotes(const char *text, struct place p, struct err *err)
 	size_t len, begin = p.column - 1;
 	const char *line = yaml_line(text, p.line, &len);
 	if (strncmp(s, "```", 3) == 0) {
-		say(err, p, "a line ``` is no YAML: it was copied with the text around it");
+		say(err, p, "a line ``` is not YAML: remove this Markdown code fence");
 		return;
 	}
 	if (s[0] == '%' && s > line && s[-1] == '{')
@@ -184,10 +184,10 @@ static void behind_the_end(const char *text, struct place p, struct err *err)
 		s = yaml_line(text, ++first, &len);
 	if (*s == ' ')
 		say(err, p,
-			"wrong indentation: this line stands further left than the first one of "
-			"the file");
+			"wrong indentation: this line is indented less than the first line of the "
+			"file");
 	else
-		say(err, p, "text behind the end of the document");
+		say(err, p, "text after the end of the document");
 }
 
 static bool has(const char *s, const char *part)
@@ -202,7 +202,7 @@ void yaml_explain(
 	struct place p = { y->problem_mark.line + 1, y->problem_mark.column + 1 };
 	struct place c = { y->context_mark.line + 1, y->context_mark.column + 1 };
 	if (has(problem, "tab character"))
-		say(err, p, "a tab: YAML wants blanks for the indentation");
+		say(err, p, "a tab: YAML requires spaces for indentation");
 	else if (has(problem, "mapping values are not allowed"))
 		second_colon(text, p, err);
 	else if (has(problem, "expected key"))
@@ -211,8 +211,8 @@ void yaml_explain(
 		say(err, c, "the quote that opens here is not closed");
 	else if (has(problem, "escape character") || has(problem, "hexdecimal number"))
 		say(err, p,
-			"a backslash inside of \"...\" begins a special sign: use '...', or write "
-			"it twice");
+			"a backslash inside of \"...\" begins an escape sequence: use '...', or "
+			"write it twice");
 	else if (has(problem, "cannot start any token") || has(problem, "expected node content"))
 		needs_quotes(text, p, err);
 	else if (has(in, "an alias") || has(in, "an anchor") || has(in, "block scalar") ||
@@ -222,14 +222,14 @@ void yaml_explain(
 		no_key(text, c, err);
 	else if (has(problem, "',' or ']'") || has(problem, "',' or '}'"))
 		say(err, c,
-			"the bracket that opens here is not closed; a text that begins with a "
+			"the bracket that opens here is not closed; a string that begins with a "
 			"bracket needs quotes");
 	else if (has(problem, "'-' indicator"))
 		say(err, p,
 			"a key among the items of a list: wrong indentation, or \"- \" is missing");
 	else if (has(problem, "block sequence entries"))
 		say(err, p,
-			"a list begins on the line below its key; a text that begins with \"- \" "
+			"a list begins on the line below its key; a string that begins with \"- \" "
 			"needs quotes");
 	else if (has(problem, "<document start>"))
 		behind_the_end(text, p, err);

@@ -288,7 +288,7 @@ enum err_code zk_line_open(
 		where, on_event, cfg->session_ms, cfg->id, l, ZOO_NO_LOG_CLIENTENV, NULL);
 	if (l->zh == NULL) {
 		free(l);
-		return err_set(err, ERR_SYS, 0, "ZooKeeper's library refuses %s", where);
+		return err_set(err, ERR_SYS, 0, "the ZooKeeper client library rejected %s", where);
 	}
 	(void)zk.zoo_set_servers_resolution_delay(l->zh, -1);
 	for (unsigned i = 0; i < cfg->login_count; i++)

@@ -90,7 +90,7 @@ static enum err_code tag_volumes(const struct tagging *t, struct web_answer *out
 	buf_adds(&form, "Action=CreateTags" VERSION);
 	int count = aws_add_volumes(&form, buf_str(&out->body));
 	if (count < 0)
-		return err_set(err, ERR_DENIED, 0, "the list of volumes is not understood");
+		return err_set(err, ERR_DENIED, 0, "could not parse the list of volumes");
 	if (count == 0)
 		return ERR_OK;
 	buf_addf(&name, "spilo_%s", t->cluster);
@@ -121,11 +121,12 @@ static enum err_code insist(const struct tagging *t, const char *what,
 		int64_t jitter_ms = (int64_t)rng_below(&rng, JITTER_MS);
 		int64_t wait_ms = again ? aws_retry_ms(&retry, clock_boot_ms(), jitter_ms) : -1;
 		if (wait_ms < 0) {
-			log_error("tags of %s are not set: %s", what, err.text);
+			log_error("could not set the tags of %s: %s", what, err.text);
 			return rc;
 		}
 		if (!told)
-			log_warning("tags of %s: %s, trying again", what, err.text);
+			log_warning(
+				"could not set the tags of %s: %s, trying again", what, err.text);
 		told = true;
 		companion_sleep_ms(wait_ms);
 	}
@@ -147,7 +148,7 @@ int patroni_aws(int argc, char **argv)
 	}
 	enum err_code rc = aws_identify(&aws, &err);
 	if (rc != ERR_OK) {
-		log_error("the metadata service of AWS cannot be used: %s", err.text);
+		log_error("could not use the AWS metadata service: %s", err.text);
 		web_done(&aws.web);
 		return ENDED;
 	}

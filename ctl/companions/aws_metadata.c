@@ -60,7 +60,7 @@ static enum err_code fetch_token(struct aws *a, struct web_answer *out, struct e
 	if (out->status == 200 &&
 		(!aws_is_word(buf_str(&out->body)) ||
 			!str_copy(a->token, sizeof(a->token), buf_str(&out->body))))
-		return err_set(err, ERR_PROTO, 0, "the token is no token");
+		return err_set(err, ERR_PROTO, 0, "the token is not valid");
 	return ERR_OK;
 }
 
@@ -85,7 +85,7 @@ static enum err_code choose_endpoint(struct aws *a, struct web_answer *out, stru
 	if (set != NULL && set[0] != '\0')
 		return web_join(set, "", a->endpoint, sizeof(a->endpoint))
 			       ? ERR_OK
-			       : err_set(err, ERR_INVAL, 0, "AWS_ENDPOINT_URL_EC2 is no address");
+			       : err_set(err, ERR_INVAL, 0, "AWS_ENDPOINT_URL_EC2 is not a URL");
 	/* China and the closed partitions have domains of their own. */
 	const char *domain = "amazonaws.com";
 	if (get(a, "/latest/meta-data/services/domain", out, err) == ERR_OK &&
@@ -106,7 +106,7 @@ enum err_code aws_identify(struct aws *a, struct err *err)
 		json_auto_t *doc = json_read(buf_str(&out.body), out.body.len, err);
 		if (!take(doc, "instanceId", a->instance, sizeof(a->instance)) ||
 			!take(doc, "region", a->region, sizeof(a->region)) || !is_region(a->region))
-			rc = err_set(err, ERR_PARSE, 0, "no instanceId and region in its answer");
+			rc = err_set(err, ERR_PARSE, 0, "no instanceId and region in its response");
 	}
 	if (rc == ERR_OK)
 		rc = choose_endpoint(a, &out, err);
@@ -178,6 +178,6 @@ enum err_code aws_log_in(struct aws *a, struct aws_login *out, struct err *err)
 		return err_wrap(err, "no AWS credentials in the environment, a file or a role");
 	if (!aws_is_word(out->key) || !aws_is_word(out->secret) ||
 		(out->session[0] != '\0' && !aws_is_word(out->session)))
-		return err_set(err, ERR_INVAL, 0, "the AWS credentials are not printable words");
+		return err_set(err, ERR_INVAL, 0, "the AWS credentials contain invalid characters");
 	return ERR_OK;
 }

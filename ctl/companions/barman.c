@@ -55,15 +55,16 @@ struct wanted {
 	}
 
 static const struct opt common_opts[] = { HELP,
-	{ 0, "api-url", NULL, true, NULL, "Where pg-backup-api listens (required)" },
+	{ 0, "api-url", NULL, true, NULL, "URL of pg-backup-api (required)" },
 	{ 0, "cert-file", NULL, true, NULL, "Client certificate" },
-	{ 0, "key-file", NULL, true, NULL, "Its key" },
+	{ 0, "key-file", NULL, true, NULL, "Private key of the client certificate" },
 	{ 0, "retry-wait", NULL, true, NULL, "Seconds between two attempts, 2 by default" },
 	{ 0, "max-retries", NULL, true, NULL, "Attempts for each request, 5 by default" },
-	{ 0, "log-file", NULL, true, NULL, "Log there instead of to standard error" }, END };
+	{ 0, "log-file", NULL, true, NULL, "Log to this file instead of standard error" }, END };
 static const struct companion_line common_line = {
 	.usage = "patroni_barman [OPTIONS] recover|config-switch [OPTIONS] [WORDS]",
-	.about = "Barman's work on another host, through pg-backup-api. Each command has --help.",
+	.about = "Runs Barman operations on another host, through pg-backup-api. Each command has "
+		 "--help.",
 	.opts = common_opts,
 	.required = (const char *const[]){ "api-url", NULL },
 	.first_word = true,
@@ -72,9 +73,10 @@ static const struct companion_line common_line = {
 
 static const struct opt recover_opts[] = { HELP, SERVER,
 	{ 0, "backup-id", NULL, true, NULL, "Backup to restore, latest by default" },
-	{ 0, "ssh-command", NULL, true, NULL, "How the Barman host reaches this one (required)" },
-	{ 0, "data-directory", "datadir", true, NULL, "Where to restore it (required)" },
-	{ 0, "loop-wait", NULL, true, NULL, "Seconds between two looks, 10 by default" }, END };
+	{ 0, "ssh-command", NULL, true, NULL,
+		"SSH command from the Barman host to this host (required)" },
+	{ 0, "data-directory", "datadir", true, NULL, "Directory to restore into (required)" },
+	{ 0, "loop-wait", NULL, true, NULL, "Seconds between status checks, 10 by default" }, END };
 static const struct companion_line recover_line = {
 	.usage = "patroni_barman [OPTIONS] recover [OPTIONS]",
 	.about = "Restores a backup of a Barman server into a directory of this host.",
@@ -85,7 +87,7 @@ static const struct companion_line recover_line = {
 
 static const struct opt switch_opts[] = { HELP, SERVER,
 	{ 0, "barman-model", NULL, true, NULL, "Model to apply; this or --reset" },
-	{ 0, "reset", NULL, false, NULL, "Take the active model away" },
+	{ 0, "reset", NULL, false, NULL, "Unapply the active model" },
 	{ 0, "switch-when", NULL, true, "promoted|demoted|always",
 		"promoted, demoted or always (required)" },
 	END };
@@ -142,7 +144,7 @@ static bool take(const json_t *doc, const struct wanted *w, struct err *err)
 	if (json_is_string(v) && str_copy(w->out, w->out_len, json_string_value(v)) &&
 		w->out[0] != '\0' && (w->words == NULL || args_is_choice(w->words, w->out)))
 		return true;
-	err_set(err, ERR_PROTO, 0, "the answer has no usable \"%s\"%s%.200s", w->key,
+	err_set(err, ERR_PROTO, 0, "the response has no usable \"%s\"%s%.200s", w->key,
 		said != NULL ? ", but: " : "", said != NULL ? said : "");
 	return false;
 }
@@ -162,13 +164,14 @@ static bool ask(
 		log_warning("%s: attempt %lld of %lld: %s", what, (long long)i, (long long)b->tries,
 			err.text);
 		if (unsure && body != NULL) {
-			log_error("%s: it may have been carried out, not asked again", what);
+			log_error("%s: the request may have been executed, so it is not repeated",
+				what);
 			return false;
 		}
 		if (i < b->tries)
 			companion_sleep_ms(b->retry_wait_ms);
 	}
-	log_error("%s: given up", what);
+	log_error("%s: giving up", what);
 	return false;
 }
 
@@ -212,7 +215,7 @@ static int recover(struct barman *b, const struct args *a)
 		id != NULL ? id : "latest", "remote_ssh_command", args_value(a, "ssh-command"),
 		"destination_directory", args_value(a, "data-directory"));
 	if (order == NULL)
-		companion_refuse("an option is no text in UTF-8");
+		companion_refuse("an option is not valid UTF-8");
 	static const int codes[] = {
 		[DONE] = RECOVER_DONE, [FAILED] = RECOVER_FAILED, [UNKNOWN] = RECOVER_HTTP
 	};
@@ -227,7 +230,7 @@ static void check_switch(const struct args *a)
 	if (strcmp(a->words[0], "on_role_change") != 0)
 		companion_refuse("'%s' is not on_role_change", a->words[0]);
 	if (!args_is_choice("primary|promoted|standby_leader|replica|demoted", a->words[1]))
-		companion_refuse("'%s' is no role", a->words[1]);
+		companion_refuse("'%s' is not a role", a->words[1]);
 	if (args_has(a, "barman-model") == args_has(a, "reset"))
 		companion_refuse("either --barman-model or --reset is needed");
 }
@@ -250,7 +253,7 @@ static int config_switch(struct barman *b, const struct args *a)
 	json_auto_t *order = json_pack("{s:s}", "type", "config_switch");
 	if (json_object_set_new(order, model != NULL ? "model_name" : "reset",
 		    model != NULL ? json_string(model) : json_true()) != 0)
-		companion_refuse("an option is no text in UTF-8");
+		companion_refuse("an option is not valid UTF-8");
 	static const int codes[] = {
 		[DONE] = SWITCH_DONE, [FAILED] = SWITCH_FAILED, [UNKNOWN] = SWITCH_HTTP
 	};
@@ -268,10 +271,9 @@ static bool api_is_ok(struct barman *b)
 		return true;
 	const json_t *word = json_is_object(doc) ? json_object_get(doc, "error") : doc;
 	bool told = word != NULL && json_text(word, said, sizeof(said));
-	log_error(
-		"pg-backup-api does not work: %s", doc == NULL ? err.text
-						   : told      ? said
-							  : "its status is something else than OK");
+	log_error("could not use pg-backup-api: %s", doc == NULL ? err.text
+						     : told	 ? said
+								 : "its status is not OK");
 	return false;
 }
 
@@ -291,7 +293,7 @@ int patroni_barman(int argc, char **argv)
 	b.retry_wait_ms = companion_number(&common, "retry-wait", 2) * 1000;
 	b.tries = companion_number(&common, "max-retries", 5);
 	if (!web_join(b.url, "status", probe, sizeof(probe)))
-		companion_refuse("--api-url is no http:// or https:// address");
+		companion_refuse("--api-url is not an http:// or https:// URL");
 	companion_log_open(args_value(&common, "log-file"));
 	if (argc == 0) {
 		companion_help(&common_line);

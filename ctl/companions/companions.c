@@ -125,7 +125,7 @@ int64_t companion_number(const struct args *a, const char *name, int64_t def)
 	const char *text = args_value(a, name);
 	int64_t n = def;
 	if (text != NULL && (!str_to_i64(text, &n) || n < 0 || n > INT32_MAX))
-		companion_refuse("--%s: '%s' is not a whole number from 0 on", name, text);
+		companion_refuse("--%s: '%s' is not a non-negative integer", name, text);
 	return n;
 }
 

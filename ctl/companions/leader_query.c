@@ -73,11 +73,12 @@ enum err_code leader_position(const char *connstring, uint64_t *out_lsn, struct 
 	if (pq.status(conn) != CONNECTION_OK || !pq.send(conn, question)) {
 		rc = err_set(err, ERR_AGAIN, 0, "%.400s", pq.error(conn));
 	} else if (!wait_answer(&pq, conn)) {
-		rc = err_set(err, ERR_TIMEOUT, 0, "no answer from the server");
+		rc = err_set(err, ERR_TIMEOUT, 0, "no response from the server");
 	} else {
 		PGresult *r = pq.result(conn);
 		if (pq.rows(r) != 1 || !str_to_lsn(pq.value(r, 0, 0), out_lsn))
-			rc = err_set(err, ERR_PROTO, 0, "no position: %.400s", pq.error(conn));
+			rc = err_set(
+				err, ERR_PROTO, 0, "could not get the LSN: %.400s", pq.error(conn));
 		pq.clear(r);
 	}
 	pq.finish(conn);

@@ -32,19 +32,21 @@ struct wale {
 static const struct opt opts[] = { { 'h', "help", NULL, false, NULL, "Show this message and exit" },
 	{ 0, "scope", NULL, true, NULL, "Name of the cluster (required)" },
 	{ 0, "role", NULL, true, NULL, "Not used" },
-	{ 0, "datadir", NULL, true, NULL, "Where to restore the backup (required)" },
-	{ 0, "connstring", NULL, true, NULL, "Of the leader, may be empty (required)" },
-	{ 0, "retries", NULL, true, NULL, "More attempts after the first, 1 by default" },
+	{ 0, "datadir", NULL, true, NULL, "Directory to restore the backup into (required)" },
+	{ 0, "connstring", NULL, true, NULL,
+		"Connection string of the leader, may be empty (required)" },
+	{ 0, "retries", NULL, true, NULL, "Number of retries, 1 by default" },
 	{ 0, "envdir", NULL, true, NULL, "Directory with wal-e's settings (required)" },
-	{ 0, "threshold_megabytes", NULL, true, NULL, "WAL since the backup, 10240 by default" },
+	{ 0, "threshold_megabytes", NULL, true, NULL,
+		"Maximum WAL since the backup in MB, 10240 by default" },
 	{ 0, "threshold_backup_size_percentage", NULL, true, NULL,
-		"The same in percent of the backup, 30 by default" },
-	{ 0, "use_iam", NULL, true, NULL, "1: credentials are those of the AWS instance" },
-	{ 0, "no_leader", NULL, true, NULL, "1: restore although the leader does not answer" },
+		"The same limit in percent of the backup size, 30 by default" },
+	{ 0, "use_iam", NULL, true, NULL, "1: use the credentials of the AWS instance" },
+	{ 0, "no_leader", NULL, true, NULL, "1: restore even if the leader does not respond" },
 	{ 0, NULL, NULL, false, NULL, NULL } };
 static const struct companion_line line = {
 	.usage = "patroni_wale_restore [OPTIONS]",
-	.about = "Makes a replica from the latest backup of wal-e.",
+	.about = "Creates a replica from the latest wal-e backup.",
 	.opts = opts,
 	.required = (const char *const[]){ "scope", "datadir", "connstring", "envdir", NULL },
 };
@@ -86,7 +88,7 @@ static int list_backups(const struct wale *w, struct buf *out)
 	int fds[2];
 	pid_t pid;
 	if (pipe2(fds, O_CLOEXEC) != 0) {
-		log_error("pipe: %m");
+		log_error("could not create a pipe: %m");
 		return GIVE_UP;
 	}
 	enum err_code rc = start(w, words, fds[1], &pid, &err);
@@ -127,12 +129,12 @@ static bool wal_since(const struct wale *w, const struct wale_backup *b, int64_t
 			*out_bytes = now > b->start_lsn ? (int64_t)(now - b->start_lsn) : 0;
 			return true;
 		}
-		log_error("the leader's position is not known: %s", err.text);
+		log_error("could not get the leader's LSN: %s", err.text);
 		if (i < w->retries)
 			companion_sleep_ms(PAUSE_MS);
 	}
 	if (w->no_leader)
-		log_info("going on with the backup, since the leader does not answer");
+		log_info("restoring the backup anyway, because the leader does not respond");
 	return w->no_leader;
 }
 
@@ -154,7 +156,7 @@ static int choose(const struct wale *w)
 		return code;
 	enum err_code rc = wale_read_list(buf_str(&list), &b, &err);
 	if (rc != ERR_OK) {
-		log_error("wal-e's list of backups: %s", err.text);
+		log_error("could not parse wal-e's list of backups: %s", err.text);
 		return rc == ERR_PROTO ? RETRY_LATER : GIVE_UP;
 	}
 	if (!wal_since(w, &b, &wal_bytes))
@@ -185,7 +187,7 @@ static int mend_wal_dir(const struct wale *w)
 	if (access(path, F_OK) == 0)
 		return RESTORED;
 	if ((unlink(path) != 0 && errno != ENOENT) || mkdir(path, 0700) != 0) {
-		log_error("%s cannot be made: %m", path);
+		log_error("could not create %s: %m", path);
 		return GIVE_UP;
 	}
 	return RESTORED;

@@ -90,7 +90,7 @@ static void lock_memory(void)
 	memset(&self.dm.scratch, 1, sizeof(self.dm.scratch));
 	memset(&self.dm.scratch, 0, sizeof(self.dm.scratch));
 	if (mlockall(MCL_CURRENT | MCL_FUTURE) < 0)
-		log_info("memory is not locked: %s", strerror(errno));
+		log_info("could not lock memory: %s", strerror(errno));
 }
 
 static void raise_priority(void)
@@ -100,7 +100,7 @@ static void raise_priority(void)
 		log_info("no real-time scheduling: %s", strerror(errno));
 	FILE *f = fopen("/proc/self/oom_score_adj", "we");
 	if (f == NULL || fputs("-1000", f) < 0 || fflush(f) != 0)
-		log_info("may be chosen by the out-of-memory killer: %s", strerror(errno));
+		log_info("could not lower the OOM score: %s", strerror(errno));
 	if (f != NULL)
 		fclose(f);
 }
@@ -154,7 +154,7 @@ static void publish_or_log(void)
 {
 	struct err err = ERR_INIT;
 	if (publish(&err) != ERR_OK)
-		log_error("no hand-over possible: %s", err.text);
+		log_error("could not listen for a new supervisor: %s", err.text);
 }
 
 /* It knows the deadline and holds the process: what a successor needs, and what the name stands
@@ -228,12 +228,12 @@ static void accept_successor(void)
 		return;
 	if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &cred, &len) < 0 ||
 		(cred.uid != 0 && cred.uid != geteuid())) {
-		log_warning("refused a connection: not the user of PostgreSQL, not root");
+		log_warning("refused a connection: neither the PostgreSQL user nor root");
 		close(fd);
 		return;
 	}
 	if (!dm_take_successor(&self.dm, fd, cred.pid)) {
-		log_warning("refused a connection pid=%d: there is a supervisor", (int)cred.pid);
+		log_warning("refused a connection pid=%d: a supervisor is running", (int)cred.pid);
 		close(fd);
 	}
 }
@@ -251,7 +251,7 @@ static void arm_timer(void)
 	if (self.dm.fence.next_ms != 0 && self.dm.fence.next_ms < at_ms)
 		at_ms = self.dm.fence.next_ms;
 	if (clock_timerfd_arm(self.timer_fd, at_ms) < 0)
-		log_error("timer: %s", strerror(errno));
+		log_error("could not set the timer: %s", strerror(errno));
 }
 
 /* One turn: wait, read everything that is there, then look at the deadlines (guard.h, contract). */
@@ -268,14 +268,14 @@ static void turn(void)
 	arm_timer();
 	if (poll(p, P_COUNT, -1) < 0) {
 		if (errno != EINTR)
-			log_error("poll: %s", strerror(errno));
+			log_error("poll failed: %s", strerror(errno));
 		return;
 	}
 	int64_t now_ms = clock_boot_ms(); /* before the messages: see dm_tick */
 	uint64_t expirations;
 	if (p[P_TIMER].revents != 0 && read(self.timer_fd, &expirations, sizeof(expirations)) < 0 &&
 		errno != EAGAIN)
-		log_error("timer: %s", strerror(errno));
+		log_error("could not set the timer: %s", strerror(errno));
 	/* The wall clock may have been set: what that means for the lease is looked at below. */
 	if (p[P_WALL].revents != 0 &&
 		(read(self.wall_fd, &expirations, sizeof(expirations)) > 0 || errno == ECANCELED))
@@ -322,7 +322,7 @@ int main(int argc, char **argv)
 		return 2;
 	}
 	if (chdir(argv[1]) < 0) {
-		log_fatal("run-time directory %s: %s", argv[1], strerror(errno));
+		log_fatal("could not use runtime directory %s: %s", argv[1], strerror(errno));
 		return 1;
 	}
 	ignore_signals();
@@ -332,16 +332,16 @@ int main(int argc, char **argv)
 	self.timer_fd = clock_timerfd_new();
 	self.wall_fd = clock_wall_set_fd_new();
 	if (self.timer_fd < 0 || self.wall_fd < 0) {
-		log_fatal("timer: %s", strerror(errno));
+		log_fatal("could not set the timer: %s", strerror(errno));
 		return 1;
 	}
 	/* Before the first state: whoever loses sight of another enforcer finds us by it. */
 	if (duty_enforce(LOCK_NAME) < 0)
-		log_warning("cannot be seen on duty: %s/lock: %s", argv[1], strerror(errno));
+		log_warning("could not lock %s/lock: %s", argv[1], strerror(errno));
 	raise_priority();
 	lock_memory();
 	if (greet(&err) != ERR_OK) {
-		log_fatal("supervisor: %s", err.text);
+		log_fatal("could not communicate with the supervisor: %s", err.text);
 		return 1;
 	}
 	while (!self.dm.ended)

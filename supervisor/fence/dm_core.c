@@ -48,15 +48,15 @@ static void say_farewell(const struct dm *d)
 		/* One that cannot be told is gone, or looks for another supervisor first. */
 		if (d->peers[i] >= 0 &&
 			ipc_send(d->peers[i], MSG_PING, 0, &ping, NULL, 0, NULL, 0, &err) != ERR_OK)
-			log_debug("farewell: %s", err.text);
+			log_debug("could not announce the exit: %s", err.text);
 }
 
 void dm_superseded(struct dm *d)
 {
-	log_info("superseded: another supervisor has a dead-man of its own");
+	log_info("exiting: a new supervisor has started its own dead-man");
 	if (d->fds[DM_FD_LINE_R] >= 0 &&
 		lifeline_leave(d->fds[DM_FD_LINE_R], &d->fds[DM_FD_LINE_W]) < 0)
-		log_error("lifeline cannot be left: %m");
+		log_error("could not detach from the kill-on-exit pipe: %m");
 	d->ended = true;
 }
 
@@ -112,7 +112,7 @@ static void start_fence(struct dm *d, const char *reason)
 		t.life_ino = st.st_ino;
 	}
 	if (t.root == 0 && t.life_ino == 0 && t.data_dir == NULL)
-		log_fatal("fence: neither pidfd nor life file of generation=%" PRIu64
+		log_fatal("fence: no pidfd or file 'life' for generation=%" PRIu64
 			  ", cannot find it",
 			d->guard.generation);
 	d->fence.spare[0] = d->conn_pid;
@@ -142,7 +142,7 @@ static void set_lifeline(struct dm *d, bool armed)
 		d->lifeline_state == armed)
 		return;
 	if (lifeline_arm(d->fds[DM_FD_LINE_R], armed) < 0)
-		log_error("lifeline cannot be %s: %m", armed ? "armed" : "disarmed");
+		log_error("kill-on-exit not %s: %m", armed ? "armed" : "disarmed");
 	else
 		d->lifeline_state = armed;
 }
@@ -158,9 +158,9 @@ static void leave(struct dm *d)
 static void carry_out(struct dm *d, const struct guard_event *ev, const struct guard_actions *a)
 {
 	if (a->flags & GUARD_THAWED)
-		log_warning("was frozen, or the machine was");
+		log_warning("this process or the machine was frozen");
 	if (a->flags & GUARD_WALL_JUMP)
-		log_warning("the wall clock jumped ahead: the lease is cut short");
+		log_warning("the wall clock jumped ahead: shortening the lease");
 	if (a->flags & GUARD_REFUSED)
 		log_warning("%s refused: %s", guard_event_name(ev->kind), a->reason);
 	set_lifeline(d, a->lifeline_armed);
@@ -169,7 +169,7 @@ static void carry_out(struct dm *d, const struct guard_event *ev, const struct g
 		if ((a->flags & GUARD_FENCE) && ev->kind != GUARD_EV_STATE)
 			d->fenced_generation = d->guard.generation;
 		d->fence_told = FENCE_IDLE;
-		start_fence(d, a->flags & GUARD_FENCE ? a->reason : "the postmaster has ended");
+		start_fence(d, a->flags & GUARD_FENCE ? a->reason : "the postmaster has exited");
 		if (d->fenced_generation == d->guard.generation)
 			send_ack(d);
 	}
@@ -330,7 +330,7 @@ static void send_inheritance(struct dm *d)
 	}
 	if (ipc_send(d->conn_fd, MSG_DM_STATE, 0, &s, NULL, 0, NULL, 0, &err) != ERR_OK ||
 		ipc_send(d->conn_fd, MSG_DM_POSTMASTER, 0, &p, NULL, 0, fds, count, &err) != ERR_OK)
-		log_error("hand-over: %s", err.text);
+		log_error("could not send the state to the new supervisor: %s", err.text);
 	send_ack(d);
 }
 
@@ -349,7 +349,7 @@ static bool on_message(struct dm *d, struct ipc_msg *m)
 	}
 	case MSG_DM_TAKEOVER: send_inheritance(d); return true;
 	case MSG_DM_END:
-		log_info("ended by the supervisor");
+		log_info("stopped by the supervisor");
 		leave(d);
 		return true;
 	case MSG_PING: dm_event(d, &seen); return true;
@@ -400,7 +400,7 @@ bool dm_take_successor(struct dm *d, int fd, pid_t pid)
 		return false;
 	d->conn_fd = fd;
 	d->conn_pid = pid;
-	log_info("a new supervisor is here pid=%d", (int)pid);
+	log_info("a new supervisor has connected pid=%d", (int)pid);
 	struct guard_event ev = { .kind = GUARD_EV_PEER_NEW };
 	dm_event(d, &ev);
 	return true;

@@ -41,11 +41,11 @@ bool fence_life_is_free(int life_fd)
 		return false;
 	if (flock(life_fd, LOCK_EX | LOCK_NB) < 0) {
 		if (errno != EWOULDBLOCK)
-			log_error("fence: the life file cannot be locked: %s", strerror(errno));
+			log_error("fence: could not lock file 'life': %s", strerror(errno));
 		return false;
 	}
 	if (flock(life_fd, LOCK_UN) < 0)
-		log_error("fence: the life file cannot be unlocked: %s", strerror(errno));
+		log_error("fence: could not unlock file 'life': %s", strerror(errno));
 	return true;
 }
 
@@ -93,7 +93,7 @@ static void set_proven(struct fence *f, int64_t now_ms)
 {
 	f->phase = FENCE_PROVEN;
 	f->next_ms = 0;
-	log_info("fence: nothing of PostgreSQL is left generation=%" PRIu64 " after_ms=%" PRId64,
+	log_info("fence: all PostgreSQL processes exited generation=%" PRIu64 " after_ms=%" PRId64,
 		f->generation, now_ms - f->started_ms);
 }
 
@@ -161,7 +161,7 @@ static void kill_rest(struct fence *f, int64_t now_ms)
 		return;
 	f->reported_ms = now_ms;
 	complain(f);
-	log_warning("fence: killed, not yet dead generation=%" PRIu64
+	log_warning("fence: waiting for killed processes to exit generation=%" PRIu64
 		    " processes=%u first=%d since_ms=%" PRId64,
 		f->generation, alive, f->scratch->count > 0 ? (int)f->scratch->pids[0] : 0,
 		now_ms - f->started_ms);

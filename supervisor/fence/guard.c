@@ -196,7 +196,7 @@ static void tick_standby(struct guard *g, int64_t now_ms, struct guard_actions *
 		if (g->stopped_at_ms == 0)
 			g->stopped_at_ms = now_ms;
 		out->flags |= GUARD_STOP_FAST;
-		out->reason = "not proven in recovery for a whole ttl";
+		out->reason = "no recovery report for a whole ttl";
 	}
 }
 
@@ -218,7 +218,7 @@ static void tick_peer(struct guard *g, int64_t now_ms, struct guard_actions *out
 		g->peer_alive = 0;
 		g->acked_seq = 0;
 		out->flags |= GUARD_REPLACE_PEER;
-		out->reason = "the dead-man is silent";
+		out->reason = "the dead-man does not respond";
 	}
 }
 
@@ -247,11 +247,11 @@ static const char *fence_reason(const struct guard *g, int64_t now_ms)
 	if (g->orphan_until_ms > 0 && now_ms >= g->orphan_until_ms)
 		return "no supervisor took over";
 	if (g->lease_until_ms > 0)
-		return g->voided ? "the lease is spent: the wall clock jumped"
-				 : "the lease is spent";
+		return g->voided ? "the lease is expiring: the wall clock jumped"
+				 : "the lease is expiring";
 	if (g->proof_until_ms > 0)
-		return "not proven in recovery, and not stopped in time";
-	return "no lease, no proof";
+		return "no recovery report, and not stopped in time";
+	return "no lease and no recovery report";
 }
 
 static void tick(struct guard *g, int64_t now_ms, struct guard_actions *out)

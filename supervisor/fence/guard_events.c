@@ -12,13 +12,13 @@ static const char *lease_unfit(const struct guard *g, int64_t lease_until_ms, in
 	if (!is_enforced(g))
 		return NULL;
 	if (g->lease_until_ms <= 0 || lease_until_ms <= 0)
-		return "no lease is in force";
+		return "there is no valid lease";
 	if (g->voided)
-		return "the lease is void since the wall clock jumped";
+		return "the lease is invalid since the wall clock jumped";
 	if (lease_until_ms > g->lease_until_ms)
-		return "rests on a lease that is not in force";
+		return "depends on a lease that is not valid";
 	if (now_ms >= lease_until_ms - fence_margin_ms(ttl_of(g)))
-		return "the lease is spent";
+		return "the lease is expiring";
 	return NULL;
 }
 
@@ -46,15 +46,15 @@ static const char *lease_malformed(const struct guard *g, const struct msg_lease
 	if (m->ttl_ms < LIMIT_TTL_MIN_MS || m->ttl_ms > LIMIT_LEASE_MS)
 		return "ttl out of range";
 	if (is_no_time(m->sent_at_ms) || is_no_time(m->wall_offset_ms))
-		return "a time that no clock shows";
+		return "timestamp out of range";
 	if (m->seq <= g->lease_seq)
 		return "sequence number was used before";
 	if (m->sent_at_ms > now_ms)
-		return "send time lies in the future";
+		return "send time is in the future";
 	if (m->sent_at_ms < g->sent_at_ms)
-		return "send time lies before that of the previous report";
+		return "send time is before that of the previous report";
 	if (m->lease_until_ms < 0 || m->lease_until_ms > m->sent_at_ms + m->ttl_ms)
-		return "lease is longer than the ttl in force";
+		return "lease is longer than the current ttl";
 	return NULL;
 }
 
@@ -117,7 +117,7 @@ static const char *take_shutdown_proof(struct guard *g, const struct msg_proof *
 	/* Before it was told to stop, `shut down` in pg_control is what the last run left behind.
 	 */
 	if (g->pm_state != PG_PROC_STOPPING || g->stopped_at_ms == 0 || m->at_ms < g->stopped_at_ms)
-		return "not told to stop before the proof";
+		return "the report predates the stop request";
 	g->shutdown_proven = 1;
 	g->grace_until_ms = 0;
 	return NULL;
@@ -129,15 +129,15 @@ static const char *take_proof(struct guard *g, const struct guard_event *ev, int
 	if (m->generation != g->generation || !is_live(g))
 		return "another generation of the postmaster";
 	if (m->at_ms > now_ms || m->at_ms < g->started_at_ms || m->at_ms < g->proof_at_ms)
-		return "time of the proof is not after the previous one and before now";
+		return "report is out of order or from the future";
 	if (m->kind == PROOF_SHUTDOWN_CONTROL)
 		return take_shutdown_proof(g, m);
 	if (m->kind != PROOF_RECOVERY_SQL && m->kind != PROOF_RECOVERY_CONTROL)
-		return "unknown kind of proof";
+		return "unknown kind of report";
 	if (g->kind == PG_START_PRIMARY)
-		return "started as a primary: only the lease counts";
+		return "started as a primary: it needs a lease";
 	if (g->promote_sent)
-		return "a promotion was ordered: only the lease counts";
+		return "promotion was requested: it needs a lease";
 	g->kind = PG_START_STANDBY;
 	g->proof_at_ms = m->at_ms;
 	g->proof_until_ms = m->at_ms + ttl_of(g) / 2;
@@ -176,7 +176,7 @@ static const char *take_start(
 	struct guard *g, const struct guard_event *ev, int64_t now_ms, struct guard_actions *out)
 {
 	if (g->pm_state == PG_PROC_FENCING)
-		return "the end of the last postmaster is not proven yet";
+		return "the previous postmaster's exit is not confirmed yet";
 	if (g->pm_state != PG_PROC_NONE)
 		return "a postmaster exists";
 	if (ev->generation <= g->generation)
@@ -201,7 +201,7 @@ static const char *take_gate(struct guard *g, const struct guard_event *ev, int6
 {
 	const char *why = order_unfit(g, ev, now_ms);
 	if (why == NULL && g->pm_state != PG_PROC_STARTING)
-		why = "no postmaster waits at the gate";
+		why = "no postmaster is waiting to start";
 	if (why == NULL && g->kind == PG_START_PRIMARY)
 		why = lease_unfit(g, ev->lease_until_ms, now_ms);
 	if (why != NULL)
@@ -250,7 +250,7 @@ static const char *take_signal(struct guard *g, const struct guard_event *ev, in
 	if (why == NULL && g->pm_state != PG_PROC_RUNNING && g->pm_state != PG_PROC_STOPPING)
 		why = "no postmaster runs";
 	if (why == NULL && ev->lease_until_ms != 0 && !g->promote_sent)
-		why = "no promotion was ordered";
+		why = "no promotion was requested";
 	if (why == NULL && ev->lease_until_ms != 0)
 		why = lease_unfit(g, ev->lease_until_ms, now_ms);
 	return why;
@@ -291,11 +291,11 @@ static const char *take_fence_event(
 	if (ev->kind == GUARD_EV_FENCE_ORDER) {
 		if (!is_live(g))
 			return "no postmaster runs";
-		guard_fence(g, out, "ordered, or a stop took too long");
+		guard_fence(g, out, "requested by the worker, or a stop timed out");
 		return NULL;
 	}
 	if (g->pm_state != PG_PROC_FENCING)
-		return "no fence is at work";
+		return "no fencing is in progress";
 	g->killed = 1;
 	if (ev->kind == GUARD_EV_PROVEN) {
 		guard_move(g, PG_PROC_NONE, false);
@@ -405,7 +405,7 @@ static const char *take_state(
 		g->killed = s->killed;
 	}
 	if (g->pm_state == PG_PROC_FENCING && !was_fencing && !g->killed)
-		guard_order_kill(g, out, "the other enforcer has begun to fence");
+		guard_order_kill(g, out, "supervisor or dead-man is already fencing");
 	else if (g->pm_state == PG_PROC_FENCING && !was_fencing && g->role == GUARD_SUPERVISOR)
 		out->flags |= GUARD_SWEEP; /* killed before our time; the proof is ours to find */
 	if (g->role == GUARD_DEADMAN) {

@@ -13,7 +13,7 @@ enum err_code lifeline_open(int out[2], struct err *err)
 {
 	int fds[2];
 	if (pipe2(fds, O_CLOEXEC | O_NONBLOCK) < 0)
-		return err_set(err, ERR_SYS, errno, "lifeline pipe");
+		return err_set(err, ERR_SYS, errno, "could not create the kill-on-exit pipe");
 	out[0] = fds[0];
 	out[1] = fds[1];
 	return ERR_OK;

@@ -151,7 +151,7 @@ def processes(base, runs):
                 m, t0 = Mark(n0), time.monotonic()
                 os.kill(n0.postmaster(), signal.SIGKILL)
                 acked(probe)
-                ended = m.wait("PostgreSQL ended")
+                ended = m.wait("PostgreSQL exited")
                 decided.append(m.wait("starting primary after failure") - ended)
             gaps.append(gap_after(probe, t0))
         row("watch event to the decision", "10 ms", [watch_event(c, n0) for _ in range(runs)])

@@ -22,7 +22,8 @@ import time
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 sys.path.insert(0, os.path.join(ROOT, "tests", "integration", "lib"))
 # What a log must not say in a quiet hour.
-ALARMS = re.compile(r"FENCE|it hangs|demot|promoted self|woke late|is replaced|killed pid|CRITICAL|silent")
+ALARMS = re.compile(r"FENCE|it hangs|demot|promoted self|woke up late|replacing it|killed pid|killing it pid|killed the worker|CRITICAL"
+                    r"|dead-man does not respond")
 
 
 def become_postgres():

@@ -21,7 +21,7 @@ configure pgregent node1 5432 8008
 check "the unit does not start" systemctl start --no-block pgregent
 check "nobody is told that the store is away" within_s 30 logged etcd
 check "it is ready without a store" is_state activating/start
-check "systemctl status does not say what it waits for" eval "systemctl status pgregent | grep -q 'Status: .*waits for an answer of the store'"
+check "systemctl status does not say what it waits for" eval "systemctl status pgregent | grep -q 'Status: .*waiting for the DCS to respond'"
 check "the store does not start" start_store
 check "it is not ready with the store" within_s 60 is_state active/running
 check "no cluster comes up" within_s 60 leads node1
@@ -40,7 +40,7 @@ if setpriv --dump | grep -q '^Capability bounding set:.*sys_resource'; then
 	check "the postmaster's OOM score is $(score "$server")" [ "$(score "$server")" -le -900 ]
 	of_session=$(sql "SELECT trim(E'\n' FROM pg_read_file('/proc/self/oom_score_adj'))")
 	check "a session's OOM score is $of_session" [ "$of_session" = 0 ]
-	check "rights are missing at the start" eval '! log_of pgregent | grep -E "supervisor: .*(scheduling|not locked|OOM)"'
+	check "rights are missing at the start" eval '! log_of pgregent | grep -E "supervisor: .*(scheduling|could not lock memory|OOM)"'
 else
 	echo "packages: REAL-TIME SCHEDULING AND OOM SCORES ARE NOT TESTED: root has no CAP_SYS_RESOURCE here, so systemd cannot give them"
 	check "the unit does not ask for its rights" [ "$(property LimitRTPRIO)/$(property OOMScoreAdjust)" = 99/-900 ]

@@ -46,7 +46,7 @@ def test_bootstraps(box, mode):
     ("rootless", ["--cap-drop", "ALL"], {}, "CAP_KILL is missing"),
     ("noscope", [], {"SCOPE": ""}, "SCOPE is not set: the name of the cluster"),
     ("noport", [], {"PGPORT": "x"}, "PGPORT=x: a port from 1 to 65535 is allowed"),
-    ("nostore", [], {"ETCD3_HOSTS": ""}, "no store is named"),
+    ("nostore", [], {"ETCD3_HOSTS": ""}, "no DCS is configured"),
     ("nopassword", [], {"PGPASSWORD_STANDBY": ""}, "PGPASSWORD_STANDBY is not set"),
     ("noarchiver", [], {"WALG_S3_PREFIX": "s3://x"}, "this image has no wal-g"),
     ("notmpfs", ["--read-only"], {}, "--tmpfs /run"),
@@ -77,7 +77,7 @@ def test_data_of_another_version(box):
         b.remove()
         b = box("first", "--shm-size", "256m", "-v", "older:/home/postgres/pgdata")
         assert b.wait_end() != 0
-        assert "is of PostgreSQL 9, and this image has" in b.logs() and "PG_MAJOR=9" in b.logs()
+        assert "is from PostgreSQL 9, and this image has" in b.logs() and "PG_MAJOR=9" in b.logs()
     finally:
         b.remove()
         rig.docker("volume", "rm", "older")

@@ -66,6 +66,6 @@ def test_raft_variant():
         with rig.connect(rig.address(c.container("haproxy")), port=5000) as db, db.cursor() as cursor:
             cursor.execute("SELECT n FROM writes")
             assert cursor.fetchall() == [(42,)], members
-        assert "it begins:" not in rig.docker("logs", c.container("node1"))
+        assert "creating the etcd cluster:" not in rig.docker("logs", c.container("node1"))
     finally:
         c.down()

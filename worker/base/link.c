@@ -29,7 +29,7 @@ enum err_code link_send(struct worker_base *g, enum msg_type type, uint64_t id, 
 	enum err_code rc =
 		ipc_send(g->link.sup.fd, type, id, payload, tail, tail_len, fds, fd_count, &err);
 	if (rc != ERR_OK)
-		log_line(loss_level(g, LOG_WARNING), "%s to the supervisor: %s",
+		log_line(loss_level(g, LOG_WARNING), "could not send %s to the supervisor: %s",
 			msg_type_name(type), err.text);
 	return rc;
 }
@@ -70,7 +70,8 @@ void link_set_paused(struct worker_base *g, bool paused)
 static void on_lost(void *arg)
 {
 	struct worker_base *g = arg;
-	log_line(loss_level(g, LOG_ERROR), "supervisor connection ended: %s", g->link.sup.why);
+	log_line(loss_level(g, LOG_ERROR), "connection to the supervisor was closed: %s",
+		g->link.sup.why);
 	close(g->link.sup.fd);
 	g->link.sup.fd = -1;
 	g->link.up->lost(g->link.arg);
@@ -113,7 +114,7 @@ void link_take_api(struct worker_base *g, int fd)
 	}
 	g->link.api_fd = fd;
 	if (loop_fd_set(&g->loop, fd, POLLIN, on_api, g, &err) != ERR_OK)
-		log_error("socket: %s", err.text);
+		log_error("could not watch the connection to pgregent-api: %s", err.text);
 }
 
 /* ---- what the supervisor is owed (common/core/supervised.h) ---- */
@@ -122,7 +123,7 @@ void link_take_page(struct worker_base *g, int fd)
 {
 	struct err err = ERR_INIT;
 	if (g->link.page.region == NULL && shm_map(&g->link.page, fd, &err) != ERR_OK)
-		log_warning("status page: %s", err.text);
+		log_warning("could not map the shared-memory status: %s", err.text);
 	supervised_ping(&g->link.sup); /* now that the ttl is known */
 }
 
@@ -201,11 +202,12 @@ enum err_code link_hello(
 		struct pollfd p = { .fd = g->link.sup.fd, .events = POLLIN };
 		if (left_ms <= 0 || poll(&p, 1, (int)left_ms) == 0)
 			return err_set(err, ERR_TIMEOUT, 0,
-				"no welcome from the supervisor within %d ms", WELCOME_WAIT_MS);
+				"no WELCOME message from the supervisor within %d ms",
+				WELCOME_WAIT_MS);
 	}
 	memcpy(&g->welcome, g->link.rx.bytes + sizeof(struct ipc_hdr), sizeof(g->welcome));
 	if (!supervised_welcome(&g->link.sup, &g->welcome))
-		return err_set(err, ERR_PROTO, 0, "welcome: bad text");
+		return err_set(err, ERR_PROTO, 0, "malformed WELCOME message");
 	g->link.paused = g->welcome.policy == POLICY_PAUSED;
 	return ERR_OK;
 }

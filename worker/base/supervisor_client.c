@@ -100,7 +100,7 @@ static struct host_request *reserve(
 		return r;
 	}
 	/* The table is far larger than the number of sequences that can run at once. */
-	INVARIANT(!"host request table full");
+	INVARIANT(!"too many pending requests");
 	return NULL;
 }
 
@@ -150,7 +150,7 @@ static void drop_files(struct host *h)
 		if (r->id == 0 || !is_files_request(r))
 			continue;
 		r->no_helper = true;
-		fail(r, ANSWER_FAILED, "pgregent-files went away");
+		fail(r, ANSWER_FAILED, "pgregent-files exited");
 	}
 }
 
@@ -170,7 +170,7 @@ static void on_files(struct loop *l, int fd, short revents, void *arg)
 			close(m.fds[k]);
 		if (rc != ERR_OK || m.type != MSG_FILES_ANSWER) {
 			if (rc != ERR_CLOSED)
-				log_error("files: %s",
+				log_error("could not receive from pgregent-files: %s",
 					rc == ERR_OK ? "unexpected message" : err.text);
 			drop_files(h);
 			return;
@@ -190,7 +190,7 @@ static void on_files(struct loop *l, int fd, short revents, void *arg)
 			.text = a->code != ANSWER_OK ? buf_str(&r->data) : "" };
 		if (r->data.failed) {
 			reply.code = ANSWER_FAILED;
-			reply.text = "answer too large";
+			reply.text = "response too large";
 		}
 		answer(r, &reply);
 		if (h->files_fd != fd)
@@ -204,7 +204,7 @@ void host_set_files(struct host *h, int fd)
 	h->files_fd = fd;
 	struct err err = ERR_INIT;
 	if (fd >= 0 && loop_fd_set(h->loop, fd, POLLIN, on_files, h, &err) != ERR_OK) {
-		log_error("files: %s", err.text);
+		log_error("could not receive from pgregent-files: %s", err.text);
 		drop_files(h);
 	}
 }
@@ -213,11 +213,11 @@ void host_set_files(struct host *h, int fd)
 static void tell_end(const struct host_reply *end, char *out, size_t len)
 {
 	if (end->timed_out)
-		snprintf(out, len, "it was ended because it took too long");
+		snprintf(out, len, "it was killed after its timeout");
 	else if (end->cancelled)
 		snprintf(out, len, "cancelled");
 	else
-		snprintf(out, len, "it ended with %s %d",
+		snprintf(out, len, "it exited with %s %d",
 			end->exit_class == EXIT_CLASS_CODE ? "status" : "signal", end->exit_code);
 }
 
@@ -235,7 +235,8 @@ static void finish_job(struct host_request *r)
 	struct msg_job_id forget = { .job = r->id };
 	if (r->host->sup_fd >= 0 && ipc_send(r->host->sup_fd, MSG_JOB_FORGET, 0, &forget, NULL, 0,
 					    NULL, 0, &err) != ERR_OK)
-		log_warning("job %llu: %s", (unsigned long long)forget.job, err.text);
+		log_warning("could not acknowledge the result of job %llu: %s",
+			(unsigned long long)forget.job, err.text);
 	struct host_reply end = r->end;
 	answer(r, &end);
 }
@@ -265,7 +266,7 @@ static void on_orphan_event(struct host *h, const struct msg_job_event *e)
 	if (o == NULL)
 		return;
 	if (o->id != e->job)
-		log_info("job of an earlier worker name=%s id=%llu pid=%d %s", e->name,
+		log_info("found a job of the previous worker name=%s id=%llu pid=%d %s", e->name,
 			(unsigned long long)e->job, e->pid, e->running ? "runs" : "ended");
 	*o = (struct host_orphan){ .id = e->job, .ended = !e->running, .event = *e };
 }
@@ -516,7 +517,7 @@ uint64_t host_job_adopt(struct host *h, const char *name, host_fn fn, void *arg)
 		if (!adoptable(o, name))
 			continue;
 		struct host_request *r = reserve(h, MSG_JOB_START, 0, fn, arg);
-		log_info("job of an earlier worker is taken over name=%s id=%llu", name,
+		log_info("taking over a job of the previous worker name=%s id=%llu", name,
 			(unsigned long long)o->id);
 		r->id = o->id;
 		r->job_flags = o->event.flags;
@@ -536,7 +537,7 @@ void host_job_cancel(struct host *h, uint64_t job)
 	struct err err = ERR_INIT;
 	if (find(h, job) != NULL && h->sup_fd >= 0 &&
 		ipc_send(h->sup_fd, MSG_JOB_CANCEL, 0, &m, NULL, 0, NULL, 0, &err) != ERR_OK)
-		log_warning("cancel of job %llu: %s", (unsigned long long)job, err.text);
+		log_warning("could not cancel job %llu: %s", (unsigned long long)job, err.text);
 }
 
 uint64_t host_files(struct host *h, uint32_t op, uint32_t mode, int64_t offset, int64_t max_bytes,

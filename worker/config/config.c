@@ -227,10 +227,10 @@ static void apply(struct config *cf)
 	if (dynamic_settings(cf->dynamic, cf->local.tree, cf->all_pgregent, cf->loud, &cf->g->set,
 		    &err) != ERR_OK &&
 		cf->loud)
-		log_error("%s: the timings in force stay", err.text);
+		log_error("%s: keeping the current timing settings", err.text);
 	json_t *pg = dynamic_postgresql(cf->dynamic, cf->local.tree);
 	if (pg == NULL) {
-		log_error("configuration: no memory");
+		log_error("could not load the configuration: out of memory");
 		return;
 	}
 	pg = usable_section(pg);
@@ -273,7 +273,7 @@ static void save_cache(struct config *cf)
 		buf_adds(&cf->cache_text, text);
 	cf->cache_dirty = false;
 	if (text == NULL || cf->cache_text.failed) {
-		log_warning("patroni.dynamic.json is not written: the configuration is too long");
+		log_warning("could not write patroni.dynamic.json: the configuration is too long");
 		buf_done(&cf->cache_text);
 		return;
 	}
@@ -375,7 +375,7 @@ static void on_cached(struct host *h, const struct host_reply *r, void *arg)
 		json_decref(doc);
 		return;
 	}
-	log_info("dynamic configuration is taken from patroni.dynamic.json until the store gives "
+	log_info("using the dynamic configuration from patroni.dynamic.json until the DCS provides "
 		 "one");
 	json_decref(cf->dynamic);
 	cf->dynamic = doc;
@@ -422,12 +422,12 @@ static enum err_code take_over(struct config *cf, enum err_code rc, struct err *
 	if (m->incarnation <= 1 && !m->adopted && !m->in_handover)
 		return rc;
 	if (local_restore(&cf->local, m->runtime_dir, &why) != ERR_OK) {
-		log_error("configuration in force before: %s", why.text);
+		log_error("could not restore the last valid configuration: %s", why.text);
 		return rc;
 	}
 	utf8_copy(cf->file_error, sizeof(cf->file_error), err->text);
-	log_error("%s; the configuration in force goes on, and the next start of the agent will "
-		  "fail",
+	log_error(
+		"%s; keeping the current configuration, but the next start of the agent will fail",
 		err->text);
 	return ERR_OK;
 }
@@ -436,7 +436,7 @@ static void keep_for_next(struct config *cf)
 {
 	struct err err = ERR_INIT;
 	if (local_save(&cf->local, cf->g->welcome.runtime_dir, &err) != ERR_OK)
-		log_warning("configuration for the next worker: %s", err.text);
+		log_warning("could not save the configuration for the next worker: %s", err.text);
 }
 
 /* A section that is refused is told and left out: the log goes on in its usual form. */
@@ -493,7 +493,7 @@ static void take_local(struct config *cf)
 	if (config_refused(&cf->local, &err) != ERR_OK)
 		log_error("%s: the next start of the agent will fail", err.text);
 	if (apply_log(cf, &err) != ERR_OK)
-		log_error("%s: the log settings in force stay", err.text);
+		log_error("%s: keeping the current log settings", err.text);
 	logfile_apply(cf);
 	dynamic_warn_tags(json_object_get(cf->local.tree, "tags"));
 	cf->loud = true;
@@ -562,5 +562,5 @@ void config_send_api(struct config *cf)
 	if (text == NULL || (len > BIGTAIL_FROM && bigtail_make(text, len, &fd, &err) != ERR_OK) ||
 		ipc_send(cf->g->link.api_fd, MSG_API_SETTINGS, 0, &m, fd >= 0 ? NULL : text,
 			fd >= 0 ? 0 : len, &fd, fd >= 0, &err) != ERR_OK)
-		log_error("settings for api: %s", err.text);
+		log_error("could not send the settings to pgregent-api: %s", err.text);
 }

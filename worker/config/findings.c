@@ -104,9 +104,8 @@ void findings_one_role(const json_t *section, struct buf *out)
 		const char *given = primary ? "primary" : "replica";
 		const char *other = primary ? "replica" : "primary";
 		buf_addf(out,
-			"postgresql.%s_%s stands alone: a %s keeps the %s.conf that it finds, "
-			"which "
-			"may be that of a %s; set %s_%s or %s, too\n",
+			"postgresql.%s_%s is set for one role only: a %s keeps its existing "
+			"%s.conf, which may be that of a %s; set %s_%s or %s, too\n",
 			file, given, other, file, given, file, other, file);
 	}
 }

@@ -51,7 +51,7 @@ static void share(struct config *cf, int fd)
 	if (type != NULL && strcmp(type, "json") == 0)
 		fd = -1;
 	if (link_send(cf->g, MSG_LOG, 0, NULL, NULL, 0, &fd, fd >= 0) != ERR_OK)
-		log_warning("log file: the other processes do not know of it");
+		log_warning("could not pass the log file to the other processes");
 }
 
 static void to_stderr(struct config *cf)
@@ -68,7 +68,7 @@ static enum err_code connect_writer(struct config *cf, struct err *err)
 {
 	struct sockaddr_un a = { .sun_family = AF_UNIX };
 	if (!socket_path(cf, a.sun_path, sizeof(a.sun_path)))
-		return err_set(err, ERR_LIMIT, 0, "run-time directory's name is too long");
+		return err_set(err, ERR_LIMIT, 0, "runtime directory path is too long");
 	int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	if (fd < 0)
 		return err_set(err, ERR_SYS, errno, "socket");
@@ -99,10 +99,11 @@ static void on_started(struct host *h, const struct host_reply *r, void *arg)
 	if (cf->logfile.dir[0] == '\0')
 		return;
 	if (r->code != ANSWER_OK)
-		log_error("log.dir %s: no log file: %s; lines go to standard error",
+		log_error("log.dir %s: could not open the log file: %s; logging to standard error",
 			cf->logfile.dir, r->text);
 	else if (connect_writer(cf, &err) != ERR_OK)
-		log_error("log.dir %s: %s", cf->logfile.dir, err.text);
+		log_error("log.dir %s: could not connect to the log writer: %s", cf->logfile.dir,
+			err.text);
 	else
 		log_info("log file opened");
 }
@@ -120,7 +121,7 @@ static void start(struct config *cf)
 	if (mode != NULL && !json_is_null(mode) &&
 		(!json_text(mode, text, sizeof(text)) || !value_parse_int(text, NULL, &bits) ||
 			bits < 0 || bits > 0777)) {
-		log_warning("log.mode: 0 to 0777 is allowed; the umask decides");
+		log_warning("log.mode: 0 to 0777 is allowed; using the umask");
 		bits = -1;
 	}
 	host_cmd_arg(&cmd, exe);

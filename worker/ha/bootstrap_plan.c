@@ -54,7 +54,7 @@ bool bootstrap_empty(struct step *s)
 	 * leader at once (A6). */
 	bool unpublished = c->init_present && c->init[0] == '\0';
 	if (!s->unlocked && !cluster_init_valid(c))
-		return plan_done(s, RULE_K2, "waiting for %sleader '%s' to end its bootstrap",
+		return plan_done(s, RULE_K2, "waiting for %sleader '%s' to finish its bootstrap",
 			kind_word(s), s->leader);
 	/* X53: a leader that is not promoted yet may give the key back (G2, X18, X44). A copy of it
 	 * can lack what was acknowledged, and /sync may still name this node among those who have
@@ -76,7 +76,7 @@ bool bootstrap_empty(struct step *s)
 		if (s->sync_active && cluster_sync_matches(c, s->v->name))
 			return plan_done(s, RULE_X62,
 				"waiting for leader to bootstrap: /sync names this member, and a "
-				"copy made without a leader may lack acknowledged commits");
+				"replica created without a leader may lack acknowledged commits");
 		plan_task(s, TASK_CLONE);
 		return plan_done(s, RULE_K3, "trying to bootstrap (without leader)");
 	}
@@ -162,7 +162,7 @@ bool stage_boot_published(struct step *s)
 		s->plan->log_level = HA_LOG_ERROR;
 		return plan_done(s, RULE_X45,
 			"DCS is not accessible, it is not known whether the new cluster was "
-			"published");
+			"registered in it");
 	}
 	s->m->bootstrap.publish_tried = false;
 	/* A data directory that was lost since no longer says what its identifier was. */
@@ -170,7 +170,8 @@ bool stage_boot_published(struct step *s)
 	if (!cluster_init_valid(s->c) || (!lost && !str_eq(s->c->init, s->v->system_id)))
 		return bootstrap_failed(s);
 	s->plan->verdict = VERDICT_NONE;
-	return bootstrap_over(s, "the new cluster was published before PostgreSQL went away");
+	return bootstrap_over(
+		s, "the new cluster was registered in the DCS before PostgreSQL exited");
 }
 
 bool stage_boot_cancel(struct step *s)
@@ -220,7 +221,8 @@ bool rule_bootstrapping(struct step *s)
 	if (s->m->bootstrap.publish_tried && cluster_init_valid(s->c) &&
 		str_eq(s->c->init, s->v->system_id) && s->leader[0] != '\0' &&
 		!str_eq(s->leader, s->v->name))
-		return bootstrap_over(s, "the new cluster was published, and has another leader");
+		return bootstrap_over(
+			s, "the new cluster is registered in the DCS, and has another leader");
 	if (s->set->watchdog_mode == WATCHDOG_OFF || s->v->watchdog_armed)
 		return bootstrap_publish(s);
 	plan_add(s, HA_WATCHDOG_ARM);
@@ -244,8 +246,8 @@ bool stage_boot_leader(struct step *s)
 	if (s->r->outcome != HA_OUT_OK) {
 		/* Nothing is lost: the next cycle writes the same keys again. */
 		s->plan->log_level = HA_LOG_ERROR;
-		return plan_done(
-			s, RULE_L4, "DCS is not accessible, the new cluster is not published yet");
+		return plan_done(s, RULE_L4,
+			"DCS is not accessible, the new cluster is not registered in it yet");
 	}
 	s->m->bootstrap.running = false;
 	s->m->promote.result = TASK_RESULT_NONE;

@@ -70,8 +70,8 @@ static bool stay_apart(struct step *s, const char *leader)
 	if (s->pg_there && s->v->following[0] != '\0')
 		plan_add(s, HA_FOLLOW_RELOAD)->follow.role = PG_ROLE_REPLICA;
 	return plan_done(s, RULE_X43,
-		"own timeline has the number of %s's but another history, which pg_rewind cannot "
-		"mend: reinitialize this member (pgregentctl reinit)",
+		"the local timeline has the same ID as %s's but a different history, which "
+		"pg_rewind cannot fix: reinitialize this member (pgregentctl reinit)",
 		leader);
 }
 
@@ -159,7 +159,7 @@ bool rewind_step(struct step *s)
 			plan_wake(s, again_ms);
 		if (failed || !source_is_primary(s) || !cluster_init_valid(s->c))
 			return plan_done(s, RULE_X65,
-				"this node has to be made anew from %s, waiting until that is "
+				"this member must be cloned again from %s, waiting until that is "
 				"possible",
 				shown);
 		struct ha_action *a = plan_task(s, TASK_REINIT);
@@ -384,7 +384,8 @@ static bool waits_for_promotion(struct step *s)
 		s->v->now_ms >= until_ms)
 		return false;
 	plan_wake(s, until_ms);
-	return plan_done(s, RULE_4_2, "waiting until %s is promoted, to see what differs", source);
+	return plan_done(
+		s, RULE_4_2, "waiting until %s is promoted, to check for divergence", source);
 }
 
 /* Members that share a machine or its disks would make the promotion, for which the writers wait,
@@ -411,7 +412,7 @@ bool rule_after_demotion(struct step *s)
 		s->m->promote.result == TASK_RESULT_FALSE) {
 		s->plan->verdict = VERDICT_DROP;
 		return plan_done(s, RULE_X30,
-			"the bootstrap has failed, waiting for DCS to give its key back");
+			"the bootstrap has failed, waiting for the DCS to release the leader key");
 	}
 	if (s->m->demote.ended_ms == 0)
 		s->m->demote.ended_ms = s->v->now_ms;
@@ -425,7 +426,7 @@ bool rule_after_demotion(struct step *s)
 		s->plan->verdict = VERDICT_DROP;
 		if (again_ms != 0 && s->v->now_ms < again_ms) {
 			plan_wake(s, again_ms);
-			return plan_done(s, RULE_X7, "waiting for the end of the leader key");
+			return plan_done(s, RULE_X7, "waiting for the leader key to expire");
 		}
 		if (handover_void(s))
 			return true;

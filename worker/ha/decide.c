@@ -22,7 +22,7 @@ static bool rule_store_unknown(struct step *s)
 		return false;
 	if (s->v->request.shutdown && !s->pg_there)
 		return false; /* nothing runs, and no key is held */
-	return plan_done(s, RULE_X0, "waiting for the first answer of DCS");
+	return plan_done(s, RULE_X0, "waiting for the first response from the DCS");
 }
 
 /* A server that ran before this agent did, under Patroni for instance, is what the key stands for.
@@ -37,7 +37,7 @@ static bool rule_namesake(struct step *s)
 {
 	if (!s->primary || s->paused || s->v->task != TASK_NONE)
 		return plan_done(s, RULE_X83,
-			"waiting for the end of the leader key: another process with the name %s "
+			"waiting for the leader key to expire: another process with the name %s "
 			"took it and may still write",
 			s->v->name);
 	plan_demote(s, DEMOTE_IMMEDIATE_NOLOCK);
@@ -61,17 +61,19 @@ static bool rule_adopt_key(struct step *s)
 		 * acknowledgement. */
 		s->plan->verdict = VERDICT_HOLD;
 		plan_wake(s, s->v->now_ms + 200);
-		return plan_done(s, RULE_X2, "waiting for the answer about the leader key");
+		return plan_done(
+			s, RULE_X2, "waiting for the DCS to confirm who holds the leader key");
 	}
 	if (fence_overdue(s))
 		return plan_done(s, RULE_X4,
-			"waiting for the proof that PostgreSQL was killed, the leader key runs "
-			"out");
+			"waiting for the killed PostgreSQL processes to exit; letting the leader "
+			"key expire");
 	const char *owner = cluster_held_by_other(s->c, s->v->name);
 	if (owner != NULL) {
 		plan_wake(s, s->v->now_ms + 1000);
 		return plan_done(s, RULE_X2,
-			"waiting for %s, whose session holds the leader key that has my name",
+			"waiting for %s, whose session holds the leader key with this member's "
+			"name",
 			owner);
 	}
 	if (s->v->namesake && !led_before_the_agent(s))
@@ -82,11 +84,11 @@ static bool rule_adopt_key(struct step *s)
 		if (s->m->cycle.stage_count == 0)
 			return plan_reread(s, STAGE_CONFIRM_LOST, RULE_X2);
 		plan_wake(s, s->v->now_ms + 1000);
-		return plan_done(
-			s, RULE_X2, "waiting for the end of the leader key that was given back");
+		return plan_done(s, RULE_X2, "waiting for the released leader key to disappear");
 	}
 	if (s->m->cycle.stage_count >= ADOPT_STAGES_MAX)
-		return plan_done(s, RULE_X2, "leader key of my name could not be taken over");
+		return plan_done(
+			s, RULE_X2, "could not take over the leader key with this member's name");
 	struct ha_action *a = plan_add(s, HA_ACQUIRE);
 	a->acquire.adopt = true;
 	a->acquire.version = s->c->leader_version;
@@ -99,7 +101,8 @@ static bool stage_adopt(struct step *s)
 	case HA_OUT_OK: return cycle_run(s);
 	case HA_OUT_CONFLICT: return plan_reread(s, STAGE_CONFIRM_LOST, RULE_X2);
 	case HA_OUT_DENIED:
-		return plan_done(s, RULE_X2, "leader key of my name could not be taken over");
+		return plan_done(
+			s, RULE_X2, "could not take over the leader key with this member's name");
 	case HA_OUT_NONE:
 	case HA_OUT_UNKNOWN: break;
 	}
@@ -248,7 +251,7 @@ static bool rule_fencing(struct step *s)
 {
 	if (s->v->proc != PG_PROC_FENCING)
 		return false;
-	return plan_done(s, RULE_X4, "waiting for the proof that PostgreSQL was killed");
+	return plan_done(s, RULE_X4, "waiting for the killed PostgreSQL processes to exit");
 }
 
 /* Without a data directory PostgreSQL is not started again, also if it has exited by itself. */
@@ -370,7 +373,7 @@ static bool rule_facts_unknown(struct step *s)
 {
 	if (s->v->sql->valid || s->v->sql->failed_since_ms != 0)
 		return false;
-	return plan_done(s, RULE_X8, "waiting for the first answer of PostgreSQL");
+	return plan_done(s, RULE_X8, "waiting for the first response from PostgreSQL");
 }
 
 /* Ordered: the first rule that decides ends the cycle. */
@@ -410,7 +413,7 @@ bool cycle_run(struct step *s)
 	if (s->m->cycle.stage_count >= LIMIT_HA_STAGES) {
 		s->plan->log_level = HA_LOG_ERROR;
 		return plan_done(s, RULE_X9,
-			"decision did not end within its stages, next cycle starts anew");
+			"could not reach a decision in this HA cycle, trying again in the next");
 	}
 	s->m->cycle.stage = STAGE_START;
 	s->m->request.restart_seen = s->v->request.restart;

@@ -121,8 +121,8 @@ bool failsafe_promise_forgotten(struct step *s)
 		return false; /* D9 */
 	plan_wake(s, until_ms);
 	plan_note(s, HA_LOG_INFO,
-		"waiting for one ttl after the start, a failsafe round may have been accepted "
-		"before it rule=X13");
+		"waiting for one ttl after the start: this member may have sent a failsafe "
+		"acknowledgement before it rule=X13");
 	return true;
 }
 
@@ -164,7 +164,8 @@ static bool asking_again(struct step *s)
 {
 	plan_wake(s, s->m->failsafe.again_ms);
 	s->plan->log_level = HA_LOG_WARNING;
-	return plan_done(s, RULE_X75, "not all members accept failsafe mode, asking once more");
+	return plan_done(
+		s, RULE_X75, "not all members acknowledged the failsafe request, trying once more");
 }
 
 /* X75: what was promised last still holds. Once, and only if the answers come before the gentle
@@ -189,8 +190,7 @@ static bool store_answers(const struct step *s)
 static const char *why_lease_ends(const struct step *s)
 {
 	return store_answers(s)
-		       ? "the lease ends and the supervisor of this node has not confirmed a new "
-			 "one"
+		       ? "the lease is expiring and the supervisor has not confirmed a renewal"
 		       : "DCS is not accessible and I was a leader";
 }
 
@@ -263,8 +263,8 @@ void failsafe_map_step(struct step *s)
 	m->failsafe.emptied_ms = s->v->now_ms;
 	plan_add(s, HA_EMPTY_FAILSAFE)->cas.version = s->c->failsafe_version;
 	plan_note(s, HA_LOG_INFO,
-		"failsafe mode is off: emptying /failsafe, which keeps others from the race "
-		"rule=X71");
+		"failsafe mode is off: clearing /failsafe, which excludes other members from the "
+		"leader race rule=X71");
 }
 
 static bool mapped(const struct step *s, const char *name)
@@ -439,7 +439,7 @@ bool rule_store_failing(struct step *s)
 	if (s->v->store_forming && !s->pg_there) {
 		s->plan->log_level = HA_LOG_INFO;
 		return plan_done(s, RULE_X0,
-			"waiting for the first answer of DCS, which needs its other nodes");
+			"waiting for the first response from the DCS, which needs its other nodes");
 	}
 	enum rule rule = s->pg_there ? RULE_J3 : RULE_J4;
 	if (!store_answers(s))

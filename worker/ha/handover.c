@@ -115,7 +115,7 @@ static bool peer_can(struct step *s, const struct ha_peer *p)
 	else if (p->watchdog_failed)
 		limit = "not watchdog capable";
 	else if ((s->unlocked || s->v->hung) && race_peer_barred(s, p))
-		limit = "on a branch that may not lead rule=X26";
+		limit = "on a diverged timeline rule=X26";
 	if (limit != NULL) {
 		plan_note(s, HA_LOG_INFO, "Member %s is %s", p->name, limit);
 		return false;
@@ -151,7 +151,7 @@ bool failover_possible(struct step *s, bool exclude_candidate)
 			s->c->sync_quorum);
 	bool voteless = votes_short(s);
 	if (voteless)
-		plan_note(s, HA_LOG_INFO, "%s: %s would not get the votes it needs rule=X59",
+		plan_note(s, HA_LOG_INFO, "%s: %s would not get enough quorum votes rule=X59",
 			handover_word(s), s->c->failover_candidate);
 	return able >= need && !voteless;
 }
@@ -230,7 +230,7 @@ bool handover_void(struct step *s)
 	plan_wake(s, m->switchover.void_since_ms + s->set->loop_wait_ms);
 	s->plan->log_level = HA_LOG_WARNING;
 	return plan_done(s, RULE_X72,
-		"%s: removing the request, the leader key is given back for another reason",
+		"%s: removing the request, the leader key is being released for another reason",
 		handover_word(s));
 }
 
@@ -332,7 +332,7 @@ bool handover_leader_polled(struct step *s, bool possible)
 	if (possible && candidate_wait(s, lack))
 		return leader_after_handover(s);
 	/* X59: a voter that was just started, or that lags, is heard or dropped in a moment. */
-	if (votes_short(s) && candidate_wait(s, "the votes for the candidate are not there"))
+	if (votes_short(s) && candidate_wait(s, "the candidate does not have enough quorum votes"))
 		return leader_after_handover(s);
 	if (possible)
 		plan_note(s, HA_LOG_WARNING, "switchover: %s; PostgreSQL is not stopped rule=X50",
@@ -377,7 +377,7 @@ static bool left_long_enough(struct step *s, int turns)
 		return false;
 	}
 	plan_note(s, HA_LOG_WARNING,
-		"%s: nobody took the leader key for %d seconds, no longer waiting rule=X57",
+		"%s: no member took the leader key for %d seconds, no longer waiting rule=X57",
 		handover_word(s), (int)((s->v->now_ms - m->switchover.left_to_ms) / 1000));
 	return true;
 }

@@ -60,6 +60,5 @@ bool history_comes_first(struct step *s)
 	}
 	plan_wake(s, v->now_ms + LOOK_AGAIN_MS);
 	return plan_done(s, RULE_X84,
-		"not promoting before /history tells of the timelines that came from the remote "
-		"primary");
+		"not promoting until /history lists the timelines of the remote primary");
 }

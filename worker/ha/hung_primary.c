@@ -44,8 +44,8 @@ bool hung_polled(struct step *s, bool possible)
 	plan_demote(s, DEMOTE_IMMEDIATE)->task.demote.kill = true;
 	s->plan->log_level = HA_LOG_ERROR;
 	return plan_done(s, RULE_X90,
-		"PostgreSQL hangs: it has not answered for %d seconds and does nothing; it is "
-		"killed so that another member takes over",
+		"PostgreSQL hangs: it has been unresponsive and idle for %d seconds; killing it so "
+		"that another member takes over",
 		(int)((s->v->now_ms - s->v->silent_since_ms + 500) / 1000));
 }
 
@@ -59,6 +59,6 @@ void hung_while_stopping(struct step *s)
 	bool before = s->v->proc == PG_PROC_RUNNING && !s->starting;
 	if (!s->v->hung || !stops || (s->v->proc != PG_PROC_STOPPING && !before) || s->paused)
 		return;
-	plan_note(s, HA_LOG_ERROR, "PostgreSQL hangs while it is stopped: it is killed rule=X91");
+	plan_note(s, HA_LOG_ERROR, "PostgreSQL hangs during shutdown: killing it rule=X91");
 	plan_add(s, HA_FENCE);
 }

@@ -72,7 +72,7 @@ bool rule_resume(struct step *s)
 	s->m->promote.result = s->standby	  ? TASK_RESULT_TRUE
 			       : started_again(s) ? TASK_RESULT_FALSE
 						  : TASK_RESULT_NONE;
-	plan_note(s, HA_LOG_WARNING, "going on with an interrupted bootstrap rule=X40");
+	plan_note(s, HA_LOG_WARNING, "resuming an interrupted bootstrap rule=X40");
 	return false; /* L says how */
 }
 
@@ -87,8 +87,8 @@ static bool bootstrap_again(struct step *s, bool resume)
 	a->task.bootstrap.set_aside = !resume && s->v->files->dir_exists && !s->v->files->dir_empty;
 	s->plan->log_level = HA_LOG_WARNING;
 	return plan_done(s, RULE_X40,
-		resume ? "going on with an interrupted bootstrap after initdb"
-		       : "beginning an interrupted bootstrap anew");
+		resume ? "resuming an interrupted bootstrap after initdb"
+		       : "restarting an interrupted bootstrap from the beginning");
 }
 
 /* X40 without a postmaster. The key stays as it is, so that nobody begins beside us. A custom
@@ -115,10 +115,10 @@ bool bootstrap_unclaimed(struct step *s)
 {
 	s->plan->log_level = HA_LOG_ERROR;
 	return plan_stuck(s, RULE_X40,
-		"initialize key is empty: a bootstrap was interrupted, and nothing says that this "
-		"data directory is its complete result; waiting for the member that began it. If "
-		"there is none, remove the cluster's keys (pgregentctl remove) and, if this data "
-		"directory is not wanted, remove it too");
+		"initialize key is empty: a bootstrap was interrupted, and this data directory may "
+		"be incomplete; waiting for the member that began it. If there is none, remove the "
+		"cluster's keys (pgregentctl remove) and, if this data directory is not wanted, "
+		"remove it too");
 }
 
 /* X46: that leader may come to nothing, and then this directory may be all there is. Compared with
@@ -129,8 +129,8 @@ bool bootstrap_awaited(struct step *s)
 		str_eq(s->leader, s->v->name) || !bootstrap_open(s))
 		return false;
 	return plan_done(s, RULE_X46,
-		"waiting for leader '%s' to end its bootstrap: whose this data directory is shows "
-		"then",
+		"waiting for leader '%s' to finish its bootstrap, to check that this data "
+		"directory belongs to the cluster",
 		s->leader);
 }
 
@@ -143,7 +143,7 @@ bool rule_orphan_job(struct step *s)
 		s->m->postgres.crash_recovery_started_ms = s->v->now_ms;
 		plan_task(s, TASK_CRASH_RECOVERY);
 		return plan_done(
-			s, RULE_X41, "taking over the crash recovery of an earlier worker");
+			s, RULE_X41, "taking over the crash recovery of the previous worker");
 	}
 	if (s->v->orphan_task == TASK_REWIND && !s->unlocked && s->leader_conn_url[0] != '\0' &&
 		!str_eq(s->leader, s->v->name)) {
@@ -152,12 +152,12 @@ bool rule_orphan_job(struct step *s)
 		bool fits = str_copy(
 			plan_task(s, TASK_REWIND)->task.rewind.source, LIMIT_NAME, s->leader);
 		INVARIANT(fits);
-		return plan_done(s, RULE_X41, "taking over pg_rewind of an earlier worker");
+		return plan_done(s, RULE_X41, "taking over pg_rewind of the previous worker");
 	}
 	if (s->v->orphan_task == TASK_CLONE && data_dir_unfinished(s) && !s->paused && !s->unlocked)
 		return false; /* K2 takes it over */
 	return plan_done(s, RULE_X41,
-		"waiting for the end of a job that an earlier worker began on the data directory");
+		"waiting for the previous worker's job on the data directory to finish");
 }
 
 /* X42: pg_rewind was interrupted after it began, so the directory is neither the old nor the new
@@ -189,8 +189,8 @@ bool rule_rewind_interrupted(struct step *s)
 		plan_add(s, HA_RELEASE);
 		s->plan->verdict = VERDICT_DROP;
 		return plan_done(s, RULE_X42,
-			"released leader key: an interrupted pg_rewind left "
-			"the data directory between two states");
+			"released leader key: an interrupted pg_rewind left the data directory "
+			"inconsistent");
 	}
 	bool again = s->m->rewind.state != REWIND_FAILED && rewind_allowed(s);
 	if (again) {
@@ -203,6 +203,6 @@ bool rule_rewind_interrupted(struct step *s)
 	}
 	s->plan->log_level = HA_LOG_ERROR;
 	return plan_stuck(s, RULE_X42,
-		"an interrupted pg_rewind left the data directory between two states and cannot be "
+		"an interrupted pg_rewind left the data directory inconsistent and cannot be "
 		"repeated: reinitialize this member (pgregentctl reinit)");
 }

@@ -113,8 +113,8 @@ static bool give_back(struct step *s, enum rule rule, const char *why)
 static bool give_back_diverged(struct step *s)
 {
 	return give_back(s, RULE_X44,
-		"releasing the leader key instead of promoting: my wal position is past "
-		"the end of my timeline in the history of the cluster");
+		"releasing the leader key instead of promoting: the local WAL has diverged from "
+		"the cluster's timeline history");
 }
 
 /* X85: it would fail for ever, and keep the key from all others. If none of them can lead, nobody
@@ -128,8 +128,8 @@ static bool give_back_unable(struct step *s)
 	s->m->race.released_unable = true;
 	s->m->promote.unable_count = 0;
 	return give_back(s, RULE_X85,
-		"releasing the leader key: this member cannot be promoted, see how its last tries "
-		"ended");
+		"releasing the leader key: this member could not be promoted, see the errors of "
+		"the previous attempts");
 }
 
 /* X56: a standby on a timeline that has ended is as far as it may go, or not there yet; its
@@ -154,8 +154,8 @@ static bool detach(struct step *s)
 		return false;
 	plan_wake(s, v->now_ms + 100);
 	return plan_done(s, RULE_X56,
-		"following nobody before the promotion: timeline %d has ended, and %s may have "
-		"more of it than the cluster",
+		"stopping replication before the promotion: timeline %d has ended, and %s may have "
+		"WAL past its switchpoint",
 		(int)my_timeline(s), v->following[0] != '\0' ? v->following : "its upstream");
 }
 
@@ -170,7 +170,7 @@ bool promote_now(struct step *s)
 	if (failsafe_word_forbids(s))
 		return give_back(s, RULE_X17,
 			"releasing the leader key instead of promoting: another member may run as "
-			"primary in failsafe mode with our consent");
+			"primary in failsafe mode with this member's acknowledgement");
 	/* X44: what was true when the key was asked for need not be now. Until it is told otherwise
 	 * a standby streams from the old upstream, which may be the old primary with a tail that
 	 * the history of the cluster left behind (S9). The task looks again after pre_promote. */
@@ -183,7 +183,8 @@ bool promote_now(struct step *s)
 	int64_t again_ms = s->m->promote.refused_ms + PROMOTE_AGAIN_MS;
 	if (s->m->promote.refused_ms != 0 && s->v->now_ms < again_ms) {
 		plan_wake(s, again_ms);
-		return plan_done(s, RULE_X47, "the promotion was not permitted yet, trying again");
+		return plan_done(s, RULE_X47,
+			"the supervisor has not allowed the promotion yet, trying again");
 	}
 	s->m->failsafe.active_until_ms = 0;
 	s->m->wal.timeline = 0;
@@ -196,8 +197,8 @@ bool promote_now(struct step *s)
 	a->task.promote.taken_tli = cluster_known_timeline(s->c); /* X80 */
 	if (s->c->status_timeline > a->task.promote.taken_tli)
 		plan_note(s, HA_LOG_WARNING,
-			"/status says that timeline %lld is taken: that is far beyond all others "
-			"and does not count rule=X80",
+			"ignoring timeline %lld in /status: it is far higher than all other "
+			"timeline IDs rule=X80",
 			(long long)s->c->status_timeline);
 	if (why == ACT_ACQUIRED)
 		return plan_done(s, RULE_G5, "promoted self to leader by acquiring session lock");
@@ -225,7 +226,7 @@ static bool stray_key(struct step *s)
 	if (decided || s->primary || (s->paused && !promise_moved(s)) || !s->v->sql->valid)
 		return false;
 	return give_back(s, RULE_X18,
-		"releasing the leader key: no decision of mine stands behind it any more");
+		"releasing the leader key: the result of the leader race is no longer valid");
 }
 
 /* X70: the supervisor took the order after the task had stopped waiting for its answer, and while

@@ -50,10 +50,10 @@ const char *pulse_word(enum pulse_why why)
 	static const char *const words[PULSE_WHY_COUNT] = {
 		[PULSE_ANSWERS] = "it answers",
 		[PULSE_UNKNOWN] = "its processes cannot be seen",
-		[PULSE_WORKS] = "its processes are at work",
+		[PULSE_WORKS] = "its processes are active",
 		[PULSE_DISK] = "it waits for the disk",
-		[PULSE_IDLE] = "its processes do nothing",
-		[PULSE_DEAF] = "it lets nobody in, its postmaster is stopped",
+		[PULSE_IDLE] = "its processes are idle",
+		[PULSE_DEAF] = "it accepts no connections, its postmaster is stopped",
 		[PULSE_STOPPED] = "its processes are stopped",
 	};
 	INVARIANT((unsigned)why < PULSE_WHY_COUNT);

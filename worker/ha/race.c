@@ -250,7 +250,10 @@ bool race_health(struct step *s, const char *former)
 		if (peer_ahead(s, p)) {
 			ahead++;
 			if (race_peer_barred(s, p))
-				plan_note(s, HA_LOG_INFO, "%s may not lead rule=X26", p->name);
+				plan_note(s, HA_LOG_INFO,
+					"%s is on a diverged timeline and cannot be promoted "
+					"rule=X26",
+					p->name);
 			else if (!s->sync_active || !str_eq_nocase(s->c->sync_leader, p->name))
 				return false;
 			else
@@ -340,11 +343,12 @@ static enum may standby_may(struct step *s)
 	/* D9. X16: before D7, not after it. Whoever is not in the map is not asked by a primary in
 	 * failsafe mode, so nothing, not even a manual request, may make it one (S1, S18). */
 	if (failsafe_excludes(s, s->v->name)) {
-		const char *advice = ", and failsafe mode was switched off without a leader that "
-				     "could empty it: once none of its members runs "
-				     "PostgreSQL, delete that key";
+		const char *advice =
+			", and failsafe mode was turned off while no leader could clear that key: "
+			"delete it once none of its members runs PostgreSQL";
 		plan_note(s, HA_LOG_INFO,
-			"not taking part in the race: this member is not in /failsafe%s rule=D9",
+			"not taking part in the leader race: this member is not in /failsafe%s "
+			"rule=D9",
 			s->set->failsafe_mode ? "" : advice);
 		return MAY_NO;
 	}
@@ -353,13 +357,13 @@ static enum may standby_may(struct step *s)
 	 * (V1). */
 	if (!s->v->sql->valid) {
 		plan_note(s, HA_LOG_INFO,
-			"not taking part in the race: PostgreSQL does not answer rule=X55");
+			"not taking part in the leader race: PostgreSQL does not answer rule=X55");
 		return MAY_NO;
 	}
 	if (s->v->sql->wal_end_unknown) {
 		plan_note(s, HA_LOG_INFO,
-			"not taking part in the race: the end of the WAL in pg_wal is not known "
-			"yet rule=X55");
+			"not taking part in the leader race: the end of the WAL in pg_wal is not "
+			"known yet rule=X55");
 		return MAY_NO;
 	}
 	if (handover_open(s)) { /* D7 */
@@ -384,7 +388,7 @@ static enum may eligible(struct step *s)
 		plan_note(s, HA_LOG_INFO,
 			"backoff: skip leader race after %s and releasing the "
 			"lock voluntarily",
-			s->m->race.released_unable ? "promotions that failed"
+			s->m->race.released_unable ? "failed promotions"
 						   : "pre_promote script failure");
 		plan_wake(s, s->m->race.released_ms + s->set->ttl_ms);
 		return MAY_NO; /* D1 */
@@ -543,12 +547,13 @@ const char *ha_nofailover_reason(const struct ha_view *view, const struct ha_mem
 	if (memory->race.released_ms != 0 &&
 		view->now_ms - memory->race.released_ms < view->set->ttl_ms)
 		return memory->race.released_unable /* D1 */
-			       ? "it could not be promoted a moment ago"
-			       : "its pre_promote script refused a promotion a moment ago";
+			       ? "its last promotion failed recently"
+			       : "its pre_promote script refused a promotion recently";
 	if (failsafe_excludes(&s, view->name))
-		return "it is not in /failsafe: a primary cut off from DCS does not ask it";
+		return "it is not in /failsafe, so a primary without DCS access does not contact "
+		       "it";
 	if (race_diverged(&s) || memory->rewind.twin)
-		return "its last records are not in the history of the cluster";
+		return "its WAL has diverged from the cluster's timeline history";
 	if (view->set->check_timeline && !s.standby && my_timeline(&s) > 0 &&
 		my_timeline(&s) < cluster_timeline(view->c))
 		return "its timeline is older than the cluster's, and check_timeline is on";

@@ -38,7 +38,7 @@ static void clear_fault(struct step *s)
 static void fault_over(struct step *s)
 {
 	if (s->m->repair.fault != FAULT_NONE)
-		plan_note(s, HA_LOG_INFO, "no longer the case: %s", s->m->repair.reason);
+		plan_note(s, HA_LOG_INFO, "resolved: %s", s->m->repair.reason);
 	clear_fault(s);
 }
 

@@ -200,7 +200,7 @@ static void resume_replay(struct step *s)
 		plan_add(s, HA_RESUME_REPLAY);
 	} else if (paused && !s->m->wal.pause_logged) {
 		plan_note(s, HA_LOG_INFO,
-			"WAL replay is paused: if a user paused it, it stays so until "
+			"WAL replay is paused: if a user paused it, it stays paused until "
 			"pg_wal_replay_resume(), a restart or a promotion rule=F7");
 	}
 	s->m->wal.pause_logged = paused;
@@ -233,8 +233,8 @@ static bool follow_as_standby(struct step *s, enum follow_why why, const char *t
 		if (!remote &&
 			upstream_is_circle(s->c, s->leader, s->v->name, s->set->tags.replicatefrom))
 			plan_note(s, HA_LOG_WARNING,
-				"replicatefrom leads from %s by way of %s back to itself: "
-				"following the leader rule=F2",
+				"replicatefrom forms a loop from %s through %s: following the "
+				"leader rule=F2",
 				s->v->name, s->set->tags.replicatefrom);
 		change_target(s, target, role);
 	} else {

@@ -83,7 +83,7 @@ static bool shutdown_done(struct step *s, bool leave)
 	if (leave)
 		return plan_done(s, RULE_1_15,
 			"Leader key is not deleted and Postgresql is not stopped due paused state");
-	return plan_done(s, RULE_1_15, "PostgreSQL is stopped, the agent ends");
+	return plan_done(s, RULE_1_15, "PostgreSQL is stopped, the agent is exiting");
 }
 
 /* X72: the key goes at the end of the stop whether anybody has the last record or not; by name it
@@ -125,7 +125,7 @@ bool rule_shutdown(struct step *s)
 		return plan_done(s, RULE_1_15, "shutting down, stopping PostgreSQL");
 	}
 	if (s->v->proc == PG_PROC_FENCING)
-		return plan_done(s, RULE_X4, "waiting for the proof that PostgreSQL was killed");
+		return plan_done(s, RULE_X4, "waiting for the killed PostgreSQL processes to exit");
 	plan_on_stop(s); /* for a PostgreSQL that has crashed */
 	if (removes_switchover(s))
 		return true;

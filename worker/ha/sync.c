@@ -257,7 +257,8 @@ static enum pass quorum_pass(struct step *s, const struct sync_state *st)
 			s, HA_LOG_WARNING, "Quorum and sync not guaranteed to overlap, repairing");
 	if (steps.broken)
 		plan_note(s, HA_LOG_ERROR,
-			"quorum resolver stopped before a step that would break its invariants");
+			"could not change the quorum safely: the next step could lose acknowledged "
+			"commits");
 	if (steps.count == 0) {
 		if (!st->ssn.quorum && st->ssn.n > 0 && !qset_empty(&st->listed))
 			ask_ssn(s, st, &st->listed, state.numsync > 0 ? state.numsync : 1, false);
@@ -298,7 +299,8 @@ static bool sync_pass(struct step *s, enum act_why why)
 	s->m->cycle.act_why = (int)why;
 	if (s->m->sync.pass_writes >= SYNC_WRITES_MAX) {
 		plan_note(s, HA_LOG_WARNING,
-			"synchronous replication is not settled yet, going on in the next cycle");
+			"synchronous replication is still being reconfigured, continuing in the "
+			"next HA cycle");
 		plan_wake(s, s->v->now_ms + 1000);
 		return false;
 	}
@@ -350,7 +352,7 @@ void sync_keep_strict(struct step *s)
 		s->v->sql->in_recovery || s->v->sql->synchronous_standby_names[0] != '\0')
 		return;
 	plan_note(s, HA_LOG_WARNING,
-		"strict mode: no commit is acknowledged before a standby is named rule=X63");
+		"strict mode: commits wait until a synchronous standby is chosen rule=X63");
 	plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){
 		.managed = true, .quorum = s->sync == SYNC_QUORUM, .n = 1, .placeholder = true
 	};

@@ -155,11 +155,12 @@ static void tell_names(struct step *s)
 		if (!app_name(m->name, s->v->sql->server_version, name))
 			plan_note(s, HA_LOG_WARNING,
 				"%s cannot be synchronous: its name is too long for PostgreSQL, "
-				"which writes each byte that is not ASCII as four",
+				"which escapes each non-ASCII byte as four bytes",
 				m->name);
 		else if (other != NULL && other > m)
 			plan_note(s, HA_LOG_WARNING,
-				"%s and %s cannot be synchronous: PostgreSQL cuts both names to %s",
+				"%s and %s cannot be synchronous: PostgreSQL truncates both names "
+				"to %s",
 				m->name, other->name, name);
 	}
 }
@@ -199,7 +200,8 @@ static void find_impostors(struct step *s, struct sync_state *st)
 			"synchronous "
 			"until it closes rule=X92",
 			w->client_addr[0] != '\0' ? w->client_addr : "a Unix socket", st->names[i],
-			s->set->use_slots ? "but not that member's slot" : "as another one does",
+			s->set->use_slots ? "but not that member's slot"
+					  : "as does another connection",
 			st->names[i]);
 	}
 }
@@ -344,10 +346,10 @@ static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned co
 		const struct candidate *c = &list[i];
 		behind[i] = behind_since(s, c, top);
 		if (!stalled(s, c, behind[i].since_ms, replace_ms,
-			    "another standby is ahead: it is replaced") &&
+			    "another standby is ahead: replacing it") &&
 			!stalled(s, c, behind[i].flush_since_ms,
 				s->set->primary_outage_timeout_ms / 2,
-				"WAL waits for it: it no longer counts as connected"))
+				"WAL is pending for it: treating it as disconnected"))
 			list[kept++] = *c;
 	}
 	memcpy(s->m->sync.behind, behind, count * sizeof(behind[0]));

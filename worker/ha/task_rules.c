@@ -222,7 +222,7 @@ static bool start_outdated(struct step *s)
 		!target_has_address(s, target))
 		return false;
 	plan_add(s, HA_TASK_CANCEL);
-	return plan_done(s, RULE_X77, "it has to follow %s: no longer waiting for %s",
+	return plan_done(s, RULE_X77, "the upstream is now %s: no longer waiting for %s",
 		str_eq(target, HA_TARGET_REMOTE) ? "the remote member" : target,
 		s->v->following[0] != '\0' ? s->v->following : "nobody");
 }
@@ -244,8 +244,8 @@ bool rule_task_running(struct step *s)
 	hung_while_stopping(s);
 	if (fence_overdue(s) && s->has_lock)
 		return plan_done(s, RULE_X4,
-			"waiting for the proof that PostgreSQL was killed, the leader key runs "
-			"out");
+			"waiting for the killed PostgreSQL processes to exit; letting the leader "
+			"key expire");
 	if (s->has_lock && lock_usable(s))
 		return crash_task_late(s) || start_outdated(s) || sync_before_stop(s) ||
 		       lock_updated(s);

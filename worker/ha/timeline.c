@@ -156,8 +156,8 @@ void timeline_won(struct step *s)
 	if (!s->primary && lacks(s, &lack)) {
 		const char *leader = lack.leader[0] != '\0' ? lack.leader : "the last leader";
 		plan_note(s, HA_LOG_WARNING,
-			"leading without %s, which %s wrote: that is given up, and a copy of it is "
-			"on %s alone until it is rewound or reinitialized rule=X81",
+			"promoting without %s, which %s wrote: that WAL is lost to the cluster, "
+			"and remains only on %s until it is rewound or reinitialized rule=X81",
 			lack.what, leader, leader);
 		snprintf(text, sizeof(text), "%s; given up: %s, of %s", why, lack.what, leader);
 	} else {
@@ -208,7 +208,7 @@ static const char *why_not_mended(const struct step *s)
 	if (s->set->remove_on_diverged && !s->standby)
 		return NULL;
 	if (s->m->rewind.twin)
-		return "pg_rewind cannot tell two timelines of one number apart";
+		return "pg_rewind cannot distinguish two timelines with the same ID";
 	if (s->v->can_rewind)
 		return NULL;
 	if (!s->set->use_pg_rewind)
@@ -233,7 +233,7 @@ bool timeline_diverged(struct step *s, const char *failure)
 		str_from_lsn(t->diverged_lsn, lsn);
 	plan_note(s, HA_LOG_ERROR,
 		"diverged at %s from %s, %s, reinit needed (pgregentctl reinit): until then this "
-		"member is no healthy replica rule=X82",
+		"member is not a healthy replica rule=X82",
 		lsn, from, why);
 	t->told = true;
 	bool fits = str_copy(t->diverged_from, LIMIT_NAME, from);

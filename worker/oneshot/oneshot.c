@@ -38,8 +38,8 @@ static enum err_code rest_key_refused(const json_t *tree, struct err *err)
 		tls_library_try_pair(cert, key != NULL ? key : cert, password, &why) != ERR_INVAL)
 		return ERR_OK;
 	return err_set(err, ERR_INVAL, 0,
-		"restapi.certfile %s%s%s: %s Needed are a certificate and its own key, and "
-		"restapi.keyfile_password if that is encrypted",
+		"restapi.certfile %s%s%s: %s A certificate and its matching key are needed, and "
+		"restapi.keyfile_password if the key is encrypted",
 		cert, key != NULL ? ", restapi.keyfile " : "", key != NULL ? key : "", why.text);
 }
 
@@ -137,7 +137,7 @@ static int print_tree(const json_t *tree)
 	AUTO(buf) out = BUF_INIT(LIMIT_CONFIG_FILE);
 	if (!yaml_write_wide(tree, 80, &out) || fwrite(out.data, 1, out.len, stdout) != out.len ||
 		fflush(stdout) != 0) {
-		fprintf(stderr, "printing the configuration: %s\n", strerror(errno));
+		fprintf(stderr, "could not print the configuration: %s\n", strerror(errno));
 		return 1;
 	}
 	return 0;

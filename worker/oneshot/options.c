@@ -12,8 +12,8 @@ const char options_usage[] =
 	"\n"
 	"  configfile                file or directory; without it the environment is used\n"
 	"                            (PATRONI_CONFIGURATION, PATRONI_*)\n"
-	"  -h, --help                this text\n"
-	"  --version                 the version\n"
+	"  -h, --help                show this help and exit\n"
+	"  --version                 show the version and exit\n"
 	"  --validate-config         check the configuration and exit\n"
 	"  --explain-config          print each value in effect with its source, and exit\n"
 	"  --generate-sample-config  write a sample configuration to configfile, else to stdout\n"
@@ -21,11 +21,13 @@ const char options_usage[] =
 	"  --dsn DSN                 with --generate-config: how to connect, as superuser\n"
 	"  -i, --ignore-listen-port  with --validate-config: listen ports may be in use\n"
 	"  -p, --print               with --validate-config: print the configuration, secrets too\n"
-	"  --witness                 only a vote of the store that section raft describes, without "
+	"  --witness                 run only the embedded etcd (section raft), without "
 	"PostgreSQL\n"
-	"  --recover-store           this store lost its majority for good: go on with this node's "
-	"data\n"
-	"  --user NAME, --data-dir PATH, --runtime-dir PATH   of the supervisor\n";
+	"  --recover-store           after a permanent loss of the embedded etcd's majority,\n"
+	"                            restart it from this node's data\n"
+	"  --user NAME               when started as root, run as this user (default: postgres)\n"
+	"  --data-dir PATH           PostgreSQL's data directory, instead of postgresql.data_dir\n"
+	"  --runtime-dir PATH        the directory for sockets and locks\n";
 
 static const struct {
 	const char *name;

@@ -141,9 +141,9 @@ static void on_position(const struct http_reply *r, void *arg)
 		if (!p->answered) {
 			char *why = q->round->silent[q->index];
 			snprintf(why, PEER_WHY, "%.110s: %.120s", q->url,
-				other		 ? "another member answers there; check "
+				other		 ? "another member responds there; check "
 						   "restapi.connect_address"
-				: r->status != 0 ? "no position in the answer"
+				: r->status != 0 ? "the response has no LSN"
 						 : r->text);
 			/* A task asks again and again; a request tells it in its answer. */
 			if (q->round == &q->ps->round)
@@ -289,7 +289,7 @@ static void on_failsafe(const struct http_reply *r, void *arg)
 		ps->up->position(q->name, position, ps->arg);
 	if (still_asked(q) && !ok) {
 		ps->round.failsafe_ok = false;
-		log_warning("failsafe: %s refuses or does not answer: status=%ld %s", q->url,
+		log_warning("failsafe: no acknowledgement from %s: status=%ld %s", q->url,
 			r->status, r->status != 0 ? r->body : r->text);
 	}
 	answered(q);

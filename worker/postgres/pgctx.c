@@ -208,7 +208,7 @@ static void params_local(
 		     pgc_configure(conn, &c);
 	}
 	if (!ok)
-		log_error("connection parameters: no memory");
+		log_error("could not build the connection parameters: out of memory");
 	pgc_params_done(&c);
 }
 
@@ -237,7 +237,7 @@ void pgctx_params_local_repl(const struct pgctx *p, struct pgc *conn)
 		  set_common(p, &c, conn->purpose, "0") && pgc_params_set(&c, "options", NULL) &&
 		  pgc_params_set(&c, "replication", "true") && pgc_configure(conn, &c);
 	if (!ok)
-		log_error("connection parameters: no memory");
+		log_error("could not build the connection parameters: out of memory");
 	pgc_params_done(&c);
 }
 
@@ -385,7 +385,8 @@ static bool reload_helps(struct pgctx *p, const struct pg_sql *f, const char *re
 		return false;
 	if (p->reload_tries == RECOVERY_TRIES_MAX) {
 		log_warning(
-			"recovery setting %s stays different: reloads do not change it", reason);
+			"recovery setting %s still has the wrong value after reloading PostgreSQL",
+			reason);
 		p->reload_tries++; /* said once */
 	}
 	return p->reload_tries < RECOVERY_TRIES_MAX;
@@ -394,7 +395,7 @@ static bool reload_helps(struct pgctx *p, const struct pg_sql *f, const char *re
 void pgctx_recovery_restarted(struct pgctx *p)
 {
 	if (p->restarted_sign != p->differs_sign)
-		log_info("restart for a difference of recovery settings: one only");
+		log_info("restarting PostgreSQL once to apply changed recovery settings");
 	p->restarted_sign = p->differs_sign;
 }
 

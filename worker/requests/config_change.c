@@ -108,7 +108,7 @@ static void on_config(const struct dcs_event *e, void *arg)
 	} else if (e->outcome != DCS_CONFLICT) {
 		done(c, 502, API_PAGE, e->text);
 	} else if (!ask_store(c)) {
-		done(c, 409, API_PAGE, "the configuration was changed by somebody else");
+		done(c, 409, API_PAGE, "the configuration was changed concurrently");
 	}
 }
 
@@ -124,7 +124,7 @@ static void change(struct config_write *c)
 		if (!ask_store(c))
 			done(c, 503, API_PAGE,
 				now->config_unreadable ? err.text
-						       : "there is no configuration in the store");
+						       : "there is no configuration in the DCS");
 		return;
 	}
 	json_auto_t *next = json_deep_copy(c->put ? c->body : stored);

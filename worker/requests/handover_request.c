@@ -238,11 +238,11 @@ static void refuse_handover(struct requests *rq, struct waiter *x)
 			snprintf(why, sizeof(why), "does not answer: %s",
 				rq->peers->aside.silent[i]);
 		else if (p->nofailover)
-			snprintf(why, sizeof(why), "may not lead by its tags");
+			snprintf(why, sizeof(why), "has a tag that forbids promotion");
 		else
 			snprintf(why, sizeof(why), "needs a watchdog and has none that works");
 		by_tags = by_tags && p->answered && p->nofailover;
-		log_warning("%s: %s is no candidate: it %s", action, p->name, why);
+		log_warning("%s: %s is not a candidate: it %s", action, p->name, why);
 		buf_addf(&reasons, "%s%s %s", i > 0 ? "; " : ": ", p->name, why);
 	}
 	buf_addf(&text, "%s is not possible: no good candidates have been found", action);
@@ -329,7 +329,7 @@ static void on_deleted(const struct dcs_event *e, void *arg)
 		requests_answer(d->rq, d->id, 200, API_TEXT, "scheduled switchover deleted");
 	else
 		requests_answer(
-			d->rq, d->id, 409, API_PAGE, "the request was changed by somebody else");
+			d->rq, d->id, 409, API_PAGE, "the request was changed concurrently");
 	free(d);
 }
 

@@ -27,13 +27,13 @@ void requests_answer(struct requests *rq, uint64_t id, unsigned status, enum api
 	stale_publish(rq->g); /* whoever has the answer may look at once */
 	if (len > BIGTAIL_FROM && bigtail_make(body, len, &fd, &err) != ERR_OK) {
 		/* Whoever waits hears at least how it ended. */
-		log_error("answer to api: %s", err.text);
+		log_error("could not send the response to pgregent-api: %s", err.text);
 		body = "";
 		len = 0;
 	}
 	if (ipc_send(rq->g->link.api_fd, MSG_API_ANSWER, id, &m, fd >= 0 ? NULL : body,
 		    fd >= 0 ? 0 : len, &fd, fd >= 0 ? 1 : 0, &err) != ERR_OK)
-		log_warning("answer to api: %s", err.text);
+		log_warning("could not send the response to pgregent-api: %s", err.text);
 }
 
 /* ---- restart, reinitialise ---- */
@@ -249,7 +249,7 @@ static void failsafe(struct requests *rq, uint64_t id, const json_t *body)
 		m.lsn = (int64_t)rq->g->mem->wal.lsn;
 	if (ipc_send(rq->g->link.api_fd, MSG_API_ANSWER, id, &m, text, strlen(text), NULL, 0,
 		    &err) != ERR_OK)
-		log_warning("answer to api: %s", err.text);
+		log_warning("could not send the response to pgregent-api: %s", err.text);
 	stale_page(rq->g);
 }
 
@@ -286,7 +286,8 @@ void requests_message(struct requests *rq, const struct ipc_msg *m)
 		const struct msg_api_state *s = m->payload;
 		if (ipc_str_ok(s->text, sizeof(s->text)) && s->text[0] != '\0')
 			log_error("api: %s%s", s->text,
-				s->listening ? "; the old address and certificate serve on" : "");
+				s->listening ? "; keeping the previous address and certificate"
+					     : "");
 		if (s->listening && !rq->ready_sent) {
 			rq->ready_sent = true;
 			link_notify(rq->g, "READY=1");
@@ -308,7 +309,7 @@ void requests_message(struct requests *rq, const struct ipc_msg *m)
 	/* A word for failsafe mode needs no store: it is asked for while there is none (X13). */
 	if (!rq->store->fresh && q->kind != API_FAILSAFE && q->kind != API_RELOAD &&
 		q->kind != API_STATUS_LOCAL && q->kind != API_UPGRADE) {
-		requests_answer(rq, m->id, 503, API_TEXT, "the store was not read yet");
+		requests_answer(rq, m->id, 503, API_TEXT, "the DCS has not been read yet");
 		return;
 	}
 	switch (q->kind) {
@@ -337,11 +338,11 @@ void requests_message(struct requests *rq, const struct ipc_msg *m)
 		/* Patroni says OK to what it does not act on; who asks for held traffic must
 		   not believe that it is. */
 		requests_answer(rq, m->id, 501, API_TEXT,
-			"this member is no coordinator: Citus and other MPP extensions are not "
-			"built yet");
+			"this member is not a coordinator: Citus and other MPP extensions are not "
+			"supported yet");
 		break;
 	case API_STATUS_LOCAL: local_status(rq, m->id); break;
 	case API_UPGRADE: local_upgrade(rq, m->id); break;
-	default: requests_answer(rq, m->id, 501, API_TEXT, "not built yet"); break;
+	default: requests_answer(rq, m->id, 501, API_TEXT, "not supported yet"); break;
 	}
 }

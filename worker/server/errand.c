@@ -13,7 +13,7 @@ static void on_checkpoint(
 	if (srv->checkpoint_generation == srv->host.pg.generation)
 		srv->checkpoint_done = f == PGC_OK;
 	if (f != PGC_OK)
-		log_warning("checkpoint after promotion: %s", text);
+		log_warning("could not run the checkpoint after promotion: %s", text);
 	pgc_close(c); /* once for each promotion: its place belongs to the clients */
 	turn_want(srv->g, "checkpoint");
 }
@@ -29,7 +29,7 @@ void errand_checkpoint(struct server *srv)
 		    on_checkpoint, srv, &err) == ERR_OK)
 		srv->checkpoint_running = true;
 	else
-		log_warning("checkpoint after promotion: %s", err.text);
+		log_warning("could not run the checkpoint after promotion: %s", err.text);
 }
 
 static void on_small_sql(

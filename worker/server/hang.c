@@ -149,7 +149,7 @@ static void ask(struct server *srv, struct pgc *c, const char *sql, int64_t wait
 	if (pgc_busy(c))
 		return;
 	if (pgc_exec(c, sql, NULL, 0, clock_boot_ms() + wait_ms, fn, srv, &err) != ERR_OK)
-		log_warning("question to PostgreSQL: %s", err.text);
+		log_warning("could not send a query to PostgreSQL: %s", err.text);
 }
 
 static void on_files(struct host *host, const struct host_reply *r, void *arg)

@@ -69,7 +69,7 @@ static void warn(const struct slot_budget_in *in, const struct pg_slot *slot)
 	else
 		snprintf(limit, sizeof(limit),
 			"that is %" PRId64
-			"%% of slot_wal_budget, above which the slot is given up",
+			"%% of slot_wal_budget, above which the slot is dropped or invalidated",
 			retained / (budget / 100));
 	log_warning("replication slot %s retains %" PRId64 " MB of WAL: %s. %s, or run SELECT "
 		    "pg_drop_replication_slot('%s') on the primary rule=X113",

@@ -151,7 +151,7 @@ static void on_done(struct pgc *c, enum pgc_failure f, PGresult *res, const char
 		slots_look_again(srv);
 		probe_ask(&srv->probe);
 	} else if (strcmp(text, k->last_error) != 0) {
-		log_warning("replication slot: %s", text);
+		log_warning("could not update a replication slot: %s", text);
 		if (!str_copy_n(
 			    k->last_error, sizeof(k->last_error), text, sizeof(k->last_error) - 1))
 			k->last_error[0] = '\0';
@@ -165,7 +165,7 @@ static void run(struct server *srv, const char *sql, const char *const *args, un
 	pgctx_params_local(&srv->pg, &srv->slots->conn, "3000");
 	if (pgc_exec(&srv->slots->conn, sql, args, n, clock_boot_ms() + SLOT_MS, on_done, srv,
 		    &err) != ERR_OK)
-		log_warning("replication slot: %s", err.text);
+		log_warning("could not update a replication slot: %s", err.text);
 }
 
 static const struct pg_slot *existing(const struct server *srv, const char *name)
@@ -201,8 +201,8 @@ static bool drop_one(struct server *srv)
 			continue;
 		log_info("dropping replication slot %s: %s", s->name,
 			differs	       ? "its definition differs"
-			: want == NULL ? "not wanted here"
-				       : "its WAL is gone");
+			: want == NULL ? "it is not configured for this member"
+				       : "its WAL was removed");
 		const char *args[] = { s->name };
 		run(srv,
 			"SELECT pg_catalog.pg_drop_replication_slot($1) FROM "
@@ -228,7 +228,7 @@ static bool physical_one(struct server *srv, const struct slots_in *in,
 		return true;
 	}
 	if (slots_stale_xmin(in, want, s, srv->probe.facts.in_recovery)) {
-		log_info("making replication slot %s anew: it is idle and holds an xmin",
+		log_info("recreating replication slot %s: it is inactive and holds back xmin",
 			want->name);
 		run(srv, "SELECT pg_catalog.pg_drop_replication_slot($1)", args, 1);
 		return true;
@@ -262,7 +262,7 @@ static void tell_collision(struct server *srv)
 		return;
 	str_slot_name(told[0], name);
 	log_warning("members %s and %s share the replication slot %s, so that only one of them can "
-		    "stream from %s: one needs another name",
+		    "stream from %s: rename one of the members",
 		told[0], told[1], name, srv->g->welcome.name);
 }
 

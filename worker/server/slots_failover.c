@@ -83,8 +83,8 @@ static void drop(struct slots_failover *f)
 		co_wake(&f->co, co_ticket(&f->co), true, "");
 		return;
 	}
-	log_info("dropping replication slot %s: a failover slot from before, in the way of the one "
-		 "to be synced",
+	log_info("dropping replication slot %s: this old failover slot blocks synchronization from "
+		 "the primary",
 		args[0]);
 	co_sql(&f->co, &f->local,
 		"SELECT pg_catalog.pg_drop_replication_slot($1) FROM "

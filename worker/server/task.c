@@ -215,8 +215,8 @@ static void on_acquired(enum keeper_op op, enum ha_outcome outcome, void *arg)
 		return;
 	keeper_on_done(srv->store, NULL, NULL);
 	co_wake(&srv->tasks->bootstrap.co, srv->tasks->key_ticket, outcome == HA_OUT_OK,
-		outcome == HA_OUT_CONFLICT ? "somebody else holds it"
-					   : "the store did not confirm it");
+		outcome == HA_OUT_CONFLICT ? "another member holds it"
+					   : "the DCS did not confirm it");
 }
 
 static void acquire_for_bootstrap(struct co *co, uint32_t ticket, void *arg)
@@ -233,7 +233,7 @@ static void acquire_for_bootstrap(struct co *co, uint32_t ticket, void *arg)
 	}
 	if (srv->store->watch_current && !cluster_unlocked(srv->store->c)) {
 		/* The view is current: the store would say no, each time. */
-		co_wake(co, ticket, false, "somebody else holds it");
+		co_wake(co, ticket, false, "another member holds it");
 		return;
 	}
 	srv->tasks->key_ticket = ticket;
@@ -455,7 +455,7 @@ void task_start(struct server *srv, const struct task_order *o)
 	const struct ha_task_args *a = &o->args;
 	if (srv->task != TASK_NONE) {
 		if (!a->force) {
-			log_error("task %s is refused: %s runs", ha_task_word(a->kind),
+			log_error("could not start task %s: %s is running", ha_task_word(a->kind),
 				ha_task_word(srv->task));
 			return;
 		}
@@ -521,7 +521,7 @@ void task_start(struct server *srv, const struct task_order *o)
 		break;
 	case TASK_DEMOTE: start(srv, demote_prepare(srv, o), demote_step); break;
 	case TASK_RESTART: start(srv, &srv->tasks->restart.co, restart_step); break;
-	default: fail_now(srv, "this task is not built yet"); break;
+	default: fail_now(srv, "this task is not supported"); break;
 	}
 	stale_member(srv->g);
 }

@@ -171,11 +171,11 @@ static void hand_step(struct co *co)
 	if (h->next == DEMOTION_KEEP)
 		CO_RETURN(co, true, "the leader key is kept");
 	if (!postmaster_gone(d->srv) && d->state.confirmed)
-		log_info("PostgreSQL is shut down and a standby has its last record: the leader "
-			 "key is given away now");
+		log_info("PostgreSQL is shut down and a standby has the shutdown checkpoint: "
+			 "releasing the leader key");
 	else if (!postmaster_gone(d->srv))
-		log_warning("PostgreSQL is shut down and no standby is receiving its last record: "
-			    "releasing the leader key");
+		log_warning("PostgreSQL is shut down and no standby is receiving the shutdown "
+			    "checkpoint: releasing the leader key");
 	now_demoted(d->srv);
 	if (write_position(h))
 		CO_WAIT(co);
@@ -245,7 +245,7 @@ void demote_step(struct co *co)
 		co_call(co, &d->archive.co, seq_archive_last_step);
 		CO_WAIT(co);
 		if (!co->ok || !d->archive.configured)
-			log_info("shutdown checkpoint is not archived: %s", co->note);
+			log_info("could not archive the shutdown checkpoint: %s", co->note);
 		if (d->archive.configured)
 			CO_RETURN(co, true, "the leader key is kept");
 	}
@@ -262,7 +262,8 @@ void demote_step(struct co *co)
 	if (d->hand.next == DEMOTION_KEEP && d->state.mode == DEMOTE_CLUSTER)
 		CO_RETURN(co, true, "the leader key is kept");
 	if (d->hand.next == DEMOTION_KEEP)
-		CO_RETURN(co, false, "nobody confirmed the shutdown checkpoint: the key is kept");
+		CO_RETURN(co, false,
+			"no standby confirmed the shutdown checkpoint: keeping the leader key");
 	CO_END(co);
 }
 

@@ -40,7 +40,7 @@ static void on_claimed(const struct dcs_event *e, void *arg)
 	/* Its sequence ignores an answer that belongs to an earlier one. */
 	co_wake(srv->claim_waits, srv->claim_ticket, e->outcome == DCS_OK,
 		e->outcome == DCS_CONFLICT
-			? "the leader key or /status was written by somebody else"
+			? "the leader key or /status was written by another member"
 		: e->outcome == DCS_DENIED ? "refused"
 					   : "no answer");
 }

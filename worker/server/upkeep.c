@@ -32,7 +32,7 @@ static void on_follow_reload(struct co *co, void *arg)
 {
 	struct server *srv = arg;
 	if (!co->result_ok)
-		log_warning("new upstream: %s", co->result_text);
+		log_warning("could not follow the new upstream: %s", co->result_text);
 	probe_ask(&srv->probe);
 }
 
@@ -42,7 +42,7 @@ void upkeep_follow(struct server *srv, const struct ha_follow *to)
 		return;
 	struct pg_target target;
 	if (!task_target_of(srv, to->target, &target)) {
-		log_warning("%s has no address: the upstream stays", to->target);
+		log_warning("%s has no address: keeping the current upstream", to->target);
 		return;
 	}
 	srv->upkeep->follow = (struct seq_follow){
@@ -65,7 +65,7 @@ static void on_reload(struct co *co, void *arg)
 	struct server *srv = arg;
 	srv->upkeep->reload_failed_ms = co->result_ok ? 0 : clock_boot_ms();
 	if (!co->result_ok)
-		log_warning("reload of PostgreSQL: %s", co->result_text);
+		log_warning("could not reload PostgreSQL: %s", co->result_text);
 	srv->upkeep->reload_ended_ms = clock_boot_ms();
 	probe_ask(&srv->probe);
 	stale_member(srv->g);
@@ -140,7 +140,7 @@ void upkeep_role(struct server *srv)
 		p->written_role == PG_ROLE_UNINITIALIZED || reload_failed_now(srv) ||
 		!render_roles_differ(p, p->written_role, p->role))
 		return;
-	log_info("settings of role %s are written", pg_role_word(p->role));
+	log_info("wrote the settings for role %s", pg_role_word(p->role));
 	reload(srv, false, true); /* on_role_change was called, on_reload is not */
 }
 
@@ -204,7 +204,7 @@ static void on_mark_cleared(struct host *h, const struct host_reply *r, void *ar
 	(void)h;
 	(void)arg;
 	if (r->code != ANSWER_OK)
-		log_warning("mark of the data directory is not removed: %s", r->text);
+		log_warning("could not remove the data directory's progress marker: %s", r->text);
 }
 
 void upkeep_clear_mark(struct server *srv)
@@ -225,7 +225,7 @@ static void on_set_aside(struct host *h, const struct host_reply *r, void *arg)
 		upkeep_clear_mark(srv);
 	else
 		/* The mark stays: the next start knows what the directory is. */
-		log_error("data directory is not set aside: %s", r->text);
+		log_error("could not rename the data directory: %s", r->text);
 	srv->up->set_aside(srv->arg);
 }
 

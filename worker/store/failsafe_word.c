@@ -14,7 +14,7 @@ static enum err_code take_text(
 	const char *text = json_path_str(body, key);
 	if (text == NULL)
 		return err_set(err, ERR_INVAL, 0,
-			"name, conn_url and api_url are needed: %s is not a text", key);
+			"name, conn_url and api_url are needed: %s is not a string", key);
 	if (!str_copy(out, len, text))
 		return err_set(err, ERR_LIMIT, 0, "%s is longer than %zu bytes", key, len - 1);
 	return ERR_OK;

@@ -35,9 +35,9 @@ static void put(struct store *st, const char *text)
 	if (shm_doc_write(&st->g->page, DOC_HEIR, text, strlen(text), clock_boot_ms(), &err) ==
 		ERR_OK)
 		return;
-	log_error("what the next worker would need is not kept: %s", err.text);
+	log_error("could not save the state for the next worker: %s", err.text);
 	if (shm_doc_write(&st->g->page, DOC_HEIR, "", 0, clock_boot_ms(), &err) != ERR_OK)
-		log_error("page: %s", err.text);
+		log_error("could not clear the saved worker state: %s", err.text);
 }
 
 void heir_leave(struct store *st, const struct ha_view *v, const struct ha_failsafe_memory *m)
@@ -134,8 +134,9 @@ static void keep_shown(struct store *st, const struct shm *page)
 		if (shm_doc_read(page, docs[i], &text, &at_ms, NULL, &err) != ERR_OK ||
 			shm_doc_write(&st->g->page, docs[i], buf_str(&text), text.len, at_ms,
 				&err) != ERR_OK)
-			log_warning("page of the worker before: document %d: %s", (int)docs[i],
-				err.text);
+			log_warning(
+				"could not read the previous worker's saved state: document %d: %s",
+				(int)docs[i], err.text);
 	}
 }
 
@@ -150,8 +151,9 @@ void heir_take(struct store *st, struct ha_failsafe_memory *m, const struct shm 
 	if (rc == ERR_NOTFOUND || (rc == ERR_OK && text.len == 0))
 		return;
 	if (rc != ERR_OK || !read_all(st, m, text.data, text.len)) {
-		log_warning("page of the worker before: /failsafe cannot be taken over: %s",
-			rc != ERR_OK ? err.text : "not as expected");
+		log_warning(
+			"could not restore /failsafe from the previous worker's saved state: %s",
+			rc != ERR_OK ? err.text : "unexpected content");
 		return;
 	}
 	/* Should this one end before its first decision; a decision that it leads no more drops it.
@@ -159,6 +161,6 @@ void heir_take(struct store *st, struct ha_failsafe_memory *m, const struct shm 
 	st->heir = strdup(buf_str(&text));
 	put(st, st->heir != NULL ? st->heir : "");
 	keep_shown(st, page);
-	log_info("/failsafe is known from the worker before members=%u rule=X74",
+	log_info("restored /failsafe from the previous worker members=%u rule=X74",
 		st->c->failsafe_count);
 }

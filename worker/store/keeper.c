@@ -23,7 +23,7 @@ static void watch_supervisor(struct store *st)
 	if (st->unacked_since_ms == 0)
 		st->unacked_since_ms = now_ms;
 	if (!st->sup_silent && now_ms - st->unacked_since_ms >= limit_ms) {
-		log_error("the supervisor does not answer: the lease is not renewed");
+		log_error("the supervisor does not respond: not renewing the lease");
 		st->sup_silent = true;
 		struct keeper_event ev = { .kind = KEEPER_SUPERVISOR, .alive = false };
 		run(st, &ev);
@@ -114,7 +114,7 @@ static void send_op(struct store *st, const struct keeper_action *a)
 		.other_endpoint = a->other };
 	struct sent *s = malloc(sizeof(*s));
 	if (s == NULL) {
-		log_error("store %s: no memory", dcs_op_name(op.kind));
+		log_error("DCS %s: out of memory", dcs_op_name(op.kind));
 		return; /* the rules see no answer: the lease runs down */
 	}
 	*s = (struct sent){ st, a->op, a->epoch, a->other };
@@ -173,8 +173,8 @@ static void run(struct store *st, const struct keeper_event *ev)
 	now_ms = clock_boot_ms();
 	enum ha_lock after = keeper_lock(&st->keeper, now_ms);
 	if (st->keeper.phase != was && st->keeper.phase == KEEPER_REGAINING)
-		log_warning("the leader key has vanished although its lease lasts: it is taken "
-			    "again, or given up");
+		log_warning("the leader key was deleted although its lease is valid: acquiring it "
+			    "again, or demoting");
 	static const char *const words[] = { "none", "held", "uncertain", "lost" };
 	int64_t until_ms = keeper_lease_until_ms(&st->keeper);
 	if (after != before && until_ms != 0)
@@ -236,7 +236,7 @@ void keeper_ack(struct store *st, const struct msg_lease_ack *ack)
 	struct keeper_event ev = { .kind = KEEPER_ACK, .seq = ack->seq, .accepted = ack->accepted };
 	st->unacked_since_ms = 0;
 	if (st->sup_silent) {
-		log_info("the supervisor answers again");
+		log_info("the supervisor responds again");
 		st->sup_silent = false;
 		struct keeper_event alive = { .kind = KEEPER_SUPERVISOR, .alive = true };
 		run(st, &alive);

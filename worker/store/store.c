@@ -28,7 +28,7 @@ static void on_store_timer(struct loop *l, void *arg)
 {
 	(void)l;
 	struct store *st = arg;
-	turn_want(st->g, "store does not answer");
+	turn_want(st->g, "DCS does not respond");
 }
 
 void store_answered(struct store *st, enum dcs_outcome outcome)
@@ -36,10 +36,10 @@ void store_answered(struct store *st, enum dcs_outcome outcome)
 	int64_t now_ms = clock_boot_ms();
 	if (outcome != DCS_UNKNOWN) {
 		if (st->silent)
-			turn_note(st->g, LOG_INFO, "the store answers again");
+			turn_note(st->g, LOG_INFO, "the DCS responds again");
 		st->silent = false;
 		if (st->failing_ms != 0)
-			turn_want(st->g, "store answers again");
+			turn_want(st->g, "DCS responds again");
 		st->failing_ms = 0;
 		st->ok_ms = now_ms;
 		st->last_seen_s = clock_wall_us() / 1000000;
@@ -103,8 +103,8 @@ static void mend_leader_name(struct store *st, struct cluster *c)
 		keeper_lock(&st->keeper, clock_boot_ms()) != LOCK_HELD)
 		return;
 	if (st->mended_version != c->leader_version) {
-		log_error("the leader key under our lease has another value: our name is written "
-			  "again");
+		log_error("the leader key has this member's lease but another value: writing this "
+			  "member's name again");
 		struct dcs_op op = { .kind = DCS_ADOPT, .when = dcs_at(c->leader_version) };
 		st->mended_version = c->leader_version;
 		store_submit(st, &op);
@@ -152,7 +152,7 @@ static void on_watch(const struct dcs_watch_event *ev, void *arg)
 {
 	struct store *st = arg;
 	if (st->watch_current != ev->current)
-		log_info("watch of the store %s", ev->current ? "is current" : "is broken");
+		log_info("DCS watch %s", ev->current ? "is current" : "is broken");
 	st->watch_current = ev->current;
 	if (ev->current)
 		store_answered(st, DCS_OK);
@@ -229,7 +229,7 @@ void store_complain(struct store *st, const struct dcs_event *e)
 			st->latency_ms = st->latency_at_ms - e->sent_at_ms;
 		}
 		if (told)
-			log_info("store %s: no longer denied", name);
+			log_info("DCS %s: no longer denied", name);
 		st->refused &= ~bit;
 		break;
 	case DCS_CONFLICT:
@@ -238,17 +238,17 @@ void store_complain(struct store *st, const struct dcs_event *e)
 		 */
 		if (e->kind == DCS_SET_CONFIG)
 			turn_note(st->g, LOG_INFO,
-				"the store has a configuration already, which is taken");
+				"the DCS already has a configuration: using that one");
 		else if (e->kind == DCS_SET_STATUS)
-			log_debug("store %s: conflict %s", name, e->text);
+			log_debug("DCS %s: conflict %s", name, e->text);
 		else /* a race has losers */
 			turn_note(st->g,
 				e->kind == DCS_INIT_RACE || e->kind == DCS_ACQUIRE ? LOG_INFO
 										   : LOG_WARNING,
-				"store %s: conflict %s", name, e->text);
+				"DCS %s: conflict %s", name, e->text);
 		break;
 	case DCS_DENIED:
-		log_line(told ? LOG_DEBUG : LOG_WARNING, "store %s: denied %s", name, e->text);
+		log_line(told ? LOG_DEBUG : LOG_WARNING, "DCS %s: denied %s", name, e->text);
 		st->refused |= bit;
 		if (!told)
 			set_words(st, name, "denied", e->text);
@@ -256,11 +256,11 @@ void store_complain(struct store *st, const struct dcs_event *e)
 	case DCS_UNKNOWN:
 		/* All kinds fail alike then. */
 		if (st->silent) {
-			log_debug("store %s: no answer %s", name, e->text);
+			log_debug("DCS %s: no response %s", name, e->text);
 			break;
 		}
 		turn_note(st->g, store_forming(st, clock_boot_ms()) ? LOG_DEBUG : LOG_WARNING,
-			"store %s: no answer %s", name, e->text);
+			"DCS %s: no response %s", name, e->text);
 		st->silent = true;
 		set_words(st, name, "no answer", e->text);
 		break;
@@ -393,5 +393,5 @@ void store_reconfigure(struct store *st)
 	struct err err = ERR_INIT;
 	fill_config(st, &cfg, json_object_get(st->g->tree, st->backend), st->backend);
 	if (dcs_reconfigure(st->dcs, &cfg, &err) != ERR_OK)
-		turn_note(st->g, LOG_ERROR, "store settings: %s", err.text);
+		turn_note(st->g, LOG_ERROR, "DCS settings: %s", err.text);
 }

@@ -116,8 +116,8 @@ static void judge(struct taking *t, const struct consul_answer *a)
 		return;
 	}
 	if (!str_format(text, sizeof(text),
-		    "Consul has lost the node of %.100s, which may lead until its lease has run "
-		    "out",
+		    "Consul has lost the node of %.100s, which may remain primary until its lease "
+		    "expires",
 		    f->name[0] != '\0' ? f->name : "the last leader"))
 		text[0] = '\0';
 	finish_as(t, a, CONSUL_SAYS_DELAY, text, f->until_ms);
@@ -146,7 +146,7 @@ static void on_looked(struct consul *c, const struct consul_answer *a, void *arg
 	}
 	dcs_kvs_free(kvs, (unsigned)n);
 	if (led)
-		finish_as(t, a, CONSUL_SAYS_NO, "somebody holds the leader key", 0);
+		finish_as(t, a, CONSUL_SAYS_NO, "another member holds the leader key", 0);
 	else
 		judge(t, a);
 }
@@ -183,7 +183,7 @@ static void on_made(struct consul *c, const struct consul_answer *a, void *arg)
 	if (a->said->verdict != CONSUL_SAYS_OK) {
 		finish(t, a);
 	} else if (id == NULL || !str_copy(t->session, sizeof(t->session), id)) {
-		finish_as(t, a, CONSUL_SAYS_AGAIN, "a session without a name", 0);
+		finish_as(t, a, CONSUL_SAYS_AGAIN, "Consul returned a session without an ID", 0);
 	} else {
 		memcpy(c->node_session, t->session, sizeof(c->node_session));
 		memcpy(c->node, t->node, sizeof(c->node));

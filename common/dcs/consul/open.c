@@ -18,8 +18,8 @@ static enum err_code take_text(
 	if (v == NULL || json_is_null(v) || json_text(v, dst, len))
 		return ERR_OK;
 	dst[0] = '\0';
-	return err_set(err, ERR_INVAL, 0, "consul.%s: a text of at most %zu bytes is allowed", key,
-		len - 1);
+	return err_set(err, ERR_INVAL, 0, "consul.%s: a string of at most %zu bytes is allowed",
+		key, len - 1);
 }
 
 /* What Consul's own tools take from the environment counts where the section says nothing. */
@@ -78,7 +78,7 @@ static enum err_code set_base(struct consul *c, const json_t *section, struct er
 		memchr(end != NULL ? end : host, ':', n - (end != NULL ? (size_t)(end - host) : 0));
 	if (colon != NULL &&
 		!str_copy_n(port, sizeof(port), colon + 1, n - (size_t)(colon + 1 - host)))
-		return err_set(err, ERR_INVAL, 0, "consul: the port of %s is not understood", host);
+		return err_set(err, ERR_INVAL, 0, "consul: invalid port in %s", host);
 	if (colon != NULL)
 		n = (size_t)(colon - host);
 	if (url == NULL && configured != NULL && !json_text(configured, port, sizeof(port)))

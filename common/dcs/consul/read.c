@@ -152,7 +152,7 @@ static void on_list(struct consul *c, const struct consul_answer *a, void *arg)
 		static const struct consul_said no_memory = { .verdict = CONSUL_SAYS_AGAIN,
 			.text = "no memory" };
 		static const struct consul_said no_index = { .verdict = CONSUL_SAYS_AGAIN,
-			.text = "an answer without an index" };
+			.text = "the response has no index" };
 		if (n >= 0)
 			r->v.count = (unsigned)n;
 		fail(r, n < 0 ? &no_memory : &no_index);

@@ -12,7 +12,7 @@
 #include "common/ext/b64.h"
 #include "common/ext/json.h"
 
-#define FOREIGN "this is no answer of Consul: another service listens there"
+#define FOREIGN "the response is not from Consul: another service listens on that port"
 #define RIGHTS                                                                                     \
 	"the token needs key_prefix and service_prefix of this cluster with write, and "           \
 	"session_prefix \"\" with write"
@@ -55,17 +55,19 @@ static const char *const conflicts[] = { "failed session check", "failed index c
 static const struct {
 	const char *words, *hint;
 } by_foreign_words[] = {
-	{ "to an HTTPS server", "the port speaks TLS: scheme: https is needed" },
-	{ "wrong version number", "the port speaks no TLS: scheme: http is needed" },
-	{ "packet length too long", "the port speaks no TLS: scheme: http is needed" },
+	{ "to an HTTPS server", "the port uses TLS: scheme: https is needed" },
+	{ "wrong version number", "the port does not use TLS: scheme: http is needed" },
+	{ "packet length too long", "the port does not use TLS: scheme: http is needed" },
 	{ "self-signed certificate", "cacert must name the authority that signed it" },
 	{ "self signed certificate", "cacert must name the authority that signed it" },
 	{ "unable to get local issuer", "cacert must name the authority that signed it" },
 	{ "no alternative certificate subject name",
-		"the certificate of the agent does not have the name that is used here" },
+		"the Consul agent's certificate does not match the configured host name" },
 	{ "certificate has expired", "the certificate of the agent must be renewed" },
-	{ "certificate required", "the agent wants a client certificate: cert and key" },
-	{ "bad certificate", "the agent wants a client certificate that it trusts: cert and key" },
+	{ "certificate required",
+		"the Consul agent requires a client certificate: set cert and key" },
+	{ "bad certificate", "the Consul agent requires a client certificate that it trusts: check "
+			     "cert and key" },
 };
 
 /* The first line, without what would break a log line. */

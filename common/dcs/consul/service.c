@@ -50,7 +50,7 @@ static void on_told(struct consul *c, const struct consul_answer *a, void *arg)
 	/* Unknown to the agent: it is not there, as wanted. */
 	bool done = a->said->verdict == CONSUL_SAYS_OK || a->said->verdict == CONSUL_SAYS_NONE;
 	if (!done) {
-		log_warning("the service in Consul is as it was: %s", a->said->text);
+		log_warning("could not update the service in Consul: %s", a->said->text);
 		free(s->known);
 		s->known = NULL;
 	}
@@ -108,12 +108,12 @@ static void update(struct consul_service *s)
 	}
 	s->asked = want;
 	if (want[0] != '\0') {
-		log_info("service in Consul: %s", json_path_str(body, "name"));
+		log_info("registered the service in Consul: %s", json_path_str(body, "name"));
 		s->was_on = true;
 		tell(s, "/v1/agent/service/register", body, s->c->l.retry_timeout_ms);
 	} else if (consul_path(
 			   "/v1/agent/service/deregister/", s->words.id, "", path, sizeof(path))) {
-		log_info("service in Consul: removed");
+		log_info("deregistered the service in Consul");
 		tell(s, path, NULL, LEAVE_MS);
 	}
 }
@@ -161,7 +161,7 @@ enum err_code consul_service_set(struct consul *c, const json_t *section, struct
 		&s->words, section, c->scope, c->l.name, (c->l.ttl_ms / 2) * 10, err);
 	if (rc == ERR_OK && s->on && !s->told_name && strcmp(s->words.name, c->scope) != 0) {
 		s->told_name = true;
-		log_warning("the service in Consul is called %s: %s is no name for DNS",
+		log_warning("the service in Consul is called %s: %s is not a valid DNS name",
 			s->words.name, c->scope);
 	}
 	if (rc == ERR_OK && s->member != NULL)

@@ -22,7 +22,7 @@ static void ask_create(struct consul *c, struct making *m);
 
 void consul_begin_anew(struct consul *c, const char *why)
 {
-	log_warning("Consul has begun anew, restored from a snapshot or wiped: %s", why);
+	log_warning("Consul was restored from a snapshot or wiped: %s", why);
 	c->newest = c->seen_index = 0;
 	c->spare.id[0] = '\0';
 	memset(&c->former, 0, sizeof(c->former));
@@ -31,7 +31,7 @@ void consul_begin_anew(struct consul *c, const char *why)
 	view_replace(&c->l.view, NULL, 0, 0);
 	c->l.view.current = false;
 	layer_store_anew(&c->l, clock_boot_ms() + c->l.ttl_ms);
-	consul_watch_restart(c, "Consul has begun anew");
+	consul_watch_restart(c, "Consul was restored or wiped");
 }
 
 static int64_t session_ms(const struct consul *c)
@@ -91,8 +91,8 @@ static void on_created(struct consul *c, const struct consul_answer *a, void *ar
 	struct making *m = arg;
 	const char *id = json_path_str(a->body, "ID");
 	if (a->said->verdict == CONSUL_SAYS_SHORT && a->said->min_ttl_ms > m->s.ttl_ms) {
-		log_warning("Consul permits no session of less than %lld s: a lost member is "
-			    "noticed after twice that time",
+		log_warning("Consul's minimum session TTL is %lld s: a failed member is detected "
+			    "after twice that time",
 			(long long)(a->said->min_ttl_ms / 1000));
 		c->ttl_min_ms = a->said->min_ttl_ms;
 		ask_create(c, m);

@@ -38,7 +38,7 @@ static void lost(struct consul *c, const char *why)
 {
 	c->watch_index = 0;
 	if (!c->read_failed)
-		log_warning("Consul cannot be read: %s", why);
+		log_warning("could not read from Consul: %s", why);
 	c->read_failed = true;
 	view_lost(&c->l.view);
 	ask_in(c, RETRY_MS);
@@ -118,7 +118,7 @@ void consul_watch_restart(struct consul *c, const char *why)
 {
 	if (c->l.view.fn == NULL || c->l.closing)
 		return;
-	log_debug("Consul is read anew: %s", why);
+	log_debug("reading all keys from Consul again: %s", why);
 	consul_read_cancel(c->watching);
 	c->watching = NULL;
 	c->watch_index = 0;

@@ -25,7 +25,7 @@ enum err_code etcd_text(char *dst, size_t len, const json_t *section, const char
 	if (v == NULL || json_is_null(v) || json_text(v, dst, len))
 		return ERR_OK;
 	dst[0] = '\0';
-	return err_set(err, ERR_INVAL, 0, "%s.%s: a text of at most %zu bytes is allowed", word,
+	return err_set(err, ERR_INVAL, 0, "%s.%s: a string of at most %zu bytes is allowed", word,
 		key, len - 1);
 }
 

@@ -61,7 +61,7 @@ void etcd_client_renumber(struct etcd_client *c, char (*list)[LIMIT_URL], unsign
 	c->renewed_at = place[c->renewed_at % h->count];
 	memcpy(h->list, list, count * sizeof(*list));
 	h->count = count;
-	log_debug("etcd: %u endpoints are used", count);
+	log_debug("etcd: using %u endpoints", count);
 	etcd_history_renumber(c->history);
 }
 
@@ -69,9 +69,9 @@ void etcd_client_renumber(struct etcd_client *c, char (*list)[LIMIT_URL], unsign
  * and leaves a former leader the time to notice. */
 void etcd_client_anew(struct etcd_client *c)
 {
-	log_warning("etcd has begun anew, restored from a snapshot or wiped: %s", c->history->told);
+	log_warning("etcd was restored from a snapshot or wiped: %s", c->history->told);
 	layer_store_anew(c->l, c->history->leader_until_ms);
-	etcd_stream_restart(c, "etcd has begun anew");
+	etcd_stream_restart(c, "etcd was restored or wiped");
 }
 
 /* ---- a request ---- */
@@ -203,7 +203,7 @@ void etcd_tries_again(struct etcd_tries *t, bool next_endpoint, const char *why)
 			c->speaks->ask_members(c->l);
 	}
 	if (now_ms + pause_ms >= t->deadline_ms) {
-		etcd_stream_doubt(c, "no endpoint answers");
+		etcd_stream_doubt(c, "no endpoint responds");
 		c->speaks->give_up(t, t->last_error);
 		return;
 	}

@@ -61,7 +61,7 @@ static void take(struct etcd_search *s)
 		etcd_hosts_add(h->list, &h->count, s->found[i]);
 	if (first)
 		h->current = (unsigned)rng_below(h->rng, h->count);
-	log_info("etcd: %u endpoints by the SRV records of %s, service %s", s->count, h->srv,
+	log_info("etcd: %u endpoints from the SRV records of %s, service %s", s->count, h->srv,
 		services[s->service].name);
 	end(s);
 	h->found(h->arg);
@@ -101,8 +101,9 @@ static void on_peer(const struct http_reply *r, void *arg)
 		take(s);
 		return;
 	}
-	log_warning("etcd peer %s:%u names no client URL: %s", s->rows.rows[s->peer].host,
-		s->rows.rows[s->peer].port, r->status != 0 ? "its answer" : r->text);
+	log_warning("could not get a client URL from etcd peer %s:%u: %s",
+		s->rows.rows[s->peer].host, s->rows.rows[s->peer].port,
+		r->status != 0 ? "its response has none" : r->text);
 	s->peer++;
 	ask_peer(s);
 }

@@ -47,7 +47,7 @@ void etcd_stream_unread(struct etcd_client *c, const char *why)
 	s->pause_ms = RETRY_MS;
 	bool patient = clock_boot_ms() < s->patient_ms;
 	if (!s->read_failed)
-		log_line(patient ? LOG_DEBUG : LOG_WARNING, "etcd cannot be read: %s", why);
+		log_line(patient ? LOG_DEBUG : LOG_WARNING, "could not read from etcd: %s", why);
 	s->read_failed = !patient;
 	view_lost(&c->l->view);
 	read_in(c, RETRY_MS);
@@ -154,7 +154,7 @@ void etcd_stream_restart(struct etcd_client *c, const char *why)
 		return;
 	c->stream.pause_ms = 0;
 	close_stream(c);
-	log_debug("etcd watch is rebuilt: %s", why);
+	log_debug("restarting the etcd watch: %s", why);
 	/* The view stays current while it is read anew: it is no older than it was. */
 	read_in(c, 0);
 }

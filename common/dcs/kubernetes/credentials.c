@@ -49,7 +49,7 @@ void kube_access_token(struct kube_access *a, bool refused, int64_t now_ms)
 		return;
 	a->token_ms = now_ms;
 	if (!read_token(a))
-		log_warning("kubernetes: no token can be read from %s: the last one is used",
+		log_warning("kubernetes: could not read a token from %s: using the previous one",
 			a->token_file);
 }
 
@@ -136,9 +136,9 @@ static enum err_code take_user(
 	for (unsigned i = 0; i < ARRAY_LEN(programs); i++) {
 		if (json_object_get(user, programs[i]) != NULL)
 			return err_set(err, ERR_INVAL, 0,
-				"%s: a user with \"%s\" cannot be used, which needs a program for "
-				"each login; allowed are token, tokenFile, username with password, "
-				"and client certificates",
+				"%s: a user with \"%s\" is not supported, because it runs a "
+				"program for each login; allowed are token, tokenFile, username "
+				"with password, and client certificates",
 				config, programs[i]);
 	}
 	bool ok = file_or_data(user, "client-certificate", config, &a->fds[0], a->cert) &&
@@ -167,9 +167,9 @@ static enum err_code outside(struct kube_access *a, const json_t *section, struc
 			    : str_format(path, sizeof(path), "%s/.kube/config", env("HOME"));
 	if (!fits || access(path, F_OK) != 0)
 		return err_set(err, ERR_NOTFOUND, 0,
-			"kubernetes: this is no pod with a service account "
-			"(KUBERNETES_SERVICE_HOST, "
-			"KUBERNETES_SERVICE_PORT, " ACCOUNT "token and ca.crt), and there is no "
+			"kubernetes: this is not a pod with a service account "
+			"(KUBERNETES_SERVICE_HOST, KUBERNETES_SERVICE_PORT, " ACCOUNT
+			"token and ca.crt), and there is no "
 			"kubeconfig (KUBECONFIG, or %s)",
 			fits ? path : "~/.kube/config");
 	json_auto_t *file = yaml_read_file(path, err);
@@ -180,13 +180,12 @@ static enum err_code outside(struct kube_access *a, const json_t *section, struc
 	const json_t *user = named(file, "user", text_of(c, "user"));
 	if (cluster == NULL || user == NULL)
 		return err_set(err, ERR_NOTFOUND, 0,
-			"%s has no context %s with a cluster and a user: kubernetes.context names "
-			"one",
+			"%s has no context %s with a cluster and a user: set kubernetes.context",
 			path, context);
 	if (!str_copy(a->server, sizeof(a->server), text_of(cluster, "server")) ||
 		!file_or_data(cluster, "certificate-authority", path, &a->fds[2], a->cacert) ||
 		!str_starts(a->server, "http"))
-		return err_set(err, ERR_INVAL, 0, "%s: cluster %s: server is no URL", path,
+		return err_set(err, ERR_INVAL, 0, "%s: cluster %s: server is not a URL", path,
 			text_of(c, "cluster"));
 	while (str_ends(a->server, "/"))
 		a->server[strlen(a->server) - 1] = '\0';

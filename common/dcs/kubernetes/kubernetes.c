@@ -137,7 +137,7 @@ static void on_part(struct kube *k, const struct kube_said *said, void *arg)
 		}
 		r->pods = true;
 	} else if (++r->tries == READS_MAX) {
-		read_end(r, DCS_REPLY_UNKNOWN, "others write all the time");
+		read_end(r, DCS_REPLY_UNKNOWN, "too many conflicts with other writers");
 		return;
 	}
 	ask(r);

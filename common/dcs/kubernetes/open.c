@@ -16,8 +16,8 @@ static bool take_text(char *dst, size_t len, const json_t *section, const char *
 		return str_copy(dst, len, usual);
 	if (json_text(v, dst, len))
 		return true;
-	(void)err_set(err, ERR_INVAL, 0, "kubernetes.%s is no text, or longer than %zu bytes", key,
-		len - 1);
+	(void)err_set(err, ERR_INVAL, 0,
+		"kubernetes.%s is not a string, or is longer than %zu bytes", key, len - 1);
 	return false;
 }
 
@@ -149,11 +149,10 @@ static enum err_code take_names(
 		return err_set(err, ERR_LIMIT, 0, "namespace is too long");
 	if (strchr(s->namespace_, '/') != NULL)
 		return err_set(err, ERR_INVAL, 0,
-			"namespace: %s is none of Kubernetes; allowed are small letters, digits "
-			"and "
-			"\"-\"%s",
+			"namespace: %s is not a valid Kubernetes namespace; allowed are lowercase "
+			"letters, digits and \"-\"%s",
 			s->namespace_,
-			cfg->namespace_given ? ". The one at the top of the file counts before "
+			cfg->namespace_given ? ". The top-level namespace takes precedence over "
 					       "kubernetes.namespace"
 					     : "");
 	return ERR_OK;
@@ -200,7 +199,7 @@ enum err_code kube_reconfigure(struct dcs *d, const struct dcs_config *cfg, stru
 			strcmp(new.namespace_, k->set.namespace_) != 0 ||
 			new.use_endpoints != k->set.use_endpoints))
 		rc = err_set(err, ERR_STATE, 0,
-			"kubernetes: other labels, another namespace or use_endpoints need a "
+			"kubernetes: a change of labels, namespace or use_endpoints needs a "
 			"restart of the agent");
 	if (rc != ERR_OK) {
 		settings_done(&new);

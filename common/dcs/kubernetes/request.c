@@ -98,7 +98,7 @@ static void on_servers(struct kube *k, const struct kube_said *said, void *arg)
 	if (said->status == 200) {
 		take_servers(k, said->body);
 	} else if (said->status == 403) {
-		log_warning("kubernetes.bypass_api_service: the API servers are asked through "
+		log_warning("kubernetes.bypass_api_service: could not list the API servers, using "
 			    "their service: %s",
 			said->text);
 		k->bypass_refused = true;
@@ -212,10 +212,11 @@ static void name_it(const struct kube_call *c, char *out, size_t len)
 static void tell(struct kube_call *c, long status, const char *text)
 {
 	char what[100];
-	const char *hint = status == 401 ? "the API server does not take this token or certificate"
-			   : status == 403
-				   ? "the account lacks this right: docker/kubernetes/rbac.yaml"
-				   : NULL;
+	const char *hint =
+		status == 401 ? "the API server rejects this token or certificate"
+		: status == 403
+			? "the account lacks this permission: see docker/kubernetes/rbac.yaml"
+			: NULL;
 	name_it(c, what, sizeof(what));
 	if (hint != NULL && !str_starts(c->path, "/api") && !str_starts(c->path, "/services"))
 		trouble_begins(&c->k->troubles, what, text, hint, clock_boot_ms());
@@ -253,8 +254,8 @@ static void on_reply(const struct http_reply *r, void *arg)
 		    text, sizeof(text), "HTTP %ld %.200s", r->status, words != NULL ? words : ""))
 		text[0] = '\0';
 	if (r->status < 400 && !is_success(c, r->status, body)) {
-		(void)snprintf(text, sizeof(text), "HTTP %ld is no response of the Kubernetes API",
-			r->status);
+		(void)snprintf(text, sizeof(text),
+			"HTTP %ld is not a response of the Kubernetes API", r->status);
 		c->before = true;
 		retry(c, text, kube_retry_after_ms(r));
 		return;

@@ -55,7 +55,7 @@ static void renew(struct kube_stream *s, const char *why)
 		http_cancel(s->http);
 	s->http = NULL;
 	buf_reset(&s->buf);
-	log_debug("kubernetes: the watch of %s begins anew: %s", s->kind, why);
+	log_debug("kubernetes: restarting the watch of %s: %s", s->kind, why);
 	/* One that ends as soon as it begins must not make us spin. */
 	again_in(s, lived_ms < RETRY_MS ? RETRY_MS : 0);
 }
@@ -65,7 +65,7 @@ static void lost(struct kube_stream *s, const char *why, int64_t asked_ms)
 {
 	struct kube *k = s->k;
 	if (!s->failed)
-		log_warning("kubernetes: %s cannot be read: %s", s->kind, why);
+		log_warning("kubernetes: could not read %s: %s", s->kind, why);
 	s->failed = true;
 	if (s->ready && k->blind_ms == 0)
 		k->blind_ms = asked_ms;
@@ -113,7 +113,7 @@ static void tell_refusal(struct kube_stream *s, long status)
 	s->refused = refused;
 	if (refused)
 		trouble_begins(&s->k->troubles, what, words,
-			"the account lacks this right: docker/kubernetes/rbac.yaml",
+			"the account lacks this permission: see docker/kubernetes/rbac.yaml",
 			clock_boot_ms());
 	else
 		trouble_ends(&s->k->troubles, what, clock_boot_ms());
@@ -314,9 +314,9 @@ static void on_look(struct loop *l, void *arg)
 		if (s->http == NULL)
 			continue;
 		if (is_behind(k, i == 1, now_ms))
-			renew(s, "it is behind");
+			renew(s, "it has missed a change");
 		else if (now_ms - s->heard_ms > SILENT_MS)
-			renew(s, "it is silent");
+			renew(s, "it has received no events for too long");
 	}
 	look_at_leader(k, now_ms);
 	kube_servers_ask(k, now_ms);

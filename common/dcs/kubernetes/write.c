@@ -253,8 +253,8 @@ static void send(struct kube_write *w, const struct kube_object *o)
 	if (!there && w->slot == KUBE_POD) {
 		char text[200];
 		bool fits = str_format(text, sizeof(text),
-			"there is no pod %.60s in namespace %.60s: a member has the name of its "
-			"pod",
+			"there is no pod %.60s in namespace %.60s: a member must have the name of "
+			"its pod",
 			w->name, k->set.namespace_);
 		INVARIANT(fits);
 		finish(w, DCS_REPLY_DENIED, 0, text);
@@ -321,7 +321,8 @@ static void look(struct kube_write *w)
 	struct kube *k = w->k;
 	char path[KUBE_NAME + 32];
 	if (++w->looks > LOOKS_MAX) {
-		finish(w, DCS_REPLY_UNKNOWN, 0, "the object is written by others all the time");
+		finish(w, DCS_REPLY_UNKNOWN, 0,
+			"too many conflicts with other writers of the object");
 		return;
 	}
 	bool fits = str_format(
@@ -396,7 +397,7 @@ void kube_renew(struct dcs_layer *l, const char *lease, const struct dcs_way *wa
 		count += o->renews;
 	if (count >= RENEWS_MAX) {
 		kube_answer_soon(
-			k, DCS_REPLY_UNKNOWN, NULL, "earlier renewals have no answer yet", way);
+			k, DCS_REPLY_UNKNOWN, NULL, "earlier renewals have no response yet", way);
 		return;
 	}
 	struct kube_write *w = write_new(k, "leader", way);

@@ -54,7 +54,7 @@ static bool take(struct exhibitor *x, const struct http_reply *r)
 			log_warning("exhibitor: %s", err.text);
 		return err.code == ERR_OK && !hosts.failed;
 	}
-	log_info("exhibitor: the servers of ZooKeeper are %s", buf_str(&hosts));
+	log_info("exhibitor: the ZooKeeper servers are %s", buf_str(&hosts));
 	return true;
 }
 
@@ -68,7 +68,7 @@ static void on_answer(const struct http_reply *r, void *arg)
 		return;
 	}
 	(void)snprintf(x->said, sizeof(x->said), "%s",
-		r->status == 0 ? r->text : "no list of servers in its answer");
+		r->status == 0 ? r->text : "its response has no list of servers");
 	ask_next(x);
 }
 

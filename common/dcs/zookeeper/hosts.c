@@ -226,7 +226,8 @@ static enum err_code read_hosts(struct zookeeper *z, const json_t *hosts, struct
 	}
 	if (rc == ERR_OK && z->server_count == 0)
 		rc = err_set(err, ERR_INVAL, 0,
-			"%s.hosts: a list of HOST:PORT is needed, or a text with commas", word(z));
+			"%s.hosts: a list of HOST:PORT is needed, or a comma-separated string",
+			word(z));
 	return rc;
 }
 
@@ -278,8 +279,8 @@ static enum err_code read_logins(struct zookeeper *z, const json_t *map, struct 
 		if (!str_copy(one->scheme, sizeof(one->scheme), scheme) ||
 			!json_text(text, one->text, sizeof(one->text)))
 			return err_set(err, ERR_INVAL, 0,
-				"%s.auth_data.%s: a text of at most %zu bytes is allowed", word(z),
-				scheme, sizeof(one->text) - 1);
+				"%s.auth_data.%s: a string of at most %zu bytes is allowed",
+				word(z), scheme, sizeof(one->text) - 1);
 	}
 	return ERR_OK;
 }
@@ -339,7 +340,7 @@ static enum err_code read_tls(struct zookeeper *z, const json_t *section, struct
 		rows[i].text[0] = '\0';
 		if (v != NULL && !json_is_null(v) && !json_text(v, rows[i].text, rows[i].len))
 			return err_set(err, ERR_INVAL, 0,
-				"%s.%s: a text of at most %zu bytes is allowed", word(z),
+				"%s.%s: a string of at most %zu bytes is allowed", word(z),
 				rows[i].key, rows[i].len - 1);
 	}
 	return ERR_OK;

@@ -47,7 +47,7 @@ static void on_time(struct loop *loop, void *arg)
 	struct zk_op *op = arg;
 	if (clock_boot_ms() >= op->deadline_ms) {
 		zk_op_answer(op, DCS_REPLY_UNKNOWN,
-			op->waits ? "no server of ZooKeeper takes the connection"
+			op->waits ? "no ZooKeeper server accepts the connection"
 				  : "no answer in time");
 		return;
 	}

@@ -115,7 +115,7 @@ static bool end(struct fetch *f, const struct zk_reply *r)
 	if (zk_is_lost(r->rc))
 		return false;
 	trouble_begins(&z->troubles, f->key[0] != '\0' ? f->key : z->scope, zk.zerror(r->rc),
-		r->rc == ZNOAUTH ? "the rights of this node do not allow to read it" : NULL,
+		r->rc == ZNOAUTH ? "the ACL of this znode does not allow reading it" : NULL,
 		clock_boot_ms());
 	return true;
 }
@@ -278,7 +278,7 @@ void zk_begun_anew(struct zookeeper *z, const char *why)
 {
 	if (z->l.is_ctl || z->l.closing)
 		return;
-	log_warning("ZooKeeper has begun anew, restored from a backup or wiped: %s", why);
+	log_warning("ZooKeeper was restored from a backup or wiped: %s", why);
 	layer_store_anew(&z->l, clock_boot_ms() + z->l.ttl_ms);
 	/* Until all is read again there is no view: own writes alone would look like one. */
 	if (z->l.view.current)
@@ -299,7 +299,7 @@ static bool is_other_history(struct zookeeper *z)
 	z->first_pass = false;
 	if (!z->went_back && z->pass_zxid >= z->known_zxid)
 		return false;
-	zk_begun_anew(z, "what it had last is not there");
+	zk_begun_anew(z, "its latest changes are missing");
 	return !z->l.is_ctl;
 }
 
@@ -365,7 +365,7 @@ void zk_view_lost(struct zookeeper *z)
 	if (!z->l.view.current)
 		return;
 	if (z->l.view.fn != NULL)
-		log_info("ZooKeeper: the connection that tells of changes has ended");
+		log_info("ZooKeeper: the watch connection was closed");
 	view_lost(&z->l.view);
 }
 

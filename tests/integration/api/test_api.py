@@ -581,7 +581,7 @@ def test_a_new_certificate_ends_no_command(rig, pki):
     assert idle.sock.recv(1) == b"" and not said
     rig.cmd("worker-gone")
     asks.join(10)
-    assert said == [(503, "the worker ended before it answered; the outcome is unknown")]
+    assert said == [(503, "the worker exited before it responded; the outcome is unknown")]
 
 
 def test_rebind(rig, pki, work):

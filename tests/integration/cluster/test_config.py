@@ -181,7 +181,7 @@ def test_settings_and_files(work):
         c.start()
         log = m.proc.text()
         for told in (log, check):
-            assert "did you mean max_connections?" in told and "allowed: an integer, plain (it counts 8kB) or with a unit" in told
+            assert "did you mean max_connections?" in told and "allowed: an integer, without a unit (in 8kB) or with a unit" in told
         assert log.count("did you mean max_connections?") == 1 and "statement_timeout" not in log + check
         assert m.sql("SELECT name, setting FROM pg_settings WHERE name IN ('work_mem', 'enable_sort', 'search_path',"
                      " 'statement_timeout', 'shared_buffers') ORDER BY name") == [
@@ -276,7 +276,7 @@ def test_custom_bootstrap(work, whose):
             wait_until(lambda: m.proc.text().count("postmaster running") == 2, 10, "another worker knows of the server")
             edit(m, "  parameters:\n", "  parameters:\n    work_mem: 5MB\n")
             m.proc.signal(signal.SIGHUP)
-            wait_until(lambda: m.proc.text().partition("reload: passed on")[2].count("Lock owner") >= 2, 20, "the worker has had the reload")
+            wait_until(lambda: m.proc.text().partition("reload requested")[2].count("Lock owner") >= 2, 20, "the worker has had the reload")
             open(gate, "w").close()
             wait_until(lambda: c.store.get("initialize"), 30, "the new cluster is published")
             wait_until(lambda: m.try_sql("SHOW work_mem") == [("5MB",)], 20, "the reload is caught up")
@@ -439,7 +439,7 @@ def test_wrong_file(work):
 
         edit(m, "tags:", "broken: [\ntags:")
         os.kill(worker, signal.SIGKILL)
-        wait_until(lambda: "the configuration in force goes on" in m.proc.text(), 10, "the next worker says what is wrong")
+        wait_until(lambda: "keeping the current configuration" in m.proc.text(), 10, "the next worker says what is wrong")
         wait_until(lambda: m.status("/primary")[0] == 200 and m.helper("worker") not in (None, worker), 10, "it leads")
 
         edit(m, "broken: [\ntags:", "tags:")
@@ -450,7 +450,7 @@ def test_wrong_file(work):
         m.proc.signal(signal.SIGHUP)
         wait_until(lambda: m.try_sql("SHOW work_mem") == [("7MB",)], 10, "the rest of the file is in force")
         assert "bootstrap.dcs has changed, which has no effect" in m.proc.text()
-        assert "restapi.listen nowhere cannot be used; the value in force stays" in m.proc.text()
+        assert "restapi.listen nowhere cannot be used; keeping the current value" in m.proc.text()
         assert m.status("/primary")[0] == 200 and m.postmaster() == postmaster
     finally:
         c.stop()

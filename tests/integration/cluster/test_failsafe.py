@@ -92,7 +92,7 @@ def test_store_away_the_primary_goes_on(cluster):
                 lines = f.read()
             seconds = time.monotonic() - began
             assert lines.count("rule=J1") >= seconds / 3 and lines.count("ERROR") == 0
-            for word in ("Lock owner: ", "rule=J1", "store renew leader"):
+            for word in ("Lock owner: ", "rule=J1", "DCS renew leader"):
                 assert lines.count(word) <= 1.2 * seconds + 4, word
         finally:
             store_back(c)

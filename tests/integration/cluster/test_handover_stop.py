@@ -55,7 +55,7 @@ def test_the_key_is_given_away_while_the_old_server_archives(cluster):
     n0.sql("INSERT INTO t VALUES (2)")
     pm = n0.postmaster()
     n0.proc.signal(signal.SIGTERM)
-    wait_until(lambda: said(n0, "the leader key is given away now"), 20, "n0 gives the key away")
+    wait_until(lambda: said(n0, "a standby has the shutdown checkpoint: releasing the leader key"), 20, "n0 gives the key away")
     new = c.wait_leader(5, n0)
     assert alive(pm), "the old postmaster still archives"
     # It writes no more, and the supervisor knows: nothing is fenced when the old lease runs out.

@@ -66,7 +66,7 @@ def test_the_last_leader_does_not_come(work):
         assert n0.sql("SELECT count(*) FROM t") == [(0,)]
         n0.sql("CHECKPOINT")
         assert timeline(n0) > 2
-        said = [line for line in n0.proc.text().splitlines() if "rule=X81" in line and "leading without" in line]
+        said = [line for line in n0.proc.text().splitlines() if "rule=X81" in line and "promoting without" in line]
         assert len(said) == 1 and "timeline 2" in said[0] and "n1" in said[0], said
         wait_until(lambda: "given up: timeline 2" in (c.store.get("history") or ""), 20, "/history says so")
         # After the words that PostgreSQL has for it: tools look for them.

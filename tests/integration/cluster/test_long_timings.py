@@ -14,7 +14,7 @@ def rests_in_peace(m, loop_wait):
     wait_until(lambda: time.monotonic() > began + loop_wait / 2, loop_wait, "what the start left to do is done", every=0.5)
     since = len(m.proc.text())
     wait_until(lambda: "no action" in m.proc.text()[since:], loop_wait + 20, "the next cycle", every=0.5)
-    assert m.helper("worker") == worker and "standby proof is late" not in m.proc.text()[since:]
+    assert m.helper("worker") == worker and "report that PostgreSQL is in recovery is overdue" not in m.proc.text()[since:]
 
 
 def test_standby_that_never_led_with_a_long_ttl(make):

@@ -141,7 +141,7 @@ def test_the_embedded_etcd_of_a_release(cluster):
     m.new_programs()
     r = m.upgrade()
     assert r.returncode == 0 and b"Success" in r.stdout, r.stdout
-    wait_until(lambda: "etcd runs on pid=" in m.proc.text() and m.status("/primary")[0] == 200, 30, "the new programs lead")
+    wait_until(lambda: "took over the running etcd pid=" in m.proc.text() and m.status("/primary")[0] == 200, 30, "the new programs lead")
     assert m.postmaster() == server
     m.proc.signal(signal.SIGTERM)
     assert m.proc.wait(60) == 0

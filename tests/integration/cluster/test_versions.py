@@ -123,7 +123,7 @@ def test_life(make, version):
         switch(c, n0)
         w.wait_ack(n0)
     assert w.overlaps() == [] and w.missing_on(n0) == []
-    assert "checkpoint before the stop" not in log_of(n0)
+    assert "checkpoint before the shutdown" not in log_of(n0)
     assert version < 19 or "flush-unlogged" in log_of(n0)
     with Writers(c) as w:
         old, new = diverge(c)

@@ -314,7 +314,7 @@ def test_wale_weighs_the_wal(work, postgres):
         server.terminate()
         server.wait(20)
     code, said = w.restore(connstring=to, retries=1)
-    assert code == 2 and said.count("not known") == 2, said
+    assert code == 2 and said.count("could not get the leader's LSN") == 2, said
     assert w.restore("--no_leader=1", connstring=to)[0] == 0
 
 

@@ -322,7 +322,7 @@ def check_restart_order(c, ctl):
     wait_until(lambda: ctl.rows()["n1"].get("State") == "streaming", 30, "n1 is back")
     wait_until(lambda: pending("max_connections: 70->50") and "shared_preload" not in str(ctl.rows()), 15, "both are pending for that alone")
     ctl.ok("restart", "it", "n1", "--force")
-    assert "max_connections stays at 70, not 50: recovery needs as much as the primary had" in n1.proc.text()
+    assert "max_connections stays at 70, not 50: a standby needs at least the primary's value" in n1.proc.text()
     wait_until(lambda: ctl.rows()["n1"].get("State") == "streaming" and pending("max_connections: 70->50"), 20, "n1 is still pending")
     out = ctl.ok("restart", "it", "--pending", "--force")
     assert out.index("Success: restart on member n0") < out.index("Success: restart on member n1")

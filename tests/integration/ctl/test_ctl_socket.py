@@ -146,5 +146,5 @@ def test_switchover_without_an_answer(it):
     """It may be under way: whoever asks again at once switches back."""
     it.answers["n0", "POST", "/switchover"] = lambda body: None
     code, out, err = it.run("switchover", "--candidate", "n1", "--force")
-    assert code == 1 and "falling back" not in out and "the switchover may be under way. See 'pgregentctl list'" in err
+    assert code == 1 and "falling back" not in out and "the switchover may be in progress. Check 'pgregentctl list'" in err
     assert it.mocks["n0"].paths("POST") == ["/switchover"]

@@ -130,7 +130,7 @@ def test_more_members_than_are_read(store):
     with concurrent.futures.ThreadPoolExecutor(8) as pool:
         list(pool.map(lambda i: s.put("it/members/m%03d" % i, {"state": "running", "role": "replica"}), range(129)))
     r = ctl.run("list", "-f", "tsv")
-    assert r.returncode == 0 and len(r.stdout.splitlines()) == 1 + 128 and b"Warning: 128 members are read of cluster it" in r.stderr
+    assert r.returncode == 0 and len(r.stdout.splitlines()) == 1 + 128 and b"Warning: only 128 members of cluster it" in r.stderr
 
 
 def test_edit_config_replace(store):
@@ -206,6 +206,6 @@ def test_two_agents_on_a_node(store):
     assert r.returncode == 1 and r.stderr.startswith(b"Error: The agent of cluster first does not run on this host")
     os.chmod(os.path.join(s.base, "second.n1", "api.sock"), 0)
     r = ctl.run("list", store=False, env=env)
-    assert r.returncode == 1 and b"is for root and its owner" in r.stderr
+    assert r.returncode == 1 and b"is accessible only to root and its owner" in r.stderr
     for end in ends:
         end.close()

@@ -35,11 +35,11 @@ def test_upgrade(one):
     # A program that does not even start is refused, nothing changes.
     m.replace("/bin/true")
     r = m.upgrade()
-    assert r.returncode == 1 and b"is refused" in r.stdout and b"not a pgregent that starts" in r.stdout, r.stdout
+    assert r.returncode == 1 and b"is refused" in r.stdout and b"failed the start check" in r.stdout, r.stdout
     # One that passes its check and then hangs is left again.
     m.replace(program("tests/integration/tools/hangsup"))
     r = m.upgrade()
-    assert r.returncode == 1 and b"did not come up" in r.stdout and b"(pid %d)" % pid in r.stdout, r.stdout
+    assert r.returncode == 1 and b"did not start" in r.stdout and b"(pid %d)" % pid in r.stdout, r.stdout
     # And a good one.
     since = len(m.proc.text())
     m.replace(program("pgregent"))
@@ -62,7 +62,7 @@ def test_upgrade(one):
     # Whoever served the program of before is relieved by now: it would take the end of this one for that of all enforcers.
     wait_until(lambda: sorted(helpers(m)) == sorted(HELPERS[1:]), 10, lambda: "one of each: %s" % helpers(m))
     # What it takes is no fault.
-    for words in ("upgrade: executing", "supervisor connection ended", "supervisor is gone", "worker of an earlier supervisor"):
+    for words in ("upgrade: executing", "connection to the supervisor was closed", "supervisor is gone", "worker of a previous supervisor"):
         assert all(" INFO: " in line for line in m.proc.text()[since:].splitlines() if words in line), words
     assert "INFO: deadman: supervisor is gone" in m.proc.text()[since:]
 

@@ -31,12 +31,12 @@ def test_a_copied_connect_address_and_an_unknown_synchronous_mode(make):
     started = pg_start(n0)
     for command in ("restart", "reinit"):
         r = ctl.run(command, "it", "n1", "--force")
-        assert r.returncode == 1 and b"member n0 answers at its address" in r.stdout and b"Success" not in r.stdout
+        assert r.returncode == 1 and b"member n0 responds at its address" in r.stdout and b"Success" not in r.stdout
     assert pg_start(n0) == started
 
     r = ctl.run("edit-config", "--force", "-s", "synchronous_mode=strict")
     assert b"synchronous_mode_strict" in r.stdout + r.stderr
-    wait_until(lambda: "it counts as off, so replication is asynchronous" in n0.proc.text(), 20, "the leader warns")
+    wait_until(lambda: "it is treated as off, so replication is asynchronous" in n0.proc.text(), 20, "the leader warns")
 
 
 @pytest.mark.parametrize("section, warns", [

@@ -265,7 +265,7 @@ def test_shortest_session(work, world, tool):
     s.start()
     a = tool(s, ttl=6000)
     assert a.op("acquire")["ttl"] == 5000
-    assert "no session of less than 5 s" in said(work)
+    assert "minimum session TTL is 5 s" in said(work)
 
 
 def test_frozen_agent_is_unknown_within_the_budget(consul, tool):
@@ -309,7 +309,7 @@ def test_restarted_and_wiped(work, consul, tool):
     assert renewed["outcome"] == "ok" and renewed["session"] != got["session"]
     assert b.op("acquire")["outcome"] in ("conflict", "denied")
     assert b.op("read")["leader"] == "pg1"
-    assert "Consul has begun anew" in said(work, "pg1") and "Consul has begun anew" in said(work, "pg2")
+    assert "Consul was restored" in said(work, "pg1") and "Consul was restored" in said(work, "pg2")
 
 
 def test_rights(work, world, tool):

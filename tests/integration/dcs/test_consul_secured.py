@@ -93,7 +93,7 @@ def test_certificates(work, secured, tool):  # noqa: F811
             ("stranger", dict(pem.section(client="stranger"), url="https://" + at), "client certificate that it trusts"),
             ("doubter", dict(pem.section(ca="other"), url="https://" + at), "cacert must name the authority"),
             ("plain", {"host": at}, "scheme: https is needed"),
-            ("other-name", dict(pem.section(), url="https://localhost:%d" % secured.client), "does not have the name"),
+            ("other-name", dict(pem.section(), url="https://localhost:%d" % secured.client), "does not match the configured host name"),
             ("system", dict(pem.section(ca=None), url="https://" + at), "cacert must name the authority")):
         t = Tool(work, section, name, kind="consul", retry=30000)
         try:

@@ -238,7 +238,7 @@ def test_one_of_three_stopped(work, world, tool):  # noqa: F811
     # One is configured, and names the others.
     a = tool({"host": "127.0.0.1:%d" % nodes[0].port}, ttl=5000)
     util.wait_until(lambda: a.op("acquire")["outcome"] == "ok", 15, "it is acquired")
-    util.wait_until(lambda: "etcd: 3 endpoints are used" in log_of(a), 60, "the others are known")
+    util.wait_until(lambda: "etcd: using 3 endpoints" in log_of(a), 60, "the others are known")
     for node in nodes:
         node.signal(signal.SIGSTOP)
         with Pace() as pace:
@@ -266,7 +266,7 @@ def test_server_without_this_api(work, world, tool):  # noqa: F811
     a = tool(e)
     got = a.op("read")
     assert got["outcome"] == "denied" and got["took"] < 2000
-    for words in ("name the section etcd3", "same keys", "not carried over", "docs/migrate.md"):
+    for words in ("rename the section to etcd3", "same keys", "not migrated", "docs/migrate.md"):
         assert words in got["text"] and words in log_of(a)
 
 
@@ -283,7 +283,7 @@ def test_store_begins_anew(etcd, tool):
         util.wait_until(lambda: b.op("read budget=1000")["outcome"] == "ok", 30, "pg2 takes up the new store")
         early = b.op("acquire")
         if pace.took(led) < ttl / 1000:
-            assert early["outcome"] == "denied" and "has run out" in early["text"], early
+            assert early["outcome"] == "denied" and "until its lease expires" in early["text"], early
         kept = a.op("renew")
         while kept["outcome"] == "unknown":
             kept = a.op("renew")

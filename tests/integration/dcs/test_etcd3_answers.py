@@ -39,10 +39,10 @@ def test_store_begins_anew(work, etcd, tool, how):  # noqa: F811
     assert a.op("renew")["outcome"] == "ok"
     begin_again(etcd, snapshot if how == "restored" else None)
     # pg2 sees a store in which the key is free, or on a lease that it does not know.
-    util.wait_until(lambda: "etcd has begun anew" in log_of(b), 30, "pg2 takes up the new store")
+    util.wait_until(lambda: "etcd was restored" in log_of(b), 30, "pg2 takes up the new store")
     early = b.op("acquire")
     if time.monotonic() - led < ttl / 1000:
-        assert early["outcome"] == "denied" and "has run out" in early["text"], early
+        assert early["outcome"] == "denied" and "until its lease expires" in early["text"], early
     kept = None
 
     def goes_on():
@@ -126,10 +126,10 @@ def test_lasting_refusals_are_named(etcd, tool):  # noqa: F811
         full = a.op("config value={}")
         assert full["outcome"] == "denied" and "database space exceeded" in full["text"] and "alarm disarm" in full["text"]
         assert a.op("renew")["outcome"] == "ok", "the leader stays"
-    says(a, "WARNING: dcstool: store: writing to etcd: etcdserver: mvcc: database space exceeded")
+    says(a, "WARNING: dcstool: DCS problem: writing to etcd: etcdserver: mvcc: database space exceeded")
     etcd.call("/maintenance/alarm", dict(alarm, action="DEACTIVATE"))
     assert a.op("config value={}")["outcome"] == "ok"
-    says(a, "INFO: dcstool: store: writing to etcd: over after")
+    says(a, "INFO: dcstool: DCS problem resolved: writing to etcd: after")
 
 
 def test_wrong_doors_are_named(work, world, tool):  # noqa: F811
@@ -139,7 +139,7 @@ def test_wrong_doors_are_named(work, world, tool):  # noqa: F811
     e.start(wait=False)
     a = tool(e, "pg1")
     util.wait_until(lambda: "page not found" in a.op("read budget=1000")["text"], 30, "etcd is up")
-    says(a, "404 page not found: no JSON gateway answers there")
+    says(a, "404 page not found: no JSON gateway responds there")
     f = Etcd(work, "f", extra=["--host-whitelist", "elsewhere"])
     world(f)
     f.start(wait=False)
@@ -244,4 +244,4 @@ def test_member_list_for_administrators(etcd, tool, gate):  # noqa: F811
         return len([p for p in g.asked if p.endswith("/keepalive")]) >= 4
     util.wait_until(kept_alive, 30, "the lease is kept alive four times")
     assert len([p for p in g.asked if p.endswith("/member/list")]) == 1
-    says(a, "INFO: dcstool: etcd does not tell its members to this user")
+    says(a, "INFO: dcstool: this user may not list etcd's members")

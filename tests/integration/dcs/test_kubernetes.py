@@ -307,7 +307,7 @@ def test_token_and_rights(scope):
     says(a, "endpoints of Kubernetes: HTTP 403 endpoints \"%s\" is forbidden" % scope.name)  # read or written, whichever came first
     store.make("RoleBinding", text)
     wait_until(lambda: a.op("renew")["outcome"] == "ok", 20, "the right is back")
-    wait_until(lambda: "is forbidden" in log_of(a).rsplit("over after", 1)[-1], 20, "the log says that it is over")
+    wait_until(lambda: "is forbidden" in log_of(a).rsplit("DCS problem resolved", 1)[-1], 20, "the log says that it is over")
 
 
 def test_servers_without_their_service(scope):

@@ -73,10 +73,10 @@ def test_votes_come_and_go(votes):
         v.write([a, b, c])
     # In any order, with all the time between them: none begins before all are there, and then it is one cluster.
     c.start()
-    c.says("INFO: raft: the first start needs all nodes once, it waits for")
+    c.says("INFO: raft: the first start needs all nodes: waiting for")
     c.says("INFO: raft: partner %s does not answer" % a.addr)
     a.start()
-    a.says("partner %s is there and waits" % c.addr)
+    a.says("partner %s is running and waits" % c.addr)
     assert a.cluster_id() is None and c.cluster_id() is None
     b.start()
     for v in (a, b, c):
@@ -88,7 +88,7 @@ def test_votes_come_and_go(votes):
     b.proc.kill()
     shutil.rmtree(b.files.dir)
     b.start()
-    b.says("comes back as a new member")
+    b.says("rejoins as a new member")
     b.has([a, b, c])
     assert b.members() == old and b.files.ctl("get", "--print-value-only", "what") == "stays\n"
     # One more is named by the others before it may come; one that nobody names any more has to go.
@@ -98,7 +98,7 @@ def test_votes_come_and_go(votes):
     for v in (a, b):
         v.reload([a, b, d])
     a.has([a, b, d])
-    c.says("the others have taken this node out")
+    c.says("the other nodes have removed this node")
     wait_until(lambda: d.files.ctl("get", "--print-value-only", "what") == "stays\n", 20, "the new one has what the others have")
 
 
@@ -110,7 +110,7 @@ def test_password_and_lost_majority(votes):
     for v in (a, b, c):
         v.start()
     # Whoever has another password is no partner, and cannot read.
-    a.says("partner %s is there, but raft.password or scope differs" % c.addr)
+    a.says("partner %s is running, but its raft.password or scope differs" % c.addr)
     c.reload([a, b, c])
     a.has([a, b, c])
     assert a.files.ctl("put", "what", "stays") is not None
@@ -123,7 +123,7 @@ def test_password_and_lost_majority(votes):
     c.proc.kill()
     wait_until(lambda: a.cluster_id() is None, 30, "no majority")
     r = subprocess.run([program("pgregent"), "--recover-store", a.yml], capture_output=True, text=True, timeout=90, **as_pg_user())
-    assert r.returncode == 0 and "The store answers again" in r.stdout, r.stdout + r.stderr
+    assert r.returncode == 0 and "The embedded etcd responds again" in r.stdout, r.stdout + r.stderr
     assert a.files.ctl("get", "--print-value-only", "what") == "stays\n"
     # One with its old data, one without: both come back by themselves.
     shutil.rmtree(c.files.dir)
@@ -153,7 +153,7 @@ def test_space_is_given_back(votes):
     assert full > 40 << 20
     a.proc.kill()
     a.start()
-    a.says("MiB of the disk given back")
+    a.says("MiB freed")
     wait_until(lambda: int((status() or {"dbSize": full})["dbSize"]) < full / 4, 20, "the file is smaller")
 
 
@@ -185,13 +185,13 @@ def test_space_is_used_up(votes):
         written += 3
         assert written < 60, "etcd takes more than its quota"
     assert written > 6
-    wait_until(lambda: any("its space is used up: old revisions are removed" in v.proc.text() for v in three), 30, "a node ends the alarm")
+    wait_until(lambda: any("disk quota is exceeded: compacting old revisions" in v.proc.text() for v in three), 30, "a node ends the alarm")
 
     def all_write():
         return all(put(v, "eA==") for v in three) and not three[0].files.ask("/v3/maintenance/alarm", {"action": "GET"}).get("alarms")
     wait_until(all_write, 60, "all write again", every=0.2)
     # One after the other, or there would be no majority meanwhile: the node whose etcd leads does it for all.
-    given = [re.findall(r"(127[.0-9]+:\d+): (\d+) MiB of the disk given back", v.proc.text()) for v in three]
+    given = [re.findall(r"(127[.0-9]+:\d+): (\d+) MiB freed", v.proc.text()) for v in three]
     assert max(len(dict(lines)) for lines in given) > 1 and max(int(mib) for lines in given for _, mib in lines) > 10, given
 
 
@@ -248,7 +248,7 @@ def test_members_are_their_store(work):
         old, other = c.leader(), c.others(c.leader())[0]
         # A store whose leader is lost together with the primary would make all wait longer: it gives the lead away.
         lead_store(c.store, old.name)
-        wait_until(lambda: "leads the store now: the primary is here" in old.proc.text(), 90, "it is given away")
+        wait_until(lambda: "is now the etcd leader, because the primary runs on this node" in old.proc.text(), 90, "it is given away")
         settled(c)
         server = old.postmaster()
         # One that is stopped is found by the supervisor, as it has no alarm then. Its etcd goes on.
@@ -260,13 +260,13 @@ def test_members_are_their_store(work):
             os.kill(before, signal.SIGKILL)
             wait_until(lambda: (etcd_of(old) or before) != before, 30, "etcd runs again")
             w.wait_ack(old)
-            assert "etcd ended by itself" in old.proc.text()
+            assert "etcd exited unexpectedly" in old.proc.text()
             # An upgrade leaves it alone.
             before = etcd_of(old)
             r = subprocess.run([program("pgregentctl"), "-c", old.yml, "upgrade"], capture_output=True, text=True, timeout=60,
                                env=dict(os.environ, RUNTIME_DIRECTORY=old.run), **as_pg_user())
             assert r.returncode == 0, r.stdout + r.stderr
-            wait_until(lambda: "etcd runs on pid=%d" % before in old.proc.text(), 30, "the store goes on with its etcd")
+            wait_until(lambda: "took over the running etcd pid=%d" % before in old.proc.text(), 30, "the store goes on with its etcd")
             w.wait_ack(old)
             # Between two leaders of its own the store gives no answer.
             wait_until(lambda: c.leader() is old, 20, "the store answers")
@@ -279,7 +279,7 @@ def test_members_are_their_store(work):
             assert settled(c) is other
         assert w.overlaps() == []
         wait_until(lambda: other.helper("store") not in (None, stopped) and etcd_of(other), 60, "another has taken its place")
-        assert "store was stopped for" in other.proc.text()
+        assert "pgregent-store has been stopped for" in other.proc.text()
         assert alive(c.store.witness.pid)
     finally:
         c.stop()

@@ -195,10 +195,10 @@ def test_store_begins_anew(work, how):
         led = time.monotonic()
         ok(a.op("renew"))
         begin_again(s, backup)
-        wait_until(lambda: "ZooKeeper has begun anew" in log_of(b), 30, "pg2 takes up the new store")
+        wait_until(lambda: "ZooKeeper was restored" in log_of(b), 30, "pg2 takes up the new store")
         early = b.op("acquire")
         if time.monotonic() - led < ttl / 1000:
-            assert early["outcome"] == "denied" and "has run out" in early["text"], early
+            assert early["outcome"] == "denied" and "until its lease expires" in early["text"], early
         kept = a.op("renew")
         if time.monotonic() - led < ttl / 1000 - 3:
             assert kept["outcome"] == "ok", kept

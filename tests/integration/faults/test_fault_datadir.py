@@ -48,7 +48,7 @@ def test_a_rewind_was_interrupted(cluster):
             f.write("rewind\n")
         give_to_pg_user(n1.dir + "/data.unfinished")
         n1.start()
-        said(n1, since, "pg_rewind failed: it has nothing to rewind from %s in a directory that an interrupted run left" % n0.name)
+        said(n1, since, "pg_rewind failed: it found nothing to rewind from %s, although an interrupted run left" % n0.name)
         said(n1, since, "cannot be repeated: reinitialize this member")
         assert "PostgreSQL started" not in n1.proc.text()[since:]
         assert n1.post_when_free("/reinitialize") == (200, "reinitialize started")

@@ -72,7 +72,7 @@ def test_worker_alone_sees_both_enforcers_dead(cluster):
         ours = [n0.helper(h) for h in ("files", "api", "deadman")] + [n0.proc.pid]
         kill(*ours, signo=signal.SIGSTOP)
         kill(*ours)
-        w.stalls.wait(lambda: all(map(gone, server)), 5, "nothing of PostgreSQL is left")
+        w.stalls.wait(lambda: all(map(gone, server)), 5, "all PostgreSQL processes exited")
         new = c.wait_leader(20, but=n0)
         w.wait_ack(new)
         n0.proc.wait(15)
@@ -172,7 +172,7 @@ def test_dead_postmasters_number_is_in_use_again(make):
         since = len(n0.proc.text())
         n0.start()
         wait_until(n0.is_primary, 40, lambda: "n0 is the primary again: " + n0.proc.text()[since:][-3000:])
-        removed = re.findall(r"stale socket lock file (.*) pid=%d is removed" % other.pid, n0.proc.text()[since:])
+        removed = re.findall(r"removed stale socket lock file (.*) pid=%d\b" % other.pid, n0.proc.text()[since:])
         assert removed == n0.locks
         assert n0.sql("SELECT a FROM t") == [(1,)]
         wait_until(lambda: c.store.get("leader") == "n0", 20, "n0 leads")

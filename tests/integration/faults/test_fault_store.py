@@ -187,7 +187,7 @@ def test_store_begins_anew(make, work, how):
                            env=dict(os.environ, ETCDCTL_API="3"))
             subprocess.run(["chown", "-R", "--reference", work, data], check=True)
         e.start()
-        wait_until(lambda: "etcd has begun anew" in n0.proc.text(), 20, "n0 notices")
+        wait_until(lambda: "etcd was restored" in n0.proc.text(), 20, "n0 notices")
         assert settled(c) is n0
         w.wait_ack(n0)
         assert pg_start(n0) == started

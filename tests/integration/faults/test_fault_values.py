@@ -104,7 +104,7 @@ def test_huge_values(cluster):
         put_back(c, good)
         assert settled(c) is n0
         for m in c.others(n0):
-            assert m.proc.text().count("is read in pages") <= 1
+            assert m.proc.text().count("from etcd in pages") <= 1
         with_ttl(n0, TTL)
     assert w.overlaps() == [] and w.missing_on(n0) == []
 

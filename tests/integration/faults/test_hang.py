@@ -49,7 +49,7 @@ def test_all_stopped(cluster):
     w.handed_over(n0, new)
     text = n0.proc.text()[mark:]
     assert "its processes are stopped, it hangs" in text and "rule=X90" in text
-    assert text.index("FENCE") < text.index("nothing of PostgreSQL is left")
+    assert text.index("FENCE") < text.index("all PostgreSQL processes exited")
 
 
 def test_nobody_can_take_over(cluster):

@@ -60,12 +60,12 @@ def test_bootstrap(one, what, gate):
         # What outlived its worker was taken over, not begun a second time.
         assert survived and m.count("job started name=initdb") == 1 and m.count("job started name=post_bootstrap") == 1
     elif gate.startswith("initdb"):
-        assert m.count("beginning an interrupted bootstrap anew") == 1
+        assert m.count("restarting an interrupted bootstrap from the beginning") == 1
         assert os.path.isdir(m.dir + "/data.failed") == (gate == "initdb.after")
     else:
-        assert m.count("job started name=initdb") == 1 and m.count("going on with an interrupted bootstrap") >= 1
+        assert m.count("job started name=initdb") == 1 and m.count("resuming an interrupted bootstrap") >= 1
         # The key of the first life is taken over; nobody asks the store for a key that is there.
-        assert m.count("store acquire: conflict") == 0
+        assert m.count("DCS acquire: conflict") == 0
 
 
 class ToldLate(GatedMember):
@@ -127,7 +127,7 @@ def test_nobody_clones_before_the_roles_are_there(two):
     n0.start()
     n0.arrived("post_bootstrap.before")
     n1.start()
-    n1.logged("waiting for leader 'n0' to end its bootstrap")
+    n1.logged("waiting for leader 'n0' to finish its bootstrap")
     assert n1.count("pg_basebackup") == 0
     n0.open("post_bootstrap.before")
     wait_until(n1.streams_from_somebody, 40, "n1 streams")

@@ -250,7 +250,7 @@ def test_the_only_synchronous_standby_acknowledges_nothing(make, mode):
         commit.start()
         wait_until(lambda: not commit.is_alive(), 60, "the commit returns")
         assert not c.store.json("sync").get("sync_standby")
-    assert "it no longer counts as connected rule=X96" in n0.proc.text()
+    assert "treating it as disconnected rule=X96" in n0.proc.text()
     wait_until(lambda: c.store.json("sync").get("sync_standby") == "n1", 30, "n1 is synchronous again")
 
 

@@ -184,7 +184,7 @@ def leader_absent_during_rewind(r):
     rewinds(r, "pg_rewind.before")
     r.stop(r.leader)
     r.replica.open("pg_rewind.before")
-    r.logs("leader went away during pg_rewind")
+    r.logs("lost the connection to the leader during pg_rewind")
     r.start_leader()
 
 

@@ -82,7 +82,7 @@ def test_places_of_a_copy(work):
         n1.proc.signal(signal.SIGHUP)
         wait_until(lambda: "reload" in n1.proc.text(), 10, "the file is read again")
         assert n1.post_when_free("/reinitialize") == (200, "reinitialize started")
-        wait_until(lambda: "has files of others" in n1.proc.text(), 30, "they are seen")
+        wait_until(lambda: "contains unrelated files" in n1.proc.text(), 30, "they are seen")
         wait_until(whole, 60, "copied beside them")
         assert os.path.realpath(n1.dir + "/data/pg_wal") == n1.wal + "/pg_wal" and "lost+found" in os.listdir(n1.wal)
         assert sorted(os.listdir(n1.ts)) == ["PG_12_201909212", version] and os.listdir(older) == ["keep"]

@@ -120,7 +120,7 @@ def test_before_stop(make):
     assert settled(c) is n1
     assert n0.calls() == ["there"]
     assert n1.calls() == [] and n2.calls() == []
-    assert "before_stop: it ended with status 3" in n0.proc.text()
+    assert "before_stop: it exited with status 3" in n0.proc.text()
     # One that hangs costs a ttl, not the switchover: the lease is held meanwhile.
     with open(n1.how, "w") as f:
         f.write("sleep 1000\n")
@@ -132,7 +132,7 @@ def test_before_stop(make):
     assert time.monotonic() - begun > TTL - 1
     assert settled(c) is n0
     assert n1.calls() == ["there"]
-    assert "before_stop: it was ended because it took too long" in n1.proc.text()
+    assert "before_stop: it was killed after its timeout" in n1.proc.text()
     os.unlink(n1.how)
     # The end of the agent stops PostgreSQL, too.
     n2.proc.signal(15)

@@ -94,7 +94,7 @@ def test_a_rewound_member_whose_first_start_fails(work):
 
             def since():
                 return n0.proc.text().rsplit("pg_rewind succeeded", 1)[1]
-            wait_until(lambda: "start of PostgreSQL failed" in since(), 30, "it cannot start")
+            wait_until(lambda: "could not start PostgreSQL" in since(), 30, "it cannot start")
             os.kill(n0.helper("worker"), signal.SIGKILL)  # the next one knows of no rewind
             wait_until(lambda: "checking for divergence ended" in since(), 30, "it is compared once more")
             taken.close()

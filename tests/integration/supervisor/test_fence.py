@@ -138,7 +138,7 @@ def test_fence_kills_all(server):
     # Every child of the postmaster at once; what lost its parent by that was found by the life file.
     assert report["signalled"] >= 20
     nothing_left(server, before)
-    assert "nothing of PostgreSQL is left" in log
+    assert "all PostgreSQL processes exited" in log
 
 
 def test_fence_finds_what_lost_its_parent(server):

@@ -409,7 +409,7 @@ def test_pause_leaves_postgres_running(sup, name):
     sup.worker.done(1, 0)
     assert sup.proc.wait() == 0
     assert util.alive(pid) and sup.pg.up()
-    assert "PostgreSQL is killed" not in sup.proc.text()
+    assert "killing PostgreSQL" not in sup.proc.text()
     util.wait_until(lambda: not util.processes_with(sup.libexec), 5, "nothing of ours is left")
     sup.worker.close()
     n = len(sup.worker.seen)
@@ -496,7 +496,7 @@ def test_notify(work, postgres):
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
     sock.bind(path)
     sock.settimeout(10)
-    extend = b"EXTEND_TIMEOUT_USEC=30000000\nSTATUS=waits for an answer of the store"
+    extend = b"EXTEND_TIMEOUT_USEC=30000000\nSTATUS=waiting for the DCS to respond"
 
     def next_word():
         """A start that takes long asks for more time every five seconds."""
@@ -532,7 +532,7 @@ def test_upgrade_in_place(sup, work):
     pid = sup.start_pg(ttl=20000)
     old = sup.wait_status(deadman_acked=1)
     code, text = sup.worker.answer(sup.worker.do("upgrade", "/bin/true"))
-    assert code == 1 and "not a pgregent" in text
+    assert code == 1 and "failed the start check" in text
     copy = os.path.join(work, "pgregent-new")
     import shutil
     shutil.copy(sup.binary, copy)
@@ -566,7 +566,7 @@ def test_upgrade_that_does_not_come_up_is_rolled_back(work, postgres, how):
         with Pace() as pace:
             began = time.monotonic()
             s.worker.do("upgrade", hangs)
-            util.wait_until(lambda: "back to the old one" in s.proc.text(), 20, "it goes back")
+            util.wait_until(lambda: "returning to the old one" in s.proc.text(), 20, "it goes back")
             assert time.monotonic() - began > 4.5 if how == "hang" else pace.took(began) < 4.5
         util.wait_until(lambda: os.readlink(f"/proc/{s.proc.pid}/exe") == os.path.realpath(s.binary), 15,
                         "the old program runs again")

@@ -181,7 +181,7 @@ def test_new_worker_starts_only_when_the_old_one_is_gone(sup):
     sup.start(wait=False)
     sup.worker.wait("WELCOME", 10, since=n)
     assert not util.alive(old)
-    assert f"worker of an earlier supervisor still runs, killed pid={old}" in sup.proc.text()
+    assert f"killed the worker of a previous supervisor pid={old}" in sup.proc.text()
 
 
 def test_orphans_become_children_of_the_supervisor(sup, work):

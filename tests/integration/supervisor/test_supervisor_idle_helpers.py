@@ -40,4 +40,4 @@ def test_one_that_hangs_without_a_signal(sup):
             os.waitpid(files, os.WNOHANG)  # the debugger hears of its end first
         return sup.status()["files"] not in (0, files)
     util.wait_until(replaced, TTL_MS / 1000 + 20, "another files runs", every=0.1)
-    assert "files killed pid=%d: silent" % files in sup.proc.text()
+    assert "files killed pid=%d: it does not respond" % files in sup.proc.text()

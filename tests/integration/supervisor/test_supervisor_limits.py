@@ -71,7 +71,7 @@ def test_500_backends_die_at_the_deadline(work, postgres):
             # Seen from here: when the last one is dead, its pages and descriptors given back.
             util.wait_until(lambda: all_dead(everything), 8, "all of them are dead")
             s.worker.wait(rf"PG_EVENT .* pid=0 state={PG_NONE} .* exit_class={FENCED}", 10)
-            took = [line for line in s.proc.text().splitlines() if "fence: the lease is spent" in line]
+            took = [line for line in s.proc.text().splitlines() if "fence: the lease is expiring" in line]
             pending_ms = int(took[0].split("backends_us=")[1].split()[0]) / 1000
             assert pending_ms < LATE_MS + 1000 * pace.lost(deadline), took[0]
     finally:
@@ -204,7 +204,7 @@ def test_fork_refused(sup):
     os.kill(st["worker"], signal.SIGKILL)
     os.kill(st["deadman"], signal.SIGKILL)
     sup.worker.close()
-    util.wait_until(lambda: "worker not started: fork" in sup.proc.text() and "dead-man not started: fork" in sup.proc.text(),
+    util.wait_until(lambda: "could not start worker: fork" in sup.proc.text() and "could not start the dead-man: fork" in sup.proc.text(),
                     8, "fork is refused")
     assert util.alive(pid)
     resource.prlimit(st["pid"], resource.RLIMIT_NPROC, limits)

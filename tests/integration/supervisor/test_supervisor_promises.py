@@ -30,7 +30,7 @@ def test_launch_of_the_worker_is_bounded(sup, work):
     sup.start(wait=False)
     assert sup.proc.wait(30) == 1
     assert 9 < time.monotonic() - began < 25
-    assert "--launch: no answer within 10000 ms" in sup.proc.text()
+    assert "--launch: no response within 10000 ms" in sup.proc.text()
     util.wait_until(lambda: not util.processes_with("sleep 7211"), 5, "it is killed")
 
 
@@ -94,7 +94,7 @@ def test_run_time_directory_of_somebody_else_is_refused(sup):
     sup.runtime = "/usr"
     sup.start(wait=False)
     assert sup.proc.wait(15) == 1
-    assert "run-time directory: /usr belongs to uid 0, not to us" in sup.proc.text()
+    assert "runtime directory: /usr belongs to uid 0, not to the agent's user" in sup.proc.text()
 
 
 # ---- processes -------------------------------------------------------------------------------------------------------
@@ -122,7 +122,7 @@ def test_frozen_dead_man_is_replaced_after_three_missed_messages(sup):
         st = sup.status()
         return st["deadman"] not in (0, old) and st["deadman_acked"]
     util.wait_until(replaced, 10, "another one has acknowledged everything")
-    assert time.monotonic() - began > 0.3 and "the dead-man is silent" in sup.proc.text()
+    assert time.monotonic() - began > 0.3 and "the dead-man does not respond" in sup.proc.text()
     assert not util.alive(old) and util.alive(pid) and sup.status()["fences"] == 0
 
 
@@ -160,7 +160,7 @@ def test_enforcers_killed_in_pause_leave_postgres_running(sup, resumed):
         util.wait_until(lambda: not util.alive(pid), 3, "the kernel kills the postmaster")
     os.kill(st["files"], signal.SIGCONT)
     util.wait_until(lambda: not util.alive(st["files"]), 12, "the last helper ends")
-    assert util.alive(pid) != resumed and ("is killed" in sup.proc.text()) == resumed
+    assert util.alive(pid) != resumed and ("killing" in sup.proc.text()) == resumed
     assert resumed or sup.pg.up()
 
 
@@ -270,4 +270,4 @@ def test_standby_needs_no_lease_but_its_proofs(sup):
     sup.worker.do("autoproof", 0)
     sup.worker.wait("PROOF_WANTED", 10)
     sup.worker.wait(rf"PG_EVENT .* pid=0 state={PG_NONE} .* exit_class=1", 15)
-    assert "not proven in recovery for a whole ttl" in sup.proc.text() and sup.status()["fences"] == 0
+    assert "no recovery report for a whole ttl" in sup.proc.text() and sup.status()["fences"] == 0

@@ -137,7 +137,7 @@ def test_supervisor_killed_at_every_point_of_the_hand_over(sup):
     assert sup.lease(60000)[0]
     st = sup.wait_status(deadman_acked=1)
     assert st["pg_pid"] == pid and util.start_time(pid) == born and sup.pg.up()
-    assert "FENCE" not in sup.proc.text() and "is killed" not in sup.proc.text()
+    assert "FENCE" not in sup.proc.text() and "killing" not in sup.proc.text()
 
     def one_of_each():
         return all(len(util.processes_with(os.path.join(sup.libexec, "pgregent-" + r))) == 1
@@ -165,9 +165,9 @@ def test_old_dead_man_while_no_new_one_comes_up(sup):
     sup.proc.wait()
     time.sleep(0.5)
     files = util.processes_with(os.path.join(sup.libexec, "pgregent-files"))
-    assert files and util.alive(pid) and util.alive(first) and "is killed" not in sup.proc.text()
+    assert files and util.alive(pid) and util.alive(first) and "killing" not in sup.proc.text()
     os.kill(first, signal.SIGKILL)
-    util.wait_until(lambda: not util.processes_with(sup.pg.data), 10, "nothing of PostgreSQL is left")
+    util.wait_until(lambda: not util.processes_with(sup.pg.data), 10, "all PostgreSQL processes exited")
     util.wait_until(lambda: "last fence" in sup.proc.text(), 10, "the last fence was made")
     util.wait_until(lambda: not any(util.alive(f) for f in files), 15, "the watchers end")
 
@@ -243,7 +243,7 @@ def test_ttl_that_is_cut_short(sup):
         assert sup.lease(3000)[0]
         time.sleep(2)
         said = sup.proc.text()[since:]
-        assert "silent" not in said and "killed pid" not in said
+        assert "does not respond" not in said and "killed pid" not in said and "killed the worker" not in said
     undisturbed(cut)
 
 
@@ -259,7 +259,7 @@ def test_quiet_helpers_that_freeze_beside_a_running_postmaster(sup):
             os.kill(old, signal.SIGSTOP)
             util.wait_until(lambda: sup.status()[role] not in (0, old), 8, "a new " + role)
             assert pace.took(began) < ttl / 6 / 1000 + 1.5, role
-    assert sup.proc.text().count("silent") == 2
+    assert sup.proc.text().count("does not respond") == 2
     assert sup.status()["pg_state"] == PG_RUNNING
 
 
@@ -362,12 +362,12 @@ def test_time_in_which_the_supervisor_did_not_run_is_no_silence(sup):
     stood = time.monotonic()
     util.wait_until(lambda: time.monotonic() - stood > 1.5, 5, "longer than ttl/6")
     os.kill(sup.proc.pid, signal.SIGCONT)
-    util.wait_until(lambda: "woke late" in sup.proc.text(), 3, "it has seen that it was frozen")
+    util.wait_until(lambda: "woke up late" in sup.proc.text(), 3, "it has seen that it was frozen")
     for pid in everybody:
         os.kill(pid, signal.SIGCONT)
     now = sup.wait_status(deadman_acked=1)
     assert [now[r] for r in ("worker", "files", "api")] == everybody
-    assert "silent" not in sup.proc.text() and sup.status()["fences"] == 0
+    assert "does not respond" not in sup.proc.text() and sup.status()["fences"] == 0
     util.freeze(everybody[1])
     util.wait_until(lambda: sup.status()["files"] not in (0, everybody[1]), 5, "a new pgregent-files")
-    assert "silent" in sup.proc.text()
+    assert "does not respond" in sup.proc.text()

@@ -61,7 +61,7 @@ def test_users_and_capabilities(sup):
     # The dead-man inherits the score as the supervisor has it. Whether memory is locked, only a build without the
     # sanitizer shows: it swallows mlockall.
     lowered = bool(kept & caps("SYS_RESOURCE"))
-    assert ("OOM score not lowered" in sup.proc.text()) != lowered
+    assert ("could not lower the OOM score" in sup.proc.text()) != lowered
     for p in (st["pid"], st["deadman"]):
         with open(f"/proc/{p}/oom_score_adj") as f:
             assert (f.read() == "-1000\n") == lowered
@@ -158,7 +158,7 @@ def test_capabilities_that_may_be_missing_cost_a_line_each(work, postgres):
         st = s.wait_status(deadman_acked=1)
         for n in names:
             assert f"INFO: supervisor: capability missing name={n} so no " in s.proc.text()
-        for line in ("no real-time scheduling, the fence may be late", "OOM score not lowered"):
+        for line in ("no real-time scheduling, the fence may be late", "could not lower the OOM score"):
             assert "INFO: supervisor: " + line in s.proc.text()
         assert int(status(st["pid"])["CapEff"], 16) == caps("KILL", "SETUID", "SETGID", "SETPCAP")
         assert os.sched_getscheduler(st["pid"]) == os.SCHED_OTHER
@@ -216,13 +216,13 @@ def test_what_sleeps_in_the_disk_blocks_only_a_new_start(work, postgres, sigterm
             s.proc.signal(signal.SIGTERM)
             s.worker.wait("ORDER kind=2")
             s.worker.done(0, 6)
-            util.wait_until(lambda: "worker is done" in s.proc.text(), 10, "the worker has said its last word")
+            util.wait_until(lambda: "worker finished its shutdown" in s.proc.text(), 10, "the worker has said its last word")
             util.wait_until(lambda: util.pid_state(backend) == "D", 5, "the backend cannot be killed")
             assert s.proc.proc.poll() is None
             disk.resume()
             assert s.proc.wait(20) == 6 and util.dead(backend)
             return
-        util.wait_until(lambda: "fence: killed, not yet dead" in s.proc.text(), 10, "it is reported")
+        util.wait_until(lambda: "fence: waiting for killed processes to exit" in s.proc.text(), 10, "it is reported")
         util.wait_until(lambda: util.pid_state(backend) == "D", 5, "the backend cannot be killed")
         assert s.status()["pg_state"] == PG_FENCING
         assert s.lease(4000, 0)[0], "SIGKILL is pending on everything: the lease may go"
@@ -281,7 +281,7 @@ def test_pid_1_that_wakes_late(work, postgres):
         mid = s.worker.do("lease", 200000, 200000, 0, 0) if renew else 0
         util.wait_until(lambda: time.monotonic() > until, 5)
         os.kill(inside, signal.SIGCONT)
-        util.wait_until(lambda: s.proc.text().count("stood still") == (1 if renew else 2), 5, "all stood still")
+        util.wait_until(lambda: s.proc.text().count("held for the fencing check") == (1 if renew else 2), 5, "all stood still")
         return mid
     try:
         s.start(wait=False)

@@ -152,7 +152,7 @@ static void test_together(void **state)
 	assert_string_equal(json_path_str(tree, "etcd3.password"), "p");
 	assert_null(json_path(tree, "etcd"));
 	assert_string_equal(json_path_str(tree, "postgresql.parameters.shared_buffers"), "200MB");
-	assert_non_null(strstr(buf_str(&notes), "CRONTAB is not taken"));
+	assert_non_null(strstr(buf_str(&notes), "CRONTAB is ignored"));
 
 	char *pod[] = { "DCS_ENABLE_KUBERNETES_API=true", "KUBERNETES_LABELS={\"a\": \"b\"}",
 		"KUBERNETES_USE_CONFIGMAPS=true", "KUBERNETES_SCOPE_LABEL=cluster-name",
@@ -179,11 +179,11 @@ static void test_wrong(void **state)
 		{ "APIPORT=0", "APIPORT=0: a port" },
 		{ "PGVERSION=9.6", "PGVERSION=9.6: this image has PostgreSQL 15" },
 		{ "PGPASSWORD_STANBY=hidden", "PGPASSWORD_STANBY is not known" },
-		{ "PGUSER_ADMIN=standby", "PGUSER_ADMIN=standby is the role of the agent" },
+		{ "PGUSER_ADMIN=standby", "PGUSER_ADMIN=standby is a role that the agent uses" },
 		{ "CLONE_METHOD=copy", "CLONE_METHOD=copy: " },
 		{ "STANDBY_WALG_S3_PREFIX=s3://hidden", "STANDBY_WALG_S3_PREFIX is set without" },
 		{ "CLONE_METHOD=CLONE_WITH_BASEBACKUP", "CLONE_HOST is not set" },
-		{ "CLONE_METHOD=CLONE_WITH_WALG", "needs the place of the backup" },
+		{ "CLONE_METHOD=CLONE_WITH_WALG", "needs the location of the backup" },
 		{ "WALG_S3_PREFIX=s3://hidden", "WALG_S3_PREFIX is set, but this image has no" },
 	};
 	for (unsigned i = 0; i < ARRAY_LEN(wrong); i++) {

@@ -130,13 +130,13 @@ static void test_meaning(void **state)
 		{ "restapi.allowlist", "127.0.0.1", "['127.0.0.1']", "" },
 		{ "restapi.allowlist", "'a, 10.0.0.0/8'", "[a, 10.0.0.0/8]", "" },
 		{ "restapi.allowlist", "[{a: b}]", "['']",
-			"restapi.allowlist [{'a': 'b'}]: a list of texts is allowed; it counts as "
-			"['']\n" },
+			"restapi.allowlist [{'a': 'b'}]: a list of strings is allowed; it is "
+			"treated as ['']\n" },
 		{ "restapi.certfile", "7", "'7'", "" },
 		{ "restapi.connect_address", "http://h:8008/", "h:8008", "" },
 		{ "restapi.authentication", "'admin:x'", "'admin:x'",
 			"restapi.authentication ***: a map is allowed (\"key: value\": is the "
-			"blank after the colon missing?); nobody is let in by it\n" },
+			"space after the colon missing?); it allows no client\n" },
 		{ "log.file_num", "'5'", "5", "" },
 		{ "log.file_size", "25MB", NULL,
 			"log.file_size 25MB: a whole number without a unit is allowed; it has no "
@@ -146,12 +146,12 @@ static void test_meaning(void **state)
 			"log.level loud: DEBUG, INFO, WARN, WARNING, ERROR, FATAL, CRITICAL is "
 			"allowed; it has no effect\n" },
 		{ "log.dir", "true", NULL,
-			"log.dir True: a text is allowed (a word like on or no needs quotes); it "
+			"log.dir True: a string is allowed (a word like on or no needs quotes); it "
 			"has no effect\n" },
 		{ "postgresql.use_pg_rewind", "'off'", "false", "" },
 		{ "postgresql.use_pg_rewind", "maybe", "true",
-			"postgresql.use_pg_rewind maybe: true or false is allowed; it counts as "
-			"True\n" },
+			"postgresql.use_pg_rewind maybe: true or false is allowed; it is treated "
+			"as True\n" },
 		{ "postgresql.callbacks", "[]", NULL, "" },
 		/* Settings of PostgreSQL are for who has their table. */
 		{ "postgresql.parameters", "{unix_socket_directories: [/a, /b]}",
@@ -160,13 +160,12 @@ static void test_meaning(void **state)
 			"ctl.authentication [{'password': '***'}]: a map is allowed; it has no "
 			"effect\n" },
 		{ "etcd3.url", "[http://root:hidden@h:1]", NULL,
-			"etcd3.url ['http://root:***@h:1']: a text is allowed; it has no "
+			"etcd3.url ['http://root:***@h:1']: a string is allowed; it has no "
 			"effect\n" },
 		{ "postgresql.authentication.rewind", "'username:a password:hidden'", NULL,
 			"postgresql.authentication.rewind username:a password:***: a map is "
-			"allowed (\"key: value\": is the blank after the colon missing?); it has "
-			"no "
-			"effect\n" },
+			"allowed (\"key: value\": is the space after the colon missing?); it has "
+			"no effect\n" },
 		/* The store gets what was written. */
 		{ "bootstrap.dcs.maximum_lag_on_failover", "10MB", "10MB",
 			"bootstrap.dcs.maximum_lag_on_failover 10MB: a whole number without a unit "

@@ -95,8 +95,8 @@ static void test_unknown(void **state)
 		{ "watchdog: {enabled: true}",
 			"watchdog.enabled (line 1) has no effect; did you mean watchdog.mode?\n" },
 		{ "etcd3: {endpoints: [], insecure: true}",
-			"etcd3.endpoints (line 1) has no effect; did you mean etcd3.hosts?\n"
-			"etcd3.insecure (line 1) has no effect: it is no setting\n" },
+			"etcd3.endpoints (line 1) has no effect; did you mean "
+			"etcd3.hosts?\netcd3.insecure (line 1) has no effect: unknown setting\n" },
 		{ "ectd3: {host: h}", "ectd3 (line 1) has no effect; did you mean etcd3?\n" },
 		{ "postgresql: {use_slots: false}",
 			"postgresql.use_slots (line 1) has no effect; did you mean "
@@ -108,7 +108,7 @@ static void test_unknown(void **state)
 			"postgresql.authentication.superuser.user (line 1) has no effect; did you "
 			"mean postgresql.authentication.superuser.username?\n" },
 		{ "postgresql: {callbacks: {on_promote: x}}",
-			"postgresql.callbacks.on_promote (line 1) has no effect: it is no "
+			"postgresql.callbacks.on_promote (line 1) has no effect: unknown "
 			"setting\n" },
 		{ "bootstrap: {dcs: {slots: {a: {typ: logical}}, ignore_slots: [{nam: x}]}}",
 			"bootstrap.dcs.slots.a.typ (line 1) has no effect; did you mean "
@@ -117,11 +117,11 @@ static void test_unknown(void **state)
 			"bootstrap.dcs.ignore_slots.0.name?\n" },
 		{ "bootstrap: {method: a, b: {command: x}}",
 			"bootstrap.method (line 1) has no effect without bootstrap.a.command: "
-			"initdb makes a new cluster\n"
-			"bootstrap.b (line 1) has no effect: bootstrap.method does not name it\n" },
+			"initdb creates a new cluster\nbootstrap.b (line 1) has no effect: "
+			"bootstrap.method does not name it\n" },
 		{ "bootstrap: {method: a, a: {comand: x}}",
 			"bootstrap.method (line 1) has no effect without bootstrap.a.command: "
-			"initdb makes a new cluster\n" },
+			"initdb creates a new cluster\n" },
 		{ "postgresql: {create_replica_methods: [pg_basebackup, basebackup, my_script]}",
 			"postgresql.create_replica_methods (line 1) names pg_basebackup, which has "
 			"no section; did you mean basebackup?\n" },
@@ -131,9 +131,9 @@ static void test_unknown(void **state)
 		{ "postgresql: {wal_e: {command: x}}",
 			"postgresql.wal_e (line 1) has no effect unless "
 			"postgresql.create_replica_methods names it\n" },
-		{ "foo: {\"a\\e[31mb\": 1}", "foo (line 1) has no effect: it is no setting\n" },
+		{ "foo: {\"a\\e[31mb\": 1}", "foo (line 1) has no effect: unknown setting\n" },
 		{ "log: {\"a\\e[31m\\nb\": 1}",
-			"log.a\\x1b[31m\\nb (line 1) has no effect: it is no setting\n" },
+			"log.a\\x1b[31m\\nb (line 1) has no effect: unknown setting\n" },
 		/* What is meant so. */
 		{ "tags: {mine: 1, nofailover: true}", "" },
 		{ "tags: {data_dir: x, scope: y, zone: z, sync: 1, replica: 1, clone: 1}", "" },

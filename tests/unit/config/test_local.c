@@ -232,7 +232,7 @@ static void test_check(void **state)
 			"postgresql.listen h:x: host[:port] is allowed" },
 		{ "{" GOOD ", postgresql: {listen: h, data_dir: d, authentication: {superuser: "
 		  "{username: null}, replication: {username: r}}}}",
-			"postgresql.authentication.superuser.username: a text is needed" },
+			"postgresql.authentication.superuser.username: a string is needed" },
 		{ "{" GOOD ", postgresql: {listen: h, data_dir: d, authentication: {superuser: "
 		  "{username: u}}}}",
 			"postgresql.authentication.replication.username is not defined." },
@@ -270,8 +270,8 @@ static void test_certificates(void **state)
 		{ "certfile: cert, keyfile: key, cafile: cert", NULL },
 		{ "certfile: both, keyfile: '', cafile: empty", NULL },
 		{ "keyfile: cert", NULL },
-		{ "certfile: cert",
-			"restapi.certfile cert holds no private key: restapi.keyfile is needed" },
+		{ "certfile: cert", "restapi.certfile cert contains no private key: "
+				    "restapi.keyfile is needed" },
 		{ "certfile: empty", "restapi.certfile empty holds no certificate in PEM format" },
 		{ "certfile: /", "restapi.certfile / holds no certificate in PEM format" },
 		{ "certfile: key, keyfile: cert",
@@ -332,7 +332,7 @@ static void test_reload_keeps(void **state)
 		json_path_str(c.tree, "postgresql.authentication.replication.username"), "r");
 	assert_string_equal(json_path_str(c.tree, "log.level"), "ERROR");
 	assert_non_null(strstr(buf_str(&c.notes),
-		"restapi.listen nowhere cannot be used; the value in force stays\n"));
+		"restapi.listen nowhere cannot be used; keeping the current value\n"));
 	/* The next worker finds all of it. */
 	struct local_config next = { 0 };
 	assert_int_equal(local_save(&c, dir, &err), ERR_OK);
@@ -362,12 +362,12 @@ static void test_store_stays(void **state)
 	put("store.yml", "{scope: s, etcd3: {host: 'b:1'}}");
 	assert_int_equal(local_reload(&c, &changed, &err), ERR_OK);
 	assert_string_equal(json_path_str(c.tree, "etcd3.host"), "b:1");
-	assert_null(strstr(buf_str(&c.notes), "stays in force"));
+	assert_null(strstr(buf_str(&c.notes), "stays in use"));
 	put("store.yml", "{scope: s, raft: {self_addr: 'a:1'}}");
 	assert_int_equal(local_reload(&c, &changed, &err), ERR_OK);
 	assert_string_equal(json_path_str(c.tree, "etcd3.host"), "b:1");
 	assert_null(json_object_get(c.tree, "raft"));
-	assert_non_null(strstr(buf_str(&c.notes), "etcd3 stays in force\n"));
+	assert_non_null(strstr(buf_str(&c.notes), "etcd3 stays in use\n"));
 	assert_int_equal(local_save(&c, dir, &err), ERR_OK);
 	assert_int_equal(local_load(&next, path, &err), ERR_OK);
 	local_keep_store(&next, "/nonexistent");

@@ -110,7 +110,7 @@ static void test_not_as_written(void **state)
 		{ "{postgresql: {pgpass: /tmp/pgpass}}", "" },
 		{ "{postgresql: {pgpass: pgpass}}", "" },
 		{ "{bootstrap: {dcs: {ttl: 600}}}",
-			"bootstrap.dcs.ttl 600 counts as 300, the most that is allowed\n" },
+			"bootstrap.dcs.ttl 600 is reduced to 300, the maximum\n" },
 		{ "{bootstrap: {dcs: {ttl: 300}}}", "" },
 	};
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
@@ -177,9 +177,8 @@ static void test_low_times(void **state)
 		{ "{bootstrap: {dcs: {}, users: {app: {password: x}}}}",
 			"bootstrap.users has no effect: no users are created (as in Patroni since "
 			"4.0); use bootstrap.post_bootstrap\n" },
-		{ "{log: {dir: /nonexistent}}",
-			"log.dir /nonexistent is no directory that can be written: lines will go "
-			"to standard error\n" },
+		{ "{log: {dir: /nonexistent}}", "log.dir /nonexistent is not a writable directory: "
+						"the log will go to standard error\n" },
 		/* What runs is accepted. */
 		{ "{bootstrap: {dcs: {postgresql: {parameters: null, pg_hba: null}}}}", "" },
 		{ "{postgresql: {basebackup: {max-rate: 100M}, parameters: null}}", "" },
@@ -260,7 +259,7 @@ static void test_dynamic(void **state)
 			"validation: Wrong value (allowed: an integer, at most 65535)\n" },
 		{ "{kubernetes: {labels: {a: b}, namespace: /service/}}",
 			"kubernetes.namespace /service/ didn't pass validation: Wrong value "
-			"(allowed: small letters, digits and \"-\")\n" },
+			"(allowed: lowercase letters, digits and \"-\")\n" },
 		{ "{raft: {self_addr: 'h:1', partner_addrs: [], min_timeout: 0}}",
 			"raft.min_timeout 0 didn't pass validation: Wrong value (allowed: a "
 			"number, above 0)\n" },

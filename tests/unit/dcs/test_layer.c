@@ -488,8 +488,8 @@ static void test_former_leader(void **state)
 	layer_store_anew(&r.l, clock_boot_ms() + 30000);
 	begin((struct dcs_op){ .kind = DCS_ACQUIRE }, "");
 	ended(DCS_DENIED);
-	assert_string_equal(r.got.text, "fake has begun anew: whoever led before may do so until "
-					"the lease of then has run out");
+	assert_string_equal(r.got.text, "fake was restored or wiped: the previous leader may "
+					"remain primary until its lease expires");
 	begin((struct dcs_op){ .kind = DCS_ACQUIRE, .leads = true }, "grant 30000");
 }
 

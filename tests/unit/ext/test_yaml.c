@@ -81,21 +81,21 @@ static void test_errors(void **state)
 		{ "a: {{ x }}\n", "line 1, column 5", "template" },
 		{ "a: [abc\nb: 1\n", "line 1, column 4", "bracket that opens here" },
 		{ "a: 1\nb: [\n", "line 3, column 1", "bracket above" },
-		{ "a: [x]y\n", "line 1, column 7", "text behind the closing bracket" },
+		{ "a: [x]y\n", "line 1, column 7", "text after the closing bracket" },
 		{ "a: 1\nmsg: hello there: x\n", "line 2, column 17", "the value holds \": \"" },
 		{ "a:\n  listen:10.0.0.1:5432\n  c: 1\n", "line 2, column 9",
-			"no blank after the colon" },
-		{ "a:1\nb: 2\n", "line 1, column 2", "no blank after the colon" },
+			"no space after the colon" },
+		{ "a:1\nb: 2\n", "line 1, column 2", "no space after the colon" },
 		{ "a: 1\nlisten 1.2.3.4\nb: 2\n", "line 2, column 1", "no colon" },
 		{ "a:\n  listen 1.2.3.4\n  b: 2\n", "line 2, column 3", "no colon" },
 		{ "a:\n  b: 1\n  listen:h:1\nc: 2\n", "line 3, column 9",
-			"no blank after the colon" },
+			"no space after the colon" },
 		{ "a:\n  b: 1\n  listen h:1\nc: 2\n", "line 3, column 3", "no colon" },
 		{ "a:\n  listen h:1\n  b: 2\n", "line 2, column 3", "no colon" },
 		{ "a = 1\nb: 2\n", "line 1, column 1", "no colon" },
 		{ "a: 1\nb: \"abc\nc: 1\n", "line 2, column 4", "not closed" },
 		{ "a: \"abc\nb: \"x\"\nc: 1\n", "line 1, column 4", "not closed" },
-		{ "a: 'it's'\nb: 1\n", "line 1, column 8", "text behind the closing quote" },
+		{ "a: 'it's'\nb: 1\n", "line 1, column 8", "text after the closing quote" },
 		{ "a: \"C:\\data\"\n", "line 1, column 7", "a backslash" },
 		{ "a:\n  b: 1\n    c: 2\n", "line 3, column 5", "wrong indentation" },
 		{ "a:\n  b: 1\n c: 2\n", "line 3, column 2", "wrong indentation" },
@@ -166,10 +166,9 @@ static void test_lines_and_notes(void **state)
 	assert_int_equal(line_of(lines, "a.b.1"), 5);
 	assert_int_equal(line_of(lines, "a"), 7);
 	assert_string_equal(buf_str(&notes),
-		"line 7: a is given twice; the last one counts\n"
-		"line 8: p is empty: a value that begins with & needs quotes\n"
-		"line 9: q begins with a typographic quotation mark, which becomes part of the "
-		"value\n");
+		"line 7: a is given twice; the last one is used\nline 8: p is empty: a value that "
+		"begins with & needs quotes\nline 9: q begins with a typographic quotation mark, "
+		"which becomes part of the value\n");
 }
 
 static void test_lost_item(void **state)
@@ -186,7 +185,7 @@ static void test_lost_item(void **state)
 		struct yaml_source want = { .notes = &notes };
 		json_auto_t *v = yaml_read_source(rows[i].text, strlen(rows[i].text), &want, &err);
 		assert_non_null(v);
-		if ((strstr(buf_str(&notes), "line 3: a.0 goes on in this line") != NULL) !=
+		if ((strstr(buf_str(&notes), "line 3: a.0 continues in this line") != NULL) !=
 			rows[i].told)
 			fail_msg("%s: %s", rows[i].text, buf_str(&notes));
 	}

@@ -7,12 +7,12 @@
 
 static void test_lease_ends(void **state)
 {
-	ROWS(SUP, LEADER, { 28499, RUN, 0 }, { 28500, RUN, GUARD_FENCE, .reason = "spent" },
+	ROWS(SUP, LEADER, { 28499, RUN, 0 }, { 28500, RUN, GUARD_FENCE, .reason = "expiring" },
 		{ 28500, PM, .n = PG_PROC_FENCING },
 		{ 28501, LEASE, GUARD_REFUSED, .a = 28500, .b = 0, .reason = "fence" },
 		{ 28510, GUARD_EV_KILLED, 0, .gen = 1 }, { 28511, LEASE, HOLD, .a = 28500, .b = 0 },
 		{ 28512, GUARD_EV_START, GUARD_REFUSED, .kind = PG_START_STANDBY, .gen = 2,
-			.reason = "not proven" },
+			.reason = "no recovery report" },
 		{ 28520, GUARD_EV_PROVEN, 0, .gen = 1 }, { 28520, PM, .n = PG_PROC_NONE },
 		{ 28530, GUARD_EV_START, HOLD, .kind = PG_START_STANDBY, .gen = 2 });
 }
@@ -20,7 +20,7 @@ static void test_lease_ends(void **state)
 static void test_lease_renewed(void **state)
 {
 	ROWS(SUP, LEADER, { 10000, LEASE, 0, .a = 9990, .b = 39990 }, { 38489, RUN, 0 },
-		{ 38490, RUN, GUARD_FENCE, .reason = "spent" });
+		{ 38490, RUN, GUARD_FENCE, .reason = "expiring" });
 }
 
 static void test_lease_refused(void **state)
@@ -112,7 +112,8 @@ static void test_release_after_exit(void **state)
 static void test_kill_ordered(void **state)
 {
 	ROWS(SUP, LEADER, { 1000, GUARD_EV_FENCE_ORDER, GUARD_REFUSED, .gen = 2 },
-		{ 1001, GUARD_EV_FENCE_ORDER, GUARD_FENCE, .gen = 1, .reason = "ordered" },
+		{ 1001, GUARD_EV_FENCE_ORDER, GUARD_FENCE, .gen = 1,
+			.reason = "requested by the worker" },
 		{ 1002, GUARD_EV_FENCE_ORDER, GUARD_REFUSED, .gen = 1 },
 		{ 1003, LEASE, GUARD_REFUSED, .a = 1000, .b = 0, .reason = "fence" },
 		{ 1004, GUARD_EV_KILLED, 0, .gen = 1 }, { 1005, LEASE, HOLD, .a = 1005, .b = 0 });
@@ -133,7 +134,7 @@ static void test_start_primary(void **state)
 			.reason = "no lease" },
 		{ 10, LEASE, 0, .a = 5, .b = 30005 },
 		{ 20, GUARD_EV_START, GUARD_REFUSED, .a = 30006, .kind = PG_START_PRIMARY, .gen = 1,
-			.reason = "not in force" },
+			.reason = "not valid" },
 		{ 20, GUARD_EV_START, GUARD_REFUSED, .a = 30005, .b = 20, .kind = PG_START_PRIMARY,
 			.gen = 1, .reason = "deadline" },
 		{ 20, GUARD_EV_START, GUARD_REFUSED, .a = 30005, .kind = 7, .gen = 1,
@@ -162,7 +163,7 @@ static void test_gate_after_thaw(void **state)
 			.gen = 1 },
 		{ 40000, FREEZE },
 		{ 40000, GUARD_EV_GATE, GUARD_REFUSED | GUARD_THAWED, .a = 30000, .b = 90000,
-			.gen = 1, .reason = "spent" },
+			.gen = 1, .reason = "expiring" },
 		{ 40000, GUARD_EV_EXIT, GUARD_SWEEP, .gen = 1 });
 }
 
@@ -188,7 +189,7 @@ static void test_standby_proofs(void **state)
 	ROWS(SUP, STANDBY, { 15019, RUN, 0 }, { 15020, RUN, GUARD_ASK_PROOF },
 		{ 20000, PROOF, 0, .a = 16000, .n = PROOF_RECOVERY_SQL, .gen = 1 },
 		{ 30999, RUN, 0 }, { 31000, RUN, GUARD_ASK_PROOF }, { 45999, RUN, 0 },
-		{ 46000, RUN, GUARD_STOP_FAST, .reason = "not proven" },
+		{ 46000, RUN, GUARD_STOP_FAST, .reason = "no recovery report" },
 		{ 46000, PM, .n = PG_PROC_STOPPING }, { 50999, RUN, 0 },
 		{ 51000, RUN, GUARD_FENCE, .reason = "not stopped" });
 }
@@ -211,10 +212,10 @@ static void test_proof_refused(void **state)
 			.reason = "time" },
 		{ 100, PROOF, GUARD_REFUSED, .a = 90, .n = 9, .gen = 1, .reason = "kind" },
 		{ 100, PROOF, GUARD_REFUSED, .a = 90, .n = PROOF_SHUTDOWN_CONTROL, .gen = 1,
-			.reason = "told to stop" },
+			.reason = "predates the stop request" },
 		{ 200, GUARD_EV_STOP, 0, .gen = 1 },
 		{ 210, PROOF, GUARD_REFUSED, .a = 199, .n = PROOF_SHUTDOWN_CONTROL, .gen = 1,
-			.reason = "told to stop" },
+			.reason = "predates the stop request" },
 		{ 28500, RUN, GUARD_FENCE });
 }
 
@@ -242,7 +243,7 @@ static void test_promote(void **state)
 		{ 140, PROOF, GUARD_REFUSED, .a = 135, .n = PROOF_RECOVERY_SQL, .gen = 1,
 			.reason = "promotion" },
 		{ 150, LEASE, GUARD_REFUSED, .a = 150, .b = 0, .reason = "stop it first" },
-		{ 28599, RUN, 0 }, { 28600, RUN, GUARD_FENCE, .reason = "spent" },
+		{ 28599, RUN, 0 }, { 28600, RUN, GUARD_FENCE, .reason = "expiring" },
 		{ 28600, FILES, .a = 1 }, { 28610, GUARD_EV_PROVEN, 0, .gen = 1 },
 		{ 28610, FILES, .a = 1 });
 }
@@ -261,7 +262,7 @@ static void test_promote_late(void **state)
 {
 	ROWS(SUP, STANDBY, { 100, LEASE, 0, .a = 100, .b = 14000 },
 		{ 12600, GUARD_EV_PROMOTE, GUARD_REFUSED, .a = 14000, .b = 20000, .gen = 1,
-			.reason = "spent" });
+			.reason = "expiring" });
 }
 
 /* ---- pause, failsafe ---- */

@@ -166,7 +166,7 @@ static void test_thaw_with_renewal(void **state)
 static void test_thaw_without_renewal(void **state)
 {
 	ROWS(SUP, LEADER, { 35000, FREEZE },
-		{ 35000, RUN, GUARD_THAWED | GUARD_FENCE, .reason = "spent" });
+		{ 35000, RUN, GUARD_THAWED | GUARD_FENCE, .reason = "expiring" });
 }
 
 static void test_thaw_in_a_grace(void **state)
@@ -283,7 +283,7 @@ static void test_watchdog_may_open(void **state)
 static void test_dm_lease(void **state)
 {
 	ROWS(DM, DM_LEADER, { 10, LINE, .a = 1 }, { 29249, RUN, 0 },
-		{ 29250, RUN, GUARD_FENCE, .reason = "spent" },
+		{ 29250, RUN, GUARD_FENCE, .reason = "expiring" },
 		/* An earlier message does not make it alive again. */
 		{ 29260, STATE, 0, .a = 60000, .n = PG_PROC_RUNNING, .kind = PG_START_PRIMARY,
 			.gen = 1 },
@@ -303,7 +303,7 @@ static void test_dm_shorter_lease(void **state)
 	ROWS(DM, DM_LEADER,
 		{ 20, STATE, 0, .a = 20000, .n = PG_PROC_RUNNING, .kind = PG_START_PRIMARY,
 			.gen = 1 },
-		{ 19249, RUN, 0 }, { 19250, RUN, GUARD_FENCE, .reason = "spent" });
+		{ 19249, RUN, 0 }, { 19250, RUN, GUARD_FENCE, .reason = "expiring" });
 }
 
 static void test_dm_malformed(void **state)
@@ -325,7 +325,7 @@ static void test_dm_orphan(void **state)
 static void test_dm_orphan_never_past_the_lease(void **state)
 {
 	ROWS(DM, DM_LEADER, { 25000, GUARD_EV_PEER_DEAD, 0 }, { 29249, RUN, 0 },
-		{ 29250, RUN, GUARD_FENCE, .reason = "spent" });
+		{ 29250, RUN, GUARD_FENCE, .reason = "expiring" });
 }
 
 static void test_dm_orphan_rescued(void **state)

@@ -157,7 +157,7 @@ static void test_map_counts_without_the_mode(void **state)
 	fx_peer(f, "b", 900);
 	fx_peer(f, "c", 900);
 	assert_false(races(f));
-	assert_non_null(strstr(f->notes, "delete that key"));
+	assert_non_null(strstr(f->notes, "delete it once"));
 	f->c.failsafe_count = 0;
 	assert_true(races(f));
 	free(f);

@@ -143,7 +143,7 @@ static const struct row rows[] = {
 		"updated leader lock during restart" },
 	{ "killed, not yet dead", dies, "H2", false, false, VERDICT_HOLD, "during demote" },
 	{ "killed, and does not die", cannot_die, "X4", false, false, VERDICT_DROP,
-		"the leader key runs out" },
+		"letting the leader key expire" },
 };
 
 static void test_rows(void **state)

@@ -363,7 +363,7 @@ static void test_names(void **state)
 	FX_SET(f->members[2].name, "b\xc3\xa4");
 	sender(f, "b??", 1000);
 	fx_run(f);
-	assert_non_null(strstr(f->notes, "PostgreSQL cuts both names to b??"));
+	assert_non_null(strstr(f->notes, "PostgreSQL truncates both names to b??"));
 	assert_null(fx_find(f, HA_SET_SSN));
 	free(f);
 }

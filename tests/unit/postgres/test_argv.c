@@ -305,10 +305,10 @@ static void test_lists(void **state)
 	lines_are("\" \\n\"", CONF_LINES_NONE, "", "");
 	/* Half of the rules may let in whom the other half keeps out. */
 	lines_are("[\"a\", {\"host all all ldap x\": 1}]", CONF_LINES_BAD, "",
-		"element 2 is a map (a text with a colon");
+		"element 2 is a map (a string with a colon");
 	lines_are("[\"a\", 1]", CONF_LINES_BAD, "", "element 2 is a number");
 	lines_are("{\"a\": 1}", CONF_LINES_BAD, "", "is a map");
-	lines_are("true", CONF_LINES_BAD, "", "is a boolean; lines of text are wanted");
+	lines_are("true", CONF_LINES_BAD, "", "is a boolean; expected a list of strings");
 	buf_reset(&out);
 	conf_write_bootstrap_hba("repl", NULL, (const char *const[]){ "127.0.0.1" }, 1, &out);
 	assert_non_null(strstr(buf_str(&out),

@@ -90,7 +90,7 @@ static void test_check(void **state)
 		{ "output_plugin_libraries", "\"x\"", 180005, false, PARAM_ASK, "x", "" },
 		{ "output_plugin_libraries", "\"x\"", 180006, false, PARAM_KEEP, "x", "" },
 		{ "shared_buffers", "\"2G\"", 150000, false, PARAM_DROP, NULL,
-			"counts 8kB) or with a unit: B, kB, MB, GB, TB; case matters" },
+			"in 8kB) or with a unit: B, kB, MB, GB, TB; case matters" },
 		{ "statement_timeout", "\"5S\"", 150000, false, PARAM_DROP, NULL,
 			"us, ms, s, min, h, d" },
 		{ "search_path", "[\"a\", \"b\"]", 150000, false, PARAM_KEEP, "a, b", "" },
@@ -387,8 +387,8 @@ static void test_objections(void **state)
 		{ "maintenance_work_mem", "\"128kB\"", "" }, /* from 17 on */
 		{ "vacuum_defer_cleanup_age", "1", "" },     /* before 16 */
 		{ "shared_buffers", "\"2G\"",
-			"has no effect: allowed: an integer, plain (it counts 8kB) or with a unit: "
-			"B, kB, MB, GB, TB; case matters" },
+			"has no effect: allowed: an integer, without a unit (in 8kB) or with a "
+			"unit: B, kB, MB, GB, TB; case matters" },
 		{ "vacuum_defer_cleanup_age", "\"x\"", "has no effect: allowed: an integer" },
 		{ "work_mem", "\"1kB\"", "is too low, increasing to 64kB" },
 		{ "max_conections", "50",

@@ -27,15 +27,15 @@ static void test_rows(void **state)
 			"no effect here: all members share it" },
 		{ "bootstrap.dcs.postgresql.parameters", "{\"max_connections\": 200}", NULL, NULL },
 		{ "bootstrap.dcs.postgresql.parameters", "{\"wal_keep_size\": \"512Mb\"}", NULL,
-			"512Mb has no effect: allowed: an integer of at least 16, plain (it counts "
-			"MB)" },
+			"512Mb has no effect: allowed: an integer of at least 16, without a unit "
+			"(in MB)" },
 		{ "bootstrap.pg_hba", "\"host all all all md5\"", NULL, NULL },
 		{ "bootstrap.pg_hba", "[{\"a\": 1}]", "element 1 is a map", NULL },
 		{ "postgresql.pg_ident_primary", "[1]", NULL, "element 1 is a number" },
 		{ "bootstrap.initdb", "[{\"wal-segsize\": 64}]", NULL, NULL },
 		{ "bootstrap.initdb", "[{\"pgdata\": \"/x\"}]", "pgdata option for initdb", NULL },
 		{ "postgresql.recovery_conf", "{\"restore_comand\": \"x\"}", NULL,
-			"it is no recovery setting" },
+			"it is not a recovery setting" },
 	};
 	for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
 		AUTO(buf) out = BUF_INIT(8192);

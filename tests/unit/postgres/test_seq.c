@@ -350,10 +350,10 @@ static void test_control_refused(void **state)
 		{ { .out = control_text,
 			  .errors = "pg_controldata: warning: calculated CRC checksum does not "
 				    "match" },
-			1201, 6921381712341234567, "vouch" },
+			1201, 6921381712341234567, "unreliable" },
 		{ { .out = "WARNING: Calculated CRC checksum does not match value stored in "
 			   "file.\n" },
-			1201, 6921381712341234567, "vouch" },
+			1201, 6921381712341234567, "unreliable" },
 		{ { .out = "pg_control version number: 1201\n" }, 1201, 6921381712341234567,
 			"no usable line" },
 		{ { .status = 1, .errors = "no such file" }, 1201, 6921381712341234567, "no such" },

@@ -163,7 +163,8 @@ static void test_copy_method(void **state)
 				.name = "n2",
 				.host = "h",
 				.port = "1" } };
-		PLAY(&s.co, seq_clone_step, steps, false, "tablespaces that were copied");
+		PLAY(&s.co, seq_clone_step, steps, false,
+			"could not finish the cloned tablespaces");
 		seq_places_done(&s.places);
 		assert_true(tear_down(state) == 0 && set_up(state) == 0);
 	}
@@ -468,7 +469,7 @@ static void test_promotion_without_names(void **state)
 	r.host.pg.state = PG_PROC_RUNNING;
 	assert_true(pgctx_set_ssn(&r.pg, true, "b"));
 	s = (struct seq_promote){ .p = &r.pg, .lease_until = no_lease, .claim = claimed };
-	play(&s.co, seq_promote_step, NULL, 0, false, "is not in force yet");
+	play(&s.co, seq_promote_step, NULL, 0, false, "is not in effect yet");
 	assert_true(s.unable);
 }
 

@@ -75,7 +75,7 @@ static void test_read(void **state)
 			text, params, 150000, refused),
 		4);
 	expect(refused, "shared_buffers", "invalid value=2G; allowed: an integer");
-	expect(refused, "TimeZone", "invalid value=x/y: PostgreSQL does not take it");
+	expect(refused, "TimeZone", "invalid value=x/y: PostgreSQL rejects it");
 	expect(refused, "log_destination", "value=foo: Unrecognized key word: \"foo\".");
 	expect(refused, "ssl", "invalid value=on: SSL is not supported by this build");
 	/* Nothing new: it is not tried for ever. */

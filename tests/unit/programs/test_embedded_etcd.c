@@ -120,13 +120,12 @@ static void nobody_founds_a_second_cluster(void **state)
 		const char *why;
 	} rows[] = {
 		{ NULL, NULL, false, false, FORM_WAIT,
-			"the first start needs all nodes once, it waits for 127.0.0.1:2, "
-			"127.0.0.1:3" },
+			"the first start needs all nodes: waiting for 127.0.0.1:2, 127.0.0.1:3" },
 		{ ALL, NULL, false, false, FORM_WAIT,
-			"the first start needs all nodes once, it waits for 127.0.0.1:3" },
+			"the first start needs all nodes: waiting for 127.0.0.1:3" },
 		{ ALL, ALL, false, false, FORM_FOUND, "" },
 		{ ALL, "127.0.0.1:1,127.0.0.1:3", false, false, FORM_WAIT,
-			"the nodes name different ones" },
+			"the nodes have different member lists" },
 		/* One of the others was quicker. */
 		{ "[" IDLE("1") "," IDLE("2") "," IDLE("3") "]", ALL, false, true, FORM_FOLLOW,
 			"" },
@@ -134,7 +133,7 @@ static void nobody_founds_a_second_cluster(void **state)
 		/* It ran once, and its data are gone: never again as the same member. */
 		{ "[" M("1") "," M("2") "," M("3") "]", NULL, false, false, FORM_REPLACE, "" },
 		{ "[" M("1") "," M("2") "," M("3") "]", NULL, true, false, FORM_WAIT,
-			"another etcd answers at raft.self_addr" },
+			"another etcd responds at raft.self_addr" },
 		{ "[" M("2") "," M("3") "]", NULL, false, false, FORM_ENTER, "" },
 		{ "[" NEW("1") "," M("2") "," M("3") "]", NULL, false, false, FORM_JOIN, "" },
 	};
@@ -492,7 +491,7 @@ static void etcd_that_hangs_is_killed(void **state)
 	assert_false(etcd_end_hung(&e, true, 1180000));
 	assert_false(etcd_end_hung(&e, false, 1181000));
 	assert_true(etcd_end_hung(&e, false, 1361000));
-	assert_true(str_starts(e.reason, "it has not answered"));
+	assert_true(str_starts(e.reason, "it has not responded"));
 }
 
 /* Whoever ends at each start is started ever more seldom; one that has served is wanted at once,

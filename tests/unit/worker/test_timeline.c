@@ -249,7 +249,7 @@ static void test_wait(void **state)
 	assert_int_equal(
 		fx_task(f)->task.promote.taken_tli, 2); /* the number that is passed over */
 	assert_non_null(
-		strstr(f->notes, "leading without timeline 2 from 0/3E8 on, which b wrote"));
+		strstr(f->notes, "promoting without timeline 2 from 0/3E8 on, which b wrote"));
 	assert_non_null(strstr(f->m.timeline.reason, "given up: timeline 2 from 0/3E8 on, of b"));
 	ha_replication_note(&f->m, note);
 	assert_string_equal(note, "");
@@ -391,7 +391,7 @@ static void test_twin(void **state)
 	fx_expect(f, "X43");
 	const struct ha_action *a = fx_find(f, HA_FOLLOW_RELOAD);
 	assert_true(a != NULL && a->follow.target[0] == '\0');
-	assert_non_null(strstr(f->notes, "two timelines of one number"));
+	assert_non_null(strstr(f->notes, "two timelines with the same ID"));
 	assert_non_null(ha_nofailover_reason(&f->v, &f->m));
 	fx_leader(f, "");
 	fx_run(f);

@@ -244,7 +244,7 @@ static int end(void)
 	return WIFEXITED(status) ? WEXITSTATUS(status) : -1;
 }
 
-#define GONE "supervisor connection ended: closed by the peer\nlost\n"
+#define GONE "connection to the supervisor was closed: closed by the peer\nlost\n"
 
 static void test_ends(void **state)
 {
@@ -285,7 +285,8 @@ static void test_lets_go_of_api(void **state)
 	rig.api = give(ROLE_API);
 	take_step(NEW_DEADMAN);
 	take_step(SUP_ENDS); /* with READY unread */
-	assert_non_null(strstr(rig.text, "supervisor connection ended: connection reset\n"));
+	assert_non_null(
+		strstr(rig.text, "connection to the supervisor was closed: connection reset\n"));
 	struct pollfd p = { .fd = rig.api };
 	assert_int_equal(poll(&p, 1, WAIT_MS), 1);
 	assert_int_equal(waitpid(rig.pid, NULL, WNOHANG), 0);
@@ -302,7 +303,7 @@ static void test_bad_welcome(void **state)
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
 		start(&rows[i], "");
 		assert_int_equal(end(), 2);
-		assert_string_equal(rig.text, "welcome: bad text\n");
+		assert_string_equal(rig.text, "malformed WELCOME message\n");
 	}
 }
 

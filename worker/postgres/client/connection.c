@@ -478,7 +478,7 @@ static void on_deadline(struct loop *l, void *arg)
 	drop_connection(c);
 	c->sqlstate[0] = '\0';
 	finish(c, PGC_TIMEOUT, NULL,
-		connecting ? "no connection before the deadline" : "no answer before the deadline");
+		connecting ? "connection timed out" : "timed out waiting for the result");
 }
 
 static void on_start(struct loop *l, void *arg)

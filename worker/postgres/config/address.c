@@ -115,7 +115,7 @@ static void move_to(struct pgctx *p, const struct pg_address *a)
 	p->address = *a;
 	if (!reach(p))
 		return;
-	log_info("PostgreSQL is reached at host=%s port=%s", p->local_host, p->local_port);
+	log_info("connecting to PostgreSQL at host=%s port=%s", p->local_host, p->local_port);
 	if (p->on_address != NULL)
 		p->on_address(p, p->on_address_arg);
 }

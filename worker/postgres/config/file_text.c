@@ -108,8 +108,8 @@ bool conf_write_main(const struct conf_env *env, const json_t *params, const cha
 
 static const char *kind_of(const json_t *v)
 {
-	return json_is_object(v)   ? "a map (a text with a colon and a blank in it needs quotes)"
-	       : json_is_array(v)  ? "a list"
+	return json_is_object(v)  ? "a map (a string with a colon followed by a space needs quotes)"
+	       : json_is_array(v) ? "a list"
 	       : json_is_number(v) ? "a number"
 				   : "a boolean";
 }
@@ -131,7 +131,7 @@ enum conf_lines conf_write_lines(const json_t *lines, bool header, struct buf *o
 	bool bad = lines != NULL && !json_is_null(lines) && !json_is_string(lines) &&
 		   !json_is_array(lines);
 	if (bad)
-		buf_addf(why, "is %s; lines of text are wanted", kind_of(lines));
+		buf_addf(why, "is %s; expected a list of strings", kind_of(lines));
 	json_array_foreach((json_t *)lines, i, item)
 	{
 		if (json_is_string(item)) {
@@ -139,7 +139,7 @@ enum conf_lines conf_write_lines(const json_t *lines, bool header, struct buf *o
 			written++;
 		} else if (!json_is_null(item) && !bad) {
 			bad = true;
-			buf_addf(why, "element %zu is %s; a line of text is wanted", i + 1,
+			buf_addf(why, "element %zu is %s; expected a one-line string", i + 1,
 				kind_of(item));
 		}
 	}

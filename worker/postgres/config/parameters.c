@@ -92,16 +92,16 @@ void params_ours_allowed(const char *name, struct buf *out)
 	if (min >= 0)
 		buf_addf(out, "an integer of at least %" PRId64 "%s", min,
 			unit == NULL ? ""
-				     : ", plain (it counts MB) or with a unit: B, kB, MB, GB, TB; "
-				       "case matters");
+				     : ", without a unit (in MB) or with a unit: B, kB, MB, GB, "
+				       "TB; case matters");
 	else if (str_eq_nocase(name, "wal_level"))
 		buf_adds(out, "replica, logical, hot_standby");
 	else if (str_eq_nocase(name, "hot_standby"))
 		buf_adds(out, "on");
 	else if (str_eq_nocase(name, "cluster_name"))
-		buf_adds(out, "nothing, it is the scope");
+		buf_adds(out, "no value, it is set from scope");
 	else if (str_eq_nocase(name, "port") || str_eq_nocase(name, "listen_addresses"))
-		buf_adds(out, "nothing, postgresql.listen says it");
+		buf_adds(out, "no value, it is set from postgresql.listen");
 	else
 		buf_adds(out, "on, off, true, false, yes, no, 1, 0");
 }
@@ -218,8 +218,8 @@ static bool apply_overlay(json_t *set, const json_t *overlay, struct buf *notes)
 			ok = ok && params_set_new(set, name, json_incref(value));
 		else
 			buf_addf(notes,
-				"parameter %s is the same for all roles, the one of this role is "
-				"ignored\n",
+				"parameter %s must be the same for all roles: ignoring the value "
+				"for this role\n",
 				name);
 	}
 	return ok;

@@ -31,7 +31,7 @@ void seq_preload_step(struct co *co)
 	if (co->cancelled)
 		CO_RETURN(co, false, "cancelled");
 	if (!co->ok)
-		log_info("shared_preload_libraries could not be looked at: %s", co->note);
+		log_info("could not check shared_preload_libraries: %s", co->note);
 	else if (PQntuples(co->res) == 1 && !PQgetisnull(co->res, 0, 0))
 		CO_RETURN(co, false,
 			"shared_preload_libraries: no library %s on this node, PostgreSQL would "

@@ -125,7 +125,8 @@ enum err_code recovery_want(const struct recovery_env *e, struct recovery *out, 
 		e->host[0] != '\0') {
 		if (ok && !want_conninfo(e, &out->conninfo)) {
 			recovery_done(out);
-			return err_set(err, ERR_LIMIT, 0, "primary_conninfo: a word is too long");
+			return err_set(err, ERR_LIMIT, 0,
+				"primary_conninfo: a connection parameter is too long");
 		}
 		out->has_conninfo = true;
 		ok = ok && want_slot(e, out);
@@ -209,7 +210,8 @@ static void write_conninfo(const struct recovery *r, int32_t major, const char *
 	for (unsigned i = 0; i < c.count; i++) {
 		if (conninfo_word_from(c.words[i].key) > major)
 			buf_addf(notes,
-				"primary_conninfo: PostgreSQL %d does not know %s: left out\n",
+				"primary_conninfo: PostgreSQL %d does not support %s: ignoring "
+				"it\n",
 				major, c.words[i].key);
 	}
 	conninfo_format(&c, major, &text);

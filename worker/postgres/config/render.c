@@ -121,8 +121,8 @@ static enum conf_lines render_lines(const struct pgctx *p, const char *key, enum
 	enum conf_lines lines =
 		conf_write_lines(conf_role_list(p->pg, key, role_suffix(role)), true, out, &why);
 	if (lines == CONF_LINES_BAD)
-		buf_addf(notes, "postgresql.%s: %s; %s.conf stays as it is\n", key, buf_str(&why),
-			key);
+		buf_addf(notes, "postgresql.%s: %s; %s.conf is left unchanged\n", key,
+			buf_str(&why), key);
 	return lines;
 }
 
@@ -422,8 +422,8 @@ static void tell_floor(json_t *diff)
 	json_t *change;
 	json_object_foreach(diff, name, change)
 	{
-		log_info("%s stays at %s, not %s: recovery needs as much as the primary had. The "
-			 "leader has to be restarted first, this member after it",
+		log_info("%s stays at %s, not %s: a standby needs at least the primary's value. "
+			 "Restart the leader first, then this member",
 			name, json_path_str(change, "old_value"),
 			json_path_str(change, "new_value"));
 	}

@@ -161,7 +161,7 @@ static void explain(const char *name, const json_t *value, int32_t version, cons
 	/* Name and value stand before it already. */
 	const char *more = strstr(message, "; ");
 	if (strncmp(message, "invalid value for parameter", 27) == 0)
-		message = more != NULL ? more + 2 : "PostgreSQL does not take it";
+		message = more != NULL ? more + 2 : "PostgreSQL rejects it";
 	buf_addf(out, "Removing parameter=%s from the config due to the invalid value=%s: %s", name,
 		buf_str(&text), message);
 }
@@ -303,8 +303,8 @@ static bool take_answer(struct seq_trial *s)
 		p->tried = true;
 		s->refused = NULL;
 	} else if (!co->cancelled) {
-		log_warning("PostgreSQL's program does not say which settings it takes, they are "
-			    "written as they are: %.300s",
+		log_warning("could not check the settings with postgres -C, writing them "
+			    "unchecked: %.300s",
 			output[0] != '\0' ? output : co->note);
 	}
 	return false;

@@ -152,7 +152,8 @@ static void check_recovery(struct validate *v, const char *path, const json_t *m
 		if (params_is_recovery(name))
 			judge(v, path, name, value, version, true, false);
 		else
-			tell(v, path, name, value, "has no effect: ", "it is no recovery setting");
+			tell(v, path, name, value,
+				"has no effect: ", "it is not a recovery setting");
 	}
 }
 

@@ -155,7 +155,8 @@ static void write_step(struct co *co)
 		CO_WAIT(co);
 		if (!co->ok && co->sys_errno == ENOENT) {
 			/* Somebody removed it; without it PostgreSQL would not start. */
-			log_warning("%s/%s is not there and made empty", p->config_dir, base);
+			log_warning(
+				"%s/%s is missing: creating an empty file", p->config_dir, base);
 			file_op2(co, FILES_CREATE_EMPTY, 0, p->config_dir, base, NULL);
 			CO_WAIT(co);
 		}

@@ -168,7 +168,7 @@ static void told(struct seq_archive *s)
 	}
 	s->failed++;
 	s->lost_ms += clock_boot_ms() - s->began_ms;
-	log_error("segment %s is not archived exit_code=%d: %s", s->segment, s->co.exit_code,
+	log_error("could not archive WAL segment %s exit_code=%d: %s", s->segment, s->co.exit_code,
 		s->co.note);
 }
 
@@ -232,7 +232,7 @@ void seq_archive_step(struct co *co)
 			CO_WAIT(co);
 			if (!segment_there(s)) {
 				s->skipped++;
-				log_warning("segment %s to be archived is not there: %s",
+				log_warning("could not find WAL segment %s to archive it: %s",
 					s->segment, co->note);
 				continue;
 			}
@@ -256,8 +256,8 @@ void seq_archive_step(struct co *co)
 		CO_RETURN(co, false, "cancelled");
 	s->total -= (int64_t)(s->archived - s->before) + s->skipped;
 	if (s->total > 0)
-		log_error("%lld segments are left that are not archived: those that no archive has "
-			  "yet may be lost now",
+		log_error("%lld WAL segments are still not archived, and may be lost unless "
+			  "another member has archived them",
 			(long long)s->total);
 	CO_RETURN(co, true, "%u segments archived", s->archived);
 	CO_END(co);

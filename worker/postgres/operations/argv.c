@@ -128,8 +128,8 @@ static bool option_item(struct argv *a, const char *tool, const json_t *item, co
 	const json_t *value = iter != NULL ? json_object_iter_value(iter) : NULL;
 	if (key == NULL || !has_text(value) || json_object_size(item) != 1) {
 		buf_addf(notes,
-			"Error when parsing %s option %s: a text, or one key with a text or number "
-			"as value, is allowed\n",
+			"Error when parsing %s option %s: a string, or one key with a string or "
+			"number as value, is allowed\n",
 			tool, key != NULL ? key : "");
 		return false;
 	}
@@ -154,7 +154,7 @@ static bool option_pair(struct argv *a, const char *tool, const char *key, const
 		return false;
 	if (!has_text(value)) {
 		buf_addf(notes,
-			"Error when parsing %s option %s: value should be a text or a number\n",
+			"Error when parsing %s option %s: value should be a string or a number\n",
 			tool, key);
 		return false;
 	}
@@ -250,7 +250,7 @@ void argv_basebackup(struct argv *a, const char *program, const char *data_dir,
 	bool ok = argv_options(&extra, "basebackup", options,
 		version >= 150000 ? FORBIDDEN : FORBIDDEN "compress\0", notes);
 	if (!ok)
-		buf_adds(notes, "basebackup: the options named above are left out\n");
+		buf_adds(notes, "basebackup: the options named above are ignored\n");
 	if (!extra.bytes.failed)
 		add_backup_options(a, &extra, notes);
 	a->bytes.failed |= extra.bytes.failed;
@@ -275,7 +275,7 @@ void argv_rewind(struct argv *a, const char *program, const char *data_dir, cons
 		    "run\0restore-target-wal\0"
 		    "config-file\0no-ensure-shutdown\0version\0help\0",
 		    notes))
-		buf_adds(notes, "rewind: the options named above are left out\n");
+		buf_adds(notes, "rewind: the options named above are ignored\n");
 }
 
 static int by_text(const void *a, const void *b)
@@ -330,7 +330,7 @@ static bool split_or_note(struct argv *a, const char *command, struct buf *notes
 {
 	if (command != NULL && argv_split(a, command) && a->count > 0)
 		return true;
-	buf_addf(notes, "command \"%s\" has no words, or a quote that is not closed\n",
+	buf_addf(notes, "command \"%s\" is empty, or has an unclosed quote\n",
 		command != NULL ? command : "");
 	return false;
 }

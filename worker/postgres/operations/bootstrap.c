@@ -199,11 +199,11 @@ void seq_bootstrap_step(struct co *co)
 	pgctx_set_role(p, PG_ROLE_UNINITIALIZED);
 	pgctx_set_state(p, command != NULL ? PG_STATE_CUSTOM_BOOTSTRAP : PG_STATE_INITDB);
 	if (!str_format(s->pwfile, sizeof(s->pwfile), "%s/initdb.pw", p->h->welcome.runtime_dir))
-		CO_RETURN(co, false, "run-time directory is too long");
+		CO_RETURN(co, false, "runtime directory path is too long");
 	if (s->resume)
 		goto made;
 	if (rules_are_bad(s)) {
-		log_error("no cluster is made: %s", co->note);
+		log_error("could not bootstrap the cluster: %s", co->note);
 		CO_RETURN(co, false, "%s", co->note);
 	}
 	if (co_job_adopt(co, command != NULL ? "bootstrap" : "initdb")) {
@@ -211,17 +211,19 @@ void seq_bootstrap_step(struct co *co)
 		goto ended;
 	}
 	if (s->set_aside) {
-		log_warning(
-			"what an interrupted bootstrap left is renamed to %s.failed", p->data_dir);
+		log_warning("renaming the data directory of an interrupted bootstrap to %s.failed",
+			p->data_dir);
 		co_files(co, FILES_RENAME_FAILED, 0, 0, 0, NULL, 0, SET_ASIDE_MS);
 		CO_WAIT(co);
 		if (!co->ok)
-			CO_RETURN(co, false, "data directory is not set aside: %s", co->note);
+			CO_RETURN(co, false, "could not rename the data directory: %s", co->note);
 	}
 	mark_data_dir(co, PG_MARK_BOOTSTRAP);
 	CO_WAIT(co);
 	if (!co->ok)
-		log_warning("an interrupted bootstrap will not be recognised: %s", co->note);
+		log_warning("could not mark the bootstrap as in progress, so an interruption will "
+			    "not be detected: %s",
+			co->note);
 	if (command != NULL) {
 		run_method(s, method);
 		CO_WAIT(co);
@@ -230,7 +232,8 @@ void seq_bootstrap_step(struct co *co)
 			write_pwfile(s, password);
 			CO_WAIT(co);
 			if (!co->ok)
-				CO_RETURN(co, false, "password file: %s", co->note);
+				CO_RETURN(co, false, "could not write the password file: %s",
+					co->note);
 		}
 		run_initdb(s);
 		CO_WAIT(co);
@@ -257,7 +260,8 @@ ended:
 		backup_configs(co, p, FILES_RESTORE_CONFIGS);
 		CO_WAIT(co);
 		if (!co->ok)
-			CO_RETURN(co, false, "configuration files: %s", co->note);
+			CO_RETURN(
+				co, false, "could not write the configuration files: %s", co->note);
 		for (s->file = 0; left_behind(p, s->file) != NULL; s->file++) {
 			remove_path(co, left_behind(p, s->file));
 			CO_WAIT(co);
@@ -274,7 +278,8 @@ ended:
 			CO_WAIT(co);
 		}
 		if (!co->ok)
-			CO_RETURN(co, false, "configuration files: %s", co->note);
+			CO_RETURN(
+				co, false, "could not write the configuration files: %s", co->note);
 	}
 	if (append_hba(s)) {
 		CO_WAIT(co);
@@ -289,7 +294,9 @@ ended:
 	mark_data_dir(co, PG_MARK_ROLES);
 	CO_WAIT(co);
 	if (!co->ok)
-		log_warning("an interrupted bootstrap will not be recognised: %s", co->note);
+		log_warning("could not mark the bootstrap as in progress, so an interruption will "
+			    "not be detected: %s",
+			co->note);
 made:
 	/* PostgreSQL runs as a primary only under the lease: the key is taken before the first
 	 * start. */
@@ -302,7 +309,7 @@ made:
 		if (co->ok)
 			break;
 		if (co->cancelled || clock_boot_ms() >= s->acquire_until_ms)
-			CO_RETURN(co, false, "leader key: %s", co->note);
+			CO_RETURN(co, false, "could not acquire the leader key: %s", co->note);
 		co_sleep(co, ACQUIRE_PAUSE_MS);
 		CO_WAIT(co);
 	}
@@ -498,7 +505,7 @@ static void seq_own_step(struct co *co)
 	backup_configs(co, p, FILES_RESTORE_CONFIGS);
 	CO_WAIT(co);
 	if (!co->ok)
-		CO_RETURN(co, false, "configuration files: %s", co->note);
+		CO_RETURN(co, false, "could not write the configuration files: %s", co->note);
 	for (s->file = 0; left_behind(p, s->file) != NULL; s->file++) {
 		remove_path(co, left_behind(p, s->file));
 		CO_WAIT(co);
@@ -518,7 +525,8 @@ static void seq_own_step(struct co *co)
 			CO_RETURN(co, true, "done");
 		}
 	}
-	log_info("restart: the new cluster's settings differ from those of its bootstrap");
+	log_info("restarting PostgreSQL: the new cluster's settings differ from those of its "
+		 "bootstrap");
 	memset(&s->u, 0, sizeof(s->u));
 	s->u.stop = (struct seq_stop){ .p = p, .mode = PG_STOP_FAST, .no_callback = true };
 	co_call(co, &s->u.stop.co, seq_stop_step);

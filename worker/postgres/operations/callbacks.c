@@ -26,7 +26,7 @@ static void lane_free(struct pgctx *p, uint64_t *lane, const struct host_reply *
 	void (*fn)(void *) = p->scripts.ended;
 	*lane = 0;
 	if (r->code != ANSWER_OK && !r->cancelled)
-		log_warning("callback ended exit_code=%d %s", r->exit_code, r->text);
+		log_warning("callback exited exit_code=%d %s", r->exit_code, r->text);
 	if (fn != NULL && !any_runs(p)) {
 		p->scripts.ended = NULL;
 		fn(p->scripts.ended_arg);

@@ -140,7 +140,7 @@ static void take_version(struct seq_clone *s)
 	const char *text = s->co.ok ? strstr(buf_str(&s->co.data), ") ") : NULL;
 	s->major = text != NULL ? (int32_t)strtol(text + 2, NULL, 10) : 0;
 	if (s->major == 0)
-		log_warning("version of pg_basebackup is not known: %s", s->co.note);
+		log_warning("could not get the version of pg_basebackup: %s", s->co.note);
 }
 
 static void run_basebackup(struct seq_clone *s)
@@ -256,7 +256,7 @@ void seq_clone_step(struct co *co)
 			clone_progress_end(p);
 			if (co->ok)
 				goto copied;
-			log_error("replica method %s of an earlier worker failed: %s",
+			log_error("replica method %s of the previous worker failed: %s",
 				method_name(s), co->note);
 			break;
 		}
@@ -280,13 +280,15 @@ void seq_clone_step(struct co *co)
 			mark_data_dir(co, PG_MARK_REPLACING);
 			CO_WAIT(co);
 			if (!co->ok)
-				log_warning(
-					"an interrupted copy will not be recognised: %s", co->note);
+				log_warning("could not mark the clone as in progress, so an "
+					    "interruption will not be detected: %s",
+					co->note);
 			if (!s->keep_data) {
 				remove_data(co);
 				CO_WAIT(co);
 				if (!co->ok) {
-					log_error("removal of the data directory: %s", co->note);
+					log_error("could not remove the data directory: %s",
+						co->note);
 					pgctx_set_error(p, co->note);
 					if (co->cancelled)
 						break;
@@ -305,7 +307,7 @@ void seq_clone_step(struct co *co)
 				prepare_places(s);
 				CO_WAIT(co);
 				if (!co->ok) {
-					log_error("no copy is made: %s", co->note);
+					log_error("could not clone the replica: %s", co->note);
 					pgctx_set_error(p, co->note);
 					continue;
 				}
@@ -315,7 +317,7 @@ void seq_clone_step(struct co *co)
 					break;
 				take_version(s);
 			} else if (s->wal_dir[0] != '\0') {
-				log_warning("pg_wal was a link to %s: where WAL lies now is up to "
+				log_warning("pg_wal was a link to %s: its new location depends on "
 					    "replica method %s",
 					s->wal_dir, method_name(s));
 			}
@@ -355,12 +357,13 @@ copied:
 	co_files(co, FILES_SETTLE_COPY, 0, 0, 0, NULL, 0, FILES_MS);
 	CO_WAIT(co);
 	if (!co->ok && co->sys_errno != ENOSYS)
-		CO_RETURN(co, false, "tablespaces that were copied: %s", co->note);
+		CO_RETURN(co, false, "could not finish the cloned tablespaces: %s", co->note);
 	mark_data_dir(co, s->mark == PG_MARK_BOOTSTRAP ? PG_MARK_ROLES : PG_MARK_NONE);
 	CO_WAIT(co);
 	/* With it the copy is made anew, should this worker end now. */
 	if (!co->ok)
-		CO_RETURN(co, false, "mark of the data directory: %s", co->note);
+		CO_RETURN(co, false, "could not update the data directory's progress marker: %s",
+			co->note);
 	restore_configs(s);
 	CO_WAIT(co);
 	co_files(co, FILES_REMOVE, 0, 0, 0, "promote", sizeof("promote"), FILES_MS);

@@ -146,7 +146,7 @@ static bool judge_wal(struct seq_places *s)
 		return false;
 	size_t n = strlen(s->wal_dir);
 	if (letter == '+' && n + sizeof(WAL_BELOW) <= sizeof(s->wal_dir)) {
-		log_info("WAL directory %s has files of others, which are kept: WAL goes to "
+		log_info("WAL directory %s contains unrelated files, which are kept: WAL goes to "
 			 "%s" WAL_BELOW,
 			s->wal_dir, s->wal_dir);
 		memcpy(s->wal_dir + n, WAL_BELOW, sizeof(WAL_BELOW));
@@ -175,7 +175,7 @@ static bool judge_places(struct seq_places *s)
 		}
 		if (letters[i] != '+')
 			continue;
-		log_info("tablespace location %s has files of others, which are kept", place);
+		log_info("tablespace location %s contains unrelated files, which are kept", place);
 		buf_adds(&s->mappings, "--tablespace-mapping=");
 		add_name(&s->mappings, origin);
 		buf_adds(&s->mappings, "=");
@@ -197,30 +197,32 @@ void seq_places_step(struct co *co)
 	if (co->ok)
 		take_answer(s);
 	if (!s->known)
-		log_info("tablespaces of the source are not known, so what an earlier copy left in "
-			 "them is not looked for: %.200s",
+		log_info("could not list the source's tablespaces, so leftovers of an earlier base "
+			 "backup are not removed from them: %.200s",
 			co->note);
 	clear_leftovers(s);
 	CO_WAIT(co);
 	if (!co->ok && co->code == ANSWER_REFUSED && co->sys_errno != ENOSYS)
 		CO_RETURN(co, false, "%s", co->note);
 	if (!co->ok)
-		log_warning("what an earlier copy left is not removed: %s", co->note);
+		log_warning(
+			"could not remove the leftovers of an earlier base backup: %s", co->note);
 	ask_places(s);
 	CO_WAIT(co);
 	if (!co->ok)
-		log_warning("tablespace locations and WAL directory: %s", co->note);
+		log_warning("could not check the tablespace locations and the WAL directory: %s",
+			co->note);
 	else if (!judge_wal(s))
 		CO_RETURN(co, false,
-			"WAL directory %s is not empty, and no unfinished copy of this agent "
-			"filled it: see that the disk of the data directory is mounted, then empty "
-			"the WAL directory or move its files away",
+			"WAL directory %s is not empty, and its files are not from an interrupted "
+			"base backup of this agent: check that the data directory's volume is "
+			"mounted, then empty the WAL directory or move its files away",
 			s->wal_dir);
 	else if (!judge_places(s))
 		CO_RETURN(co, false,
-			"tablespace location %s has a directory %s that no unfinished copy of "
-			"this agent made: see that the disk of the data directory is mounted, "
-			"then delete it or move it away",
+			"tablespace location %s has a directory %s that is not from an interrupted "
+			"base backup of this agent: check that the data directory's volume is "
+			"mounted, then delete it or move it away",
 			s->taken, s->places.data);
 	CO_END(co);
 }

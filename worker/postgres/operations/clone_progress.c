@@ -37,8 +37,8 @@ static void on_time(struct loop *l, void *arg)
 	int64_t took_s = (now_ms - p->progress.since_ms) / 1000;
 	if (bytes >= 0 && bytes < BEGUN)
 		log_info("pg_basebackup has copied nothing yet after %" PRId64
-			 " s: it waits for a checkpoint of the source, which takes its time (with "
-			 "postgresql.basebackup: [{checkpoint: fast}] it does not)",
+			 " s: it is waiting for a spread checkpoint on the source (to avoid that, "
+			 "set postgresql.basebackup: [{checkpoint: fast}])",
 			took_s);
 	else if (bytes >= 0)
 		log_info("pg_basebackup has copied %" PRId64 " MB after %" PRId64 " s",

@@ -78,7 +78,7 @@ static void log_place(const struct pgctx *p, char *out, size_t len)
 	bool collects = false;
 	params_text(params_get(params, "logging_collector"), &text);
 	if (!value_parse_bool(buf_str(&text), &collects) || !collects) {
-		snprintf(out, len, "its own lines are above this one");
+		snprintf(out, len, "see its log lines above");
 		return;
 	}
 	const char *dir = json_string_value(params_get(params, "log_directory"));
@@ -180,7 +180,7 @@ void seq_start_step(struct co *co)
 	pgctx_set_accept_due(p, false);
 	if (!control_gone(p)) {
 		pgctx_set_state(p, PG_STATE_STARTING);
-		CO_RETURN(co, true, "a postmaster is there already");
+		CO_RETURN(co, true, "a postmaster is already running");
 	}
 	pgctx_set_role(p, s->role);
 	pgctx_set_state(p, s->bootstrap ? PG_STATE_BOOTSTRAP_STARTING : PG_STATE_STARTING);
@@ -201,7 +201,9 @@ void seq_start_step(struct co *co)
 			0, FILES_MS);
 		CO_WAIT(co);
 		if (!co->ok)
-			log_warning("history files of a promotion that never came: %s", co->note);
+			log_warning(
+				"could not remove the history files of an abandoned promotion: %s",
+				co->note);
 	}
 	s->render = (struct seq_render){ .p = p,
 		.role = s->role,
@@ -272,7 +274,7 @@ failed:
 	pgctx_set_accept_due(p, false);
 	pgctx_set_state(p, PG_STATE_START_FAILED);
 	pgctx_set_error(p, co->note);
-	log_error("start of PostgreSQL failed: %s", co->note);
+	log_error("could not start PostgreSQL: %s", co->note);
 	CO_RETURN(co, false, "start failed: %s", p->last_error);
 	CO_END(co);
 }

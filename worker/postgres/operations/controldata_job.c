@@ -27,7 +27,7 @@ enum err_code control_job_take(
 	if (doubts(out) || doubts(errors)) {
 		control->fault = PG_CONTROL_CRC;
 		return err_set(err, ERR_PARSE, 0,
-			"pg_controldata does not vouch for what it read: %.200s",
+			"pg_controldata warns that its output is unreliable: %.200s",
 			errors[0] != '\0' ? errors : "checksum");
 	}
 	enum err_code rc = controldata_parse(out, &c, err);
@@ -117,7 +117,7 @@ void seq_control_read_step(struct co *co)
 		CO_WAIT(co);
 		struct err err = ERR_INIT;
 		if (take(s, &err) != ERR_OK)
-			CO_RETURN(co, true, "pg_control is not known: %s", err.text);
+			CO_RETURN(co, true, "could not read pg_control: %s", err.text);
 	}
 	CO_END(co);
 }

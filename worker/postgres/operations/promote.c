@@ -81,7 +81,7 @@ static void seq_names_step(struct co *co)
 		log_warning("synchronous_standby_names is set by ALTER SYSTEM or the command line: "
 			    "commits wait for '%s', not for '%s'",
 			p->probe->facts.synchronous_standby_names, p->ssn);
-		CO_RETURN(co, true, "set by somebody else");
+		CO_RETURN(co, true, "overridden by another setting");
 	}
 	if (co->ok && !co->cancelled) {
 		ask_what_is_wrong(co, p);
@@ -90,10 +90,10 @@ static void seq_names_step(struct co *co)
 	/* Our own file has not changed, so nobody else tells it that a mistake was corrected. */
 	host_pg_signal(p->h, SIGHUP, 0, NULL, NULL);
 	if (!co->ok || PQntuples(co->res) == 0)
-		CO_RETURN(co, false, "synchronous_standby_names = '%.200s' is not in force yet",
+		CO_RETURN(co, false, "synchronous_standby_names = '%.200s' is not in effect yet",
 			p->ssn);
 	CO_RETURN(co, false,
-		"synchronous_standby_names = '%.100s' is not in force, because PostgreSQL refuses "
+		"synchronous_standby_names = '%.100s' is not in effect, because PostgreSQL refuses "
 		"its configuration: %.200s line %s: %.100s",
 		p->ssn, PQgetvalue(co->res, 0, 0), PQgetvalue(co->res, 0, 1),
 		PQgetvalue(co->res, 0, 2));
@@ -142,7 +142,7 @@ void seq_promote_step(struct co *co)
 		if (control_gone(p) || clock_boot_ms() >= s->asked_ms + PROMOTE_ORDER_MS) {
 			s->unable = !control_gone(p);
 			CO_RETURN(co, false,
-				"PostgreSQL still streams, or does not tell its wal position");
+				"PostgreSQL is still streaming, or does not report its LSN");
 		}
 		probe_ask(p->probe);
 		co_wait_pg(co, clock_boot_ms() + 50);
@@ -151,25 +151,24 @@ void seq_promote_step(struct co *co)
 	if (co->cancelled)
 		CO_RETURN(co, false, "cancelled");
 	if (s->lsn_limit != 0 && pg_sql_position(&p->probe->facts) > s->lsn_limit)
-		CO_RETURN(co, false, "the wal position is past the end of the timeline");
+		CO_RETURN(co, false, "the local WAL extends past the end of the timeline");
 	/* X80: first the store, then the files: whatever is lost in between costs a number. */
 	if (s->taken_tli < p->probe->facts.timeline)
 		s->taken_tli = p->probe->facts.timeline;
 	s->claim(co, co_ticket(co), s->taken_tli + 1, s->arg);
 	CO_WAIT(co);
 	if (!co->ok)
-		CO_RETURN(co, false, "the number of the new timeline is not written down: %s",
-			co->note);
+		CO_RETURN(co, false, "could not record the new timeline ID: %s", co->note);
 	co_files(co, FILES_TIMELINES_HOLD, 0, s->taken_tli, (uint64_t)p->probe->facts.timeline,
 		NULL, 0, PROMOTE_ORDER_MS);
 	CO_WAIT(co);
-	s->missing = "numbers of timelines that are taken";
+	s->missing = "could not skip the timeline IDs that are in use";
 	s->unable = !co->ok;
 	if (!co->ok || co->cancelled)
 		goto not_promoted;
 	if (co->value > 0)
-		log_info("%lld timelines up to number %lld were begun by others: the promotion "
-			 "takes the next number rule=X80",
+		log_info("%lld timelines up to ID %lld were created by other members: the "
+			 "promotion uses the next ID rule=X80",
 			(long long)co->value, (long long)s->taken_tli);
 	co_pg_promote(co, s->lease_until(s->arg), clock_boot_ms() + PROMOTE_ORDER_MS);
 	CO_WAIT(co);
@@ -182,10 +181,10 @@ void seq_promote_step(struct co *co)
 		PROMOTE_ORDER_MS);
 	CO_WAIT(co);
 	if (!co->ok) {
-		log_error("promote file: %s: PostgreSQL is stopped", co->note);
+		log_error("could not create the promote file: %s: stopping PostgreSQL", co->note);
 		co_pg_stop(co, PG_STOP_IMMEDIATE, 5000);
 		CO_WAIT(co);
-		CO_RETURN(co, false, "the promote file could not be made");
+		CO_RETURN(co, false, "could not create the promote file");
 	}
 	co_pg_signal(co, SIGUSR1, s->lease_until(s->arg));
 	CO_WAIT(co);
@@ -215,7 +214,8 @@ not_promoted:
 		PROMOTE_ORDER_MS);
 	CO_WAIT(co);
 	if (!co->ok)
-		log_warning("history files of a promotion that never came: %s", co->note);
+		log_warning("could not remove the history files of an abandoned promotion: %s",
+			co->note);
 	CO_RETURN(co, false, "%s: %s", s->missing, s->why);
 	CO_END(co);
 }

@@ -102,7 +102,7 @@ static void other_branch(struct seq_rewind_check *s)
 	size_t n = s->co.data.len / sizeof(rows[0]);
 	s->other_branch = false;
 	if (!s->co.ok || n > LIMIT_HISTORY) {
-		log_warning("own history of timeline %lld cannot be compared: %s",
+		log_warning("could not compare the local history of timeline %lld: %s",
 			(long long)s->local_timeline, s->co.ok ? "too long" : s->co.note);
 		return;
 	}
@@ -111,8 +111,7 @@ static void other_branch(struct seq_rewind_check *s)
 	s->other_branch =
 		!branch_same(rows, (unsigned)n, buf_str(&s->leader_history), s->local_timeline);
 	if (s->other_branch)
-		log_error("timeline %lld was begun twice: ours has another history than the "
-			  "leader's",
+		log_error("timeline %lld has a different history here than on the leader",
 			(long long)s->local_timeline);
 }
 
@@ -150,7 +149,7 @@ static void end_of_checkpoint(struct seq_rewind_check *s)
 	bool found = branch_switch_point(buf_str(&s->leader_history), s->local_timeline, &lsn);
 	uint64_t end = waldump_checkpoint_end(buf_str(&s->co.data), s->co.note, s->local_lsn);
 	s->out_state = !found || end != lsn;
-	log_info("rewind check: end of the shutdown checkpoint %s the fork",
+	log_info("rewind check: end of the shutdown checkpoint %s the switchpoint",
 		s->out_state ? "is not" : "is");
 }
 
@@ -198,7 +197,8 @@ void seq_rewind_check_step(struct co *co)
 		co_files(co, FILES_HISTORY, 0, 0, (uint64_t)s->local_timeline, NULL, 0, FILES_MS);
 		CO_WAIT(co);
 		if (!co->ok && co->sys_errno != ENOENT)
-			CO_RETURN(co, false, "own timeline history: %s", co->note);
+			CO_RETURN(co, false, "could not read the local timeline history: %s",
+				co->note);
 		other_branch(s);
 	}
 	if (s->local_timeline > s->leader_timeline) {
@@ -237,15 +237,15 @@ void seq_rewind_check_step(struct co *co)
 		/* The leader removes old segments, and what differed cannot be seen any more. */
 		if (s->wal.result == SAMEWAL_UNKNOWN && s->was_twin && !s->fresh) {
 			s->out_state = -1;
-			CO_RETURN(co, false, "records that differed cannot be compared any more");
+			CO_RETURN(co, false, "the WAL that differed can no longer be compared");
 		}
 	}
 	if (s->out_state == 3 && s->fork == 0)
 		s->fork = branch_begin(buf_str(&s->leader_history), s->local_timeline);
 	if (s->out_state == 3)
 		CO_RETURN(co, true,
-			"timeline %lld was begun twice: the leader has other records under the "
-			"same number",
+			"timeline %lld has diverged: the leader has different WAL under the same "
+			"timeline ID",
 			(long long)s->local_timeline);
 	tell(s->p, TOLD_RESULT, "rewind is %sneeded", s->out_state == 1 ? "" : "not ");
 	CO_END(co);
@@ -284,8 +284,8 @@ static bool believed(struct seq_rewind *s)
 	 * now, the directory is between two states (X42). */
 	if (s->marked) {
 		snprintf(s->failure, sizeof(s->failure),
-			"it has nothing to rewind from %s in a directory that an interrupted run "
-			"left",
+			"it found nothing to rewind from %s, although an interrupted run left the "
+			"directory inconsistent",
 			s->leader.name);
 		return false;
 	}
@@ -294,7 +294,9 @@ static bool believed(struct seq_rewind *s)
 		s->ready = false;
 		s->check_again = true;
 		snprintf(s->failure, sizeof(s->failure),
-			"it finds the timeline of %s here, the check did not", s->leader.name);
+			"it reports the same timeline as %s, which contradicts the divergence "
+			"check",
+			s->leader.name);
 		return false;
 	}
 	return true; /* an ancestor */
@@ -337,17 +339,19 @@ void seq_rewind_step(struct co *co)
 			co_sql(co, &p->remote, "CHECKPOINT", NULL, 0, CHECKPOINT_MS);
 			CO_WAIT(co);
 			if (!co->ok)
-				CO_RETURN(co, false, "checkpoint on the remote primary: %s",
+				CO_RETURN(co, false,
+					"could not run a checkpoint on the remote primary: %s",
 					co->note);
 		} else {
 			co_sql(co, &p->remote, looked_sql, NULL, 0, SQL_MS);
 			CO_WAIT(co);
 			if (!co->ok || PQntuples(co->res) != 1)
-				CO_RETURN(
-					co, false, "timeline of the remote primary: %s", co->note);
+				CO_RETURN(co, false,
+					"could not get the timeline of the remote primary: %s",
+					co->note);
 			if (PQgetvalue(co->res, 0, 0)[0] != 't')
 				CO_RETURN(co, false,
-					"the remote primary has not made its checkpoint yet");
+					"the remote primary has not finished its checkpoint yet");
 		}
 		s->ready = true;
 	}
@@ -366,7 +370,7 @@ void seq_rewind_step(struct co *co)
 	co_call(co, &s->archive.co, seq_archive_step);
 	CO_WAIT(co);
 	if (!co->ok && !co->cancelled)
-		log_error("segments of the old timeline are not archived: %s", co->note);
+		log_error("could not archive the WAL segments of the old timeline: %s", co->note);
 	if (co->cancelled)
 		CO_RETURN(co, false, "cancelled");
 	s->control.p = p;
@@ -381,11 +385,10 @@ void seq_rewind_step(struct co *co)
 	CO_WAIT(co);
 	if (!co->ok) {
 		s->ready = false;
-		CO_RETURN(co, false, "an interrupted pg_rewind would not be recognised: %s",
-			co->note);
+		CO_RETURN(co, false, "could not mark pg_rewind as in progress: %s", co->note);
 	}
 	if (recovery_to_end(s)) {
-		log_info("recovery is ended in single-user mode before pg_rewind rule=X76");
+		log_info("finishing recovery in single-user mode before pg_rewind rule=X76");
 		s->crash.p = p;
 		s->recovered = true;
 		co_call(co, &s->crash.co, seq_crash_step);
@@ -404,7 +407,9 @@ run:
 		mark_data_dir(co, PG_MARK_NONE);
 		CO_WAIT(co);
 		if (!co->ok)
-			CO_RETURN(co, false, "mark of the data directory: %s", co->note);
+			CO_RETURN(co, false,
+				"could not update the data directory's progress marker: %s",
+				co->note);
 		CO_RETURN(co, true, "pg_rewind succeeded");
 	}
 	if (!co->ok)
@@ -429,7 +434,7 @@ run:
 	CO_WAIT(co);
 	if (!co->ok || s->run.source_lost) {
 		s->ready = false;
-		CO_RETURN(co, false, "leader went away during pg_rewind");
+		CO_RETURN(co, false, "lost the connection to the leader during pg_rewind");
 	}
 	/* No password file, no process: that says nothing of this directory either. */
 	if (!s->run.ran) {
@@ -443,7 +448,7 @@ run:
 			s->failure);
 	}
 	if (s->remove_failed) {
-		log_warning("pg_rewind failed: the data directory is removed as configured");
+		log_warning("pg_rewind failed: removing the data directory, as configured");
 		mark_data_dir(co, PG_MARK_REPLACING);
 		CO_WAIT(co);
 		co_files(co, FILES_REMOVE_DATA_DIR, 0, 0, 0, NULL, 0, REMOVE_MS);

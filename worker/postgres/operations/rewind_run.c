@@ -110,7 +110,7 @@ static void restore_of_section(struct seq_rewind_run *s)
 static void take_restore(struct seq_rewind_run *s)
 {
 	if (!s->co.ok || !str_copy(s->restore, sizeof(s->restore), s->setting.value))
-		log_warning("pg_rewind without restore_command: %s", s->co.note);
+		log_warning("pg_rewind will run without restore_command: %s", s->co.note);
 }
 
 /* Which segment to fetch before the next run; false: none, the failure stands. One that was fetched
@@ -212,7 +212,7 @@ void seq_rewind_run_step(struct co *co)
 			CO_WAIT(co);
 			if (!co->ok)
 				CO_RETURN(co, false,
-					"segment %s, which pg_rewind needs, is not fetched: %s",
+					"could not fetch WAL segment %s, which pg_rewind needs: %s",
 					s->missing, co->note);
 			memcpy(s->fetched_name, s->missing, sizeof(s->fetched_name));
 			s->fetched++;
@@ -231,7 +231,7 @@ ended:
 		co_files(co, FILES_CLEAR_DIR, 0, 0, 0, slots, sizeof(slots), CLEAR_MS);
 		CO_WAIT(co);
 		if (!co->ok)
-			log_warning("pg_replslot is not cleared: %s", co->note);
+			log_warning("could not clear pg_replslot: %s", co->note);
 	}
 	CO_END(co);
 }

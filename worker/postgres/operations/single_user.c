@@ -74,13 +74,13 @@ void seq_crash_step(struct co *co)
 	if (co->cancelled)
 		CO_RETURN(co, false, "cancelled");
 	if (!co->ok)
-		log_error("segments that wait for the archive are not archived: %s", co->note);
+		log_error("could not archive the pending WAL segments: %s", co->note);
 	/* A segment marked done may be recycled by the checkpoint at the end, and pg_rewind needs
 	 * it: without a mark, and with an archive that takes nothing, all stay. */
 	clear_archive_status(co, p);
 	CO_WAIT(co);
 	if (!co->ok && co->sys_errno != ENOENT)
-		log_warning("archive_status is not cleared: %s", co->note);
+		log_warning("could not clear archive_status: %s", co->note);
 	co_call(co, &s->control.co, seq_control_read_step);
 	CO_WAIT(co);
 	if (!co->ok)
@@ -91,7 +91,9 @@ void seq_crash_step(struct co *co)
 		mark_data_dir(co, PG_MARK_REWIND);
 		CO_WAIT(co);
 		if (!co->ok)
-			CO_RETURN(co, false, "mark of the data directory: %s", co->note);
+			CO_RETURN(co, false,
+				"could not update the data directory's progress marker: %s",
+				co->note);
 	}
 	for (s->file = 0; s->file < ARRAY_LEN(recovery_files); s->file++) {
 		remove_file(co, recovery_files[s->file]);

@@ -92,7 +92,7 @@ static void write_state(struct seq_copy_slots *s)
 	const char *name = PQgetvalue(s->rows, s->at, COL_NAME);
 	buf_add(&tail, name, strlen(name) + 1);
 	if (!add_bytes(&tail, PQgetvalue(s->rows, s->at, COL_STATE)))
-		co_wake(&s->co, co_ticket(&s->co), false, "state of the slot is not understood");
+		co_wake(&s->co, co_ticket(&s->co), false, "could not parse the state of the slot");
 	else
 		co_files(&s->co, FILES_REPL_SLOT_WRITE, 0, 0, 0, tail.data, tail.len, FILES_MS);
 }

@@ -66,7 +66,8 @@ static void ask_files(struct seq_sockets *s)
 	uint64_t port;
 	AUTO(buf) dirs = BUF_INIT(LIMIT_CONNINFO * 2);
 	if (!str_to_u64(s->p->local_port, &port) || !sockets_split(s->setting.value, &dirs))
-		co_wake(&s->co, co_ticket(&s->co), false, "port or directories are not understood");
+		co_wake(&s->co, co_ticket(&s->co), false,
+			"could not parse the port or the socket directories");
 	else if (dirs.len == 0)
 		co_wake(&s->co, co_ticket(&s->co), true, "");
 	else
@@ -80,7 +81,8 @@ static void tell(struct pgctx *p, const char *why)
 	if (strcmp(p->sockets_told, why) == 0)
 		return;
 	if (why[0] != '\0')
-		log_warning("lock files of sockets: %s; PostgreSQL is started all the same", why);
+		log_warning("could not check the socket lock files: %s; starting PostgreSQL anyway",
+			why);
 	if (!str_copy(p->sockets_told, sizeof(p->sockets_told), why))
 		p->sockets_told[0] = '\0';
 }

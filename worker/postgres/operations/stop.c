@@ -84,7 +84,7 @@ static void checkpoint_step(struct co *co)
 		checkpoint_ms(c->stop));
 	CO_WAIT(co);
 	if (!co->ok)
-		log_warning("checkpoint before the stop: %s", co->note);
+		log_warning("could not run a checkpoint before the shutdown: %s", co->note);
 	/* The statement still occupies the connection, which the next task needs. */
 	if (co->cancelled)
 		pgc_close(&p->sql);
@@ -152,7 +152,9 @@ void seq_stop_step(struct co *co)
 			if (control_gone(p))
 				break;
 			if (!s->ordered)
-				log_warning("stop order: %s (asked again)", co->note);
+				log_warning("could not request the shutdown of PostgreSQL: %s; "
+					    "trying again",
+					co->note);
 		}
 		co_files(co, FILES_PROBE, 0, 0, 0, NULL, 0, 1000);
 		CO_WAIT(co);

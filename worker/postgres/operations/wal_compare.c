@@ -49,7 +49,7 @@ static void compare(struct seq_same_wal *s)
 {
 	const struct co *co = &s->co;
 	if (!co->ok) {
-		log_debug("records are not compared: %s", co->note);
+		log_debug("could not compare the local WAL with the leader's: %s", co->note);
 		return;
 	}
 	if (PQntuples(co->res) != 1 || PQgetisnull(co->res, 0, 0))

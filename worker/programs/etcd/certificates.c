@@ -226,7 +226,7 @@ static enum err_code make_dir(const char *dir, struct err *err)
 	}
 	if (mkdir(path, 0700) < 0 && errno != EEXIST)
 		return err_set(err, ERR_SYS, errno,
-			"raft.data_dir: a directory that this user may write is needed: %s", path);
+			"raft.data_dir: a directory writable by this user is needed: %s", path);
 	return ERR_OK;
 }
 
@@ -275,7 +275,9 @@ enum err_code identity_write(
 		return err_set(err, ERR_SYS, errno, "%s", path);
 	int tls = make_authority(&a, s->password, scope);
 	if (tls != 0)
-		rc = err_set(err, ERR_STATE, 0, "authority of the store: %s", gnutls_strerror(tls));
+		rc = err_set(err, ERR_STATE, 0,
+			"could not create the embedded etcd's certificate authority: %s",
+			gnutls_strerror(tls));
 	if (rc == ERR_OK)
 		rc = write_crt(s, "ca.crt", a.crt, out_changed, err);
 	if (rc == ERR_OK)

@@ -61,12 +61,12 @@ static bool defragment(struct node *n, const char *place, const char *base,
 	json_auto_t *r =
 		ask_etcd(n, base, "/maintenance/defragment", NULL, DEFRAG_MS, why, sizeof(why));
 	if (r == NULL) {
-		log_warning("%s is not defragmented: %s", place, why);
+		log_warning("could not defragment etcd member %s: %s", place, why);
 		return false;
 	}
 	if (!member_state(n, base, &left))
 		return true;
-	log_info("%s: %lld MiB of the disk given back, %lld MiB are in use", place,
+	log_info("defragmented %s: %lld MiB freed, %lld MiB in use", place,
 		(long long)(m->size - left.size) >> 20, (long long)left.used >> 20);
 	*helped = *helped || m->size - left.size >= m->size / 4;
 	return true;
@@ -123,7 +123,7 @@ static void end_alarm(struct node *n, const char *base)
 		full = full || is_full(json_array_get(list, i));
 	if (!full || clock_boot_ms() < n->full_ms)
 		return;
-	log_warning("its space is used up: old revisions are removed");
+	log_warning("etcd's disk quota is exceeded: compacting old revisions");
 	/* What is stored now fills it, or one may still be at it: the same would not help in the
 	 * next round either. */
 	bool all = give_back(n, base, true, &helped);

@@ -57,7 +57,7 @@ static void decide_known(const struct raft_settings *s, const struct partner *p,
 	const char *name = json_path_str(me, "name");
 	if (self->is == PARTNER_RUNS) {
 		wait_for(out,
-			"another etcd answers at raft.self_addr %s: two nodes have the same one, "
+			"another etcd responds at raft.self_addr %s: two nodes have the same one, "
 			"or its port belongs to another program",
 			s->self.text);
 		return;
@@ -88,7 +88,7 @@ static bool is_confused(const struct raft_settings *s, const struct partner *par
 	}
 	if (self->is == PARTNER_CONFUSED)
 		wait_for(out,
-			"another node answers at raft.self_addr %s: each needs its own address "
+			"another node responds at raft.self_addr %s: each needs its own address "
 			"there",
 			s->self.text);
 	return self->is == PARTNER_CONFUSED;
@@ -119,16 +119,15 @@ void forming_decide(const struct raft_settings *s, const struct partner *partner
 			buf_addf(&away, "%s%s", away.len > 0 ? ", " : "", s->partners[i].text);
 		} else if (strcmp(p->names, own) != 0) {
 			wait_for(out,
-				"the nodes name different ones: %s at %s, %s here. Each needs its "
-				"own address in raft.self_addr and all others in "
+				"the nodes have different member lists: %s at %s, %s here. Each "
+				"needs its own address in raft.self_addr and all others in "
 				"raft.partner_addrs",
 				p->names, s->partners[i].text, own);
 			return;
 		}
 	}
 	if (away.len > 0) {
-		wait_for(out, "the first start needs all nodes once, it waits for %s",
-			buf_str(&away));
+		wait_for(out, "the first start needs all nodes: waiting for %s", buf_str(&away));
 		out->absent = true;
 		return;
 	}
@@ -199,8 +198,8 @@ static bool is_agreed(struct node *n, const json_t *members, const json_t *names
 			continue;
 		if (!names_have(own, at)) {
 			node_waits(n,
-				"%s belongs to the store, but not to raft.partner_addrs here: add "
-				"it, or take it out of raft.partner_addrs on the others",
+				"%s is an etcd member, but is not in raft.partner_addrs here: add "
+				"it, or remove it from raft.partner_addrs on the other nodes",
 				at);
 			return false;
 		}
@@ -225,7 +224,8 @@ static json_t *ask_majority(
 					  : ask_etcd(n, base, "/cluster/member/list", NULL,
 						    CHANGE_MS, why, 200);
 	if (list == NULL)
-		node_waits(n, "the store has no majority, or %s does not answer: %s", base, why);
+		node_waits(n, "the embedded etcd has no majority, or %s does not respond: %s", base,
+			why);
 	return list;
 }
 
@@ -259,8 +259,8 @@ static void enter(struct node *n, const struct forming_plan *plan)
 	json_auto_t *done = NULL;
 	const char *id = own_id(n, list);
 	if (id != NULL) {
-		log_warning(
-			"the data of %s are lost; it is taken out and comes back as a new member",
+		log_warning("%s has lost its etcd data: removing it, so that it rejoins as a new "
+			    "member",
 			n->set.self.text);
 		done = ask_etcd(n, base, "/cluster/member/remove", json_pack("{s:s}", "ID", id),
 			CHANGE_MS, why, sizeof(why));
@@ -271,12 +271,13 @@ static void enter(struct node *n, const struct forming_plan *plan)
 			json_pack("{s:[s],s:b}", "peerURLs", url, "isLearner", 1), CHANGE_MS, why,
 			sizeof(why));
 		if (done != NULL)
-			log_info("%s is a member now, and gets its vote when it has caught up",
+			log_info("%s has joined as an etcd learner, and becomes a voting member "
+				 "when it has caught up",
 				n->set.self.text);
 	}
 	/* For some seconds after each change etcd refuses the next. */
 	if (done == NULL)
-		log_debug("membership of %s: %s", n->set.self.text, why);
+		log_debug("could not change the etcd membership of %s: %s", n->set.self.text, why);
 }
 
 void forming_patience(struct node *n, int64_t now_ms)
@@ -336,7 +337,7 @@ void forming_step(struct node *n)
 	case FORM_FOUND:
 		if (!may_found(n))
 			break;
-		log_info("all nodes are there, it begins: %s", members);
+		log_info("all nodes have started, creating the etcd cluster: %s", members);
 		start(n, ETCD_FOUNDS, members);
 		break;
 	case FORM_FOLLOW:

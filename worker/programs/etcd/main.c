@@ -51,11 +51,11 @@ static enum err_code leave_root(const char *name, struct err *err)
 	const struct passwd *p = getpwnam(name);
 	if (p == NULL)
 		return err_set(err, ERR_NOTFOUND, 0,
-			"the store does not run as root, and there is no user %s: name one with "
-			"--user",
+			"the embedded etcd does not run as root, and there is no user %s: name one "
+			"with --user",
 			name);
 	if (initgroups(name, p->pw_gid) < 0 || setgid(p->pw_gid) < 0 || setuid(p->pw_uid) < 0)
-		return err_set(err, ERR_SYS, errno, "becoming user %s", name);
+		return err_set(err, ERR_SYS, errno, "could not switch to user %s", name);
 	return ERR_OK;
 }
 

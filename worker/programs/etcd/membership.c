@@ -93,8 +93,8 @@ static void tell_held(struct node *n, const char *place)
 	if (strcmp(place, n->held) == 0)
 		return;
 	if (place[0] != '\0')
-		log_info("%s is not in raft.partner_addrs here, and keeps its vote until the other "
-			 "nodes do not name it either",
+		log_info("%s is not in raft.partner_addrs here, but remains a voting member until "
+			 "the other nodes remove it too",
 			place);
 	if (!str_copy(n->held, sizeof(n->held), place))
 		n->held[0] = '\0';
@@ -114,8 +114,9 @@ static void tell_apart(struct node *n, const json_t *members)
 	const struct raft_place *p = partners_apart(&n->set, n->partners, members);
 	const char *place = p != NULL ? p->text : "";
 	if (place[0] != '\0' && strcmp(place, n->apart) != 0)
-		log_error("%s has a store of its own, and two cannot be joined: stop the agent of "
-			  "one, remove *.etcd from its raft.data_dir, and start it again",
+		log_error(
+			"%s belongs to a separate etcd cluster, and two cannot be merged: stop the "
+			"agent of one, remove *.etcd from its raft.data_dir, and start it again",
 			place);
 	if (!str_copy(n->apart, sizeof(n->apart), place))
 		n->apart[0] = '\0';
@@ -127,7 +128,7 @@ static void promote(struct node *n, const char *base, const char *id, const char
 	json_auto_t *done = ask_etcd(
 		n, base, "/cluster/member/promote", json_pack("{s:s}", "ID", id), CALL_MS, NULL, 0);
 	if (done != NULL)
-		log_info("%s has its vote", place);
+		log_info("%s is now a voting etcd member", place);
 }
 
 static void members(struct node *n, const char *base, const json_t *names)
@@ -153,9 +154,10 @@ static void members(struct node *n, const char *base, const json_t *names)
 		json_auto_t *done = ask_etcd(n, base, "/cluster/member/remove",
 			json_pack("{s:s}", "ID", id), CALL_MS, why, sizeof(why));
 		if (done != NULL)
-			log_info("%s is no member any more: no raft.partner_addrs names it", place);
+			log_info("removed etcd member %s: no node lists it in raft.partner_addrs",
+				place);
 		else
-			log_debug("%s is not taken out yet: %s", place, why);
+			log_debug("could not remove etcd member %s yet: %s", place, why);
 		return; /* one at a time */
 	}
 	tell_held(n, held);
@@ -199,7 +201,8 @@ static void step_aside(struct node *n, const char *base)
 		json_auto_t *done = ask_etcd(n, base, "/maintenance/transfer-leadership",
 			json_pack("{s:s}", "targetID", m.id), CALL_MS, NULL, 0);
 		if (done != NULL)
-			log_info("%s leads the store now: the primary is here", to->text);
+			log_info("%s is now the etcd leader, because the primary runs on this node",
+				to->text);
 		return;
 	}
 }
@@ -210,14 +213,14 @@ static void without_majority(struct node *n, const char *base)
 {
 	/* What it knows by itself. One that refuses lives, too. */
 	struct ask a = { .body = "{}" };
-	const char *why = "no majority of the store's members is there";
+	const char *why = "a majority of the etcd members is unreachable";
 	if (!str_format(a.url, sizeof(a.url), "%s/v3/maintenance/status", base))
 		return;
 	ask_all(n, &a, 1, CALL_MS);
 	if (a.timed_out)
-		why = "etcd of this node does not answer";
+		why = "this node's etcd does not respond";
 	else if (json_is_true(json_object_get(a.answer, "isLearner")))
-		why = "this node gets its vote from the others when it has caught up";
+		why = "this node becomes a voting etcd member when it has caught up";
 	json_decref(a.answer);
 	if (n->stop || etcd_end_hung(&n->etcd, !a.timed_out, clock_boot_ms()))
 		return;
@@ -238,7 +241,7 @@ static void ask_for_vote(struct node *n, const char *base)
 		json_auto_t *done = ask_etcd(n, other, "/cluster/member/promote",
 			json_pack("{s:s}", "ID", id), CALL_MS, NULL, 0);
 		if (done != NULL) {
-			log_info("this node has its vote");
+			log_info("this node is now a voting etcd member");
 			return;
 		}
 	}
@@ -264,7 +267,7 @@ void care_step(struct node *n)
 	}
 	etcd_serves(&n->etcd);
 	if (n->said[0] != '\0')
-		log_info("it has a majority");
+		log_info("the embedded etcd has a majority");
 	n->said[0] = '\0';
 	if (n->alone)
 		files_recovery_done(&n->set);

@@ -87,7 +87,7 @@ static enum err_code read_config(
 	 * next start of the agent, and must not cost a vote before. */
 	if (rc != ERR_OK && n->run_dir != NULL && local_restore(&c, n->run_dir, &why) == ERR_OK &&
 		take_tree(n, c.tree, out, scope, &why) == ERR_OK) {
-		log_error("%s; the configuration in force goes on", err->text);
+		log_error("%s; keeping the current configuration", err->text);
 		rc = ERR_OK;
 	}
 	local_done(&c);
@@ -102,18 +102,20 @@ enum err_code node_read(struct node *n, struct err *err)
 static void say_what_it_is(const struct node *n)
 {
 	if (access(n->set.journal, F_OK) == 0)
-		log_warning("%s is of Patroni's own raft, which speaks another protocol: its "
-			    "members cannot belong to this store, and its keys are not carried "
-			    "over. See docs/migrate.md",
+		log_warning("%s belongs to Patroni's own raft, which uses another protocol: its "
+			    "members cannot join the embedded etcd, and its keys are not migrated. "
+			    "See docs/migrate.md",
 			n->set.journal);
 	if (n->set.self.text[0] == '\0')
-		log_info("no raft.self_addr: this node has no vote and asks the others");
+		log_info("no raft.self_addr: this node runs no etcd member and connects to its "
+			 "partners");
 	else if (n->set.partner_count == 0)
-		log_warning("a store of one node: it is gone with this machine");
+		log_warning("the embedded etcd has only one member: the DCS is lost if this "
+			    "machine fails");
 	else if (n->set.partner_count == 1)
-		log_warning("two nodes alone cannot fail over: when one is away, the other has no "
-			    "majority. Run the third vote on any small machine: pgregent --witness "
-			    "CONFIG");
+		log_warning("two nodes alone cannot fail over: when one is down, the other has no "
+			    "majority. Run a third voting etcd member on any small machine: "
+			    "pgregent --witness CONFIG");
 }
 
 static const char other_node[] =
@@ -135,7 +137,7 @@ static void reload(struct node *n)
 	bool changed = false;
 	n->reload = false;
 	if (read_config(n, &next, scope, &err) != ERR_OK) {
-		log_error("%s: the configuration in force stays", err.text);
+		log_error("%s: keeping the current configuration", err.text);
 		return;
 	}
 	if (!is_same_node(n, &next, scope)) {
@@ -174,7 +176,7 @@ static void reap(struct node *n)
 			n->wanted_end = false;
 			n->care_ms = 0;
 		} else if (!greeter_reaped(n, pid)) {
-			log_debug("orphan reaped pid=%d", pid);
+			log_debug("reaped an orphaned process pid=%d", pid);
 		}
 	}
 }
@@ -221,9 +223,9 @@ static bool may_renew(struct node *n)
 	char scope[LIMIT_NAME];
 	struct err err = ERR_INIT;
 	if (read_config(n, &next, scope, &err) != ERR_OK)
-		log_error("%s: the program before the upgrade goes on", err.text);
+		log_error("%s: continuing with the program from before the upgrade", err.text);
 	else if (!is_same_node(n, &next, scope))
-		log_error("%s: the program before the upgrade goes on", other_node);
+		log_error("%s: continuing with the program from before the upgrade", other_node);
 	else
 		return true;
 	return false;
@@ -270,8 +272,8 @@ static void start_with_data(struct node *n)
 	greeter_close(n);
 	etcd_all_members(&n->set, &members);
 	if (alone)
-		log_warning("as ordered, the store goes on with the data of this node and without "
-			    "its other members; they come back by themselves");
+		log_warning("recovering the embedded etcd from this node's data, without its other "
+			    "members; they rejoin automatically");
 	if (etcd_start(&n->etcd, &n->set, n->scope, alone ? ETCD_ALONE : ETCD_GOES_ON,
 		    buf_str(&members), &err) == ERR_OK)
 		return;
@@ -284,7 +286,8 @@ static void start_with_data(struct node *n)
 static void leave_old_data(struct node *n)
 {
 	struct err err = ERR_INIT;
-	log_warning("the others have taken this node out of the store: its old data are put aside");
+	log_warning("the other nodes have removed this node from the etcd cluster: renaming its "
+		    "old data directory");
 	if (files_put_aside(&n->set, &err) != ERR_OK)
 		node_waits(n, "%s", err.text);
 	else
@@ -318,7 +321,9 @@ static void step(struct node *n)
 	if (n->etcd.removed)
 		leave_old_data(n);
 	else if (etcd_has_data(&n->set, &has_data, &err) != ERR_OK)
-		node_waits(n, "%s: this node keeps its vote, and starts when it can be read",
+		node_waits(n,
+			"%s: this node remains a voting member, and etcd starts when it can be "
+			"read",
 			err.text);
 	else if (has_data)
 		start_with_data(n);

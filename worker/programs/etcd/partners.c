@@ -62,10 +62,10 @@ const json_t *member_at(const json_t *members, const char *place)
 static const char *word_of(enum partner_is is)
 {
 	switch (is) {
-	case PARTNER_WAITS: return "is there and waits";
+	case PARTNER_WAITS: return "is running and waits for the other nodes";
 	case PARTNER_RUNS: return "runs";
 	case PARTNER_STRANGER:
-		return "is there, but raft.password or scope differs from the one here";
+		return "is running, but its raft.password or scope differs from this node's";
 	case PARTNER_CONFUSED: return "is this node itself";
 	default: return "does not answer";
 	}

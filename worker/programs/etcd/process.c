@@ -109,16 +109,16 @@ static enum err_code read_version(struct etcd *e, const char *text, struct err *
 	int major = 0, minor = 0, go_major = 0, go_minor = 0;
 	if (v == NULL || sscanf(v + 14, "%d.%d", &major, &minor) != 2 ||
 		!str_copy_n(e->version, sizeof(e->version), v + 14, strcspn(v + 14, " \n")))
-		return err_set(err, ERR_STATE, 0, "%s --version says no version: %.100s",
+		return err_set(err, ERR_STATE, 0, "%s --version printed no version: %.100s",
 			e->program, text);
 	/* Before Go 1.13 it does not understand the certificates. */
 	bool old_go = g != NULL && sscanf(g + 14, "%d.%d", &go_major, &go_minor) == 2 &&
 		      go_major == 1 && go_minor < 13;
 	if (major < 3 || (major == 3 && minor < 4) || old_go)
 		return err_set(err, ERR_STATE, 0,
-			"%s is too old: etcd 3.4 or newer, made with Go 1.13 or newer, is needed; "
+			"%s is too old: etcd 3.4 or newer, built with Go 1.13 or newer, is needed; "
 			"found %s%s",
-			e->program, e->version, old_go ? " made with an older Go" : "");
+			e->program, e->version, old_go ? " built with an older Go" : "");
 	e->after_35 = major > 3 || minor > 5;
 	return ERR_OK;
 }
@@ -130,9 +130,8 @@ enum err_code etcd_find(struct etcd *e, struct err *err)
 	size_t len = 0;
 	if (!search(e->program, sizeof(e->program)))
 		return err_set(err, ERR_NOTFOUND, 0,
-			"the store needs the program etcd (Debian: apt-get install etcd-server); "
-			"it is "
-			"not in PATH (%s), /usr/bin, /usr/local/bin, /opt/etcd",
+			"section raft needs the program etcd (Debian: apt-get install "
+			"etcd-server); it is not in PATH (%s), /usr/bin, /usr/local/bin, /opt/etcd",
 			getenv("PATH") != NULL ? getenv("PATH") : "");
 	if (pipe2(fds, O_CLOEXEC) < 0)
 		return err_set(err, ERR_SYS, errno, "pipe");
@@ -202,8 +201,8 @@ static void take_reason(struct etcd *e, const char *text)
 {
 	const char *hint = "";
 	if (strstr(text, "too many learner") != NULL)
-		hint = ": etcd 3.5.1 to 3.5.19 have noted votes in a way that 3.6 misreads; start "
-		       "3.5.26 or a later 3.5 on all nodes first, then 3.6";
+		hint = ": etcd 3.5.1 to 3.5.19 stored the membership in a way that 3.6 misreads; "
+		       "start 3.5.26 or a later 3.5 on all nodes first, then 3.6";
 	snprintf(e->reason, sizeof(e->reason), "%.290s%s", text, hint);
 }
 
@@ -346,7 +345,7 @@ enum err_code etcd_adopt(struct etcd *e, pid_t pid, int out_fd, struct err *err)
 	e->pid = pid;
 	e->out_fd = out_fd;
 	e->started_ms = clock_boot_ms();
-	log_info("etcd runs on pid=%d", pid);
+	log_info("took over the running etcd pid=%d", pid);
 	return loop_fd_set(e->loop, out_fd, POLLIN, on_out, e, err);
 }
 
@@ -364,7 +363,7 @@ bool etcd_end_hung(struct etcd *e, bool answered, int64_t now_ms)
 	}
 	if (now_ms - e->silent_ms < HUNG_MS)
 		return false;
-	snprintf(e->reason, sizeof(e->reason), "it has not answered for %d s, and was killed",
+	snprintf(e->reason, sizeof(e->reason), "it has not responded for %d s, and was killed",
 		HUNG_MS / 1000);
 	etcd_stop(e, SIGKILL);
 	return true;
@@ -388,12 +387,12 @@ void etcd_ended(struct etcd *e, int status, bool wanted)
 	e->next_start_ms = wanted ? now_ms : now_ms + pause_ms;
 	e->failures += !wanted;
 	if (wanted)
-		log_info("etcd has ended pid=%d", e->pid);
+		log_info("etcd exited pid=%d", e->pid);
 	else
-		log_warning("etcd ended by itself pid=%d %s=%d again_in_ms=%lld: %s", e->pid,
+		log_warning("etcd exited unexpectedly pid=%d %s=%d again_in_ms=%lld: %s", e->pid,
 			WIFSIGNALED(status) ? "signal" : "status",
 			WIFSIGNALED(status) ? WTERMSIG(status) : WEXITSTATUS(status),
 			(long long)pause_ms,
-			e->reason[0] != '\0' ? e->reason : "it did not say why");
+			e->reason[0] != '\0' ? e->reason : "it logged no reason");
 	e->pid = 0;
 }

@@ -84,8 +84,8 @@ enum err_code files_mounted(
 		if (is_above(m.mnt_dir, s->dir) && hasmntopt(&m, MNTOPT_NOAUTO) == NULL &&
 			!is_mounted(mounts, m.mnt_dir))
 			rc = err_set(err, ERR_STATE, 0,
-				"%s is not mounted yet, as %s wants it, and %s has no data of the "
-				"store: it does not begin on what is below",
+				"%s is not mounted yet, although %s lists it, and %s has no etcd "
+				"data: waiting for the mount",
 				m.mnt_dir, fstab, s->dir);
 	}
 	if (f != NULL)
@@ -138,9 +138,8 @@ int files_recover(const struct raft_settings *s)
 	}
 	if (!there) {
 		fprintf(stderr,
-			"pgregent: this node has no data of the store in %s: run the command on "
-			"one "
-			"that has\n",
+			"pgregent: this node has no etcd data in %s: run the command on one that "
+			"has\n",
 			s->dir);
 		return 1;
 	}
@@ -156,9 +155,8 @@ int files_recover(const struct raft_settings *s)
 		return 1;
 	fd = open(path, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
 	if (fd < 0 || fcntl(fd, F_GETLK, &l) < 0 || l.l_type == F_UNLCK) {
-		printf("The agent of this node does not run: its next start goes on with these "
-		       "data "
-		       "and without the members that are lost.\n");
+		printf("The agent of this node is not running: at its next start, etcd continues "
+		       "with this node's data and without the lost members.\n");
 		return 0;
 	}
 	if (l.l_pid > 0) /* 0: it runs in another container, and looks by itself */
@@ -167,13 +165,13 @@ int files_recover(const struct raft_settings *s)
 		pause_ms(100)) {
 		if (clock_boot_ms() >= until_ms) {
 			fprintf(stderr,
-				"pgregent: the store does not answer after %d s; its log says "
-				"why\n",
+				"pgregent: the embedded etcd does not respond after %d s; see the "
+				"agent's log\n",
 				RECOVER_WAIT_MS / 1000);
 			return 1;
 		}
 	}
-	printf("The store answers again. Lost members come back by themselves when their machines "
-	       "do.\n");
+	printf("The embedded etcd responds again. Lost members rejoin automatically when their "
+	       "machines return.\n");
 	return 0;
 }

@@ -24,7 +24,7 @@ static void on_answer(const struct http_reply *r, void *arg)
 		a->cluster[0] = '\0';
 	const char *said = json_path_str(a->answer, "message");
 	if (said == NULL)
-		said = r->status == 0 ? r->text : "an answer that is not understood";
+		said = r->status == 0 ? r->text : "could not parse the response";
 	if (!str_copy_n(a->why, sizeof(a->why), said, strnlen(said, sizeof(a->why) - 1)))
 		a->why[0] = '\0';
 }

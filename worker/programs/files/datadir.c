@@ -85,7 +85,7 @@ static bool sane_target(const struct fs *fs, const char *path)
 void slow_add(struct slow *s, char part, const char *path)
 {
 	if (s->target_count >= DATADIR_TARGETS_MAX) {
-		log_error("over %d tablespaces: %s is left alone", DATADIR_TARGETS_MAX, path);
+		log_error("over %d tablespaces: not removing %s", DATADIR_TARGETS_MAX, path);
 		return;
 	}
 	buf_add(&s->targets, &part, 1);
@@ -117,8 +117,8 @@ static void add_location(
 {
 	char path[LIMIT_PATH];
 	if (version[0] == '\0')
-		log_warning("%s leads to %s: left alone, since the version of this data directory "
-			    "cannot be read",
+		log_warning("%s links to %s: not removing it, because the version of this data "
+			    "directory cannot be read",
 			link, location);
 	else if (str_format(path, sizeof(path), "%s/%s", location, version))
 		slow_add(s, PART_SPACE, path);
@@ -133,20 +133,20 @@ static void add_target(struct slow *s, const char *link, const char *version)
 	char *real = realpath(link, NULL);
 	if (real == NULL) {
 		if (errno != ENOENT)
-			log_warning("%s: link cannot be followed: %s", link, strerror(errno));
+			log_warning("could not follow link %s: %s", link, strerror(errno));
 		return;
 	}
 	/* That server is not ours: none of ours runs, or nothing would be removed. */
 	pid_t user = outside_user(real);
 	if (user != 0)
-		log_error("%s leads to %s, which process %d works with: left alone", link, real,
+		log_error("%s links to %s, which process %d uses: not removing it", link, real,
 			(int)user);
 	else if (version != NULL)
 		add_location(s, link, real, version);
 	else if (sane_target(s->fs, real))
 		slow_add(s, PART_WAL, real);
 	else
-		log_error("%s leads to %s: left alone", link, real);
+		log_error("%s links to %s: not removing it", link, real);
 	free(real);
 }
 
@@ -251,7 +251,7 @@ static bool only_top_left(const struct err *err, const struct tree *t)
 /* What cannot be removed is set aside, so that the next clone finds an empty place. */
 static void fall_back(struct slow *s, const struct err *why)
 {
-	log_warning("%s; set aside as *" FAILED_SUFFIX, why->text);
+	log_warning("%s; renaming it to *" FAILED_SUFFIX, why->text);
 	s->kind = SLOW_SET_ASIDE;
 	s->value = 1;
 	s->next = 0;
@@ -294,7 +294,7 @@ static enum tree_step slice_remove(struct slow *s, struct err *err)
 		return TREE_MORE;
 	}
 	if (step == TREE_FAILED && err->sys_errno == ENOTEMPTY && *part == PART_WAL)
-		log_warning("%s has files that are no WAL: they are kept", target);
+		log_warning("%s contains files that are not WAL: keeping them", target);
 	s->value += leftovers;
 	advance(s);
 	return TREE_MORE;
@@ -372,7 +372,7 @@ static enum tree_step set_aside(
 	link_target(part, target, from);
 	link_target(part, failed, to);
 	if (*part == PART_SPACE && mkdir(to, 0700) < 0 && errno != EEXIST)
-		log_warning("make directory %s: %s", to, strerror(errno));
+		log_warning("could not create directory %s: %s", to, strerror(errno));
 	if (rename(target, failed) < 0) {
 		err_set(err, ERR_SYS, errno, "rename %s to %s", target, failed);
 		/* A tablespace that stays is a nuisance; a data directory that stays is a failure.
@@ -418,7 +418,7 @@ static enum tree_step slice_set_aside(struct slow *s, struct err *err)
 		return TREE_MORE;
 	s->walking = false;
 	if (step == TREE_FAILED && *part == PART_WAL && s->tree.top_failed) {
-		log_warning("%s has files that are no WAL: they are kept", failed);
+		log_warning("%s contains files that are not WAL: keeping them", failed);
 		s->taken++;
 		return TREE_MORE;
 	}

@@ -190,7 +190,7 @@ void outside_wal_link(const struct fs *fs, struct buf *out)
 	if (real != NULL && outside_user(real) == 0)
 		buf_adds(out, real);
 	if (write_record(fs, WAL, out, &err) != ERR_OK)
-		log_warning("where pg_wal leads is not remembered: %s", err.text);
+		log_warning("could not record the target of the pg_wal link: %s", err.text);
 }
 
 /* ---- before a copy ---- */
@@ -208,7 +208,7 @@ static enum err_code add_wal(struct slow *s, const char *path, const char *syste
 	pid_t user = outside_user(path);
 	if (user != 0)
 		return err_set(err, ERR_STATE, EBUSY,
-			"WAL directory %s is the one of a server that runs here, process %d", path,
+			"WAL directory %s belongs to a running server, process %d", path,
 			(int)user);
 	uint64_t found = wal_system_id(path), ours = 0;
 	if (found != 0 && str_to_u64(system_id, &ours) && ours != 0 && found != ours)
@@ -230,7 +230,7 @@ static void add_location(
 		return;
 	pid_t user = outside_user(location);
 	if (user != 0) {
-		log_warning("tablespace location %s belongs to a server that runs here, process %d",
+		log_warning("tablespace location %s belongs to a running server, process %d",
 			location, (int)user);
 		return;
 	}

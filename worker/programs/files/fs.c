@@ -276,7 +276,7 @@ static enum err_code mkdir_one(const char *path, mode_t mode, bool *out_made, st
 	/* EROFS, EACCES: a parent that exists but could not be made anew. */
 	if (stat(path, &st) == 0 && S_ISDIR(st.st_mode))
 		return ERR_OK;
-	return err_set(err, ERR_SYS, saved, "make directory %s", path);
+	return err_set(err, ERR_SYS, saved, "create directory %s", path);
 }
 
 enum err_code fs_mkdir(

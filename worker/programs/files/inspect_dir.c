@@ -82,8 +82,8 @@ enum err_code probe_check_dir(const struct fs *fs, int64_t *out_mode, struct err
 		return err_set(err, ERR_INVAL, ENOTDIR, "data directory %s", fs->data_dir);
 	if (st.st_uid != geteuid())
 		return err_set(err, ERR_INVAL, EPERM,
-			"data directory %s belongs to user %u, we run as %u", fs->data_dir,
-			st.st_uid, geteuid());
+			"data directory %s belongs to user %u, but the agent runs as %u",
+			fs->data_dir, st.st_uid, geteuid());
 	if (!mode_ok(&st))
 		return err_set(err, ERR_INVAL, 0,
 			"data directory %s has mode %04o, allowed are 0700 and 0750", fs->data_dir,

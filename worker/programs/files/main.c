@@ -121,7 +121,7 @@ static void on_page(const struct ipc_msg *m)
 	if (((const struct msg_page *)m->payload)->role != ROLE_SUPERVISOR || m->fd_count != 1)
 		return;
 	if (shm_map(&page, m->fds[0], &err) != ERR_OK) {
-		log_warning("status page: %s", err.text);
+		log_warning("could not map the shared-memory status: %s", err.text);
 		return;
 	}
 	shm_done(&files.status);

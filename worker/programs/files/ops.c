@@ -340,7 +340,7 @@ static enum err_code op_slow(
 	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
 {
 	if (o->slow.kind != SLOW_NONE || o->slow_unanswered)
-		return err_set(err, ERR_STATE, EBUSY, "another slow operation runs");
+		return err_set(err, ERR_STATE, EBUSY, "another slow file operation is in progress");
 	enum slow_kind kind = a->req->op == FILES_SIZE		    ? SLOW_SIZE
 			      : a->req->op == FILES_CLEAR_DIR	    ? SLOW_CLEAR
 			      : a->req->op == FILES_REMOVE_DATA_DIR ? SLOW_REMOVE
@@ -448,14 +448,14 @@ static const struct op {
 	[FILES_LIST] = { "list", op_list, 1, REST_NONE },
 	[FILES_STAT] = { "stat", op_stat, 0, REST_STRINGS },
 	[FILES_HISTORY] = { "history", op_history, 0, REST_NONE },
-	[FILES_TIMELINES_HOLD] = { "hold timelines", op_timelines_hold, 0, REST_NONE },
-	[FILES_TIMELINES_DROP] = { "drop timelines", op_timelines_drop, 0, REST_NONE },
+	[FILES_TIMELINES_HOLD] = { "reserve timeline IDs", op_timelines_hold, 0, REST_NONE },
+	[FILES_TIMELINES_DROP] = { "release timeline IDs", op_timelines_drop, 0, REST_NONE },
 	[FILES_WAL_SCAN] = { "scan WAL", op_wal_scan, 0, REST_BYTES },
 	[FILES_WAL_LAST] = { "find the last WAL", op_wal_last, 0, REST_NONE },
 	[FILES_CHECK_STORAGE] = { "check storage", op_check_storage, 0, REST_NONE },
 	[FILES_SIZE] = { "size", op_slow, 1, REST_NONE },
 	[FILES_REMOVE_DATA_DIR] = { "remove data directory", op_slow, 0, REST_NONE },
-	[FILES_RENAME_FAILED] = { "set data directory aside", op_slow, 0, REST_NONE },
+	[FILES_RENAME_FAILED] = { "rename data directory", op_slow, 0, REST_NONE },
 	[FILES_CLEAR_DIR] = { "clear directory", op_slow, 1, REST_NONE },
 	[FILES_BACKUP_CONFIGS] = { "back up configuration", op_backup, 1, REST_STRINGS },
 	[FILES_RESTORE_CONFIGS] = { "restore configuration", op_restore, 1, REST_STRINGS },
@@ -466,10 +466,10 @@ static const struct op {
 	[FILES_MARK] = { "mark data directory", op_mark, 0, REST_NONE },
 	[FILES_CLEAR_SOCKET_LOCKS] = { "clear socket lock files", op_socket_locks, 0,
 		REST_STRINGS },
-	[FILES_CLEAR_LEFTOVERS] = { "clear what a copy left", op_slow, 0, REST_STRINGS },
-	[FILES_COPY_PLACES] = { "look at tablespace locations", op_places, 0, REST_STRINGS },
+	[FILES_CLEAR_LEFTOVERS] = { "remove base backup leftovers", op_slow, 0, REST_STRINGS },
+	[FILES_COPY_PLACES] = { "check tablespace locations", op_places, 0, REST_STRINGS },
 	[FILES_WAL_LINK] = { "read link pg_wal", op_wal_link, 0, REST_NONE },
-	[FILES_SETTLE_COPY] = { "settle copied tablespaces", op_settle, 0, REST_NONE },
+	[FILES_SETTLE_COPY] = { "finish cloned tablespaces", op_settle, 0, REST_NONE },
 };
 
 const char *ops_name(uint32_t op)

@@ -36,7 +36,8 @@ static enum err_code config_names(const struct fs *fs, const char *config_dir, c
 		return rc;
 	if (name[0] == '\0' || strchr(name, '/') != NULL)
 		return err_set(err, ERR_INVAL, EINVAL,
-			"configuration file \"%s\": a plain name is wanted", name);
+			"configuration file \"%s\": expected a file name without a directory",
+			name);
 	if (!str_format(config, LIMIT_PATH, "%s/%s", dir, name) ||
 		!str_format(backup, LIMIT_PATH, "%s/%s.backup", fs->data_dir, name))
 		return err_set(err, ERR_LIMIT, ENAMETOOLONG, "path over %d bytes", LIMIT_PATH);
@@ -187,7 +188,7 @@ enum err_code pgdir_write_slot(
 	if (rc != ERR_OK)
 		return rc;
 	if (mkdir(temp, fs_dir_mode(fs, temp)) < 0 || chmod(temp, fs_dir_mode(fs, temp)) < 0)
-		return err_set(err, ERR_SYS, errno, "make directory %s", temp);
+		return err_set(err, ERR_SYS, errno, "create directory %s", temp);
 	rc = fs_write(fs, state, bytes, len, 0, err);
 	if (rc == ERR_OK)
 		rc = remove_small_tree(dir, err);

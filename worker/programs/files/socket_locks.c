@@ -51,11 +51,11 @@ static enum err_code remove_lock(
 	if (fstat(fd, &was) < 0 || fstatat(k->dir_fd, k->name, &is, AT_SYMLINK_NOFOLLOW) < 0)
 		return err_set(err, ERR_SYS, errno, "stat %s/%s", k->dir, k->name);
 	if (was.st_dev != is.st_dev || was.st_ino != is.st_ino)
-		return err_set(
-			err, ERR_CONFLICT, 0, "%s/%s is another file by now", k->dir, k->name);
+		return err_set(err, ERR_CONFLICT, 0, "%s/%s was replaced in the meantime", k->dir,
+			k->name);
 	if (unlinkat(k->dir_fd, k->name, 0) < 0)
 		return err_set(err, ERR_SYS, errno, "remove %s/%s", k->dir, k->name);
-	log_warning("stale socket lock file %s/%s pid=%d is removed", k->dir, k->name, m->pid);
+	log_warning("removed stale socket lock file %s/%s pid=%d", k->dir, k->name, m->pid);
 	return ERR_OK;
 }
 

@@ -61,7 +61,7 @@ static enum err_code drop_from_dir(const struct fs *fs, struct err *err)
 		return ERR_OK;
 	if (fremovexattr(dir, attribute) == 0 && fsync(dir) == 0)
 		return ERR_OK;
-	return err_set(err, ERR_SYS, errno, "remove the mark of %s", fs->data_dir);
+	return err_set(err, ERR_SYS, errno, "remove the progress marker of %s", fs->data_dir);
 }
 
 static void read_from_dir(const struct fs *fs, char out[static WORD_MAX])

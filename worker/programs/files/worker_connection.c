@@ -50,7 +50,7 @@ static bool watch(struct peer *p, short events)
 	struct err err = ERR_INIT;
 	if (loop_fd_set(p->loop, p->fd, events, on_peer, p, &err) == ERR_OK)
 		return true;
-	log_error("worker: %s", err.text);
+	log_error("could not send the REST API's state to the worker: %s", err.text);
 	drop(p);
 	return false;
 }
@@ -78,7 +78,8 @@ static bool send_more(struct peer *p)
 		}
 		if (rc != ERR_OK) {
 			if (rc != ERR_CLOSED)
-				log_error("worker: %s", err.text);
+				log_error("could not send the REST API's state to the worker: %s",
+					err.text);
 			drop(p);
 			return false;
 		}
@@ -181,7 +182,7 @@ static void on_peer(struct loop *l, int fd, short revents, void *arg)
 			close(m.fds[j]);
 		if (rc != ERR_OK || m.type != MSG_FILES_REQ) {
 			if (rc != ERR_CLOSED)
-				log_error("worker: %s",
+				log_error("could not send the REST API's state to the worker: %s",
 					rc == ERR_OK ? "unexpected message" : err.text);
 			drop(p);
 			return;

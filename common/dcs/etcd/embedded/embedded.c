@@ -47,7 +47,7 @@ static enum err_code place(
 		return ERR_OK;
 	return err_set(err, ERR_INVAL, 0,
 		"raft.%s %s: HOST:PORT is allowed, with a port from 1 to %d", key,
-		text != NULL ? text : "(not a text)", PORT_MAX);
+		text != NULL ? text : "(not a string)", PORT_MAX);
 }
 
 static enum err_code add_partner(struct raft_settings *s, const json_t *v, struct err *err)
@@ -154,9 +154,9 @@ static enum err_code check(const struct raft_settings *s, struct err *err)
 	if (raft_is_local(s) || strlen(s->password) >= RAFT_PASSWORD_MIN)
 		return ERR_OK;
 	return err_set(err, ERR_INVAL, 0,
-		"raft.password %s: other machines reach this store, and whoever knows the password "
-		"may write to it. At least %d characters are needed, the same on all nodes, for "
-		"example of openssl rand -hex 16",
+		"raft.password %s: other machines can reach the embedded etcd, and anyone with the "
+		"password can write to it. Use at least %d characters, the same on all nodes, for "
+		"example from openssl rand -hex 16",
 		s->password[0] == '\0' ? "is missing" : "is too short", RAFT_PASSWORD_MIN);
 }
 
@@ -241,8 +241,8 @@ static enum err_code open_raft(struct dcs **out, const struct dcs_config *cfg, s
 	if (cfg->is_ctl &&
 		(!raft_file(&s, "client.key", key, sizeof(key)) || access(key, R_OK) < 0))
 		return err_set(err, ERR_SYS, errno,
-			"%s: with it the store is opened; it belongs to the user of the agent, and "
-			"docs/store-raft.md says how to work from another machine",
+			"%s: this file is needed to connect to the embedded etcd; it belongs to "
+			"the agent's user. For access from another machine see docs/store-raft.md",
 			key);
 	json_auto_t *section = raft_as_etcd3(&s);
 	if (section == NULL)

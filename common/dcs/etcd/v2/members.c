@@ -93,7 +93,8 @@ static void compare_clocks(const struct etcd2_look *k)
 		trouble_ends(&e->troubles, what, clock_boot_ms());
 	} else {
 		trouble_begins(&e->troubles, what, words,
-			"a key may end so much too early, and the leader counts on that much less",
+			"a key may expire that much too early, so the leader shortens its lease by "
+			"as much",
 			clock_boot_ms());
 	}
 	e->apart_ms = apart_ms;
@@ -125,7 +126,7 @@ static void take_version(struct etcd2 *e, const char *version)
 		trouble_ends(&e->troubles, what, clock_boot_ms());
 	else
 		trouble_begins(&e->troubles, what, version,
-			"nobody has tried one before 2.3: upgrade it", clock_boot_ms());
+			"versions before 2.3 are untested: upgrade etcd", clock_boot_ms());
 }
 
 /* ---- endpoints ---- */

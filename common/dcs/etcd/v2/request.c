@@ -116,8 +116,7 @@ static bool counts(struct etcd2_call *c, const struct http_reply *r, int64_t *in
 {
 	struct etcd2 *e = c->e;
 	static const char other[] =
-		"etcd answers with an older state: it is looked at whether it was "
-		"restored or wiped";
+		"etcd returned an older state: checking whether it was restored or wiped";
 	bool writes = strcmp(c->method, "GET") != 0;
 	enum etcd_source from = source_of(c, r, index);
 	if (from == ETCD_FROM_KNOWN)
@@ -174,14 +173,15 @@ static void on_reply(const struct http_reply *r, void *arg)
 		return;
 	}
 	if (said.verdict == ETCD2_DENIED) {
-		trouble_begins(&e->troubles, "etcd refuses", said.text, said.hint, clock_boot_ms());
+		trouble_begins(&e->troubles, "etcd refused the request", said.text, said.hint,
+			clock_boot_ms());
 		finish(c, ETCD2_DENIED, NULL, 0, said.text);
 		return;
 	}
 	if (!counts(c, r, &index))
 		return;
 	trouble_ends(&e->troubles, etcd_tries_endpoint(&c->t), clock_boot_ms());
-	trouble_ends(&e->troubles, "etcd refuses", clock_boot_ms());
+	trouble_ends(&e->troubles, "etcd refused the request", clock_boot_ms());
 	etcd_tries_answered(&c->t);
 	finish(c, said.verdict, body, index, said.text);
 }

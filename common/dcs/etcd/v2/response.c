@@ -11,9 +11,9 @@
 #include "common/ext/json.h"
 
 #define NO_API                                                                                     \
-	"no API v2 there (off by default from etcd 3.4 on, gone in 3.6): name the section etcd3, " \
-	"same keys; a running cluster's are not carried over: docs/migrate.md"
-#define LOGIN "etcd wants a username and a password with the right to this cluster's keys"
+	"API v2 is not available (off by default since etcd 3.4, removed in 3.6): rename the "     \
+	"section to etcd3; a running cluster's keys are not migrated: docs/migrate.md"
+#define LOGIN "etcd requires a username and a password with access to this cluster's keys"
 
 static const struct {
 	int code;
@@ -27,7 +27,7 @@ static const struct {
 	{ 110, ETCD2_DENIED, true, LOGIN },
 	/* Without a quorum it says so after some seconds, and may still find one. */
 	{ 300, ETCD2_ELSEWHERE, false, NULL },
-	{ 301, ETCD2_ELSEWHERE, false, "etcd has lost its quorum there" },
+	{ 301, ETCD2_ELSEWHERE, false, "this etcd member has no quorum" },
 	{ 400, ETCD2_CLEARED, true, NULL },
 	{ 401, ETCD2_CLEARED, true, NULL },
 };
@@ -64,7 +64,7 @@ void etcd2_read_answer(const struct http_reply *r, const json_t *body, struct et
 	}
 	const char *message = json_path_str(body, "message"), *cause = json_path_str(body, "cause");
 	(void)snprintf(out->text, sizeof(out->text), "%.70s: %.80s",
-		message != NULL ? message : "error without a text", cause != NULL ? cause : "");
+		message != NULL ? message : "error without a message", cause != NULL ? cause : "");
 	for (char *p = out->text; *p != '\0'; p++)
 		*p = (unsigned char)*p < ' ' || *p == 0x7f ? ' ' : *p;
 	for (size_t i = 0; i < ARRAY_LEN(by_code); i++) {

@@ -108,7 +108,7 @@ static bool take_event(struct etcd2 *e, const json_t *event)
 	const char *action = json_path_str(event, "action");
 	if (action == NULL || !etcd2_read_node(json_object_get(event, "node"), &n)) {
 		etcd_hosts_next(&e->hosts);
-		etcd_stream_lost(&e->client, "not an event of etcd");
+		etcd_stream_lost(&e->client, "the response is not an etcd event");
 		return false;
 	}
 	if (n.is_dir) {
@@ -174,7 +174,7 @@ static void on_owed(struct loop *l, void *arg)
 		return;
 	e->owed = 0;
 	etcd_hosts_next(&e->hosts);
-	etcd_stream_lost(&e->client, "it does not tell of what was written");
+	etcd_stream_lost(&e->client, "the watch did not report a write");
 }
 
 void etcd2_watch_owes(struct etcd2 *e, int64_t index)

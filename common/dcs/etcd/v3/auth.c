@@ -21,7 +21,7 @@
 
 static void wait_for_login(struct etcd_call *c)
 {
-	static const char why[] = "the login at etcd has no answer yet";
+	static const char why[] = "etcd has not responded to the login yet";
 	struct etcd3 *e = c->e;
 	c->next_waiter = e->auth_waiters;
 	e->auth_waiters = c;
@@ -83,15 +83,14 @@ static void on_login(struct etcd3 *e, enum etcd_answer a, const json_t *body, in
 		e->auth_failed_ms = now_ms;
 		e->login_ms = e->login_ms * 2 < LOGIN_LAST_MS ? e->login_ms * 2 : LOGIN_LAST_MS;
 		e->login_shift++;
-		trouble_begins(
-			&e->troubles, WHAT, text, "it is tried again, with more time", now_ms);
+		trouble_begins(&e->troubles, WHAT, text, "retrying with a longer timeout", now_ms);
 		/* That was no refusal. */
 		for (struct etcd_call *c = e->auth_waiters; c != NULL; c = c->next_waiter)
 			c->auth_tries -= c->auth_tries > 0;
 		release_waiters(e, now_ms + LOGIN_PAUSE_MS);
 	} else {
 		const char *why = a != ETCD_ANSWER_OK ? text
-				  : token == NULL     ? "there is no token in the answer"
+				  : token == NULL     ? "the response has no token"
 						      : "the token is too long";
 		e->auth_failed_ms = now_ms;
 		if (!str_format(e->login_refused, sizeof(e->login_refused),

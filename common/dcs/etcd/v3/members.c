@@ -115,13 +115,13 @@ static void on_try(const struct http_reply *r, void *arg)
 	d->answers = json_is_object(body) && !said.wrong_path;
 	if (cluster != NULL && e->history.cluster_id[0] != '\0' &&
 		strcmp(cluster, e->history.cluster_id) != 0) {
-		log_info("etcd member %s is said to be at %s, but another etcd answers there",
-			d->member, d->url);
+		log_info("etcd member %s advertises %s, but another etcd responds there", d->member,
+			d->url);
 		d->answers = false;
 	} else if (!d->answers && !d->seed && d->member[0] != '\0') {
 		char text[400];
 		etcd_said_text(&said, text, sizeof(text));
-		log_debug("etcd member %s does not answer at %s: %s", d->member, d->url, text);
+		log_debug("etcd member %s does not respond at %s: %s", d->member, d->url, text);
 	}
 	if (d->answers && id != NULL && !str_copy(d->member, sizeof(d->member), id))
 		d->member[0] = '\0';
@@ -214,8 +214,8 @@ static void on_topology(struct etcd3 *e, enum etcd_answer a, const json_t *body,
 	/* A refusal lasts, mostly: some versions tell administrators only. */
 	bool refused = a == ETCD_ANSWER_DENIED;
 	if (refused && !e->topology_refused)
-		log_info("etcd does not tell its members to this user, so the configured hosts "
-			 "are used: %s",
+		log_info("this user may not list etcd's members, so the configured hosts are used: "
+			 "%s",
 			text);
 	e->topology_refused = refused;
 	if (refused || a == ETCD_ANSWER_OK)

@@ -74,7 +74,7 @@ static void take_version(struct etcd_call *c, const json_t *body)
 	struct etcd3 *e = c->e;
 	const char *v = json_string_value(json_object_get(body, "etcdcluster"));
 	if (v == NULL) {
-		static const char why[] = "GET /version is not answered as etcd does";
+		static const char why[] = "the response to GET /version is not from etcd";
 		trouble_begins(&e->troubles, etcd_tries_endpoint(&c->t), why,
 			"another service listens there", clock_boot_ms());
 		etcd_tries_again(&c->t, true, why);
@@ -152,10 +152,9 @@ static bool counts(struct etcd_call *c, const json_t *body)
 {
 	struct etcd3 *e = c->e;
 	unsigned at = c->t.endpoint % e->hosts.count;
-	static const char stale[] = "answer of an etcd member that is behind the others";
+	static const char stale[] = "response from an etcd member that is behind the others";
 	static const char other[] =
-		"etcd answers with an older state: it is looked at whether it was "
-		"restored or wiped";
+		"etcd returned an older state: checking whether it was restored or wiped";
 	enum etcd_source from = etcd_history_take(&e->history, body, needs_quorum(c),
 		c->t.sent_at_ms, clock_boot_ms(), e->l.ttl_ms, at, e->hosts.count);
 	/* "Your lease is gone" from a member that has not seen it, or from another history. */

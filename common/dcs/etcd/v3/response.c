@@ -19,7 +19,7 @@ struct meaning {
 };
 
 #define GATEWAY                                                                                    \
-	"no JSON gateway answers there: it is switched off (enable-grpc-gateway, which is off by " \
+	"no JSON gateway responds there: it is disabled (enable-grpc-gateway, which is off by "    \
 	"default in a configuration file of etcd 3.4), or this is not a client port of etcd"
 
 /* What the server writes in "message" or "error". */
@@ -29,32 +29,31 @@ static const struct {
 } by_words[] = {
 	{ "authentication is not enabled", { ETCD_SAYS_LOGIN_OFF, true, NULL } },
 	{ "authentication failed", { ETCD_SAYS_REFUSED, true, "check username and password" } },
-	{ "user name is empty", { ETCD_SAYS_LOGIN, true, "etcd wants a username and a password" } },
+	{ "user name is empty",
+		{ ETCD_SAYS_LOGIN, true, "etcd requires a username and a password" } },
 	{ "invalid auth token", { ETCD_SAYS_LOGIN, true, NULL } },
 	{ "revision of auth store is old", { ETCD_SAYS_LOGIN, true, NULL } },
 	{ "permission denied",
 		{ ETCD_SAYS_FORBIDDEN, true,
 			"the user needs a role with readwrite on the keys of this cluster" } },
 	{ "requested lease not found", { ETCD_SAYS_LEASE_GONE, true, NULL } },
-	{ "database space exceeded",
-		{ ETCD_SAYS_REFUSED, true,
-			"the disk quota of etcd is full and stays so until somebody compacts and "
-			"defragments it and runs etcdctl alarm disarm" } },
+	{ "database space exceeded", { ETCD_SAYS_REFUSED, true,
+					     "etcd's disk quota is exceeded: compact and "
+					     "defragment etcd, then run etcdctl alarm disarm" } },
 	{ "request is too large",
-		{ ETCD_SAYS_REFUSED, true, "etcd takes at most max-request-bytes" } },
+		{ ETCD_SAYS_REFUSED, true, "etcd accepts at most max-request-bytes" } },
 	{ "message larger than max",
-		{ ETCD_SAYS_REFUSED, true, "etcd takes at most max-request-bytes" } },
-	{ "too many requests",
-		{ ETCD_SAYS_ELSEWHERE, true, "etcd is overloaded, mostly by a slow disk" } },
-	{ "not supported for learner",
-		{ ETCD_SAYS_ELSEWHERE, true,
-			"this member of etcd is a learner and answers after etcdctl member "
-			"promote" } },
+		{ ETCD_SAYS_REFUSED, true, "etcd accepts at most max-request-bytes" } },
+	{ "too many requests", { ETCD_SAYS_ELSEWHERE, true,
+				       "etcd is overloaded, usually because of a slow disk" } },
+	{ "not supported for learner", { ETCD_SAYS_ELSEWHERE, true,
+					       "this etcd member is a learner and serves requests "
+					       "only after etcdctl member promote" } },
 	{ "corrupt cluster",
 		{ ETCD_SAYS_ELSEWHERE, false,
 			"the data of etcd's members differ (alarm CORRUPT): the wrong member must "
 			"be replaced" } },
-	{ "no leader", { ETCD_SAYS_ELSEWHERE, true, "etcd has lost its quorum there" } },
+	{ "no leader", { ETCD_SAYS_ELSEWHERE, true, "this etcd member has no quorum" } },
 	{ "not a primary lessor", { ETCD_SAYS_ELSEWHERE, true, NULL } },
 	{ "raft proposal dropped", { ETCD_SAYS_ELSEWHERE, true, NULL } },
 	{ "not capable", { ETCD_SAYS_ELSEWHERE, true, NULL } },
@@ -82,8 +81,8 @@ static const struct meaning by_code[] = {
 	[16] = { ETCD_SAYS_LOGIN, true, NULL },
 };
 
-#define EVERY_TIME "if it is so every time, "
-#define NO_TLS	   EVERY_TIME "the port speaks no TLS: protocol: http is needed"
+#define EVERY_TIME "if this happens every time, "
+#define NO_TLS	   EVERY_TIME "the port does not use TLS: protocol: http is needed"
 
 /* Answers that are no JSON, and failures below HTTP: other programs speak here. */
 static const struct {
@@ -94,25 +93,24 @@ static const struct {
 		"common name (CN): one without is needed" },
 	{ "Host header was unrecognized",
 		"etcd serves only the names in its host-whitelist: add the one that is used here" },
-	{ "to an HTTPS server", "the port speaks TLS: protocol: https is needed" },
-	{ "HTTP/0.9",
-		"what listens there speaks no HTTP: a client port of etcd for gRPC alone (the one "
-		"of listen-client-http-urls is needed), or another service" },
-	{ "wrong version number", "the port speaks no TLS: protocol: http is needed" },
+	{ "to an HTTPS server", "the port uses TLS: protocol: https is needed" },
+	{ "HTTP/0.9", "the port does not serve HTTP: it is etcd's gRPC-only client port (use the "
+		      "one of listen-client-http-urls), or another service" },
+	{ "wrong version number", "the port does not use TLS: protocol: http is needed" },
 	{ "SSL_ERROR_SYSCALL", NO_TLS },
-	{ "packet length too long", "the port speaks no TLS: protocol: http is needed" },
+	{ "packet length too long", "the port does not use TLS: protocol: http is needed" },
 	{ "self-signed certificate", "cacert must name the authority that signed it" },
 	{ "self signed certificate", "cacert must name the authority that signed it" },
 	{ "unable to get local issuer", "cacert must name the authority that signed it" },
 	{ "no alternative certificate subject name",
-		"the certificate of the server does not have the name that is used here" },
+		"the server's certificate does not match the configured host name" },
 	{ "certificate has expired", "the certificate of the server must be renewed" },
-	{ "certificate required", "etcd wants a client certificate: cert and key" },
-	{ "bad certificate", "etcd wants a client certificate that it trusts: cert and key" },
+	{ "certificate required", "etcd requires a client certificate: set cert and key" },
+	{ "bad certificate",
+		"etcd requires a client certificate that it trusts: check cert and key" },
 	{ "unknown ca", "etcd does not trust the client certificate: cert and key" },
-	{ "Empty reply from server",
-		EVERY_TIME "the port may speak TLS (protocol: https is needed), or be another "
-			   "service's" },
+	{ "Empty reply from server", EVERY_TIME
+		"the port may use TLS (protocol: https is needed), or belong to another service" },
 };
 
 /* The first line, without what would break a log line. */
@@ -154,7 +152,7 @@ static void read_foreign(const struct http_reply *r, struct etcd_said *out)
 	if (out->hint == NULL && r->status == 404)
 		out->hint = GATEWAY;
 	else if (out->hint == NULL && r->status < 400)
-		out->hint = "this is no answer of etcd: another service listens there";
+		out->hint = "the response is not from etcd: another service listens on that port";
 }
 
 /* Three shapes of the same thing: of 3.2, of 3.3 to 3.5, of 3.6. */
@@ -172,7 +170,7 @@ static const char *words_of(const json_t *body, int64_t *code)
 		text = places[i];
 	for (size_t i = 0; i < ARRAY_LEN(codes) && *code == 0; i++)
 		*code = etcd_int(codes[i]);
-	return text != NULL ? text : "error without a text";
+	return text != NULL ? text : "error without a message";
 }
 
 /* A status without a code that we know, as etcd's gateway would have made it of one. */

@@ -147,7 +147,7 @@ static void read_failed(struct etcd3 *e, enum etcd_answer a, const char *text)
 	e->paged = true;
 	if (at_once) {
 		if (!e->large_told)
-			log_warning("the scope in etcd is read in pages: %s", text);
+			log_warning("reading the cluster's keys from etcd in pages: %s", text);
 		e->large_told = true;
 		read_page(e);
 		return;
