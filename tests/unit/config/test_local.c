@@ -272,13 +272,14 @@ static void test_certificates(void **state)
 		{ "keyfile: cert", NULL },
 		{ "certfile: cert", "restapi.certfile cert contains no private key: "
 				    "restapi.keyfile is needed" },
-		{ "certfile: empty", "restapi.certfile empty holds no certificate in PEM format" },
-		{ "certfile: /", "restapi.certfile / holds no certificate in PEM format" },
-		{ "certfile: key, keyfile: cert",
-			"restapi.certfile key holds no certificate in PEM format; restapi.keyfile "
-			"cert holds no private key in PEM format" },
+		{ "certfile: empty",
+			"restapi.certfile empty contains no certificate in PEM format" },
+		{ "certfile: /", "restapi.certfile / contains no certificate in PEM format" },
+		{ "certfile: key, keyfile: cert", "restapi.certfile key contains no certificate in "
+						  "PEM format; restapi.keyfile "
+						  "cert contains no private key in PEM format" },
 		{ "certfile: both, cafile: key",
-			"restapi.cafile key holds no certificate in PEM format" },
+			"restapi.cafile key contains no certificate in PEM format" },
 	};
 	put("cert", "-----BEGIN CERTIFICATE-----\n");
 	put("key", "-----BEGIN EC PRIVATE KEY-----\n");

@@ -105,7 +105,7 @@ static void test_errors(void **state)
 		{ "a:\n  - x\n  y: 1\n", "line 3, column 3", "among the items of a list" },
 		{ "a:\n  x: 1\n  - y\n", "line 3, column 3", "an item of a list among keys" },
 		{ "a: - x\n", "line 1, column 4", "a list begins on the line below" },
-		{ "```yaml\na: 1\n```\n", "line 1, column 1", "copied" },
+		{ "```yaml\na: 1\n```\n", "line 1, column 1", "code fence" },
 		{ "<<<<<<< HEAD\na: 1\n", "line 1, column 1", "merge conflict" },
 		{ "a: 1\n---\nb: 1\n", "line 2, column 1", "second document" },
 	};

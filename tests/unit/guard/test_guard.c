@@ -12,7 +12,7 @@ static void test_lease_ends(void **state)
 		{ 28501, LEASE, GUARD_REFUSED, .a = 28500, .b = 0, .reason = "fence" },
 		{ 28510, GUARD_EV_KILLED, 0, .gen = 1 }, { 28511, LEASE, HOLD, .a = 28500, .b = 0 },
 		{ 28512, GUARD_EV_START, GUARD_REFUSED, .kind = PG_START_STANDBY, .gen = 2,
-			.reason = "no recovery report" },
+			.reason = "not confirmed" },
 		{ 28520, GUARD_EV_PROVEN, 0, .gen = 1 }, { 28520, PM, .n = PG_PROC_NONE },
 		{ 28530, GUARD_EV_START, HOLD, .kind = PG_START_STANDBY, .gen = 2 });
 }
@@ -131,7 +131,7 @@ static void test_start_primary(void **state)
 {
 	ROWS(SUP,
 		{ 0, GUARD_EV_START, GUARD_REFUSED, .a = 30000, .kind = PG_START_PRIMARY, .gen = 1,
-			.reason = "no lease" },
+			.reason = "no valid lease" },
 		{ 10, LEASE, 0, .a = 5, .b = 30005 },
 		{ 20, GUARD_EV_START, GUARD_REFUSED, .a = 30006, .kind = PG_START_PRIMARY, .gen = 1,
 			.reason = "not valid" },
@@ -144,7 +144,8 @@ static void test_start_primary(void **state)
 			.reason = "exists" },
 		{ 50, GUARD_EV_GATE, GUARD_REFUSED, .a = 30005, .gen = 2, .reason = "generation" },
 		{ 50, GUARD_EV_GATE, 0, .a = 30005, .gen = 1 },
-		{ 60, GUARD_EV_GATE, GUARD_REFUSED, .a = 30005, .gen = 1, .reason = "gate" });
+		{ 60, GUARD_EV_GATE, GUARD_REFUSED, .a = 30005, .gen = 1,
+			.reason = "waiting to start" });
 }
 
 static void test_start_after_renewal(void **state)
@@ -207,9 +208,9 @@ static void test_proof_refused(void **state)
 		{ 100, PROOF, GUARD_REFUSED, .a = 90, .n = PROOF_RECOVERY_SQL, .gen = 1,
 			.reason = "primary" },
 		{ 100, PROOF, GUARD_REFUSED, .a = 101, .n = PROOF_RECOVERY_SQL, .gen = 1,
-			.reason = "time" },
+			.reason = "out of order" },
 		{ 100, PROOF, GUARD_REFUSED, .a = 10, .n = PROOF_RECOVERY_SQL, .gen = 1,
-			.reason = "time" },
+			.reason = "from the future" },
 		{ 100, PROOF, GUARD_REFUSED, .a = 90, .n = 9, .gen = 1, .reason = "kind" },
 		{ 100, PROOF, GUARD_REFUSED, .a = 90, .n = PROOF_SHUTDOWN_CONTROL, .gen = 1,
 			.reason = "predates the stop request" },
@@ -231,7 +232,7 @@ static void test_promote(void **state)
 {
 	ROWS(SUP, STANDBY,
 		{ 100, GUARD_EV_PROMOTE, GUARD_REFUSED, .a = 30100, .gen = 1,
-			.reason = "no lease" },
+			.reason = "no valid lease" },
 		{ 100, GUARD_EV_SIGNAL, GUARD_REFUSED, .a = 30100, .gen = 1,
 			.reason = "no promotion" },
 		{ 110, LEASE, 0, .a = 100, .b = 30100 },

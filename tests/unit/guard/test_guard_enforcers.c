@@ -197,7 +197,7 @@ static void test_wall_jump(void **state)
 		{ 3000, GUARD_EV_EXIT, GUARD_SWEEP, .gen = 1 },
 		{ 3001, GUARD_EV_PROVEN, 0, .gen = 1 },
 		{ 3002, GUARD_EV_START, GUARD_REFUSED, .a = 20000, .kind = PG_START_PRIMARY,
-			.gen = 2, .reason = "void" },
+			.gen = 2, .reason = "invalid" },
 		{ 3003, LEASE, 0, .a = 3000, .b = 33000 },
 		{ 3004, GUARD_EV_START, HOLD, .a = 33000, .kind = PG_START_PRIMARY, .gen = 2 });
 }

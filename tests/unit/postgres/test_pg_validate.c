@@ -22,7 +22,7 @@ static void test_rows(void **state)
 			"5 has no effect: no such setting is known; did you mean "
 			"max_parallel_workers?" },
 		{ "postgresql.parameters", "{\"shared_buffers\": \"2G\"}", NULL,
-			"shared_buffers 2G has no effect: allowed: an integer, plain" },
+			"shared_buffers 2G has no effect: allowed: an integer, without a unit" },
 		{ "postgresql.parameters", "{\"max_connections\": 200}", NULL,
 			"no effect here: all members share it" },
 		{ "bootstrap.dcs.postgresql.parameters", "{\"max_connections\": 200}", NULL, NULL },

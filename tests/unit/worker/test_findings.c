@@ -117,8 +117,9 @@ static void rules_for_one_role_alone(void **state)
 	assert_string_equal(buf_str(&out),
 		"postgresql.pg_hba_replica is set for one role only: a primary keeps its existing "
 		"pg_hba.conf, which may be that of a replica; set pg_hba_primary or pg_hba, "
-		"too\npostgresql.pg_ident_primary stands alone: a replica keeps the pg_ident.conf "
-		"that it finds, which may be that of a primary; set pg_ident_replica or pg_ident, "
+		"too\npostgresql.pg_ident_primary is set for one role only: a replica keeps "
+		"its existing pg_ident.conf, which may be that of a primary; set pg_ident_replica "
+		"or pg_ident, "
 		"too\n");
 }
 

@@ -186,7 +186,7 @@ static void test_status_far_beyond(void **state)
 	fx_run(f);
 	fx_expect_task(f, TASK_PROMOTE);
 	assert_int_equal(fx_task(f)->task.promote.taken_tli, 1);
-	assert_non_null(strstr(f->notes, "timeline 4000000 is taken"));
+	assert_non_null(strstr(f->notes, "ignoring timeline 4000000"));
 	free(f);
 }
 
@@ -513,7 +513,7 @@ static void test_reason(void **state)
 	fx_expect_task(f, TASK_PROMOTE);
 	assert_string_equal(
 		f->m.timeline.reason, "failover: PostgreSQL of b was stopped: shutting down");
-	assert_null(strstr(f->notes, "given up"));
+	assert_null(strstr(f->notes, "promoting without"));
 	free(f);
 }
 
