@@ -65,6 +65,8 @@ void put_format(char *dst, size_t dst_len, const char *fmt, ...) PRINTF(3, 4);
 
 /* source.c: configuration, store, local socket */
 void source_open(struct ctl *c);
+/* A configuration was named, or an agent runs on this node. Needs no source_open. */
+bool source_is_available(const struct ctl *c);
 void source_close(struct ctl *c);
 /* The named cluster, the configured one with NULL. */
 const char *source_scope(struct ctl *c, const char *word);

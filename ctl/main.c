@@ -111,10 +111,12 @@ static const struct opt upgrade_opts[] = {
 	{ 0, "all", NULL, false, NULL, "Upgrade every agent on this node" }, HELP, END
 };
 static const struct opt health_opts[] = { HELP, END };
-static const struct opt why_opts[] = { { 'm', "member", NULL, true, NULL,
-					       "Explain this member, even if a rule has its name" },
+static const struct opt why_opts[] = {
+	{ 'm', "member", NULL, true, NULL,
+		"Explain this member, even if a rule or a condition has its name" },
 	{ 0, "cluster", NULL, true, NULL, "Name of the cluster, if several run on this node" },
-	HELP, END };
+	HELP, END
+};
 static const struct opt status_opts[] = { { 'f', "format", NULL, true, "pretty|json",
 						  "Output format" },
 	{ 'W', "watch", NULL, false, NULL, "Repeat every 2 seconds" },

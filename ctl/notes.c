@@ -44,7 +44,15 @@ static const struct {
 	{ "health",
 		"Exits with 0 if the HTTP status is 200. CHECK is a health check of the REST API:\n"
 		"liveness (the default), readiness, primary, replica, ..." },
-	{ "why", "The log of a member ends each decision in its rule: `why X45` for rule=X45." },
+	{ "why", "  why                 what is wrong in the cluster, and why the leader last "
+		 "changed\n"
+		 "  why MEMBER          why that member does not stream or was not promoted\n"
+		 "  why X45             the meaning of rule=X45 in the log\n"
+		 "  why not_streaming   the meaning of a condition or an event" },
+	{ "status", "The exit status is 0 for OK, 1 for WARNING, 2 for CRITICAL, and 3 if the "
+		    "status is\n"
+		    "unknown. Without the DCS, the members' own reports are shown." },
+	{ "events", "Each member keeps its last few hundred events until its node is rebooted." },
 	{ "history", "Shows when each leader was promoted, which leader it replaced, and why." },
 	{ "remove", "Deletes the cluster's keys from the DCS; data directories are kept. Stop all\n"
 		    "members first. Requires -c." },
@@ -53,6 +61,8 @@ static const struct {
 	{ "", "Without options, pgregentctl uses the agent on this node; with -c it reads the "
 	      "DCS.\n"
 	      "\n"
+	      "When something is wrong:\n"
+	      "  pgregentctl why               the cause, and what to do\n"
 	      "To shut down a node:\n"
 	      "  pgregentctl switchover        if it is the leader; then stop its service\n"
 	      "To change a PostgreSQL parameter:\n"

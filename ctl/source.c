@@ -242,6 +242,15 @@ static bool find_socket(struct ctl *c, const char *scope, const char *name)
 	return true;
 }
 
+bool source_is_available(const struct ctl *c)
+{
+	if (c->config_path != NULL || c->dcs_url != NULL)
+		return true;
+	struct found f = search(NULL, NULL);
+	buf_done(&f.all);
+	return f.count > 0;
+}
+
 void source_each_agent(struct ctl *c, void (*fn)(struct ctl *c))
 {
 	struct found f = search(NULL, NULL);

@@ -1,6 +1,8 @@
 /* pgregentctl why: the causes of the present state of a cluster or of one member, and of its last
  * change of leader; or the meaning of a rule or a condition. Part of pgregentctl. */
 #include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -324,16 +326,37 @@ static void why_live(struct ctl *c, const char *cluster, const char *word)
 		.group = c->group };
 }
 
-/* A rule needs no cluster, so it takes precedence; --member is for a member with a rule's name. */
+/* Members are often named n1 or a2, and rules N1 or A2. A word that is written as the log writes a
+ * rule is that rule. Any other spelling is a member if there is one, and the rule otherwise. An
+ * error ends a run of pgregentctl, so a child process looks for the member. */
+static bool explain_namesake(struct ctl *c, const char *cluster, const char *word)
+{
+	const struct rule_text *rule = rule_text_of(word);
+	int status;
+	if (rule == NULL || str_eq(rule->name, word) || !source_is_available(c))
+		return false;
+	(void)fflush(stdout);
+	pid_t pid = fork();
+	if (pid == 0) {
+		if (freopen("/dev/null", "w", stderr) == NULL)
+			_exit(1);
+		why_live(c, cluster, word);
+		_exit(fflush(stdout) != 0);
+	}
+	return pid > 0 && waitpid(pid, &status, 0) == pid && status == 0;
+}
+
 void cmd_why(struct ctl *c, const struct args *a)
 {
 	const char *cluster = args_value(a, "cluster"), *member = args_value(a, "member");
 	if (a->word_count == 0 || member != NULL)
 		why_live(c, cluster, member);
 	for (unsigned i = 0; i < a->word_count; i++) {
+		const char *word = a->words[i];
 		if (i > 0 || member != NULL)
 			printf("\n");
-		if (!why_write(stdout, a->words[i]) && !explain_entry(a->words[i]))
-			why_live(c, cluster, a->words[i]);
+		if (!explain_namesake(c, cluster, word) && !why_write(stdout, word) &&
+			!explain_entry(word))
+			why_live(c, cluster, word);
 	}
 }

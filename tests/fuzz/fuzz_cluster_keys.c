@@ -2,10 +2,12 @@
  * a blank and the value. */
 #include <stdlib.h>
 
+#include "common/config/secrets.h"
 #include "common/core/buf.h"
 #include "common/core/str.h"
 #include "common/dcs/decode.h"
 #include "common/dcs/view.h"
+#include "common/status/status.h"
 #include "tests/fuzz/lib/cluster_check.h"
 
 #define KEYS_MAX (LIMIT_MEMBERS + 16)
@@ -44,6 +46,19 @@ static void check_failover_round_trip(const struct cluster *c)
 	INVARIANT(str_eq(again->failover_leader, c->failover_leader));
 	INVARIANT(str_eq(again->failover_candidate, c->failover_candidate));
 	cluster_free(again);
+}
+
+/* The conditions and the progress in a member key are read only for the status document. */
+static void check_status(const struct cluster *c, const char *text)
+{
+	const struct settings set = { .sync_mode = SYNC_QUORUM, .check_timeline = true };
+	AUTO(buf) masked = BUF_INIT(4096);
+	json_auto_t *status = status_build(&(struct status_source){
+		.scope = "s", .cluster = c, .set = &set, .dcs_reachable = c->init_present });
+	INVARIANT(status != NULL);
+	status_assess(status);
+	INVARIANT(json_is_string(json_object_get(json_object_get(status, "health"), "level")));
+	secrets_mask(status, text, &masked);
 }
 
 static bool has_key(const struct dcs_kv *kvs, unsigned count, const char *key)
@@ -91,6 +106,7 @@ void fuzz_one(const char *bytes, size_t size, const char *text)
 	INVARIANT(c->init_present == has_key(kvs, count, "initialize"));
 	check_sync_round_trip(c);
 	check_failover_round_trip(c);
+	check_status(c, text);
 	cluster_free(c);
 	dcs_kvs_free(kvs, count);
 }

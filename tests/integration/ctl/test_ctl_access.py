@@ -377,7 +377,8 @@ def test_help():
     text = r.stdout.decode()
     assert r.returncode == 0 and "Usage: " in text and r.stderr == b""
     commands = ["dsn", "edit-config", "failover", "flush", "history", "list", "pause", "query", "reinit", "reload", "remove",
-                "restart", "resume", "show-config", "switchover", "topology", "version", "demote-cluster", "promote-cluster", "why"]
+                "restart", "resume", "show-config", "switchover", "topology", "version", "demote-cluster", "promote-cluster", "why",
+                "status", "events"]
     for name in commands:
         assert "\n  %s " % name in text
         r = run(name, "--help")
