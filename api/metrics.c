@@ -293,7 +293,7 @@ void metrics_write(const struct metrics_input *in, struct buf *out)
 		in->failsafe_member);
 	count(&w, "patroni_postgres_timeline", "gauge", "Timeline, 0 if not known.",
 		number(d, "timeline"));
-	count(&w, "patroni_dcs_last_seen", "gauge", "Last full read of the store, epoch seconds.",
+	count(&w, "patroni_dcs_last_seen", "gauge", "Last full read of the DCS, epoch seconds.",
 		number(d, "dcs_last_seen"));
 	flag(&w, "patroni_pending_restart", "1 if a setting waits for a restart.",
 		json_is_true(json_object_get(d, "pending_restart")));

@@ -545,9 +545,8 @@ void source_read(struct ctl *c, const char *scope, struct view *v)
 		read_socket(c, scope, v);
 	if (v->members_omitted > 0)
 		(void)fprintf(stderr,
-			"Warning: %zu members are read of cluster %s, and %u more are left out: "
-			"the "
-			"limit is %d members, or %d bytes for their keys\n",
+			"Warning: only %zu members of cluster %s were read, and %u more are left "
+			"out: the limit is %d members, or %d bytes for their keys\n",
 			json_array_size(json_object_get(v->doc, "members")), v->scope,
 			v->members_omitted, LIMIT_MEMBERS, LIMIT_PAGE_DOC);
 	if (!json_is_array(v->history)) {

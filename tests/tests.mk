@@ -131,6 +131,9 @@ bench-supervisor:
 bench-cluster:
 	@$(MAKE) --no-print-directory SAN=0 all
 	@tests/bench/cluster_bench.py $(if $(RUNS),--runs $(RUNS)) $(if $(ONLY),--only $(ONLY))
+bench-rest-cost: build/released-optimized/$(or $(BASE),49ce6f8).ready ## CPU and memory at rest, beside the commit BASE
+	@$(MAKE) --no-print-directory SAN=0 all
+	@tests/bench/rest_cost.py build/released-optimized/$(or $(BASE),49ce6f8)/build/release
 bench-patroni: ## benchmarks beside Patroni
 	@$(MAKE) --no-print-directory SAN=0 all integration-bins
 	@tests/bench/beside_patroni.py
@@ -145,7 +148,7 @@ bench-stores: ## cost at rest on each DCS
 	@$(MAKE) --no-print-directory SAN=0 all integration-debs
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/stores_at_rest.py $(if $(MINUTES),--minutes $(MINUTES)) $(STORE)
 bench: bench-fence bench-supervisor bench-cluster ## benchmarks of fencing, the supervisor and a cluster
-.PHONY: bench bench-fence bench-supervisor bench-cluster bench-patroni bench-outages bench-stores
+.PHONY: bench bench-fence bench-supervisor bench-cluster bench-rest-cost bench-patroni bench-outages bench-stores
 
 # Kills and stops of every process of a node, and of every pair, under load (tests/chaos). SEED= repeats a run.
 ROUNDS ?= 1000

@@ -90,9 +90,9 @@
 	ALSO(s ".load_balance_hosts", ANY, DOC(RELOAD, ""))
 
 #define USER_ROWS(s, DOC) \
-	REQ(s ".username", TEXT, DOC(RELOAD, "name of the role; the same words stand below `replication` and `rewind`. Roles are made with a new cluster, later changes need SQL as well")), \
+	REQ(s ".username", TEXT, DOC(RELOAD, "name of the role; `replication` and `rewind` have the same keys. The bootstrap creates the roles; later changes also need SQL")), \
 	OPT(s ".password", TEXT, DOC(RELOAD, "its password")), \
-	ALSO(s ".sslmode", TEXT, DOC(RELOAD, "this and all words below: as libpq defines them")), \
+	ALSO(s ".sslmode", TEXT, DOC(RELOAD, "this and the following keys are connection parameters of libpq")), \
 	ALSO(s ".sslcert", TEXT, DOC(RELOAD, "")), \
 	ALSO(s ".sslkey", TEXT, DOC(RELOAD, "")), \
 	ALSO(s ".sslpassword", TEXT, DOC(RELOAD, "")), \
@@ -117,21 +117,21 @@
 	ALSO(s ".use_unix_socket", BOOL, DOC(RELOAD, "the agent connects by Unix socket")), \
 	ALSO(s ".use_unix_socket_repl", BOOL, DOC(RELOAD, "the same for replication connections to its own server")), \
 	ALSO(s ".krbsrvname", TEXT, DOC(RELOAD, "Kerberos service name")), \
-	BY_ROLE(s ".parameters", MAP, PARAMETERS, DOC(RELOAD, "laid over `parameters` while the member has that role", .values = "map")), \
+	BY_ROLE(s ".parameters", MAP, PARAMETERS, DOC(RELOAD, "overrides `parameters` while the member has that role", .values = "map")), \
 	BY_ROLE(s ".pg_hba", TEXTS, HBA, DOC(RELOAD, "the whole file while the member has that role", .values = "lines of pg_hba.conf")), \
 	BY_ROLE(s ".pg_ident", TEXTS, IDENT, DOC(RELOAD, "the whole file while the member has that role", .values = "lines of pg_ident.conf")), \
-	ALSO(s ".remove_data_directory_on_rewind_failure", BOOL, DOC(NEXT, "copy the member anew when pg_rewind fails")), \
+	ALSO(s ".remove_data_directory_on_rewind_failure", BOOL, DOC(NEXT, "reinitialize the member when pg_rewind fails")), \
 	ALSO(s ".remove_data_directory_on_diverged_timelines", BOOL, DOC(NEXT, "reinitialize a replica that has diverged and cannot be rewound, whose next WAL is removed, or whose data is damaged")), \
 	ALSO(s ".create_replica_methods", TEXTS, DOC(NEXT, "how a new replica gets its data; the first method that succeeds. Each but `basebackup` has a section `postgresql.METHOD` with `command`", .by_default = "`[basebackup]`")), \
 	ALSO(s ".create_replica_method", TEXTS, .old = true), \
 	ALSO(s ".recovery_conf", MAP, .pg = SCHEMA_PG_RECOVERY, DOC(RELOAD, "recovery settings of replicas, `restore_command` for example", .values = "map")), \
 	ALSO(s ".callbacks", SECTION), \
-	ALSO(s ".callbacks.on_start", TEXT, DOC(NEXT, "runs after PostgreSQL has started, with the action, the role and the scope as arguments; nobody waits for it", .values = "command")), \
+	ALSO(s ".callbacks.on_start", TEXT, DOC(NEXT, "runs after PostgreSQL has started, with the action, the role and the scope as arguments; the agent does not wait for it", .values = "command")), \
 	ALSO(s ".callbacks.on_stop", TEXT, DOC(NEXT, "after a stop, also by fencing or for a lost data directory", .values = "command")), \
 	ALSO(s ".callbacks.on_restart", TEXT, DOC(NEXT, "after a restart", .values = "command")), \
 	ALSO(s ".callbacks.on_reload", TEXT, DOC(NEXT, "after a reload", .values = "command")), \
 	ALSO(s ".callbacks.on_role_change", TEXT, DOC(NEXT, "after a promotion or demotion", .values = "command")), \
-	ALSO(s ".pre_promote", TEXT, DOC(NEXT, "runs before a promotion; if it fails, the member gives the leader key back", .values = "command")), \
+	ALSO(s ".pre_promote", TEXT, DOC(NEXT, "runs before a promotion; if it fails, the member releases the leader key", .values = "command")), \
 	ALSO(s ".before_stop", TEXT, DOC(NEXT, "runs before a stop, which waits for it", .values = "command"))
 
 #define SLOT_ROWS(s, DOC) \
@@ -149,7 +149,7 @@
 const struct schema_row schema_rows[] = {
 	REQ("name", CHECK, .check = check_name, ABOUT(AGENT, "name of this member, different on each; also its `application_name` and, converted, the name of its replication slot")),
 	REQ("scope", TEXT, ABOUT(AGENT, "name of the cluster, the same in the files of all members; also `cluster_name` of PostgreSQL")),
-	ALSO("namespace", TEXT, ABOUT(AGENT, "first part of all keys in the store: `/service/SCOPE/`", .by_default = DEFAULT_NAMESPACE)),
+	ALSO("namespace", TEXT, ABOUT(AGENT, "first part of all keys in the DCS: `/service/SCOPE/`", .by_default = DEFAULT_NAMESPACE)),
 	OPT("thread_pool_size", INT, .min = 5, ABOUT(NEVER, "threads of Patroni")),
 	OPT("thread_stack_size", INT, .min = 65536, .multiple = 65536, ABOUT(NEVER, "threads of Patroni")),
 
@@ -160,7 +160,7 @@ const struct schema_row schema_rows[] = {
 	OPT("log.format", ANY, .check = check_log_format, ABOUT(RELOAD, "form of a line", .values = "text with `%(asctime)s` and the like; with `json` a list of fields", .by_default = DEFAULT_LOG_FORMAT)),
 	OPT("log.dateformat", TEXT, ABOUT(RELOAD, "form of the time in it", .values = "as for strftime", .by_default = "YYYY-MM-DD HH:MM:SS,mmm")),
 	OPT("log.static_fields", MAP, ABOUT(RELOAD, "added to each JSON object")),
-	OPT("log.max_queue_size", INT, .min = NO_MIN, ABOUT(RELOAD, "lines that may wait for a slow reader; what is dropped is counted and told", .by_default = DEFAULT_AS_TEXT(DEFAULT_LOG_MAX_QUEUE_SIZE))),
+	OPT("log.max_queue_size", INT, .min = NO_MIN, ABOUT(RELOAD, "lines that may wait for a slow reader; dropped lines are counted and reported", .by_default = DEFAULT_AS_TEXT(DEFAULT_LOG_MAX_QUEUE_SIZE))),
 	OPT("log.dir", CHECK, .check = check_log_dir, ABOUT(RELOAD, "lines go to `patroni.log` there instead of standard error", .values = "directory")),
 	OPT("log.file_num", INT, .min = NO_MIN, ABOUT(RELOAD, "older files that are kept", .by_default = DEFAULT_AS_TEXT(DEFAULT_LOG_FILE_NUM))),
 	OPT("log.file_size", INT, .min = NO_MIN, ABOUT(RELOAD, "bytes after which a new file begins", .by_default = DEFAULT_AS_TEXT(DEFAULT_LOG_FILE_SIZE))),
@@ -192,28 +192,28 @@ const struct schema_row schema_rows[] = {
 	OPT("restapi.keyfile_password", TEXT, ABOUT(RELOAD, "password of the key")),
 	OPT("restapi.cafile", TEXT, ABOUT(RELOAD, "authorities whose client certificates are accepted", .values = "file")),
 	OPT("restapi.ciphers", TEXT, ABOUT(RELOAD, "allowed ciphers", .values = "list as OpenSSL writes it")),
-	OPT("restapi.verify_client", ENUM, .words = "none|optional|required", ABOUT(RELOAD, "who needs a client certificate: nobody, whoever changes something (`optional`), everybody", .by_default = "none")),
-	OPT("restapi.allowlist", TEXTS, .guards = true, ABOUT(RELOAD, "who may change something; without it everybody who can log in", .values = "list of hosts, addresses and networks")),
-	OPT("restapi.allowlist_include_members", BOOL, ABOUT(RELOAD, "the members may as well")),
-	OPT("restapi.http_extra_headers", MAP, ABOUT(RELOAD, "added to each answer")),
-	OPT("restapi.https_extra_headers", MAP, ABOUT(RELOAD, "added to each answer over TLS")),
+	OPT("restapi.verify_client", ENUM, .words = "none|optional|required", ABOUT(RELOAD, "which requests need a client certificate: none, those that change something (`optional`), or all", .by_default = "none")),
+	OPT("restapi.allowlist", TEXTS, .guards = true, ABOUT(RELOAD, "the addresses that may send changing requests; without it, any client that can log in", .values = "list of hosts, addresses and networks")),
+	OPT("restapi.allowlist_include_members", BOOL, ABOUT(RELOAD, "the addresses of the members are allowed too")),
+	OPT("restapi.http_extra_headers", MAP, ABOUT(RELOAD, "added to each response")),
+	OPT("restapi.https_extra_headers", MAP, ABOUT(RELOAD, "added to each response over TLS")),
 	OPT("restapi.request_queue_size", INT, .min = 0, .max = 4096, ABOUT(AGENT, "connections that may wait to be accepted; fewer than 128 count as 128", .by_default = DEFAULT_AS_TEXT(DEFAULT_REQUEST_QUEUE_SIZE))),
-	OPT("restapi.server_tokens", ENUM, .words = "minimal|productonly|original", .fold = true, ABOUT(RELOAD, "how much the header `Server` tells", .by_default = "original")),
+	OPT("restapi.server_tokens", ENUM, .words = "minimal|productonly|original", .fold = true, ABOUT(RELOAD, "how much the header `Server` reveals", .by_default = "original")),
 
 	OPT("bootstrap", SECTION),
 	REQ(DCS, SECTION),
 	OPT(DCS ".ttl", NUMBER, .min = 3, .patroni_min = 20, ABOUT(RELOAD, "seconds that the leader key lives without being renewed. 300 at most, and 20 at least while a member runs Patroni", .by_default = DEFAULT_AS_TEXT(DEFAULT_TTL_S))),
 	OPT(DCS ".loop_wait", NUMBER, .min = 1, ABOUT(RELOAD, "seconds between two decisions when nothing happens", .by_default = DEFAULT_AS_TEXT(DEFAULT_LOOP_WAIT_S))),
-	OPT(DCS ".retry_timeout", NUMBER, .min = 1, .patroni_min = 3, ABOUT(RELOAD, "seconds for which the store may be silent. 3 at least while a member runs Patroni", .by_default = DEFAULT_AS_TEXT(DEFAULT_RETRY_TIMEOUT_S))),
+	OPT(DCS ".retry_timeout", NUMBER, .min = 1, .patroni_min = 3, ABOUT(RELOAD, "seconds for which a request to the DCS is retried. 3 at least while a member runs Patroni", .by_default = DEFAULT_AS_TEXT(DEFAULT_RETRY_TIMEOUT_S))),
 	OPT(DCS ".maximum_lag_on_failover", NUMBER, ABOUT(RELOAD, "bytes that a member may be behind and still become leader", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAXIMUM_LAG_ON_FAILOVER))),
 	OPT(DCS ".maximum_lag_on_syncnode", NUMBER, .min = -1, ABOUT(RELOAD, "a synchronous standby that is further behind is replaced", .values = "bytes; -1: off", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAXIMUM_LAG_ON_SYNCNODE))),
 	OPT(DCS ".member_slots_ttl", NUMBER, .unit = "s", ABOUT(RELOAD, "seconds for which the replication slot of an absent member is kept", .by_default = DEFAULT_AS_TEXT(DEFAULT_MEMBER_SLOTS_TTL_S))),
 	OPT(DCS ".slot_wal_budget", NUMBER, .unit = "MB", .min = SLOT_WAL_BUDGET_MIN_MB, .max = 2147483647, ABOUT(RELOAD, "a replication slot that retains more WAL is given up", .by_default = "no limit")),
 	OPT(DCS ".switchover_on_low_wal_space", BOOL, ABOUT(RELOAD, "a primary whose WAL volume is about to fill switches over to a replica with more space", .by_default = "true")),
-	OPT(DCS ".last_leader_timeout", NUMBER, .max = 31536000, ABOUT(RELOAD, "seconds that a member which lacks what the last leader wrote waits for that one before it leads; 0: not at all", .by_default = "`ttl`")),
+	OPT(DCS ".last_leader_timeout", NUMBER, .max = 31536000, ABOUT(RELOAD, "seconds that a member which lacks WAL of the last leader waits for that leader before it takes over; 0: no wait", .by_default = "`ttl`")),
 	OPT(DCS ".postgresql", SECTION),
 	OPT(DCS ".postgresql.parameters", SECTION, .open = true, .pg = SCHEMA_PG_PARAMETERS),
-	OPT(PARAM "max_connections", NUMBER, .min = 1, .max = 262143, ABOUT(RESTART, "must be the same on all members, so it counts in the dynamic configuration alone; 25 at least", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_CONNECTIONS))),
+	OPT(PARAM "max_connections", NUMBER, .min = 1, .max = 262143, ABOUT(RESTART, "must be the same on all members, so only the dynamic configuration can set it; 25 at least", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_CONNECTIONS))),
 	OPT(PARAM "max_locks_per_transaction", NUMBER, .min = 10, .max = 2147483647, ABOUT(RESTART, "the same; 32 at least", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_LOCKS_PER_TRANSACTION) "; twice that from PostgreSQL 19 on")),
 	OPT(PARAM "max_prepared_transactions", NUMBER, .max = 262143, ABOUT(RESTART, "the same", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_PREPARED_TRANSACTIONS))),
 	OPT(PARAM "max_replication_slots", NUMBER, .max = 262143, ABOUT(RESTART, "the same; 4 at least", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_REPLICATION_SLOTS))),
@@ -232,25 +232,25 @@ const struct schema_row schema_rows[] = {
 	PG_ROWS(DCS ".postgresql", NO_ABOUT),
 	OPT(DCS ".primary_start_timeout", NUMBER, ABOUT(RELOAD, "seconds that a crashed primary may take to start before another member takes over; 0: at once", .by_default = DEFAULT_AS_TEXT(DEFAULT_PRIMARY_START_TIMEOUT_S))),
 	OPT(DCS ".primary_stop_timeout", NUMBER, ABOUT(RELOAD, "seconds that a stop of the primary may take in synchronous mode before it is killed; 0: no limit", .by_default = DEFAULT_AS_TEXT(DEFAULT_PRIMARY_STOP_TIMEOUT_S))),
-	OPT(DCS ".primary_hang_timeout", ANY, .check = check_hang_timeout, ABOUT(RELOAD, "how long PostgreSQL of the leader may answer nothing before another member takes over", .values = "seconds, 5 to 86400; 0: never", .by_default = "half of `ttl`, 5 at least")),
+	OPT(DCS ".primary_hang_timeout", ANY, .check = check_hang_timeout, ABOUT(RELOAD, "how long PostgreSQL of the leader may fail to respond before another member takes over", .values = "seconds, 5 to 86400; 0: never", .by_default = "half of `ttl`, 5 at least")),
 	OPT(DCS ".primary_outage_timeout", ANY, .check = check_hang_timeout, ABOUT(RELOAD, "how long the leader may accept no commits before another member takes over; WAL recovery does not count", .values = "seconds, 5 to 86400; 0: never", .by_default = "`ttl`, " DEFAULT_AS_TEXT(DEFAULT_OUTAGE_TIMEOUT_MIN_S) " at least")),
 	OPT(DCS ".standby_cluster", SECTION),
 	SOME(DCS ".standby_cluster.host", TEXT, ABOUT(RELOAD, "this cluster follows the primary there", .values = "host, or several with commas")),
 	SOME(DCS ".standby_cluster.port", ANY, .check = check_port_list, ABOUT(RELOAD, "its port", .values = "port, or one for each host with commas: `5432,5433`", .by_default = DEFAULT_AS_TEXT(DEFAULT_STANDBY_CLUSTER_PORT))),
 	SOME(DCS ".standby_cluster.restore_command", TEXT, ABOUT(RELOAD, "fetches WAL from an archive")),
 	OPT(DCS ".standby_cluster.primary_slot_name", TEXT, ABOUT(RELOAD, "replication slot there; it has to exist")),
-	OPT(DCS ".standby_cluster.create_replica_methods", TEXTS, ABOUT(NEXT, "how the first member of this cluster is copied", .by_default = "`[basebackup]`")),
+	OPT(DCS ".standby_cluster.create_replica_methods", TEXTS, ABOUT(NEXT, "how the first member of this cluster gets its base backup", .by_default = "`[basebackup]`")),
 	OPT(DCS ".standby_cluster.archive_cleanup_command", TEXT, ABOUT(RELOAD, "removes what is no longer needed there")),
 	OPT(DCS ".standby_cluster.recovery_min_apply_delay", TEXT, ABOUT(RELOAD, "the standby leader stays that far behind")),
 	OPT(DCS ".synchronous_mode", ANY, .check = check_synchronous_mode, ABOUT(RELOAD, "a commit is acknowledged when a standby has it, and only such a standby becomes leader", .values = "on, off, `quorum`", .by_default = "off")),
-	OPT(DCS ".synchronous_mode_strict", BOOL, ABOUT(RELOAD, "commits wait rather than go on without a synchronous standby")),
+	OPT(DCS ".synchronous_mode_strict", BOOL, ABOUT(RELOAD, "commits wait if there is no synchronous standby")),
 	OPT(DCS ".synchronous_node_count", NUMBER, .min = 1, ABOUT(RELOAD, "how many synchronous standbys", .by_default = DEFAULT_AS_TEXT(DEFAULT_SYNCHRONOUS_NODE_COUNT))),
 	ALSO(DCS ".max_timelines_history", NUMBER, ABOUT(RELOAD, "promotions that `pgregentctl history` keeps; 0: all", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_TIMELINES_HISTORY))),
 	ALSO(DCS ".check_timeline", BOOL, ABOUT(RELOAD, "only members on the newest timeline may become leader")),
 	ALSO(DCS ".master_start_timeout", NUMBER, .old = true),
 	ALSO(DCS ".master_stop_timeout", NUMBER, .old = true),
 	ALSO(DCS ".primary_race_backoff", NUMBER, ABOUT(RELOAD, "seconds that replicas which still receive WAL wait before they compete for the leader key", .by_default = DEFAULT_AS_TEXT(DEFAULT_PRIMARY_RACE_BACKOFF_S))),
-	ALSO(DCS ".failsafe_mode", BOOL, ABOUT(RELOAD, "the primary goes on without the store as long as all members agree")),
+	ALSO(DCS ".failsafe_mode", BOOL, ABOUT(RELOAD, "the primary keeps running without the DCS as long as it reaches all members")),
 	ALSO(DCS ".pause", BOOL, ABOUT(RELOAD, "maintenance mode: `pgregentctl pause` and `resume` set it")),
 	ALSO(DCS ".pause_enforce", BOOL, ABOUT(RELOAD, "the lease is enforced in maintenance mode, too")),
 	ALSO(DCS ".manage_synchronized_standby_slots", BOOL, ABOUT(RELOAD, "`synchronized_standby_slots` names the members that could be promoted; PostgreSQL 17 and later")),
@@ -259,17 +259,17 @@ const struct schema_row schema_rows[] = {
 	SLOT_ROWS(DCS ".permanent_slots", NO_ABOUT),
 	ALSO(DCS ".ignore_slots", ANY),
 	ALSO(DCS ".ignore_slots.*", SECTION),
-	ALSO(DCS ".ignore_slots.*.name", TEXT, ABOUT(RELOAD, "slots that others manage; all given words must fit")),
+	ALSO(DCS ".ignore_slots.*.name", TEXT, ABOUT(RELOAD, "slots that others manage; all given fields must match")),
 	ALSO(DCS ".ignore_slots.*.type", TEXT, ABOUT(RELOAD, "the same by type")),
 	ALSO(DCS ".ignore_slots.*.database", TEXT, ABOUT(RELOAD, "the same by database")),
 	ALSO(DCS ".ignore_slots.*.plugin", TEXT, ABOUT(RELOAD, "the same by plugin")),
 	ALSO("bootstrap.admin", SECTION),
-	ALSO("bootstrap.admin.username", TEXT, ABOUT(CLUSTER, "a role that may make roles and databases, made in the new cluster")),
+	ALSO("bootstrap.admin.username", TEXT, ABOUT(CLUSTER, "a role with CREATEROLE and CREATEDB that the bootstrap creates")),
 	ALSO("bootstrap.admin.password", TEXT, ABOUT(CLUSTER, "its password")),
 	OPT("bootstrap.initdb", OPTIONS, .pg = SCHEMA_PG_INITDB, ABOUT(CLUSTER, "options of initdb", .values = "list like `- encoding: UTF8`, `- data-checksums`")),
 	OPT("bootstrap.method", TEXT, ABOUT(CLUSTER, "how the first member gets its data; the section has `command`", .values = "name of a section below `bootstrap`", .by_default = "initdb")),
 	ALSO("bootstrap.pg_hba", TEXTS, .pg = SCHEMA_PG_HBA, ABOUT(CLUSTER, "appended to the new file when `postgresql.pg_hba` is not set", .values = "lines of pg_hba.conf")),
-	ALSO("bootstrap.post_bootstrap", TEXT, ABOUT(CLUSTER, "runs once in the new cluster, with a connection string as last argument; if it fails, the cluster is not made", .values = "command")),
+	ALSO("bootstrap.post_bootstrap", TEXT, ABOUT(CLUSTER, "runs once in the new cluster, with a connection string as last argument; if it fails, the bootstrap fails", .values = "command")),
 	ALSO("bootstrap.post_init", TEXT),
 	ALSO("bootstrap.users", ANY, .old = true, .check = check_users),
 
@@ -279,7 +279,7 @@ const struct schema_row schema_rows[] = {
 	OPT("consul.port", INT, .min = NO_MIN, .max = 65535, ABOUT(AGENT, "for a `host` without one", .by_default = DEFAULT_AS_TEXT(DEFAULT_CONSUL_PORT))),
 	OPT("consul.scheme", TEXT, ABOUT(AGENT, "for a `host`", .values = "`http`, `https`", .by_default = DEFAULT_CONSUL_SCHEME)),
 	OPT("consul.token", TEXT, ABOUT(RELOAD, "ACL token")),
-	OPT("consul.verify", BOOL, ABOUT(AGENT, "`off`: the agent's certificate is not looked at, unless `cacert` is given", .by_default = "on")),
+	OPT("consul.verify", BOOL, ABOUT(AGENT, "`off`: the Consul agent's certificate is not verified, unless `cacert` is given", .by_default = "on")),
 	OPT("consul.cacert", TEXT, ABOUT(AGENT, "the only authorities that are trusted", .values = "file", .by_default = "the system's")),
 	OPT("consul.cert", TEXT, ABOUT(AGENT, "client certificate", .values = "file")),
 	OPT("consul.key", TEXT, ABOUT(AGENT, "its key, where `cert` does not have it", .values = "file")),
@@ -287,7 +287,7 @@ const struct schema_row schema_rows[] = {
 	OPT("consul.checks", TEXTS, ABOUT(AGENT, "health checks of the node whose failure ends the session, and so the leadership", .values = "list", .by_default = "none")),
 	OPT("consul.register_service", BOOL, ABOUT(RELOAD, "members are services of Consul, with their role as a tag")),
 	OPT("consul.service_tags", TEXTS, ABOUT(RELOAD, "more tags", .values = "list")),
-	OPT("consul.service_check_interval", TEXT, ABOUT(RELOAD, "how often the agent looks whether the member has its role", .values = "like 5s", .by_default = DEFAULT_CONSUL_CHECK_INTERVAL)),
+	OPT("consul.service_check_interval", TEXT, ABOUT(RELOAD, "how often the Consul agent checks the member's role", .values = "like 5s", .by_default = DEFAULT_CONSUL_CHECK_INTERVAL)),
 	OPT("consul.service_check_tls_server_name", TEXT, ABOUT(RELOAD, "name in the certificate of the REST API, for that check")),
 	OPT("consul.consistency", ENUM, .words = "default|consistent|stale", ABOUT(NEVER, "every read is consistent", .by_default = "consistent")),
 
@@ -296,9 +296,9 @@ const struct schema_row schema_rows[] = {
 	ETCD_ROWS("etcd3", ABOUT),
 
 	SOME("exhibitor", SECTION),
-	REQ("exhibitor.hosts", TEXTS, ABOUT(AGENT, "servers of Exhibitor, which knows those of ZooKeeper. All other keys of `zookeeper` hold here, too", .values = "list of names")),
+	REQ("exhibitor.hosts", TEXTS, ABOUT(AGENT, "servers of Exhibitor, which knows those of ZooKeeper. All other keys of `zookeeper` apply here too", .values = "list of names")),
 	REQ("exhibitor.port", INT, .min = NO_MIN, .max = 65535, ABOUT(AGENT, "of Exhibitor", .values = "1 to 65535")),
-	OPT("exhibitor.poll_interval", INT, .min = 1, ABOUT(AGENT, "how often it is asked", .values = "seconds", .by_default = DEFAULT_AS_TEXT(DEFAULT_EXHIBITOR_POLL_INTERVAL_S))),
+	OPT("exhibitor.poll_interval", INT, .min = 1, ABOUT(AGENT, "how often Exhibitor is polled", .values = "seconds", .by_default = DEFAULT_AS_TEXT(DEFAULT_EXHIBITOR_POLL_INTERVAL_S))),
 	ALSO("exhibitor.use_ssl", BOOL),
 	ALSO("exhibitor.cacert", TEXT),
 	ALSO("exhibitor.cert", TEXT),
@@ -310,28 +310,28 @@ const struct schema_row schema_rows[] = {
 
 	SOME("kubernetes", SECTION),
 	REQ("kubernetes.labels", MAP, ABOUT(AGENT, "labels of the cluster's pods; every object gets them, and is found by them", .values = "map")),
-	OPT("kubernetes.bypass_api_service", BOOL, ABOUT(RELOAD, "the API servers are asked themselves, not through their Service")),
-	OPT("kubernetes.namespace", TEXT, .check = check_pod_namespace, ABOUT(AGENT, "where the pods are; a `namespace` at the top of the file counts before it", .by_default = DEFAULT_KUBE_NAMESPACE)),
+	OPT("kubernetes.bypass_api_service", BOOL, ABOUT(RELOAD, "connect to the API servers directly, not through their Service")),
+	OPT("kubernetes.namespace", TEXT, .check = check_pod_namespace, ABOUT(AGENT, "where the pods are; a `namespace` at the top of the file takes precedence", .by_default = DEFAULT_KUBE_NAMESPACE)),
 	OPT("kubernetes.scope_label", TEXT, ABOUT(AGENT, "label with the name of the cluster", .by_default = DEFAULT_KUBE_SCOPE_LABEL)),
-	OPT("kubernetes.role_label", TEXT, ABOUT(RELOAD, "label of a pod that tells its role", .by_default = DEFAULT_KUBE_ROLE_LABEL)),
+	OPT("kubernetes.role_label", TEXT, ABOUT(RELOAD, "label that shows a pod's role", .by_default = DEFAULT_KUBE_ROLE_LABEL)),
 	OPT("kubernetes.leader_label_value", TEXT, ABOUT(RELOAD, "its value on the leader", .by_default = DEFAULT_KUBE_LEADER_LABEL_VALUE)),
 	OPT("kubernetes.follower_label_value", TEXT, ABOUT(RELOAD, "its value on a replica", .by_default = DEFAULT_KUBE_FOLLOWER_LABEL_VALUE)),
 	OPT("kubernetes.standby_leader_label_value", TEXT, ABOUT(RELOAD, "its value on the leader of a standby cluster", .by_default = DEFAULT_KUBE_STANDBY_LEADER_LABEL_VALUE)),
 	OPT("kubernetes.tmp_role_label", TEXT, ABOUT(RELOAD, "a second label with `primary` or `replica`, for Services while the values above are changed")),
-	OPT("kubernetes.use_endpoints", BOOL, ABOUT(AGENT, "state lies in Endpoints instead of ConfigMaps, and the Service `SCOPE` leads to the leader")),
+	OPT("kubernetes.use_endpoints", BOOL, ABOUT(AGENT, "state is stored in Endpoints instead of ConfigMaps, and the Service `SCOPE` points to the leader")),
 	OPT("kubernetes.pod_ip", ANY, .check = check_pod_ip, ABOUT(RELOAD, "where the Service finds this member when it leads", .values = "address", .by_default = "the pod's own")),
 	OPT("kubernetes.ports", ANY, .check = check_ports, ABOUT(RELOAD, "`port`, `name` and `protocol` as in the Service", .values = "list of maps", .by_default = "port 5432")),
 	OPT("kubernetes.cacert", TEXT, ABOUT(AGENT, "the only authorities that are trusted", .values = "file", .by_default = "that of the service account")),
 	ALSO("kubernetes.context", TEXT, ABOUT(AGENT, "context of the kubeconfig, outside of a pod", .by_default = DEFAULT_KUBE_CONTEXT)),
-	OPT("kubernetes.retriable_http_codes", ANY, .check = check_http_codes, ABOUT(RELOAD, "answers after which is asked again, besides 429, 500, 503 and 504", .values = "list of numbers")),
-	OPT("kubernetes.bootstrap_labels", MAP, ABOUT(RELOAD, "labels of a pod while its data directory is being made", .values = "map")),
+	OPT("kubernetes.retriable_http_codes", ANY, .check = check_http_codes, ABOUT(RELOAD, "status codes after which a request is repeated, besides 429, 500, 503 and 504", .values = "list of numbers")),
+	OPT("kubernetes.bootstrap_labels", MAP, ABOUT(RELOAD, "labels of a pod while its data directory is being created", .values = "map")),
 
 	SOME("raft", SECTION),
 	REQ("raft.self_addr", CHECK, .check = check_connect_address, ABOUT(AGENT, "where the other nodes reach this one; its etcd has this port, and PORT + 100 for clients", .values = "HOST:PORT", .by_default = "no vote")),
 	OPT("raft.bind_addr", CHECK, .check = check_listen, ABOUT(AGENT, "where it listens", .values = "HOST:PORT", .by_default = "`self_addr`; all addresses when that is a name")),
 	REQ("raft.partner_addrs", ANY, .check = check_partners, ABOUT(RELOAD, "`self_addr` of all other nodes, the witness as well", .values = "list of HOST:PORT, or a text with commas")),
-	OPT("raft.data_dir", TEXT, ABOUT(AGENT, "what etcd keeps, and the certificates of the store", .values = "directory", .by_default = "the working directory")),
-	OPT("raft.password", TEXT, ABOUT(RELOAD, "the same on all nodes: who has it may join, read and write. Needed unless all addresses are loopback", .values = "12 characters or more")),
+	OPT("raft.data_dir", TEXT, ABOUT(AGENT, "the data and the certificates of the embedded etcd", .values = "directory", .by_default = "the working directory")),
+	OPT("raft.password", TEXT, ABOUT(RELOAD, "the same on all nodes: any node that has it can join, read and write. Needed unless all addresses are loopback", .values = "12 characters or more")),
 	OPT("raft.min_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),
 	OPT("raft.max_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),
 	OPT("raft.connection_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),
@@ -340,14 +340,14 @@ const struct schema_row schema_rows[] = {
 	OPT("raft.leader_fallback_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),
 
 	SOME("zookeeper", SECTION),
-	REQ("zookeeper.hosts", ANY, .check = check_hosts, ABOUT(AGENT, "the servers of ZooKeeper; with `/path` at the end all keys lie below that", .values = "list of HOST:PORT, or a text with commas")),
+	REQ("zookeeper.hosts", ANY, .check = check_hosts, ABOUT(AGENT, "the servers of ZooKeeper; with `/path` at the end all keys are stored below that path", .values = "list of HOST:PORT, or a text with commas")),
 	OPT("zookeeper.use_ssl", BOOL, ABOUT(AGENT, "TLS, for all servers")),
 	OPT("zookeeper.cacert", TEXT, ABOUT(AGENT, "the only authorities that are trusted", .values = "file", .by_default = "the system's")),
 	OPT("zookeeper.cert", TEXT, ABOUT(AGENT, "client certificate", .values = "file")),
 	OPT("zookeeper.key", TEXT, ABOUT(AGENT, "its key", .values = "file")),
 	OPT("zookeeper.key_password", TEXT, ABOUT(AGENT, "password of that file")),
 	OPT("zookeeper.verify", BOOL, ABOUT(AGENT, "the server's certificate must come from those authorities. Its name is not compared, as Patroni does it", .by_default = "on")),
-	OPT("zookeeper.set_acls", MAP, ABOUT(AGENT, "rights of the nodes that are made. Who: `SCHEME:ID`, or the subject of a certificate", .values = "map: who to list of `CREATE`, `READ`, `WRITE`, `DELETE`, `ADMIN`, `ALL`", .by_default = "anybody: all")),
+	OPT("zookeeper.set_acls", MAP, ABOUT(AGENT, "ACLs of the znodes that are created. A principal is `SCHEME:ID`, or the subject of a certificate", .values = "map: who to list of `CREATE`, `READ`, `WRITE`, `DELETE`, `ADMIN`, `ALL`", .by_default = "anybody: all")),
 	OPT("zookeeper.auth_data", MAP, ABOUT(AGENT, "logins, `digest: USER:PASSWORD` for example", .values = "map: scheme to text")),
 	ALSO("zookeeper.exhibitor", MAP, .old = true),
 
@@ -358,7 +358,7 @@ const struct schema_row schema_rows[] = {
 	REQ("postgresql", SECTION),
 	REQ("postgresql.listen", CHECK, .check = check_listen_many, ABOUT(RESTART, "`listen_addresses` and `port` of PostgreSQL", .values = "HOST[,HOST]:PORT")),
 	REQ("postgresql.connect_address", CHECK, .check = check_connect_address, ABOUT(RELOAD, "where the other members reach PostgreSQL", .values = "HOST:PORT", .by_default = "from `listen`")),
-	OPT("postgresql.proxy_address", CHECK, .check = check_connect_address, ABOUT(RELOAD, "address of a pooler in front; published for clients of the store", .values = "HOST:PORT")),
+	OPT("postgresql.proxy_address", CHECK, .check = check_connect_address, ABOUT(RELOAD, "address of a connection pooler; published in the member key", .values = "HOST:PORT")),
 	REQ("postgresql.authentication", SECTION),
 	REQ("postgresql.authentication.replication", SECTION),
 	USER_ROWS("postgresql.authentication.replication", NO_ABOUT),
@@ -383,7 +383,7 @@ const struct schema_row schema_rows[] = {
 	OPT("postgresql.pg_hba", TEXTS, .pg = SCHEMA_PG_HBA, ABOUT(RELOAD, "the whole file", .values = "lines of pg_hba.conf")),
 	OPT("postgresql.pg_ident", TEXTS, .pg = SCHEMA_PG_IDENT, ABOUT(RELOAD, "the whole file", .values = "lines of pg_ident.conf")),
 	OPT("postgresql.pg_ctl_timeout", NUMBER, ABOUT(NEXT, "seconds that a start or a stop may take", .by_default = DEFAULT_AS_TEXT(DEFAULT_PG_CTL_TIMEOUT_S))),
-	OPT("postgresql.use_pg_rewind", BOOL, ABOUT(NEXT, "a member that has records of its own is rewound; needs data checksums or `wal_log_hints`")),
+	OPT("postgresql.use_pg_rewind", BOOL, ABOUT(NEXT, "a member on a diverged timeline is rewound; needs data checksums or `wal_log_hints`")),
 	OPT("postgresql.rewind", OPTIONS, ABOUT(NEXT, "more options for pg_rewind", .values = "list like `- progress`")),
 	OPT("postgresql.basebackup", OPTIONS, ABOUT(NEXT, "more options for pg_basebackup", .values = "list like `- checkpoint: fast`")),
 	ALSO("postgresql.config_dir", TEXT, ABOUT(AGENT, "where postgresql.conf, pg_hba.conf and pg_ident.conf are", .values = "directory", .by_default = "`data_dir`")),
@@ -396,20 +396,20 @@ const struct schema_row schema_rows[] = {
 	ALSO("postgresql.pg_rewind", MAP, .old = true),
 
 	OPT("watchdog", SECTION),
-	OPT("watchdog.mode", ANY, .check = check_watchdog_mode, ABOUT(RELOAD, "a hardware watchdog resets the machine when nothing else ends a primary in time; `required`: nobody leads without it", .values = "`automatic`, `required`, `off`", .by_default = "automatic")),
+	OPT("watchdog.mode", ANY, .check = check_watchdog_mode, ABOUT(RELOAD, "a hardware watchdog resets the machine if nothing else stops a primary in time; `required`: a member without one cannot be the leader", .values = "`automatic`, `required`, `off`", .by_default = "automatic")),
 	OPT("watchdog.device", TEXT, ABOUT(RELOAD, "the device", .values = "file", .by_default = DEFAULT_WATCHDOG_DEVICE)),
-	ALSO("watchdog.driver", TEXT, ABOUT(RELOAD, "`testing` for a device that is no device")),
+	ALSO("watchdog.driver", TEXT, ABOUT(RELOAD, "`testing` for an ordinary file or pipe in place of the device")),
 	OPT("watchdog.safety_margin", INT, .min = -1, ABOUT(RELOAD, "seconds between its reset and the end of the lease, 1 at least; -1: half of the lease", .by_default = DEFAULT_AS_TEXT(DEFAULT_WATCHDOG_SAFETY_MARGIN_S))),
 
 	OPT("tags", SECTION, .open = true),
 	ONE("tags.nofailover", BOOL, ABOUT(RELOAD, "never becomes leader")),
-	ONE("tags.failover_priority", INT, ABOUT(RELOAD, "of members with the same records the one with the higher number leads; 0: never", .by_default = DEFAULT_AS_TEXT(DEFAULT_TAG_PRIORITY))),
-	OPT("tags.clonefrom", BOOL, ABOUT(RELOAD, "new replicas are copied from it rather than from the leader")),
+	ONE("tags.failover_priority", INT, ABOUT(RELOAD, "among members with the same LSN, the one with the higher number is promoted; 0: never", .by_default = DEFAULT_AS_TEXT(DEFAULT_TAG_PRIORITY))),
+	OPT("tags.clonefrom", BOOL, ABOUT(RELOAD, "new replicas take their base backup from this member rather than from the leader")),
 	OPT("tags.noloadbalance", BOOL, ABOUT(RELOAD, "`GET /replica` answers 503")),
 	OPT("tags.replicatefrom", TEXT, ABOUT(RELOAD, "streams from that member instead of the leader", .values = "name of a member")),
 	ONE("tags.nosync", BOOL, ABOUT(RELOAD, "never a synchronous standby")),
 	ONE("tags.sync_priority", INT, ABOUT(RELOAD, "the higher number is chosen first as synchronous standby; 0: never", .by_default = DEFAULT_AS_TEXT(DEFAULT_TAG_PRIORITY))),
-	OPT("tags.nostream", BOOL, ABOUT(RELOAD, "follows by the archive alone")),
+	OPT("tags.nostream", BOOL, ABOUT(RELOAD, "gets WAL only from the archive")),
 };
 /* clang-format on */
 const unsigned schema_row_count = ARRAY_LEN(schema_rows);

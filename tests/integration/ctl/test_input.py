@@ -106,7 +106,7 @@ def check_many_members(c, m):
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
         list(pool.map(lambda i: c.store.put("members/x%03d" % i, '{"state": "stopped"}'), range(130)))
     wait_until(lambda: json.loads(m.status("/cluster")[1]).get("members_omitted") == 3, 30, "GET /cluster counts the others")
-    assert "128 members are read of cluster it, and 3 more are left out" in on_node(m, "list")[2]
+    assert "128 members of cluster it were read, and 3 more are left out" in on_node(m, "list")[2]
     assert m.proc.text().count("more than 128 member keys") == 1
 
 

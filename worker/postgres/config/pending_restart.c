@@ -1,0 +1,74 @@
+/* Which settings wait for a restart of PostgreSQL. See render.h. Worker process. */
+#include "common/config/value.h"
+#include "common/core/log.h"
+#include "common/core/str.h"
+#include "worker/postgres/config/parameters.h"
+#include "worker/postgres/config/render.h"
+
+/* The server marks a setting that its files changed; those on the command line we compare
+ * ourselves, too. What comes after a restart stands in the files, or is the default. */
+void render_pending_sql(struct buf *out)
+{
+	const char *comma = "";
+	buf_adds(out, "SELECT s.name, s.setting, s.unit, s.vartype, s.pending_restart, "
+		      "coalesce(f.setting, s.boot_val), (extract(epoch FROM clock_timestamp() - "
+		      "pg_conf_load_time()) * 1000)::bigint FROM pg_settings s LEFT JOIN (SELECT "
+		      "DISTINCT ON (lower(name)) lower(name) AS name, setting FROM "
+		      "pg_file_settings ORDER BY lower(name), seqno DESC) f ON f.name = "
+		      "lower(s.name) WHERE s.name <> 'hot_standby' AND (s.pending_restart OR "
+		      "s.name IN (");
+	for (unsigned i = 0; i < params_ours_count; i++) {
+		if (!params_ours[i].cmdline)
+			continue;
+		buf_addf(out, "%s'%s'", comma, params_ours[i].name);
+		comma = ", ";
+	}
+	buf_adds(out, "))");
+}
+
+static void add_pending(json_t *map, const json_t *params, const PGresult *res, int row)
+{
+	const char *name = PQgetvalue(res, row, 0), *vartype = PQgetvalue(res, row, 3);
+	const char *unit = PQgetisnull(res, row, 2) ? NULL : PQgetvalue(res, row, 2);
+	const char *setting = PQgetvalue(res, row, 1);
+	const json_t *v = params_get(params, name);
+	AUTO(buf) old = BUF_INIT(4096);
+	AUTO(buf) text = BUF_INIT(4096);
+	AUTO(buf) new_ = BUF_INIT(4096);
+	if (v != NULL)
+		params_text(v, &text);
+	bool marked = PQgetvalue(res, row, 4)[0] == 't';
+	bool differs = v != NULL && !params_equal(vartype, unit, setting, buf_str(&text));
+	if (params_is_recovery(name) || (!marked && !differs))
+		return;
+	params_pretty(setting, vartype, unit, &old);
+	params_pretty(marked ? PQgetvalue(res, row, 5) : buf_str(&text), vartype, unit, &new_);
+	/* A change that was taken back: the server keeps its mark until it restarts. */
+	if (str_eq(buf_str(&old), buf_str(&new_)))
+		return;
+	json_object_set_new(map, name,
+		json_pack("{s:s,s:s}", "old_value", buf_str(&old), "new_value", buf_str(&new_)));
+}
+
+bool render_loaded(const PGresult *res, int64_t since_ms)
+{
+	int64_t age_ms;
+	return res != NULL && PQntuples(res) > 0 && str_to_i64(PQgetvalue(res, 0, 6), &age_ms) &&
+	       age_ms <= since_ms;
+}
+
+void render_take_pending(struct pgctx *p, const PGresult *res)
+{
+	struct err err = ERR_INIT;
+	json_t *params = NULL, *map = json_object();
+	if (render_parameters(p, &params, &err) != ERR_OK)
+		log_error("could not determine which settings need a restart: %s", err.text);
+	for (int i = 0; params != NULL && res != NULL && i < PQntuples(res); i++)
+		add_pending(map, params, res, i);
+	json_decref(params);
+	if (json_object_size(map) == 0) {
+		json_decref(map);
+		map = NULL;
+	}
+	pgctx_set_pending(p, map);
+}
