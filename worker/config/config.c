@@ -520,6 +520,8 @@ void config_reload(struct config *cf)
 		(long long)ts.tv_sec * 1000000 + ts.tv_nsec / 1000);
 	link_notify(cf->g, text);
 	json_auto_t *first = json_incref(json_path(cf->local.tree, VALIDATE_DYNAMIC));
+	/* A warning during the reload is masked with g->tree, which must outlive it. */
+	json_auto_t *replaced = json_incref(cf->local.tree);
 	bool loaded = local_reload(&cf->local, &changed, &err) == ERR_OK;
 	bool valid = loaded && config_refused(&cf->local, &err) == ERR_OK;
 	utf8_copy(cf->file_error, sizeof(cf->file_error), valid ? "" : err.text);

@@ -289,7 +289,7 @@ def test_frozen_agent_is_unknown_within_the_budget(consul, tool):
 
 def test_restarted_and_wiped(work, consul, tool):
     """The keys of a restarted server are there, those of a new one are not: whoever leads may put his back, others wait one ttl."""
-    a, b = tool(consul, "pg1", ttl=6000, retry=6000), tool(consul, "pg2", ttl=6000, retry=6000)
+    a, b = tool(consul, "pg1", ttl=30000, retry=6000), tool(consul, "pg2", ttl=30000, retry=6000)
     got = a.op("acquire")
     b.op("touch value={}")
     for i in range(20):

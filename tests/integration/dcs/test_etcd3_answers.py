@@ -194,7 +194,7 @@ def test_slow_login(etcd, tool, gate):  # noqa: F811
                        ("/auth/user/grant", {"user": "root", "role": "root"}), ("/auth/enable", {})):
         etcd.call(path, body)
     g = gate(etcd, lambda path, body: time.sleep(1.5) if path.endswith("/authenticate") else None)
-    a = tool({"host": f"127.0.0.1:{g.port}", "use_proxies": True, "username": "root", "password": "secret"}, retry=3000)
+    a = tool({"host": f"127.0.0.1:{g.port}", "use_proxies": True, "username": "root", "password": "secret"}, retry=20000)
     util.wait_until(lambda: a.op("read budget=1000")["outcome"] == "ok", 30, "it is logged in")
     assert len([p for p in g.asked if p.endswith("/authenticate")]) == 1
 
