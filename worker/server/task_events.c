@@ -52,6 +52,10 @@ void task_record_end(struct server *srv, const struct co *co)
 		.duration_ms = clock_boot_ms() - srv->task_since_ms);
 	if (co->cancelled)
 		return;
-	srv->failure.task = co->result_ok ? TASK_NONE : srv->task;
+	/* A rewind that waits for disk space has not failed, and its rule reports the wait (X112).
+	 */
+	bool postponed = srv->task == TASK_REWIND &&
+			 (srv->rewind_need.wal_bytes != 0 || srv->rewind_need.data_bytes != 0);
+	srv->failure.task = co->result_ok || postponed ? TASK_NONE : srv->task;
 	utf8_copy(srv->failure.reason, sizeof(srv->failure.reason), co->result_text);
 }

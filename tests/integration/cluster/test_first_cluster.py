@@ -12,7 +12,7 @@ from util import ROOT, as_pg_user, descendants, give_to_pg_user, pg_bin, process
 # The page's ports are these three digits and the member's number. The embedded etcd also uses its port plus 100.
 PORTS = ("222", "544", "801")
 # A reader repeats these commands until the cluster has caught up. They change nothing.
-REPEATED = re.compile(r"pgregentctl -c \S+ (list|status)$|psql \S+ -Atc 'SELECT [^']*'$")
+REPEATED = re.compile(r"pgregentctl -c \S+ (list|why)$|psql \S+ -Atc 'SELECT [^']*'$")
 
 
 def private_ports():

@@ -107,4 +107,4 @@ def three(work, world):
 
 
 def openssl(*args):
-    subprocess.run(["openssl", *args], check=True, capture_output=True, timeout=30)
+    subprocess.run(["openssl", *args], check=True, capture_output=True, timeout=180)
