@@ -85,6 +85,8 @@ struct ha_leader_memory {
 	bool stood_by;		  /* the key has been held since this was a standby leader (X84) */
 	int64_t history_asked_ms; /* when /history was last written before a promotion (X84) */
 	int64_t hung_asked_ms;	  /* when a hung primary last polled for a successor (X90) */
+	/* When a missing /initialize or /config was last written (A6, A7); 0 = it is there. */
+	int64_t init_written_ms, config_written_ms;
 	/* How often this member gave up the key during an outage, and on which timeline. */
 	int gave_way_count;
 	int64_t gave_way_tli;

@@ -151,6 +151,19 @@ static bool rule_lock_lost(struct step *s)
 	return false; /* H3, H4 */
 }
 
+/* A lagging watch still shows a key as missing after it was written, and HA cycles can be only
+ * milliseconds apart. */
+static bool key_write_due(struct step *s, bool missing, int64_t *written_ms)
+{
+	int64_t again_ms = *written_ms + s->set->loop_wait_ms / 4;
+	if (missing && *written_ms != 0 && s->v->now_ms < again_ms) {
+		plan_wake(s, again_ms);
+		return false;
+	}
+	*written_ms = missing ? s->v->now_ms : 0;
+	return missing;
+}
+
 /* A5 to A7: keys that must exist. */
 static bool rule_keys(struct step *s)
 {
@@ -158,13 +171,14 @@ static bool rule_keys(struct step *s)
 		return false;
 	/* A cluster counts as initialised only with its roles: while the key is empty it is
 	 * rule_resume's and L4's. */
-	if (!cluster_init_valid(s->c) && strlen(s->v->system_id) >= 10 &&
-		!s->m->bootstrap.running && !bootstrap_unfinished(s))
+	bool init_missing = !cluster_init_valid(s->c) && strlen(s->v->system_id) >= 10 &&
+			    !s->m->bootstrap.running && !bootstrap_unfinished(s);
+	if (key_write_due(s, init_missing, &s->m->leader.init_written_ms))
 		plan_add(s, HA_WRITE_INIT)->write_init.create = !s->c->init_present;
 	if (cluster_init_valid(s->c) && s->v->files->valid && s->v->files->mark == PG_MARK_ROLES &&
 		s->v->task == TASK_NONE)
 		plan_add(s, HA_CLEAR_MARK);
-	if (!s->c->config_present)
+	if (key_write_due(s, !s->c->config_present, &s->m->leader.config_written_ms))
 		plan_add(s, HA_WRITE_CONFIG);
 	return false;
 }

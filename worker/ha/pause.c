@@ -14,7 +14,12 @@ bool pause_changed(struct step *s)
 	if (!s->m->cycle.was_paused)
 		return false;
 	s->m->cycle.was_paused = false;
+	/* An open question of divergence is asked again, because the data directory may have been
+	 * changed by hand. If it were forgotten, nothing would raise it for a standby leader. */
+	bool open = s->m->rewind.state == REWIND_CHECK || s->m->rewind.state == REWIND_NEED;
 	s->m->rewind.state = REWIND_INITIAL;
+	if (open && !s->primary)
+		rewind_trigger(s);
 	plan_add(s, HA_FORGET_SLOTS);
 	return true;
 }

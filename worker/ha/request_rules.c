@@ -214,6 +214,14 @@ static bool restart_now(struct step *s, int64_t timeout_ms, enum rule rule, cons
 {
 	if (wait_not_sync(s))
 		return true;
+	/* X63: the restart may come before the first synchronous replication step of this primary.
+	 */
+	if (s->primary && s->has_lock && !s->paused) {
+		if (s->v->sql->valid)
+			sync_keep_strict(s);
+		else
+			sync_start_strict(s);
+	}
 	struct ha_action *a = plan_task(s, TASK_RESTART);
 	bool fits = str_copy(a->task.start.target, sizeof(a->task.start.target), upstream);
 	INVARIANT(fits);

@@ -290,6 +290,9 @@ static void sync_off(struct step *s)
 		plan_add(s, HA_DELETE_SYNC)->cas.version = s->c->sync_version;
 		plan_note(s, HA_LOG_INFO, "Disabled synchronous replication");
 	}
+	/* X63 must not take a value from before for one that is still in the file. */
+	s->m->sync.last_ssn[0] = '\0';
+	s->m->sync.ready_count = 0;
 	plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){ .managed = false };
 }
 

@@ -368,6 +368,88 @@ static void test_strict_without_a_store(void **state)
 	}
 }
 
+/* X63: a restart starts a primary too. A value that is in effect stays. */
+static void test_strict_before_a_restart(void **state)
+{
+	(void)state;
+	static const struct {
+		const char *ssn;
+		bool strict, responds, set;
+	} rows[] = { { "", true, true, true }, { "", true, false, true },
+		{ "2 (b,c)", true, true, false }, { "", false, true, false } };
+	for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+		struct fx *f = leader(rows[i].ssn, 0, 1000);
+		f->set.sync_strict = rows[i].strict;
+		f->sql.valid = rows[i].responds;
+		f->sql.failed_since_ms = rows[i].responds ? 0 : FX_NOW - 1;
+		f->v.request.restart = true;
+		fx_run(f);
+		fx_expect_task(f, TASK_RESTART);
+		const struct ha_action *set = fx_find(f, HA_SET_SSN);
+		assert_int_equal(set != NULL, rows[i].set);
+		assert_true(set == NULL || (set->ssn.placeholder && set < fx_task(f)));
+		free(f);
+	}
+}
+
+/* X63: the value of an earlier time in synchronous mode is no longer in the file. */
+static void test_strict_after_the_mode_was_off(void **state)
+{
+	(void)state;
+	struct fx *f = leader("2 (b,c)", 0, 1000);
+	fx_run(f);
+	f->set.sync_mode = SYNC_OFF;
+	fx_run(f);
+	f->set.sync_mode = SYNC_PRIORITY;
+	f->set.sync_strict = true;
+	fx_pg(f, 'D');
+	fx_run(f);
+	fx_expect_task(f, TASK_START_PRIMARY);
+	const struct ha_action *set = fx_find(f, HA_SET_SSN);
+	assert_true(set != NULL && set->ssn.placeholder);
+	free(f);
+}
+
+/* A6, A7: a key that the watch does not show yet is not written in every cycle. */
+static void test_missing_keys_are_written_at_intervals(void **state)
+{
+	(void)state;
+	static const struct {
+		int64_t after_ms;
+		bool there, written;
+	} rows[] = { { 0, false, true }, { 20, false, false }, { 2500, false, true },
+		{ 20, true, false }, { 20, false, true } };
+	struct fx *f = fx_new();
+	fx_as_leader(f);
+	for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+		f->v.now_ms += rows[i].after_ms;
+		f->c.init_present = f->c.config_present = rows[i].there;
+		FX_SET(f->c.init, rows[i].there ? FX_SYSID : "");
+		fx_run(f);
+		assert_int_equal(fx_find(f, HA_WRITE_INIT) != NULL, rows[i].written);
+		assert_int_equal(fx_find(f, HA_WRITE_CONFIG) != NULL, rows[i].written);
+	}
+	free(f);
+}
+
+/* The end of a pause repeats a check for divergence that is still open, and begins no other. */
+static void test_open_check_outlives_a_pause(void **state)
+{
+	(void)state;
+	static const enum ha_rewind_state states[] = { REWIND_CHECK, REWIND_NEED, REWIND_NOT_NEED };
+	for (size_t i = 0; i < sizeof(states) / sizeof(states[0]); i++) {
+		struct fx *f = fx_new();
+		fx_as_replica(f);
+		f->m.cycle.was_paused = true;
+		f->m.rewind.state = states[i];
+		fx_run(f);
+		const struct ha_action *task = fx_task(f);
+		assert_int_equal(task != NULL && task->task.kind == TASK_REWIND_CHECK,
+			states[i] != REWIND_NOT_NEED);
+		free(f);
+	}
+}
+
 /* X54: the store is asked once in loop_wait while it counts as failing. */
 static void test_failing_store_is_asked(void **state)
 {
@@ -618,6 +700,10 @@ int main(void)
 		cmocka_unit_test(test_failing_store_is_asked),
 		cmocka_unit_test(test_lease_is_proven_anew),
 		cmocka_unit_test(test_strict_without_a_store),
+		cmocka_unit_test(test_strict_before_a_restart),
+		cmocka_unit_test(test_strict_after_the_mode_was_off),
+		cmocka_unit_test(test_missing_keys_are_written_at_intervals),
+		cmocka_unit_test(test_open_check_outlives_a_pause),
 		cmocka_unit_test(test_left_for_a_while),
 		cmocka_unit_test(test_later_timeline),
 		cmocka_unit_test(test_named_in_pause),
