@@ -68,7 +68,16 @@ struct sim_enforcer {
 	int64_t stop_deadline_ms; /* of the postmaster's stop, local; 0 none */
 };
 
-enum req_use { REQ_NONE = 0, REQ_KEEPER, REQ_AWAIT, REQ_READ, REQ_FIRE, REQ_LOOK, REQ_CLAIM };
+enum req_use {
+	REQ_NONE = 0,
+	REQ_KEEPER,
+	REQ_AWAIT,
+	REQ_READ,
+	REQ_FIRE,
+	REQ_LOOK,
+	REQ_CLAIM,
+	REQ_POSITION
+};
 struct sim_request {
 	uint32_t id;
 	enum req_use use;
@@ -91,6 +100,7 @@ struct sim_task {
 	enum pg_role role;
 	int8_t target;
 	int64_t timeout_ms;
+	int64_t position_until_ms; /* the release waits for the last write of /status */
 	int64_t release_until_ms;
 	bool release_asked, promote_committed, released, answered, refused, was_up;
 	bool resume, remove_on_failure; /* as in struct ha_task_args */

@@ -110,6 +110,22 @@ void check_serves(struct sim *s)
 			sim_name(leader), k->unserved_ms / 1000);
 }
 
+/* Without strict mode and without a standby, the leader itself wants an empty setting, and /sync
+ * promises nothing. An override with that same value changes nothing. */
+static bool rightly_alone(const struct sim *s, int node)
+{
+	const struct cluster *c = &s->dcs.now.c;
+	if (s->nodes[node].pg.impostor || sim_config_now(s)->sync_strict ||
+		strcmp(c->sync_leader, sim_name(node)) != 0 || c->sync_voter_count > 0)
+		return false;
+	for (unsigned i = 0; i < s->cfg.member_count; i++) {
+		const struct sim_node *n = &s->nodes[i];
+		if (n->pg.streaming && n->pg.upstream == node && !n->tags.nosync)
+			return false;
+	}
+	return true;
+}
+
 /* A stranger or an overridden setting has let this commit through. The leader has one HA cycle and
  * one reload to end that (docs/guarantees.md). */
 void check_untrusted_ack(struct sim *s, int node, uint64_t lsn)
@@ -119,7 +135,8 @@ void check_untrusted_ack(struct sim *s, int node, uint64_t lsn)
 	bool able = agent_works(s, node) && !n->pg.hung && !n->pg.stop_mode && !n->reload_fails &&
 		    !set->pause && n->w.task.kind == TASK_NONE && !s->cfg.loss_per_mille &&
 		    !s->cfg.unanswered_per_mille && dcs_leader_node(s) == node;
-	if (!able || !n->pg.untrusted_ms || s->now_ms - s->checks.untrusted_ms > 2000)
+	if (!able || rightly_alone(s, node) || !n->pg.untrusted_ms ||
+		s->now_ms - s->checks.untrusted_ms > 2000)
 		n->pg.untrusted_ms = s->now_ms;
 	s->checks.untrusted_ms = s->checks.last_any_ack_ms = s->now_ms;
 	n->pg.untrusted_lsn = lsn;

@@ -165,6 +165,12 @@ static void finish(
 		if (req.epoch == w->task.serial)
 			w->task.claimed = outcome;
 		break;
+	case REQ_POSITION:
+		if (w->task.kind == TASK_DEMOTE && w->task.serial == req.epoch) {
+			w->task.position_until_ms = 0;
+			node_turn_soon(s, node, 0);
+		}
+		break;
 	case REQ_NONE:
 	case REQ_FIRE: break;
 	}

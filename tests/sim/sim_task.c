@@ -4,6 +4,8 @@
 
 #include "tests/sim/sim.h"
 
+#define POSITION_MS 300 /* as worker/server/task_demote.c */
+
 #define POLL_MS		  20
 #define PG_CTL_TIMEOUT_MS 60000
 #define PROMOTE_ORDER_MS  3000 /* the promote file must exist by then */
@@ -300,18 +302,27 @@ static void ask_candidates(struct sim *s, int node)
 	demotion_heard(&t->demotion, peers, count, node_clock(s, node), node_clock(s, node));
 }
 
-static void release_key(struct sim *s, int node, uint64_t lsn)
+static void write_position(struct sim *s, int node, uint64_t lsn)
+{
+	struct sim_worker *w = &s->nodes[node].w;
+	int64_t now = node_clock(s, node);
+	if (!lsn || keeper_lock(&w->keeper, now) != LOCK_HELD)
+		return;
+	struct sim_op *op = store_op(s, node, DCS_SET_STATUS);
+	op->leader_only = op->if_known = true;
+	op->lsn = lsn;
+	op->lsn_tli = s->branches[s->nodes[node].pg.branch].tli;
+	op->taken = exec_taken_timeline(s, node);
+	w->task.position_until_ms = now + POSITION_MS;
+	store_submit(s, node, op,
+		(struct sim_request){ .use = REQ_POSITION, .epoch = w->task.serial },
+		now + worker_settings(s, node)->retry_timeout_ms, false);
+}
+
+static void release_key(struct sim *s, int node)
 {
 	struct sim_worker *w = &s->nodes[node].w;
 	int64_t deadline = node_clock(s, node) + worker_settings(s, node)->retry_timeout_ms;
-	if (lsn) {
-		struct sim_op *op = store_op(s, node, DCS_SET_STATUS);
-		op->leader_only = op->if_known = true;
-		op->lsn = lsn;
-		op->lsn_tli = s->branches[s->nodes[node].pg.branch].tli;
-		op->taken = exec_taken_timeline(s, node);
-		store_submit(s, node, op, (struct sim_request){ .use = REQ_FIRE }, deadline, false);
-	}
 	w->task.release_asked = true;
 	w->task.release_until_ms = deadline + 500;
 	worker_keeper(
@@ -344,7 +355,7 @@ static void hand_over(struct sim *s, int node)
 	}
 	if (t->next == DEMOTION_RELEASE) {
 		s->nodes[node].w.role = PG_ROLE_DEMOTED;
-		release_key(s, node, t->demotion.checkpoint_lsn);
+		write_position(s, node, t->demotion.checkpoint_lsn);
 	} else if (t->next == DEMOTION_KEEP && !stopped(s, node)) {
 		ask_stop(s, node, PG_STOP_IMMEDIATE, worker_settings(s, node)->retry_timeout_ms);
 	}
@@ -376,9 +387,12 @@ static void run_demote(struct sim *s, int node)
 	}
 	if (t->step == 2 && releases)
 		hand_over(s, node);
+	if (t->next == DEMOTION_RELEASE && !t->release_asked && now >= t->position_until_ms)
+		release_key(s, node);
 	/* It ends when the key is given away, not before: the rules would take it back. */
-	bool handing = releases && (t->next == DEMOTION_ASK || (t->release_asked && !t->released &&
-								       now < t->release_until_ms));
+	bool releasing = t->release_asked ? !t->released && now < t->release_until_ms
+					  : t->next == DEMOTION_RELEASE;
+	bool handing = releases && (t->next == DEMOTION_ASK || releasing);
 	if (!stopped(s, node))
 		return;
 	n->w.role = PG_ROLE_DEMOTED;
