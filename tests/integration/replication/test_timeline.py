@@ -65,7 +65,8 @@ def test_a_killed_standby_that_was_ahead_is_rewound(work):
             wait_until(lambda: m.try_sql("SELECT v FROM t") == [(2,)], 20, m.name + " has what n2 has")
             assert not os.path.exists(m.dir + "/data.unfinished")
         with open(n1.log, errors="replace") as f:
-            assert "pg_rewind succeeded" in f.read()
+            log = f.read()
+        assert "pg_rewind succeeded" in log and "could not write a WAL record" not in log
     finally:
         c.stop()
 

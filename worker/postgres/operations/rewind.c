@@ -302,6 +302,13 @@ static bool believed(struct seq_rewind *s)
 	return true; /* an ancestor */
 }
 
+/* pg_rewind takes the source's insert LSN for the minimum recovery point. Just after a page header
+ * no record ends there, and the member would stay "starting" until an idle primary writes the next
+ * one. This commit needs no privilege and waits for no synchronous standby. */
+static const char wal_record_sql[] =
+	"SELECT pg_catalog.set_config('synchronous_commit', 'off', true),"
+	" pg_catalog.txid_current()";
+
 void seq_rewind_step(struct co *co)
 {
 	struct seq_rewind *s = (struct seq_rewind *)co;
@@ -410,6 +417,15 @@ run:
 			CO_RETURN(co, false,
 				"could not update the data directory's progress marker: %s",
 				co->note);
+		/* A standby cluster writes nothing on the primary of another site. */
+		if (s->leader.kind == TARGET_MEMBER && !co->cancelled) {
+			co_sql(co, &p->remote, wal_record_sql, NULL, 0, SQL_MS);
+			CO_WAIT(co);
+			if (!co->ok)
+				log_warning(
+					"could not write a WAL record on %s after pg_rewind: %s",
+					s->leader.name, co->note);
+		}
 		CO_RETURN(co, true, "pg_rewind succeeded");
 	}
 	if (!co->ok)
