@@ -417,8 +417,8 @@ run:
 			CO_RETURN(co, false,
 				"could not update the data directory's progress marker: %s",
 				co->note);
-		/* A standby cluster writes nothing on the primary of another site. */
-		if (s->leader.kind == TARGET_MEMBER && !co->cancelled) {
+		/* A standby cluster has no primary, and writes nothing on that of another site. */
+		if (!p->set->standby_cluster && !co->cancelled) {
 			co_sql(co, &p->remote, wal_record_sql, NULL, 0, SQL_MS);
 			CO_WAIT(co);
 			if (!co->ok)
