@@ -222,7 +222,7 @@ static json_t *member_entry(const struct cluster_view *c, const char *name, cons
 {
 	static const char *const stored[] = { "timeline", "pending_restart",
 		"pending_restart_reason", "scheduled_restart", "tags", "not_answering_since",
-		"not_answering_reason", "problem", "slot_copies" };
+		"not_answering_reason", "problem", "progress", "slot_copies" };
 	struct doc d = { .json = json_object() };
 	bool leader = str_eq(name, snapshot_leader(c->cluster));
 	const char *role = "replica";

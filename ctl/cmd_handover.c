@@ -4,9 +4,12 @@
 #include <string.h>
 
 #include "common/config/value.h"
+#include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "ctl/ctl.h"
+#include "ctl/explain/bar.h"
+#include "ctl/explain/refusal.h"
 
 struct handover {
 	struct ctl *c;
@@ -226,6 +229,20 @@ static void report(struct handover *h, const struct answer *ans)
 		ans->status, ans->body);
 }
 
+/* Without a named candidate, any member may be the one that is promoted. */
+static void watch_members(const struct handover *h)
+{
+	size_t index;
+	json_t *m;
+	json_array_foreach(json_object_get(h->v.doc, "members"), index, m)
+	{
+		if (!member_is_leader(m) &&
+			(h->candidate[0] == '\0' || str_eq(member_str(m, "name"), h->candidate)))
+			bar_watch(h->c, m);
+	}
+	bar_watch(h->c, member_find(&h->v, h->v.leader));
+}
+
 static void ask(struct handover *h)
 {
 	struct answer ans;
@@ -242,6 +259,11 @@ static void ask(struct handover *h)
 					: member_find(&h->v, h->v.leader[0] != '\0' ? h->v.leader
 										    : h->candidate);
 	bool nobody = h->c->store && to == NULL;
+	/* The leader decides, so only its events have the reason for a refusal. */
+	struct refusal refusal = { .member = to != NULL ? to : member_find(&h->v, h->v.leader),
+		.asked_ms = clock_boot_ms(),
+		.answer = &ans };
+	watch_members(h);
 	if (nobody)
 		ans = (struct answer){ .body = strdup("") };
 	else
@@ -252,11 +274,14 @@ static void ask(struct handover *h)
 		answer_done(&ans);
 		rest_call(h->c, to, "POST", "/failover", body, 0, &ans);
 	}
+	bar_end();
 	json_decref(body);
 	if (ans.status == 0)
 		fall_back(h, &ans);
 	else
 		report(h, &ans);
+	if (ans.status != 200 && ans.status != 202)
+		refusal_explain_handover(h->c, &refusal, h->candidate);
 	answer_done(&ans);
 }
 

@@ -8,6 +8,8 @@
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
 #include "ctl/choice.h"
+#include "ctl/explain/bar.h"
+#include "ctl/explain/refusal.h"
 
 #define POLL_MS 2000
 
@@ -22,6 +24,7 @@ void cmd_reload(struct ctl *c, const struct args *a)
 	for (unsigned i = 0; i < ch.count; i++) {
 		struct answer ans;
 		const char *name = member_str(ch.members[i], "name");
+		struct refusal refusal = { ch.members[i], clock_boot_ms(), NULL, &ans };
 		rest_call(c, ch.members[i], "POST", "/reload", NULL, SHORT_WAIT_MS, &ans);
 		if (ans.status == 202)
 			printf("Reload request received for member %s and will be processed within "
@@ -31,6 +34,8 @@ void cmd_reload(struct ctl *c, const struct args *a)
 			printf("No changes to apply on member %s\n", name);
 		else
 			choice_report(c, "reload", name, &ans);
+		if (ans.status != 200 && ans.status != 202)
+			refusal_explain(c, &refusal);
 		answer_done(&ans);
 	}
 	source_done(&ch.v);
@@ -46,6 +51,7 @@ static bool reinit_one(struct ctl *c, const struct args *a, const json_t *m, boo
 	json_t *body = json_object();
 	(void)json_object_set_new(body, "force", json_boolean(force));
 	(void)json_object_set_new(body, "from_leader", json_boolean(args_has(a, "from-leader")));
+	struct refusal refusal = { m, clock_boot_ms(), NULL, &ans };
 	rest_call(c, m, "POST", "/reinitialize", body, SHORT_WAIT_MS, &ans);
 	json_decref(body);
 	bool begun = ans.status == 200;
@@ -53,6 +59,8 @@ static bool reinit_one(struct ctl *c, const struct args *a, const json_t *m, boo
 		printf("Success: reinitialize for member %s\n", name);
 	else
 		choice_report(c, "reinitialize", name, &ans);
+	if (!begun)
+		refusal_explain(c, &refusal);
 	bool busy = ans.status != 0 && str_ends(ans.body, " already in progress");
 	answer_done(&ans);
 	if (busy && !force && prompt_confirm("Do you want to cancel it and reinitialize anyway?"))
@@ -77,7 +85,7 @@ static enum progress progress_of(const char *state)
 
 /* Between its steps a copy that goes well is stopped for a moment, so twice in a row is a failure.
  */
-static enum progress look(struct ctl *c, const json_t *m, enum progress before)
+static enum progress look(struct ctl *c, const json_t *m, enum progress before, int64_t asked_ms)
 {
 	struct answer ans;
 	const char *name = member_str(m, "name");
@@ -86,12 +94,15 @@ static enum progress look(struct ctl *c, const json_t *m, enum progress before)
 	const char *state = json_path_str(doc, "state");
 	enum progress now = state != NULL ? progress_of(state) : REINIT_GOES_ON;
 	answer_done(&ans);
+	if (now == REINIT_ENDED || (now == REINIT_DOWN && before == REINIT_DOWN))
+		bar_end();
 	if (now == REINIT_ENDED)
 		printf("Reinitialize is completed on: %s\n", name);
 	if (now == REINIT_DOWN && before == REINIT_DOWN) {
 		printf("Failed: reinitialize for member %s, its PostgreSQL is: %s. See that "
 		       "member's log\n",
 			name, state);
+		refusal_explain(c, &(struct refusal){ .member = m, .asked_ms = asked_ms });
 		c->status = 1;
 		now = REINIT_ENDED;
 	}
@@ -99,7 +110,7 @@ static enum progress look(struct ctl *c, const json_t *m, enum progress before)
 }
 
 /* Every 2 s until each member runs again, or has failed. */
-static void wait_reinit(struct ctl *c, const struct choice *ch, enum progress *at)
+static void wait_reinit(struct ctl *c, const struct choice *ch, enum progress *at, int64_t asked_ms)
 {
 	struct err err = ERR_INIT;
 	unsigned before = 0;
@@ -115,13 +126,16 @@ static void wait_reinit(struct ctl *c, const struct choice *ch, enum progress *a
 		if (n != before)
 			printf("Waiting for reinitialize to complete on: %s\n", buf_str(&names));
 		(void)fflush(stdout);
+		for (unsigned i = 0; n != before && i < ch->count; i++)
+			if (at[i] != REINIT_OFF)
+				bar_watch(c, ch->members[i]);
 		before = n;
 		for (int64_t end = clock_boot_ms() + POLL_MS; clock_boot_ms() < end;)
 			if (loop_turn(&c->loop, (int)(end - clock_boot_ms()) + 1, &err) != ERR_OK)
 				fail("%s", err.text);
 		for (unsigned i = 0; i < ch->count; i++)
 			if (at[i] != REINIT_OFF)
-				at[i] = look(c, ch->members[i], at[i]);
+				at[i] = look(c, ch->members[i], at[i], asked_ms);
 	}
 }
 
@@ -132,11 +146,12 @@ void cmd_reinit(struct ctl *c, const struct args *a)
 	choice_make(c, a, a->words + 1, a->word_count - 1, "replica", true, &ch);
 	if (ch.count > 0)
 		choice_confirm(&ch, "reinitialize", NULL);
+	int64_t asked_ms = clock_boot_ms();
 	for (unsigned i = 0; i < ch.count; i++)
 		if (reinit_one(c, a, ch.members[i], ch.force))
 			at[i] = REINIT_GOES_ON;
 	if (args_has(a, "wait"))
-		wait_reinit(c, &ch, at);
+		wait_reinit(c, &ch, at, asked_ms);
 	source_done(&ch.v);
 }
 

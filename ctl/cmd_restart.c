@@ -8,6 +8,8 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "ctl/choice.h"
+#include "ctl/explain/bar.h"
+#include "ctl/explain/refusal.h"
 
 #define REPLAY_WAIT_MS 30000
 #define POLL_MS	       500
@@ -137,7 +139,10 @@ static enum outcome restart_one(
 			choice_report(c, "flush scheduled restart", name, &ans);
 		answer_done(&ans);
 	}
+	struct refusal refusal = { m, clock_boot_ms(), body, &ans };
+	bar_watch(c, m);
 	rest_call(c, m, "POST", "/restart", body, 0, &ans);
+	bar_end();
 	if (ans.status == 200) {
 		printf("Success: restart on member %s\n", name);
 	} else if (ans.status == 202) {
@@ -147,6 +152,7 @@ static enum outcome restart_one(
 		result = RESTART_REFUSED;
 	} else {
 		choice_report(c, "restart", name, &ans);
+		refusal_explain(c, &refusal);
 		bool unwanted = ans.status != 0 && ans.body != NULL &&
 				strstr(ans.body, "conditions are not satisfied") != NULL;
 		result = unwanted ? RESTART_REFUSED : RESTART_FAILED;

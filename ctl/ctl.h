@@ -104,6 +104,9 @@ void rest_call_url(struct ctl *c, const char *url, const char *method, const jso
 /* The same GET to all members at once; out has one element for each. */
 void rest_get_each(struct ctl *c, const json_t *members, const char *path, int64_t wait_ms,
 	struct answer *out);
+/* Starts a GET and returns; done is called from the loop. NULL: the member has no address. */
+struct http_call *rest_get_start(struct ctl *c, const json_t *member, const char *path,
+	int64_t wait_ms, http_done_fn done, void *arg);
 void answer_done(struct answer *a);
 /* Login, certificate and CA of an agent's configuration into our own where that has none. */
 void access_fill(json_t *own, const json_t *agent);

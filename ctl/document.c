@@ -69,7 +69,7 @@ static json_t *member_doc(const struct cluster *c, const struct member *m, const
 {
 	static const char *const copied[] = { "pending_restart", "pending_restart_reason",
 		"scheduled_restart", "tags", "not_answering_since", "not_answering_reason",
-		"problem", "slot_copies" };
+		"problem", "progress", "slot_copies" };
 	json_t *o = json_object();
 	json_t *stored = m->json != NULL ? json_read(m->json, strlen(m->json), NULL) : NULL;
 	const char *role = role_of(c, m, config);

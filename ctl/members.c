@@ -311,6 +311,16 @@ static void print_lacking_slots(const json_t *m)
 	}
 }
 
+static void print_progress(const json_t *m)
+{
+	const char *text = json_path_str(m, "progress.text");
+	AUTO(buf) shown = BUF_INIT(LIMIT_DCS_VALUE);
+	if (text == NULL)
+		return;
+	buf_add_shown(&shown, text);
+	printf(" %s: %s\n", member_str(m, "name"), buf_str(&shown));
+}
+
 static void print_footer(const struct view *v)
 {
 	if (json_truthy(json_object_get(v->doc, "pause")))
@@ -324,6 +334,7 @@ static void print_footer(const struct view *v)
 	{
 		if (member_str(m, "problem")[0] != '\0')
 			printf(" %s: %s\n", member_str(m, "name"), member_str(m, "problem"));
+		print_progress(m);
 		print_lacking_slots(m);
 	}
 	const json_t *s = json_object_get(v->doc, "scheduled_switchover");

@@ -244,6 +244,20 @@ void rest_get_each(
 	free(calls);
 }
 
+struct http_call *rest_get_start(struct ctl *c, const json_t *member, const char *path,
+	int64_t wait_ms, http_done_fn done, void *arg)
+{
+	struct destination to;
+	struct answer none;
+	if (!find_destination(c, member, path, &to, &none)) {
+		answer_done(&none);
+		return NULL;
+	}
+	struct http_request req = request_for(c, to.url, to.unix_socket, "GET");
+	req.deadline_ms = clock_boot_ms() + wait_ms;
+	return http_send(c->http, &req, done, NULL, arg);
+}
+
 void answer_done(struct answer *a)
 {
 	free(a->body);

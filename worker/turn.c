@@ -7,6 +7,7 @@
 #include "common/core/log.h"
 #include "worker/ha/keeper_state.h"
 #include "worker/server/observe.h"
+#include "worker/server/progress.h"
 #include "worker/server/task.h"
 #include "worker/store/keeper.h"
 #include "worker/worker.h"
@@ -99,6 +100,7 @@ static void decide(struct worker *w)
 	if (w->plan.await == AWAIT_NONE)
 		wake_stands(&w->g, w->plan.waits ? w->plan.reason : "");
 	execute_plan(w);
+	progress_follow(&w->server);
 	explain_decided(&w->explain, &w->plan);
 	if (w->plan.await == AWAIT_NONE) {
 		plan_next(w);

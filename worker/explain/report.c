@@ -10,6 +10,7 @@
 #include "worker/ha/app_name.h"
 #include "worker/ha/slot_budget.h"
 #include "worker/requests/parts.h"
+#include "worker/server/progress.h"
 #include "worker/server/task_events.h"
 #include "worker/store/keeper.h"
 
@@ -157,6 +158,7 @@ static json_t *member_report(const struct explain *ex)
 		"decision", json_object_get(decision, "reason"), "operation",
 		text_or_null(ex->server->task != TASK_NONE ? task_label(ex->server->task) : NULL),
 		"conditions", conditions_described(ex), "progress");
+	progress_describe(ex->server, out);
 	add_postgres(ex, out);
 	return out;
 }

@@ -115,6 +115,14 @@ void pgctx_set_promote_committed(struct pgctx *p, bool committed)
 	p->promote_committed = committed;
 }
 
+void pgctx_set_long_job(
+	struct pgctx *p, enum long_job_kind kind, uint64_t id, const struct pg_target *source)
+{
+	p->long_job = (struct long_job){ .kind = kind, .id = id };
+	if (source != NULL)
+		p->long_job.source = *source;
+}
+
 void pgctx_suspend_restore(struct pgctx *p, bool suspended)
 {
 	p->settings_serial += p->restore_suspended != suspended;

@@ -25,6 +25,13 @@ struct pg_address {
 	char port[16], url[LIMIT_URL];	     /* url: for others */
 };
 
+/* An external command whose progress is reported (worker/server/progress.h). */
+struct long_job {
+	enum long_job_kind { LONG_BASEBACKUP = 1, LONG_METHOD, LONG_REWIND, LONG_RECOVERY } kind;
+	uint64_t id;		 /* for host_job_pid */
+	struct pg_target source; /* of a base backup */
+};
+
 struct conninfo;
 
 /* on_role_change is called when the role changes: nothing is left for the end of the start. */
@@ -121,12 +128,7 @@ struct pgctx {
 		void (*ended)(void *arg); /* told once, when none runs any more */
 		void *ended_arg;
 	} scripts;
-	/* clone_progress.c: the copy that is being made. */
-	struct {
-		struct loop_timer timer;
-		uint64_t job;
-		int64_t since_ms;
-	} progress;
+	struct long_job long_job; /* the last one that was started; it may have ended */
 	char sockets_told[sizeof(
 		((struct co *)0)->note)]; /* worker/postgres/operations/socket_locks.c:
 					     its last warning */
@@ -157,6 +159,9 @@ void pgctx_set_accept_due(struct pgctx *p, bool due);
 void pgctx_set_callback(struct pgctx *p, enum pg_callback callback);
 void pgctx_set_promote_committed(struct pgctx *p, bool committed);
 void pgctx_set_error(struct pgctx *p, const char *text);
+/* source may be NULL. */
+void pgctx_set_long_job(
+	struct pgctx *p, enum long_job_kind kind, uint64_t id, const struct pg_target *source);
 void pgctx_suspend_restore(struct pgctx *p, bool suspended);
 /* A program of PostgreSQL: bin_dir and bin_name applied. */
 MUST_USE bool pgctx_program(const struct pgctx *p, const char *program, char *out, size_t len);

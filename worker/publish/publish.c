@@ -21,6 +21,7 @@
 #include "common/model/history.h"
 #include "worker/server/disk_watch.h"
 #include "worker/server/hang.h"
+#include "worker/server/progress.h"
 #include "worker/server/recovering.h"
 #include "worker/server/slot_report.h"
 #include "worker/server/watchdog_orders.h"
@@ -406,6 +407,7 @@ void publish_member(struct publish *pb)
 	slot_report_describe(pb->server, o);
 	hang_describe(pb->server, o);
 	describe_conditions(pb, CONDITIONS_MEMBER_KEY, o);
+	progress_describe_in_key(pb->server, o);
 	/* For the successor, who writes it into /history. */
 	if (pb->server->stepped_down[0] != '\0' && shown_state(pb) != PG_STATE_RUNNING)
 		json_object_set_new(o, "stepped_down", json_string(pb->server->stepped_down));

@@ -5,6 +5,7 @@
 #include "worker/server/errand.h"
 #include "worker/server/hang.h"
 #include "worker/server/observe.h"
+#include "worker/server/progress.h"
 #include "worker/server/slot_retention.h"
 #include "worker/server/slot_report.h"
 #include "worker/server/repair.h"
@@ -33,7 +34,8 @@ enum err_code server_init(struct server *srv, struct err *err)
 	srv->logical = slots_logical_new(srv);
 	srv->slot_reporter = slot_reporter_new(srv);
 	srv->standby_slots = standby_slots_new();
-	if (srv->slot_reporter == NULL || srv->standby_slots == NULL)
+	srv->progress = progress_new(srv);
+	if (srv->slot_reporter == NULL || srv->standby_slots == NULL || srv->progress == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");
 	if (srv->tasks == NULL || srv->demotion == NULL || srv->upkeep == NULL ||
 		srv->slots == NULL || srv->logical == NULL || srv->archive_check == NULL ||

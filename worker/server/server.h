@@ -131,6 +131,8 @@ struct server {
 
 	struct upkeep *upkeep; /* upkeep.c */
 
+	struct progress *progress; /* progress.c */
+
 	struct archive_check *archive_check; /* archive_check.c */
 	struct repair *repair;		     /* repair.c */
 

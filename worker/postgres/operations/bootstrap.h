@@ -84,10 +84,6 @@ struct seq_places {
 void seq_places_step(struct co *co);
 void seq_places_done(struct seq_places *s);
 
-/* How far the job is, in the log, until the end is told. */
-void clone_progress_begin(struct pgctx *p, uint64_t job);
-void clone_progress_end(struct pgctx *p);
-
 struct seq_clone {
 	struct co co;
 	struct pgctx *p;

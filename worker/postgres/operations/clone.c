@@ -47,6 +47,13 @@ static const char *job_name(const struct seq_clone *s)
 	return strcmp(method_name(s), "basebackup") == 0 ? "pg_basebackup" : method_name(s);
 }
 
+static void announce_job(const struct seq_clone *s)
+{
+	pgctx_set_long_job(s->p,
+		str_eq(method_name(s), "basebackup") ? LONG_BASEBACKUP : LONG_METHOD, s->co.request,
+		&s->source);
+}
+
 static bool method_flag(const struct seq_clone *s, const char *flag)
 {
 	const json_t *section = json_object_get(s->p->pg, method_name(s));
@@ -160,10 +167,9 @@ static void run_basebackup(struct seq_clone *s)
 	add_places(&argv, s);
 	host_cmd_take(&cmd, &argv);
 	host_cmd_env(&cmd, "PGPASSFILE", s->p->pgpass);
-	if (ok) {
+	if (ok)
 		co_job(&s->co, "pg_basebackup", &cmd, JOB_LOG_OUTPUT | JOB_DATA_DIR, 0, 10000);
-		clone_progress_begin(s->p, s->co.request);
-	} else
+	else
 		co_wake(&s->co, co_ticket(&s->co), false, "path of pg_basebackup is too long");
 	host_cmd_done(&cmd);
 }
@@ -250,10 +256,8 @@ void seq_clone_step(struct co *co)
 	take_wal_dir(s);
 	for (s->method = 0; method_name(s) != NULL; s->method++) {
 		if (co_job_adopt(co, job_name(s))) {
-			if (strcmp(job_name(s), "pg_basebackup") == 0)
-				clone_progress_begin(p, co->request);
+			announce_job(s);
 			CO_WAIT(co);
-			clone_progress_end(p);
 			if (co->ok)
 				goto copied;
 			log_error("replica method %s of the previous worker failed: %s",
@@ -329,8 +333,8 @@ void seq_clone_step(struct co *co)
 				run_basebackup(s);
 			else
 				run_method(s);
+			announce_job(s);
 			CO_WAIT(co);
-			clone_progress_end(p);
 			if (co->ok)
 				goto copied;
 			log_error("replica method %s failed: %s", method_name(s), co->note);

@@ -65,6 +65,7 @@ void seq_crash_step(struct co *co)
 	struct pgctx *p = s->p;
 	CO_BEGIN(co);
 	if (co_job_adopt(co, "crash recovery")) {
+		pgctx_set_long_job(p, LONG_RECOVERY, co->request, NULL);
 		CO_WAIT(co);
 		goto ended;
 	}
@@ -106,6 +107,7 @@ void seq_crash_step(struct co *co)
 	read_options(co);
 	CO_WAIT(co);
 	run_single(co, p);
+	pgctx_set_long_job(p, LONG_RECOVERY, co->request, NULL);
 	CO_WAIT(co);
 ended:
 	if (!co->ok)

@@ -1,0 +1,17 @@
+/* Adds the reason and the fix, on standard error, to a response such as "503, Switchover failed".
+ * It changes neither standard output nor the exit status, takes a few seconds at most, and prints
+ * nothing if the member runs Patroni or does not respond. Part of pgregentctl. */
+#pragma once
+#include "ctl/ctl.h"
+
+struct refusal {
+	const json_t *member; /* that responded; NULL = the agent of this node */
+	int64_t asked_ms;     /* clock_boot_ms() before the request was sent */
+	const json_t *body;   /* of a restart request; may be NULL */
+	const struct answer *answer;
+};
+
+/* candidate "": any replica. */
+void refusal_explain_handover(struct ctl *c, const struct refusal *r, const char *candidate);
+/* For restart, reinit and reload. answer NULL: the operation was accepted, and failed later. */
+void refusal_explain(struct ctl *c, const struct refusal *r);

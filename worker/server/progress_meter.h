@@ -1,0 +1,35 @@
+/* The arithmetic and the wording of a progress report: done of total, speed and time left. It does
+ * no I/O and reads no clock. Worker process. */
+#pragma once
+#include <stdint.h>
+#include <jansson.h>
+
+#include "common/core/buf.h"
+
+#define METER_UNKNOWN (-1)
+#define METER_SAMPLES 30 /* the speed is the average over these */
+
+struct meter {
+	const char *operation; /* static */
+	int64_t began_ms;
+	int64_t total_bytes; /* may be an estimate, or METER_UNKNOWN */
+	/* While it is not "", the operation waits for something that has no size. */
+	char phase[160];
+	struct meter_sample {
+		int64_t at_ms, done_bytes;
+	} samples[METER_SAMPLES]; /* oldest first */
+	unsigned sample_count;
+	int64_t advanced_ms; /* when done_bytes last changed */
+};
+
+/* Each may be METER_UNKNOWN. */
+struct meter_reading {
+	int64_t done_bytes, total_bytes, bytes_per_s, remaining_s;
+};
+
+void meter_init(struct meter *m, const char *operation, int64_t now_ms);
+void meter_add_sample(struct meter *m, int64_t done_bytes, int64_t now_ms);
+struct meter_reading meter_read(const struct meter *m, int64_t now_ms);
+/* "base backup: 1.2 GB of 4 GB (30%), 85 MB/s, 35 s left" */
+void meter_text(const struct meter *m, int64_t now_ms, struct buf *out);
+json_t *meter_json(const struct meter *m, int64_t now_ms); /* NULL: no memory */
