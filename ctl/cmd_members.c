@@ -24,7 +24,7 @@ void cmd_reload(struct ctl *c, const struct args *a)
 	for (unsigned i = 0; i < ch.count; i++) {
 		struct answer ans;
 		const char *name = member_str(ch.members[i], "name");
-		struct refusal refusal = { ch.members[i], clock_boot_ms(), NULL, &ans };
+		struct refusal refusal = { ch.members[i], clock_boot_ms(), NULL, &ans, NULL };
 		rest_call(c, ch.members[i], "POST", "/reload", NULL, SHORT_WAIT_MS, &ans);
 		if (ans.status == 202)
 			printf("Reload request received for member %s and will be processed within "
@@ -51,7 +51,7 @@ static bool reinit_one(struct ctl *c, const struct args *a, const json_t *m, boo
 	json_t *body = json_object();
 	(void)json_object_set_new(body, "force", json_boolean(force));
 	(void)json_object_set_new(body, "from_leader", json_boolean(args_has(a, "from-leader")));
-	struct refusal refusal = { m, clock_boot_ms(), NULL, &ans };
+	struct refusal refusal = { m, clock_boot_ms(), NULL, &ans, NULL };
 	rest_call(c, m, "POST", "/reinitialize", body, SHORT_WAIT_MS, &ans);
 	json_decref(body);
 	bool begun = ans.status == 200;

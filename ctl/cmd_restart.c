@@ -139,7 +139,8 @@ static enum outcome restart_one(
 			choice_report(c, "flush scheduled restart", name, &ans);
 		answer_done(&ans);
 	}
-	struct refusal refusal = { m, clock_boot_ms(), body, &ans };
+	json_auto_t *before = scheduled ? NULL : refusal_report_before(c, m);
+	struct refusal refusal = { m, clock_boot_ms(), body, &ans, before };
 	bar_watch(c, m);
 	rest_call(c, m, "POST", "/restart", body, 0, &ans);
 	bar_end();

@@ -307,6 +307,54 @@ static void explain_busy(const struct ctl *c, const json_t *report)
 		"To do:", "Try again when it has finished; %s status shows its progress.", c->prog);
 }
 
+json_t *refusal_report_before(struct ctl *c, const json_t *member)
+{
+	return fetch(c, member, "/pgregent/member", "conditions");
+}
+
+/* The hints of these conditions warn of the restart that has now failed, so they are replaced. */
+static bool explain_invalid_files(const struct ctl *c, const json_t *before)
+{
+	const char *name = member_str(before, "name");
+	bool found = false;
+	size_t index;
+	json_t *condition;
+	json_array_foreach(json_object_get(before, "conditions"), index, condition)
+	{
+		bool hba = is_entry(condition, CONDITION_HBA_INVALID);
+		if (!hba && !is_entry(condition, CONDITION_SETTINGS_FILE_INVALID))
+			continue;
+		found = true;
+		print_line("Reason:", "%s: %s", name, member_str(condition, "message"));
+		if (hba)
+			print_line("To do:",
+				"Correct that line in postgresql.pg_hba, with %s edit-config or in "
+				"the member's "
+				"file followed by %s reload. If that setting is not used, edit "
+				"pg_hba.conf on %s.",
+				c->prog, c->prog, name);
+		else
+			print_line("To do:", "Correct or remove that line on %s.", name);
+	}
+	return found;
+}
+
+static void explain_failure(struct ctl *c, const struct refusal *r, const json_t *report)
+{
+	const char *name = member_str(report, "name");
+	bool is_down = json_path_str(report, "lsn") == NULL;
+	if (is_down && explain_invalid_files(c, r->report_before))
+		return;
+	/* That condition repeats the event. */
+	if (!has_condition(report, CONDITION_OPERATION_FAILS)) {
+		json_auto_t *events = events_since(c, r);
+		if (print_events(name, events, EVENT_OPERATION_FAILED, 1) == 0)
+			(void)print_events(name, events, EVENT_LOG_WARNING_LINE, WARNINGS_MAX);
+	}
+	if (print_conditions(report, LEVEL_WARNING) == 0)
+		print_why(c, name);
+}
+
 void refusal_explain(struct ctl *c, const struct refusal *r)
 {
 	if (r->answer != NULL && r->answer->status == 0)
@@ -324,11 +372,6 @@ void refusal_explain(struct ctl *c, const struct refusal *r)
 		print_line("To do:", "Make another member the leader first, with %s switchover.",
 			c->prog);
 	} else {
-		json_auto_t *events = events_since(c, r);
-		unsigned count = print_events(name, events, EVENT_OPERATION_FAILED, 1);
-		if (count == 0)
-			(void)print_events(name, events, EVENT_LOG_WARNING_LINE, WARNINGS_MAX);
-		if (print_conditions(report, LEVEL_WARNING) == 0)
-			print_why(c, name);
+		explain_failure(c, r, report);
 	}
 }

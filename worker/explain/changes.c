@@ -259,14 +259,24 @@ static void remember_race(struct explain *ex)
 			cause != NULL ? cause + 2 : ex->notes);
 }
 
+/* The last note of a refusal only says that the request is removed. */
+static void record_refusal(struct explain *ex, const struct ha_plan *plan)
+{
+	char reason[FIELD_TEXT_BYTES];
+	utf8_copy(reason, sizeof(reason), ex->notes[0] != '\0' ? ex->notes : plan->reason);
+	char *removal = strstr(reason, "; Cleaning up failover key");
+	if (removal != NULL)
+		*removal = '\0';
+	event(ex->g, EVENT_SWITCHOVER_REFUSED, .reason = reason);
+}
+
 void changes_decided(struct explain *ex, const struct ha_plan *plan)
 {
 	struct race_notes *race = &ex->race;
 	bool leads = str_eq(ex->store->c->leader, ex->g->welcome.name);
 	if (leads && !race->open && plan_has(plan, HA_CLEAR_FAILOVER) &&
 		!str_eq(ex->store->c->failover_candidate, ex->g->welcome.name))
-		event(ex->g, EVENT_SWITCHOVER_REFUSED,
-			.reason = ex->notes[0] != '\0' ? ex->notes : plan->reason);
+		record_refusal(ex, plan);
 	bool unlocked = ex->store->fresh && cluster_unlocked(ex->store->c);
 	if (unlocked)
 		remember_race(ex);
