@@ -386,7 +386,7 @@ void progress_follow(struct server *srv)
 static bool is_current(const struct server *srv)
 {
 	const struct progress *p = srv->progress;
-	return p->measured && is_same_work(current_work(srv), p->work);
+	return p != NULL && p->measured && is_same_work(current_work(srv), p->work);
 }
 
 void progress_describe(const struct server *srv, json_t *out)
@@ -398,6 +398,6 @@ void progress_describe(const struct server *srv, json_t *out)
 
 void progress_describe_in_key(const struct server *srv, json_t *out)
 {
-	if (srv->progress->in_key != NULL && is_current(srv))
+	if (is_current(srv) && srv->progress->in_key != NULL)
 		json_object_set(out, "progress", srv->progress->in_key);
 }
