@@ -76,6 +76,24 @@ static const json_t *condition_with(const json_t *member, unsigned flags, enum e
 	return NULL;
 }
 
+/* A member knows better than its key why it is not promoted: there its agent shows several causes
+ * as the tag nofailover, and the wait for the last leader not at all. */
+static void correct_obstacles(const json_t *members)
+{
+	static const enum entry_id obstacles[] = { CONDITION_DIVERGED, CONDITION_WATCHDOG_UNUSABLE,
+		CONDITION_INELIGIBLE_NOFAILOVER, CONDITION_INELIGIBLE_NOT_SYNCHRONOUS,
+		CONDITION_INELIGIBLE_LAG, CONDITION_INELIGIBLE_TIMELINE,
+		CONDITION_WAITS_FOR_LAST_LEADER, CONDITION_INELIGIBLE };
+	for (size_t i = 0; i < json_array_size(members); i++) {
+		json_t *m = json_array_get(members, i);
+		const json_t *own = NULL;
+		for (unsigned k = 0; own == NULL && k < ARRAY_LEN(obstacles); k++)
+			own = condition_with(m, 0, obstacles[k]);
+		if (own != NULL && !is_true(m, "holds_leader_key"))
+			json_object_set(m, "failover_obstacle", (json_t *)own);
+	}
+}
+
 /* ---- the three questions ---- */
 
 /* Takes ok: true, false, or null for not known. */
@@ -137,6 +155,9 @@ static json_t *assess_writes(const json_t *status, const json_t *leader)
 		buf_adds(
 			&text, blocked != NULL ? ": " : " is not a running primary; its state is ");
 		buf_add_shown(&text, why != NULL ? why : "unknown");
+	} else if (condition_with(leader, 0, CONDITION_PRIMARY_READ_ONLY) != NULL) {
+		buf_adds(&text,
+			", but only from sessions that turn default_transaction_read_only off");
 	}
 	return answer(json_boolean(writes), &text);
 }
@@ -270,6 +291,7 @@ void status_assess(json_t *status)
 	const json_t *members = json_object_get(status, "members");
 	if (!is_true(status, "dcs.reachable"))
 		correct_leader(status);
+	correct_obstacles(members);
 	const json_t *leader = status_member(status, json_path_str(status, "leader"));
 	const json_t *best = best_candidate(members, leader);
 	json_t *conditions = all_conditions(members);

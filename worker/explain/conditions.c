@@ -68,6 +68,13 @@ void conditions_end(struct conditions *cs, int64_t now_ms)
 	unsigned kept = 0;
 	for (unsigned i = 0; i < cs->count; i++) {
 		struct condition *c = &cs->rows[i];
+		/* Stopping PostgreSQL hides a condition without resolving it: the next agent
+		 * decides. */
+		if (cs->agent_stops && c->reported && !c->held) {
+			cs->changed |= !c->inherited;
+			c->inherited = true;
+			c->first_ms = now_ms;
+		}
 		if (c->held || (c->inherited && now_ms - c->first_ms < grace_ms)) {
 			cs->rows[kept++] = *c;
 			continue;

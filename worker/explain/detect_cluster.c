@@ -9,6 +9,18 @@
 #include "common/status/eligibility.h"
 #include "worker/explain/explain.h"
 
+/* The DCS's own error, without the name of the request that happened to fail first. */
+static const char *dcs_error(const struct store *st)
+{
+	static const char *const outcomes[] = { ": no answer ", ": denied " };
+	for (unsigned i = 0; i < ARRAY_LEN(outcomes); i++) {
+		const char *at = strstr(st->words, outcomes[i]);
+		if (at != NULL)
+			return at + strlen(outcomes[i]);
+	}
+	return st->words[0] != '\0' ? st->words : "could not read the cluster state";
+}
+
 static void detect_dcs_failure(struct explain *ex)
 {
 	unsigned nodes = raft_node_count(ex->g->tree);
@@ -22,9 +34,8 @@ static void detect_dcs_failure(struct explain *ex)
 		condition_holds(&ex->conditions, CONDITION_EMBEDDED_ETCD_UNAVAILABLE,
 			.count = nodes, .limit = nodes / 2 + 1, .setting = buf_str(&list));
 	else
-		condition_holds(&ex->conditions, CONDITION_DCS_UNREACHABLE,
-			.reason = ex->store->words[0] != '\0' ? ex->store->words
-							      : "the connection was lost");
+		condition_holds(
+			&ex->conditions, CONDITION_DCS_UNREACHABLE, .reason = dcs_error(ex->store));
 }
 
 /* Returns whether the snapshot is current. */
@@ -34,10 +45,10 @@ static bool detect_dcs(struct explain *ex)
 	const struct settings *set = &ex->g->set;
 	int64_t now_ms = clock_boot_ms();
 	bool failing = store_failing(st, now_ms);
-	if (failing && !store_forming(st, now_ms))
+	if (st->refused != 0 && !st->silent)
+		condition_holds(&ex->conditions, CONDITION_DCS_REFUSES, .reason = dcs_error(st));
+	else if (failing && !store_forming(st, now_ms))
 		detect_dcs_failure(ex);
-	else if (st->refused != 0)
-		condition_holds(&ex->conditions, CONDITION_DCS_REFUSES, .reason = st->words);
 	else if (st->latency_ms > set->retry_timeout_ms / 2 &&
 		 now_ms - st->latency_at_ms < set->ttl_ms / 2)
 		condition_holds(&ex->conditions, CONDITION_DCS_SLOW, .duration_ms = st->latency_ms,

@@ -11,6 +11,7 @@
 #include "worker/server/task_events.h"
 
 #define REPLAY_IDLE_MS 10000 /* a standby that replays from the archive is not stuck */
+#define RETRY_WORKS_MS 15000 /* an attempt that runs this long has got past the last failure */
 
 /* PostgreSQL does not translate the names of its files and settings, so they tell the causes apart
  * in any language. */
@@ -98,7 +99,10 @@ static void detect_outage(struct explain *ex)
 	case OUTAGE_HUNG:
 	case OUTAGE_NONE: break;
 	}
-	if (id != ENTRY_NONE)
+	/* A leader that was demoted for lack of the DCS still finds its name in the last snapshot.
+	 */
+	if (id != ENTRY_NONE && (id == CONDITION_STRICT_WITHOUT_STANDBY ||
+					!store_failing(ex->store, clock_boot_ms())))
 		conditions_hold(&ex->conditions, id, &values);
 	if (pulse->lasting)
 		condition_holds(&ex->conditions, CONDITION_LEADER_HANGS,
@@ -143,7 +147,9 @@ static bool detect_agent_waits(struct explain *ex)
 		conditions_hold(&ex->conditions, CONDITION_RULE_WAITS, &values);
 		return true;
 	}
-	if (srv->failure.task == TASK_NONE || srv->probe.facts.valid)
+	bool works =
+		srv->task != TASK_NONE && clock_boot_ms() - srv->task_since_ms > RETRY_WORKS_MS;
+	if (srv->failure.task == TASK_NONE || srv->probe.facts.valid || works)
 		return false;
 	condition_holds(&ex->conditions, CONDITION_OPERATION_FAILS,
 		.operation = task_label(srv->failure.task), .reason = srv->failure.reason);
@@ -156,7 +162,7 @@ void detect_postgres(struct explain *ex)
 	const struct pg_sql *f = &srv->probe.facts;
 	bool broken = detect_broken_replica(ex);
 	bool explained = broken || detect_agent_waits(ex);
-	if (!broken)
+	if (!broken && !srv->hang.pulse.lasting)
 		detect_queries_fail(ex);
 	detect_outage(ex);
 	if (ex->view->watchdog_failed)

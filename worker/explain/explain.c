@@ -26,6 +26,7 @@ void explain_update(struct explain *ex)
 	changes_record(ex);
 	if (ex->view->set == NULL)
 		return; /* Before the first decision the facts are incomplete. */
+	ex->conditions.agent_stops = ex->view->request.shutdown;
 	conditions_begin(&ex->conditions, now_ms);
 	detect_cluster(ex);
 	detect_postgres(ex);

@@ -12,7 +12,8 @@
 #define XID_AGE_WARNING 1600000000 /* where VACUUM enters its failsafe mode */
 #define XID_AGE_LIMIT	2144000000
 
-/* pg_file_settings also reports a valid value that needs a restart as an error. */
+/* pg_file_settings also reports a valid value that needs a restart as an error. The value of a
+ * string setting is left out, because it may be a secret. */
 static const char query[] =
 	"WITH a AS (SELECT * FROM pg_catalog.pg_stat_activity)"
 	" SELECT pg_catalog.json_build_object("
@@ -38,7 +39,10 @@ static const char query[] =
 	"'hba', (SELECT pg_catalog.json_build_object('line', line_number, 'error', error)"
 	" FROM pg_catalog.pg_hba_file_rules WHERE error IS NOT NULL OR type IS NULL LIMIT 1),"
 	"'setting', (SELECT pg_catalog.json_build_object('error', error, 'place',"
-	" pg_catalog.concat(f.name || ' in ', f.sourcefile, ' line ', f.sourceline))"
+	" pg_catalog.concat(f.name, (SELECT ' = ' || pg_catalog.quote_literal(f.setting)"
+	" FROM pg_catalog.pg_settings s WHERE s.vartype <> 'string'"
+	" AND pg_catalog.lower(s.name) = pg_catalog.lower(f.name)),"
+	" CASE WHEN f.name IS NOT NULL THEN ' in ' END, f.sourcefile, ' line ', f.sourceline))"
 	" FROM pg_catalog.pg_file_settings f WHERE error IS NOT NULL AND NOT EXISTS (SELECT"
 	" FROM pg_catalog.pg_settings s WHERE s.context = 'postmaster'"
 	" AND pg_catalog.lower(s.name) = pg_catalog.lower(f.name)) AND f.sourcefile IS NOT NULL"

@@ -460,7 +460,9 @@ static const char *trouble_words(const struct pgc *c, enum pgc_failure f)
 static void complain(struct probe *p, const struct pgc *c, enum pgc_failure f, const char *text)
 {
 	int64_t now_ms = clock_boot_ms();
-	bool expected = (f == PGC_CONNECT || f == PGC_REJECTING) &&
+	/* pg_is_wal_replay_paused() fails if a promotion ends in the middle of the query. */
+	bool promoted = f == PGC_STATEMENT && strcmp(c->sqlstate, "55000") == 0;
+	bool expected = (f == PGC_CONNECT || f == PGC_REJECTING || promoted) &&
 			now_ms - p->facts.failed_since_ms < START_QUIET_MS;
 	if (expected)
 		return;
