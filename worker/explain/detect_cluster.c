@@ -65,7 +65,8 @@ static void detect_own_obstacle(struct explain *ex)
 	const struct settings *set = &ex->g->set;
 	const char *last_leader = ex->g->mem->timeline.waits_for;
 	struct obstacle obstacle = { .id = ENTRY_NONE };
-	if (set->pause)
+	/* Each of these is a condition already. */
+	if (set->pause || ex->view->watchdog_failed)
 		return;
 	if (!f->valid) {
 		condition_holds(&ex->conditions, CONDITION_INELIGIBLE_DOWN,
