@@ -128,7 +128,13 @@ static void detect_synchronous(struct explain *ex)
 static void detect_queries_fail(struct explain *ex)
 {
 	const struct probe *probe = &ex->server->probe;
-	if (ex->server->host.pg.state != PG_PROC_RUNNING || probe->trouble[0] == '\0')
+	if (ex->server->host.pg.state != PG_PROC_RUNNING)
+		return;
+	/* The agent then queries through a walsender, so it has no trouble itself. */
+	if (probe->facts.valid && probe->conn.full[0] != '\0')
+		condition_holds(&ex->conditions, CONDITION_CONNECTIONS_EXHAUSTED,
+			.reason = probe->conn.full);
+	if (probe->trouble[0] == '\0')
 		return;
 	enum entry_id id = str_eq(probe->said_state, "53300") ? CONDITION_CONNECTIONS_EXHAUSTED
 			   : probe->facts.refused	      ? CONDITION_AGENT_LOGIN_FAILS

@@ -216,6 +216,11 @@ def test_a_leader_that_hangs_or_does_not_start(make):
     op.all_clear()
 
 
+def try_connect(m):
+    with contextlib.suppress(psycopg2.OperationalError):
+        return connect(m)
+
+
 def test_an_agent_that_cannot_log_in(make):
     c, op = start(make, 1, postgresql=settings(pg_hba=HBA))
     n0 = c.members[0]
@@ -229,10 +234,8 @@ def test_an_agent_that_cannot_log_in(make):
         op.all_clear()
     with contextlib.ExitStack() as sessions:
         with frozen(n0.helper("worker")):
-            n0.sql(others)
-            with contextlib.suppress(psycopg2.OperationalError):
-                while True:
-                    sessions.callback(connect(n0).close)
-        op.wait(lambda found: any(f.name.startswith("connections_") for f in found), "connections that ran out")
-        op.record("connections")
+            wait_until(lambda: n0.sql(others) == [], BOUND, "the agent's sessions have ended")
+            for _ in range(settings()["parameters"]["max_connections"]):
+                sessions.callback(wait_until(lambda: try_connect(n0), BOUND, "a free connection").close)
+        op.finds("connections_exhausted", n0, "too many clients already", "End idle sessions")
     op.all_clear()

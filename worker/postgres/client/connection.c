@@ -100,6 +100,8 @@ static void finish(struct pgc *c, enum pgc_failure f, PGresult *res, const char 
 		drop_statement(c);
 		if (c->state == PGC_BUSY)
 			c->state = PGC_IDLE;
+		if (c->state == PGC_IDLE && !c->by_walsender)
+			c->full[0] = '\0';
 		if ((c->params_changed || c->by_walsender) && c->state == PGC_IDLE) {
 			c->params_changed = false;
 			drop_connection(c);
