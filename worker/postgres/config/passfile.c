@@ -17,6 +17,13 @@ void passfile_written(struct pgctx *p, const struct buf *text)
 	p->pass = strdup(buf_str(text));
 }
 
+void passfile_give(const struct pgctx *p, const char *section, struct host_cmd *cmd)
+{
+	host_cmd_env(cmd, "PGPASSFILE", p->pgpass);
+	if (pgctx_auth(p, section, "password") != NULL && getenv("PGPASSWORD") != NULL)
+		host_cmd_env(cmd, "PGPASSWORD", "");
+}
+
 static void on_written(struct host *h, const struct host_reply *r, void *arg)
 {
 	struct pgctx *p = arg;

@@ -215,6 +215,10 @@ static void write_conninfo(const struct recovery *r, int32_t major, const char *
 				major, c.words[i].key);
 	}
 	conninfo_format(&c, major, &text);
+	/* The postmaster inherits PGPASSWORD, which archive_command may need. libpq prefers the
+	 * variable to the passfile, unless the connection string has an empty password. */
+	if (major >= 10 && out_pass->len > 0 && getenv("PGPASSWORD") != NULL)
+		buf_adds(&text, " password=''");
 	conf_write_line(out, "primary_conninfo", buf_str(&text));
 }
 
@@ -374,6 +378,8 @@ static bool conninfo_same(
 		return false;
 	if (s->major < 17)
 		conninfo_del(&want, "dbname");
+	if (str_eq(conninfo_get(&have, "password"), "")) /* see write_conninfo */
+		conninfo_del(&have, "password");
 	if (!s->starting && !take_receiver(&have, s->receiver_conninfo))
 		return false;
 	if (conninfo_get(&have, "passfile") != NULL && conninfo_get(&have, "password") == NULL &&

@@ -12,6 +12,7 @@
 #include "worker/postgres/operations/argv.h"
 #include "worker/postgres/operations/bootstrap.h"
 #include "worker/postgres/operations/source_timeouts.h"
+#include "worker/postgres/config/passfile.h"
 #include "worker/postgres/config/render.h"
 
 #define FILES_MS	    30000
@@ -166,7 +167,7 @@ static void run_basebackup(struct seq_clone *s)
 	render_log_notes(&notes);
 	add_places(&argv, s);
 	host_cmd_take(&cmd, &argv);
-	host_cmd_env(&cmd, "PGPASSFILE", s->p->pgpass);
+	passfile_give(s->p, "replication", &cmd);
 	if (ok)
 		co_job(&s->co, "pg_basebackup", &cmd, JOB_LOG_OUTPUT | JOB_DATA_DIR, 0, 10000);
 	else

@@ -10,6 +10,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/core/files_msgs.h"
+#include "worker/postgres/config/passfile.h"
 #include "worker/postgres/operations/argv.h"
 #include "worker/postgres/operations/bootstrap.h"
 
@@ -72,7 +73,7 @@ static void ask_source(struct seq_places *s)
 		host_cmd_arg(&cmd, "-c");
 		host_cmd_arg(&cmd, questions[i]);
 	}
-	host_cmd_env(&cmd, "PGPASSFILE", s->p->pgpass);
+	passfile_give(s->p, "rewind", &cmd);
 	host_cmd_env(&cmd, "PGCONNECT_TIMEOUT", "5");
 	host_cmd_env(&cmd, "PGCLIENTENCODING", "SQL_ASCII");
 	if (ok)

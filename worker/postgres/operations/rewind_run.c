@@ -9,6 +9,7 @@
 #include "worker/postgres/operations/argv.h"
 #include "worker/postgres/operations/bootstrap.h"
 #include "worker/postgres/operations/source_timeouts.h"
+#include "worker/postgres/config/passfile.h"
 #include "worker/postgres/client/conninfo.h"
 #include "worker/postgres/config/render.h"
 
@@ -67,7 +68,7 @@ static void run_rewind(struct seq_rewind_run *s)
 			&notes);
 	render_log_notes(&notes);
 	host_cmd_take(&cmd, &argv);
-	host_cmd_env(&cmd, "PGPASSFILE", p->pgpass);
+	passfile_give(p, "rewind", &cmd);
 	host_cmd_env(&cmd, "LC_ALL", "C");
 	host_cmd_env(&cmd, "PGOPTIONS", "-c statement_timeout=0");
 	log_info("running pg_rewind from %s%s",
