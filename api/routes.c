@@ -11,6 +11,7 @@
 /* 2 x max(10, loop_wait) polls of one second, the probe, and some room. */
 #define HANDOVER_MS 660000
 #define STORE_MS    30000
+#define CHECKS_MS   10000
 #define LOCAL_MS    5000
 #define PEER_MS	    2000   /* the sender of POST /failsafe gives up after 2 s */
 #define CITUS_MS    300000 /* at most a ttl */
@@ -51,6 +52,7 @@ static const struct route table[] = {
 	ACT("POST", "restart", API_RESTART, BODY_OPTIONAL, RESTART_MS),
 	ACT("DELETE", "restart", API_RESTART_DELETE, BODY_IGNORED, STORE_MS),
 	ACT("POST", "reload", API_RELOAD, BODY_IGNORED, LOCAL_MS),
+	ACT("POST", "pgregent/checks", API_CHECKS, BODY_IGNORED, CHECKS_MS),
 	ACT("POST", "reinitialize", API_REINITIALIZE, BODY_OPTIONAL, STORE_MS),
 	ACT("POST", "citus", API_CITUS, BODY_REQUIRED, CITUS_MS),
 	ACT("POST", "mpp", API_CITUS, BODY_REQUIRED, CITUS_MS),

@@ -92,9 +92,10 @@ bool document_paused(const json_t *config);
 
 /* rest.c */
 struct answer {
-	long status;  /* 0: no answer, body says why */
-	char *body;   /* owned */
-	bool reached; /* a connection was there: what was asked for may have been done */
+	long status;	 /* 0: no answer, body says why */
+	char *body;	 /* owned */
+	bool reached;	 /* a connection was there: what was asked for may have been done */
+	int64_t wall_us; /* when the response arrived */
 };
 /* member NULL: the local socket. The body is borrowed. wait_ms 0: as long as it takes. */
 void rest_call(struct ctl *c, const json_t *member, const char *method, const char *path,
@@ -107,6 +108,8 @@ void rest_get_each(struct ctl *c, const json_t *members, const char *path, int64
 /* Starts a GET and returns; done is called from the loop. NULL: the member has no address. */
 struct http_call *rest_get_start(struct ctl *c, const json_t *member, const char *path,
 	int64_t wait_ms, http_done_fn done, void *arg);
+void rest_call_each(struct ctl *c, const json_t *members, const char *method, const char *path,
+	int64_t wait_ms, struct answer *out);
 void answer_done(struct answer *a);
 /* Login, certificate and CA of an agent's configuration into our own where that has none. */
 void access_fill(json_t *own, const json_t *agent);
@@ -154,6 +157,8 @@ void cmd_history(struct ctl *c, const struct args *a);
 void cmd_dsn(struct ctl *c, const struct args *a);
 void cmd_version(struct ctl *c, const struct args *a);
 void cmd_remove(struct ctl *c, const struct args *a);
+void cmd_doctor(struct ctl *c, const struct args *a);
+void cmd_report(struct ctl *c, const struct args *a);
 void cmd_query(struct ctl *c, const struct args *a);
 void cmd_upgrade(struct ctl *c, const struct args *a);
 void cmd_demote_cluster(struct ctl *c, const struct args *a);

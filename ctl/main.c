@@ -124,6 +124,12 @@ static const struct opt status_opts[] = { { 'f', "format", NULL, true, "pretty|j
 static const struct opt events_opts[] = { { 'f', "format", NULL, true, "pretty|json",
 						  "Output format" },
 	{ 0, "since", NULL, true, NULL, "An age such as 15m, 2h or 3d, or a time" }, HELP, END };
+static const struct opt doctor_opts[] = {
+	{ 'f', "format", NULL, true, "pretty|json", "Output format" }, HELP, END
+};
+static const struct opt report_opts[] = {
+	{ 'o', "output", NULL, true, NULL, "Name of the archive; it must not exist" }, HELP, END
+};
 static const struct opt promote_opts[] = { FORCE, HELP, END };
 
 struct command {
@@ -136,6 +142,8 @@ struct command {
 static const struct command commands[] = {
 	{ "demote-cluster", "[CLUSTER_NAME]", "Demote cluster to a standby cluster", demote_opts, 0,
 		1, cmd_demote_cluster },
+	{ "doctor", "[CLUSTER_NAME]", "Find mistakes in the setup before they cause an outage",
+		doctor_opts, 0, 1, cmd_doctor },
 	{ "dsn", "[CLUSTER_NAME]", "Generate a dsn for the provided member", dsn_opts, 0, 1,
 		cmd_dsn },
 	{ "edit-config", "[CLUSTER_NAME]", "Edit cluster configuration", edit_opts, 0, 1,
@@ -161,6 +169,8 @@ static const struct command commands[] = {
 	{ "reload", "CLUSTER_NAME [MEMBER_NAMES]...", "Reload cluster member configuration",
 		member_opts, 1, ARGS_WORDS_MAX, cmd_reload },
 	{ "remove", "CLUSTER_NAME", "Remove cluster from DCS", format_opts, 1, 1, cmd_remove },
+	{ "report", "[CLUSTER_NAME]", "Pack status, configuration and logs for a bug report",
+		report_opts, 0, 1, cmd_report },
 	{ "restart", "CLUSTER_NAME [MEMBER_NAMES]...", "Restart cluster member", restart_opts, 1,
 		ARGS_WORDS_MAX, cmd_restart },
 	{ "resume", "[CLUSTER_NAME]", "Resume auto failover", pause_opts, 0, 1, cmd_resume },
@@ -290,6 +300,8 @@ static void run(struct ctl *c, const struct command *cmd, int argc, char **argv)
 	usage_set(prog_name, cmd->name, cmd->words);
 	if (cmd->run ==
 		cmd_status) /* For a monitoring system, 1 and 2 are verdicts and 3 is an error. */
+		fail_context("", 3);
+	if (cmd->run == cmd_doctor) /* 1 means that there are findings. */
 		fail_context("", 3);
 	enum err_code rc = args_read(&a, cmd->opts, false, argc, argv, &err);
 	if (args_has(&a, "help")) {

@@ -53,6 +53,14 @@ static const struct {
 		    "status is\n"
 		    "unknown. Without the DCS, the members' own reports are shown." },
 	{ "events", "Each member keeps its last few hundred events until its node is rebooted." },
+	{ "doctor",
+		"Every member checks its settings and its connections to the others. Files,\n"
+		"certificates and memory are checked on this node only, so run it on each node.\n"
+		"Exits with 0 if there are at most notes, 1 if there is a warning or a critical\n"
+		"finding, and 3 after an error." },
+	{ "report", "Writes a tar archive with mode 0600; its file MANIFEST lists the content.\n"
+		    "Passwords are masked, but PostgreSQL's log can hold query text and data:\n"
+		    "read the archive before you send it." },
 	{ "history", "Shows when each leader was promoted, which leader it replaced, and why." },
 	{ "remove", "Deletes the cluster's keys from the DCS; data directories are kept. Stop all\n"
 		    "members first. Requires -c." },

@@ -28,6 +28,7 @@ static void on_reply(const struct http_reply *r, void *arg)
 		r->status != 0 ? strndup(r->body != NULL ? r->body : "", r->len) : strdup(r->text);
 	call->connected = r->status != 0 || r->timed_out || !r->unsent;
 	call->out->reached = call->connected;
+	call->out->wall_us = clock_wall_us();
 	call->done = true;
 }
 
@@ -216,6 +217,12 @@ void rest_call(struct ctl *c, const json_t *member, const char *method, const ch
 void rest_get_each(
 	struct ctl *c, const json_t *members, const char *path, int64_t wait_ms, struct answer *out)
 {
+	rest_call_each(c, members, "GET", path, wait_ms, out);
+}
+
+void rest_call_each(struct ctl *c, const json_t *members, const char *method, const char *path,
+	int64_t wait_ms, struct answer *out)
+{
 	struct err err = ERR_INIT;
 	size_t count = json_array_size(members);
 	struct parallel {
@@ -232,7 +239,7 @@ void rest_get_each(
 			!find_destination(c, json_array_get(members, i), path, &p->to, &out[i]);
 		if (p->call.done)
 			continue;
-		struct http_request req = request_for(c, p->to.url, p->to.unix_socket, "GET");
+		struct http_request req = request_for(c, p->to.url, p->to.unix_socket, method);
 		req.deadline_ms = clock_boot_ms() + wait_ms;
 		(void)http_send(c->http, &req, on_reply, NULL, &p->call);
 	}

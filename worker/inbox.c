@@ -76,7 +76,7 @@ static void on_message(struct ipc_msg *m, void *arg)
 static void on_request(const struct ipc_msg *m, void *arg)
 {
 	struct worker *w = arg;
-	if (!report_request(&w->explain, m))
+	if (!report_request(&w->explain, m) && !checks_request(&w->checks, m))
 		requests_message(&w->requests, m);
 }
 
@@ -202,6 +202,11 @@ void inbox_open(struct worker *w)
 	w->peers.store = w->server.store = w->config.store = w->requests.store = &w->store;
 	w->server.peers = w->requests.peers = &w->peers;
 	w->config.server = w->requests.server = &w->server;
+	w->checks = (struct checks){ .g = &w->g,
+		.store = &w->store,
+		.server = &w->server,
+		.config = &w->config,
+		.requests = &w->requests };
 	w->explain.g = &w->g;
 	w->explain.store = &w->store;
 	w->explain.server = &w->server;

@@ -6,6 +6,7 @@
 #pragma once
 #include "worker/config/config.h"
 #include "worker/base/base.h"
+#include "worker/checks/checks.h"
 #include "worker/explain/explain.h"
 #include "worker/peers/peers.h"
 #include "worker/publish/publish.h"
@@ -20,6 +21,7 @@ struct worker {
 	struct server server;
 	struct config config;
 	struct requests requests;
+	struct checks checks;
 	struct explain explain;
 	struct publish publish;
 

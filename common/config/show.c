@@ -116,6 +116,11 @@ static json_t *hide(const char *key, const json_t *v)
 	return map;
 }
 
+json_t *show_without_secrets(const json_t *tree)
+{
+	return hide("", tree);
+}
+
 void show_value(const char *path, const json_t *value, struct buf *out)
 {
 	AUTO(buf) text = BUF_INIT(LIMIT_CONFIG_FILE);

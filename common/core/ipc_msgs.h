@@ -401,6 +401,7 @@ enum api_kind {
 	API_REPORT_STATUS, /* GET /pgregent/status, and likewise the next two */
 	API_REPORT_MEMBER,
 	API_REPORT_EVENTS,
+	API_CHECKS, /* POST /pgregent/checks */
 };
 /* A body that no frame holds comes in a descriptor instead of a tail (bigtail.h). */
 struct msg_api_answer {

@@ -89,7 +89,7 @@ static json_t *status_from_own_member(struct ctl *c, const char *scope, struct e
 	return status_from_agent(c, member, err);
 }
 
-static json_t *first_status(struct ctl *c, const char *scope)
+static json_t *first_status(struct ctl *c, const char *scope, struct buf *out_error)
 {
 	struct err dcs_error = ERR_INIT, agent_error = ERR_INIT;
 	json_t *status;
@@ -98,15 +98,17 @@ static json_t *first_status(struct ctl *c, const char *scope)
 		if (status == NULL)
 			status = status_from_own_member(c, scope, &agent_error);
 		if (status == NULL)
-			fail("could not read cluster %s from the DCS: %s\ncould not ask an agent "
-			     "either: %s",
+			buf_addf(out_error,
+				"could not read cluster %s from the DCS: %s\ncould not ask an "
+				"agent "
+				"either: %s",
 				scope, dcs_error.text, agent_error.text);
 		return status;
 	}
 	source_connect(c, scope);
 	status = status_from_agent(c, NULL, &agent_error);
 	if (status == NULL)
-		fail("could not get the status from the agent at %s: %s", c->socket,
+		buf_addf(out_error, "could not get the status from the agent at %s: %s", c->socket,
 			agent_error.text);
 	put_copy(c->socket_member, sizeof(c->socket_member), member_str(status, "observer"));
 	return status;
@@ -176,7 +178,18 @@ static json_t *status_with_dcs(struct ctl *c, const json_t *reports)
 
 json_t *gather_status(struct ctl *c, const char *scope)
 {
-	json_t *status = first_status(c, scope);
+	AUTO(buf) error = BUF_INIT(GATHER_ERROR_BYTES);
+	json_t *status = gather_try_status(c, scope, &error);
+	if (status == NULL)
+		fail("%s", buf_str(&error));
+	return status;
+}
+
+json_t *gather_try_status(struct ctl *c, const char *scope, struct buf *out_error)
+{
+	json_t *status = first_status(c, scope, out_error);
+	if (status == NULL)
+		return NULL;
 	json_auto_t *reports = collect_reports(c, status);
 	json_t *better = json_is_true(json_path(status, "dcs.reachable"))
 				 ? NULL

@@ -1,0 +1,79 @@
+/* When the certificates of a file expire. GnuTLS is loaded only on a node that has certificates.
+ * Part of pgregentctl. */
+#include <gnutls/x509.h>
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/ext/library.h"
+#include "common/ext/tls_library.h"
+#include "ctl/doctor/doctor.h"
+#include "ctl/explain/text.h"
+
+#define WARNING_DAYS	 30
+#define DAY_S		 86400
+#define CERTIFICATES_MAX 512
+#define FILE_BYTES	 (2 * 1024 * 1024)
+
+static struct {
+	__typeof__(&gnutls_x509_crt_list_import) import;
+	__typeof__(&gnutls_x509_crt_get_expiration_time) expiry;
+	__typeof__(&gnutls_x509_crt_deinit) deinit;
+} x509;
+
+static enum err_code open_library(struct err *err)
+{
+	static const struct library library = { .file = "libgnutls.so.30",
+		.if_missing = "GnuTLS is not installed" };
+	static const struct library_symbol symbols[] = {
+		{ "gnutls_x509_crt_list_import", &x509.import },
+		{ "gnutls_x509_crt_get_expiration_time", &x509.expiry },
+		{ "gnutls_x509_crt_deinit", &x509.deinit },
+	};
+	enum err_code rc = tls_library_open(err);
+	return rc != ERR_OK ? rc : library_load(&library, symbols, ARRAY_LEN(symbols), err);
+}
+
+/* A chain expires with its first certificate, and a list of authorities with its last. */
+static enum err_code read_expiry(const char *path, bool last, int64_t *out_s, struct err *err)
+{
+	AUTO(buf) pem = BUF_INIT(FILE_BYTES + 1);
+	gnutls_x509_crt_t list[CERTIFICATES_MAX];
+	unsigned count = CERTIFICATES_MAX;
+	int error = doctor_read_tail(path, FILE_BYTES, &pem, NULL);
+	if (error != 0)
+		return err_set(err, ERR_SYS, error, "could not read %s", path);
+	enum err_code rc = open_library(err);
+	if (rc != ERR_OK)
+		return rc;
+	gnutls_datum_t data = { (unsigned char *)buf_str(&pem), (unsigned)pem.len };
+	int found = x509.import(list, &count, &data, GNUTLS_X509_FMT_PEM, 0);
+	if (found <= 0)
+		return err_set(err, ERR_PARSE, 0, "%s has no certificate in PEM format: %s", path,
+			tls.gnutls_strerror(found));
+	for (int i = 0; i < found; i++) {
+		int64_t at_s = x509.expiry(list[i]);
+		if (i == 0 || (last ? at_s > *out_s : at_s < *out_s))
+			*out_s = at_s;
+		x509.deinit(list[i]);
+	}
+	return ERR_OK;
+}
+
+void doctor_check_certificate(
+	struct doctor *d, const char *setting, const char *path, bool authorities)
+{
+	struct err err = ERR_INIT;
+	AUTO(buf) when = BUF_INIT(64);
+	int64_t at_s = 0, now_s = clock_wall_us() / 1000000;
+	if (read_expiry(path, authorities, &at_s, &err) != ERR_OK) {
+		checks_skipped(d->doc, d->node, setting, "%s", err.text);
+		return;
+	}
+	if (at_s - now_s > WARNING_DAYS * DAY_S)
+		return;
+	text_add_time(&when, at_s * 1000000, false);
+	checks_found(d->doc,
+		at_s < now_s ? FINDING_CERTIFICATE_EXPIRED : FINDING_CERTIFICATE_EXPIRES, d->node,
+		"%s %s %s on %s", setting, path, at_s < now_s ? "expired" : "expires",
+		buf_str(&when));
+}

@@ -1,0 +1,210 @@
+/* pgregentctl doctor: runs all checks, and prints what they found. Part of pgregentctl. */
+#include "ctl/doctor/doctor.h"
+
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/ext/json.h"
+#include "common/status/status.h"
+#include "ctl/explain/gather.h"
+#include "ctl/explain/text.h"
+
+#define INDENT	   10
+#define LINE_BYTES (64 * 1024)
+
+static const char *const levels[] = { "critical", "warning", "note" };
+
+static bool was_found(const struct doctor *d, const char *name, const char *member)
+{
+	const json_t *findings = json_object_get(d->doc, "findings");
+	for (size_t i = 0; i < json_array_size(findings); i++) {
+		const json_t *f = json_array_get(findings, i);
+		if (str_eq(member_str(f, "name"), name) && str_eq(member_str(f, "member"), member))
+			return true;
+	}
+	return false;
+}
+
+/* A condition is left out if a finding says the same. */
+static void add_conditions(struct doctor *d)
+{
+	const json_t *conditions = json_object_get(d->status, "conditions");
+	for (size_t i = 0; i < json_array_size(conditions); i++) {
+		const json_t *row = json_array_get(conditions, i);
+		const char *name = member_str(row, "name"), *level = member_str(row, "level");
+		if ((str_eq(name, "maintenance_mode") && was_found(d, "paused", "")) ||
+			(str_eq(name, "hba_invalid") &&
+				was_found(d, "hba_error", member_str(row, "member"))))
+			continue;
+		json_array_append_new(json_object_get(d->doc, "findings"),
+			json_pack("{s:s,s:s,s:s?,s:s,s:s,s:s}", "name", name, "level",
+				str_eq(level, "info") ? "note" : level, "member",
+				json_path_text(row, "member"), "what", member_str(row, "message"),
+				"why", "This is the case now; pgregentctl status shows since when.",
+				"fix", member_str(row, "hint")));
+	}
+}
+
+/* A level of a newer agent that this program does not know counts as a warning. */
+static unsigned rank_of(const json_t *finding)
+{
+	const char *level = member_str(finding, "level");
+	return str_eq(level, "critical") ? 0 : str_eq(level, "note") ? 2 : 1;
+}
+
+static void sort_findings(struct doctor *d)
+{
+	const json_t *findings = json_object_get(d->doc, "findings");
+	json_t *sorted = json_array();
+	for (unsigned rank = 0; rank < ARRAY_LEN(levels); rank++) {
+		for (size_t i = 0; i < json_array_size(findings); i++) {
+			if (rank_of(json_array_get(findings, i)) == rank)
+				json_array_append(sorted, json_array_get(findings, i));
+		}
+	}
+	json_object_set_new(d->doc, "findings", sorted);
+}
+
+static void check_nodes(struct doctor *d)
+{
+	static const char check[] = "files, certificates and memory";
+	const json_t *members = json_object_get(d->status, "members");
+	doctor_find_node(d);
+	if (d->node != NULL) {
+		doctor_check_files(d);
+		doctor_check_memory(d);
+		doctor_check_watchdog(d);
+	} else if (json_array_size(members) == 0) {
+		checks_skipped(d->doc, NULL, check, "no member's configuration was found here");
+	}
+	for (size_t i = 0; i < json_array_size(members); i++) {
+		const char *name = member_str(json_array_get(members, i), "name");
+		if (!str_eq(name, d->node))
+			checks_skipped(d->doc, name, check,
+				"pgregentctl doctor checks them only on the node where it runs");
+	}
+}
+
+void doctor_run(struct doctor *d, struct ctl *c, const char *scope)
+{
+	AUTO(buf) error = BUF_INIT(GATHER_ERROR_BYTES);
+	*d = (struct doctor){
+		.c = c, .scope = scope, .doc = checks_document_new(), .responses = json_object()
+	};
+	if (d->doc == NULL || d->responses == NULL)
+		fail("out of memory");
+	d->status = gather_try_status(c, scope, &error);
+	if (d->status != NULL) {
+		d->scope = json_path_str(d->status, "scope");
+		doctor_ask_members(d);
+		doctor_check_cluster(d);
+		add_conditions(d);
+	} else {
+		for (char *p = error.data; p != NULL && (p = strchr(p, '\n')) != NULL;)
+			*p = ' ';
+		checks_found(d->doc, FINDING_CLUSTER_UNREACHABLE, NULL, "%s", buf_str(&error));
+		checks_skipped(d->doc, NULL, "connections, settings, versions and clocks",
+			"neither the DCS nor an agent responds");
+	}
+	check_nodes(d);
+	sort_findings(d);
+	json_object_update_new(d->doc, json_pack("{s:s?,s:s?,s:o}", "scope", d->scope, "node",
+					       d->node, "time", status_time(clock_wall_us())));
+}
+
+void doctor_done(struct doctor *d)
+{
+	json_decref(d->status);
+	json_decref(d->doc);
+	json_decref(d->responses);
+	json_decref(d->tree);
+}
+
+/* ---- output ---- */
+
+static bool same_in(const json_t *a, const json_t *b, const char *first, const char *second)
+{
+	return str_eq(member_str(a, first), member_str(b, first)) &&
+	       str_eq(member_str(a, second), member_str(b, second));
+}
+
+/* Rows that differ only in their member are printed once, with all the members. Appends
+ * "n0, n1: ". False: an earlier row has covered this one. */
+static bool add_members(
+	const json_t *rows, size_t at, const char *first, const char *second, struct buf *out)
+{
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		const json_t *row = json_array_get(rows, i);
+		if (!same_in(row, json_array_get(rows, at), first, second))
+			continue;
+		if (i < at)
+			return false;
+		buf_addf(out, "%s%s", out->len > 0 ? ", " : "", member_str(row, "member"));
+	}
+	buf_adds(out, out->len > 0 ? ": " : "");
+	return true;
+}
+
+static void print_findings(const json_t *findings)
+{
+	static const char *const labels[] = { "CRITICAL", "WARNING", "NOTE" };
+	for (size_t i = 0; i < json_array_size(findings); i++) {
+		const json_t *f = json_array_get(findings, i);
+		AUTO(buf) line = BUF_INIT(LINE_BYTES);
+		if (!add_members(findings, i, "name", "what", &line))
+			continue;
+		buf_addf(&line, "%s [%s]", member_str(f, "what"), member_str(f, "name"));
+		text_paragraph(text_colour_of_level(levels[rank_of(f)]), labels[rank_of(f)], INDENT,
+			buf_str(&line));
+		text_paragraph(COLOUR_NONE, "  Why:", INDENT, member_str(f, "why"));
+		text_paragraph(COLOUR_BOLD, "  Fix:", INDENT, member_str(f, "fix"));
+		printf("\n");
+	}
+}
+
+static void print_not_checked(const json_t *rows)
+{
+	if (json_array_size(rows) == 0)
+		return;
+	text_print(COLOUR_BOLD, "Not checked:");
+	printf("\n");
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		const json_t *row = json_array_get(rows, i);
+		AUTO(buf) line = BUF_INIT(LINE_BYTES);
+		if (!add_members(rows, i, "check", "reason", &line))
+			continue;
+		buf_addf(&line, "%s (%s)", member_str(row, "check"), member_str(row, "reason"));
+		text_paragraph(COLOUR_NONE, "", 2, buf_str(&line));
+	}
+	printf("\n");
+}
+
+static void print_summary(const struct doctor *d, const unsigned counts[static 3])
+{
+	AUTO(buf) line = BUF_INIT(LINE_BYTES);
+	buf_addf(&line, "Cluster %s: %u critical, %u warning%s, %u note%s.",
+		d->scope != NULL ? d->scope : "of this node", counts[0], counts[1],
+		counts[1] == 1 ? "" : "s", counts[2], counts[2] == 1 ? "" : "s");
+	if (d->node != NULL)
+		buf_addf(&line, " Files were checked on this node (%s) only.", d->node);
+	text_paragraph(COLOUR_NONE, "", 0, buf_str(&line));
+}
+
+void cmd_doctor(struct ctl *c, const struct args *a)
+{
+	AUTO(doctor) d = { .c = c };
+	unsigned counts[ARRAY_LEN(levels)] = { 0 };
+	doctor_run(&d, c, source_scope(c, a->word_count > 0 ? a->words[0] : NULL));
+	const json_t *findings = json_object_get(d.doc, "findings");
+	for (size_t i = 0; i < json_array_size(findings); i++)
+		counts[rank_of(json_array_get(findings, i))]++;
+	c->status = counts[0] + counts[1] > 0;
+	if (str_eq(args_value(a, "format"), "json")) {
+		text_print_json(d.doc, false);
+		return;
+	}
+	print_findings(findings);
+	print_not_checked(json_object_get(d.doc, "not_checked"));
+	print_summary(&d, counts);
+}

@@ -1,0 +1,135 @@
+/* The checks of this member's own settings, and the facts that pgregentctl needs to check the files
+ * of this node. See checks.h. Worker process. */
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "common/config/open_rest.h"
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/ext/json.h"
+#include "worker/checks/checks.h"
+
+#define LATENCY_SHARE 4 /* of retry_timeout */
+
+/* Sizes are in the unit of pg_settings: kB, and blocks for shared_buffers. */
+const char checks_settings_query[] =
+	"SELECT pg_catalog.json_build_object('settings',"
+	" (SELECT pg_catalog.json_object_agg(name, setting) FROM pg_catalog.pg_settings"
+	" WHERE name IN ('fsync', 'full_page_writes', 'wal_log_hints', 'data_checksums',"
+	" 'synchronous_commit', 'shared_buffers', 'block_size', 'huge_pages', 'work_mem',"
+	" 'maintenance_work_mem', 'autovacuum_work_mem', 'autovacuum_max_workers',"
+	" 'max_connections', 'ssl', 'ssl_cert_file', 'ssl_key_file', 'ssl_ca_file')),"
+	" 'hba', (SELECT pg_catalog.json_agg(r) FROM (SELECT line_number, error"
+	" FROM pg_catalog.pg_hba_file_rules WHERE error IS NOT NULL OR type IS NULL LIMIT 10) r))";
+
+static void check_watchdog(struct checks *ck)
+{
+	const struct msg_watchdog_state *state = &ck->server->host.watchdog;
+	enum watchdog_mode mode = ck->g->set.watchdog_mode;
+	const char *self = ck->g->welcome.name;
+	if (mode == WATCHDOG_OFF)
+		checks_found(ck->doc, FINDING_NO_WATCHDOG, self, "watchdog.mode is off");
+	else if (!ck->server->watchdog_known)
+		checks_skipped(ck->doc, self, "watchdog", "only a leader opens the device");
+	else if (!state->usable)
+		checks_found(ck->doc,
+			mode == WATCHDOG_REQUIRED ? FINDING_WATCHDOG_REQUIRED : FINDING_NO_WATCHDOG,
+			self, "the watchdog cannot be used: %s",
+			state->text[0] != '\0' ? state->text : "there is no device");
+}
+
+static void check_dcs_latency(struct checks *ck)
+{
+	const struct store *st = ck->store;
+	int64_t limit_ms = ck->g->set.retry_timeout_ms;
+	if (st->latency_at_ms == 0 || store_failing(st, clock_boot_ms()))
+		checks_skipped(ck->doc, ck->g->welcome.name, "DCS latency",
+			"the DCS has not responded to a recent write");
+	else if (st->latency_ms * LATENCY_SHARE > limit_ms)
+		checks_found(ck->doc, FINDING_DCS_LATENCY, ck->g->welcome.name,
+			"the last write to the DCS took %lld ms, and retry_timeout is %lld ms",
+			(long long)st->latency_ms, (long long)limit_ms);
+}
+
+static void check_replication_settings(struct checks *ck)
+{
+	const struct settings *set = &ck->g->set;
+	const json_t *pg = ck->server->pg.pg;
+	const char *self = ck->g->welcome.name;
+	if (!set->use_pg_rewind && !set->remove_on_diverged)
+		checks_found(ck->doc, FINDING_REWIND_OFF, self, "use_pg_rewind is off");
+	if (!set->use_slots && json_path_text(pg, "recovery_conf.restore_command") == NULL &&
+		json_path_text(pg, "parameters.restore_command") == NULL &&
+		!ck->server->probe.facts.has_restore_command)
+		checks_found(ck->doc, FINDING_WAL_NOT_KEPT, self,
+			"use_slots is off, and no restore_command is set");
+	if (json_object_get(pg, "pg_hba_primary") != NULL ||
+		json_object_get(pg, "pg_hba_replica") != NULL)
+		checks_skipped(ck->doc, self, "pg_hba after a change of role",
+			"the rules depend on the role, and logins test only those in effect");
+}
+
+static const char *watchdog_mode_word(enum watchdog_mode mode)
+{
+	return mode == WATCHDOG_OFF ? "off" : mode == WATCHDOG_REQUIRED ? "required" : "automatic";
+}
+
+void checks_of_agent(struct checks *ck)
+{
+	static const char *const variables[] = { "PGHOSTADDR", "PGSERVICE" };
+	const char *self = ck->g->welcome.name;
+	char directory[LIMIT_PATH];
+	check_watchdog(ck);
+	check_dcs_latency(ck);
+	check_replication_settings(ck);
+	if (rest_is_open(ck->g->tree))
+		checks_found(ck->doc, FINDING_REST_OPEN, self,
+			"the REST API listens on %s without authentication",
+			json_path_str(ck->g->tree, "restapi.listen"));
+	for (unsigned i = 0; i < ARRAY_LEN(variables); i++) {
+		const char *value = getenv(variables[i]);
+		if (value != NULL && value[0] != '\0')
+			checks_found(ck->doc, FINDING_LIBPQ_ENVIRONMENT, self,
+				"the agent's environment has %s", variables[i]);
+	}
+	json_object_set_new(ck->doc, "facts",
+		json_pack("{s:s?,s:s?,s:s,s:s,s:b}", "directory",
+			getcwd(directory, sizeof(directory)), "config_file", ck->config->local.path,
+			"pgpass", ck->server->pg.pgpass, "watchdog_mode",
+			watchdog_mode_word(ck->g->set.watchdog_mode), "watchdog_opened",
+			ck->server->watchdog_known));
+}
+
+static bool is_off(const json_t *settings, const char *name)
+{
+	return str_eq(json_path_str(settings, name), "off");
+}
+
+void checks_of_postgres(struct checks *ck, json_t *result)
+{
+	static const char *const needed[] = { "fsync", "full_page_writes" };
+	json_t *settings = json_object_get(result, "settings");
+	const json_t *hba = json_object_get(result, "hba");
+	const char *self = ck->g->welcome.name;
+	const char *commit = json_path_str(settings, "synchronous_commit");
+	json_object_set(json_object_get(ck->doc, "facts"), "settings", settings);
+	for (unsigned i = 0; i < ARRAY_LEN(needed); i++) {
+		if (is_off(settings, needed[i]))
+			checks_found(ck->doc, FINDING_NOT_CRASH_SAFE, self, "%s is off", needed[i]);
+	}
+	if (ck->g->set.use_pg_rewind && is_off(settings, "wal_log_hints") &&
+		is_off(settings, "data_checksums"))
+		checks_found(ck->doc, FINDING_REWIND_IMPOSSIBLE, self,
+			"use_pg_rewind is on, but wal_log_hints and data_checksums are off");
+	if (settings_sync_mode(&ck->g->set) != SYNC_OFF &&
+		(str_eq(commit, "off") || str_eq(commit, "local")))
+		checks_found(ck->doc, FINDING_COMMIT_NOT_SYNCHRONOUS, self,
+			"synchronous_mode is on, but synchronous_commit is %s", commit);
+	for (size_t i = 0; i < json_array_size(hba); i++) {
+		const json_t *row = json_array_get(hba, i);
+		const char *error = json_path_str(row, "error");
+		checks_found(ck->doc, FINDING_HBA_ERROR, self, "line %lld of pg_hba.conf: %s",
+			(long long)json_integer_value(json_object_get(row, "line_number")),
+			error != NULL ? error : "the line is not valid");
+	}
+}
