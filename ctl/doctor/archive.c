@@ -151,11 +151,12 @@ void archive_add_json(struct archive *a, const char *name, const char *what, con
 {
 	json_auto_t *masked = masked_copy(a, doc);
 	AUTO_FREE char *text = json_dumps(masked, JSON_INDENT(2) | JSON_ENSURE_ASCII);
-	if (text == NULL)
+	AUTO(buf) file = BUF_INIT(ARCHIVE_BYTES);
+	if (text != NULL)
+		buf_addf(&file, "%s\n", text);
+	if (file.len == 0)
 		fail("out of memory");
-	size_t len = strlen(text);
-	text[len] = '\n'; /* in place of the terminator, which the entry does not need */
-	add_entry(a, name, text, len + 1);
+	add_entry(a, name, file.data, file.len);
 	add_row(&a->contents, name, what);
 }
 

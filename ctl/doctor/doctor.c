@@ -101,8 +101,10 @@ void doctor_run(struct doctor *d, struct ctl *c, const char *scope)
 		doctor_check_cluster(d);
 		add_conditions(d);
 	} else {
-		for (char *p = error.data; p != NULL && (p = strchr(p, '\n')) != NULL;)
-			*p = ' ';
+		for (size_t i = 0; i < error.len; i++) {
+			if (error.data[i] == '\n')
+				error.data[i] = ' ';
+		}
 		checks_found(d->doc, FINDING_CLUSTER_UNREACHABLE, NULL, "%s", buf_str(&error));
 		checks_skipped(d->doc, NULL, "connections, settings, versions and clocks",
 			"neither the DCS nor an agent responds");

@@ -22,6 +22,12 @@ const char checks_settings_query[] =
 	" 'hba', (SELECT pg_catalog.json_agg(r) FROM (SELECT line_number, error"
 	" FROM pg_catalog.pg_hba_file_rules WHERE error IS NOT NULL OR type IS NULL LIMIT 10) r))";
 
+/* A replica also gets the supervisor's state, which then says nothing about the device. */
+static bool watchdog_opened(const struct server *srv)
+{
+	return srv->watchdog_wanted && srv->watchdog_known;
+}
+
 static void check_watchdog(struct checks *ck)
 {
 	const struct msg_watchdog_state *state = &ck->server->host.watchdog;
@@ -29,13 +35,13 @@ static void check_watchdog(struct checks *ck)
 	const char *self = ck->g->welcome.name;
 	if (mode == WATCHDOG_OFF)
 		checks_found(ck->doc, FINDING_NO_WATCHDOG, self, "watchdog.mode is off");
-	else if (!ck->server->watchdog_known)
+	else if (!watchdog_opened(ck->server))
 		checks_skipped(ck->doc, self, "watchdog", "only a leader opens the device");
 	else if (!state->usable)
 		checks_found(ck->doc,
 			mode == WATCHDOG_REQUIRED ? FINDING_WATCHDOG_REQUIRED : FINDING_NO_WATCHDOG,
 			self, "the watchdog cannot be used: %s",
-			state->text[0] != '\0' ? state->text : "there is no device");
+			state->text[0] != '\0' ? state->text : "the device is not open");
 }
 
 static void check_dcs_latency(struct checks *ck)
@@ -97,7 +103,7 @@ void checks_of_agent(struct checks *ck)
 			getcwd(directory, sizeof(directory)), "config_file", ck->config->local.path,
 			"pgpass", ck->server->pg.pgpass, "watchdog_mode",
 			watchdog_mode_word(ck->g->set.watchdog_mode), "watchdog_opened",
-			ck->server->watchdog_known));
+			watchdog_opened(ck->server)));
 }
 
 static bool is_off(const json_t *settings, const char *name)

@@ -138,6 +138,7 @@ def test_a_healthy_cluster_has_no_warning(cluster):
         doc = healthy(cluster, **how)
         assert doc["node"] == node and doc["scope"] == "it"
         assert {m for m, check in skipped(doc) if check.startswith("files")} == {"n0", "n1", "n2"} - {node}
+        assert {m for m, check in skipped(doc) if check == "watchdog"} == {"n1", "n2"}
     text = on_node(cluster, cluster.members[1], "doctor").stdout.decode()
     assert "Not checked:" in text and "Files were checked on this node (n1) only." in text, text
     assert Ctl(cluster).run("doctor", "no-such-cluster").returncode == 3
@@ -247,13 +248,14 @@ def test_settings_that_defeat_failover(cluster):
         finds(cluster, ("maximum_lag_zero", None, ""), ("wal_not_kept", "n1", ""), ("rewind_off", "n2", ""), ("not_crash_safe", "n0", "fsync"),
               ("not_crash_safe", "n2", "full_page_writes"), ("memory_overcommitted", "n0", "work_mem"))
     with edited(n1, "tags: {}", "tags: {nofailover: true, nosync: true}"), edited(n2, "tags: {}", "tags: {failover_priority: 0}"), \
-            dynamic(cluster, {"synchronous_mode": True, "synchronous_mode_strict": True, "postgresql": {"parameters": {"synchronous_commit": "local"}}},
+            dynamic(cluster, {"synchronous_mode": True, "synchronous_mode_strict": True,
+                              "postgresql": {"parameters": {"synchronous_commit": "local"}}},
                     {"synchronous_mode": None, "synchronous_mode_strict": None, "postgresql": {"parameters": None}}):
         finds(cluster, ("all_replicas_nofailover", None, ""), ("strict_mode_too_few_members", None, "only one"),
               ("synchronous_commit_off", "n0", "local"))
     with dynamic(cluster, {"pause": True}, {"pause": None}), \
             edited(n2, "tags: {}", "tags: {}\nwatchdog: {mode: required, device: %s/no-device}" % n2.dir):
-        doc = finds(cluster, ("paused", None, ""), ("watchdog_required_missing", "n2", ""), member=n2)
+        doc = finds(cluster, ("paused", None, ""), ("watchdog_required_missing", "n2", "no-device does not exist"), member=n2)
         assert "maintenance_mode" not in names(doc)
 
 

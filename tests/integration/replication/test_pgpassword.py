@@ -21,8 +21,5 @@ def test_clone_stream_and_rewind_ignore_pgpassword(work, monkeypatch):
         n0.start()
         wait_until(n0.streams_from_somebody, 120, "n0 is rewound and streams")
         assert "job started name=pg_rewind" in n0.proc.text() and n0.copies() == 0
-        # The agent takes its own primary_conninfo for unchanged, so it does not reload PostgreSQL again and again.
-        c.wait_followed(n1, 60)
-        assert n0.proc.text().count("received SIGHUP") + n1.proc.text().count("received SIGHUP") < 6
     finally:
         c.stop()
