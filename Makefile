@@ -101,6 +101,10 @@ $(B)/%.o: %.c | packages
 	@echo "  CC  $<"
 	@$(CC) $(CPPFLAGS) $(CFLAGS) -c -o $@ $<
 
+# The assembler includes these files, which neither -MMD nor ccache can see.
+$(B)/api/static_files.o: $(wildcard api/ui/*) api/openapi.json
+$(B)/api/static_files.o: export CCACHE_DISABLE := 1
+
 link = @echo "  LD  $@"; $(CC) $(LDFLAGS) -o $@ $(1) $(2)
 
 $(B)/pgregent: $(B)/supervisor/main.o $(SUP_A) $(FENCE_A) $(CORE_A)

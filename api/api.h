@@ -9,6 +9,7 @@
 #include "api/ports.h"
 #include "api/reports.h"
 #include "api/settings_rest.h"
+#include "api/stream.h"
 #include "api/view_pages.h"
 #include "common/core/ipc.h"
 #include "common/core/loop.h"
@@ -56,6 +57,7 @@ struct api {
 	struct status_text status;
 	struct pending pending;
 	struct report reports[REPORT_COUNT];
+	struct streams streams;
 	struct names names;
 	struct http http;
 	struct ports ports;

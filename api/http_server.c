@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "api/api.h"
+#include "api/cross_site.h"
 #include "api/tls.h"
 #include "common/core/api_contract.h"
 #include "common/core/clock.h"
@@ -49,7 +50,7 @@ static void sweep(struct loop *l, void *arg)
 	int64_t now_ms = clock_boot_ms();
 	(void)l;
 	for (struct conn *c = h->conns; c != NULL; c = c->next) {
-		if (c->waiting != NULL)
+		if (c->waiting != NULL || c->stream != NULL)
 			continue; /* on_completed comes back to it */
 		/* The library closes it when it sees the end of the stream. */
 		if (now_ms >= close_at_ms(c))
@@ -159,6 +160,7 @@ static void on_completed(
 	facts_forget(r);
 	action_forget(r);
 	reports_forget(r);
+	stream_forget(r);
 	r->conn->in_request = false;
 	r->conn->served = true;
 	r->conn->waiting = NULL;
@@ -180,9 +182,26 @@ static bool has_certificate(const struct request *r)
 	       gnutls_certificate_get_peers(info->tls_session, &n) != NULL && n > 0;
 }
 
+static const char *header_of(const struct request *r, const char *name)
+{
+	return MHD_lookup_connection_value(r->mhd, MHD_HEADER_KIND, name);
+}
+
 static void authorize(struct request *r)
 {
 	struct api *a = r->api;
+	struct site_request site = { .fetch_site = header_of(r, "Sec-Fetch-Site"),
+		.origin = header_of(r, "Origin"),
+		.host = header_of(r, "Host"),
+		.forwarded_host = header_of(r, "X-Forwarded-Host"),
+		.tls = r->listener->tls };
+	/* This comes first, so that another site cannot make the browser ask for the login. */
+	if (cross_site(&a->settings, &site)) {
+		r->refused = (struct auth_answer){ .status = 403,
+			.text = "cross-site request refused: to allow an origin, name it in "
+				"restapi.http_extra_headers as Access-Control-Allow-Origin" };
+		return;
+	}
 	struct auth_request q = { .local = r->listener->local,
 		.local_trusted = r->conn->local_trusted,
 		.tls = r->listener->tls,
@@ -193,6 +212,9 @@ static void authorize(struct request *r)
 	memcpy(q.addr, r->conn->addr, sizeof(q.addr));
 	r->refused = auth_check(&a->settings, &q, names_allowlist(&a->names, &a->settings),
 		names_members(&a->names, view_cluster(&a->view, clock_boot_ms())));
+	/* The web page asks for the login itself. A challenge would make the browser store it. */
+	if (str_eq(header_of(r, "X-Requested-With"), "pgregent-ui"))
+		r->refused.challenge = false;
 }
 
 static void begin(struct request *r, const char *verb)
@@ -439,7 +461,7 @@ enum err_code http_start(struct http *h, int listen_fd, bool local, const struct
 
 int http_retire(struct http *h, struct listener *l)
 {
-	(void)h;
+	streams_end(h->api, l);
 	l->end_at_ms = clock_boot_ms() + DRAIN_MS;
 	return MHD_quiesce_daemon(l->daemon);
 }
@@ -460,6 +482,7 @@ static void stop(struct http *h, struct listener **at)
 		if (c->listener == l && c->waiting != NULL)
 			reply_text(c->waiting, 503, "the API is shutting down");
 	}
+	streams_end(h->api, l);
 	run(l);
 	loop_timer_stop(&h->api->loop, &l->timer);
 	loop_fd_remove(&h->api->loop, l->epoll_fd);

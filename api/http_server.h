@@ -14,6 +14,7 @@
 
 struct api;
 struct http;
+struct stream;
 
 /* One daemon of the library: TCP, TLS or the local socket. Owned by http; its address is the
  * library's context, so it stays where it is until the library has ended. */
@@ -26,6 +27,7 @@ struct listener {
 	bool local, tls;
 	enum verify_client verify_client;
 	bool kick;	   /* a connection was resumed: run it */
+	bool closing;	   /* retired or stopping: it takes no new stream */
 	int64_t end_at_ms; /* retired: idle connections are closed then */
 	struct loop_timer timer;
 };
@@ -45,6 +47,7 @@ struct conn {
 	int64_t since_ms;	 /* of the request under way, or of the last one's end */
 	bool in_request, served; /* served: at least one */
 	struct request *waiting; /* suspended */
+	struct stream *stream;	 /* its response is an event stream */
 	bool local_trusted;
 	uint8_t addr[16];
 };
@@ -102,10 +105,16 @@ struct reply_extra {
 	bool challenge;
 	int64_t lsn; /* -1 = none */
 	bool json;
-	bool plain; /* text/plain */
+	bool plain;	  /* text/plain */
+	const char *type; /* any other content type */
 };
 void reply_doc(
 	struct request *r, unsigned status, const char *body, size_t len, struct reply_extra extra);
 void reply_page(struct request *r, unsigned status, const char *explanation);
+/* response is taken; NULL = no memory, answered with 500. */
+void reply_response(
+	struct request *r, unsigned status, struct MHD_Response *response, const char *type);
+/* After one of the above: one more header. */
+void reply_header(struct request *r, const char *name, const char *value);
 /* The request cannot be answered now: suspend it until a reply_*. */
 void request_wait(struct request *r);

@@ -63,9 +63,10 @@ static void doc_headers(struct request *r, struct MHD_Response *response, struct
 	if (extra.lsn >= 0 && str_format(lsn, sizeof(lsn), "%lld", (long long)extra.lsn))
 		header(response, "lsn", lsn);
 	header(response, "Content-Type",
-		extra.json    ? "application/json"
-		: extra.plain ? "text/plain"
-			      : "text/html");
+		extra.type != NULL ? extra.type
+		: extra.json	   ? "application/json"
+		: extra.plain	   ? "text/plain"
+				   : "text/html");
 	for (unsigned i = 0; i < s->http_header_count; i++) {
 		if (!r->listener->tls || !overridden(s, s->http_headers[i].name))
 			header(response, s->http_headers[i].name, s->http_headers[i].value);
@@ -82,6 +83,19 @@ void reply_doc(
 	if (response != NULL)
 		doc_headers(r, response, extra);
 	answer(r, status, response);
+}
+
+void reply_response(
+	struct request *r, unsigned status, struct MHD_Response *response, const char *type)
+{
+	if (response != NULL)
+		doc_headers(r, response, (struct reply_extra){ .lsn = -1, .type = type });
+	answer(r, status, response);
+}
+
+void reply_header(struct request *r, const char *name, const char *value)
+{
+	header(r->response, name, value);
 }
 
 void reply_json(struct request *r, unsigned status, json_t *take)

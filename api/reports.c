@@ -30,7 +30,7 @@ static void on_interval(struct loop *l, void *arg)
 
 static void schedule(struct report *report)
 {
-	if (report->waiting == NULL)
+	if (report->waiting == NULL && !report->polled)
 		loop_timer_stop(&report->api->loop, &report->timer);
 	else
 		loop_timer_set(&report->api->loop, &report->timer,
@@ -41,6 +41,10 @@ static void finish(struct report *report, unsigned status, const char *body, siz
 {
 	report->id = 0;
 	reply_all(&report->asked, status, body, len);
+	if (report->polled)
+		streams_report(report->api, (enum report_kind)(report - report->api->reports),
+			status, body, len);
+	report->polled = false;
 	schedule(report);
 }
 
@@ -80,6 +84,15 @@ void reports_serve(struct request *r)
 	r->next = report->waiting;
 	report->waiting = r;
 	request_wait(r);
+	if (report->id == 0)
+		schedule(report);
+}
+
+void reports_poll(struct api *a, enum report_kind kind)
+{
+	struct report *report = &a->reports[kind];
+	report->api = a;
+	report->polled = true;
 	if (report->id == 0)
 		schedule(report);
 }

@@ -17,8 +17,10 @@ enum route_kind {
 	ROUTE_HISTORY,
 	ROUTE_CONFIG,
 	ROUTE_FAILSAFE,
-	ROUTE_REPORT,	   /* the worker builds the document that `action` names */
-	ROUTE_NOT_FOUND,   /* below /pgregent/ */
+	ROUTE_REPORT, /* the worker builds the document that `action` names */
+	ROUTE_STREAM,
+	ROUTE_UI,	   /* a health check if the page is turned off */
+	ROUTE_NOT_FOUND,   /* below /pgregent/, unless static_files.c has the path */
 	ROUTE_ACTION,	   /* goes to the worker as `action` */
 	ROUTE_UNSUPPORTED, /* 501 */
 };

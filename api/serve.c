@@ -5,6 +5,7 @@
 #include "api/api.h"
 #include "api/documents.h"
 #include "api/metrics.h"
+#include "api/static_files.h"
 #include "common/config/change.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
@@ -218,9 +219,16 @@ void serve_request(struct request *r)
 	case ROUTE_CONFIG: serve_config(r); break;
 	case ROUTE_FAILSAFE: serve_document(r, DOC_FAILSAFE, "no failsafe key is known"); break;
 	case ROUTE_REPORT: reports_serve(r); break;
+	case ROUTE_STREAM: stream_serve(r); break;
+	case ROUTE_UI:
+		if (!static_file_serve(r))
+			serve_health(r);
+		break;
 	case ROUTE_NOT_FOUND:
-		reply_json(r, 404,
-			json_pack("{s:s}", "error", "no such route; see /pgregent/openapi.json"));
+		if (!static_file_serve(r))
+			reply_json(r, 404,
+				json_pack("{s:s}", "error",
+					"no such route; see /pgregent/openapi.json"));
 		break;
 	case ROUTE_ACTION:
 		if (!r->route->local_only || r->listener->local) {

@@ -238,6 +238,19 @@ static void read_tokens(struct api_settings *s)
 		s->server[0] = '\0';
 }
 
+/* A value that cannot be read was probably meant to turn the page off. */
+static void read_ui(struct api_settings *s)
+{
+	const json_t *ui = json_object_get(s->raw, "ui");
+	char text[64] = "";
+	s->ui = true;
+	if (ui == NULL || json_is_null(ui) ||
+		(json_text(ui, text, sizeof(text)) && value_parse_bool(text, &s->ui)))
+		return;
+	s->ui = false;
+	log_error("restapi.ui \"%s\": expected true or false; the web page is off", text);
+}
+
 static enum err_code copy_text(
 	const json_t *root, const char *key, char *out, size_t len, struct err *err)
 {
@@ -272,6 +285,7 @@ enum err_code settings_read(struct api_settings *out, const char *text, size_t l
 		read_headers(s, "http_extra_headers", s->http_headers, &s->http_header_count);
 		read_headers(s, "https_extra_headers", s->https_headers, &s->https_header_count);
 		read_tokens(s);
+		read_ui(s);
 	}
 	if (rc == ERR_OK) {
 		settings_free(out);

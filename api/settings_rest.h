@@ -44,6 +44,7 @@ struct api_settings {
 	bool include_members;
 	struct header http_headers[SETTINGS_HEADERS], https_headers[SETTINGS_HEADERS];
 	unsigned http_header_count, https_header_count;
+	bool ui;	 /* the web page is served */
 	char server[80]; /* value of the Server header */
 };
 

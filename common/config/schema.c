@@ -197,6 +197,7 @@ const struct schema_row schema_rows[] = {
 	OPT("restapi.allowlist_include_members", BOOL, ABOUT(RELOAD, "the addresses of the members are allowed too")),
 	OPT("restapi.http_extra_headers", MAP, ABOUT(RELOAD, "added to each response")),
 	OPT("restapi.https_extra_headers", MAP, ABOUT(RELOAD, "added to each response over TLS")),
+	ALSO("restapi.ui", BOOL, ABOUT(RELOAD, "serve the web page at `/ui`", .by_default = "on")),
 	OPT("restapi.request_queue_size", INT, .min = 0, .max = 4096, ABOUT(AGENT, "connections that may wait to be accepted; fewer than 128 count as 128", .by_default = DEFAULT_AS_TEXT(DEFAULT_REQUEST_QUEUE_SIZE))),
 	OPT("restapi.server_tokens", ENUM, .words = "minimal|productonly|original", .fold = true, ABOUT(RELOAD, "how much the header `Server` reveals", .by_default = "original")),
 

@@ -36,7 +36,7 @@ for page in "$pages"/*.[158]; do put "$page" "$share/man/man${page##*.}"; done
 put conf/packaging/completion.bash "$share/bash-completion/completions" pgregentctl
 put conf/packaging/completion.zsh "$DESTDIR$ZSHDIR" _pgregentctl
 put README.md "$share/doc/pgregent"
-for page in docs/*.md; do put "$page" "$share/doc/pgregent/docs"; done
+for page in docs/*.md docs/*.png; do put "$page" "$share/doc/pgregent/docs"; done
 # The examples that the manual names, where it says.
 for file in conf/haproxy.cfg conf/keepalived.conf conf/pgbouncer.ini conf/pgregent.yml.sample conf/grafana/* conf/prometheus/* \
 	docker/kubernetes/*; do

@@ -1,0 +1,7 @@
+/* The files that are built into pgregent-api: the web page and the OpenAPI description. Api
+ * process. */
+#pragma once
+#include "api/http_server.h"
+
+/* False: the path has no file, or restapi.ui turns it off; the request is still unanswered. */
+bool static_file_serve(struct request *r);

@@ -1,0 +1,101 @@
+// Reads the event stream, and marks the page when its data is not current.
+import {$, show, clock} from './dom.js';
+import {showPanels, showEvents} from './panels.js';
+import {recordLag, showLag, showTopology} from './charts.js';
+import {setStatus} from './actions.js';
+
+const SILENCE_MS = 8000; // The server sends a message at least every 3 s.
+const RETRY_MS = 2000;
+const EVENTS_MAX = 100;
+
+const events = new Map();
+let source, status, heardAt, retry, eventsFrame;
+
+// `lost` says why no current status is available.
+function showFreshness(lost) {
+  const noDcs = status && !status.dcs.reachable;
+  let text = '';
+  if (lost) {
+    text = status ? `${lost} This page shows the state of ${clock(status.time)}, which may be out of date.` : lost;
+  } else if (noDcs) {
+    text = `${status.observer} cannot reach the DCS. Only its own state is current; the other members are shown as last seen.`;
+  }
+  show($('stale'), text);
+  $('stale').hidden = !text;
+  show($('live'), lost ? 'Not live' : noDcs ? 'Partly stale' : 'Live');
+  $('live').className = `badge ${lost ? 'critical' : noDcs ? 'warning' : 'ok'}`;
+  document.body.classList.toggle('lost', Boolean(lost));
+  if (status) document.title = `${status.scope}: ${lost ? 'not live' : status.health.level} – pgregent`;
+  setStatus(lost ? null : status);
+}
+
+function showCharts() {
+  if (!status) return;
+  showTopology(status);
+  showLag(status);
+}
+
+function onStatus(next) {
+  status = next;
+  status.members.sort((a, b) => a.name.localeCompare(b.name, 'en', {numeric: true}));
+  document.querySelector('main').hidden = false;
+  recordLag(status);
+  showPanels(status);
+  showCharts();
+  showFreshness();
+}
+
+// A new connection repeats the stored events, so they are kept by ID.
+function onEvent(row, id) {
+  events.set(Number(id), row);
+  cancelAnimationFrame(eventsFrame);
+  eventsFrame = requestAnimationFrame(() => {
+    const ids = [...events.keys()].sort((a, b) => b - a);
+    ids.splice(EVENTS_MAX).forEach(old => events.delete(old));
+    showEvents(ids.map(key => events.get(key)));
+  });
+}
+
+function disconnect() {
+  clearTimeout(retry);
+  source?.close();
+  source = null;
+}
+
+// EventSource gives up for good after an HTTP error, so the page reconnects by itself.
+function onLost() {
+  disconnect();
+  showFreshness('The connection to the agent is lost; trying again.');
+  retry = setTimeout(connect, RETRY_MS);
+}
+
+function connect() {
+  disconnect();
+  heardAt = performance.now();
+  source = new EventSource('pgregent/stream');
+  const on = (name, handle) => source.addEventListener(name, message => {
+    heardAt = performance.now();
+    handle(JSON.parse(message.data), message.lastEventId);
+  });
+  on('status', onStatus);
+  on('event', onEvent);
+  on('unavailable', data => showFreshness(`No current status: ${data.error}.`));
+  source.onerror = onLost;
+}
+
+setInterval(() => {
+  if (source && performance.now() - heardAt > SILENCE_MS) onLost();
+}, 1000);
+
+// A browser allows six connections to a server, so hidden tabs give theirs up.
+document.addEventListener('visibilitychange', () => {
+  if (document.hidden) {
+    disconnect();
+    showFreshness('Updates pause while this tab is hidden.');
+  } else {
+    connect();
+  }
+});
+addEventListener('resize', showCharts);
+showEvents([]);
+connect();

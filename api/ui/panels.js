@@ -1,0 +1,104 @@
+// The parts of the page that are text: health, conditions, members, events and history.
+import {$, el, show, bytes, duration, clock, words, leads, levelOf, stateOf} from './dom.js';
+
+const HEADLINES = {ok: 'Healthy', warning: 'Needs attention', critical: 'Critical'};
+
+const button = (action, text) => el('button', {type: 'button', 'data-action': action}, text);
+const badge = (level, text) => el('span', {class: `badge ${level}`}, text);
+const note = text => el('li', {class: 'muted'}, text);
+
+function showHealth({health, settings, members, leader}) {
+  $('health').className = `wide ${health.level}`;
+  show($('level'), HEADLINES[health.level] ?? health.level);
+  const answer = (title, {ok, text}) =>
+    el('div', {}, el('dt', {}, title), el('dd', {class: ok === false ? 'no' : null}, text));
+  show($('answers'),
+    answer('Accepts writes', health.writes),
+    answer('Survives the loss of the leader', health.failover),
+    answer('A failover could lose', health.data_loss));
+  show($('cluster-actions'),
+    settings.pause ? button('resume', 'Resume…') : button('pause', 'Pause…'),
+    leader != null && members.length > 1 && button('switchover', 'Switch over…'));
+}
+
+function showConditions({conditions, time}) {
+  const since = c => c.since ? ` · since ${clock(c.since)} (${duration((new Date(time) - new Date(c.since)) / 1000)})` : '';
+  $('conditions-panel').hidden = conditions.length === 0;
+  show($('conditions'), conditions.map(c => el('li', {'data-name': c.name},
+    badge(c.level, c.level),
+    el('div', {},
+      el('p', {}, el('strong', {}, `${c.member ?? 'Cluster'}: `), c.message),
+      c.hint ? el('p', {class: 'hint'}, `Hint: ${c.hint}`) : null,
+      el('p', {class: 'muted'}, c.name + since(c))))));
+}
+
+function progressOf({progress: p}) {
+  if (!p) return null;
+  const known = Number.isFinite, measured = known(p.done_bytes) && p.total_bytes > 0;
+  const parts = [
+    known(p.done_bytes) && bytes(p.done_bytes) + (measured ? ` of ${bytes(p.total_bytes)}` : ''),
+    known(p.bytes_per_s) && `${bytes(p.bytes_per_s)}/s`,
+    known(p.remaining_s) && `${duration(p.remaining_s)} left`].filter(Boolean);
+  const operation = words(p.operation);
+  return el('div', {},
+    el('progress', {'aria-label': operation, max: measured && p.total_bytes, value: measured && p.done_bytes}),
+    el('p', {class: 'muted'}, parts.length ? `${operation}: ${parts.join(', ')}` : String(p.text ?? operation)));
+}
+
+// The URL comes from the DCS, so any other scheme, and any login in it, is left out.
+function pageOf(member) {
+  try {
+    const url = new URL('ui', member.api_url);
+    const usable = member.agent === 'pgregent' && ['http:', 'https:'].includes(url.protocol);
+    return usable ? url.origin + url.pathname : null;
+  } catch {
+    return null;
+  }
+}
+
+function actionsOf(member, observer) {
+  if (member.name === observer) return [button('restart', 'Restart…'), !leads(member) && button('reinitialize', 'Reinitialize…')];
+  const href = pageOf(member);
+  return href && el('a', {href, 'aria-label': `Open the page of ${member.name}`}, 'Open its page');
+}
+
+function memberRow(m, status) {
+  const cell = (label, ...content) => el('td', {'data-label': label}, ...content);
+  const tags = Object.entries(m.tags ?? {}).map(([k, v]) => el('span', {class: 'tag'}, `${k}: ${typeof v === 'string' ? v : JSON.stringify(v)}`));
+  const own = m.name === status.observer, old = !status.dcs.reachable && !own;
+  return el('tr', {'data-name': m.name, class: old && 'old'},
+    el('th', {scope: 'row'}, m.name,
+      el('p', {class: 'muted'}, [m.address, own && 'serves this page', m.agent === 'patroni' && 'Patroni'].filter(Boolean).join(' · ')), tags),
+    cell('Role', words(m.role)),
+    cell('State', badge(old ? '' : levelOf(m), (old ? 'last seen ' : '') + stateOf(m)), progressOf(m),
+      m.failover_obstacle && el('p', {class: 'muted'}, m.failover_obstacle.message)),
+    cell('Timeline', m.timeline ?? '–'),
+    cell('LSN', m.lsn ?? '–'),
+    cell('Lag', bytes(m.lag_bytes)),
+    el('td', {}, el('div', {class: 'actions'}, actionsOf(m, status.observer))));
+}
+
+function showHistory({history}) {
+  const rows = history.map(h => el('li', {},
+    el('time', {}, clock(h.time)),
+    el('div', {},
+      el('p', {}, el('strong', {}, `Timeline ${h.timeline + 1}`), h.new_leader ? `: ${h.new_leader} was promoted` : null),
+      el('p', {class: 'muted'}, `Timeline ${h.timeline} ended at ${h.lsn ?? 'an unknown LSN'}`, h.reason ? `: ${h.reason}` : null))));
+  show($('history'), rows.length ? rows.reverse() : note('No promotion is recorded.'));
+}
+
+export function showEvents(rows) {
+  const label = e => e.kind === 'ended' ? badge('ok', 'resolved') : e.level !== 'info' && badge(e.level, e.level);
+  show($('events'), rows.length === 0 ? note('No event is recorded.') : rows.map(e => el('li', {'data-name': e.name},
+    el('time', {}, clock(e.time)), el('p', {}, label(e), ' ', e.message))));
+}
+
+export function showPanels(status) {
+  show($('scope'), status.scope);
+  show($('observer'), `pgregent · as seen by ${status.observer} at ${clock(status.time)}`);
+  show($('events-title'), `Recent events on ${status.observer}`);
+  showHealth(status);
+  showConditions(status);
+  show($('members').tBodies[0], status.members.map(m => memberRow(m, status)));
+  showHistory(status);
+}
