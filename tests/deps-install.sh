@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs what building and testing need (Debian packages) when run as root; else says what is missing.
-# usage: deps-install.sh [--build | --demo | PACKAGE...]: less than all, or the packages that are named
+# usage: deps-install.sh [--build | --demo | --web | PACKAGE...]: less than all, what test-full adds, or the packages that are named
 set -u
 build=(build-essential pkg-config libpq-dev libyaml-dev libjansson-dev libcurl4-openssl-dev libcap-dev
 	libmicrohttpd-dev libgnutls28-dev libc-ares-dev libzookeeper-st-dev)
@@ -8,6 +8,7 @@ demo=(postgresql etcd-server openssl curl procps util-linux)
 case ${1:-} in
 --build) packages=("${build[@]}") ;;
 --demo) packages=("${build[@]}" "${demo[@]}") ;;
+--web) packages=(chromium chromium-driver python3-selenium python3-jsonschema fonts-dejavu-core) ;;
 "")
 	packages=("${build[@]}" "${demo[@]}" libcmocka-dev libfuse3-dev postgresql-contrib
 		etcd-client python3 python3-pytest python3-pytest-xdist python3-psycopg2

@@ -28,17 +28,21 @@ check: ## 1 minute after a build: unit tests, simulator scenarios and corpus, la
 	@tests/run/tier.sh check
 test: deps-install ## 15 minutes: also lint, fuzzer corpus, and every feature and DCS on real servers
 	@tests/run/tier.sh test
-test-full: deps-install ## 1 hour: also all integration tests, more seeds and a deeper search
+test-full: deps-install deps-install-web ## 1 hour: also all integration tests, more seeds and a deeper search
 	@tests/run/tier.sh full
-test-nightly: deps-install ## hours: also all versions, every DCS, new seeds, mutations, fuzzing, chaos
+test-nightly: deps-install deps-install-web ## hours: also all versions, every DCS, new seeds, mutations, fuzzing, chaos
 	@tests/run/tier.sh nightly
-coverage: deps-install ## line coverage by folder; FULL=1 with all integration tests
+coverage: deps-install $(if $(FULL),deps-install-web) ## line coverage by folder; FULL=1 with all integration tests
 	@tests/run/coverage.sh
 .PHONY: check test test-full test-nightly coverage pages integration-stores integration-stores-all
 
 ## Single suites
 deps-install: ## install the Debian packages that the tests need
 	@tests/deps-install.sh
+# It waits for deps-install, because two runs of apt exclude each other.
+deps-install-web: deps-install ## also a browser, for the tests of the web page
+	@tests/deps-install.sh --web
+.PHONY: deps-install-web
 
 unit: ## unit tests
 	@$(MAKE) --no-print-directory SAN=1 unit-run
@@ -147,6 +151,10 @@ bench-stores: ## cost at rest on each DCS
 	@tests/deps-install.sh python3-pysyncobj python3-cryptography
 	@$(MAKE) --no-print-directory SAN=0 all integration-debs
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/stores_at_rest.py $(if $(MINUTES),--minutes $(MINUTES)) $(STORE)
+bench-streams: ## GET /primary with and without 100 open event streams
+	@$(MAKE) --no-print-directory SAN=0 all integration-bins
+	@PYTHONDONTWRITEBYTECODE=1 tests/bench/open_streams.py
+.PHONY: bench-streams
 bench: bench-fence bench-supervisor bench-cluster ## benchmarks of fencing, the supervisor and a cluster
 .PHONY: bench bench-fence bench-supervisor bench-cluster bench-rest-cost bench-patroni bench-outages bench-stores
 
