@@ -9,14 +9,16 @@ const cut = (text, length) => text.length > length ? `${text.slice(0, Math.max(1
 // Depth first, the leader's tree first. Members that replicate from each other in a circle come last.
 function tree(members) {
   const names = new Set(members.map(m => m.name)), nodes = new Map();
+  // A replica that is down or hangs reports no upstream, and is drawn below the one that it should have.
+  const upstream = m => m.upstream ?? (names.has(m.tags?.replicatefrom) ? m.tags.replicatefrom : members.find(leads)?.name);
   const visit = (member, parent) => {
     if (nodes.has(member.name)) return;
     const node = {member, parent, depth: parent ? parent.depth + 1 : 0, children: []};
     nodes.set(member.name, node);
     parent?.children.push(node);
-    members.filter(m => m.upstream === member.name && !leads(m)).forEach(m => visit(m, node));
+    members.filter(m => upstream(m) === member.name && !leads(m)).forEach(m => visit(m, node));
   };
-  [...members.filter(leads), ...members.filter(m => !names.has(m.upstream)), ...members].forEach(m => visit(m, null));
+  [...members.filter(leads), ...members.filter(m => !names.has(upstream(m))), ...members].forEach(m => visit(m, null));
   return [...nodes.values()];
 }
 
@@ -43,7 +45,7 @@ function placeInList(nodes, width, levels, compact) {
 }
 
 function box({member: m, x, y, w, h}, old) {
-  const state = old ? 'last seen' : m.state === 'streaming' && stateOf(m) === m.state ? `lag ${bytes(m.lag_bytes)}` : stateOf(m);
+  const state = old ? 'last seen' : stateOf(m) === 'streaming' && m.lag_bytes != null ? `lag ${bytes(m.lag_bytes)}` : stateOf(m);
   const detail = `${words(m.role)} · ${state}`, room = w - 36, compact = h === COMPACT_HEIGHT;
   const short = compact && m.role === 'replica' ? state : detail;
   return svg('g', {class: `node ${leads(m) ? 'leader' : ''} ${old ? 'old' : levelOf(m)}`, transform: `translate(${x} ${y})`},

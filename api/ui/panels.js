@@ -22,14 +22,17 @@ function showHealth({health, settings, members, leader}) {
 }
 
 function showConditions({conditions, time}) {
-  const since = c => c.since ? ` · since ${clock(c.since)} (${duration((new Date(time) - new Date(c.since)) / 1000)})` : '';
+  const since = c => c.since ? `since ${clock(c.since)} (${duration((new Date(time) - new Date(c.since)) / 1000)})` : '';
   $('conditions-panel').hidden = conditions.length === 0;
-  show($('conditions'), conditions.map(c => el('li', {'data-name': c.name},
-    badge(c.level, c.level),
+  // Conditions of one kind that have the same hint are listed together.
+  const groups = new Map();
+  for (const c of conditions) groups.set(c.name + c.hint, [...groups.get(c.name + c.hint) ?? [], c]);
+  show($('conditions'), [...groups.values()].map(group => el('li', {'data-name': group[0].name},
+    badge(group[0].level, group[0].level),
     el('div', {},
-      el('p', {}, el('strong', {}, `${c.member ?? 'Cluster'}: `), c.message),
-      c.hint ? el('p', {class: 'hint'}, `Hint: ${c.hint}`) : null,
-      el('p', {class: 'muted'}, c.name + since(c))))));
+      group.map(c => el('p', {}, el('strong', {}, `${c.member ?? 'Cluster'}: `), c.message, ' ', el('span', {class: 'muted'}, since(c)))),
+      group[0].hint ? el('p', {class: 'hint'}, `Hint: ${group[0].hint}`) : null,
+      el('p', {class: 'muted'}, group[0].name)))));
 }
 
 function progressOf({progress: p}) {
@@ -95,7 +98,7 @@ export function showEvents(rows) {
 
 export function showPanels(status) {
   show($('scope'), status.scope);
-  show($('observer'), `pgregent · as seen by ${status.observer} at ${clock(status.time)}`);
+  show($('observer'), `As seen by ${status.observer} at ${clock(status.time)}`);
   show($('events-title'), `Recent events on ${status.observer}`);
   showHealth(status);
   showConditions(status);
