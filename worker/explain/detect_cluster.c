@@ -161,6 +161,10 @@ void detect_cluster(struct explain *ex)
 		return;
 	detect_missing_members(ex);
 	if (!cluster_unlocked(c)) {
+		const struct pg_sql *f = &ex->server->probe.facts;
+		if (f->valid && !f->in_recovery && !str_eq(c->leader, ex->g->welcome.name))
+			condition_holds(
+				&ex->conditions, CONDITION_SECOND_PRIMARY, .member = c->leader);
 		detect_candidates(ex);
 		return;
 	}

@@ -135,3 +135,12 @@ def test_a_promotion_that_does_not_finish(make):
     os.kill(n1.postmaster(), signal.SIGKILL)
     op.reads("a killed postmaster", "PostgreSQL exited without being told to: killed by signal 9", "To do: .*OOM killer")
     op.reads("the primary is back", "^Writes: +yes, on n1")
+
+
+def test_a_replica_that_is_promoted_by_hand(make):
+    c, op = start(make, 2, postgresql=settings())
+    n1 = c.members[1]
+    op.ok("pause", "--wait")
+    n1.sql("SELECT pg_promote(false)")
+    op.finds("second_primary", n1, "although n0 holds the leader key", "Stop all writes").run("pgregentctl resume it")
+    op.gone("second_primary")

@@ -92,8 +92,9 @@ static void say_ended(struct co *co, const struct pgctx *p)
 {
 	char place[340];
 	log_place(p, place, sizeof(place));
-	co_say(co, START_EXITED " class=%u code=%d: PostgreSQL did not start, %s",
-		p->h->pg.exit_class, p->h->pg.exit_code, place);
+	co_say(co, START_EXITED " %s %d: PostgreSQL did not start, %s",
+		p->h->pg.exit_class == EXIT_CLASS_CODE ? "with status" : "by signal",
+		p->h->pg.exit_code, place);
 }
 
 static int64_t start_limit(const struct seq_start *s)

@@ -31,7 +31,7 @@ struct seq_render {
 void seq_render_step(struct co *co);
 
 /* The error of a start begins so if a postmaster ran, whose own log has the cause. */
-#define START_EXITED "postmaster ended"
+#define START_EXITED "postmaster exited"
 
 struct seq_start {
 	struct co co;
