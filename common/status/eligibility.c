@@ -81,7 +81,9 @@ void eligibility_of_member(const struct cluster *c, const struct settings *set,
 	bool keeps_up = m->is_pgregent && str_eq(m->replication_state, "streaming") &&
 			!has_condition(conditions, CONDITION_REPLICA_LAGS) && !cluster_unlocked(c);
 	if (!standby)
-		set_obstacle(out, CONDITION_INELIGIBLE_DOWN, (struct fields){ .state = m->state });
+		set_obstacle(out, CONDITION_INELIGIBLE_DOWN,
+			(struct fields){ .state = str_eq(m->state, "running") ? "not responding"
+									      : m->state });
 	else if (str_starts(m->replication_state, "diverged"))
 		set_obstacle(out, CONDITION_DIVERGED, (struct fields){ 0 });
 	else if (m->tags.nofailover)

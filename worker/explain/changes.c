@@ -242,7 +242,7 @@ static void remember_race(struct explain *ex)
 		return;
 	if (!f->valid)
 		obstacle = (struct obstacle){ .id = CONDITION_INELIGIBLE_DOWN,
-			.fields.state = pg_state_word(ex->server->pg.state) };
+			.fields.state = state_without_facts(ex) };
 	else if (set->tags.nofailover)
 		obstacle.id = CONDITION_INELIGIBLE_NOFAILOVER;
 	else

@@ -68,9 +68,8 @@ void conditions_end(struct conditions *cs, int64_t now_ms)
 	unsigned kept = 0;
 	for (unsigned i = 0; i < cs->count; i++) {
 		struct condition *c = &cs->rows[i];
-		/* Stopping PostgreSQL hides a condition without resolving it: the next agent
-		 * decides. */
-		if (cs->agent_stops && c->reported && !c->held) {
+		/* A condition that cannot be checked is hidden, and does not count as resolved. */
+		if (cs->incomplete && c->reported && !c->held) {
 			cs->changed |= !c->inherited;
 			c->inherited = true;
 			c->first_ms = now_ms;

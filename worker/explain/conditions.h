@@ -24,7 +24,7 @@ struct conditions {
 	int64_t observed_ms; /* when the facts of the present detector were true */
 	unsigned holds;	     /* calls of condition_holds so far */
 	bool changed;	     /* one began or ended in this pass */
-	bool agent_stops;
+	bool incomplete;     /* facts are missing: the agent stops, or the DCS does not respond */
 };
 
 void conditions_begin(struct conditions *cs, int64_t now_ms);

@@ -70,7 +70,7 @@ static void detect_own_obstacle(struct explain *ex)
 		return;
 	if (!f->valid) {
 		condition_holds(&ex->conditions, CONDITION_INELIGIBLE_DOWN,
-			.state = pg_state_word(ex->server->pg.state));
+			.state = state_without_facts(ex));
 	} else if (set->tags.nofailover) {
 		condition_holds(&ex->conditions, CONDITION_INELIGIBLE_NOFAILOVER, .count = 0);
 	} else if (last_leader[0] != '\0') {

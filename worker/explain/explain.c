@@ -26,7 +26,7 @@ void explain_update(struct explain *ex)
 	changes_record(ex);
 	if (ex->view->set == NULL)
 		return; /* Before the first decision the facts are incomplete. */
-	ex->conditions.agent_stops = ex->view->request.shutdown;
+	ex->conditions.incomplete = ex->view->request.shutdown || store_failing(ex->store, now_ms);
 	conditions_begin(&ex->conditions, now_ms);
 	detect_cluster(ex);
 	detect_postgres(ex);
@@ -68,6 +68,12 @@ void explain_decided(struct explain *ex, const struct ha_plan *plan)
 	ex->notes[0] = '\0';
 	explain_update(ex);
 	vitals_follow(ex);
+}
+
+const char *state_without_facts(const struct explain *ex)
+{
+	enum pg_state state = ex->server->pg.state;
+	return state == PG_STATE_RUNNING ? "not responding" : pg_state_word(state);
 }
 
 void decision_fields(const struct explain *ex, const char *decision,
