@@ -51,7 +51,8 @@ def test_an_earlier_failover_and_a_refused_switchover(make):
     power_off(n0)
     op.at = None
     op.reads("an earlier failover", r"^Last change of leader\n.*n1 was promoted at LSN \w+/\w+: failover: .*n0", "leader key of n0")
-    op.reads("why n2 was not promoted", "^Failover: +n2: .*tag nofailover", "^Last leader race that it did not win\n.*was not promoted", args=["--member", "n2"])
+    op.reads("why n2 was not promoted", "^Failover: +n2: .*tag nofailover", "^Last leader race that it did not win\n.*was not promoted",
+             args=["--member", "n2"])
     op.recorded("leader_changed", "leader_key_freed", "timeline_started", "member_left", "member_joined", "role_changed", "leader_race_lost")
     reconfigure(n2, "{nofailover: true}", "{}")
     op.reads("n2 may take over again", "^Failover: +yes, n2 would take over")

@@ -164,7 +164,8 @@ def test_volumes_that_fill_up(work):
     c = faults.Cluster(work, n=1, member=FastMember, postgresql=settings(), **CALM)
     n0 = c.members[0]
     with contextlib.ExitStack() as undo:
-        wal, data = (undo.enter_context(contextlib.closing(SmallDisk(n0.dir + name, size))) for name, size in (("/wal", 160 * MB), ("/data", 400 * MB)))
+        wal = undo.enter_context(contextlib.closing(SmallDisk(n0.dir + "/wal", 160 * MB)))
+        data = undo.enter_context(contextlib.closing(SmallDisk(n0.dir + "/data", 400 * MB)))
         undo.callback(c.stop)
         edit_file(n0, "  - data-checksums\n", "  - data-checksums\n  - waldir: %s/wal\n" % wal.path)
         c.start()
