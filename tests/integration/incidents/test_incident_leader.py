@@ -109,16 +109,16 @@ def test_everyday_mistakes(make):
 
     n0.put("archive.hangs")
     assert write_segment(n0)
-    reconfigure(n1, "tags: {}", "tags: {nofailover: true}")
+    reconfigure(n1, "tags: {}", "tags: {nofailover: true, nosync: true}")
     commits_that_wait_for_a_standby_that_is_gone(c, op)
     op.edit("-s", "synchronous_mode=true")
     for incidents in (mistakes_in_the_configuration, connections_that_run_out, a_database_near_wraparound, a_scheduled_restart):
         incidents(c, op)
 
-    op.finds("no_synchronous_standby", n0, "only the leader has the new commits", "neither the tag nosync nor nofailover")
+    op.finds("no_synchronous_standby", n0, "only the leader has the new commits", "Bring back a replica")
     op.finds("no_failover_candidate", None, "no replica could take over", "pgregentctl why MEMBER")
     assert "n1: cannot be promoted: it has the tag nofailover" in op.last
-    reconfigure(n1, "{nofailover: true}", "{}")
+    reconfigure(n1, "{nofailover: true, nosync: true}", "{}")
     op.gone("no_synchronous_standby", "no_failover_candidate")
     a_replica_that_stays_down_in_maintenance_mode(c, op)
     op.finds("archiving_stalls", n0, "files waiting in pg_wal: [1-9]", "archive_command")
