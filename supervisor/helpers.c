@@ -204,6 +204,7 @@ bool helpers_reaped(struct sup *s, pid_t pid, int status, int64_t now_ms)
 	h->failures += !h->renewed;
 	h->next_start_ms = now_ms + helper_pause_ms(h);
 	h->restarts++;
+	h->renewals += h->renewed;
 	h->pid = 0;
 	set_state(h, HELPER_DOWN, now_ms);
 	struct exit_info e = exit_of_status(status);

@@ -30,7 +30,8 @@ struct helper {
 	int64_t next_start_ms;
 	unsigned failures; /* ends in a row without a calm run between */
 	uint64_t restarts;
-	bool renewed; /* ended for a successor, not for a fault */
+	uint64_t renewals; /* those of the restarts that helper_renew asked for */
+	bool renewed;	   /* ended for a successor, not for a fault */
 };
 
 /* An exit status in words: class, number; text is for logs. */

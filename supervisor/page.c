@@ -18,6 +18,8 @@ void sup_publish(struct sup *s)
 	set(s, SUP_WORKER_READY, w->state == HELPER_READY);
 	set(s, SUP_WORKER_RESTARTS, (int64_t)w->restarts);
 	set(s, SUP_FILES_RESTARTS, (int64_t)s->helpers[HELPER_FILES].restarts);
+	set(s, SUP_FILES_FAULTS,
+		(int64_t)(s->helpers[HELPER_FILES].restarts - s->helpers[HELPER_FILES].renewals));
 	set(s, SUP_API_RESTARTS, (int64_t)s->helpers[HELPER_API].restarts);
 	set(s, SUP_DEADMAN_RESTARTS, (int64_t)s->dm.restarts);
 	set(s, SUP_STORE_RESTARTS, (int64_t)s->kept.restarts);

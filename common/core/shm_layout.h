@@ -36,6 +36,7 @@ enum shm_sup_scalar {
 	SUP_JOBS_RUNNING,
 	SUP_ENDING, /* we were told to stop */
 	SUP_STORE_RESTARTS,
+	SUP_FILES_FAULTS, /* its restarts without those that a start of PostgreSQL needs */
 	SUP_SCALAR_COUNT,
 };
 

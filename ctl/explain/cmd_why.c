@@ -16,6 +16,7 @@
 #define RECENT_US	 (600 * 1000000LL)
 #define RECENT_MAX	 5
 #define AFTER_CHANGE_US	 (15 * 1000000LL) /* the losers of a race record it a cycle later */
+#define SAME_START_BYTES 40
 #define CHANGE_LINES_MAX 14
 
 static int64_t time_of(const json_t *object)
@@ -129,6 +130,20 @@ static void print_last_change(const json_t *status, const json_t *events)
 	print_events(steps, CHANGE_LINES_MAX);
 }
 
+/* Many conditions have a rule's log line as their message. */
+static bool repeats_condition(const json_t *status, const json_t *event)
+{
+	const json_t *conditions = json_object_get(status, "conditions");
+	for (size_t i = 0; i < json_array_size(conditions); i++) {
+		const json_t *condition = json_array_get(conditions, i);
+		if (str_eq(member_str(condition, "member"), member_str(event, "member")) &&
+			strncmp(member_str(condition, "message"), member_str(event, "message"),
+				SAME_START_BYTES) == 0)
+			return true;
+	}
+	return false;
+}
+
 /* Conditions are left out: those that still hold were printed above. */
 static void print_recent_trouble(const json_t *status, const json_t *events, const char *member)
 {
@@ -139,6 +154,7 @@ static void print_recent_trouble(const json_t *status, const json_t *events, con
 	{
 		if (is_trouble(event) && str_eq(member_str(event, "kind"), "event") &&
 			time_of(status) - time_of(event) < RECENT_US &&
+			!repeats_condition(status, event) &&
 			(member == NULL || str_eq(member_str(event, "member"), member)))
 			json_array_append(recent, event);
 	}

@@ -109,8 +109,10 @@ void text_print_condition(const json_t *status, const json_t *condition)
 		buf_adds(&line, "Since ");
 		text_add_time(&line, since_us, false);
 		buf_adds(&line, " (");
-		text_of_duration(
-			now_us > since_us ? (now_us - since_us) / 1000000 * 1000 : 0, &line);
+		if (now_us - since_us < 1000000)
+			buf_adds(&line, "just now");
+		else
+			text_of_duration((now_us - since_us) / 1000000 * 1000, &line);
 		buf_adds(&line, "), ");
 	}
 	buf_addf(&line, "condition=%s", member_str(condition, "name"));

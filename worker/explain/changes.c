@@ -172,6 +172,10 @@ static void postgres_changes(struct explain *ex)
 	if (pg->stop_mode != 0 ||
 		(pg->exit_class != EXIT_CLASS_CODE && pg->exit_class != EXIT_CLASS_SIGNAL))
 		return;
+	if (pg->exit_class == EXIT_CLASS_CODE && pg->exit_code == 0) {
+		event(ex->g, EVENT_POSTGRES_STOPPED, .count = 0);
+		return;
+	}
 	snprintf(reason, sizeof(reason), "%s %d",
 		pg->exit_class == EXIT_CLASS_SIGNAL ? "killed by signal" : "exit status",
 		pg->exit_code);
@@ -183,7 +187,7 @@ static void supervisor_changes(struct explain *ex)
 	static const struct {
 		enum shm_sup_scalar counter;
 		const char *process;
-	} helpers[ARRAY_LEN(ex->seen.restarts)] = { { SUP_FILES_RESTARTS, "pgregent-files" },
+	} helpers[ARRAY_LEN(ex->seen.restarts)] = { { SUP_FILES_FAULTS, "pgregent-files" },
 		{ SUP_API_RESTARTS, "pgregent-api" }, { SUP_DEADMAN_RESTARTS, "pgregent-deadman" },
 		{ SUP_STORE_RESTARTS, "pgregent-store" } };
 	const struct shm *page = &ex->g->link.page;
@@ -285,6 +289,9 @@ void changes_decided(struct explain *ex, const struct ha_plan *plan)
 	race->open |= unlocked;
 	if (plan->await != AWAIT_NONE || unlocked)
 		return;
+	/* A member that may not lead need not have decided anything while the key was free. */
+	if (race->ended && ex->g->set.tags.nofailover)
+		remember_race(ex);
 	if (race->ended)
 		event(ex->g, EVENT_LEADER_RACE_LOST,
 			.reason = race->reason[0] != '\0'

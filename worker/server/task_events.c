@@ -37,7 +37,7 @@ void task_record_start(struct server *srv, const struct task_order *order)
 {
 	enum ha_task task = order->args.kind;
 	if (task == TASK_DEMOTE && srv->pg.role == PG_ROLE_PRIMARY)
-		event(srv->g, EVENT_DEMOTING, .reason = order->cause, .rule = order->rule);
+		event(srv->g, EVENT_DEMOTING, .reason = order->cause);
 	else if (!is_check(task))
 		event(srv->g, EVENT_OPERATION_STARTED, .operation = task_label(task),
 			.rule = order->rule);

@@ -31,7 +31,7 @@ def test_no_replica_may_take_over(make):
 
     wait_until(n1.streams_from_somebody, BOUND, "n1 follows n2")
     power_off(n2)
-    op.finds("ineligible_nofailover", n1, "tag nofailover", "Remove that tag", args=["--member", "n1"])
+    op.finds("ineligible_nofailover", n1, "tag nofailover", "Remove that tag", args=["n1"])
     edit_file(n1, "{nofailover: true}", "{}\nwatchdog: {mode: required, device: %s/no-watchdog}" % n1.dir)
     tag.run("pgregentctl reload it n1")
     op.gone("ineligible_nofailover")

@@ -95,6 +95,7 @@ def a_replica_that_stays_down_in_maintenance_mode(c, op):
     paused = op.finds("maintenance_mode", None, "a stopped PostgreSQL is not started", "resume")
     run_pg(["pg_ctl", "stop", "-D", n1.dir + "/data", "-m", "fast"], cwd="/")
     op.finds("postgres_down", n1, "PAUSE: postgres is not running", "pgregentctl")
+    op.recorded("postgres_stopped")
     paused.run("pgregentctl resume it")
     op.gone("postgres_down", "maintenance_mode")
 
@@ -140,7 +141,7 @@ def test_wal_that_is_kept(make):
     op.gone("archiving_fails")
 
     inactive = op.finds("slot_inactive", n0, r"slot reports has no consumer and retains 2\d\d(\.\d)? MB of WAL, more than 256", "Start its consumer")
-    op.reads("the WAL that a member keeps", r"^WAL kept: +2\d\d(\.\d)? MB for replication slot reports", args=["--member", "n0"])
+    op.reads("the WAL that a member keeps", r"^WAL kept: +2\d\d(\.\d)? MB for replication slot reports", args=["n0"])
     op.edit("-s", "slot_wal_budget=400MB")
     op.finds("slot_near_limit", n0, r"slot reports retains 2\d\d(\.\d)? MB .* 200(\.0)? MB", "pg_drop_replication_slot('reports')")
     inactive.run("pgregentctl edit-config it -s slots.reports=null")
