@@ -354,7 +354,7 @@ static bool read_member(struct reader *r, yaml_event_t *ev, json_t *map, json_t 
 		return false;
 	size_t old = enter(r, key, at.line);
 	if (!merge && json_object_get(map, key) != NULL)
-		note(r, at.line, r->path, " is given twice; the last one counts");
+		note(r, at.line, r->path, " is given twice; the last one is used");
 	keep_text(r, key, &value);
 	json_t *v = read_node(r, &value);
 	yaml_event_delete(&value);

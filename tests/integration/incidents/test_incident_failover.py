@@ -139,7 +139,7 @@ def test_a_promotion_that_does_not_finish(make):
 
 
 def test_a_replica_that_is_promoted_by_hand(make):
-    c, op = start(make, 2, postgresql=settings())
+    c, op = start(make, 2)
     n1 = c.members[1]
     op.ok("pause", "--wait")
     n1.sql("SELECT pg_promote(false)")

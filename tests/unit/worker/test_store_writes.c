@@ -82,6 +82,10 @@ static struct worker *worker_new(struct fake *f)
 static void worker_drop(struct worker *w)
 {
 	loop_done(&w->g.loop);
+	journal_done(&w->g.journal);
+	json_decref(w->explain.seen.members);
+	json_decref(w->explain.seen.config);
+	free(w->config.told.sizes);
 	free(w);
 }
 

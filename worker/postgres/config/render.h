@@ -55,7 +55,8 @@ bool render_roles_differ(const struct pgctx *p, enum pg_role a, enum pg_role b);
 void render_log_notes(const struct buf *notes);
 /* The parameters that the files get for the present role; a new reference. */
 MUST_USE enum err_code render_parameters(struct pgctx *p, json_t **out_params, struct err *err);
-/* pending_restart.c. Which settings wait for a restart: the query, and its result into p->pending_restart. */
+/* pending_restart.c. Which settings wait for a restart: the query, and its result into
+ * p->pending_restart. */
 void render_pending_sql(struct buf *out);
 /* Has the server read its files within this time? */
 bool render_loaded(const PGresult *res, int64_t since_ms);
