@@ -46,6 +46,8 @@ def run(c, *args, **kw):
 def test_switchover(pair):
     c = pair
     n0, n1 = c.members
+    # A standby reports that it streams before the primary has its first LSN, from which the bar counts.
+    wait_until(lambda: n0.sql("SELECT 1 FROM pg_stat_replication WHERE state = 'streaming' AND flush_lsn IS NOT NULL"), 30, "n0 knows n1's LSN")
     with receiving_nothing(n1):
         n0.sql("CREATE TABLE t(v int)")
         with OnTerminal(c, "switchover", "it", "--candidate", "n1", "--force") as x50:
