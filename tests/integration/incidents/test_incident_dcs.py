@@ -6,6 +6,7 @@ import time
 import pytest
 
 import stores
+from cluster import WriteProbe
 from faults import Again, Proxy, thawed, through_proxies
 from incidents import BOUND, Operator, edit_file, reconfigure, start, stop
 from store_raft import Votes
@@ -45,7 +46,9 @@ def test_a_dcs_that_is_slow_or_refuses(make, work):
     n0, n1 = c.members
     proxy = c.store.proxies["n1"]
     proxy.passes = lambda source, target: time.sleep(1.7 if target.getpeername()[1] == proxy.to else 0)
-    op.finds("dcs_slow", n1, r"took [\d.]+ m?s, and retry_timeout is 3", "raise retry_timeout")
+    # The latency is measured on writes, and a replica writes its member key only when its LSN changes.
+    with WriteProbe(c):
+        op.finds("dcs_slow", n1, r"took [\d.]+ m?s, and retry_timeout is 3", "raise retry_timeout")
     del proxy.passes
     op.edit("-s", "retry_timeout=10")
     op.gone("dcs_slow")
