@@ -142,10 +142,11 @@ class FastMember(Member):
 
 
 def start(make, n, member=FastMember, **dcs):
-    """A cluster that n0 leads, and an operator on its node."""
+    """A cluster, and an operator on the leader's node. That is n0, unless the DCS needs all members to start together."""
     c = make(n=n, member=member, **{**CALM, "postgresql": settings(), **dcs})
-    c.wait_followed(c.members[0], BOUND)
-    return c, Operator(c, c.members[0])
+    leader = c.leader()
+    c.wait_followed(leader, BOUND)
+    return c, Operator(c, leader)
 
 
 def edit_file(m, old, new):
