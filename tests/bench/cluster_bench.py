@@ -223,7 +223,7 @@ def at_rest(base, runs):
         row("CPU of the leader's processes at rest", "12 ms a minute", [spent])
         row("requests of the leader at rest", "14 a minute", [alone], unit="")
         row("requests of a replica at rest", "6 a minute", [both - alone], unit="")
-        memory((n0, n1), "", "10 MiB")
+        memory((n0, n1), "", "8 MiB")
         listing(n0, max(runs, 20))
         store_lost(c, n0, "8 s (ttl 30)")
     with running(base, n=2, ttl=20, loop_wait=10, retry_timeout=5) as c:
