@@ -4,6 +4,7 @@
 #include <stddef.h>
 
 #include "api/health.h"
+#include "common/core/api_contract.h"
 #include "common/core/err.h"
 #include "common/core/ipc_msgs.h"
 

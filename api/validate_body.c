@@ -198,9 +198,10 @@ void validate_switchover(
 	const json_t *body, bool failover, const struct validate_env *env, struct verdict *out)
 {
 	struct handover h = { .action = failover ? "failover" : "switchover" };
-	bool allow_slot_loss = false;
+	bool allow_slot_loss = false, terminates = false;
 	if (!name_of(body, "leader", h.leader, out) ||
 		!word_of(body, "allow_slot_loss", &allow_slot_loss, out) ||
+		!word_of(body, "terminate_transactions", &terminates, out) ||
 		!name_of(body, "candidate", h.candidate, out))
 		return;
 	if (h.candidate[0] == '\0' && !name_of(body, "member", h.candidate, out))
@@ -222,6 +223,8 @@ void validate_switchover(
 		json_object_set_new(out->forward, "scheduled_at", json_string(h.iso));
 	if (allow_slot_loss)
 		json_object_set_new(out->forward, "allow_slot_loss", json_true());
+	if (terminates)
+		json_object_set_new(out->forward, "terminate_transactions", json_true());
 }
 
 /* ---- restart ---- */
@@ -282,8 +285,8 @@ static bool timeout_ok(const json_t *value, int64_t *seconds, struct verdict *v)
 	return v->status == 0;
 }
 
-static bool restart_filter(
-	const char *key, const json_t *value, const struct validate_env *env, struct verdict *v)
+static bool restart_filter(const json_t *body, const char *key, const json_t *value,
+	const struct validate_env *env, struct verdict *v)
 {
 	char iso[40];
 	int64_t seconds = 0;
@@ -299,6 +302,10 @@ static bool restart_filter(
 	} else if (strcmp(key, "timeout") == 0) {
 		ok = timeout_ok(value, &seconds, v);
 		forward = ok ? json_integer(seconds) : NULL;
+	} else if (strcmp(key, "terminate_transactions") == 0) {
+		bool terminates = false;
+		ok = word_of(body, key, &terminates, v);
+		forward = json_boolean(terminates);
 	} else if (strcmp(key, "restart_pending") != 0) {
 		say(v, 400, "Unknown filter for the scheduled restart: %.200s", key);
 		ok = false;
@@ -324,7 +331,7 @@ void validate_restart(const json_t *body, const struct validate_env *env, struct
 	json_t *value;
 	json_object_foreach((json_t *)body, key, value)
 	{
-		if (!restart_filter(key, value, env, out)) {
+		if (!restart_filter(body, key, value, env, out)) {
 			json_decref(out->forward);
 			out->forward = NULL;
 			return;

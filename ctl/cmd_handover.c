@@ -16,7 +16,7 @@ struct handover {
 	const struct args *a;
 	struct view v;
 	const char *action;
-	bool switchover, force, allow_slot_loss;
+	bool switchover, force, allow_slot_loss, terminates;
 	char leader[LIMIT_NAME], candidate[LIMIT_NAME], at[64];
 };
 
@@ -205,6 +205,8 @@ static void fall_back(struct handover *h, const struct answer *ans)
 		(void)json_object_set_new(body, "scheduled_at", json_string(h->at));
 	if (h->allow_slot_loss)
 		(void)json_object_set_new(body, "allow_slot_loss", json_true());
+	if (h->terminates)
+		(void)json_object_set_new(body, "terminate_transactions", json_true());
 	AUTO_FREE char *text = json_compact(body);
 	json_decref(body);
 	if (text == NULL || source_write(h->c, DCS_SET_FAILOVER, text, DCS_ANY) != DCS_OK)
@@ -255,6 +257,8 @@ static void ask(struct handover *h)
 		(void)json_object_set_new(body, "scheduled_at", json_string(h->at));
 	if (h->allow_slot_loss)
 		(void)json_object_set_new(body, "allow_slot_loss", json_true());
+	if (h->terminates)
+		(void)json_object_set_new(body, "terminate_transactions", json_true());
 	const json_t *to = !h->c->store ? NULL
 					: member_find(&h->v, h->v.leader[0] != '\0' ? h->v.leader
 										    : h->candidate);
@@ -292,6 +296,7 @@ static void handover(struct ctl *c, const struct args *a, bool switchover)
 		.action = switchover ? "switchover" : "failover",
 		.switchover = switchover,
 		.allow_slot_loss = switchover && args_has(a, "allow-slot-loss"),
+		.terminates = switchover && args_has(a, "terminate-transactions"),
 		.force = args_has(a, "force") };
 	if (h.force && c->group < 0 && json_truthy(json_object_get(c->tree, "citus")))
 		fail("For Citus clusters the --group must me specified");

@@ -114,6 +114,8 @@ static json_t *restart_body(const struct args *a, const struct choice *ch, const
 	}
 	if (at[0] != '\0')
 		(void)json_object_set_new(body, "schedule", json_string(at));
+	if (args_has(a, "terminate-transactions"))
+		(void)json_object_set_new(body, "terminate_transactions", json_true());
 	if (timeout != NULL)
 		(void)json_object_set_new(body, "timeout", json_string(timeout));
 	return body;

@@ -45,6 +45,11 @@
 	{                                                                                          \
 		0, "help", NULL, false, NULL, "Show this message and exit."                        \
 	}
+#define TERMINATE                                                                                  \
+	{                                                                                          \
+		0, "terminate-transactions", NULL, false, NULL,                                    \
+			"End long transactions through the poolers instead of refusing"            \
+	}
 #define SCHED                                                                                      \
 	{                                                                                          \
 		0, "scheduled", NULL, true, NULL, "When to do it: an ISO 8601 timestamp, or now"   \
@@ -81,15 +86,15 @@ static const struct opt switchover_opts[] = { GROUP, FORCE,
 	{ 0, "candidate", NULL, true, NULL, "The name of the candidate" },
 	{ 0, "allow-slot-loss", NULL, false, NULL,
 		"Proceed even if the candidate lacks a logical slot" },
-	SCHED, HELP, END };
+	TERMINATE, SCHED, HELP, END };
 static const struct opt failover_opts[] = { GROUP, FORCE,
 	{ 0, "candidate", NULL, true, NULL, "The name of the candidate" }, HELP, END };
 static const struct opt restart_opts[] = { GROUP, FORCE, ROLE,
 	{ 0, "any", NULL, false, NULL, "Restart a single member only" },
 	{ 0, "pending", NULL, false, NULL, "Restart if pending" },
 	{ 0, "pg-version", NULL, true, NULL, "Restart if the PostgreSQL version is less" }, SCHED,
-	{ 0, "timeout", NULL, true, NULL, "Fail over if the restart takes longer than this" }, HELP,
-	END };
+	{ 0, "timeout", NULL, true, NULL, "Fail over if the restart takes longer than this" },
+	TERMINATE, HELP, END };
 static const struct opt member_opts[] = { GROUP, FORCE, ROLE, HELP, END };
 static const struct opt reinit_opts[] = { GROUP, FORCE,
 	{ 0, "from-leader", NULL, false, NULL, "Take the base backup from the leader" },

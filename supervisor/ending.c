@@ -104,10 +104,11 @@ void ending_tick(struct sup *s, int64_t now_ms)
 	bool postgres_done = s->guard.pm_state == PG_PROC_NONE || s->end.leave_postgres;
 	if (s->end.phase == END_POSTGRES && postgres_done && jobs_running(&s->jobs) == 0)
 		end_helpers(s, now_ms);
+	bool poolers_gone = s->end.phase == END_HELPERS && poolers_end(s);
 	/* Helpers first: one that sees both enforcers gone kills PostgreSQL, which may be left
 	 * running. */
 	if (s->end.phase == END_HELPERS && helpers_end(s, s->end.until_ms, now_ms) &&
-		kept_end(s, s->end.until_ms + STORE_MS, now_ms)) {
+		kept_end(s, s->end.until_ms + STORE_MS, now_ms) && poolers_gone) {
 		s->end.phase = END_DEADMAN;
 		s->end.until_ms = now_ms + HELPERS_MS;
 		deadlink_end(s);

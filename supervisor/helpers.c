@@ -62,6 +62,8 @@ bool sup_is_related(const struct sup *s, pid_t pid)
 		       (s->kept.pid != 0 && pid == s->kept.pid);
 	for (unsigned i = 0; i < HELPER_COUNT; i++)
 		related = related || s->helpers[i].pid == pid;
+	for (unsigned i = 0; i < POOL_COUNT; i++)
+		related = related || (pid != 0 && s->poolers.pool[i].pid == pid);
 	for (unsigned i = 0; i < LIMIT_JOBS; i++)
 		related = related ||
 			  (s->jobs.slot[i].state != JOB_FREE &&
@@ -395,7 +397,9 @@ void helper_welcome(struct sup *s, struct helper *h, int64_t now_ms)
 		.in_handover = s->inherited,
 		.is_pid1 = getpid() == 1,
 		.started_ms = s->started_ms,
-		.upgrade = upgrade_outcome() };
+		.upgrade = upgrade_outcome(),
+		.poolers = WELCOME_POOLERS_KNOWN |
+			   (poolers_running(&s->poolers) ? WELCOME_POOLERS_RUN : 0) };
 	if (!str_copy(w.data_dir, sizeof(w.data_dir), s->launch.data_dir) ||
 		!str_copy(w.runtime_dir, sizeof(w.runtime_dir), s->launch.runtime_dir) ||
 		!str_copy(w.scope, sizeof(w.scope), s->launch.scope) ||

@@ -190,7 +190,8 @@ static enum err_code launch_job(struct sup *s, struct job *j, const char *cwd, c
 		.fd_count = 3,
 		.gate_fd = -1,
 		.kind = PRIV_PLAIN,
-		.die_with_parent = (j->flags & (JOB_DATA_DIR | JOB_DIES_WITH_US)) != 0,
+		.parent_death_signal =
+			(j->flags & (JOB_DATA_DIR | JOB_DIES_WITH_US)) != 0 ? SIGKILL : 0,
 		.umask = s->privs.umask };
 	enum err_code rc = make_streams(j, sp.fds, ends, err);
 	if (rc == ERR_OK)

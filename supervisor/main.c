@@ -218,6 +218,7 @@ int main(int argc, char **argv)
 		return status;
 	}
 	kept_init(&sup);
+	poolers_adopt(&sup);
 	notify_open(&sup.notify, sup.launch.notify_socket, sup.launch.watchdog_usec);
 	upgrade_succeeded();
 	log_info("supervisor of %s.%s pid=%d data_dir=%s runtime_dir=%s", sup.launch.scope,

@@ -27,7 +27,8 @@ enum slot {
 	SLOT_POSTMASTER,
 	SLOT_DEADMAN,
 	SLOT_DEADMAN_OLD,
-	SLOT_HELPERS,
+	SLOT_POOLERS,
+	SLOT_HELPERS = SLOT_POOLERS + POOL_COUNT,
 	SLOT_HELPER_TIMERS = SLOT_HELPERS + HELPER_COUNT,
 	SLOT_JOBS = SLOT_HELPER_TIMERS + HELPER_COUNT,
 	SLOT_BACKGROUND = SLOT_JOBS + 2 * LIMIT_JOBS,
@@ -42,6 +43,8 @@ static void fill(const struct sup *s, struct pollfd *p)
 	p[SLOT_POSTMASTER].fd = s->pm.is_child ? -1 : s->pm.pidfd;
 	p[SLOT_DEADMAN].fd = s->dm.fd;
 	p[SLOT_DEADMAN_OLD].fd = s->dm.old_fd;
+	for (unsigned i = 0; i < POOL_COUNT; i++)
+		p[SLOT_POOLERS + i].fd = poolers_watched_fd(&s->poolers, i);
 	for (unsigned i = 0; i < HELPER_COUNT; i++) {
 		const struct silence *q = &s->helpers[i].silence;
 		p[SLOT_HELPERS + i].fd = s->helpers[i].fd;
@@ -62,7 +65,7 @@ static int64_t next_wake(const struct sup *s)
 	const int64_t at[] = { s->want.wake_at_ms, helpers_next_ms(s), jobs_next_ms(&s->jobs),
 		postmaster_next_ms(s), deadlink_next_ms(s), sup_holds_next_ms(s),
 		notify_next_ms(&s->notify), ending_next_ms(s), kept_next_ms(s), upgrade_next_ms(s),
-		s->reap_more ? s->now_ms : INT64_MAX };
+		poolers_next_ms(&s->poolers), s->reap_more ? s->now_ms : INT64_MAX };
 	int64_t next = INT64_MAX;
 	for (unsigned i = 0; i < ARRAY_LEN(at); i++)
 		next = at[i] < next ? at[i] : next;
@@ -98,7 +101,7 @@ static void reap(struct sup *s)
 		if (!postmaster_reaped(s, pid, status) && !deadlink_reaped(s, pid, status) &&
 			!helpers_reaped(s, pid, status, s->now_ms) &&
 			!kept_reaped(s, pid, status, s->now_ms) &&
-			!jobs_reaped(s, pid, status, s->now_ms))
+			!poolers_reaped(s, pid, status) && !jobs_reaped(s, pid, status, s->now_ms))
 			log_debug("reaped an orphaned process pid=%d status=%d", pid, status);
 	}
 }
@@ -146,6 +149,10 @@ static void read_all(struct sup *s, const struct pollfd *p)
 		if (p[SLOT_BACKGROUND + i].revents != 0)
 			background_drain(&s->jobs.background.out[i]);
 	}
+	for (unsigned i = 0; i < POOL_COUNT; i++) {
+		if (p[SLOT_POOLERS + i].revents != 0)
+			poolers_pidfd_ready(s, i);
+	}
 	if (p[SLOT_SIGNAL].revents != 0)
 		on_signal(s);
 	if (p[SLOT_POSTMASTER].revents != 0)
@@ -192,6 +199,7 @@ static void turn(struct sup *s)
 	postmaster_tick(s, s->now_ms);
 	jobs_tick(s, s->now_ms);
 	kept_tick(s, s->now_ms);
+	poolers_tick(s, s->now_ms);
 	deadlink_tick(s, s->now_ms);
 	sup_holds_tick(s, s->now_ms);
 	notify_tick(&s->notify, s->now_ms);

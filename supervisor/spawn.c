@@ -109,8 +109,9 @@ static const char *child_steps(const struct privs *p, const struct spawn *s, pid
 	if (s->after_user != NULL && (bad = s->after_user()) != NULL)
 		return bad;
 	/* After the last change of credentials, which clears it. */
-	if (s->die_with_parent &&
-		(prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0) < 0 || getppid() != parent))
+	if (s->parent_death_signal != 0 &&
+		(prctl(PR_SET_PDEATHSIG, s->parent_death_signal, 0, 0, 0) < 0 ||
+			getppid() != parent))
 		return "parent death signal";
 	if (s->cwd != NULL && chdir(s->cwd) < 0)
 		return "chdir";

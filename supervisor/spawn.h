@@ -20,8 +20,7 @@ struct spawn {
 	int fd_count;
 	int gate_fd; /* read end, -1 = none: exec waits for a byte; end of file ends the child */
 	enum priv_kind kind;
-	bool die_with_parent; /* killed when we end: what it does, the next supervisor begins anew
-			       */
+	int parent_death_signal; /* that it gets when the supervisor ends; 0 = none */
 	mode_t umask;
 	spawn_step after_user, after_gate; /* may be NULL */
 };

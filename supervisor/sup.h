@@ -16,6 +16,7 @@
 #include "supervisor/kept.h"
 #include "supervisor/launch.h"
 #include "supervisor/notify.h"
+#include "supervisor/poolers.h"
 #include "supervisor/postmaster.h"
 #include "supervisor/privs.h"
 #include "supervisor/watchdog.h"
@@ -78,6 +79,7 @@ struct sup {
 	struct postmaster pm;
 	struct jobs jobs;
 	struct kept kept;
+	struct poolers poolers;
 	struct watchdog watchdog;
 	int64_t watchdog_again_ms; /* a device that could not be opened: not before this */
 	struct notify notify;

@@ -111,6 +111,8 @@ enum err_code takeover_lock(struct sup *s, struct err *err)
 		rc = open_file(s, "life", &s->life_dm_fd, err);
 	if (rc == ERR_OK)
 		rc = open_file(s, "worker.lock", &s->worker_lock_fd, err);
+	if (rc == ERR_OK)
+		rc = open_file(s, "pooler.lock", &s->poolers.lock_fd, err);
 	if (rc == ERR_OK && fstat(s->life_fd, &st) < 0)
 		rc = err_set(err, ERR_SYS, errno, "stat life");
 	if (rc != ERR_OK)

@@ -140,6 +140,8 @@ static const char *why_not_now(const struct sup *s)
 	const struct job *j = jobs_open(&s->jobs, s->now_ms - TAKEN_MS);
 	if (j != NULL)
 		return why_job(j);
+	if (poolers_paused(&s->poolers))
+		return "PgBouncer is paused, and the deadline of that pause would be lost";
 	if (!guard_synced(&s->guard, s->guard.state_seq))
 		return "the dead-man has not acknowledged the latest state";
 	return NULL;

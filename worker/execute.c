@@ -93,13 +93,15 @@ static void write_failover(struct worker *w, const struct ha_action *a)
 	char *text = NULL;
 	if (a->kind == HA_REWRITE_FAILOVER && a->name_count > 0)
 		text = encode_failover(w->store.c->failover_leader, w->plan.names[a->name_first], 0,
-			w->store.c->failover_allow_slot_loss);
+			failover_options(w->store.c->failover_allow_slot_loss,
+				w->store.c->failover_terminates));
 	else if (a->kind == HA_REWRITE_FAILOVER)
 		text = encode_failover(NULL, w->store.c->failover_candidate,
-			w->store.c->failover_scheduled ? w->store.c->failover_at_wall_us : 0,
-			false);
+			w->store.c->failover_scheduled ? w->store.c->failover_at_wall_us : 0, 0);
+	/* The WAL volume is filling, so no transaction may hold this switchover back (X111). */
 	if (a->kind == HA_REQUEST_SWITCHOVER)
-		text = encode_failover(w->g.welcome.name, names_of(w, a)[0], 0, false);
+		text = encode_failover(w->g.welcome.name, names_of(w, a)[0], 0,
+			pooler_anywhere(&w->pooler) ? FAILOVER_TERMINATE : 0);
 	store_failover(&w->store, text != NULL ? text : "{}", a->cas.version);
 	free(text);
 }

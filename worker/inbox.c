@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "common/core/log.h"
+#include "worker/requests/parts.h"
 #include "worker/server/observe.h"
 #include "worker/server/slots.h"
 #include "worker/server/upkeep.h"
@@ -33,14 +34,22 @@ static void take_peer(struct worker *w, struct ipc_msg *m)
 	}
 }
 
+static void on_reload(void *arg)
+{
+	struct worker *w = arg;
+	config_reload(&w->config);
+	pooler_reload(&w->pooler);
+}
+
 static void on_order(const struct msg_order *o, void *arg)
 {
 	struct worker *w = arg;
 	if (o->kind == ORDER_RELOAD) {
-		config_reload(&w->config);
+		on_reload(w);
 	} else if (o->kind == ORDER_SHUTDOWN && !w->shutdown_asked) {
 		log_info("shutdown requested");
 		w->shutdown_asked = true;
+		pooler_shutdown(&w->pooler);
 		link_notify(&w->g, "STOPPING=1");
 		turn_want(&w->g, "shutdown");
 	}
@@ -59,6 +68,7 @@ static void on_message(struct ipc_msg *m, void *arg)
 	switch (m->type) {
 	case MSG_PEER: take_peer(w, m); break;
 	case MSG_LEASE_ACK: keeper_ack(&w->store, m->payload); break;
+	case MSG_POOLER_STATE: pooler_take_state(&w->pooler, m); break;
 	case MSG_PROOF_WANTED: probe_ask(&w->server.probe); break;
 	case MSG_PAGE:
 		if (((const struct msg_page *)m->payload)->role == ROLE_WORKER && m->fd_count == 1)
@@ -85,6 +95,7 @@ static void on_lost(void *arg)
 {
 	struct worker *w = arg;
 	host_set_supervisor(&w->server.host, -1);
+	pooler_supervisor_lost(&w->pooler);
 	stale_publish(&w->g);
 }
 
@@ -174,19 +185,22 @@ static void on_applied(void *arg)
 {
 	struct worker *w = arg;
 	requests_settings(&w->requests);
+	pooler_configure(&w->pooler);
 }
 
 static const struct config_events config_events = { .applied = on_applied };
 
 /* ---- requests ---- */
 
-static void on_reload(void *arg)
+static const struct requests_events requests_events = { .reload = on_reload };
+
+/* ---- the pooler ---- */
+
+static void on_pooler_response(uint64_t id, unsigned status, const char *json, void *arg)
 {
 	struct worker *w = arg;
-	config_reload(&w->config);
+	requests_answer(&w->requests, id, status, API_JSON, json);
 }
-
-static const struct requests_events requests_events = { .reload = on_reload };
 
 void inbox_open(struct worker *w)
 {
@@ -202,6 +216,12 @@ void inbox_open(struct worker *w)
 	w->peers.store = w->server.store = w->config.store = w->requests.store = &w->store;
 	w->server.peers = w->requests.peers = &w->peers;
 	w->config.server = w->requests.server = &w->server;
+	w->pooler = (struct pooler){ .g = &w->g,
+		.store = &w->store,
+		.pg = &w->server.pg,
+		.respond = on_pooler_response,
+		.arg = w };
+	w->server.pooler = &w->pooler;
 	w->checks = (struct checks){ .g = &w->g,
 		.store = &w->store,
 		.server = &w->server,

@@ -44,6 +44,7 @@ static void after_turn(struct loop *l, void *arg)
 	repair_follow(&w->server);
 	watchdog_follow_lease(&w->server);
 	observe_keep_proving(&w->server);
+	pooler_follow(&w->pooler);
 	saved_follow(&w->explain);
 	stale_publish(&w->g);
 }

@@ -18,6 +18,7 @@ struct worker {
 	struct worker_base g;
 	struct store store;
 	struct peers peers;
+	struct pooler pooler;
 	struct server server;
 	struct config config;
 	struct requests requests;

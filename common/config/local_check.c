@@ -8,6 +8,7 @@
 
 #include "common/config/container.h"
 #include "common/config/local.h"
+#include "common/config/pooler.h"
 #include "common/core/buf.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
@@ -193,6 +194,15 @@ static void check_store(const json_t *tree, struct buf *found)
 		add(found, "citus: Citus clusters are not supported yet");
 }
 
+static void check_pooler(const json_t *tree, struct buf *found)
+{
+	struct pooler_settings set;
+	struct err err = ERR_INIT;
+	if (pooler_settings_read(tree, &set, &err) != ERR_OK)
+		add(found, "%s", err.text);
+	pooler_settings_done(&set);
+}
+
 enum err_code local_check(const struct local_config *c, struct err *err)
 {
 	AUTO(buf) found = BUF_INIT(65536);
@@ -210,6 +220,7 @@ enum err_code local_check(const struct local_config *c, struct err *err)
 	check_passfile(c->tree, &found);
 	check_certificates(c->tree, &found);
 	check_store(c->tree, &found);
+	check_pooler(c->tree, &found);
 	if (found.len > 0 || found.failed)
 		return err_set(err, ERR_INVAL, 0, "%s", buf_str(&found));
 	return ERR_OK;

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/config/checks.h"
+#include "common/config/pooler.h"
 #include "common/core/str.h"
 #include "common/model/defaults.h"
 
@@ -395,6 +396,22 @@ const struct schema_row schema_rows[] = {
 	ALSO("postgresql.superuser", MAP, .old = true),
 	ALSO("postgresql.replication", MAP, .old = true),
 	ALSO("postgresql.pg_rewind", MAP, .old = true),
+
+	OPT("pooler", SECTION),
+	REQ("pooler.listen", CHECK, .check = check_listen_many, ABOUT(RELOAD, "the write port, which leads to the leader. A change restarts that PgBouncer and disconnects its clients", .values = "HOST[,HOST]:PORT")),
+	OPT("pooler.read_listen", CHECK, .check = check_listen_many, ABOUT(RELOAD, "the read port, which leads to a streaming replica, or to the leader if there is none", .values = "HOST[,HOST]:PORT", .by_default = "no read port")),
+	OPT("pooler.read_max_lag", NUMBER, .unit = "MB", .max = INT32_MAX, ABOUT(RELOAD, "the read port avoids a replica that has more WAL to replay; 0: no limit", .by_default = "0")),
+	OPT("pooler.drain_timeout", NUMBER, .unit = "s", .min = 1, .max = 60, ABOUT(RELOAD, "how long a transaction may last without holding back a switchover or a restart of this member", .by_default = DEFAULT_AS_TEXT(POOLER_DEFAULT_DRAIN_S))),
+	REQ("pooler.authentication", SECTION),
+	OPT("pooler.authentication.username", TEXT, ABOUT(RELOAD, "the role with which PgBouncer looks up passwords. The primary creates it", .by_default = POOLER_DEFAULT_USER)),
+	REQ("pooler.authentication.password", TEXT, ABOUT(RELOAD, "its password, the same on all members")),
+	OPT("pooler.authentication.sslmode", ENUM, .words = "disable|allow|prefer|require|verify-ca|verify-full", ABOUT(RELOAD, "TLS of all connections from PgBouncer to PostgreSQL", .by_default = "prefer")),
+	OPT("pooler.authentication.sslrootcert", TEXT, ABOUT(RELOAD, "the authorities of PostgreSQL's certificates", .values = "file")),
+	OPT("pooler.authentication.sslcert", TEXT, ABOUT(RELOAD, "client certificate of those connections", .values = "file")),
+	OPT("pooler.authentication.sslkey", TEXT, ABOUT(RELOAD, "its key", .values = "file")),
+	OPT("pooler.allow_superusers", BOOL, ABOUT(RELOAD, "superusers and replication roles may log in through the poolers. The primary's value counts")),
+	OPT("pooler.parameters", MAP, ABOUT(RELOAD, "settings of PgBouncer's section `[pgbouncer]`, for both ports", .values = "map")),
+	OPT("pooler.program", TEXT, ABOUT(RELOAD, "PgBouncer 1.18 or later. A change restarts it and disconnects its clients", .values = "file", .by_default = "`pgbouncer` in `PATH` or `/usr/sbin`")),
 
 	OPT("watchdog", SECTION),
 	OPT("watchdog.mode", ANY, .check = check_watchdog_mode, ABOUT(RELOAD, "a hardware watchdog resets the machine if nothing else stops a primary in time; `required`: a member without one cannot be the leader", .values = "`automatic`, `required`, `off`", .by_default = "automatic")),

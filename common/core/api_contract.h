@@ -31,6 +31,30 @@
 #pragma once
 #include "common/core/limits.h"
 
+enum api_kind {
+	API_PG_FACTS = 1, /* run the status query now; the tails of all kinds are described above */
+	API_CONFIG_PATCH,
+	API_CONFIG_PUT,
+	API_SWITCHOVER,
+	API_FAILOVER,
+	API_SWITCHOVER_DELETE,
+	API_RESTART,
+	API_RESTART_DELETE,
+	API_RELOAD,
+	API_REINITIALIZE,
+	API_FAILSAFE, /* POST /failsafe */
+	API_CITUS,
+	API_SIGTERM,
+	API_UPGRADE,	   /* local socket only */
+	API_STATUS_LOCAL,  /* local socket only: what `pgregentctl` shows of this agent */
+	API_REPORT_STATUS, /* GET /pgregent/status, and likewise the next two */
+	API_REPORT_MEMBER,
+	API_REPORT_EVENTS,
+	API_CHECKS, /* POST /pgregent/checks */
+	API_POOLER, /* POST /pgregent/pooler */
+};
+enum api_content { API_TEXT = 0, API_JSON = 1, API_PAGE = 2 };
+
 /* A request body that can be forwarded: one message holds it. A longer one is refused with 413. */
 #define API_BODY_MAX (LIMIT_IPC_FRAME - 1024)
 /* The body of PATCH and PUT /config may have indentation and nulls that the result does not have.

@@ -95,7 +95,7 @@ struct msg_welcome {
 	uint32_t is_pid1;
 	int64_t started_ms; /* the program that runs as supervisor now, boot time */
 	uint32_t upgrade;   /* how it came to run: enum upgrade_end */
-	uint32_t pad;
+	uint32_t poolers;   /* see pooler_contract.h */
 	char data_dir[1024];
 	char runtime_dir[1024]; /* <base>/<scope>.<name> */
 	char scope[128];
@@ -308,6 +308,14 @@ struct msg_notify {
 struct msg_upgrade {
 	char path[1024]; /* "" = the same file */
 };
+/* An order for one PgBouncer, or its state. Values: pooler_contract.h. */
+struct msg_pooler {
+	uint32_t pool, op;
+	int64_t paused_until_ms;
+	int64_t paused_for_us; /* start time of the postmaster whose stop the pause is for, or 0 */
+	int32_t pid, exit_code;
+	uint32_t exit_class, stopping, overdue_pauses, pad;
+};
 
 /* Supervisor <-> dead-man; the protocol stands at the top of supervisor/fence/deadman.c. */
 struct msg_dm_state {
@@ -376,32 +384,11 @@ struct msg_files_answer {
 	int64_t value;
 };
 
-/* API <-> worker. Tail: JSON body (request) or body (answer). */
+/* API <-> worker. Tail: JSON body (request) or body (answer). Values: api_contract.h. */
 struct msg_api_req {
 	uint32_t kind; /* enum api_kind */
 	uint32_t flags;
 	int64_t deadline_ms;
-};
-enum api_kind {
-	API_PG_FACTS = 1, /* run the status query now; tails of all kinds: api_contract.h */
-	API_CONFIG_PATCH,
-	API_CONFIG_PUT,
-	API_SWITCHOVER,
-	API_FAILOVER,
-	API_SWITCHOVER_DELETE,
-	API_RESTART,
-	API_RESTART_DELETE,
-	API_RELOAD,
-	API_REINITIALIZE,
-	API_FAILSAFE, /* POST /failsafe */
-	API_CITUS,
-	API_SIGTERM,
-	API_UPGRADE,	   /* local socket only */
-	API_STATUS_LOCAL,  /* local socket only: what `pgregentctl` shows of this agent */
-	API_REPORT_STATUS, /* GET /pgregent/status, and likewise the next two */
-	API_REPORT_MEMBER,
-	API_REPORT_EVENTS,
-	API_CHECKS, /* POST /pgregent/checks */
 };
 /* A body that no frame holds comes in a descriptor instead of a tail (bigtail.h). */
 struct msg_api_answer {
@@ -409,7 +396,6 @@ struct msg_api_answer {
 	uint32_t content; /* enum api_content */
 	int64_t lsn;	  /* header `lsn` of POST /failsafe, -1 = none */
 };
-enum api_content { API_TEXT = 0, API_JSON = 1, API_PAGE = 2 };
 /* Worker -> api: the restapi section (JSON tail): listen, connect_address, TLS file names,
  * authentication, allowlist, headers, server_tokens. Sent at start and on each change. */
 struct msg_api_settings {
@@ -482,7 +468,9 @@ struct msg_empty {
 	 */                                                                                        \
 	X(LOG, RM(ROLE_WORKER) | RM(ROLE_SUPERVISOR),                                              \
 		RM(ROLE_SUPERVISOR) | RM(ROLE_FILES) | RM(ROLE_API) | RM(ROLE_DEADMAN),            \
-		MSG_NO_PAYLOAD, 0)
+		MSG_NO_PAYLOAD, 0)                                                                 \
+	X(POOLER_ORDER, RM(ROLE_WORKER), RM(ROLE_SUPERVISOR), struct msg_pooler, 1)                \
+	X(POOLER_STATE, RM(ROLE_SUPERVISOR), RM(ROLE_WORKER), struct msg_pooler, 0)
 
 enum msg_type {
 	MSG_NONE = 0,

@@ -218,6 +218,9 @@ static void decode_failover(struct cluster *c, const struct dcs_kv *kv)
 		copy_or_empty(c->failover_candidate, sizeof(c->failover_candidate),
 			json_string_value(json_object_get(v, "member")));
 		c->failover_allow_slot_loss = tag_bool(json_object_get(v, "allow_slot_loss"));
+		c->failover_terminates = tag_bool(json_object_get(v, "terminate_transactions"));
+		copy_or_empty(c->failover_refused, sizeof(c->failover_refused),
+			json_string_value(json_object_get(v, "refused")));
 		const json_t *at = json_object_get(v, "scheduled_at");
 		if (at != NULL && !json_is_null(at) && json_truthy(at)) {
 			bool no_zone = false;
@@ -410,6 +413,7 @@ static void decode_member(struct member *m, const char *name, const struct dcs_k
 	m->pending_restart = json_truthy(json_object_get(v, "pending_restart"));
 	m->is_pgregent = json_object_get(v, "pgregent") != NULL;
 	m->is_patroni = !m->is_pgregent && (m->conn_url[0] != '\0' || m->api_url[0] != '\0');
+	m->has_pooler = json_is_true(json_object_get(v, "pooler"));
 	m->reports_switchover = json_is_boolean(json_object_get(v, "switchover_seen"));
 	m->switchover_seen = json_is_true(json_object_get(v, "switchover_seen"));
 	decode_member_slots(m, v);
@@ -511,7 +515,7 @@ char *encode_sync(const char *leader, int quorum, const char (*voters)[LIMIT_NAM
 }
 
 char *encode_failover(
-	const char *leader, const char *candidate, int64_t scheduled_wall_us, bool allow_slot_loss)
+	const char *leader, const char *candidate, int64_t scheduled_wall_us, unsigned options)
 {
 	json_auto_t *o = json_object();
 	int rc = 0;
@@ -519,8 +523,10 @@ char *encode_failover(
 		rc |= json_object_set_new(o, "leader", json_string(leader));
 	if (candidate != NULL && candidate[0] != '\0')
 		rc |= json_object_set_new(o, "member", json_string(candidate));
-	if (allow_slot_loss)
+	if ((options & FAILOVER_ALLOW_SLOT_LOSS) != 0)
 		rc |= json_object_set_new(o, "allow_slot_loss", json_true());
+	if ((options & FAILOVER_TERMINATE) != 0)
+		rc |= json_object_set_new(o, "terminate_transactions", json_true());
 	if (scheduled_wall_us != 0) {
 		char text[40];
 		clock_iso8601(scheduled_wall_us, text, sizeof(text));

@@ -25,8 +25,14 @@ bool decode_same(const char *a, const char *b);
 
 /* Compact JSON; freed by the caller, NULL without memory. */
 char *encode_sync(const char *leader, int quorum, const char (*voters)[LIMIT_NAME], unsigned count);
+enum failover_option { FAILOVER_ALLOW_SLOT_LOSS = 1, FAILOVER_TERMINATE = 2 };
+static inline unsigned failover_options(bool allow_slot_loss, bool terminate)
+{
+	return (allow_slot_loss ? FAILOVER_ALLOW_SLOT_LOSS : 0) |
+	       (terminate ? FAILOVER_TERMINATE : 0);
+}
 /* scheduled_wall_us: 0 = now. */
 char *encode_failover(
-	const char *leader, const char *candidate, int64_t scheduled_wall_us, bool allow_slot_loss);
+	const char *leader, const char *candidate, int64_t scheduled_wall_us, unsigned options);
 /* Time with zone to microseconds since 1970; false: not understood, or no zone. */
 bool decode_time(const char *text, int64_t *out_wall_us, bool *out_no_zone);

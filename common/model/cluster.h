@@ -16,7 +16,8 @@ struct tags {
 	char replicatefrom[LIMIT_NAME]; /* "" = none */
 };
 
-#define CAUSE_BYTES 128
+#define CAUSE_BYTES   128
+#define REFUSAL_BYTES 400
 struct member {
 	char name[LIMIT_NAME];
 	char conn_url[LIMIT_URL], api_url[LIMIT_URL]; /* "" = none */
@@ -30,6 +31,7 @@ struct member {
 	bool pause, pending_restart;
 	bool is_pgregent; /* the field "pgregent" is there: low ttl allowed */
 	bool is_patroni;  /* looks like a running Patroni: it has an address, and no such field */
+	bool has_pooler;  /* a PgBouncer of its agent runs, and is paused for a planned stop */
 	struct tags tags;
 	/* The field "switchover_seen" is there, and its value: the member has read the switchover
 	 * request in /failover, and can write to the DCS (X50). */
@@ -94,7 +96,8 @@ struct cluster {
 	int64_t failover_version;
 	char failover_leader[LIMIT_NAME], failover_candidate[LIMIT_NAME];
 	bool failover_scheduled, failover_schedule_bad; /* bad: no zone or unparsable */
-	bool failover_allow_slot_loss;
+	bool failover_allow_slot_loss, failover_terminates;
+	char failover_refused[REFUSAL_BYTES]; /* why the leader removed the last request; or "" */
 	int64_t failover_at_wall_us;
 	char failover_at[48]; /* as it stands in the store, for display */
 	/* sync */

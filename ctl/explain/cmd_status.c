@@ -164,6 +164,41 @@ static void print_slots(const json_t *leader)
 			json_array_size(slots));
 }
 
+static void add_pool(const json_t *member, const char *kind, struct buf *text)
+{
+	const json_t *pool = json_object_get(json_object_get(member, "pooler"), kind);
+	const char *server = json_path_str(pool, "leads_to");
+	if (pool == NULL)
+		return;
+	buf_addf(text, "%s %s port %lld", str_eq(kind, "write") ? ":" : ";", kind,
+		(long long)number(pool, "port"));
+	if (str_eq(member_str(pool, "state"), "running") && server != NULL)
+		buf_addf(text, " to %s", server);
+	else
+		buf_addf(text, " %s", member_str(pool, "state"));
+	if (number(pool, "clients") > 0)
+		buf_addf(text, " (clients: %lld, waiting: %lld)",
+			(long long)number(pool, "clients"), (long long)number(pool, "waiting"));
+}
+
+static void print_poolers(const json_t *status)
+{
+	const char *label = "Poolers:";
+	size_t index;
+	json_t *m;
+	json_array_foreach(json_object_get(status, "members"), index, m)
+	{
+		AUTO(buf) text = BUF_INIT(SCREEN_BYTES);
+		if (!json_is_object(json_object_get(m, "pooler")))
+			continue;
+		buf_adds(&text, member_str(m, "name"));
+		add_pool(m, "write", &text);
+		add_pool(m, "read", &text);
+		text_paragraph(COLOUR_NONE, label, INDENT, buf_str(&text));
+		label = "";
+	}
+}
+
 static void print_status(const json_t *status)
 {
 	const json_t *leader = status_member(status, json_path_str(status, "leader"));
@@ -179,6 +214,7 @@ static void print_status(const json_t *status)
 	print_lease(status, leader);
 	print_archive(leader);
 	print_slots(leader);
+	print_poolers(status);
 }
 
 static double status_interval(const struct args *a)

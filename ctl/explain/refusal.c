@@ -252,8 +252,10 @@ static bool mentions(const json_t *events, enum entry_id id, const char *text)
 
 void refusal_explain_handover(struct ctl *c, const struct refusal *r, const char *candidate)
 {
-	/* The response on logical slots has the slot, the reason and the option already. */
-	if (r->answer->status == 0 || strstr(r->answer->body, "--allow-slot-loss") != NULL)
+	/* The response on logical slots or on a transaction has the reason and the option already.
+	 */
+	if (r->answer->status == 0 || strstr(r->answer->body, "--allow-slot-loss") != NULL ||
+		strstr(r->answer->body, "--terminate-transactions") != NULL)
 		return;
 	json_auto_t *status = fetch(c, r->member, "/pgregent/status", "members");
 	const char *name = json_path_str(status, "observer");

@@ -47,6 +47,7 @@ static const struct section sections[] = {
 			"`parameters` are merged\nby name. What is said of `_primary` holds for "
 			"`_replica` and `_standby_leader`, too."),
 	SECTION("postgresql.", "postgresql, in the file alone"),
+	SECTION("pooler.", "pooler", .says = "See [pooler.md](pooler.md)."),
 	SECTION("watchdog.", "watchdog"),
 	SECTION("tags.", "tags", .says = "Other keys are yours; all are published in the store."),
 	SECTION("", "The member"),

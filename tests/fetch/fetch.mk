@@ -1,6 +1,6 @@
 # Programs that Debian 12 does not have in the version that the tests need, from a newer Debian.
 integration-debs: $(DEBS)/trixie/usr/bin/patroni $(DEBS)/pg17.ready $(DEBS)/kube.ready
-integration-debs: $(DEBS)/zookeeper.ready
+integration-debs: $(DEBS)/zookeeper.ready $(DEBS)/pgbouncer.ready
 $(DEBS)/zookeeper.ready: tests/fetch/unpack-zookeeper.sh tests/fetch/unpack-deb.sh
 	@tests/fetch/unpack-zookeeper.sh $(DEBS)/zookeeper
 	@[ -e $(DEBS)/zookeeper.unavailable ] || touch $@
@@ -18,6 +18,7 @@ DEBS_pg13 := bullseye postgresql-13 postgresql-client-13
 DEBS_pg17 := trixie postgresql-17 postgresql-client-17
 DEBS_pg18 := forky postgresql-18 postgresql-client-18
 DEBS_pg19 := experimental postgresql-19 postgresql-client-19
+DEBS_pgbouncer := sid pgbouncer
 DEBS_etcd35 := trixie etcd-server etcd-client
 DEBS_etcdsid := sid etcd-server etcd-client
 VERSIONS ?= 10 11 12 13 14 16 17 18 19

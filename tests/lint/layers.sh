@@ -29,14 +29,15 @@ allowed() { # file -> regular expressions, separated by spaces, for the start of
 	worker/base/*) echo "common/ worker/base/" ;;
 	worker/store/*) echo "common/ worker/base/ worker/ha/ worker/store/" ;;
 	worker/peers/*) echo "common/ worker/base/ worker/store/ worker/peers/" ;;
-	worker/server/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/ha/ worker/postgres/ worker/server/" ;;
+	worker/pooler/*) echo "common/ worker/(base|store|peers|postgres|pooler)/" ;;
+	worker/server/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/pooler/ worker/ha/ worker/postgres/ worker/server/" ;;
 	worker/config/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/server/ worker/postgres/ worker/config/" ;;
-	worker/requests/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/server/ worker/ha/ worker/postgres/ worker/requests/" ;;
+	worker/requests/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/server/ worker/ha/ worker/postgres/ worker/pooler/ worker/requests/" ;;
 	worker/checks/*) echo "common/ worker/(base|store|peers|server|config|postgres|requests|checks)/" ;;
 	worker/explain/*) echo "common/ worker/(base|store|peers|server|config|ha|postgres|requests|explain)/" ;;
 	worker/publish/*) echo "common/ worker/(base|store|peers|server|ha|postgres|requests|explain|publish)/" ;;
 	worker/oneshot/*) echo "common/ worker/config/config.h worker/postgres/ worker/oneshot/" ;;
-	worker/*) echo "common/ worker/[^/]*$ worker/(base|store|peers|server|config|requests|checks|explain|publish|oneshot|ha|postgres)/" ;;
+	worker/*) echo "common/ worker/[^/]*$ worker/(base|store|peers|pooler|server|config|requests|checks|explain|publish|oneshot|ha|postgres)/" ;;
 	api/*) echo "common/ api/" ;;
 	ctl/*) echo "common/ ctl/" ;;
 	tests/*) echo "common/ supervisor/ worker/ api/ ctl/ tests/" ;;

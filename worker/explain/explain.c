@@ -32,6 +32,7 @@ void explain_update(struct explain *ex)
 	detect_postgres(ex);
 	detect_resources(ex);
 	detect_config(ex);
+	detect_pooler(ex);
 	detect_vitals(ex);
 	conditions_end(&ex->conditions, now_ms);
 	if (!ex->conditions.changed)

@@ -86,6 +86,7 @@ void detect_cluster(struct explain *ex);
 void detect_postgres(struct explain *ex);
 void detect_resources(struct explain *ex);
 void detect_config(struct explain *ex);
+void detect_pooler(struct explain *ex);
 /* The state of a PostgreSQL from which the agent has no facts. */
 const char *state_without_facts(const struct explain *ex);
 /* The last decision without its rule, and what that rule advises. */

@@ -160,6 +160,7 @@ static json_t *member_report(const struct explain *ex)
 		"conditions", conditions_described(ex), "progress");
 	progress_describe(ex->server, out);
 	add_postgres(ex, out);
+	json_object_set_new(out, "pooler", pooler_describe(ex->server->pooler));
 	return out;
 }
 

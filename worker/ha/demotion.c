@@ -42,6 +42,7 @@ struct demotion_stop demotion_stop_of(const struct demotion *d, const struct set
 		.checkpoint_ms = exits || failover ? CHECKPOINT_MS : 0,
 		/* The script may be what has held up the cancelled task. */
 		.script_ms = failover && d->interrupts ? demotion_patience_ms(set) : 0,
+		.planned = graceful || exits || d->mode == DEMOTE_CLUSTER,
 		.abandonable = graceful,
 		.timeout_ms =
 			settings_sync_mode(set) != SYNC_OFF ? set->primary_stop_timeout_ms : 0,

@@ -27,6 +27,7 @@ struct demotion_stop {
 	bool checkpoint;       /* a CHECKPOINT first, while writes are still accepted */
 	int64_t checkpoint_ms; /* how long that is waited for; 0 = the default of a stop */
 	int64_t script_ms;     /* how long before_stop may run; 0 = the default of a stop */
+	bool planned;	       /* no fault is the cause, so the poolers are paused first */
 	bool abandonable;      /* a cancellation before the stop leaves PostgreSQL running */
 	int64_t timeout_ms;    /* until the stop becomes harder; 0 = never */
 	bool releases_early;   /* demotion_shut_down is called before the postmaster has exited */

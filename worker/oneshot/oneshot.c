@@ -15,6 +15,7 @@
 #include "common/config/local.h"
 #include "common/config/program.h"
 #include "common/config/validate.h"
+#include "common/config/pooler.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
 #include "common/dcs/dcs.h"
@@ -219,6 +220,12 @@ static bool is_good(struct local_config *c, const struct options *o)
 		fprintf(stderr, "%s\n", err.text);
 	if (!names_rest_files(buf_str(&findings)) && !names_rest_files(err.text) &&
 		rest_key_refused(fitted.tree, &err) != ERR_OK) {
+		fprintf(stderr, "%s\n", err.text);
+		count++;
+	}
+	char program[LIMIT_PATH];
+	if (json_object_size(json_object_get(fitted.tree, "pooler")) > 0 &&
+		pooler_find_program(fitted.tree, program, &err) != ERR_OK) {
 		fprintf(stderr, "%s\n", err.text);
 		count++;
 	}

@@ -85,7 +85,7 @@ static json_t *cluster_head(const struct cluster *c)
 		AUTO_FREE char *text = encode_failover(c->failover_leader, c->failover_candidate,
 			c->failover_scheduled && !c->failover_schedule_bad ? c->failover_at_wall_us
 									   : 0,
-			c->failover_allow_slot_loss);
+			failover_options(c->failover_allow_slot_loss, c->failover_terminates));
 		json_object_set_new(o, "failover",
 			text != NULL ? json_read(text, strlen(text), &err) : json_null());
 	} else {
@@ -404,6 +404,8 @@ void publish_member(struct publish *pb)
 		json_object_set_new(o, "wal_room", json_integer(pb->g->mem->space.published_room));
 	json_object_set_new(o, "switchover_seen",
 		json_boolean(ha_switchover_seen(pb->store->c, pb->g->welcome.name)));
+	if (pooler_runs(pb->server->pooler))
+		json_object_set_new(o, "pooler", json_true());
 	slot_report_describe(pb->server, o);
 	hang_describe(pb->server, o);
 	describe_conditions(pb, CONDITIONS_MEMBER_KEY, o);

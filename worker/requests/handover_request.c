@@ -9,6 +9,7 @@
 #include "common/core/str.h"
 #include "common/dcs/decode.h"
 #include "common/ext/json.h"
+#include "worker/pooler/hold.h"
 #include "worker/requests/parts.h"
 
 #define LACKS_MAX 10 /* slots that a refusal names; `pgregentctl list` shows all */
@@ -114,6 +115,12 @@ static void answer_failure(struct requests *rq, uint64_t id, const struct waiter
 	bool sw = x->kind == API_SWITCHOVER, checked = sw && !x->allow_slot_loss && leader != NULL;
 	AUTO(buf) text = BUF_INIT(16 * 1024);
 	unsigned lines = 0;
+	if (c->failover_refused[0] != '\0') {
+		buf_addf(&text, "switchover is not possible: %s. " HOLD_REFUSAL_HINT,
+			c->failover_refused);
+		requests_answer(rq, id, 412, API_TEXT, buf_str(&text));
+		return;
+	}
 	for (unsigned i = 0; checked && i < c->member_count; i++) {
 		const struct member *m = &c->members[i];
 		if (m == leader || m->tags.nofailover ||
@@ -204,8 +211,8 @@ static void on_key_written(const struct dcs_event *e, void *arg)
 
 static void write_key(struct waiter *x)
 {
-	AUTO_FREE char *text =
-		encode_failover(x->from, x->candidate, x->at_wall_us, x->allow_slot_loss);
+	AUTO_FREE char *text = encode_failover(x->from, x->candidate, x->at_wall_us,
+		failover_options(x->allow_slot_loss, x->terminates));
 	struct dcs_op op = { .kind = DCS_SET_FAILOVER, .value = text };
 	if (text != NULL) {
 		dcs_submit(x->rq->store->dcs, &op, on_key_written, x);
@@ -279,6 +286,7 @@ void requests_handover(struct requests *rq, uint64_t id, enum api_kind kind, con
 		return;
 	x->rq = rq;
 	x->allow_slot_loss = json_is_true(json_object_get(body, "allow_slot_loss"));
+	x->terminates = json_is_true(json_object_get(body, "terminate_transactions"));
 	/* A failover with a leader given goes on as a switchover. */
 	if (leader != NULL)
 		x->kind = API_SWITCHOVER;

@@ -14,6 +14,7 @@
 #include "common/ext/json.h"
 #include "worker/requests/parts.h"
 #include "worker/server/slots.h"
+#include "worker/server/task.h"
 
 void requests_answer(struct requests *rq, uint64_t id, unsigned status, enum api_content content,
 	const char *body)
@@ -93,6 +94,7 @@ static void restart(struct requests *rq, uint64_t id, const json_t *body)
 	const char *schedule = json_path_str(body, "schedule");
 	bool pending = json_object_get(body, "restart_pending") != NULL, no_zone = false;
 	json_int_t timeout = json_integer_value(json_object_get(body, "timeout"));
+	bool terminates = json_is_true(json_object_get(body, "terminate_transactions"));
 	char text[120];
 	/* Any number of seconds is allowed; one that its milliseconds cannot hold means no limit
 	 * that anybody would see. */
@@ -120,6 +122,7 @@ static void restart(struct requests *rq, uint64_t id, const json_t *body)
 			return;
 		}
 		s->timeout_ms = timeout * 1000;
+		s->terminates = terminates;
 		if (pending)
 			keep_as_sent(json_object_get(body, "restart_pending"), s);
 		s->postmaster_start_us = rq->server->probe.facts.start_time_us;
@@ -144,6 +147,7 @@ static void restart(struct requests *rq, uint64_t id, const json_t *body)
 	if (x == NULL)
 		return;
 	rq->asked.restart = true;
+	rq->restart_terminates = terminates;
 	rq->asked.restart_timeout_ms = timeout * 1000;
 	turn_want(rq->g, "restart");
 }
@@ -163,6 +167,9 @@ void requests_restart_done(struct requests *rq, bool ok, const char *text)
 /* A plan carries the task that was asked for: the request is done with. */
 void requests_taken(struct requests *rq, enum ha_task task)
 {
+	if (task == TASK_RESTART)
+		task_restart_terminates(rq->server,
+			rq->asked.restart ? rq->restart_terminates : rq->scheduled.terminates);
 	/* A schedule has its one chance, whatever comes of it. */
 	if (task == TASK_RESTART && !rq->asked.restart)
 		requests_drop_schedule(rq);
@@ -308,7 +315,7 @@ void requests_message(struct requests *rq, const struct ipc_msg *m)
 	}
 	/* A word for failsafe mode needs no store: it is asked for while there is none (X13). */
 	if (!rq->store->fresh && q->kind != API_FAILSAFE && q->kind != API_RELOAD &&
-		q->kind != API_STATUS_LOCAL && q->kind != API_UPGRADE) {
+		q->kind != API_STATUS_LOCAL && q->kind != API_POOLER && q->kind != API_UPGRADE) {
 		requests_answer(rq, m->id, 503, API_TEXT, "the DCS has not been read yet");
 		return;
 	}
@@ -333,6 +340,7 @@ void requests_message(struct requests *rq, const struct ipc_msg *m)
 		break;
 	case API_REINITIALIZE: reinitialize(rq, m->id, body); break;
 	case API_FAILSAFE: failsafe(rq, m->id, body); break;
+	case API_POOLER: pooler_request(rq->server->pooler, m->id, body); break;
 	case API_SIGTERM: requests_answer(rq, m->id, 202, API_TEXT, "shutdown scheduled"); break;
 	case API_CITUS:
 		/* Patroni says OK to what it does not act on; who asks for held traffic must

@@ -1,5 +1,6 @@
 /* The room of requests: what api asks for, and who waits for its end. Worker process. */
 #pragma once
+#include "common/core/api_contract.h"
 #include "worker/base/base.h"
 #include "worker/peers/peers.h"
 #include "worker/postgres/client/health_query.h"
@@ -19,6 +20,7 @@ struct scheduled_restart {
 	int64_t postmaster_start_us;
 	char role[20], postgres_version[20];
 	int64_t timeout_ms;
+	bool terminates; /* transactions that hold up the poolers */
 	/* The condition's value as it was sent, JSON; "" = no such condition. Only that it is there
 	 * counts. */
 	char restart_pending[64];
@@ -34,7 +36,7 @@ struct waiter {
 	char leader[LIMIT_NAME], candidate[LIMIT_NAME];
 	char from[LIMIT_NAME]; /* leader as given: a switchover */
 	int64_t at_wall_us, version;
-	bool sent, scheduled, allow_slot_loss;
+	bool sent, scheduled, allow_slot_loss, terminates;
 	struct requests *rq;
 };
 
@@ -47,6 +49,7 @@ struct requests {
 	void *arg;
 
 	struct ha_request asked;	   /* what the next decision is to see */
+	bool restart_terminates;	   /* of the restart in `asked` */
 	struct reinit_check *reinit_check; /* reinit_check.c; made at its first use */
 	struct scheduled_restart scheduled;
 	bool ready_sent;     /* api listens: the service manager knows */

@@ -5,6 +5,7 @@
 #include "common/model/pulse_state.h"
 #include "worker/base/base.h"
 #include "worker/peers/peers.h"
+#include "worker/pooler/pooler.h"
 #include "worker/postgres/operations/controldata_job.h"
 #include "worker/base/supervisor_client.h"
 #include "worker/postgres/process_state.h"
@@ -44,6 +45,7 @@ struct server {
 	struct worker_base *g;
 	struct store *store;
 	struct peers *peers;
+	struct pooler *pooler;
 	const struct server_events *up;
 	void *arg;
 

@@ -12,6 +12,7 @@
 #include "common/ext/dns.h"
 #include "common/model/defaults.h"
 #include "worker/ha/upstream.h"
+#include "worker/pooler/hold.h"
 #include "worker/postgres/operations/archive.h"
 #include "worker/postgres/operations/bootstrap.h"
 #include "worker/postgres/config/preload.h"
@@ -44,6 +45,7 @@ struct tasks {
 		struct co co;
 		struct server *srv;
 		enum pg_state state_before;
+		bool terminates;
 	} restart;
 	struct co failed;  /* of a task that cannot even begin */
 	bool kept_running; /* the restart was not even tried */
@@ -121,14 +123,15 @@ static enum ha_task_result result_of(struct server *srv, const struct co *co)
 
 static void restart_done(struct server *srv, const struct co *co)
 {
-	char text[sizeof(co->result_text) + CAUSE_BYTES] = "restart failed";
+	char text[sizeof(co->result_text) + 2 * CAUSE_BYTES] = "restart failed";
 	bool waits = srv->pg.state == PG_STATE_STARTING;
 	if (co->cancelled && srv->tasks->next_set)
 		snprintf(text, sizeof(text), "restart cancelled: %s", srv->tasks->next.cause);
 	else if (srv->tasks->start.still_starting || waits)
 		snprintf(text, sizeof(text), "postgres is still starting");
 	else if (srv->tasks->kept_running)
-		snprintf(text, sizeof(text), "restart failed: %s", co->result_text);
+		snprintf(text, sizeof(text), "restart failed: %s%s", co->result_text,
+			srv->tasks->stop.refused ? ". " HOLD_REFUSAL_HINT : "");
 	srv->up->restarted(co->result_ok && !srv->tasks->start.still_starting, text, srv->arg);
 }
 
@@ -137,6 +140,8 @@ static void on_done(struct co *co, void *arg)
 	struct server *srv = arg;
 	enum ha_task ended = srv->task;
 	srv->task_result = result_of(srv, co);
+	if (ended == TASK_RESTART || ended == TASK_DEMOTE)
+		hold_end(srv->pooler);
 	if (ended == TASK_REWIND_CHECK) {
 		pgc_done(&srv->tasks->check.repl);
 		buf_done(&srv->tasks->check.leader_history);
@@ -391,12 +396,28 @@ static void start_follow(struct server *srv, const struct ha_task_args *a)
 	start(srv, &srv->tasks->follow.co, seq_follow_step);
 }
 
+/* A query on a replica does not keep it from restarting. */
+static void drain_for_restart(struct co *co, void *arg)
+{
+	struct server *srv = arg;
+	co_hold(co, srv->pooler,
+		srv->tasks->restart.terminates	  ? HOLD_TERMINATE
+		: srv->pg.role == PG_ROLE_REPLICA ? HOLD_PROCEED
+						  : HOLD_REFUSE);
+}
+
+void task_restart_terminates(struct server *srv, bool terminates)
+{
+	srv->tasks->restart.terminates = terminates;
+}
+
 /* Restart in the present role: fast stop after a checkpoint, start, on_restart (N1). */
 static void restart_step(struct co *co)
 {
 	struct server *srv = ((struct restart *)co)->srv;
 	CO_BEGIN(co);
 	srv->tasks->kept_running = srv->tasks->start.still_starting = false;
+	srv->tasks->stop.refused = false;
 	if (srv->pg.state == PG_STATE_RUNNING) {
 		srv->tasks->preload = (struct seq_preload){ .p = &srv->pg };
 		co_call(co, &srv->tasks->preload.co, seq_preload_step);
@@ -412,13 +433,18 @@ static void restart_step(struct co *co)
 		.checkpoint = true,
 		.no_callback = true,
 		.abandonable = true,
-		.skip_archive_backlog = true };
+		.skip_archive_backlog = true,
+		.drain = drain_for_restart,
+		.arg = srv };
 	co_call(co, &srv->tasks->stop.co, seq_stop_step);
 	CO_WAIT(co);
 	if (srv->tasks->stop.abandoned)
 		pgctx_set_state(&srv->pg, srv->tasks->restart.state_before);
 	if (co->cancelled)
 		CO_RETURN(co, false, "cancelled");
+	srv->tasks->kept_running = srv->tasks->stop.abandoned;
+	if (srv->tasks->kept_running)
+		CO_RETURN(co, false, "%s", hold_refusal(srv->pooler));
 	pgctx_set_callback(&srv->pg, CALLBACK_RESTART);
 	bool primary = srv->pg.role == PG_ROLE_PRIMARY || srv->pg.role == PG_ROLE_PROMOTED;
 	const char *upstream = srv->tasks->args.start.target;

@@ -14,6 +14,8 @@ struct task_order {
 
 struct tasks *tasks_new(struct server *srv); /* NULL = no memory */
 void task_start(struct server *srv, const struct task_order *o);
+/* For the restart that begins now: transactions that hold up the poolers are terminated. */
+void task_restart_terminates(struct server *srv, bool terminates);
 void task_cancel(struct server *srv);
 void task_told(struct server *srv); /* the rules have seen the end of the last one */
 /* Whom a name stands for, and where it is now; false = no address. */

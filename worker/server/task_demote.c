@@ -7,14 +7,17 @@
 
 #include "common/core/clock.h"
 #include "common/core/log.h"
+#include "common/ext/json.h"
 #include "worker/ha/demotion.h"
+#include "worker/pooler/hold.h"
 #include "worker/postgres/operations/archive.h"
 #include "worker/postgres/operations/control.h"
 #include "worker/server/keys.h"
 #include "worker/server/observe.h"
 #include "worker/store/keeper.h"
 
-#define POSITION_MS 300 /* for the write of the last position */
+#define POSITION_MS	300 /* for the write of the last position */
+#define REFUSAL_LOOK_MS 10
 
 /* Gives the key away; runs beside the stop. */
 struct seq_hand {
@@ -33,6 +36,8 @@ struct seq_demote {
 	char names[LIMIT_MEMBERS][LIMIT_NAME]; /* of the candidates */
 	uint32_t ticket;
 	enum pg_state state_before;
+	enum hold_policy hold_policy;
+	int64_t request_version, refusal_until_ms; /* of the switchover request in /failover */
 	struct seq_stop stop;
 	struct seq_archive_last archive;
 	struct seq_hand hand;
@@ -209,6 +214,31 @@ static void on_shut_down(struct seq_stop *s, uint64_t lsn, void *arg)
 	hand_begin(d, lsn);
 }
 
+static void drain(struct co *co, void *arg)
+{
+	struct seq_demote *d = arg;
+	co_hold(co, d->srv->pooler, d->hold_policy);
+}
+
+/* The reason takes the place of the request, so any member can give it to whoever asked. */
+static void refuse_switchover(struct seq_demote *d)
+{
+	struct server *srv = d->srv;
+	json_auto_t *refusal = json_pack("{s:s}", "refused", hold_refusal(srv->pooler));
+	AUTO_FREE char *text = refusal != NULL ? json_compact(refusal) : NULL;
+	log_warning("switchover: %s; PostgreSQL is not stopped", hold_refusal(srv->pooler));
+	event(srv->g, EVENT_SWITCHOVER_REFUSED, .reason = hold_refusal(srv->pooler));
+	store_failover(srv->store, text != NULL ? text : "{}", d->request_version);
+	d->refusal_until_ms = clock_boot_ms() + srv->g->set.retry_timeout_ms;
+}
+
+/* The rules would begin the same switchover again as long as they see its request. */
+static bool refusal_pending(const struct seq_demote *d)
+{
+	return d->stop.refused && !d->co.cancelled && clock_boot_ms() < d->refusal_until_ms &&
+	       d->srv->store->c->failover_version == d->request_version;
+}
+
 static void stop_prepare(struct seq_demote *d)
 {
 	struct demotion_stop how = demotion_stop_of(&d->state, &d->srv->g->set);
@@ -221,6 +251,7 @@ static void stop_prepare(struct seq_demote *d)
 		.timeout_ms = how.timeout_ms,
 		.skip_archive_backlog = how.restarts_here,
 		.on_shutdown = how.releases_early ? on_shut_down : NULL,
+		.drain = how.planned ? drain : NULL,
 		.arg = d };
 }
 
@@ -234,7 +265,14 @@ void demote_step(struct co *co)
 	CO_WAIT(co);
 	if (d->stop.abandoned) {
 		pgctx_set_state(&d->srv->pg, d->state_before);
-		CO_RETURN(co, false, "cancelled");
+		if (d->stop.refused)
+			refuse_switchover(d);
+		while (refusal_pending(d)) {
+			co_sleep(co, REFUSAL_LOOK_MS);
+			CO_WAIT(co);
+		}
+		CO_RETURN(co, false, "%s",
+			d->stop.refused ? "the switchover was refused" : "cancelled");
 	}
 	now_demoted(d->srv);
 	if (d->state.mode == DEMOTE_CLUSTER) {
@@ -270,7 +308,15 @@ void demote_step(struct co *co)
 struct co *demote_prepare(struct server *srv, const struct task_order *o)
 {
 	struct seq_demote *d = srv->demotion;
+	const struct cluster *c = srv->store->c;
 	d->state = demotion_of(&o->args, o->name_count);
+	/* A manual failover and the end of the agent are never refused. */
+	bool switchover = d->state.mode == DEMOTE_GRACEFUL && c->failover_present &&
+			  c->failover_leader[0] != '\0';
+	d->hold_policy = !switchover		  ? HOLD_PROCEED
+			 : c->failover_terminates ? HOLD_TERMINATE
+						  : HOLD_REFUSE;
+	d->request_version = c->failover_version;
 	d->hand.begun = d->hand.ended = false;
 	memcpy(d->names, o->names, sizeof(d->names));
 	srv->task_released = false;

@@ -12,7 +12,7 @@ static const struct row {
 	const char *key;
 	enum kube_slot slot;
 	const char *note;      /* NULL: fields */
-	const char *fields[6]; /* ended with NULL */
+	const char *fields[7]; /* ended with NULL */
 	unsigned json;	       /* a bit for each field that is JSON inside a text */
 } rows[] = {
 	{ "leader", KUBE_LEADER, .note = "leader" },
@@ -23,7 +23,9 @@ static const struct row {
 	{ "initialize", KUBE_CONFIG, .note = "initialize" },
 	{ "history", KUBE_CONFIG, .note = "history" },
 	{ "failover", KUBE_FAILOVER, NULL,
-		{ "leader", "member", "scheduled_at", "allow_slot_loss" }, 0 },
+		{ "leader", "member", "scheduled_at", "allow_slot_loss", "terminate_transactions",
+			"refused" },
+		0 },
 	{ "sync", KUBE_SYNC, NULL, { "leader", "sync_standby", "quorum" }, 0 },
 	{ "members/", KUBE_POD, .note = "status" },
 };

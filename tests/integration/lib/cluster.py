@@ -159,6 +159,7 @@ class Member:
         """Node off: everything at once."""
         pm = self.postmaster()
         pids = [self.proc.pid] + [p for p in (self.helper(h) for h in ("worker", "files", "api", "deadman")) if p]
+        pids += processes_with(self.run + "/it.%s/pgbouncer-" % self.name)
         if pm and alive(pm):
             from util import descendants
             pids += [pm] + list(descendants(pm))

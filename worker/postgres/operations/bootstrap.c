@@ -11,6 +11,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/core/files_msgs.h"
+#include "worker/postgres/client/sql_text.h"
 #include "worker/postgres/operations/argv.h"
 #include "worker/postgres/config/render.h"
 
@@ -329,49 +330,24 @@ made:
 
 /* ---- roles ---- */
 
-static void add_literal(struct buf *b, const char *text)
-{
-	/* standard_conforming_strings may be off: a backslash needs the E form. */
-	if (strchr(text, '\\') != NULL)
-		buf_adds(b, " E");
-	buf_adds(b, "'");
-	for (; *text != '\0'; text++) {
-		if (*text == '\'' || *text == '\\')
-			buf_add(b, text, 1);
-		buf_add(b, text, 1);
-	}
-	buf_adds(b, "'");
-}
-
-static void add_ident(struct buf *b, const char *text)
-{
-	buf_adds(b, "\"");
-	for (; *text != '\0'; text++) {
-		if (*text == '"')
-			buf_adds(b, "\"");
-		buf_add(b, text, 1);
-	}
-	buf_adds(b, "\"");
-}
-
 static void role_sql(struct buf *b, const char *user, const char *password, const char *options)
 {
 	AUTO(buf) body = BUF_INIT(LIMIT_CONNINFO * 2);
 	buf_adds(&body, "BEGIN SET local synchronous_commit = 'local'; PERFORM * FROM "
 			"pg_catalog.pg_authid WHERE rolname = ");
-	add_literal(&body, user);
+	sql_add_literal(&body, user);
 	for (int i = 0; i < 2; i++) {
 		buf_adds(&body, i == 0 ? "; IF FOUND THEN ALTER ROLE " : "; ELSE CREATE ROLE ");
-		add_ident(&body, user);
+		sql_add_ident(&body, user);
 		buf_addf(&body, " WITH %s LOGIN", options);
 		if (password != NULL) {
 			buf_adds(&body, " PASSWORD ");
-			add_literal(&body, password);
+			sql_add_literal(&body, password);
 		}
 	}
 	buf_adds(&body, "; END IF; END;");
 	buf_adds(b, "DO ");
-	add_literal(b, buf_str(&body));
+	sql_add_literal(b, buf_str(&body));
 	b->failed |= body.failed;
 }
 
@@ -409,7 +385,7 @@ static bool user_sql(const struct pgctx *p, unsigned n, struct buf *b)
 		if (own_rewind) {
 			buf_adds(b, "BEGIN; ");
 			buf_adds(b, grants_sql);
-			add_ident(b, rewind);
+			sql_add_ident(b, rewind);
 			buf_adds(b, "; COMMIT");
 		}
 		return true;

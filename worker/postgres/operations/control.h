@@ -67,7 +67,11 @@ struct seq_stop {
 	/* Called once when pg_control says "shut down" (not: in recovery) while the postmaster
 	 * still runs. */
 	void (*on_shutdown)(struct seq_stop *s, uint64_t checkpoint_lsn, void *arg);
+	/* May be NULL. Called after the CHECKPOINT, while commits are still accepted; it makes co
+	 * wait. If that wait fails, the stop is abandoned and `refused` is set. */
+	void (*drain)(struct co *co, void *arg);
 	void *arg;
+	bool refused;
 	bool shutdown_seen;
 	uint64_t shutdown_lsn;
 	bool abandoned; /* the caller has to set the state of the server again */

@@ -93,11 +93,11 @@ static void checkpoint_step(struct co *co)
 
 static bool abandons(struct seq_stop *s)
 {
-	s->abandoned = s->abandonable && s->co.cancelled && !control_gone(s->p);
+	s->abandoned = ((s->abandonable && s->co.cancelled) || s->refused) && !control_gone(s->p);
 	return s->abandoned;
 }
 
-/* While commits are still accepted: the CHECKPOINT, then before_stop. */
+/* While commits are still accepted: the CHECKPOINT, the pause of the poolers, before_stop. */
 static void prepare_step(struct co *co)
 {
 	struct seq_stop *s = ((struct seq_stop_part *)co)->stop;
@@ -107,6 +107,11 @@ static void prepare_step(struct co *co)
 		s->before = (struct seq_stop_part){ .stop = s };
 		co_call(co, &s->before.co, checkpoint_step);
 		CO_WAIT(co);
+	}
+	if (s->drain != NULL && s->mode < PG_STOP_IMMEDIATE && !co->cancelled) {
+		s->drain(co, s->arg);
+		CO_WAIT(co);
+		s->refused = !co->ok && !co->cancelled;
 	}
 	if (abandons(s))
 		CO_RETURN(co, false, "cancelled");

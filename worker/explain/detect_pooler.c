@@ -1,0 +1,38 @@
+/* Conditions of this node's PgBouncer processes. Where both have one, that of the write port is
+ * reported. Worker process. */
+#include "worker/explain/explain.h"
+
+static bool detect_outage(struct conditions *cs, const struct pool *pool)
+{
+	const char *name = pool_name(pool->kind);
+	if (pool->failure[0] != '\0')
+		condition_holds(cs, CONDITION_POOLER_DOWN, .pool = name, .reason = pool->failure);
+	else if (pool->route.login_error[0] != '\0')
+		condition_holds(cs, CONDITION_POOLER_LOGIN_REFUSED,
+			.member = pool->route.checked.member, .reason = pool->route.login_error);
+	else if (pool->route.known && !pool->route.usable)
+		condition_holds(cs, CONDITION_POOLER_WITHOUT_SERVER, .pool = name,
+			.reason = pool->route.why_not);
+	else if (pool->process.paused_until_ms != 0)
+		condition_holds(cs, CONDITION_POOLER_PAUSED, .pool = name,
+			.member = pool->route.server.member);
+	else
+		return false;
+	return true;
+}
+
+void detect_pooler(struct explain *ex)
+{
+	const struct pooler *pl = ex->server->pooler;
+	const struct pool *writes = &pl->pools[POOL_WRITE], *reads = &pl->pools[POOL_READ];
+	if (pl->set.section == NULL || pl->shutting_down)
+		return;
+	if (auth_role_failure(pl)[0] != '\0')
+		condition_holds(&ex->conditions, CONDITION_POOLER_SETUP_FAILS,
+			.reason = auth_role_failure(pl));
+	if (writes->refused[0] != '\0')
+		condition_holds(&ex->conditions, CONDITION_POOLER_PARAMETERS_REFUSED,
+			.reason = writes->refused);
+	if (!detect_outage(&ex->conditions, writes) && pool_wanted(reads))
+		(void)detect_outage(&ex->conditions, reads);
+}

@@ -1,0 +1,203 @@
+/* PgBouncer's configuration and password files, in the runtime directory. The worker writes them
+ * itself: pgregent-files may be waiting for a stalled data disk just when a pool has to move.
+ *
+ * The last line sets syslog_ident to a mark of all that came before. PgBouncer shows it only if it
+ * has accepted the whole file, and a new worker learns from it what is loaded. Worker process. */
+#include <stdio.h>
+#include <string.h>
+
+#include "common/config/params.h"
+#include "common/config/value.h"
+#include "common/core/runfile.h"
+#include "common/core/str.h"
+#include "common/ext/json.h"
+#include "common/model/defaults.h"
+#include "worker/pooler/parts.h"
+
+#define USERS_FILE	  "pgbouncer-users.txt"
+#define INI_BYTES	  (256 * 1024)
+#define MARK_PREFIX	  "pgregent-"
+#define MARK_RESTART_PART (sizeof(MARK_PREFIX) - 1 + 8)
+
+/* The owner of a database could create a function of this name before the agent does. */
+static const char auth_query[] =
+	"SELECT username, password FROM " AUTH_FUNCTION "($1::text) WHERE (SELECT r.rolsuper"
+	" FROM pg_proc p JOIN pg_roles r ON r.oid = p.proowner"
+	" WHERE p.oid = '" AUTH_FUNCTION "(text)'::regprocedure)";
+
+/* pooler.parameters may change each of these. */
+static const char *const defaults[][2] = {
+	{ "pool_mode", "transaction" },
+	/* This value means SCRAM for each role that has a SCRAM password. */
+	{ "auth_type", "md5" },
+	{ "unix_socket_mode", "0700" },
+	{ "default_pool_size", DEFAULT_AS_TEXT(POOLER_DEFAULT_POOL_SIZE) },
+	{ "max_client_conn", "1000" },
+	{ "listen_backlog", "1024" },
+	{ "query_wait_timeout", "120" },
+	{ "client_login_timeout", "120" },
+	{ "server_login_retry", "0.1" },
+	{ "ignore_startup_parameters", "extra_float_digits" },
+	{ "log_connections", "0" },
+	{ "log_disconnections", "0" },
+	{ "log_stats", "0" },
+	{ "tcp_keepalive", "1" },
+	{ "tcp_keepintvl", "1" },
+};
+
+static json_t *parameters_of(const struct pool *pool)
+{
+	json_t *parameters = json_object_get(pool->pooler->set.section, "parameters");
+	bool refused =
+		pool->good_parameters != NULL && json_equal(parameters, pool->bad_parameters);
+	return refused ? pool->good_parameters : parameters;
+}
+
+const char *ini_parameter(const struct pool *pool, const char *name, const char *otherwise,
+	char out[static LIMIT_PATH])
+{
+	const json_t *value = json_object_get(parameters_of(pool), name);
+	return value != NULL && pooler_parameter_text(value, out) ? out : otherwise;
+}
+
+static void add_setting(struct buf *out, const char *name, const char *value)
+{
+	if (value != NULL)
+		buf_addf(out, "%s = %s\n", name, value);
+}
+
+static void add_server_file(const struct pgctx *pg, struct buf *out, const char *name,
+	const char *parameter, const char *otherwise)
+{
+	const char *path =
+		json_string_value(params_get(json_object_get(pg->pg, "parameters"), parameter));
+	if (path == NULL || path[0] == '\0' || strpbrk(path, "\r\n") != NULL)
+		path = otherwise;
+	buf_addf(out, "%s = %s%s%s\n", name, path[0] == '/' ? "" : pg->data_dir,
+		path[0] == '/' ? "" : "/", path);
+}
+
+/* Clients are offered the certificate of the local PostgreSQL, unless the pooler has its own. */
+static void add_tls(const struct pool *pool, struct buf *out)
+{
+	const struct pooler_settings *set = &pool->pooler->set;
+	const struct pgctx *pg = pool->pooler->pg;
+	AUTO(buf) ssl = BUF_INIT(64);
+	const json_t *ssl_value = params_get(json_object_get(pg->pg, "parameters"), "ssl");
+	bool own = json_object_get(parameters_of(pool), "client_tls_cert_file") != NULL, on = false;
+	if (ssl_value != NULL)
+		params_text(ssl_value, &ssl);
+	on = value_parse_setting_bool(buf_str(&ssl), &on) && on;
+	add_setting(out, "client_tls_sslmode", own || on ? "prefer" : "disable");
+	if (on && !own) {
+		add_server_file(pg, out, "client_tls_cert_file", "ssl_cert_file", "server.crt");
+		add_server_file(pg, out, "client_tls_key_file", "ssl_key_file", "server.key");
+	}
+	add_setting(out, "server_tls_sslmode", set->sslmode != NULL ? set->sslmode : "prefer");
+	add_setting(out, "server_tls_ca_file", set->sslrootcert);
+	add_setting(out, "server_tls_cert_file", set->sslcert);
+	add_setting(out, "server_tls_key_file", set->sslkey);
+}
+
+/* Connections to a lost node occupy the pool until TCP gives up, which must come before the
+ * promotion of the next leader. */
+static void add_timeouts(const struct pool *pool, struct buf *out)
+{
+	int64_t timeout_ms = pool->pooler->g->set.ttl_ms * 2 / 3;
+	buf_addf(out, "tcp_user_timeout = %lld\ntcp_keepidle = %lld\n", (long long)timeout_ms,
+		(long long)(timeout_ms / 2000 + 1));
+}
+
+static void render_ini(const struct pool *pool, struct buf *out)
+{
+	const struct pooler *pl = pool->pooler;
+	const char *name, *dir = pl->g->welcome.runtime_dir;
+	char text[LIMIT_PATH];
+	json_t *value;
+	buf_addf(out,
+		"; The agent writes this file. Change the section pooler of its configuration.\n"
+		"[databases]\n* = host=%s port=%s\n\n[pgbouncer]\nlisten_addr = %s\n"
+		"listen_port = %d\nunix_socket_dir = %s\nauth_file = %s/" USERS_FILE "\n",
+		pool->route.server.host, pool->route.server.port, pl->set.listen[pool->kind].hosts,
+		pl->set.listen[pool->kind].port, dir, dir);
+	add_setting(out, "auth_user", pl->set.user);
+	add_setting(out, "auth_query", auth_query);
+	for (unsigned i = 0; i < ARRAY_LEN(defaults); i++)
+		add_setting(out, defaults[i][0], defaults[i][1]);
+	add_timeouts(pool, out);
+	add_tls(pool, out);
+	json_object_foreach(parameters_of(pool), name, value)
+	{
+		if (pooler_parameter_text(value, text))
+			add_setting(out, name, text);
+	}
+}
+
+static void add_quoted(struct buf *out, const char *text)
+{
+	buf_adds(out, "\"");
+	for (; *text != '\0'; text++)
+		buf_add(out, *text == '"' ? "\"\"" : text, *text == '"' ? 2 : 1);
+	buf_adds(out, "\"");
+}
+
+static void render_users(const struct pool *pool, struct buf *out)
+{
+	add_quoted(out, pool->pooler->set.user);
+	buf_adds(out, " ");
+	add_quoted(out, pool->pooler->set.password);
+	buf_adds(out, "\n");
+}
+
+static uint64_t hash_of(const struct buf *text)
+{
+	uint64_t hash = 14695981039346656037u; /* FNV-1a */
+	for (size_t i = 0; i < text->len; i++)
+		hash = (hash ^ (unsigned char)text->data[i]) * 1099511628211u;
+	return hash;
+}
+
+void ini_mark(const struct pool *pool, char out[static 48])
+{
+	const struct pooler_settings *set = &pool->pooler->set;
+	const char *program = json_path_text(set->section, "program");
+	AUTO(buf) fixed = BUF_INIT(INI_BYTES);
+	AUTO(buf) all = BUF_INIT(INI_BYTES);
+	buf_addf(&fixed, "%s %d %s", set->listen[pool->kind].hosts, set->listen[pool->kind].port,
+		program != NULL ? program : "");
+	render_ini(pool, &all);
+	render_users(pool, &all);
+	snprintf(out, 48, MARK_PREFIX "%08x-%016llx", (unsigned)hash_of(&fixed),
+		(unsigned long long)hash_of(&all));
+}
+
+bool ini_needs_restart(const char *loaded, const char *wanted)
+{
+	return str_starts(loaded, MARK_PREFIX) && strncmp(loaded, wanted, MARK_RESTART_PART) != 0;
+}
+
+bool ini_path(const struct pool *pool, char out[static LIMIT_PATH])
+{
+	return str_format(out, LIMIT_PATH, "%s/pgbouncer-%s.ini",
+		pool->pooler->g->welcome.runtime_dir, pool_name(pool->kind));
+}
+
+enum err_code ini_write(const struct pool *pool, struct err *err)
+{
+	const char *dir = pool->pooler->g->welcome.runtime_dir;
+	AUTO(buf) ini = BUF_INIT(INI_BYTES);
+	AUTO(buf) users = BUF_INIT(INI_BYTES);
+	char mark[48], path[LIMIT_PATH];
+	ini_mark(pool, mark);
+	render_ini(pool, &ini);
+	add_setting(&ini, "syslog_ident", mark);
+	render_users(pool, &users);
+	if (ini.failed || users.failed || !ini_path(pool, path))
+		return err_set(err, ERR_LIMIT, 0,
+			"PgBouncer's configuration is larger than %d bytes, or its path is too "
+			"long",
+			INI_BYTES);
+	enum err_code rc = runfile_write(dir, USERS_FILE, users.data, users.len, err);
+	return rc == ERR_OK ? runfile_write(dir, strrchr(path, '/') + 1, ini.data, ini.len, err)
+			    : rc;
+}

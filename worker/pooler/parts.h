@@ -1,0 +1,38 @@
+/* Between the files of worker/pooler. Worker process. */
+#pragma once
+#include "worker/pooler/pooler.h"
+
+#define AUTH_FUNCTION "pgregent.pooler_login"
+
+/* route.c */
+void route_init(struct pool *pool);
+void route_choose(struct pool *pool);  /* the cluster or the notices have changed */
+void route_recheck(struct pool *pool); /* the settings have changed */
+
+/* pool.c */
+void pool_start(struct pool *pool);
+void pool_wake(struct pool *pool);
+void pool_take_state(struct pool *pool, uint64_t id, const struct msg_pooler *state);
+
+/* ini.c. A mark has two parts: one for what only a restart of PgBouncer changes, and one for the
+ * whole configuration. */
+void ini_mark(const struct pool *pool, char out[static 48]);
+bool ini_needs_restart(const char *loaded, const char *wanted);
+MUST_USE enum err_code ini_write(const struct pool *pool, struct err *err);
+MUST_USE bool ini_path(const struct pool *pool, char out[static LIMIT_PATH]);
+/* The user's value of a parameter as it is written, else `otherwise`. */
+const char *ini_parameter(const struct pool *pool, const char *name, const char *otherwise,
+	char out[static LIMIT_PATH]);
+
+/* notices.c */
+void notices_take(struct pooler *pl, const struct stop_notice *notice);
+/* The notice that holds for this server now; NULL = none. */
+const struct stop_notice *notices_find(const struct pooler *pl, const struct pool_server *server);
+bool notices_any(const struct pooler *pl);
+void notices_progress(struct pooler *pl); /* a pool has looked at its connections */
+/* {"ready": whether no new transaction goes to a server that stops, "backends": [..]} */
+json_t *notices_state(const struct pooler *pl);
+
+/* auth_role.c */
+void auth_role_follow(struct pooler *pl);
+void auth_role_forget(struct pooler *pl); /* everything is checked again */

@@ -1,0 +1,133 @@
+/* The PgBouncer processes of this node, one for the write port and one for the read port: where
+ * they lead, and when they pause. No HA decision depends on them. Others read this struct and
+ * change nothing in it. Worker process.
+ *
+ *   route.c      chooses each pool's server, and checks it with a connection of its own
+ *   pool.c       brings one PgBouncer into the state that follows from that
+ *   ini.c        writes PgBouncer's files
+ *   notices.c    a server has announced that it stops; this member's response
+ *   hold.c       announces the stop of the local server, and waits for all members' responses
+ *   auth_role.c  the role and the function through which PgBouncer looks up passwords */
+#pragma once
+#include "common/config/pooler.h"
+#include "worker/base/base.h"
+#include "worker/postgres/pgctx.h"
+#include "worker/store/store.h"
+
+/* No pause lasts longer than this unless it is renewed. */
+#define PAUSE_MS 5000
+
+#define ROUTE_SHUNNED 8
+#define NOTICES_MAX   8
+
+struct pool_server {
+	char member[LIMIT_NAME]; /* "" = none */
+	char host[LIMIT_URL], port[16];
+	int64_t started_us; /* of its postmaster; 0 = not known */
+};
+
+struct route {
+	bool known;		   /* a check has ended, or there is nothing to check */
+	bool usable;		   /* `server` accepts this pool's clients */
+	struct pool_server server; /* the last one that did */
+	char why_not[300];	   /* it is not usable */
+	char login_error[300];	   /* the server runs, and refuses the pooler's role */
+	/* private */
+	struct pool_server checked;
+	struct pgc conn;
+	struct loop_timer timer;
+	bool outdated;	  /* the check in progress is one of another server */
+	int64_t eager_ms; /* until then a server that is not usable is checked often */
+	int64_t unfit_ms; /* since when the replica lags or does not stream; 0 = it is fit */
+	struct {
+		char member[LIMIT_NAME];
+		int64_t until_ms;
+	} shunned[ROUTE_SHUNNED];
+};
+
+struct pool {
+	struct co co;
+	struct pooler *pooler;
+	enum pool_kind kind;
+	struct route route;
+	struct msg_pooler process; /* as the supervisor has told it */
+	char failure[300];	   /* why no PgBouncer serves; "" = one does, or is not due yet */
+	char refused[300];	   /* PgBouncer does not accept pooler.parameters */
+	int version;		   /* 11800; 0 = not known */
+	int clients, waiting, servers;
+	/* The process IDs of its connections to a server that stops, as of that notice_serial. */
+	json_t *backends;
+	unsigned sampled_serial;
+	/* private */
+	struct pgc admin;
+	bool process_known, inspected, reload_due, paused_by_us;
+	unsigned failures, silences;
+	int64_t retry_ms, started_ms, paused_ms, counted_ms, sampled_ms;
+	uint64_t order_id;
+	uint32_t order_ticket, idle_ticket;
+	char loaded[48]; /* the mark of the configuration that PgBouncer has; see ini.c */
+	char wanted[48]; /* the mark of the one that it is to have */
+	char leads_to[LIMIT_NAME];
+	json_t *good_parameters, *bad_parameters; /* the last that it accepted, and refused */
+	struct pool_step {
+		struct co co;
+		struct pool *pool;
+		int64_t until_ms;
+		unsigned notice_serial;
+	} step;
+};
+
+/* The postmaster that was started at started_us on this member is going to stop. */
+struct stop_notice {
+	int64_t id; /* the same in all requests for one stop */
+	char member[LIMIT_NAME];
+	int64_t started_us;
+	int64_t until_ms;
+	bool withdrawn;
+};
+
+struct pooler {
+	struct worker_base *g;
+	const struct store *store;
+	const struct pgctx *pg;
+	void (*respond)(uint64_t id, unsigned status, const char *json, void *arg);
+	void *arg;
+
+	struct pooler_settings set;
+	struct pool pools[POOL_COUNT];
+	bool active; /* there is a section, or a process from the time when there was one */
+	bool shutting_down;
+	uint64_t snapshot_serial;
+
+	struct stop_notice notices[NOTICES_MAX];
+	unsigned notice_serial;
+	struct notice_waiter {
+		uint64_t id; /* of the API request; 0 = free */
+		int64_t until_ms;
+	} waiters[NOTICES_MAX];
+	struct loop_timer notice_timer;
+
+	struct hold *hold;	     /* hold.c; made at its first use */
+	struct auth_role *auth_role; /* auth_role.c; the same */
+};
+
+/* pooler.c */
+void pooler_configure(struct pooler *pl); /* new settings are in force */
+void pooler_reload(struct pooler *pl);	  /* files that they name may have changed */
+void pooler_follow(struct pooler *pl);	  /* after each turn of the loop */
+void pooler_shutdown(struct pooler *pl);
+void pooler_supervisor_lost(const struct pooler *pl);
+void pooler_take_state(struct pooler *pl, const struct ipc_msg *m); /* MSG_POOLER_STATE */
+bool pooler_runs(const struct pooler *pl);
+json_t *pooler_describe(const struct pooler *pl); /* for the member's report; null without one */
+static inline bool pool_wanted(const struct pool *pool)
+{
+	return pool->pooler->set.listen[pool->kind].port != 0;
+}
+
+/* hold.c: this member or another one runs a pooler. */
+bool pooler_anywhere(const struct pooler *pl);
+/* notices.c: POST /pgregent/pooler */
+void pooler_request(struct pooler *pl, uint64_t id, const json_t *body);
+/* auth_role.c: why the role or its function could not be created; "" = no failure. */
+const char *auth_role_failure(const struct pooler *pl);

@@ -1,0 +1,337 @@
+/* Chooses the server of a pool, and checks it through a connection like PgBouncer's own. The DCS
+ * names the server, and only the check says that it is usable. So a pool keeps working while the
+ * DCS is down, and it resumes as soon as a promotion has ended. Worker process. */
+#include <stdio.h>
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/core/utf8.h"
+#include "worker/pooler/parts.h"
+
+#define CHECK_MS	 1000 /* between the checks of a usable server */
+#define CHECK_TIMEOUT_MS 3000
+/* While a server is awaited. A refused connection costs it a process and a line in its log, and a
+ * query on an open connection costs almost nothing. */
+#define EAGER_FOR_MS   3000
+#define EAGER_QUERY_MS 3
+#define EAGER_LOGIN_MS 20
+#define LATE_QUERY_MS  25
+#define LATE_LOGIN_MS  250
+#define SHUN_MS	       5000  /* a replica that failed a check is not tried again before that */
+#define UNFIT_MS       10000 /* every replica stops streaming for a moment when the leader changes */
+
+static const char check_sql[] =
+	"SELECT pg_catalog.pg_is_in_recovery(),"
+	" (extract(epoch FROM pg_catalog.pg_postmaster_start_time()) * 1000000)::bigint";
+
+static bool leads(const struct cluster *c, const char *member)
+{
+	return !cluster_unlocked(c) && str_eq(c->leader, member);
+}
+
+static bool says_it_leads(const struct member *m)
+{
+	return m != NULL && str_eq(m->state, "running") &&
+	       (str_eq(m->role, "primary") || str_eq(m->role, "master") ||
+		       str_eq(m->role, "standby_leader"));
+}
+
+/* NULL: the present choice stays. In maintenance mode a primary may run without a leader key. */
+static const struct member *choose_writer(const struct pool *pool)
+{
+	const struct cluster *c = pool->pooler->store->c;
+	if (!cluster_unlocked(c))
+		return cluster_leader_peek(c);
+	for (unsigned i = 0; !pool->route.usable && i < c->member_count; i++) {
+		if (says_it_leads(&c->members[i]))
+			return &c->members[i];
+	}
+	return NULL;
+}
+
+static int64_t *shunned_until(struct route *r, const char *member)
+{
+	for (unsigned i = 0; i < ROUTE_SHUNNED; i++) {
+		if (str_eq(r->shunned[i].member, member))
+			return &r->shunned[i].until_ms;
+	}
+	return NULL;
+}
+
+static void shun(struct route *r, const char *member)
+{
+	int64_t *until_ms = shunned_until(r, member);
+	if (until_ms == NULL) {
+		unsigned oldest = 0;
+		for (unsigned i = 1; i < ROUTE_SHUNNED; i++)
+			oldest = r->shunned[i].until_ms < r->shunned[oldest].until_ms ? i : oldest;
+		utf8_copy(r->shunned[oldest].member, LIMIT_NAME, member);
+		until_ms = &r->shunned[oldest].until_ms;
+	}
+	*until_ms = clock_boot_ms() + SHUN_MS;
+}
+
+static bool may_serve_reads(struct pool *pool, const struct member *m)
+{
+	const int64_t *until_ms = shunned_until(&pool->route, m->name);
+	return !leads(pool->pooler->store->c, m->name) && str_eq(m->role, "replica") &&
+	       str_eq(m->state, "running") && !m->tags.noloadbalance &&
+	       (until_ms == NULL || clock_boot_ms() >= *until_ms);
+}
+
+static bool is_current(const struct pool *pool, const struct member *m)
+{
+	const struct cluster *c = pool->pooler->store->c;
+	int64_t max_lag = pool->pooler->set.read_max_lag;
+	uint64_t lsn = m->replay_lsn != 0 ? m->replay_lsn : m->xlog_location;
+	/* Without a leader no replica can stream. */
+	if (!pool->pooler->pools[POOL_WRITE].route.usable)
+		return true;
+	return str_eq(m->replication_state, "streaming") &&
+	       (max_lag == 0 || c->last_lsn <= lsn || c->last_lsn - lsn <= (uint64_t)max_lag);
+}
+
+/* The local replica, else the present one, else the next after this member by name, else the
+ * leader. So the read ports of different nodes spread over the replicas, and they seldom move. */
+static const struct member *choose_reader(struct pool *pool)
+{
+	struct route *r = &pool->route;
+	const struct cluster *c = pool->pooler->store->c;
+	const struct member *self = cluster_member_peek(c, pool->pooler->g->welcome.name);
+	const struct member *present = cluster_member_peek(c, r->server.member);
+	int64_t now_ms = clock_boot_ms();
+	bool stays = present != NULL && may_serve_reads(pool, present);
+	if (!stays || is_current(pool, present))
+		r->unfit_ms = 0;
+	else if (r->unfit_ms == 0)
+		r->unfit_ms = now_ms;
+	if (self != NULL && may_serve_reads(pool, self) && is_current(pool, self))
+		return self;
+	if (stays && (r->unfit_ms == 0 || now_ms - r->unfit_ms < UNFIT_MS))
+		return present;
+	unsigned first = self != NULL ? (unsigned)(self - c->members) : 0;
+	for (unsigned i = 0; i < c->member_count; i++) {
+		const struct member *m = &c->members[(first + i) % c->member_count];
+		if (may_serve_reads(pool, m) && is_current(pool, m))
+			return m;
+	}
+	return cluster_unlocked(c) ? NULL : cluster_leader_peek(c);
+}
+
+static bool same_server(const struct pool_server *a, const struct pool_server *b)
+{
+	return str_eq(a->member, b->member) && str_eq(a->host, b->host) && str_eq(a->port, b->port);
+}
+
+/* The address comes from the DCS and goes into PgBouncer's file. */
+static bool server_of(const struct member *m, struct pool_server *out)
+{
+	static const char allowed[] =
+		"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_:";
+	*out = (struct pool_server){ 0 };
+	memcpy(out->member, m->name, sizeof(out->member));
+	return pgctx_parse_url(
+		       m->conn_url, out->host, sizeof(out->host), out->port, sizeof(out->port)) &&
+	       out->host[0] != '\0' && out->host[strspn(out->host, allowed)] == '\0' &&
+	       out->port[0] != '\0' && out->port[strspn(out->port, "0123456789")] == '\0';
+}
+
+static void set_unusable(struct pool *pool, const char *why)
+{
+	struct route *r = &pool->route;
+	if (r->usable)
+		r->eager_ms = clock_boot_ms() + EAGER_FOR_MS;
+	r->known = true;
+	r->usable = false;
+	utf8_copy(r->why_not, sizeof(r->why_not), why);
+	pool_wake(pool);
+}
+
+static void check(struct loop *l, void *arg);
+
+static void check_in(struct pool *pool, int64_t ms)
+{
+	loop_timer_set(
+		&pool->pooler->g->loop, &pool->route.timer, clock_boot_ms() + ms, check, pool);
+}
+
+static void begin_checking(struct pool *pool, const struct pool_server *server)
+{
+	struct route *r = &pool->route;
+	r->checked = *server;
+	r->eager_ms = clock_boot_ms() + EAGER_FOR_MS;
+	r->outdated = pgc_busy(&r->conn);
+	pgc_close(&r->conn);
+	if (!r->outdated)
+		check_in(pool, 0);
+}
+
+void route_choose(struct pool *pool)
+{
+	struct route *r = &pool->route;
+	struct pool_server server;
+	char why[sizeof(r->why_not)];
+	if (!pool_wanted(pool) || !pool->pooler->store->fresh)
+		return;
+	if (pool->kind == POOL_READ && notices_find(pool->pooler, &r->server) != NULL)
+		shun(r, r->server.member);
+	const struct member *m =
+		pool->kind == POOL_WRITE ? choose_writer(pool) : choose_reader(pool);
+	if (m == NULL) {
+		if (r->checked.member[0] == '\0')
+			set_unusable(pool, "the cluster has no leader");
+		return;
+	}
+	if (!server_of(m, &server)) {
+		snprintf(why, sizeof(why), "%s has no valid postgresql.connect_address", m->name);
+		shun(r, m->name);
+		begin_checking(pool, &(struct pool_server){ 0 });
+		set_unusable(pool, why);
+		return;
+	}
+	if (same_server(&server, &r->checked))
+		return;
+	/* Reads go on at the previous server until the next one has passed its check. */
+	if (pool->kind == POOL_WRITE && r->usable) {
+		snprintf(why, sizeof(why), "%s has taken the leader key", m->name);
+		set_unusable(pool, why);
+	}
+	begin_checking(pool, &server);
+}
+
+static void passed(struct pool *pool, int64_t started_us)
+{
+	struct route *r = &pool->route;
+	r->checked.started_us = started_us;
+	bool changed = !r->usable || !same_server(&r->server, &r->checked) ||
+		       r->server.started_us != started_us;
+	r->server = r->checked;
+	r->known = r->usable = true;
+	r->why_not[0] = '\0';
+	if (changed)
+		pool_wake(pool);
+}
+
+static void failed(struct pool *pool, const char *cause)
+{
+	struct route *r = &pool->route;
+	char why[sizeof(r->why_not) + LIMIT_NAME];
+	snprintf(why, sizeof(why), "%s: %s", r->checked.member, cause);
+	shun(r, r->checked.member);
+	if (!r->usable || same_server(&r->server, &r->checked))
+		set_unusable(pool, why);
+}
+
+/* A server that refuses only this login still serves the clients that are connected. */
+static bool serves_regardless(const struct pool *pool)
+{
+	const struct member *m =
+		cluster_member_peek(pool->pooler->store->c, pool->route.checked.member);
+	return pool->kind == POOL_WRITE ? says_it_leads(m)
+					: m != NULL && str_eq(m->state, "running");
+}
+
+static int64_t next_check_ms(const struct pool *pool, enum pgc_failure f, bool good)
+{
+	const struct pooler *pl = pool->pooler;
+	bool eager = clock_boot_ms() < pool->route.eager_ms;
+	if (f == PGC_REFUSED)
+		return eager ? LATE_LOGIN_MS : CHECK_MS;
+	if (good)
+		return CHECK_MS;
+	/* The server that has given up the leader key is not the one that is awaited. */
+	if (!leads(pl->store->c, pool->route.checked.member))
+		return LATE_LOGIN_MS;
+	if (f == PGC_OK)
+		return eager ? EAGER_QUERY_MS : LATE_QUERY_MS;
+	/* A server that restarts renews its notice until it accepts connections again. */
+	return eager || notices_any(pl) ? EAGER_LOGIN_MS : LATE_LOGIN_MS;
+}
+
+static void on_checked(
+	struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
+{
+	struct pool *pool = arg;
+	struct route *r = &pool->route;
+	int64_t started_us = 0;
+	(void)c;
+	if (r->outdated) {
+		r->outdated = false;
+		check_in(pool, 0);
+		return;
+	}
+	bool answered = f == PGC_OK && PQntuples(res) == 1 && PQnfields(res) == 2 &&
+			str_to_i64(PQgetvalue(res, 0, 1), &started_us);
+	bool needs_primary = pool->kind == POOL_WRITE && !pool->pooler->g->set.standby_cluster;
+	bool good = answered ? !needs_primary || str_eq(PQgetvalue(res, 0, 0), "f")
+			     : f == PGC_REFUSED && serves_regardless(pool);
+	if (f == PGC_REFUSED || answered) {
+		if (r->login_error[0] != '\0' && answered)
+			pool_wake(pool);
+		utf8_copy(r->login_error, sizeof(r->login_error), answered ? "" : text);
+	}
+	if (good)
+		passed(pool, started_us);
+	else
+		failed(pool, answered ? "PostgreSQL is in recovery" : text);
+	check_in(pool, next_check_ms(pool, f, good));
+	route_choose(pool);
+}
+
+static bool set_parameters(struct pool *pool)
+{
+	const struct pooler_settings *set = &pool->pooler->set;
+	struct route *r = &pool->route;
+	const char *const words[][2] = { { "host", r->checked.host }, { "port", r->checked.port },
+		{ "user", set->user }, { "password", set->password },
+		{ "dbname", pool->pooler->pg->database }, { "sslmode", set->sslmode },
+		{ "sslrootcert", set->sslrootcert }, { "sslcert", set->sslcert },
+		{ "sslkey", set->sslkey }, { "gssencmode", "disable" },
+		{ "application_name", "pgregent pooler check" } };
+	struct pgc_params params = { .count = 0 };
+	bool ok = true;
+	for (unsigned i = 0; ok && i < ARRAY_LEN(words); i++)
+		ok = !pgc_knows(words[i][0]) || pgc_params_set(&params, words[i][0], words[i][1]);
+	r->conn.names = http_dns(pool->pooler->g->http);
+	ok = ok && pgc_configure(&r->conn, &params);
+	pgc_params_done(&params);
+	return ok;
+}
+
+static void check(struct loop *l, void *arg)
+{
+	struct pool *pool = arg;
+	struct route *r = &pool->route;
+	struct err err = ERR_INIT;
+	(void)l;
+	if (!pool_wanted(pool) || r->checked.member[0] == '\0' || pgc_busy(&r->conn))
+		return;
+	if ((r->conn.state == PGC_CLOSED && !set_parameters(pool)) ||
+		pgc_exec(&r->conn, check_sql, NULL, 0, clock_boot_ms() + CHECK_TIMEOUT_MS,
+			on_checked, pool, &err) != ERR_OK)
+		check_in(pool, CHECK_MS);
+}
+
+static void on_connection_lost(void *arg)
+{
+	check_in(arg, 0);
+}
+
+void route_init(struct pool *pool)
+{
+	pgc_init(&pool->route.conn, &pool->pooler->g->loop, "pooler check");
+	pool->route.conn.on_idle_lost = on_connection_lost;
+	pool->route.conn.on_idle_lost_arg = pool;
+}
+
+void route_recheck(struct pool *pool)
+{
+	struct route *r = &pool->route;
+	if (!pool_wanted(pool)) {
+		r->known = r->usable = false;
+		r->login_error[0] = r->checked.member[0] = '\0';
+	}
+	begin_checking(pool, &r->checked);
+	route_choose(pool);
+}
