@@ -40,9 +40,10 @@ RUN sed -i 's/^passwd:.*/passwd: files extrausers/; s/^group:.*/group: files ext
 FROM postgres
 ARG PACKAGES=""
 COPY --from=build /out/packages /usr/local/lib/pgregent/
-# ZooKeeper's library is loaded when that is the store; etcd is started when the members bring theirs along (section raft).
+# ZooKeeper's library is loaded when that is the store; etcd is started when the members bring theirs along (section raft),
+# and PgBouncer with a section pooler.
 RUN apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends \
-	libzookeeper-st2 etcd-server $(cat /usr/local/lib/pgregent/packages) $PACKAGES \
+	libzookeeper-st2 etcd-server pgbouncer $(cat /usr/local/lib/pgregent/packages) $PACKAGES \
 	&& rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/* /usr/share/doc/* /usr/share/man/*
 COPY --from=build /out/usr/local /usr/local
 COPY docker/backup /usr/local/lib/pgregent/

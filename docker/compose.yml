@@ -1,6 +1,7 @@
 # A cluster to try out, with one command from the top directory: docker compose -f docker/compose.yml up -d
 # Writes: port 5000, reads: port 5001, who is up: http://127.0.0.1:7000. Variants beside this file, laid over it with a second -f:
 # compose.sync.yml, compose.standby.yml, compose.pgbouncer.yml. docs/container.md tells more.
+# A switchover under load, without an error: docker compose -f docker/compose.yml exec -T node1 bash <conf/demo/switchover.sh
 x-etcd: &etcd
   image: pgregent-etcd
   build: {context: ., dockerfile: services.Dockerfile, target: etcd}
@@ -11,6 +12,9 @@ x-environment: &environment
   ETCD3_HOSTS: etcd1:2379,etcd2:2379,etcd3:2379
   PGPASSWORD_SUPERUSER: ${PGPASSWORD_SUPERUSER:-demo-super}
   PGPASSWORD_STANDBY: ${PGPASSWORD_STANDBY:-demo-standby}
+  PATRONI_POOLER_LISTEN: 0.0.0.0:6432
+  PATRONI_POOLER_READ_LISTEN: 0.0.0.0:6433
+  PATRONI_POOLER_PASSWORD: ${PGPASSWORD_POOLER:-demo-pooler}
 
 x-member: &member
   image: pgregent
@@ -46,14 +50,17 @@ services:
     <<: *member
     hostname: node1
     volumes: ["node1:/home/postgres/pgdata"]
+    ports: ["127.0.0.1:6441:6432"]
   node2:
     <<: *member
     hostname: node2
     volumes: ["node2:/home/postgres/pgdata"]
+    ports: ["127.0.0.1:6442:6432"]
   node3:
     <<: *member
     hostname: node3
     volumes: ["node3:/home/postgres/pgdata"]
+    ports: ["127.0.0.1:6443:6432"]
 
   haproxy:
     image: pgregent-haproxy

@@ -4,7 +4,7 @@
 set -u
 build=(build-essential pkg-config libpq-dev libyaml-dev libjansson-dev libcurl4-openssl-dev libcap-dev
 	libmicrohttpd-dev libgnutls28-dev libc-ares-dev libzookeeper-st-dev)
-demo=(postgresql etcd-server openssl curl procps util-linux)
+demo=(postgresql pgbouncer etcd-server openssl curl procps util-linux)
 case ${1:-} in
 --build) packages=("${build[@]}") ;;
 --demo) packages=("${build[@]}" "${demo[@]}") ;;
@@ -13,7 +13,7 @@ case ${1:-} in
 	packages=("${build[@]}" "${demo[@]}" libcmocka-dev libfuse3-dev postgresql-contrib
 		etcd-client python3 python3-pytest python3-pytest-xdist python3-psycopg2
 		python3-yaml python3-urllib3 python3-dateutil python3-prettytable python3-click python3-psutil python3-dnspython python3-etcd
-		libcap2-bin clang-format cppcheck shellcheck python3-flake8 groff-base iproute2 nftables pgbouncer)
+		libcap2-bin clang-format cppcheck shellcheck python3-flake8 groff-base iproute2 nftables)
 	;;
 *) packages=("$@") ;;
 esac

@@ -155,6 +155,10 @@ bench-streams: ## GET /primary with and without 100 open event streams
 	@$(MAKE) --no-print-directory SAN=0 all integration-bins
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/open_streams.py
 .PHONY: bench-streams
+bench-pooler: deps-install ## errors and waits of the poolers' clients; as root; SWITCHOVERS=200 NEWEST=1 ONLY=planned
+	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pgbouncer.ready
+	@PYTHONDONTWRITEBYTECODE=1 tests/bench/pooler_bench.py $(if $(SWITCHOVERS),--switchovers $(SWITCHOVERS)) $(if $(NEWEST),--newest) $(ONLY)
+.PHONY: bench-pooler
 bench: bench-fence bench-supervisor bench-cluster ## benchmarks of fencing, the supervisor and a cluster
 .PHONY: bench bench-fence bench-supervisor bench-cluster bench-rest-cost bench-patroni bench-outages bench-stores
 

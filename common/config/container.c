@@ -44,7 +44,7 @@ static const struct {
 	{ "BACKUP_NUM_TO_RETAIN", "delete old backups with wal-g or pgbackrest" },
 	{ "LOG_S3_BUCKET", "PostgreSQL's log goes to standard error: ship it from there" },
 	{ "PAM_OAUTH2", "there is no such PAM module in the image" },
-	{ "PGBOUNCER_CONFIGURATION", "PgBouncer runs in a container of its own" },
+	{ "PGBOUNCER_CONFIGURATION", "PgBouncer is configured by the section pooler" },
 	{ "SSL_CERTIFICATE", "mount the file and name it in SSL_CERTIFICATE_FILE" },
 	{ "SSL_PRIVATE_KEY", "mount the file and name it in SSL_PRIVATE_KEY_FILE" },
 	{ "SSL_CA", "mount the file and name it in SSL_CA_FILE" },

@@ -3,13 +3,14 @@
 # a server apart from them (dcs-servers.sh). Everything it writes is below build/demo. As root the daemons run as user postgres, because
 # PostgreSQL refuses to be root; where that user cannot reach build/demo, a directory in /tmp takes its place. A member that ends is
 # started again, as an init system would. DEMO_DIR (made anew) and DEMO_BIN (with the programs) choose other places, DEMO_ETCD_PORT (of
-# any store), DEMO_REST_PORT and DEMO_PG_PORT other ports.
+# any store), DEMO_REST_PORT, DEMO_PG_PORT and DEMO_POOLER_PORT other ports.
 set -u
 cd "$(dirname "$0")/../.." || exit 1
 bin=${DEMO_BIN:-$PWD/build/release}
 base=${DEMO_DIR:-$PWD/build/demo}
 store=${STORE:-raft}
 store_port=${DEMO_ETCD_PORT:-12379} rest_port=${DEMO_REST_PORT:-18008} pg_port=${DEMO_PG_PORT:-15432}
+pooler_port=${DEMO_POOLER_PORT:-16432}
 member_pid=()
 pgbin=$(ls -d /usr/lib/postgresql/*/bin 2>/dev/null | sort -V | tail -n 1)
 
@@ -35,9 +36,11 @@ all_run() {
 prepare() {
 	local i p
 	[ -n "$pgbin" ] || fail "no PostgreSQL in /usr/lib/postgresql (package postgresql)"
-	for p in "${store_ports[@]}" $rest_port $((rest_port + 1)) $((rest_port + 2)) $pg_port $((pg_port + 1)) $((pg_port + 2)); do
+	PATH=$PATH:/usr/sbin command -v pgbouncer >/dev/null || fail "no PgBouncer (package pgbouncer)"
+	for p in "${store_ports[@]}" $rest_port $((rest_port + 1)) $((rest_port + 2)) $pg_port $((pg_port + 1)) $((pg_port + 2)) \
+		$(seq "$pooler_port" $((pooler_port + 5))); do
 		if (exec 3<>"/dev/tcp/127.0.0.1/$p") 2>/dev/null; then
-			fail "port $p is taken; set DEMO_ETCD_PORT, DEMO_REST_PORT, DEMO_PG_PORT to other ones"
+			fail "port $p is taken; set DEMO_ETCD_PORT, DEMO_REST_PORT, DEMO_PG_PORT, DEMO_POOLER_PORT to other ones"
 		fi
 	done
 	rm -rf "$base" && mkdir -p "$base" || exit 1
@@ -50,6 +53,7 @@ prepare() {
 	mkdir -p "$base/data" "$base/run0" "$base/run1" "$base/run2"
 	for i in 0 1 2; do
 		sed -e "s/127.0.0.1:$((8008 + i))/127.0.0.1:$((rest_port + i))/; s/127.0.0.1:$((5432 + i))/127.0.0.1:$((pg_port + i))/" \
+			-e "s/127.0.0.1:$((6432 + i))\\b/127.0.0.1:$((pooler_port + i))/; t; s/127.0.0.1:$((6435 + i))\\b/127.0.0.1:$((pooler_port + 3 + i))/" \
 			-e "/^etcd3:/,/^\$/d; s|data/pgpass$i|$base/data/pgpass$i|; s|data_dir: data/|data_dir: $base/data/|" \
 			-e "s|bin_dir: .*|bin_dir: $pgbin|; s|^    wal_retrieve|    unix_socket_directories: '$base/run$i'\n    wal_retrieve|" \
 			"conf/demo/pgregent$i.yml" >"$base/pgregent$i.yml"
@@ -102,6 +106,11 @@ wait_settled() {
 	fail "the cluster did not come up within two minutes, see $base/*.log"
 }
 
+show_switchover() {
+	"${store_env[@]}" env PATH="$pgbin:$PATH" PGHOST=127.0.0.1 PGPASSWORD_SUPERUSER=demo-super POOLER_PORT="$pooler_port" \
+		PGREGENTCTL="$bin/pgregentctl -c $base/pgregent0.yml" conf/demo/switchover.sh
+}
+
 child_of() { pgrep -P "$1" -f "$2" | head -n 1; }
 
 explain() {
@@ -114,6 +123,9 @@ explain() {
 
 Connect to the primary, whoever it is:
   psql 'postgresql://postgres:demo-super@$hosts/postgres?target_session_attrs=read-write'
+
+Connect through a pooler, which keeps the session open through a switchover (ports $pooler_port to $((pooler_port + 2)) write, the next three read):
+  psql 'host=127.0.0.1 port=$pooler_port user=shop password=demo-shop dbname=postgres'
 
 Look, and work with it (in another terminal):
   ctl='$c'
@@ -158,6 +170,8 @@ prepare
 for i in 0 1 2; do start_member $i; done
 echo "waiting for three members (logs: $base/*.log)"
 wait_settled
+show_switchover
+wait_settled >/dev/null
 ctl list
 explain
 supervise

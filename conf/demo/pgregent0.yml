@@ -44,6 +44,11 @@ postgresql:
     password_encryption: scram-sha-256
     wal_retrieve_retry_interval: 100ms   # a promotion right after the primary's death is not held up
 
+pooler:                          # PgBouncer: its clients notice no switchover
+  listen: 127.0.0.1:6432         # per node: leads to the leader
+  read_listen: 127.0.0.1:6435    # per node: leads to a replica
+  authentication: {password: demo-pooler}
+
 # log:                          # lines go to standard error; with dir to <dir>/patroni.log, rotated
 #   level: INFO
 #   dir: /var/log/pgregent

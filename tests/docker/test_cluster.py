@@ -186,3 +186,9 @@ def test_cut_off_network_ends_the_lease(cluster, leader):
     print(f"{len(local)} writes in the container, the last one {first + offset - float(local[-1]):.1f} s before the next leader's first")
     assert float(local[-1]) < first + offset
     cluster.wait_settled()
+
+
+def test_switchover_under_load_through_the_pooler(cluster, leader):
+    with open(os.path.join(rig.REPO, "conf/demo/switchover.sh")) as f:
+        out = rig.docker("exec", "-i", cluster.container("node1"), "bash", input=f.read())
+    assert "Successfully switched over" in out and " transactions, 0 errors" in out

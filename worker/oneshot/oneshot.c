@@ -191,6 +191,18 @@ static bool names_rest_files(const char *told)
 	return strstr(told, "restapi.certfile") != NULL || strstr(told, "restapi.keyfile") != NULL;
 }
 
+/* An agent starts without PgBouncer's program, because PostgreSQL does not depend on it. */
+static enum err_code pooler_refused(const json_t *tree, struct err *err)
+{
+	struct pooler_settings set;
+	char program[LIMIT_PATH];
+	enum err_code rc = pooler_settings_read(tree, &set, err);
+	if (set.section != NULL)
+		rc = pooler_find_program(tree, program, err);
+	pooler_settings_done(&set);
+	return rc;
+}
+
 /* What the checks found, then what the start refuses all the same. */
 static bool is_good(struct local_config *c, const struct options *o)
 {
@@ -223,10 +235,11 @@ static bool is_good(struct local_config *c, const struct options *o)
 		fprintf(stderr, "%s\n", err.text);
 		count++;
 	}
-	char program[LIMIT_PATH];
-	if (json_object_size(json_object_get(fitted.tree, "pooler")) > 0 &&
-		pooler_find_program(fitted.tree, program, &err) != ERR_OK) {
-		fprintf(stderr, "%s\n", err.text);
+	struct err pooler_err = ERR_INIT;
+	if (pooler_refused(fitted.tree, &pooler_err) != ERR_OK) {
+		if (strstr(buf_str(&findings), "pooler.") == NULL &&
+			strstr(err.text, pooler_err.text) == NULL)
+			fprintf(stderr, "%s\n", pooler_err.text);
 		count++;
 	}
 	if (version_refused(fitted.tree, &err) != ERR_OK) {

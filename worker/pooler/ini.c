@@ -108,6 +108,18 @@ static void add_timeouts(const struct pool *pool, struct buf *out)
 		(long long)(timeout_ms / 2000 + 1));
 }
 
+static void add_quoted(struct buf *out, char quote, const char *text)
+{
+	buf_add(out, &quote, 1);
+	for (; *text != '\0'; text++) {
+		if (*text == quote)
+			buf_add(out, &quote, 1);
+		buf_add(out, text, 1);
+	}
+	buf_add(out, &quote, 1);
+}
+
+/* auth_user stands in the line of the databases, because a reload changes it only there. */
 static void render_ini(const struct pool *pool, struct buf *out)
 {
 	const struct pooler *pl = pool->pooler;
@@ -116,11 +128,13 @@ static void render_ini(const struct pool *pool, struct buf *out)
 	json_t *value;
 	buf_addf(out,
 		"; The agent writes this file. Change the section pooler of its configuration.\n"
-		"[databases]\n* = host=%s port=%s\n\n[pgbouncer]\nlisten_addr = %s\n"
-		"listen_port = %d\nunix_socket_dir = %s\nauth_file = %s/" USERS_FILE "\n",
-		pool->route.server.host, pool->route.server.port, pl->set.listen[pool->kind].hosts,
-		pl->set.listen[pool->kind].port, dir, dir);
-	add_setting(out, "auth_user", pl->set.user);
+		"[databases]\n* = host=%s port=%s auth_user=",
+		pool->route.server.host, pool->route.server.port);
+	add_quoted(out, '\'', pl->set.user);
+	buf_addf(out,
+		"\n\n[pgbouncer]\nlisten_addr = %s\nlisten_port = %d\nunix_socket_dir = %s\n"
+		"auth_file = %s/" USERS_FILE "\n",
+		pl->set.listen[pool->kind].hosts, pl->set.listen[pool->kind].port, dir, dir);
 	add_setting(out, "auth_query", auth_query);
 	for (unsigned i = 0; i < ARRAY_LEN(defaults); i++)
 		add_setting(out, defaults[i][0], defaults[i][1]);
@@ -133,19 +147,11 @@ static void render_ini(const struct pool *pool, struct buf *out)
 	}
 }
 
-static void add_quoted(struct buf *out, const char *text)
-{
-	buf_adds(out, "\"");
-	for (; *text != '\0'; text++)
-		buf_add(out, *text == '"' ? "\"\"" : text, *text == '"' ? 2 : 1);
-	buf_adds(out, "\"");
-}
-
 static void render_users(const struct pool *pool, struct buf *out)
 {
-	add_quoted(out, pool->pooler->set.user);
+	add_quoted(out, '"', pool->pooler->set.user);
 	buf_adds(out, " ");
-	add_quoted(out, pool->pooler->set.password);
+	add_quoted(out, '"', pool->pooler->set.password);
 	buf_adds(out, "\n");
 }
 

@@ -3,6 +3,7 @@
 #include "worker/pooler/pooler.h"
 
 #define AUTH_FUNCTION "pgregent.pooler_login"
+#define COUNT_MS      5000 /* between two counts of a pool's clients, which also show that it lives */
 
 /* route.c */
 void route_init(struct pool *pool);
@@ -13,6 +14,22 @@ void route_recheck(struct pool *pool); /* the settings have changed */
 void pool_start(struct pool *pool);
 void pool_wake(struct pool *pool);
 void pool_take_state(struct pool *pool, uint64_t id, const struct msg_pooler *state);
+void pool_retry_later(struct pool *pool, const char *failure);
+const struct stop_notice *pool_notice_of(const struct pool *pool); /* of its server; or NULL */
+bool pool_must_wait(const struct pool *pool);
+struct msg_pooler pool_pause_order(const struct pool *pool, enum pooler_op op);
+
+/* steps.c: each runs in pool.step, and fails only if the admin console does not respond. */
+void pool_ask_step(struct co *co);
+void pool_stop_step(struct co *co);
+void pool_deadline_step(struct co *co);
+void pool_start_step(struct co *co);
+void pool_inspect_step(struct co *co);
+void pool_count_step(struct co *co);
+void pool_pause_step(struct co *co);
+void pool_reload_step(struct co *co);
+void pool_resume_step(struct co *co);
+void pool_sample_step(struct co *co);
 
 /* ini.c. A mark has two parts: one for what only a restart of PgBouncer changes, and one for the
  * whole configuration. */

@@ -3,7 +3,8 @@
  * change nothing in it. Worker process.
  *
  *   route.c      chooses each pool's server, and checks it with a connection of its own
- *   pool.c       brings one PgBouncer into the state that follows from that
+ *   pool.c       chooses the next step that brings one PgBouncer into the state that follows
+ *   steps.c      carries out that step, through the supervisor and PgBouncer's admin console
  *   ini.c        writes PgBouncer's files
  *   notices.c    a server has announced that it stops; this member's response
  *   hold.c       announces the stop of the local server, and waits for all members' responses
@@ -11,6 +12,7 @@
 #pragma once
 #include "common/config/pooler.h"
 #include "worker/base/base.h"
+#include "worker/pooler/port_check.h"
 #include "worker/postgres/pgctx.h"
 #include "worker/store/store.h"
 
@@ -75,6 +77,7 @@ struct pool {
 		int64_t until_ms;
 		unsigned notice_serial;
 	} step;
+	struct port_check port_check;
 };
 
 /* The postmaster that was started at started_us on this member is going to stop. */

@@ -36,9 +36,9 @@ SERVERS = {"consul": store_consul.needs_consul, "zookeeper": store_zookeeper.ava
 def test_demo(work, store):
     if store in SERVERS:
         SERVERS[store]()
-    first = free_row(9)
+    first = free_row(15)
     env = dict(os.environ, STORE=store, DEMO_DIR=work + "/demo", DEMO_BIN=os.path.dirname(program("pgregent")), DEMO_ETCD_PORT=str(first),
-               DEMO_REST_PORT=str(first + 3), DEMO_PG_PORT=str(first + 6))
+               DEMO_REST_PORT=str(first + 3), DEMO_PG_PORT=str(first + 6), DEMO_POOLER_PORT=str(first + 9))
     demo = Process(["bash", DEMO], work + "/demo.log", env=env, cwd="/", **as_pg_user())
     pids = []
     try:
@@ -47,6 +47,7 @@ def test_demo(work, store):
         tables = text.split("+ Cluster: demo (")[1:]
         # The list was shown while they came up, and the last one is complete.
         assert len(tables) > 1 and tables[-1].count("| streaming |") == 2 and tables[-1].count("| Leader  | running ") == 1
+        assert re.search(r"^[1-9][0-9]* transactions, 0 errors", text, re.M) and "Successfully switched over" in text, text
         uri = re.search(r"psql '(postgresql://\S+)'", text).group(1)
         assert uri.count("127.0.0.1") == 3 and uri.endswith("target_session_attrs=read-write")
         r = subprocess.run([pg_bin("psql"), "-XAtqc", "SELECT pg_is_in_recovery()", uri], stdout=subprocess.PIPE, timeout=10)

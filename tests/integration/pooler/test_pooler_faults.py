@@ -1,4 +1,5 @@
 """The poolers while processes die or hang, and while the leader is lost."""
+import contextlib
 import os
 import signal
 import threading
@@ -58,8 +59,11 @@ def test_pooler_keeps_its_clients_through_helpers_and_upgrade(build):
 
 def test_pooler_pause_ends_whatever_dies(build):
     """The statement of a waiting client returns only when the pause has ended."""
-    cluster = build(n=2, ttl=90)
+    cluster = build(n=2, ttl=90, loop_wait=10)
     member = cluster.members[1]
+    # The supervisor tolerates a frozen worker for a sixth of the last lease that this node has had.
+    assert poolers.switch_over(cluster)[0] == 200 and poolers.switch_over(cluster)[0] == 200
+    wait_settled(cluster)
     client = connect(member.write_port)
     assert member.status("/pgregent/pooler", "POST", {**NOTICE, "id": 0})[0] == 400
     pause(member, 1)
@@ -69,8 +73,9 @@ def test_pooler_pause_ends_whatever_dies(build):
     worker = member.helper("worker")
     freeze(worker)
     assert ask(client, "SELECT 2") == [(2,)]
-    assert "the pause of PgBouncer has reached its deadline" in member.proc.text()
-    os.kill(worker, signal.SIGKILL)
+    wait_until(lambda: "the pause of PgBouncer has reached its deadline" in member.proc.text(), BOUND)
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(worker, signal.SIGKILL)
     wait_until(lambda: member.leads_to() == "n0", BOUND)
 
     pause(member, 3)

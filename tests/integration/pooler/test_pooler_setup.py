@@ -112,7 +112,11 @@ def test_pooler_mistakes_are_named_and_leave_postgres_alone(prepare):
     del member.section["program"]
     with socket.create_server(("127.0.0.1", member.write_port)):
         member.reload()
-        wait_for("pooler_down", "PgBouncer exited with status 1")
+        wait_for("pooler_down", "cannot listen on 127.0.0.1:%d: Address already in use" % member.write_port)
+        member.section["parameters"] = {"pool_mode": "none"}
+        member.reload()
+    wait_for("pooler_down", "PgBouncer exited with status 1")
+    member.section["parameters"] = {}
     member.reload()
     wait_well()
 

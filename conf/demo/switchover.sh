@@ -1,0 +1,50 @@
+#!/usr/bin/env bash
+# A switchover while pgbench writes through the pooler; make demo and the compose cluster run it. The exit status is 1 if a client has seen
+# an error. It creates the role shop and its table.
+set -u
+export PGHOST=${PGHOST:-127.0.0.1} PGDATABASE=postgres PGCONNECT_TIMEOUT=60
+read -ra ctl <<<"${PGREGENTCTL:-pgregentctl}"
+pooler=(-p "${POOLER_PORT:-6432}" -U shop)
+work=$(mktemp -d) || exit 1
+trap 'rm -rf "$work"' EXIT
+
+fail() {
+	echo "switchover.sh: $*" >&2
+	exit 1
+}
+
+prepare() {
+	local i leader
+	leader=$("${ctl[@]}" dsn) || fail "the cluster has no leader"
+	PGPASSWORD=$PGPASSWORD_SUPERUSER psql -Xq -v ON_ERROR_STOP=1 "$leader user=postgres" <<-'SQL' || fail "could not create the role shop"
+		SET client_min_messages = warning;
+		SELECT 'CREATE ROLE shop LOGIN PASSWORD ''demo-shop''' WHERE to_regrole('shop') IS NULL \gexec
+		CREATE TABLE IF NOT EXISTS orders (placed timestamptz);
+		GRANT ALL ON orders TO shop;
+	SQL
+	export PGPASSWORD=demo-shop
+	for ((i = 0; i < 120; i++)); do
+		psql -Xq "${pooler[@]}" -c '' 2>"$work/error" && return
+		sleep 0.25
+	done
+	fail "no login through the pooler: $(cat "$work/error")"
+}
+
+main() {
+	local load switched=0
+	prepare
+	echo 'INSERT INTO orders VALUES (now())' >"$work/order.sql"
+	printf '\nA switchover while 8 clients write through the pooler:\n'
+	pgbench -n "${pooler[@]}" -c 8 -R 200 -T 4 -f "$work/order.sql" -l --log-prefix "$work/times" >"$work/report" 2>&1 &
+	load=$!
+	sleep 1
+	"${ctl[@]}" switchover --force | grep -E 'Success|failed|unknown' | tee "$work/switchover"
+	grep -q Success "$work/switchover" && switched=1
+	wait "$load" || fail "pgbench has seen errors: $(cat "$work/report")"
+	# The third column is the time in microseconds from when the transaction was due to its end.
+	awk '$3 > longest { longest = $3 } END { printf "%d transactions, 0 errors, the longest took %d ms\n\n", NR, longest / 1000 }' "$work"/times.*
+	[ "$switched" -eq 1 ]
+}
+
+# The shell may read this script from its standard input, which no command may use up.
+main </dev/null
