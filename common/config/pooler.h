@@ -8,9 +8,10 @@
 #include "common/core/limits.h"
 #include "common/core/pooler_contract.h"
 
-#define POOLER_DEFAULT_USER	 "pgregent_pooler"
-#define POOLER_DEFAULT_DRAIN_S	 2
-#define POOLER_DEFAULT_POOL_SIZE 20
+#define POOLER_DEFAULT_USER    "pgregent_pooler"
+#define POOLER_DEFAULT_DRAIN_S 2
+/* Three nodes with one application stay below the default max_connections. */
+#define POOLER_DEFAULT_POOL_SIZE 15
 
 /* The texts are borrowed from `section`. */
 struct pooler_settings {

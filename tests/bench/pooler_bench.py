@@ -127,13 +127,14 @@ def promotion_time(member: PoolerMember) -> float:
     return datetime.datetime.fromisoformat(stamp).timestamp() - time.time() + time.monotonic()
 
 
-def node_loss(options: argparse.Namespace) -> bool:
+def leader_loss(options: argparse.Namespace, silent: bool) -> bool:
+    """A node that has lost its power is silent. One whose processes were killed refuses connections."""
     with own_network() as network, running(options) as cluster:
         old = wait_settled(cluster)
         with load_on(cluster.others(old)) as load:
             load.wait_more(1000)
             in_use = old.sql("SELECT count(*) FROM pg_stat_activity WHERE usename IN ('app', 'pgregent_pooler')")[0][0]
-            for port in (old.pg, old.rest):
+            for port in (old.pg, old.rest) if silent else ():
                 network.drop(port)
             old.kill_all()
             new = cluster.wait_leader(2 * BOUND, but=old)
@@ -142,7 +143,8 @@ def node_loss(options: argparse.Namespace) -> bool:
         repeated = load.lost_and_repeated(new)[1]
     first = min(s.ended for s in load.statements if not s.error and s.ended > promoted) - promoted
     failed = [s for s in load.statements if s.error]
-    print("node lost with %d server connections open: first write %.0f ms after the promotion; %d statements run twice" % (in_use, first * 1000, len(repeated)))
+    print("leader %s with %d server connections open: first write %.0f ms after the promotion; %d statements run twice" % (
+        "without power" if silent else "killed", in_use, first * 1000, len(repeated)))
     print("    errors before the promotion: %d; after it: %d of standing clients, %d of new connections" % (
         sum(s.ended < promoted for s in failed), *(sum(s.ended >= promoted and s.standing == kind for s in failed) for kind in (True, False))))
     print_errors(load)
@@ -150,7 +152,7 @@ def node_loss(options: argparse.Namespace) -> bool:
 
 
 def main() -> None:
-    rows = {"planned": planned, "kills": kills, "node-loss": node_loss}
+    rows = {"planned": planned, "kills": kills, "node-loss": lambda o: leader_loss(o, True), "crash": lambda o: leader_loss(o, False)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("rows", nargs="*", metavar="|".join(rows))
     parser.add_argument("--switchovers", type=int, default=200, help="and a quarter as many restarts of the leader")

@@ -226,6 +226,7 @@ static void refuse_switchover(struct seq_demote *d)
 	struct server *srv = d->srv;
 	json_auto_t *refusal = json_pack("{s:s}", "refused", hold_refusal(srv->pooler));
 	AUTO_FREE char *text = refusal != NULL ? json_compact(refusal) : NULL;
+	srv->stepped_down[0] = '\0';
 	log_warning("switchover: %s; PostgreSQL is not stopped", hold_refusal(srv->pooler));
 	event(srv->g, EVENT_SWITCHOVER_REFUSED, .reason = hold_refusal(srv->pooler));
 	store_failover(srv->store, text != NULL ? text : "{}", d->request_version);

@@ -133,3 +133,14 @@ def test_pooler_read_port_follows_the_replicas(build):
     wait_for(leader, leader)
     second.start()
     wait_for(second, second, second)
+
+
+def test_pooler_does_not_wait_for_sessions(build):
+    cluster = build(n=2, section={"parameters": {"pool_mode": "session"}, "drain_timeout": 60})
+    old, new = cluster.members
+    session = connect(new.write_port)
+    ask(session, "BEGIN; SET application_name = 'kept'")
+    assert switch_over(cluster)[0] == 200
+    with pytest.raises(psycopg2.Error):
+        ask(session, "SELECT 1")
+    assert ask_once(old.write_port, "SELECT inet_server_port()") == [(new.pg,)]
