@@ -99,7 +99,7 @@ integration-stores-all: ## all cluster tests on the other kinds of DCS
 		PGREGENT_STORE=$$store tests/run/integration.sh "$$except" $(addprefix tests/integration/,api cluster ctl faults replication) || \
 		status=1; done; exit $$status
 integration: ## integration tests; K=name selects some (pytest -k)
-	@$(MAKE) --no-print-directory SAN=1 integration-bins integration-debs integration-released
+	@$(MAKE) --no-print-directory SAN=1 integration-bins integration-debs-full integration-released
 	@tests/run/integration.sh "$(K)"
 
 lint: ## clang-format, cppcheck, shellcheck, flake8

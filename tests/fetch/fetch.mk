@@ -1,6 +1,8 @@
 # Programs that Debian 12 does not have in the version that the tests need, from a newer Debian.
 integration-debs: $(DEBS)/trixie/usr/bin/patroni $(DEBS)/pg17.ready $(DEBS)/kube.ready
-integration-debs: $(DEBS)/zookeeper.ready $(DEBS)/pgbouncer.ready
+integration-debs: $(DEBS)/zookeeper.ready
+# What make test does not need.
+integration-debs-full: integration-debs $(DEBS)/pgbouncer.ready
 $(DEBS)/zookeeper.ready: tests/fetch/unpack-zookeeper.sh tests/fetch/unpack-deb.sh
 	@tests/fetch/unpack-zookeeper.sh $(DEBS)/zookeeper
 	@[ -e $(DEBS)/zookeeper.unavailable ] || touch $@
@@ -42,4 +44,4 @@ build/released/%.ready:
 build/released-optimized/%.ready:
 	@tests/fetch/build-released.sh $* build/released-optimized/$* --optimize
 	@[ -e build/released-optimized/$*.unavailable ] || touch $@
-.PHONY: integration-debs integration-released
+.PHONY: integration-debs integration-debs-full integration-released

@@ -60,7 +60,7 @@ tests_without_servers() { # seeds for the simulator
 	start_step simulator "${make[@]}" SAN=0 sim-run SEEDS="$1"
 	start_step layers "${make[@]}" SAN=1 deps
 }
-tests_of_a_release() { # seeds for the simulator, then variables for the build
+tests_of_a_release() { # seeds for the simulator, then targets and variables for the build
 	build integration-bins integration-debs integration-released fuzz-bins "${@:2}"
 	tests_without_servers "$1"
 	start_step lint "${make[@]}" lint
@@ -84,11 +84,11 @@ test)
 	step "integration tests of quick.txt" tests/run/integration.sh --quick
 	;;
 full)
-	GUARD_SEARCH_DEPTH=10 tests_of_a_release 4500
+	GUARD_SEARCH_DEPTH=10 tests_of_a_release 4500 integration-debs-full
 	step "integration tests" tests/run/integration.sh
 	;;
 nightly)
-	GUARD_SEARCH_DEPTH=11 UNIT_TIMEOUT=3600 tests_of_a_release 4500
+	GUARD_SEARCH_DEPTH=11 UNIT_TIMEOUT=3600 tests_of_a_release 4500 integration-debs-full
 	step "integration tests" tests/run/integration.sh
 	for target in integration-versions integration-stores-all "sim-nightly N=100000" sim-mutations guard-mutations guard-bound \
 		"fuzz SECONDS=120" chaos chaos-faults chaos-network docker-test deb-test observe-test; do

@@ -34,7 +34,9 @@ def cheap_scram_secret(password, iterations=16):
 
 
 def connect(port, user="app", password=PASSWORD, dbname="postgres", **words):
-    conn = psycopg2.connect(host="127.0.0.1", port=port, user=user, password=password, dbname=dbname, connect_timeout=BOUND, **words)
+    """`port` is one of loopback, or a pair of host and port."""
+    host, port = port if isinstance(port, tuple) else ("127.0.0.1", port)
+    conn = psycopg2.connect(host=host, port=port, user=user, password=password, dbname=dbname, connect_timeout=BOUND, **words)
     conn.autocommit = True
     return conn
 

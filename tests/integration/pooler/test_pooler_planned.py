@@ -17,7 +17,7 @@ from util import wait_until
 def section(request):
     if request.param == "debian":
         return {"drain_timeout": 20}
-    assert os.path.exists(poolers.NEWEST), "make integration-debs unpacks the newest PgBouncer"
+    assert os.path.exists(poolers.NEWEST), "make integration-debs-full unpacks the newest PgBouncer"
     return {"drain_timeout": 20, "program": poolers.NEWEST}
 
 
