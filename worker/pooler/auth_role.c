@@ -16,10 +16,11 @@
 #define STATEMENT_MS 10000
 #define RETRY_MS     1000
 #define SQL_BYTES    8192
-/* No synchronous standby may be there yet, and a database may be read-only by default. */
+/* No synchronous standby may be there yet, and a database may be read-only by default or set
+ * another role. */
 #define BEGIN_SQL                                                                                  \
 	"BEGIN READ WRITE; SET LOCAL synchronous_commit = local; SET LOCAL lock_timeout = 2000; "  \
-	"DO "
+	"SET LOCAL ROLE NONE; DO "
 
 struct auth_role {
 	struct co co;
@@ -83,13 +84,15 @@ static void enable_role(struct auth_role *a)
 	run_block(a, &a->catalog, &block);
 }
 
-/* Nothing is written where all is in place, which is the rule after a promotion. */
+/* Nothing is written where all is in place, which is the rule after a promotion. The function shows
+ * password hashes, so grants that come from ALTER DEFAULT PRIVILEGES are revoked. */
 static void install_function(struct auth_role *a)
 {
 	AUTO(buf) block = BUF_INIT(SQL_BYTES);
 	declare_role(a, &block);
 	buf_addf(&block,
-		"body text := 'SELECT rolname, CASE WHEN rolvaliduntil < now() THEN NULL ELSE"
+		"other text;"
+		" body text := 'SELECT rolname, CASE WHEN rolvaliduntil < now() THEN NULL ELSE"
 		" rolpassword END FROM pg_authid WHERE rolname = $1::name AND rolcanlogin%s';"
 		" BEGIN IF NOT has_database_privilege(r, current_database(), 'CONNECT') THEN"
 		" EXECUTE format('GRANT CONNECT ON DATABASE %%I TO %%I', current_database(), r); "
@@ -99,6 +102,8 @@ static void install_function(struct auth_role *a)
 		" AND pg_get_userbyid(proowner) = current_user AND nspowner = proowner"
 		" AND has_schema_privilege(r, n.oid, 'USAGE')"
 		" AND has_function_privilege(r, p.oid, 'EXECUTE')"
+		" AND NOT EXISTS (SELECT FROM aclexplode(proacl) WHERE grantee <> proowner"
+		" AND pg_get_userbyid(grantee) <> r)"
 		" AND NOT has_function_privilege('public', p.oid, 'EXECUTE')) THEN RETURN; END IF;"
 		" SET LOCAL client_min_messages = warning;"
 		" CREATE SCHEMA IF NOT EXISTS pgregent; ALTER SCHEMA pgregent OWNER TO "
@@ -108,6 +113,10 @@ static void install_function(struct auth_role *a)
 		" OUT password text) RETURNS SETOF record LANGUAGE sql STABLE SECURITY DEFINER"
 		" SET search_path = pg_catalog, pg_temp AS %%L', body);"
 		" REVOKE ALL ON FUNCTION " AUTH_FUNCTION "(text) FROM PUBLIC;"
+		" FOR other IN SELECT grantee::regrole FROM pg_proc p, aclexplode(proacl)"
+		" WHERE p.oid = to_regprocedure('" AUTH_FUNCTION "(text)') AND grantee <> proowner"
+		" LOOP EXECUTE 'REVOKE ALL ON FUNCTION " AUTH_FUNCTION "(text) FROM ' || other;"
+		" END LOOP;"
 		" EXECUTE format('GRANT USAGE ON SCHEMA pgregent TO %%I', r);"
 		" EXECUTE format('GRANT EXECUTE ON FUNCTION " AUTH_FUNCTION
 		"(text) TO %%I', r); END",
