@@ -119,17 +119,19 @@ static void add_quoted(struct buf *out, char quote, const char *text)
 	buf_add(out, &quote, 1);
 }
 
-/* auth_user stands in the line of the databases, because a reload changes it only there. */
+/* auth_user stands in the line of the databases, because a reload changes it only there. template1
+ * has none: even a failed login would leave a connection to it, which blocks CREATE DATABASE. */
 static void render_ini(const struct pool *pool, struct buf *out)
 {
 	const struct pooler *pl = pool->pooler;
+	const struct pool_server *server = &pool->route.server;
 	const char *name, *dir = pl->g->welcome.runtime_dir;
 	char text[LIMIT_PATH];
 	json_t *value;
 	buf_addf(out,
 		"; The agent writes this file. Change the section pooler of its configuration.\n"
-		"[databases]\n* = host=%s port=%s auth_user=",
-		pool->route.server.host, pool->route.server.port);
+		"[databases]\ntemplate1 = host=%s port=%s\n* = host=%s port=%s auth_user=",
+		server->host, server->port, server->host, server->port);
 	add_quoted(out, '\'', pl->set.user);
 	buf_addf(out,
 		"\n\n[pgbouncer]\nlisten_addr = %s\nlisten_port = %d\nunix_socket_dir = %s\n"
