@@ -22,6 +22,7 @@
 #define RENEW_MS      (PAUSE_MS / 5)
 #define SQL_MS	      1000
 #define TERMINATED_MS 1000 /* for terminated backends to exit */
+#define URGENT_MS     5000 /* the longest drain for a manual failover or the end of the agent */
 
 /* A pooler may also report connections to another server, so the role has to match as well. */
 #define OF_POOLERS                                                                                 \
@@ -52,7 +53,7 @@ struct hold {
 	struct co *waiter;
 	uint32_t ticket;
 	struct stop_notice notice;
-	int64_t drain_until_ms, local_until_ms;
+	int64_t drain_began_ms, drain_until_ms, local_until_ms;
 	bool terminated, local_ready, query_outdated;
 	struct hold_member members[LIMIT_MEMBERS];
 	unsigned count, responses_due;
@@ -172,9 +173,13 @@ static void describe_transaction(const PGresult *rows, int row, struct buf *out)
 static void refuse(struct hold *h, const PGresult *rows)
 {
 	AUTO(buf) text = BUF_INIT(2048);
-	buf_addf(&text,
-		"a transaction through the pooler lasts longer than drain_timeout (%lld s): ",
-		(long long)h->pooler->set.drain_ms / 1000);
+	if (h->pooler->shutting_down)
+		buf_adds(&text, "the agent is shutting down, and a transaction is still open: ");
+	else
+		buf_addf(&text,
+			"a transaction through the pooler lasts longer than drain_timeout "
+			"(%lld s): ",
+			(long long)h->pooler->set.drain_ms / 1000);
 	describe_transaction(rows, 0, &text);
 	if (PQntuples(rows) > 1)
 		buf_addf(&text, "; %d more are open", PQntuples(rows) - 1);
@@ -189,6 +194,17 @@ static bool all_ready(const struct hold *h)
 	for (unsigned i = 0; i < h->count; i++)
 		ready = ready && (h->members[i].left_out || h->members[i].silence[0] == '\0');
 	return ready;
+}
+
+/* The supervisor and the service manager limit the time for the end of the agent, and a manual
+ * failover is ordered for a primary that is in trouble. */
+static bool is_late(const struct hold *h)
+{
+	const struct pooler *pl = h->pooler;
+	int64_t now_ms = clock_boot_ms();
+	bool urgent =
+		pl->shutting_down || (h->policy == HOLD_PROCEED && pl->pg->role != PG_ROLE_REPLICA);
+	return now_ms >= h->drain_until_ms || (urgent && now_ms >= h->drain_began_ms + URGENT_MS);
 }
 
 static bool query(struct hold *h, const char *sql, pgc_fn fn)
@@ -238,7 +254,7 @@ static void judge_unknown(struct hold *h, const char *cause)
 		text, sizeof(text), "could not look up the transactions of the poolers: %s", cause);
 	if (h->policy != HOLD_REFUSE)
 		succeed(h);
-	else if (clock_boot_ms() >= h->drain_until_ms)
+	else if (is_late(h))
 		fail(h, text);
 	else
 		after(h, NEXT_ROUND_MS, begin_round);
@@ -258,7 +274,7 @@ static void on_transactions(
 	}
 	int count = PQntuples(rows);
 	int64_t limit_ms = h->pooler->set.drain_ms;
-	bool late = clock_boot_ms() >= h->drain_until_ms;
+	bool late = is_late(h);
 	bool some_old = count > 0 && atoll(PQgetvalue(rows, 0, COL_AGE_MS)) >= limit_ms;
 	bool all_old = count == 0 || atoll(PQgetvalue(rows, count - 1, COL_AGE_MS)) >= limit_ms;
 	if (h->policy == HOLD_REFUSE && count > 0 && (some_old || late))
@@ -276,7 +292,7 @@ static void end_round(struct hold *h)
 	if (json_array_size(h->backends) > 0) {
 		if (!query(h, transactions_sql, on_transactions))
 			judge_unknown(h, "the connection is busy");
-	} else if (all_ready(h) || clock_boot_ms() >= h->drain_until_ms) {
+	} else if (all_ready(h) || is_late(h)) {
 		succeed(h);
 	} else {
 		after(h, NEXT_ROUND_MS, begin_round);
@@ -292,7 +308,8 @@ static void responded(struct hold *h)
 		return;
 	}
 	h->phase = HOLD_DRAINING;
-	h->drain_until_ms = clock_boot_ms() + h->pooler->set.drain_ms;
+	h->drain_began_ms = clock_boot_ms();
+	h->drain_until_ms = h->drain_began_ms + h->pooler->set.drain_ms;
 	begin_round(NULL, h);
 }
 
