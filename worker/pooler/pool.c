@@ -180,7 +180,7 @@ static int64_t idle_ms(const struct pool *pool, int64_t now_ms)
 {
 	if (now_ms < pool->retry_ms)
 		return pool->retry_ms - now_ms;
-	if (!pool->inspected || !pool->route.known)
+	if (!pool->inspected || !pool->route.known || pool->process.stopping)
 		return COUNT_MS;
 	if (sample_wanted(pool))
 		return SAMPLE_MS;
@@ -221,6 +221,8 @@ static void run(struct co *co)
 			CO_WAIT(co);
 			continue;
 		}
+		/* The step begins in a later turn of the loop, when there may be a newer notice. */
+		pool->step.notice_serial = pool->pooler->notice_serial;
 		co_call(co, &pool->step.co, step);
 		CO_WAIT(co);
 		if (!co->ok)

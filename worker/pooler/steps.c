@@ -282,6 +282,9 @@ void pool_reload_step(struct co *co)
 	STEP(co);
 	struct err err = ERR_INIT;
 	CO_BEGIN(co);
+	/* The section may have been removed since this step was chosen. */
+	if (!pool_wanted(pool))
+		CO_RETURN(co, true, "not wanted");
 	pool->reload_due = false;
 	ini_mark(pool, pool->wanted);
 	if (ini_write(pool, &err) != ERR_OK) {
@@ -322,7 +325,6 @@ void pool_sample_step(struct co *co)
 {
 	STEP(co);
 	CO_BEGIN(co);
-	step->notice_serial = pool->pooler->notice_serial;
 	command(step, "SHOW SERVERS");
 	CO_WAIT(co);
 	REQUIRE_RESPONSE(co);
