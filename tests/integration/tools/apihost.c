@@ -10,6 +10,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/core/api_contract.h"
 #include "common/core/bigtail.h"
 #include "common/core/clock.h"
 #include "common/core/ipc.h"
