@@ -186,6 +186,28 @@ static bool peer_level(struct step *s, const struct ha_peer *p, const char *form
 	return true;
 }
 
+/* The LSN at which my own history file leaves an earlier timeline; 0 = the file is not known. A
+ * timeline that my branch never used counts as left where the one before it was. */
+static uint64_t left_by_my_branch(const struct step *s, int64_t timeline)
+{
+	const struct ha_view *v = s->v;
+	if (v->local_history_tli != my_timeline(s) || v->local_history_count == 0 ||
+		timeline <= 0 || timeline >= my_timeline(s))
+		return 0;
+	const struct history_row *last = &v->local_history[v->local_history_count - 1];
+	return timeline > last->timeline
+		       ? last->lsn
+		       : history_left_at(v->local_history, v->local_history_count, timeline);
+}
+
+/* X26 where /history lacks the promotion that began my timeline. The peer waits for me because my
+ * timeline is later (X68), so I must not wait for its LSN. It gives no vote. */
+static bool peer_waits_for_my_timeline(const struct step *s, const struct ha_peer *p)
+{
+	uint64_t end = left_by_my_branch(s, p->timeline);
+	return s->quorum_active && end != 0 && p->position > end;
+}
+
 /* X20: /sync names me as the last who led. Nobody can have acknowledged anything after
  * me, so a peer whose last records are on a branch that ended before mine began is not ahead,
  * however far that branch went; to wait for it would be to wait for ever, because S9 keeps it from
@@ -200,11 +222,8 @@ static bool peer_on_dead_end(const struct step *s, const struct ha_peer *p)
 		return false;
 	/* What I led may be missing in /history, if the store went away before it was written; my
 	 * own history file says where it began. */
-	for (unsigned i = 0; v->local_history_tli == tli && i < v->local_history_count; i++) {
-		if (v->local_history[i].timeline == p->timeline)
-			return p->position > v->local_history[i].lsn;
-	}
-	return past_the_end(s, p->timeline, p->position);
+	uint64_t end = left_by_my_branch(s, p->timeline);
+	return end != 0 ? p->position > end : past_the_end(s, p->timeline, p->position);
 }
 
 /* X68: a position counts among those of one history. Whoever is on a later timeline than mine
@@ -249,7 +268,7 @@ bool race_health(struct step *s, const char *former)
 		}
 		if (peer_ahead(s, p)) {
 			ahead++;
-			if (race_peer_barred(s, p))
+			if (race_peer_barred(s, p) || peer_waits_for_my_timeline(s, p))
 				plan_note(s, HA_LOG_INFO,
 					"%s is on a diverged timeline and cannot be promoted "
 					"rule=X26",

@@ -548,7 +548,7 @@ static void test_asks_the_voters_first(void **state)
 	}
 }
 
-/* X68: a vote from a later timeline is none; X20: the last leader knows by its own history file
+/* X68: a vote from a later timeline is none; X20, X26: a member knows by its own history file
  * that the other's branch has ended. */
 static void test_later_timeline(void **state)
 {
@@ -570,7 +570,29 @@ static void test_later_timeline(void **state)
 		f->v.local_history = mine;
 		f->v.local_history_count = 1;
 		f->v.local_history_tli = known > 0 ? 2 : 1;
-		assert_int_equal(wins(f), known == 1);
+		assert_int_equal(wins(f), known > 0);
+	}
+}
+
+/* X26 without /history: b is on timeline 2, which my branch has skipped, and waits for my later
+ * timeline. I do not wait for its LSN, but I need the votes of others. */
+static void test_skipped_timeline_ahead(void **state)
+{
+	(void)state;
+	static struct history_row mine[] = { { .timeline = 1, .lsn = 900 } };
+	for (int vote = 0; vote < 2; vote++) {
+		struct fx *f = racer(SYNC_QUORUM, "c", 1, "a", "b");
+		f->sql.timeline = 3;
+		fx_peer(f, "b", 5000);
+		f->peers[0].timeline = 2;
+		if (vote) {
+			fx_peer(f, "c", 1000);
+			f->peers[1].timeline = 3;
+		}
+		f->v.local_history = mine;
+		f->v.local_history_count = 1;
+		f->v.local_history_tli = 3;
+		assert_int_equal(wins(f), vote);
 	}
 }
 
@@ -706,6 +728,7 @@ int main(void)
 		cmocka_unit_test(test_open_check_outlives_a_pause),
 		cmocka_unit_test(test_left_for_a_while),
 		cmocka_unit_test(test_later_timeline),
+		cmocka_unit_test(test_skipped_timeline_ahead),
 		cmocka_unit_test(test_named_in_pause),
 		cmocka_unit_test(test_led_last),
 		cmocka_unit_test(test_asks_the_voters_first),
