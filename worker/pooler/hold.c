@@ -156,6 +156,11 @@ static void fail(struct hold *h, const char *why)
 	co_wake(h->waiter, h->ticket, false, h->refusal);
 }
 
+static int64_t age_ms(const PGresult *rows, int row)
+{
+	return strtoll(PQgetvalue(rows, row, COL_AGE_MS), NULL, 10);
+}
+
 /* The text of the statement is left out, because it may hold a secret. */
 static void describe_transaction(const PGresult *rows, int row, struct buf *out)
 {
@@ -167,7 +172,7 @@ static void describe_transaction(const PGresult *rows, int row, struct buf *out)
 	buf_adds(out, application[0] != '\0' ? ", application " : "");
 	buf_add_shown(out, application);
 	buf_addf(out, ", %s, open for %.1f s", PQgetvalue(rows, row, COL_STATE),
-		atof(PQgetvalue(rows, row, COL_AGE_MS)) / 1000);
+		(double)age_ms(rows, row) / 1000);
 }
 
 static void refuse(struct hold *h, const PGresult *rows)
@@ -275,8 +280,8 @@ static void on_transactions(
 	int count = PQntuples(rows);
 	int64_t limit_ms = h->pooler->set.drain_ms;
 	bool late = is_late(h);
-	bool some_old = count > 0 && atoll(PQgetvalue(rows, 0, COL_AGE_MS)) >= limit_ms;
-	bool all_old = count == 0 || atoll(PQgetvalue(rows, count - 1, COL_AGE_MS)) >= limit_ms;
+	bool some_old = count > 0 && age_ms(rows, 0) >= limit_ms;
+	bool all_old = count == 0 || age_ms(rows, count - 1) >= limit_ms;
 	if (h->policy == HOLD_REFUSE && count > 0 && (some_old || late))
 		refuse(h, rows);
 	else if (!late && (!all_old || !all_ready(h) || (h->terminated && count > 0)))

@@ -179,6 +179,14 @@ void ini_mark(const struct pool *pool, char out[static 48])
 		(unsigned long long)hash_of(&all));
 }
 
+bool ini_names_files(const struct pool *pool)
+{
+	AUTO(buf) text = BUF_INIT(INI_BYTES);
+	render_ini(pool, &text);
+	const char *after_users = strstr(buf_str(&text), USERS_FILE "\n");
+	return after_users == NULL || strstr(after_users, "_file = ") != NULL;
+}
+
 bool ini_needs_restart(const char *loaded, const char *wanted)
 {
 	return str_starts(loaded, MARK_PREFIX) && strncmp(loaded, wanted, MARK_RESTART_PART) != 0;

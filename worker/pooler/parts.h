@@ -34,6 +34,8 @@ void pool_sample_step(struct co *co);
 /* ini.c. A mark has two parts: one for what only a restart of PgBouncer changes, and one for the
  * whole configuration. */
 void ini_mark(const struct pool *pool, char out[static 48]);
+/* It names certificates or other files, whose content may have changed without it. */
+bool ini_names_files(const struct pool *pool);
 bool ini_needs_restart(const char *loaded, const char *wanted);
 MUST_USE enum err_code ini_write(const struct pool *pool, struct err *err);
 MUST_USE bool ini_path(const struct pool *pool, char out[static LIMIT_PATH]);

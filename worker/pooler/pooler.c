@@ -44,7 +44,7 @@ void pooler_reload(struct pooler *pl)
 {
 	for (enum pool_kind kind = 0; pl->active && kind < POOL_COUNT; kind++) {
 		struct pool *pool = &pl->pools[kind];
-		pool->reload_due = true;
+		pool->reload_due |= pool_wanted(pool) && ini_names_files(pool);
 		pool->retry_ms = 0;
 		json_decref(pool->bad_parameters);
 		pool->bad_parameters = NULL;

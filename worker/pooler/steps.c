@@ -32,6 +32,12 @@ static void order(struct pool_step *step, struct msg_pooler message, const struc
 		tail != NULL ? tail->data : NULL, tail != NULL ? tail->len : 0, NULL, 0);
 }
 
+/* PgBouncer has checked every text that is read here. */
+static int number_of(const char *text)
+{
+	return (int)strtol(text, NULL, 10);
+}
+
 static const char *pool_size(const struct pool *pool, char text[static LIMIT_PATH])
 {
 	return ini_parameter(
@@ -70,7 +76,7 @@ static int sum_of(const PGresult *rows, const char *column)
 	int sum = 0;
 	for (int row = 0; row < PQntuples(rows); row++) {
 		if (!str_eq(cell(rows, row, "database"), "pgbouncer"))
-			sum += atoi(cell(rows, row, column));
+			sum += number_of(cell(rows, row, column));
 	}
 	return sum;
 }
@@ -102,9 +108,10 @@ static void take_sample(struct pool *pool, const PGresult *rows)
 	json_array_clear(pool->backends);
 	for (int row = 0; !sessions && row < PQntuples(rows); row++) {
 		if (stays || str_eq(cell(rows, row, "close_needed"), "1"))
-			json_array_append_new(pool->backends,
-				json_pack("{s:i,s:s}", "pid", atoi(cell(rows, row, "remote_pid")),
-					"user", cell(rows, row, "user")));
+			json_array_append_new(
+				pool->backends, json_pack("{s:i,s:s}", "pid",
+							number_of(cell(rows, row, "remote_pid")),
+							"user", cell(rows, row, "user")));
 	}
 	pool->sampled_ms = clock_boot_ms();
 }
@@ -198,8 +205,8 @@ void pool_inspect_step(struct co *co)
 	REQUIRE_RESPONSE(co);
 	utf8_copy(pool->loaded, sizeof(pool->loaded), config_value(co->res, "syslog_ident"));
 	/* A worker that died while it prepared a pause has left a pool size of 1. */
-	pool->reload_due |=
-		atoi(config_value(co->res, "default_pool_size")) != atoi(pool_size(pool, text));
+	pool->reload_due |= number_of(config_value(co->res, "default_pool_size")) !=
+			    number_of(pool_size(pool, text));
 	pool->version = pool->admin.server_version;
 	pool->inspected = true;
 	if (pool->failure[0] != '\0')
@@ -222,7 +229,8 @@ void pool_count_step(struct co *co)
 static void restore_pool_size(struct pool_step *step)
 {
 	char text[LIMIT_PATH], sql[64];
-	snprintf(sql, sizeof(sql), "SET default_pool_size = %d", atoi(pool_size(step->pool, text)));
+	snprintf(sql, sizeof(sql), "SET default_pool_size = %d",
+		number_of(pool_size(step->pool, text)));
 	command(step, sql);
 }
 

@@ -41,11 +41,13 @@ def load_on(*hosts):
 
 def main(directory):
     cluster = Cluster(members.Setup("etcd3", "strict", False, 12, 0, [], 0, 0, directory))
-    members.sql(cluster.roles[0], "CREATE ROLE app LOGIN PASSWORD '%s'; CREATE TABLE written (id bigint); GRANT ALL ON written TO app" % poolers.PASSWORD)
+    members.sql(cluster.roles[0], "CREATE ROLE app LOGIN PASSWORD '%s'" % poolers.PASSWORD)
+    members.sql(cluster.roles[0], "CREATE TABLE written (id bigint); GRANT ALL ON written TO app")
     leader, standby, other = cluster.healthy()
     with load_on(*cluster.members) as planned:
         body = json.dumps({"leader": leader.name, "candidate": standby.name}).encode()
-        urllib.request.build_opener(urllib.request.ProxyHandler({})).open("http://%s:%d/switchover" % (leader.address, REST_PORT), body, BOUND).close()
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        direct.open("http://%s:%d/switchover" % (leader.address, REST_PORT), body, BOUND).close()
         planned.wait_more()
     assert not planned.errors(), planned.errors()
 
