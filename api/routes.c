@@ -53,6 +53,7 @@ static const struct route table[] = {
 	ACT("DELETE", "switchover", API_SWITCHOVER_DELETE, BODY_IGNORED, STORE_MS),
 	ACT("POST", "restart", API_RESTART, BODY_OPTIONAL, RESTART_MS),
 	ACT("DELETE", "restart", API_RESTART_DELETE, BODY_IGNORED, STORE_MS),
+	ACT("POST", "pgregent/rolling-restart", API_ROLLING, BODY_REQUIRED, LOCAL_MS),
 	ACT("POST", "reload", API_RELOAD, BODY_IGNORED, LOCAL_MS),
 	ACT("POST", "pgregent/checks", API_CHECKS, BODY_IGNORED, CHECKS_MS),
 	ACT("POST", "pgregent/pooler", API_POOLER, BODY_REQUIRED, PEER_MS),

@@ -10,6 +10,7 @@
 #include "ctl/choice.h"
 #include "ctl/explain/bar.h"
 #include "ctl/explain/refusal.h"
+#include "ctl/rolling/plan.h"
 
 #define REPLAY_WAIT_MS 30000
 #define POLL_MS	       500
@@ -51,7 +52,7 @@ static bool has_read(struct ctl *c, const json_t *m, const json_t *config)
 
 /* After a change of the configuration nobody is pending yet: each member has to read it, and to ask
  * its server. Without a wait the command right after edit-config would restart nobody, or some. */
-static void wait_settled(struct ctl *c, const struct args *a)
+void restart_wait_settled(struct ctl *c, const struct args *a)
 {
 	int64_t begun_ms = clock_boot_ms(), read_ms = begun_ms, now_ms = begun_ms;
 	for (bool all = false; !all && now_ms < read_ms + SETTLE_MS && now_ms < begun_ms + READ_MS;
@@ -78,7 +79,7 @@ static void wait_settled(struct ctl *c, const struct args *a)
 }
 
 /* Two numbers from 10 on, three before. */
-static void check_version(const char *text)
+void restart_check_version(const char *text)
 {
 	unsigned parts = 0;
 	for (const char *p = text;;) {
@@ -109,7 +110,7 @@ static json_t *restart_body(const struct args *a, const struct choice *ch, const
 	if (args_has(a, "pending"))
 		(void)json_object_set_new(body, "restart_pending", json_true());
 	if (given != NULL && given[0] != '\0') {
-		check_version(given);
+		restart_check_version(given);
 		(void)json_object_set_new(body, "postgres_version", json_string(given));
 	}
 	if (at[0] != '\0')
@@ -165,18 +166,6 @@ static enum outcome restart_one(
 	return result;
 }
 
-/* PostgreSQL does not start a standby whose value of one of these is lower than its primary's:
- * there a lower value comes into force after the leader's restart only. */
-static bool leader_first(const char *name)
-{
-	static const char *const names[] = { "max_connections", "max_worker_processes",
-		"max_wal_senders", "max_prepared_transactions", "max_locks_per_transaction" };
-	for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
-		if (strcmp(names[i], name) == 0)
-			return true;
-	return false;
-}
-
 /* What a member waits to be restarted for: lower values of those settings, anything else, or both.
  */
 static void reasons(const json_t *m, bool *out_lowered, bool *out_other)
@@ -188,7 +177,7 @@ static void reasons(const json_t *m, bool *out_lowered, bool *out_other)
 	{
 		const char *was = json_path_str(v, "old_value"),
 			   *is = json_path_str(v, "new_value");
-		if (was != NULL && is != NULL && leader_first(key) &&
+		if (was != NULL && is != NULL && rolling_is_limit(key) &&
 			strtoll(is, NULL, 10) < strtoll(was, NULL, 10))
 			*out_lowered = true;
 		else
@@ -265,8 +254,13 @@ void cmd_restart(struct ctl *c, const struct args *a)
 	struct choice ch;
 	char at[64], answer[128], question[160], example[40];
 	const char *given = args_value(a, "scheduled");
+	if (args_has(a, "rolling") || args_has(a, "all") || args_has(a, "step-timeout") ||
+		args_has(a, "allow-fewer-standbys")) {
+		cmd_restart_rolling(c, a);
+		return;
+	}
 	if (args_has(a, "pending") && (given == NULL || str_eq(given, "now")))
-		wait_settled(c, a);
+		restart_wait_settled(c, a);
 	choice_make(c, a, a->words + 1, a->word_count - 1, choice_role(a), false, &ch);
 	if (given == NULL && !ch.force) {
 		when_example(example, sizeof(example));

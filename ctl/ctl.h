@@ -108,6 +108,9 @@ void rest_get_each(struct ctl *c, const json_t *members, const char *path, int64
 /* Starts a GET and returns; done is called from the loop. NULL: the member has no address. */
 struct http_call *rest_get_start(struct ctl *c, const json_t *member, const char *path,
 	int64_t wait_ms, http_done_fn done, void *arg);
+/* The same for a POST, which is sent once. done is not called if the result is NULL. */
+struct http_call *rest_post_start(struct ctl *c, const json_t *member, const char *path,
+	const json_t *body, int64_t wait_ms, http_done_fn done, void *arg);
 void rest_call_each(struct ctl *c, const json_t *members, const char *method, const char *path,
 	int64_t wait_ms, struct answer *out);
 void answer_done(struct answer *a);
@@ -150,6 +153,10 @@ void cmd_resume(struct ctl *c, const struct args *a);
 void cmd_show_config(struct ctl *c, const struct args *a);
 void cmd_edit_config(struct ctl *c, const struct args *a);
 void cmd_restart(struct ctl *c, const struct args *a);
+/* Waits until members have had the time to find which changed settings need a restart. */
+void restart_wait_settled(struct ctl *c, const struct args *a);
+void restart_check_version(const char *text); /* ends the run for a bad --pg-version */
+void cmd_restart_rolling(struct ctl *c, const struct args *a);
 void cmd_reload(struct ctl *c, const struct args *a);
 void cmd_reinit(struct ctl *c, const struct args *a);
 void cmd_flush(struct ctl *c, const struct args *a);

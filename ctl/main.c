@@ -94,6 +94,12 @@ static const struct opt restart_opts[] = { GROUP, FORCE, ROLE,
 	{ 0, "pending", NULL, false, NULL, "Restart if pending" },
 	{ 0, "pg-version", NULL, true, NULL, "Restart if the PostgreSQL version is less" }, SCHED,
 	{ 0, "timeout", NULL, true, NULL, "Fail over if the restart takes longer than this" },
+	{ 0, "rolling", NULL, false, NULL, "Restart the replicas one by one, then switch over" },
+	{ 0, "all", NULL, false, NULL, "With --rolling: also members that need no restart" },
+	{ 0, "allow-fewer-standbys", NULL, false, NULL,
+		"With --rolling: even if a synchronous standby has no substitute" },
+	{ 0, "step-timeout", NULL, true, NULL,
+		"With --rolling: seconds for each wait, default 600" },
 	TERMINATE, HELP, END };
 static const struct opt member_opts[] = { GROUP, FORCE, ROLE, HELP, END };
 static const struct opt reinit_opts[] = { GROUP, FORCE,

@@ -20,6 +20,9 @@ static const struct {
 		"Restarts PostgreSQL, not the agent. Replicas restart first and the leader last\n"
 		"(the reverse after lowering max_connections). Stops at the first failure.\n"
 		"  restart CLUSTER --pending               only members with a pending restart\n"
+		"  restart CLUSTER --rolling               a new minor version or pending "
+		"settings,\n"
+		"                                          with a switchover for the leader\n"
 		"  restart CLUSTER MEMBER --scheduled 2031-01-01T03:00+01:00\n"
 		"A time in the past is refused; it does not mean tomorrow." },
 	{ "list", "Lag is in MB. TL is the timeline ID, which increases with each promotion." },

@@ -265,6 +265,25 @@ struct http_call *rest_get_start(struct ctl *c, const json_t *member, const char
 	return http_send(c->http, &req, done, NULL, arg);
 }
 
+struct http_call *rest_post_start(struct ctl *c, const json_t *member, const char *path,
+	const json_t *body, int64_t wait_ms, http_done_fn done, void *arg)
+{
+	struct destination to;
+	struct answer none;
+	AUTO_FREE char *text = json_python(body);
+	if (text == NULL)
+		fail("out of memory");
+	if (!find_destination(c, member, path, &to, &none)) {
+		answer_done(&none);
+		return NULL;
+	}
+	struct http_request req = request_for(c, to.url, to.unix_socket, "POST");
+	req.body = text;
+	req.body_len = strlen(text);
+	req.deadline_ms = clock_boot_ms() + wait_ms;
+	return http_send(c->http, &req, done, NULL, arg);
+}
+
 void answer_done(struct answer *a)
 {
 	free(a->body);

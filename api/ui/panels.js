@@ -65,13 +65,18 @@ function actionsOf(member, observer) {
   return href && el('a', {href, 'aria-label': `Open the page of ${member.name}`}, 'Open its page');
 }
 
+function versionOf({server_version: running, installed_server_version: installed}) {
+  const text = v => `${Math.floor(v / 10000)}.${v % 10000}`;
+  return running && `PostgreSQL ${text(running)}` + (installed && installed !== running ? ` (${text(installed)} installed)` : '');
+}
+
 function memberRow(m, status) {
   const cell = (label, ...content) => el('td', {'data-label': label}, ...content);
   const tags = Object.entries(m.tags ?? {}).map(([k, v]) => el('span', {class: 'tag'}, `${k}: ${typeof v === 'string' ? v : JSON.stringify(v)}`));
   const own = m.name === status.observer, old = !status.dcs.reachable && !own;
   return el('tr', {'data-name': m.name, class: old && 'old'},
     el('th', {scope: 'row'}, m.name,
-      el('p', {class: 'muted'}, [m.address, own && 'serves this page', m.agent === 'patroni' && 'Patroni'].filter(Boolean).join(' · ')), tags),
+      el('p', {class: 'muted'}, [m.address, versionOf(m), own && 'serves this page', m.agent === 'patroni' && 'Patroni'].filter(Boolean).join(' · ')), tags),
     cell('Role', words(m.role)),
     cell('State', badge(old ? '' : levelOf(m), (old ? 'last seen ' : '') + stateOf(m)), progressOf(m),
       m.failover_obstacle && el('p', {class: 'muted'}, m.failover_obstacle.message)),

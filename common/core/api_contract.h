@@ -23,6 +23,7 @@
  *   REPORT_STATUS, REPORT_MEMBER, REPORT_EVENTS  no tail. Answer 200: the document.
  *   RESTART        {"schedule"? (ISO 8601), "role"?, "postgres_version"?, "timeout"? (seconds),
  *                  "restart_pending"? (as sent)}
+ *   ROLLING        the body, which the worker checks.
  *   REINITIALIZE   {"force": bool, "from_leader": bool}
  *   FAILSAFE       {"name", "conn_url", "api_url", "slots"?: {..}, "ttl"?: n}. Answer 200
  * "Accepted", lsn. CITUS          the body. Answer 501: there is no coordinator here. An answer's
@@ -50,8 +51,9 @@ enum api_kind {
 	API_REPORT_STATUS, /* GET /pgregent/status, and likewise the next two */
 	API_REPORT_MEMBER,
 	API_REPORT_EVENTS,
-	API_CHECKS, /* POST /pgregent/checks */
-	API_POOLER, /* POST /pgregent/pooler */
+	API_CHECKS,  /* POST /pgregent/checks */
+	API_POOLER,  /* POST /pgregent/pooler */
+	API_ROLLING, /* POST /pgregent/rolling-restart */
 };
 enum api_content { API_TEXT = 0, API_JSON = 1, API_PAGE = 2 };
 

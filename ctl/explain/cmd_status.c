@@ -6,6 +6,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/status/server_version.h"
 #include "common/status/status.h"
 #include "ctl/explain/gather.h"
 #include "ctl/explain/text.h"
@@ -63,6 +64,17 @@ static json_t *failover_cell(const json_t *status, const json_t *member)
 	return json_sprintf("no: %s", obstacle + (str_starts(obstacle, "ineligible_") ? 11 : 0));
 }
 
+static json_t *version_cell(const json_t *member)
+{
+	char running[SERVER_VERSION_BYTES], installed[SERVER_VERSION_BYTES];
+	server_version_text(number(member, "server_version"), running);
+	server_version_text(number(member, "installed_server_version"), installed);
+	if (installed[0] == '\0' || str_eq(installed, running))
+		return json_string(running);
+	return json_sprintf(
+		"%s%s(%s installed)", running, running[0] != '\0' ? " " : "", installed);
+}
+
 static json_t *progress_cell(const json_t *member)
 {
 	const char *text = json_path_str(member, "progress.text");
@@ -74,7 +86,7 @@ static void print_members(const json_t *status)
 	static const struct table_column columns[] = { { "", "Member", false },
 		{ "", "Role", false }, { "", "State", false }, { "", "TL", true },
 		{ "", "Lag", true }, { "", "Failover", false }, { "", "Free for WAL", true },
-		{ "", "DCS", true }, { "", "In progress", false } };
+		{ "", "DCS", true }, { "", "PostgreSQL", false }, { "", "In progress", false } };
 	json_auto_t *rows = json_array();
 	AUTO(buf) out = BUF_INIT(SCREEN_BYTES);
 	bool busy = false;
@@ -85,7 +97,7 @@ static void print_members(const json_t *status)
 		json_t *progress = progress_cell(m), *timeline = json_object_get(m, "timeline");
 		busy |= json_string_length(progress) > 0;
 		json_array_append_new(rows,
-			json_pack("[s,s,s,o,o,o,o,o,o]", member_str(m, "name"),
+			json_pack("[s,s,s,o,o,o,o,o,o,o]", member_str(m, "name"),
 				member_str(m, "role"), member_str(m, "state"),
 				json_is_integer(timeline) ? json_incref(timeline) : json_string(""),
 				measure_cell(json_object_get(m, "lag_bytes"), text_of_bytes),
@@ -94,7 +106,7 @@ static void print_members(const json_t *status)
 					? json_string("down")
 					: measure_cell(
 						  json_path(m, "dcs.latency_ms"), text_of_duration),
-				progress));
+				version_cell(m), progress));
 	}
 	struct table table = {
 		.columns = columns, .column_count = ARRAY_LEN(columns) - !busy, .rows = rows

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# usage: tests/fetch/conda-postgres.sh DIR MAJOR: the last PostgreSQL of a major version that no Debian suite has, from conda-forge, below DIR as
+# usage: tests/fetch/conda-postgres.sh DIR VERSION: a version of PostgreSQL (16, or 15.8) that no Debian suite has, from conda-forge, below DIR as
 # Debian lays it out. DIR.unavailable: there was no network, or no micromamba.
 set -eu
 dir=$(realpath -m "$1")
@@ -20,4 +20,4 @@ mkdir -p "$dir/usr/lib/postgresql"
 ln -s "$dir/env" "$dir/usr/lib/postgresql/$major"
 # Tests give up root, and PostgreSQL's files may be read by everybody.
 chmod -R a+rX "$dir"
-"$dir/usr/lib/postgresql/$major/bin/postgres" --version | grep -q " $major\."
+"$dir/usr/lib/postgresql/$major/bin/postgres" --version | grep -qE " $major(\.|$)"

@@ -29,9 +29,11 @@ $(DEBS)/%.ready: tests/fetch/unpack-postgres.sh tests/fetch/unpack-deb.sh
 	@tests/fetch/unpack-postgres.sh $(DEBS)/$* $(DEBS_$*)
 	@[ -e $(DEBS)/$*.unavailable ] || touch $@
 # Versions that no suite of Debian has.
-$(patsubst %,$(DEBS)/pg%.ready,10 11 12 14 16): $(DEBS)/pg%.ready: tests/fetch/conda-postgres.sh
+$(patsubst %,$(DEBS)/pg%.ready,10 11 12 14 15.8 16): $(DEBS)/pg%.ready: tests/fetch/conda-postgres.sh
 	@tests/fetch/conda-postgres.sh $(DEBS)/pg$* $*
 	@[ -e $(DEBS)/pg$*.unavailable ] || touch $@
+# An older minor version, for the test of a rolling update.
+integration-debs-full: $(DEBS)/pg15.8.ready
 $(DEBS)/kube.ready: tests/fetch/conda-kube.sh
 	@tests/fetch/conda-kube.sh $(DEBS)/kube
 	@[ -e $(DEBS)/kube.unavailable ] || touch $@

@@ -2,7 +2,9 @@
 #include <string.h>
 
 #include "common/ext/json.h"
+#include "common/status/server_version.h"
 #include "worker/explain/explain.h"
+#include "worker/server/installed.h"
 
 static void detect_pending_restart(struct explain *ex)
 {
@@ -24,11 +26,30 @@ static void detect_pending_restart(struct explain *ex)
 			.at = ex->requests->scheduled.schedule);
 }
 
+static void detect_update(struct explain *ex)
+{
+	const struct pg_sql *f = &ex->server->probe.facts;
+	const struct rolling_reservation *rolling = &ex->requests->rolling;
+	int32_t installed = installed_version(ex->server);
+	char next[SERVER_VERSION_BYTES], running[SERVER_VERSION_BYTES];
+	if (f->valid && installed != 0 && installed != f->server_version)
+		conditions_hold(&ex->conditions,
+			installed / 10000 == f->server_version / 10000
+				? CONDITION_UPDATE_PENDING
+				: CONDITION_OTHER_MAJOR_INSTALLED,
+			&(struct fields){ .setting = server_version_text(installed, next),
+				.previous = server_version_text(f->server_version, running) });
+	if (rolling->owner[0] != '\0')
+		condition_holds(&ex->conditions, CONDITION_ROLLING_RESTART,
+			.process = rolling->owner, .operation = rolling->step);
+}
+
 void detect_config(struct explain *ex)
 {
 	const struct config *cf = ex->config;
 	void *refused = json_object_iter(ex->server->pg.refused);
 	detect_pending_restart(ex);
+	detect_update(ex);
 	if (refused != NULL)
 		condition_holds(&ex->conditions, CONDITION_SETTING_REJECTED,
 			.setting = json_object_iter_key(refused),

@@ -8,6 +8,9 @@
 #include "common/core/clock.h"
 #include "common/core/utf8.h"
 #include "common/model/rules.h"
+#include "worker/server/installed.h"
+
+#define INSTALLED_CYCLES 6
 
 void explain_start(struct explain *ex)
 {
@@ -57,6 +60,18 @@ static void collect_notes(struct explain *ex, const struct ha_plan *plan)
 	}
 }
 
+static void on_installed(void *arg)
+{
+	struct explain *ex = arg;
+	explain_update(ex);
+	report_facts_arrived(ex);
+}
+
+void explain_check_installed(struct explain *ex, int64_t max_age_ms)
+{
+	installed_check(ex->server, max_age_ms, on_installed, ex);
+}
+
 void explain_decided(struct explain *ex, const struct ha_plan *plan)
 {
 	collect_notes(ex, plan);
@@ -69,6 +84,7 @@ void explain_decided(struct explain *ex, const struct ha_plan *plan)
 	ex->notes[0] = '\0';
 	explain_update(ex);
 	vitals_follow(ex);
+	explain_check_installed(ex, INSTALLED_CYCLES * ex->g->set.loop_wait_ms);
 }
 
 const char *state_without_facts(const struct explain *ex)

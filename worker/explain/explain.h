@@ -77,6 +77,9 @@ void explain_start(struct explain *ex);
 void explain_decided(struct explain *ex, const struct ha_plan *plan); /* after each decision */
 void explain_update(struct explain *ex); /* derives events and conditions from the present state */
 
+/* Checks the installed version of PostgreSQL, unless the last check is younger than this. */
+void explain_check_installed(struct explain *ex, int64_t max_age_ms);
+
 /* changes.c */
 void changes_record(struct explain *ex);
 void changes_decided(struct explain *ex, const struct ha_plan *plan);

@@ -10,8 +10,10 @@
 #include "worker/ha/app_name.h"
 #include "worker/ha/slot_budget.h"
 #include "worker/requests/parts.h"
+#include "worker/server/installed.h"
 #include "worker/server/progress.h"
 #include "worker/server/task_events.h"
+#include "worker/server/upkeep.h"
 #include "worker/store/keeper.h"
 
 #define FRESH_MS      500 /* facts of this age are used without a query */
@@ -114,6 +116,23 @@ static const char *state_of(const struct explain *ex, char note[static HA_NOTE_L
 					: pg_state_word(ex->server->pg.state);
 }
 
+/* Before version 12 the setting is in recovery.conf, where no query shows it. */
+static bool delays_replay(const struct server *srv)
+{
+	static const char name[] = "recovery_min_apply_delay";
+	const struct pg_sql *f = &srv->probe.facts;
+	json_auto_t *rows = f->recovery_json != NULL ? json_loads(f->recovery_json, 0, NULL) : NULL;
+	char value[64];
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		const json_t *row = json_array_get(rows, i);
+		if (str_eq(json_string_value(json_array_get(row, 0)), name))
+			return !str_eq(json_string_value(json_array_get(row, 1)), "0");
+	}
+	return json_text(json_object_get(json_object_get(srv->pg.pg, "recovery_conf"), name), value,
+		       sizeof(value)) &&
+	       strpbrk(value, "123456789") != NULL;
+}
+
 static void add_postgres(const struct explain *ex, json_t *out)
 {
 	const struct server *srv = ex->server;
@@ -134,6 +153,10 @@ static void add_postgres(const struct explain *ex, json_t *out)
 			: json_null());
 	json_object_set_new(
 		out, "server_version", f->valid ? json_integer(f->server_version) : json_null());
+	json_object_set_new(out, "installed_server_version",
+		installed_version(srv) != 0 ? json_integer(installed_version(srv)) : json_null());
+	json_object_set_new(out, "replay_delayed", json_boolean(standby && delays_replay(srv)));
+	json_object_set_new(out, "reloading", json_boolean(upkeep_reloading(srv)));
 	json_object_set_new(out, "standbys", standbys_of(ex->store->c, f));
 	json_object_set_new(out, "slots", slots_of(f));
 	json_object_set_new(out, "archive", archive_of(ex));
@@ -211,7 +234,8 @@ static void respond_to_all(struct loop *l, void *arg)
 
 void report_facts_arrived(struct explain *ex)
 {
-	if (ex->report_timer.at_ms != 0 && !ex->vitals.runs && !ex->server->probe.pending)
+	if (ex->report_timer.at_ms != 0 && !ex->vitals.runs && !ex->server->probe.pending &&
+		!installed_checking(ex->server))
 		respond_to_all(&ex->g->loop, ex);
 }
 
@@ -239,6 +263,7 @@ bool report_request(struct explain *ex, const struct ipc_msg *m)
 		probe_ask(&ex->server->probe);
 	if (now_ms - ex->vitals.asked_ms >= FRESH_MS)
 		vitals_ask(ex);
+	explain_check_installed(ex, 0);
 	loop_timer_set(&ex->g->loop, &ex->report_timer, now_ms + QUERY_WAIT_MS, respond_to_all, ex);
 	report_facts_arrived(ex);
 	return true;

@@ -21,6 +21,7 @@
 #include "common/model/history.h"
 #include "worker/server/disk_watch.h"
 #include "worker/server/hang.h"
+#include "worker/server/installed.h"
 #include "worker/server/progress.h"
 #include "worker/server/recovering.h"
 #include "worker/server/slot_report.h"
@@ -153,7 +154,8 @@ static json_t *tags_of(const struct publish *pb)
 		return tags;
 	if (ha_effective_nofailover(pb->view, pb->g->mem) && !pb->g->set.tags.nofailover)
 		json_object_set_new(tags, "nofailover", json_true());
-	if (ha_effective_nosync(pb->view, pb->g->mem) && !pb->g->set.tags.nosync) {
+	if ((ha_effective_nosync(pb->view, pb->g->mem) || pb->requests->rolling.nosync) &&
+		!pb->g->set.tags.nosync) {
 		json_object_set_new(tags, "nosync", json_true());
 		json_object_set_new(tags, "sync_priority", json_integer(0));
 	}
@@ -399,6 +401,7 @@ void publish_member(struct publish *pb)
 		json_object_set_new(o, "pending_restart", json_true());
 		json_object_set(o, "pending_restart_reason", pb->server->pg.pending_restart);
 	}
+	installed_describe(pb->server, o);
 	add_positions(pb, o);
 	if (pb->g->mem->space.published_room > 0)
 		json_object_set_new(o, "wal_room", json_integer(pb->g->mem->space.published_room));

@@ -13,6 +13,8 @@ void requests_handover(struct requests *rq, uint64_t id, enum api_kind kind, con
 void requests_handover_delete(struct requests *rq, uint64_t id);
 /* reinit_check.c: passes the request on to the rules once a base backup is known to be possible. */
 void requests_reinit_checked(struct requests *rq, uint64_t id, bool force, bool from_leader);
+/* rolling.c */
+void requests_rolling(struct requests *rq, uint64_t id, const json_t *body);
 /* config_change.c */
 void requests_change_config(
 	struct requests *rq, uint64_t id, const struct msg_api_req *q, const json_t *body);

@@ -334,6 +334,7 @@ void requests_message(struct requests *rq, const struct ipc_msg *m)
 		stale_member(rq->g);
 		stale_page(rq->g);
 		break;
+	case API_ROLLING: requests_rolling(rq, m->id, body); break;
 	case API_RELOAD:
 		rq->up->reload(rq->arg);
 		requests_answer(rq, m->id, 202, API_TEXT, "reload scheduled");

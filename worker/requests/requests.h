@@ -1,6 +1,7 @@
 /* The room of requests: what api asks for, and who waits for its end. Worker process. */
 #pragma once
 #include "common/core/api_contract.h"
+#include "common/status/rolling.h"
 #include "worker/base/base.h"
 #include "worker/peers/peers.h"
 #include "worker/postgres/client/health_query.h"
@@ -24,6 +25,14 @@ struct scheduled_restart {
 	/* The condition's value as it was sent, JSON; "" = no such condition. Only that it is there
 	 * counts. */
 	char restart_pending[64];
+};
+
+/* The rolling restart that has reserved this member (rolling.c). */
+struct rolling_reservation {
+	char owner[ROLLING_OWNER_BYTES]; /* "" = none */
+	char step[ROLLING_STEP_BYTES];
+	bool nosync; /* this member is the one that restarts, and shows that tag */
+	struct loop_timer timer;
 };
 
 struct requests;
@@ -52,6 +61,7 @@ struct requests {
 	bool restart_terminates;	   /* of the restart in `asked` */
 	struct reinit_check *reinit_check; /* reinit_check.c; made at its first use */
 	struct scheduled_restart scheduled;
+	struct rolling_reservation rolling;
 	bool ready_sent;     /* api listens: the service manager knows */
 	uint64_t upgrade_id; /* request that waits for the supervisor's word; 0 = none */
 	struct waiter waiters[WAITERS_MAX];

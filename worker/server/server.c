@@ -4,6 +4,7 @@
 #include "worker/server/archive_check.h"
 #include "worker/server/errand.h"
 #include "worker/server/hang.h"
+#include "worker/server/installed.h"
 #include "worker/server/observe.h"
 #include "worker/server/progress.h"
 #include "worker/server/slot_retention.h"
@@ -28,6 +29,7 @@ enum err_code server_init(struct server *srv, struct err *err)
 	srv->demotion = demotion_new(srv);
 	srv->upkeep = upkeep_new();
 	srv->archive_check = archive_check_new(srv);
+	srv->installed = installed_new(srv);
 	srv->retention = slot_retention_new(srv);
 	srv->repair = repair_new(srv);
 	srv->slots = slots_new(srv);
@@ -39,7 +41,7 @@ enum err_code server_init(struct server *srv, struct err *err)
 		return err_set(err, ERR_NOMEM, 0, "server");
 	if (srv->tasks == NULL || srv->demotion == NULL || srv->upkeep == NULL ||
 		srv->slots == NULL || srv->logical == NULL || srv->archive_check == NULL ||
-		srv->retention == NULL || srv->repair == NULL)
+		srv->retention == NULL || srv->repair == NULL || srv->installed == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");
 	return ERR_OK;
 }

@@ -135,6 +135,8 @@ struct server {
 
 	struct progress *progress; /* progress.c */
 
+	struct installed *installed; /* installed.c */
+
 	struct archive_check *archive_check; /* archive_check.c */
 	struct repair *repair;		     /* repair.c */
 

@@ -105,6 +105,11 @@ void upkeep_reload(struct server *srv, bool force)
 	reload(srv, force, false);
 }
 
+bool upkeep_reloading(const struct server *srv)
+{
+	return co_busy(&srv->upkeep->reload.co) || srv->upkeep->reload_again;
+}
+
 void upkeep_found(struct server *srv)
 {
 	/* It gets our files; nothing changes when they are what it has. During a pause it gets them

@@ -7,6 +7,8 @@ void upkeep_reload(
 	struct server *srv, bool force);    /* write configuration, reload when it changed */
 void upkeep_reload_new(struct server *srv); /* what was left for the end of a bootstrap */
 void upkeep_catch_up(struct server *srv);   /* a reload that had to wait */
+/* pending_restart may not yet show the last change of the configuration. */
+bool upkeep_reloading(const struct server *srv);
 void upkeep_found(struct server *srv); /* a server that no task of ours started, with its role */
 void upkeep_role(struct server *srv);  /* the files are those of another role: written anew */
 void upkeep_follow(struct server *srv, const struct ha_follow *to);

@@ -1,0 +1,8 @@
+/* What pgregentctl and the members agree on for POST /pgregent/rolling-restart (docs/rest-api.md).
+ */
+#pragma once
+
+#define ROLLING_PATH	       "/pgregent/rolling-restart"
+#define ROLLING_OWNER_BYTES    128
+#define ROLLING_STEP_BYTES     320
+#define ROLLING_RESERVATION_MS 30000 /* after the last request of the command */
