@@ -355,7 +355,10 @@ static void hand_over(struct sim *s, int node)
 	}
 	if (t->next == DEMOTION_RELEASE) {
 		s->nodes[node].w.role = PG_ROLE_DEMOTED;
-		write_position(s, node, t->demotion.checkpoint_lsn);
+		if (now >= t->position_until_ms)
+			write_position(s, node, t->demotion.checkpoint_lsn);
+		else
+			t->position_until_ms = now + POSITION_MS;
 	} else if (t->next == DEMOTION_KEEP && !stopped(s, node)) {
 		ask_stop(s, node, PG_STOP_IMMEDIATE, worker_settings(s, node)->retry_timeout_ms);
 	}
@@ -384,6 +387,8 @@ static void run_demote(struct sim *s, int node)
 		if (n->pg.phase == PGP_SHUT)
 			shut_down_seen(s, node);
 		demotion_shut_down(d, clean ? n->pg.checkpoint_lsn : 0, t->stop_asked_ms, now);
+		if (releases)
+			write_position(s, node, d->checkpoint_lsn);
 	}
 	if (t->step == 2 && releases)
 		hand_over(s, node);

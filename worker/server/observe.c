@@ -383,7 +383,10 @@ void observe_ask(struct server *srv)
 	/* In every cycle: a server whose directory is gone goes on answering (A12). */
 	ask_files(srv);
 	if (asked) {
+		const struct cluster *c = srv->store->c;
 		srv->probe.want_slots = srv->g->set.use_slots;
+		srv->probe.stream_ends_soon =
+			ha_switchover_seen(c, srv->g->welcome.name) && !c->failover_scheduled;
 		probe_ask(&srv->probe);
 	}
 	ask_history(srv);

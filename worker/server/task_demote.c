@@ -24,6 +24,7 @@ struct seq_hand {
 	struct co co;
 	struct seq_demote *d;
 	bool begun, ended;
+	bool position_runs; /* the write of the last position has no response yet */
 	enum demotion_next next;
 	uint32_t ticket;
 	int64_t asked_ms;
@@ -79,22 +80,23 @@ static void on_released(enum keeper_op op, enum ha_outcome outcome, void *arg)
 static void on_status(void *arg)
 {
 	struct seq_hand *h = arg;
-	co_wake(&h->co, h->ticket, true, "");
+	h->position_runs = false;
+	if (h->next == DEMOTION_RELEASE)
+		co_wake(&h->co, h->ticket, true, "");
 }
 
-/* The last position goes before the key: it can be written by its holder alone. False: there is
- * nothing to wait for. */
-static bool write_position(struct seq_hand *h)
+/* The last position goes before the key: it can be written by its holder alone. Nothing is sent
+ * while a write of it is in flight, or if the DCS has it. */
+static void write_position(struct seq_hand *h)
 {
 	struct server *srv = h->d->srv;
 	uint64_t lsn = h->d->state.checkpoint_lsn;
-	if (lsn == 0 || keeper_lock(&srv->store->keeper, clock_boot_ms()) != LOCK_HELD ||
+	if (lsn == 0 || h->position_runs ||
+		keeper_lock(&srv->store->keeper, clock_boot_ms()) != LOCK_HELD ||
 		!keys_status(srv, lsn))
-		return false;
-	co_sleep(&h->co, POSITION_MS);
-	h->ticket = h->co.serial;
+		return;
+	h->position_runs = true;
 	store_on_position(srv->store, on_status, h);
-	return true;
 }
 
 static void release_key(struct seq_hand *h)
@@ -159,6 +161,9 @@ static void hand_step(struct co *co)
 	struct seq_hand *h = (struct seq_hand *)co;
 	struct seq_demote *d = h->d;
 	CO_BEGIN(co);
+	/* The position is true whether or not the key is released, so its write need not wait for
+	 * the candidates. */
+	write_position(h);
 	while (asks(h)) {
 		if (poll_candidates(h))
 			CO_WAIT(co);
@@ -173,8 +178,10 @@ static void hand_step(struct co *co)
 		host_pg_stop(&d->srv->host, PG_STOP_IMMEDIATE, d->srv->g->set.retry_timeout_ms,
 			NULL, NULL);
 	}
-	if (h->next == DEMOTION_KEEP)
+	if (h->next == DEMOTION_KEEP) {
+		store_on_position(d->srv->store, NULL, NULL);
 		CO_RETURN(co, true, "the leader key is kept");
+	}
 	if (!postmaster_gone(d->srv) && d->state.confirmed)
 		log_info("PostgreSQL is shut down and a standby has the shutdown checkpoint: "
 			 "releasing the leader key");
@@ -182,8 +189,12 @@ static void hand_step(struct co *co)
 		log_warning("PostgreSQL is shut down and no standby is receiving the shutdown "
 			    "checkpoint: releasing the leader key");
 	now_demoted(d->srv);
-	if (write_position(h))
+	write_position(h);
+	if (h->position_runs) {
+		co_sleep(co, POSITION_MS);
+		h->ticket = co->serial;
 		CO_WAIT(co);
+	}
 	release_key(h);
 	CO_WAIT(co);
 	CO_END(co);

@@ -418,6 +418,33 @@ static void on_identity(
 	finish(p);
 }
 
+static void on_prepared(
+	struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
+{
+	(void)res;
+	(void)text;
+	if (f != PGC_OK)
+		pgc_close(c);
+	finish(arg);
+}
+
+/* One attempt for each switchover. If it fails, identify() connects when it has to. */
+static bool prepare_identity(struct probe *p)
+{
+	struct err err = ERR_INIT;
+	bool wanted = p->stream_ends_soon && p->facts.in_recovery;
+	if (!wanted && p->identity_prepared) {
+		p->identity_prepared = false;
+		pgc_close(&p->repl);
+	}
+	if (!wanted || p->identity_prepared || !p->facts.receiver_streaming ||
+		p->repl.params.count == 0)
+		return false;
+	p->identity_prepared = true;
+	return pgc_exec(&p->repl, "IDENTIFY_SYSTEM", NULL, 0, clock_boot_ms() + IDENTIFY_MS,
+		       on_prepared, p, &err) == ERR_OK;
+}
+
 /* pg_control learns of a new timeline at the next restart point or write of a page only, a
  * walreceiver that ended takes its knowledge with it, and what a standby finds in pg_wal or the
  * archive it replays without one. */
@@ -501,7 +528,7 @@ static void on_answer(struct pgc *c, enum pgc_failure f, PGresult *res, const ch
 		trouble_over(p);
 		notice_new_connection(p);
 		add_wal_end(p);
-		if (identify(p))
+		if (identify(p) || prepare_identity(p))
 			return;
 	} else if (!stale) {
 		p->facts.valid = false;

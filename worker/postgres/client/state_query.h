@@ -16,6 +16,9 @@ struct probe {
 	struct pg_sql facts; /* arrays owned here */
 	int32_t major;	     /* of the data directory; decides the text of the statement */
 	bool want_slots;
+	/* The stream is about to end. The connection for IDENTIFY_SYSTEM is then opened in advance,
+	 * so that the promotion does not wait for a login. */
+	bool stream_ends_soon, identity_prepared;
 	/* The statement that was sent last, and what it was made for. */
 	struct {
 		char *text;

@@ -7,7 +7,7 @@
 #include "common/core/files_msgs.h"
 #include "worker/postgres/operations/control.h"
 
-#define STOP_SOON_MS	  5
+#define STOP_SOON_MS	  2
 #define STOP_SOON_FOR_MS  500
 #define BUSY_MAX_MS	  3000
 #define CHECKPOINT_MAX_MS 3600000
