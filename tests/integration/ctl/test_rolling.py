@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+import poolers
 from cluster import Cluster, WriteProbe
 from either_member import Either
 from incidents import BOUND, CALM, FastMember, Operator, edit_file, reconfigure, settings, start, stop
@@ -297,3 +298,21 @@ def test_single_member_and_standby_cluster(make, work):
         assert b.leader() is not old and shown(b, "max_connections") == ["25"] * 2
     finally:
         b.stop()
+
+
+def test_clients_of_the_pooler_see_no_error(work):
+    c = poolers.new_cluster(work, 2, section={"drain_timeout": 5})
+    try:
+        leader, op = poolers.started(c).leader(), Operator(c, None)
+        report = poolers.connect(leader.write_port, application_name="monthly report")
+        poolers.ask(report, "BEGIN; SELECT 1")
+        op.edit("-p", "shared_buffers=17MB")
+        with poolers.Load([m.write_port for m in c.members], standing=4, arrivals=5) as load:
+            out = run(op, "--force", status=1)
+            assert re.search("Stopped: .* switchover with status 412: .*monthly report", out) and c.leader() is leader, out
+            assert len(plan_of(run(op, "--force", "--terminate-transactions"))) == 1
+            load.wait_more()
+        report.close()
+        assert not load.errors() and c.leader() is not leader and shown(c, "shared_buffers") == ["17MB"] * 2
+    finally:
+        c.stop()
