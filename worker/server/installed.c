@@ -14,6 +14,7 @@
 
 #define STAT_MS	      5000
 #define PROGRAM_MS    10000
+#define RETRY_MS      60000 /* for a program that did not report its version */
 #define GRACE_MS      200
 #define PATH_DIRS_MAX 32
 
@@ -22,7 +23,7 @@ struct installed {
 	struct server *srv;
 	int32_t version, running;
 	uint64_t generation; /* of the postmaster whose version is `running` */
-	int64_t checked_ms;
+	int64_t checked_ms, retry_ms;
 	struct files_stat program, known; /* `version` is that of the file `known` */
 	bool is_running_file, error_logged;
 	void (*done)(void *arg);
@@ -88,7 +89,8 @@ static void ask_program(struct installed *in)
 		program[0] = '\0';
 	host_cmd_arg(&cmd, program);
 	host_cmd_arg(&cmd, "--version");
-	co_job(&in->co, "version", &cmd, JOB_KEEP_STDOUT | JOB_DIES_WITH_US, PROGRAM_MS, GRACE_MS);
+	co_job(&in->co, "installed version", &cmd, JOB_KEEP_STDOUT | JOB_DIES_WITH_US, PROGRAM_MS,
+		GRACE_MS);
 	host_cmd_done(&cmd);
 }
 
@@ -100,6 +102,7 @@ static void take_output(struct installed *in)
 		log_info("could not read the installed version from postgres --version: %.200s",
 			co->ok ? buf_str(&co->data) : co->note);
 	in->error_logged = in->version == 0;
+	in->retry_ms = clock_boot_ms() + RETRY_MS;
 }
 
 static void check_step(struct co *co)
@@ -115,7 +118,8 @@ static void check_step(struct co *co)
 		in->version = 0;
 	} else if (in->is_running_file) {
 		in->version = in->running;
-	} else if (in->version == 0 || !same_file(&in->program, &in->known)) {
+	} else if (!same_file(&in->program, &in->known) ||
+		   (in->version == 0 && clock_boot_ms() >= in->retry_ms)) {
 		in->version = 0;
 		ask_program(in);
 		CO_WAIT(co);

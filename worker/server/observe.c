@@ -385,8 +385,8 @@ void observe_ask(struct server *srv)
 	if (asked) {
 		const struct cluster *c = srv->store->c;
 		srv->probe.want_slots = srv->g->set.use_slots;
-		srv->probe.stream_ends_soon =
-			ha_switchover_seen(c, srv->g->welcome.name) && !c->failover_scheduled;
+		srv->probe.in_switchover = (c->failover_present && !c->failover_scheduled) ||
+					   (srv->probe.in_switchover && srv->task == TASK_PROMOTE);
 		probe_ask(&srv->probe);
 	}
 	ask_history(srv);

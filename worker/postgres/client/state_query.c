@@ -432,7 +432,7 @@ static void on_prepared(
 static bool prepare_identity(struct probe *p)
 {
 	struct err err = ERR_INIT;
-	bool wanted = p->stream_ends_soon && p->facts.in_recovery;
+	bool wanted = p->in_switchover && p->facts.in_recovery;
 	if (!wanted && p->identity_prepared) {
 		p->identity_prepared = false;
 		pgc_close(&p->repl);
@@ -514,7 +514,14 @@ static void on_answer(struct pgc *c, enum pgc_failure f, PGresult *res, const ch
 {
 	struct probe *p = arg;
 	struct err err = ERR_INIT;
-	bool stale = p->asked_generation != p->generation;
+	bool stale = p->asked_generation != p->generation, was_prepared = p->sent_prepared;
+	p->is_prepared = was_prepared && f == PGC_OK;
+	p->sent_prepared = false;
+	/* A connection that was opened again on the way does not have the prepared statement. */
+	if (!stale && was_prepared && f == PGC_STATEMENT &&
+		pgc_exec(c, p->sql.text, NULL, 0, p->asked_at_ms + p->timeout_ms, on_answer, p,
+			&err) == ERR_OK)
+		return;
 	if (!stale && f == PGC_OK && probe_take_row(res, &p->facts, &err) != ERR_OK) {
 		f = PGC_STATEMENT;
 		text = err.text;
@@ -549,6 +556,7 @@ static bool make_sql(struct probe *p)
 		return true;
 	AUTO(buf) sql = BUF_INIT(8192);
 	probe_sql(&sql, p->major, p->want_slots);
+	p->is_prepared = false;
 	free(p->sql.text);
 	p->sql.text = sql.failed ? NULL : strdup(buf_str(&sql));
 	p->sql.major = p->major;
@@ -565,6 +573,20 @@ void probe_slot_moved(struct probe *p, const char *slot, uint64_t restart_lsn)
 	}
 }
 
+/* Returns the text to send, which may be kept in scratch. */
+static const char *choose_statement(struct probe *p, struct buf *scratch)
+{
+	static const char execute[] = "EXECUTE pgregent_facts";
+	p->sent_prepared = p->in_switchover && p->conn.state == PGC_IDLE && !p->conn.by_walsender;
+	if (p->sent_prepared && p->is_prepared)
+		return execute;
+	if (p->sent_prepared)
+		buf_addf(scratch, "DEALLOCATE ALL; PREPARE pgregent_facts AS %s; %s", p->sql.text,
+			execute);
+	p->sent_prepared = p->sent_prepared && !scratch->failed;
+	return p->sent_prepared ? buf_str(scratch) : p->sql.text;
+}
+
 void probe_ask(struct probe *p)
 {
 	if (p->generation == 0 || p->conn.params.count == 0)
@@ -579,8 +601,9 @@ void probe_ask(struct probe *p)
 	}
 	struct err err = ERR_INIT;
 	int64_t now_ms = clock_boot_ms();
-	if (pgc_exec(&p->conn, p->sql.text, NULL, 0, now_ms + p->timeout_ms, on_answer, p, &err) !=
-		ERR_OK) {
+	AUTO(buf) scratch = BUF_INIT(16384);
+	if (pgc_exec(&p->conn, choose_statement(p, &scratch), NULL, 0, now_ms + p->timeout_ms,
+		    on_answer, p, &err) != ERR_OK) {
 		log_error("fact query: %s", err.text);
 		return;
 	}

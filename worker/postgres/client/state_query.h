@@ -16,9 +16,11 @@ struct probe {
 	struct pg_sql facts; /* arrays owned here */
 	int32_t major;	     /* of the data directory; decides the text of the statement */
 	bool want_slots;
-	/* The stream is about to end. The connection for IDENTIFY_SYSTEM is then opened in advance,
-	 * so that the promotion does not wait for a login. */
-	bool stream_ends_soon, identity_prepared;
+	/* A switchover is under way, so clients wait for each query. The statement is then
+	 * prepared, because planning it takes longer than running it, and the connection for
+	 * IDENTIFY_SYSTEM is opened before the stream ends. */
+	bool in_switchover, identity_prepared;
+	bool sent_prepared, is_prepared; /* the query that is out; the one that was answered last */
 	/* The statement that was sent last, and what it was made for. */
 	struct {
 		char *text;
