@@ -2,7 +2,7 @@
 """pgregent and Patroni side by side in one run: what a REST answer costs, the tool, what an application misses at a handover, and what a
 node costs at rest.
 
-usage: beside_patroni.py [--seconds N] [--minutes N] [--runs N] [--build DIR] [--first]
+usage: beside_patroni.py [--seconds N] [--minutes N] [--runs N] [--only KIND] [--build DIR] [--first]
 (default 3 seconds for each REST row, 2 minutes at rest, 3 handovers of each kind; 0 leaves that part out)
 Two clusters of three members each on loopback, each with its own store, default timings. All rows are taken in turns, one program after the
 other; processor time at rest in the same minutes; beside the handovers those of PostgreSQL alone (bare_postgres.py).
@@ -23,6 +23,7 @@ import time
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 sys.path.insert(0, os.path.join(ROOT, "tests", "integration", "lib"))
 TURNS = 3
+HANDOVERS = ("switchover", "killed_postmaster")
 PATHS = ("/replica", "/replica?lag=1MB", "/patroni")
 
 
@@ -140,25 +141,26 @@ def outage(c, what):
     return max(b - a for a, b in zip(times, times[1:])) * 1000
 
 
-def outages(clusters, runs):
+def outages(clusters, runs, kinds):
     for c in clusters.values():
         c.leader().sql("CREATE TABLE probe(v int)")
-    for what in ("switchover", "killed_postmaster"):
+    for what in kinds:
         rows = {who: [] for who in clusters}
         for _ in range(runs):
             for who, c in clusters.items():
                 rows[who].append(outage(c, what))
         for who, ms in rows.items():
-            print("%-10s %-18s writer without a primary: %.0f / %.0f / %.0f ms" % (
-                who, what.replace("_", " "), min(ms), statistics.median(ms), max(ms)), flush=True)
+            print("%-10s %-18s writer without a primary: %.0f / %.0f / %.0f ms, %.2f times the median of no agent" % (
+                who, what.replace("_", " "), min(ms), statistics.median(ms), max(ms),
+                statistics.median(ms) / statistics.median(rows["no agent"])), flush=True)
 
 
-def handovers(base, ours, theirs, runs):
+def handovers(base, ours, theirs, runs, kinds):
     from bare_postgres import Bare
     bare = Bare(tempfile.mkdtemp(dir=base))
     try:
         bare.start()
-        outages({"pgregent": Managed(ours), "Patroni": Managed(theirs), "no agent": bare}, runs)
+        outages({"pgregent": Managed(ours), "Patroni": Managed(theirs), "no agent": bare}, runs, kinds)
     finally:
         bare.stop()
 
@@ -228,6 +230,7 @@ def main():
     p.add_argument("--seconds", type=int, default=3)
     p.add_argument("--minutes", type=float, default=2)
     p.add_argument("--runs", type=int, default=3)
+    p.add_argument("--only", choices=HANDOVERS)
     p.add_argument("--build", default=os.path.join(ROOT, "build", "release"))
     p.add_argument("--first", action="store_true")
     a = p.parse_args()
@@ -254,7 +257,7 @@ def main():
                     time.sleep(60)  # what the start left to do is done
                     at_rest(ours, theirs, a.minutes)
                 if a.runs > 0:
-                    handovers(base, ours, theirs, a.runs)
+                    handovers(base, ours, theirs, a.runs, [a.only] if a.only else HANDOVERS)
             finally:
                 theirs.stop()
         finally:
