@@ -5,7 +5,7 @@ set -u
 cd "$(dirname "$0")/../.." || exit 1
 build=build/coverage
 make=(make --no-print-directory COVERAGE=1)
-"${make[@]}" -j"$(nproc)" all unit-bins integration-bins sim-bin integration-debs integration-released || exit 1
+"${make[@]}" -j"$(nproc)" all unit-bins integration-bins sim-bin integration-debs-full integration-released || exit 1
 # The tests run as root and as postgres, and both must be able to add to each file of counters.
 find $build -name '*.gcno' | while read -r notes; do install -m 666 /dev/null "${notes%.gcno}.gcda"; done
 status=0

@@ -87,14 +87,45 @@ static bool conditions_ok(const json_t *body)
 	return true;
 }
 
-static void restart(struct requests *rq, uint64_t id, const json_t *body)
+static void schedule_restart(
+	struct requests *rq, uint64_t id, const json_t *body, int64_t timeout_ms)
 {
 	const char *role = json_path_str(body, "role"),
 		   *version = json_path_str(body, "postgres_version");
 	const char *schedule = json_path_str(body, "schedule");
-	bool pending = json_object_get(body, "restart_pending") != NULL, no_zone = false;
+	bool no_zone = false;
+	struct scheduled_restart *s = &rq->scheduled;
+	if (s->set) {
+		requests_answer(rq, id, 409, API_TEXT, "Another restart is already scheduled");
+		return;
+	}
+	memset(s, 0, sizeof(*s));
+	if (!decode_time(schedule, &s->at_wall_us, &no_zone) || no_zone ||
+		!str_copy(s->schedule, sizeof(s->schedule), schedule) ||
+		!str_copy(s->role, sizeof(s->role), role != NULL ? role : "") ||
+		!str_copy(s->postgres_version, sizeof(s->postgres_version),
+			version != NULL ? version : "")) {
+		requests_answer(rq, id, 400, API_TEXT, "schedule cannot be used");
+		return;
+	}
+	s->timeout_ms = timeout_ms;
+	s->terminates = json_is_true(json_object_get(body, "terminate_transactions"));
+	if (json_object_get(body, "restart_pending") != NULL)
+		keep_as_sent(json_object_get(body, "restart_pending"), s);
+	s->postmaster_start_us = rq->server->probe.facts.start_time_us;
+	s->set = true;
+	requests_answer(rq, id, 202, API_TEXT, "Restart scheduled");
+	stale_member(rq->g);
+	stale_page(rq->g);
+	turn_want(rq->g, "restart scheduled");
+}
+
+static void restart(struct requests *rq, uint64_t id, const json_t *body)
+{
+	const char *role = json_path_str(body, "role"),
+		   *version = json_path_str(body, "postgres_version");
+	bool pending = json_object_get(body, "restart_pending") != NULL;
 	json_int_t timeout = json_integer_value(json_object_get(body, "timeout"));
-	bool terminates = json_is_true(json_object_get(body, "terminate_transactions"));
 	char text[120];
 	/* Any number of seconds is allowed; one that its milliseconds cannot hold means no limit
 	 * that anybody would see. */
@@ -105,32 +136,8 @@ static void restart(struct requests *rq, uint64_t id, const json_t *body)
 			"role, postgres_version and schedule must be strings");
 		return;
 	}
-	if (schedule != NULL) {
-		struct scheduled_restart *s = &rq->scheduled;
-		if (s->set) {
-			requests_answer(
-				rq, id, 409, API_TEXT, "Another restart is already scheduled");
-			return;
-		}
-		memset(s, 0, sizeof(*s));
-		if (!decode_time(schedule, &s->at_wall_us, &no_zone) || no_zone ||
-			!str_copy(s->schedule, sizeof(s->schedule), schedule) ||
-			!str_copy(s->role, sizeof(s->role), role != NULL ? role : "") ||
-			!str_copy(s->postgres_version, sizeof(s->postgres_version),
-				version != NULL ? version : "")) {
-			requests_answer(rq, id, 400, API_TEXT, "schedule cannot be used");
-			return;
-		}
-		s->timeout_ms = timeout * 1000;
-		s->terminates = terminates;
-		if (pending)
-			keep_as_sent(json_object_get(body, "restart_pending"), s);
-		s->postmaster_start_us = rq->server->probe.facts.start_time_us;
-		s->set = true;
-		requests_answer(rq, id, 202, API_TEXT, "Restart scheduled");
-		stale_member(rq->g);
-		stale_page(rq->g);
-		turn_want(rq->g, "restart scheduled");
+	if (json_path_str(body, "schedule") != NULL) {
+		schedule_restart(rq, id, body, timeout * 1000);
 		return;
 	}
 	if (!matches(rq, role, version, pending)) {
@@ -147,7 +154,7 @@ static void restart(struct requests *rq, uint64_t id, const json_t *body)
 	if (x == NULL)
 		return;
 	rq->asked.restart = true;
-	rq->restart_terminates = terminates;
+	rq->restart_terminates = json_is_true(json_object_get(body, "terminate_transactions"));
 	rq->asked.restart_timeout_ms = timeout * 1000;
 	turn_want(rq->g, "restart");
 }
