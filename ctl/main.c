@@ -121,6 +121,18 @@ static const struct opt demote_opts[] = { FORCE,
 static const struct opt upgrade_opts[] = {
 	{ 0, "all", NULL, false, NULL, "Upgrade every agent on this node" }, HELP, END
 };
+static const struct opt pg_upgrade_opts[] = { FORCE,
+	{ 0, "to", NULL, true, NULL, "The new major version" },
+	{ 0, "check", NULL, false, NULL, "Only check, and predict the pause" },
+	{ 0, "keep", NULL, true, NULL, "Replica that stays on the old version, or none" },
+	{ 0, "bin-dir", NULL, true, NULL, "Directory of the new version's programs" },
+	{ 0, "timeout", NULL, true, NULL, "Go back if pg_upgrade takes more seconds" },
+	{ 0, "skip-trial", NULL, false, NULL, "Do not restore the schema on trial" },
+	{ 0, "archive-ready", NULL, false, NULL, "The WAL archive keeps the versions apart" },
+	{ 0, "keep-extensions", NULL, false, NULL, "Do not update extensions afterwards" },
+	{ 0, "back", NULL, false, NULL, "Return to the old version" },
+	{ 0, "finish", NULL, false, NULL, "Upgrade the kept replica; remove the old data" }, HELP,
+	END };
 static const struct opt health_opts[] = { HELP, END };
 static const struct opt why_opts[] = {
 	{ 'm', "member", NULL, true, NULL,
@@ -172,6 +184,8 @@ static const struct command commands[] = {
 	{ "list", "[CLUSTER_NAMES]...", "List the members of a cluster", list_opts, 0,
 		ARGS_WORDS_MAX, cmd_list },
 	{ "pause", "[CLUSTER_NAME]", "Disable auto failover", pause_opts, 0, 1, cmd_pause },
+	{ "pg-upgrade", "[CLUSTER_NAME]", "Upgrade PostgreSQL to a new major version",
+		pg_upgrade_opts, 0, 1, cmd_pg_upgrade },
 	{ "promote-cluster", "[CLUSTER_NAME]", "Promote a standby cluster", promote_opts, 0, 1,
 		cmd_promote_cluster },
 	{ "query", "[CLUSTER_NAME]", "Query a PostgreSQL member", query_opts, 0, 1, cmd_query },

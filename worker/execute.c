@@ -14,6 +14,7 @@
 #include "worker/postgres/operations/control.h"
 #include "worker/server/errand.h"
 #include "worker/server/keys.h"
+#include "worker/server/pg_upgrade.h"
 #include "worker/server/slots.h"
 #include "worker/server/task.h"
 #include "worker/server/upkeep.h"
@@ -353,6 +354,8 @@ static void one_action(struct worker *w, const struct ha_action *a, bool awaited
 	case HA_REQUEST_REFUSED:
 		requests_refused(&w->requests, a->refused.task, w->plan.reason);
 		break;
+	case HA_PG_UPGRADE_PHASE: pgu_set_phase(&w->server, a); break;
+	case HA_PG_UPGRADE_JOB: pgu_run_beside(&w->server, a->pg_upgrade.step); break;
 	case HA_EXIT: leave(w, a); break;
 	case HA_SHUTDOWN_DONE: shutdown_done(w, a); break;
 	case HA_ACQUIRE:

@@ -5,6 +5,7 @@
 #include "common/core/log.h"
 #include "worker/requests/parts.h"
 #include "worker/server/observe.h"
+#include "worker/server/pg_upgrade.h"
 #include "worker/server/slots.h"
 #include "worker/server/upkeep.h"
 #include "worker/server/watchdog_orders.h"
@@ -22,6 +23,7 @@ static void take_peer(struct worker *w, struct ipc_msg *m)
 	case ROLE_FILES:
 		host_set_files(&w->server.host, fd);
 		observe_files_new(&w->server);
+		pgu_files_new(&w->server);
 		config_load_cache(&w->config);
 		saved_load(&w->explain);
 		turn_want(&w->g, "files");
@@ -109,6 +111,7 @@ static void on_view(void *arg)
 {
 	struct worker *w = arg;
 	view_snapshot(w);
+	pgu_snapshot(&w->server);
 	config_take_dynamic(&w->config);
 }
 

@@ -54,6 +54,7 @@ enum api_kind {
 	API_CHECKS,  /* POST /pgregent/checks */
 	API_POOLER,  /* POST /pgregent/pooler */
 	API_ROLLING, /* POST /pgregent/rolling-restart */
+	API_PG_UPGRADE, /* POST /pgregent/pg-upgrade */
 };
 enum api_content { API_TEXT = 0, API_JSON = 1, API_PAGE = 2 };
 

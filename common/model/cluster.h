@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include "common/core/limits.h"
+#include "common/model/pg_upgrade.h"
 #include "common/model/slot_state.h"
 
 /* Effective tags: the boolean, when given, beats the priority. */
@@ -39,6 +40,8 @@ struct member {
 	bool slots_reported;	   /* logical_slots or slot_copies is there */
 	struct slot_report *slots; /* their entries; owned by the cluster */
 	unsigned slot_count;
+	int64_t pg_upgrade_id; /* the major upgrade that the part is about; 0 = none */
+	enum pgu_part pg_upgrade_part;
 	char session[48];   /* lease or session that owns the key; "" = none */
 	int64_t version_no; /* of the key, for write suppression */
 	char *json;	    /* the value as stored; owned by the cluster */
@@ -118,6 +121,7 @@ struct cluster {
 	unsigned failsafe_count;
 	int64_t failsafe_version; /* for compare-and-swap; 0 = no key */
 	char *failsafe_json;
+	struct pg_upgrade pg_upgrade;
 	/* members, sorted by name */
 	struct member *members; /* owned */
 	unsigned member_count;

@@ -65,6 +65,8 @@ enum ha_action_kind {
 	HA_REQUEST_REFUSED, /* .refused: forget the request; the cause is plan.reason */
 	HA_CLEAR_MARK,	    /* no operation on the data directory is unfinished (pg_files.mark) */
 	HA_FENCE,	    /* order the supervisor to fence now: no gentler stop would do */
+	HA_PG_UPGRADE_PHASE, /* .pg_upgrade: compare-and-swap of /pg_upgrade */
+	HA_PG_UPGRADE_JOB, /* .pg_upgrade.step: start it beside the HA cycle, unless one runs */
 	HA_EXIT,	    /* .exit */
 	HA_SHUTDOWN_DONE,   /* .shutdown_done: the response to request.shutdown */
 	HA_ACTION_COUNT,
@@ -131,6 +133,7 @@ struct ha_task_args {
 			/* Release the leader key even if no standby has the shutdown checkpoint. */
 			bool release_regardless;
 		} demote;
+		enum pgu_step pg_upgrade_step; /* TASK_PG_UPGRADE */
 	};
 };
 
@@ -185,6 +188,12 @@ struct ha_action {
 		struct {
 			enum ha_task task; /* TASK_RESTART or TASK_REINIT */
 		} refused;
+		struct {
+			enum pgu_step step;
+			enum pgu_phase phase;
+			bool leader_only;
+			char reason[PGU_TEXT_BYTES];
+		} pg_upgrade;
 		struct {
 			int code;
 			bool leave_postgres; /* running; otherwise PostgreSQL is stopped */

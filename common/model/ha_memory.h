@@ -90,6 +90,7 @@ struct ha_leader_memory {
 	/* How often this member gave up the key during an outage, and on which timeline. */
 	int gave_way_count;
 	int64_t gave_way_tli;
+	bool stopped_for_upgrade; /* the key was held since the primary stopped for pg_upgrade */
 };
 
 enum ha_outage_cause {

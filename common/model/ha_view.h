@@ -60,6 +60,7 @@ enum ha_task {
 	TASK_COPY_SLOTS,
 	TASK_REWIND_CHECK, /* 6.3: asks the leader; result in pg.rewind_check */
 	TASK_TRIAL_START,  /* X106: a start without clients; result in view.repair */
+	TASK_PG_UPGRADE,   /* X130 to X133: one step of a major upgrade */
 	TASK_COUNT,
 };
 const char *ha_task_word(enum ha_task task); /* "restart", "reinitialize", "promote", ... for
@@ -200,6 +201,8 @@ struct ha_view {
 	bool rewind_check_again; /* TASK_REWIND ended: it does not agree with the check (X76) */
 	unsigned slots_to_copy;	 /* logical slots that HA_SYNC_SLOTS found to be copied from the
 				    leader */
+
+	struct pgu_facts pg_upgrade;
 
 	/* the background task */
 	enum ha_task task; /* running one */

@@ -8,6 +8,7 @@
 #include "common/ext/json.h"
 #include "common/status/eligibility.h"
 #include "worker/explain/explain.h"
+#include "worker/server/pg_upgrade.h"
 
 /* ---- the cluster ---- */
 
@@ -111,6 +112,7 @@ static void cluster_changes(struct explain *ex)
 		leader_changes(ex, c);
 	history_changes(ex, c, first);
 	sync_changes(ex, c, first);
+	pg_upgrade_changes(ex, c, first);
 	seen->unlocked = cluster_unlocked(c);
 	if (!seen->unlocked)
 		memcpy(seen->leader, c->leader, sizeof(seen->leader));
@@ -169,7 +171,7 @@ static void postgres_changes(struct explain *ex)
 	if (pg->state != PG_PROC_NONE || pg->generation == ex->seen.exited_generation)
 		return;
 	ex->seen.exited_generation = pg->generation;
-	if (pg->stop_mode != 0 ||
+	if (pg->stop_mode != 0 || pg->generation == ex->server->pg_upgrade->generation ||
 		(pg->exit_class != EXIT_CLASS_CODE && pg->exit_class != EXIT_CLASS_SIGNAL))
 		return;
 	if (pg->exit_class == EXIT_CLASS_CODE && pg->exit_code == 0) {

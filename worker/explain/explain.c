@@ -32,7 +32,8 @@ void explain_update(struct explain *ex)
 	ex->conditions.incomplete = ex->view->request.shutdown || store_failing(ex->store, now_ms);
 	conditions_begin(&ex->conditions, now_ms);
 	detect_cluster(ex);
-	detect_postgres(ex);
+	if (!detect_pg_upgrade(ex))
+		detect_postgres(ex);
 	detect_resources(ex);
 	detect_config(ex);
 	detect_pooler(ex);

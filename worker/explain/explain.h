@@ -18,6 +18,8 @@ struct last_seen {
 	json_t *config;	 /* owned */
 	int64_t history_timeline, failover_version;
 	char sync_standbys[FIELD_TEXT_BYTES];
+	int64_t pg_upgrade_id;
+	enum pgu_phase pg_upgrade_phase;
 	enum pg_role role;
 	uint64_t exited_generation;
 	bool supervisor_known, shutdown;
@@ -90,6 +92,8 @@ void detect_postgres(struct explain *ex);
 void detect_resources(struct explain *ex);
 void detect_config(struct explain *ex);
 void detect_pooler(struct explain *ex);
+bool detect_pg_upgrade(struct explain *ex); /* true: it is why PostgreSQL does not serve */
+void pg_upgrade_changes(struct explain *ex, const struct cluster *c, bool first);
 /* The state of a PostgreSQL from which the agent has no facts. */
 const char *state_without_facts(const struct explain *ex);
 /* The last decision without its rule, and what that rule advises. */

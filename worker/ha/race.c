@@ -1,6 +1,7 @@
 /* No leader (C): may this node take the key (D), and what happens when it tries (C2 to C5). Pure.
  */
 #include "common/model/history.h"
+#include "worker/ha/pg_upgrade.h"
 #include "worker/ha/step.h"
 
 /* ---- who is asked, and what the answers mean ---- */
@@ -560,6 +561,8 @@ const char *ha_nofailover_reason(const struct ha_view *view, const struct ha_mem
 		return "it is set in this member's configuration";
 	struct step s;
 	step_init(&s, view, NULL, NULL, NULL); /* facts only: none of what follows writes */
+	if (!s.has_lock && pgu_holds_back(view))
+		return "a major upgrade keeps it from serving";
 	if (s.has_lock || s.primary || s.quorum_active)
 		return NULL;
 	s.failsafe_void = memory->failsafe.void_version;

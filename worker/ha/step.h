@@ -160,6 +160,9 @@ bool history_comes_first(struct step *s); /* X84, before a promotion */
 bool rule_major_upgrade(struct step *s);
 bool stage_upgrade(struct step *s);
 
+/* pg_upgrade_rules.c: X130 to X133 */
+bool rule_pg_upgrade(struct step *s);
+
 /* race.c: C, D */
 bool rule_no_leader(struct step *s);
 bool stage_acquire(struct step *s);

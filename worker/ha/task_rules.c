@@ -23,6 +23,7 @@ const char *ha_task_word(enum ha_task task)
 		[TASK_COPY_SLOTS] = "copy_logical_slots",
 		[TASK_REWIND_CHECK] = "checking for divergence",
 		[TASK_TRIAL_START] = "trial start",
+		[TASK_PG_UPGRADE] = "major upgrade",
 	};
 	INVARIANT((unsigned)task < TASK_COUNT);
 	return words[task];

@@ -134,13 +134,34 @@ void pgctx_set_error(struct pgctx *p, const char *text)
 	snprintf(p->last_error, sizeof(p->last_error), "%s", text);
 }
 
+void pgctx_set_cluster_major(struct pgctx *p, int32_t major)
+{
+	p->cluster_major = major;
+}
+
+void pgctx_set_programs(struct pgctx *p, json_t *programs)
+{
+	json_decref(p->programs);
+	p->programs = json_incref(programs);
+}
+
+const char *pgctx_programs_peek(const struct pgctx *p, int32_t major)
+{
+	char key[16];
+	snprintf(key, sizeof(key), "%d", (int)major);
+	return json_string_value(json_object_get(p->programs, key));
+}
+
 bool pgctx_program(const struct pgctx *p, const char *program, char *out, size_t len)
 {
 	const char *name = json_path_str(json_object_get(p->pg, "bin_name"), program);
 	if (name == NULL || name[0] == '\0')
 		name = program;
-	return p->bin_dir[0] != '\0' ? str_format(out, len, "%s/%s", p->bin_dir, name)
-				     : str_copy(out, len, name);
+	bool new_data = p->major == 0 || p->state == PG_STATE_CREATING_REPLICA;
+	const char *found = pgctx_programs_peek(
+		p, new_data && p->cluster_major != 0 ? p->cluster_major : p->major);
+	const char *dir = found != NULL ? found : p->bin_dir;
+	return dir[0] != '\0' ? str_format(out, len, "%s/%s", dir, name) : str_copy(out, len, name);
 }
 
 static const json_t *auth_section(const struct pgctx *p, const char *section)

@@ -55,6 +55,10 @@ struct pgctx {
 	char local_host[LIMIT_URL], local_repl_host[LIMIT_URL], local_port[16];
 	char conn_url[LIMIT_URL], proxy_url[LIMIT_URL];
 	int32_t major;		  /* of the data directory, 0 = unknown */
+	/* After a major upgrade: the version that a new replica gets, 0 = that of bin_dir; and the
+	 * directory of the programs of each version, owned, NULL = all are in bin_dir. */
+	int32_t cluster_major;
+	json_t *programs;
 	int32_t version;	  /* of the server's program, 150018; 0 = not asked yet */
 	unsigned settings_serial; /* changes with the configuration */
 	const json_t *pg; /* effective postgresql section; borrowed until the next configuration */
@@ -163,6 +167,9 @@ void pgctx_set_error(struct pgctx *p, const char *text);
 void pgctx_set_long_job(
 	struct pgctx *p, enum long_job_kind kind, uint64_t id, const struct pg_target *source);
 void pgctx_suspend_restore(struct pgctx *p, bool suspended);
+void pgctx_set_cluster_major(struct pgctx *p, int32_t major);
+void pgctx_set_programs(struct pgctx *p, json_t *programs); /* borrowed */
+const char *pgctx_programs_peek(const struct pgctx *p, int32_t major); /* NULL = not found */
 /* A program of PostgreSQL: bin_dir and bin_name applied. */
 MUST_USE bool pgctx_program(const struct pgctx *p, const char *program, char *out, size_t len);
 /* Connection parameters to our own server as superuser, statement_timeout in ms as text. */

@@ -15,10 +15,12 @@
 #include "common/core/shm_layout.h"
 #include "common/core/str.h"
 #include "common/dcs/decode.h"
+#include "common/dcs/pg_upgrade_key.h"
 #include "common/ext/dns.h"
 #include "common/ext/http.h"
 #include "common/ext/json.h"
 #include "common/model/history.h"
+#include "worker/ha/pg_upgrade.h"
 #include "worker/server/disk_watch.h"
 #include "worker/server/hang.h"
 #include "worker/server/installed.h"
@@ -154,6 +156,9 @@ static json_t *tags_of(const struct publish *pb)
 		return tags;
 	if (ha_effective_nofailover(pb->view, pb->g->mem) && !pb->g->set.tags.nofailover)
 		json_object_set_new(tags, "nofailover", json_true());
+	/* The other members then keep no replication slot for it. */
+	if (pgu_part_of(pb->view) == PGU_PART_KEPT)
+		json_object_set_new(tags, "nostream", json_true());
 	if ((ha_effective_nosync(pb->view, pb->g->mem) || pb->requests->rolling.nosync) &&
 		!pb->g->set.tags.nosync) {
 		json_object_set_new(tags, "nosync", json_true());
@@ -410,6 +415,9 @@ void publish_member(struct publish *pb)
 	if (pooler_runs(pb->server->pooler))
 		json_object_set_new(o, "pooler", json_true());
 	slot_report_describe(pb->server, o);
+	if (pb->view->set != NULL && pgu_part_of(pb->view) != PGU_PART_NONE)
+		json_object_set_new(o, "pg_upgrade",
+			pgu_encode_part(pb->store->c->pg_upgrade.id, pgu_part_of(pb->view)));
 	hang_describe(pb->server, o);
 	describe_conditions(pb, CONDITIONS_MEMBER_KEY, o);
 	progress_describe_in_key(pb->server, o);

@@ -62,6 +62,7 @@ struct requests {
 	struct reinit_check *reinit_check; /* reinit_check.c; made at its first use */
 	struct scheduled_restart scheduled;
 	struct rolling_reservation rolling;
+	bool pg_upgrade_checks; /* pgregentctl pg-upgrade --check runs on this member */
 	bool ready_sent;     /* api listens: the service manager knows */
 	uint64_t upgrade_id; /* request that waits for the supervisor's word; 0 = none */
 	struct waiter waiters[WAITERS_MAX];

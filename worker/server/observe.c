@@ -127,6 +127,11 @@ static void prove_by_control(struct server *srv, int64_t at_ms)
 
 static void take_files(struct server *srv, const struct pg_files *f)
 {
+	/* A major upgrade has replaced the database system, and with it all timelines. */
+	uint64_t known_id;
+	if (f->control.valid && str_to_u64(srv->system_id, &known_id) &&
+		known_id != f->control.system_id)
+		srv->history_tli = srv->history_count = srv->claimed_tli = 0;
 	srv->files = *f;
 	srv->files.valid = true;
 	srv->probe.major = srv->files.major;

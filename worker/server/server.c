@@ -6,6 +6,7 @@
 #include "worker/server/hang.h"
 #include "worker/server/installed.h"
 #include "worker/server/observe.h"
+#include "worker/server/pg_upgrade.h"
 #include "worker/server/progress.h"
 #include "worker/server/slot_retention.h"
 #include "worker/server/slot_report.h"
@@ -37,6 +38,9 @@ enum err_code server_init(struct server *srv, struct err *err)
 	srv->slot_reporter = slot_reporter_new(srv);
 	srv->standby_slots = standby_slots_new();
 	srv->progress = progress_new(srv);
+	srv->pg_upgrade = pgu_new(srv);
+	if (srv->pg_upgrade == NULL)
+		return err_set(err, ERR_NOMEM, 0, "server");
 	if (srv->slot_reporter == NULL || srv->standby_slots == NULL || srv->progress == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");
 	if (srv->tasks == NULL || srv->demotion == NULL || srv->upkeep == NULL ||

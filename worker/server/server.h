@@ -140,6 +140,8 @@ struct server {
 	struct archive_check *archive_check; /* archive_check.c */
 	struct repair *repair;		     /* repair.c */
 
+	struct pgu *pg_upgrade; /* pg_upgrade.c */
+
 	/* errand.c */
 	bool checkpoint_running, checkpoint_done; /* the one after a promotion */
 	struct pgc checkpoint;

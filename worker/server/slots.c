@@ -328,10 +328,16 @@ json_t *slots_retain(struct server *srv)
 		if (!permanent && !m->tags.nostream)
 			retain(k, name, now_ms);
 	}
+	/* The slot of a replica that stays on the old version would retain WAL for nobody. */
+	const char *stays = srv->store->c->pg_upgrade.keep;
+	char unused[64] = "";
+	if (pgu_keeps(srv->store->c, stays))
+		str_slot_name(stays, unused);
 	json_t *list = json_array();
 	unsigned kept = 0;
 	for (unsigned i = 0; i < k->retained_count; i++) {
-		if (now_ms - k->retained[i].seen_ms > srv->g->set.member_slots_ttl_ms)
+		if (now_ms - k->retained[i].seen_ms > srv->g->set.member_slots_ttl_ms ||
+			str_eq(k->retained[i].name, unused))
 			continue;
 		k->retained[kept++] = k->retained[i];
 		json_array_append_new(list, json_string(k->retained[i].name));

@@ -19,6 +19,7 @@
 #include "worker/postgres/operations/slot_copy.h"
 #include "worker/postgres/operations/trial_start.h"
 #include "worker/server/observe.h"
+#include "worker/server/pg_upgrade.h"
 #include "worker/server/repair.h"
 #include "worker/server/slots.h"
 #include "worker/server/task_demote.h"
@@ -530,6 +531,7 @@ void task_start(struct server *srv, const struct task_order *o)
 	case TASK_TRIAL_START:
 		start(srv, repair_prepare_trial(srv, a->timeout_ms), seq_trial_start_step);
 		break;
+	case TASK_PG_UPGRADE: start(srv, pgu_task_prepare(srv, a->pg_upgrade_step), pgu_task_step); break;
 	case TASK_START_PRIMARY: start_primary(srv, a); break;
 	case TASK_RESTART_AFTER_FAILURE:
 	case TASK_CHANGE_CONNINFO:

@@ -23,7 +23,8 @@ const char *task_label(enum ha_task task)
 		[TASK_RESTART] = "restart",
 		[TASK_COPY_SLOTS] = "copy of logical slots",
 		[TASK_REWIND_CHECK] = "check for a diverged timeline",
-		[TASK_TRIAL_START] = "trial start" };
+		[TASK_TRIAL_START] = "trial start",
+		[TASK_PG_UPGRADE] = "step of the major upgrade" };
 	return labels[task];
 }
 

@@ -11,6 +11,7 @@
 #include "worker/postgres/operations/control.h"
 #include "worker/postgres/config/sync_names.h"
 #include "worker/server/observe.h"
+#include "worker/server/pg_upgrade.h"
 #include "worker/server/task.h"
 #include "worker/server/upkeep.h"
 
@@ -93,7 +94,7 @@ static void reload(struct server *srv, bool force, bool quiet)
 		return;
 	}
 	/* A sequence that starts the server writes the configuration itself. */
-	if (srv->host.pg.state != PG_PROC_RUNNING)
+	if (srv->host.pg.state != PG_PROC_RUNNING || srv->pg_upgrade->facts.runs)
 		return;
 	srv->upkeep->reload =
 		(struct seq_reload){ .p = &srv->pg, .force = force, .no_callback = quiet };

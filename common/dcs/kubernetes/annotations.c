@@ -22,6 +22,7 @@ static const struct row {
 	{ "config", KUBE_CONFIG, .note = "config" },
 	{ "initialize", KUBE_CONFIG, .note = "initialize" },
 	{ "history", KUBE_CONFIG, .note = "history" },
+	{ "pg_upgrade", KUBE_CONFIG, .note = "pg_upgrade" },
 	{ "failover", KUBE_FAILOVER, NULL,
 		{ "leader", "member", "scheduled_at", "allow_slot_loss", "terminate_transactions",
 			"refused" },

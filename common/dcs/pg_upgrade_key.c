@@ -1,0 +1,76 @@
+/* See pg_upgrade_key.h. Worker, pgregentctl and pgregent-pgupgrade. */
+#include "common/dcs/pg_upgrade_key.h"
+
+#include "common/core/str.h"
+#include "common/ext/json.h"
+
+#define MAJOR_MAX   999
+#define TIME_MAX_MS (INT64_C(1) << 40)
+
+static bool text_of(const json_t *value, const char *key, char *out, size_t len)
+{
+	const char *text = json_path_str(value, key);
+	return str_copy(out, len, text != NULL ? text : "");
+}
+
+static int64_t number_of(const json_t *value, const char *key, int64_t max)
+{
+	int64_t n = json_integer_value(json_object_get(value, key));
+	return n > 0 && n <= max ? n : 0;
+}
+
+void pgu_decode(const json_t *value, struct pg_upgrade *out)
+{
+	const char *checkpoint = json_path_str(value, "checkpoint");
+	struct pg_upgrade u = { .id = number_of(value, "id", INT64_MAX),
+		.from = (int32_t)number_of(value, "from", MAJOR_MAX),
+		.to = (int32_t)number_of(value, "to", MAJOR_MAX),
+		.timeline = number_of(value, "timeline", UINT32_MAX),
+		.timeout_ms = number_of(value, "timeout_ms", TIME_MAX_MS),
+		.upgrade_ms = number_of(value, "upgrade_ms", TIME_MAX_MS),
+		.keep_extensions = json_is_true(json_object_get(value, "keep_extensions")),
+		.analyzed = json_is_true(json_object_get(value, "analyzed")) };
+	for (enum pgu_phase phase = PGU_NONE; phase < PGU_PHASE_COUNT; phase++) {
+		if (str_eq(json_path_str(value, "phase"), pgu_phase_word(phase)))
+			u.phase = phase;
+	}
+	bool ok = text_of(value, "leader", u.leader, sizeof(u.leader)) &&
+		  text_of(value, "keep", u.keep, sizeof(u.keep)) &&
+		  text_of(value, "old_bin_dir", u.old_bin_dir, sizeof(u.old_bin_dir)) &&
+		  text_of(value, "new_bin_dir", u.new_bin_dir, sizeof(u.new_bin_dir)) &&
+		  text_of(value, "old_system_id", u.old_system_id, sizeof(u.old_system_id)) &&
+		  text_of(value, "new_system_id", u.new_system_id, sizeof(u.new_system_id)) &&
+		  text_of(value, "reason", u.reason, sizeof(u.reason)) &&
+		  (checkpoint == NULL || str_to_lsn(checkpoint, &u.checkpoint));
+	bool switched = pgu_is_new(&u) || u.phase == PGU_REVERTED;
+	ok = ok && u.id != 0 && u.from != 0 && u.to > u.from && u.old_system_id[0] != '\0' &&
+	     !str_eq(u.old_system_id, u.new_system_id) && switched == (u.new_system_id[0] != '\0');
+	*out = ok ? u : (struct pg_upgrade){ .phase = PGU_NONE };
+}
+
+json_t *pgu_encode(const struct pg_upgrade *u)
+{
+	char checkpoint[20];
+	str_from_lsn(u->checkpoint, checkpoint);
+	return json_pack("{s:I,s:s,s:i,s:i,s:s,s:s,s:s,s:s,s:s,s:s,s:s,s:I,s:I,s:I,s:b,s:b,s:s}", "id",
+		(json_int_t)u->id, "phase", pgu_phase_word(u->phase), "from", u->from, "to", u->to,
+		"leader", u->leader, "keep", u->keep, "old_bin_dir", u->old_bin_dir, "new_bin_dir",
+		u->new_bin_dir, "old_system_id", u->old_system_id, "new_system_id",
+		u->new_system_id, "checkpoint", checkpoint, "timeline", (json_int_t)u->timeline,
+		"timeout_ms", (json_int_t)u->timeout_ms, "upgrade_ms", (json_int_t)u->upgrade_ms,
+		"keep_extensions", u->keep_extensions, "analyzed", u->analyzed, "reason", u->reason);
+}
+
+void pgu_decode_part(const json_t *field, struct member *out)
+{
+	out->pg_upgrade_id = number_of(field, "id", INT64_MAX);
+	for (enum pgu_part part = PGU_PART_NONE; part < PGU_PART_COUNT; part++) {
+		if (str_eq(json_path_str(field, "state"), pgu_part_word(part)))
+			out->pg_upgrade_part = part;
+	}
+}
+
+json_t *pgu_encode_part(int64_t id, enum pgu_part part)
+{
+	return json_pack("{s:I,s:s}", "id", (json_int_t)id, "state", pgu_part_word(part));
+}

@@ -1,0 +1,97 @@
+/* A major upgrade of PostgreSQL as the DCS key /pg_upgrade describes it, and what a member knows of
+ * its own part. docs/major-upgrade.md explains the phases. Every change of the key is a
+ * compare-and-swap, so two members never take it in different directions. */
+#pragma once
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "common/core/limits.h"
+
+enum pgu_phase {
+	PGU_NONE = 0,
+	PGU_PREPARING, /* online: the leader makes the new data directory */
+	PGU_UPGRADING, /* the leader has stopped at .checkpoint, and runs pg_upgrade */
+	PGU_UPGRADED,  /* the new version is the cluster; .keep stays on the old one */
+	PGU_FINISHING, /* .keep follows too */
+	PGU_FINISHED,
+	PGU_ABORTED,   /* the new version never served */
+	PGU_REVERTING, /* the members of the new version stop, and .keep takes the leader key */
+	PGU_REVERTED,
+	PGU_PHASE_COUNT,
+};
+
+#define PGU_TEXT_BYTES 400
+
+struct pg_upgrade {
+	enum pgu_phase phase;
+	int64_t version; /* of the key; 0 = it does not exist */
+	int64_t id;	 /* wall clock of the request in milliseconds; it names this attempt */
+	int32_t from, to;
+	char leader[LIMIT_NAME]; /* the member that runs pg_upgrade */
+	char keep[LIMIT_NAME];	 /* the replica that stays on the old version; "" = none */
+	/* Where to look for the programs besides the usual places; "" = not given. */
+	char old_bin_dir[LIMIT_PATH], new_bin_dir[LIMIT_PATH];
+	char old_system_id[32], new_system_id[32];
+	uint64_t checkpoint; /* the shutdown checkpoint of the old version */
+	int64_t timeline;    /* of that checkpoint */
+	int64_t timeout_ms;  /* for pg_upgrade */
+	int64_t upgrade_ms;  /* what pg_upgrade took */
+	bool keep_extensions; /* at their versions */
+	bool analyzed;
+	char reason[PGU_TEXT_BYTES]; /* why it was aborted, or why ANALYZE failed */
+};
+
+/* What a member reports in its member key. */
+enum pgu_part {
+	PGU_PART_NONE = 0,
+	PGU_PART_NO_PROGRAMS,
+	PGU_PART_READY,
+	PGU_PART_REPLAYED, /* the shutdown checkpoint */
+	PGU_PART_OLD,
+	PGU_PART_KEPT,
+	PGU_PART_CLONING,
+	PGU_PART_NEW,
+	PGU_PART_COUNT,
+};
+
+enum pgu_step {
+	/* These run beside the HA cycle. */
+	PGU_STEP_PREPARE = 0,
+	PGU_STEP_ANALYZE,
+	PGU_STEP_CLEAN,
+	/* These are TASK_PG_UPGRADE. */
+	PGU_STEP_STOP_LEADER, /* pause the poolers, stop, record the shutdown checkpoint */
+	PGU_STEP_RUN,	      /* pg_upgrade */
+	PGU_STEP_UNDO,	      /* give the old data directory its pg_control back */
+	PGU_STEP_KEYS,	      /* rewrite /sync, /history, /status, and last /initialize */
+	PGU_STEP_ACTIVATE,    /* exchange the leader's data directories */
+	PGU_STEP_STOP,
+	PGU_STEP_FOLLOW, /* build a replica's new data directory from its old one */
+	PGU_STEP_DISCARD, /* before a base backup: remove the other version's files */
+	PGU_STEP_COUNT,
+};
+
+enum pgu_outcome { PGU_NOT_RUN = 0, PGU_OK, PGU_FAILED, PGU_TRY_AGAIN };
+
+/* All zero: there is no upgrade, and nothing to wait for. */
+struct pgu_facts {
+	bool programs_pending; /* it is not known yet where the programs of a version are */
+	bool programs_found;   /* of the new version */
+	bool runs; /* the process that the supervisor fences is pg_upgrade, not a postmaster */
+	int64_t phase_since_ms; /* when this worker first saw the phase */
+	struct {
+		enum pgu_outcome outcome; /* of the last run in this attempt */
+		int64_t first_ms, ended_ms;
+	} steps[PGU_STEP_COUNT];
+	char error[PGU_TEXT_BYTES]; /* of the last step that failed */
+};
+
+struct cluster;
+const char *pgu_phase_word(enum pgu_phase phase);
+const char *pgu_part_word(enum pgu_part part);
+/* NULL: there is no upgrade, or it is about other database systems than /initialize names. */
+const struct pg_upgrade *pgu_peek(const struct cluster *c);
+bool pgu_ended(const struct pg_upgrade *u);
+bool pgu_is_new(const struct pg_upgrade *u); /* the new version is the cluster */
+/* The member is kept on the old version, so it streams from nobody. */
+bool pgu_keeps(const struct cluster *c, const char *member);

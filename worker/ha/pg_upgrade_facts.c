@@ -1,0 +1,121 @@
+/* See pg_upgrade.h. Runs in the worker and in the simulator; pure. */
+#include <stdio.h>
+
+#include "common/core/str.h"
+#include "worker/ha/pg_upgrade.h"
+
+enum pgu_data pgu_data_of(const struct ha_view *v, const struct pg_upgrade *u)
+{
+	const struct pg_files *f = v->files;
+	if (f->valid && (!f->dir_exists || f->dir_empty || f->mark == PG_MARK_REPLACING ||
+				f->mark == PG_MARK_COPYING))
+		return PGU_DATA_NONE;
+	if (f->valid && f->control.fault == PG_CONTROL_ABSENT)
+		return f->major == u->from && str_eq(u->leader, v->name) ? PGU_DATA_LINKED
+									 : PGU_DATA_NONE;
+	if (v->system_id[0] == '\0')
+		return PGU_DATA_NONE;
+	return str_eq(v->system_id, u->old_system_id)	? PGU_DATA_OLD
+	       : str_eq(v->system_id, u->new_system_id) ? PGU_DATA_NEW
+							: PGU_DATA_NONE;
+}
+
+static bool replayed(const struct ha_view *v, const struct pg_upgrade *u)
+{
+	const struct pg_sql *f = v->sql;
+	return f->valid && f->in_recovery && f->replay_lsn > u->checkpoint &&
+	       (f->timeline == 0 || f->timeline == u->timeline);
+}
+
+enum pgu_part pgu_part_of(const struct ha_view *v)
+{
+	const struct pg_upgrade *u = pgu_peek(v->c);
+	if (u == NULL || pgu_ended(u) ||
+		(v->pg_upgrade.programs_pending && !v->pg_upgrade.programs_found))
+		return PGU_PART_NONE;
+	enum pgu_data data = pgu_data_of(v, u);
+	if (!pgu_is_new(u))
+		return !v->pg_upgrade.programs_found ? PGU_PART_NO_PROGRAMS
+		       : u->phase == PGU_UPGRADING && data == PGU_DATA_OLD && replayed(v, u)
+			       ? PGU_PART_REPLAYED
+			       : PGU_PART_READY;
+	if (data == PGU_DATA_NONE || data == PGU_DATA_NEW)
+		return data == PGU_DATA_NEW ? PGU_PART_NEW : PGU_PART_CLONING;
+	return data == PGU_DATA_OLD && pgu_keeps(v->c, v->name) ? PGU_PART_KEPT : PGU_PART_OLD;
+}
+
+bool pgu_holds_back(const struct ha_view *v)
+{
+	const struct pg_upgrade *u = pgu_peek(v->c);
+	if (u == NULL || v->pg_upgrade.runs)
+		return v->pg_upgrade.runs;
+	if (u->phase == PGU_UPGRADING)
+		return str_eq(u->leader, v->name);
+	enum pgu_data data = pgu_data_of(v, u);
+	return u->phase == PGU_REVERTING ||
+	       (data != PGU_DATA_NONE && data != (pgu_is_new(u) ? PGU_DATA_NEW : PGU_DATA_OLD));
+}
+
+static bool streams(const struct member *m)
+{
+	return str_eq(m->state, "running") && str_eq(m->replication_state, "streaming");
+}
+
+/* A synchronous standby is better used to acknowledge the first commits of the new version. */
+const char *pgu_default_keep(const struct cluster *c)
+{
+	const struct member *best = NULL;
+	for (unsigned i = 0; c->member_count > 2 && i < c->member_count; i++) {
+		const struct member *m = &c->members[i];
+		if (str_eq(m->name, c->leader) || !streams(m) || m->tags.nofailover)
+			continue;
+		if (best == NULL || !cluster_sync_is_voter(c, m->name))
+			best = m;
+	}
+	return best != NULL ? best->name : NULL;
+}
+
+static const char *cluster_obstacle(const struct cluster *c, const struct settings *set)
+{
+	const struct pg_upgrade *u = pgu_peek(c);
+	if (u != NULL && !pgu_ended(u))
+		return "another upgrade is in progress: end it with --finish or --back";
+	if (set->pause)
+		return "the cluster is in maintenance mode, in which nothing is fenced: run "
+		       "pgregentctl resume";
+	if (set->standby_cluster)
+		return "this is a standby cluster: upgrade the primary cluster, then create this "
+		       "one again";
+	if (c->failover_present)
+		return "a switchover or failover is pending: wait for it, or run pgregentctl flush";
+	return cluster_init_valid(c) && !cluster_unlocked(c) ? "" : "the cluster has no leader";
+}
+
+void pgu_obstacle(const struct cluster *c, const struct settings *set, const char *keep,
+	char out[static PGU_TEXT_BYTES])
+{
+	unsigned standbys = 0;
+	snprintf(out, PGU_TEXT_BYTES, "%s", cluster_obstacle(c, set));
+	for (unsigned i = 0; out[0] == '\0' && i < c->member_count; i++) {
+		const struct member *m = &c->members[i];
+		if (m->is_patroni)
+			snprintf(out, PGU_TEXT_BYTES,
+				"%s runs Patroni, which cannot take part: migrate it first",
+				m->name);
+		standbys += !str_eq(m->name, c->leader) && !str_eq(m->name, keep) &&
+			    !m->tags.nosync && !m->tags.nostream;
+	}
+	if (out[0] != '\0' || keep == NULL || keep[0] == '\0')
+		return;
+	const struct member *m = cluster_member_peek(c, keep);
+	if (m == NULL || str_eq(keep, c->leader) || !streams(m) || m->tags.nofailover)
+		snprintf(out, PGU_TEXT_BYTES,
+			"--keep %s: a streaming replica without the tag nofailover, or none, is "
+			"allowed",
+			keep);
+	else if (standbys == 0 && settings_sync_mode(set) != SYNC_OFF && set->sync_strict)
+		snprintf(out, PGU_TEXT_BYTES,
+			"--keep %s leaves no standby for synchronous_mode_strict, so no commit "
+			"would be acknowledged: use --keep none, or add a replica",
+			keep);
+}

@@ -1,0 +1,264 @@
+/* The two data directories of a member: completing the new one, exchanging them, and removing the
+ * one that is no longer used. Part of pgregent-pgupgrade. */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "worker/programs/files/datadir.h"
+#include "worker/programs/files/external_dirs.h"
+#include "worker/programs/files/pgcontrol.h"
+#include "worker/programs/pg_upgrade/upgrade.h"
+
+int data_major(const char *dir)
+{
+	AUTO(buf) text = BUF_INIT(32);
+	return files_read(path_of("%s/PG_VERSION", dir).s, &text)
+		       ? (int)strtol(buf_str(&text), NULL, 10)
+		       : 0;
+}
+
+struct pg_control data_control(const char *dir)
+{
+	struct pg_control control = { .fault = PG_CONTROL_ABSENT };
+	AUTO_FD fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (fd >= 0)
+		pgcontrol_read(fd, &control);
+	return control;
+}
+
+static bool linked_wal_dir(const char *dir, char out[static PATH_MAX])
+{
+	struct path link = path_of("%s/pg_wal", dir);
+	struct stat st;
+	return lstat(link.s, &st) == 0 && S_ISLNK(st.st_mode) && realpath(link.s, out) != NULL;
+}
+
+static bool named_for_version(const char *dir, int major)
+{
+	return str_ends(dir, path_of("/pg_wal_%d", major).s);
+}
+
+/* Below the old WAL directory, which may be a mount point. After an earlier upgrade, beside it. */
+bool data_wal_dir(const struct job *j, struct path *out)
+{
+	char real[PATH_MAX];
+	if (!linked_wal_dir(j->data.s, real))
+		return false;
+	if (named_for_version(real, j->u.from))
+		*strrchr(real, '/') = '\0';
+	*out = path_of("%s/pg_wal_%d", real, (int)j->u.to);
+	return true;
+}
+
+json_t *data_tablespaces(const char *dir, int major)
+{
+	json_auto_t *oids = files_list(path_of("%s/pg_tblspc", dir).s);
+	json_t *found = json_array(), *oid, *name;
+	size_t i, k;
+	json_array_foreach(oids, i, oid)
+	{
+		struct path link = path_of("pg_tblspc/%s", json_string_value(oid));
+		json_auto_t *names = files_list(path_of("%s/%s", dir, link.s).s);
+		json_array_foreach(names, k, name)
+		{
+			if (str_starts(json_string_value(name), path_of("PG_%d_", major).s))
+				json_array_append_new(found,
+					json_sprintf("%s/%s", link.s, json_string_value(name)));
+		}
+	}
+	return found;
+}
+
+/* ---- the user's files ---- */
+
+/* Everything else at the top of a data directory is configuration, certificates or logs. */
+static bool belongs_to_version(const char *name)
+{
+	static const char *const names[] = { "PG_VERSION", "base", "global", "pg_commit_ts",
+		"pg_dynshmem", "pg_logical", "pg_multixact", "pg_notify", "pg_replslot", "pg_serial",
+		"pg_snapshots", "pg_stat", "pg_stat_tmp", "pg_subtrans", "pg_tblspc", "pg_twophase",
+		"pg_wal", "pg_xact", "postmaster.pid", "postmaster.opts", "current_logfiles",
+		"backup_manifest", "standby.signal", "recovery.signal", "promote",
+		"pg_upgrade_output.d", "autoprewarm.blocks", "lost+found", BIN_DIR_FILE };
+	for (unsigned i = 0; i < ARRAY_LEN(names); i++) {
+		if (str_eq(name, names[i]))
+			return true;
+	}
+	return str_starts(name, "backup_label") || str_starts(name, "tablespace_map") ||
+	       str_starts(name, "pgsql_tmp");
+}
+
+/* The kernel refuses a hard link to another user's file, such as a key that root owns. */
+static void copy_file(const char *from, const char *to, mode_t mode)
+{
+	char block[65536];
+	ssize_t n;
+	AUTO_FD in = open(from, O_RDONLY | O_CLOEXEC);
+	AUTO_FD out = in >= 0 ? open(to, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode & 0700) : -1;
+	if (out < 0)
+		fail("could not copy %s: %m", from);
+	while ((n = read(in, block, sizeof(block))) > 0)
+		write_all(out, block, (size_t)n, to);
+	if (n < 0)
+		fail("could not read %s: %m", from);
+}
+
+static void carry(const char *path, const char *name, const struct stat *st, void *arg)
+{
+	const struct job *j = arg;
+	struct path to = path_of("%s/%s", j->other.s, name);
+	if (S_ISDIR(st->st_mode))
+		files_make_dir(to.s, st->st_mode & 0777);
+	else if (link(path, to.s) < 0 && S_ISREG(st->st_mode))
+		copy_file(path, to.s, st->st_mode);
+}
+
+static void carry_user_files(const struct job *j)
+{
+	json_auto_t *made = files_list(j->other.s), *names = files_list(j->data.s);
+	json_t *entry;
+	size_t i;
+	json_array_foreach(made, i, entry)
+	{
+		if (str_ends(json_string_value(entry), ".conf"))
+			files_remove(path_of("%s/%s", j->other.s, json_string_value(entry)).s);
+	}
+	json_array_foreach(names, i, entry)
+	{
+		const char *name = json_string_value(entry);
+		struct path from = path_of("%s/%s", j->data.s, name);
+		struct stat st;
+		if (belongs_to_version(name) || files_exist(path_of("%s/%s", j->other.s, name).s) ||
+			lstat(from.s, &st) < 0)
+			continue;
+		if (S_ISDIR(st.st_mode))
+			files_walk(j->data.s, name, carry, (void *)j);
+		else
+			carry(from.s, name, &st, (void *)j);
+	}
+}
+
+void data_complete(const struct job *j)
+{
+	json_auto_t *tablespaces = data_tablespaces(j->other.s, j->u.to);
+	json_t *name;
+	size_t i;
+	struct stat st;
+	carry_user_files(j);
+	if (stat(j->data.s, &st) < 0 || chmod(j->other.s, st.st_mode & 07777) < 0)
+		fail("could not set the mode of %s: %m", j->other.s);
+	files_write(path_of("%s/" BIN_DIR_FILE, j->other.s).s, path_of("%s\n", j->new_bin.s).s);
+	json_array_append_new(tablespaces, json_string("pg_wal"));
+	json_array_foreach(tablespaces, i, name)
+	{
+		struct path dir = path_of("%s/%s", j->other.s, json_string_value(name));
+		struct stat there;
+		if (stat(dir.s, &there) < 0 || there.st_dev != st.st_dev)
+			files_sync(dir.s);
+	}
+	files_sync(j->other.s);
+}
+
+/* ---- the exchange ---- */
+
+static void sync_dir_of(const char *path)
+{
+	struct err err = ERR_INIT;
+	if (fs_sync_dir_of(path, &err) != ERR_OK)
+		fail("could not sync the directory of %s: %s", path, err.text);
+}
+
+/* One atomic rename, so the data directory is wholly old or wholly new at every moment. */
+void data_exchange(const struct job *j)
+{
+	pid_t user = datadir_user(j->data.s);
+	if (user != 0)
+		fail_for_now("process %d still uses %s", (int)user, j->data.s);
+	if (renameat2(AT_FDCWD, j->other.s, AT_FDCWD, j->data.s, RENAME_EXCHANGE) < 0)
+		fail("could not exchange %s and %s: %m", j->other.s, j->data.s);
+	sync_dir_of(j->data.s);
+	sync_dir_of(j->other.s);
+}
+
+void step_activate(struct job *j)
+{
+	bool exchanged = data_major(j->data.s) == j->u.to;
+	struct pg_control control = data_control(exchanged ? j->data.s : j->other.s);
+	if (!control.valid || !str_eq(path_of("%" PRIu64, control.system_id).s, j->u.new_system_id))
+		fail("%s is not the upgraded data directory", j->other.s);
+	if (!exchanged)
+		data_exchange(j);
+	json_object_set_new(j->response, "done", json_string("the new data directory is in place"));
+}
+
+/* The new version opens the shared files for writing only after the exchange, which has not
+ * happened if the old directory is still in its place. */
+void step_undo(struct job *j)
+{
+	struct path control = path_of("%s/global/pg_control", j->data.s);
+	if (data_major(j->data.s) != j->u.from)
+		fail("%s is not a data directory of PostgreSQL %d", j->data.s, (int)j->u.from);
+	if (!files_exist(control.s) && rename(path_of("%s.old", control.s).s, control.s) < 0)
+		fail("could not restore %s: %m", control.s);
+	sync_dir_of(control.s);
+	json_object_set_new(j->response, "done", json_string("the old data directory is usable"));
+}
+
+/* ---- removal ---- */
+
+static void remove_tablespaces(const char *dir, int major)
+{
+	json_auto_t *names = data_tablespaces(dir, major);
+	json_t *name;
+	size_t i;
+	json_array_foreach(names, i, name)
+		files_remove(path_of("%s/%s", dir, json_string_value(name)).s);
+}
+
+static void remove_wal(const struct job *j, int major)
+{
+	char unused[PATH_MAX], used[PATH_MAX];
+	json_t *name;
+	size_t i;
+	if (!linked_wal_dir(j->other.s, unused) ||
+		(linked_wal_dir(j->data.s, used) && str_eq(used, unused)))
+		return;
+	json_auto_t *names = files_list(unused);
+	json_array_foreach(names, i, name)
+	{
+		if (outside_is_wal(json_string_value(name)))
+			files_remove(path_of("%s/%s", unused, json_string_value(name)).s);
+	}
+	if (named_for_version(unused, major))
+		rmdir(unused);
+}
+
+/* What lies outside of the unused directory goes first, because only its links lead there. */
+void step_discard(struct job *j)
+{
+	int used = data_major(j->data.s), unused = data_major(j->other.s);
+	if (!files_exist(j->work.s))
+		return;
+	if (used == 0 || !data_control(j->data.s).valid)
+		fail("not removing %s while %s has no valid pg_control", j->work.s, j->data.s);
+	if (unused != 0 && unused != used) {
+		remove_tablespaces(j->other.s, unused);
+		if (unused > used)
+			remove_tablespaces(j->data.s, unused);
+	}
+	remove_wal(j, unused);
+	files_remove(j->work.s);
+	json_object_set_new(j->response, "done", json_string("removed the unused data directory"));
+}
+
+void step_clean(struct job *j)
+{
+	step_discard(j);
+	files_remove(path_of("%s/" PACK_FILE, j->data.s).s);
+	files_remove(j->sockets.s);
+}

@@ -1,0 +1,181 @@
+/* pgregent-pgupgrade STEP: started by the worker, with the request as JSON in the environment
+ * variable PGREGENT_PG_UPGRADE. It prints one JSON document with "outcome" and "error". It decides
+ * nothing about the cluster, and has no access to the DCS. See upgrade.h. */
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+#include "common/core/utf8.h"
+#include "common/dcs/pg_upgrade_key.h"
+#include "common/ext/json.h"
+#include "worker/programs/pg_upgrade/upgrade.h"
+
+#define TEXT_MAX 1200 /* the supervisor keeps 16 kB of the response */
+
+static const struct step {
+	const char *name;
+	void (*run)(struct job *j);
+	bool exclusive; /* it changes the work directory */
+	bool servers;	/* it starts programs that must not outlive it */
+} steps[] = {
+	{ "locate", step_locate, false, false },
+	{ "check", step_check, true, true },
+	{ "prepare", step_prepare, true, true },
+	{ "run", step_run, true, false },
+	{ "result", step_result, false, false },
+	{ "undo", step_undo, true, false },
+	{ "activate", step_activate, true, false },
+	{ "follow", step_follow, true, false },
+	{ "discard", step_discard, true, false },
+	{ "analyze", step_analyze, false, true },
+	{ "clean", step_clean, true, false },
+};
+
+static struct {
+	struct job job;
+	const struct step *step;
+	bool ending;
+} self;
+
+json_t *text_json(const char *text)
+{
+	char line[TEXT_MAX];
+	size_t n = 0;
+	utf8_copy(line, sizeof(line), text);
+	for (const char *c = line; *c != '\0'; c++) {
+		bool blank = (unsigned char)*c <= ' ';
+		if (!blank || (n > 0 && line[n - 1] != ' '))
+			line[n++] = blank ? ' ' : *c;
+	}
+	line[n > 0 && line[n - 1] == ' ' ? n - 1 : n] = '\0';
+	json_t *valid = json_string(line);
+	for (char *c = line; valid == NULL && *c != '\0'; c++)
+		*c = (unsigned char)*c < 128 ? *c : '?';
+	return valid != NULL ? valid : json_string(line);
+}
+
+static _Noreturn void respond(const char *outcome, const char *error)
+{
+	struct job *j = &self.job;
+	bool again = self.ending, runs = self.step != NULL && self.step->run == step_run;
+	self.ending = true;
+	if (again) {
+		fprintf(stderr, "pgregent-pgupgrade: %s\n", error);
+		_exit(1);
+	}
+	json_object_set_new(j->response, "outcome", json_string(outcome));
+	json_object_set_new(j->response, "error", text_json(error));
+	json_object_set_new(j->response, "id", json_integer(j->u.id));
+	const char *text = json_compact(j->response);
+	if (text == NULL)
+		_exit(1);
+	if (self.step != NULL && self.step->servers)
+		process_kill_descendants();
+	if (self.step != NULL && self.step->run == step_check)
+		files_remove(path_of("%s/check", j->work.s).s);
+	if (self.step != NULL && self.step->run == step_check)
+		rmdir(j->work.s);
+	/* The supervisor runs that step in place of a postmaster, whose output is the log. */
+	if (runs && error[0] != '\0')
+		fprintf(stderr, "pgregent-pgupgrade: %s\n", error);
+	if (runs)
+		files_write(path_of("%s/result", j->work.s).s, text);
+	else
+		write_all(STDOUT_FILENO, text, strlen(text), "the response");
+	_exit(0);
+}
+
+void fail(const char *fmt, ...)
+{
+	char text[8 * TEXT_MAX];
+	va_list ap;
+	va_start(ap, fmt);
+	vsnprintf(text, sizeof(text), fmt, ap);
+	va_end(ap);
+	respond("failed", text);
+}
+
+void fail_for_now(const char *fmt, ...)
+{
+	char text[TEXT_MAX];
+	va_list ap;
+	va_start(ap, fmt);
+	vsnprintf(text, sizeof(text), fmt, ap);
+	va_end(ap);
+	respond("try_again", text);
+}
+
+struct path path_of(const char *fmt, ...)
+{
+	struct path path;
+	va_list ap;
+	va_start(ap, fmt);
+	int n = vsnprintf(path.s, sizeof(path.s), fmt, ap);
+	va_end(ap);
+	if (n < 0 || n >= (int)sizeof(path.s))
+		fail("a path is longer than %d bytes: %.200s", LIMIT_PATH - 1, path.s);
+	return path;
+}
+
+const char *request_text(const struct job *j, const char *key)
+{
+	const char *text = json_path_str(j->request, key);
+	return text != NULL ? text : "";
+}
+
+/* A step of a previous worker may still run. The lock ends with the process. */
+static void wait_for_other_steps(const struct job *j)
+{
+	struct path path = path_of("%s/pg_upgrade.lock", request_text(j, "runtime_dir"));
+	int fd = open(path.s, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+	if (fd < 0 || flock(fd, LOCK_EX) < 0)
+		fail_for_now("could not lock %s: %m", path.s);
+}
+
+static void read_request(struct job *j, const struct step *step, const char *text)
+{
+	char real[PATH_MAX];
+	j->request = json_read(text, strlen(text), NULL);
+	if (!json_is_object(j->request) || request_text(j, "data_dir")[0] != '/')
+		fail("the request is malformed");
+	pgu_decode(json_object_get(j->request, "upgrade"), &j->u);
+	if (j->u.phase == PGU_NONE && step->run != step_locate)
+		fail("the request names no upgrade");
+	const char *data = request_text(j, "data_dir");
+	j->data = path_of("%s", realpath(data, real) != NULL ? real : data);
+	j->work = path_of("%s.pg_upgrade", j->data.s);
+	j->other = path_of("%s/new", j->work.s);
+	j->sockets = path_of("%s/upg", request_text(j, "runtime_dir"));
+}
+
+int main(int argc, char **argv)
+{
+	const char *request = getenv("PGREGENT_PG_UPGRADE");
+	const struct step *step = NULL;
+	if (argc == 2 && strcmp(argv[1], "--version") == 0)
+		return printf("pgregent-pgupgrade %s\n", PGREGENT_VERSION) < 0;
+	for (unsigned i = 0; argc == 2 && i < ARRAY_LEN(steps); i++)
+		step = str_eq(argv[1], steps[i].name) ? &steps[i] : step;
+	if (step == NULL || request == NULL) {
+		fprintf(stderr, "pgregent-pgupgrade is started by pgregent: use pgregentctl pg-upgrade\n");
+		return 2;
+	}
+	self.job.response = json_object();
+	read_request(&self.job, step, request);
+	/* The output of other programs is parsed, and they must not inherit the passwords. */
+	if (unsetenv("PGREGENT_PG_UPGRADE") < 0 || setenv("LC_ALL", "C", 1) < 0)
+		fail("could not change the environment: %m");
+	umask(027);
+	if (step->servers)
+		process_own_descendants();
+	if (step->exclusive)
+		wait_for_other_steps(&self.job);
+	self.step = step;
+	step->run(&self.job);
+	respond("ok", "");
+}

@@ -1,0 +1,246 @@
+/* The leader's steps: initdb like the old cluster, pg_upgrade --check, and pg_upgrade. Part of
+ * pgregent-pgupgrade. */
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <unistd.h>
+
+#include "common/core/clock.h"
+#include "common/ext/json.h"
+#include "worker/programs/pg_upgrade/upgrade.h"
+
+#define JOBS_MAX    8
+#define DETAIL_MAX  500
+#define CONFIG_MAX  65536
+
+/* The settings are those without which the schema, its slots or its subscriptions do not fit. */
+static const char describe_query[] =
+	"SELECT json_build_object('user', (SELECT rolname FROM pg_roles WHERE oid = 10),"
+	" 'encoding', pg_encoding_to_char(encoding), 'collate', datcollate, 'ctype', datctype,"
+	" 'port', current_setting('port'),"
+	" 'settings', (SELECT json_object_agg(name, setting) FROM pg_settings WHERE name IN"
+	" ('shared_preload_libraries', 'dynamic_library_path', 'max_connections',"
+	" 'max_locks_per_transaction', 'max_prepared_transactions', 'max_worker_processes',"
+	" 'max_wal_senders', 'max_replication_slots', 'wal_level', 'wal_log_hints',"
+	" 'track_commit_timestamp'))) FROM pg_database WHERE datname = 'template0'";
+
+json_t *cluster_describe(const struct job *j)
+{
+	PGconn *conn = sql_connect(json_object_get(j->request, "local"), NULL);
+	PGresult *rows = sql_rows(conn, describe_query);
+	const char *text = PQntuples(rows) == 1 ? PQgetvalue(rows, 0, 0) : "";
+	json_t *old = json_read(text, strlen(text), NULL);
+	if (json_path_str(old, "user") == NULL)
+		fail("could not read the locale of template0 and the name of the bootstrap superuser");
+	PQclear(rows);
+	PQfinish(conn);
+	return old;
+}
+
+static void add_setting(struct buf *conf, const char *name, const char *value)
+{
+	buf_addf(conf, "%s '", name);
+	for (const char *c = value; *c != '\0'; c++)
+		buf_addf(conf, *c == '\'' || *c == '\\' ? "%c%c" : "%c", *c, *c);
+	buf_adds(conf, "'\n");
+}
+
+static void write_new_config(const struct job *j, const json_t *old, const char *dir)
+{
+	AUTO(buf) conf = BUF_INIT(CONFIG_MAX);
+	const char *name;
+	json_t *value;
+	json_object_foreach(json_object_get(old, "settings"), name, value)
+		add_setting(&conf, name, json_string_value(value));
+	if (j->u.to >= 18)
+		add_setting(&conf, "max_active_replication_origins",
+			json_path_str(old, "settings.max_replication_slots"));
+	add_setting(&conf, "listen_addresses", "");
+	add_setting(&conf, "unix_socket_directories", j->sockets.s);
+	add_setting(&conf, "port", PRIVATE_PORT);
+	files_write(path_of("%s/postgresql.auto.conf", dir).s, buf_str(&conf));
+}
+
+void cluster_create(const struct job *j, const json_t *old, const char *dir, const char *wal_dir)
+{
+	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
+	struct pg_control control = data_control(j->data.s);
+	struct stat st;
+	if (!control.valid || stat(j->data.s, &st) < 0)
+		fail("could not read pg_control of %s", j->data.s);
+	struct path segment = path_of("%" PRIu32, control.wal_segment_size >> 20);
+	const char *argv[24] = { "initdb", "--pgdata", dir, "--no-sync", "--auth=trust", "--username",
+		json_path_str(old, "user"), "--encoding", json_path_str(old, "encoding"),
+		"--lc-collate", json_path_str(old, "collate"), "--lc-ctype",
+		json_path_str(old, "ctype"), "--wal-segsize", segment.s };
+	unsigned n = 15;
+	if (control.checksum_version != 0 || j->u.to >= 18)
+		argv[n++] = control.checksum_version != 0 ? "--data-checksums" : "--no-data-checksums";
+	if ((st.st_mode & S_IRGRP) != 0)
+		argv[n++] = "--allow-group-access";
+	if (wal_dir != NULL) {
+		argv[n++] = "--waldir";
+		argv[n] = wal_dir;
+	}
+	files_make_dir(j->sockets.s, 0700);
+	if (!process_run(j, j->new_bin.s, argv, &output))
+		fail("initdb of PostgreSQL %d failed: %s", (int)j->u.to, output_end(&output));
+	write_new_config(j, old, dir);
+}
+
+/* The old server archives nothing while pg_upgrade runs it, and admits the bootstrap superuser on
+ * a socket that only this user can reach. 17.0 to 17.5 refuse any other max_slot_wal_keep_size. */
+static struct path old_options(const struct job *j, const char *dir)
+{
+	AUTO(buf) conf = BUF_INIT(CONFIG_MAX);
+	struct path file = path_of("%s.old.conf", dir), hba = path_of("%s.old.hba", dir);
+	add_setting(&conf, "include",
+		path_of("%s/%s.conf", request_text(j, "config_dir"), request_text(j, "conf_name")).s);
+	if (j->u.from >= 13)
+		add_setting(&conf, "max_slot_wal_keep_size", "-1");
+	files_write(file.s, buf_str(&conf));
+	files_write(hba.s, "local all all trust\n");
+	if (strpbrk(dir, "'\"$`\\") != NULL)
+		fail("pg_upgrade cannot work with a quote, a backslash or $ in the path %s", dir);
+	return path_of("-c config_file='%s' -c hba_file='%s' -c ssl=off -c archive_command= %s", file.s,
+		hba.s, j->u.from >= 15 ? "-c archive_library=" : "");
+}
+
+static void add_report(const char *path, const char *name, const struct stat *st, void *arg)
+{
+	AUTO(buf) text = BUF_INIT(DETAIL_MAX);
+	if (S_ISREG(st->st_mode) && str_ends(name, ".txt") && files_read(path, &text))
+		buf_addf(arg, "%s ", buf_str(&text));
+}
+
+/* pg_upgrade names the cause in files, which are removed with the new directory. */
+static void explain_failure(const struct buf *output, const char *dir, struct buf *why)
+{
+	static const char consult[] = "last few lines of \"";
+	const char *text = buf_str(output), *at = strstr(text, consult);
+	AUTO(buf) log = BUF_INIT(OUTPUT_MAX);
+	if (at != NULL) {
+		at += strlen(consult);
+		const char *error = files_read(path_of("%.*s", (int)strcspn(at, "\""), at).s, &log)
+					    ? strstr(buf_str(&log), "ERROR:")
+					    : NULL;
+		buf_addf(why, "%.*s ", DETAIL_MAX, error != NULL ? error : output_end(&log));
+	}
+	if (files_exist(path_of("%s/pg_upgrade_output.d", dir).s))
+		files_walk(dir, "pg_upgrade_output.d", add_report, why);
+	for (const char *ok; (ok = strstr(text, " ok\n")) != NULL;)
+		text = ok + 4;
+	buf_addf(why, "%.*s", 2 * DETAIL_MAX, text);
+}
+
+static bool pg_upgrade(
+	const struct job *j, const json_t *old, const char *dir, bool check, struct buf *why)
+{
+	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
+	long cpus = sysconf(_SC_NPROCESSORS_ONLN);
+	struct path options = old_options(j, dir);
+	struct path jobs = path_of("%ld", cpus < 1 ? 1 : cpus > JOBS_MAX ? JOBS_MAX : cpus);
+	const char *port = check ? json_path_str(old, "port") : PRIVATE_PORT;
+	const char *const argv[] = { "pg_upgrade", "--link", "--old-bindir", j->old_bin.s,
+		"--new-bindir", j->new_bin.s, "--old-datadir", j->data.s, "--new-datadir", dir,
+		"--old-options", options.s, "--username", json_path_str(old, "user"), "--socketdir",
+		j->sockets.s, "--old-port", port, "--new-port",
+		str_eq(port, "50433") ? "50434" : "50433", "--jobs", jobs.s,
+		check ? "--check" : "--no-sync", NULL };
+	bool ok = process_run(j, j->new_bin.s, argv, &output);
+	if (!ok)
+		explain_failure(&output, dir, why);
+	return ok;
+}
+
+/* Beside a running server pg_upgrade uses that server's socket and pg_hba.conf. */
+enum verdict cluster_check(const struct job *j, const json_t *old, const char *dir, struct buf *why)
+{
+	const char *password = json_path_str(j->request, "local.password");
+	if (password != NULL && setenv("PGPASSWORD", password, 1) < 0)
+		fail("could not set PGPASSWORD: %m");
+	if (pg_upgrade(j, old, dir, true, why))
+		return VERDICT_GOOD;
+	return strstr(buf_str(why), "connection to server") != NULL &&
+			       strstr(buf_str(why), "could not connect to target") == NULL
+		       ? VERDICT_NO_LOGIN
+		       : VERDICT_BAD;
+}
+
+void step_prepare(struct job *j)
+{
+	AUTO(buf) why = BUF_INIT(CONFIG_MAX);
+	struct path wal;
+	programs_need(j);
+	step_discard(j);
+	json_auto_t *taken = data_tablespaces(j->data.s, j->u.to), *old = cluster_describe(j);
+	if (json_array_size(taken) > 0)
+		fail("%s/%s exists already", j->data.s, json_string_value(json_array_get(taken, 0)));
+	files_make_dir(j->work.s, 0700);
+	bool outside = data_wal_dir(j, &wal);
+	cluster_create(j, old, j->other.s, outside ? wal.s : NULL);
+	if (cluster_check(j, old, j->other.s, &why) == VERDICT_BAD)
+		fail("pg_upgrade --check: %s", buf_str(&why));
+	/* What is written now is not written while clients wait. */
+	PGconn *conn = sql_connect(json_object_get(j->request, "local"), NULL);
+	PQclear(PQexec(conn, "CHECKPOINT"));
+	PQfinish(conn);
+	files_sync(j->other.s);
+	json_object_set_new(old, "id", json_integer(j->u.id));
+	AUTO_FREE char *text = json_compact(old);
+	files_write(path_of("%s/prepared", j->work.s).s, text != NULL ? text : "");
+}
+
+/* NULL: there is none of this attempt. */
+static json_t *read_note(const struct job *j, const char *name)
+{
+	AUTO(buf) text = BUF_INIT(CONFIG_MAX);
+	json_auto_t *note = files_read(path_of("%s/%s", j->work.s, name).s, &text)
+				    ? json_read(buf_str(&text), text.len, NULL)
+				    : NULL;
+	return json_integer_value(json_object_get(note, "id")) == j->u.id ? json_incref(note) : NULL;
+}
+
+void step_result(struct job *j)
+{
+	json_auto_t *result = read_note(j, "result");
+	if (result == NULL)
+		fail("pg_upgrade was killed before it had finished");
+	if (!str_eq(json_path_str(result, "outcome"), "ok"))
+		fail("%s", json_path_str(result, "error"));
+	json_object_update(j->response, result);
+}
+
+void step_run(struct job *j)
+{
+	AUTO(buf) why = BUF_INIT(CONFIG_MAX);
+	json_auto_t *old = read_note(j, "prepared");
+	if (old == NULL) {
+		step_result(j);
+		return;
+	}
+	/* pg_upgrade cannot run twice on one new directory. */
+	files_write(path_of("%s/prepared", j->work.s).s, "");
+	/* pg_ctl detaches its servers. As descendants they are the first to be fenced. */
+	if (prctl(PR_SET_CHILD_SUBREAPER, 1) < 0)
+		fail("could not adopt child processes: %m");
+	struct pg_control control = data_control(j->data.s);
+	if (!control.valid || control.state != PG_DB_SHUTDOWNED ||
+		control.checkpoint_lsn != j->u.checkpoint)
+		fail("PostgreSQL has run again since its shutdown checkpoint was recorded");
+	programs_need(j);
+	files_make_dir(j->sockets.s, 0700);
+	struct old_files *files = pack_list_old(j);
+	int64_t began_ms = clock_boot_ms();
+	if (!pg_upgrade(j, old, j->other.s, false, &why))
+		fail("pg_upgrade failed: %s", buf_str(&why));
+	json_object_set_new(j->response, "upgrade_ms", json_integer(clock_boot_ms() - began_ms));
+	pack_write(j, files);
+	data_complete(j);
+	json_object_set_new(j->response, "system_id",
+		json_sprintf("%" PRIu64, data_control(j->other.s).system_id));
+	json_object_set_new(j->response, "done", json_string("pg_upgrade has finished"));
+}

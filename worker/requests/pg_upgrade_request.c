@@ -1,0 +1,233 @@
+/* POST /pgregent/pg-upgrade: check, start, show, finish or take back a major upgrade. A request
+ * only writes /pg_upgrade; the HA rules of each member do the rest. Worker process. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/dcs/pg_upgrade_key.h"
+#include "common/ext/json.h"
+#include "worker/ha/pg_upgrade.h"
+#include "worker/requests/parts.h"
+#include "worker/server/pg_upgrade.h"
+
+#define CHECK_MS	  3500000 /* pgregent-api waits an hour */
+#define GRACE_MS	  2000
+#define TO_MIN		  15 /* older pg_upgrade lacks --no-sync, and demands equal ICU settings */
+#define TO_MAX		  99
+#define FROM_MIN	  12
+#define TIMEOUT_DEFAULT_S 3600
+#define TIMEOUT_MAX_S	  604800
+
+struct pending {
+	struct requests *rq;
+	uint64_t id;
+	struct pg_upgrade upgrade;
+};
+
+static void answer(struct requests *rq, uint64_t id, const json_t *doc)
+{
+	AUTO_FREE char *text = doc != NULL ? json_compact(doc) : NULL;
+	requests_answer(rq, id, text != NULL ? 200 : 503, text != NULL ? API_JSON : API_TEXT,
+		text != NULL ? text : "out of memory");
+}
+
+static void refuse(struct requests *rq, uint64_t id, unsigned status, const char *why)
+{
+	event(rq->g, EVENT_PG_UPGRADE_REFUSED, .reason = why);
+	requests_answer(rq, id, status, API_TEXT, why);
+}
+
+static struct pending *pending_new(struct requests *rq, uint64_t id, const struct pg_upgrade *u)
+{
+	struct pending *p = malloc(sizeof(*p));
+	if (p != NULL)
+		*p = (struct pending){ .rq = rq, .id = id, .upgrade = *u };
+	else
+		requests_answer(rq, id, 503, API_TEXT, "out of memory");
+	return p;
+}
+
+static void on_written(const struct dcs_event *e, void *arg)
+{
+	AUTO_FREE struct pending *p = arg;
+	json_auto_t *doc = json_pack("{s:o}", "upgrade", pgu_encode(&p->upgrade));
+	store_answered(p->rq->store, e->outcome);
+	if (e->outcome == DCS_OK)
+		answer(p->rq, p->id, doc);
+	else
+		refuse(p->rq, p->id, e->outcome == DCS_CONFLICT ? 409 : 503,
+			e->outcome == DCS_CONFLICT
+				? "the upgrade or the leader has changed meanwhile: try again"
+				: "the DCS did not confirm the request: it may still take effect");
+}
+
+static void submit(struct requests *rq, uint64_t id, const struct pg_upgrade *u, bool leader_only)
+{
+	struct pending *p = pending_new(rq, id, u);
+	if (p != NULL)
+		pgu_write(rq->server, u, leader_only, on_written, p);
+}
+
+static void show(struct requests *rq, uint64_t id)
+{
+	const struct cluster *c = rq->store->c;
+	const struct pg_upgrade *u = pgu_peek(c);
+	json_t *parts = json_object();
+	for (unsigned i = 0; u != NULL && !pgu_ended(u) && i < c->member_count; i++) {
+		const struct member *m = &c->members[i];
+		enum pgu_part part = m->pg_upgrade_id == u->id ? m->pg_upgrade_part : PGU_PART_NONE;
+		json_object_set_new(parts, m->name, json_string(pgu_part_word(part)));
+	}
+	json_auto_t *doc = json_pack("{s:o?,s:o,s:s?}", "upgrade", u != NULL ? pgu_encode(u) : NULL,
+		"members", parts, "default_keep", pgu_default_keep(c));
+	answer(rq, id, doc);
+}
+
+/* The upgrade that the body describes. False: the request was refused. */
+static bool describe(struct requests *rq, uint64_t id, const json_t *body, struct pg_upgrade *out)
+{
+	const struct server *srv = rq->server;
+	const char *keep = json_path_str(body, "keep"), *dir = json_path_text(body, "bin_dir");
+	const char *own = pgctx_programs_peek(&srv->pg, srv->pg.major);
+	const json_t *timeout = json_object_get(body, "timeout");
+	int64_t to = json_integer_value(json_object_get(body, "to"));
+	int64_t timeout_s = timeout != NULL ? json_integer_value(timeout) : TIMEOUT_DEFAULT_S;
+	char why[PGU_TEXT_BYTES] = "";
+	*out = (struct pg_upgrade){ .phase = PGU_PREPARING,
+		.version = rq->store->c->pg_upgrade.version,
+		.id = clock_wall_us() / 1000,
+		.from = srv->pg.major,
+		.to = (int32_t)to,
+		.keep_extensions = json_is_true(json_object_get(body, "keep_extensions")) };
+	if (srv->pg.major < FROM_MIN || srv->system_id[0] == '\0')
+		snprintf(why, sizeof(why), "%s has no data directory of PostgreSQL %d or later",
+			srv->pg.name, FROM_MIN);
+	else if (to <= srv->pg.major || to < TO_MIN || to > TO_MAX)
+		snprintf(why, sizeof(why),
+			"to %lld: the data is of PostgreSQL %d, so a major version from %d on is allowed",
+			(long long)to, srv->pg.major, srv->pg.major < TO_MIN ? TO_MIN : srv->pg.major + 1);
+	else if (timeout_s < 1 || timeout_s > TIMEOUT_MAX_S)
+		snprintf(why, sizeof(why), "timeout %lld: 1 to %d seconds are allowed",
+			(long long)timeout_s, TIMEOUT_MAX_S);
+	else if (dir != NULL && (dir[0] != '/' || !str_copy(out->new_bin_dir, LIMIT_PATH, dir)))
+		snprintf(why, sizeof(why), "bin_dir %.100s: an absolute path is allowed", dir);
+	else if (keep != NULL && !str_copy(out->keep, sizeof(out->keep), keep))
+		snprintf(why, sizeof(why), "keep: the name of a member, or \"\", is allowed");
+	if (why[0] != '\0') {
+		refuse(rq, id, 400, why);
+		return false;
+	}
+	out->timeout_ms = timeout_s * 1000;
+	snprintf(out->old_bin_dir, LIMIT_PATH, "%s", own != NULL ? own : srv->pg.bin_dir);
+	memcpy(out->leader, rq->store->c->leader, sizeof(out->leader));
+	memcpy(out->old_system_id, srv->system_id, sizeof(out->old_system_id));
+	pgu_obstacle(rq->store->c, &rq->g->set, keep, why);
+	if (why[0] == '\0' && rq->pg_upgrade_checks)
+		snprintf(why, sizeof(why), "a check is still running on %s", srv->pg.name);
+	if (why[0] != '\0')
+		refuse(rq, id, 409, why);
+	return why[0] == '\0';
+}
+
+static void on_checked(struct host *h, const struct host_reply *r, void *arg)
+{
+	AUTO_FREE struct pending *p = arg;
+	json_auto_t *doc = pgu_response(r->data, r->data_len, r->text);
+	(void)h;
+	p->rq->pg_upgrade_checks = false;
+	if (pgu_outcome_of(doc) != PGU_OK)
+		event(p->rq->g, EVENT_PG_UPGRADE_REFUSED, .reason = json_path_str(doc, "error"));
+	answer(p->rq, p->id, doc);
+}
+
+static void check(struct requests *rq, uint64_t id, const json_t *body)
+{
+	struct pg_upgrade u;
+	struct pending *p = describe(rq, id, body, &u) ? pending_new(rq, id, &u) : NULL;
+	if (p == NULL)
+		return;
+	struct host_cmd cmd = HOST_CMD_INIT;
+	json_auto_t *options = json_pack("{s:b,s:b}", "skip_trial",
+		json_is_true(json_object_get(body, "skip_trial")), "archive_ready",
+		json_is_true(json_object_get(body, "archive_ready")));
+	pgu_command(rq->server, "check", &u, options, &cmd);
+	rq->pg_upgrade_checks = true;
+	host_job(&rq->server->host, "pg-upgrade check", &cmd, "/",
+		JOB_KEEP_STDOUT | JOB_DIES_WITH_US, CHECK_MS, GRACE_MS, on_checked, p);
+	host_cmd_done(&cmd);
+}
+
+static void start(struct requests *rq, uint64_t id, const json_t *body)
+{
+	struct pg_upgrade u;
+	if (json_path_str(body, "keep") == NULL)
+		refuse(rq, id, 400, "keep is missing: the name of a replica, or \"\", is allowed");
+	else if (!str_eq(rq->store->c->leader, rq->g->welcome.name))
+		refuse(rq, id, 409, "this member is not the leader");
+	else if (describe(rq, id, body, &u))
+		submit(rq, id, &u, true);
+}
+
+static const char *why_not_back(const struct cluster *c, const json_t *body)
+{
+	const struct pg_upgrade *u = &c->pg_upgrade;
+	const struct member *kept = cluster_member_peek(c, u->keep);
+	if (u->phase != PGU_UPGRADED)
+		return "there is no way back after --finish: restore a backup of the old version";
+	if (u->keep[0] == '\0')
+		return "no replica was kept on the old version: restore a backup of that version";
+	if (kept == NULL || kept->pg_upgrade_id != u->id || kept->pg_upgrade_part != PGU_PART_KEPT)
+		return "the kept replica is not there with its old data: start its agent";
+	if (!json_is_true(json_object_get(body, "lose_writes")))
+		return "the new version is the cluster, so going back loses every write since the "
+		       "upgrade: confirm that";
+	return NULL;
+}
+
+static void back(struct requests *rq, uint64_t id, const json_t *body, struct pg_upgrade u)
+{
+	const char *why = pgu_is_new(&u) ? why_not_back(rq->store->c, body) : NULL;
+	if (why != NULL) {
+		refuse(rq, id, 409, why);
+		return;
+	}
+	u.phase = pgu_is_new(&u) ? PGU_REVERTING : PGU_ABORTED;
+	snprintf(u.reason, sizeof(u.reason), "pgregentctl pg-upgrade --back was run");
+	submit(rq, id, &u, false);
+}
+
+/* The kept replica is the only other copy of the data until the new version has a leader. */
+static void finish(struct requests *rq, uint64_t id, struct pg_upgrade u)
+{
+	if (u.phase != PGU_UPGRADED || !rq->server->probe.facts.valid ||
+		rq->server->probe.facts.in_recovery || !str_eq(rq->server->system_id, u.new_system_id)) {
+		refuse(rq, id, 409,
+			"this member is not the running primary of an upgrade in phase upgraded");
+		return;
+	}
+	u.phase = PGU_FINISHING;
+	submit(rq, id, &u, true);
+}
+
+void requests_pg_upgrade(struct requests *rq, uint64_t id, const json_t *body)
+{
+	const char *action = json_path_str(body, "action");
+	const struct pg_upgrade *u = pgu_peek(rq->store->c);
+	if (str_eq(action, "show"))
+		show(rq, id);
+	else if (str_eq(action, "check"))
+		check(rq, id, body);
+	else if (str_eq(action, "start"))
+		start(rq, id, body);
+	else if (!str_eq(action, "back") && !str_eq(action, "finish"))
+		requests_answer(rq, id, 400, API_TEXT,
+			"action: show, check, start, back or finish is allowed");
+	else if (u == NULL || pgu_ended(u))
+		refuse(rq, id, 409, "no major upgrade is in progress");
+	else if (str_eq(action, "back"))
+		back(rq, id, body, *u);
+	else
+		finish(rq, id, *u);
+}
