@@ -1,0 +1,53 @@
+"""What pgregentctl pg-upgrade --check finds, and that it changes nothing."""
+import json
+import os
+import shutil
+
+from pg_upgrade_rig import BOUND
+from util import processes_with, wait_until
+
+
+def test_check_names_each_obstacle(upgrade):
+    parameters = {"max_connections": 60, "wal_level": "logical", "archive_mode": "on", "archive_command": "test -e %p"}
+    u = upgrade(n=2, postgresql={"parameters": parameters}, ignore_slots=[{"name": "consumer"}, {"name": "other_site"}]).start()
+    c, (n0, n1) = u.c, u.c.members
+    postmasters = [m.postmaster() for m in c.members]
+    library = os.path.join(c.base, "only_old.so")
+    shutil.copy(os.path.join(u.old_bin, "../lib/autoinc.so"), library)
+    n0.sql("CREATE FUNCTION only_old() RETURNS trigger LANGUAGE c AS '%s', 'autoinc'" % library)
+    n0.sql("SELECT pg_create_logical_replication_slot('consumer', 'test_decoding'), pg_create_physical_replication_slot('other_site')")
+    n1.sql("ALTER SYSTEM SET vacuum_defer_cleanup_age = 5")
+    wait_until(lambda: n1.try_sql("SELECT 'only_old'::regproc"), BOUND, "n1 has the function")
+    said = u.command("--force", status=1)
+    for text in ("n0: error: database postgres needs a library", "n1: error: database postgres needs a library",
+                 "n0: error: pg_upgrade --check: could not load library", "n0: error: archive_command would use one WAL archive",
+                 "n0: warning: logical slot consumer will be lost", "n0: warning: physical slot other_site will be lost",
+                 "n1: error: PostgreSQL 17 refuses a configuration file", "vacuum_defer_cleanup_age", "choose --keep MEMBER"):
+        assert text in said, said
+
+    # The members refuse it too if the check is left out, and the primary is not stopped.
+    u.request("")
+    assert "only_old.so" in u.wait_phase("aborted")["reason"]
+
+    # pg_upgrade --check does not notice a view on a column that the new version lacks.
+    n0.sql("DROP FUNCTION only_old(); CREATE VIEW outdated AS SELECT checkpoints_timed FROM pg_stat_bgwriter")
+    n1.sql("ALTER SYSTEM RESET vacuum_defer_cleanup_age")
+    said = u.command("--check", "--archive-ready", status=1)
+    assert "n0: error: the trial restore of the schema failed" in said and "checkpoints_timed" in said and "n1: error" not in said, said
+
+    assert "could not find the programs of PostgreSQL 77" in u.ctl("pg-upgrade", "--to", "77", "--check", status=1)
+    assert "a major version from %d on" % (u.old + 1) in u.ctl("pg-upgrade", "--to", str(u.old), "--check", status=1)
+    assert "--keep n0: a streaming replica" in u.command("--check", "--keep", "n0", status=1)
+    assert "no major upgrade is in progress" in u.ctl("pg-upgrade", "--back", status=1)
+    c.store.put("members/other", json.dumps({"conn_url": "postgres://127.0.0.1:%d/postgres" % n1.pg, "state": "running", "role": "replica"}))
+    wait_until(lambda: all("other" in m.status("/cluster")[1] for m in c.members), BOUND, "the members see it")
+    assert "other runs Patroni" in u.command("--check", status=1)
+    c.store.delete("members/other")
+    assert [m.postmaster() for m in c.members] == postmasters
+    wait_until(lambda: not n0.leftovers() + n1.leftovers(), BOUND, lambda: "nothing is left: %s" % (n0.leftovers() + n1.leftovers()))
+    assert processes_with(n0.dir + "/data.pg_upgrade") == []
+
+    # Without the trial the view fails pg_upgrade itself, and the old version serves again.
+    u.request("")
+    assert "checkpoints_timed" in u.wait_phase("aborted")["reason"]
+    assert u.wait_serving(u.old, c.members) is n0

@@ -1,0 +1,117 @@
+"""Faults in each phase of a major upgrade end in one version on all members, with every acknowledged commit."""
+import os
+
+import stores
+from cluster import WriteProbe
+from faults import kill, through_proxies
+from pg_upgrade_rig import BOUND
+from util import alive, below_named, descendants, processes_with, wait_until
+
+
+def servers_of_pg_upgrade(m):
+    """Its postmaster, and the processes of that."""
+    found = [pid for pid in processes_with(m.dir + "/data") if "/postgres\0" in open("/proc/%d/cmdline" % pid).read()]
+    assert len(found) == 1, found
+    return found + list(descendants(found[0]))
+
+
+def restart(m):
+    m.kill_all()
+    m.proc.wait(BOUND)
+    m.start()
+
+
+def ends_old(u, writers, reason):
+    assert reason in u.wait_phase("aborted")["reason"]
+    leader = u.wait_serving(u.old, u.c.members)
+    acknowledged = len(writers.acks[leader.name])
+    wait_until(lambda: len(writers.acks[leader.name]) > acknowledged, BOUND, "the old version acknowledges commits")
+    assert writers.missing_on(leader) == []
+    for m in u.c.members:
+        wait_until(lambda: not m.leftovers(), BOUND, lambda: "%s removes %s" % (m.name, m.leftovers()))
+    return leader
+
+
+def begin(u, held_at, **more):
+    u.hold(held_at)
+    leader = u.c.leader()
+    u.request(u.c.others(leader)[0].name, **more)
+    u.wait_held(held_at)
+    return leader
+
+
+def test_faults_before_the_decision_end_in_the_old_version(upgrade, work):
+    u = upgrade(store=through_proxies(stores.new(work))).start()
+    c = u.c
+    with WriteProbe(c) as writers:
+        writers.first_ack()
+        leader = begin(u, "initdb")
+        kill(below_named(leader.proc.pid, "pgregent-pgupgr"))
+        assert ends_old(u, writers, "gave no result") is leader
+        u.release("initdb")
+
+        # The old data directory has lost its pg_control by then.
+        begin(u, "pg_upgrade")
+        assert os.path.exists(leader.dir + "/data/global/pg_control.old")
+        assert leader.status("/primary")[0] == 503 and "the primary is stopped for the major upgrade" in u.ctl("status", status=2)
+        u.ctl("pg-upgrade", "--back")
+        assert ends_old(u, writers, "--back") is leader
+        u.release("pg_upgrade")
+
+        # pg_dumpall reads from the old server, which pg_upgrade has started as a primary.
+        begin(u, "pg_dumpall")
+        servers = servers_of_pg_upgrade(leader)
+        c.store.proxies[leader.name].cut("mute")
+        wait_until(lambda: c.store.get("leader") != leader.name, BOUND, "the leader key expires")
+        assert [pid for pid in servers if alive(pid)] == [] and "FENCE" in leader.proc.text()
+        c.wait_leader(BOUND, but=leader)
+        c.store.proxies[leader.name].heal()
+        u.release("pg_dumpall")
+        leader = ends_old(u, writers, "the leader was lost")
+
+        # The dead-man alone must find the new server.
+        begin(u, "pg_restore")
+        servers = servers_of_pg_upgrade(leader)
+        kill(leader.proc.pid)
+        wait_until(lambda: c.store.get("leader") != leader.name, BOUND, "the leader key expires")
+        assert [pid for pid in servers if alive(pid)] == []
+        u.release("pg_restore")
+        leader.proc.wait(BOUND)
+        leader.start()
+        ends_old(u, writers, "lost")
+    u.assert_alike(c.members)
+
+
+def test_faults_that_the_upgrade_survives(upgrade):
+    u = upgrade(synchronous_mode=True).start()
+    c, (n0, n1, n2) = u.c, u.c.members
+    with WriteProbe(c) as writers:
+        writers.first_ack()
+        for name in ("initdb", "pg_restore", "pg_upgrade"):
+            u.hold(name)
+        u.request("n2")
+        for name in ("initdb", "pg_restore", "pg_upgrade"):
+            u.wait_held(name)
+            for m, process in ((n0, "worker"), (n0, "files"), (n0, "api"), (n0, "deadman"), (n1, "worker")):
+                old = wait_until(lambda: m.helper(process), BOUND, "%s of %s runs" % (process, m.name))
+                kill(old)
+                wait_until(lambda: m.helper(process) not in (None, old), BOUND, "%s of %s is replaced" % (process, m.name))
+            u.release(name)
+        # The leader's node is lost as soon as the new version is decided, before or after its first start.
+        wait_until(lambda: u.state().get("phase") == "upgraded", BOUND, lambda: "the decision: %s" % u.stored(), 0.005)
+        restart(n0)
+        leader = u.wait_serving(17, [n0, n1])
+        acknowledged = len(writers.acks[leader.name])
+        wait_until(lambda: len(writers.acks[leader.name]) > acknowledged, BOUND, "the new version acknowledges commits")
+    assert writers.missing_on(leader) == [] and n1.copies() == 1
+    u.assert_alike([n0, n1])
+
+    # The kept replica never leads, not even as the last member.
+    restart(n2)
+    for m in (n0, n1):
+        m.kill_all()
+    wait_until(lambda: c.store.get("leader") is None, BOUND, "the leader key expires")
+    wait_until(lambda: "Lock owner: None; I am n2" in n2.proc.text().rsplit("pgregent-worker 0", 1)[1], BOUND, "n2 decides without a leader")
+    assert c.store.get("leader") is None and not n2.serves(u.old)
+    u.ctl("pg-upgrade", "--back", "--force")
+    assert n2.is_primary() and n2.serves(u.old)
