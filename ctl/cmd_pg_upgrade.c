@@ -107,7 +107,8 @@ static const char *phase_text(enum pgu_phase phase)
 		[PGU_FINISHED] = "the old data directories are removed",
 		[PGU_ABORTED] = "the old version is the cluster, with all commits",
 		[PGU_REVERTING] = "the new version stops, and the kept replica takes over",
-		[PGU_REVERTED] = "the old version is the cluster, and the other members are cloned" };
+		[PGU_REVERTED] =
+			"the old version is the cluster, and the other members are cloned" };
 	return texts[phase];
 }
 
@@ -142,7 +143,8 @@ static void print_next_steps(const struct run *r)
 		printf("Done in all databases: %s.\n", work);
 	printf("Left to you:\n");
 	if (u->keep_extensions)
-		printf("  Run ALTER EXTENSION ... UPDATE where pg_available_extensions shows an update.\n");
+		printf("  Run ALTER EXTENSION ... UPDATE where pg_available_extensions shows an "
+		       "update.\n");
 	printf("  Take a new base backup: the old backups cannot replay the WAL of PostgreSQL %d.\n"
 	       "  Then run `%s pg-upgrade --finish`.\n",
 		(int)u->to, r->c->prog);
@@ -213,7 +215,8 @@ static void follow(struct run *r, const struct pg_upgrade *written, enum pgu_pha
 		if (known && r->u.phase != printed) {
 			char now[40];
 			when_stamp(now, sizeof(now), 0);
-			printf("%s %s: %s\n", now, pgu_phase_word(r->u.phase), phase_text(r->u.phase));
+			printf("%s %s: %s\n", now, pgu_phase_word(r->u.phase),
+				phase_text(r->u.phase));
 			(void)fflush(stdout);
 			printed = r->u.phase;
 			changed_ms = clock_boot_ms();
@@ -224,7 +227,8 @@ static void follow(struct run *r, const struct pg_upgrade *written, enum pgu_pha
 			return;
 		if (clock_boot_ms() - changed_ms >= PATIENCE_MS) {
 			show(r);
-			fail("No progress for %d s. The members go on by themselves; `%s why` shows "
+			fail("No progress for %d s. The members go on by themselves; `%s why` "
+			     "shows "
 			     "what they wait for",
 				PATIENCE_MS / 1000, r->c->prog);
 		}
@@ -288,8 +292,7 @@ static void check(struct run *r, const json_t *body)
 	size_t index;
 	printf("Checking cluster %s for PostgreSQL %s:\n", r->v.scope, args_value(r->a, "to"));
 	(void)fflush(stdout);
-	json_array_foreach(members(r), index, member)
-		check_member(r, member, body);
+	json_array_foreach(members(r), index, member) check_member(r, member, body);
 	if (keep == NULL)
 		print_finding(r, r->v.scope, args_has(r->a, "check") ? "warning" : "error",
 			"no replica can be spared to stay on the old version: choose --keep MEMBER "
@@ -299,7 +302,8 @@ static void check(struct run *r, const json_t *body)
 	if (r->pause_ms > 0)
 		printf("Writes will pause for about %.0f s.\n", (double)r->pause_ms / 1000 + 0.5);
 	if (keep != NULL && keep[0] != '\0')
-		printf("%s will stay stopped on PostgreSQL %d until --finish.\n", keep, (int)r->from);
+		printf("%s will stay stopped on PostgreSQL %d until --finish.\n", keep,
+			(int)r->from);
 	else if (keep != NULL)
 		printf("No replica will stay on PostgreSQL %d, so --back will not be possible.\n",
 			(int)r->from);
@@ -309,20 +313,23 @@ static void upgrade(struct run *r)
 {
 	char question[200];
 	int64_t timeout_s = number_option(r, "timeout");
-	json_auto_t *body = json_pack("{s:s,s:I,s:s*,s:s*,s:b,s:b,s:b}", "action", "check", "to",
-		(json_int_t)number_option(r, "to"), "keep", replica_to_keep(r), "bin_dir",
+	json_auto_t *body = json_pack("{s:s,s:I,s:s*,s:s*,s:b,s:b,s:b,s:b}", "action", "check",
+		"to", (json_int_t)number_option(r, "to"), "keep", replica_to_keep(r), "bin_dir",
 		args_value(r->a, "bin-dir"), "skip_trial", args_has(r->a, "skip-trial"),
 		"archive_ready", args_has(r->a, "archive-ready"), "keep_extensions",
-		args_has(r->a, "keep-extensions"));
+		args_has(r->a, "keep-extensions"), "terminate_transactions",
+		args_has(r->a, "terminate-transactions"));
 	if (body == NULL)
 		fail_usage("Invalid value for '--keep' or '--bin-dir': it is not UTF-8.");
 	const json_t *primary = leader(r);
 	check(r, body);
 	if (args_has(r->a, "check")) {
-		printf("The upgrade is possible%s.\n", r->warnings > 0 ? ", with the warnings above" : "");
+		printf("The upgrade is possible%s.\n",
+			r->warnings > 0 ? ", with the warnings above" : "");
 		return;
 	}
-	put_format(question, sizeof(question), "Upgrade to PostgreSQL %s now?", args_value(r->a, "to"));
+	put_format(question, sizeof(question), "Upgrade to PostgreSQL %s now?",
+		args_value(r->a, "to"));
 	confirm(r, question);
 	if (timeout_s == 0 && r->pause_ms > 0)
 		timeout_s = TIMEOUT_MIN_S + TIMEOUT_FACTOR * r->pause_ms / 1000;
@@ -380,7 +387,7 @@ static void finish(struct run *r)
 static void check_options(const struct args *a)
 {
 	static const char *const of_to[] = { "check", "keep", "bin-dir", "timeout", "skip-trial",
-		"archive-ready", "keep-extensions" };
+		"archive-ready", "keep-extensions", "terminate-transactions" };
 	if (args_has(a, "to") + args_has(a, "back") + args_has(a, "finish") > 1)
 		fail_usage("Only one of --to, --back and --finish is allowed.");
 	for (unsigned i = 0; i < ARRAY_LEN(of_to); i++) {

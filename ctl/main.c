@@ -121,7 +121,7 @@ static const struct opt demote_opts[] = { FORCE,
 static const struct opt upgrade_opts[] = {
 	{ 0, "all", NULL, false, NULL, "Upgrade every agent on this node" }, HELP, END
 };
-static const struct opt pg_upgrade_opts[] = { FORCE,
+static const struct opt pg_upgrade_opts[] = { FORCE, TERMINATE,
 	{ 0, "to", NULL, true, NULL, "The new major version" },
 	{ 0, "check", NULL, false, NULL, "Only check, and predict the pause" },
 	{ 0, "keep", NULL, true, NULL, "Replica that stays on the old version, or none" },

@@ -44,8 +44,10 @@ static const struct {
 		"chosen automatically. Commits that the candidate has not received are lost." },
 	{ "pg-upgrade",
 		"--to checks all members, asks, and upgrades the cluster with pg_upgrade --link.\n"
-		"One replica stays on the old version, for --back, until --finish. Without options\n"
-		"the state of the upgrade is shown. The members go on if this command is interrupted." },
+		"One replica stays on the old version, for --back, until --finish. Without "
+		"options\n"
+		"the state of the upgrade is shown. The members go on if this command is "
+		"interrupted." },
 	{ "reinit",
 		"Deletes the member's data directory and clones it again from another member." },
 	{ "health",

@@ -1,6 +1,7 @@
 # pgregent and PostgreSQL; docs/container.md tells how it is configured.
 #   docker build -f docker/Dockerfile -t pgregent .
 # PG_MAJOR: a version that Debian has (15 in Debian 12), else it comes from the repository of the PostgreSQL project.
+# PG_NEXT: a second, newer major version, for pgregentctl pg-upgrade.
 # PACKAGES: further packages of Debian, pgbackrest for example. LOCALES: what a cluster can be made with, C.UTF-8 beside them.
 ARG BASE=debian:bookworm-slim
 
@@ -22,14 +23,17 @@ RUN make -j"$(nproc)" && make install-programs DESTDIR=/out && strip /out/usr/lo
 
 FROM ${BASE} AS postgres
 ARG PG_MAJOR=15
+ARG PG_NEXT=""
+ENV PGVERSION=$PG_MAJOR
 ARG LOCALES="en_US"
 # Numbers that Spilo's volumes have; group 0 is what an arbitrary uid belongs to.
 RUN groupadd -r -g 103 postgres && useradd -r -u 101 -g 103 -d /home/postgres -m -s /bin/bash postgres
 RUN export DEBIAN_FRONTEND=noninteractive && apt-get update -q \
 	&& apt-get install -qy --no-install-recommends postgresql-common curl ca-certificates libnss-extrausers locales \
 	&& sed -i 's/^#*create_main_cluster.*/create_main_cluster = false/' /etc/postgresql-common/createcluster.conf \
-	&& if ! apt-cache show "postgresql-$PG_MAJOR" >/dev/null 2>&1; then /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y; fi \
-	&& apt-get install -qy --no-install-recommends "postgresql-$PG_MAJOR" \
+	&& for v in $PG_MAJOR $PG_NEXT; do \
+		if ! apt-cache show "postgresql-$v" >/dev/null 2>&1; then /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y; fi \
+		&& apt-get install -qy --no-install-recommends "postgresql-$v" || exit 1; done \
 	&& for l in $LOCALES; do localedef -i "$l" -c -f UTF-8 "$l.UTF-8"; done \
 	&& rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/* /usr/share/doc/* /usr/share/man/* /var/lib/extrausers
 RUN sed -i 's/^passwd:.*/passwd: files extrausers/; s/^group:.*/group: files extrausers/' /etc/nsswitch.conf \

@@ -81,6 +81,8 @@ sim-mutations: ## break each HA rule, and see whether the simulator notices
 integration-versions: ## a cluster on other versions of PostgreSQL and etcd; VERSIONS="17"
 	@$(MAKE) --no-print-directory SAN=1 all integration-bins $(VERSIONS:%=$(DEBS)/pg%.ready) $(ETCDS:%=$(DEBS)/etcd%.ready)
 	@PGREGENT_PG_VERSIONS="$(VERSIONS)" tests/run/integration.sh test_versions
+	@$(MAKE) --no-print-directory $(DEBS)/pg13.ready $(DEBS)/pg17.ready $(DEBS)/pg18.ready
+	@PGREGENT_PG_UPGRADES="13:17 0:18 17:18" tests/run/integration.sh test_upgrade_under_load tests/integration/pg_upgrade
 	@set -e; for e in $(ETCDS); do PGREGENT_ETCD_BIN=$(CURDIR)/$(DEBS)/etcd$$e/usr/bin \
 		tests/run/integration.sh "test_etcd or test_cluster or test_raft.py"; done
 # What is tested on etcd's v3 API each day, on the other stores: STORES="consul etcd" for some of them, K= for some tests.
@@ -159,6 +161,10 @@ bench-pooler: deps-install ## errors and waits of the poolers' clients; as root;
 	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pgbouncer.ready
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/pooler_bench.py $(if $(SWITCHOVERS),--switchovers $(SWITCHOVERS)) $(if $(NEWEST),--newest) $(ONLY)
 .PHONY: bench-pooler
+bench-pg-upgrade: deps-install ## the pause of a major upgrade, and --back; FROM=17 TO=18 ROWS=1000
+	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pg17.ready $(DEBS)/pg18.ready
+	@PYTHONDONTWRITEBYTECODE=1 tests/bench/pg_upgrade_bench.py $(if $(FROM),--old $(FROM)) $(if $(TO),--new $(TO)) $(if $(ROWS),--rows $(ROWS))
+.PHONY: bench-pg-upgrade
 bench: bench-fence bench-supervisor bench-cluster ## benchmarks of fencing, the supervisor and a cluster
 .PHONY: bench bench-fence bench-supervisor bench-cluster bench-rest-cost bench-patroni bench-outages bench-stores
 

@@ -17,6 +17,7 @@
 #include "common/config/value.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
+#include "common/model/pg_upgrade.h"
 #include "common/ext/json.h"
 
 #define CHECK(name)                                                                                \
@@ -330,6 +331,14 @@ static bool read_version(const char *dir, char *out, size_t len)
 	return out[0] != '\0';
 }
 
+/* The worker then looks for the programs of the data's version, whatever bin_dir says. */
+static bool upgraded_by_agent(const char *dir)
+{
+	char path[LIMIT_PATH];
+	return str_format(path, sizeof(path), "%s/" PGU_BIN_DIR_FILE, dir) &&
+	       access(path, F_OK) == 0;
+}
+
 static void check_cluster(struct validate *v, const char *path, const json_t *value)
 {
 	const char *dir = json_string_value(value);
@@ -352,7 +361,7 @@ static void check_cluster(struct validate *v, const char *path, const json_t *va
 	if (program_version(bin_dir_of(v), bin_name_of(v, "postgres"), program, sizeof(program),
 		    &err) != ERR_OK)
 		validate_fail(v, path, value, "%s", err.text);
-	else if (strcmp(have, program) != 0)
+	else if (strcmp(have, program) != 0 && !upgraded_by_agent(dir))
 		validate_fail(v, path, value,
 			"data_dir directory postgresql version (%s) doesn't match with 'postgres "
 			"--version' output (%s)",

@@ -14,6 +14,7 @@
 #include "common/config/container.h"
 #include "common/core/fd.h"
 #include "common/core/str.h"
+#include "common/model/pg_upgrade.h"
 
 #define MB	     (1024 * 1024)
 #define HOSTS_MAX    65536
@@ -95,14 +96,16 @@ static int64_t memory_limit_mb(void)
 	return 0;
 }
 
+/* Of several versions the one that PGVERSION names, else the newest. */
 static void find_version(struct container_host *h)
 {
+	const char *wanted = getenv("PGVERSION");
 	int64_t best = 0, n;
 	DIR *d = opendir(VERSIONS_DIR);
 	for (struct dirent *e = d != NULL ? readdir(d) : NULL; e != NULL; e = readdir(d)) {
 		if (str_to_i64(e->d_name, &n) && n > best &&
 			str_copy(h->pg_version, sizeof(h->pg_version), e->d_name))
-			best = n;
+			best = str_eq(e->d_name, wanted) ? INT64_MAX : n;
 	}
 	if (d != NULL)
 		closedir(d);
@@ -207,6 +210,12 @@ static enum err_code check_version(const char *data_dir, const char *bin_dir, st
 	const char *has = bin_dir + strlen(place), *data = buf_str(&text);
 	int has_len = (int)strcspn(has, "/"), data_len = (int)strcspn(data, "\n");
 	if (data_len == 0 || (data_len == has_len && strncmp(data, has, (size_t)has_len) == 0))
+		return ERR_OK;
+	/* After pgregentctl pg-upgrade the worker runs the programs of the data's version. */
+	if (str_format(path, sizeof(path), "%s/" PGU_BIN_DIR_FILE, data_dir) &&
+		access(path, F_OK) == 0 &&
+		str_format(path, sizeof(path), VERSIONS_DIR "/%.*s/bin", data_len, data) &&
+		access(path, F_OK) == 0)
 		return ERR_OK;
 	return err_set(err, ERR_INVAL, 0,
 		"data directory %s is from PostgreSQL %.*s, and this image has %.*s: use an image "

@@ -29,6 +29,8 @@ void pgu_decode(const json_t *value, struct pg_upgrade *out)
 		.timeout_ms = number_of(value, "timeout_ms", TIME_MAX_MS),
 		.upgrade_ms = number_of(value, "upgrade_ms", TIME_MAX_MS),
 		.keep_extensions = json_is_true(json_object_get(value, "keep_extensions")),
+		.terminate_transactions =
+			json_is_true(json_object_get(value, "terminate_transactions")),
 		.analyzed = json_is_true(json_object_get(value, "analyzed")) };
 	for (enum pgu_phase phase = PGU_NONE; phase < PGU_PHASE_COUNT; phase++) {
 		if (str_eq(json_path_str(value, "phase"), pgu_phase_word(phase)))
@@ -52,13 +54,15 @@ json_t *pgu_encode(const struct pg_upgrade *u)
 {
 	char checkpoint[20];
 	str_from_lsn(u->checkpoint, checkpoint);
-	return json_pack("{s:I,s:s,s:i,s:i,s:s,s:s,s:s,s:s,s:s,s:s,s:s,s:I,s:I,s:I,s:b,s:b,s:s}", "id",
+	return json_pack(
+		"{s:I,s:s,s:i,s:i,s:s,s:s,s:s,s:s,s:s,s:s,s:s,s:I,s:I,s:I,s:b,s:b,s:b,s:s}", "id",
 		(json_int_t)u->id, "phase", pgu_phase_word(u->phase), "from", u->from, "to", u->to,
 		"leader", u->leader, "keep", u->keep, "old_bin_dir", u->old_bin_dir, "new_bin_dir",
 		u->new_bin_dir, "old_system_id", u->old_system_id, "new_system_id",
 		u->new_system_id, "checkpoint", checkpoint, "timeline", (json_int_t)u->timeline,
 		"timeout_ms", (json_int_t)u->timeout_ms, "upgrade_ms", (json_int_t)u->upgrade_ms,
-		"keep_extensions", u->keep_extensions, "analyzed", u->analyzed, "reason", u->reason);
+		"terminate_transactions", u->terminate_transactions, "keep_extensions",
+		u->keep_extensions, "analyzed", u->analyzed, "reason", u->reason);
 }
 
 void pgu_decode_part(const json_t *field, struct member *out)

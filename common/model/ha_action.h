@@ -62,13 +62,13 @@ enum ha_action_kind {
 	HA_FAILSAFE_HOLD, /* .failsafe_hold: report POLICY_FAILSAFE */
 	HA_RENEW,	  /* renew the lease at once (X67) */
 	HA_DROP_SCHEDULED_RESTART,
-	HA_REQUEST_REFUSED, /* .refused: forget the request; the cause is plan.reason */
-	HA_CLEAR_MARK,	    /* no operation on the data directory is unfinished (pg_files.mark) */
-	HA_FENCE,	    /* order the supervisor to fence now: no gentler stop would do */
+	HA_REQUEST_REFUSED,  /* .refused: forget the request; the cause is plan.reason */
+	HA_CLEAR_MARK,	     /* no operation on the data directory is unfinished (pg_files.mark) */
+	HA_FENCE,	     /* order the supervisor to fence now: no gentler stop would do */
 	HA_PG_UPGRADE_PHASE, /* .pg_upgrade: compare-and-swap of /pg_upgrade */
-	HA_PG_UPGRADE_JOB, /* .pg_upgrade.step: start it beside the HA cycle, unless one runs */
-	HA_EXIT,	    /* .exit */
-	HA_SHUTDOWN_DONE,   /* .shutdown_done: the response to request.shutdown */
+	HA_PG_UPGRADE_JOB,   /* .pg_upgrade.step: start it beside the HA cycle, unless one runs */
+	HA_EXIT,	     /* .exit */
+	HA_SHUTDOWN_DONE,    /* .shutdown_done: the response to request.shutdown */
 	HA_ACTION_COUNT,
 };
 

@@ -21,6 +21,8 @@ enum pgu_phase {
 };
 
 #define PGU_TEXT_BYTES 400
+/* In the data directory after an upgrade: where the programs of its version were found. */
+#define PGU_BIN_DIR_FILE "pgregent.bin_dir"
 
 struct pg_upgrade {
 	enum pgu_phase phase;
@@ -32,11 +34,12 @@ struct pg_upgrade {
 	/* Where to look for the programs besides the usual places; "" = not given. */
 	char old_bin_dir[LIMIT_PATH], new_bin_dir[LIMIT_PATH];
 	char old_system_id[32], new_system_id[32];
-	uint64_t checkpoint; /* the shutdown checkpoint of the old version */
-	int64_t timeline;    /* of that checkpoint */
-	int64_t timeout_ms;  /* for pg_upgrade */
-	int64_t upgrade_ms;  /* what pg_upgrade took */
-	bool keep_extensions; /* at their versions */
+	uint64_t checkpoint;	     /* the shutdown checkpoint of the old version */
+	int64_t timeline;	     /* of that checkpoint */
+	int64_t timeout_ms;	     /* for pg_upgrade */
+	int64_t upgrade_ms;	     /* what pg_upgrade took */
+	bool terminate_transactions; /* that are too long for the pause of the poolers */
+	bool keep_extensions;	     /* at their versions */
 	bool analyzed;
 	char reason[PGU_TEXT_BYTES]; /* why it was aborted, or why ANALYZE failed */
 };
@@ -66,7 +69,7 @@ enum pgu_step {
 	PGU_STEP_KEYS,	      /* rewrite /sync, /history, /status, and last /initialize */
 	PGU_STEP_ACTIVATE,    /* exchange the leader's data directories */
 	PGU_STEP_STOP,
-	PGU_STEP_FOLLOW, /* build a replica's new data directory from its old one */
+	PGU_STEP_FOLLOW,  /* build a replica's new data directory from its old one */
 	PGU_STEP_DISCARD, /* before a base backup: remove the other version's files */
 	PGU_STEP_COUNT,
 };

@@ -35,7 +35,8 @@ bool detect_pg_upgrade(struct explain *ex)
 		return false;
 	if (u->phase == PGU_UPGRADED)
 		condition_holds(&ex->conditions, CONDITION_PG_UPGRADE_UNFINISHED,
-			.setting = versions(u, text), .member = u->keep[0] != '\0' ? u->keep : "none");
+			.setting = versions(u, text),
+			.member = u->keep[0] != '\0' ? u->keep : "none");
 	else if (u->phase == PGU_UPGRADING || u->phase == PGU_REVERTING)
 		condition_holds(&ex->conditions, CONDITION_PG_UPGRADE_STOPS_WRITES,
 			.setting = versions(u, text), .state = pgu_phase_word(u->phase));

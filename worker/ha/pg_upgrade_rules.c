@@ -23,8 +23,9 @@ static void set_phase(struct step *s, enum pgu_phase phase, const char *reason)
 {
 	struct ha_action *a = plan_add(s, HA_PG_UPGRADE_PHASE);
 	a->pg_upgrade.phase = phase;
-	a->pg_upgrade.leader_only = phase == PGU_REVERTED || phase == PGU_FINISHED ||
-				    (phase == PGU_UPGRADED && s->c->pg_upgrade.phase != PGU_REVERTING);
+	a->pg_upgrade.leader_only =
+		phase == PGU_REVERTED || phase == PGU_FINISHED ||
+		(phase == PGU_UPGRADED && s->c->pg_upgrade.phase != PGU_REVERTING);
 	utf8_copy(a->pg_upgrade.reason, sizeof(a->pg_upgrade.reason), reason);
 	plan_wake(s, s->v->now_ms + LOOK_MS);
 }
@@ -165,7 +166,8 @@ static bool upgrading_leader(struct step *s, const struct pg_upgrade *u)
 		return aborts(s, s->paused ? "maintenance mode was turned on"
 					   : "the leader has lost the leader key");
 	s->m->leader.stopped_for_upgrade = true;
-	if (f->runs && u->timeout_ms != 0 && s->v->now_ms - s->v->proc_started_at_ms >= u->timeout_ms)
+	if (f->runs && u->timeout_ms != 0 &&
+		s->v->now_ms - s->v->proc_started_at_ms >= u->timeout_ms)
 		return aborts(s, "pg_upgrade has not finished within --timeout");
 	if (s->v->proc != PG_PROC_NONE || s->v->task != TASK_NONE || s->v->lock != LOCK_HELD)
 		return plan_done(s, RULE_X130, "major upgrade: pg_upgrade is running");
@@ -190,7 +192,8 @@ static bool upgrading_replica(struct step *s, const struct pg_upgrade *u)
 	bool complete = s->v->sql->valid && my_position(s) > u->checkpoint;
 	if (str_eq(s->leader, u->leader)) {
 		if (pgu_part_of(s->v) != PGU_PART_REPLAYED)
-			plan_wake(s, s->v->now_ms + (phase_older(s, LOOK_SOON_FOR_MS) ? LOOK_MS : 200));
+			plan_wake(s,
+				s->v->now_ms + (phase_older(s, LOOK_SOON_FOR_MS) ? LOOK_MS : 200));
 		return false;
 	}
 	if (!s->has_lock && (!s->pg_there || s->v->task != TASK_NONE))
@@ -300,7 +303,8 @@ static bool catch_up(struct step *s, const struct pg_upgrade *u, enum pgu_data d
 			"pg-upgrade --finish or --back",
 			(int)u->from);
 	if (s->paused)
-		return plan_stuck(s, rule, "major upgrade: not replacing the data in maintenance mode");
+		return plan_stuck(
+			s, rule, "major upgrade: not replacing the data in maintenance mode");
 	if (leader == NULL || !str_eq(leader->role, "primary") ||
 		!str_eq(leader->state, "running") || s->v->store == STORE_FAILING ||
 		(pgu_is_new(u) && !pgu_ended(u) && part_of(s, leader->name) != PGU_PART_NEW))
@@ -359,15 +363,16 @@ static bool settled(struct step *s, const struct pg_upgrade *u, enum pgu_data da
 	bool founder = is_new ? data == PGU_DATA_LINKED : right && str_eq(u->keep, s->v->name);
 	bool keys_due = str_eq(s->c->init, is_new ? u->old_system_id : u->new_system_id) &&
 			cluster_init_valid(s->c);
-	bool reinit = s->v->task == TASK_REINIT ||
-		      (s->v->request.reinit && !pgu_keeps(s->c, s->v->name));
+	bool reinit =
+		s->v->task == TASK_REINIT || (s->v->request.reinit && !pgu_keeps(s->c, s->v->name));
 	if (!keys_due && (right || data == PGU_DATA_NONE || reinit))
 		return right && afterwards(s, u);
 	if (keys_due && founder)
 		return rewrite_keys(s, rule);
 	if (is_new && data == PGU_DATA_OLD && still_replays(s, u))
 		return waits(s, RULE_X132, "waiting until the shutdown checkpoint is replayed");
-	bool release = keys_due || data != PGU_DATA_LINKED || outcome(s, PGU_STEP_UNDO) == PGU_FAILED;
+	bool release =
+		keys_due || data != PGU_DATA_LINKED || outcome(s, PGU_STEP_UNDO) == PGU_FAILED;
 	if (step_aside(s, is_new && !founder ? RULE_X132 : rule, release))
 		return true;
 	if (keys_due)

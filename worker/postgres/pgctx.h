@@ -54,7 +54,7 @@ struct pgctx {
 	/* where we connect to our own server: parts of address, as the configuration wants it */
 	char local_host[LIMIT_URL], local_repl_host[LIMIT_URL], local_port[16];
 	char conn_url[LIMIT_URL], proxy_url[LIMIT_URL];
-	int32_t major;		  /* of the data directory, 0 = unknown */
+	int32_t major; /* of the data directory, 0 = unknown */
 	/* After a major upgrade: the version that a new replica gets, 0 = that of bin_dir; and the
 	 * directory of the programs of each version, owned, NULL = all are in bin_dir. */
 	int32_t cluster_major;
@@ -168,7 +168,7 @@ void pgctx_set_long_job(
 	struct pgctx *p, enum long_job_kind kind, uint64_t id, const struct pg_target *source);
 void pgctx_suspend_restore(struct pgctx *p, bool suspended);
 void pgctx_set_cluster_major(struct pgctx *p, int32_t major);
-void pgctx_set_programs(struct pgctx *p, json_t *programs); /* borrowed */
+void pgctx_set_programs(struct pgctx *p, json_t *programs);	       /* borrowed */
 const char *pgctx_programs_peek(const struct pgctx *p, int32_t major); /* NULL = not found */
 /* A program of PostgreSQL: bin_dir and bin_name applied. */
 MUST_USE bool pgctx_program(const struct pgctx *p, const char *program, char *out, size_t len);

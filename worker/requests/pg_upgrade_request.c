@@ -100,14 +100,18 @@ static bool describe(struct requests *rq, uint64_t id, const json_t *body, struc
 		.id = clock_wall_us() / 1000,
 		.from = srv->pg.major,
 		.to = (int32_t)to,
+		.terminate_transactions =
+			json_is_true(json_object_get(body, "terminate_transactions")),
 		.keep_extensions = json_is_true(json_object_get(body, "keep_extensions")) };
 	if (srv->pg.major < FROM_MIN || srv->system_id[0] == '\0')
 		snprintf(why, sizeof(why), "%s has no data directory of PostgreSQL %d or later",
 			srv->pg.name, FROM_MIN);
 	else if (to <= srv->pg.major || to < TO_MIN || to > TO_MAX)
 		snprintf(why, sizeof(why),
-			"to %lld: the data is of PostgreSQL %d, so a major version from %d on is allowed",
-			(long long)to, srv->pg.major, srv->pg.major < TO_MIN ? TO_MIN : srv->pg.major + 1);
+			"to %lld: the data is of PostgreSQL %d, so a major version from %d on is "
+			"allowed",
+			(long long)to, srv->pg.major,
+			srv->pg.major < TO_MIN ? TO_MIN : srv->pg.major + 1);
 	else if (timeout_s < 1 || timeout_s > TIMEOUT_MAX_S)
 		snprintf(why, sizeof(why), "timeout %lld: 1 to %d seconds are allowed",
 			(long long)timeout_s, TIMEOUT_MAX_S);
@@ -202,7 +206,8 @@ static void back(struct requests *rq, uint64_t id, const json_t *body, struct pg
 static void finish(struct requests *rq, uint64_t id, struct pg_upgrade u)
 {
 	if (u.phase != PGU_UPGRADED || !rq->server->probe.facts.valid ||
-		rq->server->probe.facts.in_recovery || !str_eq(rq->server->system_id, u.new_system_id)) {
+		rq->server->probe.facts.in_recovery ||
+		!str_eq(rq->server->system_id, u.new_system_id)) {
 		refuse(rq, id, 409,
 			"this member is not the running primary of an upgrade in phase upgraded");
 		return;

@@ -63,8 +63,8 @@ struct requests {
 	struct scheduled_restart scheduled;
 	struct rolling_reservation rolling;
 	bool pg_upgrade_checks; /* pgregentctl pg-upgrade --check runs on this member */
-	bool ready_sent;     /* api listens: the service manager knows */
-	uint64_t upgrade_id; /* request that waits for the supervisor's word; 0 = none */
+	bool ready_sent;	/* api listens: the service manager knows */
+	uint64_t upgrade_id;	/* request that waits for the supervisor's word; 0 = none */
 	struct waiter waiters[WAITERS_MAX];
 	struct loop_timer waiter_timer;
 	struct status_query status;

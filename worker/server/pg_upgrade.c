@@ -13,6 +13,7 @@
 #include "common/core/utf8.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/ext/json.h"
+#include "worker/pooler/hold.h"
 
 #define FILES_MS   30000
 #define LOCATE_MS  30000
@@ -231,6 +232,19 @@ static bool pg_upgrade_runs(struct pgu *pgu, const struct pg_upgrade *u)
 	return pg->generation == pgu->generation;
 }
 
+static void resume_poolers(struct pgu *pgu)
+{
+	struct server *srv = pgu->srv;
+	bool open = srv->task == TASK_NONE && srv->pg.state == PG_STATE_RUNNING;
+	if (!pgu->pauses_poolers || (!open && str_eq(srv->store->c->leader, srv->pg.name)))
+		return;
+	/* A hold that is still being made belongs to the task that waits for it. */
+	if (pgu->task.co.active && pgu->task.step == PGU_STEP_STOP_LEADER)
+		return;
+	pgu->pauses_poolers = false;
+	hold_end(srv->pooler);
+}
+
 const struct pgu_facts *pgu_facts_peek(struct server *srv)
 {
 	struct pgu *pgu = srv->pg_upgrade;
@@ -240,5 +254,6 @@ const struct pgu_facts *pgu_facts_peek(struct server *srv)
 	pgu->facts.runs = pg_upgrade_runs(pgu, u);
 	if (pgu->facts.runs)
 		pgctx_set_state(&srv->pg, PG_STATE_STOPPED);
+	resume_poolers(pgu);
 	return &pgu->facts;
 }

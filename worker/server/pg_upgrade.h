@@ -4,9 +4,6 @@
 #include "worker/postgres/operations/control.h"
 #include "worker/server/server.h"
 
-/* In the data directory after an upgrade: where the programs of its version were found. */
-#define PGU_BIN_DIR_FILE "pgregent.bin_dir"
-
 struct pgu {
 	struct server *srv;
 	struct pgu_facts facts;
@@ -25,6 +22,7 @@ struct pgu {
 	int64_t beside_id;
 	enum pgu_step beside_step;
 	bool analysis_unrecorded;
+	bool pauses_poolers;
 	/* Of PGU_STEP_RUN. */
 	uint64_t generation; /* under which the supervisor runs pg_upgrade; 0 = none */
 	char new_system_id[32];
@@ -44,16 +42,16 @@ struct pgu {
 };
 
 /* pg_upgrade.c */
-struct pgu *pgu_new(struct server *srv); /* NULL = no memory */
-void pgu_files_new(struct server *srv);	 /* pgregent-files is connected */
-void pgu_snapshot(struct server *srv);	 /* there is a new cluster snapshot */
+struct pgu *pgu_new(struct server *srv);		    /* NULL = no memory */
+void pgu_files_new(struct server *srv);			    /* pgregent-files is connected */
+void pgu_snapshot(struct server *srv);			    /* there is a new cluster snapshot */
 const struct pgu_facts *pgu_facts_peek(struct server *srv); /* before each decision */
 void pgu_set_phase(struct server *srv, const struct ha_action *a);
 void pgu_run_beside(struct server *srv, enum pgu_step step);
 void pgu_step_ended(struct pgu *pgu, enum pgu_step step, enum pgu_outcome outcome, const char *why);
 /* Compare-and-swap on u->version. */
-uint64_t pgu_write(
-	struct server *srv, const struct pg_upgrade *u, bool leader_only, dcs_done_fn fn, void *arg);
+uint64_t pgu_write(struct server *srv, const struct pg_upgrade *u, bool leader_only, dcs_done_fn fn,
+	void *arg);
 
 /* pg_upgrade_command.c. options may be NULL. */
 void pgu_command(struct server *srv, const char *mode, const struct pg_upgrade *u,

@@ -20,7 +20,8 @@ static json_t *connection(
 	bool ok = pgctx_auth_words(p, section, &words);
 	for (unsigned i = 0; ok && i < words.count; i++) {
 		if (pgc_knows(words.words[i].key))
-			json_object_set_new(o, words.words[i].key, json_string(words.words[i].value));
+			json_object_set_new(
+				o, words.words[i].key, json_string(words.words[i].value));
 	}
 	return o;
 }
@@ -59,7 +60,8 @@ void pgu_command(struct server *srv, const char *mode, const struct pg_upgrade *
 		"runtime_dir", srv->g->welcome.runtime_dir, "bin_dir", p->bin_dir, "leads",
 		str_eq(srv->store->c->leader, p->name), "upgrade", u != NULL ? pgu_encode(u) : NULL,
 		"local", connection(p, "superuser", p->local_host, p->local_port), "leader",
-		leader_connections(srv), "members", member_names(srv->store->c), "options", options);
+		leader_connections(srv), "members", member_names(srv->store->c), "options",
+		options);
 	AUTO_FREE char *text = request != NULL ? json_compact(request) : NULL;
 	host_cmd_env(out, "PGREGENT_PG_UPGRADE", text != NULL ? text : "");
 }

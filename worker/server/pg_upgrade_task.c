@@ -9,6 +9,7 @@
 #include "common/dcs/decode.h"
 #include "common/ext/json.h"
 #include "worker/ha/keeper_state.h"
+#include "worker/pooler/hold.h"
 #include "worker/server/pg_upgrade.h"
 
 #define START_ORDER_MS 10000
@@ -31,9 +32,9 @@ static void finish(struct pgu_task *t, bool ok, const char *text)
 	ok = ok && !t->co.cancelled;
 	if (t->upgrade.id == t->pgu->id)
 		pgu_step_ended(t->pgu, t->step,
-			ok				   ? PGU_OK
+			ok				  ? PGU_OK
 			: t->try_again || t->co.cancelled ? PGU_TRY_AGAIN
-							   : PGU_FAILED,
+							  : PGU_FAILED,
 			text);
 	co_finish(&t->co, ok, "%s", text);
 }
@@ -49,14 +50,27 @@ static void on_written(const struct dcs_event *e, void *arg)
 		co_wake(&t->co, t->ticket, e->outcome == DCS_OK, text);
 }
 
-static void call_stop(struct pgu_task *t, bool checkpoint)
+/* The pause lasts until a postmaster of either version accepts connections (pg_upgrade.c). */
+static void pause_poolers(struct co *co, void *arg)
+{
+	struct pgu_task *t = arg;
+	t->pgu->pauses_poolers = true;
+	co_hold(co, t->pgu->srv->pooler,
+		t->upgrade.terminate_transactions ? HOLD_TERMINATE : HOLD_REFUSE);
+}
+
+static void call_stop(struct pgu_task *t, bool leader)
 {
 	struct server *srv = t->pgu->srv;
 	/* A fast shutdown ends with the checkpoint, or restartpoint, that the upgrade needs. */
 	t->stop = (struct seq_stop){ .p = &srv->pg,
 		.mode = PG_STOP_FAST,
-		.checkpoint = checkpoint,
-		.timeout_ms = t->upgrade.phase == PGU_REVERTING ? srv->g->set.retry_timeout_ms : 0 };
+		.checkpoint = leader,
+		.abandonable = leader,
+		.drain = leader ? pause_poolers : NULL,
+		.arg = t,
+		.timeout_ms =
+			t->upgrade.phase == PGU_REVERTING ? srv->g->set.retry_timeout_ms : 0 };
 	co_call(&t->co, &t->stop.co, seq_stop_step);
 }
 
@@ -66,6 +80,13 @@ static void stop_leader(struct pgu_task *t)
 	CO_BEGIN(co);
 	call_stop(t, true);
 	CO_WAIT(co);
+	if (t->stop.abandoned || t->stop.refused) {
+		pgctx_set_state(&t->pgu->srv->pg, PG_STATE_RUNNING);
+		co_say(co, "%s. " HOLD_REFUSAL_HINT, hold_refusal(t->pgu->srv->pooler));
+		finish(t, false,
+			t->stop.refused ? co->note : "the stop of the leader was cancelled");
+		return;
+	}
 	if (!co->ok || !t->stop.shutdown_seen) {
 		finish(t, false, "PostgreSQL did not shut down cleanly on the leader");
 		return;
@@ -109,7 +130,8 @@ static void finish_job(struct pgu_task *t)
 	bool ok = pgu_outcome_of(doc) == PGU_OK;
 	t->try_again = pgu_outcome_of(doc) == PGU_TRY_AGAIN;
 	if (ok && t->step == PGU_STEP_RUN) {
-		ok = id != NULL && str_copy(t->pgu->new_system_id, sizeof(t->pgu->new_system_id), id);
+		ok = id != NULL &&
+		     str_copy(t->pgu->new_system_id, sizeof(t->pgu->new_system_id), id);
 		t->pgu->upgrade_ms = json_integer_value(json_object_get(doc, "upgrade_ms"));
 	}
 	finish(t, ok, !ok ? json_path_str(doc, "error") : done != NULL ? done : "done");
@@ -174,7 +196,8 @@ static void write_key(struct pgu_task *t)
 							 : t->upgrade.old_system_id,
 			.when = dcs_when_read(c->init_version) },
 	};
-	if (t->key == 0 && c->sync_leader[0] == '\0' && settings_sync_mode(&srv->g->set) == SYNC_OFF)
+	if (t->key == 0 && c->sync_leader[0] == '\0' &&
+		settings_sync_mode(&srv->g->set) == SYNC_OFF)
 		t->key++;
 	struct dcs_op op = ops[t->key];
 	op.leader_only = true;

@@ -22,6 +22,7 @@ def test_upgrade_under_load_and_finish(upgrade, monkeypatch, old, new):
                 postgresql={"use_pg_rewind": True, "parameters": {"max_connections": 60, "wal_log_hints": "on"}}).start()
     c, (n0, n1, n2) = u.c, u.c.members
     u.switch_to(n1)  # The old version has a timeline history.
+    n1.sql("INSERT INTO unlogged SELECT FROM generate_series(1, 1000)")
     old_id, before = c.store.get("initialize"), n1.content()
     copies = [m.copies() for m in c.members]
     with WriteProbe(c) as writers:

@@ -58,7 +58,8 @@ static void check_exchange(struct check *k)
 	files_remove(k->dir.s);
 	files_make_dir(k->dir.s, 0700);
 	if (link(path_of("%s/PG_VERSION", j->data.s).s, a.s) < 0)
-		fail("could not make a hard link from %s to %s: %m; the data directory must not be a "
+		fail("could not make a hard link from %s to %s: %m; the data directory must not be "
+		     "a "
 		     "mount point",
 			j->data.s, j->work.s);
 	files_write(b.s, "");
@@ -67,8 +68,8 @@ static void check_exchange(struct check *k)
 			j->data.s);
 	json_auto_t *taken = data_tablespaces(j->data.s, j->u.to);
 	if (json_array_size(taken) > 0 && !files_exist(j->other.s))
-		report(k, "error", "%s/%s exists already: remove it if no cluster uses it", j->data.s,
-			json_string_value(json_array_get(taken, 0)));
+		report(k, "error", "%s/%s exists already: remove it if no cluster uses it",
+			j->data.s, json_string_value(json_array_get(taken, 0)));
 }
 
 static void check_free(struct check *k, const char *dir, int64_t need_bytes)
@@ -78,14 +79,16 @@ static void check_free(struct check *k, const char *dir, int64_t need_bytes)
 		fail("could not read the free space of %s: %m", dir);
 	int64_t free_bytes = (int64_t)(fs.f_bavail * fs.f_frsize);
 	if (free_bytes < need_bytes)
-		report(k, "error", "%s has %" PRId64 " MB free, and the upgrade needs %" PRId64 " MB",
-			dir, free_bytes / MB, need_bytes / MB);
+		report(k, "error",
+			"%s has %" PRId64 " MB free, and the upgrade needs %" PRId64 " MB", dir,
+			free_bytes / MB, need_bytes / MB);
 }
 
 /* The new catalogs, their WAL, the dump of the schema and the pack; the data is linked. */
 static void check_space(struct check *k)
 {
-	int64_t wal_bytes = k->catalog_bytes + 4 * (int64_t)data_control(k->j->data.s).wal_segment_size;
+	int64_t wal_bytes =
+		k->catalog_bytes + 4 * (int64_t)data_control(k->j->data.s).wal_segment_size;
 	check_free(k, k->j->data.s, 3 * k->catalog_bytes + wal_bytes + SPARE_BYTES);
 	check_free(k, path_of("%s/pg_wal/", k->j->data.s).s, wal_bytes);
 }
@@ -125,24 +128,27 @@ static bool is_member(const struct check *k, const char *name)
 
 static void check_slots(struct check *k, PGconn *conn)
 {
-	PGresult *rows = sql_rows(conn,
-		"SELECT slot_name, slot_type, active FROM pg_replication_slots WHERE NOT temporary");
+	PGresult *rows = sql_rows(conn, "SELECT slot_name, slot_type, active FROM "
+					"pg_replication_slots WHERE NOT temporary");
 	for (int i = 0; i < PQntuples(rows); i++) {
 		const char *name = PQgetvalue(rows, i, 0);
 		bool logical = str_eq(PQgetvalue(rows, i, 1), "logical");
 		if (logical && k->j->u.from >= 17 && str_eq(PQgetvalue(rows, i, 2), "f"))
 			report(k, "error",
-				"logical slot %s has no consumer, and pg_upgrade refuses a slot with "
+				"logical slot %s has no consumer, and pg_upgrade refuses a slot "
+				"with "
 				"unread changes: start the consumer, or drop the slot",
 				name);
 		else if (logical && k->j->u.from < 17)
 			report(k, "warning",
-				"logical slot %s will be lost: its consumer needs a new slot, and misses "
+				"logical slot %s will be lost: its consumer needs a new slot, and "
+				"misses "
 				"the changes until that exists",
 				name);
 		else if (!logical && !is_member(k, name))
 			report(k, "warning",
-				"physical slot %s will be lost: its consumer needs a new base backup",
+				"physical slot %s will be lost: its consumer needs a new base "
+				"backup",
 				name);
 	}
 	PQclear(rows);
@@ -150,14 +156,16 @@ static void check_slots(struct check *k, PGconn *conn)
 
 static void check_outside_standbys(struct check *k, PGconn *conn)
 {
-	PGresult *rows = sql_rows(conn,
-		"SELECT application_name, coalesce(host(client_addr), 'this host') "
-		"FROM pg_stat_replication WHERE state <> 'backup' AND pid NOT IN (SELECT active_pid "
-		"FROM pg_replication_slots WHERE slot_type = 'logical' AND active)");
+	PGresult *rows =
+		sql_rows(conn, "SELECT application_name, coalesce(host(client_addr), 'this host') "
+			       "FROM pg_stat_replication WHERE state <> 'backup' AND pid NOT IN "
+			       "(SELECT active_pid "
+			       "FROM pg_replication_slots WHERE slot_type = 'logical' AND active)");
 	for (int i = 0; i < PQntuples(rows); i++) {
 		if (!is_member(k, PQgetvalue(rows, i, 0)))
 			report(k, "warning",
-				"%s at %s streams WAL and is not a member: a standby cluster does not "
+				"%s at %s streams WAL and is not a member: a standby cluster does "
+				"not "
 				"follow the upgrade, and must be created again",
 				PQgetvalue(rows, i, 0), PQgetvalue(rows, i, 1));
 	}
@@ -169,7 +177,8 @@ static void check_outside_standbys(struct check *k, PGconn *conn)
 static void check_archive(struct check *k, PGconn *conn)
 {
 	PGresult *rows = sql_rows(conn,
-		"SELECT name, setting FROM pg_settings WHERE setting NOT IN ('', '(disabled)', 'true', "
+		"SELECT name, setting FROM pg_settings WHERE setting NOT IN ('', '(disabled)', "
+		"'true', "
 		"'/bin/true', ':') AND (name = 'restore_command' OR name IN ('archive_command', "
 		"'archive_library') AND current_setting('archive_mode') <> 'off')");
 	for (int i = 0; i < PQntuples(rows); i++) {
@@ -178,12 +187,16 @@ static void check_archive(struct check *k, PGconn *conn)
 			json_is_true(json_path(k->j->request, "options.archive_ready")))
 			continue;
 		if (strstr(command, "pgbackrest") != NULL)
-			report(k, "warning", "%s fails after the upgrade until you run pgbackrest "
-					     "stanza-upgrade", name);
+			report(k, "warning",
+				"%s fails after the upgrade until you run pgbackrest "
+				"stanza-upgrade",
+				name);
 		else
 			report(k, "error",
-				"%s would use one WAL archive for both versions: put $(cat PG_VERSION) "
-				"into its path, or give --archive-ready if the archive keeps them apart",
+				"%s would use one WAL archive for both versions: put $(cat "
+				"PG_VERSION) "
+				"into its path, or give --archive-ready if the archive keeps them "
+				"apart",
 				name);
 	}
 	PQclear(rows);
@@ -195,7 +208,8 @@ static void check_access_to_leader(struct check *k)
 	PGconn *conn = sql_leader(k->j, &why);
 	if (conn == NULL)
 		report(k, "warning",
-			"this replica will need a full base backup, because it cannot read files on the "
+			"this replica will need a full base backup, because it cannot read files "
+			"on the "
 			"leader as the rewind user or the superuser: %s",
 			buf_str(&why));
 	PQfinish(conn);
@@ -226,7 +240,8 @@ static void check_libraries(struct check *k, PGconn *old, PGconn *scratch)
 	for (int i = 0; i < PQntuples(rows); i++) {
 		PGresult *res = PQexec(scratch, PQgetvalue(rows, i, 0));
 		if (PQresultStatus(res) != PGRES_COMMAND_OK)
-			report(k, "error", "database %s needs a library that PostgreSQL %d lacks: %s",
+			report(k, "error",
+				"database %s needs a library that PostgreSQL %d lacks: %s",
 				PQdb(old), (int)k->j->u.to, PQerrorMessage(scratch));
 		PQclear(res);
 	}
@@ -244,8 +259,8 @@ static void check_extensions(struct check *k, PGconn *old, const PGresult *avail
 		}
 		if (version == NULL)
 			report(k, "error",
-				"extension %s of database %s is not installed for PostgreSQL %d", name,
-				PQdb(old), (int)k->j->u.to);
+				"extension %s of database %s is not installed for PostgreSQL %d",
+				name, PQdb(old), (int)k->j->u.to);
 		else if (!str_eq(version, PQgetvalue(rows, i, 1)) &&
 			 json_is_true(json_object_get(k->j->request, "leads")))
 			report(k, "note", "extension %s of database %s has an update from %s to %s",
@@ -265,9 +280,9 @@ static void check_databases(struct check *k)
 	json_array_foreach(databases, i, name)
 	{
 		PGconn *old = sql_connect(k->local, json_string_value(name));
-		PGresult *size = sql_rows(old,
-			"SELECT sum(pg_total_relation_size(oid))::int8 FROM pg_class WHERE oid < 16384 "
-			"AND relkind = 'r' AND relname <> 'pg_largeobject'");
+		PGresult *size = sql_rows(old, "SELECT sum(pg_total_relation_size(oid))::int8 FROM "
+					       "pg_class WHERE oid < 16384 "
+					       "AND relkind = 'r' AND relname <> 'pg_largeobject'");
 		k->catalog_bytes += strtoll(PQgetvalue(size, 0, 0), NULL, 10);
 		PQclear(size);
 		check_libraries(k, old, scratch);
@@ -280,12 +295,15 @@ static void check_databases(struct check *k)
 
 static void report_restore_errors(struct check *k, const struct buf *output)
 {
-	struct path expected = path_of("ERROR:  role \"%s\" already exists", json_path_str(k->old, "user"));
+	struct path expected =
+		path_of("ERROR:  role \"%s\" already exists", json_path_str(k->old, "user"));
 	for (const char *at = buf_str(output); (at = strstr(at, "ERROR:  ")) != NULL; at++) {
 		if (str_starts(at, expected.s))
 			continue;
 		report(k, "error",
-			"the trial restore of the schema failed (--skip-trial leaves it out): %.600s", at);
+			"the trial restore of the schema failed (--skip-trial leaves it out): "
+			"%.600s",
+			at);
 		return;
 	}
 }
@@ -325,7 +343,8 @@ static int64_t check_with_pg_upgrade(struct check *k)
 		report(k, "error", "pg_upgrade --check: %s", buf_str(&why));
 	else if (verdict == VERDICT_NO_LOGIN)
 		report(k, "warning",
-			"pg_upgrade --check cannot log in over the Unix socket, so its checks run only "
+			"pg_upgrade --check cannot log in over the Unix socket, so its checks run "
+			"only "
 			"while writes are paused: %s",
 			buf_str(&why));
 	return clock_boot_ms() - began_ms;
@@ -360,7 +379,8 @@ void step_check(struct job *j)
 	check_databases(&k);
 	check_space(&k);
 	if (leads && k.errors == 0 && !json_is_true(json_path(j->request, "options.skip_trial")))
-		json_object_set_new(j->response, "pause_ms", json_integer(pause_ms + try_restore(&k)));
+		json_object_set_new(
+			j->response, "pause_ms", json_integer(pause_ms + try_restore(&k)));
 	pg_ctl(&k, "stop");
 	json_decref(k.old);
 	json_decref(k.scratch_words);

@@ -80,11 +80,12 @@ json_t *data_tablespaces(const char *dir, int major)
 static bool belongs_to_version(const char *name)
 {
 	static const char *const names[] = { "PG_VERSION", "base", "global", "pg_commit_ts",
-		"pg_dynshmem", "pg_logical", "pg_multixact", "pg_notify", "pg_replslot", "pg_serial",
-		"pg_snapshots", "pg_stat", "pg_stat_tmp", "pg_subtrans", "pg_tblspc", "pg_twophase",
-		"pg_wal", "pg_xact", "postmaster.pid", "postmaster.opts", "current_logfiles",
-		"backup_manifest", "standby.signal", "recovery.signal", "promote",
-		"pg_upgrade_output.d", "autoprewarm.blocks", "lost+found", BIN_DIR_FILE };
+		"pg_dynshmem", "pg_logical", "pg_multixact", "pg_notify", "pg_replslot",
+		"pg_serial", "pg_snapshots", "pg_stat", "pg_stat_tmp", "pg_subtrans", "pg_tblspc",
+		"pg_twophase", "pg_wal", "pg_xact", "postmaster.pid", "postmaster.opts",
+		"current_logfiles", "backup_manifest", "standby.signal", "recovery.signal",
+		"promote", "pg_upgrade_output.d", "autoprewarm.blocks", "lost+found",
+		PGU_BIN_DIR_FILE };
 	for (unsigned i = 0; i < ARRAY_LEN(names); i++) {
 		if (str_eq(name, names[i]))
 			return true;
@@ -152,7 +153,7 @@ void data_complete(const struct job *j)
 	carry_user_files(j);
 	if (stat(j->data.s, &st) < 0 || chmod(j->other.s, st.st_mode & 07777) < 0)
 		fail("could not set the mode of %s: %m", j->other.s);
-	files_write(path_of("%s/" BIN_DIR_FILE, j->other.s).s, path_of("%s\n", j->new_bin.s).s);
+	files_write(path_of("%s/" PGU_BIN_DIR_FILE, j->other.s).s, path_of("%s\n", j->new_bin.s).s);
 	json_array_append_new(tablespaces, json_string("pg_wal"));
 	json_array_foreach(tablespaces, i, name)
 	{

@@ -162,7 +162,8 @@ int main(int argc, char **argv)
 	for (unsigned i = 0; argc == 2 && i < ARRAY_LEN(steps); i++)
 		step = str_eq(argv[1], steps[i].name) ? &steps[i] : step;
 	if (step == NULL || request == NULL) {
-		fprintf(stderr, "pgregent-pgupgrade is started by pgregent: use pgregentctl pg-upgrade\n");
+		fprintf(stderr,
+			"pgregent-pgupgrade is started by pgregent: use pgregentctl pg-upgrade\n");
 		return 2;
 	}
 	self.job.response = json_object();

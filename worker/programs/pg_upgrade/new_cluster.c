@@ -12,9 +12,9 @@
 #include "common/ext/json.h"
 #include "worker/programs/pg_upgrade/upgrade.h"
 
-#define JOBS_MAX    8
-#define DETAIL_MAX  500
-#define CONFIG_MAX  65536
+#define JOBS_MAX   8
+#define DETAIL_MAX 500
+#define CONFIG_MAX 65536
 
 /* The settings are those without which the schema, its slots or its subscriptions do not fit. */
 static const char describe_query[] =
@@ -34,7 +34,8 @@ json_t *cluster_describe(const struct job *j)
 	const char *text = PQntuples(rows) == 1 ? PQgetvalue(rows, 0, 0) : "";
 	json_t *old = json_read(text, strlen(text), NULL);
 	if (json_path_str(old, "user") == NULL)
-		fail("could not read the locale of template0 and the name of the bootstrap superuser");
+		fail("could not read the locale of template0 and the name of the bootstrap "
+		     "superuser");
 	PQclear(rows);
 	PQfinish(conn);
 	return old;
@@ -72,13 +73,14 @@ void cluster_create(const struct job *j, const json_t *old, const char *dir, con
 	if (!control.valid || stat(j->data.s, &st) < 0)
 		fail("could not read pg_control of %s", j->data.s);
 	struct path segment = path_of("%" PRIu32, control.wal_segment_size >> 20);
-	const char *argv[24] = { "initdb", "--pgdata", dir, "--no-sync", "--auth=trust", "--username",
-		json_path_str(old, "user"), "--encoding", json_path_str(old, "encoding"),
-		"--lc-collate", json_path_str(old, "collate"), "--lc-ctype",
-		json_path_str(old, "ctype"), "--wal-segsize", segment.s };
+	const char *argv[24] = { "initdb", "--pgdata", dir, "--no-sync", "--auth=trust",
+		"--username", json_path_str(old, "user"), "--encoding",
+		json_path_str(old, "encoding"), "--lc-collate", json_path_str(old, "collate"),
+		"--lc-ctype", json_path_str(old, "ctype"), "--wal-segsize", segment.s };
 	unsigned n = 15;
 	if (control.checksum_version != 0 || j->u.to >= 18)
-		argv[n++] = control.checksum_version != 0 ? "--data-checksums" : "--no-data-checksums";
+		argv[n++] =
+			control.checksum_version != 0 ? "--data-checksums" : "--no-data-checksums";
 	if ((st.st_mode & S_IRGRP) != 0)
 		argv[n++] = "--allow-group-access";
 	if (wal_dir != NULL) {
@@ -98,15 +100,16 @@ static struct path old_options(const struct job *j, const char *dir)
 	AUTO(buf) conf = BUF_INIT(CONFIG_MAX);
 	struct path file = path_of("%s.old.conf", dir), hba = path_of("%s.old.hba", dir);
 	add_setting(&conf, "include",
-		path_of("%s/%s.conf", request_text(j, "config_dir"), request_text(j, "conf_name")).s);
+		path_of("%s/%s.conf", request_text(j, "config_dir"), request_text(j, "conf_name"))
+			.s);
 	if (j->u.from >= 13)
 		add_setting(&conf, "max_slot_wal_keep_size", "-1");
 	files_write(file.s, buf_str(&conf));
 	files_write(hba.s, "local all all trust\n");
 	if (strpbrk(dir, "'\"$`\\") != NULL)
 		fail("pg_upgrade cannot work with a quote, a backslash or $ in the path %s", dir);
-	return path_of("-c config_file='%s' -c hba_file='%s' -c ssl=off -c archive_command= %s", file.s,
-		hba.s, j->u.from >= 15 ? "-c archive_library=" : "");
+	return path_of("-c config_file='%s' -c hba_file='%s' -c ssl=off -c archive_command= %s",
+		file.s, hba.s, j->u.from >= 15 ? "-c archive_library=" : "");
 }
 
 static void add_report(const char *path, const char *name, const struct stat *st, void *arg)
@@ -178,7 +181,8 @@ void step_prepare(struct job *j)
 	step_discard(j);
 	json_auto_t *taken = data_tablespaces(j->data.s, j->u.to), *old = cluster_describe(j);
 	if (json_array_size(taken) > 0)
-		fail("%s/%s exists already", j->data.s, json_string_value(json_array_get(taken, 0)));
+		fail("%s/%s exists already", j->data.s,
+			json_string_value(json_array_get(taken, 0)));
 	files_make_dir(j->work.s, 0700);
 	bool outside = data_wal_dir(j, &wal);
 	cluster_create(j, old, j->other.s, outside ? wal.s : NULL);
@@ -201,7 +205,8 @@ static json_t *read_note(const struct job *j, const char *name)
 	json_auto_t *note = files_read(path_of("%s/%s", j->work.s, name).s, &text)
 				    ? json_read(buf_str(&text), text.len, NULL)
 				    : NULL;
-	return json_integer_value(json_object_get(note, "id")) == j->u.id ? json_incref(note) : NULL;
+	return json_integer_value(json_object_get(note, "id")) == j->u.id ? json_incref(note)
+									  : NULL;
 }
 
 void step_result(struct job *j)

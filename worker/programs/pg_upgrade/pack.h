@@ -16,10 +16,10 @@ struct pack_head {
 
 enum pack_kind {
 	PACK_DIRECTORY = 1,
-	PACK_OUTSIDE, /* pg_wal or a tablespace: each member has its own location */
-	PACK_FILE_DATA,	   /* .stored bytes follow, and zeros fill the file up to .size */
-	PACK_MAIN_FORK,	   /* the old file .source; WAL has reached its first .stored bytes */
-	PACK_MAP_FORK,	   /* the old file .source, if the replica has it */
+	PACK_OUTSIDE,	/* pg_wal or a tablespace: each member has its own location */
+	PACK_FILE_DATA, /* .stored bytes follow, and zeros fill the file up to .size */
+	PACK_MAIN_FORK, /* the old file .source; WAL has reached its first .stored bytes */
+	PACK_MAP_FORK,	/* the old file .source, if the replica has it */
 };
 
 struct pack_entry {

@@ -25,8 +25,8 @@ static bool beside(const char *dir, int major, struct path *out)
 	static const char digits[] = "0123456789";
 	for (const char *at = dir; *(at += strcspn(at, digits)) != '\0'; at += strspn(at, digits)) {
 		if (strspn(at, digits) == 2 &&
-			has_version(path_of("%.*s%d%s", (int)(at - dir), dir, major, at + 2).s, major,
-				out))
+			has_version(path_of("%.*s%d%s", (int)(at - dir), dir, major, at + 2).s,
+				major, out))
 			return true;
 	}
 	return false;
@@ -38,7 +38,7 @@ bool programs_find(const struct job *j, int major, struct path *out)
 	static const char *const usual[] = { "/usr/lib/postgresql/%d/bin", "/usr/pgsql-%d/bin",
 		"/usr/lib/postgresql%d/bin", "/usr/libexec/postgresql%d" };
 	AUTO(buf) noted = BUF_INIT(LIMIT_PATH);
-	if (files_read(path_of("%s/" BIN_DIR_FILE, j->data.s).s, &noted) && noted.len > 0)
+	if (files_read(path_of("%s/" PGU_BIN_DIR_FILE, j->data.s).s, &noted) && noted.len > 0)
 		noted.data[strcspn(noted.data, "\n")] = '\0';
 	const char *const known[] = { request_text(j, "bin_dir"),
 		major == j->u.to ? j->u.new_bin_dir : j->u.old_bin_dir, buf_str(&noted) };

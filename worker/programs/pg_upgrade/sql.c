@@ -85,10 +85,11 @@ PGconn *sql_leader(const struct job *j, struct buf *why)
 	json_array_foreach(json_object_get(j->request, "leader"), index, words)
 	{
 		PGconn *conn = sql_try_connect(words, NULL);
-		PGresult *res = PQstatus(conn) != CONNECTION_OK
-					? NULL
-					: PQexec(conn, "SELECT pg_read_binary_file('PG_VERSION', 0, 1, "
-						       "true), pg_stat_file('PG_VERSION', true)");
+		PGresult *res =
+			PQstatus(conn) != CONNECTION_OK
+				? NULL
+				: PQexec(conn, "SELECT pg_read_binary_file('PG_VERSION', 0, 1, "
+					       "true), pg_stat_file('PG_VERSION', true)");
 		bool reads = PQresultStatus(res) == PGRES_TUPLES_OK;
 		PQclear(res);
 		if (reads)

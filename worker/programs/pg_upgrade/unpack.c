@@ -78,7 +78,8 @@ static size_t fetch(PGconn *conn, int fd, const char *path)
 {
 	for (size_t size = 0;;) {
 		PGresult *res = ask(conn,
-			"SELECT pg_read_binary_file('" PACK_FILE "', $1::int8, " CHUNK_BYTES ", true)",
+			"SELECT pg_read_binary_file('" PACK_FILE "', $1::int8, " CHUNK_BYTES
+			", true)",
 			path_of("%zu", size).s);
 		size_t n = (size_t)PQgetlength(res, 0, 0);
 		if (PQgetisnull(res, 0, 0))
@@ -179,8 +180,8 @@ static void make_link(
 	}
 	uint64_t size = (uint64_t)st.st_size;
 	if (!S_ISREG(st.st_mode) ||
-		(main_fork && (size < e->stored ||
-				      (size > e->size && pack_logged_bytes(old.s, size) > e->size))))
+		(main_fork && (size < e->stored || (size > e->size && pack_logged_bytes(old.s,
+									      size) > e->size))))
 		fail("not linking: %s has %" PRIu64 " bytes, and the leader's file %" PRIu64, old.s,
 			size, e->size);
 	if (link(old.s, path) < 0)
@@ -221,7 +222,9 @@ static struct reader begin_directory(struct job *j)
 	files_make_dir(j->work.s, 0700);
 	files_make_dir(j->other.s, 0700);
 	files_write(path_of("%s/PG_VERSION", j->other.s).s, path_of("%d\n", (int)j->u.to).s);
-	return (struct reader){ .j = j, .dir_mode = st.st_mode & 0750, .file_mode = st.st_mode & 0640 };
+	return (struct reader){
+		.j = j, .dir_mode = st.st_mode & 0750, .file_mode = st.st_mode & 0640
+	};
 }
 
 /* The pack stays in the new directory, for the other replicas if this one comes to lead. */

@@ -16,8 +16,7 @@
 
 /* pg_basebackup and pg_rewind skip names with this prefix. */
 #define PACK_FILE    "pgsql_tmp_pgregent_upgrade"
-#define BIN_DIR_FILE "pgregent.bin_dir"
-#define PRIVATE_PORT "50432" /* only the name of a socket in a directory of our own */
+#define PRIVATE_PORT "50432"	   /* only the name of a socket in a directory of our own */
 #define OUTPUT_MAX   (1024 * 1024) /* of a program; its end is kept */
 
 struct path {
@@ -91,7 +90,8 @@ void step_clean(struct job *j);
 json_t *cluster_describe(const struct job *j); /* what initdb has to know of the old one */
 void cluster_create(const struct job *j, const json_t *old, const char *dir, const char *wal_dir);
 enum verdict { VERDICT_GOOD, VERDICT_BAD, VERDICT_NO_LOGIN };
-enum verdict cluster_check(const struct job *j, const json_t *old, const char *dir, struct buf *why);
+enum verdict cluster_check(
+	const struct job *j, const json_t *old, const char *dir, struct buf *why);
 void step_prepare(struct job *j);
 void step_run(struct job *j);
 void step_result(struct job *j);
