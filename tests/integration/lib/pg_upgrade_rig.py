@@ -6,9 +6,10 @@ import subprocess
 
 import pytest
 
+import poolers
 from cluster import Cluster, Member
 from incidents import connect, edit_file
-from util import ROOT, give_to_pg_user, pg_bin, program, wait_until
+from util import ROOT, free_port, give_to_pg_user, pg_bin, program, wait_until
 
 BOUND = 40
 SCHEMA = """
@@ -186,3 +187,19 @@ class Upgrade:
         wait_until(lambda: self.c.leader() is m or "Successfully" in self.ctl("switchover", "--candidate", m.name, "--force", status=None),
                    BOUND, m.name + " takes over", 0.5)
         assert self.wait_serving(m.major(), self.c.members) is m
+
+
+class PooledMember(PlacedMember):
+    def __init__(self, cluster: Cluster, name: str) -> None:
+        super().__init__(cluster, name)
+        self.write_port = free_port()
+        self.section = {"listen": "127.0.0.1:%d" % self.write_port, "authentication": {"password": poolers.ROLE_PASSWORD},
+                        "parameters": {"default_pool_size": 8}}
+        self.save()
+
+    save, report, pool, leads_to = (getattr(poolers.PoolerMember, name) for name in ("save", "report", "pool", "leads_to"))
+
+
+def with_poolers(base: str, **cluster) -> Upgrade:
+    postgresql = {"use_pg_rewind": True, "pg_hba": poolers.HBA, "parameters": {"max_connections": 60, "password_encryption": "scram-sha-256"}}
+    return Upgrade(base, member=PooledMember, postgresql=postgresql, **cluster)
