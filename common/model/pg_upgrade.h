@@ -79,6 +79,7 @@ enum pgu_outcome { PGU_NOT_RUN = 0, PGU_OK, PGU_FAILED, PGU_TRY_AGAIN };
 /* All zero: there is no upgrade, and nothing to wait for. */
 struct pgu_facts {
 	bool programs_pending; /* it is not known yet where the programs of a version are */
+	int64_t programs_id;   /* the upgrade for which the search has ended */
 	bool programs_found;   /* of the new version */
 	bool runs; /* the process that the supervisor fences is pg_upgrade, not a postmaster */
 	int64_t phase_since_ms; /* when this worker first saw the phase */

@@ -30,8 +30,7 @@ static bool replayed(const struct ha_view *v, const struct pg_upgrade *u)
 enum pgu_part pgu_part_of(const struct ha_view *v)
 {
 	const struct pg_upgrade *u = pgu_peek(v->c);
-	if (u == NULL || pgu_ended(u) ||
-		(v->pg_upgrade.programs_pending && !v->pg_upgrade.programs_found))
+	if (u == NULL || pgu_ended(u) || v->pg_upgrade.programs_id != u->id)
 		return PGU_PART_NONE;
 	enum pgu_data data = pgu_data_of(v, u);
 	if (!pgu_is_new(u))
@@ -101,6 +100,10 @@ void pgu_obstacle(const struct cluster *c, const struct settings *set, const cha
 		if (m->is_patroni)
 			snprintf(out, PGU_TEXT_BYTES,
 				"%s runs Patroni, which cannot take part: migrate it first",
+				m->name);
+		else if (!str_eq(m->state, "running"))
+			snprintf(out, PGU_TEXT_BYTES,
+				"PostgreSQL does not run on %s: wait for it, or stop that agent",
 				m->name);
 		standbys += !str_eq(m->name, c->leader) && !str_eq(m->name, keep) &&
 			    !m->tags.nosync && !m->tags.nostream;

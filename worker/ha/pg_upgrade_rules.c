@@ -347,8 +347,8 @@ static bool afterwards(struct step *s, const struct pg_upgrade *u)
 	if (resume_primary(s))
 		return true;
 	/* Commits may wait for the first standby, and no event tells that it streams. */
-	if (serves && s->sync != SYNC_OFF && s->c->sync_voter_count == 0 && u->phase == PGU_UPGRADED &&
-		!phase_older(s, PACK_MS))
+	if (serves && s->sync != SYNC_OFF && s->c->sync_voter_count == 0 &&
+		u->phase == PGU_UPGRADED && !phase_older(s, PACK_MS))
 		plan_wake(s, s->v->now_ms + 2 * LOOK_SOON_MS);
 	if (serves && pgu_is_new(u) && !u->analyzed)
 		run_beside(s, PGU_STEP_ANALYZE);

@@ -15,10 +15,11 @@
 #include "common/ext/json.h"
 #include "worker/pooler/hold.h"
 
-#define FILES_MS   30000
-#define LOCATE_MS  30000
-#define PREPARE_MS 3600000 /* pg_upgrade --check reads the catalogs of every database */
-#define GRACE_MS   2000
+#define FILES_MS	30000
+#define LOCATE_MS	30000
+#define LOCATE_AGAIN_MS 5000
+#define PREPARE_MS	3600000 /* pg_upgrade --check reads the catalogs of every database */
+#define GRACE_MS	2000
 
 struct pgu *pgu_new(struct server *srv)
 {
@@ -50,6 +51,8 @@ static void on_located(struct host *h, const struct host_reply *r, void *arg)
 	json_auto_t *doc = pgu_response(r->data, r->data_len, r->text);
 	(void)h;
 	pgu->locating = false;
+	pgu->locate_again_ms =
+		pgu_outcome_of(doc) == PGU_OK ? 0 : clock_boot_ms() + LOCATE_AGAIN_MS;
 	if (pgu_outcome_of(doc) == PGU_OK)
 		pgctx_set_programs(&pgu->srv->pg, json_object_get(doc, "programs"));
 	else
@@ -67,7 +70,9 @@ static void locate(struct pgu *pgu, const struct pg_upgrade *u)
 	/* A reload may follow the installation of what was missing. */
 	snprintf(wanted, sizeof(wanted), "%" PRId64 " %u %s", u != NULL ? u->id : 0,
 		srv->pg.settings_serial, srv->pg.bin_dir);
-	bool due = (u != NULL || pgu->upgraded_before) && !str_eq(wanted, pgu->located_for);
+	bool again = pgu->locate_again_ms != 0 && clock_boot_ms() >= pgu->locate_again_ms;
+	bool due =
+		(u != NULL || pgu->upgraded_before) && (again || !str_eq(wanted, pgu->located_for));
 	if (due && !pgu->locating) {
 		struct host_cmd cmd = HOST_CMD_INIT;
 		memcpy(pgu->located_for, wanted, sizeof(wanted));
@@ -78,6 +83,8 @@ static void locate(struct pgu *pgu, const struct pg_upgrade *u)
 		host_cmd_done(&cmd);
 	}
 	pgu->facts.programs_pending = pgu->locating;
+	if (!pgu->locating)
+		pgu->facts.programs_id = u != NULL ? u->id : 0;
 }
 
 /* ---- /pg_upgrade ---- */

@@ -15,6 +15,7 @@ struct pgu {
 	/* The search for the programs. */
 	bool upgraded_before; /* the data directory has PGU_BIN_DIR_FILE */
 	bool locating;
+	int64_t locate_again_ms; /* 0 = the last search did not fail */
 	char located_for[LIMIT_PATH + 64];
 	/* The job that runs beside the HA cycle. */
 	bool beside_runs;

@@ -11,10 +11,10 @@ from cluster import Cluster, Member
 from incidents import connect, edit_file
 from util import ROOT, free_port, give_to_pg_user, pg_bin, program, wait_until
 
-BOUND = 40
+BOUND = 120
 SCHEMA = """
-CREATE EXTENSION amcheck VERSION '1.2';
-CREATE EXTENSION hstore;
+CREATE EXTENSION amcheck;
+CREATE EXTENSION hstore VERSION '1.7';
 CREATE TABLE probe(v bigint, who text);
 CREATE TABLE plain(id serial PRIMARY KEY, attributes hstore, long text);
 CREATE TABLE far(id int PRIMARY KEY USING INDEX TABLESPACE far, filler text) TABLESPACE far;

@@ -35,6 +35,7 @@ def test_upgrade_under_load_and_finish(upgrade, monkeypatch, old, new):
     assert writers.missing_on(n1) == []
     assert {**n1.content(), "probe": None} == before
     assert n1.sql("SELECT count(*) FROM unlogged") == [(1000,)]
+    wait_until(lambda: u.stored()["analyzed"], BOUND, "ANALYZE has run")
     u.assert_alike([n0, n1])
     assert (n2.major(), n2.postmaster()) == (u.old, None)
 
@@ -43,7 +44,6 @@ def test_upgrade_under_load_and_finish(upgrade, monkeypatch, old, new):
     assert json.loads(c.store.get("history")) == [] and "timeline" not in json.loads(c.store.get("status"))
     wait_until(lambda: json.loads(c.store.get("sync"))["sync_standby"] == "n0", BOUND, "n0 is the synchronous standby")
     wait_until(lambda: n1.sql("SELECT slot_name FROM pg_replication_slots") == [("n0",)], BOUND, "no slot retains WAL for n2")
-    wait_until(lambda: u.stored()["analyzed"], BOUND, "ANALYZE has run")
     assert n1.sql("SELECT count(*) > 0 FROM pg_stats WHERE tablename = 'far'") == [(True,)] or new >= 18
     assert n1.sql("SELECT name FROM pg_available_extensions WHERE installed_version <> default_version") == []
     assert "is not finished; the replica kept on the old version is n2" in u.ctl("status", status=None)

@@ -5,7 +5,7 @@ import stores
 from cluster import WriteProbe
 from faults import kill, through_proxies
 from pg_upgrade_rig import BOUND
-from util import alive, below_named, descendants, processes_with, wait_until
+from util import alive, descendants, processes_with, wait_until
 
 
 def servers_of_pg_upgrade(m):
@@ -46,7 +46,7 @@ def test_faults_before_the_decision_end_in_the_old_version(upgrade, work):
     with WriteProbe(c) as writers:
         writers.first_ack()
         leader = begin(u, "initdb")
-        kill(below_named(leader.proc.pid, "pgregent-pgupgr"))
+        kill(max(set(processes_with("pgregent-pgupgrade prepare")) & descendants(leader.proc.pid)))
         assert ends_old(u, writers, "gave no result") is leader
         u.release("initdb")
 

@@ -33,20 +33,20 @@ static const struct row {
 	enum pgu_step task;
 	enum pgu_phase written;
 } rows[] = {
-	{ "serves while it prepares", PGU_PREPARING, "a", "c", "a", 'P', PLAIN, "no action", NO_STEP,
-		PGU_NONE },
+	{ "serves while it prepares", PGU_PREPARING, "a", "c", "a", 'P', PLAIN, "no action",
+		NO_STEP, PGU_NONE },
 	{ "stops once prepared", PGU_PREPARING, "a", "c", "a", 'P', PREPARED, "stopping",
 		PGU_STEP_STOP_LEADER, PGU_NONE },
-	{ "waits for all members", PGU_PREPARING, "a", "c", "a", 'P', PREPARED | UNREADY, "no action",
-		NO_STEP, PGU_NONE },
+	{ "waits for all members", PGU_PREPARING, "a", "c", "a", 'P', PREPARED | UNREADY,
+		"no action", NO_STEP, PGU_NONE },
 	{ "an older release never reports", PGU_PREPARING, "a", "c", "a", 'P',
 		PREPARED | UNREADY | LATE, "no action", NO_STEP, PGU_ABORTED },
 	{ "another leader aborts", PGU_PREPARING, "b", "c", "a", 'P', PLAIN, "no action", NO_STEP,
 		PGU_ABORTED },
 	{ "runs pg_upgrade", PGU_UPGRADING, "a", "c", "a", 'D', PLAIN, "starting pg_upgrade",
 		PGU_STEP_RUN, PGU_NONE },
-	{ "not without the leader key", PGU_UPGRADING, "a", "c", "", 'D', PLAIN, "going back", NO_STEP,
-		PGU_ABORTED },
+	{ "not without the leader key", PGU_UPGRADING, "a", "c", "", 'D', PLAIN, "going back",
+		NO_STEP, PGU_ABORTED },
 	{ "not without fencing", PGU_UPGRADING, "a", "c", "a", 'S', RUNS | PAUSED, "going back",
 		NO_STEP, PGU_ABORTED },
 	{ "no outage rule ends it", PGU_UPGRADING, "a", "c", "a", 'S', RUNS, "is running", NO_STEP,
@@ -57,17 +57,18 @@ static const struct row {
 		PGU_ABORTED },
 	{ "pg_upgrade failed", PGU_UPGRADING, "a", "c", "a", 'D', RUN_FAILED, "going back", NO_STEP,
 		PGU_ABORTED },
-	{ "decides", PGU_UPGRADING, "a", "c", "a", 'D', RAN, "making the new", NO_STEP, PGU_UPGRADED },
+	{ "decides", PGU_UPGRADING, "a", "c", "a", 'D', RAN, "making the new", NO_STEP,
+		PGU_UPGRADED },
 	{ "not without a way back", PGU_UPGRADING, "a", "c", "a", 'D', RAN | UNREADY | LATE,
 		"going back", NO_STEP, PGU_ABORTED },
-	{ "a complete replica aborts", PGU_UPGRADING, "b", "c", "", 'R', PLAIN, "going back", NO_STEP,
-		PGU_ABORTED },
+	{ "a complete replica aborts", PGU_UPGRADING, "b", "c", "", 'R', PLAIN, "going back",
+		NO_STEP, PGU_ABORTED },
 	{ "a lagging one may not", PGU_UPGRADING, "b", "c", "", 'R', LAGS, "not taking", NO_STEP,
 		PGU_NONE },
-	{ "kills pg_upgrade after an abort", PGU_ABORTED, "a", "c", "a", 'S', RUNS, "killing", NO_STEP,
-		PGU_NONE },
-	{ "restores pg_control", PGU_ABORTED, "a", "c", "a", 'D', LINKED, "restoring", PGU_STEP_UNDO,
-		PGU_NONE },
+	{ "kills pg_upgrade after an abort", PGU_ABORTED, "a", "c", "a", 'S', RUNS, "killing",
+		NO_STEP, PGU_NONE },
+	{ "restores pg_control", PGU_ABORTED, "a", "c", "a", 'D', LINKED, "restoring",
+		PGU_STEP_UNDO, PGU_NONE },
 	{ "keys come first", PGU_UPGRADED, "a", "c", "", 'D', LINKED | OLD_KEYS, "rewriting",
 		PGU_STEP_KEYS, PGU_NONE },
 	{ "then the exchange", PGU_UPGRADED, "a", "c", "a", 'D', LINKED, "exchanging",
@@ -76,7 +77,8 @@ static const struct row {
 		PGU_STEP_STOP, PGU_NONE },
 	{ "nor starts", PGU_UPGRADED, "b", "c", "", 'd', PLAIN, "waiting for the leader", NO_STEP,
 		PGU_NONE },
-	{ "it links", PGU_UPGRADED, "b", "c", "b", 'd', PLAIN, "linking", PGU_STEP_FOLLOW, PGU_NONE },
+	{ "it links", PGU_UPGRADED, "b", "c", "b", 'd', PLAIN, "linking", PGU_STEP_FOLLOW,
+		PGU_NONE },
 	{ "or is cloned", PGU_UPGRADED, "b", "c", "b", 'd', NO_PROOF, "base backup", NO_STEP,
 		PGU_NONE },
 	{ "not in maintenance mode", PGU_UPGRADED, "b", "c", "b", 'd', NO_PROOF | PAUSED,
@@ -89,12 +91,12 @@ static const struct row {
 		PGU_STEP_STOP, PGU_NONE },
 	{ "which then releases the key", PGU_REVERTING, "a", "c", "a", 'D', NEW_DATA, "released",
 		NO_STEP, PGU_NONE },
-	{ "the kept one waits for that", PGU_REVERTING, "b", "a", "b", 'd', PLAIN, "waiting", NO_STEP,
-		PGU_NONE },
+	{ "the kept one waits for that", PGU_REVERTING, "b", "a", "b", 'd', PLAIN, "waiting",
+		NO_STEP, PGU_NONE },
 	{ "and decides", PGU_REVERTING, "b", "a", "", 'd', PLAIN, "making the old", NO_STEP,
 		PGU_REVERTED },
-	{ "without it the new version stays", PGU_REVERTING, "a", "gone", "", 'D', NEW_DATA, "waiting",
-		NO_STEP, PGU_UPGRADED },
+	{ "without it the new version stays", PGU_REVERTING, "a", "gone", "", 'D', NEW_DATA,
+		"waiting", NO_STEP, PGU_UPGRADED },
 	{ "new data is kept without a leader", PGU_REVERTED, "a", "c", "", 'D', NEW_DATA,
 		"waiting for the leader", NO_STEP, PGU_NONE },
 };
@@ -132,6 +134,7 @@ static void describe_member(struct fx *f, const struct row *r)
 	f->set.pause = f->m.cycle.was_paused = r->twists & PAUSED;
 	f->set.primary_outage_timeout_ms = 1;
 	f->v.proc_started_at_ms = facts->phase_since_ms = since_ms;
+	facts->programs_id = f->c.pg_upgrade.id;
 	facts->programs_found = true;
 	facts->runs = r->twists & RUNS;
 	facts->steps[PGU_STEP_PREPARE].outcome = r->twists & PREPARED ? PGU_OK : PGU_NOT_RUN;
@@ -157,7 +160,8 @@ static void test_rows(void **state)
 		describe_upgrade(f, r);
 		describe_member(f, r);
 		fx_run(f);
-		for (const struct ha_action *a = f->actions; a < f->actions + f->action_count; a++) {
+		for (const struct ha_action *a = f->actions; a < f->actions + f->action_count;
+			a++) {
 			if (a->kind == HA_TASK_START && a->task.kind == TASK_PG_UPGRADE)
 				task = a->task.pg_upgrade_step;
 			if (a->kind == HA_PG_UPGRADE_PHASE)
@@ -165,8 +169,8 @@ static void test_rows(void **state)
 		}
 		if (strstr(f->plan.reason, r->reason) == NULL || task != r->task ||
 			written != r->written)
-			fail_msg("%s: step %d, phase %s: %s", r->name, task, pgu_phase_word(written),
-				f->plan.reason);
+			fail_msg("%s: step %d, phase %s: %s", r->name, task,
+				pgu_phase_word(written), f->plan.reason);
 		free(f);
 	}
 }
@@ -193,7 +197,7 @@ static void test_strict_mode_needs_a_standby_besides_the_kept_one(void **state)
 	char why[PGU_TEXT_BYTES];
 	(void)state;
 	fx_as_leader(f);
-	f->set.sync_mode = SYNC_ON;
+	f->set.sync_mode = SYNC_QUORUM;
 	f->set.sync_strict = true;
 	FX_SET(f->members[1].replication_state, "streaming");
 	pgu_obstacle(&f->c, &f->set, "b", why);
