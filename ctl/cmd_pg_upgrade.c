@@ -275,7 +275,9 @@ static void check_member(struct run *r, const json_t *member, const json_t *body
 	if (json_path_str(doc, "bin_dir") != NULL)
 		printf("  %s: the new programs are in %s\n", name, json_path_str(doc, "bin_dir"));
 	json_array_foreach(json_object_get(doc, "findings"), index, finding)
+	{
 		print_finding(r, name, member_str(finding, "level"), member_str(finding, "text"));
+	}
 	if (json_path_text(doc, "error") != NULL)
 		print_finding(r, name, "error", json_path_text(doc, "error"));
 	if (member_is_leader(member)) {
@@ -292,7 +294,10 @@ static void check(struct run *r, const json_t *body)
 	size_t index;
 	printf("Checking cluster %s for PostgreSQL %s:\n", r->v.scope, args_value(r->a, "to"));
 	(void)fflush(stdout);
-	json_array_foreach(members(r), index, member) check_member(r, member, body);
+	json_array_foreach(members(r), index, member)
+	{
+		check_member(r, member, body);
+	}
 	if (keep == NULL)
 		print_finding(r, r->v.scope, args_has(r->a, "check") ? "warning" : "error",
 			"no replica can be spared to stay on the old version: choose --keep MEMBER "

@@ -81,8 +81,8 @@ sim-mutations: ## break each HA rule, and see whether the simulator notices
 integration-versions: ## a cluster on other versions of PostgreSQL and etcd; VERSIONS="17"
 	@$(MAKE) --no-print-directory SAN=1 all integration-bins $(VERSIONS:%=$(DEBS)/pg%.ready) $(ETCDS:%=$(DEBS)/etcd%.ready)
 	@PGREGENT_PG_VERSIONS="$(VERSIONS)" tests/run/integration.sh test_versions
-	@$(MAKE) --no-print-directory $(DEBS)/pg13.ready $(DEBS)/pg17.ready $(DEBS)/pg18.ready
-	@PGREGENT_PG_UPGRADES="13:17 0:18 17:18" tests/run/integration.sh test_upgrade_under_load tests/integration/pg_upgrade
+	@$(MAKE) --no-print-directory $(DEBS)/pg16.ready $(DEBS)/pg17.ready $(DEBS)/pg18.ready
+	@PGREGENT_PG_UPGRADES="16:17 16:18" tests/run/integration.sh test_upgrade_under_load tests/integration/pg_upgrade
 	@set -e; for e in $(ETCDS); do PGREGENT_ETCD_BIN=$(CURDIR)/$(DEBS)/etcd$$e/usr/bin \
 		tests/run/integration.sh "test_etcd or test_cluster or test_raft.py"; done
 # What is tested on etcd's v3 API each day, on the other stores: STORES="consul etcd" for some of them, K= for some tests.

@@ -37,12 +37,14 @@ offline() { # file, stage
 	sed -e ':a' -e '/\\$/{N;s/\\\n//;ta}' "$1" | awk -v stage="$2" '/^FROM/ { on = $NF == stage || (on && $2 == stage) } on' |
 		grep -vE '^RUN.* apt-get |^USER |/out/packages' | sed 's,--from=build /out/,,'
 }
+major=$(find /usr/lib/postgresql -mindepth 1 -maxdepth 1 -printf '%f\n' | sort -n | tail -n 1)
 build() { # name, file, stage
 	{
 		echo "ARG BASE"
 		offline "$2" "$3"
 	} >"$dir/Dockerfile"
-	docker build -q --network=none --build-arg BASE=installed -t "$1" -f "$dir/Dockerfile" "$dir/context" >"$dir/build.log" 2>&1 || {
+	docker build -q --network=none --build-arg BASE=installed --build-arg PG_MAJOR="$major" \
+		-t "$1" -f "$dir/Dockerfile" "$dir/context" >"$dir/build.log" 2>&1 || {
 		tail -n 20 "$dir/build.log"
 		finish 0 1 "the image $1 cannot be built"
 	}

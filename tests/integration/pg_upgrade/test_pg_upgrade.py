@@ -9,7 +9,7 @@ from incidents import stop
 from pg_upgrade_rig import BOUND, programs_of
 from util import wait_until
 
-# make integration-versions sets more pairs, such as "15:18 17:18".
+# Pairs of versions, such as "15:18 17:18"; 0 is the version of the other tests.
 PAIRS = [tuple(map(int, pair.split(":"))) for pair in os.environ.get("PGREGENT_PG_UPGRADES", "0:17").split()]
 
 

@@ -38,7 +38,9 @@ void step_analyze(struct job *j)
 		buf_addf(&failed, "vacuumdb --all --analyze-in-stages: %s", output_end(&output));
 	json_auto_t *databases = j->u.keep_extensions ? NULL : sql_databases(j);
 	json_array_foreach(databases, i, name)
+	{
 		update_extensions(j, json_string_value(name), &failed);
+	}
 	if (failed.len > 0)
 		fail("%s", buf_str(&failed));
 }

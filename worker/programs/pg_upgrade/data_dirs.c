@@ -218,7 +218,9 @@ static void remove_tablespaces(const char *dir, int major)
 	json_t *name;
 	size_t i;
 	json_array_foreach(names, i, name)
+	{
 		files_remove(path_of("%s/%s", dir, json_string_value(name)).s);
+	}
 }
 
 static void remove_wal(const struct job *j, int major)

@@ -55,7 +55,9 @@ static void write_new_config(const struct job *j, const json_t *old, const char 
 	const char *name;
 	json_t *value;
 	json_object_foreach(json_object_get(old, "settings"), name, value)
+	{
 		add_setting(&conf, name, json_string_value(value));
+	}
 	if (j->u.to >= 18)
 		add_setting(&conf, "max_active_replication_origins",
 			json_path_str(old, "settings.max_replication_slots"));

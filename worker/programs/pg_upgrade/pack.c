@@ -86,7 +86,9 @@ struct old_files *pack_list_old(const struct job *j)
 		fail("could not list %s: out of memory", j->data.s);
 	files_walk(j->data.s, "base", note_old, old);
 	json_array_foreach(tablespaces, i, name)
+	{
 		files_walk(j->data.s, json_string_value(name), note_old, old);
+	}
 	qsort(old->rows, old->count, sizeof(*old->rows), by_inode);
 	return old;
 }
