@@ -98,7 +98,7 @@ integration-stores: ## the main cluster tests on the other kinds of DCS; STORES=
 integration-stores-all: ## all cluster tests on the other kinds of DCS
 	@$(MAKE) --no-print-directory SAN=1 integration-bins integration-debs integration-released
 	@status=0; for store in $(STORES); do echo "=== $$store"; [ $$store = raft ] && except="not test_mixed" || except=; \
-		PGREGENT_STORE=$$store tests/run/integration.sh "$$except" $(addprefix tests/integration/,api cluster ctl faults replication) || \
+		PGREGENT_STORE=$$store tests/run/integration.sh "$$except" $(addprefix tests/integration/,api cluster ctl faults replication pg_upgrade/test_pg_upgrade.py) || \
 		status=1; done; exit $$status
 integration: ## integration tests; K=name selects some (pytest -k)
 	@$(MAKE) --no-print-directory SAN=1 integration-bins integration-debs-full integration-released

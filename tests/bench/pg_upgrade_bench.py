@@ -50,7 +50,8 @@ def measure(u: Upgrade) -> bool:
     lost, repeated = load.lost_and_repeated(n0)
     print("predicted %s s; pg_upgrade %.1f s; longest statement %.1f s (%+.1f s)" % (re.search(r"about (\d+) s", said)[1], own, pause, pause - own))
     print("%d statements, errors: %s, lost: %d, repeated: %d" % (len(load.statements), dict(load.errors()) or 0, len(lost), len(repeated)))
-    print("the replica streams %.1f s after the leader serves: %s" % (times["replica"] - times["leader"], re.search(r"linked \d+.*", n1.proc.text())[0]))
+    linked = re.search(r"linked \d+.*", n1.proc.text())[0]
+    print("the replica streams %.1f s after the leader serves: %s" % (times["replica"] - times["leader"], linked))
     u.assert_alike([n0, n1])
     began = time.monotonic()
     u.ctl("pg-upgrade", "--back", "--force")

@@ -42,6 +42,12 @@ struct pgu {
 	} task;
 };
 
+/* The supervisor runs pg_upgrade in place of a postmaster. */
+static inline bool pgu_runs(const struct server *srv)
+{
+	return srv->pg_upgrade != NULL && srv->pg_upgrade->facts.runs;
+}
+
 /* pg_upgrade.c */
 struct pgu *pgu_new(struct server *srv);		    /* NULL = no memory */
 void pgu_files_new(struct server *srv);			    /* pgregent-files is connected */

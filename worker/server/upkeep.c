@@ -94,7 +94,7 @@ static void reload(struct server *srv, bool force, bool quiet)
 		return;
 	}
 	/* A sequence that starts the server writes the configuration itself. */
-	if (srv->host.pg.state != PG_PROC_RUNNING || srv->pg_upgrade->facts.runs)
+	if (srv->host.pg.state != PG_PROC_RUNNING || pgu_runs(srv))
 		return;
 	srv->upkeep->reload =
 		(struct seq_reload){ .p = &srv->pg, .force = force, .no_callback = quiet };

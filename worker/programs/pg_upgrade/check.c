@@ -17,6 +17,8 @@
 #define MB	       (INT64_C(1) << 20)
 #define SPARE_BYTES    (128 * MB)
 #define STARTS_MS      1000 /* pg_upgrade starts and stops two more servers than its check */
+/* Preserving OIDs and file names takes several more statements for each table and index. */
+#define BINARY_RESTORE_FACTOR 2
 
 struct check {
 	struct job *j;
@@ -308,7 +310,7 @@ static void report_restore_errors(struct check *k, const struct buf *output)
 	}
 }
 
-/* Most of pg_upgrade's time goes into the same dump and restore. Returns their time. */
+/* Most of pg_upgrade's time goes into a dump and a restore. Returns an estimate of that time. */
 static int64_t try_restore(struct check *k)
 {
 	const struct job *j = k->j;
@@ -331,7 +333,7 @@ static int64_t try_restore(struct check *k)
 	if (!process_run(j, j->new_bin.s, restore, &output))
 		report(k, "error", "could not run the trial restore: %s", output_end(&output));
 	report_restore_errors(k, &output);
-	return clock_boot_ms() - began_ms;
+	return BINARY_RESTORE_FACTOR * (clock_boot_ms() - began_ms);
 }
 
 static int64_t check_with_pg_upgrade(struct check *k)
