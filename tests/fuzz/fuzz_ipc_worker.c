@@ -19,6 +19,7 @@
 #include "worker/server/upkeep.h"
 #include "worker/server/watchdog_orders.h"
 #include "worker/store/keeper.h"
+#include "worker/server/pg_upgrade.h"
 #include "worker/worker.h"
 
 #define SUBMITTED_MAX 64
@@ -200,6 +201,9 @@ void target_start(void)
 	exited = false;
 	loop_init(&w.g.loop);
 	host_init(&w.server.host, &w.g.loop);
+	static struct pgu pg_upgrade;
+	pg_upgrade = (struct pgu){ .srv = &w.server };
+	w.server.pg_upgrade = &pg_upgrade;
 	inbox_open(&w);
 	w.store.fresh = true;
 	w.g.set.ttl_ms = 30000;

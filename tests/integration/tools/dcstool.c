@@ -28,7 +28,7 @@ struct sent {
 
 static const char *const ops[DCS_OP_COUNT] = { "read", "acquire", "renew", "adopt", "release",
 	"touch", "init_race", "init_set", "init_cancel", "config", "status", "failsafe", "history",
-	"failover", "sync", "delete_sync", "delete_cluster" };
+	"failover", "sync", "delete_sync", "pg_upgrade", "delete_cluster" };
 static const char *const outcomes[] = { "ok", "conflict", "denied", "unknown" };
 
 static void print(json_t *doc)

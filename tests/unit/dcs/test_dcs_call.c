@@ -56,6 +56,8 @@ static const struct {
 		DCS_ACT_PUT, "sync", "{}", { DCS_WHEN_AT, 0 }, MINE_TO_GIVE },
 	{ { .kind = DCS_DELETE_SYNC, .value = NULL, .when = { DCS_WHEN_AT, 5 } }, DCS_ACT_DELETE,
 		"sync", "", { DCS_WHEN_AT, 5 }, PLAIN },
+	{ { .kind = DCS_SET_PG_UPGRADE, .value = "{}", .when = { DCS_WHEN_AT, 4 } }, DCS_ACT_PUT,
+		"pg_upgrade", "{}", { DCS_WHEN_AT, 4 }, PLAIN },
 	{ { .kind = DCS_DELETE_CLUSTER }, DCS_ACT_CLEAR, "", "", DCS_ANY, PLAIN },
 };
 
