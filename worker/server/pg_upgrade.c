@@ -154,7 +154,8 @@ void pgu_snapshot(struct server *srv)
 {
 	struct pgu *pgu = srv->pg_upgrade;
 	const struct pg_upgrade *u = &srv->store->c->pg_upgrade;
-	if (u->version == pgu->version && u->id == pgu->id && u->phase == pgu->phase)
+	if (pgu == NULL ||
+		(u->version == pgu->version && u->id == pgu->id && u->phase == pgu->phase))
 		return;
 	if (u->id != pgu->id)
 		memset(pgu->facts.steps, 0, sizeof(pgu->facts.steps));

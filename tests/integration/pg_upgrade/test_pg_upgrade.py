@@ -94,3 +94,15 @@ def test_lagging_replica_is_cloned_and_back_loses_only_later_writes(upgrade):
     u.assert_alike(c.members)
     for m in c.members:
         wait_until(lambda: not m.leftovers(), BOUND, lambda: "%s removes %s" % (m.name, m.leftovers()))
+
+
+def test_replica_with_a_short_file_is_cloned(upgrade):
+    """Its pg_control is beyond doubt, so only the comparison with the leader's files can tell."""
+    u = upgrade(n=2).start()
+    n0, n1 = u.c.members
+    os.truncate(n1.dir + "/data/" + n1.sql("SELECT pg_relation_filepath('far')")[0][0], 8192)
+    u.request("")
+    u.wait_serving(17, [n0, n1])
+    assert n1.copies() == 2 and "has 8192 bytes, and the leader's file" in n1.proc.text()
+    u.assert_alike([n0, n1])
+    assert "no replica was kept" in u.ctl("pg-upgrade", "--back", "--force", status=1)
