@@ -104,7 +104,7 @@ static const char *phase_text(enum pgu_phase phase)
 		[PGU_UPGRADING] = "writes are paused, and the leader runs pg_upgrade",
 		[PGU_UPGRADED] = "the new version is the cluster",
 		[PGU_FINISHING] = "the kept replica follows",
-		[PGU_FINISHED] = "the old data directories are removed",
+		[PGU_FINISHED] = "each member removes its old data directory",
 		[PGU_ABORTED] = "the old version is the cluster, with all commits",
 		[PGU_REVERTING] = "the new version stops, and the kept replica takes over",
 		[PGU_REVERTED] =
@@ -366,6 +366,11 @@ static void back(struct run *r)
 {
 	enum pgu_phase before = r->u.phase;
 	bool loses = before == PGU_UPGRADED && r->u.keep[0] != '\0';
+	if (before == PGU_REVERTING) {
+		struct pg_upgrade running = r->u;
+		follow(r, &running, PGU_NONE);
+		return;
+	}
 	if (loses) {
 		print_loss(r);
 		confirm(r, "Go back to the old version?");

@@ -103,7 +103,7 @@ static void find_version(struct container_host *h)
 	int64_t best = 0, n;
 	DIR *d = opendir(VERSIONS_DIR);
 	for (struct dirent *e = d != NULL ? readdir(d) : NULL; e != NULL; e = readdir(d)) {
-		if (str_to_i64(e->d_name, &n) && n > best &&
+		if (str_to_i64(e->d_name, &n) && (n > best || str_eq(e->d_name, wanted)) &&
 			str_copy(h->pg_version, sizeof(h->pg_version), e->d_name))
 			best = str_eq(e->d_name, wanted) ? INT64_MAX : n;
 	}

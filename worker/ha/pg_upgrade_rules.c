@@ -125,9 +125,11 @@ static bool preparing(struct step *s, const struct pg_upgrade *u)
 	bool mine = str_eq(u->leader, s->v->name);
 	if (!s->has_lock || s->v->task != TASK_NONE)
 		return false;
-	if (!mine || s->paused) {
+	if (!mine || s->paused || s->c->failover_present) {
 		set_phase(s, PGU_ABORTED,
-			mine ? "maintenance mode was turned on" : "the leader has changed");
+			!mine	    ? "the leader has changed"
+			: s->paused ? "maintenance mode was turned on"
+				    : "a switchover or failover was requested");
 		return false;
 	}
 	if (outcome(s, PGU_STEP_STOP_LEADER) == PGU_OK)
@@ -138,8 +140,7 @@ static bool preparing(struct step *s, const struct pg_upgrade *u)
 		set_phase(s, PGU_ABORTED, s->v->pg_upgrade.error);
 		return resume_primary(s);
 	}
-	if (!s->primary || !s->v->sql->valid || s->v->lock != LOCK_HELD ||
-		s->v->store != STORE_OK || s->c->failover_present)
+	if (!s->primary || !s->v->sql->valid || s->v->lock != LOCK_HELD || s->v->store != STORE_OK)
 		return false;
 	run_beside(s, PGU_STEP_PREPARE);
 	if (!members_ready(s) || outcome(s, PGU_STEP_PREPARE) != PGU_OK)

@@ -178,6 +178,8 @@ static const char *why_not_back(const struct cluster *c, const json_t *body)
 {
 	const struct pg_upgrade *u = &c->pg_upgrade;
 	const struct member *kept = cluster_member_peek(c, u->keep);
+	if (u->phase == PGU_REVERTING)
+		return "the cluster is going back already";
 	if (u->phase != PGU_UPGRADED)
 		return "there is no way back after --finish: restore a backup of the old version";
 	if (u->keep[0] == '\0')
