@@ -51,9 +51,9 @@ enum api_kind {
 	API_REPORT_STATUS, /* GET /pgregent/status, and likewise the next two */
 	API_REPORT_MEMBER,
 	API_REPORT_EVENTS,
-	API_CHECKS,  /* POST /pgregent/checks */
-	API_POOLER,  /* POST /pgregent/pooler */
-	API_ROLLING, /* POST /pgregent/rolling-restart */
+	API_CHECKS,	/* POST /pgregent/checks */
+	API_POOLER,	/* POST /pgregent/pooler */
+	API_ROLLING,	/* POST /pgregent/rolling-restart */
 	API_PG_UPGRADE, /* POST /pgregent/pg-upgrade */
 };
 enum api_content { API_TEXT = 0, API_JSON = 1, API_PAGE = 2 };

@@ -128,6 +128,8 @@ static bool describe(struct requests *rq, uint64_t id, const json_t *body, struc
 	memcpy(out->leader, rq->store->c->leader, sizeof(out->leader));
 	memcpy(out->old_system_id, srv->system_id, sizeof(out->old_system_id));
 	pgu_obstacle(rq->store->c, &rq->g->set, keep, why);
+	if (why[0] == '\0' && rq->rolling.owner[0] != '\0')
+		snprintf(why, sizeof(why), "a rolling restart is in progress: wait for its end");
 	if (why[0] == '\0' && rq->pg_upgrade_checks)
 		snprintf(why, sizeof(why), "a check is still running on %s", srv->pg.name);
 	if (why[0] != '\0')
