@@ -100,15 +100,19 @@ static bool resume_primary(struct step *s)
 
 /* ---- before the new version is the cluster (X130) ---- */
 
+/* A member whose worker restarts reports nothing for a moment, so the time counts only once the
+ * leader itself is ready. */
 static bool members_ready(struct step *s)
 {
+	bool late = outcome(s, PGU_STEP_PREPARE) == PGU_OK &&
+		    s->v->now_ms - s->v->pg_upgrade.steps[PGU_STEP_PREPARE].ended_ms >= MEMBERS_MS;
 	char text[PGU_TEXT_BYTES];
 	for (unsigned i = 0; i < s->c->member_count; i++) {
 		const char *name = s->c->members[i].name;
 		enum pgu_part part = part_of(s, name);
 		if (part == PGU_PART_READY)
 			continue;
-		if (part == PGU_PART_NONE && !phase_older(s, MEMBERS_MS))
+		if (part == PGU_PART_NONE && !late)
 			plan_wake(s, s->v->now_ms + LOOK_MS / 4);
 		else if (str_format(text, sizeof(text), "%s %s", name,
 				 part == PGU_PART_NO_PROGRAMS

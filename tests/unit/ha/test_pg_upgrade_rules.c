@@ -138,7 +138,7 @@ static void describe_member(struct fx *f, const struct row *r)
 	facts->programs_found = true;
 	facts->runs = r->twists & RUNS;
 	facts->steps[PGU_STEP_PREPARE].outcome = r->twists & PREPARED ? PGU_OK : PGU_NOT_RUN;
-	facts->steps[PGU_STEP_RUN].ended_ms = since_ms;
+	facts->steps[PGU_STEP_PREPARE].ended_ms = facts->steps[PGU_STEP_RUN].ended_ms = since_ms;
 	facts->steps[PGU_STEP_RUN].outcome = r->twists & RAN	      ? PGU_OK
 					     : r->twists & RUN_FAILED ? PGU_FAILED
 								      : PGU_NOT_RUN;
