@@ -42,7 +42,7 @@ static void keys_are_annotations(void **state)
 			"{'leader': 'a', 'quorum': '1', 'sync_standby': 'b,c'}" },
 		{ "failover", "{}",
 			"{'leader': null, 'member': null, 'scheduled_at': null, 'allow_slot_loss': "
-			"null}" },
+			"null, 'terminate_transactions': null, 'refused': null}" },
 		{ "members/a", "{\"state\":\"running\"}", "{'status': '{\"state\":\"running\"}'}" },
 	};
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
