@@ -231,8 +231,12 @@ void check_acquired(struct sim *s, int node, enum dcs_op_kind kind)
 	check_mix(s, (uint64_t)s->now_ms * 41 + (uint64_t)node * 7 + kind);
 	if (kind != DCS_ADOPT) {
 		s->checks.key_since_ms = s->now_ms;
+		/* The operator's choice stands in /sync until somebody has been promoted. */
+		bool chosen =
+			s->checks.won_by_hand == node && s->checks.won_at_tli == s->checks.max_tli;
 		s->checks.won_by_hand =
-			by_hand(s, node) && s->checks.manual_lossy ? (int8_t)node : -1;
+			chosen || (by_hand(s, node) && s->checks.manual_lossy) ? (int8_t)node : -1;
+		s->checks.won_at_tli = s->checks.max_tli;
 		s->checks.not_promised = promised_to_another(s, node) ? (int8_t)node : -1;
 		check_old_timeline(s, node);
 		check_key_changes(s, node);
