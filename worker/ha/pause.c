@@ -75,6 +75,14 @@ bool pause_lock_not_primary(struct step *s)
 		return false;
 	if (s->c->failover_present && str_eq(s->c->failover_candidate, s->v->name))
 		return plan_done(s, RULE_E1, "waiting to become primary after promote...");
+	/* A promotion cannot be taken back, and nothing fences in maintenance mode: without the key
+	 * this server would become a second primary (S1). A manual failover stops it first. */
+	if (s->v->promote_sent && s->pg_there) {
+		if (!handover_is_failover(s))
+			return plan_done(s, RULE_E1, "waiting to become primary after promote...");
+		plan_demote(s, DEMOTE_IMMEDIATE);
+		return plan_done(s, RULE_E_M, "%s: demoting myself", handover_word(s));
+	}
 	/* X56: a failover by hand that was won goes on when nobody is followed any more. */
 	if (s->standby || s->m->promote.detaching)
 		return false;

@@ -645,6 +645,24 @@ static void test_follows_nobody_first(void **state)
 	free(f);
 }
 
+/* E2 would leave a server without the key that becomes a primary a moment later. */
+static void test_promotion_keeps_the_key_in_pause(void **state)
+{
+	(void)state;
+	struct fx *f = fx_new();
+	fx_as_leader(f);
+	fx_pg(f, 'R');
+	f->set.pause = f->v.promote_sent = true;
+	fx_run(f);
+	fx_expect(f, "E1");
+	assert_null(fx_find(f, HA_RELEASE));
+	request(f, "", "b");
+	fx_run(f);
+	fx_expect_task(f, TASK_DEMOTE);
+	assert_null(fx_find(f, HA_RELEASE));
+	free(f);
+}
+
 /* In pause, too, where a leader that is no primary gives its key back (E2): this one is about to
  * be. */
 static void test_follows_nobody_first_in_pause(void **state)
@@ -729,6 +747,7 @@ int main(void)
 		cmocka_unit_test(test_left_for_a_while),
 		cmocka_unit_test(test_later_timeline),
 		cmocka_unit_test(test_skipped_timeline_ahead),
+		cmocka_unit_test(test_promotion_keeps_the_key_in_pause),
 		cmocka_unit_test(test_named_in_pause),
 		cmocka_unit_test(test_led_last),
 		cmocka_unit_test(test_asks_the_voters_first),
