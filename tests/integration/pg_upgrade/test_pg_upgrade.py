@@ -25,6 +25,8 @@ def test_upgrade_under_load_and_finish(upgrade, monkeypatch, old, new):
     n1.sql("INSERT INTO unlogged SELECT FROM generate_series(1, 1000)")
     old_id, before = c.store.get("initialize"), n1.content()
     copies = [m.copies() for m in c.members]
+    for m in c.members:
+        os.symlink("/etc/ssl/private/db.key", m.dir + "/data/db.key")  # It belongs to root if the test is root.
     with WriteProbe(c) as writers:
         writers.first_ack()
         said = u.command("--keep", "n2", text="y\n")
@@ -54,6 +56,7 @@ def test_upgrade_under_load_and_finish(upgrade, monkeypatch, old, new):
     for m in c.members:
         wait_until(lambda: not m.leftovers(), BOUND, lambda: "%s removes %s" % (m.name, m.leftovers()))
     assert [m.copies() for m in c.members] == copies
+    assert {os.readlink(m.dir + "/data/db.key") for m in c.members} == {"/etc/ssl/private/db.key"}
     for m in (n0, n2):
         u.switch_to(m)
         assert m.sql("SELECT count(*) FROM unlogged") == [(0,)]

@@ -109,12 +109,21 @@ static void copy_file(const char *from, const char *to, mode_t mode)
 		fail("could not read %s: %m", from);
 }
 
+static void copy_symlink(const char *from, const char *to)
+{
+	char target[PATH_MAX] = "";
+	if (readlink(from, target, sizeof(target) - 1) < 0 || symlink(target, to) < 0)
+		fail("could not copy the symbolic link %s: %m", from);
+}
+
 static void carry(const char *path, const char *name, const struct stat *st, void *arg)
 {
 	const struct job *j = arg;
 	struct path to = path_of("%s/%s", j->other.s, name);
 	if (S_ISDIR(st->st_mode))
 		files_make_dir(to.s, st->st_mode & 0777);
+	else if (S_ISLNK(st->st_mode))
+		copy_symlink(path, to.s);
 	else if (link(path, to.s) < 0 && S_ISREG(st->st_mode))
 		copy_file(path, to.s, st->st_mode);
 }
