@@ -3,6 +3,9 @@ import json
 import os
 import shutil
 
+import pytest
+
+import mounts
 from pg_upgrade_rig import BOUND
 from util import processes_with, wait_until
 
@@ -51,3 +54,16 @@ def test_check_names_each_obstacle(upgrade):
     u.request("")
     assert "checkpoints_timed" in u.wait_phase("aborted")["reason"]
     assert u.wait_serving(u.old, c.members) is n0
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")
+def test_mount_inside_the_data_directory_is_refused(upgrade):
+    mounts.private()
+    u = upgrade(n=1).start()
+    disk = mounts.SmallDisk(u.c.members[0].dir + "/data/the logs", 1 << 20)
+    try:
+        assert "/the logs is a mount point inside" in u.command("--check", "--keep", "none", status=1)
+        u.request("")
+        assert "/the logs is a mount point inside" in u.wait_phase("aborted")["reason"]
+    finally:
+        disk.close()

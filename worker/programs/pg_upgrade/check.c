@@ -362,6 +362,7 @@ void step_check(struct job *j)
 	programs_need(j);
 	json_object_set_new(j->response, "from", json_integer(j->u.from));
 	json_object_set_new(j->response, "bin_dir", json_string(j->new_bin.s));
+	data_refuse_mounts(j);
 	check_exchange(&k);
 	PGconn *conn = sql_connect(k.local, NULL);
 	check_archive(&k, conn);

@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
+#include <mntent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -72,6 +73,24 @@ json_t *data_tablespaces(const char *dir, int major)
 		}
 	}
 	return found;
+}
+
+/* A mount would move away with the old directory, and be emptied with it. After a reboot it would
+ * hide the files of the new one, such as its WAL. */
+void data_refuse_mounts(const struct job *j)
+{
+	struct path below = path_of("%s/", j->data.s);
+	FILE *mounts = setmntent("/proc/self/mounts", "re");
+	if (mounts == NULL)
+		fail("could not read /proc/self/mounts: %m");
+	for (const struct mntent *m; (m = getmntent(mounts)) != NULL;) {
+		if (str_starts(m->mnt_dir, below.s))
+			fail("%s is a mount point inside the data directory: mount it elsewhere, "
+			     "and "
+			     "make a symbolic link to it",
+				m->mnt_dir);
+	}
+	endmntent(mounts);
 }
 
 /* ---- the user's files ---- */

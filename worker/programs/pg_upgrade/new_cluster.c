@@ -180,6 +180,7 @@ void step_prepare(struct job *j)
 	AUTO(buf) why = BUF_INIT(CONFIG_MAX);
 	struct path wal;
 	programs_need(j);
+	data_refuse_mounts(j);
 	step_discard(j);
 	json_auto_t *taken = data_tablespaces(j->data.s, j->u.to), *old = cluster_describe(j);
 	if (json_array_size(taken) > 0)

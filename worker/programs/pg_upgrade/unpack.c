@@ -233,6 +233,7 @@ void step_follow(struct job *j)
 	if (data_major(j->data.s) == j->u.to)
 		return;
 	prove_replay(j);
+	data_refuse_mounts(j);
 	if (!programs_find(j, j->u.to, &j->new_bin))
 		fail_for_now("could not find the programs of PostgreSQL %d", (int)j->u.to);
 	PGconn *conn = connect_leader(j);

@@ -79,6 +79,7 @@ struct pg_control data_control(const char *dir);
 bool data_wal_dir(const struct job *j, struct path *out); /* for the new version; false = inside */
 /* The directories of that version in the tablespaces of dir, as names that count from dir. */
 json_t *data_tablespaces(const char *dir, int major);
+void data_refuse_mounts(const struct job *j);
 void data_complete(const struct job *j); /* gives "new" the user's files, and syncs it */
 void data_exchange(const struct job *j);
 void step_activate(struct job *j);
