@@ -23,6 +23,8 @@ enum pgu_phase {
 #define PGU_TEXT_BYTES 400
 /* In the data directory after an upgrade: where the programs of its version were found. */
 #define PGU_BIN_DIR_FILE "pgregent.bin_dir"
+/* In the data directory of the kept replica: the id of the upgrade that has left it behind. */
+#define PGU_KEPT_FILE "pgregent.kept"
 
 struct pg_upgrade {
 	enum pgu_phase phase;
@@ -82,6 +84,7 @@ struct pgu_facts {
 	int64_t programs_id;   /* the upgrade for which the search has ended */
 	bool programs_found;   /* of the new version */
 	bool runs; /* the process that the supervisor fences is pg_upgrade, not a postmaster */
+	int64_t kept_id;	/* from PGU_KEPT_FILE; 0 = there is none */
 	int64_t phase_since_ms; /* when this worker first saw the phase */
 	struct {
 		enum pgu_outcome outcome; /* of the last run in this attempt */

@@ -392,6 +392,16 @@ static bool settled(struct step *s, const struct pg_upgrade *u, enum pgu_data da
 		      : run(s, PGU_STEP_UNDO, RULE_X130, "restoring the old data directory");
 }
 
+/* The DCS was lost, or restored to a time before the decision. By the ordinary rules the kept
+ * replica could write /initialize and lead, without any commit of the new version. */
+static bool kept_but_forgotten(const struct step *s, const struct pg_upgrade *u)
+{
+	int64_t id = s->v->pg_upgrade.kept_id;
+	bool known = u != NULL && u->id == id && (pgu_is_new(u) || u->phase == PGU_REVERTED);
+	return id != 0 && !known && s->v->c_fresh && !s->pg_there && s->v->task == TASK_NONE &&
+	       !s->v->request.reinit;
+}
+
 bool rule_pg_upgrade(struct step *s)
 {
 	const struct pg_upgrade *u = pgu_peek(s->c);
@@ -406,6 +416,11 @@ bool rule_pg_upgrade(struct step *s)
 		return waits(s, RULE_X130, "waiting for the DCS");
 	if (f->programs_pending && !s->pg_there && s->v->task == TASK_NONE)
 		return waits(s, RULE_X130, "looking for the programs of PostgreSQL");
+	if (kept_but_forgotten(s, u))
+		return plan_stuck(s, RULE_X132,
+			"not starting the data from before a major upgrade that the DCS no longer "
+			"has: run pgregentctl reinit, or remove " PGU_KEPT_FILE
+			" to use this data");
 	if (u == NULL)
 		return false;
 	if (u->phase == PGU_PREPARING)

@@ -2,6 +2,7 @@
  * the HA cycle. See pg_upgrade.h. Worker process. */
 #include "worker/server/pg_upgrade.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -29,6 +30,56 @@ struct pgu *pgu_new(struct server *srv)
 	return pgu;
 }
 
+/* ---- the file that marks the kept replica ---- */
+
+static void on_kept_file(struct host *h, const struct host_reply *r, void *arg)
+{
+	struct pgu *pgu = arg;
+	char text[24];
+	(void)h;
+	pgu->reads_kept_file = false;
+	if (r->code != ANSWER_OK && r->sys_errno == ENOENT)
+		pgu->facts.kept_id = 0;
+	else if (r->code == ANSWER_OK && r->data_len > 0 &&
+		 str_copy_n(text, sizeof(text), r->data, r->data_len))
+		pgu->facts.kept_id = strtoll(text, NULL, 10);
+}
+
+static void read_kept_file(struct pgu *pgu)
+{
+	pgu->reads_kept_file = true;
+	host_files(&pgu->srv->host, FILES_READ, 0, 0, 0, 0, PGU_KEPT_FILE, sizeof(PGU_KEPT_FILE),
+		FILES_MS, on_kept_file, pgu);
+}
+
+static void on_kept_file_changed(struct host *h, const struct host_reply *r, void *arg)
+{
+	(void)h;
+	(void)arg;
+	if (r->code != ANSWER_OK)
+		log_warning("could not write or remove " PGU_KEPT_FILE ": %s", r->text);
+}
+
+/* The file is read again while it exists, because a base backup or the user may remove it. */
+static void update_kept_file(struct pgu *pgu, const struct pg_upgrade *u)
+{
+	struct server *srv = pgu->srv;
+	bool write = u != NULL && pgu_keeps(srv->store->c, srv->pg.name) &&
+		     pgu->facts.kept_id != u->id && str_eq(srv->system_id, u->old_system_id);
+	if (pgu->reads_kept_file || (!write && pgu->facts.kept_id == 0))
+		return;
+	if (write) {
+		char tail[sizeof(PGU_KEPT_FILE) + 24] = PGU_KEPT_FILE;
+		int n = snprintf(tail + sizeof(PGU_KEPT_FILE), 24, "%" PRId64 "\n", u->id);
+		host_files(&srv->host, FILES_WRITE_ATOMIC, 0, 0, 0, 0, tail,
+			sizeof(PGU_KEPT_FILE) + (size_t)n, FILES_MS, on_kept_file_changed, pgu);
+	} else if (u != NULL && u->phase == PGU_REVERTED && u->id == pgu->facts.kept_id) {
+		host_files(&srv->host, FILES_REMOVE, 0, 0, 0, 0, PGU_KEPT_FILE,
+			sizeof(PGU_KEPT_FILE), FILES_MS, on_kept_file_changed, pgu);
+	}
+	read_kept_file(pgu);
+}
+
 /* ---- the programs ---- */
 
 static void on_marker(struct host *h, const struct host_reply *r, void *arg)
@@ -38,11 +89,12 @@ static void on_marker(struct host *h, const struct host_reply *r, void *arg)
 	pgu->upgraded_before |= r->code == ANSWER_OK;
 }
 
-/* Requests are answered in order, so this one is known before the state of the data directory. */
+/* Requests are answered in order, so these are known before the state of the data directory. */
 void pgu_files_new(struct server *srv)
 {
 	host_files(&srv->host, FILES_READ, 0, 0, LIMIT_PATH, FILES_F_PARTIAL, PGU_BIN_DIR_FILE,
 		sizeof(PGU_BIN_DIR_FILE), FILES_MS, on_marker, srv->pg_upgrade);
+	read_kept_file(srv->pg_upgrade);
 }
 
 static void on_located(struct host *h, const struct host_reply *r, void *arg)
@@ -259,6 +311,7 @@ const struct pgu_facts *pgu_facts_peek(struct server *srv)
 	const struct pg_upgrade *u = pgu_peek(srv->store->c);
 	locate(pgu, u);
 	record_analysis(pgu, u);
+	update_kept_file(pgu, u);
 	pgu->facts.runs = pg_upgrade_runs(pgu, u);
 	if (pgu->facts.runs)
 		pgctx_set_state(&srv->pg, PG_STATE_STOPPED);

@@ -12,6 +12,7 @@ struct pgu {
 	enum pgu_phase phase;
 	bool writing;
 	int64_t written_version; /* that this worker has replaced, so it is out of date */
+	bool reads_kept_file;
 	/* The search for the programs. */
 	bool upgraded_before; /* the data directory has PGU_BIN_DIR_FILE */
 	bool locating;

@@ -57,6 +57,7 @@ def test_upgrade_under_load_and_finish(upgrade, monkeypatch, old, new):
         wait_until(lambda: not m.leftovers(), BOUND, lambda: "%s removes %s" % (m.name, m.leftovers()))
     assert [m.copies() for m in c.members] == copies
     assert {os.readlink(m.dir + "/data/db.key") for m in c.members} == {"/etc/ssl/private/db.key"}
+    assert not os.path.exists(n2.dir + "/data/pgregent.kept")
     for m in (n0, n2):
         u.switch_to(m)
         assert m.sql("SELECT count(*) FROM unlogged") == [(0,)]

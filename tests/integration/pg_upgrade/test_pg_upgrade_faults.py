@@ -113,5 +113,19 @@ def test_faults_that_the_upgrade_survives(upgrade):
     wait_until(lambda: c.store.get("leader") is None, BOUND, "the leader key expires")
     wait_until(lambda: "Lock owner: None; I am n2" in n2.proc.text().rsplit("pgregent-worker 0", 1)[1], BOUND, "n2 decides without a leader")
     assert c.store.get("leader") is None and not n2.serves(u.old)
-    u.ctl("pg-upgrade", "--back", "--force")
-    assert n2.is_primary() and n2.serves(u.old)
+
+    # Nor when the DCS has lost the upgrade.
+    saved = {key: c.store.get(key) for key in ("initialize", "pg_upgrade")}
+    n2.kill_all()
+    n2.proc.wait(BOUND)
+    for key in saved:
+        c.store.delete(key)
+    n2.start()
+    wait_until(lambda: "not starting the data from before a major upgrade" in n2.proc.text(), BOUND, "n2 refuses to start")
+    assert c.store.get("initialize") is None and n2.postmaster() is None
+    for key, value in saved.items():
+        c.store.put(key, value)
+    wait_until(lambda: '"kept"' in (c.store.get("members/n2") or ""), BOUND, "n2 knows the upgrade again")
+
+    wait_until(lambda: "reverted" in u.ctl("pg-upgrade", "--back", "--force", status=None), BOUND, "--back is accepted", 0.5)
+    assert n2.is_primary() and n2.serves(u.old) and not os.path.exists(n2.dir + "/data/pgregent.kept")

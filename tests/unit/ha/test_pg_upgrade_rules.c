@@ -21,6 +21,7 @@ enum twist {
 	NO_PROOF = 1 << 9,
 	PAUSED = 1 << 10,
 	LATE = 1 << 11,
+	KEPT_FILE = 1 << 12,
 };
 
 static const struct row {
@@ -85,15 +86,19 @@ static const struct row {
 		"not replacing", NO_STEP, PGU_NONE },
 	{ "the kept one stays", PGU_UPGRADED, "b", "a", "b", 'd', PLAIN, "staying", NO_STEP,
 		PGU_NONE },
-	{ "until --finish", PGU_FINISHING, "b", "a", "b", 'd', PLAIN, "linking", PGU_STEP_FOLLOW,
+	{ "also if the DCS is lost", PGU_NONE, "", "", "", 'd', KEPT_FILE, "not starting", NO_STEP,
 		PGU_NONE },
+	{ "or restored", PGU_UPGRADING, "b", "a", "", 'd', KEPT_FILE, "not starting", NO_STEP,
+		PGU_NONE },
+	{ "until --finish", PGU_FINISHING, "b", "a", "b", 'd', KEPT_FILE, "linking",
+		PGU_STEP_FOLLOW, PGU_NONE },
 	{ "--back stops the new version", PGU_REVERTING, "a", "c", "a", 'P', NEW_DATA, "stopping",
 		PGU_STEP_STOP, PGU_NONE },
 	{ "which then releases the key", PGU_REVERTING, "a", "c", "a", 'D', NEW_DATA, "released",
 		NO_STEP, PGU_NONE },
 	{ "the kept one waits for that", PGU_REVERTING, "b", "a", "b", 'd', PLAIN, "waiting",
 		NO_STEP, PGU_NONE },
-	{ "and decides", PGU_REVERTING, "b", "a", "", 'd', PLAIN, "making the old", NO_STEP,
+	{ "and decides", PGU_REVERTING, "b", "a", "", 'd', KEPT_FILE, "making the old", NO_STEP,
 		PGU_REVERTED },
 	{ "without it the new version stays", PGU_REVERTING, "a", "gone", "", 'D', NEW_DATA,
 		"waiting", NO_STEP, PGU_UPGRADED },
@@ -136,6 +141,7 @@ static void describe_member(struct fx *f, const struct row *r)
 	f->v.proc_started_at_ms = facts->phase_since_ms = since_ms;
 	facts->programs_id = f->c.pg_upgrade.id;
 	facts->programs_found = true;
+	facts->kept_id = r->twists & KEPT_FILE ? f->c.pg_upgrade.id : 0;
 	facts->runs = r->twists & RUNS;
 	facts->steps[PGU_STEP_PREPARE].outcome = r->twists & PREPARED ? PGU_OK : PGU_NOT_RUN;
 	facts->steps[PGU_STEP_PREPARE].ended_ms = facts->steps[PGU_STEP_RUN].ended_ms = since_ms;

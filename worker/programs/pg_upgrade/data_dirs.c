@@ -104,7 +104,7 @@ static bool belongs_to_version(const char *name)
 		"pg_twophase", "pg_wal", "pg_xact", "postmaster.pid", "postmaster.opts",
 		"current_logfiles", "backup_manifest", "standby.signal", "recovery.signal",
 		"promote", "pg_upgrade_output.d", "autoprewarm.blocks", "lost+found",
-		PGU_BIN_DIR_FILE };
+		PGU_BIN_DIR_FILE, PGU_KEPT_FILE };
 	for (unsigned i = 0; i < ARRAY_LEN(names); i++) {
 		if (str_eq(name, names[i]))
 			return true;
