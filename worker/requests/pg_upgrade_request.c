@@ -176,8 +176,9 @@ static void start(struct requests *rq, uint64_t id, const json_t *body)
 		submit(rq, id, &u, true);
 }
 
-static const char *why_not_back(const struct cluster *c, const json_t *body)
+static const char *why_not_back(const struct requests *rq, const json_t *body)
 {
+	const struct cluster *c = rq->store->c;
 	const struct pg_upgrade *u = &c->pg_upgrade;
 	const struct member *kept = cluster_member_peek(c, u->keep);
 	if (u->phase == PGU_REVERTING)
@@ -188,6 +189,10 @@ static const char *why_not_back(const struct cluster *c, const json_t *body)
 		return "no replica was kept on the old version: restore a backup of that version";
 	if (kept == NULL || kept->pg_upgrade_id != u->id || kept->pg_upgrade_part != PGU_PART_KEPT)
 		return "the kept replica is not there with its old data: start its agent";
+	if (rq->g->set.pause)
+		return "the cluster is in maintenance mode, in which nothing is fenced or started: "
+		       "run "
+		       "pgregentctl resume";
 	if (!json_is_true(json_object_get(body, "lose_writes")))
 		return "the new version is the cluster, so going back loses every write since the "
 		       "upgrade: confirm that";
@@ -196,7 +201,7 @@ static const char *why_not_back(const struct cluster *c, const json_t *body)
 
 static void back(struct requests *rq, uint64_t id, const json_t *body, struct pg_upgrade u)
 {
-	const char *why = pgu_is_new(&u) ? why_not_back(rq->store->c, body) : NULL;
+	const char *why = pgu_is_new(&u) ? why_not_back(rq, body) : NULL;
 	if (why != NULL) {
 		refuse(rq, id, 409, why);
 		return;

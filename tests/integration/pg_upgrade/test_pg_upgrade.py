@@ -91,6 +91,9 @@ def test_lagging_replica_is_cloned_and_back_loses_only_later_writes(upgrade):
     said = u.ctl("pg-upgrade", "--back", text="n\n", status=1)
     assert "WILL BE LOST" in said and u.stored()["phase"] == "upgraded", said
     assert n0.status("/pgregent/pg-upgrade", "POST", {"action": "back"})[0] == 409
+    u.ctl("pause", "--wait")
+    assert "maintenance mode" in u.ctl("pg-upgrade", "--back", "--force", status=1)
+    u.ctl("resume", "--wait")
     u.ctl("pg-upgrade", "--back", text="y\n")
     assert n2.is_primary() and n2.content() == before and c.store.get("initialize") == old_id
     n2.sql("INSERT INTO probe VALUES (2, 'on the old version')")
