@@ -221,6 +221,9 @@ void pgu_snapshot(struct server *srv)
 	pgu->id = u->id;
 	pgu->phase = u->phase;
 	pgu->version = u->version;
+	/* A version can come again, for example after pgregentctl remove. */
+	if (u->version != pgu->written_version)
+		pgu->written_version = 0;
 	turn_want(srv->g, "major upgrade");
 }
 
