@@ -1,6 +1,10 @@
 """Clients of the poolers wait during a major upgrade, and get no error."""
+import time
+
 import poolers
-from pg_upgrade_rig import with_poolers
+from faults import kill
+from pg_upgrade_rig import BOUND, with_poolers
+from util import wait_until
 
 
 def test_no_error_through_the_poolers(work):
@@ -15,7 +19,14 @@ def test_no_error_through_the_poolers(work):
             u.request("")
             assert "longer than drain_timeout" in u.wait_phase("aborted")["reason"] and leader.postmaster() == postmaster
             load.wait_more()
+            u.hold("pg_upgrade")
             u.request("", terminate_transactions=True)
+            u.wait_held("pg_upgrade")
+            worker = leader.helper("worker")
+            kill(worker)
+            wait_until(lambda: leader.helper("worker") not in (None, worker), BOUND, "the worker is replaced")
+            time.sleep(6)  # The pause that the old worker asked for ends after 5 s, and nothing shows that.
+            u.release("pg_upgrade")
             u.wait_serving(17, c.members)
             load.wait_more()
         assert not load.errors() and load.lost_and_repeated(leader) == ([], [])
