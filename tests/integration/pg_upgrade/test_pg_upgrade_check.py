@@ -7,7 +7,7 @@ import pytest
 
 import mounts
 from pg_upgrade_rig import BOUND
-from util import processes_with, wait_until
+from util import give_to_pg_user, processes_with, wait_until
 
 
 def test_check_names_each_obstacle(upgrade):
@@ -67,3 +67,15 @@ def test_mount_inside_the_data_directory_is_refused(upgrade):
         assert "/the logs is a mount point inside" in u.wait_phase("aborted")["reason"]
     finally:
         disk.close()
+
+
+def test_data_directory_with_the_reserved_name_is_not_removed(upgrade):
+    u = upgrade(n=1).start()
+    own = u.c.members[0].dir + "/data.pg_upgrade"
+    os.mkdir(own)
+    shutil.copy(u.c.members[0].dir + "/data/PG_VERSION", own)
+    for path in (own, own + "/PG_VERSION"):
+        give_to_pg_user(path)
+    u.request("")
+    assert "which is a data directory" in u.wait_phase("aborted")["reason"]
+    assert os.listdir(own) == ["PG_VERSION"]

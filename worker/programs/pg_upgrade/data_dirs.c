@@ -275,6 +275,8 @@ void step_discard(struct job *j)
 	int used = data_major(j->data.s), unused = data_major(j->other.s);
 	if (!files_exist(j->work.s))
 		return;
+	if (data_major(j->work.s) != 0)
+		fail("not removing %s, which is a data directory: give it another name", j->work.s);
 	if (used == 0 || !data_control(j->data.s).valid)
 		fail("not removing %s while %s has no valid pg_control", j->work.s, j->data.s);
 	if (unused != 0 && unused != used) {
