@@ -26,7 +26,7 @@ def test_upgrade_under_load_and_finish(upgrade, monkeypatch, old, new):
     old_id, before = c.store.get("initialize"), n1.content()
     copies = [m.copies() for m in c.members]
     for m in c.members:
-        os.symlink("/etc/ssl/private/db.key", m.dir + "/data/db.key")  # It belongs to root if the test is root.
+        os.symlink("/etc/ssl/private/db.key", m.dir + "/data/db.key")
     with WriteProbe(c) as writers:
         writers.first_ack()
         said = u.command("--keep", "n2", text="y\n")

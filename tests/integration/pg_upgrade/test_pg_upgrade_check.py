@@ -56,8 +56,8 @@ def test_check_names_each_obstacle(upgrade):
     assert u.wait_serving(u.old, c.members) is n0
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")
-def test_mount_inside_the_data_directory_is_refused(upgrade):
+@pytest.mark.root
+def test_mount_is_refused_and_symbolic_link_of_root_is_carried(upgrade):
     mounts.private()
     u = upgrade(n=1).start()
     disk = mounts.SmallDisk(u.c.members[0].dir + "/data/the logs", 1 << 20)
@@ -67,6 +67,11 @@ def test_mount_inside_the_data_directory_is_refused(upgrade):
         assert "/the logs is a mount point inside" in u.wait_phase("aborted")["reason"]
     finally:
         disk.close()
+    os.rmdir(disk.path)
+    os.symlink("/var/log/db", disk.path)
+    u.request("")
+    u.wait_serving(17, u.c.members)
+    assert os.readlink(disk.path) == "/var/log/db"
 
 
 def test_data_directory_with_the_reserved_name_is_not_removed(upgrade):

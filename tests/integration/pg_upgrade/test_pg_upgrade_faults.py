@@ -1,4 +1,5 @@
 """Faults in each phase of a major upgrade end in one version on all members, with every acknowledged commit."""
+import json
 import os
 
 import stores
@@ -129,3 +130,28 @@ def test_faults_that_the_upgrade_survives(upgrade):
 
     wait_until(lambda: "reverted" in u.ctl("pg-upgrade", "--back", "--force", status=None), BOUND, "--back is accepted", 0.5)
     assert n2.is_primary() and n2.serves(u.old) and not os.path.exists(n2.dir + "/data/pgregent.kept")
+
+
+def test_faults_after_back_and_finish(upgrade):
+    u = upgrade(n=2).start()
+    n0, n1 = u.c.members
+    u.request("n1")
+    wait_until(lambda: n0.serves(17) and u.stored()["analyzed"] and os.path.exists(n1.dir + "/data/pgregent.kept"), BOUND, "n1 is kept")
+    n0.sql("INSERT INTO probe VALUES (1, 'on the new version')")
+
+    # The kept replica is lost before it takes over, so the new version serves again.
+    n1.kill_all()
+    n1.proc.wait(BOUND)
+    u.c.store.put("pg_upgrade", json.dumps({**u.stored(), "phase": "reverting"}))
+    assert "left before it took over" in u.wait_phase("upgraded")["reason"]
+    u.wait_serving(17, [n0])
+
+    # It returns after the upgrade has finished, and the leader's node restarts meanwhile.
+    u.ctl("pg-upgrade", "--finish", "--force")
+    restart(n0)
+    n1.start()
+    assert u.wait_serving(17, [n0, n1]) is n0 and n1.copies() == 2
+    u.assert_alike([n0, n1])
+    assert n1.sql("SELECT v FROM probe") == [(1,)]
+    for m in (n0, n1):
+        wait_until(lambda: not m.leftovers(), BOUND, lambda: "%s removes %s" % (m.name, m.leftovers()))
