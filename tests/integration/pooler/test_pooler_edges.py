@@ -76,6 +76,7 @@ def test_pooler_worker_sleeps_while_pgbouncer_stops(build):
     worker, pgbouncer = member.helper("worker"), member.pgbouncer()
     ask(client := connect(member.write_port), "BEGIN; INSERT INTO written VALUES (1)")
     reloads = member.proc.text().count("RESUME command issued")
+    member.section["parameters"] = {"default_pool_size": 7}
     member.reload()
     wait_until(lambda: member.proc.text().count("RESUME command issued") >= reloads + 2, BOUND)
     member.section["listen"] = "127.0.0.1:%d" % free_port()
