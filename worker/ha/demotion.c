@@ -27,6 +27,14 @@ int64_t demotion_patience_ms(const struct settings *set)
 	return set->ttl_ms / 3 > PATIENCE_MIN_MS ? set->ttl_ms / 3 : PATIENCE_MIN_MS;
 }
 
+/* The rules of outage.c do not apply in a standby cluster, so the stop that begins one has a bound
+ * of its own. A backend that ignores it could commit beside the remote primary (S16). */
+static int64_t stop_timeout_ms(const struct demotion *d, const struct settings *set)
+{
+	int64_t sync_ms = settings_sync_mode(set) != SYNC_OFF ? set->primary_stop_timeout_ms : 0;
+	return d->mode == DEMOTE_CLUSTER && sync_ms <= 0 ? set->primary_outage_timeout_ms : sync_ms;
+}
+
 struct demotion_stop demotion_stop_of(const struct demotion *d, const struct settings *set)
 {
 	bool graceful = d->mode == DEMOTE_GRACEFUL, exits = d->mode == DEMOTE_SHUTDOWN;
@@ -44,8 +52,7 @@ struct demotion_stop demotion_stop_of(const struct demotion *d, const struct set
 		.script_ms = failover && d->interrupts ? demotion_patience_ms(set) : 0,
 		.planned = graceful || exits || d->mode == DEMOTE_CLUSTER,
 		.abandonable = graceful,
-		.timeout_ms =
-			settings_sync_mode(set) != SYNC_OFF ? set->primary_stop_timeout_ms : 0,
+		.timeout_ms = stop_timeout_ms(d, set),
 		.releases_early = (graceful || exits) && d->candidates > 0,
 		.restarts_here = d->mode == DEMOTE_OFFLINE,
 	};

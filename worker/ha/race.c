@@ -98,8 +98,14 @@ bool race_lagging(const struct step *s, uint64_t position)
 static bool took_over(const struct step *s)
 {
 	const struct cluster *c = s->c;
-	if (!s->sync_active || !str_eq(c->sync_leader, s->v->name) || c->sync_voter_count > 0 ||
-		c->history_count == 0 || my_timeline(s) != cluster_timeline(c))
+	int64_t tli = my_timeline(s);
+	if (!s->sync_active || !str_eq(c->sync_leader, s->v->name) || c->sync_voter_count > 0)
+		return false;
+	/* A timeline ID was reserved for the promotion (X80) and never used. This shows also where
+	 * /history does not: it is empty, or lacks the timelines of a remote primary. */
+	if (tli > 0 && tli == c->last_lsn_timeline && tli < c->status_timeline)
+		return true;
+	if (c->history_count == 0 || tli != cluster_timeline(c))
 		return false;
 	const char *led = c->history[c->history_count - 1].new_leader;
 	return led[0] != '\0' && !str_eq(led, s->v->name);

@@ -1,12 +1,14 @@
 """A standby cluster on the real thing: made from a remote primary, switched over, promoted, demoted again."""
+import contextlib
 import json
 import os
 import signal
 
+import psycopg2
 import pytest
 
 from cluster import Cluster
-from util import wait_until
+from util import alive, wait_until
 
 
 @pytest.fixture
@@ -107,6 +109,23 @@ def test_standby_cluster_life(clusters):
     new = n0 if n0.is_primary() else n1
     new.sql("INSERT INTO t VALUES (5)")
     wait_until(lambda: has(n0, 5) and has(n1, 5), 40, "the other one follows")
+
+
+def test_the_shutdown_of_a_demoted_cluster_has_a_bound(work):
+    """A backend that ignores the shutdown could later commit beside the other site's primary."""
+    c = Cluster(work, n=1, primary_outage_timeout=5)
+    try:
+        c.start()
+        n0 = c.leader()
+        with contextlib.closing(psycopg2.connect(host="127.0.0.1", port=n0.pg, user="postgres", dbname="postgres")) as session:
+            backend = session.get_backend_pid()
+            os.kill(backend, signal.SIGSTOP)
+            assert n0.status("/config", "PATCH", {"standby_cluster": {"restore_command": "false"}})[0] == 200
+            wait_until(lambda: not alive(backend), 40, "the stopped backend is killed")
+        wait_until(lambda: role(n0) == "standby_leader", 60, "n0 leads the standby cluster")
+        wait_until(lambda: n0.try_sql("SELECT pg_is_in_recovery()") == [(True,)], 40, "n0 runs as a standby")
+    finally:
+        c.stop()
 
 
 @pytest.mark.parametrize("killed", [False, True], ids=["running", "killed"])

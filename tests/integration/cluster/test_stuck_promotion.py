@@ -1,6 +1,7 @@
 """A promotion that does not finish, because restore_command blocks as on a dead network mount."""
 import json
 import os
+import signal
 
 import pytest
 
@@ -60,5 +61,21 @@ def test_a_stuck_promotion_is_listed_and_obeys_a_failover(work):
         assert code in (200, 503), text  # 503: a busy machine needs longer than the request waits
         assert c.wait_leader(30) is n2
         assert "manual failover: demoting myself" in n1.proc.text()
+    finally:
+        c.stop()
+
+
+def test_maintenance_mode_keeps_the_key_of_a_promotion(work):
+    """The promotion may still succeed, and without the leader key it would make a second primary."""
+    c = Cluster(work, member=ArchiveMember, ttl=120)
+    try:
+        n1, n2 = lose_the_leader(c)
+        assert n1.status("/config", "PATCH", {"pause": True})[0] == 200
+        wait_until(lambda: "PAUSE: " in n1.proc.text(), 30, "n1 is in maintenance mode")
+        os.kill(n1.helper("worker"), signal.SIGKILL)  # The next worker has no task that waits for the promotion.
+        wait_until(lambda: "rule=E1" in n1.proc.text() or "rule=E2" in n1.proc.text(), 60, "n1 decides about its leader key")
+        assert c.store.get("leader") == "n1" and "rule=E2" not in n1.proc.text()
+        os.remove(n1.block)
+        assert c.wait_leader(60) is n1 and not n2.is_primary()
     finally:
         c.stop()

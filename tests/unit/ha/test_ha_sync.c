@@ -665,12 +665,17 @@ static void test_took_over_and_was_lost(void **state)
 		unsigned voters;
 		int64_t timeline;
 		bool wins;
+		int64_t reserved; /* the LSN of /status is on the member's timeline, if not 0 */
 	} rows[] = {
-		{ "c", "a", 0, 2, true },
-		{ "a", "a", 0, 2, false }, /* /status is its own: it lost something since */
-		{ "", "a", 0, 2, false }, { "c", "b", 0, 2, false },
-		{ "c", "a", 1, 2, false }, /* b has everything */
-		{ "c", "a", 0, 3, false }, /* it was promoted */
+		{ "c", "a", 0, 2, true, 0 },
+		{ "a", "a", 0, 2, false, 0 }, /* /status is its own: it lost something since */
+		{ "", "a", 0, 2, false, 0 },
+		{ "c", "b", 0, 2, false, 0 },
+		{ "c", "a", 1, 2, false, 0 }, /* b has everything */
+		{ "c", "a", 0, 3, false, 0 }, /* it was promoted */
+		{ "c", "a", 0, 3, false, 3 }, /* the same, and it has written /status */
+		{ "a", "a", 0, 3, true, 4 },  /* timeline 3 is that of a remote primary */
+		{ "a", "b", 0, 3, false, 4 },
 	};
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
 		struct fx *f = fx_new();
@@ -685,6 +690,8 @@ static void test_took_over_and_was_lost(void **state)
 		FX_SET(f->history[0].new_leader, rows[i].led);
 		f->sql.timeline = rows[i].timeline;
 		f->c.status_present = true;
+		f->c.status_timeline = rows[i].reserved;
+		f->c.last_lsn_timeline = rows[i].reserved != 0 ? rows[i].timeline : 0;
 		f->c.last_lsn = 1000 + (uint64_t)f->set.maximum_lag_on_failover + 1;
 		fx_peer(f, "b", 1000);
 		fx_peer(f, "c", 1000);
