@@ -2,6 +2,7 @@
 nobody can replace, stays. Writers write all the time."""
 import json
 import os
+import re
 import signal
 import threading
 import time
@@ -39,8 +40,7 @@ def test_all_stopped(cluster):
     with Writers(c) as w:
         pids = stopped(n0)
         try:
-            w.stalls.wait(lambda: c.store.get("leader") not in (None, n0.name), TIMEOUT, "the key is handed on")
-            new = c.wait_leader(20, but=n0)
+            new = c.wait_leader(TIMEOUT + 20, but=n0)
             w.wait_ack(new)
         finally:
             thawed(pids)
@@ -49,6 +49,8 @@ def test_all_stopped(cluster):
     w.handed_over(n0, new)
     text = n0.proc.text()[mark:]
     assert "its processes are stopped, it hangs" in text and "rule=X90" in text
+    # The time-out ends with the decision. How long the kill and the leader race take after it depends on the machine.
+    assert int(re.search(r"unresponsive and idle for (\d+) seconds", text)[1]) <= TIMEOUT
     assert text.index("FENCE") < text.index("all PostgreSQL processes exited")
 
 
