@@ -182,6 +182,9 @@ void check_node_off(struct sim *s, int node)
 	int64_t until_ms = g->lease_until_ms - fence_margin_ms(g->ttl_ms);
 	/* Alone in failsafe mode it would go on for ever: there is nobody to ask. */
 	bool alone = keeper_in_failsafe(&n->w.keeper) && worker_cluster(n)->failsafe_count <= 1;
+	/* A worker that has just been replaced does not know that yet. */
+	alone |= sim_config_now(s)->failsafe_mode && s->dcs.now.c.failsafe_count == 1 &&
+		 n->w.snap == NULL;
 	bool writes = n->pg.phase == PGP_PRIMARY && !n->patroni && !node_in_pause(s, node) &&
 		      until_ms > node_clock(s, node) && !alone;
 	/* Kubernetes tells machines of one name apart, and this one is the same. */

@@ -101,9 +101,10 @@ static bool took_over(const struct step *s)
 	int64_t tli = my_timeline(s);
 	if (!s->sync_active || !str_eq(c->sync_leader, s->v->name) || c->sync_voter_count > 0)
 		return false;
-	/* A timeline ID was reserved for the promotion (X80) and never used. This shows also where
-	 * /history does not: it is empty, or lacks the timelines of a remote primary. */
-	if (tli > 0 && tli == c->last_lsn_timeline && tli < c->status_timeline)
+	/* Had I been promoted, my timeline would be the last one reserved in /status (X80). This
+	 * shows also where /history names no leader, as for the timelines of a remote primary. */
+	if (tli > 0 && tli == c->last_lsn_timeline && c->status_timeline > 0 &&
+		c->status_timeline != tli)
 		return true;
 	if (c->history_count == 0 || tli != cluster_timeline(c))
 		return false;

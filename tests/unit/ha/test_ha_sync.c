@@ -674,7 +674,8 @@ static void test_took_over_and_was_lost(void **state)
 		{ "c", "a", 1, 2, false, 0 }, /* b has everything */
 		{ "c", "a", 0, 3, false, 0 }, /* it was promoted */
 		{ "c", "a", 0, 3, false, 3 }, /* the same, and it has written /status */
-		{ "a", "a", 0, 3, true, 4 },  /* timeline 3 is that of a remote primary */
+		{ "a", "a", 0, 3, true, 4 },  /* it reserved timeline 4, and never began it */
+		{ "", "a", 0, 2, true, 1 },   /* timeline 2 is that of a remote primary */
 		{ "a", "b", 0, 3, false, 4 },
 	};
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
