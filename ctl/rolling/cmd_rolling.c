@@ -214,28 +214,48 @@ static void print_members(const struct rolling_run *r)
 	}
 }
 
+/* With --all, nothing in the cluster shows which members are done. One that has restarted before
+ * the leader may still have to lower a limit. */
+static void add_remaining(const struct rolling_run *r, struct buf *out)
+{
+	for (unsigned i = 0; i < r->first.count; i++) {
+		const struct rolling_member *m = &r->first.members[i];
+		const struct rolling_member *now = rolling_find(&r->now, m->name);
+		if (rolling_is_selected(&r->options, m->name) &&
+			(!has_restarted(r, m) || now->pending[0] != '\0'))
+			buf_addf(out, " %s", m->name);
+	}
+}
+
+static void add_options(const struct rolling_run *r, struct buf *out)
+{
+	buf_adds(out, r->options.allow_fewer_standbys ? " --allow-fewer-standbys" : "");
+	buf_adds(out, r->terminates ? " --terminate-transactions" : "");
+	if (r->step_ms != STEP_DEFAULT_S * 1000)
+		buf_addf(out, " --step-timeout %lld", (long long)r->step_ms / 1000);
+	if (r->start_timeout != NULL)
+		buf_addf(out, " --timeout '%s'", r->start_timeout);
+}
+
 static void report_stop(struct rolling_run *r)
 {
 	AUTO(buf) text = BUF_INIT(REPORT_BYTES);
+	AUTO(buf) options = BUF_INIT(REPORT_BYTES);
 	(void)rolling_survey(r, &text);
 	rolling_release(r, "stopped", r->failure);
 	print_line("Stopped:", "%s.", r->failure);
 	print_members(r);
 	buf_reset(&text);
-	/* With --all, nothing in the cluster shows which members are done. */
-	for (unsigned i = 0; r->options.all && i < r->first.count; i++) {
-		const struct rolling_member *m = &r->first.members[i];
-		if (rolling_is_selected(&r->options, m->name) && !has_restarted(r, m))
-			buf_addf(&text, " %s", m->name);
-	}
+	add_options(r, &options);
+	if (r->options.all)
+		add_remaining(r, &text);
 	print_line("To do:",
 		"A restart or switchover that has begun finishes by itself. Check the cluster with "
 		"%s why%s%s.",
 		r->c->prog, r->culprit[0] != '\0' ? " " : "", r->culprit);
 	if (text.len > 0)
 		print_line("", "Then continue with: %s restart %s --rolling --all%s%s", r->c->prog,
-			r->scope, r->options.allow_fewer_standbys ? " --allow-fewer-standbys" : "",
-			buf_str(&text));
+			r->scope, buf_str(&options), buf_str(&text));
 	else if (!r->options.all)
 		print_line("", "Then run this command again; it skips the members that are done.");
 	r->c->status = 1;

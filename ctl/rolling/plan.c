@@ -181,17 +181,27 @@ static bool is_better(const struct rolling_cluster *c, const struct rolling_memb
 	return a->version > b->version;
 }
 
+/* In priority mode the leader chooses another synchronous standby only when it loses one. */
+static bool sync_may_move(const struct rolling_cluster *c, const struct rolling_options *o)
+{
+	unsigned staying = 0;
+	for (unsigned i = 0; i < c->count; i++)
+		staying += c->members[i].synchronous && !restarts(o, &c->members[i]);
+	return c->sync_mode != SYNC_PRIORITY || staying < sync_wanted(c);
+}
+
 /* planned: as the cluster will be when the replicas have been restarted. */
 static const struct rolling_member *best_candidate(
 	const struct rolling_cluster *c, const struct rolling_options *o, bool planned)
 {
 	const struct rolling_member *best = NULL;
+	bool only_synchronous = c->sync_mode != SYNC_OFF && !(planned && sync_may_move(c, o));
 	for (unsigned i = 0; i < c->count; i++) {
 		const struct rolling_member *m = &c->members[i];
 		bool current = !rolling_is_outdated(o, m) && !m->raises && !m->other;
 		if (!tags_allow_lead(c, m) || !is_healthy(c, m) ||
 			!(current || (planned && restarts(o, m))) ||
-			(!planned && c->sync_mode != SYNC_OFF && !m->synchronous))
+			(only_synchronous && !m->synchronous))
 			continue;
 		if (best == NULL || is_better(c, m, best))
 			best = m;
@@ -362,8 +372,8 @@ static void add_leader(const struct rolling_cluster *c, const struct rolling_opt
 			"Repair a replica or restart it too. Without --rolling, the leader "
 			"restarts "
 			"in place.",
-			"no replica that streams and is up to date could take over from %s",
-			leader->name);
+			"no %s that streams and is up to date could take over from %s",
+			sync_may_move(c, o) ? "replica" : "synchronous standby", leader->name);
 	else
 		check_standbys(c, o, leader->name, sync_capacity(c, next->name, NULL), p);
 }
@@ -440,6 +450,37 @@ static bool sync_is_ready(
 	else
 		return true;
 	return false;
+}
+
+bool rolling_may_stop(const struct rolling_cluster *now, const struct rolling_cluster *first,
+	const struct rolling_options *o, const struct rolling_step *step, struct buf *out)
+{
+	const struct rolling_member *m = rolling_find(now, first->members[step->member].name);
+	const struct rolling_member *next = rolling_candidate(now, o);
+	if (m == NULL)
+		return true;
+	if (m->start_obstacle[0] != '\0')
+		buf_addf(out, "PostgreSQL would not start again on %s: %s", m->name,
+			m->start_obstacle);
+	else if (step->kind == STEP_SWITCHOVER && next == NULL)
+		buf_adds(out, "no replica that is up to date can take over");
+	for (unsigned i = 0; out->len == 0 && step->kind != STEP_REPLICA && i < now->count; i++) {
+		if (!leads(now, &now->members[i]) && now->members[i].raises)
+			buf_addf(out,
+				"%s must restart before the leader, because a limit is raised",
+				now->members[i].name);
+	}
+	if (out->len > 0 || step->kind == STEP_LEADER_IN_PLACE || o->allow_fewer_standbys ||
+		now->sync_mode == SYNC_OFF)
+		return out->len == 0;
+	unsigned left = step->kind == STEP_SWITCHOVER ? sync_capacity(now, next->name, NULL)
+						      : sync_capacity(now, now->leader, m->name);
+	if (left < sync_promised(first))
+		buf_addf(out,
+			"commits would have %u instead of %u synchronous standbys while %s "
+			"restarts, which --allow-fewer-standbys accepts",
+			left, sync_promised(first), m->name);
+	return out->len == 0;
 }
 
 bool rolling_is_ready(const struct rolling_cluster *now, const struct rolling_goal *goal,

@@ -84,6 +84,10 @@ struct rolling_goal {
 /* False: out says what is missing, and *out_member about whom. */
 bool rolling_is_ready(const struct rolling_cluster *now, const struct rolling_goal *goal,
 	struct buf *out, const char **out_member);
+/* The refusals of the plan that may have come true since it was made. False: out says why the step
+ * cannot begin now. */
+bool rolling_may_stop(const struct rolling_cluster *now, const struct rolling_cluster *first,
+	const struct rolling_options *o, const struct rolling_step *step, struct buf *out);
 /* The best member to switch over to now. NULL: there is none. */
 const struct rolling_member *rolling_candidate(
 	const struct rolling_cluster *now, const struct rolling_options *o);

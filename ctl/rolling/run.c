@@ -179,7 +179,7 @@ struct wait {
 	struct rolling_goal goal;
 	const char *restarted, *old_start_time; /* NULL = no member has to have restarted */
 	const char *old_leader;			/* of a switchover that has just finished */
-	bool needs_candidate;
+	const struct rolling_step *next;	/* the step that follows this wait; may be NULL */
 };
 
 /* False: the cluster has changed so that the plan no longer applies. */
@@ -216,10 +216,10 @@ static bool has_arrived(
 	if (m != NULL && str_eq(m->start_time, w->old_start_time)) {
 		*out_member = m->name;
 		buf_addf(missing, "PostgreSQL on %s has not restarted", m->name);
-	} else if (w->needs_candidate && rolling_candidate(&r->now, &r->options) == NULL) {
-		buf_adds(missing, "no replica that is up to date can take over");
+		return false;
 	}
-	return missing->len == 0;
+	return w->next == NULL ||
+	       rolling_may_stop(&r->now, &r->first, &r->options, w->next, missing);
 }
 
 static bool wait_for(struct rolling_run *r, struct wait w)
@@ -319,13 +319,15 @@ static bool request_switchover(struct rolling_run *r, const struct rolling_membe
 /* A restart gives up its place as synchronous standby by itself, but waits only for /sync and for a
  * limited time. With the tag, the substitute is confirmed first, and the member is not chosen again
  * before it has caught up. */
-static bool hand_off_sync(struct rolling_run *r, const char *name)
+static bool hand_off_sync(struct rolling_run *r, const struct rolling_step *step)
 {
+	const char *name = r->first.members[step->member].name;
 	const struct rolling_member *m = rolling_find(&r->now, name);
 	if (r->now.sync_mode == SYNC_OFF || m == NULL || !m->reports)
 		return true;
 	put_copy(r->nosync, sizeof(r->nosync), name);
-	return rolling_reserve(r) && wait_for(r, (struct wait){ .goal.without = name });
+	return rolling_reserve(r) &&
+	       wait_for(r, (struct wait){ .goal.without = name, .next = step });
 }
 
 /* A lower limit may have to wait for the primary; the final report lists it. */
@@ -344,8 +346,8 @@ static bool run_step(struct rolling_run *r, const struct rolling_step *step)
 {
 	const char *name = r->first.members[step->member].name;
 	bool switches = step->kind == STEP_SWITCHOVER;
-	if (!wait_for(r, (struct wait){ .needs_candidate = switches }) ||
-		(step->kind == STEP_REPLICA && !hand_off_sync(r, name)))
+	if (!wait_for(r, (struct wait){ .next = step }) ||
+		(step->kind == STEP_REPLICA && !hand_off_sync(r, step)))
 		return false;
 	const struct rolling_member *found = rolling_find(&r->now, name);
 	if (found == NULL)
@@ -403,5 +405,5 @@ bool rolling_run_steps(struct rolling_run *r)
 			return false;
 		print_done(r, r->first.members[step->member].name, clock_boot_ms() - began_ms);
 	}
-	return wait_for(r, (struct wait){ .needs_candidate = false });
+	return wait_for(r, (struct wait){ .next = NULL });
 }

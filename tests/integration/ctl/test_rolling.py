@@ -235,7 +235,7 @@ def test_refusals_and_stops(make):
     first.remove("hold")
     out = command.ends(1)
     assert "the leader has changed from %s to %s" % (leader.name, second.name) in out and second.name not in stopped(c)[3:]
-    assert re.search(r"continue with: pgregentctl restart it --rolling --all( \w+)* " + second.name, out), out
+    assert re.search(r"continue with: pgregentctl restart it --rolling --all( \S+)* " + second.name, out), out
 
     # A replica that comes back but does not stream ends the run after the time limit.
     for m in (first, leader):

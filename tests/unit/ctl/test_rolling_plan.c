@@ -102,6 +102,7 @@ static void test_order(void **state)
 		{ "v s", "commits would wait while a", SYNC_PRIORITY, 1, true },
 		{ "v vs vN", "with 0 instead of 1 synchronous", SYNC_PRIORITY, 1, false },
 		{ "v vs vc", "with 0 instead of 1 synchronous", SYNC_PRIORITY, 1, false },
+		{ "v vs! v", "no synchronous standby that streams", SYNC_PRIORITY, 1, true },
 		{ "v s c", "S", SYNC_PRIORITY, 1, true },
 		{ "v vN vN", "bcA", SYNC_PRIORITY, 1, false },
 		{ "v vs vs", "bcS", SYNC_QUORUM, 1, true },
@@ -175,6 +176,34 @@ static void test_ready(void **state)
 	}
 }
 
+/* The plan was made for a leader, its synchronous standby b and the substitute c. */
+static void test_may_stop(void **state)
+{
+	static const struct {
+		const char *members;
+		struct rolling_step step;
+		const char *obstacle;
+	} rows[] = { { "v s .", { STEP_REPLICA, 1, false }, "" },
+		{ "v s N", { STEP_REPLICA, 1, false }, "commits would have 0 instead of 1" },
+		{ "v s .", { STEP_SWITCHOVER, 0, false }, "" },
+		{ "v s N", { STEP_SWITCHOVER, 0, false }, "commits would have 0 instead of 1" },
+		{ "v sv .", { STEP_SWITCHOVER, 0, false }, "no replica that is up to date" },
+		{ "v s +", { STEP_SWITCHOVER, 0, false }, "c must restart before the leader" },
+		{ "v s +", { STEP_LEADER_IN_PLACE, 0, false }, "c must restart before" } };
+	static struct rolling_cluster first;
+	(void)state;
+	build("v vs v", SYNC_PRIORITY, 1, true);
+	first = cluster;
+	for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+		AUTO(buf) text = BUF_INIT(ROLLING_TEXT_BYTES);
+		build(rows[i].members, SYNC_PRIORITY, 1, true);
+		bool may = rolling_may_stop(&cluster, &first, &options, &rows[i].step, &text);
+		if (may != (rows[i].obstacle[0] == '\0') ||
+			!str_starts(buf_str(&text), rows[i].obstacle))
+			fail_msg("%s: '%s'", rows[i].members, buf_str(&text));
+	}
+}
+
 static void test_versions(void **state)
 {
 	char text[SERVER_VERSION_BYTES];
@@ -194,6 +223,6 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(test_order),
 		cmocka_unit_test(test_candidate), cmocka_unit_test(test_ready),
-		cmocka_unit_test(test_versions) };
+		cmocka_unit_test(test_may_stop), cmocka_unit_test(test_versions) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
