@@ -266,6 +266,10 @@ static bool reverting(struct step *s, const struct pg_upgrade *u, enum pgu_data 
 		set_phase(s, PGU_UPGRADED, "the kept replica no longer has the old data");
 	else if (!mine && cluster_member_peek(s->c, u->keep) == NULL)
 		set_phase(s, PGU_UPGRADED, "the kept replica left before it took over");
+	/* The new version may have to serve again, and any of its replicas may win that leader
+	 * race. So they stream until the primary has stopped. */
+	if (!mine && !s->has_lock && !s->unlocked && s->pg_there && !s->primary)
+		return waits(s, RULE_X133, "waiting for the primary to stop");
 	if (step_aside(s, RULE_X133, !mine))
 		return true;
 	if (!mine || data != PGU_DATA_OLD)

@@ -2,6 +2,7 @@
 import json
 import os
 import shutil
+import signal
 
 import pytest
 
@@ -84,3 +85,23 @@ def test_data_directory_with_the_reserved_name_is_not_removed(upgrade):
     u.request("")
     assert "which is a data directory" in u.wait_phase("aborted")["reason"]
     assert os.listdir(own) == ["PG_VERSION"]
+
+
+def test_aborted_upgrade_does_not_undo_a_later_one_by_hand(upgrade):
+    """pg_upgrade --link renames pg_control, because the old version must not start on files that the new one has used."""
+    u = upgrade(n=1).start()
+    n0 = u.c.members[0]
+    u.hold("initdb")
+    u.request("")
+    u.wait_held("initdb")
+    u.ctl("pg-upgrade", "--back")
+    u.release("initdb")
+    u.wait_phase("aborted")
+    wait_until(lambda: not n0.leftovers(), BOUND, "the unused data directory is removed")
+    n0.proc.signal(signal.SIGTERM)
+    n0.proc.wait(BOUND)
+    control = n0.dir + "/data/global/pg_control"
+    os.rename(control, control + ".old")
+    n0.start()
+    wait_until(lambda: "pg_upgrade was probably run by hand" in n0.proc.text(), BOUND, "the agent refuses")
+    assert not os.path.exists(control)

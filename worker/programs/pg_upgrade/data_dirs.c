@@ -232,6 +232,13 @@ void step_undo(struct job *j)
 	struct path control = path_of("%s/global/pg_control", j->data.s);
 	if (data_major(j->data.s) != j->u.from)
 		fail("%s is not a data directory of PostgreSQL %d", j->data.s, (int)j->u.from);
+	/* The key of an aborted upgrade stays in the DCS. If somebody runs pg_upgrade --link by
+	 * hand later, the new server may already have written to these files. */
+	if (!files_exist(control.s) && data_major(j->other.s) != j->u.to)
+		fail("not restoring %s, because %s is missing: pg_upgrade was probably run by "
+		     "hand, "
+		     "so move its new data directory into place",
+			control.s, j->other.s);
 	if (!files_exist(control.s) && rename(path_of("%s.old", control.s).s, control.s) < 0)
 		fail("could not restore %s: %m", control.s);
 	sync_dir_of(control.s);
