@@ -25,7 +25,8 @@ LINKOPT  := -fsanitize=fuzzer,address,undefined
 else ifeq ($(SAN),1)
 B        := build/san
 # What the tests run has no warnings. A build for use meets newer compilers and libraries, which have other ones.
-OPT      := -Werror -O1 -g -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer
+# -Og -g1 compiles a third faster than -O1 -g, and the reports of the sanitizers still have line numbers.
+OPT      := -Werror -Og -g1 -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer
 LINKOPT  := -fsanitize=address,undefined
 else
 B        := build/release
