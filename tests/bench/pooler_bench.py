@@ -3,6 +3,7 @@
 import argparse
 import contextlib
 import datetime
+import math
 import os
 import re
 import shutil
@@ -51,9 +52,21 @@ def print_errors(load: Load) -> None:
         print("    %5d times: %s" % (count, " ".join(text.split())[:150]))
 
 
+def longest_silence(statements: list[poolers.Statement]) -> float:
+    """The time in which no statement returned. The rest of the longest statement is the queue that has built up meanwhile."""
+    ends = sorted(s.ended for s in statements)
+    return max(b - a for a, b in zip(ends, ends[1:]))
+
+
+def spread(times: list[float]) -> str:
+    return "min %.0f, median %.0f, p99 %.0f, max %.0f ms" % (
+        min(times), statistics.median(times), sorted(times)[math.ceil(0.99 * len(times)) - 1], max(times))
+
+
 def planned(options: argparse.Namespace) -> bool:
     """A new connection's statement includes its login."""
     longest: dict[str, list[float]] = {"switchover": [], "restart": []}
+    silences: dict[str, list[float]] = {kind: [] for kind in longest}
     refused = 0
     with running(options) as cluster:
         with load_on(cluster.members) as load:
@@ -66,11 +79,11 @@ def planned(options: argparse.Namespace) -> bool:
                     print("    %s: %d %s" % (kind, code, text))
                 load.wait_more(200)
                 longest[kind].append(max(s.ended - s.sent for s in load.statements[first:]) * 1000)
+                silences[kind].append(longest_silence(load.statements[first:]) * 1000)
         lost, repeated = load.lost_and_repeated(wait_settled(cluster))
     for kind, times in longest.items():
         if times:
-            print("%3d of kind %-10s longest statement: min %.0f, median %.0f, p99 %.0f, max %.0f ms" % (
-                len(times), kind, min(times), statistics.median(times), sorted(times)[int(0.99 * (len(times) - 1))], max(times)))
+            print("%3d of kind %-10s longest statement: %s; no statement returns: %s" % (len(times), kind, spread(times), spread(silences[kind])))
     print("%d statements: %d errors, %d lost, %d run twice; %d requests refused" % (
         len(load.statements), sum(load.errors().values()), len(lost), len(repeated), refused))
     print_errors(load)
