@@ -17,12 +17,13 @@ static bool voters_out_of_the_map(const struct sim *s)
 }
 
 /* No data, or pages that rest on WAL which only another site has, while nobody follows that any
- * more. */
+ * more, or that site is gone. */
 static bool nobody_consistent(const struct sim *s)
 {
 	for (unsigned i = 0; i < s->cfg.member_count; i++) {
 		const struct sim_pg *p = &s->nodes[i].pg;
-		if (!p->dir_empty && (p->lsn >= p->needs_lsn || p->upstream == SIM_REMOTE))
+		bool fed = p->upstream == SIM_REMOTE && s->nodes[SIM_REMOTE].on;
+		if (!p->dir_empty && (p->lsn >= p->needs_lsn || fed))
 			return false;
 	}
 	return true;
