@@ -191,7 +191,15 @@ static void on_applied(void *arg)
 	pooler_configure(&w->pooler);
 }
 
-static const struct config_events config_events = { .applied = on_applied };
+static void on_tls_changed(void *arg)
+{
+	struct worker *w = arg;
+	upkeep_reload(&w->server, true);
+	pooler_reload(&w->pooler);
+}
+
+static const struct config_events config_events = { .applied = on_applied,
+	.tls_changed = on_tls_changed };
 
 /* ---- requests ---- */
 

@@ -35,6 +35,7 @@ static void after_turn(struct loop *l, void *arg)
 	struct worker *w = arg;
 	(void)l;
 	logfile_check(&w->config);
+	tls_watch_follow(&w->config);
 	if (w->store.fresh && !w->peers.name_checked)
 		peers_check_name(&w->peers);
 	slots_sync_again(&w->server);

@@ -8,7 +8,8 @@
 
 /* What is reported upwards. */
 struct config_events {
-	void (*applied)(void *arg); /* settings are in force, maybe the same as before */
+	void (*applied)(void *arg);	/* settings are in force, maybe the same as before */
+	void (*tls_changed)(void *arg); /* a TLS file of PostgreSQL was replaced */
 };
 
 struct config {
@@ -36,6 +37,13 @@ struct config {
 	json_t *first_tree;   /* local.tree when this worker began; owned */
 	uint64_t api_serial;
 
+	/* tls_watch.c: hashes of the paths, and of the files' sizes and times */
+	struct {
+		uint64_t paths, seen, loaded; /* loaded 0 = not known */
+		int64_t next_ms;
+		bool asking;
+	} tls;
+
 	/* logfile.c: log.dir */
 	struct {
 		char dir[LIMIT_PATH]; /* "" = standard error */
@@ -56,6 +64,8 @@ void config_send_api(struct config *cf);     /* its settings */
 MUST_USE enum err_code config_refused(const struct local_config *c, struct err *err);
 /* ERR_NOTFOUND: no store is named; else this version cannot use it. */
 MUST_USE enum err_code config_store_refused(const json_t *tree, struct err *err);
+
+void tls_watch_follow(struct config *cf); /* often */
 
 void logfile_init(struct config *cf);
 void logfile_apply(struct config *cf); /* the log section is new or was read again */
