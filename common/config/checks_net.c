@@ -128,7 +128,7 @@ CHECK(reachable)
 	(void)check_server(v, path, value, json_string_value(value));
 }
 
-/* The first that does not answer is told. */
+/* A partner that does not run yet is no mistake: the check comes before the first start. */
 CHECK(partners)
 {
 	(void)row;
@@ -140,8 +140,18 @@ CHECK(partners)
 	}
 	json_array_foreach((json_t *)value, i, item)
 	{
-		if (!check_server(v, path, value, json_string_value(item)))
+		char host[LIMIT_URL];
+		const char *text = json_string_value(item);
+		bool there = false;
+		int port;
+		if (text == NULL || !local_split_address(text, 1, host, sizeof(host), &port) ||
+			probe(host, port, false, &there) != 0) {
+			(void)check_server(v, path, value, text);
 			return;
+		}
+		if (!there)
+			validate_warn(v, path,
+				"%s is not reachable, as expected until its agent runs", text);
 	}
 }
 
