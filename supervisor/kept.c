@@ -6,6 +6,8 @@
 #include <sys/wait.h>
 
 #include "common/core/log.h"
+#include "common/core/store_exit.h"
+#include "supervisor/ending.h"
 #include "supervisor/spawn.h"
 #include "supervisor/sup.h"
 #include "supervisor/upgrade.h"
@@ -127,9 +129,13 @@ bool kept_reaped(struct sup *s, pid_t pid, int status, int64_t now_ms)
 	k->failures++;
 	k->restarts++;
 	k->pid = 0;
-	if (!k->told)
+	if (e.cls == EXIT_CLASS_CODE && e.code == STORE_EXIT_LEFT) {
+		k->wanted = false;
+		ending_begin(s, "this node has left the cluster");
+	} else if (!k->told) {
 		log_warning("pgregent-store exited pid=%d %s=%d restart_in_ms=%lld", pid,
 			exit_class_name(e.cls), e.code, (long long)(k->next_start_ms - now_ms));
+	}
 	return true;
 }
 

@@ -53,6 +53,17 @@ static bool take_ignored(int argc, char **argv, int *i)
 	return take_option(argc, argv, i, "--dsn", &unused) && *unused != '\0';
 }
 
+/* pgregent-setup starts the agent after all if a configuration has that name. */
+static bool is_setup_command(const char *word)
+{
+	static const char *const commands[] = { "init", "join", "leave", "nodes", "token" };
+	for (unsigned i = 0; i < ARRAY_LEN(commands); i++) {
+		if (str_eq(word, commands[i]))
+			return true;
+	}
+	return false;
+}
+
 enum launch_mode launch_args(struct launch *l, int argc, char **argv, struct err *err)
 {
 	static const struct {
@@ -65,6 +76,8 @@ enum launch_mode launch_args(struct launch *l, int argc, char **argv, struct err
 	};
 	memset(l, 0, sizeof(*l));
 	l->runtime_fd = -1;
+	if (argc > 1 && is_setup_command(argv[1]))
+		return LAUNCH_EXEC_SETUP;
 	bool only_names = false;
 	for (int i = 1; i < argc; i++) {
 		if (!only_names && str_eq(argv[i], "--")) {

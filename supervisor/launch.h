@@ -32,10 +32,16 @@ struct launch {
 	uint64_t watchdog_usec;	 /* WatchdogSec= of the unit, 0 = none */
 };
 
-enum launch_mode { LAUNCH_RUN, LAUNCH_EXEC_WORKER, LAUNCH_EXEC_STORE, LAUNCH_USAGE };
+enum launch_mode {
+	LAUNCH_RUN,
+	LAUNCH_EXEC_WORKER,
+	LAUNCH_EXEC_STORE,
+	LAUNCH_EXEC_SETUP,
+	LAUNCH_USAGE
+};
 
 /* argv to struct; LAUNCH_EXEC_WORKER: this call is for pgregent-worker (--validate-config, --help,
- * ...); LAUNCH_EXEC_STORE: for pgregent-store. */
+ * ...); LAUNCH_EXEC_STORE: for pgregent-store; LAUNCH_EXEC_SETUP: for pgregent-setup. */
 MUST_USE enum launch_mode launch_args(struct launch *l, int argc, char **argv, struct err *err);
 MUST_USE enum err_code launch_find_programs(struct launch *l, struct err *err);
 MUST_USE enum err_code launch_environment(struct launch *l, const struct privs *p, struct err *err);

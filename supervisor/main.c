@@ -195,8 +195,10 @@ int main(int argc, char **argv)
 		fprintf(stderr, "pgregent: %s\n", err.text);
 		return 2;
 	}
-	if (mode == LAUNCH_EXEC_WORKER || mode == LAUNCH_EXEC_STORE) {
-		const char *role = mode == LAUNCH_EXEC_STORE ? "store" : "worker";
+	if (mode != LAUNCH_RUN) {
+		const char *role = mode == LAUNCH_EXEC_STORE   ? "store"
+				   : mode == LAUNCH_EXEC_SETUP ? "setup"
+							       : "worker";
 		if (launch_find_programs(&sup.launch, &err) == ERR_OK &&
 			launch_program(&sup.launch, role, program, sizeof(program))) {
 			argv[0] = program;

@@ -3,7 +3,7 @@
 include tests/fetch/fetch.mk
 
 # Test programs are offered every archive, and the linker takes what they use.
-ALL_A    := $(SUP_A) $(FENCE_A) $(API_A) $(ETCD_A) $(CTL_A) $(FILES_A) $(A_WORKER)
+ALL_A    := $(SUP_A) $(FENCE_A) $(API_A) $(SETUP_A) $(ETCD_A) $(CTL_A) $(FILES_A) $(A_WORKER)
 ALL_LIBS  = -Wl$(comma)--start-group $(ALL_A) -Wl$(comma)--end-group $(LIBS_EXT) $(LIBS_PQ) $(LIBS_MHD) $(LIBS_CAP) -lm
 
 # Each tests/unit/AREA/test_NAME.c becomes the program build/san/tests/unit/test_NAME.
@@ -165,6 +165,10 @@ bench-pg-upgrade: deps-install ## the pause of a major upgrade, and --back; FROM
 	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pg17.ready $(DEBS)/pg18.ready
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/pg_upgrade_bench.py $(if $(FROM),--old $(FROM)) $(if $(TO),--new $(TO)) $(if $(ROWS),--rows $(ROWS))
 .PHONY: bench-pg-upgrade
+bench-node-loss: ## time without writes when the leader's machine of a cluster of pgregent init is lost; as root; RUNS=100 TTL=10 REPLICA=1
+	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) deps-install
+	@PYTHONDONTWRITEBYTECODE=1 tests/bench/node_loss.py $(if $(RUNS),--runs $(RUNS)) $(if $(TTL),--ttl $(TTL)) $(if $(REPLICA),--replica)
+.PHONY: bench-node-loss
 bench: bench-fence bench-supervisor bench-cluster ## benchmarks of fencing, the supervisor and a cluster
 .PHONY: bench bench-fence bench-supervisor bench-cluster bench-rest-cost bench-patroni bench-outages bench-stores
 
@@ -190,7 +194,10 @@ chaos-network: ## 500 network faults and power cuts on three hosts, on every DCS
 soak: ## an hour at ttl 5 with busy processors
 	@$(MAKE) --no-print-directory SAN=0 all
 	@PYTHONDONTWRITEBYTECODE=1 tests/chaos/soak.py $(if $(STORE),--store $(STORE)) $(if $(MINUTES),--minutes $(MINUTES))
-.PHONY: chaos chaos-enforcers chaos-faults chaos-network soak
+soak-pressure: ## a cluster of pgregent init under processor, memory and disk pressure; as root; MINUTES=360 MEMORY=95
+	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) deps-install
+	@PYTHONDONTWRITEBYTECODE=1 tests/chaos/soak_pressure.py $(if $(MINUTES),--minutes $(MINUTES)) $(if $(MEMORY),--memory $(MEMORY))
+.PHONY: chaos chaos-enforcers chaos-faults chaos-network soak soak-pressure
 
 # The image and the compose cluster, on a Docker Engine of the test's own.
 docker-test: ## the image and the compose cluster

@@ -11,6 +11,7 @@
 
 #include "common/config/container.h"
 #include "common/config/env.h"
+#include "common/config/managed.h"
 #include "common/core/limits.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
@@ -183,6 +184,7 @@ static enum err_code build(struct local_config *c, const char *text, struct err 
 		json_patch(next.tree, c->env);
 		json_patch(next.tree, c->over);
 		legacy(next.tree);
+		managed_fill_raft(next.tree);
 		if (c->base != NULL)
 			container_fill_raft(next.tree, c->base);
 		if (text == NULL)

@@ -7,6 +7,7 @@
 #include "common/config/pooler.h"
 #include "common/core/str.h"
 #include "common/model/defaults.h"
+#include "common/model/managed.h"
 
 #define NO_MIN INT64_MIN
 
@@ -334,6 +335,9 @@ const struct schema_row schema_rows[] = {
 	REQ("raft.partner_addrs", ANY, .check = check_partners, ABOUT(RELOAD, "`self_addr` of all other nodes, the witness as well", .values = "list of HOST:PORT, or a text with commas")),
 	OPT("raft.data_dir", TEXT, ABOUT(AGENT, "the data and the certificates of the embedded etcd", .values = "directory", .by_default = "the working directory")),
 	OPT("raft.password", TEXT, ABOUT(RELOAD, "the same on all nodes: any node that has it can join, read and write. Needed unless all addresses are loopback", .values = "12 characters or more")),
+	OPT("raft.managed", BOOL, ABOUT(AGENT, "written by `pgregent init` and `join`: the partners are read from the DCS, and the node issues its own certificates ([nodes.md](nodes.md)). It replaces `partner_addrs` and `password`")),
+	OPT("raft.certificate_lifetime", NUMBER, .unit = "s", .min = CERTIFICATE_MIN_S, .max = CERTIFICATE_MAX_S, ABOUT(RELOAD, "with `managed`: how long this node's certificates are valid. They are renewed after half of that time", .by_default = DEFAULT_AS_TEXT(CERTIFICATE_DEFAULT_DAYS) "d")),
+	ALSO("raft.voters", INT, .old = true), /* set by managed_fill_raft() */
 	OPT("raft.min_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),
 	OPT("raft.max_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),
 	OPT("raft.connection_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),

@@ -25,12 +25,13 @@ if [ ! -e "$sample" ]; then
 	fi
 fi
 
-unit() { sed "s,/usr/local/bin,$PREFIX/bin,; s,/etc/pgregent,$SYSCONFDIR/pgregent," conf/packaging/pgregent.service; }
+unit() { sed "s,/usr/local/bin,$PREFIX/bin,; s,/etc/pgregent,$SYSCONFDIR/pgregent," "conf/packaging/$1.service"; }
 install -d "$DESTDIR$UNITDIR"
-unit >"$DESTDIR$UNITDIR/pgregent.service"
+unit pgregent >"$DESTDIR$UNITDIR/pgregent.service"
 # One for each further agent of a node: pgregent@NAME reads NAME.yml.
-unit | sed 's,pgregent\.yml,%i.yml,; s,^Description=pgregent,&: %i,' >"$DESTDIR$UNITDIR/pgregent@.service"
-chmod 644 "$DESTDIR$UNITDIR/pgregent.service" "$DESTDIR$UNITDIR/pgregent@.service"
+unit pgregent | sed 's,pgregent\.yml,%i.yml,; s,^Description=pgregent,&: %i,' >"$DESTDIR$UNITDIR/pgregent@.service"
+unit pgregent-witness >"$DESTDIR$UNITDIR/pgregent-witness.service"
+chmod 644 "$DESTDIR$UNITDIR/pgregent-witness.service" "$DESTDIR$UNITDIR/pgregent.service" "$DESTDIR$UNITDIR/pgregent@.service"
 
 for page in "$pages"/*.[158]; do put "$page" "$share/man/man${page##*.}"; done
 put conf/packaging/completion.bash "$share/bash-completion/completions" pgregentctl

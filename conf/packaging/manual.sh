@@ -31,6 +31,10 @@ help() {
 	help pgregent "" | roff help
 	echo .SH DESCRIPTION
 	sed -n '3,/^$/p' "$here/../../README.md" | roff page
+	for command in init join token nodes leave; do
+		printf '.SH %s\n' "$command" | tr '[:lower:]' '[:upper:]'
+		help pgregent "$command" | roff command
+	done
 	echo .SH THE SERVICE
 	section "$here/../../docs/install.md" "The service" | roff page
 	see_also '\fBpgregentctl\fR(1), \fBpgregent.yml\fR(5)'

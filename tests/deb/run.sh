@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # make deb-test: the packages as a user has them, in a clean Debian that debootstrap makes. Ends with "N passed, N failed";
-# all that it made is removed. K= chooses parts: "life units places migrate".
+# all that it made is removed. K= chooses parts: "life units setup places migrate".
 #   quick    the packages alone, on a copy of this machine's own system and without systemd: a part of make test
 # PGREGENT_DEB_DIR: a directory that stays, with the clean system; the next run uses it again, and packages that are newer than all that they
 # are made of.
@@ -120,6 +120,11 @@ if chosen units; then
 	part "units" with_systemd bash /debs/units.sh
 	# The system went down with an agent that ran.
 	check "a shutdown does not stop PostgreSQL in order" eval 'online sh -c "/usr/lib/postgresql/*/bin/pg_controldata /var/lib/postgresql/*/shop" | grep -q "state: *shut down$"'
+fi
+if chosen setup; then
+	need "no copy of the clean system can be made" fresh
+	need "the package cannot be installed with its dependencies" install_there /debs/first.deb
+	part "init, join and leave" with_systemd bash /debs/setup.sh
 fi
 if chosen places; then
 	# A git URL, and then what docs/install.md has to be typed in a clean Debian; optimizing would take most of the time.

@@ -13,7 +13,7 @@ is_state() { [ "$(property ActiveState)/$(property SubState)" = "$1" ]; }
 runs_again() { is_state active/running && [ "$(property MainPID)" != "$1" ]; } # the process before
 logged() { log_of pgregent | grep -q "$1"; }
 
-systemd-analyze verify --man=no pgregent.service pgregent@shop.service >/tmp/verify 2>&1
+systemd-analyze verify --man=no pgregent.service pgregent@shop.service pgregent-witness.service >/tmp/verify 2>&1
 check "systemd complains: $(cat /tmp/verify)" [ ! -s /tmp/verify ]
 configure pgregent node1 5432 8008
 

@@ -23,12 +23,13 @@ has() { # regex, file whose dynamic part and headers are searched
 
 check "make install fails" make -s --no-print-directory SAN=1 install DESTDIR="$dest" PREFIX=/usr
 expected="lib/pgregent/pgregent-api lib/pgregent/pgregent-deadman lib/pgregent/pgregent-files lib/pgregent/pgregent-pgupgrade"
-expected="$expected lib/pgregent/pgregent-store"
+expected="$expected lib/pgregent/pgregent-setup lib/pgregent/pgregent-store"
 expected="bin/pgregent bin/pgregentctl $expected lib/pgregent/pgregent-worker"
 found=$(cd "$dest/usr" 2>/dev/null && find . -type f -perm 755 | sed 's,^\./,,' | sort | paste -sd ' ')
 check "found \"$found\", expected \"$expected\"" [ "$found" = "$expected" ]
 others=$(cd "$dest" && find . -type f ! -perm 755 ! -path './usr/share/doc/pgregent/*/*' | sed 's,^\./,,' | sort | paste -sd ' ')
-expected="etc/pgregent/pgregent.yml.sample usr/lib/systemd/system/pgregent.service usr/lib/systemd/system/pgregent@.service"
+expected="etc/pgregent/pgregent.yml.sample usr/lib/systemd/system/pgregent-witness.service"
+expected+=" usr/lib/systemd/system/pgregent.service usr/lib/systemd/system/pgregent@.service"
 expected+=" usr/share/bash-completion/completions/pgregentctl usr/share/doc/pgregent/README.md usr/share/man/man1/pgregentctl.1"
 expected+=" usr/share/man/man5/pgregent.yml.5 usr/share/man/man8/pgregent.8 usr/share/zsh/site-functions/_pgregentctl"
 check "found \"$others\", expected \"$expected\"" [ "$others" = "$expected" ]
@@ -110,7 +111,7 @@ check "an ordinary user gets no note on the sample: $note" grep -q "^note: $user
 check "an ordinary user gets no sample" [ -e "$user/prefix/share/doc/pgregent/conf/pgregent.yml.sample" ]
 
 for dir in build/san build/release; do
-	for p in pgregent pgregentctl pgregent-worker pgregent-files pgregent-api pgregent-store pgregent-pgupgrade pgregent-deadman; do
+	for p in pgregent pgregentctl pgregent-worker pgregent-files pgregent-api pgregent-store pgregent-setup pgregent-pgupgrade pgregent-deadman; do
 		[ -x "$dir/$p" ] || continue
 		check "$dir/$p is not position independent" has 'FLAGS_1.*PIE' "$dir/$p"
 		check "$dir/$p has no RELRO" has 'GNU_RELRO' "$dir/$p"

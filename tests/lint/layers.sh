@@ -23,6 +23,7 @@ allowed() { # file -> regular expressions, separated by spaces, for the start of
 	worker/ha/*) echo "common/model/ common/core/str.h common/core/utf8.h common/core/limits.h common/core/invariant.h worker/ha/" ;;
 	worker/programs/files/*) echo "common/core/ common/model/ worker/programs/files/" ;;
 	worker/programs/pg_upgrade/*) echo "common/ worker/programs/(files|pg_upgrade)/" ;;
+	worker/programs/setup/*) echo "common/ worker/programs/(etcd|setup)/" ;;
 	worker/programs/etcd/*) echo "common/ worker/programs/etcd/" ;;
 	worker/postgres/client/*) echo "common/ worker/base/coroutine.h worker/postgres/client/ worker/postgres/config/recovery.h" ;;
 	worker/postgres/*) echo "common/ worker/base/coroutine.h worker/base/supervisor_client.h worker/postgres/" ;;
@@ -81,6 +82,7 @@ check_libs pgregent-files '^$'
 check_libs pgregent-worker '^lib(pq|yaml|jansson|curl|cares).*\.so'
 check_libs pgregent-api '^lib(microhttpd|gnutls|yaml|jansson|cares).*\.so'
 check_libs pgregent-store '^lib(gnutls|yaml|jansson|curl|cares).*\.so'
+check_libs pgregent-setup '^lib(gnutls|pq|yaml|jansson|curl|cares).*\.so'
 check_libs pgregent-pgupgrade '^lib(pq|jansson).*\.so'
 check_libs pgregentctl '^lib(pq|yaml|jansson|curl|cares).*\.so'
 # What must never be wrong is what the dead-man is built from, headers included. It has to stay so short that a

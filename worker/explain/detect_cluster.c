@@ -144,6 +144,15 @@ static void detect_duplicate_address(struct explain *ex)
 	}
 }
 
+static void detect_too_few_voters(struct explain *ex)
+{
+	unsigned voters = json_is_true(json_path(ex->g->tree, "raft.managed"))
+				  ? raft_node_count(ex->g->tree)
+				  : 0;
+	if (voters > 0 && voters < 3)
+		condition_holds(&ex->conditions, CONDITION_NO_AUTOMATIC_FAILOVER, .count = voters);
+}
+
 void detect_cluster(struct explain *ex)
 {
 	const struct cluster *c = ex->store->c;
@@ -152,6 +161,7 @@ void detect_cluster(struct explain *ex)
 	if (!detect_dcs(ex))
 		return;
 	detect_duplicate_address(ex);
+	detect_too_few_voters(ex);
 	if (ex->store->namesake)
 		condition_holds(&ex->conditions, CONDITION_DUPLICATE_NAME, .count = 0);
 	if (c->failover_present && c->failover_scheduled)

@@ -15,6 +15,7 @@
 
 #define PEER_MS	   2000
 #define LEAVING_MS 300
+#define EXPIRED_MS 500
 
 struct question {
 	struct peers *ps;
@@ -219,10 +220,14 @@ static void end_if_nobody(struct peers *ps, struct peer_round *r)
 }
 
 /* A member that stops has no position to tell, and its address may vanish with its container: a
- * packet to it is lost then, not refused. */
+ * packet to it is lost then, not refused. In a cluster of pgregent init, the lost leader would
+ * otherwise add PEER_MS to each failover: its member key has expired, and it was fenced before. */
 static int64_t patience_ms(const struct peers *ps, const char *name)
 {
 	const struct member *m = cluster_member_peek(ps->store->c, name);
+	if (m == NULL && !ps->g->set.failsafe_mode &&
+		json_is_true(json_path(ps->g->tree, "raft.managed")))
+		return EXPIRED_MS;
 	bool leaves = m != NULL && (str_eq(m->state, "stopping") || str_eq(m->state, "stopped"));
 	return leaves ? LEAVING_MS : PEER_MS;
 }

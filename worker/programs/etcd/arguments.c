@@ -86,8 +86,9 @@ enum err_code etcd_args_make(struct etcd_args *a, const struct raft_settings *s,
 	add_tls(b, s, after_35);
 	/* It shares its disk with PostgreSQL: a write that waits for a second must not cost the
 	 * leader of the store its office. */
-	bool single =
-		s->partner_count == 0; /* it waits for nobody, but for this time at each start */
+	/* A single node waits for this time at each start. A managed one gets partners while it
+	 * runs. */
+	bool single = s->managed ? s->quick_election : s->partner_count == 0;
 	add(b, "--heartbeat-interval=%d", single ? 100 : 200);
 	add(b, "--election-timeout=%d", single ? 500 : 1500);
 	add(b, "--pre-vote=true");

@@ -31,6 +31,7 @@ bool member_state(struct node *n, const char *base, struct member_state *out)
 	take_text(r, "header.member_id", out->id);
 	take_text(r, "leader", out->leader);
 	take_text(r, "header.revision", out->revision);
+	out->learner = json_is_true(json_object_get(r, "isLearner"));
 	out->size = etcd_int(json_object_get(r, "dbSize"));
 	out->used = etcd_int(json_object_get(r, "dbSizeInUse"));
 	out->committed = etcd_int(json_object_get(r, "raftIndex"));

@@ -14,7 +14,7 @@
 #define VERSION_AGAIN_MS 3000
 #define CHANGE_MS	 5000
 
-static void add_members(const json_t *members, struct buf *out)
+void forming_list_members(const json_t *members, struct buf *out)
 {
 	for (size_t i = 0; i < json_array_size(members); i++) {
 		const char *at = member_place(json_array_get(members, i));
@@ -62,7 +62,7 @@ static void decide_known(const struct raft_settings *s, const struct partner *p,
 			s->self.text);
 		return;
 	}
-	add_members(p->members, &out->members);
+	forming_list_members(p->members, &out->members);
 	if (me == NULL)
 		out->what = FORM_ENTER;
 	else if (!never_ran(p->members, s->self.text))
@@ -295,7 +295,7 @@ void forming_patience(struct node *n, int64_t now_ms)
 }
 
 /* A cluster that exists starts with any version: a refusal would take its majority away. */
-static bool may_found(struct node *n)
+bool forming_may_found(struct node *n)
 {
 	struct err err = ERR_INIT;
 	if (etcd_find(&n->etcd, &err) != ERR_OK)
@@ -335,7 +335,7 @@ void forming_step(struct node *n)
 			plan.why);
 		break;
 	case FORM_FOUND:
-		if (!may_found(n))
+		if (!forming_may_found(n))
 			break;
 		log_info("all nodes have started, creating the etcd cluster: %s", members);
 		start(n, ETCD_FOUNDS, members);

@@ -32,5 +32,9 @@ void forming_patience(struct node *n, int64_t now_ms);
  * whoever starts with others, as one of the first, would be alone in a cluster of another number.
  */
 bool forming_is_first(const json_t *members, const char *scope, const char *cluster);
+/* "name=url,..." of a list of members as etcd returns it. */
+void forming_list_members(const json_t *members, struct buf *out);
+/* Whether the installed etcd is safe for a new cluster; logs why not. */
+bool forming_may_found(struct node *n);
 void forming_decide(const struct raft_settings *s, const struct partner *partners,
 	const struct partner *self, struct forming_plan *out);

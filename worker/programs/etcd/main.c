@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "common/core/log.h"
+#include "common/core/store_exit.h"
 #include "common/core/str.h"
 #include "worker/programs/etcd/state_files.h"
 #include "worker/programs/etcd/node.h"
@@ -86,7 +87,7 @@ int main(int argc, char **argv)
 	if (rc == ERR_OK)
 		rc = node_run(&node, &err);
 	if (rc == ERR_OK)
-		return 0;
+		return node.left && node.run_dir != NULL ? STORE_EXIT_LEFT : 0;
 	log_fatal("%s", err.text);
 	return 1;
 }

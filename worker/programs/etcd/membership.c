@@ -194,7 +194,7 @@ static void step_aside(struct node *n, const char *base)
 		const struct raft_place *to =
 			&n->set.partners[n->aside_turn++ % n->set.partner_count];
 		raft_client_url(to, other);
-		if (!member_state(n, other, &m))
+		if (!member_state(n, other, &m) || m.learner)
 			continue;
 		if (!care_aside_due(&n->aside_ms, clock_boot_ms()))
 			return;
@@ -217,13 +217,18 @@ static void without_majority(struct node *n, const char *base)
 	if (!str_format(a.url, sizeof(a.url), "%s/v3/maintenance/status", base))
 		return;
 	ask_all(n, &a, 1, CALL_MS);
+	bool learner = json_is_true(json_object_get(a.answer, "isLearner"));
 	if (a.timed_out)
 		why = "this node's etcd does not respond";
-	else if (json_is_true(json_object_get(a.answer, "isLearner")))
+	else if (learner)
 		why = "this node becomes a voting etcd member when it has caught up";
 	json_decref(a.answer);
 	if (n->stop || etcd_end_hung(&n->etcd, !a.timed_out, clock_boot_ms()))
 		return;
+	if (learner && n->set.managed) {
+		node_says(n, LOG_INFO, "this node is an etcd learner, and has no vote yet");
+		return;
+	}
 	partners_ask(n); /* who is missing? */
 	node_waits(n, "%s", why);
 }
@@ -257,7 +262,8 @@ void care_step(struct node *n)
 	json_auto_t *names = care_names(n, base);
 	n->care_ms = clock_boot_ms() + EVERY_MS;
 	if (names == NULL && now_ms - n->etcd.started_ms < ELECTION_MS) {
-		ask_for_vote(n, base);
+		if (!n->set.managed)
+			ask_for_vote(n, base);
 		n->care_ms = clock_boot_ms() + ELECTION_MS / 20;
 		return;
 	}
@@ -272,8 +278,11 @@ void care_step(struct node *n)
 	if (n->alone)
 		files_recovery_done(&n->set);
 	n->alone = false;
-	publish(n, base, names);
-	members(n, base, names);
-	step_aside(n, base);
+	if (!n->set.managed) {
+		publish(n, base, names);
+		members(n, base, names);
+	}
+	if (!n->set.managed || n->set.voters >= 3)
+		step_aside(n, base);
 	space_step(n, base);
 }

@@ -21,6 +21,7 @@
 #include "common/model/defaults.h"
 #include "worker/programs/etcd/state_files.h"
 #include "worker/programs/etcd/certificates.h"
+#include "worker/programs/etcd/managed/managed.h"
 
 #define STEP_MS 1000
 #define REST_MS 10000
@@ -47,13 +48,12 @@ static void read_member(const json_t *tree, struct node *n)
 		   *scope = json_path_str(tree, "scope");
 	struct dcs_config cfg = { .citus_group = -1 };
 	struct err err = ERR_INIT;
-	char prefix[3 * LIMIT_NAME];
-	bool known = json_path_str(tree, "postgresql.data_dir") != NULL && name != NULL &&
-		     scope != NULL && str_copy(cfg.scope, sizeof(cfg.scope), scope) &&
+	bool known = scope != NULL && str_copy(cfg.scope, sizeof(cfg.scope), scope) &&
 		     str_copy(cfg.namespace_, sizeof(cfg.namespace_),
 			     space != NULL ? space : DEFAULT_NAMESPACE) &&
-		     dcs_prefix(&cfg, prefix, sizeof(prefix), &err) == ERR_OK &&
-		     str_format(n->leader_key, sizeof(n->leader_key), "%sleader", prefix);
+		     dcs_prefix(&cfg, n->prefix, sizeof(n->prefix), &err) == ERR_OK &&
+		     str_format(n->leader_key, sizeof(n->leader_key), "%sleader", n->prefix) &&
+		     json_path_str(tree, "postgresql.data_dir") != NULL && name != NULL;
 	if (!known || !str_copy(n->name, sizeof(n->name), name))
 		n->name[0] = '\0';
 }
@@ -106,6 +106,8 @@ static void say_what_it_is(const struct node *n)
 			    "members cannot join the embedded etcd, and its keys are not migrated. "
 			    "See docs/migrate.md",
 			n->set.journal);
+	if (n->set.managed)
+		return;
 	if (n->set.self.text[0] == '\0')
 		log_info("no raft.self_addr: this node runs no etcd member and connects to its "
 			 "partners");
@@ -125,7 +127,7 @@ static bool is_same_node(const struct node *n, const struct raft_settings *s, co
 {
 	return strcmp(n->set.self.text, s->self.text) == 0 &&
 	       strcmp(n->set.bind.text, s->bind.text) == 0 && strcmp(n->set.dir, s->dir) == 0 &&
-	       strcmp(n->scope, scope) == 0;
+	       strcmp(n->scope, scope) == 0 && n->set.managed == s->managed;
 }
 
 /* Partners are taken over as they are; etcd starts anew when its password has changed. */
@@ -146,7 +148,9 @@ static void reload(struct node *n)
 	}
 	/* Whatever is in force: after an upgrade or a full disk the files may be of another
 	 * password than it. */
-	if (identity_write(&next, n->scope, &changed, &err) != ERR_OK) {
+	if (n->managed != NULL) {
+		managed_reloaded(n);
+	} else if (identity_write(&next, n->scope, &changed, &err) != ERR_OK) {
 		log_error("%s: not reloaded", err.text);
 		return;
 	}
@@ -175,7 +179,9 @@ static void reap(struct node *n)
 			etcd_ended(&n->etcd, status, n->wanted_end);
 			n->wanted_end = false;
 			n->care_ms = 0;
-		} else if (!greeter_reaped(n, pid)) {
+			if (n->managed != NULL)
+				managed_hurry(n);
+		} else if (!greeter_reaped(n, pid) && !admission_reaped(n, pid)) {
 			log_debug("reaped an orphaned process pid=%d", pid);
 		}
 	}
@@ -271,6 +277,8 @@ static void start_with_data(struct node *n)
 	bool alone = n->alone = files_recovery_wanted(&n->set);
 	greeter_close(n);
 	etcd_all_members(&n->set, &members);
+	if (n->managed != NULL)
+		managed_etcd_starts(n);
 	if (alone)
 		log_warning("recovering the embedded etcd from this node's data, without its other "
 			    "members; they rejoin automatically");
@@ -305,13 +313,18 @@ static void step(struct node *n)
 		renew(n);
 	if (n->set.self.text[0] == '\0')
 		return;
+	if (n->managed != NULL)
+		managed_step(n);
+	if (n->left)
+		return;
 	if (n->etcd.pid != 0) {
 		if (files_recovery_wanted(&n->set) && !n->wanted_end && !n->alone) {
 			n->wanted_end = n->alone = true;
 			etcd_stop(&n->etcd, SIGKILL);
 			return;
 		}
-		care_step(n);
+		if (n->managed == NULL || !n->wanted_end)
+			care_step(n);
 		return;
 	}
 	if (clock_boot_ms() < n->etcd.next_start_ms)
@@ -327,7 +340,7 @@ static void step(struct node *n)
 			err.text);
 	else if (has_data)
 		start_with_data(n);
-	else
+	else if (n->managed == NULL)
 		forming_step(n);
 }
 
@@ -355,10 +368,14 @@ static int wait_ms(const struct node *n)
 		return -1;
 	int64_t now_ms = clock_boot_ms();
 	int64_t at_ms = n->etcd.pid != 0 ? n->care_ms : n->etcd.next_start_ms;
+	if (n->managed != NULL && n->wanted_end && n->etcd.pid != 0)
+		at_ms = now_ms + STEP_MS;
 	int64_t left = at_ms > now_ms ? at_ms - now_ms : 0;
 	/* Without etcd, the partners are asked once a second. */
 	if (n->etcd.pid == 0 && left == 0)
 		left = STEP_MS;
+	if (n->managed != NULL && n->managed->next_ms - now_ms < left)
+		left = n->managed->next_ms > now_ms ? n->managed->next_ms - now_ms : 0;
 	return (int)(left < REST_MS ? left : REST_MS);
 }
 
@@ -392,8 +409,12 @@ enum err_code node_run(struct node *n, struct err *err)
 	if (rc == ERR_OK)
 		rc = need_disk(&n->set, err);
 	/* After an upgrade they are there, and are in use. */
-	if (rc == ERR_OK && getenv(ADOPT) == NULL)
+	if (rc == ERR_OK && n->set.managed)
+		rc = managed_open(n, err);
+	else if (rc == ERR_OK && getenv(ADOPT) == NULL)
 		rc = identity_write(&n->set, n->scope, &changed, err);
+	if (n->left)
+		return rc;
 	/* Clients without a vote have nothing but certificates there, and may share them. */
 	if (rc == ERR_OK && n->set.self.text[0] != '\0')
 		rc = files_lock(&n->set, err);

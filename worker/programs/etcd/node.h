@@ -35,6 +35,8 @@ struct greeter {
 	pid_t pids[8];
 };
 
+struct managed;
+
 struct node {
 	struct loop loop;
 	struct http *http;
@@ -46,6 +48,8 @@ struct node {
 	char scope[LIMIT_NAME];
 	char id[20]; /* of this process, made at random: who waits tells it */
 	char leader_key[3 * LIMIT_NAME + 16], name[LIMIT_NAME]; /* of PostgreSQL; "" = a witness */
+	char prefix[3 * LIMIT_NAME]; /* of the cluster's keys in the DCS */
+	struct managed *managed;     /* NULL without raft.managed */
 	struct etcd etcd;
 	struct greeter greeter;
 	struct partner
@@ -56,9 +60,10 @@ struct node {
 	char held[280];	    /* a member that only other nodes name; told once */
 	char apart[280];    /* a partner that has another store; told once */
 	int signal_fd;
-	bool stop, reload, reap, renew;				 /* marks of signals */
-	bool wanted_end;					 /* etcd was told to end */
-	bool alone;						 /* the recovery has begun */
+	bool stop, reload, reap, renew; /* marks of signals */
+	bool wanted_end;		/* etcd was told to end */
+	bool left;			/* this node has left a managed cluster */
+	bool alone;			/* the recovery has begun */
 	int64_t care_ms, upkeep_ms, apart_ms, aside_ms, full_ms; /* when they are due */
 	unsigned aside_turn; /* which partner is to lead the store next */
 };
@@ -66,8 +71,9 @@ struct node {
 /* tls_request.c: several questions at once, until all are answered or their time is over. */
 struct ask {
 	char url[LIMIT_URL + 64];
-	const char *body; /* NULL: GET */
-	long status;	  /* 0 = no answer, why says more */
+	const char *body;	 /* NULL: GET */
+	const char *unix_socket; /* NULL: TCP */
+	long status;		 /* 0 = no answer, why says more */
 	char why[200];
 	char cluster[24]; /* as in struct partner */
 	json_t *answer;	  /* owned by the caller; NULL = none, or no JSON */
@@ -118,7 +124,8 @@ bool care_aside_due(int64_t *next_ms, int64_t now_ms);
 struct member_state {
 	char id[24], leader[24], revision[24]; /* numbers, as etcd writes them; "" = unknown */
 	int64_t size, used;		       /* of its file, bytes */
-	int64_t committed, applied;	       /* Raft indexes */
+	bool learner;
+	int64_t committed, applied; /* Raft indexes */
 };
 bool member_state(struct node *n, const char *base, struct member_state *out);
 void space_step(struct node *n, const char *base);

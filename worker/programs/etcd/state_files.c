@@ -136,7 +136,7 @@ int files_recover(const struct raft_settings *s)
 		fprintf(stderr, "pgregent: %s\n", err.text);
 		return 1;
 	}
-	if (!there) {
+	if (!there && !s->managed) {
 		fprintf(stderr,
 			"pgregent: this node has no etcd data in %s: run the command on one that "
 			"has\n",

@@ -54,7 +54,8 @@ void ask_all(struct node *n, struct ask *list, unsigned count, int64_t timeout_m
 				.verify = HTTP_VERIFY_CHAIN },
 			.deadline_ms = clock_boot_ms() + timeout_ms,
 			.connect_ms = timeout_ms,
-			.fresh = a->body == NULL,
+			.fresh = a->body == NULL || a->unix_socket != NULL,
+			.unix_socket = a->unix_socket,
 			.reply_max = ANSWER_MAX };
 		a->call = http_send(n->http, &req, on_answer, NULL, a);
 	}

@@ -15,7 +15,7 @@
 
 /* ---- settings ---- */
 
-static bool split(const char *text, struct raft_place *out)
+bool raft_place_parse(const char *text, struct raft_place *out)
 {
 	const char *colon = strrchr(text, ':');
 	uint64_t port = 0;
@@ -43,7 +43,7 @@ static enum err_code place(
 	memset(out, 0, sizeof(*out));
 	if (v == NULL || json_is_null(v) || (text != NULL && text[0] == '\0'))
 		return ERR_OK;
-	if (text != NULL && split(text, out))
+	if (text != NULL && raft_place_parse(text, out))
 		return ERR_OK;
 	return err_set(err, ERR_INVAL, 0,
 		"raft.%s %s: HOST:PORT is allowed, with a port from 1 to %d", key,
@@ -107,7 +107,8 @@ static enum err_code directory(struct raft_settings *s, const json_t *section, s
 	}
 	const char *base = dir != NULL ? dir : "";
 	const char *slash = cwd[0] != '\0' && base[0] != '\0' ? "/" : "";
-	if (!str_format(s->dir, sizeof(s->dir), "%s%s%s/%s.etcd", cwd, slash, base, name) ||
+	if (!str_format(s->base, sizeof(s->base), "%s%s%s", cwd, slash, base) ||
+		!str_format(s->dir, sizeof(s->dir), "%s%s%s/%s.etcd", cwd, slash, base, name) ||
 		!str_format(
 			s->journal, sizeof(s->journal), "%s%s%s/%s.journal", cwd, slash, base, own))
 		return err_set(err, ERR_INVAL, 0, "raft.data_dir is too long");
@@ -121,6 +122,22 @@ static bool is_loopback(const char *host)
 	       (number && str_starts(host, "127."));
 }
 
+static unsigned managed_voters(const json_t *section)
+{
+	int64_t voters = etcd_int(json_object_get(section, "voters"));
+	return voters > 1 && voters <= RAFT_PARTNERS_MAX + 1 ? (unsigned)voters : 1;
+}
+
+/* local_load has converted the lifetime to seconds. */
+static void read_managed(struct raft_settings *s, const json_t *section)
+{
+	int64_t lifetime_s = json_integer_value(json_object_get(section, "certificate_lifetime"));
+	s->managed = json_is_true(json_object_get(section, "managed"));
+	s->voters = managed_voters(section);
+	s->certificate_s =
+		lifetime_s >= CERTIFICATE_MIN_S ? lifetime_s : CERTIFICATE_DEFAULT_DAYS * 86400;
+}
+
 unsigned raft_node_count(const json_t *tree)
 {
 	char backend[16], others[200];
@@ -130,6 +147,8 @@ unsigned raft_node_count(const json_t *tree)
 		dcs_choose(tree, backend, others, sizeof(others), NULL) != ERR_OK ||
 		!str_eq(backend, "raft"))
 		return 0;
+	if (json_is_true(json_path(tree, "raft.managed")))
+		return managed_voters(json_object_get(tree, "raft"));
 	unsigned nodes = self != NULL;
 	for (size_t i = 0; i < json_array_size(partners); i++)
 		nodes += !str_eq(json_string_value(json_array_get(partners, i)), self);
@@ -151,7 +170,10 @@ static enum err_code check(const struct raft_settings *s, struct err *err)
 		return err_set(err, ERR_INVAL, 0,
 			"raft: self_addr is needed, the HOST:PORT at which the partners reach this "
 			"node");
-	if (raft_is_local(s) || strlen(s->password) >= RAFT_PASSWORD_MIN)
+	if (s->managed && (s->self.text[0] == '\0' || s->self.port > 65535 - RAFT_JOIN_PORT))
+		return err_set(err, ERR_INVAL, 0,
+			"raft.managed needs the raft.self_addr that pgregent init or join wrote");
+	if (s->managed || raft_is_local(s) || strlen(s->password) >= RAFT_PASSWORD_MIN)
 		return ERR_OK;
 	return err_set(err, ERR_INVAL, 0,
 		"raft.password %s: other machines can reach the embedded etcd, and anyone with the "
@@ -163,6 +185,7 @@ static enum err_code check(const struct raft_settings *s, struct err *err)
 enum err_code raft_read(struct raft_settings *s, const json_t *section, struct err *err)
 {
 	memset(s, 0, sizeof(*s));
+	read_managed(s, section);
 	enum err_code rc = place(&s->self, "self_addr", json_object_get(section, "self_addr"), err);
 	if (rc == ERR_OK)
 		rc = place(&s->bind, "bind_addr", json_object_get(section, "bind_addr"), err);
@@ -260,11 +283,29 @@ static enum err_code open_raft(struct dcs **out, const struct dcs_config *cfg, s
 	return ERR_OK;
 }
 
+/* A node that has joined is used at once, without waiting for the next list of etcd's members. */
+static void add_joined(struct etcd3 *e, const json_t *section)
+{
+	struct raft_settings s;
+	char url[LIMIT_URL];
+	unsigned before = e->hosts.seed_count;
+	if (!json_is_true(json_object_get(section, "managed")) ||
+		raft_read(&s, section, NULL) != ERR_OK)
+		return;
+	for (unsigned i = 0; i < s.partner_count; i++) {
+		raft_client_url(&s.partners[i], url);
+		etcd_hosts_add(e->hosts.seeds, &e->hosts.seed_count, url);
+	}
+	if (e->hosts.seed_count != before)
+		etcd_hosts_reseed(&e->hosts);
+}
+
 /* The password is not one for etcd's users, of which this store has none. */
 static enum err_code reconfigure_raft(struct dcs *d, const struct dcs_config *cfg, struct err *err)
 {
 	struct dcs_config as = *cfg;
 	as.section = NULL;
+	add_joined((struct etcd3 *)d, cfg->section);
 	return etcd_reconfigure(d, &as, err);
 }
 

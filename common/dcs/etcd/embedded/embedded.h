@@ -6,10 +6,12 @@
 #pragma once
 #include "common/core/limits.h"
 #include "common/dcs/dcs.h"
+#include "common/model/managed.h"
 
 #define RAFT_CLIENT_PORT                                                                           \
 	100 /* so many above the port of self_addr: two nodes of one machine have ports side by    \
 	       side */
+#define RAFT_JOIN_PORT	  200 /* the same for pgregent join, with raft.managed */
 #define RAFT_PARTNERS_MAX 8
 #define RAFT_PASSWORD_MIN 12 /* who reaches the ports can try passwords at home */
 #define RAFT_PASSWORD_MAX 1024
@@ -28,12 +30,19 @@ struct raft_settings {
 	struct raft_place partners[RAFT_PARTNERS_MAX];
 	unsigned partner_count;
 	char password[RAFT_PASSWORD_MAX];
-	char dir[LIMIT_PATH];	  /* what this node keeps: data_dir/HOST_PORT.etcd */
+	bool managed;	       /* set up by pgregent init or join: worker/programs/etcd/managed */
+	unsigned voters;       /* managed: the voting etcd members */
+	int64_t certificate_s; /* managed: the lifetime of a certificate */
+	bool quick_election;   /* managed: set by pgregent-store for the next start of etcd */
+	char base[LIMIT_PATH]; /* data_dir */
+	char dir[LIMIT_PATH];  /* what this node keeps: data_dir/HOST_PORT.etcd */
 	char journal[LIMIT_PATH]; /* what Patroni would have kept */
 };
 
 /* ERR_INVAL names the key and what is allowed. */
 MUST_USE enum err_code raft_read(struct raft_settings *out, const json_t *section, struct err *err);
+/* "HOST:PORT", with brackets around an IPv6 address. */
+bool raft_place_parse(const char *text, struct raft_place *out);
 /* The voting nodes that a whole configuration names; 0 = it uses another DCS. */
 unsigned raft_node_count(const json_t *tree);
 /* Only this machine can reach it. */

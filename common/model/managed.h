@@ -1,0 +1,9 @@
+/* What the configuration and the embedded etcd share about raft.managed. */
+#pragma once
+
+/* In raft.data_dir: {"partner_addrs": [HOST:PORT, ...], "voters": N}. pgregent-store writes it. */
+#define RAFT_PARTNERS_FILE "partners.json"
+
+#define CERTIFICATE_DEFAULT_DAYS 90
+#define CERTIFICATE_MIN_S	 20
+#define CERTIFICATE_MAX_S	 315360000

@@ -1,0 +1,64 @@
+"""init --adopt takes over a running PostgreSQL with its rows, settings, logins and slots."""
+import os
+
+import pytest
+
+from machines import create_application, insert, machines_on_bridge, wait_cluster
+from util import give_to_pg_user, wait_until
+
+pytestmark = pytest.mark.root
+DATA = "/var/lib/postgresql/old"
+
+
+def old_server(m, settings, debian):
+    m.as_postgres("initdb", "-D", DATA, "-N", "--auth-local=peer", "--auth-host=scram-sha-256")
+    m.write(DATA + "/postgresql.conf", "max_connections = 150\nwork_mem = '7MB'\nlog_line_prefix = '%m #: '\n" + settings)
+    m.write(DATA + "/pg_hba.conf", "# mine\nlocal all all peer\nhost all app all scram-sha-256   # the application\n")
+    place = DATA
+    if debian:
+        place = "/etc/postgresql"
+        os.makedirs(m.disk + place)
+        give_to_pg_user(m.disk + place)
+        for name in ("postgresql.conf", "pg_hba.conf", "pg_ident.conf"):
+            os.rename(f"{m.disk}{DATA}/{name}", f"{m.disk}{place}/{name}")
+        m.write(place + "/start.conf", "# auto: at boot\nauto\n")
+    m.as_postgres("pg_ctl", "start", "-D", place, "-l", DATA + ".log")
+    create_application(m)
+    m.sql("INSERT INTO t SELECT generate_series(1, 1000); SELECT pg_create_physical_replication_slot('barman', true)")
+
+
+def check_adopted(first, second):
+    assert wait_cluster([first, second]) is first and insert([first], 1001)
+    wait_until(lambda: second.sql("SELECT count(*) FROM t") == "1001", 30, "the replica has all rows")
+    for m in (first, second):
+        assert m.sql("SHOW max_connections; SHOW work_mem; SHOW log_line_prefix").split("\n") == ["150", "7MB", "%m #:"]
+    assert first.sql("SELECT string_agg(slot_name, ' ' ORDER BY slot_name) FROM pg_replication_slots") == "barman node2"
+
+
+def test_adopt_without_a_restart(work):
+    with machines_on_bridge(work, 2) as (first, second):
+        old_server(first, "listen_addresses = '*'\n", debian=False)
+        started = first.sql("SELECT pg_postmaster_start_time()")
+        assert "take it over with --adopt" in first.run("pgregent", "init").stderr
+        second.join(first.init_cluster("--adopt"))
+        check_adopted(first, second)
+        assert first.sql("SELECT pg_postmaster_start_time()") == started
+
+
+def test_adopt_with_debians_layout(work):
+    with machines_on_bridge(work, 2) as (first, second):
+        old_server(first, f"data_directory = '{DATA}'\n", debian=True)
+        before = first.read("/etc/postgresql/postgresql.conf"), first.read("/etc/postgresql/pg_hba.conf")
+        assert "echo manual >/etc/postgresql/start.conf" in first.run("pgregent", "init", "--adopt").stderr
+        first.write("/etc/postgresql/start.conf", "manual\n")
+        assert "--restart allows that" in first.run("pgregent", "init", "--adopt").stderr
+        assert not os.path.exists(first.disk + "/etc/pgregent") and first.sql("SELECT count(*) FROM pg_roles WHERE rolname ~ 'pgregent'") == "0"
+        # Each run gets further, and the last one is killed with the configuration written and the old server still running.
+        step = 30
+        while not os.path.exists(first.disk + "/etc/pgregent/pgregent.yml"):
+            assert first.odd("init", "--adopt", "--restart", "--no-start", kill=step).returncode == -9
+            step = 2 if step == 30 else step + 1
+        assert first.sql("SHOW config_file") == "/etc/postgresql/postgresql.conf"
+        second.join(first.init_cluster("--adopt", "--restart"))
+        check_adopted(first, second)
+        assert (first.read("/etc/postgresql/postgresql.conf"), first.read("/etc/postgresql/pg_hba.conf")) == before

@@ -1,0 +1,99 @@
+"""init and join are killed at each step and repeated, two machines join at once, and a cluster of two loses a node."""
+import itertools
+import signal
+import subprocess
+
+import pytest
+
+from machines import CONFIG, STATE, create_application, insert, leader_key, machines_on_bridge, token_in, wait_cluster, wait_voters
+from util import remove_tree, wait_until
+
+pytestmark = pytest.mark.root
+
+
+def kill_at_each_step(m, words, reset):
+    """After each kill the repeated command must leave a valid node."""
+    for step in itertools.count(1):
+        killed = m.odd(*words, "--no-start", kill=step)
+        assert killed.returncode in (0, -signal.SIGKILL), killed
+        printed = m.ok("pgregent", *words, "--no-start")
+        for name in ("postgres", "rest"):
+            m.ok("openssl", "verify", "-CAfile", f"{STATE}/{name}-ca.crt", f"{STATE}/{name}.crt")
+        if killed.returncode == 0:
+            assert step > 30
+            return printed
+        reset()
+
+
+def test_killed_at_each_step_and_two_nodes(work):
+    with machines_on_bridge(work, 3) as (first, second, third):
+        kill_at_each_step(first, ["init"], lambda: [remove_tree(first.disk + d) for d in ("/etc/pgregent", "/var/lib/pgregent")])
+        token = first.init_cluster()
+        wait_cluster([first])
+        key = leader_key(first)
+        # The key stays, because the cluster has registered it.
+        kill_at_each_step(second, ["join", token], lambda: second.ok("find", "/etc/pgregent", STATE, "-type", "f", "!", "-name", "identity.key",
+                                                                     "-delete"))
+        assert "no automatic failover yet" in second.join(token)
+        wait_cluster([first, second])
+        create_application(first)
+        wait_until(lambda: second.run("pgregent", "nodes").stdout.count(" runs") == 2, 60, "the second etcd runs", every=0.3)
+        # A third node that has joined, but whose agent never ran, gives the second no vote.
+        third.ok("pgregent", "join", "--no-start", stdin=token)
+        wait_until(lambda: "node3" in second.registry()["nodes"], 30, "the second node knows the third")
+        for m in (first, second):
+            assert "no_automatic_failover" in m.run("pgregentctl", "status", "-f", "json").stdout
+        assert "there is no automatic failover yet" in first.run("pgregentctl", "status").stdout
+        assert first.voters() == {"node1"}
+        second.power_off()
+        wait_until(lambda: list(first.members()) == ["node1"], 60, "the member key of the second node expires", every=0.3)
+        assert insert([first], 1) and leader_key(first) == key
+        # The third machine is lost as soon as it is an etcd member, which is when two votes are needed.
+        second.reboot()
+        third.start("pgregent", CONFIG)
+        wait_until(lambda: "learner address=10.78.0.3" in first.logged(), 90, "the third node is added", every=0.005)
+        third.power_off()
+        assert insert([first], 2) and leader_key(first) == key
+        third.reboot()
+        wait_voters(first, [first, second, third])
+        assert wait_cluster([first, second, third], "Quorum Standby") is first and leader_key(first) == key
+        wait_until(lambda: "no_automatic_failover" not in first.run("pgregentctl", "status", "-f", "json").stdout, 30, "it is gone", every=0.3)
+
+
+def test_joins_at_once(work):
+    """Three machines join at once, and two of them under the same name."""
+    with machines_on_bridge(work, 4) as (first, second, *twins):
+        token = first.init_cluster()
+        wait_cluster([first])
+        key = leader_key(first)
+        joins = [subprocess.Popen(m.inside(["pgregent", "join", token, "--no-start", "--name", name]), env=m.env, stdout=subprocess.DEVNULL,
+                                  stderr=subprocess.PIPE, text=True) for m, name in zip([second, *twins], ["node2", "twin", "twin"])]
+        errors = [p.communicate(timeout=120)[1] for p in joins]
+        assert errors[0] == "" and sorted("the name twin is in use" in e for e in errors[1:]) == [False, True], errors
+        third = twins[errors[1] != ""]
+        third.name, name = "twin", third.name
+        try:
+            for m in (second, third):
+                m.start("pgregent", CONFIG)
+            wait_voters(first, [first, second, third])
+            assert wait_cluster([first, second, third], "Quorum Standby") is first and leader_key(first) == key
+        finally:
+            third.name = name
+
+
+def test_recovery_on_the_second_node(work):
+    """The first of two nodes is lost, and with it the only vote. It returns after the second has taken over."""
+    with machines_on_bridge(work, 2) as (first, second):
+        second.join(first.init_cluster())
+        wait_cluster([first, second])
+        create_application(first)
+        assert insert([first], 1)
+        wait_until(lambda: second.run("pgregent", "nodes").stdout.count(" runs") == 2 and second.sql("SELECT count(*) FROM t") == "1", 60,
+                   "the second node has the row", every=0.3)
+        first.power_off()
+        second.ok("pgregent", "--recover-store", CONFIG)
+        wait_until(lambda: insert([second], 2), 90, "the second node leads", every=0.3)
+        first.reboot()
+        assert wait_cluster([second, first]) is second
+        assert second.voters() == {"node2"} and token_in(first.ok("pgregent", "token"))
+        wait_until(lambda: first.sql("SELECT count(*) FROM t") == "2", 30, "the first node has both rows", every=0.3)

@@ -1,0 +1,83 @@
+"""A witness, and pgregent leave: the node loses its vote and its access, and the cluster keeps its leader."""
+import os
+import shutil
+
+import psycopg2
+import psycopg2.extras
+import pytest
+
+from machines import STATE, create_application, insert, machines_on_bridge, three_commands, token_in, wait_cluster, wait_voters
+from util import wait_until
+
+pytestmark = pytest.mark.root
+
+
+def pg_login(m, keys, **more):
+    return psycopg2.connect(host=m.address, dbname="postgres", sslmode="require", sslcert=keys + "/postgres-client.crt",
+                            sslkey=keys + "/postgres-client.key", connect_timeout=10, **{"user": "postgres", **more})
+
+
+def has_access(thief, m, keys):
+    """What the files of a node open on m: the DCS, the REST API, PostgreSQL."""
+    def curl(name, url, *more):
+        return thief.run("curl", "-skf", "-m", 20, "--cert", f"{keys}/{name}.crt", "--key", f"{keys}/{name}.key", *more, url).returncode == 0
+    try:
+        pg_login(m, keys).close()
+        postgres = True
+    except psycopg2.OperationalError:
+        postgres = False
+    return [curl(f"{thief.address}_2222.etcd/client", f"https://{m.address}:2322/version"),
+            curl("rest", f"https://{m.address}:8008/reload", "-d", "{}"), postgres]
+
+
+def test_leave_ends_the_access_of_a_lost_node(work):
+    with machines_on_bridge(work, 3) as machines:
+        first, second, third = machines
+        three_commands(machines)
+        create_application(first)
+        started, authority = first.sql("SELECT pg_postmaster_start_time()"), first.read(STATE + "/postgres-ca.crt")
+        keys = work + "/keys"
+        shutil.copytree(third.disk + STATE, keys, ignore=shutil.ignore_patterns("data"))
+        assert has_access(third, first, keys) == [True] * 3
+        for words, why in ((["node1", "--force"], "node1 is the leader"), (["nosuch", "--force"], "has no node nosuch"),
+                           (["node3"], "not confirmed")):
+            assert why in second.run("pgregent", "leave", *words).stderr
+        # The machine returns without its agent, and opens a session with its old keys.
+        third.power_off()
+        third.power_on()
+        assert "node3 does not respond" in first.run("pgregent", "leave", "node2", "--force").stderr
+        third.start("psql", f"host={first.address} user=postgres sslcert={keys}/postgres-client.crt sslkey={keys}/postgres-client.key", "-c",
+                    "SELECT pg_sleep(600)")
+        wait_until(lambda: first.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") == "1", 30, "the session is open")
+        assert "The access of node3 has ended" in second.ok("pgregent", "leave", "node3", stdin="y\n")
+        assert third.agent.wait(30) != 0 and "terminating connection" in third.logged()
+        for m in (first, second):
+            assert has_access(third, m, keys) == [False] * 3
+        assert "is not the cluster of this token" in third.run("pgregent", "join", token_in(first.printed()), "--dir", "/var/lib/again").stderr
+        wait_voters(first, [first])
+        assert wait_cluster([first, second], "Quorum Standby") is first and insert([first], 1)
+        assert (first.sql("SELECT pg_postmaster_start_time()"), first.read(STATE + "/postgres-ca.crt")) == (started, authority)
+        # The remaining nodes still accept each other. Then the one with the only vote leaves by itself.
+        first.ok("pgregentctl", "switchover", "--candidate", "node2", "--force")
+        assert wait_cluster([first, second], "Quorum Standby") is second
+        assert "This node has left" in first.ok("pgregent", "leave", "--force")
+        assert first.agent.wait(60) == 0
+        kept = [os.path.basename(path) for path in first.files()]
+        assert "PG_VERSION" in kept and not [name for name in kept if name.endswith(".key") or name == "authorities.json"]
+        assert "has left its cluster" in first.run("pgregent", "init").stderr
+        assert "The access of node1 has ended" in second.ok("pgregent", "leave", "node1")
+        assert second.voters() == {"node2"} and insert([second], 2)
+
+
+def test_failover_with_a_witness(work):
+    with machines_on_bridge(work, 3) as machines:
+        first, second, witness = machines
+        second.join(first.init_cluster())
+        witness.join(token_in(second.ok("pgregent", "token")), "--witness")
+        wait_voters(witness, machines)
+        wait_cluster([first, second])
+        create_application(first)
+        assert os.listdir(witness.disk + "/var/lib/postgresql") == [] and "synchronous_mode" not in first.ok("pgregentctl", "show-config")
+        wait_until(lambda: second.sql("SELECT count(*) FROM pg_class WHERE relname = 't'") == "1", 30, "the replica has the table")
+        first.power_off()
+        wait_until(lambda: insert([second], 1), 90, "a failover with the witness's vote", every=0.3)

@@ -1,0 +1,192 @@
+/* See authorities.h. */
+#include "worker/programs/etcd/managed/authorities.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <sys/stat.h>
+
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/ext/json.h"
+#include "worker/programs/etcd/managed/private_files.h"
+
+static const char *const purposes[] = { "dcs", "rest", "clients" };
+
+static const struct leaf {
+	const char *file, *purpose;
+	bool for_etcd, server, client;
+} leaves[] = {
+	{ "client", "dcs", true, false, true },
+	{ "node", "dcs", true, true, true },
+	{ "rest", "rest", false, true, true },
+	{ "postgres", "postgres", false, true, false },
+	{ "postgres-client", "clients", false, false, true },
+};
+
+json_t *authorities_new(struct err *err)
+{
+	json_t *postgres = pki_authority_new("postgres", err);
+	return postgres != NULL ? json_pack("{s:o,s:{}}", "postgres", postgres, "generations")
+				: NULL;
+}
+
+void authorities_generation_id(const json_t *generation, char out[static PKI_HASH_TEXT])
+{
+	AUTO(buf) all = BUF_INIT(PRIVATE_FILE_MAX);
+	for (unsigned i = 0; i < ARRAY_LEN(purposes); i++) {
+		const char *crt = json_path_str(json_object_get(generation, purposes[i]), "crt");
+		buf_adds(&all, crt != NULL ? crt : "");
+	}
+	pki_hash(buf_str(&all), all.len, out);
+}
+
+enum err_code authorities_add_generation(
+	json_t *authorities, char out_id[static PKI_HASH_TEXT], struct err *err)
+{
+	json_auto_t *generation = json_object();
+	for (unsigned i = 0; i < ARRAY_LEN(purposes); i++) {
+		json_t *authority = pki_authority_new(purposes[i], err);
+		if (authority == NULL)
+			return err->code;
+		json_object_set_new(generation, purposes[i], authority);
+	}
+	authorities_generation_id(generation, out_id);
+	if (json_object_size(generation) < ARRAY_LEN(purposes) ||
+		json_object_set(json_object_get(authorities, "generations"), out_id, generation) <
+			0)
+		return err_set(err, ERR_NOMEM, 0, "could not create authorities: out of memory");
+	return ERR_OK;
+}
+
+const json_t *authorities_generation(const json_t *authorities, const char *id)
+{
+	return id != NULL ? json_object_get(json_object_get(authorities, "generations"), id) : NULL;
+}
+
+bool authorities_complete(const json_t *authorities, const json_t *registry)
+{
+	const json_t *trusted = json_object_get(registry, "trusted");
+	for (size_t i = 0; i < json_array_size(trusted); i++) {
+		if (authorities_generation(
+			    authorities, json_string_value(json_array_get(trusted, i))) == NULL)
+			return false;
+	}
+	return authorities_generation(authorities, json_path_str(registry, "signing")) != NULL;
+}
+
+static const json_t *signer(const json_t *authorities, const json_t *registry, const char *purpose)
+{
+	if (str_eq(purpose, "postgres"))
+		return json_object_get(authorities, purpose);
+	return json_object_get(
+		authorities_generation(authorities, json_path_str(registry, "signing")), purpose);
+}
+
+void authorities_pin(
+	const json_t *authorities, const json_t *registry, char out[static PKI_HASH_TEXT])
+{
+	pki_fingerprint(json_path_str(signer(authorities, registry, "dcs"), "crt"), out);
+}
+
+static enum err_code write_trust(const struct raft_settings *s, const json_t *authorities,
+	const json_t *registry, bool *changed, struct err *err)
+{
+	static const char *const files[] = { "ca.crt", "rest-ca.crt", "postgres-client-ca.crt" };
+	const json_t *trusted = json_object_get(registry, "trusted");
+	const char *postgres = json_path_str(authorities, "postgres.crt");
+	if (postgres == NULL || !authorities_complete(authorities, registry))
+		return err_set(
+			err, ERR_STATE, 0, "%s/" AUTHORITIES_FILE " lacks an authority", s->base);
+	enum err_code rc = private_write(s->base, "postgres-ca.crt", postgres, changed, err);
+	for (unsigned p = 0; rc == ERR_OK && p < ARRAY_LEN(purposes); p++) {
+		AUTO(buf) all = BUF_INIT(PRIVATE_FILE_MAX);
+		for (size_t i = 0; i < json_array_size(trusted); i++) {
+			const json_t *generation = authorities_generation(
+				authorities, json_string_value(json_array_get(trusted, i)));
+			const char *crt =
+				json_path_str(json_object_get(generation, purposes[p]), "crt");
+			buf_adds(&all, crt != NULL ? crt : "");
+		}
+		rc = all.failed ? err_set(err, ERR_NOMEM, 0, "could not write %s", files[p])
+				: private_write(p == 0 ? s->dir : s->base, files[p], buf_str(&all),
+					  changed, err);
+	}
+	return rc;
+}
+
+/* A renewal keeps the key, so that a reader never finds a key and a certificate that do not match.
+ * The key of the DCS client is the node's identity. */
+static enum err_code leaf_key(const struct raft_settings *s, const struct leaf *leaf,
+	struct buf *out, bool *changed, struct err *err)
+{
+	const char *dir = leaf->for_etcd ? s->dir : s->base;
+	char name[32];
+	snprintf(name, sizeof(name), "%s.key", leaf->file);
+	bool identity = str_eq(leaf->file, "client");
+	enum err_code rc = identity ? private_read(s->base, IDENTITY_FILE, out, err)
+				    : private_read(dir, name, out, err);
+	if (rc == ERR_NOTFOUND && !identity) {
+		json_auto_t *key = pki_key_new(err);
+		if (key == NULL)
+			return err->code;
+		buf_adds(out, json_string_value(key));
+	} else if (rc != ERR_OK) {
+		return rc;
+	}
+	return private_write(dir, name, buf_str(out), changed, err);
+}
+
+static enum err_code write_leaf(const struct raft_settings *s, const struct leaf *leaf,
+	const json_t *authority, struct tls_refresh *out, struct err *err)
+{
+	AUTO(buf) key = BUF_INIT(PRIVATE_FILE_MAX);
+	AUTO(buf) old = BUF_INIT(PRIVATE_FILE_MAX);
+	const char *dir = leaf->for_etcd ? s->dir : s->base;
+	int64_t now_s = clock_wall_us() / 1000000, due_s = 0;
+	char name[32];
+	snprintf(name, sizeof(name), "%s.crt", leaf->file);
+	enum err_code rc = leaf_key(s, leaf, &key, &out->changed, err);
+	if (rc != ERR_OK)
+		return rc;
+	if (private_read(dir, name, &old, NULL) == ERR_OK)
+		due_s = pki_renewal_s(
+			buf_str(&old), authority, buf_str(&key), s->certificate_s, now_s);
+	if (due_s <= now_s) {
+		struct pki_subject subject = { .name = leaf->server ? s->self.host : CLIENT_NAME,
+			.host = leaf->server ? s->self.host : NULL,
+			.client = leaf->client,
+			.host_as_name = str_eq(leaf->purpose, "postgres"),
+			.lifetime_s = s->certificate_s };
+		json_auto_t *crt = pki_issue(authority, buf_str(&key), &subject, now_s, err);
+		rc = crt != NULL
+			     ? private_write(dir, name, json_string_value(crt), &out->changed, err)
+			     : err->code;
+		due_s = now_s + s->certificate_s / 2;
+	}
+	out->renewal_s = due_s < out->renewal_s ? due_s : out->renewal_s;
+	return rc;
+}
+
+enum err_code authorities_write_files(const struct raft_settings *s, const json_t *authorities,
+	const json_t *registry, struct tls_refresh *out, struct err *err)
+{
+	*out = (struct tls_refresh){ .renewal_s = INT64_MAX };
+	if (mkdir(s->dir, 0700) < 0 && errno != EEXIST)
+		return err_set(err, ERR_SYS, errno, "could not create %s", s->dir);
+	enum err_code rc = write_trust(s, authorities, registry, &out->changed, err);
+	for (unsigned i = 0; rc == ERR_OK && i < ARRAY_LEN(leaves); i++)
+		rc = write_leaf(
+			s, &leaves[i], signer(authorities, registry, leaves[i].purpose), out, err);
+	return rc;
+}
+
+void authorities_remove_keys(const struct raft_settings *s)
+{
+	char name[32];
+	private_remove(s->base, AUTHORITIES_FILE);
+	private_remove(s->base, IDENTITY_FILE);
+	for (unsigned i = 0; i < ARRAY_LEN(leaves); i++) {
+		snprintf(name, sizeof(name), "%s.key", leaves[i].file);
+		private_remove(leaves[i].for_etcd ? s->dir : s->base, name);
+	}
+}

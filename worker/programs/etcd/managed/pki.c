@@ -1,0 +1,268 @@
+/* See pki.h. */
+#include "worker/programs/etcd/managed/pki.h"
+
+#include <arpa/inet.h>
+#include <gnutls/crypto.h>
+#include <gnutls/x509.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/core/str.h"
+#include "common/ext/json.h"
+
+/* A certificate is valid from this long before it was issued, for nodes whose clocks differ. */
+#define BACKDATE_S 3600
+
+static void crt_done(gnutls_x509_crt_t *crt)
+{
+	gnutls_x509_crt_deinit(*crt);
+}
+
+static void key_done(gnutls_x509_privkey_t *key)
+{
+	gnutls_x509_privkey_deinit(*key);
+}
+
+#define AUTO_CRT __attribute__((cleanup(crt_done))) gnutls_x509_crt_t
+#define AUTO_KEY __attribute__((cleanup(key_done))) gnutls_x509_privkey_t
+
+gnutls_datum_t pki_datum(const char *text)
+{
+	text = text != NULL ? text : "";
+	return (gnutls_datum_t){ (unsigned char *)text, (unsigned)strlen(text) };
+}
+
+static int import_crt(gnutls_x509_crt_t *out, gnutls_datum_t data, gnutls_x509_crt_fmt_t format)
+{
+	int rc = gnutls_x509_crt_init(out);
+	return rc < 0 ? rc : gnutls_x509_crt_import(*out, &data, format);
+}
+
+static int import_key(gnutls_x509_privkey_t *out, const char *pem)
+{
+	gnutls_datum_t data = pki_datum(pem);
+	int rc = gnutls_x509_privkey_init(out);
+	return rc < 0 ? rc
+		      : gnutls_x509_privkey_import_pkcs8(
+				*out, &data, GNUTLS_X509_FMT_PEM, NULL, GNUTLS_PKCS_PLAIN);
+}
+
+/* Frees the PEM text. */
+static json_t *result(int rc, gnutls_datum_t *pem, const char *what, struct err *err)
+{
+	json_t *text = rc >= 0 ? json_stringn((const char *)pem->data, pem->size) : NULL;
+	gnutls_free(pem->data);
+	if (text == NULL)
+		err_set(err, ERR_STATE, 0, "could not create %s: %s", what,
+			gnutls_strerror(rc < 0 ? rc : GNUTLS_E_MEMORY_ERROR));
+	return text;
+}
+
+json_t *pki_key_new(struct err *err)
+{
+	AUTO_KEY key = NULL;
+	gnutls_datum_t pem = { NULL, 0 };
+	int rc = gnutls_x509_privkey_init(&key);
+	if (rc >= 0)
+		rc = gnutls_x509_privkey_generate(
+			key, GNUTLS_PK_ECDSA, GNUTLS_CURVE_TO_BITS(GNUTLS_ECC_CURVE_SECP256R1), 0);
+	if (rc >= 0)
+		rc = gnutls_x509_privkey_export2_pkcs8(
+			key, GNUTLS_X509_FMT_PEM, NULL, GNUTLS_PKCS_PLAIN, &pem);
+	return result(rc, &pem, "a private key", err);
+}
+
+static int begin_crt(gnutls_x509_crt_t *out, const char *name, gnutls_x509_privkey_t key,
+	time_t from, time_t until)
+{
+	unsigned char serial[16] = { 0 }, id[PKI_HASH_BYTES];
+	size_t id_len = sizeof(id);
+	int rc = gnutls_rnd(GNUTLS_RND_NONCE, serial, sizeof(serial));
+	serial[0] = (serial[0] & 0x3f) | 0x40; /* positive, and without a leading zero */
+	if (rc >= 0)
+		rc = gnutls_x509_crt_init(out);
+	if (rc >= 0)
+		rc = gnutls_x509_crt_set_version(*out, 3);
+	if (rc >= 0)
+		rc = gnutls_x509_crt_set_serial(*out, serial, sizeof(serial));
+	if (rc >= 0)
+		rc = gnutls_x509_crt_set_activation_time(*out, from);
+	if (rc >= 0)
+		rc = gnutls_x509_crt_set_expiration_time(*out, until);
+	if (rc >= 0)
+		rc = gnutls_x509_crt_set_dn_by_oid(
+			*out, GNUTLS_OID_X520_COMMON_NAME, 0, name, (unsigned)strlen(name));
+	if (rc >= 0)
+		rc = gnutls_x509_crt_set_key(*out, key);
+	if (rc >= 0)
+		rc = gnutls_x509_privkey_get_key_id(key, 0, id, &id_len);
+	return rc < 0 ? rc : gnutls_x509_crt_set_subject_key_id(*out, id, id_len);
+}
+
+json_t *pki_authority_new(const char *purpose, struct err *err)
+{
+	AUTO_KEY key = NULL;
+	AUTO_CRT crt = NULL;
+	gnutls_datum_t pem = { NULL, 0 };
+	char id[PKI_HASH_TEXT], name[64];
+	json_auto_t *key_text = pki_key_new(err);
+	if (key_text == NULL)
+		return NULL;
+	/* Two authorities of one purpose are trusted at times, and need different names. */
+	pki_key_id(json_string_value(key_text), id);
+	snprintf(name, sizeof(name), "pgregent %.30s %.12s", purpose, id);
+	int rc = import_key(&key, json_string_value(key_text));
+	if (rc >= 0)
+		rc = begin_crt(&crt, name, key, 0, GNUTLS_X509_NO_WELL_DEFINED_EXPIRATION);
+	if (rc >= 0)
+		rc = gnutls_x509_crt_set_basic_constraints(crt, 1, 0);
+	if (rc >= 0)
+		rc = gnutls_x509_crt_set_key_usage(crt, GNUTLS_KEY_KEY_CERT_SIGN);
+	if (rc >= 0)
+		rc = gnutls_x509_crt_sign2(crt, crt, key, GNUTLS_DIG_SHA256, 0);
+	if (rc >= 0)
+		rc = gnutls_x509_crt_export2(crt, GNUTLS_X509_FMT_PEM, &pem);
+	json_auto_t *crt_text = result(rc, &pem, "a certificate authority", err);
+	return crt_text != NULL ? json_pack("{s:O,s:O}", "crt", crt_text, "key", key_text) : NULL;
+}
+
+static int add_name(gnutls_x509_crt_t crt, const char *name)
+{
+	return gnutls_x509_crt_set_subject_alt_name(
+		crt, GNUTLS_SAN_DNSNAME, name, (unsigned)strlen(name), GNUTLS_FSAN_APPEND);
+}
+
+static int add_server(gnutls_x509_crt_t crt, const struct pki_subject *subject)
+{
+	const char *hosts[] = { subject->host, "127.0.0.1", "::1", "localhost" };
+	int rc = gnutls_x509_crt_set_key_purpose_oid(crt, GNUTLS_KP_TLS_WWW_SERVER, 0);
+	for (unsigned i = 0; rc >= 0 && i < ARRAY_LEN(hosts); i++) {
+		unsigned char ip[16];
+		unsigned len = inet_pton(AF_INET, hosts[i], ip) == 1	? 4
+			       : inet_pton(AF_INET6, hosts[i], ip) == 1 ? 16
+									: 0;
+		if (len > 0)
+			rc = gnutls_x509_crt_set_subject_alt_name(
+				crt, GNUTLS_SAN_IPADDRESS, ip, len, GNUTLS_FSAN_APPEND);
+		if (rc >= 0 && (len == 0 || (len == 4 && subject->host_as_name)))
+			rc = add_name(crt, hosts[i]);
+	}
+	return rc;
+}
+
+json_t *pki_issue(const json_t *authority, const char *key, const struct pki_subject *subject,
+	int64_t now_s, struct err *err)
+{
+	AUTO_KEY own = NULL;
+	AUTO_KEY signer = NULL;
+	AUTO_CRT crt = NULL;
+	AUTO_CRT issuer = NULL;
+	gnutls_datum_t pem = { NULL, 0 };
+	int rc = import_key(&own, key);
+	if (rc >= 0)
+		rc = import_key(&signer, json_path_str(authority, "key"));
+	if (rc >= 0)
+		rc = import_crt(
+			&issuer, pki_datum(json_path_str(authority, "crt")), GNUTLS_X509_FMT_PEM);
+	if (rc >= 0)
+		rc = begin_crt(
+			&crt, subject->name, own, now_s - BACKDATE_S, now_s + subject->lifetime_s);
+	if (rc >= 0)
+		rc = gnutls_x509_crt_set_basic_constraints(crt, 0, -1);
+	if (rc >= 0)
+		rc = gnutls_x509_crt_set_key_usage(crt, GNUTLS_KEY_DIGITAL_SIGNATURE);
+	if (rc >= 0 && subject->client)
+		rc = gnutls_x509_crt_set_key_purpose_oid(crt, GNUTLS_KP_TLS_WWW_CLIENT, 0);
+	if (rc >= 0 && subject->host != NULL)
+		rc = add_server(crt, subject);
+	if (rc >= 0)
+		rc = gnutls_x509_crt_sign2(crt, issuer, signer, GNUTLS_DIG_SHA256, 0);
+	if (rc >= 0)
+		rc = gnutls_x509_crt_export2(crt, GNUTLS_X509_FMT_PEM, &pem);
+	return result(rc, &pem, "a certificate", err);
+}
+
+static bool is_signed(gnutls_x509_crt_t crt, gnutls_x509_crt_t issuer)
+{
+	unsigned status = 1;
+	return gnutls_x509_crt_verify(crt, &issuer, 1,
+		       GNUTLS_VERIFY_DISABLE_TIME_CHECKS | GNUTLS_VERIFY_DO_NOT_ALLOW_SAME,
+		       &status) >= 0 &&
+	       status == 0;
+}
+
+bool pki_signed_by(const gnutls_datum_t *crt_der, const gnutls_datum_t *authority_der)
+{
+	AUTO_CRT crt = NULL;
+	AUTO_CRT issuer = NULL;
+	return import_crt(&crt, *crt_der, GNUTLS_X509_FMT_DER) >= 0 &&
+	       import_crt(&issuer, *authority_der, GNUTLS_X509_FMT_DER) >= 0 &&
+	       is_signed(crt, issuer);
+}
+
+static void to_hex(bool ok, const unsigned char *hash, char out[static PKI_HASH_TEXT])
+{
+	out[0] = '\0';
+	for (unsigned i = 0; ok && i < PKI_HASH_BYTES; i++)
+		snprintf(out + 2 * i, 3, "%02x", hash[i]);
+}
+
+static void key_id_of_crt(gnutls_x509_crt_t crt, char out[static PKI_HASH_TEXT])
+{
+	unsigned char id[PKI_HASH_BYTES] = { 0 };
+	size_t len = sizeof(id);
+	to_hex(gnutls_x509_crt_get_key_id(crt, GNUTLS_KEYID_USE_SHA256, id, &len) >= 0, id, out);
+}
+
+int64_t pki_renewal_s(const char *crt, const json_t *authority, const char *key, int64_t lifetime_s,
+	int64_t now_s)
+{
+	AUTO_CRT own = NULL;
+	AUTO_CRT issuer = NULL;
+	char has[PKI_HASH_TEXT], wanted[PKI_HASH_TEXT];
+	if (import_crt(&own, pki_datum(crt), GNUTLS_X509_FMT_PEM) < 0 ||
+		import_crt(&issuer, pki_datum(json_path_str(authority, "crt")),
+			GNUTLS_X509_FMT_PEM) < 0 ||
+		!is_signed(own, issuer))
+		return 0;
+	key_id_of_crt(own, has);
+	pki_key_id(key, wanted);
+	int64_t issued_s = gnutls_x509_crt_get_activation_time(own) + BACKDATE_S;
+	int64_t lives_s = gnutls_x509_crt_get_expiration_time(own) - issued_s;
+	if (!str_eq(has, wanted) || issued_s > now_s + BACKDATE_S / 2 || lives_s > lifetime_s)
+		return 0;
+	return issued_s + lives_s / 2;
+}
+
+void pki_hash(const void *bytes, size_t len, char out[static PKI_HASH_TEXT])
+{
+	unsigned char hash[PKI_HASH_BYTES] = { 0 };
+	to_hex(gnutls_hash_fast(GNUTLS_DIG_SHA256, bytes, len, hash) >= 0, hash, out);
+}
+
+void pki_fingerprint(const char *crt, char out[static PKI_HASH_TEXT])
+{
+	gnutls_datum_t pem = pki_datum(crt), der = { NULL, 0 };
+	out[0] = '\0';
+	if (gnutls_pem_base64_decode2("CERTIFICATE", &pem, &der) >= 0)
+		pki_hash(der.data, der.size, out);
+	gnutls_free(der.data);
+}
+
+void pki_key_id(const char *key, char out[static PKI_HASH_TEXT])
+{
+	AUTO_KEY own = NULL;
+	unsigned char id[PKI_HASH_BYTES] = { 0 };
+	size_t len = sizeof(id);
+	to_hex(import_key(&own, key) >= 0 &&
+			gnutls_x509_privkey_get_key_id(own, GNUTLS_KEYID_USE_SHA256, id, &len) >= 0,
+		id, out);
+}
+
+void pki_peer_key_id(const gnutls_datum_t *crt_der, char out[static PKI_HASH_TEXT])
+{
+	AUTO_CRT crt = NULL;
+	out[0] = '\0';
+	if (import_crt(&crt, *crt_der, GNUTLS_X509_FMT_DER) >= 0)
+		key_id_of_crt(crt, out);
+}

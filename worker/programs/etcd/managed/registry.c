@@ -1,0 +1,249 @@
+/* See registry.h. */
+#include "worker/programs/etcd/managed/registry.h"
+
+#include <ctype.h>
+#include <poll.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/ext/b64.h"
+#include "common/ext/json.h"
+#include "worker/programs/etcd/managed/private_files.h"
+
+#define KEY_MAX	 (4 * LIMIT_NAME)
+#define READ_MS	 2000
+#define RETRY_MS 100
+
+void entry_done(struct entry *e)
+{
+	json_decref(e->doc);
+	*e = (struct entry){ .doc = NULL };
+}
+
+static json_t *value_of(const json_t *kv)
+{
+	size_t len = 0;
+	const char *coded = json_path_str(kv, "value");
+	AUTO_FREE char *text = coded != NULL ? b64_decode(coded, &len) : NULL;
+	return text != NULL ? json_read(text, len, NULL) : NULL;
+}
+
+static void take_entry(const json_t *response, const char *base, struct entry *out)
+{
+	const json_t *kv = json_array_get(json_object_get(response, "kvs"), 0);
+	const char *revision = json_path_str(kv, "mod_revision");
+	entry_done(out);
+	out->doc = value_of(kv);
+	snprintf(out->revision, sizeof(out->revision), "%s", revision != NULL ? revision : "0");
+	snprintf(out->base, sizeof(out->base), "%s", base);
+}
+
+bool entry_get(struct node *n, const char *base, const char *key, struct entry *out)
+{
+	json_auto_t *r = ask_etcd(
+		n, base, "/kv/range", json_pack("{s:o}", "key", b64_json(key)), READ_MS, NULL, 0);
+	if (r != NULL)
+		take_entry(r, base, out);
+	return r != NULL;
+}
+
+enum err_code entry_put(struct node *n, const char *key, const struct entry *e, struct err *err)
+{
+	char why[200] = "";
+	AUTO_FREE char *text = json_compact(e->doc);
+	json_t *txn = text == NULL
+			      ? NULL
+			      : json_pack("{s:[{s:o,s:s,s:s,s:s}],s:[{s:{s:o,s:o}}]}", "compare",
+					"key", b64_json(key), "target", "MOD", "result", "EQUAL",
+					"mod_revision", e->revision, "success", "request_put",
+					"key", b64_json(key), "value", b64_json(text));
+	if (txn == NULL)
+		return err_set(err, ERR_NOMEM, 0, "could not write %s: out of memory", key);
+	json_auto_t *r = ask_etcd(n, e->base, "/kv/txn", txn, REGISTRY_CALL_MS, why, sizeof(why));
+	if (r == NULL)
+		return err_set(err, ERR_TIMEOUT, 0, "could not write %s to the DCS: %s", key, why);
+	if (!json_is_true(json_object_get(r, "succeeded")))
+		return err_set(err, ERR_CONFLICT, 0, "%s was changed by another node", key);
+	return ERR_OK;
+}
+
+json_t *entry_list(struct node *n, const char *base, const char *prefix)
+{
+	char end[KEY_MAX];
+	if (!str_format(end, sizeof(end), "%s\x7f", prefix))
+		return NULL;
+	json_auto_t *r = ask_etcd(n, base, "/kv/range",
+		json_pack("{s:o,s:o}", "key", b64_json(prefix), "range_end", b64_json(end)),
+		READ_MS, NULL, 0);
+	json_t *list = json_array(), *kvs = json_object_get(r, "kvs");
+	for (size_t i = 0; i < json_array_size(kvs); i++)
+		json_array_append_new(list, value_of(json_array_get(kvs, i)));
+	return list;
+}
+
+static const char *registry_key(const struct node *n, char out[static KEY_MAX])
+{
+	snprintf(out, KEY_MAX, "/pgregent/registry/%s", n->scope);
+	return out;
+}
+
+static void get_from_others(struct node *n, const json_t *known, struct entry *out)
+{
+	struct ask asks[REGISTRY_NODES_MAX] = { 0 };
+	char key[KEY_MAX], bases[REGISTRY_NODES_MAX][LIMIT_URL];
+	json_auto_t *request = json_pack("{s:o}", "key", b64_json(registry_key(n, key)));
+	AUTO_FREE char *body = json_compact(request);
+	unsigned count = 0;
+	const char *name;
+	json_t *node;
+	json_object_foreach(json_object_get(known, "nodes"), name, node)
+	{
+		struct raft_place at;
+		if (count == REGISTRY_NODES_MAX || !registry_place(node, &at) ||
+			str_eq(at.text, n->set.self.text))
+			continue;
+		raft_client_url(&at, bases[count]);
+		snprintf(asks[count].url, sizeof(asks[count].url), "%s/v3/kv/range", bases[count]);
+		asks[count++].body = body;
+	}
+	ask_all(n, asks, count, READ_MS);
+	for (unsigned i = 0; i < count; i++) {
+		AUTO(entry) e = { .doc = NULL };
+		if (asks[i].status == 200)
+			take_entry(asks[i].answer, bases[i], &e);
+		json_decref(asks[i].answer);
+		if (e.doc != NULL &&
+			(out->base[0] == '\0' || registry_int(e.doc, "recovered") >
+							 registry_int(out->doc, "recovered"))) {
+			struct entry before = *out;
+			*out = e;
+			e = before;
+		}
+	}
+}
+
+bool registry_get(struct node *n, const json_t *known, bool ask_others, struct entry *out)
+{
+	char base[LIMIT_URL], key[KEY_MAX];
+	entry_done(out);
+	raft_own_url(&n->set, base);
+	out->own = entry_get(n, base, registry_key(n, key), out);
+	if (!out->own || ask_others)
+		get_from_others(n, known, out);
+	return out->base[0] != '\0';
+}
+
+enum err_code registry_put(struct node *n, const struct entry *e, struct err *err)
+{
+	char key[KEY_MAX];
+	return entry_put(n, registry_key(n, key), e, err);
+}
+
+enum err_code registry_change(struct node *n, const json_t *known, int64_t patience_ms,
+	registry_change_fn change, void *arg, struct entry *out, struct err *err)
+{
+	for (int64_t until_ms = clock_boot_ms() + patience_ms;; poll(NULL, 0, RETRY_MS)) {
+		enum err_code rc = ERR_OK;
+		if (!registry_get(n, known, false, out) || out->doc == NULL) {
+			rc = err_set(err, ERR_TIMEOUT, 0,
+				"the cluster's DCS does not respond: check that the agents run");
+		} else if (change != NULL) {
+			json_auto_t *before = json_deep_copy(out->doc);
+			if ((rc = change(out->doc, arg, err)) != ERR_OK)
+				return rc;
+			if (!json_equal(before, out->doc))
+				rc = registry_put(n, out, err);
+		}
+		if (rc == ERR_OK || clock_boot_ms() >= until_ms)
+			return rc;
+	}
+}
+
+/* ---- the document ---- */
+
+bool registry_name_ok(const char *name)
+{
+	size_t len = strlen(name);
+	for (size_t i = 0; i < len; i++) {
+		if (!isalnum((unsigned char)name[i]) && (i == 0 || strchr("._-", name[i]) == NULL))
+			return false;
+	}
+	return len > 0 && len < 64;
+}
+
+int64_t registry_int(const json_t *doc, const char *key)
+{
+	return json_integer_value(json_object_get(doc, key));
+}
+
+json_t *registry_node(const json_t *registry, const char *name)
+{
+	return name != NULL ? json_object_get(json_object_get(registry, "nodes"), name) : NULL;
+}
+
+const char *registry_find(
+	const json_t *registry, const char *list, const char *field, const char *value)
+{
+	const char *name;
+	json_t *node;
+	json_object_foreach(json_object_get(registry, list), name, node)
+	{
+		if (value != NULL && str_eq(json_path_str(node, field), value))
+			return name;
+	}
+	return NULL;
+}
+
+bool registry_place(const json_t *node, struct raft_place *out)
+{
+	const char *text = json_path_str(node, "raft");
+	return text != NULL && raft_place_parse(text, out);
+}
+
+unsigned registry_data_nodes(const json_t *registry)
+{
+	unsigned count = 0;
+	const char *name;
+	json_t *node;
+	json_object_foreach(json_object_get(registry, "nodes"), name, node)
+	{
+		count += registry_int(node, "postgres") != 0;
+	}
+	return count;
+}
+
+const char *registry_behind(const json_t *registry)
+{
+	const char *name;
+	json_t *node;
+	json_object_foreach(json_object_get(registry, "nodes"), name, node)
+	{
+		if (registry_int(node, "epoch") < registry_int(registry, "epoch"))
+			return name;
+	}
+	return NULL;
+}
+
+bool registry_rotating(const json_t *registry)
+{
+	return json_is_true(json_object_get(registry, "rotate")) ||
+	       json_array_size(json_object_get(registry, "trusted")) > 1 ||
+	       registry_behind(registry) != NULL;
+}
+
+enum err_code registry_write_partners(const struct raft_settings *s, const json_t *registry,
+	unsigned voters, bool *changed, struct err *err)
+{
+	json_auto_t *doc = json_pack("{s:[],s:i}", "partner_addrs", "voters", (int)voters);
+	const char *name;
+	json_t *node;
+	json_object_foreach(json_object_get(registry, "nodes"), name, node)
+	{
+		if (!str_eq(json_path_str(node, "raft"), s->self.text))
+			json_array_append(json_object_get(doc, "partner_addrs"),
+				json_object_get(node, "raft"));
+	}
+	return private_write_json(s->base, RAFT_PARTNERS_FILE, doc, changed, err);
+}

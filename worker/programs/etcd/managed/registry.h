@@ -1,0 +1,58 @@
+/* The registry of a managed cluster: one JSON document in the DCS, changed by compare-and-swap.
+ * Each node has a copy in REGISTRY_FILE. It holds no secret. pgregent-store and pgregent-setup.
+ *
+ * nodes       {NAME: {raft: HOST:PORT, host, postgres: PORT, rest: PORT, key, epoch}}; a witness
+ * has no postgres and rest. key identifies the node; epoch is the last one that it applied left
+ * {NAME: the same}, of the nodes that were removed tokens      {ID: {hash, expires}} trusted the
+ * IDs of the generations of authorities that all nodes accept; signing is one of them epoch counts
+ * the changes of trusted and signing rotate      true from a leave until a new generation is in
+ * trusted recovered   when --recover-store last ran; a higher value replaces the etcd cluster of a
+ * lower one scope, superuser, postgres_major, quorum_commit */
+#pragma once
+#include "worker/programs/etcd/node.h"
+
+#define REGISTRY_FILE	   "registry.json"
+#define LEFT_FILE	   "left" /* this node has left the cluster */
+#define REGISTRY_NODES_MAX (RAFT_PARTNERS_MAX + 1)
+#define REGISTRY_CALL_MS   3000
+
+/* One key of the DCS with a JSON value. */
+struct entry {
+	json_t *doc;	      /* NULL: the key does not exist */
+	char revision[24];    /* of its last change */
+	char base[LIMIT_URL]; /* the etcd that responded; "" = none did */
+	bool own;	      /* it was the etcd of this node */
+};
+void entry_done(struct entry *e);
+bool entry_get(struct node *n, const char *base, const char *key, struct entry *out);
+/* ERR_CONFLICT: the key has changed since it was read. */
+MUST_USE enum err_code entry_put(
+	struct node *n, const char *key, const struct entry *e, struct err *err);
+/* The JSON values of all keys with this prefix, as an array. */
+json_t *entry_list(struct node *n, const char *base, const char *prefix);
+
+/* Asks this node's etcd, then those of the nodes in `known`; with ask_others, those in any case. */
+bool registry_get(struct node *n, const json_t *known, bool ask_others, struct entry *out);
+MUST_USE enum err_code registry_put(struct node *n, const struct entry *e, struct err *err);
+/* Reads, calls change, and writes if the document differs; again after a conflict, and while the
+ * DCS does not respond, for patience_ms. *out is the registry afterwards. */
+typedef enum err_code (*registry_change_fn)(json_t *registry, void *arg, struct err *err);
+MUST_USE enum err_code registry_change(struct node *n, const json_t *known, int64_t patience_ms,
+	registry_change_fn change, void *arg, struct entry *out, struct err *err);
+
+/* Letters, digits, ".", "_" and "-", beginning with a letter or digit; at most 63. */
+bool registry_name_ok(const char *name);
+int64_t registry_int(const json_t *doc, const char *key);
+json_t *registry_node(const json_t *registry, const char *name);
+/* The name of the node of `list`, "nodes" or "left", whose field has this value; or NULL. */
+const char *registry_find(
+	const json_t *registry, const char *list, const char *field, const char *value);
+bool registry_place(const json_t *node, struct raft_place *out);
+unsigned registry_data_nodes(const json_t *registry);
+/* The first node that has not applied the current epoch, or NULL. */
+const char *registry_behind(const json_t *registry);
+/* Authorities that a removed node knows are still accepted somewhere. */
+bool registry_rotating(const json_t *registry);
+/* Writes RAFT_PARTNERS_FILE, from which the agent's configuration takes the other nodes. */
+MUST_USE enum err_code registry_write_partners(const struct raft_settings *s,
+	const json_t *registry, unsigned voters, bool *changed, struct err *err);

@@ -1,0 +1,114 @@
+/* pgregent init. Repeated on a node that it has set up, it starts the agent. pgregent-setup. */
+#include <stdio.h>
+#include <unistd.h>
+
+#include "common/core/str.h"
+#include "common/ext/json.h"
+#include "worker/programs/etcd/managed/private_files.h"
+#include "worker/programs/setup/setup.h"
+
+static enum err_code check_machine(struct setup *s, struct err *err)
+{
+	const char *scope = s->o.cluster != NULL ? s->o.cluster : "main";
+	if (!registry_name_ok(scope))
+		return err_set(err, ERR_INVAL, 0,
+			"--cluster %s: allowed are up to 63 letters, digits, \".\", \"_\" and "
+			"\"-\"",
+			scope);
+	snprintf(s->node.scope, sizeof(s->node.scope), "%s", scope);
+	enum err_code rc = machine_identity(s, NULL, err);
+	if (rc == ERR_OK)
+		rc = machine_etcd(s, err);
+	if (rc == ERR_OK)
+		rc = machine_hold_ports(s, err);
+	if (rc == ERR_OK)
+		rc = s->o.adopt ? adopt_inspect(s, err) : machine_postgres(s, 0, err);
+	return rc == ERR_OK ? node_files_check(s, err) : rc;
+}
+
+static enum err_code create_registry(struct setup *s, const json_t *identity, struct err *err)
+{
+	char generation[PKI_HASH_TEXT], key[PKI_HASH_TEXT];
+	if ((s->authorities = authorities_new(err)) == NULL ||
+		authorities_add_generation(s->authorities, generation, err) != ERR_OK)
+		return err->code;
+	json_t *node = machine_entry(s);
+	pki_key_id(json_string_value(identity), key);
+	json_object_set_new(node, "key", json_string(key));
+	json_object_set_new(node, "epoch", json_integer(1));
+	s->registry = json_pack("{s:s,s:s,s:i,s:i,s:[s],s:s,s:{s:o},s:{},s:{}}", "scope",
+		s->node.scope, "superuser", s->user, "postgres_major", s->major, "epoch", 1,
+		"trusted", generation, "signing", generation, "nodes", s->name, node, "left",
+		"tokens");
+	return s->registry != NULL ? ERR_OK : err_set(err, ERR_NOMEM, 0, "out of memory");
+}
+
+static enum err_code create_node(struct setup *s, struct err *err)
+{
+	if (check_machine(s, err) != ERR_OK)
+		return err->code;
+	json_auto_t *identity = node_files_identity(s, err);
+	if (identity == NULL || create_registry(s, identity, err) != ERR_OK ||
+		node_files_begin(s, identity, err) != ERR_OK ||
+		node_files_write(s, err) != ERR_OK ||
+		(s->o.adopt && adopt_prepare(s, err) != ERR_OK) ||
+		config_file_write(s, err) != ERR_OK)
+		return err->code;
+	machine_release_ports(s);
+	printf("Created the cluster %s with the node %s at %s. Its configuration: %s\n",
+		s->node.scope, s->name, s->host, s->config);
+	return ERR_OK;
+}
+
+/* Before etcd's first start the token goes into the copy, from which the registry is created. */
+static enum err_code first_token(struct setup *s, struct buf *out, struct err *err)
+{
+	bool has_data = false;
+	enum err_code rc = etcd_has_data(&s->node.set, &has_data, err);
+	if (rc != ERR_OK || has_data || node_store_pid(s) != 0 ||
+		json_object_size(json_object_get(s->registry, "nodes")) > 1)
+		return rc;
+	become_user(s);
+	rc = token_create(s, false, out, err);
+	if (rc == ERR_OK)
+		rc = private_write_json(s->state_dir, REGISTRY_FILE, s->registry, NULL, err);
+	become_caller();
+	return rc;
+}
+
+enum err_code command_init(struct setup *s, struct err *err)
+{
+	AUTO(buf) token = BUF_INIT(TOKEN_TEXT_MAX);
+	AUTO(entry) registry = { .doc = NULL };
+	bool exists = access(s->config, F_OK) == 0, runs = false;
+	s->first = true;
+	if (s->o.from_backup != NULL)
+		return err_set(err, ERR_INVAL, 0, "--from-backup is not available in this release");
+	if (machine_user(s, err) != ERR_OK || (!exists && create_node(s, err) != ERR_OK) ||
+		node_files_open(s, err) != ERR_OK || node_files_match(s, err) != ERR_OK)
+		return err->code;
+	if (exists)
+		printf("This machine is the node %s of cluster %s already.\n", s->name,
+			s->node.scope);
+	if (first_token(s, &token, err) != ERR_OK || adopt_finish(s, err) != ERR_OK ||
+		service_start(s, &runs, err) != ERR_OK)
+		return err->code;
+	if (runs && (token.len == 0 ? token_create(s, true, &token, err)
+				    : registry_change(&s->node, s->registry, DCS_PATIENCE_MS, NULL,
+					      NULL, &registry, err)) != ERR_OK)
+		return err->code;
+	if (token.len > 0)
+		printf("\nRun this on two more machines within %lld min; automatic failover needs "
+		       "three:\n\n    pgregent join %s\n",
+			(long long)(s->o.expires_s + 59) / 60, buf_str(&token));
+	else
+		printf("pgregent token prints a join command while the agent runs.\n");
+	print_connection(s, s->registry);
+	if (!s->o.adopt)
+		printf("Create a role for it with: %s%s%screateuser -h %s -p %lld --pwprompt "
+		       "USER\n\n",
+			geteuid() == 0 ? "sudo -u " : "", geteuid() == 0 ? s->user : "",
+			geteuid() == 0 ? " " : "", s->socket_dir,
+			(long long)registry_int(registry_node(s->registry, s->name), "postgres"));
+	return runs ? ERR_OK : service_foreground(s, err);
+}

@@ -1,0 +1,259 @@
+/* pgregent leave. It only changes the registry: the agents remove the etcd member and replace the
+ * authorities, also if this command is interrupted. pgregent-setup. */
+#include <libpq-fe.h>
+#include <poll.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/ext/b64.h"
+#include "common/ext/json.h"
+#include "worker/programs/etcd/managed/managed.h"
+#include "worker/programs/etcd/managed/private_files.h"
+#include "worker/programs/setup/setup.h"
+
+#define WAIT_MS	 120000
+#define POLL_MS	 300
+#define LEFT_MAX 32 /* removed nodes that the registry remembers */
+
+/* ---- refusals ---- */
+
+static bool leads(struct setup *s, const char *base, const char *name)
+{
+	json_auto_t *own = b64_json(name);
+	json_auto_t *r = ask_etcd(&s->node, base, "/kv/range",
+		json_pack("{s:o}", "key", b64_json(s->node.leader_key)), REGISTRY_CALL_MS, NULL, 0);
+	return json_equal(
+		json_object_get(json_array_get(json_object_get(r, "kvs"), 0), "value"), own);
+}
+
+/* Returns a node that is down, if the others cannot do without the one that leaves. */
+static const char *needs_first(struct setup *s, const json_t *registry, const char *leaving)
+{
+	const char *places[REGISTRY_NODES_MAX] = { NULL }, *names[REGISTRY_NODES_MAX] = { NULL };
+	const char *name, *down = NULL;
+	enum vote_state states[REGISTRY_NODES_MAX];
+	unsigned count = 0, running = 0;
+	json_t *node;
+	json_object_foreach(json_object_get(registry, "nodes"), name, node)
+	{
+		if (count < REGISTRY_NODES_MAX && (places[count] = json_path_str(node, "raft")))
+			names[count++] = name;
+	}
+	coordinator_probe(&s->node, places, count, states);
+	for (unsigned i = 0; i < count; i++) {
+		if (str_eq(names[i], leaving) && states[i] != STATE_RUNS)
+			return NULL;
+		if (states[i] == STATE_SILENT)
+			down = names[i];
+		else
+			running += !str_eq(names[i], leaving);
+	}
+	return 2 * running > count - 1 ? NULL : down;
+}
+
+static enum err_code check_leave(
+	struct setup *s, const struct entry *e, const char *name, struct err *err)
+{
+	const json_t *node = registry_node(e->doc, name);
+	if (node == NULL)
+		return err_set(err, ERR_NOTFOUND, 0,
+			"the cluster has no node %s: pgregent nodes lists them", name);
+	if (registry_int(node, "postgres") != 0 && registry_data_nodes(e->doc) == 1)
+		return err_set(
+			err, ERR_STATE, 0, "%s is the only node with data, and cannot leave", name);
+	if (leads(s, e->base, name))
+		return err_set(err, ERR_STATE, 0,
+			"%s is the leader: run pgregentctl switchover first, or wait for the "
+			"failover",
+			name);
+	const char *down = needs_first(s, e->doc, name);
+	if (down != NULL)
+		return err_set(err, ERR_STATE, 0,
+			"%s does not respond, and the DCS would lose its majority without %s: "
+			"start %s, "
+			"or remove it first",
+			down, name, down);
+	return ERR_OK;
+}
+
+static enum err_code confirm(
+	const struct setup *s, const json_t *registry, const char *name, struct err *err)
+{
+	char answer[16] = "";
+	if (s->o.force)
+		return ERR_OK;
+	if (json_object_size(json_object_get(registry, "nodes")) == 3)
+		printf("Two nodes will remain, which have no automatic failover.\n");
+	printf("Remove %s from the cluster %s? It can only return with a new base backup. [y/N] ",
+		name, s->node.scope);
+	fflush(stdout);
+	alive_say(0);
+	if (fgets(answer, sizeof(answer), stdin) != NULL &&
+		(str_eq_nocase(answer, "y\n") || str_eq_nocase(answer, "yes\n")))
+		return ERR_OK;
+	return err_set(err, ERR_DENIED, 0, "not confirmed, and nothing was changed");
+}
+
+/* ---- the change ---- */
+
+static enum err_code remove_node(json_t *registry, void *arg, struct err *err)
+{
+	const char *name = arg;
+	json_t *node = registry_node(registry, name), *left = json_object_get(registry, "left");
+	if (node == NULL)
+		return ERR_OK;
+	/* Another leave may have come between the check and this write. */
+	if (registry_int(node, "postgres") != 0 && registry_data_nodes(registry) == 1)
+		return err_set(err, ERR_STATE, 0, "%s is the only node with data", name);
+	if (json_object_size(left) >= LEFT_MAX)
+		json_object_del(left, json_object_iter_key(json_object_iter(left)));
+	if (json_object_set(left, name, node) < 0 ||
+		json_object_set_new(registry, "rotate", json_true()) < 0)
+		return err_set(err, ERR_NOMEM, 0, "out of memory");
+	json_object_del(json_object_get(registry, "nodes"), name);
+	json_object_clear(json_object_get(registry, "tokens"));
+	return ERR_OK;
+}
+
+/* PostgreSQL checks a certificate only at the login, so the sessions that are open must be ended.
+ * arguments: the addresses of the remaining nodes, and the name of the one that has left. */
+static enum err_code end_sessions(const struct setup *s, const json_t *registry,
+	const json_t *server, const char *const arguments[2], struct err *err)
+{
+	static const char sql[] =
+		"SELECT pg_terminate_backend(pid) FROM pg_stat_activity JOIN pg_stat_ssl s USING "
+		"(pid)"
+		" WHERE (client_addr <> ALL ($1::inet[]) OR application_name = $2)"
+		" AND pid <> pg_backend_pid()"
+		" AND '/CN=" CLIENT_NAME "' IN (to_json(s)->>'client_dn', to_json(s)->>'clientdn')";
+	char port[16], ca[LIMIT_PATH + 32], crt[LIMIT_PATH + 32], key[LIMIT_PATH + 32];
+	snprintf(port, sizeof(port), "%lld", (long long)registry_int(server, "postgres"));
+	snprintf(ca, sizeof(ca), "%s/postgres-ca.crt", s->state_dir);
+	snprintf(crt, sizeof(crt), "%s/postgres-client.crt", s->state_dir);
+	snprintf(key, sizeof(key), "%s/postgres-client.key", s->state_dir);
+	const char *const names[] = { "host", "port", "user", "dbname", "sslmode", "sslrootcert",
+		"sslcert", "sslkey", "connect_timeout", "options", NULL };
+	const char *const values[] = { json_path_str(server, "host"), port,
+		json_path_str(registry, "superuser"), "postgres", "verify-full", ca, crt, key, "10",
+		"-c search_path=pg_catalog -c statement_timeout=10s", NULL };
+	alive_say(ALIVE_S);
+	become_user(s);
+	PGconn *conn = PQconnectdbParams(names, values, 0);
+	become_caller();
+	PGresult *result = PQstatus(conn) == CONNECTION_OK
+				   ? PQexecParams(conn, sql, 2, NULL, arguments, NULL, NULL, 0)
+				   : NULL;
+	const char *why = PQerrorMessage(conn);
+	enum err_code rc =
+		PQresultStatus(result) == PGRES_TUPLES_OK
+			? ERR_OK
+			: err_set(err, ERR_STATE, 0, "%.*s", (int)strcspn(why, "\n"), why);
+	PQclear(result);
+	PQfinish(conn);
+	return rc;
+}
+
+static enum err_code end_all_sessions(
+	const struct setup *s, const json_t *registry, const char *leaving, struct err *err)
+{
+	AUTO(buf) hosts = BUF_INIT(4096);
+	const char *name;
+	json_t *node;
+	enum err_code rc = ERR_OK;
+	buf_adds(&hosts, "{127.0.0.1,::1");
+	json_object_foreach(json_object_get(registry, "nodes"), name, node)
+	{
+		if (json_path_str(node, "host") != NULL)
+			buf_addf(&hosts, ",%s", json_path_str(node, "host"));
+	}
+	buf_adds(&hosts, "}");
+	const char *const arguments[] = { buf_str(&hosts), leaving };
+	json_object_foreach(json_object_get(registry, "nodes"), name, node)
+	{
+		if (registry_int(node, "postgres") != 0 &&
+			end_sessions(s, registry, node, arguments, err) != ERR_OK)
+			rc = err_wrap(err,
+				"%s cannot log in any more, but its open sessions on %s could not "
+				"be "
+				"ended; repeat this command",
+				leaving, name);
+	}
+	return rc;
+}
+
+static enum err_code await_rotation(
+	struct setup *s, const char *name, struct entry *e, struct err *err)
+{
+	printf("Removed %s. Replacing the certificate authorities that it knows...\n", name);
+	fflush(stdout);
+	for (int64_t until_ms = clock_boot_ms() + WAIT_MS; registry_rotating(e->doc);
+		poll(NULL, 0, POLL_MS)) {
+		const char *behind = registry_behind(e->doc);
+		if (clock_boot_ms() >= until_ms)
+			return err_set(err, ERR_TIMEOUT, 0,
+				"the access of %s has not ended after %d s, because %s has not "
+				"finished: "
+				"start or remove each node that pgregent nodes shows as down, and "
+				"repeat "
+				"this command",
+				name, WAIT_MS / 1000, behind != NULL ? behind : "the etcd leader");
+		if (registry_change(&s->node, s->registry, DCS_PATIENCE_MS, NULL, NULL, e, err) !=
+			ERR_OK)
+			return err->code;
+	}
+	if (end_all_sessions(s, e->doc, name, err) != ERR_OK)
+		return err->code;
+	printf("The access of %s has ended. All tokens are revoked. If its agent still runs, stop "
+	       "it.\n",
+		name);
+	return ERR_OK;
+}
+
+/* The node's etcd has to run until the others have removed it. */
+static enum err_code leave_here(struct setup *s, const char *name, struct err *err)
+{
+	int64_t until_ms = clock_boot_ms() + WAIT_MS;
+	alive_say(0);
+	while (node_store_pid(s) != 0 && !private_exists(s->state_dir, LEFT_FILE)) {
+		if (clock_boot_ms() >= until_ms)
+			return err_set(err, ERR_TIMEOUT, 0,
+				"the other nodes have not removed this node's etcd member after %d "
+				"s: "
+				"keep the agent running, and see pgregent nodes",
+				WAIT_MS / 1000);
+		poll(NULL, 0, POLL_MS);
+	}
+	become_user(s);
+	enum err_code rc = private_write(s->state_dir, LEFT_FILE, "", NULL, err);
+	authorities_remove_keys(&s->node.set);
+	become_caller();
+	service_disable(s);
+	printf("This node has left the cluster: its agent stops, and its keys are deleted. Its "
+	       "data "
+	       "directory is kept.\nThe other nodes now end its access. To wait for that, run on "
+	       "one "
+	       "of them: pgregent leave %s\n",
+		name);
+	return rc;
+}
+
+enum err_code command_leave(struct setup *s, struct err *err)
+{
+	AUTO(entry) e = { .doc = NULL };
+	if (node_files_open(s, err) != ERR_OK ||
+		registry_change(&s->node, s->registry, DCS_PATIENCE_MS, NULL, NULL, &e, err) !=
+			ERR_OK)
+		return err->code;
+	const char *own = json_path_str(s->tree, "name");
+	const char *name = s->o.words[0] != NULL ? s->o.words[0] : own != NULL ? own : s->name;
+	bool repeated = json_object_get(json_object_get(e.doc, "left"), name) != NULL;
+	if (!repeated &&
+		(check_leave(s, &e, name, err) != ERR_OK || confirm(s, e.doc, name, err) != ERR_OK))
+		return err->code;
+	if (registry_change(&s->node, s->registry, DCS_PATIENCE_MS, remove_node, (void *)name, &e,
+		    err) != ERR_OK)
+		return err->code;
+	return str_eq(name, own) ? leave_here(s, name, err) : await_rotation(s, name, &e, err);
+}

@@ -1,0 +1,70 @@
+/* pgregent nodes: the registry beside etcd's members. pgregent-setup. */
+#include <stdio.h>
+
+#include "common/core/str.h"
+#include "common/ext/json.h"
+#include "worker/programs/etcd/managed/managed.h"
+#include "worker/programs/setup/setup.h"
+
+void print_connection(const struct setup *s, const json_t *registry)
+{
+	const char *name, *comma = "";
+	json_t *node;
+	printf("\nApplications connect with a copy of %s/postgres-ca.crt:\n\n    "
+	       "postgresql://USER@",
+		s->state_dir);
+	json_object_foreach(json_object_get(registry, "nodes"), name, node)
+	{
+		const char *host = json_path_str(node, "host");
+		if (host == NULL || registry_int(node, "postgres") == 0)
+			continue;
+		printf("%s%s", comma, address_text(host, (int)registry_int(node, "postgres")));
+		comma = ",";
+	}
+	printf("/postgres?target_session_attrs=read-write&sslmode=verify-full"
+	       "&sslrootcert=postgres-ca.crt\n\n");
+}
+
+static void print_node(struct setup *s, const char *name, const json_t *node, const json_t *members)
+{
+	static const char *const states[] = { [STATE_SILENT] = "does not respond",
+		[STATE_WAITS] = "waits to be added",
+		[STATE_RUNS] = "runs" };
+	const char *place = json_path_str(node, "raft");
+	enum vote_state state = STATE_SILENT;
+	if (place == NULL)
+		return;
+	const json_t *member = member_at(members, place);
+	coordinator_probe(&s->node, &place, 1, &state);
+	printf("%-16s %-22s %-8s %-5s %s\n", name, place,
+		registry_int(node, "postgres") != 0 ? "data" : "witness",
+		members == NULL								? "?"
+		: member != NULL && !json_is_true(json_object_get(member, "isLearner")) ? "yes"
+											: "no",
+		states[state]);
+}
+
+enum err_code command_nodes(struct setup *s, struct err *err)
+{
+	AUTO(entry) e = { .doc = NULL };
+	const char *name;
+	json_t *node;
+	if (node_files_open(s, err) != ERR_OK)
+		return err->code;
+	enum err_code rc = registry_change(&s->node, s->registry, 0, NULL, NULL, &e, err);
+	const json_t *registry = rc == ERR_OK ? e.doc : s->registry;
+	json_auto_t *list = rc != ERR_OK ? NULL
+					 : ask_etcd(&s->node, e.base, "/cluster/member/list", NULL,
+						   REGISTRY_CALL_MS, NULL, 0);
+	printf("%-16s %-22s %-8s %-5s %s\n", "Node", "Address", "Kind", "Vote", "etcd");
+	json_object_foreach(json_object_get(registry, "nodes"), name, node)
+	{
+		print_node(s, name, node, json_object_get(list, "members"));
+	}
+	if (registry_rotating(registry))
+		printf("\nA node is leaving, and its access has not ended yet. That needs all "
+		       "nodes "
+		       "above to run.\n");
+	print_connection(s, registry);
+	return rc;
+}

@@ -1,0 +1,233 @@
+/* The configuration file that init and join write. It holds no secret. To add a section, add a
+ * function to `sections`. pgregent-setup. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "common/core/str.h"
+#include "common/ext/json.h"
+#include "common/ext/yaml.h"
+#include "worker/programs/setup/setup.h"
+
+#define COMMENT_COLUMN 52
+#define TEXT_MAX       (1024 * 1024)
+
+/* A text is quoted unless YAML reads it back as it is. */
+static void add_text(struct buf *out, const char *text)
+{
+	static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
+				    "0123456789/._-:,= ";
+	size_t len = strlen(text);
+	json_auto_t *as_read = yaml_scalar(text), *value = json_string(text);
+	if (len > 0 && strspn(text, plain) == len && strchr("-:,= ", text[0]) == NULL &&
+		strchr(": ", text[len - 1]) == NULL && strstr(text, ": ") == NULL &&
+		json_equal(as_read, value)) {
+		buf_adds(out, text);
+		return;
+	}
+	AUTO_FREE char *quoted = json_dumps(value, JSON_ENCODE_ANY);
+	if (quoted != NULL)
+		buf_adds(out, quoted);
+	else
+		out->failed = true;
+}
+
+/* head: indentation and key. text and comment may be NULL. */
+static void line(struct buf *out, const char *head, const char *text, const char *comment)
+{
+	size_t start = out->len + (head[0] == '\n');
+	buf_addf(out, "%s%s", head, text != NULL ? " " : "");
+	if (text != NULL)
+		add_text(out, text);
+	int pad = COMMENT_COLUMN - (int)(out->len - start);
+	if (comment != NULL)
+		buf_addf(out, "%*s# %s", pad > 2 ? pad : 2, "", comment);
+	buf_adds(out, "\n");
+}
+
+static void state_file(const struct setup *s, struct buf *out, const char *head, const char *name)
+{
+	char path[LIMIT_PATH + 32];
+	snprintf(path, sizeof(path), "%s/%s", s->state_dir, name);
+	line(out, head, path, NULL);
+}
+
+static void write_head(const struct setup *s, struct buf *out)
+{
+	buf_addf(out,
+		"# Written by pgregent %s. After a change, run pgregent --validate-config -i FILE "
+		"and\n"
+		"# reload the agent. pgregent.yml(5) describes every key.\n",
+		s->o.command);
+	line(out, "scope:", s->node.scope, "the cluster's name");
+	line(out, "name:", s->name, "this node's name");
+}
+
+static void write_raft(const struct setup *s, struct buf *out)
+{
+	line(out, "\nraft:", NULL, "the embedded etcd");
+	line(out, "  managed: true", NULL, "pgregent join and leave change its members");
+	line(out, "  self_addr:", address_text(s->host, s->o.raft_port),
+		"also uses this port + 100 and + 200");
+	line(out, "  partner_addrs: []", NULL, "read from the DCS");
+	line(out, "  data_dir:", s->state_dir, "etcd's data, all keys and certificates");
+	line(out, "  # certificate_lifetime: 90d", NULL, "renewed after half of this time");
+}
+
+static void write_log(const struct setup *s, struct buf *out)
+{
+	if (s->o.witness)
+		return;
+	line(out, "\nlog:", NULL, NULL);
+	line(out, "  deduplicate_heartbeat_logs: true", NULL, "no line for each idle cycle");
+}
+
+static void write_rest(const struct setup *s, struct buf *out)
+{
+	if (s->o.witness)
+		return;
+	line(out, "\nrestapi:", NULL, NULL);
+	line(out, "  listen:", address_text(s->host, s->o.rest_port), NULL);
+	line(out, "  connect_address:", address_text(s->host, s->o.rest_port), NULL);
+	state_file(s, out, "  certfile:", "rest.crt");
+	state_file(s, out, "  keyfile:", "rest.key");
+	state_file(s, out, "  cafile:", "rest-ca.crt");
+	line(out, "  verify_client: optional", NULL,
+		"changes need a certificate, health checks none");
+	line(out, "\nctl:", NULL, "how this node calls the REST API of the others");
+	state_file(s, out, "  certfile:", "rest.crt");
+	state_file(s, out, "  keyfile:", "rest.key");
+	state_file(s, out, "  cacert:", "rest-ca.crt");
+}
+
+static void write_login(const struct setup *s, struct buf *out, const char *head, const char *role)
+{
+	line(out, head, NULL, NULL);
+	line(out, "      username:", role, NULL);
+	line(out, "      sslmode: verify-full", NULL, NULL);
+	state_file(s, out, "      sslrootcert:", "postgres-ca.crt");
+	state_file(s, out, "      sslcert:", "postgres-client.crt");
+	state_file(s, out, "      sslkey:", "postgres-client.key");
+}
+
+static void write_postgresql(const struct setup *s, struct buf *out)
+{
+	if (s->o.witness)
+		return;
+	line(out, "\npostgresql:", NULL, NULL);
+	line(out, "  listen:", s->listen, NULL);
+	line(out, "  connect_address:", address_text(s->host, s->o.port), NULL);
+	line(out, "  bin_dir:", s->bin_dir, NULL);
+	line(out, "  data_dir:", s->data_dir, NULL);
+	state_file(s, out, "  pgpass:", "pgpass");
+	line(out, "  use_unix_socket: true", NULL, NULL);
+	line(out, "  authentication:", NULL, "by certificate; these roles have no password");
+	write_login(s, out, "    superuser:", s->user);
+	write_login(s, out, "    replication:", REPLICATION_ROLE);
+	write_login(s, out, "    rewind:", REWIND_ROLE);
+	line(out, "  parameters:", NULL, "of this node; pgregentctl edit-config has the others");
+	line(out, "    unix_socket_directories:", s->socket_dir, NULL);
+	line(out, "    ssl: on", NULL, NULL);
+	state_file(s, out, "    ssl_cert_file:", "postgres.crt");
+	state_file(s, out, "    ssl_key_file:", "postgres.key");
+	state_file(s, out, "    ssl_ca_file:", "postgres-client-ca.crt");
+}
+
+static void write_list(struct buf *out, const char *head, const json_t *list)
+{
+	for (size_t i = 0; i < json_array_size(list); i++)
+		line(out, head, json_string_value(json_array_get(list, i)), NULL);
+}
+
+/* The rules of an adopted server come before ours for the superuser, so that its logins stay. */
+static void write_access_rules(const struct setup *s, struct buf *out)
+{
+	char text[2 * LIMIT_NAME];
+	line(out, "      pg_hba:", NULL, NULL);
+	buf_adds(out, "      - hostssl replication " REPLICATION_ROLE " all cert map=pgregent\n"
+		      "      - hostssl all " REWIND_ROLE " all cert map=pgregent\n");
+	write_list(out, "      -", json_object_get(s->adopted, "pg_hba"));
+	snprintf(text, sizeof(text), "hostssl all %s all cert map=pgregent", s->user);
+	line(out, "      -", text, NULL);
+	if (s->adopted == NULL) {
+		line(out, "      - local all all peer", NULL, NULL);
+		line(out, "      - hostssl all all all scram-sha-256", NULL, "applications");
+	}
+	line(out, "      pg_ident:", NULL, "the roles that a node's certificate may use");
+	const char *roles[] = { s->user, REPLICATION_ROLE, REWIND_ROLE };
+	for (unsigned i = 0; i < ARRAY_LEN(roles); i++) {
+		snprintf(text, sizeof(text), "pgregent " CLIENT_NAME " %s", roles[i]);
+		line(out, "      -", text, NULL);
+	}
+	write_list(out, "      -", json_object_get(s->adopted, "pg_ident"));
+}
+
+static void write_parameters(const struct setup *s, struct buf *out)
+{
+	const char *name;
+	json_t *value;
+	line(out, "      parameters:", NULL, NULL);
+	if (s->adopted == NULL)
+		line(out, "        password_encryption: scram-sha-256", NULL, NULL);
+	json_object_foreach(json_object_get(s->adopted, "parameters"), name, value)
+	{
+		buf_adds(out, "        ");
+		add_text(out, name);
+		line(out, ":", json_string_value(value), NULL);
+	}
+}
+
+/* Only the first node has this section, so no other node can ever create a cluster. */
+static void write_bootstrap(const struct setup *s, struct buf *out)
+{
+	const json_t *slots = json_object_get(s->adopted, "slots");
+	if (!s->first)
+		return;
+	line(out, "\nbootstrap:", NULL, "used once, for the new cluster");
+	if (s->adopted == NULL)
+		line(out, "  initdb: [data-checksums, encoding: UTF8]", NULL, NULL);
+	line(out, "  dcs:", NULL, "afterwards: pgregentctl edit-config");
+	line(out, "    ttl: 8", NULL, "seconds until a lost leader is replaced");
+	buf_adds(out, "    loop_wait: 1\n    retry_timeout: 3\n");
+	if (json_array_size(slots) > 0)
+		line(out, "    ignore_slots:", NULL, "the adopted server's; they are not dropped");
+	write_list(out, "    - name:", slots);
+	buf_adds(out, "    postgresql:\n      use_pg_rewind: true\n      use_slots: true\n"
+		      "      basebackup: [checkpoint: fast]\n");
+	write_parameters(s, out);
+	write_access_rules(s, out);
+}
+
+static void (*const sections[])(const struct setup *s, struct buf *out) = { write_head, write_raft,
+	write_log, write_rest, write_postgresql, write_bootstrap };
+
+enum err_code config_file_write(const struct setup *s, struct err *err)
+{
+	AUTO(buf) text = BUF_INIT(TEXT_MAX);
+	char next[LIMIT_PATH + 16];
+	for (unsigned i = 0; i < ARRAY_LEN(sections); i++)
+		sections[i](s, &text);
+	if (text.failed)
+		return err_set(err, ERR_LIMIT, 0,
+			"could not write %s: a value is too long, or not UTF-8", s->config);
+	snprintf(next, sizeof(next), "%s.pgregent-new", s->config);
+	(void)unlink(next);
+	AUTO_FD fd = open(next, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+	if (fd >= 0)
+		errno = ENOSPC; /* A short write sets no error. */
+	bool written = fd >= 0 && (geteuid() != 0 || fchown(fd, s->uid, s->gid) == 0) &&
+		       write(fd, text.data, text.len) == (ssize_t)text.len && fsync(fd) == 0 &&
+		       link(next, s->config) == 0;
+	int why = errno;
+	(void)unlink(next);
+	if (!written)
+		return err_set(err, ERR_SYS, why, "could not write %s", s->config);
+	strrchr(next, '/')[1] = '\0';
+	AUTO_FD dir = open(next, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	return dir >= 0 && fsync(dir) == 0
+		       ? ERR_OK
+		       : err_set(err, ERR_SYS, errno, "could not sync %s", next);
+}

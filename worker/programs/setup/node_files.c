@@ -1,0 +1,253 @@
+/* The directories and files of a node. The configuration file is written last, so a node without
+ * one has never run, and a repeated command may write its other files again. pgregent-setup. */
+#include <errno.h>
+#include <fcntl.h>
+#include <glob.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/core/invariant.h"
+#include "common/core/str.h"
+#include "common/ext/json.h"
+#include "worker/programs/etcd/managed/private_files.h"
+#include "worker/programs/setup/setup.h"
+
+void become_user(const struct setup *s)
+{
+	if (geteuid() == 0 && (setegid(s->gid) < 0 || seteuid(s->uid) < 0)) {
+		fprintf(stderr, "pgregent: could not switch to user %u: %m\n", s->uid);
+		exit(1);
+	}
+}
+
+void become_caller(void)
+{
+	int rc = seteuid(getuid()) == 0 ? setegid(getgid()) : -1;
+	INVARIANT(rc == 0);
+}
+
+/* ---- before anything is written ---- */
+
+/* Root can create what is missing; a directory that exists must serve the agent's user as it is. */
+static enum err_code check_writable(
+	const struct setup *s, const char *dir, bool by_agent, struct err *err)
+{
+	char nearest[LIMIT_PATH];
+	snprintf(nearest, sizeof(nearest), "%s", dir);
+	while (access(nearest, F_OK) != 0 && errno == ENOENT && strrchr(nearest, '/') > nearest)
+		*strrchr(nearest, '/') = '\0';
+	bool exists = access(dir, F_OK) == 0, root = geteuid() == 0;
+	if (access(nearest, F_OK) != 0 && errno == ENOENT)
+		nearest[1] = '\0';
+	if (by_agent)
+		become_user(s);
+	int rc = faccessat(AT_FDCWD, nearest, root && !exists ? X_OK : W_OK | X_OK, AT_EACCESS);
+	int why = errno;
+	become_caller();
+	if (rc == 0)
+		return ERR_OK;
+	return err_set(err, ERR_DENIED, 0, "user %s cannot write to %s (%s)%s", s->user, dir,
+		strerror(why),
+		root || s->o.dir != NULL ? "" : ": run this as root, or give --dir DIR");
+}
+
+static bool has_etcd_data(const struct setup *s)
+{
+	char pattern[LIMIT_PATH + 16];
+	glob_t found;
+	snprintf(pattern, sizeof(pattern), "%s/*.etcd/data*", s->state_dir);
+	bool any = glob(pattern, GLOB_NOSORT, NULL, &found) == 0;
+	globfree(&found);
+	return any;
+}
+
+static void config_dir(const struct setup *s, char out[static LIMIT_PATH])
+{
+	int len = (int)(strrchr(s->config, '/') - s->config);
+	snprintf(out, LIMIT_PATH, "%.*s", len > 0 ? len : 1, s->config);
+}
+
+enum err_code node_files_check(const struct setup *s, struct err *err)
+{
+	char dir[LIMIT_PATH];
+	config_dir(s, dir);
+	if (has_etcd_data(s) || private_exists(s->state_dir, LEFT_FILE))
+		return err_set(err, ERR_CONFLICT, 0,
+			"%s holds the files of an earlier node: restore its configuration %s, or "
+			"remove "
+			"that directory",
+			s->state_dir, s->config);
+	enum err_code rc = check_writable(s, dir, s->o.dir != NULL, err);
+	if (rc == ERR_OK)
+		rc = check_writable(s, s->state_dir, true, err);
+	if (rc == ERR_OK && !s->o.witness)
+		rc = check_writable(s, s->data_dir, true, err);
+	if (rc == ERR_OK && !s->o.witness && !s->o.adopt)
+		rc = check_writable(s, s->socket_dir, true, err);
+	return rc;
+}
+
+json_t *node_files_identity(const struct setup *s, struct err *err)
+{
+	AUTO(buf) key = BUF_INIT(PRIVATE_FILE_MAX);
+	become_user(s);
+	enum err_code rc = private_read(s->state_dir, IDENTITY_FILE, &key, err);
+	become_caller();
+	return rc == ERR_OK	    ? json_string(buf_str(&key))
+	       : rc == ERR_NOTFOUND ? pki_key_new(err)
+				    : NULL;
+}
+
+/* ---- writing ---- */
+
+/* A directory gets its owner before its name, so that a kill leaves none that root still owns. */
+static bool make_one(const struct setup *s, const char *path, mode_t mode, bool for_agent)
+{
+	char next[LIMIT_PATH + 16];
+	if (access(path, F_OK) == 0)
+		return true;
+	snprintf(next, sizeof(next), "%s.pgregent-new", path);
+	(void)rmdir(next);
+	return mkdir(next, mode) == 0 &&
+	       (!for_agent || geteuid() != 0 || lchown(next, s->uid, s->gid) == 0) &&
+	       rename(next, path) == 0;
+}
+
+static enum err_code make_dir(
+	const struct setup *s, const char *dir, mode_t mode, bool for_agent, struct err *err)
+{
+	char path[LIMIT_PATH];
+	mode_t mask = umask(0);
+	bool made = true;
+	for (size_t len = 1; made && len <= strlen(dir); len++) {
+		if (dir[len] != '/' && dir[len] != '\0')
+			continue;
+		snprintf(path, sizeof(path), "%.*s", (int)len, dir);
+		made = make_one(s, path, dir[len] == '\0' ? mode : 0755, for_agent);
+	}
+	umask(mask);
+	return made ? ERR_OK : err_set(err, ERR_SYS, errno, "could not create %s", path);
+}
+
+enum err_code node_files_begin(struct setup *s, const json_t *identity, struct err *err)
+{
+	char dir[LIMIT_PATH];
+	config_dir(s, dir);
+	enum err_code rc = make_dir(s, dir, 0755, s->o.dir != NULL, err);
+	if (rc == ERR_OK)
+		rc = make_dir(s, s->state_dir, 0700, true, err);
+	if (rc == ERR_OK && !s->o.witness)
+		rc = make_dir(s, s->data_dir, 0700, true, err);
+	if (rc == ERR_OK && !s->o.witness && !s->o.adopt)
+		rc = make_dir(s, s->socket_dir, 0755, true, err);
+	if (rc != ERR_OK)
+		return rc;
+	become_user(s);
+	rc = private_write(s->state_dir, IDENTITY_FILE, json_string_value(identity), NULL, err);
+	become_caller();
+	return rc;
+}
+
+enum err_code node_files_write(struct setup *s, struct err *err)
+{
+	struct raft_settings *set = &s->node.set;
+	struct tls_refresh unused;
+	json_auto_t *raft = json_pack("{s:b,s:s,s:s}", "managed", 1, "self_addr",
+		address_text(s->host, s->o.raft_port), "data_dir", s->state_dir);
+	become_user(s);
+	enum err_code rc = raft_read(set, raft, err);
+	if (rc == ERR_OK)
+		rc = private_write_json(set->base, AUTHORITIES_FILE, s->authorities, NULL, err);
+	if (rc == ERR_OK)
+		rc = private_write_json(set->base, REGISTRY_FILE, s->registry, NULL, err);
+	if (rc == ERR_OK)
+		rc = registry_write_partners(set, s->registry, 1, NULL, err);
+	if (rc == ERR_OK)
+		rc = authorities_write_files(set, s->authorities, s->registry, &unused, err);
+	become_caller();
+	return rc;
+}
+
+/* ---- a node that is set up ---- */
+
+static enum err_code read_configuration(struct setup *s, struct err *err)
+{
+	struct local_config c;
+	if (access(s->config, R_OK) != 0)
+		return err_set(err, ERR_NOTFOUND, 0, "could not read %s (%s): %s", s->config,
+			strerror(errno),
+			errno == EACCES ? "run this as root"
+					: "run this on a node, with the --dir or --config of its "
+					  "init or join");
+	enum err_code rc = local_load(&c, s->config, err);
+	json_decref(s->tree);
+	s->tree = json_incref(c.tree);
+	local_done(&c);
+	if (rc == ERR_OK && !json_is_true(json_path(s->tree, "raft.managed")))
+		return err_set(err, ERR_CONFLICT, 0,
+			"%s exists, and was not written by pgregent init or join: it is left as it "
+			"is",
+			s->config);
+	s->node.config = s->config;
+	return rc == ERR_OK ? node_read(&s->node, err) : rc;
+}
+
+enum err_code node_files_open(struct setup *s, struct err *err)
+{
+	const struct raft_settings *set = &s->node.set;
+	struct stat st;
+	if (read_configuration(s, err) != ERR_OK)
+		return err->code;
+	if (stat(set->base, &st) < 0)
+		return err_set(err, ERR_SYS, errno, "could not read %s", set->base);
+	s->uid = st.st_uid;
+	s->gid = st.st_gid;
+	s->o.witness = json_object_get(s->tree, "postgresql") == NULL;
+	snprintf(s->state_dir, sizeof(s->state_dir), "%s", set->base);
+	if (private_exists(set->base, LEFT_FILE))
+		return err_set(err, ERR_STATE, 0,
+			"this node has left its cluster. To use the machine again, move away %s, "
+			"%s and "
+			"the data directory",
+			s->config, set->base);
+	json_decref(s->registry);
+	json_decref(s->authorities);
+	become_user(s);
+	s->registry = private_read_json(set->base, REGISTRY_FILE, err);
+	s->authorities = s->registry ? private_read_json(set->base, AUTHORITIES_FILE, err) : NULL;
+	become_caller();
+	if (s->authorities == NULL)
+		return err->code;
+	const char *name = registry_find(s->registry, "nodes", "raft", set->self.text);
+	snprintf(s->name, sizeof(s->name), "%s", name != NULL ? name : "");
+	snprintf(s->host, sizeof(s->host), "%.45s", set->self.host);
+	return s->node.http == NULL ? http_new(&s->node.http, &s->node.loop, err) : ERR_OK;
+}
+
+enum err_code node_files_match(const struct setup *s, struct err *err)
+{
+	const struct options *o = &s->o;
+	if (s->first == (json_object_get(s->tree, "bootstrap") != NULL) &&
+		(o->cluster == NULL || str_eq(o->cluster, s->node.scope)) &&
+		(o->name == NULL || str_eq(o->name, s->name)) &&
+		(o->address == NULL || str_eq(o->address, s->host)))
+		return ERR_OK;
+	return err_set(err, ERR_CONFLICT, 0,
+		"this machine is the node %s of cluster %s already, and %s is left as it is",
+		s->name, s->node.scope, s->config);
+}
+
+pid_t node_store_pid(const struct setup *s)
+{
+	char path[LIMIT_PATH];
+	struct flock lock = { .l_type = F_WRLCK, .l_whence = SEEK_SET };
+	AUTO_FD fd = raft_file(&s->node.set, "lock", path, sizeof(path))
+			     ? open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
+			     : -1;
+	if (fd < 0 || fcntl(fd, F_GETLK, &lock) < 0 || lock.l_type == F_UNLCK)
+		return 0;
+	return lock.l_pid > 0 ? lock.l_pid : -1;
+}

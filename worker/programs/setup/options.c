@@ -1,0 +1,183 @@
+/* The command line of pgregent-setup. */
+#include <stddef.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/config/value.h"
+#include "common/core/str.h"
+#include "worker/programs/setup/setup.h"
+
+#define EXPIRES_MAX_S (30 * 86400)
+
+enum { INIT = 1, JOIN = 2, TOKEN = 4, NODES = 8, LEAVE = 16, BOTH = INIT | JOIN, ALL = 31 };
+
+static const struct command {
+	const char *name;
+	unsigned bit, words_max;
+	const char *usage, *about;
+} commands[] = {
+	{ "init", INIT, 0, "[OPTIONS]",
+		"Creates a cluster with this machine as its first node, starts the agent, and\n"
+		"prints the command for the other machines." },
+	{ "join", JOIN, 1, "[OPTIONS] [TOKEN]",
+		"Adds this machine to the cluster that printed TOKEN, and starts the agent.\n"
+		"Without TOKEN, or with -, the token is read from standard input." },
+	{ "token", TOKEN, 2, "[OPTIONS] [list | revoke ID | revoke all]",
+		"Prints a join command with a new token, lists the tokens, or revokes them." },
+	{ "nodes", NODES, 0, "[OPTIONS]",
+		"Lists the nodes with their votes, and prints a connection string." },
+	{ "leave", LEAVE, 1, "[OPTIONS] [NAME]",
+		"Removes the node NAME, by default this one, and replaces the certificate\n"
+		"authorities that it knows. Its data directory is kept." },
+};
+
+enum kind { FLAG, TEXT, PORT, SECONDS };
+#define AT(field) offsetof(struct options, field)
+
+static const struct option {
+	const char *name, *value;
+	unsigned commands;
+	enum kind kind;
+	size_t offset;
+	const char *about;
+} known[] = {
+	{ "cluster", "NAME", INIT, TEXT, AT(cluster), "the cluster's name (default: main)" },
+	{ "witness", "", JOIN, FLAG, AT(witness), "only vote, and run no PostgreSQL" },
+	{ "name", "NAME", BOTH, TEXT, AT(name), "this node's name (default: the host name)" },
+	{ "address", "IP", BOTH, TEXT, AT(address), "where the other nodes reach this one" },
+	{ "port", "N", BOTH, PORT, AT(port), "PostgreSQL's port (default: 5432)" },
+	{ "rest-port", "N", BOTH, PORT, AT(rest_port), "the REST API's port (default: 8008)" },
+	{ "raft-port", "N", BOTH, PORT, AT(raft_port),
+		"etcd uses N and N+100, and join N+200 (default: 2222)" },
+	{ "data-dir", "DIR", BOTH, TEXT, AT(data_dir), "PostgreSQL's data directory" },
+	{ "bin-dir", "DIR", BOTH, TEXT, AT(bin_dir), "PostgreSQL's programs" },
+	{ "socket-dir", "DIR", BOTH, TEXT, AT(socket_dir), "PostgreSQL's Unix socket" },
+	{ "user", "NAME", BOTH, TEXT, AT(user), "as root: the agent's user (default: postgres)" },
+	{ "adopt", "", INIT, FLAG, AT(adopt), "take over the PostgreSQL that runs on --port" },
+	{ "restart", "", INIT, FLAG, AT(restart), "with --adopt: it may be restarted" },
+	{ "replace-certificate", "", INIT, FLAG, AT(replace_certificate),
+		"with --adopt: its TLS certificate may be replaced" },
+	{ "from-backup", "REPOSITORY", INIT, TEXT, AT(from_backup), "not available yet" },
+	{ "expires", "TIME", INIT | TOKEN, SECONDS, AT(expires_s),
+		"how long the token is valid, such as 10min (default: 1h)" },
+	{ "foreground", "", BOTH, FLAG, AT(foreground), "run the agent here, not as a service" },
+	{ "no-start", "", BOTH, FLAG, AT(no_start), "write the files, and do not start the agent" },
+	{ "force", "", LEAVE, FLAG, AT(force), "do not prompt" },
+	{ "config", "FILE", ALL, TEXT, AT(config), "default: /etc/pgregent/pgregent.yml" },
+	{ "dir", "DIR", ALL, TEXT, AT(dir), "all files of the node are below DIR" },
+	{ "help", "", ALL, FLAG, AT(help), "show this help" },
+};
+
+static const struct command *find_command(const char *name)
+{
+	for (unsigned i = 0; i < ARRAY_LEN(commands); i++) {
+		if (str_eq(commands[i].name, name))
+			return &commands[i];
+	}
+	return NULL;
+}
+
+void options_print_help(const char *command)
+{
+	const struct command *c = find_command(command);
+	printf("usage: pgregent %s %s\n\n%s\n\n", c->name, c->usage, c->about);
+	for (unsigned i = 0; i < ARRAY_LEN(known); i++) {
+		char left[64];
+		snprintf(left, sizeof(left), "--%s %s", known[i].name, known[i].value);
+		if ((known[i].commands & c->bit) != 0)
+			printf("  %-26s%s\n", left, known[i].about);
+	}
+}
+
+static enum err_code set_value(
+	struct options *o, const struct option *k, const char *value, struct err *err)
+{
+	void *field = (char *)o + k->offset;
+	int64_t number = 0;
+	int port_max = 65535 - (k->offset == AT(raft_port) ? RAFT_JOIN_PORT : 0);
+	if (k->kind == FLAG && value != NULL)
+		return err_set(err, ERR_INVAL, 0, "--%s takes no value", k->name);
+	if (k->kind != FLAG && (value == NULL || value[0] == '\0' || str_starts(value, "--")))
+		return err_set(err, ERR_INVAL, 0, "--%s needs a value: %s", k->name, k->value);
+	switch (k->kind) {
+	case FLAG: *(bool *)field = true; break;
+	case TEXT: *(const char **)field = value; break;
+	case PORT:
+		if (!str_to_i64(value, &number) || number < 1024 || number > port_max)
+			return err_set(err, ERR_INVAL, 0, "--%s %s: allowed are 1024 to %d",
+				k->name, value, port_max);
+		*(int *)field = (int)number;
+		break;
+	case SECONDS:
+		if (!value_parse_int(value, "s", &number) || number < 1 || number > EXPIRES_MAX_S)
+			return err_set(err, ERR_INVAL, 0,
+				"--%s %s: allowed are 1s to 30d, with the units s, min, h and d",
+				k->name, value);
+		*(int64_t *)field = number;
+		break;
+	}
+	return ERR_OK;
+}
+
+static enum err_code take_option(
+	struct options *o, unsigned bit, int argc, char **argv, int *i, struct err *err)
+{
+	const char *word = str_eq(argv[*i], "-h")   ? "--help"
+			   : str_eq(argv[*i], "-c") ? "--config"
+						    : argv[*i];
+	size_t len = strcspn(word, "=");
+	for (unsigned n = 0; str_starts(word, "--") && n < ARRAY_LEN(known); n++) {
+		const struct option *k = &known[n];
+		if ((k->commands & bit) == 0 || strlen(k->name) != len - 2 ||
+			strncmp(k->name, word + 2, len - 2) != 0)
+			continue;
+		const char *value = word[len] == '=' ? word + len + 1 : NULL;
+		if (value == NULL && k->kind != FLAG && *i + 1 < argc)
+			value = argv[++*i];
+		return set_value(o, k, value, err);
+	}
+	return err_set(err, ERR_INVAL, 0, "%s has no option %.*s: see pgregent %s --help",
+		o->command, (int)len, word, o->command);
+}
+
+static enum err_code check_together(const struct options *o, struct err *err)
+{
+	if (o->dir != NULL && o->config != NULL)
+		return err_set(err, ERR_INVAL, 0, "--dir and --config exclude each other");
+	if (o->foreground && o->no_start)
+		return err_set(err, ERR_INVAL, 0, "--foreground and --no-start exclude each other");
+	if ((o->restart || o->replace_certificate) && !o->adopt)
+		return err_set(
+			err, ERR_INVAL, 0, "--restart and --replace-certificate need --adopt");
+	if (o->adopt && o->from_backup != NULL)
+		return err_set(err, ERR_INVAL, 0, "--adopt and --from-backup exclude each other");
+	if (o->witness && (o->data_dir != NULL || o->bin_dir != NULL))
+		return err_set(err, ERR_INVAL, 0, "a witness needs no --data-dir or --bin-dir");
+	return ERR_OK;
+}
+
+enum err_code options_read(struct options *o, int argc, char **argv, struct err *err)
+{
+	const struct command *c = argc > 1 ? find_command(argv[1]) : NULL;
+	unsigned words = 0;
+	if (c == NULL)
+		return err_set(
+			err, ERR_INVAL, 0, "the commands are init, join, token, nodes, leave");
+	*o = (struct options){ .command = c->name,
+		.port = 5432,
+		.rest_port = 8008,
+		.raft_port = 2222,
+		.expires_s = 3600 };
+	for (int i = 2; i < argc; i++) {
+		if (argv[i][0] == '-' && argv[i][1] != '\0') {
+			if (take_option(o, c->bit, argc, argv, &i, err) != ERR_OK)
+				return err->code;
+		} else if (words < c->words_max) {
+			o->words[words++] = argv[i];
+		} else { /* The argument is not shown, because it may be a token. */
+			return err_set(err, ERR_INVAL, 0,
+				"too many arguments; usage: pgregent %s %s", c->name, c->usage);
+		}
+	}
+	return check_together(o, err);
+}

@@ -1,0 +1,109 @@
+/* Starts and stops the agent of a node, with systemd or without. pgregent-setup. */
+#include <errno.h>
+#include <fcntl.h>
+#include <grp.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "common/core/str.h"
+#include "worker/programs/setup/setup.h"
+
+#define UNIT_MAX (LIMIT_NAME + 32)
+
+int run_program(const struct setup *s, char *const argv[], bool as_user, struct buf *out)
+{
+	int fds[2], status = 0;
+	char chunk[1024];
+	fflush(stdout);
+	if (pipe2(fds, O_CLOEXEC) < 0)
+		return -1;
+	pid_t pid = fork();
+	if (pid == 0) {
+		dup2(fds[1], 1);
+		if (!as_user || geteuid() != 0 ||
+			(chdir("/") == 0 && setgroups(1, &s->gid) == 0 && setgid(s->gid) == 0 &&
+				setuid(s->uid) == 0))
+			execvp(argv[0], argv);
+		_exit(127);
+	}
+	close(fds[1]);
+	for (ssize_t n; (n = read(fds[0], chunk, sizeof(chunk))) > 0;) {
+		if (out != NULL)
+			buf_add(out, chunk, (size_t)n);
+	}
+	close(fds[0]);
+	return pid > 0 && waitpid(pid, &status, 0) == pid && WIFEXITED(status) ? WEXITSTATUS(status)
+									       : -1;
+}
+
+/* The installed unit that reads this configuration, if systemd runs. */
+static bool find_unit(const struct setup *s, char out[static UNIT_MAX])
+{
+	AUTO(buf) command = BUF_INIT(16384);
+	char wanted[LIMIT_PATH + 2];
+	const char *form = s->o.witness			     ? "pgregent-witness.service"
+			   : str_eq(s->instance, "pgregent") ? "pgregent.service"
+							     : "pgregent@%s.service";
+	snprintf(out, UNIT_MAX, form, s->instance);
+	snprintf(wanted, sizeof(wanted), " %s ", s->config);
+	char *argv[] = { "systemctl", "show", "--property=ExecStart", out, NULL };
+	return geteuid() == 0 && access("/run/systemd/system", F_OK) == 0 &&
+	       run_program(s, argv, false, &command) == 0 &&
+	       strstr(buf_str(&command), wanted) != NULL;
+}
+
+enum err_code service_start(const struct setup *s, bool *out_runs, struct err *err)
+{
+	char unit[UNIT_MAX];
+	*out_runs = node_store_pid(s) != 0;
+	/* The units run as postgres. */
+	if (*out_runs || s->o.foreground || s->o.no_start || !str_eq(s->user, "postgres") ||
+		!find_unit(s, unit))
+		return ERR_OK;
+	/* The unit's own start has no time limit, so it is not waited for. */
+	char *enable[] = { "systemctl", "--quiet", "enable", unit, NULL };
+	char *start[] = { "systemctl", "--no-block", "start", unit, NULL };
+	if (run_program(s, enable, false, NULL) != 0 || run_program(s, start, false, NULL) != 0)
+		return err_set(err, ERR_STATE, 0,
+			"could not start %s: see journalctl -u %s, and repeat this command", unit,
+			unit);
+	printf("Started %s; its log: journalctl -u %s\n", unit, unit);
+	*out_runs = true;
+	return ERR_OK;
+}
+
+enum err_code service_foreground(struct setup *s, struct err *err)
+{
+	char *argv[6] = { s->program };
+	unsigned count = 1;
+	if (s->o.witness)
+		argv[count++] = "--witness";
+	if (geteuid() == 0 && !str_eq(s->user, "postgres")) {
+		argv[count++] = "--user";
+		argv[count++] = s->user;
+	}
+	argv[count++] = s->config;
+	printf(s->o.no_start ? "Start the agent with: pgregent"
+			     : "The agent runs here until Ctrl-C. To start it again: pgregent");
+	for (unsigned i = 1; i < count; i++)
+		printf(" %s", argv[i]);
+	printf("\n");
+	if (s->o.no_start)
+		return ERR_OK;
+	fflush(stdout);
+	alive_say(0);
+	signal(SIGPIPE, SIG_DFL);
+	execvp(s->program, argv);
+	return err_set(err, ERR_SYS, errno, "could not execute %s", s->program);
+}
+
+void service_disable(const struct setup *s)
+{
+	char unit[UNIT_MAX];
+	char *argv[] = { "systemctl", "--quiet", "disable", "--now", unit, NULL };
+	if (find_unit(s, unit) && run_program(s, argv, false, NULL) != 0)
+		fprintf(stderr, "pgregent: could not disable %s\n", unit);
+}

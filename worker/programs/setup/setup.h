@@ -1,0 +1,109 @@
+/* pgregent-setup: the commands init, join, token, nodes and leave of pgregent. It prepares a node
+ * and exits, or executes the agent. It never runs beside the agent as a part of it. */
+#pragma once
+#include <sys/types.h>
+
+#include "worker/programs/etcd/managed/authorities.h"
+#include "worker/programs/etcd/managed/registry.h"
+#include "worker/programs/etcd/managed/tokens.h"
+#include "worker/programs/etcd/managed/wire.h"
+
+#define REPLICATION_ROLE "pgregent_replication"
+#define REWIND_ROLE	 "pgregent_rewind"
+#define DCS_PATIENCE_MS	 20000
+
+/* The command line. NULL: not given. */
+struct options {
+	const char *command, *words[2];
+	const char *cluster, *name, *address, *config, *dir, *data_dir, *bin_dir, *user,
+		*socket_dir;
+	const char *from_backup;
+	int port, rest_port, raft_port;
+	int64_t expires_s;
+	bool help, witness, adopt, restart, replace_certificate, foreground, no_start, force;
+};
+
+struct setup {
+	struct options o;
+	char program[LIMIT_PATH]; /* pgregent itself */
+	/* The agent's user. As root, the files of the node are accessed with its IDs. */
+	char user[LIMIT_NAME];
+	uid_t uid;
+	gid_t gid;
+	char config[LIMIT_PATH], instance[LIMIT_NAME]; /* instance: the file's name without .yml */
+	char state_dir[LIMIT_PATH], data_dir[LIMIT_PATH], bin_dir[LIMIT_PATH];
+	char socket_dir[LIMIT_PATH], listen[LIMIT_URL];
+	char name[LIMIT_NAME], host[46];
+	int major;
+	int held[WIRE_PORTS_MAX]; /* listening sockets on this node's ports; -1 = none */
+	bool first;		  /* this node creates the cluster */
+	json_t *adopted;  /* --adopt: {parameters, pg_hba, pg_ident, slots} of the running server */
+	struct node node; /* scope, the section raft, and the connection to etcd */
+	json_t *tree;	  /* the configuration, once it exists */
+	json_t *registry, *authorities; /* this node's copies */
+};
+
+/* options.c */
+MUST_USE enum err_code options_read(struct options *o, int argc, char **argv, struct err *err);
+void options_print_help(const char *command);
+
+/* machine.c: none of these changes anything. */
+MUST_USE enum err_code machine_user(struct setup *s, struct err *err);
+MUST_USE enum err_code machine_paths(struct setup *s, struct err *err);
+/* peer: an address that this node must reach; NULL = none is known. */
+MUST_USE enum err_code machine_identity(struct setup *s, const char *peer, struct err *err);
+MUST_USE enum err_code machine_hold_ports(struct setup *s, struct err *err);
+void machine_release_ports(struct setup *s);
+MUST_USE enum err_code machine_etcd(struct setup *s, struct err *err);
+/* major 0: the newest. Also chooses the data directory, which must be empty without --adopt. */
+MUST_USE enum err_code machine_postgres(struct setup *s, int major, struct err *err);
+/* This node as the registry has it, without its key. */
+json_t *machine_entry(const struct setup *s);
+/* "HOST:PORT" in a static buffer. */
+const char *address_text(const char *host, int port);
+
+/* node_files.c */
+void become_user(const struct setup *s);
+void become_caller(void);
+/* The state directory holds nothing that init or join could destroy, and all paths are writable. */
+MUST_USE enum err_code node_files_check(const struct setup *s, struct err *err);
+/* The key that an interrupted run has left, or a new one. */
+json_t *node_files_identity(const struct setup *s, struct err *err);
+MUST_USE enum err_code node_files_begin(struct setup *s, const json_t *identity, struct err *err);
+/* Writes s->authorities and s->registry, and the certificates. */
+MUST_USE enum err_code node_files_write(struct setup *s, struct err *err);
+/* Reads the configuration and the files of a node that is set up. */
+MUST_USE enum err_code node_files_open(struct setup *s, struct err *err);
+/* The options of a repeated command do not contradict the configuration. */
+MUST_USE enum err_code node_files_match(const struct setup *s, struct err *err);
+/* The PID of this node's pgregent-store; 0 = it does not run, -1 = it has no PID here. */
+pid_t node_store_pid(const struct setup *s);
+
+/* config_file.c. The file appears complete or not at all, and never replaces another. */
+MUST_USE enum err_code config_file_write(const struct setup *s, struct err *err);
+
+/* service.c */
+/* Runs a program to its end; its exit status, or -1. out: NULL, or its standard output. */
+int run_program(const struct setup *s, char *const argv[], bool as_user, struct buf *out);
+/* Starts the unit that reads this configuration. *out_runs: an agent runs afterwards. */
+MUST_USE enum err_code service_start(const struct setup *s, bool *out_runs, struct err *err);
+/* Without a unit: executes the agent, unless --no-start was given. */
+MUST_USE enum err_code service_foreground(struct setup *s, struct err *err);
+void service_disable(const struct setup *s);
+
+/* adopt.c */
+MUST_USE enum err_code adopt_inspect(struct setup *s, struct err *err); /* changes nothing */
+MUST_USE enum err_code adopt_prepare(struct setup *s, struct err *err);
+/* Stops the server if adopt_prepare has noted that the agent must start it. */
+MUST_USE enum err_code adopt_finish(const struct setup *s, struct err *err);
+
+/* The commands. */
+MUST_USE enum err_code command_init(struct setup *s, struct err *err);
+MUST_USE enum err_code command_join(struct setup *s, struct err *err);
+MUST_USE enum err_code command_token(struct setup *s, struct err *err);
+MUST_USE enum err_code command_nodes(struct setup *s, struct err *err);
+MUST_USE enum err_code command_leave(struct setup *s, struct err *err);
+/* cmd_token.c. Adds a token to the registry in the DCS, or else to s->registry. */
+MUST_USE enum err_code token_create(struct setup *s, bool in_dcs, struct buf *out, struct err *err);
+/* cmd_nodes.c */
+void print_connection(const struct setup *s, const json_t *registry);
