@@ -1,5 +1,6 @@
-"""init and join are killed at each step and repeated, two machines join at once, and a cluster of two loses a node."""
+"""init and join are killed at each step and repeated, machines join at once, and a cluster of two loses a node."""
 import itertools
+import os
 import signal
 import subprocess
 
@@ -60,25 +61,26 @@ def test_killed_at_each_step_and_two_nodes(work):
         wait_until(lambda: "no_automatic_failover" not in first.run("pgregentctl", "status", "-f", "json").stdout, 30, "it is gone", every=0.3)
 
 
-def test_joins_at_once(work):
-    """Three machines join at once, and two of them under the same name."""
+def test_joins_at_once_and_a_witness(work):
+    """A data node and two witnesses join at once, the witnesses under the same name."""
     with machines_on_bridge(work, 4) as (first, second, *twins):
         token = first.init_cluster()
         wait_cluster([first])
         key = leader_key(first)
-        joins = [subprocess.Popen(m.inside(["pgregent", "join", token, "--no-start", "--name", name]), env=m.env, stdout=subprocess.DEVNULL,
-                                  stderr=subprocess.PIPE, text=True) for m, name in zip([second, *twins], ["node2", "twin", "twin"])]
+        joins = [subprocess.Popen(m.inside(["pgregent", "join", token, "--no-start", *(["--witness", "--name", "twin"] if m in twins else [])]),
+                                  env=m.env, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) for m in (second, *twins)]
         errors = [p.communicate(timeout=120)[1] for p in joins]
         assert errors[0] == "" and sorted("the name twin is in use" in e for e in errors[1:]) == [False, True], errors
-        third = twins[errors[1] != ""]
-        third.name, name = "twin", third.name
-        try:
-            for m in (second, third):
-                m.start("pgregent", CONFIG)
-            wait_voters(first, [first, second, third])
-            assert wait_cluster([first, second, third], "Quorum Standby") is first and leader_key(first) == key
-        finally:
-            third.name = name
+        witness = twins[errors[1] != ""]
+        second.start("pgregent", CONFIG)
+        witness.start("pgregent", "join", token, "--witness")
+        wait_until(lambda: witness.voters() == {"node1", "node2", "twin"}, 90, "all three vote", every=0.5)
+        assert wait_cluster([first, second]) is first and leader_key(first) == key
+        assert os.listdir(witness.disk + "/var/lib/postgresql") == [] and "synchronous_mode" not in first.ok("pgregentctl", "show-config")
+        create_application(first)
+        wait_until(lambda: second.sql("SELECT count(*) FROM pg_class WHERE relname = 't'") == "1", 30, "the replica has the table")
+        first.power_off()
+        wait_until(lambda: insert([second], 1), 90, "a failover with the witness's vote", every=0.3)
 
 
 def test_recovery_on_the_second_node(work):

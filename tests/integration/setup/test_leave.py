@@ -1,4 +1,4 @@
-"""A witness, and pgregent leave: the node loses its vote and its access, and the cluster keeps its leader."""
+"""pgregent leave: the node loses its vote and its access, and the cluster keeps its leader."""
 import os
 import shutil
 
@@ -67,17 +67,3 @@ def test_leave_ends_the_access_of_a_lost_node(work):
         assert "has left its cluster" in first.run("pgregent", "init").stderr
         assert "The access of node1 has ended" in second.ok("pgregent", "leave", "node1")
         assert second.voters() == {"node2"} and insert([second], 2)
-
-
-def test_failover_with_a_witness(work):
-    with machines_on_bridge(work, 3) as machines:
-        first, second, witness = machines
-        second.join(first.init_cluster())
-        witness.join(token_in(second.ok("pgregent", "token")), "--witness")
-        wait_voters(witness, machines)
-        wait_cluster([first, second])
-        create_application(first)
-        assert os.listdir(witness.disk + "/var/lib/postgresql") == [] and "synchronous_mode" not in first.ok("pgregentctl", "show-config")
-        wait_until(lambda: second.sql("SELECT count(*) FROM pg_class WHERE relname = 't'") == "1", 30, "the replica has the table")
-        first.power_off()
-        wait_until(lambda: insert([second], 1), 90, "a failover with the witness's vote", every=0.3)

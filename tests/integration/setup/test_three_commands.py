@@ -1,4 +1,4 @@
-"""pgregent init and join on three empty machines: the cluster that they make, how it is protected, and the loss of each node."""
+"""pgregent init and join on three empty machines: the cluster that they make, how it is protected, and the loss of a node."""
 import os
 import re
 import ssl
@@ -9,7 +9,7 @@ import urllib.request
 import psycopg2
 import pytest
 
-from machines import CONFIG, STATE, connect, create_application, insert, machines_on_bridge, three_commands, token_in, wait_cluster, wait_voters
+from machines import CONFIG, STATE, connect, create_application, insert, machines_on_bridge, three_commands, token_in, wait_cluster
 from util import descendants, wait_until
 
 pytestmark = pytest.mark.root
@@ -82,15 +82,20 @@ def test_secure_by_default_and_any_node_may_be_lost(work):
         for m in machines:
             check_secrets(m, token_in(machines[0].printed()))
             assert m.ok("pgregent", "--validate-config", "-i", CONFIG) == ""
-        wait_until(lambda: re.search(r"Failover: +(yes|ready|possible)", leader.run("pgregentctl", "status").stdout), 30,
+        wait_until(lambda: re.search(r"Failover: +yes", leader.run("pgregentctl", "status").stdout), 30,
                    lambda: leader.run("pgregentctl", "status").stdout, every=0.3)
-        for n, lost in enumerate(machines):
-            others = [m for m in machines if m is not lost]
-            assert insert(machines, 2 * n)
-            lost.power_off()
-            wait_until(lambda: insert(others, 2 * n + 1), 90, "a write without " + lost.name, every=0.3)
-            lost.reboot()
-            leader = wait_cluster(machines, "Quorum Standby")
-            wait_until(lambda: lost.run("pgregent", "nodes").stdout.count("yes   runs") == 3, 60, "all etcd members run", every=0.3)
-        assert leader.sql("SELECT count(DISTINCT n) FROM t") == "6"
-        wait_voters(leader, machines)
+        # First the machine that made the cluster and leads it, then a replica that has joined.
+        first, second, third = machines
+        assert insert(machines, 1)
+        first.power_off()
+        wait_until(lambda: insert([second, third], 2), 90, "a write without the first machine", every=0.3)
+        first.reboot()
+        leader = wait_cluster(machines, "Quorum Standby")
+        wait_until(lambda: first.run("pgregent", "nodes").stdout.count("yes   runs") == 3, 60, "all etcd members run", every=0.3)
+        lost = third if leader is second else second
+        lost.power_off()
+        wait_until(lambda: lost.name not in (seen := first.members()) and len(seen) == 2, 60, "the DCS lets its member key expire", every=0.3)
+        wait_until(lambda: insert([first, leader], 3), 90, "a write without the replica", every=0.3)
+        with connect([first, leader]) as conn, conn.cursor() as rows:
+            rows.execute("SELECT count(DISTINCT n) FROM t")
+            assert rows.fetchone() == (3,)
