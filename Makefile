@@ -68,6 +68,7 @@ FILES_SRC  := $(call src,worker/programs/files)
 ETCD_SRC   := $(call src,worker/programs/etcd)
 SETUP_SRC  := $(call src,worker/programs/setup)
 PGUP_SRC   := $(call src,worker/programs/pg_upgrade)
+BACKUP_SRC := $(call src,worker/programs/backup)
 WORKER_SRC := $(filter-out worker/ha/% worker/programs/%,$(call src,worker))
 FENCE_SRC  := $(filter-out supervisor/fence/deadman.c,$(call src,supervisor/fence))
 SUP_SRC    := $(filter-out supervisor/fence/%,$(call src,supervisor))
@@ -81,13 +82,13 @@ $(B)/lib$(1).a: $$(call obj,$$($(1)_SRC))
 	@rm -f $$@
 	@ar rcsTP $$@ $$^
 endef
-$(foreach n,CORE EXT MODEL CONFIG STATUS DCS HA FILES WORKER FENCE SUP API ETCD SETUP PGUP CTL,$(eval $(call archive,$(n))))
+$(foreach n,CORE EXT MODEL CONFIG STATUS DCS HA FILES WORKER FENCE SUP API ETCD SETUP PGUP BACKUP CTL,$(eval $(call archive,$(n))))
 
 # Later archives first: the linker resolves from left to right.
 A_EXT    := $(STATUS_A) $(EXT_A) $(MODEL_A) $(CORE_A)
 A_WORKER := $(WORKER_A) $(HA_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
 
-PROGRAMS := $(addprefix $(B)/,pgregent pgregent-deadman pgregent-worker pgregent-files pgregent-api pgregent-store pgregent-setup pgregent-pgupgrade pgregentctl)
+PROGRAMS := $(addprefix $(B)/,pgregent pgregent-deadman pgregent-worker pgregent-files pgregent-api pgregent-store pgregent-setup pgregent-pgupgrade pgregent-backup pgregentctl)
 
 ## Build and install
 all: $(PROGRAMS) ## the programs, in build/release; with SAN=1 in build/san, with sanitizers
@@ -125,6 +126,8 @@ $(B)/pgregent-store: $(B)/worker/programs/etcd/main.o $(ETCD_A) $(CONFIG_A) $(DC
 $(B)/pgregent-setup: $(B)/worker/programs/setup/main.o $(SETUP_A) $(ETCD_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
 	$(call link,$^,$(LIBS_EXT) $(LIBS_TLS) $(LIBS_PQ) -lm)
 $(B)/pgregent-pgupgrade: $(B)/worker/programs/pg_upgrade/main.o $(PGUP_A) $(FILES_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
+	$(call link,$^,$(LIBS_EXT) $(LIBS_PQ) -lm)
+$(B)/pgregent-backup: $(B)/worker/programs/backup/main.o $(BACKUP_A) $(PGUP_A) $(FILES_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
 	$(call link,$^,$(LIBS_EXT) $(LIBS_PQ) -lm)
 # libcurl is opened when it is needed: ctl/libcurl.c.
 $(B)/pgregentctl: $(B)/ctl/main.o $(B)/ctl/libcurl.o $(CTL_A) $(CONFIG_A) $(DCS_A) $(A_EXT)

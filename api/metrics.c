@@ -223,6 +223,17 @@ static void wal_space(const struct writer *w)
 	}
 }
 
+static void backup(const struct writer *w)
+{
+	if (w->in->backup == NULL)
+		return;
+	count(w, "pgregent_backup_last_timestamp_seconds", "gauge",
+		"When the newest backup ended, epoch seconds; 0 if there is none.",
+		number(w->in->backup, "last"));
+	flag(w, "pgregent_backup_running", "1 while a backup runs.",
+		json_is_true(json_object_get(w->in->backup, "running")));
+}
+
 static void conditions(const struct writer *w)
 {
 	int64_t by_entry[ENTRY_COUNT] = { 0 }, by_level[LEVEL_CRITICAL + 1] = { 0 };
@@ -308,5 +319,6 @@ void metrics_write(const struct metrics_input *in, struct buf *out)
 		failover_priority(in->tags));
 	own_part(&w);
 	wal_space(&w);
+	backup(&w);
 	conditions(&w);
 }

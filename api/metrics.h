@@ -24,6 +24,7 @@ struct metrics_input {
 	/* What Patroni does not have. */
 	int64_t lag_bytes;	  /* -1 = none to tell */
 	const json_t *wal_space;  /* the worker's figures of disk space and slots, may be NULL */
+	const json_t *backup;	  /* of the leader, with the section backup; else NULL */
 	const json_t *conditions; /* as the worker stores them, may be NULL */
 	int64_t lease_left_ms, ttl_ms, fences;
 	int64_t restarts[METRICS_PROCESSES];

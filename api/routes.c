@@ -58,6 +58,8 @@ static const struct route table[] = {
 	ACT("POST", "pgregent/checks", API_CHECKS, BODY_IGNORED, CHECKS_MS),
 	ACT("POST", "pgregent/pooler", API_POOLER, BODY_REQUIRED, PEER_MS),
 	ACT("POST", "pgregent/pg-upgrade", API_PG_UPGRADE, BODY_REQUIRED, RESTART_MS),
+	ACT("POST", "pgregent/backup", API_BACKUP, BODY_REQUIRED, RESTART_MS),
+	ACT("POST", "pgregent/restore", API_RESTORE, BODY_REQUIRED, RESTART_MS),
 	ACT("POST", "reinitialize", API_REINITIALIZE, BODY_OPTIONAL, STORE_MS),
 	ACT("POST", "citus", API_CITUS, BODY_REQUIRED, CITUS_MS),
 	ACT("POST", "mpp", API_CITUS, BODY_REQUIRED, CITUS_MS),

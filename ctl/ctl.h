@@ -168,6 +168,8 @@ void cmd_doctor(struct ctl *c, const struct args *a);
 void cmd_report(struct ctl *c, const struct args *a);
 void cmd_query(struct ctl *c, const struct args *a);
 void cmd_pg_upgrade(struct ctl *c, const struct args *a);
+void cmd_backup(struct ctl *c, const struct args *a);
+void cmd_restore(struct ctl *c, const struct args *a);
 void cmd_upgrade(struct ctl *c, const struct args *a);
 void cmd_demote_cluster(struct ctl *c, const struct args *a);
 void cmd_promote_cluster(struct ctl *c, const struct args *a);

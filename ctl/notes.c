@@ -48,6 +48,15 @@ static const struct {
 		"options\n"
 		"the state of the upgrade is shown. The members go on if this command is "
 		"interrupted." },
+	{ "backup",
+		"  now      take a backup on the leader, and wait for it\n"
+		"  list     the backups, and the span of time that can be recovered\n"
+		"  verify   restore the newest backup into a scratch directory, and check it" },
+	{ "restore",
+		"--to restores a copy on each member while the cluster serves, shows what will\n"
+		"be lost, and asks. Times: '2031-01-01 14:30:00+01', '14:30', 'yesterday 14:30',\n"
+		"'10 minutes ago'. The old data is kept until --finish. Without options the state\n"
+		"of the restore is shown." },
 	{ "reinit",
 		"Deletes the member's data directory and clones it again from another member." },
 	{ "health",

@@ -169,6 +169,10 @@ bench-node-loss: ## time without writes when the leader's machine of a cluster o
 	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) deps-install
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/node_loss.py $(if $(RUNS),--runs $(RUNS)) $(if $(TTL),--ttl $(TTL)) $(if $(REPLICA),--replica)
 .PHONY: bench-node-loss
+bench-restore: deps-install ## a restore of three members beside pgBackRest alone; MEGABYTES=1000
+	@$(MAKE) --no-print-directory SAN=0 all
+	@PYTHONDONTWRITEBYTECODE=1 tests/bench/restore_bench.py $(if $(MEGABYTES),--megabytes $(MEGABYTES))
+.PHONY: bench-restore
 bench: bench-fence bench-supervisor bench-cluster ## benchmarks of fencing, the supervisor and a cluster
 .PHONY: bench bench-fence bench-supervisor bench-cluster bench-rest-cost bench-patroni bench-outages bench-stores
 

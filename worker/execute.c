@@ -12,6 +12,7 @@
 #include "common/dcs/decode.h"
 #include "common/ext/json.h"
 #include "worker/postgres/operations/control.h"
+#include "worker/server/backup.h"
 #include "worker/server/errand.h"
 #include "worker/server/keys.h"
 #include "worker/server/pg_upgrade.h"
@@ -356,6 +357,8 @@ static void one_action(struct worker *w, const struct ha_action *a, bool awaited
 		break;
 	case HA_PG_UPGRADE_PHASE: pgu_set_phase(&w->server, a); break;
 	case HA_PG_UPGRADE_JOB: pgu_run_beside(&w->server, a->pg_upgrade.step); break;
+	case HA_RESTORE_PHASE: restore_set_phase(&w->server, a); break;
+	case HA_RESTORE_JOB: restore_run_beside(&w->server, a->restore.step); break;
 	case HA_EXIT: leave(w, a); break;
 	case HA_SHUTDOWN_DONE: shutdown_done(w, a); break;
 	case HA_ACQUIRE:

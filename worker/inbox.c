@@ -4,6 +4,7 @@
 
 #include "common/core/log.h"
 #include "worker/requests/parts.h"
+#include "worker/server/backup.h"
 #include "worker/server/observe.h"
 #include "worker/server/pg_upgrade.h"
 #include "worker/server/slots.h"
@@ -112,6 +113,7 @@ static void on_view(void *arg)
 	struct worker *w = arg;
 	view_snapshot(w);
 	pgu_snapshot(&w->server);
+	restore_snapshot(&w->server);
 	config_take_dynamic(&w->config);
 }
 

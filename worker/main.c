@@ -17,6 +17,7 @@
 #include "common/core/str.h"
 #include "worker/oneshot/oneshot.h"
 #include "worker/server/archive_check.h"
+#include "worker/server/backup.h"
 #include "worker/server/observe.h"
 #include "worker/server/slot_report.h"
 #include "worker/server/repair.h"
@@ -41,6 +42,7 @@ static void after_turn(struct loop *l, void *arg)
 	slots_sync_again(&w->server);
 	slot_report_follow(&w->server);
 	standby_slots_follow(&w->server);
+	backup_follow(&w->server);
 	archive_check_follow(&w->server);
 	repair_follow(&w->server);
 	watchdog_follow_lease(&w->server);

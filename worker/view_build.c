@@ -4,6 +4,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
+#include "worker/server/backup.h"
 #include "worker/server/pg_upgrade.h"
 #include "worker/server/repair.h"
 #include "worker/server/slots.h"
@@ -126,6 +127,7 @@ void view_build(struct worker *w)
 		target = srv->pg.target;
 	pgctx_check_recovery(&srv->pg, &srv->probe.facts, &target, &differs, &needs_restart);
 	v->pg_upgrade = *pgu_facts_peek(srv);
+	v->restore = *restore_facts_peek(srv);
 	view_pg(srv, v);
 	v->repair = repair_facts_peek(srv);
 	v->recovery_settings_differ = differs;

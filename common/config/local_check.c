@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/config/backup.h"
 #include "common/config/container.h"
 #include "common/config/local.h"
 #include "common/config/pooler.h"
@@ -203,6 +204,15 @@ static void check_pooler(const json_t *tree, struct buf *found)
 	pooler_settings_done(&set);
 }
 
+static void check_backup(const json_t *tree, struct buf *found)
+{
+	struct backup_settings set;
+	struct err err = ERR_INIT;
+	if (backup_settings_read(tree, &set, &err) != ERR_OK)
+		add(found, "%s", err.text);
+	backup_settings_done(&set);
+}
+
 enum err_code local_check(const struct local_config *c, struct err *err)
 {
 	AUTO(buf) found = BUF_INIT(65536);
@@ -221,6 +231,7 @@ enum err_code local_check(const struct local_config *c, struct err *err)
 	check_certificates(c->tree, &found);
 	check_store(c->tree, &found);
 	check_pooler(c->tree, &found);
+	check_backup(c->tree, &found);
 	if (found.len > 0 || found.failed)
 		return err_set(err, ERR_INVAL, 0, "%s", buf_str(&found));
 	return ERR_OK;

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "common/config/backup.h"
 #include "common/config/checks.h"
 #include "common/config/pooler.h"
 #include "common/core/str.h"
@@ -416,6 +417,41 @@ const struct schema_row schema_rows[] = {
 	OPT("pooler.allow_superusers", BOOL, ABOUT(RELOAD, "superusers and replication roles may log in through the poolers. The primary's value counts")),
 	OPT("pooler.parameters", MAP, ABOUT(RELOAD, "settings of PgBouncer's section `[pgbouncer]`, for both ports", .values = "map")),
 	OPT("pooler.program", TEXT, ABOUT(RELOAD, "PgBouncer 1.18 or later. A change restarts it and disconnects its clients", .values = "file", .by_default = "`pgbouncer` in `PATH` or `/usr/sbin`")),
+
+	OPT("backup", SECTION),
+	REQ("backup.repository", TEXT, ABOUT(RELOAD, "where pgBackRest stores backups and WAL. All members must share a directory", .values = "absolute path, or `s3://BUCKET/PATH`")),
+	OPT("backup.stanza", TEXT, ABOUT(RELOAD, "the name of this cluster in the repository", .by_default = "`scope`")),
+	OPT("backup.s3", SECTION),
+	OPT("backup.s3.endpoint", TEXT, ABOUT(RELOAD, "the server, with TLS", .values = "HOST[:PORT]")),
+	OPT("backup.s3.region", TEXT, ABOUT(RELOAD, "the region of the bucket", .by_default = "us-east-1")),
+	OPT("backup.s3.access_key", TEXT, ABOUT(RELOAD, "the ID of the key")),
+	OPT("backup.s3.secret_key", TEXT, ABOUT(RELOAD, "its secret")),
+	OPT("backup.s3.uri_style", ENUM, .words = "host|path", ABOUT(RELOAD, "`path` for a server without a host name for each bucket", .by_default = "host")),
+	OPT("backup.s3.ca_file", TEXT, ABOUT(RELOAD, "the authorities of the server's certificate", .values = "file", .by_default = "the system's")),
+	OPT("backup.cipher_pass", TEXT, ABOUT(RELOAD, "encrypts the repository. It cannot be added, changed or recovered later", .by_default = "no encryption")),
+	OPT("backup.options", MAP, ABOUT(RELOAD, "further options of pgBackRest, such as `process-max`", .values = "map")),
+	OPT("backup.interval", NUMBER, .unit = "s", ABOUT(RELOAD, "time between backups; 0: only `pgregentctl backup now`", .by_default = "1d")),
+	OPT("backup.full_interval", NUMBER, .unit = "s", ABOUT(RELOAD, "time between full backups. The others are differential", .by_default = "7d")),
+	OPT("backup.start_time", TEXT, ABOUT(RELOAD, "the time of day from which the intervals count", .values = "HH:MM in UTC", .by_default = "00:00")),
+	OPT("backup.retention", NUMBER, .min = 1, .max = 9999, ABOUT(RELOAD, "full backups to keep, with their differential backups and WAL", .by_default = DEFAULT_AS_TEXT(BACKUP_DEFAULT_RETENTION))),
+	OPT("backup.max_age", NUMBER, .unit = "s", ABOUT(RELOAD, "an older last backup is the condition `backup_too_old`; 0: no limit", .by_default = "twice `interval`")),
+	OPT("backup.timeout", NUMBER, .unit = "s", .min = 1, ABOUT(RELOAD, "limit for a backup, for the restore of its files, and for WAL replay", .by_default = "1d")),
+	OPT("backup.fetch_timeout", NUMBER, .unit = "s", .min = 1, .max = 3600, ABOUT(RELOAD, "a standby that needs longer for one WAL file does without the archive for a minute", .by_default = DEFAULT_AS_TEXT(BACKUP_DEFAULT_FETCH_TIMEOUT_S))),
+	OPT("backup.program", TEXT, ABOUT(RELOAD, "pgBackRest 2.45 or later", .values = "file", .by_default = "`pgbackrest` in `PATH`")),
+	OPT("backup.bootstrap_from", SECTION),
+	OPT("backup.bootstrap_from.to", TEXT, ABOUT(CLUSTER, "the target of the recovery", .values = "`latest`, an LSN, or a time with its zone", .by_default = "latest")),
+	OPT("backup.bootstrap_from.timeline", NUMBER, .min = 1, .max = UINT32_MAX, ABOUT(CLUSTER, "the timeline of the target", .by_default = "the one that was current then")),
+	OPT("backup.bootstrap_from.repository", TEXT, ABOUT(CLUSTER, "the repository of the original. With it, `s3`, `cipher_pass` and `options` are not taken from the section either", .values = "absolute path, or `s3://BUCKET/PATH`", .by_default = "`backup.repository`")),
+	OPT("backup.bootstrap_from.stanza", TEXT, ABOUT(CLUSTER, "the name of the original in its repository", .by_default = "`backup.stanza`")),
+	OPT("backup.bootstrap_from.s3", SECTION),
+	OPT("backup.bootstrap_from.s3.endpoint", TEXT, ABOUT(CLUSTER, "")),
+	OPT("backup.bootstrap_from.s3.region", TEXT, ABOUT(CLUSTER, "")),
+	OPT("backup.bootstrap_from.s3.access_key", TEXT, ABOUT(CLUSTER, "")),
+	OPT("backup.bootstrap_from.s3.secret_key", TEXT, ABOUT(CLUSTER, "")),
+	OPT("backup.bootstrap_from.s3.uri_style", ENUM, .words = "host|path", ABOUT(CLUSTER, "")),
+	OPT("backup.bootstrap_from.s3.ca_file", TEXT, ABOUT(CLUSTER, "")),
+	OPT("backup.bootstrap_from.cipher_pass", TEXT, ABOUT(CLUSTER, "")),
+	OPT("backup.bootstrap_from.options", MAP, ABOUT(CLUSTER, "")),
 
 	OPT("watchdog", SECTION),
 	OPT("watchdog.mode", ANY, .check = check_watchdog_mode, ABOUT(RELOAD, "a hardware watchdog resets the machine if nothing else stops a primary in time; `required`: a member without one cannot be the leader", .values = "`automatic`, `required`, `off`", .by_default = "automatic")),

@@ -55,6 +55,8 @@ enum api_kind {
 	API_POOLER,	/* POST /pgregent/pooler */
 	API_ROLLING,	/* POST /pgregent/rolling-restart */
 	API_PG_UPGRADE, /* POST /pgregent/pg-upgrade */
+	API_BACKUP,	/* POST /pgregent/backup */
+	API_RESTORE,	/* POST /pgregent/restore */
 };
 enum api_content { API_TEXT = 0, API_JSON = 1, API_PAGE = 2 };
 

@@ -63,6 +63,7 @@ enum dcs_op_kind {
 	DCS_SET_SYNC,
 	DCS_DELETE_SYNC,
 	DCS_SET_PG_UPGRADE,
+	DCS_SET_RESTORE,
 	DCS_DELETE_CLUSTER, /* ctl remove: every key below the prefix */
 	DCS_OP_COUNT,
 };

@@ -9,6 +9,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/dcs/pg_upgrade_key.h"
+#include "common/dcs/restore_key.h"
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
 #include "common/model/timestamp.h"
@@ -356,6 +357,13 @@ static void decode_pg_upgrade(struct cluster *c, const struct dcs_kv *kv)
 	c->pg_upgrade.version = kv->version;
 }
 
+static void decode_restore(struct cluster *c, const struct dcs_kv *kv)
+{
+	json_auto_t *v = json_read(kv->value, kv->value_len, NULL);
+	restore_decode(v, &c->restore);
+	c->restore.version = kv->version;
+}
+
 static void decode_member_slots(struct member *m, const json_t *value)
 {
 	const char *name;
@@ -426,6 +434,7 @@ static void decode_member(struct member *m, const char *name, const struct dcs_k
 	m->switchover_seen = json_is_true(json_object_get(v, "switchover_seen"));
 	decode_member_slots(m, v);
 	pgu_decode_part(json_object_get(v, "pg_upgrade"), m);
+	restore_decode_member(v, m);
 	const json_t *tags = json_object_get(v, "tags");
 	decode_tags(json_is_object(tags) ? tags : NULL, &m->tags);
 }
@@ -474,6 +483,8 @@ static void decode_one(struct cluster *c, const struct dcs_kv *kv)
 		decode_failsafe(c, kv);
 	else if (strcmp(k, "pg_upgrade") == 0)
 		decode_pg_upgrade(c, kv);
+	else if (strcmp(k, "restore") == 0)
+		decode_restore(c, kv);
 	else if (str_starts(k, "members/") && strchr(k + 8, '/') == NULL && k[8] != '\0' &&
 		 strlen(k + 8) < LIMIT_NAME) {
 		if (c->member_count < LIMIT_MEMBERS)

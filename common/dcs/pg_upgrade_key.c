@@ -7,13 +7,13 @@
 #define MAJOR_MAX   999
 #define TIME_MAX_MS (INT64_C(1) << 40)
 
-static bool text_of(const json_t *value, const char *key, char *out, size_t len)
+bool key_text(const json_t *value, const char *key, char *out, size_t len)
 {
 	const char *text = json_path_str(value, key);
 	return str_copy(out, len, text != NULL ? text : "");
 }
 
-static int64_t number_of(const json_t *value, const char *key, int64_t max)
+int64_t key_number(const json_t *value, const char *key, int64_t max)
 {
 	int64_t n = json_integer_value(json_object_get(value, key));
 	return n > 0 && n <= max ? n : 0;
@@ -22,12 +22,12 @@ static int64_t number_of(const json_t *value, const char *key, int64_t max)
 void pgu_decode(const json_t *value, struct pg_upgrade *out)
 {
 	const char *checkpoint = json_path_str(value, "checkpoint");
-	struct pg_upgrade u = { .id = number_of(value, "id", INT64_MAX),
-		.from = (int32_t)number_of(value, "from", MAJOR_MAX),
-		.to = (int32_t)number_of(value, "to", MAJOR_MAX),
-		.timeline = number_of(value, "timeline", UINT32_MAX),
-		.timeout_ms = number_of(value, "timeout_ms", TIME_MAX_MS),
-		.upgrade_ms = number_of(value, "upgrade_ms", TIME_MAX_MS),
+	struct pg_upgrade u = { .id = key_number(value, "id", INT64_MAX),
+		.from = (int32_t)key_number(value, "from", MAJOR_MAX),
+		.to = (int32_t)key_number(value, "to", MAJOR_MAX),
+		.timeline = key_number(value, "timeline", UINT32_MAX),
+		.timeout_ms = key_number(value, "timeout_ms", TIME_MAX_MS),
+		.upgrade_ms = key_number(value, "upgrade_ms", TIME_MAX_MS),
 		.keep_extensions = json_is_true(json_object_get(value, "keep_extensions")),
 		.terminate_transactions =
 			json_is_true(json_object_get(value, "terminate_transactions")),
@@ -36,13 +36,13 @@ void pgu_decode(const json_t *value, struct pg_upgrade *out)
 		if (str_eq(json_path_str(value, "phase"), pgu_phase_word(phase)))
 			u.phase = phase;
 	}
-	bool ok = text_of(value, "leader", u.leader, sizeof(u.leader)) &&
-		  text_of(value, "keep", u.keep, sizeof(u.keep)) &&
-		  text_of(value, "old_bin_dir", u.old_bin_dir, sizeof(u.old_bin_dir)) &&
-		  text_of(value, "new_bin_dir", u.new_bin_dir, sizeof(u.new_bin_dir)) &&
-		  text_of(value, "old_system_id", u.old_system_id, sizeof(u.old_system_id)) &&
-		  text_of(value, "new_system_id", u.new_system_id, sizeof(u.new_system_id)) &&
-		  text_of(value, "reason", u.reason, sizeof(u.reason)) &&
+	bool ok = key_text(value, "leader", u.leader, sizeof(u.leader)) &&
+		  key_text(value, "keep", u.keep, sizeof(u.keep)) &&
+		  key_text(value, "old_bin_dir", u.old_bin_dir, sizeof(u.old_bin_dir)) &&
+		  key_text(value, "new_bin_dir", u.new_bin_dir, sizeof(u.new_bin_dir)) &&
+		  key_text(value, "old_system_id", u.old_system_id, sizeof(u.old_system_id)) &&
+		  key_text(value, "new_system_id", u.new_system_id, sizeof(u.new_system_id)) &&
+		  key_text(value, "reason", u.reason, sizeof(u.reason)) &&
 		  (checkpoint == NULL || str_to_lsn(checkpoint, &u.checkpoint));
 	bool switched = pgu_is_new(&u) || u.phase == PGU_REVERTED;
 	ok = ok && u.id != 0 && u.from != 0 && u.to > u.from && u.old_system_id[0] != '\0' &&
@@ -67,7 +67,7 @@ json_t *pgu_encode(const struct pg_upgrade *u)
 
 void pgu_decode_part(const json_t *field, struct member *out)
 {
-	out->pg_upgrade_id = number_of(field, "id", INT64_MAX);
+	out->pg_upgrade_id = key_number(field, "id", INT64_MAX);
 	for (enum pgu_part part = PGU_PART_NONE; part < PGU_PART_COUNT; part++) {
 		if (str_eq(json_path_str(field, "state"), pgu_part_word(part)))
 			out->pg_upgrade_part = part;

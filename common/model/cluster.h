@@ -7,6 +7,7 @@
 
 #include "common/core/limits.h"
 #include "common/model/pg_upgrade.h"
+#include "common/model/restore.h"
 #include "common/model/slot_state.h"
 
 /* Effective tags: the boolean, when given, beats the priority. */
@@ -42,6 +43,9 @@ struct member {
 	unsigned slot_count;
 	int64_t pg_upgrade_id; /* the major upgrade that the part is about; 0 = none */
 	enum pgu_part pg_upgrade_part;
+	int64_t restore_id; /* the same for a restore */
+	enum restore_part restore_part;
+	int64_t last_backup_s; /* of a leader: when its newest backup ended; 0 = not given */
 	char session[48];   /* lease or session that owns the key; "" = none */
 	int64_t version_no; /* of the key, for write suppression */
 	char *json;	    /* the value as stored; owned by the cluster */
@@ -122,6 +126,7 @@ struct cluster {
 	int64_t failsafe_version; /* for compare-and-swap; 0 = no key */
 	char *failsafe_json;
 	struct pg_upgrade pg_upgrade;
+	struct restore restore;
 	/* members, sorted by name */
 	struct member *members; /* owned */
 	unsigned member_count;

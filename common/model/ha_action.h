@@ -67,6 +67,8 @@ enum ha_action_kind {
 	HA_FENCE,	     /* order the supervisor to fence now: no gentler stop would do */
 	HA_PG_UPGRADE_PHASE, /* .pg_upgrade: compare-and-swap of /pg_upgrade */
 	HA_PG_UPGRADE_JOB,   /* .pg_upgrade.step: start it beside the HA cycle, unless one runs */
+	HA_RESTORE_PHASE,    /* .restore: compare-and-swap of /restore */
+	HA_RESTORE_JOB,	     /* .restore.step: start it beside the HA cycle, unless one runs */
 	HA_EXIT,	     /* .exit */
 	HA_SHUTDOWN_DONE,    /* .shutdown_done: the response to request.shutdown */
 	HA_ACTION_COUNT,
@@ -134,6 +136,7 @@ struct ha_task_args {
 			bool release_regardless;
 		} demote;
 		enum pgu_step pg_upgrade_step; /* TASK_PG_UPGRADE */
+		enum restore_step restore_step; /* TASK_RESTORE */
 	};
 };
 
@@ -194,6 +197,11 @@ struct ha_action {
 			bool leader_only;
 			char reason[PGU_TEXT_BYTES];
 		} pg_upgrade;
+		struct {
+			enum restore_step step;
+			enum restore_phase phase;
+			char reason[PGU_TEXT_BYTES];
+		} restore;
 		struct {
 			int code;
 			bool leave_postgres; /* running; otherwise PostgreSQL is stopped */

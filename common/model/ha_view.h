@@ -61,6 +61,7 @@ enum ha_task {
 	TASK_REWIND_CHECK, /* 6.3: asks the leader; result in pg.rewind_check */
 	TASK_TRIAL_START,  /* X106: a start without clients; result in view.repair */
 	TASK_PG_UPGRADE,   /* X130 to X133: one step of a major upgrade */
+	TASK_RESTORE,	   /* X151 to X153: one step of a restore */
 	TASK_COUNT,
 };
 const char *ha_task_word(enum ha_task task); /* "restart", "reinitialize", "promote", ... for
@@ -203,6 +204,7 @@ struct ha_view {
 				    leader */
 
 	struct pgu_facts pg_upgrade;
+	struct restore_facts restore;
 
 	/* the background task */
 	enum ha_task task; /* running one */

@@ -196,6 +196,25 @@ tests:
           - exp_labels: {severity: warning, scope: shop, name: b, slot: c}
             exp_annotations: {summary: 'shop: slot c retains 800MiB of WAL on b'}
 
+  - name: archiving fails, and the last backup is too old
+    interval: 10s
+    input_series:
+      - {series: 'pgregent_condition{scope="shop",name="a",condition="archiving_fails"}', values: '1x120'}
+      - {series: 'pgregent_condition{scope="shop",name="a",condition="backup_too_old"}', values: '1x120'}
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: PgregentArchivingFails
+      - eval_time: 6m
+        alertname: PgregentArchivingFails
+        exp_alerts:
+          - exp_labels: {severity: warning, scope: shop, name: a}
+            exp_annotations: {summary: 'shop: a does not archive its WAL'}
+      - eval_time: 16m
+        alertname: PgregentBackupAtRisk
+        exp_alerts:
+          - exp_labels: {severity: warning, scope: shop, name: a, condition: backup_too_old}
+            exp_annotations: {summary: 'shop: a reports backup_too_old'}
+
   - name: the store is silent
     interval: 10s
     input_series:

@@ -84,6 +84,21 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.name }} has not heard of the store for {{ $value | humanizeDuration }}"
 
+      - alert: PgregentArchivingFails
+        expr: max by (scope, name) (pgregent_condition{condition=~"archiving_fails|archiving_stalls"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: {{ $labels.name }} does not archive its WAL"
+
+      # The limit for the age is the setting backup.max_age.
+      - alert: PgregentBackupAtRisk
+        expr: max by (scope, name, condition) (pgregent_condition{condition=~"backup_.*"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: {{ $labels.name }} reports {{ $labels.condition }}"
+
       # Longer than most maintenance.
       - alert: PgregentPaused
         expr: max by (scope) (patroni_is_paused) == 1

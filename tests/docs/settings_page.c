@@ -48,6 +48,7 @@ static const struct section sections[] = {
 			"`_replica` and `_standby_leader`, too."),
 	SECTION("postgresql.", "postgresql, in the file alone"),
 	SECTION("pooler.", "pooler", .says = "See [pooler.md](pooler.md)."),
+	SECTION("backup.", "backup", .says = "See [backup.md](backup.md)."),
 	SECTION("watchdog.", "watchdog"),
 	SECTION("tags.", "tags", .says = "Other keys are yours; all are published in the store."),
 	SECTION("", "The member"),

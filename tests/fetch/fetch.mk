@@ -21,6 +21,7 @@ DEBS_pg17 := trixie postgresql-17 postgresql-client-17
 DEBS_pg18 := forky postgresql-18 postgresql-client-18
 DEBS_pg19 := experimental postgresql-19 postgresql-client-19
 DEBS_pgbouncer := sid pgbouncer
+DEBS_pgbackrest := trixie pgbackrest
 DEBS_etcd35 := trixie etcd-server etcd-client
 DEBS_etcdsid := sid etcd-server etcd-client
 VERSIONS ?= 10 11 12 13 14 16 17 18 19
@@ -37,6 +38,11 @@ integration-debs-full: $(DEBS)/pg15.8.ready
 $(DEBS)/kube.ready: tests/fetch/conda-kube.sh
 	@tests/fetch/conda-kube.sh $(DEBS)/kube
 	@[ -e $(DEBS)/kube.unavailable ] || touch $@
+# A pgBackRest that knows PostgreSQL 17, and an S3 server.
+integration-debs-full: $(DEBS)/pgbackrest.ready $(DEBS)/seaweedfs.ready
+$(DEBS)/seaweedfs.ready: tests/fetch/conda-seaweedfs.sh
+	@tests/fetch/conda-seaweedfs.sh $(DEBS)/seaweedfs
+	@[ -e $(DEBS)/seaweedfs.unavailable ] || touch $@
 # Released commits, built as they are: whoever runs one comes from there to this tree.
 RELEASED := ef0ced8 49ce6f8
 integration-released: $(RELEASED:%=build/released/%.ready)

@@ -24,6 +24,7 @@ allowed() { # file -> regular expressions, separated by spaces, for the start of
 	worker/programs/files/*) echo "common/core/ common/model/ worker/programs/files/" ;;
 	worker/programs/pg_upgrade/*) echo "common/ worker/programs/(files|pg_upgrade)/" ;;
 	worker/programs/setup/*) echo "common/ worker/programs/(etcd|setup)/" ;;
+	worker/programs/backup/*) echo "common/ worker/programs/(files|pg_upgrade|backup)/" ;;
 	worker/programs/etcd/*) echo "common/ worker/programs/etcd/" ;;
 	worker/postgres/client/*) echo "common/ worker/base/coroutine.h worker/postgres/client/ worker/postgres/config/recovery.h" ;;
 	worker/postgres/*) echo "common/ worker/base/coroutine.h worker/base/supervisor_client.h worker/postgres/" ;;
@@ -84,6 +85,7 @@ check_libs pgregent-api '^lib(microhttpd|gnutls|yaml|jansson|cares).*\.so'
 check_libs pgregent-store '^lib(gnutls|yaml|jansson|curl|cares).*\.so'
 check_libs pgregent-setup '^lib(gnutls|pq|yaml|jansson|curl|cares).*\.so'
 check_libs pgregent-pgupgrade '^lib(pq|jansson).*\.so'
+check_libs pgregent-backup '^lib(pq|yaml|jansson|cares).*\.so'
 check_libs pgregentctl '^lib(pq|yaml|jansson|curl|cares).*\.so'
 # What must never be wrong is what the dead-man is built from, headers included. It has to stay so short that a
 # careful person reads it in an afternoon; blank lines are not counted.

@@ -28,6 +28,7 @@
 #include "worker/postgres/config/address.h"
 #include "worker/postgres/operations/bootstrap.h"
 #include "worker/postgres/config/parameters.h"
+#include "worker/server/backup.h"
 #include "worker/server/hang.h"
 #include "worker/server/observe.h"
 #include "worker/server/upkeep.h"
@@ -129,7 +130,7 @@ static void fill_pgctx(struct config *cf)
 	const char *text = json_path_text(pg, "bin_dir");
 	p->pg = pg;
 	p->settings_serial++;
-	p->bootstrap = json_object_get(cf->local.tree, "bootstrap");
+	p->bootstrap = backup_bootstrap_peek(cf->server);
 	p->standby =
 		cf->g->set.standby_cluster ? json_object_get(cf->dynamic, "standby_cluster") : NULL;
 	p->set = &cf->g->set;
@@ -238,9 +239,11 @@ static void apply(struct config *cf)
 	tell_overridden(cf);
 	tell_one_role(cf, pg);
 	warn_of_open_rest(cf);
+	backup_configure(cf->server, pg);
 	json_decref(cf->pg_section);
 	cf->pg_section = pg;
 	fill_pgctx(cf);
+	backup_write_files(cf->server);
 	cf->up->applied(cf->arg);
 	cf->loud = false;
 	if (cf->store->dcs != NULL) {

@@ -113,6 +113,7 @@ static void cluster_changes(struct explain *ex)
 	history_changes(ex, c, first);
 	sync_changes(ex, c, first);
 	pg_upgrade_changes(ex, c, first);
+	restore_changes(ex, c, first);
 	seen->unlocked = cluster_unlocked(c);
 	if (!seen->unlocked)
 		memcpy(seen->leader, c->leader, sizeof(seen->leader));

@@ -32,11 +32,13 @@ void explain_update(struct explain *ex)
 	ex->conditions.incomplete = ex->view->request.shutdown || store_failing(ex->store, now_ms);
 	conditions_begin(&ex->conditions, now_ms);
 	detect_cluster(ex);
-	if (!detect_pg_upgrade(ex))
+	bool restoring = detect_restore(ex);
+	if (!detect_pg_upgrade(ex) && !restoring)
 		detect_postgres(ex);
 	detect_resources(ex);
 	detect_config(ex);
 	detect_pooler(ex);
+	detect_backup(ex);
 	detect_vitals(ex);
 	conditions_end(&ex->conditions, now_ms);
 	if (!ex->conditions.changed)

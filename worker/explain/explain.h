@@ -20,6 +20,8 @@ struct last_seen {
 	char sync_standbys[FIELD_TEXT_BYTES];
 	int64_t pg_upgrade_id;
 	enum pgu_phase pg_upgrade_phase;
+	int64_t restore_id;
+	enum restore_phase restore_phase;
 	enum pg_role role;
 	uint64_t exited_generation;
 	bool supervisor_known, shutdown;
@@ -94,6 +96,9 @@ void detect_config(struct explain *ex);
 void detect_pooler(struct explain *ex);
 bool detect_pg_upgrade(struct explain *ex); /* true: it is why PostgreSQL does not serve */
 void pg_upgrade_changes(struct explain *ex, const struct cluster *c, bool first);
+bool detect_restore(struct explain *ex); /* the same */
+void restore_changes(struct explain *ex, const struct cluster *c, bool first);
+void detect_backup(struct explain *ex);
 /* The state of a PostgreSQL from which the agent has no facts. */
 const char *state_without_facts(const struct explain *ex);
 /* The last decision without its rule, and what that rule advises. */

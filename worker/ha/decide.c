@@ -398,6 +398,7 @@ static bool (*const cycle_rules[])(struct step *) = {
 	rule_shutdown,		  /* 1.15 */
 	rule_adopt_key,		  /* X2 */
 	rule_pg_upgrade,	  /* X130 to X133: before every rule that starts PostgreSQL */
+	rule_restore,		  /* X150 to X153: the same */
 	rule_lock_lost,		  /* X1, E5 */
 	rule_store_failing,	  /* J */
 	rule_foreign_key,	  /* X3 */

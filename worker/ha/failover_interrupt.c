@@ -3,6 +3,7 @@
  * CHECKPOINT before a restart, or this is maintenance mode or a standby cluster. Pure. */
 #include "worker/ha/demotion.h"
 #include "worker/ha/pg_upgrade.h"
+#include "worker/ha/restore.h"
 #include "worker/ha/step.h"
 
 #define POLL_AGAIN_MS 2000 /* the removal of a refused request takes a moment */
@@ -24,7 +25,7 @@ static bool request_waits(const struct step *s)
 	const struct ha_view *v = s->v;
 	if (!handover_is_failover(s) || !s->has_lock || s->m->outage.cause != OUTAGE_NONE ||
 		s->m->bootstrap.running || v->request.shutdown || v->proc == PG_PROC_FENCING ||
-		(s->paused && !s->primary) || pgu_holds_back(v))
+		(s->paused && !s->primary) || pgu_holds_back(v) || restore_holds_back(v))
 		return false;
 	if (v->task == TASK_DEMOTE && runs(s))
 		return demotes_for_switchover(s);

@@ -79,6 +79,8 @@ static const char *cluster_obstacle(const struct cluster *c, const struct settin
 	const struct pg_upgrade *u = pgu_peek(c);
 	if (u != NULL && !pgu_ended(u))
 		return "another upgrade is in progress: end it with --finish or --back";
+	if (restore_runs(restore_peek(c)))
+		return "a restore is in progress: end it with pgregentctl restore";
 	if (set->pause)
 		return "the cluster is in maintenance mode, in which nothing is fenced: run "
 		       "pgregentctl resume";

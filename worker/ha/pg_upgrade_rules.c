@@ -67,7 +67,7 @@ static bool phase_older(const struct step *s, int64_t ms)
 }
 
 /* LSNs and timelines of one database system say nothing about the other. */
-static void forget_database_system(struct step *s)
+void forget_database_system(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	m->wal = (struct ha_wal_memory){ .timeline = 0 };
@@ -82,7 +82,7 @@ static void forget_database_system(struct step *s)
 
 /* The leader key was held since the primary stopped, so it starts as one. Otherwise the ordinary
  * rules start a standby, which takes part in a leader race. */
-static bool resume_primary(struct step *s)
+bool resume_primary(struct step *s, enum rule rule, const char *operation)
 {
 	const struct pg_files *f = s->v->files;
 	if (!s->m->leader.stopped_for_upgrade || s->pg_there || s->v->proc == PG_PROC_FENCING ||
@@ -95,7 +95,7 @@ static bool resume_primary(struct step *s)
 	struct ha_action *a = plan_task(s, TASK_START_PRIMARY);
 	a->task.start.role = PG_ROLE_PRIMARY;
 	a->task.timeout_ms = s->set->primary_start_timeout_ms;
-	return plan_done(s, RULE_X131, "major upgrade: starting PostgreSQL %d", (int)f->major);
+	return plan_done(s, rule, "%s: starting PostgreSQL %d", operation, (int)f->major);
 }
 
 /* ---- before the new version is the cluster (X130) ---- */
@@ -142,7 +142,7 @@ static bool preparing(struct step *s, const struct pg_upgrade *u)
 		(outcome(s, PGU_STEP_PREPARE) != PGU_NOT_RUN &&
 			outcome(s, PGU_STEP_PREPARE) != PGU_OK)) {
 		set_phase(s, PGU_ABORTED, s->v->pg_upgrade.error);
-		return resume_primary(s);
+		return resume_primary(s, RULE_X131, "major upgrade");
 	}
 	if (!s->primary || !s->v->sql->valid || s->v->lock != LOCK_HELD || s->v->store != STORE_OK)
 		return false;
@@ -238,15 +238,8 @@ static bool take_leader_key(struct step *s, enum rule rule)
 	return plan_await(s, STAGE_UPGRADE, AWAIT_DCS, s->set->retry_timeout_ms, rule);
 }
 
-/* No other member has the data of this version yet, so there is no leader race. */
-static bool rewrite_keys(struct step *s, enum rule rule)
+void lead_other_data(struct step *s)
 {
-	if (step_aside(s, rule, false))
-		return true;
-	if (!s->has_lock || s->v->lock != LOCK_HELD)
-		return take_leader_key(s, rule);
-	if (outcome(s, PGU_STEP_KEYS) == PGU_OK)
-		return waits(s, rule, "waiting for the DCS to show the new /initialize");
 	forget_database_system(s);
 	s->m->leader.lock_won = true;
 	s->m->race.decided = false;
@@ -256,6 +249,18 @@ static bool rewrite_keys(struct step *s, enum rule rule)
 			.quorum = strict && s->sync == SYNC_QUORUM,
 			.n = strict,
 			.placeholder = strict };
+}
+
+/* No other member has the data of this version yet, so there is no leader race. */
+static bool rewrite_keys(struct step *s, enum rule rule)
+{
+	if (step_aside(s, rule, false))
+		return true;
+	if (!s->has_lock || s->v->lock != LOCK_HELD)
+		return take_leader_key(s, rule);
+	if (outcome(s, PGU_STEP_KEYS) == PGU_OK)
+		return waits(s, rule, "waiting for the DCS to show the new /initialize");
+	lead_other_data(s);
 	return run(s, PGU_STEP_KEYS, rule, "rewriting /sync, /history, /status and /initialize");
 }
 
@@ -353,7 +358,7 @@ static bool afterwards(struct step *s, const struct pg_upgrade *u)
 	bool serves = s->has_lock && s->primary && s->v->sql->valid;
 	if (s->v->task != TASK_NONE || s->v->orphan_job)
 		return false;
-	if (resume_primary(s))
+	if (resume_primary(s, RULE_X131, "major upgrade"))
 		return true;
 	/* Commits may wait for the first standby, and no event tells that it streams. */
 	if (serves && s->sync != SYNC_OFF && s->c->sync_voter_count == 0 &&

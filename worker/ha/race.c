@@ -2,6 +2,7 @@
  */
 #include "common/model/history.h"
 #include "worker/ha/pg_upgrade.h"
+#include "worker/ha/restore.h"
 #include "worker/ha/step.h"
 
 /* ---- who is asked, and what the answers mean ---- */
@@ -570,6 +571,8 @@ const char *ha_nofailover_reason(const struct ha_view *view, const struct ha_mem
 	step_init(&s, view, NULL, NULL, NULL); /* facts only: none of what follows writes */
 	if (!s.has_lock && pgu_holds_back(view))
 		return "a major upgrade keeps it from serving";
+	if (!s.has_lock && restore_holds_back(view))
+		return "a restore keeps it from serving";
 	if (s.has_lock || s.primary || s.quorum_active)
 		return NULL;
 	s.failsafe_void = memory->failsafe.void_version;

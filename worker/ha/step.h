@@ -162,6 +162,12 @@ bool stage_upgrade(struct step *s);
 
 /* pg_upgrade_rules.c: X130 to X133 */
 bool rule_pg_upgrade(struct step *s);
+void forget_database_system(struct step *s);
+void lead_other_data(struct step *s); /* without a leader race, and without standbys */
+bool resume_primary(struct step *s, enum rule rule, const char *operation);
+
+/* restore_rules.c: X150 to X153 */
+bool rule_restore(struct step *s);
 
 /* race.c: C, D */
 bool rule_no_leader(struct step *s);

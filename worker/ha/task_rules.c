@@ -24,6 +24,7 @@ const char *ha_task_word(enum ha_task task)
 		[TASK_REWIND_CHECK] = "checking for divergence",
 		[TASK_TRIAL_START] = "trial start",
 		[TASK_PG_UPGRADE] = "major upgrade",
+		[TASK_RESTORE] = "restore",
 	};
 	INVARIANT((unsigned)task < TASK_COUNT);
 	return words[task];

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/config/backup.h"
 #include "common/config/container.h"
 #include "common/config/dynamic.h"
 #include "common/config/local.h"
@@ -203,6 +204,18 @@ static enum err_code pooler_refused(const json_t *tree, struct err *err)
 	return rc;
 }
 
+/* The same holds for pgBackRest. */
+static bool lacks_pgbackrest(const json_t *tree)
+{
+	char program[LIMIT_PATH];
+	struct err err = ERR_INIT;
+	if (json_object_size(json_object_get(tree, "backup")) == 0 ||
+		backup_find_program(json_path_text(tree, "backup.program"), program, &err) == ERR_OK)
+		return false;
+	fprintf(stderr, "%s\n", err.text);
+	return true;
+}
+
 /* What the checks found, then what the start refuses all the same. */
 static bool is_good(struct local_config *c, const struct options *o)
 {
@@ -242,6 +255,7 @@ static bool is_good(struct local_config *c, const struct options *o)
 			fprintf(stderr, "%s\n", pooler_err.text);
 		count++;
 	}
+	count += lacks_pgbackrest(fitted.tree);
 	if (version_refused(fitted.tree, &err) != ERR_OK) {
 		fprintf(stderr, "%s\n", err.text);
 		count++;

@@ -16,11 +16,14 @@
 #include "common/core/str.h"
 #include "common/dcs/decode.h"
 #include "common/dcs/pg_upgrade_key.h"
+#include "common/dcs/restore_key.h"
 #include "common/ext/dns.h"
 #include "common/ext/http.h"
 #include "common/ext/json.h"
 #include "common/model/history.h"
 #include "worker/ha/pg_upgrade.h"
+#include "worker/ha/restore.h"
+#include "worker/server/backup.h"
 #include "worker/server/disk_watch.h"
 #include "worker/server/hang.h"
 #include "worker/server/installed.h"
@@ -223,6 +226,7 @@ static json_t *member_doc(const struct publish *pb)
 		json_object_set_new(o, "broken", json_true());
 	requests_lasting_facts(pb->requests, o);
 	disk_watch_describe(pb->server, o);
+	backup_describe(pb->server, false, o);
 	hang_describe(pb->server, o);
 	describe_conditions(pb, CONDITIONS_ALL, o);
 	return o;
@@ -418,6 +422,10 @@ void publish_member(struct publish *pb)
 	if (pb->view->set != NULL && pgu_part_of(pb->view) != PGU_PART_NONE)
 		json_object_set_new(o, "pg_upgrade",
 			pgu_encode_part(pb->store->c->pg_upgrade.id, pgu_part_of(pb->view)));
+	if (pb->view->set != NULL && restore_part_of(pb->view) != RESTORE_PART_NONE)
+		json_object_set_new(o, "restore",
+			restore_encode_part(pb->store->c->restore.id, restore_part_of(pb->view)));
+	backup_describe(pb->server, true, o);
 	hang_describe(pb->server, o);
 	describe_conditions(pb, CONDITIONS_MEMBER_KEY, o);
 	progress_describe_in_key(pb->server, o);

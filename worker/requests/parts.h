@@ -20,6 +20,9 @@ void requests_change_config(
 	struct requests *rq, uint64_t id, const struct msg_api_req *q, const json_t *body);
 /* pg_upgrade_request.c */
 void requests_pg_upgrade(struct requests *rq, uint64_t id, const json_t *body);
+/* backup_request.c */
+void requests_backup(struct requests *rq, uint64_t id, const json_t *body);
+void requests_restore(struct requests *rq, uint64_t id, const json_t *body);
 /* facts_answer.c */
 void requests_ask_facts(struct requests *rq, uint64_t id);
 void requests_on_status(

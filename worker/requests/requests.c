@@ -348,6 +348,8 @@ void requests_message(struct requests *rq, const struct ipc_msg *m)
 		break;
 	case API_REINITIALIZE: reinitialize(rq, m->id, body); break;
 	case API_PG_UPGRADE: requests_pg_upgrade(rq, m->id, body); break;
+	case API_BACKUP: requests_backup(rq, m->id, body); break;
+	case API_RESTORE: requests_restore(rq, m->id, body); break;
 	case API_FAILSAFE: failsafe(rq, m->id, body); break;
 	case API_POOLER: pooler_request(rq->server->pooler, m->id, body); break;
 	case API_SIGTERM: requests_answer(rq, m->id, 202, API_TEXT, "shutdown scheduled"); break;

@@ -63,6 +63,7 @@ struct requests {
 	struct scheduled_restart scheduled;
 	struct rolling_reservation rolling;
 	bool pg_upgrade_checks; /* pgregentctl pg-upgrade --check runs on this member */
+	unsigned backup_questions; /* jobs of pgregent-backup that a request waits for */
 	bool ready_sent;	/* api listens: the service manager knows */
 	uint64_t upgrade_id;	/* request that waits for the supervisor's word; 0 = none */
 	struct waiter waiters[WAITERS_MAX];

@@ -11,7 +11,7 @@
 #include "worker/server/pg_upgrade.h"
 #include "worker/server/task.h"
 
-static json_t *connection(
+json_t *pgu_connection(
 	const struct pgctx *p, const char *section, const char *host, const char *port)
 {
 	static struct conninfo words; /* large */
@@ -33,8 +33,8 @@ static json_t *leader_connections(struct server *srv)
 	json_t *list = json_array();
 	if (cluster_unlocked(srv->store->c) || !task_target_of(srv, srv->store->c->leader, &leader))
 		return list;
-	json_array_append_new(list, connection(&srv->pg, "rewind", leader.host, leader.port));
-	json_array_append_new(list, connection(&srv->pg, "superuser", leader.host, leader.port));
+	json_array_append_new(list, pgu_connection(&srv->pg, "rewind", leader.host, leader.port));
+	json_array_append_new(list, pgu_connection(&srv->pg, "superuser", leader.host, leader.port));
 	return list;
 }
 
@@ -59,14 +59,14 @@ void pgu_command(struct server *srv, const char *mode, const struct pg_upgrade *
 		"data_dir", p->data_dir, "config_dir", p->config_dir, "conf_name", p->conf_name,
 		"runtime_dir", srv->g->welcome.runtime_dir, "bin_dir", p->bin_dir, "leads",
 		str_eq(srv->store->c->leader, p->name), "upgrade", u != NULL ? pgu_encode(u) : NULL,
-		"local", connection(p, "superuser", p->local_host, p->local_port), "leader",
+		"local", pgu_connection(p, "superuser", p->local_host, p->local_port), "leader",
 		leader_connections(srv), "members", member_names(srv->store->c), "options",
 		options);
 	AUTO_FREE char *text = request != NULL ? json_compact(request) : NULL;
 	host_cmd_env(out, "PGREGENT_PG_UPGRADE", text != NULL ? text : "");
 }
 
-json_t *pgu_response(const char *output, size_t len, const char *errors)
+json_t *step_response(const char *program, const char *output, size_t len, const char *errors)
 {
 	json_t *doc = len > 0 ? json_read(output, len, NULL) : NULL;
 	if (json_path_str(doc, "outcome") != NULL && json_path_str(doc, "error") != NULL)
@@ -76,8 +76,12 @@ json_t *pgu_response(const char *output, size_t len, const char *errors)
 	str_copy_end(text, sizeof(text), errors != NULL ? errors : "");
 	for (char *c = text; *c != '\0'; c++)
 		*c = *c >= ' ' && *c <= '~' ? *c : ' ';
-	return json_pack("{s:s,s:s+}", "outcome", "try_again", "error",
-		"pgregent-pgupgrade gave no result: ", text);
+	return json_pack("{s:s,s:s++}", "outcome", "try_again", "error", program, " gave no result: ", text);
+}
+
+json_t *pgu_response(const char *output, size_t len, const char *errors)
+{
+	return step_response("pgregent-pgupgrade", output, len, errors);
 }
 
 enum pgu_outcome pgu_outcome_of(const json_t *response)

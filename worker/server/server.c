@@ -2,6 +2,7 @@
 #include "worker/server/server.h"
 
 #include "worker/server/archive_check.h"
+#include "worker/server/backup.h"
 #include "worker/server/errand.h"
 #include "worker/server/hang.h"
 #include "worker/server/installed.h"
@@ -39,7 +40,8 @@ enum err_code server_init(struct server *srv, struct err *err)
 	srv->standby_slots = standby_slots_new();
 	srv->progress = progress_new(srv);
 	srv->pg_upgrade = pgu_new(srv);
-	if (srv->pg_upgrade == NULL)
+	srv->backup = backup_new(srv);
+	if (srv->pg_upgrade == NULL || srv->backup == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");
 	if (srv->slot_reporter == NULL || srv->standby_slots == NULL || srv->progress == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");

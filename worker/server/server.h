@@ -141,6 +141,7 @@ struct server {
 	struct repair *repair;		     /* repair.c */
 
 	struct pgu *pg_upgrade; /* pg_upgrade.c */
+	struct backup *backup;	/* backup.c */
 
 	/* errand.c */
 	bool checkpoint_running, checkpoint_done; /* the one after a promotion */

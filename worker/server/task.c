@@ -18,6 +18,7 @@
 #include "worker/postgres/config/preload.h"
 #include "worker/postgres/operations/slot_copy.h"
 #include "worker/postgres/operations/trial_start.h"
+#include "worker/server/backup.h"
 #include "worker/server/observe.h"
 #include "worker/server/pg_upgrade.h"
 #include "worker/server/repair.h"
@@ -181,6 +182,8 @@ static void on_done(struct co *co, void *arg)
 	if (ended == TASK_BOOTSTRAP || ended == TASK_CLONE || ended == TASK_REINIT ||
 		ended == TASK_PROMOTE)
 		observe_known(srv);
+	if (ended == TASK_CLONE || ended == TASK_REINIT || ended == TASK_RESTORE)
+		restore_look_again(srv);
 	if (srv->tasks->next_set) {
 		srv->tasks->next_set = false;
 		struct task_order next = srv->tasks->next;
@@ -366,7 +369,9 @@ static void start_clone(struct server *srv, const struct ha_task_args *a, bool r
 	srv->tasks->clone = (struct seq_clone){ .p = &srv->pg,
 		.source = source,
 		.follow = source,
-		.from_leader = reinit && a->clone.from_leader,
+		.from_leader = (reinit && a->clone.from_leader) ||
+(source.kind == TARGET_MEMBER && !backup_prepare_clone(srv)),
+.restore_id = restore_clone_begins(srv),
 		.stop_first = reinit,
 		.source_left = source_left,
 		.arg = srv,
@@ -534,12 +539,16 @@ void task_start(struct server *srv, const struct task_order *o)
 	case TASK_PG_UPGRADE:
 		start(srv, pgu_task_prepare(srv, a->pg_upgrade_step), pgu_task_step);
 		break;
+	case TASK_RESTORE:
+		start(srv, restore_task_prepare(srv, a->restore_step), restore_task_step);
+		break;
 	case TASK_START_PRIMARY: start_primary(srv, a); break;
 	case TASK_RESTART_AFTER_FAILURE:
 	case TASK_CHANGE_CONNINFO:
 	case TASK_FOLLOW_AFTER_DEMOTION: start_follow(srv, a); break;
 	case TASK_PROMOTE:
 		slots_promoting(srv);
+		backup_pause_fetch(srv, true);
 		srv->tasks->promote = (struct seq_promote){ .p = &srv->pg,
 			.lease_until = lease_until,
 			.arg = srv,

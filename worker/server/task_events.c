@@ -24,7 +24,8 @@ const char *task_label(enum ha_task task)
 		[TASK_COPY_SLOTS] = "copy of logical slots",
 		[TASK_REWIND_CHECK] = "check for a diverged timeline",
 		[TASK_TRIAL_START] = "trial start",
-		[TASK_PG_UPGRADE] = "step of the major upgrade" };
+		[TASK_PG_UPGRADE] = "step of the major upgrade",
+		[TASK_RESTORE] = "step of the restore" };
 	return labels[task];
 }
 

@@ -23,6 +23,7 @@ static const struct row {
 	{ "initialize", KUBE_CONFIG, .note = "initialize" },
 	{ "history", KUBE_CONFIG, .note = "history" },
 	{ "pg_upgrade", KUBE_CONFIG, .note = "pg_upgrade" },
+	{ "restore", KUBE_CONFIG, .note = "restore" },
 	{ "failover", KUBE_FAILOVER, NULL,
 		{ "leader", "member", "scheduled_at", "allow_slot_loss", "terminate_transactions",
 			"refused" },

@@ -84,6 +84,9 @@ struct seq_places {
 void seq_places_step(struct co *co);
 void seq_places_done(struct seq_places *s);
 
+/* The replica method and the bootstrap method that the section backup adds. */
+#define REPOSITORY_METHOD "repository"
+
 struct seq_clone {
 	struct co co;
 	struct pgctx *p;
@@ -92,6 +95,7 @@ struct seq_clone {
 	struct pg_target follow; /* whom to stream from afterwards */
 	bool from_leader;	 /* pg_basebackup only */
 	bool stop_first;	 /* reinit */
+	int64_t restore_id;	 /* for RESTORE_MARK_FILE; 0 = the cluster was never restored */
 	enum pg_role role;
 	enum pg_mark mark; /* of the directory while it is filled */
 	/* True if the source has left the cluster, so that a retry is pointless. May be NULL. */

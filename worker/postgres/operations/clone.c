@@ -9,6 +9,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/core/files_msgs.h"
+#include "common/model/restore.h"
 #include "worker/postgres/operations/argv.h"
 #include "worker/postgres/operations/bootstrap.h"
 #include "worker/postgres/operations/source_timeouts.h"
@@ -203,6 +204,15 @@ static void restore_configs(struct seq_clone *s)
 	co_files(&s->co, FILES_RESTORE_CONFIGS, 0, 0, 0, tail.data, tail.len, FILES_MS);
 }
 
+/* A copy from an older backup is not on the timeline of the last restore yet (X153). */
+static void mark_as_restored(struct seq_clone *s)
+{
+	char tail[sizeof(RESTORE_MARK_FILE) + 24] = RESTORE_MARK_FILE;
+	int n = snprintf(tail + sizeof(RESTORE_MARK_FILE), 24, "%lld\n", (long long)s->restore_id);
+	co_files(&s->co, FILES_WRITE_ATOMIC, 0, 0, 0, tail, sizeof(RESTORE_MARK_FILE) + (size_t)n,
+		FILES_MS);
+}
+
 static void remove_data(struct co *co)
 {
 	co_files(co, FILES_REMOVE_DATA_DIR, 0, 0, 0, NULL, 0, REMOVE_MS);
@@ -272,6 +282,8 @@ void seq_clone_step(struct co *co)
 		if (s->source.kind == TARGET_NONE &&
 			(s->use_basebackup || !method_flag(s, "no_leader")))
 			continue;
+		if (s->wal_dir[0] != '\0' && str_eq(method_name(s), REPOSITORY_METHOD))
+			continue; /* Only pg_basebackup keeps the WAL on its volume. */
 		for (s->attempt = 0; s->attempt < (s->use_basebackup ? BASEBACKUP_TRIES : 1);
 			s->attempt++) {
 			if (s->attempt > 0) {
@@ -363,6 +375,12 @@ copied:
 	CO_WAIT(co);
 	if (!co->ok && co->sys_errno != ENOSYS)
 		CO_RETURN(co, false, "could not finish the cloned tablespaces: %s", co->note);
+	if (s->restore_id != 0) {
+		mark_as_restored(s);
+		CO_WAIT(co);
+		if (!co->ok)
+			CO_RETURN(co, false, "could not write " RESTORE_MARK_FILE ": %s", co->note);
+	}
 	mark_data_dir(co, s->mark == PG_MARK_BOOTSTRAP ? PG_MARK_ROLES : PG_MARK_NONE);
 	CO_WAIT(co);
 	/* With it the copy is made anew, should this worker end now. */

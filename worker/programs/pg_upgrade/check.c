@@ -185,7 +185,9 @@ static void check_archive(struct check *k, PGconn *conn)
 		"'archive_library') AND current_setting('archive_mode') <> 'off')");
 	for (int i = 0; i < PQntuples(rows); i++) {
 		const char *name = PQgetvalue(rows, i, 0), *command = PQgetvalue(rows, i, 1);
+		/* With the section backup the new primary upgrades the stanza. */
 		if (strstr(command, "PG_VERSION") != NULL ||
+			strstr(command, request_text(k->j, "runtime_dir")) != NULL ||
 			json_is_true(json_path(k->j->request, "options.archive_ready")))
 			continue;
 		if (strstr(command, "pgbackrest") != NULL)

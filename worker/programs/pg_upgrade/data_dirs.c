@@ -96,7 +96,7 @@ void data_refuse_mounts(const struct job *j)
 /* ---- the user's files ---- */
 
 /* Everything else at the top of a data directory is configuration, certificates or logs. */
-static bool belongs_to_version(const char *name)
+bool data_belongs_to_version(const char *name)
 {
 	static const char *const names[] = { "PG_VERSION", "base", "global", "pg_commit_ts",
 		"pg_dynshmem", "pg_logical", "pg_multixact", "pg_notify", "pg_replslot",
@@ -147,7 +147,7 @@ static void carry(const char *path, const char *name, const struct stat *st, voi
 		copy_file(path, to.s, st->st_mode);
 }
 
-static void carry_user_files(const struct job *j)
+void data_carry_user_files(const struct job *j)
 {
 	json_auto_t *made = files_list(j->other.s), *names = files_list(j->data.s);
 	json_t *entry;
@@ -162,7 +162,7 @@ static void carry_user_files(const struct job *j)
 		const char *name = json_string_value(entry);
 		struct path from = path_of("%s/%s", j->data.s, name);
 		struct stat st;
-		if (belongs_to_version(name) || files_exist(path_of("%s/%s", j->other.s, name).s) ||
+		if (data_belongs_to_version(name) || files_exist(path_of("%s/%s", j->other.s, name).s) ||
 			lstat(from.s, &st) < 0)
 			continue;
 		if (S_ISDIR(st.st_mode))
@@ -178,7 +178,7 @@ void data_complete(const struct job *j)
 	json_t *name;
 	size_t i;
 	struct stat st;
-	carry_user_files(j);
+	data_carry_user_files(j);
 	if (stat(j->data.s, &st) < 0 || chmod(j->other.s, st.st_mode & 07777) < 0)
 		fail("could not set the mode of %s: %m", j->other.s);
 	files_write(path_of("%s/" PGU_BIN_DIR_FILE, j->other.s).s, path_of("%s\n", j->new_bin.s).s);

@@ -10,12 +10,9 @@
 #include <sys/file.h>
 #include <unistd.h>
 
-#include "common/core/utf8.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/ext/json.h"
 #include "worker/programs/pg_upgrade/upgrade.h"
-
-#define TEXT_MAX 1200 /* the supervisor keeps 16 kB of the response */
 
 static const struct step {
 	const char *name;
@@ -42,24 +39,7 @@ static struct {
 	bool ending;
 } self;
 
-json_t *text_json(const char *text)
-{
-	char line[TEXT_MAX];
-	size_t n = 0;
-	utf8_copy(line, sizeof(line), text);
-	for (const char *c = line; *c != '\0'; c++) {
-		bool blank = (unsigned char)*c <= ' ';
-		if (!blank || (n > 0 && line[n - 1] != ' '))
-			line[n++] = blank ? ' ' : *c;
-	}
-	line[n > 0 && line[n - 1] == ' ' ? n - 1 : n] = '\0';
-	json_t *valid = json_string(line);
-	for (char *c = line; valid == NULL && *c != '\0'; c++)
-		*c = (unsigned char)*c < 128 ? *c : '?';
-	return valid != NULL ? valid : json_string(line);
-}
-
-static _Noreturn void respond(const char *outcome, const char *error)
+void step_respond(const char *outcome, const char *error)
 {
 	struct job *j = &self.job;
 	bool again = self.ending, runs = self.step != NULL && self.step->run == step_run;
@@ -88,44 +68,6 @@ static _Noreturn void respond(const char *outcome, const char *error)
 	else
 		write_all(STDOUT_FILENO, text, strlen(text), "the response");
 	_exit(0);
-}
-
-void fail(const char *fmt, ...)
-{
-	char text[8 * TEXT_MAX];
-	va_list ap;
-	va_start(ap, fmt);
-	vsnprintf(text, sizeof(text), fmt, ap);
-	va_end(ap);
-	respond("failed", text);
-}
-
-void fail_for_now(const char *fmt, ...)
-{
-	char text[TEXT_MAX];
-	va_list ap;
-	va_start(ap, fmt);
-	vsnprintf(text, sizeof(text), fmt, ap);
-	va_end(ap);
-	respond("try_again", text);
-}
-
-struct path path_of(const char *fmt, ...)
-{
-	struct path path;
-	va_list ap;
-	va_start(ap, fmt);
-	int n = vsnprintf(path.s, sizeof(path.s), fmt, ap);
-	va_end(ap);
-	if (n < 0 || n >= (int)sizeof(path.s))
-		fail("a path is longer than %d bytes: %.200s", LIMIT_PATH - 1, path.s);
-	return path;
-}
-
-const char *request_text(const struct job *j, const char *key)
-{
-	const char *text = json_path_str(j->request, key);
-	return text != NULL ? text : "";
 }
 
 /* A step of a previous worker may still run. The lock ends with the process. */
@@ -178,5 +120,5 @@ int main(int argc, char **argv)
 		wait_for_other_steps(&self.job);
 	self.step = step;
 	step->run(&self.job);
-	respond("ok", "");
+	step_respond("ok", "");
 }

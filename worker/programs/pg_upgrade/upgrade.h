@@ -33,6 +33,9 @@ struct job {
 };
 
 /* main.c */
+_Noreturn void step_respond(const char *outcome, const char *error);
+
+/* step.c */
 _Noreturn void fail(const char *fmt, ...) PRINTF(1, 2);
 _Noreturn void fail_for_now(const char *fmt, ...) PRINTF(1, 2); /* a later attempt may succeed */
 struct path path_of(const char *fmt, ...) PRINTF(1, 2);
@@ -80,6 +83,8 @@ bool data_wal_dir(const struct job *j, struct path *out); /* for the new version
 /* The directories of that version in the tablespaces of dir, as names that count from dir. */
 json_t *data_tablespaces(const char *dir, int major);
 void data_refuse_mounts(const struct job *j);
+bool data_belongs_to_version(const char *name);	 /* at the top of a data directory */
+void data_carry_user_files(const struct job *j); /* from .data to .other */
 void data_complete(const struct job *j); /* gives "new" the user's files, and syncs it */
 void data_exchange(const struct job *j);
 void step_activate(struct job *j);

@@ -1,0 +1,38 @@
+/* The section `backup` of the local configuration, and pgBackRest's configuration that follows. */
+#pragma once
+#include <jansson.h>
+
+#include "common/core/buf.h"
+#include "common/core/err.h"
+#include "common/core/limits.h"
+
+#define BACKUP_DEFAULT_RETENTION       2
+#define BACKUP_DEFAULT_FETCH_TIMEOUT_S 10
+
+struct backup_repository {
+	char stanza[LIMIT_NAME];
+	json_t *options; /* pgBackRest's names to texts, with secrets; owned; NULL = none */
+};
+
+struct backup_settings {
+	struct backup_repository own;	 /* .options NULL: there is no section */
+	struct backup_repository source; /* of bootstrap_from */
+	int64_t interval_s, full_interval_s, start_s, max_age_s, timeout_s, fetch_timeout_s;
+	int64_t source_timeline;
+	char source_target[64];
+};
+
+/* Reads no file. On an error *out is empty, and err names the setting. */
+MUST_USE enum err_code backup_settings_read(
+	const json_t *tree, struct backup_settings *out, struct err *err);
+void backup_settings_done(struct backup_settings *set);
+/* named: backup.program, or NULL. */
+MUST_USE enum err_code backup_find_program(
+	const char *named, char out[static LIMIT_PATH], struct err *err);
+/* The name of a setting of this postgresql section that archives WAL elsewhere, or NULL. */
+const char *backup_rival_setting(const json_t *postgresql);
+/* The text of pgbackrest.conf. */
+void backup_write_conf(const struct backup_repository *repo, const char *data_dir,
+	const char *runtime_dir, struct buf *out);
+/* A blank, and one word for a shell. percent: PostgreSQL replaces % in the command first. */
+void backup_add_word(struct buf *command, const char *word, bool percent);

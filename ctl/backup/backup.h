@@ -1,0 +1,21 @@
+/* What the commands backup and restore share. Part of pgregentctl. */
+#pragma once
+#include "ctl/ctl.h"
+
+#define BACKUP_SHOW_MS 3000
+#define BACKUP_POLL_S  0.1
+
+/* The response of a member, a new reference. NULL unless its status is 200 and it has no "error";
+ * then why has the cause. */
+json_t *backup_post(struct ctl *c, const json_t *member, const char *route, const json_t *body,
+	int64_t wait_ms, struct buf *why);
+int64_t backup_number(const json_t *doc, const char *path);
+struct shown {
+	char s[64];
+};
+struct shown backup_time(int64_t wall_us); /* in the local zone, with its offset */
+struct shown backup_bytes(int64_t bytes);
+
+/* --to, as members take it. *out_assumed: it had no zone. False: it is not understood. */
+MUST_USE bool restore_read_target(
+	const char *text, int64_t now_us, char *out, size_t len, bool *out_assumed);

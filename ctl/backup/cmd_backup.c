@@ -1,0 +1,239 @@
+/* backup now, list and verify. A member does the work, so the command may be interrupted. Part of
+ * pgregentctl. */
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/ext/json.h"
+#include "common/status/catalogue.h"
+#include "ctl/backup/backup.h"
+#include "ctl/explain/text.h"
+
+#define ROUTE	   "/pgregent/backup"
+#define REQUEST_MS 40000
+#define SILENCE_MS 60000
+
+json_t *backup_post(struct ctl *c, const json_t *member, const char *route, const json_t *body,
+	int64_t wait_ms, struct buf *why)
+{
+	struct answer a;
+	rest_call(c, member, "POST", route, body, wait_ms, &a);
+	json_t *doc = a.status == 200 ? json_read(a.body, strlen(a.body), NULL) : NULL;
+	const char *error = json_path_text(doc, "error");
+	buf_reset(why);
+	if (a.status == 501 || a.status == 404)
+		buf_adds(why, "it runs Patroni or an older pgregent, which cannot take part");
+	else if (doc == NULL || error != NULL)
+		buf_add_shown(why, error != NULL ? error : a.body);
+	answer_done(&a);
+	if (error == NULL)
+		return doc;
+	json_decref(doc);
+	return NULL;
+}
+
+int64_t backup_number(const json_t *doc, const char *path)
+{
+	return json_integer_value(json_path(doc, path));
+}
+
+struct shown backup_time(int64_t wall_us)
+{
+	struct shown out;
+	time_t at = (time_t)(wall_us / 1000000);
+	char day[24], fraction[12] = "";
+	struct tm tm;
+	(void)localtime_r(&at, &tm);
+	(void)strftime(day, sizeof(day), "%Y-%m-%d %H:%M:%S", &tm);
+	if (wall_us % 1000000 != 0)
+		snprintf(fraction, sizeof(fraction), ".%06d", (int)(wall_us % 1000000));
+	int minutes = (int)(tm.tm_gmtoff < 0 ? -tm.tm_gmtoff : tm.tm_gmtoff) / 60;
+	snprintf(out.s, sizeof(out.s), "%s%s%c%02d:%02d", day, fraction, tm.tm_gmtoff < 0 ? '-' : '+',
+		minutes / 60, minutes % 60);
+	return out;
+}
+
+struct shown backup_bytes(int64_t bytes)
+{
+	struct shown out;
+	AUTO(buf) text = BUF_INIT(sizeof(out.s) - 1);
+	text_of_bytes(bytes, &text);
+	put_copy(out.s, sizeof(out.s), buf_str(&text));
+	return out;
+}
+
+static json_t *request(struct ctl *c, const json_t *member, json_t *body, int64_t wait_ms)
+{
+	AUTO(buf) why = BUF_INIT(ENTRY_TEXT_BYTES);
+	json_t *doc = backup_post(c, member, ROUTE, body, wait_ms, &why);
+	json_decref(body);
+	if (doc == NULL)
+		fail("%s: %s", member_str(member, "name"), buf_str(&why));
+	return doc;
+}
+
+/* The result of the run, a new reference. The member bounds it by backup.timeout. */
+static json_t *wait_for(struct ctl *c, const json_t *member, const char *action, int64_t id)
+{
+	AUTO(buf) why = BUF_INIT(ENTRY_TEXT_BYTES);
+	json_auto_t *body = json_pack("{s:s}", "action", "show");
+	const char *name = member_str(member, "name");
+	int64_t at_us = clock_monotonic_us(), heard_ms = clock_boot_ms();
+	(void)fflush(stdout);
+	for (;; watch_sleep(BACKUP_POLL_S, &at_us)) {
+		json_auto_t *doc = backup_post(c, member, ROUTE, body, BACKUP_SHOW_MS, &why);
+		const json_t *run = json_object_get(doc, action);
+		json_t *result = json_object_get(run, "result");
+		if (doc == NULL && clock_boot_ms() - heard_ms >= SILENCE_MS)
+			fail("%s does not respond: %s", name, buf_str(&why));
+		if (doc == NULL)
+			continue;
+		heard_ms = clock_boot_ms();
+		/* A new worker takes the job over under a later id. */
+		if (backup_number(run, "id") < id)
+			fail("The agent of %s was restarted: `%s events` shows the result, if any", name,
+				c->prog);
+		if (json_path_text(result, "error") != NULL)
+			fail("%s: %s", name, json_path_text(result, "error"));
+		if (json_is_object(result))
+			return json_incref(result);
+	}
+}
+
+static void now(struct ctl *c, const json_t *leader, const char *type)
+{
+	json_auto_t *run =
+		request(c, leader, json_pack("{s:s,s:s*}", "action", "now", "type", type), REQUEST_MS);
+	/* That backup lacks what was written since its start, and may be of another type. */
+	if (json_is_true(json_object_get(run, "earlier"))) {
+		printf("Waiting for the backup that is already running on %s.\n",
+			member_str(leader, "name"));
+		json_decref(wait_for(c, leader, "now", backup_number(run, "id")));
+		json_decref(run);
+		run = request(
+			c, leader, json_pack("{s:s,s:s*}", "action", "now", "type", type), REQUEST_MS);
+	}
+	printf("Backing up on %s. It goes on if you interrupt this command.\n",
+		member_str(leader, "name"));
+	json_auto_t *result = wait_for(c, leader, "now", backup_number(run, "id"));
+	const json_t *b = json_object_get(result, "backup");
+	printf("Backup %s (%s) is complete: %s of data, %s added to the repository.\n",
+		member_str(b, "label"), member_str(b, "type"), backup_bytes(backup_number(b, "bytes")).s,
+		backup_bytes(backup_number(b, "stored_bytes")).s);
+}
+
+static void verify(struct ctl *c, const json_t *member)
+{
+	json_auto_t *run = request(c, member, json_pack("{s:s}", "action", "verify"), REQUEST_MS);
+	printf("Restoring the newest backup into a scratch directory on %s.\n",
+		member_str(member, "name"));
+	json_auto_t *result = wait_for(c, member, "verify", backup_number(run, "id"));
+	printf("Backup %s is good:\n  its files match their checksums\n  WAL was replayed up to "
+	       "segment %s\n  PostgreSQL started, and the schema of each database was read\n  %s\n",
+		member_str(result, "backup"), member_str(result, "segment"),
+		json_is_true(json_object_get(result, "checksums"))
+			? "all pages match their checksums"
+			: "pages were not checked, because data checksums are off");
+}
+
+static void print_backups(const json_t *doc)
+{
+	static const struct table_column columns[] = { { "Backup", "Backup", false },
+		{ "Type", "Type", false }, { "Ended", "Ended", false }, { "TL", "TL", true },
+		{ "Data", "Data", true }, { "Stored", "Stored", true } };
+	AUTO(buf) out = BUF_INIT(LIMIT_API_ANSWER);
+	json_auto_t *rows = json_array();
+	json_t *b;
+	size_t i;
+	json_array_foreach(json_object_get(doc, "backups"), i, b)
+	{
+		json_array_append_new(rows,
+			json_pack("[s,s,s,I,s,s]", member_str(b, "label"), member_str(b, "type"),
+				backup_time(backup_number(b, "stop") * 1000000).s,
+				(json_int_t)backup_number(b, "timeline"),
+				backup_bytes(backup_number(b, "bytes")).s,
+				backup_bytes(backup_number(b, "stored_bytes")).s));
+	}
+	struct table t = { .columns = columns, .column_count = ARRAY_LEN(columns), .rows = rows };
+	if (json_array_size(rows) > 0 && table_write(&t, TABLE_PRETTY, &out))
+		fputs(buf_str(&out), stdout);
+}
+
+static void list(struct ctl *c, const json_t *member, const char *format)
+{
+	json_auto_t *doc = request(c, member, json_pack("{s:s}", "action", "list"), 0);
+	json_t *span, *spans = json_object_get(doc, "recoverable");
+	size_t i;
+	json_object_del(doc, "outcome");
+	json_object_del(doc, "error");
+	if (str_eq(format, "json")) {
+		text_print_json(doc, false);
+		return;
+	}
+	print_backups(doc);
+	if (backup_number(doc, "older_backups") > 0)
+		printf("Not shown: %d older backups.\n", (int)backup_number(doc, "older_backups"));
+	if (backup_number(doc, "backups_of_other_versions") > 0)
+		printf("Not shown: %d backups of before a major upgrade.\n",
+			(int)backup_number(doc, "backups_of_other_versions"));
+	json_array_foreach(spans, i, span)
+	{
+		printf("Recoverable from %s to %s (timeline %d%s).\n",
+			backup_time(backup_number(span, "from") * 1000000).s,
+			backup_time(backup_number(span, "to") * 1000000).s,
+			(int)backup_number(span, "timeline"),
+			json_is_true(json_object_get(span, "replaced")) ? ", replaced by a restore" : "");
+	}
+	if (json_path_str(doc, "missing") != NULL)
+		printf("The archive lacks the WAL segment %s: backups from before it reach only up to "
+		       "it.\n",
+			json_path_str(doc, "missing"));
+	if (json_array_size(spans) == 0)
+		printf("Nothing can be recovered up to now: run `%s backup now`.\n", c->prog);
+}
+
+/* A verification reads and writes a whole copy, which a replica can afford better. */
+static const json_t *choose(const struct view *v, const char *name, bool replica)
+{
+	const json_t *members = json_object_get(v->doc, "members");
+	const json_t *found = member_find(v, name != NULL ? name : v->leader);
+	json_t *m;
+	size_t i;
+	if (name != NULL && found == NULL)
+		fail("Cluster %s has no member %s", v->scope, name);
+	json_array_foreach(members, i, m)
+	{
+		if (name == NULL && replica && str_eq(member_str(m, "state"), "streaming"))
+			return m;
+	}
+	if (json_array_size(members) == 0)
+		fail("Cluster %s has no members", v->scope);
+	return found != NULL ? found : json_array_get(members, 0);
+}
+
+void cmd_backup(struct ctl *c, const struct args *a)
+{
+	static const char *const options[][2] = { { "type", "now" }, { "format", "list" },
+		{ "member", "list|verify" } };
+	const char *action = a->word_count > 0 ? a->words[0] : "";
+	static struct view v;
+	if (!args_is_choice("now|list|verify", action))
+		fail_usage("Missing or invalid argument: now, list or verify is allowed.");
+	for (unsigned i = 0; i < ARRAY_LEN(options); i++) {
+		if (args_has(a, options[i][0]) && !args_is_choice(options[i][1], action))
+			fail_usage("Option '--%s' is not for backup %s.", options[i][0], action);
+	}
+	source_read(c, source_scope(c, a->word_count > 1 ? a->words[1] : NULL), &v);
+	if (str_eq(action, "now") && member_find(&v, v.leader) == NULL)
+		fail("Cluster %s has no leader", v.scope);
+	const json_t *member = choose(&v, args_value(a, "member"), str_eq(action, "verify"));
+	if (str_eq(action, "now"))
+		now(c, member, args_value(a, "type"));
+	else if (str_eq(action, "list"))
+		list(c, member, args_value(a, "format"));
+	else
+		verify(c, member);
+	source_done(&v);
+}

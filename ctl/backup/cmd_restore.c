@@ -1,0 +1,447 @@
+/* restore: point-in-time recovery of the whole cluster. The members do the work; this command
+ * checks, asks, makes two requests and reports, so it may be interrupted at any time. Part of
+ * pgregentctl. */
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/dcs/restore_key.h"
+#include "common/ext/json.h"
+#include "common/status/catalogue.h"
+#include "ctl/backup/backup.h"
+
+#define ROUTE	    "/pgregent/restore"
+#define REQUEST_MS  40000
+#define PATIENCE_MS 120000 /* without any change, while no member reports work */
+
+struct run {
+	struct ctl *c;
+	const struct args *a;
+	struct view v;
+	json_t *state; /* the last response to "show" */
+	struct restore r;
+	size_t asked; /* the member that gave it */
+	struct buf why;
+};
+
+static const json_t *members(const struct run *r)
+{
+	return json_object_get(r->v.doc, "members");
+}
+
+static json_t *post(struct run *r, const json_t *member, const json_t *body, int64_t wait_ms)
+{
+	return backup_post(r->c, member, ROUTE, body, wait_ms, &r->why);
+}
+
+static json_t *show_on(struct run *r, const json_t *member)
+{
+	json_auto_t *body = json_pack("{s:s}", "action", "show");
+	return member != NULL ? post(r, member, body, BACKUP_SHOW_MS) : NULL;
+}
+
+static bool read_state(struct run *r)
+{
+	size_t count = json_array_size(members(r));
+	for (size_t tries = 0; tries < count; tries++, r->asked = (r->asked + 1) % count) {
+		json_t *doc = show_on(r, json_array_get(members(r), r->asked));
+		if (doc == NULL)
+			continue;
+		json_decref(r->state);
+		r->state = doc;
+		restore_decode(json_object_get(doc, "restore"), &r->r);
+		return true;
+	}
+	return false;
+}
+
+/* Returns the id of the restore. */
+static int64_t request(struct run *r, const json_t *member, const json_t *body)
+{
+	json_auto_t *doc = post(r, member, body, REQUEST_MS);
+	if (doc == NULL)
+		fail("%s: %s", member_str(member, "name"), buf_str(&r->why));
+	return backup_number(doc, "restore.id");
+}
+
+static void change(struct run *r, const char *action, int64_t id)
+{
+	json_auto_t *body = json_pack("{s:s,s:I}", "action", action, "id", (json_int_t)id);
+	read_state(r);
+	request(r, json_array_get(members(r), r->asked), body);
+}
+
+static bool agrees(const struct run *r, const char *question)
+{
+	(void)fflush(stdout);
+	return args_has(r->a, "force") || prompt_confirm(question);
+}
+
+/* ---- reporting ---- */
+
+static struct shown target_text(const char *target)
+{
+	struct restore_target t;
+	struct shown out;
+	bool parsed = restore_target_parse(target, &t);
+	if (parsed && t.kind == TARGET_IS_TIME)
+		return backup_time(t.wall_us);
+	snprintf(out.s, sizeof(out.s), "%s%s", t.kind == TARGET_IS_LSN ? "LSN " : "",
+		!parsed			     ? "the data of before the last restore"
+		: t.kind == TARGET_IS_LATEST ? "the end of WAL"
+					     : target);
+	return out;
+}
+
+static enum restore_part part_of(const json_t *entry)
+{
+	for (enum restore_part part = RESTORE_PART_NONE; part < RESTORE_PART_COUNT; part++) {
+		if (str_eq(json_path_str(entry, "state"), restore_part_word(part)))
+			return part;
+	}
+	return RESTORE_PART_NONE;
+}
+
+static void show(const struct run *r)
+{
+	static const char *const phases[RESTORE_PHASE_COUNT] = {
+		[RESTORE_PREPARING] = "the cluster still serves its present data",
+		[RESTORE_SWITCHING] = "the primary is stopped",
+		[RESTORE_RESTORED] = "the restored data is the cluster",
+		[RESTORE_ABORTED] = "the cluster has kept its data"
+	};
+	static const char *const parts[RESTORE_PART_COUNT] = { [RESTORE_PART_NONE] = "has not reported",
+		[RESTORE_PART_RESTORING] = "restores a copy",
+		[RESTORE_PART_READY] = "has its copy ready",
+		[RESTORE_PART_FAILED] = "has no copy, and will be cloned",
+		[RESTORE_PART_OLD] = "does not run the restored data yet",
+		[RESTORE_PART_CLONING] = "is being cloned",
+		[RESTORE_PART_NEW] = "has the restored data" };
+	const char *name;
+	json_t *entry;
+	if (r->r.phase == RESTORE_NONE) {
+		printf("Cluster %s has no restore. `%s backup list` shows the possible targets.\n",
+			r->v.scope, r->c->prog);
+		return;
+	}
+	printf("Restore to %s, phase %s: %s.\n", target_text(r->r.target).s,
+		restore_phase_word(r->r.phase), phases[r->r.phase]);
+	if (r->r.phase == RESTORE_ABORTED) {
+		printf("Cause: %s\n", r->r.reason);
+		return;
+	}
+	json_object_foreach(json_object_get(r->state, "members"), name, entry)
+	{
+		printf("  %s %s\n", name, parts[part_of(entry)]);
+	}
+	if (r->r.phase == RESTORE_PREPARING)
+		printf("`%s restore --to %s` goes on with it, and --undo cancels it.\n", r->c->prog,
+			r->r.target);
+}
+
+/* ---- waiting ---- */
+
+static unsigned count_parts(const struct run *r, enum restore_part part, bool not_serving)
+{
+	unsigned count = 0;
+	const char *name;
+	json_t *entry;
+	json_object_foreach(json_object_get(r->state, "members"), name, entry)
+	{
+		count += part_of(entry) == part &&
+			 !(not_serving && json_is_true(json_object_get(entry, "serves")));
+	}
+	return count;
+}
+
+static bool has_reached(const struct run *r, enum restore_phase phase)
+{
+	const json_t *lead = json_object_get(json_object_get(r->state, "members"), r->r.member);
+	bool silent = count_parts(r, RESTORE_PART_NONE, false) > 0;
+	if (r->r.phase != phase || phase == RESTORE_ABORTED)
+		return r->r.phase >= phase;
+	if (phase == RESTORE_PREPARING)
+		return !silent && count_parts(r, RESTORE_PART_RESTORING, false) == 0 &&
+		       part_of(lead) == RESTORE_PART_READY;
+	unsigned all = (unsigned)json_object_size(json_object_get(r->state, "members"));
+	unsigned serving =
+		count_parts(r, RESTORE_PART_NEW, false) - count_parts(r, RESTORE_PART_NEW, true);
+	return serving > 0 && serving + count_parts(r, RESTORE_PART_CLONING, false) == all;
+}
+
+/* The members bound their own work by backup.timeout. */
+static void wait_for(struct run *r, int64_t id, enum restore_phase phase)
+{
+	int64_t at_us = clock_monotonic_us(), changed_ms = clock_boot_ms();
+	(void)fflush(stdout);
+	for (;; watch_sleep(BACKUP_POLL_S, &at_us)) {
+		bool known = read_state(r) && r->r.id == id;
+		if (r->r.id > id)
+			fail("Another restore was started meanwhile");
+		if (known && r->r.phase == RESTORE_ABORTED && phase != RESTORE_ABORTED)
+			fail("The restore was aborted, and the cluster keeps its data: %s", r->r.reason);
+		if (known && has_reached(r, phase))
+			return;
+		if (known && (r->r.phase == RESTORE_SWITCHING ||
+				     count_parts(r, RESTORE_PART_RESTORING, false) > 0))
+			changed_ms = clock_boot_ms();
+		if (clock_boot_ms() - changed_ms >= PATIENCE_MS) {
+			show(r);
+			fail("No progress for %d s. The members go on by themselves; `%s why` shows what "
+			     "they wait for",
+				PATIENCE_MS / 1000, r->c->prog);
+		}
+	}
+}
+
+static void cancel(struct run *r, int64_t id)
+{
+	change(r, "cancel", id);
+	wait_for(r, id, RESTORE_ABORTED);
+}
+
+static void switch_over(struct run *r, int64_t id)
+{
+	if (r->r.phase == RESTORE_PREPARING)
+		change(r, "switch", id);
+	printf("Stopping the primary, and switching to the restored data.\n");
+	wait_for(r, id, RESTORE_RESTORED);
+	show(r);
+	printf("The data of before is kept on each member. `%s restore --undo` goes back to it, and "
+	       "--finish removes it.\n",
+		r->c->prog);
+}
+
+/* ---- --to ---- */
+
+static void read_target(const struct run *r, char out[static RESTORE_TARGET_BYTES])
+{
+	const char *text = args_value(r->a, "to");
+	bool assumed;
+	if (!restore_read_target(text, clock_wall_us(), out, RESTORE_TARGET_BYTES, &assumed))
+		fail_usage("Invalid value for '--to': '%s' is not latest, an LSN, or a time such as "
+			   "'2031-01-01 14:30:00+01', '14:30', 'yesterday 14:30' or '10 minutes ago'.",
+			text);
+	printf("Target: %s%s.\n", target_text(out).s,
+		assumed ? ". The time had no offset, so the zone of this machine was assumed" : "");
+}
+
+/* Fills in the plan. Returns the member that is to lead. */
+static const json_t *check(struct run *r, json_t *body)
+{
+	const json_t *leader = member_find(&r->v, r->v.leader), *first = NULL;
+	unsigned errors = 0;
+	json_object_set_new(body, "flush", json_true());
+	bool primary = leader != NULL && str_eq(member_str(leader, "state"), "running");
+	json_auto_t *flushed = primary ? post(r, leader, body, 0) : NULL;
+	json_object_del(body, "flush");
+	bool unflushed = primary && flushed == NULL;
+	AUTO(buf) why_unflushed = BUF_INIT(ENTRY_TEXT_BYTES);
+	buf_adds(&why_unflushed, buf_str(&r->why));
+	for (size_t i = 0; i <= json_array_size(members(r)); i++) {
+		const json_t *m = i == 0 ? leader : json_array_get(members(r), i - 1);
+		if (m == NULL || (i > 0 && m == leader))
+			continue;
+		json_auto_t *plan = post(r, m, body, 0);
+		if (plan == NULL) {
+			printf("  %s: error: %s\n", member_str(m, "name"), buf_str(&r->why));
+			errors++;
+		} else if (first == NULL || (first != leader && json_truthy(json_path(first, "tags.nofailover")))) {
+			if (first == NULL)
+				printf("Backup %s of %s, which ended %s, and the WAL of timeline %d lead to it.\n",
+					member_str(plan, "backup"), backup_bytes(backup_number(plan, "bytes")).s,
+					backup_time(backup_number(plan, "backup_stop") * 1000000).s,
+					(int)backup_number(plan, "timeline"));
+			first = m;
+			json_object_update(body, plan);
+		}
+		if (plan == NULL && first == NULL)
+			break;
+	}
+	if (unflushed && first != NULL)
+		printf("  %s: warning: its newest WAL could not be archived: %s\n", r->v.leader,
+			buf_str(&why_unflushed));
+	if (errors > 0 || first == NULL)
+		fail("The restore is not possible; nothing was changed");
+	return first;
+}
+
+static int64_t begin(struct run *r, const char *target)
+{
+	const char *text = args_value(r->a, "timeline");
+	int64_t timeline = 0;
+	if (text != NULL && (!str_to_i64(text, &timeline) || timeline < 1 || timeline > UINT32_MAX))
+		fail_usage("Invalid value for '--timeline': '%s' is not a timeline ID.", text);
+	json_auto_t *body = json_pack("{s:s,s:s,s:I,s:b}", "action", "check", "target", target,
+		"timeline", (json_int_t)timeline, "timeline_fixed", timeline != 0);
+	const json_t *member = check(r, body);
+	json_object_set_new(body, "action", json_string("start"));
+	return request(r, member, body);
+}
+
+static void print_loss(struct run *r)
+{
+	json_auto_t *own = show_on(r, member_find(&r->v, r->r.member));
+	const char *stopped = json_path_text(own, "prepared.stopped_at");
+	const char *at = json_path_text(own, "prepared.lsn");
+	uint64_t lsn = 0, position = (uint64_t)backup_number(own, "position");
+	const char *name;
+	json_t *entry;
+	json_object_foreach(json_object_get(r->state, "members"), name, entry)
+	{
+		json_auto_t *doc = part_of(entry) == RESTORE_PART_FAILED
+					   ? show_on(r, member_find(&r->v, name))
+					   : NULL;
+		if (json_path_text(doc, "prepared.error") != NULL)
+			printf("  %s: warning: it has no copy, and will be cloned: %s\n", name,
+				json_path_text(doc, "prepared.error"));
+	}
+	if (str_eq(r->r.target, "latest") && !r->r.timeline_fixed) {
+		printf("The archived WAL was replayed. The rest follows when the primary has stopped.\n"
+		       "Transactions that are neither in the archive nor in pg_wal of %s WILL BE LOST.\n",
+			r->r.member);
+		return;
+	}
+	if (stopped != NULL && !str_eq(r->r.target, "latest"))
+		printf("The target was reached. PostgreSQL: %s\n", stopped);
+	printf("EVERY TRANSACTION committed after %s%s WILL BE LOST", target_text(r->r.target).s,
+		r->r.timeline_fixed ? " of that timeline" : "");
+	if (at != NULL && str_to_lsn(at, &lsn) && position > lsn)
+		printf(": about %s of WAL so far", backup_bytes((int64_t)(position - lsn)).s);
+	printf(".\n");
+}
+
+static void restore(struct run *r)
+{
+	char target[RESTORE_TARGET_BYTES], question[LIMIT_NAME + 80];
+	read_target(r, target);
+	bool resumes = restore_runs(&r->r) && str_eq(r->r.target, target) && !args_has(r->a, "timeline");
+	if (restore_runs(&r->r) && !resumes) {
+		show(r);
+		fail("Another restore is in progress");
+	}
+	int64_t id = resumes ? r->r.id : begin(r, target);
+	printf("Each member restores a copy beside its data. The cluster keeps serving.\n");
+	wait_for(r, id, RESTORE_PREPARING);
+	if (r->r.phase == RESTORE_PREPARING) {
+		print_loss(r);
+		put_format(question, sizeof(question),
+			"Disconnect all clients, and replace the data of cluster %s?", r->v.scope);
+		if (args_has(r->a, "check") || !agrees(r, question)) {
+			cancel(r, id);
+			if (!args_has(r->a, "check"))
+				fail("Nothing was changed");
+			printf("The restore is possible. Nothing was changed.\n");
+			return;
+		}
+	}
+	switch_over(r, id);
+}
+
+/* ---- --undo, --finish ---- */
+
+/* The member whose old data has the most WAL. */
+static const json_t *best_old_data(struct run *r, const json_t *body)
+{
+	const json_t *best = NULL;
+	int64_t best_timeline = 0;
+	uint64_t best_lsn = 0, lsn = 0;
+	bool primary = false;
+	json_t *m;
+	size_t i;
+	json_array_foreach(members(r), i, m)
+	{
+		json_auto_t *old = post(r, m, body, 0);
+		if (old == NULL || !str_to_lsn(member_str(old, "lsn"), &lsn)) {
+			printf("  %s: %s\n", member_str(m, "name"), buf_str(&r->why));
+			continue;
+		}
+		int64_t timeline = backup_number(old, "timeline");
+		bool was_primary = json_is_true(json_object_get(old, "was_primary"));
+		/* The LSN of a primary is that of its last checkpoint, so a standby's may be higher. */
+		if (timeline < best_timeline ||
+			(timeline == best_timeline && (primary || (!was_primary && lsn <= best_lsn))))
+			continue;
+		best = m;
+		best_timeline = timeline;
+		best_lsn = lsn;
+		primary = was_primary;
+	}
+	if (best == NULL)
+		fail("No member can go back. A restore to a time just before %s has the same effect",
+			backup_time(r->r.data_id / 1000 * 1000000).s);
+	if (!primary)
+		printf("The former primary is not among them, so the data of %s and the archive are "
+		       "used. They may lack the last commits.\n",
+			member_str(best, "name"));
+	return best;
+}
+
+static void undo(struct run *r)
+{
+	if (restore_runs(&r->r)) {
+		cancel(r, r->r.id);
+		printf("The restore was cancelled. The cluster keeps its data.\n");
+		return;
+	}
+	if (r->r.data_id == 0)
+		fail("Cluster %s has no restore that could be undone", r->v.scope);
+	json_auto_t *body = json_pack("{s:s,s:s}", "action", "check", "target", RESTORE_UNDO);
+	const json_t *member = best_old_data(r, body);
+	printf("%s will lead with the data of before the restore of %s.\nEVERY TRANSACTION committed "
+	       "since that restore WILL BE LOST.\n",
+		member_str(member, "name"), backup_time(r->r.data_id / 1000 * 1000000).s);
+	if (!agrees(r, "Disconnect all clients, and go back to that data?"))
+		fail("Nothing was changed");
+	json_object_set_new(body, "action", json_string("start"));
+	int64_t id = request(r, member, body);
+	wait_for(r, id, RESTORE_PREPARING);
+	switch_over(r, id);
+}
+
+static void finish(struct run *r)
+{
+	json_auto_t *body = json_pack("{s:s}", "action", "finish");
+	json_t *m;
+	size_t i;
+	if (!agrees(r, "Remove the data of before the restores from all members? --undo is not "
+		       "possible afterwards"))
+		fail("Nothing was changed");
+	json_array_foreach(members(r), i, m)
+	{
+		json_auto_t *doc = post(r, m, body, 0);
+		printf("  %s: %s%s\n", member_str(m, "name"), doc == NULL ? "error: " : "",
+			doc == NULL			    ? buf_str(&r->why)
+			: backup_number(doc, "removed") > 0 ? "removed the old data"
+							    : "had no old data");
+		r->c->status |= doc == NULL;
+	}
+}
+
+void cmd_restore(struct ctl *c, const struct args *a)
+{
+	static struct run r;
+	r = (struct run){ .c = c, .a = a, .why = BUF_INIT(4 * ENTRY_TEXT_BYTES) };
+	if (args_has(a, "to") + args_has(a, "undo") + args_has(a, "finish") > 1)
+		fail_usage("Only one of --to, --undo and --finish is allowed.");
+	if (!args_has(a, "to") && (args_has(a, "check") || args_has(a, "timeline")))
+		fail_usage("Options '--check' and '--timeline' need --to TARGET.");
+	source_read(c, source_scope(c, a->word_count > 0 ? a->words[0] : NULL), &r.v);
+	if (!read_state(&r))
+		fail("No member of cluster %s responds to POST " ROUTE
+		     ": they are down, or run Patroni or an older pgregent",
+			r.v.scope);
+	if (args_has(a, "to"))
+		restore(&r);
+	else if (args_has(a, "undo"))
+		undo(&r);
+	else if (args_has(a, "finish"))
+		finish(&r);
+	else
+		show(&r);
+	json_decref(r.state);
+	buf_done(&r.why);
+	source_done(&r.v);
+}

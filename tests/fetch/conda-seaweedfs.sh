@@ -1,0 +1,21 @@
+#!/usr/bin/env bash
+# usage: tests/fetch/conda-seaweedfs.sh DIR: an S3 server, which no Debian suite has, from conda-forge as DIR/weed.
+# DIR.unavailable: there was no network, or no micromamba.
+set -eu
+dir=$(realpath -m "$1")
+rm -rf "$dir" "$dir.unavailable"
+mkdir -p "$dir"
+not_tested() {
+	echo "$1: backups to S3 will not be tested" | tee "$dir.unavailable" >&2
+	exit 0
+}
+command -v micromamba >/dev/null || not_tested "micromamba is not installed, which unpacks packages of conda-forge"
+if ! micromamba create --yes --quiet --prefix "$dir/env" --override-channels --channel conda-forge --no-deps seaweedfs >"$dir.log" 2>&1; then
+	tail -n 20 "$dir.log" >&2
+	grep -qiE 'could not resolve|failed to connect|connection (refused|timed out)|network is unreachable' "$dir.log" && not_tested "no network"
+	exit 1
+fi
+mv "$dir/env/bin/weed" "$dir/"
+rm -rf "$dir/env"
+chmod -R a+rX "$dir"
+"$dir/weed" version >/dev/null

@@ -1,0 +1,238 @@
+"""The section backup: archiving, the schedule, its conditions, verify, and new members and clusters from the repository."""
+import glob
+import json
+import os
+import re
+import signal
+import socket
+import subprocess
+import tarfile
+
+from backup_rig import BOUND, aside, fetched, kill_node, set_section
+from incidents import edit_file, power_off, settings
+from pg_upgrade_rig import Upgrade
+from pki import pki  # noqa: F401
+from util import Process, free_port, give_to_pg_user, program, wait_until
+
+
+def reload_with(m, section):
+    set_section(m, section)
+    m.proc.signal(signal.SIGHUP)
+
+
+def files_below(path):
+    return {name: os.stat(name).st_mtime_ns for name in glob.glob(path + "/**", recursive=True) if os.path.isfile(name)}
+
+
+def labels(b):
+    out = b.ctl("backup", "list", "--format", "json", status=None)
+    return [row["label"] for row in json.loads(out)["backups"]] if out.startswith("{") else []
+
+
+def test_the_schedule_follows_the_leader_and_applies_retention(backups):
+    b = backups(section={"interval": "1d", "retention": 1}).start()
+    n0, n1 = b.c.members
+    first, = wait_until(lambda: labels(b), BOUND, "the first backup is taken by itself", 0.3)
+    wait_until(lambda: re.search(r"(?m)^pgregent_backup_last_timestamp_seconds\S* [1-9]", n0.status("/metrics")[1]), BOUND, "the metric")
+    assert "pgregent_backup_" not in n1.status("/metrics")[1]
+    for m in (n0, n1):
+        reload_with(m, {**b.section, "interval": 4, "full_interval": 0})
+    wait_until(lambda: len(labels(b)) == 1 and first not in labels(b), BOUND, "the first backup expires", 0.5)
+    assert "backup begins" not in n1.proc.text()
+    b.ctl("switchover", "--candidate", "n1", "--force")
+    b.wait_rows([])
+    begun = n0.proc.text().count("backup begins")
+    wait_until(lambda: b.listed()["backups"][-1]["timeline"] == 2, BOUND, "the new leader takes a backup", 0.5)
+    assert n0.proc.text().count("backup begins") == begun
+
+
+def test_conditions_name_what_keeps_backups_from_working(backups, work):
+    b = backups().start()
+    (n0, n1), op = b.c.members, b.operator
+    b.back_up()
+    reload_with(n1, {**b.section, "repository": work + "/elsewhere"})
+    op.finds("backup_repository_not_shared", n1, "lacks the leader's last backup", "shared file system")
+    assert "must share it" in b.ctl("restore", "--to", "latest", "--force", status=1)
+    reload_with(n1, b.section)
+    reload_with(n0, {**b.section, "max_age": 1})
+    op.finds("backup_too_old", n0, "backup.max_age is 1 s", "backup now")
+
+    reload_with(n0, {**b.section, "program": work + "/missing"})
+    op.finds("backup_repository_unusable", n0, "backup.program .*missing.* is not", "reload")
+    assert "is not the absolute path of an executable file" in b.ctl("backup", "now", status=1)
+    op.finds("backup_failed", n0, "backup.program", "backup now")
+    reload_with(n0, b.section)
+    op.gone("backup_repository_unusable")
+    b.back_up()
+
+    op.edit("-p", "archive_command=true")
+    op.finds("backup_archive_conflict", n0, "archive_command in the dynamic configuration", "stays in effect")
+    wait_until(lambda: n0.sql("SHOW archive_command") == [("true",)], BOUND, "the user's command is in effect")
+    op.edit("-p", "archive_command=null")
+    op.gone("backup_archive_conflict")
+    n0.sql("ALTER SYSTEM SET archive_command = 'true'")
+    n0.proc.signal(signal.SIGHUP)
+    op.finds("backup_archive_conflict", n0, "archive_command in .*postgresql.auto.conf", "Remove")
+    n0.sql("ALTER SYSTEM RESET archive_command")
+    n0.proc.signal(signal.SIGHUP)
+    op.all_clear()
+
+    edit_file(n1, "    logging_collector:", "    archive_command: cp %p /elsewhere\n    logging_collector:")
+    done = subprocess.run([program("pgregent"), "--validate-config", "--ignore-listen-port", n1.yml], capture_output=True, text=True, timeout=BOUND)
+    assert done.returncode == 1 and "archive_command is not allowed beside the section backup" in done.stderr, done.stderr
+
+
+def test_a_repository_that_hangs_does_not_hold_a_failover(backups):
+    b = backups(holds=True, section={"fetch_timeout": 3600}).start()
+    n0, n1 = b.c.members
+    b.back_up()
+    b.hold("all")
+    with b.spawn("backup", "now") as command:
+        b.wait_held("backup")
+        for v in range(3):
+            b.insert(v)
+            n0.sql("SELECT pg_switch_wal()")
+        b.wait_rows(range(3))
+        b.ctl("failover", "--candidate", "n1", "--force", status=None)
+        assert b.c.wait_leader(BOUND, but=n0) is n1
+        assert "cancelled" in command.communicate(timeout=BOUND)[0]
+    kill_node(n0)
+    b.release("all")
+    # The segments that the lost primary had not archived come from the new one.
+    wait_until(lambda: b.listed()["recoverable"], BOUND, "the archive is complete", 0.5)
+    b.c.store.delete("members/n0")
+    target = b.insert(3)
+    b.insert(4)
+    wait_until(lambda: "phase restored" in b.ctl("restore", "--to", target, "--force", status=None), BOUND, "the restore succeeds", 1)
+    b.wait_rows(range(4), [n1])
+
+
+def test_verify_and_clones(backups, work):
+    b = backups().start()
+    n0, n1 = b.c.members
+    b.insert(1)
+    b.back_up()
+    b.insert(2)
+    archived = files_below(work + "/repo")
+    assert "all pages match their checksums" in b.ctl("backup", "verify")
+    assert aside(n1) == [] and archived.items() <= files_below(work + "/repo").items()
+    wait_until(lambda: '"backup"' in b.c.store.get("members/n0"), BOUND, "the leader announces its backup")
+    b.ctl("reinit", "it", "n1", "--force")
+    wait_until(lambda: "restored backup" in n1.proc.text(), BOUND, "n1 is cloned from the repository")
+    b.wait_rows([1, 2])
+    assert n1.copies() == 1
+
+    table = n0.sql("SELECT pg_relation_filepath('probe')")[0][0]
+    with open(glob.glob("%s/repo/backup/it/2*/pg_data/%s.*" % (work, table))[0], "wb") as f:
+        f.write(b"damaged")
+    assert "pgbackrest restore failed" in b.ctl("backup", "verify", status=1) and aside(n1) == []
+    b.operator.finds("backup_verify_failed", n1, "pgbackrest restore failed", "--type full")
+    assert "The restore was aborted" in b.ctl("restore", "--to", "latest", "--force", status=1)
+    wait_until(lambda: "Success" in b.ctl("reinit", "it", "n1", "--force", status=None), BOUND, "the reinit is accepted", 0.5)
+    wait_until(lambda: n1.copies() == 2, BOUND, "n1 falls back to a base backup")
+    b.wait_rows([1, 2])
+
+
+def second_cluster(backups, work, name, **section):
+    base = os.path.join(work, name)
+    os.mkdir(base)
+    give_to_pg_user(base)
+    return backups(base, section={"repository": work + "/repo", **section})
+
+
+def test_new_clusters_from_a_repository(backups, work):
+    b = backups(n=1).start()
+    n0, = b.c.members
+    b.insert(1)
+    n0.sql("ALTER SYSTEM SET archive_command = '%s'" % n0.sql("SHOW archive_command")[0][0])
+    b.back_up()
+    target = b.insert(2)
+    b.insert(3)
+    b.ctl("restore", "--to", "latest", "--check")
+    n0.sql("ALTER SYSTEM RESET archive_command")
+
+    copy = second_cluster(backups, work, "c", stanza="copy", bootstrap_from={"stanza": "it", "to": target})
+    for m in copy.c.members:
+        edit_file(m, "repl-pass", "another-pass")
+    copy.start().wait_rows([1, 2])
+    copy.insert(4)
+    copy.back_up()
+    copy.ctl("backup", "verify")
+    assert glob.glob(work + "/repo/archive/it/*/00000002*") == [] and glob.glob(work + "/repo/archive/copy/*/00000002*")
+    b.wait_rows([1, 2, 3])
+    copy.c.stop()
+
+    # All machines of the original are lost.
+    power_off(n0)
+    original = files_below(work + "/repo/archive/it") | files_below(work + "/repo/backup/it")
+    new = second_cluster(backups, work, "d", stanza="new", bootstrap_from={"stanza": "it"})
+    new.start().wait_rows([1, 2, 3])
+    new.back_up()
+    new.c.stop()
+
+    # A cluster that was made by initdb leaves a stanza of its name alone.
+    other = second_cluster(backups, work, "e").start()
+    other.operator.finds("backup_repository_unusable", other.c.members[0], "the stanza it belongs to the database system", "reload")
+    assert files_below(work + "/repo/archive/it") | files_below(work + "/repo/backup/it") == original
+
+
+def test_the_stanza_follows_a_major_upgrade(backups, work):
+    u = Upgrade(work, n=2, postgresql=settings())
+    b = backups(cluster=u.c, section={"program": fetched("pgbackrest", "usr/bin/pgbackrest"), "interval": "1d"})
+    u.start()
+    wait_until(lambda: labels(b), BOUND, "the first backup", 0.3)
+    assert "stanza-upgrade" not in u.command("--keep", "none", "--force")
+    u.wait_serving(17, u.c.members)
+    u.ctl("pg-upgrade", "--finish", "--force")
+    b.back_up()
+    assert b.listed()["backups_of_other_versions"] >= 1
+    target = b.insert(1)
+    b.insert(2)
+    b.ctl("restore", "--to", target, "--force")
+    b.wait_rows([1])
+    u.wait_serving(17, u.c.members)
+
+
+def accepts(port):
+    with socket.socket() as s:
+        return s.connect_ex(("127.0.0.1", port)) == 0
+
+
+def test_s3_with_encryption_shows_no_secret(backups, work, pki):  # noqa: F811
+    weed, secrets = fetched("seaweedfs", "weed"), {"access_key": "access-4711", "secret_key": "secret-0815"}
+    ports = {name: free_port() for name in ("master", "volume", "filer", "s3")}
+    with open(work + "/s3.json", "w") as f:
+        json.dump({"identities": [{"name": "it", "actions": ["Admin", "Read", "Write", "List"],
+                                   "credentials": [{"accessKey": secrets["access_key"], "secretKey": secrets["secret_key"]}]}]}, f)
+    os.mkdir(work + "/weed")
+    options = [o for name, port in ports.items() for o in ("-%s.port=%d" % (name, port), "-%s.port.grpc=%d" % (name, free_port()))]
+    server = Process([weed, "server", "-dir=" + work + "/weed", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false",
+                      "-master.volumeSizeLimitMB=64", "-volume.max=20", "-s3", "-s3.config=" + work + "/s3.json",
+                      "-s3.cert.file=%s/server.crt" % pki, "-s3.key.file=%s/server.key" % pki, *options], work + "/weed.log", cwd=work)
+    try:
+        wait_until(lambda: accepts(ports["s3"]), BOUND, "the S3 server listens", 0.2)
+        subprocess.run(["curl", "-fsS", "--noproxy", "*", "--cacert", pki + "/ca.crt", "--aws-sigv4", "aws:amz:us-east-1:s3", "-X", "PUT", "--user",
+                        "{access_key}:{secret_key}".format(**secrets), "https://127.0.0.1:%d/bucket" % ports["s3"]], check=True, timeout=BOUND)
+        s3 = {"endpoint": "127.0.0.1:%d" % ports["s3"], "uri_style": "path", "ca_file": pki + "/ca.crt", **secrets}
+        b = backups(section={"repository": "s3://bucket/some/path", "s3": s3, "cipher_pass": "cipher-1234"}).start()
+        n0, n1 = b.c.members
+        b.back_up()
+        for v in (1, 2):
+            target = b.insert(v)
+            b.insert(10 + v)
+            b.ctl("restore", "--to", target, "--force")
+            b.wait_rows(range(1, v + 1))
+        assert n1.copies() == 1
+        reload_with(n0, {**b.section, "s3": {**s3, "secret_key": "wrong-secret-9"}})
+        b.operator.finds("backup_repository_unusable", n0, "403", "reload")
+        b.ctl("report", "--output", work + "/report.tar.gz")
+        with tarfile.open(work + "/report.tar.gz") as report:
+            texts = [report.extractfile(entry).read().decode() for entry in report if entry.isfile()]
+        texts += [m.proc.text() + b.c.store.get("members/" + m.name) + str(m.sql("SELECT setting FROM pg_settings")) for m in (n0, n1)]
+        texts += [b.c.store.get("restore"), b.c.store.get("config"), b.ctl("backup", "now", status=1)]
+        assert [s for s in (*secrets.values(), "cipher-1234", "wrong-secret-9") if any(s in text for text in texts)] == []
+        assert os.stat(n0.run + "/it.n0/pgbackrest.conf").st_mode & 0o077 == 0
+        reload_with(n0, b.section)
+        b.c.stop()
+    finally:
+        server.kill()

@@ -1,0 +1,177 @@
+"""pgregentctl restore brings back exactly the rows that were committed before the target, on all members."""
+import datetime
+import os
+import subprocess
+
+import pytest
+
+from backup_rig import BOUND, aside, kill_node, set_section
+from cluster import WriteProbe
+from incidents import stop
+from mounts import SmallDisk
+from pg_upgrade_rig import PlacedMember
+from util import ROOT, Process, as_pg_user, wait_until
+
+
+def test_a_dropped_table_is_restored(backups):
+    b = backups().start()
+    b.insert(1)
+    b.back_up()
+    before = b.insert(2)
+    b.c.leader().sql("DROP TABLE probe")
+    out = b.ctl("restore", "--to", before, text="y\n")
+    assert "WILL BE LOST" in out and "recovery stopping before commit" in out, out
+    b.wait_rows([1, 2])
+    for m in b.c.members:
+        assert [name[:7] for name in aside(m)] == ["before-"]
+    assert b.c.members[1].copies() == 1
+
+
+def test_ten_points_across_three_failovers(backups):
+    b = backups(n=3, synchronous_mode=True).start()
+    c, points = b.c, []
+    b.back_up()
+    with WriteProbe(c) as writers:
+        def mark(leader):
+            count = len(writers.acks[leader.name])
+            wait_until(lambda: len(writers.acks[leader.name]) > count + 5, BOUND, "commits on " + leader.name)
+            points.append(leader.sql("SELECT clock_timestamp()::text")[0][0])
+
+        for failover in range(3):
+            old = c.leader()
+            mark(old)
+            if failover == 1:
+                b.back_up()
+            mark(old)
+            wait_until(lambda: '"sync_standby":"n' in c.store.get("sync").replace(" ", ""), BOUND, "a synchronous standby")
+            kill_node(old)
+            # In the outage.
+            points.append(datetime.datetime.now(datetime.timezone.utc).isoformat())
+            c.store.delete("leader")
+            c.store.delete("members/" + old.name)
+            new = c.wait_leader(BOUND, but=old)
+            old.start()
+            c.wait_followed(new, BOUND)
+        mark(c.leader())
+        mark(c.leader())
+    leader, last = c.leader(), points.pop()
+    assert writers.missing_on(leader) == [] and writers.overlaps() == [] and len(points) == 10
+    expected = {at: [v for v, in leader.sql("SELECT v FROM probe WHERE pg_xact_commit_timestamp(xmin) <= '%s'" % at)] for at in points + [last]}
+    assert len({len(rows) for rows in expected.values()}) >= 8
+    # Backwards and forwards, so that most targets lie on a timeline which an earlier restore has abandoned.
+    for index in (7, 0, 9, 2, 5, 3, 8, 1, 6, 4):
+        b.ctl("restore", "--to", points[index], "--force")
+        b.wait_rows(expected[points[index]])
+        b.insert(-index - 1)
+        b.ctl("restore", "--finish", "--force")
+    assert all(aside(m) == [] for m in c.members)
+
+
+def test_targets_refusals_and_undo(backups):
+    b = backups().start()
+    n0, n1 = b.c.members
+    early = b.insert(1)
+    assert "nothing was changed" in b.ctl("restore", "--to", "latest", status=1)
+    b.back_up()
+    for target, why in ((early, "had ended before the target"), ("2999-01-01 00:00Z", "in the future"), ("FF/0", "past the archived WAL")):
+        out = b.ctl("restore", "--to", target, status=1)
+        assert why in out and "nothing was changed" in out, out
+    assert "'10 minutes ago'" in b.ctl("restore", "--to", "teatime", status=2)
+    assert "no restore that could be undone" in b.ctl("restore", "--undo", status=1)
+    assert b.stored() == {}
+
+    b.insert(2)
+    lsn = n0.sql("SELECT pg_current_wal_lsn()::text")[0][0]
+    local = n0.sql("SELECT (clock_timestamp() AT TIME ZONE 'Asia/Kolkata')::text")[0][0]
+    b.insert(3)
+    out = b.ctl("restore", "--to", local, text="n\n", status=1, TZ="Asia/Kolkata")
+    assert "+05:30. The time had no offset" in out and "Nothing was changed" in out, out
+    assert "The restore is possible" in b.ctl("restore", "--to", "latest", "--check")
+    wait_until(lambda: aside(n0) == aside(n1) == [], BOUND, "the copies are removed")
+    assert b.wait_rows([1, 2, 3]) is n0
+
+    b.ctl("restore", "--to", lsn, "--force")
+    b.wait_rows([1, 2])
+    between = b.insert(4)
+    b.operator.finds("restore_keeps_old_data", n1, "data.restore", "--finish")
+    assert "WILL BE LOST" in b.ctl("restore", "--undo", text="y\n")
+    b.wait_rows([1, 2, 3])
+    b.insert(5)
+    b.ctl("restore", "--to", "latest", "--force")
+    b.wait_rows([1, 2, 3, 5])
+    b.ctl("restore", "--to", between, "--force")
+    b.wait_rows([1, 2, 4])
+    assert n1.copies() == 1 and "replaced by a restore" in b.ctl("backup", "list")
+
+    # The restored cluster is an ordinary one.
+    b.ctl("switchover", "--candidate", "n1", "--force")
+    assert b.wait_rows([1, 2, 4]) is n1
+
+    # The data of all members is gone, and the DCS is still there.
+    b.back_up()
+    for m in (n0, n1):
+        stop(m)
+        subprocess.run(["rm", "-r", m.dir + "/data"], check=True)
+    for m in (n0, n1):
+        m.start()
+    wait_until(lambda: all(b.c.store.get("members/" + m.name) for m in (n0, n1)), BOUND, "the members are back")
+    b.ctl("restore", "--to", "latest", "--force")
+    b.wait_rows([1, 2, 4])
+
+
+def test_tablespaces_and_wal_stay_on_their_volumes(backups):
+    b = backups(member=PlacedMember)
+    n0, n1 = b.c.members
+    n0.start()
+    wait_until(lambda: n0.is_primary() and b.c.store.get("initialize"), BOUND, "n0 leads")
+    b.back_up()
+    n0.sql("CREATE TABLESPACE far LOCATION '%s'" % n0.tablespace)
+    n0.sql("CREATE TABLE probe(v bigint, who text) TABLESPACE far")
+    b.start()
+    assert "WAL replay would overwrite its files" in b.ctl("restore", "--to", b.insert(1), status=1)
+    b.back_up()
+    target = b.insert(2)
+    b.insert(3)
+    b.ctl("backup", "verify")
+    for command, rows in ((("--to", target), [1, 2]), (("--undo",), [1, 2, 3])):
+        b.ctl("restore", *command, "--force")
+        b.wait_rows(rows)
+        for m in (n0, n1):
+            assert os.readlink(m.dir + "/data/pg_wal") == m.wal
+            assert m.sql("SELECT pg_tablespace_location(oid) FROM pg_tablespace WHERE spcname = 'far'") == [(m.tablespace,)]
+    b.ctl("restore", "--finish", "--force")
+    assert n1.copies() == 1 and [n for m in (n0, n1) for n in os.listdir(m.wal) + os.listdir(m.tablespace) if "pgregent" in n] == []
+    b.wait_rows([1, 2, 3])
+
+
+def test_members_that_cannot_take_part_refuse_the_restore(backups):
+    released = ROOT + "/build/released/49ce6f8"
+    if os.path.exists(released + ".unavailable"):
+        pytest.skip("a restore with an earlier release IS NOT TESTED: this copy of the repository does not have it")
+    b = backups().start()
+    n0, n1 = b.c.members
+    b.back_up()
+    b.c.store.put("members/other", '{"api_url": "http://127.0.0.1:%d/patroni", "conn_url": "postgres://127.0.0.1:%d/postgres", '
+                  '"state": "running", "role": "replica", "version": "4.1.4"}' % (n1.rest, n1.pg))
+    wait_until(lambda: "other runs Patroni" in b.ctl("restore", "--to", "latest", "--check", status=None), BOUND, "the refusal", 0.5)
+    b.c.store.delete("members/other")
+    stop(n1)
+    set_section(n1, None)
+    env = dict(os.environ, RUNTIME_DIRECTORY=n1.run, HOME=n1.dir)
+    n1.proc = Process([released + "/build/release/pgregent", n1.yml], n1.log, env=env, **as_pg_user())
+    b.c.wait_followed(n0, BOUND)
+    assert "n1: error: it runs Patroni or an older pgregent" in b.ctl("restore", "--to", "latest", "--force", status=1)
+    assert b.stored().get("data_id", 0) == 0
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_a_restore_needs_room(backups, work):
+    b = backups(n=1)
+    disk = SmallDisk(b.c.members[0].dir, 200 << 20)
+    try:
+        b.start().back_up()
+        assert "no room for a second copy" in b.ctl("restore", "--to", "latest", "--force", status=1)
+        assert b.stored() == {} and aside(b.c.members[0]) == []
+    finally:
+        stop(b.c.members[0])
+        disk.close()

@@ -1,0 +1,149 @@
+"""A restore that is killed in any step ends with one set of data on all members, and never with two primaries."""
+import contextlib
+import os
+
+from backup_rig import BOUND, aside, kill_node
+from cluster import WriteProbe
+from faults import kill
+from util import wait_until
+
+
+@contextlib.contextmanager
+def restoring(b, target):
+    with b.spawn("restore", "--to", target, "--force") as command:
+        try:
+            yield command
+        finally:
+            command.kill()
+
+
+def restart(m):
+    kill_node(m)
+    m.start()
+
+
+def replace_worker(m):
+    old = wait_until(lambda: m.helper("worker"), BOUND, "the worker runs")
+    kill(old)
+    wait_until(lambda: m.helper("worker") not in (None, old), BOUND, "the worker is replaced")
+
+
+def rows_of(m):
+    return [v for v, in m.sql("SELECT v FROM probe")]
+
+
+def test_faults_before_the_decision_keep_the_old_data(backups):
+    b = backups(n=3, holds=True).start()
+    n0, n1, n2 = b.c.members
+    b.back_up()
+    target = b.insert(-1)
+    with WriteProbe(b.c) as writers:
+        writers.first_ack()
+        b.hold("prepare")
+        with restoring(b, target):
+            b.wait_held("prepare")
+        assert "restores a copy" in b.ctl("restore") and "Another restore" in b.ctl("restore", "--to", "latest", status=1)
+        b.ctl("restore", "--undo")
+        b.release("prepare")
+
+        b.hold("promote")
+        with restoring(b, target) as command:
+            b.wait_held("promote")
+            assert n0.status("/primary")[0] == 503 and "the primary is stopped for the restore" in b.ctl("status", status=2)
+            b.ctl("restore", "--undo")
+            assert "the cluster keeps its data" in command.communicate(timeout=BOUND)[0]
+        b.release("promote")
+        assert b.c.wait_leader(BOUND) is n0
+        b.c.wait_followed(n0, BOUND)
+
+        # The member that was to lead is lost.
+        b.hold("promote")
+        with restoring(b, target):
+            b.wait_held("promote")
+        kill_node(n0)
+        assert "has left" in b.wait_phase("aborted")["reason"]
+        b.release("promote")
+        leader = b.c.wait_leader(BOUND, but=n0)
+        n0.start()
+    assert writers.missing_on(leader) == [] and writers.overlaps() == []
+    b.wait_rows(rows_of(leader))
+    wait_until(lambda: all(aside(m) == [] for m in b.c.members), BOUND, "the copies are removed")
+
+
+def test_faults_that_the_restore_survives(backups):
+    b = backups(n=3, holds=True, synchronous_mode=True, ttl=15).start()
+    n0, n1, n2 = b.c.members
+    b.back_up()
+    target = b.insert(1)
+    b.insert(2)
+    for step in ("prepare", "promote", "follow"):
+        b.hold(step)
+    with restoring(b, target):
+        b.wait_held("prepare")
+    replace_worker(n0)
+    restart(n1)
+    # This one is down during the restore, and returns with the old data.
+    kill_node(n2)
+    b.c.store.delete("members/n2")
+    b.release("prepare")
+    with restoring(b, target):
+        b.wait_held("promote")
+    replace_worker(n0)
+    b.release("promote")
+    b.wait_held("follow")
+    restart(n1)
+    b.release("follow")
+    b.wait_rows([1], [n0, n1])
+    assert n1.copies() == 1
+
+    # It does not lead, not even as the only member.
+    for m in (n0, n1):
+        kill_node(m)
+        b.c.store.delete("members/" + m.name)
+    b.c.store.delete("leader")
+    n2.start()
+    wait_until(lambda: aside(n2) and any(n.startswith("before-") for n in aside(n2)), BOUND, "n2 sets its data aside")
+    wait_until(lambda: "waiting for leader to bootstrap" in n2.proc.text(), BOUND, "n2 decides without a leader")
+    assert b.c.store.get("leader") is None and n2.postmaster() is None
+    for m in (n0, n1):
+        m.start()
+    b.wait_rows([1])
+    assert "name=pg_rewind" not in n2.proc.text()
+
+
+def test_the_leader_is_killed_in_each_step_after_the_decision(backups):
+    b = backups(ttl=15).start()
+    n0, n1 = b.c.members
+    b.back_up()
+    rows = []
+    for number, line in enumerate(("setting the old data aside", "rewriting /sync", "moving the restored data", "restore: starting PostgreSQL")):
+        leader = b.c.leader()
+        b.c.wait_followed(leader, BOUND)
+        rows.append(number)
+        target = b.insert(number)
+        b.insert(100 + number)
+        seen = leader.proc.text().count(line)
+        with restoring(b, target):
+            wait_until(lambda: leader.proc.text().count(line) > seen, BOUND, line, 0.002)
+            restart(leader)
+        b.wait_rows(rows)
+
+
+def test_the_restored_data_is_lost_before_it_has_served(backups):
+    b = backups(holds=True).start()
+    n0, n1 = b.c.members
+    b.back_up()
+    target = b.insert(1)
+    b.insert(2)
+    b.hold("follow")
+    with restoring(b, target):
+        b.wait_held("follow")
+    kill_node(n0)
+    restart(n1)
+    b.release("follow")
+    wait_until(lambda: b.c.store.get("members/n0") is None and b.c.store.get("members/n1"), BOUND, "n0 has left")
+    assert not os.path.exists(n1.dir + "/data/PG_VERSION")
+    assert "The former primary is not among them" in b.ctl("restore", "--undo", "--force")
+    assert b.wait_rows([1, 2], [n1]) is n1
+    n0.start()
+    b.wait_rows([1, 2])

@@ -1,0 +1,77 @@
+/* The events and conditions of backups and of a restore. Worker process. */
+#include <stdio.h>
+
+#include "common/core/clock.h"
+#include "worker/explain/explain.h"
+#include "worker/ha/restore.h"
+#include "worker/server/backup.h"
+
+void restore_changes(struct explain *ex, const struct cluster *c, bool first)
+{
+	const struct restore *r = &c->restore;
+	bool same = r->id == ex->seen.restore_id && r->phase == ex->seen.restore_phase;
+	ex->seen.restore_id = r->id;
+	ex->seen.restore_phase = r->phase;
+	if (first || same || r->phase == RESTORE_NONE)
+		return;
+	if (r->phase == RESTORE_ABORTED)
+		event(ex->g, EVENT_RESTORE_ABORTED, .setting = r->target, .reason = r->reason);
+	else
+		event(ex->g, EVENT_RESTORE_PHASE, .setting = r->target,
+			.state = restore_phase_word(r->phase));
+}
+
+bool detect_restore(struct explain *ex)
+{
+	const struct restore *r = restore_peek(ex->store->c);
+	if (r == NULL)
+		return false;
+	if (r->phase == RESTORE_PREPARING)
+		condition_holds(&ex->conditions, CONDITION_RESTORE_PREPARING, .setting = r->target);
+	else if (r->phase == RESTORE_SWITCHING)
+		condition_holds(&ex->conditions, CONDITION_RESTORE_STOPS_WRITES, .setting = r->target);
+	if (restore_kept_peek(ex->server) != NULL)
+		condition_holds(&ex->conditions, CONDITION_RESTORE_KEEPS_OLD_DATA,
+			.setting = restore_kept_peek(ex->server));
+	return restore_holds_back(ex->view) && ex->g->wake.problem[0] == '\0' &&
+	       ex->server->failure.task == TASK_NONE;
+}
+
+static void detect_age(struct conditions *cs, const struct backup *b)
+{
+	int64_t age_ms = clock_wall_us() / 1000 - b->seen.last_s * 1000;
+	if (b->backup.error[0] != '\0')
+		condition_holds(cs, CONDITION_BACKUP_FAILED, .reason = b->backup.error);
+	if (b->seen.last_s == 0 && b->seen.known && b->backup.job == 0)
+		condition_holds(cs, CONDITION_BACKUP_MISSING, .count = 0);
+	else if (b->seen.last_s != 0 && b->set.max_age_s != 0 && age_ms > b->set.max_age_s * 1000)
+		condition_holds(cs, CONDITION_BACKUP_TOO_OLD, .duration_ms = age_ms,
+			.limit_ms = b->set.max_age_s * 1000);
+}
+
+void detect_backup(struct explain *ex)
+{
+	const struct backup *b = ex->server->backup;
+	struct conditions *cs = &ex->conditions;
+	bool primary = backup_is_primary(ex->server);
+	char text[80];
+	if (!backup_configured(ex->server))
+		return;
+	if (b->verify.error[0] != '\0')
+		condition_holds(cs, CONDITION_BACKUP_VERIFY_FAILED, .reason = b->verify.error);
+	if (b->rival != NULL) {
+		snprintf(text, sizeof(text), "%s in the dynamic configuration", b->rival);
+		condition_holds(cs, CONDITION_BACKUP_ARCHIVE_CONFLICT, .setting = text);
+		return;
+	}
+	if (b->seen.as_primary != primary)
+		return;
+	if (b->seen.rival[0] != '\0')
+		condition_holds(cs, CONDITION_BACKUP_ARCHIVE_CONFLICT, .setting = b->seen.rival);
+	if (b->seen.error[0] != '\0')
+		condition_holds(cs, CONDITION_BACKUP_REPOSITORY_UNUSABLE, .reason = b->seen.error);
+	else if (!primary && b->seen.lacks_backup)
+		condition_holds(cs, CONDITION_BACKUP_REPOSITORY_NOT_SHARED, .count = 0);
+	if (primary)
+		detect_age(cs, b);
+}

@@ -1,0 +1,19 @@
+/* What other modules ask of the rules of a restore, and when a backup is due. Pure. */
+#pragma once
+#include "common/model/ha_view.h"
+
+enum restore_part restore_part_of(const struct ha_view *v);
+/* The restore is why this member's PostgreSQL does not serve, or may not lead. */
+bool restore_holds_back(const struct ha_view *v);
+/* Why no restore can start or switch, or "" if one can. */
+void restore_obstacle(
+	const struct cluster *c, const struct settings *set, char out[static PGU_TEXT_BYTES]);
+
+/* Seconds of the wall clock; 0 = there is no such backup. */
+struct backup_schedule {
+	int64_t interval_s, full_interval_s, start_s;
+	int64_t last_start_s, full_start_s;
+};
+/* The type of the backup that is due, or NULL. */
+const char *backup_due(const struct backup_schedule *b, int64_t now_s);
+const char *backup_type(const struct backup_schedule *b, int64_t now_s);

@@ -1,0 +1,151 @@
+/* pgregent-backup does one step of a backup or a restore with pgBackRest, and exits. It is built
+ * like pgregent-pgupgrade, and from its parts (upgrade.h): each step must be safe to kill, and to
+ * repeat.
+ *
+ * It works in <data directory>.restore. There "new" is the restored copy, "before-ID" is the data
+ * that the restore ID has replaced, and "verify" is a scratch copy. Their WAL and tablespaces are
+ * on the volumes of the data directory's, in directories with the prefix OUTSIDE_PREFIX. */
+#pragma once
+#include "common/model/restore.h"
+#include "worker/programs/pg_upgrade/upgrade.h"
+
+#define OUTSIDE_PREFIX "pgregent."
+#define LINEAGE_MAX    4096
+#define ASK_S	       120 /* for a question to the repository */
+/* A comment in the history file of a timeline that a restore began: when, and in place of which. */
+#define RESTORE_NOTE "# pgregent restore time_us=%lld replaces_timeline=%lld"
+
+/* One database system in a stanza. */
+struct repo {
+	const struct job *j;
+	const char *config, *stanza;
+	json_t *info; /* of pgbackrest info */
+	json_int_t db_id;
+	int major;
+	char system_id[32];
+	struct path archive; /* counts from the repository */
+	uint32_t segment_size;
+};
+
+struct backup {
+	const json_t *json; /* NULL = none */
+	const char *label;
+	int64_t timeline, start_s, stop_s, bytes;
+	uint64_t stop_lsn;
+};
+
+/* A timeline with its ancestors. */
+struct lineage {
+	int64_t timeline;
+	unsigned count;
+	struct {
+		int64_t timeline;
+		uint64_t end;
+	} rows[LINEAGE_MAX];
+	long long restored_us, replaced; /* of the last RESTORE_NOTE; 0 = none */
+};
+
+struct segment {
+	uint64_t lsn; /* of its start; 0 = none */
+	int64_t archived_s;
+};
+
+/* How a restored directory is recovered. */
+struct replay {
+	const struct repo *repo;
+	const char *dir;
+	int64_t timeline;
+	const char *setting;  /* recovery_target... with its value; NULL = to the end of WAL */
+	const char *more_wal; /* a directory with WAL that the archive may lack; may be NULL */
+	bool promote;
+	void (*while_open)(const struct job *j); /* after the promotion; may be NULL */
+	char stopped_at[160];			 /* result: PostgreSQL's words for it */
+};
+
+/* main.c */
+int64_t request_number(const struct job *j, const char *key);
+void respond_with(struct job *j, const char *key, json_t *value);
+/* Ends the step if it is not called again within the time. 0 = no limit. */
+void time_limit(int64_t seconds, const char *what);
+
+/* repository.c */
+/* args ends with NULL. False: it failed, and output has pgBackRest's message. */
+bool repo_try(const struct repo *r, int64_t seconds, const char *const *args, struct buf *output);
+void repo_run(const struct repo *r, int64_t seconds, const char *const *args);
+struct path repo_program(const struct job *j);
+/* The database system with this identifier; with "" the newest of that major version, or of any
+ * with 0. False: the stanza does not have it. */
+bool repo_open(const struct job *j, const char *which, const char *system_id, int major,
+	struct repo *out);
+void repo_need(const struct job *j, struct repo *out); /* this cluster's */
+size_t repo_backup_count(const struct repo *r);
+struct backup repo_backup(const struct repo *r, size_t index); /* .json NULL: another system's */
+json_t *repo_tablespaces(const struct repo *r, const char *label); /* OID to location */
+struct segment repo_last_segment(const struct repo *r, int64_t timeline);
+struct path segment_name(const struct repo *r, int64_t timeline, uint64_t lsn);
+
+/* timelines.c */
+void lineage_parse(const char *text, int64_t timeline, struct lineage *out);
+bool lineage_read(const struct repo *r, int64_t timeline, struct lineage *out);
+bool lineage_has(const struct lineage *l, int64_t timeline, uint64_t lsn);
+int64_t timelines_highest(const struct repo *r);	     /* ID that the archive knows of */
+void timelines_newest(const struct repo *r, struct lineage *out); /* that has archived WAL */
+/* Puts the history files after `from` up to `to` into pg_wal of dir. */
+void timelines_fetch(const struct repo *r, const char *dir, int64_t from, int64_t to);
+/* The first segment that the archive lacks between the timeline `from` and the last one. */
+bool timelines_gap(
+	const struct repo *r, const struct lineage *l, int64_t from, struct path *out_segment);
+
+/* plan.c */
+/* The newest backup in this history that had ended before the target. */
+struct backup plan_backup(
+	const struct repo *r, const struct lineage *l, const struct restore_target *t, bool full);
+/* Fills .backup, .timeline and .replay_to from .target and .timeline. */
+void plan_make(const struct repo *r, struct restore *plan);
+struct backup plan_find(const struct repo *r, const char *label);
+void plan_check_room(const struct repo *r, const struct backup *b);
+/* A tablespace of the data directory that the backup lacks, or NULL. */
+const char *plan_new_tablespace(const struct repo *r, const char *label);
+void plan_check_tablespaces(const struct repo *r, const char *label);
+
+/* replay.c */
+struct path postgres_dir(const struct job *j);
+int postgres_major(const struct job *j);
+void replay_run(const struct job *j, struct replay *p);
+int64_t control_timeline(const struct pg_control *k);
+
+/* copies.c */
+json_t *copies_links(const char *dir); /* "pg_wal" and "pg_tblspc/OID" to where they lead */
+void copies_check_place(const struct job *j);
+void copies_restore(const struct repo *r, const char *label, const char *name);
+void copies_remove(const char *dir);
+struct path copies_before(const struct job *j, int64_t id);
+void copies_set_aside(const struct job *j, int64_t id);
+void copies_activate(const struct job *j, const char *dir, int64_t id);
+
+/* maintain.c */
+void step_maintain(struct job *j);
+void step_backup(struct job *j);
+void step_list(struct job *j);
+void archive_flush(const struct repo *r);
+
+/* restore.c */
+void restore_promote(const struct repo *r, struct replay *p, bool keep_ready);
+struct path restore_setting(const struct restore *plan, bool to_end);
+void step_survey(struct job *j);
+void step_plan(struct job *j);
+void step_restore(struct job *j);
+void step_promote(struct job *j);
+void step_set_aside(struct job *j);
+void step_lead(struct job *j);
+void step_join(struct job *j);
+void step_abandon(struct job *j);
+void step_finish(struct job *j);
+
+/* new_data.c */
+void step_verify(struct job *j);
+void step_clone(struct job *j);
+void step_bootstrap(struct job *j);
+
+/* fetch.c */
+_Noreturn void fetch_wal(const struct job *j, const char *name, const char *to);

@@ -1,0 +1,170 @@
+/* pgregent-backup STEP: started by the worker, with the request as JSON in the environment variable
+ * PGREGENT_BACKUP. It prints one JSON document with "outcome" and "error".
+ * pgregent-backup STEP RUNTIME_DIR: as a replica method, bootstrap method or restore_command. The
+ * request is in that directory, and the exit status is the result.
+ * It decides nothing about the cluster, and has no access to the DCS. See backup.h. */
+#include <fcntl.h>
+#include <limits.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+#include "common/dcs/pg_upgrade_key.h"
+#include "common/ext/json.h"
+#include "worker/programs/backup/backup.h"
+
+#define LOCK_S 3600
+
+static const struct step {
+	const char *name;
+	void (*run)(struct job *j);
+	const char *lock; /* steps with the same one run one after the other */
+	bool method;
+} steps[] = {
+	{ "maintain", step_maintain, "stanza", false },
+	{ "backup", step_backup, "backup", false },
+	{ "list", step_list, NULL, false },
+	{ "verify", step_verify, "vfy", false },
+	{ "survey", step_survey, NULL, false },
+	{ "check", step_plan, NULL, false },
+	{ "prepare", step_restore, "rst", false },
+	{ "promote", step_promote, "rst", false },
+	{ "set-aside", step_set_aside, "rst", false },
+	{ "activate", step_lead, "rst", false },
+	{ "follow", step_join, "rst", false },
+	{ "discard", step_abandon, "rst", false },
+	{ "finish", step_finish, "rst", false },
+	{ "clone", step_clone, "clone", true },
+	{ "bootstrap", step_bootstrap, "rst", true },
+};
+
+static struct {
+	struct job job;
+	const struct step *step;
+	bool ending, prints_json;
+	char late[200];
+} self;
+
+void step_respond(const char *outcome, const char *error)
+{
+	struct job *j = &self.job;
+	bool again = self.ending;
+	self.ending = true;
+	process_kill_descendants();
+	if (!again && self.step != NULL && self.step->run == step_verify) {
+		copies_remove(path_of("%s/verify", j->work.s).s);
+		rmdir(j->work.s);
+	}
+	if (again || !self.prints_json) {
+		if (error[0] != '\0')
+			fprintf(stderr, "pgregent-backup: %s\n", json_string_value(text_json(error)));
+		_exit(error[0] != '\0');
+	}
+	respond_with(j, "outcome", json_string(outcome));
+	respond_with(j, "error", text_json(error));
+	const char *text = json_compact(j->response);
+	if (text == NULL)
+		_exit(1);
+	write_all(STDOUT_FILENO, text, strlen(text), "the response");
+	_exit(0);
+}
+
+int64_t request_number(const struct job *j, const char *key)
+{
+	return json_integer_value(json_path(j->request, key));
+}
+
+void respond_with(struct job *j, const char *key, json_t *value)
+{
+	json_object_set_new(j->response, key, value);
+}
+
+static void on_alarm(int signo)
+{
+	(void)signo;
+	process_kill_descendants();
+	_exit(write(STDERR_FILENO, self.late, strlen(self.late)) < 0 ? 2 : 1);
+}
+
+void time_limit(int64_t seconds, const char *what)
+{
+	alarm(0);
+	snprintf(self.late, sizeof(self.late), "%s has not finished within %lld s\n", what,
+		(long long)seconds);
+	signal(SIGALRM, on_alarm);
+	alarm((unsigned)seconds);
+}
+
+/* Child processes inherit the lock, so a step also waits for what a killed one has left running. */
+static void wait_for_other_steps(struct job *j, const char *name)
+{
+	j->sockets = path_of("%s/%s", request_text(j, "runtime_dir"), name);
+	struct path path = path_of("%s.lock", j->sockets.s);
+	int fd = open(path.s, O_RDWR | O_CREAT, 0600);
+	time_limit(LOCK_S, "the previous step");
+	if (fd < 0 || flock(fd, LOCK_EX) < 0)
+		fail_for_now("could not lock %s: %m", path.s);
+	time_limit(0, "");
+}
+
+/* While it is set aside, a symbolic link to the data directory leads nowhere. */
+static struct path real_data_dir(const char *path)
+{
+	char real[PATH_MAX] = "";
+	if (realpath(path, real) != NULL)
+		return path_of("%s", real);
+	memset(real, 0, sizeof(real));
+	if (readlink(path, real, sizeof(real) - 1) < 0)
+		return path_of("%s", path);
+	return real[0] == '/' ? path_of("%s", real)
+			      : path_of("%.*s/%s", (int)(strrchr(path, '/') - path), path, real);
+}
+
+static void read_request(struct job *j, const char *runtime_dir)
+{
+	AUTO(buf) file = BUF_INIT(OUTPUT_MAX);
+	if (runtime_dir != NULL && !files_read(path_of("%s/backup.json", runtime_dir).s, &file))
+		fail("could not read %s/backup.json, which the agent writes", runtime_dir);
+	const char *text = runtime_dir != NULL ? buf_str(&file) : getenv("PGREGENT_BACKUP");
+	j->request = text != NULL ? json_read(text, strlen(text), NULL) : NULL;
+	if (request_text(j, "data_dir")[0] != '/')
+		fail("the request is malformed");
+	pgu_decode(json_object_get(j->request, "upgrade"), &j->u);
+	j->data = real_data_dir(request_text(j, "data_dir"));
+	j->work = path_of("%s.restore", j->data.s);
+	j->other = path_of("%s/new", j->work.s);
+}
+
+int main(int argc, char **argv)
+{
+	const struct step *step = NULL;
+	if (argc == 2 && strcmp(argv[1], "--version") == 0)
+		return printf("pgregent-backup %s\n", PGREGENT_VERSION) < 0;
+	if (argc == 5 && strcmp(argv[1], "fetch") == 0) {
+		read_request(&self.job, argv[2]);
+		fetch_wal(&self.job, argv[3], argv[4]);
+	}
+	for (unsigned i = 0; argc >= 2 && i < ARRAY_LEN(steps); i++)
+		step = str_eq(argv[1], steps[i].name) ? &steps[i] : step;
+	if (step == NULL || argc != 2 + step->method ||
+		(!step->method && getenv("PGREGENT_BACKUP") == NULL)) {
+		fprintf(stderr, "pgregent-backup is started by pgregent: use pgregentctl backup\n");
+		return 2;
+	}
+	self.prints_json = !step->method;
+	self.job.response = json_object();
+	read_request(&self.job, step->method ? argv[2] : NULL);
+	/* The output of other programs is parsed, and they must not inherit the passwords. */
+	if (unsetenv("PGREGENT_BACKUP") < 0 || setenv("LC_ALL", "C", 1) < 0)
+		fail("could not change the environment: %m");
+	umask(027);
+	process_own_descendants();
+	if (step->lock != NULL)
+		wait_for_other_steps(&self.job, step->lock);
+	self.step = step;
+	step->run(&self.job);
+	step_respond("ok", "");
+}

@@ -1,0 +1,214 @@
+/* The stanza, the completeness of the archive, backups and their list. Part of pgregent-backup. */
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "common/ext/json.h"
+#include "worker/programs/backup/backup.h"
+
+#define FORMER_PRIMARY_S 3
+#define PUSH_MAX	 4096
+#define LISTED_MAX	 60 /* the supervisor keeps 16 kB of the response */
+
+/* For the commands of pgBackRest that log in. It takes the rest from libpq's variables. */
+static void run_online(const struct repo *r, int64_t seconds, const char *command, const char *more)
+{
+	const struct job *j = r->j;
+	sql_export(json_object_get(j->request, "local"));
+	repo_run(r, seconds,
+		(const char *[]){ command, "--pg1-port", request_text(j, "local.port"),
+			"--pg1-database", request_text(j, "local.dbname"), more, NULL });
+}
+
+/* A time is reached only if a later commit is in the archive. */
+void archive_flush(const struct repo *r)
+{
+	time_limit(ASK_S, "a commit on the primary");
+	PGconn *conn = sql_connect(json_object_get(r->j->request, "local"), NULL);
+	PQclear(sql_rows(conn, "SET synchronous_commit = local; "
+			       "SELECT txid_current()"));
+	PQfinish(conn);
+	run_online(r, ASK_S, "check", NULL);
+}
+
+static const char settings_query[] =
+	"SELECT current_setting('archive_mode'), (SELECT format('%s in %s line %s', name, "
+	"sourcefile, sourceline) FROM pg_file_settings WHERE lower(name) IN ('archive_command', "
+	"'archive_library') AND setting <> '' AND (sourcefile LIKE '%.auto.conf' OR setting NOT "
+	"LIKE '%/pgbackrest.conf%') LIMIT 1)";
+
+static void check_settings(struct job *j)
+{
+	time_limit(ASK_S, "a query on the primary");
+	PGconn *conn = sql_connect(json_object_get(j->request, "local"), NULL);
+	PGresult *rows = sql_rows(conn, settings_query);
+	if (!PQgetisnull(rows, 0, 1))
+		respond_with(j, "rival", text_json(PQgetvalue(rows, 0, 1)));
+	if (!str_eq(PQgetvalue(rows, 0, 0), "on"))
+		fail("archive_mode is %s until PostgreSQL is restarted: run pgregentctl restart "
+		     "--rolling",
+			PQgetvalue(rows, 0, 0));
+	PQclear(rows);
+	PQfinish(conn);
+}
+
+/* pgbackrest stanza-upgrade would hand the stanza to any database system. */
+static void need_stanza(struct job *j, struct repo *out)
+{
+	const char *own = request_text(j, "system_id");
+	bool exists = repo_open(j, "own", "", 0, out);
+	if (exists && str_eq(out->system_id, own))
+		return;
+	bool upgraded =
+		(str_eq(out->system_id, j->u.old_system_id) && str_eq(own, j->u.new_system_id)) ||
+		(str_eq(out->system_id, j->u.new_system_id) && str_eq(own, j->u.old_system_id));
+	if (exists && !upgraded)
+		fail("the stanza %s belongs to the database system %s, and this is %s: set another "
+		     "backup.stanza",
+			out->stanza, out->system_id, own);
+	run_online(out, ASK_S, exists ? "stanza-upgrade" : "stanza-create", NULL);
+	repo_need(j, out);
+}
+
+static void own_lineage(const struct repo *r, struct lineage *out)
+{
+	AUTO(buf) text = BUF_INIT(OUTPUT_MAX);
+	int64_t timeline = request_number(r->j, "timeline");
+	if (files_read(path_of("%s/pg_wal/%08X.history", r->j->data.s, (uint32_t)timeline).s, &text))
+		lineage_parse(buf_str(&text), timeline, out);
+	else
+		lineage_read(r, timeline, out);
+}
+
+/* A standby archives nothing, so what a lost primary had not archived is only here. False: WAL is
+ * missing for good. */
+static bool close_gaps(struct job *j, const struct repo *r, const struct lineage *l, int64_t from)
+{
+	struct path name;
+	if (!timelines_gap(r, l, from, &name))
+		return true;
+	/* After a switchover the former primary is still archiving its last segment. */
+	sleep(FORMER_PRIMARY_S);
+	for (unsigned n = 0; n < PUSH_MAX && timelines_gap(r, l, from, &name); n++) {
+		struct path file = path_of("%s/pg_wal/%s", j->data.s, name.s);
+		if (files_exist(path_of("%s/pg_wal/archive_status/%s.ready", j->data.s, name.s).s))
+			break;
+		if (!files_exist(file.s)) {
+			respond_with(j, "missing", json_string(name.s));
+			return false;
+		}
+		repo_run(r, ASK_S,
+			(const char *[]){ "archive-push", "--no-archive-async", file.s, NULL });
+	}
+	return true;
+}
+
+static void survey_primary(struct job *j)
+{
+	static struct lineage l; /* large */
+	struct repo r;
+	check_settings(j);
+	need_stanza(j, &r);
+	own_lineage(&r, &l);
+	struct backup last = plan_backup(&r, &l, NULL, false);
+	bool whole = last.json != NULL && close_gaps(j, &r, &l, last.timeline) &&
+		     plan_new_tablespace(&r, last.label) == NULL;
+	respond_with(j, "last", json_integer(last.stop_s));
+	respond_with(j, "last_start", json_integer(whole ? last.start_s : 0));
+	respond_with(j, "full_start", json_integer(plan_backup(&r, &l, NULL, true).start_s));
+}
+
+void step_maintain(struct job *j)
+{
+	struct repo r;
+	int64_t last_s = 0;
+	if (json_is_true(json_object_get(j->request, "primary"))) {
+		survey_primary(j);
+		return;
+	}
+	repo_open(j, "own", request_text(j, "system_id"), 0, &r);
+	for (size_t i = 0; i < repo_backup_count(&r); i++)
+		last_s = repo_backup(&r, i).stop_s > last_s ? repo_backup(&r, i).stop_s : last_s;
+	respond_with(j, "last", json_integer(last_s));
+}
+
+static json_t *describe(const struct backup *b)
+{
+	return json_pack("{s:s,s:s?,s:I,s:I,s:I,s:I,s:I}", "label", b->label, "type",
+		json_path_str(b->json, "type"), "start", (json_int_t)b->start_s, "stop",
+		(json_int_t)b->stop_s, "timeline", (json_int_t)b->timeline, "bytes",
+		(json_int_t)b->bytes, "stored_bytes",
+		json_integer_value(json_path(b->json, "info.repository.delta")));
+}
+
+void step_backup(struct job *j)
+{
+	struct repo r;
+	check_settings(j);
+	need_stanza(j, &r);
+	run_online(&r, request_number(j, "timeout"), "backup",
+		path_of("--type=%s", request_text(j, "options.type")).s);
+	repo_need(j, &r);
+	struct backup b = repo_backup(&r, repo_backup_count(&r) - 1);
+	if (b.json == NULL)
+		fail("pgbackrest info does not show the new backup");
+	respond_with(j, "backup", describe(&b));
+}
+
+/* From the oldest backup after which no WAL is missing. */
+static void add_span(const struct repo *r, const struct lineage *l, int64_t until_s, json_t *spans)
+{
+	struct segment last = repo_last_segment(r, l->timeline);
+	struct path missing = { "" }, name;
+	int64_t gap_from = 0;
+	for (size_t i = 0; i < repo_backup_count(r); i++) {
+		struct backup b = repo_backup(r, i);
+		if (b.json == NULL || !lineage_has(l, b.timeline, b.stop_lsn) || b.timeline == gap_from)
+			continue;
+		if (timelines_gap(r, l, b.timeline, &name)) {
+			gap_from = b.timeline;
+			missing = name;
+			continue;
+		}
+		int64_t from_s = b.stop_s + 1, began_s = l->restored_us / 1000000 + 1;
+		int64_t to_s = until_s != 0 && until_s < last.archived_s ? until_s : last.archived_s;
+		from_s = from_s > began_s ? from_s : began_s;
+		json_array_insert_new(spans, 0,
+			json_pack("{s:b,s:I,s:I,s:I,s:s}", "replaced", until_s != 0, "timeline", (json_int_t)l->timeline, "from",
+				(json_int_t)from_s, "to", (json_int_t)(to_s > from_s ? to_s : from_s),
+				"last_segment", segment_name(r, l->timeline, last.lsn).s));
+		break;
+	}
+	if (missing.s[0] != '\0')
+		json_object_set_new(r->j->response, "missing", json_string(missing.s));
+}
+
+void step_list(struct job *j)
+{
+	static struct lineage l; /* large */
+	struct repo r;
+	json_t *backups = json_array(), *spans = json_array();
+	size_t others = 0, omitted = 0;
+	repo_need(j, &r);
+	for (size_t i = repo_backup_count(&r); i-- > 0;) {
+		struct backup b = repo_backup(&r, i);
+		if (b.json == NULL)
+			others++;
+		else if (json_array_size(backups) == LISTED_MAX)
+			omitted++;
+		else
+			json_array_insert_new(backups, 0, describe(&b));
+	}
+	timelines_newest(&r, &l);
+	for (int64_t until_s = 0; json_array_size(spans) < LISTED_MAX / 2;) {
+		add_span(&r, &l, until_s, spans);
+		until_s = l.restored_us / 1000000;
+		if (l.replaced == 0 || l.replaced >= l.timeline || !lineage_read(&r, l.replaced, &l))
+			break;
+	}
+	respond_with(j, "stanza", json_string(r.stanza));
+	respond_with(j, "backups", backups);
+	respond_with(j, "recoverable", spans);
+	respond_with(j, "older_backups", json_integer((json_int_t)omitted));
+	respond_with(j, "backups_of_other_versions", json_integer((json_int_t)others));
+}

@@ -1,0 +1,158 @@
+/* Restores that replace nothing: a scratch copy for pgregentctl backup verify, a new replica, and a
+ * new cluster. Part of pgregent-backup. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <unistd.h>
+
+#include "common/ext/json.h"
+#include "worker/programs/backup/backup.h"
+
+static void read_schemas(const struct job *j)
+{
+	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
+	const char *const argv[] = { "pg_dumpall", "--schema-only", "--no-password", "--no-sync",
+		"--file=/dev/null", "--host", j->sockets.s, "--port", PRIVATE_PORT, "--username",
+		request_text(j, "local.user"), NULL };
+	if (!process_run(j, postgres_dir(j).s, argv, &output))
+		fail("could not read the restored databases: %s", output_end(&output));
+}
+
+/* pgBackRest checks each file against the backup's manifest, and PostgreSQL each WAL record. */
+void step_verify(struct job *j)
+{
+	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
+	struct restore plan = { .target = "latest" };
+	struct path dir = path_of("%s/verify", j->work.s);
+	struct repo repo;
+	copies_remove(dir.s);
+	repo_need(j, &repo);
+	plan_make(&repo, &plan);
+	struct backup b = plan_find(&repo, plan.backup);
+	respond_with(j, "backup", json_string(plan.backup));
+	copies_check_place(j);
+	plan_check_tablespaces(&repo, plan.backup);
+	plan_check_room(&repo, &b);
+	copies_restore(&repo, plan.backup, "verify");
+	struct path setting = restore_setting(&plan, false);
+	struct replay replay = { .repo = &repo,
+		.dir = dir.s,
+		.timeline = plan.timeline,
+		.setting = setting.s,
+		.promote = true,
+		.while_open = read_schemas };
+	replay_run(j, &replay);
+	bool checksums = data_control(dir.s).checksum_version != 0;
+	time_limit(request_number(j, "timeout"), "pg_checksums");
+	if (checksums && !process_run(j, postgres_dir(j).s,
+				 (const char *[]){ "pg_checksums", "--check", dir.s, NULL }, &output))
+		fail("the restored data has damaged pages: %.700s", buf_str(&output));
+	respond_with(j, "checksums", json_boolean(checksums));
+	respond_with(j, "segment",
+		json_string(segment_name(&repo, plan.replay_to != 0 ? plan.timeline : b.timeline,
+			plan.replay_to != 0 ? plan.replay_to : b.stop_lsn)
+				    .s));
+}
+
+/* Any doubt is a failure, after which the agent takes a base backup. */
+void step_clone(struct job *j)
+{
+	struct restore plan = { .target = "latest" };
+	struct repo repo;
+	repo_need(j, &repo);
+	plan_make(&repo, &plan);
+	if (plan.timeline != request_number(j, "timeline"))
+		fail("the archive has no WAL of the leader's timeline %lld yet",
+			(long long)request_number(j, "timeline"));
+	if (json_object_size(repo_tablespaces(&repo, plan.backup)) > 0)
+		fail("backup %s has tablespaces, which only pg_basebackup maps to this member",
+			plan.backup);
+	repo_run(&repo, request_number(j, "timeout"),
+		(const char *[]){ "restore", "--type=none", "--set", plan.backup, NULL });
+	timelines_fetch(&repo, j->data.s, plan_find(&repo, plan.backup).timeline, plan.timeline);
+	files_write(path_of("%s/standby.signal", j->data.s).s, "");
+	printf("restored backup %s\n", plan.backup);
+	fflush(stdout);
+}
+
+/* These settings of the original would take precedence over the agent's, and lead to its archive. */
+static void forget_archive(const char *file)
+{
+	static const char *const names[] = { "archive_", "restore_command",
+		"recovery_end_command" };
+	AUTO(buf) text = BUF_INIT(OUTPUT_MAX);
+	AUTO(buf) kept = BUF_INIT(2 * OUTPUT_MAX);
+	if (!files_exist(file))
+		return;
+	if (!files_read(file, &text))
+		fail("could not read %s", file);
+	for (const char *line = buf_str(&text); *line != '\0';) {
+		size_t len = strcspn(line, "\n");
+		for (unsigned i = 0; i < ARRAY_LEN(names); i++) {
+			if (strncasecmp(line + strspn(line, " \t"), names[i], strlen(names[i])) == 0)
+				buf_adds(&kept, "# Of the original cluster: ");
+		}
+		buf_addf(&kept, "%.*s\n", (int)len, line);
+		line += len + (line[len] == '\n');
+	}
+	files_write(file, buf_str(&kept));
+}
+
+static void move_up(const char *dir, const char *to)
+{
+	json_auto_t *names = files_list(dir);
+	json_t *entry;
+	size_t i;
+	json_array_foreach(names, i, entry)
+	{
+		const char *name = json_string_value(entry);
+		if (rename(path_of("%s/%s", dir, name).s, path_of("%s/%s", to, name).s) < 0)
+			fail("could not move %s/%s to %s: %m", dir, name, to);
+	}
+	if (rmdir(dir) < 0 || chmod(to, 0700) < 0)
+		fail("could not finish %s: %m", to);
+	files_sync(to);
+}
+
+/* The recovery runs below the data directory, because the supervisor would fence a server in it. */
+void step_bootstrap(struct job *j)
+{
+	struct restore plan = { .timeline = request_number(j, "source.timeline") };
+	struct path dir = path_of("%s/" OUTSIDE_PREFIX "new", j->data.s);
+	struct repo own, repo;
+	int major = postgres_major(j);
+	if (repo_open(j, "own", "", 0, &own))
+		fail("the stanza %s, into which the new cluster would archive, is in use: set "
+		     "another backup.stanza",
+			own.stanza);
+	if (!repo_open(j, "source", "", major, &repo))
+		fail("backup.bootstrap_from: the stanza %s has nothing of PostgreSQL %d", repo.stanza,
+			major);
+	if (!str_copy(plan.target, sizeof(plan.target), request_text(j, "source.target")))
+		fail("the target is too long");
+	plan_make(&repo, &plan);
+	repo_run(&repo, request_number(j, "timeout"),
+		(const char *[]){
+			"restore", "--type=none", "--set", plan.backup, "--pg1-path", dir.s, NULL });
+	struct path setting = restore_setting(&plan, true);
+	struct replay replay = { .repo = &repo,
+		.dir = dir.s,
+		.timeline = plan.timeline,
+		.setting = setting.s[0] != '\0' ? setting.s : NULL };
+	restore_promote(&repo, &replay, false);
+	if (data_control(dir.s).checkpoint_lsn < plan.replay_to)
+		fail("WAL replay ended before the last archived segment");
+	json_t *names = files_list(dir.s), *name;
+	size_t i;
+	json_array_foreach(names, i, name)
+	{
+		if (str_starts(json_string_value(name), "postgresql."))
+			forget_archive(path_of("%s/%s", dir.s, json_string_value(name)).s);
+	}
+	files_remove(path_of("%s/patroni.dynamic.json", dir.s).s);
+	move_up(dir.s, j->data.s);
+	printf("restored backup %s of stanza %s to %s, on the new timeline %lld\n", plan.backup,
+		repo.stanza, plan.target, (long long)replay.timeline);
+	fflush(stdout);
+}

@@ -1,0 +1,146 @@
+/* Which backup and which timeline lead to a target, and whether they fit on this member. Part of
+ * pgregent-backup. */
+#include <string.h>
+#include <sys/statvfs.h>
+
+#include "common/core/clock.h"
+#include "common/ext/json.h"
+#include "common/status/catalogue.h"
+#include "worker/programs/backup/backup.h"
+
+#define MAJOR_MIN   13 /* older versions promote without an error if the target is not reached */
+#define WAL_RESERVE (INT64_C(256) << 20)
+
+/* pgBackRest records whole seconds. */
+static bool ended_before(const struct backup *b, const struct restore_target *t)
+{
+	return t->kind == TARGET_IS_TIME  ? (b->stop_s + 1) * 1000000 <= t->wall_us
+	       : t->kind == TARGET_IS_LSN ? b->stop_lsn <= t->lsn
+					  : true;
+}
+
+struct backup plan_backup(
+	const struct repo *r, const struct lineage *l, const struct restore_target *t, bool full)
+{
+	for (size_t i = repo_backup_count(r); i-- > 0;) {
+		struct backup b = repo_backup(r, i);
+		if (b.json != NULL && lineage_has(l, b.timeline, b.stop_lsn) &&
+			(t == NULL || ended_before(&b, t)) &&
+			(!full || str_eq(json_path_str(b.json, "type"), "full")))
+			return b;
+	}
+	return (struct backup){ .json = NULL };
+}
+
+struct backup plan_find(const struct repo *r, const char *label)
+{
+	for (size_t i = 0; i < repo_backup_count(r); i++) {
+		if (str_eq(repo_backup(r, i).label, label))
+			return repo_backup(r, i);
+	}
+	fail("the repository of this member has no backup %s. If it is a directory, all members must "
+	     "share it",
+		label);
+}
+
+/* A time means the cluster as it was then, also if a restore has abandoned that timeline since. */
+static void choose_timeline(
+	const struct repo *r, int64_t asked, const struct restore_target *t, struct lineage *out)
+{
+	if (asked != 0) {
+		if (!lineage_read(r, asked, out) || repo_last_segment(r, asked).lsn == 0)
+			fail("the archive has no WAL of timeline %lld", (long long)asked);
+		return;
+	}
+	timelines_newest(r, out);
+	while (t->kind == TARGET_IS_TIME && t->wall_us < out->restored_us &&
+		out->replaced < out->timeline) {
+		if (!lineage_read(r, out->replaced, out))
+			fail("the target is before the oldest backup: see pgregentctl backup list");
+	}
+}
+
+void plan_make(const struct repo *r, struct restore *plan)
+{
+	static struct lineage l; /* large */
+	struct restore_target t;
+	struct path missing;
+	if (!restore_target_parse(plan->target, &t))
+		fail("the target %s is not understood", plan->target);
+	if (r->major < MAJOR_MIN)
+		fail("a restore needs PostgreSQL %d or later, and the backups are of %d", MAJOR_MIN,
+			r->major);
+	if (t.kind == TARGET_IS_TIME && t.wall_us > clock_wall_us())
+		fail("the target %s is in the future", plan->target);
+	choose_timeline(r, plan->timeline, &t, &l);
+	struct backup b = plan_backup(r, &l, &t, false);
+	if (b.json == NULL || !str_copy(plan->backup, sizeof(plan->backup), b.label))
+		fail("no backup in the history of timeline %lld had ended before the target: see "
+		     "pgregentctl backup list",
+			(long long)l.timeline);
+	plan->timeline = l.timeline;
+	uint64_t last = repo_last_segment(r, l.timeline).lsn;
+	if (t.kind == TARGET_IS_LSN && t.lsn >= last + r->segment_size)
+		fail("the target %s is past the archived WAL of timeline %lld, which ends with %s",
+			plan->target, (long long)l.timeline, segment_name(r, l.timeline, last).s);
+	if (t.kind == TARGET_IS_LATEST && timelines_gap(r, &l, b.timeline, &missing))
+		fail("the archive lacks the WAL segment %s, so only earlier targets can be reached",
+			missing.s);
+	plan->replay_to = t.kind == TARGET_IS_LATEST && last > b.stop_lsn ? last : 0;
+}
+
+/* The backup does not say how large each tablespace is, so their volumes count as one. */
+void plan_check_room(const struct repo *r, const struct backup *b)
+{
+	json_auto_t *places = copies_links(r->j->data.s), *seen = json_object();
+	int64_t free_bytes = 0, need = b->bytes + b->bytes / 10 + WAL_RESERVE;
+	const char *name;
+	json_t *place;
+	struct path parent = r->j->data;
+	strrchr(parent.s, '/')[1] = '\0';
+	json_object_del(places, "pg_wal");
+	json_object_set_new(places, "data", json_string_nocheck(parent.s));
+	json_object_foreach(places, name, place)
+	{
+		struct stat st;
+		struct statvfs fs;
+		if (stat(json_string_value(place), &st) < 0 || statvfs(json_string_value(place), &fs) < 0)
+			fail("could not read the free space of %s: %m", json_string_value(place));
+		struct path device = path_of("%llu", (unsigned long long)st.st_dev);
+		if (json_object_get(seen, device.s) == NULL)
+			free_bytes += (int64_t)(fs.f_bavail * fs.f_frsize);
+		json_object_set_new(seen, device.s, json_true());
+	}
+	AUTO(buf) text = BUF_INIT(200);
+	text_of_bytes(need, &text);
+	buf_adds(&text, " are needed and ");
+	text_of_bytes(free_bytes, &text);
+	if (free_bytes < need)
+		fail("there is no room for a second copy of the data in %s: %s are free", parent.s,
+			buf_str(&text));
+}
+
+const char *plan_new_tablespace(const struct repo *r, const char *label)
+{
+	json_t *links = copies_links(r->j->data.s), *place;
+	const char *name;
+	json_object_del(links, "pg_wal");
+	json_auto_t *known = json_object_size(links) > 0 ? repo_tablespaces(r, label) : NULL;
+	json_object_foreach(links, name, place)
+	{
+		if (json_object_get(known, name + strlen("pg_tblspc/")) == NULL)
+			return json_string_value(place);
+	}
+	return NULL;
+}
+
+/* The replay of CREATE TABLESPACE cannot be redirected. */
+void plan_check_tablespaces(const struct repo *r, const char *label)
+{
+	const char *place = plan_new_tablespace(r, label);
+	if (place != NULL)
+		fail("the tablespace in %s was created after backup %s, so WAL replay would "
+		     "overwrite its files: choose a target after a later backup, or restore on "
+		     "another host with backup.bootstrap_from",
+			place, label);
+}

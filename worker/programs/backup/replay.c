@@ -1,0 +1,222 @@
+/* A private PostgreSQL that recovers a restored directory. It has no TCP port, archives nothing,
+ * and runs no background worker or subscription, so nothing outside notices it. Part of
+ * pgregent-backup. */
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "common/config/backup.h"
+#include "common/config/program.h"
+#include "common/ext/json.h"
+#include "worker/programs/backup/backup.h"
+
+#define ARGS_MAX 80
+#define LOOK_MS	 20
+
+struct arguments {
+	const char *list[ARGS_MAX];
+	unsigned count;
+};
+
+static struct path postgres_program(const struct job *j)
+{
+	struct path program;
+	if (!program_find(NULL, request_text(j, "postgres"), program.s, sizeof(program.s)))
+		fail("could not find %s: check postgresql.bin_dir", request_text(j, "postgres"));
+	return program;
+}
+
+struct path postgres_dir(const struct job *j)
+{
+	struct path dir = postgres_program(j);
+	char *slash = strrchr(dir.s, '/');
+	if (slash != NULL)
+		*slash = '\0';
+	return dir;
+}
+
+int postgres_major(const struct job *j)
+{
+	char version[32];
+	struct err err = ERR_INIT;
+	if (program_version(NULL, postgres_program(j).s, version, sizeof(version), &err) != ERR_OK)
+		fail("could not get the version of PostgreSQL: %s", err.text);
+	return program_version_number(version) / 10000;
+}
+
+int64_t control_timeline(const struct pg_control *k)
+{
+	return k->min_recovery_tli > k->checkpoint_tli ? k->min_recovery_tli : k->checkpoint_tli;
+}
+
+static void PRINTF(2, 3) add(struct arguments *a, const char *fmt, ...)
+{
+	char *text;
+	va_list ap;
+	va_start(ap, fmt);
+	int n = vasprintf(&text, fmt, ap);
+	va_end(ap);
+	if (n < 0 || a->count == ARGS_MAX - 1)
+		fail("could not build the command line of PostgreSQL");
+	a->list[a->count++] = text;
+}
+
+/* Only the status 1 means that the archive lacks the file. PostgreSQL would take any other error
+ * below 126 for the end of WAL too. */
+static void add_restore_command(const struct replay *p, struct arguments *a)
+{
+	AUTO(buf) command = BUF_INIT(8 * LIMIT_PATH);
+	struct path program = repo_program(p->repo->j);
+	const char *const words[] = { program.s, "--config", p->repo->config, "--stanza",
+		p->repo->stanza, "--pg1-path", p->dir, "--no-archive-async", "archive-get" };
+	for (unsigned i = 0; i < ARRAY_LEN(words); i++)
+		backup_add_word(&command, words[i], true);
+	buf_adds(&command, " %f \"%p\"; s=$?; [ $s -le 1 ] || exit 255; [ $s = 0 ]");
+	if (p->more_wal != NULL) {
+		buf_adds(&command, " || cp");
+		backup_add_word(&command, p->more_wal, true);
+		buf_adds(&command, "/%f \"%p\" 2>/dev/null");
+	}
+	add(a, "--restore_command=%s", buf_str(&command));
+}
+
+/* The command line takes precedence over postgresql.auto.conf, which is read in any case. */
+static void add_settings(const struct job *j, const struct replay *p, struct arguments *a)
+{
+	static const char *const fixed[] = { "listen_addresses=", "port=" PRIVATE_PORT, "ssl=off",
+		"cluster_name=pgregent-backup", "logging_collector=off", "log_destination=stderr",
+		"log_line_prefix=", "log_min_messages=warning", "log_timezone=UTC", "lc_messages=C",
+		"hot_standby=off", "shared_buffers=128MB", "huge_pages=off", "autovacuum=off",
+		"max_worker_processes=0", "max_logical_replication_workers=0",
+		"synchronous_standby_names=", "primary_conninfo=", "recovery_min_apply_delay=0",
+		"recovery_end_command=", "archive_cleanup_command=", "restart_after_crash=off",
+		"archive_mode=on" };
+	const char *name;
+	json_t *value;
+	add(a, "--config_file=%s/empty.conf", j->sockets.s);
+	add(a, "--ident_file=%s/empty.conf", j->sockets.s);
+	add(a, "--hba_file=%s/hba.conf", j->sockets.s);
+	add(a, "--unix_socket_directories=\"%s\"", j->sockets.s);
+	for (unsigned i = 0; i < ARRAY_LEN(fixed); i++)
+		add(a, "--%s", fixed[i]);
+	/* The shutdown must complete the segment. Before 15 it does so only if there is a command. */
+	add(a, "--archive_command=%s", p->repo->major < 15 ? "false" : "");
+	if (p->repo->major >= 15)
+		add(a, "--archive_library=");
+	json_object_foreach(json_object_get(j->request, "settings"), name, value)
+	{
+		add(a, "--%s=%s", name, json_string_value(value));
+	}
+	int prepared = data_control(p->dir).max_prepared_xacts;
+	if (prepared > strtol(request_text(j, "settings.max_prepared_transactions"), NULL, 10))
+		add(a, "--max_prepared_transactions=%d", prepared);
+	add_restore_command(p, a);
+	add(a, "--recovery_target_timeline=%lld", (long long)p->timeline);
+	add(a, "--recovery_target_action=%s", p->promote ? "promote" : "shutdown");
+	if (p->setting != NULL)
+		add(a, "--%s", p->setting);
+	add(a, "--recovery_target_inclusive=%s",
+		p->setting != NULL && str_starts(p->setting, "recovery_target_lsn") ? "off" : "on");
+}
+
+static pid_t start(const struct job *j, const struct replay *p, int log)
+{
+	struct arguments a = { .count = 0 };
+	add(&a, "%s", postgres_program(j).s);
+	add(&a, "-D");
+	add(&a, "%s", p->dir);
+	add_settings(j, p, &a);
+	pid_t child = fork();
+	if (child < 0)
+		fail_for_now("could not fork: %m");
+	if (child > 0)
+		return child;
+	if (prctl(PR_SET_PDEATHSIG, SIGQUIT) == 0 && dup2(log, STDOUT_FILENO) >= 0 &&
+		dup2(log, STDERR_FILENO) >= 0)
+		execv(a.list[0], (char *const *)a.list);
+	dprintf(log, "FATAL:  could not execute %s: %m\n", a.list[0]);
+	_exit(127);
+}
+
+/* The first line of the log with these words, from them on. */
+static bool log_has(const char *file, const char *words, char *out, size_t len)
+{
+	char line[1024];
+	const char *found = NULL;
+	FILE *log = fopen(file, "re");
+	while (log != NULL && found == NULL && fgets(line, sizeof(line), log) != NULL)
+		found = strstr(line, words);
+	if (log != NULL)
+		fclose(log);
+	if (found != NULL)
+		snprintf(out, len, "%.*s", (int)strcspn(found, "\n"), found);
+	return found != NULL;
+}
+
+static _Noreturn void explain(const char *log)
+{
+	char cause[500] = "PostgreSQL was killed", detail[300] = "";
+	if (log_has(log, "recovery ended before configured", cause, sizeof(cause))) {
+		log_has(log, "last completed transaction", detail, sizeof(detail));
+		fail("the archived WAL ends before the target%s%s. The target latest restores all "
+		     "that there is",
+			detail[0] != '\0' ? ": the " : "", detail);
+	}
+	if (!log_has(log, "PANIC: ", cause, sizeof(cause)))
+		log_has(log, "FATAL: ", cause, sizeof(cause));
+	log_has(log, "ERROR: [", detail, sizeof(detail));
+	fail("could not replay the WAL: %s %s (see %s)", cause, detail, log);
+}
+
+static bool is_open(const char *dir)
+{
+	AUTO(buf) text = BUF_INIT(8192);
+	return files_read(path_of("%s/postmaster.pid", dir).s, &text) &&
+	       strstr(buf_str(&text), "\nready") != NULL;
+}
+
+static void prepare_files(const struct job *j, const char *dir)
+{
+	files_make_dir(j->sockets.s, 0700);
+	files_write(path_of("%s/empty.conf", j->sockets.s).s, "");
+	files_write(path_of("%s/hba.conf", j->sockets.s).s, "local all all trust\n");
+	/* The lock of this step proves that no server of an earlier one runs. */
+	files_remove(path_of("%s/.s.PGSQL." PRIVATE_PORT ".lock", j->sockets.s).s);
+	files_remove(path_of("%s/postmaster.pid", dir).s);
+	files_remove(path_of("%s/standby.signal", dir).s);
+	files_remove(path_of("%s/promote", dir).s);
+	files_write(path_of("%s/recovery.signal", dir).s, "");
+}
+
+void replay_run(const struct job *j, struct replay *p)
+{
+	struct path file = path_of("%s/postgres.log", j->sockets.s);
+	int status = 0;
+	prepare_files(j, p->dir);
+	AUTO_FD log = open(file.s, O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0600);
+	if (log < 0)
+		fail("could not create %s: %m", file.s);
+	time_limit(request_number(j, "timeout"), "WAL replay");
+	pid_t server = start(j, p, log), ended;
+	while ((ended = waitpid(server, &status, WNOHANG)) == 0 && !is_open(p->dir))
+		poll(NULL, 0, LOOK_MS);
+	bool opened = ended == 0;
+	if (opened && p->while_open != NULL)
+		p->while_open(j);
+	if (opened && (kill(server, SIGINT) < 0 || waitpid(server, &status, 0) < 0))
+		explain(file.s);
+	time_limit(0, "");
+	bool stopped = log_has(file.s, "recovery stopping ", p->stopped_at, sizeof(p->stopped_at));
+	if (!WIFEXITED(status) || WEXITSTATUS(status) != 0 || opened != p->promote ||
+		stopped != (p->setting != NULL) ||
+		data_control(p->dir).state !=
+			(p->promote ? PG_DB_SHUTDOWNED : PG_DB_SHUTDOWNED_IN_RECOVERY))
+		explain(file.s);
+}

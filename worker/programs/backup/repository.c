@@ -1,0 +1,225 @@
+/* Calls of pgBackRest, and what they report of the repository. Part of pgregent-backup. */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/config/backup.h"
+#include "common/ext/json.h"
+#include "worker/programs/backup/backup.h"
+
+#define HEX	 "0123456789ABCDEF"
+#define ARGS_MAX 60
+
+struct path repo_program(const struct job *j)
+{
+	struct path program;
+	struct err err = ERR_INIT;
+	if (backup_find_program(json_path_text(j->request, "program"), program.s, &err) != ERR_OK)
+		fail("%s", err.text);
+	return program;
+}
+
+bool repo_try(const struct repo *r, int64_t seconds, const char *const *args, struct buf *output)
+{
+	struct path dir = repo_program(r->j);
+	char *slash = strrchr(dir.s, '/');
+	if (slash == NULL)
+		fail("PATH leads to pgbackrest by a relative name: set backup.program");
+	*slash = '\0';
+	const char *argv[ARGS_MAX] = { slash + 1, "--config", r->config, "--stanza", r->stanza,
+		"--log-level-stderr=error" };
+	for (unsigned n = 6, i = 0; args[i] != NULL; i++) {
+		if (n == ARGS_MAX - 1)
+			fail("pgbackrest %s has too many arguments", args[0]);
+		argv[n++] = args[i];
+	}
+	time_limit(seconds, path_of("pgbackrest %s", args[0]).s);
+	bool ok = process_run(r->j, dir.s, argv, output);
+	time_limit(0, "");
+	return ok;
+}
+
+/* pgBackRest names the cause first. */
+static _Noreturn void failed(const char *command, const struct buf *output)
+{
+	const char *error = strstr(buf_str(output), "ERROR: ");
+	fail("pgbackrest %s failed: %.700s", command,
+		error != NULL ? error + strlen("ERROR: ") : output_end(output));
+}
+
+void repo_run(const struct repo *r, int64_t seconds, const char *const *args)
+{
+	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
+	if (!repo_try(r, seconds, args, &output))
+		failed(args[0], &output);
+}
+
+static json_t *repo_json(const struct repo *r, const char *const *args)
+{
+	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
+	if (!repo_try(r, ASK_S, args, &output))
+		failed(args[0], &output);
+	json_t *doc = json_read(buf_str(&output), output.len, NULL);
+	if (doc == NULL)
+		fail("could not parse the output of pgbackrest %s: %s", args[0], output_end(&output));
+	return doc;
+}
+
+static uint32_t hex_part(const char *name, unsigned part)
+{
+	if (name == NULL || strspn(name, HEX) < 8 * (part + 1))
+		return 0;
+	return (uint32_t)strtoul(path_of("%.8s", name + 8 * part).s, NULL, 16);
+}
+
+struct path segment_name(const struct repo *r, int64_t timeline, uint64_t lsn)
+{
+	return path_of("%08X%08X%08X", (uint32_t)timeline, (uint32_t)(lsn >> 32),
+		(uint32_t)lsn / r->segment_size);
+}
+
+/* Without a data directory it follows from the name of the segment in which a backup began. */
+static uint32_t segment_size(const struct repo *r)
+{
+	struct pg_control control = data_control(r->j->data.s);
+	if (control.valid && str_eq(path_of("%" PRIu64, control.system_id).s, r->system_id))
+		return control.wal_segment_size;
+	for (size_t i = 0; i < repo_backup_count(r); i++) {
+		const json_t *b = repo_backup(r, i).json;
+		uint32_t number = hex_part(json_path_str(b, "archive.start"), 2);
+		uint64_t lsn;
+		if (number == 0 || !str_to_lsn(json_path_str(b, "lsn.start"), &lsn))
+			continue;
+		for (uint32_t size = 1u << 20; size <= 1u << 30; size <<= 1) {
+			if ((uint32_t)lsn / size == number)
+				return size;
+		}
+	}
+	return 16u << 20;
+}
+
+bool repo_open(
+	const struct job *j, const char *which, const char *system_id, int major, struct repo *out)
+{
+	enum { STATUS_OTHER = 99 };
+	json_t *db;
+	size_t i;
+	*out = (struct repo){ .j = j,
+		.config = request_text(j, path_of("%s.config", which).s),
+		.stanza = request_text(j, path_of("%s.stanza", which).s) };
+	if (out->config[0] == '\0')
+		fail("the configuration of this member has no section backup");
+	out->info = json_array_get(repo_json(out, (const char *[]){ "info", "--output=json", NULL }), 0);
+	const json_t *status = json_object_get(json_array_get(json_path(out->info, "repo"), 0), "status");
+	if (json_integer_value(json_object_get(status, "code")) == STATUS_OTHER)
+		fail("could not read the repository: %s", json_path_str(status, "message"));
+	json_array_foreach(json_object_get(out->info, "db"), i, db)
+	{
+		struct path id = path_of(
+			"%" PRIu64, (uint64_t)json_integer_value(json_object_get(db, "system-id")));
+		const char *version = json_path_str(db, "version");
+		json_int_t db_id = json_integer_value(json_object_get(db, "id"));
+		if (version == NULL || db_id < out->db_id ||
+			(system_id[0] != '\0' && !str_eq(id.s, system_id)) ||
+			(major != 0 && strtol(version, NULL, 10) != major) ||
+			!str_copy(out->system_id, sizeof(out->system_id), id.s))
+			continue;
+		out->db_id = db_id;
+		out->major = (int)strtol(version, NULL, 10);
+		out->archive = path_of("archive/%s/%s-%d", out->stanza, version, (int)db_id);
+	}
+	out->segment_size = segment_size(out);
+	return out->db_id != 0;
+}
+
+void repo_need(const struct job *j, struct repo *out)
+{
+	if (request_text(j, "system_id")[0] == '\0')
+		fail("the cluster is not initialized: for a new cluster from a repository, set "
+		     "backup.bootstrap_from");
+	if (!repo_open(j, "own", request_text(j, "system_id"), 0, out))
+		fail("the stanza %s has nothing of this cluster. If the repository is a directory, "
+		     "all members must share it",
+			out->stanza);
+}
+
+size_t repo_backup_count(const struct repo *r)
+{
+	return json_array_size(json_object_get(r->info, "backup"));
+}
+
+struct backup repo_backup(const struct repo *r, size_t index)
+{
+	const json_t *json = json_array_get(json_object_get(r->info, "backup"), index);
+	const char *stop = json_path_str(json, "lsn.stop");
+	struct backup b = { .json = json,
+		.label = json_path_str(json, "label"),
+		.timeline = hex_part(json_path_str(json, "archive.stop"), 0),
+		.start_s = json_integer_value(json_path(json, "timestamp.start")),
+		.stop_s = json_integer_value(json_path(json, "timestamp.stop")),
+		.bytes = json_integer_value(json_path(json, "info.size")) };
+	bool ours = json_integer_value(json_path(json, "database.id")) == r->db_id &&
+		    b.label != NULL && stop != NULL && json_path_str(json, "lsn.start") != NULL &&
+		    str_to_lsn(stop, &b.stop_lsn);
+	return ours ? b : (struct backup){ .json = NULL };
+}
+
+/* Before 2.48 or so, pgbackrest info has these only in its text: "  name (16384) => /location". */
+json_t *repo_tablespaces(const struct repo *r, const char *label)
+{
+	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
+	json_t *found = json_object();
+	if (!repo_try(r, ASK_S, (const char *[]){ "info", "--set", label, NULL }, &output))
+		failed("info", &output);
+	const char *line = strstr(buf_str(&output), " tablespaces:\n");
+	while (line != NULL && (line = strchr(line, '\n')) != NULL) {
+		struct path text = path_of("%.*s", (int)strcspn(line + 1, "\n"), line + 1);
+		char *arrow = strstr(text.s, ") => /");
+		if (arrow == NULL)
+			break;
+		*arrow = '\0';
+		const char *oid = strrchr(text.s, '(');
+		if (oid != NULL)
+			json_object_set_new(found, oid + 1, json_string(arrow + strlen(") => ")));
+		line++;
+	}
+	return found;
+}
+
+/* The last name in a directory of the archive that matches, with what is known of it. */
+static struct path last_entry(
+	const struct repo *r, const char *dir, const char *pattern, int64_t *out_time_s)
+{
+	json_auto_t *list = repo_json(r,
+		(const char *[]){ "repo-ls", "--output=json", "--filter", pattern, dir, NULL });
+	struct path last = { "" };
+	const char *name;
+	json_t *entry;
+	json_object_foreach(list, name, entry)
+	{
+		if (strspn(name, HEX) < 16 || strcmp(name, last.s) < 0)
+			continue;
+		last = path_of("%s", name);
+		*out_time_s = json_integer_value(json_object_get(entry, "time"));
+	}
+	return last;
+}
+
+struct segment repo_last_segment(const struct repo *r, int64_t timeline)
+{
+	struct segment s = { .lsn = 0 };
+	struct path dir = last_entry(r, r->archive.s,
+		path_of("^%08X[0-9A-F]{8}$", (uint32_t)timeline).s, &s.archived_s);
+	/* The last directory may hold only a partial segment, or one that is being written. */
+	for (unsigned back = 0; dir.s[0] != '\0' && back < 2 && back <= hex_part(dir.s, 1); back++) {
+		uint32_t high = hex_part(dir.s, 1) - back;
+		struct path name = last_entry(r,
+			path_of("%s/%08X%08X", r->archive.s, (uint32_t)timeline, high).s,
+			"^[0-9A-F]{24}-[0-9a-f]{40}(\\.[a-z0-9]+)?$", &s.archived_s);
+		if (name.s[0] == '\0')
+			continue;
+		s.lsn = ((uint64_t)high << 32) + (uint64_t)hex_part(name.s, 2) * r->segment_size;
+		break;
+	}
+	return s;
+}

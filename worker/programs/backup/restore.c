@@ -1,0 +1,355 @@
+/* The steps of pgregentctl restore on one member. The file "copy" in the work directory says which
+ * attempt has a copy ready, and where. Part of pgregent-backup. */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "common/core/clock.h"
+#include "common/dcs/restore_key.h"
+#include "common/ext/json.h"
+#include "worker/programs/backup/backup.h"
+
+static struct restore request_of(const struct job *j)
+{
+	struct restore r;
+	restore_decode(json_object_get(j->request, "restore"), &r);
+	if (r.phase == RESTORE_NONE)
+		fail("the request names no restore");
+	return r;
+}
+
+static json_t *lsn_json(uint64_t lsn)
+{
+	char text[20];
+	str_from_lsn(lsn, text);
+	return json_string(text);
+}
+
+/* ---- the note ---- */
+
+static struct path dir_of(const struct job *j, const json_t *note)
+{
+	return path_of("%s/%s", j->work.s, json_path_str(note, "dir"));
+}
+
+/* NULL: there is no copy. */
+static json_t *read_note(const struct job *j)
+{
+	AUTO(buf) text = BUF_INIT(OUTPUT_MAX);
+	json_t *note = files_read(path_of("%s/copy", j->work.s).s, &text)
+			       ? json_read(buf_str(&text), text.len, NULL)
+			       : NULL;
+	return json_path_text(note, "dir") != NULL && files_exist(dir_of(j, note).s) ? note : NULL;
+}
+
+static int64_t id_of(const json_t *note)
+{
+	return json_integer_value(json_object_get(note, "id"));
+}
+
+static json_t *need_note(const struct job *j, int64_t id)
+{
+	json_t *note = read_note(j);
+	if (id_of(note) != id)
+		fail("the restored copy in %s is gone", j->work.s);
+	return note;
+}
+
+static void write_note(const struct job *j, const json_t *note)
+{
+	AUTO_FREE char *text = json_compact(note);
+	if (text == NULL)
+		fail("out of memory");
+	files_write(path_of("%s/copy", j->work.s).s, text);
+}
+
+/* Data that was set aside stays, also if the note has named it for an undo. */
+void step_abandon(struct job *j)
+{
+	files_remove(path_of("%s/copy", j->work.s).s);
+	copies_remove(j->other.s);
+	rmdir(j->work.s);
+}
+
+static json_t *kept_dirs(const struct job *j)
+{
+	json_auto_t *names = files_list(j->work.s);
+	json_t *kept = json_array(), *name;
+	size_t i;
+	json_array_foreach(names, i, name)
+	{
+		if (str_starts(json_string_value(name), "before-"))
+			json_array_append(kept, name);
+	}
+	return kept;
+}
+
+void step_survey(struct job *j)
+{
+	AUTO(buf) mark = BUF_INIT(32);
+	struct path file = path_of("%s/" RESTORE_MARK_FILE, j->data.s);
+	if (files_exist(file.s) && !files_read(file.s, &mark))
+		fail("could not read %s", file.s);
+	respond_with(j, "mark", json_integer(strtoll(buf_str(&mark), NULL, 10)));
+	respond_with(j, "copy", json_integer(id_of(read_note(j))));
+	respond_with(j, "kept", json_integer((json_int_t)json_array_size(kept_dirs(j))));
+	respond_with(j, "work_dir", text_json(j->work.s));
+}
+
+/* ---- before the switch ---- */
+
+static uint64_t control_lsn(const struct pg_control *k)
+{
+	return k->min_recovery_lsn > k->checkpoint_lsn ? k->min_recovery_lsn : k->checkpoint_lsn;
+}
+
+static struct pg_control need_old_data(const struct job *j, const struct restore *r)
+{
+	struct pg_control k = data_control(copies_before(j, r->data_id).s);
+	if (!k.valid)
+		fail("this member does not have the data of before the restore");
+	return k;
+}
+
+static void check_member(const struct repo *repo, const char *label)
+{
+	struct backup b = plan_find(repo, label);
+	int major = postgres_major(repo->j);
+	if (major != repo->major)
+		fail("the backup is of PostgreSQL %d, and postgresql.bin_dir has %d", repo->major,
+			major);
+	copies_check_place(repo->j);
+	plan_check_tablespaces(repo, label);
+	plan_check_room(repo, &b);
+}
+
+/* With a backup in the request, another member has made the plan. */
+void step_plan(struct job *j)
+{
+	struct restore r = request_of(j);
+	struct repo repo;
+	if (str_eq(r.target, RESTORE_UNDO)) {
+		struct pg_control k = need_old_data(j, &r);
+		respond_with(j, "timeline", json_integer(control_timeline(&k)));
+		respond_with(j, "lsn", lsn_json(control_lsn(&k)));
+		respond_with(j, "was_primary", json_boolean(k.min_recovery_lsn == 0));
+		return;
+	}
+	repo_need(j, &repo);
+	if (json_is_true(json_path(j->request, "options.flush"))) {
+		archive_flush(&repo);
+		return;
+	}
+	if (r.backup[0] == '\0')
+		plan_make(&repo, &r);
+	struct backup b = plan_find(&repo, r.backup);
+	respond_with(j, "backup", json_string(r.backup));
+	respond_with(j, "backup_stop", json_integer(b.stop_s));
+	respond_with(j, "bytes", json_integer(b.bytes));
+	respond_with(j, "timeline", json_integer(r.timeline));
+	respond_with(j, "replay_to", lsn_json(r.replay_to));
+	check_member(&repo, r.backup);
+}
+
+/* "" = to the end of WAL. */
+struct path restore_setting(const struct restore *plan, bool to_end)
+{
+	struct restore_target t;
+	char text[40];
+	restore_target_parse(plan->target, &t);
+	if (t.kind == TARGET_IS_TIME) {
+		clock_iso8601(t.wall_us, text, sizeof(text));
+		return path_of("recovery_target_time=%s", text);
+	}
+	if (t.kind == TARGET_IS_LATEST && (to_end || plan->replay_to == 0))
+		return path_of("%s", to_end ? "" : "recovery_target=immediate");
+	str_from_lsn(t.kind == TARGET_IS_LSN ? t.lsn : plan->replay_to, text);
+	return path_of("recovery_target_lsn=%s", text);
+}
+
+static json_t *restore_copy(struct job *j, const struct restore *r)
+{
+	struct repo repo;
+	struct path setting = restore_setting(r, false);
+	struct replay replay = {
+		.repo = &repo, .dir = j->other.s, .timeline = r->timeline, .setting = setting.s
+	};
+	repo_need(j, &repo);
+	check_member(&repo, r->backup);
+	copies_restore(&repo, r->backup, "new");
+	replay_run(j, &replay);
+	struct pg_control k = data_control(j->other.s);
+	return json_pack("{s:s,s:o,s:o}", "dir", "new", "stopped_at", text_json(replay.stopped_at),
+		"lsn", lsn_json(control_lsn(&k)));
+}
+
+void step_restore(struct job *j)
+{
+	struct restore r = request_of(j);
+	json_t *note = read_note(j);
+	if (id_of(note) != r.id) {
+		step_abandon(j);
+		if (str_eq(r.target, RESTORE_UNDO)) {
+			need_old_data(j, &r);
+			note = json_pack("{s:o}", "dir", json_sprintf("before-%" PRId64, r.data_id));
+		} else {
+			note = restore_copy(j, &r);
+		}
+		json_object_set_new(note, "id", json_integer(r.id));
+		write_note(j, note);
+	}
+	json_object_update(j->response, note);
+}
+
+/* ---- the switch ---- */
+
+/* The archive has the WAL of the earlier timelines, or a different version of it. */
+static void unqueue_foreign_wal(const char *dir, int64_t timeline)
+{
+	json_auto_t *names = files_list(path_of("%s/pg_wal/archive_status", dir).s);
+	struct path own = path_of("%08X", (uint32_t)timeline);
+	json_t *entry;
+	size_t i;
+	json_array_foreach(names, i, entry)
+	{
+		const char *name = json_string_value(entry);
+		if (!str_ends(name, ".ready") || str_starts(name, own.s))
+			continue;
+		struct path base = path_of("%s/pg_wal/archive_status/%.*s", dir,
+			(int)(strlen(name) - strlen(".ready")), name);
+		if (rename(path_of("%s.ready", base.s).s, path_of("%s.done", base.s).s) < 0)
+			fail("could not rename %s.ready: %m", base.s);
+	}
+}
+
+/* The new timeline gets an ID above all that the DCS and the archive know (X80). */
+void restore_promote(const struct repo *r, struct replay *p, bool keep_ready)
+{
+	static struct lineage newest; /* large */
+	AUTO(buf) history = BUF_INIT(OUTPUT_MAX);
+	int64_t taken = request_number(r->j, "taken_timeline"), highest = timelines_highest(r);
+	taken = highest > taken ? highest : taken;
+	timelines_newest(r, &newest);
+	timelines_fetch(r, p->dir, p->timeline, taken);
+	p->promote = true;
+	replay_run(r->j, p);
+	p->timeline = data_control(p->dir).checkpoint_tli;
+	struct path file = path_of("%s/pg_wal/%08X.history", p->dir, (uint32_t)p->timeline);
+	if (p->timeline <= taken || !files_read(file.s, &history))
+		fail("the promotion did not begin a timeline after %lld", (long long)taken);
+	buf_addf(&history, RESTORE_NOTE "\n", (long long)clock_wall_us(), (long long)newest.timeline);
+	files_write(file.s, buf_str(&history));
+	if (!keep_ready)
+		unqueue_foreign_wal(p->dir, p->timeline);
+}
+
+/* The target latest includes what was written during the preparation, archived or not. */
+static void extend_to_latest(
+	const struct repo *repo, const struct restore *r, struct replay *p, struct path *wal)
+{
+	static struct lineage l; /* large */
+	if (r->timeline_fixed)
+		return;
+	timelines_newest(repo, &l);
+	if (l.timeline != r->timeline)
+		fail("the timeline has changed since the restore began");
+	struct pg_control k = data_control(repo->j->data.s);
+	if (k.valid && control_timeline(&k) > r->timeline)
+		fail("the archive has no WAL of timeline %lld yet, on which this member is: give "
+		     "--timeline %lld to restore without it",
+			(long long)control_timeline(&k), (long long)r->timeline);
+	*wal = path_of("%s/pg_wal", repo->j->data.s);
+	p->more_wal = k.valid ? wal->s : NULL;
+}
+
+void step_promote(struct job *j)
+{
+	struct restore r = request_of(j);
+	json_t *note = need_note(j, r.id);
+	struct repo repo;
+	bool undo = str_eq(r.target, RESTORE_UNDO);
+	struct path dir = dir_of(j, note), setting = restore_setting(&r, true), wal;
+	struct replay replay = { .repo = &repo,
+		.dir = dir.s,
+		.timeline = r.timeline,
+		.setting = setting.s[0] != '\0' && !undo ? setting.s : NULL };
+	if (json_object_get(note, "timeline") == NULL) {
+		/* Without recovery.signal the next start would have replayed past the target. */
+		if (json_object_get(note, "promoting") != NULL && !undo)
+			fail("the end of the recovery was interrupted");
+		repo_need(j, &repo);
+		struct pg_control k = data_control(dir.s);
+		if (undo)
+			replay.timeline = control_timeline(&k);
+		else
+			plan_check_tablespaces(&repo, r.backup);
+		if (str_eq(r.target, "latest"))
+			extend_to_latest(&repo, &r, &replay, &wal);
+		json_object_set_new(note, "promoting", json_true());
+		write_note(j, note);
+		restore_promote(&repo, &replay, undo);
+		json_object_set_new(note, "timeline", json_integer(replay.timeline));
+		write_note(j, note);
+	}
+	json_object_update(j->response, note);
+}
+
+void step_set_aside(struct job *j)
+{
+	copies_set_aside(j, request_of(j).data_id);
+}
+
+void step_lead(struct job *j)
+{
+	struct restore r = request_of(j);
+	json_t *note = need_note(j, r.data_id);
+	if (json_integer_value(json_object_get(note, "timeline")) != r.data_timeline)
+		fail("the restored copy is not on timeline %lld", (long long)r.data_timeline);
+	copies_activate(j, dir_of(j, note).s, r.data_id);
+	step_abandon(j);
+}
+
+/* With the history and the first segment of the new timeline in pg_wal, the standby cannot read on
+ * in the abandoned one. */
+void step_join(struct job *j)
+{
+	static struct lineage l; /* large */
+	struct restore r = request_of(j);
+	struct path dir = dir_of(j, need_note(j, r.data_id));
+	struct pg_control k = data_control(dir.s);
+	struct repo repo;
+	repo_need(j, &repo);
+	if (!lineage_read(&repo, r.data_timeline, &l) ||
+		repo_last_segment(&repo, r.data_timeline).lsn == 0)
+		fail_for_now("the leader has not archived timeline %lld yet",
+			(long long)r.data_timeline);
+	bool stopped = k.state == PG_DB_SHUTDOWNED || k.state == PG_DB_SHUTDOWNED_IN_RECOVERY;
+	if (!k.valid || !stopped || control_timeline(&k) >= r.data_timeline ||
+		!lineage_has(&l, control_timeline(&k), control_lsn(&k) + (k.min_recovery_lsn == 0)))
+		fail("the copy in %s is not part of the history of timeline %lld", dir.s,
+			(long long)r.data_timeline);
+	int64_t highest = timelines_highest(&repo);
+	timelines_fetch(&repo, dir.s, control_timeline(&k), highest);
+	struct path first = segment_name(&repo, r.data_timeline, l.rows[l.count - 1].end);
+	struct path file = path_of("%s/pg_wal/%s", dir.s, first.s);
+	repo_run(&repo, ASK_S,
+		(const char *[]){ "archive-get", "--no-archive-async", "--pg1-path", dir.s, first.s,
+			file.s, NULL });
+	files_remove(path_of("%s/recovery.signal", dir.s).s);
+	files_write(path_of("%s/standby.signal", dir.s).s, "");
+	copies_activate(j, dir.s, r.data_id);
+	step_abandon(j);
+}
+
+void step_finish(struct job *j)
+{
+	json_t *kept = kept_dirs(j), *name;
+	size_t i;
+	json_array_foreach(kept, i, name)
+	{
+		copies_remove(path_of("%s/%s", j->work.s, json_string_value(name)).s);
+	}
+	rmdir(j->work.s);
+	respond_with(j, "removed", json_integer((json_int_t)json_array_size(kept)));
+}

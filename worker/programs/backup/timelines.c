@@ -1,0 +1,132 @@
+/* The timelines of the archive, from their history files. Part of pgregent-backup. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/model/history.h"
+#include "common/model/timeline_placeholder.h"
+#include "worker/programs/backup/backup.h"
+
+void lineage_parse(const char *text, int64_t timeline, struct lineage *out)
+{
+	struct history_reader reader = { .text = text, .len = strlen(text) };
+	struct history_row row;
+	out->timeline = timeline;
+	out->count = 0;
+	out->restored_us = out->replaced = 0;
+	while (history_next_row(&reader, &row)) {
+		if (out->count == LINEAGE_MAX)
+			fail("timeline %lld has more than %d ancestors", (long long)timeline,
+				LINEAGE_MAX);
+		out->rows[out->count].timeline = row.timeline;
+		out->rows[out->count++].end = row.lsn;
+	}
+	for (const char *at = text; (at = strstr(at, "# pgregent restore ")) != NULL; at++)
+		sscanf(at, RESTORE_NOTE, &out->restored_us, &out->replaced);
+}
+
+static void list_history_files(const struct repo *r, struct buf *out)
+{
+	const char *const args[] = { "repo-ls", "--filter", "^[0-9A-F]{8}\\.history$",
+		r->archive.s, NULL };
+	if (!repo_try(r, ASK_S, args, out))
+		fail("could not list the archive: %s", output_end(out));
+}
+
+/* A file that is listed must be readable: an error must not pass for a missing timeline. */
+static bool get_history(
+	const struct repo *r, const struct buf *listed, int64_t timeline, struct buf *out)
+{
+	struct path name = path_of("%08X.history", (uint32_t)timeline);
+	struct path path = path_of("%s/%s", r->archive.s, name.s);
+	if (strstr(buf_str(listed), name.s) == NULL)
+		return false;
+	if (!repo_try(r, ASK_S, (const char *[]){ "repo-get", path.s, NULL }, out))
+		fail("could not read %s from the archive: %s", name.s, output_end(out));
+	return true;
+}
+
+bool lineage_read(const struct repo *r, int64_t timeline, struct lineage *out)
+{
+	AUTO(buf) listed = BUF_INIT(OUTPUT_MAX);
+	AUTO(buf) text = BUF_INIT(OUTPUT_MAX);
+	if (timeline > 1) {
+		list_history_files(r, &listed);
+		get_history(r, &listed, timeline, &text);
+	}
+	lineage_parse(buf_str(&text), timeline, out);
+	return timeline == 1 || out->count > 0;
+}
+
+bool lineage_has(const struct lineage *l, int64_t timeline, uint64_t lsn)
+{
+	bool found = timeline == l->timeline;
+	/* A restore can leave a timeline before the point at which that one began. */
+	for (unsigned i = 0; i < l->count; i++) {
+		found = found || l->rows[i].timeline == timeline;
+		if (found && timeline != l->timeline && lsn > l->rows[i].end)
+			return false;
+	}
+	return found;
+}
+
+int64_t timelines_highest(const struct repo *r)
+{
+	AUTO(buf) listed = BUF_INIT(OUTPUT_MAX);
+	int64_t highest = 1;
+	list_history_files(r, &listed);
+	for (const char *line = buf_str(&listed); *line != '\0';) {
+		int64_t timeline = strtoll(line, NULL, 16);
+		highest = timeline > highest ? timeline : highest;
+		line += strcspn(line, "\n");
+		line += *line == '\n';
+	}
+	return highest;
+}
+
+/* Without the first segment of a timeline, recovery would read on in that of its parent, past the
+ * point at which the two part. */
+void timelines_newest(const struct repo *r, struct lineage *out)
+{
+	int64_t timeline = timelines_highest(r);
+	while (timeline > 1 &&
+		(!lineage_read(r, timeline, out) || repo_last_segment(r, timeline).lsn == 0))
+		timeline--;
+	if (timeline == 1)
+		lineage_parse("", 1, out);
+}
+
+void timelines_fetch(const struct repo *r, const char *dir, int64_t from, int64_t to)
+{
+	AUTO(buf) listed = BUF_INIT(OUTPUT_MAX);
+	list_history_files(r, &listed);
+	files_make_dir(path_of("%s/pg_wal/archive_status", dir).s, 0700);
+	for (int64_t timeline = from + 1; timeline <= to; timeline++) {
+		AUTO(buf) text = BUF_INIT(OUTPUT_MAX);
+		struct path file = path_of("%s/pg_wal/%08X.history", dir, (uint32_t)timeline);
+		if (get_history(r, &listed, timeline, &text))
+			files_write(file.s, buf_str(&text));
+		else if (!files_exist(file.s))
+			files_write(file.s, TIMELINE_PLACEHOLDER);
+	}
+}
+
+/* A primary archives in order, so WAL can be missing only at the end of a timeline. The segment in
+ * which a timeline ends belongs to the next one. */
+bool timelines_gap(
+	const struct repo *r, const struct lineage *l, int64_t from, struct path *out_segment)
+{
+	uint64_t begin = 0;
+	for (unsigned i = 0; i < l->count; i++) {
+		uint64_t end = l->rows[i].end - l->rows[i].end % r->segment_size;
+		if (l->rows[i].timeline >= from && end > begin) {
+			uint64_t last = repo_last_segment(r, l->rows[i].timeline).lsn;
+			uint64_t next = last != 0 ? last + r->segment_size : begin;
+			*out_segment = segment_name(r, l->rows[i].timeline, next);
+			if (next < end)
+				return true;
+		}
+		begin = end;
+	}
+	return false;
+}

@@ -1,0 +1,297 @@
+/* POST /pgregent/backup and POST /pgregent/restore. A request starts a job or writes /restore; the
+ * HA rules of each member do the rest of a restore. Worker process. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/dcs/restore_key.h"
+#include "common/ext/json.h"
+#include "worker/ha/restore.h"
+#include "worker/requests/parts.h"
+#include "worker/server/backup.h"
+
+#define QUESTIONS_MAX 2 /* the supervisor runs few jobs, and a failover needs some */
+
+struct pending {
+	struct requests *rq;
+	uint64_t id;
+	struct restore restore;
+};
+
+static void answer(struct requests *rq, uint64_t id, json_t *taken)
+{
+	json_auto_t *doc = taken;
+	AUTO_FREE char *text = doc != NULL ? json_compact(doc) : NULL;
+	requests_answer(rq, id, text != NULL ? 200 : 503, text != NULL ? API_JSON : API_TEXT,
+		text != NULL ? text : "out of memory");
+}
+
+static void refuse(struct requests *rq, uint64_t id, unsigned status, const char *why)
+{
+	requests_answer(rq, id, status, API_TEXT, why);
+}
+
+static struct pending *pending_new(struct requests *rq, uint64_t id)
+{
+	struct pending *p = calloc(1, sizeof(*p));
+	if (p != NULL)
+		*p = (struct pending){ .rq = rq, .id = id };
+	else
+		refuse(rq, id, 503, "out of memory");
+	return p;
+}
+
+static void on_answered(struct host *h, const struct host_reply *r, void *arg)
+{
+	AUTO_FREE struct pending *p = arg;
+	(void)h;
+	p->rq->backup_questions--;
+	restore_look_again(p->rq->server);
+	turn_want(p->rq->g, "restore");
+	answer(p->rq, p->id, backup_response(p->rq->server, r->data, r->data_len, r->text));
+}
+
+static void ask(struct requests *rq, uint64_t id, const char *step, const struct restore *r,
+	const json_t *options)
+{
+	if (rq->backup_questions >= QUESTIONS_MAX) {
+		refuse(rq, id, 503, "earlier requests still wait for the repository: try again");
+		return;
+	}
+	struct pending *p = pending_new(rq, id);
+	if (p == NULL)
+		return;
+	rq->backup_questions++;
+	backup_job(rq->server, step, r, options, on_answered, p);
+}
+
+static bool has_section(struct requests *rq, uint64_t id)
+{
+	if (!backup_configured(rq->server))
+		refuse(rq, id, 409, "its configuration has no section backup");
+	return backup_configured(rq->server);
+}
+
+/* ---- backups ---- */
+
+static json_t *run_json(const struct backup_run *run)
+{
+	return json_pack("{s:I,s:O?}", "id", (json_int_t)run->id, "result", run->result);
+}
+
+static void back_up_now(struct requests *rq, uint64_t id, const json_t *body)
+{
+	const json_t *given = json_object_get(body, "type");
+	const char *type = json_string_value(given), *rival = rq->server->backup->rival;
+	char text[200];
+	snprintf(text, sizeof(text), "WAL is not archived, because the dynamic configuration sets %s",
+		rival != NULL ? rival : "");
+	if (given != NULL && !str_eq(type, "full") && !str_eq(type, "diff") && !str_eq(type, "incr"))
+		refuse(rq, id, 400, "type: full, diff or incr is allowed");
+	else if (!backup_is_primary(rq->server))
+		refuse(rq, id, 409, "this member is not the running primary");
+	else if (rival != NULL)
+		refuse(rq, id, 409, text);
+	else if (restore_prepares(rq->server))
+		refuse(rq, id, 409, "a restore reads the repository: wait for it");
+	else {
+		bool earlier = rq->server->backup->backup.job != 0;
+		json_t *doc = run_json(backup_start(rq->server, type));
+		json_object_set_new(doc, "earlier", json_boolean(earlier));
+		answer(rq, id, doc);
+	}
+}
+
+void requests_backup(struct requests *rq, uint64_t id, const json_t *body)
+{
+	const char *action = json_path_str(body, "action");
+	const struct backup *b = rq->server->backup;
+	if (!str_eq(action, "now") && !str_eq(action, "list") && !str_eq(action, "verify") &&
+		!str_eq(action, "show"))
+		refuse(rq, id, 400, "action: now, list, verify or show is allowed");
+	else if (!has_section(rq, id))
+		return;
+	else if (str_eq(action, "now"))
+		back_up_now(rq, id, body);
+	else if (str_eq(action, "list"))
+		ask(rq, id, "list", NULL, NULL);
+	else if (str_eq(action, "verify"))
+		answer(rq, id, run_json(backup_verify(rq->server)));
+	else
+		answer(rq, id,
+			json_pack("{s:o,s:o}", "now", run_json(&b->backup), "verify",
+				run_json(&b->verify)));
+}
+
+/* ---- restores ---- */
+
+static void on_written(const struct dcs_event *e, void *arg)
+{
+	AUTO_FREE struct pending *p = arg;
+	store_answered(p->rq->store, e->outcome);
+	if (e->outcome == DCS_OK)
+		answer(p->rq, p->id, json_pack("{s:o}", "restore", restore_encode(&p->restore)));
+	else if (e->outcome == DCS_CONFLICT)
+		refuse(p->rq, p->id, 409, "the restore has changed meanwhile: try again");
+	else
+		refuse(p->rq, p->id, 503, "the DCS did not confirm the request: it may still take effect");
+}
+
+static void submit(struct requests *rq, uint64_t id, const struct restore *r)
+{
+	struct pending *p = pending_new(rq, id);
+	if (p == NULL)
+		return;
+	p->restore = *r;
+	restore_write(rq->server, r, on_written, p);
+}
+
+static enum restore_part part_of(const struct cluster *c, const struct member *m)
+{
+	return m != NULL && m->restore_id == c->restore.id ? m->restore_part : RESTORE_PART_NONE;
+}
+
+static void show(struct requests *rq, uint64_t id)
+{
+	const struct cluster *c = rq->store->c;
+	const struct restore *r = restore_peek(c);
+	const struct pg_sql *f = &rq->server->probe.facts;
+	json_t *parts = json_object();
+	for (unsigned i = 0; r != NULL && i < c->member_count; i++) {
+		const struct member *m = &c->members[i];
+		bool follows = str_eq(m->name, c->leader) ? str_eq(m->role, "primary")
+			       : m->tags.nostream	  ? true
+						  : str_eq(m->replication_state, "streaming");
+		json_object_set_new(parts, m->name,
+			json_pack("{s:s,s:b}", "state", restore_part_word(part_of(c, m)), "serves",
+				follows && str_eq(m->state, "running") &&
+					m->timeline >= r->data_timeline));
+	}
+	answer(rq, id,
+		json_pack("{s:o?,s:o,s:O?,s:I}", "restore", r != NULL ? restore_encode(r) : NULL,
+			"members", parts, "prepared", restore_result_peek(rq->server), "position",
+			(json_int_t)(f->valid ? pg_sql_position(f) : 0)));
+}
+
+/* The restore that the body describes, with this member to lead. False: the request was refused. */
+static bool describe(struct requests *rq, uint64_t id, const json_t *body, struct restore *out)
+{
+	const struct cluster *c = rq->store->c;
+	const struct restore *last = restore_peek(c);
+	char why[PGU_TEXT_BYTES];
+	restore_obstacle(c, &rq->g->set, why);
+	if (why[0] == '\0' && restore_runs(last))
+		snprintf(why, sizeof(why), "another restore is in progress: end it with --undo");
+	if (why[0] == '\0' && rq->rolling.owner[0] != '\0')
+		snprintf(why, sizeof(why), "a rolling restart is in progress: wait for its end");
+	if (why[0] != '\0') {
+		refuse(rq, id, 409, why);
+		return false;
+	}
+	json_auto_t *value = json_deep_copy(body);
+	int64_t new_id = clock_wall_us() / 1000;
+	json_object_update_new(value,
+		json_pack("{s:I,s:s,s:s,s:s,s:s,s:I,s:I,s:s}", "id",
+			(json_int_t)(new_id > c->restore.id ? new_id : c->restore.id + 1), "phase",
+			"preparing", "system_id", c->init, "member", rq->g->welcome.name, "reason", "",
+			"data_id", (json_int_t)(last != NULL ? last->data_id : 0), "data_timeline",
+			(json_int_t)(last != NULL ? last->data_timeline : 0), "data_member",
+			last != NULL ? last->data_member : ""));
+	restore_decode(value, out);
+	out->version = c->restore.version;
+	if (out->phase == RESTORE_NONE)
+		refuse(rq, id, 400, "target: latest, undo, an LSN, or a time with its zone is allowed");
+	return out->phase != RESTORE_NONE;
+}
+
+static void check(struct requests *rq, uint64_t id, const json_t *body)
+{
+	struct restore r;
+	json_auto_t *options = json_pack("{s:b}", "flush", json_is_true(json_object_get(body, "flush")));
+	if (describe(rq, id, body, &r))
+		ask(rq, id, "check", &r, options);
+}
+
+static void start(struct requests *rq, uint64_t id, const json_t *body)
+{
+	struct restore r;
+	if (!describe(rq, id, body, &r))
+		return;
+	if (!str_eq(r.target, RESTORE_UNDO) && (r.backup[0] == '\0' || r.timeline == 0))
+		refuse(rq, id, 400, "backup and timeline are missing: the action check returns them");
+	else
+		submit(rq, id, &r);
+}
+
+/* A member that does not know /restore would keep the leader key, or take it. */
+static void confirm(struct requests *rq, uint64_t id, struct restore r)
+{
+	const struct cluster *c = rq->store->c;
+	char why[PGU_TEXT_BYTES];
+	restore_obstacle(c, &rq->g->set, why);
+	for (unsigned i = 0; why[0] == '\0' && i < c->member_count; i++) {
+		if (part_of(c, &c->members[i]) == RESTORE_PART_NONE)
+			snprintf(why, sizeof(why), "%s has not responded: it may run an older release",
+				c->members[i].name);
+	}
+	if (why[0] == '\0' && part_of(c, cluster_member_peek(c, r.member)) != RESTORE_PART_READY)
+		snprintf(why, sizeof(why), "%s, which is to lead, has no copy ready", r.member);
+	r.phase = RESTORE_SWITCHING;
+	if (why[0] != '\0')
+		refuse(rq, id, 409, why);
+	else
+		submit(rq, id, &r);
+}
+
+static void change(struct requests *rq, uint64_t id, const json_t *body, bool cancel)
+{
+	const struct restore *now = restore_peek(rq->store->c);
+	if (!restore_runs(now) || json_integer_value(json_object_get(body, "id")) != now->id) {
+		refuse(rq, id, 409, "no restore of that id is in progress");
+		return;
+	}
+	struct restore r = *now;
+	if (!cancel) {
+		confirm(rq, id, r);
+		return;
+	}
+	r.phase = RESTORE_ABORTED;
+	snprintf(r.reason, sizeof(r.reason), "it was cancelled with pgregentctl");
+	submit(rq, id, &r);
+}
+
+/* The old data may be the only data until this member runs the restored one. */
+static void finish(struct requests *rq, uint64_t id)
+{
+	const struct cluster *c = rq->store->c;
+	const struct restore *r = restore_peek(c);
+	const struct member *leader = cluster_unlocked(c) ? NULL : cluster_leader_peek(c);
+	if (restore_runs(r))
+		refuse(rq, id, 409, "a restore is in progress");
+	else if (leader == NULL || !str_eq(leader->state, "running") ||
+		 (r != NULL && leader->timeline < r->data_timeline))
+		refuse(rq, id, 409, "the cluster has no running leader with the restored data");
+	else
+		ask(rq, id, "finish", NULL, NULL);
+}
+
+void requests_restore(struct requests *rq, uint64_t id, const json_t *body)
+{
+	const char *action = json_path_str(body, "action");
+	if (str_eq(action, "show"))
+		show(rq, id);
+	else if (str_eq(action, "switch") || str_eq(action, "cancel"))
+		change(rq, id, body, str_eq(action, "cancel"));
+	else if (str_eq(action, "finish"))
+		finish(rq, id);
+	else if (!str_eq(action, "check") && !str_eq(action, "start"))
+		refuse(rq, id, 400, "action: show, check, start, switch, cancel or finish is allowed");
+	else if (!has_section(rq, id))
+		return;
+	else if (str_eq(action, "check"))
+		check(rq, id, body);
+	else
+		start(rq, id, body);
+}

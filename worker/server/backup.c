@@ -1,0 +1,259 @@
+/* When the repository is read, and when a backup runs. Only the primary that holds the leader key
+ * writes to the repository. See backup.h. Worker process. */
+#include "worker/server/backup.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/core/utf8.h"
+#include "common/ext/json.h"
+#include "worker/ha/restore.h"
+#include "worker/server/pg_upgrade.h"
+#include "worker/server/upkeep.h"
+
+#define READ_EVERY_MS	600000
+#define RETRY_FIRST_MS	10000
+#define RETRY_LONGEST_MS 3600000
+
+struct backup *backup_new(struct server *srv)
+{
+	struct backup *b = calloc(1, sizeof(*b));
+	if (b != NULL)
+		b->restore = restore_work_new(srv);
+	if (b == NULL || b->restore == NULL) {
+		free(b);
+		return NULL;
+	}
+	b->srv = srv;
+	b->backup.b = b->verify.b = b;
+	return b;
+}
+
+static bool leads(const struct server *srv)
+{
+	return srv->host.pg.state == PG_PROC_RUNNING && !pgu_runs(srv) &&
+	       !cluster_unlocked(srv->store->c) && str_eq(srv->store->c->leader, srv->pg.name);
+}
+
+bool backup_is_primary(const struct server *srv)
+{
+	return leads(srv) && srv->probe.facts.valid && !srv->probe.facts.in_recovery &&
+	       cluster_init_valid(srv->store->c) && !srv->pg.bootstrapping;
+}
+
+static int64_t number(const json_t *doc, const char *key)
+{
+	return json_integer_value(json_object_get(doc, key));
+}
+
+static void copy_text(char out[static BACKUP_TEXT_BYTES], const json_t *doc, const char *key)
+{
+	const char *text = json_path_str(doc, key);
+	utf8_copy(out, BACKUP_TEXT_BYTES, text != NULL ? text : "");
+}
+
+static int64_t doubled(int64_t ms, int64_t first_ms, int64_t longest_ms)
+{
+	return ms == 0 ? first_ms : 2 * ms < longest_ms ? 2 * ms : longest_ms;
+}
+
+static void changed(struct server *srv)
+{
+	stale_member(srv->g);
+	stale_page(srv->g);
+	turn_want(srv->g, "backup");
+}
+
+/* ---- reading the repository ---- */
+
+static void on_read(struct host *h, const struct host_reply *r, void *arg)
+{
+	struct backup *b = arg;
+	struct server *srv = b->srv;
+	json_auto_t *doc = backup_response(srv, r->data, r->data_len, r->text);
+	(void)h;
+	b->seen.job = 0;
+	if (r->cancelled)
+		return;
+	bool ok = pgu_outcome_of(doc) == PGU_OK;
+	copy_text(b->seen.error, doc, "error");
+	copy_text(b->seen.rival, doc, "rival");
+	b->seen.pause_ms = ok ? 0 : doubled(b->seen.pause_ms, srv->g->set.loop_wait_ms, READ_EVERY_MS);
+	changed(srv);
+	if (!ok) {
+		b->seen.next_ms = clock_boot_ms() + b->seen.pause_ms;
+		return;
+	}
+	/* A backup has ended meanwhile, which this reading may not have seen. */
+	if (b->seen.next_ms == 0)
+		return;
+	b->seen.known = true;
+	b->seen.last_s = number(doc, "last");
+	b->seen.last_start_s = number(doc, "last_start");
+	b->seen.full_start_s = number(doc, "full_start");
+	b->seen.lacks_backup = b->seen.last_s < b->seen.leader_last_s;
+	if (json_path_str(doc, "missing") != NULL)
+		event(srv->g, EVENT_ARCHIVE_INCOMPLETE, .segment = json_path_str(doc, "missing"));
+}
+
+static void read_when_due(struct backup *b, bool primary)
+{
+	struct server *srv = b->srv;
+	const struct member *leader = cluster_leader_peek(srv->store->c);
+	int64_t leader_last_s = !primary && leader != NULL ? leader->last_backup_s : 0;
+	int64_t timeline = primary ? srv->probe.facts.timeline : 0;
+	bool other = primary != b->seen.as_primary || timeline != b->seen.timeline ||
+		     srv->host.pg.generation != b->seen.generation ||
+		     srv->pg.settings_serial != b->seen.settings_serial;
+	if (other) {
+		b->seen.known = false;
+		b->seen.pause_ms = b->retry_ms = 0;
+	}
+	if (other && b->seen.job != 0 && b->seen.next_ms != 0) {
+		host_job_cancel(&srv->host, b->seen.job);
+		b->seen.next_ms = 0;
+	}
+	/* A replica only checks that it can see the leader's backups. */
+	if (b->seen.job != 0 || (!primary && leader_last_s == 0) ||
+		(!other && leader_last_s == b->seen.leader_last_s &&
+			clock_boot_ms() < b->seen.next_ms))
+		return;
+	b->seen.as_primary = primary;
+	b->seen.timeline = timeline;
+	b->seen.generation = srv->host.pg.generation;
+	b->seen.settings_serial = srv->pg.settings_serial;
+	b->seen.leader_last_s = leader_last_s;
+	b->seen.next_ms = clock_boot_ms() + READ_EVERY_MS;
+	b->seen.job = backup_job(srv, "maintain", NULL, NULL, on_read, b);
+}
+
+/* ---- backups and verifications ---- */
+
+static void on_run(struct host *h, const struct host_reply *r, void *arg)
+{
+	struct backup_run *run = arg;
+	struct backup *b = run->b;
+	struct server *srv = b->srv;
+	const char *what = run == &b->backup ? "backup" : "verification of the backup";
+	int64_t took_ms = clock_boot_ms() - run->began_ms;
+	(void)h;
+	run->job = 0;
+	run->result = backup_response(srv, r->data, r->data_len, r->text);
+	if (r->cancelled)
+		json_object_set_new(run->result, "error",
+			json_string("it was cancelled: the primary has stopped, or the agent does"));
+	bool ok = pgu_outcome_of(run->result) == PGU_OK;
+	copy_text(run->error, run->result, "error");
+	if (ok)
+		event(srv->g, EVENT_OPERATION_FINISHED, .operation = what, .duration_ms = took_ms);
+	else
+		event(srv->g, EVENT_OPERATION_FAILED, .operation = what, .duration_ms = took_ms,
+			.reason = run->error);
+	log_line(ok ? LOG_INFO : LOG_WARNING, "%s ended after_ms=%lld result=%s%s%s", what,
+		(long long)took_ms, ok ? "ok" : "failed", ok ? "" : ": ", run->error);
+	if (run == &b->backup) {
+		b->retry_pause_ms = ok ? 0 : doubled(b->retry_pause_ms, RETRY_FIRST_MS, RETRY_LONGEST_MS);
+		b->retry_ms = clock_boot_ms() + b->retry_pause_ms;
+		b->seen.known = false;
+		b->seen.next_ms = 0;
+	}
+	changed(srv);
+}
+
+static void begin(struct backup_run *run, uint64_t job)
+{
+	json_decref(run->result);
+	run->result = NULL;
+	run->job = job;
+	run->id = clock_wall_us() / 1000;
+	run->began_ms = clock_boot_ms();
+}
+
+static struct backup_schedule schedule_of(const struct backup *b)
+{
+	return (struct backup_schedule){ .interval_s = b->set.interval_s,
+		.full_interval_s = b->set.full_interval_s,
+		.start_s = b->set.start_s,
+		.last_start_s = b->seen.last_start_s,
+		.full_start_s = b->seen.full_start_s };
+}
+
+const struct backup_run *backup_start(struct server *srv, const char *type)
+{
+	struct backup *b = srv->backup;
+	struct backup_schedule schedule = schedule_of(b);
+	if (b->backup.job != 0)
+		return &b->backup;
+	if (type == NULL)
+		type = backup_type(&schedule, clock_wall_us() / 1000000);
+	json_auto_t *options = json_pack("{s:s}", "type", type);
+	log_info("backup begins type=%s", type);
+	begin(&b->backup, backup_job(srv, "backup", NULL, options, on_run, &b->backup));
+	return &b->backup;
+}
+
+const struct backup_run *backup_verify(struct server *srv)
+{
+	struct backup_run *run = &srv->backup->verify;
+	if (run->job == 0)
+		begin(run, backup_job(srv, "verify", NULL, NULL, on_run, run));
+	return run;
+}
+
+static void adopt(struct backup_run *run, const char *name)
+{
+	struct host *h = &run->b->srv->host;
+	if (run->job == 0 && host_job_there(h, name))
+		begin(run, host_job_adopt(h, name, on_run, run));
+}
+
+/* The expiry after a backup could remove the one that a restore reads. */
+static void follow_schedule(struct backup *b)
+{
+	struct server *srv = b->srv;
+	struct backup_schedule schedule = schedule_of(b);
+	const char *type = backup_due(&schedule, clock_wall_us() / 1000000);
+	if (type != NULL && b->seen.known && b->seen.job == 0 && b->seen.error[0] == '\0' &&
+		clock_boot_ms() >= b->retry_ms && !restore_prepares(srv))
+		backup_start(srv, type);
+}
+
+void backup_follow(struct server *srv)
+{
+	struct backup *b = srv->backup;
+	if (!backup_configured(srv) || !srv->host.told || !srv->store->fresh)
+		return;
+	if (!b->files_written)
+		backup_write_files(srv);
+	if (b->fetch_paused && srv->task != TASK_PROMOTE &&
+		!(srv->host.pg.promote_sent && leads(srv) && !backup_is_primary(srv)))
+		backup_pause_fetch(srv, false);
+	adopt(&b->backup, "pgregent-backup backup");
+	adopt(&b->verify, "pgregent-backup verify");
+	if (b->backup.job != 0 && !leads(srv) && b->cancelled_job != b->backup.job) {
+		b->cancelled_job = b->backup.job;
+		host_job_cancel(&srv->host, b->backup.job);
+	}
+	if (b->rival != NULL || !srv->probe.facts.valid || srv->task != TASK_NONE ||
+		srv->host.pg.state != PG_PROC_RUNNING || upkeep_reloading(srv))
+		return;
+	bool primary = backup_is_primary(srv);
+	read_when_due(b, primary);
+	if (primary)
+		follow_schedule(b);
+}
+
+/* The member key has only what the replicas need. */
+void backup_describe(const struct server *srv, bool for_key, json_t *out)
+{
+	const struct backup *b = srv->backup;
+	if (!backup_configured(srv) || !b->seen.as_primary || !leads(srv) ||
+		(for_key && b->seen.last_s == 0))
+		return;
+	json_t *doc = json_pack("{s:I}", "last", (json_int_t)b->seen.last_s);
+	if (!for_key)
+		json_object_set_new(doc, "running", json_boolean(b->backup.job != 0));
+	json_object_set_new(out, "backup", doc);
+}

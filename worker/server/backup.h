@@ -1,0 +1,96 @@
+/* The section `backup` on this member: PostgreSQL's settings for it, the stanza, the schedule, and
+ * this member's part of a restore. All work is done by jobs of the program pgregent-backup, so none
+ * of it can delay the HA cycle. Worker process. */
+#pragma once
+#include "common/config/backup.h"
+#include "common/model/restore.h"
+#include "worker/postgres/operations/control.h"
+#include "worker/server/server.h"
+
+#define BACKUP_TEXT_BYTES 480
+
+/* A backup or a verification: one of each runs at a time. */
+struct backup_run {
+	struct backup *b;
+	uint64_t job;	/* 0 = none runs */
+	int64_t id;	/* wall clock of its start in milliseconds */
+	json_t *result; /* of that one, once it has ended; owned */
+	int64_t began_ms;
+	char error[BACKUP_TEXT_BYTES]; /* of the last one that has ended */
+};
+
+struct backup {
+	struct server *srv;
+	struct backup_settings set;
+	/* backup_config.c */
+	json_t *bootstrap;   /* the section with our method; owned; NULL = as in the file */
+	const char *rival;   /* a dynamic setting that keeps archiving from us; NULL = none */
+	bool clones;	     /* the repository is the first replica method */
+	bool files_written;  /* in the runtime directory */
+	bool fetch_paused;
+	/* backup.c: what the repository had when it was last read */
+	struct {
+		uint64_t job;
+		bool as_primary, known;
+		int64_t timeline, next_ms, pause_ms;
+		uint64_t generation;
+		unsigned settings_serial;
+		int64_t leader_last_s; /* in the leader's member key before the reading began */
+		int64_t last_s, last_start_s, full_start_s;
+		bool lacks_backup; /* of the leader */
+		char error[BACKUP_TEXT_BYTES], rival[BACKUP_TEXT_BYTES];
+	} seen;
+	struct backup_run backup, verify;
+	int64_t retry_ms, retry_pause_ms; /* of the schedule, after a failure */
+	uint64_t cancelled_job;
+	/* restore.c */
+	struct restore_work *restore;
+};
+
+static inline bool backup_configured(const struct server *srv)
+{
+	return srv->backup->set.own.options != NULL;
+}
+
+/* backup_config.c */
+/* Reads the section, and adds what it needs to the effective section postgresql. */
+void backup_configure(struct server *srv, json_t *postgresql);
+const json_t *backup_bootstrap_peek(const struct server *srv); /* the section bootstrap */
+void backup_write_files(struct server *srv);
+/* False: a new replica takes a base backup without trying the repository. */
+bool backup_prepare_clone(struct server *srv);
+void backup_pause_fetch(struct server *srv, bool pause);
+/* restore and options may be NULL. */
+void backup_command(struct server *srv, const char *step, const struct restore *restore,
+	const json_t *options, struct host_cmd *out);
+/* A job beside the HA cycle. */
+uint64_t backup_job(struct server *srv, const char *step, const struct restore *restore,
+	const json_t *options, host_fn fn, void *arg);
+/* As pgu_response, without secrets. */
+json_t *backup_response(
+	const struct server *srv, const char *output, size_t len, const char *errors);
+
+/* backup.c */
+struct backup *backup_new(struct server *srv); /* NULL = no memory */
+bool backup_is_primary(const struct server *srv);
+void backup_follow(struct server *srv); /* after each iteration of the event loop */
+/* type NULL: as the schedule would choose. Both return the run, which may be an earlier one. */
+const struct backup_run *backup_start(struct server *srv, const char *type);
+const struct backup_run *backup_verify(struct server *srv);
+void backup_describe(const struct server *srv, bool for_key, json_t *out);
+
+/* restore.c */
+struct restore_work *restore_work_new(struct server *srv);
+const struct restore_facts *restore_facts_peek(struct server *srv); /* before each decision */
+void restore_snapshot(struct server *srv);			    /* there is a new one */
+void restore_look_again(struct server *srv);			    /* the files have changed */
+int64_t restore_clone_begins(struct server *srv); /* the mark for it; 0 = none */
+void restore_set_phase(struct server *srv, const struct ha_action *a);
+void restore_run_beside(struct server *srv, enum restore_step step);
+bool restore_prepares(const struct server *srv);
+const json_t *restore_result_peek(const struct server *srv); /* of the preparation; may be NULL */
+const char *restore_kept_peek(const struct server *srv);     /* where old data is; NULL = none */
+/* Compare-and-swap on r->version. */
+void restore_write(struct server *srv, const struct restore *r, dcs_done_fn fn, void *arg);
+struct co *restore_task_prepare(struct server *srv, enum restore_step step);
+void restore_task_step(struct co *co);
