@@ -133,11 +133,10 @@ static const struct opt pg_upgrade_opts[] = { FORCE, TERMINATE,
 	{ 0, "back", NULL, false, NULL, "Return to the old version" },
 	{ 0, "finish", NULL, false, NULL, "Upgrade the kept replica; remove the old data" }, HELP,
 	END };
-static const struct opt backup_opts[] = {
-	{ 0, "type", NULL, true, "full|diff|incr", "For now: the type, by default as scheduled" },
+static const struct opt backup_opts[] = { { 0, "type", NULL, true, "full|diff|incr",
+						  "For now: the type, by default as scheduled" },
 	{ 'm', "member", NULL, true, NULL, "For list and verify: the member that does it" },
-	{ 'f', "format", NULL, true, "pretty|json", "For list: output format" }, HELP, END
-};
+	{ 'f', "format", NULL, true, "pretty|json", "For list: output format" }, HELP, END };
 static const struct opt restore_opts[] = { FORCE,
 	{ 0, "to", NULL, true, NULL, "The target: a time, an LSN, or latest" },
 	{ 0, "timeline", NULL, true, NULL, "The timeline of the target, if not the usual one" },
@@ -174,7 +173,8 @@ struct command {
 };
 
 static const struct command commands[] = {
-	{ "backup", "{now|list|verify} [CLUSTER_NAME]", "Take, list or verify backups", backup_opts, 0, 2, cmd_backup },
+	{ "backup", "{now|list|verify} [CLUSTER_NAME]", "Take, list or verify backups", backup_opts,
+		0, 2, cmd_backup },
 	{ "demote-cluster", "[CLUSTER_NAME]", "Demote cluster to a standby cluster", demote_opts, 0,
 		1, cmd_demote_cluster },
 	{ "doctor", "[CLUSTER_NAME]", "Find mistakes in the setup before they cause an outage",
@@ -210,7 +210,8 @@ static const struct command commands[] = {
 		report_opts, 0, 1, cmd_report },
 	{ "restart", "CLUSTER_NAME [MEMBER_NAMES]...", "Restart cluster member", restart_opts, 1,
 		ARGS_WORDS_MAX, cmd_restart },
-	{ "restore", "[CLUSTER_NAME]", "Restore the whole cluster to a point in time", restore_opts, 0, 1, cmd_restore },
+	{ "restore", "[CLUSTER_NAME]", "Restore the whole cluster to a point in time", restore_opts,
+		0, 1, cmd_restore },
 	{ "resume", "[CLUSTER_NAME]", "Resume auto failover", pause_opts, 0, 1, cmd_resume },
 	{ "show-config", "[CLUSTER_NAME]", "Show cluster configuration", group_opts, 0, 1,
 		cmd_show_config },

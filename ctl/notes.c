@@ -48,10 +48,9 @@ static const struct {
 		"options\n"
 		"the state of the upgrade is shown. The members go on if this command is "
 		"interrupted." },
-	{ "backup",
-		"  now      take a backup on the leader, and wait for it\n"
-		"  list     the backups, and the span of time that can be recovered\n"
-		"  verify   restore the newest backup into a scratch directory, and check it" },
+	{ "backup", "  now      take a backup on the leader, and wait for it\n"
+		    "  list     the backups, and the span of time that can be recovered\n"
+		    "  verify   restore the newest backup into a scratch directory, and check it" },
 	{ "restore",
 		"--to restores a copy on each member while the cluster serves, shows what will\n"
 		"be lost, and asks. Times: '2031-01-01 14:30:00+01', '14:30', 'yesterday 14:30',\n"

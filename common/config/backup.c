@@ -43,7 +43,8 @@ static enum err_code read_endpoint(
 	if (strchr(address, '/') != NULL ||
 		!local_split_address(address, 443, host, sizeof(host), &port))
 		return err_set(err, ERR_INVAL, 0,
-			"%s.s3.endpoint \"%.200s\": HOST or HOST:PORT of a server with TLS is allowed",
+			"%s.s3.endpoint \"%.200s\": HOST or HOST:PORT of a server with TLS is "
+			"allowed",
 			at, text);
 	snprintf(port_text, sizeof(port_text), "%d", port);
 	set_option(out, "repo1-s3-endpoint", host);
@@ -98,7 +99,10 @@ static enum err_code read_options(
 			return err_set(err, ERR_INVAL, 0,
 				"%s.options.%.80s: a number, a Boolean or one line is allowed", at,
 				name);
-		set_option(out, name, json_is_true(value) ? "y" : json_is_false(value) ? "n" : text);
+		set_option(out, name,
+			json_is_true(value)    ? "y"
+			: json_is_false(value) ? "n"
+					       : text);
 	}
 	/* The value is not shown, because it may be a secret. */
 	json_object_foreach(out->options, name, value)
@@ -122,8 +126,8 @@ static enum err_code read_repository(
 	if (!str_copy(place, sizeof(place), s3 ? text + strlen("s3://") : text) ||
 		(!s3 && place[0] != '/') || strstr(place, "//") != NULL || !is_one_line(text))
 		return err_set(err, ERR_INVAL, 0,
-			"%s.repository \"%.200s\": an absolute path or s3://BUCKET/PATH is allowed", at,
-			is_one_line(text) ? text : "");
+			"%s.repository \"%.200s\": an absolute path or s3://BUCKET/PATH is allowed",
+			at, is_one_line(text) ? text : "");
 	if (strlen(place) > 1 && str_ends(place, "/"))
 		place[strlen(place) - 1] = '\0';
 	set_option(out, "repo1-path", place);
@@ -174,8 +178,8 @@ static enum err_code read_start(const json_t *section, int64_t *out_s, struct er
 	if (!json_text(value, text, sizeof(text)) ||
 		sscanf(text, "%2u:%2u%n", &hour, &minute, &end) != 2 || text[end] != '\0' ||
 		hour > 23 || minute > 59)
-		return err_set(
-			err, ERR_INVAL, 0, "backup.start_time \"%s\": HH:MM in UTC is allowed, in quotes", text);
+		return err_set(err, ERR_INVAL, 0,
+			"backup.start_time \"%s\": HH:MM in UTC is allowed, in quotes", text);
 	*out_s = hour * 3600 + minute * 60;
 	return ERR_OK;
 }
@@ -315,7 +319,8 @@ enum err_code backup_find_program(const char *named, char out[static LIMIT_PATH]
 	if (named != NULL || program_find(NULL, "pgbackrest", out, LIMIT_PATH))
 		return ERR_OK;
 	return err_set(err, ERR_NOTFOUND, 0,
-		"the section backup needs the program pgbackrest, which is not in PATH: install the "
+		"the section backup needs the program pgbackrest, which is not in PATH: install "
+		"the "
 		"package pgbackrest, or set backup.program");
 }
 

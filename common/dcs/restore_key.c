@@ -39,8 +39,8 @@ json_t *restore_encode(const struct restore *r)
 	return json_pack("{s:I,s:s,s:s,s:s,s:s,s:s,s:I,s:b,s:s,s:s,s:I,s:I,s:s}", "id",
 		(json_int_t)r->id, "phase", restore_phase_word(r->phase), "system_id", r->system_id,
 		"member", r->member, "target", r->target, "backup", r->backup, "timeline",
-		(json_int_t)r->timeline, "timeline_fixed", r->timeline_fixed, "replay_to", replay_to,
-		"reason", r->reason, "data_id", (json_int_t)r->data_id, "data_timeline",
+		(json_int_t)r->timeline, "timeline_fixed", r->timeline_fixed, "replay_to",
+		replay_to, "reason", r->reason, "data_id", (json_int_t)r->data_id, "data_timeline",
 		(json_int_t)r->data_timeline, "data_member", r->data_member);
 }
 

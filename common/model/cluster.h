@@ -46,9 +46,9 @@ struct member {
 	int64_t restore_id; /* the same for a restore */
 	enum restore_part restore_part;
 	int64_t last_backup_s; /* of a leader: when its newest backup ended; 0 = not given */
-	char session[48];   /* lease or session that owns the key; "" = none */
-	int64_t version_no; /* of the key, for write suppression */
-	char *json;	    /* the value as stored; owned by the cluster */
+	char session[48];      /* lease or session that owns the key; "" = none */
+	int64_t version_no;    /* of the key, for write suppression */
+	char *json;	       /* the value as stored; owned by the cluster */
 };
 
 struct slot_lsn {

@@ -135,7 +135,7 @@ struct ha_task_args {
 			/* Release the leader key even if no standby has the shutdown checkpoint. */
 			bool release_regardless;
 		} demote;
-		enum pgu_step pg_upgrade_step; /* TASK_PG_UPGRADE */
+		enum pgu_step pg_upgrade_step;	/* TASK_PG_UPGRADE */
 		enum restore_step restore_step; /* TASK_RESTORE */
 	};
 };

@@ -32,7 +32,7 @@ struct restore {
 	char backup[RESTORE_LABEL_BYTES];
 	int64_t timeline;    /* that is replayed */
 	bool timeline_fixed; /* by the user: latest does not go on to a later one */
-	uint64_t replay_to;  /* for latest: where the replay of the preparation stops; 0 = at once */
+	uint64_t replay_to; /* for latest: where the replay of the preparation stops; 0 = at once */
 	char reason[PGU_TEXT_BYTES]; /* why it was aborted */
 	/* The last attempt that reached the phase restored; 0 = none. Later attempts keep these. */
 	int64_t data_id, data_timeline;
@@ -67,12 +67,12 @@ enum restore_step {
 };
 
 struct restore_facts {
-	bool known;	     /* the next two fields are current */
-	int64_t mark;	     /* from RESTORE_MARK_FILE; 0 = there is none */
-	int64_t copy_id;     /* the attempt whose copy is ready; 0 = none */
-	int64_t clone_id;    /* .data_id when the last clone began */
-	int64_t promoted_to; /* the timeline that RESTORE_STEP_PROMOTE has begun */
-	int64_t phase_since_ms; /* when this worker first saw the phase */
+	bool known;		   /* the next two fields are current */
+	int64_t mark;		   /* from RESTORE_MARK_FILE; 0 = there is none */
+	int64_t copy_id;	   /* the attempt whose copy is ready; 0 = none */
+	int64_t clone_id;	   /* .data_id when the last clone began */
+	int64_t promoted_to;	   /* the timeline that RESTORE_STEP_PROMOTE has begun */
+	int64_t phase_since_ms;	   /* when this worker first saw the phase */
 	enum restore_step running; /* as TASK_RESTORE */
 	struct {
 		enum pgu_outcome outcome; /* of the last run in this attempt */

@@ -3,12 +3,12 @@
 #include "ctl/ctl.h"
 
 #define BACKUP_SHOW_MS 3000
-#define BACKUP_POLL_S  0.1
 
 /* The response of a member, a new reference. NULL unless its status is 200 and it has no "error";
  * then why has the cause. */
 json_t *backup_post(struct ctl *c, const json_t *member, const char *route, const json_t *body,
 	int64_t wait_ms, struct buf *why);
+void backup_poll_sleep(int64_t began_ms);
 int64_t backup_number(const json_t *doc, const char *path);
 struct shown {
 	char s[64];

@@ -11,9 +11,11 @@
 #include "ctl/backup/backup.h"
 #include "ctl/explain/text.h"
 
-#define ROUTE	   "/pgregent/backup"
-#define REQUEST_MS 40000
-#define SILENCE_MS 60000
+#define ROUTE	    "/pgregent/backup"
+#define REQUEST_MS  40000
+#define SILENCE_MS  60000
+#define POLL_MIN_MS 100
+#define POLL_MAX_MS 10000
 
 json_t *backup_post(struct ctl *c, const json_t *member, const char *route, const json_t *body,
 	int64_t wait_ms, struct buf *why)
@@ -34,6 +36,13 @@ json_t *backup_post(struct ctl *c, const json_t *member, const char *route, cons
 	return NULL;
 }
 
+/* The member logs each request, so a long wait makes fewer of them. */
+void backup_poll_sleep(int64_t began_ms)
+{
+	int64_t at_us = clock_monotonic_us(), ms = POLL_MIN_MS + (clock_boot_ms() - began_ms) / 20;
+	watch_sleep((double)(ms < POLL_MAX_MS ? ms : POLL_MAX_MS) / 1000, &at_us);
+}
+
 int64_t backup_number(const json_t *doc, const char *path)
 {
 	return json_integer_value(json_path(doc, path));
@@ -50,8 +59,8 @@ struct shown backup_time(int64_t wall_us)
 	if (wall_us % 1000000 != 0)
 		snprintf(fraction, sizeof(fraction), ".%06d", (int)(wall_us % 1000000));
 	int minutes = (int)(tm.tm_gmtoff < 0 ? -tm.tm_gmtoff : tm.tm_gmtoff) / 60;
-	snprintf(out.s, sizeof(out.s), "%s%s%c%02d:%02d", day, fraction, tm.tm_gmtoff < 0 ? '-' : '+',
-		minutes / 60, minutes % 60);
+	snprintf(out.s, sizeof(out.s), "%s%s%c%02d:%02d", day, fraction,
+		tm.tm_gmtoff < 0 ? '-' : '+', minutes / 60, minutes % 60);
 	return out;
 }
 
@@ -80,9 +89,9 @@ static json_t *wait_for(struct ctl *c, const json_t *member, const char *action,
 	AUTO(buf) why = BUF_INIT(ENTRY_TEXT_BYTES);
 	json_auto_t *body = json_pack("{s:s}", "action", "show");
 	const char *name = member_str(member, "name");
-	int64_t at_us = clock_monotonic_us(), heard_ms = clock_boot_ms();
+	int64_t began_ms = clock_boot_ms(), heard_ms = began_ms;
 	(void)fflush(stdout);
-	for (;; watch_sleep(BACKUP_POLL_S, &at_us)) {
+	for (;; backup_poll_sleep(began_ms)) {
 		json_auto_t *doc = backup_post(c, member, ROUTE, body, BACKUP_SHOW_MS, &why);
 		const json_t *run = json_object_get(doc, action);
 		json_t *result = json_object_get(run, "result");
@@ -93,8 +102,8 @@ static json_t *wait_for(struct ctl *c, const json_t *member, const char *action,
 		heard_ms = clock_boot_ms();
 		/* A new worker takes the job over under a later id. */
 		if (backup_number(run, "id") < id)
-			fail("The agent of %s was restarted: `%s events` shows the result, if any", name,
-				c->prog);
+			fail("The agent of %s was restarted: `%s events` shows the result, if any",
+				name, c->prog);
 		if (json_path_text(result, "error") != NULL)
 			fail("%s: %s", name, json_path_text(result, "error"));
 		if (json_is_object(result))
@@ -104,23 +113,24 @@ static json_t *wait_for(struct ctl *c, const json_t *member, const char *action,
 
 static void now(struct ctl *c, const json_t *leader, const char *type)
 {
-	json_auto_t *run =
-		request(c, leader, json_pack("{s:s,s:s*}", "action", "now", "type", type), REQUEST_MS);
+	json_auto_t *run = request(
+		c, leader, json_pack("{s:s,s:s*}", "action", "now", "type", type), REQUEST_MS);
 	/* That backup lacks what was written since its start, and may be of another type. */
 	if (json_is_true(json_object_get(run, "earlier"))) {
 		printf("Waiting for the backup that is already running on %s.\n",
 			member_str(leader, "name"));
 		json_decref(wait_for(c, leader, "now", backup_number(run, "id")));
 		json_decref(run);
-		run = request(
-			c, leader, json_pack("{s:s,s:s*}", "action", "now", "type", type), REQUEST_MS);
+		run = request(c, leader, json_pack("{s:s,s:s*}", "action", "now", "type", type),
+			REQUEST_MS);
 	}
 	printf("Backing up on %s. It goes on if you interrupt this command.\n",
 		member_str(leader, "name"));
 	json_auto_t *result = wait_for(c, leader, "now", backup_number(run, "id"));
 	const json_t *b = json_object_get(result, "backup");
 	printf("Backup %s (%s) is complete: %s of data, %s added to the repository.\n",
-		member_str(b, "label"), member_str(b, "type"), backup_bytes(backup_number(b, "bytes")).s,
+		member_str(b, "label"), member_str(b, "type"),
+		backup_bytes(backup_number(b, "bytes")).s,
 		backup_bytes(backup_number(b, "stored_bytes")).s);
 }
 
@@ -184,10 +194,12 @@ static void list(struct ctl *c, const json_t *member, const char *format)
 			backup_time(backup_number(span, "from") * 1000000).s,
 			backup_time(backup_number(span, "to") * 1000000).s,
 			(int)backup_number(span, "timeline"),
-			json_is_true(json_object_get(span, "replaced")) ? ", replaced by a restore" : "");
+			json_is_true(json_object_get(span, "replaced")) ? ", replaced by a restore"
+									: "");
 	}
 	if (json_path_str(doc, "missing") != NULL)
-		printf("The archive lacks the WAL segment %s: backups from before it reach only up to "
+		printf("The archive lacks the WAL segment %s: backups from before it reach only up "
+		       "to "
 		       "it.\n",
 			json_path_str(doc, "missing"));
 	if (json_array_size(spans) == 0)

@@ -112,7 +112,8 @@ static void show(const struct run *r)
 		[RESTORE_RESTORED] = "the restored data is the cluster",
 		[RESTORE_ABORTED] = "the cluster has kept its data"
 	};
-	static const char *const parts[RESTORE_PART_COUNT] = { [RESTORE_PART_NONE] = "has not reported",
+	static const char *const parts[RESTORE_PART_COUNT] = { [RESTORE_PART_NONE] =
+								       "has not reported",
 		[RESTORE_PART_RESTORING] = "restores a copy",
 		[RESTORE_PART_READY] = "has its copy ready",
 		[RESTORE_PART_FAILED] = "has no copy, and will be cloned",
@@ -174,14 +175,15 @@ static bool has_reached(const struct run *r, enum restore_phase phase)
 /* The members bound their own work by backup.timeout. */
 static void wait_for(struct run *r, int64_t id, enum restore_phase phase)
 {
-	int64_t at_us = clock_monotonic_us(), changed_ms = clock_boot_ms();
+	int64_t began_ms = clock_boot_ms(), changed_ms = began_ms;
 	(void)fflush(stdout);
-	for (;; watch_sleep(BACKUP_POLL_S, &at_us)) {
+	for (;; backup_poll_sleep(began_ms)) {
 		bool known = read_state(r) && r->r.id == id;
 		if (r->r.id > id)
 			fail("Another restore was started meanwhile");
 		if (known && r->r.phase == RESTORE_ABORTED && phase != RESTORE_ABORTED)
-			fail("The restore was aborted, and the cluster keeps its data: %s", r->r.reason);
+			fail("The restore was aborted, and the cluster keeps its data: %s",
+				r->r.reason);
 		if (known && has_reached(r, phase))
 			return;
 		if (known && (r->r.phase == RESTORE_SWITCHING ||
@@ -189,7 +191,8 @@ static void wait_for(struct run *r, int64_t id, enum restore_phase phase)
 			changed_ms = clock_boot_ms();
 		if (clock_boot_ms() - changed_ms >= PATIENCE_MS) {
 			show(r);
-			fail("No progress for %d s. The members go on by themselves; `%s why` shows what "
+			fail("No progress for %d s. The members go on by themselves; `%s why` "
+			     "shows what "
 			     "they wait for",
 				PATIENCE_MS / 1000, r->c->prog);
 		}
@@ -209,7 +212,8 @@ static void switch_over(struct run *r, int64_t id)
 	printf("Stopping the primary, and switching to the restored data.\n");
 	wait_for(r, id, RESTORE_RESTORED);
 	show(r);
-	printf("The data of before is kept on each member. `%s restore --undo` goes back to it, and "
+	printf("The data of before is kept on each member. `%s restore --undo` goes back to it, "
+	       "and "
 	       "--finish removes it.\n",
 		r->c->prog);
 }
@@ -221,51 +225,67 @@ static void read_target(const struct run *r, char out[static RESTORE_TARGET_BYTE
 	const char *text = args_value(r->a, "to");
 	bool assumed;
 	if (!restore_read_target(text, clock_wall_us(), out, RESTORE_TARGET_BYTES, &assumed))
-		fail_usage("Invalid value for '--to': '%s' is not latest, an LSN, or a time such as "
-			   "'2031-01-01 14:30:00+01', '14:30', 'yesterday 14:30' or '10 minutes ago'.",
+		fail_usage(
+			"Invalid value for '--to': '%s' is not latest, an LSN, or a time such as "
+			"'2031-01-01 14:30:00+01', '14:30', 'yesterday 14:30' or '10 minutes ago'.",
 			text);
 	printf("Target: %s%s.\n", target_text(out).s,
 		assumed ? ". The time had no offset, so the zone of this machine was assumed" : "");
 }
 
-/* Fills in the plan. Returns the member that is to lead. */
-static const json_t *check(struct run *r, json_t *body)
+static const json_t *member_to_lead(const struct run *r)
 {
-	const json_t *leader = member_find(&r->v, r->v.leader), *first = NULL;
-	unsigned errors = 0;
-	json_object_set_new(body, "flush", json_true());
-	bool primary = leader != NULL && str_eq(member_str(leader, "state"), "running");
-	json_auto_t *flushed = primary ? post(r, leader, body, 0) : NULL;
-	json_object_del(body, "flush");
-	bool unflushed = primary && flushed == NULL;
-	AUTO(buf) why_unflushed = BUF_INIT(ENTRY_TEXT_BYTES);
-	buf_adds(&why_unflushed, buf_str(&r->why));
-	for (size_t i = 0; i <= json_array_size(members(r)); i++) {
-		const json_t *m = i == 0 ? leader : json_array_get(members(r), i - 1);
-		if (m == NULL || (i > 0 && m == leader))
-			continue;
-		json_auto_t *plan = post(r, m, body, 0);
-		if (plan == NULL) {
-			printf("  %s: error: %s\n", member_str(m, "name"), buf_str(&r->why));
-			errors++;
-		} else if (first == NULL || (first != leader && json_truthy(json_path(first, "tags.nofailover")))) {
-			if (first == NULL)
-				printf("Backup %s of %s, which ended %s, and the WAL of timeline %d lead to it.\n",
-					member_str(plan, "backup"), backup_bytes(backup_number(plan, "bytes")).s,
-					backup_time(backup_number(plan, "backup_stop") * 1000000).s,
-					(int)backup_number(plan, "timeline"));
-			first = m;
-			json_object_update(body, plan);
-		}
-		if (plan == NULL && first == NULL)
-			break;
+	const json_t *leader = member_find(&r->v, r->v.leader);
+	for (size_t i = 0; leader == NULL && i < json_array_size(members(r)); i++) {
+		if (!json_truthy(json_path(json_array_get(members(r), i), "tags.nofailover")))
+			return json_array_get(members(r), i);
 	}
-	if (unflushed && first != NULL)
-		printf("  %s: warning: its newest WAL could not be archived: %s\n", r->v.leader,
-			buf_str(&why_unflushed));
-	if (errors > 0 || first == NULL)
+	if (leader == NULL)
+		fail("Cluster %s has no member without the tag nofailover", r->v.scope);
+	return leader;
+}
+
+/* A restore must also be possible when archiving is what has broken. */
+static void flush_archive(struct run *r, const json_t *leader, json_t *body, struct buf *why)
+{
+	if (!member_is_leader(leader) || !str_eq(member_str(leader, "state"), "running"))
+		return;
+	json_object_set_new(body, "flush", json_true());
+	json_decref(post(r, leader, body, 0));
+	json_object_del(body, "flush");
+	buf_adds(why, buf_str(&r->why));
+}
+
+/* The member that is to lead makes the plan, which is added to the body. The others check it. */
+static void check(struct run *r, const json_t *lead, json_t *body)
+{
+	AUTO(buf) unflushed = BUF_INIT(r->why.max);
+	bool possible = true;
+	json_t *m;
+	size_t i;
+	flush_archive(r, lead, body, &unflushed);
+	json_auto_t *plan = post(r, lead, body, 0);
+	if (unflushed.len > 0 && !str_eq(buf_str(&unflushed), buf_str(&r->why)))
+		printf("  %s: warning: could not archive the newest WAL: %s\n",
+			member_str(lead, "name"), buf_str(&unflushed));
+	if (plan == NULL) {
+		printf("  %s: error: %s\n", member_str(lead, "name"), buf_str(&r->why));
 		fail("The restore is not possible; nothing was changed");
-	return first;
+	}
+	printf("It starts from backup %s (%s, ended %s), and replays timeline %d.\n",
+		member_str(plan, "backup"), backup_bytes(backup_number(plan, "bytes")).s,
+		backup_time(backup_number(plan, "backup_stop") * 1000000).s,
+		(int)backup_number(plan, "timeline"));
+	json_object_update(body, plan);
+	json_array_foreach(members(r), i, m)
+	{
+		json_auto_t *checked = m != lead ? post(r, m, body, 0) : json_true();
+		if (checked == NULL)
+			printf("  %s: error: %s\n", member_str(m, "name"), buf_str(&r->why));
+		possible = possible && checked != NULL;
+	}
+	if (!possible)
+		fail("The restore is not possible; nothing was changed");
 }
 
 static int64_t begin(struct run *r, const char *target)
@@ -276,7 +296,8 @@ static int64_t begin(struct run *r, const char *target)
 		fail_usage("Invalid value for '--timeline': '%s' is not a timeline ID.", text);
 	json_auto_t *body = json_pack("{s:s,s:s,s:I,s:b}", "action", "check", "target", target,
 		"timeline", (json_int_t)timeline, "timeline_fixed", timeline != 0);
-	const json_t *member = check(r, body);
+	const json_t *member = member_to_lead(r);
+	check(r, member, body);
 	json_object_set_new(body, "action", json_string("start"));
 	return request(r, member, body);
 }
@@ -299,13 +320,15 @@ static void print_loss(struct run *r)
 				json_path_text(doc, "prepared.error"));
 	}
 	if (str_eq(r->r.target, "latest") && !r->r.timeline_fixed) {
-		printf("The archived WAL was replayed. The rest follows when the primary has stopped.\n"
-		       "Transactions that are neither in the archive nor in pg_wal of %s WILL BE LOST.\n",
+		printf("The archived WAL was replayed. The rest follows when the primary has "
+		       "stopped.\n"
+		       "Transactions that are neither in the archive nor in pg_wal of %s WILL BE "
+		       "LOST.\n",
 			r->r.member);
 		return;
 	}
 	if (stopped != NULL && !str_eq(r->r.target, "latest"))
-		printf("The target was reached. PostgreSQL: %s\n", stopped);
+		printf("The target was reached: %s\n", stopped);
 	printf("EVERY TRANSACTION committed after %s%s WILL BE LOST", target_text(r->r.target).s,
 		r->r.timeline_fixed ? " of that timeline" : "");
 	if (at != NULL && str_to_lsn(at, &lsn) && position > lsn)
@@ -317,7 +340,8 @@ static void restore(struct run *r)
 {
 	char target[RESTORE_TARGET_BYTES], question[LIMIT_NAME + 80];
 	read_target(r, target);
-	bool resumes = restore_runs(&r->r) && str_eq(r->r.target, target) && !args_has(r->a, "timeline");
+	bool resumes =
+		restore_runs(&r->r) && str_eq(r->r.target, target) && !args_has(r->a, "timeline");
 	if (restore_runs(&r->r) && !resumes) {
 		show(r);
 		fail("Another restore is in progress");
@@ -360,9 +384,11 @@ static const json_t *best_old_data(struct run *r, const json_t *body)
 		}
 		int64_t timeline = backup_number(old, "timeline");
 		bool was_primary = json_is_true(json_object_get(old, "was_primary"));
-		/* The LSN of a primary is that of its last checkpoint, so a standby's may be higher. */
+		/* The LSN of a primary is that of its last checkpoint, so a standby's may be
+		 * higher. */
 		if (timeline < best_timeline ||
-			(timeline == best_timeline && (primary || (!was_primary && lsn <= best_lsn))))
+			(timeline == best_timeline &&
+				(primary || (!was_primary && lsn <= best_lsn))))
 			continue;
 		best = m;
 		best_timeline = timeline;
@@ -370,10 +396,12 @@ static const json_t *best_old_data(struct run *r, const json_t *body)
 		primary = was_primary;
 	}
 	if (best == NULL)
-		fail("No member can go back. A restore to a time just before %s has the same effect",
+		fail("No member can go back. A restore to a time just before %s has the same "
+		     "effect",
 			backup_time(r->r.data_id / 1000 * 1000000).s);
 	if (!primary)
-		printf("The former primary is not among them, so the data of %s and the archive are "
+		printf("The former primary is not among them, so the data of %s and the archive "
+		       "are "
 		       "used. They may lack the last commits.\n",
 			member_str(best, "name"));
 	return best;
@@ -390,7 +418,8 @@ static void undo(struct run *r)
 		fail("Cluster %s has no restore that could be undone", r->v.scope);
 	json_auto_t *body = json_pack("{s:s,s:s}", "action", "check", "target", RESTORE_UNDO);
 	const json_t *member = best_old_data(r, body);
-	printf("%s will lead with the data of before the restore of %s.\nEVERY TRANSACTION committed "
+	printf("%s will lead with the data of before the restore of %s.\nEVERY TRANSACTION "
+	       "committed "
 	       "since that restore WILL BE LOST.\n",
 		member_str(member, "name"), backup_time(r->r.data_id / 1000 * 1000000).s);
 	if (!agrees(r, "Disconnect all clients, and go back to that data?"))

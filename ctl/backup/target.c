@@ -26,7 +26,8 @@ static bool read_age(const char *text, int64_t *out_s)
 		return false;
 	unit += strspn(unit, " ");
 	size_t len = strcspn(unit, " ");
-	for (unsigned i = 0; len > 0 && str_eq_nocase(unit + len, " ago") && i < ARRAY_LEN(units); i++) {
+	for (unsigned i = 0; len > 0 && str_eq_nocase(unit + len, " ago") && i < ARRAY_LEN(units);
+		i++) {
 		if (strncasecmp(unit, units[i].word, len) == 0) {
 			*out_s = count * units[i].seconds;
 			return true;
@@ -62,8 +63,7 @@ static void drop_local_zone(char *text, int64_t now_us)
 		snprintf(blank, strlen(blank) + 1, "%s", "");
 }
 
-bool restore_read_target(
-	const char *text, int64_t now_us, char *out, size_t len, bool *out_assumed)
+bool restore_read_target(const char *text, int64_t now_us, char *out, size_t len, bool *out_assumed)
 {
 	struct restore_target target;
 	struct timestamp t;

@@ -29,7 +29,8 @@ bool detect_restore(struct explain *ex)
 	if (r->phase == RESTORE_PREPARING)
 		condition_holds(&ex->conditions, CONDITION_RESTORE_PREPARING, .setting = r->target);
 	else if (r->phase == RESTORE_SWITCHING)
-		condition_holds(&ex->conditions, CONDITION_RESTORE_STOPS_WRITES, .setting = r->target);
+		condition_holds(
+			&ex->conditions, CONDITION_RESTORE_STOPS_WRITES, .setting = r->target);
 	if (restore_kept_peek(ex->server) != NULL)
 		condition_holds(&ex->conditions, CONDITION_RESTORE_KEEPS_OLD_DATA,
 			.setting = restore_kept_peek(ex->server));

@@ -46,7 +46,8 @@ static bool still_in_recovery(const struct step *s)
 static enum ha_outage_cause cause_now(const struct step *s)
 {
 	const struct ha_view *v = s->v;
-	if (!s->has_lock || s->paused || s->standby || s->m->bootstrap.running || pgu_holds_back(v) || restore_holds_back(v))
+	if (!s->has_lock || s->paused || s->standby || s->m->bootstrap.running ||
+		pgu_holds_back(v) || restore_holds_back(v))
 		return OUTAGE_NONE;
 	if (v->proc == PG_PROC_STOPPING || v->proc == PG_PROC_FENCING || stopped_by_hand(s))
 		return OUTAGE_STOPPING;

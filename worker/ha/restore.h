@@ -9,11 +9,10 @@ bool restore_holds_back(const struct ha_view *v);
 void restore_obstacle(
 	const struct cluster *c, const struct settings *set, char out[static PGU_TEXT_BYTES]);
 
-/* Seconds of the wall clock; 0 = there is no such backup. */
+/* Times are seconds of the wall clock. */
 struct backup_schedule {
 	int64_t interval_s, full_interval_s, start_s;
-	int64_t last_start_s, full_start_s;
 };
-/* The type of the backup that is due, or NULL. */
-const char *backup_due(const struct backup_schedule *b, int64_t now_s);
-const char *backup_type(const struct backup_schedule *b, int64_t now_s);
+bool backup_due(const struct backup_schedule *b, int64_t last_start_s, int64_t now_s);
+/* The next backup is a full one, unless the last full one began after this time. */
+int64_t backup_full_if_before(const struct backup_schedule *b, int64_t now_s);

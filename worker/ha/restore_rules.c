@@ -89,12 +89,13 @@ void restore_obstacle(
 					 "repository, set backup.bootstrap_from"
 		: u != NULL && !pgu_ended(u)
 			? "a major upgrade is in progress: end it with --finish or --back"
-		: set->pause ? "the cluster is in maintenance mode, in which nothing is fenced: run "
-			       "pgregentctl resume"
+		: set->pause
+			? "the cluster is in maintenance mode, in which nothing is fenced: run "
+			  "pgregentctl resume"
 		: set->standby_cluster ? "this is a standby cluster: restore the primary cluster"
-		: c->failover_present
-			? "a switchover or failover is pending: wait for it, or run pgregentctl flush"
-			: "");
+		: c->failover_present  ? "a switchover or failover is pending: wait for it, or run "
+					 "pgregentctl flush"
+				       : "");
 	for (unsigned i = 0; out[0] == '\0' && i < c->member_count; i++) {
 		if (c->members[i].is_patroni)
 			snprintf(out, PGU_TEXT_BYTES,
@@ -213,7 +214,8 @@ static bool switching(struct step *s, const struct restore *r)
 		return aborts(s, "the member that was to lead did not get the leader key");
 	if (step_aside(s, RULE_X151, false) ||
 		needs_leader_key(s, RULE_X151,
-			s->has_lock || (!failsafe_word_forbids(s) && !failsafe_excludes(s, s->v->name))))
+			s->has_lock ||
+				(!failsafe_word_forbids(s) && !failsafe_excludes(s, s->v->name))))
 		return true;
 	if (outcome(s, RESTORE_STEP_PROMOTE) == PGU_NOT_RUN)
 		return run(s, RESTORE_STEP_PROMOTE, RULE_X151, "ending the recovery of the copy");
@@ -235,7 +237,8 @@ static bool lead(struct step *s)
 	lead_other_data(s);
 	s->m->leader.stopped_for_upgrade = true;
 	if (outcome(s, RESTORE_STEP_KEYS) != PGU_OK)
-		return run(s, RESTORE_STEP_KEYS, RULE_X152, "rewriting /sync, /history and /status");
+		return run(
+			s, RESTORE_STEP_KEYS, RULE_X152, "rewriting /sync, /history and /status");
 	return run(s, RESTORE_STEP_ACTIVATE, RULE_X152, "moving the restored data into place");
 }
 
@@ -251,7 +254,8 @@ static bool follow_leader(struct step *s)
 	enum pgu_outcome followed = outcome(s, RESTORE_STEP_FOLLOW);
 	bool late = s->v->now_ms - s->v->restore.steps[RESTORE_STEP_FOLLOW].first_ms >= ARCHIVE_MS;
 	if (followed == PGU_FAILED || (followed == PGU_TRY_AGAIN && late))
-		return run(s, RESTORE_STEP_DISCARD, RULE_X153, "giving up the copy for a new clone");
+		return run(
+			s, RESTORE_STEP_DISCARD, RULE_X153, "giving up the copy for a new clone");
 	return run(s, RESTORE_STEP_FOLLOW, RULE_X153, "moving the restored data into place");
 }
 

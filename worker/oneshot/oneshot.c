@@ -210,7 +210,8 @@ static bool lacks_pgbackrest(const json_t *tree)
 	char program[LIMIT_PATH];
 	struct err err = ERR_INIT;
 	if (json_object_size(json_object_get(tree, "backup")) == 0 ||
-		backup_find_program(json_path_text(tree, "backup.program"), program, &err) == ERR_OK)
+		backup_find_program(json_path_text(tree, "backup.program"), program, &err) ==
+			ERR_OK)
 		return false;
 	fprintf(stderr, "%s\n", err.text);
 	return true;

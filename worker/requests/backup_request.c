@@ -86,9 +86,11 @@ static void back_up_now(struct requests *rq, uint64_t id, const json_t *body)
 	const json_t *given = json_object_get(body, "type");
 	const char *type = json_string_value(given), *rival = rq->server->backup->rival;
 	char text[200];
-	snprintf(text, sizeof(text), "WAL is not archived, because the dynamic configuration sets %s",
+	snprintf(text, sizeof(text),
+		"WAL is not archived, because the dynamic configuration sets %s",
 		rival != NULL ? rival : "");
-	if (given != NULL && !str_eq(type, "full") && !str_eq(type, "diff") && !str_eq(type, "incr"))
+	if (given != NULL && !str_eq(type, "full") && !str_eq(type, "diff") &&
+		!str_eq(type, "incr"))
 		refuse(rq, id, 400, "type: full, diff or incr is allowed");
 	else if (!backup_is_primary(rq->server))
 		refuse(rq, id, 409, "this member is not the running primary");
@@ -136,7 +138,8 @@ static void on_written(const struct dcs_event *e, void *arg)
 	else if (e->outcome == DCS_CONFLICT)
 		refuse(p->rq, p->id, 409, "the restore has changed meanwhile: try again");
 	else
-		refuse(p->rq, p->id, 503, "the DCS did not confirm the request: it may still take effect");
+		refuse(p->rq, p->id, 503,
+			"the DCS did not confirm the request: it may still take effect");
 }
 
 static void submit(struct requests *rq, uint64_t id, const struct restore *r)
@@ -195,21 +198,23 @@ static bool describe(struct requests *rq, uint64_t id, const json_t *body, struc
 	json_object_update_new(value,
 		json_pack("{s:I,s:s,s:s,s:s,s:s,s:I,s:I,s:s}", "id",
 			(json_int_t)(new_id > c->restore.id ? new_id : c->restore.id + 1), "phase",
-			"preparing", "system_id", c->init, "member", rq->g->welcome.name, "reason", "",
-			"data_id", (json_int_t)(last != NULL ? last->data_id : 0), "data_timeline",
-			(json_int_t)(last != NULL ? last->data_timeline : 0), "data_member",
-			last != NULL ? last->data_member : ""));
+			"preparing", "system_id", c->init, "member", rq->g->welcome.name, "reason",
+			"", "data_id", (json_int_t)(last != NULL ? last->data_id : 0),
+			"data_timeline", (json_int_t)(last != NULL ? last->data_timeline : 0),
+			"data_member", last != NULL ? last->data_member : ""));
 	restore_decode(value, out);
 	out->version = c->restore.version;
 	if (out->phase == RESTORE_NONE)
-		refuse(rq, id, 400, "target: latest, undo, an LSN, or a time with its zone is allowed");
+		refuse(rq, id, 400,
+			"target: latest, undo, an LSN, or a time with its zone is allowed");
 	return out->phase != RESTORE_NONE;
 }
 
 static void check(struct requests *rq, uint64_t id, const json_t *body)
 {
 	struct restore r;
-	json_auto_t *options = json_pack("{s:b}", "flush", json_is_true(json_object_get(body, "flush")));
+	json_auto_t *options =
+		json_pack("{s:b}", "flush", json_is_true(json_object_get(body, "flush")));
 	if (describe(rq, id, body, &r))
 		ask(rq, id, "check", &r, options);
 }
@@ -220,7 +225,8 @@ static void start(struct requests *rq, uint64_t id, const json_t *body)
 	if (!describe(rq, id, body, &r))
 		return;
 	if (!str_eq(r.target, RESTORE_UNDO) && (r.backup[0] == '\0' || r.timeline == 0))
-		refuse(rq, id, 400, "backup and timeline are missing: the action check returns them");
+		refuse(rq, id, 400,
+			"backup and timeline are missing: the action check returns them");
 	else
 		submit(rq, id, &r);
 }
@@ -233,7 +239,8 @@ static void confirm(struct requests *rq, uint64_t id, struct restore r)
 	restore_obstacle(c, &rq->g->set, why);
 	for (unsigned i = 0; why[0] == '\0' && i < c->member_count; i++) {
 		if (part_of(c, &c->members[i]) == RESTORE_PART_NONE)
-			snprintf(why, sizeof(why), "%s has not responded: it may run an older release",
+			snprintf(why, sizeof(why),
+				"%s has not responded: it may run an older release",
 				c->members[i].name);
 	}
 	if (why[0] == '\0' && part_of(c, cluster_member_peek(c, r.member)) != RESTORE_PART_READY)
@@ -287,7 +294,8 @@ void requests_restore(struct requests *rq, uint64_t id, const json_t *body)
 	else if (str_eq(action, "finish"))
 		finish(rq, id);
 	else if (!str_eq(action, "check") && !str_eq(action, "start"))
-		refuse(rq, id, 400, "action: show, check, start, switch, cancel or finish is allowed");
+		refuse(rq, id, 400,
+			"action: show, check, start, switch, cancel or finish is allowed");
 	else if (!has_section(rq, id))
 		return;
 	else if (str_eq(action, "check"))

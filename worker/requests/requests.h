@@ -62,10 +62,10 @@ struct requests {
 	struct reinit_check *reinit_check; /* reinit_check.c; made at its first use */
 	struct scheduled_restart scheduled;
 	struct rolling_reservation rolling;
-	bool pg_upgrade_checks; /* pgregentctl pg-upgrade --check runs on this member */
+	bool pg_upgrade_checks;	   /* pgregentctl pg-upgrade --check runs on this member */
 	unsigned backup_questions; /* jobs of pgregent-backup that a request waits for */
-	bool ready_sent;	/* api listens: the service manager knows */
-	uint64_t upgrade_id;	/* request that waits for the supervisor's word; 0 = none */
+	bool ready_sent;	   /* api listens: the service manager knows */
+	uint64_t upgrade_id;	   /* request that waits for the supervisor's word; 0 = none */
 	struct waiter waiters[WAITERS_MAX];
 	struct loop_timer waiter_timer;
 	struct status_query status;

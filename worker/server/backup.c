@@ -13,8 +13,8 @@
 #include "worker/server/pg_upgrade.h"
 #include "worker/server/upkeep.h"
 
-#define READ_EVERY_MS	600000
-#define RETRY_FIRST_MS	10000
+#define READ_EVERY_MS	 600000
+#define RETRY_FIRST_MS	 10000
 #define RETRY_LONGEST_MS 3600000
 
 struct backup *backup_new(struct server *srv)
@@ -80,7 +80,8 @@ static void on_read(struct host *h, const struct host_reply *r, void *arg)
 	bool ok = pgu_outcome_of(doc) == PGU_OK;
 	copy_text(b->seen.error, doc, "error");
 	copy_text(b->seen.rival, doc, "rival");
-	b->seen.pause_ms = ok ? 0 : doubled(b->seen.pause_ms, srv->g->set.loop_wait_ms, READ_EVERY_MS);
+	b->seen.pause_ms =
+		ok ? 0 : doubled(b->seen.pause_ms, srv->g->set.loop_wait_ms, READ_EVERY_MS);
 	changed(srv);
 	if (!ok) {
 		b->seen.next_ms = clock_boot_ms() + b->seen.pause_ms;
@@ -92,7 +93,6 @@ static void on_read(struct host *h, const struct host_reply *r, void *arg)
 	b->seen.known = true;
 	b->seen.last_s = number(doc, "last");
 	b->seen.last_start_s = number(doc, "last_start");
-	b->seen.full_start_s = number(doc, "full_start");
 	b->seen.lacks_backup = b->seen.last_s < b->seen.leader_last_s;
 	if (json_path_str(doc, "missing") != NULL)
 		event(srv->g, EVENT_ARCHIVE_INCOMPLETE, .segment = json_path_str(doc, "missing"));
@@ -143,7 +143,8 @@ static void on_run(struct host *h, const struct host_reply *r, void *arg)
 	run->result = backup_response(srv, r->data, r->data_len, r->text);
 	if (r->cancelled)
 		json_object_set_new(run->result, "error",
-			json_string("it was cancelled: the primary has stopped, or the agent does"));
+			json_string(
+				"it was cancelled: the primary has stopped, or the agent does"));
 	bool ok = pgu_outcome_of(run->result) == PGU_OK;
 	copy_text(run->error, run->result, "error");
 	if (ok)
@@ -154,7 +155,8 @@ static void on_run(struct host *h, const struct host_reply *r, void *arg)
 	log_line(ok ? LOG_INFO : LOG_WARNING, "%s ended after_ms=%lld result=%s%s%s", what,
 		(long long)took_ms, ok ? "ok" : "failed", ok ? "" : ": ", run->error);
 	if (run == &b->backup) {
-		b->retry_pause_ms = ok ? 0 : doubled(b->retry_pause_ms, RETRY_FIRST_MS, RETRY_LONGEST_MS);
+		b->retry_pause_ms =
+			ok ? 0 : doubled(b->retry_pause_ms, RETRY_FIRST_MS, RETRY_LONGEST_MS);
 		b->retry_ms = clock_boot_ms() + b->retry_pause_ms;
 		b->seen.known = false;
 		b->seen.next_ms = 0;
@@ -175,9 +177,7 @@ static struct backup_schedule schedule_of(const struct backup *b)
 {
 	return (struct backup_schedule){ .interval_s = b->set.interval_s,
 		.full_interval_s = b->set.full_interval_s,
-		.start_s = b->set.start_s,
-		.last_start_s = b->seen.last_start_s,
-		.full_start_s = b->seen.full_start_s };
+		.start_s = b->set.start_s };
 }
 
 const struct backup_run *backup_start(struct server *srv, const char *type)
@@ -186,10 +186,9 @@ const struct backup_run *backup_start(struct server *srv, const char *type)
 	struct backup_schedule schedule = schedule_of(b);
 	if (b->backup.job != 0)
 		return &b->backup;
-	if (type == NULL)
-		type = backup_type(&schedule, clock_wall_us() / 1000000);
-	json_auto_t *options = json_pack("{s:s}", "type", type);
-	log_info("backup begins type=%s", type);
+	json_auto_t *options = json_pack("{s:s*,s:I}", "type", type, "full_if_before",
+		(json_int_t)backup_full_if_before(&schedule, clock_wall_us() / 1000000));
+	log_info("backup begins");
 	begin(&b->backup, backup_job(srv, "backup", NULL, options, on_run, &b->backup));
 	return &b->backup;
 }
@@ -214,10 +213,10 @@ static void follow_schedule(struct backup *b)
 {
 	struct server *srv = b->srv;
 	struct backup_schedule schedule = schedule_of(b);
-	const char *type = backup_due(&schedule, clock_wall_us() / 1000000);
-	if (type != NULL && b->seen.known && b->seen.job == 0 && b->seen.error[0] == '\0' &&
+	if (backup_due(&schedule, b->seen.last_start_s, clock_wall_us() / 1000000) &&
+		b->seen.known && b->seen.job == 0 && b->seen.error[0] == '\0' &&
 		clock_boot_ms() >= b->retry_ms && !restore_prepares(srv))
-		backup_start(srv, type);
+		backup_start(srv, NULL);
 }
 
 void backup_follow(struct server *srv)

@@ -23,10 +23,10 @@ struct backup {
 	struct server *srv;
 	struct backup_settings set;
 	/* backup_config.c */
-	json_t *bootstrap;   /* the section with our method; owned; NULL = as in the file */
-	const char *rival;   /* a dynamic setting that keeps archiving from us; NULL = none */
-	bool clones;	     /* the repository is the first replica method */
-	bool files_written;  /* in the runtime directory */
+	json_t *bootstrap;  /* the section with our method; owned; NULL = as in the file */
+	const char *rival;  /* a dynamic setting that keeps archiving from us; NULL = none */
+	bool clones;	    /* the repository is the first replica method */
+	bool files_written; /* in the runtime directory */
 	bool fetch_paused;
 	/* backup.c: what the repository had when it was last read */
 	struct {
@@ -36,7 +36,7 @@ struct backup {
 		uint64_t generation;
 		unsigned settings_serial;
 		int64_t leader_last_s; /* in the leader's member key before the reading began */
-		int64_t last_s, last_start_s, full_start_s;
+		int64_t last_s, last_start_s;
 		bool lacks_backup; /* of the leader */
 		char error[BACKUP_TEXT_BYTES], rival[BACKUP_TEXT_BYTES];
 	} seen;
@@ -84,7 +84,7 @@ struct restore_work *restore_work_new(struct server *srv);
 const struct restore_facts *restore_facts_peek(struct server *srv); /* before each decision */
 void restore_snapshot(struct server *srv);			    /* there is a new one */
 void restore_look_again(struct server *srv);			    /* the files have changed */
-int64_t restore_clone_begins(struct server *srv); /* the mark for it; 0 = none */
+int64_t restore_clone_begins(struct server *srv);		    /* the mark for it; 0 = none */
 void restore_set_phase(struct server *srv, const struct ha_action *a);
 void restore_run_beside(struct server *srv, enum restore_step step);
 bool restore_prepares(const struct server *srv);

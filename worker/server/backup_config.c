@@ -58,7 +58,8 @@ static json_t *archive_command(const struct server *srv)
 	char program[LIMIT_PATH], config[LIMIT_PATH + 32];
 	struct err err = ERR_INIT;
 	bool found = backup_find_program(named, program, &err) == ERR_OK;
-	snprintf(config, sizeof(config), "--config=%s/pgbackrest.conf", srv->g->welcome.runtime_dir);
+	snprintf(
+		config, sizeof(config), "--config=%s/pgbackrest.conf", srv->g->welcome.runtime_dir);
 	backup_add_word(&command, found ? program : named != NULL ? named : "pgbackrest", true);
 	backup_add_word(&command, config, true);
 	buf_addf(&command, " --stanza=%s archive-push \"%%p\"", srv->backup->set.own.stanza);
@@ -87,7 +88,8 @@ static void add_settings(struct server *srv, json_t *pg)
 	bool ok = params_set_new(parameters, "archive_mode", json_string("on")) &&
 		  params_set_new(parameters, "archive_command", archive_command(srv));
 	if (params_get(parameters, "archive_timeout") == NULL)
-		ok = ok && params_set_new(parameters, "archive_timeout", json_string(ARCHIVE_TIMEOUT));
+		ok = ok &&
+		     params_set_new(parameters, "archive_timeout", json_string(ARCHIVE_TIMEOUT));
 	if (params_get(recovery, "restore_command") == NULL &&
 		params_get(parameters, "restore_command") == NULL)
 		ok = ok && params_set_new(recovery, "restore_command",
@@ -195,10 +197,11 @@ static json_t *request_of(const struct server *srv)
 static bool write_file(struct server *srv, const char *name, const char *text)
 {
 	struct err err = ERR_INIT;
-	if (text != NULL &&
-		runfile_write(srv->g->welcome.runtime_dir, name, text, strlen(text), &err) == ERR_OK)
+	if (text != NULL && runfile_write(srv->g->welcome.runtime_dir, name, text, strlen(text),
+				    &err) == ERR_OK)
 		return true;
-	turn_note(srv->g, LOG_ERROR, "could not write %s for the section backup: %s", name, err.text);
+	turn_note(
+		srv->g, LOG_ERROR, "could not write %s for the section backup: %s", name, err.text);
 	return false;
 }
 
@@ -223,7 +226,8 @@ void backup_write_files(struct server *srv)
 			   write_file(srv, "backup.json", text);
 }
 
-/* A copy from the repository lacks the last commits, which /sync may promise of this member (S4). */
+/* A copy from the repository lacks the last commits, which /sync may promise of this member (S4).
+ */
 bool backup_prepare_clone(struct server *srv)
 {
 	const struct cluster *c = srv->store->c;
@@ -231,7 +235,8 @@ bool backup_prepare_clone(struct server *srv)
 	if (!srv->backup->clones)
 		return true;
 	backup_write_files(srv);
-	return leader != NULL && leader->last_backup_s != 0 && !cluster_sync_matches(c, srv->pg.name);
+	return leader != NULL && leader->last_backup_s != 0 &&
+	       !cluster_sync_matches(c, srv->pg.name);
 }
 
 /* See worker/programs/backup/fetch.c. */
@@ -260,8 +265,9 @@ void backup_command(struct server *srv, const char *step, const struct restore *
 	json_auto_t *request = request_of(srv);
 	json_object_update_new(request,
 		json_pack("{s:o,s:b,s:o?,s:o?,s:O?}", "local", local, "primary",
-			backup_is_primary(srv), "upgrade", u != NULL ? pgu_encode(u) : NULL, "restore",
-			restore != NULL ? restore_encode(restore) : NULL, "options", options));
+			backup_is_primary(srv), "upgrade", u != NULL ? pgu_encode(u) : NULL,
+			"restore", restore != NULL ? restore_encode(restore) : NULL, "options",
+			options));
 	AUTO_FREE char *text = request != NULL ? json_compact(request) : NULL;
 	host_cmd_env(out, "PGREGENT_BACKUP", text != NULL ? text : "");
 }

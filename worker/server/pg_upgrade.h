@@ -67,7 +67,8 @@ void pgu_command(struct server *srv, const char *mode, const struct pg_upgrade *
 /* The document that the program printed, a new reference. It always has "outcome" and "error". */
 json_t *pgu_response(const char *output, size_t len, const char *errors);
 json_t *step_response(const char *program, const char *output, size_t len, const char *errors);
-json_t *pgu_connection(const struct pgctx *p, const char *section, const char *host, const char *port);
+json_t *pgu_connection(
+	const struct pgctx *p, const char *section, const char *host, const char *port);
 enum pgu_outcome pgu_outcome_of(const json_t *response);
 
 /* pg_upgrade_task.c */

@@ -34,7 +34,8 @@ static json_t *leader_connections(struct server *srv)
 	if (cluster_unlocked(srv->store->c) || !task_target_of(srv, srv->store->c->leader, &leader))
 		return list;
 	json_array_append_new(list, pgu_connection(&srv->pg, "rewind", leader.host, leader.port));
-	json_array_append_new(list, pgu_connection(&srv->pg, "superuser", leader.host, leader.port));
+	json_array_append_new(
+		list, pgu_connection(&srv->pg, "superuser", leader.host, leader.port));
 	return list;
 }
 
@@ -76,7 +77,8 @@ json_t *step_response(const char *program, const char *output, size_t len, const
 	str_copy_end(text, sizeof(text), errors != NULL ? errors : "");
 	for (char *c = text; *c != '\0'; c++)
 		*c = *c >= ' ' && *c <= '~' ? *c : ' ';
-	return json_pack("{s:s,s:s++}", "outcome", "try_again", "error", program, " gave no result: ", text);
+	return json_pack(
+		"{s:s,s:s++}", "outcome", "try_again", "error", program, " gave no result: ", text);
 }
 
 json_t *pgu_response(const char *output, size_t len, const char *errors)

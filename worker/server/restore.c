@@ -134,7 +134,9 @@ void restore_write(struct server *srv, const struct restore *r, dcs_done_fn fn, 
 	if (text != NULL)
 		dcs_submit(srv->store->dcs, &op, fn, arg);
 	else
-		fn(&(struct dcs_event){ .kind = op.kind, .outcome = DCS_DENIED, .text = "out of memory" },
+		fn(
+			&(struct dcs_event){
+				.kind = op.kind, .outcome = DCS_DENIED, .text = "out of memory" },
 			arg);
 }
 
@@ -236,7 +238,8 @@ void restore_run_beside(struct server *srv, enum restore_step step)
 	struct restore_work *w = srv->backup->restore;
 	if (w->beside_job != 0)
 		return;
-	/* It may be of an earlier attempt, so its result is not used. The step is repeated after it. */
+	/* It may be of an earlier attempt, so its result is not used. The step is repeated after
+	 * it. */
 	w->beside_step = RESTORE_STEP_PREPARE;
 	w->beside_id = 0;
 	w->beside_job = host_job_adopt(&srv->host, "pgregent-backup prepare", on_beside, w);
@@ -246,7 +249,8 @@ void restore_run_beside(struct server *srv, enum restore_step step)
 		return;
 	w->beside_step = step;
 	w->beside_id = w->id;
-	w->beside_job = backup_job(srv, step_names[step], &srv->store->c->restore, NULL, on_beside, w);
+	w->beside_job =
+		backup_job(srv, step_names[step], &srv->store->c->restore, NULL, on_beside, w);
 }
 
 bool restore_prepares(const struct server *srv)
@@ -319,9 +323,11 @@ static void write_key(struct restore_task *t)
 	struct server *srv = t->work->srv;
 	AUTO_FREE char *sync = encode_sync(srv->g->welcome.name, 0, NULL, 0);
 	char status[48];
-	snprintf(status, sizeof(status), "{\"timeline\":%lld}", (long long)t->restore.data_timeline);
+	snprintf(
+		status, sizeof(status), "{\"timeline\":%lld}", (long long)t->restore.data_timeline);
 	const struct dcs_op ops[] = { { .kind = DCS_SET_SYNC, .value = sync },
-		{ .kind = DCS_SET_HISTORY, .value = "[]" }, { .kind = DCS_SET_STATUS, .value = status } };
+		{ .kind = DCS_SET_HISTORY, .value = "[]" },
+		{ .kind = DCS_SET_STATUS, .value = status } };
 	if (t->key == 0 && srv->store->c->sync_leader[0] == '\0' &&
 		settings_sync_mode(&srv->g->set) == SYNC_OFF)
 		t->key++;
@@ -367,7 +373,8 @@ static void finish_job(struct restore_task *t)
 	bool ok = pgu_outcome_of(doc) == PGU_OK;
 	if (ok && w->facts.running == RESTORE_STEP_PROMOTE)
 		w->facts.promoted_to = json_integer_value(json_object_get(doc, "timeline"));
-	finish(t, pgu_outcome_of(doc), ok ? step_names[w->facts.running] : json_path_str(doc, "error"));
+	finish(t, pgu_outcome_of(doc),
+		ok ? step_names[w->facts.running] : json_path_str(doc, "error"));
 }
 
 static void run_job(struct restore_task *t)

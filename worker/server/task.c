@@ -370,8 +370,8 @@ static void start_clone(struct server *srv, const struct ha_task_args *a, bool r
 		.source = source,
 		.follow = source,
 		.from_leader = (reinit && a->clone.from_leader) ||
-(source.kind == TARGET_MEMBER && !backup_prepare_clone(srv)),
-.restore_id = restore_clone_begins(srv),
+			       (source.kind == TARGET_MEMBER && !backup_prepare_clone(srv)),
+		.restore_id = restore_clone_begins(srv),
 		.stop_first = reinit,
 		.source_left = source_left,
 		.arg = srv,

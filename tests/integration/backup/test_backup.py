@@ -11,7 +11,7 @@ import tarfile
 from backup_rig import BOUND, aside, fetched, kill_node, set_section
 from incidents import edit_file, power_off, settings
 from pg_upgrade_rig import Upgrade
-from pki import pki  # noqa: F401
+from pki import openssl
 from util import Process, free_port, give_to_pg_user, program, wait_until
 
 
@@ -65,9 +65,9 @@ def test_conditions_name_what_keeps_backups_from_working(backups, work):
     op.gone("backup_repository_unusable")
     b.back_up()
 
-    op.edit("-p", "archive_command=true")
+    op.edit("-p", "archive_command=/bin/true")
     op.finds("backup_archive_conflict", n0, "archive_command in the dynamic configuration", "stays in effect")
-    wait_until(lambda: n0.sql("SHOW archive_command") == [("true",)], BOUND, "the user's command is in effect")
+    wait_until(lambda: n0.sql("SHOW archive_command") == [("/bin/true",)], BOUND, "the user's command is in effect")
     op.edit("-p", "archive_command=null")
     op.gone("backup_archive_conflict")
     n0.sql("ALTER SYSTEM SET archive_command = 'true'")
@@ -108,7 +108,7 @@ def test_a_repository_that_hangs_does_not_hold_a_failover(backups):
 
 
 def test_verify_and_clones(backups, work):
-    b = backups().start()
+    b = backups(section={"options": {"job-retry": 0}}).start()
     n0, n1 = b.c.members
     b.insert(1)
     b.back_up()
@@ -198,22 +198,24 @@ def accepts(port):
         return s.connect_ex(("127.0.0.1", port)) == 0
 
 
-def test_s3_with_encryption_shows_no_secret(backups, work, pki):  # noqa: F811
+def test_s3_with_encryption_shows_no_secret(backups, work):
     weed, secrets = fetched("seaweedfs", "weed"), {"access_key": "access-4711", "secret_key": "secret-0815"}
     ports = {name: free_port() for name in ("master", "volume", "filer", "s3")}
     with open(work + "/s3.json", "w") as f:
         json.dump({"identities": [{"name": "it", "actions": ["Admin", "Read", "Write", "List"],
                                    "credentials": [{"accessKey": secrets["access_key"], "secretKey": secrets["secret_key"]}]}]}, f)
     os.mkdir(work + "/weed")
+    certificate, key = work + "/s3.crt", work + "/s3.key"
+    openssl("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN=localhost", "-keyout", key, "-out", certificate)
     options = [o for name, port in ports.items() for o in ("-%s.port=%d" % (name, port), "-%s.port.grpc=%d" % (name, free_port()))]
     server = Process([weed, "server", "-dir=" + work + "/weed", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false",
-                      "-master.volumeSizeLimitMB=64", "-volume.max=20", "-s3", "-s3.config=" + work + "/s3.json",
-                      "-s3.cert.file=%s/server.crt" % pki, "-s3.key.file=%s/server.key" % pki, *options], work + "/weed.log", cwd=work)
+                      "-master.volumeSizeLimitMB=64", "-volume.max=20", "-s3", "-s3.port.iceberg=0", "-s3.config=" + work + "/s3.json",
+                      "-s3.cert.file=" + certificate, "-s3.key.file=" + key, *options], work + "/weed.log", cwd=work)
     try:
         wait_until(lambda: accepts(ports["s3"]), BOUND, "the S3 server listens", 0.2)
-        subprocess.run(["curl", "-fsS", "--noproxy", "*", "--cacert", pki + "/ca.crt", "--aws-sigv4", "aws:amz:us-east-1:s3", "-X", "PUT", "--user",
-                        "{access_key}:{secret_key}".format(**secrets), "https://127.0.0.1:%d/bucket" % ports["s3"]], check=True, timeout=BOUND)
-        s3 = {"endpoint": "127.0.0.1:%d" % ports["s3"], "uri_style": "path", "ca_file": pki + "/ca.crt", **secrets}
+        subprocess.run(["curl", "-fsS", "--noproxy", "*", "--cacert", certificate, "--aws-sigv4", "aws:amz:us-east-1:s3", "-X", "PUT", "--user",
+                        "{access_key}:{secret_key}".format(**secrets), "https://localhost:%d/bucket" % ports["s3"]], check=True, timeout=BOUND)
+        s3 = {"endpoint": "localhost:%d" % ports["s3"], "uri_style": "path", "ca_file": certificate, **secrets}
         b = backups(section={"repository": "s3://bucket/some/path", "s3": s3, "cipher_pass": "cipher-1234"}).start()
         n0, n1 = b.c.members
         b.back_up()

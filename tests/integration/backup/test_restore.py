@@ -164,7 +164,7 @@ def test_members_that_cannot_take_part_refuse_the_restore(backups):
     assert b.stored().get("data_id", 0) == 0
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.root
 def test_a_restore_needs_room(backups, work):
     b = backups(n=1)
     disk = SmallDisk(b.c.members[0].dir, 200 << 20)

@@ -138,10 +138,13 @@ def test_the_restored_data_is_lost_before_it_has_served(backups):
     b.hold("follow")
     with restoring(b, target):
         b.wait_held("follow")
-    kill_node(n0)
-    restart(n1)
+    for m in (n0, n1):
+        kill_node(m)
+        b.c.store.delete("members/" + m.name)
+    b.c.store.delete("leader")
     b.release("follow")
-    wait_until(lambda: b.c.store.get("members/n0") is None and b.c.store.get("members/n1"), BOUND, "n0 has left")
+    n1.start()
+    wait_until(lambda: '"old"' in (b.c.store.get("members/n1") or ""), BOUND, "n1 waits for a leader")
     assert not os.path.exists(n1.dir + "/data/PG_VERSION")
     assert "The former primary is not among them" in b.ctl("restore", "--undo", "--force")
     assert b.wait_rows([1, 2], [n1]) is n1

@@ -30,8 +30,10 @@ static const struct {
 	{ "'repository':'/r','stanza':'a b'", "backup.stanza \"a b\"" },
 	{ "'repository':'/r','interval':'daily'", "backup.interval \"daily\": 0 to" },
 	{ "'repository':'/r','start_time':'24:00'", "HH:MM" },
-	{ "'repository':'/r','bootstrap_from':{'repository':'/r/'}", "the new cluster would archive" },
-	{ "'repository':'/r','bootstrap_from':{'stanza':'o','to':'2031-01-01 03:00'}", "a time with its zone" },
+	{ "'repository':'/r','bootstrap_from':{'repository':'/r/'}",
+		"the new cluster would archive" },
+	{ "'repository':'/r','bootstrap_from':{'stanza':'o','to':'2031-01-01 03:00'}",
+		"a time with its zone" },
 };
 
 static void test_sections(void **state)
@@ -41,7 +43,8 @@ static void test_sections(void **state)
 		AUTO(buf) text = BUF_INIT(4096);
 		struct backup_settings set;
 		struct err err = ERR_INIT;
-		buf_addf(&text, "{'scope':'shop','bootstrap':{},'backup':{%s}}", sections[i].section);
+		buf_addf(&text, "{'scope':'shop','bootstrap':{},'backup':{%s}}",
+			sections[i].section);
 		for (char *c = text.data; (c = strchr(c, '\'')) != NULL;)
 			*c = '"';
 		json_auto_t *tree = json_loads(text.data, 0, NULL);
@@ -51,7 +54,8 @@ static void test_sections(void **state)
 		else
 			buf_adds(&text, err.text);
 		backup_settings_done(&set);
-		if (strstr(buf_str(&text), sections[i].expected) == NULL || strstr(err.text, "hidden") != NULL)
+		if (strstr(buf_str(&text), sections[i].expected) == NULL ||
+			strstr(err.text, "hidden") != NULL)
 			fail_msg("%s: %s", sections[i].section, buf_str(&text));
 	}
 }
@@ -69,15 +73,17 @@ static void test_targets(void **state)
 		{ "2031-01-02 14:30:00 CET", "2031-01-02T14:30:00+01:00", true },
 		{ "yesterday 9:05", "2030-12-31T09:05:00+01:00", true },
 		{ "90 min ago", "2031-01-01T10:30:00.000000+00:00", false },
-		{ "2h ago", "2031-01-01T10:00:00.000000+00:00", false }, { "2 months ago", NULL, false },
-		{ "2031-01-02 14:30:00 IST", NULL, false }, { "now", NULL, false }, { "0/0", NULL, false }, { "", NULL, false } };
+		{ "2h ago", "2031-01-01T10:00:00.000000+00:00", false },
+		{ "2 months ago", NULL, false }, { "2031-01-02 14:30:00 IST", NULL, false },
+		{ "now", NULL, false }, { "0/0", NULL, false }, { "", NULL, false } };
 	const int64_t now_us = INT64_C(1925035200) * 1000000; /* 2031-01-01 12:00 UTC */
 	(void)state;
 	setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3", 1);
 	tzset();
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
 		char out[48] = "";
-		bool assumed, ok = restore_read_target(rows[i].typed, now_us, out, sizeof(out), &assumed);
+		bool assumed,
+			ok = restore_read_target(rows[i].typed, now_us, out, sizeof(out), &assumed);
 		if (!str_eq(ok ? out : NULL, rows[i].read) || (ok && assumed != rows[i].assumed))
 			fail_msg("%s: %s", rows[i].typed, out);
 	}
@@ -85,6 +91,7 @@ static void test_targets(void **state)
 
 int main(void)
 {
-	const struct CMUnitTest tests[] = { cmocka_unit_test(test_sections), cmocka_unit_test(test_targets) };
+	const struct CMUnitTest tests[] = { cmocka_unit_test(test_sections),
+		cmocka_unit_test(test_targets) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

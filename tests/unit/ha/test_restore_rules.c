@@ -31,33 +31,60 @@ static const struct row {
 	enum restore_step task;
 	enum restore_phase written;
 } rows[] = {
-	{ "serves while it prepares", RESTORE_PREPARING, "a", "a", 'P', PLAIN, "no action", NO_STEP, RESTORE_NONE },
-	{ "no copy to lead with", RESTORE_PREPARING, "a", "a", 'P', FAILED, "no action", NO_STEP, RESTORE_ABORTED },
-	{ "a replica needs no copy", RESTORE_PREPARING, "b", "b", 'R', FAILED, "no action", NO_STEP, RESTORE_NONE },
-	{ "the primary stops", RESTORE_SWITCHING, "a", "a", 'P', PLAIN, "stopping", RESTORE_STEP_STOP, RESTORE_NONE },
-	{ "so does another one", RESTORE_SWITCHING, "b", "a", 'P', PLAIN, "stopping", RESTORE_STEP_STOP, RESTORE_NONE },
-	{ "which then releases the key", RESTORE_SWITCHING, "b", "a", 'D', PLAIN, "released", NO_STEP, RESTORE_NONE },
-	{ "no leader race", RESTORE_SWITCHING, "b", "", 'R', PLAIN, "waiting for the switch", NO_STEP, RESTORE_NONE },
-	{ "the member has left", RESTORE_SWITCHING, "z", "", 'R', PLAIN, "going back", NO_STEP, RESTORE_ABORTED },
-	{ "not beside another leader", RESTORE_SWITCHING, "a", "b", 'd', PLAIN, "waiting for the leader key", NO_STEP, RESTORE_NONE },
-	{ "promotes under the key", RESTORE_SWITCHING, "a", "a", 'D', PLAIN, "ending the recovery", RESTORE_STEP_PROMOTE, RESTORE_NONE },
-	{ "a failed promotion", RESTORE_SWITCHING, "a", "a", 'D', FAILED, "going back", NO_STEP, RESTORE_ABORTED },
-	{ "a timeline ID in use", RESTORE_SWITCHING, "a", "a", 'D', PROMOTED | TAKEN, "going back", NO_STEP, RESTORE_ABORTED },
-	{ "maintenance mode", RESTORE_SWITCHING, "a", "a", 'D', PROMOTED | PAUSED, "going back", NO_STEP, RESTORE_ABORTED },
-	{ "decides", RESTORE_SWITCHING, "a", "a", 'D', PROMOTED, "making the restored", NO_STEP, RESTORE_RESTORED },
-	{ "old data is set aside", RESTORE_RESTORED, "a", "a", 'D', COPY, "aside", RESTORE_STEP_SET_ASIDE, RESTORE_NONE },
-	{ "the keys come first", RESTORE_RESTORED, "a", "a", 'E', COPY, "rewriting", RESTORE_STEP_KEYS, RESTORE_NONE },
-	{ "then the data", RESTORE_RESTORED, "a", "a", 'E', COPY | KEYS, "into place", RESTORE_STEP_ACTIVATE, RESTORE_NONE },
-	{ "old data never leads", RESTORE_RESTORED, "b", "", 'R', PLAIN, "stopping", RESTORE_STEP_STOP, RESTORE_NONE },
-	{ "nor is it rewound", RESTORE_RESTORED, "b", "b", 'D', NEW_LEADER, "aside", RESTORE_STEP_SET_ASIDE, RESTORE_NONE },
-	{ "also after a later attempt", RESTORE_ABORTED, "b", "", 'D', PLAIN, "aside", RESTORE_STEP_SET_ASIDE, RESTORE_NONE },
-	{ "nor started before its mark is read", RESTORE_RESTORED, "b", "", 'D', UNKNOWN, "checking", NO_STEP, RESTORE_NONE },
-	{ "a copy waits for the leader", RESTORE_RESTORED, "b", "b", 'E', COPY, "waiting for a leader", NO_STEP, RESTORE_NONE },
-	{ "so does a clone", RESTORE_RESTORED, "b", "b", 'E', PLAIN, "waiting for a leader", NO_STEP, RESTORE_NONE },
-	{ "follows", RESTORE_RESTORED, "b", "b", 'E', COPY | NEW_LEADER, "into place", RESTORE_STEP_FOLLOW, RESTORE_NONE },
-	{ "a copy that cannot", RESTORE_RESTORED, "b", "b", 'E', COPY | NEW_LEADER | NO_FOLLOW, "giving up", RESTORE_STEP_DISCARD, RESTORE_NONE },
-	{ "is cloned", RESTORE_RESTORED, "b", "b", 'E', NEW_LEADER, "trying to bootstrap", NO_STEP, RESTORE_NONE },
-	{ "a marked copy may lag", RESTORE_RESTORED, "b", "b", 'R', MARKED, "no action", NO_STEP, RESTORE_NONE },
+	{ "serves while it prepares", RESTORE_PREPARING, "a", "a", 'P', PLAIN, "no action", NO_STEP,
+		RESTORE_NONE },
+	{ "no copy to lead with", RESTORE_PREPARING, "a", "a", 'P', FAILED, "no action", NO_STEP,
+		RESTORE_ABORTED },
+	{ "a replica needs no copy", RESTORE_PREPARING, "b", "b", 'R', FAILED, "no action", NO_STEP,
+		RESTORE_NONE },
+	{ "the primary stops", RESTORE_SWITCHING, "a", "a", 'P', PLAIN, "stopping",
+		RESTORE_STEP_STOP, RESTORE_NONE },
+	{ "so does another one", RESTORE_SWITCHING, "b", "a", 'P', PLAIN, "stopping",
+		RESTORE_STEP_STOP, RESTORE_NONE },
+	{ "which then releases the key", RESTORE_SWITCHING, "b", "a", 'D', PLAIN, "released",
+		NO_STEP, RESTORE_NONE },
+	{ "no leader race", RESTORE_SWITCHING, "b", "", 'R', PLAIN, "waiting for the switch",
+		NO_STEP, RESTORE_NONE },
+	{ "the member has left", RESTORE_SWITCHING, "z", "", 'R', PLAIN, "going back", NO_STEP,
+		RESTORE_ABORTED },
+	{ "not beside another leader", RESTORE_SWITCHING, "a", "b", 'd', PLAIN,
+		"waiting for the leader key", NO_STEP, RESTORE_NONE },
+	{ "promotes under the key", RESTORE_SWITCHING, "a", "a", 'D', PLAIN, "ending the recovery",
+		RESTORE_STEP_PROMOTE, RESTORE_NONE },
+	{ "a failed promotion", RESTORE_SWITCHING, "a", "a", 'D', FAILED, "going back", NO_STEP,
+		RESTORE_ABORTED },
+	{ "a timeline ID in use", RESTORE_SWITCHING, "a", "a", 'D', PROMOTED | TAKEN, "going back",
+		NO_STEP, RESTORE_ABORTED },
+	{ "maintenance mode", RESTORE_SWITCHING, "a", "a", 'D', PROMOTED | PAUSED, "going back",
+		NO_STEP, RESTORE_ABORTED },
+	{ "decides", RESTORE_SWITCHING, "a", "a", 'D', PROMOTED, "making the restored", NO_STEP,
+		RESTORE_RESTORED },
+	{ "old data is set aside", RESTORE_RESTORED, "a", "a", 'D', COPY, "aside",
+		RESTORE_STEP_SET_ASIDE, RESTORE_NONE },
+	{ "the keys come first", RESTORE_RESTORED, "a", "a", 'E', COPY, "rewriting",
+		RESTORE_STEP_KEYS, RESTORE_NONE },
+	{ "then the data", RESTORE_RESTORED, "a", "a", 'E', COPY | KEYS, "into place",
+		RESTORE_STEP_ACTIVATE, RESTORE_NONE },
+	{ "old data never leads", RESTORE_RESTORED, "b", "", 'R', PLAIN, "stopping",
+		RESTORE_STEP_STOP, RESTORE_NONE },
+	{ "nor is it rewound", RESTORE_RESTORED, "b", "b", 'D', NEW_LEADER, "aside",
+		RESTORE_STEP_SET_ASIDE, RESTORE_NONE },
+	{ "also after a later attempt", RESTORE_ABORTED, "b", "", 'D', PLAIN, "aside",
+		RESTORE_STEP_SET_ASIDE, RESTORE_NONE },
+	{ "nor started before its mark is read", RESTORE_RESTORED, "b", "", 'D', UNKNOWN,
+		"checking", NO_STEP, RESTORE_NONE },
+	{ "a copy waits for the leader", RESTORE_RESTORED, "b", "b", 'E', COPY,
+		"waiting for a leader", NO_STEP, RESTORE_NONE },
+	{ "so does a clone", RESTORE_RESTORED, "b", "b", 'E', PLAIN, "waiting for a leader",
+		NO_STEP, RESTORE_NONE },
+	{ "follows", RESTORE_RESTORED, "b", "b", 'E', COPY | NEW_LEADER, "into place",
+		RESTORE_STEP_FOLLOW, RESTORE_NONE },
+	{ "a copy that cannot", RESTORE_RESTORED, "b", "b", 'E', COPY | NEW_LEADER | NO_FOLLOW,
+		"giving up", RESTORE_STEP_DISCARD, RESTORE_NONE },
+	{ "is cloned", RESTORE_RESTORED, "b", "b", 'E', NEW_LEADER, "trying to bootstrap", NO_STEP,
+		RESTORE_NONE },
+	{ "a marked copy may lag", RESTORE_RESTORED, "b", "b", 'R', MARKED, "no action", NO_STEP,
+		RESTORE_NONE },
 };
 
 static void describe(struct fx *f, const struct row *r)
@@ -65,8 +92,13 @@ static void describe(struct fx *f, const struct row *r)
 	struct restore *key = &f->c.restore;
 	struct restore_facts *facts = &f->v.restore;
 	bool decided = r->phase >= RESTORE_RESTORED;
-	*key = (struct restore){ .phase = r->phase, .id = ID + (r->phase == RESTORE_ABORTED), .version = 1, .system_id = FX_SYSID,
-		.target = "latest", .data_id = decided ? ID : 0, .data_timeline = decided ? TIMELINE : 0 };
+	*key = (struct restore){ .phase = r->phase,
+		.id = ID + (r->phase == RESTORE_ABORTED),
+		.version = 1,
+		.system_id = FX_SYSID,
+		.target = "latest",
+		.data_id = decided ? ID : 0,
+		.data_timeline = decided ? TIMELINE : 0 };
 	FX_SET(key->member, r->member);
 	FX_SET(key->data_member, r->member);
 	fx_pg(f, r->pg);
@@ -79,12 +111,18 @@ static void describe(struct fx *f, const struct row *r)
 		f->members[1].timeline = TIMELINE;
 		FX_SET(f->members[1].role, "primary");
 	}
-	*facts = (struct restore_facts){ .known = !(r->twists & UNKNOWN), .mark = r->twists & MARKED ? ID : 0,
-		.copy_id = r->twists & COPY ? ID : 0, .promoted_to = TIMELINE, .phase_since_ms = FX_NOW };
+	*facts = (struct restore_facts){ .known = !(r->twists & UNKNOWN),
+		.mark = r->twists & MARKED ? ID : 0,
+		.copy_id = r->twists & COPY ? ID : 0,
+		.promoted_to = TIMELINE,
+		.phase_since_ms = FX_NOW };
 	facts->steps[RESTORE_STEP_PREPARE].outcome = r->twists & FAILED ? PGU_FAILED : PGU_OK;
-	facts->steps[RESTORE_STEP_PROMOTE].outcome = r->twists & PROMOTED ? PGU_OK : r->twists & FAILED ? PGU_FAILED : PGU_NOT_RUN;
+	facts->steps[RESTORE_STEP_PROMOTE].outcome = r->twists & PROMOTED ? PGU_OK
+						     : r->twists & FAILED ? PGU_FAILED
+									  : PGU_NOT_RUN;
 	facts->steps[RESTORE_STEP_KEYS].outcome = r->twists & KEYS ? PGU_OK : PGU_NOT_RUN;
-	facts->steps[RESTORE_STEP_FOLLOW].outcome = r->twists & NO_FOLLOW ? PGU_FAILED : PGU_NOT_RUN;
+	facts->steps[RESTORE_STEP_FOLLOW].outcome =
+		r->twists & NO_FOLLOW ? PGU_FAILED : PGU_NOT_RUN;
 }
 
 static void test_rows(void **state)
@@ -96,15 +134,17 @@ static void test_rows(void **state)
 		enum restore_phase written = RESTORE_NONE;
 		describe(f, r);
 		fx_run(f);
-		for (const struct ha_action *a = f->actions; a < f->actions + f->action_count; a++) {
+		for (const struct ha_action *a = f->actions; a < f->actions + f->action_count;
+			a++) {
 			if (a->kind == HA_TASK_START && a->task.kind == TASK_RESTORE)
 				task = a->task.restore_step;
 			if (a->kind == HA_RESTORE_PHASE)
 				written = a->restore.phase;
 		}
-		if (strstr(f->plan.reason, r->reason) == NULL || task != r->task || written != r->written ||
-			fx_find(f, HA_ACQUIRE) != NULL)
-			fail_msg("%s: step %d, phase %s: %s", r->name, task, restore_phase_word(written), f->plan.reason);
+		if (strstr(f->plan.reason, r->reason) == NULL || task != r->task ||
+			written != r->written || fx_find(f, HA_ACQUIRE) != NULL)
+			fail_msg("%s: step %d, phase %s: %s", r->name, task,
+				restore_phase_word(written), f->plan.reason);
 		free(f);
 	}
 }
@@ -114,7 +154,8 @@ static void test_foreign_or_contradictory_key_is_no_restore(void **state)
 	struct fx *f = fx_new();
 	struct restore read;
 	(void)state;
-	describe(f, &(struct row){ .phase = RESTORE_RESTORED, .member = "a", .leader = "", .pg = 'D' });
+	describe(f,
+		&(struct row){ .phase = RESTORE_RESTORED, .member = "a", .leader = "", .pg = 'D' });
 	assert_non_null(restore_peek(&f->c));
 	FX_SET(f->c.init, "7000000000000000001");
 	assert_null(restore_peek(&f->c));
@@ -131,26 +172,22 @@ static void test_foreign_or_contradictory_key_is_no_restore(void **state)
 static void test_schedule(void **state)
 {
 	enum { HOUR = 3600, DAY = 24 * HOUR, START = 20000 * DAY + 2 * HOUR };
-	static const struct {
-		int64_t last_s, full_s, now_s;
-		const char *due;
-	} times[] = { { 0, 0, START - HOUR, "full" }, { START + 5, START + 5, START + DAY - 1, NULL },
-		{ START + 5, START + 5, START + DAY, "diff" }, { START - 5, START - 5, START, "diff" },
-		{ START + 6 * DAY, START + 5, START + 7 * DAY, "full" },
-		{ START + 5 * DAY, START + 5, START + 6 * DAY, "diff" }, { 0, START, START + 5, "diff" } };
+	struct backup_schedule b = { DAY, 7 * DAY, 2 * HOUR };
 	(void)state;
-	for (unsigned i = 0; i < ARRAY_LEN(times); i++) {
-		struct backup_schedule b = { DAY, 7 * DAY, 2 * HOUR, times[i].last_s, times[i].full_s };
-		if (!str_eq(backup_due(&b, times[i].now_s), times[i].due))
-			fail_msg("row %u", i);
-		b.interval_s = 0;
-		assert_null(backup_due(&b, times[i].now_s));
-	}
+	assert_true(backup_due(&b, 0, START - HOUR));
+	assert_true(backup_due(&b, START - 5, START));
+	assert_false(backup_due(&b, START + 5, START + DAY - 1));
+	assert_true(backup_due(&b, START + 5, START + DAY));
+	assert_true(START + 5 > backup_full_if_before(&b, START + 6 * DAY));
+	assert_true(START + 5 <= backup_full_if_before(&b, START + 7 * DAY));
+	b.interval_s = 0;
+	assert_false(backup_due(&b, 0, START));
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(test_rows),
-		cmocka_unit_test(test_foreign_or_contradictory_key_is_no_restore), cmocka_unit_test(test_schedule) };
+		cmocka_unit_test(test_foreign_or_contradictory_key_is_no_restore),
+		cmocka_unit_test(test_schedule) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -57,6 +57,9 @@ struct replay {
 	int64_t timeline;
 	const char *setting;  /* recovery_target... with its value; NULL = to the end of WAL */
 	const char *more_wal; /* a directory with WAL that the archive may lack; may be NULL */
+	/* Of an abandoned timeline, which had no commit after its last one: the start of its last
+	 * segment. WAL may end from there on, before the target. 0 = it may not. */
+	uint64_t may_end_from;
 	bool promote;
 	void (*while_open)(const struct job *j); /* after the promotion; may be NULL */
 	char stopped_at[160];			 /* result: PostgreSQL's words for it */
@@ -65,6 +68,7 @@ struct replay {
 /* main.c */
 int64_t request_number(const struct job *j, const char *key);
 void respond_with(struct job *j, const char *key, json_t *value);
+int step_lock(const struct job *j, const char *name); /* held until the descriptor is closed */
 /* Ends the step if it is not called again within the time. 0 = no limit. */
 void time_limit(int64_t seconds, const char *what);
 
@@ -75,8 +79,8 @@ void repo_run(const struct repo *r, int64_t seconds, const char *const *args);
 struct path repo_program(const struct job *j);
 /* The database system with this identifier; with "" the newest of that major version, or of any
  * with 0. False: the stanza does not have it. */
-bool repo_open(const struct job *j, const char *which, const char *system_id, int major,
-	struct repo *out);
+bool repo_open(
+	const struct job *j, const char *which, const char *system_id, int major, struct repo *out);
 void repo_need(const struct job *j, struct repo *out); /* this cluster's */
 size_t repo_backup_count(const struct repo *r);
 struct backup repo_backup(const struct repo *r, size_t index); /* .json NULL: another system's */
@@ -88,7 +92,7 @@ struct path segment_name(const struct repo *r, int64_t timeline, uint64_t lsn);
 void lineage_parse(const char *text, int64_t timeline, struct lineage *out);
 bool lineage_read(const struct repo *r, int64_t timeline, struct lineage *out);
 bool lineage_has(const struct lineage *l, int64_t timeline, uint64_t lsn);
-int64_t timelines_highest(const struct repo *r);	     /* ID that the archive knows of */
+int64_t timelines_highest(const struct repo *r);		  /* ID that the archive knows of */
 void timelines_newest(const struct repo *r, struct lineage *out); /* that has archived WAL */
 /* Puts the history files after `from` up to `to` into pg_wal of dir. */
 void timelines_fetch(const struct repo *r, const char *dir, int64_t from, int64_t to);
@@ -103,6 +107,7 @@ struct backup plan_backup(
 /* Fills .backup, .timeline and .replay_to from .target and .timeline. */
 void plan_make(const struct repo *r, struct restore *plan);
 struct backup plan_find(const struct repo *r, const char *label);
+uint64_t plan_may_end_from(const struct repo *r, const struct restore *plan); /* struct replay */
 void plan_check_room(const struct repo *r, const struct backup *b);
 /* A tablespace of the data directory that the backup lacks, or NULL. */
 const char *plan_new_tablespace(const struct repo *r, const char *label);

@@ -135,7 +135,8 @@ void copies_restore(const struct repo *r, const char *label, const char *name)
 	const char *wal = json_string_value(json_object_get(live, "pg_wal"));
 	if (wal == NULL)
 		return;
-	struct path link = path_of("%s/pg_wal", dir.s), to = path_of("%s/" OUTSIDE_PREFIX "%s", wal, name);
+	struct path link = path_of("%s/pg_wal", dir.s),
+		    to = path_of("%s/" OUTSIDE_PREFIX "%s", wal, name);
 	files_remove(link.s);
 	files_remove(to.s);
 	if (symlink(to.s, link.s) < 0)

@@ -44,7 +44,8 @@ void fetch_wal(const struct job *j, const char *name, const char *to)
 	while ((ended = waitpid(child, &status, WNOHANG)) == 0 && !is_paused(pause.s)) {
 		if (clock_boot_ms() >= until_ms) {
 			files_write(pause.s, "");
-			fail("could not fetch %s within backup.fetch_timeout of %lld s: not using the "
+			fail("could not fetch %s within backup.fetch_timeout of %lld s: not using "
+			     "the "
 			     "archive for %d s",
 				name, (long long)limit_s, PAUSE_S);
 		}

@@ -24,7 +24,7 @@ static const struct step {
 	const char *lock; /* steps with the same one run one after the other */
 	bool method;
 } steps[] = {
-	{ "maintain", step_maintain, "stanza", false },
+	{ "maintain", step_maintain, "maintain", false },
 	{ "backup", step_backup, "backup", false },
 	{ "list", step_list, NULL, false },
 	{ "verify", step_verify, "vfy", false },
@@ -60,7 +60,8 @@ void step_respond(const char *outcome, const char *error)
 	}
 	if (again || !self.prints_json) {
 		if (error[0] != '\0')
-			fprintf(stderr, "pgregent-backup: %s\n", json_string_value(text_json(error)));
+			fprintf(stderr, "pgregent-backup: %s\n",
+				json_string_value(text_json(error)));
 		_exit(error[0] != '\0');
 	}
 	respond_with(j, "outcome", json_string(outcome));
@@ -99,15 +100,15 @@ void time_limit(int64_t seconds, const char *what)
 }
 
 /* Child processes inherit the lock, so a step also waits for what a killed one has left running. */
-static void wait_for_other_steps(struct job *j, const char *name)
+int step_lock(const struct job *j, const char *name)
 {
-	j->sockets = path_of("%s/%s", request_text(j, "runtime_dir"), name);
-	struct path path = path_of("%s.lock", j->sockets.s);
+	struct path path = path_of("%s/%s.lock", request_text(j, "runtime_dir"), name);
 	int fd = open(path.s, O_RDWR | O_CREAT, 0600);
 	time_limit(LOCK_S, "the previous step");
 	if (fd < 0 || flock(fd, LOCK_EX) < 0)
 		fail_for_now("could not lock %s: %m", path.s);
 	time_limit(0, "");
+	return fd;
 }
 
 /* While it is set aside, a symbolic link to the data directory leads nowhere. */
@@ -162,8 +163,11 @@ int main(int argc, char **argv)
 		fail("could not change the environment: %m");
 	umask(027);
 	process_own_descendants();
-	if (step->lock != NULL)
-		wait_for_other_steps(&self.job, step->lock);
+	if (step->lock != NULL) {
+		step_lock(&self.job, step->lock);
+		self.job.sockets =
+			path_of("%s/%s", request_text(&self.job, "runtime_dir"), step->lock);
+	}
 	self.step = step;
 	step->run(&self.job);
 	step_respond("ok", "");

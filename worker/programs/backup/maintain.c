@@ -34,8 +34,8 @@ void archive_flush(const struct repo *r)
 static const char settings_query[] =
 	"SELECT current_setting('archive_mode'), (SELECT format('%s in %s line %s', name, "
 	"sourcefile, sourceline) FROM pg_file_settings WHERE lower(name) IN ('archive_command', "
-	"'archive_library') AND setting <> '' AND (sourcefile LIKE '%.auto.conf' OR setting NOT "
-	"LIKE '%/pgbackrest.conf%') LIMIT 1)";
+	"'archive_library') AND setting <> '' AND sourcefile <> current_setting('config_file') "
+	"LIMIT 1)";
 
 static void check_settings(struct job *j)
 {
@@ -56,6 +56,7 @@ static void check_settings(struct job *j)
 static void need_stanza(struct job *j, struct repo *out)
 {
 	const char *own = request_text(j, "system_id");
+	AUTO_FD lock = step_lock(j, "stanza");
 	bool exists = repo_open(j, "own", "", 0, out);
 	if (exists && str_eq(out->system_id, own))
 		return;
@@ -74,7 +75,8 @@ static void own_lineage(const struct repo *r, struct lineage *out)
 {
 	AUTO(buf) text = BUF_INIT(OUTPUT_MAX);
 	int64_t timeline = request_number(r->j, "timeline");
-	if (files_read(path_of("%s/pg_wal/%08X.history", r->j->data.s, (uint32_t)timeline).s, &text))
+	if (files_read(
+		    path_of("%s/pg_wal/%08X.history", r->j->data.s, (uint32_t)timeline).s, &text))
 		lineage_parse(buf_str(&text), timeline, out);
 	else
 		lineage_read(r, timeline, out);
@@ -115,7 +117,6 @@ static void survey_primary(struct job *j)
 		     plan_new_tablespace(&r, last.label) == NULL;
 	respond_with(j, "last", json_integer(last.stop_s));
 	respond_with(j, "last_start", json_integer(whole ? last.start_s : 0));
-	respond_with(j, "full_start", json_integer(plan_backup(&r, &l, NULL, true).start_s));
 }
 
 void step_maintain(struct job *j)
@@ -143,11 +144,19 @@ static json_t *describe(const struct backup *b)
 
 void step_backup(struct job *j)
 {
+	static struct lineage l; /* large */
+	const char *type = request_text(j, "options.type");
 	struct repo r;
 	check_settings(j);
 	need_stanza(j, &r);
-	run_online(&r, request_number(j, "timeout"), "backup",
-		path_of("--type=%s", request_text(j, "options.type")).s);
+	own_lineage(&r, &l);
+	struct backup full = plan_backup(&r, &l, NULL, true);
+	if (type[0] == '\0')
+		type = full.json == NULL ||
+				       full.start_s <= request_number(j, "options.full_if_before")
+			       ? "full"
+			       : "diff";
+	run_online(&r, request_number(j, "timeout"), "backup", path_of("--type=%s", type).s);
 	repo_need(j, &r);
 	struct backup b = repo_backup(&r, repo_backup_count(&r) - 1);
 	if (b.json == NULL)
@@ -163,7 +172,8 @@ static void add_span(const struct repo *r, const struct lineage *l, int64_t unti
 	int64_t gap_from = 0;
 	for (size_t i = 0; i < repo_backup_count(r); i++) {
 		struct backup b = repo_backup(r, i);
-		if (b.json == NULL || !lineage_has(l, b.timeline, b.stop_lsn) || b.timeline == gap_from)
+		if (b.json == NULL || !lineage_has(l, b.timeline, b.stop_lsn) ||
+			b.timeline == gap_from)
 			continue;
 		if (timelines_gap(r, l, b.timeline, &name)) {
 			gap_from = b.timeline;
@@ -171,12 +181,14 @@ static void add_span(const struct repo *r, const struct lineage *l, int64_t unti
 			continue;
 		}
 		int64_t from_s = b.stop_s + 1, began_s = l->restored_us / 1000000 + 1;
-		int64_t to_s = until_s != 0 && until_s < last.archived_s ? until_s : last.archived_s;
+		int64_t to_s =
+			until_s != 0 && until_s < last.archived_s ? until_s : last.archived_s;
 		from_s = from_s > began_s ? from_s : began_s;
 		json_array_insert_new(spans, 0,
-			json_pack("{s:b,s:I,s:I,s:I,s:s}", "replaced", until_s != 0, "timeline", (json_int_t)l->timeline, "from",
-				(json_int_t)from_s, "to", (json_int_t)(to_s > from_s ? to_s : from_s),
-				"last_segment", segment_name(r, l->timeline, last.lsn).s));
+			json_pack("{s:b,s:I,s:I,s:I,s:s}", "replaced", until_s != 0, "timeline",
+				(json_int_t)l->timeline, "from", (json_int_t)from_s, "to",
+				(json_int_t)(to_s > from_s ? to_s : from_s), "last_segment",
+				segment_name(r, l->timeline, last.lsn).s));
 		break;
 	}
 	if (missing.s[0] != '\0')
@@ -203,7 +215,8 @@ void step_list(struct job *j)
 	for (int64_t until_s = 0; json_array_size(spans) < LISTED_MAX / 2;) {
 		add_span(&r, &l, until_s, spans);
 		until_s = l.restored_us / 1000000;
-		if (l.replaced == 0 || l.replaced >= l.timeline || !lineage_read(&r, l.replaced, &l))
+		if (l.replaced == 0 || l.replaced >= l.timeline ||
+			!lineage_read(&r, l.replaced, &l))
 			break;
 	}
 	respond_with(j, "stanza", json_string(r.stanza));

@@ -45,8 +45,9 @@ void step_verify(struct job *j)
 	replay_run(j, &replay);
 	bool checksums = data_control(dir.s).checksum_version != 0;
 	time_limit(request_number(j, "timeout"), "pg_checksums");
-	if (checksums && !process_run(j, postgres_dir(j).s,
-				 (const char *[]){ "pg_checksums", "--check", dir.s, NULL }, &output))
+	if (checksums &&
+		!process_run(j, postgres_dir(j).s,
+			(const char *[]){ "pg_checksums", "--check", dir.s, NULL }, &output))
 		fail("the restored data has damaged pages: %.700s", buf_str(&output));
 	respond_with(j, "checksums", json_boolean(checksums));
 	respond_with(j, "segment",
@@ -76,7 +77,8 @@ void step_clone(struct job *j)
 	fflush(stdout);
 }
 
-/* These settings of the original would take precedence over the agent's, and lead to its archive. */
+/* These settings of the original would take precedence over the agent's, and lead to its archive.
+ */
 static void forget_archive(const char *file)
 {
 	static const char *const names[] = { "archive_", "restore_command",
@@ -90,7 +92,8 @@ static void forget_archive(const char *file)
 	for (const char *line = buf_str(&text); *line != '\0';) {
 		size_t len = strcspn(line, "\n");
 		for (unsigned i = 0; i < ARRAY_LEN(names); i++) {
-			if (strncasecmp(line + strspn(line, " \t"), names[i], strlen(names[i])) == 0)
+			if (strncasecmp(line + strspn(line, " \t"), names[i], strlen(names[i])) ==
+				0)
 				buf_adds(&kept, "# Of the original cluster: ");
 		}
 		buf_addf(&kept, "%.*s\n", (int)len, line);
@@ -127,19 +130,21 @@ void step_bootstrap(struct job *j)
 		     "another backup.stanza",
 			own.stanza);
 	if (!repo_open(j, "source", "", major, &repo))
-		fail("backup.bootstrap_from: the stanza %s has nothing of PostgreSQL %d", repo.stanza,
-			major);
+		fail("backup.bootstrap_from: the stanza %s has nothing of PostgreSQL %d",
+			repo.stanza, major);
 	if (!str_copy(plan.target, sizeof(plan.target), request_text(j, "source.target")))
 		fail("the target is too long");
+	plan.timeline_fixed = plan.timeline != 0;
 	plan_make(&repo, &plan);
 	repo_run(&repo, request_number(j, "timeout"),
-		(const char *[]){
-			"restore", "--type=none", "--set", plan.backup, "--pg1-path", dir.s, NULL });
+		(const char *[]){ "restore", "--type=none", "--set", plan.backup, "--pg1-path",
+			dir.s, NULL });
 	struct path setting = restore_setting(&plan, true);
 	struct replay replay = { .repo = &repo,
 		.dir = dir.s,
 		.timeline = plan.timeline,
-		.setting = setting.s[0] != '\0' ? setting.s : NULL };
+		.setting = setting.s[0] != '\0' ? setting.s : NULL,
+		.may_end_from = plan_may_end_from(&repo, &plan) };
 	restore_promote(&repo, &replay, false);
 	if (data_control(dir.s).checkpoint_lsn < plan.replay_to)
 		fail("WAL replay ended before the last archived segment");

@@ -38,7 +38,8 @@ struct backup plan_find(const struct repo *r, const char *label)
 		if (str_eq(repo_backup(r, i).label, label))
 			return repo_backup(r, i);
 	}
-	fail("the repository of this member has no backup %s. If it is a directory, all members must "
+	fail("the repository of this member has no backup %s. If it is a directory, all members "
+	     "must "
 	     "share it",
 		label);
 }
@@ -89,6 +90,17 @@ void plan_make(const struct repo *r, struct restore *plan)
 	plan->replay_to = t.kind == TARGET_IS_LATEST && last > b.stop_lsn ? last : 0;
 }
 
+uint64_t plan_may_end_from(const struct repo *r, const struct restore *plan)
+{
+	static struct lineage newest; /* large */
+	struct restore_target t;
+	if (!restore_target_parse(plan->target, &t) || t.kind != TARGET_IS_TIME ||
+		plan->timeline_fixed)
+		return 0;
+	timelines_newest(r, &newest);
+	return newest.timeline != plan->timeline ? repo_last_segment(r, plan->timeline).lsn : 0;
+}
+
 /* The backup does not say how large each tablespace is, so their volumes count as one. */
 void plan_check_room(const struct repo *r, const struct backup *b)
 {
@@ -104,7 +116,8 @@ void plan_check_room(const struct repo *r, const struct backup *b)
 	{
 		struct stat st;
 		struct statvfs fs;
-		if (stat(json_string_value(place), &st) < 0 || statvfs(json_string_value(place), &fs) < 0)
+		if (stat(json_string_value(place), &st) < 0 ||
+			statvfs(json_string_value(place), &fs) < 0)
 			fail("could not read the free space of %s: %m", json_string_value(place));
 		struct path device = path_of("%llu", (unsigned long long)st.st_dev);
 		if (json_object_get(seen, device.s) == NULL)

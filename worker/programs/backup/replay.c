@@ -17,8 +17,9 @@
 #include "common/ext/json.h"
 #include "worker/programs/backup/backup.h"
 
-#define ARGS_MAX 80
-#define LOOK_MS	 20
+#define ARGS_MAX      80
+#define LOOK_MS	      20
+#define TARGET_MISSED "recovery ended before configured"
 
 struct arguments {
 	const char *list[ARGS_MAX];
@@ -106,10 +107,14 @@ static void add_settings(const struct job *j, const struct replay *p, struct arg
 	add(a, "--unix_socket_directories=\"%s\"", j->sockets.s);
 	for (unsigned i = 0; i < ARRAY_LEN(fixed); i++)
 		add(a, "--%s", fixed[i]);
-	/* The shutdown must complete the segment. Before 15 it does so only if there is a command. */
+	/* The shutdown must complete the segment. Before 15 it does so only if there is a command.
+	 */
 	add(a, "--archive_command=%s", p->repo->major < 15 ? "false" : "");
 	if (p->repo->major >= 15)
 		add(a, "--archive_library=");
+	/* The archive may still lack the last segments, and standbys ask for them. */
+	if (p->promote)
+		add(a, "--wal_keep_size=128MB");
 	json_object_foreach(json_object_get(j->request, "settings"), name, value)
 	{
 		add(a, "--%s=%s", name, json_string_value(value));
@@ -163,7 +168,7 @@ static bool log_has(const char *file, const char *words, char *out, size_t len)
 static _Noreturn void explain(const char *log)
 {
 	char cause[500] = "PostgreSQL was killed", detail[300] = "";
-	if (log_has(log, "recovery ended before configured", cause, sizeof(cause))) {
+	if (log_has(log, TARGET_MISSED, cause, sizeof(cause))) {
 		log_has(log, "last completed transaction", detail, sizeof(detail));
 		fail("the archived WAL ends before the target%s%s. The target latest restores all "
 		     "that there is",
@@ -195,14 +200,13 @@ static void prepare_files(const struct job *j, const char *dir)
 	files_write(path_of("%s/recovery.signal", dir).s, "");
 }
 
-void replay_run(const struct job *j, struct replay *p)
+static bool recover(const struct job *j, struct replay *p, const char *file)
 {
-	struct path file = path_of("%s/postgres.log", j->sockets.s);
 	int status = 0;
 	prepare_files(j, p->dir);
-	AUTO_FD log = open(file.s, O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0600);
+	AUTO_FD log = open(file, O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0600);
 	if (log < 0)
-		fail("could not create %s: %m", file.s);
+		fail("could not create %s: %m", file);
 	time_limit(request_number(j, "timeout"), "WAL replay");
 	pid_t server = start(j, p, log), ended;
 	while ((ended = waitpid(server, &status, WNOHANG)) == 0 && !is_open(p->dir))
@@ -211,12 +215,39 @@ void replay_run(const struct job *j, struct replay *p)
 	if (opened && p->while_open != NULL)
 		p->while_open(j);
 	if (opened && (kill(server, SIGINT) < 0 || waitpid(server, &status, 0) < 0))
-		explain(file.s);
+		explain(file);
 	time_limit(0, "");
-	bool stopped = log_has(file.s, "recovery stopping ", p->stopped_at, sizeof(p->stopped_at));
-	if (!WIFEXITED(status) || WEXITSTATUS(status) != 0 || opened != p->promote ||
-		stopped != (p->setting != NULL) ||
-		data_control(p->dir).state !=
-			(p->promote ? PG_DB_SHUTDOWNED : PG_DB_SHUTDOWNED_IN_RECOVERY))
+	bool stopped = log_has(file, "recovery stopping ", p->stopped_at, sizeof(p->stopped_at));
+	return WIFEXITED(status) && WEXITSTATUS(status) == 0 && opened == p->promote &&
+	       stopped == (p->setting != NULL) &&
+	       data_control(p->dir).state ==
+		       (p->promote ? PG_DB_SHUTDOWNED : PG_DB_SHUTDOWNED_IN_RECOVERY);
+}
+
+static bool replayed_all(const struct replay *p, const char *file)
+{
+	static const char done[] = "redo done at ";
+	char line[80];
+	uint64_t lsn;
+	if (p->may_end_from == 0 || !log_has(file, TARGET_MISSED, line, sizeof(line)) ||
+		!log_has(file, done, line, sizeof(line)))
+		return false;
+	char *text = line + strlen(done);
+	text[strcspn(text, " ")] = '\0';
+	return str_to_lsn(text, &lsn) && lsn >= p->may_end_from;
+}
+
+void replay_run(const struct job *j, struct replay *p)
+{
+	struct path file = path_of("%s/postgres.log", j->sockets.s);
+	if (recover(j, p, file.s))
+		return;
+	if (!replayed_all(p, file.s))
 		explain(file.s);
+	p->setting = NULL;
+	if (p->promote && !recover(j, p, file.s))
+		explain(file.s);
+	snprintf(p->stopped_at, sizeof(p->stopped_at),
+		"the archived WAL of timeline %lld has no later commit, and all of it was replayed",
+		(long long)p->timeline);
 }

@@ -61,7 +61,8 @@ static json_t *repo_json(const struct repo *r, const char *const *args)
 		failed(args[0], &output);
 	json_t *doc = json_read(buf_str(&output), output.len, NULL);
 	if (doc == NULL)
-		fail("could not parse the output of pgbackrest %s: %s", args[0], output_end(&output));
+		fail("could not parse the output of pgbackrest %s: %s", args[0],
+			output_end(&output));
 	return doc;
 }
 
@@ -109,8 +110,10 @@ bool repo_open(
 		.stanza = request_text(j, path_of("%s.stanza", which).s) };
 	if (out->config[0] == '\0')
 		fail("the configuration of this member has no section backup");
-	out->info = json_array_get(repo_json(out, (const char *[]){ "info", "--output=json", NULL }), 0);
-	const json_t *status = json_object_get(json_array_get(json_path(out->info, "repo"), 0), "status");
+	out->info = json_array_get(
+		repo_json(out, (const char *[]){ "info", "--output=json", NULL }), 0);
+	const json_t *status =
+		json_object_get(json_array_get(json_path(out->info, "repo"), 0), "status");
 	if (json_integer_value(json_object_get(status, "code")) == STATUS_OTHER)
 		fail("could not read the repository: %s", json_path_str(status, "message"));
 	json_array_foreach(json_object_get(out->info, "db"), i, db)
@@ -190,8 +193,8 @@ json_t *repo_tablespaces(const struct repo *r, const char *label)
 static struct path last_entry(
 	const struct repo *r, const char *dir, const char *pattern, int64_t *out_time_s)
 {
-	json_auto_t *list = repo_json(r,
-		(const char *[]){ "repo-ls", "--output=json", "--filter", pattern, dir, NULL });
+	json_auto_t *list = repo_json(
+		r, (const char *[]){ "repo-ls", "--output=json", "--filter", pattern, dir, NULL });
 	struct path last = { "" };
 	const char *name;
 	json_t *entry;
@@ -208,10 +211,11 @@ static struct path last_entry(
 struct segment repo_last_segment(const struct repo *r, int64_t timeline)
 {
 	struct segment s = { .lsn = 0 };
-	struct path dir = last_entry(r, r->archive.s,
-		path_of("^%08X[0-9A-F]{8}$", (uint32_t)timeline).s, &s.archived_s);
+	struct path dir = last_entry(
+		r, r->archive.s, path_of("^%08X[0-9A-F]{8}$", (uint32_t)timeline).s, &s.archived_s);
 	/* The last directory may hold only a partial segment, or one that is being written. */
-	for (unsigned back = 0; dir.s[0] != '\0' && back < 2 && back <= hex_part(dir.s, 1); back++) {
+	for (unsigned back = 0; dir.s[0] != '\0' && back < 2 && back <= hex_part(dir.s, 1);
+		back++) {
 		uint32_t high = hex_part(dir.s, 1) - back;
 		struct path name = last_entry(r,
 			path_of("%s/%08X%08X", r->archive.s, (uint32_t)timeline, high).s,

@@ -178,6 +178,7 @@ static json_t *restore_copy(struct job *j, const struct restore *r)
 	repo_need(j, &repo);
 	check_member(&repo, r->backup);
 	copies_restore(&repo, r->backup, "new");
+	replay.may_end_from = plan_may_end_from(&repo, r);
 	replay_run(j, &replay);
 	struct pg_control k = data_control(j->other.s);
 	return json_pack("{s:s,s:o,s:o}", "dir", "new", "stopped_at", text_json(replay.stopped_at),
@@ -192,7 +193,8 @@ void step_restore(struct job *j)
 		step_abandon(j);
 		if (str_eq(r.target, RESTORE_UNDO)) {
 			need_old_data(j, &r);
-			note = json_pack("{s:o}", "dir", json_sprintf("before-%" PRId64, r.data_id));
+			note = json_pack(
+				"{s:o}", "dir", json_sprintf("before-%" PRId64, r.data_id));
 		} else {
 			note = restore_copy(j, &r);
 		}
@@ -238,7 +240,8 @@ void restore_promote(const struct repo *r, struct replay *p, bool keep_ready)
 	struct path file = path_of("%s/pg_wal/%08X.history", p->dir, (uint32_t)p->timeline);
 	if (p->timeline <= taken || !files_read(file.s, &history))
 		fail("the promotion did not begin a timeline after %lld", (long long)taken);
-	buf_addf(&history, RESTORE_NOTE "\n", (long long)clock_wall_us(), (long long)newest.timeline);
+	buf_addf(&history, RESTORE_NOTE "\n", (long long)clock_wall_us(),
+		(long long)newest.timeline);
 	files_write(file.s, buf_str(&history));
 	if (!keep_ready)
 		unqueue_foreign_wal(p->dir, p->timeline);
@@ -286,6 +289,7 @@ void step_promote(struct job *j)
 			plan_check_tablespaces(&repo, r.backup);
 		if (str_eq(r.target, "latest"))
 			extend_to_latest(&repo, &r, &replay, &wal);
+		replay.may_end_from = plan_may_end_from(&repo, &r);
 		json_object_set_new(note, "promoting", json_true());
 		write_note(j, note);
 		restore_promote(&repo, &replay, undo);
@@ -324,8 +328,9 @@ void step_join(struct job *j)
 		repo_last_segment(&repo, r.data_timeline).lsn == 0)
 		fail_for_now("the leader has not archived timeline %lld yet",
 			(long long)r.data_timeline);
-	bool stopped = k.state == PG_DB_SHUTDOWNED || k.state == PG_DB_SHUTDOWNED_IN_RECOVERY;
-	if (!k.valid || !stopped || control_timeline(&k) >= r.data_timeline ||
+	/* pg_control does not say where the WAL of a crashed primary ends. */
+	bool crashed = k.min_recovery_lsn == 0 && k.state != PG_DB_SHUTDOWNED;
+	if (!k.valid || crashed || control_timeline(&k) >= r.data_timeline ||
 		!lineage_has(&l, control_timeline(&k), control_lsn(&k) + (k.min_recovery_lsn == 0)))
 		fail("the copy in %s is not part of the history of timeline %lld", dir.s,
 			(long long)r.data_timeline);

@@ -27,8 +27,8 @@ void lineage_parse(const char *text, int64_t timeline, struct lineage *out)
 
 static void list_history_files(const struct repo *r, struct buf *out)
 {
-	const char *const args[] = { "repo-ls", "--filter", "^[0-9A-F]{8}\\.history$",
-		r->archive.s, NULL };
+	const char *const args[] = { "repo-ls", "--filter", "^[0-9A-F]{8}\\.history$", r->archive.s,
+		NULL };
 	if (!repo_try(r, ASK_S, args, out))
 		fail("could not list the archive: %s", output_end(out));
 }

@@ -162,8 +162,8 @@ void data_carry_user_files(const struct job *j)
 		const char *name = json_string_value(entry);
 		struct path from = path_of("%s/%s", j->data.s, name);
 		struct stat st;
-		if (data_belongs_to_version(name) || files_exist(path_of("%s/%s", j->other.s, name).s) ||
-			lstat(from.s, &st) < 0)
+		if (data_belongs_to_version(name) ||
+			files_exist(path_of("%s/%s", j->other.s, name).s) || lstat(from.s, &st) < 0)
 			continue;
 		if (S_ISDIR(st.st_mode))
 			files_walk(j->data.s, name, carry, (void *)j);

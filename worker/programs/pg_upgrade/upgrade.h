@@ -85,7 +85,7 @@ json_t *data_tablespaces(const char *dir, int major);
 void data_refuse_mounts(const struct job *j);
 bool data_belongs_to_version(const char *name);	 /* at the top of a data directory */
 void data_carry_user_files(const struct job *j); /* from .data to .other */
-void data_complete(const struct job *j); /* gives "new" the user's files, and syncs it */
+void data_complete(const struct job *j);	 /* gives "new" the user's files, and syncs it */
 void data_exchange(const struct job *j);
 void step_activate(struct job *j);
 void step_undo(struct job *j);
