@@ -141,8 +141,8 @@ static const struct opt restore_opts[] = { FORCE,
 	{ 0, "to", NULL, true, NULL, "The target: a time, an LSN, or latest" },
 	{ 0, "timeline", NULL, true, NULL, "The timeline of the target, if not the usual one" },
 	{ 0, "check", NULL, false, NULL, "Only prove that the target can be reached" },
-	{ 0, "undo", NULL, false, NULL, "Cancel the restore, or go back to the data of before it" },
-	{ 0, "finish", NULL, false, NULL, "Remove the data of before the restore" }, HELP, END };
+	{ 0, "undo", NULL, false, NULL, "Cancel the restore, or go back to the old data" },
+	{ 0, "finish", NULL, false, NULL, "Remove the old data" }, HELP, END };
 static const struct opt health_opts[] = { HELP, END };
 static const struct opt why_opts[] = {
 	{ 'm', "member", NULL, true, NULL,

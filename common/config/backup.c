@@ -288,8 +288,8 @@ enum err_code backup_settings_read(const json_t *tree, struct backup_settings *o
 		.max_age_s = -1,
 		.timeout_s = DAY_S,
 		.fetch_timeout_s = BACKUP_DEFAULT_FETCH_TIMEOUT_S,
-		.own.options = json_pack("{s:s,s:s,s:s}", "compress-type", "zst", "start-fast", "y",
-			"process-max", "2") };
+		.own.options = json_pack("{s:s,s:s,s:s,s:s}", "repo1-bundle", "y", "compress-type",
+			"zst", "start-fast", "y", "process-max", "2") };
 	enum err_code rc = read_schedule(section, out, err);
 	if (rc == ERR_OK)
 		rc = read_repository(section, "backup", &out->own, err);

@@ -19,7 +19,7 @@ enum restore_phase {
 #define RESTORE_MARK_FILE    "pgregent.restore"
 #define RESTORE_TARGET_BYTES 48
 #define RESTORE_LABEL_BYTES  48
-#define RESTORE_UNDO	     "undo" /* the target that brings back the data of before .data_id */
+#define RESTORE_UNDO	     "undo" /* the target that brings back the data from before .data_id */
 
 struct restore {
 	enum restore_phase phase;

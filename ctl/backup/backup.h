@@ -15,7 +15,3 @@ struct shown {
 };
 struct shown backup_time(int64_t wall_us); /* in the local zone, with its offset */
 struct shown backup_bytes(int64_t bytes);
-
-/* --to, as members take it. *out_assumed: it had no zone. False: it is not understood. */
-MUST_USE bool restore_read_target(
-	const char *text, int64_t now_us, char *out, size_t len, bool *out_assumed);

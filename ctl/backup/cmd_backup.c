@@ -186,7 +186,7 @@ static void list(struct ctl *c, const json_t *member, const char *format)
 	if (backup_number(doc, "older_backups") > 0)
 		printf("Not shown: %d older backups.\n", (int)backup_number(doc, "older_backups"));
 	if (backup_number(doc, "backups_of_other_versions") > 0)
-		printf("Not shown: %d backups of before a major upgrade.\n",
+		printf("Not shown: %d backups from before a major upgrade.\n",
 			(int)backup_number(doc, "backups_of_other_versions"));
 	json_array_foreach(spans, i, span)
 	{

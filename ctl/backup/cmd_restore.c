@@ -11,6 +11,7 @@
 #include "common/ext/json.h"
 #include "common/status/catalogue.h"
 #include "ctl/backup/backup.h"
+#include "ctl/backup/target.h"
 
 #define ROUTE	    "/pgregent/restore"
 #define REQUEST_MS  40000
@@ -89,7 +90,7 @@ static struct shown target_text(const char *target)
 	if (parsed && t.kind == TARGET_IS_TIME)
 		return backup_time(t.wall_us);
 	snprintf(out.s, sizeof(out.s), "%s%s", t.kind == TARGET_IS_LSN ? "LSN " : "",
-		!parsed			     ? "the data of before the last restore"
+		!parsed			     ? "the data that was set aside"
 		: t.kind == TARGET_IS_LATEST ? "the end of WAL"
 					     : target);
 	return out;
@@ -212,7 +213,7 @@ static void switch_over(struct run *r, int64_t id)
 	printf("Stopping the primary, and switching to the restored data.\n");
 	wait_for(r, id, RESTORE_RESTORED);
 	show(r);
-	printf("The data of before is kept on each member. `%s restore --undo` goes back to it, "
+	printf("The old data is kept on each member. `%s restore --undo` goes back to it, "
 	       "and "
 	       "--finish removes it.\n",
 		r->c->prog);
@@ -250,6 +251,8 @@ static void flush_archive(struct run *r, const json_t *leader, json_t *body, str
 {
 	if (!member_is_leader(leader) || !str_eq(member_str(leader, "state"), "running"))
 		return;
+	printf("Archiving the newest WAL of %s.\n", member_str(leader, "name"));
+	(void)fflush(stdout);
 	json_object_set_new(body, "flush", json_true());
 	json_decref(post(r, leader, body, 0));
 	json_object_del(body, "flush");
@@ -272,7 +275,7 @@ static void check(struct run *r, const json_t *lead, json_t *body)
 		printf("  %s: error: %s\n", member_str(lead, "name"), buf_str(&r->why));
 		fail("The restore is not possible; nothing was changed");
 	}
-	printf("It starts from backup %s (%s, ended %s), and replays timeline %d.\n",
+	printf("The restore starts from backup %s (%s, ended %s), and replays timeline %d.\n",
 		member_str(plan, "backup"), backup_bytes(backup_number(plan, "bytes")).s,
 		backup_time(backup_number(plan, "backup_stop") * 1000000).s,
 		(int)backup_number(plan, "timeline"));
@@ -418,7 +421,8 @@ static void undo(struct run *r)
 		fail("Cluster %s has no restore that could be undone", r->v.scope);
 	json_auto_t *body = json_pack("{s:s,s:s}", "action", "check", "target", RESTORE_UNDO);
 	const json_t *member = best_old_data(r, body);
-	printf("%s will lead with the data of before the restore of %s.\nEVERY TRANSACTION "
+	printf("%s will lead with the data that it had before the restore of %s.\nEVERY "
+	       "TRANSACTION "
 	       "committed "
 	       "since that restore WILL BE LOST.\n",
 		member_str(member, "name"), backup_time(r->r.data_id / 1000 * 1000000).s);
@@ -435,7 +439,7 @@ static void finish(struct run *r)
 	json_auto_t *body = json_pack("{s:s}", "action", "finish");
 	json_t *m;
 	size_t i;
-	if (!agrees(r, "Remove the data of before the restores from all members? --undo is not "
+	if (!agrees(r, "Remove the old data from all members? --undo is not "
 		       "possible afterwards"))
 		fail("Nothing was changed");
 	json_array_foreach(members(r), i, m)

@@ -1,4 +1,6 @@
-/* The target of a restore as people type it. Part of pgregentctl. */
+/* See target.h. */
+#include "ctl/backup/target.h"
+
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -8,7 +10,7 @@
 #include "common/core/str.h"
 #include "common/model/restore.h"
 #include "common/model/timestamp.h"
-#include "ctl/backup/backup.h"
+#include "ctl/ctl.h"
 
 #define COUNT_MAX 1000000
 
@@ -60,7 +62,7 @@ static void drop_local_zone(char *text, int64_t now_us)
 	struct tm local;
 	(void)localtime_r(&now, &local);
 	if (blank != NULL && !str_eq(blank + 1, "UTC") && str_eq(blank + 1, local.tm_zone))
-		snprintf(blank, strlen(blank) + 1, "%s", "");
+		*blank = '\0';
 }
 
 bool restore_read_target(const char *text, int64_t now_us, char *out, size_t len, bool *out_assumed)

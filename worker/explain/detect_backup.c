@@ -2,9 +2,15 @@
 #include <stdio.h>
 
 #include "common/core/clock.h"
+#include "common/core/str.h"
 #include "worker/explain/explain.h"
 #include "worker/ha/restore.h"
 #include "worker/server/backup.h"
+
+static const char *target_of(const struct restore *r)
+{
+	return str_eq(r->target, RESTORE_UNDO) ? "the data that was set aside" : r->target;
+}
 
 void restore_changes(struct explain *ex, const struct cluster *c, bool first)
 {
@@ -15,9 +21,9 @@ void restore_changes(struct explain *ex, const struct cluster *c, bool first)
 	if (first || same || r->phase == RESTORE_NONE)
 		return;
 	if (r->phase == RESTORE_ABORTED)
-		event(ex->g, EVENT_RESTORE_ABORTED, .setting = r->target, .reason = r->reason);
+		event(ex->g, EVENT_RESTORE_ABORTED, .setting = target_of(r), .reason = r->reason);
 	else
-		event(ex->g, EVENT_RESTORE_PHASE, .setting = r->target,
+		event(ex->g, EVENT_RESTORE_PHASE, .setting = target_of(r),
 			.state = restore_phase_word(r->phase));
 }
 
@@ -27,10 +33,11 @@ bool detect_restore(struct explain *ex)
 	if (r == NULL)
 		return false;
 	if (r->phase == RESTORE_PREPARING)
-		condition_holds(&ex->conditions, CONDITION_RESTORE_PREPARING, .setting = r->target);
+		condition_holds(
+			&ex->conditions, CONDITION_RESTORE_PREPARING, .setting = target_of(r));
 	else if (r->phase == RESTORE_SWITCHING)
 		condition_holds(
-			&ex->conditions, CONDITION_RESTORE_STOPS_WRITES, .setting = r->target);
+			&ex->conditions, CONDITION_RESTORE_STOPS_WRITES, .setting = target_of(r));
 	if (restore_kept_peek(ex->server) != NULL)
 		condition_holds(&ex->conditions, CONDITION_RESTORE_KEEPS_OLD_DATA,
 			.setting = restore_kept_peek(ex->server));

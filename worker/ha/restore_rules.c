@@ -41,11 +41,11 @@ static bool beyond_doubt(const struct ha_view *v, const struct restore *r)
 		       !str_eq(v->system_id, r->system_id));
 }
 
-/* An unfinished clone is never started, and the ordinary rules remove it. */
+/* An unfinished clone or bootstrap is never started, and the ordinary rules remove it. */
 static bool has_old_data(const struct ha_view *v, const struct restore *r)
 {
 	const struct pg_files *f = v->files;
-	bool unfinished = f->mark == PG_MARK_REPLACING || f->mark == PG_MARK_COPYING;
+	bool unfinished = f->mark != PG_MARK_NONE && f->mark != PG_MARK_REWIND;
 	return !is_empty(f) && v->restore.mark != r->data_id && (!unfinished || has_copy(v, r));
 }
 
@@ -55,8 +55,10 @@ static enum restore_part data_part(const struct ha_view *v, const struct restore
 		return RESTORE_PART_CLONING;
 	if (beyond_doubt(v, r))
 		return RESTORE_PART_NEW;
-	if (!v->files->valid || !v->restore.known)
+	if (!v->restore.known)
 		return RESTORE_PART_NONE;
+	if (!v->files->valid)
+		return v->restore.mark == r->data_id ? RESTORE_PART_NEW : RESTORE_PART_NONE;
 	if (has_old_data(v, r) || (is_empty(v->files) && has_copy(v, r)))
 		return RESTORE_PART_OLD;
 	return v->restore.mark == r->data_id ? RESTORE_PART_NEW : RESTORE_PART_CLONING;
@@ -76,8 +78,11 @@ enum restore_part restore_part_of(const struct ha_view *v)
 bool restore_holds_back(const struct ha_view *v)
 {
 	const struct restore *r = restore_peek(v->c);
-	return r != NULL && (r->phase == RESTORE_SWITCHING || v->task == TASK_RESTORE ||
-				    data_part(v, r) == RESTORE_PART_OLD);
+	if (r == NULL)
+		return false;
+	enum restore_part part = data_part(v, r);
+	return r->phase == RESTORE_SWITCHING || v->task == TASK_RESTORE ||
+	       part == RESTORE_PART_OLD || (part == RESTORE_PART_NONE && v->lock == LOCK_NONE);
 }
 
 void restore_obstacle(
@@ -264,10 +269,13 @@ static bool replace_data(struct step *s, const struct restore *r)
 	const struct ha_view *v = s->v;
 	enum restore_part part = data_part(v, r);
 	bool leads = str_eq(r->data_member, v->name) && has_copy(v, r);
-	if (part == RESTORE_PART_NEW || clones(v, r))
+	if (part == RESTORE_PART_NEW || clones(v, r) || s->m->bootstrap.running)
+		return false;
+	/* A stalled disk must not keep the other rules from demoting a primary. */
+	if (part == RESTORE_PART_NONE && s->primary && v->lock != LOCK_NONE)
 		return false;
 	if (part == RESTORE_PART_NONE)
-		return waits(s, RULE_X153, "checking whether the data directory is of before it");
+		return waits(s, RULE_X153, "checking which data the data directory has");
 	if (part == RESTORE_PART_CLONING && v->task == TASK_NONE) {
 		bool held = s->has_lock || (s->unlocked && !s->set->no_leader_methods);
 		return !held && !leader_has_data(s, r) &&

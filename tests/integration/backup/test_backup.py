@@ -9,10 +9,10 @@ import subprocess
 import tarfile
 
 from backup_rig import BOUND, aside, fetched, kill_node, set_section
-from incidents import edit_file, power_off, settings
+from incidents import edit_file, power_off, settings, stop
 from pg_upgrade_rig import Upgrade
 from pki import openssl
-from util import Process, free_port, give_to_pg_user, program, wait_until
+from util import Process, free_port, give_to_pg_user, wait_until
 
 
 def reload_with(m, section):
@@ -78,8 +78,9 @@ def test_conditions_name_what_keeps_backups_from_working(backups, work):
     op.all_clear()
 
     edit_file(n1, "    logging_collector:", "    archive_command: cp %p /elsewhere\n    logging_collector:")
-    done = subprocess.run([program("pgregent"), "--validate-config", "--ignore-listen-port", n1.yml], capture_output=True, text=True, timeout=BOUND)
-    assert done.returncode == 1 and "archive_command is not allowed beside the section backup" in done.stderr, done.stderr
+    stop(n1)
+    n1.start()
+    assert n1.proc.wait(BOUND) != 0 and "archive_command is not allowed beside the section backup" in n1.proc.text()
 
 
 def test_a_repository_that_hangs_does_not_hold_a_failover(backups):
@@ -122,9 +123,8 @@ def test_verify_and_clones(backups, work):
     b.wait_rows([1, 2])
     assert n1.copies() == 1
 
-    table = n0.sql("SELECT pg_relation_filepath('probe')")[0][0]
-    with open(glob.glob("%s/repo/backup/it/2*/pg_data/%s.*" % (work, table))[0], "wb") as f:
-        f.write(b"damaged")
+    with open(glob.glob(work + "/repo/backup/it/2*/bundle/1")[0], "r+b") as f:
+        f.write(b"damaged" * 100)
     assert "pgbackrest restore failed" in b.ctl("backup", "verify", status=1) and aside(n1) == []
     b.operator.finds("backup_verify_failed", n1, "pgbackrest restore failed", "--type full")
     assert "The restore was aborted" in b.ctl("restore", "--to", "latest", "--force", status=1)

@@ -114,7 +114,7 @@ def test_targets_refusals_and_undo(backups):
         subprocess.run(["rm", "-r", m.dir + "/data"], check=True)
     for m in (n0, n1):
         m.start()
-    wait_until(lambda: all(b.c.store.get("members/" + m.name) for m in (n0, n1)), BOUND, "the members are back")
+    wait_until(lambda: all(b.c.store.get("members/" + m.name) and m.status("/cluster")[0] == 200 for m in (n0, n1)), BOUND, "the members are back")
     b.ctl("restore", "--to", "latest", "--force")
     b.wait_rows([1, 2, 4])
 

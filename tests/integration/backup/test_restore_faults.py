@@ -144,7 +144,7 @@ def test_the_restored_data_is_lost_before_it_has_served(backups):
     b.c.store.delete("leader")
     b.release("follow")
     n1.start()
-    wait_until(lambda: '"old"' in (b.c.store.get("members/n1") or ""), BOUND, "n1 waits for a leader")
+    wait_until(lambda: n1.status("/cluster")[0] == 200 and '"old"' in (b.c.store.get("members/n1") or ""), BOUND, "n1 waits for a leader")
     assert not os.path.exists(n1.dir + "/data/PG_VERSION")
     assert "The former primary is not among them" in b.ctl("restore", "--undo", "--force")
     assert b.wait_rows([1, 2], [n1]) is n1

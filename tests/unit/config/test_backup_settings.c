@@ -10,7 +10,7 @@
 
 #include "common/config/backup.h"
 #include "common/core/str.h"
-#include "ctl/backup/backup.h"
+#include "ctl/backup/target.h"
 
 #define S3 "'repository':'s3://b/p/','s3':{'access_key':'k','secret_key':'hidden','endpoint':"
 

@@ -167,7 +167,7 @@ struct backup repo_backup(const struct repo *r, size_t index)
 	return ours ? b : (struct backup){ .json = NULL };
 }
 
-/* Before 2.48 or so, pgbackrest info has these only in its text: "  name (16384) => /location". */
+/* pgBackRest 2.45 has these only in its text: "  name (16384) => /location". */
 json_t *repo_tablespaces(const struct repo *r, const char *label)
 {
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);

@@ -108,7 +108,7 @@ static struct pg_control need_old_data(const struct job *j, const struct restore
 {
 	struct pg_control k = data_control(copies_before(j, r->data_id).s);
 	if (!k.valid)
-		fail("this member does not have the data of before the restore");
+		fail("this member does not have the data from before the restore");
 	return k;
 }
 
