@@ -225,13 +225,19 @@ static void wal_space(const struct writer *w)
 
 static void backup(const struct writer *w)
 {
-	if (w->in->backup == NULL)
-		return;
-	count(w, "pgregent_backup_last_timestamp_seconds", "gauge",
-		"When the newest backup ended, epoch seconds; 0 if there is none.",
-		number(w->in->backup, "last"));
-	flag(w, "pgregent_backup_running", "1 while a backup runs.",
-		json_is_true(json_object_get(w->in->backup, "running")));
+	static const char *const rows[][3] = {
+		{ "pgregent_backup_last_timestamp_seconds", "last",
+			"When the newest backup ended, epoch seconds; 0 if there is none." },
+		{ "pgregent_backup_running", "running", "1 while a backup runs." }
+	};
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		char text[32];
+		snprintf(
+			text, sizeof(text), "%" PRId64, (int64_t)number(w->in->backup, rows[i][1]));
+		head(w, rows[i][0], "gauge", rows[i][2]);
+		if (w->in->backup != NULL)
+			plain(w, rows[i][0], text);
+	}
 }
 
 static void conditions(const struct writer *w)

@@ -27,6 +27,7 @@ struct backup *backup_new(struct server *srv)
 		return NULL;
 	}
 	b->srv = srv;
+	b->fetch_paused = true; /* perhaps, by the previous worker */
 	b->backup.b = b->verify.b = b;
 	return b;
 }
@@ -87,7 +88,7 @@ static void on_read(struct host *h, const struct host_reply *r, void *arg)
 		b->seen.next_ms = clock_boot_ms() + b->seen.pause_ms;
 		return;
 	}
-	/* A backup has ended meanwhile, which this reading may not have seen. */
+	/* A backup has ended meanwhile, or the role or the settings have changed. */
 	if (b->seen.next_ms == 0)
 		return;
 	b->seen.known = true;
@@ -107,13 +108,10 @@ static void read_when_due(struct backup *b, bool primary)
 	bool other = primary != b->seen.as_primary || timeline != b->seen.timeline ||
 		     srv->host.pg.generation != b->seen.generation ||
 		     srv->pg.settings_serial != b->seen.settings_serial;
+	/* A reading that runs is not cancelled, because it may be creating the stanza. */
 	if (other) {
 		b->seen.known = false;
-		b->seen.pause_ms = b->retry_ms = 0;
-	}
-	if (other && b->seen.job != 0 && b->seen.next_ms != 0) {
-		host_job_cancel(&srv->host, b->seen.job);
-		b->seen.next_ms = 0;
+		b->seen.next_ms = b->seen.pause_ms = b->retry_ms = 0;
 	}
 	/* A replica only checks that it can see the leader's backups. */
 	if (b->seen.job != 0 || (!primary && leader_last_s == 0) ||
@@ -253,6 +251,6 @@ void backup_describe(const struct server *srv, bool for_key, json_t *out)
 		return;
 	json_t *doc = json_pack("{s:I}", "last", (json_int_t)b->seen.last_s);
 	if (!for_key)
-		json_object_set_new(doc, "running", json_boolean(b->backup.job != 0));
+		json_object_set_new(doc, "running", json_integer(b->backup.job != 0));
 	json_object_set_new(out, "backup", doc);
 }

@@ -49,7 +49,7 @@ struct backup {
 
 static inline bool backup_configured(const struct server *srv)
 {
-	return srv->backup->set.own.options != NULL;
+	return srv->backup != NULL && srv->backup->set.own.options != NULL;
 }
 
 /* backup_config.c */

@@ -111,6 +111,8 @@ void backup_configure(struct server *srv, json_t *postgresql)
 	struct backup *b = srv->backup;
 	struct backup_settings set;
 	struct err err = ERR_INIT;
+	if (b == NULL)
+		return;
 	/* The reload has reported the error. Archiving goes on as before. */
 	if (backup_settings_read(srv->g->tree, &set, &err) == ERR_OK) {
 		backup_settings_done(&b->set);
@@ -131,8 +133,9 @@ void backup_configure(struct server *srv, json_t *postgresql)
 
 const json_t *backup_bootstrap_peek(const struct server *srv)
 {
-	return srv->backup->bootstrap != NULL ? srv->backup->bootstrap
-					      : json_object_get(srv->g->tree, "bootstrap");
+	return backup_configured(srv) && srv->backup->bootstrap != NULL
+		       ? srv->backup->bootstrap
+		       : json_object_get(srv->g->tree, "bootstrap");
 }
 
 /* ---- requests ---- */
@@ -232,7 +235,8 @@ bool backup_prepare_clone(struct server *srv)
 {
 	const struct cluster *c = srv->store->c;
 	const struct member *leader = cluster_leader_peek(c);
-	if (!srv->backup->clones)
+	if (!backup_configured(srv) || !srv->backup->clones ||
+		host_job_there(&srv->host, REPOSITORY_METHOD))
 		return true;
 	backup_write_files(srv);
 	return leader != NULL && leader->last_backup_s != 0 &&

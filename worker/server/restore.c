@@ -92,9 +92,26 @@ void restore_look_again(struct server *srv)
 	srv->backup->restore->survey_outdated = true;
 }
 
+static void on_cancelled(struct host *h, const struct host_reply *r, void *arg)
+{
+	(void)h;
+	(void)r;
+	restore_look_again(arg);
+}
+
+/* It would keep the old data from starting (X41). */
+static void cancel_orphan_promotion(struct server *srv)
+{
+	static const char name[] = "pgregent-backup promote";
+	if (srv->store->c->restore.phase == RESTORE_ABORTED &&
+		str_eq(host_orphan_peek(&srv->host), name))
+		host_job_cancel(&srv->host, host_job_adopt(&srv->host, name, on_cancelled, srv));
+}
+
 const struct restore_facts *restore_facts_peek(struct server *srv)
 {
 	struct restore_work *w = srv->backup->restore;
+	cancel_orphan_promotion(srv);
 	/* A step of the previous worker may still change the files. */
 	if (host_orphan_peek(&srv->host) != NULL && restore_peek(srv->store->c) != NULL &&
 		str_starts(host_orphan_peek(&srv->host), "pgregent-backup "))
@@ -171,9 +188,9 @@ void restore_set_phase(struct server *srv, const struct ha_action *a)
 
 void restore_snapshot(struct server *srv)
 {
-	struct restore_work *w = srv->backup->restore;
+	struct restore_work *w = srv->backup != NULL ? srv->backup->restore : NULL;
 	const struct restore *r = &srv->store->c->restore;
-	if (r->version == w->version && r->id == w->id && r->phase == w->phase)
+	if (w == NULL || (r->version == w->version && r->id == w->id && r->phase == w->phase))
 		return;
 	if (r->id != w->id) {
 		memset(w->facts.steps, 0, sizeof(w->facts.steps));

@@ -108,6 +108,8 @@ def test_a_cluster_responds_as_described(cluster):
             (leader, "PATCH", "/config", {"filler": "x" * 300000}, 413), (leader, "POST", "/reload", None, 202),
             (leader, "POST", "/pgregent/checks", None, 200),
             (leader, "POST", "/pgregent/pg-upgrade", {"action": "show"}, 200), (leader, "POST", "/pgregent/pg-upgrade", {"action": "x"}, 400),
+            (leader, "POST", "/pgregent/restore", {"action": "show"}, 200), (leader, "POST", "/pgregent/restore", {"action": "x"}, 400),
+            (leader, "POST", "/pgregent/backup", {"action": "list"}, 409), (leader, "POST", "/pgregent/backup", {"action": "x"}, 400),
             (leader, "POST", "/sigterm", None, 202), (leader, "POST", "/citus", {"a": 1}, 501), (leader, "POST", "/mpp", {"a": 1}, 501),
             (leader, "POST", "/upgrade", None, 501), (leader, "POST", "/status-local", None, 501), (leader, "POST", "/failsafe", {}, 502),
             (leader, "POST", "/reinitialize", {}, 503), (leader, "DELETE", "/switchover", None, 404), (leader, "DELETE", "/restart", None, 404),

@@ -34,7 +34,7 @@ def test_the_schedule_follows_the_leader_and_applies_retention(backups):
     n0, n1 = b.c.members
     first, = wait_until(lambda: labels(b), BOUND, "the first backup is taken by itself", 0.3)
     wait_until(lambda: re.search(r"(?m)^pgregent_backup_last_timestamp_seconds\S* [1-9]", n0.status("/metrics")[1]), BOUND, "the metric")
-    assert "pgregent_backup_" not in n1.status("/metrics")[1]
+    assert "\npgregent_backup_" not in n1.status("/metrics")[1]
     for m in (n0, n1):
         reload_with(m, {**b.section, "interval": 4, "full_interval": 0})
     wait_until(lambda: len(labels(b)) == 1 and first not in labels(b), BOUND, "the first backup expires", 0.5)

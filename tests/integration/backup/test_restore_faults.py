@@ -50,10 +50,11 @@ def test_faults_before_the_decision_keep_the_old_data(backups):
         with restoring(b, target) as command:
             b.wait_held("promote")
             assert n0.status("/primary")[0] == 503 and "the primary is stopped for the restore" in b.ctl("status", status=2)
+            replace_worker(n0)
             b.ctl("restore", "--undo")
             assert "the cluster keeps its data" in command.communicate(timeout=BOUND)[0]
-        b.release("promote")
         assert b.c.wait_leader(BOUND) is n0
+        b.release("promote")
         b.c.wait_followed(n0, BOUND)
 
         # The member that was to lead is lost.

@@ -85,7 +85,7 @@ void seq_places_step(struct co *co);
 void seq_places_done(struct seq_places *s);
 
 /* The replica method and the bootstrap method that the section backup adds. */
-#define REPOSITORY_METHOD "repository"
+#define REPOSITORY_METHOD "pgregent_repository"
 
 struct seq_clone {
 	struct co co;
