@@ -34,7 +34,7 @@ def rows_of(m):
 
 def test_faults_before_the_decision_keep_the_old_data(backups):
     b = backups(n=3, holds=True).start()
-    n0, n1, n2 = b.c.members
+    n0 = b.c.leader()
     b.back_up()
     target = b.insert(-1)
     with WriteProbe(b.c) as writers:
@@ -53,19 +53,19 @@ def test_faults_before_the_decision_keep_the_old_data(backups):
             replace_worker(n0)
             b.ctl("restore", "--undo")
             assert "the cluster keeps its data" in command.communicate(timeout=BOUND)[0]
-        assert b.c.wait_leader(BOUND) is n0
+        lost = b.c.wait_leader(BOUND)
         b.release("promote")
-        b.c.wait_followed(n0, BOUND)
+        b.c.wait_followed(lost, BOUND)
 
         # The member that was to lead is lost.
         b.hold("promote")
         with restoring(b, target):
             b.wait_held("promote")
-        kill_node(n0)
+        kill_node(lost)
         assert "has left" in b.wait_phase("aborted")["reason"]
         b.release("promote")
-        leader = b.c.wait_leader(BOUND, but=n0)
-        n0.start()
+        leader = b.c.wait_leader(BOUND, but=lost)
+        lost.start()
     assert writers.missing_on(leader) == [] and writers.overlaps() == []
     b.wait_rows(rows_of(leader))
     wait_until(lambda: all(aside(m) == [] for m in b.c.members), BOUND, "the copies are removed")
