@@ -48,7 +48,8 @@ bool detect_restore(struct explain *ex)
 static void detect_age(struct conditions *cs, const struct backup *b)
 {
 	int64_t age_ms = clock_wall_us() / 1000 - b->seen.last_s * 1000;
-	if (b->backup.error[0] != '\0')
+	/* Another leader may have taken a backup since. */
+	if (b->backup.error[0] != '\0' && b->seen.last_s <= b->backup.id / 1000)
 		condition_holds(cs, CONDITION_BACKUP_FAILED, .reason = b->backup.error);
 	if (b->seen.last_s == 0 && b->seen.known && b->backup.job == 0)
 		condition_holds(cs, CONDITION_BACKUP_MISSING, .count = 0);

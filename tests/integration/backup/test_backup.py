@@ -30,8 +30,15 @@ def labels(b):
 
 
 def test_the_schedule_follows_the_leader_and_applies_retention(backups):
-    b = backups(section={"interval": "1d", "retention": 1}).start()
+    b = backups(section={"interval": "1d", "retention": 1})
     n0, n1 = b.c.members
+    for m in (n0, n1):
+        set_section(m, None)
+    assert "has no section backup" in b.start().ctl("backup", "now", status=1) and n0.sql("SHOW archive_mode") == [("off",)]
+    for m in (n0, n1):
+        reload_with(m, b.section)
+    b.operator.finds("backup_repository_unusable", n0, "archive_mode is off until PostgreSQL is restarted", "reload")
+    b.ctl("restart", "it", "--force")
     first, = wait_until(lambda: labels(b), BOUND, "the first backup is taken by itself", 0.3)
     wait_until(lambda: re.search(r"(?m)^pgregent_backup_last_timestamp_seconds\S* [1-9]", n0.status("/metrics")[1]), BOUND, "the metric")
     assert "\npgregent_backup_" not in n1.status("/metrics")[1]
@@ -39,6 +46,7 @@ def test_the_schedule_follows_the_leader_and_applies_retention(backups):
         reload_with(m, {**b.section, "interval": 4, "full_interval": 0})
     wait_until(lambda: len(labels(b)) == 1 and first not in labels(b), BOUND, "the first backup expires", 0.5)
     assert "backup begins" not in n1.proc.text()
+    b.c.wait_followed(n0, BOUND)
     b.ctl("switchover", "--candidate", "n1", "--force")
     b.wait_rows([])
     begun = n0.proc.text().count("backup begins")
@@ -172,7 +180,7 @@ def test_new_clusters_from_a_repository(backups, work):
 
     # A cluster that was made by initdb leaves a stanza of its name alone.
     other = second_cluster(backups, work, "e").start()
-    other.operator.finds("backup_repository_unusable", other.c.members[0], "the stanza it belongs to the database system", "reload")
+    other.operator.finds("backup_repository_unusable", other.c.members[0], 'the stanza "it" belongs to', "reload")
     assert files_below(work + "/repo/archive/it") | files_below(work + "/repo/backup/it") == original
 
 

@@ -46,6 +46,7 @@ static void check_settings(struct job *j)
 		respond_with(j, "rival", text_json(PQgetvalue(rows, 0, 1)));
 	if (!str_eq(PQgetvalue(rows, 0, 0), "on"))
 		fail("archive_mode is %s until PostgreSQL is restarted: run pgregentctl restart "
+		     "CLUSTER "
 		     "--rolling",
 			PQgetvalue(rows, 0, 0));
 	PQclear(rows);
@@ -64,7 +65,8 @@ static void need_stanza(struct job *j, struct repo *out)
 		(str_eq(out->system_id, j->u.old_system_id) && str_eq(own, j->u.new_system_id)) ||
 		(str_eq(out->system_id, j->u.new_system_id) && str_eq(own, j->u.old_system_id));
 	if (exists && !upgraded)
-		fail("the stanza %s belongs to the database system %s, and this is %s: set another "
+		fail("the stanza \"%s\" belongs to the database system %s, and this is %s: set "
+		     "another "
 		     "backup.stanza",
 			out->stanza, out->system_id, own);
 	run_online(out, ASK_S, exists ? "stanza-upgrade" : "stanza-create", NULL);

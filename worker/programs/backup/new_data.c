@@ -126,11 +126,11 @@ void step_bootstrap(struct job *j)
 	struct repo own, repo;
 	int major = postgres_major(j);
 	if (repo_open(j, "own", "", 0, &own))
-		fail("the stanza %s, into which the new cluster would archive, is in use: set "
+		fail("the stanza \"%s\", into which the new cluster would archive, is in use: set "
 		     "another backup.stanza",
 			own.stanza);
 	if (!repo_open(j, "source", "", major, &repo))
-		fail("backup.bootstrap_from: the stanza %s has nothing of PostgreSQL %d",
+		fail("backup.bootstrap_from: the stanza \"%s\" has nothing of PostgreSQL %d",
 			repo.stanza, major);
 	if (!str_copy(plan.target, sizeof(plan.target), request_text(j, "source.target")))
 		fail("the target is too long");

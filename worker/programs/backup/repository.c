@@ -141,8 +141,8 @@ void repo_need(const struct job *j, struct repo *out)
 		fail("the cluster is not initialized: for a new cluster from a repository, set "
 		     "backup.bootstrap_from");
 	if (!repo_open(j, "own", request_text(j, "system_id"), 0, out))
-		fail("the stanza %s has nothing of this cluster. If the repository is a directory, "
-		     "all members must share it",
+		fail("the repository has nothing of this cluster in stanza \"%s\": see pgregentctl "
+		     "status. If it is a directory, all members must share it",
 			out->stanza);
 }
 
