@@ -399,9 +399,9 @@ static const json_t *best_old_data(struct run *r, const json_t *body)
 		primary = was_primary;
 	}
 	if (best == NULL)
-		fail("No member can go back. A restore to a time just before %s has the same "
-		     "effect",
-			backup_time(r->r.data_id / 1000 * 1000000).s);
+		fail("No member has the old data. The archive may still have its timeline: see `%s "
+		     "backup list`",
+			r->c->prog);
 	if (!primary)
 		printf("The former primary is not among them, so the data of %s and the archive "
 		       "are "

@@ -240,6 +240,7 @@ static bool lead(struct step *s)
 	if (needs_leader_key(s, RULE_X152, true))
 		return true;
 	lead_other_data(s);
+	utf8_copy(s->m->timeline.reason, sizeof(s->m->timeline.reason), "pgregentctl restore");
 	s->m->leader.stopped_for_upgrade = true;
 	if (outcome(s, RESTORE_STEP_KEYS) != PGU_OK)
 		return run(

@@ -38,7 +38,8 @@ def test_the_schedule_follows_the_leader_and_applies_retention(backups):
     for m in (n0, n1):
         reload_with(m, b.section)
     b.operator.finds("backup_repository_unusable", n0, "archive_mode is off until PostgreSQL is restarted", "reload")
-    b.ctl("restart", "it", "--force")
+    for m in (n1, n0):
+        assert m.post_when_free("/restart", bound=BOUND)[0] == 200
     first, = wait_until(lambda: labels(b), BOUND, "the first backup is taken by itself", 0.3)
     wait_until(lambda: re.search(r"(?m)^pgregent_backup_last_timestamp_seconds\S* [1-9]", n0.status("/metrics")[1]), BOUND, "the metric")
     assert "\npgregent_backup_" not in n1.status("/metrics")[1]
