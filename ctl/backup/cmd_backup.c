@@ -50,7 +50,7 @@ int64_t backup_number(const json_t *doc, const char *path)
 
 struct shown backup_time(int64_t wall_us)
 {
-	struct shown out;
+	struct shown out = { "" };
 	time_t at = (time_t)(wall_us / 1000000);
 	char day[24], fraction[12] = "";
 	struct tm tm;
@@ -66,7 +66,7 @@ struct shown backup_time(int64_t wall_us)
 
 struct shown backup_bytes(int64_t bytes)
 {
-	struct shown out;
+	struct shown out = { "" };
 	AUTO(buf) text = BUF_INIT(sizeof(out.s) - 1);
 	text_of_bytes(bytes, &text);
 	put_copy(out.s, sizeof(out.s), buf_str(&text));

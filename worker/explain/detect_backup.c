@@ -64,8 +64,12 @@ void detect_backup(struct explain *ex)
 	struct conditions *cs = &ex->conditions;
 	bool primary = backup_is_primary(ex->server);
 	char text[80];
-	if (!backup_configured(ex->server))
+	if (!backup_configured(ex->server)) {
+		const struct member *leader = cluster_leader_peek(ex->store->c);
+		if (!primary && leader != NULL && leader->last_backup_s != 0)
+			condition_holds(cs, CONDITION_BACKUP_REPOSITORY_NOT_SHARED, .count = 0);
 		return;
+	}
 	if (b->verify.error[0] != '\0')
 		condition_holds(cs, CONDITION_BACKUP_VERIFY_FAILED, .reason = b->verify.error);
 	if (b->rival != NULL) {

@@ -63,6 +63,10 @@ def test_conditions_name_what_keeps_backups_from_working(backups, work):
     op.finds("backup_repository_not_shared", n1, "lacks the leader's last backup", "shared file system")
     assert "must share it" in b.ctl("restore", "--to", "latest", "--force", status=1)
     reload_with(n1, b.section)
+    op.gone("backup_repository_not_shared")
+    reload_with(n1, None)
+    op.finds("backup_repository_not_shared", n1, "has no backup repository", "the same section")
+    reload_with(n1, b.section)
     reload_with(n0, {**b.section, "max_age": 1})
     op.finds("backup_too_old", n0, "backup.max_age is 1 s", "backup now")
 

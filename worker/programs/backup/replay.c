@@ -28,7 +28,7 @@ struct arguments {
 
 static struct path postgres_program(const struct job *j)
 {
-	struct path program;
+	struct path program = { "" };
 	if (!program_find(NULL, request_text(j, "postgres"), program.s, sizeof(program.s)))
 		fail("could not find %s: check postgresql.bin_dir", request_text(j, "postgres"));
 	return program;

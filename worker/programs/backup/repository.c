@@ -1,5 +1,6 @@
 /* Calls of pgBackRest, and what they report of the repository. Part of pgregent-backup. */
 #include <inttypes.h>
+#include <libgen.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -12,7 +13,7 @@
 
 struct path repo_program(const struct job *j)
 {
-	struct path program;
+	struct path program = { "" };
 	struct err err = ERR_INIT;
 	if (backup_find_program(json_path_text(j->request, "program"), program.s, &err) != ERR_OK)
 		fail("%s", err.text);
@@ -21,20 +22,16 @@ struct path repo_program(const struct job *j)
 
 bool repo_try(const struct repo *r, int64_t seconds, const char *const *args, struct buf *output)
 {
-	struct path dir = repo_program(r->j);
-	char *slash = strrchr(dir.s, '/');
-	if (slash == NULL)
-		fail("PATH leads to pgbackrest by a relative name: set backup.program");
-	*slash = '\0';
-	const char *argv[ARGS_MAX] = { slash + 1, "--config", r->config, "--stanza", r->stanza,
-		"--log-level-stderr=error" };
+	struct path program = repo_program(r->j), dir = program;
+	const char *argv[ARGS_MAX] = { basename(program.s), "--config", r->config, "--stanza",
+		r->stanza, "--log-level-stderr=error" };
 	for (unsigned n = 6, i = 0; args[i] != NULL; i++) {
 		if (n == ARGS_MAX - 1)
 			fail("pgbackrest %s has too many arguments", args[0]);
 		argv[n++] = args[i];
 	}
 	time_limit(seconds, path_of("pgbackrest %s", args[0]).s);
-	bool ok = process_run(r->j, dir.s, argv, output);
+	bool ok = process_run(r->j, dirname(dir.s), argv, output);
 	time_limit(0, "");
 	return ok;
 }
