@@ -135,7 +135,10 @@ def test_machine_that_does_not_fit(site):
                                  (["--rest-port", "2322"], "port 2322 is in use"), (["--user", "nosuch"], "no such user nosuch")):
                 refused(empty.run("pgregent", *command, *options), why)
             refused(empty.run("pgregent", *command, "--port", "http"), "allowed are 1024 to 65535", 2)
-        refused(empty.run("pgregent", "init", "--from-backup", "/var/lib/repo"), "not available")
+        refused(empty.run("pgregent", "init", "--from-backup", "/var/lib/repo"), "/var/lib/repo/backup/main/backup.info")
+        refused(empty.run("pgregent", "init", "--backup", "/var/lib/repo"), "cannot write to the backup repository")
+        refused(empty.run("pgregent", "init", "--backup", "s3://bucket"), "a YAML file with the section backup")
+        refused(empty.run("pgregent", "init", "--from-backup", "/var/lib/repo", "--to", "14:30"), "a time with its zone is allowed")
         refused(empty.run("pgregent", "init", "--adopt"), "--adopt needs a running server")
         refused(empty.run("pgregent", "token"), "run this on a node")
         empty.ok("ip", "address", "add", "10.79.0.2/24", "dev", "eth0")

@@ -23,6 +23,8 @@ static enum err_code check_machine(struct setup *s, struct err *err)
 		rc = machine_hold_ports(s, err);
 	if (rc == ERR_OK)
 		rc = s->o.adopt ? adopt_inspect(s, err) : machine_postgres(s, 0, err);
+	if (rc == ERR_OK)
+		rc = backup_section_make(s, err);
 	return rc == ERR_OK ? node_files_check(s, err) : rc;
 }
 
@@ -82,8 +84,6 @@ enum err_code command_init(struct setup *s, struct err *err)
 	AUTO(entry) registry = { .doc = NULL };
 	bool exists = access(s->config, F_OK) == 0, runs = false;
 	s->first = true;
-	if (s->o.from_backup != NULL)
-		return err_set(err, ERR_INVAL, 0, "--from-backup is not available in this release");
 	if (machine_user(s, err) != ERR_OK || (!exists && create_node(s, err) != ERR_OK) ||
 		node_files_open(s, err) != ERR_OK || node_files_match(s, err) != ERR_OK)
 		return err->code;
@@ -104,7 +104,10 @@ enum err_code command_init(struct setup *s, struct err *err)
 	else
 		printf("pgregent token prints a join command while the agent runs.\n");
 	print_connection(s, s->registry);
-	if (!s->o.adopt)
+	if (s->o.from_backup != NULL)
+		printf("The agent restores the data with its roles; pgregentctl status shows when "
+		       "that has ended.\n\n");
+	else if (!s->o.adopt)
 		printf("Create a role for it with: %s%s%screateuser -h %s -p %lld --pwprompt "
 		       "USER\n\n",
 			geteuid() == 0 ? "sudo -u " : "", geteuid() == 0 ? s->user : "",

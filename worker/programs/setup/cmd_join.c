@@ -98,6 +98,7 @@ static enum err_code take_response(struct setup *s, const json_t *response, stru
 	const char *scope = json_path_str(response, "registry.scope");
 	s->registry = json_incref(json_object_get(response, "registry"));
 	s->authorities = json_incref(json_object_get(response, "authorities"));
+	s->backup = json_incref(json_object_get(response, "backup"));
 	if (scope == NULL || !str_copy(s->node.scope, sizeof(s->node.scope), scope) ||
 		registry_node(s->registry, s->name) == NULL)
 		return err_set(err, ERR_PROTO, 0, "the cluster's response is malformed");
@@ -115,6 +116,8 @@ static enum err_code create_node(struct setup *s, const struct token *t, struct 
 		check_their_ports(t->host, json_object_get(facts, "ports"), err) != ERR_OK ||
 		(!s->o.witness && machine_postgres(s, (int)registry_int(facts, "postgres_major"),
 					  err) != ERR_OK) ||
+		(!s->o.witness &&
+			backup_check_machine(s, json_object_get(facts, "backup"), err) != ERR_OK) ||
 		node_files_check(s, err) != ERR_OK || node_files_begin(s, identity, err) != ERR_OK)
 		return err->code;
 	json_auto_t *response = call(s, t, identity, "join", err);

@@ -1,5 +1,5 @@
-/* The configuration file that init and join write. It holds no secret. To add a section, add a
- * function to `sections`. pgregent-setup. */
+/* The configuration file that init and join write. Its only secrets are those of a backup
+ * repository. pgregent-setup. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -136,6 +136,15 @@ static void write_postgresql(const struct setup *s, struct buf *out)
 	state_file(s, out, "    ssl_ca_file:", "postgres-client-ca.crt");
 }
 
+static void write_backup(const struct setup *s, struct buf *out)
+{
+	if (s->backup == NULL)
+		return;
+	json_auto_t *tree = json_pack("{s:O}", "backup", s->backup);
+	buf_adds(out, "\n# pgBackRest; keep this section the same on all nodes.\n");
+	out->failed |= tree == NULL || !yaml_write(tree, out);
+}
+
 static void write_list(struct buf *out, const char *head, const json_t *list)
 {
 	for (size_t i = 0; i < json_array_size(list); i++)
@@ -187,7 +196,7 @@ static void write_bootstrap(const struct setup *s, struct buf *out)
 	if (!s->first)
 		return;
 	line(out, "\nbootstrap:", NULL, "used once, for the new cluster");
-	if (s->adopted == NULL)
+	if (s->adopted == NULL && s->o.from_backup == NULL)
 		line(out, "  initdb: [data-checksums, encoding: UTF8]", NULL, NULL);
 	line(out, "  dcs:", NULL, "afterwards: pgregentctl edit-config");
 	line(out, "    ttl: 8", NULL, "seconds until a lost leader is replaced");
@@ -202,7 +211,7 @@ static void write_bootstrap(const struct setup *s, struct buf *out)
 }
 
 static void (*const sections[])(const struct setup *s, struct buf *out) = { write_head, write_raft,
-	write_log, write_rest, write_postgresql, write_bootstrap };
+	write_log, write_rest, write_postgresql, write_backup, write_bootstrap };
 
 enum err_code config_file_write(const struct setup *s, struct err *err)
 {

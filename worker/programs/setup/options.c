@@ -57,7 +57,13 @@ static const struct option {
 	{ "restart", "", INIT, FLAG, AT(restart), "with --adopt: it may be restarted" },
 	{ "replace-certificate", "", INIT, FLAG, AT(replace_certificate),
 		"with --adopt: its TLS certificate may be replaced" },
-	{ "from-backup", "REPOSITORY", INIT, TEXT, AT(from_backup), "not available yet" },
+	{ "backup", "WHERE", INIT, TEXT, AT(backup),
+		"back up to this shared directory, or as this YAML file says" },
+	{ "from-backup", "WHERE", INIT, TEXT, AT(from_backup),
+		"restore the data from this directory, or as this file says" },
+	{ "from-stanza", "NAME", INIT, TEXT, AT(from_stanza),
+		"the original in that repository (default: as --cluster)" },
+	{ "to", "TARGET", INIT, TEXT, AT(to), "a time with its zone, an LSN, or latest (default)" },
 	{ "expires", "TIME", INIT | TOKEN, SECONDS, AT(expires_s),
 		"how long the token is valid, such as 10min (default: 1h)" },
 	{ "foreground", "", BOTH, FLAG, AT(foreground), "run the agent here, not as a service" },
@@ -151,6 +157,8 @@ static enum err_code check_together(const struct options *o, struct err *err)
 			err, ERR_INVAL, 0, "--restart and --replace-certificate need --adopt");
 	if (o->adopt && o->from_backup != NULL)
 		return err_set(err, ERR_INVAL, 0, "--adopt and --from-backup exclude each other");
+	if ((o->from_stanza != NULL || o->to != NULL) && o->from_backup == NULL)
+		return err_set(err, ERR_INVAL, 0, "--from-stanza and --to need --from-backup");
 	if (o->witness && (o->data_dir != NULL || o->bin_dir != NULL))
 		return err_set(err, ERR_INVAL, 0, "a witness needs no --data-dir or --bin-dir");
 	return ERR_OK;

@@ -17,7 +17,7 @@ struct options {
 	const char *command, *words[2];
 	const char *cluster, *name, *address, *config, *dir, *data_dir, *bin_dir, *user,
 		*socket_dir;
-	const char *from_backup;
+	const char *backup, *from_backup, *from_stanza, *to;
 	int port, rest_port, raft_port;
 	int64_t expires_s;
 	bool help, witness, adopt, restart, replace_certificate, foreground, no_start, force;
@@ -38,6 +38,7 @@ struct setup {
 	int held[WIRE_PORTS_MAX]; /* listening sockets on this node's ports; -1 = none */
 	bool first;		  /* this node creates the cluster */
 	json_t *adopted;  /* --adopt: {parameters, pg_hba, pg_ident, slots} of the running server */
+	json_t *backup;	  /* the section of that name; NULL = none */
 	struct node node; /* scope, the section raft, and the connection to etcd */
 	json_t *tree;	  /* the configuration, once it exists */
 	json_t *registry, *authorities; /* this node's copies */
@@ -81,6 +82,13 @@ pid_t node_store_pid(const struct setup *s);
 
 /* config_file.c. The file appears complete or not at all, and never replaces another. */
 MUST_USE enum err_code config_file_write(const struct setup *s, struct err *err);
+
+/* backup_section.c: neither changes anything on the machine. */
+/* Sets s->backup from --backup and --from-backup. */
+MUST_USE enum err_code backup_section_make(struct setup *s, struct err *err);
+/* pgBackRest is installed, and a directory is writable. section: may be NULL. */
+MUST_USE enum err_code backup_check_machine(
+	const struct setup *s, const json_t *section, struct err *err);
 
 /* service.c */
 /* Runs a program to its end; its exit status, or -1. out: NULL, or its standard output. */

@@ -174,6 +174,24 @@ static int64_t postgres_major(struct node *n, const struct entry *registry)
 	return major != 0 ? major : registry_int(registry->doc, "postgres_major");
 }
 
+/* Every member must archive into the same repository, so a new one gets this node's section backup.
+ * NULL: there is none. */
+static json_t *backup_section(const struct node *n, bool with_secrets)
+{
+	struct local_config c;
+	struct err err = ERR_INIT;
+	bool read = local_load(&c, n->config, &err) == ERR_OK;
+	json_t *own = read ? json_object_get(c.tree, "backup") : NULL, *copy = NULL;
+	if (json_object_size(own) > 0)
+		copy = with_secrets ? json_deep_copy(own)
+				    : json_pack("{s:O*,s:O*}", "repository",
+					      json_object_get(own, "repository"), "program",
+					      json_object_get(own, "program"));
+	json_object_del(copy, "bootstrap_from");
+	local_done(&c);
+	return copy;
+}
+
 /* "check" changes nothing, and returns no secret. */
 static json_t *join(struct node *n, const json_t *request, bool commit, struct err *err)
 {
@@ -184,8 +202,9 @@ static json_t *join(struct node *n, const json_t *request, bool commit, struct e
 		connect_back(n, json_object_get(request, "node"), err) != ERR_OK)
 		return NULL;
 	if (!commit)
-		return json_pack("{s:I,s:o}", "postgres_major", (json_int_t)postgres_major(n, &e),
-			"ports", open_ports(n, e.doc));
+		return json_pack("{s:I,s:o,s:o*}", "postgres_major",
+			(json_int_t)postgres_major(n, &e), "ports", open_ports(n, e.doc), "backup",
+			backup_section(n, false));
 	if (!authorities_complete(m->authorities, e.doc)) {
 		err_set(err, ERR_STATE, 0, "%s lacks the cluster's current authorities: try again",
 			n->set.self.host);
@@ -195,7 +214,9 @@ static json_t *join(struct node *n, const json_t *request, bool commit, struct e
 		return NULL;
 	log_info("admitted a node name=%s address=%s", json_path_str(request, "name"),
 		json_path_str(request, "node.host"));
-	return json_pack("{s:O,s:O}", "registry", e.doc, "authorities", m->authorities);
+	bool witness = json_path(request, "node.postgres") == NULL;
+	return json_pack("{s:O,s:O,s:o*}", "registry", e.doc, "authorities", m->authorities,
+		"backup", witness ? NULL : backup_section(n, true));
 }
 
 /* A node that has left can issue itself any certificate of the old authorities. So only the key

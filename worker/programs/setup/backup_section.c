@@ -1,0 +1,144 @@
+/* The section backup of a new node: from the options of init, or from the node that admits it.
+ * pgregent-setup. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "common/config/backup.h"
+#include "common/core/str.h"
+#include "common/ext/json.h"
+#include "common/ext/yaml.h"
+#include "worker/programs/setup/setup.h"
+
+/* A repository with keys comes in a file, because other users can read a command line. */
+static json_t *read_section(const char *option, const char *where, struct err *err)
+{
+	struct stat st;
+	if (stat(where, &st) != 0 || !S_ISREG(st.st_mode)) {
+		json_t *section = where[0] == '/' ? json_pack("{s:s}", "repository", where) : NULL;
+		if (section == NULL)
+			err_set(err, ERR_INVAL, 0,
+				"--%s %s: allowed are the absolute path of a directory, and a YAML "
+				"file with the section backup",
+				option, where);
+		return section;
+	}
+	json_auto_t *tree = yaml_read_file(where, err);
+	json_t *section = json_object_get(tree, "backup");
+	if (tree != NULL && json_path_text(section, "repository") == NULL)
+		err_set(err, ERR_INVAL, 0, "--%s %s: the file has no backup.repository", option,
+			where);
+	json_object_del(section, "bootstrap_from");
+	return json_path_text(section, "repository") != NULL ? json_incref(section) : NULL;
+}
+
+/* The new cluster needs a stanza that no cluster has used, also if it has the original's name. */
+static json_t *new_stanza(const char *scope, bool unique)
+{
+	char name[LIMIT_NAME], stamp[32] = "";
+	time_t now = time(NULL);
+	struct tm utc;
+	if (unique && gmtime_r(&now, &utc) != NULL)
+		strftime(stamp, sizeof(stamp), "-%Y%m%d-%H%M%S", &utc);
+	snprintf(name, sizeof(name), "%.*s%s", (int)(sizeof(name) - strlen(stamp) - 1), scope,
+		stamp);
+	for (char *dot = strchr(name, '.'); dot != NULL; dot = strchr(dot, '.'))
+		*dot = '_';
+	return json_string(name);
+}
+
+static json_t *source_of(const struct setup *s, const json_t *original, struct err *err)
+{
+	static const char *const of_repository[] = { "repository", "s3", "cipher_pass", "options" };
+	const char *stanza =
+		s->o.from_stanza != NULL ? s->o.from_stanza : json_path_text(original, "stanza");
+	json_t *source = json_pack("{s:s,s:s}", "stanza", stanza != NULL ? stanza : s->node.scope,
+		"to", s->o.to != NULL ? s->o.to : "latest");
+	if (source == NULL)
+		err_set(err, ERR_INVAL, 0, "--from-stanza and --to must be UTF-8");
+	for (unsigned i = 0; s->o.backup != NULL && i < ARRAY_LEN(of_repository); i++) {
+		json_t *value = json_object_get(original, of_repository[i]);
+		if (value != NULL)
+			json_object_set(source, of_repository[i], value);
+	}
+	return source;
+}
+
+static bool user_may(const struct setup *s, const char *path, int mode)
+{
+	become_user(s);
+	bool may = faccessat(AT_FDCWD, path, mode, AT_EACCESS) == 0;
+	int why = errno;
+	become_caller();
+	errno = why;
+	return may;
+}
+
+/* A repository on S3 is checked by the agent, which reports a fault as a condition. */
+enum err_code backup_check_machine(const struct setup *s, const json_t *section, struct err *err)
+{
+	const char *repository = json_path_text(section, "repository");
+	char program[LIMIT_PATH];
+	if (repository == NULL)
+		return ERR_OK;
+	if (repository[0] == '/' && !user_may(s, repository, W_OK | X_OK))
+		return err_set(err, ERR_SYS, 0,
+			"%s cannot write to the backup repository %s (%s): all nodes must share "
+			"that directory",
+			s->user, repository, strerror(errno));
+	return backup_find_program(json_path_text(section, "program"), program, err);
+}
+
+static enum err_code check_source(
+	const struct setup *s, const struct backup_repository *source, struct err *err)
+{
+	char path[LIMIT_PATH + 2 * LIMIT_NAME];
+	if (source->options == NULL || json_object_get(source->options, "repo1-type") != NULL)
+		return ERR_OK;
+	snprintf(path, sizeof(path), "%s/backup/%s/backup.info",
+		json_path_str(source->options, "repo1-path"), source->stanza);
+	return user_may(s, path, R_OK) ? ERR_OK
+				       : err_set(err, ERR_SYS, 0,
+						 "%s cannot read %s (%s): --from-stanza names the "
+						 "original in its repository",
+						 s->user, path, strerror(errno));
+}
+
+static enum err_code check_section(const struct setup *s, struct err *err)
+{
+	struct backup_settings set;
+	json_auto_t *tree = json_pack("{s:O,s:{}}", "backup", s->backup, "bootstrap");
+	enum err_code rc = backup_settings_read(tree, &set, err);
+	if (rc == ERR_OK)
+		rc = check_source(s, &set.source, err);
+	backup_settings_done(&set);
+	return rc == ERR_OK ? backup_check_machine(s, s->backup, err) : rc;
+}
+
+enum err_code backup_section_make(struct setup *s, struct err *err)
+{
+	const struct options *o = &s->o;
+	json_auto_t *original = NULL;
+	if (o->from_backup != NULL &&
+		(original = read_section("from-backup", o->from_backup, err)) == NULL)
+		return err->code;
+	if (o->backup != NULL && (s->backup = read_section("backup", o->backup, err)) == NULL)
+		return err->code;
+	if (s->backup == NULL && original == NULL)
+		return ERR_OK;
+	if (s->backup == NULL) {
+		s->backup = json_deep_copy(original);
+		json_object_del(s->backup, "stanza");
+	}
+	if (json_path_text(s->backup, "stanza") == NULL)
+		json_object_set_new(
+			s->backup, "stanza", new_stanza(s->node.scope, original != NULL));
+	if (original != NULL &&
+		json_object_set_new(s->backup, "bootstrap_from", source_of(s, original, err)) != 0)
+		return err->code;
+	return check_section(s, err);
+}
