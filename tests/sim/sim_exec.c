@@ -163,6 +163,7 @@ static void touch_member(struct sim *s, int node)
 				     (strcmp(seen->role, m->role) == 0 &&
 					     strcmp(seen->state, m->state) == 0 &&
 					     seen->timeline == m->timeline &&
+					     hash_tags(&seen->tags) == hash_tags(&m->tags) &&
 					     seen->switchover_seen == m->switchover_seen));
 	/* Equal: only the session is kept alive, and not at every event. */
 	if (there && hash == w->member_hash &&
