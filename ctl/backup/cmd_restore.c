@@ -241,9 +241,8 @@ static const json_t *member_to_lead(const struct run *r)
 		if (!json_truthy(json_path(json_array_get(members(r), i), "tags.nofailover")))
 			return json_array_get(members(r), i);
 	}
-	if (leader == NULL)
-		fail("Cluster %s has no member without the tag nofailover", r->v.scope);
-	return leader;
+	/* A member also shows that tag while an earlier restore keeps it from serving. */
+	return leader != NULL ? leader : json_array_get(members(r), r->asked);
 }
 
 /* A restore must also be possible when archiving is what has broken. */
