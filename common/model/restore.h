@@ -74,6 +74,7 @@ struct restore_facts {
 	int64_t promoted_to;	   /* the timeline that RESTORE_STEP_PROMOTE has begun */
 	int64_t phase_since_ms;	   /* when this worker first saw the phase */
 	enum restore_step running; /* as TASK_RESTORE */
+	int64_t steps_id;	   /* the attempt that the steps are of */
 	struct {
 		enum pgu_outcome outcome; /* of the last run in this attempt */
 		int64_t first_ms, ended_ms;

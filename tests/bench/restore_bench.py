@@ -3,6 +3,7 @@
 import argparse
 import os
 import shutil
+import subprocess
 import sys
 import tempfile
 import time
@@ -12,15 +13,15 @@ os.environ.setdefault("PGREGENT_BUILD", "build/release")
 from backup_rig import BOUND, Backups  # noqa: E402
 from cluster import WriteProbe  # noqa: E402
 from incidents import edit_file  # noqa: E402
-from util import Process, as_pg_user, give_to_pg_user, pg_bin, run_pg, wait_until  # noqa: E402
+from util import Process, as_pg_user, give_to_pg_user, pg_bin, wait_until  # noqa: E402
 
 
 def alone(b: Backups, target: str) -> float:
     """Until the server accepts writes."""
     leader, data = b.c.leader(), b.base + "/alone"
     began = time.monotonic()
-    run_pg(["pgbackrest", "--config=%s/it.%s/pgbackrest.conf" % (leader.run, leader.name), "--stanza=it", "--pg1-path=" + data, "--type=time",
-            "--target=" + target, "--target-action=promote", "--archive-mode=off", "restore"])
+    subprocess.run(["pgbackrest", "--config=%s/it.%s/pgbackrest.conf" % (leader.run, leader.name), "--stanza=it", "--pg1-path=" + data,
+                    "--type=time", "--target=" + target, "--target-action=promote", "--archive-mode=off", "restore"], check=True, **as_pg_user())
     server = Process([pg_bin("postgres"), "-D", data, "--listen_addresses=", "--unix_socket_directories=" + b.base,
                       "--hba_file=%s/pg_hba.conf" % data], b.base + "/alone.log", **as_pg_user())
     try:
@@ -38,7 +39,7 @@ def measure(b: Backups, megabytes: int) -> None:
     leader.sql("UPDATE filler SET n = -n WHERE n % 20 = 0")
     target = b.insert(-1)
     b.insert(-2)
-    b.ctl("backup", "now", "--type", "incr")
+    b.ctl("backup", "now", "--type", "incr")  # It archives the WAL past the target.
     print("data: %s; load average %.1f" % (leader.sql("SELECT pg_size_pretty(pg_database_size('postgres'))")[0][0], os.getloadavg()[0]))
     print("pgBackRest alone, one server:              %5.1f s" % alone(b, target))
     with WriteProbe(b.c) as writers:

@@ -70,6 +70,9 @@ enum restore_part restore_part_of(const struct ha_view *v)
 	enum pgu_outcome prepared = v->restore.steps[RESTORE_STEP_PREPARE].outcome;
 	if (!restore_runs(r))
 		return r != NULL && r->data_id != 0 ? data_part(v, r) : RESTORE_PART_NONE;
+	/* The member key is also written between a new snapshot and the next decision. */
+	if (v->restore.steps_id != r->id)
+		return RESTORE_PART_RESTORING;
 	return prepared == PGU_OK	? RESTORE_PART_READY
 	       : prepared == PGU_FAILED ? RESTORE_PART_FAILED
 					: RESTORE_PART_RESTORING;

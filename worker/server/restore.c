@@ -194,6 +194,7 @@ void restore_snapshot(struct server *srv)
 		return;
 	if (r->id != w->id) {
 		memset(w->facts.steps, 0, sizeof(w->facts.steps));
+		w->facts.steps_id = r->id;
 		json_decref(w->prepared);
 		w->prepared = NULL;
 		w->prepare_tries = 0;

@@ -169,6 +169,19 @@ static void test_foreign_or_contradictory_key_is_no_restore(void **state)
 	free(f);
 }
 
+static void test_copy_of_an_earlier_attempt_is_not_ready(void **state)
+{
+	struct fx *f = fx_new();
+	(void)state;
+	describe(f, &(struct row){
+			    .phase = RESTORE_PREPARING, .member = "a", .leader = "a", .pg = 'P' });
+	f->v.restore.steps_id = ID - 1;
+	assert_int_equal(restore_part_of(&f->v), RESTORE_PART_RESTORING);
+	f->v.restore.steps_id = ID;
+	assert_int_equal(restore_part_of(&f->v), RESTORE_PART_READY);
+	free(f);
+}
+
 static void test_schedule(void **state)
 {
 	enum { HOUR = 3600, DAY = 24 * HOUR, START = 20000 * DAY + 2 * HOUR };
@@ -188,6 +201,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(test_rows),
 		cmocka_unit_test(test_foreign_or_contradictory_key_is_no_restore),
+		cmocka_unit_test(test_copy_of_an_earlier_attempt_is_not_ready),
 		cmocka_unit_test(test_schedule) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
