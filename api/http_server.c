@@ -232,7 +232,11 @@ static void begin(struct request *r, const char *verb)
 	if (r->route->action == API_CONFIG_PATCH || r->route->action == API_CONFIG_PUT)
 		r->body.max = API_CONFIG_BODY_MAX;
 	r->too_large = length != NULL && (!str_to_u64(length, &bytes) || bytes > r->body.max);
-	if (r->route->guarded)
+	/* pgregent init --adopt copies pg_hba rules and settings, which may hold passwords, into
+	 * the dynamic configuration. */
+	if (r->route->guarded ||
+		(r->route->kind == ROUTE_CONFIG &&
+			json_is_true(json_object_get(r->api->settings.raw, "managed"))))
 		authorize(r);
 }
 

@@ -33,7 +33,7 @@ struct route {
 	enum route_kind kind;
 	enum api_kind action;
 	enum body_kind body;
-	bool guarded;	 /* HEAD, GET, OPTIONS never are */
+	bool guarded;	 /* HEAD, GET, OPTIONS never are; but see begin() in http_server.c */
 	bool local_only; /* on the Unix socket alone */
 	bool by_members; /* the members' addresses open the allowlist */
 	int answer_ms;	 /* how long the worker may take */

@@ -557,6 +557,8 @@ void config_send_api(struct config *cf)
 	json_object_set_new(o, "patroni_version", json_string("4.1.4"));
 	json_object_set_new(o, "ttl", json_integer(cf->g->set.ttl_ms / 1000));
 	json_object_set_new(o, "loop_wait", json_integer(cf->g->set.loop_wait_ms / 1000));
+	json_object_set_new(o, "managed",
+		json_boolean(json_is_true(json_path(cf->local.tree, "raft.managed"))));
 	if (json_object_get(cf->local.tree, "log") != NULL)
 		json_object_set(o, "log", json_object_get(cf->local.tree, "log"));
 	AUTO_FREE char *text = json_compact(o);
