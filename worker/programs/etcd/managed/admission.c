@@ -114,6 +114,11 @@ enum err_code admission_decide(
 		return ERR_OK;
 	if ((rc = check_newcomer(registry, name, node, err)) != ERR_OK)
 		return rc;
+	/* A node that finds its key in "left" deletes its keys. Its leave has revoked all tokens,
+	 * so the token of this request is a later one. */
+	const char *former = registry_find(registry, "left", "key", json_path_str(node, "key"));
+	if (former != NULL)
+		json_object_del(json_object_get(registry, "left"), former);
 	json_object_del(json_object_get(registry, "left"), name);
 	if (json_object_set(json_object_get(registry, "nodes"), name, entry) < 0)
 		return err_set(err, ERR_NOMEM, 0, "could not register the node: out of memory");
