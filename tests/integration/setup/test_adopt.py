@@ -1,19 +1,22 @@
 """init --adopt takes over a running PostgreSQL with its rows, settings, logins and slots."""
+import json
 import os
 
 import pytest
 
-from machines import create_application, insert, machines_on_bridge, wait_cluster
-from util import give_to_pg_user, wait_until
+from machines import PASSWORD, STATE, connect, create_application, insert, machines_on_bridge, token_in, wait_cluster
+from util import PG_USER, give_to_pg_user, wait_until
 
 pytestmark = pytest.mark.root
 DATA = "/var/lib/postgresql/old"
+SECRET = "hunter2hunter2"
 
 
 def old_server(m, settings, debian):
     m.as_postgres("initdb", "-D", DATA, "-N", "--auth-local=peer", "--auth-host=scram-sha-256")
     m.write(DATA + "/postgresql.conf", "max_connections = 150\nwork_mem = '7MB'\nlog_line_prefix = '%m #: '\n" + settings)
-    m.write(DATA + "/pg_hba.conf", "# mine\nlocal all all peer\nhost all app all scram-sha-256   # the application\n")
+    m.write(DATA + "/pg_hba.conf", "# mine\nlocal all all peer\nhost all all all scram-sha-256   # the application\n"
+            f'host all nobody 127.0.0.1/32 radius radiusservers="127.0.0.1" radiussecrets="{SECRET}"\n')
     place = DATA
     if debian:
         place = "/etc/postgresql"
@@ -35,14 +38,47 @@ def check_adopted(first, second):
     assert first.sql("SELECT string_agg(slot_name, ' ' ORDER BY slot_name) FROM pg_replication_slots") == "barman node2"
 
 
+def check_secrets(first, second):
+    def get(path, *more):
+        return second.ok("curl", "-s", "--cacert", STATE + "/rest-ca.crt", *more, f"https://{first.address}:8008{path}")
+    wait_until(lambda: first.sql("SELECT failed_count > 0 FROM pg_stat_archiver") == "t", 60, "archive_command fails", every=0.3)
+    assert get("/config") == get("//config/x") == "client certificate required"
+    assert get("/config", "--cert", STATE + "/rest.crt", "--key", STATE + "/rest.key").count(SECRET) == 2
+    assert json.loads(get("/pgregent/status"))
+    for path in ("/", "/patroni", "/cluster", "/history", "/metrics", "/failsafe", "/pgregent/status", "/pgregent/member", "/pgregent/events", "/ui"):
+        assert SECRET not in get(path), path
+    for m in (first, second):
+        assert SECRET in m.ok("pgregentctl", "show-config")
+
+
+def check_leave_and_return(first, second):
+    """The old rules ask the superuser for a password. The removed machine returns under another name, with the same key."""
+    first.sql(f"ALTER ROLE postgres PASSWORD '{PASSWORD}'")
+    with connect([first], user="postgres"):
+        pass
+    key = second.read(STATE + "/identity.key")
+    assert "The access of node2 has ended" in first.ok("pgregent", "leave", "node2", "--force")
+    assert first.sql("SELECT count(*) FROM pg_stat_replication") == "0"
+    second.power_off()
+    second.power_on()
+    second.ok("find", STATE, "/etc/pgregent", "/var/lib/postgresql", "-mindepth", "1", "-delete")
+    second.ok("install", "-o", PG_USER, "-m", "600", "/dev/stdin", STATE + "/identity.key", stdin=key)
+    second.join(token_in(first.ok("pgregent", "token")), "--name", "again")
+    assert second.read(STATE + "/identity.key") == key
+    wait_until(lambda: first.members().get("again") == ("Replica", "streaming"), 90, "the machine streams again", every=0.3)
+
+
 def test_adopt_without_a_restart(work):
     with machines_on_bridge(work, 2) as (first, second):
-        old_server(first, "listen_addresses = '*'\n", debian=False)
+        old_server(first, f"listen_addresses = '*'\narchive_mode = on\narchive_command = 'false {SECRET}'\n", debian=False)
         started = first.sql("SELECT pg_postmaster_start_time()")
         assert "take it over with --adopt" in first.run("pgregent", "init").stderr
         second.join(first.init_cluster("--adopt"))
         check_adopted(first, second)
         assert first.sql("SELECT pg_postmaster_start_time()") == started
+        first.sql("SELECT pg_switch_wal()")
+        check_secrets(first, second)
+        check_leave_and_return(first, second)
 
 
 def test_adopt_with_debians_layout(work):

@@ -1,6 +1,7 @@
 """pgregent leave: the node loses its vote and its access, and the cluster keeps its leader."""
 import os
 import shutil
+import subprocess
 
 import psycopg2
 import psycopg2.extras
@@ -58,8 +59,12 @@ def test_leave_ends_the_access_of_a_lost_node(work):
         assert wait_cluster([first, second], "Quorum Standby") is first and insert([first], 1)
         assert (first.sql("SELECT pg_postmaster_start_time()"), first.read(STATE + "/postgres-ca.crt")) == (started, authority)
         # The remaining nodes still accept each other. Then the one with the only vote leaves by itself.
-        first.ok("pgregentctl", "switchover", "--candidate", "node2", "--force")
-        assert wait_cluster([first, second], "Quorum Standby") is second
+        with subprocess.Popen(first.inside(["pgregent", "leave", "node2"]), env=first.env, text=True, stdin=subprocess.PIPE,
+                              stdout=subprocess.PIPE, stderr=subprocess.PIPE) as prompt:
+            assert prompt.stdout.read(12) == "Remove node2"
+            first.ok("pgregentctl", "switchover", "--candidate", "node2", "--force")
+            assert wait_cluster([first, second], "Quorum Standby") is second
+            assert "node2 is the leader" in prompt.communicate("y\n", timeout=120)[1]
         assert "This node has left" in first.ok("pgregent", "leave", "--force")
         assert first.agent.wait(60) == 0
         kept = [os.path.basename(path) for path in first.files()]

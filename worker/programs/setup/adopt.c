@@ -40,6 +40,8 @@ static const char roles_sql[] =
 	" IF to_regrole('" REPLICATION_ROLE "') IS NULL THEN"
 	"  CREATE ROLE " REPLICATION_ROLE " LOGIN REPLICATION; END IF;"
 	" IF to_regrole('" REWIND_ROLE "') IS NULL THEN CREATE ROLE " REWIND_ROLE " LOGIN; END IF;"
+	" IF to_regrole('" ADMIN_ROLE "') IS NULL THEN"
+	"  CREATE ROLE " ADMIN_ROLE " LOGIN SUPERUSER; END IF;"
 	" END $$; GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean),"
 	" pg_stat_file(text, boolean), pg_read_binary_file(text),"
 	" pg_read_binary_file(text, bigint, bigint, boolean) TO " REWIND_ROLE;

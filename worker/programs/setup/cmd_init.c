@@ -42,7 +42,9 @@ static enum err_code create_registry(struct setup *s, const json_t *identity, st
 		s->node.scope, "superuser", s->user, "postgres_major", s->major, "epoch", 1,
 		"trusted", generation, "signing", generation, "nodes", s->name, node, "left",
 		"tokens");
-	return s->registry != NULL ? ERR_OK : err_set(err, ERR_NOMEM, 0, "out of memory");
+	if (json_object_set_new(s->registry, "adopted", json_boolean(s->o.adopt)) < 0)
+		return err_set(err, ERR_NOMEM, 0, "out of memory");
+	return ERR_OK;
 }
 
 static enum err_code create_node(struct setup *s, struct err *err)

@@ -82,8 +82,6 @@ static enum err_code confirm(
 	const struct setup *s, const json_t *registry, const char *name, struct err *err)
 {
 	char answer[16] = "";
-	if (s->o.force)
-		return ERR_OK;
 	if (json_object_size(json_object_get(registry, "nodes")) == 3)
 		printf("Two nodes will remain, which have no automatic failover.\n");
 	printf("Remove %s from the cluster %s? It can only return with a new base backup. [y/N] ",
@@ -94,6 +92,25 @@ static enum err_code confirm(
 		(str_eq_nocase(answer, "y\n") || str_eq_nocase(answer, "yes\n")))
 		return ERR_OK;
 	return err_set(err, ERR_DENIED, 0, "not confirmed, and nothing was changed");
+}
+
+static bool has_left(const json_t *registry, const char *name)
+{
+	return json_object_get(json_object_get(registry, "left"), name) != NULL;
+}
+
+static enum err_code check_and_confirm(
+	struct setup *s, struct entry *e, const char *name, struct err *err)
+{
+	enum err_code rc = check_leave(s, e, name, err);
+	if (rc != ERR_OK || s->o.force)
+		return rc;
+	/* The prompt may stay open for hours, during which the leader changes or a node fails. */
+	if (confirm(s, e->doc, name, err) != ERR_OK ||
+		registry_change(&s->node, s->registry, DCS_PATIENCE_MS, NULL, NULL, e, err) !=
+			ERR_OK)
+		return err->code;
+	return has_left(e->doc, name) ? ERR_OK : check_leave(s, e, name, err);
 }
 
 /* ---- the change ---- */
@@ -135,8 +152,11 @@ static enum err_code end_sessions(const struct setup *s, const json_t *registry,
 	snprintf(key, sizeof(key), "%s/postgres-client.key", s->state_dir);
 	const char *const names[] = { "host", "port", "user", "dbname", "sslmode", "sslrootcert",
 		"sslcert", "sslkey", "connect_timeout", "options", NULL };
-	const char *const values[] = { json_path_str(server, "host"), port,
-		json_path_str(registry, "superuser"), "postgres", "verify-full", ca, crt, key, "10",
+	const char *role = json_is_true(json_object_get(registry, "adopted"))
+				   ? ADMIN_ROLE
+				   : json_path_str(registry, "superuser");
+	const char *const values[] = { json_path_str(server, "host"), port, role, "postgres",
+		"verify-full", ca, crt, key, "10",
 		"-c search_path=pg_catalog -c statement_timeout=10s", NULL };
 	alive_say(ALIVE_S);
 	become_user(s);
@@ -248,9 +268,7 @@ enum err_code command_leave(struct setup *s, struct err *err)
 		return err->code;
 	const char *own = json_path_str(s->tree, "name");
 	const char *name = s->o.words[0] != NULL ? s->o.words[0] : own != NULL ? own : s->name;
-	bool repeated = json_object_get(json_object_get(e.doc, "left"), name) != NULL;
-	if (!repeated &&
-		(check_leave(s, &e, name, err) != ERR_OK || confirm(s, e.doc, name, err) != ERR_OK))
+	if (!has_left(e.doc, name) && check_and_confirm(s, &e, name, err) != ERR_OK)
 		return err->code;
 	if (registry_change(&s->node, s->registry, DCS_PATIENCE_MS, remove_node, (void *)name, &e,
 		    err) != ERR_OK)

@@ -151,13 +151,16 @@ static void write_list(struct buf *out, const char *head, const json_t *list)
 		line(out, head, json_string_value(json_array_get(list, i)), NULL);
 }
 
-/* The rules of an adopted server come before ours for the superuser, so that its logins stay. */
+/* The rules of an adopted server come before ours for the superuser, so that its logins stay.
+ * They may ask the superuser for a password, so pgregent leave has a role of its own there. */
 static void write_access_rules(const struct setup *s, struct buf *out)
 {
 	char text[2 * LIMIT_NAME];
 	line(out, "      pg_hba:", NULL, NULL);
 	buf_adds(out, "      - hostssl replication " REPLICATION_ROLE " all cert map=pgregent\n"
 		      "      - hostssl all " REWIND_ROLE " all cert map=pgregent\n");
+	if (s->adopted != NULL)
+		buf_adds(out, "      - hostssl all " ADMIN_ROLE " all cert map=pgregent\n");
 	write_list(out, "      -", json_object_get(s->adopted, "pg_hba"));
 	snprintf(text, sizeof(text), "hostssl all %s all cert map=pgregent", s->user);
 	line(out, "      -", text, NULL);
@@ -171,6 +174,8 @@ static void write_access_rules(const struct setup *s, struct buf *out)
 		snprintf(text, sizeof(text), "pgregent " CLIENT_NAME " %s", roles[i]);
 		line(out, "      -", text, NULL);
 	}
+	if (s->adopted != NULL)
+		line(out, "      - pgregent " CLIENT_NAME " " ADMIN_ROLE, NULL, NULL);
 	write_list(out, "      -", json_object_get(s->adopted, "pg_ident"));
 }
 

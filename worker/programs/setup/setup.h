@@ -10,6 +10,7 @@
 
 #define REPLICATION_ROLE "pgregent_replication"
 #define REWIND_ROLE	 "pgregent_rewind"
+#define ADMIN_ROLE	 "pgregent_admin" /* only on an adopted server */
 #define DCS_PATIENCE_MS	 20000
 
 /* The command line. NULL: not given. */

@@ -7,7 +7,7 @@
  * IDs of the generations of authorities that all nodes accept; signing is one of them epoch counts
  * the changes of trusted and signing rotate      true from a leave until a new generation is in
  * trusted recovered   when --recover-store last ran; a higher value replaces the etcd cluster of a
- * lower one scope, superuser, postgres_major, quorum_commit */
+ * lower one scope, superuser, postgres_major, quorum_commit, adopted */
 #pragma once
 #include "worker/programs/etcd/node.h"
 
