@@ -66,7 +66,7 @@ def check_secrets(m, token):
         if os.path.isfile(path) and "/pgregent/" in path:
             assert not stat.S_IMODE(os.stat(path).st_mode) & 0o077, path
     assert not re.search(token + "|PRIVATE KEY", m.logged())
-    for pid in descendants(m.init):
+    for pid in descendants(m.agent.pid):
         try:
             with open(f"/proc/{pid}/cmdline") as f:
                 assert token not in f.read()
