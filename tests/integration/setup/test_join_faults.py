@@ -1,4 +1,5 @@
 """init and join are killed at each step and repeated, machines join at once, and a cluster of two loses a node."""
+import contextlib
 import itertools
 import os
 import signal
@@ -7,7 +8,8 @@ import subprocess
 import pytest
 
 from machines import CONFIG, STATE, create_application, insert, leader_key, machines_on_bridge, token_in, wait_cluster, wait_voters
-from util import remove_tree, wait_until
+from own_network import ip
+from util import descendants, remove_tree, wait_until
 
 pytestmark = pytest.mark.root
 
@@ -81,6 +83,27 @@ def test_joins_at_once_and_a_witness(work):
         wait_until(lambda: second.sql("SELECT count(*) FROM pg_class WHERE relname = 't'") == "1", 30, "the replica has the table")
         first.power_off()
         wait_until(lambda: insert([second], 1), 90, "a failover with the witness's vote", every=0.3)
+        # The second node is recovered alone. The others return while it is cut off, and have a majority of the old votes.
+        witness.power_off()
+        second.ok("pgregent", "--recover-store", CONFIG)
+        wait_until(lambda: second.voters() == {"node2"} and insert([second], 2), 90, "the second node leads alone", every=0.3)
+        ip("link", "set", "dev", second.name, "down")
+        first.reboot()
+        witness.power_on()
+        witness.start("pgregent", "join", token, "--witness")
+        wait_until(lambda: first.voters() == {"node1", "node2", "twin"}, 90, "the lost nodes have their old DCS", every=0.3)
+        ip("link", "set", "dev", second.name, "up")
+        assert wait_cluster([second, first], bound=120) is second
+        recovered = second.registry()["recovered"]
+        wait_until(lambda: witness.registry("/var/lib/pgregent/witness").get("recovered") == recovered, 60, "the witness rejoins")
+
+
+def kill_etcd(m):
+    for pid in descendants(m.agent.pid):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{pid}/comm") as comm:
+            if comm.read() == "etcd\n":
+                return os.kill(pid, signal.SIGKILL)
+    raise AssertionError("no etcd runs on " + m.name)
 
 
 def test_recovery_on_the_second_node(work):
@@ -99,3 +122,10 @@ def test_recovery_on_the_second_node(work):
         assert wait_cluster([second, first]) is second
         assert second.voters() == {"node2"} and token_in(first.ok("pgregent", "token"))
         wait_until(lambda: first.sql("SELECT count(*) FROM t") == "2", 30, "the first node has both rows", every=0.3)
+        # The only voting etcd is restarted without a wait for the node that is off, so the primary keeps its lease.
+        first.power_off()
+        wait_until(lambda: list(second.members()) == ["node2"], 60, "the member key of the first node expires", every=0.3)
+        key, started = leader_key(second), second.sql("SELECT pg_postmaster_start_time()")
+        kill_etcd(second)
+        wait_until(lambda: second.voters() == {"node2"}, 60, "etcd runs again", every=0.3)
+        assert insert([second], 3) and (leader_key(second), second.sql("SELECT pg_postmaster_start_time()")) == (key, started)

@@ -5,6 +5,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/etcd/node.h"
 
 #define ANSWER_MAX (1024 * 1024)
@@ -59,7 +60,7 @@ void ask_all(struct node *n, struct ask *list, unsigned count, int64_t timeout_m
 			.reply_max = ANSWER_MAX };
 		a->call = http_send(n->http, &req, on_answer, NULL, a);
 	}
-	for (unsigned open = count; open > 0 && !n->stop;) {
+	for (unsigned open = count; open > 0 && !n->stop && !managed_restart_due(n);) {
 		alive_say(ALIVE_S);
 		if (loop_turn(&n->loop, 200, &err) != ERR_OK)
 			break;

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/wait.h>
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
@@ -17,6 +18,7 @@
 #define ROUND_MS     5000
 #define UNSETTLED_MS 1000
 #define BUSY_MS	     15000
+#define OTHERS_MS    10000
 #define CHECK_S	     600  /* the TLS files are checked this often, in case one was removed */
 #define STOP_MS	     1000 /* etcd waits for its clients' watches before it exits */
 #define RELOAD_MS    2000
@@ -59,9 +61,20 @@ void managed_etcd_starts(struct node *n)
 	struct managed *m = n->managed;
 	/* A restart of the only voting member must not cost the primary its lease. */
 	m->quick_election = n->set.quick_election =
-		m->voters == 1 && !m->learner && registry_rotating(m->registry);
+		m->voters == 1 && !m->learner &&
+		(registry_rotating(m->registry) || n->etcd.failures > 0);
+	m->round_first = true; /* It stays so if etcd cannot be executed. */
 	managed_trust(n, m->etcd_trust);
 	managed_hurry(n);
+}
+
+/* An etcd that fails repeatedly must not prevent all rounds. */
+bool managed_restart_due(const struct node *n)
+{
+	siginfo_t info = { 0 };
+	return n->managed != NULL && n->reap && n->etcd.pid != 0 && n->etcd.failures == 0 &&
+	       waitid(P_PID, (id_t)n->etcd.pid, &info, WEXITED | WNOHANG | WNOWAIT) == 0 &&
+	       info.si_pid != 0;
 }
 
 /* ---- files ---- */
@@ -158,6 +171,7 @@ enum err_code managed_open(struct node *n, struct err *err)
 	if (m == NULL)
 		return err_set(err, ERR_NOMEM, 0, "out of memory");
 	m->listen_fd = -1;
+	m->round_first = true; /* The others may have been recovered while this node was down. */
 	if ((n->left = private_exists(n->set.base, LEFT_FILE))) {
 		log_error("this node has left the cluster, so its agent stops: see docs/nodes.md");
 		return ERR_OK;
@@ -290,8 +304,12 @@ static void finish_leaving(struct node *n)
 static bool read_registry(struct node *n, struct entry *e)
 {
 	struct managed *m = n->managed;
-	/* A single voting member has a majority even after the others were recovered without it. */
-	if (!registry_get(n, m->registry, m->voters < 3, e))
+	/* This node's etcd may have a majority even after another node was recovered without it: as
+	 * the single voting member, or together with other nodes that were lost. */
+	bool ask_others = m->voters < 3 || clock_boot_ms() >= m->others_ms;
+	if (ask_others)
+		m->others_ms = clock_boot_ms() + OTHERS_MS;
+	if (!registry_get(n, m->registry, ask_others, e))
 		return false;
 	int64_t theirs = registry_int(e->doc, "recovered"),
 		ours = registry_int(m->registry, "recovered");
@@ -305,6 +323,7 @@ static bool read_registry(struct node *n, struct entry *e)
 	if (theirs > ours) {
 		managed_warn(n, "another node has recovered the embedded etcd: renaming this "
 				"node's etcd data, and rejoining");
+		m->round_first = true;
 		if (!discard_etcd_data(n))
 			return false;
 	}
@@ -351,9 +370,20 @@ static bool run_round(struct node *n)
 	return settled && !m->reload_due && n->etcd.pid != 0;
 }
 
+/* A round waits for each node that is down. That must not delay the restart of an etcd on which the
+ * primary's lease depends. */
+static bool start_comes_first(struct node *n)
+{
+	bool there = false;
+	return n->etcd.pid == 0 && !n->managed->round_first && n->etcd.failures <= 1 &&
+	       !n->etcd.removed && etcd_has_data(&n->set, &there, NULL) == ERR_OK && there;
+}
+
 void managed_step(struct node *n)
 {
 	struct managed *m = n->managed;
+	if (n->etcd.pid != 0 && !n->wanted_end)
+		m->round_first = false;
 	if (n->etcd.pid == 0)
 		m->kill_ms = 0;
 	else if (m->kill_ms != 0 && clock_boot_ms() >= m->kill_ms)
@@ -365,6 +395,10 @@ void managed_step(struct node *n)
 		begin_recovery(n);
 	if (clock_boot_ms() < m->next_ms)
 		return;
+	if (start_comes_first(n)) {
+		m->next_ms = n->etcd.next_start_ms;
+		return;
+	}
 	m->next_ms = INT64_MAX;
 	bool settled = run_round(n);
 	int64_t now_ms = clock_boot_ms();

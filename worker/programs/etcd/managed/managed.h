@@ -15,7 +15,9 @@ struct managed {
 	char key[PKI_HASH_TEXT];
 	bool recovering, learner;
 	bool quick_election; /* etcd was started with the election timeout of a single member */
+	bool round_first;    /* a round must come before the next start of etcd */
 	unsigned voters;
+	int64_t others_ms;   /* from then on, a round also reads the registry of the other nodes */
 	int64_t next_ms;     /* the next round */
 	int64_t busy_ms;     /* until then rounds are frequent, because something has changed */
 	int64_t files_epoch; /* the TLS files are those of this epoch; 0 = they must be checked */
@@ -43,6 +45,8 @@ void managed_reloaded(struct node *n);
 /* Also starts an etcd that has no data. */
 void managed_step(struct node *n);
 void managed_etcd_starts(struct node *n);
+/* etcd has exited and is not reaped yet: requests must be cancelled, so that it is restarted. */
+bool managed_restart_due(const struct node *n);
 void managed_warn(struct node *n, const char *text); /* once for each text */
 void managed_hurry(struct node *n);		     /* the next rounds come soon */
 void managed_stop_etcd(struct node *n);		     /* it is started again */
