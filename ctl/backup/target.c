@@ -54,15 +54,33 @@ static bool add_date(const char *text, int64_t now_us, char *out, size_t len)
 		       day.tm_mday, strchr(text, ' '));
 }
 
-/* PostgreSQL's log has the abbreviation of a zone. Only the local one is known to mean one zone. */
-static void drop_local_zone(char *text, int64_t now_us)
+/* PostgreSQL's log has the abbreviation of a zone. Only one that the local zone had at that time is
+ * known to mean one offset. It tells the two readings of a repeated hour apart. */
+static bool read_with_local_zone(char *text, int64_t now_us, char *out, size_t len)
 {
 	time_t now = (time_t)(now_us / 1000000);
 	char *blank = strrchr(text, ' ');
-	struct tm local;
-	(void)localtime_r(&now, &local);
-	if (blank != NULL && !str_eq(blank + 1, "UTC") && str_eq(blank + 1, local.tm_zone))
-		*blank = '\0';
+	struct timestamp t;
+	struct tm today;
+	if (blank == NULL)
+		return false;
+	*blank = '\0';
+	if (!timestamp_parse(text, TIMESTAMP_TYPED, &t) || t.has_zone)
+		return false;
+	if (!t.has_date) {
+		(void)localtime_r(&now, &today);
+		t.fields.tm_year = today.tm_year;
+		t.fields.tm_mon = today.tm_mon;
+		t.fields.tm_mday = today.tm_mday;
+	}
+	for (int summer = 0; summer <= 1; summer++) {
+		struct tm local = t.fields;
+		local.tm_isdst = summer;
+		if (mktime(&local) != (time_t)-1 && str_eq_nocase(blank + 1, local.tm_zone) &&
+			local.tm_hour == t.fields.tm_hour && local.tm_min == t.fields.tm_min)
+			return timestamp_format(&t.fields, t.fraction, local.tm_gmtoff, out, len);
+	}
+	return false;
 }
 
 bool restore_read_target(const char *text, int64_t now_us, char *out, size_t len, bool *out_assumed)
@@ -82,9 +100,9 @@ bool restore_read_target(const char *text, int64_t now_us, char *out, size_t len
 	}
 	if (!add_date(text, now_us, dated, sizeof(dated)))
 		return false;
-	drop_local_zone(dated, now_us);
 	if (!timestamp_parse(dated, TIMESTAMP_TYPED, &t))
-		return false;
+		return read_with_local_zone(dated, now_us, out, len) &&
+		       restore_target_parse(out, &target);
 	*out_assumed = !t.has_zone;
 	return when_parse(dated, out, len) && restore_target_parse(out, &target);
 }
