@@ -21,7 +21,7 @@ static bool is_empty(const struct pg_files *f)
 
 static bool has_copy(const struct ha_view *v, const struct restore *r)
 {
-	return v->restore.known && v->restore.copy_id == r->data_id;
+	return v->restore.known && r->data_id != 0 && v->restore.copy_id == r->data_id;
 }
 
 static bool clones(const struct ha_view *v, const struct restore *r)
@@ -195,8 +195,13 @@ static bool needs_leader_key(struct step *s, enum rule rule, bool may_take)
 static void preparing(struct step *s, const struct restore *r)
 {
 	run_beside(s, RESTORE_STEP_PREPARE);
-	if (str_eq(r->member, s->v->name) && outcome(s, RESTORE_STEP_PREPARE) == PGU_FAILED)
+	if (outcome(s, RESTORE_STEP_PREPARE) != PGU_FAILED)
+		return;
+	/* An unfinished copy may have filled the volume of the running server. */
+	if (str_eq(r->member, s->v->name))
 		set_phase(s, RESTORE_ABORTED, s->v->restore.error);
+	else if (s->v->restore.known && !has_copy(s->v, r))
+		run_beside(s, RESTORE_STEP_CLEAN);
 }
 
 /* The standbys keep running, so they have every commit if the restore is aborted. */

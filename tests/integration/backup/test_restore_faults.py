@@ -37,6 +37,17 @@ def test_faults_before_the_decision_keep_the_old_data(backups):
     n0 = b.c.leader()
     b.back_up()
     target = b.insert(-1)
+    # No unfinished copy stays, also before the first restore that succeeds.
+    with b.failing_replay(n0):
+        assert "could not replay the WAL" in b.ctl("restore", "--to", target, "--force", status=1)
+    wait_until(lambda: all(aside(m) == [] for m in b.c.members), BOUND, "the unfinished copies are removed")
+    replica = next(m for m in b.c.members if m is not n0)
+    with b.failing_replay(replica), b.spawn("restore", "--to", target) as command:
+        wait_until(lambda: replica.name + " has no copy" in b.ctl("restore"), BOUND, "the replica's preparation fails", 0.5)
+        wait_until(lambda: aside(replica) == [], BOUND, "the replica removes its copy")
+        assert b.stored()["phase"] == "preparing"
+        assert "it has no copy, and will be cloned: could not replay" in command.communicate("n\n", BOUND)[0]
+
     with WriteProbe(b.c) as writers:
         writers.first_ack()
         b.hold("prepare")

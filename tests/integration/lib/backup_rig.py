@@ -1,4 +1,5 @@
 """A cluster with the section backup, and a pgBackRest that can be held in a chosen step of the agent."""
+import contextlib
 import json
 import os
 import re
@@ -6,6 +7,7 @@ import shutil
 import signal
 import subprocess
 import time
+from collections.abc import Iterator
 
 import pytest
 
@@ -15,9 +17,11 @@ from util import ROOT, descendants, give_to_pg_user, program, wait_until
 
 BOUND = 120
 # It waits while the file hold-STEP exists. STEP is that of pgregent-backup, or "all".
+# With the file fail-MEMBER, the WAL replay of that member's copy fails.
 WRAPPER = """#!/bin/sh
 step=$(tr '\\0' '\\n' </proc/$PPID/cmdline | sed -n 2p)
 while [ -e "{dir}/hold-$step" ] || [ -e {dir}/hold-all ]; do touch "{dir}/held-$step"; sleep 0.05; done
+for f in {dir}/fail-*; do case "$*" in *"/${{f##*/fail-}}/data.restore/new "*archive-get*) exit 99;; esac; done
 exec {real} "$@"
 """
 
@@ -126,6 +130,13 @@ class Backups:
                 return leader if all(m is leader or m.streams_from_somebody() for m in members) else None
         return wait_until(whole, BOUND, lambda: "%d rows up to %s: %s\n%s" % (
             len(wanted), wanted[-3:], {k: v and (len(v), v[-3:]) for k, v in seen.items()}, self.ctl("list", status=None)), 0.1)
+
+    @contextlib.contextmanager
+    def failing_replay(self, m: Member) -> Iterator[None]:
+        flag = "%s/fail-%s" % (self.holds, m.name)
+        with open(flag, "w"):
+            yield
+        os.unlink(flag)
 
     def hold(self, step: str) -> None:
         with open("%s/hold-%s" % (self.holds, step), "w"):
