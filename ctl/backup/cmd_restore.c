@@ -329,7 +329,11 @@ static void print_loss(struct run *r)
 			r->r.member);
 		return;
 	}
-	if (stopped != NULL && !str_eq(r->r.target, "latest"))
+	if (stopped == NULL)
+		printf("Warning: %s did not report whether the target was reached.\n", r->r.member);
+	else if (json_is_true(json_path(own, "prepared.ended_early")))
+		printf("Warning: %s.\n", stopped);
+	else if (!str_eq(r->r.target, "latest"))
 		printf("The target was reached: %s\n", stopped);
 	printf("EVERY TRANSACTION committed after %s%s WILL BE LOST", target_text(r->r.target).s,
 		r->r.timeline_fixed ? " of that timeline" : "");

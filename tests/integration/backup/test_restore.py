@@ -99,7 +99,8 @@ def test_targets_refusals_and_undo(backups):
     b.insert(5)
     b.ctl("restore", "--to", "latest", "--force")
     b.wait_rows([1, 2, 3, 5])
-    b.ctl("restore", "--to", between, "--force")
+    out = b.ctl("restore", "--to", between, text="y\n")
+    assert "ends BEFORE THE TARGET (last completed transaction" in out.split("[y/N]")[0] and "was reached" not in out, out
     b.wait_rows([1, 2, 4])
     assert n1.copies() == 1 and "replaced by a restore" in b.ctl("backup", "list")
 

@@ -57,12 +57,13 @@ struct replay {
 	int64_t timeline;
 	const char *setting;  /* recovery_target... with its value; NULL = to the end of WAL */
 	const char *more_wal; /* a directory with WAL that the archive may lack; may be NULL */
-	/* Of an abandoned timeline, which had no commit after its last one: the start of its last
-	 * segment. WAL may end from there on, before the target. 0 = it may not. */
+	/* Of an abandoned timeline, which may have had no commit after the target: the start of its
+	 * last archived segment. WAL may end from there on, before the target. 0 = it may not. */
 	uint64_t may_end_from;
 	bool promote;
 	void (*while_open)(const struct job *j); /* after the promotion; may be NULL */
-	char stopped_at[160];			 /* result: PostgreSQL's words for it */
+	char stopped_at[320];			 /* result: PostgreSQL's words for it */
+	bool ended_early; /* result: WAL ended before the target, and .stopped_at is a warning */
 };
 
 /* main.c */

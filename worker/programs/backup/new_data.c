@@ -157,6 +157,8 @@ void step_bootstrap(struct job *j)
 	}
 	files_remove(path_of("%s/patroni.dynamic.json", dir.s).s);
 	move_up(dir.s, j->data.s);
+	if (replay.ended_early)
+		printf("warning: %s\n", replay.stopped_at);
 	printf("restored backup %s of stanza %s to %s, on the new timeline %lld\n", plan.backup,
 		repo.stanza, plan.target, (long long)replay.timeline);
 	fflush(stdout);

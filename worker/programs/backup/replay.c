@@ -244,10 +244,16 @@ void replay_run(const struct job *j, struct replay *p)
 		return;
 	if (!replayed_all(p, file.s))
 		explain(file.s);
+	/* Nothing proves that the timeline was archived to its end. */
+	char last[100] = "replay found no commit after the backup";
+	log_has(file.s, "last completed transaction", last, sizeof(last));
 	p->setting = NULL;
 	if (p->promote && !recover(j, p, file.s))
 		explain(file.s);
+	p->ended_early = true;
 	snprintf(p->stopped_at, sizeof(p->stopped_at),
-		"the archived WAL of timeline %lld has no later commit, and all of it was replayed",
-		(long long)p->timeline);
+		"the archived WAL of the abandoned timeline %lld ends BEFORE THE TARGET (%s). If "
+		"that "
+		"timeline had later commits that were never archived, they are missing",
+		(long long)p->timeline, last);
 }

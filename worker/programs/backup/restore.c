@@ -181,8 +181,9 @@ static json_t *restore_copy(struct job *j, const struct restore *r)
 	replay.may_end_from = plan_may_end_from(&repo, r);
 	replay_run(j, &replay);
 	struct pg_control k = data_control(j->other.s);
-	return json_pack("{s:s,s:o,s:o}", "dir", "new", "stopped_at", text_json(replay.stopped_at),
-		"lsn", lsn_json(control_lsn(&k)));
+	return json_pack("{s:s,s:o,s:b,s:o}", "dir", "new", "stopped_at",
+		text_json(replay.stopped_at), "ended_early", replay.ended_early, "lsn",
+		lsn_json(control_lsn(&k)));
 }
 
 void step_restore(struct job *j)
