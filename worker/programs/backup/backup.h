@@ -136,7 +136,7 @@ void step_list(struct job *j);
 void archive_flush(const struct repo *r);
 
 /* restore.c */
-void restore_promote(const struct repo *r, struct replay *p, bool keep_ready);
+void restore_promote(const struct repo *r, struct replay *p);
 struct path restore_setting(const struct restore *plan, bool to_end);
 void step_survey(struct job *j);
 void step_plan(struct job *j);

@@ -145,7 +145,7 @@ void step_bootstrap(struct job *j)
 		.timeline = plan.timeline,
 		.setting = setting.s[0] != '\0' ? setting.s : NULL,
 		.may_end_from = plan_may_end_from(&repo, &plan) };
-	restore_promote(&repo, &replay, false);
+	restore_promote(&repo, &replay);
 	if (data_control(dir.s).checkpoint_lsn < plan.replay_to)
 		fail("WAL replay ended before the last archived segment");
 	json_t *names = files_list(dir.s), *name;

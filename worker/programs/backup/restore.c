@@ -226,14 +226,24 @@ static void unqueue_foreign_wal(const char *dir, int64_t timeline)
 	}
 }
 
-/* The new timeline gets an ID above all that the DCS and the archive know (X80). */
-void restore_promote(const struct repo *r, struct replay *p, bool keep_ready)
+/* A new timeline gets an ID above all that the DCS and the archive know (X80). */
+static int64_t highest_taken(const struct repo *r)
+{
+	int64_t taken = request_number(r->j, "taken_timeline"), highest = timelines_highest(r);
+	return highest > taken ? highest : taken;
+}
+
+static int64_t newest_archived(const struct repo *r)
 {
 	static struct lineage newest; /* large */
-	AUTO(buf) history = BUF_INIT(OUTPUT_MAX);
-	int64_t taken = request_number(r->j, "taken_timeline"), highest = timelines_highest(r);
-	taken = highest > taken ? highest : taken;
 	timelines_newest(r, &newest);
+	return newest.timeline;
+}
+
+static void promote_above(const struct repo *r, struct replay *p, int64_t taken)
+{
+	AUTO(buf) history = BUF_INIT(OUTPUT_MAX);
+	int64_t replaced = newest_archived(r);
 	timelines_fetch(r, p->dir, p->timeline, taken);
 	p->promote = true;
 	replay_run(r->j, p);
@@ -241,11 +251,14 @@ void restore_promote(const struct repo *r, struct replay *p, bool keep_ready)
 	struct path file = path_of("%s/pg_wal/%08X.history", p->dir, (uint32_t)p->timeline);
 	if (p->timeline <= taken || !files_read(file.s, &history))
 		fail("the promotion did not begin a timeline after %lld", (long long)taken);
-	buf_addf(&history, RESTORE_NOTE "\n", (long long)clock_wall_us(),
-		(long long)newest.timeline);
+	buf_addf(&history, RESTORE_NOTE "\n", (long long)clock_wall_us(), (long long)replaced);
 	files_write(file.s, buf_str(&history));
-	if (!keep_ready)
-		unqueue_foreign_wal(p->dir, p->timeline);
+}
+
+void restore_promote(const struct repo *r, struct replay *p)
+{
+	promote_above(r, p, highest_taken(r));
+	unqueue_foreign_wal(p->dir, p->timeline);
 }
 
 /* The target latest includes what was written during the preparation, archived or not. */
@@ -267,37 +280,57 @@ static void extend_to_latest(
 	p->more_wal = k.valid ? wal->s : NULL;
 }
 
+/* Returns the new timeline. */
+static int64_t promote_copy(const struct repo *repo, const struct restore *r, json_t *note)
+{
+	struct path dir = dir_of(repo->j, note), setting = restore_setting(r, true), wal;
+	struct replay replay = { .repo = repo,
+		.dir = dir.s,
+		.timeline = r->timeline,
+		.setting = setting.s[0] != '\0' ? setting.s : NULL };
+	/* Without recovery.signal the next start would have replayed past the target. */
+	if (json_object_get(note, "promoting") != NULL)
+		fail("the end of the recovery was interrupted");
+	plan_check_tablespaces(repo, r->backup);
+	if (str_eq(r->target, "latest"))
+		extend_to_latest(repo, r, &replay, &wal);
+	replay.may_end_from = plan_may_end_from(repo, r);
+	json_object_set_new(note, "promoting", json_true());
+	write_note(repo->j, note);
+	restore_promote(repo, &replay);
+	return replay.timeline;
+}
+
+/* An undo only chooses its timeline ID here. If it is aborted, the running data may take the same
+ * ID, so the data that was set aside must not change before the decision. */
 void step_promote(struct job *j)
 {
 	struct restore r = request_of(j);
 	json_t *note = need_note(j, r.id);
 	struct repo repo;
 	bool undo = str_eq(r.target, RESTORE_UNDO);
-	struct path dir = dir_of(j, note), setting = restore_setting(&r, true), wal;
-	struct replay replay = { .repo = &repo,
-		.dir = dir.s,
-		.timeline = r.timeline,
-		.setting = setting.s[0] != '\0' && !undo ? setting.s : NULL };
 	if (json_object_get(note, "timeline") == NULL) {
-		/* Without recovery.signal the next start would have replayed past the target. */
-		if (json_object_get(note, "promoting") != NULL && !undo)
-			fail("the end of the recovery was interrupted");
 		repo_need(j, &repo);
-		struct pg_control k = data_control(dir.s);
-		if (undo)
-			replay.timeline = control_timeline(&k);
-		else
-			plan_check_tablespaces(&repo, r.backup);
-		if (str_eq(r.target, "latest"))
-			extend_to_latest(&repo, &r, &replay, &wal);
-		replay.may_end_from = plan_may_end_from(&repo, &r);
-		json_object_set_new(note, "promoting", json_true());
-		write_note(j, note);
-		restore_promote(&repo, &replay, undo);
-		json_object_set_new(note, "timeline", json_integer(replay.timeline));
+		int64_t timeline = undo ? highest_taken(&repo) + 1 : promote_copy(&repo, &r, note);
+		json_object_set_new(note, "timeline", json_integer(timeline));
+		json_object_set_new(note, "promote_later", json_boolean(undo));
 		write_note(j, note);
 	}
 	json_object_update(j->response, note);
+}
+
+/* After an interruption this may end on a later timeline, which the rules accept. The WAL that the
+ * old data had not archived stays queued, because it is part of the new timeline's history. */
+static void promote_old_data(const struct job *j, const struct restore *r, json_t *note)
+{
+	struct repo repo;
+	struct path dir = dir_of(j, note);
+	struct pg_control k = data_control(dir.s);
+	struct replay replay = { .repo = &repo, .dir = dir.s, .timeline = control_timeline(&k) };
+	repo_need(j, &repo);
+	promote_above(&repo, &replay, r->data_timeline - 1);
+	json_object_del(note, "promote_later");
+	write_note(j, note);
 }
 
 void step_set_aside(struct job *j)
@@ -311,6 +344,8 @@ void step_lead(struct job *j)
 	json_t *note = need_note(j, r.data_id);
 	if (json_integer_value(json_object_get(note, "timeline")) != r.data_timeline)
 		fail("the restored copy is not on timeline %lld", (long long)r.data_timeline);
+	if (json_is_true(json_object_get(note, "promote_later")))
+		promote_old_data(j, &r, note);
 	copies_activate(j, dir_of(j, note).s, r.data_id);
 	step_abandon(j);
 }
