@@ -13,7 +13,8 @@ void restore_decode(const json_t *value, struct restore *out)
 		.timeline = key_number(value, "timeline", UINT32_MAX),
 		.timeline_fixed = json_is_true(json_object_get(value, "timeline_fixed")),
 		.data_id = key_number(value, "data_id", INT64_MAX),
-		.data_timeline = key_number(value, "data_timeline", UINT32_MAX) };
+		.data_timeline = key_number(value, "data_timeline", UINT32_MAX),
+		.data_replaced = key_number(value, "data_replaced", UINT32_MAX) };
 	for (enum restore_phase phase = RESTORE_NONE; phase < RESTORE_PHASE_COUNT; phase++) {
 		if (str_eq(json_path_str(value, "phase"), restore_phase_word(phase)))
 			r.phase = phase;
@@ -36,12 +37,13 @@ json_t *restore_encode(const struct restore *r)
 {
 	char replay_to[20];
 	str_from_lsn(r->replay_to, replay_to);
-	return json_pack("{s:I,s:s,s:s,s:s,s:s,s:s,s:I,s:b,s:s,s:s,s:I,s:I,s:s}", "id",
+	return json_pack("{s:I,s:s,s:s,s:s,s:s,s:s,s:I,s:b,s:s,s:s,s:I,s:I,s:I,s:s}", "id",
 		(json_int_t)r->id, "phase", restore_phase_word(r->phase), "system_id", r->system_id,
 		"member", r->member, "target", r->target, "backup", r->backup, "timeline",
 		(json_int_t)r->timeline, "timeline_fixed", r->timeline_fixed, "replay_to",
 		replay_to, "reason", r->reason, "data_id", (json_int_t)r->data_id, "data_timeline",
-		(json_int_t)r->data_timeline, "data_member", r->data_member);
+		(json_int_t)r->data_timeline, "data_replaced", (json_int_t)r->data_replaced,
+		"data_member", r->data_member);
 }
 
 void restore_decode_member(const json_t *value, struct member *out)

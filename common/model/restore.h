@@ -36,6 +36,7 @@ struct restore {
 	char reason[PGU_TEXT_BYTES]; /* why it was aborted */
 	/* The last attempt that reached the phase restored; 0 = none. Later attempts keep these. */
 	int64_t data_id, data_timeline;
+	int64_t data_replaced; /* the timeline that the cluster was on before it; 0 = unknown */
 	char data_member[LIMIT_NAME];
 };
 
@@ -72,6 +73,7 @@ struct restore_facts {
 	int64_t copy_id;	   /* the attempt whose copy is ready; 0 = none */
 	int64_t clone_id;	   /* .data_id when the last clone began */
 	int64_t promoted_to;	   /* the timeline that RESTORE_STEP_PROMOTE has begun */
+	int64_t replaces;	   /* the timeline that the cluster was on before that step */
 	int64_t phase_since_ms;	   /* when this worker first saw the phase */
 	enum restore_step running; /* as TASK_RESTORE */
 	int64_t steps_id;	   /* the attempt that the steps are of */

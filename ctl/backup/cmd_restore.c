@@ -402,9 +402,10 @@ static const json_t *best_old_data(struct run *r, const json_t *body)
 		primary = was_primary;
 	}
 	if (best == NULL)
-		fail("No member has the old data. The archive may still have its timeline: see `%s "
-		     "backup list`",
-			r->c->prog);
+		fail("No running member has the data that the restore replaced; nothing was "
+		     "changed. Start one that has it, or restore that data from the archive: `%s "
+		     "restore --to latest --timeline %lld`",
+			r->c->prog, (long long)r->r.data_replaced);
 	if (!primary)
 		printf("The former primary is not among them, so the data of %s and the archive "
 		       "are "

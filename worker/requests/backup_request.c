@@ -196,11 +196,12 @@ static bool describe(struct requests *rq, uint64_t id, const json_t *body, struc
 	json_auto_t *value = json_deep_copy(body);
 	int64_t new_id = clock_wall_us() / 1000;
 	json_object_update_new(value,
-		json_pack("{s:I,s:s,s:s,s:s,s:s,s:I,s:I,s:s}", "id",
+		json_pack("{s:I,s:s,s:s,s:s,s:s,s:I,s:I,s:I,s:s}", "id",
 			(json_int_t)(new_id > c->restore.id ? new_id : c->restore.id + 1), "phase",
 			"preparing", "system_id", c->init, "member", rq->g->welcome.name, "reason",
 			"", "data_id", (json_int_t)(last != NULL ? last->data_id : 0),
 			"data_timeline", (json_int_t)(last != NULL ? last->data_timeline : 0),
+			"data_replaced", (json_int_t)(last != NULL ? last->data_replaced : 0),
 			"data_member", last != NULL ? last->data_member : ""));
 	restore_decode(value, out);
 	out->version = c->restore.version;

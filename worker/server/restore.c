@@ -179,6 +179,7 @@ void restore_set_phase(struct server *srv, const struct ha_action *a)
 	if (r.phase == RESTORE_RESTORED) {
 		r.data_id = r.id;
 		r.data_timeline = w->facts.promoted_to;
+		r.data_replaced = w->facts.replaces;
 		memcpy(r.data_member, r.member, sizeof(r.data_member));
 	}
 	w->writing = true;
@@ -389,8 +390,10 @@ static void finish_job(struct restore_task *t)
 	struct restore_work *w = t->work;
 	json_auto_t *doc = backup_response(w->srv, t->co.data.data, t->co.data.len, t->co.note);
 	bool ok = pgu_outcome_of(doc) == PGU_OK;
-	if (ok && w->facts.running == RESTORE_STEP_PROMOTE)
+	if (ok && w->facts.running == RESTORE_STEP_PROMOTE) {
 		w->facts.promoted_to = json_integer_value(json_object_get(doc, "timeline"));
+		w->facts.replaces = json_integer_value(json_object_get(doc, "replaces"));
+	}
 	finish(t, pgu_outcome_of(doc),
 		ok ? step_names[w->facts.running] : json_path_str(doc, "error"));
 }

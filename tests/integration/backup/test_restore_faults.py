@@ -1,6 +1,7 @@
 """A restore that is killed in any step ends with one set of data on all members, and never with two primaries."""
 import contextlib
 import os
+import pathlib
 
 from backup_rig import BOUND, aside, kill_node
 from cluster import WriteProbe
@@ -30,6 +31,44 @@ def replace_worker(m):
 
 def rows_of(m):
     return [v for v, in m.sql("SELECT v FROM probe")]
+
+
+def check_undo_after_a_missed_failover(b, stale, target):
+    others = [m for m in b.c.members if m is not stale]
+    kill_node(stale)
+    b.c.store.delete("leader")
+    b.c.store.delete("members/" + stale.name)
+    leader = b.c.wait_leader(BOUND, but=stale)
+    b.insert(-2)
+    rows = rows_of(leader)
+    b.wait_rows(rows, others)
+    timeline = int(leader.sql("SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)")[0][0], 16)
+    b.ctl("restore", "--to", target, "--force")
+    stale.start()
+    b.wait_rows([-1])
+
+    # Only the primary of an earlier timeline has old data.
+    kept = {m: "%s/data.restore/before-%d" % (m.dir, b.stored()["data_id"]) for m in others}
+    for path in kept.values():
+        os.rename(path, path + ".away")
+    out = b.ctl("restore", "--undo", "--force", status=1)
+    assert "lacks the commits of timeline %d" % timeline in out and "--to latest --timeline %d" % timeline in out, out
+    for path in kept.values():
+        os.rename(path + ".away", path)
+
+    # Until the decision an undo can be aborted, so the old data is unchanged until then.
+    control = pathlib.Path(kept[leader], "global/pg_control")
+    before = control.read_bytes()
+    b.hold("activate")
+    with b.spawn("restore", "--undo", "--force") as command:
+        try:
+            b.wait_held("activate")
+        finally:
+            command.kill()
+    assert b.stored()["phase"] == "restored" and control.read_bytes() == before
+    restart(leader)
+    b.release("activate")
+    b.wait_rows(rows)
 
 
 def test_faults_before_the_decision_keep_the_old_data(backups):
@@ -80,6 +119,7 @@ def test_faults_before_the_decision_keep_the_old_data(backups):
     assert writers.missing_on(leader) == [] and writers.overlaps() == []
     b.wait_rows(rows_of(leader))
     wait_until(lambda: all(aside(m) == [] for m in b.c.members), BOUND, "the copies are removed")
+    check_undo_after_a_missed_failover(b, leader, target)
 
 
 def test_faults_that_the_restore_survives(backups):

@@ -112,6 +112,17 @@ static struct pg_control need_old_data(const struct job *j, const struct restore
 	return k;
 }
 
+/* A member that was down has set aside data from before later failovers. It may follow, but as the
+ * leader it would drop their commits. */
+static struct pg_control need_old_data_to_lead(const struct job *j, const struct restore *r)
+{
+	struct pg_control k = need_old_data(j, r);
+	if (control_timeline(&k) < r->data_replaced)
+		fail("its old data is of timeline %lld, and lacks the commits of timeline %lld",
+			(long long)control_timeline(&k), (long long)r->data_replaced);
+	return k;
+}
+
 static void check_member(const struct repo *repo, const char *label)
 {
 	struct backup b = plan_find(repo, label);
@@ -130,7 +141,7 @@ void step_plan(struct job *j)
 	struct restore r = request_of(j);
 	struct repo repo;
 	if (str_eq(r.target, RESTORE_UNDO)) {
-		struct pg_control k = need_old_data(j, &r);
+		struct pg_control k = need_old_data_to_lead(j, &r);
 		respond_with(j, "timeline", json_integer(control_timeline(&k)));
 		respond_with(j, "lsn", lsn_json(control_lsn(&k)));
 		respond_with(j, "was_primary", json_boolean(k.min_recovery_lsn == 0));
@@ -280,6 +291,14 @@ static void extend_to_latest(
 	p->more_wal = k.valid ? wal->s : NULL;
 }
 
+/* The archive lacks the cluster's last timeline if archiving has failed. */
+static int64_t replaced_timeline(const struct repo *r)
+{
+	struct pg_control k = data_control(r->j->data.s);
+	int64_t archived = newest_archived(r);
+	return k.valid && control_timeline(&k) > archived ? control_timeline(&k) : archived;
+}
+
 /* Returns the new timeline. */
 static int64_t promote_copy(const struct repo *repo, const struct restore *r, json_t *note)
 {
@@ -311,6 +330,9 @@ void step_promote(struct job *j)
 	bool undo = str_eq(r.target, RESTORE_UNDO);
 	if (json_object_get(note, "timeline") == NULL) {
 		repo_need(j, &repo);
+		if (undo)
+			need_old_data_to_lead(j, &r);
+		json_object_set_new(note, "replaces", json_integer(replaced_timeline(&repo)));
 		int64_t timeline = undo ? highest_taken(&repo) + 1 : promote_copy(&repo, &r, note);
 		json_object_set_new(note, "timeline", json_integer(timeline));
 		json_object_set_new(note, "promote_later", json_boolean(undo));
