@@ -13,9 +13,10 @@
 #include "ctl/backup/backup.h"
 #include "ctl/backup/target.h"
 
-#define ROUTE	    "/pgregent/restore"
-#define REQUEST_MS  40000
-#define PATIENCE_MS 120000 /* without any change, while no member reports work */
+#define ROUTE	      "/pgregent/restore"
+#define REQUEST_MS    40000
+#define PATIENCE_MS   120000 /* without any change, while no member reports work */
+#define UNLOGGED_NOTE "All unlogged tables will be empty.\n"
 
 struct run {
 	struct ctl *c;
@@ -357,6 +358,7 @@ static void restore(struct run *r)
 	wait_for(r, id, RESTORE_PREPARING);
 	if (r->r.phase == RESTORE_PREPARING) {
 		print_loss(r);
+		printf(UNLOGGED_NOTE);
 		put_format(question, sizeof(question),
 			"Disconnect all clients, and replace the data of cluster %s?", r->v.scope);
 		if (args_has(r->a, "check") || !agrees(r, question)) {
@@ -430,6 +432,7 @@ static void undo(struct run *r)
 	       "committed "
 	       "since that restore WILL BE LOST.\n",
 		member_str(member, "name"), backup_time(r->r.data_id / 1000 * 1000000).s);
+	printf(UNLOGGED_NOTE);
 	if (!agrees(r, "Disconnect all clients, and go back to that data?"))
 		fail("Nothing was changed");
 	json_object_set_new(body, "action", json_string("start"));

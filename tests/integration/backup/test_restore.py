@@ -90,12 +90,14 @@ def test_targets_refusals_and_undo(backups):
     wait_until(lambda: aside(n0) == aside(n1) == [], BOUND, "the copies are removed")
     assert b.wait_rows([1, 2, 3]) is n0
 
-    b.ctl("restore", "--to", lsn, "--force")
+    n0.sql("CREATE UNLOGGED TABLE scratch AS SELECT 1")
+    assert "unlogged tables will be empty" in b.ctl("restore", "--to", lsn, "--force")
     b.wait_rows([1, 2])
     between = b.insert(4)
     b.operator.finds("restore_keeps_old_data", n1, "data.restore", "--finish")
-    assert "WILL BE LOST" in b.ctl("restore", "--undo", text="y\n")
-    b.wait_rows([1, 2, 3])
+    out = b.ctl("restore", "--undo", text="y\n")
+    assert "WILL BE LOST" in out and "unlogged tables will be empty" in out, out
+    assert b.wait_rows([1, 2, 3]).sql("SELECT * FROM scratch") == []
     b.insert(5)
     b.ctl("restore", "--to", "latest", "--force")
     b.wait_rows([1, 2, 3, 5])
