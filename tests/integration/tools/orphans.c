@@ -12,7 +12,7 @@ int main(int argc, char **argv)
 	long batch = argc > 2 ? strtol(argv[2], NULL, 10) : 1000;
 	if (batch < 1)
 		return 2;
-	for (long left = count; left > 0; left -= batch) {
+	for (volatile long left = count; left > 0; left -= batch) {
 		pid_t parent = fork();
 		if (parent < 0)
 			return 1;
