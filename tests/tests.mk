@@ -92,11 +92,11 @@ ON_STORES := test_cluster or test_ha_life or test_sync or test_failsafe or test_
 # Patroni's raft speaks another protocol: there is no cluster of both on it.
 on_store = $(if $(K),$(K),$(ON_STORES)$(if $(filter raft,$(1)),, or test_mixed))
 integration-stores: ## the main cluster tests on the other kinds of DCS; STORES="consul"
-	@$(MAKE) --no-print-directory SAN=1 integration-bins integration-debs
+	@$(MAKE) --no-print-directory SAN=1 integration-bins integration-debs-full
 	@set -e; $(foreach s,$(STORES),echo "=== $(s)"; PGREGENT_STORE=$(s) tests/run/integration.sh "$(call on_store,$(s))";)
 # Every test that builds a cluster, on each of the other kinds of DCS.
 integration-stores-all: ## all cluster tests on the other kinds of DCS
-	@$(MAKE) --no-print-directory SAN=1 integration-bins integration-debs integration-released
+	@$(MAKE) --no-print-directory SAN=1 integration-bins integration-debs-full integration-released
 	@status=0; for store in $(STORES); do echo "=== $$store"; [ $$store = raft ] && except="not test_mixed" || except=; \
 		PGREGENT_STORE=$$store tests/run/integration.sh "$$except" $(addprefix tests/integration/,api cluster ctl faults replication pg_upgrade/test_pg_upgrade.py) || \
 		status=1; done; exit $$status

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # make deb-test: the packages as a user has them, in a clean Debian that debootstrap makes. Ends with "N passed, N failed";
 # all that it made is removed. K= chooses parts: "life units setup places migrate".
-#   quick    the packages alone, on a copy of this machine's own system and without systemd: a part of make test
+#   quick    the packages alone, on a copy of this machine's own system and without systemd: a part of make test-full
 # PGREGENT_DEB_DIR: a directory that stays, with the clean system; the next run uses it again, and packages that are newer than all that they
 # are made of.
 set -u

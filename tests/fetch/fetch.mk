@@ -1,8 +1,8 @@
 # Programs that Debian 12 does not have in the version that the tests need, from a newer Debian.
-integration-debs: $(DEBS)/trixie/usr/bin/patroni $(DEBS)/pg17.ready $(DEBS)/kube.ready
+integration-debs: $(DEBS)/trixie/usr/bin/patroni $(DEBS)/kube.ready
 integration-debs: $(DEBS)/zookeeper.ready
 # What make test does not need.
-integration-debs-full: integration-debs $(DEBS)/pgbouncer.ready
+integration-debs-full: integration-debs $(DEBS)/pgbouncer.ready $(DEBS)/pg17.ready
 $(DEBS)/zookeeper.ready: tests/fetch/unpack-zookeeper.sh tests/fetch/unpack-deb.sh
 	@tests/fetch/unpack-zookeeper.sh $(DEBS)/zookeeper
 	@[ -e $(DEBS)/zookeeper.unavailable ] || touch $@

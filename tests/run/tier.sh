@@ -68,7 +68,8 @@ tests_of_a_release() { # seeds for the simulator, then targets and variables for
 	step "make install" tests/install/run.sh
 	# These two may both call apt, so they run one after the other.
 	step containers tests/docker/run-quick.sh
-	step packages tests/deb/run.sh quick
+	# The package needs a build of its own, for which make test has no time.
+	[ "$tier" = test ] || step packages tests/deb/run.sh quick
 	join_steps
 }
 
