@@ -26,9 +26,10 @@ struct sent {
 	int64_t at_ms;
 };
 
-static const char *const ops[DCS_OP_COUNT] = { "read", "acquire", "renew", "adopt", "release",
-	"touch", "init_race", "init_set", "init_cancel", "config", "status", "failsafe", "history",
-	"failover", "sync", "delete_sync", "pg_upgrade", "delete_cluster" };
+static const char *const ops[] = { "read", "acquire", "renew", "adopt", "release", "touch",
+	"init_race", "init_set", "init_cancel", "config", "status", "failsafe", "history",
+	"failover", "sync", "delete_sync", "pg_upgrade", "restore", "delete_cluster" };
+_Static_assert(sizeof(ops) / sizeof(ops[0]) == DCS_OP_COUNT, "each operation has a name");
 static const char *const outcomes[] = { "ok", "conflict", "denied", "unknown" };
 
 static void print(json_t *doc)
