@@ -269,6 +269,9 @@ static void tell_collision(struct server *srv)
 void slots_sync(struct server *srv)
 {
 	const struct pg_sql *f = &srv->probe.facts;
+	/* The list of slots is older than our last change; slots_sync_again() follows its query. */
+	if (srv->slots_again && srv->probe.pending)
+		return;
 	srv->slots_again = false;
 	/* Before the first view nobody is known, and every slot would be unwanted. */
 	if (!srv->store->fresh || !srv->g->set.use_slots || !f->valid || !f->slots_valid ||
