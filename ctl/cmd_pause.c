@@ -125,12 +125,16 @@ static void toggle(struct ctl *c, const struct args *a, bool paused)
 	source_read(c, scope_arg(c, a), &v);
 	if (v.config_unreadable)
 		fail(CHANGE_UNREADABLE, LIMIT_DCS_VALUE);
-	if (document_paused(v.config) == paused)
+	/* Members stay in maintenance mode if the DCS loses /config, so they are asked. */
+	bool lost = !paused && v.config == NULL;
+	if (!lost && document_paused(v.config) == paused)
 		fail(paused ? "Cluster is already paused" : "Cluster is not paused");
 	json_t *body = json_object();
 	(void)json_object_set_new(body, "pause", paused ? json_true() : json_null());
 	send_patch(c, &v, body, &ans);
 	json_decref(body);
+	if (lost && ans.status == 503)
+		fail("Cluster is not paused");
 	if (ans.status != 200)
 		printf("Failed: %s cluster management status code=%ld, (%s)\n",
 			paused ? "pause" : "resume", ans.status, ans.body);

@@ -123,6 +123,17 @@ static void put_init_back(struct sim *s)
 		}
 }
 
+/* The DCS lost the end of a pause before a member had read it, so the operator resumes again. */
+static void resume_again(struct sim *s)
+{
+	for (unsigned i = 0; i < s->cfg.member_count && !s->dcs.now.c.config_present; i++)
+		if (s->nodes[i].on && worker_settings(s, (int)i)->pause &&
+			!sim_config_now(s)->pause) {
+			sim_log(s, (int)i, "operator: resumes again");
+			dcs_put_config(s, s->settings_count);
+		}
+}
+
 /* ---- the driver ---- */
 
 void late_fault(struct sim *s, const struct sim_fault *f, bool begin)
@@ -155,6 +166,7 @@ void late_heal(struct sim *s)
 		s->nodes[i].rules_stopped_ms = 0;
 	}
 	put_init_back(s);
+	resume_again(s);
 }
 
 void late_check_end(struct sim *s)

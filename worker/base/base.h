@@ -22,6 +22,7 @@ struct worker_base {
 	struct settings set;	     /* in force; config.c makes them */
 	char api_url[LIMIT_URL];     /* where others reach our REST interface; config.c */
 	const json_t *tree;	     /* the local configuration: file and environment; config.c */
+	const json_t *dynamic;	     /* the dynamic configuration that is in force; config.c */
 	const struct ha_memory *mem; /* what the rules remember, to be read */
 	struct shm page;	     /* for api; publish.c and heir.c, each its own documents */
 	struct link link;

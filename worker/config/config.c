@@ -320,7 +320,7 @@ static void adopt_document(struct config *cf, json_t *take)
 {
 	bool paused = cf->g->set.pause;
 	json_decref(cf->dynamic);
-	cf->dynamic = take;
+	cf->g->dynamic = cf->dynamic = take;
 	cf->cache_dirty = true;
 	tell_dynamic(cf);
 	apply(cf);
@@ -381,7 +381,7 @@ static void on_cached(struct host *h, const struct host_reply *r, void *arg)
 	log_info("using the dynamic configuration from patroni.dynamic.json until the DCS provides "
 		 "one");
 	json_decref(cf->dynamic);
-	cf->dynamic = doc;
+	cf->g->dynamic = cf->dynamic = doc;
 	apply(cf);
 }
 
@@ -477,6 +477,7 @@ enum err_code config_start(struct config *cf, const char *path, struct err *err)
 	keep_for_next(cf);
 	const json_t *initial = json_path(cf->local.tree, "bootstrap.dcs");
 	cf->dynamic = json_is_object(initial) ? json_deep_copy(initial) : json_object();
+	cf->g->dynamic = cf->dynamic;
 	if (cf->dynamic == NULL)
 		return err_set(err, ERR_NOMEM, 0, "configuration");
 	dynamic_warn_tags(json_object_get(cf->local.tree, "tags"));

@@ -119,6 +119,12 @@ static void change(struct config_write *c)
 	json_auto_t *stored = now->config_valid
 				      ? json_read(now->config_json, strlen(now->config_json), &err)
 				      : NULL;
+	/* Only a leader writes a lost /config again, and maintenance mode elects none. The request
+	 * to resume therefore starts from this member's copy. */
+	bool restores = !c->put && !now->config_present && c->reread && c->rq->g->set.pause &&
+			json_object_get(c->body, "pause") != NULL;
+	if (restores)
+		stored = json_deep_copy(c->rq->g->dynamic);
 	if (!c->put && !json_is_object(stored)) {
 		err_set(&err, ERR_LIMIT, 0, CHANGE_UNREADABLE, LIMIT_DCS_VALUE);
 		if (!ask_store(c))
@@ -150,7 +156,9 @@ static void change(struct config_write *c)
 	}
 	struct dcs_op op = { .kind = DCS_SET_CONFIG,
 		.value = c->text,
-		.when = c->put ? DCS_ANY : dcs_when_read(now->config_version) };
+		.when = c->put	   ? DCS_ANY
+			: restores ? DCS_ABSENT
+				   : dcs_when_read(now->config_version) };
 	dcs_submit(c->rq->store->dcs, &op, on_config, c);
 }
 

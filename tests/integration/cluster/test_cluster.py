@@ -2,13 +2,14 @@
 node loss, pause, restart, reinitialise. The faults of processes, store and disk: test_fault_*."""
 import os
 import signal
+import subprocess
 import time
 
 import pytest
 
 from cluster import Cluster, WriteProbe
 from faults import Writers
-from util import wait_until
+from util import program, wait_until
 
 
 @pytest.fixture
@@ -96,6 +97,39 @@ def test_pause_and_resume(cluster):
     time.sleep(4)
     assert not any(m.is_primary() for m in c.members)
     assert n0.status("/config", "PATCH", {"pause": None})[0] == 200
+    settled(c)
+
+
+def test_a_restart_in_maintenance_mode_makes_no_primary_of_a_former_one(cluster):
+    c = cluster
+    n0 = c.leader()
+    n0.kill_all()
+    new = c.wait_leader(25, but=n0)
+    new.sql("INSERT INTO probe VALUES (1, 'after the failover')")
+    assert new.status("/config", "PATCH", {"pause": True})[0] == 200
+    wait_until(lambda: all((c.store.json("members/" + m.name) or {}).get("pause") for m in c.others(n0)), 20, "pause is seen")
+    os.kill(new.postmaster(), signal.SIGQUIT)
+    wait_until(lambda: c.store.get("leader") is None, 20, "the leader key is released")
+    n0.start()
+    wait_until(lambda: "rule=A16" in n0.proc.text(), 30, "n0 leaves PostgreSQL down")
+    assert n0.post_when_free("/restart") == (200, "restarted successfully")
+    assert n0.sql("SELECT pg_is_in_recovery()") == [(True,)] and c.store.get("leader") is None
+    assert new.status("/config", "PATCH", {"pause": None})[0] == 200
+    assert settled(c).sql("SELECT v FROM probe") == [(1,)]
+
+
+def test_resume_works_after_the_dcs_has_lost_the_configuration(cluster):
+    c = cluster
+    n0 = c.leader()
+    assert n0.status("/config", "PATCH", {"pause": True, "loop_wait": 2})[0] == 200
+    wait_until(lambda: all((c.store.json("members/" + m.name) or {}).get("pause") for m in c.members), 20, "pause is seen")
+    os.kill(n0.postmaster(), signal.SIGQUIT)
+    wait_until(lambda: c.store.get("leader") is None, 20, "the leader key is released")
+    c.store.delete("config")
+    assert n0.status("/config", "PATCH", {"ttl": 30})[0] == 503
+    done = subprocess.run([program("pgregentctl"), "-c", n0.yml, "resume"], capture_output=True, text=True, timeout=60)
+    assert done.stdout == "Success: cluster management is resumed\n", done.stderr
+    assert c.store.json("config")["loop_wait"] == 2 and "pause" not in c.store.json("config")
     settled(c)
 
 
