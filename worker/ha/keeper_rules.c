@@ -231,6 +231,7 @@ static void give_up(struct keeper *k, enum ha_outcome outcome)
 	bool open_end = outcome != HA_OUT_OK && outcome != HA_OUT_CONFLICT;
 	k->given_up_version = open_end ? k->key_version : 0;
 	k->released_version = outcome == HA_OUT_OK ? k->key_version : 0;
+	k->refused_version = outcome == HA_OUT_CONFLICT ? k->key_version : 0;
 }
 
 static void tick(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
@@ -352,15 +353,28 @@ static void on_snapshot(
 	}
 }
 
+static void refuse(struct keeper_plan *plan, enum keeper_op op)
+{
+	struct keeper_action *a = add(plan, KEEPER_DONE);
+	a->op = op;
+	a->outcome = HA_OUT_CONFLICT;
+}
+
 static void on_command(
 	struct keeper *k, const struct keeper_event *ev, struct keeper_plan *plan, int64_t now_ms)
 {
 	bool adopt = ev->kind == KEEPER_ACQUIRE && ev->leader_version != 0;
 	if (adopt && (k->phase == KEEPER_ZEROING || k->phase == KEEPER_RELEASING)) {
 		/* The key that the rules still see is the one that is being given away. */
-		struct keeper_action *a = add(plan, KEEPER_DONE);
-		a->op = KEEPER_OP_ADOPT;
-		a->outcome = HA_OUT_CONFLICT;
+		refuse(plan, KEEPER_OP_ADOPT);
+		return;
+	}
+	if (ev->kind == KEEPER_RELEASE && k->phase == KEEPER_ADOPTING && !k->ttl_seq &&
+		k->refused_version != 0 && k->adopt_version == k->refused_version) {
+		/* Only its owner may delete the key of an earlier process, so it is adopted first.
+		 */
+		refuse(plan, KEEPER_OP_RELEASE);
+		renew(k, plan, false, now_ms);
 		return;
 	}
 	if ((adopt || ev->kind == KEEPER_TAKE) && k->phase == KEEPER_HOLDING) {
