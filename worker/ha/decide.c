@@ -127,30 +127,6 @@ static bool stage_confirm_lost(struct step *s)
 	return cycle_run(s);
 }
 
-/* X1: proof that the key is lost. Nothing is asked or read any more: another node may hold it
- * already (S1). I2 is the same for a primary that is still starting. */
-static bool rule_lock_lost(struct step *s)
-{
-	if (s->v->lock != LOCK_LOST || !s->primary || s->v->task == TASK_DEMOTE)
-		return false;
-	if (s->paused) {
-		if (!str_eq(s->c->leader, s->v->name))
-			return false;
-		return plan_done(s, RULE_E5,
-			"continue to run as primary after failing to update leader lock in DCS");
-	}
-	if (s->v->task == TASK_NONE) {
-		plan_demote(s, DEMOTE_IMMEDIATE_NOLOCK);
-		s->plan->log_level = HA_LOG_ERROR;
-		if (s->starting)
-			return plan_done(s, RULE_I2,
-				"stopped PostgreSQL while starting up because leader key was lost");
-		return plan_done(
-			s, RULE_X1, "demoted self because failed to update leader lock in DCS");
-	}
-	return false; /* H3, H4 */
-}
-
 /* A lagging watch still shows a key as missing after it was written, and HA cycles can be only
  * milliseconds apart. */
 static bool key_write_due(struct step *s, bool missing, int64_t *written_ms)

@@ -37,6 +37,53 @@ bool leader_after_handover(struct step *s)
 	return act_primary(s, ACT_HAD_LOCK);
 }
 
+/* A promotion cannot be taken back and may finish at any moment. The agent began it, so the agent
+ * ends it, in maintenance mode too (S1, S22). */
+static bool promotion_lost_its_key(struct step *s)
+{
+	const struct ha_view *v = s->v;
+	if (!s->pg_there || !v->promote_sent || s->primary || v->task != TASK_NONE)
+		return false;
+	/* Outside of maintenance mode the supervisor enforces the end of the lease. */
+	if (s->paused && v->gentle_at_ms != 0) {
+		if (v->now_ms >= v->gentle_at_ms)
+			return true;
+		plan_wake(s, v->gentle_at_ms);
+	}
+	bool taken = !s->unlocked && !str_eq(s->leader, v->name);
+	return v->lock == LOCK_LOST || (v->lock == LOCK_NONE && taken);
+}
+
+/* X1: proof that the key is lost. Nothing is asked or read any more: another node may hold it
+ * already (S1). I2 is the same for a primary that is still starting. */
+bool rule_lock_lost(struct step *s)
+{
+	if (promotion_lost_its_key(s)) {
+		plan_demote(s, DEMOTE_IMMEDIATE_NOLOCK);
+		s->plan->log_level = HA_LOG_ERROR;
+		return plan_done(s, RULE_X1,
+			"stopping PostgreSQL: the lease has ended before the promotion finished");
+	}
+	if (s->v->lock != LOCK_LOST || !s->primary || s->v->task == TASK_DEMOTE)
+		return false;
+	if (s->paused) {
+		if (!str_eq(s->c->leader, s->v->name))
+			return false;
+		return plan_done(s, RULE_E5,
+			"continue to run as primary after failing to update leader lock in DCS");
+	}
+	if (s->v->task == TASK_NONE) {
+		plan_demote(s, DEMOTE_IMMEDIATE_NOLOCK);
+		s->plan->log_level = HA_LOG_ERROR;
+		if (s->starting)
+			return plan_done(s, RULE_I2,
+				"stopped PostgreSQL while starting up because leader key was lost");
+		return plan_done(
+			s, RULE_X1, "demoted self because failed to update leader lock in DCS");
+	}
+	return false; /* H3, H4 */
+}
+
 bool rule_leader_exists(struct step *s)
 {
 	if (!s->has_lock) {

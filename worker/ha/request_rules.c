@@ -270,7 +270,7 @@ bool restart_while_down(struct step *s)
 {
 	if (!s->v->request.restart)
 		return false;
-	if (s->v->role == PG_ROLE_PRIMARY || s->has_lock)
+	if (s->v->role == PG_ROLE_PRIMARY || s->v->role == PG_ROLE_PROMOTED || s->has_lock)
 		return false;
 	/* pg_rewind may have been cut in the middle: nothing starts in that directory before
 	 * another one went through. */

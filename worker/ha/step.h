@@ -222,6 +222,7 @@ const char *candidates_lack(struct step *s);
 bool candidate_wait(struct step *s, const char *what); /* false = the time is over */
 
 /* leader.c: E, G */
+bool rule_lock_lost(struct step *s);
 bool rule_leader_exists(struct step *s);
 bool leader_after_handover(struct step *s); /* E4 after E-M said nothing */
 bool act_primary(struct step *s, enum act_why why);

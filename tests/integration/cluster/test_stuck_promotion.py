@@ -79,3 +79,20 @@ def test_maintenance_mode_keeps_the_key_of_a_promotion(work):
         assert c.wait_leader(60) is n1 and not n2.is_primary()
     finally:
         c.stop()
+
+
+def test_a_promotion_that_loses_its_key_is_stopped_in_maintenance_mode(work):
+    c = Cluster(work, member=ArchiveMember, ttl=120)
+    try:
+        n1, n2 = lose_the_leader(c)
+        assert n1.status("/config", "PATCH", {"pause": True})[0] == 200
+        wait_until(lambda: "PAUSE: " in n1.proc.text(), 30, "n1 is in maintenance mode")
+        os.kill(n1.helper("worker"), signal.SIGKILL)  # The next worker has no task that waits for the promotion.
+        wait_until(lambda: "rule=E1" in n1.proc.text(), 60, "n1 waits for its promotion")
+        c.store.put("leader", "n2")
+        wait_until(lambda: "the lease has ended before the promotion finished" in n1.proc.text(), 60, "n1 stops PostgreSQL")
+        os.remove(n1.block)
+        wait_until(lambda: n1.try_sql("SELECT pg_is_in_recovery()") == [(True,)], 60, "n1 runs as a standby again")
+        assert not os.path.exists(os.path.join(n1.dir, "data", "pg_wal", "00000002.history"))
+    finally:
+        c.stop()
