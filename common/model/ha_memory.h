@@ -236,6 +236,7 @@ struct ha_rewind_memory {
 	 * helps while that member leads (X43). */
 	bool twin;
 	bool twin_of_remote;	     /* that was found in a standby cluster */
+	bool need_of_remote;	     /* REWIND_NEED was found against the remote primary */
 	char source[LIMIT_NAME];     /* of the last pg_rewind; "" = not known */
 	int64_t failed_ms;	     /* when pg_rewind last failed: the retry waits loop_wait */
 	uint64_t checked_generation; /* a check was made after this postmaster exited */

@@ -107,6 +107,13 @@ bool rewind_step(struct step *s)
 		rewind_trigger(s);
 		open = true;
 	}
+	/* The cluster was promoted since the check. Its leader may never open, and a standby that
+	 * was stopped for pg_rewind could not take over from it. */
+	if (s->m->rewind.state == REWIND_NEED && s->m->rewind.need_of_remote && !s->standby &&
+		s->pg_there) {
+		s->m->rewind.state = REWIND_CHECK;
+		s->m->rewind.need_of_remote = false;
+	}
 	bool starts = !rewind_allowed(s) && !s->pg_there && !s->m->rewind.twin;
 	if (!open || !rewind_source(s, source) || starts)
 		return false;

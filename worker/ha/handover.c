@@ -74,7 +74,9 @@ bool may_take_over(const struct step *s, const struct member *p, bool exclude_ca
 			return false;
 	}
 	bool any = c->failover_present && c->failover_leader[0] == '\0';
-	return !s->sync_active || any || cluster_sync_is_voter(c, p->name);
+	/* A leader that cannot start has not written /sync, so its predecessor has every commit. */
+	bool predecessor = s->has_lock && s->starting && str_eq(c->sync_leader, p->name);
+	return !s->sync_active || any || predecessor || cluster_sync_is_voter(c, p->name);
 }
 
 bool failover_ask(struct step *s, enum poll_use use, bool exclude_candidate)

@@ -50,6 +50,7 @@ static void rewind_check_ended(struct step *s, enum ha_task_result result)
 	/* The state stays CHECK: the leader is asked again, it may be another one then. */
 	m->rewind.twin = s->v->rewind_twin;
 	m->rewind.twin_of_remote = m->rewind.twin && s->standby;
+	m->rewind.need_of_remote = now == REWIND_NEED && s->standby;
 	if (m->rewind.state == REWIND_CHECK && (now == REWIND_NEED || now == REWIND_NOT_NEED))
 		m->rewind.state = now;
 	if (now == REWIND_NOT_NEED)
