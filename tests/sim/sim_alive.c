@@ -57,12 +57,22 @@ static bool only_nofailover_left(const struct sim *s)
 	return true;
 }
 
+/* Every member was rewound to a remote primary on an earlier timeline than the cluster had reached,
+ * and check_timeline forbids the promotion of such a member. */
+static bool all_behind_the_history(const struct sim *s)
+{
+	for (unsigned i = 0; i < s->cfg.member_count; i++)
+		if (s->branches[s->nodes[i].pg.branch].tli >= cluster_timeline(&s->dcs.now.c))
+			return false;
+	return s->cfg.remote && sim_config_now(s)->check_timeline;
+}
+
 /* A failover by hand (no votes were asked for) to one that was lost before it was promoted, and
  * those who could outvote it are not in its map (D9): whoever ordered that has to say what is to be
  * lost. So has whoever promotes a cluster none of whose members can be opened. */
 static bool left_to_the_operator(const struct sim *s)
 {
-	if (reference_waits(s) || only_nofailover_left(s))
+	if (reference_waits(s) || only_nofailover_left(s) || all_behind_the_history(s))
 		return true;
 	return s->checks.won_by_hand >= 0 && settings_sync_mode(sim_config_now(s)) == SYNC_QUORUM &&
 	       voters_out_of_the_map(s);

@@ -139,18 +139,25 @@ static bool strict_in_force(struct sim *s, int node)
 	       s->now_ms - since_ms > set->ttl_ms + PG_RELOAD_MAX_MS;
 }
 
+static int64_t longest_ttl_ms(const struct sim *s)
+{
+	int64_t ttl = 0;
+	for (unsigned v = 1; v <= s->settings_count; v++)
+		if (s->settings[v].ttl_ms > ttl)
+			ttl = s->settings[v].ttl_ms;
+	return ttl;
+}
+
 /* The store took back what it had promised. Who can hear of it knows at once; who is cut off, slow
  * or down just then goes on as the store said. Until then only another's key counts, and for the
  * latter not even that. */
 static bool word_broken(const struct sim *s, bool *out_deaf)
 {
-	int64_t at = s->dcs.revoked_ms, ttl = 0;
+	int64_t at = s->dcs.revoked_ms;
 	*out_deaf = false;
 	if (!at)
 		return false;
-	for (unsigned v = 1; v <= s->settings_count; v++)
-		if (s->settings[v].ttl_ms > ttl)
-			ttl = s->settings[v].ttl_ms;
+	int64_t ttl = longest_ttl_ms(s);
 	bool calm = !s->cfg.loss_per_mille && !s->cfg.unanswered_per_mille;
 	for (unsigned i = 0; i < s->faults.count && calm; i++) {
 		const struct sim_fault *f = &s->faults.list[i];
@@ -182,9 +189,9 @@ void check_node_off(struct sim *s, int node)
 	int64_t until_ms = g->lease_until_ms - fence_margin_ms(g->ttl_ms);
 	/* Alone in failsafe mode it would go on for ever: there is nobody to ask. */
 	bool alone = keeper_in_failsafe(&n->w.keeper) && worker_cluster(n)->failsafe_count <= 1;
-	/* A worker that has just been replaced does not know that yet. */
-	alone |= sim_config_now(s)->failsafe_mode && s->dcs.now.c.failsafe_count == 1 &&
-		 n->w.snap == NULL;
+	/* The lease from its last such round stays when the DCS answers again. */
+	alone |= s->dcs.now.c.failsafe_count == 1 && n->failsafe_round_ms > 0 &&
+		 s->now_ms <= n->failsafe_round_ms + n->failsafe_round_ttl_ms;
 	bool writes = n->pg.phase == PGP_PRIMARY && !n->patroni && !node_in_pause(s, node) &&
 		      until_ms > node_clock(s, node) && !alone;
 	/* Kubernetes tells machines of one name apart, and this one is the same. */
@@ -194,8 +201,10 @@ void check_node_off(struct sim *s, int node)
 
 static void check_unseen(struct sim *s, int node)
 {
+	/* A machine that is out of sight cannot hear that the DCS has taken its lease back. */
+	int64_t excused_ms = s->dcs.revoked_ms ? s->dcs.revoked_ms + longest_ttl_ms(s) : 0;
 	for (unsigned i = 0; i < s->cfg.member_count; i++) {
-		if (s->now_ms < s->checks.unseen_until_ms[i])
+		if (s->now_ms < s->checks.unseen_until_ms[i] && s->now_ms > excused_ms)
 			violation(s, "S1",
 				"%s acknowledges a commit while the machine that was %s may still "
 				"write",

@@ -91,6 +91,7 @@ void marks_clone_done(struct sim *s, int node, int from)
 	struct sim_pg *p = &s->nodes[node].pg;
 	take_over_files(s, node, from);
 	p->sysid = s->nodes[from].pg.sysid;
+	p->unpublished = false;
 	p->ssn_file = (struct sim_ssn){ 0 };
 	p->mark = PG_MARK_NONE;
 }

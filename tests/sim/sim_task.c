@@ -143,10 +143,13 @@ static void run_start(struct sim *s, int node, uint32_t kind, bool stop_first)
 		if (!stopped(s, node))
 			return;
 		if (t->kind == TASK_RESTART || t->kind == TASK_START_PRIMARY) {
-			bool primary = t->kind == TASK_START_PRIMARY || !n->pg.standby_signal;
+			/* As in restart_step(), the worker's role decides, not the data directory.
+			 */
+			bool primary = t->kind == TASK_START_PRIMARY ||
+				       n->w.role == PG_ROLE_PRIMARY ||
+				       n->w.role == PG_ROLE_PROMOTED;
 			kind = primary ? PG_START_PRIMARY : PG_START_STANDBY;
-			n->w.role = primary ? PG_ROLE_PRIMARY
-					    : PG_ROLE_REPLICA; /* as the data directory says */
+			n->w.role = primary ? PG_ROLE_PRIMARY : PG_ROLE_REPLICA;
 			if (!primary && t->target >= 0)
 				n->w.following = t->target;
 		} else {

@@ -123,7 +123,6 @@ void unkind_view(struct sim *s, int node, struct ha_view *v, struct pg_sql *sql)
 		up >= 0 && up < SIM_NODES && n->pg.upstream_address != n->known_address[up];
 	if (!sql->valid)
 		return;
-	sql->slots_valid = true;
 	sql->connected_at_ms = sql->in_recovery || n->pg.kind != PG_START_PRIMARY
 				       ? 0
 				       : v->now_ms - (s->now_ms - n->pg.phase_ms);

@@ -73,7 +73,9 @@ static void view_sql(struct sim *s, int node, int64_t now)
 		sql->latest_end_lsn = 0;
 	sql->walsender_count = 0;
 	sql->timeline = 0;
-	sql->failed_since_ms = 0;
+	sql->failed_since_ms = sql->connected_at_ms = 0;
+	sql->wal_end_unknown = false;
+	sql->slots_valid = true;
 	ssn[0] = '\0';
 	sql->receiver_slot[0] = '\0';
 	sql->server_version = 150010;
@@ -104,7 +106,6 @@ static void view_sql(struct sim *s, int node, int64_t now)
 	sql->receive_lsn = sql->written_lsn = sql->latest_end_lsn = p->lsn;
 	sql->replay_paused = n->replay_stuck;
 	sql->receiver_streaming = p->streaming;
-	sql->slots_valid = true;
 }
 
 static void view_files(const struct sim *s, int node, int64_t now)
