@@ -157,7 +157,8 @@ void view_facts(struct view *v, int64_t now_ms, const json_t *query, struct heal
 	struct health_facts f = { .now_ms = now_ms };
 	const json_t *cluster = view_cluster(v, now_ms);
 	f.cluster_present = cluster != NULL;
-	f.lease_valid = view_lease_until_ms(v) > now_ms;
+	/* A bootstrap holds the leader key too, but its failure discards every commit. */
+	f.lease_valid = view_lease_until_ms(v) > now_ms && view_get(v, WRK_BOOTSTRAPPING) == 0;
 	f.paused = view_get(v, WRK_PAUSED) != 0;
 	f.standby_cluster = view_get(v, WRK_STANDBY_CLUSTER) != 0;
 	f.failsafe_active = view_get(v, WRK_FAILSAFE_UNTIL_MS) > now_ms;

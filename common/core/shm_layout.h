@@ -79,7 +79,8 @@ enum shm_worker_scalar {
 	WRK_RENEWALS_LATE,	      /* renewals that took longer than a sixth of the ttl */
 	WRK_RENEWALS_MS,	      /* how long all renewals took together */
 	WRK_RENEWALS,		      /* how many were of the first class; the others follow */
-	WRK_SCALAR_COUNT = 38,
+	WRK_BOOTSTRAPPING = 38,	      /* the new cluster may still be discarded */
+	WRK_SCALAR_COUNT,
 };
 
 /* Documents of the worker's page, JSON. Length 0 = there is none (key absent or not valid). at_ms =

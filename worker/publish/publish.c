@@ -296,6 +296,8 @@ void publish_scalars(struct publish *pb)
 	set(pb, WRK_PID, getpid());
 	set(pb, WRK_ROLE, pb->server->pg.role);
 	set(pb, WRK_STATE, recovering_now(pb->server) ? PG_STATE_STARTING : shown_state(pb));
+	set(pb, WRK_BOOTSTRAPPING,
+		pb->g->mem->bootstrap.running && !pb->g->mem->bootstrap.publish_tried);
 	set(pb, WRK_PAUSED, pb->g->set.pause);
 	set(pb, WRK_TTL_MS, pb->g->set.ttl_ms);
 	set(pb, WRK_LOOP_WAIT_MS, pb->g->set.loop_wait_ms);

@@ -62,7 +62,8 @@ static void count_renewal(struct store *st, int64_t since_ms)
 {
 	static const int64_t limits_ms[] = SHM_RENEWAL_LIMITS_MS;
 	_Static_assert(ARRAY_LEN(limits_ms) + 1 == SHM_RENEWAL_CLASSES, "a class for each limit");
-	_Static_assert(WRK_RENEWALS + SHM_RENEWAL_CLASSES == WRK_SCALAR_COUNT, "each has an index");
+	_Static_assert(
+		WRK_RENEWALS + SHM_RENEWAL_CLASSES == WRK_BOOTSTRAPPING, "each has an index");
 	struct shm *page = &st->g->page;
 	int64_t took_ms = clock_boot_ms() - since_ms;
 	unsigned at = WRK_RENEWALS;

@@ -1,8 +1,11 @@
 """/primary of a real member answers 503 as soon as any of its processes knows that PostgreSQL accepts no writes (S21)."""
 import json
+import os
 import signal
 
+from cluster import Cluster
 from faults import kill
+from incidents import edit_file
 from util import freeze, pid_state, wait_until
 
 
@@ -37,3 +40,20 @@ def test_a_backend_crashes_and_the_postmaster_survives(make):
     wait_until(lambda: n0.status("/primary", "HEAD")[0] == 200, 40, "/primary answers 200 again")
     n0.sql("INSERT INTO probe VALUES (1, 'after the recovery')")
     assert n0.postmaster() == postmaster
+
+
+def test_a_bootstrap_gets_no_clients(work):
+    """If post_bootstrap fails, the data directory is discarded with every commit."""
+    c = Cluster(work, n=1)
+    n0 = c.members[0]
+    gate = n0.dir + "/gate"
+    edit_file(n0, "  initdb:\n", "  post_bootstrap: sh -c 'touch {0}; while test -e {0}; do sleep 0.1; done'\n  initdb:\n".format(gate))
+    try:
+        n0.start()
+        wait_until(lambda: os.path.exists(gate), 60, "post_bootstrap runs")
+        assert c.store.get("leader") == "n0" and n0.is_primary()
+        assert [n0.status(path)[0] for path in ("/primary", "/leader", "/read-only", "/readiness")] == [503] * 4
+        os.remove(gate)
+        wait_until(lambda: n0.status("/primary")[0] == 200, 60, "/primary answers 200")
+    finally:
+        c.stop()
