@@ -229,7 +229,8 @@ static void check_value(struct validate *v, const json_t *value, const struct sc
 	case SCHEMA_ANY: row->check(v, row->path, value, row); break;
 	}
 	if (type != NULL)
-		validate_add(v, row->path, value, "is not %s", type);
+		validate_add(v, row->path, value, "is not %s%s", type,
+			json_is_null(value) ? ": it is empty" : "");
 }
 
 /* ---- walk ---- */

@@ -49,7 +49,7 @@ done
 # The sample is complete but for its passwords, and stays as somebody left it.
 sample=$dest/etc/pgregent/pgregent.yml.sample
 refused=$("$dest/usr/bin/pgregent" --validate-config -i "$sample" 2>&1)
-check "the sample is refused for more than four passwords: $refused" [ "$(grep -c 'password None is not a string' <<<"$refused")/$(wc -l <<<"$refused")" = 4/4 ]
+check "the sample is refused for more than four passwords: $refused" [ "$(grep -c 'password None is not a string: it is empty' <<<"$refused")/$(wc -l <<<"$refused")" = 4/4 ]
 echo "# mine" >"$sample"
 check "a second make install fails" make -s --no-print-directory SAN=1 install DESTDIR="$dest" PREFIX=/usr
 check "a second make install wrote over the sample" [ "$(cat "$sample")" = "# mine" ]
