@@ -1,6 +1,6 @@
 /* pgregentctl restore: the next step of this member, from /restore and its data directory. Until
  * the phase "restored" is written, any fault ends with the old data; afterwards no member starts
- * that data again. Runs in the worker and in the simulator; pure. */
+ * that data again. Runs in the worker; pure. */
 #include <stdio.h>
 
 #include "common/core/utf8.h"
