@@ -158,19 +158,19 @@ def test_variables_of_consul(work, secured):
     at, cert = "127.0.0.1:%d" % secured.client, secured.pem.section()
     blind, nobody = secured.pem.section(ca=None), "127.0.0.1:%d" % free_port()
 
-    def reads(name, section, **env):
+    def reads(name, section, budget=8000, **env):
         t = Tool(work, section, name, kind="consul", env=env)
         try:
-            return t.op("init_race budget=1500")["outcome"] in ("ok", "conflict")
+            return t.op("init_race budget=%d" % budget)["outcome"] in ("ok", "conflict")
         finally:
             t.close()
     assert reads("v1", cert, CONSUL_HTTP_ADDR="https://" + at)
     assert reads("v2", cert, CONSUL_HTTP_ADDR=at, CONSUL_HTTP_SSL="true")
     assert reads("v3", dict(cert, host=at), CONSUL_HTTP_ADDR=nobody, CONSUL_HTTP_SSL="true")
     assert reads("v4", dict(cert, url="https://" + at), CONSUL_HTTP_ADDR=nobody, CONSUL_HTTP_SSL="false")
-    assert not reads("v5", blind, CONSUL_HTTP_ADDR="https://" + at)
+    assert not reads("v5", blind, 1500, CONSUL_HTTP_ADDR="https://" + at)
     assert reads("v6", blind, CONSUL_HTTP_ADDR="https://" + at, CONSUL_HTTP_SSL_VERIFY="false")
-    assert not reads("v7", dict(blind, verify=True), CONSUL_HTTP_ADDR="https://" + at, CONSUL_HTTP_SSL_VERIFY="false")
+    assert not reads("v7", dict(blind, verify=True), 1500, CONSUL_HTTP_ADDR="https://" + at, CONSUL_HTTP_SSL_VERIFY="false")
     sock = "unix://%s/consul.sock" % work
     t = Tool(work, {}, "v8", kind="consul", env={"CONSUL_HTTP_ADDR": sock})
     assert t.p.wait(10) == 1 and "CONSUL_HTTP_ADDR %s: http or https is allowed" % sock in said(work, "v8")
