@@ -29,7 +29,7 @@ ARG LOCALES="en_US"
 # Numbers that Spilo's volumes have; group 0 is what an arbitrary uid belongs to.
 RUN groupadd -r -g 103 postgres && useradd -r -u 101 -g 103 -d /home/postgres -m -s /bin/bash postgres
 RUN export DEBIAN_FRONTEND=noninteractive && apt-get update -q \
-	&& apt-get install -qy --no-install-recommends postgresql-common curl ca-certificates libnss-extrausers locales \
+	&& apt-get install -qy --no-install-recommends postgresql-common curl ca-certificates openssl libnss-extrausers locales \
 	&& sed -i 's/^#*create_main_cluster.*/create_main_cluster = false/' /etc/postgresql-common/createcluster.conf \
 	&& for v in $PG_MAJOR $PG_NEXT; do \
 		if ! apt-cache show "postgresql-$v" >/dev/null 2>&1; then /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y; fi \
@@ -50,7 +50,8 @@ RUN apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -qy --no
 	libzookeeper-st2 etcd-server pgbouncer $(cat /usr/local/lib/pgregent/packages) $PACKAGES \
 	&& rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/* /usr/share/doc/* /usr/share/man/*
 COPY --from=build /out/usr/local /usr/local
-COPY docker/backup /usr/local/lib/pgregent/
+COPY docker/backup docker/spilo-roles /usr/local/lib/pgregent/
+COPY docker/patroni /usr/local/bin/
 ENV PGREGENT_CONTAINER=1 PGHOME=/home/postgres PGROOT=/home/postgres/pgdata/pgroot LANG=C.UTF-8
 WORKDIR /home/postgres
 VOLUME /home/postgres/pgdata

@@ -203,7 +203,8 @@ enum err_code launch_environment(struct launch *l, const struct privs *p, struct
 	static const char *const secret[] = { "PATRONI_", "KUBERNETES_", NULL };
 	/* Settings of a container that hold passwords. Elsewhere they are somebody else's. */
 	static const char *const spilo[] = { "PGPASSWORD_", "SPILO_CONFIGURATION=", "ETCD_",
-		"ETCD3_", "CONSUL_", "ZOOKEEPER_", "EXHIBITOR_", NULL };
+		"ETCD3_", "CONSUL_", "ZOOKEEPER_", "EXHIBITOR_",
+		"SSL_PRIVATE_KEY=", "SSL_RESTAPI_PRIVATE_KEY=", NULL };
 	bool container = getenv("PGREGENT_CONTAINER") != NULL;
 	static const char *const user[] = {
 		"HOME=", "USER=", "LOGNAME=", "SHELL=", "XDG_RUNTIME_DIR=", "MAIL=", NULL

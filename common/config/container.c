@@ -22,40 +22,10 @@ static const struct {
 	{ "PGUSER_STANDBY", "postgresql.authentication.replication.username" },
 	{ "PGPASSWORD_STANDBY", "postgresql.authentication.replication.password" },
 	{ "RESTAPI_CONNECT_ADDRESS", "restapi.connect_address" },
-	{ "SSL_RESTAPI_CERTIFICATE_FILE", "restapi.certfile" },
-	{ "SSL_RESTAPI_PRIVATE_KEY_FILE", "restapi.keyfile" },
-	{ "SSL_RESTAPI_CA_FILE", "restapi.cafile" },
-	{ "SSL_CERTIFICATE_FILE", "postgresql.parameters.ssl_cert_file" },
-	{ "SSL_PRIVATE_KEY_FILE", "postgresql.parameters.ssl_key_file" },
-	{ "SSL_CA_FILE", "postgresql.parameters.ssl_ca_file" },
-	{ "SSL_CRL_FILE", "postgresql.parameters.ssl_crl_file" },
+	{ "PG_CONNECT_ADDRESS", "postgresql.connect_address" },
 	{ "CALLBACK_SCRIPT", "postgresql.callbacks.on_start" },
 	{ "CALLBACK_SCRIPT", "postgresql.callbacks.on_stop" },
 	{ "CALLBACK_SCRIPT", "postgresql.callbacks.on_role_change" },
-};
-
-/* What Spilo does with them has no counterpart here; each is answered with what to do instead. */
-static const struct {
-	const char *name, *instead;
-} refused[] = {
-	{ "CRONTAB", "the image has no cron: run such jobs outside the container" },
-	{ "BACKUP_SCHEDULE",
-		"base backups are started from outside: `backup base` in the container" },
-	{ "BACKUP_NUM_TO_RETAIN", "delete old backups with wal-g or pgbackrest" },
-	{ "LOG_S3_BUCKET", "PostgreSQL's log goes to standard error: ship it from there" },
-	{ "PAM_OAUTH2", "there is no such PAM module in the image" },
-	{ "PGBOUNCER_CONFIGURATION", "PgBouncer is configured by the section pooler" },
-	{ "SSL_CERTIFICATE", "mount the file and name it in SSL_CERTIFICATE_FILE" },
-	{ "SSL_PRIVATE_KEY", "mount the file and name it in SSL_PRIVATE_KEY_FILE" },
-	{ "SSL_CA", "mount the file and name it in SSL_CA_FILE" },
-	{ "SSL_CRL", "mount the file and name it in SSL_CRL_FILE" },
-	{ "SSL_RESTAPI_CERTIFICATE", "mount the file and name it in SSL_RESTAPI_CERTIFICATE_FILE" },
-	{ "SSL_RESTAPI_PRIVATE_KEY", "mount the file and name it in SSL_RESTAPI_PRIVATE_KEY_FILE" },
-	{ "SSL_RESTAPI_CA", "mount the file and name it in SSL_RESTAPI_CA_FILE" },
-	{ "SPILO_PROVIDER", "the image does not query a cloud provider" },
-	{ "EIP_ALLOCATION", "move addresses with a callback: CALLBACK_SCRIPT" },
-	{ "WAL_SWIFT_BUCKET", "set wal-g's variables for Swift, and SPILO_CONFIGURATION" },
-	{ "WALE_SWIFT_PREFIX", "set wal-g's variables for Swift, and SPILO_CONFIGURATION" },
 };
 
 const char *container_var(char *const *env, const char *name)
@@ -92,15 +62,6 @@ void container_wrong(struct container *c, const char *fmt, ...)
 	va_start(ap, fmt);
 	buf_addv(&c->found, fmt, ap);
 	va_end(ap);
-}
-
-static bool is_on(struct container *c, const char *name)
-{
-	const char *v = container_var(c->env, name);
-	bool on = false;
-	if (v != NULL && !value_parse_bool(v, &on))
-		container_wrong(c, "%s: true or false is allowed", name);
-	return on;
 }
 
 static int port(struct container *c, const char *name, int def)
@@ -156,14 +117,10 @@ static void add_places(struct container *c)
 /* Who may log in. md5 takes passwords of either kind: a volume of Spilo may have old ones. */
 static void add_access(struct container *c)
 {
-	bool ssl = container_var(c->env, "SSL_CERTIFICATE_FILE") != NULL;
 	json_t *hba = json_pack("[s,s,s]", "local all all trust", "host all all 127.0.0.1/32 md5",
 		"host all all ::1/128 md5");
-	if (ssl) {
-		put(c, "postgresql.parameters.ssl", json_string("on"));
-		if (!is_on(c, "ALLOW_NOSSL"))
-			json_array_append_new(hba, json_string("hostnossl all all all reject"));
-	}
+	if (container_add_tls(c))
+		json_array_append_new(hba, json_string("hostnossl all all all reject"));
 	json_array_append_new(hba, json_string("host replication all all md5"));
 	json_array_append_new(hba, json_string("host all all all md5"));
 	put(c, "postgresql.pg_hba", hba);
@@ -330,11 +287,6 @@ static void tell_unknown(struct container *c)
 					(int)strcspn(*e, "="), *e, families[f]);
 		}
 	}
-	for (unsigned i = 0; i < ARRAY_LEN(refused); i++) {
-		if (container_var(c->env, refused[i].name) != NULL)
-			buf_addf(c->notes, "%s is ignored: %s\n", refused[i].name,
-				refused[i].instead);
-	}
 }
 
 enum err_code container_tree(char *const *env, const struct container_host *h, json_t **out,
@@ -353,6 +305,7 @@ enum err_code container_tree(char *const *env, const struct container_host *h, j
 	add_memory(&c);
 	add_store(&c);
 	container_add_backup(&c);
+	container_add_spilo(&c);
 	add_texts(&c);
 	tell_unknown(&c);
 	enum err_code rc = ERR_OK;

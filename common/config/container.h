@@ -9,6 +9,9 @@
 #include "common/core/buf.h"
 #include "common/core/err.h"
 #include "common/core/limits.h"
+#include "common/model/cron.h"
+
+#define CONTAINER_BACKUP_SCRIPT "/usr/local/lib/pgregent/backup"
 
 /* What the container itself says. */
 struct container_host {
@@ -35,6 +38,17 @@ MUST_USE enum err_code container_over(char *const *env, json_t **out, struct err
 /* Defaults of a store that the nodes bring along (section raft): this container has a vote, and its
  * data lie on the volume, beside PostgreSQL's. base: as of container_tree. */
 void container_fill_raft(json_t *tree, const json_t *base);
+/* The operator's options for initdb replace the image's, and leave the locale to the image. */
+void container_fill_locale(json_t *tree, const json_t *base);
+/* Adds defaults to the effective section postgresql, where no source has set them: what Spilo has
+ * in its local file to go with its dynamic configuration. notes: warnings, a line each. */
+void container_amend(char *const *env, const json_t *dynamic, json_t *pg, struct buf *notes);
+/* A copy of the stored section standby_cluster, with our commands in place of Spilo's. */
+json_t *container_amend_standby(const json_t *stored);
+/* False: this is no container, or it schedules no backups with WAL-G. */
+bool container_schedule(char *const *env, struct cron *out);
+/* Writes the certificates that are given as text, and a self-signed one. It runs a program. */
+MUST_USE enum err_code container_write_tls(char *const *env, struct err *err);
 /* What no start can do without, by the names of the variables; findings separated by "; ". */
 void container_missing(const json_t *tree, struct buf *found);
 /* Before the first start of anything: the user's name for an arbitrary uid, the directory of

@@ -7,8 +7,10 @@
 #include "common/config/env.h"
 #include "common/config/program.h"
 #include "common/core/str.h"
+#include "common/ext/json.h"
 
-#define SCRIPT "/usr/local/lib/pgregent/backup"
+#define SCRIPT		 CONTAINER_BACKUP_SCRIPT
+#define DEFAULT_SCHEDULE "0 1 * * *"
 
 /* Any of them asks for WAL-G. */
 static const char *const walg[] = { "WALG_S3_PREFIX", "WALE_S3_PREFIX", "WAL_S3_BUCKET",
@@ -34,6 +36,58 @@ static const char *first_set(const struct container *c, const char *prefix)
 			return walg[i];
 	}
 	return NULL;
+}
+
+/* NULL: no base backups are scheduled. */
+static const char *schedule_text(const struct container *c)
+{
+	const char *text = container_var(c->env, "BACKUP_SCHEDULE");
+	if (container_var(c->env, "PGBACKREST_STANZA") != NULL || first_set(c, "") == NULL ||
+		str_eq(text, "off"))
+		return NULL;
+	return text != NULL ? text : DEFAULT_SCHEDULE;
+}
+
+bool container_schedule(char *const *env, struct cron *out)
+{
+	struct err err = ERR_INIT;
+	const char *text = schedule_text(&(struct container){ .env = env });
+	bool asked;
+	return container_asked(env, &asked, &err) == ERR_OK && asked && text != NULL &&
+	       cron_parse(text, out);
+}
+
+static void check_number(struct container *c, const char *name)
+{
+	const char *text = container_var(c->env, name);
+	if (text != NULL && (strlen(text) > 6 || text[strspn(text, "0123456789")] != '\0'))
+		container_wrong(c, "%s=%.40s: a number from 0 to 999999 is allowed", name, text);
+}
+
+static void check_schedule(struct container *c)
+{
+	static const char *const names[] = { "BACKUP_SCHEDULE", "BACKUP_NUM_TO_RETAIN" };
+	const char *text = schedule_text(c);
+	struct cron schedule;
+	check_number(c, "WAL_RESTORE_TIMEOUT");
+	if (text != NULL) {
+		check_number(c, "BACKUP_NUM_TO_RETAIN");
+		if (!cron_parse(text, &schedule))
+			container_wrong(c,
+				"BACKUP_SCHEDULE=%.80s: five fields as in a crontab "
+				"(" DEFAULT_SCHEDULE "), or off, are allowed",
+				text);
+		return;
+	}
+	if (json_path(c->tree, "postgresql.backup") != NULL)
+		buf_adds(c->notes, "WAL is archived, but no base backup is scheduled: run " SCRIPT
+				   " base regularly\n");
+	for (unsigned i = 0; i < ARRAY_LEN(names); i++) {
+		text = container_var(c->env, names[i]);
+		if (text != NULL && !str_eq(text, "off"))
+			buf_addf(c->notes, "%s is ignored: no backups with WAL-G are scheduled\n",
+				names[i]);
+	}
 }
 
 static void add_archive(struct container *c)
@@ -131,21 +185,33 @@ static void add_clone(struct container *c)
 	}
 }
 
-/* It would have become a new cluster that takes writes, beside the one that it was to follow. */
-static void check_standby(struct container *c)
+/* A standby cluster that restores from the archive of another one, with or without streaming. */
+static void add_standby_archive(struct container *c)
 {
 	const char *place = first_set(c, "STANDBY_");
-	if (place != NULL && container_var(c->env, "STANDBY_HOST") == NULL)
-		container_wrong(c,
-			"STANDBY_%s is set without STANDBY_HOST: for a standby cluster that only "
-			"restores from an archive, set bootstrap.dcs.standby_cluster in "
-			"SPILO_CONFIGURATION instead",
-			place);
+	char variable[LIMIT_NAME];
+	/* Without its archive it would become a new cluster that takes writes. */
+	if (container_var(c->env, "STANDBY_WAL_SWIFT_BUCKET") != NULL ||
+		container_var(c->env, "STANDBY_WALE_SWIFT_PREFIX") != NULL)
+		container_wrong(c, "STANDBY_WAL_SWIFT_BUCKET, STANDBY_WALE_SWIFT_PREFIX: Swift is "
+				   "not supported");
+	if (place == NULL || !str_format(variable, sizeof(variable), "STANDBY_%s", place))
+		return;
+	if (str_ends(place, "_BUCKET") && container_var(c->env, "STANDBY_SCOPE") == NULL)
+		container_wrong(c, "STANDBY_SCOPE is not set, and %s needs it", variable);
+	/* An image without WAL-G can still stream. */
+	if (container_var(c->env, "STANDBY_HOST") == NULL)
+		need_program(c, "wal-g", variable);
+	env_set(c->tree, "bootstrap.dcs.standby_cluster.restore_command",
+		json_string(STANDBY_RESTORE));
+	env_set(c->tree, "bootstrap.dcs.standby_cluster.create_replica_methods",
+		json_pack("[s,s]", STANDBY_METHOD, "basebackup"));
 }
 
 void container_add_backup(struct container *c)
 {
-	check_standby(c);
+	add_standby_archive(c);
 	add_archive(c);
+	check_schedule(c);
 	add_clone(c);
 }

@@ -21,6 +21,7 @@
 #define NO_LIMIT_MB  (1LL << 40) /* kernels write "no limit" as a number near the largest */
 #define VERSIONS_DIR "/usr/lib/postgresql"
 #define USERS_DIR    "/run/users" /* /var/lib/extrausers of the image is a link to it */
+#define SPILO_DATA   "/home/postgres/pgdata/pgroot/data"
 #define SOCKET_DIR   "/run/postgresql"
 
 /* ---- facts ---- */
@@ -223,11 +224,28 @@ static enum err_code check_version(const char *data_dir, const char *bin_dir, st
 		data_dir, data_len, data, has_len, has, data_len, data);
 }
 
+/* Spilo's data directory does not follow PGROOT. An empty one would be taken for a new member. */
+static enum err_code check_spilo_data(const char *data_dir, struct err *err)
+{
+	char path[LIMIT_PATH];
+	const char *root = getenv("PGROOT");
+	if (root == NULL || getenv("PGDATA") != NULL ||
+		!str_format(path, sizeof(path), "%s/data", root) || !str_eq(path, data_dir) ||
+		access(data_dir, F_OK) == 0 || access(SPILO_DATA "/PG_VERSION", F_OK) < 0)
+		return ERR_OK;
+	return err_set(err, ERR_INVAL, 0,
+		"PGROOT leads to the data directory %s, which does not exist, and Spilo's data is "
+		"in " SPILO_DATA ": set PGDATA to one of the two",
+		data_dir);
+}
+
 enum err_code container_prepare(const char *data_dir, const char *bin_dir, struct err *err)
 {
 	enum err_code rc = name_user(err);
 	if (rc == ERR_OK)
 		rc = make_socket_dir(err);
+	if (rc == ERR_OK)
+		rc = check_spilo_data(data_dir, err);
 	if (rc == ERR_OK)
 		rc = container_check_data_dir(data_dir, err);
 	return rc == ERR_OK ? check_version(data_dir, bin_dir, err) : rc;

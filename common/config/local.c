@@ -185,8 +185,10 @@ static enum err_code build(struct local_config *c, const char *text, struct err 
 		json_patch(next.tree, c->over);
 		legacy(next.tree);
 		managed_fill_raft(next.tree);
-		if (c->base != NULL)
+		if (c->base != NULL) {
 			container_fill_raft(next.tree, c->base);
+			container_fill_locale(next.tree, c->base);
+		}
 		if (text == NULL)
 			env_note_unused(environ, c->env, &next.notes);
 		if (json_memory_failures() != failures)

@@ -128,6 +128,10 @@ static void now(struct ctl *c, const json_t *leader, const char *type)
 		member_str(leader, "name"));
 	json_auto_t *result = wait_for(c, leader, "now", backup_number(run, "id"));
 	const json_t *b = json_object_get(result, "backup");
+	if (json_object_get(b, "bytes") == NULL) {
+		printf("Backup %s is complete.\n", member_str(b, "label"));
+		return;
+	}
 	printf("Backup %s (%s) is complete: %s of data, %s added to the repository.\n",
 		member_str(b, "label"), member_str(b, "type"),
 		backup_bytes(backup_number(b, "bytes")).s,

@@ -54,7 +54,7 @@ make --no-print-directory SAN=1 install-programs DESTDIR="$context" PREFIX=/usr/
 	tail -n 5 "$dir/build.log"
 	finish 0 1 "make install-programs fails"
 }
-install -D docker/backup "$context/docker/backup"
+install -D -t "$context/docker" docker/backup docker/spilo-roles docker/patroni
 tests/docker/installed.sh "$context"/usr/local/bin/pgregent* "$context"/usr/local/lib/pgregent/pgregent-* | docker import - installed >/dev/null ||
 	finish 0 1 "what is installed here makes no image"
 build pgregent docker/Dockerfile postgres

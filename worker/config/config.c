@@ -11,6 +11,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/config/container.h"
 #include "common/config/dynamic.h"
 #include "common/config/logging.h"
 #include "common/config/open_rest.h"
@@ -133,6 +134,8 @@ static void fill_pgctx(struct config *cf)
 	p->bootstrap = backup_bootstrap_peek(cf->server);
 	p->standby =
 		cf->g->set.standby_cluster ? json_object_get(cf->dynamic, "standby_cluster") : NULL;
+	if (p->standby != NULL && cf->container_standby != NULL)
+		p->standby = cf->container_standby;
 	p->set = &cf->g->set;
 	memcpy(p->name, cf->g->welcome.name, sizeof(p->name));
 	memcpy(p->scope, cf->g->welcome.scope, sizeof(p->scope));
@@ -220,6 +223,18 @@ static void warn_of_open_rest(struct config *cf)
 	findings_tell(&cf->told.open_rest, &line, LOG_WARNING, "");
 }
 
+static void amend_in_container(struct config *cf, json_t *pg)
+{
+	if (cf->local.base == NULL)
+		return;
+	AUTO(buf) lines = BUF_INIT(4096);
+	container_amend(environ, cf->dynamic, pg, &lines);
+	findings_tell(&cf->told.container, &lines, LOG_WARNING, "");
+	json_decref(cf->container_standby);
+	cf->container_standby =
+		container_amend_standby(json_object_get(cf->dynamic, "standby_cluster"));
+}
+
 static void apply(struct config *cf)
 {
 	struct err err = ERR_INIT;
@@ -240,6 +255,7 @@ static void apply(struct config *cf)
 	tell_one_role(cf, pg);
 	warn_of_open_rest(cf);
 	backup_configure(cf->server, pg);
+	amend_in_container(cf, pg);
 	json_decref(cf->pg_section);
 	cf->pg_section = pg;
 	fill_pgctx(cf);

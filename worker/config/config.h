@@ -20,8 +20,9 @@ struct config {
 	void *arg;
 
 	struct local_config local;
-	json_t *pg_section; /* effective postgresql section; borrowed by server.pg */
-	json_t *dynamic;    /* raw dynamic document in force; owned, never NULL once started */
+	json_t *pg_section;	   /* effective postgresql section; borrowed by server.pg */
+	json_t *container_standby; /* standby_cluster without Spilo's commands; owned */
+	json_t *dynamic; /* raw dynamic document in force; owned, never NULL once started */
 	bool dynamic_from_store;
 	int64_t dynamic_version; /* modify version it came from */
 	unsigned dynamic_epoch;	 /* ... and of which store */

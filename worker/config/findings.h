@@ -9,7 +9,7 @@
 
 /* What was found last time. All is owned; NULL = nothing. */
 struct findings {
-	char *keys, *parameters, *overridden, *roles, *open_rest, *sizes; /* lines */
+	char *keys, *parameters, *overridden, *roles, *open_rest, *sizes, *container; /* lines */
 	json_t *document;
 };
 

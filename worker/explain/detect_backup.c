@@ -48,14 +48,16 @@ bool detect_restore(struct explain *ex)
 static void detect_age(struct conditions *cs, const struct backup *b)
 {
 	int64_t age_ms = clock_wall_us() / 1000 - b->seen.last_s * 1000;
-	/* Another leader may have taken a backup since. */
-	if (b->backup.error[0] != '\0' && b->seen.last_s <= b->backup.id / 1000)
+	int64_t max_age_s = b->script.on ? b->script.max_age_s : b->set.max_age_s;
+	/* Another leader may have taken a backup since. The script also fails after its backup, if
+	 * it cannot delete old ones. */
+	if (b->backup.error[0] != '\0' && (b->script.on || b->seen.last_s <= b->backup.id / 1000))
 		condition_holds(cs, CONDITION_BACKUP_FAILED, .reason = b->backup.error);
 	if (b->seen.last_s == 0 && b->seen.known && b->backup.job == 0)
 		condition_holds(cs, CONDITION_BACKUP_MISSING, .count = 0);
-	else if (b->seen.last_s != 0 && b->set.max_age_s != 0 && age_ms > b->set.max_age_s * 1000)
+	else if (b->seen.last_s != 0 && max_age_s != 0 && age_ms > max_age_s * 1000)
 		condition_holds(cs, CONDITION_BACKUP_TOO_OLD, .duration_ms = age_ms,
-			.limit_ms = b->set.max_age_s * 1000);
+			.limit_ms = max_age_s * 1000);
 }
 
 void detect_backup(struct explain *ex)
@@ -64,7 +66,7 @@ void detect_backup(struct explain *ex)
 	struct conditions *cs = &ex->conditions;
 	bool primary = backup_is_primary(ex->server);
 	char text[80];
-	if (!backup_configured(ex->server)) {
+	if (!backup_configured(ex->server) && !backup_scripted(ex->server)) {
 		const struct member *leader = cluster_leader_peek(ex->store->c);
 		if (!primary && leader != NULL && leader->last_backup_s != 0)
 			condition_holds(cs, CONDITION_BACKUP_REPOSITORY_NOT_SHARED, .count = 0);

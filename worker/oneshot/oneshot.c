@@ -70,6 +70,8 @@ int oneshot_launch(const char *path)
 	struct local_config c;
 	char cwd[PATH_MAX], dir[LIMIT_PATH];
 	enum err_code rc = local_load(&c, path, &err);
+	if (rc == ERR_OK && c.base != NULL)
+		rc = container_write_tls(environ, &err);
 	if (rc == ERR_OK) {
 		local_fit(&c, NULL); /* the worker tells the notes */
 		rc = config_refused(&c, &err);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/config/container.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/dcs/restore_key.h"
@@ -113,7 +114,13 @@ void requests_backup(struct requests *rq, uint64_t id, const json_t *body)
 	if (!str_eq(action, "now") && !str_eq(action, "list") && !str_eq(action, "verify") &&
 		!str_eq(action, "show"))
 		refuse(rq, id, 400, "action: now, list, verify or show is allowed");
-	else if (!has_section(rq, id))
+	else if (backup_scripted(rq->server) &&
+		 (str_eq(action, "list") || str_eq(action, "verify") ||
+			 json_object_get(body, "type") != NULL))
+		refuse(rq, id, 409,
+			"with WAL-G only a backup without a type is supported: "
+			"run " CONTAINER_BACKUP_SCRIPT " wal-g COMMAND in the container");
+	else if (!backup_scripted(rq->server) && !has_section(rq, id))
 		return;
 	else if (str_eq(action, "now"))
 		back_up_now(rq, id, body);

@@ -211,8 +211,10 @@ static void follow_schedule(struct backup *b)
 {
 	struct server *srv = b->srv;
 	struct backup_schedule schedule = schedule_of(b);
-	if (backup_due(&schedule, b->seen.last_start_s, clock_wall_us() / 1000000) &&
-		b->seen.known && b->seen.job == 0 && b->seen.error[0] == '\0' &&
+	bool due = b->script.on
+			   ? backup_script_due(b)
+			   : backup_due(&schedule, b->seen.last_start_s, clock_wall_us() / 1000000);
+	if (due && b->seen.known && b->seen.job == 0 && b->seen.error[0] == '\0' &&
 		clock_boot_ms() >= b->retry_ms && !restore_prepares(srv))
 		backup_start(srv, NULL);
 }
@@ -220,14 +222,15 @@ static void follow_schedule(struct backup *b)
 void backup_follow(struct server *srv)
 {
 	struct backup *b = srv->backup;
-	if (!backup_configured(srv) || !srv->host.told || !srv->store->fresh)
+	if ((!backup_configured(srv) && !backup_scripted(srv)) || !srv->host.told ||
+		!srv->store->fresh)
 		return;
 	if (!b->files_written)
 		backup_write_files(srv);
 	if (b->fetch_paused && srv->task != TASK_PROMOTE &&
 		!(srv->host.pg.promote_sent && leads(srv) && !backup_is_primary(srv)))
 		backup_pause_fetch(srv, false);
-	adopt(&b->backup, "pgregent-backup backup");
+	adopt(&b->backup, b->script.on ? BACKUP_SCRIPT_JOB : "pgregent-backup backup");
 	adopt(&b->verify, "pgregent-backup verify");
 	if (b->backup.job != 0 && !leads(srv) && b->cancelled_job != b->backup.job) {
 		b->cancelled_job = b->backup.job;
@@ -246,8 +249,8 @@ void backup_follow(struct server *srv)
 void backup_describe(const struct server *srv, bool for_key, json_t *out)
 {
 	const struct backup *b = srv->backup;
-	if (!backup_configured(srv) || !b->seen.as_primary || !leads(srv) ||
-		(for_key && b->seen.last_s == 0))
+	bool shown = backup_configured(srv) || (backup_scripted(srv) && !for_key);
+	if (!shown || !b->seen.as_primary || !leads(srv) || (for_key && b->seen.last_s == 0))
 		return;
 	json_t *doc = json_pack("{s:I}", "last", (json_int_t)b->seen.last_s);
 	if (!for_key)

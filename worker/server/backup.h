@@ -3,11 +3,13 @@
  * of it can delay the HA cycle. Worker process. */
 #pragma once
 #include "common/config/backup.h"
+#include "common/model/cron.h"
 #include "common/model/restore.h"
 #include "worker/postgres/operations/control.h"
 #include "worker/server/server.h"
 
 #define BACKUP_TEXT_BYTES 480
+#define BACKUP_SCRIPT_JOB "wal-g backup-push"
 
 /* A backup or a verification: one of each runs at a time. */
 struct backup_run {
@@ -43,6 +45,13 @@ struct backup {
 	struct backup_run backup, verify;
 	int64_t retry_ms, retry_pause_ms; /* of the schedule, after a failure */
 	uint64_t cancelled_job;
+	/* backup_script.c */
+	struct {
+		bool on;
+		struct cron schedule;
+		int64_t minute, due_s, max_age_s; /* the last two are computed once a minute */
+		int64_t timeline;		  /* of the last backup that was started */
+	} script;
 	/* restore.c */
 	struct restore_work *restore;
 };
@@ -51,6 +60,16 @@ static inline bool backup_configured(const struct server *srv)
 {
 	return srv->backup != NULL && srv->backup->set.own.options != NULL;
 }
+
+static inline bool backup_scripted(const struct server *srv)
+{
+	return srv->backup != NULL && srv->backup->script.on;
+}
+
+/* backup_script.c */
+void backup_script_configure(struct server *srv);
+bool backup_script_due(struct backup *b);
+uint64_t backup_script_job(struct server *srv, const char *step, host_fn fn, void *arg);
 
 /* backup_config.c */
 /* Reads the section, and adds what it needs to the effective section postgresql. */

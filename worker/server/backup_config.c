@@ -118,6 +118,7 @@ void backup_configure(struct server *srv, json_t *postgresql)
 		backup_settings_done(&b->set);
 		b->set = set;
 	}
+	backup_script_configure(srv);
 	json_decref(b->bootstrap);
 	b->bootstrap = NULL;
 	b->clones = b->files_written = false;
@@ -282,6 +283,8 @@ uint64_t backup_job(struct server *srv, const char *step, const struct restore *
 {
 	struct host_cmd cmd = HOST_CMD_INIT;
 	char name[32];
+	if (backup_scripted(srv) && (str_eq(step, "backup") || str_eq(step, "maintain")))
+		return backup_script_job(srv, step, fn, arg);
 	snprintf(name, sizeof(name), "pgregent-backup %s", step);
 	backup_command(srv, step, restore, options, &cmd);
 	uint64_t job = host_job(&srv->host, name, &cmd, "/", JOB_KEEP_STDOUT | JOB_DIES_WITH_US,
@@ -294,7 +297,8 @@ json_t *backup_response(
 	const struct server *srv, const char *output, size_t len, const char *errors)
 {
 	AUTO(buf) masked = BUF_INIT(LIMIT_JOB_OUTPUT);
-	json_t *doc = step_response("pgregent-backup", output, len, errors);
+	json_t *doc = step_response(
+		backup_scripted(srv) ? "WAL-G" : "pgregent-backup", output, len, errors);
 	const char *error = json_path_str(doc, "error");
 	secrets_mask(srv->g->tree, error != NULL ? error : "out of memory", &masked);
 	json_object_set_new(doc, "error", json_string(buf_str(&masked)));

@@ -36,7 +36,7 @@ def backup(work):
     (["push", "x"], {"DCS_ENABLE_KUBERNETES_API": "true", "POD_NAMESPACE": "default"}, "s3://all/spilo/shop"),
     (["push", "x"], {"POD_NAMESPACE": "blue"}, "s3://all/spilo/shop"),
     # A clone reads at the source, and nothing of its own counts there.
-    (["clone", "--scope=new", "--datadir=/none"], {**NEW, "CLONE_WAL_S3_BUCKET": "old", "CLONE_SCOPE": "shop", "NAMESPACE": "blue"},
+    (["clone-fetch", "x", "y", "--scope=new"], {**NEW, "CLONE_WAL_S3_BUCKET": "old", "CLONE_SCOPE": "shop", "NAMESPACE": "blue"},
      "s3://old/spilo/shop"),
     (["clone-fetch", "x", "y"], {**NEW, "CLONE_WAL_S3_BUCKET": "old", "CLONE_SCOPE": "shop", "CLONE_WAL_BUCKET_SCOPE_PREFIX": "old-"},
      "s3://old/spilo/old-shop"),

@@ -181,7 +181,7 @@ static void test_wrong(void **state)
 		{ "PGPASSWORD_STANBY=hidden", "PGPASSWORD_STANBY is not known" },
 		{ "PGUSER_ADMIN=standby", "PGUSER_ADMIN=standby is a role that the agent uses" },
 		{ "CLONE_METHOD=copy", "CLONE_METHOD=copy: " },
-		{ "STANDBY_WALG_S3_PREFIX=s3://hidden", "STANDBY_WALG_S3_PREFIX is set without" },
+		{ "STANDBY_WALG_S3_PREFIX=s3://hidden", "STANDBY_WALG_S3_PREFIX is set, but" },
 		{ "CLONE_METHOD=CLONE_WITH_BASEBACKUP", "CLONE_HOST is not set" },
 		{ "CLONE_METHOD=CLONE_WITH_WALG", "needs the location of the backup" },
 		{ "WALG_S3_PREFIX=s3://hidden", "WALG_S3_PREFIX is set, but this image has no" },
