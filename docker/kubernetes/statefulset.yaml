@@ -116,6 +116,8 @@ spec:
       containers:
       - name: postgres
         image: pgregent
+        # The image is built locally. Without a tag Kubernetes would always try to pull it.
+        imagePullPolicy: IfNotPresent
         args: [/etc/pgregent/pgregent.yml]
         ports:
         - {name: postgresql, containerPort: 5432}

@@ -9,8 +9,9 @@ DISK = "/var/lib/pgbackrest"
 PROGRAMS = {
     "pgbackrest": ({"PGBACKREST_STANZA": "shop", "PGBACKREST_REPO1_RETENTION_FULL": "2"},
                    {"PGBACKREST_STANZA": "clone", "CLONE_METHOD": "CLONE_WITH_PGBACKREST", "CLONE_PGBACKREST_STANZA": "shop"}),
-    "walg": ({"WALG_FILE_PREFIX": DISK + "/shop"},
-             {"WALG_FILE_PREFIX": DISK + "/clone", "CLONE_METHOD": "CLONE_WITH_WALG", "CLONE_WALG_FILE_PREFIX": DISK + "/shop"}),
+    "walg": ({"WALG_FILE_PREFIX": DISK + "/shop", "BACKUP_SCHEDULE": "off"},
+             {"WALG_FILE_PREFIX": DISK + "/clone", "BACKUP_SCHEDULE": "off",
+              "CLONE_METHOD": "CLONE_WITH_WALG", "CLONE_WALG_FILE_PREFIX": DISK + "/shop"}),
 }
 
 

@@ -66,7 +66,8 @@ def start(space, name):
                "restapi": {"cafile": work + "/ca1.crt", "certfile": files + "/patroni.crt+key", "keyfile": None, "verify_client": "optional"},
                "ctl": {"cacert": work + "/ca1.crt", "certfile": files + "/patroni.crt+key", "keyfile": None, "insecure": False}}
     instance = {"kubernetes": {}, "restapi": {}, "tags": {},
-                "bootstrap": {"method": "initdb", "initdb": ["allow-group-access", "data-checksums", "encoding=UTF8", f"waldir={data}_wal", "no-sync"]},
+                "bootstrap": {"method": "initdb",
+                              "initdb": ["allow-group-access", "data-checksums", "encoding=UTF8", f"waldir={data}_wal", "no-sync"]},
                 "postgresql": {"pgpass": pod.dir + "/.pgpass", "use_unix_socket": True, "basebackup": [f"waldir={data}_wal"],
                                "create_replica_methods": ["basebackup"]}}
     project(files, 1, {"~postgres-operator_cluster.yaml": json.dumps(cluster), "~postgres-operator_instance.yaml": json.dumps(instance),
