@@ -114,8 +114,9 @@ def test_what_the_operator_does(namespace):
     assert done.returncode == 0, done
     for pod, role in ((second, "replica"), (first, "primary")):
         wait_until(lambda: '"pending_restart":true' in pod.metadata("annotations")["status"], 60, "a restart is pending", every=0.2)
-        done = pod.run("patronictl", "restart", "--pending", "--force", "--role=" + role, "hippo-ha")
-        assert done.returncode == 0, done
+        # PGO repeats it as long as the annotation is there.
+        wait_until(lambda: "Success" in pod.run("patronictl", "restart", "--pending", "--force", "--role=" + role, "hippo-ha").stdout, 120,
+                   "the restart is accepted", every=1)
         pod.wait_sql("SHOW max_connections", [("110",)], **login)
 
     wait_followed(first, second)

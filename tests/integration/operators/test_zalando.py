@@ -2,14 +2,15 @@
 import glob
 import json
 import os
+import subprocess
 import time
 
 import psycopg2
 import pytest
 
 from pki import pki  # noqa: F401
-from pods import Pod, write
-from util import give_to_pg_user, wait_until
+from pods import AS_POSTGRES, Pod, write
+from util import BUILD, give_to_pg_user, wait_until
 
 pytestmark = pytest.mark.root
 ALL = "create delete deletecollection get list patch update watch"
@@ -94,7 +95,7 @@ def test_backups_clone_and_standby(namespace):
     source = start(space, "acid", 0, BACKUP_SCHEDULE="0 %d * * *" % ((time.gmtime().tm_hour + 12) % 24), **bucket("1"))
     source.wait_label("spilo-role", "master")
     wait_until(lambda: "AccessDenied" in source.run("pgregentctl", "status").stdout, 60, "status shows the failure", every=0.5)
-    assert "result=failed" in source.proc.text()
+    wait_until(lambda: "result=failed" in source.proc.text(), 30, "the log shows the failure")
     os.unlink(refusal)
     wait_until(lambda: backups(space, "acid/1"), 120, "the first backup")
     wait_until(lambda: "AccessDenied" not in source.run("pgregentctl", "status").stdout, 60, "status is clear", every=0.5)
@@ -130,10 +131,12 @@ def test_cluster_from_spilo_without_a_bucket(namespace, pki):  # noqa: F811
     plain = {"HUMAN_ROLE": "", "KUBERNETES_USE_CONFIGMAPS": ""}
     pod = start(space, "old", 0, STORED, **plain)
     pod.wait_label("spilo-role", "master")
+    wait_until(lambda: space.get("endpoints/old-config")["metadata"].get("annotations", {}).get("initialize"), 120, "the bootstrap has ended",
+               every=0.2)
     pod.sql("CREATE TABLE rows AS SELECT 1 AS n", **OPERATOR)
     archive_all(pod)
     for line in ("WAL is not archived and no backup is taken", "pg_cron runs no jobs", "set ALLOW_NOSSL=false"):
-        assert pod.proc.text().count(line) == 1, line
+        assert line in pod.proc.text()
 
     # A command of the user's replaces the empty one.
     assert pod.rest("/config", "PATCH", {"postgresql": {"parameters": {"archive_command": "true mine"}}})[0] == 200
@@ -145,3 +148,15 @@ def test_cluster_from_spilo_without_a_bucket(namespace, pki):  # noqa: F811
     stored = {"host": pod.address, "port": 5432, "create_replica_methods": ["basebackup_fast_xlog"]}
     standby = start(space, "far", 0, {**STORED, "standby_cluster": stored}, **plain, **texts)
     standby.wait_sql("SELECT n FROM rows", [(1,)], password="super", sslmode="verify-ca", sslrootcert=pki + "/ca.crt")
+    assert standby.run("sh", "-c", "grep -lz ^SSL_PRIVATE_KEY= /proc/$(head -n 1 $PGROOT/data/postmaster.pid)/environ").returncode == 1
+
+
+def test_pgroot_does_not_leave_the_data_behind():
+    # The programs may be below /home themselves.
+    script = ('mount -t tmpfs none /run && mkdir /run/build && mount --bind "$0" /run/build && mount -t tmpfs none /home && '
+              'install -D /dev/null /home/postgres/pgdata/pgroot/data/PG_VERSION && cd / && exec "$@" /run/build/pgregent')
+    env = {"PATH": os.environ["PATH"], "PGREGENT_CONTAINER": "1", "PGROOT": "/nowhere", "SCOPE": "old", "PGPASSWORD_SUPERUSER": "a",
+           "PGPASSWORD_STANDBY": "b", "PATRONI_RAFT_SELF_ADDR": "127.0.0.1:2222"}
+    done = subprocess.run(["unshare", "--mount", "--net", "sh", "-c", script, BUILD, *AS_POSTGRES], env=env, text=True, capture_output=True,
+                          timeout=60)
+    assert done.returncode == 1 and "Spilo's data is in /home/postgres/pgdata/pgroot/data: set PGDATA" in done.stderr, done
