@@ -186,7 +186,9 @@ void container_amend(char *const *env, const json_t *dynamic, json_t *pg, struct
 	const json_t *stored = json_path(dynamic, "postgresql.parameters");
 	json_t *parameters = json_object_get(pg, "parameters");
 	bool from_spilo = made_by_spilo(stored);
-	amend_archive(stored, parameters, notes);
+	/* Any other cluster may have its command in postgresql.base.conf. */
+	if (from_spilo || container_under_operator(env))
+		amend_archive(stored, parameters, notes);
 	container_amend_tls(env, from_spilo, parameters, notes);
 	if (json_object_get(pg, STANDBY_METHOD) == NULL)
 		json_object_set_new(pg, STANDBY_METHOD,
