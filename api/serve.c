@@ -155,6 +155,7 @@ static void serve_cluster(struct request *r)
 	if (r->listener->local) {
 		copy_field(doc, c.cluster, "initialize");
 		copy_field(doc, c.cluster, "config_unreadable");
+		copy_field(doc, c.cluster, "citus_group");
 	}
 	reply_json(r, 200, doc);
 }

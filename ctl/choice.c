@@ -6,6 +6,7 @@
 
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "ctl/groups.h"
 
 #define IDENTITY_WAIT_MS 5000 /* a member waits 2 s for a PostgreSQL that hangs */
 
@@ -24,7 +25,7 @@ void choice_make(struct ctl *c, const struct args *a, const char *const *names, 
 	const char *asked[1] = { answer };
 	memset(out, 0, sizeof(*out));
 	out->force = args_has(a, "force");
-	source_read(c, a->words[0], &out->v);
+	groups_read(c, a->words[0], &out->v);
 	AUTO(buf) all = BUF_INIT(LIMIT_MEMBERS * LIMIT_NAME * 2);
 	unsigned candidates = 0;
 	size_t index;

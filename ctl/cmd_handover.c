@@ -10,6 +10,7 @@
 #include "ctl/ctl.h"
 #include "ctl/explain/bar.h"
 #include "ctl/explain/refusal.h"
+#include "ctl/groups.h"
 
 struct handover {
 	struct ctl *c;
@@ -298,9 +299,9 @@ static void handover(struct ctl *c, const struct args *a, bool switchover)
 		.allow_slot_loss = switchover && args_has(a, "allow-slot-loss"),
 		.terminates = switchover && args_has(a, "terminate-transactions"),
 		.force = args_has(a, "force") };
-	if (h.force && c->group < 0 && json_truthy(json_object_get(c->tree, "citus")))
-		fail("For Citus clusters the --group must me specified");
-	source_read(c, source_scope(c, a->word_count > 0 ? a->words[0] : NULL), &h.v);
+	const char *scope = source_scope(c, a->word_count > 0 ? a->words[0] : NULL);
+	groups_ask(c, scope, h.force);
+	source_read(c, scope, &h.v);
 	printf("Current cluster topology\n");
 	members_print(&h.v, TABLE_PRETTY, false, false);
 	choose_leader(&h);

@@ -11,6 +11,7 @@
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
 #include "ctl/ctl.h"
+#include "ctl/groups.h"
 
 #define PATRONI_VERSION "4.1.4"
 #define VERSION_WAIT_MS 10000
@@ -28,7 +29,7 @@ static void list_round(struct ctl *c, const struct args *a, bool tree)
 		log_warning("Listing members: No cluster names were provided");
 	for (unsigned i = 0; i < count; i++) {
 		struct view v;
-		source_read(c, names[i], &v);
+		groups_read(c, names[i], &v);
 		members_print(&v, table_format_of(args_value(a, "format")), args_has(a, "extended"),
 			tree);
 		source_done(&v);
@@ -137,7 +138,7 @@ void cmd_dsn(struct ctl *c, const struct args *a)
 	if (role == NULL)
 		role = "leader";
 	struct view v;
-	source_read(c, scope_arg(c, a), &v);
+	groups_read(c, scope_arg(c, a), &v);
 	size_t index;
 	json_t *m;
 	json_array_foreach(json_object_get(v.doc, "members"), index, m)
@@ -193,7 +194,7 @@ void cmd_version(struct ctl *c, const struct args *a)
 		return;
 	struct view v;
 	printf("\n");
-	source_read(c, a->words[0], &v);
+	groups_read(c, a->words[0], &v);
 	size_t index;
 	json_t *m;
 	json_array_foreach(json_object_get(v.doc, "members"), index,

@@ -9,6 +9,7 @@
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
 #include "ctl/ctl.h"
+#include "ctl/groups.h"
 
 #define PATCH_WAIT_MS 40000
 #define POLL_MS	      1000
@@ -160,8 +161,8 @@ void cmd_remove(struct ctl *c, const struct args *a)
 {
 	char answer[LIMIT_NAME], text[LIMIT_NAME * 2];
 	struct view v;
-	if (c->group < 0 && json_truthy(json_object_get(c->tree, "citus")))
-		fail("For Citus clusters the --group must me specified");
+	if (groups_are_open(c))
+		fail(GROUP_REQUIRED);
 	source_read(c, a->words[0], &v);
 	if (c->dcs == NULL)
 		fail("remove needs access to the DCS: give a configuration file with -c");

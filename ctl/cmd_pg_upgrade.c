@@ -9,6 +9,7 @@
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/ext/json.h"
 #include "ctl/ctl.h"
+#include "ctl/groups.h"
 
 #define ROUTE	       "/pgregent/pg-upgrade"
 #define SHOW_MS	       3000
@@ -412,6 +413,7 @@ void cmd_pg_upgrade(struct ctl *c, const struct args *a)
 	r = (struct run){ .c = c, .a = a };
 	check_options(a);
 	source_read(c, source_scope(c, a->word_count > 0 ? a->words[0] : NULL), &r.v);
+	groups_refuse(&r.v, "pg-upgrade");
 	if (!read_state(&r))
 		fail("No member of cluster %s responds to POST " ROUTE
 		     ": they are down, or run Patroni or an older pgregent",

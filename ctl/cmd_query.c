@@ -11,6 +11,7 @@
 #include "common/ext/json.h"
 #include "common/ext/library.h"
 #include "ctl/ctl.h"
+#include "ctl/groups.h"
 
 #define SQL_MAX	    1048576
 #define COLUMNS_MAX 1664 /* PostgreSQL's own bound for a target list */
@@ -303,7 +304,7 @@ void cmd_query(struct ctl *c, const struct args *a)
 			"nothing will be shown\n",
 			format);
 	load_libpq(&q.pq);
-	source_read(c, source_scope(c, a->word_count > 0 ? a->words[0] : NULL), &q.v);
+	groups_read(c, source_scope(c, a->word_count > 0 ? a->words[0] : NULL), &q.v);
 	double seconds = watch_interval(a);
 	int64_t at_us = clock_monotonic_us();
 	for (;;) {

@@ -10,6 +10,7 @@
 #include "ctl/choice.h"
 #include "ctl/explain/bar.h"
 #include "ctl/explain/refusal.h"
+#include "ctl/groups.h"
 #include "ctl/rolling/plan.h"
 
 #define REPLAY_WAIT_MS 30000
@@ -61,7 +62,7 @@ void restart_wait_settled(struct ctl *c, const struct args *a)
 		size_t index;
 		json_t *m;
 		all = true;
-		source_read(c, a->words[0], &v);
+		groups_read(c, a->words[0], &v);
 		json_array_foreach(json_object_get(v.doc, "members"), index, m)
 		{
 			if (json_truthy(json_object_get(m, "pending_restart")) ||
@@ -69,7 +70,7 @@ void restart_wait_settled(struct ctl *c, const struct args *a)
 					a->words + 1, a->word_count - 1, member_str(m, "name")))
 				continue;
 			all = false;
-			if (!has_read(c, m, v.config))
+			if (!has_read(c, m, groups_view_of(&v, m)->config))
 				read_ms = clock_boot_ms();
 		}
 		source_done(&v);
@@ -282,8 +283,9 @@ void cmd_restart(struct ctl *c, const struct args *a)
 		choice_confirm(&ch, "restart", at);
 	}
 	json_t *body = restart_body(a, &ch, at);
-	if (at[0] != '\0' && document_paused(ch.v.config))
-		fail("Can't schedule restart in the paused state");
+	for (unsigned i = 0; i < ch.count && at[0] != '\0'; i++)
+		if (document_paused(groups_view_of(&ch.v, ch.members[i])->config))
+			fail("Can't schedule restart in the paused state");
 	if (at[0] == '\0')
 		restart_in_turn(c, a, &ch, body);
 	for (unsigned i = 0; i < ch.count && at[0] != '\0'; i++)

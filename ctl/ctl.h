@@ -31,6 +31,7 @@ struct ctl {
 	struct http *http;
 	struct dcs *dcs;
 	char dcs_scope[LIMIT_NAME];
+	int dcs_group;
 	int group;  /* --group, -1 = none */
 	int status; /* exit code of a run that went to its end */
 };
@@ -43,8 +44,11 @@ struct view {
 	int64_t config_version;
 	bool config_unreadable; /* the key is too large, so config is NULL */
 	unsigned members_omitted;
-	json_t *history;   /* array */
-	struct cluster *c; /* NULL over the local socket */
+	json_t *history;     /* array */
+	struct cluster *c;   /* NULL over the local socket */
+	int group;	     /* of Citus: -1 = none, or DCS_ALL_GROUPS */
+	struct view *groups; /* of DCS_ALL_GROUPS; owned */
+	unsigned group_count;
 };
 
 /* fail.c. The usage line names the command once it is known; until then command is NULL. */
@@ -80,6 +84,8 @@ void source_connect(struct ctl *c, const char *scope);
 /* Reads the DCS, for a caller that can go on without it. NULL: it does not respond. */
 struct cluster *source_try_read(struct ctl *c, const char *scope, struct err *err);
 void source_read(struct ctl *c, const char *scope, struct view *v);
+/* Fills a view that has its scope; the cluster is only read. */
+void source_describe(const struct cluster *cluster, struct view *v);
 void source_done(struct view *v);
 /* A write to the store and its outcome; ends the run on no answer. */
 enum dcs_outcome source_write(

@@ -15,7 +15,7 @@
 #define ROLES	"leader|primary|standby-leader|replica|standby|any"
 #define GROUP                                                                                      \
 	{                                                                                          \
-		0, "group", NULL, true, NULL, "Citus group (Citus is not supported yet)"           \
+		0, "group", NULL, true, NULL, "Citus group"                                        \
 	}
 #define FORCE                                                                                      \
 	{                                                                                          \
@@ -113,7 +113,7 @@ static const struct opt query_opts[] = { GROUP, { 0, "format", NULL, true, NULL,
 	{ 0, "delimiter", NULL, true, NULL, "The column delimiter" },
 	{ 'c', "command", NULL, true, NULL, "The SQL commands to execute" },
 	{ 'd', "dbname", NULL, true, NULL, "Database name to connect to" }, HELP, END };
-static const struct opt demote_opts[] = { FORCE,
+static const struct opt demote_opts[] = { GROUP, FORCE,
 	{ 0, "host", NULL, true, NULL, "Address of the remote node" },
 	{ 0, "port", NULL, true, NULL, "Port of the remote node" },
 	{ 0, "restore-command", NULL, true, NULL, "Command to restore WAL of the remote primary" },
@@ -144,26 +144,23 @@ static const struct opt restore_opts[] = { FORCE,
 	{ 0, "undo", NULL, false, NULL, "Cancel the restore, or go back to the old data" },
 	{ 0, "finish", NULL, false, NULL, "Remove the old data" }, HELP, END };
 static const struct opt health_opts[] = { HELP, END };
-static const struct opt why_opts[] = {
+static const struct opt why_opts[] = { GROUP,
 	{ 'm', "member", NULL, true, NULL,
 		"Explain this member, even if a rule or a condition has its name" },
 	{ 0, "cluster", NULL, true, NULL, "Name of the cluster, if several run on this node" },
-	HELP, END
-};
-static const struct opt status_opts[] = { { 'f', "format", NULL, true, "pretty|json",
-						  "Output format" },
+	HELP, END };
+static const struct opt status_opts[] = { GROUP,
+	{ 'f', "format", NULL, true, "pretty|json", "Output format" },
 	{ 'W', "watch", NULL, false, NULL, "Repeat every 2 seconds" },
 	{ 'w', "interval", NULL, true, NULL, "Repeat at this interval in seconds" }, HELP, END };
-static const struct opt events_opts[] = { { 'f', "format", NULL, true, "pretty|json",
-						  "Output format" },
+static const struct opt events_opts[] = { GROUP,
+	{ 'f', "format", NULL, true, "pretty|json", "Output format" },
 	{ 0, "since", NULL, true, NULL, "An age such as 15m, 2h or 3d, or a time" }, HELP, END };
-static const struct opt doctor_opts[] = {
-	{ 'f', "format", NULL, true, "pretty|json", "Output format" }, HELP, END
-};
-static const struct opt report_opts[] = {
-	{ 'o', "output", NULL, true, NULL, "Name of the archive; it must not exist" }, HELP, END
-};
-static const struct opt promote_opts[] = { FORCE, HELP, END };
+static const struct opt doctor_opts[] = { GROUP,
+	{ 'f', "format", NULL, true, "pretty|json", "Output format" }, HELP, END };
+static const struct opt report_opts[] = { GROUP,
+	{ 'o', "output", NULL, true, NULL, "Name of the archive; it must not exist" }, HELP, END };
+static const struct opt promote_opts[] = { GROUP, FORCE, HELP, END };
 
 struct command {
 	const char *name, *words, *help;

@@ -230,6 +230,8 @@ static json_t *make_row(const struct view *v, const json_t *m, const char *prefi
 		fail("A member name is too long");
 	json_t *row = json_array();
 	(void)json_array_append_new(row, json_string(v->scope));
+	if (v->group >= 0)
+		(void)json_array_append_new(row, json_integer(v->group));
 	(void)json_array_append_new(row, json_string(name));
 	(void)json_array_append_new(row, host(m, ports));
 	(void)json_array_append_new(row, title_case(member_str(m, "role")));
@@ -298,7 +300,7 @@ static void tree_rows(struct tree *t, const json_t *members)
 		hang(t, json_array_get(members, i), i, 1);
 }
 
-static void print_lacking_slots(const json_t *m)
+static void print_lacking_slots(FILE *to, const json_t *m)
 {
 	const char *slot;
 	json_t *state;
@@ -307,55 +309,63 @@ static void print_lacking_slots(const json_t *m)
 		const char *reason =
 			slot_state_reason(slot_state_of_word(json_string_value(state)));
 		if (reason != NULL)
-			printf(" " SLOT_LACK_FORMAT "\n", member_str(m, "name"), slot, reason);
+			(void)fprintf(
+				to, " " SLOT_LACK_FORMAT "\n", member_str(m, "name"), slot, reason);
 	}
 }
 
-static void print_progress(const json_t *m)
+static void print_progress(FILE *to, const json_t *m)
 {
 	const char *text = json_path_str(m, "progress.text");
 	AUTO(buf) shown = BUF_INIT(LIMIT_DCS_VALUE);
 	if (text == NULL)
 		return;
 	buf_add_shown(&shown, text);
-	printf(" %s: %s\n", member_str(m, "name"), buf_str(&shown));
+	(void)fprintf(to, " %s: %s\n", member_str(m, "name"), buf_str(&shown));
 }
 
-static void print_footer(const struct view *v)
+static void print_footer(FILE *to, const struct view *v)
 {
 	if (json_truthy(json_object_get(v->doc, "pause")))
-		printf(" Maintenance mode: on\n");
+		(void)fprintf(to, " Maintenance mode: on\n");
 	const char *trouble = json_path_str(v->doc, "store_trouble");
 	if (trouble != NULL)
-		printf(" Store: %s\n", trouble);
+		(void)fprintf(to, " Store: %s\n", trouble);
 	size_t index;
 	json_t *m;
 	json_array_foreach(json_object_get(v->doc, "members"), index, m)
 	{
 		if (member_str(m, "problem")[0] != '\0')
-			printf(" %s: %s\n", member_str(m, "name"), member_str(m, "problem"));
-		print_progress(m);
-		print_lacking_slots(m);
+			(void)fprintf(
+				to, " %s: %s\n", member_str(m, "name"), member_str(m, "problem"));
+		print_progress(to, m);
+		print_lacking_slots(to, m);
 	}
 	const json_t *s = json_object_get(v->doc, "scheduled_switchover");
 	if (!json_is_object(s))
 		return;
-	printf(" Switchover scheduled at: %s\n", member_str(s, "at"));
+	(void)fprintf(to, " Switchover scheduled at: %s\n", member_str(s, "at"));
 	if (member_str(s, "from")[0] != '\0')
-		printf("%24s: %s\n", "from", member_str(s, "from"));
+		(void)fprintf(to, "%24s: %s\n", "from", member_str(s, "from"));
 	if (member_str(s, "to")[0] != '\0')
-		printf("%24s: %s\n", "to", member_str(s, "to"));
+		(void)fprintf(to, "%24s: %s\n", "to", member_str(s, "to"));
 }
 
-static unsigned make_columns(struct table_column *col, const struct shown *s)
+static unsigned make_columns(struct table_column *col, const struct shown *s, int group)
 {
 	static const struct table_column fixed[COL_FIXED] = { { "Cluster", NULL, false },
 		{ "Member", "Member", false }, { "Host", "Host", false }, { "Role", "Role", false },
 		{ "State", "State", false }, { "TL", "TL", true },
 		{ "Receive LSN", "Receive LSN", true }, { "Receive Lag", "Lag", true },
 		{ "Replay LSN", "Replay LSN", true }, { "Replay Lag", "Lag", true } };
-	unsigned n = COL_FIXED;
-	memcpy(col, fixed, sizeof(fixed));
+	unsigned n = 0;
+	for (unsigned i = 0; i < COL_FIXED; i++) {
+		/* The title of the box names a single group. */
+		if (i == COL_MEMBER && group != -1)
+			col[n++] =
+				(struct table_column){ "Group", group >= 0 ? NULL : "Group", true };
+		col[n++] = fixed[i];
+	}
 	if (s->pending)
 		col[n++] = (struct table_column){ "Pending restart", "Pending restart", false };
 	if (s->reason)
@@ -368,31 +378,65 @@ static unsigned make_columns(struct table_column *col, const struct shown *s)
 	return n;
 }
 
-void members_print(const struct view *v, enum table_format format, bool extended, bool tree)
+static void add_rows(struct tree *t, enum table_format format, bool tree)
 {
-	struct table_column columns[COL_FIXED + 4];
-	char title[LIMIT_NAME * 2 + 32];
-	const json_t *members = json_object_get(v->doc, "members");
-	struct shown s = what_is_shown(members, extended);
-	struct tree t = { .v = v, .rows = json_array(), .ports = with_ports(members), .shown = &s };
+	const json_t *members = json_object_get(t->v->doc, "members");
 	if (tree)
-		tree_rows(&t, members);
+		tree_rows(t, members);
 	else
 		for (size_t i = 0; i < json_array_size(members); i++)
 			(void)json_array_append_new(
-				t.rows, make_row(v, json_array_get(members, i), "", t.ports, &s,
-						format, false));
-	put_format(title, sizeof(title), " Cluster: %s (%s) ", v->scope, v->system_id);
+				t->rows, make_row(t->v, json_array_get(members, i), "", t->ports,
+						 t->shown, format, false));
+}
+
+static void print_footers(const struct view *v, const struct view *parts, unsigned count)
+{
+	for (unsigned i = 0; i < count; i++) {
+		AUTO_FREE char *text = NULL;
+		size_t len = 0;
+		FILE *to = open_memstream(&text, &len);
+		if (to == NULL)
+			fail("no memory");
+		print_footer(to, &parts[i]);
+		if (fclose(to) != 0)
+			fail("no memory");
+		if (len > 0 && v->group == DCS_ALL_GROUPS)
+			printf("Citus group: %d\n", parts[i].group);
+		(void)fputs(text, stdout);
+	}
+}
+
+void members_print(const struct view *v, enum table_format format, bool extended, bool tree)
+{
+	struct table_column columns[COL_FIXED + 5];
+	char title[LIMIT_NAME * 2 + 32];
+	const json_t *members = json_object_get(v->doc, "members");
+	const struct view *parts = v->group == DCS_ALL_GROUPS ? v->groups : v;
+	unsigned count = v->group == DCS_ALL_GROUPS ? v->group_count : 1;
+	struct shown s = what_is_shown(members, extended);
+	bool ports = with_ports(members);
+	json_auto_t *rows = json_array();
+	for (unsigned i = 0; i < count; i++)
+		add_rows(
+			&(struct tree){ .v = &parts[i], .rows = rows, .ports = ports, .shown = &s },
+			format, tree);
+	if (v->group == DCS_ALL_GROUPS)
+		put_format(title, sizeof(title), " Citus cluster: %s ", v->scope);
+	else if (v->group >= 0)
+		put_format(title, sizeof(title), " Citus cluster: %s (group: %d, %s) ", v->scope,
+			v->group, v->system_id);
+	else
+		put_format(title, sizeof(title), " Cluster: %s (%s) ", v->scope, v->system_id);
 	struct table table = { .columns = columns,
-		.column_count = make_columns(columns, &s),
-		.rows = t.rows,
+		.column_count = make_columns(columns, &s, v->group),
+		.rows = rows,
 		.title = title,
 		.drop_empty = true };
 	AUTO(buf) out = BUF_INIT(TABLE_MAX);
 	if (!table_write(&table, format, &out))
 		fail("The table is too large");
 	(void)fputs(buf_str(&out), stdout);
-	json_decref(t.rows);
 	if (format == TABLE_PRETTY)
-		print_footer(v);
+		print_footers(v, parts, count);
 }

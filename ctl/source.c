@@ -17,6 +17,7 @@
 #include "common/model/defaults.h"
 #include "common/model/stores.h"
 #include "ctl/ctl.h"
+#include "ctl/groups.h"
 
 #define SOCKET_WAIT_MS 15000
 
@@ -352,13 +353,12 @@ void source_connect(struct ctl *c, const char *scope)
 		open_socket(c, scope);
 		return;
 	}
-	if (c->dcs != NULL && strcmp(c->dcs_scope, scope) == 0)
+	if (c->dcs != NULL && strcmp(c->dcs_scope, scope) == 0 && c->dcs_group == groups_chosen(c))
 		return;
 	if (c->dcs != NULL)
 		dcs_close(c->dcs);
 	c->dcs = NULL;
 	const char *ns = json_string_value(json_object_get(c->tree, "namespace"));
-	const json_t *group = json_path(c->tree, "citus.group");
 	struct dcs_config cfg = { .section = json_object_get(c->tree, c->backend),
 		.ttl_ms = source_timing_ms(c, "ttl", DEFAULT_TTL_S * 1000),
 		.loop_wait_ms = source_timing_ms(c, "loop_wait", DEFAULT_LOOP_WAIT_S * 1000),
@@ -366,9 +366,8 @@ void source_connect(struct ctl *c, const char *scope)
 			source_timing_ms(c, "retry_timeout", DEFAULT_RETRY_TIMEOUT_S * 1000),
 		.is_ctl = true,
 		.namespace_given = ns != NULL,
-		.citus_group = c->group >= 0		? c->group
-			       : json_is_integer(group) ? (int)json_integer_value(group)
-							: -1 };
+		.citus_group = groups_chosen(c) };
+	c->dcs_group = cfg.citus_group;
 	if (!str_copy(cfg.backend, sizeof(cfg.backend), c->backend) ||
 		!str_copy(cfg.name, sizeof(cfg.name), "pgregentctl") ||
 		!str_copy(cfg.scope, sizeof(cfg.scope), scope) ||
@@ -471,6 +470,19 @@ static void set_system_id(struct view *v, const char *init)
 				  : init);
 }
 
+void source_describe(const struct cluster *cluster, struct view *v)
+{
+	v->members_omitted = cluster->members_omitted;
+	v->config_unreadable = cluster->config_unreadable;
+	v->config = cluster->config_valid ? parse(cluster->config_json) : NULL;
+	v->config_version = cluster->config_version;
+	v->history = cluster->history_valid ? parse(cluster->history_json) : NULL;
+	v->doc = document_make(cluster, v->scope, v->config);
+	set_system_id(v, cluster->init_present ? cluster->init : NULL);
+	if (!cluster_unlocked(cluster))
+		put_copy(v->leader, sizeof(v->leader), cluster->leader);
+}
+
 static void read_store(struct ctl *c, const char *scope, struct view *v)
 {
 	struct wait w = { .done = false };
@@ -478,15 +490,8 @@ static void read_store(struct ctl *c, const char *scope, struct view *v)
 	if (w.ev.outcome != DCS_OK || w.ev.cluster == NULL)
 		fail("Can not read cluster %s from %s: %s", scope, c->told, w.ev.text);
 	v->c = w.ev.cluster;
-	v->members_omitted = v->c->members_omitted;
-	v->config_unreadable = v->c->config_unreadable;
-	v->config = v->c->config_valid ? parse(v->c->config_json) : NULL;
-	v->config_version = v->c->config_version;
-	v->history = v->c->history_valid ? parse(v->c->history_json) : NULL;
-	v->doc = document_make(v->c, scope, v->config);
-	set_system_id(v, v->c->init_present ? v->c->init : NULL);
-	if (!cluster_unlocked(v->c))
-		put_copy(v->leader, sizeof(v->leader), v->c->leader);
+	v->group = c->dcs_group;
+	source_describe(v->c, v);
 }
 
 /* A document over the socket; NULL when it is not there. */
@@ -519,6 +524,9 @@ static void read_socket(struct ctl *c, const char *scope, struct view *v)
 	if (scope != NULL && real != NULL && strcmp(scope, real) != 0)
 		fail("The agent at %s serves cluster %s, not %s", c->socket, real, scope);
 	put_copy(v->scope, sizeof(v->scope), real != NULL ? real : "");
+	const json_t *group = json_object_get(v->doc, "citus_group");
+	v->group = group != NULL ? (int)json_integer_value(group) : -1;
+	groups_check_agent(c, group);
 	/* An agent of an earlier release reports only the identifier of its own data directory. */
 	const json_t *init = json_object_get(v->doc, "initialize");
 	set_system_id(v, init != NULL ? json_string_value(init) : id != NULL ? id : "unknown");
@@ -559,6 +567,9 @@ void source_read(struct ctl *c, const char *scope, struct view *v)
 
 void source_done(struct view *v)
 {
+	for (unsigned i = 0; i < v->group_count; i++)
+		source_done(&v->groups[i]);
+	free(v->groups);
 	json_decref(v->doc);
 	json_decref(v->config);
 	json_decref(v->history);

@@ -191,6 +191,7 @@ static void on_applied(void *arg)
 	struct worker *w = arg;
 	requests_settings(&w->requests);
 	pooler_configure(&w->pooler);
+	citus_reconfigure(w->server.citus);
 }
 
 static void on_tls_changed(void *arg)
@@ -213,6 +214,24 @@ static void on_pooler_response(uint64_t id, unsigned status, const char *json, v
 {
 	struct worker *w = arg;
 	requests_answer(&w->requests, id, status, API_JSON, json);
+}
+
+/* ---- Citus ---- */
+
+static void on_citus_response(uint64_t id, unsigned status, const char *text, void *arg)
+{
+	struct worker *w = arg;
+	requests_answer(&w->requests, id, status, API_TEXT, text);
+}
+
+enum err_code inbox_open_citus(struct worker *w, struct err *err)
+{
+	struct citus_setup setup = { .g = &w->g,
+		.store = &w->store,
+		.pg = &w->server.pg,
+		.respond = on_citus_response,
+		.arg = w };
+	return citus_start(&w->server.citus, &setup, err);
 }
 
 void inbox_open(struct worker *w)

@@ -48,6 +48,7 @@ static void after_turn(struct loop *l, void *arg)
 	watchdog_follow_lease(&w->server);
 	observe_keep_proving(&w->server);
 	pooler_follow(&w->pooler);
+	citus_follow(w->server.citus, w->server.task == TASK_PROMOTE);
 	saved_follow(&w->explain);
 	stale_publish(&w->g);
 }
@@ -182,6 +183,8 @@ static enum err_code run(struct worker *w, const char *config, struct err *err)
 		(rc = publish_start(&w->publish, err)) != ERR_OK)
 		return rc;
 	if ((rc = link_start(&w->g, err)) != ERR_OK || (rc = store_start(&w->store, err)) != ERR_OK)
+		return rc;
+	if ((rc = inbox_open_citus(w, err)) != ERR_OK)
 		return rc;
 	keeper_start(&w->store);
 	logfile_apply(&w->config);

@@ -48,6 +48,7 @@ struct worker {
 /* inbox.c: who hears what is reported upwards */
 extern const struct link_events inbox_events;
 void inbox_open(struct worker *w); /* the rooms know each other, and whom to tell */
+MUST_USE enum err_code inbox_open_citus(struct worker *w, struct err *err); /* after the store */
 
 void turn_init(struct worker *w);
 void turn_start(struct worker *w); /* the first cycle begins */

@@ -70,13 +70,16 @@ function versionOf({server_version: running, installed_server_version: installed
   return running && `PostgreSQL ${text(running)}` + (installed && installed !== running ? ` (${text(installed)} installed)` : '');
 }
 
+const cell = (label, ...content) => el('td', {'data-label': label}, ...content);
+const groupName = group => group === 0 ? '0 (coordinator)' : String(group);
+
 function memberRow(m, status) {
-  const cell = (label, ...content) => el('td', {'data-label': label}, ...content);
   const tags = Object.entries(m.tags ?? {}).map(([k, v]) => el('span', {class: 'tag'}, `${k}: ${typeof v === 'string' ? v : JSON.stringify(v)}`));
   const own = m.name === status.observer, old = !status.dcs.reachable && !own;
   return el('tr', {'data-name': m.name, class: old && 'old'},
     el('th', {scope: 'row'}, m.name,
       el('p', {class: 'muted'}, [m.address, versionOf(m), own && 'serves this page', m.agent === 'patroni' && 'Patroni'].filter(Boolean).join(' · ')), tags),
+    status.citus_group != null && cell('Group', groupName(status.citus_group)),
     cell('Role', words(m.role)),
     cell('State', badge(old ? '' : levelOf(m), (old ? 'last seen ' : '') + stateOf(m)), progressOf(m),
       m.failover_obstacle && el('p', {class: 'muted'}, m.failover_obstacle.message)),
@@ -84,6 +87,18 @@ function memberRow(m, status) {
     cell('LSN', m.lsn ?? '–'),
     cell('Lag', bytes(m.lag_bytes)),
     el('td', {}, el('div', {class: 'actions'}, actionsOf(m, status.observer))));
+}
+
+function showGroups({citus_group: own, citus_groups: groups = []}) {
+  $('group-column').hidden = own == null;
+  $('groups-panel').hidden = groups.length === 0;
+  show($('groups').tBodies[0], groups.flatMap(({group, members}) => members.map(m => el('tr', {'data-name': m.name},
+    el('th', {scope: 'row'}, m.name),
+    cell('Group', groupName(group)),
+    cell('Role', words(m.role)),
+    cell('State', m.state),
+    cell('Timeline', m.timeline ?? '–'),
+    el('td', {}, el('div', {class: 'actions'}, actionsOf(m, null)))))));
 }
 
 function showHistory({history}) {
@@ -102,11 +117,12 @@ export function showEvents(rows) {
 }
 
 export function showPanels(status) {
-  show($('scope'), status.scope);
+  show($('scope'), status.citus_group == null ? status.scope : `${status.scope}, Citus group ${status.citus_group}`);
   show($('observer'), `As seen by ${status.observer} at ${clock(status.time)}`);
   show($('events-title'), `Recent events on ${status.observer}`);
   showHealth(status);
   showConditions(status);
   show($('members').tBodies[0], status.members.map(m => memberRow(m, status)));
+  showGroups(status);
   showHistory(status);
 }

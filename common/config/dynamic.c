@@ -6,6 +6,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "common/config/citus.h"
 #include "common/config/value.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
@@ -413,6 +414,12 @@ enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_
 	tag_settings(json_object_get(local, "tags"), &s.tags);
 	permanent_slots(doc, loud, &s);
 	ignore_slots(doc, &s);
+	s.citus = citus_group_of(local) >= 0;
+	if (s.citus) {
+		s.citus_group = citus_group_of(local);
+		copy_text(s.citus_database, sizeof(s.citus_database),
+			json_path(local, "citus.database"));
+	}
 	settings_done(out);
 	*out = s;
 	return rc;

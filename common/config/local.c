@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/config/citus.h"
 #include "common/config/container.h"
 #include "common/config/env.h"
 #include "common/config/managed.h"
@@ -210,6 +211,7 @@ void local_fit(struct local_config *c, const struct validate_pg *pg)
 {
 	struct validate_options o = { .lines = c->lines, .pg = pg };
 	validate_fit(c->tree, &o, &c->notes);
+	citus_fill_defaults(c->tree);
 	c->pg = pg;
 	c->fitted = true;
 }

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "common/config/backup.h"
+#include "common/config/citus.h"
 #include "common/config/container.h"
 #include "common/config/local.h"
 #include "common/config/pooler.h"
@@ -190,9 +191,13 @@ static void check_store(const json_t *tree, struct buf *found)
 		any |= json_object_get(tree, store_names[i].name) != NULL;
 	if (!any)
 		add(found, "%s", local_no_store);
-	/* Its keys stand elsewhere in the store: going on would found a second cluster there. */
-	if (json_object_get(tree, "citus") != NULL && json_truthy(json_object_get(tree, "citus")))
-		add(found, "citus: Citus clusters are not supported yet");
+}
+
+static void check_citus(const json_t *tree, struct buf *found)
+{
+	struct err err = ERR_INIT;
+	if (citus_check(tree, &err) != ERR_OK)
+		add(found, "%s", err.text);
 }
 
 static void check_pooler(const json_t *tree, struct buf *found)
@@ -230,6 +235,7 @@ enum err_code local_check(const struct local_config *c, struct err *err)
 	check_passfile(c->tree, &found);
 	check_certificates(c->tree, &found);
 	check_store(c->tree, &found);
+	check_citus(c->tree, &found);
 	check_pooler(c->tree, &found);
 	check_backup(c->tree, &found);
 	if (found.len > 0 || found.failed)

@@ -78,9 +78,23 @@ static void keep_store(struct local_config *c, const json_t *old)
 	}
 }
 
+/* The group is a part of the path of the leader key. */
+static void keep_citus(struct local_config *c, const json_t *old)
+{
+	const json_t *now = json_object_get(c->tree, "citus"), *was = json_object_get(old, "citus");
+	if (json_equal(now, was) || (!json_truthy(now) && !json_truthy(was)))
+		return;
+	buf_adds(&c->notes, "citus: a change of this section takes effect at the next start of the "
+			    "agent\n");
+	json_object_del(c->tree, "citus");
+	if (was != NULL)
+		put(c->tree, "citus", was);
+}
+
 void local_keep_needed(struct local_config *c, const json_t *old)
 {
 	keep_store(c, old);
+	keep_citus(c, old);
 	for (unsigned i = 0; i < local_need_count; i++) {
 		const struct local_need *need = &local_needs[i];
 		const json_t *now = json_path(c->tree, need->path),
@@ -140,5 +154,6 @@ void local_keep_store(struct local_config *c, const char *dir)
 	if (read_saved(dir, &saved, &err) != ERR_OK)
 		return; /* of a release that did not write it */
 	keep_store(c, saved);
+	keep_citus(c, saved);
 	json_decref(saved);
 }

@@ -359,8 +359,8 @@ const struct schema_row schema_rows[] = {
 	ALSO("zookeeper.exhibitor", MAP, .old = true),
 
 	OPT("citus", SECTION),
-	REQ("citus.database", TEXT),
-	REQ("citus.group", INT),
+	REQ("citus.database", TEXT, ABOUT(AGENT, "the database that has the [Citus](citus.md) extension; the same on all members")),
+	REQ("citus.group", INT, ABOUT(AGENT, "the Citus group of this member: 0 for the coordinator, any other number for a worker")),
 
 	REQ("postgresql", SECTION),
 	REQ("postgresql.listen", CHECK, .check = check_listen_many, ABOUT(RESTART, "`listen_addresses` and `port` of PostgreSQL", .values = "HOST[,HOST]:PORT")),

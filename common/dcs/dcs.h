@@ -159,8 +159,11 @@ struct dcs_config {
 	bool namespace_given; /* by the configuration; else it is the usual one */
 	int64_t ttl_ms, loop_wait_ms, retry_timeout_ms;
 	bool is_ctl;	 /* linearizable plain reads; no lease, no watch */
+	bool in_agent;	 /* with is_ctl: a second client of the worker */
 	int citus_group; /* -1 = none */
 };
+/* As citus_group, with is_ctl: a DCS_READ returns every group in cluster.groups. */
+#define DCS_ALL_GROUPS (-2)
 
 #define DCS_HOLDING 64
 

@@ -8,6 +8,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
+#include "common/dcs/groups.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/dcs/restore_key.h"
 #include "common/ext/json.h"
@@ -494,7 +495,7 @@ static void decode_one(struct cluster *c, const struct dcs_kv *kv)
 	}
 }
 
-struct cluster *decode_cluster(
+struct cluster *decode_keys(
 	const struct dcs_kv *kvs, unsigned count, int64_t revision, int64_t read_at_ms)
 {
 	struct cluster *c = cluster_new();
@@ -518,6 +519,16 @@ struct cluster *decode_cluster(
 	}
 	qsort(c->members, c->member_count, sizeof(*c->members), member_order);
 	return c;
+}
+
+struct cluster *decode_cluster(
+	const struct dcs_kv *kvs, unsigned count, int64_t revision, int64_t read_at_ms)
+{
+	struct cluster *c = decode_keys(kvs, count, revision, read_at_ms);
+	if (c == NULL || decode_groups(c, kvs, count))
+		return c;
+	cluster_free(c);
+	return NULL;
 }
 
 /* ---- writing ---- */

@@ -18,6 +18,9 @@ struct dcs_kv {
 /* Borrowed keys in any order; NULL without memory. */
 struct cluster *decode_cluster(
 	const struct dcs_kv *kvs, unsigned count, int64_t revision, int64_t read_at_ms);
+/* The same without the Citus groups below the keys. */
+struct cluster *decode_keys(
+	const struct dcs_kv *kvs, unsigned count, int64_t revision, int64_t read_at_ms);
 /* Effective tags from a JSON map; NULL gives the defaults. */
 void decode_tags(const json_t *tags, struct tags *out);
 /* Semantic equality of two JSON texts: the order of members and 1 or "1" do not matter. */

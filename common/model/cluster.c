@@ -125,10 +125,8 @@ struct cluster *cluster_new(void)
 	return calloc(1, sizeof(struct cluster));
 }
 
-void cluster_free(struct cluster *c)
+static void free_keys(struct cluster *c)
 {
-	if (c == NULL)
-		return;
 	for (unsigned i = 0; i < c->member_count; i++) {
 		free(c->members[i].json);
 		free(c->members[i].slots);
@@ -144,4 +142,14 @@ void cluster_free(struct cluster *c)
 	free(c->failsafe);
 	free(c->failsafe_json);
 	free(c);
+}
+
+void cluster_free(struct cluster *c)
+{
+	if (c == NULL)
+		return;
+	for (unsigned i = 0; i < c->group_count; i++)
+		free_keys(c->groups[i].cluster);
+	free(c->groups);
+	free_keys(c);
 }

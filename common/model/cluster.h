@@ -70,6 +70,11 @@ struct failsafe_member {
 	char api_url[LIMIT_URL];
 };
 
+struct cluster_group {
+	int id;
+	struct cluster *cluster; /* owned; it has no groups itself */
+};
+
 struct cluster {
 	/* initialize */
 	bool init_present;
@@ -131,6 +136,9 @@ struct cluster {
 	struct member *members; /* owned */
 	unsigned member_count;
 	unsigned members_omitted; /* keys beyond LIMIT_MEMBERS */
+	/* The Citus groups below these keys, by ascending number; owned. */
+	struct cluster_group *groups;
+	unsigned group_count;
 	/* of the snapshot */
 	int64_t revision;   /* of the newest change in it, which may be one of our own */
 	int64_t whole_to;   /* nothing is missing up to this revision */

@@ -48,6 +48,10 @@ struct settings {
 	bool standby_cluster;
 	char standby_host[LIMIT_URL], standby_port[LIMIT_PORTS], standby_slot[LIMIT_SLOT_NAME];
 	bool standby_restore_command;
+	/* Citus */
+	bool citus;
+	int citus_group; /* 0 = the coordinator */
+	char citus_database[LIMIT_SLOT_NAME];
 	/* rewind */
 	bool use_pg_rewind, remove_on_rewind_failure, remove_on_diverged;
 	/* watchdog */

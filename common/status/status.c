@@ -169,12 +169,15 @@ json_t *status_build(const struct status_source *s)
 	json_t *members = json_array();
 	for (unsigned i = 0; i < c->member_count; i++)
 		json_array_append_new(members, member_entry(s, &c->members[i]));
-	return json_pack("{s:o,s:o,s:o,s:o,s:o,s:n,s:[],s:{s:b,s:i},s:o,s:o,s:o}", "scope",
-		text_or_null(s->scope), "system_identifier", text_or_null(c->init), "time",
+	json_t *status = json_pack("{s:o,s:o,s:o,s:o,s:o,s:n,s:[],s:{s:b,s:i},s:o,s:o,s:o}",
+		"scope", text_or_null(s->scope), "system_identifier", text_or_null(c->init), "time",
 		status_time(s->wall_us), "observer", text_or_null(s->observer), "leader",
 		text_or_null(cluster_unlocked(c) ? NULL : c->leader), "health", "conditions", "dcs",
 		"reachable", s->dcs_reachable, "embedded_nodes", (int)s->embedded_nodes, "settings",
 		settings_of(s), "members", members, "history", history_rows(c));
+	if (s->set->citus)
+		json_object_set_new(status, "citus_group", json_integer(s->set->citus_group));
+	return status;
 }
 
 json_t *status_member(const json_t *status, const char *name)

@@ -12,6 +12,7 @@
 #include "common/status/catalogue.h"
 #include "ctl/backup/backup.h"
 #include "ctl/backup/target.h"
+#include "ctl/groups.h"
 
 #define ROUTE	      "/pgregent/restore"
 #define REQUEST_MS    40000
@@ -469,6 +470,7 @@ void cmd_restore(struct ctl *c, const struct args *a)
 	if (!args_has(a, "to") && (args_has(a, "check") || args_has(a, "timeline")))
 		fail_usage("Options '--check' and '--timeline' need --to TARGET.");
 	source_read(c, source_scope(c, a->word_count > 0 ? a->words[0] : NULL), &r.v);
+	groups_refuse(&r.v, "restore");
 	if (!read_state(&r))
 		fail("No member of cluster %s responds to POST " ROUTE
 		     ": they are down, or run Patroni or an older pgregent",

@@ -10,6 +10,7 @@
 #include "common/status/status.h"
 #include "ctl/explain/gather.h"
 #include "ctl/explain/text.h"
+#include "ctl/groups.h"
 
 enum { EXIT_OK, EXIT_WARNING, EXIT_CRITICAL };
 
@@ -83,13 +84,15 @@ static json_t *progress_cell(const json_t *member)
 
 static void print_members(const json_t *status)
 {
-	static const struct table_column columns[] = { { "", "Member", false },
-		{ "", "Role", false }, { "", "State", false }, { "", "TL", true },
-		{ "", "Lag", true }, { "", "Failover", false }, { "", "Free for WAL", true },
-		{ "", "DCS", true }, { "", "PostgreSQL", false }, { "", "In progress", false } };
+	static const struct table_column columns[] = { { "", "Group", true },
+		{ "", "Member", false }, { "", "Role", false }, { "", "State", false },
+		{ "", "TL", true }, { "", "Lag", true }, { "", "Failover", false },
+		{ "", "Free for WAL", true }, { "", "DCS", true }, { "", "PostgreSQL", false },
+		{ "", "In progress", false } };
 	json_auto_t *rows = json_array();
 	AUTO(buf) out = BUF_INIT(SCREEN_BYTES);
-	bool busy = false;
+	json_t *group = json_object_get(status, "citus_group");
+	bool busy = false, plain = group == NULL;
 	size_t index;
 	json_t *m;
 	json_array_foreach(json_object_get(status, "members"), index, m)
@@ -97,7 +100,7 @@ static void print_members(const json_t *status)
 		json_t *progress = progress_cell(m), *timeline = json_object_get(m, "timeline");
 		busy |= json_string_length(progress) > 0;
 		json_array_append_new(rows,
-			json_pack("[s,s,s,o,o,o,o,o,o,o]", member_str(m, "name"),
+			json_pack("[O*,s,s,s,o,o,o,o,o,o,o]", group, member_str(m, "name"),
 				member_str(m, "role"), member_str(m, "state"),
 				json_is_integer(timeline) ? json_incref(timeline) : json_string(""),
 				measure_cell(json_object_get(m, "lag_bytes"), text_of_bytes),
@@ -108,9 +111,9 @@ static void print_members(const json_t *status)
 						  json_path(m, "dcs.latency_ms"), text_of_duration),
 				version_cell(m), progress));
 	}
-	struct table table = {
-		.columns = columns, .column_count = ARRAY_LEN(columns) - !busy, .rows = rows
-	};
+	struct table table = { .columns = columns + plain,
+		.column_count = ARRAY_LEN(columns) - !busy - plain,
+		.rows = rows };
 	if (!table_write(&table, TABLE_PRETTY, &out))
 		fail("The table is too large");
 	printf("\n%s", buf_str(&out));
@@ -240,6 +243,37 @@ static double status_interval(const struct args *a)
 	return text != NULL || args_has(a, "watch") ? (double)seconds : 0;
 }
 
+static int verdict_of(const json_t *status)
+{
+	const char *level = json_path_str(status, "health.level");
+	return str_eq(level, "ok")	  ? EXIT_OK
+	       : str_eq(level, "warning") ? EXIT_WARNING
+					  : EXIT_CRITICAL;
+}
+
+/* The status of each Citus group, or the only one. Without the DCS the groups are not known, and
+ * the member of the configuration is asked about its own. */
+static json_t *gather_groups(struct ctl *c, const char *scope)
+{
+	json_t *all = json_array();
+	struct err err = ERR_INIT;
+	if (groups_are_open(c)) {
+		c->group = DCS_ALL_GROUPS;
+		struct cluster *read = source_try_read(c, scope, &err);
+		for (unsigned i = 0; read != NULL && i < read->group_count; i++) {
+			const struct cluster *group = read->groups[i].cluster;
+			c->group = read->groups[i].id;
+			if (group->member_count > 0 || group->init_present)
+				json_array_append_new(all, gather_status(c, scope));
+		}
+		cluster_free(read);
+		c->group = -1;
+	}
+	if (json_array_size(all) == 0)
+		json_array_append_new(all, gather_status(c, scope));
+	return all;
+}
+
 void cmd_status(struct ctl *c, const struct args *a)
 {
 	bool json = str_eq(args_value(a, "format"), "json");
@@ -247,17 +281,21 @@ void cmd_status(struct ctl *c, const struct args *a)
 	int64_t at_us = clock_monotonic_us();
 	const char *scope = source_scope(c, a->word_count > 0 ? a->words[0] : NULL);
 	for (;;) {
-		json_auto_t *status = gather_status(c, scope);
-		const char *level = json_path_str(status, "health.level");
-		c->status = str_eq(level, "ok")	       ? EXIT_OK
-			    : str_eq(level, "warning") ? EXIT_WARNING
-						       : EXIT_CRITICAL;
+		json_auto_t *all = gather_groups(c, scope);
+		c->status = EXIT_OK;
+		for (size_t i = 0; i < json_array_size(all); i++) {
+			int verdict = verdict_of(json_array_get(all, i));
+			c->status = verdict > c->status ? verdict : c->status;
+		}
 		if (interval > 0 && !json)
 			printf("%s", isatty(STDOUT_FILENO) ? "\033[H\033[2J" : "\n");
 		if (json)
-			text_print_json(status, interval > 0);
-		else
-			print_status(status);
+			text_print_json(
+				groups_are_open(c) ? all : json_array_get(all, 0), interval > 0);
+		for (size_t i = 0; !json && i < json_array_size(all); i++) {
+			printf("%s", i > 0 ? "\n" : "");
+			print_status(json_array_get(all, i));
+		}
 		if (interval <= 0 || fflush(stdout) != 0)
 			return;
 		watch_sleep(interval, &at_us);

@@ -4,12 +4,14 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/config/citus.h"
 #include "common/config/dynamic.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/ext/json.h"
 #include "common/status/status.h"
+#include "ctl/groups.h"
 
 #define MEMBER_MS 3000 /* longer than pgregent-api waits for its worker */
 /* Members see a change in the DCS within this time of each other, if their clocks are close. */
@@ -35,7 +37,8 @@ static json_t *status_from_dcs(struct ctl *c, const char *scope, struct err *err
 	if (cluster == NULL)
 		return NULL;
 	if (cluster->member_count == 0 && !cluster->init_present)
-		fail("The DCS has no cluster named %s. Check scope and namespace", scope);
+		fail("The DCS has no cluster named %s%s. Check scope and namespace", scope,
+			c->dcs_group >= 0 ? " with that Citus group" : "");
 	json_auto_t *config = cluster->config_valid ? json_read(cluster->config_json,
 							      strlen(cluster->config_json), NULL)
 						    : json_object();
@@ -44,6 +47,8 @@ static json_t *status_from_dcs(struct ctl *c, const char *scope, struct err *err
 	if (dynamic_settings(empty, empty, true, false, &set, err) != ERR_OK ||
 		dynamic_settings(config, empty, true, false, &set, err) == ERR_NOMEM)
 		fail("%s", err->text);
+	set.citus = c->dcs_group >= 0;
+	set.citus_group = c->dcs_group;
 	json_t *status = status_build(&(struct status_source){ .scope = scope,
 		.cluster = cluster,
 		.set = &set,
@@ -79,7 +84,8 @@ static json_t *status_from_own_member(struct ctl *c, const char *scope, struct e
 	char url[LIMIT_URL];
 	if (address == NULL)
 		address = json_path_text(c->tree, "restapi.listen");
-	if (address == NULL || !str_eq(scope, json_path_str(c->tree, "scope"))) {
+	if (address == NULL || !str_eq(scope, json_path_str(c->tree, "scope")) ||
+		groups_chosen(c) != citus_group_of(c->tree)) {
 		err_set(err, ERR_NOTFOUND, 0, "the configuration names no member of this cluster");
 		return NULL;
 	}
@@ -110,6 +116,7 @@ static json_t *first_status(struct ctl *c, const char *scope, struct buf *out_er
 	if (status == NULL)
 		buf_addf(out_error, "could not get the status from the agent at %s: %s", c->socket,
 			agent_error.text);
+	groups_check_agent(c, json_object_get(status, "citus_group"));
 	put_copy(c->socket_member, sizeof(c->socket_member), member_str(status, "observer"));
 	return status;
 }

@@ -126,6 +126,9 @@ void text_print_health(const json_t *status)
 	const char *level = member_str(health, "level");
 	text_print(COLOUR_BOLD, "Cluster ");
 	text_print(COLOUR_BOLD, member_str(status, "scope"));
+	if (json_is_integer(json_object_get(status, "citus_group")))
+		printf(", Citus group %lld",
+			(long long)json_integer_value(json_object_get(status, "citus_group")));
 	printf(": ");
 	text_print(text_colour_of_level(level), str_eq(level, "ok")	   ? "OK"
 						: str_eq(level, "warning") ? "WARNING"

@@ -12,6 +12,7 @@
 #include "ctl/choice.h"
 #include "ctl/explain/gather.h"
 #include "ctl/explain/text.h"
+#include "ctl/groups.h"
 #include "ctl/rolling/run.h"
 #include "ctl/rolling/survey.h"
 
@@ -366,6 +367,7 @@ void cmd_restart_rolling(struct ctl *c, const struct args *a)
 	r.c = c;
 	take_options(&r, a);
 	name_owner(&r);
+	groups_ask(c, a->words[0], args_has(a, "force"));
 	choice_make(c, a, a->words + 1, a->word_count - 1, choice_role(a), false, &ch);
 	r.scope = ch.v.scope;
 	for (unsigned i = 0; i < ch.count; i++)

@@ -33,7 +33,8 @@ allowed() { # file -> regular expressions, separated by spaces, for the start of
 	worker/store/*) echo "common/ worker/base/ worker/ha/ worker/store/" ;;
 	worker/peers/*) echo "common/ worker/base/ worker/store/ worker/peers/" ;;
 	worker/pooler/*) echo "common/ worker/(base|store|peers|postgres|pooler)/" ;;
-	worker/server/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/pooler/ worker/ha/ worker/postgres/ worker/server/" ;;
+	worker/citus/*) echo "common/ worker/(base|store|peers|ha|postgres|citus)/" ;;
+	worker/server/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/pooler/ worker/citus/ worker/ha/ worker/postgres/ worker/server/" ;;
 	worker/config/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/server/ worker/postgres/ worker/config/" ;;
 	worker/requests/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/server/ worker/ha/ worker/postgres/ worker/pooler/ worker/requests/" ;;
 	worker/checks/*) echo "common/ worker/(base|store|peers|server|config|postgres|requests|checks)/" ;;

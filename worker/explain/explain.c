@@ -38,6 +38,7 @@ void explain_update(struct explain *ex)
 	detect_resources(ex);
 	detect_config(ex);
 	detect_pooler(ex);
+	detect_citus(ex);
 	detect_backup(ex);
 	detect_vitals(ex);
 	conditions_end(&ex->conditions, now_ms);

@@ -93,6 +93,7 @@ void detect_cluster(struct explain *ex);
 void detect_postgres(struct explain *ex);
 void detect_resources(struct explain *ex);
 void detect_config(struct explain *ex);
+void detect_citus(struct explain *ex);
 void detect_pooler(struct explain *ex);
 bool detect_pg_upgrade(struct explain *ex); /* true: it is why PostgreSQL does not serve */
 void pg_upgrade_changes(struct explain *ex, const struct cluster *c, bool first);

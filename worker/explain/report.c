@@ -199,6 +199,9 @@ static json_t *cluster_status(const struct explain *ex)
 	json_t *status = status_build(&source);
 	json_auto_t *own = member_report(ex);
 	if (status != NULL) {
+		if (ex->server->citus != NULL)
+			json_object_set_new(
+				status, "citus_groups", citus_describe_groups(ex->server->citus));
 		status_merge_report(status, own);
 		status_assess(status);
 	}

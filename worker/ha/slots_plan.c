@@ -5,6 +5,7 @@
 
 #include "common/core/invariant.h"
 #include "common/core/str.h"
+#include "worker/ha/citus_notice.h"
 #include "worker/ha/upstream.h"
 
 static bool can_advance(const struct slots_in *in)
@@ -261,7 +262,7 @@ bool slots_ignored(const struct settings *set, const struct pg_slot *slot)
 			continue;
 		return true;
 	}
-	return false;
+	return slot->logical && citus_owns_slot(set, slot->name, slot->database, slot->plugin);
 }
 
 static bool any_logical(const struct settings *set)

@@ -47,7 +47,7 @@ const struct slot_wanted *slots_plan_find(const struct slots_plan *plan, const c
 bool slots_stale_xmin(const struct slots_in *in, const struct slot_wanted *want,
 	const struct pg_slot *slot, bool in_recovery);
 
-/* An entry of ignore_slots matches. */
+/* An entry of ignore_slots matches, or the slot is one of Citus. */
 bool slots_ignored(const struct settings *set, const struct pg_slot *slot);
 /* Slot through which a node's changes reach the primary: its own, or that of the topmost node of
  * its replicatefrom chain. False: it has none (nostream, or below a circle that has no leader). */

@@ -185,6 +185,7 @@ static json_t *compute_parameters(struct explanation *x)
 					     : ".",
 		.overlay = str_format(overlay, sizeof(overlay), "parameters_%s", x->role) ? overlay
 											  : NULL,
+		.citus = x->settings.citus,
 		.slot_wal_budget_mb = x->settings.slot_wal_budget_bytes / (1024 * 1024) };
 	if (params_merge(json_path(x->dynamic, "postgresql.parameters"),
 		    json_path(x->local.tree, "postgresql.parameters"), &merged, &unused,

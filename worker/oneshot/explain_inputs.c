@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "common/config/change.h"
+#include "common/config/citus.h"
 #include "common/config/program.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
@@ -59,7 +60,7 @@ static struct cluster *read_cluster(const json_t *tree, char backend[static 16],
 		.retry_timeout_ms = DCS_WAIT_MS,
 		.namespace_given = ns != NULL,
 		.is_ctl = true,
-		.citus_group = -1 };
+		.citus_group = citus_group_of(tree) };
 	struct reading r = { .err = err };
 	struct loop loop;
 	struct http *http;

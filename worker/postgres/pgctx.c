@@ -224,8 +224,8 @@ static bool set_local(
 	return pgc_params_set(c, "port", p->local_port) && pgc_params_set(c, "host", host);
 }
 
-static void params_local(
-	const struct pgctx *p, struct pgc *conn, const char *statement_timeout, const char *more)
+static void params_local(const struct pgctx *p, struct pgc *conn, const char *database,
+	const char *statement_timeout, const char *more)
 {
 	struct pgc_params c = { .count = 0 };
 	AUTO(buf) options = BUF_INIT(CONNINFO_VALUE_MAX * 2);
@@ -234,7 +234,7 @@ static void params_local(
 	if (ok) {
 		buf_addf(&options, "%s%s", pgc_params_get(&c, "options"), more);
 		ok = !options.failed && pgc_params_set(&c, "options", buf_str(&options)) &&
-		     pgc_configure(conn, &c);
+		     pgc_params_set(&c, "dbname", database) && pgc_configure(conn, &c);
 	}
 	if (!ok)
 		log_error("could not build the connection parameters: out of memory");
@@ -243,12 +243,13 @@ static void params_local(
 
 void pgctx_params_local(const struct pgctx *p, struct pgc *conn, const char *statement_timeout)
 {
-	params_local(p, conn, statement_timeout, "");
+	params_local(p, conn, p->database, statement_timeout, "");
 }
 
 /* In force before the first statement is read, and after a new connection again. The names with a
  * dot are of extensions: where one is not loaded, its setting does nothing. */
-void pgctx_params_secret(const struct pgctx *p, struct pgc *conn)
+void pgctx_params_database(
+	const struct pgctx *p, struct pgc *conn, const char *database, const char *options)
 {
 	AUTO(buf) quiet = BUF_INIT(1024);
 	buf_adds(&quiet, " -c log_statement=none -c log_min_duration_statement=-1"
@@ -256,7 +257,13 @@ void pgctx_params_secret(const struct pgctx *p, struct pgc *conn)
 			 " -c pg_stat_statements.track_utility=off -c pgaudit.log=none");
 	buf_adds(&quiet, p->major >= 12 ? " -c log_transaction_sample_rate=0" : "");
 	buf_adds(&quiet, p->major >= 13 ? " -c log_min_duration_sample=-1" : "");
-	params_local(p, conn, "0", buf_str(&quiet));
+	buf_adds(&quiet, options);
+	params_local(p, conn, database, "0", buf_str(&quiet));
+}
+
+void pgctx_params_secret(const struct pgctx *p, struct pgc *conn)
+{
+	pgctx_params_database(p, conn, p->database, "");
 }
 
 void pgctx_params_local_repl(const struct pgctx *p, struct pgc *conn)

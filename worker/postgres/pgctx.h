@@ -176,6 +176,9 @@ MUST_USE bool pgctx_program(const struct pgctx *p, const char *program, char *ou
 void pgctx_params_local(const struct pgctx *p, struct pgc *conn, const char *statement_timeout);
 /* The same for statements that hold passwords: the server writes nothing of them down. */
 void pgctx_params_secret(const struct pgctx *p, struct pgc *conn);
+/* As pgctx_params_secret, to that database; options are further " -c name=value". */
+void pgctx_params_database(
+	const struct pgctx *p, struct pgc *conn, const char *database, const char *options);
 /* The same for replication commands, with that section's user. */
 void pgctx_params_local_repl(const struct pgctx *p, struct pgc *conn);
 /* To another member as superuser (or `section`: "replication", "rewind"); hostaddr: its numeric

@@ -111,6 +111,10 @@ static void put_cluster(struct publish *pb)
 		head, "initialize", c->init_present ? json_string(c->init) : json_null());
 	if (c->config_unreadable)
 		json_object_set_new(head, "config_unreadable", json_true());
+	if (pb->server->citus != NULL) {
+		json_object_set_new(head, "citus_group", json_integer(pb->g->set.citus_group));
+		json_object_set_new(head, "other_api_urls", citus_api_urls(pb->server->citus));
+	}
 	AUTO_FREE char *begin = json_compact(head);
 	unsigned omitted = c->members_omitted;
 	AUTO(buf) doc = BUF_INIT(LIMIT_PAGE_DOC);
@@ -141,14 +145,15 @@ static void put_cluster(struct publish *pb)
 /* A node at rest shows the same snapshot for hours. How fresh it is, scalars tell. */
 static void put_snapshot(struct publish *pb)
 {
-	if (pb->page_serial == pb->store->serial)
+	uint64_t serial = pb->store->serial + citus_serial(pb->server->citus);
+	if (pb->page_serial == serial)
 		return;
 	put_cluster(pb);
 	put_text(pb, DOC_CONFIG, pb->store->c->config_valid ? pb->store->c->config_json : NULL);
 	put_text(pb, DOC_HISTORY, pb->store->c->history_valid ? pb->store->c->history_json : NULL);
 	put_text(pb, DOC_FAILSAFE,
 		pb->store->c->failsafe_present ? pb->store->c->failsafe_json : NULL);
-	pb->page_serial = pb->store->serial;
+	pb->page_serial = serial;
 }
 
 /* Effective tags, with what this node says of itself while it must not be picked. */

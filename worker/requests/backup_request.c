@@ -297,6 +297,8 @@ void requests_restore(struct requests *rq, uint64_t id, const json_t *body)
 	const char *action = json_path_str(body, "action");
 	if (str_eq(action, "show"))
 		show(rq, id);
+	else if (rq->g->set.citus)
+		refuse(rq, id, 409, "restore is not supported in a Citus cluster");
 	else if (str_eq(action, "switch") || str_eq(action, "cancel"))
 		change(rq, id, body, str_eq(action, "cancel"));
 	else if (str_eq(action, "finish"))

@@ -231,6 +231,8 @@ void requests_pg_upgrade(struct requests *rq, uint64_t id, const json_t *body)
 	const struct pg_upgrade *u = pgu_peek(rq->store->c);
 	if (str_eq(action, "show"))
 		show(rq, id);
+	else if (rq->g->set.citus)
+		refuse(rq, id, 409, "pg-upgrade is not supported in a Citus cluster");
 	else if (str_eq(action, "check"))
 		check(rq, id, body);
 	else if (str_eq(action, "start"))

@@ -267,6 +267,17 @@ static void failsafe(struct requests *rq, uint64_t id, const json_t *body)
 	stale_page(rq->g);
 }
 
+/* Patroni says OK to what it does not act on; who asks for held queries must not believe that they
+ * are. */
+static void citus(struct requests *rq, uint64_t id, const json_t *body)
+{
+	if (rq->server->citus != NULL)
+		citus_request(rq->server->citus, id, body);
+	else
+		requests_answer(rq, id, 501, API_TEXT,
+			"this member is not a coordinator: it has no section citus");
+}
+
 void requests_drop_schedule(struct requests *rq)
 {
 	memset(&rq->scheduled, 0, sizeof(rq->scheduled));
@@ -353,13 +364,7 @@ void requests_message(struct requests *rq, const struct ipc_msg *m)
 	case API_FAILSAFE: failsafe(rq, m->id, body); break;
 	case API_POOLER: pooler_request(rq->server->pooler, m->id, body); break;
 	case API_SIGTERM: requests_answer(rq, m->id, 202, API_TEXT, "shutdown scheduled"); break;
-	case API_CITUS:
-		/* Patroni says OK to what it does not act on; who asks for held traffic must
-		   not believe that it is. */
-		requests_answer(rq, m->id, 501, API_TEXT,
-			"this member is not a coordinator: Citus and other MPP extensions are not "
-			"supported yet");
-		break;
+	case API_CITUS: citus(rq, m->id, body); break;
 	case API_STATUS_LOCAL: local_status(rq, m->id); break;
 	case API_UPGRADE: local_upgrade(rq, m->id); break;
 	default: requests_answer(rq, m->id, 501, API_TEXT, "not supported yet"); break;

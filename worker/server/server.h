@@ -4,6 +4,7 @@
 #pragma once
 #include "common/model/pulse_state.h"
 #include "worker/base/base.h"
+#include "worker/citus/citus.h"
 #include "worker/peers/peers.h"
 #include "worker/pooler/pooler.h"
 #include "worker/postgres/operations/controldata_job.h"
@@ -46,6 +47,7 @@ struct server {
 	struct store *store;
 	struct peers *peers;
 	struct pooler *pooler;
+	struct citus *citus; /* NULL without the section citus */
 	const struct server_events *up;
 	void *arg;
 

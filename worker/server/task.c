@@ -144,6 +144,7 @@ static void on_done(struct co *co, void *arg)
 	srv->task_result = result_of(srv, co);
 	if (ended == TASK_RESTART || ended == TASK_DEMOTE)
 		hold_end(srv->pooler);
+	citus_stop_ended(srv->citus);
 	if (ended == TASK_REWIND_CHECK) {
 		pgc_done(&srv->tasks->check.repl);
 		buf_done(&srv->tasks->check.leader_history);
@@ -406,6 +407,10 @@ static void start_follow(struct server *srv, const struct ha_task_args *a)
 static void drain_for_restart(struct co *co, void *arg)
 {
 	struct server *srv = arg;
+	if (srv->citus != NULL) {
+		co_citus_hold(co, srv->citus, CITUS_STOP_PLANNED);
+		return;
+	}
 	co_hold(co, srv->pooler,
 		srv->tasks->restart.terminates	  ? HOLD_TERMINATE
 		: srv->pg.role == PG_ROLE_REPLICA ? HOLD_PROCEED

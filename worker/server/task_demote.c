@@ -225,10 +225,17 @@ static void on_shut_down(struct seq_stop *s, uint64_t lsn, void *arg)
 	hand_begin(d, lsn);
 }
 
+/* A Citus cluster has no poolers. */
 static void drain(struct co *co, void *arg)
 {
 	struct seq_demote *d = arg;
-	co_hold(co, d->srv->pooler, d->hold_policy);
+	if (d->srv->citus != NULL && d->state.mode != DEMOTE_CLUSTER)
+		co_citus_hold(co, d->srv->citus,
+			d->state.mode == DEMOTE_SHUTDOWN ? CITUS_STOP_SHUTDOWN
+			: d->hold_policy == HOLD_PROCEED ? CITUS_STOP_FAILOVER
+							 : CITUS_STOP_PLANNED);
+	else
+		co_hold(co, d->srv->pooler, d->hold_policy);
 }
 
 /* The reason takes the place of the request, so any member can give it to whoever asked. */

@@ -348,7 +348,7 @@ static void fill_config(
 	cfg->ttl_ms = st->ttl_ms != 0 ? st->ttl_ms : st->g->set.ttl_ms;
 	cfg->loop_wait_ms = st->g->set.loop_wait_ms;
 	cfg->retry_timeout_ms = st->g->set.retry_timeout_ms;
-	cfg->citus_group = -1;
+	cfg->citus_group = st->g->set.citus ? st->g->set.citus_group : -1;
 	const char *ns = json_string_value(json_object_get(st->g->tree, "namespace"));
 	cfg->namespace_given = ns != NULL;
 	if (!str_copy(cfg->backend, sizeof(cfg->backend), backend) ||
@@ -383,6 +383,13 @@ enum err_code store_start(struct store *st, struct err *err)
 	lineage_start(st);
 	dcs_watch(st->dcs, on_watch, st);
 	return ERR_OK;
+}
+
+void store_reader_config(struct store *st, int citus_group, struct dcs_config *out)
+{
+	fill_config(st, out, json_object_get(st->g->tree, st->backend), st->backend);
+	out->is_ctl = out->in_agent = true;
+	out->citus_group = citus_group;
 }
 
 void store_reconfigure(struct store *st)

@@ -88,6 +88,8 @@ struct store {
 
 MUST_USE enum err_code store_start(struct store *st, struct err *err);
 void store_reconfigure(struct store *st);
+/* For a second client of the same DCS, which has no lease and reads other Citus groups. */
+void store_reader_config(struct store *st, int citus_group, struct dcs_config *out);
 void store_reread(struct store *st); /* the turn awaits it */
 /* An answer of the store that somebody read for himself; dropped when the watch has a newer one. */
 void store_take_read(struct store *st, struct cluster *c);

@@ -101,6 +101,7 @@ struct kube_read {
 	bool pods;
 	uint64_t asked;
 	unsigned tries;
+	json_t *lists[2]; /* of all Citus groups: the objects and the pods; owned */
 };
 
 #define READS_MAX 8
@@ -113,12 +114,16 @@ static void read_end(struct kube_read *r, enum dcs_reply reply, const char *text
 	struct dcs_way way = r->way;
 	struct dcs_said said = { .reply = reply, .sent_at_ms = r->sent_at_ms, .text = text };
 	if (reply == DCS_REPLY_OK) {
-		said.cluster = kube_cluster(k, r->sent_at_ms);
+		said.cluster = k->l.all_groups
+				       ? kube_groups(k, r->lists[0], r->lists[1], r->sent_at_ms)
+				       : kube_cluster(k, r->sent_at_ms);
 		said.reply = said.cluster != NULL ? DCS_REPLY_OK : DCS_REPLY_UNKNOWN;
 	}
 	*r->prev_next = r->next;
 	if (r->next != NULL)
 		r->next->prev_next = r->prev_next;
+	json_decref(r->lists[0]);
+	json_decref(r->lists[1]);
 	free(r);
 	way.fn(&k->l, &said, way.arg);
 }
@@ -130,7 +135,9 @@ static void on_part(struct kube *k, const struct kube_said *said, void *arg)
 		read_end(r, said->status == 0 ? DCS_REPLY_UNKNOWN : DCS_REPLY_DENIED, said->text);
 		return;
 	}
-	if (kube_learn_list(k, r->pods, said->body, r->asked, false)) {
+	if (k->l.all_groups)
+		r->lists[r->pods] = json_incref((json_t *)said->body);
+	if (k->l.all_groups || kube_learn_list(k, r->pods, said->body, r->asked, false)) {
 		if (r->pods) {
 			read_end(r, DCS_REPLY_OK, "");
 			return;

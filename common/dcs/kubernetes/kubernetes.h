@@ -186,6 +186,9 @@ const struct kube_lease *kube_lease_of(const struct kube *k, const char *id); /*
 void kube_write(struct dcs_layer *l, const struct dcs_call *call, const char *guard,
 	const char *lease, const struct dcs_way *way);
 void kube_renew(struct dcs_layer *l, const char *lease, const struct dcs_way *way);
+/* groups.c: NULL without memory. */
+struct cluster *kube_groups(const struct kube *k, const json_t *object_list, const json_t *pod_list,
+	int64_t sent_at_ms);
 void kube_read(struct dcs_layer *l, const struct dcs_way *way);
 /* From the loop, without a request. */
 void kube_answer_soon(struct kube *k, enum dcs_reply reply, const struct kube_lease *lease,

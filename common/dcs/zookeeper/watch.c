@@ -9,6 +9,7 @@
 #include "common/core/invariant.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/dcs/groups.h"
 #include "common/dcs/zookeeper/zookeeper.h"
 
 /* What a scope has; directories end in a slash and come last. */
@@ -149,21 +150,45 @@ static void take_members(struct zookeeper *z, const char *dir, const struct Stri
 	}
 }
 
-static void take_scope(struct zookeeper *z, const struct String_vector *names)
+/* dir: "" for the scope itself, or the directory of a Citus group in it. */
+static void take_scope(struct zookeeper *z, const char *dir, const struct String_vector *names)
 {
 	for (unsigned i = 0; i < ARRAY_LEN(keys); i++) {
+		char key[LIMIT_NAME + 16];
 		size_t n = strlen(keys[i]);
 		bool is_dir = keys[i][n - 1] == '/';
+		if (!str_format(key, sizeof(key), "%s%s", dir, keys[i]))
+			continue;
 		if (!has(names, keys[i], is_dir ? n - 1 : n)) {
 			if (is_dir)
-				drop_others(z, keys[i], NULL);
+				drop_others(z, key, NULL);
 			else
-				drop(z, keys[i]);
+				drop(z, key);
 		} else if (is_dir) {
-			list(z, keys[i]);
+			list(z, key);
 		} else {
-			fetch(z, keys[i]);
+			fetch(z, key);
 		}
+	}
+}
+
+static bool is_group(const struct zookeeper *z, const char *dir)
+{
+	return z->l.all_groups && dir[0] != '\0' && group_of_name(dir, strlen(dir) - 1) >= 0;
+}
+
+static void take_groups(struct zookeeper *z, const struct String_vector *names)
+{
+	const struct dcs_view *v = &z->l.view;
+	char key[LIMIT_NAME + 16];
+	for (unsigned i = v->count; i > 0; i--) {
+		if (str_copy(key, sizeof(key), v->kvs[i - 1].key) &&
+			!has(names, key, strcspn(key, "/")))
+			drop(z, key);
+	}
+	for (int i = 0; names != NULL && i < names->count; i++) {
+		if (str_format(key, sizeof(key), "%s/", names->data[i]) && is_group(z, key))
+			list(z, key);
 	}
 }
 
@@ -188,10 +213,15 @@ static void on_list(const struct zk_reply *r, void *arg)
 	bool lives = end(f, r);
 	if (lives && r->rc != ZOK && r->rc != ZNONODE) {
 		; /* told */
+	} else if (lives && is_group(z, f->key)) {
+		take_scope(z, f->key, r->names);
 	} else if (lives && f->key[0] != '\0') {
 		take_members(z, f->key, r->names);
 	} else if (lives) {
-		take_scope(z, r->names);
+		if (z->l.all_groups)
+			take_groups(z, r->names);
+		else
+			take_scope(z, "", r->names);
 		if (r->rc == ZNONODE)
 			zk_exists(z->main.line, path, true, on_exists, begin(z, "", path));
 	}

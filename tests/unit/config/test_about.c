@@ -18,7 +18,7 @@ static bool is_absent(const char *section)
 		if (strcmp(store_names[i].name, section) == 0)
 			return dcs_backend(section) == NULL;
 	}
-	return strcmp(section, "citus") == 0;
+	return false;
 }
 
 static bool is_described(const struct schema_row *row)

@@ -245,7 +245,12 @@ static void test_check(void **state)
 			"restapi.certfile /nonexistent cannot be read: No such file" },
 		{ "{" GOOD ", postgresql: {listen: h, data_dir: d, pgpass: /}}",
 			"postgresql.pgpass /: a file is allowed" },
-		{ "{" GOOD ", citus: {group: 0}}", "citus" },
+		{ "{" GOOD ", citus: {group: 0}}", "citus.database" },
+		{ "{" GOOD ", citus: {database: d, group: -1}}", "citus.group" },
+		{ "{" GOOD ", citus: {database: d, group: 1}, backup: {}}",
+			"section backup is not" },
+		{ "{" GOOD ", citus: {database: d, group: 1}, pooler: {}}",
+			"section pooler is not" },
 		{ "{" GOOD ", name: __patroni_strict_sync_replica_placeholder__}", "reserved" },
 	};
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {

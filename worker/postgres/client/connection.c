@@ -352,7 +352,7 @@ static void poll_connect(struct pgc *c)
  * read: it is sent once more on a new one (all statements here are idempotent). */
 static void on_broken(struct pgc *c)
 {
-	bool again = c->state == PGC_BUSY && c->want_reply && !c->is_retry;
+	bool again = c->state == PGC_BUSY && c->want_reply && !c->is_retry && !c->in_transaction;
 	char text[300];
 	copy_line(text, sizeof(text), PQerrorMessage(c->conn));
 	drop_connection(c);
@@ -487,7 +487,9 @@ static void on_start(struct loop *l, void *arg)
 {
 	struct pgc *c = arg;
 	loop_timer_set(l, &c->timer, c->deadline_ms, on_deadline, c);
-	if (c->state == PGC_CLOSED)
+	if (c->state == PGC_CLOSED && c->in_transaction)
+		finish(c, PGC_CONNECT, NULL, "the connection was lost within a transaction");
+	else if (c->state == PGC_CLOSED)
 		start_connect(c);
 	else
 		send_statement(c);

@@ -53,6 +53,9 @@ struct pgc {
 	enum { PGC_CLOSED, PGC_CONNECTING, PGC_IDLE, PGC_BUSY } state;
 	bool params_changed; /* reconnect before the next statement */
 	bool by_walsender;   /* this connection has a place of those kept for replication */
+	/* Set by the owner while a transaction is open: a statement then fails with the
+	 * connection, and is not sent on a new one. */
+	bool in_transaction;
 	/* Optional: the server has closed the connection while no statement was under way. */
 	void (*on_idle_lost)(void *arg);
 	void *on_idle_lost_arg;

@@ -220,6 +220,8 @@ static void params_env_of(
 	env->ssn = p->ssn_managed ? p->ssn : NULL;
 	if (str_format(overlay, len, "parameters_%s", role_suffix(role)))
 		env->overlay = overlay;
+	env->citus = p->set->citus;
+	env->citus_host = p->local_host[0] != '\0' ? p->local_host : NULL;
 	env->hot_standby_feedback = p->hot_standby_feedback;
 	env->slot_wal_budget_mb = p->set->slot_wal_budget_bytes / (1024 * 1024);
 	env->standby_slots =

@@ -560,6 +560,13 @@ void seq_post_bootstrap_step(struct co *co)
 		if (!co->ok)
 			CO_RETURN(co, false, "post_bootstrap: %s", co->note);
 	}
+	if (p->set->citus) {
+		s->citus.p = p;
+		co_call(co, &s->citus.co, seq_citus_bootstrap_step);
+		CO_WAIT(co);
+		if (!co->ok)
+			CO_RETURN(co, false, "%s", co->note);
+	}
 	s->custom = p->custom_bootstrap;
 	s->own.hidden = render_hides(p);
 	p->recalled = false;

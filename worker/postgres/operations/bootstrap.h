@@ -1,5 +1,6 @@
 /* A new cluster and a new replica, pg_rewind: sequences. Worker process. */
 #pragma once
+#include "worker/postgres/operations/citus_bootstrap.h"
 #include "worker/postgres/operations/wal_compare.h"
 #include "worker/postgres/operations/archive.h"
 #include "worker/postgres/operations/control.h"
@@ -52,6 +53,7 @@ struct seq_post_bootstrap {
 	/* private */
 	unsigned user;
 	bool custom;
+	struct seq_citus_bootstrap citus;
 	struct seq_own own;
 };
 void seq_post_bootstrap_step(struct co *co);

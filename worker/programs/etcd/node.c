@@ -14,6 +14,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/config/citus.h"
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
@@ -46,7 +47,7 @@ static void read_member(const json_t *tree, struct node *n)
 {
 	const char *name = json_path_str(tree, "name"), *space = json_path_str(tree, "namespace"),
 		   *scope = json_path_str(tree, "scope");
-	struct dcs_config cfg = { .citus_group = -1 };
+	struct dcs_config cfg = { .citus_group = citus_group_of(tree) };
 	struct err err = ERR_INIT;
 	bool known = scope != NULL && str_copy(cfg.scope, sizeof(cfg.scope), scope) &&
 		     str_copy(cfg.namespace_, sizeof(cfg.namespace_),

@@ -261,7 +261,7 @@ static enum err_code open_raft(struct dcs **out, const struct dcs_config *cfg, s
 		return rc;
 	/* An agent's own pgregent-store is about to write it. A tool is told whose it is. */
 	char key[LIMIT_PATH];
-	if (cfg->is_ctl &&
+	if (cfg->is_ctl && !cfg->in_agent &&
 		(!raft_file(&s, "client.key", key, sizeof(key)) || access(key, R_OK) < 0))
 		return err_set(err, ERR_SYS, errno,
 			"%s: this file is needed to connect to the embedded etcd; it belongs to "

@@ -53,22 +53,35 @@ static void add_nodes(
 	}
 }
 
-/* Keys of the scope, and of the directories in it; nothing of ours is deeper. */
+/* The node itself and the directories in it. Nothing of ours is deeper, except in a Citus cluster,
+ * whose groups are one more level. */
+static json_t *directories_of(const struct etcd2 *e, const json_t *root)
+{
+	json_t *dirs = json_pack("[O?]", root);
+	size_t next = 0;
+	for (int depth = e->l.all_groups ? 2 : 1; depth > 0; depth--) {
+		for (size_t end = json_array_size(dirs); next < end; next++)
+			json_array_extend(
+				dirs, json_object_get(json_array_get(dirs, next), "nodes"));
+	}
+	return dirs;
+}
+
 int etcd2_read_tree(const struct etcd2 *e, const json_t *body, struct dcs_kv **out)
 {
-	const json_t *root = json_object_get(body, "node");
-	const json_t *list = json_object_get(root, "nodes");
-	size_t max = json_array_size(list);
+	unsigned failures = json_memory_failures();
+	json_auto_t *dirs = directories_of(e, json_object_get(body, "node"));
+	size_t max = 0;
 	int count = 0;
-	for (size_t i = 0; i < json_array_size(list); i++)
-		max += json_array_size(json_object_get(json_array_get(list, i), "nodes"));
+	for (size_t i = 0; i < json_array_size(dirs); i++)
+		max += json_array_size(json_object_get(json_array_get(dirs, i), "nodes"));
 	max = max < KEYS_MAX ? max : KEYS_MAX;
-	struct dcs_kv *kvs = calloc(max + 1, sizeof(*kvs));
+	struct dcs_kv *kvs =
+		json_memory_failures() == failures ? calloc(max + 1, sizeof(*kvs)) : NULL;
 	if (kvs == NULL)
 		return -1;
-	add_nodes(e, root, kvs, &count, max);
-	for (size_t i = 0; i < json_array_size(list); i++)
-		add_nodes(e, json_array_get(list, i), kvs, &count, max);
+	for (size_t i = 0; i < json_array_size(dirs); i++)
+		add_nodes(e, json_array_get(dirs, i), kvs, &count, max);
 	*out = kvs;
 	return count;
 }

@@ -1,0 +1,44 @@
+/* What the leader of a Citus worker group announces to the coordinator, and how long a stop waits
+ * for the response. Pure. */
+#pragma once
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "common/model/settings.h"
+
+/* The "type" of POST /citus. */
+enum citus_event {
+	CITUS_NO_EVENT = 0,
+	CITUS_BEFORE_DEMOTE,
+	CITUS_BEFORE_PROMOTE,
+	CITUS_AFTER_PROMOTE,
+};
+const char *citus_event_word(enum citus_event event);
+enum citus_event citus_event_of_word(const char *word); /* NULL is allowed */
+
+struct citus_member {
+	bool leads;	/* it holds the leader key */
+	bool promoting; /* its promotion has begun */
+	bool serves;	/* PostgreSQL runs as a primary */
+	bool stops;	/* a planned stop has begun, and its task has not ended */
+};
+
+struct citus_announcer {
+	enum citus_event event; /* that describes the member now */
+	bool settled;		/* it needs no further request */
+	int64_t retry_at_ms;
+};
+
+/* The event to send now, if any. */
+enum citus_event citus_announce(
+	struct citus_announcer *a, const struct citus_member *m, int64_t now_ms);
+void citus_announced(
+	struct citus_announcer *a, enum citus_event event, bool confirmed, int64_t retry_at_ms);
+
+enum citus_stop { CITUS_STOP_PLANNED, CITUS_STOP_SHUTDOWN, CITUS_STOP_FAILOVER };
+/* How long this stop waits for the coordinator to hold the queries (X184). */
+int64_t citus_stop_wait_ms(enum citus_stop stop, const struct settings *set);
+
+/* Citus has created this logical slot to move or split a shard. */
+bool citus_owns_slot(
+	const struct settings *set, const char *name, const char *database, const char *plugin);
