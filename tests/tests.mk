@@ -14,6 +14,11 @@ $(foreach s,$(UNIT_SRC),$(eval $(call unit_bin,$(s)): $(call obj,$(s))))
 $(UNIT_BIN): $(ALL_A)
 	$(call link,$(filter %.o,$^),$(ALL_LIBS) -lcmocka)
 
+# CITUS=1: the tests of Citus use the installed extension instead of its double.
+ifdef CITUS
+export PGREGENT_CITUS := $(CITUS)
+endif
+
 # Small programs that the integration tests start.
 IT_BIN := $(patsubst %.c,$(B)/%,$(wildcard tests/integration/tools/*.c))
 $(IT_BIN): %: %.o $(ALL_A)
@@ -161,6 +166,10 @@ bench-pooler: deps-install ## errors and waits of the poolers' clients; as root;
 	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pgbouncer.ready
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/pooler_bench.py $(if $(SWITCHOVERS),--switchovers $(SWITCHOVERS)) $(if $(NEWEST),--newest) $(ONLY)
 .PHONY: bench-pooler
+bench-citus: deps-install ## pauses and errors in switchovers of Citus workers, beside Patroni; CITUS=1 SWITCHOVERS=20
+	@$(MAKE) --no-print-directory SAN=0 integration-debs $(if $(PGREGENT_BUILD),,all)
+	@PYTHONDONTWRITEBYTECODE=1 tests/bench/citus_bench.py $(if $(SWITCHOVERS),--switchovers $(SWITCHOVERS))
+.PHONY: bench-citus
 bench-pg-upgrade: deps-install ## the pause of a major upgrade, and --back; FROM=17 TO=18 ROWS=1000
 	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pg17.ready $(DEBS)/pg18.ready
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/pg_upgrade_bench.py $(if $(FROM),--old $(FROM)) $(if $(TO),--new $(TO)) $(if $(ROWS),--rows $(ROWS))

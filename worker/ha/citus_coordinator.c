@@ -98,12 +98,14 @@ bool citus_take_notice(struct citus_coordinator *c, const struct citus_groups *a
 enum citus_hold citus_hold_of(const struct citus_coordinator *c, int group, const char **out_reason)
 {
 	const struct citus_group_state *s = citus_state_peek(c, group);
+	if (s != NULL && s->unregistered)
+		return CITUS_HOLD_OK;
 	if (s != NULL && s->notice.event == CITUS_BEFORE_DEMOTE)
 		return c->tx.open && c->tx.holds && c->tx.group == group && c->tx.held_ms != 0
 			       ? CITUS_HOLD_OK
 			       : CITUS_HOLD_PENDING;
 	if (s == NULL || !s->expired)
-		return CITUS_HOLD_OK; /* There was nothing to hold, or the stop is over. */
+		return CITUS_HOLD_OK; /* The stop is over. */
 	*out_reason = c->load_failure[0] != '\0' ? c->load_failure
 		      : s->failure[0] != '\0'	 ? s->failure
 					      : "another change of pg_dist_node has taken too long";
@@ -228,6 +230,8 @@ static struct citus_step move_primaries(struct citus_coordinator *c, const struc
 			return begin(c, s, g, set, now_ms);
 		if (change.kind == CITUS_CONFLICT)
 			fail_by_conflict(s, &change, set, now_ms);
+		else if (change.kind == CITUS_KEEP && s->notice.event == CITUS_BEFORE_DEMOTE)
+			s->unregistered = true;
 		else if (change.kind == CITUS_KEEP && s->notice.event != CITUS_NO_EVENT)
 			end_notice(s, false);
 	}
@@ -253,7 +257,7 @@ static struct citus_step resize(
 		const struct citus_group *g = &all->groups[i];
 		struct citus_group_state *s = state_of(c, g->id);
 		struct citus_change change = primary_change(c, all, s);
-		if (change.kind == CITUS_KEEP && g->serves)
+		if (change.kind == CITUS_KEEP && g->serves && s->notice.event == CITUS_NO_EVENT)
 			change = citus_place_secondaries(&c->table, g);
 		if (change.kind == CITUS_KEEP) {
 			s->failure[0] = '\0';

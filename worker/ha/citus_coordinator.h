@@ -22,7 +22,8 @@ struct citus_notice {
 struct citus_group_state {
 	int id;
 	struct citus_notice notice;
-	bool expired; /* the last notice has ended without its effect */
+	bool unregistered; /* before_demote has found no row to lock; none is added meanwhile */
+	bool expired;	   /* the last notice has ended without its effect */
 	char failure[CITUS_REASON_BYTES];
 	int64_t retry_at_ms;
 };

@@ -74,8 +74,12 @@ void seq_citus_bootstrap_step(struct co *co)
 	}
 	create_extension(co, p);
 	CO_WAIT(co);
-	pgc_close(&p->sql);
 	if (!co->ok)
 		CO_RETURN(co, false, "could not create the extension citus: %s", co->note);
+	/* The first base backup would wait for minutes until a spread checkpoint has written all
+	 * this. */
+	co_sql(co, &p->sql, "CHECKPOINT", NULL, 0, STATEMENT_MS);
+	CO_WAIT(co);
+	pgc_close(&p->sql);
 	CO_END(co);
 }
