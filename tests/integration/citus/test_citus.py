@@ -37,7 +37,7 @@ def check_setup(f):
     for m in (c0, w1):
         assert m.citus("SELECT current_setting('shared_preload_libraries'), current_setting('wal_level'), "
                        "current_setting('max_prepared_transactions'), current_setting('citus.local_hostname')") == \
-            [("citus", "logical", "120", "127.0.0.1")]
+            [("citus", "logical", "120", "localhost")]
         assert m.citus("SELECT nodeid, rolename, authinfo FROM pg_dist_authinfo") == [(0, "postgres", "password='super-pass'")]
     assert [f.store.get("%d/leader" % g) for g in (0, 1, 2)] == ["c0", "w0", "x0"]
     assert f.store.json("1/config")["synchronous_mode"] == "quorum"
@@ -185,7 +185,7 @@ def test_no_failover_waits_for_a_frozen_coordinator(formation):
         begun = w1.proc.text().count("task demote begins")
         w1.status("/switchover", "POST", {"leader": "w1", "candidate": "w0"}, timeout=1)
         wait_until(lambda: w1.proc.text().count("task demote begins") > begun, BOUND, "the switchover begins")
-        w1.sql("CREATE TABLE meanwhile ()")
+        w1.sql("CREATE TABLE meanwhile (v int)")
         os.kill(w1.postmaster(), signal.SIGKILL)
         leader = wait_until(lambda: next((m for m in (w0, w1) if m.leads() and m.try_sql("TABLE meanwhile") == []), None), BOUND, "a primary")
     f.wait_registered()
