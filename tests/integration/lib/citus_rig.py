@@ -43,8 +43,7 @@ class CitusMember(Either):
         super().__init__(formation, name, extra="citus: {group: %d, database: %s}\n" % (group, DATABASE))
         self.group, self.program = group, program
         self.edit("bin_dir: " + os.path.dirname(pg_bin("postgres")), "bin_dir: " + formation.bin_dir)
-        if program == "patroni":
-            self.edit("  basebackup:\n", "  basebackup:\n  - checkpoint: fast\n")
+        self.edit("  basebackup:\n", "  basebackup:\n  - checkpoint: fast\n")
 
     def edit(self, old, new):
         with open(self.yml) as f:
