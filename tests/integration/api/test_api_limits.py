@@ -124,7 +124,7 @@ def test_mpp_events_are_refused(one):
     event = {"type": "before_demote", "group": 1, "leader": "w0", "timeout": 1, "cooldown": 1}
     for path in ("/citus", "/mpp"):
         s, text = m.status(path, "POST", event)
-        assert s == 501 and "not supported yet" in text
+        assert s == 501 and "no section citus" in text
 
 
 def test_a_stray_member_key_leaves_the_ttl(one):

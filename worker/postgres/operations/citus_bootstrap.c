@@ -43,20 +43,20 @@ static void add_login(const struct pgctx *p, struct buf *out)
 }
 
 /* The data of a custom bootstrap may have the login of another cluster. */
-static void create_extension(struct co *co, struct pgctx *p)
+static void store_login(struct co *co, struct pgctx *p)
 {
 	AUTO(buf) login = BUF_INIT(LIMIT_CONNINFO * 2);
 	AUTO(buf) sql = BUF_INIT(LIMIT_CONNINFO * 5);
 	add_login(p, &login);
-	buf_adds(&sql, "CREATE EXTENSION IF NOT EXISTS citus");
-	if (login.len > 0) {
-		buf_adds(&sql,
-			"; DELETE FROM pg_catalog.pg_dist_authinfo"
-			" WHERE nodeid = 0 AND rolename = current_user;"
-			" INSERT INTO pg_catalog.pg_dist_authinfo VALUES (0, current_user, ");
-		sql_add_literal(&sql, buf_str(&login));
-		buf_adds(&sql, ")");
+	if (login.len == 0 && !login.failed) {
+		co_wake(co, co_ticket(co), true, "");
+		return;
 	}
+	buf_adds(&sql, "DELETE FROM pg_catalog.pg_dist_authinfo"
+		       " WHERE nodeid = 0 AND rolename = current_user;"
+		       " INSERT INTO pg_catalog.pg_dist_authinfo VALUES (0, current_user, ");
+	sql_add_literal(&sql, buf_str(&login));
+	buf_adds(&sql, ")");
 	sql.failed |= login.failed;
 	run(co, p, p->set->citus_database, &sql);
 }
@@ -72,10 +72,15 @@ void seq_citus_bootstrap_step(struct co *co)
 			CO_RETURN(co, false, "could not create the database %s: %s",
 				p->set->citus_database, co->note);
 	}
-	create_extension(co, p);
+	pgctx_params_database(p, &p->sql, p->set->citus_database, options);
+	co_sql(co, &p->sql, "CREATE EXTENSION IF NOT EXISTS citus", NULL, 0, STATEMENT_MS);
 	CO_WAIT(co);
 	if (!co->ok)
 		CO_RETURN(co, false, "could not create the extension citus: %s", co->note);
+	store_login(co, p);
+	CO_WAIT(co);
+	if (!co->ok)
+		CO_RETURN(co, false, "could not write pg_dist_authinfo: %s", co->note);
 	/* The first base backup would wait for minutes until a spread checkpoint has written all
 	 * this. */
 	co_sql(co, &p->sql, "CHECKPOINT", NULL, 0, STATEMENT_MS);
