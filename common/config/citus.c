@@ -13,6 +13,12 @@ int citus_group_of(const json_t *tree)
 	return json_is_integer(group) && id >= 0 && id <= INT32_MAX ? (int)id : -1;
 }
 
+bool citus_differs(const json_t *tree, const json_t *other)
+{
+	const json_t *a = json_object_get(tree, "citus"), *b = json_object_get(other, "citus");
+	return (json_truthy(a) || json_truthy(b)) && !json_equal(a, b);
+}
+
 static json_t *section_of(json_t *parent, const char *key)
 {
 	if (!json_is_object(json_object_get(parent, key)))

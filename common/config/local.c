@@ -267,11 +267,13 @@ enum err_code local_reload(struct local_config *c, bool *out_changed, struct err
 	enum err_code rc = build(c, NULL, err);
 	if (rc != ERR_OK)
 		return rc;
+	bool other_citus = false; /* it is put back, and the note about that is to be logged */
 	if (c->fitted) {
 		local_fit(c, c->pg);
+		other_citus = citus_differs(old, c->tree);
 		local_keep_needed(c, old);
 	}
-	*out_changed = !json_same(old, c->tree);
+	*out_changed = other_citus || !json_same(old, c->tree);
 	return ERR_OK;
 }
 

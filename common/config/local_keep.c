@@ -3,6 +3,7 @@
  */
 #include <string.h>
 
+#include "common/config/citus.h"
 #include "common/config/local.h"
 #include "common/config/show.h"
 #include "common/core/limits.h"
@@ -81,8 +82,8 @@ static void keep_store(struct local_config *c, const json_t *old)
 /* The group is a part of the path of the leader key. */
 static void keep_citus(struct local_config *c, const json_t *old)
 {
-	const json_t *now = json_object_get(c->tree, "citus"), *was = json_object_get(old, "citus");
-	if (json_equal(now, was) || (!json_truthy(now) && !json_truthy(was)))
+	const json_t *was = json_object_get(old, "citus");
+	if (!citus_differs(c->tree, old))
 		return;
 	buf_adds(&c->notes, "citus: a change of this section takes effect at the next start of the "
 			    "agent\n");
