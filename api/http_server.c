@@ -245,7 +245,8 @@ static enum MHD_Result queue(struct request *r)
 	r->conn->waiting = NULL;
 	/* Old probes and balancers speak 1.0 and expect it back. */
 	if (r->http_1_0)
-		(void)MHD_set_response_options(r->response, MHD_RF_HTTP_1_0_SERVER, MHD_RO_END);
+		(void)MHD_set_response_options(
+			r->response, MHD_RF_HTTP_VERSION_1_0_RESPONSE, MHD_RO_END);
 	return MHD_queue_response(r->mhd, r->status, r->response);
 }
 

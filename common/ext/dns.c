@@ -172,6 +172,19 @@ static enum err_code open_channel(struct dns *d, ares_channel *out, struct err *
 				  : err_set(err, ERR_SYS, 0, "c-ares: %s", ares_strerror(rc));
 }
 
+/* Look-ups that are under way end with ARES_ECANCELLED. Left to ares_destroy, c-ares 1.17.1 would
+ * free one twice if it waits for both A and AAAA records. */
+static void close_channel(ares_channel channel)
+{
+	ares_cancel(channel);
+	ares_destroy(channel);
+}
+
+static bool channel_closed(int status)
+{
+	return status == ARES_ECANCELLED || status == ARES_EDESTRUCTION;
+}
+
 /* The name of the system's file that changed since the last look, or NULL. */
 static const char *changed_file(struct dns *d)
 {
@@ -247,7 +260,7 @@ static void follow_system(struct dns *d)
 			d->cache[i].expires_ms = 1;
 	}
 	d->channel = fresh;
-	ares_destroy(old); /* its look-ups come back and are sent again */
+	close_channel(old); /* its look-ups come back and are sent again */
 }
 
 void dns_free(struct dns *d)
@@ -255,7 +268,7 @@ void dns_free(struct dns *d)
 	if (d == NULL)
 		return;
 	d->closing = true;
-	ares_destroy(d->channel);
+	close_channel(d->channel);
 	while (d->queries != NULL)
 		deliver(d->loop, d->queries);
 	loop_timer_stop(d->loop, &d->timer);
@@ -323,7 +336,7 @@ static void on_addrinfo(void *arg, int status, int timeouts, struct ares_addrinf
 {
 	struct query *q = arg;
 	struct dns *d = q->d;
-	if (status == ARES_EDESTRUCTION && !d->closing) {
+	if (channel_closed(status) && !d->closing) {
 		ask(d, q);
 		return;
 	}
@@ -542,7 +555,7 @@ static void on_srv(void *arg, int status, int timeouts, unsigned char *buf, int 
 {
 	(void)timeouts;
 	struct query *q = arg;
-	if (status == ARES_EDESTRUCTION && !q->d->closing) {
+	if (channel_closed(status) && !q->d->closing) {
 		ask_srv(q);
 		return;
 	}

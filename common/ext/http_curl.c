@@ -15,6 +15,12 @@
 
 #define HANDSHAKES_MAX 2 /* with one server at a time, for connections that serve one request */
 
+/* libcurl 7.87 added this option together with its cache. An older library ignores the number, and
+ * a program that was built with one may be run with a newer one. */
+#if !CURL_AT_LEAST_VERSION(7, 87, 0)
+#define CURLOPT_CA_CACHE_TIMEOUT ((CURLoption)321)
+#endif
+
 /* Debian's libcurl speaks TLS by OpenSSL but links GnuTLS, too (librtmp, libldap). It makes itself
  * ready when it is loaded, in every process: 0.9 MiB that nobody uses. This is its way to be told
  * not to (GNUTLS_SKIP_GLOBAL_INIT); a libcurl that speaks TLS by it initialises it all the same. */
@@ -73,6 +79,8 @@ static void read_done(struct http *h)
 			.headers = buf_str(&c->reply_headers),
 			.sent_at_ms = c->sent_at_ms };
 		curl_easy_getinfo(c->easy, CURLINFO_RESPONSE_CODE, &r.status);
+		if (rc == CURLE_UNSUPPORTED_PROTOCOL && c->sendings == 1)
+			c->sendings++; /* on_trace has prevented the second attempt */
 		if (rc != CURLE_OK) {
 			r.unsent = http_curl_unsent(c);
 			r.status = 0;
@@ -195,12 +203,40 @@ static size_t on_header(char *bytes, size_t size, size_t n, void *arg)
 
 /* Where a connection that was used before ends without an answer, libcurl takes a new one. Nobody
  * knows whether the first request was carried out. */
+#if CURL_AT_LEAST_VERSION(7, 80, 0)
 static int on_sending(void *arg, char *to, char *from, int to_port, int from_port)
 {
 	struct http_call *c = arg;
 	(void)to, (void)from, (void)to_port, (void)from_port;
 	return ++c->sendings == 1 ? CURL_PREREQFUNC_OK : CURL_PREREQFUNC_ABORT;
 }
+
+static void send_only_once(struct http_call *c)
+{
+	curl_easy_setopt(c->easy, CURLOPT_PREREQFUNCTION, on_sending);
+	curl_easy_setopt(c->easy, CURLOPT_PREREQDATA, c);
+}
+#else
+/* An older libcurl has no callback before it sends. So all protocols are forbidden as soon as the
+ * request's head has left: a second attempt fails before it picks a kept or a new connection. */
+static int on_trace(CURL *easy, curl_infotype type, char *bytes, size_t len, void *arg)
+{
+	struct http_call *c = arg;
+	(void)bytes, (void)len;
+	if (type == CURLINFO_HEADER_OUT) {
+		c->sendings = 1;
+		curl_easy_setopt(easy, CURLOPT_PROTOCOLS, 0L);
+	}
+	return 0;
+}
+
+static void send_only_once(struct http_call *c)
+{
+	curl_easy_setopt(c->easy, CURLOPT_DEBUGFUNCTION, on_trace);
+	curl_easy_setopt(c->easy, CURLOPT_DEBUGDATA, c);
+	curl_easy_setopt(c->easy, CURLOPT_VERBOSE, 1L);
+}
+#endif
 
 static int on_socket(void *arg, curl_socket_t fd, curlsocktype purpose)
 {
@@ -352,7 +388,11 @@ static void set_options(struct http_call *c, const struct http_request *req)
 	curl_easy_setopt(e, CURLOPT_SOCKOPTFUNCTION, on_socket);
 	curl_easy_setopt(e, CURLOPT_SOCKOPTDATA, c);
 	curl_easy_setopt(e, CURLOPT_TCP_NODELAY, 1L);
+#if CURL_AT_LEAST_VERSION(7, 85, 0)
 	curl_easy_setopt(e, CURLOPT_PROTOCOLS_STR, "http,https");
+#else
+	curl_easy_setopt(e, CURLOPT_PROTOCOLS, (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS));
+#endif
 	/* libcurl cannot be told to close its pool; the age of idle connections is counted in whole
 	 * seconds. */
 	int64_t age_s = (clock_boot_ms() - c->h->dropped_at_ms) / 1000 - 1;
@@ -365,10 +405,8 @@ static void set_options(struct http_call *c, const struct http_request *req)
 		curl_easy_setopt(e, CURLOPT_FRESH_CONNECT, 1L);
 		curl_easy_setopt(e, CURLOPT_FORBID_REUSE, 1L);
 	}
-	if (req->once) {
-		curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, on_sending);
-		curl_easy_setopt(e, CURLOPT_PREREQDATA, c);
-	}
+	if (req->once)
+		send_only_once(c);
 	if (req->unix_socket != NULL)
 		curl_easy_setopt(e, CURLOPT_UNIX_SOCKET_PATH, req->unix_socket);
 	if (req->connect_to != NULL) {

@@ -189,6 +189,35 @@ static void what_may_be_sent_once_is(void **state)
 	assert_int_equal(r.status, 200);
 }
 
+static void on_counted(const struct http_reply *reply, void *arg)
+{
+	*(unsigned *)arg += reply->status == 200;
+}
+
+/* libcurl would repeat the request over the other kept connection, without opening a socket. */
+static void what_may_be_sent_once_takes_no_other_kept_connection(void **state)
+{
+	(void)state;
+	struct err err = ERR_INIT;
+	unsigned answered = 0;
+	int64_t end_ms = clock_boot_ms() + BOUND_MS;
+	struct http_request req = {
+		.method = "GET", .url = r.url, .deadline_ms = end_ms, .redirects_max = r.libcurl
+	};
+	for (unsigned i = 0; i < 2; i++)
+		(void)http_send(r.http, &req, on_counted, NULL, &answered);
+	while (answered < 2 && clock_boot_ms() < end_ms)
+		assert_int_equal(loop_turn(&r.loop, 100, &err), ERR_OK);
+	assert_int_equal(answered, 2);
+	assert_int_equal(r.connections, 2);
+	r.silent = 3;
+	put(true);
+	assert_int_equal(r.status, 0);
+	assert_false(r.unsent);
+	assert_int_equal(r.requests, 3);
+	assert_int_equal(r.connections, 2);
+}
+
 /* The second connection is refused: that says nothing of what went over the first. */
 static void what_was_sent_to_a_dying_server(void **state)
 {
@@ -380,6 +409,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		T(what_may_be_sent_once_is),
+		T(what_may_be_sent_once_takes_no_other_kept_connection),
 		T(what_was_sent_to_a_dying_server),
 		T(what_finds_a_connection_that_has_ended),
 		T(anything_else_is_sent_again),
