@@ -12,7 +12,7 @@ store=${STORE:-raft}
 store_port=${DEMO_ETCD_PORT:-12379} rest_port=${DEMO_REST_PORT:-18008} pg_port=${DEMO_PG_PORT:-15432}
 pooler_port=${DEMO_POOLER_PORT:-16432}
 member_pid=()
-pgbin=$(ls -d /usr/lib/postgresql/*/bin 2>/dev/null | sort -V | tail -n 1)
+pgbin=$(ls -d /usr/lib/postgresql/*/bin /usr/pgsql-*/bin 2>/dev/null | sort -V | tail -n 1)
 
 fail() {
 	echo "demo: $*" >&2
@@ -35,7 +35,7 @@ all_run() {
 
 prepare() {
 	local i p
-	[ -n "$pgbin" ] || fail "no PostgreSQL in /usr/lib/postgresql (package postgresql)"
+	[ -n "$pgbin" ] || fail "no PostgreSQL in /usr/lib/postgresql or /usr/pgsql-* (package postgresql)"
 	PATH=$PATH:/usr/sbin command -v pgbouncer >/dev/null || fail "no PgBouncer (package pgbouncer)"
 	for p in "${store_ports[@]}" $rest_port $((rest_port + 1)) $((rest_port + 2)) $pg_port $((pg_port + 1)) $((pg_port + 2)) \
 		$(seq "$pooler_port" $((pooler_port + 5))); do

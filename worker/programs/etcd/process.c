@@ -131,7 +131,8 @@ enum err_code etcd_find(struct etcd *e, struct err *err)
 	if (!search(e->program, sizeof(e->program)))
 		return err_set(err, ERR_NOTFOUND, 0,
 			"section raft needs the program etcd (Debian: apt-get install "
-			"etcd-server); it is not in PATH (%s), /usr/bin, /usr/local/bin, /opt/etcd",
+			"etcd-server; RPM: dnf install etcd); it is not in PATH (%s), /usr/bin, "
+			"/usr/local/bin, /opt/etcd",
 			getenv("PATH") != NULL ? getenv("PATH") : "");
 	if (pipe2(fds, O_CLOEXEC) < 0)
 		return err_set(err, ERR_SYS, errno, "pipe");

@@ -229,7 +229,9 @@ enum err_code adopt_inspect(struct setup *s, struct err *err)
 		return err_set(err, ERR_STATE, 0,
 			"the server on port %d has the data directory %s, not %s: check --port",
 			s->o.port, s->data_dir, s->o.data_dir);
-	if (check_server(s, err) != ERR_OK || take_rules(s, "hba_file", "pg_hba", err) != ERR_OK ||
+	if (layout_check_unit(s->data_dir, (int)(version / 10000), err) != ERR_OK ||
+		check_server(s, err) != ERR_OK ||
+		take_rules(s, "hba_file", "pg_hba", err) != ERR_OK ||
 		take_rules(s, "ident_file", "pg_ident", err) != ERR_OK)
 		return err->code;
 	return machine_postgres(s, (int)(version / 10000), err);

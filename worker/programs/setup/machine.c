@@ -35,7 +35,8 @@ enum err_code machine_user(struct setup *s, struct err *err)
 		return err_set(err, ERR_NOTFOUND, 0,
 			"the agent needs a user other than root, and there is no such user %s: "
 			"install "
-			"PostgreSQL (Debian: postgresql-common), or name one with --user",
+			"PostgreSQL (Debian: postgresql-common; RPM: its -server package), or name "
+			"one with --user",
 			name);
 	if (geteuid() != 0 && s->o.user != NULL && !str_eq(name, p->pw_name))
 		return err_set(
@@ -251,7 +252,8 @@ enum err_code machine_etcd(struct setup *s, struct err *err)
 	enum err_code rc = etcd_find(e, err);
 	if (rc == ERR_NOTFOUND)
 		return err_set(err, rc, 0,
-			"the program etcd is not installed (Debian: apt-get install etcd-server)");
+			"the program etcd is not installed (Debian: apt-get install etcd-server; "
+			"RPM: dnf install etcd)");
 	if (rc == ERR_OK && etcd_version_is_unsafe(e->version))
 		return err_set(err, ERR_STATE, 0,
 			"etcd %s can lose data in a crash: install 3.5.6 or later as %s",
@@ -318,8 +320,8 @@ enum err_code machine_postgres(struct setup *s, int major, struct err *err)
 	if (s->o.adopt)
 		return ERR_OK;
 	enum err_code rc = ERR_OK;
-	snprintf(s->data_dir, sizeof(s->data_dir), "/var/lib/postgresql/%d/%s", s->major,
-		s->instance);
+	snprintf(s->data_dir, sizeof(s->data_dir), "%s/%d/%s", layout_data_home(s->bin_dir),
+		s->major, s->instance);
 	if (s->o.data_dir != NULL)
 		rc = absolute(s->o.data_dir, "", s->data_dir, err);
 	else if (s->o.dir != NULL)

@@ -64,6 +64,12 @@ json_t *machine_entry(const struct setup *s);
 /* "HOST:PORT" in a static buffer. */
 const char *address_text(const char *host, int port);
 
+/* rpm_layout.c */
+/* The directory below which this system keeps the data directories of the programs in bin_dir. */
+const char *layout_data_home(const char *bin_dir);
+/* ERR_STATE: the unit of PostgreSQL's RPM package starts this data directory at boot. */
+MUST_USE enum err_code layout_check_unit(const char *data_dir, int major, struct err *err);
+
 /* node_files.c */
 void become_user(const struct setup *s);
 void become_caller(void);
