@@ -35,6 +35,8 @@ LINKOPT  :=
 endif
 
 WARN     := -Wall -Wextra -Wshadow -Wmissing-prototypes -Wvla -Wformat=2 -Wno-format-nonliteral -Wno-format-truncation
+# clang 14 does not know the last of these. Unlike gcc, it also warns of table rows that leave their last fields zero.
+WARN     += $(if $(findstring clang,$(shell $(CC) --version 2>/dev/null)),-Wno-unknown-warning-option -Wno-missing-field-initializers)
 HARDEN   := -fPIE -fstack-protector-strong
 CPPFLAGS += -I. -D_GNU_SOURCE -DPGREGENT_VERSION='"$(VERSION)"'
 CFLAGS   += -std=gnu17 $(OPT) $(WARN) $(HARDEN) -MMD -MP
@@ -52,8 +54,18 @@ LIBS_TLS  := $(call pkg,--libs gnutls)
 CFLAGS_EXT := $(call pkg,--cflags jansson yaml-0.1 libcurl libcares libpq libmicrohttpd libcap)
 CPPFLAGS += $(CFLAGS_EXT)
 
+has_header = $(shell $(CC) $(CPPFLAGS) -E -include $(1) -x c /dev/null >/dev/null 2>&1 && echo 1 || echo 0)
+ifeq ($(call has_header,sys/pidfd.h),0)
+CPPFLAGS += -idirafter common/compat
+endif
+# ZooKeeper's client has no file for pkg-config. Without its header that DCS is left out; ZOOKEEPER=1 or 0 decides instead.
+HAS_ZOOKEEPER := $(call has_header,zookeeper/zookeeper.h)
+ZOOKEEPER     ?= $(HAS_ZOOKEEPER)
+ZK_ABSENT     := common/dcs/zookeeper/absent.c
+LEFT_OUT      := $(if $(filter 1,$(ZOOKEEPER)),$(ZK_ABSENT),$(filter-out $(ZK_ABSENT),$(wildcard common/dcs/zookeeper/*.c common/ext/zk*.c)))
+
 below = $(sort $(wildcard $(1)/$(2) $(1)/*/$(2) $(1)/*/*/$(2)))
-src   = $(filter-out %/main.c,$(call below,$(1),*.c))
+src   = $(filter-out %/main.c $(LEFT_OUT),$(call below,$(1),*.c))
 obj   = $(patsubst %.c,$(B)/%.o,$(1))
 comma := ,
 
@@ -80,7 +92,7 @@ define archive
 $(1)_A := $(B)/lib$(1).a
 $(B)/lib$(1).a: $$(call obj,$$($(1)_SRC))
 	@rm -f $$@
-	@ar rcsTP $$@ $$^
+	@ar rcsTP $$@ $$(filter %.o,$$^)
 endef
 $(foreach n,CORE EXT MODEL CONFIG STATUS DCS HA FILES WORKER FENCE SUP API ETCD SETUP PGUP BACKUP CTL,$(eval $(call archive,$(n))))
 
@@ -93,12 +105,18 @@ PROGRAMS := $(addprefix $(B)/,pgregent pgregent-deadman pgregent-worker pgregent
 ## Build and install
 all: $(PROGRAMS) ## the programs, in build/release; with SAN=1 in build/san, with sanitizers
 
-# ZooKeeper's client has no file for pkg-config.
 packages:
 	@missing=$$(if ! command -v $(PKG) >/dev/null; then echo $(PKG); \
 		else for p in $(PACKAGES); do $(PKG) --exists $$p 2>/dev/null || printf '%s ' $$p; done; fi; \
-		echo '#include <zookeeper/zookeeper.h>' | $(CC) -E - >/dev/null 2>&1 || echo "a C compiler, or zookeeper.h"); \
+		$(CC) --version >/dev/null 2>&1 || echo "a C compiler"; [ $(ZOOKEEPER)$(HAS_ZOOKEEPER) != 10 ] || echo zookeeper.h); \
 	[ -z "$$missing" ] || { echo "not installed: $$missing (tests/deps-install.sh --build, as root, installs all that is needed)" >&2; exit 1; }
+
+# This file changes only when ZOOKEEPER does, and the archives then get the other objects.
+$(EXT_A) $(DCS_A): $(B)/zookeeper.choice
+$(B)/zookeeper.choice: packages
+	@case "$(ZOOKEEPER)" in 0 | 1) ;; *) echo "ZOOKEEPER=$(ZOOKEEPER): 0 or 1 is allowed" >&2; exit 1 ;; esac
+	@[ "$$(cat $@ 2>/dev/null)" = $(ZOOKEEPER) ] || { mkdir -p $(@D) && echo $(ZOOKEEPER) >$@ && \
+		{ [ $(ZOOKEEPER) = 1 ] || echo "note: this build has no ZooKeeper client, so the DCS sections zookeeper and exhibitor are refused"; }; }
 
 $(B)/%.o: %.c | packages
 	@mkdir -p $(@D)
@@ -168,6 +186,9 @@ install: install-programs $(B)/man/pgregent.8 ## programs, units and manual, bel
 deb: ## Debian packages, in build/deb
 	@conf/packaging/debian/build.sh $(VERSION)
 
+rpm: ## RPM packages, in build/rpm; BUILT=DIR packages the programs that DIR already has
+	@ZOOKEEPER=$(ZOOKEEPER) BUILT=$(BUILT) conf/packaging/rpm/build.sh $(VERSION)
+
 clean: ## remove build/
 	rm -rf build
 
@@ -175,7 +196,7 @@ help: ## this list
 	@awk '/^## / {printf "%s%s\n", n++ ? "\n" : "", substr($$0, 4)} /^[a-z-]+:.* ## / {what = $$0; sub(/.* ## /, "", what); \
 		sub(/:.*/, ""); printf "  %-24s%s\n", $$0, what}' $(filter-out %.d,$(MAKEFILE_LIST))
 
-.PHONY: all demo install install-programs deb clean help packages
+.PHONY: all demo install install-programs deb rpm clean help packages
 
 # The container image and the Debian package are built from a tree without tests.
 -include tests/tests.mk

@@ -310,6 +310,11 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *mhd, const c
 	if (!r->started) {
 		begin(r, method);
 		r->http_1_0 = strcmp(version, MHD_HTTP_VERSION_1_0) == 0;
+		/* libmicrohttpd 0.9.72 does not refuse other versions by itself. */
+		if (!str_starts(version, "HTTP/1.")) {
+			reply_page(r, 505, "only HTTP/1.0 and HTTP/1.1 are supported");
+			return queue(r);
+		}
 		if (r->too_large) {
 			char text[80];
 			snprintf(text, sizeof(text),

@@ -10,7 +10,7 @@
 #include "common/dcs/etcd/v2/etcd2.h"
 #include "common/dcs/etcd/v3/etcd3.h"
 #include "common/dcs/kubernetes/kubernetes.h"
-#include "common/dcs/zookeeper/zookeeper.h"
+#include "common/dcs/zookeeper/backend.h"
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/model/stores.h"
 
@@ -58,17 +58,23 @@ enum err_code dcs_choose(const json_t *local_tree, char out_backend[static 16], 
 void dcs_list(char *out, size_t len)
 {
 	size_t n = 0;
-	for (unsigned i = 0; i < ARRAY_LEN(backends) && n < len; i++)
-		n += (size_t)snprintf(
-			out + n, len - n, "%s%s", i > 0 ? ", " : "", backends[i]->name);
+	for (unsigned i = 0; i < ARRAY_LEN(backends) && n < len; i++) {
+		if (backends[i]->missing == NULL)
+			n += (size_t)snprintf(
+				out + n, len - n, "%s%s", n > 0 ? ", " : "", backends[i]->name);
+	}
 }
 
 enum err_code dcs_known(const char *backend, struct err *err)
 {
 	char list[160];
-	if (dcs_backend(backend) != NULL)
+	const struct dcs_ops *ops = dcs_backend(backend);
+	if (ops != NULL && ops->missing == NULL)
 		return ERR_OK;
 	dcs_list(list, sizeof(list));
+	if (ops != NULL)
+		return err_set(err, ERR_STATE, 0, "DCS %s: %s, or use one of %s", backend,
+			ops->missing, list);
 	return err_set(err, ERR_STATE, 0, "DCS %s is not supported: this version supports %s",
 		backend, list);
 }
@@ -77,7 +83,7 @@ enum err_code dcs_open(struct dcs **out, const struct dcs_config *cfg, struct lo
 	struct http *http, struct err *err)
 {
 	const struct dcs_ops *ops = dcs_backend(cfg->backend);
-	if (ops == NULL)
+	if (ops == NULL || ops->missing != NULL)
 		return dcs_known(cfg->backend, err);
 	enum err_code rc = ops->open(out, cfg, loop, http, err);
 	if (rc != ERR_OK)

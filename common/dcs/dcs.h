@@ -171,6 +171,7 @@ struct dcs; /* one open store; the backend's own struct begins with struct dcs_b
 
 struct dcs_ops {
 	const char *name;
+	const char *missing; /* why this build lacks the backend; then no function is set */
 	enum err_code (*open)(struct dcs **out, const struct dcs_config *cfg, struct loop *loop,
 		struct http *http, struct err *err);
 	/* ttl, loop_wait, retry_timeout, credentials changed. */

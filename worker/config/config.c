@@ -542,6 +542,7 @@ void config_reload(struct config *cf)
 	json_auto_t *first = json_incref(json_path(cf->local.tree, VALIDATE_DYNAMIC));
 	/* A warning during the reload is masked with g->tree, which must outlive it. */
 	json_auto_t *replaced = json_incref(cf->local.tree);
+	(void)replaced;
 	bool loaded = local_reload(&cf->local, &changed, &err) == ERR_OK;
 	bool valid = loaded && config_refused(&cf->local, &err) == ERR_OK;
 	utf8_copy(cf->file_error, sizeof(cf->file_error), valid ? "" : err.text);

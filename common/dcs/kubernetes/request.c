@@ -202,7 +202,7 @@ int64_t kube_retry_after_ms(const struct http_reply *r)
 /* What is asked is what was refused: "reading pods", "writing endpoints". */
 static void name_it(const struct kube_call *c, char *out, size_t len)
 {
-	const char *path = str_starts(c->path, "/api") ? SERVERS_LIST + 27 : c->path;
+	const char *path = str_starts(c->path, "/api") ? &SERVERS_LIST[27] : c->path;
 	int n = (int)strcspn(path + 1, "/?");
 	if (!str_format(out, len, "%s %.*s of Kubernetes",
 		    strcmp(c->method, "GET") == 0 ? "reading" : "writing", n, path + 1))

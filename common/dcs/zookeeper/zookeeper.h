@@ -10,13 +10,12 @@
  * keys, and for all processes. */
 #pragma once
 #include "common/core/rng.h"
+#include "common/dcs/zookeeper/backend.h"
 #include "common/dcs/zookeeper/exhibitor.h"
 #include "common/dcs/layer.h"
 #include "common/dcs/troubles.h"
 #include "common/ext/http.h"
 #include "common/ext/zk.h"
-
-extern const struct dcs_ops dcs_zookeeper, dcs_exhibitor;
 
 #define ZK_SERVERS_MAX 32
 #define ZK_LOGINS_MAX  8

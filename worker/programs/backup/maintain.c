@@ -58,6 +58,7 @@ static void need_stanza(struct job *j, struct repo *out)
 {
 	const char *own = request_text(j, "system_id");
 	AUTO_FD lock = step_lock(j, "stanza");
+	(void)lock;
 	bool exists = repo_open(j, "own", "", 0, out);
 	if (exists && str_eq(out->system_id, own))
 		return;

@@ -91,7 +91,7 @@ static void add_restore_command(const struct replay *p, struct arguments *a)
 /* The command line takes precedence over postgresql.auto.conf, which is read in any case. */
 static void add_settings(const struct job *j, const struct replay *p, struct arguments *a)
 {
-	static const char *const fixed[] = { "listen_addresses=", "port=" PRIVATE_PORT, "ssl=off",
+	static const char *const fixed[] = { "listen_addresses=", ("port=" PRIVATE_PORT), "ssl=off",
 		"cluster_name=pgregent-backup", "logging_collector=off", "log_destination=stderr",
 		"log_line_prefix=", "log_min_messages=warning", "log_timezone=UTC", "lc_messages=C",
 		"hot_standby=off", "shared_buffers=128MB", "huge_pages=off", "autovacuum=off",
