@@ -33,7 +33,12 @@ unit pgregent | sed 's,pgregent\.yml,%i.yml,; s,^Description=pgregent,&: %i,' >"
 unit pgregent-witness >"$DESTDIR$UNITDIR/pgregent-witness.service"
 chmod 644 "$DESTDIR$UNITDIR/pgregent-witness.service" "$DESTDIR$UNITDIR/pgregent.service" "$DESTDIR$UNITDIR/pgregent@.service"
 
-for page in "$pages"/*.[158]; do put "$page" "$share/man/man${page##*.}"; done
+# The packages set MAN_SUFFIX=.gz: their own tools would not rename a link to a page of another package.
+suffix=${MAN_SUFFIX:-}
+for page in "$pages"/*.[158]; do
+	put "$page" "$share/man/man${page##*.}"
+	[ -z "$suffix" ] || gzip -9nf -S "$suffix" "$share/man/man${page##*.}/${page##*/}"
+done
 put conf/packaging/completion.bash "$share/bash-completion/completions" pgregentctl
 put conf/packaging/completion.zsh "$DESTDIR$ZSHDIR" _pgregentctl
 put README.md "$share/doc/pgregent"
@@ -56,4 +61,6 @@ if [ "$COMPAT" = 1 ]; then
 	ln -sf pgregent.service "$DESTDIR$UNITDIR/patroni.service"
 	ln -sf pgregent@.service "$DESTDIR$UNITDIR/patroni@.service"
 	ln -sf pgregentctl "$share/bash-completion/completions/patronictl"
+	ln -sf "pgregent.8$suffix" "$share/man/man8/patroni.8$suffix"
+	ln -sf "pgregentctl.1$suffix" "$share/man/man1/patronictl.1$suffix"
 fi

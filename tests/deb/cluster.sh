@@ -7,6 +7,9 @@ as_postgres=(setpriv --reuid=postgres --regid=postgres --init-groups)
 sql() { "${as_postgres[@]}" psql -XAtq -v ON_ERROR_STOP=1 -h /run/postgresql -p "${2:-5432}" -c "$1"; }
 by_systemd() { [ -d /run/systemd/system ]; }
 major=$(ls /usr/lib/postgresql | sort -V | tail -n 1)
+# With the RPM packages, programs and data are where the PostgreSQL project's RPM packages have them.
+data_home=/var/lib/postgresql
+[ ! -d "/usr/pgsql-$major" ] || data_home=/var/lib/pgsql
 store=http://10.0.0.1:2379
 
 start_store() {
@@ -24,7 +27,8 @@ start_store() {
 # The sample with all that is marked "here" in it. Each member listens on ports of its own, since all have one address.
 configure() { # name of the file, of the member, port of PostgreSQL, of the REST interface
 	sed -e "s/^name: node1/name: $2/; s/:5432/:$3/; s/:8008/:$4/; s/hosts: .*/hosts: [10.0.0.1:2379]/; s/password: }/password: secret}/" \
-		-e "s,postgresql/15/,postgresql/$major/,; s,/pgregent\$,/$1," /etc/pgregent/pgregent.yml.sample >"/etc/pgregent/$1.yml"
+		-e "s,postgresql/15/,postgresql/$major/,; s,\(pgsql.\)17/,\1$major/,; s,/pgregent\$,/$1," \
+		/etc/pgregent/pgregent.yml.sample >"/etc/pgregent/$1.yml"
 	chown postgres "/etc/pgregent/$1.yml"
 	chmod 600 "/etc/pgregent/$1.yml"
 }
@@ -50,4 +54,4 @@ has_role() { # member, its role and state in the list
 }
 leads() { has_role "$1" Leader running; }
 streams() { has_role "$1" Replica streaming; }
-postmaster() { head -n 1 "/var/lib/postgresql/$major/$1/postmaster.pid"; }
+postmaster() { head -n 1 "$data_home/$major/$1/postmaster.pid"; }

@@ -1,9 +1,20 @@
 #!/usr/bin/env bash
 # shellcheck disable=SC2154 # count.sh and cluster.sh set them
 # The life of the package on a node with two members of a cluster, in a system where it was just installed: upgraded while somebody writes,
-# also to a program that does not start, installed again, removed, purged.
+# also to a program that does not start, installed again, removed, purged. usage: life.sh [rpm]
 . /debs/count.sh
 . /debs/cluster.sh
+format=${1:-deb}
+if [ "$format" = rpm ]; then
+	# The libraries are installed by dpkg, of which rpm knows nothing. rpm has no purge: a removal takes everything.
+	install_package() { rpm -U --nodeps --replacepkgs "/debs/$1.rpm"; }
+	files_of() { rpm -ql "$1"; }
+	purge_package() { rpm -e --nodeps "$1"; }
+else
+	install_package() { dpkg -i "/debs/$1.deb"; }
+	files_of() { dpkg -L "$1"; }
+	purge_package() { dpkg -P "$1"; }
+fi
 finish() {
 	[ "$failed" -eq 0 ] || for name in pgregent second; do log_of $name | tail -n 60; done
 	count
@@ -47,7 +58,10 @@ state() {
 before=$(state)
 check "nobody has the leader key: $before" grep -q '"Value" : "node1"' <<<"$before"
 log=/var/log/upgrade
-upgrade() { dpkg -i "/debs/$1.deb" >$log 2>&1; }
+upgrade() { install_package "$1" >$log 2>&1; }
+sample=/etc/pgregent/pgregent.yml.sample
+echo "# edited" >>$sample
+configuration=$(sha256sum /etc/pgregent/*.yml $sample)
 runs_installed() { [ "$(readlink "/proc/${agent[$1]}/exe")" = /usr/bin/pgregent ]; }
 for version in newer newer; do # the second time it is a reinstallation
 	check "the upgrade fails" upgrade $version
@@ -63,14 +77,15 @@ check "the mended one cannot be installed" upgrade mended
 for name in pgregent second; do check "$name does not run the mended program" runs_installed $name; done
 check "the mended program changed something: $before, now $(state)" [ "$(state)" = "$before" ]
 check "writes do not go on" goes_on
+check "an upgrade changed the configuration" sha256sum -c <<<"$configuration"
 kill $writer
 check "the writer got an error: $(cat /tmp/writer.log)" [ ! -s /tmp/writer.log ]
 
-check "pgregent-patroni cannot be installed" dpkg -i /debs/names.deb
+check "pgregent-patroni cannot be installed" install_package names
 check "patroni is not pgregent" [ "$(patroni --version)" = "$(pgregent --version)" ]
 list() { "$1" -c /etc/pgregent/pgregent.yml list -f tsv | cut -f 1-5; }
 check "patronictl says something else" [ "$(list patronictl)" = "$(list pgregentctl)" ]
-check "pgregent-patroni cannot be purged" dpkg -P pgregent-patroni
+check "pgregent-patroni cannot be purged" purge_package pgregent-patroni
 
 if ! by_systemd; then
 	for name in second pgregent; do
@@ -79,15 +94,20 @@ if ! by_systemd; then
 		check "the agent $name ended with $?" [ $? -eq 0 ]
 	done
 fi
-data=/var/lib/postgresql/$major/pgregent/PG_VERSION
-mapfile -t files < <(dpkg -L pgregent | while read -r f; do [ -d "$f" ] || echo "$f"; done)
-check "the package cannot be removed" dpkg -r pgregent
+data=$data_home/$major/pgregent/PG_VERSION
+mapfile -t files < <(files_of pgregent | while read -r f; do [ -d "$f" ] || echo "$f"; done)
+if [ "$format" = rpm ]; then
+	check "the package cannot be removed" purge_package pgregent
+	check "removing takes the edited sample" rm $sample.rpmsave
+else
+	check "the package cannot be removed" dpkg -r pgregent
+	check "removing takes configuration or data" ls $sample /etc/pgregent/pgregent.yml "$data"
+fi
 check "an agent or a server runs on" sh -c '! readlink /proc/[0-9]*/exe | grep -E "pgregent|/postgres$"'
-check "removing takes configuration or data" ls /etc/pgregent/pgregent.yml.sample /etc/pgregent/pgregent.yml "$data"
-check "the package cannot be purged" dpkg -P pgregent
+[ "$format" = rpm ] || check "the package cannot be purged" purge_package pgregent
 check "purging takes data, or a file that the user wrote" ls /etc/pgregent/pgregent.yml "$data"
 check "purging leaves files of the package" [ "$(ls -d "${files[@]}" 2>/dev/null | wc -l)" -eq 0 ]
-left=$(find /etc /usr /var /run /opt -path /var/lib/postgresql -prune -o -name '*pgregent*' -print |
+left=$(find /etc /usr /var /run /opt -path "$data_home" -prune -o -name '*pgregent*' -print |
 	grep -vE '^/etc/pgregent(/(pgregent|second)\.yml)?$' | sort | paste -sd ' ')
 check "purging leaves $left" [ -z "$left" ]
 finish

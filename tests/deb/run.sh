@@ -2,6 +2,7 @@
 # make deb-test: the packages as a user has them, in a clean Debian that debootstrap makes. Ends with "N passed, N failed";
 # all that it made is removed. K= chooses parts: "life units setup places migrate".
 #   quick    the packages alone, on a copy of this machine's own system and without systemd: a part of make test-full
+#   rpm      make rpm-test: the RPM packages on such a copy. They are compiled again, unless BUILT names a directory of programs
 # PGREGENT_DEB_DIR: a directory that stays, with the clean system; the next run uses it again, and packages that are newer than all that they
 # are made of.
 set -u
@@ -37,6 +38,7 @@ trap 'exit 130' INT TERM
 mkdir "$root" "$dir/changes" "$dir/debs"
 . tests/deb/count.sh
 . tests/deb/system.sh
+. tests/rpm/packages.sh
 finish() {
 	rm -f "$said"
 	[ -z "$sum_file" ] || echo "$passed $failed" >>"$sum_file"
@@ -80,9 +82,15 @@ build() {
 }
 need "iproute2 and procps cannot be installed" tests/deps-install.sh iproute2 procps
 # Optimizing takes most of the time of a build.
-if [ "$mode" = quick ]; then need "make deb fails" build OPT="-O0 -U_FORTIFY_SOURCE"; else need "make deb fails" build; fi
+if [ "$mode" != all ]; then need "make deb fails" build OPT="-O0 -U_FORTIFY_SOURCE"; else need "make deb fails" build; fi
 cp build/deb/pgregent_*.deb "$dir/debs/first.deb"
 cp build/deb/pgregent-patroni_*.deb "$dir/debs/names.deb"
+if [ "$mode" = rpm ]; then
+	rpm_build
+	rpm_inspect
+	base=/ rpm_life
+	finish
+fi
 for version in "1 newer" "2 broken" "3 mended"; do
 	# shellcheck disable=SC2086
 	need "the package cannot be changed" repack $version
@@ -95,8 +103,10 @@ if [ "$mode" = quick ]; then
 	echo no-triggers >"$root/etc/dpkg/dpkg.cfg.d/deb-test"
 	need "the package cannot be installed" online dpkg -i /debs/first.deb
 	part "life of the package" alone bash /debs/life.sh
+	rpm_build BUILT="$(echo build/deb/pgregent-*/build/release)"
+	rpm_inspect
 	# Nobody should install these.
-	[ -n "${PGREGENT_DEB_DIR:-}" ] || rm -rf build/deb
+	[ -n "${PGREGENT_DEB_DIR:-}" ] || rm -rf build/deb build/rpm
 	finish
 fi
 

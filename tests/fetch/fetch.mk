@@ -43,6 +43,10 @@ integration-debs-full: $(DEBS)/pgbackrest.ready $(DEBS)/seaweedfs.ready
 $(DEBS)/seaweedfs.ready: tests/fetch/conda-seaweedfs.sh
 	@tests/fetch/conda-seaweedfs.sh $(DEBS)/seaweedfs
 	@[ -e $(DEBS)/seaweedfs.unavailable ] || touch $@
+# The compiler and libraries for make el9-test.
+$(DEBS)/el9.ready: tests/fetch/el9-toolchain.sh
+	@tests/fetch/el9-toolchain.sh $(DEBS)/el9
+	@touch $@
 # Released commits, built as they are: whoever runs one comes from there to this tree.
 RELEASED := ef0ced8 49ce6f8
 integration-released: $(RELEASED:%=build/released/%.ready)

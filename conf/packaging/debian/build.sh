@@ -5,11 +5,15 @@ version=$1
 cd "$(dirname "$0")/../../.."
 tree=build/deb/pgregent-$version
 rm -rf build/deb
-mkdir -p "$tree/docker"
-cp -a LICENSE Makefile README.md api common conf ctl docs supervisor worker "$tree/"
-cp -a docker/kubernetes "$tree/docker/" # examples
+conf/packaging/source-tree.sh "$tree"
 mv "$tree/conf/packaging/debian" "$tree/debian"
 rm "$tree/debian/build.sh"
+for package in pgregent pgregent-patroni; do
+	echo "#FILES# deb $package" | conf/packaging/expand.sh >"$tree/debian/$package.install"
+done
+for script in conf/packaging/debian/*.p*inst conf/packaging/debian/*.p*rm; do
+	conf/packaging/expand.sh <"$script" >"$tree/debian/${script##*/}"
+done
 when=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
 printf 'pgregent (%s) unstable; urgency=medium\n\n  * Built from the source tree.\n\n -- %s  %s\n' "$version" \
 	"$(sed -n 's/^Maintainer: //p' conf/packaging/debian/control)" "$(date -R -d "@$when")" >"$tree/debian/changelog"
