@@ -475,6 +475,7 @@ enum err_code layer_init(struct dcs_layer *l, const struct dcs_transport *transp
 	l->transport = transport;
 	l->loop = loop;
 	l->is_ctl = cfg->is_ctl;
+	l->short_lived = cfg->is_ctl && !cfg->in_agent;
 	l->all_groups = cfg->citus_group == DCS_ALL_GROUPS;
 	enum err_code rc = dcs_prefix(cfg, l->prefix, sizeof(l->prefix), err);
 	if (rc == ERR_OK && !str_copy(l->name, sizeof(l->name), cfg->name))

@@ -80,7 +80,8 @@ struct dcs_layer {
 	char name[LIMIT_NAME], prefix[3 * LIMIT_NAME];
 	int64_t ttl_ms, loop_wait_ms, retry_timeout_ms;
 	bool is_ctl, closing;
-	bool all_groups; /* the prefix is that of a whole Citus cluster */
+	bool short_lived; /* of one command: it neither discovers servers nor repairs its view */
+	bool all_groups;  /* the prefix is that of a whole Citus cluster */
 	/* my lease */
 	char lease[DCS_LEASE]; /* "" = none */
 	int64_t lease_ttl_ms, lease_used_ms;

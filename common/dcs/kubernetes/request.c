@@ -108,7 +108,7 @@ static void on_servers(struct kube *k, const struct kube_said *said, void *arg)
 
 void kube_servers_ask(struct kube *k, int64_t now_ms)
 {
-	if (!k->set.bypass || k->l.is_ctl || k->bypass_refused || k->servers_asked ||
+	if (!k->set.bypass || k->l.short_lived || k->bypass_refused || k->servers_asked ||
 		(k->servers_ms != 0 && now_ms - k->servers_ms < SERVERS_AGE_MS))
 		return;
 	k->servers_ms = now_ms;

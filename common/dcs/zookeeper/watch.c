@@ -306,7 +306,7 @@ void zk_view_changed(struct zookeeper *z, int type, const char *path)
 /* Restored from a backup, or wiped. What is known of it says nothing any more. */
 void zk_begun_anew(struct zookeeper *z, const char *why)
 {
-	if (z->l.is_ctl || z->l.closing)
+	if (z->l.short_lived || z->l.closing)
 		return;
 	log_warning("ZooKeeper was restored from a backup or wiped: %s", why);
 	layer_store_anew(&z->l, clock_boot_ms() + z->l.ttl_ms);
@@ -330,7 +330,7 @@ static bool is_other_history(struct zookeeper *z)
 	if (!z->went_back && z->pass_zxid >= z->known_zxid)
 		return false;
 	zk_begun_anew(z, "its latest changes are missing");
-	return !z->l.is_ctl;
+	return !z->l.short_lived;
 }
 
 static void read_run(struct zk_op *op);

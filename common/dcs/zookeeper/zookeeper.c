@@ -246,7 +246,7 @@ static enum err_code open_as(const struct dcs_ops *ops, struct dcs **out,
 	layer_start(&z->l);
 	zk_hosts_search(z);
 	zk_place_need(&z->main);
-	if (!cfg->is_ctl)
+	if (!z->l.short_lived)
 		on_ping(loop, z);
 	*out = (struct dcs *)z;
 	return ERR_OK;

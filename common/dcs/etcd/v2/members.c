@@ -201,7 +201,7 @@ void etcd2_machines_ask(struct dcs_layer *l)
 {
 	struct etcd2 *e = (struct etcd2 *)l;
 	char url[LIMIT_URL + 16];
-	if (e->look != NULL || e->l.closing || e->l.is_ctl || e->hosts.count == 0 ||
+	if (e->look != NULL || e->l.closing || e->l.short_lived || e->hosts.count == 0 ||
 		!str_format(url, sizeof(url), "%s/v2/machines", etcd_hosts_current(&e->hosts)))
 		return;
 	struct etcd2_look *k = calloc(1, sizeof(*k));
@@ -236,6 +236,6 @@ static void on_timer(struct loop *l, void *arg)
 
 void etcd2_machines_start(struct etcd2 *e)
 {
-	if (!e->l.is_ctl)
+	if (!e->l.short_lived)
 		loop_timer_set(e->l.loop, &e->machines_timer, clock_boot_ms() + 1000, on_timer, e);
 }

@@ -75,7 +75,8 @@ int etcd2_read_tree(const struct etcd2 *e, const json_t *body, struct dcs_kv **o
 	int count = 0;
 	for (size_t i = 0; i < json_array_size(dirs); i++)
 		max += json_array_size(json_object_get(json_array_get(dirs, i), "nodes"));
-	max = max < KEYS_MAX ? max : KEYS_MAX;
+	/* A Citus cluster has that many for each group, and the size of a response is limited. */
+	max = max < KEYS_MAX || e->l.all_groups ? max : KEYS_MAX;
 	struct dcs_kv *kvs =
 		json_memory_failures() == failures ? calloc(max + 1, sizeof(*kvs)) : NULL;
 	if (kvs == NULL)

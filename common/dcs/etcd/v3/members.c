@@ -244,7 +244,7 @@ static void on_timer(struct loop *l, void *arg)
 
 void etcd_topology_start(struct etcd3 *e)
 {
-	if (!e->l.is_ctl)
+	if (!e->l.short_lived)
 		loop_timer_set(e->l.loop, &e->topology_timer, clock_boot_ms() + 1000, on_timer, e);
 }
 
