@@ -46,10 +46,15 @@ void choice_make(struct ctl *c, const struct args *a, const char *const *names, 
 		names = asked;
 		count = 1;
 	}
-	json_array_foreach(json_object_get(out->v.doc, "members"), index,
-		m) if (member_has_role(m, role) &&
-		       choice_named(names, count, member_str(m, "name")) &&
-		       out->count < LIMIT_MEMBERS) out->members[out->count++] = m;
+	json_array_foreach(json_object_get(out->v.doc, "members"), index, m)
+	{
+		if (!member_has_role(m, role) || !choice_named(names, count, member_str(m, "name")))
+			continue;
+		if (out->count == LIMIT_MEMBERS)
+			fail("One command takes at most %d members: name them, or give --group",
+				LIMIT_MEMBERS);
+		out->members[out->count++] = m;
+	}
 	if (out->count == 0 && prompted)
 		fail("%s is not a member of cluster", answer);
 	if (out->count == 0)

@@ -208,6 +208,16 @@ static void wait_replayed(struct ctl *c, const json_t *m, int64_t lsn)
 		wait_ms(c, POLL_MS);
 }
 
+/* Each group of a Citus cluster has a leader, and LSNs, of its own. */
+static void note_position(
+	struct ctl *c, const struct choice *ch, const json_t *leader, int64_t *out)
+{
+	int64_t lsn = position(c, leader, "xlog.location");
+	for (unsigned i = 0; i < ch->count; i++)
+		if (groups_view_of(&ch->v, ch->members[i]) == groups_view_of(&ch->v, leader))
+			out[i] = lsn;
+}
+
 enum pass { REPLICAS, LEADER, REPLICAS_AGAIN, PASSES };
 
 /* Now, one after the other. */
@@ -216,7 +226,7 @@ static void restart_in_turn(
 {
 	bool with_leader = false, pending = args_has(a, "pending");
 	unsigned done[LIMIT_MEMBERS] = { 0 }, left = 0;
-	int64_t leader_at = -1;
+	int64_t leader_at[LIMIT_MEMBERS] = { 0 }; /* of each member's leader, after its restart */
 	for (unsigned i = 0; i < ch->count; i++)
 		with_leader = with_leader || member_is_leader(ch->members[i]);
 	enum outcome last = RESTART_DONE;
@@ -231,11 +241,11 @@ static void restart_in_turn(
 				(pass == REPLICAS_AGAIN && !lowered))
 				continue;
 			if (pass == REPLICAS_AGAIN)
-				wait_replayed(c, m, leader_at);
+				wait_replayed(c, m, leader_at[i]);
 			last = restart_one(c, ch, m, body, false);
 			done[i]++;
 			if (pass == LEADER && last == RESTART_DONE && pending)
-				leader_at = position(c, m, "xlog.location");
+				note_position(c, ch, m, leader_at);
 		}
 	if (last != RESTART_FAILED)
 		return;
