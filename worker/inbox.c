@@ -53,6 +53,7 @@ static void on_order(const struct msg_order *o, void *arg)
 		log_info("shutdown requested");
 		w->shutdown_asked = true;
 		pooler_shutdown(&w->pooler);
+		citus_shutdown(w->server.citus);
 		link_notify(&w->g, "STOPPING=1");
 		turn_want(&w->g, "shutdown");
 	}

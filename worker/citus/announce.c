@@ -159,6 +159,17 @@ void co_citus_hold(struct co *co, struct citus *ct, enum citus_stop stop)
 	co_call(co, &w->co, wait_step);
 }
 
+void citus_shutdown(struct citus *ct)
+{
+	if (ct == NULL || !ct->announce.stops)
+		return;
+	struct citus_wait *w = &ct->announce.wait;
+	int64_t until_ms =
+		clock_boot_ms() + citus_stop_wait_ms(CITUS_STOP_SHUTDOWN, &ct->in.g->set);
+	w->until_ms = until_ms < w->until_ms ? until_ms : w->until_ms;
+	co_wake(&w->co, w->ticket, true, "");
+}
+
 void citus_stop_ended(struct citus *ct)
 {
 	if (ct != NULL)

@@ -25,8 +25,12 @@ enum err_code citus_start(struct citus **out, const struct citus_setup *setup, s
 
 bool citus_leads(const struct citus *ct)
 {
-	return keeper_lock(&ct->in.store->keeper, clock_boot_ms()) == LOCK_HELD &&
-	       !ct->in.g->set.standby_cluster && !ct->in.pg->bootstrapping &&
+	const struct keeper *k = &ct->in.store->keeper;
+	int64_t now_ms = clock_boot_ms();
+	enum ha_lock lock = keeper_lock(k, now_ms);
+	/* One slow renewal must not end a transaction that holds queries. */
+	bool usable = lock == LOCK_HELD || (lock == LOCK_UNCERTAIN && now_ms < keeper_gentle_ms(k));
+	return usable && !ct->in.g->set.standby_cluster && !ct->in.pg->bootstrapping &&
 	       cluster_init_valid(ct->in.store->c);
 }
 

@@ -30,6 +30,7 @@ void citus_request(struct citus *ct, uint64_t id, const json_t *body);
 /* Before a planned stop of PostgreSQL; ct is not NULL. Follow with CO_WAIT, which ends with co->ok
  * whether or not the coordinator holds the queries. */
 void co_citus_hold(struct co *co, struct citus *ct, enum citus_stop stop);
+void citus_shutdown(struct citus *ct);	 /* the agent ends: a stop that waits already waits less */
 void citus_stop_ended(struct citus *ct); /* the task that has stopped it, or has given that up */
 
 /* What is wrong or awaited. The strings are borrowed; NULL = it is not the case. */

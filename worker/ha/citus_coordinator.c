@@ -173,13 +173,15 @@ static struct citus_step continue_transaction(struct citus_coordinator *c,
 {
 	struct citus_transaction *tx = &c->tx;
 	struct citus_group_state *s = state_of(c, tx->group);
+	const struct citus_address *address = primary_of(s, citus_group_peek(all, s->id));
 	if (tx->holds && !asks_to_hold(&s->notice)) {
-		const struct citus_address *address = primary_of(s, citus_group_peek(all, s->id));
 		if (s->expired || address == NULL)
 			return step_of(CITUS_ROLLBACK, s->id, now_ms); /* X182 */
 		tx->holds = false;
-		tx->address = *address;
 	}
+	/* The leader may have changed while a statement waited for its locks. */
+	if (!tx->holds && !asks_to_hold(&s->notice) && address != NULL)
+		tx->address = *address;
 	struct citus_change change =
 		tx->holds ? primary_change(c, all, s)
 			  : citus_place_primary(&c->table, all, s->id, &tx->address);

@@ -10,6 +10,7 @@ import pytest
 import stores
 from browser import Browser
 from citus_rig import BOUND, DATABASE, Formation, Writers
+from faults import EtcdOfThree
 from incidents import frozen
 from util import descendants, wait_until
 
@@ -190,6 +191,33 @@ def test_no_failover_waits_for_a_frozen_coordinator(formation):
         leader = wait_until(lambda: next((m for m in (w0, w1) if m.leads() and m.try_sql("TABLE meanwhile") == []), None), BOUND, "a primary")
     f.wait_registered()
     wait_until(lambda: "citus_coordinator_unreachable" not in leader.conditions(), BOUND, "the coordinator is back", every=0.2)
+
+
+def test_the_end_of_an_agent_does_not_wait_behind_its_switchover(formation):
+    f = formation(ttl=600)
+    c0, w0, w1 = f.add("c0", 0), f.add("w0", 1), f.add("w1", 1)
+    f.start().wait_candidate(w1)
+    with frozen_machine(c0):
+        w0.status("/switchover", "POST", {"leader": "w0", "candidate": "w1"}, timeout=1)
+        wait_until(lambda: "task demote begins" in w0.proc.text(), BOUND, "the switchover begins")
+        w0.proc.signal(signal.SIGTERM)
+        assert w0.proc.wait(BOUND) == 0
+        wait_until(w1.leads, BOUND, "the other member leads", every=0.1)
+
+
+class OneHostNamed(EtcdOfThree):
+    def section(self, name):
+        return {"host": self.nodes[0].url}
+
+
+def test_the_groups_are_read_from_the_other_members_of_etcd(formation, work):
+    f = formation(store=OneHostNamed(work))
+    c0, w0, w1 = f.add("c0", 0), f.add("w0", 1), f.add("w1", 1)
+    f.start().wait_candidate(w1)
+    f.store.stopped.add(0)
+    f.store.nodes[0].proc.kill()
+    wait_until(lambda: w0.status("/failover", "POST", {"candidate": "w1"}, BOUND)[0] == 200 or w1.leads(), BOUND, "a failover", every=0.5)
+    wait_until(lambda: (1, "127.0.0.1", w1.pg, "primary") in f.nodes(), BOUND, "the new primary is registered", every=0.2)
 
 
 def test_the_coordinator_does_not_wait_for_its_statements(formation):
