@@ -145,7 +145,8 @@ void seq_stop_step(struct co *co)
 	/* The connections of our own would hold back a smart stop. */
 	pgc_close(&p->sql);
 	s->ordered = false;
-	s->walsenders = (struct walsenders){ .end_archiver = s->skip_archive_backlog };
+	s->walsenders = (struct walsenders){ .end_archiver = s->skip_archive_backlog,
+		.citus = p->set->citus };
 	while (!control_gone(p)) {
 		/* A supervisor that was stopped refuses what has become too old meanwhile: nobody
 		 * stops PostgreSQL then unless the order is given again. */

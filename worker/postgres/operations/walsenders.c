@@ -124,6 +124,17 @@ static void check_archiver(const struct check *c, pid_t pid, const char *text)
 	(void)process_signal_child(c->postmaster, pid, SIGTERM);
 }
 
+/* A daemon that gets the postmaster's SIGTERM while it queries other nodes sleeps once more, by
+ * default for 2 s, and the shutdown waits for it. */
+static void check_citus_daemon(const struct check *c, pid_t pid, const char *text)
+{
+	if (!c->w->citus || strstr(text, ": Citus Maintenance Daemon") == NULL)
+		return;
+	log_info("the Citus maintenance daemon holds up the shutdown: signalling it again pid=%d",
+		(int)pid);
+	(void)process_signal_child(c->postmaster, pid, SIGTERM);
+}
+
 static struct walsender_seen *find_seen(struct walsenders *w, pid_t pid, int64_t now_ms)
 {
 	for (unsigned i = 0; i < w->count; i++) {
@@ -143,6 +154,7 @@ static void check_child(pid_t pid, void *arg)
 	if (!read_title(pid, buf, sizeof(buf)))
 		return;
 	check_archiver(c, pid, buf);
+	check_citus_daemon(c, pid, buf);
 	const char *title = walsender_title(buf);
 	struct walsender_seen *seen = title != NULL ? find_seen(c->w, pid, c->now_ms) : NULL;
 	if (seen == NULL)

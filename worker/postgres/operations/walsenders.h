@@ -16,6 +16,7 @@ struct walsenders {
 	/* After the same time the archiver is told to finish its current file and start no other.
 	 */
 	bool end_archiver;
+	bool citus; /* its maintenance daemons are signalled again */
 	int64_t checked_ms;
 	unsigned count;
 	struct walsender_seen {
