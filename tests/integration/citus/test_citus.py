@@ -212,7 +212,8 @@ class OneHostNamed(EtcdOfThree):
 
 def test_the_groups_are_read_from_the_other_members_of_etcd(formation, work):
     f = formation(store=OneHostNamed(work))
-    c0, w0, w1 = f.add("c0", 0), f.add("w0", 1), f.add("w1", 1)
+    f.add("c0", 0)
+    w0, w1 = f.add("w0", 1), f.add("w1", 1)
     f.start().wait_candidate(w1)
     f.store.stopped.add(0)
     f.store.nodes[0].proc.kill()
