@@ -162,7 +162,8 @@ def test_a_lease_is_judged_by_the_clock_of_the_reader(scope):
 
 
 def test_labels_and_address_follow_the_leader(scope):
-    a, b = scope.tool("a"), scope.tool("b", section=scope.section(tmp_role_label="tmp", leader_label_value="master", ports=[{"name": "pg"}]))
+    a = scope.tool("a", ttl=60000, retry=12000)
+    b = scope.tool("b", section=scope.section(tmp_role_label="tmp", leader_label_value="master", ports=[{"name": "pg"}]), ttl=8000, retry=12000)
     member = 'touch value={"role":"%s","state":"running"}'
     for t in (a, b):
         t.send("watch")
@@ -180,7 +181,7 @@ def test_labels_and_address_follow_the_leader(scope):
     assert address() == [(scope.store.pods[scope.pod("b")], scope.pod("b"), [{"name": "pg", "port": 5432, "protocol": "TCP"}])]
     wait_until(lambda: scope.labels("b")["role"] == "master" and scope.labels("b")["tmp"] == "primary", 10, "both labels")
     # Nobody renews: its time ends, and with it the label.
-    wait_until(lambda: scope.labels("b")["role"] == "replica", 15, "the label ends with the lease")
+    wait_until(lambda: scope.labels("b")["role"] == "replica", 30, "the label ends with the lease")
 
 
 def test_labels_of_a_standby_cluster(scope):

@@ -540,7 +540,8 @@ static void tick(void)
 int main(int argc, char **argv)
 {
 	char value[LIMIT_PATH];
-	bool api = strstr(argv[0], "api") != NULL;
+	/* The random name of the test's directory may contain "api", too. */
+	bool api = strstr(argv[0], "pgregent-api") != NULL;
 	if (argc > 2 && str_eq(argv[1], "--launch")) {
 		config_value(argv[2], "none", value, sizeof(value), true);
 		return 0;
