@@ -236,6 +236,7 @@ struct ha_rewind_memory {
 	 * helps while that member leads (X43). */
 	bool twin;
 	bool twin_of_remote;	     /* that was found in a standby cluster */
+	bool in_standby_cluster;     /* as of the last cycle as a standby */
 	bool need_of_remote;	     /* REWIND_NEED was found against the remote primary */
 	char source[LIMIT_NAME];     /* of the last pg_rewind; "" = not known */
 	int64_t failed_ms;	     /* when pg_rewind last failed: the retry waits loop_wait */

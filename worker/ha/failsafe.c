@@ -420,6 +420,7 @@ bool rule_store_failing(struct step *s)
 	if (!store_fails(s))
 		return false;
 	ask_store(s);
+	s->m->switchover.void_unheard = true; /* X72: the removal gets another loop_wait */
 	s->plan->log_level = HA_LOG_ERROR;
 	bool stopping = s->v->task == TASK_DEMOTE;
 	if (!s->paused && s->primary && !stopping)
@@ -429,8 +430,11 @@ bool rule_store_failing(struct step *s)
 		return plan_done(s, RULE_J2, "demoted self because %s", why_lease_ends(s));
 	}
 	s->plan->log_level = 0; /* what goes on as ever is no error */
+	/* X42: only the data directory tells whether an interrupted pg_rewind has left it
+	 * inconsistent. */
 	if (!s->pg_there && s->v->task == TASK_NONE && s->v->proc != PG_PROC_FENCING &&
-		!s->paused && (rule_rewind_interrupted(s) || rule_after_demotion(s)))
+		s->v->files->valid && !s->paused &&
+		(rule_rewind_interrupted(s) || rule_after_demotion(s)))
 		return true;
 	s->plan->log_level = HA_LOG_ERROR;
 	if (s->pg_there && s->v->task == TASK_NONE && s->set->failsafe_mode && !s->primary &&

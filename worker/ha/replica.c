@@ -148,14 +148,14 @@ static bool not_compared(const struct step *s)
 	       my_timeline(s) == s->m->seen.leader_timeline;
 }
 
-/* It was rewound to the remote primary and waits for WAL of that one, and the cluster is promoted.
- * Its upstream is the same member as before, which may never have had that WAL. True once. */
-static bool rewound_in_vain(struct step *s)
+/* In a standby cluster a member is compared with the remote primary, and may be rewound to it.
+ * After the promotion of the cluster its upstream can be the same member as before, which may never
+ * have had that WAL. True once. */
+static bool cluster_was_promoted(struct step *s)
 {
-	if (s->standby || !s->starting || !str_eq(s->m->rewind.source, HA_TARGET_REMOTE))
-		return false;
-	s->m->rewind.source[0] = '\0';
-	return true;
+	bool was_standby = s->m->rewind.in_standby_cluster;
+	s->m->rewind.in_standby_cluster = s->standby;
+	return was_standby && !s->standby;
 }
 
 /* The standby leader may have been rewound to a lower timeline ID, or within its timeline. Neither
@@ -211,7 +211,7 @@ static bool follow_as_standby(struct step *s, enum follow_why why, const char *t
 {
 	if (remote_moved_on(s) || left_behind(s))
 		rewind_trigger(s); /* F5 */
-	if (not_compared(s) || rewound_in_vain(s))
+	if (cluster_was_promoted(s) || not_compared(s))
 		rewind_trigger(s);
 	if (rewind_step(s)) /* F6 */
 		return true;
