@@ -67,12 +67,35 @@ static bool all_behind_the_history(const struct sim *s)
 	return s->cfg.remote && sim_config_now(s)->check_timeline;
 }
 
+/* A standby cluster was promoted while it had no leader. The members that /sync names since before
+ * its demotion were rewound to the remote primary, and are now inconsistent or too far behind. */
+static bool no_synchronous_member_left(const struct sim *s)
+{
+	const struct cluster *c = &s->dcs.now.c;
+	const struct settings *set = sim_config_now(s);
+	if (!s->cfg.remote || set->standby_cluster || settings_sync_mode(set) == SYNC_OFF ||
+		c->sync_leader[0] == '\0')
+		return false;
+	for (int i = 0; i < (int)s->cfg.member_count; i++) {
+		const struct sim_pg *p = &s->nodes[i].pg;
+		bool lags =
+			p->lsn + (uint64_t)set->maximum_lag_on_failover < cluster_last_position(c);
+		bool rewound = s->branches[p->branch].node < 0;
+		bool unfit =
+			s->nodes[i].tags.nofailover || (rewound && (lags || p->lsn < p->needs_lsn));
+		if (cluster_sync_matches(c, sim_name(i)) && !unfit)
+			return false;
+	}
+	return true;
+}
+
 /* A failover by hand (no votes were asked for) to one that was lost before it was promoted, and
  * those who could outvote it are not in its map (D9): whoever ordered that has to say what is to be
  * lost. So has whoever promotes a cluster none of whose members can be opened. */
 static bool left_to_the_operator(const struct sim *s)
 {
-	if (reference_waits(s) || only_nofailover_left(s) || all_behind_the_history(s))
+	if (reference_waits(s) || only_nofailover_left(s) || all_behind_the_history(s) ||
+		no_synchronous_member_left(s))
 		return true;
 	return s->checks.won_by_hand >= 0 && settings_sync_mode(sim_config_now(s)) == SYNC_QUORUM &&
 	       voters_out_of_the_map(s);

@@ -279,7 +279,7 @@ void check_task(struct sim *s, int node, const struct ha_action *a)
 		     s->now_ms - s->checks.raced_ms[node] < 3 * retry_ms;
 	/* Or it has had the key since before, and /sync took several tries. */
 	raced = raced || (a->task.kind == TASK_PROMOTE && dcs_leader_node(s) == node &&
-				 s->dcs.leader_since_ms <= s->checks.pause_began_ms);
+				 s->checks.key_since_ms <= s->checks.pause_began_ms);
 	bool late = raced || s->now_ms - s->checks.pause_began_ms < retry_ms;
 	/* X41: what an earlier worker began runs on. */
 	bool goes_on = n->orphan == a->task.kind;
@@ -303,6 +303,7 @@ void check_release(struct sim *s, int node)
 	const struct cluster *c = &s->dcs.now.c;
 	bool mine = c->failover_present && strcmp(c->failover_leader, sim_name(node)) == 0 &&
 		    !s->nodes[node].patroni;
+	check_choice_passed_on(s, node);
 	s->checks.handed_branch = s->nodes[node].pg.branch;
 	s->checks.handed_to = mine ? (int8_t)sim_index(c->failover_candidate) : -1;
 	if (pg_accepts_writes(s, node) && !node_in_pause(s, node) && !s->nodes[node].patroni)

@@ -95,6 +95,7 @@ bool check_settled(const struct sim *s); /* no recent pause or switch of synchro
 void check_promote_signal(struct sim *s, int node);
 void check_task(struct sim *s, int node, const struct ha_action *a); /* begins */
 void check_release(struct sim *s, int node);
+void check_choice_passed_on(struct sim *s, int node);
 void check_plan(struct sim *s, int node, const struct ha_plan *plan);
 void check_config_changed(struct sim *s);
 void check_manual(struct sim *s, int leader, int candidate);

@@ -22,6 +22,20 @@ static bool by_word_of_the_operator(const struct sim *s, int node)
 	return (by_hand(s, node) && s->checks.manual_lossy) || s->checks.won_by_hand == node;
 }
 
+/* The member of a manual failover has rewritten /sync and hands over before it was promoted. The
+ * operator has given up the commits that this member lacks, but no others. */
+void check_choice_passed_on(struct sim *s, int node)
+{
+	const struct sim_pg *p = &s->nodes[node].pg;
+	if (s->checks.won_by_hand != node || strcmp(s->dcs.now.c.sync_leader, sim_name(node)) != 0)
+		return;
+	for (int16_t i = 0; i < (int16_t)s->branch_count; i++) {
+		uint64_t *acked = &s->branches[i].acked_sync_lsn;
+		if (*acked && !branch_contains(s, p->branch, p->lsn, i, *acked))
+			*acked = 0;
+	}
+}
+
 static void check_nothing_lost(
 	struct sim *s, int node, int16_t branch, uint64_t lsn, const char *how)
 {

@@ -201,10 +201,15 @@ static void begin(struct sim *s)
 
 static void client(struct sim *s)
 {
-	for (int i = 0; i < (int)s->cfg.member_count; i++)
-		if (pg_accepts_writes(s, i) && !s->nodes[i].pg.unpublished &&
-			sim_chance(&s->rng, 800))
+	for (int i = 0; i < (int)s->cfg.member_count; i++) {
+		struct sim_pg *p = &s->nodes[i].pg;
+		/* Another member has published the cluster, which it restored from the same backup.
+		 */
+		if (p->unpublished && dcs_leader_node(s) == i && p->sysid == boot_sysid(s))
+			p->unpublished = false;
+		if (pg_accepts_writes(s, i) && !p->unpublished && sim_chance(&s->rng, 800))
 			pg_client_write(s, i);
+	}
 	check_serves(s);
 	sim_at(s, s->now_ms + sim_range(&s->rng, 100, 500), EV_CLIENT, -1, 0, 0, NULL);
 }
