@@ -140,7 +140,9 @@ static void show(const struct run *r)
 	{
 		printf("  %s %s\n", name, parts[part_of(entry)]);
 	}
-	if (r->r.phase == RESTORE_PREPARING)
+	if (r->r.phase == RESTORE_PREPARING && str_eq(r->r.target, RESTORE_UNDO))
+		printf("`%s restore --undo` goes on with it.\n", r->c->prog);
+	else if (r->r.phase == RESTORE_PREPARING)
 		printf("`%s restore --to %s` goes on with it, and --undo cancels it.\n", r->c->prog,
 			r->r.target);
 }
@@ -236,9 +238,49 @@ static void read_target(const struct run *r, char out[static RESTORE_TARGET_BYTE
 		assumed ? ". The time had no offset, so the zone of this machine was assumed" : "");
 }
 
-static const json_t *member_to_lead(const struct run *r)
+/* Of the members that answer the body with a position; NULL if none does. */
+static const json_t *most_wal(struct run *r, const json_t *body, bool *out_primary)
+{
+	const json_t *best = NULL;
+	int64_t best_timeline = 0;
+	uint64_t best_lsn = 0, lsn = 0;
+	bool primary = false;
+	json_t *m;
+	size_t i;
+	json_array_foreach(members(r), i, m)
+	{
+		json_auto_t *old = post(r, m, body, 0);
+		if (old == NULL || !str_to_lsn(member_str(old, "lsn"), &lsn)) {
+			printf("  %s: %s\n", member_str(m, "name"), buf_str(&r->why));
+			continue;
+		}
+		int64_t timeline = backup_number(old, "timeline");
+		bool was_primary = json_is_true(json_object_get(old, "was_primary"));
+		/* The LSN of a primary is that of its last checkpoint, so a standby's may be
+		 * higher. */
+		if (timeline < best_timeline ||
+			(timeline == best_timeline &&
+				(primary || (!was_primary && lsn <= best_lsn))))
+			continue;
+		best = m;
+		best_timeline = timeline;
+		best_lsn = lsn;
+		primary = was_primary;
+	}
+	*out_primary = primary;
+	return best;
+}
+
+static const json_t *member_to_lead(struct run *r, const char *target)
 {
 	const json_t *leader = member_find(&r->v, r->v.leader);
+	/* The WAL that was not archived is read only from the member that is to lead. */
+	if (leader == NULL && str_eq(target, "latest")) {
+		json_auto_t *body = json_pack(
+			"{s:s,s:s,s:b}", "action", "check", "target", target, "position", true);
+		bool primary;
+		leader = most_wal(r, body, &primary);
+	}
 	for (size_t i = 0; leader == NULL && i < json_array_size(members(r)); i++) {
 		if (!json_truthy(json_path(json_array_get(members(r), i), "tags.nofailover")))
 			return json_array_get(members(r), i);
@@ -300,7 +342,7 @@ static int64_t begin(struct run *r, const char *target)
 		fail_usage("Invalid value for '--timeline': '%s' is not a timeline ID.", text);
 	json_auto_t *body = json_pack("{s:s,s:s,s:I,s:b}", "action", "check", "target", target,
 		"timeline", (json_int_t)timeline, "timeline_fixed", timeline != 0);
-	const json_t *member = member_to_lead(r);
+	const json_t *member = member_to_lead(r, target);
 	check(r, member, body);
 	json_object_set_new(body, "action", json_string("start"));
 	return request(r, member, body);
@@ -360,6 +402,11 @@ static void restore(struct run *r)
 	if (r->r.phase == RESTORE_PREPARING) {
 		print_loss(r);
 		printf(UNLOGGED_NOTE);
+		if (r->r.data_id != 0)
+			printf("--undo will then go back to the present data. The data from before "
+			       "the restore of %s is reached with --to latest --timeline %lld.\n",
+				backup_time(r->r.data_id / 1000 * 1000000).s,
+				(long long)r->r.data_replaced);
 		put_format(question, sizeof(question),
 			"Disconnect all clients, and replace the data of cluster %s?", r->v.scope);
 		if (args_has(r->a, "check") || !agrees(r, question)) {
@@ -375,35 +422,10 @@ static void restore(struct run *r)
 
 /* ---- --undo, --finish ---- */
 
-/* The member whose old data has the most WAL. */
 static const json_t *best_old_data(struct run *r, const json_t *body)
 {
-	const json_t *best = NULL;
-	int64_t best_timeline = 0;
-	uint64_t best_lsn = 0, lsn = 0;
-	bool primary = false;
-	json_t *m;
-	size_t i;
-	json_array_foreach(members(r), i, m)
-	{
-		json_auto_t *old = post(r, m, body, 0);
-		if (old == NULL || !str_to_lsn(member_str(old, "lsn"), &lsn)) {
-			printf("  %s: %s\n", member_str(m, "name"), buf_str(&r->why));
-			continue;
-		}
-		int64_t timeline = backup_number(old, "timeline");
-		bool was_primary = json_is_true(json_object_get(old, "was_primary"));
-		/* The LSN of a primary is that of its last checkpoint, so a standby's may be
-		 * higher. */
-		if (timeline < best_timeline ||
-			(timeline == best_timeline &&
-				(primary || (!was_primary && lsn <= best_lsn))))
-			continue;
-		best = m;
-		best_timeline = timeline;
-		best_lsn = lsn;
-		primary = was_primary;
-	}
+	bool primary;
+	const json_t *best = most_wal(r, body, &primary);
 	if (best == NULL)
 		fail("No running member has the data that the restore replaced; nothing was "
 		     "changed. Start one that has it, or restore that data from the archive: `%s "
@@ -417,10 +439,37 @@ static const json_t *best_old_data(struct run *r, const json_t *body)
 	return best;
 }
 
+static bool agrees_to_undo(const struct run *r, const char *member)
+{
+	printf("%s will lead with the data that it had before the restore of %s.\n"
+	       "EVERY TRANSACTION committed since that restore WILL BE LOST.\n" UNLOGGED_NOTE,
+		member, backup_time(r->r.data_id / 1000 * 1000000).s);
+	return agrees(r, "Disconnect all clients, and go back to that data?");
+}
+
+static void resume_undo(struct run *r)
+{
+	int64_t id = r->r.id;
+	if (!agrees_to_undo(r, r->r.member)) {
+		cancel(r, id);
+		fail("Nothing was changed");
+	}
+	wait_for(r, id, RESTORE_PREPARING);
+	switch_over(r, id);
+}
+
 static void undo(struct run *r)
 {
+	bool undoes = restore_runs(&r->r) && str_eq(r->r.target, RESTORE_UNDO);
+	if (undoes && r->r.phase == RESTORE_PREPARING) {
+		resume_undo(r);
+		return;
+	}
 	if (restore_runs(&r->r)) {
 		cancel(r, r->r.id);
+		if (undoes)
+			fail("The undo that was in progress was cancelled. The cluster keeps the "
+			     "restored data");
 		printf("The restore was cancelled. The cluster keeps its data.\n");
 		return;
 	}
@@ -428,13 +477,7 @@ static void undo(struct run *r)
 		fail("Cluster %s has no restore that could be undone", r->v.scope);
 	json_auto_t *body = json_pack("{s:s,s:s}", "action", "check", "target", RESTORE_UNDO);
 	const json_t *member = best_old_data(r, body);
-	printf("%s will lead with the data that it had before the restore of %s.\nEVERY "
-	       "TRANSACTION "
-	       "committed "
-	       "since that restore WILL BE LOST.\n",
-		member_str(member, "name"), backup_time(r->r.data_id / 1000 * 1000000).s);
-	printf(UNLOGGED_NOTE);
-	if (!agrees(r, "Disconnect all clients, and go back to that data?"))
+	if (!agrees_to_undo(r, member_str(member, "name")))
 		fail("Nothing was changed");
 	json_object_set_new(body, "action", json_string("start"));
 	int64_t id = request(r, member, body);

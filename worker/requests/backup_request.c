@@ -222,7 +222,8 @@ static void check(struct requests *rq, uint64_t id, const json_t *body)
 {
 	struct restore r;
 	json_auto_t *options =
-		json_pack("{s:b}", "flush", json_is_true(json_object_get(body, "flush")));
+		json_pack("{s:b,s:b}", "flush", json_is_true(json_object_get(body, "flush")),
+			"position", json_is_true(json_object_get(body, "position")));
 	if (describe(rq, id, body, &r))
 		ask(rq, id, "check", &r, options);
 }

@@ -138,7 +138,7 @@ def test_verify_and_clones(backups, work):
 
     with open(glob.glob(work + "/repo/backup/it/2*/bundle/1")[0], "r+b") as f:
         f.write(b"damaged" * 100)
-    assert "pgbackrest restore failed" in b.ctl("backup", "verify", status=1) and aside(n1) == []
+    assert "pgbackrest restore failed" in b.ctl("backup", "verify", "--member", "n1", status=1) and aside(n1) == []
     b.operator.finds("backup_verify_failed", n1, "pgbackrest restore failed", "--type full")
     assert "The restore was aborted" in b.ctl("restore", "--to", "latest", "--force", status=1)
     wait_until(lambda: "Success" in b.ctl("reinit", "it", "n1", "--force", status=None), BOUND, "the reinit is accepted", 0.5)
@@ -204,6 +204,22 @@ def test_the_stanza_follows_a_major_upgrade(backups, work):
     b.ctl("restore", "--to", target, "--force")
     b.wait_rows([1])
     u.wait_serving(17, u.c.members)
+
+
+def test_backups_from_before_an_upgrade_are_restored_after_going_back(backups, work):
+    u = Upgrade(work, n=2, postgresql=settings())
+    b = backups(cluster=u.c, section={"program": fetched("pgbackrest", "usr/bin/pgbackrest")})
+    u.start()
+    b.back_up()
+    target = b.insert(1)
+    b.insert(2)
+    u.command("--keep", "n1", "--force")
+    b.back_up()
+    u.ctl("pg-upgrade", "--back", "--force")
+    u.wait_serving(u.old, u.c.members)
+    wait_until(lambda: "phase restored" in b.ctl("restore", "--to", target, "--force", status=None), BOUND, "the restore succeeds", 1)
+    assert os.path.isdir("%s/repo/archive/it/%d-3" % (work, u.old))
+    b.wait_rows([1])
 
 
 def accepts(port):

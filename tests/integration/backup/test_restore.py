@@ -67,6 +67,15 @@ def test_ten_points_across_three_failovers(backups):
     assert all(aside(m) == [] for m in c.members)
 
 
+def lose_data_directories(b, part):
+    for m in reversed(b.c.members):
+        stop(m)
+        subprocess.run(["rm", "-r", m.dir + "/data" + part], check=True)
+    for m in b.c.members:
+        m.start()
+    wait_until(lambda: all(b.c.store.get("members/" + m.name) and m.status("/cluster")[0] == 200 for m in b.c.members), BOUND, "the members are back")
+
+
 def test_targets_refusals_and_undo(backups):
     b = backups().start()
     n0, n1 = b.c.members
@@ -112,12 +121,7 @@ def test_targets_refusals_and_undo(backups):
 
     # The data of all members is gone, and the DCS is still there.
     b.back_up()
-    for m in (n0, n1):
-        stop(m)
-        subprocess.run(["rm", "-r", m.dir + "/data"], check=True)
-    for m in (n0, n1):
-        m.start()
-    wait_until(lambda: all(b.c.store.get("members/" + m.name) and m.status("/cluster")[0] == 200 for m in (n0, n1)), BOUND, "the members are back")
+    lose_data_directories(b, "")
     b.ctl("restore", "--to", "latest", "--force")
     b.wait_rows([1, 2, 4])
 
@@ -145,6 +149,96 @@ def test_tablespaces_and_wal_stay_on_their_volumes(backups):
     b.ctl("restore", "--finish", "--force")
     assert n1.copies() == 1 and [n for m in (n0, n1) for n in os.listdir(m.wal) + os.listdir(m.tablespace) if "pgregent" in n] == []
     b.wait_rows([1, 2, 3])
+
+
+def test_volumes_that_have_outlived_the_data_directory(backups):
+    b = backups(n=1, member=PlacedMember).start()
+    n0, = b.c.members
+    n0.sql("CREATE TABLESPACE far LOCATION '%s'" % n0.tablespace)
+    n0.sql("ALTER TABLE probe SET TABLESPACE far")
+    b.insert(1)
+    b.back_up()
+    lose_data_directories(b, "")
+    b.ctl("restore", "--to", "latest", "--force")
+    b.wait_rows([1])
+    assert any("pgregent.before" in n for n in os.listdir(n0.tablespace))
+    b.ctl("restore", "--finish", "--force")
+    assert [n for n in os.listdir(n0.wal) + os.listdir(n0.tablespace) if "pgregent" in n] == [] and aside(n0) == []
+    b.wait_rows([1])
+
+
+def archive_with(m, command):
+    m.sql("ALTER SYSTEM SET archive_command = '%s'" % command if command else "ALTER SYSTEM RESET archive_command")
+    m.sql("SELECT pg_reload_conf()")
+    wait_until(lambda: (command or "pgbackrest") in m.sql("SHOW archive_command")[0][0], BOUND, "the command is in effect")
+
+
+def archive_segment(b, value):
+    leader = b.c.leader()
+    b.insert(value)
+    name = leader.sql("SELECT pg_walfile_name(pg_switch_wal())")[0][0]
+    wait_until(lambda: leader.sql("SELECT last_archived_wal >= '%s' FROM pg_stat_archiver" % name) == [(True,)], BOUND, name + " is archived")
+    return name
+
+
+def lose_segment(b, value):
+    """Archiving stays broken."""
+    n0, = b.c.members
+    archive_with(n0, "/bin/true")
+    lost = archive_segment(b, value)
+    os.unlink(n0.dir + "/data/pg_wal/" + lost)
+    return lost
+
+
+def test_wal_that_the_archive_lacks_is_not_passed_over(backups):
+    b = backups(n=1).start()
+    n0, = b.c.members
+    b.back_up()
+    archive_segment(b, 1)
+    lost = lose_segment(b, 2)
+    archive_with(n0, "")
+    archive_segment(b, 3)
+    listed = b.listed()
+    assert listed["missing"] == lost and listed["recoverable"] == [], listed
+    assert "the archive lacks the WAL segment " + lost in b.ctl("restore", "--to", "latest", "--force", status=1)
+    b.back_up()
+    assert len(b.listed()["recoverable"]) == 1
+
+    archive_segment(b, 4)
+    lost = lose_segment(b, 5)
+    b.insert(6)
+    assert "WAL replay ended at segment " + lost in b.ctl("restore", "--to", "latest", "--force", status=1)
+    b.wait_rows(range(1, 7))
+
+
+def test_latest_takes_the_wal_of_the_former_primary(backups):
+    """No server runs, and the first member is not the one that has the unarchived commit."""
+    b = backups().start()
+    n0, n1 = b.c.members
+    b.ctl("switchover", "--candidate", "n1", "--force")
+    b.wait_rows([])
+    b.back_up()
+    stop(n0)
+    archive_with(n1, "/bin/false")
+    b.insert(1)
+    kill_node(n1)
+    b.c.store.delete("members/n1")
+    b.c.store.delete("leader")
+    for m in (n0, n1):
+        os.unlink(m.dir + "/data/global/pg_filenode.map")
+        m.start()
+    wait_until(lambda: "phase restored" in b.ctl("restore", "--to", "latest", "--force", status=None), BOUND, "the restore succeeds", 1)
+    assert b.wait_rows([1]) is n1
+
+
+def test_latest_reads_pg_wal_without_pg_control(backups):
+    b = backups(n=1).start()
+    b.back_up()
+    archive_with(b.c.members[0], "/bin/true")
+    b.insert(1)
+    lose_data_directories(b, "/global/pg_control")
+    b.ctl("restore", "--to", "latest", "--force")
+    b.wait_rows([1])
 
 
 def test_members_that_cannot_take_part_refuse_the_restore(backups):
@@ -177,4 +271,21 @@ def test_a_restore_needs_room(backups, work):
         assert b.stored() == {} and aside(b.c.members[0]) == []
     finally:
         stop(b.c.members[0])
+        disk.close()
+
+
+@pytest.mark.root
+def test_wal_replay_does_not_fill_the_volume(backups):
+    b = backups(n=1)
+    n0, = b.c.members
+    disk = SmallDisk(n0.dir, 900 << 20)
+    try:
+        b.start().back_up()
+        n0.sql("CREATE TABLE wide(v int) WITH (fillfactor = 10); INSERT INTO wide SELECT generate_series(1, 1100000)")
+        assert "stopped before the volume was full" in b.ctl("restore", "--to", b.insert(1), "--check", status=1)
+        wait_until(lambda: aside(n0) == [], BOUND, "the copy is removed")
+        b.insert(2)
+        b.wait_rows([1, 2])
+    finally:
+        stop(n0)
         disk.close()

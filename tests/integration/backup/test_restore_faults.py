@@ -60,6 +60,9 @@ def check_undo_after_a_missed_failover(b, stale, target):
     control = pathlib.Path(kept[leader], "global/pg_control")
     before = control.read_bytes()
     b.hold("activate")
+    # This is the request of an undo whose command is killed at once. The same command goes on with it.
+    assert leader.status("/pgregent/restore", "POST", {"action": "start", "target": "undo"}, BOUND)[0] == 200
+    wait_until(lambda: "restore --undo` goes on with it" in b.ctl("restore"), BOUND, "the undo is shown", 0.3)
     with b.spawn("restore", "--undo", "--force") as command:
         try:
             b.wait_held("activate")

@@ -11,6 +11,7 @@
 
 #define OUTSIDE_PREFIX "pgregent."
 #define LINEAGE_MAX    4096
+#define DB_IDS_MAX     8
 #define ASK_S	       120 /* for a question to the repository */
 /* A comment in the history file of a timeline that a restore began: when, and in place of which. */
 #define RESTORE_NOTE "# pgregent restore time_us=%lld replaces_timeline=%lld"
@@ -20,10 +21,13 @@ struct repo {
 	const struct job *j;
 	const char *config, *stanza;
 	json_t *info; /* of pgbackrest info */
-	json_int_t db_id;
 	int major;
 	char system_id[32];
-	struct path archive; /* counts from the repository */
+	/* pgBackRest gives a system a new ID, and a new directory of the archive, when the stanza
+	 * returns to it after pg-upgrade --back. The newest is first. */
+	json_int_t db_ids[DB_IDS_MAX];
+	struct path archives[DB_IDS_MAX]; /* count from the repository */
+	unsigned db_count;
 	uint32_t segment_size;
 };
 
@@ -48,6 +52,11 @@ struct lineage {
 struct segment {
 	uint64_t lsn; /* of its start; 0 = none */
 	int64_t archived_s;
+};
+
+struct wal_place {
+	int64_t timeline;
+	uint64_t lsn;
 };
 
 /* How a restored directory is recovered. */
@@ -87,6 +96,9 @@ size_t repo_backup_count(const struct repo *r);
 struct backup repo_backup(const struct repo *r, size_t index); /* .json NULL: another system's */
 json_t *repo_tablespaces(const struct repo *r, const char *label); /* OID to location */
 struct segment repo_last_segment(const struct repo *r, int64_t timeline);
+/* The start of the first segment from `from` up to before `to` that the archive lacks; else `to`.
+ */
+uint64_t repo_first_missing(const struct repo *r, int64_t timeline, uint64_t from, uint64_t to);
 struct path segment_name(const struct repo *r, int64_t timeline, uint64_t lsn);
 
 /* timelines.c */
@@ -97,9 +109,9 @@ int64_t timelines_highest(const struct repo *r);		  /* ID that the archive knows
 void timelines_newest(const struct repo *r, struct lineage *out); /* that has archived WAL */
 /* Puts the history files after `from` up to `to` into pg_wal of dir. */
 void timelines_fetch(const struct repo *r, const char *dir, int64_t from, int64_t to);
-/* The first segment that the archive lacks between the timeline `from` and the last one. */
-bool timelines_gap(
-	const struct repo *r, const struct lineage *l, int64_t from, struct path *out_segment);
+/* True: the archive lacks a segment between this place and its last segment of the history. The
+ * place is then the start of the first such segment. */
+bool timelines_gap(const struct repo *r, const struct lineage *l, struct wal_place *at);
 
 /* plan.c */
 /* The newest backup in this history that had ended before the target. */
@@ -110,6 +122,8 @@ void plan_make(const struct repo *r, struct restore *plan);
 struct backup plan_find(const struct repo *r, const char *label);
 uint64_t plan_may_end_from(const struct repo *r, const struct restore *plan); /* struct replay */
 void plan_check_room(const struct repo *r, const struct backup *b);
+/* From now on the step fails before a copy fills a volume of the data directory. */
+void plan_guard_room(struct job *j);
 /* A tablespace of the data directory that the backup lacks, or NULL. */
 const char *plan_new_tablespace(const struct repo *r, const char *label);
 void plan_check_tablespaces(const struct repo *r, const char *label);

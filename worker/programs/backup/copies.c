@@ -207,6 +207,30 @@ static void take_user_files(const struct job *j, const char *dir, int64_t id)
 	data_carry_user_files(&between);
 }
 
+/* The volumes of WAL and tablespaces still have the files of a data directory that was lost. Those
+ * in the way of the copy are kept like other old data, until --finish. It can be repeated. */
+static void clear_the_way(const struct job *j, const char *name, const char *from, int64_t id)
+{
+	json_auto_t *entries = files_list(from);
+	struct path place = parent_of(from), before = copies_before(j, id);
+	struct path kept = path_of("%s/" OUTSIDE_PREFIX "before-%" PRId64, place.s, id);
+	struct path link = path_of("%s/%s", before.s, name);
+	json_t *entry;
+	size_t i;
+	json_array_foreach(entries, i, entry)
+	{
+		struct path old = path_of("%s/%s", place.s, json_string_value(entry));
+		if (!files_exist(old.s))
+			continue;
+		files_make_dir(before.s, 0700);
+		files_make_dir(path_of("%s/pg_tblspc", before.s).s, 0700);
+		files_make_dir(kept.s, 0700);
+		if (symlink(kept.s, link.s) < 0 && errno != EEXIST)
+			fail("could not create the symbolic link %s: %m", link.s);
+		rename_durably(old.s, path_of("%s/%s", kept.s, json_string_value(entry)).s);
+	}
+}
+
 void copies_activate(const struct job *j, const char *dir, int64_t id)
 {
 	json_auto_t *links = copies_links(dir);
@@ -222,8 +246,10 @@ void copies_activate(const struct job *j, const char *dir, int64_t id)
 	json_object_foreach(links, name, place)
 	{
 		const char *from = json_string_value(place);
-		if (is_ours(from))
-			move_outside(dir, name, from, parent_of(from).s);
+		if (!is_ours(from))
+			continue;
+		clear_the_way(j, name, from, id);
+		move_outside(dir, name, from, parent_of(from).s);
 	}
 	files_sync(dir);
 	files_remove(path_of("%s/patroni.dynamic.json", j->data.s).s);

@@ -87,14 +87,15 @@ static void own_lineage(const struct repo *r, struct lineage *out)
 
 /* A standby archives nothing, so what a lost primary had not archived is only here. False: WAL is
  * missing for good. */
-static bool close_gaps(struct job *j, const struct repo *r, const struct lineage *l, int64_t from)
+static bool close_gaps(
+	struct job *j, const struct repo *r, const struct lineage *l, struct wal_place at)
 {
-	struct path name;
-	if (!timelines_gap(r, l, from, &name))
+	if (!timelines_gap(r, l, &at))
 		return true;
 	/* After a switchover the former primary is still archiving its last segment. */
 	sleep(FORMER_PRIMARY_S);
-	for (unsigned n = 0; n < PUSH_MAX && timelines_gap(r, l, from, &name); n++) {
+	for (unsigned n = 0; n < PUSH_MAX && timelines_gap(r, l, &at); n++) {
+		struct path name = segment_name(r, at.timeline, at.lsn);
 		struct path file = path_of("%s/pg_wal/%s", j->data.s, name.s);
 		if (files_exist(path_of("%s/pg_wal/archive_status/%s.ready", j->data.s, name.s).s))
 			break;
@@ -116,7 +117,8 @@ static void survey_primary(struct job *j)
 	need_stanza(j, &r);
 	own_lineage(&r, &l);
 	struct backup last = plan_backup(&r, &l, NULL, false);
-	bool whole = last.json != NULL && close_gaps(j, &r, &l, last.timeline) &&
+	bool whole = last.json != NULL &&
+		     close_gaps(j, &r, &l, (struct wal_place){ last.timeline, last.stop_lsn }) &&
 		     plan_new_tablespace(&r, last.label) == NULL;
 	respond_with(j, "last", json_integer(last.stop_s));
 	respond_with(j, "last_start", json_integer(whole ? last.start_s : 0));
@@ -171,16 +173,15 @@ void step_backup(struct job *j)
 static void add_span(const struct repo *r, const struct lineage *l, int64_t until_s, json_t *spans)
 {
 	struct segment last = repo_last_segment(r, l->timeline);
-	struct path missing = { "" }, name;
-	int64_t gap_from = 0;
+	struct wal_place gap = { 0, 0 };
 	for (size_t i = 0; i < repo_backup_count(r); i++) {
 		struct backup b = repo_backup(r, i);
+		struct wal_place at = { b.timeline, b.stop_lsn };
 		if (b.json == NULL || !lineage_has(l, b.timeline, b.stop_lsn) ||
-			b.timeline == gap_from)
+			b.stop_lsn <= gap.lsn)
 			continue;
-		if (timelines_gap(r, l, b.timeline, &name)) {
-			gap_from = b.timeline;
-			missing = name;
+		if (timelines_gap(r, l, &at)) {
+			gap = at;
 			continue;
 		}
 		int64_t from_s = b.stop_s + 1, began_s = l->restored_us / 1000000 + 1;
@@ -194,8 +195,9 @@ static void add_span(const struct repo *r, const struct lineage *l, int64_t unti
 				segment_name(r, l->timeline, last.lsn).s));
 		break;
 	}
-	if (missing.s[0] != '\0')
-		json_object_set_new(r->j->response, "missing", json_string(missing.s));
+	if (gap.timeline != 0)
+		json_object_set_new(r->j->response, "missing",
+			json_string(segment_name(r, gap.timeline, gap.lsn).s));
 }
 
 void step_list(struct job *j)

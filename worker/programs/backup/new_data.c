@@ -34,6 +34,7 @@ void step_verify(struct job *j)
 	copies_check_place(j);
 	plan_check_tablespaces(&repo, plan.backup);
 	plan_check_room(&repo, &b);
+	plan_guard_room(j);
 	copies_restore(&repo, plan.backup, "verify");
 	struct path setting = restore_setting(&plan, false);
 	struct replay replay = { .repo = &repo,

@@ -65,7 +65,6 @@ void plan_make(const struct repo *r, struct restore *plan)
 {
 	static struct lineage l; /* large */
 	struct restore_target t;
-	struct path missing;
 	if (!restore_target_parse(plan->target, &t))
 		fail("the target %s is not understood", plan->target);
 	if (r->major < MAJOR_MIN)
@@ -84,9 +83,10 @@ void plan_make(const struct repo *r, struct restore *plan)
 	if (t.kind == TARGET_IS_LSN && t.lsn >= last + r->segment_size)
 		fail("the target %s is past the archived WAL of timeline %lld, which ends with %s",
 			plan->target, (long long)l.timeline, segment_name(r, l.timeline, last).s);
-	if (t.kind == TARGET_IS_LATEST && timelines_gap(r, &l, b.timeline, &missing))
+	struct wal_place gap = { b.timeline, b.stop_lsn };
+	if (t.kind == TARGET_IS_LATEST && timelines_gap(r, &l, &gap))
 		fail("the archive lacks the WAL segment %s, so only earlier targets can be reached",
-			missing.s);
+			segment_name(r, gap.timeline, gap.lsn).s);
 	plan->replay_to = t.kind == TARGET_IS_LATEST && last > b.stop_lsn ? last : 0;
 }
 
@@ -101,27 +101,75 @@ uint64_t plan_may_end_from(const struct repo *r, const struct restore *plan)
 	return newest.timeline != plan->timeline ? repo_last_segment(r, plan->timeline).lsn : 0;
 }
 
+/* The directories in which the parts of a copy are made. */
+static json_t *copy_places(const struct job *j)
+{
+	json_t *places = copies_links(j->data.s);
+	struct path parent = j->data;
+	strrchr(parent.s, '/')[1] = '\0';
+	json_object_set_new(places, "data", json_string_nocheck(parent.s));
+	return places;
+}
+
+static int64_t free_bytes_in(const char *dir)
+{
+	struct statvfs fs;
+	if (statvfs(dir, &fs) < 0)
+		fail("could not read the free space of %s: %m", dir);
+	return (int64_t)(fs.f_bavail * fs.f_frsize);
+}
+
+static json_t *reserves; /* the bytes that must stay free in each directory */
+
+static void check_reserves(void)
+{
+	const char *dir;
+	json_t *bytes;
+	json_object_foreach(reserves, dir, bytes)
+	{
+		if (free_bytes_in(dir) < json_integer_value(bytes))
+			fail("there is no room for a second copy of the data in %s: the restore "
+			     "was stopped before the volume was full",
+				dir);
+	}
+}
+
+/* Nothing tells in advance how much WAL replay adds to a backup, and a full volume would stop the
+ * server that runs beside the copy. */
+void plan_guard_room(struct job *j)
+{
+	json_auto_t *places = copy_places(j);
+	const char *name;
+	json_t *place;
+	reserves = json_object();
+	json_object_foreach(places, name, place)
+	{
+		const char *dir = json_string_value(place);
+		int64_t reserve = files_exist(dir) ? free_bytes_in(dir) / 2 : 0;
+		if (reserve > 0)
+			json_object_set_new_nocheck(reserves, dir,
+				json_integer(
+					reserve < WAL_RESERVE / 2 ? reserve : WAL_RESERVE / 2));
+	}
+	j->while_waiting = check_reserves;
+}
+
 /* The backup does not say how large each tablespace is, so their volumes count as one. */
 void plan_check_room(const struct repo *r, const struct backup *b)
 {
-	json_auto_t *places = copies_links(r->j->data.s), *seen = json_object();
+	json_auto_t *places = copy_places(r->j), *seen = json_object();
 	int64_t free_bytes = 0, need = b->bytes + b->bytes / 10 + WAL_RESERVE;
 	const char *name;
 	json_t *place;
-	struct path parent = r->j->data;
-	strrchr(parent.s, '/')[1] = '\0';
 	json_object_del(places, "pg_wal");
-	json_object_set_new(places, "data", json_string_nocheck(parent.s));
 	json_object_foreach(places, name, place)
 	{
 		struct stat st;
-		struct statvfs fs;
-		if (stat(json_string_value(place), &st) < 0 ||
-			statvfs(json_string_value(place), &fs) < 0)
+		if (stat(json_string_value(place), &st) < 0)
 			fail("could not read the free space of %s: %m", json_string_value(place));
 		struct path device = path_of("%llu", (unsigned long long)st.st_dev);
 		if (json_object_get(seen, device.s) == NULL)
-			free_bytes += (int64_t)(fs.f_bavail * fs.f_frsize);
+			free_bytes += free_bytes_in(json_string_value(place));
 		json_object_set_new(seen, device.s, json_true());
 	}
 	AUTO(buf) text = BUF_INIT(200);
@@ -129,8 +177,8 @@ void plan_check_room(const struct repo *r, const struct backup *b)
 	buf_adds(&text, " are needed and ");
 	text_of_bytes(free_bytes, &text);
 	if (free_bytes < need)
-		fail("there is no room for a second copy of the data in %s: %s are free", parent.s,
-			buf_str(&text));
+		fail("there is no room for a second copy of the data in %s: %s are free",
+			json_path_str(places, "data"), buf_str(&text));
 }
 
 const char *plan_new_tablespace(const struct repo *r, const char *label)

@@ -209,8 +209,11 @@ static bool recover(const struct job *j, struct replay *p, const char *file)
 		fail("could not create %s: %m", file);
 	time_limit(request_number(j, "timeout"), "WAL replay");
 	pid_t server = start(j, p, log), ended;
-	while ((ended = waitpid(server, &status, WNOHANG)) == 0 && !is_open(p->dir))
+	while ((ended = waitpid(server, &status, WNOHANG)) == 0 && !is_open(p->dir)) {
+		if (j->while_waiting != NULL)
+			j->while_waiting();
 		poll(NULL, 0, LOOK_MS);
+	}
 	bool opened = ended == 0;
 	if (opened && p->while_open != NULL)
 		p->while_open(j);

@@ -8,8 +8,9 @@
 #include "common/ext/json.h"
 #include "worker/programs/backup/backup.h"
 
-#define HEX	 "0123456789ABCDEF"
-#define ARGS_MAX 60
+#define HEX	      "0123456789ABCDEF"
+#define ARGS_MAX      60
+#define WHOLE_SEGMENT "^[0-9A-F]{24}-[0-9a-f]{40}(\\.[a-z0-9]+)?$"
 
 struct path repo_program(const struct job *j)
 {
@@ -96,12 +97,36 @@ static uint32_t segment_size(const struct repo *r)
 	return 16u << 20;
 }
 
+static struct path system_id_of(const json_t *db)
+{
+	return path_of("%" PRIu64, (uint64_t)json_integer_value(json_object_get(db, "system-id")));
+}
+
+/* pgbackrest info lists the systems by ascending ID. */
+static void find_system(struct repo *r, const char *system_id, int major)
+{
+	const json_t *list = json_object_get(r->info, "db");
+	for (size_t i = json_array_size(list); i-- > 0 && r->db_count < DB_IDS_MAX;) {
+		const json_t *db = json_array_get(list, i);
+		const char *version = json_path_str(db, "version");
+		struct path id = system_id_of(db);
+		if (version == NULL || (system_id[0] != '\0' && !str_eq(id.s, system_id)) ||
+			(major != 0 && strtol(version, NULL, 10) != major) ||
+			!str_copy(r->system_id, sizeof(r->system_id), id.s))
+			continue;
+		json_int_t db_id = json_integer_value(json_object_get(db, "id"));
+		system_id = r->system_id;
+		major = r->major = (int)strtol(version, NULL, 10);
+		r->db_ids[r->db_count] = db_id;
+		r->archives[r->db_count++] =
+			path_of("archive/%s/%s-%d", r->stanza, version, (int)db_id);
+	}
+}
+
 bool repo_open(
 	const struct job *j, const char *which, const char *system_id, int major, struct repo *out)
 {
 	enum { STATUS_OTHER = 99 };
-	json_t *db;
-	size_t i;
 	*out = (struct repo){ .j = j,
 		.config = request_text(j, path_of("%s.config", which).s),
 		.stanza = request_text(j, path_of("%s.stanza", which).s) };
@@ -113,23 +138,9 @@ bool repo_open(
 		json_object_get(json_array_get(json_path(out->info, "repo"), 0), "status");
 	if (json_integer_value(json_object_get(status, "code")) == STATUS_OTHER)
 		fail("could not read the repository: %s", json_path_str(status, "message"));
-	json_array_foreach(json_object_get(out->info, "db"), i, db)
-	{
-		struct path id = path_of(
-			"%" PRIu64, (uint64_t)json_integer_value(json_object_get(db, "system-id")));
-		const char *version = json_path_str(db, "version");
-		json_int_t db_id = json_integer_value(json_object_get(db, "id"));
-		if (version == NULL || db_id < out->db_id ||
-			(system_id[0] != '\0' && !str_eq(id.s, system_id)) ||
-			(major != 0 && strtol(version, NULL, 10) != major) ||
-			!str_copy(out->system_id, sizeof(out->system_id), id.s))
-			continue;
-		out->db_id = db_id;
-		out->major = (int)strtol(version, NULL, 10);
-		out->archive = path_of("archive/%s/%s-%d", out->stanza, version, (int)db_id);
-	}
+	find_system(out, system_id, major);
 	out->segment_size = segment_size(out);
-	return out->db_id != 0;
+	return out->db_count > 0;
 }
 
 void repo_need(const struct job *j, struct repo *out)
@@ -158,9 +169,11 @@ struct backup repo_backup(const struct repo *r, size_t index)
 		.start_s = json_integer_value(json_path(json, "timestamp.start")),
 		.stop_s = json_integer_value(json_path(json, "timestamp.stop")),
 		.bytes = json_integer_value(json_path(json, "info.size")) };
-	bool ours = json_integer_value(json_path(json, "database.id")) == r->db_id &&
-		    b.label != NULL && stop != NULL && json_path_str(json, "lsn.start") != NULL &&
-		    str_to_lsn(stop, &b.stop_lsn);
+	bool ours = false;
+	for (unsigned i = 0; i < r->db_count; i++)
+		ours = ours || json_integer_value(json_path(json, "database.id")) == r->db_ids[i];
+	ours = ours && b.label != NULL && stop != NULL &&
+	       json_path_str(json, "lsn.start") != NULL && str_to_lsn(stop, &b.stop_lsn);
 	return ours ? b : (struct backup){ .json = NULL };
 }
 
@@ -186,12 +199,23 @@ json_t *repo_tablespaces(const struct repo *r, const char *label)
 	return found;
 }
 
-/* The last name in a directory of the archive that matches, with what is known of it. */
+/* The names that match in a directory of the archive, with what is known of each. */
+static json_t *list_archive(const struct repo *r, const char *dir, const char *pattern)
+{
+	json_t *all = json_object();
+	for (unsigned i = 0; i < r->db_count; i++) {
+		struct path path = path_of("%s%s", r->archives[i].s, dir);
+		json_object_update_new(
+			all, repo_json(r, (const char *[]){ "repo-ls", "--output=json", "--filter",
+						  pattern, path.s, NULL }));
+	}
+	return all;
+}
+
 static struct path last_entry(
 	const struct repo *r, const char *dir, const char *pattern, int64_t *out_time_s)
 {
-	json_auto_t *list = repo_json(
-		r, (const char *[]){ "repo-ls", "--output=json", "--filter", pattern, dir, NULL });
+	json_auto_t *list = list_archive(r, dir, pattern);
 	struct path last = { "" };
 	const char *name;
 	json_t *entry;
@@ -209,18 +233,39 @@ struct segment repo_last_segment(const struct repo *r, int64_t timeline)
 {
 	struct segment s = { .lsn = 0 };
 	struct path dir = last_entry(
-		r, r->archive.s, path_of("^%08X[0-9A-F]{8}$", (uint32_t)timeline).s, &s.archived_s);
+		r, "", path_of("^%08X[0-9A-F]{8}$", (uint32_t)timeline).s, &s.archived_s);
 	/* The last directory may hold only a partial segment, or one that is being written. */
 	for (unsigned back = 0; dir.s[0] != '\0' && back < 2 && back <= hex_part(dir.s, 1);
 		back++) {
 		uint32_t high = hex_part(dir.s, 1) - back;
-		struct path name = last_entry(r,
-			path_of("%s/%08X%08X", r->archive.s, (uint32_t)timeline, high).s,
-			"^[0-9A-F]{24}-[0-9a-f]{40}(\\.[a-z0-9]+)?$", &s.archived_s);
+		struct path name = last_entry(r, path_of("/%08X%08X", (uint32_t)timeline, high).s,
+			WHOLE_SEGMENT, &s.archived_s);
 		if (name.s[0] == '\0')
 			continue;
 		s.lsn = ((uint64_t)high << 32) + (uint64_t)hex_part(name.s, 2) * r->segment_size;
 		break;
 	}
 	return s;
+}
+
+/* Each directory of the archive has the segments of 4 GB of WAL. */
+uint64_t repo_first_missing(const struct repo *r, int64_t timeline, uint64_t from, uint64_t to)
+{
+	while (from < to) {
+		uint32_t high = (uint32_t)(from >> 32);
+		json_auto_t *files = list_archive(
+			r, path_of("/%08X%08X", (uint32_t)timeline, high).s, WHOLE_SEGMENT);
+		json_auto_t *segments = json_object();
+		const char *name;
+		json_t *entry;
+		json_object_foreach(files, name, entry)
+		{
+			json_object_set(segments, path_of("%.24s", name).s, entry);
+		}
+		for (; from < to && from >> 32 == high; from += r->segment_size) {
+			if (json_object_get(segments, segment_name(r, timeline, from).s) == NULL)
+				return from;
+		}
+	}
+	return to;
 }

@@ -135,16 +135,26 @@ static void check_member(const struct repo *repo, const char *label)
 	plan_check_room(repo, &b);
 }
 
+static void respond_position(struct job *j, struct pg_control k)
+{
+	if (!k.valid)
+		fail("its data directory has no valid pg_control");
+	respond_with(j, "timeline", json_integer(control_timeline(&k)));
+	respond_with(j, "lsn", lsn_json(control_lsn(&k)));
+	respond_with(j, "was_primary", json_boolean(k.min_recovery_lsn == 0));
+}
+
 /* With a backup in the request, another member has made the plan. */
 void step_plan(struct job *j)
 {
 	struct restore r = request_of(j);
 	struct repo repo;
 	if (str_eq(r.target, RESTORE_UNDO)) {
-		struct pg_control k = need_old_data_to_lead(j, &r);
-		respond_with(j, "timeline", json_integer(control_timeline(&k)));
-		respond_with(j, "lsn", lsn_json(control_lsn(&k)));
-		respond_with(j, "was_primary", json_boolean(k.min_recovery_lsn == 0));
+		respond_position(j, need_old_data_to_lead(j, &r));
+		return;
+	}
+	if (json_is_true(json_path(j->request, "options.position"))) {
+		respond_position(j, data_control(j->data.s));
 		return;
 	}
 	repo_need(j, &repo);
@@ -188,6 +198,7 @@ static json_t *restore_copy(struct job *j, const struct restore *r)
 	};
 	repo_need(j, &repo);
 	check_member(&repo, r->backup);
+	plan_guard_room(j);
 	copies_restore(&repo, r->backup, "new");
 	replay.may_end_from = plan_may_end_from(&repo, r);
 	replay_run(j, &replay);
@@ -288,7 +299,26 @@ static void extend_to_latest(
 		     "--timeline %lld to restore without it",
 			(long long)control_timeline(&k), (long long)r->timeline);
 	*wal = path_of("%s/pg_wal", repo->j->data.s);
-	p->more_wal = k.valid ? wal->s : NULL;
+	p->more_wal = files_exist(wal->s) ? wal->s : NULL;
+}
+
+/* PostgreSQL takes a segment that is neither in the archive nor in pg_wal for the end of WAL. */
+static void check_latest_reached(const struct repo *repo, const struct replay *p, int64_t timeline)
+{
+	static struct lineage l; /* large */
+	AUTO(buf) history = BUF_INIT(OUTPUT_MAX);
+	struct pg_control old = data_control(repo->j->data.s);
+	struct path file = path_of("%s/pg_wal/%08X.history", p->dir, (uint32_t)p->timeline);
+	if (!files_read(file.s, &history))
+		fail("could not read %s", file.s);
+	lineage_parse(buf_str(&history), p->timeline, &l);
+	if (old.valid && old.checkpoint_tli == timeline && l.count > 0 &&
+		l.rows[l.count - 1].end < old.checkpoint_lsn)
+		fail("WAL replay ended at segment %s, before this member's last checkpoint: the "
+		     "archive and pg_wal lack the WAL between them. Give --timeline %lld to "
+		     "restore without the later commits",
+			segment_name(repo, timeline, l.rows[l.count - 1].end).s,
+			(long long)timeline);
 }
 
 /* The archive lacks the cluster's last timeline if archiving has failed. */
@@ -317,6 +347,8 @@ static int64_t promote_copy(const struct repo *repo, const struct restore *r, js
 	json_object_set_new(note, "promoting", json_true());
 	write_note(repo->j, note);
 	restore_promote(repo, &replay);
+	if (replay.more_wal != NULL)
+		check_latest_reached(repo, &replay, r->timeline);
 	return replay.timeline;
 }
 

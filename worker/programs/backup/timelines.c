@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/ext/json.h"
 #include "common/model/history.h"
 #include "common/model/timeline_placeholder.h"
 #include "worker/programs/backup/backup.h"
@@ -25,22 +26,36 @@ void lineage_parse(const char *text, int64_t timeline, struct lineage *out)
 		sscanf(at, RESTORE_NOTE, &out->restored_us, &out->replaced);
 }
 
-static void list_history_files(const struct repo *r, struct buf *out)
+/* The name of each history file in the archive, with the directory that has it. */
+static json_t *list_history_files(const struct repo *r)
 {
-	const char *const args[] = { "repo-ls", "--filter", "^[0-9A-F]{8}\\.history$", r->archive.s,
-		NULL };
-	if (!repo_try(r, ASK_S, args, out))
-		fail("could not list the archive: %s", output_end(out));
+	json_t *listed = json_object();
+	for (unsigned i = 0; i < r->db_count; i++) {
+		AUTO(buf) names = BUF_INIT(OUTPUT_MAX);
+		const char *const args[] = { "repo-ls", "--filter", "^[0-9A-F]{8}\\.history$",
+			r->archives[i].s, NULL };
+		if (!repo_try(r, ASK_S, args, &names))
+			fail("could not list the archive: %s", output_end(&names));
+		for (const char *line = buf_str(&names); *line != '\0';) {
+			size_t len = strcspn(line, "\n");
+			struct path name = path_of("%.*s", (int)len, line);
+			if (json_object_get(listed, name.s) == NULL)
+				json_object_set_new(listed, name.s, json_string(r->archives[i].s));
+			line += len + (line[len] == '\n');
+		}
+	}
+	return listed;
 }
 
 /* A file that is listed must be readable: an error must not pass for a missing timeline. */
 static bool get_history(
-	const struct repo *r, const struct buf *listed, int64_t timeline, struct buf *out)
+	const struct repo *r, const json_t *listed, int64_t timeline, struct buf *out)
 {
 	struct path name = path_of("%08X.history", (uint32_t)timeline);
-	struct path path = path_of("%s/%s", r->archive.s, name.s);
-	if (strstr(buf_str(listed), name.s) == NULL)
+	const char *dir = json_string_value(json_object_get(listed, name.s));
+	if (dir == NULL)
 		return false;
+	struct path path = path_of("%s/%s", dir, name.s);
 	if (!repo_try(r, ASK_S, (const char *[]){ "repo-get", path.s, NULL }, out))
 		fail("could not read %s from the archive: %s", name.s, output_end(out));
 	return true;
@@ -48,11 +63,10 @@ static bool get_history(
 
 bool lineage_read(const struct repo *r, int64_t timeline, struct lineage *out)
 {
-	AUTO(buf) listed = BUF_INIT(OUTPUT_MAX);
 	AUTO(buf) text = BUF_INIT(OUTPUT_MAX);
 	if (timeline > 1) {
-		list_history_files(r, &listed);
-		get_history(r, &listed, timeline, &text);
+		json_auto_t *listed = list_history_files(r);
+		get_history(r, listed, timeline, &text);
 	}
 	lineage_parse(buf_str(&text), timeline, out);
 	return timeline == 1 || out->count > 0;
@@ -72,14 +86,14 @@ bool lineage_has(const struct lineage *l, int64_t timeline, uint64_t lsn)
 
 int64_t timelines_highest(const struct repo *r)
 {
-	AUTO(buf) listed = BUF_INIT(OUTPUT_MAX);
+	json_auto_t *listed = list_history_files(r);
 	int64_t highest = 1;
-	list_history_files(r, &listed);
-	for (const char *line = buf_str(&listed); *line != '\0';) {
-		int64_t timeline = strtoll(line, NULL, 16);
+	const char *name;
+	json_t *dir;
+	json_object_foreach(listed, name, dir)
+	{
+		int64_t timeline = strtoll(name, NULL, 16);
 		highest = timeline > highest ? timeline : highest;
-		line += strcspn(line, "\n");
-		line += *line == '\n';
 	}
 	return highest;
 }
@@ -98,33 +112,36 @@ void timelines_newest(const struct repo *r, struct lineage *out)
 
 void timelines_fetch(const struct repo *r, const char *dir, int64_t from, int64_t to)
 {
-	AUTO(buf) listed = BUF_INIT(OUTPUT_MAX);
-	list_history_files(r, &listed);
+	json_auto_t *listed = list_history_files(r);
 	files_make_dir(path_of("%s/pg_wal/archive_status", dir).s, 0700);
 	for (int64_t timeline = from + 1; timeline <= to; timeline++) {
 		AUTO(buf) text = BUF_INIT(OUTPUT_MAX);
 		struct path file = path_of("%s/pg_wal/%08X.history", dir, (uint32_t)timeline);
-		if (get_history(r, &listed, timeline, &text))
+		if (get_history(r, listed, timeline, &text))
 			files_write(file.s, buf_str(&text));
 		else if (!files_exist(file.s))
 			files_write(file.s, TIMELINE_PLACEHOLDER);
 	}
 }
 
-/* A primary archives in order, so WAL can be missing only at the end of a timeline. The segment in
- * which a timeline ends belongs to the next one. */
-bool timelines_gap(
-	const struct repo *r, const struct lineage *l, int64_t from, struct path *out_segment)
+/* WAL is missing where a primary was lost before it had archived all of its timeline, and where
+ * another archive_command was in effect for a time. The segment in which a timeline ends belongs to
+ * the next one. */
+bool timelines_gap(const struct repo *r, const struct lineage *l, struct wal_place *at)
 {
 	uint64_t begin = 0;
-	for (unsigned i = 0; i < l->count; i++) {
-		uint64_t end = l->rows[i].end - l->rows[i].end % r->segment_size;
-		if (l->rows[i].timeline >= from && end > begin) {
-			uint64_t last = repo_last_segment(r, l->rows[i].timeline).lsn;
-			uint64_t next = last != 0 ? last + r->segment_size : begin;
-			*out_segment = segment_name(r, l->rows[i].timeline, next);
-			if (next < end)
-				return true;
+	for (unsigned i = 0; i <= l->count; i++) {
+		int64_t timeline = i < l->count ? l->rows[i].timeline : l->timeline;
+		uint64_t end = i < l->count ? l->rows[i].end : repo_last_segment(r, timeline).lsn;
+		end -= end % r->segment_size;
+		if (timeline == at->timeline && at->lsn > begin)
+			begin = at->lsn - at->lsn % r->segment_size;
+		uint64_t missing = timeline >= at->timeline
+					   ? repo_first_missing(r, timeline, begin, end)
+					   : end;
+		if (missing < end) {
+			*at = (struct wal_place){ timeline, missing };
+			return true;
 		}
 		begin = end;
 	}

@@ -1,6 +1,7 @@
 /* Running programs of PostgreSQL, and ending what they leave behind. Part of pgregent-pgupgrade. */
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <signal.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -11,6 +12,7 @@
 #include "worker/programs/pg_upgrade/upgrade.h"
 
 #define KILL_PASSES_MAX 1000
+#define LOOK_MS		10
 #define OUTPUT_END	700
 
 /* Orphans become children of this process, so the passes reach every descendant. Only calls that
@@ -95,7 +97,11 @@ bool process_run(const struct job *j, const char *dir, const char *const *argv, 
 		dprintf(STDERR_FILENO, "could not execute %s: %m\n", program.s);
 		_exit(127);
 	}
-	while ((ended = wait(&status)) != child) {
+	while ((ended = waitpid(-1, &status, j->while_waiting != NULL ? WNOHANG : 0)) != child) {
+		if (ended == 0 && j->while_waiting != NULL) {
+			j->while_waiting();
+			poll(NULL, 0, LOOK_MS);
+		}
 		if (ended < 0 && errno != EINTR)
 			fail("could not wait for %s: %m", program.s);
 	}

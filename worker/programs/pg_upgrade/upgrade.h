@@ -30,6 +30,7 @@ struct job {
 	struct path data, work, other; /* other: work/new */
 	struct path sockets;	       /* of the servers that are started here */
 	struct path old_bin, new_bin;
+	void (*while_waiting)(void); /* called often while a program runs; may be NULL */
 };
 
 /* main.c */
