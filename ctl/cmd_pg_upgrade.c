@@ -106,7 +106,7 @@ static const char *phase_text(enum pgu_phase phase)
 		[PGU_UPGRADED] = "the new version is the cluster",
 		[PGU_FINISHING] = "the kept replica follows",
 		[PGU_FINISHED] = "each member removes its old data directory",
-		[PGU_ABORTED] = "the old version is the cluster, with all commits",
+		[PGU_ABORTED] = "the old version is the cluster",
 		[PGU_REVERTING] = "the new version stops, and the kept replica takes over",
 		[PGU_REVERTED] =
 			"the old version is the cluster, and the other members are cloned" };
@@ -222,8 +222,9 @@ static void follow(struct run *r, const struct pg_upgrade *written, enum pgu_pha
 			printed = r->u.phase;
 			changed_ms = clock_boot_ms();
 		}
-		if (known && (printed == PGU_PREPARING || printed == PGU_UPGRADING))
-			changed_ms = clock_boot_ms(); /* The members bound these phases. */
+		if (known && (printed == PGU_PREPARING || printed == PGU_UPGRADING) &&
+			json_object_get(json_object_get(r->state, "members"), r->u.leader) != NULL)
+			changed_ms = clock_boot_ms(); /* The leader bounds these phases. */
 		if (known && has_settled(r, clock_boot_ms() - changed_ms))
 			return;
 		if (clock_boot_ms() - changed_ms >= PATIENCE_MS) {
@@ -374,8 +375,14 @@ static void back(struct run *r)
 	}
 	if (loses) {
 		print_loss(r);
-		confirm(r, "Go back to the old version?");
+	} else if (json_is_true(json_object_get(r->state, "abort_loses_commits"))) {
+		loses = true;
+		printf("%s is gone, and no replica has its shutdown checkpoint.\nITS LAST COMMITS "
+		       "MAY BE LOST, unless you start its agent instead.\n",
+			r->u.leader);
 	}
+	if (loses)
+		confirm(r, "Go back to the old version?");
 	json_auto_t *body = json_pack("{s:s,s:b}", "action", "back", "lose_writes", loses);
 	struct pg_upgrade written = request(r, json_array_get(members(r), r->asked), body);
 	follow(r, &written, before);

@@ -70,6 +70,20 @@ static void submit(struct requests *rq, uint64_t id, const struct pg_upgrade *u,
 		pgu_write(rq->server, u, leader_only, on_written, p);
 }
 
+/* Only the shutdown checkpoint proves that a replica has every commit of a leader that is gone. */
+static bool abort_loses_commits(const struct cluster *c)
+{
+	const struct pg_upgrade *u = pgu_peek(c);
+	if (u == NULL || u->phase != PGU_UPGRADING || cluster_member_peek(c, u->leader) != NULL)
+		return false;
+	for (unsigned i = 0; i < c->member_count; i++) {
+		if (c->members[i].pg_upgrade_id == u->id &&
+			c->members[i].pg_upgrade_part == PGU_PART_REPLAYED)
+			return false;
+	}
+	return true;
+}
+
 static void show(struct requests *rq, uint64_t id)
 {
 	const struct cluster *c = rq->store->c;
@@ -80,8 +94,9 @@ static void show(struct requests *rq, uint64_t id)
 		enum pgu_part part = m->pg_upgrade_id == u->id ? m->pg_upgrade_part : PGU_PART_NONE;
 		json_object_set_new(parts, m->name, json_string(pgu_part_word(part)));
 	}
-	json_auto_t *doc = json_pack("{s:o?,s:o,s:s?}", "upgrade", u != NULL ? pgu_encode(u) : NULL,
-		"members", parts, "default_keep", pgu_default_keep(c));
+	json_auto_t *doc = json_pack("{s:o?,s:o,s:s?,s:b}", "upgrade",
+		u != NULL ? pgu_encode(u) : NULL, "members", parts, "default_keep",
+		pgu_default_keep(c), "abort_loses_commits", abort_loses_commits(c));
 	answer(rq, id, doc);
 }
 
@@ -202,12 +217,17 @@ static const char *why_not_back(const struct requests *rq, const json_t *body)
 static void back(struct requests *rq, uint64_t id, const json_t *body, struct pg_upgrade u)
 {
 	const char *why = pgu_is_new(&u) ? why_not_back(rq, body) : NULL;
+	bool loses = abort_loses_commits(rq->store->c);
+	if (loses && !json_is_true(json_object_get(body, "lose_writes")))
+		why = "the leader is gone, and no replica has its shutdown checkpoint, so its last "
+		      "commits may be lost: confirm that";
 	if (why != NULL) {
 		refuse(rq, id, 409, why);
 		return;
 	}
 	u.phase = pgu_is_new(&u) ? PGU_REVERTING : PGU_ABORTED;
-	snprintf(u.reason, sizeof(u.reason), "pgregentctl pg-upgrade --back was run");
+	snprintf(u.reason, sizeof(u.reason), "pgregentctl pg-upgrade --back was run%s",
+		loses ? " without the leader, whose last commits may be lost" : "");
 	submit(rq, id, &u, false);
 }
 

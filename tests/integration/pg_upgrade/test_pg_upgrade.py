@@ -1,13 +1,14 @@
 """pgregentctl pg-upgrade from the check to --finish, and --back."""
 import json
 import os
+import subprocess
 
 import pytest
 
 from cluster import WriteProbe
 from incidents import stop
 from pg_upgrade_rig import BOUND, programs_of
-from util import wait_until
+from util import as_pg_user, wait_until
 
 # Pairs of versions, such as "15:18 17:18"; 0 is the version of the other tests.
 PAIRS = [tuple(map(int, pair.split(":"))) for pair in os.environ.get("PGREGENT_PG_UPGRADES", "0:17").split()]
@@ -113,3 +114,15 @@ def test_replica_with_a_short_file_is_cloned(upgrade):
     assert n1.copies() == 2 and "has 8192 bytes, and the leader's file" in n1.proc.text()
     u.assert_alike([n0, n1])
     assert "no replica was kept" in u.ctl("pg-upgrade", "--back", "--force", status=1)
+
+
+def test_replica_without_the_checksums_of_the_leader_is_cloned(upgrade):
+    u = upgrade(n=2).start()
+    n0, n1 = u.c.members
+    stop(n1)
+    subprocess.run([u.old_bin + "/pg_checksums", "--disable", "--no-sync", n1.dir + "/data"], check=True, **as_pg_user())
+    n1.start()
+    u.c.wait_followed(n0, BOUND)
+    u.request("")
+    u.wait_serving(17, [n0, n1])
+    assert n1.copies() == 2 and "the leader has data checksums, and this replica has none" in n1.proc.text()

@@ -105,3 +105,18 @@ def test_aborted_upgrade_does_not_undo_a_later_one_by_hand(upgrade):
     n0.start()
     wait_until(lambda: "pg_upgrade was probably run by hand" in n0.proc.text(), BOUND, "the agent refuses")
     assert not os.path.exists(control)
+
+
+def test_check_warns_of_what_the_upgrade_endangers(upgrade, work, monkeypatch):
+    monkeypatch.setenv("PG_CLUSTER_CONF_ROOT", work + "/etc")
+    u = upgrade(n=1, postgresql={"parameters": {"archive_mode": "on", "archive_command": "false $(cat PG_VERSION)"}}).start()
+    n0, = u.c.members
+    os.makedirs("%s/etc/%d/main" % (work, u.old))
+    with open("%s/etc/%d/main/postgresql.conf" % (work, u.old), "w") as f:
+        f.write("data_directory = '%s/data'\n" % n0.dir)
+    n0.sql("CREATE SUBSCRIPTION orders CONNECTION 'host=/nowhere' PUBLICATION orders WITH (connect = false)")
+    n0.sql("SELECT pg_switch_wal()")
+    wait_until(lambda: n0.sql("SELECT failed_count > 0 FROM pg_stat_archiver") == [(True,)], BOUND, "archiving fails")
+    said = u.command("--check", "--keep", "none", "--skip-trial")
+    for text in ("main names this data directory, so purging", "subscription orders will be disabled", "archiving fails at 0000"):
+        assert text in said, said

@@ -3,8 +3,10 @@ import json
 import os
 
 import stores
+from backup_rig import kill_node
 from cluster import WriteProbe
 from faults import kill, through_proxies
+from incidents import stop
 from pg_upgrade_rig import BOUND
 from util import alive, descendants, processes_with, wait_until
 
@@ -155,3 +157,22 @@ def test_faults_after_back_and_finish(upgrade):
     assert n1.sql("SELECT v FROM probe") == [(1,)]
     for m in (n0, n1):
         wait_until(lambda: not m.leftovers(), BOUND, lambda: "%s removes %s" % (m.name, m.leftovers()))
+
+
+def test_back_asks_before_it_gives_up_the_commits_of_a_lost_leader(upgrade):
+    u = upgrade(n=2).start()
+    n0, n1 = u.c.members
+    u.hold("initdb")
+    u.hold("pg_dumpall")
+    u.request("")
+    u.wait_held("initdb")
+    stop(n1)
+    u.release("initdb")
+    u.wait_held("pg_dumpall")
+    kill_node(n0)
+    n1.start()
+    wait_until(lambda: "without the shutdown checkpoint of n0" in n1.proc.text() and "member n0 has left" in n1.proc.text(), BOUND, "n1 waits")
+    assert n1.status("/pgregent/pg-upgrade", "POST", {"action": "back"})[0] == 409
+    assert "MAY BE LOST" in u.ctl("pg-upgrade", "--back", text="n\n", status=1) and u.stored()["phase"] == "upgrading"
+    u.ctl("pg-upgrade", "--back", text="y\n")
+    assert "last commits may be lost" in u.stored()["reason"] and u.wait_serving(u.old, [n1]) is n1

@@ -9,6 +9,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "common/config/container.h"
 #include "common/core/clock.h"
 #include "common/ext/json.h"
 #include "worker/programs/pg_upgrade/upgrade.h"
@@ -112,6 +113,31 @@ static void check_config_files(struct check *k)
 			output_end(&text));
 }
 
+/* Purging Debian's package of a version runs pg_dropcluster for each of its clusters. */
+static void check_debian_cluster(struct check *k)
+{
+	const char *root = getenv("PG_CLUSTER_CONF_ROOT");
+	struct path version =
+		path_of("%s/%d", root != NULL ? root : "/etc/postgresql", (int)k->j->u.from);
+	json_auto_t *clusters = access(version.s, R_OK) == 0 ? files_list(version.s) : NULL;
+	json_t *name;
+	size_t i;
+	json_array_foreach(clusters, i, name)
+	{
+		AUTO(buf) text = BUF_INIT(OUTPUT_MAX);
+		struct path dir = path_of("%s/%s", version.s, json_string_value(name));
+		if (files_read(path_of("%s/postgresql.conf", dir.s).s, &text) &&
+			(strstr(buf_str(&text), path_of("'%s'", k->j->data.s).s) != NULL ||
+				strstr(buf_str(&text),
+					path_of("'%s'", request_text(k->j, "data_dir")).s) != NULL))
+			report(k, "warning",
+				"%s names this data directory, so purging the package "
+				"postgresql-%d would DELETE THE UPGRADED DATA: move that directory "
+				"out of %s before you remove the package",
+				dir.s, (int)k->j->u.from, version.s);
+	}
+}
+
 /* ---- the running server ---- */
 
 static bool is_member(const struct check *k, const char *name)
@@ -174,6 +200,18 @@ static void check_outside_standbys(struct check *k, PGconn *conn)
 	PQclear(rows);
 }
 
+/* The container's script puts the version into the path if it is given only a bucket. */
+static const char *walg_prefix_variable(void)
+{
+	static const char *const names[] = { "WALG_S3_PREFIX", "WALE_S3_PREFIX", "WALG_GS_PREFIX",
+		"WALE_GS_PREFIX", "WALG_AZ_PREFIX", "WALG_SSH_PREFIX", "WALG_FILE_PREFIX" };
+	for (unsigned i = 0; i < ARRAY_LEN(names); i++) {
+		if (getenv(names[i]) != NULL && getenv(names[i])[0] != '\0')
+			return names[i];
+	}
+	return NULL;
+}
+
 /* The new version begins at timeline 1. Its files would meet those of the old one in the archive,
  * and a standby would find the old timeline history there. */
 static void check_archive(struct check *k, PGconn *conn)
@@ -190,7 +228,17 @@ static void check_archive(struct check *k, PGconn *conn)
 			strstr(command, request_text(k->j, "runtime_dir")) != NULL ||
 			json_is_true(json_path(k->j->request, "options.archive_ready")))
 			continue;
-		if (strstr(command, "pgbackrest") != NULL)
+		bool by_script = str_starts(command, CONTAINER_BACKUP_SCRIPT " ");
+		const char *stanza = getenv("PGBACKREST_STANZA");
+		bool by_walg = by_script && (stanza == NULL || stanza[0] == '\0');
+		if (by_walg && walg_prefix_variable() == NULL)
+			continue;
+		if (by_walg)
+			report(k, "error",
+				"%s would use one WAL archive for both versions, that of %s: name "
+				"only a bucket instead, as with WAL_S3_BUCKET",
+				name, walg_prefix_variable());
+		else if (by_script || strstr(command, "pgbackrest") != NULL)
 			report(k, "warning",
 				"%s fails after the upgrade until you run pgbackrest "
 				"stanza-upgrade",
@@ -203,6 +251,33 @@ static void check_archive(struct check *k, PGconn *conn)
 				"apart",
 				name);
 	}
+	PQclear(rows);
+}
+
+static void check_archiver(struct check *k, PGconn *conn)
+{
+	PGresult *rows =
+		sql_rows(conn, "SELECT last_failed_wal FROM pg_stat_archiver WHERE "
+			       "last_failed_time > coalesce(last_archived_time, '-infinity') AND "
+			       "current_setting('archive_mode') <> 'off'");
+	if (PQntuples(rows) > 0)
+		report(k, "warning",
+			"archiving fails at %s, and the WAL of the old version is not archived "
+			"after the upgrade: no backup will reach its last commits",
+			PQgetvalue(rows, 0, 0));
+	PQclear(rows);
+}
+
+/* pg_upgrade keeps the state of a subscription only if the old version is 17 or later. */
+static void check_subscriptions(struct check *k, PGconn *conn)
+{
+	PGresult *rows = sql_rows(conn, "SELECT subname FROM pg_subscription ORDER BY 1");
+	for (int i = 0; k->j->u.from < 17 && i < PQntuples(rows); i++)
+		report(k, "warning",
+			"subscription %s will be disabled, and lose its position: stop the writes "
+			"on its publisher first. Afterwards run ALTER SUBSCRIPTION ... ENABLE, and "
+			"REFRESH PUBLICATION WITH (copy_data = false)",
+			PQgetvalue(rows, i, 0));
 	PQclear(rows);
 }
 
@@ -366,13 +441,17 @@ void step_check(struct job *j)
 	json_object_set_new(j->response, "bin_dir", json_string(j->new_bin.s));
 	data_refuse_mounts(j);
 	check_exchange(&k);
+	check_debian_cluster(&k);
 	PGconn *conn = sql_connect(k.local, NULL);
 	check_archive(&k, conn);
 	check_outside_standbys(&k, conn);
-	if (leads)
+	if (leads) {
 		check_slots(&k, conn);
-	else
+		check_subscriptions(&k, conn);
+		check_archiver(&k, conn);
+	} else {
 		check_access_to_leader(&k);
+	}
 	PQfinish(conn);
 	k.old = cluster_describe(j);
 	k.scratch_words = json_pack("{s:s,s:s,s:s,s:s}", "host", j->sockets.s, "port", PRIVATE_PORT,

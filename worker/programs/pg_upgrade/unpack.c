@@ -255,6 +255,9 @@ void step_follow(struct job *j)
 	while (r.at < r.end)
 		apply_entry(&r);
 	munmap(bytes, size);
+	/* pg_checksums changes one member at a time, and streaming does not notice. */
+	if (data_control(j->other.s).checksum_version > data_control(j->data.s).checksum_version)
+		fail("not linking: the leader has data checksums, and this replica has none");
 	files_write(path_of("%s/standby.signal", j->other.s).s, "");
 	data_complete(j);
 	data_exchange(j);
