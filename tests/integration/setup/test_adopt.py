@@ -73,9 +73,18 @@ def test_adopt_without_a_restart(work):
         old_server(first, f"listen_addresses = '*'\narchive_mode = on\narchive_command = 'false {SECRET}'\n", debian=False)
         started = first.sql("SELECT pg_postmaster_start_time()")
         assert "take it over with --adopt" in first.run("pgregent", "init").stderr
-        second.join(first.init_cluster("--adopt"))
+        first.sql("ALTER SYSTEM SET ssl = off")
+        assert "run ALTER SYSTEM RESET ssl" in first.run("pgregent", "init", "--adopt").stderr
+        first.sql("ALTER SYSTEM RESET ssl")
+        rules = first.read(DATA + "/pg_hba.conf")
+        first.write(DATA + "/pg_hba.conf", rules + "host all alice,@staff 10.0.0.0/8 scram-sha-256\n")
+        assert "includes another file" in first.run("pgregent", "init", "--adopt").stderr
+        first.write(DATA + "/pg_hba.conf", rules)
+        second.ok("install", "-d", "-o", PG_USER, "-m", "755", "/var/lib/postgresql/mine")
+        second.join(first.init_cluster("--adopt"), "--data-dir", "/var/lib/postgresql/mine")
         check_adopted(first, second)
         assert first.sql("SELECT pg_postmaster_start_time()") == started
+        assert "pgregent join" not in first.ok("pgregent", "init")
         first.sql("SELECT pg_switch_wal()")
         check_secrets(first, second)
         check_leave_and_return(first, second)

@@ -36,6 +36,8 @@ def test_leave_ends_the_access_of_a_lost_node(work):
         first, second, third = machines
         three_commands(machines)
         create_application(first)
+        # The only voting etcd will be restarted, which takes longer than the default lease on a busy machine.
+        first.ok("pgregentctl", "edit-config", "--force", "-s", "ttl=20", "-s", "retry_timeout=7")
         started, authority = first.sql("SELECT pg_postmaster_start_time()"), first.read(STATE + "/postgres-ca.crt")
         keys = work + "/keys"
         shutil.copytree(third.disk + STATE, keys, ignore=shutil.ignore_patterns("data"))

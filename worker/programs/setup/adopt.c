@@ -19,6 +19,9 @@ static const char facts_sql[] =
 	"SELECT json_build_object('standby', pg_is_in_recovery(), 'settings',"
 	" (SELECT json_object_agg(name, setting) FROM pg_settings),"
 	" 'slots', (SELECT json_agg(slot_name) FROM pg_replication_slots WHERE NOT temporary),"
+	" 'tls_by_alter_system', (SELECT min(name) FROM pg_file_settings"
+	"  WHERE sourcefile LIKE '%/postgresql.auto.conf' AND name ~* "
+	"'^ssl(_(cert|key|ca)_file)?$'),"
 	/* Left out are the settings that belong to one machine, and those that the agent sets. */
 	" 'parameters', (SELECT json_object_agg(name, setting) FROM ("
 	"  SELECT lower(name) AS name, setting, seqno FROM pg_file_settings"
@@ -108,6 +111,7 @@ static enum err_code take_rules(struct setup *s, const char *file, const char *k
 			continue;
 		if (str_starts(p, "include") || p[len - 1] == '\\' ||
 			memmem(p, len, " @", 2) != NULL || memmem(p, len, "\t@", 2) != NULL ||
+			memmem(p, len, ",@", 2) != NULL ||
 			json_array_append_new(lines, json_stringn(p, len)) < 0)
 			return err_set(err, ERR_STATE, 0,
 				"%s includes another file, continues a line or is not UTF-8, so "
@@ -199,6 +203,12 @@ static enum err_code check_server(struct setup *s, struct err *err)
 			"log in "
 			"by certificate would fail: --replace-certificate allows that",
 			certificate);
+	const char *rival = json_path_str(s->adopted, "tls_by_alter_system");
+	if (rival != NULL)
+		return err_set(err, ERR_STATE, 0,
+			"%s is set in postgresql.auto.conf, which would override the cluster's TLS "
+			"settings: run ALTER SYSTEM RESET %s, without a reload",
+			rival, rival);
 	if (!in_data_dir(s, "config_file", "postgresql.conf") &&
 		private_read(s->data_dir, "postgresql.conf", &conf, NULL) == ERR_OK &&
 		!str_eq(buf_str(&conf), EMPTY_CONF))
@@ -285,7 +295,9 @@ enum err_code adopt_finish(const struct setup *s, struct err *err)
 	char *status[] = { pg_ctl, "status", "-D", data_dir, NULL };
 	char *stop[] = { pg_ctl, "stop", "-m", "fast", "-t", "3600", "-D", data_dir, NULL };
 	if (node_store_pid(s) == 0 && run_program(s, status, true, NULL) == 0) {
-		printf("Stopping PostgreSQL; the agent starts it again.\n");
+		printf(s->o.no_start
+				? "Stopping PostgreSQL. It stays down until you start the agent.\n"
+				: "Stopping PostgreSQL; the agent starts it again.\n");
 		if (run_program(s, stop, true, NULL) != 0)
 			return err_set(err, ERR_STATE, 0,
 				"could not stop the server in %s: stop it, and repeat this command",

@@ -95,9 +95,12 @@ enum err_code command_init(struct setup *s, struct err *err)
 	if (first_token(s, &token, err) != ERR_OK || adopt_finish(s, err) != ERR_OK ||
 		service_start(s, &runs, err) != ERR_OK)
 		return err->code;
-	if (runs && (token.len == 0 ? token_create(s, true, &token, err)
-				    : registry_change(&s->node, s->registry, DCS_PATIENCE_MS, NULL,
-					      NULL, &registry, err)) != ERR_OK)
+	/* A provisioning tool may repeat the command for years, and log its output. */
+	bool alone = json_object_size(json_object_get(s->registry, "nodes")) == 1;
+	if (runs &&
+		(token.len == 0 && alone ? token_create(s, true, &token, err)
+					 : registry_change(&s->node, s->registry, DCS_PATIENCE_MS,
+						   NULL, NULL, &registry, err)) != ERR_OK)
 		return err->code;
 	if (token.len > 0)
 		printf("\nRun this on two more machines within %lld min; automatic failover needs "

@@ -19,13 +19,28 @@
 
 /* ---- refusals ---- */
 
-static bool leads(struct setup *s, const char *base, const char *name)
+static enum err_code check_not_leader(
+	struct setup *s, const char *base, const char *name, struct err *err)
 {
-	json_auto_t *own = b64_json(name);
-	json_auto_t *r = ask_etcd(&s->node, base, "/kv/range",
-		json_pack("{s:o}", "key", b64_json(s->node.leader_key)), REGISTRY_CALL_MS, NULL, 0);
-	return json_equal(
-		json_object_get(json_array_get(json_object_get(r, "kvs"), 0), "value"), own);
+	json_auto_t *own = b64_json(name), *r = NULL;
+	for (int64_t until_ms = clock_boot_ms() + DCS_PATIENCE_MS;
+		(r = ask_etcd(&s->node, base, "/kv/range",
+			 json_pack("{s:o}", "key", b64_json(s->node.leader_key)), REGISTRY_CALL_MS,
+			 NULL, 0)) == NULL;
+		poll(NULL, 0, POLL_MS)) {
+		if (clock_boot_ms() >= until_ms)
+			return err_set(err, ERR_TIMEOUT, 0,
+				"the DCS does not say whether %s is the leader, and nothing was "
+				"changed: repeat this command",
+				name);
+		alive_say(ALIVE_S);
+	}
+	if (json_equal(json_object_get(json_array_get(json_object_get(r, "kvs"), 0), "value"), own))
+		return err_set(err, ERR_STATE, 0,
+			"%s is the leader: run pgregentctl switchover first, or wait for the "
+			"failover",
+			name);
+	return ERR_OK;
 }
 
 /* Returns a node that is down, if the others cannot do without the one that leaves. */
@@ -63,11 +78,8 @@ static enum err_code check_leave(
 	if (registry_int(node, "postgres") != 0 && registry_data_nodes(e->doc) == 1)
 		return err_set(
 			err, ERR_STATE, 0, "%s is the only node with data, and cannot leave", name);
-	if (leads(s, e->base, name))
-		return err_set(err, ERR_STATE, 0,
-			"%s is the leader: run pgregentctl switchover first, or wait for the "
-			"failover",
-			name);
+	if (check_not_leader(s, e->base, name, err) != ERR_OK)
+		return err->code;
 	const char *down = needs_first(s, e->doc, name);
 	if (down != NULL)
 		return err_set(err, ERR_STATE, 0,
@@ -195,9 +207,8 @@ static enum err_code end_all_sessions(
 		if (registry_int(node, "postgres") != 0 &&
 			end_sessions(s, registry, node, arguments, err) != ERR_OK)
 			rc = err_wrap(err,
-				"%s cannot log in any more, but its open sessions on %s could not "
-				"be "
-				"ended; repeat this command",
+				"the access of %s to PostgreSQL on %s may not have ended: see that "
+				"server's log, and repeat this command",
 				leaving, name);
 	}
 	return rc;

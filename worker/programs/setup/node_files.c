@@ -87,6 +87,11 @@ enum err_code node_files_check(const struct setup *s, struct err *err)
 		rc = check_writable(s, s->data_dir, true, err);
 	if (rc == ERR_OK && !s->o.witness && !s->o.adopt)
 		rc = check_writable(s, s->socket_dir, true, err);
+	struct stat st;
+	if (rc == ERR_OK && !s->o.witness && stat(s->data_dir, &st) == 0 && st.st_uid != s->uid)
+		return err_set(err, ERR_DENIED, 0,
+			"PostgreSQL needs to own its data directory: run chown %s %s", s->user,
+			s->data_dir);
 	return rc;
 }
 
@@ -146,7 +151,12 @@ enum err_code node_files_begin(struct setup *s, const json_t *identity, struct e
 	if (rc != ERR_OK)
 		return rc;
 	become_user(s);
-	rc = private_write(s->state_dir, IDENTITY_FILE, json_string_value(identity), NULL, err);
+	/* Unlike initdb, pg_basebackup leaves the mode of a directory that exists. */
+	if (!s->o.witness && !s->o.adopt && chmod(s->data_dir, 0700) < 0)
+		rc = err_set(err, ERR_SYS, errno, "could not set the mode of %s", s->data_dir);
+	else
+		rc = private_write(
+			s->state_dir, IDENTITY_FILE, json_string_value(identity), NULL, err);
 	become_caller();
 	return rc;
 }
@@ -207,12 +217,15 @@ enum err_code node_files_open(struct setup *s, struct err *err)
 	s->gid = st.st_gid;
 	s->o.witness = json_object_get(s->tree, "postgresql") == NULL;
 	snprintf(s->state_dir, sizeof(s->state_dir), "%s", set->base);
-	if (private_exists(set->base, LEFT_FILE))
+	if (private_exists(set->base, LEFT_FILE)) {
+		become_user(s);
+		authorities_remove_keys(set); /* Its leave may have been killed before that. */
+		become_caller();
 		return err_set(err, ERR_STATE, 0,
 			"this node has left its cluster. To use the machine again, move away %s, "
-			"%s and "
-			"the data directory",
+			"%s and the data directory",
 			s->config, set->base);
+	}
 	json_decref(s->registry);
 	json_decref(s->authorities);
 	become_user(s);
