@@ -101,7 +101,6 @@ static void add_archive(struct container *c)
 		return;
 	need_program(c, program, variable);
 	env_set(c->tree, "postgresql.parameters.archive_mode", json_string("on"));
-	env_set(c->tree, "postgresql.parameters.archive_timeout", json_string("1800s"));
 	/* pgBackRest makes no backup where the command does not name it. */
 	env_set(c->tree, "postgresql.parameters.archive_command",
 		json_sprintf(SCRIPT " push \"%%p\" %s", program));

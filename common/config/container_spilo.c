@@ -158,11 +158,26 @@ static void amend_archive(const json_t *stored, json_t *parameters, struct buf *
 		params_get(parameters, "archive_library") != NULL)
 		return;
 	params_text(params_get(parameters, "archive_mode"), &mode);
-	if (!value_parse_setting_bool(buf_str(&mode), &on) || !on)
+	if (!str_eq_nocase(buf_str(&mode), "always") &&
+		(!value_parse_setting_bool(buf_str(&mode), &on) || !on))
 		return;
 	json_object_set_new(parameters, "archive_command", json_string("/bin/true"));
 	buf_adds(notes, "WAL is not archived and no backup is taken: archive_mode is on without an "
 			"archive, so archive_command is /bin/true\n");
+}
+
+/* The local configuration would override the dynamic one, where Spilo has these two. */
+static void amend_own_archive(const json_t *stored, json_t *parameters)
+{
+	const char *command = json_string_value(params_get(parameters, "archive_command"));
+	const char *mode = json_string_value(params_get(stored, "archive_mode"));
+	if (command == NULL || !str_starts(command, CONTAINER_BACKUP_SCRIPT " "))
+		return;
+	if (params_get(parameters, "archive_timeout") == NULL)
+		json_object_set_new(parameters, "archive_timeout", json_string("1800s"));
+	if (mode != NULL && str_eq_nocase(mode, "always") &&
+		str_eq(json_path_str(parameters, "archive_mode"), "on"))
+		json_object_set_new(parameters, "archive_mode", json_string("always"));
 }
 
 json_t *container_amend_standby(const json_t *stored)
@@ -189,6 +204,7 @@ void container_amend(char *const *env, const json_t *dynamic, json_t *pg, struct
 	/* Any other cluster may have its command in postgresql.base.conf. */
 	if (from_spilo || container_under_operator(env))
 		amend_archive(stored, parameters, notes);
+	amend_own_archive(stored, parameters);
 	container_amend_tls(env, from_spilo, parameters, notes);
 	if (json_object_get(pg, STANDBY_METHOD) == NULL)
 		json_object_set_new(pg, STANDBY_METHOD,

@@ -123,6 +123,27 @@ def test_retention(archive, retain, hours, kept):
     assert archive.names() == names[:kept]
 
 
+def test_retention_keeps_a_cluster_on_a_lower_timeline_than_older_backups(archive):
+    former = [archive.add(n * DAY + 60, timeline=3) for n in range(1, 8)]
+    own = archive.add(0)
+    for system_id in (int(time.time() - 3600) << 32, 0):
+        assert archive.run("scheduled", f"--system-id={system_id}").returncode == 0
+        assert archive.names() == former + [own]
+
+
+def test_an_error_is_not_the_end_of_a_clone(archive):
+    source = {"CLONE_WAL_S3_BUCKET": "b", "CLONE_SCOPE": "old"}
+    assert archive.run("clone-fetch", "segment", "out", **source).returncode == 1
+    archive.write("fail.wal-fetch")
+    assert archive.run("clone-fetch", "segment", "out", **source).returncode == 255
+
+
+def test_standby_cluster_can_stream_without_wal_g(archive):
+    os.unlink(archive.work + "/wal-g")
+    done = archive.run("standby-fetch", "segment", "out", STANDBY_WALE_S3_PREFIX="s3://b/c")
+    assert done.returncode == 1 and "this image has no wal-g" in done.stderr
+
+
 @pytest.mark.parametrize("command", ["backup-push", "backup-list", "delete"])
 def test_failure_deletes_nothing(archive, command):
     names = [archive.add(n * 10 * DAY) for n in range(7)]

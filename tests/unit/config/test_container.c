@@ -232,6 +232,38 @@ static void test_backup(void **state)
 		"2031-01-01 03:00:00+01:00");
 }
 
+static void test_stored_archive_settings(void **state)
+{
+	(void)state;
+	static const struct {
+		const char *stored, *merged, *name, *value;
+	} cases[] = {
+		{ "{}", "{\"archive_command\": \"" CONTAINER_BACKUP_SCRIPT " push\"}",
+			"archive_timeout", "1800s" },
+		{ "{}",
+			"{\"archive_command\": \"" CONTAINER_BACKUP_SCRIPT
+			" push\", \"archive_timeout\": \"60s\"}",
+			"archive_timeout", "60s" },
+		{ "{\"archive_mode\": \"always\"}",
+			"{\"archive_command\": \"" CONTAINER_BACKUP_SCRIPT
+			" push\", \"archive_mode\": \"on\"}",
+			"archive_mode", "always" },
+		{ "{\"archive_mode\": \"always\", \"wal_level\": \"hot_standby\", "
+		  "\"archive_timeout\": \"1800s\"}",
+			"{\"archive_mode\": \"always\"}", "archive_command", "/bin/true" },
+	};
+	for (unsigned i = 0; i < ARRAY_LEN(cases); i++) {
+		AUTO(buf) notes = BUF_INIT(4096);
+		json_auto_t *dynamic = json_pack("{s:{s:o}}", "postgresql", "parameters",
+			json_loads(cases[i].stored, 0, NULL));
+		json_auto_t *pg =
+			json_pack("{s:o}", "parameters", json_loads(cases[i].merged, 0, NULL));
+		container_amend((char *[]){ NULL }, dynamic, pg, &notes);
+		assert_string_equal(json_path_str(json_object_get(pg, "parameters"), cases[i].name),
+			cases[i].value);
+	}
+}
+
 /* What Kubernetes adds to a directory at each mount, PostgreSQL does not take. */
 static void test_data_dir_mode(void **state)
 {
@@ -345,6 +377,7 @@ int main(void)
 		cmocka_unit_test(test_together),
 		cmocka_unit_test(test_wrong),
 		cmocka_unit_test_setup_teardown(test_backup, scratch_make, scratch_remove),
+		cmocka_unit_test(test_stored_archive_settings),
 		cmocka_unit_test_setup_teardown(test_data_dir_mode, scratch_make, scratch_remove),
 		cmocka_unit_test(test_hosts),
 		cmocka_unit_test(test_raft),
