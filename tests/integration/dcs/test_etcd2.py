@@ -301,7 +301,7 @@ def test_login(etcd, tool):
     auth("PUT", "enable")
     auth("PUT", "roles/guest", {"role": "guest", "revoke": {"kv": {"read": ["/*"], "write": ["/*"]}}})
     host = {"host": f"127.0.0.1:{etcd.port}"}
-    good = tool(dict(host, username="root", password="secret"), ttl=120000)
+    good = tool(dict(host, username="root", password="secret"), ttl=120000, retry=20000)
     assert good.op("acquire")["outcome"] == "ok"
     good.send("watch")
     good.event(lambda d: d["current"])

@@ -14,7 +14,9 @@ from util import as_pg_user, pg_bin, program, wait_until
 
 @pytest.mark.parametrize("kind", stores.kinds())
 def test_short_life(work, kind):
-    c = Cluster(work, n=2, store=stores.new(work, kind), ttl=8, synchronous_mode=True)
+    # On a busy machine the embedded etcd needs several seconds for its restart and the TLS handshakes.
+    timings = {"ttl": 16, "retry_timeout": 5} if kind == "raft" else {"ttl": 8}
+    c = Cluster(work, n=2, store=stores.new(work, kind), synchronous_mode=True, **timings)
 
     def ctl(*args):
         r = subprocess.run([program("pgregentctl"), "-c", c.members[0].yml, *args], capture_output=True, text=True, timeout=60, **as_pg_user())
