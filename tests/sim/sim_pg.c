@@ -98,7 +98,7 @@ void pg_spawn(struct sim *s, int node, uint32_t kind)
 	struct sim_pg *p = &s->nodes[node].pg;
 	p->generation = s->nodes[node].sup.guard.generation;
 	marks_check_spawn(s, node);
-	if (p->fresh)
+	if (p->fresh && !p->pitr)
 		kind = PG_START_PRIMARY;
 	p->fresh = false;
 	p->kind = kind;
@@ -110,6 +110,8 @@ void pg_spawn(struct sim *s, int node, uint32_t kind)
 	p->stop_mode = 0;
 	p->first_ack_ms = p->last_ack_ms = 0;
 	p->standby_signal = kind == PG_START_STANDBY;
+	/* The settings of a standby have no recovery target. */
+	p->pitr = p->pitr && !p->standby_signal;
 	uint64_t replayed = p->replay_lsn;
 	p->replay_lsn = p->lsn;
 	unkind_started(s, node, replayed);
