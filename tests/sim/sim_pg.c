@@ -93,6 +93,22 @@ bool pg_accepts_writes(const struct sim *s, int node)
 	return n->on && !n->vm_paused && n->pg.phase == PGP_PRIMARY && !n->pg.frozen;
 }
 
+/* The settings of a standby have no recovery target. Its data is the backup that the cluster was
+ * restored from too, so both have the same first timeline. */
+static void leave_recovery_target(struct sim *s, int node)
+{
+	struct sim_pg *p = &s->nodes[node].pg;
+	p->pitr = false;
+	for (unsigned i = 0; i < s->cfg.member_count; i++) {
+		const struct sim_pg *other = &s->nodes[i].pg;
+		if (other->dir_empty || other->unpublished || other->sysid != p->sysid)
+			continue;
+		p->branch = other->branch;
+		while (s->branches[p->branch].parent >= 0)
+			p->branch = s->branches[p->branch].parent;
+	}
+}
+
 void pg_spawn(struct sim *s, int node, uint32_t kind)
 {
 	struct sim_pg *p = &s->nodes[node].pg;
@@ -110,8 +126,8 @@ void pg_spawn(struct sim *s, int node, uint32_t kind)
 	p->stop_mode = 0;
 	p->first_ack_ms = p->last_ack_ms = 0;
 	p->standby_signal = kind == PG_START_STANDBY;
-	/* The settings of a standby have no recovery target. */
-	p->pitr = p->pitr && !p->standby_signal;
+	if (p->pitr && p->standby_signal)
+		leave_recovery_target(s, node);
 	uint64_t replayed = p->replay_lsn;
 	p->replay_lsn = p->lsn;
 	unkind_started(s, node, replayed);

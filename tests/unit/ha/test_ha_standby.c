@@ -183,7 +183,7 @@ static void test_promoted_while_a_replica_starts(void **state)
 		f->sql.valid = false;
 		f->sql.failed_since_ms = FX_NOW - 1;
 		f->v.state = PG_STATE_STARTING;
-		FX_SET(f->m.rewind.source, rewound ? HA_TARGET_REMOTE : "b");
+		f->m.rewind.in_standby_cluster = rewound;
 		fx_run(f);
 		if (rewound)
 			fx_expect_task(f, TASK_REWIND_CHECK);
