@@ -47,13 +47,13 @@ def test_replicas_that_cannot_log_in(make):
     with contextlib.ExitStack() as clients:
         with frozen(pid_of(n1, "walreceiver")):
             disconnect(n0, n1)
+            # One walsender is n2's. An agent's check for divergence may hold another one for a moment.
 
-            def all_taken():
+            def take_one():
                 with contextlib.suppress(psycopg2.OperationalError):
-                    clients.callback(replication_session(n0).close)
-                    return False
-                return True
-            wait_until(all_taken, BOUND, "other clients use all walsenders")
+                    return clients.callback(replication_session(n0).close)
+            for _ in range(4):
+                wait_until(take_one, BOUND, "another client gets a walsender")
         senders = op.finds("wal_senders_exhausted", n1, r"exceeds \"?max_wal_senders\"? \(currently 5\)", "on n0")
         senders.run("pgregentctl edit-config it -p max_wal_senders=N", N=8)
         for m in c.members:
