@@ -157,6 +157,7 @@ struct ha_demote_memory {
 struct ha_switchover_memory {
 	/* The request that is being removed from the DCS, and since when (X72). */
 	int64_t void_version, void_since_ms;
+	int64_t void_repeated_version; /* the request whose removal got a second loop_wait */
 	bool void_unheard; /* the DCS was unreachable at the last attempt to remove it */
 	/* The request that is left to other members, and since when (X57). */
 	int64_t left_to_version, left_to_ms;

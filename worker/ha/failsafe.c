@@ -420,7 +420,7 @@ bool rule_store_failing(struct step *s)
 	if (!store_fails(s))
 		return false;
 	ask_store(s);
-	s->m->switchover.void_unheard = true; /* X72: the removal gets another loop_wait */
+	handover_void_failed(s);
 	s->plan->log_level = HA_LOG_ERROR;
 	bool stopping = s->v->task == TASK_DEMOTE;
 	if (!s->paused && s->primary && !stopping)

@@ -236,6 +236,17 @@ bool handover_void(struct step *s)
 		handover_word(s));
 }
 
+/* The DCS fails, so the removal gets a second loop_wait. It gets no third: a DCS that renews the
+ * lease and fails this write every time must not keep the leader key here. */
+void handover_void_failed(struct step *s)
+{
+	struct ha_memory *m = s->m;
+	if (m->switchover.void_repeated_version == m->switchover.void_version)
+		return;
+	m->switchover.void_repeated_version = m->switchover.void_version;
+	m->switchover.void_unheard = true;
+}
+
 /* A stop is for those who were asked for when it began: whoever is named later, even if the last
  * record goes to somebody else, would be given the key by its name. The end of the agent is for
  * nobody: what could not be removed before it, because the store was away, is removed as soon as it

@@ -202,8 +202,9 @@ bool handover_open(const struct step *s);	 /* a request that counts now */
 bool handover_is_failover(const struct step *s); /* a manual failover to another member */
 void handover_refuse(struct step *s);		 /* no candidate can take over */
 bool handover_void(struct step *s);		 /* X72 */
-bool handover_remove(struct step *s);		 /* X72, not waited for; true = there was one */
-void handover_late(struct step *s);		 /* X72, while a demotion runs */
+void handover_void_failed(struct step *s);
+bool handover_remove(struct step *s); /* X72, not waited for; true = there was one */
+void handover_late(struct step *s);   /* X72, while a demotion runs */
 const char *handover_word(const struct step *s);
 /* Names that may take over, for the early release of a clean stop; fills names and quorum. */
 void failover_names(struct step *s, struct ha_action *a);

@@ -1779,10 +1779,32 @@ static void test_the_wait_for_the_standby_leader_is_shown(void **state)
 	free(f);
 }
 
+/* X72: a DCS that fails each removal of a switchover request delays the release only once. */
+static void test_a_failed_removal_is_repeated_once(void **state)
+{
+	(void)state;
+	struct fx *f = fx_new();
+	fx_pg(f, 'R');
+	fx_leader(f, "a");
+	fx_lock(f, LOCK_HELD);
+	stray_key_switchover_stays(f);
+	for (int failures = 1; failures <= 2; failures++) {
+		f->m.switchover.void_since_ms = FX_NOW - 10000;
+		f->v.store = STORE_FAILING;
+		fx_run(f);
+		f->v.store = STORE_OK;
+		fx_run(f);
+		assert_string_equal(f->plan.rule, failures == 1 ? "X72" : "X18");
+		assert_int_equal(fx_find(f, HA_RELEASE) != NULL, failures == 2);
+	}
+	free(f);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_rows),
+		cmocka_unit_test(test_a_failed_removal_is_repeated_once),
 		cmocka_unit_test(test_the_wait_for_the_standby_leader_is_shown),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
