@@ -101,6 +101,7 @@ enum ha_outage_cause {
 	OUTAGE_UNPROMOTED,
 	OUTAGE_HUNG,
 	OUTAGE_NO_STANDBY, /* in strict synchronous mode */
+	OUTAGE_RECONNECT,  /* after another cause; the time counts, but no rule acts on it */
 };
 
 /* The leader key is held, and PostgreSQL accepts no commits (X98). All zero while it does. */

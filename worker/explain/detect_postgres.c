@@ -97,6 +97,7 @@ static void detect_outage(struct explain *ex)
 	case OUTAGE_UNPROMOTED: id = CONDITION_PROMOTION_UNFINISHED; break;
 	case OUTAGE_NO_STANDBY: id = CONDITION_STRICT_WITHOUT_STANDBY; break;
 	case OUTAGE_HUNG:
+	case OUTAGE_RECONNECT:
 	case OUTAGE_NONE: break;
 	}
 	/* A leader that was demoted for lack of the DCS still finds its name in the last snapshot.

@@ -23,7 +23,7 @@ static bool demotes_for_switchover(const struct step *s)
 static bool request_waits(const struct step *s)
 {
 	const struct ha_view *v = s->v;
-	if (!handover_is_failover(s) || !s->has_lock || s->m->outage.cause != OUTAGE_NONE ||
+	if (!handover_is_failover(s) || !s->has_lock || outage_is_acted_on(s) ||
 		s->m->bootstrap.running || v->request.shutdown || v->proc == PG_PROC_FENCING ||
 		(s->paused && !s->primary) || pgu_holds_back(v) || restore_holds_back(v))
 		return false;

@@ -4,7 +4,7 @@
 #include "worker/ha/demotion.h"
 #include "worker/ha/pg_upgrade.h"
 #include "worker/ha/restore.h"
-#include "worker/ha/step.h"
+#include "worker/ha/sync_state.h"
 
 #define POLL_AGAIN_MS  2000 /* a member that can take over may appear at any moment */
 #define STOP_LOOK_MS   1000 /* no event tells that the shutdown checkpoint is written */
@@ -19,6 +19,7 @@ static const char *const cause_words[] = {
 	[OUTAGE_UNPROMOTED] = "the promotion has not finished",
 	[OUTAGE_HUNG] = "PostgreSQL hangs",
 	[OUTAGE_NO_STANDBY] = "commits wait for a synchronous standby",
+	[OUTAGE_RECONNECT] = "the synchronous standbys have not reconnected",
 };
 
 /* ---- the clock ---- */
@@ -61,8 +62,13 @@ static enum ha_outage_cause cause_now(const struct step *s)
 		return OUTAGE_RECOVERY;
 	if (!s->primary || still_in_recovery(s))
 		return OUTAGE_UNPROMOTED;
-	bool waits = s->sync != SYNC_OFF && s->set->sync_strict && s->m->sync.strict_warned;
-	return waits && v->sql->valid ? OUTAGE_NO_STANDBY : OUTAGE_NONE;
+	if (s->sync == SYNC_OFF || !v->sql->valid || !sync_lacks_standbys(s))
+		return OUTAGE_NONE;
+	if (s->set->sync_strict && s->m->sync.strict_warned)
+		return OUTAGE_NO_STANDBY;
+	/* The standbys get their time to reconnect (X97). If that wait ended the outage, each
+	 * restart would begin a new period. */
+	return s->m->outage.cause != OUTAGE_NONE ? OUTAGE_RECONNECT : OUTAGE_NONE;
 }
 
 void outage_remember(struct step *s)
@@ -86,6 +92,9 @@ void outage_remember(struct step *s)
 		o->recovery_ms += v->now_ms - o->counted_ms;
 	else
 		o->waited_ms += v->now_ms - o->counted_ms;
+	/* A series of crashes is judged by recovery_ms alone. */
+	if (o->cause == OUTAGE_RECONNECT)
+		o->recovery_ms += v->now_ms - o->counted_ms;
 	/* Without a lease nothing can be promoted or started, so that time is not held against it.
 	 */
 	o->unconfirmed = v->lock == LOCK_UNCERTAIN && v->now_ms >= v->lease_until_ms && !s->primary;
@@ -164,10 +173,15 @@ bool outage_lets_key_expire(struct step *s)
 
 /* ---- who can serve ---- */
 
+bool outage_is_acted_on(const struct step *s)
+{
+	return s->m->outage.cause != OUTAGE_NONE && s->m->outage.cause != OUTAGE_RECONNECT;
+}
+
 static bool may_act(const struct step *s)
 {
-	return s->m->outage.cause != OUTAGE_NONE && s->v->lock == LOCK_HELD &&
-	       s->v->store == STORE_OK && s->v->proc != PG_PROC_FENCING &&
+	return outage_is_acted_on(s) && s->v->lock == LOCK_HELD && s->v->store == STORE_OK &&
+	       s->v->proc != PG_PROC_FENCING &&
 	       (!s->v->request.shutdown || s->m->outage.cause == OUTAGE_STOPPING);
 }
 

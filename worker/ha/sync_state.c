@@ -360,6 +360,29 @@ static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned co
 	return kept;
 }
 
+static bool has_flushed_nothing(const struct ha_sync_memory *m, const struct pg_walsender *w)
+{
+	for (unsigned i = 0; i < m->behind_count; i++) {
+		const struct ha_standby_behind *b = &m->behind[i];
+		if (b->walsender_pid == w->pid)
+			return b->flush_since_ms != 0 && b->flush_lsn == w->flush_lsn;
+	}
+	return false;
+}
+
+bool sync_lacks_standbys(const struct step *s)
+{
+	const struct pg_sql *sql = s->v->sql;
+	struct ssn ssn;
+	int working = 0;
+	for (unsigned i = 0; i < sql->walsender_count; i++) {
+		const struct pg_walsender *w = &sql->walsenders[i];
+		working += (str_eq(w->sync_state, "sync") || str_eq(w->sync_state, "quorum")) &&
+			   !has_flushed_nothing(&s->m->sync, w);
+	}
+	return ssn_parse(sql->synchronous_standby_names, &ssn) && working < ssn.n;
+}
+
 /* X97: these members are healthy, and only wait for their next attempt to connect. */
 static void find_reconnecting(const struct step *s, struct sync_state *st)
 {

@@ -21,5 +21,8 @@ struct sync_state {
 	int max_n;	      /* how many are wanted, at least one in strict mode */
 };
 
+/* Fewer synchronous standbys acknowledge than synchronous_standby_names demands, so commits wait.
+ */
+bool sync_lacks_standbys(const struct step *s);
 /* Brings memory.sync.ready up to date too. False: more names than fit, nothing may be decided. */
 bool sync_state_read(struct step *s, struct sync_state *out);

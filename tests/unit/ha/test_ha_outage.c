@@ -50,6 +50,65 @@ static void test_the_obstacle_goes_first_then_the_key(void **state)
 	free(f);
 }
 
+/* A strict leader with the synchronous standby b, whose restart has taken 25 s. */
+static struct fx *restarted_without_standbys(void)
+{
+	struct fx *f = restarting();
+	f->set.sync_mode = SYNC_PRIORITY;
+	f->set.sync_strict = f->c.sync_key_exists = true;
+	FX_SET(f->c.sync_leader, "a");
+	FX_SET(f->voters[0], "b");
+	f->c.sync_voter_count = 1;
+	fx_peer(f, "c", 1000);
+	run_after(f, 25000);
+	f->v.task = TASK_NONE;
+	fx_pg(f, 'P');
+	FX_SET(f->sql.synchronous_standby_names, "b");
+	f->sql.connected_at_ms = f->v.now_ms;
+	run_after(f, 100);
+	return f;
+}
+
+static void test_a_restart_does_not_begin_a_new_period(void **state)
+{
+	(void)state;
+	struct fx *f = restarted_without_standbys();
+	run_after(f, 6000);
+	assert_null(fx_task(f)); /* X97 comes first */
+	run_after(f, 2000);
+	run_after(f, 2000);
+	fx_expect(f, "X98");
+	fx_expect_task(f, TASK_DEMOTE);
+	free(f);
+}
+
+static void test_a_standby_that_connects_late_ends_the_outage(void **state)
+{
+	(void)state;
+	struct fx *f = restarted_without_standbys();
+	run_after(f, 8000);
+	assert_true(f->m.sync.strict_warned);
+	fx_streams(f, "b");
+	FX_SET(f->senders[0].sync_state, "sync");
+	run_after(f, 2000);
+	assert_null(fx_task(f));
+	assert_int_equal(f->m.outage.cause, OUTAGE_NONE);
+	free(f);
+}
+
+static void test_time_without_evidence_does_not_count(void **state)
+{
+	(void)state;
+	struct fx *f = restarted_without_standbys();
+	f->sql.valid = false;
+	run_after(f, 1000);
+	f->v.task = TASK_RESTART;
+	f->v.proc = PG_PROC_STOPPING;
+	run_after(f, 7200000);
+	fx_expect(f, "H2");
+	free(f);
+}
+
 static void test_it_waits(void **state)
 {
 	(void)state;
@@ -200,6 +259,9 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_the_obstacle_goes_first_then_the_key),
+		cmocka_unit_test(test_a_restart_does_not_begin_a_new_period),
+		cmocka_unit_test(test_a_standby_that_connects_late_ends_the_outage),
+		cmocka_unit_test(test_time_without_evidence_does_not_count),
 		cmocka_unit_test(test_it_waits),
 		cmocka_unit_test(test_a_slow_primary_is_no_outage),
 		cmocka_unit_test(test_recovery_has_the_start_timeout),
