@@ -6,6 +6,7 @@
 #include "common/core/clock.h"
 #include "common/ext/library.h"
 #include "common/ext/tls_library.h"
+#include "common/ext/json.h"
 #include "ctl/doctor/doctor.h"
 #include "ctl/explain/text.h"
 
@@ -59,6 +60,14 @@ static enum err_code read_expiry(const char *path, bool last, int64_t *out_s, st
 	return ERR_OK;
 }
 
+/* A node of pgregent init renews its certificates after half of their lifetime. */
+static int64_t warning_s(const struct doctor *d)
+{
+	int64_t third_s = json_integer_value(json_path(d->tree, "raft.certificate_lifetime")) / 3;
+	bool renews = json_is_true(json_path(d->tree, "raft.managed")) && third_s > 0;
+	return renews && third_s < WARNING_DAYS * DAY_S ? third_s : WARNING_DAYS * DAY_S;
+}
+
 void doctor_check_certificate(
 	struct doctor *d, const char *setting, const char *path, bool authorities)
 {
@@ -69,7 +78,7 @@ void doctor_check_certificate(
 		checks_skipped(d->doc, d->node, setting, "%s", err.text);
 		return;
 	}
-	if (at_s - now_s > WARNING_DAYS * DAY_S)
+	if (at_s - now_s > warning_s(d))
 		return;
 	text_add_time(&when, at_s * 1000000, false);
 	checks_found(d->doc,

@@ -74,7 +74,6 @@ static void check_nodes(struct doctor *d)
 	if (d->node != NULL) {
 		doctor_check_files(d);
 		doctor_check_memory(d);
-		doctor_check_watchdog(d);
 	} else if (json_array_size(members) == 0) {
 		checks_skipped(d->doc, NULL, check, "no member's configuration was found here");
 	}

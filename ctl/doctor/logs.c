@@ -106,7 +106,7 @@ static int spawn_journalctl(int output_fd, pid_t *out_pid)
 {
 	static const char *const argv[] = { "journalctl", "--quiet", "--no-pager",
 		"--output=short-iso", "--lines=" JOURNAL_LINES, "--unit=pgregent.service",
-		"--unit=patroni.service", NULL };
+		"--unit=pgregent@*.service", "--unit=patroni.service", NULL };
 	posix_spawn_file_actions_t actions;
 	int error = posix_spawn_file_actions_init(&actions);
 	if (error != 0)

@@ -1,4 +1,4 @@
-/* Finds the member that runs on this machine, and checks the machine's memory and watchdog device.
+/* Finds the member that runs on this machine, and checks the machine's memory.
  * Part of pgregentctl. */
 #include <errno.h>
 #include <fcntl.h>
@@ -9,7 +9,6 @@
 
 #include "common/core/str.h"
 #include "common/ext/json.h"
-#include "common/model/defaults.h"
 #include "common/status/catalogue.h"
 #include "ctl/doctor/doctor.h"
 
@@ -179,22 +178,4 @@ void doctor_check_memory(struct doctor *d)
 	text_of_bytes(limit, &text);
 	checks_found(d->doc, too_large ? FINDING_SHARED_BUFFERS : FINDING_MEMORY_OVERCOMMITTED,
 		d->node, "%s", buf_str(&text));
-}
-
-/* ---- watchdog ---- */
-
-/* A replica has not opened its device. It is not opened here either, because that would arm it. */
-void doctor_check_watchdog(struct doctor *d)
-{
-	const char *mode = json_path_str(d->facts, "watchdog_mode");
-	const char *device = json_path_text(d->tree, "watchdog.device");
-	struct stat st;
-	if (mode == NULL || str_eq(mode, "off") ||
-		json_is_true(json_object_get(d->facts, "watchdog_opened")))
-		return;
-	enum finding_id id =
-		str_eq(mode, "required") ? FINDING_WATCHDOG_REQUIRED : FINDING_NO_WATCHDOG;
-	device = device != NULL ? device : DEFAULT_WATCHDOG_DEVICE;
-	if (stat(device, &st) < 0 && errno == ENOENT)
-		checks_found(d->doc, id, d->node, "the watchdog device %s does not exist", device);
 }

@@ -1,5 +1,6 @@
 /* The checks of this member's own settings, and the facts that pgregentctl needs to check the files
  * of this node. See checks.h. Worker process. */
+#include <errno.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -7,11 +8,13 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/defaults.h"
 #include "worker/checks/checks.h"
 
 #define LATENCY_SHARE 4 /* of retry_timeout */
 
-/* Sizes are in the unit of pg_settings: kB, and blocks for shared_buffers. */
+/* Sizes are in the unit of pg_settings: kB, and blocks for shared_buffers. A rule of pg_hba.conf
+ * that has a type is loaded even if it has an error, as a hostssl rule has while ssl is off. */
 const char checks_settings_query[] =
 	"SELECT pg_catalog.json_build_object('settings',"
 	" (SELECT pg_catalog.json_object_agg(name, setting) FROM pg_catalog.pg_settings"
@@ -20,7 +23,7 @@ const char checks_settings_query[] =
 	" 'maintenance_work_mem', 'autovacuum_work_mem', 'autovacuum_max_workers',"
 	" 'max_connections', 'ssl', 'ssl_cert_file', 'ssl_key_file', 'ssl_ca_file')),"
 	" 'hba', (SELECT pg_catalog.json_agg(r) FROM (SELECT line_number, error"
-	" FROM pg_catalog.pg_hba_file_rules WHERE error IS NOT NULL OR type IS NULL LIMIT 10) r))";
+	" FROM pg_catalog.pg_hba_file_rules WHERE type IS NULL LIMIT 10) r))";
 
 /* A replica also gets the supervisor's state, which then says nothing about the device. */
 static bool watchdog_opened(const struct server *srv)
@@ -28,19 +31,33 @@ static bool watchdog_opened(const struct server *srv)
 	return srv->watchdog_wanted && srv->watchdog_known;
 }
 
+/* Only a leader opens the device, because that arms it. */
+static void check_closed_watchdog(struct checks *ck, enum finding_id id)
+{
+	const char *device = json_path_text(ck->g->tree, "watchdog.device");
+	const char *self = ck->g->welcome.name;
+	device = device != NULL ? device : DEFAULT_WATCHDOG_DEVICE;
+	if (access(device, W_OK) == 0)
+		checks_skipped(ck->doc, self, "watchdog", "only a leader opens the device");
+	else
+		checks_found(ck->doc, id, self, "the watchdog device %s %s", device,
+			errno == ENOENT ? "does not exist"
+					: "is not writable for the agent's user");
+}
+
 static void check_watchdog(struct checks *ck)
 {
 	const struct msg_watchdog_state *state = &ck->server->host.watchdog;
 	enum watchdog_mode mode = ck->g->set.watchdog_mode;
+	enum finding_id id =
+		mode == WATCHDOG_REQUIRED ? FINDING_WATCHDOG_REQUIRED : FINDING_NO_WATCHDOG;
 	const char *self = ck->g->welcome.name;
 	if (mode == WATCHDOG_OFF)
 		checks_found(ck->doc, FINDING_NO_WATCHDOG, self, "watchdog.mode is off");
 	else if (!watchdog_opened(ck->server))
-		checks_skipped(ck->doc, self, "watchdog", "only a leader opens the device");
+		check_closed_watchdog(ck, id);
 	else if (!state->usable)
-		checks_found(ck->doc,
-			mode == WATCHDOG_REQUIRED ? FINDING_WATCHDOG_REQUIRED : FINDING_NO_WATCHDOG,
-			self, "the watchdog cannot be used: %s",
+		checks_found(ck->doc, id, self, "the watchdog cannot be used: %s",
 			state->text[0] != '\0' ? state->text : "the device is not open");
 }
 
@@ -75,11 +92,6 @@ static void check_replication_settings(struct checks *ck)
 			"the rules depend on the role, and logins test only those in effect");
 }
 
-static const char *watchdog_mode_word(enum watchdog_mode mode)
-{
-	return mode == WATCHDOG_OFF ? "off" : mode == WATCHDOG_REQUIRED ? "required" : "automatic";
-}
-
 void checks_of_agent(struct checks *ck)
 {
 	static const char *const variables[] = { "PGHOSTADDR", "PGSERVICE" };
@@ -99,11 +111,8 @@ void checks_of_agent(struct checks *ck)
 				"the agent's environment has %s", variables[i]);
 	}
 	json_object_set_new(ck->doc, "facts",
-		json_pack("{s:s?,s:s?,s:s,s:s,s:b}", "directory",
-			getcwd(directory, sizeof(directory)), "config_file", ck->config->local.path,
-			"pgpass", ck->server->pg.pgpass, "watchdog_mode",
-			watchdog_mode_word(ck->g->set.watchdog_mode), "watchdog_opened",
-			watchdog_opened(ck->server)));
+		json_pack("{s:s?,s:s?,s:s}", "directory", getcwd(directory, sizeof(directory)),
+			"config_file", ck->config->local.path, "pgpass", ck->server->pg.pgpass));
 }
 
 static bool is_off(const json_t *settings, const char *name)

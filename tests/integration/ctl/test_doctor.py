@@ -138,7 +138,8 @@ def test_a_healthy_cluster_has_no_warning(cluster):
         doc = healthy(cluster, **how)
         assert doc["node"] == node and doc["scope"] == "it"
         assert {m for m, check in skipped(doc) if check.startswith("files")} == {"n0", "n1", "n2"} - {node}
-        assert {m for m, check in skipped(doc) if check == "watchdog"} == {"n1", "n2"}
+        without = {f["member"] for f in doc["findings"] if f["name"] == "no_watchdog"}
+        assert {m for m, check in skipped(doc) if check == "watchdog"} | without >= {"n1", "n2"}
     text = on_node(cluster, cluster.members[1], "doctor").stdout.decode()
     assert "Not checked:" in text and "Files were checked on this node (n1) only." in text, text
     assert Ctl(cluster).run("doctor", "no-such-cluster").returncode == 3
@@ -257,6 +258,8 @@ def test_settings_that_defeat_failover(cluster):
             edited(n2, "tags: {}", "tags: {}\nwatchdog: {mode: required, device: %s/no-device}" % n2.dir):
         doc = finds(cluster, ("paused", None, ""), ("watchdog_required_missing", "n2", "no-device does not exist"), member=n2)
         assert "maintenance_mode" not in names(doc)
+        os.close(os.open(n2.dir + "/no-device", os.O_CREAT, 0o400))
+        finds(cluster, ("watchdog_required_missing", "n2", "no-device is not writable"))
 
 
 def unpacked(path):
