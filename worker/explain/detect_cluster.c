@@ -24,12 +24,8 @@ static const char *dcs_error(const struct store *st)
 static void detect_dcs_failure(struct explain *ex)
 {
 	unsigned nodes = raft_node_count(ex->g->tree);
-	const json_t *partners = json_path(ex->g->tree, "raft.partner_addrs");
 	AUTO(buf) list = BUF_INIT(ENTRY_TEXT_BYTES);
-	for (size_t i = 0; i < json_array_size(partners); i++) {
-		const char *address = json_string_value(json_array_get(partners, i));
-		buf_addf(&list, "%s%s", i > 0 ? ", " : "", address != NULL ? address : "?");
-	}
+	raft_partner_list(ex->g->tree, &list);
 	if (nodes > 1)
 		condition_holds(&ex->conditions, CONDITION_EMBEDDED_ETCD_UNAVAILABLE,
 			.count = nodes, .limit = nodes / 2 + 1, .setting = buf_str(&list));

@@ -71,6 +71,16 @@ static void sections_are_read_or_refused(void **state)
 	}
 }
 
+static void partners_count_in_either_form(void **state)
+{
+	(void)state;
+	json_auto_t *list =
+		doc("{'raft': {'self_addr': 'a:1', 'partner_addrs': ['a:1', 'b:1', 'c:1']}}");
+	json_auto_t *text = doc("{'raft': {'self_addr': 'a:1', 'partner_addrs': 'b:1,c:1'}}");
+	assert_int_equal(raft_node_count(list), 3);
+	assert_int_equal(raft_node_count(text), 3);
+}
+
 static void clients_ask_the_own_etcd_first(void **state)
 {
 	(void)state;
@@ -580,6 +590,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(sections_are_read_or_refused),
+		cmocka_unit_test(partners_count_in_either_form),
 		cmocka_unit_test(clients_ask_the_own_etcd_first),
 		cmocka_unit_test(nobody_founds_a_second_cluster),
 		cmocka_unit_test(who_comes_late_is_one_of_the_first_or_not),

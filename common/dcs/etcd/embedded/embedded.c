@@ -138,21 +138,35 @@ static void read_managed(struct raft_settings *s, const json_t *section)
 		lifetime_s >= CERTIFICATE_MIN_S ? lifetime_s : CERTIFICATE_DEFAULT_DAYS * 86400;
 }
 
+/* Only self and partners are set, up to the first invalid address, which raft_read reports. */
+static const struct raft_settings *read_places(const json_t *tree)
+{
+	static struct raft_settings s; /* large */
+	struct err err = ERR_INIT;
+	s.partner_count = 0;
+	if (place(&s.self, "self_addr", json_path(tree, "raft.self_addr"), &err) == ERR_OK)
+		(void)partners(&s, json_path(tree, "raft.partner_addrs"), &err);
+	return &s;
+}
+
 unsigned raft_node_count(const json_t *tree)
 {
 	char backend[16], others[200];
-	const json_t *partners = json_path(tree, "raft.partner_addrs");
-	const char *self = json_path_text(tree, "raft.self_addr");
 	if (json_object_get(tree, "raft") == NULL ||
 		dcs_choose(tree, backend, others, sizeof(others), NULL) != ERR_OK ||
 		!str_eq(backend, "raft"))
 		return 0;
 	if (json_is_true(json_path(tree, "raft.managed")))
 		return managed_voters(json_object_get(tree, "raft"));
-	unsigned nodes = self != NULL;
-	for (size_t i = 0; i < json_array_size(partners); i++)
-		nodes += !str_eq(json_string_value(json_array_get(partners, i)), self);
-	return nodes;
+	const struct raft_settings *s = read_places(tree);
+	return (s->self.text[0] != '\0') + s->partner_count;
+}
+
+void raft_partner_list(const json_t *tree, struct buf *out)
+{
+	const struct raft_settings *s = read_places(tree);
+	for (unsigned i = 0; i < s->partner_count; i++)
+		buf_addf(out, "%s%s", i > 0 ? ", " : "", s->partners[i].text);
 }
 
 bool raft_is_local(const struct raft_settings *s)

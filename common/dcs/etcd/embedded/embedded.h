@@ -5,6 +5,7 @@
  */
 #pragma once
 #include "common/core/limits.h"
+#include "common/core/buf.h"
 #include "common/dcs/dcs.h"
 #include "common/model/managed.h"
 
@@ -45,6 +46,7 @@ MUST_USE enum err_code raft_read(struct raft_settings *out, const json_t *sectio
 bool raft_place_parse(const char *text, struct raft_place *out);
 /* The voting nodes that a whole configuration names; 0 = it uses another DCS. */
 unsigned raft_node_count(const json_t *tree);
+void raft_partner_list(const json_t *tree, struct buf *out); /* "HOST:PORT, HOST:PORT" */
 /* Only this machine can reach it. */
 bool raft_is_local(const struct raft_settings *s);
 /* A file that opens the store: "ca.crt", "client.crt", "client.key". */
