@@ -66,8 +66,8 @@ static size_t known_length(const struct known *known, const char *at)
 static bool name_is_secret(const char *text, const char *end)
 {
 	static const char *const endings[] = { "password", "passwd", "pass", "passphrase", "secret",
-		"token", "_key", "-key", "apikey", "sig", "signature", "credential",
-		"credentials" };
+		"secrets", "accountkey", "token", "_key", "-key", "apikey", "sig", "signature",
+		"credential", "credentials" };
 	for (unsigned i = 0; i < ARRAY_LEN(endings); i++) {
 		size_t len = strlen(endings[i]);
 		if ((size_t)(end - text) >= len && strncasecmp(end - len, endings[i], len) == 0)

@@ -17,7 +17,8 @@
 /* Does a name such as "ldapbindpasswd" or "AWS_SECRET_ACCESS_KEY" stand for a secret? */
 static bool names_secret(const char *name)
 {
-	static const char *const parts[] = { "password", "passwd", "passphrase", "secret" };
+	static const char *const parts[] = { "password", "passwd", "passphrase", "secret",
+		"accountkey" };
 	size_t len = strlen(name);
 	if (strcasecmp(name, "password_encryption") == 0)
 		return false;
