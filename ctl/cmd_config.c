@@ -11,6 +11,7 @@
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
 #include "ctl/ctl.h"
+#include "ctl/explain/text.h"
 #include "ctl/external.h"
 #include "ctl/diff.h"
 
@@ -173,10 +174,11 @@ static void show_diff(const char *before, const char *after)
 	}
 	for (const char *p = buf_str(&out); *p != '\0';) {
 		size_t n = strcspn(p, "\n");
-		const char *colour = *p == '+'	 ? "\033[32m"
-				     : *p == '-' ? "\033[31m"
-				     : *p == '@' ? "\033[36m"
-						 : "";
+		const char *colour = !text_has_colour(stdout) ? ""
+				     : *p == '+'	      ? "\033[32m"
+				     : *p == '-'	      ? "\033[31m"
+				     : *p == '@'	      ? "\033[36m"
+							      : "";
 		buf_addf(&shown, "%s%.*s%s\n", colour, (int)n, p,
 			colour[0] != '\0' ? "\033[0m" : "");
 		p += n + (p[n] == '\n');

@@ -172,6 +172,7 @@ static void flush_restart(struct ctl *c, const struct args *a)
 			printf("Success: flush scheduled restart for member %s\n", name);
 		else
 			choice_report(c, "flush scheduled restart", name, &ans);
+		(void)refusal_explain_access(name, &ans);
 		answer_done(&ans);
 	}
 	source_done(&ch.v);
@@ -190,6 +191,7 @@ static bool flush_at(struct ctl *c, const json_t *m)
 		printf("Failed: member=%s, status_code=%ld, (%s)\n", name, ans.status, ans.body);
 	else
 		(void)fprintf(stderr, "Warning: member %s: %s\n", name, ans.body);
+	(void)refusal_explain_access(name, &ans);
 	answer_done(&ans);
 	return ends;
 }

@@ -9,6 +9,7 @@
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
 #include "ctl/ctl.h"
+#include "ctl/explain/refusal.h"
 #include "ctl/groups.h"
 
 #define PATCH_WAIT_MS 40000
@@ -40,6 +41,7 @@ static void send_patch(struct ctl *c, const struct view *v, const json_t *body, 
 				continue;
 			answer_done(out);
 			rest_call(c, m, "PATCH", "/config", body, PATCH_WAIT_MS, out);
+			(void)refusal_explain_access(member_str(m, "name"), out);
 			if (out->status != 0)
 				return;
 		}

@@ -541,6 +541,18 @@ static void read_socket(struct ctl *c, const char *scope, struct view *v)
 		put_copy(v->leader, sizeof(v->leader), member_str(m, "name"));
 }
 
+/* Once in a run, because a command that waits reads again and again. */
+static void warn_of_old_state(const struct view *v)
+{
+	static bool warned;
+	const char *trouble = json_path_str(v->doc, "store_trouble");
+	if (warned || trouble == NULL || strstr(trouble, ": no answer ") == NULL)
+		return;
+	warned = true;
+	(void)fprintf(stderr, "Warning: the DCS does not respond to the agent of this node, so the "
+			      "state of the cluster may be outdated\n");
+}
+
 void source_read(struct ctl *c, const char *scope, struct view *v)
 {
 	memset(v, 0, sizeof(*v));
@@ -551,6 +563,7 @@ void source_read(struct ctl *c, const char *scope, struct view *v)
 		read_store(c, scope, v);
 	else
 		read_socket(c, scope, v);
+	warn_of_old_state(v);
 	if (v->members_omitted > 0)
 		(void)fprintf(stderr,
 			"Warning: only %zu members of cluster %s were read, and %u more are left "

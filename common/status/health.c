@@ -78,18 +78,19 @@ static const json_t *condition_with(const json_t *member, unsigned flags, enum e
 
 /* A member knows better than its key why it is not promoted: there its agent shows several causes
  * as the tag nofailover, and the wait for the last leader not at all. */
-static void correct_obstacles(const json_t *members)
+static void correct_obstacles(const json_t *members, const json_t *leader)
 {
 	static const enum entry_id obstacles[] = { CONDITION_DIVERGED, CONDITION_WATCHDOG_UNUSABLE,
 		CONDITION_INELIGIBLE_NOFAILOVER, CONDITION_INELIGIBLE_NOT_SYNCHRONOUS,
 		CONDITION_INELIGIBLE_LAG, CONDITION_INELIGIBLE_TIMELINE,
-		CONDITION_WAITS_FOR_LAST_LEADER, CONDITION_INELIGIBLE };
+		CONDITION_WAITS_FOR_LAST_LEADER, CONDITION_INELIGIBLE, CONDITION_DCS_UNREACHABLE,
+		CONDITION_EMBEDDED_ETCD_UNAVAILABLE, CONDITION_MEMBER_UNREACHABLE };
 	for (size_t i = 0; i < json_array_size(members); i++) {
 		json_t *m = json_array_get(members, i);
 		const json_t *own = NULL;
 		for (unsigned k = 0; own == NULL && k < ARRAY_LEN(obstacles); k++)
 			own = condition_with(m, 0, obstacles[k]);
-		if (own != NULL && !is_true(m, "holds_leader_key"))
+		if (own != NULL && m != leader && !is_true(m, "holds_leader_key"))
 			json_object_set(m, "failover_obstacle", (json_t *)own);
 	}
 }
@@ -147,6 +148,12 @@ static json_t *assess_writes(const json_t *status, const json_t *leader)
 		add_name(&text, leader);
 		return answer(json_false(), &text);
 	}
+	/* The member key of a host that has lost power says "running" until it expires. */
+	if (writes && is_true(leader, "unreachable")) {
+		buf_adds(&text, "unknown: the leader does not respond: ");
+		add_name(&text, leader);
+		return answer(json_null(), &text);
+	}
 	buf_adds(&text, writes ? "yes, on " : "no: ");
 	add_name(&text, leader);
 	if (!writes) {
@@ -171,8 +178,7 @@ static bool is_synchronous(const json_t *member)
 static bool is_candidate(const json_t *member, const json_t *leader)
 {
 	return member != leader && json_is_null(json_object_get(member, "failover_obstacle")) &&
-	       number(member, "failover_priority") > 0 && !is_true(member, "unreachable") &&
-	       condition_with(member, 0, CONDITION_DCS_UNREACHABLE) == NULL;
+	       number(member, "failover_priority") > 0;
 }
 
 /* The leader race is won by the highest LSN, and among equals by the highest priority. */
@@ -291,8 +297,8 @@ void status_assess(json_t *status)
 	const json_t *members = json_object_get(status, "members");
 	if (!is_true(status, "dcs.reachable"))
 		correct_leader(status);
-	correct_obstacles(members);
 	const json_t *leader = status_member(status, json_path_str(status, "leader"));
+	correct_obstacles(members, leader);
 	const json_t *best = best_candidate(members, leader);
 	json_t *conditions = all_conditions(members);
 	json_t *writes = assess_writes(status, leader);

@@ -5,12 +5,25 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/timestamp.h"
 #include "common/status/status.h"
 #include "ctl/explain/gather.h"
 #include "ctl/explain/text.h"
 
 #define AGE_MAX	     1000000
+#define DAY_US	     (86400 * 1000000LL)
 #define NAME_COLUMNS 24 /* a longer name shifts its own line only */
+
+/* A time of day that is still to come means yesterday. An empty list would read as "no events". */
+static int64_t in_the_past(const char *text, int64_t at_us)
+{
+	struct timestamp typed;
+	if (at_us <= clock_wall_us())
+		return at_us;
+	if (!timestamp_parse(text, TIMESTAMP_TYPED, &typed) || typed.has_date)
+		fail_usage("Invalid value for '--since': '%s' is in the future.", text);
+	return at_us - DAY_US;
+}
 
 /* "90s", "15m", "2h", "3d", or a point in time as --scheduled takes it. */
 static int64_t since_us_of(const char *text)
@@ -34,7 +47,7 @@ static int64_t since_us_of(const char *text)
 			   "time (2031-01-01T03:00, 03:00).",
 			text);
 	json_auto_t *time = json_string(iso);
-	return iso[0] != '\0' ? status_time_us(time) : clock_wall_us();
+	return iso[0] != '\0' ? in_the_past(text, status_time_us(time)) : clock_wall_us();
 }
 
 void events_print_one(const json_t *event, unsigned name_columns)

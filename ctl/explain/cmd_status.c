@@ -1,6 +1,9 @@
 /* pgregentctl status: the cluster on one screen, health first. The exit status is that of a Nagios
  * plugin. Part of pgregentctl. */
+#include <errno.h>
+#include <signal.h>
 #include <string.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "common/core/clock.h"
@@ -12,7 +15,7 @@
 #include "ctl/explain/text.h"
 #include "ctl/groups.h"
 
-enum { EXIT_OK, EXIT_WARNING, EXIT_CRITICAL };
+enum { EXIT_OK, EXIT_WARNING, EXIT_CRITICAL, EXIT_NO_READER = 128 + SIGPIPE };
 
 #define SCREEN_BYTES	(4 * 1024 * 1024)
 #define CELL_BYTES	1024
@@ -274,30 +277,52 @@ static json_t *gather_groups(struct ctl *c, const char *scope)
 	return all;
 }
 
+static void status_once(struct ctl *c, const char *scope, bool json, bool watched)
+{
+	json_auto_t *all = gather_groups(c, scope);
+	for (size_t i = 0; i < json_array_size(all); i++) {
+		int verdict = verdict_of(json_array_get(all, i));
+		c->status = verdict > c->status ? verdict : c->status;
+	}
+	if (watched && !json)
+		printf("%s", isatty(STDOUT_FILENO) ? "\033[H\033[2J" : "\n");
+	if (json)
+		text_print_json(groups_are_open(c) ? all : json_array_get(all, 0), watched);
+	for (size_t i = 0; !json && i < json_array_size(all); i++) {
+		printf("%s", i > 0 ? "\n" : "");
+		print_status(json_array_get(all, i));
+	}
+}
+
+/* An error ends a run of pgregentctl, and the agent may restart in the very incident that is
+ * watched. So each round is a child process, and only an error of the first one ends the command.
+ */
+static void status_watch(struct ctl *c, const char *scope, bool json, double interval)
+{
+	int64_t at_us = clock_monotonic_us();
+	for (bool first = true;; first = false) {
+		int status;
+		pid_t pid = fork();
+		if (pid == 0) {
+			status_once(c, scope, json, true);
+			_exit(fflush(stdout) == 0 ? EXIT_OK : EXIT_NO_READER);
+		}
+		if (pid < 0 || waitpid(pid, &status, 0) < 0)
+			fail("could not start a process: %s", strerror(errno));
+		c->status = WIFEXITED(status) ? WEXITSTATUS(status) : EXIT_NO_READER;
+		if (c->status == EXIT_NO_READER || (first && c->status != EXIT_OK))
+			return;
+		watch_sleep(interval, &at_us);
+	}
+}
+
 void cmd_status(struct ctl *c, const struct args *a)
 {
 	bool json = str_eq(args_value(a, "format"), "json");
 	double interval = status_interval(a);
-	int64_t at_us = clock_monotonic_us();
 	const char *scope = source_scope(c, a->word_count > 0 ? a->words[0] : NULL);
-	for (;;) {
-		json_auto_t *all = gather_groups(c, scope);
-		c->status = EXIT_OK;
-		for (size_t i = 0; i < json_array_size(all); i++) {
-			int verdict = verdict_of(json_array_get(all, i));
-			c->status = verdict > c->status ? verdict : c->status;
-		}
-		if (interval > 0 && !json)
-			printf("%s", isatty(STDOUT_FILENO) ? "\033[H\033[2J" : "\n");
-		if (json)
-			text_print_json(
-				groups_are_open(c) ? all : json_array_get(all, 0), interval > 0);
-		for (size_t i = 0; !json && i < json_array_size(all); i++) {
-			printf("%s", i > 0 ? "\n" : "");
-			print_status(json_array_get(all, i));
-		}
-		if (interval <= 0 || fflush(stdout) != 0)
-			return;
-		watch_sleep(interval, &at_us);
-	}
+	if (interval > 0)
+		status_watch(c, scope, json, interval);
+	else
+		status_once(c, scope, json, false);
 }

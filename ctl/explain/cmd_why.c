@@ -98,8 +98,24 @@ static const json_t *last_named(const json_t *events, enum entry_id id, const ch
 {
 	for (size_t i = json_array_size(events); i > 0; i--) {
 		const json_t *event = json_array_get(events, i - 1);
-		if (is_named(event, id) &&
-			(member == NULL || str_eq(member_str(event, "member"), member)))
+		if (is_named(event, id) && str_eq(member_str(event, "member"), member))
+			return event;
+	}
+	return NULL;
+}
+
+/* A primary that takes its expired leader key again is not promoted, and adds no row to /history.
+ */
+static const json_t *change_of(const json_t *events, const json_t *promotion)
+{
+	const char *leader = member_str(promotion, "new_leader");
+	for (size_t i = json_array_size(events); i > 0; i--) {
+		const json_t *event = json_array_get(events, i - 1);
+		bool later = time_of(promotion) != 0 &&
+			     time_of(event) > time_of(promotion) + AFTER_CHANGE_US;
+		if (is_named(event, EVENT_LEADER_CHANGED) && !later &&
+			(leader[0] == '\0' ||
+				str_eq(json_path_str(event, "fields.member"), leader)))
 			return event;
 	}
 	return NULL;
@@ -110,7 +126,7 @@ static void print_last_change(const json_t *status, const json_t *events)
 	static const char unhelpful[] = "no recovery target specified; ";
 	const json_t *history = json_object_get(status, "history");
 	const json_t *row = json_array_get(history, json_array_size(history) - 1);
-	const json_t *change = last_named(events, EVENT_LEADER_CHANGED, NULL);
+	const json_t *change = change_of(events, row);
 	const char *reason = member_str(row, "reason");
 	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
 	if (row == NULL)
@@ -251,6 +267,17 @@ static void print_retention(const json_t *member)
 		text_paragraph(COLOUR_NONE, "WAL kept:", INDENT, buf_str(&text));
 }
 
+static void print_replay_lag(const json_t *member)
+{
+	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
+	json_int_t bytes = json_integer_value(json_object_get(member, "replay_lag_bytes"));
+	if (bytes <= 0)
+		return;
+	text_of_bytes(bytes, &text);
+	buf_adds(&text, " of the received WAL is not replayed yet");
+	text_paragraph(COLOUR_NONE, "Replay:", INDENT, buf_str(&text));
+}
+
 static void why_member(const json_t *status, const json_t *events, const json_t *member)
 {
 	const char *name = member_str(member, "name"), *upstream = member_str(member, "upstream");
@@ -264,6 +291,7 @@ static void why_member(const json_t *status, const json_t *events, const json_t 
 	if (member_str(member, "decision")[0] != '\0')
 		text_paragraph(COLOUR_NONE, "Decision:", INDENT, member_str(member, "decision"));
 	print_work(member);
+	print_replay_lag(member);
 	print_retention(member);
 	if (!str_eq(name, json_path_str(status, "leader")) &&
 		json_is_null(json_object_get(member, "failover_obstacle")))
@@ -278,6 +306,40 @@ static void why_member(const json_t *status, const json_t *events, const json_t 
 		events_print_one(race, 1);
 	}
 	print_recent_trouble(status, events, name);
+}
+
+/* A member without a key is known by its event or by its replication slot. False: by neither. */
+static bool why_absent(const json_t *status, const json_t *events, const char *name)
+{
+	const json_t *left = NULL, *missing = NULL;
+	char slot[LIMIT_SLOT_NAME];
+	size_t index;
+	json_t *item;
+	str_slot_name(name, slot);
+	json_array_foreach(events, index, item)
+	{
+		if (is_named(item, EVENT_MEMBER_LEFT) &&
+			str_eq(json_path_str(item, "fields.member"), name))
+			left = item;
+	}
+	json_array_foreach(json_object_get(status, "conditions"), index, item)
+	{
+		if (is_named(item, CONDITION_MEMBER_MISSING) &&
+			str_eq(json_path_str(item, "fields.slot"), slot))
+			missing = item;
+	}
+	if (left == NULL && missing == NULL)
+		return false;
+	text_print(COLOUR_BOLD, "Member ");
+	text_print(COLOUR_BOLD, name);
+	text_paragraph(COLOUR_NONE, ": ", 0,
+		"it has no key in the DCS, because its agent is stopped or cannot reach the DCS");
+	printf("\n");
+	if (missing != NULL)
+		text_print_condition(status, missing);
+	else
+		events_print_one(left, 1);
+	return true;
 }
 
 /* ---- words ---- */
@@ -332,7 +394,7 @@ static void why_live(struct ctl *c, const char *cluster, const char *word)
 		why_member(status, events, member);
 	else if (word == NULL || str_eq(word, json_path_str(status, "scope")))
 		why_cluster(status, events);
-	else
+	else if (!why_absent(status, events, word))
 		fail_unknown(status, word);
 	source_close(c);
 	*c = (struct ctl){ .prog = c->prog,

@@ -29,6 +29,12 @@ static void PRINTF(2, 3) print_line(const char *label, const char *fmt, ...)
 	(void)fprintf(stderr, "%-8s%s\n", label, buf_str(&shown));
 }
 
+/* No response, or one to an invalid request: the member's conditions are not the cause. */
+static bool has_no_other_reason(const struct answer *a)
+{
+	return a->status == 0 || a->status == 400 || a->status == 422;
+}
+
 static void print_entry(const char *member, const json_t *entry)
 {
 	print_line("Reason:", "%s: %s", member, member_str(entry, "message"));
@@ -118,7 +124,7 @@ static void print_why(const struct ctl *c, const char *name)
 }
 
 /* True: the request was refused before it reached the worker, so no event is about it. */
-static bool explain_access(const char *name, const struct answer *a)
+bool refusal_explain_access(const char *name, const struct answer *a)
 {
 	if (a != NULL && a->status == 401) {
 		print_line("Reason:",
@@ -254,12 +260,13 @@ void refusal_explain_handover(struct ctl *c, const struct refusal *r, const char
 {
 	/* The response on logical slots or on a transaction has the reason and the option already.
 	 */
-	if (r->answer->status == 0 || strstr(r->answer->body, "--allow-slot-loss") != NULL ||
+	if (has_no_other_reason(r->answer) ||
+		strstr(r->answer->body, "--allow-slot-loss") != NULL ||
 		strstr(r->answer->body, "--terminate-transactions") != NULL)
 		return;
 	json_auto_t *status = fetch(c, r->member, "/pgregent/status", "members");
 	const char *name = json_path_str(status, "observer");
-	if (name == NULL || explain_access(name, r->answer))
+	if (name == NULL || refusal_explain_access(name, r->answer))
 		return;
 	json_auto_t *events = events_since(c, r);
 	unsigned count = print_events(name, events, EVENT_SWITCHOVER_REFUSED, 1);
@@ -359,12 +366,12 @@ static void explain_failure(struct ctl *c, const struct refusal *r, const json_t
 
 void refusal_explain(struct ctl *c, const struct refusal *r)
 {
-	if (r->answer != NULL && r->answer->status == 0)
+	if (r->answer != NULL && has_no_other_reason(r->answer))
 		return;
 	const char *text = r->answer != NULL && r->answer->body != NULL ? r->answer->body : "";
 	json_auto_t *report = fetch(c, r->member, "/pgregent/member", "conditions");
 	const char *name = json_path_str(report, "name");
-	if (name == NULL || explain_access(name, r->answer))
+	if (name == NULL || refusal_explain_access(name, r->answer))
 		return;
 	if (strstr(text, "conditions are not satisfied") != NULL) {
 		explain_restart_conditions(report, r->body);

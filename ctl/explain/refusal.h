@@ -19,3 +19,5 @@ json_t *refusal_report_before(struct ctl *c, const json_t *member);
 void refusal_explain_handover(struct ctl *c, const struct refusal *r, const char *candidate);
 /* For restart, reinit and reload. answer NULL: the operation was accepted, and failed later. */
 void refusal_explain(struct ctl *c, const struct refusal *r);
+/* For status 401 and 403. False: the response is another one. */
+bool refusal_explain_access(const char *name, const struct answer *a);

@@ -50,7 +50,7 @@ static const struct section sections[] = {
 	SECTION("pooler.", "pooler", .says = "See [pooler.md](pooler.md)."),
 	SECTION("backup.", "backup", .says = "See [backup.md](backup.md)."),
 	SECTION("watchdog.", "watchdog"),
-	SECTION("tags.", "tags", .says = "Other keys are yours; all are published in the store."),
+	SECTION("tags.", "tags", .says = "Other keys are yours; all are published in the DCS."),
 	SECTION("", "The member"),
 };
 
@@ -162,7 +162,7 @@ static void print_section(const struct section *s)
 	printf("\n## %s\n\n", s->title);
 	if (s->says != NULL)
 		printf("%s\n\n", s->says);
-	puts("| key | value | default | in force | meaning |\n| --- | --- | --- | --- | --- |");
+	puts("| key | value | default | takes effect | meaning |\n| --- | --- | --- | --- | --- |");
 	for (unsigned i = 0; i < count; i++) {
 		if (rows[i]->about->says[0] != '\0')
 			print_row(s, rows[i]);
@@ -181,8 +181,8 @@ static void print_section(const struct section *s)
 
 int main(void)
 {
-	puts("# Settings\n\nEvery key of the configuration file, and when a change of it is in "
-	     "force. Printed from the code by "
+	puts("# Settings\n\nEvery key of the configuration file, and when a change of it takes "
+	     "effect. Printed from the code by "
 	     "`make docs`. How files are\nread and checked: [configuration.md](configuration.md).");
 	print_section(&sections[ARRAY_LEN(sections) - 1]);
 	for (unsigned i = 0; i + 1 < ARRAY_LEN(sections); i++)

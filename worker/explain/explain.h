@@ -109,6 +109,7 @@ void decision_fields(const struct explain *ex, const char *decision,
 /* vitals.c */
 void vitals_follow(struct explain *ex); /* takes a sample if one is due */
 void vitals_ask(struct explain *ex);
+bool explain_delays_replay(const struct server *srv); /* by recovery_min_apply_delay */
 void detect_vitals(struct explain *ex);
 
 /* report.c. False: the request is of another kind. */

@@ -117,7 +117,7 @@ static const char *state_of(const struct explain *ex, char note[static HA_NOTE_L
 }
 
 /* Before version 12 the setting is in recovery.conf, where no query shows it. */
-static bool delays_replay(const struct server *srv)
+bool explain_delays_replay(const struct server *srv)
 {
 	static const char name[] = "recovery_min_apply_delay";
 	const struct pg_sql *f = &srv->probe.facts;
@@ -155,7 +155,8 @@ static void add_postgres(const struct explain *ex, json_t *out)
 		out, "server_version", f->valid ? json_integer(f->server_version) : json_null());
 	json_object_set_new(out, "installed_server_version",
 		installed_version(srv) != 0 ? json_integer(installed_version(srv)) : json_null());
-	json_object_set_new(out, "replay_delayed", json_boolean(standby && delays_replay(srv)));
+	json_object_set_new(
+		out, "replay_delayed", json_boolean(standby && explain_delays_replay(srv)));
 	json_object_set_new(out, "reloading", json_boolean(upkeep_reloading(srv)));
 	json_object_set_new(out, "standbys", standbys_of(ex->store->c, f));
 	json_object_set_new(out, "slots", slots_of(f));

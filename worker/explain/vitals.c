@@ -5,12 +5,13 @@
 #include "common/ext/json.h"
 #include "worker/explain/explain.h"
 
-#define QUERY_MS	3000
-#define INTERVAL_CYCLES 6
-#define RELOAD_CYCLES	3 /* the files are written and read some time after the change */
-#define CLIENTS_PERCENT 95
-#define XID_AGE_WARNING 1600000000 /* where VACUUM enters its failsafe mode */
-#define XID_AGE_LIMIT	2144000000
+#define QUERY_MS	 3000
+#define INTERVAL_CYCLES	 6
+#define RELOAD_CYCLES	 3 /* the files are written and read some time after the change */
+#define CLIENTS_PERCENT	 95
+#define REPLAY_LAG_BYTES (128LL * 1024 * 1024) /* seconds of replay on ordinary hardware */
+#define XID_AGE_WARNING	 1600000000	       /* where VACUUM enters its failsafe mode */
+#define XID_AGE_LIMIT	 2144000000
 
 /* pg_file_settings also reports a valid value that needs a restart as an error. The value of a
  * string setting is left out, because it may be a secret. */
@@ -37,7 +38,7 @@ static const char query[] =
 	"'failed_wal', CASE WHEN last_failed_time > COALESCE(last_archived_time, '-infinity')"
 	" THEN last_failed_wal END) FROM pg_catalog.pg_stat_archiver),"
 	"'hba', (SELECT pg_catalog.json_build_object('line', line_number, 'error', error)"
-	" FROM pg_catalog.pg_hba_file_rules WHERE error IS NOT NULL OR type IS NULL LIMIT 1),"
+	" FROM pg_catalog.pg_hba_file_rules WHERE type IS NULL LIMIT 1),"
 	"'setting', (SELECT pg_catalog.json_build_object('error', error, 'place',"
 	" pg_catalog.concat(f.name, (SELECT ' = ' || pg_catalog.quote_literal(f.setting)"
 	" FROM pg_catalog.pg_settings s WHERE s.vartype <> 'string'"
@@ -132,6 +133,20 @@ static void detect_primary(struct explain *ex, const json_t *sample)
 			.limit = XID_AGE_LIMIT);
 }
 
+static void detect_replay(struct explain *ex, const json_t *sample)
+{
+	const struct pg_sql *f = &ex->server->probe.facts;
+	int64_t bytes = (int64_t)(pg_sql_position(f) - f->replay_lsn);
+	if (json_path_str(sample, "replay_wait") != NULL)
+		condition_holds(&ex->conditions, CONDITION_REPLAY_BLOCKED,
+			.reason = json_path_str(sample, "replay_wait"), .bytes = bytes,
+			.setting = json_path_str(sample, "standby_delay"));
+	else if (bytes > REPLAY_LAG_BYTES && !f->replay_paused &&
+		 !explain_delays_replay(ex->server))
+		condition_holds(&ex->conditions, CONDITION_REPLAY_LAGS, .bytes = bytes,
+			.limit_bytes = REPLAY_LAG_BYTES);
+}
+
 void detect_vitals(struct explain *ex)
 {
 	struct conditions *cs = &ex->conditions;
@@ -145,11 +160,8 @@ void detect_vitals(struct explain *ex)
 	detect_archiving(ex, sample);
 	if (!f->in_recovery)
 		detect_primary(ex, sample);
-	else if (json_path_str(sample, "replay_wait") != NULL)
-		condition_holds(cs, CONDITION_REPLAY_BLOCKED,
-			.reason = json_path_str(sample, "replay_wait"),
-			.bytes = (int64_t)(pg_sql_position(f) - f->replay_lsn),
-			.setting = json_path_str(sample, "standby_delay"));
+	else
+		detect_replay(ex, sample);
 	if (number(sample, "clients") * 100 >= number(sample, "client_limit") * CLIENTS_PERCENT)
 		condition_holds(cs, CONDITION_CONNECTIONS_NEARLY_EXHAUSTED,
 			.count = number(sample, "clients"),

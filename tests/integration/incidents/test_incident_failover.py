@@ -68,6 +68,7 @@ def test_an_earlier_failover_and_a_refused_switchover(make):
     op.recorded("switchover_requested", "switchover_refused")
 
     op.finds("member_missing", None, "member n0 has left", "Start the agent on that node")
+    op.reads("why n0 is gone", "^Member n0: it has no key in the DCS", "To do: +Start the agent on that node", args=["n0"])
     n0.start()
     op.all_clear()
 

@@ -1,13 +1,16 @@
 """A healthy cluster reports nothing, and what an unhealthy one reports outlasts the agent's processes."""
 import os
+import pathlib
 import re
 import signal
+import subprocess
+import time
 
 import pytest
 
 from cluster import WriteProbe
 from incidents import BOUND, Operator, start, stop
-from util import wait_until
+from util import program, wait_until
 
 AGENT_TROUBLE = re.compile(r"^[\d-]+ [\d:]+,\d+ (?:WARNING|ERROR|CRITICAL)\b.*", re.M)
 
@@ -57,6 +60,27 @@ def test_events_and_conditions_outlast_a_restart_of_the_agent(make):
     after = op.events()
     assert after[:len(events)] == events
     assert [e["name"] for e in after if e["name"].startswith("agent_")] == ["agent_started", "agent_stopping", "agent_started"]
+
+
+def test_a_watch_outlasts_the_agent_and_since_looks_back(make):
+    c, op = start(make, 1)
+    n0 = c.members[0]
+    log = pathlib.Path(c.base, "watch.log")
+    with log.open("w") as out:
+        watch = subprocess.Popen([program("pgregentctl"), "status", "--interval", "1"], stdout=out, stderr=out,
+                                 env={"RUNTIME_DIRECTORY": n0.run, "HOME": c.base})
+    try:
+        wait_until(lambda: "Writes:     yes" in log.read_text(), BOUND, "the first status")
+        stop(n0)
+        wait_until(lambda: "does not run" in log.read_text(), BOUND, "the error")
+        n0.start()
+        wait_until(lambda: "Writes:     yes" in log.read_text().rpartition("does not run")[2], BOUND, "a status after the restart")
+    finally:
+        watch.kill()
+        watch.wait()
+    assert "agent_started" in op.ok("events", "--since", time.strftime("%H:%M", time.localtime(time.time() + 3600)))
+    r = op.run("events", "--since", "2099-01-01T03:00")
+    assert r.returncode != 0 and b"is in the future" in r.stderr
 
 
 @pytest.mark.parametrize("dcs", [{}, {"synchronous_mode": True}], ids=["async", "sync"])

@@ -13,15 +13,16 @@ from util import run_pg, wait_until
 from wal_space import MB, SEGMENT, set_config, write_segment
 
 HBA = ["local all all trust", "host all all 127.0.0.1/32 trust", "host replication all 127.0.0.1/32 trust"]
+NEVER_MATCHES = "hostssl all all 10.0.0.0/8 md5"  # ssl is off; PostgreSQL shows an error for the rule, and loads the file
 ARCHIVE = {"archive_mode": "on", "archive_command": "while [ -e ../archive.hangs ]; do sleep 0.1; done"}
 FUTURE = "2099-01-01T03:00:00+00:00"
 
 
 def mistakes_in_the_configuration(c, op):
     n0, n1 = c.members
-    set_config(c, postgresql={"pg_hba": HBA + ["host all all 10.0.0.0/8 scram-sha256"]})
+    set_config(c, postgresql={"pg_hba": HBA + [NEVER_MATCHES, "host all all 10.0.0.0/8 scram-sha256"]})
     op.finds("hba_invalid", n0, r'line \d+: invalid authentication method "scram-sha256"', "Do not restart")
-    set_config(c, postgresql={"pg_hba": HBA})
+    set_config(c, postgresql={"pg_hba": HBA + [NEVER_MATCHES]})
     op.gone("hba_invalid")
 
     with open(n1.dir + "/data/postgresql.auto.conf", "a") as f:

@@ -63,6 +63,17 @@ def test_replicas_that_cannot_log_in(make):
     c.wait_followed(n0, BOUND)
 
 
+def test_a_replica_that_replays_slowly(make):
+    c, op = start(make, 2)
+    n0, n1 = c.members
+    with frozen(pid_of(n1, "startup")):
+        for _ in range(10):
+            n0.sql("SELECT pg_logical_emit_message(true, 'it', ''), pg_switch_wal()")
+        op.finds("replay_lags", n1, r"has received 1\d\d(\.\d)? MB of WAL that it has not replayed", "disk", args=["n1"])
+        assert "MB of the received WAL is not replayed yet" in op.last
+    op.all_clear()
+
+
 def test_replicas_that_fall_behind(make):
     c, op = start(make, 3, postgresql=settings({"max_standby_streaming_delay": -1, "wal_sender_timeout": 0}))
     n0, n1, n2 = c.members

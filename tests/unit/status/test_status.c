@@ -52,6 +52,9 @@ static const struct row {
 		.failover = "no: too few quorum standbys" },
 	{ "commits wait", "a", LEADER(CONDITION("strict_without_standby")), REPLICA(9000000, ""),
 		.level = "critical", .writes = "no: a: commits wait" },
+	{ "cut off from the embedded etcd", "a", LEADER(""),
+		REPLICA(9000000, OURS CONDITION("embedded_etcd_unavailable")), .level = "critical",
+		.failover = "no: no replica can" },
 	{ "no leader", NULL, REPLICA(9000000, ""), .level = "critical",
 		.writes = "no: the cluster has no leader" },
 	{ "alone", "a", LEADER(""), .level = "warning",
@@ -138,6 +141,18 @@ static void test_an_unreachable_member_is_no_candidate(void **state)
 	expect_start("unreachable", status, "health.failover.text", "yes, c would");
 	expect_start("unreachable", json_array_get(json_object_get(status, "conditions"), 0),
 		"name", "member_unreachable");
+	expect_start("unreachable", status_member(status, "b"), "failover_obstacle.name",
+		"member_unreachable");
+}
+
+static void test_an_unreachable_leader_is_not_said_to_write(void **state)
+{
+	(void)state;
+	json_auto_t *status = status_of(&rows[0]);
+	status_mark_unreachable(status, "a", "timed out");
+	status_assess(status);
+	expect_start("lost leader", status, "health.writes.text", "unknown: the leader does not");
+	expect_start("lost leader", status, "health.level", "critical");
 }
 
 /* A placeholder that names no field is rendered as a question mark. */
@@ -178,6 +193,7 @@ int main(void)
 		cmocka_unit_test(test_health),
 		cmocka_unit_test(test_without_the_dcs_only_a_report_names_the_leader),
 		cmocka_unit_test(test_an_unreachable_member_is_no_candidate),
+		cmocka_unit_test(test_an_unreachable_leader_is_not_said_to_write),
 		cmocka_unit_test(test_every_entry_is_complete),
 		cmocka_unit_test(test_names_stay_text),
 	};
