@@ -6,6 +6,7 @@
 
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/cluster.h"
 #include "ctl/groups.h"
 
 #define IDENTITY_WAIT_MS 5000 /* a member waits 2 s for a PostgreSQL that hangs */
@@ -91,7 +92,7 @@ void choice_report(struct ctl *c, const char *what, const char *name, const stru
 }
 
 /* A member that does not answer is reported by the command itself. */
-bool choice_reaches(struct ctl *c, const char *what, const json_t *member)
+bool choice_reaches(struct ctl *c, const char *what, const char *scope, const json_t *member)
 {
 	struct answer ans;
 	const char *name = member_str(member, "name");
@@ -99,11 +100,14 @@ bool choice_reaches(struct ctl *c, const char *what, const json_t *member)
 	json_auto_t *doc = ans.status != 0 ? json_read(ans.body, strlen(ans.body), NULL) : NULL;
 	answer_done(&ans);
 	const char *who = json_path_str(doc, "patroni.name");
-	if (who == NULL || str_eq(who, name))
+	const char *its_scope = json_path_str(doc, "patroni.scope");
+	bool foreign = its_scope != NULL && !cluster_scope_same(its_scope, scope);
+	if (who == NULL || (str_eq(who, name) && !foreign))
 		return true;
-	printf("Failed: %s for member %s, member %s responds at its address %s; correct "
+	printf("Failed: %s for member %s, member %s%s%s responds at its address %s; correct "
 	       "restapi.connect_address of %s\n",
-		what, name, who, member_str(member, "api_url"), name);
+		what, name, who, foreign ? " of cluster " : "", foreign ? its_scope : "",
+		member_str(member, "api_url"), name);
 	c->status = 1;
 	return false;
 }

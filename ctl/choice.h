@@ -22,6 +22,6 @@ void choice_confirm(const struct choice *ch, const char *action, const char *at)
 const char *choice_role(const struct args *a); /* --role, "any" without it */
 /* Call before a command that stops or deletes something. Prints the reason and fails the run when
  * another member answers at this member's address. */
-bool choice_reaches(struct ctl *c, const char *what, const json_t *member);
+bool choice_reaches(struct ctl *c, const char *what, const char *scope, const json_t *member);
 /* A member that cannot be reached does not hold up the others, but the run has failed. */
 void choice_report(struct ctl *c, const char *what, const char *name, const struct answer *ans);

@@ -42,11 +42,12 @@ void cmd_reload(struct ctl *c, const struct args *a)
 }
 
 /* True: it has begun. */
-static bool reinit_one(struct ctl *c, const struct args *a, const json_t *m, bool force)
+static bool reinit_one(
+	struct ctl *c, const struct args *a, const char *scope, const json_t *m, bool force)
 {
 	struct answer ans;
 	const char *name = member_str(m, "name");
-	if (!choice_reaches(c, "reinitialize", m))
+	if (!choice_reaches(c, "reinitialize", scope, m))
 		return false;
 	json_t *body = json_object();
 	(void)json_object_set_new(body, "force", json_boolean(force));
@@ -64,7 +65,7 @@ static bool reinit_one(struct ctl *c, const struct args *a, const json_t *m, boo
 	bool busy = ans.status != 0 && str_ends(ans.body, " already in progress");
 	answer_done(&ans);
 	if (busy && !force && prompt_confirm("Do you want to cancel it and reinitialize anyway?"))
-		return reinit_one(c, a, m, true);
+		return reinit_one(c, a, scope, m, true);
 	return begun;
 }
 
@@ -148,7 +149,7 @@ void cmd_reinit(struct ctl *c, const struct args *a)
 		choice_confirm(&ch, "reinitialize", NULL);
 	int64_t asked_ms = clock_boot_ms();
 	for (unsigned i = 0; i < ch.count; i++)
-		if (reinit_one(c, a, ch.members[i], ch.force))
+		if (reinit_one(c, a, ch.v.scope, ch.members[i], ch.force))
 			at[i] = REINIT_GOES_ON;
 	if (args_has(a, "wait"))
 		wait_reinit(c, &ch, at, asked_ms);

@@ -135,7 +135,7 @@ static enum outcome restart_one(
 	struct answer ans;
 	const char *name = member_str(m, "name");
 	enum outcome result = RESTART_DONE;
-	if (!choice_reaches(c, "restart", m))
+	if (!choice_reaches(c, "restart", ch->v.scope, m))
 		return RESTART_FAILED;
 	if (scheduled && ch->force && json_truthy(json_object_get(m, "scheduled_restart"))) {
 		rest_call(c, m, "DELETE", "/restart", NULL, SHORT_WAIT_MS, &ans);

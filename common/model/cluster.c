@@ -153,3 +153,21 @@ void cluster_free(struct cluster *c)
 	free(c->groups);
 	free_keys(c);
 }
+
+static const char *last_part(const char *scope, size_t *out_len)
+{
+	size_t end = strlen(scope);
+	while (end > 0 && scope[end - 1] == '/')
+		end--;
+	const char *slash = memrchr(scope, '/', end), *begin = slash != NULL ? slash + 1 : scope;
+	*out_len = (size_t)(scope + end - begin);
+	return begin;
+}
+
+bool cluster_scope_same(const char *a, const char *b)
+{
+	size_t a_len, b_len;
+	a = last_part(a, &a_len);
+	b = last_part(b, &b_len);
+	return a_len == b_len && memcmp(a, b, a_len) == 0;
+}

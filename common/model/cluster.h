@@ -179,3 +179,6 @@ bool cluster_sync_matches(const struct cluster *c, const char *name);
 bool cluster_sync_is_voter(const struct cluster *c, const char *name);
 struct cluster *cluster_new(void); /* empty; NULL without memory */
 void cluster_free(struct cluster *c);
+/* Two members may divide the same path in the DCS differently between namespace and scope, so only
+ * the last part of each scope is compared. */
+bool cluster_scope_same(const char *a, const char *b);

@@ -31,8 +31,15 @@ const char *upstream_named(
 	return from;
 }
 
+bool upstream_is_broken(const struct member *m)
+{
+	return str_starts(m->replication_state, "diverged") ||
+	       str_ends(m->replication_state, "reinit needed");
+}
+
 bool upstream_is_down(const struct cluster *c, const char *from)
 {
 	const struct member *m = cluster_member_peek(c, from);
-	return m != NULL && m->state[0] != '\0' && !str_eq(m->state, "running");
+	return m != NULL &&
+	       ((m->state[0] != '\0' && !str_eq(m->state, "running")) || upstream_is_broken(m));
 }

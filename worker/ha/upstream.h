@@ -11,5 +11,8 @@ const char *upstream_named(
 /* Does that circle exist? */
 bool upstream_is_circle(
 	const struct cluster *c, const char *leader, const char *name, const char *from);
-/* The member exists, and its key says that PostgreSQL does not run there. */
+/* Its key has a note of ha_replication_note(): PostgreSQL may run, but with old or diverged data.
+ */
+bool upstream_is_broken(const struct member *m);
+/* The member exists, and its key says that PostgreSQL does not run there, or is broken. */
 bool upstream_is_down(const struct cluster *c, const char *from);

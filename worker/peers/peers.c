@@ -136,7 +136,9 @@ static void on_position(const struct http_reply *r, void *arg)
 		json_auto_t *doc = own ? json_read(r->body, r->len, &err) : NULL;
 		/* After a copied connect_address, one member's vote would count twice (S5). */
 		const char *who = json_path_str(doc, "patroni.name");
-		bool other = who != NULL && !str_eq(who, p->name);
+		const char *scope = json_path_str(doc, "patroni.scope");
+		bool other = (who != NULL && !str_eq(who, p->name)) ||
+			     (scope != NULL && !cluster_scope_same(scope, q->ps->g->welcome.scope));
 		if (json_is_object(doc) && !other)
 			read_peer(p, doc);
 		if (!p->answered) {

@@ -3,11 +3,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "worker/ha/upstream.h"
 #include "worker/postgres/operations/identify.h"
 #include "worker/requests/parts.h"
 #include "worker/server/task.h"
@@ -27,12 +29,28 @@ struct reinit_check {
 	int64_t until_ms;
 };
 
+static const json_t *methods_of(const struct pgctx *p)
+{
+	const json_t *methods = json_object_get(p->pg, "create_replica_methods");
+	return json_array_size(methods) > 0 ? methods
+					    : json_object_get(p->pg, "create_replica_method");
+}
+
+/* A bare name is looked up in PATH by the supervisor, and is not checked here. */
+static bool lacks_basebackup(const struct pgctx *p, bool from_leader, char out[static LIMIT_PATH])
+{
+	for (size_t i = 0; !from_leader && i < json_array_size(methods_of(p)); i++) {
+		if (!str_eq(json_string_value(json_array_get(methods_of(p), i)), "basebackup"))
+			return false;
+	}
+	return pgctx_program(p, "pg_basebackup", out, LIMIT_PATH) && out[0] == '/' &&
+	       access(out, X_OK) < 0;
+}
+
 /* A method with no_leader works without a replication connection. */
 static bool needs_login(const struct pgctx *p, bool from_leader)
 {
-	const json_t *methods = json_object_get(p->pg, "create_replica_methods");
-	if (json_array_size(methods) == 0)
-		methods = json_object_get(p->pg, "create_replica_method");
+	const json_t *methods = methods_of(p);
 	for (size_t i = 0; !from_leader && i < json_array_size(methods); i++) {
 		const char *name = json_string_value(json_array_get(methods, i));
 		if (name != NULL && !str_eq(name, "basebackup") &&
@@ -57,7 +75,7 @@ static void list_sources(struct reinit_check *c)
 	c->source_count = 0;
 	for (unsigned i = 0; !c->from_leader && i < cluster->member_count; i++) {
 		const struct member *m = &cluster->members[i];
-		if (m->tags.clonefrom && str_eq(m->state, "running") &&
+		if (m->tags.clonefrom && str_eq(m->state, "running") && !upstream_is_broken(m) &&
 			!str_eq(m->name, c->rq->g->welcome.name) &&
 			!str_eq(m->name, cluster->leader))
 			add_source(c, m->name);
@@ -74,6 +92,19 @@ static void log_in(struct reinit_check *c)
 		co_wake(&c->co, co_ticket(&c->co), false, "connection parameters are too long");
 }
 
+/* What would make the copy fail although the login works. NULL: nothing. */
+static const char *obstacle_of_source(const struct reinit_check *c)
+{
+	const struct cluster *cluster = c->rq->store->c;
+	const struct member *source = cluster_member_peek(cluster, c->sources[c->at].name);
+	const struct member *self = cluster_member_peek(cluster, c->rq->g->welcome.name);
+	if (source != NULL && self != NULL && str_eq(source->conn_url, self->conn_url))
+		return "its postgresql.connect_address is the same as this member's";
+	if (PQntuples(c->co.res) == 1 && !str_eq(PQgetvalue(c->co.res, 0, 0), cluster->init))
+		return "the server at its postgresql.connect_address belongs to another cluster";
+	return NULL;
+}
+
 static void check_step(struct co *co)
 {
 	struct reinit_check *c = (struct reinit_check *)co;
@@ -81,9 +112,11 @@ static void check_step(struct co *co)
 	for (c->at = 0;; c->at++) {
 		log_in(c);
 		CO_WAIT(co);
-		if (co->ok || c->at + 1 == c->source_count ||
-			clock_boot_ms() + LOGIN_MS > c->until_ms)
-			CO_RETURN(co, co->ok, "%s", co->note);
+		const char *obstacle = co->ok ? obstacle_of_source(c) : co->note;
+		if (obstacle == NULL)
+			CO_RETURN(co, true, "the source can be copied");
+		if (c->at + 1 == c->source_count || clock_boot_ms() + LOGIN_MS > c->until_ms)
+			CO_RETURN(co, false, "%s", obstacle);
 	}
 	CO_END(co);
 }
@@ -124,6 +157,15 @@ void requests_reinit_checked(struct requests *rq, uint64_t id, bool force, bool 
 	if (c == NULL || co_busy(&c->co)) {
 		requests_answer(rq, id, 503, API_TEXT,
 			c == NULL ? "out of memory" : "reinitialize already in progress");
+		return;
+	}
+	char program[LIMIT_PATH], text[LIMIT_PATH + 100];
+	if (lacks_basebackup(&rq->server->pg, from_leader, program)) {
+		snprintf(text, sizeof(text),
+			"%s is not installed, can not reinitialize; the data directory is "
+			"untouched",
+			program);
+		requests_answer(rq, id, 503, API_TEXT, text);
 		return;
 	}
 	c->rq = rq;

@@ -39,6 +39,43 @@ def test_a_copied_connect_address_and_an_unknown_synchronous_mode(make):
     wait_until(lambda: "it is treated as off, so replication is asynchronous" in n0.proc.text(), 20, "the leader warns")
 
 
+def test_a_reinit_that_cannot_copy_deletes_nothing(make):
+    c = make(n=2)
+    n0, n1 = c.members
+    postmaster = n1.postmaster()
+
+    def refused(why):
+        code, text = n1.status("/reinitialize", "POST", {}, 30)
+        assert code == 503 and why in text and "the data directory is untouched" in text, text
+    reload_with(n0, "connect_address: 127.0.0.1:%d" % n0.pg, "connect_address: 127.0.0.1:%d" % n1.pg)
+    c.wait_listed(n1, lambda row: row["port"] == n1.pg)
+    refused("postgresql.connect_address is the same as this member's")
+    reload_with(n1, "  bin_dir:", "  bin_name: {pg_basebackup: not-installed}\n  bin_dir:")
+    wait_until(lambda: "not-installed is not installed" in n1.status("/reinitialize", "POST", {}, 30)[1], 20, "the program is missed")
+    assert n1.postmaster() == postmaster
+
+
+@pytest.mark.etcd3
+def test_a_namesake_in_another_cluster_is_left_alone(make):
+    c = make(n=2)
+    n1 = c.members[1]
+    c.store.ctl("put", "/service/staging/members/n1", c.store.get("members/n1"))
+    postmaster = n1.postmaster()
+    r = Ctl(c).run("restart", "staging", "n1", "--force")
+    assert r.returncode == 1 and b"member n1 of cluster it responds at its address" in r.stdout, r
+    assert n1.postmaster() == postmaster
+
+
+def test_strict_mode_alone_is_pointed_out(make):
+    ctl = Ctl(make(n=1))
+    warning = b"has no effect without synchronous_mode"
+    r = ctl.run("edit-config", "--force", "-s", "synchronous_mode_strict=true")
+    assert warning in r.stdout + r.stderr
+    ctl.ok("edit-config", "--force", "-s", "synchronous_mode=true", "-s", "synchronous_mode_strict=false")
+    r = ctl.run("edit-config", "--force", "-s", "synchronous_mode_strict=true")
+    assert r.returncode == 0 and warning not in r.stdout + r.stderr
+
+
 @pytest.mark.parametrize("section, warns", [
     ("listen: '0.0.0.0:8008'", True),
     ("listen: '[::]:8008'", True),
