@@ -182,6 +182,19 @@ static void on_created(
 	turn_want(srv->g, "slot created"); /* standbys wait for its position in /status */
 }
 
+/* /status has a position for the slot, so a consumer may have used it on the last primary. */
+static void warn_of_gap(const struct server *srv, const struct slot_wanted *want)
+{
+	char from[20], to[20];
+	str_from_lsn(want->lsn, from);
+	str_from_lsn(pg_sql_position(&srv->probe.facts), to);
+	log_warning("logical replication slot %s does not exist on this primary, and is created "
+		    "again: its consumer gets no error, but misses the changes from %s to about "
+		    "%s. Give "
+		    "the consumer a new snapshot",
+		want->name, from, to);
+}
+
 static void create_one(struct server *srv, const struct slots_plan *plan)
 {
 	struct err err = ERR_INIT;
@@ -190,6 +203,8 @@ static void create_one(struct server *srv, const struct slots_plan *plan)
 		if (!want->logical || existing(srv, want->name) != NULL)
 			continue;
 		const char *args[] = { want->name, want->plugin };
+		if (want->lsn != 0 && srv->logical->create_error[0] == '\0')
+			warn_of_gap(srv, want);
 		log_line(srv->logical->create_error[0] == '\0' ? LOG_INFO : LOG_DEBUG,
 			"creating logical replication slot %s in %s", want->name, want->database);
 		if (!to_database(srv, &srv->logical->create, want->database) ||
