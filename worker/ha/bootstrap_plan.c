@@ -1,6 +1,7 @@
 /* An empty node: who initialises the cluster, from whom the others clone (K), and the end of a
  * bootstrap (L). Pure. */
 #include "worker/ha/step.h"
+#include "worker/ha/upstream.h"
 
 static const char *kind_word(const struct step *s)
 {
@@ -19,7 +20,7 @@ bool clone_source(const struct step *s, bool from_leader, char out[static LIMIT_
 			const struct member *m = &c->members[i];
 			if (!m->tags.clonefrom || m->conn_url[0] == '\0' ||
 				str_eq(m->name, s->v->name) || str_eq(m->name, s->leader) ||
-				!str_eq(m->state, "running"))
+				!str_eq(m->state, "running") || upstream_is_broken(m))
 				continue;
 			if (pass == 1 && seen == pick)
 				return str_copy(out, LIMIT_NAME, m->name);

@@ -32,8 +32,10 @@ static bool plan_has(const struct step *s, enum ha_action_kind kind)
 /* The end of A18. It stops PostgreSQL for a moment, so nothing else may be under way. */
 static void copy_slots(struct step *s)
 {
-	if (s->v->slots_to_copy == 0 || s->v->task != TASK_NONE || plan_has(s, HA_TASK_START) ||
-		s->unlocked || s->injected || s->primary || s->has_lock)
+	bool replay_paused = s->v->sql->valid && s->v->sql->replay_paused; /* a restart ends that */
+	if (s->v->slots_to_copy == 0 || replay_paused || s->v->task != TASK_NONE ||
+		plan_has(s, HA_TASK_START) || s->unlocked || s->injected || s->primary ||
+		s->has_lock)
 		return;
 	plan_task(s, TASK_COPY_SLOTS);
 	plan_done(s, RULE_A18, "Copying logical slots from the primary");

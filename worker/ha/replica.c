@@ -23,8 +23,10 @@ void follow_remember(struct step *s)
 		return;
 	m->upstream_left = true;
 	plan_note(s, HA_LOG_WARNING,
-		"PostgreSQL is not running on %s, which replicatefrom names: following the leader "
+		"PostgreSQL %s on %s, which replicatefrom names: following the leader "
 		"until it runs again rule=F2",
+		upstream_is_broken(cluster_member_peek(s->c, named)) ? "cannot replicate"
+								     : "is not running",
 		named);
 }
 
