@@ -68,6 +68,11 @@ struct settings {
 	unsigned ignore_count;
 };
 
+static inline bool settings_failed_rewind_removes(const struct settings *s)
+{
+	return s->remove_on_rewind_failure || (s->remove_on_diverged && !s->standby_cluster);
+}
+
 static inline enum sync_mode settings_sync_mode(const struct settings *s)
 {
 	return s->standby_cluster ? SYNC_OFF : s->sync_mode;

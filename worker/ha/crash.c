@@ -149,8 +149,7 @@ bool rewind_step(struct step *s)
 			crash_recovery(s, RULE_6_5))
 			return true;
 		struct ha_action *a = plan_task(s, TASK_REWIND);
-		a->task.rewind.remove_on_failure =
-			s->set->remove_on_rewind_failure || s->set->remove_on_diverged;
+		a->task.rewind.remove_on_failure = settings_failed_rewind_removes(s->set);
 		fits = str_copy(a->task.rewind.source, LIMIT_NAME, source) &&
 		       str_copy(s->m->rewind.source, LIMIT_NAME, source);
 		INVARIANT(fits);

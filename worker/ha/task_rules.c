@@ -63,7 +63,7 @@ static void rewind_check_ended(struct step *s, enum ha_task_result result)
 static void rewind_ended(struct step *s, enum ha_task_result result)
 {
 	struct ha_memory *m = s->m;
-	bool removes = s->set->remove_on_rewind_failure || s->set->remove_on_diverged;
+	bool removes = settings_failed_rewind_removes(s->set);
 	m->rewind.failed_ms = result == TASK_RESULT_TRUE ? 0 : s->v->now_ms;
 	if (result == TASK_RESULT_TRUE) {
 		m->rewind.state = REWIND_SUCCESS;

@@ -119,11 +119,14 @@ def test_a_member_whose_rewind_fails_is_copied_anew(work):
         n0.sql("CREATE TABLE lost()")
         n0.proc.signal(signal.SIGTERM)
         n0.proc.wait(30)
+        os.rename(n0.dir + "/data/pg_wal", n0.dir + "/wal-volume")
+        os.symlink(n0.dir + "/wal-volume", n0.dir + "/data/pg_wal")
         n1.start()
         c.wait_leader(60, but=n0)
         n0.start()
         wait_until(n0.streams_from_somebody, 60, "n0 streams")
         assert "no-such-option" in n0.proc.text() and n0.copies() == 1
+        assert os.path.realpath(n0.dir + "/data/pg_wal") == n0.dir + "/wal-volume"
         assert n0.sql("SELECT to_regclass('lost')") == [(None,)]
     finally:
         c.stop()

@@ -500,6 +500,49 @@ static void test_slots_and_callback(void **state)
 	free(f);
 }
 
+static void test_a_paused_replica_is_not_restarted_for_slots(void **state)
+{
+	(void)state;
+	struct fx *f = fx_new();
+	fx_as_replica(f);
+	f->v.slots_to_copy = 1;
+	f->sql.replay_paused = true;
+	fx_run(f);
+	assert_null(fx_task(f));
+	free(f);
+}
+
+static void test_a_broken_member_is_no_source(void **state)
+{
+	(void)state;
+	struct fx *f = fx_new();
+	fx_as_replica(f);
+	FX_SET(f->set.tags.replicatefrom, "c");
+	FX_SET(f->v.following, "c");
+	FX_SET(f->members[2].replication_state, "WAL removed, reinit needed");
+	f->members[2].tags.clonefrom = true;
+	fx_run(f);
+	assert_null(fx_find(f, HA_FOLLOW_RELOAD));
+	f->v.now_ms += f->set.ttl_ms;
+	fx_run(f);
+	assert_string_equal(fx_target(fx_find(f, HA_FOLLOW_RELOAD)), "b");
+	fx_pg(f, 'E');
+	fx_run(f);
+	assert_string_equal(fx_task(f)->task.clone.source, "b");
+	free(f);
+}
+
+static void test_a_failed_rewind_keeps_the_data_of_a_standby_cluster(void **state)
+{
+	(void)state;
+	struct settings set = { .remove_on_diverged = true };
+	assert_true(settings_failed_rewind_removes(&set));
+	set.standby_cluster = true;
+	assert_false(settings_failed_rewind_removes(&set));
+	set.remove_on_rewind_failure = true;
+	assert_true(settings_failed_rewind_removes(&set));
+}
+
 static void test_restart_of_voter(void **state)
 {
 	(void)state;
@@ -752,6 +795,9 @@ int main(void)
 		cmocka_unit_test(test_leader_not_primary_yet),
 		cmocka_unit_test(test_resume),
 		cmocka_unit_test(test_slots_and_callback),
+		cmocka_unit_test(test_a_paused_replica_is_not_restarted_for_slots),
+		cmocka_unit_test(test_a_broken_member_is_no_source),
+		cmocka_unit_test(test_a_failed_rewind_keeps_the_data_of_a_standby_cluster),
 		cmocka_unit_test(test_restart_of_voter),
 		cmocka_unit_test(test_restart_after_rewind),
 		cmocka_unit_test(test_rewound_from_another),
