@@ -115,6 +115,34 @@ static enum pass write_sync(struct step *s, const struct sync_state *st, const s
 
 /* ---- strict mode and nobody there ---- */
 
+static bool is_being_cloned(const struct step *s, const char *name)
+{
+	for (unsigned i = 0; i < s->c->member_count; i++) {
+		if (str_eq_nocase(s->c->members[i].name, name))
+			return str_eq(
+				s->c->members[i].state, pg_state_word(PG_STATE_CREATING_REPLICA));
+	}
+	return false;
+}
+
+/* X62: strict mode keeps a lost standby in /sync, but one that is cloned again no longer has the
+ * commits. With a quorum, it may have been the only standby that had some, so none is kept. */
+static bool voters_lost_data(
+	const struct step *s, const struct sync_state *st, struct qset *out_kept)
+{
+	*out_kept = st->voters;
+	for (int i = 0; s->set->sync_strict && qset_empty(&st->active) && i < (int)st->name_count;
+		i++) {
+		if (is_being_cloned(s, st->names[i]))
+			qset_del(out_kept, i);
+	}
+	if (qset_equal(out_kept, &st->voters))
+		return false;
+	if (st->key_quorum > 0)
+		*out_kept = (struct qset){ { 0 } };
+	return true;
+}
+
 static bool strict_step(struct step *s, const struct sync_state *st)
 {
 	bool quorum_type = s->sync == SYNC_QUORUM && st->leader >= 0;
@@ -341,6 +369,9 @@ static bool sync_pass(struct step *s, enum act_why why)
 		plan_wake(s, s->v->now_ms + RECONNECT_LOOK_MS);
 		return false;
 	}
+	struct qset kept;
+	if (st.leader == st.me && voters_lost_data(s, &st, &kept))
+		return write_sync(s, &st, &kept, 0, STAGE_SYNC) == PASS_AWAITS;
 	enum pass pass = s->sync == SYNC_QUORUM ? quorum_pass(s, &st) : priority_pass(s, &st);
 	return pass == PASS_AWAITS;
 }

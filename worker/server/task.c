@@ -329,8 +329,7 @@ static void start_with_leader(struct server *srv, const struct ha_task_args *a)
 			.hostaddr = srv->tasks->hostaddr,
 			.leader_checkpointed = m != NULL && !m->checkpoint_pending,
 			.space = { .p = &srv->pg, .local_lsn = srv->files.control.checkpoint_redo },
-			.remove_failed = srv->g->set.remove_on_rewind_failure ||
-					 srv->g->set.remove_on_diverged };
+			.remove_failed = a->rewind.remove_on_failure };
 	} else if (a->kind == TASK_COPY_SLOTS) {
 		srv->tasks->copy = (struct seq_copy_slots){
 			.p = &srv->pg, .leader = leader, .hostaddr = srv->tasks->hostaddr
@@ -358,6 +357,15 @@ static bool source_left(const struct pg_target *source, void *arg)
 	       cluster_member_peek(srv->store->c, source->name) == NULL;
 }
 
+static bool named_in_sync(struct pg_target *out_leader, void *arg)
+{
+	struct server *srv = arg;
+	const struct cluster *c = srv->store->c;
+	return settings_sync_mode(&srv->g->set) != SYNC_OFF &&
+	       cluster_sync_matches(c, srv->pg.name) &&
+	       task_target_of(srv, cluster_unlocked(c) ? c->sync_leader : c->leader, out_leader);
+}
+
 static void start_clone(struct server *srv, const struct ha_task_args *a, bool reinit)
 {
 	struct pg_target source;
@@ -375,6 +383,7 @@ static void start_clone(struct server *srv, const struct ha_task_args *a, bool r
 		.restore_id = restore_clone_begins(srv),
 		.stop_first = reinit,
 		.source_left = source_left,
+		.named_in_sync = named_in_sync,
 		.arg = srv,
 		.mark = a->kind == TASK_BOOTSTRAP_STANDBY_LEADER ? PG_MARK_BOOTSTRAP
 								 : PG_MARK_COPYING,

@@ -1,6 +1,9 @@
 """How a replica is made: methods in their order, the first that succeeds counts; from a member with the tag clonefrom; what a failed
 one leaves behind is in nobody's way."""
 import os
+import pathlib
+
+import pytest
 
 from cluster import Cluster, Member
 from util import give_to_pg_user, wait_until
@@ -17,6 +20,7 @@ exit 3
 """
 MINE = """#!/bin/sh
 echo "mine $*" >> {base}/calls
+while [ -e {base}/mine.waits ]; do sleep 0.1; done
 [ -e {base}/mine.fails ] && exit 1
 for a; do case $a in --datadir=*) dir=${{a#*=}} ;; --connstring=*) to=${{a#*=}} ;; esac; done
 exec {bin}/pg_basebackup -D "$dir" -X stream -c fast -d "$to"
@@ -66,7 +70,7 @@ def test_methods_in_their_order(work):
             name, args = arguments(m.calls()[1])
             assert args["scope"] == "it" and args["role"] == "replica" and args["datadir"] == m.dir + "/data" and args["speed"] == "fast"
             assert "--command" not in m.calls()[1]
-        assert "port=%d" % n0.pg in n1.calls()[1]
+        assert "port=%d" % n0.pg in n1.calls()[1] and "keepalives_idle=" in n1.calls()[1]
         # It is offered when its key says that it runs, to whoever has seen that.
         c.wait_listed(n2, lambda row: row["state"] in ("running", "streaming"))
         # Made anew: from n1, which offers itself; and by PostgreSQL's own program when the others fail.
@@ -86,5 +90,25 @@ def test_methods_in_their_order(work):
         wait_until(lambda: n2.proc.text().count("job started name=pg_basebackup") == 2, 30, "by pg_basebackup")
         wait_until(n2.streams_from_somebody, 60, "n2 streams")
         assert len(n2.calls()) == 4
+    finally:
+        c.stop()
+
+
+@pytest.mark.parametrize("mode", [True, "quorum"])
+def test_a_synchronous_standby_is_restored_only_when_sync_no_longer_names_it(work, mode):
+    c = Cluster(work, 2, member=MethodsMember, synchronous_mode=mode, synchronous_mode_strict=True)
+    n1 = c.members[1]
+
+    def named():
+        return "n1" in ((c.store.json("sync") or {}).get("sync_standby") or "")
+    try:
+        c.start()
+        wait_until(named, 30, "n1 is synchronous")
+        pathlib.Path(n1.base, "mine.waits").touch()
+        assert n1.post_when_free("/reinitialize")[0] == 200
+        wait_until(lambda: len(n1.calls()) == 4, 30, "the restore has begun")
+        assert not named()
+        os.unlink(n1.base + "/mine.waits")
+        wait_until(named, 60, "n1 is synchronous again")
     finally:
         c.stop()

@@ -170,6 +170,43 @@ static void test_copy_method(void **state)
 	}
 }
 
+static bool stays_in_sync(struct pg_target *out_leader, void *arg)
+{
+	(void)arg;
+	*out_leader = (struct pg_target){
+		.kind = TARGET_MEMBER, .name = "n0", .host = "lead", .port = "1"
+	};
+	return true;
+}
+
+static void test_a_member_that_stays_in_sync_copies_the_leader(void **state)
+{
+	(void)state;
+	static const struct step steps[] = {
+		{ .op = FILES_WAL_LINK },
+		{ .op = FILES_MARK },
+		{ .op = FILES_REMOVE_DATA_DIR },
+		{ .op = FILES_MARK },
+		{ .job = "tablespaces", .status = 2 },
+		{ .op = FILES_CLEAR_LEFTOVERS },
+		{ .op = FILES_COPY_PLACES, .tail = "?", .tail_len = 1 },
+		{ .job = "version", .out = "pg_basebackup (PostgreSQL) 15.1\n" },
+		{ .job = "pg_basebackup", .words = "host=lead" },
+		{ .op = FILES_SETTLE_COPY, .sys_errno = EIO },
+	};
+	static const struct settings set = { .loop_wait_ms = 50, .retry_timeout_ms = 50 };
+	static struct seq_clone s;
+	json_auto_t *pg = json_loads("{\"create_replica_methods\": [\"own\"]}", 0, NULL);
+	r.pg.pg = pg;
+	r.pg.set = &set;
+	r.pg.major = 0;
+	s = (struct seq_clone){ .p = &r.pg,
+		.source = { .kind = TARGET_MEMBER, .name = "n2", .host = "h", .port = "1" },
+		.named_in_sync = stays_in_sync };
+	PLAY(&s.co, seq_clone_step, steps, false, "could not finish the cloned tablespaces");
+	seq_places_done(&s.places);
+}
+
 /* ---- configuration files ---- */
 
 /* A reload while a new upstream is written: each finds the files as the other left them. */
@@ -481,6 +518,7 @@ int main(void)
 		T(test_places_unknown),
 		T(test_wal_directory),
 		T(test_copy_method),
+		T(test_a_member_that_stays_in_sync_copies_the_leader),
 		T(test_two_renders),
 		T(test_found_bootstrap),
 		T(test_put),

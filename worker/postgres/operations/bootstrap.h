@@ -102,8 +102,11 @@ struct seq_clone {
 	enum pg_mark mark; /* of the directory while it is filled */
 	/* True if the source has left the cluster, so that a retry is pointless. May be NULL. */
 	bool (*source_left)(const struct pg_target *source, void *arg);
+	/* True while /sync names this member and the leader has an address. May be NULL. */
+	bool (*named_in_sync)(struct pg_target *out_leader, void *arg);
 	void *arg;
 	/* private */
+	int64_t sync_until_ms;
 	size_t method, method_count;
 	int attempt;
 	bool use_basebackup, keep_data;

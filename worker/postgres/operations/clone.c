@@ -8,6 +8,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/core/clock.h"
 #include "common/core/files_msgs.h"
 #include "common/model/restore.h"
 #include "worker/postgres/operations/argv.h"
@@ -20,6 +21,8 @@
 #define REMOVE_MS	    (24 * 3600 * 1000LL) /* a large directory on a slow disk */
 #define BASEBACKUP_TRIES    2
 #define BASEBACKUP_PAUSE_MS 5000
+#define SYNC_LOOK_MS	    100
+#define OLDEST_LIBPQ	    10
 #define VERSION_MS	    10000
 
 /* NULL: pg_basebackup. An empty list is as good as none. */
@@ -182,8 +185,13 @@ static void run_method(struct seq_clone *s)
 	struct host_cmd cmd = HOST_CMD_INIT;
 	struct argv argv = ARGV_INIT;
 	AUTO(buf) notes = BUF_INIT(LIMIT_CONNINFO);
+	AUTO(buf) dsn = BUF_INIT(LIMIT_CONNINFO * 2);
+	buf_adds(&dsn, s->connstring);
+	/* The script may use any release of libpq. */
+	if (s->source.kind != TARGET_NONE)
+		source_timeouts_add(s->p, "replication", OLDEST_LIBPQ, &dsn);
 	bool ok = argv_clone_method(&argv, name, json_object_get(s->p->pg, name), s->p->scope,
-		s->p->data_dir, s->connstring, &notes);
+		s->p->data_dir, buf_str(&dsn), &notes);
 	render_log_notes(&notes);
 	host_cmd_take(&cmd, &argv);
 	host_cmd_env(&cmd, "PGPASSFILE", s->p->pgpass);
@@ -247,6 +255,32 @@ static bool source_left(const struct seq_clone *s)
 	return true;
 }
 
+/* X62: a backup or another replica may lack commits that /sync promises of this member (S4). The
+ * leader removes the name when it sees the state "creating replica". A Patroni leader in strict
+ * mode may not, and then only a base backup of the leader keeps the promise. */
+static bool waits_for_sync(struct seq_clone *s)
+{
+	struct pg_target leader;
+	if (s->source.kind != TARGET_MEMBER || s->named_in_sync == NULL ||
+		!s->named_in_sync(&leader, s->arg))
+		return false;
+	bool other_method = false;
+	for (s->method = 0; method_name(s) != NULL; s->method++)
+		other_method |= !str_eq(method_name(s), "basebackup");
+	if (!other_method && str_eq(s->source.name, leader.name))
+		return false;
+	if (s->sync_until_ms == 0)
+		s->sync_until_ms =
+			clock_boot_ms() + 2 * s->p->set->loop_wait_ms + s->p->set->retry_timeout_ms;
+	if (clock_boot_ms() < s->sync_until_ms)
+		return true;
+	log_warning("/sync still names this member, and a copy from another source may lack "
+		    "acknowledged commits: running pg_basebackup from the leader rule=X62");
+	s->source = leader;
+	s->from_leader = true;
+	return false;
+}
+
 void seq_clone_step(struct co *co)
 {
 	struct seq_clone *s = (struct seq_clone *)co;
@@ -275,6 +309,10 @@ void seq_clone_step(struct co *co)
 				method_name(s), co->note);
 			break;
 		}
+	}
+	while (!co->cancelled && waits_for_sync(s)) {
+		co_sleep(co, SYNC_LOOK_MS);
+		CO_WAIT(co);
 	}
 	for (s->method = 0; !co->cancelled && method_name(s) != NULL; s->method++) {
 		s->use_basebackup = strcmp(method_name(s), "basebackup") == 0;
