@@ -27,6 +27,7 @@ struct validate_pg {
 
 struct validate_options {
 	bool ignore_listen_port;
+	bool partial;	     /* a patch: a key that it lacks may be set all the same */
 	const json_t *lines; /* of yaml.h; NULL: messages without lines */
 	const struct validate_pg *pg;
 };

@@ -276,8 +276,9 @@ static void member(struct validate *v, const char *path, const struct schema_row
 		row->check(v, path, value, row);
 	if (value != NULL && !v->whole && str_eq(path, VALIDATE_DYNAMIC ".synchronous_mode"))
 		synchronous_mode(v, path, value);
-	if (!v->whole && str_eq(path, VALIDATE_DYNAMIC ".synchronous_mode_strict") &&
-		json_is_true(value) && json_object_get(map, "synchronous_mode") == NULL)
+	if (!v->whole && !v->options->partial &&
+		str_eq(path, VALIDATE_DYNAMIC ".synchronous_mode_strict") && json_is_true(value) &&
+		json_object_get(map, "synchronous_mode") == NULL)
 		validate_warn(v, path, "has no effect without synchronous_mode");
 	if (value != NULL && !v->whole && row->check == check_port_list)
 		check_port_list(v, path, value, row);

@@ -1,6 +1,7 @@
 /* The checks of this member's own settings, and the facts that pgregentctl needs to check the files
  * of this node. See checks.h. Worker process. */
 #include <errno.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -31,13 +32,19 @@ static bool watchdog_opened(const struct server *srv)
 	return srv->watchdog_wanted && srv->watchdog_known;
 }
 
+/* The supervisor opens the device, and only root starts this process as another user. */
+static bool supervisor_is_another_user(void)
+{
+	return kill(getppid(), 0) < 0;
+}
+
 /* Only a leader opens the device, because that arms it. */
 static void check_closed_watchdog(struct checks *ck, enum finding_id id)
 {
 	const char *device = json_path_text(ck->g->tree, "watchdog.device");
 	const char *self = ck->g->welcome.name;
 	device = device != NULL ? device : DEFAULT_WATCHDOG_DEVICE;
-	if (access(device, W_OK) == 0)
+	if (access(device, W_OK) == 0 || (errno == EACCES && supervisor_is_another_user()))
 		checks_skipped(ck->doc, self, "watchdog", "only a leader opens the device");
 	else
 		checks_found(ck->doc, id, self, "the watchdog device %s %s", device,

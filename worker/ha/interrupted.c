@@ -149,8 +149,9 @@ bool rule_orphan_job(struct step *s)
 		!str_eq(s->leader, s->v->name)) {
 		s->m->rewind.state = REWIND_NEED;
 		s->m->rewind.source[0] = '\0'; /* whose files it copies is not known */
-		bool fits = str_copy(
-			plan_task(s, TASK_REWIND)->task.rewind.source, LIMIT_NAME, s->leader);
+		struct ha_action *a = plan_task(s, TASK_REWIND);
+		a->task.rewind.remove_on_failure = settings_failed_rewind_removes(s->set);
+		bool fits = str_copy(a->task.rewind.source, LIMIT_NAME, s->leader);
 		INVARIANT(fits);
 		return plan_done(s, RULE_X41, "taking over pg_rewind of the previous worker");
 	}

@@ -35,7 +35,7 @@ static void done(struct config_write *c, int status, enum api_content content, c
 static void add_warnings(const json_t *body, struct buf *out)
 {
 	static const struct validate_pg names = { .is_setting = params_is_setting };
-	static const struct validate_options options = { .pg = &names };
+	static const struct validate_options options = { .pg = &names, .partial = true };
 	struct err err = ERR_INIT;
 	AUTO(buf) lines = BUF_INIT(16384);
 	const char *name;

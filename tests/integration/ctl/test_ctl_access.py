@@ -159,7 +159,7 @@ def script(c, name, text):
 def on_terminal(c, *args, env, answer=b""):
     """Standard output is a terminal; what was shown there."""
     master, slave = pty.openpty()
-    e = {k: v for k, v in os.environ.items() if not k.startswith("PATRONI")}
+    e = {k: v for k, v in os.environ.items() if not k.startswith("PATRONI") and k not in ("NO_COLOR", "TERM")}
     e.update(env)
     p = subprocess.Popen([program("pgregentctl"), "-c", c.members[0].yml, *args], env=e, stdin=subprocess.PIPE,
                          stdout=slave, stderr=subprocess.STDOUT)
@@ -205,6 +205,8 @@ def check_pager(c):
     shown = on_terminal(c, "edit-config", "-s", "ttl=9", env={"PAGER": pager}, answer=b"n\n")
     assert "paged by" in shown and "\033[32m+ttl: 9\033[0m" in shown and "\033[31m-ttl: 8\033[0m" in shown
     assert shown.index("paged by") < shown.index("Apply these changes?")
+    shown = on_terminal(c, "edit-config", "-s", "ttl=9", env={"PAGER": pager, "NO_COLOR": "1"}, answer=b"n\n")
+    assert "+ttl: 9" in shown and "\033[" not in shown
     # Ctrl-C is for whoever shows the text.
     shown = on_terminal(c, "edit-config", "-s", "ttl=9", env={"PAGER": script(c, "stop", "kill -INT $PPID; cat\n")}, answer=b"n\n")
     assert "Apply these changes?" in shown

@@ -1,6 +1,7 @@
 """Mistakes in a configuration that would cost data if they passed in silence."""
 import re
 import signal
+import urllib.request
 
 import pytest
 
@@ -67,13 +68,17 @@ def test_a_namesake_in_another_cluster_is_left_alone(make):
 
 
 def test_strict_mode_alone_is_pointed_out(make):
-    ctl = Ctl(make(n=1))
+    c = make(n=1)
+    ctl = Ctl(c)
     warning = b"has no effect without synchronous_mode"
     r = ctl.run("edit-config", "--force", "-s", "synchronous_mode_strict=true")
     assert warning in r.stdout + r.stderr
     ctl.ok("edit-config", "--force", "-s", "synchronous_mode=true", "-s", "synchronous_mode_strict=false")
     r = ctl.run("edit-config", "--force", "-s", "synchronous_mode_strict=true")
     assert r.returncode == 0 and warning not in r.stdout + r.stderr
+    patch = urllib.request.Request("http://127.0.0.1:%d/config" % c.members[0].rest, b'{"synchronous_mode_strict": true}', method="PATCH")
+    with urllib.request.urlopen(patch, timeout=30) as response:
+        assert "Pgregent-Warning" not in response.headers
 
 
 @pytest.mark.parametrize("section, warns", [
