@@ -119,8 +119,14 @@ static void add_access(struct container *c)
 {
 	json_t *hba = json_pack("[s,s,s]", "local all all trust", "host all all 127.0.0.1/32 md5",
 		"host all all ::1/128 md5");
-	if (container_add_tls(c))
+	bool needs_tls = container_add_tls(c);
+	bool asked =
+		container_under_operator(c->env) || container_var(c->env, "ALLOW_NOSSL") != NULL;
+	if (needs_tls)
 		json_array_append_new(hba, json_string("hostnossl all all all reject"));
+	/* "all" does not match replication, which a certificate alone leaves open, as in 0.1.0. */
+	if (needs_tls && asked)
+		json_array_append_new(hba, json_string("hostnossl replication all all reject"));
 	json_array_append_new(hba, json_string("host replication all all md5"));
 	json_array_append_new(hba, json_string("host all all all md5"));
 	put(c, "postgresql.pg_hba", hba);

@@ -59,3 +59,6 @@ MUST_USE enum err_code container_prepare(
 /* The part of it that concerns owner and mode: one of the own user gets a mode that PostgreSQL
  * takes. */
 MUST_USE enum err_code container_check_data_dir(const char *data_dir, struct err *err);
+/* Refuses a Citus group whose archive would have the same path as those of the other groups. */
+MUST_USE enum err_code container_check_archive(
+	char *const *env, const json_t *tree, struct err *err);

@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "common/config/citus.h"
 #include "common/config/env.h"
 #include "common/config/program.h"
 #include "common/core/str.h"
@@ -111,6 +112,20 @@ static void add_archive(struct container *c)
 		json_pack("[s,s]", "basebackup", "backup"));
 	env_set(c->tree, "postgresql.backup",
 		json_pack("{s:s,s:b}", "command", SCRIPT " copy", "no_leader", 1));
+}
+
+enum err_code container_check_archive(char *const *env, const json_t *tree, struct err *err)
+{
+	const char *variable = first_set(&(struct container){ .env = env }, "");
+	if (citus_group_of(tree) < 0 || variable == NULL || !str_ends(variable, "_BUCKET") ||
+		container_var(env, "PGBACKREST_STANZA") != NULL ||
+		container_var(env, "WAL_BUCKET_SCOPE_SUFFIX") != NULL)
+		return ERR_OK;
+	return err_set(err, ERR_INVAL, 0,
+		"%s: all Citus groups have the same scope, and would overwrite each other's WAL; "
+		"set "
+		"WAL_BUCKET_SCOPE_SUFFIX to another value for each group, -%d for example",
+		variable, (int)citus_group_of(tree));
 }
 
 /* Time without a zone would mean another moment on each host. */

@@ -193,7 +193,7 @@ enum err_code container_check_data_dir(const char *data_dir, struct err *err)
 	if (access(at, W_OK) < 0)
 		return err_set(err, ERR_DENIED, 0,
 			"data directory %s cannot be created: user %u may not write to %s, which "
-			"belongs to user %u (chown %u the volume)",
+			"belongs to user %u (chown %u the volume, or set fsGroup in a pod)",
 			data_dir, geteuid(), at, st.st_uid, geteuid());
 	return own ? mend_mode(at, st.st_mode, err) : ERR_OK;
 }

@@ -97,7 +97,8 @@ int oneshot_launch(const char *path)
 		return 1;
 	}
 	const char *bin_dir = json_path_str(c.tree, "postgresql.bin_dir");
-	if (c.base != NULL && container_prepare(dir, bin_dir, &err) != ERR_OK) {
+	if (c.base != NULL && (container_check_archive(environ, c.tree, &err) != ERR_OK ||
+				      container_prepare(dir, bin_dir, &err) != ERR_OK)) {
 		fprintf(stderr, "%s\n", err.text);
 		local_done(&c);
 		return 1;

@@ -168,6 +168,32 @@ static void test_together(void **state)
 	assert_null(json_path(k, "etcd3"));
 }
 
+static void test_citus_groups_need_archives_of_their_own(void **state)
+{
+	(void)state;
+	struct err err = ERR_INIT;
+	json_auto_t *citus = json_pack("{s:{s:i,s:s}}", "citus", "group", 1, "database", "d");
+	json_auto_t *plain = json_object();
+	char *bucket[] = { "WAL_S3_BUCKET=b", NULL }, *none[] = { NULL };
+	char *suffix[] = { "WAL_S3_BUCKET=b", "WAL_BUCKET_SCOPE_SUFFIX=-1", NULL };
+	assert_int_equal(container_check_archive(bucket, plain, &err), ERR_OK);
+	assert_int_equal(container_check_archive(none, citus, &err), ERR_OK);
+	assert_int_equal(container_check_archive(suffix, citus, &err), ERR_OK);
+	assert_int_equal(container_check_archive(bucket, citus, &err), ERR_INVAL);
+	assert_non_null(strstr(err.text, "WAL_BUCKET_SCOPE_SUFFIX"));
+}
+
+static void test_replication_needs_tls_under_the_operator(void **state)
+{
+	(void)state;
+	struct err err = ERR_INIT;
+	AUTO(buf) notes = BUF_INIT(4096);
+	char *env[] = { "HUMAN_ROLE=people", NULL };
+	json_auto_t *tree = tree_of(env, &notes, &err);
+	AUTO_FREE char *hba = json_compact(json_path(tree, "postgresql.pg_hba"));
+	assert_non_null(strstr(hba, "hostnossl replication all all reject\",\"host replication"));
+}
+
 /* One line names the variable, and never shows what may be a password. */
 static void test_wrong(void **state)
 {
@@ -376,6 +402,8 @@ int main(void)
 		cmocka_unit_test(test_rows),
 		cmocka_unit_test(test_together),
 		cmocka_unit_test(test_wrong),
+		cmocka_unit_test(test_citus_groups_need_archives_of_their_own),
+		cmocka_unit_test(test_replication_needs_tls_under_the_operator),
 		cmocka_unit_test_setup_teardown(test_backup, scratch_make, scratch_remove),
 		cmocka_unit_test(test_stored_archive_settings),
 		cmocka_unit_test_setup_teardown(test_data_dir_mode, scratch_make, scratch_remove),
