@@ -202,6 +202,11 @@ static bool has_arrived(
 	const struct rolling_member *leader = rolling_find(&r->now, r->leader);
 	const struct rolling_member *m = rolling_find(&r->now, w->restarted);
 	*out_member = r->leader;
+	if (str_eq(r->now.leader, w->old_leader)) {
+		*out_member = w->old_leader;
+		buf_addf(missing, "the switchover from %s has not finished", w->old_leader);
+		return false;
+	}
 	if (leader == NULL || !str_eq(r->now.leader, r->leader) || !leader->running) {
 		buf_adds(missing, "the cluster has no running leader");
 		return false;
@@ -307,7 +312,9 @@ static bool request_switchover(struct rolling_run *r, const struct rolling_membe
 	printf("  switching over to %s\n", next->name);
 	(void)fflush(stdout);
 	bool ok = post_and_wait(r, address, "/switchover", body, &a);
-	if (ok && a.status != 200) {
+	/* A long CHECKPOINT outlasts the member's own wait, and the next wait is for the
+	 * switchover. */
+	if (ok && a.status != 200 && !str_starts(a.body, "Switchover status unknown")) {
 		ok = failed_request(r, "switchover", leader->name, &a);
 		refusal_explain_handover(r->c, &refusal, next->name);
 	}

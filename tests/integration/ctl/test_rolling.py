@@ -316,3 +316,14 @@ def test_clients_of_the_pooler_see_no_error(work):
         assert not load.errors() and c.leader() is not leader and shown(c, "shared_buffers") == ["17MB"] * 2
     finally:
         c.stop()
+
+
+def test_a_switchover_that_outlasts_its_request(make):
+    c, op = start(make, 2, member=Watched, ttl=60)
+    leader = c.leader()
+    leader.put("hold")
+    command = Command(op, "--all", "--force")
+    wait_until(lambda: "the switchover from %s has not finished" % leader.name in command.text(), BOUND, command.text)
+    leader.remove("hold")
+    command.ends(0)
+    assert c.leader() is not leader
