@@ -80,16 +80,32 @@ static bool may_serve_reads(struct pool *pool, const struct member *m)
 	       (until_ms == NULL || clock_boot_ms() >= *until_ms);
 }
 
+static uint64_t replayed(const struct member *m)
+{
+	return m->replay_lsn != 0 ? m->replay_lsn : m->xlog_location;
+}
+
 static bool is_current(const struct pool *pool, const struct member *m)
 {
 	const struct cluster *c = pool->pooler->store->c;
 	int64_t max_lag = pool->pooler->set.read_max_lag;
-	uint64_t lsn = m->replay_lsn != 0 ? m->replay_lsn : m->xlog_location;
-	/* Without a leader no replica can stream. */
-	if (!pool->pooler->pools[POOL_WRITE].route.usable)
-		return true;
+	uint64_t lsn = replayed(m);
 	return str_eq(m->replication_state, "streaming") &&
 	       (max_lag == 0 || c->last_lsn <= lsn || c->last_lsn - lsn <= (uint64_t)max_lag);
+}
+
+/* Without a leader, only its LSN tells a replica that has just stopped streaming from one that
+ * stopped hours ago. */
+static const struct member *most_advanced(struct pool *pool, const struct member *self)
+{
+	const struct cluster *c = pool->pooler->store->c;
+	const struct member *best = self != NULL && may_serve_reads(pool, self) ? self : NULL;
+	for (unsigned i = 0; i < c->member_count; i++) {
+		const struct member *m = &c->members[i];
+		if (may_serve_reads(pool, m) && (best == NULL || replayed(m) > replayed(best)))
+			best = m;
+	}
+	return best;
 }
 
 /* The local replica, else the present one, else the next after this member by name, else the
@@ -102,10 +118,17 @@ static const struct member *choose_reader(struct pool *pool)
 	const struct member *present = cluster_member_peek(c, r->server.member);
 	int64_t now_ms = clock_boot_ms();
 	bool stays = present != NULL && may_serve_reads(pool, present);
-	if (!stays || is_current(pool, present))
+	bool has_leader = pool->pooler->pools[POOL_WRITE].route.usable;
+	if (!stays || !has_leader || is_current(pool, present))
 		r->unfit_ms = 0;
 	else if (r->unfit_ms == 0)
 		r->unfit_ms = now_ms;
+	/* Without a leader no replica can stream, so the port stays where it is. */
+	const struct member *meanwhile = has_leader ? NULL
+					 : stays    ? present
+						    : most_advanced(pool, self);
+	if (meanwhile != NULL)
+		return meanwhile;
 	if (self != NULL && may_serve_reads(pool, self) && is_current(pool, self))
 		return self;
 	if (stays && (r->unfit_ms == 0 || now_ms - r->unfit_ms < UNFIT_MS))

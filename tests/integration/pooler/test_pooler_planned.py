@@ -135,6 +135,19 @@ def test_pooler_read_port_follows_the_replicas(build):
     wait_for(second, second, second)
 
 
+def test_pooler_read_port_avoids_an_old_replica_without_a_leader(build):
+    cluster = build(section={"read_max_lag": "1MB"})
+    leader, fresh, old = cluster.members
+    old.sql("SELECT pg_wal_replay_pause()")
+    leader.sql("SELECT pg_logical_emit_message(true, 'it', repeat('x', 4000000))")
+
+    def server():
+        return ask_once(old.read_port, "SELECT inet_server_port()")[0][0]
+    wait_until(lambda: server() == fresh.pg, BOUND, "the read port leaves the replica that lags")
+    assert leader.status("/restart", "POST", {}, 60)[0] == 200
+    assert server() == fresh.pg
+
+
 def test_pooler_does_not_wait_for_sessions(build):
     cluster = build(n=2, section={"parameters": {"pool_mode": "session"}, "drain_timeout": 60})
     old, new = cluster.members
