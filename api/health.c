@@ -130,8 +130,8 @@ static struct codes evaluate(const struct health_facts *f, const struct health_q
 	struct codes c = { NO, NO, NO, replica_code(f, q) };
 	enum pg_role role = health_role(f);
 	if (!f->cluster_present && f->paused) {
-		c.primary = role == PG_ROLE_PRIMARY ? YES : NO;
-		c.standby_leader = role == PG_ROLE_STANDBY_LEADER ? YES : NO;
+		c.primary = role == PG_ROLE_PRIMARY && !f->postmaster_down ? YES : NO;
+		c.standby_leader = role == PG_ROLE_STANDBY_LEADER && !f->postmaster_down ? YES : NO;
 		c.leader = c.primary == YES || c.standby_leader == YES ? YES : NO;
 	} else if (f->lease_valid && f->standby_cluster) {
 		c.leader = YES;
@@ -159,7 +159,7 @@ static unsigned leader_side(const char *path, const struct codes *c)
 
 static unsigned replica_side(const char *path, const struct health_facts *f, const struct codes *c)
 {
-	bool some_leader = c->primary == YES || c->standby_leader == YES;
+	bool some_leader = c->primary == YES || (c->standby_leader == YES && !f->postmaster_down);
 	if (strstr(path, "replica") != NULL)
 		return c->replica;
 	if (strstr(path, "read-only") != NULL && strstr(path, "sync") == NULL &&

@@ -327,6 +327,7 @@ bool crashed_polled(struct step *s, bool possible)
 		return true;
 	plan_note(s, HA_LOG_INFO, "Primary crashed. Failing over.");
 	plan_add(s, HA_WATCHDOG_OFF);
+	plan_on_stop(s); /* the demotion finds no postmaster to stop */
 	plan_demote(s, DEMOTE_IMMEDIATE);
 	return plan_done(s, RULE_B1, "stopped PostgreSQL to fail over after a crash");
 }

@@ -305,7 +305,9 @@ static bool act_armed(struct step *s, enum act_why why)
 		return true;
 	if (s->primary) {
 		s->m->race.decided = false;
-		plan_set_role(s, PG_ROLE_PRIMARY);
+		/* A query that fails during a slow promotion does not show that it has finished. */
+		if (s->v->role != PG_ROLE_PROMOTED || !still_in_recovery(s))
+			plan_set_role(s, PG_ROLE_PRIMARY);
 		s->m->demote.mode = 0;
 		s->m->demote.ended_ms = 0;
 		history_step(s);

@@ -34,7 +34,7 @@ static bool stopped_by_hand(const struct step *s)
 
 /* A server that was told to promote counts as a primary while it does not respond, but pg_control
  * may show that it is none yet. That file is read once in each cycle. */
-static bool still_in_recovery(const struct step *s)
+bool still_in_recovery(const struct step *s)
 {
 	const struct pg_files *f = s->v->files;
 	return !s->v->sql->valid && f->valid && f->control.valid &&

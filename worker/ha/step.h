@@ -234,6 +234,7 @@ bool lock_usable(const struct step *s); /* Patroni's "lock update succeeded" */
 /* outage.c: X98 to X100 */
 void outage_remember(struct step *s);
 bool rule_outage(struct step *s);
+bool still_in_recovery(const struct step *s);  /* by pg_control, while SQL fails */
 bool outage_is_acted_on(const struct step *s); /* the rules of outage.c apply to its cause */
 bool outage_lets_key_expire(struct step *s);
 bool outage_polled(struct step *s);

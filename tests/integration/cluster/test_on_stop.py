@@ -1,5 +1,6 @@
 """on_stop runs when PostgreSQL stops outside of a demotion: the callback may be what removes a virtual IP address."""
 import os
+import signal
 
 from callbacks import CallbackMember, Called
 from cluster import Cluster
@@ -21,4 +22,18 @@ def test_on_stop_runs_when_the_data_directory_is_lost(work):
     finally:
         if os.path.isdir(n0.dir + "/data"):
             os.chmod(n0.dir + "/data", 0o700)
+        c.stop()
+
+
+def test_on_stop_runs_when_a_crashed_primary_gives_up_the_leader_key(work):
+    c = Cluster(work, n=2, member=CallbackMember, primary_start_timeout=0)
+    n0 = c.members[0]
+    try:
+        c.start()
+        c.wait_followed(n0)
+        wait_until(n0.called, 20, "on_start has run")
+        os.kill(n0.postmaster(), signal.SIGKILL)
+        c.wait_leader(30, but=n0)
+        wait_until(lambda: "on_stop" in str(n0.called()), 20, "on_stop has run")
+    finally:
         c.stop()

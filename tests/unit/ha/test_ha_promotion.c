@@ -57,6 +57,23 @@ static void test_keeps_the_key_if_promoted_meanwhile(void **state)
 	free(f);
 }
 
+static void test_a_failed_query_does_not_end_the_promotion(void **state)
+{
+	(void)state;
+	struct fx *f = stalled();
+	f->v.now_ms -= f->set.ttl_ms / 2;
+	f->sql.valid = false;
+	f->sql.failed_since_ms = f->v.now_ms;
+	f->files.control.state = PG_DB_IN_ARCHIVE_RECOVERY;
+	f->files.read_at_ms = f->v.now_ms;
+	fx_run(f);
+	assert_null(fx_find(f, HA_SET_ROLE));
+	f->files.control.state = PG_DB_IN_PRODUCTION;
+	fx_run(f);
+	assert_non_null(fx_find(f, HA_SET_ROLE));
+	free(f);
+}
+
 static void test_goes_on(void **state)
 {
 	(void)state;
@@ -83,6 +100,7 @@ int main(void)
 		cmocka_unit_test(test_gives_way_after_the_stop),
 		cmocka_unit_test(test_keeps_the_key_if_promoted_meanwhile),
 		cmocka_unit_test(test_goes_on),
+		cmocka_unit_test(test_a_failed_query_does_not_end_the_promotion),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
