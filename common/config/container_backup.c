@@ -124,7 +124,8 @@ enum err_code container_check_archive(char *const *env, const json_t *tree, stru
 	return err_set(err, ERR_INVAL, 0,
 		"%s: all Citus groups have the same scope, and would overwrite each other's WAL; "
 		"set "
-		"WAL_BUCKET_SCOPE_SUFFIX to another value for each group, -%d for example",
+		"WAL_BUCKET_SCOPE_SUFFIX to another value for each group, -%d for example, or name "
+		"the present archive in WALG_S3_PREFIX",
 		variable, (int)citus_group_of(tree));
 }
 

@@ -314,7 +314,7 @@ static bool request_switchover(struct rolling_run *r, const struct rolling_membe
 	bool ok = post_and_wait(r, address, "/switchover", body, &a);
 	/* A long CHECKPOINT outlasts the member's own wait, and the next wait is for the
 	 * switchover. */
-	if (ok && a.status != 200 && !str_starts(a.body, "Switchover status unknown")) {
+	if (ok && a.status != 200 && !str_starts(text_of(&a), "Switchover status unknown")) {
 		ok = failed_request(r, "switchover", leader->name, &a);
 		refusal_explain_handover(r->c, &refusal, next->name);
 	}

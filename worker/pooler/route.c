@@ -85,13 +85,16 @@ static uint64_t replayed(const struct member *m)
 	return m->replay_lsn != 0 ? m->replay_lsn : m->xlog_location;
 }
 
+static bool lags(const struct pool *pool, const struct member *m)
+{
+	uint64_t last_lsn = pool->pooler->store->c->last_lsn;
+	int64_t max_lag = pool->pooler->set.read_max_lag;
+	return max_lag != 0 && last_lsn > replayed(m) && last_lsn - replayed(m) > (uint64_t)max_lag;
+}
+
 static bool is_current(const struct pool *pool, const struct member *m)
 {
-	const struct cluster *c = pool->pooler->store->c;
-	int64_t max_lag = pool->pooler->set.read_max_lag;
-	uint64_t lsn = replayed(m);
-	return str_eq(m->replication_state, "streaming") &&
-	       (max_lag == 0 || c->last_lsn <= lsn || c->last_lsn - lsn <= (uint64_t)max_lag);
+	return str_eq(m->replication_state, "streaming") && !lags(pool, m);
 }
 
 /* Without a leader, only its LSN tells a replica that has just stopped streaming from one that
@@ -99,10 +102,12 @@ static bool is_current(const struct pool *pool, const struct member *m)
 static const struct member *most_advanced(struct pool *pool, const struct member *self)
 {
 	const struct cluster *c = pool->pooler->store->c;
-	const struct member *best = self != NULL && may_serve_reads(pool, self) ? self : NULL;
+	const struct member *best =
+		self != NULL && may_serve_reads(pool, self) && !lags(pool, self) ? self : NULL;
 	for (unsigned i = 0; i < c->member_count; i++) {
 		const struct member *m = &c->members[i];
-		if (may_serve_reads(pool, m) && (best == NULL || replayed(m) > replayed(best)))
+		if (may_serve_reads(pool, m) && !lags(pool, m) &&
+			(best == NULL || replayed(m) > replayed(best)))
 			best = m;
 	}
 	return best;

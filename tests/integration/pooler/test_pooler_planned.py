@@ -146,6 +146,9 @@ def test_pooler_read_port_avoids_an_old_replica_without_a_leader(build):
     wait_until(lambda: server() == fresh.pg, BOUND, "the read port leaves the replica that lags")
     assert leader.status("/restart", "POST", {}, 60)[0] == 200
     assert server() == fresh.pg
+    cluster.wait_followed(leader)
+    assert leader.status("/switchover", "POST", {"leader": leader.name, "candidate": fresh.name}, 60)[0] == 200
+    assert server() != old.pg
 
 
 def test_pooler_does_not_wait_for_sessions(build):
