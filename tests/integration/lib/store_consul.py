@@ -42,6 +42,8 @@ class Agent:
     def start(self):
         self.proc = Process([PROGRAM, "agent", "-config-file=" + self.conf], "%s/%s.log" % (self.store.base, self.name), **as_pg_user())
         wait_until(self.known, 20, "Consul knows the node " + self.name)
+        # An agent whose first synchronization comes while it leaves registers its node again, after the servers have removed it.
+        wait_until(lambda: self.proc.text().rpartition("Starting Consul agent")[2].count("Synced node info"), 30, self.name + " has synchronized")
 
     def leave(self):
         """As SIGTERM does it, unless leave_on_terminate is off. Returns when the servers have forgotten the node."""
