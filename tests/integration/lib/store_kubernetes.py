@@ -228,8 +228,10 @@ class Store(KeyStore):
         contexts = [{"name": "p%d" % p, "context": {"cluster": "c%d" % p, "user": "member"}} for p in self.ports]
         with open(self.token_file) as f:
             user = {"tokenFile": self.token_file, "token": f.read()}  # Patroni does not read the file
-        with open(self.config, "w") as f:
+        # A member that is just starting may read the file, so it is replaced at once.
+        with open(self.config + ".new", "w") as f:
             json.dump({"clusters": clusters, "contexts": contexts, "users": [{"name": "member", "user": user}]}, f)
+        os.replace(self.config + ".new", self.config)
         os.environ["KUBECONFIG"] = self.config
         return {"context": "p%d" % port, "namespace": self.namespace, "labels": {"application": "pgregent"}, "use_endpoints": self.endpoints}
 
