@@ -14,6 +14,7 @@
 #include "worker/postgres/client/conninfo.h"
 #include "worker/postgres/config/passfile.h"
 #include "worker/postgres/config/render.h"
+#include "worker/postgres/operations/source_timeouts.h"
 
 void pgctx_init(struct pgctx *p, struct host *h, struct loop *loop)
 {
@@ -294,9 +295,18 @@ bool pgctx_params_remote(const struct pgctx *p, struct pgc *conn, const char *se
 	conn->names = p->names;
 	bool ok = set_auth(p, &c, section) && set_host(&c, host, hostaddr) &&
 		  pgc_params_set(&c, "hostaddr", hostaddr) && pgc_params_set(&c, "port", port) &&
-		  set_common(p, &c, conn->purpose, "2000") && pgc_configure(conn, &c);
+		  set_common(p, &c, conn->purpose, "2000") && source_timeouts_set(p, &c) &&
+		  pgc_configure(conn, &c);
 	pgc_params_done(&c);
 	return ok;
+}
+
+const json_t *pgctx_replica_methods(const struct pgctx *p)
+{
+	const json_t *methods = json_object_get(p->pg, "create_replica_methods");
+	if (json_array_size(methods) == 0)
+		methods = json_object_get(p->pg, "create_replica_method");
+	return json_array_size(methods) > 0 ? methods : NULL;
 }
 
 bool pgctx_parse_url(const char *url, char *host, size_t host_len, char *port, size_t port_len)

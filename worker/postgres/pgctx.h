@@ -185,6 +185,8 @@ void pgctx_params_local_repl(const struct pgctx *p, struct pgc *conn);
  * addresses, separated by commas. libpq goes on to the next when one refuses. */
 bool pgctx_params_remote(const struct pgctx *p, struct pgc *conn, const char *section,
 	const char *hostaddr, const char *host, const char *port);
+/* postgresql.create_replica_methods, also under its older name. NULL = not set, or empty. */
+const json_t *pgctx_replica_methods(const struct pgctx *p);
 /* authentication.<section>.<key>, NULL = not set. */
 const char *pgctx_auth(const struct pgctx *p, const char *section, const char *key);
 /* All that it says of the connection: user, password, TLS and whatever else libpq knows. False: too

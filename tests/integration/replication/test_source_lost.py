@@ -8,11 +8,12 @@ from own_network import own_network
 from util import freeze, wait_until
 
 pytestmark = pytest.mark.root
-# Holds pg_rewind at its first large query, on the server with this port alone.
+# Holds the first directory listing of one client, on the server with this port alone.
 SLOW_LISTING = """
 ALTER FUNCTION pg_ls_dir(text, boolean, boolean) RENAME TO real_ls_dir;
 CREATE FUNCTION pg_catalog.pg_ls_dir(text, boolean, boolean) RETURNS SETOF text LANGUAGE sql AS
-    'SELECT pg_sleep(600) WHERE inet_server_port() = %d; SELECT real_ls_dir($1, $2, $3)'
+    $$SELECT pg_sleep(600) WHERE inet_server_port() = %d AND (current_setting('application_name') = 'Patroni leader') = %s;
+      SELECT real_ls_dir($1, $2, $3)$$
 """
 
 
@@ -50,16 +51,18 @@ def test_pg_basebackup(three, network):
     assert three.leader() is n1
 
 
-def test_pg_rewind(three, network):
+@pytest.mark.parametrize("during_the_estimate, failure", [(False, "job ended name=pg_rewind"),
+                                                          (True, "pg_rewind is postponed: lost the connection")], ids=["copy", "estimate"])
+def test_pg_rewind(three, network, during_the_estimate, failure):
     n0 = three.members[0]
     source = diverge(three.start())
     third = next(m for m in three.members[1:] if m is not source)
-    source.sql(SLOW_LISTING % source.pg)
+    source.sql(SLOW_LISTING % (source.pg, during_the_estimate))
     wait_until(lambda: third.try_sql("SELECT to_regproc('real_ls_dir') IS NOT NULL") == [(True,)], 60, "the third member follows")
     n0.start()
     wait_until(lambda: source.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"), 60, "pg_rewind waits for its source")
     power_off(source, network)
-    wait_until(lambda: "job ended name=pg_rewind" in n0.proc.text(), 30, "pg_rewind fails")
+    wait_until(lambda: failure in n0.proc.text(), 25, "pg_rewind fails")
     wait_until(n0.streams_from_somebody, 90, "n0 streams")
     assert three.leader() is third and n0.copies() == 0
     assert n0.sql("SELECT to_regclass('lost')") == [(None,)]

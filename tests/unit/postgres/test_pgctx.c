@@ -178,6 +178,8 @@ static void test_all_addresses(void **state)
 	assert_true(pgctx_params_remote(&p, &conn, "rewind", list, "h1", "5432"));
 	assert_string_equal(pgc_params_get(&conn.params, "hostaddr"), "::1,127.0.0.1");
 	assert_string_equal(pgc_params_get(&conn.params, "host"), "h1,h1");
+	assert_string_equal(pgc_params_get(&conn.params, "connect_timeout"), "3");
+	assert_string_equal(pgc_params_get(&conn.params, "tcp_user_timeout"), "6000");
 	a.count = 1;
 	dns_list(&a, list);
 	assert_true(pgctx_params_remote(&p, &conn, "rewind", list, "h1", "5432"));

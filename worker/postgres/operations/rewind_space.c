@@ -61,6 +61,15 @@ static bool is_short(struct seq_rewind_space *s, int64_t growth_bytes, struct sp
 	return space_is_short(&s->space, &s->need, out);
 }
 
+/* An error of the server has an SQLSTATE. Without one, the connection has failed. */
+static bool source_lost(struct seq_rewind_space *s)
+{
+	if (s->co.ok || s->co.code != ANSWER_FAILED || s->co.sqlstate[0] != '\0')
+		return false;
+	s->need = (struct space_need){ 0 };
+	return true;
+}
+
 void seq_rewind_space_step(struct co *co)
 {
 	struct seq_rewind_space *s = (struct seq_rewind_space *)co;
@@ -75,6 +84,8 @@ void seq_rewind_space_step(struct co *co)
 	CO_WAIT(co);
 	query_wal(s);
 	CO_WAIT(co);
+	if (source_lost(s))
+		CO_RETURN(co, false, "lost the connection to the leader: %s", co->note);
 	if (!co->ok)
 		log_warning("could not find out how much WAL pg_rewind will copy: %s", co->note);
 	s->missing_segments = column(co, 0);
@@ -87,6 +98,8 @@ void seq_rewind_space_step(struct co *co)
 	CO_WAIT(co);
 	query_data_size(s);
 	CO_WAIT(co);
+	if (source_lost(s))
+		CO_RETURN(co, false, "lost the connection to the leader: %s", co->note);
 	s->source_bytes = column(co, 0);
 	co_files(co, FILES_SIZE, 0, 0, 0, "base", sizeof("base"), MEASURE_MS);
 	CO_WAIT(co);

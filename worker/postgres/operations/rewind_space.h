@@ -5,7 +5,8 @@
 #include "worker/postgres/pgctx.h"
 
 /* Queries the source through p->remote. Result false: space is short, and need says how much is
- * needed. What cannot be measured counts as nothing. */
+ * needed; or the connection was lost, and need is zero. What cannot be measured counts as nothing.
+ */
 struct seq_rewind_space {
 	struct co co;
 	struct pgctx *p;

@@ -1,5 +1,6 @@
-/* TCP timeouts for pg_basebackup and pg_rewind. Both only wait for data most of the time, so
- * without keepalives they notice a source that lost power after two hours. Worker process. */
+/* TCP timeouts for connections to another server. pg_basebackup, pg_rewind and a long query only
+ * wait for data most of the time, so without keepalives they notice a source that lost power after
+ * two hours. Worker process. */
 #pragma once
 #include "worker/postgres/pgctx.h"
 
@@ -7,3 +8,5 @@
  * postgresql.authentication.<section> sets. major is the program's version, 0 = unknown. */
 void source_timeouts_add(
 	const struct pgctx *p, const char *section, int32_t major, struct buf *dsn);
+/* The same for a connection of the worker: parameters that params has already are kept. */
+MUST_USE bool source_timeouts_set(const struct pgctx *p, struct pgc_params *params);
