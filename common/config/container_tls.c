@@ -116,10 +116,8 @@ static enum err_code write_text(
 }
 
 /* The certificate is written last, so a pair that has it is complete. */
-static enum err_code self_sign(char *const *env, struct err *err)
+static enum err_code self_sign(struct place cert, struct place key, struct err *err)
 {
-	struct place cert = in_default_dir(env, "self-signed.crt"),
-		     key = in_default_dir(env, "self-signed.key");
 	char program[LIMIT_PATH], output[1024] = "";
 	if (access(cert.path, R_OK) == 0)
 		return ERR_OK;
@@ -136,6 +134,28 @@ static enum err_code self_sign(char *const *env, struct err *err)
 	return rc;
 }
 
+static bool is_absent(const struct place *p)
+{
+	struct stat st;
+	return p->named && p->path[0] == '/' && lstat(p->path, &st) < 0 && errno == ENOENT;
+}
+
+/* As in Spilo, a pair that is named and does not exist is created. Half of a pair is left alone. */
+static enum err_code create_named_pair(char *const *env, struct err *err)
+{
+	struct err why = ERR_INIT;
+	struct place cert = place_of(env, &files[SERVER_CERT]),
+		     key = place_of(env, &files[SERVER_KEY]);
+	if (!is_absent(&cert) || !is_absent(&key) || self_sign(cert, key, &why) == ERR_OK)
+		return ERR_OK;
+	unlink(key.path);
+	return err_set(err, why.code, 0,
+		"SSL_CERTIFICATE_FILE %s does not exist, and a self-signed certificate could not "
+		"be "
+		"created there: %s",
+		cert.path, why.text);
+}
+
 enum err_code container_write_tls(char *const *env, struct err *err)
 {
 	struct err why = ERR_INIT;
@@ -147,9 +167,12 @@ enum err_code container_write_tls(char *const *env, struct err *err)
 		if (text != NULL && write_text(files[i].variable, p.path, text, err) != ERR_OK)
 			return err->code;
 	}
+	if (is_given(env, &files[SERVER_CERT]))
+		return create_named_pair(env, err);
+	struct place cert = in_default_dir(env, "self-signed.crt"),
+		     key = in_default_dir(env, "self-signed.key");
 	/* It is made in any case, because only the DCS shows whether a cluster is from Spilo. */
-	if (is_given(env, &files[SERVER_CERT]) || self_sign(env, &why) == ERR_OK ||
-		!container_under_operator(env))
+	if (self_sign(cert, key, &why) == ERR_OK || !container_under_operator(env))
 		return ERR_OK;
 	return err_set(err, why.code, 0,
 		"could not create a self-signed certificate in %s: %s; set SSL_CERTIFICATE_FILE "

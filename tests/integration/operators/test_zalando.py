@@ -151,6 +151,14 @@ def test_cluster_from_spilo_without_a_bucket(namespace, pki):  # noqa: F811
     assert standby.run("sh", "-c", "grep -lz ^SSL_PRIVATE_KEY= /proc/$(head -n 1 $PGROOT/data/postmaster.pid)/environ").returncode == 1
 
 
+def test_a_named_certificate_that_is_missing(namespace):
+    space = namespace(RIGHTS)
+    pod = start(space, "named", 0, SSL_CERTIFICATE_FILE="/run/certs/mine.crt", SSL_PRIVATE_KEY_FILE="/run/certs/mine.key")
+    pod.wait_sql("SHOW ssl_cert_file", [("/run/certs/mine.crt",)], **OPERATOR)
+    refused = start(space, "refused", 0, SSL_CERTIFICATE_FILE="/nowhere/mine.crt", SSL_PRIVATE_KEY_FILE="/nowhere/mine.key")
+    assert refused.proc.wait(30) == 1 and "SSL_CERTIFICATE_FILE /nowhere/mine.crt does not exist" in refused.proc.text()
+
+
 def test_pgroot_does_not_leave_the_data_behind():
     # The programs may be below /home themselves.
     script = ('mount -t tmpfs none /run && mkdir /run/build && mount --bind "$0" /run/build && mount -t tmpfs none /home && '
