@@ -112,15 +112,18 @@ static void read_status(const json_t *entry, struct rolling_member *m)
 	read_tags(json_object_get(entry, "tags"), m);
 }
 
-static void read_own(const json_t *entry, const json_t *own, struct rolling_member *m)
+static void read_own(
+	const char *scope, const json_t *entry, const json_t *own, struct rolling_member *m)
 {
 	const char *who = json_path_str(own, "patroni.name");
 	const char *replication = json_path_text(own, "replication_state");
-	if (json_path_str(own, "state") == NULL || (who != NULL && !str_eq(who, m->name)) ||
+	const char *its_scope = json_path_str(own, "patroni.scope");
+	bool other = (who != NULL && !str_eq(who, m->name)) ||
+		     (its_scope != NULL && !cluster_scope_same(its_scope, scope));
+	if (json_path_str(own, "state") == NULL || other ||
 		json_is_true(json_object_get(entry, "unreachable"))) {
-		SET_TEXT(m->state, who != NULL && !str_eq(who, m->name)
-					   ? "another member responds at its address"
-					   : "its REST API does not respond");
+		SET_TEXT(m->state, other ? "another member responds at its address"
+					 : "its REST API does not respond");
 		return;
 	}
 	m->replayed = number(own, "xlog.location") + number(own, "xlog.replayed_location");
@@ -192,7 +195,7 @@ bool survey_read(
 					   ? json_read(a->body, strlen(a->body), NULL)
 					   : NULL;
 		read_status(entry, &out->members[i]);
-		read_own(entry, own, &out->members[i]);
+		read_own(member_str(status, "scope"), entry, own, &out->members[i]);
 		if (str_eq(out->members[i].name, out->leader) && leader_own == NULL)
 			leader_own = json_incref(own);
 		answer_done(&answers[i]);
