@@ -24,7 +24,7 @@ void follow_remember(struct step *s)
 	m->upstream_left = true;
 	plan_note(s, HA_LOG_WARNING,
 		"PostgreSQL %s on %s, which replicatefrom names: following the leader "
-		"until it runs again rule=F2",
+		"until that changes rule=F2",
 		upstream_is_broken(cluster_member_peek(s->c, named)) ? "cannot replicate"
 								     : "is not running",
 		named);

@@ -117,12 +117,8 @@ static enum pass write_sync(struct step *s, const struct sync_state *st, const s
 
 static bool is_being_cloned(const struct step *s, const char *name)
 {
-	for (unsigned i = 0; i < s->c->member_count; i++) {
-		if (str_eq_nocase(s->c->members[i].name, name))
-			return str_eq(
-				s->c->members[i].state, pg_state_word(PG_STATE_CREATING_REPLICA));
-	}
-	return false;
+	const struct member *m = sync_member_named(s, name);
+	return m != NULL && str_eq(m->state, pg_state_word(PG_STATE_CREATING_REPLICA));
 }
 
 /* X62: strict mode keeps a lost standby in /sync, but one that is cloned again no longer has the

@@ -96,7 +96,7 @@ static uint64_t sender_lsn(const struct step *s, const struct pg_walsender *w)
 	return str_eq(commit, "remote_write") ? w->write_lsn : w->flush_lsn;
 }
 
-static const struct member *member_nocase(const struct step *s, const char *name)
+const struct member *sync_member_named(const struct step *s, const char *name)
 {
 	for (unsigned i = 0; i < s->c->member_count; i++) {
 		if (str_eq_nocase(s->c->members[i].name, name))
@@ -188,7 +188,7 @@ static const struct pg_walsender *impostor_of(const struct step *s, const char *
 static void find_impostors(struct step *s, struct sync_state *st)
 {
 	for (int i = 0; i < (int)st->name_count; i++) {
-		const struct member *m = member_nocase(s, st->names[i]);
+		const struct member *m = sync_member_named(s, st->names[i]);
 		if (i == st->me || (m != NULL ? namesake(s, m) != NULL : !qset_has(&st->voters, i)))
 			continue;
 		const struct pg_walsender *w = impostor_of(s, st->names[i]);
@@ -241,7 +241,7 @@ static bool should_cascade(const struct step *s, const struct member *m)
 	for (unsigned hops = 0; hops <= s->c->member_count; hops++) {
 		if (m->tags.replicatefrom[0] == '\0')
 			return hops > 0 && streams_from_me(s, m);
-		m = member_nocase(s, m->tags.replicatefrom);
+		m = sync_member_named(s, m->tags.replicatefrom);
 		if (!may_be_sync(s, m))
 			return false;
 	}
@@ -393,7 +393,7 @@ static void find_reconnecting(const struct step *s, struct sync_state *st)
 	if (s->m->switchover.undone_ms != 0 && since_ms - s->m->switchover.undone_ms < RECONNECT_MS)
 		return;
 	for (int i = 0; i < (int)st->name_count; i++) {
-		const struct member *m = member_nocase(s, st->names[i]);
+		const struct member *m = sync_member_named(s, st->names[i]);
 		if (qset_has(&st->voters, i) && qset_has(&st->listed, i) && may_be_sync(s, m) &&
 			!streams_from_me(s, m))
 			qset_add(&st->reconnecting, i);

@@ -21,6 +21,8 @@ struct sync_state {
 	int max_n;	      /* how many are wanted, at least one in strict mode */
 };
 
+/* PostgreSQL compares standby names without regard to case. NULL = no such member. */
+const struct member *sync_member_named(const struct step *s, const char *name);
 /* Fewer synchronous standbys acknowledge than synchronous_standby_names demands, so commits wait.
  */
 bool sync_lacks_standbys(const struct step *s);

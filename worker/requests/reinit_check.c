@@ -29,18 +29,12 @@ struct reinit_check {
 	int64_t until_ms;
 };
 
-static const json_t *methods_of(const struct pgctx *p)
-{
-	const json_t *methods = json_object_get(p->pg, "create_replica_methods");
-	return json_array_size(methods) > 0 ? methods
-					    : json_object_get(p->pg, "create_replica_method");
-}
-
 /* A bare name is looked up in PATH by the supervisor, and is not checked here. */
 static bool lacks_basebackup(const struct pgctx *p, bool from_leader, char out[static LIMIT_PATH])
 {
-	for (size_t i = 0; !from_leader && i < json_array_size(methods_of(p)); i++) {
-		if (!str_eq(json_string_value(json_array_get(methods_of(p), i)), "basebackup"))
+	for (size_t i = 0; !from_leader && i < json_array_size(pgctx_replica_methods(p)); i++) {
+		if (!str_eq(json_string_value(json_array_get(pgctx_replica_methods(p), i)),
+			    "basebackup"))
 			return false;
 	}
 	return pgctx_program(p, "pg_basebackup", out, LIMIT_PATH) && out[0] == '/' &&
@@ -50,7 +44,7 @@ static bool lacks_basebackup(const struct pgctx *p, bool from_leader, char out[s
 /* A method with no_leader works without a replication connection. */
 static bool needs_login(const struct pgctx *p, bool from_leader)
 {
-	const json_t *methods = methods_of(p);
+	const json_t *methods = pgctx_replica_methods(p);
 	for (size_t i = 0; !from_leader && i < json_array_size(methods); i++) {
 		const char *name = json_string_value(json_array_get(methods, i));
 		if (name != NULL && !str_eq(name, "basebackup") &&

@@ -23,8 +23,7 @@ def test_a_dcs_that_is_down(make):
     for m in c.members:
         op.finds("dcs_unreachable", m, "does not respond: .*(?i:connect)", "Check the DCS servers")
     assert "Writes:     yes, on n0" in op.last and "a failover needs the DCS" in op.last
-    r = op.run("show-config")
-    assert r.returncode != 0 or b"may be outdated" in r.stderr, r
+    wait_until(lambda: b"cannot be read from the DCS" in op.run("show-config").stderr, BOUND, "show-config refuses the outdated state")
     for operator in (op, Operator(c, None)):
         r = operator.run("status")
         assert r.returncode == 2 and b"condition=dcs_unreachable" in r.stdout and b"| n1 " in r.stdout, r

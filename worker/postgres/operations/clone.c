@@ -33,10 +33,7 @@ static const json_t *methods_of(const struct seq_clone *s)
 		const json_t *m = json_object_get(s->p->standby, "create_replica_methods");
 		return json_array_size(m) > 0 ? m : NULL;
 	}
-	const json_t *m = json_object_get(s->p->pg, "create_replica_methods");
-	if (json_array_size(m) == 0)
-		m = json_object_get(s->p->pg, "create_replica_method");
-	return json_array_size(m) > 0 ? m : NULL;
+	return pgctx_replica_methods(s->p);
 }
 
 static const char *method_name(const struct seq_clone *s)
@@ -269,9 +266,13 @@ static bool waits_for_sync(struct seq_clone *s)
 		other_method |= !str_eq(method_name(s), "basebackup");
 	if (!other_method && str_eq(s->source.name, leader.name))
 		return false;
-	if (s->sync_until_ms == 0)
-		s->sync_until_ms =
-			clock_boot_ms() + 2 * s->p->set->loop_wait_ms + s->p->set->retry_timeout_ms;
+	if (s->sync_until_ms == 0) {
+		int64_t wait_ms = 2 * s->p->set->loop_wait_ms + s->p->set->retry_timeout_ms;
+		s->sync_until_ms = clock_boot_ms() + wait_ms;
+		log_info("waiting up to %lld s for the leader to remove this member from /sync "
+			 "before the clone rule=X62",
+			(long long)wait_ms / 1000);
+	}
 	if (clock_boot_ms() < s->sync_until_ms)
 		return true;
 	log_warning("/sync still names this member, and a copy from another source may lack "

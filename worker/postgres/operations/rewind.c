@@ -466,7 +466,7 @@ run:
 	if (s->remove_failed) {
 		log_warning("pg_rewind failed: removing the data directory, as configured");
 		/* This records where pg_wal leads, for the clone that follows. */
-		co_files(co, FILES_WAL_LINK, 0, 0, 0, NULL, 0, REMOVE_MS);
+		co_files(co, FILES_WAL_LINK, 0, 0, 0, NULL, 0, FILES_MS);
 		CO_WAIT(co);
 		mark_data_dir(co, PG_MARK_REPLACING);
 		CO_WAIT(co);
