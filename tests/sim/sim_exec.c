@@ -312,6 +312,7 @@ static void postgres_action(struct sim *s, int node, const struct ha_action *a)
 		break;
 	case HA_RENAME_FAILED: boot_rename_failed(s, node); break;
 	case HA_CLEAR_MARK: n->pg.mark = PG_MARK_NONE; break;
+	case HA_MARK_FAILED: n->pg.mark = PG_MARK_BOOTSTRAP; break;
 	case HA_EXIT:
 		check_exit(s, node, a->exit.code);
 		if (a->exit.code)
@@ -377,6 +378,7 @@ static void one(struct sim *s, int node, const struct ha_action *a, bool awaited
 	case HA_TASK_CANCEL: task_cancel(s, node); break;
 	case HA_RENAME_FAILED:
 	case HA_CLEAR_MARK:
+	case HA_MARK_FAILED:
 	case HA_STOP_PG:
 	case HA_FOLLOW_RELOAD:
 	case HA_SET_ROLE:

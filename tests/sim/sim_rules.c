@@ -83,6 +83,7 @@ static uint64_t effect_of(const struct ha_plan *plan)
 		case HA_SET_ROLE:
 		case HA_RENAME_FAILED:
 		case HA_CLEAR_MARK:
+		case HA_MARK_FAILED:
 		case HA_EXIT: h = h * 31 + a->kind; break;
 		default: break;
 		}

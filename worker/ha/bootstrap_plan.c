@@ -36,6 +36,47 @@ bool clone_source(const struct step *s, bool from_leader, char out[static LIMIT_
 	return str_copy(out, LIMIT_NAME, s->leader);
 }
 
+/* No member of this standby cluster has data, or is getting some. After a start, the others have
+ * one ttl to register. */
+static bool only_the_remote_has_data(const struct step *s)
+{
+	if (!s->standby || s->set->standby_host[0] == '\0' || !s->unlocked ||
+		!cluster_init_valid(s->c) || is_nofailover(s) ||
+		s->v->now_ms - s->m->started_ms < s->set->ttl_ms)
+		return false;
+	for (unsigned i = 0; i < s->c->member_count; i++) {
+		const struct member *m = &s->c->members[i];
+		if (!str_eq(m->name, s->v->name) && !m->tags.nofailover &&
+			(!str_eq(m->role, pg_role_word(PG_ROLE_UNINITIALIZED)) ||
+				str_eq(m->state, pg_state_word(PG_STATE_CREATING_REPLICA))))
+			return false;
+	}
+	return true;
+}
+
+static bool clone_without_leader(struct step *s)
+{
+	bool unpublished = s->c->init_present && s->c->init[0] == '\0';
+	if (s->set->no_leader_methods && !unpublished && s->unlocked) {
+		/* X62: such a copy is as old as the backup. While /sync says that this member has
+		 * every acknowledged commit it would be elected for what it no longer has (S4). */
+		if (s->sync_active && cluster_sync_matches(s->c, s->v->name))
+			return plan_done(s, RULE_X62,
+				"waiting for leader to bootstrap: /sync names this member, and a "
+				"replica created without a leader may lack acknowledged commits");
+		plan_task(s, TASK_CLONE);
+		return plan_done(s, RULE_K3, "trying to bootstrap (without leader)");
+	}
+	if (!only_the_remote_has_data(s))
+		return false;
+	bool fits =
+		str_copy(plan_task(s, TASK_CLONE)->task.clone.source, LIMIT_NAME, HA_TARGET_REMOTE);
+	INVARIANT(fits);
+	return plan_done(s, RULE_K3,
+		"trying to bootstrap from the remote primary, because no member that can lead has "
+		"data");
+}
+
 bool bootstrap_empty(struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -53,7 +94,6 @@ bool bootstrap_empty(struct step *s)
 	/* The leader has no roles yet for whom we come as, or its bootstrap failed and the key is
 	 * gone again while it still leads (X46). A cluster whose key was lost gets it back from its
 	 * leader at once (A6). */
-	bool unpublished = c->init_present && c->init[0] == '\0';
 	if (!s->unlocked && !cluster_init_valid(c))
 		return plan_done(s, RULE_K2, "waiting for %sleader '%s' to finish its bootstrap",
 			kind_word(s), s->leader);
@@ -71,16 +111,8 @@ bool bootstrap_empty(struct step *s)
 		return plan_done(s, RULE_K2, "trying to bootstrap from %s '%s'",
 			str_eq(source, s->leader) ? "leader" : "replica", source);
 	}
-	if (s->set->no_leader_methods && !unpublished && s->unlocked) {
-		/* X62: such a copy is as old as the backup. While /sync says that this member has
-		 * every acknowledged commit it would be elected for what it no longer has (S4). */
-		if (s->sync_active && cluster_sync_matches(c, s->v->name))
-			return plan_done(s, RULE_X62,
-				"waiting for leader to bootstrap: /sync names this member, and a "
-				"replica created without a leader may lack acknowledged commits");
-		plan_task(s, TASK_CLONE);
-		return plan_done(s, RULE_K3, "trying to bootstrap (without leader)");
-	}
+	if (clone_without_leader(s))
+		return true;
 	return plan_stuck(s, RULE_K4,
 		"waiting for %sleader to bootstrap: data directory %s is empty", kind_word(s),
 		s->v->data_dir != NULL ? s->v->data_dir : "");
@@ -140,6 +172,11 @@ static bool bootstrap_failed(struct step *s)
 	plan_note(s, HA_LOG_INFO,
 		"removing initialize key after failed attempt to bootstrap the cluster");
 	s->plan->verdict = VERDICT_DROP;
+	/* Once the key is gone, another member may restore the same backup, with the same system
+	 * identifier. Should this node lose power before the rename, only the marker shows that its
+	 * data directory is not of that cluster. */
+	if (s->v->files->valid && s->v->files->mark == PG_MARK_ROLES)
+		plan_add(s, HA_MARK_FAILED);
 	plan_add(s, HA_CANCEL_INIT);
 	return plan_await(s, STAGE_BOOT_CANCEL, AWAIT_DCS, s->set->retry_timeout_ms, RULE_L1);
 }

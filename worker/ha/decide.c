@@ -338,7 +338,8 @@ static bool rule_system_id(struct step *s)
 			"No initialize key in DCS and PostgreSQL is running as replica, aborting "
 			"start");
 	}
-	plan_add(s, HA_WRITE_INIT)->write_init.create = !s->c->init_present;
+	if (!bootstrap_lost_its_key(s))
+		plan_add(s, HA_WRITE_INIT)->write_init.create = !s->c->init_present;
 	return false;
 }
 

@@ -16,6 +16,13 @@ bool bootstrap_open(const struct step *s)
 	return s->c->init_present && s->c->init[0] == '\0' && (marked(f) || !s->c->status_present);
 }
 
+/* A late request of an earlier, failed bootstrap (L1) has deleted the key of this one. A standby
+ * leader takes the leader key only after it has written /initialize. */
+bool bootstrap_lost_its_key(const struct step *s)
+{
+	return !s->c->init_present && !s->standby && marked(s->v->files);
+}
+
 /* X61: a bootstrap leaves its mark before it fills the directory. A primary without one, or who
  * leads a standby cluster, is of a complete cluster, whose store lost everything while an empty
  * member began a new one: it says so (A6). To end that bootstrap here would run post_bootstrap on a
@@ -24,7 +31,8 @@ bool bootstrap_unfinished(const struct step *s)
 {
 	const struct pg_files *f = s->v->files;
 	bool leads = s->primary || (s->standby && s->has_lock && s->pg_there);
-	return bootstrap_open(s) && (!f->valid || marked(f) || !leads);
+	return bootstrap_lost_its_key(s) ||
+	       (bootstrap_open(s) && (!f->valid || marked(f) || !leads));
 }
 
 bool data_dir_unfinished(const struct step *s)
@@ -65,13 +73,14 @@ bool rule_resume(struct step *s)
 		s->standby ? s->unlocked && s->v->files->valid && s->v->files->mark == PG_MARK_ROLES
 			   : s->has_lock && s->v->lock == LOCK_HELD;
 	if (s->m->bootstrap.running || !mine || !s->pg_there || s->v->task != TASK_NONE ||
-		!marked(s->v->files) || !bootstrap_open(s))
+		!marked(s->v->files) || !(bootstrap_open(s) || bootstrap_lost_its_key(s)))
 		return false;
 	s->m->bootstrap.running = true;
 	s->m->bootstrap.init_cancelled = s->m->bootstrap.publish_tried = false;
-	s->m->promote.result = s->standby	  ? TASK_RESULT_TRUE
-			       : started_again(s) ? TASK_RESULT_FALSE
-						  : TASK_RESULT_NONE;
+	bool failed = s->v->files->mark == PG_MARK_BOOTSTRAP || started_again(s);
+	s->m->promote.result = s->standby ? TASK_RESULT_TRUE
+			       : failed	  ? TASK_RESULT_FALSE
+					  : TASK_RESULT_NONE;
 	plan_note(s, HA_LOG_WARNING, "resuming an interrupted bootstrap rule=X40");
 	return false; /* L says how */
 }

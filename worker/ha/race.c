@@ -120,6 +120,13 @@ bool race_self_ok(struct step *s, bool with_lag)
 		plan_note(s, HA_LOG_INFO, "My wal position exceeds maximum replication lag");
 		return false;
 	}
+	if (s->m->rewind.twin) {
+		plan_note(s, HA_LOG_WARNING,
+			"not taking part in the leader race: timeline %d of this member differs "
+			"from that of its former upstream rule=X43",
+			(int)tli);
+		return false;
+	}
 	if (race_diverged(s)) {
 		plan_note(s, HA_LOG_WARNING,
 			"My wal position is past the end of timeline %d in the history of the "

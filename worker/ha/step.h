@@ -309,7 +309,9 @@ bool stage_boot_cancel(struct step *s);
 bool stage_boot_published(struct step *s);
 /* interrupted.c: what a death left half done */
 bool bootstrap_open(const struct step *s); /* `initialize` is there and empty, nothing ever led */
-bool bootstrap_unfinished(const struct step *s); /* ... and this may be its directory */
+bool bootstrap_lost_its_key(
+	const struct step *s);			 /* `initialize` is gone, and the marker is there */
+bool bootstrap_unfinished(const struct step *s); /* either, and this may be its directory */
 bool data_dir_unfinished(const struct step *s);	 /* no server: to be made anew */
 bool bootstrap_unclaimed(struct step *s);	 /* empty key, a whole directory, no mark */
 bool bootstrap_awaited(struct step *s);		 /* ... while another member makes a cluster */

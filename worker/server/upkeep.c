@@ -205,21 +205,27 @@ bool upkeep_ssn_on_its_way(const struct server *srv)
 	       (co_busy(&u->reload.co) || u->reload_again || f->asked_at_ms < u->reload_ended_ms);
 }
 
-static void on_mark_cleared(struct host *h, const struct host_reply *r, void *arg)
+static void on_mark_written(struct host *h, const struct host_reply *r, void *arg)
 {
 	(void)h;
 	(void)arg;
 	if (r->code != ANSWER_OK)
-		log_warning("could not remove the data directory's progress marker: %s", r->text);
+		log_warning("could not update the data directory's progress marker: %s", r->text);
 }
 
 void upkeep_clear_mark(struct server *srv)
 {
 	/* What such a job has done is done: it must not pass for a later one of its name. */
 	host_jobs_forget(&srv->host);
-	host_files(&srv->host, FILES_MARK, 0, 0, 0, PG_MARK_NONE, NULL, 0, 30000, on_mark_cleared,
+	host_files(&srv->host, FILES_MARK, 0, 0, 0, PG_MARK_NONE, NULL, 0, 30000, on_mark_written,
 		srv);
 	observe_mark_cleared(srv);
+}
+
+void upkeep_mark_failed(struct server *srv)
+{
+	host_files(&srv->host, FILES_MARK, 0, 0, 0, PG_MARK_BOOTSTRAP, NULL, 0, 30000,
+		on_mark_written, srv);
 }
 
 static void on_set_aside(struct host *h, const struct host_reply *r, void *arg)

@@ -1,6 +1,7 @@
 """The remote primary of a standby cluster is replaced by one that lacks its last records (ha F5): the standby cluster
-has them, so it cannot stream from the new one until it was rewound."""
+has them, so it cannot stream from the new one until it was rewound. A standby cluster that has lost all data copies the remote primary."""
 import os
+import shutil
 
 import pytest
 
@@ -52,3 +53,17 @@ def test_remote_primary_is_replaced_by_one_behind(sites):
     wait_until(lambda: all(has(m, 6) and not has(m, 5) for m in b.members), 90,
                "the standby cluster is rewound and follows")
     assert not any(m.is_primary() for m in b.members)
+
+
+def test_every_member_has_lost_its_data(sites):
+    a, b = sites
+    wait_until(lambda: all(m.streams_from_somebody() for m in b.members), 60, "the standby cluster streams")
+    for m in b.members:
+        m.kill_all()
+        m.proc.wait(5)
+        shutil.rmtree(m.dir + "/data")
+    for m in b.members:
+        m.start()
+    a.members[0].sql("INSERT INTO t VALUES (7)")
+    wait_until(lambda: all(has(m, 7) for m in b.members) and b.store.get("leader"), 90, "the standby cluster has a leader and the row")
+    assert any("from the remote primary" in m.proc.text() for m in b.members)

@@ -1093,6 +1093,38 @@ static void standby_leader_role(struct fx *f)
 	standby_cluster(f);
 	f->v.role = PG_ROLE_STANDBY_LEADER;
 }
+static void standby_without_data(struct fx *f)
+{
+	standby_cluster(f);
+	f->m.started_ms = FX_NOW - f->set.ttl_ms;
+	for (unsigned i = 0; i < f->c.member_count; i++)
+		FX_SET(f->members[i].role, "uninitialized");
+}
+static void standby_just_started(struct fx *f)
+{
+	standby_without_data(f);
+	f->m.started_ms = FX_NOW - 1000;
+}
+static void standby_other_clones(struct fx *f)
+{
+	standby_without_data(f);
+	FX_SET(f->members[1].state, "creating replica");
+}
+static void standby_other_has_data(struct fx *f)
+{
+	standby_without_data(f);
+	FX_SET(f->members[1].role, "replica");
+}
+static void mark_roles_key_lost(struct fx *f)
+{
+	mark_roles(f);
+	no_init_key(f);
+}
+static void boot_failed_marked(struct fx *f)
+{
+	boot_failed(f);
+	f->files.mark = PG_MARK_ROLES;
+}
 static void standby_leader_unnamed(struct fx *f)
 {
 	standby_leader_role(f);
@@ -1450,6 +1482,20 @@ static const struct row rows[] = {
 		"trying to bootstrap from replica 'c'" },
 	{ "K3", "", LOCK_NONE, 'E', no_leader_methods, "K3", TASK(TASK_CLONE), VERDICT_NONE,
 		"without leader" },
+	{ "K3 remote", "", LOCK_NONE, 'E', standby_without_data, "K3", TASK(TASK_CLONE),
+		VERDICT_NONE, "from the remote primary" },
+	{ "K4 others may register", "", LOCK_NONE, 'E', standby_just_started, "K4", QUIET,
+		VERDICT_NONE, "waiting for standby_leader" },
+	{ "K4 another clones", "", LOCK_NONE, 'E', standby_other_clones, "K4", QUIET, VERDICT_NONE,
+		"waiting for standby_leader" },
+	{ "K4 another has data", "", LOCK_NONE, 'E', standby_other_has_data, "K4", QUIET,
+		VERDICT_NONE, "waiting for standby_leader" },
+	{ "L1 marks", "", LOCK_NONE, 'P', boot_failed_marked, "L1", HA_MARK_FAILED, 0, VERDICT_DROP,
+		"stopping PostgreSQL" },
+	{ "X40 key deleted", "a", LOCK_HELD, 'P', mark_roles_key_lost, "L3",
+		TASK(TASK_POST_BOOTSTRAP), VERDICT_HOLD, "post_bootstrap" },
+	{ "X40 had failed", "a", LOCK_HELD, 'P', mark_bootstrap, "L1", HA_STOP_PG, 0, VERDICT_DROP,
+		"stopping PostgreSQL" },
 	{ "X62", "", LOCK_NONE, 'E', no_leader_but_voter, "X62", QUIET, VERDICT_NONE,
 		"may lack acknowledged commits" },
 	{ "K4 somebody bootstraps", "", LOCK_NONE, 'E', init_empty, "K4", QUIET, VERDICT_NONE,
