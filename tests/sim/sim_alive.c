@@ -68,7 +68,8 @@ static bool all_behind_the_history(const struct sim *s)
 }
 
 /* A standby cluster was promoted while it had no leader. The members that /sync names since before
- * its demotion were rewound to the remote primary, and are now inconsistent or too far behind. */
+ * its demotion have diverged from the remote primary, or were rewound and are now inconsistent or
+ * too far behind. */
 static bool no_synchronous_member_left(const struct sim *s)
 {
 	const struct cluster *c = &s->dcs.now.c;
@@ -81,12 +82,34 @@ static bool no_synchronous_member_left(const struct sim *s)
 		bool lags =
 			p->lsn + (uint64_t)set->maximum_lag_on_failover < cluster_last_position(c);
 		bool rewound = s->branches[p->branch].node < 0;
-		bool unfit =
-			s->nodes[i].tags.nofailover || (rewound && (lags || p->lsn < p->needs_lsn));
+		bool unfit = s->nodes[i].tags.nofailover ||
+			     s->nodes[i].w.memory.rewind.twin_of_remote ||
+			     (rewound && (lags || p->lsn < p->needs_lsn));
 		if (cluster_sync_matches(c, sim_name(i)) && !unfit)
 			return false;
 	}
 	return true;
+}
+
+/* /failsafe names only members that cannot be opened, and no other member may lead (D9). */
+static bool failsafe_members_inconsistent(const struct sim *s)
+{
+	const struct cluster *c = &s->dcs.now.c;
+	for (unsigned i = 0; i < c->failsafe_count; i++) {
+		const struct sim_pg *p = &s->nodes[sim_index(c->failsafe[i].name)].pg;
+		if (p->lsn >= p->needs_lsn)
+			return false;
+	}
+	return s->cfg.remote && c->failsafe_present && c->failsafe_count > 0;
+}
+
+/* A standby cluster was promoted while no member could follow the remote primary (X43). */
+static bool all_diverged_from_the_remote(const struct sim *s)
+{
+	for (unsigned i = 0; i < s->cfg.member_count; i++)
+		if (!s->nodes[i].w.memory.rewind.twin_of_remote && !s->nodes[i].tags.nofailover)
+			return false;
+	return !remote_stands_by(s);
 }
 
 /* A failover by hand (no votes were asked for) to one that was lost before it was promoted, and
@@ -95,7 +118,8 @@ static bool no_synchronous_member_left(const struct sim *s)
 static bool left_to_the_operator(const struct sim *s)
 {
 	if (reference_waits(s) || only_nofailover_left(s) || all_behind_the_history(s) ||
-		no_synchronous_member_left(s))
+		no_synchronous_member_left(s) || failsafe_members_inconsistent(s) ||
+		all_diverged_from_the_remote(s))
 		return true;
 	return s->checks.won_by_hand >= 0 && settings_sync_mode(sim_config_now(s)) == SYNC_QUORUM &&
 	       voters_out_of_the_map(s);

@@ -165,6 +165,9 @@ static bool word_broken(const struct sim *s, bool *out_deaf)
 		calm = it || f->at_ms < 0 || f->at_ms > s->now_ms ||
 		       f->at_ms + f->for_ms < at - 5000;
 	}
+	/* A member whose supervisor was killed has no worker until it is started again. */
+	for (unsigned i = 0; i < s->cfg.member_count; i++)
+		calm &= !s->nodes[i].on || s->nodes[i].procs[PROC_SUP].alive;
 	*out_deaf = !calm && s->now_ms - at <= ttl;
 	/* /failsafe kept others from the race; a primary that stands on it cannot know. */
 	for (unsigned i = 0; i < s->cfg.member_count && s->checks.store_lost; i++) {
@@ -354,6 +357,9 @@ void check_config_changed(struct sim *s)
 
 void check_manual(struct sim *s, int leader, int candidate)
 {
+	s->checks.replaced = (struct sim_replaced_request){ .candidate = s->checks.manual_candidate,
+		.lossy = s->checks.manual_lossy,
+		.at_ms = s->now_ms - s->checks.manual_ms < 300000 ? s->now_ms : 0 };
 	s->checks.manual_candidate = candidate;
 	s->checks.manual_ms = s->now_ms;
 	s->checks.manual_lossy = leader < 0;

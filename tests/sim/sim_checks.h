@@ -22,6 +22,13 @@ struct sim_habit {
 	char rule[16];
 };
 
+/* The manual request that the latest one has replaced; at_ms 0 = none. */
+struct sim_replaced_request {
+	int candidate;
+	bool lossy;
+	int64_t at_ms;
+};
+
 struct sim_checks {
 	bool violated;
 	char what[16]; /* "S1" */
@@ -31,16 +38,18 @@ struct sim_checks {
 	int64_t unseen_until_ms[SIM_NODES]; /* a primary that was switched off might write so long
 					     */
 	int64_t pause_began_ms, pause_ended_ms;
-	int64_t mode_changed_ms; /* synchronous_mode or _strict */
-	int64_t site_changed_ms; /* became a standby cluster, or is one no longer */
-	int64_t sync_changed_ms; /* on or off */
-	int64_t key_since_ms;	 /* the leader key was won; a change of lease does not count */
+	int64_t mode_changed_ms;	    /* synchronous_mode or _strict */
+	int64_t site_changed_ms;	    /* became a standby cluster, or is one no longer */
+	int64_t site_unknown_ms[SIM_NODES]; /* its last commit before it knew of that */
+	int64_t sync_changed_ms;	    /* on or off */
+	int64_t key_since_ms; /* the leader key was won; a change of lease does not count */
 	int64_t key_changes_ms;
 	unsigned key_changes; /* since then */
 	bool paused, strict;
 	enum sync_mode mode;  /* paused, strict, mode: of the last configuration */
 	int manual_candidate; /* -1 */
 	int64_t manual_ms;
+	struct sim_replaced_request replaced;
 	int64_t hand_ms[SIM_NODES];  /* a restart or reinitialisation was asked of it */
 	int64_t raced_ms[SIM_NODES]; /* it asked for the key, and knew of no pause */
 	int8_t handed_to;      /* the key was given away for this candidate; -1 = for nobody */

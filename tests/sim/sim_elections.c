@@ -17,6 +17,16 @@ static bool by_hand(const struct sim *s, int node)
 	return s->checks.manual_candidate == node && s->now_ms - s->checks.manual_ms < 300000;
 }
 
+/* The member asked for the leader key on a manual failover that another request had just replaced.
+ * Its read of the DCS may be retry_timeout old. */
+static bool by_replaced_failover(const struct sim *s, int node)
+{
+	const struct sim_replaced_request *r = &s->checks.replaced;
+	return r->at_ms && r->candidate == node && r->lossy &&
+	       s->checks.raced_ms[node] - r->at_ms < sim_config_now(s)->retry_timeout_ms &&
+	       s->now_ms - r->at_ms < 3 * sim_config_now(s)->retry_timeout_ms;
+}
+
 static bool by_word_of_the_operator(const struct sim *s, int node)
 {
 	return (by_hand(s, node) && s->checks.manual_lossy) || s->checks.won_by_hand == node;
@@ -236,7 +246,8 @@ static bool promised_to_another(const struct sim *s, int node)
 	const struct cluster *c = &s->dcs.now.c;
 	return settings_sync_mode(sim_config_now(s)) == SYNC_PRIORITY && check_settled(s) &&
 	       c->sync_key_exists && c->sync_leader[0] != '\0' && c->sync_voter_count == 0 &&
-	       strcmp(c->sync_leader, sim_name(node)) != 0 && !by_hand(s, node);
+	       strcmp(c->sync_leader, sim_name(node)) != 0 && !by_hand(s, node) &&
+	       !by_replaced_failover(s, node);
 }
 
 void check_acquired(struct sim *s, int node, enum dcs_op_kind kind)
@@ -246,8 +257,9 @@ void check_acquired(struct sim *s, int node, enum dcs_op_kind kind)
 	if (kind != DCS_ADOPT) {
 		s->checks.key_since_ms = s->now_ms;
 		/* The operator's choice stands in /sync until somebody has been promoted. */
-		bool chosen =
-			s->checks.won_by_hand == node && s->checks.won_at_tli == s->checks.max_tli;
+		bool chosen = (s->checks.won_by_hand == node &&
+				      s->checks.won_at_tli == s->checks.max_tli) ||
+			      by_replaced_failover(s, node);
 		s->checks.won_by_hand =
 			chosen || (by_hand(s, node) && s->checks.manual_lossy) ? (int8_t)node : -1;
 		s->checks.won_at_tli = s->checks.max_tli;

@@ -236,7 +236,11 @@ void remote_check_ack(struct sim *s, int node)
 	/* In pause it runs on as what it is (F3); its end is news like the section itself. */
 	if (known && worker_settings(s, node)->pause)
 		s->checks.site_changed_ms = s->now_ms;
-	if (s->cfg.remote && sim_config_now(s)->standby_cluster && known && site_settled(s))
+	/* A member in failsafe mode may hear of it much later, and its stop takes a moment. */
+	if (!known)
+		s->checks.site_unknown_ms[node] = s->now_ms;
+	if (s->cfg.remote && sim_config_now(s)->standby_cluster && known && site_settled(s) &&
+		s->now_ms - s->checks.site_unknown_ms[node] > sim_config_now(s)->ttl_ms)
 		violation(
 			s, "S16", "%s acknowledges a commit in a standby cluster", sim_name(node));
 }
