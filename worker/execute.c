@@ -294,7 +294,7 @@ static void pg_action(struct worker *w, const struct ha_action *a, bool awaited)
 	case HA_TASK_START: order_task(w, a); break;
 	case HA_TASK_CANCEL: task_cancel(&w->server); break;
 	case HA_STOP_PG:
-		host_pg_stop(&w->server.host, a->stop.mode, w->g.set.retry_timeout_ms, NULL, NULL);
+		host_pg_stop(&w->server.host, a->stop.mode, a->stop.timeout_ms, NULL, NULL);
 		break;
 	case HA_FOLLOW_RELOAD: upkeep_follow(&w->server, &a->follow); break;
 	case HA_SET_ROLE: pgctx_set_role(&w->server.pg, a->set_role.role); break;

@@ -130,7 +130,7 @@
 	ALSO(s ".recovery_conf", MAP, .pg = SCHEMA_PG_RECOVERY, DOC(RELOAD, "recovery settings of replicas, `restore_command` for example", .values = "map")), \
 	ALSO(s ".callbacks", SECTION), \
 	ALSO(s ".callbacks.on_start", TEXT, DOC(NEXT, "runs after PostgreSQL has started, with the action, the role and the scope as arguments; the agent does not wait for it", .values = "command")), \
-	ALSO(s ".callbacks.on_stop", TEXT, DOC(NEXT, "after a stop, also by fencing or for a lost data directory", .values = "command")), \
+	ALSO(s ".callbacks.on_stop", TEXT, DOC(NEXT, "after a stop, also by fencing or for a lost data directory; not for a crash or a stop by hand in maintenance mode", .values = "command")), \
 	ALSO(s ".callbacks.on_restart", TEXT, DOC(NEXT, "after a restart", .values = "command")), \
 	ALSO(s ".callbacks.on_reload", TEXT, DOC(NEXT, "after a reload", .values = "command")), \
 	ALSO(s ".callbacks.on_role_change", TEXT, DOC(NEXT, "after a promotion or demotion", .values = "command")), \

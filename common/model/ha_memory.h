@@ -287,8 +287,10 @@ struct ha_postgres_memory {
 	/* The postmaster whose immediate stop was ordered, and when (A12, L1). */
 	uint64_t stop_generation;
 	int64_t stop_ordered_ms;
-	enum pg_role ran_as; /* the last role of a running postmaster, for on_stop */
-	int64_t fencing_ms;  /* since when fencing waits for the confirmed exit; 0 = no fencing */
+	uint64_t smart_generation;    /* the postmaster whose smart shutdown was made fast (X185) */
+	int64_t needed_as_standby_ms; /* since when commits wait for its shutdown; 0 = no (X186) */
+	enum pg_role ran_as;	      /* the last role of a running postmaster, for on_stop */
+	int64_t fencing_ms; /* since when fencing waits for the confirmed exit; 0 = no fencing */
 };
 
 /* Requests to restart, reinitialize or shut down. */

@@ -370,6 +370,7 @@ static bool rule_facts_unknown(struct step *s)
 /* Ordered: the first rule that decides ends the cycle. */
 static bool (*const cycle_rules[])(struct step *) = {
 	rule_store_unknown,	  /* X0 */
+	rule_endless_shutdown,	  /* X185, X186 */
 	rule_outage,		  /* X98: before every rule that may wait with the key */
 	rule_failover_interrupts, /* E-M: the same */
 	rule_shutdown,		  /* 1.15 */

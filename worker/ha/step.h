@@ -231,6 +231,9 @@ bool stage_watchdog(struct step *s);
 bool act_primary_done(struct step *s, enum act_why why);
 bool lock_usable(const struct step *s); /* Patroni's "lock update succeeded" */
 
+/* endless_shutdown.c: X185, X186. It only adds actions, and decides no cycle. */
+bool rule_endless_shutdown(struct step *s);
+
 /* outage.c: X98 to X100 */
 void outage_remember(struct step *s);
 bool rule_outage(struct step *s);

@@ -120,6 +120,30 @@ def test_a_stop_by_hand_that_never_ends(make):
         wait_until(lambda: c.leader() is not None and accepts_commits(c.leader()), 60, "a member accepts commits")
 
 
+def test_a_smart_shutdown_by_hand(make):
+    c = started(make, n=2)
+    for m in c.members:
+        before = m.postmaster()
+        subprocess.run([pg_bin("pg_ctl"), "stop", "-W", "-m", "smart", "-D", m.dir + "/data"], check=True, cwd="/", **as_pg_user())
+        wait_for_line(m, "changing to a fast shutdown rule=X185")
+        wait_until(lambda m=m, before=before: m.postmaster() not in (None, before), 60, "PostgreSQL is started again")
+        wait_until(lambda: c.leader() is not None and accepts_commits(c.leader()), 60, "a member accepts commits")
+        c.wait_followed(c.leader())
+        assert "automatic recovery in progress" not in m.proc.text()
+
+
+def test_the_only_standby_of_strict_mode_waits_for_its_archiver(make):
+    c = started(make, n=2, synchronous_mode=True, synchronous_mode_strict=True)
+    n0, n1 = c.members
+    n0.put("archive.hangs")
+    n0.sql("INSERT INTO probe VALUES (1, 'x'); SELECT pg_switch_wal()")
+    post_aside(n0, "/switchover", {"leader": "n0", "candidate": "n1"})
+    wait_for_line(n0, "take a new base backup rule=X186")
+    wait_until(n0.streams_from_somebody, 60, "n0 streams")
+    wait_until(lambda: accepts_commits(n1), 60, "n1 accepts commits")
+    os.remove(n0.dir + "/archive.hangs")
+
+
 def test_a_manual_failover_is_obeyed_during_a_shutdown(make):
     c = started(make, n=2, primary_outage_timeout=0)
     n0, n1 = c.members

@@ -114,7 +114,9 @@ static void test_open(void **state)
 		assert_true(str_format(text, sizeof(text),
 			"123\n/data\n17\n5432\n/tmp\n*\n  5432001    131081\n%s", rows[i].status));
 		put(text);
-		assert_int_equal(pmpid_open_pid(fd), rows[i].pid);
+		bool stopping;
+		assert_int_equal(pmpid_open_pid(fd, &stopping), rows[i].pid);
+		assert_int_equal(stopping, str_eq(rows[i].status, "stopping\n"));
 	}
 }
 

@@ -64,7 +64,7 @@ void probe_data_dir(const struct fs *fs, struct pg_files *out)
 	out->promote = there(dir, "promote");
 	out->recovery_conf = there(dir, "recovery.conf");
 	out->major = read_major(dir);
-	out->open_pid = pmpid_open_pid(dir);
+	out->open_pid = pmpid_open_pid(dir, &out->stopping);
 	pgcontrol_read(dir, &out->control);
 	out->dir_empty = out->dir_readable && !out->control.valid && fs_data_dir_empty(fs);
 }

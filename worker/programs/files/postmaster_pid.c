@@ -107,15 +107,17 @@ enum err_code pmpid_read_fd(int fd, const char *name, struct msg_pmpid *out, str
 	return ERR_OK;
 }
 
-int32_t pmpid_open_pid(int data_dir_fd)
+int32_t pmpid_open_pid(int data_dir_fd, bool *out_stopping)
 {
 	char text[PMPID_BYTES_MAX + 1];
 	const char *lines[8];
 	int64_t pid = 0;
 	AUTO_FD fd = openat(data_dir_fd, PMPID_NAME, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+	*out_stopping = false;
 	if (fd < 0 || read_text(fd, PMPID_NAME, text, NULL) != ERR_OK)
 		return 0;
 	split_lines(text, lines, ARRAY_LEN(lines));
+	*out_stopping = str_starts(lines[7], "stopping");
 	if (!str_starts(lines[7], "ready") || !str_to_i64(lines[0], &pid) || pid <= 0 ||
 		pid > INT32_MAX)
 		return 0;

@@ -1,6 +1,8 @@
 /* postmaster.pid, read and removed for the supervisor, which proves whose pid it is. Run by
  * pgregent-files. Decides nothing: it says what the file says. */
 #pragma once
+#include <stdbool.h>
+
 #include "common/core/err.h"
 #include "common/core/ipc_msgs.h"
 
@@ -12,8 +14,9 @@ MUST_USE enum err_code pmpid_read(const char *data_dir, struct msg_pmpid *out, s
  * ERR_INVAL. Nothing but reading is done with fd. */
 MUST_USE enum err_code pmpid_read_fd(
 	int fd, const char *name, struct msg_pmpid *out, struct err *err);
-/* The postmaster that says there that it takes connections (its last line is "ready"); 0 = none. */
-int32_t pmpid_open_pid(int data_dir_fd);
+/* The postmaster that says there that it takes connections (its last line is "ready"); 0 = none.
+ * out_stopping: that line is "stopping". */
+int32_t pmpid_open_pid(int data_dir_fd, bool *out_stopping);
 /* Remove the file only if it still is the one that was read (file_id) and still names that pid.
  * ERR_CONFLICT: it is another file by now. No such file: ERR_OK. The directory is synced, so that
  * the name does not come back. */
