@@ -36,8 +36,8 @@ bool clone_source(const struct step *s, bool from_leader, char out[static LIMIT_
 	return str_copy(out, LIMIT_NAME, s->leader);
 }
 
-/* No member of this standby cluster has data, or is getting some. After a start, the others have
- * one ttl to register. */
+/* No member of this standby cluster has run PostgreSQL, or is being cloned. After a start, the
+ * others have one ttl to register. */
 static bool only_the_remote_has_data(const struct step *s)
 {
 	if (!s->standby || s->set->standby_host[0] == '\0' || !s->unlocked ||
@@ -73,8 +73,8 @@ static bool clone_without_leader(struct step *s)
 		str_copy(plan_task(s, TASK_CLONE)->task.clone.source, LIMIT_NAME, HA_TARGET_REMOTE);
 	INVARIANT(fits);
 	return plan_done(s, RULE_K3,
-		"trying to bootstrap from the remote primary, because no member that can lead has "
-		"data");
+		"trying to bootstrap from the remote primary, because no member that can lead "
+		"reports data");
 }
 
 bool bootstrap_empty(struct step *s)
@@ -173,9 +173,10 @@ static bool bootstrap_failed(struct step *s)
 		"removing initialize key after failed attempt to bootstrap the cluster");
 	s->plan->verdict = VERDICT_DROP;
 	/* Once the key is gone, another member may restore the same backup, with the same system
-	 * identifier. Should this node lose power before the rename, only the marker shows that its
-	 * data directory is not of that cluster. */
-	if (s->v->files->valid && s->v->files->mark == PG_MARK_ROLES)
+	 * identifier. Should this node lose power before the rename, only the marker can show that
+	 * its data directory is not of that cluster. A copy of a remote primary is as good as any.
+	 */
+	if (!s->standby && s->v->files->valid && s->v->files->mark == PG_MARK_ROLES)
 		plan_add(s, HA_MARK_FAILED);
 	plan_add(s, HA_CANCEL_INIT);
 	return plan_await(s, STAGE_BOOT_CANCEL, AWAIT_DCS, s->set->retry_timeout_ms, RULE_L1);

@@ -151,8 +151,11 @@ static bool rule_keys(struct step *s)
 			    !s->m->bootstrap.running && !bootstrap_unfinished(s);
 	if (key_write_due(s, init_missing, &s->m->leader.init_written_ms))
 		plan_add(s, HA_WRITE_INIT)->write_init.create = !s->c->init_present;
-	if (cluster_init_valid(s->c) && s->v->files->valid && s->v->files->mark == PG_MARK_ROLES &&
-		s->v->task == TASK_NONE)
+	/* The data of a running primary of the cluster must never pass for a failed bootstrap. */
+	enum pg_mark mark = s->v->files->valid ? s->v->files->mark : PG_MARK_NONE;
+	bool outdated = mark == PG_MARK_ROLES ||
+			(mark == PG_MARK_BOOTSTRAP && s->primary && !s->m->bootstrap.running);
+	if (cluster_init_valid(s->c) && outdated && s->v->task == TASK_NONE)
 		plan_add(s, HA_CLEAR_MARK);
 	if (key_write_due(s, !s->c->config_present, &s->m->leader.config_written_ms))
 		plan_add(s, HA_WRITE_CONFIG);

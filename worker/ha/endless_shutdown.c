@@ -1,6 +1,6 @@
 /* Two shutdowns that PostgreSQL would never finish, and that outage.c does not see: a smart one,
  * and that of a former leader whose archiver hangs. Pure. */
-#include "worker/ha/step.h"
+#include "worker/ha/sync_state.h"
 
 /* X185: a smart shutdown refuses new clients and waits for all sessions, the agent's included. The
  * fast one has no time-out here, because X98 bounds it on a leader. */
@@ -18,12 +18,16 @@ static void end_smart_shutdown(struct step *s)
 		"changing to a fast shutdown rule=X185");
 }
 
+/* Strict mode keeps a lost standby in /sync, so only those with a member key count. */
 static bool is_the_only_standby(const struct step *s)
 {
-	if (s->sync == SYNC_OFF || !s->set->sync_strict || s->standby || s->unlocked || s->has_lock)
+	if (s->sync == SYNC_OFF || !s->set->sync_strict || s->standby || s->unlocked ||
+		str_eq(s->leader, s->v->name) || s->v->store != STORE_OK || !s->v->c_fresh ||
+		s->set->tags.nosync || s->set->tags.nostream)
 		return false;
 	for (unsigned i = 0; i < s->c->sync_voter_count; i++) {
-		if (!str_eq_nocase(s->c->sync_voters[i], s->v->name))
+		const struct member *m = sync_member_named(s, s->c->sync_voters[i]);
+		if (m != NULL && !str_eq(m->name, s->v->name))
 			return false;
 	}
 	return true;

@@ -255,6 +255,46 @@ static void test_when_a_demotion_releases_the_key(void **state)
 	}
 }
 
+/* b leads in strict mode, and the postmaster of this former leader waits for its archiver. */
+static void test_the_archiver_of_a_former_leader(void **state)
+{
+	(void)state;
+	static const struct {
+		const char *voter;
+		bool strict, nosync, dcs_down, ends;
+	} rows[] = { { "", true, false, false, true }, { "a", true, false, false, true },
+		{ "gone", true, false, false, true }, { "c", true, false, false, false },
+		{ "", false, false, false, false }, { "", true, true, false, false },
+		{ "", true, false, true, false } };
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		struct fx *f = fx_new();
+		fx_leader(f, "b");
+		fx_pg(f, 'R');
+		f->set.primary_outage_timeout_ms = 30000;
+		f->set.sync_mode = SYNC_PRIORITY;
+		f->set.sync_strict = rows[i].strict;
+		f->set.tags.nosync = rows[i].nosync;
+		f->v.store = rows[i].dcs_down ? STORE_FAILING : STORE_OK;
+		f->c.sync_key_exists = true;
+		FX_SET(f->c.sync_leader, "b");
+		FX_SET(f->voters[0], rows[i].voter);
+		f->c.sync_voter_count = rows[i].voter[0] != '\0';
+		f->v.task = TASK_DEMOTE;
+		f->v.proc = PG_PROC_STOPPING;
+		f->sql.valid = false;
+		f->files.control.state = PG_DB_SHUTDOWNED;
+		fx_run(f);
+		f->v.now_ms += 29999;
+		fx_run(f);
+		assert_null(fx_find(f, HA_STOP_PG));
+		f->v.now_ms += 1;
+		fx_run(f);
+		if ((fx_find(f, HA_STOP_PG) != NULL) != rows[i].ends)
+			fail_msg("row %u", i);
+		free(f);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -266,6 +306,7 @@ int main(void)
 		cmocka_unit_test(test_a_slow_primary_is_no_outage),
 		cmocka_unit_test(test_recovery_has_the_start_timeout),
 		cmocka_unit_test(test_the_archiver_is_not_waited_for),
+		cmocka_unit_test(test_the_archiver_of_a_former_leader),
 		cmocka_unit_test(test_a_failover_is_obeyed_during_a_start),
 		cmocka_unit_test(test_an_unconfirmed_key_is_left_to_expire),
 		cmocka_unit_test(test_when_a_demotion_releases_the_key),
