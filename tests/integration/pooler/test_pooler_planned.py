@@ -146,7 +146,10 @@ def test_pooler_read_port_avoids_an_old_replica_without_a_leader(build):
     wait_until(lambda: server() == fresh.pg, BOUND, "the read port leaves the replica that lags")
     assert leader.status("/restart", "POST", {}, 60)[0] == 200
     assert server() == fresh.pg
-    cluster.wait_followed(leader)
+    # PostgreSQL starts no new walreceiver while replay is paused, so only the other replica streams again.
+    wait_until(lambda: leader.sql("SELECT 1 FROM pg_stat_replication WHERE state = 'streaming' AND application_name = '%s'" % fresh.name),
+               BOUND, "the other replica streams")
+    cluster.wait_listed(leader, lambda row: row["name"] != fresh.name or row["state"] == "streaming")
     assert leader.status("/switchover", "POST", {"leader": leader.name, "candidate": fresh.name}, 60)[0] == 200
     assert server() != old.pg
 
