@@ -181,6 +181,16 @@ static void check_history_at_end(struct sim *s, int leader)
 			sim_name(leader));
 }
 
+/* Rewound to the remote primary, which is gone with the WAL that this member needs to open. That is
+ * an exception of docs/guarantees.md. */
+static bool rewind_source_is_lost(const struct sim *s, int node, int leader)
+{
+	const struct sim_pg *p = &s->nodes[node].pg, *l = &s->nodes[leader].pg;
+	return s->cfg.remote && !s->nodes[SIM_REMOTE].on && p->lsn < p->needs_lsn &&
+	       s->branches[p->branch].node < 0 &&
+	       !branch_contains(s, l->branch, l->lsn, p->branch, p->needs_lsn);
+}
+
 void check_at_end(struct sim *s)
 {
 	if (s->checks.violated || s->checks.liveness_exempt || twin_of_the_remote(s))
@@ -207,7 +217,8 @@ void check_at_end(struct sim *s)
 		violation(s, "QUIET", "%u tasks started although nothing happened",
 			s->checks.quiet_tasks);
 	for (int i = 0; i < (int)s->cfg.member_count; i++)
-		if (i != leader && !s->nodes[i].pg.streaming && s->nodes[i].on)
+		if (i != leader && !s->nodes[i].pg.streaming && s->nodes[i].on &&
+			!rewind_source_is_lost(s, i, leader))
 			violation(s, "V3", "%s does not stream at the end (phase %d)", sim_name(i),
 				s->nodes[i].pg.phase);
 }
