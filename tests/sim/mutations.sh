@@ -146,12 +146,12 @@ bootstrap: a failed one leaves /initialize | worker/ha/bootstrap_plan.c | plan_a
 step: a promise by a quorum is read as one by each | worker/ha/step.c | s->quorum_active = s->sync_active && | s->quorum_active = false && s->sync_active &&
 race: a broken watchdog does not matter (D8, and G1 behind it) | worker/ha/race.c | if (s->v->watchdog_failed && | if (false && | worker/ha/leader.c | if (s->r->outcome != HA_OUT_OK)@@NL@@		return no_watchdog(s); | (void)no_watchdog;
 bootstrap: a published cluster is taken for a failed one (X45, twice) | worker/ha/bootstrap_plan.c | if (s->m->bootstrap.publish_tried) | if (false) | worker/ha/bootstrap_plan.c | ||@@NL@@		       cluster_init_valid(s->c); | ;
-~ bootstrap: members do not wait while it is not published (X46) | worker/ha/bootstrap_plan.c | bool unpublished = c->init_present && c->init[0] == '\0'; | bool unpublished = false;
+~ bootstrap: members do not wait while it is not published (X46) | worker/ha/bootstrap_plan.c | bool unpublished = s->c->init_present && s->c->init[0] == '\0'; | bool unpublished = false;
 bootstrap: a directory is compared with an unfinished cluster (X46) | worker/ha/decide.c | if (bootstrap_awaited(s)) | if (false)
 bootstrap: reinit copies a cluster that is not published (O) | worker/ha/request_rules.c | if (!cluster_init_valid(s->c)) | if (false)
 ~ bootstrap: initialize is put over whatever is there (X49) | worker/ha/bootstrap_plan.c | a->write_init.version = s->c->init_present ? s->c->init_version : 0; | a->write_init.version = 0;
-~ bootstrap: a primary in use is taken for an unfinished one (X61) | worker/ha/interrupted.c | return bootstrap_open(s) && (!f->valid || marked(f) || !leads); | return bootstrap_open(s);
-bootstrap: a voter is made from an old backup (X62) | worker/ha/bootstrap_plan.c | if (s->sync_active && cluster_sync_matches(c, s->v->name)) | if (false)
+~ bootstrap: a primary in use is taken for an unfinished one (X61) | worker/ha/interrupted.c | (bootstrap_open(s) && (!f->valid || marked(f) || !leads)); | bootstrap_open(s);
+bootstrap: a voter is made from an old backup (X62) | worker/ha/bootstrap_plan.c | if (s->sync_active && cluster_sync_matches(s->c, s->v->name)) | if (false)
 bootstrap: one that had to stop is waited for (X30) | worker/ha/task_rules.c | if (m->bootstrap.running)@@NL@@			m->promote.result = TASK_RESULT_FALSE; | 
 ~ leader: a promotion that was refused is not asked for a lease first (X67) | worker/ha/task_rules.c | if (m->promote.refused_ms != 0 && s->has_lock) | if (false)
 leader: one that cannot be promoted keeps the key (X85) | worker/ha/leader.c | if (!s->paused && !s->primary && s->m->promote.unable_count >= PROMOTE_TRIES) | if (false)
