@@ -22,12 +22,12 @@ mkdir -p "$work/build" && [ -d "$build" ] && cp -a "$build" "$work/build/"
 table() {
 	cat <<'ROWS'
 race: nofailover is ignored | worker/ha/race.c | if (s->paused || is_nofailover(s)) | if (s->paused)
-race: a peer that says primary does not count | worker/ha/race.c | if (!p->in_recovery) { | if (false) {
-race: a peer that is ahead does not count | worker/ha/race.c | if (p->position > my_position(s)) { | if (false) {
+race: a peer that says primary does not count | worker/ha/race_peers.c | if (!p->in_recovery) { | if (false) {
+race: a peer that is ahead does not count | worker/ha/race_peers.c | if (p->position > my_position(s)) { | if (false) {
 race: lag is not looked at | worker/ha/race.c | if (with_lag && race_lagging(s, my_position(s)) && !took_over(s)) { | if (false) {
 race: a non-voter may be elected | worker/ha/race.c | if (s->sync_active && !s->quorum_active && !cluster_sync_matches(s->c, s->v->name)) | if (false)
-race: quorum votes are not counted | worker/ha/race.c | if (!s->quorum_active || votes >= s->c->sync_quorum) | if (true)
-race: one vote less is enough | worker/ha/race.c | votes >= s->c->sync_quorum | votes + 1 >= s->c->sync_quorum
+race: quorum votes are not counted | worker/ha/race_peers.c | if (!s->quorum_active || votes >= s->c->sync_quorum) | if (true)
+race: one vote less is enough | worker/ha/race_peers.c | votes >= s->c->sync_quorum | votes + 1 >= s->c->sync_quorum
 race: a failsafe promise is forgotten by a restart (X13) | worker/ha/failsafe.c | int64_t until_ms = s->m->started_ms + s->m->ttl_most_ms; | int64_t until_ms = 0;
 race: whoever is not in /failsafe may be elected by hand (X16) | worker/ha/race.c | if (failsafe_excludes(s, s->v->name)) { | if (false) {
 leader: a late key is promoted on, whatever word was given (X17; X18 comes first) | worker/ha/leader.c | if (failsafe_word_forbids(s)) | if (false) | worker/ha/leader.c | bool decided = s->m->leader.lock_won && !promise_moved(s); | bool decided = !promise_moved(s);
@@ -36,12 +36,12 @@ leader: a decision is good for as long as the answer takes (X51) | worker/ha/lea
 race: answers count under another mode (X52) | worker/ha/race.c | || poll_outdated(s)) | )
 bootstrap: a leader that is not promoted yet is cloned (X53) | worker/ha/bootstrap_plan.c | if (leader != NULL && !s->injected && str_eq(leader->role, "replica")) | if (false)
 race: a candidate by name needs no votes (X19) | worker/ha/handover.c | return s->quorum_active && s->c->failover_leader[0] != '\0'; | return false;
-race: a dead end is waited for (X20) | worker/ha/race.c | if (peer_on_dead_end(s, p)) { | if (false) {
+race: a dead end is waited for (X20) | worker/ha/race_peers.c | if (peer_on_dead_end(s, p)) { | if (false) {
 failsafe: the map as it was seen is taken for the map (X21) | worker/ha/failsafe.c | 	name_unmapped(s, a);@@NL@@ | 	(void)name_unmapped;@@NL@@
 sync: whoever was ready stays ready (X15, X29) | worker/ha/sync_state.c | if (s->sync == SYNC_QUORUM || partly || !ssn_lists(ssn, m->sync.ready[i])) | if (!ssn_lists(ssn, m->sync.ready[i]))
 sync: ready under ANY n is ready in priority mode (X29) | worker/ha/sync_state.c | s->sync == SYNC_QUORUM || partly || | s->sync == SYNC_QUORUM ||
 sync: older commits do not count for the votes (X25) | worker/ha/quorum.c | quorum = max(quorum, votes_for_older(w, &voters)); | 
-~ race: a peer that may not lead is waited for (X26) | worker/ha/race.c | if (failsafe_excludes(s, p->name)) | if (false)
+~ race: a peer that may not lead is waited for (X26) | worker/ha/race_peers.c | if (failsafe_excludes(s, p->name)) | if (false)
 handover: a peer that may not lead is waited for (X26, in list and answers; X57 behind it) | worker/ha/handover.c | if (s->unlocked && failsafe_excludes(s, p->name)) | if (false) | worker/ha/handover.c | else if ((s->unlocked || s->v->hung) && race_peer_barred(s, p)) | else if (false) | worker/ha/handover.c | if (s->v->now_ms - m->switchover.left_to_ms < turns * turn_ms) | if (turn_ms)
 sync: strict mode waits for /sync (X27; X63 behind it) | worker/ha/sync.c | if (s->set->sync_strict && st.ssn.n == 0) | if (false) | worker/ha/failsafe.c | 	sync_keep_strict(s);@@NL@@ | 	(void)s;@@NL@@
 race: /sync is read by the mode of the moment (X28) | worker/ha/step.c | (s->sync == SYNC_QUORUM || v->c->sync_quorum > 0) | s->sync == SYNC_QUORUM
@@ -98,7 +98,7 @@ race: check_timeline is ignored | worker/ha/race.c | if (s->standby || !s->set->
 race: /history is not read (S9, X44) | worker/ha/race.c | if (s->standby || tli == 0 || tli >= cluster_timeline(s->c)) | if (true)
 ~ race: a PostgreSQL that does not answer may lead (X55) | worker/ha/race.c | if (!s->v->sql->valid) { | if (false) {
 race: no pause after a pre_promote that failed (D1) | worker/ha/race.c | if (s->m->race.released_ms != 0 && s->v->now_ms - s->m->race.released_ms < s->set->ttl_ms) { | if (false) {
-race: failover_priority is ignored | worker/ha/race.c | if (p->position != my_position(s) || mine >= p->failover_priority) | if (true)
+race: failover_priority is ignored | worker/ha/race_peers.c | if (p->position != my_position(s) || mine >= p->failover_priority) | if (true)
 race: a paused cluster elects (D5) | worker/ha/race.c | if (s->paused || is_nofailover(s)) | if (is_nofailover(s))
 race: a non-voter may take over by request (D7; X69 behind it) | worker/ha/race.c | if (s->c->failover_leader[0] != '\0' && s->sync_active && | if (false && | worker/ha/handover.c | nobody asked D7 whether I have what was acknowledged (S15). */@@NL@@		if (s->c->failover_leader[0] | */@@NL@@		if (false && s->c->failover_leader[0]
 handover: the key goes without the last record (S15) | worker/ha/handover.c | a->task.demote.release_regardless = s->c->failover_leader[0] == '\0' || s->standby; | a->task.demote.release_regardless = true;
@@ -156,7 +156,7 @@ bootstrap: one that had to stop is waited for (X30) | worker/ha/task_rules.c | i
 ~ leader: a promotion that was refused is not asked for a lease first (X67) | worker/ha/task_rules.c | if (m->promote.refused_ms != 0 && s->has_lock) | if (false)
 leader: one that cannot be promoted keeps the key (X85) | worker/ha/leader.c | if (!s->paused && !s->primary && s->m->promote.unable_count >= PROMOTE_TRIES) | if (false)
 ~ leader: a refused promotion is tried at once (X47) | worker/ha/leader.c | if (s->m->promote.refused_ms != 0 && s->v->now_ms < again_ms) { | if (false) {
-race: a vote from a later timeline counts (X68) | worker/ha/race.c | if (s->quorum_active && p->timeline > my_timeline(s)) { | if (false) {
+race: a vote from a later timeline counts (X68) | worker/ha/race_peers.c | if (s->quorum_active && p->timeline > my_timeline(s)) { | if (false) {
 ~ handover: it begins before the leader is promoted (X11) | worker/ha/handover.c | if (!s->primary && !s->starting && !s->standby)@@NL@@		return false;@@NL@@	/* One that was due | /* One that was due
 handover: nobody looks whether a candidate receives WAL (X50) | worker/ha/candidate_ready.c | !receives_wal(s, p)) | (!receives_wal(s, p) && false))
 handover: nobody looks whether a candidate reaches the DCS (X50) | worker/ha/candidate_ready.c | !m->reports_switchover | m->reports_switchover

@@ -180,13 +180,16 @@ bool race_diverged(const struct step *s);
 uint64_t race_last_position(const struct step *s); /* of the last leader */
 bool race_lagging(
 	const struct step *s, uint64_t position); /* behind it, by maximum_lag_on_failover */
-bool race_peer_barred(const struct step *s, const struct ha_peer *p); /* X26 */
-bool race_health(struct step *s, const char *former); /* by what the others answered */
 /* Has this one a word in the race? */
 bool race_wants(const struct step *s, const char *name, const char *api_url, bool nofailover);
 /* Start a poll: names are added to *out. */
 void poll_begin(struct step *s, enum poll_use use, struct ha_action **out);
 bool poll_outdated(const struct step *s); /* X52 */
+
+/* race_peers.c */
+bool race_peer_barred(const struct step *s, const struct ha_peer *p); /* X26 */
+bool race_health(struct step *s, const char *former); /* by what the others answered */
+void race_tell_who_was_first(struct step *s);
 
 /* handover.c: E-M, D-M, 3.6 */
 bool handover_leader(struct step *s, enum poll_use use); /* E-M: true = decided */
