@@ -161,20 +161,25 @@ static json_t *unwrap(json_t *v)
 	return json_incref(v);
 }
 
-/* "TIMELINE:POSITION". Patroni writes its position as an annotation of Kubernetes beside those that
- * it does not know: then this is of another one. */
-static int64_t position_timeline(const json_t *status, uint64_t lsn)
+/* "TIMELINE:LSN", or "TIMELINE:LSN:NAME" from a standby leader. On Kubernetes Patroni writes its
+ * LSN beside the annotations that it does not know, so a value with another LSN is outdated. */
+static void decode_position_timeline(struct cluster *c, const json_t *status)
 {
 	const char *text = json_string_value(json_object_get(status, "optime_timeline"));
 	const char *colon = text != NULL ? strchr(text, ':') : NULL;
 	char number[24];
 	int64_t tli;
-	uint64_t of;
-	return colon != NULL && str_copy_n(number, sizeof(number), text, (size_t)(colon - text)) &&
-			       str_to_i64(number, &tli) && str_to_u64(colon + 1, &of) &&
-			       of == lsn && tli > 0 && tli < UINT32_MAX
-		       ? tli
-		       : 0;
+	uint64_t lsn;
+	if (colon == NULL || !str_copy_n(number, sizeof(number), text, (size_t)(colon - text)) ||
+		!str_to_i64(number, &tli) || tli <= 0 || tli >= UINT32_MAX)
+		return;
+	const char *end = strchrnul(colon + 1, ':');
+	if (!str_copy_n(number, sizeof(number), colon + 1, (size_t)(end - colon - 1)) ||
+		!str_to_u64(number, &lsn) || lsn != c->last_lsn)
+		return;
+	c->last_lsn_timeline = tli;
+	if (*end != '\0' && !str_copy(c->last_lsn_standby, sizeof(c->last_lsn_standby), end + 1))
+		c->last_lsn_standby[0] = '\0';
 }
 
 static void decode_status(struct cluster *c, const struct dcs_kv *kv, bool legacy)
@@ -191,7 +196,7 @@ static void decode_status(struct cluster *c, const struct dcs_kv *kv, bool legac
 	if (!legacy)
 		c->status_json = strdup(kv->value);
 	c->last_lsn = lsn_of(json_object_get(v, "optime"));
-	c->last_lsn_timeline = position_timeline(v, c->last_lsn);
+	decode_position_timeline(c, v);
 	int64_t tli = int_of(json_object_get(v, "timeline"));
 	c->status_timeline = tli > 0 && tli < UINT32_MAX ? tli : 0;
 	json_auto_t *slots = unwrap(json_object_get(v, "slots"));

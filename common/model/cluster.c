@@ -60,6 +60,12 @@ uint64_t cluster_last_position(const struct cluster *c)
 	return end != 0 && end < c->last_lsn ? end : c->last_lsn;
 }
 
+bool cluster_position_superseded(const struct cluster *c, const char *name, int64_t timeline)
+{
+	return c->last_lsn_standby[0] != '\0' && str_eq(c->last_lsn_standby, name) &&
+	       timeline > c->last_lsn_timeline;
+}
+
 /* A member key may hold anything: a number far beyond the others is none. */
 #define TIMELINE_JUMP_MAX 64
 /* Each number that is passed over costs a file, and a promotion can make so many (TIMELINES_MAX).

@@ -95,9 +95,11 @@ struct cluster {
 	/* status */
 	bool status_present;
 	uint64_t last_lsn;
-	int64_t last_lsn_timeline; /* on which it lies; 0 = not told */
-	int64_t status_timeline;   /* highest number that a leader has taken (X80); 0 = not told */
-	struct slot_lsn *slots;	   /* owned */
+	int64_t last_lsn_timeline;	   /* on which it lies; 0 = not told */
+	char last_lsn_standby[LIMIT_NAME]; /* the standby leader that wrote it; "" = a primary did
+					    */
+	int64_t status_timeline; /* highest number that a leader has taken (X80); 0 = not told */
+	struct slot_lsn *slots;	 /* owned */
 	unsigned slot_count;
 	char (*retain_slots)[LIMIT_SLOT_NAME]; /* owned */
 	unsigned retain_count;
@@ -167,6 +169,9 @@ int64_t cluster_timeline(const struct cluster *c);
 /* How far the records go that the last leader wrote, without those that a later promotion gave up:
  * /status may still tell of them when that one was lost before it wrote there. */
 uint64_t cluster_last_position(const struct cluster *c);
+/* Whether this member wrote that LSN as a standby leader, and has since followed the remote primary
+ * to a later timeline. If its LSN is lower now, the remote primary has given up the WAL between. */
+bool cluster_position_superseded(const struct cluster *c, const char *name, int64_t timeline);
 /* What /status says of numbers, unless it is far beyond all that histories and members show. */
 int64_t cluster_status_timeline(const struct cluster *c);
 /* The highest number that anybody is known to have given to a timeline; 0 = none. */

@@ -50,7 +50,8 @@ void eligibility_of_standby(const struct cluster *c, const struct settings *set,
 		utf8_copy(out->text, sizeof(out->text), buf_str(&holders));
 		set_obstacle(out, CONDITION_INELIGIBLE_NOT_SYNCHRONOUS,
 			(struct fields){ .member = out->text });
-	} else if (lag_bytes > set->maximum_lag_on_failover) {
+	} else if (lag_bytes > set->maximum_lag_on_failover &&
+		   !cluster_position_superseded(c, name, timeline)) {
 		set_obstacle(out, CONDITION_INELIGIBLE_LAG,
 			(struct fields){
 				.bytes = lag_bytes, .limit_bytes = set->maximum_lag_on_failover });

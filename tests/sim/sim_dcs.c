@@ -376,6 +376,7 @@ static enum dcs_outcome on_plain(struct sim *s, struct sim_op *op)
 		c->status_present = true;
 		c->last_lsn = op->lsn;
 		c->last_lsn_timeline = op->lsn_tli;
+		memcpy(c->last_lsn_standby, op->lsn_standby, LIMIT_NAME);
 		c->status_timeline = op->taken;
 		s->dcs.status_version = c->revision + 1;
 		break;

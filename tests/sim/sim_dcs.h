@@ -51,8 +51,9 @@ struct sim_op {
 	bool keep_only;	     /* nothing is written, the session lives on */
 	bool suppressed;     /* an equal value: only the session lives on */
 	uint64_t lsn;	     /* status */
-	int64_t lsn_tli;     /* ... on which timeline it lies, 0 = not told */
-	int64_t taken;	     /* ... number of a timeline (X80) */
+	char lsn_standby[LIMIT_NAME]; /* ... which standby leader reports it, "" = none */
+	int64_t lsn_tli;	      /* ... on which timeline it lies, 0 = not told */
+	int64_t taken;		      /* ... number of a timeline (X80) */
 	int quorum;
 	uint32_t names;				    /* voters or failsafe members: bit per node */
 	int8_t failover_leader, failover_candidate; /* -1 none */

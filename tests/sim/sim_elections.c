@@ -85,7 +85,7 @@ static void check_divergence(struct sim *s, int node, const struct sim_branch *b
 
 /* S14: what /status said is what an automatic election may at most be behind, by
  * maximum_lag_on_failover. */
-static void check_lag(struct sim *s, int node, uint64_t lsn)
+static void check_lag(struct sim *s, int node, const struct sim_branch *b)
 {
 	const struct settings *set = sim_config_now(s);
 	const struct cluster *c = &s->dcs.now.c;
@@ -93,7 +93,10 @@ static void check_lag(struct sim *s, int node, uint64_t lsn)
 		return; /* Patroni is not judged */
 	if (check_in_pause(s) || s->checks.manual_ms > s->now_ms - 300000 || !c->status_present)
 		return;
-	uint64_t last = cluster_last_position(c);
+	/* The remote primary has given up that WAL, not this election. */
+	if (cluster_position_superseded(c, sim_name(node), s->branches[b->parent].tli))
+		return;
+	uint64_t last = cluster_last_position(c), lsn = b->start_lsn;
 	if (last > lsn && last - lsn > (uint64_t)set->maximum_lag_on_failover)
 		violation(s, "S14", "%s promoted at %" PRIX64 ", /status says %" PRIX64,
 			sim_name(node), lsn, last);
@@ -155,7 +158,7 @@ void check_promoted(struct sim *s, int node, int16_t branch)
 			sim_name(node));
 	check_handed_over(s, node, b);
 	if (!last_words) {
-		check_lag(s, node, b->start_lsn);
+		check_lag(s, node, b);
 		check_divergence(s, node, b);
 	}
 	remote_check_promoted(s, node);

@@ -49,6 +49,9 @@ static void write_status(struct sim *s, int node, uint64_t lsn)
 	op->leader_only = op->if_known = true;
 	op->lsn = lsn ? lsn : n->pg.lsn;
 	op->lsn_tli = n->patroni ? 0 : s->branches[n->pg.branch].tli;
+	if (!lsn && !n->patroni && n->pg.phase == PGP_STANDBY &&
+		worker_settings(s, node)->standby_cluster)
+		snprintf(op->lsn_standby, sizeof(op->lsn_standby), "%s", sim_name(node));
 	op->taken = exec_taken_timeline(s, node);
 	submit(s, node, op, false);
 }

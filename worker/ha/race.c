@@ -84,7 +84,9 @@ static uint64_t last_of_the_remote(const struct step *s)
 
 uint64_t race_last_position(const struct step *s)
 {
-	return s->standby ? last_of_the_remote(s) : cluster_last_position(s->c);
+	uint64_t last = s->standby ? last_of_the_remote(s) : cluster_last_position(s->c);
+	bool superseded = cluster_position_superseded(s->c, s->v->name, my_timeline(s));
+	return superseded && my_position(s) < last ? my_position(s) : last;
 }
 
 bool race_lagging(const struct step *s, uint64_t position)

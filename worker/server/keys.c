@@ -70,7 +70,10 @@ bool keys_status(struct server *srv, uint64_t release_lsn)
 		json_object_set(o, "retain_slots", retain);
 	json_decref(retain);
 	timeline_put(srv, o);
-	timeline_put_position(o, position_timeline(srv, release_lsn), lsn);
+	if (release_lsn == 0 && f->in_recovery && srv->g->set.standby_cluster)
+		timeline_put_standby_position(srv, o);
+	else
+		timeline_put_position(o, position_timeline(srv, release_lsn), lsn);
 	AUTO_FREE char *text = json_compact(o);
 	if (text == NULL || decode_same(srv->store->c->status_json, text))
 		return false;

@@ -33,6 +33,15 @@ void timeline_put_position(json_t *status, int64_t tli, uint64_t lsn)
 	json_object_set_new(status, "optime_timeline", json_string(text));
 }
 
+void timeline_put_standby_position(const struct server *srv, json_t *status)
+{
+	const struct pg_sql *f = &srv->probe.facts;
+	if (f->timeline > 0)
+		json_object_set_new(status, "optime_timeline",
+			json_sprintf("%" PRId64 ":%" PRIu64 ":%s", f->timeline, pg_sql_position(f),
+				srv->g->welcome.name));
+}
+
 static void on_claimed(const struct dcs_event *e, void *arg)
 {
 	struct server *srv = arg;

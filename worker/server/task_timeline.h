@@ -7,6 +7,8 @@
 void timeline_put(const struct server *srv, json_t *status);
 /* On which timeline its position lies; 0 = not known. After timeline_put. */
 void timeline_put_position(json_t *status, int64_t tli, uint64_t lsn);
+/* A standby leader adds its name: see cluster_position_superseded(). */
+void timeline_put_standby_position(const struct server *srv, json_t *status);
 /* The highest number that is taken, for the next promotion. */
 int64_t timeline_taken(const struct server *srv);
 /* Writes down that tli is taken, and wakes co with the answer: seq_promote.claim. arg: the server.

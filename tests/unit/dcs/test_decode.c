@@ -125,6 +125,20 @@ static void test_position_timeline(void **state)
 	}
 }
 
+static void test_position_of_a_standby_leader(void **state)
+{
+	(void)state;
+	struct cluster *c = one("status", "{\"optime\":7,\"optime_timeline\":\"3:7:a:b\"}");
+	assert_int_equal(c->last_lsn_timeline, 3);
+	assert_true(cluster_position_superseded(c, "a:b", 4));
+	assert_false(cluster_position_superseded(c, "a:b", 3));
+	assert_false(cluster_position_superseded(c, "a", 4));
+	cluster_free(c);
+	c = one("status", "{\"optime\":8,\"optime_timeline\":\"3:7:a\"}");
+	assert_false(cluster_position_superseded(c, "a", 4));
+	cluster_free(c);
+}
+
 static void test_status(void **state)
 {
 	(void)state;
@@ -394,6 +408,7 @@ int main(void)
 		cmocka_unit_test(test_member),
 		cmocka_unit_test(test_leader),
 		cmocka_unit_test(test_status),
+		cmocka_unit_test(test_position_of_a_standby_leader),
 		cmocka_unit_test(test_position_timeline),
 		cmocka_unit_test(test_failover),
 		cmocka_unit_test(test_slot_reports),
