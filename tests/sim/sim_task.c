@@ -145,9 +145,10 @@ static void run_start(struct sim *s, int node, uint32_t kind, bool stop_first)
 		if (t->kind == TASK_RESTART || t->kind == TASK_START_PRIMARY) {
 			/* As in restart_step(), the worker's role decides, not the data directory.
 			 */
-			bool primary = t->kind == TASK_START_PRIMARY ||
-				       n->w.role == PG_ROLE_PRIMARY ||
-				       n->w.role == PG_ROLE_PROMOTED;
+			bool primary =
+				t->kind == TASK_START_PRIMARY || n->w.role == PG_ROLE_PRIMARY;
+			if (n->w.role == PG_ROLE_PROMOTED)
+				n->w.following = -1;
 			kind = primary ? PG_START_PRIMARY : PG_START_STANDBY;
 			n->w.role = primary ? PG_ROLE_PRIMARY : PG_ROLE_REPLICA;
 			if (!primary && t->target >= 0)
@@ -191,6 +192,7 @@ static int claim_timeline(struct sim *s, int node)
 		op->leader_only = op->if_known = true;
 		op->lsn = worker_cluster(n)->last_lsn;
 		op->lsn_tli = worker_cluster(n)->last_lsn_timeline;
+		memcpy(op->lsn_standby, worker_cluster(n)->last_lsn_standby, LIMIT_NAME);
 		if (!op->lsn_tli && cluster_known_timeline(worker_cluster(n)) <= 1)
 			op->lsn_tli = 1;
 		op->taken = n->w.claimed_tli;

@@ -10,7 +10,6 @@
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 #include "common/ext/dns.h"
-#include "common/model/defaults.h"
 #include "worker/ha/upstream.h"
 #include "worker/pooler/hold.h"
 #include "worker/postgres/operations/archive.h"
@@ -65,35 +64,6 @@ struct tasks *tasks_new(struct server *srv)
 	if (t != NULL)
 		t->restart.srv = srv;
 	return t;
-}
-
-/* ---- targets ---- */
-
-bool task_target_of(struct server *srv, const char *name, struct pg_target *out)
-{
-	memset(out, 0, sizeof(*out));
-	if (name[0] == '\0')
-		return true;
-	if (strcmp(name, HA_TARGET_REMOTE) == 0) {
-		out->kind = TARGET_REMOTE;
-		return str_copy(out->name, sizeof(out->name), name) &&
-		       str_copy(out->host, sizeof(out->host), srv->g->set.standby_host) &&
-		       str_copy(out->port, sizeof(out->port),
-			       srv->g->set.standby_port[0] != '\0'
-				       ? srv->g->set.standby_port
-				       : DEFAULT_AS_TEXT(DEFAULT_STANDBY_CLUSTER_PORT));
-	}
-	const struct member *m = cluster_member_peek(srv->store->c, name);
-	const char *url = m != NULL ? m->conn_url : "";
-	if (m == NULL && str_eq(name, srv->store->word.name))
-		url = srv->store->word.conn_url;
-	out->kind = TARGET_MEMBER;
-	if (!str_copy(out->name, sizeof(out->name), name) ||
-		!pgctx_parse_url(url, out->host, sizeof(out->host), out->port, sizeof(out->port))) {
-		memset(out, 0, sizeof(*out));
-		return false;
-	}
-	return true;
 }
 
 /* ---- end of a task ---- */
@@ -431,6 +401,26 @@ void task_restart_terminates(struct server *srv, bool terminates)
 	srv->tasks->restart.terminates = terminates;
 }
 
+/* A server whose promotion has not finished starts as a standby, and is promoted again. Started as
+ * a primary, it would write on the timeline of the former primary (S22). */
+static void prepare_second_start(struct server *srv)
+{
+	const struct ha_task_args *a = &srv->tasks->args;
+	bool primary = srv->pg.role == PG_ROLE_PRIMARY,
+	     promoting = srv->pg.role == PG_ROLE_PROMOTED;
+	struct pg_target target = { .kind = TARGET_NONE };
+	if (promoting)
+		pgctx_set_target(&srv->pg, &target);
+	if (primary || a->start.target[0] == '\0' || !task_target_of(srv, a->start.target, &target))
+		target = srv->pg.target;
+	srv->tasks->start = (struct seq_start){ .p = &srv->pg,
+		.role = promoting ? PG_ROLE_REPLICA : srv->pg.role,
+		.target = target,
+		.timeout_ms =
+			a->timeout_ms != 0 ? a->timeout_ms : srv->g->set.primary_start_timeout_ms,
+		.lease_until_ms = primary ? lease_until(srv) : 0 };
+}
+
 /* Restart in the present role: fast stop after a checkpoint, start, on_restart (N1). */
 static void restart_step(struct co *co)
 {
@@ -466,18 +456,7 @@ static void restart_step(struct co *co)
 	if (srv->tasks->kept_running)
 		CO_RETURN(co, false, "%s", hold_refusal(srv->pooler));
 	pgctx_set_callback(&srv->pg, CALLBACK_RESTART);
-	bool primary = srv->pg.role == PG_ROLE_PRIMARY || srv->pg.role == PG_ROLE_PROMOTED;
-	const char *upstream = srv->tasks->args.start.target;
-	struct pg_target target;
-	if (primary || upstream[0] == '\0' || !task_target_of(srv, upstream, &target))
-		target = srv->pg.target;
-	srv->tasks->start = (struct seq_start){ .p = &srv->pg,
-		.role = primary ? PG_ROLE_PRIMARY : srv->pg.role,
-		.target = target,
-		.timeout_ms = srv->tasks->args.timeout_ms != 0
-				      ? srv->tasks->args.timeout_ms
-				      : srv->g->set.primary_start_timeout_ms,
-		.lease_until_ms = primary ? lease_until(srv) : 0 };
+	prepare_second_start(srv);
 	co_call(co, &srv->tasks->start.co, seq_start_step);
 	CO_WAIT(co);
 	/* The wait has ended, not the start: by its time limit, or by X77. */
@@ -585,6 +564,11 @@ void task_cancel(struct server *srv)
 		log_info("task %s is cancelled", ha_task_word(srv->task));
 		co_cancel(srv->tasks->running);
 	}
+}
+
+bool task_is_cancelled(const struct server *srv)
+{
+	return srv->tasks->running != NULL && srv->tasks->running->cancelled;
 }
 
 void task_told(struct server *srv)

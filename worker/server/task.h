@@ -17,6 +17,7 @@ void task_start(struct server *srv, const struct task_order *o);
 /* For the restart that begins now: transactions that hold up the poolers are terminated. */
 void task_restart_terminates(struct server *srv, bool terminates);
 void task_cancel(struct server *srv);
+bool task_is_cancelled(const struct server *srv);
 void task_told(struct server *srv); /* the rules have seen the end of the last one */
 /* Whom a name stands for, and where it is now; false = no address. */
 bool task_target_of(struct server *srv, const char *name, struct pg_target *out);

@@ -1,4 +1,5 @@
 """A promotion that does not finish, because restore_command blocks as on a dead network mount."""
+import concurrent.futures
 import json
 import os
 import signal
@@ -61,6 +62,24 @@ def test_a_stuck_promotion_is_listed_and_obeys_a_failover(work):
         assert code in (200, 503), text  # 503: a busy machine needs longer than the request waits
         assert c.wait_leader(30) is n2
         assert "manual failover: demoting myself" in n1.proc.text()
+    finally:
+        c.stop()
+
+
+def test_a_restart_in_a_stuck_promotion_begins_a_new_timeline(work):
+    c = Cluster(work, member=ArchiveMember, ttl=120)
+    try:
+        n1, n2 = lose_the_leader(c)
+        wait_until(lambda: problem_of(n1).startswith("promotion in progress since 2"), 30, "the promotion is stuck")
+        old = n1.postmaster()
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            pool.submit(n1.status, "/restart", "POST", {}, 60)
+            wait_until(lambda: n1.postmaster() not in (None, old), 40, "PostgreSQL starts again")
+            os.remove(n1.block)
+        assert c.wait_leader(60) is n1
+        assert n1.sql("SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)") != [("00000001",)]
+        n1.sql("INSERT INTO t VALUES (2)")
+        wait_until(lambda: n2.try_sql("SELECT count(*) FROM t") == [(2,)], 60, "n2 follows")
     finally:
         c.stop()
 
