@@ -15,6 +15,7 @@
 #include "worker/postgres/process_work.h"
 #include "worker/server/progress_meter.h"
 #include "worker/server/recovering.h"
+#include "worker/server/source_watch.h"
 
 #define SAMPLE_MS    1000
 #define LONG_MS	     2000 /* shorter work causes no query and no write to the DCS */
@@ -159,13 +160,17 @@ static void ask_source_size(struct server *srv, int64_t now_ms)
 		log_debug("could not ask the source for the size of the base backup: %s", err.text);
 }
 
-static void measure_copy(struct progress *p, const char *phase_before, int64_t now_ms)
+static void measure_copy(struct server *srv, const char *phase_before, int64_t now_ms)
 {
+	struct progress *p = srv->progress;
 	int64_t bytes = process_written_bytes(p->work.pid);
-	if (bytes >= 0)
-		set_phase(p, bytes < COPYING_BYTES ? phase_before : "");
+	if (bytes < 0)
+		return;
+	set_phase(p, bytes < COPYING_BYTES ? phase_before : "");
 	if (bytes >= COPYING_BYTES)
 		meter_add_sample(&p->meter, bytes, now_ms);
+	source_watch(srv,
+		now_ms - (p->meter.sample_count > 0 ? p->meter.advanced_ms : p->meter.began_ms));
 }
 
 static void measure_basebackup(struct server *srv, int64_t now_ms)
@@ -175,7 +180,7 @@ static void measure_basebackup(struct server *srv, int64_t now_ms)
 		pgc_close(&p->source);
 	if (total_is_due(p, now_ms))
 		ask_source_size(srv, now_ms);
-	measure_copy(p, "waiting for a checkpoint on the source", now_ms);
+	measure_copy(srv, "waiting for a checkpoint on the source", now_ms);
 }
 
 /* ---- WAL ---- */
@@ -296,7 +301,7 @@ static bool measure(struct server *srv, int64_t now_ms)
 	case WORK_NONE: return false;
 	case WORK_BASEBACKUP: measure_basebackup(srv, now_ms); break;
 	case WORK_METHOD: break; /* Only the script knows what it copies. */
-	case WORK_REWIND: measure_copy(p, "finding the changed blocks", now_ms); break;
+	case WORK_REWIND: measure_copy(srv, "finding the changed blocks", now_ms); break;
 	case WORK_RECOVERY: return measure_recovery(srv, now_ms);
 	case WORK_PROMOTION: measure_promotion(srv, now_ms); break;
 	case WORK_SWITCHOVER: measure_switchover(srv, now_ms); break;

@@ -1,11 +1,15 @@
-"""The source of pg_basebackup or pg_rewind loses power, so that no packet ends the connection: the job fails after about ttl, and is repeated
-from the new leader."""
+"""The source of pg_basebackup or pg_rewind loses power or is frozen, so that no packet ends the connection: the job ends after about ttl, and
+is repeated from the new leader."""
+import contextlib
+import os
+import signal
+
 import pytest
 
 from cluster import Cluster
 from divergence import diverge
 from own_network import own_network
-from util import freeze, wait_until
+from util import descendants, freeze, wait_until
 
 pytestmark = pytest.mark.root
 # Holds the first directory listing of one client, on the server with this port alone.
@@ -30,13 +34,28 @@ def three(work, network):
     c.stop()
 
 
-def power_off(m, network):
-    network.drop(m.pg)
-    m.kill_all()
-    m.proc.wait(10)
+@pytest.fixture
+def lose(three, network):
+    frozen = []
+
+    def lose_node(m, how):
+        if how == "power":
+            network.drop(m.pg)
+            m.kill_all()
+            m.proc.wait(10)
+            return
+        # The kernel still answers keepalives.
+        frozen.append(m)
+        for pid in [m.proc.pid, *descendants(m.proc.pid)]:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGSTOP)
+    yield lose_node
+    for m in frozen:
+        m.kill_all()
 
 
-def test_pg_basebackup(three, network):
+@pytest.mark.parametrize("how", ["power", "freeze"])
+def test_pg_basebackup(three, lose, how):
     n0, n1, n2 = three.members
     three.members = [n0, n1]
     three.start().wait_followed(n0)
@@ -45,15 +64,17 @@ def test_pg_basebackup(three, network):
     n2.start()
     wait_until(lambda: n0.sql("SELECT 1 FROM pg_stat_activity WHERE backend_type = 'walsender' AND wait_event ILIKE 'checkpoint%'"), 60,
                "the base backup waits for its checkpoint")
-    power_off(n0, network)
+    lose(n0, how)
     wait_until(lambda: "job ended name=pg_basebackup" in n2.proc.text(), 30, "pg_basebackup fails")
     wait_until(n2.streams_from_somebody, 90, "n2 streams")
     assert three.leader() is n1
 
 
-@pytest.mark.parametrize("during_the_estimate, failure", [(False, "job ended name=pg_rewind"),
-                                                          (True, "pg_rewind is postponed: lost the connection")], ids=["copy", "estimate"])
-def test_pg_rewind(three, network, during_the_estimate, failure):
+@pytest.mark.parametrize("how, during_the_estimate, failure", [
+    ("power", False, "job ended name=pg_rewind"),
+    ("power", True, "pg_rewind is postponed: lost the connection"),
+    ("freeze", False, "has left the cluster, and has sent nothing")], ids=["copy", "estimate", "freeze"])
+def test_pg_rewind(three, lose, how, during_the_estimate, failure):
     n0 = three.members[0]
     source = diverge(three.start())
     third = next(m for m in three.members[1:] if m is not source)
@@ -61,7 +82,7 @@ def test_pg_rewind(three, network, during_the_estimate, failure):
     wait_until(lambda: third.try_sql("SELECT to_regproc('real_ls_dir') IS NOT NULL") == [(True,)], 60, "the third member follows")
     n0.start()
     wait_until(lambda: source.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"), 60, "pg_rewind waits for its source")
-    power_off(source, network)
+    lose(source, how)
     wait_until(lambda: failure in n0.proc.text(), 25, "pg_rewind fails")
     wait_until(n0.streams_from_somebody, 90, "n0 streams")
     assert three.leader() is third and n0.copies() == 0

@@ -187,7 +187,7 @@ void seq_rewind_run_step(struct co *co)
 	s->fetched = 0;
 	s->restore[0] = s->fetched_name[0] = '\0';
 	if (s->adopted && co_job_adopt(co, "pg_rewind")) {
-		pgctx_set_long_job(p, LONG_REWIND, co->request, NULL);
+		pgctx_set_long_job(p, LONG_REWIND, co->request, &s->leader);
 		CO_WAIT(co);
 		look(s);
 		if (s->good || s->missing[0] == '\0')
@@ -222,7 +222,7 @@ void seq_rewind_run_step(struct co *co)
 		if (co->cancelled)
 			CO_RETURN(co, false, "cancelled");
 		run_rewind(s);
-		pgctx_set_long_job(p, LONG_REWIND, co->request, NULL);
+		pgctx_set_long_job(p, LONG_REWIND, co->request, &s->leader);
 		CO_WAIT(co);
 		look(s);
 	} while (!s->good && s->missing[0] != '\0' && fetches(s));

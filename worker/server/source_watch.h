@@ -1,0 +1,7 @@
+/* Ends a pg_basebackup or pg_rewind whose source is frozen. The kernel of such a node still answers
+ * TCP keepalives, so the connection never fails by itself. Worker process. */
+#pragma once
+#include "worker/server/server.h"
+
+/* Called with each measurement of the job; idle_ms is how long it has written nothing. */
+void source_watch(struct server *srv, int64_t idle_ms);
