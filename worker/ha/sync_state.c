@@ -4,6 +4,7 @@
 #include "worker/ha/app_name.h"
 
 #define STALLED_MIN_MS 3000 /* a busy disk may hold up a healthy standby for less */
+#define LOOK_MIN_MS    2000 /* with that, a stalled standby is replaced within 5 s */
 #define RECONNECT_MS   7000 /* the default of wal_retrieve_retry_interval, and a login */
 
 /* ---- names ---- */
@@ -355,8 +356,9 @@ static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned co
 	memcpy(s->m->sync.behind, behind, count * sizeof(behind[0]));
 	s->m->sync.behind_count = count;
 	/* With one cycle in loop_wait, commits would wait for longer than ttl/3. */
-	if (s->sync == SYNC_PRIORITY && count > 1 && s->set->ttl_ms / 6 >= STALLED_MIN_MS)
-		plan_wake(s, s->v->now_ms + s->set->ttl_ms / 6);
+	int64_t look_ms = s->set->ttl_ms / 6 >= STALLED_MIN_MS ? s->set->ttl_ms / 6 : LOOK_MIN_MS;
+	if (s->sync == SYNC_PRIORITY && count > 1 && look_ms < s->set->loop_wait_ms)
+		plan_wake(s, s->v->now_ms + look_ms);
 	return kept;
 }
 

@@ -288,6 +288,20 @@ static void test_fewer_standbys_under_load(void **state)
 	free(f);
 }
 
+static void test_a_short_ttl_does_not_delay_the_look_at_standbys(void **state)
+{
+	(void)state;
+	struct fx *f = leader(SYNC_PRIORITY);
+	f->set.ttl_ms = 16000;
+	f->set.loop_wait_ms = 10000;
+	sender(f, "b", 1000);
+	assert_true(settle(f, 10));
+	sender(f, "c", 1000);
+	assert_true(settle(f, 10));
+	assert_in_range(f->plan.next_run_ms, f->v.now_ms + 1, f->v.now_ms + 2000);
+	free(f);
+}
+
 /* X96: a standby is stalled only if another one is ahead of it and it does not move. */
 static void test_stalled_standby(void **state)
 {
@@ -712,6 +726,7 @@ int main(void)
 		cmocka_unit_test(test_list_on_its_way),
 		cmocka_unit_test(test_fewer_standbys_under_load),
 		cmocka_unit_test(test_stalled_standby),
+		cmocka_unit_test(test_a_short_ttl_does_not_delay_the_look_at_standbys),
 		cmocka_unit_test(test_older_than_the_promise),
 		cmocka_unit_test(test_names),
 		cmocka_unit_test(test_priority_strict),
