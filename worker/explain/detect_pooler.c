@@ -16,6 +16,9 @@ static bool detect_outage(struct conditions *cs, const struct pool *pool)
 	else if (pool->process.paused_until_ms != 0)
 		condition_holds(cs, CONDITION_POOLER_PAUSED, .pool = name,
 			.member = pool->route.server.member);
+	else if (pool->route.avoided[0] != '\0')
+		condition_holds(cs, CONDITION_POOLER_LOGIN_REFUSED, .member = pool->route.avoided,
+			.reason = pool->route.avoided_error);
 	else
 		return false;
 	return true;

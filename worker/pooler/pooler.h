@@ -34,8 +34,11 @@ struct route {
 	struct pool_server server; /* the last one that did */
 	char why_not[300];	   /* it is not usable */
 	char login_error[300];	   /* the server runs, and refuses the pooler's role */
+	char avoided[LIMIT_NAME];  /* the replica that the read port leaves out for that reason */
+	char avoided_error[300];
 	/* private */
 	struct pool_server checked;
+	char refused_by[LIMIT_NAME]; /* the replica whose last check ended in a refusal */
 	struct pgc conn;
 	struct loop_timer timer;
 	bool outdated;	  /* the check in progress is one of another server */

@@ -260,6 +260,40 @@ static bool serves_regardless(const struct pool *pool)
 					: m != NULL && str_eq(m->state, "running");
 }
 
+static bool leader_is_better(const struct pool *pool)
+{
+	const struct route *writes = &pool->pooler->pools[POOL_WRITE].route;
+	return pool->kind == POOL_READ && writes->usable && writes->login_error[0] == '\0' &&
+	       !str_eq(writes->server.member, pool->route.checked.member);
+}
+
+/* A replica may refuse once because it has yet to replay a new password. So the port leaves its
+ * present replica at the second refusal, and serves there until the next server has passed. */
+static void replica_refused(struct pool *pool, const char *text)
+{
+	struct route *r = &pool->route;
+	bool again = str_eq(r->refused_by, r->checked.member);
+	memcpy(r->refused_by, r->checked.member, sizeof(r->refused_by));
+	if (again) {
+		memcpy(r->avoided, r->checked.member, sizeof(r->avoided));
+		utf8_copy(r->avoided_error, sizeof(r->avoided_error), text);
+	}
+	if (again || !r->usable || !same_server(&r->server, &r->checked))
+		shun(r, r->checked.member);
+}
+
+/* A replica that is no longer left out has been tried again, or is no longer needed. */
+static void forget_refusals(struct pool *pool)
+{
+	struct route *r = &pool->route;
+	const int64_t *until_ms = shunned_until(r, r->avoided);
+	if (str_eq(r->refused_by, r->checked.member))
+		r->refused_by[0] = '\0';
+	if (until_ms == NULL || str_eq(r->avoided, r->checked.member) ||
+		clock_boot_ms() >= *until_ms + SHUN_MS)
+		r->avoided[0] = '\0';
+}
+
 static int64_t next_check_ms(const struct pool *pool, enum pgc_failure f, bool good)
 {
 	const struct pooler *pl = pool->pooler;
@@ -289,6 +323,13 @@ static void on_checked(
 		check_in(pool, 0);
 		return;
 	}
+	if (f == PGC_REFUSED && leader_is_better(pool)) {
+		replica_refused(pool, text);
+		check_in(pool, CHECK_MS);
+		route_choose(pool);
+		return;
+	}
+	forget_refusals(pool);
 	bool answered = f == PGC_OK && PQntuples(res) == 1 && PQnfields(res) == 2 &&
 			str_to_i64(PQgetvalue(res, 0, 1), &started_us);
 	bool needs_primary = pool->kind == POOL_WRITE && !pool->pooler->g->set.standby_cluster;
@@ -358,7 +399,7 @@ void route_recheck(struct pool *pool)
 	struct route *r = &pool->route;
 	if (!pool_wanted(pool)) {
 		r->known = r->usable = false;
-		r->login_error[0] = r->checked.member[0] = '\0';
+		r->login_error[0] = r->avoided[0] = r->checked.member[0] = '\0';
 	}
 	begin_checking(pool, &r->checked);
 	route_choose(pool);

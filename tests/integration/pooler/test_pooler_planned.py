@@ -135,6 +135,30 @@ def test_pooler_read_port_follows_the_replicas(build):
     wait_for(second, second, second)
 
 
+def test_pooler_read_port_avoids_a_replica_that_refuses_its_login(build):
+    cluster = build(n=2)
+    leader, replica = cluster.members
+    wait_until(lambda: replica.leads_to("read") == replica.name, BOUND)
+    hba = replica.dir + "/data/pg_hba.conf"
+    with open(hba) as f:
+        before = f.read()
+
+    def set_hba(text):
+        with open(hba, "w") as f:
+            f.write(text)
+        replica.sql("SELECT pg_reload_conf()")
+
+    def refused():
+        replica.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'pgregent_pooler'")
+        return replica.condition("pooler_login_refused")
+    set_hba("host all pgregent_pooler all reject\n" + before)
+    assert "PostgreSQL on %s refuses" % replica.name in wait_until(refused, BOUND)["message"]
+    wait_until(lambda: replica.leads_to("read") == leader.name, BOUND)
+    assert ask_once(replica.read_port, "SELECT inet_server_port()") == [(leader.pg,)]
+    set_hba(before)
+    wait_until(lambda: replica.leads_to("read") == replica.name and not replica.condition("pooler_login_refused"), BOUND)
+
+
 def test_pooler_read_port_avoids_an_old_replica_without_a_leader(build):
     cluster = build(section={"read_max_lag": "1MB"})
     leader, fresh, old = cluster.members
