@@ -175,6 +175,7 @@ json_t *status_build(const struct status_source *s)
 		text_or_null(cluster_unlocked(c) ? NULL : c->leader), "health", "conditions", "dcs",
 		"reachable", s->dcs_reachable, "embedded_nodes", (int)s->embedded_nodes, "settings",
 		settings_of(s), "members", members, "history", history_rows(c));
+	json_object_set_new(status, "leader_change_requested", json_boolean(c->failover_present));
 	if (s->set->citus)
 		json_object_set_new(status, "citus_group", json_integer(s->set->citus_group));
 	return status;

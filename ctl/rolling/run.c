@@ -17,6 +17,7 @@
 #define POLL_MS	   250
 #define SLOW_MS	   1000 /* between polls, once a wait has been reported */
 #define REPORT_MS  3000 /* a shorter wait is not worth a line */
+#define SETTLED_MS 3000
 #define RESERVE_MS 4000
 #define RENEW_MS   (ROLLING_RESERVATION_MS / 6)
 
@@ -180,7 +181,20 @@ struct wait {
 	const char *restarted, *old_start_time; /* NULL = no member has to have restarted */
 	const char *old_leader;			/* of a switchover that has just finished */
 	const struct rolling_step *next;	/* the step that follows this wait; may be NULL */
+	int64_t unrequested_ms; /* since when old_leader runs without a request; 0 = it does not */
 };
+
+/* The new leader removes the request, and a DCS may show that before it shows the new leader. */
+static bool switchover_failed(const struct rolling_run *r, struct wait *w)
+{
+	const struct rolling_member *m = rolling_find(&r->now, w->old_leader);
+	if (m == NULL || !str_eq(r->now.leader, m->name) || !m->running || m->busy ||
+		!r->now.no_leader_change)
+		w->unrequested_ms = 0;
+	else if (w->unrequested_ms == 0)
+		w->unrequested_ms = clock_boot_ms();
+	return w->unrequested_ms != 0 && clock_boot_ms() - w->unrequested_ms >= SETTLED_MS;
+}
 
 /* False: the cluster has changed so that the plan no longer applies. */
 static bool plan_applies(struct rolling_run *r, const struct wait *w)
@@ -239,6 +253,10 @@ static bool wait_for(struct rolling_run *r, struct wait w)
 		if (rolling_survey(r, &missing)) {
 			if (!plan_applies(r, &w))
 				return false;
+			if (switchover_failed(r, &w))
+				return stop(r, w.old_leader,
+					"the switchover has failed, and %s is still the leader",
+					w.old_leader);
 			if (has_arrived(r, &w, &missing, &member))
 				return true;
 		}

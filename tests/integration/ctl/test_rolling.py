@@ -327,3 +327,15 @@ def test_a_switchover_that_outlasts_its_request(make):
     leader.remove("hold")
     command.ends(0)
     assert c.leader() is not leader
+
+
+def test_a_switchover_that_fails_after_its_request(make):
+    c, op = start(make, 2, member=Watched, ttl=60)
+    leader = c.leader()
+    candidate, = c.others(leader)
+    leader.put("hold")
+    command = Command(op, "--all", "--force")
+    wait_until(lambda: "the switchover from %s has not finished" % leader.name in command.text(), BOUND, command.text)
+    candidate.kill_all()
+    leader.remove("hold")
+    assert "Stopped: the switchover has failed, and %s is still the leader" % leader.name in command.ends(1)
