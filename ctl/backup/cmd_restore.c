@@ -142,6 +142,10 @@ static void show(const struct run *r)
 	}
 	if (r->r.phase == RESTORE_PREPARING && str_eq(r->r.target, RESTORE_UNDO))
 		printf("`%s restore --undo` goes on with it.\n", r->c->prog);
+	else if (r->r.phase == RESTORE_PREPARING && r->r.timeline_fixed)
+		printf("`%s restore --to %s --timeline %lld` goes on with it, and --undo cancels "
+		       "it.\n",
+			r->c->prog, r->r.target, (long long)r->r.timeline);
 	else if (r->r.phase == RESTORE_PREPARING)
 		printf("`%s restore --to %s` goes on with it, and --undo cancels it.\n", r->c->prog,
 			r->r.target);
@@ -334,12 +338,19 @@ static void check(struct run *r, const json_t *lead, json_t *body)
 		fail("The restore is not possible; nothing was changed");
 }
 
-static int64_t begin(struct run *r, const char *target)
+/* 0: none was given. */
+static int64_t chosen_timeline(const struct run *r)
 {
 	const char *text = args_value(r->a, "timeline");
 	int64_t timeline = 0;
 	if (text != NULL && (!str_to_i64(text, &timeline) || timeline < 1 || timeline > UINT32_MAX))
 		fail_usage("Invalid value for '--timeline': '%s' is not a timeline ID.", text);
+	return timeline;
+}
+
+static int64_t begin(struct run *r, const char *target)
+{
+	int64_t timeline = chosen_timeline(r);
 	json_auto_t *body = json_pack("{s:s,s:s,s:I,s:b}", "action", "check", "target", target,
 		"timeline", (json_int_t)timeline, "timeline_fixed", timeline != 0);
 	const json_t *member = member_to_lead(r, target);
@@ -390,8 +401,10 @@ static void restore(struct run *r)
 {
 	char target[RESTORE_TARGET_BYTES], question[LIMIT_NAME + 80];
 	read_target(r, target);
-	bool resumes =
-		restore_runs(&r->r) && str_eq(r->r.target, target) && !args_has(r->a, "timeline");
+	/* --check must neither cancel nor finish a restore that it has not begun. */
+	bool resumes = restore_runs(&r->r) && str_eq(r->r.target, target) &&
+		       chosen_timeline(r) == (r->r.timeline_fixed ? r->r.timeline : 0) &&
+		       !args_has(r->a, "check");
 	if (restore_runs(&r->r) && !resumes) {
 		show(r);
 		fail("Another restore is in progress");

@@ -96,8 +96,15 @@ def test_faults_before_the_decision_keep_the_old_data(backups):
         with restoring(b, target):
             b.wait_held("prepare")
         assert "restores a copy" in b.ctl("restore") and "Another restore" in b.ctl("restore", "--to", "latest", status=1)
+        for option in (["--check"], ["--timeline", "1"]):
+            assert "Another restore" in b.ctl("restore", "--to", target, *option, status=1) and b.stored()["phase"] == "preparing"
         b.ctl("restore", "--undo")
+        b.wait_phase("aborted")
+        with b.spawn("restore", "--to", target, "--timeline", "1") as command:
+            wait_until(lambda: "--timeline 1` goes on with it" in b.ctl("restore"), BOUND, "the restore is shown", 0.3)
+            command.kill()
         b.release("prepare")
+        assert "WILL BE LOST" in b.ctl("restore", "--to", target, "--timeline", "1", text="n\n", status=1)
 
         b.hold("promote")
         with restoring(b, target) as command:
