@@ -65,7 +65,9 @@ def main() -> int:
     written: list[int] = []
     numbers = itertools.count()
     with machines_on_bridge(base, 3) as machines:
+        began = time.monotonic()
         leader = three_commands(machines)
+        print(f"from init to a leader with two streaming quorum standbys: {time.monotonic() - began:.1f} s")
         create_application(leader)
         if args.ttl:
             leader.ok("pgregentctl", "edit-config", "--force", "--set", f"ttl={args.ttl}")

@@ -73,6 +73,7 @@ def test_adopt_without_a_restart(work):
         old_server(first, f"listen_addresses = '*'\narchive_mode = on\narchive_command = 'false {SECRET}'\n", debian=False)
         started = first.sql("SELECT pg_postmaster_start_time()")
         assert "take it over with --adopt" in first.run("pgregent", "init").stderr
+        assert "sets archive_command, which --backup must set" in first.run("pgregent", "init", "--adopt", "--backup", "/tmp").stderr
         first.sql("ALTER SYSTEM SET ssl = off")
         assert "run ALTER SYSTEM RESET ssl" in first.run("pgregent", "init", "--adopt").stderr
         first.sql("ALTER SYSTEM RESET ssl")
@@ -85,6 +86,7 @@ def test_adopt_without_a_restart(work):
         check_adopted(first, second)
         assert first.sql("SELECT pg_postmaster_start_time()") == started
         assert "pgregent join" not in first.ok("pgregent", "init")
+        assert "--backup would have no effect" in first.run("pgregent", "init", "--backup", "/tmp").stderr
         first.sql("SELECT pg_switch_wal()")
         check_secrets(first, second)
         check_leave_and_return(first, second)

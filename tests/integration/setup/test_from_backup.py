@@ -15,15 +15,59 @@ def files_of(repository, stanza):
     return {path: os.stat(path).st_mtime_ns for path in paths}
 
 
-def test_all_machines_are_lost(work):
-    repository = work + "/repository"
-    os.mkdir(repository)
-    give_to_pg_user(repository)
+@pytest.fixture
+def repository(work):
+    os.mkdir(work + "/repository")
+    give_to_pg_user(work + "/repository")
+    return work + "/repository"
+
+
+def wait_for_a_backup(m):
+    wait_until(lambda: "Recoverable from" in m.run("pgregentctl", "backup", "list").stdout, 120, "the first backup", every=0.5)
+
+
+def test_a_dropped_table_in_a_cluster_of_init(work, repository):
+    with machines_on_bridge(work, 2) as machines:
+        first, second = machines
+        second.join(first.init_cluster("--backup", repository))
+        create_application(wait_cluster(machines))
+        wait_for_a_backup(first)
+        first.ok("pgregentctl", "backup", "verify")
+        first.sql("INSERT INTO t VALUES (1)")
+        target = first.sql("SELECT pg_current_wal_insert_lsn()")
+        first.sql("DROP TABLE t")
+        first.ok("pgregentctl", "restore", "--to", target, "--force")
+        wait_cluster(machines)
+        assert [m.sql("SELECT n FROM t") for m in machines] == ["1", "1"]
+        first.ok("pgregentctl", "restore", "--undo", "--force")
+        assert wait_cluster(machines).sql("SELECT to_regclass('t') IS NULL") == "t"
+
+
+def test_init_refuses_the_wrong_stanza(work, repository):
+    for stanza in ("main", "main-20310101-000000"):
+        os.makedirs(f"{repository}/backup/{stanza}")
+        open(f"{repository}/backup/{stanza}/backup.info", "w").close()
+    with machines_on_bridge(work, 1) as (m,):
+        def refusal(*options):
+            done = m.run("pgregent", "init", "--no-start", *options)
+            assert done.returncode == 1, done.stdout
+            return done.stderr
+        assert "has the stanza main of another cluster" in refusal("--backup", repository)
+        assert "the later stanza main-20310101-000000" in refusal("--from-backup", repository)
+        assert not os.path.exists(m.disk + CONFIG)
+        chosen = ("--from-backup", repository, "--from-stanza", "main-20310101-000000")
+        assert "restored from the stanza main-20310101-000000" in m.ok("pgregent", "init", "--no-start", *chosen)
+        assert "already" in m.ok("pgregent", "init", "--no-start", *chosen)
+        assert "--to would have no effect" in refusal(*chosen, "--to", "0/3000000")
+        assert "--from-stanza would have no effect" in refusal("--from-backup", repository, "--from-stanza", "main")
+
+
+def test_all_machines_are_lost(work, repository):
     with machines_on_bridge(work, 3) as (original, first, second):
         original.write("/etc/backup.yml", f"backup: {{repository: {repository}, cipher_pass: 'repo: secret'}}\n")
         original.init_cluster("--backup", "/etc/backup.yml")
         create_application(wait_cluster([original]))
-        wait_until(lambda: "Recoverable from" in original.run("pgregentctl", "backup", "list").stdout, 120, "the first backup", every=0.5)
+        wait_for_a_backup(original)
         original.sql("INSERT INTO t VALUES (1)")
         target = original.sql("SELECT pg_current_wal_insert_lsn()")
         original.sql("INSERT INTO t VALUES (2)")

@@ -2,6 +2,7 @@
  * pgregent-setup. */
 #include <errno.h>
 #include <fcntl.h>
+#include <glob.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -93,28 +94,85 @@ enum err_code backup_check_machine(const struct setup *s, const json_t *section,
 	return backup_find_program(json_path_text(section, "program"), program, err);
 }
 
-static enum err_code check_source(
-	const struct setup *s, const struct backup_repository *source, struct err *err)
+/* NULL: the repository is on S3, or there is none. */
+static const char *directory_of(const struct backup_repository *repository)
 {
-	char path[LIMIT_PATH + 2 * LIMIT_NAME];
-	if (source->options == NULL || json_object_get(source->options, "repo1-type") != NULL)
-		return ERR_OK;
-	snprintf(path, sizeof(path), "%s/backup/%s/backup.info",
-		json_path_str(source->options, "repo1-path"), source->stanza);
-	return user_may(s, path, R_OK) ? ERR_OK
-				       : err_set(err, ERR_SYS, 0,
-						 "%s cannot read %s (%s): --from-stanza names the "
-						 "original in its repository",
-						 s->user, path, strerror(errno));
+	return json_object_get(repository->options, "repo1-type") == NULL
+		       ? json_path_str(repository->options, "repo1-path")
+		       : NULL;
 }
 
-static enum err_code check_section(const struct setup *s, struct err *err)
+/* A cluster that was itself made from this repository archives under a stanza of new_stanza(). The
+ * default would restore its predecessor, without any of its own commits. */
+static enum err_code check_no_later_stanza(
+	const struct setup *s, const struct backup_repository *source, struct err *err)
 {
+	AUTO(buf) pattern = BUF_INIT(2 * LIMIT_PATH + 2 * LIMIT_NAME);
+	glob_t found = { .gl_pathc = 0 };
+	for (const char *c = directory_of(source); *c != '\0'; c++)
+		buf_addf(&pattern, "%s%c", strchr("*?[\\", *c) != NULL ? "\\" : "", *c);
+	buf_addf(&pattern, "/backup/%s-2[0-9]*-[0-9]*", source->stanza);
+	become_user(s);
+	bool any = glob(buf_str(&pattern), GLOB_ONLYDIR, NULL, &found) == 0;
+	become_caller();
+	if (any)
+		err_set(err, ERR_CONFLICT, 0,
+			"the repository has the stanza %s, and the later stanza %s of a cluster "
+			"that "
+			"was restored from it: choose one with --from-stanza",
+			source->stanza, strrchr(found.gl_pathv[found.gl_pathc - 1], '/') + 1);
+	globfree(&found);
+	return any ? err->code : ERR_OK;
+}
+
+static enum err_code check_source(
+	const struct setup *s, const struct backup_repository *source, bool named, struct err *err)
+{
+	char path[LIMIT_PATH + 2 * LIMIT_NAME];
+	if (directory_of(source) == NULL)
+		return ERR_OK;
+	snprintf(path, sizeof(path), "%s/backup/%s/backup.info", directory_of(source),
+		source->stanza);
+	if (!user_may(s, path, R_OK))
+		return err_set(err, ERR_SYS, 0,
+			"%s cannot read %s (%s): --from-stanza names the original in its "
+			"repository",
+			s->user, path, strerror(errno));
+	return named ? ERR_OK : check_no_later_stanza(s, source, err);
+}
+
+/* pgBackRest would refuse the WAL of the new cluster, and pg_wal would fill. An adopted server may
+ * go on with its own stanza. */
+static enum err_code check_stanza_is_free(
+	const struct setup *s, const struct backup_repository *own, struct err *err)
+{
+	char path[LIMIT_PATH + 2 * LIMIT_NAME];
+	if (s->o.adopt || directory_of(own) == NULL)
+		return ERR_OK;
+	snprintf(path, sizeof(path), "%s/backup/%s/backup.info", directory_of(own), own->stanza);
+	if (!user_may(s, path, F_OK))
+		return ERR_OK;
+	return err_set(err, ERR_CONFLICT, 0,
+		"the repository %s has the stanza %s of another cluster: restore that with "
+		"--from-backup, or give another --cluster or backup.stanza",
+		directory_of(own), own->stanza);
+}
+
+static enum err_code check_section(const struct setup *s, bool source_named, struct err *err)
+{
+	const char *rival = backup_rival_setting(s->adopted);
+	if (rival != NULL)
+		return err_set(err, ERR_CONFLICT, 0,
+			"the configuration of the running server sets %s, which --backup must set: "
+			"remove that setting, or leave out --backup",
+			rival);
 	struct backup_settings set;
 	json_auto_t *tree = json_pack("{s:O,s:{}}", "backup", s->backup, "bootstrap");
 	enum err_code rc = backup_settings_read(tree, &set, err);
 	if (rc == ERR_OK)
-		rc = check_source(s, &set.source, err);
+		rc = check_source(s, &set.source, source_named, err);
+	if (rc == ERR_OK)
+		rc = check_stanza_is_free(s, &set.own, err);
 	backup_settings_done(&set);
 	return rc == ERR_OK ? backup_check_machine(s, s->backup, err) : rc;
 }
@@ -140,5 +198,6 @@ enum err_code backup_section_make(struct setup *s, struct err *err)
 	if (original != NULL &&
 		json_object_set_new(s->backup, "bootstrap_from", source_of(s, original, err)) != 0)
 		return err->code;
-	return check_section(s, err);
+	return check_section(
+		s, o->from_stanza != NULL || json_path_text(original, "stanza") != NULL, err);
 }

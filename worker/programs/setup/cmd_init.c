@@ -61,6 +61,11 @@ static enum err_code create_node(struct setup *s, struct err *err)
 	machine_release_ports(s);
 	printf("Created the cluster %s with the node %s at %s. Its configuration: %s\n",
 		s->node.scope, s->name, s->host, s->config);
+	if (s->o.from_backup != NULL)
+		printf("It is restored from the stanza %s.\n",
+			json_path_str(s->backup, "bootstrap_from.stanza"));
+	if (s->backup != NULL)
+		printf("Its backups go to the stanza %s.\n", json_path_str(s->backup, "stanza"));
 	return ERR_OK;
 }
 

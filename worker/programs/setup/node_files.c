@@ -240,9 +240,29 @@ enum err_code node_files_open(struct setup *s, struct err *err)
 	return s->node.http == NULL ? http_new(&s->node.http, &s->node.loop, err) : ERR_OK;
 }
 
+/* Else the user would believe that there are backups, or that a backup is being restored. */
+static const char *option_without_effect(const struct setup *s)
+{
+	const char *to = json_path_str(s->tree, "backup.bootstrap_from.to");
+	const char *stanza = json_path_str(s->tree, "backup.bootstrap_from.stanza");
+	if (s->o.backup != NULL && json_path_text(s->tree, "backup.repository") == NULL)
+		return "--backup";
+	if (s->o.from_backup != NULL && stanza == NULL)
+		return "--from-backup";
+	if (s->o.from_stanza != NULL && !str_eq(s->o.from_stanza, stanza))
+		return "--from-stanza";
+	return s->o.to != NULL && !str_eq(s->o.to, to) ? "--to" : NULL;
+}
+
 enum err_code node_files_match(const struct setup *s, struct err *err)
 {
 	const struct options *o = &s->o;
+	if (option_without_effect(s) != NULL)
+		return err_set(err, ERR_CONFLICT, 0,
+			"%s would have no effect: this machine is the node %s of cluster %s "
+			"already, "
+			"and %s is left as it is",
+			option_without_effect(s), s->name, s->node.scope, s->config);
 	if (s->first == (json_object_get(s->tree, "bootstrap") != NULL) &&
 		(o->cluster == NULL || str_eq(o->cluster, s->node.scope)) &&
 		(o->name == NULL || str_eq(o->name, s->name)) &&
