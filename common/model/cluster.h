@@ -95,9 +95,9 @@ struct cluster {
 	/* status */
 	bool status_present;
 	uint64_t last_lsn;
-	int64_t last_lsn_timeline;	   /* on which it lies; 0 = not told */
-	char last_lsn_standby[LIMIT_NAME]; /* the standby leader that wrote it; "" = a primary did
-					    */
+	int64_t last_lsn_timeline; /* on which it lies; 0 = not told */
+	/* The standby leader that wrote it; "" = a primary did. */
+	char last_lsn_standby[LIMIT_NAME];
 	int64_t status_timeline; /* highest number that a leader has taken (X80); 0 = not told */
 	struct slot_lsn *slots;	 /* owned */
 	unsigned slot_count;
