@@ -364,30 +364,45 @@ static void print_loss(const struct run *r)
 		(int)r->u.to, r->u.keep);
 }
 
+/* Only the leader's own response shows that it is not gone. */
+static void ask_leader_first(struct run *r)
+{
+	for (size_t i = 0; i < json_array_size(members(r)); i++) {
+		if (str_eq(member_str(json_array_get(members(r), i), "name"), r->u.leader))
+			r->asked = i;
+	}
+	(void)read_state(r);
+}
+
+static void follow_back(struct run *r, struct pg_upgrade written, enum pgu_phase before)
+{
+	follow(r, &written, before);
+	if (pgu_is_new(&r->u))
+		fail("The new version is still the cluster: %s", r->u.reason);
+}
+
 static void back(struct run *r)
 {
+	if (r->u.phase == PGU_UPGRADING)
+		ask_leader_first(r);
 	enum pgu_phase before = r->u.phase;
 	bool loses = before == PGU_UPGRADED && r->u.keep[0] != '\0';
 	if (before == PGU_REVERTING) {
-		struct pg_upgrade running = r->u;
-		follow(r, &running, PGU_NONE);
+		follow_back(r, r->u, PGU_NONE);
 		return;
 	}
 	if (loses) {
 		print_loss(r);
 	} else if (json_is_true(json_object_get(r->state, "abort_loses_commits"))) {
 		loses = true;
-		printf("%s is gone, and no replica has its shutdown checkpoint.\nITS LAST COMMITS "
-		       "MAY BE LOST, unless you start its agent instead.\n",
+		printf("%s does not respond, and no replica has its shutdown checkpoint.\n"
+		       "ITS LAST COMMITS MAY BE LOST, unless you start its agent instead.\n",
 			r->u.leader);
 	}
 	if (loses)
 		confirm(r, "Go back to the old version?");
 	json_auto_t *body = json_pack("{s:s,s:b}", "action", "back", "lose_writes", loses);
-	struct pg_upgrade written = request(r, json_array_get(members(r), r->asked), body);
-	follow(r, &written, before);
-	if (pgu_is_new(&r->u))
-		fail("The new version is still the cluster: %s", r->u.reason);
+	follow_back(r, request(r, json_array_get(members(r), r->asked), body), before);
 }
 
 static void finish(struct run *r)

@@ -335,8 +335,10 @@ static bool read_version(const char *dir, char *out, size_t len)
 static bool upgraded_by_agent(const char *dir)
 {
 	char path[LIMIT_PATH];
-	return str_format(path, sizeof(path), "%s/" PGU_BIN_DIR_FILE, dir) &&
-	       access(path, F_OK) == 0;
+	return (str_format(path, sizeof(path), "%s/" PGU_BIN_DIR_FILE, dir) &&
+		       access(path, F_OK) == 0) ||
+	       (str_format(path, sizeof(path), "%s/" PGU_KEPT_FILE, dir) &&
+		       access(path, F_OK) == 0);
 }
 
 static void check_cluster(struct validate *v, const char *path, const json_t *value)

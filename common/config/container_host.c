@@ -198,6 +198,12 @@ enum err_code container_check_data_dir(const char *data_dir, struct err *err)
 	return own ? mend_mode(at, st.st_mode, err) : ERR_OK;
 }
 
+static bool has_file(const char *dir, const char *name)
+{
+	char path[LIMIT_PATH];
+	return str_format(path, sizeof(path), "%s/%s", dir, name) && access(path, F_OK) == 0;
+}
+
 /* PostgreSQL would end again and again, with the reason between other lines. */
 static enum err_code check_version(const char *data_dir, const char *bin_dir, struct err *err)
 {
@@ -213,8 +219,7 @@ static enum err_code check_version(const char *data_dir, const char *bin_dir, st
 	if (data_len == 0 || (data_len == has_len && strncmp(data, has, (size_t)has_len) == 0))
 		return ERR_OK;
 	/* After pgregentctl pg-upgrade the worker runs the programs of the data's version. */
-	if (str_format(path, sizeof(path), "%s/" PGU_BIN_DIR_FILE, data_dir) &&
-		access(path, F_OK) == 0 &&
+	if ((has_file(data_dir, PGU_BIN_DIR_FILE) || has_file(data_dir, PGU_KEPT_FILE)) &&
 		str_format(path, sizeof(path), VERSIONS_DIR "/%.*s/bin", data_len, data) &&
 		access(path, F_OK) == 0)
 		return ERR_OK;

@@ -70,11 +70,14 @@ static void submit(struct requests *rq, uint64_t id, const struct pg_upgrade *u,
 		pgu_write(rq->server, u, leader_only, on_written, p);
 }
 
-/* Only the shutdown checkpoint proves that a replica has every commit of a leader that is gone. */
-static bool abort_loses_commits(const struct cluster *c)
+/* Only the shutdown checkpoint proves that a replica has every commit of a leader that is gone. The
+ * leader's member key outlives it by up to ttl, so only the leader itself knows that it is there.
+ */
+static bool abort_loses_commits(const struct requests *rq)
 {
+	const struct cluster *c = rq->store->c;
 	const struct pg_upgrade *u = pgu_peek(c);
-	if (u == NULL || u->phase != PGU_UPGRADING || cluster_member_peek(c, u->leader) != NULL)
+	if (u == NULL || u->phase != PGU_UPGRADING || str_eq(u->leader, rq->g->welcome.name))
 		return false;
 	for (unsigned i = 0; i < c->member_count; i++) {
 		if (c->members[i].pg_upgrade_id == u->id &&
@@ -96,7 +99,7 @@ static void show(struct requests *rq, uint64_t id)
 	}
 	json_auto_t *doc = json_pack("{s:o?,s:o,s:s?,s:b}", "upgrade",
 		u != NULL ? pgu_encode(u) : NULL, "members", parts, "default_keep",
-		pgu_default_keep(c), "abort_loses_commits", abort_loses_commits(c));
+		pgu_default_keep(c), "abort_loses_commits", abort_loses_commits(rq));
 	answer(rq, id, doc);
 }
 
@@ -217,10 +220,11 @@ static const char *why_not_back(const struct requests *rq, const json_t *body)
 static void back(struct requests *rq, uint64_t id, const json_t *body, struct pg_upgrade u)
 {
 	const char *why = pgu_is_new(&u) ? why_not_back(rq, body) : NULL;
-	bool loses = abort_loses_commits(rq->store->c);
+	bool loses = abort_loses_commits(rq);
 	if (loses && !json_is_true(json_object_get(body, "lose_writes")))
-		why = "the leader is gone, and no replica has its shutdown checkpoint, so its last "
-		      "commits may be lost: confirm that";
+		why = "no replica has the leader's shutdown checkpoint, so the last commits "
+		      "are lost if the leader is gone: send the request to the leader, or "
+		      "confirm that";
 	if (why != NULL) {
 		refuse(rq, id, 409, why);
 		return;

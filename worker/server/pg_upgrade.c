@@ -20,6 +20,7 @@
 #define LOCATE_MS	30000
 #define LOCATE_AGAIN_MS 5000
 #define PREPARE_MS	3600000 /* pg_upgrade --check reads the catalogs of every database */
+#define ANALYSIS_TRIES	5
 #define GRACE_MS	2000
 
 struct pgu *pgu_new(struct server *srv)
@@ -209,8 +210,10 @@ void pgu_snapshot(struct server *srv)
 	if (pgu == NULL ||
 		(u->version == pgu->version && u->id == pgu->id && u->phase == pgu->phase))
 		return;
-	if (u->id != pgu->id)
+	if (u->id != pgu->id) {
 		memset(pgu->facts.steps, 0, sizeof(pgu->facts.steps));
+		pgu->analysis_tries = 0;
+	}
 	if (u->id != pgu->id || u->phase != pgu->phase) {
 		pgu->facts.phase_since_ms = clock_boot_ms();
 		pgu->facts.steps[PGU_STEP_KEYS].outcome = PGU_NOT_RUN;
@@ -256,6 +259,10 @@ static void on_beside(struct host *h, const struct host_reply *r, void *arg)
 	if (outcome != PGU_OK)
 		log_warning("major upgrade: step %s failed: %s", beside_modes[pgu->beside_step],
 			json_path_str(doc, "error"));
+	/* The rules start the step again when the server accepts connections. */
+	if (pgu->beside_step == PGU_STEP_ANALYZE && outcome == PGU_TRY_AGAIN &&
+		++pgu->analysis_tries < ANALYSIS_TRIES)
+		return;
 	pgu_step_ended(pgu, pgu->beside_step, outcome, json_path_str(doc, "error"));
 	/* After a change of leader the next one runs ANALYZE again. */
 	pgu->analysis_unrecorded |= pgu->beside_step == PGU_STEP_ANALYZE &&

@@ -24,6 +24,7 @@ struct pgu {
 	int64_t beside_id;
 	enum pgu_step beside_step;
 	bool analysis_unrecorded;
+	unsigned analysis_tries;
 	bool pauses_poolers;
 	/* Of PGU_STEP_RUN. */
 	uint64_t generation; /* under which the supervisor runs pg_upgrade; 0 = none */

@@ -176,3 +176,35 @@ def test_back_asks_before_it_gives_up_the_commits_of_a_lost_leader(upgrade):
     assert "MAY BE LOST" in u.ctl("pg-upgrade", "--back", text="n\n", status=1) and u.stored()["phase"] == "upgrading"
     u.ctl("pg-upgrade", "--back", text="y\n")
     assert "last commits may be lost" in u.stored()["reason"] and u.wait_serving(u.old, [n1]) is n1
+
+
+def test_back_asks_while_the_member_key_of_a_lost_leader_lives(upgrade):
+    u = upgrade(n=2, ttl=60).start()
+    n0, n1 = u.c.members
+    u.hold("initdb")
+    u.hold("pg_dumpall")
+    u.request("")
+    u.wait_held("initdb")
+    stop(n1)
+    u.release("initdb")
+    u.wait_held("pg_dumpall")
+    n0.kill_all()
+    n1.start()
+    wait_until(lambda: '"running"' in (u.c.store.get("members/n1") or ""), BOUND, "n1 runs")
+    assert "MAY BE LOST" in u.ctl("pg-upgrade", "--back", text="n\n", status=1) and u.stored()["phase"] == "upgrading"
+    assert u.c.store.get("members/n0")
+
+
+def test_an_interrupted_analyze_is_repeated(upgrade):
+    u = upgrade(n=1)
+    real = os.path.join(u.real_bin, "vacuumdb")
+    os.unlink(u.bin + "/vacuumdb")
+    with open(os.open(u.bin + "/vacuumdb", os.O_CREAT | os.O_WRONLY, 0o755), "w") as f:
+        # The first run loses its server.
+        f.write(f'#!/bin/sh\n[ -e {u.bin}/ran ] && exec {real} "$@"\ntouch {u.bin}/ran\n'
+                f'{u.real_bin}/psql -Xc "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity '
+                f'WHERE backend_type = \'client backend\' AND pid <> pg_backend_pid()"\nexit 1\n')
+    u.start().request("")
+    wait_until(lambda: u.stored().get("analyzed"), BOUND, "the analysis is recorded")
+    assert os.path.exists(u.bin + "/ran") and u.stored()["reason"] == ""
+    assert u.c.members[0].sql("SELECT count(*) > 0 FROM pg_stats WHERE tablename = 'plain'") == [(True,)]

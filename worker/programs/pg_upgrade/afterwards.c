@@ -34,8 +34,14 @@ void step_analyze(struct job *j)
 	if (!programs_find(j, j->u.to, &j->new_bin))
 		fail("could not find the programs of PostgreSQL %d", (int)j->u.to);
 	sql_export(json_object_get(j->request, "local"));
+	/* A restart or crash of the server ends this connection too, unlike an error of ANALYZE. */
+	PGconn *idle = sql_try_connect(json_object_get(j->request, "local"), NULL);
 	if (!process_run(j, j->new_bin.s, argv, &output))
 		buf_addf(&failed, "vacuumdb --all --analyze-in-stages: %s", output_end(&output));
+	PQclear(PQexec(idle, "SELECT 1"));
+	if (failed.len > 0 && PQstatus(idle) != CONNECTION_OK)
+		fail_for_now("%s", buf_str(&failed));
+	PQfinish(idle);
 	json_auto_t *databases = j->u.keep_extensions ? NULL : sql_databases(j);
 	json_array_foreach(databases, i, name)
 	{
