@@ -239,10 +239,10 @@ static void store_action(struct worker *w, const struct ha_action *a, bool await
 	case HA_TAKE_LEADER: keeper_command(w, KEEPER_TAKE, KEEPER_OP_TAKE, awaited); break;
 	case HA_RELEASE:
 		stale_publish(&w->g); /* what we are now stands there before the key is free */
-		keys_status(&w->server, a->release.lsn);
+		keys_status(&w->server, a->release.lsn, &w->server.files.control);
 		keeper_command(w, KEEPER_RELEASE, KEEPER_OP_RELEASE, awaited);
 		break;
-	case HA_WRITE_STATUS: keys_status(&w->server, 0); break;
+	case HA_WRITE_STATUS: keys_status(&w->server, 0, NULL); break;
 	case HA_WRITE_FAILSAFE: keys_failsafe(&w->server, a->write_failsafe.even_if_equal); break;
 	case HA_EMPTY_FAILSAFE:
 		op.kind = DCS_SET_FAILSAFE;

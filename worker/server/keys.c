@@ -32,10 +32,9 @@ json_t *keys_slots(const struct server *srv)
 }
 
 /* On which timeline a position lies; 0 = not known. The last one is that of a checkpoint. */
-static int64_t position_timeline(const struct server *srv, uint64_t release_lsn)
+static int64_t position_timeline(
+	const struct pg_sql *f, uint64_t release_lsn, const struct pg_control *c)
 {
-	const struct pg_sql *f = &srv->probe.facts;
-	const struct pg_control *c = &srv->files.control;
 	if (release_lsn != 0)
 		return c->valid && c->checkpoint_lsn == release_lsn ? c->checkpoint_tli : 0;
 	return f->valid && !f->in_recovery ? f->timeline : 0;
@@ -49,7 +48,7 @@ static json_t *stored(const struct server *srv, const char *part)
 	return json_incref(json_object_get(status, part));
 }
 
-bool keys_status(struct server *srv, uint64_t release_lsn)
+bool keys_status(struct server *srv, uint64_t release_lsn, const struct pg_control *control)
 {
 	const struct pg_sql *f = &srv->probe.facts;
 	uint64_t lsn = release_lsn != 0 ? release_lsn : f->valid ? pg_sql_position(f) : 0;
@@ -73,7 +72,7 @@ bool keys_status(struct server *srv, uint64_t release_lsn)
 	if (release_lsn == 0 && f->in_recovery && srv->g->set.standby_cluster)
 		timeline_put_standby_position(srv, o);
 	else
-		timeline_put_position(o, position_timeline(srv, release_lsn), lsn);
+		timeline_put_position(o, position_timeline(f, release_lsn, control), lsn);
 	AUTO_FREE char *text = json_compact(o);
 	if (text == NULL || decode_same(srv->store->c->status_json, text))
 		return false;

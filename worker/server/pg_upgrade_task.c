@@ -92,7 +92,7 @@ static void stop_leader(struct pgu_task *t)
 		return;
 	}
 	t->upgrade.phase = PGU_UPGRADING;
-	t->upgrade.checkpoint = t->stop.shutdown_lsn;
+	t->upgrade.checkpoint = t->stop.shutdown.checkpoint_lsn;
 	t->upgrade.timeline = t->stop.control.files.control.checkpoint_tli;
 	t->ticket = co_ticket(co);
 	t->write_id = pgu_write(t->pgu->srv, &t->upgrade, true, on_written, t);

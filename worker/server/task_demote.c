@@ -93,7 +93,7 @@ static void write_position(struct seq_hand *h)
 	uint64_t lsn = h->d->state.checkpoint_lsn;
 	if (lsn == 0 || h->position_runs ||
 		keeper_lock(&srv->store->keeper, clock_boot_ms()) != LOCK_HELD ||
-		!keys_status(srv, lsn))
+		!keys_status(srv, lsn, &h->d->stop.shutdown))
 		return;
 	h->position_runs = true;
 	store_on_position(srv->store, on_status, h);
@@ -309,7 +309,7 @@ void demote_step(struct co *co)
 	if (!demotion_releases(&d->state))
 		CO_RETURN(co, true, "done");
 	if (!d->hand.begun)
-		hand_begin(d, d->stop.shutdown_seen ? d->stop.shutdown_lsn : 0);
+		hand_begin(d, d->stop.shutdown_seen ? d->stop.shutdown.checkpoint_lsn : 0);
 	while (!d->hand.ended) {
 		if (co->cancelled && !d->hand.co.cancelled)
 			co_cancel(&d->hand.co);

@@ -154,3 +154,20 @@ def test_a_long_promotion(work):
         wait_until(lambda: c.store.json("history"), 4, "the new timeline is in /history")
     finally:
         c.stop()
+
+
+def test_the_lsn_of_the_shutdown_checkpoint_names_its_timeline(work):
+    """The leader key is released while the postmaster still runs. Without the timeline, no member could tell that it lacks that LSN."""
+    c = Cluster(work, n=2).start()
+    try:
+        n0, n1 = c.members
+        c.wait_followed(n0)
+        assert n0.post_when_free("/switchover", {"leader": "n0", "candidate": "n1"})[0] == 200
+        c.wait_followed(n1)
+        wait_until(lambda: c.store.json("status").get("optime_timeline", "").startswith("2:"), 20, "n1 has written its LSN")
+        switch_off(n0)
+        switch_off(n1)
+        status = c.store.json("status")
+        assert status["optime_timeline"] == "2:%d" % status["optime"]
+    finally:
+        c.stop()

@@ -16,7 +16,7 @@
 #define keeper_on_done	  test_keeper_on_done
 #define keeper_event(...) test_keeper_event(__VA_ARGS__)
 #define stale_publish	  test_stale_publish
-bool keys_status(struct server *srv, uint64_t release_lsn);
+bool keys_status(struct server *srv, uint64_t release_lsn, const struct pg_control *control);
 void store_on_position(struct store *st, void (*fn)(void *arg), void *arg);
 void keeper_on_done(struct store *st,
 	void (*fn)(enum keeper_op op, enum ha_outcome outcome, void *arg), void *arg);
@@ -37,9 +37,10 @@ static struct {
 	bool released; /* the order was given */
 } r;
 
-bool keys_status(struct server *srv, uint64_t release_lsn)
+bool keys_status(struct server *srv, uint64_t release_lsn, const struct pg_control *control)
 {
 	(void)srv;
+	(void)control;
 	return release_lsn != 0;
 }
 

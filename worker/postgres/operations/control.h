@@ -73,8 +73,8 @@ struct seq_stop {
 	void *arg;
 	bool refused;
 	bool shutdown_seen;
-	uint64_t shutdown_lsn;
-	bool abandoned; /* the caller has to set the state of the server again */
+	struct pg_control shutdown; /* as it was read when shutdown_seen was set */
+	bool abandoned;		    /* the caller has to set the state of the server again */
 	/* private */
 	bool had_postmaster, ordered;
 	struct seq_control control;

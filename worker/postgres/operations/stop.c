@@ -18,9 +18,9 @@ static void on_control(struct seq_stop *s)
 	if (!c->valid || c->state != PG_DB_SHUTDOWNED || s->shutdown_seen)
 		return;
 	s->shutdown_seen = true;
-	s->shutdown_lsn = c->checkpoint_lsn;
+	s->shutdown = *c;
 	if (!control_gone(s->p) && s->on_shutdown != NULL)
-		s->on_shutdown(s, s->shutdown_lsn, s->arg);
+		s->on_shutdown(s, c->checkpoint_lsn, s->arg);
 }
 
 /* The answer of files; true: pg_controldata has to be asked as well. */
