@@ -58,7 +58,9 @@ def test_the_schedule_follows_the_leader_and_applies_retention(backups):
 def test_conditions_name_what_keeps_backups_from_working(backups, work):
     b = backups().start()
     (n0, n1), op = b.c.members, b.operator
+    op.finds("backup_missing", n0, "has no backup", "backup now")
     b.back_up()
+    op.gone("backup_missing")
     reload_with(n1, {**b.section, "repository": work + "/elsewhere"})
     op.finds("backup_repository_not_shared", n1, "lacks the leader's last backup", "shared file system")
     assert "must share it" in b.ctl("restore", "--to", "latest", "--force", status=1)

@@ -211,6 +211,22 @@ def test_wal_that_the_archive_lacks_is_not_passed_over(backups):
     b.wait_rows(range(1, 7))
 
 
+def test_a_missing_segment_is_reported_and_makes_a_backup_due(backups):
+    b = backups(n=1, section={"interval": "1d"}).start()
+    n0, = b.c.members
+    wait_until(lambda: "Recoverable from" in b.ctl("backup", "list", status=None), BOUND, "the first backup", 0.5)
+    archive_segment(b, 1)
+    lost = lose_segment(b, 2)
+    archive_with(n0, "")
+    archive_segment(b, 3)
+    # A restart makes the primary read the repository before its ten minutes are over.
+    assert n0.post_when_free("/restart", bound=BOUND)[0] == 200
+    b.operator.recorded("archive_incomplete")
+    assert "the WAL archive lacks " + lost in b.ctl("events")
+    wait_until(lambda: len(b.listed()["backups"]) == 2, BOUND, "a second backup is taken by itself", 0.5)
+    assert len(b.listed()["recoverable"]) == 1
+
+
 def test_latest_takes_the_wal_of_the_former_primary(backups):
     """No server runs, and the first member is not the one that has the unarchived commit."""
     b = backups().start()
