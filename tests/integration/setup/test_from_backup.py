@@ -5,6 +5,7 @@ import os
 import pytest
 
 from machines import CONFIG, connect, create_application, machines_on_bridge, wait_cluster
+from pg_upgrade_rig import programs_of
 from util import give_to_pg_user, wait_until
 
 pytestmark = pytest.mark.root
@@ -62,6 +63,19 @@ def test_init_refuses_the_wrong_stanza(work, repository):
         assert "--from-stanza would have no effect" in refusal("--from-backup", repository, "--from-stanza", "main")
 
 
+def test_init_refuses_a_stanza_of_another_version(work, repository):
+    with machines_on_bridge(work, 2) as (original, m):
+        original.init_cluster("--backup", repository)
+        wait_for_a_backup(original)
+        original.power_off()
+        m.write("/etc/backup.yml", f"backup: {{repository: {repository}, cipher_pass: secret}}\n")
+        assert "the stanza main is not encrypted" in m.run("pgregent", "init", "--no-start", "--from-backup", "/etc/backup.yml").stderr
+        done = m.run("pgregent", "init", "--no-start", "--from-backup", repository, "--bin-dir", programs_of(17))
+        assert done.returncode == 1 and "has 17: give the programs of that version with --bin-dir" in done.stderr, done.stderr
+        assert not os.path.exists(m.disk + CONFIG)
+        m.ok("pgregent", "init", "--no-start", "--from-backup", repository)
+
+
 def test_all_machines_are_lost(work, repository):
     with machines_on_bridge(work, 3) as (original, first, second):
         original.write("/etc/backup.yml", f"backup: {{repository: {repository}, cipher_pass: 'repo: secret'}}\n")
@@ -77,6 +91,7 @@ def test_all_machines_are_lost(work, repository):
         original.power_off()
         before = files_of(repository, "main")
 
+        assert "the stanza main is encrypted" in first.run("pgregent", "init", "--no-start", "--from-backup", repository).stderr
         token = first.init_cluster("--from-backup", "/etc/original.yml", "--to", target)
         second.join(token)
         assert wait_cluster([first, second], bound=180) is first

@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <glob.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -14,6 +15,9 @@
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
 #include "worker/programs/setup/setup.h"
+
+#define ARCHIVE_INFO_MAX 16384
+#define LAST_VERSION	 "\ndb-version=\""
 
 /* A repository with keys comes in a file, because other users can read a command line. */
 static json_t *read_section(const char *option, const char *where, struct err *err)
@@ -125,6 +129,36 @@ static enum err_code check_no_later_stanza(
 	return any ? err->code : ERR_OK;
 }
 
+/* The agent would find a wrong version or a missing key only after init has written its files.
+ * archive.info lists each major version that the stanza has had. */
+static enum err_code check_source_fits(
+	const struct setup *s, const struct backup_repository *source, struct err *err)
+{
+	char path[LIMIT_PATH + 2 * LIMIT_NAME], info[ARCHIVE_INFO_MAX] = "", own[32];
+	snprintf(path, sizeof(path), "%s/archive/%s/archive.info", directory_of(source),
+		source->stanza);
+	become_user(s);
+	AUTO_FD fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+	become_caller();
+	if (fd < 0 || read(fd, info, sizeof(info) - 1) <= 0)
+		return ERR_OK;
+	bool encrypted = strncmp(info, "Salted__", 8) == 0;
+	if (encrypted != (json_object_get(source->options, "repo1-cipher-pass") != NULL))
+		return err_set(err, ERR_INVAL, 0, "the stanza %s is %s", source->stanza,
+			encrypted ? "encrypted: give --from-backup a YAML file with "
+				    "backup.cipher_pass"
+				  : "not encrypted: remove backup.cipher_pass");
+	const char *last = strstr(info, LAST_VERSION);
+	snprintf(own, sizeof(own), "\"db-version\":\"%d\"", s->major);
+	if (last == NULL || strstr(info, own) != NULL)
+		return ERR_OK;
+	return err_set(err, ERR_CONFLICT, 0,
+		"the stanza %s is of PostgreSQL %ld, and %s has %d: give the programs of that "
+		"version with --bin-dir",
+		source->stanza, strtol(last + strlen(LAST_VERSION), NULL, 10), s->bin_dir,
+		s->major);
+}
+
 static enum err_code check_source(
 	const struct setup *s, const struct backup_repository *source, bool named, struct err *err)
 {
@@ -138,7 +172,9 @@ static enum err_code check_source(
 			"%s cannot read %s (%s): --from-stanza names the original in its "
 			"repository",
 			s->user, path, strerror(errno));
-	return named ? ERR_OK : check_no_later_stanza(s, source, err);
+	if (!named && check_no_later_stanza(s, source, err) != ERR_OK)
+		return err->code;
+	return check_source_fits(s, source, err);
 }
 
 /* pgBackRest would refuse the WAL of the new cluster, and pg_wal would fill. An adopted server may
