@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The first process of new namespaces: makes ROOT its only file system and executes a command there. What the machine's processes share,
 # the kernel's settings first of all, can be read there and not be written. usage: enter.sh ROOT alone|network|systemd COMMAND...
-#   alone     with a network of its own, which has the address of the sample configuration
+#   alone     with a network of its own, which has the address of the sample configuration unless it has an eth0
 #   network   with the machine's network, to install packages
 #   systemd   as alone, and with what systemd needs as the first process: a control group, which is the root of all that it sees
 set -e
@@ -28,7 +28,7 @@ done
 chmod 755 run
 if [ "$how" != network ]; then
 	ip link set lo up
-	ip addr add 10.0.0.1/24 dev lo
+	ip link show eth0 >/dev/null 2>&1 || ip addr add 10.0.0.1/24 dev lo
 fi
 if [ "$how" = systemd ]; then
 	mount -t sysfs sysfs sys

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # make deb-test: the packages as a user has them, in a clean Debian that debootstrap makes. Ends with "N passed, N failed";
-# all that it made is removed. K= chooses parts: "life units setup places migrate".
+# all that it made is removed. K= chooses parts: "life units setup hosts places migrate".
 #   quick    the packages alone, on a copy of this machine's own system and without systemd: a part of make test-full
 #   rpm      make rpm-test: the RPM packages on such a copy. They are compiled again, unless BUILT names a directory of programs
 # PGREGENT_DEB_DIR: a directory that stays, with the clean system; the next run uses it again, and packages that are newer than all that they
@@ -38,6 +38,7 @@ trap 'exit 130' INT TERM
 mkdir "$root" "$dir/changes" "$dir/debs"
 . tests/deb/count.sh
 . tests/deb/system.sh
+. tests/deb/hosts.sh
 . tests/rpm/packages.sh
 finish() {
 	rm -f "$said"
@@ -135,6 +136,11 @@ if chosen setup; then
 	need "no copy of the clean system can be made" fresh
 	need "the package cannot be installed with its dependencies" install_there /debs/first.deb
 	part "init, join and leave" with_systemd bash /debs/setup.sh
+fi
+if chosen hosts; then
+	need "no copy of the clean system can be made" fresh
+	need "the package cannot be installed with its dependencies" install_there /debs/first.deb
+	three_hosts
 fi
 if chosen places; then
 	# A git URL, and then what docs/install.md has to be typed in a clean Debian; optimizing would take most of the time.

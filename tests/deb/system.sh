@@ -43,12 +43,13 @@ offer_source() {
 		"${git[@]}" -c user.name=test -c user.email=test@pgregent.invalid -c commit.gpgsign=false commit -qm "What is tested"
 }
 
-# systemd is the first process there. It runs the command as a unit, and ends with it.
+# systemd is the first process there. It runs the command as a unit, and ends with it. $network, if set, is a process whose network it gets.
 BOOT_LIMIT_S=600
 with_systemd() {
-	local group status
+	local group status own_network=(unshare -n)
+	[ -z "${network:-}" ] || own_network=(nsenter -t "$network" -n)
 	# Not below the memory or processor groups of the machine: this one only says which process belongs to which unit.
-	group=$(awk '$3 == "cgroup2" { print $2; exit }' /proc/mounts)$(sed -n 's/^0:://p' /proc/self/cgroup)/pgregent-deb.$$
+	group=$(awk '$3 == "cgroup2" { print $2; exit }' /proc/mounts)$(sed -n 's/^0:://p' /proc/self/cgroup)/pgregent-deb.$BASHPID
 	mkdir "$group" || return 1
 	rm "$root/usr/sbin/policy-rc.d"
 	cat >"$root/etc/systemd/system/deb-test.service" <<-END
@@ -65,7 +66,7 @@ with_systemd() {
 	(
 		echo "$BASHPID" >"$group/cgroup.procs"
 		# It has no business with the clock, modules, devices or the kernel's log.
-		exec timeout -k 5 $BOOT_LIMIT_S unshare -mpniuCf --kill-child tests/deb/enter.sh "$root" systemd container=pgregent \
+		exec timeout -k 5 $BOOT_LIMIT_S "${own_network[@]}" unshare -mpiuCf --kill-child tests/deb/enter.sh "$root" systemd container=pgregent \
 			setpriv --bounding-set -sys_time,-sys_module,-sys_boot,-sys_rawio,-mknod,-syslog,-audit_control,-audit_read,-mac_admin \
 			/lib/systemd/systemd --unit=deb-test.service --log-target=null
 	) >"$dir/console" 2>&1 </dev/null
