@@ -22,6 +22,12 @@ SUITE=${SUITE:-bookworm}
 base=debian:$SUITE-slim
 # tests/docker/network.yml has them, too.
 export BASE=$base PG_MAJOR=${PG_MAJOR:-15}
+# Debian has one major version in each release, so the image for pg-upgrade also gets the packages of the next release.
+case $SUITE in
+bookworm) next_suite=trixie PG_NEXT=17 ;;
+*) next_suite=forky PG_NEXT=18 ;;
+esac
+export PG_NEXT
 missing() { finish 0 1 "$1"; }
 clean() {
 	trap - EXIT INT TERM
@@ -69,6 +75,9 @@ add_compose
 make_base
 build pgregent --build-arg PG_MAJOR="$PG_MAJOR" -f docker/Dockerfile .
 build pgregent-backup --build-arg PG_MAJOR="$PG_MAJOR" --build-arg PACKAGES=pgbackrest -f docker/Dockerfile .
+printf 'FROM %s\nRUN sed -n "1s/ %s / %s /p" /etc/apt/sources.list >/etc/apt/sources.list.d/next.list\n' "$base" "$SUITE" "$next_suite" |
+	build debian-next -
+BASE=debian-next build pgregent-next --build-arg PG_MAJOR="$PG_MAJOR" --build-arg PG_NEXT="$PG_NEXT" -f docker/Dockerfile .
 for t in etcd haproxy pgbouncer prometheus; do
 	build pgregent-$t --target $t -f docker/services.Dockerfile docker
 done
