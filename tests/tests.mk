@@ -173,7 +173,10 @@ bench-citus: deps-install ## pauses and errors in switchovers of Citus workers, 
 bench-pg-upgrade: deps-install ## the pause of a major upgrade, and --back; FROM=17 TO=18 ROWS=1000
 	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pg17.ready $(DEBS)/pg18.ready
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/pg_upgrade_bench.py $(if $(FROM),--old $(FROM)) $(if $(TO),--new $(TO)) $(if $(ROWS),--rows $(ROWS))
-.PHONY: bench-pg-upgrade
+bench-pg-upgrade-faults: deps-install ## each fault in each phase of a major upgrade; about 20 minutes
+	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pg17.ready
+	@PYTHONDONTWRITEBYTECODE=1 tests/bench/pg_upgrade_faults.py
+.PHONY: bench-pg-upgrade bench-pg-upgrade-faults
 bench-node-loss: ## time without writes when the leader's machine of a cluster of pgregent init is lost; as root; RUNS=100 TTL=10 REPLICA=1
 	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) deps-install
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/node_loss.py $(if $(RUNS),--runs $(RUNS)) $(if $(TTL),--ttl $(TTL)) $(if $(REPLICA),--replica)

@@ -8,7 +8,7 @@ import subprocess
 
 import psycopg2
 
-from util import Process, alive, descendants, free_port, pg_bin, wait_until
+from util import Process, alive, as_pg_user, descendants, free_port, pg_bin, wait_until
 
 LOOK_S = 0.002
 SHUT_DOWN = 1  # DB_SHUTDOWNED
@@ -25,7 +25,7 @@ class Server:
     def start(self):
         self.proc = Process([pg_bin("postgres"), "-D", self.data, "-p", str(self.pg), "-k", "", "-h", "127.0.0.1",
                              "--wal_keep_size=128MB", "--wal_log_hints=on", "--wal_retrieve_retry_interval=100ms",
-                             "--recovery_init_sync_method=syncfs"], self.log)
+                             "--recovery_init_sync_method=syncfs"], self.log, **as_pg_user())
 
     def connect(self):
         c = psycopg2.connect(host="127.0.0.1", port=self.pg, user="postgres", dbname="postgres", connect_timeout=3)
@@ -68,12 +68,12 @@ class Bare:
     def start(self):
         first = self.primary
         subprocess.run([pg_bin("initdb"), "-D", first.data, "-U", "postgres", "-A", "trust", "--data-checksums", "--no-sync"],
-                       check=True, stdout=subprocess.DEVNULL)
+                       check=True, stdout=subprocess.DEVNULL, cwd="/", **as_pg_user())
         first.start()
         wait_until(lambda: first.says("SELECT true"), 60, "the primary answers")
         for m in self.members[1:]:
             subprocess.run([pg_bin("pg_basebackup"), "-D", m.data, "-h", "127.0.0.1", "-p", str(first.pg), "-U", "postgres",
-                            "--checkpoint=fast", "--no-sync"], check=True)
+                            "--checkpoint=fast", "--no-sync"], check=True, cwd="/", **as_pg_user())
 
     def stop(self):
         for m in self.members:
@@ -92,6 +92,9 @@ class Bare:
         wait_until(lambda: self.primary.says("SELECT count(*) = 2 FROM pg_stat_replication WHERE state = 'streaming'"), 60, "both stream")
         return self.primary
 
+    def prepare_stop(self, leader):
+        leader.sql("CHECKPOINT")
+
     def switchover(self, leader):
         self.primary = next(m for m in self.members if m is not leader)
         with contextlib.closing(self.primary.connect()) as held:
@@ -99,7 +102,7 @@ class Bare:
                 cur = held.cursor()
                 cur.execute("SELECT pg_last_wal_receive_lsn() - '0/0'")
                 return cur.fetchone()[0] > leader.shutdown_checkpoint()
-            leader.sql("CHECKPOINT")
+            self.prepare_stop(leader)
             leader.proc.signal(signal.SIGINT)
             wait_until(leader.shutdown_checkpoint, 60, "the shutdown checkpoint", every=LOOK_S)
             wait_until(has_last_record, 60, "the standby has it", every=LOOK_S)

@@ -18,6 +18,7 @@ from typing import Iterator
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "integration", "lib"))
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
 import poolers  # noqa: E402
+from bare_poolers import BarePoolers  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from own_network import own_network  # noqa: E402
 from poolers import BOUND, Load, PoolerMember, wait_settled  # noqa: E402
@@ -88,6 +89,28 @@ def planned(options: argparse.Namespace) -> bool:
         len(load.statements), sum(load.errors().values()), len(lost), len(repeated), refused))
     print_errors(load)
     return not (load.errors() or lost or repeated)
+
+
+def no_agent(options: argparse.Namespace) -> bool:
+    """The baseline for planned(). As there, the other servers follow the new primary while the clients catch up."""
+    longest, silences = [], []
+    with tempfile.TemporaryDirectory(prefix="pgregent-bench.") as work:
+        give_to_pg_user(work)
+        bare = BarePoolers(work)
+        try:
+            bare.start()
+            with Load([p.write_port for p in bare.poolers], STANDING, ARRIVALS, THINK_S) as load:
+                for _ in range(options.switchovers):
+                    first = len(load.statements)
+                    bare.switchover(bare.leader())
+                    load.wait_more(200)
+                    longest.append(max(s.ended - s.sent for s in load.statements[first:]) * 1000)
+                    silences.append(longest_silence(load.statements[first:]) * 1000)
+        finally:
+            bare.stop()
+    print("%3d switchovers, no agent: longest statement: %s; no statement returns: %s" % (len(longest), spread(longest), spread(silences)))
+    print_errors(load)
+    return True
 
 
 def reach_phase(cluster: Cluster, leader: PoolerMember, phase: str) -> None:
@@ -165,7 +188,8 @@ def leader_loss(options: argparse.Namespace, silent: bool) -> bool:
 
 
 def main() -> None:
-    rows = {"planned": planned, "kills": kills, "node-loss": lambda o: leader_loss(o, True), "crash": lambda o: leader_loss(o, False)}
+    rows = {"planned": planned, "no-agent": no_agent, "kills": kills,
+            "node-loss": lambda o: leader_loss(o, True), "crash": lambda o: leader_loss(o, False)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("rows", nargs="*", metavar="|".join(rows))
     parser.add_argument("--switchovers", type=int, default=200, help="and a quarter as many restarts of the leader")
