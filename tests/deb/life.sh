@@ -107,8 +107,7 @@ check "an agent or a server runs on" sh -c '! readlink /proc/[0-9]*/exe | grep -
 [ "$format" = rpm ] || check "the package cannot be purged" purge_package pgregent
 check "purging takes data, or a file that the user wrote" ls /etc/pgregent/pgregent.yml "$data"
 check "purging leaves files of the package" [ "$(ls -d "${files[@]}" 2>/dev/null | wc -l)" -eq 0 ]
-# A copy of a developer's machine has older files of that name.
-left=$(find /etc /usr /var /run /opt -path "$data_home" -prune -o -name '*pgregent*' -cnewer /debs/life.sh -print |
+left=$(find /etc /usr /var /run /opt -path "$data_home" -prune -o -name '*pgregent*' -print |
 	grep -vE '^/etc/pgregent(/(pgregent|second)\.yml)?$' | sort | paste -sd ' ')
 check "purging leaves $left" [ -z "$left" ]
 finish

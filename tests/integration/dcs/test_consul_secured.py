@@ -228,8 +228,7 @@ def rewritten(m, old, new):
 
 def test_tokens_end(work):
     store = RestrictedConsul(work)
-    # The lease must outlast a restart of Consul, with its election and the start of its ACL system.
-    c = Cluster(work, n=2, store=store, member=ByVariables, ttl=40, retry_timeout=19)
+    c = Cluster(work, n=2, store=store, member=ByVariables, ttl=10, retry_timeout=6)
     n0, n1 = c.members
     try:
         first = store.give("n0")
@@ -253,7 +252,7 @@ def test_tokens_end(work):
             # None: the member says so and gives up in time; the other one leads.
             since = len(n0.proc.text())
             store.end(second)
-            assert c.wait_leader(120, but=n0) is n1
+            assert c.wait_leader(60, but=n0) is n1
             assert "Consul does not know the token" in n0.proc.text()[since:]
             w.wait_ack(n1)
             rewritten(n0, second, store.give("n0"))

@@ -145,8 +145,7 @@ def test_other_keys(both):
 
 
 def test_a_lease_is_judged_by_the_clock_of_the_reader(scope):
-    # A new server may refuse the first watch, and the lease must outlast the pause before the next.
-    a, b = scope.tool("a", ttl=12000, retry=6000), scope.tool("b", retry=6000)
+    a, b = scope.tool("a"), scope.tool("b")
     b.send("watch")
     assert a.op("acquire")["outcome"] == "ok"
     b.event(lambda d: d["leader"] == scope.pod("a"))
@@ -154,11 +153,11 @@ def test_a_lease_is_judged_by_the_clock_of_the_reader(scope):
     for year in ("2001", "2101"):
         scope.annotate("leader", renewTime=year + "-01-01T00:00:00.000000+00:00")
         assert b.op("acquire")["outcome"] == "conflict"
-        renewed = time.monotonic()
         assert a.op("renew")["outcome"] == "ok"
     a.p.kill()
-    b.event(lambda d: d["leader"] is None, 40)
-    assert time.monotonic() - renewed > 11.9
+    since = time.monotonic()
+    b.event(lambda d: d["leader"] is None, 20)
+    assert time.monotonic() - since > 2.5
     assert b.op("acquire")["outcome"] == "ok"
 
 
