@@ -149,6 +149,24 @@ static bool twin_of_the_remote(const struct sim *s)
 	return false;
 }
 
+/* X43 after a failover of the remote primary: every member with data has diverged under the ID of
+ * one of its earlier timelines. That is a limit in docs/standby-clusters.md. */
+static bool all_twins_of_an_earlier_remote(const struct sim *s)
+{
+	unsigned twins = 0;
+	for (unsigned i = 0; s->cfg.remote && i < s->cfg.member_count; i++) {
+		int16_t own = s->nodes[i].pg.branch, theirs = s->nodes[SIM_REMOTE].pg.branch;
+		if (!s->nodes[i].pg.sysid)
+			continue;
+		while (theirs >= 0 && s->branches[theirs].tli > s->branches[own].tli)
+			theirs = s->branches[theirs].parent;
+		if (theirs < 0 || theirs == own || s->branches[theirs].tli != s->branches[own].tli)
+			return false;
+		twins++;
+	}
+	return twins > 0;
+}
+
 void check_alive(struct sim *s)
 {
 	int leader = dcs_leader_node(s);
@@ -198,6 +216,8 @@ void check_at_end(struct sim *s)
 	boot_check_end(s);
 	late_check_end(s);
 	int leader = dcs_leader_node(s);
+	if (leader < 0 && all_twins_of_an_earlier_remote(s))
+		return;
 	if (s->checks.quiet_promotions || leader < 0) {
 		violation(s, "QUIET", "the leader changed although nothing happened");
 		return;

@@ -165,9 +165,12 @@ static bool word_broken(const struct sim *s, bool *out_deaf)
 		calm = it || f->at_ms < 0 || f->at_ms > s->now_ms ||
 		       f->at_ms + f->for_ms < at - 5000;
 	}
-	/* A member whose supervisor was killed has no worker until it is started again. */
-	for (unsigned i = 0; i < s->cfg.member_count; i++)
-		calm &= !s->nodes[i].on || s->nodes[i].procs[PROC_SUP].alive;
+	/* A member whose supervisor was not running then had no worker that could hear of it. */
+	for (unsigned i = 0; i < s->cfg.member_count; i++) {
+		const struct sim_process *sup = &s->nodes[i].procs[PROC_SUP];
+		bool missed = sup->started_ms > at && pg_accepts_writes(s, (int)i);
+		calm &= !s->nodes[i].on || (sup->alive && !missed);
+	}
 	*out_deaf = !calm && s->now_ms - at <= ttl;
 	/* /failsafe kept others from the race; a primary that stands on it cannot know. */
 	for (unsigned i = 0; i < s->cfg.member_count && s->checks.store_lost; i++) {

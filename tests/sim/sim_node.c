@@ -55,6 +55,7 @@ static void start_proc(struct sim *s, int node, enum sim_proc proc)
 	if (proc != PROC_SUP && !n->procs[PROC_SUP].alive)
 		return;
 	process_up(&n->procs[proc]);
+	n->procs[proc].started_ms = s->now_ms;
 	sim_log(s, node, "process %d starts", proc);
 	if (n->patroni) { /* one process: what answers others lives and dies with the loop */
 		if (!n->procs[PROC_WORKER].alive)

@@ -13,7 +13,7 @@ enum sim_proc { PROC_NONE = 0, PROC_SUP, PROC_DM, PROC_WORKER, PROC_API, PROC_CO
 struct sim_process {
 	bool alive, frozen;
 	uint32_t incarnation;
-	int64_t backoff_ms;
+	int64_t backoff_ms, started_ms;
 	struct sim_event *kept; /* what waits for a stopped process, in order */
 	unsigned kept_count, kept_capacity;
 };
