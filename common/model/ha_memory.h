@@ -237,10 +237,17 @@ struct ha_rewind_memory {
 	/* The leader has the same timeline ID with a different history. Only a new base backup
 	 * helps while that member leads (X43). */
 	bool twin;
-	bool twin_of_remote;	     /* that was found in a standby cluster */
-	bool in_standby_cluster;     /* as of the last cycle as a standby */
-	bool need_of_remote;	     /* REWIND_NEED was found against the remote primary */
-	char source[LIMIT_NAME];     /* of the last pg_rewind; "" = not known */
+	bool twin_of_remote;	 /* that was found in a standby cluster */
+	bool in_standby_cluster; /* as of the last cycle as a standby */
+	bool need_of_remote;	 /* REWIND_NEED was found against the remote primary */
+	char source[LIMIT_NAME]; /* of the last pg_rewind; "" = not known */
+	/* The last promotion in the DCS at the time when the data was last taken from the remote
+	 * primary (X84). */
+	struct ha_last_promotion {
+		bool noted;
+		int64_t timeline, claimed_timeline;
+		uint64_t lsn;
+	} before_remote;
 	int64_t failed_ms;	     /* when pg_rewind last failed: the retry waits loop_wait */
 	uint64_t checked_generation; /* a check was made after this postmaster exited */
 	int64_t checked_ms;	     /* when the last check ended; 0 = the next is due at once */

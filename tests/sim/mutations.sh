@@ -95,7 +95,7 @@ rules: the store may be away for ever | worker/ha/decide.c | rule_store_failing,
 rules: a primary without the lock goes on | worker/ha/replica.c | return follow_demote(s, why); /* F4 */ | (void)follow_demote;
 rules: nothing starts PostgreSQL after a crash | worker/ha/decide.c | rule_not_running, | 
 race: check_timeline is ignored | worker/ha/race.c | if (s->standby || !s->set->check_timeline) | if (true)
-race: /history is not read (S9, X44) | worker/ha/race.c | if (s->standby || tli == 0 || tli >= cluster_timeline(s->c)) | if (true)
+race: /history is not read (S9, X44) | worker/ha/race.c | if (!history_applies(s) || tli == 0 || tli >= cluster_timeline(s->c)) | if (true)
 ~ race: a PostgreSQL that does not answer may lead (X55) | worker/ha/race.c | if (!s->v->sql->valid) { | if (false) {
 race: no pause after a pre_promote that failed (D1) | worker/ha/race.c | if (s->m->race.released_ms != 0 && s->v->now_ms - s->m->race.released_ms < s->set->ttl_ms) { | if (false) {
 race: failover_priority is ignored | worker/ha/race_peers.c | if (p->position != my_position(s) || mine >= p->failover_priority) | if (true)

@@ -557,6 +557,7 @@ void ha_step(const struct ha_view *view, struct ha_memory *memory, const struct 
 	remember_position(&s);
 	timeline_remember(&s);
 	task_ended(&s);
+	s.history_is_older = history_predates_data(view->c, memory);
 	pause_changed(&s);
 	remember_fence(&s);
 	space_remember(&s);

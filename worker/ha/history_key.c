@@ -41,8 +41,42 @@ void history_of_remote(struct step *s)
 	history_step(s);
 }
 
-/* X84, when the cluster is promoted before the last look. The key was ours all the time, so nobody
- * else can have written anything since. */
+static struct ha_last_promotion last_promotion(const struct cluster *c)
+{
+	return (struct ha_last_promotion){ .noted = true,
+		.timeline = cluster_timeline(c),
+		.claimed_timeline = c->status_timeline,
+		.lsn = c->history_count > 0 ? c->history[c->history_count - 1].lsn : 0 };
+}
+
+/* X84: a rewind or a base backup has ended, with the remote primary as its source. Once the cluster
+ * is promoted, /history may already be that of a new primary. */
+void history_data_from_remote(struct step *s)
+{
+	if (s->standby)
+		s->m->rewind.before_remote = last_promotion(s->c);
+}
+
+/* Nobody has been promoted, and no other member has led, since the data came from the remote
+ * primary. /history then describes WAL that this member was told to discard. */
+bool history_predates_data(const struct cluster *c, const struct ha_memory *m)
+{
+	if (!m->rewind.before_remote.noted)
+		return false;
+	const struct ha_last_promotion *then = &m->rewind.before_remote;
+	struct ha_last_promotion now = last_promotion(c);
+	return then->timeline == now.timeline && then->lsn == now.lsn &&
+	       then->claimed_timeline == now.claimed_timeline;
+}
+
+/* Whether the timelines in /history are a measure for this member's data. */
+bool history_applies(const struct step *s)
+{
+	return !s->standby && !s->history_is_older;
+}
+
+/* X84, when the cluster is promoted before the last look. The key was ours all the time, or the DCS
+ * shows no promotion in between, so nobody else can have written anything since. */
 bool history_comes_first(struct step *s)
 {
 	const struct ha_view *v = s->v;

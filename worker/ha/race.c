@@ -38,7 +38,7 @@ bool race_wants(const struct step *s, const char *name, const char *api_url, boo
 uint64_t race_timeline_end(const struct step *s)
 {
 	int64_t tli = my_timeline(s);
-	if (s->standby || tli == 0 || tli >= cluster_timeline(s->c))
+	if (!history_applies(s) || tli == 0 || tli >= cluster_timeline(s->c))
 		return 0;
 	return history_left_at(s->c->history, s->c->history_count, tli);
 }
@@ -48,7 +48,8 @@ static uint64_t twin_fork(const struct step *s)
 {
 	const struct ha_view *v = s->v;
 	int64_t tli = my_timeline(s);
-	if (s->standby || tli <= 1 || tli != cluster_timeline(s->c) || v->local_history_tli != tli)
+	if (!history_applies(s) || tli <= 1 || tli != cluster_timeline(s->c) ||
+		v->local_history_tli != tli)
 		return 0;
 	return history_fork(
 		v->local_history, v->local_history_count, s->c->history, s->c->history_count);
@@ -84,7 +85,7 @@ static uint64_t last_of_the_remote(const struct step *s)
 
 uint64_t race_last_position(const struct step *s)
 {
-	uint64_t last = s->standby ? last_of_the_remote(s) : cluster_last_position(s->c);
+	uint64_t last = history_applies(s) ? cluster_last_position(s->c) : last_of_the_remote(s);
 	bool superseded = cluster_position_superseded(s->c, s->v->name, my_timeline(s));
 	return superseded && my_position(s) < last ? my_position(s) : last;
 }
@@ -136,7 +137,7 @@ bool race_self_ok(struct step *s, bool with_lag)
 			(int)tli);
 		return false;
 	}
-	if (s->standby || !s->set->check_timeline)
+	if (!history_applies(s) || !s->set->check_timeline)
 		return true;
 	if (tli == 0)
 		plan_note(s, HA_LOG_INFO, "Can not figure out my timeline");
@@ -387,7 +388,7 @@ bool stage_acquire(struct step *s)
 		return cycle_run(s); /* won and lost again already */
 	s->m->leader.lock_won = true;
 	s->m->promote.unable_count = 0;
-	s->m->leader.stood_by = false; /* X84: another member may have led unseen in between */
+	s->m->leader.stood_by = s->history_is_older; /* X84: another may have led unseen */
 	timeline_won(s);
 	acquired_failover_key(s);
 	if (s->standby)
@@ -418,9 +419,10 @@ const char *ha_nofailover_reason(const struct ha_view *view, const struct ha_mem
 	if (failsafe_excludes(&s, view->name))
 		return "it is not in /failsafe, so a primary without DCS access does not contact "
 		       "it";
+	s.history_is_older = history_predates_data(view->c, memory);
 	if (race_diverged(&s) || memory->rewind.twin)
 		return "its WAL has diverged from the cluster's timeline history";
-	if (view->set->check_timeline && !s.standby && my_timeline(&s) > 0 &&
+	if (view->set->check_timeline && history_applies(&s) && my_timeline(&s) > 0 &&
 		my_timeline(&s) < cluster_timeline(view->c))
 		return "its timeline is older than the cluster's, and check_timeline is on";
 	return NULL;

@@ -22,7 +22,7 @@ bool race_peer_barred(const struct step *s, const struct ha_peer *p)
 {
 	if (failsafe_excludes(s, p->name))
 		return true;
-	if (s->standby || p->timeline <= 0 || p->timeline >= cluster_timeline(s->c))
+	if (!history_applies(s) || p->timeline <= 0 || p->timeline >= cluster_timeline(s->c))
 		return false;
 	return s->set->check_timeline || past_the_end(s, p->timeline, p->position);
 }

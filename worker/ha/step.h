@@ -31,6 +31,7 @@ struct step {
 	bool primary;	      /* PostgreSQL is, or must be taken for, a primary */
 	bool starting;
 	int64_t failsafe_void; /* X71: version of the map in /failsafe that nobody can stand on */
+	bool history_is_older; /* than the data from the remote primary (X84) */
 	enum sync_mode sync;
 	bool sync_active, quorum_active;
 	unsigned peer_count; /* answers in view.peers that this stage asked for; 0 elsewhere */
@@ -155,6 +156,9 @@ bool space_rewind_waits(struct step *s);
 void history_step(struct step *s);	  /* G3 */
 void history_of_remote(struct step *s);	  /* X84, of a standby leader */
 bool history_comes_first(struct step *s); /* X84, before a promotion */
+void history_data_from_remote(struct step *s);
+bool history_predates_data(const struct cluster *c, const struct ha_memory *m);
+bool history_applies(const struct step *s);
 
 /* major_upgrade.c: X94 */
 bool rule_major_upgrade(struct step *s);

@@ -70,7 +70,10 @@ static void rewind_ended(struct step *s, enum ha_task_result result)
 		m->postgres.start_failed_ms = 0; /* another directory */
 		data_replaced(m);
 		/* X84: the cluster may be promoted before this leader is seen to stream. */
-		m->leader.stood_by |= s->has_lock && str_eq(m->rewind.source, HA_TARGET_REMOTE);
+		if (str_eq(m->rewind.source, HA_TARGET_REMOTE)) {
+			m->leader.stood_by |= s->has_lock;
+			history_data_from_remote(s);
+		}
 	} else if (result ==
 		   TASK_RESULT_FALSE) { /* with removal the directory is gone: A12 clones */
 		m->rewind.state = removes ? REWIND_INITIAL : REWIND_FAILED;
@@ -129,6 +132,9 @@ void task_ended(struct step *s)
 		m->rewind.state = REWIND_INITIAL;
 		if (result == TASK_RESULT_TRUE)
 			data_replaced(m);
+		if (result == TASK_RESULT_TRUE && s->v->follow_known &&
+			str_eq(s->v->following, HA_TARGET_REMOTE))
+			history_data_from_remote(s);
 		m->bootstrap.clone_failed_ms = result == TASK_RESULT_TRUE ? 0 : s->v->now_ms;
 		break;
 	case TASK_RESTART_AFTER_FAILURE:

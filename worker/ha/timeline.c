@@ -184,6 +184,9 @@ void timeline_remember(struct step *s)
 	bool led = s->has_lock || (s->unlocked && str_eq(s->m->seen.leader, s->v->name));
 	if (led && !s->standby && s->m->rewind.twin_of_remote)
 		s->m->rewind.twin = s->m->rewind.twin_of_remote = false;
+	if (!s->unlocked && !str_eq(s->leader, s->v->name))
+		s->m->rewind.before_remote.noted =
+			false; /* X84: the data may be that leader's now */
 	if (s->unlocked || s->injected || timeline_just_won(s))
 		return;
 	no_longer_waits(s);

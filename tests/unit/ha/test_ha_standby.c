@@ -143,6 +143,43 @@ static void test_promoted_just_after_a_rewind(void **state)
 	}
 }
 
+/* X84: a member without the leader key was rewound to the remote primary, past the end of its
+ * timeline in the old /history. It may lead unless the DCS shows another leader since then. */
+static void test_promoted_without_a_standby_leader(void **state)
+{
+	(void)state;
+	enum { NOBODY_LED, LEADER_SEEN, TIMELINE_CLAIMED, HISTORY_WRITTEN, WAYS };
+	for (int way = 0; way < WAYS; way++) {
+		struct fx *f = fx_new();
+		fx_pg(f, 'd');
+		f->set.standby_cluster = true;
+		FX_SET(f->set.standby_host, "remote");
+		f->history[0] = (struct history_row){ .timeline = 1, .lsn = 500 };
+		f->c.history_count = 1;
+		FX_SET(f->m.rewind.source, HA_TARGET_REMOTE);
+		f->v.task_ended = TASK_REWIND;
+		f->v.task_result = TASK_RESULT_TRUE;
+		fx_run(f);
+		f->v.task_ended = f->v.task = TASK_NONE;
+		f->set.standby_cluster = false;
+		fx_pg(f, 'R');
+		if (way == LEADER_SEEN) {
+			fx_leader(f, "b");
+			fx_run(f);
+			fx_leader(f, "");
+		}
+		f->c.status_timeline += way == TIMELINE_CLAIMED ? 3 : 0;
+		f->history[0].lsn += way == HISTORY_WRITTEN;
+		const char *reason = ha_nofailover_reason(&f->v, &f->m);
+		if (way == NOBODY_LED)
+			assert_null(reason);
+		else
+			assert_string_equal(
+				reason, "its WAL has diverged from the cluster's timeline history");
+		free(f);
+	}
+}
+
 /* X43: the remote primary has another timeline of our number. Once the cluster is promoted that is
  * no reason against its leader; what was found against a member of the cluster is one. */
 static void test_promoted_as_a_twin_of_the_remote(void **state)
@@ -473,6 +510,7 @@ int main(void)
 		cmocka_unit_test(test_standby_cluster_promoted),
 		cmocka_unit_test(test_history_of_the_remote),
 		cmocka_unit_test(test_promoted_just_after_a_rewind),
+		cmocka_unit_test(test_promoted_without_a_standby_leader),
 		cmocka_unit_test(test_promoted_as_a_twin_of_the_remote),
 		cmocka_unit_test(test_promoted_while_a_replica_starts),
 		cmocka_unit_test(test_history_of_a_leader_in_between),
