@@ -22,7 +22,8 @@ const char checks_settings_query[] =
 	" WHERE name IN ('fsync', 'full_page_writes', 'wal_log_hints', 'data_checksums',"
 	" 'synchronous_commit', 'shared_buffers', 'block_size', 'huge_pages', 'work_mem',"
 	" 'maintenance_work_mem', 'autovacuum_work_mem', 'autovacuum_max_workers',"
-	" 'max_connections', 'ssl', 'ssl_cert_file', 'ssl_key_file', 'ssl_ca_file')),"
+	" 'max_connections', 'ssl', 'ssl_cert_file', 'ssl_key_file', 'ssl_ca_file',"
+	" 'idle_replication_slot_timeout')),"
 	" 'hba', (SELECT pg_catalog.json_agg(r) FROM (SELECT line_number, error"
 	" FROM pg_catalog.pg_hba_file_rules WHERE type IS NULL LIMIT 10) r))";
 
@@ -127,6 +128,18 @@ static bool is_off(const json_t *settings, const char *name)
 	return str_eq(json_path_str(settings, name), "off");
 }
 
+/* The parameter exists from PostgreSQL 18 on, and is in seconds. */
+static void check_slot_idle_timeout(struct checks *ck, const json_t *settings)
+{
+	const char *text = json_path_str(settings, "idle_replication_slot_timeout");
+	int64_t timeout_s, kept_s = ck->g->set.member_slots_ttl_ms / 1000;
+	if (ck->g->set.use_slots && text != NULL && str_to_i64(text, &timeout_s) && timeout_s > 0 &&
+		timeout_s < kept_s)
+		checks_found(ck->doc, FINDING_SLOT_IDLE_TIMEOUT, ck->g->welcome.name,
+			"idle_replication_slot_timeout is %lld s, and member_slots_ttl is %lld s",
+			(long long)timeout_s, (long long)kept_s);
+}
+
 void checks_of_postgres(struct checks *ck, json_t *result)
 {
 	static const char *const needed[] = { "fsync", "full_page_writes" };
@@ -147,6 +160,7 @@ void checks_of_postgres(struct checks *ck, json_t *result)
 		(str_eq(commit, "off") || str_eq(commit, "local")))
 		checks_found(ck->doc, FINDING_COMMIT_NOT_SYNCHRONOUS, self,
 			"synchronous_mode is on, but synchronous_commit is %s", commit);
+	check_slot_idle_timeout(ck, settings);
 	for (size_t i = 0; i < json_array_size(hba); i++) {
 		const json_t *row = json_array_get(hba, i);
 		const char *error = json_path_str(row, "error");

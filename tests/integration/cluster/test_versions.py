@@ -1,10 +1,12 @@
 """Other PostgreSQL than Debian 12's: the life of a cluster on each version that tests/fetch/unpack-postgres.sh unpacked and PGREGENT_PG_VERSIONS
 names (`make test`: the one of the next Debian, `make integration-versions`: all)."""
+import json
 import os
 
 import pytest
 
 from cluster import Cluster
+from ctl_rig import Ctl
 from faults import Writers, frozen, kill, nobody_streams, thawed
 from logical_slots import PLUGIN, consume, in_sync, log_of, slots
 from sync_key import promise, wait_promise
@@ -208,3 +210,15 @@ def test_failover_slots(make, version):
     assert "dropping replication slot fs" not in log_of(n2)
     # It stays marked as synced on the new primary, and counts there all the same.
     assert "creating logical replication slot fs" not in log_of(n1)
+
+
+@pytest.mark.parametrize("version", VERSIONS, indirect=True)
+def test_doctor_finds_a_short_idle_timeout_of_slots(make, version):
+    """Before 18 the parameter is left out, so there is nothing to find."""
+    c = make(n=1)
+    for timeout, short in (("10min", True), ("1h", False)):
+        patch(c, postgresql={"parameters": {"idle_replication_slot_timeout": timeout, "lock_timeout": timeout}})
+        wait_until(lambda t=timeout: c.leader().sql("SHOW lock_timeout") == [(t,)], 20, "the reload")
+        findings = json.loads(Ctl(c).run("doctor", "-f", "json").stdout)["findings"]
+        assert [f["what"] for f in findings if f["name"] == "slot_idle_timeout"] == (
+            ["idle_replication_slot_timeout is 600 s, and member_slots_ttl is 1800 s"] if short and version >= 18 else [])
