@@ -94,7 +94,7 @@ guard: the fence comes a ttl late | supervisor/fence/guard.c | int64_t margin = 
 rules: the store may be away for ever | worker/ha/decide.c | rule_store_failing, | 
 rules: a primary without the lock goes on | worker/ha/replica.c | return follow_demote(s, why); /* F4 */ | (void)follow_demote;
 rules: nothing starts PostgreSQL after a crash | worker/ha/decide.c | rule_not_running, | 
-race: check_timeline is ignored | worker/ha/race.c | if (s->standby || !s->set->check_timeline) | if (true)
+race: check_timeline is ignored | worker/ha/race.c | if (!history_applies(s) || !s->set->check_timeline) | if (true)
 race: /history is not read (S9, X44) | worker/ha/race.c | if (!history_applies(s) || tli == 0 || tli >= cluster_timeline(s->c)) | if (true)
 ~ race: a PostgreSQL that does not answer may lead (X55) | worker/ha/race.c | if (!s->v->sql->valid) { | if (false) {
 race: no pause after a pre_promote that failed (D1) | worker/ha/race.c | if (s->m->race.released_ms != 0 && s->v->now_ms - s->m->race.released_ms < s->set->ttl_ms) { | if (false) {
@@ -175,6 +175,7 @@ race: the last leader is waited for without end (X81) | worker/ha/timeline.c | i
 standby: a primary goes on in failsafe mode (F4) | worker/ha/failsafe.c | if (s->standby)@@NL@@		return standby_demote_cut_off(s); | 
 standby: a replica that is left behind never checks (F5) | worker/ha/replica.c | remote_moved_on(s) || left_behind(s) | remote_moved_on(s)
 standby: /sync of the old primary stays (X93) | worker/ha/leader.c | standby_drop_sync(s); | 
+standby: the old /history counts against the remote primary's data (X84) | worker/ha/history_key.c | if (!m->rewind.before_remote.noted) | if (true)
 upgrade: the old /history counts (X94) | worker/ha/major_upgrade.c | !upgraded(s)) | true)
 promotion: a stalled one keeps the key (X95) | worker/ha/outage.c | if (promotion_hand_over(s)) | if (false)
 outage: the limits never grow (X95, X98) | worker/ha/outage.c | << s->m->leader.gave_way_count | << (s->m->leader.gave_way_count & 0)
