@@ -97,10 +97,12 @@ class Upgrade:
 
     def install(self, name: str) -> None:
         real, path = os.path.join(self.real_bin, name), os.path.join(self.bin, name)
-        if name not in ("initdb", "pg_dumpall", "pg_restore", "pg_upgrade"):
+        if name not in ("initdb", "pg_dumpall", "pg_restore", "pg_upgrade", "vacuumdb"):
             os.symlink(real, path)
             return
         body = '%s "$@" || exit; hold' % real if name == "pg_upgrade" else 'hold; exec %s "$@"' % real
+        if name == "vacuumdb":  # pg_upgrade runs it too, with other options
+            body = 'case "$*" in *--analyze-in-stages*) hold ;; esac; exec %s "$@"' % real
         with open(path, "w") as f:
             f.write(WRAPPER.format(real=real, dir=self.bin, name=name, body=body))
         os.chmod(path, 0o755)

@@ -99,6 +99,9 @@ def test_lagging_replica_is_cloned_and_back_loses_only_later_writes(upgrade):
     assert n2.is_primary() and n2.content() == before and c.store.get("initialize") == old_id
     n2.sql("INSERT INTO probe VALUES (2, 'on the old version')")
     assert u.wait_serving(u.old, c.members) is n2
+    # A second --back finds nothing to undo, and keeps what was written since the first.
+    assert "no major upgrade is in progress" in u.ctl("pg-upgrade", "--back", "--force", status=1)
+    assert n2.sql("SELECT v FROM probe") == [(2,)]
     u.assert_alike(c.members)
     for m in c.members:
         wait_until(lambda: not m.leftovers(), BOUND, lambda: "%s removes %s" % (m.name, m.leftovers()))

@@ -1,4 +1,5 @@
 """Faults in each phase of a major upgrade end in one version on all members, with every acknowledged commit."""
+import contextlib
 import json
 import os
 
@@ -6,7 +7,7 @@ import stores
 from backup_rig import kill_node
 from cluster import WriteProbe
 from faults import kill, through_proxies
-from incidents import stop
+from incidents import connect, stop
 from pg_upgrade_rig import BOUND
 from util import alive, descendants, processes_with, wait_until
 
@@ -208,3 +209,15 @@ def test_an_interrupted_analyze_is_repeated(upgrade):
     wait_until(lambda: u.stored().get("analyzed"), BOUND, "the analysis is recorded")
     assert os.path.exists(u.bin + "/ran") and u.stored()["reason"] == ""
     assert u.c.members[0].sql("SELECT count(*) > 0 FROM pg_stats WHERE tablename = 'plain'") == [(True,)]
+
+
+def test_analyze_gives_up_on_a_locked_table(upgrade):
+    u = upgrade(n=1)
+    u.hold("vacuumdb")
+    u.start().request("")
+    u.wait_held("vacuumdb")
+    with contextlib.closing(connect(u.c.members[0])) as holder:
+        holder.cursor().execute("BEGIN; LOCK plain")
+        u.release("vacuumdb")
+        wait_until(lambda: u.stored().get("analyzed"), 30 + BOUND, "the analysis has ended")
+    assert "lock timeout" in u.stored()["reason"] and "lock timeout" in u.ctl("pg-upgrade")

@@ -1,5 +1,6 @@
 /* What pg_upgrade leaves to do on the running new version: planner statistics, and the updates of
  * extensions. Part of pgregent-pgupgrade. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "worker/programs/pg_upgrade/upgrade.h"
@@ -34,6 +35,9 @@ void step_analyze(struct job *j)
 	if (!programs_find(j, j->u.to, &j->new_bin))
 		fail("could not find the programs of PostgreSQL %d", (int)j->u.to);
 	sql_export(json_object_get(j->request, "local"));
+	/* ANALYZE may take as long as its tables need, but does not wait for a lock for ever. */
+	if (setenv("PGOPTIONS", "-c statement_timeout=0 -c lock_timeout=30s", 1) < 0)
+		fail("could not set PGOPTIONS: %m");
 	/* A restart or crash of the server ends this connection too, unlike an error of ANALYZE. */
 	PGconn *idle = sql_try_connect(json_object_get(j->request, "local"), NULL);
 	if (!process_run(j, j->new_bin.s, argv, &output))
