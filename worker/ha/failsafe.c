@@ -109,6 +109,11 @@ bool failsafe_excludes(const struct step *s, const char *name)
 	return map_counts(s) && !in_map(s, name);
 }
 
+bool failsafe_names_only_me(const struct step *s)
+{
+	return map_counts(s) && s->c->failsafe_count == 1 && in_map(s, s->v->name);
+}
+
 /* X13: a word given to a failsafe round is remembered by the incarnation that gave it. For one ttl
  * after its start a member of the map acts as if it had given one: the primary may still stand on
  * it, out of everybody's sight (S1 l). A map of me alone asked nobody else. */

@@ -96,14 +96,23 @@ bool race_lagging(const struct step *s, uint64_t position)
 	return last > position && last - position > (uint64_t)s->set->maximum_lag_on_failover;
 }
 
-/* X73: I took over, as /sync says, and was lost before I was promoted: /status is my predecessor's.
- * What it asks for was not asked of me then (a request by hand goes without the lag rule), and by
- * /sync nobody else may lead (V1). */
+/* Only a holder of the leader key writes /sync or /failsafe with no name but its own. */
+static bool nobody_else_may_lead(const struct step *s)
+{
+	const struct cluster *c = s->c;
+	if (s->sync_active)
+		return str_eq(c->sync_leader, s->v->name) && c->sync_voter_count == 0;
+	return failsafe_names_only_me(s);
+}
+
+/* X73: I took over, and was lost before I was promoted: /status is my predecessor's. What it asks
+ * for was not asked of me then (a request by hand goes without the lag rule), and nobody else may
+ * lead (V1). */
 static bool took_over(const struct step *s)
 {
 	const struct cluster *c = s->c;
 	int64_t tli = my_timeline(s);
-	if (!s->sync_active || !str_eq(c->sync_leader, s->v->name) || c->sync_voter_count > 0)
+	if (!nobody_else_may_lead(s))
 		return false;
 	/* Had I been promoted, my timeline would be the last one reserved in /status (X80). This
 	 * shows also where /history names no leader, as for the timelines of a remote primary. */

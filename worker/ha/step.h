@@ -305,8 +305,9 @@ bool stage_failsafe(struct step *s);
 void failsafe_wake(struct step *s);
 void failsafe_map_step(struct step *s);				/* E3, X71 */
 bool failsafe_excludes(const struct step *s, const char *name); /* D9 */
-bool failsafe_promise_forgotten(struct step *s);		/* X13 */
-bool failsafe_word_forbids(struct step *s);			/* X17 */
+bool failsafe_names_only_me(const struct step *s);
+bool failsafe_promise_forgotten(struct step *s); /* X13 */
+bool failsafe_word_forbids(struct step *s);	 /* X17 */
 void failsafe_inject(struct step *s);
 void failsafe_looked(struct step *s);	 /* X71 */
 bool failsafe_heir_acts(struct step *s); /* X74 */

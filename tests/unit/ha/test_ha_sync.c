@@ -716,9 +716,41 @@ static void test_took_over_and_was_lost(void **state)
 	}
 }
 
+/* X73 without synchronous mode: a wrote /failsafe while it waited for its promotion. */
+static void test_took_over_in_failsafe_mode(void **state)
+{
+	(void)state;
+	static const struct {
+		const char *led;
+		unsigned mapped;
+		bool wins;
+	} rows[] = { { "c", 1, true }, { "a", 1, false }, { "c", 2, false }, { "c", 0, false } };
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		struct fx *f = fx_new();
+		fx_pg(f, 'R');
+		f->m.started_ms = 1;
+		f->set.failsafe_mode = f->c.failsafe_present = true;
+		FX_SET(f->failsafe[0].name, "a");
+		FX_SET(f->failsafe[1].name, "b");
+		f->c.failsafe_count = rows[i].mapped;
+		f->c.history_count = 1;
+		f->history[0] = (struct history_row){ .timeline = 1, .lsn = 500 };
+		FX_SET(f->history[0].new_leader, rows[i].led);
+		f->sql.timeline = 2;
+		f->c.status_present = true;
+		f->c.last_lsn = 1000 + (uint64_t)f->set.maximum_lag_on_failover + 1;
+		fx_peer(f, "b", 1000);
+		fx_peer(f, "c", 1000);
+		fx_run(f);
+		assert_int_equal(fx_find(f, HA_ACQUIRE) != NULL, rows[i].wins);
+		free(f);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_took_over_in_failsafe_mode),
 		cmocka_unit_test(test_took_over_and_was_lost),
 		cmocka_unit_test(test_ssn),
 		cmocka_unit_test(test_priority),
