@@ -136,7 +136,7 @@ keeper: a key that vanished is given up at once | worker/ha/keeper_rules.c | if 
 keeper: it sleeps through a renewal | worker/ha/keeper_state.c | return min64(k->lease_ttl_ms / 3, k->loop_wait_ms); | return k->ttl_ms;
 failsafe: a refusal counts as consent | worker/ha/failsafe.c | if (s->r->outcome == HA_OUT_OK && s->r->failsafe_ok) | if (true)
 ~ failsafe: one that is not in the map holds on | worker/ha/failsafe.c | !map_there(s) || !in_map(s, s->v->name)) | !map_there(s))
-failsafe: whoever is not in the map may lead (D9) | worker/ha/failsafe.c | !in_map(s, name);@@NL@@}@@NL@@@@NL@@/* X13 | false;@@NL@@}@@NL@@@@NL@@/* X13
+failsafe: whoever is not in the map may lead (D9) | worker/ha/failsafe.c | return map_counts(s) && !in_map(s, name); | return false;
 ~ failsafe: the store is not asked (X54) | worker/ha/failsafe.c | if (s->v->store != STORE_FAILING || | if (true ||
 ~ task: a promotion goes on without the key (H3) | worker/ha/task_rules.c | if (task == TASK_PROMOTE && !s->v->task_promote_committed) { | if (false) {
 ~ task: a primary goes on in a task without the key (H4) | worker/ha/task_rules.c | if (!writes)@@NL@@		return false; | if (true)@@NL@@		return false;
