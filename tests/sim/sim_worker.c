@@ -100,6 +100,10 @@ static void keeper_act(struct sim *s, int node, const struct keeper_action *a)
 		w->store_ttl_ms = a->ttl_ms;
 		break;
 	case KEEPER_WAKE: node_turn_soon(s, node, 0); break;
+	case KEEPER_READ:
+		store_submit(s, node, store_op(s, node, DCS_READ),
+			(struct sim_request){ .use = REQ_FIRE }, w->keeper.regain_until_ms, false);
+		break;
 	case KEEPER_PROVE:
 		break; /* never asked: the proofs of a simulated pause are always fresh */
 	}
@@ -175,7 +179,8 @@ void worker_snapshot(struct sim *s, int node, struct sim_snapshot *snap)
 			.other_holder = other_holder,
 			.no_leader = !snap->c.leader_present,
 			.leader_version = snap->c.leader_version,
-			.revision = snap->c.revision });
+			.revision = snap->c.revision,
+			.timeline = cluster_known_timeline(&snap->c) });
 	if (leader)
 		node_turn_soon(s, node, 0);
 }

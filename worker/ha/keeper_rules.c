@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "common/core/invariant.h"
-#include "common/model/defaults.h"
 #include "worker/ha/keeper_state.h"
 
 static struct keeper_action *add(struct keeper_plan *plan, enum keeper_action_kind kind)
@@ -23,25 +22,6 @@ static void wake(struct keeper_plan *plan)
 		if (plan->actions[i].kind == KEEPER_WAKE)
 			return;
 	add(plan, KEEPER_WAKE);
-}
-
-void keeper_init(struct keeper *k, uint64_t lease_seq, int64_t inherited_until_ms, int64_t now_ms)
-{
-	*k = (struct keeper){
-		.phase = KEEPER_START,
-		.seq = lease_seq,
-		.ack_seq = lease_seq,
-		.ttl_ms = DEFAULT_TTL_S * 1000,
-		.loop_wait_ms = DEFAULT_LOOP_WAIT_S * 1000,
-		.retry_timeout_ms = DEFAULT_RETRY_TIMEOUT_S * 1000,
-		/* The predecessor held the key for a reason; one freshness period to come to a
-		   verdict of our own. */
-		.verdict = VERDICT_HOLD,
-		.verdict_at_ms = now_ms,
-		.lease_until_ms = inherited_until_ms,
-		.acked_until_ms = inherited_until_ms,
-	};
-	k->lease_ttl_ms = k->ttl_ms;
 }
 
 /* Tell the supervisor. Its rule refuses a send time before the previous one, so that never goes
@@ -155,15 +135,11 @@ static void lose(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
  * deleted it, or the store revoked the lease too early (etcd 3.4, when a leader that was frozen
  * goes on). Nobody held it at that moment, and those who could take it see a primary that is alive.
  * So it is created again if it still is not there, once, and quickly. Whatever else comes back than
- * a yes, or nothing, is the loss. */
-static void regain_or_lose(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
+ * a yes, or nothing, is the loss. A member that was cut off reads the DCS first (S10). */
+static void regain_or_lose(struct keeper *k, struct keeper_plan *plan, bool read, int64_t now_ms)
 {
 	int64_t until_ms = now_ms + min64(k->ttl_ms / 10, KEEPER_REGAIN_MS);
-	bool lasts = k->lease_until_ms > now_ms && k->acked_until_ms > now_ms &&
-		     until_ms < keeper_gentle_of(min64(k->lease_until_ms, k->acked_until_ms),
-					k->lease_ttl_ms);
-	if (!lasts || keeper_in_failsafe(k) || k->paused || k->supervisor_silent || k->pending ||
-		!keeper_verdict_holds(k, now_ms)) {
+	if (!keeper_may_regain(k, now_ms, until_ms)) {
 		lose(k, plan, now_ms);
 		return;
 	}
@@ -171,7 +147,11 @@ static void regain_or_lose(struct keeper *k, struct keeper_plan *plan, int64_t n
 	k->phase = KEEPER_REGAINING;
 	k->key_version = 0;
 	k->regain_until_ms = until_ms;
-	send_op(k, plan, KEEPER_OP_ACQUIRE, false, until_ms);
+	k->regain_reads = read;
+	if (read)
+		add(plan, KEEPER_READ);
+	else
+		send_op(k, plan, KEEPER_OP_ACQUIRE, false, until_ms);
 }
 
 static void hold(struct keeper *k, int64_t version)
@@ -300,6 +280,9 @@ static void on_config(
 static void on_snapshot(
 	struct keeper *k, const struct keeper_event *ev, struct keeper_plan *plan, int64_t now_ms)
 {
+	if (ev->session_is_mine)
+		k->timeline = ev->timeline;
+	bool promoted_since = ev->timeline > k->timeline && k->timeline != 0;
 	switch (k->phase) {
 	case KEEPER_START:
 	case KEEPER_IDLE:
@@ -334,8 +317,9 @@ static void on_snapshot(
 		break;
 	case KEEPER_HOLDING:
 		/* Only a snapshot from after our own write proves anything. */
-		if (ev->no_leader && ev->revision > k->key_version && k->key_version)
-			regain_or_lose(k, plan, now_ms);
+		if (ev->no_leader && ev->revision > k->key_version && k->key_version &&
+			!promoted_since)
+			regain_or_lose(k, plan, false, now_ms);
 		else if (!ev->session_is_mine && ev->revision > k->key_version)
 			lose(k, plan, now_ms);
 		else if (ev->session_is_mine && !k->key_version)
@@ -344,8 +328,12 @@ static void on_snapshot(
 			k->key_version = ev->leader_version;
 		break;
 	case KEEPER_REGAINING:
-		if (!ev->no_leader && !ev->leader_is_me)
+		if ((!ev->no_leader && !ev->leader_is_me) || promoted_since) {
 			lose(k, plan, now_ms);
+		} else if (ev->no_leader && k->regain_reads) {
+			k->regain_reads = false;
+			send_op(k, plan, KEEPER_OP_ACQUIRE, false, k->regain_until_ms);
+		}
 		break;
 	case KEEPER_ACQUIRING:
 	case KEEPER_ZEROING:
@@ -447,7 +435,7 @@ static void on_renew_answer(
 			break;
 		}
 		if (ev->lease_gone && k->phase == KEEPER_HOLDING)
-			regain_or_lose(k, plan, now_ms);
+			regain_or_lose(k, plan, keeper_lock(k, now_ms) != LOCK_HELD, now_ms);
 		else
 			lose(k, plan, now_ms);
 		break;

@@ -50,6 +50,7 @@ struct keeper_event {
 	bool namesake;	   /* leader_is_me, but a process of another node took the key */
 	bool other_holder; /* than in the snapshot before */
 	int64_t leader_version, revision;
+	int64_t timeline; /* the highest timeline ID that the DCS shows */
 	/* ACQUIRE, TAKE, RELEASE */
 	int64_t deadline_ms;
 	/* ANSWER */
@@ -72,6 +73,7 @@ enum keeper_action_kind {
 	KEEPER_DONE,	 /* result of KEEPER_ACQUIRE, TAKE, RELEASE: hand it to ha_step */
 	KEEPER_SET_TTL, /* .ttl_ms: the store may be told of it now (dcs_reconfigure); not before */
 	KEEPER_WAKE,	/* the lock changed in a way that the rules must see now */
+	KEEPER_READ,	/* read the DCS now; KEEPER_SNAPSHOT follows, or nothing */
 	KEEPER_PROVE, /* ask PostgreSQL whether it is a standby; KEEPER_PROOF follows, or nothing */
 };
 
@@ -140,6 +142,8 @@ struct keeper {
 	/* renewals */
 	int64_t renew_at_ms, resend_at_ms, unanswered_since_ms;
 	int64_t regain_until_ms; /* REGAINING: without an answer until then it is lost */
+	bool regain_reads;	 /* REGAINING: the acquisition waits for a snapshot */
+	int64_t timeline;	 /* of the last snapshot in which the key was ours */
 	unsigned open;
 	/* a command that waits for its end */
 	enum keeper_op pending;

@@ -1,6 +1,27 @@
-/* What can be read off the keeper at a time: how the lock stands, whether renewing goes on, when to
- * look again. Changes nothing. Pure. */
+/* The keeper's initial state, and what can be read off the keeper at a time: how the lock stands,
+ * whether renewing goes on, when to look again. Pure. */
 #include "worker/ha/keeper_state.h"
+
+#include "common/model/defaults.h"
+
+void keeper_init(struct keeper *k, uint64_t lease_seq, int64_t inherited_until_ms, int64_t now_ms)
+{
+	*k = (struct keeper){
+		.phase = KEEPER_START,
+		.seq = lease_seq,
+		.ack_seq = lease_seq,
+		.ttl_ms = DEFAULT_TTL_S * 1000,
+		.loop_wait_ms = DEFAULT_LOOP_WAIT_S * 1000,
+		.retry_timeout_ms = DEFAULT_RETRY_TIMEOUT_S * 1000,
+		/* The predecessor held the key for a reason; one freshness period to come to a
+		   verdict of our own. */
+		.verdict = VERDICT_HOLD,
+		.verdict_at_ms = now_ms,
+		.lease_until_ms = inherited_until_ms,
+		.acked_until_ms = inherited_until_ms,
+	};
+	k->lease_ttl_ms = k->ttl_ms;
+}
 
 bool keeper_verdict_holds(const struct keeper *k, int64_t now_ms)
 {
@@ -77,6 +98,15 @@ bool keeper_may_renew(const struct keeper *k, int64_t now_ms)
 	if (k->phase == KEEPER_ADOPTING && k->ttl_seq)
 		return false;
 	return keeper_verdict_holds(k, now_ms) && !k->supervisor_silent;
+}
+
+bool keeper_may_regain(const struct keeper *k, int64_t now_ms, int64_t until_ms)
+{
+	int64_t lease_until_ms = min64(k->lease_until_ms, k->acked_until_ms);
+	bool lasts = lease_until_ms > now_ms &&
+		     until_ms < keeper_gentle_of(lease_until_ms, k->lease_ttl_ms);
+	return lasts && !keeper_in_failsafe(k) && !k->paused && !k->supervisor_silent &&
+	       !k->pending && keeper_verdict_holds(k, now_ms);
 }
 
 /* Quick repeats make sense until the gentle demotion must start; after that the ordinary beat is

@@ -21,3 +21,5 @@ uint32_t keeper_policy(const struct keeper *k); /* POLICY_... of a report made n
 bool keeper_may_renew(const struct keeper *k, int64_t now_ms);
 bool keeper_may_resend(const struct keeper *k, int64_t now_ms);
 bool keeper_report_open(const struct keeper *k);
+/* Whether a deleted leader key may be created again, if the answer comes before until_ms. */
+bool keeper_may_regain(const struct keeper *k, int64_t now_ms, int64_t until_ms);

@@ -168,6 +168,7 @@ static void run(struct store *st, const struct keeper_event *ev)
 			store_reconfigure(st);
 			break;
 		case KEEPER_WAKE: turn_want(st->g, "lease changed"); break;
+		case KEEPER_READ: store_reread(st); break;
 		case KEEPER_PROVE: st->up->unproven(st->arg); break;
 		}
 	}

@@ -139,7 +139,8 @@ static void take_snapshot(struct store *st, struct cluster *c)
 		.other_holder = other_holder,
 		.no_leader = !c->leader_present,
 		.leader_version = c->leader_version,
-		.revision = c->whole_to };
+		.revision = c->whole_to,
+		.timeline = cluster_known_timeline(c) };
 	keeper_event(st, &ev);
 	if (first)
 		log_info("first view of the cluster: leader=%s members=%u",

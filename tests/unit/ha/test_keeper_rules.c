@@ -596,6 +596,44 @@ static void test_regain(void **state)
 	}
 }
 
+/* While renewals had no response, another member may have led and released the key. */
+static void test_regain_after_silence(void **state)
+{
+	(void)state;
+	for (int64_t timeline = 3; timeline <= 4; timeline++) {
+		struct fix f;
+		held(&f);
+		step(&f, 2600,
+			(struct keeper_event){ .kind = KEEPER_SNAPSHOT,
+				.leader_is_me = true,
+				.session_is_mine = true,
+				.leader_version = 7,
+				.revision = 7,
+				.timeline = 3 });
+		step(&f, 3000, (struct keeper_event){ .kind = KEEPER_DOUBT });
+		step(&f, 5000,
+			(struct keeper_event){ .kind = KEEPER_ANSWER,
+				.op = KEEPER_OP_RENEW,
+				.epoch = f.k.epoch,
+				.outcome = HA_OUT_CONFLICT,
+				.lease_gone = true });
+		assert_non_null(find(&f, KEEPER_READ));
+		assert_null(find(&f, KEEPER_SEND));
+		step(&f, 5010,
+			(struct keeper_event){ .kind = KEEPER_SNAPSHOT,
+				.no_leader = true,
+				.revision = 20,
+				.timeline = timeline });
+		if (timeline == 3) {
+			assert_int_equal(find(&f, KEEPER_SEND)->op, KEEPER_OP_ACQUIRE);
+			assert_int_equal(find(&f, KEEPER_SEND)->deadline_ms, 5500);
+		} else {
+			assert_null(find(&f, KEEPER_SEND));
+			assert_int_equal(keeper_lock(&f.k, 5010), LOCK_LOST);
+		}
+	}
+}
+
 /* A bootstrap that asks again and again leaves an adoption under way alone. */
 static void test_key_of(void **state)
 {
@@ -667,6 +705,7 @@ int main(void)
 		cmocka_unit_test(test_doubt),
 		cmocka_unit_test(test_resume_after_proof),
 		cmocka_unit_test(test_regain),
+		cmocka_unit_test(test_regain_after_silence),
 		cmocka_unit_test(test_key_of),
 		cmocka_unit_test(test_no_spin),
 	};
