@@ -162,8 +162,10 @@ static void finish(
 			look(s, node);
 		break;
 	case REQ_CLAIM:
-		if (req.epoch == w->task.serial)
+		if (req.epoch == w->task.serial) {
 			w->task.claimed = outcome;
+			w->claim_unused |= outcome == HA_OUT_OK;
+		}
 		break;
 	case REQ_POSITION:
 		if (w->task.kind == TASK_DEMOTE && w->task.serial == req.epoch) {

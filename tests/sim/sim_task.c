@@ -185,7 +185,7 @@ static int claim_timeline(struct sim *s, int node)
 			cluster_taken_by_others(worker_cluster(n), mine ? n->w.claimed_tli : 0);
 		t->taken_tli = t->taken_tli > own ? t->taken_tli : own;
 		n->w.claim_epoch = n->w.keeper.epoch;
-		n->w.claim_unused = true;
+		n->w.claim_unused = mine && n->w.claimed_tli > t->taken_tli;
 		if (n->w.claimed_tli < t->taken_tli + 1)
 			n->w.claimed_tli = t->taken_tli + 1;
 		t->claim_until_ms = now + PROMOTE_ORDER_MS;

@@ -128,7 +128,7 @@ struct server {
 	/* task_timeline.c */
 	int64_t claimed_tli;  /* X80: told to the store */
 	uint32_t claim_epoch; /* the keeper's then: the same one, the key was held all the time */
-	bool claim_unused;    /* no promote file was made since */
+	bool claim_unused;    /* the DCS accepted it, and no promote file was made since */
 	struct co *claim_waits;
 	uint32_t claim_ticket;
 	char check_told[200]; /* how the last check for divergence ended */

@@ -46,6 +46,8 @@ static void on_claimed(const struct dcs_event *e, void *arg)
 {
 	struct server *srv = arg;
 	store_answered(srv->store, e->outcome);
+	/* After any other outcome, that number in /status may be another member's (S22). */
+	srv->claim_unused |= e->outcome == DCS_OK;
 	/* Its sequence ignores an answer that belongs to an earlier one. */
 	co_wake(srv->claim_waits, srv->claim_ticket, e->outcome == DCS_OK,
 		e->outcome == DCS_CONFLICT
@@ -78,10 +80,11 @@ void timeline_claim(struct co *co, uint32_t ticket, int64_t tli, void *arg)
 	}
 	bool first =
 		srv->store->c->last_lsn_timeline == 0 && cluster_known_timeline(srv->store->c) <= 1;
+	if (tli > srv->claimed_tli || srv->claim_epoch != srv->store->keeper.epoch)
+		srv->claim_unused = false;
 	if (tli > srv->claimed_tli)
 		srv->claimed_tli = tli;
 	srv->claim_epoch = srv->store->keeper.epoch;
-	srv->claim_unused = true;
 	timeline_put(srv, o);
 	if (first)
 		timeline_put_position(o, 1, srv->store->c->last_lsn);
