@@ -477,7 +477,11 @@ static enum pass prepromote_priority(struct step *s, const struct sync_state *st
 	ask_ssn(s, st, &old, qset_empty(&old) ? 1 : qset_count(&old), qset_empty(&old));
 	if (st->leader == st->me && qset_equal(&st->voters, &old) && !s->m->sync.unknown)
 		return PASS_DONE;
-	return write_sync(s, st, &old, 0, STAGE_PREPROMOTE);
+	/* The commits of a predecessor in quorum mode are still on only some of these members. With
+	 * quorum 0, any one of them could be promoted if this member is lost now (S4). */
+	int most = qset_empty(&old) ? 0 : qset_count(&old) - 1;
+	return write_sync(
+		s, st, &old, st->key_quorum < most ? st->key_quorum : most, STAGE_PREPROMOTE);
 }
 
 /* The first write of the new leader comes before its promotion, not after: a leader that dies
