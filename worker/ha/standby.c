@@ -15,6 +15,7 @@ bool standby_target(const struct step *s)
 bool standby_demote(struct step *s, const char *reason)
 {
 	struct ha_action *a = plan_demote(s, DEMOTE_CLUSTER);
+	a->task.force = s->v->task != TASK_NONE;
 	a->task.demote.release_regardless = s->has_lock;
 	if (s->has_lock)
 		failover_names(s, a);

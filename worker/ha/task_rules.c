@@ -245,6 +245,16 @@ static bool sync_before_stop(struct step *s)
 	       !s->paused && !s->standby && sync_step(s, ACT_HAD_LOCK);
 }
 
+/* The cluster became a standby cluster while its primary was starting. At the end of the start
+ * that server would accept writes beside the remote primary (S16). */
+static bool start_in_standby_cluster(struct step *s)
+{
+	bool starts = s->v->task == TASK_START_PRIMARY || s->v->task == TASK_RESTART ||
+		      s->v->task == TASK_NONE;
+	return starts && s->standby && s->primary && !s->paused &&
+	       standby_demote(s, "cannot be a real primary in a standby cluster");
+}
+
 bool rule_task_running(struct step *s)
 {
 	if (s->v->task == TASK_NONE)
@@ -256,8 +266,8 @@ bool rule_task_running(struct step *s)
 			"waiting for the killed PostgreSQL processes to exit; letting the leader "
 			"key expire");
 	if (s->has_lock && lock_usable(s))
-		return crash_task_late(s) || start_outdated(s) || sync_before_stop(s) ||
-		       lock_updated(s);
+		return crash_task_late(s) || start_in_standby_cluster(s) || start_outdated(s) ||
+		       sync_before_stop(s) || lock_updated(s);
 	if (!s->m->bootstrap.running && !s->paused && task_without_lock(s))
 		return true;
 	if (start_outdated(s))
@@ -286,6 +296,9 @@ static bool still_starting(struct step *s)
 
 static bool start_timed_out(struct step *s)
 {
+	/* While a request names a candidate, no other member is asked to take over. */
+	if (handover_open(s) && s->c->failover_candidate[0] != '\0')
+		handover_refuse(s);
 	return plan_done(s, RULE_I4,
 		"primary start has timed out, but continuing to wait because failover is not "
 		"possible");
@@ -327,6 +340,8 @@ bool rule_starting(struct step *s)
 		plan_note(s, HA_LOG_INFO, "Still starting up as a standby.");
 		return false;
 	}
+	if (start_in_standby_cluster(s))
+		return true;
 	follow_while_starting(s);
 	if (start_left_ms(s) <= 0)
 		return failover_ask(s, POLL_START_TIMEOUT, false) || start_timed_out(s);
