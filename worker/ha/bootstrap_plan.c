@@ -291,6 +291,10 @@ bool stage_boot_leader(struct step *s)
 	s->m->bootstrap.running = false;
 	s->m->promote.result = TASK_RESULT_NONE;
 	plan_add(s, HA_CLEAR_MARK);
+	/* A failed bootstrap may have left /sync. The key would keep this member, the only one
+	 * with data, out of the next leader race (V1), so the cycle that rewrites it runs now. */
+	if (s->c->sync_leader[0] != '\0' && !str_eq(s->c->sync_leader, s->v->name))
+		plan_wake(s, s->v->now_ms + 1);
 	if (s->sync != SYNC_OFF && !s->standby)
 		plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){ .managed = true,
 			.quorum = s->sync == SYNC_QUORUM,

@@ -90,6 +90,7 @@ static bool bootstrap_again(struct step *s, bool resume)
 	s->m->bootstrap.running = true;
 	s->m->bootstrap.init_cancelled = s->m->bootstrap.publish_tried = false;
 	s->m->promote.result = TASK_RESULT_NONE;
+	s->m->demote.mode = 0; /* a demotion of the earlier attempt is over */
 	struct ha_action *a =
 		plan_task(s, s->standby ? TASK_BOOTSTRAP_STANDBY_LEADER : TASK_BOOTSTRAP);
 	a->task.bootstrap.resume = resume;
