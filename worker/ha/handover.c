@@ -62,7 +62,7 @@ static bool votes_short(const struct step *s)
 bool may_take_over(const struct step *s, const struct member *p, bool exclude_candidate)
 {
 	const struct cluster *c = s->c;
-	const char *candidate = c->failover_present ? c->failover_candidate : "";
+	const char *candidate = handover_open(s) ? c->failover_candidate : "";
 	if (str_eq(p->name, s->v->name) || p->tags.nofailover || p->api_url[0] == '\0')
 		return false;
 	/* X26: D9 keeps it from the race. A leader is not stopped by that, its map names all. */
@@ -259,7 +259,9 @@ void handover_late(struct step *s)
 		     m->switchover.void_since_ms != 0 &&
 		     s->v->now_ms - m->switchover.void_since_ms < s->set->loop_wait_ms;
 	bool mine = lock_usable(s) || str_eq(c->leader, s->v->name);
-	bool for_them = m->demote.mode != DEMOTE_SHUTDOWN &&
+	/* The stop for a manual failover does not wait until the candidate has all WAL. */
+	bool weaker = m->demote.for_failover && c->failover_leader[0] != '\0';
+	bool for_them = m->demote.mode != DEMOTE_SHUTDOWN && !weaker &&
 			str_eq(c->failover_candidate, m->demote.candidate);
 	if (s->v->task != TASK_DEMOTE || !mine || asked || for_them || !handover_remove(s))
 		return;
@@ -532,6 +534,15 @@ static enum may leader_polled(struct step *s)
 	return left_long_enough(s, 2) ? manual_race(s) : MAY_NO;
 }
 
+/* Patroni members leave the leader key to a healthy candidate for as long as the request exists.
+ * So a candidate that keeps losing the leader race removes the request (V1). */
+static void withdraw_as_candidate(struct step *s)
+{
+	if (!s->paused && s->c->failover_leader[0] != '\0' &&
+		str_eq(s->c->failover_candidate, s->v->name) && left_long_enough(s, 3))
+		clear_key(s);
+}
+
 bool handover_no_leader_polled(struct step *s, enum poll_use use)
 {
 	if (!s->unlocked || s->primary || s->starting || !s->c->failover_present ||
@@ -544,5 +555,7 @@ bool handover_no_leader_polled(struct step *s, enum poll_use use)
 		may = leader_polled(s);
 	else if (race_self_ok(s, false))
 		may = race_health(s, "") ? MAY_YES : MAY_NO;
+	if (may == MAY_NO)
+		withdraw_as_candidate(s);
 	return may == MAY_AWAIT || race_answer(s, may == MAY_YES);
 }

@@ -119,7 +119,7 @@ static bool took_over(const struct step *s)
 	if (tli > 0 && tli == c->last_lsn_timeline && c->status_timeline > 0 &&
 		c->status_timeline != tli)
 		return true;
-	if (c->history_count == 0 || tli != cluster_timeline(c))
+	if (c->history_count == 0 || tli == 0 || tli > cluster_timeline(c))
 		return false;
 	const char *led = c->history[c->history_count - 1].new_leader;
 	return led[0] != '\0' && !str_eq(led, s->v->name);
@@ -146,7 +146,7 @@ bool race_self_ok(struct step *s, bool with_lag)
 			(int)tli);
 		return false;
 	}
-	if (!history_applies(s) || !s->set->check_timeline)
+	if (!history_applies(s) || !s->set->check_timeline || took_over(s))
 		return true;
 	if (tli == 0)
 		plan_note(s, HA_LOG_INFO, "Can not figure out my timeline");
@@ -432,7 +432,7 @@ const char *ha_nofailover_reason(const struct ha_view *view, const struct ha_mem
 	if (race_diverged(&s) || memory->rewind.twin)
 		return "its WAL has diverged from the cluster's timeline history";
 	if (view->set->check_timeline && history_applies(&s) && my_timeline(&s) > 0 &&
-		my_timeline(&s) < cluster_timeline(view->c))
+		my_timeline(&s) < cluster_timeline(view->c) && !took_over(&s))
 		return "its timeline is older than the cluster's, and check_timeline is on";
 	return NULL;
 }
