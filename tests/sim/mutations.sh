@@ -60,7 +60,7 @@ hang: what cannot die keeps the key (X4) | worker/ha/decide.c | if (fence_overdu
 hang: a stop that never ends is waited for (X91) | worker/ha/hung_primary.c | if (!s->v->hung || !stops | if (true || !stops
 handover: a key given back leaves its switchover (X72) | worker/ha/handover.c | if (!c->failover_present || s->paused || c->failover_candidate[0] | if (s->paused || !s->paused || c->failover_candidate[0]
 handover: whoever is named while the leader stops (X72) | worker/ha/handover.c | if (s->v->task != TASK_DEMOTE || !mine | if (true || !mine
-handover: the end of the agent is for a candidate (X72) | worker/ha/handover.c | m->demote.mode != DEMOTE_SHUTDOWN &&@@NL@@			str_eq(c->failover_candidate | str_eq(c->failover_candidate
+handover: the end of the agent is for a candidate (X72) | worker/ha/handover.c | m->demote.mode != DEMOTE_SHUTDOWN && !weaker | !weaker
 ~ handover: without a lease the request stays (X72) | worker/ha/handover.c | bool mine = lock_usable(s) || str_eq | bool mine = lock_usable(s) || false && str_eq
 handover: a candidate leads by its name although the leader is gone (X19) | worker/ha/handover.c | return votes_wanted(s) || gone; | return votes_wanted(s) || (gone && false);
 crash: the order to stop is repeated (A12) | worker/ha/step.c | return s->m->postgres.stop_ordered_ms != 0 && | return false &&
@@ -94,7 +94,7 @@ guard: the fence comes a ttl late | supervisor/fence/guard.c | int64_t margin = 
 rules: the store may be away for ever | worker/ha/decide.c | rule_store_failing, | 
 rules: a primary without the lock goes on | worker/ha/replica.c | return follow_demote(s, why); /* F4 */ | (void)follow_demote;
 rules: nothing starts PostgreSQL after a crash | worker/ha/decide.c | rule_not_running, | 
-race: check_timeline is ignored | worker/ha/race.c | if (!history_applies(s) || !s->set->check_timeline) | if (true)
+race: check_timeline is ignored | worker/ha/race.c | if (!history_applies(s) || !s->set->check_timeline || took_over(s)) | if (true)
 race: /history is not read (S9, X44) | worker/ha/race.c | if (!history_applies(s) || tli == 0 || tli >= cluster_timeline(s->c)) | if (true)
 ~ race: a PostgreSQL that does not answer may lead (X55) | worker/ha/race.c | if (!s->v->sql->valid) { | if (false) {
 race: no pause after a pre_promote that failed (D1) | worker/ha/race.c | if (s->m->race.released_ms != 0 && s->v->now_ms - s->m->race.released_ms < s->set->ttl_ms) { | if (false) {
@@ -132,7 +132,7 @@ sync: a potential standby counts as confirmed | worker/ha/sync_state.c | (!prior
 ~ sync: a conflict settles an unanswered write | worker/ha/sync.c | m->sync.unknown = s->r->outcome != HA_OUT_OK; | m->sync.unknown = s->r->outcome == HA_OUT_UNKNOWN;
 sync: strict promotion lets commits through alone (X27 and X63 behind it) | worker/ha/sync.c | int least = s->set->sync_strict || most > 0 ? 1 : 0; | int least = 0; | worker/ha/sync.c | if (s->set->sync_strict && st.ssn.n == 0) | if (false) | worker/ha/sync.c | if (s->sync == SYNC_OFF || !s->set->sync_strict || !s->v->sql->valid || | if (s->sync == SYNC_OFF || s->set || !s->v->sql->valid ||
 keeper: failsafe lasts from the answer | worker/ha/keeper_rules.c | k->failsafe_until_ms = ev->at_ms + k->ttl_ms; | k->failsafe_until_ms = now_ms + k->ttl_ms + k->ttl_ms / 3;
-keeper: a key that vanished is given up at once | worker/ha/keeper_rules.c | if (!lasts || keeper_in_failsafe(k) | if (true || !lasts || keeper_in_failsafe(k)
+keeper: a key that vanished is given up at once | worker/ha/keeper_rules.c | if (!keeper_may_regain( | if (true || !keeper_may_regain(
 keeper: it sleeps through a renewal | worker/ha/keeper_state.c | return min64(k->lease_ttl_ms / 3, k->loop_wait_ms); | return k->ttl_ms;
 failsafe: a refusal counts as consent | worker/ha/failsafe.c | if (s->r->outcome == HA_OUT_OK && s->r->failsafe_ok) | if (true)
 ~ failsafe: one that is not in the map holds on | worker/ha/failsafe.c | !map_there(s) || !in_map(s, s->v->name)) | !map_there(s))

@@ -16,7 +16,7 @@ void check_init(struct sim *s)
 	for (int i = 0; i < SIM_NODES; i++)
 		s->checks.last_ack_ms[i] = -1;
 	s->checks.manual_candidate = s->checks.handed_to = -1;
-	s->checks.won_by_hand = s->checks.not_promised = -1;
+	s->checks.won_by_hand = s->checks.won_on_request = s->checks.not_promised = -1;
 	s->checks.manual_ms = s->checks.pause_ended_ms = INT64_MIN / 4;
 	s->checks.pause_began_ms = INT64_MIN / 4;
 	s->checks.mode_changed_ms = s->checks.sync_changed_ms = INT64_MIN / 4;

@@ -91,7 +91,11 @@ static void check_lag(struct sim *s, int node, const struct sim_branch *b)
 	const struct cluster *c = &s->dcs.now.c;
 	if (s->nodes[node].patroni)
 		return; /* Patroni is not judged */
-	if (check_in_pause(s) || s->checks.manual_ms > s->now_ms - 300000 || !c->status_present)
+	/* A member that won the key on a request keeps that exemption until a promotion (X73). */
+	bool requested = s->checks.manual_ms > s->now_ms - 300000 ||
+			 (s->checks.won_on_request == node &&
+				 s->checks.won_on_request_tli == s->checks.max_tli);
+	if (check_in_pause(s) || requested || !c->status_present)
 		return;
 	/* The remote primary has given up that WAL, not this election. */
 	if (cluster_position_superseded(c, sim_name(node), s->branches[b->parent].tli))
@@ -266,6 +270,10 @@ void check_acquired(struct sim *s, int node, enum dcs_op_kind kind)
 		s->checks.won_by_hand =
 			chosen || (by_hand(s, node) && s->checks.manual_lossy) ? (int8_t)node : -1;
 		s->checks.won_at_tli = s->checks.max_tli;
+		if (s->dcs.now.c.failover_present) {
+			s->checks.won_on_request = (int8_t)node;
+			s->checks.won_on_request_tli = s->checks.max_tli;
+		}
 		s->checks.not_promised = promised_to_another(s, node) ? (int8_t)node : -1;
 		check_old_timeline(s, node);
 		check_key_changes(s, node);

@@ -233,7 +233,8 @@ static bool recovery_goes_on(const struct sim *s)
 		if (i == leader &&
 			(p->phase == PGP_RECOVERY || p->phase == PGP_PROMOTING || recovers))
 			return true;
-		if (leader < 0 && p->phase == PGP_RECOVERY && recovers)
+		bool single_user = s->nodes[i].w.task.kind == TASK_CRASH_RECOVERY;
+		if (leader < 0 && (p->phase == PGP_RECOVERY || single_user) && recovers)
 			return true;
 	}
 	return false;
