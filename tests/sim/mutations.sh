@@ -189,6 +189,7 @@ sync: a stalled standby stays (X96) | worker/ha/sync_state.c | return over; | re
 sync: no change while a stop is prepared (V16) | worker/ha/task_rules.c | return stops && | return false && stops &&
 sync: a standby gets no time to reconnect (X97) | worker/ha/sync_state.c | qset_add(&st->reconnecting, i); | continue;
 sync: a stranger counts as the member (X92) | worker/ha/sync_state.c | qset_add(&st->impersonated, i); | 
+sync: a setting that was written once counts as in effect | worker/ha/sync.c | s->v->now_ms - m->sync.ssn_asked_ms < SSN_RETRY_MS; | true;
 race: a restarted standby trusts its replay LSN (X55) | worker/ha/race.c | if (s->v->sql->wal_end_unknown) { | if (false) {
 replica: an upstream that is down is followed (F2) | worker/ha/replica.c | m->upstream_left = true; | return;
 ROWS

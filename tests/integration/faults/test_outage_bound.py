@@ -265,6 +265,53 @@ def test_a_promotion_that_never_begins(make, script, dcs):
     assert c.wait_leader(60) is n2 and n2.sql("SELECT v FROM probe") == [(1,)]
 
 
+@contextlib.contextmanager
+def recovery_that_never_ends(m):
+    """The startup process opens this file before it replays any WAL, and the open of a FIFO waits for a writer."""
+    path = m.dir + "/data/pg_logical/replorigin_checkpoint"
+    m.sql("CHECKPOINT")
+    os.unlink(path)
+    subprocess.run(["mkfifo", path], check=True, cwd="/", **as_pg_user())
+    try:
+        yield
+    finally:
+        writer = os.open(path, os.O_RDWR)
+        os.unlink(path)
+        os.close(writer)
+
+
+@pytest.mark.parametrize("crashed", ["postmaster", "walwriter"])
+def test_a_crash_recovery_that_never_ends(make, crashed):
+    """After the crash of a child the postmaster begins the recovery by itself."""
+    c = started(make, n=2, primary_start_timeout=5)
+    n0, n1 = c.members
+    n0.sql("INSERT INTO probe VALUES (1, 'acknowledged')")
+    wait_until(lambda: n1.try_sql("SELECT v FROM probe") == [(1,)], 20, "n1 has the row")
+    pid = n0.postmaster() if crashed == "postmaster" else pid_of(n0, crashed)
+    with recovery_that_never_ends(n0):
+        kill(pid)
+        assert c.wait_leader(90, but=n0) is n1
+    assert n1.sql("SELECT v FROM probe") == [(1,)] and accepts_commits(n1)
+    assert "rule=I3" in n0.proc.text() or "because WAL recovery has not finished" in n0.proc.text()
+
+
+def test_a_promotion_that_waits_for_a_recovery_conflict(make):
+    parameters = {**SETTINGS["postgresql"]["parameters"], "max_standby_streaming_delay": -1}
+    c = started(make, postgresql={"parameters": parameters})
+    n0, n1, n2 = c.members
+    wait_until(lambda: n1.try_sql("SELECT count(*) FROM probe"), 20, "n1 has the table")
+    with contextlib.closing(psycopg2.connect(host="127.0.0.1", port=n1.pg, user="postgres", dbname="postgres")) as reader:
+        reader.cursor().execute("SELECT count(*) FROM probe")
+        n0.sql("BEGIN; TRUNCATE probe; INSERT INTO probe VALUES (1, 'acknowledged'); COMMIT")
+        end = n0.sql("SELECT pg_current_wal_flush_lsn()::text")[0][0]
+        for m in (n1, n2):
+            wait_until(lambda m=m: m.sql("SELECT pg_last_wal_receive_lsn() >= '%s'" % end) == [(True,)], 20, m.name + " has the WAL")
+        n0.kill_all()
+        c.store.delete("leader")
+        wait_for_line(n1, "could not finish the promotion")
+        assert c.wait_leader(60) is n2 and n2.sql("SELECT v FROM probe") == [(1,)]
+
+
 @pytest.mark.parametrize("mode", [True, "quorum"])
 def test_the_only_synchronous_standby_acknowledges_nothing(make, mode):
     c = started(make, n=2, synchronous_mode=mode)

@@ -1,6 +1,8 @@
 """A restore to the latest timeline is complete although a timeline ID was skipped: the primary closes the gap among the archive's history
 files, keeps a real file of that ID, and never blocks PostgreSQL's archiver."""
+import glob
 import os
+import pathlib
 import shutil
 import signal
 import subprocess
@@ -33,7 +35,7 @@ class Archive:
         """After a base backup n1 begins timeline 2 and stops; n0, which never saw it, begins timeline 3."""
         c, n0, n1 = self.cluster.start(), self.n0, self.n1
         n0.sql("CREATE TABLE t(v int)")
-        run_pg(["pg_basebackup", "-D", self.work + "/backup", "-h", "127.0.0.1", "-p", str(n0.pg), "-U", "replicator", "-c", "fast", "-N"])
+        self.back_up()
         c.wait_followed(n0)
         if not archived:
             touch(n1, "cut")
@@ -45,6 +47,15 @@ class Archive:
         stop(n1)
         touch(n0, "cut")
         self.lead(n0, 3)
+
+    def back_up(self):
+        run_pg(["pg_basebackup", "-D", self.work + "/backup", "-h", "127.0.0.1", "-p", str(self.n0.pg), "-U", "replicator", "-c", "fast", "-N"])
+
+    def has(self, name):
+        return os.path.exists(self.dir + "/" + name)
+
+    def restore_settings(self):
+        return "restore_command = '%s'\n" % RESTORE
 
     def lead(self, m, timeline):
         """The archive is unreachable meanwhile, or restore_command would make the member follow the other timeline."""
@@ -60,7 +71,7 @@ class Archive:
         def there():
             if primary:
                 primary.sql("SELECT pg_reload_conf()" if primary.sql("SHOW server_version_num")[0][0] >= "14" else "SELECT pg_switch_wal()")
-            return os.path.exists(self.dir + "/" + name)
+            return self.has(name)
         wait_until(there, 90, name + " is archived", every=0.2)
 
     def write(self, primary):
@@ -76,9 +87,10 @@ class Archive:
         """A restore without the agent, with PostgreSQL's default recovery target."""
         os.mkdir(self.work + "/restored")
         give_to_pg_user(self.work + "/restored")
+        settings = self.restore_settings()
         pg = Postgres(self.work + "/backup", self.work + "/restored")
         with open(pg.data + "/postgresql.conf", "a") as f:
-            f.write("archive_mode = off\nrestore_command = '%s'\nhba_file = 'pg_hba.conf'\n" % RESTORE)
+            f.write("archive_mode = off\nhba_file = 'pg_hba.conf'\n" + settings)
         subprocess.run(["touch", pg.data + "/recovery.signal"], check=True, **as_pg_user())
         server = Process(pg.argv(), self.work + "/restored.log", cwd=pg.data, **as_pg_user())
         try:
@@ -87,6 +99,34 @@ class Archive:
         finally:
             pg.kill_leftovers()
             server.kill()
+
+
+class Repository(Archive):
+    """The same with pgBackRest as the user's own tool."""
+
+    def __init__(self, work):
+        self.program = ["pgbackrest", "--config=%s/pgbackrest.conf" % work, "--stanza=shop"]
+        super().__init__(work, "test ! -e ../cut && %s --pg1-path=$PWD archive-push %%p" % " ".join(self.program))
+        with open(work + "/pgbackrest.conf", "w") as f:
+            f.write(f"[global]\nrepo1-path={self.dir}\nlock-path={self.n0.dir}\nlog-level-file=off\nstart-fast=y\ncompress-type=lz4\n")
+
+    def run(self, *args):
+        subprocess.run(self.program + list(args), check=True, cwd="/", timeout=120, **as_pg_user())
+
+    def back_up(self):
+        n0 = self.n0
+        for command in ("stanza-create", "backup"):
+            self.run(f"--pg1-path={n0.dir}/data", f"--pg1-port={n0.pg}", f"--pg1-socket-path={n0.dir}", "--pg1-user=postgres", command)
+
+    def has(self, name):
+        return bool(glob.glob(f"{self.dir}/archive/shop/**/{name}*", recursive=True))
+
+    def restore_settings(self):
+        """pgBackRest writes restore_command itself, with the path of the directory. The server runs in a copy of it."""
+        self.run(f"--pg1-path={self.work}/backup", "restore")
+        auto_conf = pathlib.Path(self.work, "backup/postgresql.auto.conf")
+        auto_conf.write_text(auto_conf.read_text().replace(self.work + "/backup", self.work + "/restored/data"))
+        return ""
 
 
 def touch(m, name):
@@ -117,6 +157,18 @@ def test_a_restore_is_complete_without_restore_command_in_the_cluster(archive):
     a.write(a.n0)
     a.wait_for(GAP)
     assert a.restored_rows() == 1
+
+
+def test_a_plain_pgbackrest_restore_is_complete(work):
+    a = Repository(work)
+    try:
+        a.skip_timeline_2(archived=False)
+        reconnect(a.n0)
+        a.write(a.n0)
+        a.wait_for(GAP)
+        assert a.restored_rows() == 1
+    finally:
+        a.cluster.stop()
 
 
 def test_a_real_history_file_is_kept_and_an_old_gap_is_closed(archive):
