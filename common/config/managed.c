@@ -25,5 +25,7 @@ void managed_fill_raft(json_t *tree)
 		json_is_integer(json_object_get(known, "voters"))) {
 		json_object_set(raft, "partner_addrs", json_object_get(known, "partner_addrs"));
 		json_object_set(raft, "voters", json_object_get(known, "voters"));
+		if (json_is_true(json_object_get(known, "learner")))
+			json_object_set_new(raft, "learner", json_true());
 	}
 }

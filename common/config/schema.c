@@ -339,6 +339,7 @@ const struct schema_row schema_rows[] = {
 	OPT("raft.managed", BOOL, ABOUT(AGENT, "written by `pgregent init` and `join`: the partners are read from the DCS, and the node issues its own certificates ([nodes.md](nodes.md)). It replaces `partner_addrs` and `password`")),
 	OPT("raft.certificate_lifetime", NUMBER, .unit = "s", .min = CERTIFICATE_MIN_S, .max = CERTIFICATE_MAX_S, ABOUT(RELOAD, "with `managed`: how long this node's certificates are valid. They are renewed after half of that time", .by_default = DEFAULT_AS_TEXT(CERTIFICATE_DEFAULT_DAYS) "d")),
 	ALSO("raft.voters", INT, .old = true), /* set by managed_fill_raft() */
+	ALSO("raft.learner", BOOL, .old = true), /* the same */
 	OPT("raft.min_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),
 	OPT("raft.max_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),
 	OPT("raft.connection_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),

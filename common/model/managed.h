@@ -1,7 +1,8 @@
 /* What the configuration and the embedded etcd share about raft.managed. */
 #pragma once
 
-/* In raft.data_dir: {"partner_addrs": [HOST:PORT, ...], "voters": N}. pgregent-store writes it. */
+/* In raft.data_dir: {"partner_addrs": [HOST:PORT, ...], "voters": N, "learner": BOOL}.
+ * pgregent-store writes it. */
 #define RAFT_PARTNERS_FILE "partners.json"
 
 #define CERTIFICATE_DEFAULT_DAYS 90

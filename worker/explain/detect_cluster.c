@@ -147,6 +147,9 @@ static void detect_too_few_voters(struct explain *ex)
 				  : 0;
 	if (voters > 0 && voters < 3)
 		condition_holds(&ex->conditions, CONDITION_NO_AUTOMATIC_FAILOVER, .count = voters);
+	if (voters == 1 && json_is_true(json_path(ex->g->tree, "raft.learner")) &&
+		str_eq(ex->store->c->leader, ex->g->welcome.name))
+		condition_holds(&ex->conditions, CONDITION_PRIMARY_WITHOUT_VOTE, .count = 0);
 }
 
 void detect_cluster(struct explain *ex)

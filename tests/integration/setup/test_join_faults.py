@@ -122,6 +122,12 @@ def test_recovery_on_the_second_node(work):
         assert wait_cluster([second, first]) is second
         assert second.voters() == {"node2"} and token_in(first.ok("pgregent", "token"))
         wait_until(lambda: first.sql("SELECT count(*) FROM t") == "2", 30, "the first node has both rows", every=0.3)
+        for leader, warned in ((first, True), (second, False)):
+            wait_cluster([first, second])
+            leader.ok("pgregentctl", "switchover", "--candidate", leader.name, "--force")
+            wait_until(lambda w=warned: ("primary_without_vote" in second.run("pgregentctl", "status", "-f", "json").stdout) == w, 30,
+                       "status warns only of a primary without a vote", every=0.3)
+        assert wait_cluster([second, first]) is second
         # The only voting etcd is restarted without a wait for the node that is off, so the primary keeps its lease.
         first.power_off()
         wait_until(lambda: list(second.members()) == ["node2"], 60, "the member key of the first node expires", every=0.3)

@@ -174,7 +174,7 @@ enum err_code node_files_write(struct setup *s, struct err *err)
 	if (rc == ERR_OK)
 		rc = private_write_json(set->base, REGISTRY_FILE, s->registry, NULL, err);
 	if (rc == ERR_OK)
-		rc = registry_write_partners(set, s->registry, 1, NULL, err);
+		rc = registry_write_partners(set, s->registry, 1, !s->first, NULL, err);
 	if (rc == ERR_OK)
 		rc = authorities_write_files(set, s->authorities, s->registry, &unused, err);
 	become_caller();

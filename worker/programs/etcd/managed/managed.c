@@ -156,7 +156,8 @@ static void keep_members(struct node *n, const json_t *members)
 	if (!m->learner)
 		private_remove(n->set.base, LEARNER_FILE);
 	if ((m->learner && private_write(n->set.base, LEARNER_FILE, "", NULL, &err) != ERR_OK) ||
-		registry_write_partners(&n->set, m->registry, m->voters, &changed, &err) != ERR_OK)
+		registry_write_partners(
+			&n->set, m->registry, m->voters, m->learner, &changed, &err) != ERR_OK)
 		managed_warn(n, err.text);
 	if (changed) {
 		n->reload = true;

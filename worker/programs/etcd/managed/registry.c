@@ -234,9 +234,10 @@ bool registry_rotating(const json_t *registry)
 }
 
 enum err_code registry_write_partners(const struct raft_settings *s, const json_t *registry,
-	unsigned voters, bool *changed, struct err *err)
+	unsigned voters, bool learner, bool *changed, struct err *err)
 {
-	json_auto_t *doc = json_pack("{s:[],s:i}", "partner_addrs", "voters", (int)voters);
+	json_auto_t *doc = json_pack(
+		"{s:[],s:i,s:b}", "partner_addrs", "voters", (int)voters, "learner", learner);
 	const char *name;
 	json_t *node;
 	json_object_foreach(json_object_get(registry, "nodes"), name, node)

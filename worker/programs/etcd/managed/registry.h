@@ -55,4 +55,4 @@ const char *registry_behind(const json_t *registry);
 bool registry_rotating(const json_t *registry);
 /* Writes RAFT_PARTNERS_FILE, from which the agent's configuration takes the other nodes. */
 MUST_USE enum err_code registry_write_partners(const struct raft_settings *s,
-	const json_t *registry, unsigned voters, bool *changed, struct err *err);
+	const json_t *registry, unsigned voters, bool learner, bool *changed, struct err *err);
