@@ -38,6 +38,10 @@ bool detect_restore(struct explain *ex)
 	else if (r->phase == RESTORE_SWITCHING)
 		condition_holds(
 			&ex->conditions, CONDITION_RESTORE_STOPS_WRITES, .setting = target_of(r));
+	else if (cluster_unlocked(ex->store->c) && restore_part_of(ex->view) == RESTORE_PART_OLD &&
+		 cluster_member_peek(ex->store->c, r->data_member) == NULL)
+		condition_holds(&ex->conditions, CONDITION_RESTORE_WAITS_FOR_LEADER,
+			.member = r->data_member);
 	if (restore_kept_peek(ex->server) != NULL)
 		condition_holds(&ex->conditions, CONDITION_RESTORE_KEEPS_OLD_DATA,
 			.setting = restore_kept_peek(ex->server));

@@ -208,6 +208,7 @@ def test_the_restored_data_is_lost_before_it_has_served(backups):
     n1.start()
     wait_until(lambda: n1.status("/cluster")[0] == 200 and '"old"' in (b.c.store.get("members/n1") or ""), BOUND, "n1 waits for a leader")
     assert not os.path.exists(n1.dir + "/data/PG_VERSION")
+    wait_until(lambda: "a restore waits for n0" in b.ctl("status", status=None), BOUND, "status names the cause", 0.5)
     assert "The restore is possible" in b.ctl("restore", "--to", target, "--check")
     assert "The former primary is not among them" in b.ctl("restore", "--undo", "--force")
     assert b.wait_rows([1, 2], [n1]) is n1
