@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/model/managed.h"
 #include "common/core/clock.h"
 #include "common/core/duty.h"
 #include "common/core/str.h"
@@ -338,11 +339,15 @@ static void open_socket(struct ctl *c, const char *scope)
 	if (c->socket[0] != '\0' && scope == NULL)
 		return;
 	if (!find_socket(c, scope, name)) {
+		bool witness = access(WITNESS_CONFIG, F_OK) == 0;
 		dcs_list(list, sizeof(list));
 		fail("Can not find suitable configuration of distributed configuration "
 		     "store\nAvailable implementations: %s\nNo agent%s%s was found on "
-		     "this host either",
-			list, scope != NULL ? " of a cluster " : "", scope != NULL ? scope : "");
+		     "this host either%s",
+			list, scope != NULL ? " of a cluster " : "", scope != NULL ? scope : "",
+			witness ? "\nThis host is a witness: run pgregentctl on a data node, or "
+				  "pgregent nodes here"
+				: "");
 	}
 }
 

@@ -5,6 +5,9 @@
  * pgregent-store writes it. */
 #define RAFT_PARTNERS_FILE "partners.json"
 
+#define CONFIG_DIR     "/etc/pgregent"
+#define WITNESS_CONFIG CONFIG_DIR "/witness.yml"
+
 #define CERTIFICATE_DEFAULT_DAYS 90
 #define CERTIFICATE_MIN_S	 20
 #define CERTIFICATE_MAX_S	 315360000

@@ -218,7 +218,8 @@ static void switch_over(struct run *r, int64_t id)
 {
 	if (r->r.phase == RESTORE_PREPARING)
 		change(r, "switch", id);
-	printf("Stopping the primary, and switching to the restored data.\n");
+	printf("Stopping the primary, and switching to the %s.\n",
+		str_eq(r->r.target, RESTORE_UNDO) ? "data that was set aside" : "restored data");
 	wait_for(r, id, RESTORE_RESTORED);
 	show(r);
 	printf("The old data is kept on each member. `%s restore --undo` goes back to it, "

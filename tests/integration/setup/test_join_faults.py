@@ -77,6 +77,7 @@ def test_joins_at_once_and_a_witness(work):
         second.start("pgregent", CONFIG)
         witness.start("pgregent", "join", token, "--witness")
         wait_until(lambda: witness.voters() == {"node1", "node2", "twin"}, 90, "all three vote", every=0.5)
+        assert "This host is a witness" in witness.run("pgregentctl", "list").stderr
         assert wait_cluster([first, second]) is first and leader_key(first) == key
         assert os.listdir(witness.disk + "/var/lib/postgresql") == [] and "synchronous_mode" not in first.ok("pgregentctl", "show-config")
         create_application(first)

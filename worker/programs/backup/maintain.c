@@ -46,8 +46,7 @@ static void check_settings(struct job *j)
 		respond_with(j, "rival", text_json(PQgetvalue(rows, 0, 1)));
 	if (!str_eq(PQgetvalue(rows, 0, 0), "on"))
 		fail("archive_mode is %s until PostgreSQL is restarted: run pgregentctl restart "
-		     "CLUSTER "
-		     "--rolling",
+		     "with the cluster's name and --rolling",
 			PQgetvalue(rows, 0, 0));
 	PQclear(rows);
 	PQfinish(conn);

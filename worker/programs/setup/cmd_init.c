@@ -117,7 +117,11 @@ enum err_code command_init(struct setup *s, struct err *err)
 	if (s->o.from_backup != NULL)
 		printf("The agent restores the data with its roles; pgregentctl status shows when "
 		       "that has ended.\n\n");
-	else if (!s->o.adopt)
+	else if (s->o.adopt)
+		printf("The rules of the old pg_hba.conf stay in force. If they do not admit the "
+		       "applications' hosts, add one to postgresql.pg_hba with pgregentctl "
+		       "edit-config.\n\n");
+	else
 		printf("Create a role for it with: %s%s%screateuser -h %s -p %lld --pwprompt "
 		       "USER\n\n",
 			geteuid() == 0 ? "sudo -u " : "", geteuid() == 0 ? s->user : "",

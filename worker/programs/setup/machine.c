@@ -11,14 +11,14 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/model/managed.h"
 #include "common/config/program.h"
 #include "common/core/str.h"
 #include "worker/programs/etcd/known_bugs.h"
 #include "worker/programs/setup/setup.h"
 
-#define CONFIG_DIR "/etc/pgregent"
-#define MAJOR_MIN  10
-#define MAJOR_MAX  19
+#define MAJOR_MIN 10
+#define MAJOR_MAX 19
 
 const char *address_text(const char *host, int port)
 {
@@ -70,8 +70,8 @@ enum err_code machine_paths(struct setup *s, struct err *err)
 	bool creates = str_eq(o->command, "init") || str_eq(o->command, "join");
 	bool witness = creates ? o->witness
 			       : access(CONFIG_DIR "/pgregent.yml", F_OK) != 0 &&
-					 access(CONFIG_DIR "/witness.yml", F_OK) == 0;
-	const char *usual = witness ? CONFIG_DIR "/witness.yml" : CONFIG_DIR "/pgregent.yml";
+					 access(WITNESS_CONFIG, F_OK) == 0;
+	const char *usual = witness ? WITNESS_CONFIG : CONFIG_DIR "/pgregent.yml";
 	enum err_code rc = o->dir != NULL
 				   ? absolute(o->dir, "/pgregent.yml", s->config, err)
 				   : absolute(o->config ? o->config : usual, "", s->config, err);

@@ -261,7 +261,9 @@ enum err_code node_files_match(const struct setup *s, struct err *err)
 		return err_set(err, ERR_CONFLICT, 0,
 			"%s would have no effect: this machine is the node %s of cluster %s "
 			"already, "
-			"and %s is left as it is",
+			"and %s is left as it is. Edit its section backup (bootstrap_from.to is "
+			"the target of a restore that has not succeeded), then start or "
+			"reload the agent",
 			option_without_effect(s), s->name, s->node.scope, s->config);
 	if (s->first == (json_object_get(s->tree, "bootstrap") != NULL) &&
 		(o->cluster == NULL || str_eq(o->cluster, s->node.scope)) &&
