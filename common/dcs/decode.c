@@ -199,6 +199,8 @@ static void decode_status(struct cluster *c, const struct dcs_kv *kv, bool legac
 	decode_position_timeline(c, v);
 	int64_t tli = int_of(json_object_get(v, "timeline"));
 	c->status_timeline = tli > 0 && tli < UINT32_MAX ? tli : 0;
+	int64_t ttl = int_of(json_object_get(v, "failsafe_ttl"));
+	c->failsafe_ttl_ms = ttl > 0 && ttl <= INT32_MAX ? ttl * 1000 : 0;
 	json_auto_t *slots = unwrap(json_object_get(v, "slots"));
 	json_auto_t *retain = unwrap(json_object_get(v, "retain_slots"));
 	decode_slots(c, slots);

@@ -99,6 +99,8 @@ struct cluster {
 	/* The standby leader that wrote it; "" = a primary did. */
 	char last_lsn_standby[LIMIT_NAME];
 	int64_t status_timeline; /* highest number that a leader has taken (X80); 0 = not told */
+	int64_t failsafe_ttl_ms; /* the leader's ttl while failsafe mode is on (X13); 0 = not told
+				  */
 	struct slot_lsn *slots;	 /* owned */
 	unsigned slot_count;
 	char (*retain_slots)[LIMIT_SLOT_NAME]; /* owned */

@@ -28,7 +28,8 @@ race: lag is not looked at | worker/ha/race.c | if (with_lag && race_lagging(s, 
 race: a non-voter may be elected | worker/ha/race.c | if (s->sync_active && !s->quorum_active && !cluster_sync_matches(s->c, s->v->name)) | if (false)
 race: quorum votes are not counted | worker/ha/race_peers.c | if (!s->quorum_active || votes >= s->c->sync_quorum) | if (true)
 race: one vote less is enough | worker/ha/race_peers.c | votes >= s->c->sync_quorum | votes + 1 >= s->c->sync_quorum
-race: a failsafe promise is forgotten by a restart (X13) | worker/ha/failsafe.c | int64_t until_ms = s->m->started_ms + s->m->ttl_most_ms; | int64_t until_ms = 0;
+race: a lowered ttl shortens the wait after a start (X13) | worker/ha/failsafe.c | s->m->started_ms + longest_promise_ms(s); | s->m->started_ms + s->m->ttl_most_ms;
+race: a failsafe promise is forgotten by a restart (X13) | worker/ha/failsafe.c | int64_t until_ms = s->m->started_ms + longest_promise_ms(s); | int64_t until_ms = 0;
 race: whoever is not in /failsafe may be elected by hand (X16) | worker/ha/race.c | if (failsafe_excludes(s, s->v->name)) { | if (false) {
 leader: a late key is promoted on, whatever word was given (X17; X18 comes first) | worker/ha/leader.c | if (failsafe_word_forbids(s)) | if (false) | worker/ha/leader.c | bool decided = s->m->leader.lock_won && !promise_moved(s); | bool decided = !promise_moved(s);
 leader: a key that nobody decided on is promoted on (X18) | worker/ha/leader.c | bool decided = s->m->leader.lock_won && !promise_moved(s); | bool decided = !promise_moved(s);
@@ -174,6 +175,7 @@ race: the last leader is waited for without end (X81) | worker/ha/timeline.c | i
 ~ keeper: an adopted key is kept instead of released (X48) | worker/ha/keeper_rules.c | if (k->phase == KEEPER_ADOPTING && k->key_version == 0)@@NL@@			k->key_version = k->adopt_version; | 
 standby: a primary goes on in failsafe mode (F4) | worker/ha/failsafe.c | if (s->standby)@@NL@@		return standby_demote_cut_off(s); | 
 standby: a replica that is left behind never checks (F5) | worker/ha/replica.c | remote_moved_on(s) || left_behind(s) | remote_moved_on(s)
+standby: /failsafe loses a member of the old /sync (X93) | worker/ha/failsafe.c | if (standby_keeps_failsafe(s)) | if (false)
 standby: /sync of the old primary stays (X93) | worker/ha/leader.c | standby_drop_sync(s); | 
 standby: the old /history counts against the remote primary's data (X84) | worker/ha/history_key.c | if (!m->rewind.before_remote.noted) | if (true)
 upgrade: the old /history counts (X94) | worker/ha/major_upgrade.c | !upgraded(s)) | true)

@@ -378,6 +378,7 @@ static enum dcs_outcome on_plain(struct sim *s, struct sim_op *op)
 		c->last_lsn_timeline = op->lsn_tli;
 		memcpy(c->last_lsn_standby, op->lsn_standby, LIMIT_NAME);
 		c->status_timeline = op->taken;
+		c->failsafe_ttl_ms = op->failsafe_ttl_ms;
 		s->dcs.status_version = c->revision + 1;
 		break;
 	case DCS_SET_FAILSAFE:

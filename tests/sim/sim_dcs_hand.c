@@ -52,7 +52,7 @@ void dcs_lose_all(struct sim *s, bool sessions)
 	c->sync_voter_count = c->failsafe_count = c->history_count = 0;
 	c->sync_quorum = 0;
 	c->failsafe_present = c->history_present = c->history_valid = false;
-	c->status_timeline = 0;
+	c->status_timeline = c->failsafe_ttl_ms = 0;
 	c->failsafe_version = 0;
 	sim_log(s, -1, "store: every key is lost%s", sessions ? ", every lease, too" : "");
 	s->dcs.revoked_ms = s->now_ms;

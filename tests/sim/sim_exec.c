@@ -39,6 +39,12 @@ int64_t exec_taken_timeline(const struct sim *s, int node)
 	return n->pg.phase == PGP_PRIMARY && own > taken ? own : taken;
 }
 
+int64_t exec_failsafe_ttl_ms(struct sim *s, int node)
+{
+	const struct settings *set = worker_settings(s, node);
+	return set->failsafe_mode && !s->nodes[node].patroni ? set->ttl_ms : 0;
+}
+
 static void write_status(struct sim *s, int node, uint64_t lsn)
 {
 	struct sim_node *n = &s->nodes[node];
@@ -53,6 +59,7 @@ static void write_status(struct sim *s, int node, uint64_t lsn)
 		worker_settings(s, node)->standby_cluster)
 		snprintf(op->lsn_standby, sizeof(op->lsn_standby), "%s", sim_name(node));
 	op->taken = exec_taken_timeline(s, node);
+	op->failsafe_ttl_ms = exec_failsafe_ttl_ms(s, node);
 	submit(s, node, op, false);
 }
 

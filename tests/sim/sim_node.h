@@ -281,6 +281,7 @@ unsigned view_history(const struct sim *s, int node, struct history_row rows[SIM
 void exec_plan(struct sim *s, int node);
 void exec_answer(struct sim *s, int node, enum ha_outcome outcome, int64_t version);
 int64_t exec_taken_timeline(const struct sim *s, int node);
+int64_t exec_failsafe_ttl_ms(struct sim *s, int node);
 void exec_write_status(struct sim *s, int node);
 void exec_write_history(struct sim *s, int node);
 /* sim_store.c: requests of the worker to the store */

@@ -196,6 +196,7 @@ static int claim_timeline(struct sim *s, int node)
 		if (!op->lsn_tli && cluster_known_timeline(worker_cluster(n)) <= 1)
 			op->lsn_tli = 1;
 		op->taken = n->w.claimed_tli;
+		op->failsafe_ttl_ms = worker_cluster(n)->failsafe_ttl_ms;
 		t->claimed = HA_OUT_NONE;
 		store_submit(s, node, op,
 			(struct sim_request){ .use = REQ_CLAIM, .epoch = t->serial },
@@ -318,6 +319,7 @@ static void write_position(struct sim *s, int node, uint64_t lsn)
 	op->lsn = lsn;
 	op->lsn_tli = s->branches[s->nodes[node].pg.branch].tli;
 	op->taken = exec_taken_timeline(s, node);
+	op->failsafe_ttl_ms = exec_failsafe_ttl_ms(s, node);
 	w->task.position_until_ms = now + POSITION_MS;
 	store_submit(s, node, op,
 		(struct sim_request){ .use = REQ_POSITION, .epoch = w->task.serial },

@@ -114,12 +114,19 @@ bool failsafe_names_only_me(const struct step *s)
 	return map_counts(s) && s->c->failsafe_count == 1 && in_map(s, s->v->name);
 }
 
+/* ttl may have been lowered since the primary lost the DCS. /status still has the primary's. */
+static int64_t longest_promise_ms(const struct step *s)
+{
+	return s->c->failsafe_ttl_ms > s->m->ttl_most_ms ? s->c->failsafe_ttl_ms
+							 : s->m->ttl_most_ms;
+}
+
 /* X13: a word given to a failsafe round is remembered by the incarnation that gave it. For one ttl
  * after its start a member of the map acts as if it had given one: the primary may still stand on
  * it, out of everybody's sight (S1 l). A map of me alone asked nobody else. */
 bool failsafe_promise_forgotten(struct step *s)
 {
-	int64_t until_ms = s->m->started_ms + s->m->ttl_most_ms;
+	int64_t until_ms = s->m->started_ms + longest_promise_ms(s);
 	if (!map_counts(s) || s->v->now_ms >= until_ms)
 		return false;
 	if (!in_map(s, s->v->name) || s->c->failsafe_count == 1)
@@ -256,6 +263,8 @@ void failsafe_map_step(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	if (s->set->failsafe_mode) {
+		if (standby_keeps_failsafe(s))
+			return;
 		struct ha_action *a = plan_add(s, HA_WRITE_FAILSAFE);
 		a->write_failsafe.even_if_equal = asked_to_empty(s);
 		map_written(s);
@@ -293,6 +302,13 @@ static void name_unmapped(struct step *s, struct ha_action *a)
 	}
 }
 
+/* A raised ttl counts once it is in /status, where a member that restarts finds it (X13). */
+static int64_t round_ttl_ms(const struct step *s)
+{
+	int64_t published_ms = s->c->failsafe_ttl_ms;
+	return published_ms > 0 && published_ms < s->set->ttl_ms ? published_ms : s->set->ttl_ms;
+}
+
 /* J1. True = decided. */
 static bool failsafe_round(struct step *s)
 {
@@ -307,7 +323,7 @@ static bool failsafe_round(struct step *s)
 		s->v->now_ms - m->failsafe.round_ms < round_interval_ms(s))
 		return hold_by_failsafe(s);
 	m->failsafe.round_ms = s->v->now_ms;
-	m->failsafe.round_ttl_ms = s->set->ttl_ms;
+	m->failsafe.round_ttl_ms = round_ttl_ms(s);
 	struct ha_action *a = plan_add(s, HA_FAILSAFE_ROUND);
 	name_unmapped(s, a);
 	if (s->c->failsafe_count == 1 && a->name_count == 0) {

@@ -32,6 +32,19 @@ bool standby_demote_cut_off(struct step *s)
 	return plan_done(s, RULE_F4, "cannot be a real primary in a standby cluster");
 }
 
+/* While /sync of this cluster's last primary exists, only its members are elected after a promotion
+ * of the cluster. So /failsafe must not lose one of them whose member key has expired (X93, D9). */
+bool standby_keeps_failsafe(const struct step *s)
+{
+	for (unsigned i = 0; s->standby && i < s->c->failsafe_count; i++) {
+		const char *name = s->c->failsafe[i].name;
+		if (cluster_sync_matches(s->c, name) && !str_eq(name, s->v->name) &&
+			cluster_member_peek(s->c, name) == NULL)
+			return true;
+	}
+	return false;
+}
+
 /* /sync names the members that had every commit of this cluster's last primary. Once WAL comes from
  * the remote primary it is wrong, and after a promotion of the cluster it would keep the members
  * with the most WAL out of the leader race (X93). */

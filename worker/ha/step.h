@@ -345,8 +345,9 @@ bool pause_follow(struct step *s, bool have_target, bool *out_decided);
 /* standby.c */
 bool standby_demote(struct step *s, const char *reason);
 bool standby_demote_cut_off(struct step *s); /* the same while the DCS is unreachable */
-void standby_drop_sync(struct step *s);	     /* X93 */
-bool standby_target(const struct step *s);   /* the remote member is the one to follow */
+bool standby_keeps_failsafe(const struct step *s);
+void standby_drop_sync(struct step *s);	   /* X93 */
+bool standby_target(const struct step *s); /* the remote member is the one to follow */
 
 /* request_rules.c: N, O, shutdown */
 bool rule_shutdown(struct step *s);

@@ -68,6 +68,9 @@ bool keys_status(struct server *srv, uint64_t release_lsn, const struct pg_contr
 	if (json_array_size(retain) > 0)
 		json_object_set(o, "retain_slots", retain);
 	json_decref(retain);
+	/* A primary that is cut off does not learn of a lower ttl, so the others need its own. */
+	if (srv->g->set.failsafe_mode)
+		json_object_set_new(o, "failsafe_ttl", json_integer(srv->g->set.ttl_ms / 1000));
 	timeline_put(srv, o);
 	if (release_lsn == 0 && f->in_recovery && srv->g->set.standby_cluster)
 		timeline_put_standby_position(srv, o);

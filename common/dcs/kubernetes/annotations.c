@@ -17,7 +17,9 @@ static const struct row {
 } rows[] = {
 	{ "leader", KUBE_LEADER, .note = "leader" },
 	{ "status", KUBE_LEADER, NULL,
-		{ "optime", "slots", "retain_slots", "timeline", "optime_timeline" }, 6 },
+		{ "optime", "slots", "retain_slots", "timeline", "optime_timeline",
+			"failsafe_ttl" },
+		6 },
 	{ "failsafe", KUBE_LEADER, .note = "failsafe" },
 	{ "config", KUBE_CONFIG, .note = "config" },
 	{ "initialize", KUBE_CONFIG, .note = "initialize" },

@@ -73,6 +73,8 @@ def test_store_away_the_primary_goes_on(cluster):
     c = cluster
     n0 = c.leader()
     started = n0.sql("SELECT pg_postmaster_start_time()")
+    ttl = c.store.json("config")["ttl"]
+    wait_until(lambda: int(c.store.json("status").get("failsafe_ttl", 0)) == ttl, 15, "/status has the leader's ttl")
     with WriteProbe(c) as probe:
         acked(probe, 20)
         at, began = os.path.getsize(n0.log), time.monotonic()

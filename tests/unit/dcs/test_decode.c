@@ -125,6 +125,22 @@ static void test_position_timeline(void **state)
 	}
 }
 
+static void test_failsafe_ttl(void **state)
+{
+	(void)state;
+	static const struct {
+		const char *text;
+		int64_t ttl_ms;
+	} rows[] = { { "{\"failsafe_ttl\":60}", 60000 }, { "{\"failsafe_ttl\":\"60\"}", 60000 },
+		{ "{\"failsafe_ttl\":-1}", 0 }, { "{\"failsafe_ttl\":9223372036854775807}", 0 },
+		{ "{\"optime\":7}", 0 } };
+	for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+		struct cluster *c = one("status", rows[i].text);
+		assert_int_equal(c->failsafe_ttl_ms, rows[i].ttl_ms);
+		cluster_free(c);
+	}
+}
+
 static void test_position_of_a_standby_leader(void **state)
 {
 	(void)state;
@@ -408,6 +424,7 @@ int main(void)
 		cmocka_unit_test(test_member),
 		cmocka_unit_test(test_leader),
 		cmocka_unit_test(test_status),
+		cmocka_unit_test(test_failsafe_ttl),
 		cmocka_unit_test(test_position_of_a_standby_leader),
 		cmocka_unit_test(test_position_timeline),
 		cmocka_unit_test(test_failover),

@@ -31,13 +31,15 @@ static void keys_are_annotations(void **state)
 		{ "initialize", "", "{'initialize': ''}" },
 		{ "status", "{\"optime\":7,\"slots\":{\"a\":5},\"retain_slots\":[\"b\"]}",
 			"{'optime': '7', 'slots': '{\"a\":5}', 'retain_slots': '[\"b\"]', "
-			"'timeline': null, 'optime_timeline': null}" },
-		{ "status", "{\"optime\":7,\"timeline\":4,\"optime_timeline\":\"3:7\"}",
+			"'timeline': null, 'optime_timeline': null, 'failsafe_ttl': null}" },
+		{ "status",
+			"{\"optime\":7,\"timeline\":4,\"optime_timeline\":\"3:7\",\"failsafe_ttl\":"
+			"30}",
 			"{'optime': '7', 'slots': null, 'retain_slots': null, 'timeline': '4', "
-			"'optime_timeline': '3:7'}" },
+			"'optime_timeline': '3:7', 'failsafe_ttl': '30'}" },
 		{ "status", "{\"optime\":7}",
 			"{'optime': '7', 'slots': null, 'retain_slots': null, 'timeline': null, "
-			"'optime_timeline': null}" },
+			"'optime_timeline': null, 'failsafe_ttl': null}" },
 		{ "sync", "{\"leader\":\"a\",\"quorum\":1,\"sync_standby\":\"b,c\"}",
 			"{'leader': 'a', 'quorum': '1', 'sync_standby': 'b,c'}" },
 		{ "failover", "{}",

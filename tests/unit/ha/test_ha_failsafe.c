@@ -302,6 +302,64 @@ static void test_asked_once_more(void **state)
 	}
 }
 
+/* X13: ttl was lowered after the primary had lost the DCS, and this member has restarted since. */
+static void test_waits_for_the_ttl_of_the_primary(void **state)
+{
+	(void)state;
+	struct fx *f = with_map("a", "b", true);
+	fx_pg(f, 'R');
+	f->c.failsafe_ttl_ms = 2 * f->set.ttl_ms;
+	f->m.started_ms = f->v.now_ms - f->c.failsafe_ttl_ms + 1000;
+	fx_run(f);
+	assert_true(decided(f, "C5"));
+	f->v.now_ms += 1000;
+	fx_run(f);
+	assert_non_null(fx_find(f, HA_ACQUIRE));
+	free(f);
+}
+
+static void test_holds_for_the_published_ttl(void **state)
+{
+	(void)state;
+	static const struct {
+		int64_t published_ms, hold_ms;
+	} rows[] = { { 20000, 20000 }, { 60000, 30000 }, { 0, 30000 } };
+	for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+		struct fx *f = leader(true);
+		f->set.ttl_ms = 30000;
+		f->c.failsafe_ttl_ms = rows[i].published_ms;
+		fx_run(f);
+		cut_off(f);
+		const struct ha_action *hold = fx_find(f, HA_FAILSAFE_HOLD);
+		assert_non_null(hold);
+		assert_int_equal(hold->failsafe_hold.until_ms - f->v.now_ms, rows[i].hold_ms);
+		free(f);
+	}
+}
+
+/* X93: /sync of the cluster's last primary names a member whose key has expired. */
+static void test_standby_leader_keeps_members_of_sync(void **state)
+{
+	(void)state;
+	static const struct {
+		const char *sync_leader;
+		bool written;
+	} rows[] = { { "gone", false }, { "a", true }, { "", true } };
+	for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+		struct fx *f = with_map("a", "gone", true);
+		fx_pg(f, 'R');
+		fx_lock(f, LOCK_HELD);
+		f->set.standby_cluster = true;
+		FX_SET(f->set.standby_host, "remote");
+		FX_SET(f->v.following, HA_TARGET_REMOTE);
+		f->v.role = PG_ROLE_STANDBY_LEADER;
+		FX_SET(f->c.sync_leader, rows[i].sync_leader);
+		fx_run(f);
+		assert_int_equal(fx_find(f, HA_WRITE_FAILSAFE) != NULL, rows[i].written);
+		free(f);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -316,6 +374,9 @@ int main(void)
 		cmocka_unit_test(test_heir_of_nothing),
 		cmocka_unit_test(test_what_is_left),
 		cmocka_unit_test(test_asked_once_more),
+		cmocka_unit_test(test_waits_for_the_ttl_of_the_primary),
+		cmocka_unit_test(test_holds_for_the_published_ttl),
+		cmocka_unit_test(test_standby_leader_keeps_members_of_sync),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
