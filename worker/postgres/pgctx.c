@@ -24,6 +24,7 @@ void pgctx_init(struct pgctx *p, struct host *h, struct loop *loop)
 	p->state = PG_STATE_STOPPED;
 	pgc_init(&p->sql, loop, "worker");
 	pgc_init(&p->remote, loop, "leader");
+	pgc_init(&p->wake.conn, loop, "worker");
 }
 
 static void changed(struct pgctx *p)

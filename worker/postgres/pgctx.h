@@ -9,6 +9,7 @@
 #include "common/model/settings.h"
 #include "worker/base/supervisor_client.h"
 #include "worker/postgres/client/co_sql.h"
+#include "worker/postgres/operations/wake.h"
 
 /* Whom a standby follows. */
 struct pg_target {
@@ -74,6 +75,7 @@ struct pgctx {
 	/* connections of the sequences */
 	struct pgc sql;	   /* local, any database work of a sequence */
 	struct pgc remote; /* the leader */
+	struct postmaster_wake wake;
 	struct probe *probe;
 	/* what was written last */
 	struct pg_target target; /* of the last follow() */

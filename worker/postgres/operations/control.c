@@ -317,6 +317,7 @@ void seq_follow_step(struct co *co)
 			CO_RETURN(co, false, "%s", co->note);
 		}
 		pgctx_recovery_reloaded(p);
+		wake_for_walreceiver(p);
 		CO_RETURN(co, true, "reloaded");
 	}
 	if (!control_gone(p)) {
