@@ -1,8 +1,12 @@
 """Other PostgreSQL than Debian 12's: the life of a cluster on each version that tests/fetch/unpack-postgres.sh unpacked and PGREGENT_PG_VERSIONS
 names (`make test`: the one of the next Debian, `make integration-versions`: all)."""
+import contextlib
 import json
 import os
+import socket
+from concurrent.futures import ThreadPoolExecutor
 
+import psycopg2
 import pytest
 
 from cluster import Cluster
@@ -10,7 +14,7 @@ from ctl_rig import Ctl
 from faults import Writers, frozen, kill, nobody_streams, thawed
 from logical_slots import PLUGIN, consume, in_sync, log_of, slots
 from sync_key import promise, wait_promise
-from util import ROOT, wait_until
+from util import ROOT, freeze, wait_until
 
 VERSIONS = os.environ.get("PGREGENT_PG_VERSIONS", "17").split()
 # Known from that version on, or up to it; with a value that is not its default. Without a restart first.
@@ -222,3 +226,26 @@ def test_doctor_finds_a_short_idle_timeout_of_slots(make, version):
         findings = json.loads(Ctl(c).run("doctor", "-f", "json").stdout)["findings"]
         assert [f["what"] for f in findings if f["name"] == "slot_idle_timeout"] == (
             ["idle_replication_slot_timeout is 600 s, and member_slots_ttl is 1800 s"] if short and version >= 18 else [])
+
+
+@pytest.mark.parametrize("version", VERSIONS, indirect=True)
+def test_a_restart_ends_a_process_that_outlives_the_shutdown_checkpoint(make, version):
+    """From 18 on that is an I/O worker. Earlier postmasters wait for a client that connects during the shutdown and sends nothing."""
+    n0 = make(n=1, postgresql={"parameters": {"authentication_timeout": "10min"}}).members[0]
+    io_workers = [pid for pid, in n0.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'io worker'")]
+    assert bool(io_workers) == (version >= 18)
+    session = psycopg2.connect(host="127.0.0.1", port=n0.pg, user="postgres", dbname="postgres")
+    with contextlib.closing(session), socket.socket() as client, ThreadPoolExecutor(1) as pool:
+        backend, postmaster = session.get_backend_pid(), n0.postmaster()
+        freeze(backend)  # The shutdown checkpoint waits until the obstacle is in place.
+        restart = pool.submit(n0.status, "/restart", "POST", {}, 60)
+        wait_until(lambda: "received fast shutdown request" in n0.proc.text(), 30, "the shutdown begins")
+        if io_workers:
+            freeze(io_workers[-1])
+        else:
+            client.connect(("127.0.0.1", n0.pg))
+            wait_until(lambda: n0.try_sql("SELECT 1") is None, 10, "a later connection is refused, so this one was accepted")
+        thawed([backend])
+        code, text = restart.result()
+    assert code == 200 and n0.postmaster() != postmaster, text
+    assert "rule=X99" in n0.proc.text() and "automatic recovery in progress" not in n0.proc.text()

@@ -312,6 +312,34 @@ def test_a_promotion_that_waits_for_a_recovery_conflict(make):
         assert c.wait_leader(60) is n2 and n2.sql("SELECT v FROM probe") == [(1,)]
 
 
+def test_a_promotion_whose_replay_advances_too_slowly(make):
+    """A reader on n1 locks many tables and releases two a second. The WAL truncates these tables in the same order."""
+    tables = ["slow%d" % i for i in range(150)]
+    parameters = {**SETTINGS["postgresql"]["parameters"], "max_standby_streaming_delay": -1}
+    c = started(make, ttl=20, primary_start_timeout=6, postgresql={"parameters": parameters})
+    n0, n1, n2 = c.members
+    n0.sql(";".join("CREATE TABLE %s()" % name for name in tables))
+    wait_until(lambda: n1.try_sql("SELECT count(*) FROM " + tables[-1]), 20, "n1 has the tables")
+    with contextlib.closing(psycopg2.connect(host="127.0.0.1", port=n1.pg, user="postgres", dbname="postgres")) as reader:
+        cursor = reader.cursor()
+        for name in reversed(tables):
+            cursor.execute("SAVEPOINT %s; SELECT FROM %s" % (name, name))
+        n0.sql("".join("TRUNCATE %s;" % name for name in tables) + "INSERT INTO probe VALUES (1, 'acknowledged')")
+        end = n0.sql("SELECT pg_current_wal_flush_lsn()::text")[0][0]
+        for m in (n1, n2):
+            wait_until(lambda m=m: m.sql("SELECT pg_last_wal_receive_lsn() >= '%s'" % end) == [(True,)], 20, m.name + " has the WAL")
+        n0.kill_all()
+        c.store.delete("leader")
+
+        def gave_way():
+            with contextlib.suppress(psycopg2.Error):
+                cursor.execute("ROLLBACK TO " + tables.pop(0))
+            return "could not finish the promotion" in n1.proc.text()
+        wait_until(gave_way, 60, "n1 gives way", every=0.5)
+    assert "could not finish the promotion: PostgreSQL has been in recovery" in n1.proc.text()
+    assert c.wait_leader(60) is n2 and n2.sql("SELECT v FROM probe") == [(1,)]
+
+
 @pytest.mark.parametrize("mode", [True, "quorum"])
 def test_the_only_synchronous_standby_acknowledges_nothing(make, mode):
     c = started(make, n=2, synchronous_mode=mode)
