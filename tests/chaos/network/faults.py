@@ -17,6 +17,7 @@ WEIGHTS = {"isolation": 3, "one_direction": 2, "bridge": 2, "port": 5, "loss": 2
            "dcs_outage": 1, "power_cut_and_dcs_outage": 1, "blackout": 0.5}
 NO_STANDBY = "the leader has no reliable connection to any standby"
 NO_MAJORITY = "the DCS has no majority"
+FAILSAFE_WAIT = "in failsafe mode the former leader waits for one ttl after its boot"
 DCS_BACK_S = 60
 HOLD_BOUNDS = 4  # the DCS may elect again and again for as long as a fault lasts
 
@@ -140,8 +141,11 @@ class Fault:
         return f"link of {self.name(self.host)} {times} times down for {down_s:.1f} s and up for {up_s:.1f} s"
 
     def power_cut(self) -> str:
+        begin = time.monotonic()
         self.host.power_off()
         self.hold()
+        if self.setup.failsafe and self.short_s and self.host is self.leader:
+            self.excused.append(Span(begin, time.monotonic(), FAILSAFE_WAIT))
         self.host.power_on()
         return f"power cut of {self.name(self.host)}"
 
