@@ -165,7 +165,9 @@ static co_fn next_step(struct pool *pool, int64_t now_ms)
 		return pool_pause_step;
 	if (reloads)
 		return pool_reload_step;
-	if (paused && !pool_must_wait(pool))
+	/* A notice is also withdrawn when its server has stopped, which the check may not have
+	 * found yet. A login to that server would fail, and PgBouncer would disconnect clients. */
+	if (paused && !pool_must_wait(pool) && !pool->route.in_doubt)
 		return pool_resume_step;
 	if (pool->route.usable)
 		record_server(pool);

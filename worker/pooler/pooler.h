@@ -31,6 +31,7 @@ struct pool_server {
 struct route {
 	bool known;		   /* a check has ended, or there is nothing to check */
 	bool usable;		   /* `server` accepts this pool's clients */
+	bool in_doubt;		   /* a check of `server` is in progress, or due at once */
 	struct pool_server server; /* the last one that did */
 	char why_not[300];	   /* it is not usable */
 	char login_error[300];	   /* the server runs, and refuses the pooler's role */

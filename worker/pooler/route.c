@@ -323,6 +323,9 @@ static void on_checked(
 		check_in(pool, 0);
 		return;
 	}
+	if (r->in_doubt && pool->process.paused_until_ms != 0)
+		pool_wake(pool);
+	r->in_doubt = false;
 	if (f == PGC_REFUSED && leader_is_better(pool)) {
 		replica_refused(pool, text);
 		check_in(pool, CHECK_MS);
@@ -376,6 +379,7 @@ static void check(struct loop *l, void *arg)
 	(void)l;
 	if (!pool_wanted(pool) || r->checked.member[0] == '\0' || pgc_busy(&r->conn))
 		return;
+	r->in_doubt = same_server(&r->server, &r->checked);
 	if ((r->conn.state == PGC_CLOSED && !set_parameters(pool)) ||
 		pgc_exec(&r->conn, check_sql, NULL, 0, clock_boot_ms() + CHECK_TIMEOUT_MS,
 			on_checked, pool, &err) != ERR_OK)
@@ -384,7 +388,9 @@ static void check(struct loop *l, void *arg)
 
 static void on_connection_lost(void *arg)
 {
-	check_in(arg, 0);
+	struct pool *pool = arg;
+	pool->route.in_doubt = true;
+	check_in(pool, 0);
 }
 
 void route_init(struct pool *pool)

@@ -8,6 +8,7 @@ import pytest
 
 import poolers
 from ctl_rig import Ctl
+from incidents import frozen
 from poolers import BOUND, Load, ask, connect, wait_settled
 from util import alive, freeze, wait_until
 
@@ -55,6 +56,22 @@ def test_pooler_keeps_its_clients_through_helpers_and_upgrade(build):
     os.kill(pids[0], signal.SIGKILL)
     wait_until(lambda: member.pgbouncer() not in (None, pids[0]) and poolers.refusal(member.write_port) is None, BOUND, "a new PgBouncer")
     assert len(member.events("pooler_exited")) == 1
+
+
+def test_pooler_stays_paused_until_it_knows_whether_the_server_has_stopped(build):
+    """The former leader ends the pause when it has stopped, which can be before a pooler's next check has failed."""
+    member = build(n=1, section={"read_listen": None}).members[0]
+    (check,), = member.sql("SELECT pid FROM pg_stat_activity WHERE application_name = 'pgregent pooler check'")
+    with contextlib.closing(connect(member.write_port)) as client:
+        pause(member, 1)
+        resumed = len(member.events("pooler_resumed"))
+        with frozen(member.postmaster()):
+            os.kill(check, signal.SIGTERM)
+            wait_until(lambda: not alive(check), BOUND, "the connection of the check has ended")
+            assert member.status("/pgregent/pooler", "POST", {**NOTICE, "action": "resume"})[0] == 200
+            wait_until(lambda: member.condition("pooler_without_server"), BOUND, "the check has failed")
+            assert len(member.events("pooler_resumed")) == resumed
+        assert ask(client, "SELECT 1") == [(1,)]
 
 
 def test_pooler_pause_ends_whatever_dies(build):
