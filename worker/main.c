@@ -50,6 +50,7 @@ static void after_turn(struct loop *l, void *arg)
 	pooler_follow(&w->pooler);
 	citus_follow(w->server.citus, w->server.task == TASK_PROMOTE);
 	saved_follow(&w->explain);
+	postponed_follow(w);
 	stale_publish(&w->g);
 }
 
@@ -70,7 +71,7 @@ static void on_stale(bool page, bool member, void *arg)
 	struct worker *w = arg;
 	if (page)
 		publish_page(&w->publish);
-	if (member)
+	if (member && !postponed_member_key(w))
 		publish_member(&w->publish);
 }
 

@@ -132,6 +132,8 @@ static void advance(struct worker *w)
 		return;
 	}
 	if (!w->g.wake.facts_in) {
+		if (w->mem.cycle.awaiting == AWAIT_NONE && postponed_cycle(w))
+			return;
 		wake_gather(&w->g);
 		observe_ask(&w->server);
 		w->gather_until_ms = now_ms + (w->g.wake.sql_due ? GATHER_SQL_MS : GATHER_FILES_MS);

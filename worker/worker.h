@@ -8,11 +8,18 @@
 #include "worker/base/base.h"
 #include "worker/checks/checks.h"
 #include "worker/explain/explain.h"
+#include "worker/ha/postpone.h"
 #include "worker/peers/peers.h"
 #include "worker/publish/publish.h"
 #include "worker/requests/requests.h"
 #include "worker/server/server.h"
 #include "worker/store/store.h"
+
+struct postponed {
+	struct postpone state;
+	bool member_key_due, cycle_due; /* were asked for while they were postponed */
+	struct loop_timer timer;
+};
 
 struct worker {
 	struct worker_base g;
@@ -33,6 +40,7 @@ struct worker {
 	int64_t view_at_ms;	 /* when the view of the running cycle was taken */
 
 	struct ha_view view; /* view_build.c */
+	struct postponed postponed;
 
 	/* execute.c */
 	uint64_t await_id; /* of the store operation that is awaited */
@@ -52,6 +60,11 @@ MUST_USE enum err_code inbox_open_citus(struct worker *w, struct err *err); /* a
 
 void turn_init(struct worker *w);
 void turn_start(struct worker *w); /* the first cycle begins */
+
+/* True: not now. postponed_follow(), after each turn of the loop, asks for it again in time. */
+bool postponed_member_key(struct worker *w);
+bool postponed_cycle(struct worker *w);
+void postponed_follow(struct worker *w);
 
 void view_build(struct worker *w);
 void view_snapshot(struct worker *w); /* there is a new one */

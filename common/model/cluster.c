@@ -177,3 +177,9 @@ bool cluster_scope_same(const char *a, const char *b)
 	b = last_part(b, &b_len);
 	return a_len == b_len && memcmp(a, b, a_len) == 0;
 }
+
+bool member_reports_leading(const struct member *m)
+{
+	return m != NULL && (str_eq(m->role, "primary") || str_eq(m->role, "master") ||
+				    str_eq(m->role, "standby_leader"));
+}

@@ -163,6 +163,8 @@ const struct member *cluster_member_peek(
 	const struct cluster *c, const char *name); /* NULL = none */
 const struct member *cluster_leader_peek(
 	const struct cluster *c); /* member entry of the leader, or NULL */
+/* Its key gives the role of a primary or standby leader. m may be NULL. */
+bool member_reports_leading(const struct member *m);
 /* Whose replication slots are kept, and by whom: other names, other nostream or
  * replicatefrom tags. Positions and states may differ. */
 bool cluster_members_differ(const struct cluster *a, const struct cluster *b);

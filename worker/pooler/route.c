@@ -32,9 +32,7 @@ static bool leads(const struct cluster *c, const char *member)
 
 static bool says_it_leads(const struct member *m)
 {
-	return m != NULL && str_eq(m->state, "running") &&
-	       (str_eq(m->role, "primary") || str_eq(m->role, "master") ||
-		       str_eq(m->role, "standby_leader"));
+	return member_reports_leading(m) && str_eq(m->state, "running");
 }
 
 /* NULL: the present choice stays. In maintenance mode a primary may run without a leader key. */

@@ -102,9 +102,7 @@ static bool leader_is_going(const struct cluster *c)
 /* A client that gets "Successfully switched over" sends its first write at once. */
 static bool leader_serves(const struct cluster *c)
 {
-	const struct member *m = cluster_member_peek(c, c->leader);
-	return m != NULL && (str_eq(m->role, "primary") || str_eq(m->role, "master") ||
-				    str_eq(m->role, "standby_leader"));
+	return member_reports_leading(cluster_member_peek(c, c->leader));
 }
 
 /* The leader has removed the request. If candidates lack a logical slot, that is why (X115). */

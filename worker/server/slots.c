@@ -46,6 +46,12 @@ struct slots_work *slots_new(struct server *srv)
 	return k;
 }
 
+void slots_disconnect(struct server *srv)
+{
+	if (!pgc_busy(&srv->slots->conn))
+		pgc_close(&srv->slots->conn);
+}
+
 static bool leads(const struct server *srv)
 {
 	return srv->pg.role == PG_ROLE_PRIMARY || srv->pg.role == PG_ROLE_PROMOTED ||

@@ -8,6 +8,7 @@ void slots_sync(struct server *srv);
 struct slots_in slots_input(const struct server *srv);
 void slots_sync_again(struct server *srv); /* when a change of ours has been looked at */
 void slots_look_again(struct server *srv); /* there was one */
+void slots_disconnect(struct server *srv); /* if idle; the next change connects again */
 void slots_feedback(struct server *srv);   /* hot_standby_feedback is forced on, or no more */
 void slots_said_leader(struct server *srv, const json_t *slots); /* with its failsafe word */
 void slots_said_member(struct server *srv, const char *member, int64_t lsn); /* answer to ours */

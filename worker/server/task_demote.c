@@ -14,6 +14,7 @@
 #include "worker/postgres/operations/control.h"
 #include "worker/server/keys.h"
 #include "worker/server/observe.h"
+#include "worker/server/slots.h"
 #include "worker/store/keeper.h"
 
 #define POSITION_MS	300 /* for the write of the last position */
@@ -335,6 +336,12 @@ struct co *demote_prepare(struct server *srv, const struct task_order *o)
 	d->hold_policy = !switchover		  ? HOLD_PROCEED
 			 : c->failover_terminates ? HOLD_TERMINATE
 						  : HOLD_REFUSE;
+	/* A fast shutdown waits for each backend to exit. These two exit during the CHECKPOINT,
+	 * while commits are still accepted. */
+	if (switchover) {
+		slots_disconnect(srv);
+		probe_disconnect(&srv->probe);
+	}
 	d->request_version = c->failover_version;
 	d->hand.begun = d->hand.ended = false;
 	memcpy(d->names, o->names, sizeof(d->names));

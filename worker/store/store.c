@@ -9,8 +9,11 @@
 #include "common/core/str.h"
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/model/defaults.h"
+#include "worker/ha/postpone.h"
 #include "worker/store/keeper.h"
 #include "worker/store/lineage.h"
+
+#define RELEASE_FOLLOWS_MS 50
 
 static void on_store_timer(struct loop *l, void *arg);
 
@@ -149,6 +152,24 @@ static void take_snapshot(struct store *st, struct cluster *c)
 	st->up->settled(st->arg);
 }
 
+static void on_status_timer(struct loop *l, void *arg)
+{
+	struct store *st = arg;
+	(void)l;
+	turn_want(st->g, "store changed");
+}
+
+/* In a switchover the leader key is released just after the last write of /status. An HA cycle
+ * for that write would still be running then, and delay the one that takes the key. */
+static void on_new_status(struct store *st)
+{
+	if (!postpone_switchover_due(st->c, clock_wall_us()))
+		turn_want(st->g, "store changed");
+	else if (st->status_timer.at_ms == 0)
+		loop_timer_set(&st->g->loop, &st->status_timer,
+			clock_boot_ms() + RELEASE_FOLLOWS_MS, on_status_timer, st);
+}
+
 static void on_watch(const struct dcs_watch_event *ev, void *arg)
 {
 	struct store *st = arg;
@@ -170,8 +191,10 @@ static void on_watch(const struct dcs_watch_event *ev, void *arg)
 	bool i_lead = str_eq(st->c->leader, st->g->welcome.name);
 	if (first || others || ev->leader_changed || ev->config_changed || ev->failover_changed ||
 		ev->sync_changed || was_unlocked != cluster_unlocked(st->c) ||
-		(ev->status_changed && !i_lead) || (ev->members_changed && st->wants_members))
+		(ev->members_changed && st->wants_members))
 		turn_want(st->g, "store changed");
+	else if (ev->status_changed && !i_lead)
+		on_new_status(st);
 	stale_page(st->g);
 }
 

@@ -46,7 +46,7 @@ struct store {
 	int64_t word_ms; /* it counts from then on; 0 = there was none */
 
 	/* does it answer? */
-	struct loop_timer timer;
+	struct loop_timer timer, status_timer;
 	int64_t failing_ms; /* first unanswered operation in a row; 0 = answers */
 	int64_t ok_ms;	    /* last time that an operation was answered, or the watch alive */
 	uint32_t refused;   /* kinds of operations, a bit each, whose refusal was told */

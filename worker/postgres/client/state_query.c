@@ -179,6 +179,12 @@ static bool identify(struct probe *p)
 		       on_identity, p, &err) == ERR_OK;
 }
 
+void probe_disconnect(struct probe *p)
+{
+	if (!p->pending)
+		pgc_close(&p->conn);
+}
+
 bool probe_runs(const struct probe *p)
 {
 	return p->facts.valid || p->facts.refused;

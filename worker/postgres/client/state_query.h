@@ -63,6 +63,7 @@ void probe_set_generation(struct probe *p, uint64_t generation);
 bool probe_runs(const struct probe *p);
 /* Ask now; while a query is out, ask again when it ends. */
 void probe_ask(struct probe *p);
+void probe_disconnect(struct probe *p); /* if idle; the next query connects again */
 /* The standby has not streamed since its start, and the end of its WAL is unknown or passed. */
 bool probe_needs_wal_end(const struct probe *p);
 /* The next query adds it to its result. */

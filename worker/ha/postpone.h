@@ -1,0 +1,37 @@
+/* What a member postpones while clients wait for a switchover. Each write of a member key delays
+ * the DCS writes of the switchover, and starts HA cycles and queries on all members. The HA rules
+ * cope with a late cycle or write in any case, so no guarantee depends on this. Pure. */
+#pragma once
+#include "common/model/cluster.h"
+
+#define POSTPONE_MS 300 /* at most, in each phase of a request */
+
+enum postpone_phase {
+	POSTPONE_NONE,
+	POSTPONE_PREPARING, /* the leader runs the CHECKPOINT, and has the poolers paused */
+	POSTPONE_CHANGING,  /* from the stop of the leader until the promotion has ended */
+};
+
+struct postpone_facts {
+	const struct cluster *c;
+	const char *name; /* of this member */
+	int64_t now_ms, wall_us;
+	bool demoting;
+	bool stop_signalled; /* the postmaster has got the signal to stop, or has exited */
+	bool stopping;	     /* the state that the member key would show */
+	bool idle_standby;   /* a replica or a demoted leader, without a task */
+	bool serves;	     /* PostgreSQL runs as primary or standby leader */
+	bool synchronous;
+	bool urgent; /* the agent is shutting down, or the lease is lost */
+};
+
+struct postpone {
+	int64_t request_version; /* of /failover */
+	enum postpone_phase phase;
+	int64_t until_ms; /* 0 = nothing is postponed */
+	char former_leader[LIMIT_NAME];
+	bool member_key, cycle; /* what is postponed now */
+};
+
+bool postpone_switchover_due(const struct cluster *c, int64_t wall_us);
+void postpone_update(struct postpone *p, const struct postpone_facts *f);
