@@ -173,7 +173,8 @@ bench-citus: deps-install ## pauses and errors in switchovers of Citus workers, 
 bench-pg-upgrade: deps-install ## the pause of a major upgrade, and --back; FROM=17 TO=18 ROWS=1000
 	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pg17.ready $(DEBS)/pg18.ready
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/pg_upgrade_bench.py $(if $(FROM),--old $(FROM)) $(if $(TO),--new $(TO)) $(if $(ROWS),--rows $(ROWS))
-bench-pg-upgrade-faults: deps-install ## each fault in each phase of a major upgrade; about 20 minutes
+bench-pg-upgrade-faults: deps-install ## each fault in each phase of a major upgrade; as root, about 20 minutes
+	@tests/deps-install.sh nftables
 	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pg17.ready
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/pg_upgrade_faults.py
 .PHONY: bench-pg-upgrade bench-pg-upgrade-faults

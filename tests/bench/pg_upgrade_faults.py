@@ -1,29 +1,59 @@
 #!/usr/bin/python3
 """One fault in one phase of a major upgrade, for each pair, on a new cluster of three with synchronous replication: the version in which it
-ends, and the time from the end of the fault to a commit. The exit status is 1 if that takes over 30 s, or a commit is lost."""
+ends, and the time from the end of the fault to a commit. The exit status is 1 if that takes over 30 s, or a commit is lost. Needs root."""
 import argparse
 import concurrent.futures
 import contextlib
 import os
 import shutil
+import subprocess
 import sys
 import tempfile
 import time
+from typing import Iterator
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "integration", "lib"))
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
 import stores  # noqa: E402
 from backup_rig import kill_node  # noqa: E402
-from cluster import WriteProbe  # noqa: E402
+from cluster import Cluster, WriteProbe  # noqa: E402
 from faults import kill, through_proxies  # noqa: E402
+from own_network import own_network  # noqa: E402
 from pg_upgrade_rig import BOUND, PlacedMember, Upgrade  # noqa: E402
-from util import descendants, give_to_pg_user, processes_with, wait_until  # noqa: E402
+from util import as_pg_user, descendants, give_to_pg_user, processes_with, wait_until  # noqa: E402
 
 BOUND_S = 30
 # The program that is held in each of these phases. pg_upgrade is held after it has linked the files.
 HELD = {"preparing": "initdb", "dumping": "pg_dumpall", "restoring": "pg_restore", "linked": "pg_upgrade"}
 PHASES = [*HELD, "upgraded", "finishing", "reverting"]
-FAULTS = ["supervisor", "helpers", "postgres", "cut", "power", "replica-cut", "replica-power"]
+FAULTS = ["supervisor", "helpers", "postgres", "cut", "isolation", "power", "replica-cut", "replica-isolation", "replica-power"]
+FIRST_GID = 61000
+
+
+class MarkedMember(PlacedMember):
+    """Its processes have a group of their own, by which nftables tells its connections from those of the other members."""
+
+    def __init__(self, cluster: Cluster, name: str) -> None:
+        super().__init__(cluster, name)
+        user, self.gid = as_pg_user(), FIRST_GID + int(name[1:])
+        self.prefix = ["setpriv", "--reuid=%d" % user["user"], "--regid=%d" % self.gid, "--groups=%d" % user["group"]]
+
+
+@contextlib.contextmanager
+def cut_from_members(m: MarkedMember) -> Iterator[None]:
+    """The writers still reach every member, like applications on its own host."""
+    pairs = [pair for other in m.cluster.others(m) for pair in ((m, other), (other, m))]
+    rules = ["meta skgid %d tcp dport { %d, %d } ct mark set 1" % (client.gid, server.pg, server.rest) for client, server in pairs]
+    # Packets are dropped on input, so that the sender gets no error.
+    table = ("table inet cut { chain output { type filter hook output priority 0; %s; }; "
+             "chain input { type filter hook input priority 0; ct mark 1 counter drop; }; }" % "; ".join(rules))
+    subprocess.run(["nft", "-f", "-"], input=table, text=True, check=True, timeout=BOUND)
+    try:
+        yield
+        listed = subprocess.run(["nft", "list", "table", "inet", "cut"], capture_output=True, text=True, check=True, timeout=BOUND).stdout
+        assert "packets 0 " not in listed, "no packet was dropped"
+    finally:
+        subprocess.run(["nft", "delete", "table", "inet", "cut"], check=True, timeout=BOUND)
 
 
 def reach(u: Upgrade, phase: str) -> None:
@@ -48,7 +78,7 @@ def kill_all_of(pids: set[int]) -> None:
             kill(pid)
 
 
-def inject(u: Upgrade, m: PlacedMember, fault: str) -> None:
+def inject(u: Upgrade, m: MarkedMember, fault: str) -> None:
     """Returns when the fault has ended. A node stays away until its member key has expired."""
     helpers = {m.helper(name) for name in ("deadman", "worker", "files", "api")} - {None}
     if fault == "helpers":
@@ -59,6 +89,9 @@ def inject(u: Upgrade, m: PlacedMember, fault: str) -> None:
         kill(m.proc.pid)
         m.proc.wait(BOUND)
         m.start()
+    elif fault == "isolation":
+        with cut_from_members(m):
+            inject(u, m, "cut")
     else:
         proxy = u.c.store.proxies[m.name]
         proxy.cut("mute") if fault == "cut" else kill_node(m)
@@ -86,10 +119,11 @@ def outcome(u: Upgrade, writers: WriteProbe, phase: str, ended: float) -> tuple[
     return result, resumed - ended, len(writers.missing_on(leader))
 
 
+@own_network()
 def run(phase: str, fault: str) -> bool:
     work = tempfile.mkdtemp(prefix="pgregent-bench.")
     give_to_pg_user(work)
-    u = Upgrade(work, store=through_proxies(stores.new(work)), synchronous_mode=True)
+    u = Upgrade(work, member=MarkedMember, store=through_proxies(stores.new(work)), synchronous_mode=True)
     # The replica that matters is the one that follows, and after --finish or --back the kept one.
     victim = u.c.members[0 if not fault.startswith("replica-") else 2 if phase in ("finishing", "reverting") else 1]
     try:

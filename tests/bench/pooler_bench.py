@@ -82,6 +82,10 @@ def planned(options: argparse.Namespace) -> bool:
                 longest[kind].append(max(s.ended - s.sent for s in load.statements[first:]) * 1000)
                 silences[kind].append(longest_silence(load.statements[first:]) * 1000)
         lost, repeated = load.lost_and_repeated(wait_settled(cluster))
+        # An error is too rare to be found again without the logs.
+        options.keep |= bool(load.errors() or lost or repeated)
+        for s in [s for s in load.statements if s.error][:10]:
+            print("    at %s: %s" % (datetime.datetime.fromtimestamp(s.ended + time.time() - time.monotonic()), " ".join(s.error.split())))
     for kind, times in longest.items():
         if times:
             print("%3d of kind %-10s longest statement: %s; no statement returns: %s" % (len(times), kind, spread(times), spread(silences[kind])))
