@@ -12,6 +12,10 @@
  * that is longer ends it, and the keys are read as they are now. */
 #define ETCD_AT_ONCE_MAX (4 * 1024 * 1024)
 
+/* From the start until etcd's members are listed. The first read of the keys goes ahead, but until
+ * the list is known, the loss of the one configured host cannot be survived. */
+#define ETCD_FIRST_LIST_MS 100
+
 struct etcd_client;
 
 /* One request under way. The struct that an interface has for it begins with this one. */

@@ -237,5 +237,6 @@ static void on_timer(struct loop *l, void *arg)
 void etcd2_machines_start(struct etcd2 *e)
 {
 	if (!e->l.short_lived)
-		loop_timer_set(e->l.loop, &e->machines_timer, clock_boot_ms() + 1000, on_timer, e);
+		loop_timer_set(e->l.loop, &e->machines_timer, clock_boot_ms() + ETCD_FIRST_LIST_MS,
+			on_timer, e);
 }

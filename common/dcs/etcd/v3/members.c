@@ -245,7 +245,8 @@ static void on_timer(struct loop *l, void *arg)
 void etcd_topology_start(struct etcd3 *e)
 {
 	if (!e->l.short_lived)
-		loop_timer_set(e->l.loop, &e->topology_timer, clock_boot_ms() + 1000, on_timer, e);
+		loop_timer_set(e->l.loop, &e->topology_timer, clock_boot_ms() + ETCD_FIRST_LIST_MS,
+			on_timer, e);
 }
 
 void etcd_refresh_topology(struct dcs_layer *l)
