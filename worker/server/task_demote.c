@@ -105,7 +105,9 @@ static void release_key(struct seq_hand *h)
 	struct server *srv = h->d->srv;
 	/* The last position may still be on its way: its answer is not that of the release. */
 	store_on_position(srv->store, NULL, NULL);
-	stale_publish(srv->g); /* what we are now stands there before the key is free */
+	/* Health checks show the demotion before the leader key is free. In a switchover the member
+	 * key follows later (worker/ha/postpone.h). */
+	stale_publish(srv->g);
 	h->ticket = co_ticket(&h->co);
 	if (keeper_lock(&srv->store->keeper, clock_boot_ms()) == LOCK_NONE) {
 		co_wake(&h->co, h->ticket, true, "not held");
