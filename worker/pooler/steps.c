@@ -234,9 +234,9 @@ static void restore_pool_size(struct pool_step *step)
 	command(step, sql);
 }
 
-/* With a pool size of 1, a pool that has a connection opens no other one. PgBouncer handles a
- * signal one turn of its loop later than a command, so two commands stand before and after the
- * signal. */
+/* With a pool size of 1, a pool that has a connection opens no other one. PgBouncer may handle a
+ * command one turn of its loop before an earlier signal, and would begin a login in between if that
+ * command restored the size. So a command without an effect comes first. */
 void pool_pause_step(struct co *co)
 {
 	STEP(co);
@@ -259,13 +259,13 @@ void pool_pause_step(struct co *co)
 	pool->paused_by_us = pool->process.paused_until_ms != 0;
 	if (pool->paused_ms == 0 && pool_must_wait(pool))
 		pool->paused_ms = clock_boot_ms();
-	restore_pool_size(step);
-	CO_WAIT(co);
-	REQUIRE_RESPONSE(co);
 	command(step, "SHOW POOLS");
 	CO_WAIT(co);
 	REQUIRE_RESPONSE(co);
 	take_counts(pool, co->res);
+	restore_pool_size(step);
+	CO_WAIT(co);
+	REQUIRE_RESPONSE(co);
 	CO_END(co);
 }
 

@@ -8,9 +8,9 @@ import pytest
 
 import poolers
 from ctl_rig import Ctl
-from incidents import frozen
+from incidents import aside, frozen
 from poolers import BOUND, Load, ask, connect, wait_settled
-from util import alive, freeze, wait_until
+from util import alive, freeze, program, wait_until
 
 NOTICE = {"action": "pause", "id": 1, "member": "n0", "postmaster_start_us": 0, "wait_ms": 1000}
 
@@ -72,6 +72,39 @@ def test_pooler_stays_paused_until_it_knows_whether_the_server_has_stopped(build
             wait_until(lambda: member.condition("pooler_without_server"), BOUND, "the check has failed")
             assert len(member.events("pooler_resumed")) == resumed
         assert ask(client, "SELECT 1") == [(1,)]
+
+
+def test_pooler_begins_no_login_that_its_pause_would_interrupt(build, work):
+    """PgBouncer counts an interrupted login as a failed one, and then disconnects clients until the next login has succeeded."""
+    slow = os.path.join(work, "slow-pgbouncer")
+    with open(slow, "w") as f:
+        f.write('#!/bin/sh\nLD_PRELOAD="%s" exec /usr/sbin/pgbouncer "$@"\n' % program("tests/integration/tools/slowpoll.so"))
+    os.chmod(slow, 0o755)
+    member = build(n=1, section={"read_listen": None, "program": slow, "parameters": {"stats_users": "pgregent_pooler"}}).members[0]
+    console = connect(member.write_port, "pgregent_pooler", poolers.ROLE_PASSWORD, "pgbouncer")
+    busy, early, late = (connect(member.write_port) for _ in range(3))
+    answers = []
+
+    def waiting():
+        return sum(row[3] for row in ask(console, "SHOW POOLS") if row[1] == "app")
+
+    ask(busy, "BEGIN; SELECT 1")
+    # The worker limits the pool, and then waits for the supervisor's signal. A client begins to wait between the two.
+    with frozen(member.proc.pid):
+        member.status("/pgregent/pooler", "POST", {**NOTICE, "wait_ms": 0})
+        wait_until(lambda: ("default_pool_size", "1") in [row[:2] for row in ask(console, "SHOW CONFIG")], BOUND, "the pool is limited")
+        threads = [aside(lambda: answers.append(ask(early, "SELECT 1")))]
+        wait_until(lambda: waiting() or answers, BOUND, "a client waits")
+    wait_until(lambda: "pausing all activity" in member.proc.text(), BOUND, "the pause")
+    ask(busy, "COMMIT")
+    with frozen(member.postmaster()):
+        assert member.status("/pgregent/pooler", "POST", {**NOTICE, "action": "resume"})[0] == 200
+        wait_until(lambda: member.events("pooler_resumed"), BOUND, "the end of the pause")
+        threads.append(aside(lambda: answers.append(ask(late, "SELECT 1"))))
+        wait_until(lambda: waiting() + len(answers) == 2 or not threads[1].is_alive(), BOUND, "a client sends a statement before the first login")
+    for thread in threads:
+        thread.join(BOUND)
+    assert answers == [[(1,)]] * 2
 
 
 def test_pooler_pause_ends_whatever_dies(build):
