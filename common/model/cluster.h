@@ -155,6 +155,12 @@ static inline bool cluster_unlocked(const struct cluster *c)
 	return !c->leader_present || c->leader[0] == '\0';
 }
 
+static inline bool cluster_switchover_due(const struct cluster *c, int64_t wall_us)
+{
+	return c->failover_present && c->failover_leader[0] != '\0' &&
+	       (!c->failover_scheduled || c->failover_at_wall_us <= wall_us);
+}
+
 /* model/cluster.c */
 /* The member other than `me` whose session holds the leader key, whatever name it bears; NULL =
  * there is none, or it cannot be told. */

@@ -5,12 +5,6 @@
 
 #include "common/core/str.h"
 
-bool postpone_switchover_due(const struct cluster *c, int64_t wall_us)
-{
-	return c->failover_present && c->failover_leader[0] != '\0' &&
-	       (!c->failover_scheduled || c->failover_at_wall_us <= wall_us);
-}
-
 static bool holds_key(const struct cluster *c, const char *name)
 {
 	return !cluster_unlocked(c) && str_eq(c->leader, name);
@@ -19,7 +13,7 @@ static bool holds_key(const struct cluster *c, const char *name)
 /* The other members learn of the stop when the leader key is released. */
 static enum postpone_phase phase_of(const struct postpone_facts *f)
 {
-	if (!postpone_switchover_due(f->c, f->wall_us))
+	if (!cluster_switchover_due(f->c, f->wall_us))
 		return POSTPONE_NONE;
 	if (!holds_key(f->c, f->c->failover_leader) || (f->demoting && f->stopping))
 		return POSTPONE_CHANGING;

@@ -33,5 +33,4 @@ struct postpone {
 	bool member_key, cycle; /* what is postponed now */
 };
 
-bool postpone_switchover_due(const struct cluster *c, int64_t wall_us);
 void postpone_update(struct postpone *p, const struct postpone_facts *f);

@@ -292,6 +292,12 @@ static void forget_refusals(struct pool *pool)
 		r->avoided[0] = '\0';
 }
 
+static bool keeps_leading(const struct cluster *c, const char *member)
+{
+	return leads(c, member) &&
+	       !(cluster_switchover_due(c, clock_wall_us()) && str_eq(c->failover_leader, member));
+}
+
 static int64_t next_check_ms(const struct pool *pool, enum pgc_failure f, bool good)
 {
 	const struct pooler *pl = pool->pooler;
@@ -300,8 +306,8 @@ static int64_t next_check_ms(const struct pool *pool, enum pgc_failure f, bool g
 		return eager ? LATE_LOGIN_MS : CHECK_MS;
 	if (good)
 		return CHECK_MS;
-	/* The server that has given up the leader key is not the one that is awaited. */
-	if (!leads(pl->store->c, pool->route.checked.member))
+	/* Another server is awaited, and each refused login would delay this one's shutdown. */
+	if (!keeps_leading(pl->store->c, pool->route.checked.member))
 		return LATE_LOGIN_MS;
 	if (f == PGC_OK)
 		return eager ? EAGER_QUERY_MS : LATE_QUERY_MS;

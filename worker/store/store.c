@@ -9,7 +9,6 @@
 #include "common/core/str.h"
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/model/defaults.h"
-#include "worker/ha/postpone.h"
 #include "worker/store/keeper.h"
 #include "worker/store/lineage.h"
 
@@ -163,7 +162,7 @@ static void on_status_timer(struct loop *l, void *arg)
  * for that write would still be running then, and delay the one that takes the key. */
 static void on_new_status(struct store *st)
 {
-	if (!postpone_switchover_due(st->c, clock_wall_us()))
+	if (!cluster_switchover_due(st->c, clock_wall_us()))
 		turn_want(st->g, "store changed");
 	else if (st->status_timer.at_ms == 0)
 		loop_timer_set(&st->g->loop, &st->status_timer,
