@@ -38,7 +38,7 @@ main() {
 	pgbench -n "${pooler[@]}" -c 8 -R 200 -T 4 -f "$work/order.sql" -l --log-prefix "$work/times" >"$work/report" 2>&1 &
 	load=$!
 	sleep 1
-	"${ctl[@]}" switchover --force | grep -E 'Success|failed|unknown' | tee "$work/switchover"
+	"${ctl[@]}" switchover --force | grep -E 'Success|failed|result unknown' | tee "$work/switchover"
 	grep -q Success "$work/switchover" && switched=1
 	wait "$load" || fail "pgbench has seen errors: $(cat "$work/report")"
 	# The third column is the time in microseconds from when the transaction was due to its end.
