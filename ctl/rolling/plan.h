@@ -35,7 +35,8 @@ struct rolling_cluster {
 	char leader[LIMIT_NAME];
 	char other_run[512]; /* the message of another rolling restart; "" = none */
 	bool paused, standby_cluster, strict, switchover_scheduled;
-	bool no_leader_change; /* none is requested; false also if that is not known */
+	bool upgrade_unfinished; /* a major upgrade may keep a replica stopped */
+	bool no_leader_change;	 /* none is requested; false also if that is not known */
 	enum sync_mode sync_mode;
 	unsigned sync_node_count;
 	int64_t max_lag_bytes, loop_wait_ms;

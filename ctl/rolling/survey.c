@@ -160,6 +160,7 @@ static void read_settings(const json_t *status, struct rolling_cluster *c)
 	const char *mode = member_str(set, "synchronous_mode");
 	SET_TEXT(c->leader, member_str(status, "leader"));
 	SET_TEXT(c->other_run, member_str(condition_named(status, "rolling_restart"), "message"));
+	c->upgrade_unfinished = condition_named(status, "pg_upgrade_unfinished") != NULL;
 	c->no_leader_change = json_is_false(json_object_get(status, "leader_change_requested"));
 	c->paused = json_is_true(json_object_get(set, "pause"));
 	c->standby_cluster = json_is_true(json_object_get(set, "standby_cluster"));
