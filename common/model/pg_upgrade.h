@@ -38,7 +38,7 @@ struct pg_upgrade {
 	char old_system_id[32], new_system_id[32];
 	uint64_t checkpoint;	     /* the shutdown checkpoint of the old version */
 	int64_t timeline;	     /* of that checkpoint */
-	int64_t timeout_ms;	     /* for pg_upgrade */
+	int64_t timeout_ms;	     /* for pg_upgrade, and for the stop of a replica */
 	int64_t upgrade_ms;	     /* what pg_upgrade took */
 	bool terminate_transactions; /* that are too long for the pause of the poolers */
 	bool keep_extensions;	     /* at their versions */

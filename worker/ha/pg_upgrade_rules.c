@@ -438,7 +438,8 @@ bool rule_pg_upgrade(struct step *s)
 		return str_eq(u->leader, s->v->name) ? upgrading_leader(s, u)
 						     : upgrading_replica(s, u);
 	if (s->v->task == TASK_PG_UPGRADE)
-		return plan_done(s, RULE_X131, "major upgrade: a step is in progress");
+		return plan_done(s, RULE_X131, "major upgrade: %s",
+			s->pg_there ? "waiting for PostgreSQL to stop" : "a step is in progress");
 	if (!s->v->files->valid && !s->pg_there)
 		return plan_done(s, RULE_X5, "waiting for the state of the data directory");
 	enum pgu_data data = pgu_data_of(s->v, u);

@@ -59,6 +59,15 @@ static void pause_poolers(struct co *co, void *arg)
 		t->upgrade.terminate_transactions ? HOLD_TERMINATE : HOLD_REFUSE);
 }
 
+/* primary_outage_timeout bounds the leader's stop. A replica that is killed takes a base backup, so
+ * it gets as long as pg_upgrade, unless the old version waits for it. */
+static int64_t stop_timeout_ms(const struct pgu_task *t, bool leader)
+{
+	if (t->upgrade.phase == PGU_REVERTING)
+		return t->pgu->srv->g->set.retry_timeout_ms;
+	return leader ? 0 : t->upgrade.timeout_ms;
+}
+
 static void call_stop(struct pgu_task *t, bool leader)
 {
 	struct server *srv = t->pgu->srv;
@@ -69,8 +78,7 @@ static void call_stop(struct pgu_task *t, bool leader)
 		.abandonable = leader,
 		.drain = leader ? pause_poolers : NULL,
 		.arg = t,
-		.timeout_ms =
-			t->upgrade.phase == PGU_REVERTING ? srv->g->set.retry_timeout_ms : 0 };
+		.timeout_ms = stop_timeout_ms(t, leader) };
 	co_call(&t->co, &t->stop.co, seq_stop_step);
 }
 

@@ -7,7 +7,7 @@ import stores
 from backup_rig import kill_node
 from cluster import WriteProbe
 from faults import kill, through_proxies
-from incidents import connect, stop
+from incidents import connect, frozen, stop
 from pg_upgrade_rig import BOUND
 from util import alive, descendants, processes_with, wait_until
 
@@ -34,6 +34,13 @@ def ends_old(u, writers, reason):
     for m in u.c.members:
         wait_until(lambda: not m.leftovers(), BOUND, lambda: "%s removes %s" % (m.name, m.leftovers()))
     return leader
+
+
+@contextlib.contextmanager
+def frozen_session(m):
+    """A fast shutdown waits for its backend."""
+    with contextlib.closing(connect(m)) as conn, frozen(conn.get_backend_pid()):
+        yield
 
 
 def begin(u, held_at, **more):
@@ -194,6 +201,30 @@ def test_back_asks_while_the_member_key_of_a_lost_leader_lives(upgrade):
     wait_until(lambda: '"running"' in (u.c.store.get("members/n1") or ""), BOUND, "n1 runs")
     assert "MAY BE LOST" in u.ctl("pg-upgrade", "--back", text="n\n", status=1) and u.stored()["phase"] == "upgrading"
     assert u.c.store.get("members/n0")
+
+
+def test_a_shutdown_that_hangs_has_a_bound(upgrade, work):
+    u = upgrade(store=through_proxies(stores.new(work))).start()
+    with WriteProbe(u.c) as writers:
+        writers.first_ack()
+        with frozen_session(u.c.leader()):
+            u.request("n2")
+            leader = ends_old(u, writers, "")
+    u.hold("vacuumdb")
+    begin(u, "pg_upgrade")
+    kept, follower = u.c.others(leader)
+    with frozen_session(follower):
+        # The follower reads a timeout that would have been too short for pg_upgrade.
+        u.c.store.proxies[follower.name].cut("mute")
+        u.release("pg_upgrade")
+        u.wait_held("vacuumdb")
+        u.c.store.put("pg_upgrade", json.dumps({**u.stored(), "timeout_ms": 5000}))
+        u.c.store.proxies[follower.name].heal()
+        u.release("vacuumdb")
+        u.wait_serving(u.to, [leader, follower])
+    assert "major upgrade: taking a new base backup" in follower.proc.text()
+    u.assert_alike([leader, follower])
+    assert kept.name + " is stopped, and a major upgrade is not finished" in u.ctl("restart", "it", "--rolling", "--all", "--force", status=1)
 
 
 def test_an_interrupted_analyze_is_repeated(upgrade):
