@@ -28,6 +28,7 @@ HELD = {"preparing": "initdb", "dumping": "pg_dumpall", "restoring": "pg_restore
 PHASES = [*HELD, "upgraded", "finishing", "reverting"]
 FAULTS = ["supervisor", "helpers", "postgres", "cut", "isolation", "power", "replica-cut", "replica-isolation", "replica-power"]
 FIRST_GID = 61000
+TIMED_OUT = 124  # the exit status of timeout(1)
 
 
 class MarkedMember(PlacedMember):
@@ -46,12 +47,14 @@ def cut_from_members(m: MarkedMember) -> Iterator[None]:
     rules = ["meta skgid %d tcp dport { %d, %d } ct mark set 1" % (client.gid, server.pg, server.rest) for client, server in pairs]
     # Packets are dropped on input, so that the sender gets no error.
     table = ("table inet cut { chain output { type filter hook output priority 0; %s; }; "
-             "chain input { type filter hook input priority 0; ct mark 1 counter drop; }; }" % "; ".join(rules))
+             "chain input { type filter hook input priority 0; ct mark 1 drop; }; }" % "; ".join(rules))
     subprocess.run(["nft", "-f", "-"], input=table, text=True, check=True, timeout=BOUND)
     try:
+        # In some phases the members send each other nothing, so the rules are tried with connections of the bench.
+        probes = [subprocess.Popen([*client.prefix, "timeout", "1", "bash", "-c", ": >/dev/tcp/127.0.0.1/%d" % server.rest])
+                  for client, server in pairs]
         yield
-        listed = subprocess.run(["nft", "list", "table", "inet", "cut"], capture_output=True, text=True, check=True, timeout=BOUND).stdout
-        assert "packets 0 " not in listed, "no packet was dropped"
+        assert [probe.wait(BOUND) for probe in probes] == [TIMED_OUT] * len(pairs), "the members still reach each other"
     finally:
         subprocess.run(["nft", "delete", "table", "inet", "cut"], check=True, timeout=BOUND)
 
@@ -139,7 +142,7 @@ def run(phase: str, fault: str) -> bool:
         good, text = False, "FAILED: %s" % e
     finally:
         u.c.stop()
-    print("%-10s %-14s %s%s" % (phase, fault, text, "" if good else "; logs: " + work), flush=True)
+    print("%-10s %-17s %s%s" % (phase, fault, text, "" if good else "; logs: " + work), flush=True)
     if good:
         shutil.rmtree(work, ignore_errors=True)
     return good
