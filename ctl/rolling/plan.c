@@ -262,10 +262,7 @@ static void check_member(const struct rolling_cluster *c, const struct rolling_o
 			"members on the command line.",
 			"WAL replay is paused on %s, and a restart would resume it", m->name);
 	if (c->upgrade_unfinished && m->nostream && !m->running)
-		refuse(p,
-			"Run pgregentctl pg-upgrade --finish first, or name the other members on "
-			"the "
-			"command line.",
+		refuse(p, "Leave it out by naming the other members on the command line.",
 			"%s is stopped, and a major upgrade is not finished", m->name);
 	if (!is_healthy(c, m) && !m->replay_paused)
 		refuse(p, leave_out, "%s is not streaming (state: %s)", m->name, m->state);
