@@ -33,14 +33,20 @@ static bool take_files(struct seq_stop *s)
 	return control_job_due(&s->control.files);
 }
 
-/* When is pg_control read again? Whoever waits for "shut down" in it waits for the next leader: a
- * server with nothing left to write says so within milliseconds, and ends much later. */
+/* Whoever waits for "shut down" in pg_control waits for the next leader: a server with nothing left
+ * to write says so within milliseconds, and ends much later. */
+static bool expects_shutdown_soon(const struct seq_stop *s)
+{
+	return s->on_shutdown != NULL && !s->shutdown_seen &&
+	       clock_boot_ms() - s->ordered_ms < STOP_SOON_FOR_MS;
+}
+
+/* When is pg_control read again? */
 static int64_t next_look_ms(const struct seq_stop *s)
 {
-	int64_t now_ms = clock_boot_ms();
-	bool soon = s->on_shutdown != NULL && !s->shutdown_seen &&
-		    now_ms - s->ordered_ms < STOP_SOON_FOR_MS;
-	return now_ms + (!s->ordered ? 1000 : soon ? STOP_SOON_MS : 100);
+	return clock_boot_ms() + (!s->ordered			    ? 1000
+					 : expects_shutdown_soon(s) ? STOP_SOON_MS
+								    : 100);
 }
 
 static void watch_walsenders(struct seq_stop *s)
@@ -48,9 +54,12 @@ static void watch_walsenders(struct seq_stop *s)
 	const struct pg_control *c = &s->control.files.control;
 	bool written = c->valid &&
 		       (c->state == PG_DB_SHUTDOWNED || c->state == PG_DB_SHUTDOWNED_IN_RECOVERY);
-	if (s->ordered && s->mode == PG_STOP_FAST)
-		walsenders_terminate_stalled(
-			&s->walsenders, s->p->h->pg.pid, s->ordered_ms, written, clock_boot_ms());
+	if (!s->ordered || s->mode != PG_STOP_FAST)
+		return;
+	if (expects_shutdown_soon(s) && c->valid && c->state == PG_DB_IN_PRODUCTION)
+		walsenders_wake_checkpointer(&s->walsenders, s->p->h->pg.pid);
+	walsenders_terminate_stalled(
+		&s->walsenders, s->p->h->pg.pid, s->ordered_ms, written, clock_boot_ms());
 }
 
 static bool checkpoint_wanted(const struct seq_stop *s)

@@ -200,3 +200,23 @@ void walsenders_terminate_stalled(struct walsenders *w, pid_t postmaster, int64_
 		.checkpoint_written = checkpoint_written };
 	(void)process_each_child(postmaster, check_child, &c);
 }
+
+static void find_checkpointer(pid_t pid, void *arg)
+{
+	struct walsenders *w = arg;
+	char title[256];
+	if (w->checkpointer < 0 && read_title(pid, title, sizeof(title)) &&
+		strstr(title, ": checkpointer") != NULL)
+		w->checkpointer = pid;
+}
+
+/* SIGUSR1 only sets the latch of a PostgreSQL process. */
+void walsenders_wake_checkpointer(struct walsenders *w, pid_t postmaster)
+{
+	if (w->checkpointer == 0) {
+		w->checkpointer = -1;
+		(void)process_each_child(postmaster, find_checkpointer, w);
+	}
+	if (w->checkpointer > 0)
+		(void)process_signal_child(postmaster, w->checkpointer, SIGUSR1);
+}

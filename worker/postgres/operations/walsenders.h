@@ -18,6 +18,7 @@ struct walsenders {
 	bool end_archiver;
 	bool citus; /* its maintenance daemons are signalled again */
 	int64_t checked_ms;
+	pid_t checkpointer; /* 0 = not looked for yet, -1 = not found */
 	unsigned count;
 	struct walsender_seen {
 		pid_t pid;
@@ -32,3 +33,6 @@ struct walsenders {
  * client has accepted nothing for that long, so a replica that is catching up gets all WAL. */
 void walsenders_terminate_stalled(struct walsenders *w, pid_t postmaster, int64_t stop_began_ms,
 	bool checkpoint_written, int64_t now_ms);
+/* Before the shutdown checkpoint the checkpointer waits for the walsenders to stop, and sleeps
+ * 10 ms between two checks. They stop much sooner, and a signal ends that sleep. */
+void walsenders_wake_checkpointer(struct walsenders *w, pid_t postmaster);
