@@ -7,6 +7,7 @@
 static void update(struct worker *w)
 {
 	const struct server *srv = &w->server;
+	const struct pg_sql *sql = &srv->probe.facts;
 	enum pg_role role = srv->pg.role;
 	int64_t now_ms = clock_boot_ms();
 	if (!w->store.fresh)
@@ -15,8 +16,11 @@ static void update(struct worker *w)
 		.name = w->g.welcome.name,
 		.now_ms = now_ms,
 		.wall_us = clock_wall_us(),
+		.state_asked_ms = sql->asked_at_ms,
+		.standby_lsn = sql->valid && sql->in_recovery ? pg_sql_position(sql) : 0,
 		.demoting = srv->task == TASK_DEMOTE,
-		.stop_signalled = srv->host.pg.state != PG_PROC_RUNNING,
+		.promoting = srv->task == TASK_PROMOTE,
+		.awaits_leader_key = ha_awaits_leader_key(&w->mem),
 		.stopping = srv->pg.state == PG_STATE_STOPPING,
 		.idle_standby = srv->task == TASK_NONE &&
 				(role == PG_ROLE_REPLICA || role == PG_ROLE_DEMOTED),
@@ -38,6 +42,12 @@ bool postponed_cycle(struct worker *w)
 	update(w);
 	w->postponed.cycle_due = w->postponed.state.cycle;
 	return w->postponed.cycle_due;
+}
+
+bool postponed_state_query(struct worker *w)
+{
+	update(w);
+	return w->postponed.state.state_query;
 }
 
 static void on_limit(struct loop *l, void *arg)

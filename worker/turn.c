@@ -131,7 +131,7 @@ static void advance(struct worker *w)
 		arm(w);
 		return;
 	}
-	if (!w->g.wake.facts_in) {
+	if (!w->g.wake.facts_in && !postponed_state_query(w)) {
 		if (w->mem.cycle.awaiting == AWAIT_NONE && postponed_cycle(w))
 			return;
 		wake_gather(&w->g);

@@ -64,6 +64,7 @@ void turn_start(struct worker *w); /* the first cycle begins */
 /* True: not now. postponed_follow(), after each turn of the loop, asks for it again in time. */
 bool postponed_member_key(struct worker *w);
 bool postponed_cycle(struct worker *w);
+bool postponed_state_query(struct worker *w);
 void postponed_follow(struct worker *w);
 
 void view_build(struct worker *w);

@@ -68,6 +68,7 @@ bool ha_effective_nofailover(const struct ha_view *view, const struct ha_memory 
 /* In words for the log; NULL = it may be elected. */
 const char *ha_nofailover_reason(const struct ha_view *view, const struct ha_memory *memory);
 bool ha_effective_nosync(const struct ha_view *view, const struct ha_memory *memory);
+bool ha_awaits_leader_key(const struct ha_memory *memory);
 
 #define HA_NOTE_LEN 160
 /* What stands where others show "streaming": whom it waits for before it leads (X81), or that it

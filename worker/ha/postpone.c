@@ -40,6 +40,23 @@ static bool next_step_is_elsewhere(const struct postpone_facts *f)
 	return !holds_key(c, f->name) && !f->synchronous;
 }
 
+static bool nothing_to_decide(const struct postpone_facts *f)
+{
+	return f->demoting || (f->promoting && holds_key(f->c, f->name)) ||
+	       (f->idle_standby && next_step_is_elsewhere(f));
+}
+
+/* The former leader has stopped, so the candidate's LSN no longer changes. The last LSN in /status
+ * is where the shutdown checkpoint begins. */
+static bool state_is_known(const struct postpone_facts *f)
+{
+	const struct cluster *c = f->c;
+	bool takes_key = f->awaits_leader_key ||
+			 (cluster_unlocked(c) && str_eq(c->failover_candidate, f->name));
+	return takes_key && f->standby_lsn > c->last_lsn &&
+	       f->now_ms - f->state_asked_ms < STATE_LASTS_MS;
+}
+
 void postpone_update(struct postpone *p, const struct postpone_facts *f)
 {
 	enum postpone_phase phase = phase_of(f);
@@ -52,8 +69,7 @@ void postpone_update(struct postpone *p, const struct postpone_facts *f)
 	}
 	if (p->until_ms != 0 && has_ended(p, f))
 		p->until_ms = 0;
-	bool nothing_to_decide =
-		f->demoting ? f->stop_signalled : f->idle_standby && next_step_is_elsewhere(f);
 	p->member_key = p->until_ms != 0;
-	p->cycle = p->member_key && nothing_to_decide;
+	p->cycle = p->member_key && nothing_to_decide(f);
+	p->state_query = p->member_key && state_is_known(f);
 }

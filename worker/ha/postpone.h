@@ -4,7 +4,8 @@
 #pragma once
 #include "common/model/cluster.h"
 
-#define POSTPONE_MS 300 /* at most, in each phase of a request */
+#define POSTPONE_MS    300 /* at most, in each phase of a request */
+#define STATE_LASTS_MS 100 /* a candidate takes the leader key without a newer state query */
 
 enum postpone_phase {
 	POSTPONE_NONE,
@@ -16,11 +17,13 @@ struct postpone_facts {
 	const struct cluster *c;
 	const char *name; /* of this member */
 	int64_t now_ms, wall_us;
-	bool demoting;
-	bool stop_signalled; /* the postmaster has got the signal to stop, or has exited */
-	bool stopping;	     /* the state that the member key would show */
-	bool idle_standby;   /* a replica or a demoted leader, without a task */
-	bool serves;	     /* PostgreSQL runs as primary or standby leader */
+	int64_t state_asked_ms; /* when PostgreSQL was last asked for its state */
+	uint64_t standby_lsn;	/* in that state; 0 = no state, or not a standby */
+	bool demoting, promoting;
+	bool awaits_leader_key; /* the HA cycle has asked the DCS for the key */
+	bool stopping;		/* the state that the member key would show */
+	bool idle_standby;	/* a replica or a demoted leader, without a task */
+	bool serves;		/* PostgreSQL runs as primary or standby leader */
 	bool synchronous;
 	bool urgent; /* the agent is shutting down, or the lease is lost */
 };
@@ -30,7 +33,7 @@ struct postpone {
 	enum postpone_phase phase;
 	int64_t until_ms; /* 0 = nothing is postponed */
 	char former_leader[LIMIT_NAME];
-	bool member_key, cycle; /* what is postponed now */
+	bool member_key, cycle, state_query; /* what is postponed now */
 };
 
 void postpone_update(struct postpone *p, const struct postpone_facts *f);

@@ -381,6 +381,11 @@ static void acquired_failover_key(struct step *s)
 	a->cas.version = s->c->failover_version;
 }
 
+bool ha_awaits_leader_key(const struct ha_memory *memory)
+{
+	return memory->cycle.awaiting == AWAIT_DCS && memory->cycle.stage == STAGE_ACQUIRE;
+}
+
 bool stage_acquire(struct step *s)
 {
 	switch (s->r->outcome) {

@@ -9,10 +9,9 @@
 #include "common/core/str.h"
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/model/defaults.h"
+#include "worker/ha/postpone.h"
 #include "worker/store/keeper.h"
 #include "worker/store/lineage.h"
-
-#define RELEASE_FOLLOWS_MS 50
 
 static void on_store_timer(struct loop *l, void *arg);
 
@@ -158,15 +157,15 @@ static void on_status_timer(struct loop *l, void *arg)
 	turn_want(st->g, "store changed");
 }
 
-/* In a switchover the leader key is released just after the last write of /status. An HA cycle
- * for that write would still be running then, and delay the one that takes the key. */
+/* In a switchover the leader writes /status just before it stops PostgreSQL, and again just before
+ * it releases the leader key. An HA cycle for such a write would delay the next step. */
 static void on_new_status(struct store *st)
 {
 	if (!cluster_switchover_due(st->c, clock_wall_us()))
 		turn_want(st->g, "store changed");
 	else if (st->status_timer.at_ms == 0)
-		loop_timer_set(&st->g->loop, &st->status_timer,
-			clock_boot_ms() + RELEASE_FOLLOWS_MS, on_status_timer, st);
+		loop_timer_set(&st->g->loop, &st->status_timer, clock_boot_ms() + POSTPONE_MS,
+			on_status_timer, st);
 }
 
 static void on_watch(const struct dcs_watch_event *ev, void *arg)

@@ -67,7 +67,7 @@ static enum postponed after_ms(int64_t ms)
 static void begin_stopping(void)
 {
 	begin_as("a");
-	scene.f.demoting = scene.f.stopping = scene.f.stop_signalled = true;
+	scene.f.demoting = scene.f.stopping = true;
 	assert_int_equal(after_ms(1), KEY_AND_CYCLE);
 }
 
@@ -77,13 +77,10 @@ static void test_the_former_leader(void **state)
 	begin_as("a");
 	assert_int_equal(after_ms(1), NOTHING);
 	scene.f.demoting = true;
-	assert_int_equal(after_ms(1), KEY);
-	assert_int_equal(after_ms(POSTPONE_MS), NOTHING);
-	/* PostgreSQL still accepts commits while before_stop runs, so the cycles go on. */
-	scene.f.stopping = true;
-	assert_int_equal(after_ms(5000), KEY);
-	scene.f.stop_signalled = true;
 	assert_int_equal(after_ms(1), KEY_AND_CYCLE);
+	assert_int_equal(after_ms(POSTPONE_MS), NOTHING);
+	scene.f.stopping = true;
+	assert_int_equal(after_ms(5000), KEY_AND_CYCLE);
 	scene.f.demoting = scene.f.stopping = scene.f.serves = false;
 	scene.f.idle_standby = true;
 	set_leader("");
@@ -95,7 +92,7 @@ static void test_the_former_leader(void **state)
 	assert_int_equal(after_ms(1), NOTHING);
 }
 
-static void test_the_candidate_postpones_no_cycle(void **state)
+static void test_the_candidate_postpones_cycles_only_while_it_promotes(void **state)
 {
 	(void)state;
 	begin_as("b");
@@ -105,8 +102,38 @@ static void test_the_candidate_postpones_no_cycle(void **state)
 	set_leader("b");
 	remove_request();
 	assert_int_equal(after_ms(1), KEY);
+	scene.f.promoting = true;
+	assert_int_equal(after_ms(1), KEY_AND_CYCLE);
 	scene.f.serves = true;
 	assert_int_equal(after_ms(1), NOTHING);
+}
+
+static bool skips_state_query(const char *name, uint64_t lsn, int64_t age_ms)
+{
+	begin_as(name);
+	set_leader("");
+	scene.c.last_lsn = 500;
+	scene.f.standby_lsn = lsn;
+	scene.f.state_asked_ms = scene.f.now_ms;
+	(void)after_ms(age_ms);
+	return scene.p.state_query;
+}
+
+static void test_the_candidate_uses_a_recent_state_that_has_the_shutdown_checkpoint(void **state)
+{
+	(void)state;
+	assert_false(skips_state_query("b", 500, 1));
+	assert_false(skips_state_query("b", 0, 1));
+	assert_false(skips_state_query("b", 620, STATE_LASTS_MS));
+	assert_false(skips_state_query("c", 620, 1));
+	assert_true(skips_state_query("b", 620, 1));
+	set_leader("b");
+	scene.f.awaits_leader_key = true;
+	(void)after_ms(1);
+	assert_true(scene.p.state_query);
+	scene.f.awaits_leader_key = false;
+	(void)after_ms(1);
+	assert_false(scene.p.state_query);
 }
 
 static void test_a_promoting_member_that_loses_the_key_decides_at_once(void **state)
@@ -114,6 +141,7 @@ static void test_a_promoting_member_that_loses_the_key_decides_at_once(void **st
 	(void)state;
 	begin_as("b");
 	scene.f.idle_standby = false;
+	scene.f.promoting = true;
 	set_leader("c");
 	assert_int_equal(after_ms(1), KEY);
 }
@@ -197,7 +225,9 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_the_former_leader),
-		cmocka_unit_test(test_the_candidate_postpones_no_cycle),
+		cmocka_unit_test(test_the_candidate_postpones_cycles_only_while_it_promotes),
+		cmocka_unit_test(
+			test_the_candidate_uses_a_recent_state_that_has_the_shutdown_checkpoint),
 		cmocka_unit_test(test_a_promoting_member_that_loses_the_key_decides_at_once),
 		cmocka_unit_test(test_a_third_member_follows_at_once_only_if_commits_wait_for_it),
 		cmocka_unit_test(test_without_a_named_candidate_everybody_races),
