@@ -3,13 +3,14 @@
 node costs at rest.
 
 usage: beside_patroni.py [--seconds N] [--minutes N] [--runs N] [--only KIND] [--build DIR] [--first]
-(default 3 seconds for each REST row, 2 minutes at rest, 3 handovers of each kind; 0 leaves that part out)
+(default 3 seconds for each REST row, 2 minutes at rest, 101 switchovers and 3 killed postmasters; 0 leaves that part out)
 Two clusters of three members each on loopback, each with its own store, default timings. All rows are taken in turns, one program after the
 other; processor time at rest in the same minutes; beside the handovers those of PostgreSQL alone (bare_postgres.py).
 Patroni is the program in PGREGENT_PATRONI, else that of `make integration-debs`. As root
 it turns into the PostgreSQL user by itself; with --first both clusters and the load run before whatever else the machine does (SCHED_FIFO),
 which makes figures of a busy machine comparable."""
 import argparse
+import math
 import os
 import re
 import signal
@@ -24,6 +25,9 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)
 sys.path.insert(0, os.path.join(ROOT, "tests", "integration", "lib"))
 TURNS = 3
 HANDOVERS = ("switchover", "killed_postmaster")
+# Single switchovers differ by a factor of three, so a stable median needs many. Patroni's are slow and differ little.
+DEFAULT_RUNS = {"switchover": 101, "killed_postmaster": 3}
+PATRONI_RUNS = 11
 PATHS = ("/replica", "/replica?lag=1MB", "/patroni")
 
 
@@ -146,9 +150,11 @@ def outages(clusters, runs, kinds):
         c.leader().sql("CREATE TABLE probe(v int)")
     for what in kinds:
         rows = {who: [] for who in clusters}
-        for _ in range(runs):
+        count = runs or DEFAULT_RUNS[what]
+        for turn in range(count):
             for who, c in clusters.items():
-                rows[who].append(outage(c, what))
+                if who != "Patroni" or turn % math.ceil(count / PATRONI_RUNS) == 0:
+                    rows[who].append(outage(c, what))
         for who, ms in rows.items():
             print("%-10s %-18s writer without a primary: %.0f / %.0f / %.0f ms, %.2f times the median of no agent" % (
                 who, what.replace("_", " "), min(ms), statistics.median(ms), max(ms),
@@ -229,7 +235,7 @@ def main():
     p = argparse.ArgumentParser()
     p.add_argument("--seconds", type=int, default=3)
     p.add_argument("--minutes", type=float, default=2)
-    p.add_argument("--runs", type=int, default=3)
+    p.add_argument("--runs", type=int)
     p.add_argument("--only", choices=HANDOVERS)
     p.add_argument("--build", default=os.path.join(ROOT, "build", "release"))
     p.add_argument("--first", action="store_true")
@@ -256,7 +262,7 @@ def main():
                 if a.minutes > 0:
                     time.sleep(60)  # what the start left to do is done
                     at_rest(ours, theirs, a.minutes)
-                if a.runs > 0:
+                if a.runs != 0:
                     handovers(base, ours, theirs, a.runs, [a.only] if a.only else HANDOVERS)
             finally:
                 theirs.stop()
