@@ -18,6 +18,7 @@
 #include "worker/server/pg_upgrade.h"
 #include "worker/server/slots.h"
 #include "worker/server/task.h"
+#include "worker/server/task_timeline.h"
 #include "worker/server/upkeep.h"
 #include "worker/server/watchdog_orders.h"
 #include "worker/store/keeper.h"
@@ -232,6 +233,7 @@ static void store_action(struct worker *w, const struct ha_action *a, bool await
 	struct dcs_op op = { .when = when_of(0) };
 	switch (a->kind) {
 	case HA_ACQUIRE:
+		timeline_claim_with_key(&w->server);
 		/* With .adopt the keeper has adopted, or is adopting, on its own: it answers the
 		 * same command. */
 		keeper_command(w, KEEPER_ACQUIRE, KEEPER_OP_ACQUIRE, awaited);

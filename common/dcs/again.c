@@ -62,7 +62,8 @@ uint64_t again_submit(struct dcs *d, const struct dcs_op *op, dcs_done_fn fn, vo
 	INVARIANT(x != NULL);
 	x->d = d;
 	x->op = *op;
-	x->op.value = NULL; /* the key has my name */
+	x->op.value = NULL;  /* the key has my name */
+	x->op.status = NULL; /* a later attempt is for the key alone */
 	x->fn = fn;
 	x->arg = arg;
 	if (x->op.deadline_ms == 0)
@@ -72,7 +73,9 @@ uint64_t again_submit(struct dcs *d, const struct dcs_op *op, dcs_done_fn fn, vo
 		x->next->prev_next = &x->next;
 	x->prev_next = &b->wanted;
 	b->wanted = x;
-	x->id = b->ops->submit(d, &x->op, on_answer, x);
+	struct dcs_op first = x->op;
+	first.status = op->status;
+	x->id = b->ops->submit(d, &first, on_answer, x);
 	return x->id;
 }
 

@@ -131,6 +131,11 @@ bool dcs_holding(struct dcs *d, const struct cluster *c, char out[static DCS_HOL
 	return ops_of(d)->holding(d, c, out);
 }
 
+bool dcs_writes_two(struct dcs *d)
+{
+	return ops_of(d)->writes_two;
+}
+
 void dcs_close(struct dcs *d)
 {
 	if (d == NULL)

@@ -108,6 +108,11 @@ struct dcs_op {
 	bool leads; /* this process may lead right now, by its lease or a failsafe round: nobody
 		       else does */
 	int64_t deadline_ms; /* budget end; 0 = now + retry_timeout */
+	/* ACQUIRE, RELEASE: a value for /status, written in the same transaction if the store can
+	 * (dcs_writes_two) and status_when holds. Otherwise the leader key is written alone. Copied
+	 * at submit; NULL = none. */
+	const char *status;
+	struct dcs_when status_when;
 };
 
 /* What an operation does to which key: the backends build their calls from it. */
@@ -121,6 +126,8 @@ struct dcs_call {
 	/* of the leader key that is put on my lease */
 	bool leads;	  /* as in struct dcs_op, or by what the store has answered */
 	int64_t lease_ms; /* no renewal of mine counts for longer */
+	/* A PUT of another key: both writes happen, or neither. NULL = none. */
+	const struct dcs_call *also;
 };
 /* member: my name. The strings of op and member are borrowed. */
 void dcs_call_of(const struct dcs_op *op, const char *member, struct dcs_call *out);
@@ -136,6 +143,7 @@ struct dcs_event {
 	int64_t again_ms;     /* DENIED although nobody holds the key: it may be given from then on.
 				 dcs_submit has asked again as long as the deadline let it */
 	bool lease_gone;      /* the store says that our lease does not exist any more */
+	bool status_written;  /* with OK: dcs_op.status is known to be committed */
 	struct cluster *cluster; /* DCS_READ with OK: the receiver takes it over and frees it */
 	char text[200];		 /* for the log when not OK */
 };
@@ -172,6 +180,7 @@ struct dcs; /* one open store; the backend's own struct begins with struct dcs_b
 struct dcs_ops {
 	const char *name;
 	const char *missing; /* why this build lacks the backend; then no function is set */
+	bool writes_two;     /* it carries out dcs_call.also */
 	enum err_code (*open)(struct dcs **out, const struct dcs_config *cfg, struct loop *loop,
 		struct http *http, struct err *err);
 	/* ttl, loop_wait, retry_timeout, credentials changed. */
@@ -212,6 +221,7 @@ void dcs_watch(struct dcs *d, dcs_watch_fn fn, void *arg);
 const char *dcs_session(struct dcs *d);
 bool dcs_owns(struct dcs *d, const char *session);
 bool dcs_holding(struct dcs *d, const struct cluster *c, char out[static DCS_HOLDING]);
+bool dcs_writes_two(struct dcs *d);
 void dcs_close(struct dcs *d);
 
 struct dcs_base {

@@ -193,8 +193,10 @@ static void decode_status(struct cluster *c, const struct dcs_kv *kv, bool legac
 		c->last_lsn = lsn_of(v);
 		return;
 	}
-	if (!legacy)
+	if (!legacy) {
 		c->status_json = strdup(kv->value);
+		c->status_version = kv->version;
+	}
 	c->last_lsn = lsn_of(json_object_get(v, "optime"));
 	decode_position_timeline(c, v);
 	int64_t tli = int_of(json_object_get(v, "timeline"));

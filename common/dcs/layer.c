@@ -37,6 +37,7 @@ static void finish(struct dcs_task *t, struct dcs_event *ev, const char *text)
 	if (t->next != NULL)
 		t->next->prev_next = t->prev_next;
 	free(t->value);
+	free(t->status);
 	free(t);
 	lease_retire(l);
 	fn(ev, arg);
@@ -49,6 +50,7 @@ void task_finish(
 	if (said != NULL && outcome == DCS_OK) {
 		ev.version = said->version;
 		ev.cluster = said->cluster;
+		ev.status_written = t->call.also != NULL;
 	} else if (said != NULL) {
 		ev.again_ms = said->again_ms;
 	}
@@ -77,6 +79,8 @@ static void learn(const struct dcs_task *t, int64_t version)
 		view_delete(&l->view, key, version);
 	else if (t->call.act == DCS_ACT_PUT)
 		view_put(&l->view, key, t->value, version, t->call.leased ? t->lease : "");
+	if (t->call.also != NULL)
+		view_put(&l->view, t->call.also->key, t->status, version, "");
 }
 
 /* Which lease guards the leader key, as far as the answers tell. */
@@ -224,11 +228,25 @@ static void on_compare_failed(struct dcs_task *t, const struct dcs_said *said)
 		task_finish(t, DCS_CONFLICT, "compare-and-swap failed", NULL);
 }
 
+/* True: the request was refused, perhaps for /status alone, and is sent again without /status. */
+static bool repeat_without_status(struct dcs_task *t, const struct dcs_said *said)
+{
+	if (t->call.also == NULL || said->reply == DCS_REPLY_OK)
+		return false;
+	t->call.also = NULL;
+	if (said->before || (said->reply != DCS_REPLY_COMPARE && said->reply != DCS_REPLY_DENIED))
+		return false;
+	task_run(t);
+	return true;
+}
+
 static void on_said(struct dcs_layer *l, const struct dcs_said *said, void *arg)
 {
 	struct dcs_task *t = arg;
 	if (t->sent_at_ms == 0 || said->renewed)
 		t->sent_at_ms = said->sent_at_ms;
+	if (repeat_without_status(t, said))
+		return;
 	switch (said->reply) {
 	case DCS_REPLY_OK: break;
 	case DCS_REPLY_GONE: on_lease_gone(t, said->text); return;
@@ -430,6 +448,19 @@ static void on_start(struct loop *loop, void *arg)
 	task_run(arg);
 }
 
+static void add_status(struct dcs_task *t, const struct dcs_op *op)
+{
+	if (op->status == NULL || !t->l->base.ops->writes_two)
+		return;
+	t->status = strdup(op->status);
+	INVARIANT(t->status != NULL);
+	struct dcs_op write = {
+		.kind = DCS_SET_STATUS, .value = t->status, .when = op->status_when
+	};
+	dcs_call_of(&write, t->l->name, &t->status_call);
+	t->call.also = &t->status_call;
+}
+
 uint64_t layer_submit(struct dcs *d, const struct dcs_op *op, dcs_done_fn fn, void *arg)
 {
 	struct dcs_layer *l = (struct dcs_layer *)d;
@@ -443,6 +474,8 @@ uint64_t layer_submit(struct dcs *d, const struct dcs_op *op, dcs_done_fn fn, vo
 	t->value = strdup(t->call.value);
 	INVARIANT(t->value != NULL);
 	t->op.value = t->call.value = t->value;
+	add_status(t, op);
+	t->op.status = t->status;
 	t->fn = fn;
 	t->arg = arg;
 	if (t->op.deadline_ms == 0)

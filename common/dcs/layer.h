@@ -109,6 +109,8 @@ struct dcs_task {
 	struct dcs_op op;
 	struct dcs_call call;
 	char *value;
+	struct dcs_call status_call; /* what call.also points to */
+	char *status;
 	dcs_done_fn fn;
 	void *arg;
 	int64_t sent_at_ms;	       /* of the keepalive that counts */

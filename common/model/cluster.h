@@ -94,6 +94,7 @@ struct cluster {
 	int64_t leader_version; /* of the holding: changes when somebody takes the key */
 	/* status */
 	bool status_present;
+	int64_t status_version; /* of status_json */
 	uint64_t last_lsn;
 	int64_t last_lsn_timeline; /* on which it lies; 0 = not told */
 	/* The standby leader that wrote it; "" = a primary did. */

@@ -48,12 +48,12 @@ static json_t *stored(const struct server *srv, const char *part)
 	return json_incref(json_object_get(status, part));
 }
 
-bool keys_status(struct server *srv, uint64_t release_lsn, const struct pg_control *control)
+char *keys_new_status(struct server *srv, uint64_t release_lsn, const struct pg_control *control)
 {
 	const struct pg_sql *f = &srv->probe.facts;
 	uint64_t lsn = release_lsn != 0 ? release_lsn : f->valid ? pg_sql_position(f) : 0;
 	if (lsn == 0)
-		return false;
+		return NULL;
 	json_auto_t *o = json_pack("{s:I}", "optime", (json_int_t)lsn);
 	json_t *slots = release_lsn == 0 ? keys_slots(srv) : NULL;
 	/* Only the position is known: what was there of slots stays. */
@@ -76,8 +76,17 @@ bool keys_status(struct server *srv, uint64_t release_lsn, const struct pg_contr
 		timeline_put_standby_position(srv, o);
 	else
 		timeline_put_position(o, position_timeline(f, release_lsn, control), lsn);
-	AUTO_FREE char *text = json_compact(o);
-	if (text == NULL || decode_same(srv->store->c->status_json, text))
+	char *text = json_compact(o);
+	if (text != NULL && !decode_same(srv->store->c->status_json, text))
+		return text;
+	free(text);
+	return NULL;
+}
+
+bool keys_status(struct server *srv, uint64_t release_lsn, const struct pg_control *control)
+{
+	AUTO_FREE char *text = keys_new_status(srv, release_lsn, control);
+	if (text == NULL)
 		return false;
 	if (release_lsn != 0)
 		store_position(srv->store, text);

@@ -129,6 +129,7 @@ struct server {
 	int64_t claimed_tli;  /* X80: told to the store */
 	uint32_t claim_epoch; /* the keeper's then: the same one, the key was held all the time */
 	bool claim_unused;    /* the DCS accepted it, and no promote file was made since */
+	int64_t tli_with_key; /* sent with the last request for the leader key */
 	struct co *claim_waits;
 	uint32_t claim_ticket;
 	char check_told[200]; /* how the last check for divergence ended */

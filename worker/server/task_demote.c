@@ -17,15 +17,17 @@
 #include "worker/server/slots.h"
 #include "worker/store/keeper.h"
 
-#define POSITION_MS	300 /* for the write of the last position */
-#define REFUSAL_LOOK_MS 10
+#define POSITION_MS	  300 /* for the write of the last position */
+#define POSITION_WAITS_MS 50  /* for the release, which can write it in the same transaction */
+#define REFUSAL_LOOK_MS	  10
 
 /* Gives the key away; runs beside the stop. */
 struct seq_hand {
 	struct co co;
 	struct seq_demote *d;
 	bool begun, ended;
-	bool position_runs; /* the write of the last position has no response yet */
+	bool position_runs;		  /* the write of the last position has no response yet */
+	struct loop_timer position_timer; /* armed while the position waits for the release */
 	enum demotion_next next;
 	uint32_t ticket;
 	int64_t asked_ms;
@@ -92,12 +94,39 @@ static void write_position(struct seq_hand *h)
 {
 	struct server *srv = h->d->srv;
 	uint64_t lsn = h->d->state.checkpoint_lsn;
+	bool waited = h->position_timer.at_ms != 0;
+	loop_timer_stop(&srv->g->loop, &h->position_timer);
 	if (lsn == 0 || h->position_runs ||
-		keeper_lock(&srv->store->keeper, clock_boot_ms()) != LOCK_HELD ||
-		!keys_status(srv, lsn, &h->d->stop.shutdown))
+		keeper_lock(&srv->store->keeper, clock_boot_ms()) != LOCK_HELD)
 		return;
+	AUTO_FREE char *text = keys_new_status(srv, lsn, &h->d->stop.shutdown);
+	if (text == NULL)
+		return;
+	if (waited && h->next == DEMOTION_RELEASE) {
+		store_position_with_release(srv->store, text);
+		return;
+	}
+	store_position(srv->store, text);
 	h->position_runs = true;
 	store_on_position(srv->store, on_status, h);
+}
+
+static void on_position_due(struct loop *l, void *arg)
+{
+	(void)l;
+	write_position(arg);
+}
+
+/* The position is true whether or not the key is released, so its write need not wait for the
+ * candidates. It waits a moment where that saves a write. */
+static void plan_position(struct seq_hand *h)
+{
+	struct server *srv = h->d->srv;
+	if (dcs_writes_two(srv->store->dcs))
+		loop_timer_set(&srv->g->loop, &h->position_timer,
+			clock_boot_ms() + POSITION_WAITS_MS, on_position_due, h);
+	else
+		write_position(h);
 }
 
 static void release_key(struct seq_hand *h)
@@ -164,9 +193,7 @@ static void hand_step(struct co *co)
 	struct seq_hand *h = (struct seq_hand *)co;
 	struct seq_demote *d = h->d;
 	CO_BEGIN(co);
-	/* The position is true whether or not the key is released, so its write need not wait for
-	 * the candidates. */
-	write_position(h);
+	plan_position(h);
 	while (asks(h)) {
 		if (poll_candidates(h))
 			CO_WAIT(co);
@@ -182,6 +209,8 @@ static void hand_step(struct co *co)
 			NULL, NULL);
 	}
 	if (h->next == DEMOTION_KEEP) {
+		if (h->position_timer.at_ms != 0)
+			write_position(h);
 		store_on_position(d->srv->store, NULL, NULL);
 		CO_RETURN(co, true, "the leader key is kept");
 	}

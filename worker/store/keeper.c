@@ -55,6 +55,8 @@ struct sent {
 	enum keeper_op op;
 	uint32_t epoch;
 	bool repeat;
+	void (*status_written)(void *arg); /* may be NULL */
+	void *status_arg;
 };
 
 /* since_ms: when the first of the renewals was sent that this answer ends; repeats belong to it. */
@@ -92,6 +94,8 @@ static void on_answer(const struct dcs_event *e, void *arg)
 	 * before a release, or before a loss that was told already, counts for nothing. */
 	bool loud = e->outcome != DCS_OK && !(s->repeat && e->outcome == DCS_UNKNOWN) &&
 		    s->epoch == st->keeper.epoch;
+	if (e->status_written && s->status_written != NULL && s->epoch == st->keeper.epoch)
+		s->status_written(s->status_arg);
 	free(s);
 	if (loud || e->outcome == DCS_OK)
 		store_complain(st, e);
@@ -118,8 +122,17 @@ static void send_op(struct store *st, const struct keeper_action *a)
 		log_error("DCS %s: out of memory", dcs_op_name(op.kind));
 		return; /* the rules see no answer: the lease runs down */
 	}
-	*s = (struct sent){ st, a->op, a->epoch, a->other };
+	*s = (struct sent){ .st = st, .op = a->op, .epoch = a->epoch, .repeat = a->other };
+	bool with_status = st->key_status.op == a->op;
+	if (with_status) {
+		op.status = st->key_status.value;
+		op.status_when = st->key_status.when;
+		s->status_written = st->key_status.written;
+		s->status_arg = st->key_status.arg;
+	}
 	dcs_submit(st->dcs, &op, on_answer, s);
+	if (with_status)
+		store_key_status_drop(st);
 }
 
 static void report(struct store *st, const struct keeper_action *a)
@@ -156,6 +169,8 @@ static void run(struct store *st, const struct keeper_event *ev)
 		case KEEPER_SEND: send_op(st, a); break;
 		case KEEPER_REPORT: report(st, a); break;
 		case KEEPER_DONE:
+			if (a->op == st->key_status.op)
+				store_key_status_drop(st);
 			if (a->op == st->awaited_op) {
 				st->awaited_op = KEEPER_OP_NONE;
 				turn_result(st->g, (struct ha_result){ .outcome = a->outcome });

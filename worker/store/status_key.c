@@ -180,3 +180,34 @@ void store_position_again(struct store *st)
 	if (st->position_waits)
 		send_position(st);
 }
+
+/* ---- together with the leader key ---- */
+
+void store_key_status_drop(struct store *st)
+{
+	free(st->key_status.value);
+	st->key_status = (struct store_key_status){ 0 };
+}
+
+/* The release names the version of the leader key, so a late copy changes nothing. */
+void store_position_with_release(struct store *st, const char *value)
+{
+	free(st->status_next);
+	st->status_next = NULL;
+	store_key_status_drop(st);
+	st->key_status = (struct store_key_status){
+		.value = strdup(value), .when = DCS_ANY, .op = KEEPER_OP_RELEASE
+	};
+}
+
+/* Another leader may come, take the same number and go while the request is on its way. */
+void store_claim_with_acquire(
+	struct store *st, const char *value, void (*written)(void *arg), void *arg)
+{
+	store_key_status_drop(st);
+	st->key_status = (struct store_key_status){ .value = strdup(value),
+		.when = st->c->status_version != 0 ? dcs_at(st->c->status_version) : DCS_ABSENT,
+		.op = KEEPER_OP_ACQUIRE,
+		.written = written,
+		.arg = arg };
+}

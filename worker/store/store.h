@@ -24,6 +24,15 @@ struct store_claim {
 	void *arg;
 };
 
+/* A value for /status that waits for the next write of the leader key. */
+struct store_key_status {
+	char *value; /* owned; NULL = none */
+	struct dcs_when when;
+	enum keeper_op op;
+	void (*written)(void *arg); /* may be NULL */
+	void *arg;
+};
+
 struct store {
 	struct worker_base *g;
 	const struct store_events *up;
@@ -60,6 +69,7 @@ struct store {
 	bool status_running;
 	char *status_next; /* what is written after it; owned */
 	struct store_claim claim;
+	struct store_key_status key_status;
 	char *position;	     /* the last one of a leader, until it is written; owned */
 	bool position_waits; /* for a newer view, to be written again */
 	unsigned position_tries;
@@ -112,6 +122,14 @@ void store_touch(struct store *st, const char *value); /* the member key, one at
 void store_failover(struct store *st, const char *value, int64_t version); /* the same */
 /* /status with the last position of a leader, before it gives the key away. */
 void store_position(struct store *st, const char *value);
+/* As store_position, but in the transaction of the release that is asked for next. Only where
+ * dcs_writes_two() holds. */
+void store_position_with_release(struct store *st, const char *value);
+/* As store_claim, but in the transaction of the acquire that is asked for next. If the DCS has
+ * committed the value, written is called before the turn learns that the key is held. */
+void store_claim_with_acquire(
+	struct store *st, const char *value, void (*written)(void *arg), void *arg);
+void store_key_status_drop(struct store *st);
 void store_position_again(struct store *st); /* a new view is there */
 /* Told once, when that has ended; NULL: nobody waits any more. */
 void store_on_position(struct store *st, void (*fn)(void *arg), void *arg);

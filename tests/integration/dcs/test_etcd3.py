@@ -33,6 +33,32 @@ def test_leader_life(etcd, tool):
     assert b.op("read")["leader"] == "pg2"
 
 
+def with_status(member, operation, lsn, version=None):
+    """Returns the outcome, whether /status is reported as written, and the leader and LSN that the DCS has afterwards."""
+    got = member.op('%s status={"optime":%d}' % (operation, lsn) + (" status_version=%d" % version if version else ""))
+    seen = member.op("read")
+    return got["outcome"], got["status_written"], seen["leader"], seen["lsn"]
+
+
+def test_status_in_one_transaction_with_the_leader_key(etcd, tool):
+    a, b = tool(etcd, "pg1", ttl=60000), tool(etcd, "pg2", ttl=60000)
+    assert with_status(a, "acquire", 1, -1) == ("ok", True, "pg1", 1)
+    version = a.op('status value={"optime":2}')["version"]
+    assert with_status(b, "acquire", 3, version) == ("conflict", False, "pg1", 2)
+    assert with_status(b, "release", 4) == ("conflict", False, "pg1", 2)
+    assert with_status(a, "release", 5) == ("ok", True, None, 5)
+    assert with_status(b, "acquire", 6, version) == ("ok", False, "pg2", 5), "/status has changed since it was read"
+    assert b.op("renew")["outcome"] == "ok"
+
+
+def test_a_full_etcd_that_refuses_status_still_releases_the_leader_key(etcd, tool):
+    a = tool(etcd, ttl=60000)
+    assert with_status(a, "acquire", 1) == ("ok", True, "pg1", 1)
+    member = etcd.call("/maintenance/status", {})["header"]["member_id"]
+    etcd.call("/maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": member})
+    assert with_status(a, "release", 2) == ("ok", False, None, 1)
+
+
 def test_adoption_by_a_new_incarnation(etcd, tool):
     old = tool(etcd)
     got = old.op("acquire")

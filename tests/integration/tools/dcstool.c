@@ -1,7 +1,8 @@
 /* Drives a store backend for the tests: one operation per line on standard input, one JSON document
  * per answer or watch event on standard output. Usage: dcstool BACKEND SECTION_JSON NAME SCOPE
  * TTL_MS RETRY_TIMEOUT_MS. Lines: "OP [key=value ...]" with keys value (no blanks), version,
- * create, leader_only, other, budget; "watch"; "unwatch"; "ttl MS"; end of input closes. */
+ * status, status_version, create, leader_only, other, budget; "watch"; "unwatch"; "ttl MS"; end of
+ * input closes. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -73,6 +74,7 @@ static void on_event(const struct dcs_event *ev, void *arg)
 		"sent_after", (json_int_t)(ev->sent_at_ms - s->at_ms), "ttl",
 		(json_int_t)ev->lease_ttl_ms, "version", (json_int_t)ev->version, "lease_gone",
 		ev->lease_gone, "text", ev->text, "session", dcs_session(s->t->dcs));
+	json_object_set_new(doc, "status_written", json_boolean(ev->status_written));
 	add_cluster(doc, ev->cluster);
 	print(doc);
 	free(s);
@@ -95,6 +97,10 @@ static bool take_option(struct dcs_op *op, const char *word)
 		op->value = word + 6;
 	else if (str_starts(word, "version=") && str_to_i64(word + 8, &n))
 		op->when = n < 0 ? DCS_ABSENT : dcs_when_read(n);
+	else if (str_starts(word, "status="))
+		op->status = word + 7;
+	else if (str_starts(word, "status_version=") && str_to_i64(word + 15, &n))
+		op->status_when = n < 0 ? DCS_ABSENT : dcs_at(n);
 	else if (str_starts(word, "budget=") && str_to_i64(word + 7, &n))
 		op->deadline_ms = clock_boot_ms() + n;
 	else if (strcmp(word, "create") == 0)

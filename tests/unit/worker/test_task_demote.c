@@ -11,12 +11,14 @@
 #include "worker/store/keeper.h"
 
 /* Those of the test, below. */
-#define keys_status	  test_keys_status
-#define store_on_position test_store_on_position
-#define keeper_on_done	  test_keeper_on_done
-#define keeper_event(...) test_keeper_event(__VA_ARGS__)
-#define stale_publish	  test_stale_publish
-bool keys_status(struct server *srv, uint64_t release_lsn, const struct pg_control *control);
+#define keys_new_status	    test_keys_new_status
+#define store_position(...) ((void)0)
+#define dcs_writes_two(...) false
+#define store_on_position   test_store_on_position
+#define keeper_on_done	    test_keeper_on_done
+#define keeper_event(...)   test_keeper_event(__VA_ARGS__)
+#define stale_publish	    test_stale_publish
+char *keys_new_status(struct server *srv, uint64_t release_lsn, const struct pg_control *control);
 void store_on_position(struct store *st, void (*fn)(void *arg), void *arg);
 void keeper_on_done(struct store *st,
 	void (*fn)(enum keeper_op op, enum ha_outcome outcome, void *arg), void *arg);
@@ -37,11 +39,11 @@ static struct {
 	bool released; /* the order was given */
 } r;
 
-bool keys_status(struct server *srv, uint64_t release_lsn, const struct pg_control *control)
+char *keys_new_status(struct server *srv, uint64_t release_lsn, const struct pg_control *control)
 {
 	(void)srv;
 	(void)control;
-	return release_lsn != 0;
+	return release_lsn != 0 ? strdup("{}") : NULL;
 }
 
 void store_on_position(struct store *st, void (*fn)(void *arg), void *arg)

@@ -324,6 +324,7 @@ static enum err_code reconfigure_raft(struct dcs *d, const struct dcs_config *cf
 }
 
 const struct dcs_ops dcs_raft = {
+	.writes_two = true,
 	.name = "raft",
 	.open = open_raft,
 	.reconfigure = reconfigure_raft,

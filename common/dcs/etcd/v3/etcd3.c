@@ -172,29 +172,46 @@ static void keep(struct dcs_layer *l, const char *lease, const struct dcs_way *w
 	send(l, ETCD_KEEPALIVE, json_pack("{s:s}", "ID", lease), WHAT_KEEP, way);
 }
 
-static void write_key(struct dcs_layer *l, const struct dcs_call *c, const char *guard,
-	const char *lease, const struct dcs_way *way)
+static void add_condition(const struct etcd3 *e, const struct dcs_call *c, json_t *compare)
 {
-	const struct etcd3 *e = (struct etcd3 *)l;
-	json_t *compare = json_array(), *what = json_pack("{s:o}", "key", key_json(e, c->key));
-	bool is_delete = c->act == DCS_ACT_DELETE;
-	if (guard != NULL)
-		json_array_append_new(compare, compare_lease(e, guard));
 	if (c->when.is == DCS_WHEN_ABSENT)
 		json_array_append_new(compare, compare_absent(e, c->key));
 	else if (c->when.is == DCS_WHEN_AT)
 		json_array_append_new(compare, compare_mod(e, c->key, c->when.version));
-	if (!is_delete)
+}
+
+static json_t *write_json(const struct etcd3 *e, const struct dcs_call *c, const char *lease)
+{
+	json_t *what = json_pack("{s:o}", "key", key_json(e, c->key));
+	if (c->act != DCS_ACT_DELETE)
 		json_object_set_new(what, "value", b64_json(c->value));
 	if (lease != NULL)
 		json_object_set_new(what, "lease", json_string(lease));
-	if (json_array_size(compare) == 0) {
+	return what;
+}
+
+static void write_key(struct dcs_layer *l, const struct dcs_call *c, const char *guard,
+	const char *lease, const struct dcs_way *way)
+{
+	const struct etcd3 *e = (struct etcd3 *)l;
+	json_t *compare = json_array(), *what = write_json(e, c, lease);
+	bool is_delete = c->act == DCS_ACT_DELETE;
+	if (guard != NULL)
+		json_array_append_new(compare, compare_lease(e, guard));
+	add_condition(e, c, compare);
+	if (json_array_size(compare) == 0 && c->also == NULL) {
 		json_decref(compare);
 		send(l, is_delete ? "/kv/deleterange" : "/kv/put", what, WHAT_PLAIN, way);
 		return;
 	}
-	const char *request = is_delete ? "request_delete_range" : "request_put";
-	send(l, "/kv/txn", txn(compare, json_pack("[{s:o}]", request, what)), WHAT_TXN, way);
+	json_t *writes =
+		json_pack("[{s:o}]", is_delete ? "request_delete_range" : "request_put", what);
+	if (c->also != NULL) {
+		add_condition(e, c->also, compare);
+		json_array_append_new(
+			writes, json_pack("{s:o}", "request_put", write_json(e, c->also, NULL)));
+	}
+	send(l, "/kv/txn", txn(compare, writes), WHAT_TXN, way);
 }
 
 /* By a linearizable read, whose answer names the lease of the key. No transaction: 3.4.0 to 3.4.19
@@ -255,6 +272,7 @@ const struct dcs_transport etcd3_transport = {
 
 const struct dcs_ops dcs_etcd3 = {
 	.name = "etcd3",
+	.writes_two = true,
 	.open = etcd_open,
 	.reconfigure = etcd_reconfigure,
 	.submit = layer_submit,
