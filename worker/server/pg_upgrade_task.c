@@ -59,13 +59,13 @@ static void pause_poolers(struct co *co, void *arg)
 		t->upgrade.terminate_transactions ? HOLD_TERMINATE : HOLD_REFUSE);
 }
 
-/* primary_outage_timeout bounds the leader's stop. A replica that is killed takes a base backup, so
- * it gets as long as pg_upgrade, unless the old version waits for it. */
-static int64_t stop_timeout_ms(const struct pgu_task *t, bool leader)
+/* A server that is killed aborts the upgrade or needs a base backup, so it gets as long as
+ * pg_upgrade, unless the old version waits for it. primary_outage_timeout may end the leader's
+ * shutdown earlier. */
+static int64_t stop_timeout_ms(const struct pgu_task *t)
 {
-	if (t->upgrade.phase == PGU_REVERTING)
-		return t->pgu->srv->g->set.retry_timeout_ms;
-	return leader ? 0 : t->upgrade.timeout_ms;
+	return t->upgrade.phase == PGU_REVERTING ? t->pgu->srv->g->set.retry_timeout_ms
+						 : t->upgrade.timeout_ms;
 }
 
 static void call_stop(struct pgu_task *t, bool leader)
@@ -78,7 +78,7 @@ static void call_stop(struct pgu_task *t, bool leader)
 		.abandonable = leader,
 		.drain = leader ? pause_poolers : NULL,
 		.arg = t,
-		.timeout_ms = stop_timeout_ms(t, leader) };
+		.timeout_ms = stop_timeout_ms(t) };
 	co_call(&t->co, &t->stop.co, seq_stop_step);
 }
 

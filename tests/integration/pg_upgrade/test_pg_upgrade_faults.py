@@ -209,7 +209,7 @@ def test_a_shutdown_that_hangs_has_a_bound(upgrade, work):
         writers.first_ack()
         with frozen_session(u.c.leader()):
             u.request("n2")
-            leader = ends_old(u, writers, "")
+            leader = ends_old(u, writers, "PostgreSQL did not shut down cleanly on the leader")
     u.hold("vacuumdb")
     begin(u, "pg_upgrade")
     kept, follower = u.c.others(leader)
@@ -225,6 +225,15 @@ def test_a_shutdown_that_hangs_has_a_bound(upgrade, work):
     assert "major upgrade: taking a new base backup" in follower.proc.text()
     u.assert_alike([leader, follower])
     assert kept.name + " is stopped, and a major upgrade is not finished" in u.ctl("restart", "it", "--rolling", "--all", "--force", status=1)
+
+
+def test_a_shutdown_that_hangs_has_a_bound_where_no_member_can_take_over(upgrade):
+    u = upgrade(n=1).start()
+    with WriteProbe(u.c) as writers:
+        writers.first_ack()
+        with frozen_session(u.c.leader()):
+            u.request("", timeout=3)
+            ends_old(u, writers, "PostgreSQL did not shut down cleanly on the leader")
 
 
 def test_an_interrupted_analyze_is_repeated(upgrade):
