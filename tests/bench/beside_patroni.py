@@ -3,7 +3,8 @@
 node costs at rest.
 
 usage: beside_patroni.py [--seconds N] [--minutes N] [--runs N] [--only KIND] [--build DIR] [--first]
-(default 3 seconds for each REST row, 2 minutes at rest, 101 switchovers and 3 killed postmasters; 0 leaves that part out)
+(default 3 seconds for each REST row, 2 minutes at rest, 101 switchovers and 3 killed postmasters; 0 leaves that part out.
+Patroni takes part in at most 11 handovers of a kind.)
 Two clusters of three members each on loopback, each with its own store, default timings. All rows are taken in turns, one program after the
 other; processor time at rest in the same minutes; beside the handovers those of PostgreSQL alone (bare_postgres.py).
 Patroni is the program in PGREGENT_PATRONI, else that of `make integration-debs`. As root
