@@ -162,8 +162,10 @@ void step_join(struct job *j);
 void step_abandon(struct job *j);
 void step_finish(struct job *j);
 
-/* new_data.c */
+/* verify.c */
 void step_verify(struct job *j);
+
+/* new_data.c */
 void step_clone(struct job *j);
 void step_bootstrap(struct job *j);
 
