@@ -15,7 +15,7 @@
 #include "worker/server/backup.h"
 #include "worker/server/errand.h"
 #include "worker/server/keys.h"
-#include "worker/server/pg_upgrade.h"
+#include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/slots.h"
 #include "worker/server/task.h"
 #include "worker/server/task_timeline.h"

@@ -6,7 +6,7 @@
 #include "worker/requests/parts.h"
 #include "worker/server/backup.h"
 #include "worker/server/observe.h"
-#include "worker/server/pg_upgrade.h"
+#include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/slots.h"
 #include "worker/server/upkeep.h"
 #include "worker/server/watchdog_orders.h"

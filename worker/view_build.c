@@ -5,7 +5,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "worker/server/backup.h"
-#include "worker/server/pg_upgrade.h"
+#include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/repair.h"
 #include "worker/server/slots.h"
 #include "worker/server/task.h"

@@ -76,7 +76,7 @@ enum pgu_step {
 	PGU_STEP_COUNT,
 };
 
-enum pgu_outcome { PGU_NOT_RUN = 0, PGU_OK, PGU_FAILED, PGU_TRY_AGAIN };
+enum step_outcome { STEP_NOT_RUN = 0, STEP_OK, STEP_FAILED, STEP_TRY_AGAIN };
 
 /* All zero: there is no upgrade, and nothing to wait for. */
 struct pgu_facts {
@@ -87,7 +87,7 @@ struct pgu_facts {
 	int64_t kept_id;	/* from PGU_KEPT_FILE; 0 = there is none */
 	int64_t phase_since_ms; /* when this worker first saw the phase */
 	struct {
-		enum pgu_outcome outcome; /* of the last run in this attempt */
+		enum step_outcome outcome; /* of the last run in this attempt */
 		int64_t first_ms, ended_ms;
 	} steps[PGU_STEP_COUNT];
 	char error[PGU_TEXT_BYTES]; /* of the last step that failed */

@@ -78,7 +78,7 @@ struct restore_facts {
 	enum restore_step running; /* as TASK_RESTORE */
 	int64_t steps_id;	   /* the attempt that the steps are of */
 	struct {
-		enum pgu_outcome outcome; /* of the last run in this attempt */
+		enum step_outcome outcome; /* of the last run in this attempt */
 		int64_t first_ms, ended_ms;
 	} steps[RESTORE_STEP_COUNT];
 	char error[PGU_TEXT_BYTES]; /* of the last step that failed */

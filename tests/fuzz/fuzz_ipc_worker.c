@@ -19,7 +19,7 @@
 #include "worker/server/upkeep.h"
 #include "worker/server/watchdog_orders.h"
 #include "worker/store/keeper.h"
-#include "worker/server/pg_upgrade.h"
+#include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/worker.h"
 
 #define SUBMITTED_MAX 64

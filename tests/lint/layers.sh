@@ -34,6 +34,7 @@ allowed() { # file -> regular expressions, separated by spaces, for the start of
 	worker/peers/*) echo "common/ worker/base/ worker/store/ worker/peers/" ;;
 	worker/pooler/*) echo "common/ worker/(base|store|peers|postgres|pooler)/" ;;
 	worker/citus/*) echo "common/ worker/(base|store|peers|ha|postgres|citus)/" ;;
+	worker/server/cluster_ops/*) echo "common/ worker/(base|store|pooler|ha|postgres|server)/" ;;
 	worker/server/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/pooler/ worker/citus/ worker/ha/ worker/postgres/ worker/server/" ;;
 	worker/config/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/server/ worker/postgres/ worker/config/" ;;
 	worker/requests/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/server/ worker/ha/ worker/postgres/ worker/pooler/ worker/requests/" ;;

@@ -8,7 +8,7 @@
 #include "common/ext/json.h"
 #include "common/status/eligibility.h"
 #include "worker/explain/explain.h"
-#include "worker/server/pg_upgrade.h"
+#include "worker/server/cluster_ops/pg_upgrade.h"
 
 /* ---- the cluster ---- */
 

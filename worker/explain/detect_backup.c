@@ -4,7 +4,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "worker/explain/explain.h"
-#include "worker/ha/restore.h"
+#include "worker/ha/cluster_ops/restore.h"
 #include "worker/server/backup.h"
 
 static const char *target_of(const struct restore *r)

@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "worker/explain/explain.h"
-#include "worker/ha/pg_upgrade.h"
+#include "worker/ha/cluster_ops/pg_upgrade.h"
 
 static const char *versions(const struct pg_upgrade *u, char out[static 32])
 {

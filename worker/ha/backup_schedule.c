@@ -1,6 +1,6 @@
 /* When a backup is due. It follows from the repository alone, so a new leader goes on where the
  * previous one stopped. Pure. */
-#include "worker/ha/restore.h"
+#include "worker/ha/cluster_ops/restore.h"
 
 bool backup_due(const struct backup_schedule *b, int64_t last_start_s, int64_t now_s)
 {

@@ -2,8 +2,8 @@
  * the request while an outage is counted. Here none is: commits are still accepted, as during the
  * CHECKPOINT before a restart, or this is maintenance mode or a standby cluster. Pure. */
 #include "worker/ha/demotion.h"
-#include "worker/ha/pg_upgrade.h"
-#include "worker/ha/restore.h"
+#include "worker/ha/cluster_ops/pg_upgrade.h"
+#include "worker/ha/cluster_ops/restore.h"
 #include "worker/ha/step.h"
 
 #define POLL_AGAIN_MS 2000 /* the removal of a refused request takes a moment */

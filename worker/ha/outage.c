@@ -2,8 +2,8 @@
  * primary_outage_timeout if another member can serve (V16): first the obstacle is removed, then
  * the leader key is released. Pure. */
 #include "worker/ha/demotion.h"
-#include "worker/ha/pg_upgrade.h"
-#include "worker/ha/restore.h"
+#include "worker/ha/cluster_ops/pg_upgrade.h"
+#include "worker/ha/cluster_ops/restore.h"
 #include "worker/ha/sync_state.h"
 
 #define POLL_AGAIN_MS  2000 /* a member that can take over may appear at any moment */

@@ -1,8 +1,8 @@
 /* No leader (C): may this node take the key (D), and what happens when it tries (C2 to C5). Pure.
  */
 #include "common/model/history.h"
-#include "worker/ha/pg_upgrade.h"
-#include "worker/ha/restore.h"
+#include "worker/ha/cluster_ops/pg_upgrade.h"
+#include "worker/ha/cluster_ops/restore.h"
 #include "worker/ha/step.h"
 
 /* ---- who is asked, and what the answers mean ---- */

@@ -9,7 +9,7 @@
 #include "common/core/str.h"
 #include "common/dcs/restore_key.h"
 #include "common/ext/json.h"
-#include "worker/ha/restore.h"
+#include "worker/ha/cluster_ops/restore.h"
 #include "worker/requests/parts.h"
 #include "worker/server/backup.h"
 

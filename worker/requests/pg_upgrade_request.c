@@ -8,9 +8,9 @@
 #include "common/core/str.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/ext/json.h"
-#include "worker/ha/pg_upgrade.h"
+#include "worker/ha/cluster_ops/pg_upgrade.h"
 #include "worker/requests/parts.h"
-#include "worker/server/pg_upgrade.h"
+#include "worker/server/cluster_ops/pg_upgrade.h"
 
 #define CHECK_MS	  3500000 /* pgregent-api waits an hour */
 #define GRACE_MS	  2000
@@ -161,7 +161,7 @@ static void on_checked(struct host *h, const struct host_reply *r, void *arg)
 	json_auto_t *doc = pgu_response(r->data, r->data_len, r->text);
 	(void)h;
 	p->rq->pg_upgrade_checks = false;
-	if (pgu_outcome_of(doc) != PGU_OK)
+	if (step_outcome_of(doc) != STEP_OK)
 		event(p->rq->g, EVENT_PG_UPGRADE_REFUSED, .reason = json_path_str(doc, "error"));
 	answer(p->rq, p->id, doc);
 }

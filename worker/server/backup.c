@@ -9,8 +9,8 @@
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
-#include "worker/ha/restore.h"
-#include "worker/server/pg_upgrade.h"
+#include "worker/ha/cluster_ops/restore.h"
+#include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/upkeep.h"
 
 #define READ_EVERY_MS	 600000
@@ -78,7 +78,7 @@ static void on_read(struct host *h, const struct host_reply *r, void *arg)
 	b->seen.job = 0;
 	if (r->cancelled)
 		return;
-	bool ok = pgu_outcome_of(doc) == PGU_OK;
+	bool ok = step_outcome_of(doc) == STEP_OK;
 	copy_text(b->seen.error, doc, "error");
 	copy_text(b->seen.rival, doc, "rival");
 	b->seen.pause_ms =
@@ -143,7 +143,7 @@ static void on_run(struct host *h, const struct host_reply *r, void *arg)
 		json_object_set_new(run->result, "error",
 			json_string(
 				"it was cancelled: the primary has stopped, or the agent does"));
-	bool ok = pgu_outcome_of(run->result) == PGU_OK;
+	bool ok = step_outcome_of(run->result) == STEP_OK;
 	copy_text(run->error, run->result, "error");
 	if (ok)
 		event(srv->g, EVENT_OPERATION_FINISHED, .operation = what, .duration_ms = took_ms);

@@ -16,7 +16,7 @@
 #include "worker/postgres/config/syncfs.h"
 #include "worker/postgres/operations/bootstrap.h"
 #include "worker/server/backup.h"
-#include "worker/server/pg_upgrade.h"
+#include "worker/server/cluster_ops/pg_upgrade.h"
 
 #define ARCHIVE_TIMEOUT "60s"
 #define COMMAND_MAX	(8 * LIMIT_PATH)
@@ -265,7 +265,7 @@ void backup_command(struct server *srv, const char *step, const struct restore *
 	own_program(program);
 	host_cmd_arg(out, program);
 	host_cmd_arg(out, step);
-	json_t *local = pgu_connection(p, "superuser", p->local_host, p->local_port);
+	json_t *local = step_connection(p, "superuser", p->local_host, p->local_port);
 	json_object_set_new(local, "application_name", json_string("pgregent backup"));
 	json_auto_t *request = request_of(srv);
 	json_object_update_new(request,

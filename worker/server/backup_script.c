@@ -9,7 +9,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/server/backup.h"
-#include "worker/server/pg_upgrade.h"
+#include "worker/server/cluster_ops/pg_upgrade.h"
 
 #define DAY_S	  86400
 #define SURVEY_MS 120000
@@ -33,7 +33,7 @@ bool backup_script_due(struct backup *b)
 		b->script.max_age_s = missed_s > 2 * DAY_S ? missed_s : 2 * DAY_S;
 	}
 	/* The archive's clock may be behind ours, which must not cause one backup after another. */
-	bool taken = pgu_outcome_of(b->backup.result) == PGU_OK &&
+	bool taken = step_outcome_of(b->backup.result) == STEP_OK &&
 		     b->script.timeline == b->seen.timeline &&
 		     b->backup.id / 1000 >= b->script.due_s;
 	return !taken && b->seen.last_start_s < b->script.due_s;
@@ -61,7 +61,7 @@ uint64_t backup_script_job(struct server *srv, const char *step, host_fn fn, voi
 	add_option(&cmd, "scope", p->scope);
 	add_option(&cmd, "timeline", timeline);
 	add_option(&cmd, "system-id", srv->store->c->init);
-	json_auto_t *words = pgu_connection(p, "superuser", p->local_host, p->local_port);
+	json_auto_t *words = step_connection(p, "superuser", p->local_host, p->local_port);
 	for (unsigned i = 0; backup && i < ARRAY_LEN(login); i++) {
 		if (json_path_text(words, login[i][0]) != NULL)
 			host_cmd_env(&cmd, login[i][1], json_path_text(words, login[i][0]));

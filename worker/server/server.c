@@ -7,7 +7,7 @@
 #include "worker/server/hang.h"
 #include "worker/server/installed.h"
 #include "worker/server/observe.h"
-#include "worker/server/pg_upgrade.h"
+#include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/progress.h"
 #include "worker/server/slot_retention.h"
 #include "worker/server/slot_report.h"

@@ -19,7 +19,7 @@
 #include "worker/postgres/operations/trial_start.h"
 #include "worker/server/backup.h"
 #include "worker/server/observe.h"
-#include "worker/server/pg_upgrade.h"
+#include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/repair.h"
 #include "worker/server/slots.h"
 #include "worker/server/task_demote.h"

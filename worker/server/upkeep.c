@@ -11,7 +11,7 @@
 #include "worker/postgres/operations/control.h"
 #include "worker/postgres/config/sync_names.h"
 #include "worker/server/observe.h"
-#include "worker/server/pg_upgrade.h"
+#include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/task.h"
 #include "worker/server/upkeep.h"
 

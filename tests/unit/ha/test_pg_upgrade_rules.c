@@ -1,7 +1,7 @@
 /* The decisions of a major upgrade (X130 to X133), one row for each. */
 #include "common/dcs/pg_upgrade_key.h"
 #include "tests/unit/lib/ha_fixture.h"
-#include "worker/ha/pg_upgrade.h"
+#include "worker/ha/cluster_ops/pg_upgrade.h"
 
 #define NEW_ID	   "7999999999999999999"
 #define CHECKPOINT 900 /* a replica of the fixture is at 1000 */
@@ -147,13 +147,13 @@ static void describe_member(struct fx *f, const struct row *r)
 	facts->programs_found = true;
 	facts->kept_id = r->twists & KEPT_FILE ? f->c.pg_upgrade.id : 0;
 	facts->runs = r->twists & RUNS;
-	facts->steps[PGU_STEP_PREPARE].outcome = r->twists & PREPARED ? PGU_OK : PGU_NOT_RUN;
+	facts->steps[PGU_STEP_PREPARE].outcome = r->twists & PREPARED ? STEP_OK : STEP_NOT_RUN;
 	facts->steps[PGU_STEP_PREPARE].ended_ms = facts->steps[PGU_STEP_RUN].ended_ms = since_ms;
-	facts->steps[PGU_STEP_RUN].outcome = r->twists & RAN	      ? PGU_OK
-					     : r->twists & RUN_FAILED ? PGU_FAILED
-								      : PGU_NOT_RUN;
-	facts->steps[PGU_STEP_FOLLOW].outcome = r->twists & NO_PROOF ? PGU_FAILED : PGU_NOT_RUN;
-	facts->steps[PGU_STEP_DISCARD].outcome = PGU_OK;
+	facts->steps[PGU_STEP_RUN].outcome = r->twists & RAN	      ? STEP_OK
+					     : r->twists & RUN_FAILED ? STEP_FAILED
+								      : STEP_NOT_RUN;
+	facts->steps[PGU_STEP_FOLLOW].outcome = r->twists & NO_PROOF ? STEP_FAILED : STEP_NOT_RUN;
+	facts->steps[PGU_STEP_DISCARD].outcome = STEP_OK;
 	if (r->twists & LINKED)
 		f->files.control = (struct pg_control){ .fault = PG_CONTROL_ABSENT };
 	if (r->twists & NEW_DATA)

@@ -1,7 +1,7 @@
 /* The decisions of a restore (X150 to X153), one row for each, and the schedule of backups. */
 #include "common/dcs/restore_key.h"
 #include "tests/unit/lib/ha_fixture.h"
-#include "worker/ha/restore.h"
+#include "worker/ha/cluster_ops/restore.h"
 
 #define ID	 77
 #define TIMELINE 5
@@ -116,13 +116,13 @@ static void describe(struct fx *f, const struct row *r)
 		.copy_id = r->twists & COPY ? ID : 0,
 		.promoted_to = TIMELINE,
 		.phase_since_ms = FX_NOW };
-	facts->steps[RESTORE_STEP_PREPARE].outcome = r->twists & FAILED ? PGU_FAILED : PGU_OK;
-	facts->steps[RESTORE_STEP_PROMOTE].outcome = r->twists & PROMOTED ? PGU_OK
-						     : r->twists & FAILED ? PGU_FAILED
-									  : PGU_NOT_RUN;
-	facts->steps[RESTORE_STEP_KEYS].outcome = r->twists & KEYS ? PGU_OK : PGU_NOT_RUN;
+	facts->steps[RESTORE_STEP_PREPARE].outcome = r->twists & FAILED ? STEP_FAILED : STEP_OK;
+	facts->steps[RESTORE_STEP_PROMOTE].outcome = r->twists & PROMOTED ? STEP_OK
+						     : r->twists & FAILED ? STEP_FAILED
+									  : STEP_NOT_RUN;
+	facts->steps[RESTORE_STEP_KEYS].outcome = r->twists & KEYS ? STEP_OK : STEP_NOT_RUN;
 	facts->steps[RESTORE_STEP_FOLLOW].outcome =
-		r->twists & NO_FOLLOW ? PGU_FAILED : PGU_NOT_RUN;
+		r->twists & NO_FOLLOW ? STEP_FAILED : STEP_NOT_RUN;
 }
 
 static void test_rows(void **state)

@@ -2,7 +2,7 @@
  * Until the phase "upgraded" is written, any fault ends in the old version; afterwards it ends in
  * the new one. Runs in the worker and in the simulator; pure. */
 #include "common/core/utf8.h"
-#include "worker/ha/pg_upgrade.h"
+#include "worker/ha/cluster_ops/pg_upgrade.h"
 #include "worker/ha/step.h"
 
 #define LOOK_SOON_MS	 50 /* clients wait, and no event tells of another member's progress */
@@ -30,21 +30,21 @@ static void set_phase(struct step *s, enum pgu_phase phase, const char *reason)
 	plan_wake(s, s->v->now_ms + LOOK_MS);
 }
 
-static enum pgu_outcome outcome(const struct step *s, enum pgu_step step)
+static enum step_outcome outcome(const struct step *s, enum pgu_step step)
 {
 	return s->v->pg_upgrade.steps[step].outcome;
 }
 
 static void run_beside(struct step *s, enum pgu_step step)
 {
-	if (outcome(s, step) == PGU_NOT_RUN)
+	if (outcome(s, step) == STEP_NOT_RUN)
 		plan_add(s, HA_PG_UPGRADE_JOB)->pg_upgrade.step = step;
 }
 
 static bool run(struct step *s, enum pgu_step step, enum rule rule, const char *what)
 {
 	int64_t again_ms = s->v->pg_upgrade.steps[step].ended_ms + LOOK_MS;
-	bool failed = outcome(s, step) == PGU_FAILED || outcome(s, step) == PGU_TRY_AGAIN;
+	bool failed = outcome(s, step) == STEP_FAILED || outcome(s, step) == STEP_TRY_AGAIN;
 	if (failed && s->v->now_ms < again_ms) {
 		plan_wake(s, again_ms);
 		return plan_stuck(s, rule, "major upgrade: %s failed, trying again: %s", what,
@@ -104,7 +104,7 @@ bool resume_primary(struct step *s, enum rule rule, const char *operation)
  * leader itself is ready. */
 static bool members_ready(struct step *s)
 {
-	bool late = outcome(s, PGU_STEP_PREPARE) == PGU_OK &&
+	bool late = outcome(s, PGU_STEP_PREPARE) == STEP_OK &&
 		    s->v->now_ms - s->v->pg_upgrade.steps[PGU_STEP_PREPARE].ended_ms >= MEMBERS_MS;
 	char text[PGU_TEXT_BYTES];
 	for (unsigned i = 0; i < s->c->member_count; i++) {
@@ -136,18 +136,18 @@ static bool preparing(struct step *s, const struct pg_upgrade *u)
 				    : "a switchover or failover was requested");
 		return false;
 	}
-	if (outcome(s, PGU_STEP_STOP_LEADER) == PGU_OK)
+	if (outcome(s, PGU_STEP_STOP_LEADER) == STEP_OK)
 		return waits(s, RULE_X130, "waiting for the DCS to show the shutdown checkpoint");
-	if (outcome(s, PGU_STEP_STOP_LEADER) != PGU_NOT_RUN ||
-		(outcome(s, PGU_STEP_PREPARE) != PGU_NOT_RUN &&
-			outcome(s, PGU_STEP_PREPARE) != PGU_OK)) {
+	if (outcome(s, PGU_STEP_STOP_LEADER) != STEP_NOT_RUN ||
+		(outcome(s, PGU_STEP_PREPARE) != STEP_NOT_RUN &&
+			outcome(s, PGU_STEP_PREPARE) != STEP_OK)) {
 		set_phase(s, PGU_ABORTED, s->v->pg_upgrade.error);
 		return resume_primary(s, RULE_X131, "major upgrade");
 	}
 	if (!s->primary || !s->v->sql->valid || s->v->lock != LOCK_HELD || s->v->store != STORE_OK)
 		return false;
 	run_beside(s, PGU_STEP_PREPARE);
-	if (!members_ready(s) || outcome(s, PGU_STEP_PREPARE) != PGU_OK)
+	if (!members_ready(s) || outcome(s, PGU_STEP_PREPARE) != STEP_OK)
 		return false;
 	s->m->leader.stopped_for_upgrade = true;
 	return run(s, PGU_STEP_STOP_LEADER, RULE_X130, "stopping PostgreSQL for pg_upgrade");
@@ -176,9 +176,9 @@ static bool upgrading_leader(struct step *s, const struct pg_upgrade *u)
 		return aborts(s, "pg_upgrade has not finished within --timeout");
 	if (s->v->proc != PG_PROC_NONE || s->v->task != TASK_NONE || s->v->lock != LOCK_HELD)
 		return plan_done(s, RULE_X130, "major upgrade: pg_upgrade is running");
-	if (outcome(s, PGU_STEP_RUN) == PGU_NOT_RUN)
+	if (outcome(s, PGU_STEP_RUN) == STEP_NOT_RUN)
 		return run(s, PGU_STEP_RUN, RULE_X130, "starting pg_upgrade");
-	if (outcome(s, PGU_STEP_RUN) != PGU_OK)
+	if (outcome(s, PGU_STEP_RUN) != STEP_OK)
 		return aborts(s, f->error);
 	if (u->keep[0] != '\0' && part_of(s, u->keep) != PGU_PART_REPLAYED) {
 		if (s->v->now_ms - f->steps[PGU_STEP_RUN].ended_ms >= REPLAY_MS / 3)
@@ -258,7 +258,7 @@ static bool rewrite_keys(struct step *s, enum rule rule)
 		return true;
 	if (!s->has_lock || s->v->lock != LOCK_HELD)
 		return take_leader_key(s, rule);
-	if (outcome(s, PGU_STEP_KEYS) == PGU_OK)
+	if (outcome(s, PGU_STEP_KEYS) == STEP_OK)
 		return waits(s, rule, "waiting for the DCS to show the new /initialize");
 	lead_other_data(s);
 	return run(s, PGU_STEP_KEYS, rule, "rewriting /sync, /history, /status and /initialize");
@@ -301,9 +301,9 @@ static bool may_link(const struct step *s, const struct pg_upgrade *u, enum pgu_
 	const struct pgu_facts *f = &s->v->pg_upgrade;
 	if (data != PGU_DATA_OLD || u->phase == PGU_FINISHED || s->v->files->mark != PG_MARK_NONE)
 		return false;
-	if (outcome(s, PGU_STEP_FOLLOW) == PGU_TRY_AGAIN)
+	if (outcome(s, PGU_STEP_FOLLOW) == STEP_TRY_AGAIN)
 		return s->v->now_ms - f->steps[PGU_STEP_FOLLOW].first_ms < PACK_MS;
-	return outcome(s, PGU_STEP_FOLLOW) != PGU_FAILED;
+	return outcome(s, PGU_STEP_FOLLOW) != STEP_FAILED;
 }
 
 /* The data is replaced only while a primary of the cluster's version runs. */
@@ -332,7 +332,7 @@ static bool catch_up(struct step *s, const struct pg_upgrade *u, enum pgu_data d
 	plan_set_role(s, PG_ROLE_REPLICA);
 	if (may_link(s, u, data))
 		return run(s, PGU_STEP_FOLLOW, rule, "linking the data files into the new version");
-	if (outcome(s, PGU_STEP_DISCARD) == PGU_NOT_RUN)
+	if (outcome(s, PGU_STEP_DISCARD) == STEP_NOT_RUN)
 		return run(s, PGU_STEP_DISCARD, rule, "removing the unused data directory");
 	int64_t again_ms = s->m->bootstrap.clone_failed_ms + s->set->loop_wait_ms;
 	if (s->m->bootstrap.clone_failed_ms != 0 && s->v->now_ms < again_ms)
@@ -390,7 +390,7 @@ static bool settled(struct step *s, const struct pg_upgrade *u, enum pgu_data da
 	if (is_new && data == PGU_DATA_OLD && still_replays(s, u))
 		return waits(s, RULE_X132, "waiting until the shutdown checkpoint is replayed");
 	bool release =
-		keys_due || data != PGU_DATA_LINKED || outcome(s, PGU_STEP_UNDO) == PGU_FAILED;
+		keys_due || data != PGU_DATA_LINKED || outcome(s, PGU_STEP_UNDO) == STEP_FAILED;
 	if (step_aside(s, is_new && !founder ? RULE_X132 : rule, release))
 		return true;
 	if (keys_due)

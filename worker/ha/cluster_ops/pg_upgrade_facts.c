@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "common/core/str.h"
-#include "worker/ha/pg_upgrade.h"
+#include "worker/ha/cluster_ops/pg_upgrade.h"
 
 enum pgu_data pgu_data_of(const struct ha_view *v, const struct pg_upgrade *u)
 {

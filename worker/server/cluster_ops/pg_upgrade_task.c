@@ -10,7 +10,7 @@
 #include "common/ext/json.h"
 #include "worker/ha/keeper_state.h"
 #include "worker/pooler/hold.h"
-#include "worker/server/pg_upgrade.h"
+#include "worker/server/cluster_ops/pg_upgrade.h"
 
 #define START_ORDER_MS 10000
 #define STEP_MS	       3600000 /* a replica fetches the catalogs, and links every file */
@@ -32,9 +32,9 @@ static void finish(struct pgu_task *t, bool ok, const char *text)
 	ok = ok && !t->co.cancelled;
 	if (t->upgrade.id == t->pgu->id)
 		pgu_step_ended(t->pgu, t->step,
-			ok				  ? PGU_OK
-			: t->try_again || t->co.cancelled ? PGU_TRY_AGAIN
-							  : PGU_FAILED,
+			ok				  ? STEP_OK
+			: t->try_again || t->co.cancelled ? STEP_TRY_AGAIN
+							  : STEP_FAILED,
 			text);
 	co_finish(&t->co, ok, "%s", text);
 }
@@ -135,8 +135,8 @@ static void finish_job(struct pgu_task *t)
 {
 	json_auto_t *doc = pgu_response(t->co.data.data, t->co.data.len, t->co.note);
 	const char *id = json_path_str(doc, "system_id"), *done = json_path_str(doc, "done");
-	bool ok = pgu_outcome_of(doc) == PGU_OK;
-	t->try_again = pgu_outcome_of(doc) == PGU_TRY_AGAIN;
+	bool ok = step_outcome_of(doc) == STEP_OK;
+	t->try_again = step_outcome_of(doc) == STEP_TRY_AGAIN;
 	if (ok && t->step == PGU_STEP_RUN) {
 		ok = id != NULL &&
 		     str_copy(t->pgu->new_system_id, sizeof(t->pgu->new_system_id), id);

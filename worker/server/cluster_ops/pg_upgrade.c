@@ -1,6 +1,6 @@
 /* What the rules see of a major upgrade, the writes of /pg_upgrade, and the jobs that run beside
  * the HA cycle. See pg_upgrade.h. Worker process. */
-#include "worker/server/pg_upgrade.h"
+#include "worker/server/cluster_ops/pg_upgrade.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -105,8 +105,8 @@ static void on_located(struct host *h, const struct host_reply *r, void *arg)
 	(void)h;
 	pgu->locating = false;
 	pgu->locate_again_ms =
-		pgu_outcome_of(doc) == PGU_OK ? 0 : clock_boot_ms() + LOCATE_AGAIN_MS;
-	if (pgu_outcome_of(doc) == PGU_OK)
+		step_outcome_of(doc) == STEP_OK ? 0 : clock_boot_ms() + LOCATE_AGAIN_MS;
+	if (step_outcome_of(doc) == STEP_OK)
 		pgctx_set_programs(&pgu->srv->pg, json_object_get(doc, "programs"));
 	else
 		log_warning("could not look for the programs of PostgreSQL: %s",
@@ -198,7 +198,7 @@ static void record_analysis(struct pgu *pgu, const struct pg_upgrade *now)
 		return;
 	struct pg_upgrade u = *now;
 	u.analyzed = true;
-	if (pgu->facts.steps[PGU_STEP_ANALYZE].outcome != PGU_OK)
+	if (pgu->facts.steps[PGU_STEP_ANALYZE].outcome != STEP_OK)
 		memcpy(u.reason, pgu->facts.error, sizeof(u.reason));
 	change(pgu, &u, false);
 }
@@ -216,8 +216,8 @@ void pgu_snapshot(struct server *srv)
 	}
 	if (u->id != pgu->id || u->phase != pgu->phase) {
 		pgu->facts.phase_since_ms = clock_boot_ms();
-		pgu->facts.steps[PGU_STEP_KEYS].outcome = PGU_NOT_RUN;
-		pgu->facts.steps[PGU_STEP_DISCARD].outcome = PGU_NOT_RUN;
+		pgu->facts.steps[PGU_STEP_KEYS].outcome = STEP_NOT_RUN;
+		pgu->facts.steps[PGU_STEP_DISCARD].outcome = STEP_NOT_RUN;
 		if (pgu->beside_runs && pgu->beside_step == PGU_STEP_PREPARE)
 			host_job_cancel(&srv->host, pgu->beside_job);
 	}
@@ -232,13 +232,13 @@ void pgu_snapshot(struct server *srv)
 
 /* ---- steps ---- */
 
-void pgu_step_ended(struct pgu *pgu, enum pgu_step step, enum pgu_outcome outcome, const char *why)
+void pgu_step_ended(struct pgu *pgu, enum pgu_step step, enum step_outcome outcome, const char *why)
 {
 	pgu->facts.steps[step].outcome = outcome;
 	pgu->facts.steps[step].ended_ms = clock_boot_ms();
 	if (pgu->facts.steps[step].first_ms == 0)
 		pgu->facts.steps[step].first_ms = clock_boot_ms();
-	if (outcome != PGU_OK)
+	if (outcome != STEP_OK)
 		utf8_copy(pgu->facts.error, sizeof(pgu->facts.error), why);
 }
 
@@ -250,23 +250,23 @@ static void on_beside(struct host *h, const struct host_reply *r, void *arg)
 {
 	struct pgu *pgu = arg;
 	json_auto_t *doc = pgu_response(r->data, r->data_len, r->text);
-	enum pgu_outcome outcome = pgu_outcome_of(doc);
+	enum step_outcome outcome = step_outcome_of(doc);
 	(void)h;
 	pgu->beside_runs = false;
 	turn_want(pgu->srv->g, "major upgrade");
 	if (pgu->beside_id != pgu->id || r->cancelled)
 		return;
-	if (outcome != PGU_OK)
+	if (outcome != STEP_OK)
 		log_warning("major upgrade: step %s failed: %s", beside_modes[pgu->beside_step],
 			json_path_str(doc, "error"));
 	/* The rules start the step again when the server accepts connections. */
-	if (pgu->beside_step == PGU_STEP_ANALYZE && outcome == PGU_TRY_AGAIN &&
+	if (pgu->beside_step == PGU_STEP_ANALYZE && outcome == STEP_TRY_AGAIN &&
 		++pgu->analysis_tries < ANALYSIS_TRIES)
 		return;
 	pgu_step_ended(pgu, pgu->beside_step, outcome, json_path_str(doc, "error"));
 	/* After a change of leader the next one runs ANALYZE again. */
 	pgu->analysis_unrecorded |= pgu->beside_step == PGU_STEP_ANALYZE &&
-				    (outcome == PGU_OK || pgu->srv->probe.facts.valid);
+				    (outcome == STEP_OK || pgu->srv->probe.facts.valid);
 }
 
 void pgu_run_beside(struct server *srv, enum pgu_step step)

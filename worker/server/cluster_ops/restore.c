@@ -1,5 +1,6 @@
-/* This member's part of a restore: it carries out what worker/ha/restore_rules.c decides, with the
- * program pgregent-backup. Each step can be repeated. See backup.h. Worker process. */
+/* This member's part of a restore: it carries out what worker/ha/cluster_ops/restore_rules.c
+ * decides, with the program pgregent-backup. Each step can be repeated. See backup.h. Worker
+ * process. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,7 +12,7 @@
 #include "common/dcs/restore_key.h"
 #include "common/ext/json.h"
 #include "worker/server/backup.h"
-#include "worker/server/pg_upgrade.h"
+#include "worker/server/cluster_ops/pg_upgrade.h"
 
 #define SURVEY_AGAIN_MS 2000
 #define GRACE_MS	5000
@@ -71,7 +72,7 @@ static void on_survey(struct host *h, const struct host_reply *r, void *arg)
 	(void)h;
 	w->surveying = false;
 	turn_want(w->srv->g, "restore");
-	if (pgu_outcome_of(doc) != PGU_OK) {
+	if (step_outcome_of(doc) != STEP_OK) {
 		turn_note(w->srv->g, LOG_WARNING, "could not read the files of a restore: %s",
 			json_path_str(doc, "error"));
 		w->survey_again_ms = clock_boot_ms() + SURVEY_AGAIN_MS;
@@ -218,13 +219,13 @@ void restore_snapshot(struct server *srv)
 /* ---- steps ---- */
 
 static void step_ended(
-	struct restore_work *w, enum restore_step step, enum pgu_outcome outcome, const char *why)
+	struct restore_work *w, enum restore_step step, enum step_outcome outcome, const char *why)
 {
 	w->facts.steps[step].outcome = outcome;
 	w->facts.steps[step].ended_ms = clock_boot_ms();
 	if (w->facts.steps[step].first_ms == 0)
 		w->facts.steps[step].first_ms = clock_boot_ms();
-	if (outcome != PGU_OK)
+	if (outcome != STEP_OK)
 		utf8_copy(w->facts.error, sizeof(w->facts.error), why != NULL ? why : "");
 }
 
@@ -232,7 +233,7 @@ static void on_beside(struct host *h, const struct host_reply *r, void *arg)
 {
 	struct restore_work *w = arg;
 	json_auto_t *doc = backup_response(w->srv, r->data, r->data_len, r->text);
-	enum pgu_outcome outcome = pgu_outcome_of(doc);
+	enum step_outcome outcome = step_outcome_of(doc);
 	(void)h;
 	w->beside_job = 0;
 	restore_look_again(w->srv);
@@ -240,11 +241,11 @@ static void on_beside(struct host *h, const struct host_reply *r, void *arg)
 	stale_member(w->srv->g);
 	if (w->beside_id != w->id || r->cancelled)
 		return;
-	if (outcome != PGU_OK)
+	if (outcome != STEP_OK)
 		log_warning("restore: step %s failed: %s", step_names[w->beside_step],
 			json_path_str(doc, "error"));
-	if (outcome == PGU_TRY_AGAIN && ++w->prepare_tries >= PREPARE_TRIES)
-		outcome = PGU_FAILED;
+	if (outcome == STEP_TRY_AGAIN && ++w->prepare_tries >= PREPARE_TRIES)
+		outcome = STEP_FAILED;
 	step_ended(w, w->beside_step, outcome, json_path_str(doc, "error"));
 	if (w->beside_step == RESTORE_STEP_PREPARE) {
 		json_decref(w->prepared);
@@ -297,14 +298,14 @@ struct co *restore_task_prepare(struct server *srv, enum restore_step step)
 	return &w->task.co;
 }
 
-static void finish(struct restore_task *t, enum pgu_outcome outcome, const char *text)
+static void finish(struct restore_task *t, enum step_outcome outcome, const char *text)
 {
 	struct restore_work *w = t->work;
-	if (t->co.cancelled && outcome != PGU_OK)
-		outcome = PGU_TRY_AGAIN;
+	if (t->co.cancelled && outcome != STEP_OK)
+		outcome = STEP_TRY_AGAIN;
 	if (t->restore.id == w->id)
 		step_ended(w, w->facts.running, outcome, text);
-	co_finish(&t->co, outcome == PGU_OK, "%s", text != NULL ? text : "");
+	co_finish(&t->co, outcome == STEP_OK, "%s", text != NULL ? text : "");
 }
 
 /* A primary archives its last WAL while it shuts down, unless that takes too long. */
@@ -319,7 +320,7 @@ static void stop(struct restore_task *t)
 		.timeout_ms = srv->g->set.ttl_ms };
 	co_call(co, &t->stop.co, seq_stop_step);
 	CO_WAIT(co);
-	finish(t, co->ok ? PGU_OK : PGU_TRY_AGAIN, co->ok ? "PostgreSQL has stopped" : co->note);
+	finish(t, co->ok ? STEP_OK : STEP_TRY_AGAIN, co->ok ? "PostgreSQL has stopped" : co->note);
 	return;
 	CO_END(co);
 }
@@ -367,7 +368,7 @@ static void write_keys(struct restore_task *t)
 		if (!co->ok)
 			break;
 	}
-	finish(t, co->ok ? PGU_OK : PGU_TRY_AGAIN,
+	finish(t, co->ok ? STEP_OK : STEP_TRY_AGAIN,
 		co->ok ? "the DCS describes the restored data" : co->note);
 	return;
 	CO_END(co);
@@ -389,12 +390,12 @@ static void finish_job(struct restore_task *t)
 {
 	struct restore_work *w = t->work;
 	json_auto_t *doc = backup_response(w->srv, t->co.data.data, t->co.data.len, t->co.note);
-	bool ok = pgu_outcome_of(doc) == PGU_OK;
+	bool ok = step_outcome_of(doc) == STEP_OK;
 	if (ok && w->facts.running == RESTORE_STEP_PROMOTE) {
 		w->facts.promoted_to = json_integer_value(json_object_get(doc, "timeline"));
 		w->facts.replaces = json_integer_value(json_object_get(doc, "replaces"));
 	}
-	finish(t, pgu_outcome_of(doc),
+	finish(t, step_outcome_of(doc),
 		ok ? step_names[w->facts.running] : json_path_str(doc, "error"));
 }
 

@@ -8,10 +8,10 @@
 #include "common/ext/json.h"
 #include "worker/postgres/client/conninfo.h"
 #include "worker/postgres/config/syncfs.h"
-#include "worker/server/pg_upgrade.h"
+#include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/task.h"
 
-json_t *pgu_connection(
+json_t *step_connection(
 	const struct pgctx *p, const char *section, const char *host, const char *port)
 {
 	static struct conninfo words; /* large */
@@ -33,9 +33,9 @@ static json_t *leader_connections(struct server *srv)
 	json_t *list = json_array();
 	if (cluster_unlocked(srv->store->c) || !task_target_of(srv, srv->store->c->leader, &leader))
 		return list;
-	json_array_append_new(list, pgu_connection(&srv->pg, "rewind", leader.host, leader.port));
+	json_array_append_new(list, step_connection(&srv->pg, "rewind", leader.host, leader.port));
 	json_array_append_new(
-		list, pgu_connection(&srv->pg, "superuser", leader.host, leader.port));
+		list, step_connection(&srv->pg, "superuser", leader.host, leader.port));
 	return list;
 }
 
@@ -60,7 +60,7 @@ void pgu_command(struct server *srv, const char *mode, const struct pg_upgrade *
 		"data_dir", p->data_dir, "config_dir", p->config_dir, "conf_name", p->conf_name,
 		"runtime_dir", srv->g->welcome.runtime_dir, "bin_dir", p->bin_dir, "leads",
 		str_eq(srv->store->c->leader, p->name), "upgrade", u != NULL ? pgu_encode(u) : NULL,
-		"local", pgu_connection(p, "superuser", p->local_host, p->local_port), "leader",
+		"local", step_connection(p, "superuser", p->local_host, p->local_port), "leader",
 		leader_connections(srv), "members", member_names(srv->store->c), "options",
 		options);
 	AUTO_FREE char *text = request != NULL ? json_compact(request) : NULL;
@@ -86,8 +86,8 @@ json_t *pgu_response(const char *output, size_t len, const char *errors)
 	return step_response("pgregent-pgupgrade", output, len, errors);
 }
 
-enum pgu_outcome pgu_outcome_of(const json_t *response)
+enum step_outcome step_outcome_of(const json_t *response)
 {
 	const char *word = json_path_str(response, "outcome");
-	return str_eq(word, "ok") ? PGU_OK : str_eq(word, "failed") ? PGU_FAILED : PGU_TRY_AGAIN;
+	return str_eq(word, "ok") ? STEP_OK : str_eq(word, "failed") ? STEP_FAILED : STEP_TRY_AGAIN;
 }

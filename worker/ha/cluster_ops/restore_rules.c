@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "common/core/utf8.h"
-#include "worker/ha/restore.h"
+#include "worker/ha/cluster_ops/restore.h"
 #include "worker/ha/step.h"
 
 #define LOOK_MS	   1000
@@ -67,15 +67,15 @@ static enum restore_part data_part(const struct ha_view *v, const struct restore
 enum restore_part restore_part_of(const struct ha_view *v)
 {
 	const struct restore *r = restore_peek(v->c);
-	enum pgu_outcome prepared = v->restore.steps[RESTORE_STEP_PREPARE].outcome;
+	enum step_outcome prepared = v->restore.steps[RESTORE_STEP_PREPARE].outcome;
 	if (!restore_runs(r))
 		return r != NULL && r->data_id != 0 ? data_part(v, r) : RESTORE_PART_NONE;
 	/* The member key is also written between a new snapshot and the next decision. */
 	if (v->restore.steps_id != r->id)
 		return RESTORE_PART_RESTORING;
-	return prepared == PGU_OK	? RESTORE_PART_READY
-	       : prepared == PGU_FAILED ? RESTORE_PART_FAILED
-					: RESTORE_PART_RESTORING;
+	return prepared == STEP_OK	 ? RESTORE_PART_READY
+	       : prepared == STEP_FAILED ? RESTORE_PART_FAILED
+					 : RESTORE_PART_RESTORING;
 }
 
 bool restore_holds_back(const struct ha_view *v)
@@ -134,22 +134,22 @@ static bool aborts(struct step *s, const char *reason)
 	return waits(s, RULE_X151, "going back to the old data");
 }
 
-static enum pgu_outcome outcome(const struct step *s, enum restore_step step)
+static enum step_outcome outcome(const struct step *s, enum restore_step step)
 {
 	return s->v->restore.steps[step].outcome;
 }
 
 static void run_beside(struct step *s, enum restore_step step)
 {
-	bool again = outcome(s, step) == PGU_TRY_AGAIN &&
+	bool again = outcome(s, step) == STEP_TRY_AGAIN &&
 		     s->v->now_ms - s->v->restore.steps[step].ended_ms >= s->set->loop_wait_ms;
-	if (outcome(s, step) == PGU_NOT_RUN || again)
+	if (outcome(s, step) == STEP_NOT_RUN || again)
 		plan_add(s, HA_RESTORE_JOB)->restore.step = step;
 }
 
 static bool run(struct step *s, enum restore_step step, enum rule rule, const char *what)
 {
-	bool failed = outcome(s, step) == PGU_FAILED || outcome(s, step) == PGU_TRY_AGAIN;
+	bool failed = outcome(s, step) == STEP_FAILED || outcome(s, step) == STEP_TRY_AGAIN;
 	int64_t again_ms = s->v->restore.steps[step].ended_ms +
 			   (step == RESTORE_STEP_FOLLOW ? FOLLOW_MS : LOOK_MS);
 	if (failed && s->v->now_ms < again_ms) {
@@ -195,7 +195,7 @@ static bool needs_leader_key(struct step *s, enum rule rule, bool may_take)
 static void preparing(struct step *s, const struct restore *r)
 {
 	run_beside(s, RESTORE_STEP_PREPARE);
-	if (outcome(s, RESTORE_STEP_PREPARE) != PGU_FAILED)
+	if (outcome(s, RESTORE_STEP_PREPARE) != STEP_FAILED)
 		return;
 	/* An unfinished copy may have filled the volume of the running server. */
 	if (str_eq(r->member, s->v->name))
@@ -230,9 +230,9 @@ static bool switching(struct step *s, const struct restore *r)
 			s->has_lock ||
 				(!failsafe_word_forbids(s) && !failsafe_excludes(s, s->v->name))))
 		return true;
-	if (outcome(s, RESTORE_STEP_PROMOTE) == PGU_NOT_RUN)
+	if (outcome(s, RESTORE_STEP_PROMOTE) == STEP_NOT_RUN)
 		return run(s, RESTORE_STEP_PROMOTE, RULE_X151, "ending the recovery of the copy");
-	if (outcome(s, RESTORE_STEP_PROMOTE) != PGU_OK)
+	if (outcome(s, RESTORE_STEP_PROMOTE) != STEP_OK)
 		return aborts(s, f->error);
 	if (cluster_known_timeline(s->c) >= f->promoted_to)
 		return aborts(s, "another member was promoted meanwhile");
@@ -250,7 +250,7 @@ static bool lead(struct step *s)
 	lead_other_data(s);
 	utf8_copy(s->m->timeline.reason, sizeof(s->m->timeline.reason), "pgregentctl restore");
 	s->m->leader.stopped_for_upgrade = true;
-	if (outcome(s, RESTORE_STEP_KEYS) != PGU_OK)
+	if (outcome(s, RESTORE_STEP_KEYS) != STEP_OK)
 		return run(
 			s, RESTORE_STEP_KEYS, RULE_X152, "rewriting /sync, /history and /status");
 	return run(s, RESTORE_STEP_ACTIVATE, RULE_X152, "moving the restored data into place");
@@ -265,9 +265,9 @@ static bool leader_has_data(const struct step *s, const struct restore *r)
 
 static bool follow_leader(struct step *s)
 {
-	enum pgu_outcome followed = outcome(s, RESTORE_STEP_FOLLOW);
+	enum step_outcome followed = outcome(s, RESTORE_STEP_FOLLOW);
 	bool late = s->v->now_ms - s->v->restore.steps[RESTORE_STEP_FOLLOW].first_ms >= ARCHIVE_MS;
-	if (followed == PGU_FAILED || (followed == PGU_TRY_AGAIN && late))
+	if (followed == STEP_FAILED || (followed == STEP_TRY_AGAIN && late))
 		return run(
 			s, RESTORE_STEP_DISCARD, RULE_X153, "giving up the copy for a new clone");
 	return run(s, RESTORE_STEP_FOLLOW, RULE_X153, "moving the restored data into place");

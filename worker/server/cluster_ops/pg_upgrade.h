@@ -1,5 +1,6 @@
-/* This member's part of a major upgrade: it carries out what worker/ha/pg_upgrade_rules.c decides,
- * with the program pgregent-pgupgrade. Worker process. */
+/* This member's part of a major upgrade: it carries out what
+ * worker/ha/cluster_ops/pg_upgrade_rules.c decides, with the program pgregent-pgupgrade. Worker
+ * process. */
 #pragma once
 #include "worker/postgres/operations/control.h"
 #include "worker/server/server.h"
@@ -57,7 +58,8 @@ void pgu_snapshot(struct server *srv);			    /* there is a new cluster snapshot 
 const struct pgu_facts *pgu_facts_peek(struct server *srv); /* before each decision */
 void pgu_set_phase(struct server *srv, const struct ha_action *a);
 void pgu_run_beside(struct server *srv, enum pgu_step step);
-void pgu_step_ended(struct pgu *pgu, enum pgu_step step, enum pgu_outcome outcome, const char *why);
+void pgu_step_ended(
+	struct pgu *pgu, enum pgu_step step, enum step_outcome outcome, const char *why);
 /* Compare-and-swap on u->version. */
 uint64_t pgu_write(struct server *srv, const struct pg_upgrade *u, bool leader_only, dcs_done_fn fn,
 	void *arg);
@@ -68,9 +70,9 @@ void pgu_command(struct server *srv, const char *mode, const struct pg_upgrade *
 /* The document that the program printed, a new reference. It always has "outcome" and "error". */
 json_t *pgu_response(const char *output, size_t len, const char *errors);
 json_t *step_response(const char *program, const char *output, size_t len, const char *errors);
-json_t *pgu_connection(
+json_t *step_connection(
 	const struct pgctx *p, const char *section, const char *host, const char *port);
-enum pgu_outcome pgu_outcome_of(const json_t *response);
+enum step_outcome step_outcome_of(const json_t *response);
 
 /* pg_upgrade_task.c */
 struct co *pgu_task_prepare(struct server *srv, enum pgu_step step);
