@@ -138,7 +138,7 @@ static const struct opt backup_opts[] = { { 0, "type", NULL, true, "full|diff|in
 	{ 'm', "member", NULL, true, NULL, "For list and verify: the member that does it" },
 	{ 'f', "format", NULL, true, "pretty|json", "For list: output format" }, HELP, END };
 static const struct opt restore_opts[] = { FORCE,
-	{ 0, "to", NULL, true, NULL, "The target: a time, an LSN, or latest" },
+	{ 0, "to", NULL, true, NULL, "The target: a time, an LSN, a backup's label, or latest" },
 	{ 0, "timeline", NULL, true, NULL, "The timeline of the target, if not the usual one" },
 	{ 0, "check", NULL, false, NULL, "Only prove that the target can be reached" },
 	{ 0, "undo", NULL, false, NULL, "Cancel the restore, or go back to the old data" },

@@ -234,7 +234,8 @@ static enum err_code read_source(const json_t *tree, struct backup_settings *out
 	if (!str_copy(out->source_target, sizeof(out->source_target), to != NULL ? to : "latest") ||
 		!restore_target_parse(out->source_target, &target))
 		return err_set(err, ERR_INVAL, 0,
-			"%s.to \"%.80s\": latest, an LSN, or a time with its zone is allowed, such "
+			"%s.to \"%.80s\": latest, an LSN, a backup's label, or a time with its "
+			"zone is allowed, such "
 			"as 2031-01-01 03:00:00+01:00",
 			at, to);
 	bool elsewhere = json_object_get(from, "repository") != NULL;

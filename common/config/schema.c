@@ -440,7 +440,7 @@ const struct schema_row schema_rows[] = {
 	OPT("backup.fetch_timeout", NUMBER, .unit = "s", .min = 1, .max = 3600, ABOUT(RELOAD, "a standby that needs longer for one WAL file does without the archive for a minute", .by_default = DEFAULT_AS_TEXT(BACKUP_DEFAULT_FETCH_TIMEOUT_S))),
 	OPT("backup.program", TEXT, ABOUT(RELOAD, "pgBackRest 2.45 or later", .values = "file", .by_default = "`pgbackrest` in `PATH`")),
 	OPT("backup.bootstrap_from", SECTION),
-	OPT("backup.bootstrap_from.to", TEXT, ABOUT(CLUSTER, "the target of the recovery", .values = "`latest`, an LSN, or a time with its zone", .by_default = "latest")),
+	OPT("backup.bootstrap_from.to", TEXT, ABOUT(CLUSTER, "the target of the recovery", .values = "`latest`, an LSN, the label of a backup, or a time with its zone", .by_default = "latest")),
 	OPT("backup.bootstrap_from.timeline", NUMBER, .min = 1, .max = UINT32_MAX, ABOUT(CLUSTER, "the timeline of the target", .by_default = "the one that was current then")),
 	OPT("backup.bootstrap_from.repository", TEXT, ABOUT(CLUSTER, "the repository of the original. With it, `s3`, `cipher_pass` and `options` are not taken from the section either", .values = "absolute path, or `s3://BUCKET/PATH`", .by_default = "`backup.repository`")),
 	OPT("backup.bootstrap_from.stanza", TEXT, ABOUT(CLUSTER, "the name of the original in its repository", .by_default = "`backup.stanza`")),

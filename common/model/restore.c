@@ -34,6 +34,21 @@ bool restore_runs(const struct restore *r)
 	return r != NULL && (r->phase == RESTORE_PREPARING || r->phase == RESTORE_SWITCHING);
 }
 
+/* 20310101-000003F, or 20310101-000003F_20310102-000003D with D or I. */
+static bool is_backup_label(const char *text)
+{
+	static const char form[] = "00000000-000000F_00000000-000000D";
+	size_t len = strlen(text);
+	if (len != strcspn(form, "_") && len != strlen(form))
+		return false;
+	for (size_t i = 0; i < len; i++) {
+		bool fits = form[i] == '0' ? text[i] >= '0' && text[i] <= '9' : text[i] == form[i];
+		if (!fits && !(form[i] == 'D' && text[i] == 'I'))
+			return false;
+	}
+	return true;
+}
+
 bool restore_target_parse(const char *text, struct restore_target *out)
 {
 	struct timestamp t;
@@ -42,6 +57,10 @@ bool restore_target_parse(const char *text, struct restore_target *out)
 		return false;
 	if (str_eq(text, "latest"))
 		return true;
+	if (is_backup_label(text)) {
+		out->kind = TARGET_IS_BACKUP;
+		return true;
+	}
 	if (str_to_lsn(text, &out->lsn)) {
 		out->kind = TARGET_IS_LSN;
 		return out->lsn != 0;

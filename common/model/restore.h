@@ -84,7 +84,7 @@ struct restore_facts {
 	char error[PGU_TEXT_BYTES]; /* of the last step that failed */
 };
 
-enum target_kind { TARGET_IS_LATEST = 0, TARGET_IS_TIME, TARGET_IS_LSN };
+enum target_kind { TARGET_IS_LATEST = 0, TARGET_IS_TIME, TARGET_IS_LSN, TARGET_IS_BACKUP };
 struct restore_target {
 	enum target_kind kind;
 	int64_t wall_us;
@@ -97,5 +97,5 @@ const char *restore_part_word(enum restore_part part);
 /* NULL: there is no restore, or it is about another database system than /initialize names. */
 const struct restore *restore_peek(const struct cluster *c);
 bool restore_runs(const struct restore *r); /* r may be NULL */
-/* "latest", an LSN, or a time with its zone. */
+/* "latest", an LSN, a time with its zone, or the label of a backup. */
 bool restore_target_parse(const char *text, struct restore_target *out);

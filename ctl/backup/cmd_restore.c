@@ -91,7 +91,10 @@ static struct shown target_text(const char *target)
 	bool parsed = restore_target_parse(target, &t);
 	if (parsed && t.kind == TARGET_IS_TIME)
 		return backup_time(t.wall_us);
-	snprintf(out.s, sizeof(out.s), "%s%s", t.kind == TARGET_IS_LSN ? "LSN " : "",
+	snprintf(out.s, sizeof(out.s), "%s%s",
+		t.kind == TARGET_IS_LSN	     ? "LSN "
+		: t.kind == TARGET_IS_BACKUP ? "the end of backup "
+					     : "",
 		!parsed			     ? "the data that was set aside"
 		: t.kind == TARGET_IS_LATEST ? "the end of WAL"
 					     : target);
@@ -236,7 +239,8 @@ static void read_target(const struct run *r, char out[static RESTORE_TARGET_BYTE
 	bool assumed;
 	if (!restore_read_target(text, clock_wall_us(), out, RESTORE_TARGET_BYTES, &assumed))
 		fail_usage(
-			"Invalid value for '--to': '%s' is not latest, an LSN, or a time such as "
+			"Invalid value for '--to': '%s' is not latest, an LSN, a backup's label, "
+			"or a time such as "
 			"'2031-01-01 14:30:00+01', '14:30', 'yesterday 14:30' or '10 minutes ago'.",
 			text);
 	printf("Target: %s%s.\n", target_text(out).s,

@@ -92,7 +92,8 @@ bool restore_read_target(const char *text, int64_t now_us, char *out, size_t len
 	*out_assumed = false;
 	if (str_eq_nocase(text, "latest"))
 		return str_copy(out, len, "latest");
-	if (restore_target_parse(text, &target) && target.kind == TARGET_IS_LSN)
+	if (restore_target_parse(text, &target) &&
+		(target.kind == TARGET_IS_LSN || target.kind == TARGET_IS_BACKUP))
 		return str_copy(out, len, text);
 	if (read_age(text, &age_s)) {
 		clock_iso8601((now_us / 1000000 - age_s) * 1000000, out, len);

@@ -214,7 +214,8 @@ static bool describe(struct requests *rq, uint64_t id, const json_t *body, struc
 	out->version = c->restore.version;
 	if (out->phase == RESTORE_NONE)
 		refuse(rq, id, 400,
-			"target: latest, undo, an LSN, or a time with its zone is allowed");
+			"target: latest, undo, an LSN, a backup's label, or a time with its zone "
+			"is allowed");
 	return out->phase != RESTORE_NONE;
 }
 
@@ -231,9 +232,14 @@ static void check(struct requests *rq, uint64_t id, const json_t *body)
 static void start(struct requests *rq, uint64_t id, const json_t *body)
 {
 	struct restore r;
+	struct restore_target target;
 	if (!describe(rq, id, body, &r))
 		return;
-	if (!str_eq(r.target, RESTORE_UNDO) && (r.backup[0] == '\0' || r.timeline == 0))
+	/* Members of earlier releases would ignore a key that has a label as its target. */
+	if (restore_target_parse(r.target, &target) && target.kind == TARGET_IS_BACKUP)
+		refuse(rq, id, 400,
+			"target: give the LSN that the action check returns for a label");
+	else if (!str_eq(r.target, RESTORE_UNDO) && (r.backup[0] == '\0' || r.timeline == 0))
 		refuse(rq, id, 400,
 			"backup and timeline are missing: the action check returns them");
 	else

@@ -183,10 +183,11 @@ static json_t *request_of(const struct server *srv)
 	const struct backup_settings *set = &srv->backup->set;
 	const struct cluster *c = srv->store->c;
 	char postgres[LIMIT_PATH];
+	const char *superuser = pgctx_auth(&srv->pg, "superuser", "username");
 	json_t *source = repository_of(srv, &set->source, "pgbackrest-source.conf");
 	json_object_set_new(source, "target", json_string(set->source_target));
 	json_object_set_new(source, "timeline", json_integer(set->source_timeline));
-	return json_pack("{s:s,s:s,s:s?,s:s,s:o,s:o,s:s,s:I,s:I,s:I,s:I,s:o}", "data_dir",
+	return json_pack("{s:s,s:s,s:s?,s:s,s:o,s:o,s:s,s:I,s:I,s:I,s:I,s:o,s:s}", "data_dir",
 		srv->pg.data_dir, "runtime_dir", srv->g->welcome.runtime_dir, "program",
 		json_path_text(srv->g->tree, "backup.program"), "postgres",
 		pgctx_program(&srv->pg, "postgres", postgres, sizeof(postgres)) ? postgres : "",
@@ -195,7 +196,8 @@ static json_t *request_of(const struct server *srv)
 		(json_int_t)(c != NULL ? leader_timeline(srv) : 0), "taken_timeline",
 		(json_int_t)(c != NULL ? cluster_known_timeline(c) : 0), "timeout",
 		(json_int_t)set->timeout_s, "fetch_timeout", (json_int_t)set->fetch_timeout_s,
-		"settings", replay_settings(&srv->pg));
+		"settings", replay_settings(&srv->pg), "superuser",
+		superuser != NULL ? superuser : "");
 }
 
 static bool write_file(struct server *srv, const char *name, const char *text)

@@ -196,11 +196,17 @@ def test_the_stanza_follows_a_major_upgrade(backups, work):
     b = backups(cluster=u.c, section={"program": fetched("pgbackrest", "usr/bin/pgbackrest"), "interval": "1d"})
     u.start()
     wait_until(lambda: labels(b), BOUND, "the first backup", 0.3)
+    b.back_up()
+    earlier = (b.insert(0), labels(b)[-1])
+    b.c.leader().sql("DELETE FROM probe")
     assert "stanza-upgrade" not in u.command("--keep", "none", "--force")
     u.wait_serving(17, u.c.members)
     u.ctl("pg-upgrade", "--finish", "--force")
     b.back_up()
     assert b.listed()["backups_of_other_versions"] >= 1
+    for target in earlier:
+        out = b.ctl("restore", "--to", target, "--force", status=1)
+        assert "before the major upgrade from PostgreSQL %d to 17" % u.old in out and "init --from-backup" in out, out
     target = b.insert(1)
     b.insert(2)
     b.ctl("restore", "--to", target, "--force")

@@ -79,6 +79,9 @@ static void test_targets(void **state)
 		{ "90 min ago", "2031-01-01T10:30:00.000000+00:00", false },
 		{ "2h ago", "2031-01-01T10:00:00.000000+00:00", false },
 		{ "2 months ago", NULL, false }, { "2031-01-02 14:30:00 IST", NULL, false },
+		{ "20310101-000003F", "20310101-000003F", false },
+		{ "20310101-000003F_20310102-000003I", "20310101-000003F_20310102-000003I", false },
+		{ "20310101-000003D", NULL, false }, { "20310101-000003F_", NULL, false },
 		{ "now", NULL, false }, { "0/0", NULL, false }, { "", NULL, false } };
 	const int64_t now_us = INT64_C(1925035200) * 1000000; /* 2031-01-01 12:00 UTC */
 	(void)state;

@@ -59,20 +59,25 @@ struct wal_place {
 	uint64_t lsn;
 };
 
+/* Where WAL replay stops for a time or an LSN. */
+struct stop {
+	uint64_t lsn;	  /* of a record; 0 = the target is latest */
+	bool inclusive;	  /* that record is replayed */
+	bool ended_early; /* no commit follows the target in the archive, and .text is a warning */
+	char text[320];
+};
+
 /* How a restored directory is recovered. */
 struct replay {
 	const struct repo *repo;
 	const char *dir;
 	int64_t timeline;
-	const char *setting;  /* recovery_target... with its value; NULL = to the end of WAL */
-	const char *more_wal; /* a directory with WAL that the archive may lack; may be NULL */
-	/* Of an abandoned timeline, which may have had no commit after the target: the start of its
-	 * last archived segment. WAL may end from there on, before the target. 0 = it may not. */
-	uint64_t may_end_from;
+	const struct stop *stop; /* may be NULL; if it has an LSN, .setting is not used */
+	const char *setting;	 /* recovery_target... with its value; NULL = to the end of WAL */
+	const char *more_wal;	 /* a directory with WAL that the archive may lack; may be NULL */
 	bool promote;
+	struct buf *faults; /* gets what inspect_copy() finds after the promotion; may be NULL */
 	void (*while_open)(const struct job *j); /* after the promotion; may be NULL */
-	char stopped_at[320];			 /* result: PostgreSQL's words for it */
-	bool ended_early; /* result: WAL ended before the target, and .stopped_at is a warning */
 };
 
 /* main.c */
@@ -117,16 +122,26 @@ bool timelines_gap(const struct repo *r, const struct lineage *l, struct wal_pla
 /* The newest backup in this history that had ended before the target. */
 struct backup plan_backup(
 	const struct repo *r, const struct lineage *l, const struct restore_target *t, bool full);
-/* Fills .backup, .timeline and .replay_to from .target and .timeline. */
+/* Fills .backup, .timeline and .replay_to from .target and .timeline. The label of a backup is
+ * replaced by an LSN on a fixed timeline, which members of earlier releases understand. */
 void plan_make(const struct repo *r, struct restore *plan);
 struct backup plan_find(const struct repo *r, const char *label);
-uint64_t plan_may_end_from(const struct repo *r, const struct restore *plan); /* struct replay */
 void plan_check_room(const struct repo *r, const struct backup *b);
 /* From now on the step fails before a copy fills a volume of the data directory. */
 void plan_guard_room(struct job *j);
 /* A tablespace of the data directory that the backup lacks, or NULL. */
 const char *plan_new_tablespace(const struct repo *r, const char *label);
 void plan_check_tablespaces(const struct repo *r, const char *label);
+
+/* stop.c. dir has the files of the plan's backup. */
+void stop_find(const struct repo *r, const struct restore *plan, const char *dir, struct stop *out);
+void stop_check_tablespaces(
+	const struct repo *r, const struct restore *plan, const char *dir, const struct stop *stop);
+/* The second up to which the archive has all commits of this history. */
+int64_t stop_archived_until(const struct repo *r, const struct lineage *l, struct segment last);
+
+/* inspect.c */
+void inspect_copy(const struct replay *p, struct buf *out_faults); /* in sentences */
 
 /* replay.c */
 struct path postgres_dir(const struct job *j);
@@ -137,6 +152,9 @@ int64_t control_timeline(const struct pg_control *k);
 /* copies.c */
 json_t *copies_links(const char *dir); /* "pg_wal" and "pg_tblspc/OID" to where they lead */
 void copies_check_place(const struct job *j);
+/* Only the files of the backup: nothing is set up for recovery. places: OID to location, or NULL.
+ */
+void copies_fetch(const struct repo *r, const char *label, const char *dir, json_t *places);
 void copies_restore(const struct repo *r, const char *label, const char *name);
 void copies_remove(const char *dir);
 struct path copies_before(const struct job *j, int64_t id);

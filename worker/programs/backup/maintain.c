@@ -184,8 +184,8 @@ static void add_span(const struct repo *r, const struct lineage *l, int64_t unti
 			continue;
 		}
 		int64_t from_s = b.stop_s + 1, began_s = l->restored_us / 1000000 + 1;
-		int64_t to_s =
-			until_s != 0 && until_s < last.archived_s ? until_s : last.archived_s;
+		int64_t to_s = stop_archived_until(r, l, last);
+		to_s = until_s != 0 && until_s < to_s ? until_s : to_s;
 		from_s = from_s > began_s ? from_s : began_s;
 		json_array_insert_new(spans, 0,
 			json_pack("{s:b,s:I,s:I,s:I,s:s}", "replaced", until_s != 0, "timeline",

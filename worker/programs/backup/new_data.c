@@ -21,8 +21,7 @@ void step_clone(struct job *j)
 	if (json_object_size(repo_tablespaces(&repo, plan.backup)) > 0)
 		fail("backup %s has tablespaces, which only pg_basebackup maps to this member",
 			plan.backup);
-	repo_run(&repo, request_number(j, "timeout"),
-		(const char *[]){ "restore", "--type=none", "--set", plan.backup, NULL });
+	copies_fetch(&repo, plan.backup, j->data.s, NULL);
 	timelines_fetch(&repo, j->data.s, plan_find(&repo, plan.backup).timeline, plan.timeline);
 	files_write(path_of("%s/standby.signal", j->data.s).s, "");
 	printf("restored backup %s\n", plan.backup);
@@ -70,6 +69,28 @@ static void move_up(const char *dir, const char *to)
 	files_sync(to);
 }
 
+/* Nothing is replaced here, so a damaged database must not keep the others from being restored.
+ * Returns the new timeline. */
+static int64_t recover_new(const struct repo *repo, const struct restore *plan, const char *dir)
+{
+	AUTO(buf) faults = BUF_INIT(OUTPUT_MAX);
+	struct stop stop;
+	struct replay replay = { .repo = repo,
+		.dir = dir,
+		.timeline = plan->timeline,
+		.stop = &stop,
+		.faults = &faults };
+	copies_fetch(repo, plan->backup, dir, NULL);
+	stop_find(repo, plan, dir, &stop);
+	restore_promote(repo, &replay);
+	if (stop.ended_early)
+		printf("warning: %s\n", stop.text);
+	if (faults.len > 0)
+		printf("warning: the restored data is damaged: %s\n",
+			json_string_value(text_json(buf_str(&faults))));
+	return replay.timeline;
+}
+
 /* The recovery runs below the data directory, because the supervisor would fence a server in it. */
 void step_bootstrap(struct job *j)
 {
@@ -88,16 +109,7 @@ void step_bootstrap(struct job *j)
 		fail("the target is too long");
 	plan.timeline_fixed = plan.timeline != 0;
 	plan_make(&repo, &plan);
-	repo_run(&repo, request_number(j, "timeout"),
-		(const char *[]){ "restore", "--type=none", "--set", plan.backup, "--pg1-path",
-			dir.s, NULL });
-	struct path setting = restore_setting(&plan, true);
-	struct replay replay = { .repo = &repo,
-		.dir = dir.s,
-		.timeline = plan.timeline,
-		.setting = setting.s[0] != '\0' ? setting.s : NULL,
-		.may_end_from = plan_may_end_from(&repo, &plan) };
-	restore_promote(&repo, &replay);
+	int64_t timeline = recover_new(&repo, &plan, dir.s);
 	if (data_control(dir.s).checkpoint_lsn < plan.replay_to)
 		fail("WAL replay ended before the last archived segment");
 	json_t *names = files_list(dir.s), *name;
@@ -109,9 +121,7 @@ void step_bootstrap(struct job *j)
 	}
 	files_remove(path_of("%s/patroni.dynamic.json", dir.s).s);
 	move_up(dir.s, j->data.s);
-	if (replay.ended_early)
-		printf("warning: %s\n", replay.stopped_at);
 	printf("restored backup %s of stanza %s to %s, on the new timeline %lld\n", plan.backup,
-		repo.stanza, plan.target, (long long)replay.timeline);
+		repo.stanza, plan.target, (long long)timeline);
 	fflush(stdout);
 }

@@ -1,5 +1,6 @@
 /* Which backup and which timeline lead to a target, and whether they fit on this member. Part of
  * pgregent-backup. */
+#include <stdlib.h>
 #include <string.h>
 #include <sys/statvfs.h>
 
@@ -44,6 +45,45 @@ struct backup plan_find(const struct repo *r, const char *label)
 		label);
 }
 
+static long major_of(const struct repo *r, const json_t *backup)
+{
+	json_t *db;
+	size_t i;
+	json_array_foreach(json_object_get(r->info, "db"), i, db)
+	{
+		if (json_equal(json_object_get(db, "id"), json_path(backup, "database.id")) &&
+			json_path_str(db, "version") != NULL)
+			return strtol(json_path_str(db, "version"), NULL, 10);
+	}
+	return 0;
+}
+
+/* Fails if the backup with this label, or the last one before this time, is of another major
+ * version. */
+static void refuse_other_version(const struct repo *r, const char *label, int64_t wall_us)
+{
+	long major = 0;
+	json_t *b;
+	size_t i;
+	json_array_foreach(json_object_get(r->info, "backup"), i, b)
+	{
+		if (label != NULL ? str_eq(json_path_str(b, "label"), label)
+				  : json_integer_value(json_path(b, "timestamp.stop")) <
+					    wall_us / 1000000)
+			major = major_of(r, b);
+	}
+	if (major == 0 || major == r->major)
+		return;
+	fail("the target is %s the major upgrade from PostgreSQL %ld to %ld%s, and a restore does "
+	     "not "
+	     "change the version. On another machine, pgregent init --from-backup with this --to "
+	     "and "
+	     "the --bin-dir of PostgreSQL %ld makes a cluster with that data",
+		major < r->major ? "before" : "after", major < r->major ? major : r->major,
+		major < r->major ? r->major : major,
+		major < r->major && label == NULL ? " or its first backup" : "", major);
+}
+
 /* A time means the cluster as it was then, also if a restore has abandoned that timeline since. */
 static void choose_timeline(
 	const struct repo *r, int64_t asked, const struct restore_target *t, struct lineage *out)
@@ -61,6 +101,29 @@ static void choose_timeline(
 	}
 }
 
+static void aim_at_backup(const struct repo *r, struct restore *plan)
+{
+	static struct lineage l; /* large */
+	struct backup b = { .json = NULL };
+	for (size_t i = 0; b.json == NULL && i < repo_backup_count(r); i++) {
+		if (str_eq(repo_backup(r, i).label, plan->target))
+			b = repo_backup(r, i);
+	}
+	if (b.json == NULL) {
+		refuse_other_version(r, plan->target, 0);
+		fail("the stanza \"%s\" has no backup %s: see pgregentctl backup list", r->stanza,
+			plan->target);
+	}
+	if (plan->timeline == 0)
+		plan->timeline = b.timeline;
+	if (!lineage_read(r, plan->timeline, &l) || !lineage_has(&l, b.timeline, b.stop_lsn))
+		fail("backup %s is not in the history of timeline %lld", b.label,
+			(long long)plan->timeline);
+	memcpy(plan->backup, plan->target, sizeof(plan->backup));
+	str_from_lsn(b.stop_lsn, plan->target);
+	plan->timeline_fixed = true;
+}
+
 void plan_make(const struct repo *r, struct restore *plan)
 {
 	static struct lineage l; /* large */
@@ -72,8 +135,14 @@ void plan_make(const struct repo *r, struct restore *plan)
 			r->major);
 	if (t.kind == TARGET_IS_TIME && t.wall_us > clock_wall_us())
 		fail("the target %s is in the future", plan->target);
+	if (t.kind == TARGET_IS_BACKUP) {
+		aim_at_backup(r, plan);
+		return;
+	}
 	choose_timeline(r, plan->timeline, &t, &l);
 	struct backup b = plan_backup(r, &l, &t, false);
+	if (b.json == NULL && t.kind == TARGET_IS_TIME)
+		refuse_other_version(r, NULL, t.wall_us);
 	if (b.json == NULL || !str_copy(plan->backup, sizeof(plan->backup), b.label))
 		fail("no backup in the history of timeline %lld had ended before the target: see "
 		     "pgregentctl backup list",
@@ -88,17 +157,6 @@ void plan_make(const struct repo *r, struct restore *plan)
 		fail("the archive lacks the WAL segment %s, so only earlier targets can be reached",
 			segment_name(r, gap.timeline, gap.lsn).s);
 	plan->replay_to = t.kind == TARGET_IS_LATEST && last > b.stop_lsn ? last : 0;
-}
-
-uint64_t plan_may_end_from(const struct repo *r, const struct restore *plan)
-{
-	static struct lineage newest; /* large */
-	struct restore_target t;
-	if (!restore_target_parse(plan->target, &t) || t.kind != TARGET_IS_TIME ||
-		plan->timeline_fixed)
-		return 0;
-	timelines_newest(r, &newest);
-	return newest.timeline != plan->timeline ? repo_last_segment(r, plan->timeline).lsn : 0;
 }
 
 /* The directories in which the parts of a copy are made. */

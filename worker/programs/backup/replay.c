@@ -88,6 +88,27 @@ static void add_restore_command(const struct replay *p, struct arguments *a)
 	add(a, "--restore_command=%s", buf_str(&command));
 }
 
+static bool has_stop(const struct replay *p)
+{
+	return p->stop != NULL && p->stop->lsn != 0;
+}
+
+static void add_target(const struct replay *p, struct arguments *a)
+{
+	char lsn[20];
+	bool inclusive = p->setting == NULL || !str_starts(p->setting, "recovery_target_lsn");
+	add(a, "--recovery_target_timeline=%lld", (long long)p->timeline);
+	add(a, "--recovery_target_action=%s", p->promote ? "promote" : "shutdown");
+	if (has_stop(p)) {
+		str_from_lsn(p->stop->lsn, lsn);
+		add(a, "--recovery_target_lsn=%s", lsn);
+		inclusive = p->stop->inclusive;
+	} else if (p->setting != NULL) {
+		add(a, "--%s", p->setting);
+	}
+	add(a, "--recovery_target_inclusive=%s", inclusive ? "on" : "off");
+}
+
 /* The command line takes precedence over postgresql.auto.conf, which is read in any case. */
 static void add_settings(const struct job *j, const struct replay *p, struct arguments *a)
 {
@@ -123,12 +144,7 @@ static void add_settings(const struct job *j, const struct replay *p, struct arg
 	if (prepared > strtol(request_text(j, "settings.max_prepared_transactions"), NULL, 10))
 		add(a, "--max_prepared_transactions=%d", prepared);
 	add_restore_command(p, a);
-	add(a, "--recovery_target_timeline=%lld", (long long)p->timeline);
-	add(a, "--recovery_target_action=%s", p->promote ? "promote" : "shutdown");
-	if (p->setting != NULL)
-		add(a, "--%s", p->setting);
-	add(a, "--recovery_target_inclusive=%s",
-		p->setting != NULL && str_starts(p->setting, "recovery_target_lsn") ? "off" : "on");
+	add_target(p, a);
 }
 
 static pid_t start(const struct job *j, const struct replay *p, int log)
@@ -201,8 +217,11 @@ static void prepare_files(const struct job *j, const char *dir)
 	files_write(path_of("%s/recovery.signal", dir).s, "");
 }
 
-static bool recover(const struct job *j, struct replay *p, const char *file)
+void replay_run(const struct job *j, struct replay *p)
 {
+	struct path path = path_of("%s/postgres.log", j->sockets.s);
+	const char *file = path.s;
+	char line[80];
 	int status = 0;
 	prepare_files(j, p->dir);
 	AUTO_FD log = open(file, O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0600);
@@ -216,48 +235,17 @@ static bool recover(const struct job *j, struct replay *p, const char *file)
 		poll(NULL, 0, LOOK_MS);
 	}
 	bool opened = ended == 0;
+	if (opened && p->faults != NULL)
+		inspect_copy(p, p->faults);
 	if (opened && p->while_open != NULL)
 		p->while_open(j);
 	if (opened && (kill(server, SIGINT) < 0 || waitpid(server, &status, 0) < 0))
 		explain(file);
 	time_limit(0, "");
-	bool stopped = log_has(file, "recovery stopping ", p->stopped_at, sizeof(p->stopped_at));
-	return WIFEXITED(status) && WEXITSTATUS(status) == 0 && opened == p->promote &&
-	       stopped == (p->setting != NULL) &&
-	       data_control(p->dir).state ==
-		       (p->promote ? PG_DB_SHUTDOWNED : PG_DB_SHUTDOWNED_IN_RECOVERY);
-}
-
-static bool replayed_all(const struct replay *p, const char *file)
-{
-	static const char done[] = "redo done at ";
-	char line[80];
-	uint64_t lsn;
-	if (p->may_end_from == 0 || !log_has(file, TARGET_MISSED, line, sizeof(line)) ||
-		!log_has(file, done, line, sizeof(line)))
-		return false;
-	char *text = line + strlen(done);
-	text[strcspn(text, " ")] = '\0';
-	return str_to_lsn(text, &lsn) && lsn >= p->may_end_from;
-}
-
-void replay_run(const struct job *j, struct replay *p)
-{
-	struct path file = path_of("%s/postgres.log", j->sockets.s);
-	if (recover(j, p, file.s))
-		return;
-	if (!replayed_all(p, file.s))
-		explain(file.s);
-	/* Nothing proves that the timeline was archived to its end. */
-	char last[100] = "replay found no commit after the backup";
-	log_has(file.s, "last completed transaction", last, sizeof(last));
-	p->setting = NULL;
-	if (p->promote && !recover(j, p, file.s))
-		explain(file.s);
-	p->ended_early = true;
-	snprintf(p->stopped_at, sizeof(p->stopped_at),
-		"the archived WAL of the abandoned timeline %lld ends BEFORE THE TARGET (%s). If "
-		"that "
-		"timeline had later commits that were never archived, they are missing",
-		(long long)p->timeline, last);
+	bool stopped = log_has(file, "recovery stopping ", line, sizeof(line));
+	if (!WIFEXITED(status) || WEXITSTATUS(status) != 0 || opened != p->promote ||
+		stopped != (has_stop(p) || p->setting != NULL) ||
+		data_control(p->dir).state !=
+			(p->promote ? PG_DB_SHUTDOWNED : PG_DB_SHUTDOWNED_IN_RECOVERY))
+		explain(file);
 }

@@ -123,15 +123,17 @@ static struct pg_control need_old_data_to_lead(const struct job *j, const struct
 	return k;
 }
 
-static void check_member(const struct repo *repo, const char *label)
+static void check_member(const struct repo *repo, const struct restore *r)
 {
-	struct backup b = plan_find(repo, label);
+	struct backup b = plan_find(repo, r->backup);
 	int major = postgres_major(repo->j);
 	if (major != repo->major)
 		fail("the backup is of PostgreSQL %d, and postgresql.bin_dir has %d", repo->major,
 			major);
 	copies_check_place(repo->j);
-	plan_check_tablespaces(repo, label);
+	/* For other targets only the WAL shows whether replay reaches the new tablespace. */
+	if (str_eq(r->target, "latest"))
+		plan_check_tablespaces(repo, r->backup);
 	plan_check_room(repo, &b);
 }
 
@@ -165,12 +167,14 @@ void step_plan(struct job *j)
 	if (r.backup[0] == '\0')
 		plan_make(&repo, &r);
 	struct backup b = plan_find(&repo, r.backup);
+	respond_with(j, "target", json_string(r.target));
+	respond_with(j, "timeline_fixed", json_boolean(r.timeline_fixed));
 	respond_with(j, "backup", json_string(r.backup));
 	respond_with(j, "backup_stop", json_integer(b.stop_s));
 	respond_with(j, "bytes", json_integer(b.bytes));
 	respond_with(j, "timeline", json_integer(r.timeline));
 	respond_with(j, "replay_to", lsn_json(r.replay_to));
-	check_member(&repo, r.backup);
+	check_member(&repo, &r);
 }
 
 /* "" = to the end of WAL. */
@@ -192,20 +196,25 @@ struct path restore_setting(const struct restore *plan, bool to_end)
 static json_t *restore_copy(struct job *j, const struct restore *r)
 {
 	struct repo repo;
+	struct stop stop;
 	struct path setting = restore_setting(r, false);
-	struct replay replay = {
-		.repo = &repo, .dir = j->other.s, .timeline = r->timeline, .setting = setting.s
-	};
+	struct replay replay = { .repo = &repo,
+		.dir = j->other.s,
+		.timeline = r->timeline,
+		.stop = &stop,
+		.setting = setting.s };
 	repo_need(j, &repo);
-	check_member(&repo, r->backup);
+	check_member(&repo, r);
 	plan_guard_room(j);
 	copies_restore(&repo, r->backup, "new");
-	replay.may_end_from = plan_may_end_from(&repo, r);
+	stop_find(&repo, r, j->other.s, &stop);
+	stop_check_tablespaces(&repo, r, j->other.s, &stop);
 	replay_run(j, &replay);
 	struct pg_control k = data_control(j->other.s);
-	return json_pack("{s:s,s:o,s:b,s:o}", "dir", "new", "stopped_at",
-		text_json(replay.stopped_at), "ended_early", replay.ended_early, "lsn",
-		lsn_json(control_lsn(&k)));
+	return json_pack("{s:s,s:s,s:b,s:o,s:o,s:b}", "dir", "new", "stopped_at",
+		stop.lsn != 0 ? stop.text : "the end of the archived WAL", "ended_early",
+		stop.ended_early, "lsn", lsn_json(control_lsn(&k)), "stop_lsn", lsn_json(stop.lsn),
+		"stop_inclusive", stop.inclusive);
 }
 
 void step_restore(struct job *j)
@@ -329,26 +338,40 @@ static int64_t replaced_timeline(const struct repo *r)
 	return k.valid && control_timeline(&k) > archived ? control_timeline(&k) : archived;
 }
 
-/* Returns the new timeline. */
+/* Returns the new timeline. A copy that an earlier release has prepared has no stop in its note:
+ * it was replayed to PostgreSQL's own target, or to the end of WAL. */
 static int64_t promote_copy(const struct repo *repo, const struct restore *r, json_t *note)
 {
+	AUTO(buf) faults = BUF_INIT(OUTPUT_MAX);
 	struct path dir = dir_of(repo->j, note), setting = restore_setting(r, true), wal;
+	struct stop stop = { .inclusive = json_is_true(json_object_get(note, "stop_inclusive")) };
+	bool to_end = setting.s[0] == '\0' || json_is_true(json_object_get(note, "ended_early"));
 	struct replay replay = { .repo = repo,
 		.dir = dir.s,
 		.timeline = r->timeline,
-		.setting = setting.s[0] != '\0' ? setting.s : NULL };
+		.stop = &stop,
+		.setting = to_end ? NULL : setting.s,
+		.faults = &faults };
+	const char *stop_lsn = json_path_str(note, "stop_lsn");
+	if (stop_lsn != NULL && !str_to_lsn(stop_lsn, &stop.lsn))
+		fail("%s/copy is damaged", repo->j->work.s);
 	/* Without recovery.signal the next start would have replayed past the target. */
 	if (json_object_get(note, "promoting") != NULL)
 		fail("the end of the recovery was interrupted");
-	plan_check_tablespaces(repo, r->backup);
+	if (stop.lsn == 0)
+		plan_check_tablespaces(repo, r->backup);
 	if (str_eq(r->target, "latest"))
 		extend_to_latest(repo, r, &replay, &wal);
-	replay.may_end_from = plan_may_end_from(repo, r);
 	json_object_set_new(note, "promoting", json_true());
 	write_note(repo->j, note);
 	restore_promote(repo, &replay);
 	if (replay.more_wal != NULL)
 		check_latest_reached(repo, &replay, r->timeline);
+	if (faults.len > 0)
+		fail("the restored data is damaged: %.200s Choose an earlier target, or restore "
+		     "the "
+		     "rest on another machine with pgregent init --from-backup",
+			buf_str(&faults));
 	return replay.timeline;
 }
 

@@ -1,0 +1,119 @@
+/* Checks a recovered copy while its private server is open, before the copy replaces anything: each
+ * database must accept a login, and each tablespace must have its directory. Part of
+ * pgregent-backup. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "worker/programs/backup/wal_reader.h"
+
+/* Of commits after the target. DROP DATABASE lasts as long as an immediate checkpoint. */
+#define DROP_LASTS_US (INT64_C(1800) * 1000000)
+
+/* Settings of a database or role must not load libraries, or hide the catalog. */
+static PGconn *log_in(const struct job *j, int major, const char *database)
+{
+	struct path options =
+		path_of("-c search_path=pg_catalog -c statement_timeout=0 -c "
+			"default_transaction_read_only=off "
+			"-c session_preload_libraries= -c local_preload_libraries= -c role=none%s",
+			major >= 17 ? " -c event_triggers=off" : "");
+	const char *const keys[] = { "host", "port", "user", "dbname", "options", NULL };
+	const char *const values[] = { j->sockets.s, PRIVATE_PORT, request_text(j, "superuser"),
+		database, options.s, NULL };
+	return PQconnectdbParams(keys, values, 0);
+}
+
+static bool follows(uint32_t xid, uint32_t other)
+{
+	return (int32_t)(xid - other) > 0;
+}
+
+/* True: the DROP DATABASE that has marked this database as invalid went on after the target. Else
+ * it had been interrupted, and the database was unusable then too. xid is 0 if replay stopped
+ * before that command had deleted the row. */
+static bool is_dropped_later(const struct replay *p, uint32_t oid, uint32_t xid)
+{
+	static struct lineage l; /* large */
+	AUTO(wal_reader) wal = wal_reader_of_archive(p->repo, p->timeline, p->dir, &l);
+	struct wal_record record;
+	uint32_t newest = xid;
+	int64_t first_us = 0;
+	wal_reader_seek(&wal, p->stop->lsn);
+	while (wal_reader_next(&wal, &record)) {
+		if (record.lsn < p->stop->lsn + p->stop->inclusive)
+			continue;
+		if (record.kind == WAL_DROP_DATABASE && record.oid == oid)
+			return xid == 0 || record.xid == xid;
+		if (record.kind == WAL_COMMIT && xid != 0 && record.xid == xid)
+			return true;
+		if (record.kind == WAL_RUNNING_XACTS && newest != 0 &&
+			follows(record.oldest_xid, newest))
+			return false;
+		if (record.kind == WAL_RUNNING_XACTS && newest == 0)
+			newest = record.next_xid;
+		if (record.kind == WAL_COMMIT && first_us == 0)
+			first_us = record.wall_us;
+		if (record.kind == WAL_COMMIT && record.wall_us > first_us + DROP_LASTS_US)
+			return false;
+	}
+	return false;
+}
+
+static uint32_t number_at(const PGresult *rows, int row, int column)
+{
+	return (uint32_t)strtoul(PQgetvalue(rows, row, column), NULL, 10);
+}
+
+/* DROP DATABASE first overwrites the connection limit with -2, which no rollback undoes, and then
+ * waits for a checkpoint. The files are whole until that has ended, and others commit meanwhile. */
+static void revive_databases(const struct replay *p, PGconn *conn)
+{
+	PGresult *rows =
+		sql_rows(conn, "SELECT oid, xmax FROM pg_database WHERE datconnlimit = -2");
+	for (int i = 0; p->stop != NULL && p->stop->lsn != 0 && i < PQntuples(rows); i++) {
+		uint32_t oid = number_at(rows, i, 0);
+		if (is_dropped_later(p, oid, number_at(rows, i, 1)))
+			PQclear(sql_rows(conn, path_of("UPDATE pg_database SET datconnlimit = -1 "
+						       "WHERE oid = %u RETURNING 1",
+						       oid)
+						       .s));
+	}
+	PQclear(rows);
+}
+
+static void find_faults(const struct replay *p, PGconn *conn, struct buf *out)
+{
+	PGresult *rows = sql_rows(conn, "SELECT spcname FROM pg_tablespace WHERE spcname NOT IN "
+					"('pg_default', 'pg_global') "
+					"AND pg_stat_file('pg_tblspc/' || oid, true) IS NULL");
+	for (int i = 0; i < PQntuples(rows); i++)
+		buf_addf(out, "tablespace \"%s\" has no directory. ", PQgetvalue(rows, i, 0));
+	PQclear(rows);
+	rows = sql_rows(conn, "SELECT datname FROM pg_database WHERE datallowconn AND "
+			      "datconnlimit <> -2 ORDER BY 1");
+	for (int i = 0; i < PQntuples(rows); i++) {
+		PGconn *other = log_in(p->repo->j, p->repo->major, PQgetvalue(rows, i, 0));
+		const char *error = PQerrorMessage(other), *fatal = strstr(error, "FATAL:");
+		if (PQstatus(other) != CONNECTION_OK)
+			buf_addf(out, "database \"%s\" does not open: %s ", PQgetvalue(rows, i, 0),
+				fatal != NULL ? fatal : error);
+		PQfinish(other);
+	}
+	PQclear(rows);
+}
+
+void inspect_copy(const struct replay *p, struct buf *out_faults)
+{
+	PGconn *conn = log_in(p->repo->j, p->repo->major, "postgres");
+	if (PQstatus(conn) != CONNECTION_OK) {
+		PQfinish(conn);
+		conn = log_in(p->repo->j, p->repo->major, "template1");
+	}
+	if (PQstatus(conn) == CONNECTION_OK) {
+		revive_databases(p, conn);
+		find_faults(p, conn, out_faults);
+	} else {
+		buf_addf(out_faults, "the superuser cannot log in: %s", PQerrorMessage(conn));
+	}
+	PQfinish(conn);
+}

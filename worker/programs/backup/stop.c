@@ -1,0 +1,221 @@
+/* Where WAL replay stops for a time or an LSN: right after the last commit before that target.
+ *
+ * PostgreSQL by itself would go on to the next commit, and fail if there is none. It would also
+ * replay what that transaction has done so far, and DROP DATABASE and DROP TABLESPACE remove their
+ * files before they commit. Part of pgregent-backup. */
+#include <stdio.h>
+
+#include "common/core/clock.h"
+#include "common/ext/json.h"
+#include "worker/programs/backup/wal_reader.h"
+
+/* Commit times are not quite in the order of WAL: clocks are adjusted, and leaders change. */
+#define DISORDER_US (INT64_C(60) * 1000000)
+
+struct search {
+	struct wal_reader wal;
+	struct restore_target target;
+	uint64_t from;		 /* the end of the backup */
+	uint64_t stop;		 /* the last record to replay; 0 = none after the backup */
+	struct wal_record last;	 /* the last commit before the target */
+	struct wal_record after; /* the record that shows that the target has passed */
+};
+
+static struct path time_text(int64_t wall_us)
+{
+	struct path text;
+	clock_iso8601(wall_us, text.s, sizeof(text.s));
+	return text;
+}
+
+static bool is_past(const struct restore_target *t, const struct wal_record *record)
+{
+	if (t->kind == TARGET_IS_LSN)
+		return record->lsn >= t->lsn;
+	return record->kind != WAL_PREPARE && record->wall_us > t->wall_us;
+}
+
+/* A binary search for a segment that has a commit well before the target, so that the WAL since
+ * the backup is not fetched twice. */
+static uint64_t find_start(struct search *s)
+{
+	struct restore_target early = s->target;
+	uint64_t size = s->wal.repo->segment_size, end = s->wal.end;
+	uint64_t low = s->from / size, high = end / size;
+	early.wall_us -= DISORDER_US;
+	if (early.kind == TARGET_IS_LSN && early.lsn / size < high)
+		high = early.lsn / size + 1;
+	while (low + 1 < high) {
+		uint64_t middle = low + (high - low) / 2;
+		struct wal_record record = { .kind = WAL_OTHER };
+		s->wal.end = high * size;
+		wal_reader_seek(&s->wal, middle * size);
+		while (record.kind != WAL_COMMIT && wal_reader_next(&s->wal, &record))
+			;
+		if (record.kind == WAL_COMMIT && !is_past(&early, &record))
+			low = record.lsn / size;
+		else
+			high = middle;
+	}
+	s->wal.end = end;
+	return low * size;
+}
+
+static bool must_be_replayed(const struct search *s, const struct wal_record *record)
+{
+	switch (record->kind) {
+	case WAL_COMMIT:
+	case WAL_ABORT_PREPARED: return true;
+	case WAL_PREPARE:
+		return s->target.kind == TARGET_IS_LSN || record->wall_us <= s->target.wall_us;
+	/* ALTER DATABASE SET TABLESPACE removes the old directory after its commit. */
+	case WAL_DROP_DATABASE: return record->xid == 0;
+	default: return false;
+	}
+}
+
+/* False: WAL ends first. */
+static bool scan(struct search *s)
+{
+	struct wal_record record;
+	wal_reader_seek(&s->wal, find_start(s));
+	while (wal_reader_next(&s->wal, &record)) {
+		if (record.lsn >= s->from && is_past(&s->target, &record)) {
+			s->after = record;
+			return true;
+		}
+		if (record.kind == WAL_COMMIT)
+			s->last = record;
+		if (record.lsn >= s->from && must_be_replayed(s, &record))
+			s->stop = record.lsn;
+	}
+	return s->target.kind == TARGET_IS_LSN && s->wal.next >= s->target.lsn;
+}
+
+static struct path last_commit(const struct search *s)
+{
+	if (s->last.lsn == 0)
+		return path_of("no commit follows the backup");
+	return path_of("last completed transaction at %s", time_text(s->last.wall_us).s);
+}
+
+/* The time of the first commit that only pg_wal of this member has; INT64_MAX if there is none. */
+static int64_t first_unarchived_us(
+	const struct repo *r, const struct lineage *l, struct segment last)
+{
+	AUTO(wal_reader)
+	wal = {
+		.repo = r, .lineage = l, .dir = r->j->data.s, .unarchived = true, .end = UINT64_MAX
+	};
+	struct wal_record record;
+	wal_reader_seek(&wal, last.lsn + r->segment_size);
+	while (wal_reader_next(&wal, &record)) {
+		if (record.kind == WAL_COMMIT)
+			return record.wall_us;
+	}
+	return INT64_MAX;
+}
+
+/* An archiver that lags stores a segment long after it was complete. */
+int64_t stop_archived_until(const struct repo *r, const struct lineage *l, struct segment last)
+{
+	int64_t before_s = (first_unarchived_us(r, l, last) - 1) / 1000000;
+	return before_s < last.archived_s ? before_s : last.archived_s;
+}
+
+/* No commit follows the target in the archive. That is enough where backup list says so, and on an
+ * abandoned timeline, which gets no more WAL. */
+static void accept_end(
+	const struct search *s, const struct restore *plan, struct segment last, struct stop *out)
+{
+	static struct lineage newest; /* large */
+	const struct repo *r = s->wal.repo;
+	const struct lineage *l = s->wal.lineage;
+	int64_t target_us = s->target.wall_us;
+	if (s->wal.next < last.lsn || s->target.kind == TARGET_IS_LSN)
+		fail("the archived WAL ends before the target (%s): a segment is missing or "
+		     "incomplete after %s. Choose an earlier target",
+			last_commit(s).s, segment_name(r, l->timeline, s->wal.next - 1).s);
+	timelines_newest(r, &newest);
+	out->ended_early = true;
+	if (newest.timeline != l->timeline && !plan->timeline_fixed) {
+		snprintf(out->text, sizeof(out->text),
+			"the archived WAL of the abandoned timeline %lld ends BEFORE THE TARGET "
+			"(%.80s). If that timeline had later commits that were never archived, "
+			"they "
+			"are missing",
+			(long long)l->timeline, last_commit(s).s);
+		return;
+	}
+	/* A span of backup list is never empty: it includes its first whole second. */
+	int64_t backup_s = plan_find(r, plan->backup).stop_s, restored_s = l->restored_us / 1000000;
+	int64_t first_s = (backup_s > restored_s ? backup_s : restored_s) + 1;
+	int64_t until_s = last.archived_s > first_s ? last.archived_s : first_s;
+	int64_t unarchived_us = first_unarchived_us(r, l, last);
+	if (unarchived_us <= target_us)
+		fail("the archived WAL ends before the target: the commit of %s is only in pg_wal. "
+		     "Repair archiving, or choose an earlier time or latest",
+			time_text(unarchived_us).s);
+	if (target_us > until_s * 1000000)
+		fail("the archived WAL ends before the target: its last segment is of %s (%s). "
+		     "Choose a time up to then, or latest",
+			time_text(until_s * 1000000).s, last_commit(s).s);
+	snprintf(out->text, sizeof(out->text),
+		"the archive has no commit after the target (%.80s). Its last segment was stored "
+		"at "
+		"%.40s; if archiving lagged then, later commits are missing",
+		last_commit(s).s, time_text(last.archived_s * 1000000).s);
+}
+
+static void describe(const struct search *s, struct stop *out)
+{
+	struct path next =
+		path_of("%s of %s, time %s", s->after.kind == WAL_COMMIT ? "commit" : "abort",
+			s->after.xid != 0 ? path_of("transaction %u", s->after.xid).s
+					  : "a prepared transaction",
+			time_text(s->after.wall_us).s);
+	if (s->target.kind == TARGET_IS_LSN)
+		str_from_lsn(s->target.lsn, next.s);
+	snprintf(out->text, sizeof(out->text), "recovery stopping before %s%.120s (%.80s)",
+		s->target.kind == TARGET_IS_LSN ? "WAL location " : "", next.s, last_commit(s).s);
+}
+
+void stop_find(const struct repo *r, const struct restore *plan, const char *dir, struct stop *out)
+{
+	static struct lineage l; /* large */
+	struct search s = { .from = plan_find(r, plan->backup).stop_lsn };
+	*out = (struct stop){ .lsn = 0 };
+	if (!restore_target_parse(plan->target, &s.target) || s.target.kind == TARGET_IS_LATEST)
+		return;
+	s.wal = wal_reader_of_archive(r, plan->timeline, dir, &l);
+	struct segment last = repo_last_segment(r, plan->timeline);
+	s.wal.end = last.lsn + r->segment_size;
+	if (scan(&s))
+		describe(&s, out);
+	else
+		accept_end(&s, plan, last, out);
+	wal_reader_done(&s.wal);
+	out->inclusive = s.stop != 0;
+	out->lsn = s.stop != 0 ? s.stop : s.from;
+}
+
+/* The replay of CREATE TABLESPACE cannot be redirected. The WAL is read only if the present data
+ * has a tablespace that the backup lacks, which may also have been created after the target. */
+void stop_check_tablespaces(
+	const struct repo *r, const struct restore *plan, const char *dir, const struct stop *stop)
+{
+	static struct lineage l; /* large */
+	struct wal_record record = { .lsn = 0 };
+	if (plan_new_tablespace(r, plan->backup) == NULL)
+		return;
+	AUTO(wal_reader) wal = wal_reader_of_archive(r, plan->timeline, dir, &l);
+	uint64_t from;
+	if (!str_to_lsn(json_path_str(plan_find(r, plan->backup).json, "lsn.start"), &from))
+		fail("backup %s has no start LSN", plan->backup);
+	wal_reader_seek(&wal, from);
+	while (record.lsn < stop->lsn && wal_reader_next(&wal, &record) &&
+		(record.kind != WAL_CREATE_TABLESPACE || record.lsn < from))
+		;
+	if (stop->lsn == 0 || record.lsn < stop->lsn)
+		plan_check_tablespaces(r, plan->backup);
+}
