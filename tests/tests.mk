@@ -211,6 +211,17 @@ chaos-network: ## 500 network faults and power cuts on three hosts, on every DCS
 		$(if $(STORE),--store $(STORE)) $(if $(MODE),--mode $(MODE)) $(if $(FAULTS),--faults $(FAULTS)) $(if $(SEED),--seed $(SEED)) \
 		$(if $(FAILSAFE),--failsafe $(FAILSAFE)) $(if $(KIND),--kind $(KIND)) $(if $(FIRST),--first $(FIRST)) $(if $(TTL),--ttl $(TTL)) \
 		$(if $(CLUSTERS),--jobs $(CLUSTERS))
+# Needs root. tests/life/README.md describes it. A given PGREGENT_BUILD is used as it is.
+LIFE_NEEDS := $(patsubst %,$(DEBS)/%.ready,pg13 pg17 pg18 pgbackrest-newest seaweedfs)
+run_life = PGREGENT_BUILD=$(1) tests/life/run.py $(if $(JOBS),--jobs $(JOBS)) $(if $(TTL),--ttl $(TTL)) $(if $(V),--verbose)
+life: deps-install ## random commands and faults on a cluster of pgregent init; as root; SEED=n LIVES=30 STEPS=30 V=1
+	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) $(LIFE_NEEDS)
+	@$(call run_life,$(or $(PGREGENT_BUILD),$(CURDIR)/build/release)) $(if $(SEED),--seed $(SEED)) $(if $(LIVES),--lives $(LIVES)) $(if $(STEPS),--steps $(STEPS))
+life-regressions: deps-install ## fixed lives that must fail on the release 2c97f47, and pass on this tree; as root
+	@$(MAKE) --no-print-directory SAN=0 all $(LIFE_NEEDS) build/released/2c97f47.ready
+	@$(call run_life,$(CURDIR)/build/released/2c97f47/build/release) --script regressions --must-fail
+	@$(call run_life,$(CURDIR)/build/release) --script regressions
+.PHONY: life life-regressions
 # An hour at ttl 5 with every processor busy: nothing may happen.
 soak: ## an hour at ttl 5 with busy processors
 	@$(MAKE) --no-print-directory SAN=0 all

@@ -1,6 +1,8 @@
 # Programs that Debian 12 does not have in the version that the tests need, from a newer Debian.
 integration-debs: $(DEBS)/trixie/usr/bin/patroni $(DEBS)/kube.ready
 integration-debs: $(DEBS)/zookeeper.ready
+# The short life upgrades from it.
+integration-debs: $(DEBS)/pg13.ready
 # What make test does not need.
 integration-debs-full: integration-debs $(DEBS)/pgbouncer.ready $(DEBS)/pg17.ready
 $(DEBS)/zookeeper.ready: tests/fetch/unpack-zookeeper.sh tests/fetch/unpack-deb.sh
@@ -22,6 +24,7 @@ DEBS_pg18 := forky postgresql-18 postgresql-client-18
 DEBS_pg19 := experimental postgresql-19 postgresql-client-19
 DEBS_pgbouncer := sid pgbouncer
 DEBS_pgbackrest := trixie pgbackrest
+DEBS_pgbackrest-newest := sid pgbackrest
 DEBS_etcd35 := trixie etcd-server etcd-client
 DEBS_etcdsid := sid etcd-server etcd-client
 VERSIONS ?= 10 11 12 13 14 16 17 18 19
@@ -48,7 +51,7 @@ $(DEBS)/el9.ready: tests/fetch/el9-toolchain.sh
 	@tests/fetch/el9-toolchain.sh $(DEBS)/el9
 	@touch $@
 # Released commits, built as they are: whoever runs one comes from there to this tree.
-RELEASED := ef0ced8 49ce6f8
+RELEASED := ef0ced8 49ce6f8 2c97f47
 integration-released: $(RELEASED:%=build/released/%.ready)
 build/released/%.ready:
 	@tests/fetch/build-released.sh $* build/released/$*

@@ -81,7 +81,7 @@ check)
 	;;
 test)
 	# quick.txt has the upgrade from the last release only.
-	tests_of_a_release 500 RELEASED=49ce6f8
+	tests_of_a_release 500 RELEASED=2c97f47
 	step "integration tests of quick.txt" tests/run/integration.sh --quick
 	;;
 full)
@@ -92,7 +92,8 @@ nightly)
 	GUARD_SEARCH_DEPTH=11 UNIT_TIMEOUT=3600 tests_of_a_release 4500 integration-debs-full
 	step "integration tests" tests/run/integration.sh
 	for target in integration-versions integration-stores-all "sim-nightly N=100000" sim-mutations guard-mutations guard-bound \
-		"fuzz SECONDS=120" chaos chaos-faults chaos-network docker-test deb-test rpm-test el9-test observe-test; do
+		"fuzz SECONDS=120" chaos chaos-faults chaos-network life-regressions "life LIVES=10" \
+		docker-test deb-test rpm-test el9-test observe-test; do
 		# shellcheck disable=SC2086
 		step "$target" "${make[@]}" $target
 	done

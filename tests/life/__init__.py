@@ -1,0 +1,1 @@
+"""The life test; README.md describes it."""

@@ -1,0 +1,226 @@
+"""The machines of one life and the cluster on them: how they are set up, and what the test remembers of them."""
+import collections
+import contextlib
+import json
+import random
+import re
+import shlex
+import shutil
+from dataclasses import dataclass
+
+import psycopg2
+import yaml
+
+from life import application
+from life.application import DATABASE, TEMPLATE, Session, Writer
+from life.hosts import Host, Transcript
+from life.ledger import EMPTY, Ledger, Loss, Violation
+from life.repository import BRIDGE, Bucket, Directory
+from life.subscriber import Subscriber
+from life.variation import Variation
+from machines import CONFIG, PASSWORD, token_in
+from own_network import ip, own_network
+from pg_upgrade_rig import programs_of
+from util import wait_until
+
+TABLESPACE, WAL_VOLUME, MOUNT_POINT = "/var/lib/tablespace", "/var/lib/wal", "/var/lib/volume"
+ADOPTED = "/var/lib/postgresql/old"
+POOLER_SECTION = "pooler: {listen: 0.0.0.0:6432, read_listen: 0.0.0.0:6433, authentication: {password: pooler-secret}}"
+# A role that pg_hba shuts out, to show that the rules survive.
+BANNED_RULE = "hostssl all banned all reject"
+SETUP_BOUND = 240
+
+
+@dataclass
+class Switch:
+    """A restore or an undo that may have replaced the data. The next undo goes back to what it left."""
+    loss: Loss
+    ended: float = float("inf")
+
+
+class Site:
+    def __init__(self, base: str, variation: Variation, rng: random.Random, ttl: int, echo: bool) -> None:
+        self.base, self.variation, self.rng, self.ttl = base, variation, rng, ttl
+        self.transcript, self.ledger, self.stack = Transcript(base + "/transcript.txt", echo), Ledger(), contextlib.ExitStack()
+        self.counts: collections.Counter[tuple[str, str]] = collections.Counter()
+        self.machines = 0
+        self.nodes: list[Host] = []
+        self.away: dict[Host, int] = {}  # the step in which it returns
+        self.repository_fault_until: int | None = None
+        self.step = 0
+        self.subscriber: Subscriber | None = None
+        self.leader: Host  # as of the last judgement, like the next three
+        self.major, self.kept, self.upgrade_open = variation.majors[0], None, False
+        self.began = self.archived = 0.0
+        self.recoverable_since: dict[int, int] = {}  # by major version
+        self.switches: list[Switch] = []
+        self.undo_offered = self.repository_lost = False
+        self.work_mem: set[str] = {"4MB"}
+        self.writer = Writer(self.ledger, lambda: [h.address for h in self.data_nodes()], variation.large_objects)
+
+    def __enter__(self) -> "Site":
+        return self
+
+    def __exit__(self, *_) -> None:
+        self.writer.stop()
+        self.stack.close()
+
+    def data_nodes(self) -> list[Host]:
+        """Those that have power."""
+        return [h for h in self.nodes if h.up and not h.witness]
+
+    def standbys(self) -> list[Host]:
+        return [h for h in self.data_nodes() if h is not self.leader and h.name != self.kept]
+
+    def any_node(self) -> Host:
+        return self.rng.choice(self.data_nodes())
+
+    def undisturbed(self) -> bool:
+        return not self.away and self.repository_fault_until is None
+
+    def has_mount_point(self) -> bool:
+        return self.variation.mount_point and any(h.number == 3 and not h.witness for h in self.nodes)
+
+    def sql(self, query: str, database: str = "postgres") -> None:
+        self.transcript.add(f"{self.leader.name}$ psql {database} -c {shlex.quote(query)}")
+        with Session(self.leader.address, database) as session:
+            session.rows(query)
+
+    def primary_or_none(self) -> Host | None:
+        for host in self.data_nodes():
+            with contextlib.suppress(psycopg2.Error), Session(host.address) as session:
+                if not session.value("SELECT pg_is_in_recovery()"):
+                    return host
+        return None
+
+    def registered(self) -> list[str]:
+        """The names that `pgregent nodes` lists."""
+        def listed() -> list[str]:
+            return re.findall(r"(?m)^(node\d+) ", self.leader.run("pgregent", "nodes").stdout)
+        return wait_until(listed, SETUP_BOUND, "pgregent nodes responds", 1)
+
+    def recoverable(self) -> list[dict] | None:
+        done = self.leader.run("pgregentctl", "backup", "list", "--format", "json")
+        return json.loads(done.stdout)["recoverable"] if done.returncode == 0 else None
+
+    # ---- machines ----
+
+    def mount(self, host: Host) -> None:
+        self.repository.mount(host)
+        for path, wanted in ((TABLESPACE, self.variation.tablespace), (WAL_VOLUME, self.variation.wal_volume),
+                             (MOUNT_POINT, self.variation.mount_point and host.number == 3)):
+            if wanted:
+                host.make_directory(path)
+                host.ok("mount", "--bind", path, path)
+
+    def new_machine(self) -> Host:
+        self.machines += 1
+        host = Host(self.machines, self.base, self.transcript, self.variation.path(), self.mount)
+        self.stack.callback(host.power_off)
+        return host
+
+    def discard(self, host: Host) -> None:
+        self.transcript.note(f"{host.name} is switched off for good")
+        host.power_off()
+        self.away.pop(host, None)
+        if host in self.nodes:
+            self.nodes.remove(host)
+        shutil.rmtree(host.disk + "/var/lib/postgresql")
+
+    def token(self) -> str:
+        return token_in(self.leader.must("pgregent", "token"))
+
+    def join_words(self, host: Host, token: str) -> list[str]:
+        words = ["pgregent", "join", token, "--no-start"]
+        if host.witness:
+            return words + ["--witness"]
+        return words + ["--bin-dir", programs_of(self.major)] + ["--data-dir", MOUNT_POINT] * (self.variation.mount_point and host.number == 3)
+
+    def start_node(self, host: Host) -> None:
+        if not host.witness:
+            host.shell(f"echo '{POOLER_SECTION}' >>{CONFIG}")
+        host.start_agent()
+        self.nodes.append(host)
+
+    def add_node(self, witness: bool = False) -> None:
+        host = self.new_machine()
+        host.witness = witness
+        host.must(*self.join_words(host, self.token()))
+        self.start_node(host)
+
+    # ---- a new cluster ----
+
+    def open(self) -> None:
+        self.transcript.note(f"{self.variation}; ttl {self.ttl}")
+        self.transcript.note(f"nodeN is 10.78.0.N. Where they are used, {TABLESPACE}, {WAL_VOLUME} and {MOUNT_POINT} are mount points")
+        self.stack.enter_context(own_network())
+        ip("link", "add", "name", "switch", "address", "02:78:00:00:00:fe", "type", "bridge")
+        ip("address", "add", BRIDGE + "/24", "dev", "switch")
+        ip("link", "set", "dev", "switch", "up")
+        self.repository = (Bucket if self.variation.s3 else Directory)(self.base, self.transcript)
+        self.stack.callback(self.repository.close)
+        self.leader = first = self.new_machine()
+        words = ["pgregent", "init", "--no-start", "--bin-dir", self.variation.first_programs(), "--backup", self.repository.option(first)]
+        if self.variation.adopted:
+            self.start_server_to_adopt(first)
+            first.must(*words, "--adopt", "--restart")
+        else:
+            first.must(*words)
+            # Small segments keep the archive small.
+            options = "wal-segsize: 1, " + f"waldir: {WAL_VOLUME}/wal, " * self.variation.wal_volume
+            first.shell(f"sed -i 's|initdb: \\[|&{options}|' {CONFIG}")
+        self.start_first_node(first)
+        if not self.variation.adopted:
+            self.create_application(first)
+        self.configure()
+        self.add_other_nodes()
+        if self.variation.subscriber:
+            self.subscriber = Subscriber(self.new_machine())
+        self.ledger.sent(DATABASE, EMPTY, 0)
+        self.ledger.acknowledge(DATABASE, EMPTY, 0)
+        self.writer.start()
+
+    def start_first_node(self, first: Host) -> None:
+        parameters = "s|^    ttl: 8 |    ttl: %d |; s|^    retry_timeout: 3$|    retry_timeout: %d|" % (self.ttl, (self.ttl - 1) // 2)
+        first.shell(f"sed -i '{parameters}' {CONFIG}")
+        if self.variation.subscriber:
+            first.shell(f"sed -i 's|^      parameters:$|&\\n        wal_level: logical|' {CONFIG}")
+        self.start_node(first)
+
+        def leads() -> bool:
+            if first.agent.poll() is not None:
+                raise Violation(f"the agent of {first.name} has exited: {first.logged()[-1500:]}")
+            return first.members().get(first.name) == ("Leader", "running")
+        wait_until(leads, SETUP_BOUND, f"{first.name} leads", 0.5)
+
+    def add_other_nodes(self) -> None:
+        self.add_node()
+        self.add_node(self.variation.witness)
+
+    def start_server_to_adopt(self, host: Host) -> None:
+        programs = self.variation.first_programs()
+        wal = f" -X {WAL_VOLUME}/wal" * self.variation.wal_volume
+        host.shell_as_postgres(f"{programs}/initdb -D {ADOPTED} -N --wal-segsize 1 --auth-local=peer --auth-host=scram-sha-256{wal} >/dev/null; "
+                               f"echo 'hostssl all all all scram-sha-256' >>{ADOPTED}/pg_hba.conf; "
+                               f"{programs}/pg_ctl start -s -D {ADOPTED} -l {ADOPTED}.log")
+        self.create_application(host)
+
+    def create_application(self, host: Host) -> None:
+        def psql(database: str, *queries: str) -> None:
+            host.shell_as_postgres(f"psql -Xq -v ON_ERROR_STOP=1 -h /run/postgresql {database} " + " ".join(f'-c "{q}"' for q in queries))
+        roles = "; ".join(f"CREATE ROLE {role} LOGIN PASSWORD '{PASSWORD}'" for role in ("app", "banned", "dba SUPERUSER"))
+        psql("postgres", roles, f"CREATE DATABASE {TEMPLATE}", *[f"CREATE TABLESPACE far LOCATION '{TABLESPACE}'"] * self.variation.tablespace)
+        psql(TEMPLATE, application.schema("far" if self.variation.tablespace else "pg_default"))
+        psql("postgres", f"CREATE DATABASE {DATABASE} TEMPLATE {TEMPLATE}")
+        if self.variation.unlogged:
+            psql(DATABASE, f"CREATE UNLOGGED TABLE unlogged AS SELECT generate_series(1, {application.UNLOGGED_ROWS}) n")
+        if self.variation.subscriber:
+            psql(DATABASE, "CREATE PUBLICATION journal FOR TABLE journal WITH (publish = 'insert')")
+
+    def configure(self) -> None:
+        rules = yaml.safe_load(self.leader.look("show-config"))["postgresql"]["pg_hba"]
+        # With asynchronous replication any failover may lose commits, and the ledger could prove little.
+        changes = ["-s", "synchronous_mode=quorum", "-s", "postgresql.pg_hba=" + json.dumps([BANNED_RULE] + rules)]
+        if self.variation.wal_volume:
+            changes += ["-s", f"postgresql.basebackup=[checkpoint: fast, waldir: {WAL_VOLUME}/wal]"]
+        self.leader.must("pgregentctl", "edit-config", "--force", "--quiet", *changes)

@@ -1,0 +1,117 @@
+#!/usr/bin/python3 -B
+"""Runs lives, each in a process and namespaces of its own, and prints what they did. README.md describes the test."""
+import argparse
+import collections
+import concurrent.futures
+import multiprocessing
+import os
+import random
+import shutil
+import sys
+import tempfile
+import time
+import traceback
+from dataclasses import dataclass
+
+TESTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+sys.path[:1] = [TESTS, TESTS + "/integration/lib"]
+import mounts  # noqa: E402
+from life.cluster_site import Site  # noqa: E402
+from life.ledger import Violation  # noqa: E402
+from life.scripts import REGRESSIONS, SCRIPTS  # noqa: E402
+from life.steps import Life  # noqa: E402
+from life.variation import Variation  # noqa: E402
+
+OUTCOMES = ("done", "refused", "failed", "interrupted")
+
+
+@dataclass
+class Result:
+    name: str
+    summary: str
+    counts: collections.Counter
+    violation: str | None = None
+    error: str | None = None  # of the test itself
+
+
+def describe_state(site: Site) -> None:
+    for host in site.data_nodes()[:1]:
+        for command in ("status", "why"):
+            site.transcript.add(f"{host.name}# pgregentctl {command}")
+            site.transcript.output(host.look(command))
+
+
+def live(seed: int, script: str | None, options: argparse.Namespace) -> Result:
+    mounts.private()
+    name, began, rng = script or f"seed {seed}", time.monotonic(), random.Random(seed)
+    base = tempfile.mkdtemp(prefix=f"life-{script or seed}.", dir=options.dir)
+    os.chmod(base, 0o755)
+    variation, steps = SCRIPTS[script] if script else (Variation.of(rng), [(None, {})] * options.steps)
+    with Site(base, variation, rng, options.ttl, options.verbose) as site:
+        result, life = Result(name, "", site.counts), Life(site)
+        try:
+            life.begin()
+            for step, arguments in steps:
+                life.step(step, **arguments)
+            life.end()
+        except Violation as e:
+            result.violation = str(e)
+        except Exception:
+            result.error = traceback.format_exc()
+        if problem := result.violation or result.error:
+            describe_state(site)
+            site.transcript.note(f"FAILED in step {site.step}: {problem}")
+    result.summary = f"{site.step} steps, {site.ledger.acknowledged} commits, {time.monotonic() - began:.0f} s; {variation}"
+    if problem:
+        commands = "\n".join(line for line in site.transcript.text().splitlines() if not line.startswith("#     "))
+        result.summary += f"\n{commands}\nThe output of each command, and the logs: {base}"
+        for disk in (f"{base}/node{number}" for number in range(1, site.machines + 1) if not options.keep):
+            shutil.rmtree(disk)
+    else:
+        shutil.rmtree(base)
+    return result
+
+
+def print_counts(counts: collections.Counter) -> None:
+    print(f"\n{'step':36}" + "".join(f"{outcome:>13}" for outcome in OUTCOMES))
+    for name in sorted({name for name, _ in counts}):
+        print(f"{name:36}" + "".join(f"{counts[name, outcome] or '':>13}" for outcome in OUTCOMES))
+
+
+def parse() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--seed", type=int, default=random.randrange(10 ** 9), help="of the first life; default: a new one")
+    parser.add_argument("--lives", type=int, default=1)
+    parser.add_argument("--steps", type=int, default=30)
+    parser.add_argument("--script", nargs="+", choices=[*SCRIPTS, "regressions"], help="fixed steps instead of random ones")
+    parser.add_argument("--must-fail", action="store_true", help="each life has to end with a violation")
+    parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="lives at a time")
+    parser.add_argument("--ttl", type=int, default=12)
+    parser.add_argument("--dir", default="/dev/shm" if shutil.disk_usage("/dev/shm").free > 8 << 30 else "/tmp")
+    parser.add_argument("--keep", action="store_true", help="keep the disks of a failed life, not only its logs")
+    parser.add_argument("--verbose", action="store_true", help="print the transcript while it is written")
+    options = parser.parse_args()
+    if os.geteuid() != 0:
+        parser.error("the machines are namespaces, which need root")
+    return options
+
+
+def main() -> int:
+    options, counts, bad = parse(), collections.Counter(), 0
+    scripts = [name for word in options.script or [] for name in (REGRESSIONS if word == "regressions" else [word])]
+    lives = [(options.seed, script) for script in scripts] or [(options.seed + i, None) for i in range(options.lives)]
+    with concurrent.futures.ProcessPoolExecutor(options.jobs, multiprocessing.get_context("spawn"), max_tasks_per_child=1) as pool:
+        for future in concurrent.futures.as_completed([pool.submit(live, seed, script, options) for seed, script in lives]):
+            result = future.result()
+            counts += result.counts
+            wrong = bool(result.error) or bool(result.violation) != options.must_fail
+            bad += wrong
+            text = result.summary if wrong or not result.violation else "as expected, " + result.violation
+            print(f"{result.name}: {'FAILED' if wrong else 'ok'}: {text}", flush=True)
+    print_counts(counts)
+    print(f"{len(lives) - bad} passed, {bad} failed, 0 skipped")
+    return int(bad > 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

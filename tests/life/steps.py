@@ -1,0 +1,359 @@
+"""The steps of a life: a command alone, interrupted or during another; faults; and procedures of several commands."""
+import contextlib
+import re
+import signal
+import time
+from collections.abc import Callable
+
+import psycopg2
+import yaml
+
+from life import commands
+from life.application import DATABASE, TEMPLATE
+from life.cluster_site import Site
+from life.commands import REFUSAL, Order
+from life.hosts import COMMAND_BOUND, Command, Host
+from life.judge import Judge
+from life.ledger import ABSENT, EMPTY, Loss, Violation
+from machines import CONFIG
+from util import wait_until
+
+Maker = Callable[[Site], Order | None]
+DATABASES_MAX = 3
+
+
+class Life:
+    def __init__(self, site: Site) -> None:
+        self.site, self.rng, self.judge, self.note = site, site.rng, Judge(site), site.transcript.note
+
+    def begin(self) -> None:
+        site = self.site
+        site.open()
+        self.judge.settle(keeps_unlogged=True)
+        self.wait_for_votes()
+        site.began = time.time()
+
+    def wait_for_votes(self) -> None:
+        site = self.site
+        wait_until(lambda: len(site.nodes) < 3 or len(site.leader.voters()) == len(site.nodes), 180, "all nodes vote", 1)
+
+    def step(self, name: str | None, /, **arguments) -> None:
+        """The named step, or a random one that is possible now."""
+        site = self.site
+        site.step += 1
+        if site.step == site.repository_fault_until or site.step in site.away.values():
+            self.judge.end_faults()
+            self.judge.settle()
+        while True:
+            chosen = name or self.choose(self.weights())
+            self.note(f"step {site.step}: {chosen}")
+            maker = getattr(commands, chosen, None)
+            if (self.alone(chosen, lambda s: maker(s, **arguments)) if maker else getattr(self, chosen)(**arguments)) is not False:
+                break
+            if name:
+                raise AssertionError(f"the step {name} is not possible now")
+        if not maker:
+            site.counts[chosen, "done"] += 1
+
+    def end(self) -> None:
+        self.note("all faults end")
+        self.judge.end_faults(True)
+        self.judge.settle()
+
+    def choose(self, weights: dict):
+        return self.rng.choices(list(weights), list(weights.values()))[0]
+
+    def weights(self) -> dict[str, float]:
+        single = commands.weights(self.site)
+        scale = 36 / sum(single.values())
+        return {maker.__name__: weight * scale for maker, weight in single.items()} | {
+            "interruption": 16, "overlap": 16, "maintenance_mode": 2, "power_cut": 5, "blackout": 2, "node_stays_away": 3,
+            "repository_unreachable": 2, "repository_full": 1, "repository_emptied": 1, "repository_moved": 1, "mistyped_retention": 1,
+            "create_database": 3, "drop_database": 2, "dropped_database_restored": 2, "all_machines_lost": 1.5, "majority_lost": 0.7,
+            "standby_cluster_and_back": 0.7}
+
+    def some_order(self, avoiding: tuple[Maker, ...] = ()) -> tuple[str, Order]:
+        weights = {maker: weight for maker, weight in commands.weights(self.site).items() if maker not in avoiding}
+        while (order := (maker := self.choose(weights))(self.site)) is None:
+            del weights[maker]
+        return maker.__name__, order
+
+    def long_order(self) -> tuple[str, Order]:
+        """One that runs long enough for something to happen meanwhile."""
+        return self.some_order((commands.reload, commands.edit_config, commands.revoke_tokens, commands.agent_upgrade, commands.restore_finish))
+
+    # ---- commands ----
+
+    def conclude(self, name: str, order: Order, command: Command) -> str:
+        command.wait()
+        order.record(command)
+        outcome = "interrupted" if command.interrupted else "done" if order.succeeded(command) else \
+            "refused" if REFUSAL.search(command.output) else "failed"
+        self.site.counts[name, outcome] += 1
+        return outcome
+
+    def settle_after(self, *done: tuple[Order, Command], keeps_unlogged: bool = False) -> None:
+        self.judge.settle(keeps_unlogged)
+        lines = self.site.transcript.lines
+        for order, command in done:
+            order.afterwards(command)
+        if self.site.transcript.lines != lines:
+            self.judge.settle()
+
+    def alone(self, name: str, maker: Maker) -> bool:
+        if (order := maker(self.site)) is None:
+            return False
+        command = order.host.begin(*order.words)
+        command.answer("y\n")
+        outcome = self.conclude(name, order, command)
+        if order.promised and outcome != "done":
+            raise Violation(f"{command.line} should have worked, and {'was refused' if outcome == 'refused' else 'failed'}: {command.output[-500:]}")
+        self.settle_after((order, command), keeps_unlogged=order.keeps_unlogged and outcome == "done" or outcome == "refused")
+        if order.effect and outcome != "failed" and order.effect() != (outcome == "done"):
+            raise Violation(f"{command.line} " + ("reported success without its effect" if outcome == "done" else "was refused, and had its effect"))
+        return True
+
+    def run_until_some_point(self, command: Command, answers: bool) -> None:
+        """The speed of the machine varies, so the point is a number of output lines and a short delay after them."""
+        lines, delay = self.rng.choice([0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 11]), self.rng.choice([0.02, 0.1, 0.3, 0.6, 1, 2, 3])
+        if answers:
+            command.answer("y\n")
+        wait_until(lambda: not command.runs() or command.output.count("\n") >= lines or not answers and command.asks(),
+                   COMMAND_BOUND, command.line, 0.05)
+        with contextlib.suppress(Exception):
+            command.process.wait(delay)
+        self.note(f"{delay} s after {command.output.count(chr(10))} lines of its output:" if command.runs() else "after its end:")
+
+    def interruption(self) -> None:
+        site = self.site
+        name, order = self.long_order()
+        command = order.host.begin(*order.words)
+        self.run_until_some_point(command, True)
+        command.interrupted = command.runs()
+        how = self.rng.choice(["SIGINT", "SIGKILL", "its machine", "the leader", "the leader", "a node", "all"])
+        victims = {"its machine": [order.host], "the leader": [site.leader], "a node": [self.rng.choice([h for h in site.nodes if h.up])],
+                   "all": [h for h in site.nodes if h.up]}.get(how, [])
+        if not victims:
+            self.note(f"{how} for {command.line[:60]}")
+            command.signal(getattr(signal, how))
+        self.cut_and_boot(victims)
+        self.conclude(name, order, command)
+        self.settle_after((order, command))
+
+    def overlap(self) -> None:
+        site = self.site
+        (name, order), avoiding = self.long_order(), ()
+        if name in ("join", "leave"):
+            avoiding = (getattr(commands, name),)
+        second_name, second = self.some_order(avoiding)
+        command, at_question = order.host.begin(*order.words), self.rng.random() < 0.4
+        self.run_until_some_point(command, not at_question)
+        other = second.host.begin(*second.words)
+        other.answer("y\n")
+        if at_question:
+            # The second command may wait for the first one.
+            with contextlib.suppress(Exception):
+                other.process.wait(60)
+            self.note("the question of the first command is answered")
+            command.answer("y\n")
+        for c in (other, command):
+            c.wait()
+        for args in sorted([(name, order, command), (second_name, second, other)], key=lambda args: args[2].ended):
+            self.conclude(*args)
+        site.undo_offered = False
+        self.settle_after((order, command), (second, other))
+
+    def maintenance_mode(self) -> None:
+        site = self.site
+        name, order = self.some_order()
+        site.any_node().type("pgregentctl", "pause", "--wait")
+        command = order.host.type(*order.words, answer="y\n")
+        self.conclude(name, order, command)
+        wait_until(lambda: re.search("Success|not paused", site.any_node().type("pgregentctl", "resume", "--wait").output), 120, "resume", 1)
+        self.settle_after((order, command))
+
+    def standby_cluster_and_back(self) -> bool:
+        site = self.site
+        if not site.undisturbed():
+            return False
+        for words in (["demote-cluster", "--restore-command", "false"], ["promote-cluster"]):
+            command = site.any_node().type("pgregentctl", *words, "--force")
+            site.counts[words[0], "done" if command.ok else "refused"] += 1
+        self.judge.settle()
+        return True
+
+    # ---- machines ----
+
+    def cut_and_boot(self, victims: list[Host]) -> None:
+        site = self.site
+        for host in victims:
+            host.cut()
+        if victims:
+            time.sleep(self.rng.choice([0, 2, site.ttl + 3]))
+        for host in self.rng.sample(victims, len(victims)):
+            host.boot(agent=host in site.nodes)
+
+    def power_cut(self, until_failover: bool = False) -> None:
+        site, leader = self.site, self.site.leader
+        if until_failover:
+            leader.cut()
+            wait_until(site.primary_or_none, 120, "a failover", 0.5)
+            leader.boot()
+        else:
+            self.cut_and_boot([self.rng.choice([leader, self.rng.choice([h for h in site.nodes if h.up])])])
+        self.judge.settle()
+
+    def blackout(self) -> None:
+        self.cut_and_boot([h for h in self.site.nodes if h.up])
+        self.judge.settle()
+
+    def node_stays_away(self) -> bool:
+        site = self.site
+        if site.away or len(site.nodes) < 3:
+            return False
+        self.wait_for_votes()
+        host = self.rng.choice(site.nodes)
+        host.cut()
+        site.away[host] = site.step + self.rng.randint(3, 9)
+        self.judge.settle()
+        return True
+
+    def majority_lost(self) -> bool:
+        site, leader = self.site, self.site.leader
+        if not site.undisturbed() or site.upgrade_open or len(site.nodes) < 3:
+            return False
+        self.wait_for_votes()
+        lost = [h for h in site.nodes if h is not leader]
+        for host in lost:
+            site.discard(host)
+        leader.cut()
+        leader.boot(agent=False)
+        leader.start_agent("--recover-store")
+        site.undo_offered = False
+        self.judge.settle()
+        for host in lost:
+            if host.name in site.registered():
+                wait_until(lambda: leader.type("pgregent", "leave", host.name, "--force") and host.name not in site.registered(), 120, "leave", 1)
+        leader.must("pgregent", "leave", lost[-1].name, "--force")
+        site.add_other_nodes()
+        self.judge.settle()
+        return True
+
+    def all_machines_lost(self) -> bool:
+        site = self.site
+        if site.repository_fault_until is not None:
+            return False
+        stanza = yaml.safe_load(site.leader.read(CONFIG))["backup"].get("stanza", "main")
+        archived, lost, major = site.archived, time.time(), site.major
+        for host in list(site.nodes):
+            site.discard(host)
+        gone = time.time()
+        site.ledger.losses.append(Loss("the loss of all machines", lost, lambda database: site.ledger.heads_between(database, archived, gone), True))
+        site.leader = first = site.new_machine()
+        words = ["pgregent", "init", "--no-start", "--from-backup", site.repository.option(first), "--from-stanza", stanza]
+        # A user may not remember the version. The command then has to find its programs, or to name it.
+        if site.variation.s3 or not (command := first.type(*words)).ok:
+            if not site.variation.s3 and str(major) not in command.output:
+                raise Violation(f"init --from-backup failed, and does not name PostgreSQL {major}")
+            first.must(*words, "--bin-dir", commands.programs_of(major))
+        site.start_first_node(first)
+        site.switches, site.undo_offered, site.recoverable_since = [], False, {}
+        self.judge.settle()
+        site.add_other_nodes()
+        self.judge.settle()
+        return True
+
+    # ---- the repository ----
+
+    def repository_fault(self, fault: Callable[[], None]) -> bool:
+        site = self.site
+        if site.repository_fault_until is not None:
+            return False
+        fault()
+        site.repository_fault_until = site.step + self.rng.randint(1, 4)
+        # A reload makes the agents check the repository at once.
+        site.any_node().type("pgregentctl", "reload", "main", "--force")
+        site.leader.type("pgregentctl", "backup", "now")
+        self.judge.settle()
+        return True
+
+    def repository_unreachable(self) -> bool:
+        site = self.site
+        return self.repository_fault(lambda: site.repository.disconnect(self.rng.choice([[site.leader], site.data_nodes()])))
+
+    def repository_full(self) -> bool:
+        return not self.site.variation.s3 and self.repository_fault(self.site.repository.fill)
+
+    def repository_emptied(self) -> bool:
+        site = self.site
+        if site.repository_fault_until is not None:
+            return False
+        site.repository.empty()
+        site.repository_lost, site.recoverable_since, site.undo_offered = True, {}, False
+        self.judge.settle()
+        return True
+
+    def repository_moved(self) -> bool:
+        site = self.site
+        if site.variation.s3 or not site.undisturbed():
+            return False
+        old, site.repository.place = site.repository.place, f"/var/lib/backups{site.step}"
+        for host in site.data_nodes():
+            self.note(f"{host.name} mounts the repository at {site.repository.place}")
+            site.repository.mount(host)
+            host.shell(f"umount --lazy {old}; sed -i 's|{old}$|{site.repository.place}|' {CONFIG}")
+        site.any_node().type("pgregentctl", "reload", "main", "--force")
+        self.judge.settle()
+        return True
+
+    def mistyped_retention(self) -> bool:
+        site = self.site
+        if not site.undisturbed():
+            return False
+        typo = self.rng.choice(["60 dais", "0", "-1", "1.5", "many"])
+        for edit in (f"s|^backup:$|&\\n  retention: {typo}|", f"/^  retention: {typo}$/d"):
+            for host in site.data_nodes():
+                host.shell(f"sed -i '{edit}' {CONFIG}")
+            site.any_node().type("pgregentctl", "reload", "main", "--force")
+            site.leader.type("pgregentctl", "backup", "now", "--type", "full")
+        self.judge.settle()
+        return True
+
+    # ---- databases ----
+
+    def other_databases(self) -> list[str]:
+        return [d for d in self.site.ledger.heads if d != DATABASE and self.site.ledger.possible(d) != {ABSENT}]
+
+    def change_database(self, database: str, head: int, query: str) -> None:
+        site = self.site
+        site.ledger.sent(database, head, time.time())
+        with contextlib.suppress(psycopg2.Error):
+            site.sql(query)
+            site.ledger.acknowledge(database, head, time.time())
+
+    def create_database(self) -> bool:
+        if len(self.other_databases()) >= DATABASES_MAX:
+            return False
+        name = f"db{self.site.step}"
+        self.change_database(name, EMPTY, f"CREATE DATABASE {name} TEMPLATE {TEMPLATE}")
+        self.judge.settle()
+        return True
+
+    def drop_database(self) -> bool:
+        if not (databases := self.other_databases()):
+            return False
+        name = self.rng.choice(databases)
+        self.change_database(name, ABSENT, f"DROP DATABASE {name} WITH (FORCE)")
+        self.judge.settle()
+        return True
+
+    def dropped_database_restored(self) -> bool:
+        """The drop is the first commit after the target."""
+        site = self.site
+        if not (databases := self.other_databases()) or not commands.can_restore(site):
+            return False
+        name = self.rng.choice(databases)
+        with site.writer.paused():
+            before = time.time()
+            self.change_database(name, ABSENT, f"DROP DATABASE {name} WITH (FORCE)")
+        return self.alone("restore", lambda _: commands.restore(site, before))

@@ -1,0 +1,44 @@
+"""What a seed chooses before the first step."""
+import os
+import random
+from dataclasses import dataclass, fields
+
+from backup_rig import fetched
+from pg_upgrade_rig import programs_of
+
+
+@dataclass
+class Variation:
+    tablespace: bool = False
+    wal_volume: bool = False
+    mount_point: bool = False  # the data directory of the third machine is one
+    unlogged: bool = False
+    large_objects: bool = False
+    subscriber: bool = False
+    adopted: bool = False
+    witness: bool = False
+    s3: bool = False
+    oldest_pgbackrest: bool = False
+    majors: tuple[int, ...] = (15, 17)  # the first version, and those that upgrades go to
+
+    @staticmethod
+    def of(rng: random.Random) -> "Variation":
+        shares = {"tablespace": 0.5, "wal_volume": 0.4, "mount_point": 0.15, "unlogged": 0.5, "large_objects": 0.5, "subscriber": 0.3,
+                  "adopted": 0.3, "witness": 0.25, "s3": 0.2, "oldest_pgbackrest": 0.4}
+        v = Variation(**{name: rng.random() < share for name, share in shares.items()})
+        # pgBackRest 2.45 cannot read PostgreSQL 17, so that upgrade has to be refused.
+        v.majors = (13, 15, 17) if v.oldest_pgbackrest else (15, 17, 18)
+        return v
+
+    def path(self) -> list[str]:
+        return [] if self.oldest_pgbackrest else [os.path.dirname(fetched("pgbackrest-newest", "usr/bin/pgbackrest"))]
+
+    def can_back_up(self, major: int) -> bool:
+        return major <= 15 or not self.oldest_pgbackrest
+
+    def first_programs(self) -> str:
+        return programs_of(self.majors[0])
+
+    def __str__(self) -> str:
+        chosen = [f.name for f in fields(self) if getattr(self, f.name) is True]
+        return ", ".join([f"PostgreSQL {self.majors[0]}"] + chosen)
