@@ -88,6 +88,8 @@ static enum err_code read_options(
 	{
 		char text[LIMIT_PATH];
 		bool allowed = name[0] != '\0' && name[strspn(name, NAME_SET)] == '\0';
+		if (!retention_passes_option(name, value))
+			continue;
 		for (unsigned i = 0; i < ARRAY_LEN(reserved); i++)
 			allowed = allowed && !str_starts(name, reserved[i]);
 		if (!allowed)
@@ -186,7 +188,7 @@ static enum err_code read_start(const json_t *section, int64_t *out_s, struct er
 
 static enum err_code read_schedule(const json_t *s, struct backup_settings *out, struct err *err)
 {
-	int64_t retention = BACKUP_DEFAULT_RETENTION;
+	AUTO(buf) unused = BUF_INIT(1024);
 	const struct {
 		const char *key, *unit;
 		int64_t min, max, *out;
@@ -195,7 +197,6 @@ static enum err_code read_schedule(const json_t *s, struct backup_settings *out,
 		{ "max_age", "s", 0, YEAR_S, &out->max_age_s },
 		{ "timeout", "s", 1, YEAR_S, &out->timeout_s },
 		{ "fetch_timeout", "s", 1, 3600, &out->fetch_timeout_s },
-		{ "retention", NULL, 1, 9999, &retention },
 		{ "bootstrap_from.timeline", NULL, 1, UINT32_MAX, &out->source_timeline } };
 	enum err_code rc = read_start(s, &out->start_s, err);
 	for (unsigned i = 0; rc == ERR_OK && i < ARRAY_LEN(rows); i++)
@@ -203,8 +204,8 @@ static enum err_code read_schedule(const json_t *s, struct backup_settings *out,
 			s, rows[i].key, rows[i].unit, rows[i].min, rows[i].max, rows[i].out, err);
 	if (out->max_age_s < 0)
 		out->max_age_s = 2 * out->interval_s;
-	json_object_set_new(
-		out->own.options, "repo1-retention-full", json_sprintf("%d", (int)retention));
+	/* A mistake in it must not stop archiving. deletion_in_doubt() reports it. */
+	retention_read(s, &out->retention, &unused);
 	return rc;
 }
 
@@ -333,7 +334,9 @@ void backup_write_conf(const struct backup_repository *repo, const char *data_di
 	buf_addf(out,
 		"# Written by pgregent from its section backup. Changes are overwritten.\n"
 		"[global]\nlock-path=%s/pgbackrest\nlog-level-file=off\nlog-level-console=off\n"
-		"log-level-stderr=warn\n",
+		"log-level-stderr=warn\n"
+		"# The agent chooses the backups that expire.\n"
+		"expire-auto=n\nrepo1-retention-full=" RETENTION_FOREVER "\n",
 		runtime_dir);
 	if (json_object_get(repo->options, "spool-path") == NULL)
 		buf_addf(out, "spool-path=%s/pgbackrest-spool\n", runtime_dir);

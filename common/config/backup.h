@@ -2,11 +2,11 @@
 #pragma once
 #include <jansson.h>
 
+#include "common/config/retention.h"
 #include "common/core/buf.h"
 #include "common/core/err.h"
 #include "common/core/limits.h"
 
-#define BACKUP_DEFAULT_RETENTION       2
 #define BACKUP_DEFAULT_FETCH_TIMEOUT_S 10
 
 struct backup_repository {
@@ -18,6 +18,7 @@ struct backup_settings {
 	struct backup_repository own;	 /* .options NULL: there is no section */
 	struct backup_repository source; /* of bootstrap_from */
 	int64_t interval_s, full_interval_s, start_s, max_age_s, timeout_s, fetch_timeout_s;
+	struct retention retention;
 	int64_t source_timeline;
 	char source_target[64];
 };

@@ -14,6 +14,7 @@
 #include "common/config/dynamic.h"
 #include "common/config/program.h"
 #include "common/config/validate.h"
+#include "common/config/retention.h"
 #include "common/config/value.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
@@ -386,4 +387,13 @@ CHECK(data_dir)
 		validate_fail(v, path, value, "cannot be read: %m");
 	else if (!empty)
 		check_cluster(v, path, value);
+}
+
+void check_retention(
+	struct validate *v, const char *path, const json_t *value, const struct schema_row *row)
+{
+	struct retention retention;
+	(void)row;
+	if (!retention_parse(value, &retention))
+		validate_fail(v, path, value, RETENTION_ALLOWED);
 }

@@ -71,7 +71,8 @@ static enum fit fit_word(
 }
 
 /* What is neither true nor false counts as true, as with Patroni. */
-static enum fit fit_bool(const json_t *value, json_t **out_new, struct buf *allowed)
+static enum fit fit_bool(
+	const struct schema_row *row, const json_t *value, json_t **out_new, struct buf *allowed)
 {
 	char text[64];
 	bool b;
@@ -83,7 +84,7 @@ static enum fit fit_bool(const json_t *value, json_t **out_new, struct buf *allo
 	}
 	if (!json_truthy(value))
 		return FIT_BETTER;
-	*out_new = json_true();
+	*out_new = json_boolean(!row->deletes);
 	buf_adds(allowed, "true or false is allowed");
 	return FIT_BAD;
 }
@@ -183,7 +184,7 @@ enum fit fit_value(
 	case SCHEMA_TEXT:
 	case SCHEMA_CHECK: return fit_text(row, value, out_new, allowed);
 	case SCHEMA_ENUM: return fit_word(row, value, out_new, allowed);
-	case SCHEMA_BOOL: return fit_bool(value, out_new, allowed);
+	case SCHEMA_BOOL: return fit_bool(row, value, out_new, allowed);
 	case SCHEMA_INT:
 	case SCHEMA_NUMBER:
 	case SCHEMA_REAL: return fit_number(row, value, out_new, allowed);

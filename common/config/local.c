@@ -210,6 +210,8 @@ static enum err_code build(struct local_config *c, const char *text, struct err 
 void local_fit(struct local_config *c, const struct validate_pg *pg)
 {
 	struct validate_options o = { .lines = c->lines, .pg = pg };
+	json_decref(c->written);
+	c->written = json_deep_copy(c->tree);
 	validate_fit(c->tree, &o, &c->notes);
 	citus_fill_defaults(c->tree);
 	c->pg = pg;
@@ -300,6 +302,7 @@ void local_done(struct local_config *c)
 	json_decref(c->base);
 	json_decref(c->over);
 	json_decref(c->env);
+	json_decref(c->written);
 	json_decref(c->tree);
 	json_decref(c->lines);
 	buf_done(&c->notes);

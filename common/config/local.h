@@ -15,6 +15,7 @@ struct local_config {
 	json_t *over; /* of a container: SPILO_CONFIGURATION, over all else; may be NULL; owned */
 	char *container_notes; /* what is to be told of it; owned */
 	json_t *tree;	       /* file with the environment over it; owned */
+	json_t *written;       /* .tree before local_fit changed it; may be NULL; owned */
 	json_t *lines;	       /* where its keys stand, see yaml.h; owned */
 	json_t *files;	       /* collects the result of local_files; otherwise NULL */
 	struct buf notes;      /* what is wrong with it and stops nothing: a line each */

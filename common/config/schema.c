@@ -123,8 +123,8 @@
 	BY_ROLE(s ".parameters", MAP, PARAMETERS, DOC(RELOAD, "overrides `parameters` while the member has that role", .values = "map")), \
 	BY_ROLE(s ".pg_hba", TEXTS, HBA, DOC(RELOAD, "the whole file while the member has that role", .values = "lines of pg_hba.conf")), \
 	BY_ROLE(s ".pg_ident", TEXTS, IDENT, DOC(RELOAD, "the whole file while the member has that role", .values = "lines of pg_ident.conf")), \
-	ALSO(s ".remove_data_directory_on_rewind_failure", BOOL, DOC(NEXT, "reinitialize the member when pg_rewind fails")), \
-	ALSO(s ".remove_data_directory_on_diverged_timelines", BOOL, DOC(NEXT, "reinitialize a replica that has diverged and cannot be rewound, whose next WAL is removed, or whose data is damaged")), \
+	ALSO(s ".remove_data_directory_on_rewind_failure", BOOL, .deletes = true, DOC(NEXT, "reinitialize the member when pg_rewind fails")), \
+	ALSO(s ".remove_data_directory_on_diverged_timelines", BOOL, .deletes = true, DOC(NEXT, "reinitialize a replica that has diverged and cannot be rewound, whose next WAL is removed, or whose data is damaged")), \
 	ALSO(s ".create_replica_methods", TEXTS, DOC(NEXT, "how a new replica gets its data; the first method that succeeds. Each but `basebackup` has a section `postgresql.METHOD` with `command`", .by_default = "`[basebackup]`")), \
 	ALSO(s ".create_replica_method", TEXTS, .old = true), \
 	ALSO(s ".recovery_conf", MAP, .pg = SCHEMA_PG_RECOVERY, DOC(RELOAD, "recovery settings of replicas, `restore_command` for example", .values = "map")), \
@@ -431,10 +431,10 @@ const struct schema_row schema_rows[] = {
 	OPT("backup.s3.ca_file", TEXT, ABOUT(RELOAD, "the authorities of the server's certificate", .values = "file", .by_default = "the system's")),
 	OPT("backup.cipher_pass", TEXT, ABOUT(RELOAD, "encrypts the repository. It cannot be added, changed or recovered later", .by_default = "no encryption")),
 	OPT("backup.options", MAP, ABOUT(RELOAD, "further options of pgBackRest, such as `process-max`", .values = "map")),
-	OPT("backup.interval", NUMBER, .unit = "s", ABOUT(RELOAD, "time between backups; 0: only `pgregentctl backup now`", .by_default = "1d")),
-	OPT("backup.full_interval", NUMBER, .unit = "s", ABOUT(RELOAD, "time between full backups. The others are differential", .by_default = "7d")),
+	OPT("backup.interval", NUMBER, .unit = "s", ABOUT(RELOAD, "time between backups, in seconds if it has no unit; 0: only `pgregentctl backup now`", .by_default = "1d")),
+	OPT("backup.full_interval", NUMBER, .unit = "s", ABOUT(RELOAD, "time between full backups, in seconds if it has no unit. The others are differential", .by_default = "7d")),
 	OPT("backup.start_time", TEXT, ABOUT(RELOAD, "the time of day from which the intervals count", .values = "HH:MM in UTC", .by_default = "00:00")),
-	OPT("backup.retention", NUMBER, .min = 1, .max = 9999, ABOUT(RELOAD, "full backups to keep, with their differential backups and WAL", .by_default = DEFAULT_AS_TEXT(BACKUP_DEFAULT_RETENTION))),
+	OPT("backup.retention", ANY, .check = check_retention, ABOUT(RELOAD, "the time that stays recoverable, or the number of sound full backups to keep", .values = "time in `h`, `d` or `w`; or 1 to 9999", .by_default = DEFAULT_AS_TEXT(RETENTION_DEFAULT_DAYS) "d, and 2 full backups at least")),
 	OPT("backup.max_age", NUMBER, .unit = "s", ABOUT(RELOAD, "an older last backup is the condition `backup_too_old`; 0: no limit", .by_default = "twice `interval`")),
 	OPT("backup.timeout", NUMBER, .unit = "s", .min = 1, ABOUT(RELOAD, "limit for a backup, for the restore of its files, and for WAL replay", .by_default = "1d")),
 	OPT("backup.fetch_timeout", NUMBER, .unit = "s", .min = 1, .max = 3600, ABOUT(RELOAD, "a standby that needs longer for one WAL file does without the archive for a minute", .by_default = DEFAULT_AS_TEXT(BACKUP_DEFAULT_FETCH_TIMEOUT_S))),

@@ -65,11 +65,12 @@ struct schema_row {
 	int64_t patroni_min; /* NUMBER: below it a warning, as a Patroni member does not take it; 0
 				= none */
 	bool above, fold;    /* REAL: min itself is too low; ENUM: any case */
-	bool extra;  /* a Patroni member does not check it: a wrong value is a warning, no error */
-	bool open;   /* SECTION: other keys are the user's own */
-	bool old;    /* works, and is never proposed */
-	bool guards; /* without it everybody is let in: a value that cannot be used shuts the door
-		      */
+	bool extra;   /* a Patroni member does not check it: a wrong value is a warning, no error */
+	bool open;    /* SECTION: other keys are the user's own */
+	bool old;     /* works, and is never proposed */
+	bool guards;  /* without it everybody is let in: a value that cannot be used shuts the door
+		       */
+	bool deletes; /* BOOL: it allows a deletion, so an invalid value does not count as true */
 	enum schema_pg pg;
 	const char *unit;  /* NUMBER: what it counts */
 	const char *words; /* ENUM: separated by "|" */

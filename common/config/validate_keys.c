@@ -4,6 +4,7 @@
 #include "common/config/auth_lines.h"
 #include "common/config/change.h"
 #include "common/config/checks.h"
+#include "common/config/deletion.h"
 #include "common/config/dynamic.h"
 #include "common/config/fit.h"
 #include "common/config/near.h"
@@ -338,6 +339,8 @@ void validate_walk(struct validate *v, json_t *root)
 {
 	v->budget = KEYS_MAX;
 	walk(v, v->base, false, root);
-	if (v->base[0] == '\0')
-		pairs_check(v, root);
+	if (v->base[0] != '\0')
+		return;
+	pairs_check(v, root);
+	deletion_warn(v, root);
 }

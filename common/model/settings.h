@@ -43,6 +43,8 @@ struct settings {
 	int64_t slot_wal_budget_bytes;	  /* X114; 0 = off */
 	bool switchover_on_low_wal_space; /* X111 */
 	bool use_slots;
+	bool keep_slots; /* a setting of slots is invalid, so no slot is dropped for being unknown
+			  */
 	bool manage_standby_slots; /* as configured; see settings_manage_standby_slots */
 	/* standby cluster */
 	bool standby_cluster;

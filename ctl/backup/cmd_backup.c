@@ -136,6 +136,13 @@ static void now(struct ctl *c, const json_t *leader, const char *type)
 		member_str(b, "label"), member_str(b, "type"),
 		backup_bytes(backup_number(b, "bytes")).s,
 		backup_bytes(backup_number(b, "stored_bytes")).s);
+	if (json_path_str(result, "damaged_files") != NULL)
+		printf("WARNING: the backup is damaged, because the primary has pages with a wrong "
+		       "checksum in %s. See `%s why`.\n",
+			json_path_str(result, "damaged_files"), c->prog);
+	if (json_path_str(result, "not_expired") != NULL)
+		printf("WARNING: no backup has expired: %s.\n",
+			json_path_str(result, "not_expired"));
 }
 
 static void verify(struct ctl *c, const json_t *member)
@@ -164,7 +171,8 @@ static void print_backups(const json_t *doc)
 	json_array_foreach(json_object_get(doc, "backups"), i, b)
 	{
 		json_array_append_new(rows,
-			json_pack("[s,s,s,I,s,s]", member_str(b, "label"), member_str(b, "type"),
+			json_pack("[s,s+,s,I,s,s]", member_str(b, "label"), member_str(b, "type"),
+				json_is_true(json_object_get(b, "damaged")) ? ", damaged" : "",
 				backup_time(backup_number(b, "stop") * 1000000).s,
 				(json_int_t)backup_number(b, "timeline"),
 				backup_bytes(backup_number(b, "bytes")).s,
@@ -190,16 +198,24 @@ static void list(struct ctl *c, const json_t *member, const char *format)
 	if (backup_number(doc, "older_backups") > 0)
 		printf("Not shown: %d older backups.\n", (int)backup_number(doc, "older_backups"));
 	if (backup_number(doc, "backups_of_other_versions") > 0)
-		printf("Not shown: %d backups from before a major upgrade.\n",
+		printf("Not shown: %d backups from before a major upgrade, or of an upgrade that "
+		       "was undone.\n",
 			(int)backup_number(doc, "backups_of_other_versions"));
+	if (json_object_get(doc, "last_damaged") != NULL)
+		printf("Backup %s has pages with a wrong checksum in %s. A restore prefers an "
+		       "earlier, sound backup.\n",
+			member_str(json_object_get(doc, "last_damaged"), "label"),
+			member_str(json_object_get(doc, "last_damaged"), "files"));
 	json_array_foreach(spans, i, span)
 	{
-		printf("Recoverable from %s to %s (timeline %d%s).\n",
+		printf("Recoverable from %s to %s (timeline %d%s%s).\n",
 			backup_time(backup_number(span, "from") * 1000000).s,
 			backup_time(backup_number(span, "to") * 1000000).s,
 			(int)backup_number(span, "timeline"),
 			json_is_true(json_object_get(span, "replaced")) ? ", replaced by a restore"
-									: "");
+									: "",
+			json_is_true(json_object_get(span, "damaged")) ? ", from a damaged backup"
+								       : "");
 	}
 	if (json_path_str(doc, "missing") != NULL)
 		printf("The archive lacks the WAL segment %s: backups from before it reach only up "

@@ -235,6 +235,24 @@ static void amend_in_container(struct config *cf, json_t *pg)
 		container_amend_standby(json_object_get(cf->dynamic, "standby_cluster"));
 }
 
+/* A file that is refused may have been edited to keep more backups than the settings in effect. */
+static void suspend_deletions(struct config *cf)
+{
+	struct settings *set = &cf->g->set;
+	for (unsigned i = 0; i < DELETION_COUNT; i++) {
+		AUTO(buf) why = BUF_INIT(LIMIT_CONFIG_FILE);
+		if (!deletion_in_doubt(i, cf->local.written, cf->dynamic, &why) &&
+			i == DELETION_BACKUPS && cf->file_error[0] != '\0')
+			buf_adds(&why, "the agent's configuration file is invalid");
+		utf8_copy(cf->doubts[i], sizeof(cf->doubts[i]), buf_str(&why));
+	}
+	set->keep_slots = cf->doubts[DELETION_SLOTS][0] != '\0';
+	if (cf->doubts[DELETION_DATA_DIR][0] != '\0')
+		set->remove_on_diverged = set->remove_on_rewind_failure = false;
+	if (cf->server->backup != NULL)
+		cf->server->backup->retention_doubt = cf->doubts[DELETION_BACKUPS];
+}
+
 static void apply(struct config *cf)
 {
 	struct err err = ERR_INIT;
@@ -244,6 +262,7 @@ static void apply(struct config *cf)
 		    &err) != ERR_OK &&
 		cf->loud)
 		log_error("%s: keeping the current timing settings", err.text);
+	suspend_deletions(cf);
 	json_t *pg = dynamic_postgresql(cf->dynamic, cf->local.tree);
 	if (pg == NULL) {
 		log_error("could not load the configuration: out of memory");

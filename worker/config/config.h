@@ -1,6 +1,7 @@
 /* The room of the configuration: local file and environment, the dynamic document, and what follows
  * from a change of them. Worker process. */
 #pragma once
+#include "common/config/deletion.h"
 #include "common/config/local.h"
 #include "worker/config/findings.h"
 #include "worker/postgres/operations/write_file.h"
@@ -35,7 +36,8 @@ struct config {
 	bool loud; /* what is wrong with the settings is told, next time */
 	struct findings told;
 	char file_error[480]; /* why the next start would refuse the file; "" = it would not */
-	json_t *first_tree;   /* local.tree when this worker began; owned */
+	char doubts[DELETION_COUNT][320]; /* why that deletion is suspended; "" = it is not */
+	json_t *first_tree;		  /* local.tree when this worker began; owned */
 	uint64_t api_serial;
 
 	/* tls_watch.c: hashes of the paths, and of the files' sizes and times */

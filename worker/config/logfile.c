@@ -39,6 +39,15 @@ static const json_t *section(struct config *cf)
 	return json_object_get(cf->g->tree, "log");
 }
 
+/* With 0 the file is not rotated, so no old file is overwritten. */
+static int64_t files_to_keep(struct config *cf)
+{
+	AUTO(buf) why = BUF_INIT(LIMIT_CONFIG_FILE);
+	return deletion_in_doubt(DELETION_LOG_FILES, cf->local.written, NULL, &why)
+		       ? 0
+		       : number(section(cf), "file_num", DEFAULT_LOG_FILE_NUM);
+}
+
 static bool socket_path(const struct config *cf, char *out, size_t len)
 {
 	return str_format(out, len, "%s/log.sock", cf->g->welcome.runtime_dir);
@@ -129,7 +138,7 @@ static void start(struct config *cf)
 	host_cmd_arg(&cmd, socket);
 	host_cmd_arg(&cmd, cf->logfile.dir);
 	host_cmd_argf(&cmd, "%lld", (long long)number(s, "file_size", DEFAULT_LOG_FILE_SIZE));
-	host_cmd_argf(&cmd, "%lld", (long long)number(s, "file_num", DEFAULT_LOG_FILE_NUM));
+	host_cmd_argf(&cmd, "%lld", (long long)files_to_keep(cf));
 	host_cmd_argf(&cmd, "%lld", (long long)bits);
 	cf->logfile.starting = true;
 	host_job(&cf->server->host, "log file", &cmd, NULL, 0, START_MS, 1000, on_started, cf);

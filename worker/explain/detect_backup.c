@@ -1,6 +1,7 @@
 /* The events and conditions of backups and of a restore. Worker process. */
 #include <stdio.h>
 
+#include "common/config/deletion.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "worker/explain/explain.h"
@@ -57,11 +58,31 @@ static void detect_age(struct conditions *cs, const struct backup *b)
 	 * it cannot delete old ones. */
 	if (b->backup.error[0] != '\0' && (b->script.on || b->seen.last_s <= b->backup.id / 1000))
 		condition_holds(cs, CONDITION_BACKUP_FAILED, .reason = b->backup.error);
+	if (b->seen.damaged[0] != '\0')
+		condition_holds(cs, CONDITION_BACKUP_DAMAGED, .setting = b->seen.damaged);
+	if (b->expiry_error[0] != '\0')
+		condition_holds(cs, CONDITION_BACKUP_EXPIRY_FAILED, .reason = b->expiry_error);
 	if (b->seen.last_s == 0 && b->seen.known && b->backup.job == 0)
 		condition_holds(cs, CONDITION_BACKUP_MISSING, .count = 0);
 	else if (b->seen.last_s != 0 && max_age_s != 0 && age_ms > max_age_s * 1000)
 		condition_holds(cs, CONDITION_BACKUP_TOO_OLD, .duration_ms = age_ms,
 			.limit_ms = max_age_s * 1000);
+}
+
+/* A replica reports these too, because its settings apply as soon as it leads. */
+static void detect_settings(struct conditions *cs, const struct backup *b)
+{
+	const struct backup_settings *set = &b->set;
+	if (b->retention_doubt[0] != '\0')
+		condition_holds(
+			cs, CONDITION_BACKUP_RETENTION_INVALID, .reason = b->retention_doubt);
+	if (set->interval_s != 0 && set->interval_s < BACKUP_INTERVAL_SHORT_S)
+		condition_holds(cs, CONDITION_BACKUP_INTERVAL_SHORT, .setting = "backup.interval",
+			.duration_ms = set->interval_s * 1000);
+	else if (set->full_interval_s != 0 && set->full_interval_s < BACKUP_FULL_INTERVAL_SHORT_S)
+		condition_holds(cs, CONDITION_BACKUP_INTERVAL_SHORT,
+			.setting = "backup.full_interval",
+			.duration_ms = set->full_interval_s * 1000);
 }
 
 void detect_backup(struct explain *ex)
@@ -78,6 +99,8 @@ void detect_backup(struct explain *ex)
 	}
 	if (b->verify.error[0] != '\0')
 		condition_holds(cs, CONDITION_BACKUP_VERIFY_FAILED, .reason = b->verify.error);
+	if (backup_configured(ex->server))
+		detect_settings(cs, b);
 	if (b->rival != NULL) {
 		snprintf(text, sizeof(text), "%s in the dynamic configuration", b->rival);
 		condition_holds(cs, CONDITION_BACKUP_ARCHIVE_CONFLICT, .setting = text);

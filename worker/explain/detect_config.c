@@ -44,12 +44,30 @@ static void detect_update(struct explain *ex)
 			.process = rolling->owner, .operation = rolling->step);
 }
 
+/* detect_backup() reports the expiry of backups. */
+static void detect_suspended_deletion(struct explain *ex)
+{
+	static const char *const operations[DELETION_COUNT] = {
+		[DELETION_SLOTS] = "no replication slot is dropped",
+		[DELETION_DATA_DIR] = "the data directory is never reinitialized automatically",
+		[DELETION_LOG_FILES] = "the log file is not rotated",
+	};
+	for (unsigned i = 0; i < DELETION_COUNT; i++) {
+		if (operations[i] == NULL || ex->config->doubts[i][0] == '\0')
+			continue;
+		condition_holds(&ex->conditions, CONDITION_DELETION_SUSPENDED,
+			.operation = operations[i], .reason = ex->config->doubts[i]);
+		return;
+	}
+}
+
 void detect_config(struct explain *ex)
 {
 	const struct config *cf = ex->config;
 	void *refused = json_object_iter(ex->server->pg.refused);
 	detect_pending_restart(ex);
 	detect_update(ex);
+	detect_suspended_deletion(ex);
 	if (refused != NULL)
 		condition_holds(&ex->conditions, CONDITION_SETTING_REJECTED,
 			.setting = json_object_iter_key(refused),

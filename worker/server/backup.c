@@ -27,6 +27,7 @@ struct backup *backup_new(struct server *srv)
 		return NULL;
 	}
 	b->srv = srv;
+	b->retention_doubt = "";
 	b->fetch_paused = true; /* perhaps, by the previous worker */
 	b->backup.b = b->verify.b = b;
 	return b;
@@ -94,6 +95,7 @@ static void on_read(struct host *h, const struct host_reply *r, void *arg)
 	b->seen.known = true;
 	b->seen.last_s = number(doc, "last");
 	b->seen.last_start_s = number(doc, "last_start");
+	copy_text(b->seen.damaged, doc, "damaged");
 	b->seen.lacks_backup = b->seen.last_s < b->seen.leader_last_s;
 	if (json_path_str(doc, "missing") != NULL)
 		event(srv->g, EVENT_ARCHIVE_INCOMPLETE, .segment = json_path_str(doc, "missing"));
@@ -129,20 +131,14 @@ static void read_when_due(struct backup *b, bool primary)
 
 /* ---- backups and verifications ---- */
 
-static void on_run(struct host *h, const struct host_reply *r, void *arg)
+static void end_run(struct backup_run *run, json_t *result)
 {
-	struct backup_run *run = arg;
 	struct backup *b = run->b;
 	struct server *srv = b->srv;
 	const char *what = run == &b->backup ? "backup" : "verification of the backup";
 	int64_t took_ms = clock_boot_ms() - run->began_ms;
-	(void)h;
 	run->job = 0;
-	run->result = backup_response(srv, r->data, r->data_len, r->text);
-	if (r->cancelled)
-		json_object_set_new(run->result, "error",
-			json_string(
-				"it was cancelled: the primary has stopped, or the agent does"));
+	run->result = result;
 	bool ok = step_outcome_of(run->result) == STEP_OK;
 	copy_text(run->error, run->result, "error");
 	if (ok)
@@ -160,6 +156,66 @@ static void on_run(struct host *h, const struct host_reply *r, void *arg)
 		b->seen.next_ms = 0;
 	}
 	changed(srv);
+}
+
+static void on_expired(struct host *h, const struct host_reply *r, void *arg)
+{
+	struct backup *b = arg;
+	json_auto_t *doc = backup_response(b->srv, r->data, r->data_len, r->text);
+	json_t *result = b->taken;
+	(void)h;
+	b->taken = NULL;
+	copy_text(b->expiry_error, r->cancelled ? NULL : doc, "error");
+	if (b->expiry_error[0] != '\0') {
+		log_warning("could not remove the expired backups: %s", b->expiry_error);
+		json_object_set_new(result, "not_expired", json_string(b->expiry_error));
+	}
+	end_run(&b->backup, result);
+}
+
+/* The expiry is a job of its own, because the settings may have changed during the backup, and a
+ * restore or an upgrade may have begun. False: nothing is to expire now. */
+static bool begin_expiry(struct backup *b, json_t *result)
+{
+	struct server *srv = b->srv;
+	const struct retention *keep = &b->set.retention;
+	const struct restore *restore = restore_peek(srv->store->c);
+	if (!backup_configured(srv) || !backup_is_primary(srv) || restore_runs(restore))
+		return false;
+	if (b->retention_doubt[0] != '\0') {
+		json_object_set_new(result, "not_expired", json_string(b->retention_doubt));
+		return false;
+	}
+	if (keep->count == 0 && keep->span_s == 0)
+		return false;
+	bool can_undo = restore != NULL && restore_kept_peek(srv) != NULL;
+	json_auto_t *options = json_pack("{s:I,s:I,s:I}", "count", (json_int_t)keep->count, "span",
+		(json_int_t)keep->span_s, "restored_at",
+		(json_int_t)(can_undo ? restore->data_id / 1000 : 0));
+	b->taken = result;
+	b->backup.job = backup_job(srv, "expire", NULL, options, on_expired, b);
+	return true;
+}
+
+static const char *cancel_reason(const struct server *srv)
+{
+	return leads(srv) ? "it was cancelled, because the agent is stopping"
+			  : "it was cancelled, because this member is no longer the primary, as "
+			    "after a switchover, a failover or a restart: take the backup again";
+}
+
+static void on_run(struct host *h, const struct host_reply *r, void *arg)
+{
+	struct backup_run *run = arg;
+	struct backup *b = run->b;
+	json_t *result = backup_response(b->srv, r->data, r->data_len, r->text);
+	(void)h;
+	if (r->cancelled)
+		json_object_set_new(result, "error",
+			json_string(
+				run == &b->backup ? cancel_reason(b->srv) : "it was cancelled"));
+	if (run != &b->backup || step_outcome_of(result) != STEP_OK || !begin_expiry(b, result))
+		end_run(run, result);
 }
 
 static void begin(struct backup_run *run, uint64_t job)
@@ -206,7 +262,6 @@ static void adopt(struct backup_run *run, const char *name)
 		begin(run, host_job_adopt(h, name, on_run, run));
 }
 
-/* The expiry after a backup could remove the one that a restore reads. */
 static void follow_schedule(struct backup *b)
 {
 	struct server *srv = b->srv;

@@ -30,6 +30,7 @@ struct backup {
 	bool clones;	    /* the repository is the first replica method */
 	bool files_written; /* in the runtime directory */
 	bool fetch_paused;
+	const char *retention_doubt; /* the mistake that suspends expiry; "" = none; borrowed */
 	/* backup.c: what the repository had when it was last read */
 	struct {
 		uint64_t job;
@@ -41,10 +42,13 @@ struct backup {
 		int64_t last_s, last_start_s;
 		bool lacks_backup; /* of the leader */
 		char error[BACKUP_TEXT_BYTES], rival[BACKUP_TEXT_BYTES];
+		char damaged[BACKUP_TEXT_BYTES]; /* files of the last backup */
 	} seen;
 	struct backup_run backup, verify;
 	int64_t retry_ms, retry_pause_ms; /* of the schedule, after a failure */
 	uint64_t cancelled_job;
+	json_t *taken; /* the result of the backup while its expiry runs; owned */
+	char expiry_error[BACKUP_TEXT_BYTES];
 	/* backup_script.c */
 	struct {
 		bool on;

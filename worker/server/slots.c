@@ -203,7 +203,7 @@ static bool drop_one(struct server *srv)
 			differs ||
 			(unwanted && !srv->slots->plan.overflow && !srv->g->set.pause &&
 				!slots_ignored(&srv->g->set, s) && !(s->logical && s->failover));
-		if (!drop || s->active)
+		if (!drop || s->active || (srv->g->set.keep_slots && !s->invalidated))
 			continue;
 		log_info("dropping replication slot %s: %s", s->name,
 			differs	       ? "its definition differs"

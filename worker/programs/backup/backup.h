@@ -29,6 +29,7 @@ struct repo {
 	struct path archives[DB_IDS_MAX]; /* count from the repository */
 	unsigned db_count;
 	uint32_t segment_size;
+	bool damaged_too; /* plan_make takes the newest backup, also if an older one is sound */
 };
 
 struct backup {
@@ -36,6 +37,7 @@ struct backup {
 	const char *label;
 	int64_t timeline, start_s, stop_s, bytes;
 	uint64_t stop_lsn;
+	bool damaged; /* pgBackRest found pages with a wrong checksum */
 };
 
 /* A timeline with its ancestors. */
@@ -100,6 +102,8 @@ void repo_need(const struct job *j, struct repo *out); /* this cluster's */
 size_t repo_backup_count(const struct repo *r);
 struct backup repo_backup(const struct repo *r, size_t index); /* .json NULL: another system's */
 json_t *repo_tablespaces(const struct repo *r, const char *label); /* OID to location */
+struct path repo_system_id(const json_t *db); /* of an entry of "db" in pgbackrest info */
+json_t *repo_damaged_files(const struct repo *r, const char *label); /* as one text */
 struct segment repo_last_segment(const struct repo *r, int64_t timeline);
 /* The start of the first segment from `from` up to before `to` that the archive lacks; else `to`.
  */
@@ -109,6 +113,7 @@ struct path segment_name(const struct repo *r, int64_t timeline, uint64_t lsn);
 /* timelines.c */
 void lineage_parse(const char *text, int64_t timeline, struct lineage *out);
 bool lineage_read(const struct repo *r, int64_t timeline, struct lineage *out);
+void lineage_own(const struct repo *r, struct lineage *out); /* of the running primary */
 bool lineage_has(const struct lineage *l, int64_t timeline, uint64_t lsn);
 int64_t timelines_highest(const struct repo *r);		  /* ID that the archive knows of */
 void timelines_newest(const struct repo *r, struct lineage *out); /* that has archived WAL */
@@ -166,6 +171,9 @@ void step_maintain(struct job *j);
 void step_backup(struct job *j);
 void step_list(struct job *j);
 void archive_flush(const struct repo *r);
+
+/* expire.c */
+void step_expire(struct job *j);
 
 /* restore.c */
 void restore_promote(const struct repo *r, struct replay *p);

@@ -26,6 +26,7 @@ static const struct step {
 } steps[] = {
 	{ "maintain", step_maintain, "maintain", false },
 	{ "backup", step_backup, "backup", false },
+	{ "expire", step_expire, "backup", false },
 	{ "list", step_list, NULL, false },
 	{ "verify", step_verify, "vfy", false },
 	{ "survey", step_survey, NULL, false },

@@ -61,9 +61,12 @@ static void need_stanza(struct job *j, struct repo *out)
 	bool exists = repo_open(j, "own", "", 0, out);
 	if (exists && str_eq(out->system_id, own))
 		return;
-	bool upgraded =
-		(str_eq(out->system_id, j->u.old_system_id) && str_eq(own, j->u.new_system_id)) ||
-		(str_eq(out->system_id, j->u.new_system_id) && str_eq(own, j->u.old_system_id));
+	/* The stanza may still be with an earlier attempt, if no primary has run since --back. */
+	struct repo old;
+	bool upgraded = exists &&
+			(str_eq(own, j->u.new_system_id) || str_eq(own, j->u.old_system_id)) &&
+			repo_open(j, "own", j->u.old_system_id, 0, &old);
+	upgraded |= str_eq(out->system_id, j->u.new_system_id) && str_eq(own, j->u.old_system_id);
 	if (exists && !upgraded)
 		fail("the stanza \"%s\" belongs to the database system %s, and this is %s: set "
 		     "another "
@@ -71,17 +74,6 @@ static void need_stanza(struct job *j, struct repo *out)
 			out->stanza, out->system_id, own);
 	run_online(out, ASK_S, exists ? "stanza-upgrade" : "stanza-create", NULL);
 	repo_need(j, out);
-}
-
-static void own_lineage(const struct repo *r, struct lineage *out)
-{
-	AUTO(buf) text = BUF_INIT(OUTPUT_MAX);
-	int64_t timeline = request_number(r->j, "timeline");
-	if (files_read(
-		    path_of("%s/pg_wal/%08X.history", r->j->data.s, (uint32_t)timeline).s, &text))
-		lineage_parse(buf_str(&text), timeline, out);
-	else
-		lineage_read(r, timeline, out);
 }
 
 /* A standby archives nothing, so what a lost primary had not archived is only here. False: WAL is
@@ -114,11 +106,13 @@ static void survey_primary(struct job *j)
 	struct repo r;
 	check_settings(j);
 	need_stanza(j, &r);
-	own_lineage(&r, &l);
+	lineage_own(&r, &l);
 	struct backup last = plan_backup(&r, &l, NULL, false);
 	bool whole = last.json != NULL &&
 		     close_gaps(j, &r, &l, (struct wal_place){ last.timeline, last.stop_lsn }) &&
 		     plan_new_tablespace(&r, last.label) == NULL;
+	if (last.damaged)
+		respond_with(j, "damaged", repo_damaged_files(&r, last.label));
 	respond_with(j, "last", json_integer(last.stop_s));
 	respond_with(j, "last_start", json_integer(whole ? last.start_s : 0));
 }
@@ -139,11 +133,12 @@ void step_maintain(struct job *j)
 
 static json_t *describe(const struct backup *b)
 {
-	return json_pack("{s:s,s:s?,s:I,s:I,s:I,s:I,s:I}", "label", b->label, "type",
+	return json_pack("{s:s,s:s?,s:I,s:I,s:I,s:I,s:I,s:b}", "label", b->label, "type",
 		json_path_str(b->json, "type"), "start", (json_int_t)b->start_s, "stop",
 		(json_int_t)b->stop_s, "timeline", (json_int_t)b->timeline, "bytes",
 		(json_int_t)b->bytes, "stored_bytes",
-		json_integer_value(json_path(b->json, "info.repository.delta")));
+		json_integer_value(json_path(b->json, "info.repository.delta")), "damaged",
+		b->damaged);
 }
 
 void step_backup(struct job *j)
@@ -153,7 +148,7 @@ void step_backup(struct job *j)
 	struct repo r;
 	check_settings(j);
 	need_stanza(j, &r);
-	own_lineage(&r, &l);
+	lineage_own(&r, &l);
 	struct backup full = plan_backup(&r, &l, NULL, true);
 	if (type[0] == '\0')
 		type = full.json == NULL ||
@@ -166,6 +161,8 @@ void step_backup(struct job *j)
 	if (b.json == NULL)
 		fail("pgbackrest info does not show the new backup");
 	respond_with(j, "backup", describe(&b));
+	if (b.damaged)
+		respond_with(j, "damaged_files", repo_damaged_files(&r, b.label));
 }
 
 /* From the oldest backup after which no WAL is missing. */
@@ -188,8 +185,9 @@ static void add_span(const struct repo *r, const struct lineage *l, int64_t unti
 		to_s = until_s != 0 && until_s < to_s ? until_s : to_s;
 		from_s = from_s > began_s ? from_s : began_s;
 		json_array_insert_new(spans, 0,
-			json_pack("{s:b,s:I,s:I,s:I,s:s}", "replaced", until_s != 0, "timeline",
-				(json_int_t)l->timeline, "from", (json_int_t)from_s, "to",
+			json_pack("{s:b,s:b,s:I,s:I,s:I,s:s}", "damaged", b.damaged, "replaced",
+				until_s != 0, "timeline", (json_int_t)l->timeline, "from",
+				(json_int_t)from_s, "to",
 				(json_int_t)(to_s > from_s ? to_s : from_s), "last_segment",
 				segment_name(r, l->timeline, last.lsn).s));
 		break;
@@ -214,6 +212,15 @@ void step_list(struct job *j)
 			omitted++;
 		else
 			json_array_insert_new(backups, 0, describe(&b));
+	}
+	for (size_t i = repo_backup_count(&r); i-- > 0;) {
+		struct backup b = repo_backup(&r, i);
+		if (!b.damaged)
+			continue;
+		respond_with(j, "last_damaged",
+			json_pack("{s:s,s:o}", "label", b.label, "files",
+				repo_damaged_files(&r, b.label)));
+		break;
 	}
 	timelines_newest(&r, &l);
 	for (int64_t until_s = 0; json_array_size(spans) < LISTED_MAX / 2;) {

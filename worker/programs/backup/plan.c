@@ -33,6 +33,22 @@ struct backup plan_backup(
 	return (struct backup){ .json = NULL };
 }
 
+/* WAL replay from an earlier, sound backup rebuilds the pages that are damaged in a later one. */
+static struct backup prefer_sound(const struct repo *r, const struct lineage *l,
+	const struct restore_target *t, struct backup newest)
+{
+	for (size_t i = repo_backup_count(r); newest.damaged && !r->damaged_too && i-- > 0;) {
+		struct backup b = repo_backup(r, i);
+		struct wal_place gap = { b.timeline, b.stop_lsn };
+		if (b.json == NULL || b.damaged || !lineage_has(l, b.timeline, b.stop_lsn) ||
+			!ended_before(&b, t))
+			continue;
+		bool reaches = !timelines_gap(r, l, &gap) || gap.lsn > newest.stop_lsn;
+		return reaches && plan_new_tablespace(r, b.label) == NULL ? b : newest;
+	}
+	return newest;
+}
+
 struct backup plan_find(const struct repo *r, const char *label)
 {
 	for (size_t i = 0; i < repo_backup_count(r); i++) {
@@ -140,7 +156,7 @@ void plan_make(const struct repo *r, struct restore *plan)
 		return;
 	}
 	choose_timeline(r, plan->timeline, &t, &l);
-	struct backup b = plan_backup(r, &l, &t, false);
+	struct backup b = prefer_sound(r, &l, &t, plan_backup(r, &l, &t, false));
 	if (b.json == NULL && t.kind == TARGET_IS_TIME)
 		refuse_other_version(r, NULL, t.wall_us);
 	if (b.json == NULL || !str_copy(plan->backup, sizeof(plan->backup), b.label))

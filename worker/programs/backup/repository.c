@@ -8,9 +8,10 @@
 #include "common/ext/json.h"
 #include "worker/programs/backup/backup.h"
 
-#define HEX	      "0123456789ABCDEF"
-#define ARGS_MAX      60
-#define WHOLE_SEGMENT "^[0-9A-F]{24}-[0-9a-f]{40}(\\.[a-z0-9]+)?$"
+#define HEX		  "0123456789ABCDEF"
+#define FILES_SHOWN_BYTES 160
+#define ARGS_MAX	  60
+#define WHOLE_SEGMENT	  "^[0-9A-F]{24}-[0-9a-f]{40}(\\.[a-z0-9]+)?$"
 
 struct path repo_program(const struct job *j)
 {
@@ -97,7 +98,7 @@ static uint32_t segment_size(const struct repo *r)
 	return 16u << 20;
 }
 
-static struct path system_id_of(const json_t *db)
+struct path repo_system_id(const json_t *db)
 {
 	return path_of("%" PRIu64, (uint64_t)json_integer_value(json_object_get(db, "system-id")));
 }
@@ -109,7 +110,7 @@ static void find_system(struct repo *r, const char *system_id, int major)
 	for (size_t i = json_array_size(list); i-- > 0 && r->db_count < DB_IDS_MAX;) {
 		const json_t *db = json_array_get(list, i);
 		const char *version = json_path_str(db, "version");
-		struct path id = system_id_of(db);
+		struct path id = repo_system_id(db);
 		if (version == NULL || (system_id[0] != '\0' && !str_eq(id.s, system_id)) ||
 			(major != 0 && strtol(version, NULL, 10) != major) ||
 			!str_copy(r->system_id, sizeof(r->system_id), id.s))
@@ -168,7 +169,8 @@ struct backup repo_backup(const struct repo *r, size_t index)
 		.timeline = hex_part(json_path_str(json, "archive.stop"), 0),
 		.start_s = json_integer_value(json_path(json, "timestamp.start")),
 		.stop_s = json_integer_value(json_path(json, "timestamp.stop")),
-		.bytes = json_integer_value(json_path(json, "info.size")) };
+		.bytes = json_integer_value(json_path(json, "info.size")),
+		.damaged = json_is_true(json_object_get(json, "error")) };
 	bool ours = false;
 	for (unsigned i = 0; i < r->db_count; i++)
 		ours = ours || json_integer_value(json_path(json, "database.id")) == r->db_ids[i];
@@ -197,6 +199,21 @@ json_t *repo_tablespaces(const struct repo *r, const char *label)
 		line++;
 	}
 	return found;
+}
+
+json_t *repo_damaged_files(const struct repo *r, const char *label)
+{
+	static const char mark[] = " error list: ";
+	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
+	if (!repo_try(r, ASK_S, (const char *[]){ "info", "--set", label, NULL }, &output))
+		failed("info", &output);
+	const char *list = strstr(buf_str(&output), mark);
+	list = list != NULL ? list + strlen(mark) : "files that pgBackRest does not name";
+	size_t len = strcspn(list, "\n");
+	if (len <= FILES_SHOWN_BYTES)
+		return text_json(path_of("%.*s", (int)len, list).s);
+	const char *comma = memrchr(list, ',', FILES_SHOWN_BYTES);
+	return text_json(path_of("%.*s and more", comma != NULL ? (int)(comma - list) : 0, list).s);
 }
 
 /* The names that match in a directory of the archive, with what is known of each. */

@@ -72,6 +72,17 @@ bool lineage_read(const struct repo *r, int64_t timeline, struct lineage *out)
 	return timeline == 1 || out->count > 0;
 }
 
+void lineage_own(const struct repo *r, struct lineage *out)
+{
+	AUTO(buf) text = BUF_INIT(OUTPUT_MAX);
+	int64_t timeline = request_number(r->j, "timeline");
+	if (files_read(
+		    path_of("%s/pg_wal/%08X.history", r->j->data.s, (uint32_t)timeline).s, &text))
+		lineage_parse(buf_str(&text), timeline, out);
+	else
+		lineage_read(r, timeline, out);
+}
+
 bool lineage_has(const struct lineage *l, int64_t timeline, uint64_t lsn)
 {
 	bool found = timeline == l->timeline;

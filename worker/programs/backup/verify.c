@@ -21,6 +21,7 @@ void step_verify(struct job *j)
 	struct repo repo;
 	copies_remove(dir.s);
 	repo_need(j, &repo);
+	repo.damaged_too = true;
 	plan_make(&repo, &plan);
 	struct backup b = plan_find(&repo, plan.backup);
 	respond_with(j, "backup", json_string(plan.backup));

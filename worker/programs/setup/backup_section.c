@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "common/config/backup.h"
+#include "common/config/deletion.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
@@ -204,6 +205,9 @@ static enum err_code check_section(const struct setup *s, bool source_named, str
 			rival);
 	struct backup_settings set;
 	json_auto_t *tree = json_pack("{s:O,s:{}}", "backup", s->backup, "bootstrap");
+	AUTO(buf) why = BUF_INIT(LIMIT_CONFIG_FILE);
+	if (deletion_in_doubt(DELETION_BACKUPS, tree, NULL, &why))
+		return err_set(err, ERR_INVAL, 0, "%s", buf_str(&why));
 	enum err_code rc = backup_settings_read(tree, &set, err);
 	if (rc == ERR_OK)
 		rc = check_source(s, &set.source, source_named, err);
