@@ -359,9 +359,9 @@ static void one_action(struct worker *w, const struct ha_action *a, bool awaited
 		requests_refused(&w->requests, a->refused.task, w->plan.reason);
 		break;
 	case HA_PG_UPGRADE_PHASE: pgu_set_phase(&w->server, a); break;
-	case HA_PG_UPGRADE_JOB: pgu_run_beside(&w->server, a->pg_upgrade.step); break;
+	case HA_PG_UPGRADE_JOB: pgu_run_beside(&w->server, a->op.step); break;
 	case HA_RESTORE_PHASE: restore_set_phase(&w->server, a); break;
-	case HA_RESTORE_JOB: restore_run_beside(&w->server, a->restore.step); break;
+	case HA_RESTORE_JOB: restore_run_beside(&w->server, a->op.step); break;
 	case HA_EXIT: leave(w, a); break;
 	case HA_SHUTDOWN_DONE: shutdown_done(w, a); break;
 	case HA_ACQUIRE:

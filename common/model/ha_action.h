@@ -66,10 +66,10 @@ enum ha_action_kind {
 	HA_CLEAR_MARK,	     /* no operation on the data directory is unfinished (pg_files.mark) */
 	HA_MARK_FAILED,	     /* the data directory is that of a failed bootstrap (L1) */
 	HA_FENCE,	     /* order the supervisor to fence now: no gentler stop would do */
-	HA_PG_UPGRADE_PHASE, /* .pg_upgrade: compare-and-swap of /pg_upgrade */
-	HA_PG_UPGRADE_JOB,   /* .pg_upgrade.step: start it beside the HA cycle, unless one runs */
-	HA_RESTORE_PHASE,    /* .restore: compare-and-swap of /restore */
-	HA_RESTORE_JOB,	     /* .restore.step: start it beside the HA cycle, unless one runs */
+	HA_PG_UPGRADE_PHASE, /* .op: compare-and-swap of /pg_upgrade */
+	HA_PG_UPGRADE_JOB,   /* .op.step: start it beside the HA cycle, unless one runs */
+	HA_RESTORE_PHASE,    /* .op: compare-and-swap of /restore */
+	HA_RESTORE_JOB,	     /* .op.step: start it beside the HA cycle, unless one runs */
 	HA_EXIT,	     /* .exit */
 	HA_SHUTDOWN_DONE,    /* .shutdown_done: the response to request.shutdown */
 	HA_ACTION_COUNT,
@@ -136,8 +136,7 @@ struct ha_task_args {
 			/* Release the leader key even if no standby has the shutdown checkpoint. */
 			bool release_regardless;
 		} demote;
-		enum pgu_step pg_upgrade_step;	/* TASK_PG_UPGRADE */
-		enum restore_step restore_step; /* TASK_RESTORE */
+		unsigned op_step; /* TASK_PG_UPGRADE, TASK_RESTORE: enum pgu_step or restore_step */
 	};
 };
 
@@ -193,16 +192,9 @@ struct ha_action {
 			enum ha_task task; /* TASK_RESTART or TASK_REINIT */
 		} refused;
 		struct {
-			enum pgu_step step;
-			enum pgu_phase phase;
-			bool leader_only;
-			char reason[PGU_TEXT_BYTES];
-		} pg_upgrade;
-		struct {
-			enum restore_step step;
-			enum restore_phase phase;
-			char reason[PGU_TEXT_BYTES];
-		} restore;
+			unsigned step, phase; /* from the enums of that operation */
+			char reason[OP_TEXT_BYTES];
+		} op;
 		struct {
 			int code;
 			bool leave_postgres; /* running; otherwise PostgreSQL is stopped */

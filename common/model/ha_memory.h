@@ -26,6 +26,7 @@ struct ha_cycle_memory {
 	int64_t await_deadline_ms;
 	int follow_why; /* enum follow_why of worker/ha: why this member is to follow */
 	int act_why;	/* enum act_why of worker/ha: the leader key is new, or was held */
+	int op_rule;	/* enum rule: by which a cluster operation has asked for the leader key */
 	/* The state when the wait began. If it has changed, the cycle starts again. */
 	struct {
 		bool pg_there; /* a postmaster existed */
@@ -90,7 +91,7 @@ struct ha_leader_memory {
 	/* How often this member gave up the key during an outage, and on which timeline. */
 	int gave_way_count;
 	int64_t gave_way_tli;
-	bool stopped_for_upgrade; /* the key was held since the primary stopped for pg_upgrade */
+	bool stopped_for_op; /* the key was held since a cluster operation stopped the primary */
 };
 
 enum ha_outage_cause {

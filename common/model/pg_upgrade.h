@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include "common/core/limits.h"
+#include "common/model/cluster_op.h"
 
 enum pgu_phase {
 	PGU_NONE = 0,
@@ -20,7 +21,7 @@ enum pgu_phase {
 	PGU_PHASE_COUNT,
 };
 
-#define PGU_TEXT_BYTES 400
+#define PGU_TEXT_BYTES OP_TEXT_BYTES
 /* In the data directory after an upgrade: where the programs of its version were found. */
 #define PGU_BIN_DIR_FILE "pgregent.bin_dir"
 /* In the data directory of the kept replica: the id of the upgrade that has left it behind. */
@@ -76,7 +77,7 @@ enum pgu_step {
 	PGU_STEP_COUNT,
 };
 
-enum step_outcome { STEP_NOT_RUN = 0, STEP_OK, STEP_FAILED, STEP_TRY_AGAIN };
+_Static_assert(PGU_STEP_COUNT <= OP_STEPS_MAX, "struct op_steps has a record for each step");
 
 /* All zero: there is no upgrade, and nothing to wait for. */
 struct pgu_facts {
@@ -84,13 +85,11 @@ struct pgu_facts {
 	int64_t programs_id;   /* the upgrade for which the search has ended */
 	bool programs_found;   /* of the new version */
 	bool runs; /* the process that the supervisor fences is pg_upgrade, not a postmaster */
-	int64_t kept_id;	/* from PGU_KEPT_FILE; 0 = there is none */
-	int64_t phase_since_ms; /* when this worker first saw the phase */
-	struct {
-		enum step_outcome outcome; /* of the last run in this attempt */
-		int64_t first_ms, ended_ms;
-	} steps[PGU_STEP_COUNT];
-	char error[PGU_TEXT_BYTES]; /* of the last step that failed */
+	int64_t kept_id; /* from PGU_KEPT_FILE; 0 = there is none */
+	/* The results of PGU_STEP_RUN. */
+	char new_system_id[32];
+	int64_t upgrade_ms;
+	struct op_steps steps;
 };
 
 struct cluster;

@@ -4,7 +4,10 @@
  * The restored data has the system identifier of the data that it replaces. The two are told apart
  * by the timeline ID, which a restore takes above all others, and by RESTORE_MARK_FILE. */
 #pragma once
-#include "common/model/pg_upgrade.h"
+#include <stdbool.h>
+
+#include "common/core/limits.h"
+#include "common/model/cluster_op.h"
 
 enum restore_phase {
 	RESTORE_NONE = 0,
@@ -33,7 +36,7 @@ struct restore {
 	int64_t timeline;    /* that is replayed */
 	bool timeline_fixed; /* by the user: latest does not go on to a later one */
 	uint64_t replay_to; /* for latest: where the replay of the preparation stops; 0 = at once */
-	char reason[PGU_TEXT_BYTES]; /* why it was aborted */
+	char reason[OP_TEXT_BYTES]; /* why it was aborted */
 	/* The last attempt that reached the phase restored; 0 = none. Later attempts keep these. */
 	int64_t data_id, data_timeline;
 	int64_t data_replaced; /* the timeline that the cluster was on before it; 0 = unknown */
@@ -67,21 +70,16 @@ enum restore_step {
 	RESTORE_STEP_COUNT,
 };
 
+_Static_assert(RESTORE_STEP_COUNT <= OP_STEPS_MAX, "struct op_steps has a record for each step");
+
 struct restore_facts {
-	bool known;		   /* the next two fields are current */
-	int64_t mark;		   /* from RESTORE_MARK_FILE; 0 = there is none */
-	int64_t copy_id;	   /* the attempt whose copy is ready; 0 = none */
-	int64_t clone_id;	   /* .data_id when the last clone began */
-	int64_t promoted_to;	   /* the timeline that RESTORE_STEP_PROMOTE has begun */
-	int64_t replaces;	   /* the timeline that the cluster was on before that step */
-	int64_t phase_since_ms;	   /* when this worker first saw the phase */
-	enum restore_step running; /* as TASK_RESTORE */
-	int64_t steps_id;	   /* the attempt that the steps are of */
-	struct {
-		enum step_outcome outcome; /* of the last run in this attempt */
-		int64_t first_ms, ended_ms;
-	} steps[RESTORE_STEP_COUNT];
-	char error[PGU_TEXT_BYTES]; /* of the last step that failed */
+	bool known;	     /* the next two fields are current */
+	int64_t mark;	     /* from RESTORE_MARK_FILE; 0 = there is none */
+	int64_t copy_id;     /* the attempt whose copy is ready; 0 = none */
+	int64_t clone_id;    /* .data_id when the last clone began */
+	int64_t promoted_to; /* the timeline that RESTORE_STEP_PROMOTE has begun */
+	int64_t replaces;    /* the timeline that the cluster was on before that step */
+	struct op_steps steps;
 };
 
 enum target_kind { TARGET_IS_LATEST = 0, TARGET_IS_TIME, TARGET_IS_LSN, TARGET_IS_BACKUP };

@@ -531,13 +531,38 @@ uint64_t host_job_adopt(struct host *h, const char *name, host_fn fn, void *arg)
 	return 0;
 }
 
-void host_job_cancel(struct host *h, uint64_t job)
+static void send_cancel(struct host *h, uint64_t job)
 {
 	struct msg_job_id m = { .job = job };
 	struct err err = ERR_INIT;
-	if (find(h, job) != NULL && h->sup_fd >= 0 &&
+	if (h->sup_fd >= 0 &&
 		ipc_send(h->sup_fd, MSG_JOB_CANCEL, 0, &m, NULL, 0, NULL, 0, &err) != ERR_OK)
 		log_warning("could not cancel job %llu: %s", (unsigned long long)job, err.text);
+}
+
+void host_job_cancel(struct host *h, uint64_t job)
+{
+	if (find(h, job) != NULL)
+		send_cancel(h, job);
+}
+
+uint64_t host_orphan_find(const struct host *h, const char *name)
+{
+	for (const struct host_orphan *o = h->orphans; o < h->orphans + LIMIT_JOBS; o++) {
+		if (adoptable(o, name) && !o->ended && (o->event.flags & JOB_DATA_DIR) != 0)
+			return o->id;
+	}
+	return 0;
+}
+
+void host_orphan_cancel(struct host *h, uint64_t job)
+{
+	for (struct host_orphan *o = h->orphans; o < h->orphans + LIMIT_JOBS; o++) {
+		if (o->id == job && !o->cancel_sent) {
+			o->cancel_sent = true;
+			send_cancel(h, job);
+		}
+	}
 }
 
 uint64_t host_files(struct host *h, uint32_t op, uint32_t mode, int64_t offset, int64_t max_bytes,

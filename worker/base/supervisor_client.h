@@ -53,7 +53,7 @@ struct host_request {
 /* A job of an earlier worker, as the supervisor reports it. */
 struct host_orphan {
 	uint64_t id; /* 0 = free */
-	bool ended;
+	bool ended, cancel_sent;
 	struct msg_job_event event;
 };
 
@@ -137,6 +137,8 @@ void host_jobs_forget(struct host *h);
 /* A running job of an earlier worker that works on the data directory and was not adopted. NULL =
  * none; else its name. */
 const char *host_orphan_peek(const struct host *h);
+uint64_t host_orphan_find(const struct host *h, const char *name); /* such a job; 0 = none */
+void host_orphan_cancel(struct host *h, uint64_t job);
 /* See common/core/files_msgs.h for ops and tails. */
 uint64_t host_files(struct host *h, uint32_t op, uint32_t mode, int64_t offset, int64_t max_bytes,
 	uint64_t op_arg, const void *tail, size_t tail_len, int64_t timeout_ms, host_fn fn,

@@ -465,6 +465,7 @@ static bool (*const stage_rules[STAGE_COUNT])(struct step *) = {
 	[STAGE_REINIT] = stage_reinit,
 	[STAGE_GIVE_WAY] = stage_give_way,
 	[STAGE_UPGRADE] = stage_upgrade,
+	[STAGE_OP_ACQUIRE] = stage_op_acquire,
 };
 
 /* The world changed under the stage so much that its answer decides nothing any more: start the
@@ -566,6 +567,7 @@ void ha_step(const struct ha_view *view, struct ha_memory *memory, const struct 
 	outage_remember(&s);
 	follow_remember(&s);
 	repair_remember(&s);
+	op_remember(&s);
 	if (memory->started_ms == 0)
 		memory->started_ms = view->now_ms;
 	if (view->set->ttl_ms > memory->ttl_most_ms)

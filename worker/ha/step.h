@@ -35,6 +35,9 @@ struct step {
 	enum sync_mode sync;
 	bool sync_active, quorum_active;
 	unsigned peer_count; /* answers in view.peers that this stage asked for; 0 elsewhere */
+	/* The cluster operation whose rules run: see cluster_ops/driver.h. */
+	const struct op_kind *op;
+	const struct op_steps *op_steps;
 };
 
 /* What the stage that was awaited goes on with. */
@@ -58,6 +61,7 @@ enum ha_stage {
 	STAGE_REINIT,	      /* O: C was read again */
 	STAGE_UPGRADE,	      /* X94: the leader key was requested */
 	STAGE_GIVE_WAY,	      /* X95: /sync was written */
+	STAGE_OP_ACQUIRE,     /* a cluster operation has requested the leader key */
 	STAGE_COUNT,
 };
 
@@ -164,14 +168,11 @@ bool history_applies(const struct step *s);
 bool rule_major_upgrade(struct step *s);
 bool stage_upgrade(struct step *s);
 
-/* pg_upgrade_rules.c: X130 to X133 */
-bool rule_pg_upgrade(struct step *s);
-void forget_database_system(struct step *s);
-void lead_other_data(struct step *s); /* without a leader race, and without standbys */
-bool resume_primary(struct step *s, enum rule rule, const char *operation);
-
-/* restore_rules.c: X150 to X153 */
-bool rule_restore(struct step *s);
+/* cluster_ops/ */
+void op_remember(struct step *s);
+bool stage_op_acquire(struct step *s);
+bool rule_pg_upgrade(struct step *s); /* X130 to X133 */
+bool rule_restore(struct step *s);    /* X150 to X153 */
 
 /* race.c: C, D */
 bool rule_no_leader(struct step *s);

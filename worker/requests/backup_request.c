@@ -190,7 +190,7 @@ static bool describe(struct requests *rq, uint64_t id, const json_t *body, struc
 {
 	const struct cluster *c = rq->store->c;
 	const struct restore *last = restore_peek(c);
-	char why[PGU_TEXT_BYTES];
+	char why[OP_TEXT_BYTES];
 	restore_obstacle(c, &rq->g->set, why);
 	if (why[0] == '\0' && restore_runs(last))
 		snprintf(why, sizeof(why), "another restore is in progress: end it with --undo");
@@ -250,7 +250,7 @@ static void start(struct requests *rq, uint64_t id, const json_t *body)
 static void confirm(struct requests *rq, uint64_t id, struct restore r)
 {
 	const struct cluster *c = rq->store->c;
-	char why[PGU_TEXT_BYTES];
+	char why[OP_TEXT_BYTES];
 	restore_obstacle(c, &rq->g->set, why);
 	for (unsigned i = 0; why[0] == '\0' && i < c->member_count; i++) {
 		if (part_of(c, &c->members[i]) == RESTORE_PART_NONE)

@@ -6,7 +6,7 @@
 #include "common/model/cron.h"
 #include "common/model/restore.h"
 #include "worker/postgres/operations/control.h"
-#include "worker/server/server.h"
+#include "worker/server/step_program.h"
 
 #define BACKUP_TEXT_BYTES 480
 #define BACKUP_SCRIPT_JOB "wal-g backup-push"
@@ -86,10 +86,11 @@ void backup_pause_fetch(struct server *srv, bool pause);
 /* restore and options may be NULL. */
 void backup_command(struct server *srv, const char *step, const struct restore *restore,
 	const json_t *options, struct host_cmd *out);
+int64_t backup_job_timeout_ms(const struct server *srv);
 /* A job beside the HA cycle. */
 uint64_t backup_job(struct server *srv, const char *step, const struct restore *restore,
 	const json_t *options, host_fn fn, void *arg);
-/* As pgu_response, without secrets. */
+/* As step_response, without secrets. */
 json_t *backup_response(
 	const struct server *srv, const char *output, size_t len, const char *errors);
 
@@ -102,7 +103,7 @@ const struct backup_run *backup_start(struct server *srv, const char *type);
 const struct backup_run *backup_verify(struct server *srv);
 void backup_describe(const struct server *srv, bool for_key, json_t *out);
 
-/* restore.c */
+/* cluster_ops/restore.c */
 struct restore_work *restore_work_new(struct server *srv);
 const struct restore_facts *restore_facts_peek(struct server *srv); /* before each decision */
 void restore_snapshot(struct server *srv);			    /* there is a new one */
@@ -116,4 +117,3 @@ const char *restore_kept_peek(const struct server *srv);     /* where old data i
 /* Compare-and-swap on r->version. */
 void restore_write(struct server *srv, const struct restore *r, dcs_done_fn fn, void *arg);
 struct co *restore_task_prepare(struct server *srv, enum restore_step step);
-void restore_task_step(struct co *co);

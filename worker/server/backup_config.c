@@ -280,6 +280,11 @@ void backup_command(struct server *srv, const char *step, const struct restore *
 }
 
 /* The program bounds each of its waits. The supervisor's limit is for a program that hangs. */
+int64_t backup_job_timeout_ms(const struct server *srv)
+{
+	return (3 * srv->backup->set.timeout_s + 3600) * 1000;
+}
+
 uint64_t backup_job(struct server *srv, const char *step, const struct restore *restore,
 	const json_t *options, host_fn fn, void *arg)
 {
@@ -290,7 +295,7 @@ uint64_t backup_job(struct server *srv, const char *step, const struct restore *
 	snprintf(name, sizeof(name), "pgregent-backup %s", step);
 	backup_command(srv, step, restore, options, &cmd);
 	uint64_t job = host_job(&srv->host, name, &cmd, "/", JOB_KEEP_STDOUT | JOB_DIES_WITH_US,
-		(3 * srv->backup->set.timeout_s + 3600) * 1000, GRACE_MS, fn, arg);
+		backup_job_timeout_ms(srv), GRACE_MS, fn, arg);
 	host_cmd_done(&cmd);
 	return job != 0 ? job : UINT64_MAX; /* fn is called in any case */
 }

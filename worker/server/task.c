@@ -529,12 +529,8 @@ void task_start(struct server *srv, const struct task_order *o)
 	case TASK_TRIAL_START:
 		start(srv, repair_prepare_trial(srv, a->timeout_ms), seq_trial_start_step);
 		break;
-	case TASK_PG_UPGRADE:
-		start(srv, pgu_task_prepare(srv, a->pg_upgrade_step), pgu_task_step);
-		break;
-	case TASK_RESTORE:
-		start(srv, restore_task_prepare(srv, a->restore_step), restore_task_step);
-		break;
+	case TASK_PG_UPGRADE: start(srv, pgu_task_prepare(srv, a->op_step), op_task_step); break;
+	case TASK_RESTORE: start(srv, restore_task_prepare(srv, a->op_step), op_task_step); break;
 	case TASK_START_PRIMARY: start_primary(srv, a); break;
 	case TASK_RESTART_AFTER_FAILURE:
 	case TASK_CHANGE_CONNINFO:

@@ -142,18 +142,21 @@ static void describe_member(struct fx *f, const struct row *r)
 	fx_lock(f, str_eq(r->leader, "a") ? LOCK_HELD : LOCK_NONE);
 	f->set.pause = f->m.cycle.was_paused = r->twists & PAUSED;
 	f->set.primary_outage_timeout_ms = 1;
-	f->v.proc_started_at_ms = facts->phase_since_ms = since_ms;
+	f->v.proc_started_at_ms = facts->steps.phase_since_ms = since_ms;
 	facts->programs_id = f->c.pg_upgrade.id;
 	facts->programs_found = true;
+	FX_SET(facts->new_system_id, NEW_ID);
 	facts->kept_id = r->twists & KEPT_FILE ? f->c.pg_upgrade.id : 0;
 	facts->runs = r->twists & RUNS;
-	facts->steps[PGU_STEP_PREPARE].outcome = r->twists & PREPARED ? STEP_OK : STEP_NOT_RUN;
-	facts->steps[PGU_STEP_PREPARE].ended_ms = facts->steps[PGU_STEP_RUN].ended_ms = since_ms;
-	facts->steps[PGU_STEP_RUN].outcome = r->twists & RAN	      ? STEP_OK
-					     : r->twists & RUN_FAILED ? STEP_FAILED
-								      : STEP_NOT_RUN;
-	facts->steps[PGU_STEP_FOLLOW].outcome = r->twists & NO_PROOF ? STEP_FAILED : STEP_NOT_RUN;
-	facts->steps[PGU_STEP_DISCARD].outcome = STEP_OK;
+	facts->steps.of[PGU_STEP_PREPARE].outcome = r->twists & PREPARED ? STEP_OK : STEP_NOT_RUN;
+	facts->steps.of[PGU_STEP_PREPARE].ended_ms = facts->steps.of[PGU_STEP_RUN].ended_ms =
+		since_ms;
+	facts->steps.of[PGU_STEP_RUN].outcome = r->twists & RAN		 ? STEP_OK
+						: r->twists & RUN_FAILED ? STEP_FAILED
+									 : STEP_NOT_RUN;
+	facts->steps.of[PGU_STEP_FOLLOW].outcome =
+		r->twists & NO_PROOF ? STEP_FAILED : STEP_NOT_RUN;
+	facts->steps.of[PGU_STEP_DISCARD].outcome = STEP_OK;
 	if (r->twists & LINKED)
 		f->files.control = (struct pg_control){ .fault = PG_CONTROL_ABSENT };
 	if (r->twists & NEW_DATA)
@@ -173,9 +176,9 @@ static void test_rows(void **state)
 		for (const struct ha_action *a = f->actions; a < f->actions + f->action_count;
 			a++) {
 			if (a->kind == HA_TASK_START && a->task.kind == TASK_PG_UPGRADE)
-				task = a->task.pg_upgrade_step;
+				task = a->task.op_step;
 			if (a->kind == HA_PG_UPGRADE_PHASE)
-				written = a->pg_upgrade.phase;
+				written = a->op.phase;
 		}
 		if (strstr(f->plan.reason, r->reason) == NULL || task != r->task ||
 			written != r->written)

@@ -115,13 +115,13 @@ static void describe(struct fx *f, const struct row *r)
 		.mark = r->twists & MARKED ? ID : 0,
 		.copy_id = r->twists & COPY ? ID : 0,
 		.promoted_to = TIMELINE,
-		.phase_since_ms = FX_NOW };
-	facts->steps[RESTORE_STEP_PREPARE].outcome = r->twists & FAILED ? STEP_FAILED : STEP_OK;
-	facts->steps[RESTORE_STEP_PROMOTE].outcome = r->twists & PROMOTED ? STEP_OK
-						     : r->twists & FAILED ? STEP_FAILED
-									  : STEP_NOT_RUN;
-	facts->steps[RESTORE_STEP_KEYS].outcome = r->twists & KEYS ? STEP_OK : STEP_NOT_RUN;
-	facts->steps[RESTORE_STEP_FOLLOW].outcome =
+		.steps.phase_since_ms = FX_NOW };
+	facts->steps.of[RESTORE_STEP_PREPARE].outcome = r->twists & FAILED ? STEP_FAILED : STEP_OK;
+	facts->steps.of[RESTORE_STEP_PROMOTE].outcome = r->twists & PROMOTED ? STEP_OK
+							: r->twists & FAILED ? STEP_FAILED
+									     : STEP_NOT_RUN;
+	facts->steps.of[RESTORE_STEP_KEYS].outcome = r->twists & KEYS ? STEP_OK : STEP_NOT_RUN;
+	facts->steps.of[RESTORE_STEP_FOLLOW].outcome =
 		r->twists & NO_FOLLOW ? STEP_FAILED : STEP_NOT_RUN;
 }
 
@@ -137,9 +137,9 @@ static void test_rows(void **state)
 		for (const struct ha_action *a = f->actions; a < f->actions + f->action_count;
 			a++) {
 			if (a->kind == HA_TASK_START && a->task.kind == TASK_RESTORE)
-				task = a->task.restore_step;
+				task = a->task.op_step;
 			if (a->kind == HA_RESTORE_PHASE)
-				written = a->restore.phase;
+				written = a->op.phase;
 		}
 		if (strstr(f->plan.reason, r->reason) == NULL || task != r->task ||
 			written != r->written || fx_find(f, HA_ACQUIRE) != NULL)
@@ -175,9 +175,9 @@ static void test_copy_of_an_earlier_attempt_is_not_ready(void **state)
 	(void)state;
 	describe(f, &(struct row){
 			    .phase = RESTORE_PREPARING, .member = "a", .leader = "a", .pg = 'P' });
-	f->v.restore.steps_id = ID - 1;
+	f->v.restore.steps.id = ID - 1;
 	assert_int_equal(restore_part_of(&f->v), RESTORE_PART_RESTORING);
-	f->v.restore.steps_id = ID;
+	f->v.restore.steps.id = ID;
 	assert_int_equal(restore_part_of(&f->v), RESTORE_PART_READY);
 	free(f);
 }

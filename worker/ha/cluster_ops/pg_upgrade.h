@@ -1,6 +1,8 @@
 /* What other modules ask of the rules of a major upgrade. Pure. */
 #pragma once
-#include "common/model/ha_view.h"
+#include "worker/ha/cluster_ops/tracker.h"
+
+extern const struct op_kind pgu_kind;
 
 /* Which database system a member's data directory holds. */
 enum pgu_data {
@@ -18,3 +20,10 @@ void pgu_obstacle(const struct cluster *c, const struct settings *set, const cha
 	char out[static PGU_TEXT_BYTES]);
 /* The replica to keep if the user names none; NULL = the user has to choose. */
 const char *pgu_default_keep(const struct cluster *c);
+/* The value of /pg_upgrade that the action asks for. True: only the leader may write it. */
+bool pgu_next_value(const struct pg_upgrade *now, const struct pgu_facts *f,
+	const struct ha_action *a, struct pg_upgrade *out);
+/* The value that records the end of ANALYZE. */
+struct pg_upgrade pgu_analyzed_value(const struct pg_upgrade *now, const struct pgu_facts *f);
+/* For the shutdown of PostgreSQL, after which it is killed. */
+int64_t pgu_stop_timeout_ms(const struct pg_upgrade *u, const struct settings *set);

@@ -1,8 +1,62 @@
 /* See pg_upgrade.h. Runs in the worker and in the simulator; pure. */
 #include <stdio.h>
+#include <string.h>
 
 #include "common/core/str.h"
 #include "worker/ha/cluster_ops/pg_upgrade.h"
+
+static const struct op_step steps[PGU_STEP_COUNT] = {
+	[PGU_STEP_PREPARE] = { OP_SIDE_JOB, "prepare", OP_PHASE(PGU_PREPARING), .tries_max = 1 },
+	[PGU_STEP_ANALYZE] = { OP_SIDE_JOB, "analyze", .tries_max = 5 },
+	[PGU_STEP_CLEAN] = { OP_SIDE_JOB, "clean", .tries_max = 3 },
+	[PGU_STEP_STOP_LEADER] = { OP_OWN },
+	[PGU_STEP_RUN] = { OP_OWN, "result" },
+	[PGU_STEP_UNDO] = { OP_JOB, "undo" },
+	[PGU_STEP_KEYS] = { OP_KEYS, .each_phase = true },
+	[PGU_STEP_ACTIVATE] = { OP_JOB, "activate" },
+	[PGU_STEP_STOP] = { OP_STOP },
+	[PGU_STEP_FOLLOW] = { OP_JOB, "follow" },
+	[PGU_STEP_DISCARD] = { OP_JOB, "discard", .each_phase = true },
+};
+
+const struct op_kind pgu_kind = { .name = "major upgrade",
+	.task = TASK_PG_UPGRADE,
+	.phase_action = HA_PG_UPGRADE_PHASE,
+	.job_action = HA_PG_UPGRADE_JOB,
+	.stop_step = PGU_STEP_STOP,
+	.steps = steps,
+	.step_count = PGU_STEP_COUNT };
+
+bool pgu_next_value(const struct pg_upgrade *now, const struct pgu_facts *f,
+	const struct ha_action *a, struct pg_upgrade *out)
+{
+	*out = *now;
+	out->phase = (enum pgu_phase)a->op.phase;
+	memcpy(out->reason, a->op.reason, sizeof(out->reason));
+	bool decides = now->phase == PGU_UPGRADING && out->phase == PGU_UPGRADED;
+	if (decides) {
+		memcpy(out->new_system_id, f->new_system_id, sizeof(out->new_system_id));
+		out->upgrade_ms = f->upgrade_ms;
+	}
+	return decides || out->phase == PGU_REVERTED || out->phase == PGU_FINISHED;
+}
+
+struct pg_upgrade pgu_analyzed_value(const struct pg_upgrade *now, const struct pgu_facts *f)
+{
+	struct pg_upgrade u = *now;
+	u.analyzed = true;
+	if (f->steps.of[PGU_STEP_ANALYZE].outcome != STEP_OK)
+		memcpy(u.reason, f->steps.error, sizeof(u.reason));
+	return u;
+}
+
+/* A server that is killed aborts the upgrade or needs a base backup, so it gets as long as
+ * pg_upgrade, unless the old version waits for it. primary_outage_timeout may end the leader's
+ * shutdown earlier. */
+int64_t pgu_stop_timeout_ms(const struct pg_upgrade *u, const struct settings *set)
+{
+	return u->phase == PGU_REVERTING ? set->retry_timeout_ms : u->timeout_ms;
+}
 
 enum pgu_data pgu_data_of(const struct ha_view *v, const struct pg_upgrade *u)
 {

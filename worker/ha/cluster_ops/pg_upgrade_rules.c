@@ -1,58 +1,12 @@
 /* pgregentctl pg-upgrade: the next step of this member, from /pg_upgrade and its data directory.
  * Until the phase "upgraded" is written, any fault ends in the old version; afterwards it ends in
  * the new one. Runs in the worker and in the simulator; pure. */
-#include "common/core/utf8.h"
+#include "worker/ha/cluster_ops/driver.h"
 #include "worker/ha/cluster_ops/pg_upgrade.h"
-#include "worker/ha/step.h"
 
-#define LOOK_SOON_MS	 50 /* clients wait, and no event tells of another member's progress */
-#define LOOK_SOON_FOR_MS 5000
-#define LOOK_MS		 1000
-#define MEMBERS_MS	 20000 /* for all members to report that they are ready */
-#define REPLAY_MS	 30000 /* for a replica to replay what it has received */
-#define PACK_MS		 60000 /* for a replica to reach the leader */
-
-static bool waits(struct step *s, enum rule rule, const char *what)
-{
-	bool young = s->v->now_ms - s->v->pg_upgrade.phase_since_ms < LOOK_SOON_FOR_MS;
-	plan_wake(s, s->v->now_ms + (young ? LOOK_SOON_MS : LOOK_MS));
-	return plan_done(s, rule, "major upgrade: %s", what);
-}
-
-static void set_phase(struct step *s, enum pgu_phase phase, const char *reason)
-{
-	struct ha_action *a = plan_add(s, HA_PG_UPGRADE_PHASE);
-	a->pg_upgrade.phase = phase;
-	a->pg_upgrade.leader_only =
-		phase == PGU_REVERTED || phase == PGU_FINISHED ||
-		(phase == PGU_UPGRADED && s->c->pg_upgrade.phase != PGU_REVERTING);
-	utf8_copy(a->pg_upgrade.reason, sizeof(a->pg_upgrade.reason), reason);
-	plan_wake(s, s->v->now_ms + LOOK_MS);
-}
-
-static enum step_outcome outcome(const struct step *s, enum pgu_step step)
-{
-	return s->v->pg_upgrade.steps[step].outcome;
-}
-
-static void run_beside(struct step *s, enum pgu_step step)
-{
-	if (outcome(s, step) == STEP_NOT_RUN)
-		plan_add(s, HA_PG_UPGRADE_JOB)->pg_upgrade.step = step;
-}
-
-static bool run(struct step *s, enum pgu_step step, enum rule rule, const char *what)
-{
-	int64_t again_ms = s->v->pg_upgrade.steps[step].ended_ms + LOOK_MS;
-	bool failed = outcome(s, step) == STEP_FAILED || outcome(s, step) == STEP_TRY_AGAIN;
-	if (failed && s->v->now_ms < again_ms) {
-		plan_wake(s, again_ms);
-		return plan_stuck(s, rule, "major upgrade: %s failed, trying again: %s", what,
-			s->v->pg_upgrade.error);
-	}
-	plan_task(s, TASK_PG_UPGRADE)->task.pg_upgrade_step = step;
-	return plan_done(s, rule, "major upgrade: %s", what);
-}
+#define MEMBERS_MS 20000 /* for all members to report that they are ready */
+#define REPLAY_MS  30000 /* for a replica to replay what it has received */
+#define PACK_MS	   60000 /* for a replica to reach the leader */
 
 static enum pgu_part part_of(const struct step *s, const char *name)
 {
@@ -61,51 +15,15 @@ static enum pgu_part part_of(const struct step *s, const char *name)
 								    : PGU_PART_NONE;
 }
 
-static bool phase_older(const struct step *s, int64_t ms)
-{
-	return s->v->now_ms - s->v->pg_upgrade.phase_since_ms >= ms;
-}
-
-/* LSNs and timelines of one database system say nothing about the other. */
-void forget_database_system(struct step *s)
-{
-	struct ha_memory *m = s->m;
-	m->wal = (struct ha_wal_memory){ .timeline = 0 };
-	m->rewind = (struct ha_rewind_memory){ .state = REWIND_INITIAL };
-	m->demote = (struct ha_demote_memory){ .ended_ms = 0 };
-	m->timeline.diverged = m->timeline.told = false;
-	m->leader.gave_way_tli = m->leader.gave_way_count = 0;
-	m->postgres.recovering = false;
-	m->sync.ready_count = m->sync.behind_count = 0;
-	m->sync.written = false;
-}
-
-/* The leader key was held since the primary stopped, so it starts as one. Otherwise the ordinary
- * rules start a standby, which takes part in a leader race. */
-bool resume_primary(struct step *s, enum rule rule, const char *operation)
-{
-	const struct pg_files *f = s->v->files;
-	if (!s->m->leader.stopped_for_upgrade || s->pg_there || s->v->proc == PG_PROC_FENCING ||
-		s->v->lock != LOCK_HELD || !s->has_lock || s->paused || !f->valid ||
-		!f->control.valid || f->standby_signal || f->recovery_signal)
-		return false;
-	s->m->leader.stopped_for_upgrade = false;
-	s->m->postgres.recovering = true;
-	sync_start_strict(s);
-	struct ha_action *a = plan_task(s, TASK_START_PRIMARY);
-	a->task.start.role = PG_ROLE_PRIMARY;
-	a->task.timeout_ms = s->set->primary_start_timeout_ms;
-	return plan_done(s, rule, "%s: starting PostgreSQL %d", operation, (int)f->major);
-}
-
 /* ---- before the new version is the cluster (X130) ---- */
 
 /* A member whose worker restarts reports nothing for a moment, so the time counts only once the
  * leader itself is ready. */
 static bool members_ready(struct step *s)
 {
-	bool late = outcome(s, PGU_STEP_PREPARE) == STEP_OK &&
-		    s->v->now_ms - s->v->pg_upgrade.steps[PGU_STEP_PREPARE].ended_ms >= MEMBERS_MS;
+	bool late =
+		op_outcome(s, PGU_STEP_PREPARE) == STEP_OK &&
+		s->v->now_ms - s->v->pg_upgrade.steps.of[PGU_STEP_PREPARE].ended_ms >= MEMBERS_MS;
 	char text[PGU_TEXT_BYTES];
 	for (unsigned i = 0; i < s->c->member_count; i++) {
 		const char *name = s->c->members[i].name;
@@ -113,12 +31,12 @@ static bool members_ready(struct step *s)
 		if (part == PGU_PART_READY)
 			continue;
 		if (part == PGU_PART_NONE && !late)
-			plan_wake(s, s->v->now_ms + LOOK_MS / 4);
+			plan_wake(s, s->v->now_ms + OP_LOOK_MS / 4);
 		else if (str_format(text, sizeof(text), "%s %s", name,
 				 part == PGU_PART_NO_PROGRAMS
 					 ? "does not have the programs of the new version"
 					 : "has not responded: it may run an older release"))
-			set_phase(s, PGU_ABORTED, text);
+			op_set_phase(s, PGU_ABORTED, text);
 		return false;
 	}
 	return true;
@@ -130,33 +48,34 @@ static bool preparing(struct step *s, const struct pg_upgrade *u)
 	if (!s->has_lock || s->v->task != TASK_NONE)
 		return false;
 	if (!mine || s->paused || s->c->failover_present) {
-		set_phase(s, PGU_ABORTED,
+		op_set_phase(s, PGU_ABORTED,
 			!mine	    ? "the leader has changed"
 			: s->paused ? "maintenance mode was turned on"
 				    : "a switchover or failover was requested");
 		return false;
 	}
-	if (outcome(s, PGU_STEP_STOP_LEADER) == STEP_OK)
-		return waits(s, RULE_X130, "waiting for the DCS to show the shutdown checkpoint");
-	if (outcome(s, PGU_STEP_STOP_LEADER) != STEP_NOT_RUN ||
-		(outcome(s, PGU_STEP_PREPARE) != STEP_NOT_RUN &&
-			outcome(s, PGU_STEP_PREPARE) != STEP_OK)) {
-		set_phase(s, PGU_ABORTED, s->v->pg_upgrade.error);
-		return resume_primary(s, RULE_X131, "major upgrade");
+	if (op_outcome(s, PGU_STEP_STOP_LEADER) == STEP_OK)
+		return op_waits(
+			s, RULE_X130, "waiting for the DCS to show the shutdown checkpoint");
+	if (op_outcome(s, PGU_STEP_STOP_LEADER) != STEP_NOT_RUN ||
+		(op_outcome(s, PGU_STEP_PREPARE) != STEP_NOT_RUN &&
+			op_outcome(s, PGU_STEP_PREPARE) != STEP_OK)) {
+		op_set_phase(s, PGU_ABORTED, s->v->pg_upgrade.steps.error);
+		return op_resume_primary(s, RULE_X131);
 	}
 	if (!s->primary || !s->v->sql->valid || s->v->lock != LOCK_HELD || s->v->store != STORE_OK)
 		return false;
-	run_beside(s, PGU_STEP_PREPARE);
-	if (!members_ready(s) || outcome(s, PGU_STEP_PREPARE) != STEP_OK)
+	op_run_beside(s, PGU_STEP_PREPARE);
+	if (!members_ready(s) || op_outcome(s, PGU_STEP_PREPARE) != STEP_OK)
 		return false;
-	s->m->leader.stopped_for_upgrade = true;
-	return run(s, PGU_STEP_STOP_LEADER, RULE_X130, "stopping PostgreSQL for pg_upgrade");
+	s->m->leader.stopped_for_op = true;
+	return op_run(s, PGU_STEP_STOP_LEADER, RULE_X130, "stopping PostgreSQL for pg_upgrade");
 }
 
 static bool aborts(struct step *s, const char *reason)
 {
-	set_phase(s, PGU_ABORTED, reason);
-	return waits(s, RULE_X130, "going back to the old version");
+	op_set_phase(s, PGU_ABORTED, reason);
+	return op_waits(s, RULE_X130, "going back to the old version");
 }
 
 /* A lease that ends meanwhile needs no rule: the supervisor fences pg_upgrade and its servers. */
@@ -164,31 +83,33 @@ static bool upgrading_leader(struct step *s, const struct pg_upgrade *u)
 {
 	const struct pgu_facts *f = &s->v->pg_upgrade;
 	if (s->v->store == STORE_FAILING)
-		return waits(s, RULE_X130, "waiting for the DCS");
+		return op_waits(s, RULE_X130, "waiting for the DCS");
 	if (s->pg_there && !f->runs)
 		return aborts(s, "PostgreSQL was started again on the leader");
 	if (!s->has_lock || s->paused)
 		return aborts(s, s->paused ? "maintenance mode was turned on"
 					   : "the leader has lost the leader key");
-	s->m->leader.stopped_for_upgrade = true;
+	s->m->leader.stopped_for_op = true;
 	if (f->runs && u->timeout_ms != 0 &&
 		s->v->now_ms - s->v->proc_started_at_ms >= u->timeout_ms)
 		return aborts(s, "pg_upgrade has not finished within --timeout");
 	if (s->v->proc != PG_PROC_NONE || s->v->task != TASK_NONE || s->v->lock != LOCK_HELD)
 		return plan_done(s, RULE_X130, "major upgrade: pg_upgrade is running");
-	if (outcome(s, PGU_STEP_RUN) == STEP_NOT_RUN)
-		return run(s, PGU_STEP_RUN, RULE_X130, "starting pg_upgrade");
-	if (outcome(s, PGU_STEP_RUN) != STEP_OK)
-		return aborts(s, f->error);
+	if (op_outcome(s, PGU_STEP_RUN) == STEP_NOT_RUN)
+		return op_run(s, PGU_STEP_RUN, RULE_X130, "starting pg_upgrade");
+	if (op_outcome(s, PGU_STEP_RUN) != STEP_OK)
+		return aborts(s, f->steps.error);
+	if (f->new_system_id[0] == '\0')
+		return aborts(s, "pg_upgrade did not report the new system identifier");
 	if (u->keep[0] != '\0' && part_of(s, u->keep) != PGU_PART_REPLAYED) {
-		if (s->v->now_ms - f->steps[PGU_STEP_RUN].ended_ms >= REPLAY_MS / 3)
+		if (s->v->now_ms - f->steps.of[PGU_STEP_RUN].ended_ms >= REPLAY_MS / 3)
 			return aborts(s, "the replica that was to stay on the old version has not "
 					 "replayed the shutdown checkpoint");
-		plan_wake(s, s->v->now_ms + 4 * LOOK_SOON_MS);
-		return waits(s, RULE_X130, "waiting for the kept replica to replay all WAL");
+		plan_wake(s, s->v->now_ms + 4 * OP_LOOK_SOON_MS);
+		return op_waits(s, RULE_X130, "waiting for the kept replica to replay all WAL");
 	}
-	set_phase(s, PGU_UPGRADED, "");
-	return waits(s, RULE_X131, "making the new version the cluster");
+	op_set_phase(s, PGU_UPGRADED, "");
+	return op_waits(s, RULE_X131, "making the new version the cluster");
 }
 
 /* The shutdown checkpoint follows every commit, so a replica that has it loses none. */
@@ -198,7 +119,8 @@ static bool upgrading_replica(struct step *s, const struct pg_upgrade *u)
 	if (str_eq(s->leader, u->leader)) {
 		if (pgu_part_of(s->v) != PGU_PART_REPLAYED)
 			plan_wake(s,
-				s->v->now_ms + (phase_older(s, LOOK_SOON_FOR_MS) ? LOOK_MS : 200));
+				s->v->now_ms + (op_phase_older(s, OP_LOOK_SOON_FOR_MS) ? OP_LOOK_MS
+										       : 200));
 		return false;
 	}
 	if (!s->has_lock && (!s->pg_there || s->v->task != TASK_NONE))
@@ -213,78 +135,38 @@ static bool upgrading_replica(struct step *s, const struct pg_upgrade *u)
 
 /* ---- one version is the cluster (X131 to X133) ---- */
 
-/* True: decided, because PostgreSQL still runs or the leader key is still held. */
-static bool step_aside(struct step *s, enum rule rule, bool release)
-{
-	if (s->v->task != TASK_NONE)
-		plan_add(s, HA_TASK_CANCEL);
-	if (s->v->task != TASK_NONE || s->v->proc == PG_PROC_FENCING || s->v->orphan_job)
-		return waits(s, rule, "waiting for the previous operation to end");
-	if (s->pg_there)
-		return run(s, PGU_STEP_STOP, rule, "stopping the version that is being replaced");
-	if (!release || !s->has_lock)
-		return false;
-	plan_add(s, HA_WATCHDOG_OFF);
-	plan_add(s, HA_RELEASE);
-	s->plan->verdict = VERDICT_DROP;
-	return plan_done(s, rule, "major upgrade: released the leader key");
-}
-
-static bool take_leader_key(struct step *s, enum rule rule)
-{
-	if (!s->unlocked || s->v->store == STORE_FAILING)
-		return waits(s, rule, "waiting for the leader key");
-	plan_add(s, HA_ACQUIRE);
-	return plan_await(s, STAGE_UPGRADE, AWAIT_DCS, s->set->retry_timeout_ms, rule);
-}
-
-void lead_other_data(struct step *s)
-{
-	forget_database_system(s);
-	s->m->leader.lock_won = true;
-	s->m->race.decided = false;
-	bool strict = s->set->sync_strict;
-	if (s->sync != SYNC_OFF)
-		plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){ .managed = true,
-			.quorum = strict && s->sync == SYNC_QUORUM,
-			.n = strict,
-			.placeholder = strict };
-}
-
 /* No other member has the data of this version yet, so there is no leader race. */
 static bool rewrite_keys(struct step *s, enum rule rule)
 {
-	if (step_aside(s, rule, false))
+	if (op_step_aside(s, rule, false) || op_needs_leader_key(s, rule, true))
 		return true;
-	if (!s->has_lock || s->v->lock != LOCK_HELD)
-		return take_leader_key(s, rule);
-	if (outcome(s, PGU_STEP_KEYS) == STEP_OK)
-		return waits(s, rule, "waiting for the DCS to show the new /initialize");
-	lead_other_data(s);
-	return run(s, PGU_STEP_KEYS, rule, "rewriting /sync, /history, /status and /initialize");
+	if (op_outcome(s, PGU_STEP_KEYS) == STEP_OK)
+		return op_waits(s, rule, "waiting for the DCS to show the new /initialize");
+	op_lead_other_data(s);
+	return op_run(s, PGU_STEP_KEYS, rule, "rewriting /sync, /history, /status and /initialize");
 }
 
 static bool reverting(struct step *s, const struct pg_upgrade *u, enum pgu_data data)
 {
 	bool mine = str_eq(u->keep, s->v->name);
 	if (mine && data != PGU_DATA_OLD && s->v->files->valid)
-		set_phase(s, PGU_UPGRADED, "the kept replica no longer has the old data");
+		op_set_phase(s, PGU_UPGRADED, "the kept replica no longer has the old data");
 	else if (!mine && cluster_member_peek(s->c, u->keep) == NULL)
-		set_phase(s, PGU_UPGRADED, "the kept replica left before it took over");
+		op_set_phase(s, PGU_UPGRADED, "the kept replica left before it took over");
 	/* The new version may have to serve again, and any of its replicas may win that leader
 	 * race. So they stream until the primary has stopped. */
 	if (!mine && !s->has_lock && !s->unlocked && s->pg_there && !s->primary)
-		return waits(s, RULE_X133, "waiting for the primary to stop");
-	if (step_aside(s, RULE_X133, !mine))
+		return op_waits(s, RULE_X133, "waiting for the primary to stop");
+	if (op_step_aside(s, RULE_X133, !mine))
 		return true;
 	if (!mine || data != PGU_DATA_OLD)
-		return waits(s, RULE_X133, "waiting for the kept replica to take over");
-	if (!s->has_lock || s->v->lock != LOCK_HELD)
-		return take_leader_key(s, RULE_X133);
+		return op_waits(s, RULE_X133, "waiting for the kept replica to take over");
+	if (op_needs_leader_key(s, RULE_X133, true))
+		return true;
 	s->m->leader.lock_won = true;
 	s->m->race.decided = false;
-	set_phase(s, PGU_REVERTED, "");
-	return waits(s, RULE_X133, "making the old version the cluster");
+	op_set_phase(s, PGU_REVERTED, "");
+	return op_waits(s, RULE_X133, "making the old version the cluster");
 }
 
 static bool still_replays(const struct step *s, const struct pg_upgrade *u)
@@ -292,18 +174,14 @@ static bool still_replays(const struct step *s, const struct pg_upgrade *u)
 	const struct pg_sql *f = s->v->sql;
 	return s->pg_there && f->valid && f->in_recovery && !f->replay_paused &&
 	       f->replay_lsn <= u->checkpoint && my_position(s) > u->checkpoint &&
-	       !phase_older(s, REPLAY_MS);
+	       !op_phase_older(s, REPLAY_MS);
 }
 
 /* The proof that the files may be linked is in pg_control, and pgregent-pgupgrade checks it. */
 static bool may_link(const struct step *s, const struct pg_upgrade *u, enum pgu_data data)
 {
-	const struct pgu_facts *f = &s->v->pg_upgrade;
-	if (data != PGU_DATA_OLD || u->phase == PGU_FINISHED || s->v->files->mark != PG_MARK_NONE)
-		return false;
-	if (outcome(s, PGU_STEP_FOLLOW) == STEP_TRY_AGAIN)
-		return s->v->now_ms - f->steps[PGU_STEP_FOLLOW].first_ms < PACK_MS;
-	return outcome(s, PGU_STEP_FOLLOW) != STEP_FAILED;
+	return data == PGU_DATA_OLD && u->phase != PGU_FINISHED &&
+	       s->v->files->mark == PG_MARK_NONE && !op_gave_up(s, PGU_STEP_FOLLOW, PACK_MS);
 }
 
 /* The data is replaced only while a primary of the cluster's version runs. */
@@ -322,21 +200,22 @@ static bool catch_up(struct step *s, const struct pg_upgrade *u, enum pgu_data d
 	if (leader == NULL || !str_eq(leader->role, "primary") ||
 		!str_eq(leader->state, "running") || s->v->store == STORE_FAILING ||
 		(pgu_is_new(u) && !pgu_ended(u) && part_of(s, leader->name) != PGU_PART_NEW))
-		return waits(s, rule, "waiting for the leader to accept connections");
+		return op_waits(s, rule, "waiting for the leader to accept connections");
 	if (pgu_is_new(u) && !s->v->pg_upgrade.programs_found)
 		return plan_stuck(s, rule,
 			"major upgrade: PostgreSQL %d was not found: install it, then run "
 			"pgregentctl reload",
 			(int)u->to);
-	forget_database_system(s);
+	op_forget_data(s);
 	plan_set_role(s, PG_ROLE_REPLICA);
 	if (may_link(s, u, data))
-		return run(s, PGU_STEP_FOLLOW, rule, "linking the data files into the new version");
-	if (outcome(s, PGU_STEP_DISCARD) == STEP_NOT_RUN)
-		return run(s, PGU_STEP_DISCARD, rule, "removing the unused data directory");
+		return op_run(
+			s, PGU_STEP_FOLLOW, rule, "linking the data files into the new version");
+	if (op_outcome(s, PGU_STEP_DISCARD) == STEP_NOT_RUN)
+		return op_run(s, PGU_STEP_DISCARD, rule, "removing the unused data directory");
 	int64_t again_ms = s->m->bootstrap.clone_failed_ms + s->set->loop_wait_ms;
 	if (s->m->bootstrap.clone_failed_ms != 0 && s->v->now_ms < again_ms)
-		return waits(s, rule, "waiting to repeat the base backup");
+		return op_waits(s, rule, "waiting to repeat the base backup");
 	struct ha_action *a = plan_task(s, TASK_REINIT);
 	a->task.clone.from_leader = true;
 	memcpy(a->task.clone.source, leader->name, LIMIT_NAME);
@@ -358,18 +237,18 @@ static bool afterwards(struct step *s, const struct pg_upgrade *u)
 	bool serves = s->has_lock && s->primary && s->v->sql->valid;
 	if (s->v->task != TASK_NONE || s->v->orphan_job)
 		return false;
-	if (resume_primary(s, RULE_X131, "major upgrade"))
+	if (op_resume_primary(s, RULE_X131))
 		return true;
 	/* Commits may wait for the first standby, and no event tells that it streams. */
 	if (serves && s->sync != SYNC_OFF && s->c->sync_voter_count == 0 &&
-		u->phase == PGU_UPGRADED && !phase_older(s, PACK_MS))
-		plan_wake(s, s->v->now_ms + 2 * LOOK_SOON_MS);
+		u->phase == PGU_UPGRADED && !op_phase_older(s, PACK_MS))
+		plan_wake(s, s->v->now_ms + 2 * OP_LOOK_SOON_MS);
 	if (serves && pgu_is_new(u) && !u->analyzed)
-		run_beside(s, PGU_STEP_ANALYZE);
+		op_run_beside(s, PGU_STEP_ANALYZE);
 	if (serves && u->phase == PGU_FINISHING && !any_member_is_old(s))
-		set_phase(s, PGU_FINISHED, u->reason);
+		op_set_phase(s, PGU_FINISHED, u->reason);
 	if (pgu_ended(u) && s->v->sql->valid)
-		run_beside(s, PGU_STEP_CLEAN);
+		op_run_beside(s, PGU_STEP_CLEAN);
 	return false;
 }
 
@@ -388,17 +267,17 @@ static bool settled(struct step *s, const struct pg_upgrade *u, enum pgu_data da
 	if (keys_due && founder)
 		return rewrite_keys(s, rule);
 	if (is_new && data == PGU_DATA_OLD && still_replays(s, u))
-		return waits(s, RULE_X132, "waiting until the shutdown checkpoint is replayed");
+		return op_waits(s, RULE_X132, "waiting until the shutdown checkpoint is replayed");
 	bool release =
-		keys_due || data != PGU_DATA_LINKED || outcome(s, PGU_STEP_UNDO) == STEP_FAILED;
-	if (step_aside(s, is_new && !founder ? RULE_X132 : rule, release))
+		keys_due || data != PGU_DATA_LINKED || op_outcome(s, PGU_STEP_UNDO) == STEP_FAILED;
+	if (op_step_aside(s, is_new && !founder ? RULE_X132 : rule, release))
 		return true;
 	if (keys_due)
-		return waits(s, rule, "waiting for the new /initialize");
+		return op_waits(s, rule, "waiting for the new /initialize");
 	if (data != PGU_DATA_LINKED)
 		return catch_up(s, u, data);
-	return is_new ? run(s, PGU_STEP_ACTIVATE, rule, "exchanging the data directories")
-		      : run(s, PGU_STEP_UNDO, RULE_X130, "restoring the old data directory");
+	return is_new ? op_run(s, PGU_STEP_ACTIVATE, rule, "exchanging the data directories")
+		      : op_run(s, PGU_STEP_UNDO, RULE_X130, "restoring the old data directory");
 }
 
 /* The DCS was lost, or restored to a time before the decision. By the ordinary rules the kept
@@ -415,16 +294,15 @@ bool rule_pg_upgrade(struct step *s)
 {
 	const struct pg_upgrade *u = pgu_peek(s->c);
 	const struct pgu_facts *f = &s->v->pg_upgrade;
-	if (!s->has_lock || (s->pg_there && !f->runs && s->v->task == TASK_NONE))
-		s->m->leader.stopped_for_upgrade = false;
+	op_enter(s, &pgu_kind, &f->steps);
 	if (f->runs && s->v->c_fresh && (u == NULL || u->phase != PGU_UPGRADING)) {
 		plan_add(s, HA_STOP_PG)->stop.mode = PG_STOP_KILL;
-		return waits(s, RULE_X130, "killing pg_upgrade");
+		return op_waits(s, RULE_X130, "killing pg_upgrade");
 	}
 	if (f->runs && u == NULL)
-		return waits(s, RULE_X130, "waiting for the DCS");
+		return op_waits(s, RULE_X130, "waiting for the DCS");
 	if (f->programs_pending && !s->pg_there && s->v->task == TASK_NONE)
-		return waits(s, RULE_X130, "looking for the programs of PostgreSQL");
+		return op_waits(s, RULE_X130, "looking for the programs of PostgreSQL");
 	if (kept_but_forgotten(s, u))
 		return plan_stuck(s, RULE_X132,
 			"not starting the data from before a major upgrade that the DCS no longer "

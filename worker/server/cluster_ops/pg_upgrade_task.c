@@ -1,257 +1,193 @@
-/* TASK_PG_UPGRADE: the steps of a major upgrade during which no other operation may use the data
- * directory. Each can be repeated. See pg_upgrade.h. Worker process. */
-#include <stdio.h>
-#include <stdlib.h>
+/* What the driver needs for the steps of a major upgrade, and the two steps that only an upgrade
+ * has: the stop of the leader, and pg_upgrade. Worker process. */
 #include <string.h>
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
-#include "common/dcs/decode.h"
 #include "common/ext/json.h"
+#include "worker/ha/cluster_ops/pg_upgrade.h"
 #include "worker/ha/keeper_state.h"
 #include "worker/pooler/hold.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
 
 #define START_ORDER_MS 10000
-#define STEP_MS	       3600000 /* a replica fetches the catalogs, and links every file */
+#define STEP_MS	       3600000 /* a step may read the catalogs of every database, or link every file */
 #define GRACE_MS       2000
 #define LOOK_MS	       1000
+
+static struct pgu *pgu_of(struct op_driver *d)
+{
+	return (struct pgu *)d;
+}
 
 struct co *pgu_task_prepare(struct server *srv, enum pgu_step step)
 {
 	struct pgu *pgu = srv->pg_upgrade;
-	pgu->task = (struct pgu_task){ .pgu = pgu,
-		.step = step,
-		.upgrade = srv->store->c->pg_upgrade,
-		.generation = srv->host.pg.generation };
-	return &pgu->task.co;
+	const struct pg_upgrade *u = &srv->store->c->pg_upgrade;
+	struct op_task *t = op_task_prepare(&pgu->driver, step);
+	pgu->task_upgrade = *u;
+	pgu->task_generation = srv->host.pg.generation;
+	memcpy(t->system_id, pgu_is_new(u) ? u->new_system_id : u->old_system_id,
+		sizeof(t->system_id));
+	return &t->co;
 }
 
-static void finish(struct pgu_task *t, bool ok, const char *text)
+/* ---- jobs ---- */
+
+static void command(struct op_driver *d, unsigned step, struct host_cmd *out)
 {
-	ok = ok && !t->co.cancelled;
-	if (t->upgrade.id == t->pgu->id)
-		pgu_step_ended(t->pgu, t->step,
-			ok				  ? STEP_OK
-			: t->try_again || t->co.cancelled ? STEP_TRY_AGAIN
-							  : STEP_FAILED,
-			text);
-	co_finish(&t->co, ok, "%s", text);
+	const struct op_step *def = &pgu_kind.steps[step];
+	const struct pg_upgrade *u = def->method == OP_SIDE_JOB ? &d->srv->store->c->pg_upgrade
+								: &pgu_of(d)->task_upgrade;
+	pgu_command(d->srv, def->mode, u, NULL, out);
 }
 
-static void on_written(const struct dcs_event *e, void *arg)
+static int64_t timeout_ms(const struct op_driver *d, unsigned step)
 {
-	struct pgu_task *t = arg;
-	char text[sizeof(e->text) + 80];
-	store_answered(t->pgu->srv->store, e->outcome);
-	snprintf(text, sizeof(text), "could not write the DCS key %s: %s", dcs_op_name(e->kind),
-		e->outcome == DCS_CONFLICT ? "it has changed, or the leader key is lost" : e->text);
-	if (e->id == t->write_id)
-		co_wake(&t->co, t->ticket, e->outcome == DCS_OK, text);
+	(void)d;
+	return step == PGU_STEP_ANALYZE || step == PGU_STEP_CLEAN ? 0 : STEP_MS;
 }
+
+static json_t *response(
+	const struct server *srv, const char *output, size_t len, const char *errors)
+{
+	(void)srv;
+	return pgu_response(output, len, errors);
+}
+
+static void job_ended(struct op_driver *d, unsigned step, json_t *doc)
+{
+	struct pgu *pgu = pgu_of(d);
+	struct pgu_facts *f = &pgu->facts;
+	const char *id = json_path_str(doc, "system_id");
+	enum step_outcome outcome = f->steps.of[step].outcome;
+	if (doc == NULL)
+		return;
+	if (step == PGU_STEP_RUN) {
+		if (id == NULL || !str_copy(f->new_system_id, sizeof(f->new_system_id), id))
+			f->new_system_id[0] = '\0';
+		f->upgrade_ms = json_integer_value(json_object_get(doc, "upgrade_ms"));
+	}
+	/* After a change of leader the next one runs ANALYZE again. */
+	pgu->analysis_unrecorded |=
+		step == PGU_STEP_ANALYZE &&
+		(outcome == STEP_OK || (outcome == STEP_FAILED && d->srv->probe.facts.valid));
+}
+
+/* ---- stops ---- */
 
 /* The pause lasts until a postmaster of either version accepts connections (pg_upgrade.c). */
 static void pause_poolers(struct co *co, void *arg)
 {
-	struct pgu_task *t = arg;
-	t->pgu->pauses_poolers = true;
-	co_hold(co, t->pgu->srv->pooler,
-		t->upgrade.terminate_transactions ? HOLD_TERMINATE : HOLD_REFUSE);
+	struct pgu *pgu = arg;
+	pgu->pauses_poolers = true;
+	co_hold(co, pgu->srv->pooler,
+		pgu->task_upgrade.terminate_transactions ? HOLD_TERMINATE : HOLD_REFUSE);
 }
 
-/* A server that is killed aborts the upgrade or needs a base backup, so it gets as long as
- * pg_upgrade, unless the old version waits for it. primary_outage_timeout may end the leader's
- * shutdown earlier. */
-static int64_t stop_timeout_ms(const struct pgu_task *t)
+/* A fast shutdown ends with the checkpoint, or restartpoint, that the upgrade needs. */
+static void adjust_stop(struct op_driver *d, struct seq_stop *stop)
 {
-	return t->upgrade.phase == PGU_REVERTING ? t->pgu->srv->g->set.retry_timeout_ms
-						 : t->upgrade.timeout_ms;
+	bool leader = d->task.step == PGU_STEP_STOP_LEADER;
+	stop->checkpoint = stop->abandonable = leader;
+	stop->drain = leader ? pause_poolers : NULL;
+	stop->arg = pgu_of(d);
+	stop->timeout_ms = pgu_stop_timeout_ms(&pgu_of(d)->task_upgrade, &d->srv->g->set);
 }
 
-static void call_stop(struct pgu_task *t, bool leader)
-{
-	struct server *srv = t->pgu->srv;
-	/* A fast shutdown ends with the checkpoint, or restartpoint, that the upgrade needs. */
-	t->stop = (struct seq_stop){ .p = &srv->pg,
-		.mode = PG_STOP_FAST,
-		.checkpoint = leader,
-		.abandonable = leader,
-		.drain = leader ? pause_poolers : NULL,
-		.arg = t,
-		.timeout_ms = stop_timeout_ms(t) };
-	co_call(&t->co, &t->stop.co, seq_stop_step);
-}
-
-static void stop_leader(struct pgu_task *t)
+static void stop_leader(struct op_task *t)
 {
 	struct co *co = &t->co;
+	struct server *srv = t->d->srv;
+	struct pg_upgrade *u = &pgu_of(t->d)->task_upgrade;
 	CO_BEGIN(co);
-	call_stop(t, true);
+	op_task_stop(t);
 	CO_WAIT(co);
 	if (t->stop.abandoned || t->stop.refused) {
-		pgctx_set_state(&t->pgu->srv->pg, PG_STATE_RUNNING);
-		co_say(co, "%s. " HOLD_REFUSAL_HINT, hold_refusal(t->pgu->srv->pooler));
-		finish(t, false,
+		pgctx_set_state(&srv->pg, PG_STATE_RUNNING);
+		co_say(co, "%s. " HOLD_REFUSAL_HINT, hold_refusal(srv->pooler));
+		op_task_finish(t, STEP_FAILED,
 			t->stop.refused ? co->note : "the stop of the leader was cancelled");
 		return;
 	}
 	if (!co->ok || !t->stop.shutdown_seen) {
-		finish(t, false, "PostgreSQL did not shut down cleanly on the leader");
+		op_task_finish(
+			t, STEP_FAILED, "PostgreSQL did not shut down cleanly on the leader");
 		return;
 	}
-	t->upgrade.phase = PGU_UPGRADING;
-	t->upgrade.checkpoint = t->stop.shutdown.checkpoint_lsn;
-	t->upgrade.timeline = t->stop.control.files.control.checkpoint_tli;
+	u->phase = PGU_UPGRADING;
+	u->checkpoint = t->stop.shutdown.checkpoint_lsn;
+	u->timeline = t->stop.control.files.control.checkpoint_tli;
 	t->ticket = co_ticket(co);
-	t->write_id = pgu_write(t->pgu->srv, &t->upgrade, true, on_written, t);
+	t->write_id = pgu_write(srv, u, true, op_task_on_written, t);
 	CO_WAIT(co);
-	finish(t, co->ok, co->ok ? "the leader has stopped" : co->note);
+	op_task_finish(
+		t, co->ok ? STEP_OK : STEP_FAILED, co->ok ? "the leader has stopped" : co->note);
 	return;
 	CO_END(co);
 }
 
-static void stop(struct pgu_task *t)
-{
-	struct co *co = &t->co;
-	CO_BEGIN(co);
-	call_stop(t, false);
-	CO_WAIT(co);
-	finish(t, co->ok, "PostgreSQL has stopped");
-	return;
-	CO_END(co);
-}
-
-static void start_job(struct pgu_task *t, const char *mode)
-{
-	struct host_cmd cmd = HOST_CMD_INIT;
-	char name[32];
-	snprintf(name, sizeof(name), "pg-upgrade %s", mode);
-	pgu_command(t->pgu->srv, mode, &t->upgrade, NULL, &cmd);
-	co_job_in(&t->co, name, &cmd, "/", JOB_KEEP_STDOUT | JOB_DATA_DIR, STEP_MS, GRACE_MS);
-	host_cmd_done(&cmd);
-}
-
-static void finish_job(struct pgu_task *t)
-{
-	json_auto_t *doc = pgu_response(t->co.data.data, t->co.data.len, t->co.note);
-	const char *id = json_path_str(doc, "system_id"), *done = json_path_str(doc, "done");
-	bool ok = step_outcome_of(doc) == STEP_OK;
-	t->try_again = step_outcome_of(doc) == STEP_TRY_AGAIN;
-	if (ok && t->step == PGU_STEP_RUN) {
-		ok = id != NULL &&
-		     str_copy(t->pgu->new_system_id, sizeof(t->pgu->new_system_id), id);
-		t->pgu->upgrade_ms = json_integer_value(json_object_get(doc, "upgrade_ms"));
-	}
-	finish(t, ok, !ok ? json_path_str(doc, "error") : done != NULL ? done : "done");
-}
+/* ---- pg_upgrade ---- */
 
 /* Started like a primary, pg_upgrade needs the lease. The servers that it starts inherit the lock
  * by which the supervisor and the dead-man find every process that they have to kill (S1). */
-static void start_fenced(struct pgu_task *t)
+static void start_fenced(struct op_task *t)
 {
-	struct server *srv = t->pgu->srv;
+	struct server *srv = t->d->srv;
 	struct host_cmd cmd = HOST_CMD_INIT;
 	int64_t now_ms = clock_boot_ms();
 	bool held = keeper_lock(&srv->store->keeper, now_ms) == LOCK_HELD;
-	pgu_command(srv, "run", &t->upgrade, NULL, &cmd);
+	pgu_command(srv, "run", &pgu_of(t->d)->task_upgrade, NULL, &cmd);
 	co_pg_start(&t->co, PG_START_PRIMARY, held ? srv->store->keeper.acked_until_ms : 0, &cmd,
 		now_ms + START_ORDER_MS);
 	host_cmd_done(&cmd);
 }
 
 /* The program keeps its result, so a second run after a restart of the worker only confirms it. */
-static void run(struct pgu_task *t)
+static void run(struct op_task *t)
 {
 	struct co *co = &t->co;
-	const struct msg_pg_event *pg = &t->pgu->srv->host.pg;
+	struct pgu *pgu = pgu_of(t->d);
+	const struct msg_pg_event *pg = &pgu->srv->host.pg;
 	CO_BEGIN(co);
 	start_fenced(t);
 	CO_WAIT(co);
 	if (!co->ok) {
-		finish(t, false, co->note);
+		op_task_finish(t, STEP_FAILED, co->note);
 		return;
 	}
-	while (!co->cancelled && (pg->generation == t->generation || pg->state != PG_PROC_NONE)) {
+	while (!co->cancelled &&
+		(pg->generation == pgu->task_generation || pg->state != PG_PROC_NONE)) {
 		co_wait_pg(co, clock_boot_ms() + LOOK_MS);
 		CO_WAIT(co);
 	}
-	if (pg->generation != t->generation)
-		t->pgu->generation = pg->generation;
+	if (pg->generation != pgu->task_generation)
+		pgu->generation = pg->generation;
 	if (co->cancelled) {
-		finish(t, false, "pg_upgrade was cancelled");
+		op_task_finish(t, STEP_FAILED, "pg_upgrade was cancelled");
 		return;
 	}
-	start_job(t, "result");
+	op_task_start_job(t);
 	CO_WAIT(co);
-	finish_job(t);
+	op_task_finish_job(t);
 	return;
 	CO_END(co);
 }
 
-/* /initialize is last: it tells every member, and the next worker, that the others are done. /sync
- * names this member alone, because no other one can have all commits of this version yet (S4). */
-static void write_key(struct pgu_task *t)
+static void own_step(struct co *co)
 {
-	struct server *srv = t->pgu->srv;
-	const struct cluster *c = srv->store->c;
-	AUTO_FREE char *sync = encode_sync(srv->g->welcome.name, 0, NULL, 0);
-	const struct dcs_op ops[] = {
-		{ .kind = DCS_SET_SYNC, .value = sync },
-		{ .kind = DCS_SET_HISTORY, .value = "[]" },
-		{ .kind = DCS_SET_STATUS, .value = "{}" },
-		{ .kind = DCS_INIT_SET,
-			.value = pgu_is_new(&t->upgrade) ? t->upgrade.new_system_id
-							 : t->upgrade.old_system_id,
-			.when = dcs_when_read(c->init_version) },
-	};
-	if (t->key == 0 && c->sync_leader[0] == '\0' &&
-		settings_sync_mode(&srv->g->set) == SYNC_OFF)
-		t->key++;
-	struct dcs_op op = ops[t->key];
-	op.leader_only = true;
-	t->ticket = co_ticket(&t->co);
-	t->write_id = dcs_submit(srv->store->dcs, &op, on_written, t);
+	struct op_task *t = (struct op_task *)co;
+	if (t->step == PGU_STEP_STOP_LEADER)
+		stop_leader(t);
+	else
+		run(t);
 }
 
-static void write_keys(struct pgu_task *t)
-{
-	enum { KEY_COUNT = 4 };
-	struct co *co = &t->co;
-	CO_BEGIN(co);
-	for (t->key = 0; t->key < KEY_COUNT; t->key++) {
-		write_key(t);
-		CO_WAIT(co);
-		if (!co->ok)
-			break;
-	}
-	finish(t, co->ok, co->ok ? "the DCS names the other database system" : co->note);
-	return;
-	CO_END(co);
-}
-
-static void change_data_dir(struct pgu_task *t, const char *mode)
-{
-	struct co *co = &t->co;
-	CO_BEGIN(co);
-	start_job(t, mode);
-	CO_WAIT(co);
-	finish_job(t);
-	return;
-	CO_END(co);
-}
-
-void pgu_task_step(struct co *co)
-{
-	struct pgu_task *t = (struct pgu_task *)co;
-	switch (t->step) {
-	case PGU_STEP_STOP_LEADER: stop_leader(t); break;
-	case PGU_STEP_RUN: run(t); break;
-	case PGU_STEP_KEYS: write_keys(t); break;
-	case PGU_STEP_STOP: stop(t); break;
-	case PGU_STEP_UNDO: change_data_dir(t, "undo"); break;
-	case PGU_STEP_ACTIVATE: change_data_dir(t, "activate"); break;
-	case PGU_STEP_FOLLOW: change_data_dir(t, "follow"); break;
-	case PGU_STEP_DISCARD: change_data_dir(t, "discard"); break;
-	default: finish(t, false, "this step is not a task"); break;
-	}
-}
+const struct op_effects pgu_effects = { .job_prefix = "pg-upgrade",
+	.grace_ms = GRACE_MS,
+	.command = command,
+	.timeout_ms = timeout_ms,
+	.response = response,
+	.job_ended = job_ended,
+	.adjust_stop = adjust_stop,
+	.own_step = own_step };

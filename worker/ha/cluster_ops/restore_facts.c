@@ -1,0 +1,152 @@
+/* The steps of a restore, and which data a member has. Runs in the worker and in the simulator;
+ * pure. */
+#include <stdio.h>
+#include <string.h>
+
+#include "common/core/str.h"
+#include "worker/ha/cluster_ops/restore.h"
+
+#define UNLESS_ABORTED                                                                             \
+	(OP_PHASE(RESTORE_PREPARING) | OP_PHASE(RESTORE_SWITCHING) | OP_PHASE(RESTORE_RESTORED))
+
+/* A side job asks for another try if it is killed, for example for lack of memory. An inherited
+ * promotion is cancelled after an abort, because it would keep the old data from starting (X41). */
+static const struct op_step steps[RESTORE_STEP_COUNT] = {
+	[RESTORE_STEP_PREPARE] = { OP_SIDE_JOB, "prepare", UNLESS_ABORTED, .tries_max = 3,
+		.retry_ms = 5000 },
+	[RESTORE_STEP_CLEAN] = { OP_SIDE_JOB, "discard", .tries_max = 3, .retry_ms = 5000 },
+	[RESTORE_STEP_STOP] = { OP_STOP },
+	[RESTORE_STEP_PROMOTE] = { OP_JOB, "promote", OP_PHASE(RESTORE_SWITCHING) },
+	[RESTORE_STEP_SET_ASIDE] = { OP_JOB, "set-aside" },
+	[RESTORE_STEP_KEYS] = { OP_KEYS },
+	[RESTORE_STEP_ACTIVATE] = { OP_JOB, "activate" },
+	[RESTORE_STEP_FOLLOW] = { OP_JOB, "follow", .retry_ms = 200 },
+	[RESTORE_STEP_DISCARD] = { OP_JOB, "discard" },
+};
+
+const struct op_kind restore_kind = { .name = "restore",
+	.task = TASK_RESTORE,
+	.phase_action = HA_RESTORE_PHASE,
+	.job_action = HA_RESTORE_JOB,
+	.stop_step = RESTORE_STEP_STOP,
+	.steps = steps,
+	.step_count = RESTORE_STEP_COUNT };
+
+struct restore restore_next_value(
+	const struct restore *now, const struct restore_facts *f, const struct ha_action *a)
+{
+	struct restore r = *now;
+	r.phase = (enum restore_phase)a->op.phase;
+	memcpy(r.reason, a->op.reason, sizeof(r.reason));
+	if (r.phase == RESTORE_RESTORED) {
+		r.data_id = r.id;
+		r.data_timeline = f->promoted_to;
+		r.data_replaced = f->replaces;
+		memcpy(r.data_member, r.member, sizeof(r.data_member));
+	}
+	return r;
+}
+
+bool restore_needs_leader(const struct restore *r)
+{
+	return r->phase == RESTORE_RESTORED;
+}
+
+bool restore_dir_is_empty(const struct pg_files *f)
+{
+	return !f->dir_exists || f->dir_empty;
+}
+
+bool restore_has_copy(const struct ha_view *v, const struct restore *r)
+{
+	return v->restore.known && r->data_id != 0 && v->restore.copy_id == r->data_id;
+}
+
+bool restore_clones(const struct ha_view *v, const struct restore *r)
+{
+	return (v->task == TASK_CLONE || v->task == TASK_REINIT) &&
+	       v->restore.clone_id == r->data_id;
+}
+
+/* No member had a timeline of that ID before the restore. A foreign database system is A14's. */
+static bool beyond_doubt(const struct ha_view *v, const struct restore *r)
+{
+	const struct pg_control *k = &v->files->control;
+	if (r->data_id == 0 || (v->sql->valid && v->sql->timeline >= r->data_timeline))
+		return true;
+	return v->files->valid && k->valid &&
+	       (k->checkpoint_tli >= r->data_timeline || k->min_recovery_tli >= r->data_timeline ||
+		       !str_eq(v->system_id, r->system_id));
+}
+
+/* An unfinished clone or bootstrap is never started, and the ordinary rules remove it. */
+static bool has_old_data(const struct ha_view *v, const struct restore *r)
+{
+	const struct pg_files *f = v->files;
+	bool unfinished = f->mark != PG_MARK_NONE && f->mark != PG_MARK_REWIND;
+	return !restore_dir_is_empty(f) && v->restore.mark != r->data_id &&
+	       (!unfinished || restore_has_copy(v, r));
+}
+
+enum restore_part restore_data_part(const struct ha_view *v, const struct restore *r)
+{
+	if (restore_clones(v, r))
+		return RESTORE_PART_CLONING;
+	if (beyond_doubt(v, r))
+		return RESTORE_PART_NEW;
+	if (!v->restore.known)
+		return RESTORE_PART_NONE;
+	if (!v->files->valid)
+		return v->restore.mark == r->data_id ? RESTORE_PART_NEW : RESTORE_PART_NONE;
+	if (has_old_data(v, r) || (restore_dir_is_empty(v->files) && restore_has_copy(v, r)))
+		return RESTORE_PART_OLD;
+	return v->restore.mark == r->data_id ? RESTORE_PART_NEW : RESTORE_PART_CLONING;
+}
+
+enum restore_part restore_part_of(const struct ha_view *v)
+{
+	const struct restore *r = restore_peek(v->c);
+	enum step_outcome prepared = v->restore.steps.of[RESTORE_STEP_PREPARE].outcome;
+	if (!restore_runs(r))
+		return r != NULL && r->data_id != 0 ? restore_data_part(v, r) : RESTORE_PART_NONE;
+	/* The member key is also written between a new snapshot and the next decision. */
+	if (v->restore.steps.id != r->id)
+		return RESTORE_PART_RESTORING;
+	return prepared == STEP_OK	 ? RESTORE_PART_READY
+	       : prepared == STEP_FAILED ? RESTORE_PART_FAILED
+					 : RESTORE_PART_RESTORING;
+}
+
+bool restore_holds_back(const struct ha_view *v)
+{
+	const struct restore *r = restore_peek(v->c);
+	if (r == NULL)
+		return false;
+	enum restore_part part = restore_data_part(v, r);
+	return r->phase == RESTORE_SWITCHING || v->task == TASK_RESTORE ||
+	       part == RESTORE_PART_OLD || (part == RESTORE_PART_NONE && v->lock == LOCK_NONE);
+}
+
+void restore_obstacle(
+	const struct cluster *c, const struct settings *set, char out[static OP_TEXT_BYTES])
+{
+	const struct pg_upgrade *u = pgu_peek(c);
+	snprintf(out, OP_TEXT_BYTES, "%s",
+		!cluster_init_valid(c) ? "the cluster is not initialized: for a new cluster from a "
+					 "repository, set backup.bootstrap_from"
+		: u != NULL && !pgu_ended(u)
+			? "a major upgrade is in progress: end it with --finish or --back"
+		: set->pause
+			? "the cluster is in maintenance mode, in which nothing is fenced: run "
+			  "pgregentctl resume"
+		: set->standby_cluster ? "this is a standby cluster: restore the primary cluster"
+		: c->failover_present  ? "a switchover or failover is pending: wait for it, or run "
+					 "pgregentctl flush"
+				       : "");
+	for (unsigned i = 0; out[0] == '\0' && i < c->member_count; i++) {
+		if (c->members[i].is_patroni)
+			snprintf(out, OP_TEXT_BYTES,
+				"%s runs Patroni, which cannot take part: migrate it first",
+				c->members[i].name);
+	}
+}
