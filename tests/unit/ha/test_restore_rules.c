@@ -19,6 +19,9 @@ enum twist {
 	NEW_LEADER = 1 << 7,
 	PAUSED = 1 << 8,
 	NO_FOLLOW = 1 << 9,
+	TO_LATEST = 1 << 10, /* otherwise to an LSN */
+	NEW_TIMELINE = 1 << 11,
+	STOPPED = 1 << 12, /* by the restore */
 };
 
 static const struct row {
@@ -41,7 +44,25 @@ static const struct row {
 		RESTORE_STEP_STOP, RESTORE_NONE },
 	{ "so does another one", RESTORE_SWITCHING, "b", "a", 'P', PLAIN, "stopping",
 		RESTORE_STEP_STOP, RESTORE_NONE },
-	{ "which then releases the key", RESTORE_SWITCHING, "b", "a", 'D', PLAIN, "released",
+	{ "also for latest", RESTORE_SWITCHING, "a", "a", 'P', TO_LATEST, "stopping",
+		RESTORE_STEP_STOP, RESTORE_NONE },
+	{ "but not on a later timeline", RESTORE_SWITCHING, "a", "a", 'P', TO_LATEST | NEW_TIMELINE,
+		"no action", NO_STEP, RESTORE_ABORTED },
+	{ "nor as another leader", RESTORE_SWITCHING, "b", "a", 'P', TO_LATEST, "no action",
+		NO_STEP, RESTORE_ABORTED },
+	{ "which aborts before the question", RESTORE_PREPARING, "b", "a", 'P', TO_LATEST,
+		"no action", NO_STEP, RESTORE_ABORTED },
+	{ "the former leader stays a standby", RESTORE_SWITCHING, "a", "b", 'R',
+		TO_LATEST | NEW_LEADER, "going back", NO_STEP, RESTORE_ABORTED },
+	{ "an LSN outlasts a failover", RESTORE_SWITCHING, "b", "a", 'P', NEW_TIMELINE, "stopping",
+		RESTORE_STEP_STOP, RESTORE_NONE },
+	{ "no primary stops in maintenance mode", RESTORE_SWITCHING, "b", "a", 'P', PAUSED,
+		"no action", NO_STEP, RESTORE_ABORTED },
+	{ "an abort starts the primary", RESTORE_ABORTED, "a", "a", 'D', STOPPED | MARKED,
+		"starting PostgreSQL", NO_STEP, RESTORE_NONE },
+	{ "also in maintenance mode", RESTORE_ABORTED, "a", "a", 'D', STOPPED | MARKED | PAUSED,
+		"starting PostgreSQL", NO_STEP, RESTORE_NONE },
+	{ "a former leader releases the key", RESTORE_SWITCHING, "b", "a", 'D', PLAIN, "released",
 		NO_STEP, RESTORE_NONE },
 	{ "no leader race", RESTORE_SWITCHING, "b", "", 'R', PLAIN, "waiting for the switch",
 		NO_STEP, RESTORE_NONE },
@@ -96,9 +117,10 @@ static void describe(struct fx *f, const struct row *r)
 		.id = ID + (r->phase == RESTORE_ABORTED),
 		.version = 1,
 		.system_id = FX_SYSID,
-		.target = "latest",
+		.timeline = 1,
 		.data_id = decided ? ID : 0,
 		.data_timeline = decided ? TIMELINE : 0 };
+	FX_SET(key->target, r->twists & TO_LATEST ? "latest" : "0/3000000");
 	FX_SET(key->member, r->member);
 	FX_SET(key->data_member, r->member);
 	fx_pg(f, r->pg);
@@ -106,6 +128,8 @@ static void describe(struct fx *f, const struct row *r)
 	fx_lock(f, str_eq(r->leader, "a") ? LOCK_HELD : LOCK_NONE);
 	f->set.pause = f->m.cycle.was_paused = r->twists & PAUSED;
 	f->set.primary_outage_timeout_ms = 1;
+	f->sql.timeline = r->twists & NEW_TIMELINE ? 2 : 1;
+	f->m.leader.stopped_for_op = r->twists & STOPPED;
 	f->c.status_timeline = r->twists & TAKEN ? TIMELINE : 0;
 	if (r->twists & NEW_LEADER) {
 		f->members[1].timeline = TIMELINE;

@@ -138,13 +138,14 @@ void op_remember(struct step *s)
 }
 
 /* If the key was lost meanwhile, the ordinary rules start a standby, which takes part in a leader
- * race. */
+ * race. Maintenance mode is no obstacle: it would leave the cluster stopped although no user has
+ * stopped it. */
 bool op_resume_primary(struct step *s, enum rule rule)
 {
 	const struct pg_files *f = s->v->files;
 	if (!s->m->leader.stopped_for_op || s->pg_there || s->v->proc == PG_PROC_FENCING ||
 		s->v->task != TASK_NONE || s->v->orphan_job || s->v->lock != LOCK_HELD ||
-		!s->has_lock || s->paused || !f->valid || !f->control.valid || f->standby_signal ||
+		!s->has_lock || !f->valid || !f->control.valid || f->standby_signal ||
 		f->recovery_signal)
 		return false;
 	s->m->leader.stopped_for_op = false;

@@ -47,16 +47,16 @@ static bool preparing(struct step *s, const struct pg_upgrade *u)
 	bool mine = str_eq(u->leader, s->v->name);
 	if (!s->has_lock || s->v->task != TASK_NONE)
 		return false;
+	if (op_outcome(s, PGU_STEP_STOP_LEADER) == STEP_OK)
+		return op_waits(
+			s, RULE_X130, "waiting for the DCS to show the shutdown checkpoint");
 	if (!mine || s->paused || s->c->failover_present) {
 		op_set_phase(s, PGU_ABORTED,
 			!mine	    ? "the leader has changed"
 			: s->paused ? "maintenance mode was turned on"
 				    : "a switchover or failover was requested");
-		return false;
+		return op_resume_primary(s, RULE_X131);
 	}
-	if (op_outcome(s, PGU_STEP_STOP_LEADER) == STEP_OK)
-		return op_waits(
-			s, RULE_X130, "waiting for the DCS to show the shutdown checkpoint");
 	if (op_outcome(s, PGU_STEP_STOP_LEADER) != STEP_NOT_RUN ||
 		(op_outcome(s, PGU_STEP_PREPARE) != STEP_NOT_RUN &&
 			op_outcome(s, PGU_STEP_PREPARE) != STEP_OK)) {

@@ -1,6 +1,8 @@
 /* pgregentctl restore: the next step of this member, from /restore and its data directory. Until
  * the phase "restored" is written, any fault ends with the old data; afterwards no member starts
  * that data again. Runs in the worker and in the simulator; pure. */
+#include <stdio.h>
+
 #include "common/core/utf8.h"
 #include "worker/ha/cluster_ops/driver.h"
 #include "worker/ha/cluster_ops/restore.h"
@@ -16,9 +18,42 @@ static bool aborts(struct step *s, const char *reason)
 	return op_waits(s, RULE_X151, "going back to the old data");
 }
 
+/* The target latest stands for every commit. But the copies replay one timeline, and only pg_wal of
+ * the member that is to lead is added to the archive. Any other target is still right after a
+ * failover. */
+static bool overtaken(const struct step *s, const struct restore *r, char why[static OP_TEXT_BYTES])
+{
+	const struct member *m = s->unlocked ? NULL : cluster_leader_peek(s->c);
+	bool serves = s->has_lock && s->primary && s->v->sql->valid;
+	bool seen = m != NULL && str_eq(m->role, "primary") && str_eq(m->state, "running");
+	if (!str_eq(r->target, "latest") || r->timeline_fixed || (!serves && !seen))
+		return false;
+	int64_t timeline = serves ? my_timeline(s) : m->timeline;
+	if (!str_eq(s->leader, r->member))
+		snprintf(why, OP_TEXT_BYTES,
+			"the leader has changed from %.100s to %.100s since the restore began: "
+			"restore again",
+			r->member, s->leader);
+	else if (timeline > r->timeline)
+		snprintf(why, OP_TEXT_BYTES,
+			"the primary is on timeline %lld, but the archive ended on timeline %lld "
+			"when the restore began: restore again, or give --timeline %lld to lose "
+			"the "
+			"later commits",
+			(long long)timeline, (long long)r->timeline, (long long)r->timeline);
+	else
+		return false;
+	return true;
+}
+
 /* The cluster serves meanwhile, so the ordinary rules go on (X150). */
 static void preparing(struct step *s, const struct restore *r)
 {
+	char why[OP_TEXT_BYTES];
+	if (s->has_lock && overtaken(s, r, why)) {
+		op_set_phase(s, RESTORE_ABORTED, why);
+		return;
+	}
 	op_run_beside(s, RESTORE_STEP_PREPARE);
 	if (op_outcome(s, RESTORE_STEP_PREPARE) != STEP_FAILED)
 		return;
@@ -29,11 +64,21 @@ static void preparing(struct step *s, const struct restore *r)
 		op_run_beside(s, RESTORE_STEP_CLEAN);
 }
 
-/* The standbys keep running, so they have every commit if the restore is aborted. */
-static bool switching_other(struct step *s, const struct restore *r)
+/* Every member asks this before it stops anything. */
+static bool cannot_switch(
+	const struct step *s, const struct restore *r, char why[static OP_TEXT_BYTES])
 {
-	if (cluster_member_peek(s->c, r->member) == NULL && s->v->store != STORE_FAILING)
-		return aborts(s, "the member that was to lead has left");
+	bool left = !str_eq(r->member, s->v->name) && cluster_member_peek(s->c, r->member) == NULL;
+	if (!left && !s->paused)
+		return overtaken(s, r, why);
+	snprintf(why, OP_TEXT_BYTES, "%s",
+		left ? "the member that was to lead has left" : "maintenance mode was turned on");
+	return true;
+}
+
+/* The standbys keep running, so they have every commit if the restore is aborted. */
+static bool switching_other(struct step *s)
+{
 	if ((s->has_lock || s->primary) && op_step_aside(s, RULE_X151, true))
 		return true;
 	return op_waits(s, RULE_X151, "waiting for the switch to the restored data");
@@ -43,10 +88,18 @@ static bool switching_other(struct step *s, const struct restore *r)
 static bool switching(struct step *s, const struct restore *r)
 {
 	const struct restore_facts *f = &s->v->restore;
+	char why[OP_TEXT_BYTES];
+	bool serves = s->has_lock && s->primary;
+	if ((serves || s->v->store != STORE_FAILING) && cannot_switch(s, r, why)) {
+		if (!serves)
+			return aborts(s, why);
+		/* It goes on serving, so it needs the ordinary rules. */
+		op_set_phase(s, RESTORE_ABORTED, why);
+		return false;
+	}
+	s->m->leader.stopped_for_op |= serves;
 	if (!str_eq(r->member, s->v->name))
-		return switching_other(s, r);
-	if (s->paused && s->v->store != STORE_FAILING)
-		return aborts(s, "maintenance mode was turned on");
+		return switching_other(s);
 	if (!s->has_lock && op_phase_older(s, KEY_TTLS * s->set->ttl_ms) && !s->pg_there &&
 		s->v->store != STORE_FAILING)
 		return aborts(s, "the member that was to lead did not get the leader key");
@@ -156,5 +209,5 @@ bool rule_restore(struct step *s)
 		op_run_beside(s, RESTORE_STEP_CLEAN);
 	if (replace_data(s, r))
 		return true;
-	return r->phase == RESTORE_RESTORED && op_resume_primary(s, RULE_X152);
+	return op_resume_primary(s, r->phase == RESTORE_RESTORED ? RULE_X152 : RULE_X151);
 }

@@ -55,12 +55,13 @@ void restore_look_again(struct server *srv)
 	srv->backup->restore->survey_outdated = true;
 }
 
+/* Data that was set aside outlasts a major upgrade, after which restore_peek() finds nothing. */
 const struct restore_facts *restore_facts_peek(struct server *srv)
 {
 	struct restore_work *w = srv->backup->restore;
 	if (op_inherited_job_runs(&w->driver))
 		restore_look_again(srv);
-	else if (restore_peek(srv->store->c) != NULL && !w->facts.known && !w->surveying &&
+	else if (srv->store->c->restore.phase != RESTORE_NONE && !w->facts.known && !w->surveying &&
 		 srv->host.told && clock_boot_ms() >= w->survey_again_ms) {
 		w->surveying = true;
 		w->survey_outdated = false;
