@@ -3,6 +3,7 @@
  * the new one. Runs in the worker and in the simulator; pure. */
 #include "worker/ha/cluster_ops/driver.h"
 #include "worker/ha/cluster_ops/pg_upgrade.h"
+#include "worker/ha/cluster_ops/restore.h"
 
 #define MEMBERS_MS 20000 /* for all members to report that they are ready */
 #define REPLAY_MS  30000 /* for a replica to replay what it has received */
@@ -232,12 +233,20 @@ static bool any_member_is_old(const struct step *s)
 	return false;
 }
 
+/* The key of an upgrade outlasts it, so a later restore may be what has stopped the primary. */
+static bool restore_replaces_data(const struct step *s)
+{
+	const struct restore *r = restore_peek(s->c);
+	return r != NULL &&
+	       (r->phase == RESTORE_SWITCHING || restore_data_part(s->v, r) != RESTORE_PART_NEW);
+}
+
 static bool afterwards(struct step *s, const struct pg_upgrade *u)
 {
 	bool serves = s->has_lock && s->primary && s->v->sql->valid;
 	if (s->v->task != TASK_NONE || s->v->orphan_job)
 		return false;
-	if (op_resume_primary(s, RULE_X131))
+	if (!restore_replaces_data(s) && op_resume_primary(s, RULE_X131))
 		return true;
 	/* Commits may wait for the first standby, and no event tells that it streams. */
 	if (serves && s->sync != SYNC_OFF && s->c->sync_voter_count == 0 &&
