@@ -121,6 +121,11 @@ enum files_op {
 	/* FAILED: a volume is full, read-only or missing (worker/programs/files/storage_check.h).
 	 */
 	FILES_CHECK_STORAGE,
+	/* S. Hide from pg_rewind what else is stored in the WAL directory and in the tablespace
+	 * locations (worker/programs/files/rewind_dirs.h). */
+	FILES_REWIND_BEGIN,
+	/* S. Undo that. FILES_MARK and FILES_WAL_LINK do so too, in case this request is missed. */
+	FILES_REWIND_END,
 	FILES_OP_COUNT,
 };
 

@@ -65,6 +65,7 @@ enum pgu_step {
 	PGU_STEP_PREPARE = 0,
 	PGU_STEP_ANALYZE,
 	PGU_STEP_CLEAN,
+	PGU_STEP_UNLINK, /* remove the old version's hard links from the tablespaces */
 	/* These are TASK_PG_UPGRADE. */
 	PGU_STEP_STOP_LEADER, /* pause the poolers, stop, record the shutdown checkpoint */
 	PGU_STEP_RUN,	      /* pg_upgrade */

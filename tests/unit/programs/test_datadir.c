@@ -245,6 +245,41 @@ static void test_settle(void **state)
 	assert_int_equal(out.value, 0);
 }
 
+/* An interrupted rewind is ended by whatever the worker does next with the data directory. */
+static void test_rewind_hides_kept_copies(void **state)
+{
+	(void)state;
+	static const uint32_t ends[] = { FILES_REWIND_END, FILES_MARK, FILES_WAL_LINK };
+	fill_data_dir();
+	assert_int_equal(unlink(at("data/pg_tblspc/1")), 0);
+	make("data/inside");
+	make("data/inside/PG_14_1");
+	make("data/inside/PG_15_202209061");
+	assert_int_equal(symlink("../inside", at("data/pg_tblspc/2")), 0);
+	make("ts/PG_14_1");
+	put("wal/pgregent.before-1", "kept");
+	for (unsigned i = 0; i < ARRAY_LEN(ends); i++) {
+		assert_int_equal(request(REQ(.op = FILES_REWIND_BEGIN), NULL, NULL), ERR_OK);
+		/* The agent was killed before it had moved this file. */
+		assert_int_equal(rename(at("data/pg_wal/" SEGMENT), at("wal/" SEGMENT)), 0);
+		assert_int_equal(request(REQ(.op = FILES_REWIND_BEGIN), NULL, NULL), ERR_OK);
+		assert_content("data/pg_wal/" SEGMENT, "w");
+		assert_content("data/pg_tblspc/16385/PG_15_202209061/1", "t");
+		assert_false(there("data/pg_tblspc/16385/PG_14_1"));
+		assert_false(there("data/pg_wal/pgregent.before-1"));
+		assert_false(there("data/inside/PG_14_1"));
+		assert_true(there("data/inside/PG_15_202209061"));
+		if (ends[i] == FILES_REWIND_END)
+			put("data/pg_wal/pgregent.before-1", "of the source");
+		assert_int_equal(request(REQ(.op = ends[i]), NULL, NULL), ERR_OK);
+		assert_content("data/pg_wal/pgregent.before-1", "kept");
+		assert_content("wal/" SEGMENT, "w");
+		assert_content("ts/PG_15_202209061/1", "t");
+		assert_true(there("data/pg_tblspc/16385/PG_14_1"));
+		assert_false(there("wal/pgregent.rewind-wal") || there("ts/pgregent.rewind"));
+	}
+}
+
 static void test_set_aside(void **state)
 {
 	(void)state;
@@ -330,6 +365,7 @@ int main(void)
 		CASE(test_wal_beside_others),
 		CASE(test_wal_link),
 		CASE(test_settle),
+		CASE(test_rewind_hides_kept_copies),
 		CASE(test_set_aside),
 		CASE(test_set_aside_spares_others),
 		CASE(test_remove_linked),

@@ -9,6 +9,7 @@ static const struct op_step steps[PGU_STEP_COUNT] = {
 	[PGU_STEP_PREPARE] = { OP_SIDE_JOB, "prepare", OP_PHASE(PGU_PREPARING), .tries_max = 1 },
 	[PGU_STEP_ANALYZE] = { OP_SIDE_JOB, "analyze", .tries_max = 5 },
 	[PGU_STEP_CLEAN] = { OP_SIDE_JOB, "clean", .tries_max = 3 },
+	[PGU_STEP_UNLINK] = { OP_SIDE_JOB, "unlink", .tries_max = 3 },
 	[PGU_STEP_STOP_LEADER] = { OP_OWN },
 	[PGU_STEP_RUN] = { OP_OWN, "result" },
 	[PGU_STEP_UNDO] = { OP_JOB, "undo" },

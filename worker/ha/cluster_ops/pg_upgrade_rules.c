@@ -252,6 +252,8 @@ static bool afterwards(struct step *s, const struct pg_upgrade *u)
 	if (serves && s->sync != SYNC_OFF && s->c->sync_voter_count == 0 &&
 		u->phase == PGU_UPGRADED && !op_phase_older(s, PACK_MS))
 		plan_wake(s, s->v->now_ms + 2 * OP_LOOK_SOON_MS);
+	if (pgu_is_new(u) && !pgu_ended(u) && s->v->sql->valid)
+		op_run_beside(s, PGU_STEP_UNLINK);
 	if (serves && pgu_is_new(u) && !u->analyzed)
 		op_run_beside(s, PGU_STEP_ANALYZE);
 	if (serves && u->phase == PGU_FINISHING && !any_member_is_old(s))

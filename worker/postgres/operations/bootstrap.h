@@ -192,7 +192,7 @@ struct seq_rewind {
 	struct seq_control control;
 	struct seq_crash crash;
 	struct seq_rewind_run run;
-	bool remove_failed, marked, recovered;
+	bool remove_failed, marked, recovered, rewound;
 	char failure[480];
 };
 void seq_rewind_step(struct co *co);

@@ -405,12 +405,30 @@ void seq_rewind_step(struct co *co)
 			CO_RETURN(co, false, "before pg_rewind: %s", co->note);
 		}
 	}
+	co_files(co, FILES_REWIND_BEGIN, 0, 0, 0, NULL, 0, REMOVE_MS);
+	CO_WAIT(co);
+	if (!co->ok) {
+		s->ready = false;
+		snprintf(s->failure, sizeof(s->failure), "%s", co->note);
+		if (!s->marked && !s->recovered) {
+			mark_data_dir(co, PG_MARK_NONE);
+			CO_WAIT(co);
+		}
+		CO_RETURN(co, false, "pg_rewind is postponed: %s", s->failure);
+	}
 run:
 	s->run.p = p;
 	s->run.leader = s->leader;
 	co_call(co, &s->run.co, seq_rewind_run_step);
 	CO_WAIT(co);
-	if (co->ok && (!s->run.unneeded || believed(s))) {
+	s->rewound = co->ok;
+	if (!co->ok)
+		snprintf(s->failure, sizeof(s->failure), "%s", co->note);
+	co_files(co, FILES_REWIND_END, 0, 0, 0, NULL, 0, REMOVE_MS);
+	CO_WAIT(co);
+	if (!co->ok)
+		log_warning("could not clean up after pg_rewind: %s", co->note);
+	if (s->rewound && (!s->run.unneeded || believed(s))) {
 		mark_data_dir(co, PG_MARK_NONE);
 		CO_WAIT(co);
 		if (!co->ok)
@@ -428,8 +446,6 @@ run:
 		}
 		CO_RETURN(co, true, "pg_rewind succeeded");
 	}
-	if (!co->ok)
-		snprintf(s->failure, sizeof(s->failure), "%s", co->note);
 	/* Between two states, or with records of its own at the end: seq_crash. */
 	if (!s->run.touched && !s->marked && !s->recovered) {
 		mark_data_dir(co, PG_MARK_NONE);

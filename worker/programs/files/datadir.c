@@ -15,6 +15,7 @@
 #include "worker/programs/files/external_dirs.h"
 #include "worker/programs/files/pgcontrol.h"
 #include "worker/programs/files/postmaster_pid.h"
+#include "worker/programs/files/rewind_dirs.h"
 
 #define SLICE_ENTRIES 200 /* some milliseconds on a disk that works */
 #define FAILED_SUFFIX ".failed"
@@ -206,9 +207,15 @@ enum err_code slow_start(struct slow *s, enum slow_kind kind, const struct fs *f
 	*s = (struct slow){ .kind = kind,
 		.fs = fs,
 		.targets = BUF_INIT((size_t)(DATADIR_TARGETS_MAX + 1) * (LIMIT_PATH + 1)) };
-	enum err_code rc = kind == SLOW_REMOVE || kind == SLOW_SET_ASIDE ? start_data_dir(s, err)
-			   : kind == SLOW_LEFTOVERS ? outside_leftovers(s, rest, rest_len, err)
-						    : start_one(s, path, err);
+	enum err_code rc;
+	switch (kind) {
+	case SLOW_REMOVE:
+	case SLOW_SET_ASIDE: rc = start_data_dir(s, err); break;
+	case SLOW_LEFTOVERS: rc = outside_leftovers(s, rest, rest_len, err); break;
+	case SLOW_REWIND_BEGIN: rc = rewind_dirs_begin(s, err); break;
+	case SLOW_REWIND_END: rc = rewind_dirs_end(s, err); break;
+	default: rc = start_one(s, path, err); break;
+	}
 	if (rc != ERR_OK)
 		slow_done(s);
 	return rc;
@@ -264,7 +271,7 @@ static enum tree_step slice_remove(struct slow *s, struct err *err)
 	if (part == NULL)
 		return TREE_DONE;
 	const char *target = part + 1;
-	bool leftovers = s->kind == SLOW_LEFTOVERS;
+	bool leftovers = s->kind != SLOW_REMOVE;
 	if (!s->walking) {
 		enum err_code rc = tree_open(&s->tree, target, TREE_REMOVE, err);
 		if (rc == ERR_NOTFOUND) {
@@ -436,6 +443,8 @@ enum tree_step slow_slice(struct slow *s, struct err *err)
 		s->value = (int64_t)(s->kind == SLOW_SIZE ? s->tree.bytes : s->tree.removed);
 		break;
 	case SLOW_LEFTOVERS:
+	case SLOW_REWIND_BEGIN:
+	case SLOW_REWIND_END:
 	case SLOW_REMOVE: step = slice_remove(s, err); break;
 	case SLOW_SET_ASIDE: step = slice_set_aside(s, err); break;
 	default: step = TREE_DONE; break;

@@ -20,6 +20,8 @@ enum slow_kind {
 	SLOW_REMOVE,
 	SLOW_SET_ASIDE,
 	SLOW_LEFTOVERS,
+	SLOW_REWIND_BEGIN,
+	SLOW_REWIND_END,
 };
 
 /* What a target is; the first letter of its entry. */

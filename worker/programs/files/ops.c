@@ -11,11 +11,13 @@
 #include <unistd.h>
 
 #include "common/core/ipc.h"
+#include "common/core/log.h"
 #include "common/core/str.h"
 #include "worker/programs/files/unfinished_mark.h"
 #include "worker/programs/files/disk_space.h"
 #include "worker/programs/files/external_dirs.h"
 #include "worker/programs/files/pgdir.h"
+#include "worker/programs/files/rewind_dirs.h"
 #include "worker/programs/files/inspect_dir.h"
 #include "worker/programs/files/socket_locks.h"
 #include "worker/programs/files/storage_check.h"
@@ -345,6 +347,8 @@ static enum err_code op_slow(
 			      : a->req->op == FILES_CLEAR_DIR	    ? SLOW_CLEAR
 			      : a->req->op == FILES_REMOVE_DATA_DIR ? SLOW_REMOVE
 			      : a->req->op == FILES_CLEAR_LEFTOVERS ? SLOW_LEFTOVERS
+			      : a->req->op == FILES_REWIND_BEGIN    ? SLOW_REWIND_BEGIN
+			      : a->req->op == FILES_REWIND_END	    ? SLOW_REWIND_END
 								    : SLOW_SET_ASIDE;
 	enum err_code rc = slow_start(&o->slow, kind, &o->fs, a->str[0] != NULL ? a->str[0] : "",
 		a->rest, a->rest_len, err);
@@ -396,6 +400,13 @@ static enum err_code op_mark(
 	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
 {
 	(void)out;
+	/* Only a data directory without a mark is started, so one that is replaced may be broken.
+	 */
+	enum err_code rc = rewind_dirs_move_back(o->fs.data_dir, err);
+	if (rc != ERR_OK && a->req->arg == PG_MARK_NONE)
+		return rc;
+	if (rc != ERR_OK)
+		log_warning("%s", err->text);
 	return mark_set(&o->fs, a->req->arg, err);
 }
 
@@ -422,7 +433,8 @@ static enum err_code op_wal_link(
 	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
 {
 	(void)a;
-	(void)err;
+	if (rewind_dirs_move_back(o->fs.data_dir, err) != ERR_OK)
+		log_warning("%s", err->text);
 	outside_wal_link(&o->fs, &out->data);
 	return ERR_OK;
 }
@@ -470,6 +482,8 @@ static const struct op {
 	[FILES_COPY_PLACES] = { "check tablespace locations", op_places, 0, REST_STRINGS },
 	[FILES_WAL_LINK] = { "read link pg_wal", op_wal_link, 0, REST_NONE },
 	[FILES_SETTLE_COPY] = { "finish cloned tablespaces", op_settle, 0, REST_NONE },
+	[FILES_REWIND_BEGIN] = { "hide kept copies from pg_rewind", op_slow, 0, REST_NONE },
+	[FILES_REWIND_END] = { "move files back after pg_rewind", op_slow, 0, REST_NONE },
 };
 
 const char *ops_name(uint32_t op)

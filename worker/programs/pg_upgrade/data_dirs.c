@@ -15,6 +15,8 @@
 #include "worker/programs/files/pgcontrol.h"
 #include "worker/programs/pg_upgrade/upgrade.h"
 
+#define COPY_BYTES_MAX (1 << 20)
+
 int data_major(const char *dir)
 {
 	AUTO(buf) text = BUF_INIT(32);
@@ -113,19 +115,22 @@ bool data_belongs_to_version(const char *name)
 	       str_starts(name, "pgsql_tmp");
 }
 
-/* The kernel refuses a hard link to another user's file, such as a key that root owns. */
-static void copy_file(const char *from, const char *to, mode_t mode)
+/* PostgreSQL refuses a key of its own user that the group may read, although root's may be. */
+static void copy_file(const char *from, const char *to, const struct stat *st)
 {
 	char block[65536];
 	ssize_t n;
+	mode_t mode = st->st_mode & (st->st_uid == geteuid() ? 0777 : 0700);
 	AUTO_FD in = open(from, O_RDONLY | O_CLOEXEC);
-	AUTO_FD out = in >= 0 ? open(to, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode & 0700) : -1;
-	if (out < 0)
+	AUTO_FD out = in >= 0 ? open(to, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode) : -1;
+	if (out < 0 || fchmod(out, mode) < 0)
 		fail("could not copy %s: %m", from);
 	while ((n = read(in, block, sizeof(block))) > 0)
 		write_all(out, block, (size_t)n, to);
 	if (n < 0)
 		fail("could not read %s: %m", from);
+	if (futimens(out, (const struct timespec[]){ st->st_atim, st->st_mtim }) < 0)
+		fail("could not set the time of %s: %m", to);
 }
 
 static void copy_symlink(const char *from, const char *to)
@@ -135,6 +140,15 @@ static void copy_symlink(const char *from, const char *to)
 		fail("could not copy the symbolic link %s: %m", from);
 }
 
+/* pg_rewind and editors write into a file, and so into every link to it. Only large files, such as
+ * logs, and tablespaces inside the data directory are linked, because clients wait meanwhile. */
+static bool is_copied(const char *name, const struct stat *st)
+{
+	return S_ISREG(st->st_mode) && st->st_size <= COPY_BYTES_MAX &&
+	       strstr(name, "/PG_") == NULL;
+}
+
+/* The kernel refuses a hard link to another user's file. */
 static void carry(const char *path, const char *name, const struct stat *st, void *arg)
 {
 	const struct job *j = arg;
@@ -143,8 +157,8 @@ static void carry(const char *path, const char *name, const struct stat *st, voi
 		files_make_dir(to.s, st->st_mode & 0777);
 	else if (S_ISLNK(st->st_mode))
 		copy_symlink(path, to.s);
-	else if (link(path, to.s) < 0 && S_ISREG(st->st_mode))
-		copy_file(path, to.s, st->st_mode);
+	else if (is_copied(name, st) || (link(path, to.s) < 0 && S_ISREG(st->st_mode)))
+		copy_file(path, to.s, st);
 }
 
 void data_carry_user_files(const struct job *j)
@@ -274,6 +288,43 @@ static void remove_wal(const struct job *j, int major)
 	}
 	if (named_for_version(unused, major))
 		rmdir(unused);
+}
+
+/* A base backup refuses a WAL directory that has another database system's segments. They are not
+ * removed, because the archive may lack some. The link changes last, so this can be repeated. */
+static void move_old_wal(const struct job *j)
+{
+	char old[PATH_MAX], used[PATH_MAX];
+	json_t *name;
+	size_t i;
+	if (!linked_wal_dir(j->other.s, old) || named_for_version(old, j->u.from) ||
+		!linked_wal_dir(j->data.s, used) || str_eq(used, old))
+		return;
+	struct path to = path_of("%s/pg_wal_%d", old, (int)j->u.from);
+	struct path link = path_of("%s/pg_wal", j->other.s), next = path_of("%s.new", link.s);
+	json_auto_t *names = files_list(old);
+	files_make_dir(to.s, 0700);
+	json_array_foreach(names, i, name)
+	{
+		const char *file = json_string_value(name);
+		if (outside_is_wal(file) &&
+			rename(path_of("%s/%s", old, file).s, path_of("%s/%s", to.s, file).s) < 0)
+			fail("could not move %s/%s to %s: %m", old, file, to.s);
+	}
+	files_sync(to.s);
+	files_remove(next.s);
+	if (symlink(to.s, next.s) < 0 || rename(next.s, link.s) < 0)
+		fail("could not change the symbolic link %s: %m", link.s);
+}
+
+/* Once the new version has run, the old one cannot use the linked files any more. In a tablespace
+ * they are beside the live ones, where pg_rewind would copy them, or write through the links. */
+void step_unlink(struct job *j)
+{
+	if (data_major(j->data.s) != j->u.to || data_major(j->other.s) != j->u.from)
+		return;
+	remove_tablespaces(j->other.s, j->u.from);
+	move_old_wal(j);
 }
 
 /* What lies outside of the unused directory goes first, because only its links lead there. */

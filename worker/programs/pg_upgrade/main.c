@@ -28,6 +28,7 @@ static const struct step {
 	{ "undo", step_undo, true, false },
 	{ "activate", step_activate, true, false },
 	{ "follow", step_follow, true, false },
+	{ "unlink", step_unlink, true, false },
 	{ "discard", step_discard, true, false },
 	{ "analyze", step_analyze, false, true },
 	{ "clean", step_clean, true, false },

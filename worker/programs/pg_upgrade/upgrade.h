@@ -90,6 +90,7 @@ void data_complete(const struct job *j);	 /* gives "new" the user's files, and s
 void data_exchange(const struct job *j);
 void step_activate(struct job *j);
 void step_undo(struct job *j);
+void step_unlink(struct job *j);
 void step_discard(struct job *j);
 void step_clean(struct job *j);
 
