@@ -228,14 +228,18 @@ static void backup(const struct writer *w)
 	static const char *const rows[][3] = {
 		{ "pgregent_backup_last_timestamp_seconds", "last",
 			"When the newest backup ended, epoch seconds; 0 if there is none." },
-		{ "pgregent_backup_running", "running", "1 while a backup runs." }
+		{ "pgregent_backup_running", "running", "1 while a backup runs." },
+		{ "pgregent_backup_verified_timestamp_seconds", "verified",
+			"When a verification last restored a backup, epoch seconds; 0 if never." },
+		{ "pgregent_backup_verify_interval_seconds", "verify_interval",
+			"backup.verify_interval; 0 if backups are not verified automatically." }
 	};
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
 		char text[32];
 		snprintf(
 			text, sizeof(text), "%" PRId64, (int64_t)number(w->in->backup, rows[i][1]));
 		head(w, rows[i][0], "gauge", rows[i][2]);
-		if (w->in->backup != NULL)
+		if (json_object_get(w->in->backup, rows[i][1]) != NULL)
 			plain(w, rows[i][0], text);
 	}
 }

@@ -23,6 +23,7 @@
 #include "worker/server/repair.h"
 #include "worker/server/slots.h"
 #include "worker/server/standby_slots_apply.h"
+#include "worker/server/verification.h"
 #include "worker/server/watchdog_orders.h"
 #include "worker/store/keeper.h"
 #include "worker/worker.h"
@@ -30,6 +31,13 @@
 #define SCRIPT_ENV_MAX 24576
 
 static struct worker worker; /* the process struct */
+
+static enum verify_demand demand_of(const struct requests *rq)
+{
+	if (rq->upgrade_id != 0)
+		return DEMAND_NO_JOB;
+	return rq->rolling.owner[0] != '\0' || rq->pg_upgrade_checks ? DEMAND_QUIET : DEMAND_NONE;
+}
 
 static void after_turn(struct loop *l, void *arg)
 {
@@ -43,6 +51,7 @@ static void after_turn(struct loop *l, void *arg)
 	slot_report_follow(&w->server);
 	standby_slots_follow(&w->server);
 	backup_follow(&w->server);
+	verification_follow(&w->server, demand_of(&w->requests));
 	archive_check_follow(&w->server);
 	repair_follow(&w->server);
 	watchdog_follow_lease(&w->server);

@@ -195,6 +195,7 @@ static enum err_code read_schedule(const json_t *s, struct backup_settings *out,
 	} rows[] = { { "interval", "s", 0, YEAR_S, &out->interval_s },
 		{ "full_interval", "s", 0, YEAR_S, &out->full_interval_s },
 		{ "max_age", "s", 0, YEAR_S, &out->max_age_s },
+		{ "verify_interval", "s", 0, YEAR_S, &out->verify_interval_s },
 		{ "timeout", "s", 1, YEAR_S, &out->timeout_s },
 		{ "fetch_timeout", "s", 1, 3600, &out->fetch_timeout_s },
 		{ "bootstrap_from.timeline", NULL, 1, UINT32_MAX, &out->source_timeline } };

@@ -436,6 +436,7 @@ const struct schema_row schema_rows[] = {
 	OPT("backup.start_time", TEXT, ABOUT(RELOAD, "the time of day from which the intervals count", .values = "HH:MM in UTC", .by_default = "00:00")),
 	OPT("backup.retention", ANY, .check = check_retention, ABOUT(RELOAD, "the time that stays recoverable, or the number of sound full backups to keep", .values = "time in `h`, `d` or `w`; or 1 to 9999", .by_default = DEFAULT_AS_TEXT(RETENTION_DEFAULT_DAYS) "d, and 2 full backups at least")),
 	OPT("backup.max_age", NUMBER, .unit = "s", ABOUT(RELOAD, "an older last backup is the condition `backup_too_old`; 0: no limit", .by_default = "twice `interval`")),
+	OPT("backup.verify_interval", NUMBER, .unit = "s", ABOUT(RELOAD, "time between [verifications](backup.md#verification) by a restore; 0: only `pgregentctl backup verify`", .by_default = "0; `pgregent init` writes 7d")),
 	OPT("backup.timeout", NUMBER, .unit = "s", .min = 1, ABOUT(RELOAD, "limit for a backup, for the restore of its files, and for WAL replay", .by_default = "1d")),
 	OPT("backup.fetch_timeout", NUMBER, .unit = "s", .min = 1, .max = 3600, ABOUT(RELOAD, "a standby that needs longer for one WAL file does without the archive for a minute", .by_default = DEFAULT_AS_TEXT(BACKUP_DEFAULT_FETCH_TIMEOUT_S))),
 	OPT("backup.program", TEXT, ABOUT(RELOAD, "pgBackRest 2.45 or later", .values = "file", .by_default = "`pgbackrest` in `PATH`")),

@@ -99,6 +99,16 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.name }} reports {{ $labels.condition }}"
 
+      # The metric is 0 until the first verification, which may take hours.
+      - alert: PgregentBackupNotVerified
+        expr: |
+          max by (scope) (time() - pgregent_backup_verified_timestamp_seconds - pgregent_backup_verify_interval_seconds
+            and pgregent_backup_verify_interval_seconds > 0) > 0
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: no backup was restored within backup.verify_interval"
+
       # Longer than most maintenance.
       - alert: PgregentPaused
         expr: max by (scope) (patroni_is_paused) == 1

@@ -183,6 +183,22 @@ static void print_backups(const json_t *doc)
 		fputs(buf_str(&out), stdout);
 }
 
+/* A member of an earlier release reports nothing. */
+static void print_verification(const struct ctl *c, const json_t *record)
+{
+	if (backup_number(record, "succeeded_ms") != 0)
+		printf("A restore last succeeded at %s (backup %s, verified on %s).\n",
+			backup_time(backup_number(record, "succeeded_ms") / 1000 * 1000000).s,
+			member_str(record, "backup"), member_str(record, "member"));
+	else if (record != NULL)
+		printf("No backup has been verified by a restore yet: run `%s backup verify`.\n",
+			c->prog);
+	if (backup_number(record, "failed_ms") != 0)
+		printf("The last verification FAILED at %s on %s: see `%s status`.\n",
+			backup_time(backup_number(record, "failed_ms") / 1000 * 1000000).s,
+			member_str(record, "failed_on"), c->prog);
+}
+
 static void list(struct ctl *c, const json_t *member, const char *format)
 {
 	json_auto_t *doc = request(c, member, json_pack("{s:s}", "action", "list"), 0);
@@ -224,6 +240,8 @@ static void list(struct ctl *c, const json_t *member, const char *format)
 			json_path_str(doc, "missing"));
 	if (json_array_size(spans) == 0)
 		printf("Nothing can be recovered up to now: run `%s backup now`.\n", c->prog);
+	if (json_array_size(json_object_get(doc, "backups")) > 0)
+		print_verification(c, json_object_get(doc, "verification"));
 }
 
 /* A verification reads and writes a whole copy, which a replica can afford better. */

@@ -154,6 +154,30 @@ static void print_archive(const json_t *leader)
 	text_paragraph(COLOUR_NONE, "Archive:", INDENT, buf_str(&text));
 }
 
+/* Each member reads the same record from the repository, so any may stand in for the leader. */
+static void print_verification(const json_t *status, const json_t *leader)
+{
+	AUTO(buf) text = BUF_INIT(CELL_BYTES);
+	const json_t *members = json_object_get(status, "members");
+	const json_t *v = json_object_get(leader, "verification");
+	for (size_t i = 0; !json_is_object(v) && i < json_array_size(members); i++)
+		v = json_object_get(json_array_get(members, i), "verification");
+	if (!json_is_object(v))
+		return;
+	int64_t last_us = status_time_us(json_object_get(v, "last_success"));
+	if (last_us != 0) {
+		buf_adds(&text, "a restore last succeeded at ");
+		text_add_time(&text, last_us, false);
+		buf_addf(&text, " (backup %s on %s)", member_str(v, "backup"),
+			member_str(v, "member"));
+	} else {
+		buf_adds(&text, "no backup has been verified by a restore yet");
+	}
+	if (json_path_str(v, "running_on") != NULL)
+		buf_addf(&text, "; a verification runs on %s", member_str(v, "running_on"));
+	text_paragraph(COLOUR_NONE, "Verified:", INDENT, buf_str(&text));
+}
+
 /* The slots that retain the most WAL come first. */
 static void print_slots(const json_t *leader)
 {
@@ -231,6 +255,7 @@ static void print_status(const json_t *status)
 		printf("The list of members is the last one that was read from the DCS.\n");
 	print_lease(status, leader);
 	print_archive(leader);
+	print_verification(status, leader);
 	print_slots(leader);
 	print_poolers(status);
 }

@@ -11,6 +11,7 @@
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
 #include "worker/checks/checks.h"
+#include "worker/server/backup.h"
 
 #define LATENCY_SHARE 4 /* of retry_timeout */
 
@@ -108,6 +109,10 @@ void checks_of_agent(struct checks *ck)
 	check_watchdog(ck);
 	check_dcs_latency(ck);
 	check_replication_settings(ck);
+	if (backup_configured(ck->server) && ck->server->backup->set.verify_interval_s == 0)
+		checks_found(ck->doc, FINDING_BACKUPS_NOT_VERIFIED, self,
+			"backups are not verified by a restore, because backup.verify_interval is "
+			"0");
 	if (rest_is_open(ck->g->tree))
 		checks_found(ck->doc, FINDING_REST_OPEN, self,
 			"the REST API listens on %s without authentication",

@@ -97,8 +97,6 @@ void detect_backup(struct explain *ex)
 			condition_holds(cs, CONDITION_BACKUP_REPOSITORY_NOT_SHARED, .count = 0);
 		return;
 	}
-	if (b->verify.error[0] != '\0')
-		condition_holds(cs, CONDITION_BACKUP_VERIFY_FAILED, .reason = b->verify.error);
 	if (backup_configured(ex->server))
 		detect_settings(cs, b);
 	if (b->rival != NULL) {

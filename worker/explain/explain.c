@@ -40,6 +40,7 @@ void explain_update(struct explain *ex)
 	detect_pooler(ex);
 	detect_citus(ex);
 	detect_backup(ex);
+	detect_verification(ex);
 	detect_vitals(ex);
 	conditions_end(&ex->conditions, now_ms);
 	if (!ex->conditions.changed)

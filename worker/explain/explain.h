@@ -100,6 +100,7 @@ void pg_upgrade_changes(struct explain *ex, const struct cluster *c, bool first)
 bool detect_restore(struct explain *ex); /* the same */
 void restore_changes(struct explain *ex, const struct cluster *c, bool first);
 void detect_backup(struct explain *ex);
+void detect_verification(struct explain *ex);
 /* The state of a PostgreSQL from which the agent has no facts. */
 const char *state_without_facts(const struct explain *ex);
 /* The last decision without its rule, and what that rule advises. */

@@ -14,6 +14,7 @@
 #include "worker/server/progress.h"
 #include "worker/server/task_events.h"
 #include "worker/server/upkeep.h"
+#include "worker/server/verification.h"
 #include "worker/store/keeper.h"
 
 #define FRESH_MS      500 /* facts of this age are used without a query */
@@ -161,6 +162,7 @@ static void add_postgres(const struct explain *ex, json_t *out)
 	json_object_set_new(out, "standbys", standbys_of(ex->store->c, f));
 	json_object_set_new(out, "slots", slots_of(f));
 	json_object_set_new(out, "archive", archive_of(ex));
+	json_object_set_new(out, "verification", verification_report(srv));
 	json_object_set_new(out, "disk", disk_of(&srv->disk.space));
 }
 

@@ -23,7 +23,7 @@
 #include "common/model/history.h"
 #include "worker/ha/cluster_ops/pg_upgrade.h"
 #include "worker/ha/cluster_ops/restore.h"
-#include "worker/server/backup.h"
+#include "worker/server/verification.h"
 #include "worker/server/disk_watch.h"
 #include "worker/server/hang.h"
 #include "worker/server/installed.h"
@@ -433,6 +433,7 @@ void publish_member(struct publish *pb)
 		json_object_set_new(o, "restore",
 			restore_encode_part(pb->store->c->restore.id, restore_part_of(pb->view)));
 	backup_describe(pb->server, true, o);
+	verification_describe_in_key(pb->server, o);
 	hang_describe(pb->server, o);
 	describe_conditions(pb, CONDITIONS_MEMBER_KEY, o);
 	progress_describe_in_key(pb->server, o);

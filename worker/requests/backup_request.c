@@ -11,7 +11,7 @@
 #include "common/ext/json.h"
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/requests/parts.h"
-#include "worker/server/backup.h"
+#include "worker/server/verification.h"
 
 #define QUESTIONS_MAX 2 /* the supervisor runs few jobs, and a failover needs some */
 
@@ -127,7 +127,7 @@ void requests_backup(struct requests *rq, uint64_t id, const json_t *body)
 	else if (str_eq(action, "list"))
 		ask(rq, id, "list", NULL, NULL);
 	else if (str_eq(action, "verify"))
-		answer(rq, id, run_json(backup_verify(rq->server)));
+		answer(rq, id, run_json(verification_start(rq->server)));
 	else
 		answer(rq, id,
 			json_pack("{s:o,s:o}", "now", run_json(&b->backup), "verify",
@@ -180,9 +180,9 @@ static void show(struct requests *rq, uint64_t id)
 					m->timeline >= r->data_timeline));
 	}
 	answer(rq, id,
-		json_pack("{s:o?,s:o,s:O?,s:I}", "restore", r != NULL ? restore_encode(r) : NULL,
-			"members", parts, "prepared", restore_result_peek(rq->server), "position",
-			(json_int_t)(f->valid ? pg_sql_position(f) : 0)));
+		json_pack("{s:o?,s:o,s:O?,s:I}", "restore",
+			r != NULL ? restore_encode(r) : NULL, "members", parts, "prepared", restore_result_peek(rq->server),
+			"position", (json_int_t)(f->valid ? pg_sql_position(f) : 0)));
 }
 
 /* The restore that the body describes, with this member to lead. False: the request was refused. */
@@ -225,8 +225,10 @@ static void check(struct requests *rq, uint64_t id, const json_t *body)
 	json_auto_t *options =
 		json_pack("{s:b,s:b}", "flush", json_is_true(json_object_get(body, "flush")),
 			"position", json_is_true(json_object_get(body, "position")));
-	if (describe(rq, id, body, &r))
-		ask(rq, id, "check", &r, options);
+	if (!describe(rq, id, body, &r))
+		return;
+	verification_give_way(rq->server);
+	ask(rq, id, "check", &r, options);
 }
 
 static void start(struct requests *rq, uint64_t id, const json_t *body)

@@ -12,6 +12,7 @@
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/upkeep.h"
+#include "worker/server/verification.h"
 
 #define READ_EVERY_MS	 600000
 #define RETRY_FIRST_MS	 10000
@@ -20,9 +21,11 @@
 struct backup *backup_new(struct server *srv)
 {
 	struct backup *b = calloc(1, sizeof(*b));
-	if (b != NULL)
+	if (b != NULL) {
 		b->restore = restore_work_new(srv);
-	if (b == NULL || b->restore == NULL) {
+		b->verification = verification_new(srv);
+	}
+	if (b == NULL || b->restore == NULL || b->verification == NULL) {
 		free(b);
 		return NULL;
 	}
@@ -129,13 +132,13 @@ static void read_when_due(struct backup *b, bool primary)
 	b->seen.job = backup_job(srv, "maintain", NULL, NULL, on_read, b);
 }
 
-/* ---- backups and verifications ---- */
+/* ---- backups ---- */
 
 static void end_run(struct backup_run *run, json_t *result)
 {
 	struct backup *b = run->b;
 	struct server *srv = b->srv;
-	const char *what = run == &b->backup ? "backup" : "verification of the backup";
+	const char *what = "backup";
 	int64_t took_ms = clock_boot_ms() - run->began_ms;
 	run->job = 0;
 	run->result = result;
@@ -148,13 +151,10 @@ static void end_run(struct backup_run *run, json_t *result)
 			.reason = run->error);
 	log_line(ok ? LOG_INFO : LOG_WARNING, "%s ended after_ms=%lld result=%s%s%s", what,
 		(long long)took_ms, ok ? "ok" : "failed", ok ? "" : ": ", run->error);
-	if (run == &b->backup) {
-		b->retry_pause_ms =
-			ok ? 0 : doubled(b->retry_pause_ms, RETRY_FIRST_MS, RETRY_LONGEST_MS);
-		b->retry_ms = clock_boot_ms() + b->retry_pause_ms;
-		b->seen.known = false;
-		b->seen.next_ms = 0;
-	}
+	b->retry_pause_ms = ok ? 0 : doubled(b->retry_pause_ms, RETRY_FIRST_MS, RETRY_LONGEST_MS);
+	b->retry_ms = clock_boot_ms() + b->retry_pause_ms;
+	b->seen.known = false;
+	b->seen.next_ms = 0;
 	changed(srv);
 }
 
@@ -211,14 +211,12 @@ static void on_run(struct host *h, const struct host_reply *r, void *arg)
 	json_t *result = backup_response(b->srv, r->data, r->data_len, r->text);
 	(void)h;
 	if (r->cancelled)
-		json_object_set_new(result, "error",
-			json_string(
-				run == &b->backup ? cancel_reason(b->srv) : "it was cancelled"));
-	if (run != &b->backup || step_outcome_of(result) != STEP_OK || !begin_expiry(b, result))
+		json_object_set_new(result, "error", json_string(cancel_reason(b->srv)));
+	if (step_outcome_of(result) != STEP_OK || !begin_expiry(b, result))
 		end_run(run, result);
 }
 
-static void begin(struct backup_run *run, uint64_t job)
+void backup_run_begin(struct backup_run *run, uint64_t job)
 {
 	json_decref(run->result);
 	run->result = NULL;
@@ -243,23 +241,15 @@ const struct backup_run *backup_start(struct server *srv, const char *type)
 	json_auto_t *options = json_pack("{s:s*,s:I}", "type", type, "full_if_before",
 		(json_int_t)backup_full_if_before(&schedule, clock_wall_us() / 1000000));
 	log_info("backup begins");
-	begin(&b->backup, backup_job(srv, "backup", NULL, options, on_run, &b->backup));
+	backup_run_begin(&b->backup, backup_job(srv, "backup", NULL, options, on_run, &b->backup));
 	return &b->backup;
-}
-
-const struct backup_run *backup_verify(struct server *srv)
-{
-	struct backup_run *run = &srv->backup->verify;
-	if (run->job == 0)
-		begin(run, backup_job(srv, "verify", NULL, NULL, on_run, run));
-	return run;
 }
 
 static void adopt(struct backup_run *run, const char *name)
 {
 	struct host *h = &run->b->srv->host;
 	if (run->job == 0 && host_job_there(h, name))
-		begin(run, host_job_adopt(h, name, on_run, run));
+		backup_run_begin(run, host_job_adopt(h, name, on_run, run));
 }
 
 static void follow_schedule(struct backup *b)
@@ -286,7 +276,6 @@ void backup_follow(struct server *srv)
 		!(srv->host.pg.promote_sent && leads(srv) && !backup_is_primary(srv)))
 		backup_pause_fetch(srv, false);
 	adopt(&b->backup, b->script.on ? BACKUP_SCRIPT_JOB : "pgregent-backup backup");
-	adopt(&b->verify, "pgregent-backup verify");
 	if (b->backup.job != 0 && !leads(srv) && b->cancelled_job != b->backup.job) {
 		b->cancelled_job = b->backup.job;
 		host_job_cancel(&srv->host, b->backup.job);
@@ -308,7 +297,9 @@ void backup_describe(const struct server *srv, bool for_key, json_t *out)
 	if (!shown || !b->seen.as_primary || !leads(srv) || (for_key && b->seen.last_s == 0))
 		return;
 	json_t *doc = json_pack("{s:I}", "last", (json_int_t)b->seen.last_s);
-	if (!for_key)
+	if (!for_key) {
 		json_object_set_new(doc, "running", json_integer(b->backup.job != 0));
+		verification_describe_metrics(srv, doc);
+	}
 	json_object_set_new(out, "backup", doc);
 }

@@ -49,6 +49,7 @@ struct backup {
 	uint64_t cancelled_job;
 	json_t *taken; /* the result of the backup while its expiry runs; owned */
 	char expiry_error[BACKUP_TEXT_BYTES];
+	struct verification *verification; /* verification.h */
 	/* backup_script.c */
 	struct {
 		bool on;
@@ -90,6 +91,9 @@ int64_t backup_job_timeout_ms(const struct server *srv);
 /* A job beside the HA cycle. */
 uint64_t backup_job(struct server *srv, const char *step, const struct restore *restore,
 	const json_t *options, host_fn fn, void *arg);
+/* grace_ms: for the job to end after it is cancelled. */
+uint64_t backup_job_with_grace(struct server *srv, const char *step, const struct restore *restore,
+	const json_t *options, uint32_t grace_ms, host_fn fn, void *arg);
 /* As step_response, without secrets. */
 json_t *backup_response(
 	const struct server *srv, const char *output, size_t len, const char *errors);
@@ -98,9 +102,9 @@ json_t *backup_response(
 struct backup *backup_new(struct server *srv); /* NULL = no memory */
 bool backup_is_primary(const struct server *srv);
 void backup_follow(struct server *srv); /* after each iteration of the event loop */
-/* type NULL: as the schedule would choose. Both return the run, which may be an earlier one. */
+/* type NULL: as the schedule would choose. Returns the run, which may be an earlier one. */
 const struct backup_run *backup_start(struct server *srv, const char *type);
-const struct backup_run *backup_verify(struct server *srv);
+void backup_run_begin(struct backup_run *run, uint64_t job);
 void backup_describe(const struct server *srv, bool for_key, json_t *out);
 
 /* cluster_ops/restore.c */

@@ -285,8 +285,8 @@ int64_t backup_job_timeout_ms(const struct server *srv)
 	return (3 * srv->backup->set.timeout_s + 3600) * 1000;
 }
 
-uint64_t backup_job(struct server *srv, const char *step, const struct restore *restore,
-	const json_t *options, host_fn fn, void *arg)
+uint64_t backup_job_with_grace(struct server *srv, const char *step, const struct restore *restore,
+	const json_t *options, uint32_t grace_ms, host_fn fn, void *arg)
 {
 	struct host_cmd cmd = HOST_CMD_INIT;
 	char name[32];
@@ -295,9 +295,15 @@ uint64_t backup_job(struct server *srv, const char *step, const struct restore *
 	snprintf(name, sizeof(name), "pgregent-backup %s", step);
 	backup_command(srv, step, restore, options, &cmd);
 	uint64_t job = host_job(&srv->host, name, &cmd, "/", JOB_KEEP_STDOUT | JOB_DIES_WITH_US,
-		backup_job_timeout_ms(srv), GRACE_MS, fn, arg);
+		backup_job_timeout_ms(srv), grace_ms, fn, arg);
 	host_cmd_done(&cmd);
 	return job != 0 ? job : UINT64_MAX; /* fn is called in any case */
+}
+
+uint64_t backup_job(struct server *srv, const char *step, const struct restore *restore,
+	const json_t *options, host_fn fn, void *arg)
+{
+	return backup_job_with_grace(srv, step, restore, options, GRACE_MS, fn, arg);
 }
 
 json_t *backup_response(

@@ -117,6 +117,9 @@ void lineage_own(const struct repo *r, struct lineage *out); /* of the running p
 bool lineage_has(const struct lineage *l, int64_t timeline, uint64_t lsn);
 int64_t timelines_highest(const struct repo *r);		  /* ID that the archive knows of */
 void timelines_newest(const struct repo *r, struct lineage *out); /* that has archived WAL */
+/* On the primary. PostgreSQL archives a history file only once, so a repository that was added or
+ * emptied after a promotion lacks it, and none of its backups could be restored. */
+void timelines_archive_own(const struct repo *r);
 /* Puts the history files after `from` up to `to` into pg_wal of dir. */
 void timelines_fetch(const struct repo *r, const char *dir, int64_t from, int64_t to);
 /* True: the archive lacks a segment between this place and its last segment of the history. The
@@ -146,6 +149,9 @@ void stop_check_tablespaces(
 int64_t stop_archived_until(const struct repo *r, const struct lineage *l, struct segment last);
 
 /* inspect.c */
+/* To the private server, as the superuser. Check PQstatus. */
+PGconn *inspect_log_in(const struct job *j, int major, const char *database);
+PGconn *inspect_log_in_anywhere(const struct job *j, int major);
 void inspect_copy(const struct replay *p, struct buf *out_faults); /* in sentences */
 
 /* replay.c */
@@ -187,9 +193,6 @@ void step_lead(struct job *j);
 void step_join(struct job *j);
 void step_abandon(struct job *j);
 void step_finish(struct job *j);
-
-/* verify.c */
-void step_verify(struct job *j);
 
 /* new_data.c */
 void step_clone(struct job *j);

@@ -10,7 +10,7 @@
 #define DROP_LASTS_US (INT64_C(1800) * 1000000)
 
 /* Settings of a database or role must not load libraries, or hide the catalog. */
-static PGconn *log_in(const struct job *j, int major, const char *database)
+PGconn *inspect_log_in(const struct job *j, int major, const char *database)
 {
 	struct path options =
 		path_of("-c search_path=pg_catalog -c statement_timeout=0 -c "
@@ -92,7 +92,7 @@ static void find_faults(const struct replay *p, PGconn *conn, struct buf *out)
 	rows = sql_rows(conn, "SELECT datname FROM pg_database WHERE datallowconn AND "
 			      "datconnlimit <> -2 ORDER BY 1");
 	for (int i = 0; i < PQntuples(rows); i++) {
-		PGconn *other = log_in(p->repo->j, p->repo->major, PQgetvalue(rows, i, 0));
+		PGconn *other = inspect_log_in(p->repo->j, p->repo->major, PQgetvalue(rows, i, 0));
 		const char *error = PQerrorMessage(other), *fatal = strstr(error, "FATAL:");
 		if (PQstatus(other) != CONNECTION_OK)
 			buf_addf(out, "database \"%s\" does not open: %s ", PQgetvalue(rows, i, 0),
@@ -102,13 +102,18 @@ static void find_faults(const struct replay *p, PGconn *conn, struct buf *out)
 	PQclear(rows);
 }
 
+PGconn *inspect_log_in_anywhere(const struct job *j, int major)
+{
+	PGconn *conn = inspect_log_in(j, major, "postgres");
+	if (PQstatus(conn) == CONNECTION_OK)
+		return conn;
+	PQfinish(conn);
+	return inspect_log_in(j, major, "template1");
+}
+
 void inspect_copy(const struct replay *p, struct buf *out_faults)
 {
-	PGconn *conn = log_in(p->repo->j, p->repo->major, "postgres");
-	if (PQstatus(conn) != CONNECTION_OK) {
-		PQfinish(conn);
-		conn = log_in(p->repo->j, p->repo->major, "template1");
-	}
+	PGconn *conn = inspect_log_in_anywhere(p->repo->j, p->repo->major);
 	if (PQstatus(conn) == CONNECTION_OK) {
 		revive_databases(p, conn);
 		find_faults(p, conn, out_faults);

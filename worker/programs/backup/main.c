@@ -14,7 +14,7 @@
 
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/ext/json.h"
-#include "worker/programs/backup/backup.h"
+#include "worker/programs/backup/verify.h"
 
 #define LOCK_S 3600
 
@@ -28,7 +28,10 @@ static const struct step {
 	{ "backup", step_backup, "backup", false },
 	{ "expire", step_expire, "backup", false },
 	{ "list", step_list, NULL, false },
-	{ "verify", step_verify, "vfy", false },
+	{ "verify", step_verify, NULL, false },
+	{ "autoverify", step_autoverify, NULL, false },
+	{ "verify-state", step_verify_state, NULL, false },
+	{ "verify-clean", step_verify_clean, NULL, false },
 	{ "survey", step_survey, NULL, false },
 	{ "check", step_plan, NULL, false },
 	{ "prepare", step_restore, "rst", false },
@@ -44,7 +47,6 @@ static const struct step {
 
 static struct {
 	struct job job;
-	const struct step *step;
 	bool ending, prints_json;
 	char late[200];
 } self;
@@ -55,10 +57,8 @@ void step_respond(const char *outcome, const char *error)
 	bool again = self.ending;
 	self.ending = true;
 	process_kill_descendants();
-	if (!again && self.step != NULL && self.step->run == step_verify) {
-		copies_remove(path_of("%s/verify", j->work.s).s);
-		rmdir(j->work.s);
-	}
+	if (!again)
+		verify_conclude(j);
 	if (again || !self.prints_json) {
 		if (error[0] != '\0')
 			fprintf(stderr, "pgregent-backup: %s\n",
@@ -163,13 +163,17 @@ int main(int argc, char **argv)
 	if (unsetenv("PGREGENT_BACKUP") < 0 || setenv("LC_ALL", "C", 1) < 0)
 		fail("could not change the environment: %m");
 	umask(027);
+	if (step->run == step_verify || step->run == step_autoverify)
+		scratch_guard(&self.job, step->run == step_autoverify);
 	process_own_descendants();
+	/* These need the disk space, and pgBackRest's lock for restores. */
+	if (step->run == step_plan || step->run == step_restore || step->run == step_clone)
+		scratch_reclaim(&self.job);
 	if (step->lock != NULL) {
 		step_lock(&self.job, step->lock);
 		self.job.sockets =
 			path_of("%s/%s", request_text(&self.job, "runtime_dir"), step->lock);
 	}
-	self.step = step;
 	step->run(&self.job);
 	step_respond("ok", "");
 }

@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include "common/ext/json.h"
-#include "worker/programs/backup/backup.h"
+#include "worker/programs/backup/verify.h"
 
 #define FORMER_PRIMARY_S 3
 #define PUSH_MAX	 4096
@@ -106,6 +106,7 @@ static void survey_primary(struct job *j)
 	struct repo r;
 	check_settings(j);
 	need_stanza(j, &r);
+	timelines_archive_own(&r);
 	lineage_own(&r, &l);
 	struct backup last = plan_backup(&r, &l, NULL, false);
 	bool whole = last.json != NULL &&
@@ -148,6 +149,7 @@ void step_backup(struct job *j)
 	struct repo r;
 	check_settings(j);
 	need_stanza(j, &r);
+	timelines_archive_own(&r);
 	lineage_own(&r, &l);
 	struct backup full = plan_backup(&r, &l, NULL, true);
 	if (type[0] == '\0')
@@ -230,6 +232,7 @@ void step_list(struct job *j)
 			!lineage_read(&r, l.replaced, &l))
 			break;
 	}
+	respond_with(j, "verification", record_read(&r));
 	respond_with(j, "stanza", json_string(r.stanza));
 	respond_with(j, "backups", backups);
 	respond_with(j, "recoverable", spans);

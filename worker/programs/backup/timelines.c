@@ -121,6 +121,16 @@ void timelines_newest(const struct repo *r, struct lineage *out)
 		lineage_parse("", 1, out);
 }
 
+void timelines_archive_own(const struct repo *r)
+{
+	static struct lineage l; /* large */
+	int64_t timeline = request_number(r->j, "timeline");
+	struct path file = path_of("%s/pg_wal/%08X.history", r->j->data.s, (uint32_t)timeline);
+	if (files_exist(file.s) && !lineage_read(r, timeline, &l))
+		repo_run(r, ASK_S,
+			(const char *[]){ "archive-push", "--no-archive-async", file.s, NULL });
+}
+
 void timelines_fetch(const struct repo *r, const char *dir, int64_t from, int64_t to)
 {
 	json_auto_t *listed = list_history_files(r);

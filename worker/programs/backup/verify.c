@@ -1,43 +1,200 @@
-/* Proves the newest backup by restoring it into a scratch directory. Part of pgregent-backup. */
-#include "common/ext/json.h"
-#include "worker/programs/backup/backup.h"
+/* Proves the newest backup by restoring it into a scratch directory. The response has a "verdict"
+ * (common/model/verification.h), which each stage sets to what a failure in it would mean. Part of
+ * pgregent-backup. */
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/statvfs.h>
+#include <sys/syscall.h>
+#include <unistd.h>
 
-static void read_schemas(const struct job *j)
+#include "common/ext/json.h"
+#include "common/model/verification.h"
+#include "common/status/catalogue.h"
+#include "worker/programs/backup/verify.h"
+
+#define CATCH_UP_S 30
+/* The space below which the agent warns of a full WAL volume (docs/disk-space.md). */
+#define RESERVE_SHARE 10
+#define RESERVE_MAX   (INT64_C(2) << 30)
+
+static struct {
+	struct job *job;
+	struct repo repo;
+	struct restore plan;
+	bool automatic;
+	json_t *volumes;	  /* a directory on each volume that the copy fills */
+	void (*guard_room)(void); /* of plan.c */
+} run = { .plan.target = "latest" };
+
+static void failure_means(const char *verdict)
 {
-	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
-	const char *const argv[] = { "pg_dumpall", "--schema-only", "--no-password", "--no-sync",
-		"--file=/dev/null", "--host", j->sockets.s, "--port", PRIVATE_PORT, "--username",
-		request_text(j, "local.user"), NULL };
-	if (!process_run(j, postgres_dir(j).s, argv, &output))
-		fail("could not read the restored databases: %s", output_end(&output));
+	respond_with(run.job, "verdict", json_string(verdict));
+}
+
+/* ---- room ---- */
+
+static void need_reserve(const char *dir, int64_t more_bytes)
+{
+	AUTO(buf) text = BUF_INIT(200);
+	struct statvfs fs;
+	if (statvfs(dir, &fs) < 0)
+		fail("could not read the free space of %s: %m", dir);
+	int64_t reserve = (int64_t)(fs.f_blocks * fs.f_frsize) / RESERVE_SHARE;
+	int64_t free_bytes = (int64_t)(fs.f_bavail * fs.f_frsize);
+	reserve = reserve < RESERVE_MAX ? reserve : RESERVE_MAX;
+	if (free_bytes >= reserve + more_bytes)
+		return;
+	text_of_bytes(free_bytes, &text);
+	buf_adds(&text, " are free, and ");
+	text_of_bytes(reserve, &text);
+	fail("there is no room for a second copy of the data in %s: %s must stay free for "
+	     "PostgreSQL",
+		dir, buf_str(&text));
+}
+
+static void watch_room(void)
+{
+	const char *name;
+	json_t *dir;
+	failure_means(VERIFY_IMPOSSIBLE);
+	run.guard_room();
+	json_object_foreach(run.volumes, name, dir)
+	{
+		need_reserve(json_string_value(dir), 0);
+	}
+	failure_means(VERIFY_FAILED);
+}
+
+/* Unlike a restore, this never renames the data directory, which may therefore be a mount point.
+ * Nobody watches an automatic run, so it leaves more space to the server beside it. */
+static void need_room(struct job *j, const struct backup *b)
+{
+	struct path parent = j->work;
+	strrchr(parent.s, '/')[1] = '\0';
+	if (access(files_exist(j->work.s) ? j->work.s : parent.s, W_OK) < 0)
+		fail("could not create a scratch directory in %s: %m", j->work.s);
+	if (data_major(j->work.s) != 0)
+		fail("%s is a data directory: give it another name", j->work.s);
+	plan_check_room(&run.repo, b);
+	if (run.automatic) {
+		run.volumes = copies_links(j->data.s);
+		bool has_tablespaces = json_object_size(run.volumes) >
+				       (json_object_get(run.volumes, "pg_wal") != NULL);
+		need_reserve(parent.s, has_tablespaces ? 0 : b->bytes);
+		json_object_set_new(run.volumes, "data", json_string_nocheck(parent.s));
+	}
+	plan_guard_room(j);
+	run.guard_room = j->while_waiting;
+	j->while_waiting = watch_room;
+}
+
+/* ---- beside the member's own server ---- */
+
+/* If memory or disk time is short, the member's own server must get it. Both are only hints. */
+static void lower_priority(void)
+{
+	enum { WHO_PROCESS = 1, LOWEST_BEST_EFFORT = 2 << 13 | 7 };
+	AUTO_FD fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
+	if (fd >= 0)
+		dprintf(fd, "1000");
+	syscall(SYS_ioprio_set, WHO_PROCESS, 0, LOWEST_BEST_EFFORT);
+}
+
+/* The replay of CREATE TABLESPACE writes into the live location. plan_check_tablespaces() knows
+ * only those that this member has replayed, so the copy must not overtake the member. */
+static void stay_behind_member(const struct job *j, const struct backup *b)
+{
+	uint64_t lsn = 0;
+	time_limit(ASK_S, "a query on this member");
+	PGconn *conn = sql_connect(json_object_get(j->request, "local"), NULL);
+	for (unsigned s = 0; lsn < b->stop_lsn; s++) {
+		if (s > CATCH_UP_S)
+			fail("this member has not replayed the end of backup %s yet", b->label);
+		sleep(s > 0);
+		PGresult *rows =
+			sql_rows(conn, "SELECT CASE WHEN pg_is_in_recovery() THEN "
+				       "pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END");
+		if (!str_to_lsn(PQgetvalue(rows, 0, 0), &lsn))
+			fail("could not read the LSN of this member");
+		PQclear(rows);
+	}
+	PQfinish(conn);
+	time_limit(0, "");
+	lsn -= lsn % run.repo.segment_size;
+	if (lsn < run.plan.replay_to)
+		run.plan.replay_to = lsn > b->stop_lsn ? lsn : 0;
+}
+
+/* ---- the checks of the copy ---- */
+
+/* pg_dump would lock all tables of a database at once, which fails with many thousands of them.
+ * These queries lock only catalogs. */
+static const char catalogs_query[] =
+	"SELECT string_agg(format('SELECT sum(octet_length(t::text)) FROM %s t', oid::regclass), "
+	"' UNION ALL ') FROM pg_class WHERE relnamespace = 'pg_catalog'::regnamespace AND "
+	"relkind = 'r' AND relname NOT IN ('pg_largeobject', 'pg_statistic')";
+static const char missing_files_query[] =
+	"SELECT oid::regclass, pg_relation_filepath(oid) FROM pg_class WHERE relpersistence = 'p' "
+	"AND relkind IN ('r', 'i', 't', 'm', 'S') AND (pg_stat_file(pg_relation_filepath(oid), "
+	"true)).size IS NULL LIMIT 1";
+
+static PGconn *need_open(PGconn *conn)
+{
+	if (PQstatus(conn) != CONNECTION_OK)
+		fail("the restored database %s does not open: %s", PQdb(conn),
+			PQerrorMessage(conn));
+	return conn;
+}
+
+static void read_database(const char *name)
+{
+	PGconn *conn = need_open(inspect_log_in(run.job, run.repo.major, name));
+	PGresult *rows = sql_rows(conn, catalogs_query);
+	PQclear(sql_rows(conn, PQgetvalue(rows, 0, 0)));
+	PQclear(rows);
+	rows = sql_rows(conn, missing_files_query);
+	if (PQntuples(rows) > 0)
+		fail("the restored database %s lacks the file %s of %s", name,
+			PQgetvalue(rows, 0, 1), PQgetvalue(rows, 0, 0));
+	PQclear(rows);
+	PQfinish(conn);
+}
+
+static void read_databases(const struct job *j)
+{
+	PGconn *conn = need_open(inspect_log_in_anywhere(j, run.repo.major));
+	PGresult *names = sql_rows(
+		conn, "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2");
+	PQfinish(conn);
+	for (int i = 0; i < PQntuples(names); i++)
+		read_database(PQgetvalue(names, i, 0));
+	PQclear(names);
+}
+
+/* The copy needs no durability, and leaves nothing in /dev/shm if it is killed. */
+static void add_scratch_settings(const struct job *j)
+{
+	json_t *settings = json_object_get(j->request, "settings");
+	json_object_set_new(settings, "fsync", json_string("off"));
+	json_object_set_new(settings, "dynamic_shared_memory_type", json_string("mmap"));
 }
 
 /* pgBackRest checks each file against the backup's manifest, and PostgreSQL each WAL record. */
-void step_verify(struct job *j)
+static void restore_and_check(struct job *j)
 {
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
-	struct restore plan = { .target = "latest" };
-	struct path dir = path_of("%s/verify", j->work.s);
-	struct repo repo;
-	copies_remove(dir.s);
-	repo_need(j, &repo);
-	repo.damaged_too = true;
-	plan_make(&repo, &plan);
-	struct backup b = plan_find(&repo, plan.backup);
-	respond_with(j, "backup", json_string(plan.backup));
-	copies_check_place(j);
-	plan_check_tablespaces(&repo, plan.backup);
-	plan_check_room(&repo, &b);
-	plan_guard_room(j);
-	copies_restore(&repo, plan.backup, "verify");
-	struct path setting = restore_setting(&plan, false);
-	struct replay replay = { .repo = &repo,
+	struct path dir = scratch_dir(j), setting = restore_setting(&run.plan, false);
+	struct replay replay = { .repo = &run.repo,
 		.dir = dir.s,
-		.timeline = plan.timeline,
+		.timeline = run.plan.timeline,
 		.setting = setting.s,
 		.promote = true,
-		.while_open = read_schemas };
+		.while_open = read_databases };
+	copies_restore(&run.repo, run.plan.backup, SCRATCH_NAME);
+	add_scratch_settings(j);
 	replay_run(j, &replay);
+	j->while_waiting = NULL;
 	bool checksums = data_control(dir.s).checksum_version != 0;
 	time_limit(request_number(j, "timeout"), "pg_checksums");
 	if (checksums &&
@@ -45,8 +202,68 @@ void step_verify(struct job *j)
 			(const char *[]){ "pg_checksums", "--check", dir.s, NULL }, &output))
 		fail("the restored data has damaged pages: %.700s", buf_str(&output));
 	respond_with(j, "checksums", json_boolean(checksums));
+}
+
+/* ---- the steps ---- */
+
+void step_verify(struct job *j)
+{
+	struct restore *plan = &run.plan;
+	run.job = j;
+	scratch_remove(j);
+	failure_means(VERIFY_POSTPONED);
+	repo_need(j, &run.repo);
+	run.repo.damaged_too = true;
+	failure_means(VERIFY_FAILED);
+	plan_make(&run.repo, plan);
+	struct backup b = plan_find(&run.repo, plan->backup);
+	respond_with(j, "backup", json_string(plan->backup));
+	failure_means(VERIFY_POSTPONED);
+	if (run.automatic)
+		stay_behind_member(j, &b);
+	plan_check_tablespaces(&run.repo, plan->backup);
+	failure_means(VERIFY_IMPOSSIBLE);
+	need_room(j, &b);
+	failure_means(VERIFY_FAILED);
+	restore_and_check(j);
+	respond_with(j, "verdict", json_string(VERIFY_GOOD));
 	respond_with(j, "segment",
-		json_string(segment_name(&repo, plan.replay_to != 0 ? plan.timeline : b.timeline,
-			plan.replay_to != 0 ? plan.replay_to : b.stop_lsn)
-				    .s));
+		json_string(
+			segment_name(&run.repo, plan->replay_to != 0 ? plan->timeline : b.timeline,
+				plan->replay_to != 0 ? plan->replay_to : b.stop_lsn)
+				.s));
+}
+
+void step_autoverify(struct job *j)
+{
+	run.automatic = true;
+	lower_priority();
+	step_verify(j);
+}
+
+/* A failure says nothing about the backups if the primary has expired this one meanwhile, or if the
+ * repository has become unreachable. */
+static bool repository_still_has_backup(void)
+{
+	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
+	const char *label = run.plan.backup;
+	bool named = label[0] != '\0';
+	return repo_try(&run.repo, ASK_S,
+		       (const char *[]){ "info", named ? "--set" : NULL, label, NULL }, &output) &&
+	       strstr(buf_str(&output), " backup: ") != NULL;
+}
+
+void verify_conclude(struct job *j)
+{
+	if (run.job == NULL)
+		return;
+	j->while_waiting = NULL;
+	scratch_remove(j);
+	bool good = str_eq(json_path_str(j->response, "verdict"), VERIFY_GOOD);
+	if (!good && !str_eq(json_path_str(j->response, "verdict"), VERIFY_FAILED))
+		return;
+	if (!good && !repository_still_has_backup())
+		failure_means(VERIFY_POSTPONED);
+	else
+		record_write(&run.repo, good ? run.plan.backup : NULL);
 }

@@ -232,6 +232,8 @@ enum err_code backup_section_make(struct setup *s, struct err *err)
 		s->backup = json_deep_copy(original);
 		json_object_del(s->backup, "stanza");
 	}
+	if (json_object_get(s->backup, "verify_interval") == NULL)
+		json_object_set_new(s->backup, "verify_interval", json_string("7d"));
 	if (json_path_text(s->backup, "stanza") == NULL)
 		json_object_set_new(
 			s->backup, "stanza", new_stanza(s->node.scope, original != NULL));
