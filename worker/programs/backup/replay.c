@@ -18,12 +18,18 @@
 #include "worker/programs/backup/backup.h"
 
 #define ARGS_MAX      80
+#define ORIGINS_MAX   65535 /* the ID of a replication origin has 16 bits */
 #define LOOK_MS	      20
 #define TARGET_MISSED "recovery ended before configured"
 
 struct arguments {
 	const char *list[ARGS_MAX];
 	unsigned count;
+};
+
+/* What prepared transactions need of the server that recovers them. */
+struct capacity {
+	long prepared, connections, locks;
 };
 
 static struct path postgres_program(const struct job *j)
@@ -109,6 +115,45 @@ static void add_target(const struct replay *p, struct arguments *a)
 	add(a, "--recovery_target_inclusive=%s", inclusive ? "on" : "off");
 }
 
+static bool raise_to(long *value, long needed)
+{
+	bool raised = needed > *value;
+	*value = raised ? needed : *value;
+	return raised;
+}
+
+/* pg_control has the primary's settings as of the WAL that was replayed last. They may be above
+ * today's, and a new cluster does not know them at all. True: one was raised. */
+static bool capacity_raise(struct capacity *c, const char *dir)
+{
+	struct pg_control k = data_control(dir);
+	if (!k.valid || k.max_prepared_xacts == 0)
+		return false;
+	bool raised = raise_to(&c->prepared, k.max_prepared_xacts);
+	raised |= raise_to(&c->connections, k.max_connections);
+	return raise_to(&c->locks, k.max_locks_per_xact) || raised;
+}
+
+static long configured(const struct job *j, const char *name)
+{
+	return strtol(request_text(j, path_of("settings.%s", name).s), NULL, 10);
+}
+
+/* Nothing records how many replication origins the WAL uses, and room for all costs only a few MB.
+ */
+static void add_capacity(const struct replay *p, const struct capacity *c, struct arguments *a)
+{
+	add(a, "--%s=%d",
+		p->repo->major >= 18 ? "max_active_replication_origins" : "max_replication_slots",
+		ORIGINS_MAX);
+	if (c->prepared > 0)
+		add(a, "--max_prepared_transactions=%ld", c->prepared);
+	if (c->connections > 0)
+		add(a, "--max_connections=%ld", c->connections);
+	if (c->locks > 0)
+		add(a, "--max_locks_per_transaction=%ld", c->locks);
+}
+
 /* The command line takes precedence over postgresql.auto.conf, which is read in any case. */
 static void add_settings(const struct job *j, const struct replay *p, struct arguments *a)
 {
@@ -140,20 +185,18 @@ static void add_settings(const struct job *j, const struct replay *p, struct arg
 	{
 		add(a, "--%s=%s", name, json_string_value(value));
 	}
-	int prepared = data_control(p->dir).max_prepared_xacts;
-	if (prepared > strtol(request_text(j, "settings.max_prepared_transactions"), NULL, 10))
-		add(a, "--max_prepared_transactions=%d", prepared);
 	add_restore_command(p, a);
 	add_target(p, a);
 }
 
-static pid_t start(const struct job *j, const struct replay *p, int log)
+static pid_t start(const struct job *j, const struct replay *p, const struct capacity *c, int log)
 {
 	struct arguments a = { .count = 0 };
 	add(&a, "%s", postgres_program(j).s);
 	add(&a, "-D");
 	add(&a, "%s", p->dir);
 	add_settings(j, p, &a);
+	add_capacity(p, c, &a);
 	pid_t child = fork();
 	if (child < 0)
 		fail_for_now("could not fork: %m");
@@ -217,10 +260,9 @@ static void prepare_files(const struct job *j, const char *dir)
 	files_write(path_of("%s/recovery.signal", dir).s, "");
 }
 
-void replay_run(const struct job *j, struct replay *p)
+static bool recover(
+	const struct job *j, struct replay *p, const struct capacity *c, const char *file)
 {
-	struct path path = path_of("%s/postgres.log", j->sockets.s);
-	const char *file = path.s;
 	char line[80];
 	int status = 0;
 	prepare_files(j, p->dir);
@@ -228,7 +270,7 @@ void replay_run(const struct job *j, struct replay *p)
 	if (log < 0)
 		fail("could not create %s: %m", file);
 	time_limit(request_number(j, "timeout"), "WAL replay");
-	pid_t server = start(j, p, log), ended;
+	pid_t server = start(j, p, c, log), ended;
 	while ((ended = waitpid(server, &status, WNOHANG)) == 0 && !is_open(p->dir)) {
 		if (j->while_waiting != NULL)
 			j->while_waiting();
@@ -243,9 +285,24 @@ void replay_run(const struct job *j, struct replay *p)
 		explain(file);
 	time_limit(0, "");
 	bool stopped = log_has(file, "recovery stopping ", line, sizeof(line));
-	if (!WIFEXITED(status) || WEXITSTATUS(status) != 0 || opened != p->promote ||
-		stopped != (has_stop(p) || p->setting != NULL) ||
-		data_control(p->dir).state !=
-			(p->promote ? PG_DB_SHUTDOWNED : PG_DB_SHUTDOWNED_IN_RECOVERY))
-		explain(file);
+	return WIFEXITED(status) && WEXITSTATUS(status) == 0 && opened == p->promote &&
+	       stopped == (has_stop(p) || p->setting != NULL) &&
+	       data_control(p->dir).state ==
+		       (p->promote ? PG_DB_SHUTDOWNED : PG_DB_SHUTDOWNED_IN_RECOVERY);
+}
+
+/* A recovery that has failed after the WAL raised a setting goes on with the higher value. Without
+ * recovery.signal it had already ended, and would not stop at the target again. */
+void replay_run(const struct job *j, struct replay *p)
+{
+	struct path file = path_of("%s/postgres.log", j->sockets.s);
+	struct capacity c = { .prepared = configured(j, "max_prepared_transactions"),
+		.connections = configured(j, "max_connections"),
+		.locks = configured(j, "max_locks_per_transaction") };
+	capacity_raise(&c, p->dir);
+	while (!recover(j, p, &c, file.s)) {
+		if (!files_exist(path_of("%s/recovery.signal", p->dir).s) ||
+			!capacity_raise(&c, p->dir))
+			explain(file.s);
+	}
 }
