@@ -15,3 +15,5 @@ struct shown {
 };
 struct shown backup_time(int64_t wall_us); /* in the local zone, with its offset */
 struct shown backup_bytes(int64_t bytes);
+/* consumers.c: before the question of a restore. */
+void backup_print_consumers(struct ctl *c, const json_t *members, bool undo);

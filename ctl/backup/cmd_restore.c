@@ -420,6 +420,7 @@ static void restore(struct run *r)
 	if (r->r.phase == RESTORE_PREPARING) {
 		print_loss(r);
 		printf(UNLOGGED_NOTE);
+		backup_print_consumers(r->c, members(r), false);
 		if (r->r.data_id != 0)
 			printf("--undo will then go back to the present data. The data from before "
 			       "the restore of %s is reached with --to latest --timeline %lld.\n",
@@ -462,6 +463,7 @@ static bool agrees_to_undo(const struct run *r, const char *member)
 	printf("%s will lead with the data that it had before the restore of %s.\n"
 	       "EVERY TRANSACTION committed since that restore WILL BE LOST.\n" UNLOGGED_NOTE,
 		member, backup_time(r->r.data_id / 1000 * 1000000).s);
+	backup_print_consumers(r->c, members(r), true);
 	return agrees(r, "Disconnect all clients, and go back to that data?");
 }
 

@@ -1,6 +1,7 @@
 /* Conditions of disk space and replication slots. Worker process. */
 #include "worker/explain/explain.h"
 #include "worker/ha/slot_budget.h"
+#include "worker/server/slot_records.h"
 
 #define DATA_FREE_MIN_BYTES	(256 * SPACE_MB)
 #define INACTIVE_SLOT_MAX_BYTES (256 * SPACE_MB)
@@ -41,6 +42,19 @@ static void detect_slots(struct explain *ex)
 	}
 }
 
+static void detect_lost_slots(struct explain *ex)
+{
+	const struct settings *set = &ex->g->set;
+	for (unsigned i = 0; slot_records_current(ex->server) && i < set->permanent_count; i++) {
+		const struct permanent_slot *p = &set->permanent[i];
+		const struct slot_record *lost = slot_records_lost_peek(ex->server, p->name);
+		if (lost != NULL)
+			condition_holds(&ex->conditions, CONDITION_SLOT_LOST, .slot = p->name,
+				.setting = p->plugin,
+				.reason = slot_loss_cause(lost, ex->store->c));
+	}
+}
+
 static void detect_slot_copies(struct explain *ex)
 {
 	const struct member *me = cluster_member_peek(ex->store->c, ex->g->welcome.name);
@@ -58,5 +72,6 @@ void detect_resources(struct explain *ex)
 {
 	detect_space(ex);
 	detect_slots(ex);
+	detect_lost_slots(ex);
 	detect_slot_copies(ex);
 }

@@ -180,8 +180,9 @@ static void show(struct requests *rq, uint64_t id)
 					m->timeline >= r->data_timeline));
 	}
 	answer(rq, id,
-		json_pack("{s:o?,s:o,s:O?,s:I}", "restore",
-			r != NULL ? restore_encode(r) : NULL, "members", parts, "prepared", restore_result_peek(rq->server),
+		json_pack("{s:o?,s:o,s:o,s:O?,s:I}", "restore",
+			r != NULL ? restore_encode(r) : NULL, "members", parts, "consumers",
+			requests_consumers(rq), "prepared", restore_result_peek(rq->server),
 			"position", (json_int_t)(f->valid ? pg_sql_position(f) : 0)));
 }
 

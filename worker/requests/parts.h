@@ -20,6 +20,9 @@ void requests_change_config(
 	struct requests *rq, uint64_t id, const struct msg_api_req *q, const json_t *body);
 /* pg_upgrade_request.c */
 void requests_pg_upgrade(struct requests *rq, uint64_t id, const json_t *body);
+/* consumers.c: the slots and the WAL senders of this member that serve no member. */
+json_t *requests_consumers(const struct requests *rq);
+
 /* backup_request.c */
 void requests_backup(struct requests *rq, uint64_t id, const json_t *body);
 void requests_restore(struct requests *rq, uint64_t id, const json_t *body);

@@ -10,6 +10,7 @@
 #include "common/dcs/decode.h"
 #include "common/ext/json.h"
 #include "common/model/history.h"
+#include "worker/server/slot_records.h"
 #include "worker/server/slots.h"
 #include "worker/server/task_timeline.h"
 
@@ -62,6 +63,7 @@ char *keys_new_status(struct server *srv, uint64_t release_lsn, const struct pg_
 	if (json_object_size(slots) > 0)
 		json_object_set(o, "slots", slots);
 	json_decref(slots);
+	slot_records_put(srv, o);
 	json_t *retain = slots_retain(srv);
 	if (retain == NULL)
 		retain = stored(srv, "retain_slots");
@@ -81,6 +83,15 @@ char *keys_new_status(struct server *srv, uint64_t release_lsn, const struct pg_
 		return text;
 	free(text);
 	return NULL;
+}
+
+char *keys_status_of_new_data(struct server *srv, int64_t timeline)
+{
+	json_auto_t *o = json_object();
+	if (timeline != 0)
+		json_object_set_new(o, "timeline", json_integer(timeline));
+	slot_records_put(srv, o);
+	return json_compact(o);
 }
 
 bool keys_status(struct server *srv, uint64_t release_lsn, const struct pg_control *control)

@@ -10,3 +10,6 @@ bool keys_status(struct server *srv, uint64_t release_lsn, const struct pg_contr
 char *keys_new_status(struct server *srv, uint64_t release_lsn, const struct pg_control *control);
 void keys_failsafe(struct server *srv, bool equal_too);
 void keys_history(struct server *srv);
+/* /status after a restore or a major upgrade: without the LSNs of the old data, but with the
+ * logical slots that it had. timeline 0 = none. The caller frees it; NULL = no memory. */
+char *keys_status_of_new_data(struct server *srv, int64_t timeline);

@@ -10,6 +10,7 @@
 #include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/progress.h"
 #include "worker/server/slot_retention.h"
+#include "worker/server/slot_records.h"
 #include "worker/server/slot_report.h"
 #include "worker/server/repair.h"
 #include "worker/server/slots.h"
@@ -36,12 +37,13 @@ enum err_code server_init(struct server *srv, struct err *err)
 	srv->repair = repair_new(srv);
 	srv->slots = slots_new(srv);
 	srv->logical = slots_logical_new(srv);
+	srv->slot_records = slot_records_new();
 	srv->slot_reporter = slot_reporter_new(srv);
 	srv->standby_slots = standby_slots_new();
 	srv->progress = progress_new(srv);
 	srv->pg_upgrade = pgu_new(srv);
 	srv->backup = backup_new(srv);
-	if (srv->pg_upgrade == NULL || srv->backup == NULL)
+	if (srv->pg_upgrade == NULL || srv->backup == NULL || srv->slot_records == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");
 	if (srv->slot_reporter == NULL || srv->standby_slots == NULL || srv->progress == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");

@@ -160,6 +160,7 @@ struct server {
 	bool slots_again; /* the list has changed: look again */
 	struct slots_work *slots;
 	struct slots_logical *logical;
+	struct slot_records *slot_records;   /* slot_records.c */
 	struct slot_reporter *slot_reporter; /* slot_report.c */
 	struct standby_slots *standby_slots; /* standby_slots_apply.c */
 };

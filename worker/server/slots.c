@@ -6,6 +6,7 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "worker/server/slot_records.h"
 #include "worker/server/slot_retention.h"
 #include "worker/server/slots.h"
 #include "worker/server/slots_failover.h"
@@ -183,6 +184,28 @@ static const struct pg_slot *existing(const struct server *srv, const char *name
 	return NULL;
 }
 
+/* Its consumer may have reconnected already. True = a statement was sent. */
+static bool drop_diverged(struct server *srv)
+{
+	const struct pg_sql *f = &srv->probe.facts;
+	for (unsigned i = 0; i < f->slot_count; i++) {
+		const char *args[] = { f->slots[i].name };
+		if (!slot_records_diverged(srv, args[0]))
+			continue;
+		log_warning("dropping logical replication slot %s: its consumer has received WAL "
+			    "that this primary does not have, and would skip new commits",
+			args[0]);
+		run(srv,
+			"SELECT CASE WHEN active THEN "
+			"pg_catalog.pg_terminate_backend(active_pid)::text"
+			" ELSE pg_catalog.pg_drop_replication_slot($1)::text END"
+			" FROM pg_catalog.pg_replication_slots WHERE slot_name = $1",
+			args, 1);
+		return true;
+	}
+	return false;
+}
+
 /* What has to go; true = a statement was sent. */
 static bool drop_one(struct server *srv)
 {
@@ -288,7 +311,8 @@ void slots_sync(struct server *srv)
 	tell_collision(srv);
 	slot_retention_check(srv);
 	slots_failover_sync(srv->slots->failover, in.leader);
-	if (drop_one(srv))
+	slot_records_update(srv);
+	if (drop_diverged(srv) || drop_one(srv))
 		return;
 	slots_logical_sync(srv, &in, &srv->slots->plan);
 	for (unsigned i = 0; i < srv->slots->plan.count; i++) {

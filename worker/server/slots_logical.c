@@ -10,6 +10,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "worker/postgres/operations/slot_copy.h"
+#include "worker/server/slot_records.h"
 #include "worker/server/slots.h"
 #include "worker/server/task.h"
 
@@ -182,29 +183,16 @@ static void on_created(
 	turn_want(srv->g, "slot created"); /* standbys wait for its position in /status */
 }
 
-/* /status has a position for the slot, so a consumer may have used it on the last primary. */
-static void warn_of_gap(const struct server *srv, const struct slot_wanted *want)
-{
-	char from[20], to[20];
-	str_from_lsn(want->lsn, from);
-	str_from_lsn(pg_sql_position(&srv->probe.facts), to);
-	log_warning("logical replication slot %s does not exist on this primary, and is created "
-		    "again: its consumer gets no error, but misses the changes from %s to about "
-		    "%s. Give "
-		    "the consumer a new snapshot",
-		want->name, from, to);
-}
-
+/* A slot that the cluster has lost stays missing, so that its consumer fails. */
 static void create_one(struct server *srv, const struct slots_plan *plan)
 {
 	struct err err = ERR_INIT;
 	for (unsigned i = 0; i < plan->count && !pgc_busy(&srv->logical->create); i++) {
 		const struct slot_wanted *want = &plan->slot[i];
-		if (!want->logical || existing(srv, want->name) != NULL)
+		if (!want->logical || existing(srv, want->name) != NULL ||
+			slot_records_lost_peek(srv, want->name) != NULL)
 			continue;
 		const char *args[] = { want->name, want->plugin };
-		if (want->lsn != 0 && srv->logical->create_error[0] == '\0')
-			warn_of_gap(srv, want);
 		log_line(srv->logical->create_error[0] == '\0' ? LOG_INFO : LOG_DEBUG,
 			"creating logical replication slot %s in %s", want->name, want->database);
 		if (!to_database(srv, &srv->logical->create, want->database) ||
@@ -478,7 +466,8 @@ void slots_logical_sync(
 	if (!srv->probe.facts.in_recovery) {
 		invalid_report(srv, plan);
 		srv->logical->queue_count = srv->logical->copy_count = 0;
-		create_one(srv, plan);
+		if (slot_records_current(srv))
+			create_one(srv, plan);
 		return;
 	}
 	check_readiness(srv, in);

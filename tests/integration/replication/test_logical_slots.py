@@ -60,15 +60,3 @@ def test_another_database_and_a_definition_that_changes(two):
     def moved(m):
         return m.try_sql("SELECT slot_name, database FROM pg_replication_slots WHERE slot_type = 'logical'")
     wait_until(lambda: moved(n0) == moved(n1) == [("two", "postgres")], 40, "made anew in the other database, on both")
-
-
-def test_a_slot_that_the_new_leader_lacks_is_created_with_a_warning(two):
-    two.start()
-    n0, n1 = two.members
-    wait_until(lambda: "one" in slots(n1) and "one" in two.store.json("status").get("slots", {}), 30, "the slot is copied")
-    two.wait_followed(n0)
-    n0.kill_all()
-    wait_until(lambda: n1.try_sql("SELECT pg_drop_replication_slot('one')"), 20, "the copy is dropped")
-    wait_until(lambda: n1.is_primary() and "one" in slots(n1), 60, "n1 leads, and has the slot")
-    assert "its consumer gets no error, but misses the changes from" in log_of(n1)
-    assert "misses the changes" not in log_of(n0)

@@ -31,15 +31,20 @@ static void keys_are_annotations(void **state)
 		{ "initialize", "", "{'initialize': ''}" },
 		{ "status", "{\"optime\":7,\"slots\":{\"a\":5},\"retain_slots\":[\"b\"]}",
 			"{'optime': '7', 'slots': '{\"a\":5}', 'retain_slots': '[\"b\"]', "
-			"'timeline': null, 'optime_timeline': null, 'failsafe_ttl': null}" },
+			"'timeline': null, 'optime_timeline': null, 'failsafe_ttl': null, "
+			"'logical_slots': null}" },
 		{ "status",
 			"{\"optime\":7,\"timeline\":4,\"optime_timeline\":\"3:7\",\"failsafe_ttl\":"
 			"30}",
 			"{'optime': '7', 'slots': null, 'retain_slots': null, 'timeline': '4', "
-			"'optime_timeline': '3:7', 'failsafe_ttl': '30'}" },
+			"'optime_timeline': '3:7', 'failsafe_ttl': '30', 'logical_slots': null}" },
+		{ "status", "{\"logical_slots\":{\"a\":{\"lsn\":5}}}",
+			"{'optime': null, 'slots': null, 'retain_slots': null, 'timeline': null, "
+			"'optime_timeline': null, 'failsafe_ttl': null, "
+			"'logical_slots': '{\"a\":{\"lsn\":5}}'}" },
 		{ "status", "{\"optime\":7}",
 			"{'optime': '7', 'slots': null, 'retain_slots': null, 'timeline': null, "
-			"'optime_timeline': null, 'failsafe_ttl': null}" },
+			"'optime_timeline': null, 'failsafe_ttl': null, 'logical_slots': null}" },
 		{ "sync", "{\"leader\":\"a\",\"quorum\":1,\"sync_standby\":\"b,c\"}",
 			"{'leader': 'a', 'quorum': '1', 'sync_standby': 'b,c'}" },
 		{ "failover", "{}",

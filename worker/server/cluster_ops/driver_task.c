@@ -6,6 +6,7 @@
 #include "common/dcs/decode.h"
 #include "common/ext/json.h"
 #include "worker/server/cluster_ops/driver.h"
+#include "worker/server/keys.h"
 
 struct op_task *op_task_prepare(struct op_driver *d, unsigned step)
 {
@@ -65,9 +66,7 @@ static void write_key(struct op_task *t)
 {
 	struct server *srv = t->d->srv;
 	AUTO_FREE char *sync = encode_sync(srv->g->welcome.name, 0, NULL, 0);
-	char status[48] = "{}";
-	if (t->timeline != 0)
-		snprintf(status, sizeof(status), "{\"timeline\":%lld}", (long long)t->timeline);
+	AUTO_FREE char *status = keys_status_of_new_data(srv, t->timeline);
 	const struct dcs_op ops[OP_KEY_END] = {
 		[OP_KEY_SYNC] = { .kind = DCS_SET_SYNC, .value = sync },
 		[OP_KEY_HISTORY] = { .kind = DCS_SET_HISTORY, .value = "[]" },

@@ -1,0 +1,164 @@
+"""The consumer of a permanent logical slot gets an error, never a gap, whatever has happened to the cluster."""
+import contextlib
+import os
+
+import psycopg2
+import pytest
+
+from backup_rig import BOUND, Backups
+from cluster import Cluster
+from incidents import FastMember, Operator, frozen, pid_of, settings, stop
+from logical_slots import PLUGIN, consume, in_sync, slots
+from pg_upgrade_rig import Upgrade
+from util import give_to_pg_user, wait_until
+
+LOGICAL = settings({"wal_level": "logical", "track_commit_timestamp": "on"})
+
+
+def defined(*names, plugin=PLUGIN):
+    return {name: {"type": "logical", "database": "postgres", "plugin": plugin} for name in names}
+
+
+def recorded(c, name):
+    return (c.store.json("status") or {}).get("logical_slots", {}).get(name, {})
+
+
+def is_lost(c, leader, name, cause):
+    """Returns the finding."""
+    finding = Operator(c, None).finds("slot_lost", leader, "slot %s was lost %s" % (name, cause), "new snapshot")
+    with pytest.raises(psycopg2.errors.UndefinedObject):
+        consume(leader, name)
+    return finding
+
+
+def create_as_advised(finding, leader, name):
+    leader.sql(finding.advised("SELECT pg_create_logical_replication_slot('%s', '%s')" % (name, PLUGIN)))
+
+
+def copied(c, primary, standby, name):
+    """A copy that is older than the standby's base backup becomes usable when its consumer has moved on."""
+    def ready():
+        if name in slots(primary):
+            primary.sql("CHECKPOINT")
+            consume(primary, name)
+        return c.store.json("members/" + standby.name).get("slot_copies", {}).get(name) == "ready"
+    wait_until(ready, BOUND, "%s has a copy of %s" % (standby.name, name), 0.5)
+    in_sync(primary, standby, name)
+
+
+def test_a_failover_keeps_only_the_slots_that_have_no_gap(work):
+    c = Cluster(work, 2, member=FastMember, ttl=10, retry_timeout=3, postgresql=LOGICAL, slots=defined("whole", "ahead", "absent"))
+    n0, n1 = c.members
+    try:
+        c.start()
+        for name in ("whole", "ahead", "absent"):
+            copied(c, n0, n1, name)
+        n0.sql("CREATE TABLE t(v text); INSERT INTO t VALUES ('kept')")
+        c.wait_followed(n0, BOUND)
+        wait_until(lambda: n1.try_sql("SELECT v FROM t"), BOUND, "n1 has the row")
+        with frozen(pid_of(n0, "walsender")):
+            n0.sql("INSERT INTO t VALUES ('taken back')")
+            assert len(consume(n0, "ahead")) == 2
+            lsn = int(n0.sql("SELECT confirmed_flush_lsn - '0/0' FROM pg_replication_slots WHERE slot_name = 'ahead'")[0][0])
+            wait_until(lambda: recorded(c, "ahead").get("lsn") == lsn, BOUND, "the leader records the consumer's position")
+            n0.kill_all()
+        wait_until(lambda: n1.try_sql("SELECT pg_drop_replication_slot('absent')"), BOUND, "the copy is dropped")
+        wait_until(n1.is_primary, BOUND, "n1 leads")
+        is_lost(c, n1, "ahead", "in a change of leader")
+        is_lost(c, n1, "absent", "in a change of leader")
+        assert ["'kept'" in row for row in consume(n1, "whole")] == [True]
+
+        stop(n1)
+        n1.start()
+        create_as_advised(is_lost(c, n1, "ahead", "in a change of leader"), n1, "ahead")
+        is_lost(c, n1, "absent", "in a change of leader")
+        op = Operator(c, None)
+        op.edit("-s", "slots.absent=null")
+        op.gone("slot_lost")
+        n1.sql("INSERT INTO t VALUES ('new')")
+        assert len(consume(n1, "ahead")) == 1
+        op.edit("-s", "slots.absent={type: logical, database: postgres, plugin: %s}" % PLUGIN)
+        wait_until(lambda: "absent" in slots(n1), BOUND, "a slot that is defined again is created")
+    finally:
+        c.stop()
+
+
+def directory(work, name):
+    os.mkdir(os.path.join(work, name))
+    give_to_pg_user(os.path.join(work, name))
+    return os.path.join(work, name)
+
+
+def test_a_subscriber_fails_after_a_restore_and_after_its_undo(work):
+    with contextlib.ExitStack() as stack:
+        b = Backups(work, n=1, postgresql=LOGICAL, slots={**defined("orders", plugin="pgoutput"), **defined("idle"), "site2": {"type": "physical"}})
+        other = Cluster(directory(work, "subscriber"), 1, postgresql=settings({"wal_retrieve_retry_interval": "500ms"}))
+        stack.callback(b.c.stop)
+        stack.callback(other.stop)
+        n0, = b.start().c.members
+        other.start()
+        sub = other.leader()
+        n0.sql("CREATE PUBLICATION orders FOR TABLE probe")
+        n0.sql("SELECT pg_drop_replication_slot('orders') FROM pg_replication_slots WHERE slot_name = 'orders'")
+        wait_until(lambda: slots(n0).get("orders"), BOUND, "the agent creates a slot again that a user has dropped")
+        subscribe = "CREATE SUBSCRIPTION orders CONNECTION 'host=127.0.0.1 port=%d user=postgres' PUBLICATION orders" % n0.pg
+        sub.sql("CREATE TABLE probe(v bigint, who text)")
+        sub.sql(subscribe + " WITH (create_slot = false)")
+
+        def receives(*values):
+            wait_until(lambda: sub.sql("SELECT v FROM probe ORDER BY v") == [(v,) for v in values], BOUND, "the subscriber has %s" % (values,))
+
+        def fails(cause):
+            is_lost(b.c, n0, "orders", cause)
+            seen = sub.proc.text().count('replication slot "orders" does not exist')
+            wait_until(lambda: sub.proc.text().count('replication slot "orders" does not exist') > seen, BOUND, "the subscriber logs an error")
+
+        b.back_up()
+        target = b.insert(1)
+        for _ in range(20):
+            n0.sql("SELECT pg_logical_emit_message(true, 'filler', ''), pg_switch_wal()")
+        b.insert(2)
+        receives(1, 2)
+        before_question = b.ctl("restore", "--to", target, text="y\n").split("Disconnect all clients")[0]
+        assert 'logical slot orders, used by "orders" at 127.0.0.1' in before_question
+        assert "logical slot idle" in before_question and "physical slot site2" in before_question and "slot n0" not in before_question
+        b.insert(3)
+        fails("in a restore")
+        n0.sql("SELECT pg_create_logical_replication_slot('orders', 'pgoutput')")
+        fails("on this primary")
+        for statement in ("ALTER SUBSCRIPTION orders DISABLE", "ALTER SUBSCRIPTION orders SET (slot_name = NONE)",
+                          "DROP SUBSCRIPTION orders", "TRUNCATE probe", subscribe):
+            sub.sql(statement)
+        b.insert(4)
+        receives(1, 3, 4)
+        wait_until(lambda: "missing_on" not in recorded(b.c, "orders"), BOUND, "the leader records the new slot")
+
+        assert "logical slot orders" in b.ctl("restore", "--undo", "--force")
+        fails("in a restore")
+        assert len(consume(n0, "idle")) == 2, "a slot that never saw the restored data continues"
+
+        stack.close()
+        copy = Backups(directory(work, "copy"), n=1, postgresql=LOGICAL, slots=defined("idle"),
+                       section={"repository": work + "/repo", "stanza": "copy", "bootstrap_from": {"stanza": "it"}})
+        stack.callback(copy.c.stop)
+        is_lost(copy.c, copy.start().c.leader(), "idle", "with the cluster whose backup")
+
+
+def test_a_major_upgrade_and_the_way_back(work):
+    u = Upgrade(work, n=2, postgresql=LOGICAL, slots=defined("renewed", "idle"))
+    try:
+        n0, n1 = u.start().c.members
+        for name in ("renewed", "idle"):
+            copied(u.c, n0, n1, name)
+        n0.sql("INSERT INTO probe VALUES (1)")
+        u.command("--keep", "n1", "--force")
+        is_lost(u.c, n0, "idle", "in a change of the major version")
+        create_as_advised(is_lost(u.c, n0, "renewed", "in a change of the major version"), n0, "renewed")
+        n0.sql("INSERT INTO probe VALUES (2)")
+        assert len(consume(n0, "renewed")) == 1
+        wait_until(lambda: "missing_on" not in recorded(u.c, "renewed"), BOUND, "the leader records the new slot")
+        u.ctl("pg-upgrade", "--back", "--force")
+        is_lost(u.c, n1, "renewed", "in a change of the major version")
+        assert len(consume(n1, "idle")) == 1, "a slot that never saw the new version continues"
+    finally:
+        u.c.stop()

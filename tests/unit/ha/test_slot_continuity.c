@@ -1,0 +1,50 @@
+/* worker/ha/slot_continuity: which logical slots may go on. The primary is of system "old", and on
+ * timeline 4, which left timeline 1 at LSN 100 and timeline 3 at LSN 200. */
+#include "tests/unit/lib/ha_fixture.h"
+#include "worker/ha/slot_continuity.h"
+
+static void test_fate(void **state)
+{
+	static const struct history_row history[] = { { .timeline = 1, .lsn = 100 },
+		{ .timeline = 3, .lsn = 200 } };
+	static const struct {
+		const char *what;
+		struct slot_place consumed, missing;
+		bool unread;
+		enum slot_fate fate;
+	} rows[] = {
+		{ "same timeline", { "old", 4, 900 }, .fate = SLOT_CONTINUES },
+		{ "up to the fork", { "old", 3, 200 }, .fate = SLOT_CONTINUES },
+		{ "past the fork", { "old", 3, 201 }, .fate = SLOT_DIVERGED },
+		{ "past an earlier fork", { "old", 1, 150 }, .fate = SLOT_DIVERGED },
+		{ "abandoned timeline", { "old", 2, 50 }, .fate = SLOT_DIVERGED },
+		{ "history not read", { "old", 2, 50 }, .unread = true, .fate = SLOT_UNDECIDED },
+		{ "position from Patroni", { "old", 0, 900 }, .fate = SLOT_CONTINUES },
+		{ "created by a user", { "old", 2, 50 }, { "old", 4, 0 }, .fate = SLOT_CONTINUES },
+		{ "missing on another primary", { "old", 2, 50 }, { "old", 3, 0 },
+			.fate = SLOT_DIVERGED },
+		{ "back from an upgrade", { "new", 1, 50 }, .fate = SLOT_DIVERGED },
+		{ "missing on the new version", { "new", 1, 50 }, { "new", 4, 0 },
+			.fate = SLOT_DIVERGED },
+		{ "carried by pg_upgrade", { "older", 7, 900 }, .fate = SLOT_CONTINUES },
+	};
+	static const struct cluster c = { .init = "old",
+		.pg_upgrade = { .old_system_id = "old", .new_system_id = "new" } };
+	(void)state;
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		struct slot_record r = { .consumed = rows[i].consumed, .missing = rows[i].missing };
+		struct slot_primary p = { .c = &c,
+			.timeline = 4,
+			.history_known = !rows[i].unread,
+			.history = history,
+			.history_count = ARRAY_LEN(history) };
+		if (slot_fate(&r, &p) != rows[i].fate)
+			fail_msg("%s: %d", rows[i].what, slot_fate(&r, &p));
+	}
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = { cmocka_unit_test(test_fate) };
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
