@@ -56,7 +56,8 @@ static bool take_ignored(int argc, char **argv, int *i)
 /* pgregent-setup starts the agent after all if a configuration has that name. */
 static bool is_setup_command(const char *word)
 {
-	static const char *const commands[] = { "init", "join", "leave", "nodes", "token" };
+	static const char *const commands[] = { "init", "join", "leave", "nodes", "token",
+		"authority" };
 	for (unsigned i = 0; i < ARRAY_LEN(commands); i++) {
 		if (str_eq(word, commands[i]))
 			return true;

@@ -180,10 +180,17 @@ static void on_set_aside(void *arg)
 	execute_exit_due(arg);
 }
 
+static void on_settings_restored(const char *text, size_t len, void *arg)
+{
+	struct worker *w = arg;
+	config_take_restored(&w->config, text, len);
+}
+
 static const struct server_events server_events = { .probed = on_probed,
 	.task_taken = on_task_taken,
 	.restarted = on_restarted,
-	.set_aside = on_set_aside };
+	.set_aside = on_set_aside,
+	.settings_restored = on_settings_restored };
 
 /* ---- the configuration ---- */
 

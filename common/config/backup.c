@@ -220,6 +220,24 @@ static bool same_stanza(const struct backup_repository *a, const struct backup_r
 	return same;
 }
 
+static enum err_code read_source_choices(
+	const json_t *section, struct backup_settings *out, struct err *err)
+{
+	const json_t *value = json_path(section, "bootstrap_from.settings");
+	char word[64] = "merge";
+	if (value != NULL && !json_is_null(value) && !json_text(value, word, sizeof(word)))
+		word[0] = '\0';
+	out->source_settings = str_eq(word, "original") ? SETTINGS_ORIGINAL
+			       : str_eq(word, "own")	? SETTINGS_OWN
+							: SETTINGS_MERGE;
+	if (out->source_settings == SETTINGS_MERGE && !str_eq(word, "merge"))
+		return err_set(err, ERR_INVAL, 0,
+			"backup.bootstrap_from.settings \"%s\": merge, original or own is allowed",
+			is_one_line(word) ? word : "");
+	return read_number(
+		section, "bootstrap_from.version", NULL, 10, 99, &out->source_version, err);
+}
+
 static enum err_code read_source(const json_t *tree, struct backup_settings *out, struct err *err)
 {
 	static const char at[] = "backup.bootstrap_from";
@@ -240,6 +258,8 @@ static enum err_code read_source(const json_t *tree, struct backup_settings *out
 			"zone is allowed, such "
 			"as 2031-01-01 03:00:00+01:00",
 			at, to);
+	if (read_source_choices(json_object_get(tree, "backup"), out, err) != ERR_OK)
+		return err->code;
 	bool elsewhere = json_object_get(from, "repository") != NULL;
 	out->source.options = elsewhere ? json_object() : json_deep_copy(out->own.options);
 	enum err_code rc = elsewhere ? read_repository(from, at, &out->source, err) : ERR_OK;
@@ -325,6 +345,13 @@ enum err_code backup_find_program(const char *named, char out[static LIMIT_PATH]
 		"the section backup needs the program pgbackrest, which is not in PATH: install "
 		"the "
 		"package pgbackrest, or set backup.program");
+}
+
+json_t *backup_source_request(const struct backup_settings *set)
+{
+	return json_pack("{s:s,s:s,s:I,s:I,s:i}", "stanza", set->source.stanza, "target",
+		set->source_target, "timeline", (json_int_t)set->source_timeline, "version",
+		(json_int_t)set->source_version, "settings", (int)set->source_settings);
 }
 
 void backup_write_conf(const struct backup_repository *repo, const char *data_dir,

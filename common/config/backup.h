@@ -3,6 +3,7 @@
 #include <jansson.h>
 
 #include "common/config/retention.h"
+#include "common/config/saved_settings.h"
 #include "common/core/buf.h"
 #include "common/core/err.h"
 #include "common/core/limits.h"
@@ -20,7 +21,8 @@ struct backup_settings {
 	int64_t interval_s, full_interval_s, start_s, max_age_s, timeout_s, fetch_timeout_s;
 	struct retention retention;
 	int64_t verify_interval_s; /* 0 = no automatic verification */
-	int64_t source_timeline;
+	int64_t source_timeline, source_version; /* 0 = not given */
+	enum settings_choice source_settings;
 	char source_target[64];
 };
 
@@ -33,6 +35,8 @@ MUST_USE enum err_code backup_find_program(
 	const char *named, char out[static LIMIT_PATH], struct err *err);
 /* The name of a setting of this postgresql section that archives WAL elsewhere, or NULL. */
 const char *backup_rival_setting(const json_t *postgresql);
+/* bootstrap_from for pgregent-backup, without "config". */
+json_t *backup_source_request(const struct backup_settings *set);
 /* The text of pgbackrest.conf. */
 void backup_write_conf(const struct backup_repository *repo, const char *data_dir,
 	const char *runtime_dir, struct buf *out);

@@ -443,6 +443,8 @@ const struct schema_row schema_rows[] = {
 	OPT("backup.bootstrap_from", SECTION),
 	OPT("backup.bootstrap_from.to", TEXT, ABOUT(CLUSTER, "the target of the recovery", .values = "`latest`, an LSN, the label of a backup, or a time with its zone", .by_default = "latest")),
 	OPT("backup.bootstrap_from.timeline", NUMBER, .min = 1, .max = UINT32_MAX, ABOUT(CLUSTER, "the timeline of the target", .by_default = "the one that was current then")),
+	OPT("backup.bootstrap_from.version", NUMBER, .min = 10, .max = 99, ABOUT(CLUSTER, "restores the data of this major version, also if the original ran another one later", .by_default = "the one that the original ran at the target")),
+	OPT("backup.bootstrap_from.settings", ENUM, .words = "merge|original|own", ABOUT(CLUSTER, "`merge`: the original's dynamic configuration, with `bootstrap.dcs` taking precedence; `original`: the original's takes precedence; `own`: only `bootstrap.dcs`", .by_default = "merge")),
 	OPT("backup.bootstrap_from.repository", TEXT, ABOUT(CLUSTER, "the repository of the original. With it, `s3`, `cipher_pass` and `options` are not taken from the section either", .values = "absolute path, or `s3://BUCKET/PATH`", .by_default = "`backup.repository`")),
 	OPT("backup.bootstrap_from.stanza", TEXT, ABOUT(CLUSTER, "the name of the original in its repository", .by_default = "`backup.stanza`")),
 	OPT("backup.bootstrap_from.s3", SECTION),

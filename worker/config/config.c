@@ -400,14 +400,10 @@ void config_take_dynamic(struct config *cf)
 	findings_tell(&cf->told.sizes, &lines, LOG_WARNING, "");
 }
 
-static void on_cached(struct host *h, const struct host_reply *r, void *arg)
+static void take_cached(struct config *cf, const char *text, size_t len)
 {
-	struct config *cf = arg;
 	struct err err = ERR_INIT;
-	(void)h;
-	if (r->code != ANSWER_OK || cf->dynamic_from_store)
-		return;
-	json_t *doc = json_read(r->data, r->data_len, &err);
+	json_t *doc = json_read(text, len, &err);
 	if (!json_is_object(doc)) {
 		log_warning("patroni.dynamic.json: %s", doc == NULL ? err.text : "not an object");
 		json_decref(doc);
@@ -418,6 +414,25 @@ static void on_cached(struct host *h, const struct host_reply *r, void *arg)
 	json_decref(cf->dynamic);
 	cf->g->dynamic = cf->dynamic = doc;
 	apply(cf);
+}
+
+static void on_cached(struct host *h, const struct host_reply *r, void *arg)
+{
+	struct config *cf = arg;
+	(void)h;
+	if (r->code == ANSWER_OK && !cf->dynamic_from_store)
+		take_cached(cf, r->data, r->data_len);
+}
+
+void config_take_restored(struct config *cf, const char *text, size_t len)
+{
+	if (!cf->dynamic_from_store) {
+		take_cached(cf, text, len);
+		return;
+	}
+	cf->cache_dirty = true;
+	log_warning("not restored: the original's dynamic configuration, because the DCS has one "
+		    "for this scope already");
 }
 
 void config_load_cache(struct config *cf)

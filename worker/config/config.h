@@ -60,8 +60,9 @@ MUST_USE enum err_code config_start(struct config *cf, const char *path, struct 
 void config_reload(struct config *cf);	     /* SIGHUP, POST /reload */
 void config_take_dynamic(struct config *cf); /* after a snapshot: C.config may have changed */
 void config_load_cache(struct config *cf);   /* once, when there are files */
-void config_pg_changed(struct config *cf);   /* its role or state */
-void config_send_api(struct config *cf);     /* its settings */
+void config_take_restored(struct config *cf, const char *text, size_t len);
+void config_pg_changed(struct config *cf); /* its role or state */
+void config_send_api(struct config *cf);   /* its settings */
 
 /* All that keeps an agent with this configuration from starting; local_fit came before. */
 MUST_USE enum err_code config_refused(const struct local_config *c, struct err *err);

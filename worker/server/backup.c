@@ -100,6 +100,9 @@ static void on_read(struct host *h, const struct host_reply *r, void *arg)
 	b->seen.last_start_s = number(doc, "last_start");
 	copy_text(b->seen.damaged, doc, "damaged");
 	b->seen.lacks_backup = b->seen.last_s < b->seen.leader_last_s;
+	if (json_path_str(doc, "settings_error") != NULL)
+		log_warning("could not save the settings in the backup repository: %s",
+			json_path_str(doc, "settings_error"));
 	if (json_path_str(doc, "missing") != NULL)
 		event(srv->g, EVENT_ARCHIVE_INCOMPLETE, .segment = json_path_str(doc, "missing"));
 }

@@ -185,8 +185,7 @@ static json_t *request_of(const struct server *srv)
 	char postgres[LIMIT_PATH];
 	const char *superuser = pgctx_auth(&srv->pg, "superuser", "username");
 	json_t *source = repository_of(srv, &set->source, "pgbackrest-source.conf");
-	json_object_set_new(source, "target", json_string(set->source_target));
-	json_object_set_new(source, "timeline", json_integer(set->source_timeline));
+	json_object_update_new(source, backup_source_request(set));
 	return json_pack("{s:s,s:s,s:s?,s:s,s:o,s:o,s:s,s:I,s:I,s:I,s:I,s:o,s:s}", "data_dir",
 		srv->pg.data_dir, "runtime_dir", srv->g->welcome.runtime_dir, "program",
 		json_path_text(srv->g->tree, "backup.program"), "postgres",
@@ -220,6 +219,19 @@ static bool write_conf(struct server *srv, const struct backup_repository *repo,
 	return write_file(srv, name, conf.failed ? NULL : buf_str(&conf));
 }
 
+/* The leader saves them in the repository, and a bootstrap merges them with the original's. */
+static bool write_settings(struct server *srv)
+{
+	const json_t *tree = srv->g->tree;
+	json_auto_t *doc = saved_settings_describe(
+		tree, srv->g->dynamic, json_object_get(srv->pg.pg, "parameters"));
+	json_object_set_new(doc, "config_dir", json_string(srv->pg.config_dir));
+	if (json_is_true(json_path(tree, "raft.managed")))
+		json_object_set(doc, "state_dir", json_path(tree, "raft.data_dir"));
+	AUTO_FREE char *text = doc != NULL ? json_compact(doc) : NULL;
+	return write_file(srv, "settings.json", text);
+}
+
 void backup_write_files(struct server *srv)
 {
 	struct backup *b = srv->backup;
@@ -229,7 +241,7 @@ void backup_write_files(struct server *srv)
 	AUTO_FREE char *text = request != NULL ? json_compact(request) : NULL;
 	b->files_written = write_conf(srv, &b->set.own, "pgbackrest.conf") &&
 			   write_conf(srv, &b->set.source, "pgbackrest-source.conf") &&
-			   write_file(srv, "backup.json", text);
+			   write_file(srv, "backup.json", text) && write_settings(srv);
 }
 
 /* A copy from the repository lacks the last commits, which /sync may promise of this member (S4).

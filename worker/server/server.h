@@ -20,6 +20,8 @@ struct server_events {
 	void (*task_taken)(enum ha_task task, void *arg); /* it begins: whoever asked for it ... */
 	void (*restarted)(bool ok, const char *text, void *arg);
 	void (*set_aside)(void *arg); /* the data directory was renamed, or could not be */
+	/* The patroni.dynamic.json of a bootstrap from the repository. */
+	void (*settings_restored)(const char *text, size_t len, void *arg);
 };
 
 /* The server that leads is asked whether it lives (hang.c). */

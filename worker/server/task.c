@@ -223,6 +223,12 @@ static void acquire_for_bootstrap(struct co *co, uint32_t ticket, void *arg)
 	keeper_event(srv->store, &ev);
 }
 
+static void settings_restored(const char *text, size_t len, void *arg)
+{
+	struct server *srv = arg;
+	srv->up->settings_restored(text, len, srv->arg);
+}
+
 static int64_t lease_until(void *arg)
 {
 	struct server *srv = arg;
@@ -506,6 +512,7 @@ void task_start(struct server *srv, const struct task_order *o)
 			.resume = a->bootstrap.resume,
 			.set_aside = a->bootstrap.set_aside,
 			.acquire = acquire_for_bootstrap,
+			.settings_restored = settings_restored,
 			.lease_until = lease_until,
 			.arg = srv };
 		start(srv, &srv->tasks->bootstrap.co, seq_bootstrap_step);

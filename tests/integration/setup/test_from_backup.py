@@ -45,22 +45,26 @@ def test_a_dropped_table_in_a_cluster_of_init(work, repository):
 
 
 def test_init_refuses_the_wrong_stanza(work, repository):
-    for stanza in ("main", "main-20310101-000000"):
-        os.makedirs(f"{repository}/backup/{stanza}")
-        open(f"{repository}/backup/{stanza}/backup.info", "w").close()
-    with machines_on_bridge(work, 1) as (m,):
+    with machines_on_bridge(work, 2) as (original, m):
         def refusal(*options):
             done = m.run("pgregent", "init", "--no-start", *options)
             assert done.returncode == 1, done.stdout
             return done.stderr
+        original.init_cluster("--backup", repository)
+        wait_for_a_backup(original)
+        original.power_off()
+        os.makedirs(f"{repository}/backup/main-20310101-000000")
+        open(f"{repository}/backup/main-20310101-000000/backup.info", "w").close()
         assert "has the stanza main of another cluster" in refusal("--backup", repository)
         assert "the later stanza main-20310101-000000" in refusal("--from-backup", repository)
+        assert "could not read the repository" in refusal("--from-backup", repository, "--from-stanza", "main-20310101-000000")
         assert not os.path.exists(m.disk + CONFIG)
-        chosen = ("--from-backup", repository, "--from-stanza", "main-20310101-000000")
-        assert "restored from the stanza main-20310101-000000" in m.ok("pgregent", "init", "--no-start", *chosen)
+        chosen = ("--from-backup", repository, "--from-stanza", "main")
+        assert "restored from the stanza main:" in m.ok("pgregent", "init", "--no-start", *chosen)
         assert "already" in m.ok("pgregent", "init", "--no-start", *chosen)
         assert "--to would have no effect" in refusal(*chosen, "--to", "0/3000000")
-        assert "--from-stanza would have no effect" in refusal("--from-backup", repository, "--from-stanza", "main")
+        assert "--from-version would have no effect" in refusal(*chosen, "--from-version", "15")
+        assert "--from-stanza would have no effect" in refusal("--from-backup", repository, "--from-stanza", "other")
 
 
 def test_init_refuses_a_stanza_of_another_version(work, repository):

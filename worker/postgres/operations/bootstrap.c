@@ -1,6 +1,7 @@
 /* A new cluster: initdb, first start, roles. Worker process. */
 #include "worker/postgres/operations/bootstrap.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,6 +20,7 @@
 #define BUSY_PAUSE_MS	 20
 #define FILES_MS	 30000
 #define SET_ASIDE_MS	 3600000
+#define DYNAMIC_FILE	 "patroni.dynamic.json"
 #define INITDB_MS	 0 /* no limit: a slow disk may take long, and cancel ends it */
 
 static void remove_path(struct co *co, const char *path)
@@ -299,6 +301,15 @@ ended:
 			    "not be detected: %s",
 			co->note);
 made:
+	if (str_eq(method, REPOSITORY_METHOD)) {
+		co_files(co, FILES_READ, 0, 0, 0, DYNAMIC_FILE, sizeof(DYNAMIC_FILE), FILES_MS);
+		CO_WAIT(co);
+		/* Without the original's pg_hba the new cluster might admit more clients. */
+		if (!co->ok && co->sys_errno != ENOENT)
+			CO_RETURN(co, false, "could not read " DYNAMIC_FILE ": %s", co->note);
+		if (co->ok)
+			s->settings_restored(buf_str(&co->data), co->data.len, s->arg);
+	}
 	/* PostgreSQL runs as a primary only under the lease: the key is taken before the first
 	 * start. */
 	/* Not at the first refusal: the key may be that of our own first life, which the keeper is

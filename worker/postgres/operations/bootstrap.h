@@ -14,6 +14,7 @@ struct seq_bootstrap {
 	/* Ask for the leader key; wakes co with the result (co_wake). */
 	void (*acquire)(struct co *co, uint32_t ticket, void *arg);
 	int64_t (*lease_until)(void *arg);
+	void (*settings_restored)(const char *text, size_t len, void *arg);
 	void *arg;
 	bool resume;	/* initdb ended in an earlier life: go on with the leader key */
 	bool set_aside; /* what an earlier life left in the data directory is renamed first */

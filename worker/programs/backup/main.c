@@ -14,6 +14,7 @@
 
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/ext/json.h"
+#include "worker/programs/backup/settings.h"
 #include "worker/programs/backup/verify.h"
 
 #define LOCK_S 3600
@@ -41,6 +42,7 @@ static const struct step {
 	{ "follow", step_join, "rst", false },
 	{ "discard", step_abandon, "rst", false },
 	{ "finish", step_finish, "rst", false },
+	{ "inspect", step_inspect, NULL, false },
 	{ "clone", step_clone, "clone", true },
 	{ "bootstrap", step_bootstrap, "rst", true },
 };

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "common/ext/json.h"
+#include "worker/programs/backup/settings.h"
 #include "worker/programs/backup/verify.h"
 
 #define FORMER_PRIMARY_S 3
@@ -107,6 +108,7 @@ static void survey_primary(struct job *j)
 	check_settings(j);
 	need_stanza(j, &r);
 	timelines_archive_own(&r);
+	settings_save(&r);
 	lineage_own(&r, &l);
 	struct backup last = plan_backup(&r, &l, NULL, false);
 	bool whole = last.json != NULL &&

@@ -5,8 +5,9 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "common/config/saved_settings.h"
 #include "common/ext/json.h"
-#include "worker/programs/backup/backup.h"
+#include "worker/programs/backup/settings.h"
 
 /* Any doubt is a failure, after which the agent takes a base backup. */
 void step_clone(struct job *j)
@@ -80,7 +81,6 @@ static int64_t recover_new(const struct repo *repo, const struct restore *plan, 
 		.timeline = plan->timeline,
 		.stop = &stop,
 		.faults = &faults };
-	copies_fetch(repo, plan->backup, dir, NULL);
 	stop_find(repo, plan, dir, &stop);
 	restore_promote(repo, &replay);
 	if (stop.ended_early)
@@ -94,7 +94,7 @@ static int64_t recover_new(const struct repo *repo, const struct restore *plan, 
 /* The recovery runs below the data directory, because the supervisor would fence a server in it. */
 void step_bootstrap(struct job *j)
 {
-	struct restore plan = { .timeline = request_number(j, "source.timeline") };
+	struct restore plan;
 	struct path dir = path_of("%s/" OUTSIDE_PREFIX "new", j->data.s);
 	struct repo own, repo;
 	int major = postgres_major(j);
@@ -102,16 +102,21 @@ void step_bootstrap(struct job *j)
 		fail("the stanza \"%s\", into which the new cluster would archive, is in use: set "
 		     "another backup.stanza",
 			own.stanza);
-	if (!repo_open(j, "source", "", major, &repo))
-		fail("backup.bootstrap_from: the stanza \"%s\" has nothing of PostgreSQL %d",
-			repo.stanza, major);
-	if (!str_copy(plan.target, sizeof(plan.target), request_text(j, "source.target")))
-		fail("the target is too long");
-	plan.timeline_fixed = plan.timeline != 0;
-	plan_make(&repo, &plan);
+	source_plan(j, &repo, &plan);
+	if (repo.major != major)
+		fail("backup.bootstrap_from: the stanza \"%s\" is of PostgreSQL %d, and "
+		     "postgresql.bin_dir has %d: name the programs of that version",
+			repo.stanza, repo.major, major);
+	struct backup b = plan_find(&repo, plan.backup);
+	json_auto_t *saved = request_number(j, "source.settings") != SETTINGS_OWN
+				     ? settings_read(&repo, &b)
+				     : NULL;
+	copies_fetch(&repo, plan.backup, dir.s, NULL);
+	json_auto_t *dynamic = settings_choose(&repo, saved, dir.s);
 	int64_t timeline = recover_new(&repo, &plan, dir.s);
 	if (data_control(dir.s).checkpoint_lsn < plan.replay_to)
 		fail("WAL replay ended before the last archived segment");
+	settings_write(saved, dynamic, dir.s);
 	json_t *names = files_list(dir.s), *name;
 	size_t i;
 	json_array_foreach(names, i, name)
@@ -119,8 +124,9 @@ void step_bootstrap(struct job *j)
 		if (str_starts(json_string_value(name), "postgresql."))
 			forget_archive(path_of("%s/%s", dir.s, json_string_value(name)).s);
 	}
-	files_remove(path_of("%s/patroni.dynamic.json", dir.s).s);
 	move_up(dir.s, j->data.s);
+	if (json_path_str(j->response, "warning") != NULL)
+		printf("warning: %s\n", json_path_str(j->response, "warning"));
 	printf("restored backup %s of stanza %s to %s, on the new timeline %lld\n", plan.backup,
 		repo.stanza, plan.target, (long long)timeline);
 	fflush(stdout);

@@ -2,7 +2,6 @@
  * pgregent-setup. */
 #include <errno.h>
 #include <fcntl.h>
-#include <glob.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,8 +16,7 @@
 #include "common/ext/yaml.h"
 #include "worker/programs/setup/setup.h"
 
-#define ARCHIVE_INFO_MAX 16384
-#define LAST_VERSION	 "\ndb-version=\""
+#define ENCRYPTED "Salted__" /* begins each file of an encrypted repository */
 
 /* A repository with keys comes in a file, because other users can read a command line. */
 static json_t *read_section(const char *option, const char *where, struct err *err)
@@ -62,10 +60,11 @@ static json_t *source_of(const struct setup *s, const json_t *original, struct e
 	static const char *const of_repository[] = { "repository", "s3", "cipher_pass", "options" };
 	const char *stanza =
 		s->o.from_stanza != NULL ? s->o.from_stanza : json_path_text(original, "stanza");
-	json_t *source = json_pack("{s:s,s:s}", "stanza", stanza != NULL ? stanza : s->node.scope,
-		"to", s->o.to != NULL ? s->o.to : "latest");
+	json_t *source = json_pack("{s:s,s:s,s:s*,s:s}", "stanza",
+		stanza != NULL ? stanza : s->node.scope, "to", s->o.to != NULL ? s->o.to : "latest",
+		"version", s->o.from_version, "settings", "original");
 	if (source == NULL)
-		err_set(err, ERR_INVAL, 0, "--from-stanza and --to must be UTF-8");
+		err_set(err, ERR_INVAL, 0, "--from-stanza, --from-version and --to must be UTF-8");
 	for (unsigned i = 0; s->o.backup != NULL && i < ARRAY_LEN(of_repository); i++) {
 		json_t *value = json_object_get(original, of_repository[i]);
 		if (value != NULL)
@@ -107,63 +106,11 @@ static const char *directory_of(const struct backup_repository *repository)
 		       : NULL;
 }
 
-/* A cluster that was itself made from this repository archives under a stanza of new_stanza(). The
- * default would restore its predecessor, without any of its own commits. */
-static enum err_code check_no_later_stanza(
-	const struct setup *s, const struct backup_repository *source, struct err *err)
-{
-	AUTO(buf) pattern = BUF_INIT(2 * LIMIT_PATH + 2 * LIMIT_NAME);
-	glob_t found = { .gl_pathc = 0 };
-	for (const char *c = directory_of(source); *c != '\0'; c++)
-		buf_addf(&pattern, "%s%c", strchr("*?[\\", *c) != NULL ? "\\" : "", *c);
-	buf_addf(&pattern, "/backup/%s-2[0-9]*-[0-9]*", source->stanza);
-	become_user(s);
-	bool any = glob(buf_str(&pattern), GLOB_ONLYDIR, NULL, &found) == 0;
-	become_caller();
-	if (any)
-		err_set(err, ERR_CONFLICT, 0,
-			"the repository has the stanza %s, and the later stanza %s of a cluster "
-			"that "
-			"was restored from it: choose one with --from-stanza",
-			source->stanza, strrchr(found.gl_pathv[found.gl_pathc - 1], '/') + 1);
-	globfree(&found);
-	return any ? err->code : ERR_OK;
-}
-
-/* The agent would find a wrong version or a missing key only after init has written its files.
- * archive.info lists each major version that the stanza has had. */
-static enum err_code check_source_fits(
-	const struct setup *s, const struct backup_repository *source, struct err *err)
-{
-	char path[LIMIT_PATH + 2 * LIMIT_NAME], info[ARCHIVE_INFO_MAX] = "", own[32];
-	snprintf(path, sizeof(path), "%s/archive/%s/archive.info", directory_of(source),
-		source->stanza);
-	become_user(s);
-	AUTO_FD fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-	become_caller();
-	if (fd < 0 || read(fd, info, sizeof(info) - 1) <= 0)
-		return ERR_OK;
-	bool encrypted = strncmp(info, "Salted__", 8) == 0;
-	if (encrypted != (json_object_get(source->options, "repo1-cipher-pass") != NULL))
-		return err_set(err, ERR_INVAL, 0, "the stanza %s is %s", source->stanza,
-			encrypted ? "encrypted: give --from-backup a YAML file with "
-				    "backup.cipher_pass"
-				  : "not encrypted: remove backup.cipher_pass");
-	const char *last = strstr(info, LAST_VERSION);
-	snprintf(own, sizeof(own), "\"db-version\":\"%d\"", s->major);
-	if (last == NULL || strstr(info, own) != NULL)
-		return ERR_OK;
-	return err_set(err, ERR_CONFLICT, 0,
-		"the stanza %s is of PostgreSQL %ld, and %s has %d: give the programs of that "
-		"version with --bin-dir",
-		source->stanza, strtol(last + strlen(LAST_VERSION), NULL, 10), s->bin_dir,
-		s->major);
-}
-
+/* For a directory there are plainer messages than pgBackRest's. */
 static enum err_code check_source(
-	const struct setup *s, const struct backup_repository *source, bool named, struct err *err)
+	const struct setup *s, const struct backup_repository *source, struct err *err)
 {
-	char path[LIMIT_PATH + 2 * LIMIT_NAME];
+	char path[LIMIT_PATH + 2 * LIMIT_NAME], start[sizeof(ENCRYPTED)] = "";
 	if (directory_of(source) == NULL)
 		return ERR_OK;
 	snprintf(path, sizeof(path), "%s/backup/%s/backup.info", directory_of(source),
@@ -173,9 +120,17 @@ static enum err_code check_source(
 			"%s cannot read %s (%s): --from-stanza names the original in its "
 			"repository",
 			s->user, path, strerror(errno));
-	if (!named && check_no_later_stanza(s, source, err) != ERR_OK)
-		return err->code;
-	return check_source_fits(s, source, err);
+	become_user(s);
+	AUTO_FD fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+	become_caller();
+	if (fd < 0 || read(fd, start, sizeof(start) - 1) <= 0)
+		return ERR_OK;
+	bool encrypted = str_eq(start, ENCRYPTED);
+	if (encrypted == (json_object_get(source->options, "repo1-cipher-pass") != NULL))
+		return ERR_OK;
+	return err_set(err, ERR_INVAL, 0, "the stanza %s is %s", source->stanza,
+		encrypted ? "encrypted: give --from-backup a YAML file with backup.cipher_pass"
+			  : "not encrypted: remove backup.cipher_pass");
 }
 
 /* pgBackRest would refuse the WAL of the new cluster, and pg_wal would fill. An adopted server may
@@ -195,7 +150,7 @@ static enum err_code check_stanza_is_free(
 		directory_of(own), own->stanza);
 }
 
-static enum err_code check_section(const struct setup *s, bool source_named, struct err *err)
+static enum err_code check_section(struct setup *s, struct err *err)
 {
 	const char *rival = backup_rival_setting(s->adopted);
 	if (rival != NULL)
@@ -210,11 +165,15 @@ static enum err_code check_section(const struct setup *s, bool source_named, str
 		return err_set(err, ERR_INVAL, 0, "%s", buf_str(&why));
 	enum err_code rc = backup_settings_read(tree, &set, err);
 	if (rc == ERR_OK)
-		rc = check_source(s, &set.source, source_named, err);
+		rc = check_source(s, &set.source, err);
 	if (rc == ERR_OK)
 		rc = check_stanza_is_free(s, &set.own, err);
+	if (rc == ERR_OK)
+		rc = backup_check_machine(s, s->backup, err);
+	if (rc == ERR_OK && set.source.options != NULL)
+		rc = original_inspect(s, &set, err);
 	backup_settings_done(&set);
-	return rc == ERR_OK ? backup_check_machine(s, s->backup, err) : rc;
+	return rc;
 }
 
 enum err_code backup_section_make(struct setup *s, struct err *err)
@@ -232,14 +191,15 @@ enum err_code backup_section_make(struct setup *s, struct err *err)
 		s->backup = json_deep_copy(original);
 		json_object_del(s->backup, "stanza");
 	}
-	if (json_object_get(s->backup, "verify_interval") == NULL)
-		json_object_set_new(s->backup, "verify_interval", json_string("7d"));
 	if (json_path_text(s->backup, "stanza") == NULL)
 		json_object_set_new(
 			s->backup, "stanza", new_stanza(s->node.scope, original != NULL));
 	if (original != NULL &&
 		json_object_set_new(s->backup, "bootstrap_from", source_of(s, original, err)) != 0)
 		return err->code;
-	return check_section(
-		s, o->from_stanza != NULL || json_path_text(original, "stanza") != NULL, err);
+	if (check_section(s, err) != ERR_OK)
+		return err->code;
+	if (json_object_get(s->backup, "verify_interval") == NULL)
+		json_object_set_new(s->backup, "verify_interval", json_string("7d"));
+	return ERR_OK;
 }

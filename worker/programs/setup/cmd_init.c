@@ -21,17 +21,19 @@ static enum err_code check_machine(struct setup *s, struct err *err)
 		rc = machine_etcd(s, err);
 	if (rc == ERR_OK)
 		rc = machine_hold_ports(s, err);
-	if (rc == ERR_OK)
+	if (rc == ERR_OK && s->o.from_backup == NULL)
 		rc = s->o.adopt ? adopt_inspect(s, err) : machine_postgres(s, 0, err);
 	if (rc == ERR_OK)
 		rc = backup_section_make(s, err);
+	if (rc == ERR_OK && s->o.from_backup != NULL)
+		rc = original_find_postgres(s, err);
 	return rc == ERR_OK ? node_files_check(s, err) : rc;
 }
 
 static enum err_code create_registry(struct setup *s, const json_t *identity, struct err *err)
 {
 	char generation[PKI_HASH_TEXT], key[PKI_HASH_TEXT];
-	if ((s->authorities = authorities_new(err)) == NULL ||
+	if ((s->authorities = authority_choose(s, err)) == NULL ||
 		authorities_add_generation(s->authorities, generation, err) != ERR_OK)
 		return err->code;
 	json_t *node = machine_entry(s);
@@ -42,7 +44,9 @@ static enum err_code create_registry(struct setup *s, const json_t *identity, st
 		s->node.scope, "superuser", s->user, "postgres_major", s->major, "epoch", 1,
 		"trusted", generation, "signing", generation, "nodes", s->name, node, "left",
 		"tokens");
-	if (json_object_set_new(s->registry, "adopted", json_boolean(s->o.adopt)) < 0)
+	/* The restored roles and rules are those of an adopted server too. */
+	bool adopted = s->o.adopt || json_is_true(json_path(s->original, "settings.adopted"));
+	if (json_object_set_new(s->registry, "adopted", json_boolean(adopted)) < 0)
 		return err_set(err, ERR_NOMEM, 0, "out of memory");
 	return ERR_OK;
 }
@@ -61,11 +65,12 @@ static enum err_code create_node(struct setup *s, struct err *err)
 	machine_release_ports(s);
 	printf("Created the cluster %s with the node %s at %s. Its configuration: %s\n",
 		s->node.scope, s->name, s->host, s->config);
-	if (s->o.from_backup != NULL)
-		printf("It is restored from the stanza %s.\n",
-			json_path_str(s->backup, "bootstrap_from.stanza"));
 	if (s->backup != NULL)
 		printf("Its backups go to the stanza %s.\n", json_path_str(s->backup, "stanza"));
+	if (s->backup != NULL && json_path_text(s->backup, "cipher_pass") == NULL &&
+		s->o.authority == NULL)
+		printf("The repository is not encrypted, so it does not get the key of "
+		       "postgres-ca.crt. Save that with: pgregent authority FILE\n");
 	return ERR_OK;
 }
 
@@ -92,8 +97,11 @@ enum err_code command_init(struct setup *s, struct err *err)
 	bool exists = access(s->config, F_OK) == 0, runs = false;
 	s->first = true;
 	if (machine_user(s, err) != ERR_OK || (!exists && create_node(s, err) != ERR_OK) ||
-		node_files_open(s, err) != ERR_OK || node_files_match(s, err) != ERR_OK)
+		node_files_open(s, err) != ERR_OK || node_files_match(s, err) != ERR_OK ||
+		authority_match(s, err) != ERR_OK)
 		return err->code;
+	if (s->original != NULL)
+		original_print(s);
 	if (exists)
 		printf("This machine is the node %s of cluster %s already.\n", s->name,
 			s->node.scope);

@@ -203,7 +203,9 @@ static void write_bootstrap(const struct setup *s, struct buf *out)
 	line(out, "\nbootstrap:", NULL, "used once, for the new cluster");
 	if (s->adopted == NULL && s->o.from_backup == NULL)
 		line(out, "  initdb: [data-checksums, encoding: UTF8]", NULL, NULL);
-	line(out, "  dcs:", NULL, "afterwards: pgregentctl edit-config");
+	line(out, "  dcs:", NULL,
+		s->o.from_backup != NULL ? "the original's settings take precedence"
+					 : "afterwards: pgregentctl edit-config");
 	line(out, "    ttl: 8", NULL, "seconds until a lost leader is replaced");
 	buf_adds(out, "    loop_wait: 1\n    retry_timeout: 3\n");
 	if (json_array_size(slots) > 0)

@@ -1,4 +1,4 @@
-/* pgregent-setup, which pgregent executes for init, join, token, nodes and leave. See setup.h. */
+/* pgregent-setup, which pgregent executes for its commands, such as init. See setup.h. */
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
@@ -14,7 +14,8 @@ static const struct {
 	const char *name;
 	enum err_code (*run)(struct setup *s, struct err *err);
 } handlers[] = { { "init", command_init }, { "join", command_join }, { "token", command_token },
-	{ "nodes", command_nodes }, { "leave", command_leave } };
+	{ "nodes", command_nodes }, { "leave", command_leave },
+	{ "authority", command_authority } };
 
 /* In the build directory, or in PREFIX/bin beside PREFIX/lib/pgregent, or else in PATH. */
 static void find_pgregent(const char *self, char out[static LIMIT_PATH])

@@ -251,6 +251,9 @@ static const char *option_without_effect(const struct setup *s)
 		return "--from-backup";
 	if (s->o.from_stanza != NULL && !str_eq(s->o.from_stanza, stanza))
 		return "--from-stanza";
+	if (s->o.from_version != NULL &&
+		!str_eq(s->o.from_version, json_path_str(s->tree, "backup.bootstrap_from.version")))
+		return "--from-version";
 	return s->o.to != NULL && !str_eq(s->o.to, to) ? "--to" : NULL;
 }
 

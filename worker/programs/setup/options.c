@@ -9,7 +9,16 @@
 
 #define EXPIRES_MAX_S (30 * 86400)
 
-enum { INIT = 1, JOIN = 2, TOKEN = 4, NODES = 8, LEAVE = 16, BOTH = INIT | JOIN, ALL = 31 };
+enum {
+	INIT = 1,
+	JOIN = 2,
+	TOKEN = 4,
+	NODES = 8,
+	LEAVE = 16,
+	AUTHORITY = 32,
+	BOTH = INIT | JOIN,
+	ALL = 63
+};
 
 static const struct command {
 	const char *name;
@@ -29,6 +38,9 @@ static const struct command {
 	{ "leave", LEAVE, 1, "[OPTIONS] [NAME]",
 		"Removes the node NAME, by default this one, and replaces the certificate\n"
 		"authorities that it knows. Its data directory is kept." },
+	{ "authority", AUTHORITY, 1, "[OPTIONS] FILE",
+		"Writes the certificate authority that applications trust to FILE, with its\n"
+		"private key. After all nodes are lost, pgregent init --authority takes it." },
 };
 
 enum kind { FLAG, TEXT, PORT, SECONDS };
@@ -63,6 +75,10 @@ static const struct option {
 		"restore the data from this directory, or as this file says" },
 	{ "from-stanza", "NAME", INIT, TEXT, AT(from_stanza),
 		"the original in that repository (default: as --cluster)" },
+	{ "from-version", "N", INIT, TEXT, AT(from_version),
+		"restore the data of this major version, not the newest" },
+	{ "authority", "FILE", INIT, TEXT, AT(authority),
+		"keep postgres-ca.crt: the file of pgregent authority" },
 	{ "to", "TARGET", INIT, TEXT, AT(to),
 		"a time with its zone, an LSN, a backup's label, or latest (default)" },
 	{ "expires", "TIME", INIT | TOKEN, SECONDS, AT(expires_s),
@@ -160,6 +176,8 @@ static enum err_code check_together(const struct options *o, struct err *err)
 		return err_set(err, ERR_INVAL, 0, "--adopt and --from-backup exclude each other");
 	if ((o->from_stanza != NULL || o->to != NULL) && o->from_backup == NULL)
 		return err_set(err, ERR_INVAL, 0, "--from-stanza and --to need --from-backup");
+	if (o->from_version != NULL && o->from_backup == NULL)
+		return err_set(err, ERR_INVAL, 0, "--from-version needs --from-backup");
 	if (o->witness && (o->data_dir != NULL || o->bin_dir != NULL))
 		return err_set(err, ERR_INVAL, 0, "a witness needs no --data-dir or --bin-dir");
 	return ERR_OK;
@@ -170,8 +188,8 @@ enum err_code options_read(struct options *o, int argc, char **argv, struct err 
 	const struct command *c = argc > 1 ? find_command(argv[1]) : NULL;
 	unsigned words = 0;
 	if (c == NULL)
-		return err_set(
-			err, ERR_INVAL, 0, "the commands are init, join, token, nodes, leave");
+		return err_set(err, ERR_INVAL, 0,
+			"the commands are init, join, token, nodes, leave, authority");
 	*o = (struct options){ .command = c->name,
 		.port = 5432,
 		.rest_port = 8008,

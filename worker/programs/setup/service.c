@@ -24,8 +24,8 @@ int run_program(const struct setup *s, char *const argv[], bool as_user, struct 
 	if (pid == 0) {
 		dup2(fds[1], 1);
 		if (!as_user || geteuid() != 0 ||
-			(chdir("/") == 0 && setgroups(1, &s->gid) == 0 && setgid(s->gid) == 0 &&
-				setuid(s->uid) == 0))
+			(chdir("/") == 0 && initgroups(s->user, s->gid) == 0 &&
+				setgid(s->gid) == 0 && setuid(s->uid) == 0))
 			execvp(argv[0], argv);
 		_exit(127);
 	}

@@ -1,5 +1,6 @@
-/* pgregent-setup: the commands init, join, token, nodes and leave of pgregent. It prepares a node
- * and exits, or executes the agent. It never runs beside the agent as a part of it. */
+/* pgregent-setup: the commands init, join, token, nodes, leave and authority of pgregent. It
+ * prepares a node and exits, or executes the agent. It never runs beside the agent as a part of it.
+ */
 #pragma once
 #include <sys/types.h>
 
@@ -18,7 +19,7 @@ struct options {
 	const char *command, *words[2];
 	const char *cluster, *name, *address, *config, *dir, *data_dir, *bin_dir, *user,
 		*socket_dir;
-	const char *backup, *from_backup, *from_stanza, *to;
+	const char *backup, *from_backup, *from_stanza, *from_version, *to, *authority;
 	int port, rest_port, raft_port;
 	int64_t expires_s;
 	bool help, witness, adopt, restart, replace_certificate, foreground, no_start, force;
@@ -40,6 +41,7 @@ struct setup {
 	bool first;		  /* this node creates the cluster */
 	json_t *adopted;  /* --adopt: {parameters, pg_hba, pg_ident, slots} of the running server */
 	json_t *backup;	  /* the section of that name; NULL = none */
+	json_t *original; /* --from-backup: the response of pgregent-backup inspect */
 	struct node node; /* scope, the section raft, and the connection to etcd */
 	json_t *tree;	  /* the configuration, once it exists */
 	json_t *registry, *authorities; /* this node's copies */
@@ -97,6 +99,20 @@ MUST_USE enum err_code backup_section_make(struct setup *s, struct err *err);
 MUST_USE enum err_code backup_check_machine(
 	const struct setup *s, const json_t *section, struct err *err);
 
+/* original.c */
+struct backup_settings;
+/* Sets s->original, and gives s->backup the original's schedule. */
+MUST_USE enum err_code original_inspect(
+	struct setup *s, const struct backup_settings *set, struct err *err);
+MUST_USE enum err_code original_find_postgres(struct setup *s, struct err *err);
+void original_print(const struct setup *s); /* after node_files_open */
+
+/* authority.c */
+json_t *authority_choose(const struct setup *s, struct err *err); /* as authorities_new */
+bool authority_is_original(const struct setup *s);
+/* The --authority of a repeated command is that of the cluster. */
+MUST_USE enum err_code authority_match(const struct setup *s, struct err *err);
+
 /* service.c */
 /* Runs a program to its end; its exit status, or -1. out: NULL, or its standard output. */
 int run_program(const struct setup *s, char *const argv[], bool as_user, struct buf *out);
@@ -118,6 +134,7 @@ MUST_USE enum err_code command_join(struct setup *s, struct err *err);
 MUST_USE enum err_code command_token(struct setup *s, struct err *err);
 MUST_USE enum err_code command_nodes(struct setup *s, struct err *err);
 MUST_USE enum err_code command_leave(struct setup *s, struct err *err);
+MUST_USE enum err_code command_authority(struct setup *s, struct err *err);
 /* cmd_token.c. Adds a token to the registry in the DCS, or else to s->registry. */
 MUST_USE enum err_code token_create(struct setup *s, bool in_dcs, struct buf *out, struct err *err);
 /* cmd_nodes.c */

@@ -1,0 +1,18 @@
+/* The cluster's settings in the repository (common/config/saved_settings.h), and the choice of the
+ * data from which a new cluster is made. Part of pgregent-backup. */
+#pragma once
+#include "worker/programs/backup/backup.h"
+
+/* settings.c */
+/* A failure is only reported, in "settings_error", because it must not hold up backups. */
+void settings_save(const struct repo *r);
+/* NULL: there are none, or the backup has later ones. */
+json_t *settings_read(const struct repo *r, const struct backup *b);
+/* Chooses the dynamic configuration of the copy in dir, and has its WAL replayed with it. */
+json_t *settings_choose(const struct repo *r, const json_t *saved, const char *dir);
+void settings_write(const json_t *saved, const json_t *dynamic, const char *dir);
+
+/* source.c */
+/* Opens the database system of backup.bootstrap_from that has the target, and plans its restore. */
+void source_plan(struct job *j, struct repo *out, struct restore *plan);
+void step_inspect(struct job *j); /* for pgregent init; it writes nothing */
