@@ -23,9 +23,10 @@ static void take_peer(struct worker *w, struct ipc_msg *m)
 	switch (p->role) {
 	case ROLE_FILES:
 		host_set_files(&w->server.host, fd);
+		/* Its response must precede the first decision on the data directory (X195). */
+		config_load_cache(&w->config);
 		observe_files_new(&w->server);
 		pgu_files_new(&w->server);
-		config_load_cache(&w->config);
 		saved_load(&w->explain);
 		turn_want(&w->g, "files");
 		break;

@@ -173,8 +173,9 @@ struct ha_view {
 	char following[LIMIT_NAME];	      /* target the last follow() wrote; "" = none */
 	bool follow_known;		      /* following is meaningful */
 	bool watchdog_armed, watchdog_failed; /* failed: mode required and unusable */
-	bool callbacks_called;		      /* ha cb_called */
-	bool on_stop_called;		      /* the last callback, on_reload aside, was on_stop */
+	bool never_managed;	  /* by any agent, and the cluster is one of pgregent init */
+	bool callbacks_called;	  /* ha cb_called */
+	bool on_stop_called;	  /* the last callback, on_reload aside, was on_stop */
 	int64_t control_timeline; /* of pg_control, for the checkpoint-after-promote step; 0 unknown
 				   */
 	bool checkpoint_running, checkpoint_done; /* HA_CHECKPOINT */

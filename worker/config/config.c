@@ -302,7 +302,7 @@ static void on_cache(struct co *co, void *arg)
 
 static void save_cache(struct config *cf)
 {
-	if (cf->server->pg.role == PG_ROLE_UNINITIALIZED || !cf->cache_dirty ||
+	if (cf->server->pg.role == PG_ROLE_UNINITIALIZED || !cf->cache_dirty || cf->never_managed ||
 		co_busy(&cf->cache.co))
 		return;
 	AUTO_FREE char *text = json_compact(cf->dynamic);
@@ -348,6 +348,7 @@ static void look_where(struct config *cf)
 void config_pg_changed(struct config *cf)
 {
 	look_where(cf);
+	cf->never_managed &= cf->server->pg.state != PG_STATE_RUNNING;
 	save_cache(cf);
 }
 
@@ -420,6 +421,9 @@ static void on_cached(struct host *h, const struct host_reply *r, void *arg)
 {
 	struct config *cf = arg;
 	(void)h;
+	cf->never_managed = r->code != ANSWER_OK && r->sys_errno == ENOENT &&
+			    json_is_true(json_path(cf->local.tree, "raft.managed")) &&
+			    cf->server->pg.state != PG_STATE_RUNNING;
 	if (r->code == ANSWER_OK && !cf->dynamic_from_store)
 		take_cached(cf, r->data, r->data_len);
 }

@@ -31,6 +31,8 @@ struct config {
 	struct seq_put cache;	 /* ... and is being written, with this text */
 	struct buf cache_text;
 	bool cache_asked;
+	/* There is no such file, and it is not written before PostgreSQL has run (X195). */
+	bool never_managed;
 	uint64_t found_generation; /* of the postmaster whose address was looked for */
 	bool all_pgregent;
 	bool loud; /* what is wrong with the settings is told, next time */

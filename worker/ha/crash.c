@@ -227,7 +227,7 @@ static bool check_wanted(const struct step *s)
 
 /* X78: Patroni decides once a loop_wait; ours is told of the failure at once, and a check
  * that could not be made (A11) does not keep it from the next start. */
-static bool start_failed_lately(struct step *s)
+bool start_failed_lately(struct step *s)
 {
 	int64_t again_ms = s->m->postgres.start_failed_ms + s->set->loop_wait_ms;
 	if (s->m->postgres.start_failed_ms == 0 || s->v->now_ms >= again_ms)

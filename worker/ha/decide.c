@@ -357,7 +357,8 @@ static bool rule_not_running(struct step *s)
 		return true;
 	if (s->v->state == PG_STATE_RUNNING || s->v->state == PG_STATE_STARTING)
 		plan_add(s, HA_SET_STATE)->set_state.state = PG_STATE_CRASHED;
-	return rule_rewind_interrupted(s) || rule_after_demotion(s) || rule_crashed(s);
+	return rule_rewind_interrupted(s) || rule_after_demotion(s) || rule_adopted(s) ||
+	       rule_crashed(s);
 }
 
 /* X8: a postmaster that was never asked yet is neither primary nor standby. Once it was asked and
@@ -464,6 +465,7 @@ static bool (*const stage_rules[STAGE_COUNT])(struct step *) = {
 	[STAGE_BOOT_PUBLISHED] = stage_boot_published,
 	[STAGE_REINIT] = stage_reinit,
 	[STAGE_GIVE_WAY] = stage_give_way,
+	[STAGE_ADOPTED] = stage_adopted,
 	[STAGE_UPGRADE] = stage_upgrade,
 	[STAGE_OP_ACQUIRE] = stage_op_acquire,
 };

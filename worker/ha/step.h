@@ -59,6 +59,7 @@ enum ha_stage {
 	STAGE_BOOT_CANCEL,    /* L1: initialize was removed */
 	STAGE_BOOT_PUBLISHED, /* X45: C was read again */
 	STAGE_REINIT,	      /* O: C was read again */
+	STAGE_ADOPTED,	      /* X195: the leader key was requested */
 	STAGE_UPGRADE,	      /* X94: the leader key was requested */
 	STAGE_GIVE_WAY,	      /* X95: /sync was written */
 	STAGE_OP_ACQUIRE,     /* a cluster operation has requested the leader key */
@@ -138,6 +139,7 @@ bool finish_cycle(struct step *s); /* A18, A19 */
 /* crash.c: B and 6.5 */
 bool rule_after_demotion(struct step *s);
 bool rule_crashed(struct step *s);
+bool start_failed_lately(struct step *s);
 bool stage_recover(struct step *s);
 bool crashed_polled(struct step *s, bool possible);
 bool rewind_step(struct step *s);
@@ -163,6 +165,10 @@ bool history_comes_first(struct step *s); /* X84, before a promotion */
 void history_data_from_remote(struct step *s);
 bool history_predates_data(const struct cluster *c, const struct ha_memory *m);
 bool history_applies(const struct step *s);
+
+/* adopted.c: X195 */
+bool rule_adopted(struct step *s);
+bool stage_adopted(struct step *s);
 
 /* major_upgrade.c: X94 */
 bool rule_major_upgrade(struct step *s);

@@ -26,6 +26,16 @@ void render_pending_sql(struct buf *out)
 	buf_adds(out, "))");
 }
 
+/* The command line takes precedence over any file, also over ALTER SYSTEM. */
+static bool on_command_line(const char *name)
+{
+	for (unsigned i = 0; i < params_ours_count; i++) {
+		if (params_ours[i].cmdline && str_eq(params_ours[i].name, name))
+			return true;
+	}
+	return false;
+}
+
 static void add_pending(json_t *map, const json_t *params, const PGresult *res, int row)
 {
 	const char *name = PQgetvalue(res, row, 0), *vartype = PQgetvalue(res, row, 3);
@@ -37,7 +47,7 @@ static void add_pending(json_t *map, const json_t *params, const PGresult *res, 
 	AUTO(buf) new_ = BUF_INIT(4096);
 	if (v != NULL)
 		params_text(v, &text);
-	bool marked = PQgetvalue(res, row, 4)[0] == 't';
+	bool marked = PQgetvalue(res, row, 4)[0] == 't' && !(v != NULL && on_command_line(name));
 	bool differs = v != NULL && !params_equal(vartype, unit, setting, buf_str(&text));
 	if (params_is_recovery(name) || (!marked && !differs))
 		return;

@@ -15,6 +15,14 @@
 	"adopt-restart" /* the adopted server must be stopped before the agent starts */
 #define EMPTY_CONF "# pgregent init --adopt moved the settings to: pgregentctl show-config\n"
 
+/* The agent puts these on the command line, so they must move from postgresql.auto.conf to the
+ * dynamic configuration. */
+#define MOVED_SETTINGS                                                                             \
+	"('max_connections', 'max_locks_per_transaction', 'max_prepared_transactions',"            \
+	" 'max_worker_processes', 'track_commit_timestamp', 'max_wal_senders',"                    \
+	" 'max_replication_slots', 'wal_level')"
+#define ALTERED "FROM pg_file_settings WHERE sourcefile LIKE '%/postgresql.auto.conf'"
+
 static const char facts_sql[] =
 	"SELECT json_build_object('standby', pg_is_in_recovery(), 'settings',"
 	" (SELECT json_object_agg(name, setting) FROM pg_settings),"
@@ -22,6 +30,10 @@ static const char facts_sql[] =
 	" 'tls_by_alter_system', (SELECT min(name) FROM pg_file_settings"
 	"  WHERE sourcefile LIKE '%/postgresql.auto.conf' AND name ~* "
 	"'^ssl(_(cert|key|ca)_file)?$'),"
+	" 'moved', (SELECT json_agg(lower(name)) " ALTERED " AND lower(name) IN " MOVED_SETTINGS
+	"),"
+	" 'altered', (SELECT string_agg(name, ', ') " ALTERED
+	" AND lower(name) NOT IN " MOVED_SETTINGS "),"
 	/* Left out are the settings that belong to one machine, and those that the agent sets. */
 	" 'parameters', (SELECT json_object_agg(name, setting) FROM ("
 	"  SELECT lower(name) AS name, setting, seqno FROM pg_file_settings"
@@ -29,11 +41,13 @@ static const char facts_sql[] =
 	"  AND lower(name) !~ '^(data_directory|(hba|ident|external_pid)_file|listen_addresses|port"
 	"|cluster_name|unix_socket_directories|stats_temp_directory|hot_standby|ssl|ssl_.*_file"
 	"|primary_conninfo|primary_slot_name|restore_command|recovery_.*)$'"
-	"  UNION ALL SELECT name, setting, 2147483647 FROM pg_settings WHERE name IN"
+	"  UNION ALL SELECT name, setting, 2147483646 FROM pg_settings WHERE name IN"
 	"  ('max_connections', 'max_locks_per_transaction', 'max_prepared_transactions',"
 	"  'max_worker_processes', 'track_commit_timestamp')"
 	"  OR (name IN ('max_wal_senders', 'max_replication_slots') AND length(setting) > 1)"
-	"  OR (name = 'wal_level' AND setting = 'logical') ORDER BY 3) p"
+	"  OR (name = 'wal_level' AND setting = 'logical')"
+	"  UNION ALL SELECT lower(name), setting, 2147483647 " ALTERED
+	" AND lower(name) IN " MOVED_SETTINGS " ORDER BY 3) p"
 	"  WHERE (name, setting) <> ('wal_level', 'minimal')"
 	"  AND NOT (name IN ('max_wal_senders', 'max_replication_slots') AND length(setting) = "
 	"1)))";
@@ -56,7 +70,8 @@ static enum err_code query(const struct setup *s, const char *sql, json_t **out,
 	snprintf(port, sizeof(port), "%d", s->o.port);
 	const char *const names[] = { "host", "port", "user", "dbname", "connect_timeout",
 		"client_encoding", "options", NULL };
-	const char *const values[] = { s->socket_dir, port, s->user, "postgres", "10", "UTF8",
+	const char *const values[] = { s->reached_at[0] != '\0' ? s->reached_at : s->socket_dir,
+		port, s->user, "postgres", "10", "UTF8",
 		"-c search_path=pg_catalog -c statement_timeout=30s", NULL };
 	become_user(s);
 	PGconn *conn = PQconnectdbParams(names, values, 0);
@@ -257,6 +272,20 @@ static enum err_code keep_copy(
 				    : rc;
 }
 
+/* The names are among MOVED_SETTINGS. The configuration file has their values by now. */
+enum err_code adopt_reset_moved(const struct setup *s, struct err *err)
+{
+	const json_t *moved = json_object_get(s->adopted, "moved");
+	for (size_t i = 0; i < json_array_size(moved); i++) {
+		char sql[100];
+		snprintf(sql, sizeof(sql), "ALTER SYSTEM RESET %s",
+			json_string_value(json_array_get(moved, i)));
+		if (query(s, sql, NULL, err) != ERR_OK)
+			return err->code;
+	}
+	return ERR_OK;
+}
+
 enum err_code adopt_prepare(struct setup *s, struct err *err)
 {
 	bool restart = json_is_true(json_object_get(s->adopted, "restart"));
@@ -274,10 +303,17 @@ enum err_code adopt_prepare(struct setup *s, struct err *err)
 	become_caller();
 	if (rc != ERR_OK)
 		return rc;
+	snprintf(s->reached_at, sizeof(s->reached_at), "%s", s->socket_dir);
 	snprintf(s->socket_dir, sizeof(s->socket_dir), "%s", setting(s, "unix_socket_directories"));
 	printf("Adopting %s. Only the agent may start this server from now on: disable its old "
 	       "service.\n",
 		s->data_dir);
+	printf("Unlogged tables are not replicated: a switchover, a failover or a restart of the "
+	       "agent empties them.\n");
+	if (json_path_str(s->adopted, "altered") != NULL)
+		printf("These settings of ALTER SYSTEM take precedence over pgregentctl "
+		       "edit-config: %s\n",
+			json_path_str(s->adopted, "altered"));
 	if (!restart)
 		printf("Restart it once with pgregentctl restart, so that all settings take "
 		       "effect.\n");

@@ -60,7 +60,7 @@ static enum err_code create_node(struct setup *s, struct err *err)
 		node_files_begin(s, identity, err) != ERR_OK ||
 		node_files_write(s, err) != ERR_OK ||
 		(s->o.adopt && adopt_prepare(s, err) != ERR_OK) ||
-		config_file_write(s, err) != ERR_OK)
+		config_file_write(s, err) != ERR_OK || adopt_reset_moved(s, err) != ERR_OK)
 		return err->code;
 	machine_release_ports(s);
 	printf("Created the cluster %s with the node %s at %s. Its configuration: %s\n",

@@ -35,6 +35,7 @@ struct setup {
 	char config[LIMIT_PATH], instance[LIMIT_NAME]; /* instance: the file's name without .yml */
 	char state_dir[LIMIT_PATH], data_dir[LIMIT_PATH], bin_dir[LIMIT_PATH];
 	char socket_dir[LIMIT_PATH], listen[LIMIT_URL];
+	char reached_at[LIMIT_PATH]; /* --adopt: socket_dir, before it became the server's list */
 	char name[LIMIT_NAME], host[46];
 	int major;
 	int held[WIRE_PORTS_MAX]; /* listening sockets on this node's ports; -1 = none */
@@ -125,6 +126,7 @@ void service_disable(const struct setup *s);
 /* adopt.c */
 MUST_USE enum err_code adopt_inspect(struct setup *s, struct err *err); /* changes nothing */
 MUST_USE enum err_code adopt_prepare(struct setup *s, struct err *err);
+MUST_USE enum err_code adopt_reset_moved(const struct setup *s, struct err *err);
 /* Stops the server if adopt_prepare has noted that the agent must start it. */
 MUST_USE enum err_code adopt_finish(const struct setup *s, struct err *err);
 
