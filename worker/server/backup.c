@@ -154,6 +154,9 @@ static void end_run(struct backup_run *run, json_t *result)
 			.reason = run->error);
 	log_line(ok ? LOG_INFO : LOG_WARNING, "%s ended after_ms=%lld result=%s%s%s", what,
 		(long long)took_ms, ok ? "ok" : "failed", ok ? "" : ": ", run->error);
+	if (json_path_str(run->result, "not_expired") != NULL)
+		log_warning(
+			"no old backup was deleted: %s", json_path_str(run->result, "not_expired"));
 	b->retry_pause_ms = ok ? 0 : doubled(b->retry_pause_ms, RETRY_FIRST_MS, RETRY_LONGEST_MS);
 	b->retry_ms = clock_boot_ms() + b->retry_pause_ms;
 	b->seen.known = false;

@@ -10,6 +10,7 @@ import pytest
 from util import ROOT
 
 DAY = 86400
+MARK = '{"taken_by":"pgregent"}'
 # Spilo's variables that WAL-G reads itself.
 PASSED = """AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY AWS_REGION AWS_ENDPOINT AWS_ROLE_ARN AWS_WEB_IDENTITY_TOKEN_FILE AWS_STS_REGIONAL_ENDPOINTS
     GOOGLE_APPLICATION_CREDENTIALS SSH_USERNAME SSH_PORT SSH_PRIVATE_KEY_PATH AZURE_STORAGE_ACCOUNT AZURE_STORAGE_ACCESS_KEY
@@ -38,9 +39,12 @@ class Archive:
         with open(f"{self.work}/{path}", "w") as f:
             f.write(text)
 
-    def add(self, age_s, timeline=1, path="b/spilo/shop/wal/15", version="15"):
+    def add(self, age_s, timeline=1, path="b/spilo/shop/wal/15", version="15", user_data=MARK, copied=False):
         name = "base_%08X%016X" % (timeline, 10 ** 9 - age_s)
-        self.write(f"{path}/basebackups_005/{name}.time", time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() - age_s)))
+        ended, now = (time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(time.time() - age)) for age in (age_s, 0))
+        self.write(f"{path}/basebackups_005/{name}.time", (now if copied else ended) + "Z")
+        self.write(f"{path}/basebackups_005/{name}.meta", f'"finish_time":"{ended}.123456Z","is_permanent":false,"user_data":{user_data}')
+        self.write(f"{path}/basebackups_005/{name}/name", name)
         self.write(f"{path}/basebackups_005/{name}/PG_VERSION", version)
         return name
 
@@ -77,6 +81,7 @@ def archive(work):
     ({"WALE_S3_PREFIX": "s3://other/path"}, {"WALG_S3_PREFIX": "s3://other/path"}),
     ({"WAL_S3_BUCKET": "", "WALE_GS_PREFIX": "gs://g"}, {"WALG_GS_PREFIX": "gs://g", "WALG_S3_SSE": None}),
     ({"WALG_COMPRESSION_METHOD": "lz4", "WALG_BACKUP_COMPRESSION_METHOD": "brotli"}, {"WALG_COMPRESSION_METHOD": "brotli"}),
+    ({}, {"WALG_SENTINEL_USER_DATA": MARK}),
     ({"WALE_TMPDIR": "scratch"}, {"TMPDIR": "scratch"}),
     (dict.fromkeys(PASSED, "given"), dict.fromkeys(PASSED, "given")),
 ])
@@ -121,6 +126,41 @@ def test_retention(archive, retain, hours, kept):
     done = archive.run("scheduled", BACKUP_NUM_TO_RETAIN=retain)
     assert json.loads(done.stdout)["backup"] == {"label": names[0]}, done
     assert archive.names() == names[:kept]
+
+
+@pytest.mark.parametrize("oldest", ["of Spilo", "of WAL-E", "of a former cluster"])
+def test_only_the_variable_expires_backups_of_others(archive, oldest):
+    names = [archive.add(n * 10 * DAY) for n in range(7)] + [archive.add(100 * DAY, user_data=MARK if "former" in oldest else "null")]
+    if oldest == "of WAL-E":
+        os.unlink(f"{archive.work}/b/spilo/shop/wal/15/basebackups_005/{names[-1]}.meta")
+    system = f"--system-id={int(time.time() - (90 if 'former' in oldest else 200) * DAY) << 32}"
+    assert "set BACKUP_NUM_TO_RETAIN" in json.loads(archive.run("scheduled", system).stdout)["not_expired"]
+    assert archive.names() == names
+    assert "not_expired" not in json.loads(archive.run("scheduled", system, BACKUP_NUM_TO_RETAIN="3").stdout)
+    assert archive.names() == names[:3]
+
+
+@pytest.mark.parametrize("retain", ["-1", "3d", " 3", "1-9", "2.5", "five", "18446744073709551618", '"'])
+def test_an_invalid_retention_deletes_nothing(archive, retain):
+    names = [archive.add(n * 10 * DAY) for n in range(7)]
+    assert "is not a number" in json.loads(archive.run("scheduled", BACKUP_NUM_TO_RETAIN=retain).stdout)["not_expired"]
+    assert archive.names() == names
+
+
+def test_a_copied_bucket_keeps_the_times_of_its_backups(archive):
+    names = [archive.add(n * DAY, path="b/spilo/old/wal/15", copied=True) for n in (1, 3, 5)]
+    target = time.strftime("%Y-%m-%dT%H:%M:%S+00:00", time.gmtime(time.time() - 2 * DAY))
+    done = archive.run("clone", f"--datadir={archive.work}/data", CLONE_WAL_S3_BUCKET="b", CLONE_SCOPE="old", CLONE_TARGET_TIME=target)
+    assert done.returncode == 0, done.stderr
+    with open(archive.work + "/data/name") as f:
+        assert f.read() == names[1]
+
+
+@pytest.mark.parametrize("version, refused", [("v1.1", True), ("v0.2.19", True), ("v2.0.0", False), ("v10.1", False), ("devel", False)])
+def test_a_clone_needs_wal_g_2(archive, version, refused):
+    archive.add(DAY, path="b/spilo/old/wal/15")
+    done = archive.run("clone", f"--datadir={archive.work}/data", CLONE_WAL_S3_BUCKET="b", CLONE_SCOPE="old", DOUBLE_VERSION=version)
+    assert (done.returncode, f"needs WAL-G 2.0.0 or later, and this image has {version}" in done.stderr) == (int(refused), refused)
 
 
 def test_retention_keeps_a_cluster_on_a_lower_timeline_than_older_backups(archive):
