@@ -65,6 +65,7 @@ def test_version_is_read_before_each_start(witness):
     witness.install("3.5.27")
     os.kill(witness.node.etcd(), signal.SIGKILL)
     witness.logs("etcd 3.5.27 started")
+    witness.logs("upgrade to 3.5.28 or later")
 
 
 def test_unsafe_version_creates_no_cluster_and_keeps_one_running(witness):
@@ -72,7 +73,7 @@ def test_unsafe_version_creates_no_cluster_and_keeps_one_running(witness):
     witness.start()
     witness.logs("could not create the embedded etcd cluster: etcd 3.5.5")
     assert "started pid" not in witness.node.text()
-    witness.install("3.5.23")
+    witness.install("3.5.28")
     witness.serves()
     assert "known bug" not in witness.node.text()
     witness.node.kill()

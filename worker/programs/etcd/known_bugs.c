@@ -20,6 +20,8 @@ static const struct {
 	{ { 31, 13, 0 }, false, "a stalled disk can make the leader key expire early" },
 	{ { 38, 23, 5 }, false,
 		"a snapshot that arrives during defragmentation can corrupt a member" },
+	{ { 42, 28, 9 }, false,
+		"a read can return outdated keys after a pause of etcd or a change of its leader" },
 	{ { 0, 25, 6 }, true, "--recover-store can leave lost members in the cluster" },
 };
 
