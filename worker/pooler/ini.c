@@ -19,11 +19,13 @@
 #define MARK_PREFIX	  "pgregent-"
 #define MARK_RESTART_PART (sizeof(MARK_PREFIX) - 1 + 8)
 
-/* The owner of a database could create a function of this name before the agent does. */
+/* The owner of a database could create a function of this name before the agent does. Each name has
+ * its schema, because PgBouncer before 1.25.1 can run the query with a client's search_path. */
 static const char auth_query[] =
-	"SELECT username, password FROM " AUTH_FUNCTION "($1::text) WHERE (SELECT r.rolsuper"
-	" FROM pg_proc p JOIN pg_roles r ON r.oid = p.proowner"
-	" WHERE p.oid = '" AUTH_FUNCTION "(text)'::regprocedure)";
+	"SELECT username, password FROM " AUTH_FUNCTION "($1::pg_catalog.text) WHERE (SELECT"
+	" r.rolsuper FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_roles r"
+	" ON r.oid OPERATOR(pg_catalog.=) p.proowner WHERE p.oid OPERATOR(pg_catalog.=)"
+	" '" AUTH_FUNCTION "(pg_catalog.text)'::pg_catalog.regprocedure::pg_catalog.oid)";
 
 /* pooler.parameters may change each of these. */
 static const char *const defaults[][2] = {

@@ -64,6 +64,15 @@ def test_pooler_logins_go_through_a_restricted_role(prepare):
     assert all(os.stat(os.path.join(directory, name)).st_mode & 0o077 == 0 for name in os.listdir(directory) if name.startswith("pgbouncer-"))
     assert "pooler's \"pass" not in member.proc.text() and "pooler''s" not in member.proc.text()
 
+    # The lookup does not depend on search_path.
+    (ini,) = [name for name in os.listdir(directory) if "write" in name and name.endswith(".ini")]
+    with open(os.path.join(directory, ini)) as f:
+        (query,) = [line.split(" = ", 1)[1] for line in f if line.startswith("auth_query")]
+    member.sql("CREATE SCHEMA other; CREATE TABLE other.pg_proc (); CREATE TABLE other.pg_roles (); CREATE TABLE other.text ();"
+               "CREATE OPERATOR other.= (LEFTARG = oid, RIGHTARG = oid, FUNCTION = oidne)")
+    found = ask_once(member.pg, query.replace("$1", "'app'"), options="-c search_path=other,pg_catalog", **role)
+    assert [row[0] for row in found] == ["app"]
+
 
 def test_pooler_has_tls_on_both_sides(prepare, pki, work):
     def install(name):
