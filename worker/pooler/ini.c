@@ -4,6 +4,7 @@
  * The last line sets syslog_ident to a mark of all that came before. PgBouncer shows it only if it
  * has accepted the whole file, and a new worker learns from it what is loaded. Worker process. */
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/config/params.h"
@@ -17,6 +18,7 @@
 #define USERS_FILE	  "pgbouncer-users.txt"
 #define INI_BYTES	  (256 * 1024)
 #define MARK_PREFIX	  "pgregent-"
+#define MARK_DATA	  "_"
 #define MARK_RESTART_PART (sizeof(MARK_PREFIX) - 1 + 8)
 
 /* The owner of a database could create a function of this name before the agent does. Each name has
@@ -177,8 +179,8 @@ void ini_mark(const struct pool *pool, char out[static 48])
 		program != NULL ? program : "");
 	render_ini(pool, &all);
 	render_users(pool, &all);
-	snprintf(out, 48, MARK_PREFIX "%08x-%016llx", (unsigned)hash_of(&fixed),
-		(unsigned long long)hash_of(&all));
+	snprintf(out, 48, MARK_PREFIX "%08x-%016llx" MARK_DATA "%llx", (unsigned)hash_of(&fixed),
+		(unsigned long long)hash_of(&all), (unsigned long long)pool->data_id);
 }
 
 bool ini_names_files(const struct pool *pool)
@@ -189,9 +191,15 @@ bool ini_names_files(const struct pool *pool)
 	return after_users == NULL || strstr(after_users, "_file = ") != NULL;
 }
 
+/* A restore or an undo ends all connections, so that no client goes on with what it remembers of
+ * the other data. The mark of an earlier release names no restore. */
 bool ini_needs_restart(const char *loaded, const char *wanted)
 {
-	return str_starts(loaded, MARK_PREFIX) && strncmp(loaded, wanted, MARK_RESTART_PART) != 0;
+	const char *had = strstr(loaded, MARK_DATA), *has = strstr(wanted, MARK_DATA);
+	bool restored = had != NULL && has != NULL &&
+			strtoull(has + 1, NULL, 16) > strtoull(had + 1, NULL, 16);
+	return str_starts(loaded, MARK_PREFIX) &&
+	       (restored || strncmp(loaded, wanted, MARK_RESTART_PART) != 0);
 }
 
 bool ini_path(const struct pool *pool, char out[static LIMIT_PATH])

@@ -142,6 +142,9 @@ static bool sample_wanted(const struct pool *pool)
 static co_fn next_step(struct pool *pool, int64_t now_ms)
 {
 	bool paused = pool->process.paused_until_ms != 0;
+	const struct store *store = pool->pooler->store;
+	if (store->fresh && store->c->restore.data_id > pool->data_id)
+		pool->data_id = store->c->restore.data_id;
 	if (!pool->process_known)
 		return pool_ask_step;
 	if (pool->process.stopping)

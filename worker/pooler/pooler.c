@@ -61,8 +61,11 @@ void pooler_follow(struct pooler *pl)
 	if (pl->snapshot_serial == pl->store->serial)
 		return;
 	pl->snapshot_serial = pl->store->serial;
-	for (enum pool_kind kind = 0; kind < POOL_COUNT; kind++)
+	for (enum pool_kind kind = 0; kind < POOL_COUNT; kind++) {
 		route_choose(&pl->pools[kind]);
+		if (pl->store->c->restore.data_id > pl->pools[kind].data_id)
+			pool_wake(&pl->pools[kind]);
+	}
 }
 
 void pooler_shutdown(struct pooler *pl)

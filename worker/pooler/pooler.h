@@ -40,6 +40,8 @@ struct route {
 	/* private */
 	struct pool_server checked;
 	char refused_by[LIMIT_NAME]; /* the replica whose last check ended in a refusal */
+	int64_t held_us;	     /* the start of a postmaster that may have restored data */
+	uint64_t held_serial;	     /* of the snapshot when that postmaster was first seen */
 	struct pgc conn;
 	struct loop_timer timer;
 	bool outdated;	  /* the check in progress is one of another server */
@@ -73,6 +75,7 @@ struct pool {
 	uint32_t order_ticket, idle_ticket;
 	char loaded[48]; /* the mark of the configuration that PgBouncer has; see ini.c */
 	char wanted[48]; /* the mark of the one that it is to have */
+	int64_t data_id; /* of the last restore, as it is in those marks */
 	char leads_to[LIMIT_NAME];
 	json_t *good_parameters, *bad_parameters; /* the last that it accepted, and refused */
 	struct pool_step {

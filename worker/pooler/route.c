@@ -315,6 +315,24 @@ static int64_t next_check_ms(const struct pool *pool, enum pgc_failure f, bool g
 	return eager || notices_any(pl) ? EAGER_LOGIN_MS : LATE_LOGIN_MS;
 }
 
+/* A server that has started during a restore may have the restored data. The clients must not reach
+ * it before /restore has shown whether they are to be disconnected. */
+static bool awaits_restore(struct pool *pool, int64_t started_us)
+{
+	const struct store *store = pool->pooler->store;
+	const struct restore *restore = restore_peek(store->c);
+	struct route *r = &pool->route;
+	if (!restore_runs(restore) || started_us == r->server.started_us)
+		return false;
+	if (r->held_us != started_us) {
+		r->held_us = started_us;
+		r->held_serial = store->serial;
+		turn_want(pool->pooler->g, "pooler");
+	}
+	return restore->phase == RESTORE_SWITCHING ||
+	       (!store->watch_current && store->serial == r->held_serial);
+}
+
 static void on_checked(
 	struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
 {
@@ -347,11 +365,14 @@ static void on_checked(
 			pool_wake(pool);
 		utf8_copy(r->login_error, sizeof(r->login_error), answered ? "" : text);
 	}
-	if (good)
+	bool held = good && answered && awaits_restore(pool, started_us);
+	if (good && !held)
 		passed(pool, started_us);
 	else
-		failed(pool, answered ? "PostgreSQL is in recovery" : text);
-	check_in(pool, next_check_ms(pool, f, good));
+		failed(pool, held	? "a restore is in progress"
+			     : answered ? "PostgreSQL is in recovery"
+					: text);
+	check_in(pool, next_check_ms(pool, f, good && !held));
 	route_choose(pool);
 }
 
