@@ -10,7 +10,6 @@
 
 #define HEX		  "0123456789ABCDEF"
 #define FILES_SHOWN_BYTES 160
-#define ARGS_MAX	  60
 #define WHOLE_SEGMENT	  "^[0-9A-F]{24}-[0-9a-f]{40}(\\.[a-z0-9]+)?$"
 
 struct path repo_program(const struct job *j)
@@ -25,13 +24,9 @@ struct path repo_program(const struct job *j)
 bool repo_try(const struct repo *r, int64_t seconds, const char *const *args, struct buf *output)
 {
 	struct path program = repo_program(r->j), dir = program;
-	const char *argv[ARGS_MAX] = { basename(program.s), "--config", r->config, "--stanza",
+	const char *const common[] = { basename(program.s), "--config", r->config, "--stanza",
 		r->stanza, "--log-level-stderr=error" };
-	for (unsigned n = 6, i = 0; args[i] != NULL; i++) {
-		if (n == ARGS_MAX - 1)
-			fail("pgbackrest %s has too many arguments", args[0]);
-		argv[n++] = args[i];
-	}
+	AUTO_FREE const char **argv = process_arguments(common, ARRAY_LEN(common), args);
 	time_limit(seconds, path_of("pgbackrest %s", args[0]).s);
 	bool ok = process_run(r->j, dirname(dir.s), argv, output);
 	time_limit(0, "");

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
@@ -78,14 +79,25 @@ static void read_output(int fd, struct buf *output)
 		buf_add(output, block, (size_t)n);
 }
 
+const char **process_arguments(const char *const *first, size_t count, const char *const *more)
+{
+	size_t added = 0;
+	while (more[added] != NULL)
+		added++;
+	const char **all = calloc(count + added + 1, sizeof(*all));
+	if (all == NULL)
+		fail("out of memory");
+	memcpy(all, first, count * sizeof(*all));
+	memcpy(all + count, more, added * sizeof(*all));
+	return all;
+}
+
 /* The output goes to a file, because a server that the program starts would keep a pipe open. */
 bool process_run(const struct job *j, const char *dir, const char *const *argv, struct buf *output)
 {
 	struct path program = path_of("%s/%s", dir, argv[0]);
-	const char *args[64] = { program.s };
+	AUTO_FREE const char **args = process_arguments((const char *[]){ program.s }, 1, argv + 1);
 	int status = 0;
-	for (unsigned i = 1; i < ARRAY_LEN(args) - 1 && argv[i] != NULL; i++)
-		args[i] = argv[i];
 	AUTO_FD log = memfd_create("output", MFD_CLOEXEC);
 	pid_t child = log >= 0 ? fork() : -1, ended;
 	if (child < 0)

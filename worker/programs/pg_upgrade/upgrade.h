@@ -46,6 +46,8 @@ json_t *text_json(const char *text); /* one line of valid UTF-8, cut if it is lo
 /* process.c */
 void process_own_descendants(void); /* they are killed when this process is told to end */
 void process_kill_descendants(void);
+/* The first words, and then those up to NULL. The caller frees the list, which ends with NULL. */
+const char **process_arguments(const char *const *first, size_t count, const char *const *more);
 /* Runs dir/argv[0] in the work directory. True: it exited with 0. */
 bool process_run(const struct job *j, const char *dir, const char *const *argv, struct buf *output);
 const char *output_end(const struct buf *output);
