@@ -73,12 +73,14 @@ enum restore_step {
 _Static_assert(RESTORE_STEP_COUNT <= OP_STEPS_MAX, "struct op_steps has a record for each step");
 
 struct restore_facts {
-	bool known;	     /* the next two fields are current */
-	int64_t mark;	     /* from RESTORE_MARK_FILE; 0 = there is none */
-	int64_t copy_id;     /* the attempt whose copy is ready; 0 = none */
-	int64_t clone_id;    /* .data_id when the last clone began */
-	int64_t promoted_to; /* the timeline that RESTORE_STEP_PROMOTE has begun */
-	int64_t replaces;    /* the timeline that the cluster was on before that step */
+	bool known;	      /* the next two fields are current */
+	int64_t mark;	      /* from RESTORE_MARK_FILE; 0 = there is none */
+	int64_t copy_id;      /* the attempt whose copy is ready; 0 = none */
+	int64_t clone_id;     /* .data_id when the last clone began */
+	int64_t promoted_to;  /* the timeline that RESTORE_STEP_PROMOTE has begun */
+	int64_t replaces;     /* the timeline that the cluster was on before that step */
+	bool old_is_archived; /* so RESTORE_STEP_SET_ASIDE has found when it could not keep that
+				 data */
 	struct op_steps steps;
 };
 

@@ -125,7 +125,7 @@ void checks_probe_ended(struct check_probe *probe)
 
 static void start(struct checks *ck)
 {
-	size_t most = 1 + 3 * (size_t)ck->store->c->member_count + 2 * RAFT_PARTNERS_MAX;
+	size_t most = 2 + 3 * (size_t)ck->store->c->member_count + 2 * RAFT_PARTNERS_MAX;
 	ck->probes = calloc(most, sizeof(*ck->probes));
 	ck->doc = ck->probes != NULL ? checks_document_new() : NULL;
 	if (ck->doc == NULL) {
@@ -135,6 +135,7 @@ static void start(struct checks *ck)
 	ck->start_until_ms = clock_boot_ms() + STARTING_MS;
 	checks_of_agent(ck);
 	plan(ck, CHECK_SETTINGS, "", "");
+	plan(ck, CHECK_LAYOUT, "", "");
 	plan_embedded_etcd(ck);
 	plan_members(ck);
 	advance(&ck->g->loop, ck);

@@ -8,7 +8,14 @@
 
 #define CHECKS_WAITERS 8
 
-enum check_kind { CHECK_SETTINGS, CHECK_REST, CHECK_REPLICATION, CHECK_REWIND, CHECK_ETCD };
+enum check_kind {
+	CHECK_SETTINGS,
+	CHECK_REST,
+	CHECK_REPLICATION,
+	CHECK_REWIND,
+	CHECK_ETCD,
+	CHECK_LAYOUT
+};
 
 /* One connection. It has copies of its addresses, because the cluster snapshot may be replaced. */
 struct check_probe {
@@ -23,7 +30,7 @@ struct check_probe {
 struct checks {
 	struct worker_base *g;
 	const struct store *store;
-	const struct server *server;
+	struct server *server; /* only to start a job */
 	const struct config *config;
 	struct requests *requests;
 

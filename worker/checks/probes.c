@@ -9,6 +9,7 @@
 #include "common/ext/json.h"
 #include "worker/checks/checks.h"
 #include "worker/postgres/operations/identify.h"
+#include "worker/server/backup.h"
 
 #define REPLY_BYTES (256 * 1024)
 
@@ -24,7 +25,8 @@ const char *checks_probe_label(const struct check_probe *probe, char out[static 
 		[CHECK_REST] = "the REST API of ",
 		[CHECK_REPLICATION] = "the replication login to ",
 		[CHECK_REWIND] = "the rewind login to ",
-		[CHECK_ETCD] = "the embedded etcd at " };
+		[CHECK_ETCD] = "the embedded etcd at ",
+		[CHECK_LAYOUT] = "the location of the data directory" };
 	snprintf(out, LIMIT_URL + 40, "%s%s", labels[probe->kind],
 		probe->kind == CHECK_ETCD ? probe->url : probe->member);
 	return out;
@@ -163,9 +165,43 @@ static void begin_sql(struct check_probe *probe, int64_t deadline_ms)
 		skip(probe, err.text);
 }
 
+/* ---- the data directory ---- */
+
+static void on_layout(struct host *h, const struct host_reply *r, void *arg)
+{
+	struct check_probe *probe = arg;
+	struct checks *ck = probe->checks;
+	json_auto_t *doc = backup_response(ck->server, r->data, r->data_len, r->text);
+	const char *obstacle = json_path_str(doc, "obstacle");
+	(void)h;
+	if (obstacle == NULL) {
+		skip(probe, json_path_str(doc, "error"));
+		return;
+	}
+	if (obstacle[0] != '\0')
+		checks_found(ck->doc,
+			backup_configured(ck->server) ? FINDING_LAYOUT_NO_RESTORE
+						      : FINDING_LAYOUT_NO_UPGRADE,
+			ck->g->welcome.name, "%s", obstacle);
+	checks_probe_ended(probe);
+}
+
+/* The worker must not access the data directory, so the program of a restore does. */
+static void begin_layout(struct check_probe *probe, int64_t deadline_ms)
+{
+	struct server *srv = probe->checks->server;
+	struct host_cmd cmd = HOST_CMD_INIT;
+	backup_command(srv, "layout", NULL, NULL, &cmd);
+	host_job(&srv->host, "pgregent-layout", &cmd, "/", JOB_KEEP_STDOUT | JOB_DIES_WITH_US,
+		deadline_ms - clock_boot_ms(), 0, on_layout, probe);
+	host_cmd_done(&cmd);
+}
+
 void checks_probe_begin(struct check_probe *probe, int64_t deadline_ms)
 {
-	if (probe->kind != CHECK_REST && probe->kind != CHECK_ETCD)
+	if (probe->kind == CHECK_LAYOUT)
+		begin_layout(probe, deadline_ms);
+	else if (probe->kind != CHECK_REST && probe->kind != CHECK_ETCD)
 		begin_sql(probe, deadline_ms);
 	else if (str_starts(probe->url, "http://") || str_starts(probe->url, "https://"))
 		begin_http(probe, deadline_ms);

@@ -150,6 +150,37 @@ static bool follow_leader(struct step *s)
 	return op_run(s, RESTORE_STEP_FOLLOW, RULE_X153, "moving the restored data into place");
 }
 
+/* A request to reinitialize is refused in a cycle that ends with another rule than O. It is to wait
+ * for the moment in which setting the data aside is tried again. */
+static enum rule unless_reinit_waits(const struct step *s, enum rule rule)
+{
+	bool waits = s->v->request.reinit && op_outcome(s, RESTORE_STEP_SET_ASIDE) == STEP_FAILED;
+	return waits ? RULE_O : rule;
+}
+
+/* A data directory that cannot be renamed, such as a mount point, is replaced by a clone: at once
+ * if the repository has all its commits, and else at the user's request. */
+static bool set_aside(struct step *s, const struct restore *r)
+{
+	const struct restore_facts *f = &s->v->restore;
+	const struct op_step_record *last = &f->steps.of[RESTORE_STEP_SET_ASIDE];
+	int64_t again_ms = last->ended_ms + s->set->loop_wait_ms;
+	bool may_clone = last->outcome == STEP_FAILED && leader_has_data(s, r);
+	if (may_clone && rule_reinit(s))
+		return true;
+	if (may_clone && f->old_is_archived && s->m->bootstrap.clone_failed_ms < last->ended_ms) {
+		struct ha_action *a = plan_task(s, TASK_REINIT);
+		utf8_copy(a->task.clone.source, sizeof(a->task.clone.source), s->leader);
+		return plan_done(s, RULE_X153, "restore: replacing the old data by a clone of %s",
+			s->leader);
+	}
+	if (last->outcome != STEP_FAILED || s->v->now_ms >= again_ms)
+		return op_run(s, RESTORE_STEP_SET_ASIDE, RULE_X153, "setting the old data aside");
+	plan_wake(s, again_ms);
+	return plan_stuck(
+		s, RULE_X153, "restore: could not set the old data aside: %s", f->steps.error);
+}
+
 static bool replace_data(struct step *s, const struct restore *r)
 {
 	const struct ha_view *v = s->v;
@@ -161,7 +192,8 @@ static bool replace_data(struct step *s, const struct restore *r)
 	if (part == RESTORE_PART_NONE && s->primary && v->lock != LOCK_NONE)
 		return false;
 	if (part == RESTORE_PART_NONE)
-		return op_waits(s, RULE_X153, "checking which data the data directory has");
+		return op_waits(s, unless_reinit_waits(s, RULE_X153),
+			"checking which data the data directory has");
 	if (part == RESTORE_PART_CLONING && v->task == TASK_NONE) {
 		bool held = s->has_lock || (s->unlocked && !s->set->no_leader_methods);
 		return !held && !leader_has_data(s, r) &&
@@ -172,7 +204,7 @@ static bool replace_data(struct step *s, const struct restore *r)
 	op_forget_data(s);
 	plan_set_role(s, PG_ROLE_UNINITIALIZED);
 	if (!restore_dir_is_empty(v->files))
-		return op_run(s, RESTORE_STEP_SET_ASIDE, RULE_X153, "setting the old data aside");
+		return set_aside(s, r);
 	if (v->files->mark != PG_MARK_NONE)
 		plan_add(s, HA_CLEAR_MARK);
 	if (r->phase != RESTORE_PREPARING && leads)
@@ -191,7 +223,8 @@ bool rule_restore(struct step *s)
 		if (v->restore.steps.running == RESTORE_STEP_PROMOTE &&
 			(r == NULL || r->phase != RESTORE_SWITCHING))
 			plan_add(s, HA_TASK_CANCEL);
-		return plan_done(s, RULE_X151, "restore: a step is in progress");
+		return plan_done(
+			s, unless_reinit_waits(s, RULE_X151), "restore: a step is in progress");
 	}
 	if (r == NULL)
 		return false;

@@ -145,6 +145,9 @@ void plan_check_tablespaces(const struct repo *r, const char *label);
 void stop_find(const struct repo *r, const struct restore *plan, const char *dir, struct stop *out);
 void stop_check_tablespaces(
 	const struct repo *r, const struct restore *plan, const char *dir, const struct stop *stop);
+/* The time of the first commit that only pg_wal of this member has; INT64_MAX if there is none. */
+int64_t stop_first_unarchived_us(
+	const struct repo *r, const struct lineage *l, struct segment last);
 /* The second up to which the archive has all commits of this history. */
 int64_t stop_archived_until(const struct repo *r, const struct lineage *l, struct segment last);
 
@@ -159,6 +162,11 @@ struct path postgres_dir(const struct job *j);
 int postgres_major(const struct job *j);
 void replay_run(const struct job *j, struct replay *p);
 int64_t control_timeline(const struct pg_control *k);
+
+/* layout.c */
+struct path layout_obstacle(const struct job *j);  /* "" = none */
+bool layout_data_is_archived(const struct job *j); /* the repository has all its commits */
+void step_layout(struct job *j);
 
 /* copies.c */
 json_t *copies_links(const char *dir); /* "pg_wal" and "pg_tblspc/OID" to where they lead */

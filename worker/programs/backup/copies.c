@@ -55,17 +55,12 @@ static struct path parent_of(const char *path)
 
 void copies_check_place(const struct job *j)
 {
-	struct path parent = parent_of(j->data.s);
-	struct stat data, above;
-	if (access(parent.s, W_OK) < 0 || stat(parent.s, &above) < 0)
-		fail("could not create %s: %m", j->work.s);
-	if (stat(j->data.s, &data) == 0 && data.st_dev != above.st_dev)
-		fail("the data directory %s is a mount point, so it cannot be set aside: use a "
-		     "directory below it",
-			j->data.s);
+	struct path obstacle = layout_obstacle(j);
+	if (obstacle.s[0] != '\0')
+		fail("%s, so no copy of the data can take its place: see pgregentctl doctor",
+			obstacle.s);
 	if (data_major(j->work.s) != 0)
 		fail("%s is a data directory: give it another name", j->work.s);
-	data_refuse_mounts(j);
 }
 
 void copies_remove(const char *dir)

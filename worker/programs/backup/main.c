@@ -33,6 +33,7 @@ static const struct step {
 	{ "autoverify", step_autoverify, NULL, false },
 	{ "verify-state", step_verify_state, NULL, false },
 	{ "verify-clean", step_verify_clean, NULL, false },
+	{ "layout", step_layout, NULL, false },
 	{ "survey", step_survey, NULL, false },
 	{ "check", step_plan, NULL, false },
 	{ "prepare", step_restore, "rst", false },

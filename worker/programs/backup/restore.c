@@ -410,8 +410,19 @@ static void promote_old_data(const struct job *j, const struct restore *r, json_
 	write_note(j, note);
 }
 
+/* Where the data directory cannot be renamed, the rules replace it by a clone if nothing is lost.
+ */
 void step_set_aside(struct job *j)
 {
+	struct path obstacle = layout_obstacle(j);
+	if (obstacle.s[0] != '\0' && data_major(j->data.s) != 0) {
+		bool archived = layout_data_is_archived(j);
+		respond_with(j, "archived", json_boolean(archived));
+		fail("%s. %s", obstacle.s,
+			archived ? "The repository has all of the old data, so a clone replaces it"
+				 : "The old data may have commits that the repository lacks: "
+				   "pgregentctl reinit deletes it, and clones the leader");
+	}
 	copies_set_aside(j, request_of(j).data_id);
 }
 

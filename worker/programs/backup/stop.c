@@ -99,9 +99,7 @@ static struct path last_commit(const struct search *s)
 	return path_of("last completed transaction at %s", time_text(s->last.wall_us).s);
 }
 
-/* The time of the first commit that only pg_wal of this member has; INT64_MAX if there is none. */
-static int64_t first_unarchived_us(
-	const struct repo *r, const struct lineage *l, struct segment last)
+int64_t stop_first_unarchived_us(const struct repo *r, const struct lineage *l, struct segment last)
 {
 	AUTO(wal_reader)
 	wal = {
@@ -119,7 +117,7 @@ static int64_t first_unarchived_us(
 /* An archiver that lags stores a segment long after it was complete. */
 int64_t stop_archived_until(const struct repo *r, const struct lineage *l, struct segment last)
 {
-	int64_t before_s = (first_unarchived_us(r, l, last) - 1) / 1000000;
+	int64_t before_s = (stop_first_unarchived_us(r, l, last) - 1) / 1000000;
 	return before_s < last.archived_s ? before_s : last.archived_s;
 }
 
@@ -151,7 +149,7 @@ static void accept_end(
 	int64_t backup_s = plan_find(r, plan->backup).stop_s, restored_s = l->restored_us / 1000000;
 	int64_t first_s = (backup_s > restored_s ? backup_s : restored_s) + 1;
 	int64_t until_s = last.archived_s > first_s ? last.archived_s : first_s;
-	int64_t unarchived_us = first_unarchived_us(r, l, last);
+	int64_t unarchived_us = stop_first_unarchived_us(r, l, last);
 	if (unarchived_us <= target_us)
 		fail("the archived WAL ends before the target: the commit of %s is only in pg_wal. "
 		     "Repair archiving, or choose an earlier time or latest",

@@ -160,6 +160,8 @@ static void job_ended(struct op_driver *d, unsigned step, json_t *doc)
 		json_decref(w->prepared);
 		w->prepared = json_incref(doc);
 	}
+	if (step == RESTORE_STEP_SET_ASIDE)
+		w->facts.old_is_archived = json_is_true(json_object_get(doc, "archived"));
 	if (doc != NULL && step == RESTORE_STEP_PROMOTE) {
 		w->facts.promoted_to = json_integer_value(json_object_get(doc, "timeline"));
 		w->facts.replaces = json_integer_value(json_object_get(doc, "replaces"));
