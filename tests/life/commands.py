@@ -295,6 +295,16 @@ def revoke_tokens(site: Site) -> Order:
     return Order(site.any_node(), ["pgregent", "token", "revoke", "all"], keeps_unlogged=True)
 
 
+# The commands whose work lasts, and what they print on the way. A fault or a second command comes shortly after one of these texts.
+SWITCH = ["WILL BE LOST", "Stopping the primary", "Stopping the primary"]
+POINTS = {switchover: ["topology"], failover: ["topology"], restart: ["Member"], reinit: ["Member", "Success"], backup: ["Backing up"],
+          verify: ["Restoring"], rolling_restart: ["Plan", "Step 1", "Step 2", "Step 3", "switching over"], restore_check: ["Each member"],
+          restore: ["Target", "Each member", *SWITCH], restore_latest: ["Each member", *SWITCH], restore_undo: SWITCH,
+          pg_upgrade: ["Checking", "preparing:", "upgrading:", "upgrading:", "upgraded:", "upgraded:"], pg_upgrade_check: ["Checking"],
+          pg_upgrade_back: ["WILL BE LOST", "reverting:", "reverted:"], pg_upgrade_finish: ["y/N", "finishing:"], restore_finish: ["y/N"],
+          join: [""], leave: ["y/N", "Removed"]}
+
+
 def weights(site: Site) -> dict[Callable[[Site], Order | None], float]:
     """A command that continues an open operation is more likely then, but is also tried without one."""
     upgraded, restored = site.upgrade_open, site.undo_offered

@@ -46,7 +46,7 @@ def live(seed: int, script: str | None, options: argparse.Namespace) -> Result:
     name, began, rng = script or f"seed {seed}", time.monotonic(), random.Random(seed)
     base = tempfile.mkdtemp(prefix=f"life-{script or seed}.", dir=options.dir)
     os.chmod(base, 0o755)
-    variation, steps = SCRIPTS[script] if script else (Variation.of(rng), [(None, {})] * options.steps)
+    variation, steps = SCRIPTS[script] if script else (Variation.of(rng), [(step, {}) for step in options.do or [None] * options.steps])
     with Site(base, variation, rng, options.ttl, options.verbose) as site:
         result, life = Result(name, "", site.counts), Life(site)
         try:
@@ -84,6 +84,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--lives", type=int, default=1)
     parser.add_argument("--steps", type=int, default=30)
     parser.add_argument("--script", nargs="+", choices=[*SCRIPTS, "regressions"], help="fixed steps instead of random ones")
+    parser.add_argument("--do", nargs="+", metavar="STEP", help="these steps instead of random ones, on the set-up of the seed")
     parser.add_argument("--must-fail", action="store_true", help="each life has to end with a violation")
     parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="lives at a time")
     parser.add_argument("--ttl", type=int, default=12)

@@ -2,6 +2,7 @@
 import contextlib
 import re
 import signal
+import subprocess
 import time
 from collections.abc import Callable
 
@@ -72,15 +73,15 @@ class Life:
             "create_database": 3, "drop_database": 2, "dropped_database_restored": 2, "all_machines_lost": 1.5, "majority_lost": 0.7,
             "standby_cluster_and_back": 0.7}
 
-    def some_order(self, avoiding: tuple[Maker, ...] = ()) -> tuple[str, Order]:
-        weights = {maker: weight for maker, weight in commands.weights(self.site).items() if maker not in avoiding}
+    def some_order(self, fits: Callable[[Maker, float], bool] = lambda maker, weight: True) -> tuple[str, Order]:
+        weights = {maker: weight for maker, weight in commands.weights(self.site).items() if fits(maker, weight)}
         while (order := (maker := self.choose(weights))(self.site)) is None:
             del weights[maker]
         return maker.__name__, order
 
     def long_order(self) -> tuple[str, Order]:
-        """One that runs long enough for something to happen meanwhile."""
-        return self.some_order((commands.reload, commands.edit_config, commands.revoke_tokens, commands.agent_upgrade, commands.restore_finish))
+        """One that is unlikely to be refused at once, and runs long enough for something to happen meanwhile."""
+        return self.some_order(lambda maker, weight: maker in commands.POINTS and weight >= 1)
 
     # ---- commands ----
 
@@ -113,22 +114,23 @@ class Life:
             raise Violation(f"{command.line} " + ("reported success without its effect" if outcome == "done" else "was refused, and had its effect"))
         return True
 
-    def run_until_some_point(self, command: Command, answers: bool) -> None:
-        """The speed of the machine varies, so the point is a number of output lines and a short delay after them."""
-        lines, delay = self.rng.choice([0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 11]), self.rng.choice([0.02, 0.1, 0.3, 0.6, 1, 2, 3])
+    def run_until_some_point(self, name: str, command: Command, answers: bool) -> None:
+        """The speed of the machine varies, so the point is a text of the output and a short delay after it."""
+        text, delay = self.rng.choice(commands.POINTS[getattr(commands, name)]), self.rng.choice([0.01, 0.05, 0.1, 0.2, 0.4, 0.8, 1.5])
         if answers:
             command.answer("y\n")
-        wait_until(lambda: not command.runs() or command.output.count("\n") >= lines or not answers and command.asks(),
+        wait_until(lambda: not command.runs() or text in command.output or not answers and command.asks(),
                    COMMAND_BOUND, command.line, 0.05)
-        with contextlib.suppress(Exception):
+        text = text if text in command.output else "[y/N]"
+        with contextlib.suppress(subprocess.TimeoutExpired):
             command.process.wait(delay)
-        self.note(f"{delay} s after {command.output.count(chr(10))} lines of its output:" if command.runs() else "after its end:")
+        self.note(f'{delay} s after it has printed "{text}":' if command.runs() else "after its end:")
 
     def interruption(self) -> None:
         site = self.site
         name, order = self.long_order()
         command = order.host.begin(*order.words)
-        self.run_until_some_point(command, True)
+        self.run_until_some_point(name, command, True)
         command.interrupted = command.runs()
         how = self.rng.choice(["SIGINT", "SIGKILL", "its machine", "the leader", "the leader", "a node", "all"])
         victims = {"its machine": [order.host], "the leader": [site.leader], "a node": [self.rng.choice([h for h in site.nodes if h.up])],
@@ -142,17 +144,16 @@ class Life:
 
     def overlap(self) -> None:
         site = self.site
-        (name, order), avoiding = self.long_order(), ()
-        if name in ("join", "leave"):
-            avoiding = (getattr(commands, name),)
-        second_name, second = self.some_order(avoiding)
+        name, order = self.long_order()
+        # Two of these at once would take the cluster beyond the sizes of a life.
+        second_name, second = self.some_order(lambda maker, _: not maker.__name__ == name in ("join", "leave"))
         command, at_question = order.host.begin(*order.words), self.rng.random() < 0.4
-        self.run_until_some_point(command, not at_question)
+        self.run_until_some_point(name, command, not at_question)
         other = second.host.begin(*second.words)
         other.answer("y\n")
         if at_question:
             # The second command may wait for the first one.
-            with contextlib.suppress(Exception):
+            with contextlib.suppress(subprocess.TimeoutExpired):
                 other.process.wait(60)
             self.note("the question of the first command is answered")
             command.answer("y\n")
@@ -273,7 +274,9 @@ class Life:
         site.repository_fault_until = site.step + self.rng.randint(1, 4)
         # A reload makes the agents check the repository at once.
         site.any_node().type("pgregentctl", "reload", "main", "--force")
-        site.leader.type("pgregentctl", "backup", "now")
+        # pgBackRest would try to reach an S3 server for two minutes.
+        if not site.variation.s3:
+            site.leader.type("pgregentctl", "backup", "now")
         self.judge.settle()
         return True
 
