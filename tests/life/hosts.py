@@ -138,8 +138,8 @@ class Host(Machine):
         done = self.run("pgregentctl", *words)
         return done.stdout + done.stderr
 
-    def start_agent(self, *options: str) -> None:
-        argv = ("pgregent", "--witness", WITNESS_CONFIG) if self.witness else ("pgregent", *options, CONFIG)
+    def start_agent(self) -> None:
+        argv = ("pgregent", "--witness", WITNESS_CONFIG) if self.witness else ("pgregent", CONFIG)
         self.transcript.add(f"{self.name}# {shlex.join(argv)} &")
         self.start(*argv)
 

@@ -229,7 +229,8 @@ class Life:
             site.discard(host)
         leader.cut()
         leader.boot(agent=False)
-        leader.start_agent("--recover-store")
+        leader.must("pgregent", "--recover-store", CONFIG)
+        leader.start_agent()
         site.undo_offered = False
         self.judge.settle()
         for host in lost:

@@ -133,6 +133,36 @@ def test_password_and_lost_majority(votes):
     assert c.files.ctl("get", "--print-value-only", "what") == "stays\n"
 
 
+def test_members_that_join_after_a_recovery_have_the_same_revisions(votes):
+    """A killed etcd has its last write in its database, and not as committed in its log."""
+    a, b, c, _ = votes
+    for v in (a, b, c):
+        v.write([a, b, c])
+        v.start()
+    a.has([a, b, c])
+    assert a.files.ctl("put", "last", "before the power cut") is not None
+
+    def is_in_database():
+        with open(a.files.dir + "/data/member/snap/db", "rb") as f:
+            return b"before the power cut" in f.read()
+    wait_until(is_in_database, 30, "etcd has flushed its database")
+    for v in (a, b, c):
+        v.proc.kill()
+    subprocess.run([program("pgregent"), "--recover-store", a.yml], check=True, capture_output=True, timeout=90, **as_pg_user())
+    a.start()
+    wait_until(a.cluster_id, 90, "the recovered etcd responds")
+    for v in (b, c):
+        shutil.rmtree(v.files.dir)
+        v.start()
+    a.has([a, b, c])
+    assert a.files.ctl("put", "next", "after the recovery") is not None
+
+    def stored(v, key):
+        return json.loads(wait_until(lambda: v.files.ctl("get", key, "-w", "json"), 90, v.addr + " serves reads", 0.5)).get("kvs")
+    seen = [[stored(v, key) for key in ("last", "next")] for v in (a, b, c)]
+    assert seen[0][0] and seen[0] == seen[1] == seen[2]
+
+
 def test_space_is_given_back(votes):
     """What old revisions took, at the start."""
     a = votes[0]

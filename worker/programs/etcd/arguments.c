@@ -92,7 +92,7 @@ enum err_code etcd_args_make(struct etcd_args *a, const struct raft_settings *s,
 	add(b, "--heartbeat-interval=%d", single ? 100 : 200);
 	add(b, "--election-timeout=%d", single ? 500 : 1500);
 	add(b, "--pre-vote=true");
-	add(b, "--snapshot-count=10000");
+	add(b, "--snapshot-count=%d", begin == ETCD_SNAPSHOTS ? 1 : 10000);
 	add(b, "--auto-compaction-mode=periodic");
 	add(b, "--auto-compaction-retention=30m");
 	add(b, "--logger=zap");

@@ -24,9 +24,11 @@
 #include "worker/programs/etcd/certificates.h"
 #include "worker/programs/etcd/managed/managed.h"
 
-#define STEP_MS 1000
-#define REST_MS 10000
-#define END_MS	2500 /* for etcd to end in order; the supervisor gives us 3 s */
+#define STEP_MS		 1000
+#define REST_MS		 10000
+#define SNAPSHOT_MS	 20000 /* an etcd whose log has a single entry never saves one */
+#define SNAPSHOT_POLL_MS 100
+#define END_MS		 2500 /* for etcd to end in order; the supervisor gives us 3 s */
 
 void node_says(struct node *n, enum log_level level, const char *fmt, ...)
 {
@@ -271,20 +273,47 @@ static enum err_code adopt(struct node *n, struct err *err)
 
 /* ---- steps ---- */
 
+/* --force-new-cluster drops the log entries that etcd has not recorded as committed, although its
+ * database may have them already. A member that joined later and replayed that log would have other
+ * revisions, and so other results of each compare-and-swap. If the log begins at a snapshot, a new
+ * member gets a copy of the database instead. etcd saves a snapshot without a majority too. */
+static bool recovery_waits_for_snapshot(struct node *n)
+{
+	int64_t now_ms = clock_boot_ms();
+	if (!files_recovery_wanted(&n->set) || files_have_snapshot(&n->set))
+		return false;
+	if (n->snapshot_until_ms == 0)
+		n->snapshot_until_ms = now_ms + SNAPSHOT_MS;
+	return now_ms < n->snapshot_until_ms;
+}
+
+static enum etcd_begin begin_with_data(struct node *n)
+{
+	if (recovery_waits_for_snapshot(n))
+		return ETCD_SNAPSHOTS;
+	n->snapshot_until_ms = 0;
+	if (!files_recovery_wanted(&n->set))
+		return ETCD_GOES_ON;
+	log_warning("recovering the embedded etcd from this node's data, without its other "
+		    "members; they rejoin automatically");
+	if (!files_have_snapshot(&n->set))
+		log_warning("etcd has saved no snapshot within %d s: when the other members have "
+			    "rejoined, compare their revisions as docs/store-raft.md describes",
+			SNAPSHOT_MS / 1000);
+	return ETCD_ALONE;
+}
+
 static void start_with_data(struct node *n)
 {
 	struct err err = ERR_INIT;
 	AUTO(buf) members = BUF_INIT(16384);
-	bool alone = n->alone = files_recovery_wanted(&n->set);
+	enum etcd_begin begin = begin_with_data(n);
+	n->alone = begin == ETCD_ALONE;
 	greeter_close(n);
 	etcd_all_members(&n->set, &members);
 	if (n->managed != NULL)
 		managed_etcd_starts(n);
-	if (alone)
-		log_warning("recovering the embedded etcd from this node's data, without its other "
-			    "members; they rejoin automatically");
-	if (etcd_start(&n->etcd, &n->set, n->scope, alone ? ETCD_ALONE : ETCD_GOES_ON,
-		    buf_str(&members), &err) == ERR_OK)
+	if (etcd_start(&n->etcd, &n->set, n->scope, begin, buf_str(&members), &err) == ERR_OK)
 		return;
 	node_waits(n, "%s", err.text);
 	n->etcd.next_start_ms = clock_boot_ms() + STEP_MS;
@@ -319,6 +348,10 @@ static void step(struct node *n)
 	if (n->left)
 		return;
 	if (n->etcd.pid != 0) {
+		if (n->snapshot_until_ms != 0 && recovery_waits_for_snapshot(n)) {
+			n->care_ms = clock_boot_ms() + SNAPSHOT_POLL_MS;
+			return;
+		}
 		if (files_recovery_wanted(&n->set) && !n->wanted_end && !n->alone) {
 			n->wanted_end = n->alone = true;
 			etcd_stop(&n->etcd, SIGKILL);

@@ -64,6 +64,7 @@ struct node {
 	bool wanted_end;		/* etcd was told to end */
 	bool left;			/* this node has left a managed cluster */
 	bool alone;			/* the recovery has begun */
+	int64_t snapshot_until_ms; /* the recovery waits for a Raft snapshot; 0 = it does not */
 	int64_t care_ms, upkeep_ms, apart_ms, aside_ms, full_ms; /* when they are due */
 	unsigned aside_turn; /* which partner is to lead the store next */
 };

@@ -16,6 +16,7 @@ enum etcd_begin {
 	ETCD_GOES_ON = 0, /* it has data */
 	ETCD_FOUNDS,	  /* the first start of all of them */
 	ETCD_JOINS,	  /* a cluster that runs and has been told of it */
+	ETCD_SNAPSHOTS,	  /* as ETCD_GOES_ON, and it saves a Raft snapshot at once */
 	ETCD_ALONE,	  /* its data, without the members that are lost */
 };
 

@@ -1,6 +1,7 @@
 /* See state_files.h. pgregent-store process, and its command --recover-store. */
 #include "worker/programs/etcd/state_files.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>
@@ -8,6 +9,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -16,7 +18,7 @@
 #include "worker/programs/etcd/process.h"
 
 #define LOCK_WAIT_MS	5000
-#define RECOVER_WAIT_MS 60000
+#define RECOVER_WAIT_MS 80000
 
 static void pause_ms(int ms)
 {
@@ -124,6 +126,32 @@ void files_recovery_done(const struct raft_settings *s)
 	char path[LIMIT_PATH];
 	if (raft_file(s, "recover", path, sizeof(path)))
 		(void)unlink(path);
+}
+
+/* In nanoseconds; 0 = there is no such file. */
+static int64_t newest_change(const struct raft_settings *s, const char *dir, const char *suffix)
+{
+	char path[LIMIT_PATH];
+	int64_t newest = 0;
+	DIR *d = raft_file(s, dir, path, sizeof(path)) ? opendir(path) : NULL;
+	if (d == NULL)
+		return 0;
+	for (struct dirent *f; (f = readdir(d)) != NULL;) {
+		struct stat st;
+		if (!str_ends(f->d_name, suffix) || fstatat(dirfd(d), f->d_name, &st, 0) < 0)
+			continue;
+		int64_t changed = st.st_mtim.tv_sec * INT64_C(1000000000) + st.st_mtim.tv_nsec;
+		newest = changed > newest ? changed : newest;
+	}
+	closedir(d);
+	return newest;
+}
+
+/* etcd writes the file first, and ignores a file that its log does not name. */
+bool files_have_snapshot(const struct raft_settings *s)
+{
+	int64_t saved = newest_change(s, "data/member/snap", ".snap");
+	return saved != 0 && newest_change(s, "data/member/wal", ".wal") >= saved;
 }
 
 int files_recover(const struct raft_settings *s)
