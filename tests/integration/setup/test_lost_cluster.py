@@ -27,10 +27,13 @@ def wait_for_a_backup(m: Machine) -> None:
     wait_until(lambda: "Recoverable from" in m.run("pgregentctl", "backup", "list").stdout, 180, "a backup", every=1)
 
 
-def commit_and_archive(m: Machine, n: int) -> None:
+def commit_and_archive(m: Machine, n: int) -> str:
+    """Returns a time before the commit, and in a later second than the end of the last backup."""
+    before = m.sql("SELECT clock_timestamp() FROM pg_sleep(1)")
     m.sql(f"INSERT INTO t VALUES ({n})")
     segment = m.sql("SELECT pg_walfile_name(pg_switch_wal())")
     wait_until(lambda: m.sql("SELECT last_archived_wal FROM pg_stat_archiver")[:24] >= segment, 120, "the row is archived", every=0.5)
+    return before
 
 
 def refusal(m: Machine, *options: str) -> str:
@@ -113,17 +116,17 @@ def test_the_newest_version_of_an_encrypted_repository(work, repository):
         replica.join(original.init_cluster("--backup", "/etc/backup.yml"))
         create_application(wait_cluster([original, replica]))
         wait_for_a_backup(original)
-        commit_and_archive(original, 15)
+        times = {commit_and_archive(original, 15): 15}
         original.ok("pgregentctl", "pg-upgrade", "--to", "17", "--bin-dir", programs_of(17), "--skip-trial", "--keep", replica.name, "--force")
         wait_for_a_backup(original)
-        commit_and_archive(original, 17)
+        times[commit_and_archive(original, 17)] = 17
         upgraded = work + "/upgraded"
         shutil.copytree(repository, upgraded, symlinks=True, ignore=shutil.ignore_patterns("*.tmp"))
         original.ok("chown", "-R", "--reference", repository, upgraded)
         original.ok("pgregentctl", "pg-upgrade", "--back", "--force")
         wait_until(lambda: glob.glob(repository + "/archive/main/15-3/pgregent.json"), 180, "the stanza has returned to 15", every=0.5)
         (leader,) = [m for m in (original, replica) if original.members()[m.name][0] == "Leader"]
-        commit_and_archive(leader, 1500)
+        times[commit_and_archive(leader, 1500)] = 15
         for m in (original, replica):
             m.power_off()
 
@@ -149,5 +152,8 @@ def test_the_newest_version_of_an_encrypted_repository(work, repository):
         m = after_back
         m.write("/etc/backup.yml", section % (repository, "repo-secret"))
         assert "is of PostgreSQL 15" in refusal(m, "--from-backup", "/etc/backup.yml", "--bin-dir", programs_of(17))
+        for target, major in times.items():
+            other = programs_of(15 if major == 17 else 17)
+            assert f"is of PostgreSQL {major}" in refusal(m, "--from-backup", "/etc/backup.yml", "--to", target, "--bin-dir", other)
         restored(m, "/etc/backup.yml")
         assert m.sql("SELECT n FROM t ORDER BY n").split() == ["15", "1500"]
