@@ -27,9 +27,9 @@ def test_a_restart_keeps_unlogged_tables(work):
         m.sql("ALTER SYSTEM SET max_connections = 160")
         m.sql("ALTER SYSTEM SET lock_timeout = '77s'")
         token = m.init_cluster("--adopt", "--restart")
-        assert "Unlogged tables are not replicated" in m.printed() and "precedence over pgregentctl edit-config: lock_timeout" in m.printed()
         wait_cluster([m])
         assert m.sql("SELECT count(*) FROM cache; SHOW max_connections; SHOW lock_timeout").split() == ["1000", "160", "77s"]
+        assert "Unlogged tables are not replicated" in m.printed() and "precedence over pgregentctl edit-config: lock_timeout" in m.printed()
         assert "max_connections" not in m.read(DATA + "/postgresql.auto.conf")
 
         # The command line takes precedence over this, also in a cluster that an earlier release has adopted.
