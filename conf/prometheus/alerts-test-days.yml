@@ -24,3 +24,19 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, scope: shop, name: a}
             exp_annotations: {summary: 'shop: a changed setting waits for a restart of a'}
+
+  - name: a verification is overdue, and another cluster has none
+    interval: 1m
+    input_series:
+      - {series: 'pgregent_backup_verified_timestamp_seconds{scope="shop",name="a"}', values: '60x1600'}
+      - {series: 'pgregent_backup_verify_interval_seconds{scope="shop",name="a"}', values: '3600x1600'}
+      - {series: 'pgregent_backup_verified_timestamp_seconds{scope="off",name="a"}', values: '0x1600'}
+      - {series: 'pgregent_backup_verify_interval_seconds{scope="off",name="a"}', values: '0x1600'}
+    alert_rule_test:
+      - eval_time: 24h30m
+        alertname: PgregentBackupNotVerified
+      - eval_time: 26h
+        alertname: PgregentBackupNotVerified
+        exp_alerts:
+          - exp_labels: {severity: warning, scope: shop}
+            exp_annotations: {summary: 'shop: no backup was restored within backup.verify_interval'}

@@ -215,22 +215,6 @@ tests:
           - exp_labels: {severity: warning, scope: shop, name: a, condition: backup_too_old}
             exp_annotations: {summary: 'shop: a reports backup_too_old'}
 
-  - name: a verification is overdue, and another cluster has none
-    interval: 1m
-    input_series:
-      - {series: 'pgregent_backup_verified_timestamp_seconds{scope="shop",name="a"}', values: '60x1600'}
-      - {series: 'pgregent_backup_verify_interval_seconds{scope="shop",name="a"}', values: '3600x1600'}
-      - {series: 'pgregent_backup_verified_timestamp_seconds{scope="off",name="a"}', values: '0x1600'}
-      - {series: 'pgregent_backup_verify_interval_seconds{scope="off",name="a"}', values: '0x1600'}
-    alert_rule_test:
-      - eval_time: 24h30m
-        alertname: PgregentBackupNotVerified
-      - eval_time: 26h
-        alertname: PgregentBackupNotVerified
-        exp_alerts:
-          - exp_labels: {severity: warning, scope: shop}
-            exp_annotations: {summary: 'shop: no backup was restored within backup.verify_interval'}
-
   - name: the store is silent
     interval: 10s
     input_series:

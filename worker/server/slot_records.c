@@ -169,7 +169,8 @@ static const struct pg_slot *slot_peek(const struct pg_sql *f, const char *name)
 
 static void note_missing(const struct server *srv, struct known_slot *e)
 {
-	if (e->seen_generation == srv->probe.generation && !e->lost) {
+	/* With the tag nostream the agent itself drops logical slots. */
+	if (e->seen_generation == srv->probe.generation && !e->lost && !srv->g->set.tags.nostream) {
 		forget(srv->slot_records, e);
 		return;
 	}
@@ -233,8 +234,13 @@ static void follow_primary(struct server *srv)
 {
 	const struct settings *set = &srv->g->set;
 	struct slot_records *all = srv->slot_records;
-	for (unsigned i = all->count; srv->store->c->config_valid && i-- > 0;) {
-		if (!is_configured(set, all->entries[i].record.name))
+	/* A dynamic configuration that cannot be read is not the user's decision to remove a slot.
+	 */
+	for (unsigned i = all->count; i-- > 0;) {
+		if (is_configured(set, all->entries[i].record.name))
+			continue;
+		all->entries[i].seen_generation = 0;
+		if (srv->store->c->config_valid)
 			forget(all, &all->entries[i]);
 	}
 	for (unsigned i = 0; i < set->permanent_count; i++) {

@@ -46,7 +46,7 @@ def test_verify_with_20000_tables_and_many_databases(backups):
     with contextlib.closing(connect(n0)) as conn:
         for first in range(0, 20000, 500):
             conn.cursor().execute(";".join("CREATE TABLE t%d(v int)" % n for n in range(first, first + 500)))
-        for name in ("plain", "two\nlines", "host=elsewhere", "closed"):
+        for name in ("plain", "it's", "host=elsewhere", "closed"):
             conn.cursor().execute('CREATE DATABASE "%s"' % name)
         conn.cursor().execute("ALTER DATABASE closed ALLOW_CONNECTIONS false")
         conn.cursor().execute("ALTER DATABASE plain SET session_preload_libraries = 'absent'")

@@ -7,9 +7,10 @@ import signal
 
 import pytest
 
-from backup_rig import BOUND, aside, kill_node, set_section
+from backup_rig import BOUND, aside, fetched, kill_node, set_section
 from incidents import Operator, power_off, stop
 from mounts import SmallDisk
+from pg_upgrade_rig import Upgrade
 from util import wait_until
 
 WEEKLY = {"verify_interval": "7d"}
@@ -166,3 +167,16 @@ def test_an_automatic_verification_gives_way(backups):
         assert "is good" in command.communicate(timeout=BOUND)[0]
     assert wait_verified(b, n1)["member"] == "n1"
     assert "result=failed" not in n0.proc.text() + n1.proc.text()
+
+
+def test_a_new_version_is_verified_and_other_volumes_stay_clean(backups, work):
+    u = Upgrade(work, n=2)
+    b = backups(cluster=u.c, section={"program": fetched("pgbackrest", "usr/bin/pgbackrest"), "interval": "1d", **WEEKLY})
+    n0, n1 = u.start().c.members
+    wait_until(lambda: os.path.exists(n1.tablespace + "/pgregent.verify"), BOUND, "n1 restores the tablespace", 0.05)
+    u.command("--keep", "n1", "--force")
+    record = wait_verified(b, n0)
+    assert record["member"] == "n0", "the kept replica runs the old version"
+    assert [row["label"] for row in b.listed()["backups"]] == [record["backup"]]
+    for m in (n0, n1):
+        assert aside(m) == [] and "pgregent.verify" not in os.listdir(m.tablespace) + os.listdir(m.wal)

@@ -16,7 +16,7 @@ PGconn *inspect_log_in(const struct job *j, int major, const char *database)
 		path_of("-c search_path=pg_catalog -c statement_timeout=0 -c "
 			"default_transaction_read_only=off "
 			"-c session_preload_libraries= -c local_preload_libraries= -c role=none%s",
-			major >= 17 ? " -c event_triggers=off" : "");
+			major >= 17 ? " -c event_triggers=off -c transaction_timeout=0" : "");
 	const char *const keys[] = { "host", "port", "user", "dbname", "options", NULL };
 	const char *const values[] = { j->sockets.s, PRIVATE_PORT, request_text(j, "superuser"),
 		database, options.s, NULL };
