@@ -234,13 +234,13 @@ static void follow_primary(struct server *srv)
 {
 	const struct settings *set = &srv->g->set;
 	struct slot_records *all = srv->slot_records;
-	/* A dynamic configuration that cannot be read is not the user's decision to remove a slot.
+	/* A configuration that is unreadable or has a mistake is no decision to remove a slot.
 	 */
 	for (unsigned i = all->count; i-- > 0;) {
 		if (is_configured(set, all->entries[i].record.name))
 			continue;
 		all->entries[i].seen_generation = 0;
-		if (srv->store->c->config_valid)
+		if (srv->store->c->config_valid && !set->keep_slots)
 			forget(all, &all->entries[i]);
 	}
 	for (unsigned i = 0; i < set->permanent_count; i++) {

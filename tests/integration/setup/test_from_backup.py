@@ -33,6 +33,8 @@ def test_a_dropped_table_in_a_cluster_of_init(work, repository):
         second.join(first.init_cluster("--backup", repository))
         create_application(wait_cluster(machines))
         wait_for_a_backup(first)
+        wait_until(lambda: "verified on %s" % second.name in first.ok("pgregentctl", "backup", "list"), 180,
+                   "the node that has joined verifies the first backup by itself", every=1)
         first.ok("pgregentctl", "backup", "verify")
         first.sql("INSERT INTO t VALUES (1)")
         target = first.sql("SELECT pg_current_wal_insert_lsn()")
