@@ -131,9 +131,9 @@ def test_a_target_during_drop_database_and_a_damaged_copy(backups):
     assert n0.sql("SELECT datname FROM pg_database WHERE datconnlimit = -2") == [("invalid",)]
 
     file = "%s/data/base/%d/pg_filenode.map" % (n0.dir, n0.sql("SELECT oid FROM pg_database WHERE datname = 'shop'")[0][0])
-    os.rename(file, file + ".away")
+    os.rename(file, n0.dir + "/away")
     b.back_up("--type", "full")
-    os.rename(file + ".away", file)
+    os.rename(n0.dir + "/away", file)
     target = b.insert(3)
     b.insert(4)
     out = b.ctl("restore", "--to", target, "--force", status=1)
