@@ -91,7 +91,9 @@ struct ha_leader_memory {
 	/* How often this member gave up the key during an outage, and on which timeline. */
 	int gave_way_count;
 	int64_t gave_way_tli;
-	bool stopped_for_op; /* the key was held since a cluster operation stopped the primary */
+	/* The task of the cluster operation that has stopped the primary, if the key was held
+	 * since. */
+	enum ha_task stopped_by;
 };
 
 enum ha_outage_cause {

@@ -57,10 +57,21 @@ void history_data_from_remote(struct step *s)
 		s->m->rewind.before_remote = last_promotion(s->c);
 }
 
+/* A delayed write of the old version can reach /history after a major upgrade has emptied it. The
+ * WAL of the new version begins after the shutdown checkpoint of the old one. */
+static bool of_older_version(const struct cluster *c)
+{
+	const struct pg_upgrade *u = pgu_peek(c);
+	return u != NULL && pgu_is_new(u) && c->history_count > 0 &&
+	       c->history[c->history_count - 1].lsn <= u->checkpoint;
+}
+
 /* Nobody has been promoted, and no other member has led, since the data came from the remote
  * primary. /history then describes WAL that this member was told to discard. */
 bool history_predates_data(const struct cluster *c, const struct ha_memory *m)
 {
+	if (of_older_version(c))
+		return true;
 	if (!m->rewind.before_remote.noted)
 		return false;
 	const struct ha_last_promotion *then = &m->rewind.before_remote;

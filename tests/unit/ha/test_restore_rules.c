@@ -129,7 +129,7 @@ static void describe(struct fx *f, const struct row *r)
 	f->set.pause = f->m.cycle.was_paused = r->twists & PAUSED;
 	f->set.primary_outage_timeout_ms = 1;
 	f->sql.timeline = r->twists & NEW_TIMELINE ? 2 : 1;
-	f->m.leader.stopped_for_op = r->twists & STOPPED;
+	f->m.leader.stopped_by = r->twists & STOPPED ? TASK_RESTORE : TASK_NONE;
 	f->c.status_timeline = r->twists & TAKEN ? TIMELINE : 0;
 	if (r->twists & NEW_LEADER) {
 		f->members[1].timeline = TIMELINE;

@@ -79,9 +79,13 @@ bool op_step_aside(struct step *s, enum rule rule, bool release)
 		return op_run(s, s->op->stop_step, rule, "stopping PostgreSQL");
 	if (!release || !s->has_lock)
 		return false;
+	s->plan->verdict = VERDICT_DROP;
+	if (s->v->now_ms < s->m->demote.release_again_ms)
+		return op_waits(
+			s, rule, "waiting for the DCS to confirm the release of the leader key");
+	s->m->demote.release_again_ms = s->v->now_ms + OP_LOOK_MS;
 	plan_add(s, HA_WATCHDOG_OFF);
 	plan_add(s, HA_RELEASE);
-	s->plan->verdict = VERDICT_DROP;
 	return plan_done(s, rule, "%s: released the leader key", s->op->name);
 }
 
@@ -131,10 +135,17 @@ void op_lead_other_data(struct step *s)
 			.placeholder = strict };
 }
 
+/* The key of an operation outlasts it, so the rules of the other kind still run, and must not take
+ * this stop for their own. */
+void op_keeps_primary_stopped(struct step *s)
+{
+	s->m->leader.stopped_by = s->op->task;
+}
+
 void op_remember(struct step *s)
 {
 	if (!s->has_lock || (s->pg_there && !s->v->pg_upgrade.runs && s->v->task == TASK_NONE))
-		s->m->leader.stopped_for_op = false;
+		s->m->leader.stopped_by = TASK_NONE;
 }
 
 /* If the key was lost meanwhile, the ordinary rules start a standby, which takes part in a leader
@@ -143,12 +154,12 @@ void op_remember(struct step *s)
 bool op_resume_primary(struct step *s, enum rule rule)
 {
 	const struct pg_files *f = s->v->files;
-	if (!s->m->leader.stopped_for_op || s->pg_there || s->v->proc == PG_PROC_FENCING ||
-		s->v->task != TASK_NONE || s->v->orphan_job || s->v->lock != LOCK_HELD ||
-		!s->has_lock || !f->valid || !f->control.valid || f->standby_signal ||
-		f->recovery_signal)
+	if (s->m->leader.stopped_by != s->op->task || s->pg_there ||
+		s->v->proc == PG_PROC_FENCING || s->v->task != TASK_NONE || s->v->orphan_job ||
+		s->v->lock != LOCK_HELD || !s->has_lock || !f->valid || !f->control.valid ||
+		f->standby_signal || f->recovery_signal)
 		return false;
-	s->m->leader.stopped_for_op = false;
+	s->m->leader.stopped_by = TASK_NONE;
 	s->m->postgres.recovering = true;
 	sync_start_strict(s);
 	struct ha_action *a = plan_task(s, TASK_START_PRIMARY);

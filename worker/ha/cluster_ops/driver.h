@@ -35,5 +35,7 @@ bool op_needs_leader_key(struct step *s, enum rule rule, bool may_take);
 void op_forget_data(struct step *s);
 /* This member leads with the other data, without a leader race and without standbys. */
 void op_lead_other_data(struct step *s);
+/* Call while the leader stops its primary for this operation, or works on its data. */
+void op_keeps_primary_stopped(struct step *s);
 /* Starts a primary that the operation has stopped, if the leader key was held all the time. */
 bool op_resume_primary(struct step *s, enum rule rule);

@@ -3,7 +3,6 @@
  * the new one. Runs in the worker and in the simulator; pure. */
 #include "worker/ha/cluster_ops/driver.h"
 #include "worker/ha/cluster_ops/pg_upgrade.h"
-#include "worker/ha/cluster_ops/restore.h"
 
 #define MEMBERS_MS 20000 /* for all members to report that they are ready */
 #define REPLAY_MS  30000 /* for a replica to replay what it has received */
@@ -69,7 +68,7 @@ static bool preparing(struct step *s, const struct pg_upgrade *u)
 	op_run_beside(s, PGU_STEP_PREPARE);
 	if (!members_ready(s) || op_outcome(s, PGU_STEP_PREPARE) != STEP_OK)
 		return false;
-	s->m->leader.stopped_for_op = true;
+	op_keeps_primary_stopped(s);
 	return op_run(s, PGU_STEP_STOP_LEADER, RULE_X130, "stopping PostgreSQL for pg_upgrade");
 }
 
@@ -90,12 +89,14 @@ static bool upgrading_leader(struct step *s, const struct pg_upgrade *u)
 	if (!s->has_lock || s->paused)
 		return aborts(s, s->paused ? "maintenance mode was turned on"
 					   : "the leader has lost the leader key");
-	s->m->leader.stopped_for_op = true;
+	op_keeps_primary_stopped(s);
 	if (f->runs && u->timeout_ms != 0 &&
 		s->v->now_ms - s->v->proc_started_at_ms >= u->timeout_ms)
 		return aborts(s, "pg_upgrade has not finished within --timeout");
 	if (s->v->proc != PG_PROC_NONE || s->v->task != TASK_NONE || s->v->lock != LOCK_HELD)
 		return plan_done(s, RULE_X130, "major upgrade: pg_upgrade is running");
+	if (s->v->orphan_job)
+		return op_waits(s, RULE_X130, "waiting for a step of the previous worker");
 	if (op_outcome(s, PGU_STEP_RUN) == STEP_NOT_RUN)
 		return op_run(s, PGU_STEP_RUN, RULE_X130, "starting pg_upgrade");
 	if (op_outcome(s, PGU_STEP_RUN) != STEP_OK)
@@ -233,20 +234,12 @@ static bool any_member_is_old(const struct step *s)
 	return false;
 }
 
-/* The key of an upgrade outlasts it, so a later restore may be what has stopped the primary. */
-static bool restore_replaces_data(const struct step *s)
-{
-	const struct restore *r = restore_peek(s->c);
-	return r != NULL &&
-	       (r->phase == RESTORE_SWITCHING || restore_data_part(s->v, r) != RESTORE_PART_NEW);
-}
-
 static bool afterwards(struct step *s, const struct pg_upgrade *u)
 {
 	bool serves = s->has_lock && s->primary && s->v->sql->valid;
 	if (s->v->task != TASK_NONE || s->v->orphan_job)
 		return false;
-	if (!restore_replaces_data(s) && op_resume_primary(s, RULE_X131))
+	if (op_resume_primary(s, RULE_X131))
 		return true;
 	/* Commits may wait for the first standby, and no event tells that it streams. */
 	if (serves && s->sync != SYNC_OFF && s->c->sync_voter_count == 0 &&

@@ -8,7 +8,10 @@
 #include "worker/ha/cluster_ops/restore.h"
 
 #define ARCHIVE_MS 60000 /* for the leader to archive its new timeline */
-#define KEY_TTLS   3	 /* for the previous leader to stop, and its key to expire */
+#define ACTIVATE_MS                                                                                \
+	60000	   /* for the copy to get into place, before a new restore may replace it          \
+		    */
+#define KEY_TTLS 3 /* for the previous leader to stop, and its key to expire */
 
 /* ---- before the restored data is the cluster (X150, X151) ---- */
 
@@ -97,7 +100,8 @@ static bool switching(struct step *s, const struct restore *r)
 		op_set_phase(s, RESTORE_ABORTED, why);
 		return false;
 	}
-	s->m->leader.stopped_for_op |= serves;
+	if (serves)
+		op_keeps_primary_stopped(s);
 	if (!str_eq(r->member, s->v->name))
 		return switching_other(s);
 	if (!s->has_lock && op_phase_older(s, KEY_TTLS * s->set->ttl_ms) && !s->pg_there &&
@@ -128,7 +132,7 @@ static bool lead(struct step *s)
 		return true;
 	op_lead_other_data(s);
 	utf8_copy(s->m->timeline.reason, sizeof(s->m->timeline.reason), "pgregentctl restore");
-	s->m->leader.stopped_for_op = true;
+	op_keeps_primary_stopped(s);
 	if (op_outcome(s, RESTORE_STEP_KEYS) != STEP_OK)
 		return op_run(
 			s, RESTORE_STEP_KEYS, RULE_X152, "rewriting /sync, /history and /status");
@@ -181,6 +185,15 @@ static bool set_aside(struct step *s, const struct restore *r)
 		s, RULE_X153, "restore: could not set the old data aside: %s", f->steps.error);
 }
 
+/* Until it is in place, this copy is the only restored data that can lead. The preparation of
+ * another restore would remove it, and an abort of that restore would leave no data to serve. */
+static bool activation_due(const struct step *s, const struct restore *r)
+{
+	return str_eq(r->data_member, s->v->name) && restore_has_copy(s->v, r) &&
+	       (r->phase != RESTORE_PREPARING ||
+		       !op_gave_up(s, RESTORE_STEP_ACTIVATE, ACTIVATE_MS));
+}
+
 static bool replace_data(struct step *s, const struct restore *r)
 {
 	const struct ha_view *v = s->v;
@@ -207,7 +220,7 @@ static bool replace_data(struct step *s, const struct restore *r)
 		return set_aside(s, r);
 	if (v->files->mark != PG_MARK_NONE)
 		plan_add(s, HA_CLEAR_MARK);
-	if (r->phase != RESTORE_PREPARING && leads)
+	if (activation_due(s, r))
 		return lead(s);
 	if (r->phase != RESTORE_PREPARING && leader_has_data(s, r))
 		return follow_leader(s);
@@ -231,9 +244,10 @@ bool rule_restore(struct step *s)
 	if (r->phase == RESTORE_SWITCHING)
 		return switching(s, r);
 	/* A preparation would keep the other steps waiting. */
-	bool in_the_way =
-		restore_data_part(v, r) == RESTORE_PART_NONE ||
-		(restore_data_part(v, r) == RESTORE_PART_OLD && !restore_dir_is_empty(v->files));
+	enum restore_part part = restore_data_part(v, r);
+	bool in_the_way = part == RESTORE_PART_NONE ||
+			  (part == RESTORE_PART_OLD &&
+				  (!restore_dir_is_empty(v->files) || activation_due(s, r)));
 	if (r->phase == RESTORE_PREPARING && !in_the_way)
 		preparing(s, r);
 	if (r->phase == RESTORE_ABORTED && v->restore.known && !restore_has_copy(v, r))
