@@ -194,6 +194,16 @@ sync: a stranger counts as the member (X92) | worker/ha/sync_state.c | qset_add(
 sync: a setting that was written once counts as in effect | worker/ha/sync.c | s->v->now_ms - m->sync.ssn_asked_ms < SSN_RETRY_MS; | true;
 race: a restarted standby trusts its replay LSN (X55) | worker/ha/race.c | if (s->v->sql->wal_end_unknown) { | if (false) {
 replica: an upstream that is down is followed (F2) | worker/ha/replica.c | m->upstream_left = true; | return;
+restore: the primary stops although a failover has overtaken latest (X150) | worker/ha/cluster_ops/restore_rules.c | || r->timeline_fixed || | || !r->timeline_fixed ||
+restore: the recovery of the copy ends while the primary runs (X151) | worker/ha/cluster_ops/restore_rules.c | if (op_step_aside(s, RULE_X151, false) || | if (
+restore: the old data is used again (X153) | worker/ha/cluster_ops/restore_rules.c | if (part == RESTORE_PART_NEW || | if ((part == RESTORE_PART_OLD && !restore_has_copy(v, r)) || part == RESTORE_PART_NEW ||
+restore: a second restore removes the copy that is to lead (X152) | worker/ha/cluster_ops/restore_rules.c | !op_gave_up(s, RESTORE_STEP_ACTIVATE, ACTIVATE_MS) | false
+upgrade: a replica without the shutdown checkpoint aborts (X130) | worker/ha/cluster_ops/pg_upgrade_rules.c | if (complete || s->has_lock) | if (true)
+upgrade: the kept replica follows at once (X132) | worker/ha/cluster_ops/pg_upgrade_rules.c | if (pgu_keeps(s->c, s->v->name)) | if (false)
+operations: an abort in maintenance mode leaves the primary stopped | worker/ha/cluster_ops/driver.c | if (s->m->leader.stopped_by != s->op->task || | if (s->paused || s->m->leader.stopped_by != s->op->task ||
+operations: an upgrade starts the primary that a restore has stopped | worker/ha/cluster_ops/driver.c | s->m->leader.stopped_by != s->op->task | s->m->leader.stopped_by == TASK_NONE
+operations: a step of the previous worker is not waited for | worker/ha/cluster_ops/driver.c | s->v->proc == PG_PROC_FENCING || s->v->orphan_job) | s->v->proc == PG_PROC_FENCING)
+operations: the outcomes of an earlier attempt count | worker/ha/cluster_ops/tracker.c | if (change == OP_NEW_ATTEMPT || t->kind | if (t->kind
 ROWS
 }
 

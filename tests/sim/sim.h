@@ -58,6 +58,11 @@ enum sim_kind {
 	EV_END,
 	EV_WAL_END,	 /* the scan of pg_wal has finished */
 	EV_KEEP_SESSION, /* at the worker; a: since when nobody did */
+	/* restores and major upgrades */
+	EV_USER,	 /* the user confirms or finishes one */
+	EV_JOB_ENDS,	 /* a: slot; b: serial */
+	EV_JOB_REPORTED, /* at the worker; a: slot */
+	EV_PG_UPGRADE,	 /* the next stage of pg_upgrade; a: serial */
 };
 
 struct sim_config {
@@ -97,6 +102,7 @@ struct sim {
 	int sysids; /* given to clusters so far */
 	struct sim_faults faults;
 	struct sim_checks checks;
+	struct sim_ops ops;
 	bool healed;
 	uint64_t events, turns, commits, acks, promotions;
 };
@@ -112,6 +118,8 @@ void sim_at_proc(struct sim *s, int64_t at_ms, enum sim_kind kind, int node, enu
 	int64_t a, int64_t b, void *ptr);
 const struct settings *sim_settings(const struct sim *s, int64_t version); /* NULL = none */
 const struct settings *sim_config_now(const struct sim *s);
+int64_t sim_liveness_bound_ms(const struct sim *s);
+bool sim_recovery_goes_on(const struct sim *s);
 
 /* sim_boot.c: empty clusters, members that are removed */
 void boot_empty(struct sim *s);

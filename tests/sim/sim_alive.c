@@ -215,6 +215,7 @@ void check_at_end(struct sim *s)
 		return;
 	boot_check_end(s);
 	late_check_end(s);
+	ops_check_end(s);
 	int leader = dcs_leader_node(s);
 	if (leader < 0 && all_twins_of_an_earlier_remote(s))
 		return;

@@ -24,7 +24,8 @@ void boot_wipe(struct sim *s, int node)
 	p->mark = PG_MARK_NONE;
 	p->wounded = p->backup_label = false;
 	p->checkpoint_lsn = 0;
-	p->pitr = false;
+	p->pitr = p->linked = false;
+	p->restore_mark = p->kept_id = 0;
 	p->heard_branch = 0;
 	p->standby_signal = p->fresh = p->unpublished = p->damaged = false;
 	p->ssn_file = (struct sim_ssn){ 0 };

@@ -258,6 +258,7 @@ void check_ack(struct sim *s, int node, uint64_t lsn, bool sync)
 	if (sync && known && lsn > b->acked_sync_lsn &&
 		settings_sync_mode(sim_config_now(s)) != SYNC_OFF)
 		b->acked_sync_lsn = lsn;
+	ops_check_ack(s, node);
 	check_sync_promise(s, node);
 	if (!sync && strict_in_force(s, node))
 		violation(s, "S6", "%s acknowledges alone in strict mode", sim_name(node));
@@ -289,6 +290,12 @@ void check_task(struct sim *s, int node, const struct ha_action *a)
 	bool late = raced || s->now_ms - s->checks.pause_began_ms < retry_ms;
 	/* X41: what an earlier worker began runs on. */
 	bool goes_on = n->orphan == a->task.kind;
+	/* So does a restore or a major upgrade, until the primary that it has stopped runs again.
+	 */
+	bool resumes = strcmp(n->w.plan.rule, "X131") == 0 || strcmp(n->w.plan.rule, "X151") == 0 ||
+		       strcmp(n->w.plan.rule, "X152") == 0;
+	goes_on |= a->task.kind == TASK_RESTORE || a->task.kind == TASK_PG_UPGRADE ||
+		   (a->task.kind == TASK_START_PRIMARY && resumes);
 	if (n->patroni || !worker_settings(s, node)->pause || by_itself[a->task.kind] || asked ||
 		late || joins || goes_on)
 		return;

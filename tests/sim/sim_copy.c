@@ -157,6 +157,8 @@ void copy_clone(struct sim *s, int node)
 		return;
 	}
 	marks_clone_done(s, node, from);
+	if (n->w.ops.restore.clone_id)
+		n->pg.restore_mark = n->w.ops.restore.clone_id;
 	n->w.role = PG_ROLE_REPLICA;
 	n->w.state = PG_STATE_STOPPED;
 	if (t->kind == TASK_BOOTSTRAP_STANDBY_LEADER) {

@@ -78,6 +78,8 @@ static int64_t version_of(const struct sim *s, enum sim_key key)
 	case KEY_INIT: return c->init_version;
 	case KEY_STATUS: return s->dcs.status_version;
 	case KEY_HISTORY: return s->dcs.history_version;
+	case KEY_RESTORE: return c->restore.version;
+	case KEY_PG_UPGRADE: return c->pg_upgrade.version;
 	default: return 0;
 	}
 }
@@ -430,6 +432,10 @@ void dcs_apply(struct sim *s, struct sim_op *op)
 		break;
 	case DCS_SET_FAILOVER:
 		op->outcome = !may_write(s, op) ? DCS_CONFLICT : on_failover(s, op);
+		break;
+	case DCS_SET_RESTORE:
+	case DCS_SET_PG_UPGRADE:
+		op->outcome = !may_write(s, op) ? DCS_CONFLICT : ops_key_write(s, op);
 		break;
 	default: op->outcome = on_plain(s, op); break;
 	}

@@ -63,6 +63,8 @@ struct sim_op {
 	struct member member;
 	struct history_row *history;
 	unsigned history_count;
+	const struct restore *restore;
+	const struct pg_upgrade *upgrade;
 	/* answer */
 	enum dcs_outcome outcome;
 	int64_t new_version, revision, lease_ttl_ms;

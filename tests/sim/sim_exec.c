@@ -132,6 +132,12 @@ static uint64_t hash_tags(const struct tags *t)
 	return (h * 31 + (uint64_t)t->failover_priority) * 31 + (uint64_t)t->sync_priority;
 }
 
+static uint64_t hash_parts(const struct member *m)
+{
+	return (uint64_t)(m->restore_id * RESTORE_PART_COUNT + m->restore_part) * 1000003 +
+	       (uint64_t)(m->pg_upgrade_id * PGU_PART_COUNT + m->pg_upgrade_part);
+}
+
 static void touch_member(struct sim *s, int node)
 {
 	struct sim_node *n = &s->nodes[node];
@@ -153,6 +159,7 @@ static void touch_member(struct sim *s, int node)
 	w->shown_nofailover = ha_effective_nofailover(&v, &w->memory);
 	m->tags.nofailover |= w->shown_nofailover;
 	m->tags.nosync |= ha_effective_nosync(&v, &w->memory);
+	ops_describe_member(&v, m);
 	m->checkpoint_pending = v.lock == LOCK_HELD && w->memory.rewind.state != REWIND_CHECKPOINT;
 	if (w->task.kind == TASK_NONE && v.sql->valid) {
 		m->timeline = v.sql->timeline;
@@ -164,7 +171,7 @@ static void touch_member(struct sim *s, int node)
 	uint64_t hash = hash_word(m->state) ^ hash_word(m->role) * 3 ^ hash_tags(&m->tags) * 5 ^
 			(uint64_t)m->timeline * 977 ^ m->xlog_location ^
 			(uint64_t)m->checkpoint_pending << 60 ^ (uint64_t)n->pg.streaming << 61 ^
-			(uint64_t)m->switchover_seen << 62;
+			(uint64_t)m->switchover_seen << 62 ^ hash_parts(m);
 	const struct member *seen = w->snap ? cluster_member_peek(&w->snap->c, m->name) : NULL;
 	int64_t now = node_clock(s, node);
 	/* As the real one: compared with what the store says, so that a write that was lost is
@@ -174,7 +181,8 @@ static void touch_member(struct sim *s, int node)
 					     strcmp(seen->state, m->state) == 0 &&
 					     seen->timeline == m->timeline &&
 					     hash_tags(&seen->tags) == hash_tags(&m->tags) &&
-					     seen->switchover_seen == m->switchover_seen));
+					     seen->switchover_seen == m->switchover_seen &&
+					     hash_parts(seen) == hash_parts(m)));
 	/* Equal: only the session is kept alive, and not at every event. */
 	if (there && hash == w->member_hash &&
 		now - w->member_ms < worker_settings(s, node)->ttl_ms / 3) {
@@ -386,6 +394,10 @@ static void one(struct sim *s, int node, const struct ha_action *a, bool awaited
 	case HA_FAILSAFE_ROUND: peer_poll(s, node, a, a->kind == HA_FAILSAFE_ROUND); break;
 	case HA_TASK_START: task_start(s, node, a); break;
 	case HA_TASK_CANCEL: task_cancel(s, node); break;
+	case HA_PG_UPGRADE_PHASE:
+	case HA_PG_UPGRADE_JOB:
+	case HA_RESTORE_PHASE:
+	case HA_RESTORE_JOB: ops_action(s, node, a); break;
 	case HA_RENAME_FAILED:
 	case HA_CLEAR_MARK:
 	case HA_MARK_FAILED:

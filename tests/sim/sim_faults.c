@@ -274,7 +274,9 @@ void fault_event(struct sim *s, unsigned index, bool begin)
 	} else {
 		sim_log(s, f->hit, "fault %u %s ends", index, fault_name(f->kind));
 	}
-	if (f->kind >= FAULT_REPLICATION_CUT)
+	if (f->kind >= FAULT_OP_RESTORE)
+		ops_fault(s, f, begin);
+	else if (f->kind >= FAULT_REPLICATION_CUT)
 		unkind_fault(s, f, begin);
 	else if (f->kind == FAULT_PG_NO_START)
 		s->nodes[f->hit].start_fails = begin;
@@ -332,7 +334,7 @@ void faults_heal(struct sim *s)
 	sim_log(s, -1, "HEAL: every fault has ended");
 }
 
-static bool is_instant(enum sim_fault_kind k)
+bool fault_is_instant(enum sim_fault_kind k)
 {
 	switch (k) {
 	case FAULT_KILL_WORKER:
@@ -357,6 +359,7 @@ static bool is_instant(enum sim_fault_kind k)
 	case FAULT_DIR_FOREIGN:
 	case FAULT_DIR_DAMAGED:
 	case FAULT_OP_ADD_MEMBER:
+	case FAULT_OP_BACK:
 	case FAULT_OP_FAILSAFE: return true;
 	default: return false;
 	}
@@ -380,8 +383,8 @@ static void plan_pair(struct sim *s, struct rng *r)
 		.at_ms = at + sim_range(r, 50, 25000),
 		.node = -1,
 		.arg = (uint32_t)rng_next(r) };
-	a.for_ms = is_instant(a.kind) ? 0 : sim_range(r, 20000, 90000);
-	b.for_ms = is_instant(b.kind) ? 0 : sim_range(r, 5000, 90000);
+	a.for_ms = fault_is_instant(a.kind) ? 0 : sim_range(r, 20000, 90000);
+	b.for_ms = fault_is_instant(b.kind) ? 0 : sim_range(r, 5000, 90000);
 	s->faults.list[s->faults.count++] = a;
 	s->faults.list[s->faults.count++] = b;
 }
@@ -403,9 +406,9 @@ void faults_plan(struct sim *s, struct rng *r)
 		f->node = sim_chance(r, 550) ? -1 : (int8_t)rng_below(r, s->cfg.member_count);
 		f->arg = (uint32_t)rng_next(r);
 		int64_t ttl = s->settings[1].ttl_ms;
-		f->for_ms = is_instant(f->kind)	 ? 0
-			    : sim_chance(r, 500) ? sim_range(r, 200, ttl / 2)
-						 : sim_range(r, ttl / 2, ttl * 5 / 2);
+		f->for_ms = fault_is_instant(f->kind) ? 0
+			    : sim_chance(r, 500)      ? sim_range(r, 200, ttl / 2)
+						      : sim_range(r, ttl / 2, ttl * 5 / 2);
 		s->faults.count++;
 	}
 }

@@ -26,7 +26,8 @@
 	X(REMOTE_DOWN) X(REMOTE_FAILOVER) X(REMOTE_CUT) X(PG_NO_START) \
 	X(PG_STALL) X(PG_LOCKED) X(PG_BUSY) X(PG_NO_RELOAD) X(OP_UPGRADE) \
 	X(PG_STUCK_PROMOTE) \
-	X(REPLICATION_CUT) X(REPLAY_SLOW) X(NEW_ADDRESS) X(SSN_OVERRIDDEN) X(IMPOSTOR)
+	X(REPLICATION_CUT) X(REPLAY_SLOW) X(NEW_ADDRESS) X(SSN_OVERRIDDEN) X(IMPOSTOR) \
+	X(OP_RESTORE) X(OP_PG_UPGRADE) X(OP_BACK)
 /* clang-format on */
 
 enum sim_fault_kind {
@@ -59,6 +60,7 @@ struct sim_fault_mask {
 struct sim;
 struct rng;
 const char *fault_name(enum sim_fault_kind kind);
+bool fault_is_instant(enum sim_fault_kind kind);
 struct settings;
 /* A new version of the dynamic configuration. */
 void faults_change_config(

@@ -11,6 +11,7 @@
  * is the last change's. --fresh takes seeds that nobody has run before. */
 #define SHORT_FIRST_SEED 30005001ull
 #define SHORT_SEEDS	 4500u
+#define OPERATIONS_SHARE 10 /* one in so many of these seeds also runs with --operations */
 
 struct run {
 	struct sim *sim;
@@ -19,6 +20,7 @@ struct run {
 	uint64_t passed, failed, events, turns, acks, promotions;
 	uint64_t fingerprint; /* of all decisions of all histories */
 	bool quiet;
+	bool brief; /* a failure gets one line, and is not shrunk */
 };
 
 static double seconds(void)
@@ -40,6 +42,7 @@ enum profile {
 	PROFILE_SITES,
 	PROFILE_MIXED,
 	PROFILE_UNKIND,
+	PROFILE_OPERATIONS,
 	PROFILE_COUNT
 };
 static const struct {
@@ -53,6 +56,7 @@ static const struct {
 	[PROFILE_SITES] = { "sites", "--sites", remote_profile },    /* standby clusters, backups */
 	[PROFILE_MIXED] = { "mixed", "--mixed", patroni_profile },   /* beside Patroni */
 	[PROFILE_UNKIND] = { "unkind", "--unkind", unkind_profile }, /* steps that never end */
+	[PROFILE_OPERATIONS] = { "operations", "--operations", ops_profile }, /* restore, upgrade */
 };
 static enum profile chosen_profile;
 
@@ -148,7 +152,7 @@ static bool history(struct run *r, uint64_t seed, const struct sim_scenario *sce
 	if (!r->failed)
 		snprintf(r->first, sizeof(r->first), "%s: %s", s->checks.what, s->checks.text);
 	r->failed++;
-	if (!r->quiet && r->failed <= 5) {
+	if (!r->quiet && !r->brief && r->failed <= 5) {
 		struct sim_fault_mask drop = shrink(s, seed, scenario);
 		trace_begin(s);
 		one(s, seed, scenario, &drop);
@@ -167,6 +171,7 @@ static int finish(struct run *r, double began)
 {
 	double took = seconds() - began;
 	unsigned unreached = rules_print();
+	ops_print();
 	printf("%llu events, %llu decisions, %llu acknowledged commits, %llu promotions, %.0f "
 	       "histories a minute\n",
 		(unsigned long long)r->events, (unsigned long long)r->turns,
@@ -224,6 +229,8 @@ static int run_short(struct run *r, uint64_t seeds, uint64_t from)
 	uint64_t fixed = r->passed + r->failed;
 	for (uint64_t i = 0; i < seeds && r->failed < 50; i++)
 		history(r, seed + i, NULL);
+	for (uint64_t i = 0; i < seeds / OPERATIONS_SHARE && r->failed < 50; i++)
+		corpus_history(r, seed + i, profiles[PROFILE_OPERATIONS].option);
 	printf("base seed %llu (again: --short --from %llu): %llu fresh histories after %llu of "
 	       "scenarios and corpus\n",
 		(unsigned long long)seed, (unsigned long long)seed,
@@ -294,10 +301,11 @@ static int usage(void)
 		"--nightly N [--from SEED] |\n"
 		"  --seed SEED [--drop HEX] [--scenario FILE] [--async] [-v] | "
 		"--until-caught N [--from SEED]\n"
-		"  [--empty | --topology | --late | --sites | --mixed | --unkind] how histories "
-		"begin; "
+		"  [--empty | --topology | --late | --sites | --mixed | --unkind | --operations] "
+		"how histories begin; "
 		"[--all-rules] unreached "
 		"rules fail\n"
+		"  [--brief] one line for each failure, without shrinking it\n"
 		"  --store-traits versions,half,delay,no_session,no_txn,readers or all: a store "
 		"that "
 		"is not etcd\n");
@@ -342,6 +350,8 @@ int main(int argc, char **argv)
 			continue;
 		else if (strcmp(arg, "--fresh") == 0)
 			from = (uint64_t)time(NULL) * 1000003;
+		else if (strcmp(arg, "--brief") == 0)
+			r.brief = true;
 		else if (strcmp(arg, "--all-rules") == 0)
 			all_rules = true;
 		else if (strcmp(arg, "--short") == 0)

@@ -71,6 +71,7 @@ static void take_over_files(struct sim *s, int node, int from)
 	p->control = PG_DB_IN_ARCHIVE_RECOVERY;
 	p->standby_signal = true;
 	p->wounded = p->damaged = false;
+	p->restore_mark = src->restore_mark;
 }
 
 void marks_clone_begins(struct sim *s, int node)
@@ -78,7 +79,8 @@ void marks_clone_begins(struct sim *s, int node)
 	struct sim_node *n = &s->nodes[node];
 	struct sim_pg *p = &n->pg;
 	p->dir_exists = true;
-	p->dir_empty = p->wounded = p->backup_label = false;
+	p->dir_empty = p->wounded = p->backup_label = p->linked = false;
+	p->restore_mark = p->kept_id = 0;
 	p->damaged = true; /* pg_control comes last */
 	p->sysid = 0;
 	p->needs_lsn = 0;
@@ -188,6 +190,9 @@ void marks_check_spawn(struct sim *s, int node)
 	struct sim_node *n = &s->nodes[node];
 	if (n->pg.wounded)
 		violation(s, "S9", "%s starts in a directory that pg_rewind left half done",
+			sim_name(node));
+	if (ops_job_runs(s, node, SIM_TASK_JOB))
+		violation(s, "S20", "%s starts PostgreSQL while a step works on its directory",
 			sim_name(node));
 	if (n->orphan && s->now_ms < n->orphan_until_ms)
 		violation(s, "S20", "%s starts PostgreSQL while %s works on its directory",

@@ -3,6 +3,7 @@
 #include "common/model/ha_plan.h"
 #include "common/model/pulse_state.h"
 #include "supervisor/fence/guard.h"
+#include "tests/sim/sim_ops.h"
 #include "tests/sim/sim_pg.h"
 #include "tests/sim/sim_traits.h"
 #include "worker/ha/demotion.h"
@@ -43,6 +44,7 @@ struct sim_message {
 	int8_t from;
 	uint32_t from_incarnation;
 	bool ok;
+	bool pg_upgrade; /* SM_START: in place of a postmaster */
 	uint64_t generation, seq;
 	int64_t deadline_ms, until_ms;
 	uint32_t mode;
@@ -76,7 +78,9 @@ enum req_use {
 	REQ_FIRE,
 	REQ_LOOK,
 	REQ_CLAIM,
-	REQ_POSITION
+	REQ_POSITION,
+	REQ_PHASE, /* of /restore or /pg_upgrade, as the rules ask */
+	REQ_STEP,  /* by a step of these operations */
 };
 struct sim_request {
 	uint32_t id;
@@ -114,6 +118,8 @@ struct sim_task {
 	enum ha_outcome claimed;
 	enum pg_stop_mode stop_mode; /* asked for; 0 none */
 	int64_t stop_asked_ms, stop_timeout_ms;
+	int sysid;	 /* of a major upgrade: for /initialize */
+	int64_t version; /* ... and of /pg_upgrade, when the task began */
 };
 
 /* A member that runs Patroni's rules (sim_patroni.c). */
@@ -136,6 +142,7 @@ struct sim_worker {
 	struct sim_layer layer;
 	struct sim_hearing hearing;
 	struct sim_patroni pat;
+	struct sim_op_worker ops;
 	struct ha_memory memory;
 	struct ha_plan plan;
 	struct keeper keeper;
@@ -239,6 +246,7 @@ struct sim_node {
 	struct sim_process procs[PROC_COUNT];
 	struct sim_enforcer sup, dm;
 	struct sim_pg pg;
+	struct sim_op_node ops;
 	enum exit_class exit_class;
 	int64_t failsafe_round_ttl_ms;
 	int64_t failsafe_round_ms; /* truth: when the last round that all accepted was sent */
@@ -298,6 +306,7 @@ void task_request_done(struct sim *s, int node);
 void task_finish(struct sim *s, int node, enum ha_task_result result);
 void task_ask_start(struct sim *s, int node, uint32_t kind);
 void task_ask_stop(struct sim *s, int node, enum pg_stop_mode mode);
+void task_ask_fast_stop(struct sim *s, int node, int64_t timeout_ms);
 int task_started(struct sim *s, int node);
 bool task_stopped(const struct sim *s, int node);
 /* sim_copy.c: tasks that rewrite the data directory */

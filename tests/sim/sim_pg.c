@@ -116,7 +116,7 @@ void pg_spawn(struct sim *s, int node, uint32_t kind)
 	marks_check_spawn(s, node);
 	if (p->fresh && !p->pitr)
 		kind = PG_START_PRIMARY;
-	p->fresh = false;
+	p->fresh = p->upgrading = false;
 	p->kind = kind;
 	p->started_ms = s->now_ms;
 	p->promote_file = p->hung = p->frozen = p->stuck = p->streaming = p->looks = false;
@@ -134,7 +134,7 @@ void pg_spawn(struct sim *s, int node, uint32_t kind)
 	p->ssn = p->ssn_file;
 	memset(p->standby, 0, sizeof(p->standby));
 	bool inconsistent = kind == PG_START_PRIMARY && p->lsn < p->needs_lsn;
-	if (p->damaged || p->dir_empty || !p->dir_exists || inconsistent ||
+	if (p->damaged || p->linked || p->dir_empty || !p->dir_exists || inconsistent ||
 		s->nodes[node].start_fails) {
 		sim_log(s, node, "postgres: cannot start");
 		enter(s, node, PGP_RECOVERY);
@@ -366,6 +366,8 @@ void pg_archive_done(struct sim *s, int node)
 static void phase_event(struct sim *s, int node, enum pg_phase phase)
 {
 	struct sim_pg *p = &s->nodes[node].pg;
+	if (p->upgrading && phase == PGP_PRIMARY)
+		return;
 	switch (phase) {
 	case PGP_STANDBY: pg_consistent(s, node); break;
 	case PGP_PRIMARY:

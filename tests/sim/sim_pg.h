@@ -11,6 +11,7 @@
 struct sim_branch {
 	int16_t parent; /* -1 */
 	int8_t node;	/* who promoted */
+	int sysid;	/* only of the first branch after pg_upgrade */
 	int64_t tli;
 	uint64_t start_lsn;
 	uint64_t acked_lsn, acked_sync_lsn; /* highest that a client was told, in total and with a
@@ -65,7 +66,10 @@ struct sim_pg {
 	enum pg_db_state control;
 	int8_t upstream; /* as written; -1 none */
 	struct sim_ssn ssn_file;
+	int64_t restore_mark, kept_id; /* RESTORE_MARK_FILE, PGU_KEPT_FILE */
+	bool linked;		       /* pg_upgrade has renamed pg_control */
 	/* process */
+	bool upgrading; /* it is pg_upgrade */
 	enum pg_phase phase;
 	uint64_t generation;
 	uint32_t kind; /* enum pg_start_kind */

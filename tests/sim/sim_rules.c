@@ -18,15 +18,11 @@ static bool is_hole(enum rule rule)
 	return rule == RULE_A17 || rule == RULE_X9;
 }
 
-/* The model has no damaged files, no archive, no restore, no major upgrade and no adoption, so only
- * real servers reach these. */
+/* The model has no damaged files and no adoption, so only real servers reach these. */
 static bool is_modelled(enum rule rule)
 {
-	bool upgrades =
-		rule == RULE_X130 || rule == RULE_X131 || rule == RULE_X132 || rule == RULE_X133;
-	bool restores = rule == RULE_X151 || rule == RULE_X152 || rule == RULE_X153;
-	return !is_hole(rule) && !upgrades && !restores && rule != RULE_X106 && rule != RULE_X107 &&
-	       rule != RULE_X108 && rule != RULE_X195;
+	return !is_hole(rule) && rule != RULE_X106 && rule != RULE_X107 && rule != RULE_X108 &&
+	       rule != RULE_X195;
 }
 
 /* Decisions come again and again: the rule of a name is looked for once. */

@@ -210,12 +210,13 @@ static void client(struct sim *s)
 		if (pg_accepts_writes(s, i) && !p->unpublished && sim_chance(&s->rng, 800))
 			pg_client_write(s, i);
 	}
+	restore_archive(s);
 	check_serves(s);
 	sim_at(s, s->now_ms + sim_range(&s->rng, 100, 500), EV_CLIENT, -1, 0, 0, NULL);
 }
 
 /* The time for V1, with room for the time-outs that are under way when the last fault ends. */
-static int64_t liveness_bound_ms(const struct sim *s)
+int64_t sim_liveness_bound_ms(const struct sim *s)
 {
 	const struct settings *set = sim_config_now(s);
 	return set->ttl_ms + 2 * set->loop_wait_ms + 2 * set->retry_timeout_ms +
@@ -224,7 +225,7 @@ static int64_t liveness_bound_ms(const struct sim *s)
 
 /* A recovery or a slow promotion that began before the heal takes its time: that of the leader, or
  * of one that may be the only one who could lead. */
-static bool recovery_goes_on(const struct sim *s)
+bool sim_recovery_goes_on(const struct sim *s)
 {
 	int leader = dcs_leader_node(s);
 	for (int i = 0; i < (int)s->cfg.member_count; i++) {
@@ -247,15 +248,17 @@ static void outside(struct sim *s, struct sim_event *ev)
 	case EV_SESSION:
 	case EV_WATCH_SEND: store_event(s, ev); break;
 	case EV_CLIENT: client(s); break;
+	case EV_USER: ops_user_acts(s); break;
 	case EV_REMOTE: remote_event(s, ev); break;
 	case EV_FAULT: fault_event(s, (unsigned)ev->a, ev->b == 1); break;
 	case EV_HEAL:
 		s->healed = true;
 		faults_heal(s);
-		sim_at(s, s->now_ms + liveness_bound_ms(s), EV_CHECK, -1, 0, 0, NULL);
+		sim_at(s, s->now_ms + sim_liveness_bound_ms(s), EV_CHECK, -1, 0, 0, NULL);
 		break;
 	case EV_CHECK:
-		if (recovery_goes_on(s) && s->now_ms < s->cfg.duration_ms - 40000)
+		if ((sim_recovery_goes_on(s) || ops_unfinished(s)) &&
+			s->now_ms < s->cfg.duration_ms - 40000)
 			sim_at(s, s->now_ms + 10000, EV_CHECK, -1, 0, 0, NULL);
 		else
 			check_alive(s);
@@ -280,6 +283,10 @@ void sim_run(struct sim *s)
 			outside(s, &ev);
 		else if (ev.kind == EV_WAL_END)
 			node_turn_soon(s, ev.node, 0);
+		else if (ev.kind == EV_JOB_ENDS)
+			ops_job_ends(s, ev.node, (unsigned)ev.a, (uint32_t)ev.b);
+		else if (ev.kind == EV_PG_UPGRADE)
+			upgrade_goes_on(s, ev.node, (uint32_t)ev.a);
 		else
 			node_event(s, &ev);
 	}

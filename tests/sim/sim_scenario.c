@@ -79,6 +79,8 @@ static bool read_expect(struct sim_scenario *sc, char **rest)
 		sc->promotions_max = (int)strtol(value, NULL, 10);
 	else if (strcmp(what, "outage") == 0 && value)
 		sc->outage_max_ms = ms(value);
+	else if (strcmp(what, "phase") == 0 && value)
+		snprintf(sc->phase, sizeof(sc->phase), "%s", value);
 	else if (strcmp(what, "kept") == 0)
 		sc->kept = true;
 	else if (strcmp(what, "no_hand") == 0)
@@ -294,6 +296,9 @@ void scenario_judge(struct sim *s, const struct sim_scenario *sc)
 		violation(s, "EXPECT", "on_stop was not called once on %c", sc->on_stop);
 	if (sc->streams && !s->nodes[sc->streams - 'a'].streamed_at_heal)
 		violation(s, "EXPECT", "%c did not stream before the heal", sc->streams);
+	if (sc->phase[0] && strcmp(sc->phase, ops_last_phase(s)) != 0)
+		violation(s, "EXPECT", "phase %s at the end, %s expected", ops_last_phase(s),
+			sc->phase);
 	if (sc->no_hand && s->checks.init_removed)
 		violation(s, "EXPECT", "a failed bootstrap left /initialize behind");
 	unsigned names =

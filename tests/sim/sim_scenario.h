@@ -14,7 +14,8 @@
  *   expect kept (the leader at the end has every acknowledged commit)
  *   expect no_failover | failover | promotions N (at most) | outage S (acknowledged commits) */
 /* Also: priority NODE N (failover_priority), expect leader NODE, expect follower NODE (at
- * the end), expect on_stop NODE, expect streams NODE (just before the heal). */
+ * the end), expect on_stop NODE, expect streams NODE (just before the heal),
+ * expect phase WORD (at the end, of the last restore or major upgrade). */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
@@ -50,6 +51,7 @@ struct sim_scenario {
 	char on_stop; /* a rule calls on_stop once on this member; 0 = not judged */
 	char streams; /* this member streams when the faults end; 0 = not judged */
 	bool kept;
+	char phase[16];	     /* "" = not judged */
 	bool no_hand;	     /* nobody had to remove /initialize (V10) */
 	unsigned sync_names; /* synchronous standbys at the end; 0 = not judged */
 };

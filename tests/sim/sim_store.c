@@ -173,6 +173,8 @@ static void finish(
 			node_turn_soon(s, node, 0);
 		}
 		break;
+	case REQ_PHASE:
+	case REQ_STEP: ops_answer(s, node, &req, outcome); break;
 	case REQ_NONE:
 	case REQ_FIRE: break;
 	}

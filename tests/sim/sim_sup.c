@@ -146,7 +146,9 @@ static void start_gate(struct sim *s, int node, struct sim_message *m)
 	struct guard_actions a = step(s, node, false, ev);
 	m->kind = SM_ANSWER;
 	m->ok = !(a.flags & GUARD_REFUSED);
-	if (m->ok) {
+	if (m->ok && m->pg_upgrade) {
+		upgrade_spawn(s, node);
+	} else if (m->ok) {
 		pg_spawn(s, node, m->mode);
 	} else {
 		sim_log(s, node, "supervisor keeps the gate shut: %s", a.reason);

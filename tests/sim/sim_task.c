@@ -28,6 +28,7 @@ static void finish(struct sim *s, int node, enum ha_task_result result)
 	/* What took long, and is over, is news. */
 	if (node_clock(s, node) - w->task.since_ms > 20000)
 		rules_news_for(s, node);
+	ops_task_ended(s, node, w->task.kind);
 	w->task_ended = w->task.kind;
 	w->task_result = result;
 	w->task.kind = TASK_NONE;
@@ -435,6 +436,8 @@ static void run(struct sim *s, int node)
 	case TASK_REINIT: copy_clone(s, node); break;
 	case TASK_CRASH_RECOVERY: copy_crash_recovery(s, node); break;
 	case TASK_COPY_SLOTS: topo_copy_slots(s, node); break;
+	case TASK_PG_UPGRADE:
+	case TASK_RESTORE: ops_task_run(s, node); break;
 	default: boot_task(s, node); break;
 	}
 }
@@ -452,6 +455,11 @@ void task_ask_start(struct sim *s, int node, uint32_t kind)
 void task_ask_stop(struct sim *s, int node, enum pg_stop_mode mode)
 {
 	ask_stop(s, node, mode, mode == PG_STOP_IMMEDIATE ? 5000 : 0);
+}
+
+void task_ask_fast_stop(struct sim *s, int node, int64_t timeout_ms)
+{
+	ask_stop(s, node, PG_STOP_FAST, timeout_ms);
 }
 
 bool task_stopped(const struct sim *s, int node)
@@ -518,6 +526,7 @@ void task_start(struct sim *s, int node, const struct ha_action *a)
 	uint32_t serial = t->serial + 1;
 	if (t->kind) /* abandoned */
 		sim_log(s, node, "task %s abandoned", ha_task_word(t->kind));
+	ops_task_cancelled(s, node);
 	*t = (struct sim_task){ .kind = a->task.kind,
 		.serial = serial,
 		.since_ms = node_clock(s, node),
@@ -529,6 +538,7 @@ void task_start(struct sim *s, int node, const struct ha_action *a)
 		int n = sim_index(w->plan.names[a->name_first + i]);
 		t->names |= n >= 0 ? 1u << n : 0;
 	}
+	ops_task_begins(s, node, &a->task);
 	check_task(s, node, a);
 	hang_check_killed(s, node);
 	if (t->kind == TASK_RESTART || t->kind == TASK_REINIT)
@@ -542,6 +552,7 @@ void task_start(struct sim *s, int node, const struct ha_action *a)
 void task_cancel(struct sim *s, int node)
 {
 	struct sim_task *t = task_of(s, node);
+	ops_task_cancelled(s, node);
 	/* A promotion has no way back once its file exists; what ends is the wait for it. */
 	if (t->kind)
 		finish(s, node, TASK_RESULT_CANCELLED);

@@ -74,8 +74,8 @@ void traits_print(const struct sim *s)
 }
 
 static const char *const key_names[KEY_COUNT] = { "", "leader", "sync", "failover", "failsafe",
-	"initialize", "status", "history", "members/a", "members/b", "members/c", "members/d",
-	"members/e", "members/f", "members/g" };
+	"initialize", "status", "history", "restore", "pg_upgrade", "members/a", "members/b",
+	"members/c", "members/d", "members/e", "members/f", "members/g" };
 
 enum sim_key traits_key(const struct sim_op *op)
 {
@@ -93,6 +93,8 @@ enum sim_key traits_key(const struct sim_op *op)
 	case DCS_INIT_CANCEL: return KEY_INIT;
 	case DCS_SET_STATUS: return KEY_STATUS;
 	case DCS_SET_HISTORY: return KEY_HISTORY;
+	case DCS_SET_RESTORE: return KEY_RESTORE;
+	case DCS_SET_PG_UPGRADE: return KEY_PG_UPGRADE;
 	case DCS_TOUCH_MEMBER: return KEY_MEMBERS + (enum sim_key)op->node;
 	default: return KEY_NONE;
 	}
@@ -253,6 +255,8 @@ struct sim_snapshot *traits_view(struct sim *s, int node, struct sim_snapshot *s
 	number(s, l, asked, KEY_FAILOVER, &c->failover_version);
 	number(s, l, asked, KEY_FAILSAFE, &c->failsafe_version);
 	number(s, l, asked, KEY_INIT, &c->init_version);
+	number(s, l, asked, KEY_RESTORE, &c->restore.version);
+	number(s, l, asked, KEY_PG_UPGRADE, &c->pg_upgrade.version);
 	for (unsigned i = 0; i < c->member_count; i++) {
 		int member = sim_index(c->members[i].name);
 		number(s, l, asked, KEY_MEMBERS + (enum sim_key)member, &c->members[i].version_no);

@@ -84,12 +84,13 @@ static void view_sql(struct sim *s, int node, int64_t now)
 	sim_put(sql->synchronous_commit, sizeof(sql->synchronous_commit), "on");
 	if (late_unanswered(s, node))
 		return;
-	if (p->phase == PGP_RECOVERY) {
+	if (p->phase == PGP_RECOVERY && !p->upgrading) {
 		sql->rejecting = true;
 		sql->failed_since_ms = now;
 		return;
 	}
-	if (p->phase == PGP_NONE || p->phase >= PGP_STOPPING || p->hung || p->frozen) {
+	if (p->phase == PGP_NONE || p->phase >= PGP_STOPPING || p->hung || p->frozen ||
+		p->upgrading) {
 		sql->failed_since_ms = p->phase_ms + 1;
 		return;
 	}
@@ -166,7 +167,9 @@ static void track_state(struct sim *s, int node, int64_t now)
 	struct sim_worker *w = &s->nodes[node].w;
 	const struct sim_pg *p = &s->nodes[node].pg;
 	enum pg_state state = w->state;
-	if (p->phase == PGP_RECOVERY)
+	if (p->upgrading && p->phase != PGP_NONE)
+		state = PG_STATE_STOPPED;
+	else if (p->phase == PGP_RECOVERY)
 		state = PG_STATE_STARTING;
 	else if (p->phase == PGP_STANDBY || p->phase == PGP_PROMOTING || p->phase == PGP_PRIMARY)
 		state = p->stop_mode ? PG_STATE_STOPPING : PG_STATE_RUNNING;
@@ -237,10 +240,11 @@ void view_build(struct sim *s, int node, struct ha_view *v, const struct ha_resu
 	marks_view(s, node, &scratch.files, v); /* ends what has ended */
 	view_files(s, node, now);
 	marks_view(s, node, &scratch.files, v);
+	ops_view(s, node, v, &scratch.files);
 	v->now_ms = now;
 	v->wall_us = late_wall_us(s, node);
 	sim_put(v->name, sizeof(v->name), sim_name(node));
-	if (n->pg.sysid && !n->pg.dir_empty)
+	if (n->pg.sysid && !n->pg.dir_empty && !n->pg.linked)
 		sim_put_system_id(v->system_id, (unsigned)n->pg.sysid);
 	scratch.set = *set;
 	scratch.set.tags = n->tags;

@@ -146,6 +146,7 @@ void worker_snapshot(struct sim *s, int node, struct sim_snapshot *snap)
 		      cluster_members_differ(&w->snap->c, &snap->c);
 	snapshot_drop(s, w->snap);
 	w->snap = snap;
+	ops_snapshot(s, node);
 	if (snap->c.config_valid && w->settings_version != (uint64_t)snap->c.config_version) {
 		/* It may have been suspended since long before the others went on. */
 		if (worker_settings(s, node)->pause)
@@ -279,6 +280,7 @@ static void run_step(struct sim *s, int node, const struct ha_result *result)
 {
 	struct sim_worker *w = &s->nodes[node].w;
 	struct ha_view view;
+	ops_before_decision(s, node);
 	view_build(s, node, &view, result);
 	w->task_ended = TASK_NONE;
 	ha_step(&view, &w->memory, result, &w->plan);
@@ -424,6 +426,7 @@ void worker_event(struct sim *s, const struct sim_event *ev)
 	case EV_PULSE: hang_event(s, ev->node); break;
 	case EV_PROOF: prove_again(s, ev->node); break;
 	case EV_TASK: task_event(s, ev); break;
+	case EV_JOB_REPORTED: ops_job_reported(s, ev->node, (unsigned)ev->a); break;
 	case EV_EXEC: exec_plan(s, ev->node); break;
 	case EV_PEER_ANSWER:
 	case EV_PEER_REQUEST: peer_event(s, ev); break;
@@ -441,6 +444,7 @@ void worker_start(struct sim *s, int node)
 	memset(w, 0, sizeof(*w));
 	w->next_id = next_id;
 	ha_memory_begin(&w->memory);
+	ops_worker_start(s, node);
 	w->session = dcs_session_new(s, node);
 	w->settings_version = n->cached_config ? n->cached_config : 1;
 	w->following = -1;
