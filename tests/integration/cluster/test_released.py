@@ -4,56 +4,24 @@ import os
 import re
 import shutil
 import signal
-import subprocess
 
 import pytest
 
-import store_raft
 import util
 from cluster import Cluster
 from faults import Writers
-from installed import Installed, hold_a_callback, upgrade_while
-from util import ROOT, alive, as_pg_user, program, wait_until
+from installed import hold_a_callback, upgrade_while
+from released import Released, require_release
+from util import ROOT, alive, program, wait_until
 
-BUILT = ROOT + "/build/released"
 with open(ROOT + "/tests/fetch/fetch.mk") as makefile:
     RELEASED = re.search(r"^RELEASED := (.*)", makefile.read(), re.M)[1].split()
-
-
-class Released(Installed):
-    """A member whose programs are those of the released commit, until new_programs()."""
-
-    def program(self, name):
-        return os.path.join(ROOT, "build/released", self.cluster.commit, "build/release", name)
-
-    def use_embedded_etcd(self):
-        """Returns a client of that etcd."""
-        with open(self.yml) as f:
-            lines = f.read().splitlines(keepends=True)
-        port = store_raft.ports()
-        section = {"self_addr": "127.0.0.1:%d" % port, "data_dir": self.dir}
-        with open(self.yml, "w") as f:
-            f.writelines("raft: %s\n" % json.dumps(section) if line.startswith("etcd3:") else line for line in lines)
-        return store_raft.Files(self.dir, port)
-
-    def new_programs(self):
-        for name in self.programs:
-            shutil.copy(program(name), self.bin + "/new")
-            os.rename(self.bin + "/new", self.bin + "/" + name)
-
-    def old_ctl(self, *args):
-        env = dict(os.environ, RUNTIME_DIRECTORY=self.run, HOME=self.dir)
-        r = subprocess.run([self.program("pgregentctl"), "-c", self.yml, *args], env=env, stdout=subprocess.PIPE,
-                           stderr=subprocess.STDOUT, timeout=60, **as_pg_user())
-        return r.returncode, r.stdout.decode()
 
 
 @pytest.fixture(params=RELEASED)
 def cluster(request, work):
     name = request.param
-    if os.path.exists("%s/%s.unavailable" % (BUILT, name)):
-        pytest.skip("upgrade from %s IS NOT TESTED: this copy of the repository does not have it" % name)
-    assert os.path.exists("%s/%s.ready" % (BUILT, name)), name + " is not built: make integration builds it"
+    require_release(name)
 
     class Old(Cluster):
         commit = name

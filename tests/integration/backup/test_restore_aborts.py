@@ -1,0 +1,40 @@
+"""A restore that cannot succeed does not stop the primary, and an abort leaves a serving primary."""
+from backup_rig import BOUND, kill_node
+from util import wait_until
+
+
+def timeline_of(m):
+    return m.sql("SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)")[0][0]
+
+
+def test_an_abort_leaves_a_serving_primary(backups):
+    b = backups(holds=True).start()
+    n0, n1 = b.c.members
+    b.back_up()
+    target = b.insert(1)
+    b.insert(2)
+
+    # Maintenance mode aborts the restore after the primary has stopped. It starts again, without a promotion.
+    timeline = timeline_of(n0)
+    b.hold("promote")
+    with b.spawn("restore", "--to", target, "--force") as command:
+        b.wait_held("promote")
+        assert n0.status("/config", "PATCH", {"pause": True})[0] == 200
+        wait_until(lambda: "PAUSE" in n0.proc.text(), BOUND, "n0 is in maintenance mode")
+        b.release("promote")
+        assert "maintenance mode was turned on" in command.communicate(timeout=BOUND)[0]
+    assert b.wait_rows([1, 2]) is n0 and timeline_of(n0) == timeline
+    b.ctl("resume", "--wait")
+
+    # A failover at the question makes the copies useless for latest.
+    with b.spawn("restore", "--to", "latest") as command:
+        wait_until(lambda: b.stored()["target"] == "latest" and b.ctl("restore").count("copy ready") == 2, BOUND, "the copies are ready", 0.3)
+        kill_node(n0)
+        assert b.c.wait_leader(BOUND, but=n0) is n1
+        n0.start()
+        b.wait_rows([1, 2])
+        server = n1.postmaster()
+        said = command.communicate("y\n", BOUND)[0]
+    assert command.returncode == 1 and "the leader has changed from n0 to n1" in b.wait_phase("aborted")["reason"], said
+    b.insert(3)
+    assert b.wait_rows([1, 2, 3]) is n1 and n1.postmaster() == server
