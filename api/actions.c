@@ -11,6 +11,8 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/status/intent.h"
+#include "common/status/reply_code.h"
 
 static const char gone[] = "the worker exited before it responded; the outcome is unknown";
 static const char late[] = "timed out; the operation may still be in progress";
@@ -155,6 +157,9 @@ static void answer_request(struct request *r, const struct ipc_msg *m)
 						     ? head->lsn
 						     : -1,
 			.json = head->content == API_JSON });
+	if (head->status >= 400)
+		reply_header(r, REPLY_CODE_HEADER,
+			reply_code_name(head->lsn > 0 ? (enum reply_code)head->lsn : REPLY_OTHER));
 }
 
 void action_answer(struct api *a, const struct ipc_msg *m)
@@ -163,7 +168,10 @@ void action_answer(struct api *a, const struct ipc_msg *m)
 		if (a->pending.rows[i].id == 0 || a->pending.rows[i].id != m->id)
 			continue;
 		a->pending.rows[i].id = 0;
-		answer_request(a->pending.rows[i].request, m);
+		struct request *r = a->pending.rows[i].request;
+		answer_request(r, m);
+		if (r->warning != NULL && r->status < 300)
+			reply_header(r, "Pgregent-Warning", r->warning);
 		arm(a);
 		return;
 	}
@@ -205,6 +213,20 @@ static void check(struct request *r, const json_t *body, struct verdict *v)
 	}
 }
 
+/* The worker refuses what the table of operations refuses. Its warnings go into a header. */
+static void note_warning(struct request *r, const json_t *body)
+{
+	struct operations ops;
+	struct ruling ruling;
+	operations_decode(
+		json_object_get(view_cluster(&r->api->view, clock_boot_ms()), "operations"), &ops);
+	operations_allow(&ops,
+		intent_of_request(r->route->action, body, r->api->settings.name, &ops), &ruling);
+	r->warning = ruling.kind == RULING_WARNED ? strdup(ruling.text) : NULL;
+	for (char *c = r->warning; c != NULL && *c != '\0'; c++)
+		*c = *c >= ' ' && *c <= '~' ? *c : '?';
+}
+
 static void refuse(struct request *r, const struct verdict *v)
 {
 	if (v->page)
@@ -222,6 +244,7 @@ void action_start(struct request *r)
 		return;
 	}
 	if (r->route->body == BODY_IGNORED) {
+		note_warning(r, NULL);
 		forward(r, NULL, 0);
 		return;
 	}
@@ -241,6 +264,7 @@ void action_start(struct request *r)
 		refuse(r, &v);
 		return;
 	}
+	note_warning(r, v.forward);
 	AUTO_FREE char *tail = v.forward != NULL ? json_compact(v.forward) : NULL;
 	json_decref(v.forward);
 	if (tail == NULL)

@@ -169,6 +169,7 @@ static void on_completed(
 	if (r->response != NULL)
 		MHD_destroy_response(r->response);
 	buf_done(&r->body);
+	free(r->warning);
 	free(r);
 	*con_cls = NULL;
 }

@@ -62,6 +62,7 @@ struct request {
 	const struct route *route;
 	char *target; /* as it came in */
 	char *path;
+	char *warning; /* for the response, if that is a success; owned */
 	char *scratch; /* holds the strings of query */
 	struct health_query query;
 	bool query_ok;

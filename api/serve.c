@@ -148,14 +148,17 @@ static void serve_cluster(struct request *r)
 		return;
 	}
 	json_t *doc = document_cluster(&c);
-	if (trouble != NULL)
+	if (trouble != NULL) {
 		(void)json_object_set(doc, "store_trouble", trouble);
+		copy_field(doc, view_doc(v, DOC_MEMBER), "store_trouble_code");
+	}
 	if (json_truthy(json_object_get(c.cluster, "members_omitted")))
 		copy_field(doc, c.cluster, "members_omitted");
 	if (r->listener->local) {
 		copy_field(doc, c.cluster, "initialize");
 		copy_field(doc, c.cluster, "config_unreadable");
 		copy_field(doc, c.cluster, "citus_group");
+		copy_field(doc, c.cluster, "operations");
 	}
 	reply_json(r, 200, doc);
 }

@@ -8,6 +8,7 @@
 #include "common/ext/json.h"
 #include "common/model/cluster.h"
 #include "ctl/groups.h"
+#include "ctl/operations.h"
 
 #define IDENTITY_WAIT_MS 5000 /* a member waits 2 s for a PostgreSQL that hangs */
 
@@ -67,6 +68,13 @@ void choice_make(struct ctl *c, const struct args *a, const char *const *names, 
 				names[i], out->v.scope);
 }
 
+void choice_ask_table(const struct ctl *c, const struct choice *ch)
+{
+	for (unsigned i = 0; i < ch->count; i++)
+		operations_ask(groups_view_of(&ch->v, ch->members[i]), c->command,
+			member_str(ch->members[i], "name"));
+}
+
 void choice_confirm(const struct choice *ch, const char *action, const char *at)
 {
 	AUTO(buf) text = BUF_INIT(LIMIT_MEMBERS * LIMIT_NAME * 2);
@@ -87,7 +95,7 @@ void choice_report(struct ctl *c, const char *what, const char *name, const stru
 {
 	printf("Failed: %s for member %s, status code=%ld, (%s)\n", what, name, ans->status,
 		ans->body != NULL ? ans->body : "");
-	if (ans->status == 0)
+	if (ans->status == 0 || ans->code == REPLY_OPERATION_CONFLICT)
 		c->status = 1;
 }
 

@@ -18,6 +18,8 @@ bool choice_named(const char *const *names, unsigned count, const char *name);
 void choice_make(struct ctl *c, const struct args *a, const char *const *names, unsigned count,
 	const char *role, bool must_name, struct choice *out);
 /* Ends the run when the answer is no. at: time of a scheduled action; NULL, "" = now. */
+/* Asks the table of operations about each chosen member; a refusal ends the run. */
+void choice_ask_table(const struct ctl *c, const struct choice *ch);
 void choice_confirm(const struct choice *ch, const char *action, const char *at);
 const char *choice_role(const struct args *a); /* --role, "any" without it */
 /* Call before a command that stops or deletes something. Prints the reason and fails the run when

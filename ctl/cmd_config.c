@@ -10,10 +10,12 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
+#include "common/status/intent.h"
 #include "ctl/ctl.h"
 #include "ctl/explain/text.h"
 #include "ctl/external.h"
 #include "ctl/diff.h"
+#include "ctl/operations.h"
 
 #define PATCH_WAIT_MS 40000
 
@@ -268,12 +270,15 @@ static void warn(const json_t *before, const json_t *after)
 	/* Whose name nobody knows here may be a tool's own, and most often is PostgreSQL's. */
 	json_object_foreach((json_t *)after, key, v)
 	{
-		char path[LIMIT_NAME * 2], told[LIMIT_NAME * 2];
+		char path[LIMIT_NAME * 2];
 		if (json_is_object(v) || json_is_array(v) || json_object_get(before, key) != NULL ||
-			!str_format(path, sizeof(path), "%s.%s", VALIDATE_DYNAMIC, key) ||
-			!str_format(told, sizeof(told), "%s has no effect", key))
+			!str_format(path, sizeof(path), "%s.%s", VALIDATE_DYNAMIC, key))
 			continue;
-		if (schema_find(path) == NULL && strstr(buf_str(&lines), told) == NULL)
+		/* A key that resembles a setting has had its warning above. */
+		json_auto_t *alone = json_pack("{s:O}", key, v);
+		buf_reset(&lines);
+		validate_keys(alone, VALIDATE_DYNAMIC, &options, &lines);
+		if (schema_find(path) == NULL && lines.len == 0)
 			(void)fprintf(stderr,
 				"Warning: %s is not a cluster setting. Set a PostgreSQL parameter "
 				"with -p %s=VALUE\n",
@@ -312,6 +317,7 @@ void cmd_edit_config(struct ctl *c, const struct args *a)
 		if (!quiet)
 			show_diff(buf_str(&before), buf_str(&after));
 		warn(v.config, config);
+		operations_ask(&v, command_of_config(v.config, config), NULL);
 		if (from_stdin && !force)
 			printf("Use --force option to apply changes\n");
 		else if (force || prompt_confirm("Apply these changes?"))

@@ -11,6 +11,7 @@
 #include "ctl/explain/bar.h"
 #include "ctl/explain/refusal.h"
 #include "ctl/groups.h"
+#include "ctl/operations.h"
 
 struct handover {
 	struct ctl *c;
@@ -228,8 +229,8 @@ static void report(struct handover *h, const struct answer *ans)
 		return;
 	}
 	printf("%s %s, details: %ld, %s\n", h->switchover ? "Switchover" : "Failover",
-		strstr(ans->body, "status unknown") != NULL ? "result unknown" : "failed",
-		ans->status, ans->body);
+		ans->code == REPLY_OUTCOME_UNKNOWN ? "result unknown" : "failed", ans->status,
+		ans->body);
 }
 
 /* Without a named candidate, any member may be the one that is promoted. */
@@ -274,8 +275,7 @@ static void ask(struct handover *h)
 	else
 		rest_call(h->c, to, "POST", h->switchover ? "/switchover" : "/failover", body, 0,
 			&ans);
-	if (ans.status == 501 && h->switchover && ans.body != NULL &&
-		strstr(ans.body, "Server does not support this operation") != NULL) {
+	if (ans.status == 501 && h->switchover && ans.code == REPLY_NO_SUCH_ROUTE) {
 		answer_done(&ans);
 		rest_call(h->c, to, "POST", "/failover", body, 0, &ans);
 	}
@@ -285,6 +285,8 @@ static void ask(struct handover *h)
 		fall_back(h, &ans);
 	else
 		report(h, &ans);
+	if (ans.code == REPLY_OPERATION_CONFLICT)
+		h->c->status = 1;
 	if (ans.status != 200 && ans.status != 202)
 		refusal_explain_handover(h->c, &refusal, h->candidate);
 	answer_done(&ans);
@@ -304,8 +306,10 @@ static void handover(struct ctl *c, const struct args *a, bool switchover)
 	source_read(c, scope, &h.v);
 	printf("Current cluster topology\n");
 	members_print(&h.v, TABLE_PRETTY, false, false);
+	operations_ask(&h.v, c->command, args_value(a, "candidate"));
 	choose_leader(&h);
 	choose_candidate(&h);
+	operations_ask(&h.v, c->command, h.candidate);
 	confirm_async(&h);
 	choose_time(&h);
 	confirm(&h);

@@ -17,6 +17,7 @@ void cmd_reload(struct ctl *c, const struct args *a)
 {
 	struct choice ch;
 	choice_make(c, a, a->words + 1, a->word_count - 1, choice_role(a), false, &ch);
+	choice_ask_table(c, &ch);
 	choice_confirm(&ch, "reload", NULL);
 	const json_t *lw = json_object_get(ch.v.config, "loop_wait");
 	long long loop_wait =
@@ -62,7 +63,7 @@ static bool reinit_one(
 		choice_report(c, "reinitialize", name, &ans);
 	if (!begun)
 		refusal_explain(c, &refusal);
-	bool busy = ans.status != 0 && str_ends(ans.body, " already in progress");
+	bool busy = ans.code == REPLY_BUSY;
 	answer_done(&ans);
 	if (busy && !force && prompt_confirm("Do you want to cancel it and reinitialize anyway?"))
 		return reinit_one(c, a, scope, m, true);
@@ -145,6 +146,7 @@ void cmd_reinit(struct ctl *c, const struct args *a)
 	struct choice ch;
 	enum progress at[LIMIT_MEMBERS] = { REINIT_OFF };
 	choice_make(c, a, a->words + 1, a->word_count - 1, "replica", true, &ch);
+	choice_ask_table(c, &ch);
 	if (ch.count > 0)
 		choice_confirm(&ch, "reinitialize", NULL);
 	int64_t asked_ms = clock_boot_ms();
@@ -160,6 +162,7 @@ static void flush_restart(struct ctl *c, const struct args *a)
 {
 	struct choice ch;
 	choice_make(c, a, a->words + 1, a->word_count - 2, choice_role(a), false, &ch);
+	choice_ask_table(c, &ch);
 	choice_confirm(&ch, "flush", NULL);
 	for (unsigned i = 0; i < ch.count; i++) {
 		struct answer ans;

@@ -11,6 +11,7 @@
 #include "ctl/ctl.h"
 #include "ctl/explain/refusal.h"
 #include "ctl/groups.h"
+#include "ctl/operations.h"
 
 #define PATCH_WAIT_MS 40000
 #define POLL_MS	      1000
@@ -132,6 +133,7 @@ static void toggle(struct ctl *c, const struct args *a, bool paused)
 	bool lost = !paused && v.config == NULL;
 	if (!lost && document_paused(v.config) == paused)
 		fail(paused ? "Cluster is already paused" : "Cluster is not paused");
+	operations_ask(&v, c->command, NULL);
 	json_t *body = json_object();
 	(void)json_object_set_new(body, "pause", paused ? json_true() : json_null());
 	send_patch(c, &v, body, &ans);
@@ -169,6 +171,7 @@ void cmd_remove(struct ctl *c, const struct args *a)
 	if (c->dcs == NULL)
 		fail("remove needs access to the DCS: give a configuration file with -c");
 	members_print(&v, table_format_of(args_value(a, "format")), false, false);
+	operations_ask(&v, c->command, NULL);
 	prompt_text("Please confirm the cluster name to remove", NULL, answer, sizeof(answer));
 	if (strcmp(answer, v.scope) != 0)
 		fail("Cluster names specified do not match");

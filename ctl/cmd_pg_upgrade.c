@@ -9,13 +9,11 @@
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/ext/json.h"
 #include "ctl/ctl.h"
-#include "ctl/groups.h"
+#include "ctl/follow.h"
+#include "ctl/operations.h"
 
 #define ROUTE	       "/pgregent/pg-upgrade"
 #define SHOW_MS	       3000
-#define REQUEST_MS     40000
-#define POLL_S	       0.3
-#define PATIENCE_MS    120000 /* without any change, outside of pg_upgrade and its check */
 #define ANALYSIS_MS    30000
 #define TIMEOUT_MIN_S  600
 #define TIMEOUT_FACTOR 10
@@ -24,9 +22,8 @@ struct run {
 	struct ctl *c;
 	const struct args *a;
 	struct view v;
-	json_t *state; /* the last response to "show" */
+	struct follower f;
 	struct pg_upgrade u;
-	size_t asked; /* the member that gave it */
 	unsigned errors, warnings;
 	int64_t pause_ms, from;
 };
@@ -51,33 +48,17 @@ static const char *refusal(const struct answer *a)
 		       : a->body;
 }
 
-static bool read_state(struct run *r)
+static void decode(const json_t *state, void *arg)
 {
-	json_auto_t *body = json_pack("{s:s}", "action", "show");
-	size_t count = json_array_size(members(r));
-	for (size_t tries = 0; tries < count; tries++, r->asked = (r->asked + 1) % count) {
-		struct answer a;
-		json_t *doc = post(r, json_array_get(members(r), r->asked), body, SHOW_MS, &a);
-		answer_done(&a);
-		if (doc == NULL)
-			continue;
-		json_decref(r->state);
-		r->state = doc;
-		pgu_decode(json_object_get(doc, "upgrade"), &r->u);
-		return true;
-	}
-	return false;
+	struct run *r = arg;
+	pgu_decode(json_object_get(state, "upgrade"), &r->u);
 }
 
 /* Returns the upgrade as the member has written it. */
 static struct pg_upgrade request(struct run *r, const json_t *member, const json_t *body)
 {
-	struct answer a;
 	struct pg_upgrade written;
-	json_auto_t *doc = post(r, member, body, REQUEST_MS, &a);
-	if (doc == NULL)
-		fail("%s: %s", member_str(member, "name"), refusal(&a));
-	answer_done(&a);
+	json_auto_t *doc = follow_request(&r->f, member, body);
 	pgu_decode(json_object_get(doc, "upgrade"), &written);
 	return written;
 }
@@ -92,7 +73,7 @@ static const json_t *leader(const struct run *r)
 
 static void confirm(const struct run *r, const char *question)
 {
-	if (!args_has(r->a, "force") && !prompt_confirm(question))
+	if (!follow_agrees(&r->f, question))
 		fail("Nothing was changed");
 }
 
@@ -125,7 +106,7 @@ static void print_members(const struct run *r)
 		[PGU_PART_NEW] = "has the new version" };
 	const char *name;
 	json_t *word;
-	json_object_foreach(json_object_get(r->state, "members"), name, word)
+	json_object_foreach(json_object_get(r->f.state, "members"), name, word)
 	{
 		for (enum pgu_part part = PGU_PART_NONE; part < PGU_PART_COUNT; part++) {
 			if (str_eq(json_string_value(word), pgu_part_word(part)))
@@ -151,8 +132,9 @@ static void print_next_steps(const struct run *r)
 		(int)u->to, r->c->prog);
 }
 
-static void show(const struct run *r)
+static void show(const void *arg)
 {
+	const struct run *r = arg;
 	const struct pg_upgrade *u = &r->u;
 	if (u->phase == PGU_NONE) {
 		printf("Cluster %s has no major upgrade. Begin with --to VERSION --check.\n",
@@ -185,7 +167,7 @@ static bool replicas_have_followed(const struct run *r)
 {
 	const char *name;
 	json_t *word;
-	json_object_foreach(json_object_get(r->state, "members"), name, word)
+	json_object_foreach(json_object_get(r->f.state, "members"), name, word)
 	{
 		if (!str_eq(json_string_value(word), "new") &&
 			!str_eq(json_string_value(word), "kept") &&
@@ -205,36 +187,39 @@ static bool has_settled(struct run *r, int64_t unchanged_ms)
 	}
 }
 
-/* The member that is asked may not have seen the request yet; `before` is what it shows then. */
+struct goal {
+	struct run *r;
+	int64_t id;
+	/* The member that is asked may not have seen the request yet, and then shows `before`. */
+	enum pgu_phase before, printed;
+};
+
+static enum follow_step judge(void *arg, int64_t unchanged_ms)
+{
+	struct goal *goal = arg;
+	struct run *r = goal->r;
+	enum pgu_phase phase = r->u.phase;
+	bool changed = phase != goal->printed;
+	if (r->u.id != goal->id || (phase == goal->before && goal->printed == PGU_NONE))
+		return FOLLOW_WAITS;
+	if (changed) {
+		char now[40];
+		when_stamp(now, sizeof(now), 0);
+		printf("%s %s: %s\n", now, pgu_phase_word(phase), phase_text(phase));
+		(void)fflush(stdout);
+		goal->printed = phase;
+	}
+	if (has_settled(r, changed ? 0 : unchanged_ms))
+		return FOLLOW_DONE;
+	/* The leader bounds these phases. */
+	bool works = (phase == PGU_PREPARING || phase == PGU_UPGRADING) &&
+		     json_object_get(json_object_get(r->f.state, "members"), r->u.leader) != NULL;
+	return changed ? FOLLOW_CHANGED : works ? FOLLOW_WORKS : FOLLOW_WAITS;
+}
+
 static void follow(struct run *r, const struct pg_upgrade *written, enum pgu_phase before)
 {
-	enum pgu_phase printed = PGU_NONE;
-	int64_t at_us = clock_monotonic_us(), changed_ms = clock_boot_ms();
-	for (;; watch_sleep(POLL_S, &at_us)) {
-		bool known = read_state(r) && r->u.id == written->id &&
-			     (r->u.phase != before || printed != PGU_NONE);
-		if (known && r->u.phase != printed) {
-			char now[40];
-			when_stamp(now, sizeof(now), 0);
-			printf("%s %s: %s\n", now, pgu_phase_word(r->u.phase),
-				phase_text(r->u.phase));
-			(void)fflush(stdout);
-			printed = r->u.phase;
-			changed_ms = clock_boot_ms();
-		}
-		if (known && (printed == PGU_PREPARING || printed == PGU_UPGRADING) &&
-			json_object_get(json_object_get(r->state, "members"), r->u.leader) != NULL)
-			changed_ms = clock_boot_ms(); /* The leader bounds these phases. */
-		if (known && has_settled(r, clock_boot_ms() - changed_ms))
-			return;
-		if (clock_boot_ms() - changed_ms >= PATIENCE_MS) {
-			show(r);
-			fail("No progress for %d s. The members go on by themselves; `%s why` "
-			     "shows "
-			     "what they wait for",
-				PATIENCE_MS / 1000, r->c->prog);
-		}
-	}
+	follow_until(&r->f, judge, &(struct goal){ r, written->id, before, PGU_NONE });
 }
 
 /* ---- --to ---- */
@@ -253,7 +238,7 @@ static const char *replica_to_keep(const struct run *r)
 {
 	const char *keep = args_value(r->a, "keep");
 	if (keep == NULL)
-		return json_path_str(r->state, "default_keep");
+		return json_path_str(r->f.state, "default_keep");
 	return str_eq(keep, "none") && member_find(&r->v, keep) == NULL ? "" : keep;
 }
 
@@ -328,6 +313,7 @@ static void upgrade(struct run *r)
 		args_has(r->a, "terminate-transactions"));
 	if (body == NULL)
 		fail_usage("Invalid value for '--keep' or '--bin-dir': it is not UTF-8.");
+	operations_ask(&r->v, CMD_PG_UPGRADE, NULL);
 	const json_t *primary = leader(r);
 	check(r, body);
 	if (args_has(r->a, "check")) {
@@ -369,9 +355,9 @@ static void ask_leader_first(struct run *r)
 {
 	for (size_t i = 0; i < json_array_size(members(r)); i++) {
 		if (str_eq(member_str(json_array_get(members(r), i), "name"), r->u.leader))
-			r->asked = i;
+			r->f.asked = i;
 	}
-	(void)read_state(r);
+	(void)follow_read(&r->f);
 }
 
 static void follow_back(struct run *r, struct pg_upgrade written, enum pgu_phase before)
@@ -391,9 +377,11 @@ static void back(struct run *r)
 		follow_back(r, r->u, PGU_NONE);
 		return;
 	}
+	operations_ask(
+		&r->v, before == PGU_UPGRADED ? CMD_PG_UPGRADE_BACK : CMD_PG_UPGRADE_ABORT, NULL);
 	if (loses) {
 		print_loss(r);
-	} else if (json_is_true(json_object_get(r->state, "abort_loses_commits"))) {
+	} else if (json_is_true(json_object_get(r->f.state, "abort_loses_commits"))) {
 		loses = true;
 		printf("%s does not respond, and no replica has its shutdown checkpoint.\n"
 		       "ITS LAST COMMITS MAY BE LOST, unless you start its agent instead.\n",
@@ -402,12 +390,13 @@ static void back(struct run *r)
 	if (loses)
 		confirm(r, "Go back to the old version?");
 	json_auto_t *body = json_pack("{s:s,s:b}", "action", "back", "lose_writes", loses);
-	follow_back(r, request(r, json_array_get(members(r), r->asked), body), before);
+	follow_back(r, request(r, NULL, body), before);
 }
 
 static void finish(struct run *r)
 {
 	json_auto_t *body = json_pack("{s:s}", "action", "finish");
+	operations_ask(&r->v, CMD_PG_UPGRADE_FINISH, NULL);
 	if (r->u.phase == PGU_UPGRADED)
 		confirm(r, "Remove the old version's data from all members? --back is not possible "
 			   "afterwards");
@@ -432,14 +421,11 @@ static void check_options(const struct args *a)
 void cmd_pg_upgrade(struct ctl *c, const struct args *a)
 {
 	static struct run r;
-	r = (struct run){ .c = c, .a = a };
+	r = (struct run){
+		.c = c, .a = a, .f = { .route = ROUTE, .decode = decode, .show = show, .arg = &r }
+	};
 	check_options(a);
-	source_read(c, source_scope(c, a->word_count > 0 ? a->words[0] : NULL), &r.v);
-	groups_refuse(&r.v, "pg-upgrade");
-	if (!read_state(&r))
-		fail("No member of cluster %s responds to POST " ROUTE
-		     ": they are down, or run Patroni or an older pgregent",
-			r.v.scope);
+	follow_open(&r.f, c, a, "pg-upgrade", &r.v);
 	if (args_has(a, "to"))
 		upgrade(&r);
 	else if (args_has(a, "back"))
@@ -448,6 +434,6 @@ void cmd_pg_upgrade(struct ctl *c, const struct args *a)
 		finish(&r);
 	else
 		show(&r);
-	json_decref(r.state);
+	follow_close(&r.f);
 	source_done(&r.v);
 }

@@ -158,9 +158,7 @@ static enum outcome restart_one(
 	} else {
 		choice_report(c, "restart", name, &ans);
 		refusal_explain(c, &refusal);
-		bool unwanted = ans.status != 0 && ans.body != NULL &&
-				strstr(ans.body, "conditions are not satisfied") != NULL;
-		result = unwanted ? RESTART_REFUSED : RESTART_FAILED;
+		result = ans.code == REPLY_CONDITIONS_UNMET ? RESTART_REFUSED : RESTART_FAILED;
 	}
 	(void)fflush(stdout);
 	answer_done(&ans);
@@ -285,6 +283,7 @@ void cmd_restart(struct ctl *c, const struct args *a)
 		     "format (e.g. ISO 8601)",
 			given);
 	narrow(a, &ch, at);
+	choice_ask_table(c, &ch);
 	if (at[0] != '\0' && args_has(a, "pending") && !ch.force) {
 		if (!prompt_confirm("The members that are to be restarted at that time might be "
 				    "different from the ones shown. Go on?"))

@@ -6,6 +6,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "ctl/ctl.h"
+#include "ctl/operations.h"
 
 #define PATCH_WAIT_MS  40000
 #define STATUS_WAIT_MS 5000
@@ -111,6 +112,7 @@ static void change_role(const struct role_change *r, const struct args *a, json_
 	stand(r->c, &v, v.leader, &s);
 	if (role_is(s.role, r->target))
 		fail("Cluster is already in the required state");
+	operations_ask(&v, r->c->command, NULL);
 	printf("Current cluster topology\n");
 	members_print(&v, TABLE_PRETTY, false, false);
 	put_format(question, sizeof(question), "Are you sure you want to %s %s cluster?", r->verb,

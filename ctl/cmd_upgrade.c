@@ -85,12 +85,10 @@ static json_t *wait_other(struct ctl *c, const json_t *before)
 /* An agent waits a moment for its jobs; one of an older release refuses at once instead. */
 static void order(struct ctl *c, struct answer *out)
 {
-	static const char at_once[] = "jobs run: their output and end would be lost";
 	int64_t until_ms = clock_boot_ms() + JOBS_MS;
 	for (;;) {
 		rest_call(c, NULL, "POST", "/upgrade", NULL, ORDER_MS, out);
-		if (out->status != 412 || strcmp(out->body, at_once) != 0 ||
-			clock_boot_ms() >= until_ms)
+		if (out->code != REPLY_JOBS_RUN || clock_boot_ms() >= until_ms)
 			return;
 		answer_done(out);
 		pause_ms(c, JOBS_AGAIN_MS);

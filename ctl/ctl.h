@@ -12,6 +12,8 @@
 #include "common/core/loop.h"
 #include "common/dcs/dcs.h"
 #include "common/ext/http.h"
+#include "common/model/operations.h"
+#include "common/status/reply_code.h"
 #include "ctl/args.h"
 #include "ctl/table.h"
 
@@ -32,8 +34,9 @@ struct ctl {
 	struct dcs *dcs;
 	char dcs_scope[LIMIT_NAME];
 	int dcs_group;
-	int group;  /* --group, -1 = none */
-	int status; /* exit code of a run that went to its end */
+	enum cluster_command command; /* its row in the table of operations */
+	int group;		      /* --group, -1 = none */
+	int status;		      /* exit code of a run that went to its end */
 };
 
 /* The cluster as the commands need it, from either source. */
@@ -98,8 +101,9 @@ bool document_paused(const json_t *config);
 
 /* rest.c */
 struct answer {
-	long status;	 /* 0: no answer, body says why */
-	char *body;	 /* owned */
+	long status; /* 0: no answer, body says why */
+	char *body;  /* owned */
+	enum reply_code code;
 	bool reached;	 /* a connection was there: what was asked for may have been done */
 	int64_t wall_us; /* when the response arrived */
 };
@@ -119,6 +123,8 @@ struct http_call *rest_post_start(struct ctl *c, const json_t *member, const cha
 	const json_t *body, int64_t wait_ms, http_done_fn done, void *arg);
 void rest_call_each(struct ctl *c, const json_t *members, const char *method, const char *path,
 	int64_t wait_ms, struct answer *out);
+/* Frees the body that out had. */
+void answer_take(struct answer *out, const struct http_reply *r);
 void answer_done(struct answer *a);
 /* Login, certificate and CA of an agent's configuration into our own where that has none. */
 void access_fill(json_t *own, const json_t *agent);

@@ -167,66 +167,75 @@ struct command {
 	const struct opt *opts;
 	unsigned min_words, max_words;
 	void (*run)(struct ctl *c, const struct args *a);
+	enum cluster_command row; /* of operations.def; an option may select another one */
 };
 
+/* A command without its row does not compile. */
+#pragma GCC diagnostic push
+#pragma GCC diagnostic error "-Wmissing-field-initializers"
 static const struct command commands[] = {
 	{ "backup", "{now|list|verify} [CLUSTER_NAME]", "Take, list or verify backups", backup_opts,
-		0, 2, cmd_backup },
+		0, 2, cmd_backup, CMD_BACKUP },
 	{ "demote-cluster", "[CLUSTER_NAME]", "Demote cluster to a standby cluster", demote_opts, 0,
-		1, cmd_demote_cluster },
+		1, cmd_demote_cluster, CMD_DEMOTE_CLUSTER },
 	{ "doctor", "[CLUSTER_NAME]", "Find mistakes in the setup before they cause an outage",
-		doctor_opts, 0, 1, cmd_doctor },
+		doctor_opts, 0, 1, cmd_doctor, CMD_NONE },
 	{ "dsn", "[CLUSTER_NAME]", "Generate a dsn for the provided member", dsn_opts, 0, 1,
-		cmd_dsn },
+		cmd_dsn, CMD_NONE },
 	{ "edit-config", "[CLUSTER_NAME]", "Edit cluster configuration", edit_opts, 0, 1,
-		cmd_edit_config },
+		cmd_edit_config, CMD_EDIT_CONFIG },
 	{ "events", "[CLUSTER_NAME]", "Show the events of all members in one timeline", events_opts,
-		0, 1, cmd_events },
-	{ "failover", "[CLUSTER_NAME]", "Failover to a replica", failover_opts, 0, 1,
-		cmd_failover },
+		0, 1, cmd_events, CMD_NONE },
+	{ "failover", "[CLUSTER_NAME]", "Failover to a replica", failover_opts, 0, 1, cmd_failover,
+		CMD_FAILOVER },
 	{ "flush", "CLUSTER_NAME [MEMBER_NAMES]... {restart|switchover}",
-		"Discard scheduled events", member_opts, 2, ARGS_WORDS_MAX, cmd_flush },
+		"Discard scheduled events", member_opts, 2, ARGS_WORDS_MAX, cmd_flush, CMD_FLUSH },
 	{ "health", "[CHECK]", "Run a health check against the agent on this node", health_opts, 0,
-		1, cmd_health },
+		1, cmd_health, CMD_NONE },
 	{ "history", "[CLUSTER_NAME]", "Show the history of failovers/switchovers", format_opts, 0,
-		1, cmd_history },
+		1, cmd_history, CMD_NONE },
 	{ "list", "[CLUSTER_NAMES]...", "List the members of a cluster", list_opts, 0,
-		ARGS_WORDS_MAX, cmd_list },
-	{ "pause", "[CLUSTER_NAME]", "Disable auto failover", pause_opts, 0, 1, cmd_pause },
+		ARGS_WORDS_MAX, cmd_list, CMD_NONE },
+	{ "pause", "[CLUSTER_NAME]", "Disable auto failover", pause_opts, 0, 1, cmd_pause,
+		CMD_PAUSE },
 	{ "pg-upgrade", "[CLUSTER_NAME]", "Upgrade PostgreSQL to a new major version",
-		pg_upgrade_opts, 0, 1, cmd_pg_upgrade },
+		pg_upgrade_opts, 0, 1, cmd_pg_upgrade, CMD_PG_UPGRADE },
 	{ "promote-cluster", "[CLUSTER_NAME]", "Promote a standby cluster", promote_opts, 0, 1,
-		cmd_promote_cluster },
-	{ "query", "[CLUSTER_NAME]", "Query a PostgreSQL member", query_opts, 0, 1, cmd_query },
+		cmd_promote_cluster, CMD_PROMOTE_CLUSTER },
+	{ "query", "[CLUSTER_NAME]", "Query a PostgreSQL member", query_opts, 0, 1, cmd_query,
+		CMD_NONE },
 	{ "reinit", "CLUSTER_NAME [MEMBER_NAMES]...", "Reinitialize cluster member", reinit_opts, 1,
-		ARGS_WORDS_MAX, cmd_reinit },
+		ARGS_WORDS_MAX, cmd_reinit, CMD_REINIT },
 	{ "reload", "CLUSTER_NAME [MEMBER_NAMES]...", "Reload cluster member configuration",
-		member_opts, 1, ARGS_WORDS_MAX, cmd_reload },
-	{ "remove", "CLUSTER_NAME", "Remove cluster from DCS", format_opts, 1, 1, cmd_remove },
+		member_opts, 1, ARGS_WORDS_MAX, cmd_reload, CMD_RELOAD },
+	{ "remove", "CLUSTER_NAME", "Remove cluster from DCS", format_opts, 1, 1, cmd_remove,
+		CMD_REMOVE },
 	{ "report", "[CLUSTER_NAME]", "Pack status, configuration and logs for a bug report",
-		report_opts, 0, 1, cmd_report },
+		report_opts, 0, 1, cmd_report, CMD_NONE },
 	{ "restart", "CLUSTER_NAME [MEMBER_NAMES]...", "Restart cluster member", restart_opts, 1,
-		ARGS_WORDS_MAX, cmd_restart },
+		ARGS_WORDS_MAX, cmd_restart, CMD_RESTART },
 	{ "restore", "[CLUSTER_NAME]", "Restore the whole cluster to a point in time", restore_opts,
-		0, 1, cmd_restore },
-	{ "resume", "[CLUSTER_NAME]", "Resume auto failover", pause_opts, 0, 1, cmd_resume },
+		0, 1, cmd_restore, CMD_RESTORE },
+	{ "resume", "[CLUSTER_NAME]", "Resume auto failover", pause_opts, 0, 1, cmd_resume,
+		CMD_RESUME },
 	{ "show-config", "[CLUSTER_NAME]", "Show cluster configuration", group_opts, 0, 1,
-		cmd_show_config },
+		cmd_show_config, CMD_NONE },
 	{ "status", "[CLUSTER_NAME]", "Show the health of the cluster, and what is wrong",
-		status_opts, 0, 1, cmd_status },
+		status_opts, 0, 1, cmd_status, CMD_NONE },
 	{ "switchover", "[CLUSTER_NAME]", "Switchover to a replica", switchover_opts, 0, 1,
-		cmd_switchover },
+		cmd_switchover, CMD_SWITCHOVER },
 	{ "topology", "[CLUSTER_NAMES]...", "Prints ASCII topology for given cluster",
-		topology_opts, 0, ARGS_WORDS_MAX, cmd_topology },
+		topology_opts, 0, ARGS_WORDS_MAX, cmd_topology, CMD_NONE },
 	{ "upgrade", "[CLUSTER_NAME]",
 		"Switch this node's agent to the installed version; PostgreSQL keeps running",
-		upgrade_opts, 0, 1, cmd_upgrade },
+		upgrade_opts, 0, 1, cmd_upgrade, CMD_AGENT_UPGRADE },
 	{ "version", "[CLUSTER_NAME] [MEMBER_NAMES]...", "Output version of the tool or a cluster",
-		group_opts, 0, ARGS_WORDS_MAX, cmd_version },
+		group_opts, 0, ARGS_WORDS_MAX, cmd_version, CMD_NONE },
 	{ "why", "[MEMBER|RULE|CONDITION]...",
 		"Explain the state of the cluster or a member, or a rule", why_opts, 0,
-		ARGS_WORDS_MAX, cmd_why },
+		ARGS_WORDS_MAX, cmd_why, CMD_NONE },
 };
+#pragma GCC diagnostic pop
 
 static const char *prog_name = "pgregentctl";
 static const struct command *current;
@@ -333,6 +342,7 @@ static void run(struct ctl *c, const struct command *cmd, int argc, char **argv)
 	static struct args a;
 	struct err err = ERR_INIT;
 	current = cmd;
+	c->command = cmd->row;
 	usage_set(prog_name, cmd->name, cmd->words);
 	if (cmd->run ==
 		cmd_status) /* For a monitoring system, 1 and 2 are verdicts and 3 is an error. */

@@ -19,16 +19,27 @@ struct call {
 	bool done, connected;
 };
 
+void answer_take(struct answer *out, const struct http_reply *r)
+{
+	char code[48];
+	out->status = r->status;
+	free(out->body);
+	out->body =
+		r->status != 0 ? strndup(r->body != NULL ? r->body : "", r->len) : strdup(r->text);
+	out->code = REPLY_OTHER;
+	if (r->status >= 400)
+		out->code = reply_code_of(
+			http_header(r, REPLY_CODE_HEADER, code, sizeof(code)) ? code : NULL,
+			out->body);
+	out->reached = r->status != 0 || r->timed_out || !r->unsent;
+	out->wall_us = clock_wall_us();
+}
+
 static void on_reply(const struct http_reply *r, void *arg)
 {
 	struct call *call = arg;
-	call->out->status = r->status;
-	free(call->out->body);
-	call->out->body =
-		r->status != 0 ? strndup(r->body != NULL ? r->body : "", r->len) : strdup(r->text);
-	call->connected = r->status != 0 || r->timed_out || !r->unsent;
-	call->out->reached = call->connected;
-	call->out->wall_us = clock_wall_us();
+	answer_take(call->out, r);
+	call->connected = call->out->reached;
 	call->done = true;
 }
 

@@ -551,7 +551,9 @@ static void warn_of_old_state(const struct view *v)
 {
 	static bool warned;
 	const char *trouble = json_path_str(v->doc, "store_trouble");
-	if (warned || trouble == NULL || strstr(trouble, ": no answer ") == NULL)
+	if (warned || trouble == NULL ||
+		reply_code_of(json_path_str(v->doc, "store_trouble_code"), trouble) !=
+			REPLY_DCS_SILENT)
 		return;
 	warned = true;
 	(void)fprintf(stderr, "Warning: the DCS does not respond to the agent of this node, so the "

@@ -122,6 +122,7 @@ static void on_view(void *arg)
 static void on_settled(void *arg)
 {
 	struct worker *w = arg;
+	lock_snapshot(&w->requests);
 	requests_progress(&w->requests);
 	changes_record(&w->explain);
 }
@@ -170,10 +171,10 @@ static void on_task_taken(enum ha_task task, void *arg)
 	requests_taken(&w->requests, task);
 }
 
-static void on_restarted(bool ok, const char *text, void *arg)
+static void on_restarted(bool ok, enum reply_code code, const char *text, void *arg)
 {
 	struct worker *w = arg;
-	requests_restart_done(&w->requests, ok, text);
+	requests_restart_done(&w->requests, ok, code, text);
 }
 
 static void on_set_aside(void *arg)

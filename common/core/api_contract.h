@@ -59,6 +59,8 @@ enum api_kind {
 	API_BACKUP,	/* POST /pgregent/backup */
 	API_RESTORE,	/* POST /pgregent/restore */
 };
+/* Except in the answer to FAILSAFE, the field lsn is an enum reply_code, or -1. An earlier
+ * pgregent-api ignores it. */
 enum api_content { API_TEXT = 0, API_JSON = 1, API_PAGE = 2 };
 
 /* A request body that can be forwarded: one message holds it. A longer one is refused with 413. */

@@ -9,6 +9,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/dcs/groups.h"
+#include "common/dcs/operation_key.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/dcs/restore_key.h"
 #include "common/ext/json.h"
@@ -374,6 +375,13 @@ static void decode_restore(struct cluster *c, const struct dcs_kv *kv)
 	c->restore.version = kv->version;
 }
 
+static void decode_operation(struct cluster *c, const struct dcs_kv *kv)
+{
+	json_auto_t *v = json_read(kv->value, kv->value_len, NULL);
+	operation_lock_decode(v, &c->operation);
+	c->operation.version = kv->version;
+}
+
 static void decode_member_slots(struct member *m, const json_t *value)
 {
 	const char *name;
@@ -471,6 +479,8 @@ static void decode_one(struct cluster *c, const struct dcs_kv *kv)
 			decode_sync(c, &there);
 		else if (strcmp(k, "config") == 0)
 			c->config_present = c->config_unreadable = true;
+		else if (strcmp(k, "operation") == 0)
+			decode_operation(c, &there);
 		return;
 	}
 	if (strcmp(k, "leader") == 0)
@@ -495,6 +505,8 @@ static void decode_one(struct cluster *c, const struct dcs_kv *kv)
 		decode_pg_upgrade(c, kv);
 	else if (strcmp(k, "restore") == 0)
 		decode_restore(c, kv);
+	else if (strcmp(k, "operation") == 0)
+		decode_operation(c, kv);
 	else if (str_starts(k, "members/") && strchr(k + 8, '/') == NULL && k[8] != '\0' &&
 		 strlen(k + 8) < LIMIT_NAME) {
 		if (c->member_count < LIMIT_MEMBERS)

@@ -55,6 +55,11 @@ void restore_decode_member(const json_t *value, struct member *out)
 			out->restore_part = part;
 	}
 	out->last_backup_s = key_number(json_object_get(value, "backup"), "last", INT64_MAX);
+	out->backup_runs = json_truthy(json_path(value, "backup.running"));
+	const json_t *conditions = json_object_get(value, "conditions");
+	for (size_t i = 0; i < json_array_size(conditions); i++)
+		out->keeps_old_data |= str_eq(json_path_str(json_array_get(conditions, i), "name"),
+			"restore_keeps_old_data");
 }
 
 json_t *restore_encode_part(int64_t id, enum restore_part part)

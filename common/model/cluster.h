@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include "common/core/limits.h"
+#include "common/model/operation_lock.h"
 #include "common/model/pg_upgrade.h"
 #include "common/model/restore.h"
 #include "common/model/slot_state.h"
@@ -45,6 +46,8 @@ struct member {
 	enum pgu_part pg_upgrade_part;
 	int64_t restore_id; /* the same for a restore */
 	enum restore_part restore_part;
+	bool keeps_old_data; /* from before a restore */
+	bool backup_runs;
 	int64_t last_backup_s; /* of a leader: when its newest backup ended; 0 = not given */
 	char session[48];      /* lease or session that owns the key; "" = none */
 	int64_t version_no;    /* of the key, for write suppression */
@@ -137,6 +140,7 @@ struct cluster {
 	char *failsafe_json;
 	struct pg_upgrade pg_upgrade;
 	struct restore restore;
+	struct operation_lock operation;
 	/* members, sorted by name */
 	struct member *members; /* owned */
 	unsigned member_count;

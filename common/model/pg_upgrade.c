@@ -49,3 +49,14 @@ bool pgu_keeps(const struct cluster *c, const char *member)
 	return u != NULL && (u->phase == PGU_UPGRADED || u->phase == PGU_REVERTING) &&
 	       str_eq(u->keep, member);
 }
+
+const char *pgu_way_back_lost(const struct cluster *c)
+{
+	const struct pg_upgrade *u = &c->pg_upgrade;
+	const struct member *kept = cluster_member_peek(c, u->keep);
+	if (u->keep[0] == '\0')
+		return "no replica was kept on the old version: restore a backup of that version";
+	if (kept == NULL || kept->pg_upgrade_id != u->id || kept->pg_upgrade_part != PGU_PART_KEPT)
+		return "the kept replica is not there with its old data: start its agent";
+	return NULL;
+}

@@ -100,5 +100,7 @@ const char *pgu_part_word(enum pgu_part part);
 const struct pg_upgrade *pgu_peek(const struct cluster *c);
 bool pgu_ended(const struct pg_upgrade *u);
 bool pgu_is_new(const struct pg_upgrade *u); /* the new version is the cluster */
+/* Why --back cannot return to the kept replica in phase upgraded; NULL = it can. */
+const char *pgu_way_back_lost(const struct cluster *c);
 /* The member is kept on the old version, so it streams from nobody. */
 bool pgu_keeps(const struct cluster *c, const char *member);

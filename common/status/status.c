@@ -8,6 +8,7 @@
 #include "common/ext/json.h"
 #include "common/model/timestamp.h"
 #include "common/status/eligibility.h"
+#include "common/status/intent.h"
 
 json_t *status_time(int64_t wall_us)
 {
@@ -176,6 +177,9 @@ json_t *status_build(const struct status_source *s)
 		"reachable", s->dcs_reachable, "embedded_nodes", (int)s->embedded_nodes, "settings",
 		settings_of(s), "members", members, "history", history_rows(c));
 	json_object_set_new(status, "leader_change_requested", json_boolean(c->failover_present));
+	struct operations ops;
+	operations_of(c, s->set->pause, s->wall_us / 1000, &ops);
+	json_object_set_new(status, "operations", operations_encode(&ops));
 	if (s->set->citus)
 		json_object_set_new(status, "citus_group", json_integer(s->set->citus_group));
 	return status;

@@ -10,6 +10,7 @@
 #include "common/status/catalogue.h"
 #include "ctl/backup/backup.h"
 #include "ctl/explain/text.h"
+#include "ctl/operations.h"
 
 #define ROUTE	    "/pgregent/backup"
 #define REQUEST_MS  40000
@@ -278,6 +279,11 @@ void cmd_backup(struct ctl *c, const struct args *a)
 	source_read(c, source_scope(c, a->word_count > 1 ? a->words[1] : NULL), &v);
 	if (str_eq(action, "now") && member_find(&v, v.leader) == NULL)
 		fail("Cluster %s has no leader", v.scope);
+	operations_ask(&v,
+		str_eq(action, "now")	   ? CMD_BACKUP
+		: str_eq(action, "verify") ? CMD_VERIFY
+					   : CMD_NONE,
+		NULL);
 	const json_t *member = choose(&v, args_value(a, "member"), str_eq(action, "verify"));
 	if (str_eq(action, "now"))
 		now(c, member, args_value(a, "type"));

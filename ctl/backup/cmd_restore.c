@@ -12,21 +12,19 @@
 #include "common/status/catalogue.h"
 #include "ctl/backup/backup.h"
 #include "ctl/backup/target.h"
-#include "ctl/groups.h"
+#include "ctl/follow.h"
+#include "ctl/interrupt.h"
+#include "ctl/operations.h"
 
-#define ROUTE	      "/pgregent/restore"
-#define REQUEST_MS    40000
-#define PATIENCE_MS   120000 /* without any change, while no member reports work */
-#define UNLOGGED_NOTE "All unlogged tables will be empty.\n"
+#define MEMBER_KEYS_MS 40000
+#define UNLOGGED_NOTE  "All unlogged tables will be empty.\n"
 
 struct run {
 	struct ctl *c;
 	const struct args *a;
 	struct view v;
-	json_t *state; /* the last response to "show" */
+	struct follower f;
 	struct restore r;
-	size_t asked; /* the member that gave it */
-	struct buf why;
 };
 
 static const json_t *members(const struct run *r)
@@ -34,52 +32,24 @@ static const json_t *members(const struct run *r)
 	return json_object_get(r->v.doc, "members");
 }
 
-static json_t *post(struct run *r, const json_t *member, const json_t *body, int64_t wait_ms)
+static void decode(const json_t *state, void *arg)
 {
-	return backup_post(r->c, member, ROUTE, body, wait_ms, &r->why);
-}
-
-static json_t *show_on(struct run *r, const json_t *member)
-{
-	json_auto_t *body = json_pack("{s:s}", "action", "show");
-	return member != NULL ? post(r, member, body, BACKUP_SHOW_MS) : NULL;
-}
-
-static bool read_state(struct run *r)
-{
-	size_t count = json_array_size(members(r));
-	for (size_t tries = 0; tries < count; tries++, r->asked = (r->asked + 1) % count) {
-		json_t *doc = show_on(r, json_array_get(members(r), r->asked));
-		if (doc == NULL)
-			continue;
-		json_decref(r->state);
-		r->state = doc;
-		restore_decode(json_object_get(doc, "restore"), &r->r);
-		return true;
-	}
-	return false;
+	struct run *r = arg;
+	restore_decode(json_object_get(state, "restore"), &r->r);
 }
 
 /* Returns the id of the restore. */
 static int64_t request(struct run *r, const json_t *member, const json_t *body)
 {
-	json_auto_t *doc = post(r, member, body, REQUEST_MS);
-	if (doc == NULL)
-		fail("%s: %s", member_str(member, "name"), buf_str(&r->why));
+	json_auto_t *doc = follow_request(&r->f, member, body);
 	return backup_number(doc, "restore.id");
 }
 
 static void change(struct run *r, const char *action, int64_t id)
 {
 	json_auto_t *body = json_pack("{s:s,s:I}", "action", action, "id", (json_int_t)id);
-	read_state(r);
-	request(r, json_array_get(members(r), r->asked), body);
-}
-
-static bool agrees(const struct run *r, const char *question)
-{
-	(void)fflush(stdout);
-	return args_has(r->a, "force") || prompt_confirm(question);
+	follow_read(&r->f);
+	request(r, NULL, body);
 }
 
 /* ---- reporting ---- */
@@ -110,8 +80,9 @@ static enum restore_part part_of(const json_t *entry)
 	return RESTORE_PART_NONE;
 }
 
-static void show(const struct run *r)
+static void show(const void *arg)
 {
+	const struct run *r = arg;
 	static const char *const phases[RESTORE_PHASE_COUNT] = {
 		[RESTORE_PREPARING] = "the cluster still serves its present data",
 		[RESTORE_SWITCHING] = "the primary is stopped",
@@ -139,7 +110,7 @@ static void show(const struct run *r)
 		printf("Cause: %s\n", r->r.reason);
 		return;
 	}
-	json_object_foreach(json_object_get(r->state, "members"), name, entry)
+	json_object_foreach(json_object_get(r->f.state, "members"), name, entry)
 	{
 		printf("  %s %s\n", name, parts[part_of(entry)]);
 	}
@@ -161,7 +132,7 @@ static unsigned count_parts(const struct run *r, enum restore_part part, bool no
 	unsigned count = 0;
 	const char *name;
 	json_t *entry;
-	json_object_foreach(json_object_get(r->state, "members"), name, entry)
+	json_object_foreach(json_object_get(r->f.state, "members"), name, entry)
 	{
 		count += part_of(entry) == part &&
 			 !(not_serving && json_is_true(json_object_get(entry, "serves")));
@@ -171,48 +142,53 @@ static unsigned count_parts(const struct run *r, enum restore_part part, bool no
 
 static bool has_reached(const struct run *r, enum restore_phase phase)
 {
-	const json_t *lead = json_object_get(json_object_get(r->state, "members"), r->r.member);
+	const json_t *lead = json_object_get(json_object_get(r->f.state, "members"), r->r.member);
 	bool silent = count_parts(r, RESTORE_PART_NONE, false) > 0;
 	if (r->r.phase != phase || phase == RESTORE_ABORTED)
 		return r->r.phase >= phase;
 	if (phase == RESTORE_PREPARING)
 		return !silent && count_parts(r, RESTORE_PART_RESTORING, false) == 0 &&
 		       part_of(lead) == RESTORE_PART_READY;
-	unsigned all = (unsigned)json_object_size(json_object_get(r->state, "members"));
+	unsigned all = (unsigned)json_object_size(json_object_get(r->f.state, "members"));
 	unsigned serving =
 		count_parts(r, RESTORE_PART_NEW, false) - count_parts(r, RESTORE_PART_NEW, true);
 	return serving > 0 && serving + count_parts(r, RESTORE_PART_CLONING, false) == all;
 }
 
+struct goal {
+	const struct run *r;
+	int64_t id;
+	enum restore_phase phase;
+};
+
 /* The members bound their own work by backup.timeout. */
-static void wait_for(struct run *r, int64_t id, enum restore_phase phase)
+static enum follow_step judge(void *arg, int64_t unchanged_ms)
 {
-	int64_t began_ms = clock_boot_ms(), changed_ms = began_ms;
-	(void)fflush(stdout);
-	for (;; backup_poll_sleep(began_ms)) {
-		bool known = read_state(r) && r->r.id == id;
-		if (r->r.id > id)
-			fail("Another restore was started meanwhile");
-		if (known && r->r.phase == RESTORE_ABORTED && phase != RESTORE_ABORTED)
-			fail("The restore was aborted, and the cluster keeps its data: %s",
-				r->r.reason);
-		if (known && has_reached(r, phase))
-			return;
-		if (known && (r->r.phase == RESTORE_SWITCHING ||
-				     count_parts(r, RESTORE_PART_RESTORING, false) > 0))
-			changed_ms = clock_boot_ms();
-		if (clock_boot_ms() - changed_ms >= PATIENCE_MS) {
-			show(r);
-			fail("No progress for %d s. The members go on by themselves; `%s why` "
-			     "shows what "
-			     "they wait for",
-				PATIENCE_MS / 1000, r->c->prog);
-		}
-	}
+	const struct goal *goal = arg;
+	const struct run *r = goal->r;
+	(void)unchanged_ms;
+	if (r->r.id > goal->id)
+		fail("Another restore was started meanwhile");
+	if (r->r.id != goal->id)
+		return FOLLOW_WAITS;
+	if (r->r.phase == RESTORE_ABORTED && goal->phase != RESTORE_ABORTED)
+		fail("The restore was aborted, and the cluster keeps its data: %s", r->r.reason);
+	if (has_reached(r, goal->phase))
+		return FOLLOW_DONE;
+	return r->r.phase == RESTORE_SWITCHING || count_parts(r, RESTORE_PART_RESTORING, false) > 0
+		       ? FOLLOW_WORKS
+		       : FOLLOW_WAITS;
+}
+
+/* False: a check was interrupted. */
+static bool wait_for(struct run *r, int64_t id, enum restore_phase phase)
+{
+	return follow_until(&r->f, judge, &(struct goal){ r, id, phase });
 }
 
 static void cancel(struct run *r, int64_t id)
 {
+	interrupt_clear();
 	change(r, "cancel", id);
 	wait_for(r, id, RESTORE_ABORTED);
 }
@@ -258,9 +234,9 @@ static const json_t *most_wal(struct run *r, const json_t *body, bool *out_prima
 	size_t i;
 	json_array_foreach(members(r), i, m)
 	{
-		json_auto_t *old = post(r, m, body, 0);
+		json_auto_t *old = follow_post(&r->f, m, body, 0);
 		if (old == NULL || !str_to_lsn(member_str(old, "lsn"), &lsn)) {
-			printf("  %s: %s\n", member_str(m, "name"), buf_str(&r->why));
+			printf("  %s: %s\n", member_str(m, "name"), buf_str(&r->f.why));
 			continue;
 		}
 		int64_t timeline = backup_number(old, "timeline");
@@ -295,7 +271,7 @@ static const json_t *member_to_lead(struct run *r, const char *target)
 			return json_array_get(members(r), i);
 	}
 	/* A member also shows that tag while an earlier restore keeps it from serving. */
-	return leader != NULL ? leader : json_array_get(members(r), r->asked);
+	return leader != NULL ? leader : json_array_get(members(r), r->f.asked);
 }
 
 /* A restore must also be possible when archiving is what has broken. */
@@ -306,25 +282,25 @@ static void flush_archive(struct run *r, const json_t *leader, json_t *body, str
 	printf("Archiving the newest WAL of %s.\n", member_str(leader, "name"));
 	(void)fflush(stdout);
 	json_object_set_new(body, "flush", json_true());
-	json_decref(post(r, leader, body, 0));
+	json_decref(follow_post(&r->f, leader, body, 0));
 	json_object_del(body, "flush");
-	buf_adds(why, buf_str(&r->why));
+	buf_adds(why, buf_str(&r->f.why));
 }
 
 /* The member that is to lead makes the plan, which is added to the body. The others check it. */
 static void check(struct run *r, const json_t *lead, json_t *body)
 {
-	AUTO(buf) unflushed = BUF_INIT(r->why.max);
+	AUTO(buf) unflushed = BUF_INIT(r->f.why.max);
 	bool possible = true;
 	json_t *m;
 	size_t i;
 	flush_archive(r, lead, body, &unflushed);
-	json_auto_t *plan = post(r, lead, body, 0);
-	if (unflushed.len > 0 && !str_eq(buf_str(&unflushed), buf_str(&r->why)))
+	json_auto_t *plan = follow_post(&r->f, lead, body, 0);
+	if (unflushed.len > 0 && !str_eq(buf_str(&unflushed), buf_str(&r->f.why)))
 		printf("  %s: warning: could not archive the newest WAL: %s\n",
 			member_str(lead, "name"), buf_str(&unflushed));
 	if (plan == NULL) {
-		printf("  %s: error: %s\n", member_str(lead, "name"), buf_str(&r->why));
+		printf("  %s: error: %s\n", member_str(lead, "name"), buf_str(&r->f.why));
 		fail("The restore is not possible; nothing was changed");
 	}
 	printf("The restore starts from backup %s (%s, ended %s), and replays timeline %d.\n",
@@ -334,9 +310,9 @@ static void check(struct run *r, const json_t *lead, json_t *body)
 	json_object_update(body, plan);
 	json_array_foreach(members(r), i, m)
 	{
-		json_auto_t *checked = m != lead ? post(r, m, body, 0) : json_true();
+		json_auto_t *checked = m != lead ? follow_post(&r->f, m, body, 0) : json_true();
 		if (checked == NULL)
-			printf("  %s: error: %s\n", member_str(m, "name"), buf_str(&r->why));
+			printf("  %s: error: %s\n", member_str(m, "name"), buf_str(&r->f.why));
 		possible = possible && checked != NULL;
 	}
 	if (!possible)
@@ -361,21 +337,24 @@ static int64_t begin(struct run *r, const char *target)
 	const json_t *member = member_to_lead(r, target);
 	check(r, member, body);
 	json_object_set_new(body, "action", json_string("start"));
+	json_object_set_new(body, "only_check", json_boolean(args_has(r->a, "check")));
+	if (args_has(r->a, "check"))
+		interrupt_catch();
 	return request(r, member, body);
 }
 
 static void print_loss(struct run *r)
 {
-	json_auto_t *own = show_on(r, member_find(&r->v, r->r.member));
+	json_auto_t *own = follow_show_on(&r->f, member_find(&r->v, r->r.member));
 	const char *stopped = json_path_text(own, "prepared.stopped_at");
 	const char *at = json_path_text(own, "prepared.lsn");
 	uint64_t lsn = 0, position = (uint64_t)backup_number(own, "position");
 	const char *name;
 	json_t *entry;
-	json_object_foreach(json_object_get(r->state, "members"), name, entry)
+	json_object_foreach(json_object_get(r->f.state, "members"), name, entry)
 	{
 		json_auto_t *doc = part_of(entry) == RESTORE_PART_FAILED
-					   ? show_on(r, member_find(&r->v, name))
+					   ? follow_show_on(&r->f, member_find(&r->v, name))
 					   : NULL;
 		if (json_path_text(doc, "prepared.error") != NULL)
 			printf("  %s: warning: it has no copy, and will be cloned: %s\n", name,
@@ -410,13 +389,16 @@ static void restore(struct run *r)
 	bool resumes = restore_runs(&r->r) && str_eq(r->r.target, target) &&
 		       chosen_timeline(r) == (r->r.timeline_fixed ? r->r.timeline : 0) &&
 		       !args_has(r->a, "check");
-	if (restore_runs(&r->r) && !resumes) {
+	if (restore_runs(&r->r) && !resumes)
 		show(r);
-		fail("Another restore is in progress");
-	}
+	operations_ask(&r->v, resumes ? CMD_RESTORE_SWITCH : CMD_RESTORE, NULL);
 	int64_t id = resumes ? r->r.id : begin(r, target);
 	printf("Each member restores a copy beside its data. The cluster keeps serving.\n");
-	wait_for(r, id, RESTORE_PREPARING);
+	if (!wait_for(r, id, RESTORE_PREPARING)) {
+		cancel(r, id);
+		fail("The check was interrupted. The members remove their copies; nothing was "
+		     "changed");
+	}
 	if (r->r.phase == RESTORE_PREPARING) {
 		print_loss(r);
 		printf(UNLOGGED_NOTE);
@@ -428,7 +410,7 @@ static void restore(struct run *r)
 				(long long)r->r.data_replaced);
 		put_format(question, sizeof(question),
 			"Disconnect all clients, and replace the data of cluster %s?", r->v.scope);
-		if (args_has(r->a, "check") || !agrees(r, question)) {
+		if (args_has(r->a, "check") || !follow_agrees(&r->f, question)) {
 			cancel(r, id);
 			if (!args_has(r->a, "check"))
 				fail("Nothing was changed");
@@ -464,7 +446,7 @@ static bool agrees_to_undo(const struct run *r, const char *member)
 	       "EVERY TRANSACTION committed since that restore WILL BE LOST.\n" UNLOGGED_NOTE,
 		member, backup_time(r->r.data_id / 1000 * 1000000).s);
 	backup_print_consumers(r->c, members(r), true);
-	return agrees(r, "Disconnect all clients, and go back to that data?");
+	return follow_agrees(&r->f, "Disconnect all clients, and go back to that data?");
 }
 
 static void resume_undo(struct run *r)
@@ -495,6 +477,7 @@ static void undo(struct run *r)
 	}
 	if (r->r.data_id == 0)
 		fail("Cluster %s has no restore that could be undone", r->v.scope);
+	operations_ask(&r->v, CMD_RESTORE, NULL);
 	json_auto_t *body = json_pack("{s:s,s:s}", "action", "check", "target", RESTORE_UNDO);
 	const json_t *member = best_old_data(r, body);
 	if (!agrees_to_undo(r, member_str(member, "name")))
@@ -505,39 +488,55 @@ static void undo(struct run *r)
 	switch_over(r, id);
 }
 
+/* A major upgrade is refused until the member keys no longer list old data. */
+static void wait_until_finished(struct run *r)
+{
+	struct operations ops;
+	int64_t began_ms = clock_boot_ms();
+	for (;; backup_poll_sleep(began_ms)) {
+		struct view now;
+		source_read(r->c, r->v.scope, &now);
+		view_operations(&now, &ops);
+		source_done(&now);
+		if (!operations_have(&ops, PHASE_RESTORE_UNFINISHED) ||
+			clock_boot_ms() - began_ms >= MEMBER_KEYS_MS)
+			return;
+	}
+}
+
 static void finish(struct run *r)
 {
 	json_auto_t *body = json_pack("{s:s}", "action", "finish");
 	json_t *m;
 	size_t i;
-	if (!agrees(r, "Remove the old data from all members? --undo is not "
-		       "possible afterwards"))
+	operations_ask(&r->v, CMD_RESTORE_FINISH, NULL);
+	if (!follow_agrees(&r->f, "Remove the old data from all members? --undo is not "
+				  "possible afterwards"))
 		fail("Nothing was changed");
 	json_array_foreach(members(r), i, m)
 	{
-		json_auto_t *doc = post(r, m, body, 0);
+		json_auto_t *doc = follow_post(&r->f, m, body, 0);
 		printf("  %s: %s%s\n", member_str(m, "name"), doc == NULL ? "error: " : "",
-			doc == NULL			    ? buf_str(&r->why)
+			doc == NULL			    ? buf_str(&r->f.why)
 			: backup_number(doc, "removed") > 0 ? "removed the old data"
 							    : "had no old data");
 		r->c->status |= doc == NULL;
 	}
+	if (r->c->status == 0)
+		wait_until_finished(r);
 }
 
 void cmd_restore(struct ctl *c, const struct args *a)
 {
 	static struct run r;
-	r = (struct run){ .c = c, .a = a, .why = BUF_INIT(4 * ENTRY_TEXT_BYTES) };
+	r = (struct run){ .c = c,
+		.a = a,
+		.f = { .route = "/pgregent/restore", .decode = decode, .show = show, .arg = &r } };
 	if (args_has(a, "to") + args_has(a, "undo") + args_has(a, "finish") > 1)
 		fail_usage("Only one of --to, --undo and --finish is allowed.");
 	if (!args_has(a, "to") && (args_has(a, "check") || args_has(a, "timeline")))
 		fail_usage("Options '--check' and '--timeline' need --to TARGET.");
-	source_read(c, source_scope(c, a->word_count > 0 ? a->words[0] : NULL), &r.v);
-	groups_refuse(&r.v, "restore");
-	if (!read_state(&r))
-		fail("No member of cluster %s responds to POST " ROUTE
-		     ": they are down, or run Patroni or an older pgregent",
-			r.v.scope);
+	follow_open(&r.f, c, a, "restore", &r.v);
 	if (args_has(a, "to"))
 		restore(&r);
 	else if (args_has(a, "undo"))
@@ -546,7 +545,6 @@ void cmd_restore(struct ctl *c, const struct args *a)
 		finish(&r);
 	else
 		show(&r);
-	json_decref(r.state);
-	buf_done(&r.why);
+	follow_close(&r.f);
 	source_done(&r.v);
 }

@@ -66,8 +66,10 @@ static json_t *status_from_agent(struct ctl *c, const json_t *member, struct err
 	struct answer a;
 	rest_call(c, member, "GET", "/pgregent/status", NULL, MEMBER_MS, &a);
 	json_t *status = document_of(&a, "members");
-	bool is_health_check =
-		a.status != 0 && a.body != NULL && strstr(a.body, "\"patroni\"") != NULL;
+	json_auto_t *other = status == NULL && a.status != 0 && a.body != NULL
+				     ? json_read(a.body, strlen(a.body), NULL)
+				     : NULL;
+	bool is_health_check = json_object_get(other, "patroni") != NULL;
 	if (status == NULL)
 		err_set(err, ERR_CLOSED, 0, "%s",
 			is_health_check	 ? "it runs Patroni or a release of pgregent before 0.2.0"

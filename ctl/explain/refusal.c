@@ -29,10 +29,11 @@ static void PRINTF(2, 3) print_line(const char *label, const char *fmt, ...)
 	(void)fprintf(stderr, "%-8s%s\n", label, buf_str(&shown));
 }
 
-/* No response, or one to an invalid request: the member's conditions are not the cause. */
+/* No response, one to an invalid request, or one that has its reason and what to do. */
 static bool has_no_other_reason(const struct answer *a)
 {
-	return a->status == 0 || a->status == 400 || a->status == 422;
+	return a->status == 0 || a->status == 400 || a->status == 422 ||
+	       a->code == REPLY_OPERATION_CONFLICT;
 }
 
 static void print_entry(const char *member, const json_t *entry)
@@ -212,13 +213,16 @@ static bool explain_lag(const json_t *status, const json_t *m)
 	return true;
 }
 
-/* The same holds for a standby that does not stream, or whose walsender delivers nothing (X50). */
+/* The same holds for a standby that does not stream, or whose walsender delivers nothing (X50).
+ * The leader's LSN was read first, so a standby that receives WAL has reached it. */
 static bool explain_stream(const json_t *status, const json_t *m)
 {
 	const json_t *leader = status_member(status, json_path_str(status, "leader"));
 	const char *lsn = json_path_str(m, "lsn"), *leader_lsn = json_path_str(leader, "lsn");
 	char reason[FIELD_TEXT_BYTES];
-	if (lsn == NULL || leader_lsn == NULL || str_eq(lsn, leader_lsn))
+	uint64_t at = 0, leader_at = 0;
+	if (lsn == NULL || leader_lsn == NULL || !str_to_lsn(lsn, &at) ||
+		!str_to_lsn(leader_lsn, &leader_at) || at >= leader_at)
 		return false;
 	snprintf(reason, sizeof(reason),
 		"no new WAL has arrived; its LSN is %s, the leader's is %s, and its state is %s",
@@ -232,7 +236,7 @@ static bool explain_stream(const json_t *status, const json_t *m)
 }
 
 static void explain_candidate(
-	const struct ctl *c, const json_t *status, const json_t *m, bool lacks_new_wal)
+	const struct ctl *c, const json_t *status, const json_t *m, bool refused)
 {
 	const json_t *obstacle = json_object_get(m, "failover_obstacle");
 	enum entry_id id = entry_named(json_path_str(obstacle, "name"));
@@ -242,42 +246,29 @@ static void explain_candidate(
 		print_entry(member_str(m, "name"), obstacle);
 	bool explained = explain_lag(status, m);
 	explained |= print_conditions(m, LEVEL_WARNING) > 0 || by_obstacle;
-	if (!explained && !(lacks_new_wal && explain_stream(status, m)))
+	if (!explained && !(refused && explain_stream(status, m)))
 		print_why(c, member_str(m, "name"));
-}
-
-static bool mentions(const json_t *events, enum entry_id id, const char *text)
-{
-	for (size_t i = 0; i < json_array_size(events); i++) {
-		const json_t *event = json_array_get(events, i);
-		if (is_entry(event, id) && strstr(member_str(event, "message"), text) != NULL)
-			return true;
-	}
-	return false;
 }
 
 void refusal_explain_handover(struct ctl *c, const struct refusal *r, const char *candidate)
 {
 	/* The response on logical slots or on a transaction has the reason and the option already.
 	 */
-	if (has_no_other_reason(r->answer) ||
-		strstr(r->answer->body, "--allow-slot-loss") != NULL ||
-		strstr(r->answer->body, "--terminate-transactions") != NULL)
+	if (has_no_other_reason(r->answer) || r->answer->code == REPLY_SLOT_WOULD_BE_LOST ||
+		r->answer->code == REPLY_LONG_TRANSACTION)
 		return;
 	json_auto_t *status = fetch(c, r->member, "/pgregent/status", "members");
 	const char *name = json_path_str(status, "observer");
 	if (name == NULL || refusal_explain_access(name, r->answer))
 		return;
 	json_auto_t *events = events_since(c, r);
-	unsigned count = print_events(name, events, EVENT_SWITCHOVER_REFUSED, 1);
-	count += print_events(name, events, EVENT_OPERATION_FAILED, 1);
-	if (count == 0)
+	bool refused = print_events(name, events, EVENT_SWITCHOVER_REFUSED, 1) > 0;
+	if (print_events(name, events, EVENT_OPERATION_FAILED, 1) == 0 && !refused)
 		(void)print_events(name, events, EVENT_LOG_WARNING_LINE, WARNINGS_MAX);
 	(void)print_conditions(status_member(status, name), LEVEL_CRITICAL);
 	json_auto_t *candidates = candidates_of(c, status, candidate);
-	bool lacks_new_wal = mentions(events, EVENT_SWITCHOVER_REFUSED, "has received new WAL");
 	for (size_t i = 0; i < json_array_size(candidates); i++)
-		explain_candidate(c, status, json_array_get(candidates, i), lacks_new_wal);
+		explain_candidate(c, status, json_array_get(candidates, i), refused);
 }
 
 /* ---- restart, reinit, reload ---- */
@@ -368,16 +359,16 @@ void refusal_explain(struct ctl *c, const struct refusal *r)
 {
 	if (r->answer != NULL && has_no_other_reason(r->answer))
 		return;
-	const char *text = r->answer != NULL && r->answer->body != NULL ? r->answer->body : "";
+	enum reply_code code = r->answer != NULL ? r->answer->code : REPLY_OTHER;
 	json_auto_t *report = fetch(c, r->member, "/pgregent/member", "conditions");
 	const char *name = json_path_str(report, "name");
 	if (name == NULL || refusal_explain_access(name, r->answer))
 		return;
-	if (strstr(text, "conditions are not satisfied") != NULL) {
+	if (code == REPLY_CONDITIONS_UNMET) {
 		explain_restart_conditions(report, r->body);
-	} else if (str_ends(text, " already in progress")) {
+	} else if (code == REPLY_BUSY) {
 		explain_busy(c, report);
-	} else if (str_starts(text, "I am the leader")) {
+	} else if (code == REPLY_IS_LEADER) {
 		print_line("To do:", "Make another member the leader first, with %s switchover.",
 			c->prog);
 	} else {

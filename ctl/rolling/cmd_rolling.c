@@ -13,6 +13,8 @@
 #include "ctl/explain/gather.h"
 #include "ctl/explain/text.h"
 #include "ctl/groups.h"
+#include "ctl/interrupt.h"
+#include "ctl/operations.h"
 #include "ctl/rolling/run.h"
 #include "ctl/rolling/survey.h"
 
@@ -91,7 +93,7 @@ static bool has_config(struct rolling_run *r, const struct rolling_member *m, co
 static void survey_settled(struct rolling_run *r, const json_t *config)
 {
 	int64_t began_ms = clock_boot_ms();
-	for (bool have_config = false;; rolling_sleep(r->c, POLL_MS)) {
+	for (bool have_config = false;; interrupt_sleep(r->c, POLL_MS)) {
 		AUTO(buf) error = BUF_INIT(GATHER_ERROR_BYTES);
 		bool settled = have_config;
 		if (!rolling_survey(r, &error))
@@ -106,7 +108,7 @@ static void survey_settled(struct rolling_run *r, const json_t *config)
 			if (m->reloading || (m->installed == 0 && waited_ms < VERSION_MS))
 				settled = false;
 		}
-		if (settled || waited_ms >= SETTLE_MS || r->now.other_run[0] != '\0')
+		if (settled || waited_ms >= SETTLE_MS || r->now.run[0] != '\0')
 			return;
 	}
 }
@@ -114,7 +116,10 @@ static void survey_settled(struct rolling_run *r, const json_t *config)
 static void make_plan(struct rolling_run *r, const struct view *v)
 {
 	r->first = r->now;
-	r->first.switchover_scheduled = json_object_get(v->doc, "scheduled_switchover") != NULL;
+	view_operations(v, &r->first.operations);
+	if (r->first.run[0] != '\0')
+		operations_add(
+			&r->first.operations, PHASE_ROLLING, r->first.run, r->first.run_step);
 	rolling_plan(&r->first, &r->options, &r->plan);
 }
 
@@ -305,11 +310,10 @@ static void carry_out(struct rolling_run *r, const char *shown)
 	AUTO(buf) text = BUF_INIT(REPORT_BYTES);
 	struct view v;
 	source_read(r->c, r->scope, &v);
-	rolling_catch_signals();
+	interrupt_catch();
 	put_copy(r->step, sizeof(r->step), "checking the members");
 	bool reserved = rolling_reserve(r), surveyed = reserved && rolling_survey(r, &text);
 	if (surveyed) {
-		r->now.other_run[0] = '\0';
 		make_plan(r, &v);
 		describe_plan(r, &text);
 	}
@@ -348,6 +352,10 @@ static void plan_and_ask(struct rolling_run *r, const struct args *a, const stru
 	if (r->plan.count > 0)
 		printf("Plan:\n%s", buf_str(&shown));
 	print_notes(r);
+	for (unsigned i = 0; i < r->plan.count; i++)
+		operations_warn(&r->first.operations,
+			(struct intent){ CMD_ROLLING,
+				r->first.members[r->plan.steps[i].member].name, r->owner });
 	if (r->plan.count == 0) {
 		r->c->status = print_left_over(r);
 		if (r->c->status == 0)
@@ -367,6 +375,7 @@ void cmd_restart_rolling(struct ctl *c, const struct args *a)
 	r.c = c;
 	take_options(&r, a);
 	name_owner(&r);
+	r.options.run = r.owner;
 	groups_ask(c, a->words[0], args_has(a, "force"));
 	choice_make(c, a, a->words + 1, a->word_count - 1, choice_role(a), false, &ch);
 	r.scope = ch.v.scope;

@@ -229,17 +229,20 @@ PRINTF(3, 4) static void refuse(struct rolling_plan *p, const char *advice, cons
 	snprintf(p->advice, sizeof(p->advice), "%s", advice);
 }
 
-static void check_cluster(const struct rolling_cluster *c, struct rolling_plan *p)
+static void ask_table(const struct rolling_cluster *c, const struct rolling_options *o,
+	enum cluster_command command, const char *member, struct rolling_plan *p)
+{
+	struct ruling ruling;
+	if (!operations_allow(&c->operations, (struct intent){ command, member, o->run }, &ruling))
+		refuse(p, ruling.advice, "%s%s%s%s", ruling.reason, member != NULL ? " (" : "",
+			member != NULL ? member : "", member != NULL ? ")" : "");
+}
+
+static void check_cluster(
+	const struct rolling_cluster *c, const struct rolling_options *o, struct rolling_plan *p)
 {
 	const struct rolling_member *leader = rolling_find(c, c->leader);
-	if (c->other_run[0] != '\0')
-		refuse(p, "Wait until it has ended. If it was killed, that takes up to 30 s.", "%s",
-			c->other_run);
-	if (c->paused)
-		refuse(p, "End it with pgregentctl resume.",
-			"the cluster is in maintenance mode, in which no member takes over or "
-			"starts "
-			"PostgreSQL after a failure");
+	ask_table(c, o, CMD_ROLLING, NULL, p);
 	if (leader == NULL)
 		refuse(p, "pgregentctl why shows the cause.", "the cluster has no leader");
 	else if (!leader->running)
@@ -261,9 +264,7 @@ static void check_member(const struct rolling_cluster *c, const struct rolling_o
 			"other "
 			"members on the command line.",
 			"WAL replay is paused on %s, and a restart would resume it", m->name);
-	if (c->upgrade_unfinished && m->nostream && !m->running)
-		refuse(p, "Leave it out by naming the other members on the command line.",
-			"%s is stopped, and a major upgrade is not finished", m->name);
+	ask_table(c, o, CMD_ROLLING, m->name, p);
 	if (!is_healthy(c, m) && !m->replay_paused)
 		refuse(p, leave_out, "%s is not streaming (state: %s)", m->name, m->state);
 	if (m->start_obstacle[0] != '\0' && restarts(o, m))
@@ -367,9 +368,7 @@ static void add_leader(const struct rolling_cluster *c, const struct rolling_opt
 			.member = (unsigned)(leader - c->members) };
 	if (p->in_place_reason != NULL)
 		return;
-	if (c->switchover_scheduled)
-		refuse(p, "Cancel it with pgregentctl flush CLUSTER switchover, or wait for it.",
-			"a switchover is scheduled, and this one would replace it");
+	ask_table(c, o, CMD_ROLLING_SWITCHOVER, NULL, p);
 	if (next == NULL)
 		refuse(p,
 			"Repair a replica or restart it too. Without --rolling, the leader "
@@ -386,7 +385,7 @@ void rolling_plan(
 {
 	const struct rolling_member *leader = rolling_find(c, c->leader);
 	memset(out, 0, sizeof(*out));
-	check_cluster(c, out);
+	check_cluster(c, o, out);
 	for (unsigned i = 0; i < c->count; i++)
 		check_member(c, o, &c->members[i], out);
 	if (leader == NULL || out->refusal[0] != '\0')

@@ -6,7 +6,9 @@
 
 #include "common/core/buf.h"
 #include "common/core/limits.h"
+#include "common/model/operations.h"
 #include "common/model/settings.h"
+#include "common/status/rolling.h"
 
 #define ROLLING_TEXT_BYTES 1024
 
@@ -33,10 +35,12 @@ struct rolling_cluster {
 	struct rolling_member members[LIMIT_MEMBERS];
 	unsigned count;
 	char leader[LIMIT_NAME];
-	char other_run[512]; /* the message of another rolling restart; "" = none */
-	bool paused, standby_cluster, strict, switchover_scheduled;
-	bool upgrade_unfinished; /* a major upgrade may keep a replica stopped */
-	bool no_leader_change;	 /* none is requested; false also if that is not known */
+	struct operations operations; /* filled only for the plan */
+	/* The rolling restart that has reserved a member, perhaps one without the lock; "" = none.
+	 */
+	char run[ROLLING_OWNER_BYTES], run_step[ROLLING_STEP_BYTES];
+	bool paused, standby_cluster, strict;
+	bool no_leader_change; /* none is requested; false also if that is not known */
 	enum sync_mode sync_mode;
 	unsigned sync_node_count;
 	int64_t max_lag_bytes, loop_wait_ms;
@@ -44,6 +48,7 @@ struct rolling_cluster {
 
 struct rolling_options {
 	bool all, only_pending, allow_fewer_standbys;
+	const char *run;    /* the name of this one */
 	int32_t older_than; /* --pg-version; 0 = not given */
 	const char *selected[LIMIT_MEMBERS];
 	unsigned selected_count;

@@ -2,7 +2,6 @@
  * finishes by itself. So the command can stop at any moment without leaving anything half done. */
 #include "ctl/rolling/run.h"
 
-#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -12,6 +11,7 @@
 #include "common/status/server_version.h"
 #include "ctl/explain/bar.h"
 #include "ctl/explain/refusal.h"
+#include "ctl/interrupt.h"
 #include "ctl/rolling/survey.h"
 
 #define POLL_MS	   250
@@ -21,38 +21,11 @@
 #define RESERVE_MS 4000
 #define RENEW_MS   (ROLLING_RESERVATION_MS / 6)
 
-static volatile sig_atomic_t interrupted;
-
-static void on_signal(int signo)
-{
-	(void)signo;
-	interrupted = 1;
-}
-
-void rolling_catch_signals(void)
-{
-	static const int signals[] = { SIGINT, SIGTERM, SIGHUP };
-	/* A second Ctrl-C ends the program at once. */
-	struct sigaction action = { .sa_handler = on_signal, .sa_flags = (int)SA_RESETHAND }, old;
-	for (size_t i = 0; i < ARRAY_LEN(signals); i++) {
-		/* nohup has set SIGHUP to be ignored. */
-		if (sigaction(signals[i], NULL, &old) == 0 && old.sa_handler != SIG_IGN)
-			(void)sigaction(signals[i], &action, NULL);
-	}
-}
-
 static void turn(struct ctl *c, int64_t ms)
 {
 	struct err err = ERR_INIT;
 	if (loop_turn(&c->loop, (int)ms, &err) != ERR_OK)
 		fail("%s", err.text);
-}
-
-void rolling_sleep(struct ctl *c, int64_t ms)
-{
-	for (int64_t end_ms = clock_boot_ms() + ms; ms > 0 && !interrupted;
-		ms = end_ms - clock_boot_ms())
-		turn(c, ms);
 }
 
 /* Returns false, for the caller to pass on. */
@@ -76,10 +49,7 @@ struct post {
 static void on_reply(const struct http_reply *reply, void *arg)
 {
 	struct post *p = arg;
-	p->answer.status = reply->status;
-	p->answer.body = reply->status != 0
-				 ? strndup(reply->body != NULL ? reply->body : "", reply->len)
-				 : strdup(reply->text);
+	answer_take(&p->answer, reply);
 	p->call = NULL;
 }
 
@@ -110,10 +80,11 @@ static json_t *message(const struct rolling_run *r, const char *phase, const cha
 	return body;
 }
 
-/* Members are listed by name, so of two commands the second fails at its first member. */
+/* The first member that responds takes the lock, and the others find it taken by this run. */
 bool rolling_reserve(struct rolling_run *r)
 {
 	json_auto_t *body = message(r, "running", r->step);
+	char unconfirmed[ROLLING_TEXT_BYTES] = "";
 	bool ok = true;
 	r->renewed_ms = clock_boot_ms();
 	for (unsigned i = 0; ok && i < r->now.count; i++) {
@@ -127,8 +98,14 @@ bool rolling_reserve(struct rolling_run *r)
 		else if (a.status == 401 || a.status == 403)
 			ok = stop(r, "", "%s denies access to its REST API: %ld, %s", m->name,
 				a.status, text_of(&a));
+		else if (a.status != 200)
+			snprintf(unconfirmed, sizeof(unconfirmed), "%s: %s", m->name, text_of(&a));
+		r->has_lock |= a.status == 200;
 		answer_done(&a);
 	}
+	if (ok && !r->has_lock && unconfirmed[0] != '\0')
+		return stop(
+			r, "", "no member has confirmed the lock for this run; %s", unconfirmed);
 	return ok;
 }
 
@@ -145,7 +122,7 @@ void rolling_release(struct rolling_run *r, const char *phase, const char *text)
 
 static bool may_go_on(struct rolling_run *r)
 {
-	if (interrupted)
+	if (interrupt_pending())
 		return stop(r, "", "the command was interrupted");
 	return clock_boot_ms() - r->renewed_ms < RENEW_MS || rolling_reserve(r);
 }
@@ -273,7 +250,7 @@ static bool wait_for(struct rolling_run *r, struct wait w)
 		/* Each renewal starts an HA cycle on the leader, which then reads the new tag. */
 		if (w.goal.without != NULL)
 			r->renewed_ms = 0;
-		rolling_sleep(r->c, waited_ms < REPORT_MS ? POLL_MS : SLOW_MS);
+		interrupt_sleep(r->c, waited_ms < REPORT_MS ? POLL_MS : SLOW_MS);
 	}
 	return false;
 }
@@ -307,7 +284,7 @@ static bool request_restart(struct rolling_run *r, const struct rolling_member *
 		json_object_set_new(body, "terminate_transactions", json_true());
 	bool ok = post_and_wait(r, address, "/restart", body, &a);
 	/* A start that has outlasted the member's own wait goes on, and the next wait is for it. */
-	if (ok && a.status != 200 && !str_eq(a.body, "postgres is still starting")) {
+	if (ok && a.status != 200 && a.code != REPLY_STILL_STARTING) {
 		AUTO(buf) ignored = BUF_INIT(ROLLING_TEXT_BYTES);
 		ok = failed_request(r, "restart", m->name, &a);
 		/* A failover cancels a restart, and is then the better reason. */
@@ -332,7 +309,7 @@ static bool request_switchover(struct rolling_run *r, const struct rolling_membe
 	bool ok = post_and_wait(r, address, "/switchover", body, &a);
 	/* A long CHECKPOINT outlasts the member's own wait, and the next wait is for the
 	 * switchover. */
-	if (ok && a.status != 200 && !str_starts(text_of(&a), "Switchover status unknown")) {
+	if (ok && a.status != 200 && a.code != REPLY_OUTCOME_UNKNOWN) {
 		ok = failed_request(r, "switchover", leader->name, &a);
 		refusal_explain_handover(r->c, &refusal, next->name);
 	}

@@ -16,15 +16,13 @@ struct rolling_run {
 	char owner[ROLLING_OWNER_BYTES], step[ROLLING_STEP_BYTES];
 	char leader[LIMIT_NAME]; /* any other leader stops the run */
 	char nosync[LIMIT_NAME]; /* the member that is asked to show that tag; "" = none */
+	bool has_lock;		 /* a member has confirmed it */
 	bool now_is_stale;	 /* the last survey failed */
 	int64_t renewed_ms;
 	unsigned steps_done;
 	char failure[ROLLING_TEXT_BYTES], culprit[LIMIT_NAME];
 };
 
-/* From here on SIGINT, SIGTERM and SIGHUP stop the run at its next wait. */
-void rolling_catch_signals(void);
-void rolling_sleep(struct ctl *c, int64_t ms);
 /* Reserves the members, or renews that. False: r->failure has the reason. */
 MUST_USE bool rolling_reserve(struct rolling_run *r);
 /* Records the end on the members, and releases them. phase: finished, stopped or refused. */

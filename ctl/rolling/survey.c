@@ -159,8 +159,9 @@ static void read_settings(const json_t *status, struct rolling_cluster *c)
 	const json_t *set = json_object_get(status, "settings");
 	const char *mode = member_str(set, "synchronous_mode");
 	SET_TEXT(c->leader, member_str(status, "leader"));
-	SET_TEXT(c->other_run, member_str(condition_named(status, "rolling_restart"), "message"));
-	c->upgrade_unfinished = condition_named(status, "pg_upgrade_unfinished") != NULL;
+	const json_t *run = json_object_get(condition_named(status, "rolling_restart"), "fields");
+	SET_TEXT(c->run, member_str(run, "process"));
+	SET_TEXT(c->run_step, member_str(run, "operation"));
 	c->no_leader_change = json_is_false(json_object_get(status, "leader_change_requested"));
 	c->paused = json_is_true(json_object_get(set, "pause"));
 	c->standby_cluster = json_is_true(json_object_get(set, "standby_cluster"));

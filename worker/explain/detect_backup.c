@@ -31,6 +31,10 @@ void restore_changes(struct explain *ex, const struct cluster *c, bool first)
 bool detect_restore(struct explain *ex)
 {
 	const struct restore *r = restore_peek(ex->store->c);
+	/* That data is still there after a major upgrade, when /restore no longer applies. */
+	if (restore_kept_peek(ex->server) != NULL)
+		condition_holds(&ex->conditions, CONDITION_RESTORE_KEEPS_OLD_DATA,
+			.setting = restore_kept_peek(ex->server));
 	if (r == NULL)
 		return false;
 	if (r->phase == RESTORE_PREPARING)
@@ -43,9 +47,6 @@ bool detect_restore(struct explain *ex)
 		 cluster_member_peek(ex->store->c, r->data_member) == NULL)
 		condition_holds(&ex->conditions, CONDITION_RESTORE_WAITS_FOR_LEADER,
 			.member = r->data_member);
-	if (restore_kept_peek(ex->server) != NULL)
-		condition_holds(&ex->conditions, CONDITION_RESTORE_KEEPS_OLD_DATA,
-			.setting = restore_kept_peek(ex->server));
 	return restore_holds_back(ex->view) && ex->g->wake.problem[0] == '\0' &&
 	       ex->server->failure.task == TASK_NONE;
 }

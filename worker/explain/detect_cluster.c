@@ -152,6 +152,22 @@ static void detect_too_few_voters(struct explain *ex)
 		condition_holds(&ex->conditions, CONDITION_PRIMARY_WITHOUT_VOTE, .count = 0);
 }
 
+/* A member that a rolling restart has reserved reports that, with its step. */
+static void detect_lock(struct explain *ex)
+{
+	const struct cluster *c = ex->store->c;
+	AUTO(buf) text = BUF_INIT(OPERATION_HOLDERS_MAX * 2 * LIMIT_NAME);
+	for (unsigned i = 0; i < c->operation.count; i++) {
+		const struct lock_holder *h = &c->operation.holders[i];
+		if (holder_is_pending(h, c) && !str_eq(h->name, ex->requests->rolling.owner))
+			buf_addf(&text, "%s%s (%s)", text.len > 0 ? ", " : "",
+				holder_kind_word(h->kind), h->name);
+	}
+	if (text.len > 0)
+		condition_holds(&ex->conditions, CONDITION_OPERATION_LOCK_HELD,
+			.operation = buf_str(&text));
+}
+
 void detect_cluster(struct explain *ex)
 {
 	const struct cluster *c = ex->store->c;
@@ -161,6 +177,7 @@ void detect_cluster(struct explain *ex)
 		return;
 	detect_duplicate_address(ex);
 	detect_too_few_voters(ex);
+	detect_lock(ex);
 	if (ex->store->namesake)
 		condition_holds(&ex->conditions, CONDITION_DUPLICATE_NAME, .count = 0);
 	if (c->failover_present && c->failover_scheduled)

@@ -27,6 +27,16 @@ void pg_upgrade_changes(struct explain *ex, const struct cluster *c, bool first)
 			.state = pgu_phase_word(u->phase));
 }
 
+static const char *way_back(const struct explain *ex, const struct pg_upgrade *u)
+{
+	if (u->keep[0] == '\0')
+		return "Only a backup leads back to the old version.";
+	if (pgu_way_back_lost(ex->store->c) != NULL)
+		return "There is no way back while that replica does not run with its old data.";
+	return "Until then --back returns to the kept replica, and loses all writes since the "
+	       "upgrade.";
+}
+
 bool detect_pg_upgrade(struct explain *ex)
 {
 	const struct pg_upgrade *u = pgu_peek(ex->store->c);
@@ -36,7 +46,7 @@ bool detect_pg_upgrade(struct explain *ex)
 	if (u->phase == PGU_UPGRADED)
 		condition_holds(&ex->conditions, CONDITION_PG_UPGRADE_UNFINISHED,
 			.setting = versions(u, text),
-			.member = u->keep[0] != '\0' ? u->keep : "none");
+			.member = u->keep[0] != '\0' ? u->keep : "none", .action = way_back(ex, u));
 	else if (u->phase == PGU_UPGRADING || u->phase == PGU_REVERTING)
 		condition_holds(&ex->conditions, CONDITION_PG_UPGRADE_STOPS_WRITES,
 			.setting = versions(u, text), .state = pgu_phase_word(u->phase));

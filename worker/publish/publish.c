@@ -21,6 +21,7 @@
 #include "common/ext/http.h"
 #include "common/ext/json.h"
 #include "common/model/history.h"
+#include "common/status/intent.h"
 #include "worker/ha/cluster_ops/pg_upgrade.h"
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/server/verification.h"
@@ -109,6 +110,9 @@ static void put_cluster(struct publish *pb)
 	json_auto_t *head = cluster_head(c);
 	json_object_set_new(
 		head, "initialize", c->init_present ? json_string(c->init) : json_null());
+	struct operations ops;
+	operations_of(c, pb->g->set.pause, 0, &ops);
+	json_object_set_new(head, "operations", operations_encode(&ops));
 	if (c->config_unreadable)
 		json_object_set_new(head, "config_unreadable", json_true());
 	if (pb->server->citus != NULL) {
@@ -219,8 +223,12 @@ static json_t *member_doc(const struct publish *pb)
 	if (pb->server->system_id[0] != '\0')
 		json_object_set_new(
 			o, "database_system_identifier", json_string(pb->server->system_id));
-	if (pb->store->words[0] != '\0')
+	if (pb->store->words[0] != '\0') {
 		json_object_set_new(o, "store_trouble", json_string(pb->store->words));
+		json_object_set_new(o, "store_trouble_code",
+			json_string(reply_code_name(
+				pb->store->silent ? REPLY_DCS_SILENT : REPLY_OTHER)));
+	}
 	if (pb->server->pg.pending_restart != NULL)
 		json_object_set(o, "pending_restart_reason", pb->server->pg.pending_restart);
 	if (pb->requests->scheduled.set)

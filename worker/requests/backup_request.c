@@ -19,6 +19,8 @@ struct pending {
 	struct requests *rq;
 	uint64_t id;
 	struct restore restore;
+	struct lock_holder holder; /* of a restore that starts; id 0 = none */
+	bool only_check;
 };
 
 static void answer(struct requests *rq, uint64_t id, json_t *taken)
@@ -97,8 +99,6 @@ static void back_up_now(struct requests *rq, uint64_t id, const json_t *body)
 		refuse(rq, id, 409, "this member is not the running primary");
 	else if (rival != NULL)
 		refuse(rq, id, 409, text);
-	else if (restore_prepares(rq->server))
-		refuse(rq, id, 409, "a restore reads the repository: wait for it");
 	else {
 		bool earlier = rq->server->backup->backup.job != 0;
 		json_t *doc = run_json(backup_start(rq->server, type));
@@ -140,6 +140,8 @@ static void on_written(const struct dcs_event *e, void *arg)
 {
 	AUTO_FREE struct pending *p = arg;
 	store_answered(p->rq->store, e->outcome);
+	if (p->holder.id != 0 && e->outcome != DCS_OK && e->outcome != DCS_UNKNOWN)
+		lock_release(p->rq, &p->holder, NULL, NULL);
 	if (e->outcome == DCS_OK)
 		answer(p->rq, p->id, json_pack("{s:o}", "restore", restore_encode(&p->restore)));
 	else if (e->outcome == DCS_CONFLICT)
@@ -156,6 +158,31 @@ static void submit(struct requests *rq, uint64_t id, const struct restore *r)
 		return;
 	p->restore = *r;
 	restore_write(rq->server, r, on_written, p);
+}
+
+static void on_locked(void *arg, unsigned status, const char *why)
+{
+	struct pending *p = arg;
+	if (status == 200) {
+		if (p->only_check)
+			requests_watch_check(p->rq, p->restore.id);
+		restore_write(p->rq->server, &p->restore, on_written, p);
+		return;
+	}
+	requests_refuse_lock(p->rq, p->id, status, why);
+	free(p);
+}
+
+static void submit_new(struct requests *rq, uint64_t id, const struct restore *r, bool only_check)
+{
+	struct pending *p = pending_new(rq, id);
+	if (p == NULL)
+		return;
+	p->restore = *r;
+	p->only_check = only_check;
+	p->holder = (struct lock_holder){ .kind = HOLDER_RESTORE, .id = r->id };
+	memcpy(p->holder.name, r->member, sizeof(p->holder.name));
+	lock_take(rq, &p->holder, on_locked, p);
 }
 
 static enum restore_part part_of(const struct cluster *c, const struct member *m)
@@ -193,10 +220,6 @@ static bool describe(struct requests *rq, uint64_t id, const json_t *body, struc
 	const struct restore *last = restore_peek(c);
 	char why[OP_TEXT_BYTES];
 	restore_obstacle(c, &rq->g->set, why);
-	if (why[0] == '\0' && restore_runs(last))
-		snprintf(why, sizeof(why), "another restore is in progress: end it with --undo");
-	if (why[0] == '\0' && rq->rolling.owner[0] != '\0')
-		snprintf(why, sizeof(why), "a rolling restart is in progress: wait for its end");
 	if (why[0] != '\0') {
 		refuse(rq, id, 409, why);
 		return false;
@@ -246,7 +269,7 @@ static void start(struct requests *rq, uint64_t id, const json_t *body)
 		refuse(rq, id, 400,
 			"backup and timeline are missing: the action check returns them");
 	else
-		submit(rq, id, &r);
+		submit_new(rq, id, &r, json_is_true(json_object_get(body, "only_check")));
 }
 
 /* A member that does not know /restore would keep the leader key, or take it. */
@@ -273,8 +296,13 @@ static void confirm(struct requests *rq, uint64_t id, struct restore r)
 static void change(struct requests *rq, uint64_t id, const json_t *body, bool cancel)
 {
 	const struct restore *now = restore_peek(rq->store->c);
-	if (!restore_runs(now) || json_integer_value(json_object_get(body, "id")) != now->id) {
-		refuse(rq, id, 409, "no restore of that id is in progress");
+	bool same = now != NULL && json_integer_value(json_object_get(body, "id")) == now->id;
+	char why[PGU_TEXT_BYTES + 64] = "no restore of that id is in progress";
+	if (same && now->phase == RESTORE_ABORTED)
+		snprintf(why, sizeof(why),
+			"the restore was aborted, and the cluster keeps its data: %s", now->reason);
+	if (!same || !restore_runs(now)) {
+		refuse(rq, id, 409, why);
 		return;
 	}
 	struct restore r = *now;
@@ -293,10 +321,8 @@ static void finish(struct requests *rq, uint64_t id)
 	const struct cluster *c = rq->store->c;
 	const struct restore *r = restore_peek(c);
 	const struct member *leader = cluster_unlocked(c) ? NULL : cluster_leader_peek(c);
-	if (restore_runs(r))
-		refuse(rq, id, 409, "a restore is in progress");
-	else if (leader == NULL || !str_eq(leader->state, "running") ||
-		 (r != NULL && leader->timeline < r->data_timeline))
+	if (leader == NULL || !str_eq(leader->state, "running") ||
+		(r != NULL && leader->timeline < r->data_timeline))
 		refuse(rq, id, 409, "the cluster has no running leader with the restored data");
 	else
 		ask(rq, id, "finish", NULL, NULL);

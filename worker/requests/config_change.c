@@ -68,13 +68,10 @@ static void succeed(struct config_write *c, const char *document)
 static void on_fresh(const struct dcs_event *e, void *arg)
 {
 	struct config_write *c = arg;
-	store_answered(c->rq->store, e->outcome);
-	if (e->outcome != DCS_OK || e->cluster == NULL) {
+	if (!requests_take_read(c->rq, e)) {
 		done(c, 502, API_PAGE, e->text);
 		return;
 	}
-	store_take_read(c->rq->store, e->cluster);
-	turn_want(c->rq->g, "store was read");
 	change(c);
 }
 

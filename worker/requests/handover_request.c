@@ -85,7 +85,7 @@ static void on_waiters(struct loop *l, void *arg)
 		else
 			snprintf(text, sizeof(text), "no answer in time");
 		x->id = 0;
-		requests_answer(rq, id, 503, API_TEXT, text);
+		requests_refuse(rq, id, 503, REPLY_OUTCOME_UNKNOWN, text);
 	}
 	requests_arm(rq);
 }
@@ -116,7 +116,7 @@ static void answer_failure(struct requests *rq, uint64_t id, const struct waiter
 	if (c->failover_refused[0] != '\0') {
 		buf_addf(&text, "switchover is not possible: %s. " HOLD_REFUSAL_HINT,
 			c->failover_refused);
-		requests_answer(rq, id, 412, API_TEXT, buf_str(&text));
+		requests_refuse(rq, id, 412, REPLY_LONG_TRANSACTION, buf_str(&text));
 		return;
 	}
 	for (unsigned i = 0; checked && i < c->member_count; i++) {
@@ -135,7 +135,7 @@ static void answer_failure(struct requests *rq, uint64_t id, const struct waiter
 	buf_adds(&text,
 		". To switch over regardless, use --allow-slot-loss (REST: allow_slot_loss)");
 	if (lines > 0 && !text.failed)
-		requests_answer(rq, id, 412, API_TEXT, buf_str(&text));
+		requests_refuse(rq, id, 412, REPLY_SLOT_WOULD_BE_LOST, buf_str(&text));
 	else
 		requests_answer(
 			rq, id, 503, API_TEXT, sw ? "Switchover failed" : "Failover failed");

@@ -4,6 +4,17 @@
 
 void requests_answer(struct requests *rq, uint64_t id, unsigned status, enum api_content content,
 	const char *body);
+/* A refusal or a failure that clients tell from others by its code. */
+void requests_refuse(
+	struct requests *rq, uint64_t id, unsigned status, enum reply_code code, const char *text);
+void requests_dispatch(
+	struct requests *rq, uint64_t id, const struct msg_api_req *q, const json_t *body);
+/* gate.c: refuses the request, or passes it to requests_dispatch. */
+void requests_admit(struct requests *rq, uint64_t id, const struct msg_api_req *q, json_t *body);
+/* Responds with what lock_take has reported, if that was no success. */
+void requests_refuse_lock(struct requests *rq, uint64_t id, unsigned status, const char *why);
+/* Makes the result of a DCS_READ the snapshot. False: the read has failed. */
+bool requests_take_read(struct requests *rq, const struct dcs_event *e);
 /* handover_request.c. NULL: too many wait, which was answered. */
 struct waiter *requests_wait(struct requests *rq, uint64_t id, enum api_kind kind);
 uint64_t requests_release(struct waiter *x); /* it waits no longer: its id, for the answer */
@@ -26,6 +37,8 @@ json_t *requests_consumers(const struct requests *rq);
 /* backup_request.c */
 void requests_backup(struct requests *rq, uint64_t id, const json_t *body);
 void requests_restore(struct requests *rq, uint64_t id, const json_t *body);
+/* restore_check.c */
+void requests_watch_check(struct requests *rq, int64_t restore_id);
 /* facts_answer.c */
 void requests_ask_facts(struct requests *rq, uint64_t id);
 void requests_on_status(

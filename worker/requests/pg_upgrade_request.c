@@ -24,6 +24,7 @@ struct pending {
 	struct requests *rq;
 	uint64_t id;
 	struct pg_upgrade upgrade;
+	struct lock_holder holder; /* of an upgrade that starts; id 0 = none */
 };
 
 static void answer(struct requests *rq, uint64_t id, const json_t *doc)
@@ -54,6 +55,8 @@ static void on_written(const struct dcs_event *e, void *arg)
 	AUTO_FREE struct pending *p = arg;
 	json_auto_t *doc = json_pack("{s:o}", "upgrade", pgu_encode(&p->upgrade));
 	store_answered(p->rq->store, e->outcome);
+	if (p->holder.id != 0 && e->outcome != DCS_OK && e->outcome != DCS_UNKNOWN)
+		lock_release(p->rq, &p->holder, NULL, NULL);
 	if (e->outcome == DCS_OK)
 		answer(p->rq, p->id, doc);
 	else
@@ -68,6 +71,28 @@ static void submit(struct requests *rq, uint64_t id, const struct pg_upgrade *u,
 	struct pending *p = pending_new(rq, id, u);
 	if (p != NULL)
 		pgu_write(rq->server, u, leader_only, on_written, p);
+}
+
+static void on_locked(void *arg, unsigned status, const char *why)
+{
+	struct pending *p = arg;
+	if (status == 200) {
+		pgu_write(p->rq->server, &p->upgrade, true, on_written, p);
+		return;
+	}
+	event(p->rq->g, EVENT_PG_UPGRADE_REFUSED, .reason = why);
+	requests_refuse_lock(p->rq, p->id, status, why);
+	free(p);
+}
+
+static void submit_new(struct requests *rq, uint64_t id, const struct pg_upgrade *u)
+{
+	struct pending *p = pending_new(rq, id, u);
+	if (p == NULL)
+		return;
+	p->holder = (struct lock_holder){ .kind = HOLDER_PG_UPGRADE, .id = u->id };
+	memcpy(p->holder.name, u->leader, sizeof(p->holder.name));
+	lock_take(rq, &p->holder, on_locked, p);
 }
 
 /* Only the shutdown checkpoint proves that a replica has every commit of a leader that is gone. The
@@ -146,8 +171,6 @@ static bool describe(struct requests *rq, uint64_t id, const json_t *body, struc
 	memcpy(out->leader, rq->store->c->leader, sizeof(out->leader));
 	memcpy(out->old_system_id, srv->system_id, sizeof(out->old_system_id));
 	pgu_obstacle(rq->store->c, &rq->g->set, keep, why);
-	if (why[0] == '\0' && rq->rolling.owner[0] != '\0')
-		snprintf(why, sizeof(why), "a rolling restart is in progress: wait for its end");
 	if (why[0] == '\0' && rq->pg_upgrade_checks)
 		snprintf(why, sizeof(why), "a check is still running on %s", srv->pg.name);
 	if (why[0] != '\0')
@@ -191,26 +214,19 @@ static void start(struct requests *rq, uint64_t id, const json_t *body)
 	else if (!str_eq(rq->store->c->leader, rq->g->welcome.name))
 		refuse(rq, id, 409, "this member is not the leader");
 	else if (describe(rq, id, body, &u))
-		submit(rq, id, &u, true);
+		submit_new(rq, id, &u);
 }
 
 static const char *why_not_back(const struct requests *rq, const json_t *body)
 {
 	const struct cluster *c = rq->store->c;
 	const struct pg_upgrade *u = &c->pg_upgrade;
-	const struct member *kept = cluster_member_peek(c, u->keep);
 	if (u->phase == PGU_REVERTING)
 		return "the cluster is going back already";
 	if (u->phase != PGU_UPGRADED)
 		return "there is no way back after --finish: restore a backup of the old version";
-	if (u->keep[0] == '\0')
-		return "no replica was kept on the old version: restore a backup of that version";
-	if (kept == NULL || kept->pg_upgrade_id != u->id || kept->pg_upgrade_part != PGU_PART_KEPT)
-		return "the kept replica is not there with its old data: start its agent";
-	if (rq->g->set.pause)
-		return "the cluster is in maintenance mode, in which nothing is fenced or started: "
-		       "run "
-		       "pgregentctl resume";
+	if (pgu_way_back_lost(c) != NULL)
+		return pgu_way_back_lost(c);
 	if (!json_is_true(json_object_get(body, "lose_writes")))
 		return "the new version is the cluster, so going back loses every write since the "
 		       "upgrade: confirm that";

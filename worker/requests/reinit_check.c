@@ -149,7 +149,7 @@ void requests_reinit_checked(struct requests *rq, uint64_t id, bool force, bool 
 		pgc_init(&rq->reinit_check->conn, &rq->g->loop, "reinit check");
 	struct reinit_check *c = rq->reinit_check;
 	if (c == NULL || co_busy(&c->co)) {
-		requests_answer(rq, id, 503, API_TEXT,
+		requests_refuse(rq, id, 503, c == NULL ? REPLY_OTHER : REPLY_BUSY,
 			c == NULL ? "out of memory" : "reinitialize already in progress");
 		return;
 	}

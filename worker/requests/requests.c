@@ -16,10 +16,8 @@
 #include "worker/server/slots.h"
 #include "worker/server/task.h"
 
-void requests_answer(struct requests *rq, uint64_t id, unsigned status, enum api_content content,
-	const char *body)
+static void send_answer(struct requests *rq, uint64_t id, struct msg_api_answer m, const char *body)
 {
-	struct msg_api_answer m = { .status = status, .content = content, .lsn = -1 };
 	struct err err = ERR_INIT;
 	size_t len = strlen(body);
 	AUTO_FD fd = -1;
@@ -35,6 +33,18 @@ void requests_answer(struct requests *rq, uint64_t id, unsigned status, enum api
 	if (ipc_send(rq->g->link.api_fd, MSG_API_ANSWER, id, &m, fd >= 0 ? NULL : body,
 		    fd >= 0 ? 0 : len, &fd, fd >= 0 ? 1 : 0, &err) != ERR_OK)
 		log_warning("could not send the response to pgregent-api: %s", err.text);
+}
+
+void requests_answer(struct requests *rq, uint64_t id, unsigned status, enum api_content content,
+	const char *body)
+{
+	send_answer(rq, id, (struct msg_api_answer){ status, content, .lsn = -1 }, body);
+}
+
+void requests_refuse(
+	struct requests *rq, uint64_t id, unsigned status, enum reply_code code, const char *text)
+{
+	send_answer(rq, id, (struct msg_api_answer){ status, API_TEXT, .lsn = code }, text);
 }
 
 /* ---- restart, reinitialise ---- */
@@ -141,13 +151,14 @@ static void restart(struct requests *rq, uint64_t id, const json_t *body)
 		return;
 	}
 	if (!matches(rq, role, version, pending)) {
-		requests_answer(rq, id, 503, API_TEXT, "restart conditions are not satisfied");
+		requests_refuse(rq, id, 503, REPLY_CONDITIONS_UNMET,
+			"restart conditions are not satisfied");
 		return;
 	}
 	if (rq->server->task != TASK_NONE) {
 		snprintf(text, sizeof(text), "%s already in progress",
 			ha_task_word(rq->server->task));
-		requests_answer(rq, id, 503, API_TEXT, text);
+		requests_refuse(rq, id, 503, REPLY_BUSY, text);
 		return;
 	}
 	struct waiter *x = requests_wait(rq, id, API_RESTART);
@@ -159,15 +170,17 @@ static void restart(struct requests *rq, uint64_t id, const json_t *body)
 	turn_want(rq->g, "restart");
 }
 
-void requests_restart_done(struct requests *rq, bool ok, const char *text)
+void requests_restart_done(struct requests *rq, bool ok, enum reply_code code, const char *text)
 {
 	for (unsigned i = 0; i < WAITERS_MAX; i++) {
 		struct waiter *x = &rq->waiters[i];
 		if (x->id == 0 || x->kind != API_RESTART)
 			continue;
 		uint64_t id = requests_release(x);
-		requests_answer(
-			rq, id, ok ? 200 : 503, API_TEXT, ok ? "restarted successfully" : text);
+		if (ok)
+			requests_answer(rq, id, 200, API_TEXT, "restarted successfully");
+		else
+			requests_refuse(rq, id, 503, code, text);
 	}
 }
 
@@ -197,6 +210,11 @@ void requests_taken(struct requests *rq, enum ha_task task)
 void requests_refused(struct requests *rq, enum ha_task task, const char *why)
 {
 	enum api_kind kind = task == TASK_REINIT ? API_REINITIALIZE : API_RESTART;
+	bool leads = str_eq(rq->store->c->leader, rq->g->welcome.name);
+	enum reply_code code = task == TASK_REINIT && leads ? REPLY_IS_LEADER
+			       : rq->server->task != TASK_NONE && !rq->asked.reinit_force
+				       ? REPLY_BUSY
+				       : REPLY_OTHER;
 	if (task == TASK_REINIT)
 		rq->asked.reinit = false;
 	else
@@ -206,7 +224,7 @@ void requests_refused(struct requests *rq, enum ha_task task, const char *why)
 		if (x->id == 0 || x->kind != kind)
 			continue;
 		uint64_t id = requests_release(x);
-		requests_answer(rq, id, 503, API_TEXT, why);
+		requests_refuse(rq, id, 503, code, why);
 	}
 }
 
@@ -220,11 +238,12 @@ static void reinitialize(struct requests *rq, uint64_t id, const json_t *body)
 		requests_answer(
 			rq, id, 503, API_TEXT, "Cluster has no leader, can not reinitialize");
 	} else if (strcmp(rq->store->c->leader, rq->g->welcome.name) == 0) {
-		requests_answer(rq, id, 503, API_TEXT, "I am the leader, can not reinitialize");
+		requests_refuse(
+			rq, id, 503, REPLY_IS_LEADER, "I am the leader, can not reinitialize");
 	} else if (rq->server->task != TASK_NONE && !force && !broken) {
 		snprintf(text, sizeof(text), "%s already in progress",
 			ha_task_word(rq->server->task));
-		requests_answer(rq, id, 503, API_TEXT, text);
+		requests_refuse(rq, id, 503, REPLY_BUSY, text);
 	} else {
 		requests_reinit_checked(
 			rq, id, force, json_truthy(json_object_get(body, "from_leader")));
@@ -337,36 +356,42 @@ void requests_message(struct requests *rq, const struct ipc_msg *m)
 		requests_answer(rq, m->id, 503, API_TEXT, "the DCS has not been read yet");
 		return;
 	}
+	requests_admit(rq, m->id, q, body);
+}
+
+void requests_dispatch(
+	struct requests *rq, uint64_t id, const struct msg_api_req *q, const json_t *body)
+{
 	switch (q->kind) {
 	case API_CONFIG_PATCH:
-	case API_CONFIG_PUT: requests_change_config(rq, m->id, q, body); break;
+	case API_CONFIG_PUT: requests_change_config(rq, id, q, body); break;
 	case API_SWITCHOVER:
-	case API_FAILOVER: requests_handover(rq, m->id, (enum api_kind)q->kind, body); break;
-	case API_SWITCHOVER_DELETE: requests_handover_delete(rq, m->id); break;
-	case API_RESTART: restart(rq, m->id, body); break;
+	case API_FAILOVER: requests_handover(rq, id, (enum api_kind)q->kind, body); break;
+	case API_SWITCHOVER_DELETE: requests_handover_delete(rq, id); break;
+	case API_RESTART: restart(rq, id, body); break;
 	case API_RESTART_DELETE:
-		requests_answer(rq, m->id, rq->scheduled.set ? 200 : 404, API_TEXT,
+		requests_answer(rq, id, rq->scheduled.set ? 200 : 404, API_TEXT,
 			rq->scheduled.set ? "scheduled restart deleted"
 					  : "no restarts are scheduled");
 		requests_drop_schedule(rq);
 		stale_member(rq->g);
 		stale_page(rq->g);
 		break;
-	case API_ROLLING: requests_rolling(rq, m->id, body); break;
+	case API_ROLLING: requests_rolling(rq, id, body); break;
 	case API_RELOAD:
 		rq->up->reload(rq->arg);
-		requests_answer(rq, m->id, 202, API_TEXT, "reload scheduled");
+		requests_answer(rq, id, 202, API_TEXT, "reload scheduled");
 		break;
-	case API_REINITIALIZE: reinitialize(rq, m->id, body); break;
-	case API_PG_UPGRADE: requests_pg_upgrade(rq, m->id, body); break;
-	case API_BACKUP: requests_backup(rq, m->id, body); break;
-	case API_RESTORE: requests_restore(rq, m->id, body); break;
-	case API_FAILSAFE: failsafe(rq, m->id, body); break;
-	case API_POOLER: pooler_request(rq->server->pooler, m->id, body); break;
-	case API_SIGTERM: requests_answer(rq, m->id, 202, API_TEXT, "shutdown scheduled"); break;
-	case API_CITUS: citus(rq, m->id, body); break;
-	case API_STATUS_LOCAL: local_status(rq, m->id); break;
-	case API_UPGRADE: local_upgrade(rq, m->id); break;
-	default: requests_answer(rq, m->id, 501, API_TEXT, "not supported yet"); break;
+	case API_REINITIALIZE: reinitialize(rq, id, body); break;
+	case API_PG_UPGRADE: requests_pg_upgrade(rq, id, body); break;
+	case API_BACKUP: requests_backup(rq, id, body); break;
+	case API_RESTORE: requests_restore(rq, id, body); break;
+	case API_FAILSAFE: failsafe(rq, id, body); break;
+	case API_POOLER: pooler_request(rq->server->pooler, id, body); break;
+	case API_SIGTERM: requests_answer(rq, id, 202, API_TEXT, "shutdown scheduled"); break;
+	case API_CITUS: citus(rq, id, body); break;
+	case API_STATUS_LOCAL: local_status(rq, id); break;
+	case API_UPGRADE: local_upgrade(rq, id); break;
+	default: requests_answer(rq, id, 501, API_TEXT, "not supported yet"); break;
 	}
 }

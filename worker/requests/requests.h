@@ -1,10 +1,12 @@
 /* The room of requests: what api asks for, and who waits for its end. Worker process. */
 #pragma once
 #include "common/core/api_contract.h"
+#include "common/status/reply_code.h"
 #include "common/status/rolling.h"
 #include "worker/base/base.h"
 #include "worker/peers/peers.h"
 #include "worker/postgres/client/health_query.h"
+#include "worker/requests/lock.h"
 #include "worker/server/server.h"
 #include "worker/store/store.h"
 
@@ -62,6 +64,11 @@ struct requests {
 	struct reinit_check *reinit_check; /* reinit_check.c; made at its first use */
 	struct scheduled_restart scheduled;
 	struct rolling_reservation rolling;
+	struct lock_watch lock;
+	struct {
+		int64_t id, since_ms; /* of the restore; since when its copies are ready */
+		struct loop_timer timer;
+	} restore_check;
 	bool pg_upgrade_checks;	   /* pgregentctl pg-upgrade --check runs on this member */
 	unsigned backup_questions; /* jobs of pgregent-backup that a request waits for */
 	bool ready_sent;	   /* api listens: the service manager knows */
@@ -80,7 +87,7 @@ void requests_message(struct requests *rq, const struct ipc_msg *m); /* of api *
 
 void requests_taken(struct requests *rq, enum ha_task task); /* a plan started what was asked for */
 void requests_refused(struct requests *rq, enum ha_task task, const char *why);
-void requests_restart_done(struct requests *rq, bool ok, const char *text);
+void requests_restart_done(struct requests *rq, bool ok, enum reply_code code, const char *text);
 void requests_progress(struct requests *rq); /* after each snapshot: waiting switchovers */
 void requests_facts(struct requests *rq);    /* the fact query was answered */
 

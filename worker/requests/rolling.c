@@ -1,7 +1,9 @@
-/* POST /pgregent/rolling-restart: pgregentctl reserves this member for one rolling restart at a
- * time, and reports its steps. The reservation is kept in memory and expires unless it is renewed,
- * so a command that was killed leaves nothing behind. Worker process. */
+/* POST /pgregent/rolling-restart: pgregentctl reserves this member for a rolling restart, and
+ * reports its steps. The first member that it reaches takes the lock /operation for it. The lock
+ * and the reservation expire unless they are renewed, so a command that was killed leaves nothing
+ * behind. Worker process. */
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/core/clock.h"
@@ -71,32 +73,74 @@ static const char *fault_of(const json_t *body)
 	return nosync == NULL || json_is_string(nosync) ? NULL : "nosync must be a member's name";
 }
 
+struct pending {
+	struct requests *rq;
+	uint64_t id;
+	json_t *body; /* owned */
+};
+
+static void accept_step(struct requests *rq, uint64_t id, const json_t *body)
+{
+	reserve(rq, json_path_str(body, "owner"), json_path_str(body, "text"),
+		json_path_str(body, "nosync"));
+	requests_answer(rq, id, 200, API_TEXT, "reserved");
+}
+
+static void on_taken(void *arg, unsigned status, const char *why)
+{
+	AUTO_FREE struct pending *p = arg;
+	json_auto_t *body = p->body;
+	if (status == 200)
+		accept_step(p->rq, p->id, body);
+	else
+		requests_refuse_lock(p->rq, p->id, status, why);
+}
+
+/* A lock that could not be released expires. */
+static void on_released(void *arg, unsigned status, const char *why)
+{
+	AUTO_FREE struct pending *p = arg;
+	(void)status;
+	(void)why;
+	requests_answer(p->rq, p->id, 200, API_TEXT, "recorded");
+}
+
+static void record_end(struct requests *rq, const char *owner, const char *phase, const char *text)
+{
+	event(rq->g,
+		str_eq(phase, "finished")  ? EVENT_ROLLING_RESTART_FINISHED
+		: str_eq(phase, "stopped") ? EVENT_ROLLING_RESTART_STOPPED
+					   : EVENT_ROLLING_RESTART_REFUSED,
+		.process = owner, .reason = text);
+	if (str_eq(owner, rq->rolling.owner))
+		release(rq);
+}
+
 void requests_rolling(struct requests *rq, uint64_t id, const json_t *body)
 {
-	struct rolling_reservation *r = &rq->rolling;
 	const char *owner = json_path_str(body, "owner"), *phase = json_path_str(body, "phase");
-	const char *text = json_path_str(body, "text"), *fault = fault_of(body);
-	char busy[sizeof(r->owner) + sizeof(r->step) + 64];
+	const char *fault = fault_of(body);
+	struct lock_holder holder = { .kind = HOLDER_ROLLING };
 	if (fault != NULL) {
 		requests_answer(rq, id, 400, API_TEXT, fault);
 		return;
 	}
-	bool running = str_eq(phase, "running"), held = str_eq(owner, r->owner);
-	if (running && !held && r->owner[0] != '\0') {
-		snprintf(busy, sizeof(busy), "a rolling restart by %s is in progress: %s", r->owner,
-			r->step);
-		requests_answer(rq, id, 409, API_TEXT, busy);
+	utf8_copy(holder.name, sizeof(holder.name), owner);
+	bool running = str_eq(phase, "running");
+	if (running && lock_keep(rq, &holder)) {
+		accept_step(rq, id, body);
 		return;
 	}
-	if (running)
-		reserve(rq, owner, text, json_path_str(body, "nosync"));
-	else
-		event(rq->g,
-			str_eq(phase, "finished")  ? EVENT_ROLLING_RESTART_FINISHED
-			: str_eq(phase, "stopped") ? EVENT_ROLLING_RESTART_STOPPED
-						   : EVENT_ROLLING_RESTART_REFUSED,
-			.process = owner, .reason = text);
-	if (!running && held)
-		release(rq);
-	requests_answer(rq, id, 200, API_TEXT, running ? "reserved" : "recorded");
+	struct pending *p = malloc(sizeof(*p));
+	if (p == NULL) {
+		requests_answer(rq, id, 503, API_TEXT, "out of memory");
+		return;
+	}
+	*p = (struct pending){ rq, id, running ? json_incref((json_t *)body) : NULL };
+	if (running) {
+		lock_take(rq, &holder, on_taken, p);
+		return;
+	}
+	record_end(rq, owner, phase, json_path_str(body, "text"));
+	lock_release(rq, &holder, on_released, p);
 }

@@ -9,6 +9,7 @@
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
+#include "common/model/operations.h"
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/upkeep.h"
@@ -164,6 +165,14 @@ static void end_run(struct backup_run *run, json_t *result)
 	changed(srv);
 }
 
+static bool is_allowed(const struct server *srv, enum cluster_command command)
+{
+	struct operations ops;
+	struct ruling ruling;
+	operations_of(srv->store->c, srv->g->set.pause, 0, &ops);
+	return operations_allow(&ops, (struct intent){ .command = command }, &ruling);
+}
+
 static void on_expired(struct host *h, const struct host_reply *r, void *arg)
 {
 	struct backup *b = arg;
@@ -186,7 +195,7 @@ static bool begin_expiry(struct backup *b, json_t *result)
 	struct server *srv = b->srv;
 	const struct retention *keep = &b->set.retention;
 	const struct restore *restore = restore_peek(srv->store->c);
-	if (!backup_configured(srv) || !backup_is_primary(srv) || restore_runs(restore))
+	if (!backup_configured(srv) || !backup_is_primary(srv) || !is_allowed(srv, CMD_EXPIRE))
 		return false;
 	if (b->retention_doubt[0] != '\0') {
 		json_object_set_new(result, "not_expired", json_string(b->retention_doubt));
@@ -248,6 +257,7 @@ const struct backup_run *backup_start(struct server *srv, const char *type)
 		(json_int_t)backup_full_if_before(&schedule, clock_wall_us() / 1000000));
 	log_info("backup begins");
 	backup_run_begin(&b->backup, backup_job(srv, "backup", NULL, options, on_run, &b->backup));
+	stale_member(srv->g);
 	return &b->backup;
 }
 
@@ -266,7 +276,7 @@ static void follow_schedule(struct backup *b)
 			   ? backup_script_due(b)
 			   : backup_due(&schedule, b->seen.last_start_s, clock_wall_us() / 1000000);
 	if (due && b->seen.known && b->seen.job == 0 && b->seen.error[0] == '\0' &&
-		clock_boot_ms() >= b->retry_ms && !restore_prepares(srv))
+		clock_boot_ms() >= b->retry_ms && is_allowed(srv, CMD_BACKUP))
 		backup_start(srv, NULL);
 }
 
@@ -282,7 +292,9 @@ void backup_follow(struct server *srv)
 		!(srv->host.pg.promote_sent && leads(srv) && !backup_is_primary(srv)))
 		backup_pause_fetch(srv, false);
 	adopt(&b->backup, b->script.on ? BACKUP_SCRIPT_JOB : "pgregent-backup backup");
-	if (b->backup.job != 0 && !leads(srv) && b->cancelled_job != b->backup.job) {
+	/* A restore that has begun during the expiry must find its backup and WAL. */
+	bool unwanted = !leads(srv) || (b->taken != NULL && !is_allowed(srv, CMD_EXPIRE));
+	if (b->backup.job != 0 && unwanted && b->cancelled_job != b->backup.job) {
 		b->cancelled_job = b->backup.job;
 		host_job_cancel(&srv->host, b->backup.job);
 	}
@@ -300,12 +312,13 @@ void backup_describe(const struct server *srv, bool for_key, json_t *out)
 {
 	const struct backup *b = srv->backup;
 	bool shown = backup_configured(srv) || (backup_scripted(srv) && !for_key);
-	if (!shown || !b->seen.as_primary || !leads(srv) || (for_key && b->seen.last_s == 0))
+	if (!shown || !b->seen.as_primary || !leads(srv) ||
+		(for_key && b->seen.last_s == 0 && b->backup.job == 0))
 		return;
 	json_t *doc = json_pack("{s:I}", "last", (json_int_t)b->seen.last_s);
-	if (!for_key) {
+	if (!for_key || b->backup.job != 0)
 		json_object_set_new(doc, "running", json_integer(b->backup.job != 0));
+	if (!for_key)
 		verification_describe_metrics(srv, doc);
-	}
 	json_object_set_new(out, "backup", doc);
 }

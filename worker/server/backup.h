@@ -115,7 +115,6 @@ void restore_look_again(struct server *srv);			    /* the files have changed */
 int64_t restore_clone_begins(struct server *srv);		    /* the mark for it; 0 = none */
 void restore_set_phase(struct server *srv, const struct ha_action *a);
 void restore_run_beside(struct server *srv, enum restore_step step);
-bool restore_prepares(const struct server *srv);
 const json_t *restore_result_peek(const struct server *srv); /* of the preparation; may be NULL */
 const char *restore_kept_peek(const struct server *srv);     /* where old data is; NULL = none */
 /* Compare-and-swap on r->version. */

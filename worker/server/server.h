@@ -3,6 +3,7 @@
  * struct and change nothing in it; they call. Worker process. */
 #pragma once
 #include "common/model/pulse_state.h"
+#include "common/status/reply_code.h"
 #include "worker/base/base.h"
 #include "worker/citus/citus.h"
 #include "worker/peers/peers.h"
@@ -18,7 +19,7 @@
 struct server_events {
 	void (*probed)(void *arg);			  /* the fact query has ended */
 	void (*task_taken)(enum ha_task task, void *arg); /* it begins: whoever asked for it ... */
-	void (*restarted)(bool ok, const char *text, void *arg);
+	void (*restarted)(bool ok, enum reply_code code, const char *text, void *arg);
 	void (*set_aside)(void *arg); /* the data directory was renamed, or could not be */
 	/* The patroni.dynamic.json of a bootstrap from the repository. */
 	void (*settings_restored)(const char *text, size_t len, void *arg);

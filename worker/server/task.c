@@ -97,14 +97,19 @@ static void restart_done(struct server *srv, const struct co *co)
 {
 	char text[sizeof(co->result_text) + 2 * CAUSE_BYTES] = "restart failed";
 	bool waits = srv->pg.state == PG_STATE_STARTING;
-	if (co->cancelled && srv->tasks->next_set)
+	enum reply_code code = REPLY_OTHER;
+	if (co->cancelled && srv->tasks->next_set) {
 		snprintf(text, sizeof(text), "restart cancelled: %s", srv->tasks->next.cause);
-	else if (srv->tasks->start.still_starting || waits)
+	} else if (srv->tasks->start.still_starting || waits) {
 		snprintf(text, sizeof(text), "postgres is still starting");
-	else if (srv->tasks->kept_running)
+		code = REPLY_STILL_STARTING;
+	} else if (srv->tasks->kept_running) {
 		snprintf(text, sizeof(text), "restart failed: %s%s", co->result_text,
 			srv->tasks->stop.refused ? ". " HOLD_REFUSAL_HINT : "");
-	srv->up->restarted(co->result_ok && !srv->tasks->start.still_starting, text, srv->arg);
+		code = srv->tasks->stop.refused ? REPLY_LONG_TRANSACTION : REPLY_OTHER;
+	}
+	srv->up->restarted(
+		co->result_ok && !srv->tasks->start.still_starting, code, text, srv->arg);
 }
 
 static void on_done(struct co *co, void *arg)

@@ -26,6 +26,7 @@ static const struct row {
 	{ "history", KUBE_CONFIG, .note = "history" },
 	{ "pg_upgrade", KUBE_CONFIG, .note = "pg_upgrade" },
 	{ "restore", KUBE_CONFIG, .note = "restore" },
+	{ "operation", KUBE_CONFIG, .note = "operation" },
 	{ "failover", KUBE_FAILOVER, NULL,
 		{ "leader", "member", "scheduled_at", "allow_slot_loss", "terminate_transactions",
 			"refused" },

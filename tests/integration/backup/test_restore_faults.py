@@ -95,9 +95,9 @@ def test_faults_before_the_decision_keep_the_old_data(backups):
         b.hold("prepare")
         with restoring(b, target):
             b.wait_held("prepare")
-        assert "restores a copy" in b.ctl("restore") and "Another restore" in b.ctl("restore", "--to", "latest", status=1)
+        assert "restores a copy" in b.ctl("restore") and "only one can run at a time" in b.ctl("restore", "--to", "latest", status=1)
         for option in (["--check"], ["--timeline", "1"]):
-            assert "Another restore" in b.ctl("restore", "--to", target, *option, status=1) and b.stored()["phase"] == "preparing"
+            assert "only one can run at a time" in b.ctl("restore", "--to", target, *option, status=1) and b.stored()["phase"] == "preparing"
         b.ctl("restore", "--undo")
         b.wait_phase("aborted")
         with b.spawn("restore", "--to", target, "--timeline", "1") as command:

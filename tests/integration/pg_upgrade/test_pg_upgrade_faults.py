@@ -224,7 +224,7 @@ def test_a_shutdown_that_hangs_has_a_bound(upgrade, work):
         u.wait_serving(u.to, [leader, follower])
     assert "major upgrade: taking a new base backup" in follower.proc.text()
     u.assert_alike([leader, follower])
-    assert kept.name + " is stopped, and a major upgrade is not finished" in u.ctl("restart", "it", "--rolling", "--all", "--force", status=1)
+    assert "only way back (%s)" % kept.name in " ".join(u.ctl("restart", "it", "--rolling", "--all", "--force", status=1).split())
 
 
 def test_a_shutdown_that_hangs_has_a_bound_where_no_member_can_take_over(upgrade):

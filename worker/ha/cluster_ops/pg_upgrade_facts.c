@@ -131,19 +131,9 @@ const char *pgu_default_keep(const struct cluster *c)
 
 static const char *cluster_obstacle(const struct cluster *c, const struct settings *set)
 {
-	const struct pg_upgrade *u = pgu_peek(c);
-	if (u != NULL && !pgu_ended(u))
-		return "another upgrade is in progress: end it with --finish or --back";
-	if (restore_runs(restore_peek(c)))
-		return "a restore is in progress: end it with pgregentctl restore";
-	if (set->pause)
-		return "the cluster is in maintenance mode, in which nothing is fenced: run "
-		       "pgregentctl resume";
 	if (set->standby_cluster)
 		return "this is a standby cluster: upgrade the primary cluster, then create this "
 		       "one again";
-	if (c->failover_present)
-		return "a switchover or failover is pending: wait for it, or run pgregentctl flush";
 	return cluster_init_valid(c) && !cluster_unlocked(c) ? "" : "the cluster has no leader";
 }
 

@@ -130,18 +130,10 @@ bool restore_holds_back(const struct ha_view *v)
 void restore_obstacle(
 	const struct cluster *c, const struct settings *set, char out[static OP_TEXT_BYTES])
 {
-	const struct pg_upgrade *u = pgu_peek(c);
 	snprintf(out, OP_TEXT_BYTES, "%s",
 		!cluster_init_valid(c) ? "the cluster is not initialized: for a new cluster from a "
 					 "repository, set backup.bootstrap_from"
-		: u != NULL && !pgu_ended(u)
-			? "a major upgrade is in progress: end it with --finish or --back"
-		: set->pause
-			? "the cluster is in maintenance mode, in which nothing is fenced: run "
-			  "pgregentctl resume"
 		: set->standby_cluster ? "this is a standby cluster: restore the primary cluster"
-		: c->failover_present  ? "a switchover or failover is pending: wait for it, or run "
-					 "pgregentctl flush"
 				       : "");
 	for (unsigned i = 0; out[0] == '\0' && i < c->member_count; i++) {
 		if (c->members[i].is_patroni)

@@ -141,6 +141,7 @@ void step_expire(struct job *j)
 	size_t count = 0;
 	if (request_number(j, "options.count") <= 0 && request_number(j, "options.span") <= 0)
 		fail("the request has no retention");
+	step_lock(j, "expire"); /* A restore chooses and reads its backup only afterwards. */
 	repo_need(j, &r);
 	lineage_own(&r, &l);
 	AUTO_FREE struct set *sets = calloc(repo_backup_count(&r) + 1, sizeof(*sets));

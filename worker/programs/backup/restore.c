@@ -159,6 +159,7 @@ void step_plan(struct job *j)
 		respond_position(j, data_control(j->data.s));
 		return;
 	}
+	close(step_lock(j, "expire"));
 	repo_need(j, &repo);
 	if (json_is_true(json_path(j->request, "options.flush"))) {
 		archive_flush(&repo);
@@ -203,6 +204,7 @@ static json_t *restore_copy(struct job *j, const struct restore *r)
 		.timeline = r->timeline,
 		.stop = &stop,
 		.setting = setting.s };
+	close(step_lock(j, "expire"));
 	repo_need(j, &repo);
 	check_member(&repo, r);
 	plan_guard_room(j);

@@ -112,6 +112,7 @@ static enum err_code create_node(struct setup *s, const struct token *t, struct 
 		return err->code;
 	json_auto_t *identity = node_files_identity(s, err);
 	json_auto_t *facts = identity != NULL ? call(s, t, identity, "check", err) : NULL;
+	print_warnings(json_object_get(facts, "warnings"));
 	if (facts == NULL ||
 		check_their_ports(t->host, json_object_get(facts, "ports"), err) != ERR_OK ||
 		(!s->o.witness && machine_postgres(s, (int)registry_int(facts, "postgres_major"),

@@ -10,6 +10,7 @@
 #include "common/ext/b64.h"
 #include "common/ext/json.h"
 #include "worker/programs/etcd/managed/managed.h"
+#include "worker/programs/etcd/managed/node_lock.h"
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/setup/setup.h"
 
@@ -114,7 +115,11 @@ static bool has_left(const json_t *registry, const char *name)
 static enum err_code check_and_confirm(
 	struct setup *s, struct entry *e, const char *name, struct err *err)
 {
+	json_auto_t *warnings = json_array();
 	enum err_code rc = check_leave(s, e, name, err);
+	if (rc == ERR_OK)
+		rc = node_lock_ask(&s->node, e, CMD_LEAVE, name, false, warnings, err);
+	print_warnings(warnings);
 	if (rc != ERR_OK || s->o.force)
 		return rc;
 	/* The prompt may stay open for hours, during which the leader changes or a node fails. */
@@ -279,10 +284,17 @@ enum err_code command_leave(struct setup *s, struct err *err)
 		return err->code;
 	const char *own = json_path_str(s->tree, "name");
 	const char *name = s->o.words[0] != NULL ? s->o.words[0] : own != NULL ? own : s->name;
-	if (!has_left(e.doc, name) && check_and_confirm(s, &e, name, err) != ERR_OK)
+	if (!has_left(e.doc, name) &&
+		(check_and_confirm(s, &e, name, err) != ERR_OK ||
+			node_lock_ask(&s->node, &e, CMD_LEAVE, name, true, NULL, err) != ERR_OK))
 		return err->code;
-	if (registry_change(&s->node, s->registry, DCS_PATIENCE_MS, remove_node, (void *)name, &e,
-		    err) != ERR_OK)
-		return err->code;
-	return str_eq(name, own) ? leave_here(s, name, err) : await_rotation(s, name, &e, err);
+	enum err_code rc = registry_change(
+		&s->node, s->registry, DCS_PATIENCE_MS, remove_node, (void *)name, &e, err);
+	/* This node loses its access to the DCS. Its hold ends with its member key. */
+	if (rc == ERR_OK && str_eq(name, own))
+		return leave_here(s, name, err);
+	if (rc == ERR_OK)
+		rc = await_rotation(s, name, &e, err);
+	node_lock_release(&s->node, &e, CMD_LEAVE, name);
+	return rc;
 }

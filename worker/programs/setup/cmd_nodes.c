@@ -6,6 +6,16 @@
 #include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/setup/setup.h"
 
+void print_warnings(const json_t *texts)
+{
+	for (size_t i = 0; i < json_array_size(texts); i++) {
+		AUTO(buf) shown = BUF_INIT(4096);
+		const char *text = json_string_value(json_array_get(texts, i));
+		buf_add_shown(&shown, text != NULL ? text : "");
+		fprintf(stderr, "Warning: %s\n", buf_str(&shown));
+	}
+}
+
 void print_connection(const struct setup *s, const json_t *registry)
 {
 	const char *name, *comma = "";

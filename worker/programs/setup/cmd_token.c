@@ -5,6 +5,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "worker/programs/etcd/managed/node_lock.h"
 #include "worker/programs/setup/setup.h"
 
 struct new_token {
@@ -17,10 +18,11 @@ static enum err_code add_token(json_t *registry, void *arg, struct err *err)
 {
 	struct new_token *t = arg;
 	authorities_pin(t->setup->authorities, registry, t->token.pin);
-	if (registry_rotating(registry) || t->token.pin[0] == '\0')
+	if (registry_allows(registry, CMD_TOKEN, err) != ERR_OK)
+		return err->code;
+	if (t->token.pin[0] == '\0')
 		return err_set(err, ERR_STATE, 0,
-			"a node is leaving the cluster: try again when pgregent nodes no longer "
-			"says so");
+			"this node lacks the cluster's current authorities: try again");
 	return token_register(registry, t->token.secret, t->now_s, t->setup->o.expires_s, err);
 }
 

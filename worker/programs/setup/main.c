@@ -7,15 +7,21 @@
 
 #include "common/config/local.h"
 #include "common/core/str.h"
+#include "common/model/operations.h"
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/setup/setup.h"
 
+/* A command without its row of operations.def does not compile. */
+#pragma GCC diagnostic push
+#pragma GCC diagnostic error "-Wmissing-field-initializers"
 static const struct {
 	const char *name;
 	enum err_code (*run)(struct setup *s, struct err *err);
-} handlers[] = { { "init", command_init }, { "join", command_join }, { "token", command_token },
-	{ "nodes", command_nodes }, { "leave", command_leave },
-	{ "authority", command_authority } };
+	enum cluster_command row;
+} handlers[] = { { "init", command_init, CMD_INIT }, { "join", command_join, CMD_JOIN },
+	{ "token", command_token, CMD_TOKEN }, { "nodes", command_nodes, CMD_NONE },
+	{ "leave", command_leave, CMD_LEAVE }, { "authority", command_authority, CMD_NONE } };
+#pragma GCC diagnostic pop
 
 /* In the build directory, or in PREFIX/bin beside PREFIX/lib/pgregent, or else in PATH. */
 static void find_pgregent(const char *self, char out[static LIMIT_PATH])

@@ -140,4 +140,5 @@ MUST_USE enum err_code command_authority(struct setup *s, struct err *err);
 /* cmd_token.c. Adds a token to the registry in the DCS, or else to s->registry. */
 MUST_USE enum err_code token_create(struct setup *s, bool in_dcs, struct buf *out, struct err *err);
 /* cmd_nodes.c */
+void print_warnings(const json_t *texts);
 void print_connection(const struct setup *s, const json_t *registry);

@@ -112,16 +112,6 @@ void restore_snapshot(struct server *srv)
 	}
 }
 
-bool restore_prepares(const struct server *srv)
-{
-	const struct cluster *c = srv->store->c;
-	bool busy = false;
-	for (unsigned i = 0; restore_runs(restore_peek(c)) && i < c->member_count; i++)
-		busy = busy || c->members[i].restore_id != c->restore.id ||
-		       c->members[i].restore_part == RESTORE_PART_RESTORING;
-	return busy;
-}
-
 const json_t *restore_result_peek(const struct server *srv)
 {
 	return srv->backup->restore->prepared;

@@ -13,6 +13,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/programs/etcd/managed/managed.h"
+#include "worker/programs/etcd/managed/node_lock.h"
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/etcd/managed/tokens.h"
 #include "worker/programs/etcd/managed/wire.h"
@@ -76,11 +77,7 @@ static enum err_code check_newcomer(
 	if (json_object_size(json_object_get(registry, "nodes")) >= REGISTRY_NODES_MAX)
 		return err_set(err, ERR_LIMIT, 0, "the cluster has %d nodes, which is the limit",
 			REGISTRY_NODES_MAX);
-	if (registry_rotating(registry))
-		return err_set(err, ERR_STATE, 0,
-			"a node is leaving the cluster: try again when pgregent leave has "
-			"finished");
-	return ERR_OK;
+	return registry_allows(registry, CMD_JOIN, err);
 }
 
 enum err_code admission_decide(
@@ -201,13 +198,16 @@ static json_t *backup_section(const struct node *n, bool with_secrets)
 static json_t *join(struct node *n, const json_t *request, bool commit, struct err *err)
 {
 	const struct managed *m = n->managed;
+	const char *name = json_path_str(request, "name");
+	json_auto_t *warnings = json_array();
 	AUTO(entry) e = { .doc = NULL };
 	if (registry_change(n, m->registry, DCS_MS, NULL, NULL, &e, err) != ERR_OK ||
 		admit(e.doc, (void *)request, err) != ERR_OK ||
-		connect_back(n, json_object_get(request, "node"), err) != ERR_OK)
+		connect_back(n, json_object_get(request, "node"), err) != ERR_OK ||
+		node_lock_ask(n, &e, CMD_JOIN, name, false, warnings, err) != ERR_OK)
 		return NULL;
 	if (!commit)
-		return json_pack("{s:I,s:o,s:o*}", "postgres_major",
+		return json_pack("{s:O,s:I,s:o,s:o*}", "warnings", warnings, "postgres_major",
 			(json_int_t)postgres_major(n, &e), "ports", open_ports(n, e.doc), "backup",
 			backup_section(n, false));
 	if (!authorities_complete(m->authorities, e.doc)) {
@@ -215,11 +215,16 @@ static json_t *join(struct node *n, const json_t *request, bool commit, struct e
 			n->set.self.host);
 		return NULL;
 	}
-	if (registry_change(n, m->registry, DCS_MS, admit, (void *)request, &e, err) != ERR_OK)
+	if (node_lock_ask(n, &e, CMD_JOIN, name, true, NULL, err) != ERR_OK)
 		return NULL;
-	log_info("admitted a node name=%s address=%s", json_path_str(request, "name"),
-		json_path_str(request, "node.host"));
 	bool witness = json_path(request, "node.postgres") == NULL;
+	enum err_code rc = registry_change(n, m->registry, DCS_MS, admit, (void *)request, &e, err);
+	/* A node with data holds the lock until it is a member. */
+	if (rc != ERR_OK || witness)
+		node_lock_release(n, &e, CMD_JOIN, name);
+	if (rc != ERR_OK)
+		return NULL;
+	log_info("admitted a node name=%s address=%s", name, json_path_str(request, "node.host"));
 	return json_pack("{s:O,s:O,s:o*}", "registry", e.doc, "authorities", m->authorities,
 		"backup", witness ? NULL : backup_section(n, true));
 }
