@@ -36,7 +36,7 @@ static enum verify_demand demand_of(const struct requests *rq)
 {
 	if (rq->upgrade_id != 0)
 		return DEMAND_NO_JOB;
-	return rq->rolling.owner[0] != '\0' || rq->pg_upgrade_checks ? DEMAND_QUIET : DEMAND_NONE;
+	return rq->pg_upgrade_checks ? DEMAND_QUIET : DEMAND_NONE;
 }
 
 static void after_turn(struct loop *l, void *arg)

@@ -10,6 +10,7 @@ static const struct {
 	enum cluster_command command;
 } actions[] = {
 	{ API_BACKUP, "now", CMD_BACKUP },
+	{ API_BACKUP, "new-repository", CMD_NEW_REPOSITORY },
 	{ API_BACKUP, "verify", CMD_VERIFY },
 	{ API_RESTORE, "check", CMD_RESTORE },
 	{ API_RESTORE, "start", CMD_RESTORE },

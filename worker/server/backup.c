@@ -9,9 +9,9 @@
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
-#include "common/model/operations.h"
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
+#include "worker/server/operations.h"
 #include "worker/server/upkeep.h"
 #include "worker/server/verification.h"
 
@@ -165,14 +165,6 @@ static void end_run(struct backup_run *run, json_t *result)
 	changed(srv);
 }
 
-static bool is_allowed(const struct server *srv, enum cluster_command command)
-{
-	struct operations ops;
-	struct ruling ruling;
-	operations_of(srv->store->c, srv->g->set.pause, 0, &ops);
-	return operations_allow(&ops, (struct intent){ .command = command }, &ruling);
-}
-
 static void on_expired(struct host *h, const struct host_reply *r, void *arg)
 {
 	struct backup *b = arg;
@@ -195,7 +187,7 @@ static bool begin_expiry(struct backup *b, json_t *result)
 	struct server *srv = b->srv;
 	const struct retention *keep = &b->set.retention;
 	const struct restore *restore = restore_peek(srv->store->c);
-	if (!backup_configured(srv) || !backup_is_primary(srv) || !is_allowed(srv, CMD_EXPIRE))
+	if (!backup_configured(srv) || !backup_is_primary(srv) || !server_may_run(srv, CMD_EXPIRE))
 		return false;
 	if (b->retention_doubt[0] != '\0') {
 		json_object_set_new(result, "not_expired", json_string(b->retention_doubt));
@@ -276,7 +268,7 @@ static void follow_schedule(struct backup *b)
 			   ? backup_script_due(b)
 			   : backup_due(&schedule, b->seen.last_start_s, clock_wall_us() / 1000000);
 	if (due && b->seen.known && b->seen.job == 0 && b->seen.error[0] == '\0' &&
-		clock_boot_ms() >= b->retry_ms && is_allowed(srv, CMD_BACKUP))
+		clock_boot_ms() >= b->retry_ms && server_may_run(srv, CMD_BACKUP))
 		backup_start(srv, NULL);
 }
 
@@ -293,7 +285,7 @@ void backup_follow(struct server *srv)
 		backup_pause_fetch(srv, false);
 	adopt(&b->backup, b->script.on ? BACKUP_SCRIPT_JOB : "pgregent-backup backup");
 	/* A restore that has begun during the expiry must find its backup and WAL. */
-	bool unwanted = !leads(srv) || (b->taken != NULL && !is_allowed(srv, CMD_EXPIRE));
+	bool unwanted = !leads(srv) || (b->taken != NULL && !server_may_run(srv, CMD_EXPIRE));
 	if (b->backup.job != 0 && unwanted && b->cancelled_job != b->backup.job) {
 		b->cancelled_job = b->backup.job;
 		host_job_cancel(&srv->host, b->backup.job);

@@ -12,6 +12,7 @@
 #include "common/ext/json.h"
 #include "common/model/verification.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
+#include "worker/server/operations.h"
 
 #define OPERATION	 "verification of the backup"
 #define READ_EVERY_MS	 600000
@@ -264,9 +265,7 @@ static bool is_steady(const struct server *srv)
 static bool is_in_the_way(const struct server *srv)
 {
 	const struct cluster *c = srv->store->c;
-	const struct pg_upgrade *u = pgu_peek(c);
-	return srv->g->set.pause || restore_runs(restore_peek(c)) ||
-	       (u != NULL && !pgu_ended(u) && u->phase != PGU_UPGRADED) ||
+	return !server_may_run(srv, CMD_AUTO_VERIFY) ||
 	       (srv->g->mem->space.low && backup_is_primary(srv) && c->member_count > 1);
 }
 
