@@ -9,7 +9,6 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/server/backup.h"
-#include "worker/server/cluster_ops/pg_upgrade.h"
 
 #define DAY_S	  86400
 #define SURVEY_MS 120000

@@ -38,3 +38,29 @@ def test_an_abort_leaves_a_serving_primary(backups):
     assert command.returncode == 1 and "the leader has changed from n0 to n1" in b.wait_phase("aborted")["reason"], said
     b.insert(3)
     assert b.wait_rows([1, 2, 3]) is n1 and n1.postmaster() == server
+
+
+def test_a_second_restore_leaves_the_copy_that_is_to_lead(backups):
+    b = backups(n=1, holds=True).start()
+    n0, = b.c.members
+    b.back_up()
+    target = b.insert(1)
+    b.insert(2)
+    b.ctl("restore", "--to", target, "--force")
+    b.wait_rows([1])
+
+    # The undo is decided, but its data is not in place yet when the next restore begins.
+    b.hold("activate")
+    with b.spawn("restore", "--undo", "--force") as command:
+        b.wait_held("activate")
+        command.kill()
+    with b.spawn("restore", "--to", target) as command:
+        b.wait_phase("preparing")
+        command.kill()
+    kill_node(n0)
+    b.release("activate")
+    n0.start()
+    wait_until(lambda: "copy ready" in b.ctl("restore", status=None), BOUND, "the copy is ready", 0.3)
+    b.ctl("restore", "--undo")
+    b.wait_phase("aborted")
+    b.wait_rows([1, 2])

@@ -301,7 +301,8 @@ bool rule_pg_upgrade(struct step *s)
 	op_enter(s, &pgu_kind, &f->steps);
 	if (f->runs && s->v->c_fresh && (u == NULL || u->phase != PGU_UPGRADING)) {
 		plan_add(s, HA_STOP_PG)->stop.mode = PG_STOP_KILL;
-		return op_waits(s, RULE_X130, "killing pg_upgrade");
+		plan_wake(s, s->v->now_ms + OP_LOOK_MS); /* its exit begins the next cycle */
+		return plan_done(s, RULE_X130, "major upgrade: killing pg_upgrade");
 	}
 	if (f->runs && u == NULL)
 		return op_waits(s, RULE_X130, "waiting for the DCS");
