@@ -42,7 +42,7 @@ $(DEBS)/kube.ready: tests/fetch/conda-kube.sh
 	@tests/fetch/conda-kube.sh $(DEBS)/kube
 	@[ -e $(DEBS)/kube.unavailable ] || touch $@
 # A pgBackRest that knows PostgreSQL 17, and an S3 server.
-integration-debs-full: $(DEBS)/pgbackrest.ready $(DEBS)/seaweedfs.ready
+integration-debs-full: $(DEBS)/pgbackrest.ready $(DEBS)/pgbackrest-newest.ready $(DEBS)/seaweedfs.ready
 $(DEBS)/seaweedfs.ready: tests/fetch/conda-seaweedfs.sh
 	@tests/fetch/conda-seaweedfs.sh $(DEBS)/seaweedfs
 	@[ -e $(DEBS)/seaweedfs.unavailable ] || touch $@

@@ -37,7 +37,7 @@ def wait_verified(b, leader, after=0):
 
 
 def test_a_replica_verifies_each_new_repository_and_the_result_lasts(backups, work):
-    b = backups(section={"cipher_pass": "kept-secret"}).start()
+    b = backups(section={"cipher_pass": "kept-secret", "program": fetched("pgbackrest-newest", "usr/bin/pgbackrest")}).start()
     n0, n1 = b.c.members
     b.back_up()
     assert "No backup has been verified" in b.ctl("backup", "list")

@@ -1,31 +1,28 @@
-/* The results of verifications are a small JSON file in the stanza. So they survive the loss of any
- * member and of the DCS, and a repository or major version that was never verified has none. The
- * file is not encrypted, and therefore has only times, a label and names of members. Part of
- * pgregent-backup. */
+/* The results of verifications are a small JSON file beside the WAL of the database system. So they
+ * survive the loss of any member and of the DCS, and a repository or major version that was never
+ * verified has none. It is written with archive-push, which every pgBackRest has, and which
+ * replaces a file that is no WAL segment. Part of pgregent-backup. */
 #include <string.h>
-#include <sys/mman.h>
 #include <unistd.h>
 
 #include "common/core/clock.h"
+#include "common/core/runfile.h"
 #include "common/ext/json.h"
 #include "worker/programs/backup/verify.h"
 
-static struct path record_path(const struct repo *r)
-{
-	return path_of("backup/%s/pgregent-verified-%s-%d.json", r->stanza, r->system_id,
-		(int)r->db_ids[0]);
-}
+#define RECORD_FILE "pgregent-verified.json"
 
-/* NULL: the repository could not be read. pgBackRest fails silently for a missing file. */
+/* NULL: the repository could not be read. */
 static json_t *try_read(const struct repo *r, struct buf *output)
 {
-	struct path path = record_path(r);
-	if (!repo_try(r, ASK_S,
-		    (const char *[]){ "repo-get", "--raw", "--ignore-missing", path.s, NULL },
-		    output) &&
-		output->len > 0)
+	struct path path = path_of("%s/" RECORD_FILE, r->archives[0].s);
+	const char *const list[] = { "repo-ls", "--filter", "^" RECORD_FILE "$", r->archives[0].s,
+		NULL };
+	if (!repo_try(r, ASK_S, list, output))
 		return NULL;
-	json_auto_t *stored = json_read(buf_str(output), output->len, NULL);
+	bool found = output->len > 0 &&
+		     repo_try(r, ASK_S, (const char *[]){ "repo-get", path.s, NULL }, output);
+	json_auto_t *stored = found ? json_read(buf_str(output), output->len, NULL) : NULL;
 	json_t *record = json_object();
 	/* A damaged file counts as none, and the next verification replaces it. */
 	static const char *const times[] = { "succeeded_ms", "failed_ms" };
@@ -48,24 +45,26 @@ json_t *record_read(const struct repo *r)
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
 	json_t *record = try_read(r, &output);
 	if (record == NULL)
-		fail("could not read %s in the repository: %s", record_path(r).s,
-			output_end(&output));
+		fail("could not list the archive: %s", output_end(&output));
 	return record;
 }
 
-/* pgbackrest repo-put reads its standard input. */
+/* An error must not end the step, whose result is known. */
 static bool try_write(const struct repo *r, const json_t *record, struct buf *output)
 {
 	AUTO_FREE char *text = json_compact(record);
-	AUTO_FD input = memfd_create("record", MFD_CLOEXEC);
-	struct path path = record_path(r);
-	if (text == NULL || input < 0 ||
-		pwrite(input, text, strlen(text), 0) != (ssize_t)strlen(text) ||
-		dup2(input, STDIN_FILENO) < 0) {
-		buf_adds(output, "out of memory");
+	const char *dir = request_text(r->j, "runtime_dir");
+	struct path file = path_of("%s/" RECORD_FILE, dir);
+	struct err err = ERR_INIT;
+	buf_reset(output);
+	if (text == NULL || runfile_write(dir, RECORD_FILE, text, strlen(text), &err) != ERR_OK) {
+		buf_adds(output, text == NULL ? "out of memory" : err.text);
 		return false;
 	}
-	return repo_try(r, ASK_S, (const char *[]){ "repo-put", "--raw", path.s, NULL }, output);
+	bool ok = repo_try(r, ASK_S,
+		(const char *[]){ "archive-push", "--no-archive-async", file.s, NULL }, output);
+	unlink(file.s);
+	return ok;
 }
 
 void record_write(const struct repo *r, const char *label)
