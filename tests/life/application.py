@@ -46,7 +46,7 @@ class Session:
     def rows(self, query: str) -> list[tuple]:
         with self.conn.cursor() as cursor:
             cursor.execute(query)
-            return cursor.fetchall() if cursor.description else []
+            return cursor.fetchall() if cursor.description is not None else []
 
     def value(self, query: str):
         return self.rows(query)[0][0]

@@ -235,7 +235,7 @@ class Judge:
         slots = json.dumps({subscriber.slot: {"type": "logical", "database": DATABASE, "plugin": "pgoutput"}})
         site.leader.must("pgregentctl", "edit-config", "--force", "--quiet", "-s", "slots=" + slots)
         with Session(site.leader.address) as s:
-            within(30, lambda: s.rows(f"SELECT FROM pg_replication_slots WHERE slot_name = '{subscriber.slot}' AND confirmed_flush_lsn IS NOT NULL"),
+            within(30, lambda: s.rows(f"SELECT 1 FROM pg_replication_slots WHERE slot_name = '{subscriber.slot}' AND confirmed_flush_lsn IS NOT NULL"),
                    "the leader creates the logical slot")
         subscriber.subscribe(addresses, len(self.ledger.transactions) + 1)
         raise NotYet("the standbys restart to copy the new logical slot")
@@ -249,7 +249,7 @@ class Judge:
             now = time.time()
             segment = s.value("SELECT pg_create_restore_point('life'); SELECT pg_walfile_name(pg_switch_wal())")
         with Session(site.leader.address) as s:
-            within(15, lambda: not s.rows(f"SELECT FROM pg_ls_archive_statusdir() WHERE name ~ 'ready$' AND name <= '{segment}.ready'"),
+            within(15, lambda: not s.rows(f"SELECT 1 FROM pg_ls_archive_statusdir() WHERE name ~ 'ready$' AND name <= '{segment}.ready'"),
                    f"the leader archives {segment}")
         spans = site.recoverable() or []
         if not any(span["from"] <= now + 1 and span["to"] >= now - 1 and not span.get("replaced") for span in spans):

@@ -52,7 +52,8 @@ class Life:
             if (self.alone(chosen, lambda s: maker(s, **arguments)) if maker else getattr(self, chosen)(**arguments)) is not False:
                 break
             if name:
-                raise AssertionError(f"the step {name} is not possible now")
+                assert not site.undisturbed(), f"the step {name} is not possible now"
+                self.end()
         if not maker:
             site.counts[chosen, "done"] += 1
 
