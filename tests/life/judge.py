@@ -235,8 +235,8 @@ class Judge:
         slots = json.dumps({subscriber.slot: {"type": "logical", "database": DATABASE, "plugin": "pgoutput"}})
         site.leader.must("pgregentctl", "edit-config", "--force", "--quiet", "-s", "slots=" + slots)
         with Session(site.leader.address) as s:
-            within(30, lambda: s.rows(f"SELECT 1 FROM pg_replication_slots WHERE slot_name = '{subscriber.slot}' AND confirmed_flush_lsn IS NOT NULL"),
-                   "the leader creates the logical slot")
+            query = f"SELECT 1 FROM pg_replication_slots WHERE slot_name = '{subscriber.slot}' AND confirmed_flush_lsn IS NOT NULL"
+            within(30, lambda: s.rows(query), "the leader creates the logical slot")
         subscriber.subscribe(addresses, len(self.ledger.transactions) + 1)
         raise NotYet("the standbys restart to copy the new logical slot")
 
