@@ -136,7 +136,9 @@ static const struct opt pg_upgrade_opts[] = { FORCE, TERMINATE,
 static const struct opt backup_opts[] = { { 0, "type", NULL, true, "full|diff|incr",
 						  "For now: the type, by default as scheduled" },
 	{ 'm', "member", NULL, true, NULL, "For list and verify: the member that does it" },
-	{ 'f', "format", NULL, true, "pretty|json", "For list: output format" }, HELP, END };
+	{ 'f', "format", NULL, true, "pretty|json", "For list: output format" },
+	{ 0, "force", NULL, false, NULL, "For new-repository: do not ask for confirmation" }, HELP,
+	END };
 static const struct opt restore_opts[] = { FORCE,
 	{ 0, "to", NULL, true, NULL, "The target: a time, an LSN, a backup's label, or latest" },
 	{ 0, "timeline", NULL, true, NULL, "The timeline of the target, if not the usual one" },
@@ -174,8 +176,9 @@ struct command {
 #pragma GCC diagnostic push
 #pragma GCC diagnostic error "-Wmissing-field-initializers"
 static const struct command commands[] = {
-	{ "backup", "{now|list|verify} [CLUSTER_NAME]", "Take, list or verify backups", backup_opts,
-		0, 2, cmd_backup, CMD_BACKUP },
+	{ "backup", "{now|list|verify|new-repository} [CLUSTER_NAME]",
+		"Take, list or verify backups, or replace a lost repository", backup_opts, 0, 2,
+		cmd_backup, CMD_BACKUP },
 	{ "demote-cluster", "[CLUSTER_NAME]", "Demote cluster to a standby cluster", demote_opts, 0,
 		1, cmd_demote_cluster, CMD_DEMOTE_CLUSTER },
 	{ "doctor", "[CLUSTER_NAME]", "Find mistakes in the setup before they cause an outage",

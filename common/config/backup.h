@@ -10,6 +10,12 @@
 
 #define BACKUP_DEFAULT_FETCH_TIMEOUT_S 10
 
+/* The step of pgregent-backup that is archive_command. pgBackRest refuses to take a backup unless
+ * that command contains its name. */
+#define BACKUP_PUSH_STEP "pgbackrest-archive-push"
+/* In the runtime directory: why archive_command has failed the last time. */
+#define BACKUP_PUSH_ERROR_FILE "archive.error"
+
 struct backup_repository {
 	char stanza[LIMIT_NAME];
 	json_t *options; /* pgBackRest's names to texts, with secrets; owned; NULL = none */
@@ -20,7 +26,7 @@ struct backup_settings {
 	struct backup_repository source; /* of bootstrap_from */
 	int64_t interval_s, full_interval_s, start_s, max_age_s, timeout_s, fetch_timeout_s;
 	struct retention retention;
-	int64_t verify_interval_s; /* 0 = no automatic verification */
+	int64_t verify_interval_s;		 /* 0 = no automatic verification */
 	int64_t source_timeline, source_version; /* 0 = not given */
 	enum settings_choice source_settings;
 	char source_target[64];

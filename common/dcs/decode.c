@@ -382,6 +382,17 @@ static void decode_operation(struct cluster *c, const struct dcs_kv *kv)
 	c->operation.version = kv->version;
 }
 
+static void decode_repository(struct cluster *c, const struct dcs_kv *kv)
+{
+	json_auto_t *v = json_read(kv->value, kv->value_len, NULL);
+	struct cluster_repository r = { 0 };
+	if (key_text(v, "system_id", r.system_id, sizeof(r.system_id)) &&
+		key_text(v, "place", r.place, sizeof(r.place)) &&
+		key_text(v, "backup", r.backup, sizeof(r.backup)))
+		c->repository = r;
+	c->repository.version = kv->version;
+}
+
 static void decode_member_slots(struct member *m, const json_t *value)
 {
 	const char *name;
@@ -503,6 +514,8 @@ static void decode_one(struct cluster *c, const struct dcs_kv *kv)
 		decode_failsafe(c, kv);
 	else if (strcmp(k, "pg_upgrade") == 0)
 		decode_pg_upgrade(c, kv);
+	else if (strcmp(k, "repository") == 0)
+		decode_repository(c, kv);
 	else if (strcmp(k, "restore") == 0)
 		decode_restore(c, kv);
 	else if (strcmp(k, "operation") == 0)

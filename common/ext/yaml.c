@@ -248,6 +248,23 @@ static void note_base(struct reader *r, size_t line, const char *text, const jso
 	note(r, line, r->path, what);
 }
 
+/* True: the value is a secret, which no note may show. A reader that takes it for a text gets the
+ * number in its usual form. */
+static bool note_secret_number(struct reader *r, size_t line, const char *text, const json_t *v)
+{
+	const char *dot = strrchr(r->path, '.');
+	if (r->want->is_secret == NULL || !r->want->is_secret(dot != NULL ? dot + 1 : r->path))
+		return false;
+	if (json_is_real(v) ||
+		(json_is_integer(v) &&
+			(text[0] == '0' || text[strspn(text, "0123456789")] != '\0')))
+		note(r, line, r->path,
+			" is read as a number, so the secret in use may differ from what is "
+			"written. "
+			"Put it in quotes, unless it has encrypted something already");
+	return true;
+}
+
 static json_t *read_scalar(struct reader *r, const yaml_event_t *ev)
 {
 	const char *text = (const char *)ev->data.scalar.value;
@@ -277,7 +294,8 @@ static json_t *read_scalar(struct reader *r, const yaml_event_t *ev)
 			" begins with a typographic quotation mark, which becomes part of the "
 			"value");
 	json_t *v = yaml_scalar(text);
-	note_base(r, ev->start_mark.line, text, v);
+	if (!note_secret_number(r, ev->start_mark.line, text, v))
+		note_base(r, ev->start_mark.line, text, v);
 	return v;
 }
 

@@ -14,6 +14,8 @@ json_t *yaml_read_file(const char *path, struct err *err);
 struct yaml_source {
 	/* Keys whose plain scalars stay what is written, but for null; ended with NULL. */
 	const char *const *text_keys;
+	/* Whether the value of a key must stay out of the notes. May be NULL. */
+	bool (*is_secret)(const char *key);
 	/* An object that gets the line of each node: {"a.b.0": 3}. Negative: an alias repeats the
 	 * node elsewhere. */
 	json_t *lines;

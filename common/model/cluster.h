@@ -78,6 +78,16 @@ struct cluster_group {
 	struct cluster *cluster; /* owned; it has no groups itself */
 };
 
+#define REPOSITORY_PLACE_BYTES 200
+
+/* The backup repository that the cluster has used. */
+struct cluster_repository {
+	int64_t version; /* of the key; 0 = it does not exist */
+	char system_id[32];
+	char place[REPOSITORY_PLACE_BYTES]; /* for messages; "" = none */
+	char backup[RESTORE_LABEL_BYTES];   /* the last one; "" = none yet */
+};
+
 struct cluster {
 	/* initialize */
 	bool init_present;
@@ -141,6 +151,7 @@ struct cluster {
 	struct pg_upgrade pg_upgrade;
 	struct restore restore;
 	struct operation_lock operation;
+	struct cluster_repository repository;
 	/* members, sorted by name */
 	struct member *members; /* owned */
 	unsigned member_count;

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/core/invariant.h"
+#include "common/core/invariant.h"
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
@@ -183,6 +184,16 @@ static void add_number(struct buf *out, const char *field, int64_t value)
 		buf_addf(out, "%" PRId64, value);
 }
 
+/* p is at {?field}, {:} or {.}. Returns where the text goes on. */
+static const char *choose_branch(const char *p, const char *field, const json_t *fields)
+{
+	const char *end = strstr(p, "{.}"), *other = strstr(p, "{:}");
+	if (field[0] == '?' && json_string_length(json_object_get(fields, field + 1)) > 0)
+		return strchr(p, '}') + 1;
+	INVARIANT(end != NULL);
+	return (field[0] == '?' && other != NULL && other < end ? other : end) + strlen("{.}");
+}
+
 void entry_render(const char *template, const json_t *fields, const char *member, const char *scope,
 	struct buf *out)
 {
@@ -197,6 +208,10 @@ void entry_render(const char *template, const json_t *fields, const char *member
 		size_t len = strcspn(p, "|}"), end = strcspn(p, "}");
 		if (p[end] != '}' || !str_copy_n(field, sizeof(field), p + 1, len - 1))
 			return;
+		if (strchr("?:.", field[0]) != NULL) {
+			p = choose_branch(p, field, fields);
+			continue;
+		}
 		const json_t *value = json_object_get(fields, field);
 		const char *text = str_eq(field, "name")    ? member
 				   : str_eq(field, "scope") ? scope
@@ -216,6 +231,11 @@ void entry_render_template(const char *template, struct buf *out)
 	for (const char *p = template; *p != '\0'; p++) {
 		if (*p != '{') {
 			buf_add(out, p, 1);
+			continue;
+		}
+		if (strchr("?:.", p[1]) != NULL) {
+			buf_adds(out, p[1] == '?' ? "[" : p[1] == ':' ? "] or [" : "]");
+			p = strchr(p, '}');
 			continue;
 		}
 		for (p++; *p != '|' && *p != '}'; p++)

@@ -1,5 +1,5 @@
-/* backup now, list and verify. A member does the work, so the command may be interrupted. Part of
- * pgregentctl. */
+/* backup now, list, verify and new-repository. A member does the work, so the command may be
+ * interrupted. Part of pgregentctl. */
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -160,6 +160,22 @@ static void verify(struct ctl *c, const json_t *member)
 			: "pages were not checked, because data checksums are off");
 }
 
+static void new_repository(struct ctl *c, const json_t *leader, bool force)
+{
+	json_auto_t *found = request(
+		c, leader, json_pack("{s:s,s:b}", "action", "new-repository", "check", true), 0);
+	if (json_path_text(found, "lost") != NULL)
+		printf("On %s, %s.\n", member_str(leader, "name"), member_str(found, "lost"));
+	printf("If the repository is only unmounted or has moved, correct that instead. A new one "
+	       "cannot restore any time before its first backup.\n");
+	if (!force &&
+		!prompt_confirm("Give up the lost backups, and begin a new repository there?"))
+		fail("Aborted: the repository was not replaced");
+	json_decref(request(c, leader, json_pack("{s:s}", "action", "new-repository"), 0));
+	printf("The cluster now archives to %s.\n", member_str(found, "place"));
+	now(c, leader, "full");
+}
+
 static void print_backups(const json_t *doc)
 {
 	static const struct table_column columns[] = { { "Backup", "Backup", false },
@@ -267,26 +283,30 @@ static const json_t *choose(const struct view *v, const char *name, bool replica
 void cmd_backup(struct ctl *c, const struct args *a)
 {
 	static const char *const options[][2] = { { "type", "now" }, { "format", "list" },
-		{ "member", "list|verify" } };
+		{ "force", "new-repository" }, { "member", "list|verify" } };
 	const char *action = a->word_count > 0 ? a->words[0] : "";
 	static struct view v;
-	if (!args_is_choice("now|list|verify", action))
-		fail_usage("Missing or invalid argument: now, list or verify is allowed.");
+	if (!args_is_choice("now|list|verify|new-repository", action))
+		fail_usage("Missing or invalid argument: now, list, verify or new-repository is "
+			   "allowed.");
 	for (unsigned i = 0; i < ARRAY_LEN(options); i++) {
 		if (args_has(a, options[i][0]) && !args_is_choice(options[i][1], action))
 			fail_usage("Option '--%s' is not for backup %s.", options[i][0], action);
 	}
 	source_read(c, source_scope(c, a->word_count > 1 ? a->words[1] : NULL), &v);
-	if (str_eq(action, "now") && member_find(&v, v.leader) == NULL)
+	if (args_is_choice("now|new-repository", action) && member_find(&v, v.leader) == NULL)
 		fail("Cluster %s has no leader", v.scope);
 	operations_ask(&v,
-		str_eq(action, "now")	   ? CMD_BACKUP
-		: str_eq(action, "verify") ? CMD_VERIFY
-					   : CMD_NONE,
+		str_eq(action, "now")		   ? CMD_BACKUP
+		: str_eq(action, "new-repository") ? CMD_NEW_REPOSITORY
+		: str_eq(action, "verify")	   ? CMD_VERIFY
+						   : CMD_NONE,
 		NULL);
 	const json_t *member = choose(&v, args_value(a, "member"), str_eq(action, "verify"));
 	if (str_eq(action, "now"))
 		now(c, member, args_value(a, "type"));
+	else if (str_eq(action, "new-repository"))
+		new_repository(c, member, args_has(a, "force"));
 	else if (str_eq(action, "list"))
 		list(c, member, args_value(a, "format"));
 	else

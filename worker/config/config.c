@@ -249,8 +249,7 @@ static void suspend_deletions(struct config *cf)
 	set->keep_slots = cf->doubts[DELETION_SLOTS][0] != '\0';
 	if (cf->doubts[DELETION_DATA_DIR][0] != '\0')
 		set->remove_on_diverged = set->remove_on_rewind_failure = false;
-	if (cf->server->backup != NULL)
-		cf->server->backup->retention_doubt = cf->doubts[DELETION_BACKUPS];
+	backup_suspend_expiry(cf->server, cf->doubts[DELETION_BACKUPS]);
 }
 
 static void apply(struct config *cf)

@@ -109,7 +109,9 @@ void detect_backup(struct explain *ex)
 		return;
 	if (b->seen.rival[0] != '\0')
 		condition_holds(cs, CONDITION_BACKUP_ARCHIVE_CONFLICT, .setting = b->seen.rival);
-	if (b->seen.error[0] != '\0')
+	if (b->seen.lost[0] != '\0')
+		condition_holds(cs, CONDITION_BACKUP_REPOSITORY_LOST, .reason = b->seen.lost);
+	else if (b->seen.error[0] != '\0')
 		condition_holds(cs, CONDITION_BACKUP_REPOSITORY_UNUSABLE, .reason = b->seen.error);
 	else if (!primary && b->seen.lacks_backup)
 		condition_holds(cs, CONDITION_BACKUP_REPOSITORY_NOT_SHARED, .count = 0);

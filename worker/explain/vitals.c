@@ -4,6 +4,8 @@
 #include "common/core/clock.h"
 #include "common/ext/json.h"
 #include "worker/explain/explain.h"
+#include "worker/server/archive_queue.h"
+#include "worker/server/backup.h"
 
 #define QUERY_MS	 3000
 #define INTERVAL_CYCLES	 6
@@ -72,6 +74,7 @@ static void on_result(struct pgc *c, enum pgc_failure f, PGresult *res, const ch
 	json_decref(v->sample);
 	v->sample = sample;
 	v->sampled_ms = v->asked_ms;
+	archive_queue_unblock(ex->server, json_path_str(sample, "archive.failed_wal"));
 	explain_update(ex);
 	report_facts_arrived(ex);
 }
@@ -111,10 +114,15 @@ static void detect_archiving(struct explain *ex, const json_t *sample)
 	if (waiting == 0 || !(str_eq(mode, "always") ||
 				    (str_eq(mode, "on") && !ex->server->probe.facts.in_recovery)))
 		return;
+	AUTO(buf) cause = BUF_INIT(LIMIT_JOB_OUTPUT);
+	if (failed != NULL) {
+		backup_push_error(ex->server, &cause);
+		backup_read_soon(ex->server);
+	}
 	/* PostgreSQL counts no failure if the command is not found, hangs, or is empty. */
 	if (failed != NULL)
 		condition_holds(&ex->conditions, CONDITION_ARCHIVING_FAILS, .segment = failed,
-			.count = waiting);
+			.reason = buf_str(&cause), .count = waiting);
 	else if (ex->vitals.archiver_idle)
 		condition_holds(&ex->conditions, CONDITION_ARCHIVING_STALLS, .count = waiting);
 }

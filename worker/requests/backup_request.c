@@ -21,6 +21,7 @@ struct pending {
 	struct restore restore;
 	struct lock_holder holder; /* of a restore that starts; id 0 = none */
 	bool only_check;
+	bool replaces_repository;
 };
 
 static void answer(struct requests *rq, uint64_t id, json_t *taken)
@@ -53,7 +54,10 @@ static void on_answered(struct host *h, const struct host_reply *r, void *arg)
 	p->rq->backup_questions--;
 	restore_look_again(p->rq->server);
 	turn_want(p->rq->g, "restore");
-	answer(p->rq, p->id, backup_response(p->rq->server, r->data, r->data_len, r->text));
+	json_t *doc = backup_response(p->rq->server, r->data, r->data_len, r->text);
+	if (p->replaces_repository && str_eq(json_path_str(doc, "outcome"), "ok"))
+		backup_repository_replaced(p->rq->server);
+	answer(p->rq, p->id, doc);
 }
 
 static void ask(struct requests *rq, uint64_t id, const char *step, const struct restore *r,
@@ -67,6 +71,8 @@ static void ask(struct requests *rq, uint64_t id, const char *step, const struct
 	if (p == NULL)
 		return;
 	rq->backup_questions++;
+	p->replaces_repository =
+		str_eq(step, "new-repository") && !json_is_true(json_object_get(options, "check"));
 	backup_job(rq->server, step, r, options, on_answered, p);
 }
 
@@ -107,13 +113,27 @@ static void back_up_now(struct requests *rq, uint64_t id, const json_t *body)
 	}
 }
 
+static void new_repository(struct requests *rq, uint64_t id, const json_t *body)
+{
+	json_auto_t *options =
+		json_pack("{s:b}", "check", json_truthy(json_object_get(body, "check")));
+	if (!has_section(rq, id))
+		return;
+	if (!backup_is_primary(rq->server))
+		refuse(rq, id, 409, "this member is not the running primary");
+	else
+		ask(rq, id, "new-repository", NULL, options);
+}
+
 void requests_backup(struct requests *rq, uint64_t id, const json_t *body)
 {
 	const char *action = json_path_str(body, "action");
 	const struct backup *b = rq->server->backup;
-	if (!str_eq(action, "now") && !str_eq(action, "list") && !str_eq(action, "verify") &&
-		!str_eq(action, "show"))
-		refuse(rq, id, 400, "action: now, list, verify or show is allowed");
+	if (str_eq(action, "new-repository"))
+		new_repository(rq, id, body);
+	else if (!str_eq(action, "now") && !str_eq(action, "list") && !str_eq(action, "verify") &&
+		 !str_eq(action, "show"))
+		refuse(rq, id, 400, "action: now, list, verify, new-repository or show is allowed");
 	else if (backup_scripted(rq->server) &&
 		 (str_eq(action, "list") || str_eq(action, "verify") ||
 			 json_object_get(body, "type") != NULL))

@@ -16,6 +16,7 @@
 #include "worker/server/verification.h"
 
 #define READ_EVERY_MS	 600000
+#define READ_SOON_MS	 15000 /* while the repository is lost, or archiving fails */
 #define RETRY_FIRST_MS	 10000
 #define RETRY_LONGEST_MS 3600000
 
@@ -86,16 +87,21 @@ static void on_read(struct host *h, const struct host_reply *r, void *arg)
 	bool ok = step_outcome_of(doc) == STEP_OK;
 	copy_text(b->seen.error, doc, "error");
 	copy_text(b->seen.rival, doc, "rival");
-	b->seen.pause_ms =
-		ok ? 0 : doubled(b->seen.pause_ms, srv->g->set.loop_wait_ms, READ_EVERY_MS);
+	copy_text(b->seen.lost, doc, "lost");
+	b->seen.pause_ms = ok ? 0
+			      : doubled(b->seen.pause_ms, srv->g->set.loop_wait_ms,
+					b->seen.lost[0] != '\0' ? READ_SOON_MS : READ_EVERY_MS);
 	changed(srv);
 	if (!ok) {
-		b->seen.next_ms = clock_boot_ms() + b->seen.pause_ms;
+		if (b->seen.next_ms != 0)
+			b->seen.next_ms = clock_boot_ms() + b->seen.pause_ms;
 		return;
 	}
 	/* A backup has ended meanwhile, or the role or the settings have changed. */
 	if (b->seen.next_ms == 0)
 		return;
+	const char *label = json_path_str(doc, "label");
+	utf8_copy(b->seen.label, sizeof(b->seen.label), label != NULL ? label : "");
 	b->seen.known = true;
 	b->seen.last_s = number(doc, "last");
 	b->seen.last_start_s = number(doc, "last_start");
@@ -132,8 +138,23 @@ static void read_when_due(struct backup *b, bool primary)
 	b->seen.generation = srv->host.pg.generation;
 	b->seen.settings_serial = srv->pg.settings_serial;
 	b->seen.leader_last_s = leader_last_s;
-	b->seen.next_ms = clock_boot_ms() + READ_EVERY_MS;
+	b->seen.began_ms = clock_boot_ms();
+	b->seen.next_ms = b->seen.began_ms + READ_EVERY_MS;
 	b->seen.job = backup_job(srv, "maintain", NULL, NULL, on_read, b);
+}
+
+void backup_suspend_expiry(struct server *srv, const char *why)
+{
+	if (srv->backup != NULL)
+		srv->backup->retention_doubt = why;
+}
+
+void backup_read_soon(struct server *srv)
+{
+	struct backup *b = srv->backup;
+	if (backup_configured(srv) && b->seen.error[0] == '\0' &&
+		b->seen.next_ms > b->seen.began_ms + READ_SOON_MS)
+		b->seen.next_ms = b->seen.began_ms + READ_SOON_MS;
 }
 
 /* ---- backups ---- */
@@ -280,6 +301,7 @@ void backup_follow(struct server *srv)
 		return;
 	if (!b->files_written)
 		backup_write_files(srv);
+	backup_repository_follow(srv);
 	if (b->fetch_paused && srv->task != TASK_PROMOTE &&
 		!(srv->host.pg.promote_sent && leads(srv) && !backup_is_primary(srv)))
 		backup_pause_fetch(srv, false);

@@ -35,13 +35,15 @@ struct backup {
 	struct {
 		uint64_t job;
 		bool as_primary, known;
-		int64_t timeline, next_ms, pause_ms;
+		int64_t timeline, began_ms, next_ms, pause_ms;
 		uint64_t generation;
 		unsigned settings_serial;
 		int64_t leader_last_s; /* in the leader's member key before the reading began */
 		int64_t last_s, last_start_s;
 		bool lacks_backup; /* of the leader */
 		char error[BACKUP_TEXT_BYTES], rival[BACKUP_TEXT_BYTES];
+		char lost[BACKUP_TEXT_BYTES];	 /* what it lacks of the remembered repository */
+		char label[RESTORE_LABEL_BYTES]; /* of the newest backup of any version */
 		char damaged[BACKUP_TEXT_BYTES]; /* files of the last backup */
 	} seen;
 	struct backup_run backup, verify;
@@ -50,6 +52,12 @@ struct backup {
 	json_t *taken; /* the result of the backup while its expiry runs; owned */
 	char expiry_error[BACKUP_TEXT_BYTES];
 	struct verification *verification; /* verification.h */
+	/* backup_repository.c */
+	struct {
+		int64_t replaced_version; /* of /repository, whose content the user has given up */
+		int64_t next_ms;	  /* of a write */
+		char label_in_files[RESTORE_LABEL_BYTES];
+	} key;
 	/* backup_script.c */
 	struct {
 		bool on;
@@ -75,6 +83,13 @@ static inline bool backup_scripted(const struct server *srv)
 void backup_script_configure(struct server *srv);
 bool backup_script_due(struct backup *b);
 uint64_t backup_script_job(struct server *srv, const char *step, host_fn fn, void *arg);
+
+/* backup_repository.c */
+void backup_repository_describe(const struct server *srv, json_t *request); /* adds to it */
+void backup_repository_follow(struct server *srv);
+void backup_repository_replaced(struct server *srv); /* by the user's command */
+/* Why the agent's archive_command has failed. Adds nothing if another one is in effect. */
+void backup_push_error(const struct server *srv, struct buf *out);
 
 /* backup_config.c */
 /* Reads the section, and adds what it needs to the effective section postgresql. */
@@ -105,6 +120,8 @@ void backup_follow(struct server *srv); /* after each iteration of the event loo
 /* type NULL: as the schedule would choose. Returns the run, which may be an earlier one. */
 const struct backup_run *backup_start(struct server *srv, const char *type);
 void backup_run_begin(struct backup_run *run, uint64_t job);
+void backup_suspend_expiry(struct server *srv, const char *why); /* "" = resume; borrowed */
+void backup_read_soon(struct server *srv); /* there is reason to doubt the last reading */
 void backup_describe(const struct server *srv, bool for_key, json_t *out);
 
 /* cluster_ops/restore.c */

@@ -50,22 +50,6 @@ static json_t *method(const struct server *srv, const char *step)
 	return json_pack("{s:o,s:b}", "command", step_command(srv, step, ""), "no_params", true);
 }
 
-/* Without the program the command fails, so PostgreSQL keeps the WAL until it is installed. */
-static json_t *archive_command(const struct server *srv)
-{
-	AUTO(buf) command = BUF_INIT(COMMAND_MAX);
-	const char *named = json_path_text(srv->g->tree, "backup.program");
-	char program[LIMIT_PATH], config[LIMIT_PATH + 32];
-	struct err err = ERR_INIT;
-	bool found = backup_find_program(named, program, &err) == ERR_OK;
-	snprintf(
-		config, sizeof(config), "--config=%s/pgbackrest.conf", srv->g->welcome.runtime_dir);
-	backup_add_word(&command, found ? program : named != NULL ? named : "pgbackrest", true);
-	backup_add_word(&command, config, true);
-	buf_addf(&command, " --stanza=%s archive-push \"%%p\"", srv->backup->set.own.stanza);
-	return json_string(buf_str(&command));
-}
-
 /* A copy, because the map may be shared with the configuration that it came from. */
 static json_t *own_map(json_t *pg, const char *key)
 {
@@ -86,7 +70,8 @@ static void add_settings(struct server *srv, json_t *pg)
 {
 	json_t *parameters = own_map(pg, "parameters"), *recovery = own_map(pg, "recovery_conf");
 	bool ok = params_set_new(parameters, "archive_mode", json_string("on")) &&
-		  params_set_new(parameters, "archive_command", archive_command(srv));
+		  params_set_new(parameters, "archive_command",
+			  step_command(srv, BACKUP_PUSH_STEP, " \"%p\""));
 	if (params_get(parameters, "archive_timeout") == NULL)
 		ok = ok &&
 		     params_set_new(parameters, "archive_timeout", json_string(ARCHIVE_TIMEOUT));
@@ -186,8 +171,8 @@ static json_t *request_of(const struct server *srv)
 	const char *superuser = pgctx_auth(&srv->pg, "superuser", "username");
 	json_t *source = repository_of(srv, &set->source, "pgbackrest-source.conf");
 	json_object_update_new(source, backup_source_request(set));
-	return json_pack("{s:s,s:s,s:s?,s:s,s:o,s:o,s:s,s:I,s:I,s:I,s:I,s:o,s:s}", "data_dir",
-		srv->pg.data_dir, "runtime_dir", srv->g->welcome.runtime_dir, "program",
+	json_t *request = json_pack("{s:s,s:s,s:s?,s:s,s:o,s:o,s:s,s:I,s:I,s:I,s:I,s:o,s:s}",
+		"data_dir", srv->pg.data_dir, "runtime_dir", srv->g->welcome.runtime_dir, "program",
 		json_path_text(srv->g->tree, "backup.program"), "postgres",
 		pgctx_program(&srv->pg, "postgres", postgres, sizeof(postgres)) ? postgres : "",
 		"own", repository_of(srv, &set->own, "pgbackrest.conf"), "source", source,
@@ -197,6 +182,8 @@ static json_t *request_of(const struct server *srv)
 		(json_int_t)set->timeout_s, "fetch_timeout", (json_int_t)set->fetch_timeout_s,
 		"settings", replay_settings(&srv->pg), "superuser",
 		superuser != NULL ? superuser : "");
+	backup_repository_describe(srv, request);
+	return request;
 }
 
 static bool write_file(struct server *srv, const char *name, const char *text)
@@ -318,12 +305,33 @@ uint64_t backup_job(struct server *srv, const char *step, const struct restore *
 	return backup_job_with_grace(srv, step, restore, options, GRACE_MS, fn, arg);
 }
 
+/* Takes doc, which may name the file that has the real response. */
+static json_t *whole_response(const struct server *srv, json_t *doc)
+{
+	AUTO(buf) text = BUF_INIT(LIMIT_API_ANSWER);
+	const char *name = json_path_text(doc, "response_file"), *dir = srv->g->welcome.runtime_dir;
+	char path[LIMIT_PATH];
+	struct err err = ERR_INIT;
+	if (name == NULL || strchr(name, '/') != NULL)
+		return doc;
+	json_t *whole = runfile_read(dir, name, &text, &err) == ERR_OK
+				? json_read(buf_str(&text), text.len, &err)
+				: NULL;
+	if (str_format(path, sizeof(path), "%s/%s", dir, name))
+		unlink(path);
+	if (whole == NULL)
+		return doc;
+	json_decref(doc);
+	return whole;
+}
+
 json_t *backup_response(
 	const struct server *srv, const char *output, size_t len, const char *errors)
 {
 	AUTO(buf) masked = BUF_INIT(LIMIT_JOB_OUTPUT);
 	json_t *doc = step_response(
 		backup_scripted(srv) ? "WAL-G" : "pgregent-backup", output, len, errors);
+	doc = whole_response(srv, doc);
 	const char *error = json_path_str(doc, "error");
 	secrets_mask(srv->g->tree, error != NULL ? error : "out of memory", &masked);
 	json_object_set_new(doc, "error", json_string(buf_str(&masked)));

@@ -25,6 +25,7 @@ static const struct row {
 	{ "initialize", KUBE_CONFIG, .note = "initialize" },
 	{ "history", KUBE_CONFIG, .note = "history" },
 	{ "pg_upgrade", KUBE_CONFIG, .note = "pg_upgrade" },
+	{ "repository", KUBE_CONFIG, .note = "repository" },
 	{ "restore", KUBE_CONFIG, .note = "restore" },
 	{ "operation", KUBE_CONFIG, .note = "operation" },
 	{ "failover", KUBE_FAILOVER, NULL,

@@ -16,6 +16,10 @@
 /* A comment in the history file of a timeline that a restore began: when, and in place of which. */
 #define RESTORE_NOTE "# pgregent restore time_us=%lld replaces_timeline=%lld"
 
+#define REPOSITORY_LOST                                                                            \
+	"the backup repository is lost: %s. Mount it again, or correct backup.repository; if it "  \
+	"is gone for good, run pgregentctl backup new-repository"
+
 /* One database system in a stanza. */
 struct repo {
 	const struct job *j;
@@ -93,6 +97,12 @@ void time_limit(int64_t seconds, const char *what);
 /* args ends with NULL. False: it failed, and output has pgBackRest's message. */
 bool repo_try(const struct repo *r, int64_t seconds, const char *const *args, struct buf *output);
 void repo_run(const struct repo *r, int64_t seconds, const char *const *args);
+/* The same, and output also has the warnings. seconds 0 = no limit. */
+bool repo_try_warned(
+	const struct repo *r, int64_t seconds, const char *const *args, struct buf *output);
+_Noreturn void repo_failed(const char *command, const struct buf *output);
+/* For the commands of pgBackRest that log in. more may be NULL. */
+void repo_run_online(const struct repo *r, int64_t seconds, const char *command, const char *more);
 struct path repo_program(const struct job *j);
 /* The database system with this identifier; with "" the newest of that major version, or of any
  * with 0. False: the stanza does not have it. */
@@ -185,6 +195,18 @@ void step_maintain(struct job *j);
 void step_backup(struct job *j);
 void step_list(struct job *j);
 void archive_flush(const struct repo *r);
+
+/* stanza.c */
+struct path stanza_newest_label(const struct repo *r); /* of any database system; "" = none */
+/* What the repository lacks of the one that the cluster remembers; "" = nothing. */
+struct path stanza_loss(const struct repo *r);
+/* Creates or upgrades the stanza for the running primary, unless it is lost. */
+void stanza_need(struct job *j, struct repo *out);
+void step_new_repository(struct job *j);
+
+/* push.c */
+void step_push(struct job *j, const char *file);
+void push_note_error(const struct job *j, const char *error); /* "" = it has succeeded */
 
 /* expire.c */
 void step_expire(struct job *j);

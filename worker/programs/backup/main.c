@@ -1,8 +1,8 @@
 /* pgregent-backup STEP: started by the worker, with the request as JSON in the environment variable
  * PGREGENT_BACKUP. It prints one JSON document with "outcome" and "error".
- * pgregent-backup STEP RUNTIME_DIR: as a replica method, bootstrap method or restore_command. The
- * request is in that directory, and the exit status is the result.
- * It decides nothing about the cluster, and has no access to the DCS. See backup.h. */
+ * pgregent-backup STEP RUNTIME_DIR: as a replica method, bootstrap method, archive_command or
+ * restore_command. The request is in that directory, and the exit status is the result. It decides
+ * nothing about the cluster, and has no access to the DCS. See backup.h. */
 #include <fcntl.h>
 #include <limits.h>
 #include <signal.h>
@@ -12,6 +12,8 @@
 #include <sys/file.h>
 #include <unistd.h>
 
+#include "common/config/backup.h"
+#include "common/core/runfile.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/ext/json.h"
 #include "worker/programs/backup/settings.h"
@@ -28,6 +30,7 @@ static const struct step {
 	{ "maintain", step_maintain, "maintain", false },
 	{ "backup", step_backup, "backup", false },
 	{ "expire", step_expire, "backup", false },
+	{ "new-repository", step_new_repository, NULL, false },
 	{ "list", step_list, NULL, false },
 	{ "verify", step_verify, NULL, false },
 	{ "autoverify", step_autoverify, NULL, false },
@@ -50,16 +53,35 @@ static const struct step {
 
 static struct {
 	struct job job;
-	bool ending, prints_json;
+	bool ending, pushes, prints_json;
 	char late[200];
 } self;
+
+/* The supervisor keeps only the end of a long output, so a long response goes into a file. */
+static const char *response_text(const struct job *j)
+{
+	struct err err = ERR_INIT;
+	char *text = json_compact(j->response);
+	if (text == NULL || strlen(text) < LIMIT_JOB_OUTPUT)
+		return text;
+	struct path name = path_of("response-%d.json", (int)getpid());
+	if (runfile_write(request_text(j, "runtime_dir"), name.s, text, strlen(text), &err) !=
+		ERR_OK)
+		fail("could not write the response: %s", err.text);
+	return json_compact(json_pack("{s:s,s:s,s:s}", "outcome", "failed", "error",
+		"the response is too long", "response_file", name.s));
+}
 
 void step_respond(const char *outcome, const char *error)
 {
 	struct job *j = &self.job;
 	bool again = self.ending;
 	self.ending = true;
-	process_kill_descendants();
+	/* With archive-async, pgBackRest leaves a process that goes on archiving. */
+	if (!self.pushes)
+		process_kill_descendants();
+	else if (!again)
+		push_note_error(j, error);
 	if (!again)
 		verify_conclude(j);
 	if (again || !self.prints_json) {
@@ -70,7 +92,7 @@ void step_respond(const char *outcome, const char *error)
 	}
 	respond_with(j, "outcome", json_string(outcome));
 	respond_with(j, "error", text_json(error));
-	const char *text = json_compact(j->response);
+	const char *text = response_text(j);
 	if (text == NULL)
 		_exit(1);
 	write_all(STDOUT_FILENO, text, strlen(text), "the response");
@@ -151,6 +173,12 @@ int main(int argc, char **argv)
 	if (argc == 5 && strcmp(argv[1], "fetch") == 0) {
 		read_request(&self.job, argv[2]);
 		fetch_wal(&self.job, argv[3], argv[4]);
+	}
+	if (argc == 4 && strcmp(argv[1], BACKUP_PUSH_STEP) == 0) {
+		read_request(&self.job, argv[2]);
+		self.pushes = true;
+		step_push(&self.job, argv[3]);
+		step_respond("ok", "");
 	}
 	for (unsigned i = 0; argc >= 2 && i < ARRAY_LEN(steps); i++)
 		step = str_eq(argv[1], steps[i].name) ? &steps[i] : step;

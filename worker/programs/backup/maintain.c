@@ -1,4 +1,4 @@
-/* The stanza, the completeness of the archive, backups and their list. Part of pgregent-backup. */
+/* The completeness of the archive, backups and their list. Part of pgregent-backup. */
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -9,17 +9,7 @@
 
 #define FORMER_PRIMARY_S 3
 #define PUSH_MAX	 4096
-#define LISTED_MAX	 60 /* the supervisor keeps 16 kB of the response */
-
-/* For the commands of pgBackRest that log in. It takes the rest from libpq's variables. */
-static void run_online(const struct repo *r, int64_t seconds, const char *command, const char *more)
-{
-	const struct job *j = r->j;
-	sql_export(json_object_get(j->request, "local"));
-	repo_run(r, seconds,
-		(const char *[]){ command, "--pg1-port", request_text(j, "local.port"),
-			"--pg1-database", request_text(j, "local.dbname"), more, NULL });
-}
+#define LISTED_MAX	 20000 /* as many as fit into a response of the REST API */
 
 /* A time is reached only if a later commit is in the archive. */
 void archive_flush(const struct repo *r)
@@ -29,7 +19,7 @@ void archive_flush(const struct repo *r)
 	PQclear(sql_rows(conn, "SET synchronous_commit = local; "
 			       "SELECT txid_current()"));
 	PQfinish(conn);
-	run_online(r, ASK_S, "check", NULL);
+	repo_run_online(r, ASK_S, "check", NULL);
 }
 
 static const char settings_query[] =
@@ -51,30 +41,6 @@ static void check_settings(struct job *j)
 			PQgetvalue(rows, 0, 0));
 	PQclear(rows);
 	PQfinish(conn);
-}
-
-/* pgbackrest stanza-upgrade would hand the stanza to any database system. */
-static void need_stanza(struct job *j, struct repo *out)
-{
-	const char *own = request_text(j, "system_id");
-	AUTO_FD lock = step_lock(j, "stanza");
-	(void)lock;
-	bool exists = repo_open(j, "own", "", 0, out);
-	if (exists && str_eq(out->system_id, own))
-		return;
-	/* The stanza may still be with an earlier attempt, if no primary has run since --back. */
-	struct repo old;
-	bool upgraded = exists &&
-			(str_eq(own, j->u.new_system_id) || str_eq(own, j->u.old_system_id)) &&
-			repo_open(j, "own", j->u.old_system_id, 0, &old);
-	upgraded |= str_eq(out->system_id, j->u.new_system_id) && str_eq(own, j->u.old_system_id);
-	if (exists && !upgraded)
-		fail("the stanza \"%s\" belongs to the database system %s, and this is %s: set "
-		     "another "
-		     "backup.stanza",
-			out->stanza, out->system_id, own);
-	run_online(out, ASK_S, exists ? "stanza-upgrade" : "stanza-create", NULL);
-	repo_need(j, out);
 }
 
 /* A standby archives nothing, so what a lost primary had not archived is only here. False: WAL is
@@ -106,7 +72,7 @@ static void survey_primary(struct job *j)
 	static struct lineage l; /* large */
 	struct repo r;
 	check_settings(j);
-	need_stanza(j, &r);
+	stanza_need(j, &r);
 	timelines_archive_own(&r);
 	settings_save(&r);
 	lineage_own(&r, &l);
@@ -114,6 +80,7 @@ static void survey_primary(struct job *j)
 	bool whole = last.json != NULL &&
 		     close_gaps(j, &r, &l, (struct wal_place){ last.timeline, last.stop_lsn }) &&
 		     plan_new_tablespace(&r, last.label) == NULL;
+	respond_with(j, "label", json_string(stanza_newest_label(&r).s));
 	if (last.damaged)
 		respond_with(j, "damaged", repo_damaged_files(&r, last.label));
 	respond_with(j, "last", json_integer(last.stop_s));
@@ -150,7 +117,7 @@ void step_backup(struct job *j)
 	const char *type = request_text(j, "options.type");
 	struct repo r;
 	check_settings(j);
-	need_stanza(j, &r);
+	stanza_need(j, &r);
 	timelines_archive_own(&r);
 	lineage_own(&r, &l);
 	struct backup full = plan_backup(&r, &l, NULL, true);
@@ -159,7 +126,7 @@ void step_backup(struct job *j)
 				       full.start_s <= request_number(j, "options.full_if_before")
 			       ? "full"
 			       : "diff";
-	run_online(&r, request_number(j, "timeout"), "backup", path_of("--type=%s", type).s);
+	repo_run_online(&r, request_number(j, "timeout"), "backup", path_of("--type=%s", type).s);
 	repo_need(j, &r);
 	struct backup b = repo_backup(&r, repo_backup_count(&r) - 1);
 	if (b.json == NULL)
@@ -208,14 +175,14 @@ void step_list(struct job *j)
 	json_t *backups = json_array(), *spans = json_array();
 	size_t others = 0, omitted = 0;
 	repo_need(j, &r);
-	for (size_t i = repo_backup_count(&r); i-- > 0;) {
+	for (size_t i = 0; i < repo_backup_count(&r); i++) {
 		struct backup b = repo_backup(&r, i);
 		if (b.json == NULL)
 			others++;
-		else if (json_array_size(backups) == LISTED_MAX)
+		else if (repo_backup_count(&r) - i > LISTED_MAX)
 			omitted++;
 		else
-			json_array_insert_new(backups, 0, describe(&b));
+			json_array_append_new(backups, describe(&b));
 	}
 	for (size_t i = repo_backup_count(&r); i-- > 0;) {
 		struct backup b = repo_backup(&r, i);
@@ -227,7 +194,7 @@ void step_list(struct job *j)
 		break;
 	}
 	timelines_newest(&r, &l);
-	for (int64_t until_s = 0; json_array_size(spans) < LISTED_MAX / 2;) {
+	for (int64_t until_s = 0; true;) {
 		add_span(&r, &l, until_s, spans);
 		until_s = l.restored_us / 1000000;
 		if (l.replaced == 0 || l.replaced >= l.timeline ||

@@ -21,11 +21,12 @@ struct path repo_program(const struct job *j)
 	return program;
 }
 
-bool repo_try(const struct repo *r, int64_t seconds, const char *const *args, struct buf *output)
+static bool run(const struct repo *r, int64_t seconds, const char *log_level,
+	const char *const *args, struct buf *output)
 {
 	struct path program = repo_program(r->j), dir = program;
 	const char *const common[] = { basename(program.s), "--config", r->config, "--stanza",
-		r->stanza, "--log-level-stderr=error" };
+		r->stanza, log_level };
 	AUTO_FREE const char **argv = process_arguments(common, ARRAY_LEN(common), args);
 	time_limit(seconds, path_of("pgbackrest %s", args[0]).s);
 	bool ok = process_run(r->j, dirname(dir.s), argv, output);
@@ -33,27 +34,82 @@ bool repo_try(const struct repo *r, int64_t seconds, const char *const *args, st
 	return ok;
 }
 
-/* pgBackRest names the cause first. */
-static _Noreturn void failed(const char *command, const struct buf *output)
+/* A warning would be mixed into the output that the caller parses. */
+bool repo_try(const struct repo *r, int64_t seconds, const char *const *args, struct buf *output)
 {
-	const char *error = strstr(buf_str(output), "ERROR: ");
-	fail("pgbackrest %s failed: %.700s", command,
-		error != NULL ? error + strlen("ERROR: ") : output_end(output));
+	return run(r, seconds, "--log-level-stderr=error", args, output);
+}
+
+bool repo_try_warned(
+	const struct repo *r, int64_t seconds, const char *const *args, struct buf *output)
+{
+	return run(r, seconds, "--log-level-stderr=warn", args, output);
+}
+
+/* Some errors only say that nothing usable was found, and the warning before them has the cause.
+ * It goes before the hints, because a long text is cut at its end. */
+void repo_failed(const char *command, const struct buf *output)
+{
+	const char *text = buf_str(output), *error = strstr(text, "ERROR: "), *warning = NULL;
+	if (error == NULL)
+		fail("pgbackrest %s failed: %.700s", command, output_end(output));
+	for (const char *at = text; (at = strstr(at, "WARN: ")) != NULL && at < error; at++)
+		warning = at + strlen("WARN: ");
+	error += strlen("ERROR: ");
+	if (warning == NULL)
+		fail("pgbackrest %s failed: %.700s", command, error);
+	int first = (int)strcspn(error, "\n");
+	fail("pgbackrest %s failed: %.*s (after the warning: %.*s) %.400s", command, first, error,
+		(int)strcspn(warning, "\n"), warning, error + first);
 }
 
 void repo_run(const struct repo *r, int64_t seconds, const char *const *args)
 {
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
-	if (!repo_try(r, seconds, args, &output))
-		failed(args[0], &output);
+	if (!repo_try_warned(r, seconds, args, &output))
+		repo_failed(args[0], &output);
+}
+
+/* pgBackRest takes the rest from libpq's variables. */
+void repo_run_online(const struct repo *r, int64_t seconds, const char *command, const char *more)
+{
+	const struct job *j = r->j;
+	sql_export(json_object_get(j->request, "local"));
+	repo_run(r, seconds,
+		(const char *[]){ command, "--pg1-port", request_text(j, "local.port"),
+			"--pg1-database", request_text(j, "local.dbname"), more, NULL });
+}
+
+/* Two things in the output of pgbackrest info do not suit the parser. Each incremental backup lists
+ * all earlier ones of its set, which is most of a long list and is not needed. And from 2038 on a
+ * system identifier exceeds a signed 64-bit integer, so it becomes a string. */
+static void trim_info(const char *text, struct buf *out)
+{
+	static const char references[] = "\"reference\":[", id[] = "\"system-id\":";
+	while (*text != '\0') {
+		size_t len = 1 + strcspn(text + 1, "\"");
+		if (str_starts(text, references)) {
+			buf_adds(out, references);
+			len = strcspn(text, "]");
+		} else if (str_starts(text, id)) {
+			int digits = (int)strspn(text + strlen(id), "0123456789");
+			buf_addf(out, "%s\"%.*s\"", id, digits, text + strlen(id));
+			len = strlen(id) + (size_t)digits;
+		} else {
+			buf_add(out, text, len);
+		}
+		text += len;
+	}
 }
 
 static json_t *repo_json(const struct repo *r, const char *const *args)
 {
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
 	if (!repo_try(r, ASK_S, args, &output))
-		failed(args[0], &output);
-	json_t *doc = json_read(buf_str(&output), output.len, NULL);
+		repo_failed(args[0], &output);
+	AUTO(buf) text = BUF_INIT(2 * output.len + 1);
+	trim_info(buf_str(&output), &text);
+	json_t *doc = json_read(buf_str(&text), text.len, NULL);
 	if (doc == NULL)
 		fail("could not parse the output of pgbackrest %s: %s", args[0],
 			output_end(&output));
@@ -95,7 +151,8 @@ static uint32_t segment_size(const struct repo *r)
 
 struct path repo_system_id(const json_t *db)
 {
-	return path_of("%" PRIu64, (uint64_t)json_integer_value(json_object_get(db, "system-id")));
+	const char *id = json_path_str(db, "system-id");
+	return path_of("%s", id != NULL ? id : "");
 }
 
 /* pgbackrest info lists the systems by ascending ID. */
@@ -144,10 +201,15 @@ void repo_need(const struct job *j, struct repo *out)
 	if (request_text(j, "system_id")[0] == '\0')
 		fail("the cluster is not initialized: for a new cluster from a repository, set "
 		     "backup.bootstrap_from");
-	if (!repo_open(j, "own", request_text(j, "system_id"), 0, out))
-		fail("the repository has nothing of this cluster in stanza \"%s\": see pgregentctl "
-		     "status. If it is a directory, all members must share it",
-			out->stanza);
+	if (repo_open(j, "own", request_text(j, "system_id"), 0, out))
+		return;
+	if (json_is_true(json_object_get(j->request, "primary")) &&
+		json_array_size(json_object_get(out->info, "db")) == 0 &&
+		stanza_loss(out).s[0] != '\0')
+		fail(REPOSITORY_LOST, stanza_loss(out).s);
+	fail("the repository has nothing of this cluster in stanza \"%s\": see pgregentctl "
+	     "status. If it is a directory, all members must share it",
+		out->stanza);
 }
 
 size_t repo_backup_count(const struct repo *r)
@@ -180,7 +242,7 @@ json_t *repo_tablespaces(const struct repo *r, const char *label)
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
 	json_t *found = json_object();
 	if (!repo_try(r, ASK_S, (const char *[]){ "info", "--set", label, NULL }, &output))
-		failed("info", &output);
+		repo_failed("info", &output);
 	const char *line = strstr(buf_str(&output), " tablespaces:\n");
 	while (line != NULL && (line = strchr(line, '\n')) != NULL) {
 		struct path text = path_of("%.*s", (int)strcspn(line + 1, "\n"), line + 1);
@@ -201,7 +263,7 @@ json_t *repo_damaged_files(const struct repo *r, const char *label)
 	static const char mark[] = " error list: ";
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
 	if (!repo_try(r, ASK_S, (const char *[]){ "info", "--set", label, NULL }, &output))
-		failed("info", &output);
+		repo_failed("info", &output);
 	const char *list = strstr(buf_str(&output), mark);
 	list = list != NULL ? list + strlen(mark) : "files that pgBackRest does not name";
 	size_t len = strcspn(list, "\n");

@@ -70,13 +70,19 @@ void process_own_descendants(void)
 	_exit(WIFEXITED(status) ? WEXITSTATUS(status) : 1);
 }
 
-static void read_output(int fd, struct buf *output)
+/* The buffer grows beyond its maximum, because a part of the output could be misread. */
+static void read_output(int fd, const char *program, struct buf *output)
 {
-	char block[8192];
-	off_t size = lseek(fd, 0, SEEK_END), at = size >= OUTPUT_MAX ? size - OUTPUT_MAX + 2 : 0;
+	char block[65536];
+	off_t size = lseek(fd, 0, SEEK_END), at = 0;
 	buf_reset(output);
-	for (ssize_t n; (n = pread(fd, block, sizeof(block), at)) > 0; at += n)
-		buf_add(output, block, (size_t)n);
+	if (size > 0 && (size_t)size >= output->max)
+		output->max = (size_t)size + 1;
+	for (ssize_t n; at < size && (n = pread(fd, block, sizeof(block), at)) > 0; at += n)
+		buf_add(output, block, (size_t)(n < size - at ? n : size - at));
+	if (output->failed || at < size)
+		fail_for_now("could not read the %lld bytes that %s has printed", (long long)size,
+			program);
 }
 
 const char **process_arguments(const char *const *first, size_t count, const char *const *more)
@@ -119,7 +125,7 @@ bool process_run(const struct job *j, const char *dir, const char *const *argv, 
 	}
 	if (WIFSIGNALED(status))
 		dprintf(log, "\n%s was killed by signal %d\n", argv[0], WTERMSIG(status));
-	read_output(log, output);
+	read_output(log, argv[0], output);
 	return WIFEXITED(status) && WEXITSTATUS(status) == 0;
 }
 

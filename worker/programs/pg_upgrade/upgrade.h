@@ -17,7 +17,7 @@
 /* pg_basebackup and pg_rewind skip names with this prefix. */
 #define PACK_FILE    "pgsql_tmp_pgregent_upgrade"
 #define PRIVATE_PORT "50432"	   /* only the name of a socket in a directory of our own */
-#define OUTPUT_MAX   (1024 * 1024) /* of a program; its end is kept */
+#define OUTPUT_MAX   (1024 * 1024) /* of a text file; process_run raises it as needed */
 
 struct path {
 	char s[LIMIT_PATH];
