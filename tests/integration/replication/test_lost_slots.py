@@ -1,6 +1,7 @@
 """The consumer of a permanent logical slot gets an error, never a gap, whatever has happened to the cluster."""
 import contextlib
 import os
+import subprocess
 
 import psycopg2
 import pytest
@@ -9,7 +10,7 @@ from backup_rig import BOUND, Backups
 from cluster import Cluster
 from incidents import FastMember, Operator, frozen, pid_of, settings, stop
 from logical_slots import PLUGIN, consume, in_sync, slots
-from pg_upgrade_rig import Upgrade
+from pg_upgrade_rig import Upgrade, programs_of
 from util import give_to_pg_user, wait_until
 
 LOGICAL = settings({"wal_level": "logical", "track_commit_timestamp": "on"})
@@ -162,3 +163,25 @@ def test_a_major_upgrade_and_the_way_back(work):
         assert len(consume(n1, "idle")) == 1, "a slot that never saw the new version continues"
     finally:
         u.c.stop()
+
+
+def test_a_slot_that_pg_upgrade_carries_continues_but_not_on_the_way_back(work, monkeypatch):
+    monkeypatch.setenv("PGREGENT_PG_BIN", programs_of(17))
+    u = Upgrade(work, to=18, n=2, postgresql=LOGICAL, slots=defined("carried"))
+    with contextlib.ExitStack() as stack:
+        stack.callback(u.c.stop)
+        # Some builds of 17 give columns the option pg_attver, which pg_upgrade cannot restore in 18.
+        n0, n1 = u.start("UPDATE pg_attribute SET attoptions = NULL WHERE attoptions IS NOT NULL;").c.members
+        copied(u.c, n0, n1, "carried")
+        consumer = subprocess.Popen([programs_of(17) + "/pg_recvlogical", "-h", "127.0.0.1", "-p", str(n0.pg), "-U", "postgres", "-d", "postgres",
+                                     "--slot=carried", "--start", "--no-loop", "-s", "1", "-F", "1", "-f", work + "/changes"])
+        stack.callback(consumer.wait)
+        stack.callback(consumer.kill)
+        wait_until(lambda: n0.sql("SELECT active FROM pg_replication_slots WHERE slot_name = 'carried'") == [(True,)], BOUND, "the consumer streams")
+        old_system = recorded(u.c, "carried")["system_id"]
+        u.command("--keep", "n1", "--force")
+        wait_until(lambda: recorded(u.c, "carried").get("system_id", old_system) != old_system, BOUND, "the slot is recorded for the new version")
+        n0.sql("INSERT INTO probe VALUES (1)")
+        assert len(consume(n0, "carried")) == 1
+        u.ctl("pg-upgrade", "--back", "--force")
+        is_lost(u.c, n1, "carried", "in a change of the major version")
