@@ -73,14 +73,14 @@ void upgrade_goes_on(struct sim *s, int node, uint32_t serial)
 
 /* ---- the other steps ---- */
 
-static void exchange(struct sim *s, int node, int sysid, bool standby)
+static void exchange(struct sim *s, int node, const struct sim_dir *dir, int sysid, bool standby)
 {
 	struct sim_pg *p = &s->nodes[node].pg;
 	p->sysid = sysid;
 	p->linked = false;
 	p->kept_id = 0;
-	p->branch = s->ops.upgraded.branch;
-	p->lsn = p->replay_lsn = s->ops.upgraded.lsn;
+	p->branch = dir->branch;
+	p->lsn = p->replay_lsn = dir->lsn;
 	p->checkpoint_lsn = p->lsn - 120;
 	p->checkpoint_tli = 1;
 	p->needs_lsn = 0;
@@ -103,11 +103,13 @@ static struct sim_op_result activate(struct sim *s, int node, const struct sim_o
 		.sysid = r->new_sysid,
 		.tli = 1,
 		.born_ms = s->now_ms };
-	s->ops.upgraded =
-		(struct sim_dir){ .id = r->id, .branch = b, .lsn = (n->pg.lsn | 0xffffff) + 0x100 };
-	exchange(s, node, r->new_sysid, false);
-	if (pgu_is_new(&s->dcs.now.c.pg_upgrade))
+	struct sim_dir dir = { .id = r->id, .branch = b, .lsn = (n->pg.lsn | 0xffffff) + 0x100 };
+	exchange(s, node, &dir, r->new_sysid, false);
+	/* The node may have been suspended until another upgrade had begun. */
+	if (r->id == s->dcs.now.c.pg_upgrade.id && pgu_is_new(&s->dcs.now.c.pg_upgrade)) {
+		s->ops.upgraded = dir;
 		ops_data_in_place(s, node);
+	}
 	return DONE;
 }
 
@@ -123,7 +125,7 @@ static struct sim_op_result follow(struct sim *s, int node, const struct sim_op_
 	if (leader < 0 || !pg_accepts_writes(s, leader) || !net_open(s, node, leader) ||
 		!net_open(s, leader, node) || s->nodes[leader].pg.sysid != r->new_sysid)
 		return AGAIN("could not connect to the leader");
-	exchange(s, node, r->new_sysid, true);
+	exchange(s, node, &s->ops.upgraded, r->new_sysid, true);
 	return DONE;
 }
 
