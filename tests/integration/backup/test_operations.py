@@ -138,8 +138,11 @@ def test_a_restore_and_an_upgrade_start_at_once(backups, work):
     b = backups(cluster=u.c, section={"program": fetched("pgbackrest", "usr/bin/pgbackrest")}).start()
     n0, n1 = b.c.members
     b.back_up()
-    target = b.listed()["backups"][-1]["label"]
-    plan = json.loads(request(n1, "POST /pgregent/restore", {"action": "check", "target": target})[2])
+    target = b.insert(1)
+    b.insert(2)
+    for flush in (True, False):
+        plan = json.loads(request(n0, "POST /pgregent/restore", {"action": "check", "target": target, "flush": flush})[2])
+        assert plan["error"] == "", plan
     starts = [(n1, "POST /pgregent/restore", {**plan, "action": "start", "target": target}),
               (n0, "POST /pgregent/pg-upgrade", {"action": "start", "to": 17, "bin_dir": u.bin, "keep": "n1"})]
     u.hold("initdb")
