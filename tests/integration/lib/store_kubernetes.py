@@ -30,7 +30,8 @@ KINDS = {"ServiceAccount": "/api/v1/namespaces/%s/serviceaccounts", "Service": "
 # Where each key stands: which object, and the annotations of it.
 FIELDS = {"status": ("leader", ("optime", "slots", "retain_slots")), "failover": ("failover", ("leader", "member", "scheduled_at")),
           "sync": ("sync", ("leader", "sync_standby", "quorum"))}
-PLAIN = {"leader": "leader", "failsafe": "leader", "config": "config", "initialize": "config", "history": "config", "pg_upgrade": "config"}
+PLAIN = {"leader": "leader", "failsafe": "leader", "config": "config", "initialize": "config", "history": "config", "pg_upgrade": "config",
+         "restore": "config", "operation": "config"}
 
 
 def apiserver():
