@@ -44,6 +44,11 @@ void pgu_decode(const json_t *value, struct pg_upgrade *out)
 		  key_text(value, "new_system_id", u.new_system_id, sizeof(u.new_system_id)) &&
 		  key_text(value, "reason", u.reason, sizeof(u.reason)) &&
 		  (checkpoint == NULL || str_to_lsn(checkpoint, &u.checkpoint));
+	for (unsigned i = 0; ok && i < PGU_EARLIER_MAX; i++) {
+		const char *id = json_string_value(
+			json_array_get(json_object_get(value, "earlier_system_ids"), i));
+		ok = str_copy(u.earlier_ids[i], sizeof(u.earlier_ids[i]), id != NULL ? id : "");
+	}
 	bool switched = pgu_is_new(&u) || u.phase == PGU_REVERTED;
 	ok = ok && u.id != 0 && u.from != 0 && u.to > u.from && u.old_system_id[0] != '\0' &&
 	     !str_eq(u.old_system_id, u.new_system_id) && switched == (u.new_system_id[0] != '\0');
@@ -53,16 +58,19 @@ void pgu_decode(const json_t *value, struct pg_upgrade *out)
 json_t *pgu_encode(const struct pg_upgrade *u)
 {
 	char checkpoint[20];
+	json_t *earlier = json_array();
 	str_from_lsn(u->checkpoint, checkpoint);
+	for (unsigned i = 0; i < PGU_EARLIER_MAX && u->earlier_ids[i][0] != '\0'; i++)
+		json_array_append_new(earlier, json_string(u->earlier_ids[i]));
 	return json_pack(
-		"{s:I,s:s,s:i,s:i,s:s,s:s,s:s,s:s,s:s,s:s,s:s,s:I,s:I,s:I,s:b,s:b,s:b,s:s}", "id",
+		"{s:I,s:s,s:i,s:i,s:s,s:s,s:s,s:s,s:s,s:s,s:s,s:I,s:I,s:I,s:b,s:b,s:b,s:s,s:o}", "id",
 		(json_int_t)u->id, "phase", pgu_phase_word(u->phase), "from", u->from, "to", u->to,
 		"leader", u->leader, "keep", u->keep, "old_bin_dir", u->old_bin_dir, "new_bin_dir",
 		u->new_bin_dir, "old_system_id", u->old_system_id, "new_system_id",
 		u->new_system_id, "checkpoint", checkpoint, "timeline", (json_int_t)u->timeline,
 		"timeout_ms", (json_int_t)u->timeout_ms, "upgrade_ms", (json_int_t)u->upgrade_ms,
 		"terminate_transactions", u->terminate_transactions, "keep_extensions",
-		u->keep_extensions, "analyzed", u->analyzed, "reason", u->reason);
+		u->keep_extensions, "analyzed", u->analyzed, "reason", u->reason, "earlier_system_ids", earlier);
 }
 
 void pgu_decode_part(const json_t *field, struct member *out)

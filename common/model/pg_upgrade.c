@@ -43,6 +43,28 @@ const struct pg_upgrade *pgu_peek(const struct cluster *c)
 	return str_eq(c->init, u->old_system_id) && u->phase != PGU_FINISHED ? u : NULL;
 }
 
+void pgu_inherit(struct pg_upgrade *u, const struct cluster *c)
+{
+	const struct pg_upgrade *last = pgu_peek(c);
+	unsigned count = 0;
+	for (unsigned i = 0; last != NULL && i < 2 + PGU_EARLIER_MAX; i++) {
+		const char *id = i == 0	  ? last->new_system_id
+				 : i == 1 ? last->old_system_id
+					  : last->earlier_ids[i - 2];
+		if (id[0] != '\0' && !str_eq(id, u->old_system_id) && count < PGU_EARLIER_MAX)
+			count += str_copy(u->earlier_ids[count], sizeof(u->earlier_ids[0]), id);
+	}
+}
+
+bool pgu_is_earlier(const struct pg_upgrade *u, const char *system_id)
+{
+	for (unsigned i = 0; i < PGU_EARLIER_MAX && u->earlier_ids[i][0] != '\0'; i++) {
+		if (str_eq(u->earlier_ids[i], system_id))
+			return true;
+	}
+	return false;
+}
+
 bool pgu_keeps(const struct cluster *c, const char *member)
 {
 	const struct pg_upgrade *u = pgu_peek(c);

@@ -22,6 +22,7 @@ enum pgu_phase {
 };
 
 #define PGU_TEXT_BYTES OP_TEXT_BYTES
+#define PGU_EARLIER_MAX 16 /* a member that has missed more upgrades is taken for a foreign one */
 /* In the data directory after an upgrade: where the programs of its version were found. */
 #define PGU_BIN_DIR_FILE "pgregent.bin_dir"
 /* In the data directory of the kept replica: the id of the upgrade that has left it behind. */
@@ -37,6 +38,8 @@ struct pg_upgrade {
 	/* Where to look for the programs besides the usual places; "" = not given. */
 	char old_bin_dir[LIMIT_PATH], new_bin_dir[LIMIT_PATH];
 	char old_system_id[32], new_system_id[32];
+	/* The other database systems of earlier upgrades, newest first; "" ends the list. */
+	char earlier_ids[PGU_EARLIER_MAX][24];
 	uint64_t checkpoint;	     /* the shutdown checkpoint of the old version */
 	int64_t timeline;	     /* of that checkpoint */
 	int64_t timeout_ms;	     /* for pg_upgrade, and for the stop of a replica */
@@ -98,6 +101,9 @@ const char *pgu_phase_word(enum pgu_phase phase);
 const char *pgu_part_word(enum pgu_part part);
 /* NULL: there is no upgrade, or it is about other database systems than /initialize names. */
 const struct pg_upgrade *pgu_peek(const struct cluster *c);
+/* Gives an upgrade that starts the database systems of the one whose key it replaces. */
+void pgu_inherit(struct pg_upgrade *u, const struct cluster *c);
+bool pgu_is_earlier(const struct pg_upgrade *u, const char *system_id);
 bool pgu_ended(const struct pg_upgrade *u);
 bool pgu_is_new(const struct pg_upgrade *u); /* the new version is the cluster */
 /* Why --back cannot return to the kept replica in phase upgraded; NULL = it can. */

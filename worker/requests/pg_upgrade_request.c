@@ -170,6 +170,7 @@ static bool describe(struct requests *rq, uint64_t id, const json_t *body, struc
 	snprintf(out->old_bin_dir, LIMIT_PATH, "%s", own != NULL ? own : srv->pg.bin_dir);
 	memcpy(out->leader, rq->store->c->leader, sizeof(out->leader));
 	memcpy(out->old_system_id, srv->system_id, sizeof(out->old_system_id));
+	pgu_inherit(out, rq->store->c);
 	pgu_obstacle(rq->store->c, &rq->g->set, keep, why);
 	if (why[0] == '\0' && rq->pg_upgrade_checks)
 		snprintf(why, sizeof(why), "a check is still running on %s", srv->pg.name);

@@ -4,6 +4,7 @@
 #include "worker/ha/cluster_ops/pg_upgrade.h"
 
 #define NEW_ID	   "7999999999999999999"
+#define EARLIER_ID "7888888888888888888"
 #define CHECKPOINT 900 /* a replica of the fixture is at 1000 */
 #define NO_STEP	   PGU_STEP_COUNT
 
@@ -22,6 +23,7 @@ enum twist {
 	PAUSED = 1 << 10,
 	LATE = 1 << 11,
 	KEPT_FILE = 1 << 12,
+	EARLIER_DATA = 1 << 13,
 };
 
 static const struct row {
@@ -42,6 +44,14 @@ static const struct row {
 		"no action", NO_STEP, PGU_NONE },
 	{ "an older release never reports", PGU_PREPARING, "a", "c", "a", 'P',
 		PREPARED | UNREADY | LATE, "no action", NO_STEP, PGU_ABORTED },
+	{ "data of an earlier upgrade waits", PGU_PREPARING, "b", "c", "b", 'd', EARLIER_DATA,
+		"earlier upgrade", NO_STEP, PGU_NONE },
+	{ "and never races", PGU_UPGRADING, "b", "c", "", 'd', EARLIER_DATA, "earlier upgrade", NO_STEP,
+		PGU_NONE },
+	{ "is cloned after an abort", PGU_ABORTED, "b", "c", "b", 'd', EARLIER_DATA | KEPT_FILE, "base backup",
+		NO_STEP, PGU_NONE },
+	{ "and is never linked", PGU_UPGRADED, "b", "c", "b", 'd', EARLIER_DATA, "base backup", NO_STEP,
+		PGU_NONE },
 	{ "another leader aborts", PGU_PREPARING, "b", "c", "a", 'P', PLAIN, "no action", NO_STEP,
 		PGU_ABORTED },
 	{ "runs pg_upgrade", PGU_UPGRADING, "a", "c", "a", 'D', PLAIN, "starting pg_upgrade",
@@ -123,6 +133,7 @@ static void describe_upgrade(struct fx *f, const struct row *r)
 	FX_SET(u->leader, r->upgrader);
 	FX_SET(u->keep, r->keep);
 	FX_SET(u->old_system_id, FX_SYSID);
+	FX_SET(u->earlier_ids[0], EARLIER_ID);
 	FX_SET(u->new_system_id, pgu_is_new(u) || r->phase == PGU_REVERTED ? NEW_ID : "");
 	FX_SET(f->c.init, pgu_is_new(u) && !(r->twists & OLD_KEYS) ? NEW_ID : FX_SYSID);
 	for (unsigned i = 0; i < f->c.member_count && !(r->twists & UNREADY); i++) {
@@ -159,6 +170,8 @@ static void describe_member(struct fx *f, const struct row *r)
 	facts->steps.of[PGU_STEP_DISCARD].outcome = STEP_OK;
 	if (r->twists & LINKED)
 		f->files.control = (struct pg_control){ .fault = PG_CONTROL_ABSENT };
+	if (r->twists & EARLIER_DATA)
+		FX_SET(f->v.system_id, EARLIER_ID);
 	if (r->twists & NEW_DATA)
 		FX_SET(f->v.system_id, NEW_ID);
 }

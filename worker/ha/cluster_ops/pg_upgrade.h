@@ -10,6 +10,7 @@ enum pgu_data {
 	PGU_DATA_OLD,
 	PGU_DATA_LINKED, /* the old one, whose pg_control pg_upgrade has renamed */
 	PGU_DATA_NEW,
+	PGU_DATA_EARLIER, /* of an earlier upgrade: the member was down since, and is cloned */
 };
 enum pgu_data pgu_data_of(const struct ha_view *v, const struct pg_upgrade *u);
 enum pgu_part pgu_part_of(const struct ha_view *v);

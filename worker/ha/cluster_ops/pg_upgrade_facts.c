@@ -72,6 +72,7 @@ enum pgu_data pgu_data_of(const struct ha_view *v, const struct pg_upgrade *u)
 		return PGU_DATA_NONE;
 	return str_eq(v->system_id, u->old_system_id)	? PGU_DATA_OLD
 	       : str_eq(v->system_id, u->new_system_id) ? PGU_DATA_NEW
+	       : pgu_is_earlier(u, v->system_id) ? PGU_DATA_EARLIER
 							: PGU_DATA_NONE;
 }
 
@@ -103,9 +104,9 @@ bool pgu_holds_back(const struct ha_view *v)
 	const struct pg_upgrade *u = pgu_peek(v->c);
 	if (u == NULL || v->pg_upgrade.runs)
 		return v->pg_upgrade.runs;
-	if (u->phase == PGU_UPGRADING)
-		return str_eq(u->leader, v->name);
 	enum pgu_data data = pgu_data_of(v, u);
+	if (u->phase == PGU_UPGRADING)
+		return str_eq(u->leader, v->name) || data == PGU_DATA_EARLIER;
 	return u->phase == PGU_REVERTING ||
 	       (data != PGU_DATA_NONE && data != (pgu_is_new(u) ? PGU_DATA_NEW : PGU_DATA_OLD));
 }

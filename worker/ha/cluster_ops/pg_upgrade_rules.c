@@ -290,6 +290,7 @@ static bool kept_but_forgotten(const struct step *s, const struct pg_upgrade *u)
 {
 	int64_t id = s->v->pg_upgrade.kept_id;
 	bool known = u != NULL && u->id == id && (pgu_is_new(u) || u->phase == PGU_REVERTED);
+	known |= u != NULL && pgu_data_of(s->v, u) == PGU_DATA_EARLIER;
 	return id != 0 && !known && s->v->c_fresh && !s->pg_there && s->v->task == TASK_NONE &&
 	       !s->v->request.reinit;
 }
@@ -315,6 +316,9 @@ bool rule_pg_upgrade(struct step *s)
 			" to use this data");
 	if (u == NULL)
 		return false;
+	if ((u->phase == PGU_PREPARING || u->phase == PGU_UPGRADING) &&
+		pgu_data_of(s->v, u) == PGU_DATA_EARLIER)
+		return op_waits(s, RULE_X132, "this data is from before an earlier upgrade, and is replaced after the present one");
 	if (u->phase == PGU_PREPARING)
 		return preparing(s, u);
 	if (u->phase == PGU_UPGRADING)
