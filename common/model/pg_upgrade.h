@@ -21,7 +21,7 @@ enum pgu_phase {
 	PGU_PHASE_COUNT,
 };
 
-#define PGU_TEXT_BYTES OP_TEXT_BYTES
+#define PGU_TEXT_BYTES	OP_TEXT_BYTES
 #define PGU_EARLIER_MAX 16 /* a member that has missed more upgrades is taken for a foreign one */
 /* In the data directory after an upgrade: where the programs of its version were found. */
 #define PGU_BIN_DIR_FILE "pgregent.bin_dir"

@@ -85,8 +85,11 @@ def test_rewind_and_reinit_leave_the_data_from_before_a_restore(work):
             return digests(m.dir + "/data.restore/before-*", m.tablespace + "/pgregent.before-*", m.wal + "/pgregent.before-*")
         before, names = [kept(m) for m in c.members], sorted(os.listdir(n0.tablespace))
         assert diverge(c) is n1
+        # pg_rewind would fail if it tried to copy this file.
+        os.close(os.open(glob.glob(n1.tablespace + "/pgregent.before-*/*")[0] + "/unreadable", os.O_CREAT, 0))
         n1.sql("ALTER SYSTEM SET work_mem = '5MB'")
         rewind(n0)
+        os.unlink(*glob.glob(n1.tablespace + "/pgregent.before-*/*/unreadable"))
         b.wait_rows([1])
         assert [kept(m) for m in c.members] == before and sorted(os.listdir(n0.tablespace)) == names
         b.ctl("reinit", "it", "n0", "--force")

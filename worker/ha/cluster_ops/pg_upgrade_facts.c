@@ -72,7 +72,7 @@ enum pgu_data pgu_data_of(const struct ha_view *v, const struct pg_upgrade *u)
 		return PGU_DATA_NONE;
 	return str_eq(v->system_id, u->old_system_id)	? PGU_DATA_OLD
 	       : str_eq(v->system_id, u->new_system_id) ? PGU_DATA_NEW
-	       : pgu_is_earlier(u, v->system_id) ? PGU_DATA_EARLIER
+	       : pgu_is_earlier(u, v->system_id)	? PGU_DATA_EARLIER
 							: PGU_DATA_NONE;
 }
 

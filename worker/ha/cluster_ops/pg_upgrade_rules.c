@@ -318,7 +318,9 @@ bool rule_pg_upgrade(struct step *s)
 		return false;
 	if ((u->phase == PGU_PREPARING || u->phase == PGU_UPGRADING) &&
 		pgu_data_of(s->v, u) == PGU_DATA_EARLIER)
-		return op_waits(s, RULE_X132, "this data is from before an earlier upgrade, and is replaced after the present one");
+		return op_waits(s, RULE_X132,
+			"this data is from before an earlier upgrade, and is replaced after the "
+			"present one");
 	if (u->phase == PGU_PREPARING)
 		return preparing(s, u);
 	if (u->phase == PGU_UPGRADING)

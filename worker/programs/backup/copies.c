@@ -42,9 +42,32 @@ json_t *copies_links(const char *dir)
 	return links;
 }
 
+/* pg_rewind does not copy a name with the prefix pgsql_tmp from its source. */
+#define NOT_COPIED "pgsql_tmp_kept"
+
+/* Of a copy's part in a WAL directory or tablespace location, the directory at the top. */
+static struct path top_of(const char *place)
+{
+	size_t below = str_ends(place, "/" NOT_COPIED) ? strlen("/" NOT_COPIED) : 0;
+	return path_of("%.*s", (int)(strlen(place) - below), place);
+}
+
 static bool is_ours(const char *place)
 {
-	return str_starts(strrchr(place, '/') + 1, OUTSIDE_PREFIX);
+	struct path top = top_of(place);
+	return str_starts(strrchr(top.s, '/') + 1, OUTSIDE_PREFIX);
+}
+
+/* Returns where the files go. An earlier release may have begun to move them to the top itself. */
+static struct path make_place(const char *top)
+{
+	json_auto_t *entries = files_list(top);
+	struct path place = path_of("%s/" NOT_COPIED, top);
+	if (json_array_size(entries) > 0 && !files_exist(place.s))
+		return path_of("%s", top);
+	files_make_dir(top, 0700);
+	files_make_dir(place.s, 0700);
+	return place;
 }
 
 static struct path parent_of(const char *path)
@@ -73,7 +96,7 @@ void copies_remove(const char *dir)
 	json_object_foreach(links, name, place)
 	{
 		if (is_ours(json_string_value(place)))
-			files_remove(json_string_value(place));
+			files_remove(top_of(json_string_value(place)).s);
 	}
 	files_remove(dir);
 }
@@ -86,7 +109,6 @@ static void move_outside(const char *dir, const char *name, const char *from, co
 	struct path version = path_of("PG_%d_", data_major(dir));
 	json_t *entry;
 	size_t i;
-	files_make_dir(to, 0700);
 	json_array_foreach(entries, i, entry)
 	{
 		const char *file = json_string_value(entry);
@@ -99,8 +121,8 @@ static void move_outside(const char *dir, const char *name, const char *from, co
 	files_remove(next.s);
 	if (symlink(to, next.s) < 0 || rename(next.s, link.s) < 0)
 		fail("could not change the symbolic link %s: %m", link.s);
-	if (is_ours(from))
-		rmdir(from);
+	if (is_ours(from) && rmdir(from) == 0)
+		rmdir(top_of(from).s);
 }
 
 /* pgBackRest appends its settings to this file, after a comment. */
@@ -162,7 +184,8 @@ void copies_restore(const struct repo *r, const char *label, const char *name)
 		struct path to = path_of("%s/" OUTSIDE_PREFIX "%s",
 			json_string_value(here != NULL ? here : place), name);
 		files_remove(to.s);
-		if (json_object_set_new(places, oid, json_string_nocheck(to.s)) < 0)
+		if (json_object_set_new(places, oid,
+			    json_string_nocheck(path_of("%s/" NOT_COPIED, to.s).s)) < 0)
 			fail("out of memory");
 	}
 	files_make_dir(j->work.s, 0700);
@@ -175,9 +198,9 @@ void copies_restore(const struct repo *r, const char *label, const char *name)
 		    to = path_of("%s/" OUTSIDE_PREFIX "%s", wal, name);
 	files_remove(link.s);
 	files_remove(to.s);
-	if (symlink(to.s, link.s) < 0)
+	if (symlink(path_of("%s/" NOT_COPIED, to.s).s, link.s) < 0)
 		fail("could not create the symbolic link %s: %m", link.s);
-	files_make_dir(to.s, 0700);
+	make_place(to.s);
 }
 
 struct path copies_before(const struct job *j, int64_t id)
@@ -221,7 +244,9 @@ void copies_set_aside(const struct job *j, int64_t id)
 		const char *from = json_string_value(place);
 		if (!is_ours(from) && files_exist(from))
 			move_outside(j->data.s, name, from,
-				path_of("%s/" OUTSIDE_PREFIX "before-%" PRId64, from, id).s);
+				make_place(
+					path_of("%s/" OUTSIDE_PREFIX "before-%" PRId64, from, id).s)
+					.s);
 	}
 	rename_durably(j->data.s, to.s);
 	files_make_dir(j->data.s, 0700);
@@ -251,8 +276,8 @@ static void take_user_files(const struct job *j, const char *dir, int64_t id)
 static void clear_the_way(const struct job *j, const char *name, const char *from, int64_t id)
 {
 	json_auto_t *entries = files_list(from);
-	struct path place = parent_of(from), before = copies_before(j, id);
-	struct path kept = path_of("%s/" OUTSIDE_PREFIX "before-%" PRId64, place.s, id);
+	struct path place = parent_of(top_of(from).s), before = copies_before(j, id);
+	struct path top = path_of("%s/" OUTSIDE_PREFIX "before-%" PRId64, place.s, id);
 	struct path link = path_of("%s/%s", before.s, name);
 	json_t *entry;
 	size_t i;
@@ -263,7 +288,7 @@ static void clear_the_way(const struct job *j, const char *name, const char *fro
 			continue;
 		files_make_dir(before.s, 0700);
 		files_make_dir(path_of("%s/pg_tblspc", before.s).s, 0700);
-		files_make_dir(kept.s, 0700);
+		struct path kept = make_place(top.s);
 		if (symlink(kept.s, link.s) < 0 && errno != EEXIST)
 			fail("could not create the symbolic link %s: %m", link.s);
 		rename_durably(old.s, path_of("%s/%s", kept.s, json_string_value(entry)).s);
@@ -288,7 +313,7 @@ void copies_activate(const struct job *j, const char *dir, int64_t id)
 		if (!is_ours(from))
 			continue;
 		clear_the_way(j, name, from, id);
-		move_outside(dir, name, from, parent_of(from).s);
+		move_outside(dir, name, from, parent_of(top_of(from).s).s);
 	}
 	files_sync(dir);
 	files_remove(path_of("%s/patroni.dynamic.json", j->data.s).s);
