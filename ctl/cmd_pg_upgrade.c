@@ -11,6 +11,7 @@
 #include "ctl/ctl.h"
 #include "ctl/follow.h"
 #include "ctl/operations.h"
+#include "ctl/pg_upgrade_leader.h"
 
 #define ROUTE	       "/pgregent/pg-upgrade"
 #define SHOW_MS	       3000
@@ -265,6 +266,9 @@ static void check_member(struct run *r, const json_t *member, const json_t *body
 	{
 		print_finding(r, name, member_str(finding, "level"), member_str(finding, "text"));
 	}
+	if (json_is_integer(json_object_get(doc, "omitted")))
+		printf("  %s: %lld less severe or similar findings are left out\n", name,
+			(long long)json_integer_value(json_object_get(doc, "omitted")));
 	if (json_path_text(doc, "error") != NULL)
 		print_finding(r, name, "error", json_path_text(doc, "error"));
 	if (member_is_leader(member)) {
@@ -334,6 +338,7 @@ static void upgrade(struct run *r)
 	if (!pgu_is_new(&r->u))
 		fail("The upgrade was aborted: %s", r->u.reason);
 	printf("pg_upgrade took %.1f s.\n", (double)r->u.upgrade_ms / 1000);
+	pg_upgrade_need_commit(r->c, &r->v, r->u.to);
 	show(r);
 }
 
@@ -397,9 +402,11 @@ static void finish(struct run *r)
 {
 	json_auto_t *body = json_pack("{s:s}", "action", "finish");
 	operations_ask(&r->v, CMD_PG_UPGRADE_FINISH, NULL);
-	if (r->u.phase == PGU_UPGRADED)
+	if (r->u.phase == PGU_UPGRADED) {
+		pg_upgrade_warn_of_backup(r->c, leader(r), r->u.to);
 		confirm(r, "Remove the old version's data from all members? --back is not possible "
 			   "afterwards");
+	}
 	struct pg_upgrade written = r->u.phase == PGU_FINISHING || r->u.phase == PGU_FINISHED
 					    ? r->u
 					    : request(r, leader(r), body);

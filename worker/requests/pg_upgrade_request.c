@@ -10,9 +10,11 @@
 #include "common/ext/json.h"
 #include "worker/ha/cluster_ops/pg_upgrade.h"
 #include "worker/requests/parts.h"
+#include "worker/server/backup.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
 
 #define CHECK_MS	  3500000 /* pgregent-api waits an hour */
+#define COMMIT_MS	  20000
 #define GRACE_MS	  2000
 #define TO_MIN		  15 /* older pg_upgrade lacks --no-sync, and demands equal ICU settings */
 #define TO_MAX		  99
@@ -112,6 +114,17 @@ static bool abort_loses_commits(const struct requests *rq)
 	return true;
 }
 
+/* Only the leader knows. It reads the repository again only some time after a backup. */
+static bool lacks_backup(const struct server *srv, const struct pg_upgrade *u)
+{
+	const struct backup *b = srv->backup;
+	if (u == NULL || u->phase != PGU_UPGRADED || !backup_configured(srv) ||
+		!backup_is_primary(srv))
+		return false;
+	bool taken = b->backup.id > u->id && b->backup.result != NULL && b->backup.error[0] == '\0';
+	return !taken && b->seen.last_start_s <= u->id / 1000;
+}
+
 static void show(struct requests *rq, uint64_t id)
 {
 	const struct cluster *c = rq->store->c;
@@ -125,6 +138,7 @@ static void show(struct requests *rq, uint64_t id)
 	json_auto_t *doc = json_pack("{s:o?,s:o,s:s?,s:b}", "upgrade",
 		u != NULL ? pgu_encode(u) : NULL, "members", parts, "default_keep",
 		pgu_default_keep(c), "abort_loses_commits", abort_loses_commits(rq));
+	json_object_set_new(doc, "lacks_backup", json_boolean(lacks_backup(rq->server, u)));
 	answer(rq, id, doc);
 }
 
@@ -197,13 +211,37 @@ static void check(struct requests *rq, uint64_t id, const json_t *body)
 	if (p == NULL)
 		return;
 	struct host_cmd cmd = HOST_CMD_INIT;
-	json_auto_t *options = json_pack("{s:b,s:b}", "skip_trial",
-		json_is_true(json_object_get(body, "skip_trial")), "archive_ready",
-		json_is_true(json_object_get(body, "archive_ready")));
+	json_auto_t *options = pgu_check_options(rq->server, &u, body);
 	pgu_command(rq->server, "check", &u, options, &cmd);
 	rq->pg_upgrade_checks = true;
 	host_job(&rq->server->host, "pg-upgrade check", &cmd, "/",
 		JOB_KEEP_STDOUT | JOB_DIES_WITH_US, CHECK_MS, GRACE_MS, on_checked, p);
+	host_cmd_done(&cmd);
+}
+
+static void on_committed(struct host *h, const struct host_reply *r, void *arg)
+{
+	AUTO_FREE struct pending *p = arg;
+	json_auto_t *doc = pgu_response(r->data, r->data_len, r->text);
+	(void)h;
+	answer(p->rq, p->id, doc);
+}
+
+static void try_commit(struct requests *rq, uint64_t id, const struct pg_upgrade *u)
+{
+	struct host_cmd cmd = HOST_CMD_INIT;
+	if (u == NULL || !backup_is_primary(rq->server) ||
+		!str_eq(rq->server->system_id, u->new_system_id)) {
+		requests_answer(
+			rq, id, 409, API_TEXT, "it is not a running primary of the new version");
+		return;
+	}
+	struct pending *p = pending_new(rq, id, u);
+	if (p == NULL)
+		return;
+	pgu_command(rq->server, "commit", u, NULL, &cmd);
+	host_job(&rq->server->host, "pg-upgrade commit", &cmd, "/",
+		JOB_KEEP_STDOUT | JOB_DIES_WITH_US, COMMIT_MS, GRACE_MS, on_committed, p);
 	host_cmd_done(&cmd);
 }
 
@@ -276,11 +314,13 @@ void requests_pg_upgrade(struct requests *rq, uint64_t id, const json_t *body)
 		refuse(rq, id, 409, "pg-upgrade is not supported in a Citus cluster");
 	else if (str_eq(action, "check"))
 		check(rq, id, body);
+	else if (str_eq(action, "commit"))
+		try_commit(rq, id, u);
 	else if (str_eq(action, "start"))
 		start(rq, id, body);
 	else if (!str_eq(action, "back") && !str_eq(action, "finish"))
 		requests_answer(rq, id, 400, API_TEXT,
-			"action: show, check, start, back or finish is allowed");
+			"action: show, check, start, commit, back or finish is allowed");
 	else if (u == NULL || pgu_ended(u))
 		refuse(rq, id, 409, "no major upgrade is in progress");
 	else if (str_eq(action, "back"))

@@ -266,13 +266,15 @@ static enum err_code settle(struct pgctx *p, enum pg_role role, json_t **out_par
 	return rc;
 }
 
-enum err_code render_params(struct pgctx *p, enum pg_role role, json_t **out, struct err *err)
+static enum err_code compute_params(
+	const struct pgctx *p, enum pg_role role, int32_t major, json_t **out, struct err *err)
 {
 	struct params_env env;
 	char overlay[40];
 	json_t *recovery = NULL;
 	AUTO(buf) notes = BUF_INIT(16384); /* told when the files are written */
 	params_env_of(p, role, overlay, sizeof(overlay), &env);
+	env.major = major;
 	enum err_code rc = params_compute(p->pg, &env, out, &recovery, &notes, err);
 	if (rc == ERR_OK && env.sync_mode)
 		params_del(*out, "synchronous_standby_names");
@@ -280,6 +282,16 @@ enum err_code render_params(struct pgctx *p, enum pg_role role, json_t **out, st
 		params_del(*out, "synchronized_standby_slots");
 	json_decref(recovery);
 	return rc;
+}
+
+enum err_code render_params(struct pgctx *p, enum pg_role role, json_t **out, struct err *err)
+{
+	return compute_params(p, role, p->major, out, err);
+}
+
+enum err_code render_params_for(const struct pgctx *p, int32_t major, json_t **out, struct err *err)
+{
+	return compute_params(p, p->role, major, out, err);
 }
 
 /* As written: what table A.2 drops or moves to a limit must not count as a difference. */

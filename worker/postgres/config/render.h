@@ -30,6 +30,9 @@ MUST_USE enum err_code render_recovery(
  * without what the high-availability rules change while the server runs. A new object. */
 MUST_USE enum err_code render_params(
 	struct pgctx *p, enum pg_role role, json_t **out, struct err *err);
+/* The same for this member's role after an upgrade to that major version. */
+MUST_USE enum err_code render_params_for(
+	const struct pgctx *p, int32_t major, json_t **out, struct err *err);
 /* Of the server's program; its minor release is known once it was asked. */
 int32_t render_version(const struct pgctx *p);
 bool render_uses_base(const struct pgctx *p); /* no custom_conf: the original becomes *.base.conf */

@@ -1,25 +1,69 @@
-/* What pg_upgrade leaves to do on the running new version: planner statistics, and the updates of
- * extensions. Part of pgregent-pgupgrade. */
+/* What pg_upgrade leaves to do on the running new version: a first commit, planner statistics, and
+ * the updates of extensions. Part of pgregent-pgupgrade. */
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "worker/programs/pg_upgrade/upgrade.h"
 
-static void update_extensions(const struct job *j, const char *database, struct buf *failed)
+#define COMMIT_MS 3000
+
+/* Only a transaction that has written WAL waits for the synchronous standbys. This one leaves
+ * nothing behind, and fires no trigger. */
+void step_commit(struct job *j)
 {
-	PGconn *conn = sql_connect(json_object_get(j->request, "local"), database);
-	/* A statement that waits for a lock would make the application's statements wait too. */
-	PGresult *rows = sql_rows(conn,
-		"SET lock_timeout = '2s'; SELECT format('ALTER EXTENSION %I UPDATE', name) "
-		"FROM pg_available_extensions WHERE installed_version <> default_version");
-	for (int i = 0; i < PQntuples(rows); i++) {
+	char ignored[256];
+	PGconn *conn = sql_connect(json_object_get(j->request, "local"), NULL);
+	struct pollfd fd = { .fd = PQsocket(conn), .events = POLLIN };
+	bool sent = PQsendQuery(conn, "SELECT lo_unlink(lo_create(0))") == 1;
+	while (sent && PQisBusy(conn) && poll(&fd, 1, COMMIT_MS) > 0 && PQconsumeInput(conn) == 1)
+		;
+	if (PQstatus(conn) == CONNECTION_OK && PQisBusy(conn)) {
+		/* The wait would otherwise outlast this connection. */
+		PQcancel(PQgetCancel(conn), ignored, sizeof(ignored));
+		fail("a commit was not acknowledged within %d s", COMMIT_MS / 1000);
+	}
+	if (PQresultStatus(PQgetResult(conn)) != PGRES_TUPLES_OK)
+		fail("a commit failed: %s", PQerrorMessage(conn));
+}
+
+/* Executes each statement that the query returns. */
+static void execute_each(PGconn *conn, const char *query, struct buf *failed)
+{
+	PGresult *rows = sql_rows(conn, query);
+	for (int i = 0; i < PQntuples(rows) && PQstatus(conn) == CONNECTION_OK; i++) {
 		PGresult *res = PQexec(conn, PQgetvalue(rows, i, 0));
 		if (PQresultStatus(res) != PGRES_COMMAND_OK)
-			buf_addf(failed, "%s in database %s: %s", PQgetvalue(rows, i, 0), database,
-				PQerrorMessage(conn));
+			buf_addf(failed, "%s in database %s: %s", PQgetvalue(rows, i, 0),
+				PQdb(conn), PQerrorMessage(conn));
 		PQclear(res);
 	}
 	PQclear(rows);
+}
+
+/* vacuumdb and autovacuum both skip partitioned tables. Before 18 ANALYZE has no ONLY, and covers
+ * all partitions of a root. */
+static void finish_database(const struct job *j, const char *database, struct buf *failed)
+{
+	PGconn *conn = sql_try_connect(json_object_get(j->request, "local"), database);
+	if (PQstatus(conn) != CONNECTION_OK)
+		fail_for_now("could not connect to PostgreSQL: %s", PQerrorMessage(conn));
+	execute_each(conn,
+		path_of("SET lock_timeout = '30s'; SELECT format('ANALYZE %s%%s', oid::regclass) "
+			"FROM "
+			"pg_class WHERE relkind = 'p' AND relpersistence <> 't'%s",
+			j->u.to >= 18 ? "ONLY " : "",
+			j->u.to >= 18 ? "" : " AND NOT relispartition")
+			.s,
+		failed);
+	if (PQstatus(conn) != CONNECTION_OK)
+		fail_for_now("%s", buf_str(failed));
+	/* A statement that waits for a lock would make the application's statements wait too. */
+	if (!j->u.keep_extensions)
+		execute_each(conn,
+			"SET lock_timeout = '2s'; SELECT format('ALTER EXTENSION %I UPDATE', name) "
+			"FROM pg_available_extensions WHERE installed_version <> default_version",
+			failed);
 	PQfinish(conn);
 }
 
@@ -41,15 +85,16 @@ void step_analyze(struct job *j)
 	/* A restart or crash of the server ends this connection too, unlike an error of ANALYZE. */
 	PGconn *idle = sql_try_connect(json_object_get(j->request, "local"), NULL);
 	if (!process_run(j, j->new_bin.s, argv, &output))
-		buf_addf(&failed, "vacuumdb --all --analyze-in-stages: %s", output_end(&output));
+		buf_addf(&failed, "vacuumdb --all --analyze-in-stages: %.700s",
+			output_cause(&output));
 	PQclear(PQexec(idle, "SELECT 1"));
 	if (failed.len > 0 && PQstatus(idle) != CONNECTION_OK)
 		fail_for_now("%s", buf_str(&failed));
 	PQfinish(idle);
-	json_auto_t *databases = j->u.keep_extensions ? NULL : sql_databases(j);
+	json_auto_t *databases = sql_databases(j);
 	json_array_foreach(databases, i, name)
 	{
-		update_extensions(j, json_string_value(name), &failed);
+		finish_database(j, json_string_value(name), &failed);
 	}
 	if (failed.len > 0)
 		fail("%s", buf_str(&failed));

@@ -71,6 +71,16 @@ bool files_read(const char *path, struct buf *out)
 	return fs_read(path, 0, out->max - 1, out, NULL, &err) == ERR_OK;
 }
 
+void files_read_end(const char *path, struct buf *out)
+{
+	struct err err = ERR_INIT;
+	struct stat st;
+	buf_reset(out);
+	int64_t room = (int64_t)out->max - 1, size = stat(path, &st) == 0 ? st.st_size : 0;
+	if (fs_read(path, size > room ? size - room : 0, (size_t)room, out, NULL, &err) != ERR_OK)
+		buf_adds(out, err.text);
+}
+
 void files_write(const char *path, const char *text)
 {
 	static const struct fs fs = { .umask = 077 };

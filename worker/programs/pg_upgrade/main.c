@@ -30,6 +30,7 @@ static const struct step {
 	{ "follow", step_follow, true, false },
 	{ "unlink", step_unlink, true, false },
 	{ "discard", step_discard, true, false },
+	{ "commit", step_commit, false, false },
 	{ "analyze", step_analyze, false, true },
 	{ "clean", step_clean, true, false },
 };

@@ -12,20 +12,54 @@
 #include "common/ext/json.h"
 #include "worker/programs/pg_upgrade/upgrade.h"
 
-#define JOBS_MAX   8
-#define DETAIL_MAX 500
-#define CONFIG_MAX 65536
+#define JOBS_MAX	 8
+#define AUTOVACUUM_SLOTS 16 /* PostgreSQL's default from 18 on */
+#define DETAIL_MAX	 500
+#define CONFIG_MAX	 65536
 
 /* The settings are those without which the schema, its slots or its subscriptions do not fit. */
 static const char describe_query[] =
 	"SELECT json_build_object('user', (SELECT rolname FROM pg_roles WHERE oid = 10),"
 	" 'encoding', pg_encoding_to_char(encoding), 'collate', datcollate, 'ctype', datctype,"
 	" 'port', current_setting('port'),"
+	" 'invalid', (SELECT string_agg(quote_ident(datname), ', ') FROM pg_database"
+	" WHERE datconnlimit = -2),"
+	" 'sessions', (SELECT sum(setting::int) FROM pg_settings WHERE name IN ('max_connections',"
+	" 'max_prepared_transactions', 'max_worker_processes', 'max_wal_senders')),"
 	" 'settings', (SELECT json_object_agg(name, setting) FROM pg_settings WHERE name IN"
 	" ('shared_preload_libraries', 'dynamic_library_path', 'max_connections',"
 	" 'max_locks_per_transaction', 'max_prepared_transactions', 'max_worker_processes',"
 	" 'max_wal_senders', 'max_replication_slots', 'wal_level', 'wal_log_hints',"
 	" 'track_commit_timestamp'))) FROM pg_database WHERE datname = 'template0'";
+
+/* pg_dump holds a lock on each table of a database, and in pg_upgrade on each sequence too. Up to
+ * JOBS_MAX databases are dumped at a time. */
+static void count_relations(const struct job *j, json_t *old)
+{
+	json_auto_t *databases = sql_databases(j);
+	int64_t most_tables = 0, most = 0, all = 0;
+	json_t *name;
+	size_t i;
+	json_array_foreach(databases, i, name)
+	{
+		PGconn *conn =
+			sql_connect(json_object_get(j->request, "local"), json_string_value(name));
+		PGresult *rows = sql_rows(conn,
+			"SELECT count(*) FILTER (WHERE relkind IN ('r', 'p')), count(*) FROM "
+			"pg_class "
+			"WHERE oid >= 16384 AND relkind IN ('r', 'p', 'S', 'v', 'm', 'f')");
+		int64_t tables = strtoll(PQgetvalue(rows, 0, 0), NULL, 10);
+		int64_t relations = strtoll(PQgetvalue(rows, 0, 1), NULL, 10);
+		most_tables = tables > most_tables ? tables : most_tables;
+		most = relations > most ? relations : most;
+		all += relations;
+		PQclear(rows);
+		PQfinish(conn);
+	}
+	json_object_set_new(old, "most_tables", json_integer(most_tables));
+	json_object_set_new(
+		old, "locks", json_integer(all < JOBS_MAX * most ? all : JOBS_MAX * most));
+}
 
 json_t *cluster_describe(const struct job *j)
 {
@@ -36,17 +70,39 @@ json_t *cluster_describe(const struct job *j)
 	if (json_path_str(old, "user") == NULL)
 		fail("could not read the locale of template0 and the name of the bootstrap "
 		     "superuser");
+	if (json_path_str(old, "invalid") != NULL)
+		fail("pg_upgrade refuses a database that an interrupted DROP DATABASE has left "
+		     "invalid: drop %s again",
+			json_path_str(old, "invalid"));
 	PQclear(rows);
 	PQfinish(conn);
+	if (json_is_true(json_object_get(j->request, "leads")))
+		count_relations(j, old);
 	return old;
 }
 
-static void add_setting(struct buf *conf, const char *name, const char *value)
+void cluster_add_setting(struct buf *conf, const char *name, const char *value)
 {
 	buf_addf(conf, "%s '", name);
 	for (const char *c = value; *c != '\0'; c++)
-		buf_addf(conf, *c == '\'' || *c == '\\' ? "%c%c" : "%c", *c, *c);
+		buf_addf(conf,
+			*c == '\n'		   ? "\\n"
+			: *c == '\'' || *c == '\\' ? "%c%c"
+						   : "%c",
+			*c, *c);
 	buf_adds(conf, "'\n");
+}
+
+/* The lock table has max_locks_per_transaction entries for each process. Of all those settings only
+ * the number of autovacuum workers is not written to WAL, where a higher value would stop the
+ * standbys after an abort. pg_upgrade turns autovacuum off. */
+static struct path lock_option(const json_t *old, int major)
+{
+	int64_t each = strtoll(json_path_str(old, "settings.max_locks_per_transaction"), NULL, 10);
+	int64_t locks = json_integer_value(json_object_get(old, "locks"));
+	return path_of("-c %s=%" PRId64,
+		major >= 18 ? "autovacuum_worker_slots" : "autovacuum_max_workers",
+		AUTOVACUUM_SLOTS + (locks + locks / 2) / (each > 0 ? each : 1));
 }
 
 static void write_new_config(const struct job *j, const json_t *old, const char *dir)
@@ -56,14 +112,14 @@ static void write_new_config(const struct job *j, const json_t *old, const char 
 	json_t *value;
 	json_object_foreach(json_object_get(old, "settings"), name, value)
 	{
-		add_setting(&conf, name, json_string_value(value));
+		cluster_add_setting(&conf, name, json_string_value(value));
 	}
 	if (j->u.to >= 18)
-		add_setting(&conf, "max_active_replication_origins",
+		cluster_add_setting(&conf, "max_active_replication_origins",
 			json_path_str(old, "settings.max_replication_slots"));
-	add_setting(&conf, "listen_addresses", "");
-	add_setting(&conf, "unix_socket_directories", j->sockets.s);
-	add_setting(&conf, "port", PRIVATE_PORT);
+	cluster_add_setting(&conf, "listen_addresses", "");
+	cluster_add_setting(&conf, "unix_socket_directories", j->sockets.s);
+	cluster_add_setting(&conf, "port", PRIVATE_PORT);
 	files_write(path_of("%s/postgresql.auto.conf", dir).s, buf_str(&conf));
 }
 
@@ -72,6 +128,8 @@ void cluster_create(const struct job *j, const json_t *old, const char *dir, con
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
 	struct pg_control control = data_control(j->data.s);
 	struct stat st;
+	if (strpbrk(dir, "'\"$`\\") != NULL)
+		fail("pg_upgrade cannot work with a quote, a backslash or $ in the path %s", dir);
 	if (!control.valid || stat(j->data.s, &st) < 0)
 		fail("could not read pg_control of %s", j->data.s);
 	struct path segment = path_of("%" PRIu32, control.wal_segment_size >> 20);
@@ -101,15 +159,13 @@ static struct path old_options(const struct job *j, const char *dir)
 {
 	AUTO(buf) conf = BUF_INIT(CONFIG_MAX);
 	struct path file = path_of("%s.old.conf", dir), hba = path_of("%s.old.hba", dir);
-	add_setting(&conf, "include",
+	cluster_add_setting(&conf, "include",
 		path_of("%s/%s.conf", request_text(j, "config_dir"), request_text(j, "conf_name"))
 			.s);
 	if (j->u.from >= 13)
-		add_setting(&conf, "max_slot_wal_keep_size", "-1");
+		cluster_add_setting(&conf, "max_slot_wal_keep_size", "-1");
 	files_write(file.s, buf_str(&conf));
 	files_write(hba.s, "local all all trust\n");
-	if (strpbrk(dir, "'\"$`\\") != NULL)
-		fail("pg_upgrade cannot work with a quote, a backslash or $ in the path %s", dir);
 	return path_of("-c config_file='%s' -c hba_file='%s' -c ssl=off -c archive_command= %s",
 		file.s, hba.s, j->u.from >= 15 ? "-c archive_library=" : "");
 }
@@ -129,10 +185,8 @@ static void explain_failure(const struct buf *output, const char *dir, struct bu
 	AUTO(buf) log = BUF_INIT(OUTPUT_MAX);
 	if (at != NULL) {
 		at += strlen(consult);
-		const char *error = files_read(path_of("%.*s", (int)strcspn(at, "\""), at).s, &log)
-					    ? strstr(buf_str(&log), "ERROR:")
-					    : NULL;
-		buf_addf(why, "%.*s ", DETAIL_MAX, error != NULL ? error : output_end(&log));
+		files_read_end(path_of("%.*s", (int)strcspn(at, "\""), at).s, &log);
+		buf_addf(why, "%.*s ", DETAIL_MAX, output_cause(&log));
 	}
 	if (files_exist(path_of("%s/pg_upgrade_output.d", dir).s))
 		files_walk(dir, "pg_upgrade_output.d", add_report, why);
@@ -147,14 +201,15 @@ static bool pg_upgrade(
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
 	long cpus = sysconf(_SC_NPROCESSORS_ONLN);
 	struct path options = old_options(j, dir);
+	struct path old_locks = lock_option(old, j->u.from), new_locks = lock_option(old, j->u.to);
 	struct path jobs = path_of("%ld", cpus < 1 ? 1 : cpus > JOBS_MAX ? JOBS_MAX : cpus);
 	const char *port = check ? json_path_str(old, "port") : PRIVATE_PORT;
 	const char *const argv[] = { "pg_upgrade", "--link", "--old-bindir", j->old_bin.s,
 		"--new-bindir", j->new_bin.s, "--old-datadir", j->data.s, "--new-datadir", dir,
-		"--old-options", options.s, "--username", json_path_str(old, "user"), "--socketdir",
-		j->sockets.s, "--old-port", port, "--new-port",
-		str_eq(port, "50433") ? "50434" : "50433", "--jobs", jobs.s,
-		check ? "--check" : "--no-sync", NULL };
+		"--old-options", options.s, "--old-options", old_locks.s, "--new-options",
+		new_locks.s, "--username", json_path_str(old, "user"), "--socketdir", j->sockets.s,
+		"--old-port", port, "--new-port", str_eq(port, "50433") ? "50434" : "50433",
+		"--jobs", jobs.s, check ? "--check" : "--no-sync", NULL };
 	bool ok = process_run(j, j->new_bin.s, argv, &output);
 	if (!ok)
 		explain_failure(&output, dir, why);

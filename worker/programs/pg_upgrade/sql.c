@@ -54,6 +54,14 @@ PGresult *sql_rows(PGconn *conn, const char *query)
 	return rows;
 }
 
+int64_t sql_number(PGconn *conn, const char *query)
+{
+	PGresult *rows = sql_rows(conn, query);
+	int64_t n = PQntuples(rows) > 0 ? strtoll(PQgetvalue(rows, 0, 0), NULL, 10) : 0;
+	PQclear(rows);
+	return n;
+}
+
 json_t *sql_databases(const struct job *j)
 {
 	PGconn *conn = sql_connect(json_object_get(j->request, "local"), NULL);

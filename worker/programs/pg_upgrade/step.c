@@ -1,6 +1,7 @@
 /* How a step ends, and the texts that it works with. Part of pgregent-pgupgrade and of
  * pgregent-backup. */
 #include <stdio.h>
+#include <string.h>
 
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
@@ -61,4 +62,15 @@ const char *request_text(const struct job *j, const char *key)
 {
 	const char *text = json_path_str(j->request, key);
 	return text != NULL ? text : "";
+}
+
+const char *output_cause(const struct buf *output)
+{
+	static const char *const levels[] = { "PANIC:", "ERROR:", "FATAL:", "error:" };
+	for (unsigned i = 0; i < ARRAY_LEN(levels); i++) {
+		const char *at = strstr(buf_str(output), levels[i]);
+		if (at != NULL)
+			return at;
+	}
+	return output_end(output);
 }

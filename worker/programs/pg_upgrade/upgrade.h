@@ -41,6 +41,8 @@ _Noreturn void fail(const char *fmt, ...) PRINTF(1, 2);
 _Noreturn void fail_for_now(const char *fmt, ...) PRINTF(1, 2); /* a later attempt may succeed */
 struct path path_of(const char *fmt, ...) PRINTF(1, 2);
 const char *request_text(const struct job *j, const char *key); /* "" = none */
+/* From the first error of a program on, because a long statement may follow that. */
+const char *output_cause(const struct buf *output);
 json_t *text_json(const char *text); /* one line of valid UTF-8, cut if it is long */
 
 /* process.c */
@@ -61,6 +63,7 @@ void step_locate(struct job *j);
 PGconn *sql_try_connect(const json_t *words, const char *dbname); /* check PQstatus */
 PGconn *sql_connect(const json_t *words, const char *dbname);
 PGresult *sql_rows(PGconn *conn, const char *query);
+int64_t sql_number(PGconn *conn, const char *query); /* the first value of the result */
 json_t *sql_databases(const struct job *j);
 void sql_export(const json_t *words); /* as PGHOST and the like, for other programs */
 /* A connection on which the leader's files can be read; NULL with the cause. */
@@ -73,8 +76,9 @@ void files_walk(const char *root, const char *below, visit_fn fn, void *arg);
 json_t *files_list(const char *dir); /* names; empty if there is no such directory */
 bool files_exist(const char *path);
 bool files_read(const char *path, struct buf *out);
-void files_write(const char *path, const char *text); /* durably */
-void files_remove(const char *path);		      /* a file or a tree */
+void files_read_end(const char *path, struct buf *out); /* as much of a log as fits */
+void files_write(const char *path, const char *text);	/* durably */
+void files_remove(const char *path);			/* a file or a tree */
 void files_make_dir(const char *path, mode_t mode);
 void files_sync(const char *path);
 void write_all(int fd, const void *bytes, size_t len, const char *path);
@@ -98,6 +102,7 @@ void step_clean(struct job *j);
 
 /* new_cluster.c */
 json_t *cluster_describe(const struct job *j); /* what initdb has to know of the old one */
+void cluster_add_setting(struct buf *conf, const char *name, const char *value);
 void cluster_create(const struct job *j, const json_t *old, const char *dir, const char *wal_dir);
 enum verdict { VERDICT_GOOD, VERDICT_BAD, VERDICT_NO_LOGIN };
 enum verdict cluster_check(
@@ -114,4 +119,5 @@ void step_follow(struct job *j);
 
 /* check.c, afterwards.c */
 void step_check(struct job *j);
+void step_commit(struct job *j);
 void step_analyze(struct job *j);

@@ -42,6 +42,8 @@ uint64_t pgu_write(struct server *srv, const struct pg_upgrade *u, bool leader_o
 /* pg_upgrade_command.c. options may be NULL. */
 void pgu_command(struct server *srv, const char *mode, const struct pg_upgrade *u,
 	const json_t *options, struct host_cmd *out);
+/* For the step "check": the body's options, and the settings that the new version will get. */
+json_t *pgu_check_options(const struct server *srv, const struct pg_upgrade *u, const json_t *body);
 /* The document that the program printed, a new reference. It always has "outcome" and "error". */
 json_t *pgu_response(const char *output, size_t len, const char *errors);
 

@@ -6,7 +6,11 @@
 #include "common/core/str.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/ext/json.h"
+#include "worker/postgres/config/file_text.h"
+#include "worker/postgres/config/parameters.h"
+#include "worker/postgres/config/render.h"
 #include "worker/postgres/config/syncfs.h"
+#include "worker/server/backup.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/task.h"
 
@@ -29,6 +33,45 @@ static json_t *member_names(const struct cluster *c)
 	for (unsigned i = 0; i < c->member_count; i++)
 		json_array_append_new(list, json_string(c->members[i].name));
 	return list;
+}
+
+/* As in postgresql.conf, which has no line for a null or an invalid name. */
+static json_t *new_parameters(const struct pgctx *p, int32_t major)
+{
+	struct err err = ERR_INIT;
+	json_auto_t *computed = NULL;
+	json_t *texts = json_object(), *value;
+	const char *name;
+	if (render_params_for(p, major, &computed, &err) != ERR_OK) {
+		log_warning("could not compute the settings of PostgreSQL %d: %s", (int)major,
+			err.text);
+		return texts;
+	}
+	json_object_foreach(computed, name, value)
+	{
+		AUTO(buf) text = BUF_INIT(LIMIT_IPC_FRAME);
+		AUTO(buf) note = BUF_INIT(LIMIT_IPC_FRAME);
+		if (json_is_null(value) || !conf_name_ok(name))
+			continue;
+		/* A value beyond a limit is written as that limit. */
+		(void)params_check(name, value, major * 10000 + 99, false, &text, &note);
+		json_object_set_new(texts, name, json_string(buf_str(&text)));
+	}
+	return texts;
+}
+
+json_t *pgu_check_options(const struct server *srv, const struct pg_upgrade *u, const json_t *body)
+{
+	const struct pg_upgrade *earlier = pgu_peek(srv->store->c);
+	return json_pack("{s:b,s:b,s:o,s:s?,s:o?,s:o?}", "skip_trial",
+		json_is_true(json_object_get(body, "skip_trial")), "archive_ready",
+		json_is_true(json_object_get(body, "archive_ready")), "parameters",
+		new_parameters(&srv->pg, u->to), "custom_conf",
+		json_path_text(srv->pg.pg, "custom_conf"), "earlier",
+		earlier != NULL ? pgu_encode(earlier) : NULL, "backup",
+		backup_configured(srv) ? json_pack("{s:s?}", "program",
+						 json_path_text(srv->g->tree, "backup.program"))
+				       : NULL);
 }
 
 void pgu_command(struct server *srv, const char *mode, const struct pg_upgrade *u,

@@ -1,0 +1,200 @@
+/* Whether the new version can take over the databases: their libraries, extensions and schema. Part
+ * of pgregent-pgupgrade. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/ext/json.h"
+#include "worker/programs/pg_upgrade/check.h"
+
+/* Preserving OIDs and file names takes several more statements for each table and index. */
+#define BINARY_RESTORE_FACTOR 2
+#define LARGE_OBJECT_SAMPLE   2000
+/* pg_dump reads each large object's owner and privileges, and its row in pg_largeobject_metadata.
+ */
+#define LARGE_OBJECT_FACTOR 2
+
+/* Hundreds of databases often have the same extensions. `uses` has one entry for each distinct
+ * first column, with the other columns and the databases that have it. */
+static void collect(json_t *uses, PGconn *old, const char *query)
+{
+	PGresult *rows = sql_rows(old, query);
+	for (int i = 0; i < PQntuples(rows); i++) {
+		json_t *use = json_object_get(uses, PQgetvalue(rows, i, 0));
+		if (use == NULL) {
+			use = json_pack("{s:o,s:o,s:[]}", "name",
+				json_string_nocheck(PQgetvalue(rows, i, 1)), "version",
+				json_string_nocheck(PQgetvalue(rows, i, 2)), "databases");
+			json_object_set_new_nocheck(uses, PQgetvalue(rows, i, 0), use);
+		}
+		json_array_append_new(
+			json_object_get(use, "databases"), json_string_nocheck(PQdb(old)));
+	}
+	PQclear(rows);
+}
+
+static struct path users_of(const json_t *use)
+{
+	const json_t *names = json_object_get(use, "databases");
+	const char *first = json_string_value(json_array_get(names, 0));
+	return json_array_size(names) == 1
+		       ? path_of("database %s", first)
+		       : path_of("database %s (and %zu more)", first, json_array_size(names) - 1);
+}
+
+static void check_library(struct check *k, PGconn *scratch, const char *load, const json_t *use)
+{
+	PGresult *res = PQexec(scratch, load);
+	if (PQresultStatus(res) != PGRES_COMMAND_OK)
+		report(k, LEVEL_ERROR, "%s needs a library that PostgreSQL %d lacks: %s",
+			users_of(use).s, (int)k->j->u.to, PQerrorMessage(scratch));
+	PQclear(res);
+}
+
+static void check_extension(struct check *k, PGconn *scratch, const json_t *use)
+{
+	const char *const args[] = { json_path_str(use, "name"), json_path_str(use, "version") };
+	PGresult *rows = PQexecParams(scratch,
+		"SELECT default_version, EXISTS (SELECT FROM pg_extension_update_paths(name) WHERE "
+		"source = $2 AND target = default_version AND path IS NOT NULL) "
+		"FROM pg_available_extensions WHERE name = $1",
+		2, NULL, args, NULL, NULL, 0);
+	if (PQresultStatus(rows) != PGRES_TUPLES_OK)
+		fail("could not read the extensions of PostgreSQL %d: %s", (int)k->j->u.to,
+			PQerrorMessage(scratch));
+	const char *version = PQntuples(rows) > 0 ? PQgetvalue(rows, 0, 0) : NULL;
+	bool differs = version != NULL && k->leads && !str_eq(version, args[1]);
+	if (version == NULL)
+		report(k, LEVEL_ERROR, "extension %s of %s is not installed for PostgreSQL %d",
+			args[0], users_of(use).s, (int)k->j->u.to);
+	else if (differs && str_eq(PQgetvalue(rows, 0, 1), "t"))
+		report(k, LEVEL_NOTE, "extension %s of %s has an update from %s to %s", args[0],
+			users_of(use).s, args[1], version);
+	else if (differs)
+		report(k, LEVEL_WARNING,
+			"extension %s of %s has no update path from %s to %s: after the upgrade, "
+			"drop "
+			"it and create it again, as its manual describes",
+			args[0], users_of(use).s, args[1], version);
+	PQclear(rows);
+}
+
+void check_databases(struct check *k)
+{
+	json_auto_t *databases = sql_databases(k->j);
+	json_auto_t *libraries = json_object(), *extensions = json_object();
+	json_t *entry;
+	const char *key;
+	size_t i;
+	json_array_foreach(databases, i, entry)
+	{
+		PGconn *old = sql_connect(k->local, json_string_value(entry));
+		k->catalog_bytes += sql_number(old,
+			"SELECT sum(pg_total_relation_size(oid))::int8 FROM pg_class WHERE oid < "
+			"16384 AND relkind = 'r' AND relname <> 'pg_largeobject'");
+		if (k->leads)
+			k->large_objects +=
+				sql_number(old, "SELECT count(*) FROM pg_largeobject_metadata");
+		collect(libraries, old,
+			"SELECT DISTINCT format('LOAD %L', probin), '', '' FROM pg_proc "
+			"WHERE prolang = 13 AND probin IS NOT NULL AND oid >= 16384 ORDER BY 1");
+		collect(extensions, old,
+			"SELECT format('%I %L', extname, extversion), extname, extversion "
+			"FROM pg_extension ORDER BY 1");
+		PQfinish(old);
+	}
+	PGconn *scratch = sql_connect(k->scratch_words, NULL);
+	json_object_foreach(libraries, key, entry)
+	{
+		check_library(k, scratch, key, entry);
+	}
+	json_object_foreach(extensions, key, entry)
+	{
+		check_extension(k, scratch, entry);
+	}
+	PQfinish(scratch);
+}
+
+/* ---- the trial restore ---- */
+
+static void report_restore_errors(struct check *k, const struct buf *output)
+{
+	struct path expected =
+		path_of("ERROR:  role \"%s\" already exists", json_path_str(k->old, "user"));
+	for (const char *at = buf_str(output); (at = strstr(at, "ERROR:  ")) != NULL; at++) {
+		if (str_starts(at, expected.s))
+			continue;
+		report(k, LEVEL_ERROR,
+			"the trial restore of the schema failed (--skip-trial leaves it out): "
+			"%.600s",
+			at);
+		return;
+	}
+}
+
+/* pg_dump locks every table of a database. If that filled the lock table of the running server,
+ * the statements of its clients would fail too. */
+static bool dump_has_locks(struct check *k)
+{
+	int64_t tables = json_integer_value(json_object_get(k->old, "most_tables"));
+	int64_t sessions = json_integer_value(json_object_get(k->old, "sessions"));
+	int64_t each =
+		strtoll(json_path_str(k->old, "settings.max_locks_per_transaction"), NULL, 10);
+	int64_t wanted = tables + tables / 3;
+	if (wanted <= sessions * each)
+		return true;
+	report(k, LEVEL_WARNING,
+		"the schema is not restored on trial, and the pause is not predicted: a dump of "
+		"%lld "
+		"tables would use up the locks of the running server. The upgrade itself has "
+		"enough locks. For a trial, raise max_locks_per_transaction to %lld and restart",
+		(long long)tables, (long long)(wanted / sessions + 1));
+	return false;
+}
+
+/* A dump of the schema leaves out large objects, but pg_upgrade creates each of them again. */
+static int64_t time_large_objects(struct check *k)
+{
+	int64_t sample =
+		k->large_objects < LARGE_OBJECT_SAMPLE ? k->large_objects : LARGE_OBJECT_SAMPLE;
+	if (sample == 0)
+		return 0;
+	PGconn *scratch = sql_connect(k->scratch_words, NULL);
+	int64_t began_ms = clock_boot_ms();
+	for (int64_t i = 0; i < sample; i++) {
+		int64_t oid = sql_number(scratch, "SELECT lo_create(0)");
+		PQclear(PQexec(scratch,
+			path_of("ALTER LARGE OBJECT %lld OWNER TO CURRENT_USER", (long long)oid)
+				.s));
+	}
+	PQfinish(scratch);
+	return LARGE_OBJECT_FACTOR * (clock_boot_ms() - began_ms) * k->large_objects / sample;
+}
+
+int64_t check_restore(struct check *k)
+{
+	const struct job *j = k->j;
+	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
+	struct path file = path_of("%s/schema.sql", k->dir.s);
+	const char *const dump[] = { "pg_dumpall", "--schema-only", "--no-tablespaces",
+		"--no-role-passwords", "--no-subscriptions", "--no-sync", "--no-password",
+		"--lock-wait-timeout=60000", "--file", file.s, NULL };
+	const char *const restore[] = { "psql", "--no-psqlrc", "--quiet", "--output=/dev/null",
+		"--file", file.s, "--host", j->sockets.s, "--port", PRIVATE_PORT, "--dbname",
+		"sslmode=disable gssencmode=disable channel_binding=disable", NULL };
+	if (!dump_has_locks(k))
+		return 0;
+	int64_t large_objects_ms = time_large_objects(k), began_ms = clock_boot_ms();
+	sql_export(k->local);
+	if (!process_run(j, j->new_bin.s, dump, &output)) {
+		report(k, LEVEL_ERROR,
+			"could not dump the schema, as pg_upgrade will have to: %.700s",
+			output_cause(&output));
+		return 0;
+	}
+	sql_export(k->scratch_words);
+	if (!process_run(j, j->new_bin.s, restore, &output))
+		report(k, LEVEL_ERROR, "could not run the trial restore: %s", output_end(&output));
+	report_restore_errors(k, &output);
+	return BINARY_RESTORE_FACTOR * (clock_boot_ms() - began_ms) + large_objects_ms;
+}
