@@ -123,7 +123,8 @@ def test_a_major_upgrade_of_the_release(work):
         u.request("n2")
         u.wait_serving(u.to, [n0, n1])
         update_in_place(n1)
-        u.ctl("pg-upgrade", "--finish", "--force")
+        # The new worker refuses until it has connected to PostgreSQL.
+        wait_until(lambda: "not the running primary" not in u.ctl("pg-upgrade", "--finish", "--force", status=None), BOUND, "--finish", 0.5)
         u.wait_phase("finished")
         assert u.wait_serving(u.to, u.c.members).content() == before
         u.assert_alike(u.c.members)
