@@ -13,7 +13,13 @@ from life.hosts import Command, Host
 from life.ledger import ABSENT, Loss, Violation
 from pg_upgrade_rig import programs_of
 
-REFUSAL = re.compile(r"Refused|[Nn]othing was changed|is not possible|is refused|details: 4\d\d|status code=4\d\d|Usage:")
+# A command that does not succeed counts as refused, unless it has printed that its work began or that the result is unknown.
+BEGAN = re.compile(r"Each member restores|Stopping the primary|(preparing|reverting|finishing): |Step 1 of|Backing up|Restoring the|Removed node|"
+                   r"removed the old|details: 5\d\d|status code=5\d\d|not accessible|not respond|status unknown")
+
+
+def was_refused(command: Command) -> bool:
+    return not BEGAN.search(command.output)
 
 
 @dataclass
@@ -260,7 +266,7 @@ def join(site: Site) -> Order | None:
         if not host.up:
             host.boot(agent=False)
         if command.interrupted or host.name in site.registered():
-            if REFUSAL.search(command.output) and not command.interrupted:
+            if was_refused(command) and not command.interrupted:
                 raise Violation(f"the join of {host.name} was refused, and pgregent nodes lists it")
             record(host.type(*site.join_words(host, site.token())))
         if host not in site.nodes:

@@ -28,6 +28,10 @@ def phase_in(text: str) -> str | None:
     return (found := re.search(r", phase (\w+):", text)) and found[1]
 
 
+def conditions(host: Host) -> list[dict]:
+    return json.loads(host.run("pgregentctl", "status", "--format", "json").stdout or "{}").get("conditions", [])
+
+
 def within(seconds: float, condition, what: str) -> None:
     try:
         wait_until(condition, seconds, what, 0.1)
@@ -106,8 +110,7 @@ class Judge:
         why = host.look("why")
         site.transcript.add(f"{host.name}# pgregentctl why")
         site.transcript.output(why)
-        conditions = json.loads(host.run("pgregentctl", "status", "--format", "json").stdout or "{}").get("conditions", [])
-        for cure in sorted({c for condition in conditions if condition["level"] != "info" for c in CURE.findall(condition["hint"])}):
+        for cure in sorted({c for condition in conditions(host) if condition["level"] != "info" for c in CURE.findall(condition["hint"])}):
             # The user gives up a repository only after its loss.
             if "new-repository" not in cure or site.repository_lost:
                 site.counts["advice: " + " ".join(w for w in cure.split() if not re.match(r"main|node", w)), "done"] += 1
@@ -149,6 +152,9 @@ class Judge:
         for name, phase in (("pg-upgrade", phase_in(self.upgrade)), ("restore", self.cancel_prepared_restore())):
             if phase in UNSETTLED:
                 raise NotYet(f"{name} is in the phase {phase}")
+        # The lock of a command that was killed has to expire.
+        if held := [c["message"] for c in conditions(self.site.leader) if c["name"] in ("operation_lock_held", "rolling_restart")]:
+            raise NotYet(held[0])
 
     def check_data(self) -> list[str]:
         """Returns the databases that exist."""

@@ -12,7 +12,7 @@ import yaml
 from life import commands
 from life.application import DATABASE, TEMPLATE
 from life.cluster_site import Site
-from life.commands import REFUSAL, Order
+from life.commands import Order, was_refused
 from life.hosts import COMMAND_BOUND, Command, Host
 from life.judge import Judge
 from life.ledger import ABSENT, EMPTY, Loss, Violation
@@ -51,6 +51,7 @@ class Life:
             maker = getattr(commands, chosen, None)
             if (self.alone(chosen, lambda s: maker(s, **arguments)) if maker else getattr(self, chosen)(**arguments)) is not False:
                 break
+            self.note("that is not possible now")
             if name:
                 assert not site.undisturbed(), f"the step {name} is not possible now"
                 self.end()
@@ -89,8 +90,7 @@ class Life:
     def conclude(self, name: str, order: Order, command: Command) -> str:
         command.wait()
         order.record(command)
-        outcome = "interrupted" if command.interrupted else "done" if order.succeeded(command) else \
-            "refused" if REFUSAL.search(command.output) else "failed"
+        outcome = "interrupted" if command.interrupted else "done" if order.succeeded(command) else "refused" if was_refused(command) else "failed"
         self.site.counts[name, outcome] += 1
         return outcome
 
