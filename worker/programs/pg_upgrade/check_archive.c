@@ -5,8 +5,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/config/backup.h"
 #include "common/config/container.h"
+#include "common/config/program.h"
 #include "common/core/clock.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/ext/json.h"
@@ -124,9 +124,8 @@ static void check_pgbackrest(struct check *k, const char *named)
 	struct path program, repo = path_of("%s/repository", k->dir.s);
 	struct pg_control c = data_control(k->scratch.s);
 	struct path wal = path_of("%s/pg_wal/%s", k->scratch.s, segment_of(&c, c.checkpoint_lsn).s);
-	struct err err = ERR_INIT;
-	if (backup_find_program(named, program.s, &err) != ERR_OK) {
-		report(k, LEVEL_ERROR, "%s", err.text);
+	if (!program_find(NULL, named, program.s, sizeof(program.s))) {
+		report(k, LEVEL_ERROR, "could not find the program %s, which archives WAL", named);
 		return;
 	}
 	struct path file = program, parent = program;
@@ -236,8 +235,9 @@ void check_archive(struct check *k)
 	if (by_version)
 		check_earlier_attempt(k, restore_command);
 	PQclear(rows);
+	const char *named = json_path_text(managed, "program");
 	if (json_is_object(managed))
-		check_pgbackrest(k, json_path_text(managed, "program"));
+		check_pgbackrest(k, named != NULL ? named : "pgbackrest");
 	else if (own.s[0] != '\0')
-		check_pgbackrest(k, own.s[0] == '/' ? own.s : NULL);
+		check_pgbackrest(k, own.s);
 }
