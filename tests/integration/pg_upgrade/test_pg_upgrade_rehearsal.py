@@ -129,7 +129,9 @@ def test_pause_counts_large_objects_and_findings_are_grouped(upgrade):
     with contextlib.closing(connect(n0)) as conn:
         conn.autocommit = True
         for name in ("shop1", "shop2"):
-            conn.cursor().execute("CREATE DATABASE %s TEMPLATE postgres" % name)
+            conn.cursor().execute("CREATE DATABASE " + name)
+            with contextlib.closing(psycopg2.connect(host="127.0.0.1", port=n0.pg, user="postgres", dbname=name)) as other:
+                other.cursor().execute("CREATE EXTENSION hstore VERSION '1.7'; COMMIT")
         for _ in range(300):
             conn.cursor().execute("SELECT count(lo_create(0)) FROM generate_series(1, 1000)")
     began = time.monotonic()
