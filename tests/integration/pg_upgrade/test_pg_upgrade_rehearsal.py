@@ -96,8 +96,9 @@ def test_check_tries_pgbackrest_and_finish_warns_without_a_backup(upgrade, work)
     assert "pgbackrest cannot read PostgreSQL 17" in said and "control version" in said, said
 
     newer = fetched("pgbackrest", "usr/bin/pgbackrest")
+    reloads = n0.proc.text().count("received SIGHUP")
     reconfigure(n0, shutil.which("pgbackrest"), newer)
-    wait_until(lambda: newer in n0.sql("SHOW archive_command")[0][0], BOUND, "the agent has reloaded")
+    wait_until(lambda: n0.proc.text().count("received SIGHUP") > reloads, BOUND, "the agent has reloaded")
     u.command("--keep", "none", "--force", "--skip-trial")
     assert "NO BACKUP OF POSTGRESQL 17" in u.ctl("pg-upgrade", "--finish", text="n\n", status=1)
     b.back_up()
