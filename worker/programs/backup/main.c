@@ -57,16 +57,17 @@ static struct {
 	char late[200];
 } self;
 
-/* The supervisor keeps only the end of a long output, so a long response goes into a file. */
+/* The supervisor keeps only the end of a long output, so a long response goes into a file.
+ * pgregent init has no runtime directory, and reads all of the output. */
 static const char *response_text(const struct job *j)
 {
 	struct err err = ERR_INIT;
+	const char *dir = request_text(j, "runtime_dir");
 	char *text = json_compact(j->response);
-	if (text == NULL || strlen(text) < LIMIT_JOB_OUTPUT)
+	if (text == NULL || strlen(text) < LIMIT_JOB_OUTPUT || dir[0] == '\0')
 		return text;
 	struct path name = path_of("response-%d.json", (int)getpid());
-	if (runfile_write(request_text(j, "runtime_dir"), name.s, text, strlen(text), &err) !=
-		ERR_OK)
+	if (runfile_write(dir, name.s, text, strlen(text), &err) != ERR_OK)
 		fail("could not write the response: %s", err.text);
 	return json_compact(json_pack("{s:s,s:s,s:s}", "outcome", "failed", "error",
 		"the response is too long", "response_file", name.s));
