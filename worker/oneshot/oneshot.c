@@ -237,6 +237,7 @@ static bool is_good(struct local_config *c, const struct options *o)
 		fprintf(stderr, "%u findings; more than can be shown\n", count);
 	struct local_config fitted = *c;
 	fitted.tree = json_deep_copy(c->tree);
+	fitted.written = NULL;
 	fitted.notes = (struct buf)BUF_INIT(FINDINGS_MAX); /* told above */
 	local_fit(&fitted, NULL);
 	tell_ignored_stores(fitted.tree);
@@ -264,6 +265,7 @@ static bool is_good(struct local_config *c, const struct options *o)
 		fprintf(stderr, "%s\n", err.text);
 		count++;
 	}
+	json_decref(fitted.written);
 	json_decref(fitted.tree);
 	buf_done(&fitted.notes);
 	return count == 0 && rc == ERR_OK;
