@@ -201,6 +201,16 @@ static void on_expired(struct host *h, const struct host_reply *r, void *arg)
 	end_run(&b->backup, result);
 }
 
+/* After a failover the leader may be a member that was cloned, and has no old data itself. */
+static bool any_keeps_old_data(const struct server *srv)
+{
+	const struct cluster *c = srv->store->c;
+	bool keeps = restore_kept_peek(srv) != NULL;
+	for (unsigned i = 0; i < c->member_count; i++)
+		keeps = keeps || c->members[i].keeps_old_data;
+	return keeps;
+}
+
 /* The expiry is a job of its own, because the settings may have changed during the backup, and a
  * restore or an upgrade may have begun. False: nothing is to expire now. */
 static bool begin_expiry(struct backup *b, json_t *result)
@@ -216,7 +226,7 @@ static bool begin_expiry(struct backup *b, json_t *result)
 	}
 	if (keep->count == 0 && keep->span_s == 0)
 		return false;
-	bool can_undo = restore != NULL && restore_kept_peek(srv) != NULL;
+	bool can_undo = restore != NULL && any_keeps_old_data(srv);
 	json_auto_t *options = json_pack("{s:I,s:I,s:I}", "count", (json_int_t)keep->count, "span",
 		(json_int_t)keep->span_s, "restored_at",
 		(json_int_t)(can_undo ? restore->data_id / 1000 : 0));
