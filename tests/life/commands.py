@@ -40,7 +40,7 @@ def ctl(site: Site, *words: object, **more) -> Order:
 
 def says_success(command: Command) -> bool:
     """As with patronictl, these commands exit with 0 after a refusal too."""
-    return command.ok and "Success" in command.output and "ailed" not in command.output
+    return command.ok and "Success" in command.output and not re.search(r"Failed: |failed, details", command.output)
 
 
 def ask(host: Host, query: str):
