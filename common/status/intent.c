@@ -4,24 +4,53 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 
+/* An action that is missing here is refused, so none can bypass the table of operations. */
 static const struct {
 	enum api_kind kind;
 	const char *action;
 	enum cluster_command command;
 } actions[] = {
 	{ API_BACKUP, "now", CMD_BACKUP },
-	{ API_BACKUP, "new-repository", CMD_NEW_REPOSITORY },
+	{ API_BACKUP, "list", CMD_NONE },
 	{ API_BACKUP, "verify", CMD_VERIFY },
+	{ API_BACKUP, "new-repository", CMD_NEW_REPOSITORY },
+	{ API_BACKUP, "show", CMD_NONE },
+	{ API_RESTORE, "show", CMD_NONE },
 	{ API_RESTORE, "check", CMD_RESTORE },
 	{ API_RESTORE, "start", CMD_RESTORE },
 	{ API_RESTORE, "switch", CMD_RESTORE_SWITCH },
 	{ API_RESTORE, "cancel", CMD_RESTORE_CANCEL },
 	{ API_RESTORE, "finish", CMD_RESTORE_FINISH },
+	{ API_PG_UPGRADE, "show", CMD_NONE },
 	{ API_PG_UPGRADE, "check", CMD_PG_UPGRADE },
 	{ API_PG_UPGRADE, "start", CMD_PG_UPGRADE },
+	{ API_PG_UPGRADE, "commit", CMD_NONE }, /* its transaction leaves nothing behind */
 	{ API_PG_UPGRADE, "back", CMD_PG_UPGRADE_BACK },
 	{ API_PG_UPGRADE, "finish", CMD_PG_UPGRADE_FINISH },
 };
+
+bool intent_is_known(enum api_kind kind, const json_t *body, struct buf *out_why)
+{
+	const char *allowed[ARRAY_LEN(actions)];
+	unsigned count = 0;
+	for (unsigned i = 0; i < ARRAY_LEN(actions); i++) {
+		if (actions[i].kind != kind)
+			continue;
+		if (str_eq(actions[i].action, json_path_str(body, "action")))
+			return true;
+		allowed[count++] = actions[i].action;
+	}
+	if (count == 0)
+		return true;
+	for (unsigned i = 0; i < count; i++)
+		buf_addf(out_why, "%s%s",
+			i == 0		? "action: "
+			: i + 1 < count ? ", "
+					: " or ",
+			allowed[i]);
+	buf_adds(out_why, " is allowed");
+	return false;
+}
 
 static enum cluster_command command_of_action(
 	enum api_kind kind, const char *action, const struct operations *ops)

@@ -4,8 +4,11 @@
 #include <jansson.h>
 
 #include "common/core/api_contract.h"
+#include "common/core/buf.h"
 #include "common/model/operations.h"
 
+/* False: the route has actions, and the body names none that has a row. */
+bool intent_is_known(enum api_kind kind, const json_t *body, struct buf *out_why);
 /* me: the member that got the request. The result borrows from body and me. */
 struct intent intent_of_request(
 	enum api_kind kind, const json_t *body, const char *me, const struct operations *ops);

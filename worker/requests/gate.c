@@ -72,6 +72,11 @@ static void on_read(const struct dcs_event *e, void *arg)
 void requests_admit(struct requests *rq, uint64_t id, const struct msg_api_req *q, json_t *body)
 {
 	struct ruling ruling;
+	AUTO(buf) why = BUF_INIT(sizeof(ruling.text));
+	if (!intent_is_known(q->kind, body, &why)) {
+		requests_answer(rq, id, 400, API_TEXT, buf_str(&why));
+		return;
+	}
 	if (is_allowed(rq, q->kind, body, &ruling)) {
 		requests_dispatch(rq, id, q, body);
 		return;

@@ -191,6 +191,32 @@ static void test_the_code_counts_before_the_text(void **state)
 	assert_int_equal(reply_code_of(NULL, NULL), REPLY_OTHER);
 }
 
+static void test_an_action_without_a_row_is_refused(void **state)
+{
+	static const struct {
+		enum api_kind kind;
+		const char *action, *why;
+	} cases[] = {
+		{ API_BACKUP, "list", "" },
+		{ API_PG_UPGRADE, "commit", "" },
+		{ API_RESTART, NULL, "" },
+		{ API_BACKUP, "start",
+			"action: now, list, verify, new-repository or show is allowed" },
+		{ API_RESTORE, NULL,
+			"action: show, check, start, switch, cancel or finish is allowed" },
+		{ API_PG_UPGRADE, "x",
+			"action: show, check, start, commit, back or finish is allowed" },
+	};
+	(void)state;
+	for (unsigned i = 0; i < ARRAY_LEN(cases); i++) {
+		AUTO(buf) why = BUF_INIT(256);
+		json_auto_t *body = json_pack("{s:s*}", "action", cases[i].action);
+		assert_int_equal(
+			intent_is_known(cases[i].kind, body, &why), cases[i].why[0] == '\0');
+		assert_string_equal(buf_str(&why), cases[i].why);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -199,6 +225,7 @@ int main(void)
 		cmocka_unit_test(test_overlaps_that_work_are_allowed),
 		cmocka_unit_test(test_when_a_holder_counts),
 		cmocka_unit_test(test_the_code_counts_before_the_text),
+		cmocka_unit_test(test_an_action_without_a_row_is_refused),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
