@@ -132,6 +132,9 @@ static void take_files(struct server *srv, const struct pg_files *f)
 	if (f->control.valid && str_to_u64(srv->system_id, &known_id) &&
 		known_id != f->control.system_id)
 		srv->history_tli = srv->history_count = srv->claimed_tli = 0;
+	/* A clone may be of another system too, and by then the old identifier is forgotten. */
+	if (f->dir_empty || !f->dir_exists)
+		srv->history_tli = srv->history_count = 0;
 	srv->files = *f;
 	srv->files.valid = true;
 	srv->probe.major = srv->files.major;
