@@ -19,6 +19,7 @@
 #include "worker/server/upkeep.h"
 #include "worker/server/watchdog_orders.h"
 #include "worker/store/keeper.h"
+#include "worker/server/backup.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/worker.h"
 
@@ -204,6 +205,9 @@ void target_start(void)
 	static struct pgu pg_upgrade;
 	pg_upgrade = (struct pgu){ .srv = &w.server };
 	w.server.pg_upgrade = &pg_upgrade;
+	static struct backup *backup;
+	backup = backup != NULL ? backup : backup_new(&w.server);
+	w.server.backup = backup;
 	inbox_open(&w);
 	w.store.fresh = true;
 	w.g.set.ttl_ms = 30000;
