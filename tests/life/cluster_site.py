@@ -172,6 +172,10 @@ class Site:
         self.start_first_node(first)
         if not self.variation.adopted:
             self.create_application(first)
+        elif self.variation.unlogged:
+            with Session(first.address, DATABASE) as s:
+                if (count := s.value("SELECT count(*) FROM unlogged")) != application.UNLOGGED_ROWS:
+                    raise Violation(f"after the adoption, the unlogged table has {count} of {application.UNLOGGED_ROWS} rows")
         self.configure()
         self.add_other_nodes()
         if self.variation.subscriber:

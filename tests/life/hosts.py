@@ -141,7 +141,8 @@ class Host(Machine):
     def start_agent(self) -> None:
         argv = ("pgregent", "--witness", WITNESS_CONFIG) if self.witness else ("pgregent", CONFIG)
         self.transcript.add(f"{self.name}# {shlex.join(argv)} &")
-        self.start(*argv)
+        # The kernel divides the processors among sessions, and a service has one of its own.
+        self.start("setsid", *argv)
 
     def cut(self) -> None:
         self.transcript.note(f"{self.name} loses power")

@@ -30,7 +30,7 @@ class Life:
     def begin(self) -> None:
         site = self.site
         site.open()
-        self.judge.settle(keeps_unlogged=True)
+        self.judge.settle()
         self.wait_for_votes()
         site.began = time.time()
 
