@@ -173,6 +173,7 @@ class Site:
         if not self.variation.adopted:
             self.create_application(first)
         elif self.variation.unlogged:
+            wait_until(self.primary_or_none, SETUP_BOUND, "the adopted server is a primary", 0.5)
             with Session(first.address, DATABASE) as s:
                 if (count := s.value("SELECT count(*) FROM unlogged")) != application.UNLOGGED_ROWS:
                     raise Violation(f"after the adoption, the unlogged table has {count} of {application.UNLOGGED_ROWS} rows")

@@ -15,7 +15,7 @@ from pg_upgrade_rig import programs_of
 
 # A command that does not succeed counts as refused, unless it has printed that its work began or that the result is unknown.
 BEGAN = re.compile(r"Each member restores|Stopping the primary|(preparing|reverting|finishing): |Step 1 of|Backing up|Restoring the|Removed node|"
-                   r"removed the old|details: 5\d\d|status code=5\d\d|not accessible|not respond|status unknown")
+                   r"removed the old|details: 5\d\d|status code=5\d\d|not accessible|not respond|status unknown|may still take effect")
 
 
 def was_refused(command: Command) -> bool:
