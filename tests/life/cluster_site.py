@@ -186,8 +186,10 @@ class Site:
         self.writer.start()
 
     def start_first_node(self, first: Host) -> None:
-        parameters = "s|^    ttl: 8 |    ttl: %d |; s|^    retry_timeout: 3$|    retry_timeout: %d|" % (self.ttl, (self.ttl - 1) // 2)
-        first.shell(f"sed -i '{parameters}' {CONFIG}")
+        # The timings keep the proportions that init gives them.
+        loop_wait = self.ttl // 8
+        timings = {"ttl": self.ttl, "loop_wait": loop_wait, "retry_timeout": (self.ttl - loop_wait) // 2}
+        first.shell("sed -i '" + "; ".join(f"s|^    {name}: [0-9]*|    {name}: {value}|" for name, value in timings.items()) + f"' {CONFIG}")
         if self.variation.subscriber:
             first.shell(f"sed -i 's|^      parameters:$|&\\n        wal_level: logical|' {CONFIG}")
         self.start_node(first)

@@ -1,8 +1,10 @@
 """After each step: wait until the cluster has recovered, as a DBA would with the manual, and compare every member with the ledger."""
+import contextlib
 import json
 import re
 import shlex
 import time
+from collections.abc import Iterator
 
 import psycopg2
 
@@ -32,9 +34,9 @@ def conditions(host: Host) -> list[dict]:
     return json.loads(host.run("pgregentctl", "status", "--format", "json").stdout or "{}").get("conditions", [])
 
 
-def within(seconds: float, condition, what: str) -> None:
+def within(seconds: float, condition, what: str, every: float = 0.1):
     try:
-        wait_until(condition, seconds, what, 0.1)
+        return wait_until(condition, seconds, what, every)
     except AssertionError as e:
         raise NotYet(str(e)) from None
 
@@ -43,17 +45,28 @@ class Judge:
     def __init__(self, site: Site) -> None:
         self.site, self.ledger = site, site.ledger
         self.restarts: dict[str, int] = {}
+        self.sessions: dict[tuple[Host, str], Session] = {}
+
+    @contextlib.contextmanager
+    def session(self, host: Host, database: str = "postgres") -> Iterator[Session]:
+        """It lasts until the end of one check, because a login costs more than all of its queries."""
+        if (host, database) not in self.sessions:
+            self.sessions[host, database] = Session(host.address, database)
+        yield self.sessions[host, database]
 
     def settle(self, keeps_unlogged: bool = False) -> None:
         site, self.restarts = self.site, {}
         began = helped = time.monotonic()
-        leader = site.leader
+        leader, pause = site.leader, 0.5
         while True:
             try:
                 self.check(keeps_unlogged and leader)
                 return
             except (NotYet, psycopg2.Error) as e:
                 obstacle = " ".join(str(e).split())
+            finally:
+                while self.sessions:
+                    self.sessions.popitem()[1].conn.close()
             if time.monotonic() - began > BOUND + site.ttl:
                 raise Violation(f"the cluster did not recover within {BOUND + site.ttl} s: {obstacle}")
             if time.monotonic() - helped > PATIENCE + site.ttl:
@@ -64,7 +77,8 @@ class Judge:
                 else:
                     self.follow_advice()
                 helped = time.monotonic()
-            time.sleep(0.5)
+            time.sleep(pause)
+            pause = min(pause + 0.25, 2)
 
     def check(self, unlogged_kept_on: Host | None) -> None:
         site = self.site
@@ -122,7 +136,7 @@ class Judge:
         site, primaries, lacking = self.site, [], {}
         for host in site.data_nodes():
             try:
-                with Session(host.address) as s:
+                with self.session(host) as s:
                     standby, streams = s.rows("SELECT pg_is_in_recovery(), EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')")[0]
                     if not standby:
                         primaries.append((host, s.major()))
@@ -159,28 +173,29 @@ class Judge:
     def check_data(self) -> list[str]:
         """Returns the databases that exist."""
         site, heads = self.site, {}
-        with Session(site.leader.address) as s:
+        with self.session(site.leader) as s:
             existing, major = {name for (name,) in s.rows("SELECT datname FROM pg_database")}, s.major()
         for database in self.ledger.heads:
             heads[database] = ABSENT
             if database in existing:
-                with Session(site.leader.address, database) as s:
+                with self.session(site.leader, database) as s:
                     heads[database] = s.value("BEGIN; LOCK journal IN EXCLUSIVE MODE; SELECT coalesce(max(n), 0) FROM journal")
+                    s.rows("ROLLBACK")
             self.ledger.observe(database, heads[database], major, time.time())
         self.ledger.explain_jumps(time.time())
         for switch in site.switches:
             switch.ended = min(switch.ended, time.time())
-        with Session(site.leader.address) as s:
+        with self.session(site.leader) as s:
             lsn = s.value("SELECT pg_current_wal_flush_lsn()")
         for host in site.standbys():
-            with Session(host.address) as s:
+            with self.session(host) as s:
                 within(10, lambda: s.value(f"SELECT pg_last_wal_replay_lsn() >= '{lsn}'"), f"{host.name} replays the leader's WAL")
                 if (has := {name for (name,) in s.rows("SELECT datname FROM pg_database")}) != existing:
                     raise NotYet(f"{host.name} has the databases {has}, and the leader {existing}")
         for database in existing & heads.keys():
             expected = self.ledger.content(heads[database], TABLES)
             for host in [site.leader] + site.standbys():
-                with Session(host.address, database) as s:
+                with self.session(host, database) as s:
                     found = s.content()
                 if host is not site.leader and max(found["journal"], default=0) != heads[database]:
                     raise NotYet(f"{host.name} and the leader differ in the last transaction of database {database}")
@@ -191,7 +206,7 @@ class Judge:
     def check_unlogged(self, kept: bool) -> None:
         if not self.site.variation.unlogged:
             return
-        with Session(self.site.leader.address, DATABASE) as s:
+        with self.session(self.site.leader, DATABASE) as s:
             count = s.value("SELECT count(*) FROM unlogged")
             if count != UNLOGGED_ROWS and (kept or count != 0):
                 raise Violation(f"the unlogged table has {count} of {UNLOGGED_ROWS} rows")
@@ -207,13 +222,13 @@ class Judge:
         if site.step % 2 == 0 or site.upgrade_open:
             # Replay after a rewind begins at a checkpoint, and would write the later changes again.
             for host in [site.leader] + site.standbys():
-                with Session(host.address) as s:
+                with self.session(host) as s:
                     s.rows("CHECKPOINT")
 
     def check_settings(self) -> None:
         site = self.site
         for host in [site.leader] + site.standbys():
-            with Session(host.address) as s:
+            with self.session(host) as s:
                 if (value := s.value("SHOW work_mem")) not in site.work_mem:
                     raise NotYet(f"{host.name} has work_mem {value}, not {' or '.join(site.work_mem)}")
         site.work_mem = {value}
@@ -232,7 +247,7 @@ class Judge:
         subscriber.follow(addresses)
         if subscriber.first is not None:
             head = max(self.ledger.possible(DATABASE))
-            within(20, lambda: subscriber.has(self.ledger, head) or subscriber.stopped_with_error(), "the subscriber catches up, or logs an error")
+            within(20, lambda: subscriber.has(self.ledger, head) or subscriber.stopped_with_error(), "the subscriber catches up, or logs an error", 0.5)
             if subscriber.has(self.ledger, head):
                 return
             site.counts["subscriber stops with an error", "done"] += 1
@@ -240,7 +255,7 @@ class Judge:
         subscriber.slots += 1
         slots = json.dumps({subscriber.slot: {"type": "logical", "database": DATABASE, "plugin": "pgoutput"}})
         site.leader.must("pgregentctl", "edit-config", "--force", "--quiet", "-s", "slots=" + slots)
-        with Session(site.leader.address) as s:
+        with self.session(site.leader) as s:
             query = f"SELECT 1 FROM pg_replication_slots WHERE slot_name = '{subscriber.slot}' AND confirmed_flush_lsn IS NOT NULL"
             within(30, lambda: s.rows(query), "the leader creates the logical slot")
         subscriber.subscribe(addresses, len(self.ledger.transactions) + 1)
@@ -251,13 +266,14 @@ class Judge:
         site = self.site
         if site.repository_fault_until is not None:
             return
-        with site.writer.paused(), Session(site.leader.address) as s:
+        with site.writer.paused(), self.session(site.leader) as s:
             now = time.time()
             segment = s.value("SELECT pg_create_restore_point('life'); SELECT pg_walfile_name(pg_switch_wal())")
-        with Session(site.leader.address) as s:
+        with self.session(site.leader) as s:
             within(15, lambda: not s.rows(f"SELECT 1 FROM pg_ls_archive_statusdir() WHERE name ~ 'ready$' AND name <= '{segment}.ready'"),
                    f"the leader archives {segment}")
-        spans = site.recoverable() or []
+        # A first backup that is still running ends after `now`, so the check has to begin again then.
+        spans = within(10, site.recoverable, "backup list calls something recoverable", 2)
         if not any(span["from"] <= now + 1 and span["to"] >= now - 1 and not span.get("replaced") for span in spans):
             raise NotYet(f"backup list does not call the present ({now:.0f}) recoverable: {spans}")
         site.archived, site.repository_lost = now, False

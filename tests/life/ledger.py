@@ -58,6 +58,7 @@ class Ledger:
         self.losses: list[Loss] = []
         self.majors: dict[str, int] = {}
         self.before_upgrade: dict[str, set[int]] = {}
+        self.contents: dict[int, dict[str, dict[int, int]]] = {}  # by head, as far as they were computed
         self.acknowledged = 0
 
     def heads_between(self, database: str, begin: float, end: float) -> set[int]:
@@ -132,8 +133,11 @@ class Ledger:
 
     def content(self, head: int, tables: tuple[str, ...]) -> dict[str, dict[int, int]]:
         """The rows of each table after the transactions up to `head`. application.statements() is the same in SQL."""
-        content = {table: {-i: i for i in range(1, FIRST_ROWS + 1)} for table in tables} | {"journal": {}, "large objects": {}}
-        for t in self.chain(head):
+        first = {table: {-i: i for i in range(1, FIRST_ROWS + 1)} for table in tables} | {"journal": {}, "large objects": {}}
+        chain = self.chain(head)
+        known = max((t.number for t in chain if t.number in self.contents), default=EMPTY)
+        content = self.contents[head] = {table: dict(rows) for table, rows in self.contents.get(known, first).items()}
+        for t in (t for t in chain if t.number > known):
             n = t.number
             content["journal"][n] = t.parent
             if t.large_object:
