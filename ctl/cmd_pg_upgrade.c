@@ -410,6 +410,11 @@ static void finish(struct run *r)
 	struct pg_upgrade written = r->u.phase == PGU_FINISHING || r->u.phase == PGU_FINISHED
 					    ? r->u
 					    : request(r, leader(r), body);
+	if (document_paused(r->v.config) && written.phase == PGU_FINISHING &&
+		written.keep[0] != '\0')
+		fail("%s stays on PostgreSQL %d while the cluster is in maintenance mode. The "
+		     "upgrade finishes by itself after `%s resume`",
+			written.keep, (int)written.from, r->c->prog);
 	follow(r, &written, PGU_UPGRADED);
 }
 

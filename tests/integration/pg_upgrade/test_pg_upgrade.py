@@ -52,7 +52,10 @@ def test_upgrade_under_load_and_finish(upgrade, monkeypatch, old, new):
     assert "is not finished; the replica kept on the old version is n2" in u.ctl("status", status=None)
     assert "is in phase upgrading" in u.ctl("events")
 
-    u.ctl("pg-upgrade", "--finish", "--force")
+    u.ctl("pause", "--wait")
+    assert "finishes by itself after `pgregentctl resume`" in u.ctl("pg-upgrade", "--finish", "--force", status=1)
+    u.ctl("resume", "--wait")
+    wait_until(lambda: u.stored()["phase"] == "finished", BOUND, "the upgrade finishes after the end of maintenance mode")
     u.wait_serving(new, c.members)
     for m in c.members:
         wait_until(lambda: not m.leftovers(), BOUND, lambda: "%s removes %s" % (m.name, m.leftovers()))
