@@ -16,7 +16,7 @@
 #include "worker/server/verification.h"
 
 #define READ_EVERY_MS	 600000
-#define READ_SOON_MS	 15000 /* while the repository is lost, or archiving fails */
+#define READ_SOON_MS	 15000 /* while the repository cannot be used, or archiving fails */
 #define RETRY_FIRST_MS	 10000
 #define RETRY_LONGEST_MS 3600000
 
@@ -88,9 +88,8 @@ static void on_read(struct host *h, const struct host_reply *r, void *arg)
 	copy_text(b->seen.error, doc, "error");
 	copy_text(b->seen.rival, doc, "rival");
 	copy_text(b->seen.lost, doc, "lost");
-	b->seen.pause_ms = ok ? 0
-			      : doubled(b->seen.pause_ms, srv->g->set.loop_wait_ms,
-					b->seen.lost[0] != '\0' ? READ_SOON_MS : READ_EVERY_MS);
+	b->seen.pause_ms =
+		ok ? 0 : doubled(b->seen.pause_ms, srv->g->set.loop_wait_ms, READ_SOON_MS);
 	changed(srv);
 	if (!ok) {
 		if (b->seen.next_ms != 0)
