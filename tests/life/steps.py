@@ -234,6 +234,8 @@ class Life:
         leader.start_agent()
         site.undo_offered = False
         self.judge.settle()
+        if (first := leader.type("pgregent", "leave", lost[0].name, "--force")).ok or f"while {lost[1].name} is down" not in first.output:
+            raise Violation(f"{first.line} does not name {lost[1].name}, which is down too")
         for host in lost:
             if host.name in site.registered():
                 wait_until(lambda: leader.type("pgregent", "leave", host.name, "--force") and host.name not in site.registered(), 120, "leave", 1)

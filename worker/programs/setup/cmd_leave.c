@@ -16,7 +16,8 @@
 
 #define WAIT_MS	 120000
 #define POLL_MS	 300
-#define LEFT_MAX 32 /* removed nodes that the registry remembers */
+#define DOWN_MS	 15000 /* longer than the restart of etcd that each node makes */
+#define LEFT_MAX 32    /* removed nodes that the registry remembers */
 
 /* ---- refusals ---- */
 
@@ -44,29 +45,41 @@ static enum err_code check_not_leader(
 	return ERR_OK;
 }
 
-/* Returns a node that is down, if the others cannot do without the one that leaves. */
-static const char *needs_first(struct setup *s, const json_t *registry, const char *leaving)
-{
-	const char *places[REGISTRY_NODES_MAX] = { NULL }, *names[REGISTRY_NODES_MAX] = { NULL };
-	const char *name, *down = NULL;
+struct probed_nodes {
+	const char *names[REGISTRY_NODES_MAX];
 	enum vote_state states[REGISTRY_NODES_MAX];
-	unsigned count = 0, running = 0;
+	unsigned count;
+};
+
+static struct probed_nodes probe_nodes(struct setup *s, const json_t *registry)
+{
+	struct probed_nodes p = { .count = 0 };
+	const char *places[REGISTRY_NODES_MAX] = { NULL }, *name;
 	json_t *node;
 	json_object_foreach(json_object_get(registry, "nodes"), name, node)
 	{
-		if (count < REGISTRY_NODES_MAX && (places[count] = json_path_str(node, "raft")))
-			names[count++] = name;
+		if (p.count < REGISTRY_NODES_MAX && (places[p.count] = json_path_str(node, "raft")))
+			p.names[p.count++] = name;
 	}
-	coordinator_probe(&s->node, places, count, states);
-	for (unsigned i = 0; i < count; i++) {
-		if (str_eq(names[i], leaving) && states[i] != STATE_RUNS)
+	coordinator_probe(&s->node, places, p.count, p.states);
+	return p;
+}
+
+/* Returns a node that is down, if the others cannot do without the one that leaves. */
+static const char *needs_first(struct setup *s, const json_t *registry, const char *leaving)
+{
+	struct probed_nodes p = probe_nodes(s, registry);
+	const char *down = NULL;
+	unsigned running = 0;
+	for (unsigned i = 0; i < p.count; i++) {
+		if (str_eq(p.names[i], leaving) && p.states[i] != STATE_RUNS)
 			return NULL;
-		if (states[i] == STATE_SILENT)
-			down = names[i];
+		if (p.states[i] == STATE_SILENT)
+			down = p.names[i];
 		else
-			running += !str_eq(names[i], leaving);
+			running += !str_eq(p.names[i], leaving);
 	}
-	return 2 * running > count - 1 ? NULL : down;
+	return 2 * running > p.count - 1 ? NULL : down;
 }
 
 static enum err_code check_leave(
@@ -219,21 +232,43 @@ static enum err_code end_all_sessions(
 	return rc;
 }
 
+/* The nodes restart their etcd in turns, and only while all others run. So one that is down holds
+ * up the rest, which must not be blamed for it. `since` has the time at which each fell silent. */
+static const char *node_that_stays_down(struct setup *s, const json_t *registry, json_t *since)
+{
+	struct probed_nodes p = probe_nodes(s, registry);
+	for (unsigned i = 0; i < p.count; i++) {
+		const json_t *silent_ms = json_object_get(since, p.names[i]);
+		if (p.states[i] != STATE_SILENT)
+			json_object_del(since, p.names[i]);
+		else if (silent_ms == NULL)
+			json_object_set_new(since, p.names[i], json_integer(clock_boot_ms()));
+		else if (clock_boot_ms() - json_integer_value(silent_ms) >= DOWN_MS)
+			return p.names[i];
+	}
+	return NULL;
+}
+
 static enum err_code await_rotation(
 	struct setup *s, const char *name, struct entry *e, struct err *err)
 {
+	json_auto_t *silent_since = json_object();
 	printf("Removed %s. Replacing the certificate authorities that it knows...\n", name);
 	fflush(stdout);
 	for (int64_t until_ms = clock_boot_ms() + WAIT_MS; registry_rotating(e->doc);
 		poll(NULL, 0, POLL_MS)) {
 		const char *behind = registry_behind(e->doc);
+		const char *down = node_that_stays_down(s, e->doc, silent_since);
+		if (down != NULL)
+			return err_set(err, ERR_STATE, 0,
+				"%s is removed, but keeps its access while %s is down: start %s "
+				"and "
+				"repeat this command, or run pgregent leave %s too",
+				name, down, down, down);
 		if (clock_boot_ms() >= until_ms)
 			return err_set(err, ERR_TIMEOUT, 0,
 				"the access of %s has not ended after %d s, because %s has not "
-				"finished: "
-				"start or remove each node that pgregent nodes shows as down, and "
-				"repeat "
-				"this command",
+				"finished: see that node's log, and repeat this command",
 				name, WAIT_MS / 1000, behind != NULL ? behind : "the etcd leader");
 		if (registry_change(&s->node, s->registry, DCS_PATIENCE_MS, NULL, NULL, e, err) !=
 			ERR_OK)
