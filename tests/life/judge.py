@@ -243,7 +243,7 @@ class Judge:
         site, subscriber = self.site, self.site.subscriber
         if subscriber is None:
             return
-        addresses = [h.address for h in site.nodes if not h.witness]
+        addresses = [site.leader.address] + [h.address for h in site.nodes if not h.witness and h is not site.leader]
         subscriber.follow(addresses)
         if subscriber.first is not None:
             head = max(self.ledger.possible(DATABASE))

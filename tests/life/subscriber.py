@@ -39,13 +39,14 @@ class Subscriber:
         self.first = self.behind_since = None
 
     def subscribe(self, addresses: list[str], first: int) -> None:
-        """The slot exists, and every transaction from the number `first` on has to arrive."""
+        """The slot exists, and every transaction from the number `first` on has to arrive. CREATE SUBSCRIPTION fails if it meets a standby
+        that is restarting to copy the slot, so the first address has to be the leader's."""
         self.type(f"CREATE SUBSCRIPTION s CONNECTION '{self.connection(addresses)}' PUBLICATION journal "
                   f"WITH (create_slot = false, slot_name = {self.slot}, copy_data = false)")
         self.first, self.addresses = first, addresses
 
     def follow(self, addresses: list[str]) -> None:
-        if self.first is not None and addresses != self.addresses:
+        if self.first is not None and set(addresses) != set(self.addresses):
             self.type(f"ALTER SUBSCRIPTION s CONNECTION '{self.connection(addresses)}'")
             self.addresses = addresses
 
