@@ -99,7 +99,8 @@ enum files_op {
 	/* Strings: WAL directory ("" = none), that name ("" = not known), locations... Answer: a
 	 * letter for the WAL directory and for each location ('=' empty or not there, '+' has files
 	 * of others, '!' has WAL or that name already, '?' cannot be told). Those with '=' or '+'
-	 * are remembered as filled by us; of a WAL directory with '+' its directory "pg_wal". */
+	 * are remembered as filled by us; of a WAL directory with '+' its directory "pg_wal". If
+	 * that has other files too, a digit gives the depth of the first "pg_wal" that is empty. */
 	FILES_COPY_PLACES,
 	/* Tablespaces that were copied into a directory "pgregent.copy" of their location move up.
 	 * value = how many. */

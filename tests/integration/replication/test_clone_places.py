@@ -87,5 +87,15 @@ def test_places_of_a_copy(work):
         assert os.path.realpath(n1.dir + "/data/pg_wal") == n1.wal + "/pg_wal" and "lost+found" in os.listdir(n1.wal)
         assert sorted(os.listdir(n1.ts)) == ["PG_12_201909212", version] and os.listdir(older) == ["keep"]
         assert os.path.realpath(n1.dir + "/data/pg_tblspc/" + os.listdir(n1.dir + "/data/pg_tblspc")[0]) == n1.ts
+        # The configuration names the directory again, and a restore has meanwhile kept old WAL in its subdirectory.
+        os.mkdir(n1.wal + "/pg_wal/pgregent.before-1")
+        with open(n1.yml, "w") as f:
+            f.write(text)
+        reloads = n1.proc.text().count("reload")
+        n1.proc.signal(signal.SIGHUP)
+        wait_until(lambda: n1.proc.text().count("reload") > reloads, 10, "the file is read again")
+        assert n1.post_when_free("/reinitialize") == (200, "reinitialize started")
+        wait_until(lambda: os.path.realpath(n1.dir + "/data/pg_wal") == n1.wal + "/pg_wal/pg_wal" and whole(), 60, "copied one level deeper")
+        assert sorted(os.listdir(n1.wal + "/pg_wal")) == ["pg_wal", "pgregent.before-1"]
     finally:
         c.stop()

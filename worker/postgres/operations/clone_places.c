@@ -141,16 +141,21 @@ static void ask_places(struct seq_places *s)
 static bool judge_wal(struct seq_places *s)
 {
 	char letter = buf_str(&s->co.data)[0];
-	if (s->wal_dir[0] == '\0' || (letter != '+' && letter != '!'))
+	size_t depth = letter == '+'			? 1
+		       : letter >= '2' && letter <= '9' ? (size_t)(letter - '0')
+							: 0;
+	if (s->wal_dir[0] == '\0' || (depth == 0 && letter != '!'))
 		return true;
 	if (letter == '!' && s->wal_given)
 		return false;
 	size_t n = strlen(s->wal_dir);
-	if (letter == '+' && n + sizeof(WAL_BELOW) <= sizeof(s->wal_dir)) {
-		log_info("WAL directory %s contains unrelated files, which are kept: WAL goes to "
-			 "%s" WAL_BELOW,
-			s->wal_dir, s->wal_dir);
-		memcpy(s->wal_dir + n, WAL_BELOW, sizeof(WAL_BELOW));
+	if (depth > 0 && n + depth * strlen(WAL_BELOW) < sizeof(s->wal_dir)) {
+		for (size_t i = 0; i < depth; i++)
+			memcpy(s->wal_dir + n + i * strlen(WAL_BELOW), WAL_BELOW,
+				sizeof(WAL_BELOW));
+		log_info("WAL directory %.*s contains unrelated files, which are kept: WAL goes to "
+			 "%s",
+			(int)n, s->wal_dir, s->wal_dir);
 		s->wal_given = false;
 		return true;
 	}

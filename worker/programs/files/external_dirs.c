@@ -15,7 +15,8 @@
 #include "common/core/pgproc.h"
 #include "common/core/str.h"
 
-#define RECORD_MAX (DATADIR_TARGETS_MAX * LIMIT_PATH)
+#define RECORD_MAX    (DATADIR_TARGETS_MAX * LIMIT_PATH)
+#define WAL_DEPTH_MAX 9 /* of the subdirectories pg_wal; the answer has one digit for it */
 #define XLP_LONG_HEADER                                                                            \
 	0x0002 /* in the second word of a segment; its system identifier is at 24                  \
 		*/
@@ -252,13 +253,16 @@ enum err_code outside_leftovers(struct slow *s, const char *strings, size_t len,
 	/* They would be the present cluster's, not left over. */
 	if (!fs_data_dir_empty(s->fs))
 		return err_set(err, ERR_STATE, ENOTEMPTY, "%s is not empty", s->fs->data_dir);
-	char below[LIMIT_PATH];
+	AUTO(buf) below = BUF_INIT(LIMIT_PATH);
 	AUTO(buf) record = BUF_INIT(RECORD_MAX + 1);
 	read_record(s->fs, SPACES, &record);
 	enum err_code rc = add_wal(s, wal, system_id, &record, err);
-	if (rc == ERR_OK && str_format(below, sizeof(below), "%s" OUTSIDE_WAL_DETOUR, wal) &&
-		has_line(&record, below))
-		rc = add_wal(s, below, system_id, &record, err);
+	buf_adds(&below, wal);
+	for (int depth = 1; rc == ERR_OK && depth <= WAL_DEPTH_MAX; depth++) {
+		buf_adds(&below, OUTSIDE_WAL_DETOUR);
+		if (has_line(&record, buf_str(&below)))
+			rc = add_wal(s, buf_str(&below), system_id, &record, err);
+	}
 	const char *location = version;
 	while (rc == ERR_OK && (location = ipc_tail_next(strings, len, location)) != NULL)
 		add_location(s, location, version, &record);
@@ -310,18 +314,22 @@ static void remember(struct buf *record, const char *path)
 		buf_addf(record, "%s\n", path);
 }
 
+/* An earlier copy may have used the subdirectory already, and a restore or an upgrade may since
+ * have left files there. So the WAL goes to the first level that is empty. */
 static char place_wal(const char *path, struct buf *record)
 {
-	char below[LIMIT_PATH], state = wal_state_of(path);
-	if (state == '=')
-		remember(record, path);
-	if (state != '+')
-		return state;
-	if (!str_format(below, sizeof(below), "%s" OUTSIDE_WAL_DETOUR, path) ||
-		wal_state_of(below) != '=')
-		return '!';
-	remember(record, below);
-	return state;
+	AUTO(buf) place = BUF_INIT(LIMIT_PATH);
+	char state = wal_state_of(path);
+	int depth = 0;
+	buf_adds(&place, path);
+	for (; state == '+' && depth < WAL_DEPTH_MAX; depth++) {
+		buf_adds(&place, OUTSIDE_WAL_DETOUR);
+		state = place.failed ? '!' : wal_state_of(buf_str(&place));
+	}
+	if (state != '=')
+		return depth == 0 ? state : '!';
+	remember(record, buf_str(&place));
+	return depth == 0 ? '=' : depth == 1 ? '+' : (char)('0' + depth);
 }
 
 enum err_code outside_places(
