@@ -69,6 +69,8 @@ void etcd_client_close(struct etcd_client *c); /* after the last request has end
 void etcd_client_http(const struct etcd_client *c, struct http_request *req);
 /* Where a renewal goes; other: not where the one before it went. */
 int etcd_client_route(struct etcd_client *c, bool other);
+/* New requests and the watch go to this endpoint. */
+void etcd_client_use(struct etcd_client *c, unsigned endpoint);
 /* Another list of endpoints: what is under way keeps its own. */
 void etcd_client_renumber(struct etcd_client *c, char (*list)[LIMIT_URL], unsigned count);
 /* The store is another one than before. */

@@ -42,6 +42,14 @@ int etcd_client_route(struct etcd_client *c, bool other)
 	return other ? (int)c->renewed_at : DCS_ANYWHERE;
 }
 
+void etcd_client_use(struct etcd_client *c, unsigned endpoint)
+{
+	if (c->hosts->current == endpoint % c->hosts->count)
+		return;
+	c->hosts->current = endpoint % c->hosts->count;
+	etcd_stream_restart(c, "endpoint changed");
+}
+
 void etcd_client_renumber(struct etcd_client *c, char (*list)[LIMIT_URL], unsigned count)
 {
 	unsigned place[ETCD_ENDPOINTS_MAX];
@@ -186,7 +194,12 @@ void etcd_tries_again(struct etcd_tries *t, bool next_endpoint, const char *why)
 	int64_t now_ms = clock_boot_ms(), pause_ms = 0;
 	keep_error(t, why);
 	if (next_endpoint) {
+		bool was_current = t->endpoint == c->hosts->current;
 		t->endpoint = (t->endpoint + 1) % c->hosts->count;
+		/* With a short retry_timeout one attempt takes all the time. The next request must
+		 * not begin at the same silent endpoint. */
+		if (was_current && t->deadline_ms - now_ms < PAUSE_FIRST_MS)
+			etcd_client_use(c, t->endpoint);
 		t->tried++;
 		t->failed_over = true;
 	}
@@ -234,7 +247,6 @@ void etcd_tries_answered(struct etcd_tries *t)
 	struct etcd_client *c = t->client;
 	if (t->endpoint == c->hosts->current || (!t->failed_over && !current_is_silent(t)))
 		return;
-	c->hosts->current = t->endpoint % c->hosts->count;
-	etcd_stream_restart(c, "endpoint changed");
+	etcd_client_use(c, t->endpoint);
 	c->speaks->ask_members(c->l);
 }
