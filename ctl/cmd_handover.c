@@ -12,6 +12,7 @@
 #include "ctl/explain/refusal.h"
 #include "ctl/groups.h"
 #include "ctl/operations.h"
+#include "ctl/when.h"
 
 struct handover {
 	struct ctl *c;
@@ -157,7 +158,7 @@ static void choose_time(struct handover *h)
 	}
 	if (!when_parse(given != NULL ? given : "now", h->at, sizeof(h->at)))
 		fail("Unable to parse scheduled timestamp (%s). It should be in an unambiguous "
-		     "format (e.g. ISO 8601)",
+		     "format (e.g. ISO 8601)\nSome forms: " WHEN_FORMS,
 			given);
 	if (h->at[0] != '\0' && document_paused(h->v.config))
 		fail("Can't schedule switchover in the paused state");

@@ -12,6 +12,7 @@
 #include "ctl/explain/refusal.h"
 #include "ctl/groups.h"
 #include "ctl/rolling/plan.h"
+#include "ctl/when.h"
 
 #define REPLAY_WAIT_MS 30000
 #define POLL_MS	       500
@@ -280,7 +281,7 @@ void cmd_restart(struct ctl *c, const struct args *a)
 	}
 	if (!when_parse(given != NULL ? given : "now", at, sizeof(at)))
 		fail("Unable to parse scheduled timestamp (%s). It should be in an unambiguous "
-		     "format (e.g. ISO 8601)",
+		     "format (e.g. ISO 8601)\nSome forms: " WHEN_FORMS,
 			given);
 	narrow(a, &ch, at);
 	choice_ask_table(c, &ch);

@@ -7,6 +7,7 @@
 #include "common/config/local.h"
 #include "common/config/params.h"
 #include "common/config/program.h"
+#include "common/config/quantity.h"
 #include "common/config/value.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -160,7 +161,7 @@ static enum err_code read_number(const json_t *section, const char *key, const c
 	char text[64] = "";
 	if (value == NULL || json_is_null(value))
 		return ERR_OK;
-	if (json_text(value, text, sizeof(text)) && value_parse_int(text, unit, out) &&
+	if (json_text(value, text, sizeof(text)) && quantity_parse(text, unit, out) &&
 		*out >= min && *out <= max)
 		return ERR_OK;
 	return err_set(err, ERR_INVAL, 0, "backup.%s \"%s\": %lld to %lld%s is allowed", key, text,

@@ -13,9 +13,9 @@
 
 #include "common/config/dynamic.h"
 #include "common/config/program.h"
+#include "common/config/quantity.h"
 #include "common/config/validate.h"
 #include "common/config/retention.h"
-#include "common/config/value.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
 #include "common/model/pg_upgrade.h"
@@ -115,7 +115,7 @@ CHECK(hang_timeout)
 	(void)row;
 	char text[64];
 	int64_t n;
-	if (!json_text(value, text, sizeof(text)) || !value_parse_int(text, NULL, &n) ||
+	if (!json_text(value, text, sizeof(text)) || !quantity_parse(text, "s", &n) ||
 		(n != 0 && (n < LIMIT_HANG_MIN_S || n > LIMIT_HANG_MAX_S)))
 		validate_fail(v, path, value,
 			"Wrong value (allowed: 0 for never, or %d to %d seconds)", LIMIT_HANG_MIN_S,

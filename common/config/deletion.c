@@ -5,9 +5,9 @@
 
 #include "common/config/fit.h"
 #include "common/config/near.h"
+#include "common/config/quantity.h"
 #include "common/config/retention.h"
 #include "common/config/show.h"
-#include "common/config/value.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -195,7 +195,7 @@ static void warn_if_short(struct validate *v, const json_t *local, const char *p
 	char text[64];
 	int64_t seconds;
 	if (value != NULL && json_text(value, text, sizeof(text)) &&
-		value_parse_int(text, "s", &seconds) && seconds > 0 && seconds < min_s)
+		quantity_parse(text, "s", &seconds) && seconds > 0 && seconds < min_s)
 		validate_warn(v, path,
 			"is only %d s, because a number without a unit counts seconds; did you "
 			"mean %dd or %dh?",

@@ -7,6 +7,7 @@
 #include <strings.h>
 
 #include "common/config/citus.h"
+#include "common/config/quantity.h"
 #include "common/config/value.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
@@ -46,6 +47,17 @@ static int64_t get_int(const json_t *map, const char *key, int64_t def)
 	if (json_text(v, text, sizeof(text)) && value_parse_int(text, NULL, &n))
 		return n;
 	return def;
+}
+
+/* For a setting that Patroni does not have. */
+static int64_t get_seconds(const json_t *map, const char *key, int64_t def)
+{
+	char text[64];
+	int64_t n;
+	return json_text(json_object_get(map, key), text, sizeof(text)) &&
+			       quantity_parse(text, "s", &n)
+		       ? n
+		       : def;
 }
 
 static int64_t get_ms(const json_t *map, const char *key, int64_t def)
@@ -114,7 +126,7 @@ static int64_t stuck_timeout(
 	const json_t *doc, const char *key, int64_t def_ms, int64_t def_min_ms, bool loud)
 {
 	def_ms = def_ms > def_min_ms ? def_ms : def_min_ms;
-	int64_t s = get_int(doc, key, def_ms / 1000);
+	int64_t s = get_seconds(doc, key, def_ms / 1000);
 	bool good = s == 0 || (s >= LIMIT_HANG_MIN_S && s <= LIMIT_HANG_MAX_S);
 	if (!good && loud)
 		log_warning("dynamic configuration: %s: %lld is not allowed (0, or %d to %d "
@@ -222,7 +234,7 @@ static void sync_settings(const json_t *doc, struct settings *s)
 /* One ttl unless it is given. */
 static int64_t last_leader_timeout(const json_t *doc, const struct settings *s, bool loud)
 {
-	int64_t n = get_int(doc, "last_leader_timeout", s->ttl_ms / 1000);
+	int64_t n = get_seconds(doc, "last_leader_timeout", s->ttl_ms / 1000);
 	if (n >= 0 && n <= LAST_LEADER_MAX_S)
 		return n * 1000;
 	if (loud)
@@ -251,7 +263,7 @@ static int64_t slot_wal_budget_bytes(const json_t *doc, bool loud)
 	const json_t *v = json_object_get(doc, "slot_wal_budget");
 	if (v == NULL || json_is_null(v))
 		return 0;
-	if (json_text(v, text, sizeof(text)) && value_parse_int(text, "MB", &mb) &&
+	if (json_text(v, text, sizeof(text)) && quantity_parse(text, "MB", &mb) &&
 		mb >= SLOT_WAL_BUDGET_MIN_MB && mb <= INT32_MAX)
 		return mb * 1024 * 1024;
 	if (loud)
@@ -365,6 +377,11 @@ static void primary_timeouts(const json_t *doc, bool loud, struct settings *s)
 	s->primary_outage_timeout_ms = stuck_timeout(doc, "primary_outage_timeout", s->ttl_ms,
 		DEFAULT_OUTAGE_TIMEOUT_MIN_S * 1000, loud);
 	s->last_leader_timeout_ms = last_leader_timeout(doc, s, loud);
+	int64_t check_ms = s->ttl_ms / 3 < DEFAULT_SERVICE_CHECK_MAX_S * 1000
+				   ? s->ttl_ms / 3
+				   : DEFAULT_SERVICE_CHECK_MAX_S * 1000;
+	s->service_check_interval_ms = stuck_timeout(
+		doc, "service_check_interval", check_ms, LIMIT_HANG_MIN_S * 1000, loud);
 }
 
 enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_limits, bool loud,

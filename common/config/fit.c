@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/config/checks.h"
+#include "common/config/quantity.h"
 #include "common/config/value.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -103,12 +104,17 @@ static enum fit fit_number(
 		*out_new = json_real(d);
 		return FIT_BETTER;
 	}
-	if (scalar && row->type != SCHEMA_REAL && value_parse_int(text, row->unit, &n)) {
+	if (scalar && row->type != SCHEMA_REAL && schema_parse_number(row, text, &n)) {
 		*out_new = json_integer(n);
 		return FIT_BETTER;
 	}
-	buf_addf(allowed, "a%s number%s is allowed", row->type == SCHEMA_REAL ? "" : " whole",
-		row->unit != NULL ? ", also with a unit," : " without a unit");
+	if (row->unit != NULL)
+		buf_addf(allowed, "%s is allowed",
+			row->patroni_units ? "a number of seconds, or one with s, min, h or d,"
+					   : quantity_forms(row->unit));
+	else
+		buf_addf(allowed, "a%s number without a unit is allowed",
+			row->type == SCHEMA_REAL ? "" : " whole");
 	return FIT_BAD;
 }
 

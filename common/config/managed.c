@@ -1,7 +1,7 @@
 /* See managed.h. */
 #include "common/config/managed.h"
 
-#include "common/config/value.h"
+#include "common/config/quantity.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -16,7 +16,7 @@ void managed_fill_raft(json_t *tree)
 	int64_t seconds;
 	if (!json_is_true(json_object_get(raft, "managed")))
 		return;
-	if (lifetime != NULL && value_parse_int(lifetime, "s", &seconds))
+	if (lifetime != NULL && quantity_parse(lifetime, "s", &seconds))
 		json_object_set_new(raft, "certificate_lifetime", json_integer(seconds));
 	if (dir == NULL || !str_format(path, sizeof(path), "%s/" RAFT_PARTNERS_FILE, dir))
 		return;
@@ -25,6 +25,8 @@ void managed_fill_raft(json_t *tree)
 		json_is_integer(json_object_get(known, "voters"))) {
 		json_object_set(raft, "partner_addrs", json_object_get(known, "partner_addrs"));
 		json_object_set(raft, "voters", json_object_get(known, "voters"));
+		if (json_is_object(json_object_get(known, "nodes")))
+			json_object_set(raft, "nodes", json_object_get(known, "nodes"));
 		if (json_is_true(json_object_get(known, "learner")))
 			json_object_set_new(raft, "learner", json_true());
 	}

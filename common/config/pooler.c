@@ -6,7 +6,7 @@
 #include "common/config/dynamic.h"
 #include "common/config/local.h"
 #include "common/config/program.h"
-#include "common/config/value.h"
+#include "common/config/quantity.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 
@@ -135,7 +135,7 @@ static enum err_code read_number(const struct pooler_settings *set, const char *
 	char text[64] = "";
 	if (value == NULL || json_is_null(value))
 		return ERR_OK;
-	if (json_text(value, text, sizeof(text)) && value_parse_int(text, unit, out) &&
+	if (json_text(value, text, sizeof(text)) && quantity_parse(text, unit, out) &&
 		*out >= min && *out <= max)
 		return ERR_OK;
 	return err_set(err, ERR_INVAL, 0, "pooler.%s \"%s\": %lld to %lld %s is allowed", key, text,

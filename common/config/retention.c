@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/config/near.h"
+#include "common/config/quantity.h"
 #include "common/config/show.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -42,19 +43,14 @@ static int64_t leading_number(const json_t *value, char rest[static 64])
  * months. */
 bool retention_parse(const json_t *value, struct retention *out)
 {
-	static const struct {
-		const char *name;
-		int64_t seconds;
-	} units[] = { { "h", 3600 }, { "d", DAY_S }, { "w", 7 * DAY_S } };
-	char unit[64];
-	int64_t n = leading_number(value, unit);
+	char unit[64], text[64];
+	int64_t n = leading_number(value, unit), ms = 0;
 	*out = (struct retention){ 0 };
 	if (n >= 1 && n <= COUNT_MAX && unit[0] == '\0')
 		out->count = n;
-	for (unsigned i = 0; n >= 1 && i < ARRAY_LEN(units); i++) {
-		if (str_eq(unit, units[i].name))
-			out->span_s = n * units[i].seconds;
-	}
+	else if (n >= 1 && unit[0] != '\0' && strchr("hdwHDW", unit[0]) != NULL &&
+		 json_text(value, text, sizeof(text)) && duration_parse(text, &ms))
+		out->span_s = ms / 1000;
 	return out->count != 0 || out->span_s != 0;
 }
 

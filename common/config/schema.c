@@ -6,6 +6,8 @@
 #include "common/config/backup.h"
 #include "common/config/checks.h"
 #include "common/config/pooler.h"
+#include "common/config/quantity.h"
+#include "common/config/value.h"
 #include "common/core/str.h"
 #include "common/model/defaults.h"
 #include "common/model/managed.h"
@@ -211,10 +213,10 @@ const struct schema_row schema_rows[] = {
 	OPT(DCS ".retry_timeout", NUMBER, .min = 1, .patroni_min = 3, ABOUT(RELOAD, "seconds for which a request to the DCS is retried. 3 at least while a member runs Patroni", .by_default = DEFAULT_AS_TEXT(DEFAULT_RETRY_TIMEOUT_S))),
 	OPT(DCS ".maximum_lag_on_failover", NUMBER, ABOUT(RELOAD, "bytes that a member may be behind and still become leader", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAXIMUM_LAG_ON_FAILOVER))),
 	OPT(DCS ".maximum_lag_on_syncnode", NUMBER, .min = -1, ABOUT(RELOAD, "a synchronous standby that is further behind is replaced", .values = "bytes; -1: off", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAXIMUM_LAG_ON_SYNCNODE))),
-	OPT(DCS ".member_slots_ttl", NUMBER, .unit = "s", ABOUT(RELOAD, "seconds for which the replication slot of an absent member is kept", .by_default = DEFAULT_AS_TEXT(DEFAULT_MEMBER_SLOTS_TTL_S))),
+	OPT(DCS ".member_slots_ttl", NUMBER, .unit = "s", .patroni_units = true, ABOUT(RELOAD, "seconds for which the replication slot of an absent member is kept", .by_default = DEFAULT_AS_TEXT(DEFAULT_MEMBER_SLOTS_TTL_S))),
 	OPT(DCS ".slot_wal_budget", NUMBER, .unit = "MB", .min = SLOT_WAL_BUDGET_MIN_MB, .max = 2147483647, ABOUT(RELOAD, "a replication slot that retains more WAL is given up", .by_default = "no limit")),
 	OPT(DCS ".switchover_on_low_wal_space", BOOL, ABOUT(RELOAD, "a primary whose WAL volume is about to fill switches over to a replica with more space", .by_default = "true")),
-	OPT(DCS ".last_leader_timeout", NUMBER, .max = 31536000, ABOUT(RELOAD, "seconds that a member which lacks WAL of the last leader waits for that leader before it takes over; 0: no wait", .by_default = "`ttl`")),
+	OPT(DCS ".last_leader_timeout", NUMBER, .unit = "s", .max = 31536000, ABOUT(RELOAD, "seconds that a member which lacks WAL of the last leader waits for that leader before it takes over; 0: no wait", .by_default = "`ttl`")),
 	OPT(DCS ".postgresql", SECTION),
 	OPT(DCS ".postgresql.parameters", SECTION, .open = true, .pg = SCHEMA_PG_PARAMETERS),
 	OPT(PARAM "max_connections", NUMBER, .min = 1, .max = 262143, ABOUT(RESTART, "must be the same on all members, so only the dynamic configuration can set it; 25 at least", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_CONNECTIONS))),
@@ -238,6 +240,8 @@ const struct schema_row schema_rows[] = {
 	OPT(DCS ".primary_stop_timeout", NUMBER, ABOUT(RELOAD, "seconds that a stop of the primary may take in synchronous mode before it is killed; 0: no limit", .by_default = DEFAULT_AS_TEXT(DEFAULT_PRIMARY_STOP_TIMEOUT_S))),
 	OPT(DCS ".primary_hang_timeout", ANY, .check = check_hang_timeout, ABOUT(RELOAD, "how long PostgreSQL of the leader may fail to respond before another member takes over", .values = "seconds, 5 to 86400; 0: never", .by_default = "half of `ttl`, 5 at least")),
 	OPT(DCS ".primary_outage_timeout", ANY, .check = check_hang_timeout, ABOUT(RELOAD, "how long the leader may accept no commits before another member takes over; WAL recovery does not count", .values = "seconds, 5 to 86400; 0: never", .by_default = "`ttl`, " DEFAULT_AS_TEXT(DEFAULT_OUTAGE_TIMEOUT_MIN_S) " at least")),
+	OPT(DCS ".service_check_interval", ANY, .check = check_hang_timeout, ABOUT(RELOAD, "the time between two [service checks](service-checks.md)", .values = "seconds, 5 to 86400; 0: none", .by_default = "a third of `ttl`, 5 to " DEFAULT_AS_TEXT(DEFAULT_SERVICE_CHECK_MAX_S))),
+	OPT(DCS ".ignore_conditions", TEXTS, ABOUT(RELOAD, "[conditions of the application](service-checks.md#what-the-application-sees) that are intended in this cluster", .values = "names of conditions")),
 	OPT(DCS ".standby_cluster", SECTION),
 	SOME(DCS ".standby_cluster.host", TEXT, ABOUT(RELOAD, "this cluster follows the primary there", .values = "host, or several with commas")),
 	SOME(DCS ".standby_cluster.port", ANY, .check = check_port_list, ABOUT(RELOAD, "its port", .values = "port, or one for each host with commas: `5432,5433`", .by_default = DEFAULT_AS_TEXT(DEFAULT_STANDBY_CLUSTER_PORT))),
@@ -340,6 +344,7 @@ const struct schema_row schema_rows[] = {
 	OPT("raft.certificate_lifetime", NUMBER, .unit = "s", .min = CERTIFICATE_MIN_S, .max = CERTIFICATE_MAX_S, ABOUT(RELOAD, "with `managed`: how long this node's certificates are valid. They are renewed after half of that time", .by_default = DEFAULT_AS_TEXT(CERTIFICATE_DEFAULT_DAYS) "d")),
 	ALSO("raft.voters", INT, .old = true), /* set by managed_fill_raft() */
 	ALSO("raft.learner", BOOL, .old = true), /* the same */
+	ALSO("raft.nodes", MAP, .old = true), /* the same */
 	OPT("raft.min_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),
 	OPT("raft.max_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),
 	OPT("raft.connection_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),
@@ -475,6 +480,12 @@ const struct schema_row schema_rows[] = {
 };
 /* clang-format on */
 const unsigned schema_row_count = ARRAY_LEN(schema_rows);
+
+bool schema_parse_number(const struct schema_row *row, const char *text, int64_t *out)
+{
+	return row->patroni_units ? value_parse_int(text, row->unit, out)
+				  : quantity_parse(text, row->unit, out);
+}
 
 const char *schema_last_key(const char *path)
 {

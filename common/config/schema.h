@@ -65,11 +65,13 @@ struct schema_row {
 	int64_t patroni_min; /* NUMBER: below it a warning, as a Patroni member does not take it; 0
 				= none */
 	bool above, fold;    /* REAL: min itself is too low; ENUM: any case */
-	bool extra;   /* a Patroni member does not check it: a wrong value is a warning, no error */
-	bool open;    /* SECTION: other keys are the user's own */
-	bool old;     /* works, and is never proposed */
-	bool guards;  /* without it everybody is let in: a value that cannot be used shuts the door
-		       */
+	bool extra;  /* a Patroni member does not check it: a wrong value is a warning, no error */
+	bool open;   /* SECTION: other keys are the user's own */
+	bool old;    /* works, and is never proposed */
+	bool guards; /* without it everybody is let in: a value that cannot be used shuts the door
+		      */
+	bool patroni_units; /* NUMBER: Patroni reads it too, so only PostgreSQL's units are allowed
+			     */
 	bool deletes; /* BOOL: it allows a deletion, so an invalid value does not count as true */
 	enum schema_pg pg;
 	const char *unit;  /* NUMBER: what it counts */
@@ -77,6 +79,9 @@ struct schema_row {
 	schema_check_fn check;
 	const struct about *about; /* NULL: see schema_about() */
 };
+
+/* The value of an INT or NUMBER row, from its text. */
+bool schema_parse_number(const struct schema_row *row, const char *text, int64_t *out);
 
 extern const struct schema_row schema_rows[];
 extern const unsigned schema_row_count;

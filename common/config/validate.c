@@ -107,7 +107,7 @@ static void check_number(struct validate *v, const json_t *value, const struct s
 {
 	char text[256];
 	int64_t n = 0;
-	bool ok = json_text(value, text, sizeof(text)) && value_parse_int(text, row->unit, &n) &&
+	bool ok = json_text(value, text, sizeof(text)) && schema_parse_number(row, text, &n) &&
 		  n >= row->min && (row->max == 0 || n <= row->max) &&
 		  (row->multiple == 0 || n % row->multiple == 0);
 	if (!ok)

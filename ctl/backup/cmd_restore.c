@@ -212,15 +212,19 @@ static void switch_over(struct run *r, int64_t id)
 static void read_target(const struct run *r, char out[static RESTORE_TARGET_BYTES])
 {
 	const char *text = args_value(r->a, "to");
-	bool assumed;
-	if (!restore_read_target(text, clock_wall_us(), out, RESTORE_TARGET_BYTES, &assumed))
+	struct when when;
+	if (!restore_read_target(text, clock_wall_us(), out, RESTORE_TARGET_BYTES, &when))
 		fail_usage(
 			"Invalid value for '--to': '%s' is not latest, an LSN, a backup's label, "
-			"or a time such as "
-			"'2031-01-01 14:30:00+01', '14:30', 'yesterday 14:30' or '10 minutes ago'.",
+			"or a time such as " WHEN_FORMS ".",
 			text);
 	printf("Target: %s%s.\n", target_text(out).s,
-		assumed ? ". The time had no offset, so the zone of this machine was assumed" : "");
+		when.zone_assumed
+			? ". The time had no offset, so the zone of this machine was assumed"
+			: "");
+	if (when.occurs_twice)
+		printf("Warning: that time occurs twice, because summer time ends then. This is "
+		       "the later one. For the earlier one, give its offset.\n");
 }
 
 /* Of the members that answer the body with a position; NULL if none does. */

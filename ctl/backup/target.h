@@ -4,8 +4,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "common/core/err.h"
+#include "ctl/when.h"
 
-/* --to, as members take it. *out_assumed: it had no zone. False: it is not understood. */
+/* --to, as members take it. out_when->zone_assumed: it had no zone. False: it is not understood. */
 MUST_USE bool restore_read_target(
-	const char *text, int64_t now_us, char *out, size_t len, bool *out_assumed);
+	const char *text, int64_t now_us, char *out, size_t len, struct when *out_when);

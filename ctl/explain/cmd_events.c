@@ -5,49 +5,35 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
-#include "common/model/timestamp.h"
 #include "common/status/status.h"
 #include "ctl/explain/gather.h"
 #include "ctl/explain/text.h"
+#include "ctl/when.h"
 
-#define AGE_MAX	     1000000
 #define DAY_US	     (86400 * 1000000LL)
 #define NAME_COLUMNS 24 /* a longer name shifts its own line only */
 
-/* A time of day that is still to come means yesterday. An empty list would read as "no events". */
-static int64_t in_the_past(const char *text, int64_t at_us)
-{
-	struct timestamp typed;
-	if (at_us <= clock_wall_us())
-		return at_us;
-	if (!timestamp_parse(text, TIMESTAMP_TYPED, &typed) || typed.has_date)
-		fail_usage("Invalid value for '--since': '%s' is in the future.", text);
-	return at_us - DAY_US;
-}
-
-/* "90s", "15m", "2h", "3d", or a point in time as --scheduled takes it. */
+/* An age, or a point in time. A time of day that is still to come means yesterday; any other future
+ * is refused, because an empty list would read as "no events". */
 static int64_t since_us_of(const char *text)
 {
-	static const struct {
-		const char *unit;
-		int64_t seconds;
-	} units[] = { { "s", 1 }, { "m", 60 }, { "min", 60 }, { "h", 3600 }, { "d", 86400 } };
-	char *unit, iso[64];
+	char age[160];
+	struct when when;
+	int64_t now_us = clock_wall_us();
 	if (text == NULL)
 		return 0;
-	long long count = strtoll(text, &unit, 10);
-	for (unsigned i = 0; i < ARRAY_LEN(units) && unit != text && count >= 0 && count <= AGE_MAX;
-		i++) {
-		if (str_eq_nocase(unit + strspn(unit, " "), units[i].unit))
-			return clock_wall_us() - count * units[i].seconds * 1000000;
-	}
-	if (text[0] == '\0' || !when_parse(text, iso, sizeof(iso)))
+	if (str_eq_nocase(text, "now"))
+		return now_us;
+	if (!when_read(text, now_us, &when) &&
+		!(str_format(age, sizeof(age), "%s ago", text) && when_read(age, now_us, &when)))
 		fail_usage("Invalid value for '--since': '%s' is neither an age (90s, 15m, 2h, 3d) "
-			   "nor a "
-			   "time (2031-01-01T03:00, 03:00).",
+			   "nor a time such as " WHEN_FORMS ".",
 			text);
-	json_auto_t *time = json_string(iso);
-	return iso[0] != '\0' ? in_the_past(text, status_time_us(time)) : clock_wall_us();
+	json_auto_t *time = json_string(when.iso);
+	int64_t at_us = status_time_us(time);
+	if (at_us > now_us && when.has_date)
+		fail_usage("Invalid value for '--since': '%s' is in the future.", text);
+	return at_us > now_us ? at_us - DAY_US : at_us;
 }
 
 void events_print_one(const json_t *event, unsigned name_columns)

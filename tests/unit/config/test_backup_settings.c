@@ -78,7 +78,25 @@ static void test_targets(void **state)
 		{ "yesterday 9:05", "2030-12-31T09:05:00+01:00", true },
 		{ "90 min ago", "2031-01-01T10:30:00.000000+00:00", false },
 		{ "2h ago", "2031-01-01T10:00:00.000000+00:00", false },
-		{ "2 months ago", NULL, false }, { "2031-01-02 14:30:00 IST", NULL, false },
+		{ "1h 30min ago", "2031-01-01T10:30:00.000000+00:00", false },
+		{ "in 2 hours", "2031-01-01T14:00:00.000000+00:00", false },
+		{ "2030-10-27 02:30", "2030-10-27T02:30:00+01:00", true },
+		{ "tomorrow 03:00", "2031-01-02T03:00:00+01:00", true },
+		{ "2:30 PM", "2031-01-01T14:30:00+01:00", true },
+		{ "yesterday 12:05am", "2030-12-31T00:05:00+01:00", true },
+		{ "today 3 pm", "2031-01-01T15:00:00+01:00", true },
+		{ "2031-07-02 14:30 Asia/Tokyo", "2031-07-02T14:30:00+09:00", false },
+		{ "2031-07-02 14:30 +0530", "2031-07-02T14:30:00+05:30", false },
+		{ "Wed Jan  1 09:05:07 CET 2031", "2031-01-01T09:05:07+01:00", false },
+		{ "Wed 01 Jan 2031 09:05:07 PM UTC", "2031-01-01T21:05:07+00:00", false },
+		{ "Wed, 01 Jan 2031 09:05:07 -0800", "2031-01-01T09:05:07-08:00", false },
+		{ "Wed 2031-01-01 09:05:07 CET", "2031-01-01T09:05:07+01:00", false },
+		{ "Dec 31 23:59:01", "2030-12-31T23:59:01+01:00", true },
+		{ "Thu Jan 1 09:05:07 CET 2031", NULL, false }, { "monday 09:00", NULL, false },
+		{ "14:30 PM", NULL, false }, { "14:30 Europe/Nowhere", NULL, false },
+		{ "14:30 15:30", NULL, false }, { "Feb 30 10:00", NULL, false },
+		{ "yesterday", NULL, false }, { "2 months ago", NULL, false },
+		{ "2031-01-02 14:30:00 IST", NULL, false },
 		{ "20310101-000003F", "20310101-000003F", false },
 		{ "20310101-000003F_20310102-000003I", "20310101-000003F_20310102-000003I", false },
 		{ "20310101-000003D", NULL, false }, { "20310101-000003F_", NULL, false },
@@ -89,9 +107,11 @@ static void test_targets(void **state)
 	tzset();
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
 		char out[48] = "";
-		bool assumed,
-			ok = restore_read_target(rows[i].typed, now_us, out, sizeof(out), &assumed);
-		if (!str_eq(ok ? out : NULL, rows[i].read) || (ok && assumed != rows[i].assumed))
+		struct when when;
+		bool ok = restore_read_target(rows[i].typed, now_us, out, sizeof(out), &when);
+		if (!str_eq(ok ? out : NULL, rows[i].read) ||
+			(ok && when.zone_assumed != rows[i].assumed) ||
+			when.occurs_twice != str_eq(rows[i].typed, "2030-10-27 02:30"))
 			fail_msg("%s: %s", rows[i].typed, out);
 	}
 }

@@ -21,6 +21,7 @@ static void test_retention(void **state)
 	} rows[] = { { "{}", 2, 14 * DAY }, { "retention: 30", 30, 0 }, { "retention: '3'", 3, 0 },
 		{ "retention: 60d", 0, 60 * DAY }, { "retention: 8 w", 0, 56 * DAY },
 		{ "retention: 36h", 0, 36 * 3600 }, { "retention: 60s", 0, 0 },
+		{ "retention: 60 days", 0, 60 * DAY }, { "retention: 60 dais", 0, 0 },
 		{ "retention: 6m", 0, 0 }, { "retention: 0", 0, 0 }, { "retention: -1", 0, 0 },
 		{ "retention: 1.5", 0, 0 }, { "retention: off", 0, 0 }, { "retention: [9]", 0, 0 },
 		{ "retention: ''", 0, 0 }, { "retention: 10000", 0, 0 },

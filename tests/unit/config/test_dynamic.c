@@ -132,7 +132,8 @@ static void test_slot_wal_budget(void **state)
 	} rows[] = { { "{}", 0 }, { "{\"slot_wal_budget\": \"10GB\"}", 10240 },
 		{ "{\"slot_wal_budget\": 128}", 128 }, { "{\"slot_wal_budget\": 127}", 0 },
 		{ "{\"slot_wal_budget\": 10000000000}", 0 },
-		{ "{\"slot_wal_budget\": \"10gb\"}", 0 } };
+		{ "{\"slot_wal_budget\": \"10gb\"}", 10240 },
+		{ "{\"slot_wal_budget\": \"10 gallons\"}", 0 } };
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
 		struct settings s = { 0 };
 		assert_int_equal(take(rows[i].doc, true, &s), ERR_OK);

@@ -5,6 +5,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "common/config/quantity.h"
 #include "common/config/value.h"
 
 static void test_bool(void **state)
@@ -75,12 +76,35 @@ static void test_real(void **state)
 	assert_false(value_parse_real("on", NULL, &v));
 }
 
+static void test_quantities(void **state)
+{
+	static const struct {
+		const char *text, *unit;
+		int64_t value; /* -1 = refused */
+	} rows[] = { { "90", "s", 90 }, { "010", "s", 8 }, { "1h", "s", 3600 },
+		{ "30m", "s", 1800 }, { "6H", "s", 21600 }, { "1 day", "s", 86400 },
+		{ "1w", "s", 604800 }, { "1.5 Hours", "s", 5400 }, { "1h 30min", "s", 5400 },
+		{ "1M", "s", -1 }, { "2 months", "s", -1 }, { "1h30", "s", -1 },
+		{ "1..5h", "s", -1 }, { "h", "s", -1 }, { "16MB", "s", -1 },
+		{ "999999999999999w", "s", -1 }, { "16", "MB", 16 }, { "16mb", "MB", 16 },
+		{ "16M", "MB", 16 }, { "1.5 GiB", "MB", 1536 }, { "100kB", "MB", 1 },
+		{ "0kB", "MB", 0 }, { "1h", "MB", -1 }, { "1h", NULL, -1 } };
+	(void)state;
+	for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+		int64_t value;
+		if ((quantity_parse(rows[i].text, rows[i].unit, &value) ? value : -1) !=
+			rows[i].value)
+			fail_msg("%s", rows[i].text);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_bool),
 		cmocka_unit_test(test_int),
 		cmocka_unit_test(test_real),
+		cmocka_unit_test(test_quantities),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -527,7 +527,8 @@ static void test_setting(void **state)
 		{ "{\"last_leader_timeout\": \"90\"}", 90000 },
 		{ "{\"last_leader_timeout\": -1}", 30000 },
 		{ "{\"last_leader_timeout\": 99999999999999}", 30000 },
-		{ "{\"last_leader_timeout\": \"5min\"}", 30000 },
+		{ "{\"last_leader_timeout\": \"5min\"}", 300000 },
+		{ "{\"last_leader_timeout\": \"5 moons\"}", 30000 },
 		{ "{\"last_leader_timeout\": null}", 30000 } };
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
 		struct err err = ERR_INIT;

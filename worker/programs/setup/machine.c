@@ -68,10 +68,10 @@ enum err_code machine_paths(struct setup *s, struct err *err)
 {
 	const struct options *o = &s->o;
 	bool creates = str_eq(o->command, "init") || str_eq(o->command, "join");
-	bool witness = creates ? o->witness
-			       : access(CONFIG_DIR "/pgregent.yml", F_OK) != 0 &&
-					 access(WITNESS_CONFIG, F_OK) == 0;
-	const char *usual = witness ? WITNESS_CONFIG : CONFIG_DIR "/pgregent.yml";
+	bool witness =
+		creates ? o->witness
+			: access(AGENT_CONFIG, F_OK) != 0 && access(WITNESS_CONFIG, F_OK) == 0;
+	const char *usual = witness ? WITNESS_CONFIG : AGENT_CONFIG;
 	enum err_code rc = o->dir != NULL
 				   ? absolute(o->dir, "/pgregent.yml", s->config, err)
 				   : absolute(o->config ? o->config : usual, "", s->config, err);

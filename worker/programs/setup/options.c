@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/config/value.h"
+#include "common/config/quantity.h"
 #include "common/core/str.h"
 #include "worker/programs/setup/setup.h"
 
@@ -132,7 +132,7 @@ static enum err_code set_value(
 		*(int *)field = (int)number;
 		break;
 	case SECONDS:
-		if (!value_parse_int(value, "s", &number) || number < 1 || number > EXPIRES_MAX_S)
+		if (!quantity_parse(value, "s", &number) || number < 1 || number > EXPIRES_MAX_S)
 			return err_set(err, ERR_INVAL, 0,
 				"--%s %s: allowed are 1s to 30d, with the units s, min, h and d",
 				k->name, value);

@@ -1,0 +1,16 @@
+/* Durations and sizes as people type them, in the settings and options that only pgregent has.
+ * Those of Patroni and PostgreSQL keep the syntax of value.h, because other programs read them too.
+ * Pure. */
+#pragma once
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "common/core/err.h"
+
+/* "90s", "30m", "6H", "1 day", "1h 30min". Each number needs a unit. */
+MUST_USE bool duration_parse(const char *text, int64_t *out_ms);
+/* A duration for base_unit "s", a size such as "16mb" or "1.5 GiB" for "MB", and a plain number for
+ * NULL. A number without a unit counts base_unit. All that value_parse_int() reads is read too. */
+MUST_USE bool quantity_parse(const char *text, const char *base_unit, int64_t *out);
+/* Examples of what quantity_parse() reads, for a refusal. */
+const char *quantity_forms(const char *base_unit);
