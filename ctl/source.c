@@ -384,8 +384,21 @@ void source_connect(struct ctl *c, const char *scope)
 		fail("%s", err.text);
 }
 
+/* On a node whose agent is down, the agent's file leads to the DCS and to the other members. */
+static void fall_back_to_agents_file(struct ctl *c, const char *scope)
+{
+	if (c->store || c->config_path != NULL || access(AGENT_CONFIG, R_OK) != 0 ||
+		c->socket[0] != '\0' || find_socket(c, scope, NULL))
+		return;
+	source_close(c);
+	c->local = (struct local_config){ .tree = NULL };
+	c->config_path = AGENT_CONFIG;
+	source_open(c);
+}
+
 const char *source_scope(struct ctl *c, const char *word)
 {
+	fall_back_to_agents_file(c, word);
 	if (word != NULL)
 		return word;
 	const char *scope = json_string_value(json_object_get(c->tree, "scope"));
