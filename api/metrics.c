@@ -244,6 +244,47 @@ static void backup(const struct writer *w)
 	}
 }
 
+static void pooler(const struct writer *w)
+{
+	static const char *const rows[][3] = { { "pgregent_pooler_up", "state",
+						       "1 if PgBouncer serves this port." },
+		{ "pgregent_pooler_clients", "clients",
+			"Clients that are connected to this port." },
+		{ "pgregent_pooler_waiting_clients", "waiting",
+			"Clients that wait for a server connection." },
+		{ "pgregent_pooler_longest_wait_seconds", "longest_wait_s",
+			"How long the first of them has waited." },
+		{ "pgregent_pooler_server_connections", "servers",
+			"Connections from this port to PostgreSQL." } };
+	const char *port;
+	json_t *pool;
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		head(w, rows[i][0], "gauge", rows[i][2]);
+		json_object_foreach((json_t *)w->in->pooler, port, pool)
+		{
+			const json_t *value = json_object_get(pool, rows[i][1]);
+			labelled(w, rows[i][0], "pool", port,
+				json_is_string(value) ? !str_eq(json_string_value(value), "down")
+						      : json_integer_value(value));
+		}
+	}
+}
+
+static void etcd_votes(const struct writer *w)
+{
+	int64_t voters = 0, running = 0;
+	for (size_t i = 0; i < json_array_size(w->in->etcd_nodes); i++) {
+		const json_t *n = json_array_get(w->in->etcd_nodes, i);
+		bool votes = json_is_true(json_object_get(n, "votes"));
+		voters += votes;
+		running += votes && json_is_true(json_object_get(n, "responds"));
+	}
+	count(w, "pgregent_etcd_voters", "gauge",
+		"Voting nodes of the embedded etcd; 0 with another DCS.", voters);
+	count(w, "pgregent_etcd_voters_up", "gauge", "Those of them that respond to this member.",
+		running);
+}
+
 static void conditions(const struct writer *w)
 {
 	int64_t by_entry[ENTRY_COUNT] = { 0 }, by_level[LEVEL_CRITICAL + 1] = { 0 };
@@ -330,5 +371,7 @@ void metrics_write(const struct metrics_input *in, struct buf *out)
 	own_part(&w);
 	wal_space(&w);
 	backup(&w);
+	pooler(&w);
+	etcd_votes(&w);
 	conditions(&w);
 }

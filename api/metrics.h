@@ -22,7 +22,8 @@ struct metrics_input {
 	bool failsafe_enabled, failsafe_member;
 	const json_t *tags; /* effective tags, may be NULL */
 	/* What Patroni does not have. */
-	int64_t lag_bytes;	  /* -1 = none to tell */
+	int64_t lag_bytes;		   /* -1 = none to tell */
+	const json_t *pooler, *etcd_nodes; /* as in the member's report, may be NULL */
 	const json_t *wal_space;  /* the worker's figures of disk space and slots, may be NULL */
 	const json_t *backup;	  /* of the leader, with the section backup; else NULL */
 	const json_t *conditions; /* as the worker stores them, may be NULL */

@@ -67,6 +67,8 @@ static void serve_metrics(struct request *r, const struct health_facts *f, const
 		.failsafe_member =
 			json_object_get(view_doc(&a->view, DOC_FAILSAFE), a->settings.name) != NULL,
 		.wal_space = json_object_get(view_doc(&a->view, DOC_MEMBER), "wal_space"),
+		.pooler = json_object_get(view_doc(&a->view, DOC_MEMBER), "pooler"),
+		.etcd_nodes = json_object_get(view_doc(&a->view, DOC_MEMBER), "etcd_nodes"),
 		.backup = json_object_get(view_doc(&a->view, DOC_MEMBER), "backup"),
 		.conditions = json_object_get(view_doc(&a->view, DOC_MEMBER), "conditions"),
 		.tags = json_object_get(view_doc(&a->view, DOC_MEMBER), "tags") };

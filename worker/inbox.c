@@ -275,10 +275,16 @@ void inbox_open(struct worker *w)
 	w->explain.config = &w->config;
 	w->explain.requests = &w->requests;
 	w->explain.view = &w->view;
+	w->explain.etcd_nodes = &w->etcd_nodes;
+	w->etcd_nodes.g = &w->g;
+	w->etcd_nodes.store = &w->store;
+	w->etcd_nodes.changed = explain_checked;
+	w->etcd_nodes.arg = &w->explain;
 	w->publish = (struct publish){ .g = &w->g,
 		.store = &w->store,
 		.server = &w->server,
 		.requests = &w->requests,
 		.conditions = &w->explain.conditions,
+		.etcd_nodes = &w->etcd_nodes,
 		.view = &w->view };
 }

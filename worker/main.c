@@ -21,6 +21,8 @@
 #include "worker/server/observe.h"
 #include "worker/server/slot_report.h"
 #include "worker/server/repair.h"
+#include "worker/server/replay_conflicts.h"
+#include "worker/server/service_checks.h"
 #include "worker/server/slots.h"
 #include "worker/server/standby_slots_apply.h"
 #include "worker/server/verification.h"
@@ -56,6 +58,9 @@ static void after_turn(struct loop *l, void *arg)
 	repair_follow(&w->server);
 	watchdog_follow_lease(&w->server);
 	observe_keep_proving(&w->server);
+	service_checks_follow(&w->server, explain_checked, &w->explain);
+	replay_conflicts_follow(&w->server);
+	etcd_nodes_follow(&w->etcd_nodes);
 	pooler_follow(&w->pooler);
 	citus_follow(w->server.citus, w->server.task == TASK_PROMOTE);
 	saved_follow(&w->explain);

@@ -7,6 +7,7 @@
 #include "worker/server/backup.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/repair.h"
+#include "worker/server/service_checks.h"
 #include "worker/server/slots.h"
 #include "worker/server/task.h"
 #include "worker/server/upkeep.h"
@@ -56,6 +57,7 @@ static void view_pg(const struct server *srv, struct ha_view *v)
 	v->sql = &srv->probe.facts;
 	v->files = &srv->files;
 	v->space = srv->disk.space;
+	v->service = srv->service->facts;
 	v->rewind_need = srv->rewind_need;
 	v->can_rewind =
 		srv->g->set.use_pg_rewind && srv->files.control.valid &&

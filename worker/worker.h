@@ -25,6 +25,7 @@ struct worker {
 	struct worker_base g;
 	struct store store;
 	struct peers peers;
+	struct etcd_nodes etcd_nodes;
 	struct pooler pooler;
 	struct server server;
 	struct config config;

@@ -11,7 +11,7 @@ function showHealth({health, settings, members, leader}) {
   $('health').className = `wide ${health.level}`;
   show($('level'), HEADLINES[health.level] ?? health.level);
   const answer = (title, {ok, text}) =>
-    el('div', {}, el('dt', {}, title), el('dd', {class: ok === false ? 'no' : null}, text));
+    el('div', {}, el('dt', {}, title), el('dd', {class: ok === false || ok === null ? 'no' : null}, text));
   show($('answers'),
     answer('Accepts writes', health.writes),
     answer('Survives the loss of the leader', health.failover),
@@ -89,6 +89,19 @@ function memberRow(m, status) {
     el('td', {}, el('div', {class: 'actions'}, actionsOf(m, status.observer))));
 }
 
+// A witness has no member key, and that of a node that is down has expired.
+function otherNodeRows(status) {
+  const isOther = n => n.name ? !status.members.some(m => m.name === n.name) : n.responds === false;
+  const state = n => n.responds === false ? badge('critical', 'down')
+    : n.responds && n.witness ? badge('ok', 'running') : badge('warning', n.responds ? 'no member key' : 'unknown');
+  return (status.dcs.nodes ?? []).filter(isOther).map(n => el('tr', {'data-name': n.name ?? n.address},
+    el('th', {scope: 'row'}, n.name ?? n.address, el('p', {class: 'muted'}, n.name ? n.address : '')),
+    status.citus_group != null && cell('Group', '–'),
+    cell('Role', n.witness ? 'witness' : '–'),
+    cell('State', state(n)),
+    cell('Timeline', '–'), cell('LSN', '–'), cell('Lag', '–'), el('td', {})));
+}
+
 function showGroups({citus_group: own, citus_groups: groups = []}) {
   $('group-column').hidden = own == null;
   $('groups-panel').hidden = groups.length === 0;
@@ -122,7 +135,7 @@ export function showPanels(status) {
   show($('events-title'), `Recent events on ${status.observer}`);
   showHealth(status);
   showConditions(status);
-  show($('members').tBodies[0], status.members.map(m => memberRow(m, status)));
+  show($('members').tBodies[0], [...status.members.map(m => memberRow(m, status)), ...otherNodeRows(status)]);
   showGroups(status);
   showHistory(status);
 }

@@ -127,6 +127,10 @@ enum files_op {
 	FILES_REWIND_BEGIN,
 	/* S. Undo that. FILES_MARK and FILES_WAL_LINK do so too, in case this request is missed. */
 	FILES_REWIND_END,
+	/* Begins to write and sync a file on each volume (worker/programs/files/write_test.h). */
+	FILES_WRITE_TEST_BEGIN,
+	/* Answer: struct files_write_test. It does not wait for the end of the test. */
+	FILES_WRITE_TEST_RESULT,
 	FILES_OP_COUNT,
 };
 
@@ -157,6 +161,16 @@ struct files_stat {
 	int32_t sys_errno; /* why it could not be looked at; ENOENT = not there */
 };
 _Static_assert(sizeof(struct files_stat) == 32, "layout is the contract");
+
+struct files_write_test {
+	uint64_t inodes_free,
+		inodes_total; /* of the volume with the fewest free ones; 0 = no limit */
+	int32_t sys_errno;    /* 0 = all volumes have passed */
+	uint32_t runs;
+	char path[256]; /* that has failed, or is being tested */
+	char inodes_path[256];
+};
+_Static_assert(sizeof(struct files_write_test) == 536, "layout is the contract");
 
 /* Progress of the search for the end of a standby's WAL. */
 struct files_wal_scan {

@@ -461,6 +461,13 @@ static void decode_member(struct member *m, const char *name, const struct dcs_k
 	m->has_pooler = json_is_true(json_object_get(v, "pooler"));
 	m->reports_switchover = json_is_boolean(json_object_get(v, "switchover_seen"));
 	m->switchover_seen = json_is_true(json_object_get(v, "switchover_seen"));
+	const char *checks = json_path_str(v, "service_checks"),
+		   *leader = json_path_str(v, "cannot_reach");
+	m->service = str_eq(checks, "passed")	? SERVICE_PASSED
+		     : str_eq(checks, "failed") ? SERVICE_FAILED
+						: SERVICE_UNREPORTED;
+	if (leader == NULL || !str_copy(m->cannot_reach, sizeof(m->cannot_reach), leader))
+		m->cannot_reach[0] = '\0';
 	decode_member_slots(m, v);
 	pgu_decode_part(json_object_get(v, "pg_upgrade"), m);
 	restore_decode_member(v, m);

@@ -9,6 +9,7 @@
 #include "common/model/operation_lock.h"
 #include "common/model/pg_upgrade.h"
 #include "common/model/restore.h"
+#include "common/model/service.h"
 #include "common/model/slot_state.h"
 
 /* Effective tags: the boolean, when given, beats the priority. */
@@ -39,8 +40,10 @@ struct member {
 	/* The field "switchover_seen" is there, and its value: the member has read the switchover
 	 * request in /failover, and can write to the DCS (X50). */
 	bool reports_switchover, switchover_seen;
-	bool slots_reported;	   /* logical_slots or slot_copies is there */
-	struct slot_report *slots; /* their entries; owned by the cluster */
+	enum service_report service;
+	char cannot_reach[LIMIT_NAME]; /* the leader whose address takes no connection from it */
+	bool slots_reported;	       /* logical_slots or slot_copies is there */
+	struct slot_report *slots;     /* their entries; owned by the cluster */
 	unsigned slot_count;
 	int64_t pg_upgrade_id; /* the major upgrade that the part is about; 0 = none */
 	enum pgu_part pg_upgrade_part;

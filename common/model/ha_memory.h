@@ -124,6 +124,16 @@ struct ha_outage_memory {
 	bool warned;   /* that nobody can take over has been logged */
 };
 
+enum ha_unfit_cause { UNFIT_NONE = 0, UNFIT_VOLUME, UNFIT_SESSIONS, UNFIT_ADDRESS };
+
+/* The leader's PostgreSQL runs, and fails its service checks (X196). */
+struct ha_unfit_memory {
+	enum ha_unfit_cause cause;
+	int64_t since_ms;
+	int64_t polled_ms; /* when a successor was last looked for; 0 = not yet */
+	bool warned;	   /* that nobody can take over has been logged */
+};
+
 struct ha_promote_memory {
 	/* FALSE = pre_promote failed. During a bootstrap this is the result of the bootstrap
 	 * instead: NONE = post_bootstrap is still to run, TRUE = complete, FALSE = failed. */
@@ -190,6 +200,7 @@ struct ha_sync_memory {
 		int64_t flush_since_ms; /* flush_lsn is behind the primary's; 0 = it is not */
 	} behind[LIMIT_MEMBERS];
 	unsigned behind_count;
+	int64_t alone_since_ms; /* /sync names standbys and none is connected; 0 = not so (X197) */
 	/* The value of synchronous_standby_names that was last requested, and when. */
 	uint64_t ssn_asked_hash;
 	int64_t ssn_asked_ms;
@@ -202,6 +213,8 @@ struct ha_sync_memory {
 	bool written;		  /* that write succeeded, and the cluster snapshot is older */
 	bool unknown;		  /* a write of /sync got no response and may still apply (X12) */
 	int pass_writes;	  /* writes of /sync in this cycle */
+	int64_t promoted_ms;	  /* when this member was last seen to be promoted (X97) */
+	bool promotion_seen;	  /* it holds the leader key, and was still a standby */
 	bool commit_level_warned; /* a synchronous_commit that waits for no standby was logged */
 	bool strict_warned;	  /* the lack of a standby in strict mode has been logged */
 };
@@ -323,6 +336,7 @@ struct ha_memory {
 	struct ha_race_memory race;
 	struct ha_leader_memory leader;
 	struct ha_outage_memory outage;
+	struct ha_unfit_memory unfit;
 	struct ha_promote_memory promote;
 	struct ha_demote_memory demote;
 	struct ha_switchover_memory switchover;

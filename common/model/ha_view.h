@@ -164,7 +164,8 @@ struct ha_view {
 	const struct pg_sql *sql;
 	const struct pg_files *files;
 	struct pg_space space;
-	struct space_need rewind_need;	   /* TASK_REWIND ended for lack of this; else 0 (X112) */
+	struct space_need rewind_need; /* TASK_REWIND ended for lack of this; else 0 (X112) */
+	struct service_facts service;
 	const struct repair_facts *repair; /* NULL = nobody checks for a broken replica */
 	bool can_rewind; /* pg_rewind is there, and the data allows it; learnt beforehand */
 	bool recovery_settings_differ; /* wanted for the target below differ from what is

@@ -1,11 +1,12 @@
 /* What the configuration and the embedded etcd share about raft.managed. */
 #pragma once
 
-/* In raft.data_dir: {"partner_addrs": [HOST:PORT, ...], "voters": N, "learner": BOOL}.
- * pgregent-store writes it. */
+/* In raft.data_dir: {"partner_addrs": [HOST:PORT, ...], "voters": N, "learner": BOOL,
+ * "nodes": {HOST:PORT: {"name": NAME, "witness": BOOL}}}. pgregent-store writes it. */
 #define RAFT_PARTNERS_FILE "partners.json"
 
 #define CONFIG_DIR     "/etc/pgregent"
+#define AGENT_CONFIG   CONFIG_DIR "/pgregent.yml"
 #define WITNESS_CONFIG CONFIG_DIR "/witness.yml"
 
 #define CERTIFICATE_DEFAULT_DAYS 90

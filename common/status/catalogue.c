@@ -167,6 +167,16 @@ static void add_shell_word(struct buf *out, const char *text)
 	buf_adds(out, "'");
 }
 
+static void add_identifier(struct buf *out, const char *text)
+{
+	AUTO(buf) shown = BUF_INIT(ENTRY_TEXT_BYTES);
+	buf_add_shown(&shown, text);
+	buf_adds(out, "\"");
+	for (const char *p = buf_str(&shown); *p != '\0'; p++)
+		buf_addf(out, *p == '"' ? "%c\"" : "%c", *p);
+	buf_adds(out, "\"");
+}
+
 static void add_number(struct buf *out, const char *field, int64_t value)
 {
 	enum field_type type = TYPE_COUNT;
@@ -218,6 +228,8 @@ void entry_render(const char *template, const json_t *fields, const char *member
 							    : json_string_value(value);
 		if (json_is_integer(value))
 			add_number(out, field, json_integer_value(value));
+		else if (str_starts(p + len, "|sql}"))
+			add_identifier(out, text != NULL ? text : "?");
 		else if (len < end)
 			add_shell_word(out, text != NULL ? text : "?");
 		else

@@ -28,6 +28,8 @@ enum entry_flag {
 	RULE_LOGS = 1u << 2, /* the code that finds it has logged it, so only the hint is added */
 	PER_SLOT = 1u << 3,  /* a member can have one for each replication slot */
 	BY_CLIENT = 1u << 4, /* found by pgregentctl, not by a member */
+	LIMITS_WRITES = 1u << 5, /* some clients cannot write while it holds */
+	IGNORABLE = 1u << 6,	 /* it may be intended, so ignore_conditions can name it */
 };
 
 struct entry {

@@ -6,6 +6,7 @@
 #include "common/ext/json.h"
 #include "common/status/catalogue.h"
 #include "common/status/status.h"
+#include "common/status/votes.h"
 
 #define EMBEDDED_NODES_MIN 3 /* fewer lose their quorum with any one node */
 
@@ -81,6 +82,7 @@ static const json_t *condition_with(const json_t *member, unsigned flags, enum e
 static void correct_obstacles(const json_t *members, const json_t *leader)
 {
 	static const enum entry_id obstacles[] = { CONDITION_DIVERGED, CONDITION_WATCHDOG_UNUSABLE,
+		CONDITION_STANDBY_CANNOT_WRITE, CONDITION_STANDBY_SESSIONS_FAIL,
 		CONDITION_INELIGIBLE_NOFAILOVER, CONDITION_INELIGIBLE_NOT_SYNCHRONOUS,
 		CONDITION_INELIGIBLE_LAG, CONDITION_INELIGIBLE_TIMELINE,
 		CONDITION_WAITS_FOR_LAST_LEADER, CONDITION_INELIGIBLE, CONDITION_DCS_UNREACHABLE,
@@ -126,7 +128,59 @@ static void correct_leader(json_t *status)
 	}
 }
 
-static json_t *assess_writes(const json_t *status, const json_t *leader)
+/* The read port of a pooler takes no writes anyway. */
+static const json_t *limit_of_writes(const json_t *conditions)
+{
+	for (size_t i = 0; i < json_array_size(conditions); i++) {
+		const json_t *c = json_array_get(conditions, i);
+		enum entry_id id = entry_named(json_path_str(c, "name"));
+		if (id != ENTRY_NONE && (entry_of(id)->flags & LIMITS_WRITES) != 0 &&
+			!str_eq(json_path_str(c, "fields.pool"), "read"))
+			return c;
+	}
+	return NULL;
+}
+
+/* A check that has run and has proved nothing, for example because the agent's password is wrong.
+ */
+static const char *failure_to_check(const json_t *leader)
+{
+	static const char *const checks[] = { "service_checks.session", "service_checks.volumes" };
+	for (unsigned i = 0; i < ARRAY_LEN(checks); i++) {
+		const json_t *check = json_path(leader, checks[i]);
+		if (str_eq(json_path_str(check, "result"), "unknown") &&
+			json_path_str(check, "reason") != NULL)
+			return json_path_str(check, "reason");
+	}
+	return NULL;
+}
+
+/* The leader is a running primary, and nothing stops all writes. */
+static json_t *assess_primary(const json_t *leader, const json_t *conditions)
+{
+	AUTO(buf) text = BUF_INIT(2 * ENTRY_TEXT_BYTES);
+	const json_t *limit = limit_of_writes(conditions);
+	const char *unchecked = failure_to_check(leader);
+	buf_adds(&text, limit != NULL	    ? "not for all clients: the primary is "
+			: unchecked != NULL ? "unknown: the primary is "
+					    : "yes, on ");
+	add_name(&text, leader);
+	if (limit != NULL) {
+		buf_adds(&text, "; see the condition ");
+		buf_adds(&text, json_path_str(limit, "name"));
+	} else if (unchecked != NULL) {
+		buf_adds(&text, ", and its agent could not check it: ");
+		buf_add_shown(&text, unchecked);
+	} else if (condition_with(leader, 0, CONDITION_PRIMARY_READ_ONLY) != NULL) {
+		buf_adds(&text,
+			", but only from sessions that turn default_transaction_read_only off");
+	}
+	return answer(limit == NULL && unchecked == NULL ? json_true() : json_null(), &text);
+}
+
+/* *out_serves: at least some clients can write. */
+static json_t *assess_writes(
+	const json_t *status, const json_t *leader, const json_t *conditions, bool *out_serves)
 {
 	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
 	const json_t *blocked = condition_with(leader, BLOCKS_WRITES, ENTRY_NONE);
@@ -154,19 +208,16 @@ static json_t *assess_writes(const json_t *status, const json_t *leader)
 		add_name(&text, leader);
 		return answer(json_null(), &text);
 	}
-	buf_adds(&text, writes ? "yes, on " : "no: ");
+	*out_serves = writes;
+	if (writes)
+		return assess_primary(leader, conditions);
+	const char *why = json_path_str(
+		blocked != NULL ? blocked : leader, blocked != NULL ? "message" : "state");
+	buf_adds(&text, "no: ");
 	add_name(&text, leader);
-	if (!writes) {
-		const char *why = json_path_str(
-			blocked != NULL ? blocked : leader, blocked != NULL ? "message" : "state");
-		buf_adds(
-			&text, blocked != NULL ? ": " : " is not a running primary; its state is ");
-		buf_add_shown(&text, why != NULL ? why : "unknown");
-	} else if (condition_with(leader, 0, CONDITION_PRIMARY_READ_ONLY) != NULL) {
-		buf_adds(&text,
-			", but only from sessions that turn default_transaction_read_only off");
-	}
-	return answer(json_boolean(writes), &text);
+	buf_adds(&text, blocked != NULL ? ": " : " is not a running primary; its state is ");
+	buf_add_shown(&text, why != NULL ? why : "unknown");
+	return answer(json_false(), &text);
 }
 
 static bool is_synchronous(const json_t *member)
@@ -228,6 +279,10 @@ static const char *cluster_obstacle(const json_t *status, const json_t *leader)
 	if (leader != NULL && nodes > 0 && nodes < EMBEDDED_NODES_MIN)
 		return "no: the embedded etcd has fewer than three nodes, and would lose its "
 		       "quorum";
+	if (leader != NULL && !votes_outlast_leader(status))
+		return "no: a node of the embedded etcd is down, so it would lose its majority "
+		       "with the "
+		       "leader's node";
 	if (!quorum_responds(status))
 		return "no: too few quorum standbys run to tell which of them has every commit";
 	return NULL;
@@ -275,8 +330,16 @@ static json_t *assess_data_loss(const json_t *status, const json_t *leader, cons
 	for (size_t i = 0; i < json_array_size(members); i++)
 		synchronous |= is_synchronous(json_array_get(members, i));
 	synchronous &= condition_with(leader, 0, CONDITION_COMMITS_NOT_SYNCHRONOUS) == NULL;
+	const json_t *weaker = condition_with(leader, 0, CONDITION_SOME_COMMITS_NOT_SYNCHRONOUS);
+	const json_t *unconfirmed = condition_with(leader, 0, CONDITION_WAL_UNCONFIRMED);
 	if (best == NULL) {
 		buf_adds(&text, "unknown: there is no candidate to compare with");
+	} else if (synchronous && (unconfirmed != NULL || weaker != NULL)) {
+		buf_adds(&text, unconfirmed != NULL ? "commits whose wait was cancelled: "
+						    : "some commits: ");
+		buf_adds(&text,
+			json_path_str(unconfirmed != NULL ? unconfirmed : weaker, "message"));
+		synchronous = false;
 	} else if (synchronous) {
 		buf_adds(&text, "no acknowledged commit: replication is synchronous");
 	} else {
@@ -301,16 +364,18 @@ void status_assess(json_t *status)
 	correct_obstacles(members, leader);
 	const json_t *best = best_candidate(members, leader);
 	json_t *conditions = all_conditions(members);
-	json_t *writes = assess_writes(status, leader);
+	bool serves = false;
+	json_t *writes = assess_writes(status, leader, conditions, &serves);
+	votes_collect(status, leader);
 	json_t *failover = assess_failover(status, leader, best);
-	bool serves = is_true(writes, "ok") ||
-		      (leader != NULL && is_true(status, "settings.standby_cluster"));
+	bool in_doubt = serves && !is_true(writes, "ok");
+	serves |= leader != NULL && is_true(status, "settings.standby_cluster");
 	enum entry_level level = json_array_size(conditions) > 0
 					 ? level_of(json_array_get(conditions, 0))
 					 : LEVEL_INFO;
 	if (!serves)
 		level = LEVEL_CRITICAL;
-	else if (level == LEVEL_INFO && !is_true(failover, "ok"))
+	else if (level == LEVEL_INFO && (in_doubt || !is_true(failover, "ok")))
 		level = LEVEL_WARNING;
 	json_object_set_new(status, "conditions", conditions);
 	json_object_set_new(status, "health",

@@ -168,6 +168,28 @@ tests:
       - eval_time: 16m
         alertname: PgregentFenced
 
+  - name: a voter of the embedded etcd is lost, and a pool is full
+    interval: 10s
+    input_series:
+      - {series: 'pgregent_etcd_voters{scope="shop",name="a"}', values: '3x60'}
+      - {series: 'pgregent_etcd_voters_up{scope="shop",name="a"}', values: '3x5 2x60'}
+      - {series: 'pgregent_pooler_longest_wait_seconds{scope="shop",name="a",pool="write"}', values: '0x5 10+10x60'}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: PgregentEtcdVoterDown
+      - eval_time: 5m
+        alertname: PgregentEtcdVoterDown
+        exp_alerts:
+          - exp_labels: {severity: warning, scope: shop}
+            exp_annotations: {summary: 'shop: a voting node of the embedded etcd is down'}
+      - eval_time: 1m30s
+        alertname: PgregentPoolerClientsWait
+      - eval_time: 3m
+        alertname: PgregentPoolerClientsWait
+        exp_alerts:
+          - exp_labels: {severity: warning, scope: shop, name: a, pool: write}
+            exp_annotations: {summary: "shop: clients wait at the pooler's write port on a"}
+
   - name: a WAL volume fills, and slots retain WAL with a budget (a) and without one (b)
     interval: 10s
     input_series:

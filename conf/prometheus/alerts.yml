@@ -37,6 +37,21 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: {{ $labels.name }} is {{ $value | humanize1024 }}B behind the leader"
 
+      # With one voter of three down, the loss of another node stops all writes.
+      - alert: PgregentEtcdVoterDown
+        expr: max by (scope) (pgregent_etcd_voters - pgregent_etcd_voters_up) > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: a voting node of the embedded etcd is down"
+
+      - alert: PgregentPoolerClientsWait
+        expr: pgregent_pooler_longest_wait_seconds >= 10
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}: clients wait at the pooler's {{ $labels.pool }} port on {{ $labels.name }}"
+
       # The member judges by the space left and the fill rate: docs/disk-space.md.
       - alert: PgregentWalVolumeLow
         expr: pgregent_wal_volume_low == 1

@@ -85,6 +85,30 @@ static json_t *progress_cell(const json_t *member)
 	return json_string(text != NULL ? text : member_str(member, "operation"));
 }
 
+/* A witness has no member key, and that of a node that is down has expired. */
+static void add_other_nodes(const json_t *status, json_t *rows)
+{
+	size_t index;
+	json_t *n;
+	json_array_foreach(json_path(status, "dcs.nodes"), index, n)
+	{
+		const char *name = json_path_str(n, "name");
+		const json_t *responds = json_object_get(n, "responds");
+		bool witness = json_is_true(json_object_get(n, "witness"));
+		if (name != NULL ? status_member(status, name) != NULL : !json_is_false(responds))
+			continue;
+		json_array_append_new(rows, json_pack("[O*,s,s,s,s,s,s,s,s,s,s]",
+						    json_object_get(status, "citus_group"),
+						    name != NULL ? name : member_str(n, "address"),
+						    witness ? "witness" : "",
+						    json_is_false(responds)   ? "down"
+						    : !json_is_true(responds) ? "unknown"
+						    : witness		      ? "running"
+									      : "no member key",
+						    "", "", "", "", "", "", ""));
+	}
+}
+
 static void print_members(const json_t *status)
 {
 	static const struct table_column columns[] = { { "", "Group", true },
@@ -114,6 +138,7 @@ static void print_members(const json_t *status)
 						  json_path(m, "dcs.latency_ms"), text_of_duration),
 				version_cell(m), progress));
 	}
+	add_other_nodes(status, rows);
 	struct table table = { .columns = columns + plain,
 		.column_count = ARRAY_LEN(columns) - !busy - plain,
 		.rows = rows };

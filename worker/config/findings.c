@@ -43,8 +43,9 @@ static bool differ(const json_t *a, const json_t *b)
 bool findings_settings_changed(struct findings *f, const json_t *doc)
 {
 	static const char *const keys[] = { "ttl", "loop_wait", "retry_timeout",
-		"primary_hang_timeout", "primary_outage_timeout", "last_leader_timeout", "slots",
-		"permanent_slots", "permanent_replication_slots", "slot_wal_budget" };
+		"primary_hang_timeout", "primary_outage_timeout", "service_check_interval",
+		"last_leader_timeout", "slots", "permanent_slots", "permanent_replication_slots",
+		"slot_wal_budget" };
 	bool changed = false;
 	for (unsigned i = 0; i < ARRAY_LEN(keys); i++)
 		changed |= differ(

@@ -40,8 +40,21 @@ void conditions_begin(struct conditions *cs, int64_t now_ms)
 	cs->changed = false;
 }
 
+static bool is_ignored(const struct conditions *cs, enum entry_id id)
+{
+	const json_t *names = json_object_get(cs->g->dynamic, "ignore_conditions");
+	for (size_t i = 0; (entry_of(id)->flags & IGNORABLE) != 0 && i < json_array_size(names);
+		i++) {
+		if (str_eq(json_string_value(json_array_get(names, i)), entry_of(id)->name))
+			return true;
+	}
+	return false;
+}
+
 void conditions_hold(struct conditions *cs, enum entry_id id, const struct fields *values)
 {
+	if (is_ignored(cs, id))
+		return;
 	json_auto_t *fields = journal_fields(cs->g, id, values);
 	struct condition *c = fields != NULL ? row_for(cs, id, fields) : NULL;
 	cs->holds++;

@@ -177,6 +177,7 @@ void detect_cluster(struct explain *ex)
 		return;
 	detect_duplicate_address(ex);
 	detect_too_few_voters(ex);
+	detect_etcd_nodes(ex);
 	detect_lock(ex);
 	if (ex->store->namesake)
 		condition_holds(&ex->conditions, CONDITION_DUPLICATE_NAME, .count = 0);

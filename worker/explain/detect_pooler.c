@@ -2,6 +2,8 @@
  * reported. Worker process. */
 #include "worker/explain/explain.h"
 
+#define WAIT_MAX_S 10 /* longer than a pause of the agent's own */
+
 static bool detect_outage(struct conditions *cs, const struct pool *pool)
 {
 	const char *name = pool_name(pool->kind);
@@ -16,6 +18,19 @@ static bool detect_outage(struct conditions *cs, const struct pool *pool)
 	else if (pool->process.paused_until_ms != 0)
 		condition_holds(cs, CONDITION_POOLER_PAUSED, .pool = name,
 			.member = pool->route.server.member);
+	else if (pool->queue.longest_s >= WAIT_MAX_S && pool->queue.busy_servers > 0)
+		condition_holds(cs, CONDITION_POOL_FULL, .pool = name,
+			.database = pool->queue.database, .role = pool->queue.role,
+			.count = pool->queue.waiting, .limit = pool->queue.busy_servers,
+			.duration_ms = pool->queue.longest_s * 1000LL);
+	else if (pool->check.failure[0] != '\0')
+		condition_holds(cs, CONDITION_POOLER_SESSIONS_FAIL, .pool = name,
+			.reason = pool->check.failure);
+	else if (pool->queue.longest_s >= WAIT_MAX_S)
+		condition_holds(cs, CONDITION_POOL_STALLED, .pool = name,
+			.database = pool->queue.database, .role = pool->queue.role,
+			.count = pool->queue.waiting,
+			.duration_ms = pool->queue.longest_s * 1000LL);
 	else if (pool->route.avoided[0] != '\0')
 		condition_holds(cs, CONDITION_POOLER_LOGIN_REFUSED, .member = pool->route.avoided,
 			.reason = pool->route.avoided_error);

@@ -35,6 +35,7 @@ void explain_update(struct explain *ex)
 	bool restoring = detect_restore(ex);
 	if (!detect_pg_upgrade(ex) && !restoring)
 		detect_postgres(ex);
+	detect_service(ex);
 	detect_resources(ex);
 	detect_config(ex);
 	detect_pooler(ex);
@@ -65,16 +66,16 @@ static void collect_notes(struct explain *ex, const struct ha_plan *plan)
 	}
 }
 
-static void on_installed(void *arg)
+void explain_checked(void *explain)
 {
-	struct explain *ex = arg;
+	struct explain *ex = explain;
 	explain_update(ex);
 	report_facts_arrived(ex);
 }
 
 void explain_check_installed(struct explain *ex, int64_t max_age_ms)
 {
-	installed_check(ex->server, max_age_ms, on_installed, ex);
+	installed_check(ex->server, max_age_ms, explain_checked, ex);
 }
 
 void explain_decided(struct explain *ex, const struct ha_plan *plan)

@@ -5,6 +5,7 @@
 #include "common/status/catalogue.h"
 #include "worker/config/config.h"
 #include "worker/explain/conditions.h"
+#include "worker/peers/etcd_nodes.h"
 #include "worker/requests/requests.h"
 
 #define EXPLAIN_WAITERS 4 /* pgregent-api has one request of each kind under way */
@@ -37,8 +38,11 @@ struct race_notes {
 
 /* A sample of PostgreSQL's statistics that no HA decision needs (vitals.c). */
 struct vitals {
-	json_t *sample; /* owned; NULL = none of the running postmaster */
+	json_t *sample;	  /* owned; NULL = none of the running postmaster */
+	json_t *activity; /* the same for the query of activity.c */
 	int64_t sampled_ms, asked_ms;
+	int64_t checkpointer_pid, crashed_ms, crashes; /* of backends, in close succession */
+	uint64_t checkpointer_generation;
 	uint64_t generation;
 	unsigned settings_serial;
 	int64_t settings_changed_ms;
@@ -53,6 +57,7 @@ struct explain {
 	struct server *server;
 	const struct config *config;
 	struct requests *requests;
+	struct etcd_nodes *etcd_nodes;
 	const struct ha_view *view; /* of the last decision */
 
 	struct conditions conditions;
@@ -80,6 +85,7 @@ struct explain {
 void explain_start(struct explain *ex);
 void explain_decided(struct explain *ex, const struct ha_plan *plan); /* after each decision */
 void explain_update(struct explain *ex); /* derives events and conditions from the present state */
+void explain_checked(void *explain);	 /* a service check has ended */
 
 /* Checks the installed version of PostgreSQL, unless the last check is younger than this. */
 void explain_check_installed(struct explain *ex, int64_t max_age_ms);
@@ -93,6 +99,8 @@ void detect_cluster(struct explain *ex);
 void detect_postgres(struct explain *ex);
 void detect_resources(struct explain *ex);
 void detect_config(struct explain *ex);
+void detect_service(struct explain *ex);
+void detect_etcd_nodes(struct explain *ex);
 void detect_citus(struct explain *ex);
 void detect_pooler(struct explain *ex);
 bool detect_pg_upgrade(struct explain *ex); /* true: it is why PostgreSQL does not serve */
@@ -112,6 +120,11 @@ void vitals_follow(struct explain *ex); /* takes a sample if one is due */
 void vitals_ask(struct explain *ex);
 bool explain_delays_replay(const struct server *srv); /* by recovery_min_apply_delay */
 void detect_vitals(struct explain *ex);
+
+/* activity.c */
+extern const char activity_query[];
+void activity_take(struct explain *ex, json_t *sample); /* takes the reference; NULL = none */
+void detect_activity(struct explain *ex);
 
 /* report.c. False: the request is of another kind. */
 bool report_request(struct explain *ex, const struct ipc_msg *m);

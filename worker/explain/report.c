@@ -12,6 +12,7 @@
 #include "worker/requests/parts.h"
 #include "worker/server/installed.h"
 #include "worker/server/progress.h"
+#include "worker/server/service_checks.h"
 #include "worker/server/task_events.h"
 #include "worker/server/upkeep.h"
 #include "worker/server/verification.h"
@@ -186,6 +187,8 @@ static json_t *member_report(const struct explain *ex)
 		"conditions", conditions_described(ex), "progress");
 	progress_describe(ex->server, out);
 	add_postgres(ex, out);
+	json_object_set_new(out, "service_checks", service_checks_report(ex->server));
+	json_object_set_new(out, "etcd_nodes", etcd_nodes_describe(ex->etcd_nodes));
 	json_object_set_new(out, "pooler", pooler_describe(ex->server->pooler));
 	return out;
 }
@@ -241,7 +244,8 @@ static void respond_to_all(struct loop *l, void *arg)
 void report_facts_arrived(struct explain *ex)
 {
 	if (ex->report_timer.at_ms != 0 && !ex->vitals.runs && !ex->server->probe.pending &&
-		!installed_checking(ex->server))
+		!installed_checking(ex->server) && !service_checks_run(ex->server) &&
+		!etcd_nodes_are_asked(ex->etcd_nodes))
 		respond_to_all(&ex->g->loop, ex);
 }
 
@@ -270,6 +274,8 @@ bool report_request(struct explain *ex, const struct ipc_msg *m)
 	if (now_ms - ex->vitals.asked_ms >= FRESH_MS)
 		vitals_ask(ex);
 	explain_check_installed(ex, 0);
+	service_checks_refresh(ex->server);
+	etcd_nodes_refresh(ex->etcd_nodes);
 	loop_timer_set(&ex->g->loop, &ex->report_timer, now_ms + QUERY_WAIT_MS, respond_to_all, ex);
 	report_facts_arrived(ex);
 	return true;

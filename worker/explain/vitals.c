@@ -12,8 +12,6 @@
 #define RELOAD_CYCLES	 3 /* the files are written and read some time after the change */
 #define CLIENTS_PERCENT	 95
 #define REPLAY_LAG_BYTES (128LL * 1024 * 1024) /* seconds of replay on ordinary hardware */
-#define XID_AGE_WARNING	 1600000000	       /* where VACUUM enters its failsafe mode */
-#define XID_AGE_LIMIT	 2144000000
 
 /* pg_file_settings also reports a valid value that needs a restart as an error. The value of a
  * string setting is left out, because it may be a secret. */
@@ -32,8 +30,6 @@ static const char query[] =
 	"'read_only', (SELECT pg_catalog.lower(setting) IN ('on', 'true', 'yes', '1')"
 	" FROM pg_catalog.pg_file_settings WHERE applied"
 	" AND pg_catalog.lower(name) = 'default_transaction_read_only' LIMIT 1),"
-	"'xid_age', (SELECT pg_catalog.max(pg_catalog.age(datfrozenxid))"
-	" FROM pg_catalog.pg_database),"
 	"'archive', (SELECT pg_catalog.json_build_object("
 	"'mode', pg_catalog.current_setting('archive_mode'), 'count', archived_count,"
 	"'last_wal', last_archived_wal, 'last_time', last_archived_time,"
@@ -56,27 +52,48 @@ static int64_t number(const json_t *sample, const char *path)
 	return json_integer_value(json_path(sample, path));
 }
 
+static json_t *sample_of(
+	struct vitals *v, enum pgc_failure f, const PGresult *res, const char *text)
+{
+	if (f == PGC_STATEMENT && !v->error_logged)
+		log_warning(
+			"could not read the statistics and file errors of PostgreSQL: %s", text);
+	v->error_logged |= f == PGC_STATEMENT;
+	return f == PGC_OK && PQntuples(res) == 1
+		       ? json_read(PQgetvalue(res, 0, 0), (size_t)PQgetlength(res, 0, 0), NULL)
+		       : NULL;
+}
+
+static void end_sampling(struct explain *ex, json_t *activity)
+{
+	ex->vitals.runs = false;
+	ex->vitals.error_logged &= activity == NULL;
+	activity_take(ex, activity);
+	explain_checked(ex);
+}
+
+static void on_activity(
+	struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
+{
+	struct explain *ex = arg;
+	(void)c;
+	end_sampling(ex, sample_of(&ex->vitals, f, res, text));
+}
+
 static void on_result(struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
 {
 	struct explain *ex = arg;
 	struct vitals *v = &ex->vitals;
-	(void)c;
-	v->runs = false;
-	json_t *sample = NULL;
-	if (f == PGC_OK && PQntuples(res) == 1)
-		sample = json_read(PQgetvalue(res, 0, 0), (size_t)PQgetlength(res, 0, 0), NULL);
-	if (f == PGC_STATEMENT && !v->error_logged)
-		log_warning(
-			"could not read the statistics and file errors of PostgreSQL: %s", text);
-	v->error_logged = f == PGC_STATEMENT;
+	json_t *sample = sample_of(v, f, res, text);
 	v->archiver_idle = v->sample != NULL && sample != NULL &&
 			   number(sample, "archive.count") == number(v->sample, "archive.count");
 	json_decref(v->sample);
 	v->sample = sample;
 	v->sampled_ms = v->asked_ms;
 	archive_queue_unblock(ex->server, json_path_str(sample, "archive.failed_wal"));
-	explain_update(ex);
-	report_facts_arrived(ex);
+	if (sample == NULL || pgc_exec(c, activity_query, NULL, 0, clock_boot_ms() + QUERY_MS,
+				      on_activity, ex, NULL) != ERR_OK)
+		end_sampling(ex, NULL);
 }
 
 void vitals_ask(struct explain *ex)
@@ -101,7 +118,8 @@ void vitals_follow(struct explain *ex)
 		v->settings_changed_ms = now_ms;
 	}
 	bool closely = v->watched || now_ms - v->settings_changed_ms < RELOAD_CYCLES * loop_ms ||
-		       v->generation != ex->server->host.pg.generation;
+		       v->generation != ex->server->host.pg.generation ||
+		       v->asked_ms < ex->server->probe.facts.connected_at_ms;
 	if (now_ms - v->asked_ms >= (closely ? 0 : (INTERVAL_CYCLES - 1) * loop_ms) + loop_ms / 2)
 		vitals_ask(ex);
 }
@@ -136,9 +154,6 @@ static void detect_primary(struct explain *ex, const json_t *sample)
 			.setting = ex->server->probe.facts.synchronous_standby_names);
 	if (json_is_true(json_object_get(sample, "read_only")))
 		condition_holds(cs, CONDITION_PRIMARY_READ_ONLY, .count = 0);
-	if (number(sample, "xid_age") > XID_AGE_WARNING)
-		condition_holds(cs, CONDITION_WRAPAROUND_NEAR, .count = number(sample, "xid_age"),
-			.limit = XID_AGE_LIMIT);
 }
 
 static void detect_replay(struct explain *ex, const json_t *sample)
@@ -183,4 +198,5 @@ void detect_vitals(struct explain *ex)
 			.setting = json_path_str(sample, "setting.place"),
 			.reason = json_path_str(sample, "setting.error"));
 	ex->vitals.watched = cs->holds != holds_before;
+	detect_activity(ex);
 }

@@ -49,6 +49,27 @@ static bool receives_wal(struct step *s, const struct ha_peer *p)
 	return p->position > asked_lsn || (no_new_wal && p->position == asked_lsn);
 }
 
+/* No member may take over now, but one is about to become a synchronous standby, as the former
+ * leader is shortly after a switchover. */
+bool candidate_is_expected(const struct step *s)
+{
+	const struct cluster *c = s->c;
+	bool expected = false;
+	if (c->failover_leader[0] == '\0' || !s->sync_active || s->paused || !s->primary ||
+		(s->sync != SYNC_QUORUM && (int)c->sync_voter_count >= s->set->sync_node_count))
+		return false;
+	for (unsigned i = 0; i < c->member_count; i++) {
+		const struct member *m = &c->members[i];
+		if (may_take_over(s, m, false))
+			return false;
+		expected |= !str_eq(m->name, s->v->name) && !m->tags.nofailover &&
+			    !m->tags.nosync &&
+			    (c->failover_candidate[0] == '\0' ||
+				    str_eq(c->failover_candidate, m->name));
+	}
+	return expected;
+}
+
 /* NULL: a candidate is ready. */
 const char *candidates_lack(struct step *s)
 {

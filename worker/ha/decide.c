@@ -390,8 +390,9 @@ static bool (*const cycle_rules[])(struct step *) = {
 	rule_reinit,		  /* O */
 	rule_repair,		  /* X107, X108 */
 	rule_task_running,	  /* H */
-	rule_hung,     /* X90: before I, a new worker takes a server that is silent for starting */
-	rule_starting, /* I */
+	rule_hung, /* X90: before I, a new worker takes a server that is silent for starting */
+	rule_unfit_leader,  /* X196 */
+	rule_starting,	    /* I */
 	rule_bootstrapping, /* L */
 	rule_recovered,	    /* A11 */
 	rule_fencing,	    /* X4 */
@@ -441,6 +442,7 @@ static bool stage_poll(struct step *s)
 	case POLL_OUTAGE: return outage_polled(s);
 	case POLL_OUTAGE_FAILOVER: return outage_failover_polled(s, failover_possible(s, false));
 	case POLL_BUSY_FAILOVER: return failover_interrupt_polled(s, failover_possible(s, false));
+	case POLL_UNFIT: return unfit_polled(s, failover_possible(s, false));
 	case POLL_HUNG: return hung_polled(s, failover_possible(s, false));
 	}
 	return cycle_run(s);
@@ -567,6 +569,7 @@ void ha_step(const struct ha_view *view, struct ha_memory *memory, const struct 
 	remember_stop(&s);
 	promotion_remember(&s);
 	outage_remember(&s);
+	unfit_remember(&s);
 	follow_remember(&s);
 	repair_remember(&s);
 	op_remember(&s);

@@ -325,6 +325,8 @@ bool handover_leader(struct step *s, enum poll_use use)
 			title_word(s));
 	} else {
 		(void)candidate_begin_wait(s);
+		if (candidate_is_expected(s) && candidate_wait(s, "no candidate is ready"))
+			return false;
 		if (failover_ask(s, use, false))
 			return true;
 		handover_refuse(s);

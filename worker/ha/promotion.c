@@ -31,6 +31,10 @@ void promotion_remember(struct step *s)
 		p->second_try_ms = v->now_ms + CATCH_UP_MS;
 	if (!s->has_lock || s->primary || (p->second_try_ms != 0 && v->now_ms >= p->second_try_ms))
 		p->second_try = false;
+	if (s->m->sync.promotion_seen && s->has_lock && s->primary && v->sql->valid)
+		s->m->sync.promoted_ms = v->now_ms;
+	if (v->sql->valid || !s->has_lock)
+		s->m->sync.promotion_seen = s->has_lock && v->sql->in_recovery;
 	if (!under_way(s)) {
 		p->generation = 0;
 		return;

@@ -77,6 +77,7 @@ enum poll_use {
 	POLL_CRASH_TASK,      /* H1 */
 	POLL_CRASHED,	      /* B1 */
 	POLL_HUNG,	      /* X90 */
+	POLL_UNFIT,	      /* X196 */
 	POLL_OUTAGE,	      /* X95, X98 */
 	POLL_OUTAGE_FAILOVER, /* E-M while PostgreSQL cannot be stopped cleanly */
 	POLL_BUSY_FAILOVER,   /* E-M during a task, while no outage is counted */
@@ -151,6 +152,12 @@ bool rewound_for_leader(const struct step *s);
 bool rule_hung(struct step *s);
 bool hung_polled(struct step *s, bool possible);
 void hung_while_stopping(struct step *s);
+
+/* unfit_leader.c: X196, X197 */
+void unfit_remember(struct step *s);
+bool rule_unfit_leader(struct step *s);
+bool unfit_polled(struct step *s, bool possible);
+bool unfit_holds_sync(struct step *s, bool has_voters, bool has_standbys);
 
 /* wal_space.c: X110 to X112 */
 void space_remember(struct step *s);
@@ -233,6 +240,7 @@ bool may_take_over(const struct step *s, const struct member *p, bool exclude_ca
 
 /* candidate_ready.c: X50 */
 int64_t candidate_begin_wait(struct step *s);
+bool candidate_is_expected(const struct step *s);
 const char *candidates_lack(struct step *s);
 bool candidate_wait(struct step *s, const char *what); /* false = the time is over */
 

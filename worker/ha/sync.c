@@ -365,6 +365,9 @@ static bool sync_pass(struct step *s, enum act_why why)
 		plan_wake(s, s->v->now_ms + RECONNECT_LOOK_MS);
 		return false;
 	}
+	if (unfit_holds_sync(
+		    s, st.leader == st.me && !qset_empty(&st.voters), !qset_empty(&st.active)))
+		return false;
 	struct qset kept;
 	if (st.leader == st.me && voters_lost_data(s, &st, &kept))
 		return write_sync(s, &st, &kept, 0, STAGE_SYNC) == PASS_AWAITS;

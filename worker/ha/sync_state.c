@@ -385,10 +385,13 @@ bool sync_lacks_standbys(const struct step *s)
 	return ssn_parse(sql->synchronous_standby_names, &ssn) && working < ssn.n;
 }
 
-/* X97: these members are healthy, and only wait for their next attempt to connect. */
+/* X97: after a start, a crash recovery or a promotion, these members are healthy and only wait for
+ * their next attempt to connect. */
 static void find_reconnecting(const struct step *s, struct sync_state *st)
 {
-	int64_t since_ms = s->v->sql->connected_at_ms;
+	int64_t since_ms = s->v->sql->connected_at_ms > s->m->sync.promoted_ms
+				   ? s->v->sql->connected_at_ms
+				   : s->m->sync.promoted_ms;
 	if (since_ms == 0 || s->v->now_ms - since_ms >= RECONNECT_MS)
 		return;
 	/* The standby of a switchover that was cancelled has just shown that it is cut off. */

@@ -53,6 +53,7 @@ static void add_settings(struct explanation *x)
 		{ "primary_race_backoff", s->primary_race_backoff_ms / 1000 },
 		{ "primary_hang_timeout", s->primary_hang_timeout_ms / 1000 },
 		{ "primary_outage_timeout", s->primary_outage_timeout_ms / 1000 },
+		{ "service_check_interval", s->service_check_interval_ms / 1000 },
 		{ "last_leader_timeout", s->last_leader_timeout_ms / 1000 },
 		{ "synchronous_node_count", s->sync_node_count },
 		{ "member_slots_ttl", s->member_slots_ttl_ms / 1000 },

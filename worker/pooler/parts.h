@@ -43,6 +43,10 @@ MUST_USE bool ini_path(const struct pool *pool, char out[static LIMIT_PATH]);
 const char *ini_parameter(const struct pool *pool, const char *name, const char *otherwise,
 	char out[static LIMIT_PATH]);
 
+/* session_check.c */
+void session_check_init(struct pool *pool);
+void session_check_follow(struct pool *pool);
+
 /* notices.c */
 void notices_take(struct pooler *pl, const struct stop_notice *notice);
 /* The notice that holds for this server now; NULL = none. */

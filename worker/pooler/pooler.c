@@ -14,6 +14,7 @@ static void activate(struct pooler *pl)
 		pool->pooler = pl;
 		pool->kind = kind;
 		route_init(pool);
+		session_check_init(pool);
 		pool_start(pool);
 	}
 }
@@ -58,6 +59,8 @@ void pooler_follow(struct pooler *pl)
 	if (!pl->active || !pl->store->fresh)
 		return;
 	auth_role_follow(pl);
+	for (enum pool_kind kind = 0; kind < POOL_COUNT; kind++)
+		session_check_follow(&pl->pools[kind]);
 	if (pl->snapshot_serial == pl->store->serial)
 		return;
 	pl->snapshot_serial = pl->store->serial;
@@ -100,13 +103,14 @@ static json_t *describe_pool(const struct pool *pool)
 	const char *state = pool->process.pid == 0 || pool->failure[0] != '\0' ? "down"
 			    : pool->process.paused_until_ms != 0	       ? "paused"
 									       : "running";
-	return json_pack("{s:s,s:i,s:s?,s:o?,s:i,s:i,s:i}", "state", state, "port",
+	return json_pack("{s:s,s:i,s:s?,s:o?,s:i,s:i,s:i,s:i}", "state", state, "port",
 		pool->pooler->set.listen[pool->kind].port, "leads_to",
 		pool->route.usable ? pool->route.server.member : NULL, "version",
 		pool->version != 0 ? json_sprintf("%d.%d.%d", pool->version / 10000,
 					     pool->version / 100 % 100, pool->version % 100)
 				   : NULL,
-		"clients", pool->clients, "waiting", pool->waiting, "servers", pool->servers);
+		"clients", pool->clients, "waiting", pool->waiting, "servers", pool->servers,
+		"longest_wait_s", pool->queue.longest_s);
 }
 
 json_t *pooler_describe(const struct pooler *pl)

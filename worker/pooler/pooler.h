@@ -5,6 +5,7 @@
  *   route.c      chooses each pool's server, and checks it with a connection of its own
  *   pool.c       chooses the next step that brings one PgBouncer into the state that follows
  *   steps.c      carries out that step, through the supervisor and PgBouncer's admin console
+ *   session_check.c  opens a session through the TCP port, as a client would
  *   ini.c        writes PgBouncer's files
  *   notices.c    a server has announced that it stops; this member's response
  *   hold.c       announces the stop of the local server, and waits for all members' responses
@@ -63,6 +64,17 @@ struct pool {
 	char refused[300];	   /* PgBouncer does not accept pooler.parameters */
 	int version;		   /* 11800; 0 = not known */
 	int clients, waiting, servers;
+	/* The database and role whose clients have waited longest for a server connection. */
+	struct pool_queue {
+		char database[LIMIT_NAME], role[LIMIT_NAME];
+		int waiting, busy_servers, longest_s;
+	} queue;
+	struct pool_check {
+		char failure[300]; /* "" = none */
+		struct pgc conn;
+		int64_t ended_ms;
+		bool disturbed; /* the pool was paused or restarted during the check */
+	} check;
 	/* The process IDs of its connections to a server that stops, as of that notice_serial. */
 	json_t *backends;
 	unsigned sampled_serial;

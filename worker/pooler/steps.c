@@ -90,8 +90,25 @@ static const char *config_value(const PGresult *rows, const char *name)
 	return "";
 }
 
+static struct pool_queue longest_queue(const PGresult *rows)
+{
+	struct pool_queue queue = { .longest_s = 0 };
+	for (int row = 0; row < PQntuples(rows); row++) {
+		if (number_of(cell(rows, row, "maxwait")) <= queue.longest_s)
+			continue;
+		queue.longest_s = number_of(cell(rows, row, "maxwait"));
+		queue.waiting = number_of(cell(rows, row, "cl_waiting"));
+		queue.busy_servers = number_of(cell(rows, row, "sv_active"));
+		utf8_copy(queue.database, sizeof(queue.database), cell(rows, row, "database"));
+		utf8_copy(queue.role, sizeof(queue.role), cell(rows, row, "user"));
+	}
+	return queue;
+}
+
 static void take_counts(struct pool *pool, const PGresult *rows)
 {
+	pool->queue = longest_queue(rows);
+	stale_page(pool->pooler->g);
 	pool->waiting = sum_of(rows, "cl_waiting");
 	pool->clients = sum_of(rows, "cl_active") + pool->waiting;
 	pool->servers =

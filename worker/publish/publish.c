@@ -30,6 +30,7 @@
 #include "worker/server/installed.h"
 #include "worker/server/progress.h"
 #include "worker/server/recovering.h"
+#include "worker/server/service_checks.h"
 #include "worker/server/slot_report.h"
 #include "worker/server/watchdog_orders.h"
 #include "worker/store/keeper.h"
@@ -240,6 +241,10 @@ static json_t *member_doc(const struct publish *pb)
 	requests_lasting_facts(pb->requests, o);
 	disk_watch_describe(pb->server, o);
 	backup_describe(pb->server, false, o);
+	if (pb->server->pooler->set.section != NULL)
+		json_object_set_new(o, "pooler", pooler_describe(pb->server->pooler));
+	if (pb->etcd_nodes->count > 0)
+		json_object_set_new(o, "etcd_nodes", etcd_nodes_describe(pb->etcd_nodes));
 	hang_describe(pb->server, o);
 	describe_conditions(pb, CONDITIONS_ALL, o);
 	return o;
@@ -443,6 +448,7 @@ void publish_member(struct publish *pb)
 	backup_describe(pb->server, true, o);
 	verification_describe_in_key(pb->server, o);
 	hang_describe(pb->server, o);
+	service_checks_describe_in_key(pb->server, o);
 	describe_conditions(pb, CONDITIONS_MEMBER_KEY, o);
 	progress_describe_in_key(pb->server, o);
 	/* For the successor, who writes it into /history. */

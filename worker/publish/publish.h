@@ -2,6 +2,7 @@
  * other rooms, and changes nothing in them. Worker process. */
 #pragma once
 #include "worker/explain/conditions.h"
+#include "worker/peers/etcd_nodes.h"
 #include "worker/requests/requests.h"
 
 struct publish {
@@ -10,6 +11,7 @@ struct publish {
 	const struct server *server;
 	const struct requests *requests;
 	const struct conditions *conditions;
+	const struct etcd_nodes *etcd_nodes;
 	const struct ha_view *view; /* of the last decision */
 
 	uint64_t page_serial;	     /* of the snapshot that the page has */

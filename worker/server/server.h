@@ -141,7 +141,9 @@ struct server {
 
 	struct progress *progress; /* progress.c */
 
-	struct installed *installed; /* installed.c */
+	struct installed *installed;		   /* installed.c */
+	struct service_checks *service;		   /* service_checks.c */
+	struct replay_conflicts *replay_conflicts; /* replay_conflicts.c */
 
 	struct archive_check *archive_check; /* archive_check.c */
 	struct repair *repair;		     /* repair.c */

@@ -22,6 +22,9 @@ def mistakes_in_the_configuration(c, op):
     n0, n1 = c.members
     set_config(c, postgresql={"pg_hba": HBA + [NEVER_MATCHES, "host all all 10.0.0.0/8 scram-sha256"]})
     op.finds("hba_invalid", n0, r'line \d+: invalid authentication method "scram-sha256"', "Do not restart")
+    started = n0.sql("SELECT pg_postmaster_start_time()")
+    assert "PostgreSQL would not start" in op.run("restart", "it", "n0", "--force").stdout.decode()
+    assert n0.sql("SELECT pg_postmaster_start_time()") == started
     set_config(c, postgresql={"pg_hba": HBA + [NEVER_MATCHES]})
     op.gone("hba_invalid")
 

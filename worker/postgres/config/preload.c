@@ -21,6 +21,16 @@ static const char missing_sql[] =
 	" AND pg_catalog.pg_stat_file(path, true) IS NULL"
 	" AND pg_catalog.pg_stat_file(path || '.so', true) IS NULL";
 
+/* A rule that can never match has an error too, but also a type. pg_file_settings reports a valid
+ * value that needs a restart as an error. */
+static const char invalid_sql[] =
+	"SELECT 'pg_hba.conf line ' || line_number FROM pg_catalog.pg_hba_file_rules WHERE type IS "
+	"NULL"
+	" UNION ALL SELECT sourcefile || ' line ' || sourceline FROM pg_catalog.pg_file_settings f"
+	" WHERE error IS NOT NULL AND sourcefile IS NOT NULL AND NOT EXISTS (SELECT"
+	" FROM pg_catalog.pg_settings s WHERE s.context = 'postmaster'"
+	" AND pg_catalog.lower(s.name) = pg_catalog.lower(f.name)) LIMIT 1";
+
 void seq_preload_step(struct co *co)
 {
 	struct seq_preload *s = (struct seq_preload *)co;
@@ -36,6 +46,17 @@ void seq_preload_step(struct co *co)
 		CO_RETURN(co, false,
 			"shared_preload_libraries: no library %s on this node, PostgreSQL would "
 			"not start",
+			PQgetvalue(co->res, 0, 0));
+	if (!co->ok)
+		CO_RETURN(co, true, "not checked");
+	co_sql(co, &s->p->sql, invalid_sql, NULL, 0, SQL_MS);
+	CO_WAIT(co);
+	if (co->cancelled)
+		CO_RETURN(co, false, "cancelled");
+	if (co->ok && PQntuples(co->res) == 1)
+		CO_RETURN(co, false,
+			"%s has an error, PostgreSQL would not start: correct it, and run "
+			"pgregentctl reload",
 			PQgetvalue(co->res, 0, 0));
 	CO_END(co);
 }

@@ -1,10 +1,10 @@
-/* Before a planned restart: are the libraries there that the server is to load at its start? One
- * misspelled name would keep it down. Worker process. */
+/* Before a planned restart: are the libraries there that the server is to load at its start, and
+ * are its configuration files valid? One misspelled word would keep it down. Worker process. */
 #pragma once
 #include "worker/postgres/pgctx.h"
 
-/* Ends badly only when a library is missing; result_text names it. A server that cannot be asked is
- * no reason against a restart. */
+/* Ends badly only when a library is missing or a line is invalid; result_text names it. A server
+ * that cannot be asked is no reason against a restart. */
 struct seq_preload {
 	struct co co;
 	struct pgctx *p;

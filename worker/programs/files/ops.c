@@ -439,6 +439,25 @@ static enum err_code op_wal_link(
 	return ERR_OK;
 }
 
+static enum err_code op_write_test_begin(
+	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
+{
+	(void)a;
+	(void)out;
+	return write_test_begin(&o->write_test, &o->fs, err);
+}
+
+static enum err_code op_write_test_result(
+	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
+{
+	(void)a;
+	struct files_write_test result;
+	enum err_code rc = write_test_result(&o->write_test, &result, err);
+	if (rc == ERR_OK)
+		buf_add(&out->data, &result, sizeof(result));
+	return rc;
+}
+
 /* What a tail looks like: so many leading strings, and whether strings or bytes may follow them. */
 enum rest { REST_NONE, REST_STRINGS, REST_BYTES };
 static const struct op {
@@ -465,6 +484,8 @@ static const struct op {
 	[FILES_WAL_SCAN] = { "scan WAL", op_wal_scan, 0, REST_BYTES },
 	[FILES_WAL_LAST] = { "find the last WAL", op_wal_last, 0, REST_NONE },
 	[FILES_CHECK_STORAGE] = { "check storage", op_check_storage, 0, REST_NONE },
+	[FILES_WRITE_TEST_BEGIN] = { "begin the write test", op_write_test_begin, 0, REST_NONE },
+	[FILES_WRITE_TEST_RESULT] = { "read the write test", op_write_test_result, 0, REST_NONE },
 	[FILES_SIZE] = { "size", op_slow, 1, REST_NONE },
 	[FILES_REMOVE_DATA_DIR] = { "remove data directory", op_slow, 0, REST_NONE },
 	[FILES_RENAME_FAILED] = { "rename data directory", op_slow, 0, REST_NONE },

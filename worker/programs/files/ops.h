@@ -8,6 +8,7 @@
 #include "worker/programs/files/datadir.h"
 #include "common/core/files_msgs.h"
 #include "worker/programs/files/fs.h"
+#include "worker/programs/files/write_test.h"
 
 /* Everything that lives from one request to the next; owned by the process struct. */
 struct ops {
@@ -16,6 +17,7 @@ struct ops {
 	bool slow_unanswered;	     /* the caller clears it when it has told the result */
 	char write_path[LIMIT_PATH]; /* content that arrives in pieces */
 	struct buf write_bytes;
+	struct write_test write_test;
 };
 
 struct ops_answer {

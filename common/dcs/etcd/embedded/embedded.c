@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "common/core/clock.h"
+#include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/dcs/etcd/v3/etcd3.h"
 #include "common/ext/json.h"
@@ -295,6 +296,24 @@ static enum err_code open_raft(struct dcs **out, const struct dcs_config *cfg, s
 	if (!cfg->is_ctl)
 		e->client.stream.patient_ms = clock_boot_ms() + RAFT_PATIENCE_MS;
 	return ERR_OK;
+}
+
+bool raft_use_own_endpoint(struct dcs *d, const struct raft_settings *s)
+{
+	struct etcd3 *e = (struct etcd3 *)d;
+	char local[LIMIT_URL], published[LIMIT_URL];
+	raft_own_url(s, local);
+	raft_client_url(&s->self, published);
+	for (unsigned i = 0; e->l.base.ops == &dcs_raft && i < e->hosts.count; i++) {
+		unsigned at = (e->hosts.current + i) % e->hosts.count;
+		if (!str_eq(e->hosts.list[at], local) && !str_eq(e->hosts.list[at], published))
+			continue;
+		if (i > 0)
+			log_info("using the embedded etcd of this node again");
+		etcd_client_use(&e->client, at);
+		return i > 0;
+	}
+	return false;
 }
 
 /* A node that has joined is used at once, without waiting for the next list of etcd's members. */

@@ -57,4 +57,7 @@ void raft_own_url(const struct raft_settings *s, char out[static LIMIT_URL]);
 /* The same store as a section etcd3. NULL: no memory. */
 json_t *raft_as_etcd3(const struct raft_settings *s);
 
+/* True: the client used another node's etcd, and now uses that of this node. */
+bool raft_use_own_endpoint(struct dcs *d, const struct raft_settings *s);
+
 extern const struct dcs_ops dcs_raft;

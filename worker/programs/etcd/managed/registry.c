@@ -236,12 +236,15 @@ bool registry_rotating(const json_t *registry)
 enum err_code registry_write_partners(const struct raft_settings *s, const json_t *registry,
 	unsigned voters, bool learner, bool *changed, struct err *err)
 {
-	json_auto_t *doc = json_pack(
-		"{s:[],s:i,s:b}", "partner_addrs", "voters", (int)voters, "learner", learner);
+	json_auto_t *doc = json_pack("{s:[],s:i,s:b,s:{}}", "partner_addrs", "voters", (int)voters,
+		"learner", learner, "nodes");
 	const char *name;
 	json_t *node;
 	json_object_foreach(json_object_get(registry, "nodes"), name, node)
 	{
+		json_object_set_new(json_object_get(doc, "nodes"), json_path_str(node, "raft"),
+			json_pack("{s:s,s:b}", "name", name, "witness",
+				registry_int(node, "postgres") == 0));
 		if (!str_eq(json_path_str(node, "raft"), s->self.text))
 			json_array_append(json_object_get(doc, "partner_addrs"),
 				json_object_get(node, "raft"));

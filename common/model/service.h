@@ -1,0 +1,24 @@
+/* What the service checks (docs/service-checks.md) have found, as far as the HA rules need it. */
+#pragma once
+#include <stdbool.h>
+#include <stdint.h>
+
+/* Only failures that the node's own machine has caused. */
+enum service_fault {
+	SERVICE_FAULT_NONE = 0,
+	SERVICE_FAULT_VOLUME,	/* a volume of PostgreSQL takes no new file */
+	SERVICE_FAULT_SESSIONS, /* a new session fails because it cannot use a file */
+};
+
+struct service_facts {
+	enum service_fault fault;
+	/* Its own published address takes no connection, and did earlier. */
+	bool own_address_fails;
+	int64_t own_address_passed_ms; /* when the last check of it began, if that passed; else 0 */
+	/* Found only while the leader is in doubt: the address of another member takes one. */
+	bool reaches_a_member;
+};
+
+/* The field service_checks of a member key. It is absent while no member has a failure to report,
+ * so a standby that has `passed` has passed after the leader's failure. */
+enum service_report { SERVICE_UNREPORTED = 0, SERVICE_PASSED, SERVICE_FAILED };

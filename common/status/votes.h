@@ -1,0 +1,10 @@
+/* The nodes of the embedded etcd in a status document. No I/O. */
+#pragma once
+#include <stdbool.h>
+#include <jansson.h>
+
+/* Sets dcs.nodes from the members' reports; it is absent if none has the list. leader may be NULL.
+ */
+void votes_collect(json_t *status, const json_t *leader);
+/* Whether a majority of the voters responds without the leader's node. True without dcs.nodes. */
+bool votes_outlast_leader(const json_t *status);

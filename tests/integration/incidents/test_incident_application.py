@@ -1,0 +1,132 @@
+"""Incidents in which the server is healthy and the application fails: `status` must not say "Writes: yes", and `why` gives the cure."""
+import contextlib
+import os
+import re
+import signal
+
+import psycopg2
+import pytest
+
+from incidents import BOUND, aside, connect, pid_of, start
+from util import wait_until
+
+
+def health(op):
+    return op.status()["health"]
+
+
+def assert_writes_are_limited(op, condition):
+    seen = health(op)
+    assert seen["level"] == "warning" and seen["writes"]["ok"] is None and condition in seen["writes"]["text"], seen
+
+
+def run_advised_sql(finding, member, pattern):
+    member.sql(re.search(pattern, finding.hint)[0])
+
+
+@contextlib.contextmanager
+def a_queue_behind_an_idle_transaction(c, op):
+    n0 = c.members[0]
+    n0.sql("CREATE TABLE orders (secret_column int)")
+    with contextlib.ExitStack() as stack:
+        holder, change, reader = (stack.enter_context(contextlib.closing(connect(n0))) for _ in range(3))
+        holder.cursor().execute("BEGIN; SELECT * FROM orders")
+        threads = [aside(change.cursor().execute, "ALTER TABLE orders ADD other_secret int")]
+        wait_until(lambda: n0.sql("SELECT 1 FROM pg_locks WHERE NOT granted"), BOUND, "ALTER TABLE waits")
+        threads.append(aside(reader.cursor().execute, "SELECT secret_column FROM orders"))
+        yield
+        queue = op.finds("lock_queue", n0, r"sessions: 2\), behind process %d \(idle in transaction\) of role postgres" % holder.get_backend_pid(),
+                         "pg_terminate_backend")
+        assert_writes_are_limited(op, "lock_queue")
+        assert "secret" not in n0.status("/pgregent/member")[1] + n0.status("/pgregent/events")[1]
+        run_advised_sql(queue, n0, r"SELECT pg_terminate_backend\(\d+\)")
+        for thread in threads:
+            thread.join(BOUND)
+    op.gone("lock_queue")
+
+
+def a_read_only_database(c, op):
+    n0 = c.members[0]
+    n0.sql('CREATE DATABASE "Sh""op"')
+    n0.sql('ALTER DATABASE "Sh""op" SET default_transaction_read_only = true')
+    database = op.finds("database_read_only", n0, 'database Sh"op has', "ignore_conditions")
+    assert_writes_are_limited(op, "database_read_only")
+    op.edit("-s", "ignore_conditions=[database_read_only, leader_down]")
+    op.finds("condition_not_ignorable", None, "the entry leader_down", "service-checks.md")
+    op.gone("database_read_only")
+    op.edit("-s", "ignore_conditions=null")
+    op.finds("database_read_only", n0, "refuses writes", "ALTER DATABASE")
+    run_advised_sql(database, n0, "ALTER DATABASE .* RESET default_transaction_read_only")
+    op.gone("database_read_only", "condition_not_ignorable")
+
+
+def passwords_that_expire(c, op):
+    n0 = c.members[0]
+
+    def valid_for(span):
+        n0.sql("ALTER ROLE app VALID UNTIL '%s'" % n0.sql("SELECT now() + interval '%s'" % span)[0][0])
+    n0.sql("CREATE ROLE app LOGIN PASSWORD 'x'")
+    valid_for("50 hours")
+    op.finds("password_expires", n0, "role app expires in 2 days", "VALID UNTIL")
+    assert health(op)["writes"]["ok"] is True
+    valid_for("-1 hour")
+    expired = op.finds("password_expired", n0, "role app expired", "VALID UNTIL")
+    assert_writes_are_limited(op, "password_expired")
+    run_advised_sql(expired, n0, "ALTER ROLE .* 'infinity'")
+    op.gone("password_expired")
+
+
+def a_role_that_waits_for_no_standby(c, op):
+    n0 = c.members[0]
+    wait_until(lambda: health(op)["data_loss"]["synchronous"], BOUND, "a standby is synchronous")
+    n0.sql("ALTER ROLE app SET synchronous_commit = local")
+    op.finds("some_commits_not_synchronous", n0, "commits of role app do not wait", "RESET synchronous_commit")
+    loss = health(op)["data_loss"]
+    assert not loss["synchronous"] and "role app" in loss["text"], loss
+    n0.sql("ALTER ROLE app RESET synchronous_commit")
+    op.gone("some_commits_not_synchronous")
+
+
+def the_wraparound_limit(c, op):
+    """The catalog is edited, because using up that many transaction IDs takes days."""
+    n0 = c.members[0]
+    frozen_at = "UPDATE pg_database SET datfrozenxid = ((txid_current() + 4294967296 - %d) %% 4294967296)::text::xid WHERE datname = 'template1'"
+    n0.sql(frozen_at % 2146600000)
+    op.finds("wraparound_stop", n0, "in database template1", "A failover does not help")
+    assert health(op)["writes"]["ok"] is False
+    n0.sql(frozen_at % 100)
+    op.gone("wraparound_stop")
+
+
+def backends_that_crash(c, op):
+    n0 = c.members[0]
+    for crashes in (1, 2):
+        os.kill(pid_of(n0, "walwriter"), signal.SIGKILL)
+        wait_until(lambda: sum(e["name"] == "backend_crashed" and e["member"] == "n0" for e in op.events()) == crashes, BOUND, "the event", 0.5)
+    op.finds("backends_crash", n0, "crashed 2 times", "out-of-memory killer")
+
+
+def test_what_makes_an_application_fail(make):
+    c, op = start(make, 2, synchronous_mode=True)
+    with a_queue_behind_an_idle_transaction(c, op):
+        a_read_only_database(c, op)
+    for incident in (passwords_that_expire, a_role_that_waits_for_no_standby, the_wraparound_limit):
+        incident(c, op)
+    op.all_clear()
+    backends_that_crash(c, op)
+
+
+def test_a_failure_that_the_standby_shares_causes_no_failover(make):
+    c, op = start(make, 2, primary_outage_timeout=5)
+    n0, n1 = c.members
+    op.edit("-p", "session_preload_libraries=auto_explian")
+    op.finds("leader_sessions_fail", n0, "auto_explian", "Correct what the message names")
+    op.finds("standby_sessions_fail", n1, "auto_explian", "Correct what the message names")
+    with pytest.raises(psycopg2.OperationalError):
+        connect(n0)
+    wait_until(lambda: "no other member has passed its service checks" in n0.proc.text(), BOUND, "the leader has looked for a successor")
+    seen = health(op)
+    assert (seen["level"], seen["writes"]["ok"], seen["failover"]["ok"]) == ("critical", False, False), seen
+    op.edit("-p", "session_preload_libraries=null")
+    op.all_clear()
+    assert n0.is_primary() and "demoting" not in n0.proc.text()

@@ -1,0 +1,45 @@
+"""A pooler that runs, and whose clients hang."""
+import contextlib
+import json
+import os
+import signal
+
+import poolers
+from incidents import aside
+from poolers import BOUND, ask, connect
+from util import wait_until
+
+
+def writes(member):
+    return json.loads(member.status("/pgregent/status")[1])["health"]["writes"]
+
+
+def metric(member, name):
+    return next(int(line.split()[-1]) for line in member.status("/metrics")[1].splitlines() if line.startswith(name + "{") and 'pool="write"' in line)
+
+
+def test_a_full_pool_and_a_pause_by_hand(work):
+    cluster = poolers.new_cluster(work, n=1, section={"parameters": {"default_pool_size": 2}})
+    try:
+        member = poolers.started(cluster).members[0]
+        with contextlib.ExitStack() as stack:
+            first, second, third = (stack.enter_context(contextlib.closing(connect(member.write_port))) for _ in range(3))
+            for holder in (first, second):
+                ask(holder, "BEGIN; SELECT 1")
+            waiter = aside(ask, third, "SELECT 1")
+            full = wait_until(lambda: member.condition("pool_full"), BOUND, "the condition", 0.5)
+            assert "role app in database postgres" in full["message"] and "all 2 server connections" in full["message"]
+            assert writes(member)["ok"] is None and "pool_full" in writes(member)["text"]
+            assert metric(member, "pgregent_pooler_waiting_clients") == 1 and metric(member, "pgregent_pooler_longest_wait_seconds") >= 10
+            for holder in (first, second):
+                ask(holder, "COMMIT")
+            waiter.join(BOUND)
+        wait_until(lambda: writes(member)["ok"], BOUND, "the pool serves again", 0.5)
+        # These signals are PAUSE and RESUME. No client is connected that would show the pause.
+        os.kill(member.pgbouncer(), signal.SIGUSR1)
+        assert "RESUME" in wait_until(lambda: member.condition("pooler_sessions_fail"), BOUND, "the condition", 0.5)["hint"]
+        assert writes(member)["ok"] is None
+        os.kill(member.pgbouncer(), signal.SIGUSR2)
+        wait_until(lambda: writes(member)["ok"], BOUND, "the pool serves again", 0.5)
+    finally:
+        cluster.stop()

@@ -1,0 +1,103 @@
+/* Conditions from the service checks, and from the nodes of the embedded etcd. Worker process. */
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "worker/explain/explain.h"
+#include "worker/server/service_checks.h"
+
+#define INODES_MIN	   10000
+#define INODES_MIN_PERCENT 5
+#define UNCONFIRMED_MS	   2000
+
+static void detect_address(struct explain *ex)
+{
+	const struct service_checks *sc = ex->server->service;
+	if (ex->g->mem->unfit.cause == UNFIT_ADDRESS || sc->facts.own_address_fails)
+		condition_holds(&ex->conditions, CONDITION_LEADER_UNREACHABLE,
+			.reason = sc->facts.own_address_fails ? sc->address.reason
+							      : "no standby can connect to it",
+			.limit_ms = ex->g->set.primary_outage_timeout_ms);
+	else if (sc->address.outcome == CHECK_FAILED)
+		condition_holds(&ex->conditions, CONDITION_CANNOT_REACH_LEADER,
+			.member = sc->address_of, .reason = sc->address.reason);
+}
+
+static void detect_inodes(struct explain *ex)
+{
+	const struct files_write_test *t = &ex->server->service->write_test;
+	if (t->inodes_free < INODES_MIN &&
+		t->inodes_free * 100 < t->inodes_total * INODES_MIN_PERCENT)
+		condition_holds(&ex->conditions, CONDITION_INODES_LOW, .setting = t->inodes_path,
+			.count = (int64_t)t->inodes_free, .limit = (int64_t)t->inodes_total);
+}
+
+/* A commit whose wait was cancelled is visible, although no standby may have it. */
+static void detect_unconfirmed_wal(struct explain *ex)
+{
+	const struct pg_sql *f = &ex->server->probe.facts;
+	const struct ha_sync_memory *m = &ex->g->mem->sync;
+	uint64_t best_lsn = 0;
+	if (!f->valid || f->in_recovery || settings_sync_mode(&ex->g->set) == SYNC_OFF ||
+		ex->store->c->sync_voter_count == 0 || m->behind_count == 0)
+		return;
+	for (unsigned i = 0; i < m->behind_count; i++) {
+		const struct ha_standby_behind *b = &m->behind[i];
+		if (b->flush_since_ms == 0 || ex->view->now_ms - b->flush_since_ms < UNCONFIRMED_MS)
+			return;
+		best_lsn = b->flush_lsn > best_lsn ? b->flush_lsn : best_lsn;
+	}
+	if (f->flush_lsn > best_lsn)
+		condition_holds(&ex->conditions, CONDITION_WAL_UNCONFIRMED,
+			.bytes = (int64_t)(f->flush_lsn - best_lsn));
+}
+
+static void detect_wrong_ignore(struct explain *ex)
+{
+	const json_t *names = json_object_get(ex->g->dynamic, "ignore_conditions");
+	for (size_t i = 0; i < json_array_size(names); i++) {
+		const char *name = json_string_value(json_array_get(names, i));
+		enum entry_id id = entry_named(name);
+		if (id == ENTRY_NONE || (entry_of(id)->flags & IGNORABLE) == 0)
+			condition_holds(&ex->conditions, CONDITION_CONDITION_NOT_IGNORABLE,
+				.setting = name);
+	}
+}
+
+void detect_service(struct explain *ex)
+{
+	const struct service_checks *sc = ex->server->service;
+	bool leads = str_eq(ex->store->c->leader, ex->g->welcome.name) &&
+		     !cluster_unlocked(ex->store->c);
+	int64_t limit_ms = ex->g->set.primary_outage_timeout_ms;
+	if (sc->volumes.outcome >= CHECK_FAILED)
+		condition_holds(&ex->conditions,
+			leads ? CONDITION_LEADER_CANNOT_WRITE : CONDITION_STANDBY_CANNOT_WRITE,
+			.reason = sc->volumes.reason, .limit_ms = limit_ms);
+	if (sc->session.outcome >= CHECK_FAILED)
+		condition_holds(&ex->conditions,
+			leads ? CONDITION_LEADER_SESSIONS_FAIL : CONDITION_STANDBY_SESSIONS_FAIL,
+			.reason = sc->session.reason, .limit_ms = limit_ms);
+	detect_address(ex);
+	detect_inodes(ex);
+	detect_unconfirmed_wal(ex);
+	detect_wrong_ignore(ex);
+}
+
+void detect_etcd_nodes(struct explain *ex)
+{
+	const struct etcd_nodes *en = ex->etcd_nodes;
+	AUTO(buf)
+	down = BUF_INIT(ARRAY_LEN(en->rows) * (LIMIT_NAME + sizeof(en->rows[0].place.text) + 8));
+	int64_t voters = 0, running = 0;
+	for (unsigned i = 0; i < en->count; i++) {
+		const struct etcd_node *n = &en->rows[i];
+		voters += n->votes;
+		running += n->votes && n->state != NODE_DOWN;
+		/* A node that is joining is registered before its etcd starts. */
+		if (n->state == NODE_DOWN && (n->votes || n->has_responded))
+			buf_addf(&down, n->name[0] != '\0' ? "%s%s (%s)" : "%s%s%s",
+				down.len > 0 ? ", " : "", n->name, n->place.text);
+	}
+	if (down.len > 0)
+		condition_holds(&ex->conditions, CONDITION_ETCD_NODE_DOWN, .member = buf_str(&down),
+			.count = running, .limit = voters);
+}

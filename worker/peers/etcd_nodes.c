@@ -1,0 +1,209 @@
+/* See etcd_nodes.h. GET /members on the peer port needs no quorum and writes nothing. */
+#include "worker/peers/etcd_nodes.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/core/utf8.h"
+#include "common/ext/json.h"
+
+#define REQUEST_MS   3000
+#define AGAIN_MS     500  /* after a first failure, which may be that of an old connection */
+#define DOWN_MS	     3000 /* between the requests to a node that is down */
+#define REFRESH_MS   2000
+#define FAILURES_MAX 2
+#define RETURN_MS    60000 /* between two attempts to go back to this node's etcd */
+#define REPLY_BYTES  65536
+
+/* ---- the list ---- */
+
+static void add_row(
+	struct etcd_nodes *en, const struct etcd_node *old, const struct raft_place *place)
+{
+	struct etcd_node *n = &en->rows[en->count++];
+	const json_t *known = json_object_get(json_object_get(en->section, "nodes"), place->text);
+	*n = (struct etcd_node){ .all = en,
+		.place = *place,
+		.own = str_eq(place->text, en->set.self.text),
+		.witness = json_is_true(json_object_get(known, "witness")),
+		.votes = !en->set.managed };
+	const char *name = n->own ? en->g->welcome.name : json_path_str(known, "name");
+	utf8_copy(n->name, sizeof(n->name), name != NULL ? name : "");
+	for (unsigned i = 0; i < ARRAY_LEN(en->rows); i++) {
+		if (str_eq(old[i].place.text, place->text)) {
+			n->state = old[i].state;
+			n->votes = old[i].votes;
+			n->has_responded = old[i].has_responded;
+		}
+	}
+}
+
+static void read_settings(struct etcd_nodes *en)
+{
+	static struct etcd_node old[ARRAY_LEN(en->rows)];
+	const struct worker_base *g = en->g;
+	json_t *section =
+		g->set.service_check_interval_ms != 0 ? json_object_get(g->tree, "raft") : NULL;
+	if (section == en->section)
+		return;
+	memset(old, 0, sizeof(old));
+	memcpy(old, en->rows, en->count * sizeof(old[0]));
+	for (; en->count > 0; en->count--)
+		http_cancel(en->rows[en->count - 1].call);
+	json_decref(en->section);
+	en->section = json_incref(section);
+	if (section == NULL || raft_node_count(g->tree) == 0 ||
+		raft_read(&en->set, section, NULL) != ERR_OK)
+		return;
+	if (en->set.self.text[0] != '\0')
+		add_row(en, old, &en->set.self);
+	for (unsigned i = 0; i < en->set.partner_count; i++)
+		add_row(en, old, &en->set.partners[i]);
+}
+
+/* ---- requests ---- */
+
+static bool votes_in(const json_t *members, const struct raft_place *place)
+{
+	char url[LIMIT_URL + sizeof(place->text)];
+	snprintf(url, sizeof(url), "https://%s", place->text);
+	for (size_t i = 0; i < json_array_size(members); i++) {
+		const json_t *m = json_array_get(members, i);
+		if (str_eq(json_string_value(json_array_get(json_object_get(m, "peerURLs"), 0)),
+			    url))
+			return !json_is_true(json_object_get(m, "isLearner"));
+	}
+	return false;
+}
+
+/* A node's own etcd is the one endpoint that cannot be lost without the node. While some node does
+ * not respond, this one may be the one that is cut off. */
+static void return_to_own_etcd(struct etcd_nodes *en)
+{
+	int64_t now_ms = clock_boot_ms();
+	for (unsigned i = 0; i < en->count; i++) {
+		if (en->rows[i].state != NODE_UP)
+			return;
+	}
+	if (!en->rows[0].own || !en->rows[0].votes || en->store->dcs == NULL ||
+		(en->returned_ms != 0 && now_ms - en->returned_ms < RETURN_MS) ||
+		store_failing(en->store, now_ms) || en->store->c->failover_present)
+		return;
+	if (raft_use_own_endpoint(en->store->dcs, &en->set))
+		en->returned_ms = now_ms;
+}
+
+static void on_reply(const struct http_reply *r, void *arg)
+{
+	struct etcd_node *n = arg;
+	struct etcd_nodes *en = n->all;
+	/* The IDs of the members do not fit into a signed integer. */
+	json_auto_t *members = r->status == 200
+				       ? json_loadb(r->body, r->len, JSON_DECODE_INT_AS_REAL, NULL)
+				       : NULL;
+	bool was_up = n->state == NODE_UP && n->failures == 0;
+	n->call = NULL;
+	n->failures = json_is_array(members) ? 0 : n->failures + 1;
+	n->state = n->failures == 0 ? NODE_UP : n->failures >= FAILURES_MAX ? NODE_DOWN : n->state;
+	n->has_responded |= n->failures == 0;
+	/* A node that has just returned may have an old list. */
+	bool trusted = n->failures == 0 && (n->own || en->rows[0].state != NODE_UP);
+	for (unsigned i = 0; trusted && en->set.managed && i < en->count; i++)
+		en->rows[i].votes = votes_in(members, &en->rows[i].place);
+	if (n->own && was_up && n->failures == 0)
+		return_to_own_etcd(en);
+	en->changed(en->arg);
+}
+
+static void ask(struct etcd_nodes *en, struct etcd_node *n)
+{
+	char url[LIMIT_URL + sizeof(n->place.text)], ca[LIMIT_PATH], crt[LIMIT_PATH],
+		key[LIMIT_PATH];
+	n->asked_ms = clock_boot_ms();
+	if (!raft_file(&en->set, "ca.crt", ca, sizeof(ca)) ||
+		!raft_file(&en->set, "client.crt", crt, sizeof(crt)) ||
+		!raft_file(&en->set, "client.key", key, sizeof(key)))
+		return;
+	snprintf(url, sizeof(url), "https://%s/members", n->place.text);
+	struct http_request request = { .method = "GET",
+		.url = url,
+		.tls = { .cacert = ca, .cert = crt, .key = key, .verify = HTTP_VERIFY_CHAIN },
+		.deadline_ms = n->asked_ms + REQUEST_MS,
+		.connect_ms = REQUEST_MS,
+		.fresh = n->failures > 0,
+		.reply_max = REPLY_BYTES };
+	n->call = http_send(en->g->http, &request, on_reply, NULL, n);
+}
+
+static int64_t due_ms(const struct etcd_node *n, int64_t interval_ms)
+{
+	int64_t pause_ms = n->failures == 0		? interval_ms
+			   : n->failures < FAILURES_MAX ? AGAIN_MS
+							: DOWN_MS;
+	return n->call != NULL ? INT64_MAX
+			       : n->asked_ms + (pause_ms < interval_ms ? pause_ms : interval_ms);
+}
+
+static void ask_due(struct etcd_nodes *en, int64_t interval_ms)
+{
+	for (unsigned i = 0; i < en->count; i++) {
+		if (clock_boot_ms() >= due_ms(&en->rows[i], interval_ms))
+			ask(en, &en->rows[i]);
+	}
+}
+
+static void on_timer(struct loop *l, void *arg)
+{
+	struct etcd_nodes *en = arg;
+	(void)l;
+	ask_due(en, en->g->set.service_check_interval_ms);
+}
+
+void etcd_nodes_follow(struct etcd_nodes *en)
+{
+	int64_t at_ms = INT64_MAX, interval_ms = en->g->set.service_check_interval_ms;
+	/* Before the first response of the DCS, etcd and its certificates may not exist yet. */
+	if (!en->store->fresh)
+		return;
+	read_settings(en);
+	ask_due(en, interval_ms - interval_ms / 10);
+	for (unsigned i = 0; i < en->count; i++) {
+		int64_t next_ms = due_ms(&en->rows[i], interval_ms + interval_ms / 10);
+		at_ms = next_ms < at_ms ? next_ms : at_ms;
+	}
+	if (at_ms == INT64_MAX)
+		loop_timer_stop(&en->g->loop, &en->timer);
+	else if (at_ms != en->timer.at_ms)
+		loop_timer_set(&en->g->loop, &en->timer, at_ms, on_timer, en);
+}
+
+void etcd_nodes_refresh(struct etcd_nodes *en)
+{
+	ask_due(en, REFRESH_MS);
+}
+
+bool etcd_nodes_are_asked(const struct etcd_nodes *en)
+{
+	for (unsigned i = 0; i < en->count; i++) {
+		if (en->rows[i].call != NULL && en->rows[i].state != NODE_DOWN)
+			return true;
+	}
+	return false;
+}
+
+json_t *etcd_nodes_describe(const struct etcd_nodes *en)
+{
+	json_t *out = en->count > 0 ? json_array() : json_null();
+	for (unsigned i = 0; i < en->count; i++) {
+		const struct etcd_node *n = &en->rows[i];
+		json_array_append_new(
+			out, json_pack("{s:s?,s:s,s:b,s:b,s:o}", "name",
+				     n->name[0] != '\0' ? n->name : NULL, "address", n->place.text,
+				     "witness", n->witness, "votes", n->votes, "responds",
+				     n->state == NODE_UNKNOWN ? json_null()
+							      : json_boolean(n->state == NODE_UP)));
+	}
+	return out;
+}
