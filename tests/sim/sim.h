@@ -74,8 +74,9 @@ struct sim_config {
 	bool archiving;	       /* a cluster that is demoted keeps its leader */
 	bool empty;	       /* begins without a cluster: somebody has to make one */
 	unsigned store_traits; /* enum sim_trait */
-	bool short_copies;     /* what is rewound is consistent only with WAL of its leader */
-	bool unkind;	       /* sim_unkind.c */
+	bool service_checks;
+	bool short_copies; /* what is rewound is consistent only with WAL of its leader */
+	bool unkind;	   /* sim_unkind.c */
 	int64_t duration_ms, heal_ms;
 	unsigned loss_per_mille, dup_per_mille, unanswered_per_mille;
 	int64_t net_delay_ms;
@@ -157,6 +158,9 @@ void late_check_published(struct sim *s, int node, int sysid);
 void late_check_end(struct sim *s);
 
 /* sim_hang.c: a PostgreSQL that answers nobody */
+void service_profile(struct sim *s, uint64_t seed);
+void service_fault(struct sim *s, const struct sim_fault *f, bool begin);
+void service_tick(struct sim *s);
 void hang_profile(struct sim *s, uint64_t seed);
 void hang_fault(struct sim *s, const struct sim_fault *f, bool begin);
 

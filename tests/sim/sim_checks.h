@@ -61,7 +61,10 @@ struct sim_checks {
 	int8_t won_by_hand;  /* the key was won by such a one, whatever was asked for since; -1 */
 	int8_t not_promised; /* S8: who won the key while /sync named another alone; -1 */
 	int64_t max_tli;
-	bool liveness_exempt; /* a fault that cannot heal by itself happened */
+	/* Faults that may not heal by themselves, and the excuse that was used; see sim_excuses.c.
+	 */
+	bool data_may_be_lost, rewind_source_lost;
+	const char *excuse;
 	unsigned quiet_tasks, quiet_promotions;
 	bool quiet;
 	bool timeline_reused, store_lost;
@@ -112,6 +115,10 @@ void check_config_changed(struct sim *s);
 void check_manual(struct sim *s, int leader, int candidate);
 void check_sync_written(struct sim *s);
 void check_exit(struct sim *s, int node, int code);
+/* Call it only when a check of recovery has failed. Once true, it stays so for this history. */
+bool excused(struct sim *s);
+void excuses_count(const struct sim *s); /* once for each history */
+void excuses_print(void);
 void check_alive(struct sim *s);  /* liveness, when the bound after the heal is over */
 void check_serves(struct sim *s); /* V16, several times a second */
 void check_at_end(struct sim *s);

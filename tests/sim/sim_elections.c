@@ -179,7 +179,6 @@ void check_promoted(struct sim *s, int node, int16_t branch)
 				sim_name(node), b->tli);
 		sim_coverage.timelines_reused++;
 		s->checks.timeline_reused = true;
-		s->checks.liveness_exempt = true;
 	}
 	if (b->tli > s->checks.max_tli)
 		s->checks.max_tli = b->tli;

@@ -163,8 +163,8 @@ static bool pg_fault(struct sim *s, struct sim_fault *f, bool begin)
 		s->checks.dir_lost = true;
 		/* Whoever had everything may be gone; what remains may be too old to lead, by
 		 * design. */
-		s->checks.liveness_exempt |= settings_sync_mode(sim_config_now(s)) != SYNC_OFF ||
-					     !leads_elsewhere(s, f->hit);
+		s->checks.data_may_be_lost |= settings_sync_mode(sim_config_now(s)) != SYNC_OFF ||
+					      !leads_elsewhere(s, f->hit);
 		return true;
 	default: return false;
 	}
@@ -274,7 +274,9 @@ void fault_event(struct sim *s, unsigned index, bool begin)
 	} else {
 		sim_log(s, f->hit, "fault %u %s ends", index, fault_name(f->kind));
 	}
-	if (f->kind >= FAULT_OP_RESTORE)
+	if (f->kind >= FAULT_VOLUME_FAILS)
+		service_fault(s, f, begin);
+	else if (f->kind >= FAULT_OP_RESTORE)
 		ops_fault(s, f, begin);
 	else if (f->kind >= FAULT_REPLICATION_CUT)
 		unkind_fault(s, f, begin);

@@ -140,6 +140,7 @@ static bool history(struct run *r, uint64_t seed, const struct sim_scenario *sce
 	if (r->stop_at_first && r->failed)
 		return false;
 	bool ok = one(s, seed, scenario, NULL);
+	excuses_count(s);
 	r->events += s->events;
 	r->turns += s->turns;
 	r->acks += s->acks;
@@ -172,6 +173,7 @@ static int finish(struct run *r, double began)
 	double took = seconds() - began;
 	unsigned unreached = rules_print();
 	ops_print();
+	excuses_print();
 	printf("%llu events, %llu decisions, %llu acknowledged commits, %llu promotions, %.0f "
 	       "histories a minute\n",
 		(unsigned long long)r->events, (unsigned long long)r->turns,

@@ -168,6 +168,14 @@ struct sim_worker {
 	int64_t claimed_tli; /* X80 */
 	uint32_t claim_epoch;
 	bool claim_unused;
+	struct sim_service {
+		struct service_facts facts;
+		enum service_report report;
+		int cannot_reach; /* that node plus 1; 0 = none */
+		bool in_doubt;
+		uint64_t generation;
+		int64_t next_ms;
+	} service;
 	/* in-memory facts of execute */
 	enum pg_role role;
 	enum pg_state state;
@@ -225,8 +233,10 @@ struct sim_node {
 	unsigned on_stop_count;	  /* calls that a rule made, not a task */
 	int64_t promote_stuck_ms; /* each promotion waits so long for restore_command */
 	bool streamed_at_heal;
-	bool start_fails;  /* a setting that is wrong, a port that is taken */
-	bool reload_fails; /* ... and the server runs since before it was */
+	bool volume_fails,
+		address_lost; /* no client can write, and only the service checks show it */
+	bool start_fails;     /* a setting that is wrong, a port that is taken */
+	bool reload_fails;    /* ... and the server runs since before it was */
 	bool pre_promote_fails, replay_stuck, shutdown_done;
 	bool rewind_fails, replay_slow;
 	unsigned address, known_address[SIM_NODES]; /* its own; those that its worker last read */
@@ -331,6 +341,7 @@ bool marks_take_over(struct sim *s, int node, struct sim_task *t);
 void marks_view(struct sim *s, int node, struct pg_files *f, struct ha_view *v);
 void marks_check_spawn(struct sim *s, int node);
 /* sim_hang.c */
+void service_describe_member(const struct sim_node *n, struct member *m);
 void hang_listen(struct sim *s, int node, bool new_worker);
 void hang_event(struct sim *s, int node);
 void hang_view(const struct sim *s, int node, struct ha_view *v);

@@ -198,13 +198,14 @@ static void check_abort(struct sim *s)
 	const struct settings *set = sim_config_now(s);
 	bool aborted = c->restore.id > c->pg_upgrade.id ? c->restore.phase == RESTORE_ABORTED
 							: c->pg_upgrade.phase == PGU_ABORTED;
-	bool waits = aborted && !fault_lasts(s) && !s->checks.liveness_exempt &&
-		     s->checks.last_any_ack_ms < s->ops.changed_ms && !sim_recovery_goes_on(s);
+	bool waits = aborted && !fault_lasts(s) && s->checks.last_any_ack_ms < s->ops.changed_ms &&
+		     !sim_recovery_goes_on(s);
 	for (int i = 0; i < (int)s->cfg.member_count; i++)
 		waits &= !pg_accepts_writes(s, i);
 	if (!waits || !s->ops.unserved_ms)
 		s->ops.unserved_ms = waits ? s->now_ms : 0;
-	else if (s->now_ms - s->ops.unserved_ms > sim_liveness_bound_ms(s) + set->ttl_ms)
+	else if (s->now_ms - s->ops.unserved_ms > sim_liveness_bound_ms(s) + set->ttl_ms &&
+		 !excused(s))
 		violation(s, "V1", "no primary %" PRId64 " s after an abort",
 			(s->now_ms - s->ops.changed_ms) / 1000);
 }

@@ -140,7 +140,7 @@ void remote_fault(struct sim *s, const struct sim_fault *f, bool begin)
 		remote_on(s, false);
 		/* One that was being rewound from it has nothing left. */
 		for (unsigned i = 0; i < s->cfg.member_count; i++)
-			s->checks.liveness_exempt |= s->nodes[i].pg.wounded;
+			s->checks.rewind_source_lost |= s->nodes[i].pg.wounded;
 		p->phase = PGP_NONE;
 		break;
 	case FAULT_REMOTE_DOWN: remote_on(s, !begin); break;

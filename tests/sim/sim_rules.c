@@ -111,13 +111,12 @@ static void check_hot(struct sim *s, int node, const struct ha_plan *plan, uint6
 static void check_quiet(struct sim *s, int node, const struct ha_plan *plan, uint64_t effect)
 {
 	struct sim_habit *h = &s->checks.habits[node];
-	if (effect && ++h->quiet_deeds > QUIET_TIMES && !s->checks.liveness_exempt)
+	if (effect && ++h->quiet_deeds > QUIET_TIMES && !excused(s))
 		violation(s, "OSC", "%s acts %u times although nothing happens [%s]: %s",
 			sim_name(node), h->quiet_deeds, plan->rule, plan->reason);
 	if (plan->await != AWAIT_NONE)
 		return;
-	if (strcmp(h->rule, plan->rule) != 0 && ++h->changes > QUIET_CHANGES &&
-		!s->checks.liveness_exempt)
+	if (strcmp(h->rule, plan->rule) != 0 && ++h->changes > QUIET_CHANGES && !excused(s))
 		violation(s, "OSC", "%s goes to and fro between [%s] and [%s]: %s", sim_name(node),
 			h->rule, plan->rule, plan->reason);
 	memcpy(h->rule, plan->rule, sizeof(h->rule));

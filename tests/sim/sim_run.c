@@ -159,6 +159,7 @@ void sim_build(struct sim *s, uint64_t seed, const struct sim_fault_mask *drop)
 	choose_settings(s, &plan);
 	faults_plan(s, &plan);
 	hang_profile(s, seed);
+	service_profile(s, seed);
 	traits_draw(s, seed);
 	s->cfg.short_copies = seed >= SHORT_COPIES_FROM && seed % 4 == 0;
 	if (drop)
@@ -207,10 +208,13 @@ static void client(struct sim *s)
 		 */
 		if (p->unpublished && dcs_leader_node(s) == i && p->sysid == boot_sysid(s))
 			p->unpublished = false;
-		if (pg_accepts_writes(s, i) && !p->unpublished && sim_chance(&s->rng, 800))
+		bool reached = !s->nodes[i].volume_fails && !s->nodes[i].address_lost;
+		if (pg_accepts_writes(s, i) && !p->unpublished && reached &&
+			sim_chance(&s->rng, 800))
 			pg_client_write(s, i);
 	}
 	restore_archive(s);
+	service_tick(s);
 	check_serves(s);
 	sim_at(s, s->now_ms + sim_range(&s->rng, 100, 500), EV_CLIENT, -1, 0, 0, NULL);
 }

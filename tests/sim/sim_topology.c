@@ -112,8 +112,8 @@ static void replace_dir(struct sim *s, int node, int sysid)
 		sysid ? "another cluster" : "no cluster at all");
 	/* Whoever had everything may be gone, as with a lost directory. */
 	int leader = dcs_leader_node(s);
-	s->checks.liveness_exempt |= settings_sync_mode(sim_config_now(s)) != SYNC_OFF ||
-				     leader < 0 || leader == node || !pg_accepts_writes(s, leader);
+	s->checks.data_may_be_lost |= settings_sync_mode(sim_config_now(s)) != SYNC_OFF ||
+				      leader < 0 || leader == node || !pg_accepts_writes(s, leader);
 }
 
 bool topo_absent(const struct sim *s, int node)

@@ -13,7 +13,8 @@
 
 bool unkind_link_open(const struct sim *s, int from, int to)
 {
-	return net_open(s, from, to) && !s->net.replication_cut[from][to];
+	return net_open(s, from, to) && !s->net.replication_cut[from][to] &&
+	       !s->nodes[from].address_lost && !s->nodes[to].address_lost;
 }
 
 /* No RST tells the walsender that this standby is gone. */

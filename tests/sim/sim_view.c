@@ -299,6 +299,8 @@ void view_build(struct sim *s, int node, struct ha_view *v, const struct ha_resu
 	v->peers_asked_at_ms = w->peers_asked_ms;
 	view_failsafe(w, v);
 	hang_view(s, node, v);
+	if (w->service.generation == n->pg.generation)
+		v->service = w->service.facts;
 	topo_view(s, node, v);
 	unkind_view(s, node, v, &scratch.sql);
 	v->request = w->request;
