@@ -17,6 +17,7 @@ TABLES = ("hot", "cold", "far")
 DIRECT, POOLER = 5432, 6432
 FIRST_LARGE_OBJECT = 1000000
 UNLOGGED_ROWS = 1000
+FALSE_CLAIM_S = 30
 bounds = threading.local()
 
 
@@ -89,9 +90,11 @@ def transact(session: Session, ledger: Ledger, tables: tuple[str, ...], large_ob
 class Writer(threading.Thread):
     """It writes only to `hot`. Full-page images of a table that is written all the time would repair the damage that the judge looks for."""
 
-    def __init__(self, ledger: Ledger, addresses: Callable[[], list[str]], large_objects: bool) -> None:
+    def __init__(self, ledger: Ledger, addresses: Callable[[], list[str]], claims_writes: Callable[[], bool], large_objects: bool) -> None:
         super().__init__(daemon=True)
         self.ledger, self.addresses, self.large_objects = ledger, addresses, large_objects
+        self.claims_writes, self.false_claim = claims_writes, ""
+        self.failing_since: float | None = None
         self.turn, self.stopping, self.session = threading.RLock(), threading.Event(), None
 
     def run(self) -> None:
@@ -99,16 +102,30 @@ class Writer(threading.Thread):
         while not self.stopping.wait(0.25):
             with self.turn:
                 self.write_once()
+                if self.failing_since is not None and time.monotonic() - self.failing_since > FALSE_CLAIM_S:
+                    self.compare_with_status()
         self.disconnect()
 
-    def write_once(self) -> None:
+    def compare_with_status(self) -> None:
+        """The cluster may have recovered just now, so the client tries again between two answers."""
+        if self.claims_writes() and (error := self.write_once()) and self.claims_writes():
+            self.false_claim = f'status says "Writes: yes", and the application has failed for {FALSE_CLAIM_S} s: {error}'
+        elif self.failing_since is not None:
+            self.failing_since += 3
+
+    def write_once(self) -> str | None:
+        """Returns the error."""
         try:
             if self.session is None and (addresses := self.addresses()):
                 self.session = Session(random.choice(addresses), DATABASE, POOLER, "app")
             if self.session is not None:
                 transact(self.session, self.ledger, ("hot",), self.large_objects)
-        except psycopg2.Error:
+                self.failing_since = None
+        except psycopg2.Error as e:
+            self.failing_since = self.failing_since or time.monotonic()
             self.disconnect()
+            return str(e)
+        return None
 
     def disconnect(self) -> None:
         if self.session is not None:

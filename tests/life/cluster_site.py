@@ -6,6 +6,7 @@ import random
 import re
 import shlex
 import shutil
+import subprocess
 from dataclasses import dataclass
 
 import psycopg2
@@ -56,7 +57,7 @@ class Site:
         self.switches: list[Switch] = []
         self.undo_offered = self.repository_lost = False
         self.work_mem: set[str] = {"4MB"}
-        self.writer = Writer(self.ledger, lambda: [h.address for h in self.data_nodes()], variation.large_objects)
+        self.writer = Writer(self.ledger, lambda: [h.address for h in self.data_nodes()], lambda: self.claims("writes"), variation.large_objects)
 
     def __enter__(self) -> "Site":
         return self
@@ -98,6 +99,12 @@ class Site:
         def listed() -> list[str]:
             return re.findall(r"(?m)^(node\d+) ", self.leader.run("pgregent", "nodes").stdout)
         return wait_until(listed, SETUP_BOUND, "pgregent nodes responds", 1)
+
+    def claims(self, question: str) -> bool:
+        """Whether `status` on some node says yes. The machine may lose its power meanwhile."""
+        with contextlib.suppress(IndexError, KeyError, ValueError, subprocess.TimeoutExpired):
+            return json.loads(self.data_nodes()[0].run("pgregentctl", "status", "--format", "json").stdout)["health"][question]["ok"] is True
+        return False
 
     def recoverable(self) -> list[dict] | None:
         done = self.leader.run("pgregentctl", "backup", "list", "--format", "json")

@@ -82,6 +82,8 @@ class Judge:
 
     def check(self, unlogged_kept_on: Host | None) -> None:
         site = self.site
+        if site.writer.false_claim:
+            raise Violation(site.writer.false_claim)
         self.keep_agents_running()
         self.check_roles()
         self.check_no_operation_runs()
@@ -247,7 +249,7 @@ class Judge:
         subscriber.follow(addresses)
         if subscriber.first is not None:
             head = max(self.ledger.possible(DATABASE))
-            within(20, lambda: subscriber.has(self.ledger, head) or subscriber.stopped_with_error(), "the subscriber catches up, or logs an error", 0.5)
+            within(20, lambda: subscriber.has(self.ledger, head) or subscriber.stopped_with_error(), "the subscriber catches up or fails", 0.5)
             if subscriber.has(self.ledger, head):
                 return
             site.counts["subscriber stops with an error", "done"] += 1

@@ -70,7 +70,8 @@ class Life:
         single = commands.weights(self.site)
         scale = 36 / sum(single.values())
         return {maker.__name__: weight * scale for maker, weight in single.items()} | {
-            "interruption": 16, "overlap": 16, "maintenance_mode": 2, "power_cut": 5, "blackout": 2, "node_stays_away": 3,
+            "interruption": 16, "overlap": 16, "maintenance_mode": 2, "power_cut": 3, "promised_failover": 4, "blackout": 2,
+            "node_stays_away": 3,
             "repository_unreachable": 2, "repository_full": 1, "repository_emptied": 1, "repository_moved": 1, "mistyped_retention": 1,
             "create_database": 3, "drop_database": 2, "dropped_database_restored": 2, "all_machines_lost": 1.5, "majority_lost": 0.7,
             "standby_cluster_and_back": 0.7}
@@ -204,6 +205,20 @@ class Life:
         else:
             self.cut_and_boot([self.rng.choice([leader, self.rng.choice([h for h in site.nodes if h.up])])])
         self.judge.settle()
+
+    def promised_failover(self) -> bool:
+        """The ledger requires every commit afterwards, as "Could lose" promises with quorum commit."""
+        site, leader = self.site, self.site.leader
+        if not site.claims("failover"):
+            return False
+        leader.cut()
+        try:
+            wait_until(site.primary_or_none, 4 * site.ttl + 30, "a failover", 0.5)
+        except AssertionError as e:
+            raise Violation(f'status said "Failover: yes", and there was none after the loss of {leader.name}: {e}') from None
+        leader.boot()
+        self.judge.settle()
+        return True
 
     def blackout(self) -> None:
         self.cut_and_boot([h for h in self.site.nodes if h.up])
