@@ -53,9 +53,9 @@ failsafe: a primary stands on a map to be emptied (X71) | worker/ha/failsafe.c |
 failsafe: the next worker does not know of a map to be emptied (X74) | worker/ha/failsafe.c | m->emptied_version = emptied_version; | (void)emptied_version;
 failsafe: the next worker asks nobody beside the map (X74) | worker/ha/failsafe.c | m->sent[i].sent_ms = now_ms;@@NL@@	m->sent_count++; | m->sent[i].sent_ms = now_ms;
 failsafe: nobody empties the map (X71) | worker/ha/failsafe.c | plan_add(s, HA_EMPTY_FAILSAFE)->cas.version = s->c->failsafe_version; | (void)s;
-service: a leader that fails its checks stays (X196) | worker/ha/unfit_leader.c | return is_acted_on(s) && s->v->lock == LOCK_HELD | return false && s->v->lock == LOCK_HELD
+service: a leader that fails its checks stays (X196) | worker/ha/unfit_leader.c | return is_enabled(s) && s->m->unfit.cause != UNFIT_NONE | return false && s->m->unfit.cause != UNFIT_NONE
 service: a standby need not pass its checks (X196) | worker/ha/unfit_leader.c | m->service == SERVICE_PASSED && | true &&
-service: a leader that nobody reaches empties /sync (X197) | worker/ha/sync.c | && unfit_holds_sync(s)) | && false)
+service: a leader that nobody reaches empties /sync (X197) | worker/ha/sync.c | if (unfit_holds_sync( | if (false && unfit_holds_sync(
 hang: nobody gives way (X90) | worker/ha/hung_primary.c | return v->hung && s->primary | return false && s->primary
 hang: silence is enough (X90) | worker/ha/pulse.c | if (first || at_work(p, l)) { | if (first) { (void)at_work;
 hang: a stalled disk is a hang (X90) | worker/ha/pulse.c | if ((p->disk || !readable) && need_ms < DISK_MS) | if (false)
