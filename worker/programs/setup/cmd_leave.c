@@ -249,6 +249,15 @@ static const char *node_that_stays_down(struct setup *s, const json_t *registry,
 	return NULL;
 }
 
+/* The key would otherwise stay for one ttl, and other operations would wait for that member. */
+static void delete_member_key(struct setup *s, const char *base, const char *name)
+{
+	char key[5 * LIMIT_NAME];
+	if (str_format(key, sizeof(key), "%smembers/%s", s->node.prefix, name))
+		json_decref(ask_etcd(&s->node, base, "/kv/deleterange",
+			json_pack("{s:o}", "key", b64_json(key)), REGISTRY_CALL_MS, NULL, 0));
+}
+
 static enum err_code await_rotation(
 	struct setup *s, const char *name, struct entry *e, struct err *err)
 {
@@ -274,6 +283,7 @@ static enum err_code await_rotation(
 			ERR_OK)
 			return err->code;
 	}
+	delete_member_key(s, e->base, name);
 	if (end_all_sessions(s, e->doc, name, err) != ERR_OK)
 		return err->code;
 	printf("The access of %s has ended. All tokens are revoked. If its agent still runs, stop "
