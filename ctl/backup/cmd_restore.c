@@ -311,6 +311,12 @@ static void check(struct run *r, const json_t *lead, json_t *body)
 		member_str(plan, "backup"), backup_bytes(backup_number(plan, "bytes")).s,
 		backup_time(backup_number(plan, "backup_stop") * 1000000).s,
 		(int)backup_number(plan, "timeline"));
+	if (backup_number(plan, "given_up_from") != 0)
+		printf("Warning: the target lies in a major upgrade that began at about %s and was "
+		       "undone with --back. The restored data lacks all that the newer version "
+		       "committed.\n",
+			backup_time(backup_number(plan, "given_up_from") * 1000000).s);
+	json_object_del(plan, "given_up_from");
 	json_object_update(body, plan);
 	json_array_foreach(members(r), i, m)
 	{

@@ -1,4 +1,5 @@
 """The section backup: archiving, the schedule, its conditions, verify, and new members and clusters from the repository."""
+import datetime
 import glob
 import json
 import os
@@ -223,8 +224,12 @@ def test_backups_from_before_an_upgrade_are_restored_after_going_back(backups, w
     b.insert(2)
     u.command("--keep", "n1", "--force")
     b.back_up()
+    given_up = b.insert(3)
     u.ctl("pg-upgrade", "--back", "--force")
     u.wait_serving(u.old, u.c.members)
+    wait_until(lambda: "was undone with --back" in b.ctl("restore", "--to", given_up, "--check", status=None), BOUND, "the restore warns", 1)
+    seconds = [datetime.datetime.fromisoformat(at).timestamp() for at in (target, given_up)]
+    assert [any(span["from"] - 1 <= at <= span["to"] for span in b.listed()["recoverable"]) for at in seconds] == [True, False]
     wait_until(lambda: "phase restored" in b.ctl("restore", "--to", target, "--force", status=None), BOUND, "the restore succeeds", 1)
     assert os.path.isdir("%s/repo/archive/it/%d-3" % (work, u.old))
     b.wait_rows([1])

@@ -115,6 +115,10 @@ json_t *repo_tablespaces(const struct repo *r, const char *label); /* OID to loc
 struct path repo_system_id(const json_t *db); /* of an entry of "db" in pgbackrest info */
 json_t *repo_damaged_files(const struct repo *r, const char *label); /* as one text */
 struct segment repo_last_segment(const struct repo *r, int64_t timeline);
+/* The time in which a later major version ran, before pg-upgrade --back returned to this database
+ * system. The index counts those returns from 0, newest first. False: there are no more. If the
+ * WAL before that upgrade has expired, both times are 0. */
+bool repo_given_up(const struct repo *r, unsigned index, int64_t *out_from_s, int64_t *out_to_s);
 /* The start of the first segment from `from` up to before `to` that the archive lacks; else `to`.
  */
 uint64_t repo_first_missing(const struct repo *r, int64_t timeline, uint64_t from, uint64_t to);

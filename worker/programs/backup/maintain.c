@@ -168,6 +168,28 @@ static void add_span(const struct repo *r, const struct lineage *l, int64_t unti
 			json_string(segment_name(r, gap.timeline, gap.lsn).s));
 }
 
+/* The transactions of a version that was given up are not in this database system's WAL. */
+static json_t *spans_without(json_t *spans, int64_t from_s, int64_t to_s)
+{
+	json_t *rest = json_array(), *span;
+	size_t i;
+	json_array_foreach(spans, i, span)
+	{
+		int64_t first_s = json_integer_value(json_object_get(span, "from"));
+		int64_t last_s = json_integer_value(json_object_get(span, "to"));
+		const int64_t parts[2][2] = { { first_s, last_s < from_s ? last_s : from_s },
+			{ first_s > to_s ? first_s : to_s, last_s } };
+		for (unsigned k = 0; k < 2; k++) {
+			json_t *part = parts[k][0] <= parts[k][1] ? json_copy(span) : NULL;
+			json_object_set_new(part, "from", json_integer(parts[k][0]));
+			json_object_set_new(part, "to", json_integer(parts[k][1]));
+			json_array_append_new(rest, part);
+		}
+	}
+	json_decref(spans);
+	return rest;
+}
+
 void step_list(struct job *j)
 {
 	static struct lineage l; /* large */
@@ -201,6 +223,9 @@ void step_list(struct job *j)
 			!lineage_read(&r, l.replaced, &l))
 			break;
 	}
+	int64_t from_s, to_s;
+	for (unsigned i = 0; repo_given_up(&r, i, &from_s, &to_s); i++)
+		spans = from_s < to_s ? spans_without(spans, from_s, to_s) : spans;
 	respond_with(j, "verification", record_read(&r));
 	respond_with(j, "stanza", json_string(r.stanza));
 	respond_with(j, "backups", backups);

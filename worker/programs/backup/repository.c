@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/config/backup.h"
+#include "common/core/clock.h"
 #include "common/ext/json.h"
 #include "worker/programs/backup/backup.h"
 
@@ -320,6 +321,45 @@ struct segment repo_last_segment(const struct repo *r, int64_t timeline)
 		break;
 	}
 	return s;
+}
+
+/* When the first or the last WAL came into one directory of the archive; 0 = it has none. */
+static int64_t archived_at_edge(const struct repo *r, unsigned index, bool last)
+{
+	struct repo one = *r;
+	struct path dir = { "" };
+	int64_t edge_s = 0;
+	const char *name;
+	json_t *entry;
+	one.archives[0] = r->archives[index];
+	one.db_count = 1;
+	json_auto_t *dirs = list_archive(&one, "", "^[0-9A-F]{16}$");
+	json_object_foreach(dirs, name, entry)
+	{
+		if (strspn(name, HEX) == 16 &&
+			(dir.s[0] == '\0' || (strcmp(name, dir.s + 1) > 0) == last))
+			dir = path_of("/%s", name);
+	}
+	json_auto_t *files = dir.s[0] != '\0' ? list_archive(&one, dir.s, "^[0-9A-F]{24}") : NULL;
+	json_object_foreach(files, name, entry)
+	{
+		int64_t at_s = json_integer_value(json_object_get(entry, "time"));
+		if (at_s != 0 && (edge_s == 0 || (at_s > edge_s) == last))
+			edge_s = at_s;
+	}
+	return edge_s;
+}
+
+/* The old version archives its last segment when it stops, and its next one after --back. */
+bool repo_given_up(const struct repo *r, unsigned index, int64_t *out_from_s, int64_t *out_to_s)
+{
+	if (index + 1 >= r->db_count)
+		return false;
+	*out_from_s = archived_at_edge(r, index + 1, true);
+	*out_to_s = *out_from_s != 0 ? archived_at_edge(r, index, false) : 0;
+	if (*out_from_s != 0)
+		*out_to_s = 1 + (*out_to_s != 0 ? *out_to_s : clock_wall_us() / 1000000);
+	return true;
 }
 
 /* Each directory of the archive has the segments of 4 GB of WAL. */

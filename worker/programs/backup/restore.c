@@ -146,6 +146,18 @@ static void respond_position(struct job *j, struct pg_control k)
 	respond_with(j, "was_primary", json_boolean(k.min_recovery_lsn == 0));
 }
 
+static void respond_given_up(struct job *j, const struct repo *repo, const char *target)
+{
+	struct restore_target t;
+	int64_t from_s, to_s;
+	if (!restore_target_parse(target, &t) || t.kind != TARGET_IS_TIME)
+		return;
+	for (unsigned i = 0; repo_given_up(repo, i, &from_s, &to_s); i++) {
+		if (from_s * 1000000 < t.wall_us && t.wall_us < to_s * 1000000)
+			respond_with(j, "given_up_from", json_integer(from_s));
+	}
+}
+
 /* With a backup in the request, another member has made the plan. */
 void step_plan(struct job *j)
 {
@@ -165,8 +177,10 @@ void step_plan(struct job *j)
 		archive_flush(&repo);
 		return;
 	}
-	if (r.backup[0] == '\0')
+	if (r.backup[0] == '\0') {
 		plan_make(&repo, &r);
+		respond_given_up(j, &repo, r.target);
+	}
 	struct backup b = plan_find(&repo, r.backup);
 	respond_with(j, "target", json_string(r.target));
 	respond_with(j, "timeline_fixed", json_boolean(r.timeline_fixed));
