@@ -17,6 +17,7 @@ EMBED(file_icon, "api/ui/icon.svg");
 EMBED(file_main, "api/ui/main.js");
 EMBED(file_dom, "api/ui/dom.js");
 EMBED(file_panels, "api/ui/panels.js");
+EMBED(file_details, "api/ui/details.js");
 EMBED(file_charts, "api/ui/charts.js");
 EMBED(file_actions, "api/ui/actions.js");
 EMBED(file_openapi, "api/openapi.json");
@@ -37,6 +38,7 @@ static const struct static_file {
 	{ "/pgregent/ui/main.js", SCRIPT, file_main, file_main_end },
 	{ "/pgregent/ui/dom.js", SCRIPT, file_dom, file_dom_end },
 	{ "/pgregent/ui/panels.js", SCRIPT, file_panels, file_panels_end },
+	{ "/pgregent/ui/details.js", SCRIPT, file_details, file_details_end },
 	{ "/pgregent/ui/charts.js", SCRIPT, file_charts, file_charts_end },
 	{ "/pgregent/ui/actions.js", SCRIPT, file_actions, file_actions_end },
 	{ "/pgregent/openapi.json", "application/json", file_openapi, file_openapi_end },

@@ -1,6 +1,7 @@
 // Reads the event stream, and marks the page when its data is not current.
 import {$, show, clock} from './dom.js';
 import {showPanels, showEvents} from './panels.js';
+import {showDetails} from './details.js';
 import {recordLag, showLag, showTopology} from './charts.js';
 import {setStatus} from './actions.js';
 
@@ -41,6 +42,7 @@ function onStatus(next) {
   document.querySelector('main').hidden = false;
   recordLag(status);
   showPanels(status);
+  showDetails(status);
   showCharts();
   showFreshness();
 }

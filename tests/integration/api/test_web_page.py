@@ -69,6 +69,7 @@ def confirm(page, action, effect, result):
 def check_switchover_by_keyboard(c, page):
     n0, n1 = c.members
     page.wait_text("#answers", "n1 would take over")
+    page.wait_text("#details", "Free for WAL")
     page.activate("[data-action=switchover]")
     page.wait_text("#effect", "n1 becomes the leader")
     page.press(ENTER)  # The focus starts on Cancel.

@@ -1,0 +1,44 @@
+// The lines that `pgregentctl status` prints below its table. A member reports them only of itself.
+import {$, el, show, bytes, duration, clock, leads} from './dom.js';
+
+const SLOTS_SHOWN = 10;
+
+const lease = (m, {settings}) => Number.isFinite(m.lease_left_ms) &&
+  `${duration(m.lease_left_ms / 1000)} left of ${duration(settings.ttl_ms / 1000)}`;
+
+const dcs = ({dcs: d}) => d && (d.reachable === false ? 'does not respond' : Number.isFinite(d.latency_ms) && `responds in ${d.latency_ms} ms`);
+
+const disk = ({disk: d}) => d?.wal_total_bytes > 0 && `${bytes(d.wal_free_bytes)} (${Math.floor(100 * d.wal_free_bytes / d.wal_total_bytes)}%)`;
+
+function archive(m) {
+  const a = m.archive;
+  if (!a || !leads(m)) return null;
+  if (a.mode === 'off') return 'off';
+  return `${a.last_time ? `last file ${a.last_wal} at ${clock(a.last_time)}` : 'no file archived yet'}, ${a.waiting ?? 0} waiting`;
+}
+
+const verification = ({verification: v}) => v &&
+  (v.last_success ? `a restore last succeeded at ${clock(v.last_success)} (backup ${v.backup} on ${v.member})` : 'no backup has been verified by a restore yet') +
+  (v.running_on ? `; a verification runs on ${v.running_on}` : '');
+
+function slots(m) {
+  const all = [...m.slots ?? []].sort((a, b) => (b.retained_bytes ?? 0) - (a.retained_bytes ?? 0));
+  const state = s => s.invalid ? 'invalid' : s.active ? 'active' : 'inactive';
+  return [...all.slice(0, SLOTS_SHOWN).map(s => `${s.name} (${s.type}, ${state(s)}) retains ${bytes(s.retained_bytes)}`),
+    all.length > SLOTS_SHOWN && `and ${all.length - SLOTS_SHOWN} more`];
+}
+
+const pools = ({pooler}) => ['write', 'read'].filter(kind => pooler?.[kind]).map(kind => {
+  const p = pooler[kind], state = p.state === 'running' && p.leads_to ? `to ${p.leads_to}` : p.state;
+  return `${kind} port ${p.port} ${state}${p.clients > 0 ? ` (clients: ${p.clients}, waiting: ${p.waiting})` : ''}`;
+});
+
+const ROWS = [['Lease', lease], ['DCS', dcs], ['Free for WAL', disk], ['Archive', archive], ['Verified', verification], ['Slots', slots], ['Pooler', pools]];
+
+export function showDetails(status) {
+  const own = status.members.find(m => m.name === status.observer) ?? {};
+  const rows = ROWS.map(([title, of]) => [title, [of(own, status)].flat().filter(Boolean)]).filter(([, lines]) => lines.length > 0);
+  $('details-panel').hidden = rows.length === 0;
+  show($('details-title'), `Details of ${status.observer}`);
+  show($('details'), rows.map(([title, lines]) => el('div', {}, el('dt', {}, title), lines.map(line => el('dd', {}, line)))));
+}
