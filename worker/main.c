@@ -21,6 +21,7 @@
 #include "worker/server/observe.h"
 #include "worker/server/slot_report.h"
 #include "worker/server/repair.h"
+#include "worker/server/database_check.h"
 #include "worker/server/replay_conflicts.h"
 #include "worker/server/service_checks.h"
 #include "worker/server/slots.h"
@@ -59,6 +60,7 @@ static void after_turn(struct loop *l, void *arg)
 	watchdog_follow_lease(&w->server);
 	observe_keep_proving(&w->server);
 	service_checks_follow(&w->server, explain_checked, &w->explain);
+	database_check_follow(&w->server, explain_checked, &w->explain);
 	replay_conflicts_follow(&w->server);
 	etcd_nodes_follow(&w->etcd_nodes);
 	pooler_follow(&w->pooler);

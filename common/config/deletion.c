@@ -158,7 +158,8 @@ static bool slots_in_doubt(const json_t *dynamic, struct buf *why)
 static bool data_dir_in_doubt(const json_t *local, const json_t *dynamic, struct buf *why)
 {
 	static const char *const paths[] = { "postgresql.remove_data_directory_on_rewind_failure",
-		"postgresql.remove_data_directory_on_diverged_timelines" };
+		"postgresql.remove_data_directory_on_diverged_timelines",
+		"postgresql.reinit_broken_replica" };
 	for (unsigned i = 0; i < ARRAY_LEN(paths); i++) {
 		const json_t *value = json_path(local, paths[i]);
 		if (is_invalid(paths[i], value != NULL ? value : json_path(dynamic, paths[i]), why))

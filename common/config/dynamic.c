@@ -422,6 +422,7 @@ enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_
 		dynamic_bool(pg, "remove_data_directory_on_rewind_failure", false);
 	s.remove_on_diverged =
 		dynamic_bool(pg, "remove_data_directory_on_diverged_timelines", false);
+	s.reinit_broken = dynamic_bool(pg, "reinit_broken_replica", false);
 	watchdog_settings(local, &s);
 	s.have_bootstrap = json_is_object(json_object_get(local, "bootstrap"));
 	s.custom_bootstrap = has_custom_bootstrap(json_object_get(local, "bootstrap"));

@@ -127,6 +127,7 @@
 	BY_ROLE(s ".pg_ident", TEXTS, IDENT, DOC(RELOAD, "the whole file while the member has that role", .values = "lines of pg_ident.conf")), \
 	ALSO(s ".remove_data_directory_on_rewind_failure", BOOL, .deletes = true, DOC(NEXT, "reinitialize the member when pg_rewind fails")), \
 	ALSO(s ".remove_data_directory_on_diverged_timelines", BOOL, .deletes = true, DOC(NEXT, "reinitialize a replica that has diverged and cannot be rewound, whose next WAL is removed, or whose data is damaged")), \
+	ALSO(s ".reinit_broken_replica", BOOL, .deletes = true, ABOUT(NEXT, "[reinitialize](broken-replica.md#automatic-reinit) a replica whose next WAL is removed, whose data is damaged, or whose pg_rewind cannot be finished", .by_default = "off; on in a new cluster of `init`")), \
 	ALSO(s ".create_replica_methods", TEXTS, DOC(NEXT, "how a new replica gets its data; the first method that succeeds. Each but `basebackup` has a section `postgresql.METHOD` with `command`", .by_default = "`[basebackup]`")), \
 	ALSO(s ".create_replica_method", TEXTS, .old = true), \
 	ALSO(s ".recovery_conf", MAP, .pg = SCHEMA_PG_RECOVERY, DOC(RELOAD, "recovery settings of replicas, `restore_command` for example", .values = "map")), \

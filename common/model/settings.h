@@ -56,7 +56,7 @@ struct settings {
 	int citus_group; /* 0 = the coordinator */
 	char citus_database[LIMIT_SLOT_NAME];
 	/* rewind */
-	bool use_pg_rewind, remove_on_rewind_failure, remove_on_diverged;
+	bool use_pg_rewind, remove_on_rewind_failure, remove_on_diverged, reinit_broken;
 	/* watchdog */
 	enum watchdog_mode watchdog_mode;
 	int64_t watchdog_margin_ms;	  /* -1: ttl / 2 */

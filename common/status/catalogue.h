@@ -51,6 +51,9 @@ struct fields {
 #include "common/status/fields.def"
 };
 
+/* In the runtime directory, and as a copy beside the data of an embedded etcd. */
+#define EVENTS_FILE "events.json"
+
 /* A longer text field is cut, so that a record and a member key stay small. */
 #define FIELD_TEXT_BYTES 480
 #define ENTRY_TEXT_BYTES 4096 /* a message or a hint with its values */

@@ -77,6 +77,16 @@ static const json_t *condition_with(const json_t *member, unsigned flags, enum e
 	return NULL;
 }
 
+/* What the leader lacks too makes a standby no worse than the leader. */
+static const json_t *lack_of_standby(const json_t *member, const json_t *leader)
+{
+	const json_t *own = condition_with(member, 0, CONDITION_DATABASE_LACKS_SOFTWARE);
+	const json_t *shared = condition_with(leader, 0, CONDITION_DATABASE_LACKS_SOFTWARE);
+	return json_equal(json_object_get(own, "message"), json_object_get(shared, "message"))
+		       ? NULL
+		       : own;
+}
+
 /* A member knows better than its key why it is not promoted: there its agent shows several causes
  * as the tag nofailover, and the wait for the last leader not at all. */
 static void correct_obstacles(const json_t *members, const json_t *leader)
@@ -92,6 +102,7 @@ static void correct_obstacles(const json_t *members, const json_t *leader)
 		const json_t *own = NULL;
 		for (unsigned k = 0; own == NULL && k < ARRAY_LEN(obstacles); k++)
 			own = condition_with(m, 0, obstacles[k]);
+		own = own != NULL ? own : lack_of_standby(m, leader);
 		if (own != NULL && m != leader && !is_true(m, "holds_leader_key"))
 			json_object_set(m, "failover_obstacle", (json_t *)own);
 	}

@@ -248,7 +248,8 @@ static void suspend_deletions(struct config *cf)
 	}
 	set->keep_slots = cf->doubts[DELETION_SLOTS][0] != '\0';
 	if (cf->doubts[DELETION_DATA_DIR][0] != '\0')
-		set->remove_on_diverged = set->remove_on_rewind_failure = false;
+		set->remove_on_diverged = set->remove_on_rewind_failure = set->reinit_broken =
+			false;
 	backup_suspend_expiry(cf->server, cf->doubts[DELETION_BACKUPS]);
 }
 

@@ -168,6 +168,24 @@ static void detect_lock(struct explain *ex)
 			.operation = buf_str(&text));
 }
 
+/* A key from before a reboot is not renewed, so a key that outlives one ttl has another holder. */
+static void detect_namesake(struct explain *ex)
+{
+	int64_t now_ms = clock_boot_ms(), ttl_ms = ex->g->set.ttl_ms;
+	if (!ex->store->namesake) {
+		ex->namesake_since_ms = 0;
+		return;
+	}
+	if (ex->namesake_since_ms == 0)
+		ex->namesake_since_ms = now_ms;
+	bool after_reboot = ex->rebooted || ex->namesake_since_ms < ttl_ms;
+	if (after_reboot && now_ms - ex->namesake_since_ms < 2 * ttl_ms)
+		condition_holds(&ex->conditions, CONDITION_LEADER_KEY_FROM_BEFORE_REBOOT,
+			.limit_ms = ttl_ms);
+	else
+		condition_holds(&ex->conditions, CONDITION_DUPLICATE_NAME, .count = 0);
+}
+
 void detect_cluster(struct explain *ex)
 {
 	const struct cluster *c = ex->store->c;
@@ -179,8 +197,7 @@ void detect_cluster(struct explain *ex)
 	detect_too_few_voters(ex);
 	detect_etcd_nodes(ex);
 	detect_lock(ex);
-	if (ex->store->namesake)
-		condition_holds(&ex->conditions, CONDITION_DUPLICATE_NAME, .count = 0);
+	detect_namesake(ex);
 	if (c->failover_present && c->failover_scheduled)
 		condition_holds(
 			&ex->conditions, CONDITION_SWITCHOVER_SCHEDULED, .at = c->failover_at);

@@ -2,6 +2,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "worker/explain/explain.h"
+#include "worker/server/database_check.h"
 #include "worker/server/service_checks.h"
 
 #define INODES_MIN	   10000
@@ -65,6 +66,7 @@ static void detect_wrong_ignore(struct explain *ex)
 void detect_service(struct explain *ex)
 {
 	const struct service_checks *sc = ex->server->service;
+	const struct database_check *dc = ex->server->database_check;
 	bool leads = str_eq(ex->store->c->leader, ex->g->welcome.name) &&
 		     !cluster_unlocked(ex->store->c);
 	int64_t limit_ms = ex->g->set.primary_outage_timeout_ms;
@@ -76,6 +78,9 @@ void detect_service(struct explain *ex)
 		condition_holds(&ex->conditions,
 			leads ? CONDITION_LEADER_SESSIONS_FAIL : CONDITION_STANDBY_SESSIONS_FAIL,
 			.reason = sc->session.reason, .limit_ms = limit_ms);
+	if (dc->database[0] != '\0')
+		condition_holds(&ex->conditions, CONDITION_DATABASE_LACKS_SOFTWARE,
+			.database = dc->database, .reason = dc->reason);
 	detect_address(ex);
 	detect_inodes(ex);
 	detect_unconfirmed_wal(ex);

@@ -67,6 +67,8 @@ struct explain {
 	char notes[FIELD_TEXT_BYTES];	   /* of the HA cycle in progress */
 	char last_notes[FIELD_TEXT_BYTES]; /* of the last complete one */
 	char rule[16];			   /* that ended it */
+	int64_t namesake_since_ms; /* another process has the leader key in this member's name; 0 =
+				      no */
 
 	/* report.c */
 	struct {
@@ -76,7 +78,14 @@ struct explain {
 	struct loop_timer report_timer;
 
 	/* saved.c */
-	enum { SAVED_UNREAD, SAVED_READING, SAVED_IDLE, SAVED_WRITING } saved;
+	enum saved_state {
+		SAVED_UNREAD,
+		SAVED_READING,
+		SAVED_READING_COPY,
+		SAVED_IDLE,
+		SAVED_WRITING
+	} saved;
+	bool rebooted; /* since the events were saved that this worker has read */
 	bool save_failed;
 	struct loop_timer save_timer;
 };

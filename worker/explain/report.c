@@ -12,6 +12,7 @@
 #include "worker/requests/parts.h"
 #include "worker/server/installed.h"
 #include "worker/server/progress.h"
+#include "worker/server/database_check.h"
 #include "worker/server/service_checks.h"
 #include "worker/server/task_events.h"
 #include "worker/server/upkeep.h"
@@ -245,7 +246,7 @@ void report_facts_arrived(struct explain *ex)
 {
 	if (ex->report_timer.at_ms != 0 && !ex->vitals.runs && !ex->server->probe.pending &&
 		!installed_checking(ex->server) && !service_checks_run(ex->server) &&
-		!etcd_nodes_are_asked(ex->etcd_nodes))
+		!database_check_ends_soon(ex->server) && !etcd_nodes_are_asked(ex->etcd_nodes))
 		respond_to_all(&ex->g->loop, ex);
 }
 
@@ -275,6 +276,7 @@ bool report_request(struct explain *ex, const struct ipc_msg *m)
 		vitals_ask(ex);
 	explain_check_installed(ex, 0);
 	service_checks_refresh(ex->server);
+	database_check_refresh(ex->server);
 	etcd_nodes_refresh(ex->etcd_nodes);
 	loop_timer_set(&ex->g->loop, &ex->report_timer, now_ms + QUERY_WAIT_MS, respond_to_all, ex);
 	report_facts_arrived(ex);

@@ -1,11 +1,14 @@
-/* The file events.json in the runtime directory: {"format": 1, "conditions": [...], "events":
- * [...]}. pgregent-files reads and writes it, because the worker must not wait for a disk. Worker
- * process. */
+/* The file events.json in the runtime directory: {"format": 1, "boot_id": ..., "stopped": ...,
+ * "conditions": [...], "events": [...]}. After a reboot, the copy that pgregent-store has made is
+ * read instead. pgregent-files reads and writes it, because the worker must not wait for a disk.
+ * Worker process. */
 #include <errno.h>
 #include <string.h>
 
 #include "common/core/clock.h"
 #include "common/core/files_msgs.h"
+#include "common/core/str.h"
+#include "common/dcs/etcd/embedded/embedded.h"
 #include "common/ext/json.h"
 #include "worker/explain/explain.h"
 
@@ -15,10 +18,44 @@
 #define SAVE_DELAY_MS	 200 /* the events of one change are written together */
 #define RETRY_MS	 60000
 
-static void add_path(const struct explain *ex, struct buf *tail)
+static void add_path(const char *dir, struct buf *tail)
 {
-	buf_addf(tail, "%s/events.json", ex->g->welcome.runtime_dir);
+	buf_addf(tail, "%s/" EVENTS_FILE, dir);
 	buf_add(tail, "", 1);
+}
+
+static void on_read(struct host *h, const struct host_reply *r, void *arg);
+
+static void read_from(struct explain *ex, const char *dir, enum saved_state state)
+{
+	AUTO(buf) path = BUF_INIT(2 * LIMIT_PATH);
+	ex->saved = state;
+	add_path(dir, &path);
+	host_files(&ex->server->host, FILES_READ, 0, 0, 2 * LIMIT_IPC_FRAME, 0, path.data, path.len,
+		FILES_MS, on_read, ex);
+}
+
+static bool read_copy(struct explain *ex)
+{
+	static struct raft_settings set; /* large */
+	if (raft_node_count(ex->g->tree) == 0 ||
+		raft_read(&set, json_object_get(ex->g->tree, "raft"), NULL) != ERR_OK ||
+		set.self.text[0] == '\0')
+		return false;
+	read_from(ex, set.dir, SAVED_READING_COPY);
+	return true;
+}
+
+static void note_reboot(struct explain *ex, const json_t *doc)
+{
+	const char *before = json_path_str(doc, "boot_id"), *now = ex->store->boot_id;
+	if (before == NULL || before[0] == '\0' || now[0] == '\0' || str_eq(before, now))
+		return;
+	ex->rebooted = true;
+	event(ex->g, EVENT_MACHINE_RESTARTED,
+		.reason = json_is_true(json_object_get(doc, "stopped"))
+				  ? "the agent had been stopped before"
+				  : "the agent had not been stopped, as in a power cut or a crash");
 }
 
 static void on_read(struct host *h, const struct host_reply *r, void *arg)
@@ -30,6 +67,8 @@ static void on_read(struct host *h, const struct host_reply *r, void *arg)
 		ex->saved = SAVED_UNREAD;
 		return;
 	}
+	if (ex->saved == SAVED_READING && r->sys_errno == ENOENT && read_copy(ex))
+		return;
 	ex->saved = SAVED_IDLE;
 	json_auto_t *doc = r->code == ANSWER_OK ? json_read(r->data, r->data_len, NULL) : NULL;
 	if (json_integer_value(json_object_get(doc, "format")) != FILE_FORMAT) {
@@ -40,17 +79,13 @@ static void on_read(struct host *h, const struct host_reply *r, void *arg)
 	}
 	journal_restore(ex->g, json_object_get(doc, "events"));
 	conditions_inherit(&ex->conditions, json_object_get(doc, "conditions"), clock_boot_ms());
+	note_reboot(ex, doc);
 }
 
 void saved_load(struct explain *ex)
 {
-	AUTO(buf) path = BUF_INIT(2 * LIMIT_PATH);
-	if (ex->saved != SAVED_UNREAD)
-		return;
-	ex->saved = SAVED_READING;
-	add_path(ex, &path);
-	host_files(&ex->server->host, FILES_READ, 0, 0, 2 * LIMIT_IPC_FRAME, 0, path.data, path.len,
-		FILES_MS, on_read, ex);
+	if (ex->saved == SAVED_UNREAD)
+		read_from(ex, ex->g->welcome.runtime_dir, SAVED_READING);
 }
 
 static void on_save_due(struct loop *l, void *arg);
@@ -76,8 +111,10 @@ static void save(struct explain *ex)
 	json_auto_t *stored =
 		conditions_stored(&ex->conditions, CONDITIONS_SAVED, CONDITIONS_BYTES);
 	AUTO_FREE char *conditions = json_compact(stored);
-	add_path(ex, &tail);
-	buf_addf(&tail, "{\"format\":%d,\"conditions\":%s,\"events\":[\n", FILE_FORMAT,
+	add_path(ex->g->welcome.runtime_dir, &tail);
+	buf_addf(&tail,
+		"{\"format\":%d,\"boot_id\":\"%s\",\"stopped\":%s,\"conditions\":%s,\"events\":[\n",
+		FILE_FORMAT, ex->store->boot_id, ex->seen.shutdown ? "true" : "false",
 		conditions != NULL ? conditions : "[]");
 	journal_write(ex->g, &tail);
 	buf_adds(&tail, "]}\n");

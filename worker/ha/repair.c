@@ -19,12 +19,13 @@ static bool clone_helps(enum repair_fault fault)
 	return fault != FAULT_NONE && fault < FAULT_START;
 }
 
-/* This setting already lets the agent delete a replica that has WAL of its own, which is more than
- * is asked here. As in Patroni, it does not apply to a standby cluster. */
+/* remove_on_diverged already lets the agent delete a replica that has WAL of its own, which is more
+ * than is asked here. As in Patroni, it does not apply to a standby cluster. */
 static bool clone_allowed(const struct settings *set, enum repair_fault fault)
 {
 	bool rewind = fault == FAULT_HALF_REWOUND && set->remove_on_rewind_failure;
-	return clone_helps(fault) && (set->remove_on_diverged || rewind) && !set->standby_cluster;
+	return clone_helps(fault) && (set->reinit_broken || set->remove_on_diverged || rewind) &&
+	       !set->standby_cluster;
 }
 
 static void clear_fault(struct step *s)

@@ -13,6 +13,7 @@
 #include "worker/server/slot_records.h"
 #include "worker/server/slot_report.h"
 #include "worker/server/repair.h"
+#include "worker/server/database_check.h"
 #include "worker/server/replay_conflicts.h"
 #include "worker/server/service_checks.h"
 #include "worker/server/slots.h"
@@ -47,7 +48,8 @@ enum err_code server_init(struct server *srv, struct err *err)
 	srv->backup = backup_new(srv);
 	srv->service = service_checks_new(srv);
 	srv->replay_conflicts = replay_conflicts_new(srv);
-	if (srv->service == NULL || srv->replay_conflicts == NULL)
+	srv->database_check = database_check_new(srv);
+	if (srv->service == NULL || srv->database_check == NULL || srv->replay_conflicts == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");
 	if (srv->pg_upgrade == NULL || srv->backup == NULL || srv->slot_records == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");

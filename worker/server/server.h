@@ -143,6 +143,7 @@ struct server {
 
 	struct installed *installed;		   /* installed.c */
 	struct service_checks *service;		   /* service_checks.c */
+	struct database_check *database_check;	   /* database_check.c */
 	struct replay_conflicts *replay_conflicts; /* replay_conflicts.c */
 
 	struct archive_check *archive_check; /* archive_check.c */

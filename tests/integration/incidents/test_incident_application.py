@@ -116,6 +116,30 @@ def test_what_makes_an_application_fail(make):
     backends_that_crash(c, op)
 
 
+def test_a_standby_that_lacks_a_library_is_no_candidate(make):
+    c, op = start(make, 2)
+    n0, n1 = c.members
+    # A relative path is looked for in the data directory, so each member can have its own files.
+    library = n0.sql("SELECT setting || '/plpgsql.so' FROM pg_config WHERE name = 'PKGLIBDIR'")[0][0]
+    own = [m.sql("SHOW data_directory")[0][0] + "/special.so" for m in c.members]
+    os.symlink(library, own[0])
+    n0.sql('CREATE DATABASE "host=shop"')
+    with contextlib.closing(connect(n0, dbname="host=shop")) as session:
+        session.cursor().execute("CREATE TABLE t (name text COLLATE ucs_basic);"
+                                 "CREATE FUNCTION f() RETURNS language_handler LANGUAGE c AS './special', 'plpgsql_call_handler'")
+    op.finds("database_lacks_software", n1, "database host=shop needs: its functions need the library ./special", "Install the package")
+    seen = health(op)
+    assert (seen["level"], seen["writes"]["ok"], seen["failover"]["ok"]) == ("warning", True, False), seen
+    os.symlink(library, own[1])
+    op.all_clear()
+    # Both machines lack this locale, so the standby is as good as the leader.
+    n0.sql('CREATE COLLATION gone FROM "C"; CREATE TABLE t (name text COLLATE gone);'
+           "UPDATE pg_collation SET collcollate = 'xx_XX', collctype = 'xx_XX' WHERE collname = 'gone'")
+    for m in c.members:
+        op.finds("database_lacks_software", m, "database postgres needs: .*xx_XX", "locale")
+    assert health(op)["failover"]["ok"]
+
+
 def test_a_failure_that_the_standby_shares_causes_no_failover(make):
     c, op = start(make, 2, primary_outage_timeout=5)
     n0, n1 = c.members

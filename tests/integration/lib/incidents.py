@@ -176,8 +176,8 @@ def power_off(m):
         m.cluster.store.delete("leader")
 
 
-def connect(m, user="postgres", **kw):
-    session = psycopg2.connect(host="127.0.0.1", port=m.pg, user=user, dbname="postgres", connect_timeout=30, **kw)
+def connect(m, user="postgres", dbname="postgres", **kw):
+    session = psycopg2.connect(host="127.0.0.1", port=m.pg, user=user, dbname=dbname, connect_timeout=30, **kw)
     if "connection_factory" not in kw:
         session.autocommit = True
     return session

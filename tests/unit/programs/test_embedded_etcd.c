@@ -538,6 +538,10 @@ static void etcd_says_why_it_ends(void **state)
 		"{\"level\":\"warn\",\"msg\":\"server error\",\"error\":\"the member has been "
 		"permanently removed from the cluster\"}");
 	assert_true(e.removed);
+	assert_false(e.damaged);
+	etcd_hear(&e, "panic: tocommit(90) is out of range [lastIndex(12)]. Was the raft log "
+		      "corrupted, truncated, or lost?");
+	assert_true(e.damaged);
 	loop_done(&loop);
 }
 

@@ -465,11 +465,13 @@ enum err_code node_run(struct node *n, struct err *err)
 	say_what_it_is(n);
 	while (!n->stop) {
 		step(n);
+		events_keep(n);
 		int wait = wait_ms(n);
 		alive_say(wait >= 0 ? ALIVE_S : 0);
 		if (loop_turn(&n->loop, wait, err) != ERR_OK)
 			return err->code;
 	}
 	end(n);
+	events_keep(n);
 	return ERR_OK;
 }

@@ -49,7 +49,9 @@ struct node {
 	char id[20]; /* of this process, made at random: who waits tells it */
 	char leader_key[3 * LIMIT_NAME + 16], name[LIMIT_NAME]; /* of PostgreSQL; "" = a witness */
 	char prefix[3 * LIMIT_NAME]; /* of the cluster's keys in the DCS */
-	struct managed *managed;     /* NULL without raft.managed */
+	int64_t events_changed_ns;   /* of the events that were last copied */
+	bool events_failed;
+	struct managed *managed; /* NULL without raft.managed */
 	struct etcd etcd;
 	struct greeter greeter;
 	struct partner
@@ -144,3 +146,6 @@ MUST_USE enum err_code node_run(struct node *n, struct err *err);
 /* Why it goes no further: a line when it is another reason than before. */
 void node_says(struct node *n, enum log_level level, const char *fmt, ...) PRINTF(3, 4);
 #define node_waits(n, ...) node_says(n, LOG_WARNING, __VA_ARGS__)
+
+/* kept_events.c */
+void events_keep(struct node *n);

@@ -207,6 +207,24 @@ static void take_reason(struct etcd *e, const char *text)
 	snprintf(e->reason, sizeof(e->reason), "%.290s%s", text, hint);
 }
 
+/* What etcd, its Raft library and bbolt say about files that are cut off, altered, or older than
+ * what the member has acknowledged. A full disk or a port in use is not among these. */
+static bool tells_of_damage(const char *line)
+{
+	static const char *const signs[] = { "Was the raft log corrupted", "crc mismatch",
+		"invalid database", "file size too small", "checksum error",
+		"failed to find database snapshot file",
+		"failed to recover v3 backend from snapshot", "max entry size limit exceeded",
+		"snapshot not found", "wal: file not found", "wal: slice bounds out of range",
+		"signal SIGBUS", "failed to get all reachable pages", "invalid freelist page",
+		"invalid page type", "Page expected to be" };
+	for (unsigned i = 0; i < ARRAY_LEN(signs); i++) {
+		if (strstr(line, signs[i]) != NULL)
+			return true;
+	}
+	return false;
+}
+
 void etcd_hear(struct etcd *e, const char *line)
 {
 	char text[300];
@@ -218,6 +236,7 @@ void etcd_hear(struct etcd *e, const char *line)
 	if (strstr(line, "permanently removed from the cluster") != NULL ||
 		strstr(line, "the member has been removed") != NULL)
 		e->removed = true;
+	e->damaged |= !str_eq(level, "warn") && tells_of_damage(line);
 	/* Before its log is there, and when it panics, it says plain text: the first line counts.
 	 */
 	if (msg == NULL) {
@@ -320,7 +339,7 @@ enum err_code etcd_start(struct etcd *e, const struct raft_settings *s, const ch
 	(void)fcntl(fds[1], F_SETPIPE_SZ, PIPE_BYTES);
 	e->out_fd = fds[0];
 	e->reason[0] = '\0';
-	e->removed = false;
+	e->removed = e->damaged = false;
 	e->silent_ms = 0;
 	rc = loop_fd_set(e->loop, e->out_fd, POLLIN, on_out, e, err);
 	pid_t pid = rc == ERR_OK ? run(e->program, args.argv, fds[1], err) : -1;

@@ -32,6 +32,7 @@ struct etcd {
 	bool line_cut;
 	char reason[500]; /* the last that it said about its end */
 	bool removed;	  /* the others do not count it as a member any more */
+	bool damaged;	  /* the last process has said that it cannot use its data */
 	int64_t started_ms, next_start_ms;
 	int64_t silent_ms; /* since when it has not answered; 0 = it does */
 	unsigned failures;

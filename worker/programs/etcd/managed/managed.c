@@ -15,15 +15,16 @@
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/etcd/state_files.h"
 
-#define ROUND_MS     5000
-#define UNSETTLED_MS 1000
-#define BUSY_MS	     15000
-#define OTHERS_MS    10000
-#define CHECK_S	     600  /* the TLS files are checked this often, in case one was removed */
-#define STOP_MS	     1000 /* etcd waits for its clients' watches before it exits */
-#define RELOAD_MS    2000
-#define RELOAD_FILE  "reload"  /* the agent has not read the changed files yet */
-#define LEARNER_FILE "learner" /* this node's etcd data cannot start a cluster of its own */
+#define ROUND_MS       5000
+#define UNSETTLED_MS   1000
+#define BUSY_MS	       15000
+#define OTHERS_MS      10000
+#define DAMAGED_STARTS 3    /* that fail in a row, before the data is given up */
+#define CHECK_S	       600  /* the TLS files are checked this often, in case one was removed */
+#define STOP_MS	       1000 /* etcd waits for its clients' watches before it exits */
+#define RELOAD_MS      2000
+#define RELOAD_FILE    "reload"	 /* the agent has not read the changed files yet */
+#define LEARNER_FILE   "learner" /* this node's etcd data cannot start a cluster of its own */
 
 void managed_warn(struct node *n, const char *text)
 {
@@ -332,6 +333,19 @@ static bool read_registry(struct node *n, struct entry *e)
 	return theirs >= ours && keep_registry(n, e->doc);
 }
 
+/* The other nodes have just answered as a majority without this one, so they have all that was
+ * committed. The node then rejoins like one that has lost its data. */
+static void give_up_damaged_data(struct node *n)
+{
+	if (n->etcd.pid != 0 || !n->etcd.damaged || n->etcd.failures < DAMAGED_STARTS ||
+		files_recovery_wanted(&n->set) || !has_data(n))
+		return;
+	log_warning("this node's etcd cannot use its data, and the other nodes have a majority: "
+		    "renaming the data to data.removed, and rejoining: %s",
+		n->etcd.reason);
+	n->etcd.damaged = !discard_etcd_data(n);
+}
+
 static bool run_round(struct node *n)
 {
 	struct managed *m = n->managed;
@@ -350,6 +364,7 @@ static bool run_round(struct node *n)
 	if (members != NULL) {
 		keep_members(n, members);
 		rotation_fetch(n);
+		give_up_damaged_data(n);
 	}
 	if (authorities_complete(m->authorities, m->registry) && refresh_files(n, &err) != ERR_OK)
 		managed_warn(n, err.text);
