@@ -31,7 +31,7 @@ static const char needs_sql[] =
 	"SELECT FROM lib, unnest(ARRAY['', '.so']) suffix, unnest(probin || ARRAY("
 	"SELECT d || '/' || regexp_replace(probin, '^[$]libdir/', '')"
 	" FROM unnest(string_to_array(current_setting('dynamic_library_path'), ':')) d)) path"
-	" WHERE pg_stat_file(replace(path, '$libdir', dir) || suffix, true) IS NOT NULL)),"
+	" WHERE (pg_stat_file(replace(path, '$libdir', dir) || suffix, true)).size > 0)),"
 	" (SELECT 'SELECT ARRAY[' || string_agg(format('''a'' < ''b'' COLLATE %s.%I',"
 	" collnamespace::regnamespace, collname), ', ') || ']' FROM pg_collation WHERE oid IN ("
 	"SELECT refobjid FROM pg_depend WHERE refclassid = 'pg_collation'::regclass))";

@@ -125,7 +125,7 @@ def test_a_standby_that_lacks_a_library_is_no_candidate(make):
     os.symlink(library, own[0])
     n0.sql('CREATE DATABASE "host=shop"')
     with contextlib.closing(connect(n0, dbname="host=shop")) as session:
-        session.cursor().execute("CREATE TABLE t (name text COLLATE ucs_basic);"
+        session.cursor().execute("CREATE EXTENSION hstore; CREATE TABLE t (name text COLLATE ucs_basic);"
                                  "CREATE FUNCTION f() RETURNS language_handler LANGUAGE c AS './special', 'plpgsql_call_handler'")
     op.finds("database_lacks_software", n1, "database host=shop needs: its functions need the library ./special", "Install the package")
     seen = health(op)
