@@ -169,7 +169,6 @@ static enum err_code read_number(const json_t *section, const char *key, const c
 		unit != NULL ? " seconds, or a number with min, h or d," : "");
 }
 
-/* YAML reads 22:30 without quotes as a number. */
 static enum err_code read_start(const json_t *section, int64_t *out_s, struct err *err)
 {
 	const json_t *value = json_object_get(section, "start_time");
@@ -182,7 +181,7 @@ static enum err_code read_start(const json_t *section, int64_t *out_s, struct er
 		sscanf(text, "%2u:%2u%n", &hour, &minute, &end) != 2 || text[end] != '\0' ||
 		hour > 23 || minute > 59)
 		return err_set(err, ERR_INVAL, 0,
-			"backup.start_time \"%s\": HH:MM in UTC is allowed, in quotes", text);
+			"backup.start_time \"%s\": HH:MM in UTC is allowed", text);
 	*out_s = hour * 3600 + minute * 60;
 	return ERR_OK;
 }

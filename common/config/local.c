@@ -28,7 +28,8 @@
  * left out, because existing repositories are encrypted with the number that YAML has read. */
 static const char *const text_keys[] = { "scope", "name", "namespace", "username", "password",
 	"keyfile_password", "key_password", "sslpassword", "token", "replicatefrom", "database",
-	"primary_slot_name", "host", "dir", "data_dir", "access_key", "secret_key", NULL };
+	"primary_slot_name", "host", "dir", "data_dir", "access_key", "secret_key", "start_time",
+	NULL };
 
 /* Lines of one file of several: "12 of b.yml", with "-" before it where an alias repeats the key.
  */

@@ -19,4 +19,5 @@ struct ha_timeline {
 	char diverged_from[LIMIT_NAME];
 	/* Why it leads, for /history; "" = not known. */
 	char reason[168];
+	uint64_t reason_generation; /* the postmaster that was promoted for it; 0 = none yet */
 };

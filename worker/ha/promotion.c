@@ -10,6 +10,16 @@ static bool under_way(const struct step *s)
 	return s->has_lock && s->pg_there && s->v->promote_sent && !s->primary;
 }
 
+/* A primary that crashes is promoted again without a leader race, and for another reason. */
+static void forget_used_reason(struct step *s)
+{
+	struct ha_timeline *t = &s->m->timeline;
+	if (t->reason_generation != 0 && t->reason_generation != s->v->generation)
+		t->reason[0] = '\0';
+	if (s->primary || t->reason[0] == '\0')
+		t->reason_generation = t->reason[0] != '\0' ? s->v->generation : 0;
+}
+
 void promotion_remember(struct step *s)
 {
 	const struct ha_view *v = s->v;
@@ -31,6 +41,7 @@ void promotion_remember(struct step *s)
 		p->second_try_ms = v->now_ms + CATCH_UP_MS;
 	if (!s->has_lock || s->primary || (p->second_try_ms != 0 && v->now_ms >= p->second_try_ms))
 		p->second_try = false;
+	forget_used_reason(s);
 	if (s->m->sync.promotion_seen && s->has_lock && s->primary && v->sql->valid)
 		s->m->sync.promoted_ms = v->now_ms;
 	if (v->sql->valid || !s->has_lock)

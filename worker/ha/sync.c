@@ -5,11 +5,12 @@
  * on what it was asked for. */
 #include "worker/ha/sync_state.h"
 
-#define SYNC_WRITES_MAX	  8 /* of /sync in one cycle; more than any pass of either machine needs */
-#define SSN_LOOK_MS	  200  /* a reload takes a millisecond; then PostgreSQL is asked again */
-#define SSN_LOOK_MAX_MS	  1000 /* ... quickly for so long */
-#define SSN_RETRY_MS	  9000 /* the setting was asked for but is still not reported */
-#define RECONNECT_LOOK_MS 500
+#define SYNC_WRITES_MAX	      8 /* of /sync in one cycle; more than any pass of either machine needs */
+#define SSN_LOOK_MS	      200 /* a reload takes a millisecond; then PostgreSQL is asked again */
+#define SSN_LOOK_MAX_MS	      1000 /* ... quickly for so long */
+#define SSN_RETRY_MS	      9000 /* the setting was asked for but is still not reported */
+#define RECONNECT_LOOK_MS     500
+#define FIRST_STANDBY_LOOK_MS 100 /* each look is part of the time without writes */
 
 enum pass { PASS_DONE = 0, PASS_AWAITS };
 
@@ -365,6 +366,11 @@ static bool sync_pass(struct step *s, enum act_why why)
 		plan_wake(s, s->v->now_ms + RECONNECT_LOOK_MS);
 		return false;
 	}
+	if (st.leader == st.me && !s->set->sync_strict && sync_awaits_first_standby(s, &st)) {
+		plan_note(s, HA_LOG_INFO, "commits wait for the first standby to connect rule=X97");
+		plan_wake(s, s->v->now_ms + FIRST_STANDBY_LOOK_MS);
+		return false;
+	}
 	if (unfit_holds_sync(
 		    s, st.leader == st.me && !qset_empty(&st.voters), !qset_empty(&st.active)))
 		return false;
@@ -472,7 +478,8 @@ static enum pass prepromote_priority(struct step *s, const struct sync_state *st
 {
 	struct qset none = { { 0 } }, old = old_members(st);
 	if (!s->set->sync_strict) {
-		ask_ssn_none(s, st);
+		bool waits = sync_expects_standby(s);
+		ask_ssn(s, st, &none, waits ? 1 : 0, waits);
 		if (st->leader == st->me && qset_empty(&st->voters) && !s->m->sync.unknown)
 			return PASS_DONE;
 		return write_sync(s, st, &none, 0, STAGE_PREPROMOTE);

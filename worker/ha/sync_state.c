@@ -405,6 +405,25 @@ static void find_reconnecting(const struct step *s, struct sync_state *st)
 	}
 }
 
+bool sync_expects_standby(const struct step *s)
+{
+	for (unsigned i = 0; i < s->c->member_count; i++) {
+		const struct member *m = &s->c->members[i];
+		if (may_be_sync(s, m) && m->is_pgregent && str_eq(m->role, "replica") &&
+			!m->tags.nostream && m->tags.replicatefrom[0] == '\0' &&
+			!str_starts(m->replication_state, "diverged"))
+			return true;
+	}
+	return false;
+}
+
+bool sync_awaits_first_standby(const struct step *s, const struct sync_state *st)
+{
+	int64_t since_ms = s->m->sync.promoted_ms;
+	return since_ms != 0 && s->v->now_ms - since_ms < RECONNECT_MS && st->ssn.n > 0 &&
+	       qset_empty(&st->voters) && qset_empty(&st->active) && sync_expects_standby(s);
+}
+
 static int ready_find(const struct ha_memory *m, const char *name)
 {
 	for (unsigned i = 0; i < m->sync.ready_count; i++) {

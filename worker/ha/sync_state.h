@@ -28,3 +28,7 @@ const struct member *sync_member_named(const struct step *s, const char *name);
 bool sync_lacks_standbys(const struct step *s);
 /* Brings memory.sync.ready up to date too. False: more names than fit, nothing may be decided. */
 bool sync_state_read(struct step *s, struct sync_state *out);
+/* X97: a healthy standby follows a new leader within moments, so that leader need not commit alone.
+ */
+bool sync_expects_standby(const struct step *s);
+bool sync_awaits_first_standby(const struct step *s, const struct sync_state *st);

@@ -164,6 +164,7 @@ void timeline_won(struct step *s)
 		snprintf(text, sizeof(text), "%s%s%s", why, cause[0] != '\0' ? ": " : "", cause);
 	}
 	utf8_copy(s->m->timeline.reason, sizeof(s->m->timeline.reason), text);
+	s->m->timeline.reason_generation = 0;
 	no_longer_waits(s);
 }
 
