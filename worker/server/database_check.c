@@ -67,7 +67,7 @@ static void ask(struct database_check *dc, const char *database, const char *sql
 	if (database != NULL) {
 		pgc_close(&dc->conn);
 		pgctx_params_database(&dc->srv->pg, &dc->conn, database,
-			" -c statement_timeout=2000 -c jit=off -c client_min_messages=error");
+			" -c statement_timeout=2000 -c client_min_messages=error");
 	}
 	co_sql(&dc->co, &dc->conn, sql, NULL, 0, SQL_MS);
 }
