@@ -84,6 +84,8 @@ def test_restart(pair):
         f.write("host all all 127.0.0.1/32 trusty\n")
     # A report may repeat a sample of the last half second.
     wait_until(lambda: "hba_invalid" in n1.status("/pgregent/member")[1], 30, "n1 has read the file")
+    started = n1.postmaster()
     code, out, err = run(c, "restart", "it", "n1")
-    assert code == 0 and "Failed: restart for member n1, status code=503, (restart failed" in out
-    assert re.match(r"Reason: n1: pg_hba.conf has an error in line \d+: .*trusty", err) and "\nTo do:  Correct" in err
+    assert code == 0 and re.search(r"Failed: restart for member n1, status code=503, \(restart failed: pg_hba.conf line \d+ has an error", out)
+    assert re.search(r"Reason: n1: pg_hba.conf has an error in line \d+: .*trusty", err) and "\nTo do:  Correct" in err, err
+    assert n1.postmaster() == started
