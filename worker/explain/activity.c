@@ -13,7 +13,9 @@
 #define CRASHES_MS	  600000
 
 /* Sessions wait for advisory locks on purpose, and CREATE INDEX CONCURRENTLY waits for virtual
- * transactions without keeping anybody out. pg_locks has waitstart from version 14 on. */
+ * transactions without keeping anybody out. pg_locks has waitstart from version 14 on. A small
+ * CONNECTION LIMIT is meant to be reached, and a NOLOGIN role without sessions is no longer in use.
+ */
 const char activity_query[] =
 	"WITH RECURSIVE a AS (SELECT *, clock_timestamp() AS at FROM pg_stat_activity),"
 	" waiting AS (SELECT * FROM a WHERE backend_type = 'client backend' AND wait_event_type = "
@@ -55,6 +57,20 @@ const char activity_query[] =
 	" WHERE rolcanlogin AND rolpassword IS NOT NULL"
 	" AND rolvaliduntil BETWEEN now() - interval '7 d' AND now() + interval '7 d'"
 	" ORDER BY rolvaliduntil LIMIT 1),"
+	"'login', (SELECT json_build_object('count', count(*) OVER (), 'role', rolname, 'reason', "
+	"why)"
+	" FROM (SELECT rolname, CASE"
+	" WHEN NOT rolcanlogin THEN 'it has sessions, but is NOLOGIN now'"
+	" WHEN rolconnlimit <= COALESCE(n, 0) AND (rolconnlimit = 0 OR rolconnlimit >= 10)"
+	" THEN 'its CONNECTION LIMIT of ' || rolconnlimit || ' is reached'"
+	" WHEN shut_out OR NOT rolreplication AND NOT EXISTS (SELECT FROM pg_database d"
+	" WHERE NOT datistemplate AND has_database_privilege(r.oid, d.oid, 'CONNECT'))"
+	" THEN 'it lacks the privilege CONNECT' END AS why"
+	" FROM pg_authid r LEFT JOIN (SELECT usesysid, count(*) AS n,"
+	" bool_or(NOT has_database_privilege(usesysid, datid, 'CONNECT')) AS shut_out FROM a"
+	" WHERE backend_type = 'client backend' GROUP BY 1) u ON usesysid = r.oid"
+	" WHERE NOT rolsuper AND (rolcanlogin OR n > 0)) l WHERE why IS NOT NULL ORDER BY rolname "
+	"LIMIT 1),"
 	"'oldest_database', (SELECT json_build_object('database', datname, 'age', "
 	"age(datfrozenxid))"
 	" FROM pg_database ORDER BY age(datfrozenxid) DESC LIMIT 1),"
@@ -98,6 +114,7 @@ static void hold_if_found(struct explain *ex, const char *key, enum entry_id id)
 		condition_holds(&ex->conditions, id, .count = number(row, "count"),
 			.pid = number(row, "pid"), .role = json_path_str(row, "role"),
 			.database = json_path_str(row, "database"),
+			.reason = json_path_str(row, "reason"),
 			.state = json_path_str(row, "state"), .duration_ms = ms < 0 ? -ms : ms);
 }
 
@@ -126,6 +143,7 @@ void detect_activity(struct explain *ex)
 		return;
 	hold_if_found(ex, "lock", CONDITION_LOCK_QUEUE);
 	hold_if_found(ex, "read_only", CONDITION_DATABASE_READ_ONLY);
+	hold_if_found(ex, "login", CONDITION_ROLE_CANNOT_LOG_IN);
 	hold_if_found(ex, "password",
 		json_integer_value(json_path(v->activity, "password.ms")) > 0
 			? CONDITION_PASSWORD_EXPIRES

@@ -16,6 +16,7 @@
 #define POLL_FIRST_MS	 20
 #define POLL_LONGEST_MS	 1000
 #define AGAIN_MS	 2000 /* between the runs of a check that fails */
+#define RARE_INTERVALS	 4
 #define REFRESH_MS	 3000
 #define FIRST_MS	 1000 /* the first run does not compete with a start or a promotion */
 #define SILENT_FROM_12_0 120000
@@ -268,6 +269,12 @@ bool service_checks_run(const struct server *srv)
 	return sc->session.runs || sc->volumes.runs || sc->address.runs;
 }
 
+/* The other checks decide nothing until one of these has failed, and then they run at once. */
+static bool finds_unfit_leader(const struct service_checks *sc, const struct service_check *c)
+{
+	return leads(sc->srv) != (c == &sc->address);
+}
+
 static int64_t due_ms(
 	const struct service_checks *sc, const struct service_check *c, int64_t interval_ms)
 {
@@ -276,6 +283,9 @@ static int64_t due_ms(
 	if (c->began_ms < sc->doubt_since_ms || is_awaited(sc, c, c->began_ms))
 		return 0;
 	bool again = c->outcome >= CHECK_FAILED || sc->doubt_since_ms != 0;
+	if (!again && c->outcome == CHECK_PASSED && interval_ms > REFRESH_MS &&
+		!finds_unfit_leader(sc, c))
+		interval_ms += (RARE_INTERVALS - 1) * sc->srv->g->set.service_check_interval_ms;
 	return again && AGAIN_MS < interval_ms ? c->ended_ms + AGAIN_MS : c->began_ms + interval_ms;
 }
 

@@ -295,12 +295,17 @@ def test_a_crash_recovery_that_never_ends(make, crashed):
     assert "rule=I3" in n0.proc.text() or "because WAL recovery has not finished" in n0.proc.text()
 
 
+def lasting_reader(m):
+    """The agent ends each query that holds up a promotion, but none under a name like those of its own sessions."""
+    return contextlib.closing(psycopg2.connect(host="127.0.0.1", port=m.pg, user="postgres", dbname="postgres", application_name="Patroni test"))
+
+
 def test_a_promotion_that_waits_for_a_recovery_conflict(make):
     parameters = {**SETTINGS["postgresql"]["parameters"], "max_standby_streaming_delay": -1}
     c = started(make, postgresql={"parameters": parameters})
     n0, n1, n2 = c.members
     wait_until(lambda: n1.try_sql("SELECT count(*) FROM probe"), 20, "n1 has the table")
-    with contextlib.closing(psycopg2.connect(host="127.0.0.1", port=n1.pg, user="postgres", dbname="postgres")) as reader:
+    with lasting_reader(n1) as reader:
         reader.cursor().execute("SELECT count(*) FROM probe")
         n0.sql("BEGIN; TRUNCATE probe; INSERT INTO probe VALUES (1, 'acknowledged'); COMMIT")
         end = n0.sql("SELECT pg_current_wal_flush_lsn()::text")[0][0]
@@ -320,7 +325,7 @@ def test_a_promotion_whose_replay_advances_too_slowly(make):
     n0, n1, n2 = c.members
     n0.sql(";".join("CREATE TABLE %s()" % name for name in tables))
     wait_until(lambda: n1.try_sql("SELECT count(*) FROM " + tables[-1]), 20, "n1 has the tables")
-    with contextlib.closing(psycopg2.connect(host="127.0.0.1", port=n1.pg, user="postgres", dbname="postgres")) as reader:
+    with lasting_reader(n1) as reader:
         cursor = reader.cursor()
         for name in reversed(tables):
             cursor.execute("SAVEPOINT %s; SELECT FROM %s" % (name, name))

@@ -76,6 +76,21 @@ def passwords_that_expire(c, op):
     op.gone("password_expired")
 
 
+def a_role_that_is_shut_out(c, op):
+    n0 = c.members[0]
+    n0.sql("CREATE ROLE shop LOGIN CONNECTION LIMIT 0")
+    limit = op.finds("role_cannot_log_in", n0, "role shop .* CONNECTION LIMIT of 0", "ALTER ROLE")
+    assert_writes_are_limited(op, "role_cannot_log_in")
+    run_advised_sql(limit, n0, "ALTER ROLE .* LIMIT -1")
+    op.gone("role_cannot_log_in")
+    with contextlib.closing(connect(n0, user="shop")):
+        n0.sql("REVOKE CONNECT ON DATABASE postgres FROM PUBLIC")
+        op.finds("role_cannot_log_in", n0, "lacks the privilege CONNECT", "GRANT CONNECT")
+        n0.sql("GRANT CONNECT ON DATABASE postgres TO PUBLIC; ALTER ROLE shop NOLOGIN")
+        op.finds("role_cannot_log_in", n0, "role shop .* NOLOGIN", "ALTER ROLE")
+    op.gone("role_cannot_log_in")
+
+
 def a_role_that_waits_for_no_standby(c, op):
     n0 = c.members[0]
     wait_until(lambda: health(op)["data_loss"]["synchronous"], BOUND, "a standby is synchronous")
@@ -110,7 +125,7 @@ def test_what_makes_an_application_fail(make):
     c, op = start(make, 2, synchronous_mode=True)
     with a_queue_behind_an_idle_transaction(c, op):
         a_read_only_database(c, op)
-    for incident in (passwords_that_expire, a_role_that_waits_for_no_standby, the_wraparound_limit):
+    for incident in (passwords_that_expire, a_role_that_is_shut_out, a_role_that_waits_for_no_standby, the_wraparound_limit):
         incident(c, op)
     op.all_clear()
     backends_that_crash(c, op)
