@@ -16,7 +16,7 @@ def test_retention_by_time_and_mistakes_in_it(backups, work):
     assert labels(b) == taken
     set_ages(b, dict(zip(taken, (90, 70, 20, 10))))
 
-    for mistake, fact in (({"retention": "60 days"}, "backup.retention is .*60 days.*such as 60d"),
+    for mistake, fact in (({"retention": "2 months"}, "backup.retention is .*2 months.*such as 60d"),
                           ({"retension": "100d"}, "backup.retension is not a setting"),
                           ({"retention": 1, "full_interval": "1month"}, "backup.full_interval is .*1month"),
                           ({"retention": 1, "options": {"repo1-retention-full": "many"}}, "repo1-retention-full is .*many"),
@@ -36,7 +36,7 @@ def test_retention_by_time_and_mistakes_in_it(backups, work):
 
     reload_section(b, interval=0, full_interval=7)
     b.operator.finds("backup_interval_short", n0, "backup.full_interval is only 7 s", "unit")
-    set_section(n0, {**b.section, "interval": 1, "retention": "60 days"})
+    set_section(n0, {**b.section, "interval": 1, "retention": "2 months"})
     checked = subprocess.run([program("pgregent"), "--validate-config", "-i", n0.yml], capture_output=True, text=True, timeout=BOUND)
     assert checked.returncode == 1 and "such as 60d" in checked.stdout + checked.stderr and "did you mean 1d" in checked.stdout + checked.stderr
 
