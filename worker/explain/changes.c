@@ -199,7 +199,8 @@ static void supervisor_changes(struct explain *ex)
 		return;
 	for (unsigned i = 0; i < ARRAY_LEN(helpers); i++) {
 		int64_t restarts = shm_scalar_get(page, helpers[i].counter);
-		if (seen->supervisor_known && restarts > seen->restarts[i])
+		/* The supervisor also counts the exits that it asks for at its own end. */
+		if (seen->supervisor_known && !seen->shutdown && restarts > seen->restarts[i])
 			event(ex->g, EVENT_PROCESS_RESTARTED, .process = helpers[i].process);
 		seen->restarts[i] = restarts;
 	}

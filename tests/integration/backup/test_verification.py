@@ -61,7 +61,7 @@ def test_a_replica_verifies_each_new_repository_and_the_result_lasts(backups, wo
 
     reload_all(b, repository=work + "/second", **WEEKLY)
     wait_until(lambda: verified_at(leader) == 0, BOUND, "the new repository is not verified")
-    wait_until(lambda: "is complete" in b.ctl("backup", "now", status=None), BOUND, "a backup into the new repository", 1)
+    wait_until(lambda: "is complete" in b.ctl("backup", "new-repository", "--force", status=None), BOUND, "a backup into the new repository", 1)
     assert wait_verified(b, leader, first["succeeded_ms"] // 1000)["member"] == replica.name
     assert (n0.proc.text() + n1.proc.text()).count(BEGINS) == 2, "one for each repository"
 
