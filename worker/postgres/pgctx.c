@@ -234,8 +234,10 @@ static void params_local(const struct pgctx *p, struct pgc *conn, const char *da
 	bool ok = set_auth(p, &c, "superuser") && set_local(p, conn, &c, p->local_host) &&
 		  set_common(p, &c, conn->purpose, statement_timeout);
 	if (ok) {
-		/* With enable_sort = off or the like, each catalog query would take seconds to compile. */
-		buf_addf(&options, "%s%s%s", pgc_params_get(&c, "options"), p->major >= 11 ? " -c jit=off" : "", more);
+		/* With enable_sort = off or the like, each catalog query would take seconds to
+		 * compile. */
+		buf_addf(&options, "%s%s%s", pgc_params_get(&c, "options"),
+			p->major >= 11 ? " -c jit=off" : "", more);
 		ok = !options.failed && pgc_params_set(&c, "options", buf_str(&options)) &&
 		     pgc_params_set(&c, "dbname", database) && pgc_configure(conn, &c);
 	}
