@@ -168,7 +168,8 @@ handover: nobody looks whether a candidate reaches the DCS (X50) | worker/ha/can
 ~ handover: the voters are not asked first (X59) | worker/ha/handover.c | return !s->unlocked && c->failover_present && c->failover_candidate[0] | return false && !s->unlocked && c->failover_present && c->failover_candidate[0]
 handover: in pause a candidate need not be in /sync (X69) | worker/ha/handover.c | nobody asked D7 whether I have what was acknowledged (S15). */@@NL@@		if (s->c->failover_leader[0] | */@@NL@@		if (false && s->c->failover_leader[0]
 failsafe: strict mode waits for the store (X63) | worker/ha/failsafe.c | 	sync_keep_strict(s);@@NL@@ | 	(void)s;@@NL@@
-sync: strict mode waits for an answered renewal (X63) | worker/ha/sync.c | 		sync_keep_strict(s);@@NL@@		return false; | 		return false;
+sync: strict mode waits for an answered renewal (X63) | worker/ha/sync.c | 		sync_keep_strict(s);@@NL@@		sync_end_first_wait(s); | 		sync_end_first_wait(s);
+sync: the wait for a first standby outlasts the DCS (X97) | worker/ha/failsafe.c | 	sync_end_first_wait(s); | 	(void)0;
 ~ crash: the same number is the same timeline (X43) | worker/ha/crash.c | bool twin = s->m->rewind.twin && s->m->rewind.state == REWIND_CHECK; | bool twin = false;
 ~ crash: a copy of a leader that is not promoted is begun (X65) | worker/ha/crash.c | if (failed || !source_is_primary(s) || !cluster_init_valid(s->c)) | if (false)
 promote: a number that others took is given again (X80) | worker/ha/leader.c | a->task.promote.taken_tli = cluster_known_timeline(s->c); | a->task.promote.taken_tli = 0;

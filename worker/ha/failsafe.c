@@ -442,6 +442,7 @@ bool rule_store_failing(struct step *s)
 		return false;
 	ask_store(s);
 	handover_void_failed(s);
+	sync_end_first_wait(s);
 	s->plan->log_level = HA_LOG_ERROR;
 	bool stopping = s->v->task == TASK_DEMOTE;
 	if (!s->paused && s->primary && !stopping)

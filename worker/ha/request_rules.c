@@ -167,7 +167,8 @@ bool stage_reinit(struct step *s)
 	if (!cluster_init_valid(s->c))
 		return refuse(s, TASK_REINIT, RULE_O,
 			"Cluster is not initialized yet, can not reinitialize");
-	bool force = s->v->request.reinit_force || repair_start_is_futile(s);
+	bool force = s->v->request.reinit_force || repair_start_is_futile(s) ||
+		     s->v->task == TASK_REWIND_CHECK;
 	if (s->v->task != TASK_NONE && !force) {
 		char text[96];
 		bool fits = str_format(

@@ -380,6 +380,7 @@ bool wait_not_sync(struct step *s);
 /* sync.c: 5.5, 5.6 */
 bool sync_step(struct step *s, enum act_why why); /* true = awaits */
 void sync_keep_strict(struct step *s);		  /* X63 */
+void sync_end_first_wait(struct step *s);	  /* X97 */
 void sync_start_strict(struct step *s);		  /* before a start as primary */
 bool stage_sync(struct step *s);
 bool sync_prepromote(struct step *s); /* true = awaits or postponed */

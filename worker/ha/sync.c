@@ -397,6 +397,19 @@ void sync_keep_strict(struct step *s)
 	};
 }
 
+/* X97: without the DCS no standby can become synchronous, so the wait for the first one ends. /sync
+ * is known to name no standby, so a commit without one breaks no promise. */
+void sync_end_first_wait(struct step *s)
+{
+	struct sync_state st;
+	if (s->sync == SYNC_OFF || s->set->sync_strict || !s->primary || !s->v->sql->valid ||
+		strstr(s->v->sql->synchronous_standby_names, SSN_PLACEHOLDER) == NULL ||
+		s->m->sync.unknown || !sync_state_read(s, &st) || st.leader != st.me ||
+		!qset_empty(&st.voters))
+		return;
+	ask_ssn_none(s, &st);
+}
+
 /* X63: what no value was seen of may have none in its file, and takes commits before the first look
  * at it. */
 void sync_start_strict(struct step *s)
@@ -421,6 +434,7 @@ bool sync_step(struct step *s, enum act_why why)
 		return false;
 	if (s->v->lock != LOCK_HELD) {
 		sync_keep_strict(s);
+		sync_end_first_wait(s);
 		return false;
 	}
 	return sync_pass(s, why);

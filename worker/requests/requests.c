@@ -130,6 +130,12 @@ static void schedule_restart(
 	turn_want(rq->g, "restart scheduled");
 }
 
+/* The check for divergence only reads and is short, so it is no reason to refuse a request. */
+static bool is_busy(const struct requests *rq)
+{
+	return rq->server->task != TASK_NONE && rq->server->task != TASK_REWIND_CHECK;
+}
+
 static void restart(struct requests *rq, uint64_t id, const json_t *body)
 {
 	const char *role = json_path_str(body, "role"),
@@ -155,7 +161,7 @@ static void restart(struct requests *rq, uint64_t id, const json_t *body)
 			"restart conditions are not satisfied");
 		return;
 	}
-	if (rq->server->task != TASK_NONE) {
+	if (is_busy(rq)) {
 		snprintf(text, sizeof(text), "%s already in progress",
 			ha_task_word(rq->server->task));
 		requests_refuse(rq, id, 503, REPLY_BUSY, text);
@@ -240,7 +246,7 @@ static void reinitialize(struct requests *rq, uint64_t id, const json_t *body)
 	} else if (strcmp(rq->store->c->leader, rq->g->welcome.name) == 0) {
 		requests_refuse(
 			rq, id, 503, REPLY_IS_LEADER, "I am the leader, can not reinitialize");
-	} else if (rq->server->task != TASK_NONE && !force && !broken) {
+	} else if (is_busy(rq) && !force && !broken) {
 		snprintf(text, sizeof(text), "%s already in progress",
 			ha_task_word(rq->server->task));
 		requests_refuse(rq, id, 503, REPLY_BUSY, text);

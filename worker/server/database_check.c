@@ -62,6 +62,11 @@ static bool lacks_something(const struct co *co)
 				  str_eq(co->sqlstate, "22023"));
 }
 
+static bool is_named_by_result(const struct database_check *dc, int row)
+{
+	return str_eq(PQgetvalue(dc->names, row, 0), dc->database);
+}
+
 static void ask(struct database_check *dc, const char *database, const char *sql)
 {
 	if (database != NULL) {
@@ -72,7 +77,8 @@ static void ask(struct database_check *dc, const char *database, const char *sql
 	co_sql(&dc->co, &dc->conn, sql, NULL, 0, SQL_MS);
 }
 
-/* Ends badly if a database lacks something: dc->at is that database, and result_text the reason. */
+/* Ends badly if a database lacks something: dc->at is that database, and result_text the reason.
+ * Otherwise dc->cleared says whether the database of the last result was checked, or is gone. */
 static void run_step(struct co *co)
 {
 	struct database_check *dc =
@@ -81,6 +87,9 @@ static void run_step(struct co *co)
 	ask(dc, dc->srv->pg.database, names_sql);
 	CO_WAIT(co);
 	dc->names = co->ok ? PQcopyResult(co->res, PG_COPYRES_TUPLES | PG_COPYRES_ATTRS) : NULL;
+	dc->cleared = dc->names != NULL;
+	for (int i = 0; i < PQntuples(dc->names); i++)
+		dc->cleared = dc->cleared && !is_named_by_result(dc, i);
 	for (dc->at = 0; dc->at < PQntuples(dc->names) && is_wanted(dc); dc->at++) {
 		if (dc->at >= UNPAUSED) {
 			pgc_close(&dc->conn);
@@ -101,6 +110,7 @@ static void run_step(struct co *co)
 		}
 		if (lacks_something(co))
 			CO_RETURN(co, false, "%s", co->note);
+		dc->cleared = dc->cleared || (co->ok && is_named_by_result(dc, dc->at));
 	}
 	CO_RETURN(co, true, "nothing is missing");
 	CO_END(co);
@@ -110,9 +120,11 @@ static void on_run(struct co *co, void *arg)
 {
 	struct database_check *dc = arg;
 	bool lacks = !co->result_ok && dc->at < PQntuples(dc->names) && is_wanted(dc);
-	utf8_copy(
-		dc->database, sizeof(dc->database), lacks ? PQgetvalue(dc->names, dc->at, 0) : "");
-	utf8_copy(dc->reason, sizeof(dc->reason), lacks ? co->result_text : "");
+	if (lacks || dc->cleared) {
+		utf8_copy(dc->database, sizeof(dc->database),
+			lacks ? PQgetvalue(dc->names, dc->at, 0) : "");
+		utf8_copy(dc->reason, sizeof(dc->reason), lacks ? co->result_text : "");
+	}
 	PQclear(dc->names);
 	dc->names = NULL;
 	pgc_close(&dc->conn);

@@ -12,6 +12,7 @@ struct database_check {
 	struct pgc conn;
 	PGresult *names; /* of the databases, during a run; owned */
 	int at;
+	bool cleared;
 	bool runs;
 	uint64_t generation;
 	int64_t ended_ms;
