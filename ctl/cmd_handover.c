@@ -3,7 +3,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/config/value.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -23,19 +22,7 @@ struct handover {
 	char leader[LIMIT_NAME], candidate[LIMIT_NAME], at[64];
 };
 
-/* The tag nofailover decides where it is set, also to false; only without it the priority does. */
-static bool may_lead(const json_t *m)
-{
-	const json_t *nofailover = json_path(m, "tags.nofailover");
-	char text[40];
-	int64_t priority;
-	if (nofailover != NULL && !json_is_null(nofailover))
-		return !json_truthy(nofailover);
-	return !json_text(json_path(m, "tags.failover_priority"), text, sizeof(text)) ||
-	       !value_parse_int(text, NULL, &priority) || priority > 0;
-}
-
-/* Adds a line on a member that may_lead rejects, with the way to make it eligible. */
+/* Adds a line on a member that member_may_lead rejects, with the way to make it eligible. */
 static void explain_tag(const struct handover *h, const json_t *m, struct buf *out)
 {
 	const char *name = member_str(m, "name");
@@ -94,7 +81,7 @@ static void choose_candidate(struct handover *h)
 	unsigned count = 0;
 	json_t *m;
 	json_array_foreach(json_object_get(h->v.doc, "members"), index,
-		m) if (strcmp(member_str(m, "name"), h->v.leader) != 0 && may_lead(m))
+		m) if (strcmp(member_str(m, "name"), h->v.leader) != 0 && member_may_lead(m))
 		buf_addf(&names, "%s'%s'", count++ > 0 ? ", " : "", member_str(m, "name"));
 	if (count == 0)
 		refuse_candidates(h, NULL);
@@ -115,7 +102,7 @@ static void choose_candidate(struct handover *h)
 	if (strcmp(h->candidate, h->v.leader) == 0)
 		fail("Member %s is already the leader of cluster %s", h->candidate, h->v.scope);
 	const json_t *c = member_find(&h->v, h->candidate);
-	if (c != NULL && !may_lead(c))
+	if (c != NULL && !member_may_lead(c))
 		refuse_candidates(h, c);
 	if (c == NULL)
 		fail("Member %s does not exist in cluster %s or is tagged as nofailover",

@@ -5,17 +5,20 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/defaults.h"
 #include "ctl/ctl.h"
 #include "ctl/operations.h"
 
-#define PATCH_WAIT_MS  40000
-#define STATUS_WAIT_MS 5000
+#define PATCH_WAIT_MS	40000
+#define STATUS_WAIT_MS	5000
+#define LEADERLESS_TTLS 3
 
 struct role_change {
 	struct ctl *c;
 	const char *verb, *noun, *past; /* demote, demotion, demoted */
 	const char *target;		/* role that the leader's member key says at the end */
 	bool demote;
+	int64_t leaderless_ms; /* since when the promoted cluster has no leader; 0 = it has one */
 };
 
 /* Role and state as a member publishes them; "" = not known. */
@@ -56,16 +59,35 @@ static bool role_is(const char *role, const char *wanted)
 	       (strcmp(wanted, "primary") == 0 && strcmp(role, "master") == 0);
 }
 
+static const json_t *responsive(struct ctl *c, const struct view *v)
+{
+	size_t index;
+	json_t *m;
+	json_array_foreach(json_object_get(v->doc, "members"), index, m)
+	{
+		struct answer ans;
+		rest_call(c, m, "GET", "/liveness", NULL, STATUS_WAIT_MS, &ans);
+		bool responds = ans.status != 0;
+		answer_done(&ans);
+		if (responds)
+			return m;
+	}
+	return NULL;
+}
+
 static void send_patch(const struct role_change *r, const struct view *v, json_t *standby)
 {
 	struct answer ans;
 	json_t *body = json_pack("{s:O}", "standby_cluster", standby);
-	const json_t *leader = member_find(v, v->leader);
-	if (leader == NULL && r->c->store)
+	const json_t *to = v->leader[0] != '\0' ? member_find(v, v->leader) : responsive(r->c, v);
+	if (to == NULL && v->leader[0] == '\0')
+		fail("Failed to %s %s cluster: it has no leader, and no member responds", r->verb,
+			v->scope);
+	if (to == NULL && r->c->store)
 		fail("Failed to %s %s cluster: the leader %s has no member key", r->verb, v->scope,
 			v->leader);
 	/* The agent of this node writes it as well as the leader does, and asks for no login. */
-	rest_call(r->c, r->c->store ? leader : NULL, "PATCH", "/config", body, PATCH_WAIT_MS, &ans);
+	rest_call(r->c, r->c->store ? to : NULL, "PATCH", "/config", body, PATCH_WAIT_MS, &ans);
 	json_decref(body);
 	if (ans.status == 0)
 		fail("Failed to %s %s cluster: %s", r->verb, v->scope, ans.body);
@@ -99,14 +121,91 @@ static bool progress(const struct role_change *r, const struct view *v, const ch
 	return false;
 }
 
-static void change_role(const struct role_change *r, const struct args *a, json_t *standby)
+/* The running member with the most WAL; NULL = none. LSNs of different timelines cannot be
+ * compared, so the user has to choose between such members. */
+static const json_t *most_advanced(const struct ctl *c, const struct view *v)
+{
+	const json_t *best = NULL;
+	uint64_t best_lsn = 0, lsn;
+	size_t index;
+	json_t *m;
+	json_array_foreach(json_object_get(v->doc, "members"), index, m)
+	{
+		const char *state = member_str(m, "state");
+		if (!member_may_lead(m) || !str_to_lsn(member_str(m, "lsn"), &lsn) ||
+			!(str_eq(state, "running") || str_eq(state, "streaming") ||
+				str_eq(state, "in archive recovery")))
+			continue;
+		if (best != NULL && json_integer_value(json_object_get(m, "timeline")) !=
+					    json_integer_value(json_object_get(best, "timeline"))) {
+			members_print(v, TABLE_PRETTY, false, false);
+			fail("The cluster is no standby cluster any more, but has no leader, and "
+			     "%s and "
+			     "%s are on different timelines. Choose the member whose data is to be "
+			     "kept: %s failover %s --candidate MEMBER",
+				member_str(best, "name"), member_str(m, "name"), c->prog, v->scope);
+		}
+		if (lsn > best_lsn) {
+			best = m;
+			best_lsn = lsn;
+		}
+	}
+	return best;
+}
+
+static int64_t timing_ms(const struct ctl *c, const struct view *v, const char *key, int default_s)
+{
+	double seconds = json_number_value(json_object_get(v->config, key));
+	return seconds > 0 ? (int64_t)(seconds * 1000)
+			   : source_timing_ms(c, key, default_s * 1000LL);
+}
+
+/* The leader race measures the members against /sync, /status and /history, which may describe the
+ * data that the cluster had before it became a standby cluster. A manual failover does not. */
+static void find_leader(struct role_change *r, const struct view *v)
+{
+	int64_t now_ms = clock_boot_ms(), ttl_ms = timing_ms(r->c, v, "ttl", DEFAULT_TTL_S);
+	if (v->leader[0] != '\0' || r->leaderless_ms == 0) {
+		r->leaderless_ms = v->leader[0] != '\0' ? 0 : now_ms;
+		return;
+	}
+	if (now_ms - r->leaderless_ms > LEADERLESS_TTLS * ttl_ms) {
+		members_print(v, TABLE_PRETTY, false, false);
+		fail("The cluster is no standby cluster any more, but no member has become its "
+		     "leader "
+		     "within %lld s. The first member that can lead will be promoted. For the "
+		     "cause, "
+		     "run: %s why",
+			(long long)(LEADERLESS_TTLS * ttl_ms / 1000), r->c->prog);
+	}
+	if (now_ms - r->leaderless_ms <
+		2 * timing_ms(r->c, v, "loop_wait", DEFAULT_LOOP_WAIT_S) + 1000)
+		return;
+	const json_t *best = most_advanced(r->c, v);
+	if (best == NULL)
+		return;
+	struct answer ans;
+	json_t *body = json_pack("{s:s}", "candidate", member_str(best, "name"));
+	printf("No member has won the leader race. Failing over to %s, which has the most WAL "
+	       "(%s)\n",
+		member_str(best, "name"), member_str(best, "lsn"));
+	(void)fflush(stdout);
+	rest_call(r->c, r->c->store ? best : NULL, "POST", "/failover", body, 0, &ans);
+	if (ans.status != 200)
+		printf("The failover has not succeeded: %s\n", ans.body);
+	json_decref(body);
+	answer_done(&ans);
+}
+
+static void change_role(struct role_change *r, const struct args *a, json_t *standby)
 {
 	struct view v;
 	struct standing s;
 	char old_leader[LIMIT_NAME], question[LIMIT_NAME + 64];
 	const char *scope = source_scope(r->c, a->word_count > 0 ? a->words[0] : NULL);
 	source_read(r->c, scope, &v);
-	if (v.leader[0] == '\0')
+	if (v.leader[0] == '\0' &&
+		(r->demote || json_object_size(json_object_get(v.config, "standby_cluster")) == 0))
 		fail("Cluster has no leader, %s is not possible", r->noun);
 	put_copy(old_leader, sizeof(old_leader), v.leader);
 	stand(r->c, &v, v.leader, &s);
@@ -120,12 +219,14 @@ static void change_role(const struct role_change *r, const struct args *a, json_
 	if (!args_has(a, "force") && !prompt_confirm(question))
 		fail("Aborted cluster %s", r->noun);
 	send_patch(r, &v, standby);
-	/* Without a bound, as in Patroni: only the user knows how long is too long. */
+	/* A stop or a promotion is awaited without a bound, as in Patroni. */
 	int64_t at_us = clock_monotonic_us();
 	for (bool done = false; !done;) {
 		source_done(&v);
 		source_read(r->c, scope, &v);
 		done = progress(r, &v, old_leader);
+		if (!done && !r->demote)
+			find_leader(r, &v);
 		if (!done)
 			watch_sleep(1, &at_us);
 	}

@@ -152,6 +152,7 @@ void watch_sleep(double seconds, int64_t *at_us);
 void members_print(const struct view *v, enum table_format format, bool extended, bool tree);
 const char *member_str(const json_t *m, const char *key); /* "" = none */
 bool member_is_leader(const json_t *m);
+bool member_may_lead(const json_t *m);
 bool member_has_role(const json_t *m, const char *role);
 const json_t *member_find(const struct view *v, const char *name);
 

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/config/value.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
@@ -36,6 +37,18 @@ bool member_is_leader(const json_t *m)
 {
 	const char *role = member_str(m, "role");
 	return strcmp(role, "leader") == 0 || strcmp(role, "standby_leader") == 0;
+}
+
+/* The tag nofailover decides where it is set, also to false; only without it the priority does. */
+bool member_may_lead(const json_t *m)
+{
+	const json_t *nofailover = json_path(m, "tags.nofailover");
+	char text[40];
+	int64_t priority;
+	if (nofailover != NULL && !json_is_null(nofailover))
+		return !json_truthy(nofailover);
+	return !json_text(json_path(m, "tags.failover_priority"), text, sizeof(text)) ||
+	       !value_parse_int(text, NULL, &priority) || priority > 0;
 }
 
 bool member_has_role(const json_t *m, const char *role)

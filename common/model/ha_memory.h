@@ -254,6 +254,7 @@ struct ha_rewind_memory {
 	 * helps while that member leads (X43). */
 	bool twin;
 	bool twin_of_remote;	 /* that was found in a standby cluster */
+	int64_t twin_until_ms;	 /* after that cluster's promotion; 0 = not counting */
 	bool in_standby_cluster; /* as of the last cycle as a standby */
 	bool need_of_remote;	 /* REWIND_NEED was found against the remote primary */
 	char source[LIMIT_NAME]; /* of the last pg_rewind; "" = not known */

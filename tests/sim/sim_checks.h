@@ -38,8 +38,9 @@ struct sim_checks {
 	int64_t unseen_until_ms[SIM_NODES]; /* a primary that was switched off might write so long
 					     */
 	int64_t pause_began_ms, pause_ended_ms;
-	int64_t mode_changed_ms;	    /* synchronous_mode or _strict */
-	int64_t site_changed_ms;	    /* became a standby cluster, or is one no longer */
+	int64_t mode_changed_ms;  /* synchronous_mode or _strict */
+	int64_t promote_waits_ms; /* since when promote-cluster sees no leader; 0 = not run */
+	int64_t site_changed_ms;  /* became a standby cluster, or is one no longer */
 	int64_t site_unknown_ms[SIM_NODES]; /* its last commit before it knew of that */
 	int64_t sync_changed_ms;	    /* on or off */
 	int64_t key_since_ms; /* the leader key was won; a change of lease does not count */
@@ -72,6 +73,11 @@ struct sim_checks {
 	bool init_removed; /* by an operator */
 	int64_t longest_outage_ms;
 	/* sim_serves.c: the time without commits under one leader key and one worker. */
+	int serves_leader; /* at the last look, plus one; 0 = none */
+	struct {
+		int count;
+		int64_t tli, works_since_ms;
+	} terms[SIM_NODES]; /* as leader, since the member last worked on a later timeline */
 	int64_t unserved_ms, serves_looked_ms, serves_key_ms;
 	uint32_t serves_incarnation;
 	int64_t untrusted_ms; /* of the last call of check_untrusted_ack */

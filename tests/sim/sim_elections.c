@@ -98,8 +98,11 @@ static void check_lag(struct sim *s, int node, const struct sim_branch *b)
 	if (check_in_pause(s) || requested || !c->status_present)
 		return;
 	/* The remote primary has given up that WAL, not this election. */
-	if (cluster_position_superseded(c, sim_name(node), s->branches[b->parent].tli))
-		return;
+	for (int16_t i = b->parent; i >= 0; i = s->branches[i].parent)
+		if (s->branches[i].node < 0 && s->branches[i].tli > c->last_lsn_timeline &&
+			s->branches[i].start_lsn < c->last_lsn &&
+			strcmp(c->last_lsn_standby, sim_name(node)) == 0)
+			return;
 	uint64_t last = cluster_last_position(c), lsn = b->start_lsn;
 	if (last > lsn && last - lsn > (uint64_t)set->maximum_lag_on_failover)
 		violation(s, "S14", "%s promoted at %" PRIX64 ", /status says %" PRIX64,

@@ -69,39 +69,6 @@ static bool only_nofailover_left(const struct sim *s)
 	return true;
 }
 
-/* Every member was rewound to a remote primary on an earlier timeline than the cluster had reached,
- * and check_timeline forbids the promotion of such a member. */
-static bool all_behind_the_history(const struct sim *s)
-{
-	for (unsigned i = 0; i < s->cfg.member_count; i++)
-		if (s->branches[s->nodes[i].pg.branch].tli >= cluster_timeline(&s->dcs.now.c))
-			return false;
-	return s->cfg.remote && sim_config_now(s)->check_timeline;
-}
-
-/* A standby cluster was promoted while it had no leader. The members that /sync names since before
- * its demotion have diverged from the remote primary, or were rewound and are now inconsistent or
- * too far behind. */
-static bool no_synchronous_member_left(const struct sim *s)
-{
-	const struct cluster *c = &s->dcs.now.c;
-	const struct settings *set = sim_config_now(s);
-	if (!s->cfg.remote || set->standby_cluster || settings_sync_mode(set) == SYNC_OFF ||
-		c->sync_leader[0] == '\0')
-		return false;
-	for (int i = 0; i < (int)s->cfg.member_count; i++) {
-		const struct sim_pg *p = &s->nodes[i].pg;
-		bool lags =
-			p->lsn + (uint64_t)set->maximum_lag_on_failover < cluster_last_position(c);
-		bool rewound = s->branches[p->branch].node < 0;
-		bool unfit = s->nodes[i].tags.nofailover || is_twin_of_remote(s, (int)i) ||
-			     (rewound && (lags || p->lsn < p->needs_lsn));
-		if (cluster_sync_matches(c, sim_name(i)) && !unfit)
-			return false;
-	}
-	return true;
-}
-
 /* /failsafe names only members that cannot be opened, and no other member may lead (D9). */
 static bool failsafe_members_inconsistent(const struct sim *s)
 {
@@ -112,15 +79,6 @@ static bool failsafe_members_inconsistent(const struct sim *s)
 			return false;
 	}
 	return s->cfg.remote && c->failsafe_present && c->failsafe_count > 0;
-}
-
-/* A standby cluster was promoted while no member could follow the remote primary (X43). */
-static bool all_diverged_from_the_remote(const struct sim *s)
-{
-	for (unsigned i = 0; i < s->cfg.member_count; i++)
-		if (!is_twin_of_remote(s, (int)i) && !s->nodes[i].tags.nofailover)
-			return false;
-	return !remote_stands_by(s);
 }
 
 /* A failover by hand (no votes were asked for) to one that was lost before it was promoted, and
@@ -151,7 +109,7 @@ static bool twin_of_the_remote(const struct sim *s)
 	for (unsigned i = 0; s->cfg.remote && i < s->cfg.member_count; i++) {
 		int16_t own = s->nodes[i].pg.branch;
 		if (own != theirs && s->branches[own].tli == s->branches[theirs].tli)
-			return true;
+			return remote_stands_by(s) || dcs_leader_node(s) >= 0;
 	}
 	return false;
 }
@@ -168,7 +126,7 @@ static bool all_twins_of_an_earlier_remote(const struct sim *s)
 			return false;
 		twins++;
 	}
-	return twins > 0;
+	return twins > 0 && remote_stands_by(s);
 }
 
 static bool data_was_lost(const struct sim *s)
@@ -199,13 +157,7 @@ static struct {
 	{ "the leader's start has not timed out yet", leader_still_starts, false, 0 },
 	{ "a Patroni member on an old timeline is waited for", reference_waits, true, 0 },
 	{ "only members with nofailover have data", only_nofailover_left, true, 0 },
-	{ "check_timeline excludes all members of a former standby cluster", all_behind_the_history,
-		true, 0 },
-	{ "the /sync of a former standby cluster names no usable member",
-		no_synchronous_member_left, true, 0 },
 	{ "the members of /failsafe are inconsistent", failsafe_members_inconsistent, true, 0 },
-	{ "all members have diverged from the remote primary", all_diverged_from_the_remote, true,
-		0 },
 	{ "all members have an earlier timeline ID of the remote primary",
 		all_twins_of_an_earlier_remote, true, 0 },
 	{ "the target of a manual failover was lost", manual_failover_cut_short, true, 0 },

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/core/str.h"
 #include "tests/sim/sim.h"
 
 #define REMOTE_SYSID 1
@@ -137,6 +138,7 @@ void remote_fault(struct sim *s, const struct sim_fault *f, bool begin)
 			break;
 		faults_change_config(s, edit_standby, 0);
 		s->checks.site_changed_ms = s->now_ms;
+		s->checks.promote_waits_ms = s->now_ms;
 		remote_on(s, false);
 		/* One that was being rewound from it has nothing left. */
 		for (unsigned i = 0; i < s->cfg.member_count; i++)
@@ -176,6 +178,44 @@ static void take_backup(struct sim *s)
 }
 
 /* a: 0 = the remote clients write, a backup is due; 1 = the remote site is promoted */
+static bool has_better_data(const struct sim *s, const struct sim_pg *p, const struct sim_pg *best)
+{
+	bool of_remote = s->branches[p->branch].node < 0;
+	if (best == NULL || of_remote != (s->branches[best->branch].node < 0))
+		return best == NULL || of_remote;
+	if (p->branch != best->branch)
+		return s->branches[p->branch].tli > s->branches[best->branch].tli;
+	return p->lsn > best->lsn;
+}
+
+/* promote-cluster fails over to the member with the most WAL while no member wins the race. Between
+ * timelines its user chooses the latest data of the remote primary. */
+static void promote_cluster_waits(struct sim *s)
+{
+	int leader = dcs_leader_node(s), best = -1;
+	if (s->checks.promote_waits_ms == 0)
+		return;
+	if (leader >= 0 || sim_config_now(s)->standby_cluster)
+		s->checks.promote_waits_ms =
+			leader >= 0 && s->nodes[leader].pg.phase != PGP_PRIMARY ? s->now_ms : 0;
+	if (leader >= 0 || s->checks.promote_waits_ms == 0 ||
+		s->now_ms - s->checks.promote_waits_ms < 2 * sim_config_now(s)->loop_wait_ms + 1000)
+		return;
+	for (int i = 0; i < (int)s->cfg.member_count; i++) {
+		const struct member *m = cluster_member_peek(&s->dcs.now.c, sim_name(i));
+		const struct sim_pg *p = &s->nodes[i].pg;
+		if (m != NULL && !m->tags.nofailover && s->nodes[i].on && p->phase == PGP_STANDBY &&
+			!str_starts(m->replication_state, "diverged") &&
+			has_better_data(s, p, best >= 0 ? &s->nodes[best].pg : NULL))
+			best = i;
+	}
+	s->checks.promote_waits_ms = s->now_ms;
+	if (best >= 0) {
+		sim_log(s, -1, "promote-cluster fails over to %s", sim_name(best));
+		dcs_put_failover(s, -1, best);
+	}
+}
+
 void remote_event(struct sim *s, const struct sim_event *ev)
 {
 	struct sim_pg *p = remote_pg(s);
@@ -188,6 +228,7 @@ void remote_event(struct sim *s, const struct sim_event *ev)
 		p->replay_lsn = p->lsn;
 		wal_send_all(s, SIM_REMOTE);
 	}
+	promote_cluster_waits(s);
 	if (s->cfg.backup && s->now_ms / BACKUP_MS != (s->now_ms - 700) / BACKUP_MS)
 		take_backup(s);
 	sim_at(s, s->now_ms + 700, EV_REMOTE, -1, 0, 0, NULL);

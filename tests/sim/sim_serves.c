@@ -6,6 +6,8 @@
 #include "tests/sim/sim.h"
 #include "worker/ha/keeper_state.h"
 
+#define DOUBLINGS_MAX 10
+
 static bool runs(const struct sim_node *n, enum sim_proc proc)
 {
 	return n->on && !n->vm_paused && n->procs[proc].alive && !n->procs[proc].frozen;
@@ -68,12 +70,35 @@ static bool another_could_serve(const struct sim *s, int leader, bool commits_wa
 	return sync ? votes > (unsigned)c->sync_quorum || (unpromoted && with_all_wal) : healthy;
 }
 
+/* docs/outages.md: a member's limit doubles each time it steps down, until it works again on a
+ * later timeline. */
+static void count_terms(struct sim *s, int leader)
+{
+	struct sim_checks *k = &s->checks;
+	const struct settings *set = sim_config_now(s);
+	for (int i = 0; i < (int)s->cfg.member_count; i++) {
+		const struct sim_pg *p = &s->nodes[i].pg;
+		int64_t tli = s->branches[p->branch].tli;
+		bool commits = p->phase == PGP_PRIMARY && s->now_ms - k->last_any_ack_ms < 2000;
+		if (k->serves_leader == i + 1 && leader != i) {
+			k->terms[i].count += k->terms[i].count < DOUBLINGS_MAX;
+			k->terms[i].tli = tli;
+		}
+		if (!agent_works(s, i) || p->hung || p->frozen || !(commits || p->streaming) ||
+			tli <= k->terms[i].tli)
+			k->terms[i].works_since_ms = s->now_ms;
+		if (s->now_ms - k->terms[i].works_since_ms >
+			set->loop_wait_ms + set->retry_timeout_ms)
+			k->terms[i].count = 0;
+	}
+	k->serves_leader = leader + 1;
+}
+
 /* A cycle may pass before the outage is noticed, and the stop and the release take their time. */
 static int64_t bound_ms(const struct sim *s, int leader)
 {
 	const struct settings *set = worker_settings(s, leader);
-	int64_t limit_ms = set->primary_outage_timeout_ms
-			   << s->nodes[leader].w.memory.leader.gave_way_count;
+	int64_t limit_ms = set->primary_outage_timeout_ms << s->checks.terms[leader].count;
 	return 2 * limit_ms + set->loop_wait_ms + 2 * set->retry_timeout_ms + 5000;
 }
 
@@ -83,6 +108,7 @@ void check_serves(struct sim *s)
 	int leader = dcs_leader_node(s);
 	int64_t passed_ms = s->now_ms - k->serves_looked_ms;
 	k->serves_looked_ms = s->now_ms;
+	count_terms(s, leader);
 	if (leader < 0 || !agent_works(s, leader)) {
 		k->unserved_ms = 0;
 		return;

@@ -175,6 +175,21 @@ bool timeline_just_won(const struct step *s)
 	return s->r->present && s->m->cycle.stage == STAGE_ACQUIRE && s->has_lock;
 }
 
+/* X43 after the promotion of a standby cluster: a member with the remote primary's data has one ttl
+ * to become leader. Then the members that have diverged from the remote primary may lead too. */
+static void forget_remote_twin(struct step *s)
+{
+	struct ha_rewind_memory *r = &s->m->rewind;
+	if (s->standby || !s->unlocked || !r->twin || !r->twin_of_remote) {
+		r->twin_until_ms = 0;
+	} else if (r->twin_until_ms == 0) {
+		r->twin_until_ms = s->v->now_ms + s->set->ttl_ms;
+	} else if (s->v->now_ms >= r->twin_until_ms) {
+		r->twin = r->twin_of_remote = false;
+		s->m->timeline.diverged = s->m->timeline.told = false;
+	}
+}
+
 /* While there is a leader: is it followed? What was down meanwhile, or follows nobody yet, is not
  * with it. A member that is fed by an archive alone is always behind, and never more than usual. */
 void timeline_remember(struct step *s)
@@ -185,6 +200,7 @@ void timeline_remember(struct step *s)
 	bool led = s->has_lock || (s->unlocked && str_eq(s->m->seen.leader, s->v->name));
 	if (led && !s->standby && s->m->rewind.twin_of_remote)
 		s->m->rewind.twin = s->m->rewind.twin_of_remote = false;
+	forget_remote_twin(s);
 	if (!s->unlocked && !str_eq(s->leader, s->v->name))
 		s->m->rewind.before_remote.noted =
 			false; /* X84: the data may be that leader's now */

@@ -8,6 +8,7 @@ import psycopg2
 import pytest
 
 from cluster import Cluster
+from ctl_rig import Ctl
 from util import alive, wait_until
 
 
@@ -197,3 +198,21 @@ def test_changed_section_reaches_the_standby_leader(clusters):
     p.sql("INSERT INTO t VALUES (9)")
     wait_until(lambda: has(n0, 9) and has(n1, 9), 20, "rows come down the cascade")
     assert started == [m.sql("SELECT pg_postmaster_start_time()") for m in (n0, n1)], "no restart"
+
+
+def test_a_cluster_without_a_leader_is_promoted(clusters):
+    a, b, _ = clusters
+    p, (n0, n1) = a.members[0], b.members
+    p.sql("INSERT INTO t VALUES (1)")
+    wait_until(lambda: has(n1, 1), 20, "n1 has the row")
+    b.wait_followed(n0)
+    n0.kill_all()
+    n0.proc.wait(5)
+    a.stop()
+    b.store.put("status", json.dumps({"optime": 2 ** 40}))
+    wait_until(lambda: logged(n1, "My wal position exceeds maximum replication lag"), 60, "n1 counts as too far behind")
+    assert b.store.get("leader") is None
+    out = Ctl(b).ok("promote-cluster", "--force")
+    assert "Failing over to n1, which has the most WAL" in out and "cluster is successfully promoted" in out
+    n1.sql("INSERT INTO t VALUES (2)")
+    assert has(n1, 1)
