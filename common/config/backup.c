@@ -11,6 +11,7 @@
 #include "common/config/value.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/ext/yaml.h"
 #include "common/model/restore.h"
 
 #define DAY_S	 86400
@@ -373,6 +374,21 @@ void backup_write_conf(const struct backup_repository *repo, const char *data_di
 		buf_addf(out, "%s=%s\n", name, json_string_value(value));
 	}
 	buf_addf(out, "\n[%s]\npg1-path=%s\n", repo->stanza, data_dir);
+}
+
+struct backup_repository backup_repository_misread(const struct backup_repository *repo)
+{
+	struct backup_repository misread = *repo;
+	const char *typed = json_path_text(repo->options, "repo1-cipher-pass");
+	json_auto_t *value = typed != NULL ? yaml_scalar(typed) : NULL;
+	char text[64];
+	misread.options = NULL;
+	if ((json_is_number(value) || json_is_boolean(value)) &&
+		json_text(value, text, sizeof(text)) && !str_eq(text, typed)) {
+		misread.options = json_copy(repo->options);
+		set_option(&misread, "repo1-cipher-pass", text);
+	}
+	return misread;
 }
 
 void backup_add_word(struct buf *command, const char *word, bool percent)

@@ -16,6 +16,11 @@
 /* In the runtime directory: why archive_command has failed the last time. */
 #define BACKUP_PUSH_ERROR_FILE "archive.error"
 
+/* After the name of pgbackrest.conf: the same file with the misread passphrase, and a symbolic link
+ * to the one of the two that opens the repository. */
+#define BACKUP_MISREAD_SUFFIX ".misread"
+#define BACKUP_OPENS_SUFFIX   ".opens"
+
 struct backup_repository {
 	char stanza[LIMIT_NAME];
 	json_t *options; /* pgBackRest's names to texts, with secrets; owned; NULL = none */
@@ -46,5 +51,8 @@ json_t *backup_source_request(const struct backup_settings *set);
 /* The text of pgbackrest.conf. */
 void backup_write_conf(const struct backup_repository *repo, const char *data_dir,
 	const char *runtime_dir, struct buf *out);
+/* Releases up to 0.2.0 took a cipher_pass without quotes as YAML reads it: 0123456 as 42798.
+ * Returns the repository with that passphrase. Its options are NULL if the two do not differ. */
+struct backup_repository backup_repository_misread(const struct backup_repository *repo);
 /* A blank, and one word for a shell. percent: PostgreSQL replaces % in the command first. */
 void backup_add_word(struct buf *command, const char *word, bool percent);

@@ -24,12 +24,10 @@
 
 /* ---- files ---- */
 
-/* Names and secrets are texts, whatever YAML takes them for: 010, on, 1_0. cipher_pass is
- * left out, because existing repositories are encrypted with the number that YAML has read. */
-static const char *const text_keys[] = { "scope", "name", "namespace", "username", "password",
+const char *const local_text_keys[] = { "scope", "name", "namespace", "username", "password",
 	"keyfile_password", "key_password", "sslpassword", "token", "replicatefrom", "database",
 	"primary_slot_name", "host", "dir", "data_dir", "access_key", "secret_key", "start_time",
-	NULL };
+	"cipher_pass", NULL };
 
 /* Lines of one file of several: "12 of b.yml", with "-" before it where an alias repeats the key.
  */
@@ -59,9 +57,10 @@ static enum err_code add_file(
 {
 	AUTO(buf) notes = BUF_INIT(65536);
 	json_auto_t *lines = json_object();
-	struct yaml_source want = {
-		.text_keys = text_keys, .is_secret = show_is_secret, .lines = lines, .notes = &notes
-	};
+	struct yaml_source want = { .text_keys = local_text_keys,
+		.is_secret = show_is_secret,
+		.lines = lines,
+		.notes = &notes };
 	json_auto_t *doc = yaml_read_file_source(path, &want, err);
 	if (doc == NULL)
 		return err->code;
@@ -161,7 +160,7 @@ static void legacy(json_t *tree)
 static enum err_code read_variable(
 	struct local_config *c, const char *text, json_t *tree, struct err *err)
 {
-	struct yaml_source want = { .text_keys = text_keys,
+	struct yaml_source want = { .text_keys = local_text_keys,
 		.is_secret = show_is_secret,
 		.lines = c->lines,
 		.notes = &c->notes };

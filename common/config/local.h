@@ -67,3 +67,5 @@ const char *local_port_peek(const char *text);
 /* The same split, without brackets and blanks; false: not understood. */
 MUST_USE bool local_split_address(
 	const char *text, int default_port, char *host, size_t host_len, int *out_port);
+/* Keys whose values are texts, whatever YAML takes them for: 010, on, 1_0. NULL ends the list. */
+extern const char *const local_text_keys[];

@@ -150,8 +150,11 @@ static json_t *repository_of(
 {
 	if (repo->options == NULL)
 		return json_object();
-	return json_pack("{s:s++,s:s}", "config", srv->g->welcome.runtime_dir, "/", file, "stanza",
-		repo->stanza);
+	const char *dir = srv->g->welcome.runtime_dir;
+	json_auto_t *misread = backup_repository_misread(repo).options;
+	return json_pack("{s:s++,s:s,s:o*}", "config", dir, "/", file, "stanza", repo->stanza,
+		"misread_config",
+		misread != NULL ? json_sprintf("%s/%s" BACKUP_MISREAD_SUFFIX, dir, file) : NULL);
 }
 
 static int64_t leader_timeline(const struct server *srv)
@@ -206,6 +209,21 @@ static bool write_conf(struct server *srv, const struct backup_repository *repo,
 	return write_file(srv, name, conf.failed ? NULL : buf_str(&conf));
 }
 
+/* See worker/programs/backup/passphrase.c. */
+static bool write_confs(struct server *srv, const struct backup_repository *repo, const char *name)
+{
+	struct backup_repository misread = backup_repository_misread(repo);
+	json_auto_t *options = misread.options;
+	char other[LIMIT_NAME], link[LIMIT_PATH + LIMIT_NAME];
+	snprintf(other, sizeof(other), "%s" BACKUP_MISREAD_SUFFIX, name);
+	snprintf(
+		link, sizeof(link), "%s/%s" BACKUP_OPENS_SUFFIX, srv->g->welcome.runtime_dir, name);
+	bool written = write_conf(srv, repo, name) && write_conf(srv, &misread, other);
+	if (options != NULL)
+		unlink(link);
+	return written;
+}
+
 /* The leader saves them in the repository, and a bootstrap merges them with the original's. */
 static bool write_settings(struct server *srv)
 {
@@ -226,8 +244,8 @@ void backup_write_files(struct server *srv)
 		return;
 	json_auto_t *request = request_of(srv);
 	AUTO_FREE char *text = request != NULL ? json_compact(request) : NULL;
-	b->files_written = write_conf(srv, &b->set.own, "pgbackrest.conf") &&
-			   write_conf(srv, &b->set.source, "pgbackrest-source.conf") &&
+	b->files_written = write_confs(srv, &b->set.own, "pgbackrest.conf") &&
+			   write_confs(srv, &b->set.source, "pgbackrest-source.conf") &&
 			   write_file(srv, "backup.json", text) && write_settings(srv);
 }
 

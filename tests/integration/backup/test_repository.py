@@ -8,6 +8,8 @@ import signal
 import subprocess
 import time
 
+import pytest
+
 from backup_rig import BOUND, set_section
 from incidents import edit_file, settings
 from repository_rig import backup_entries, full_backup, labels, reload_section
@@ -186,17 +188,19 @@ def test_a_year_of_hourly_backups(backups, work):
     b.ctl("restore", "--to", "latest", "--check")
 
 
-def test_a_numeric_cipher_pass_is_not_published_and_keeps_its_value(backups, work):
+@pytest.mark.parametrize("first, in_use", [("01234567", "01234567"), ("'342391'", "342391")], ids=["as typed", "as 0.2.0 read it"])
+def test_a_numeric_cipher_pass_opens_its_repository_and_is_not_published(backups, work, first, in_use):
     b = backups(n=1, section={"cipher_pass": "NUMBER"})
     n0, = b.c.members
-    edit_file(n0, '"NUMBER"', "01234567")
+    edit_file(n0, '"NUMBER"', first)
     b.start().back_up()
-    edit_file(n0, '"interval": 0', '"interval": 0, "max_age": 0')
+    edit_file(n0, '"cipher_pass": ' + first, '"cipher_pass": 01234567')
     n0.proc.signal(signal.SIGHUP)
-    wait_until(lambda: n0.proc.text().count("backup.cipher_pass is read as a number") >= 2, BOUND, "the warning at the start and at the reload")
+    wait_until(lambda: os.path.exists(n0.run + "/it.n0/pgbackrest.conf.misread"), BOUND, "the reload")
+    b.back_up()
+    b.ctl("restore", "--to", "latest", "--check")
     shown = n0.proc.text() + n0.status("/pgregent/events")[1]
     assert "342391" not in shown and "01234567" not in shown
-    # Repositories of earlier releases are encrypted with the number as YAML reads it.
     info = subprocess.run(["pgbackrest", "--no-config", "--repo1-path", work + "/repo", "--repo1-cipher-type=aes-256-cbc", "--stanza=it", "info"],
-                          env={**os.environ, "PGBACKREST_REPO1_CIPHER_PASS": "342391"}, capture_output=True, text=True, timeout=BOUND)
-    assert "status: ok" in info.stdout, info
+                          env={**os.environ, "PGBACKREST_REPO1_CIPHER_PASS": in_use}, capture_output=True, text=True, timeout=BOUND)
+    assert "status: ok" in info.stdout and info.stdout.count(" backup: ") == 2, info

@@ -173,11 +173,13 @@ int main(int argc, char **argv)
 		return printf("pgregent-backup %s\n", PGREGENT_VERSION) < 0;
 	if (argc == 5 && strcmp(argv[1], "fetch") == 0) {
 		read_request(&self.job, argv[2]);
+		passphrase_choose(&self.job, "own", request_number(&self.job, "fetch_timeout"));
 		fetch_wal(&self.job, argv[3], argv[4]);
 	}
 	if (argc == 4 && strcmp(argv[1], BACKUP_PUSH_STEP) == 0) {
 		read_request(&self.job, argv[2]);
 		self.pushes = true;
+		passphrase_choose(&self.job, "own", ASK_S);
 		step_push(&self.job, argv[3]);
 		step_respond("ok", "");
 	}
@@ -206,6 +208,9 @@ int main(int argc, char **argv)
 		self.job.sockets =
 			path_of("%s/%s", request_text(&self.job, "runtime_dir"), step->lock);
 	}
+	passphrase_choose(&self.job, "own", ASK_S);
+	if (step->run == step_bootstrap || step->run == step_inspect)
+		passphrase_choose(&self.job, "source", ASK_S);
 	step->run(&self.job);
 	step_respond("ok", "");
 }

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "common/config/backup.h"
+#include "common/config/local.h"
 #include "common/config/deletion.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -31,7 +32,8 @@ static json_t *read_section(const char *option, const char *where, struct err *e
 				option, where);
 		return section;
 	}
-	json_auto_t *tree = yaml_read_file(where, err);
+	json_auto_t *tree = yaml_read_file_source(
+		where, &(struct yaml_source){ .text_keys = local_text_keys }, err);
 	json_t *section = json_object_get(tree, "backup");
 	if (tree != NULL && json_path_text(section, "repository") == NULL)
 		err_set(err, ERR_INVAL, 0, "--%s %s: the file has no backup.repository", option,

@@ -27,17 +27,29 @@ static bool find_reader(char out[static LIMIT_PATH])
 }
 
 /* pgBackRest's configuration has keys, and a refusal must leave no file. So it is in memory. */
+static bool add_conf(json_t *source, const char *key, const struct backup_repository *repo, int fd)
+{
+	AUTO(buf) conf = BUF_INIT(TEXT_MAX);
+	if (repo->options == NULL)
+		return true;
+	backup_write_conf(repo, "/nonexistent", "/nonexistent", &conf);
+	return fd >= 0 && write(fd, conf.data, conf.len) == (ssize_t)conf.len &&
+	       json_object_set_new(source, key, json_sprintf("/proc/self/fd/%d", fd)) == 0;
+}
+
 static enum err_code run_reader(
 	struct setup *s, const struct backup_settings *set, struct buf *out, struct err *err)
 {
-	AUTO(buf) conf = BUF_INIT(TEXT_MAX);
 	AUTO_FD fd = memfd_create("pgbackrest.conf", 0);
+	AUTO_FD misread_fd = memfd_create("pgbackrest.conf" BACKUP_MISREAD_SUFFIX, 0);
 	char program[LIMIT_PATH];
-	backup_write_conf(&set->source, "/nonexistent", "/nonexistent", &conf);
-	if (fd < 0 || write(fd, conf.data, conf.len) != (ssize_t)conf.len || !find_reader(program))
-		return err_set(err, ERR_SYS, errno, "could not prepare to read the repository");
 	json_auto_t *source = backup_source_request(set);
-	json_object_set_new(source, "config", json_sprintf("/proc/self/fd/%d", fd));
+	struct backup_repository misread = backup_repository_misread(&set->source);
+	bool prepared = add_conf(source, "config", &set->source, fd) &&
+			add_conf(source, "misread_config", &misread, misread_fd);
+	json_decref(misread.options);
+	if (!prepared || !find_reader(program))
+		return err_set(err, ERR_SYS, errno, "could not prepare to read the repository");
 	json_auto_t *request = json_pack("{s:s,s:s?,s:O}", "data_dir", "/nonexistent", "program",
 		json_path_text(s->backup, "program"), "source", source);
 	AUTO_FREE char *text = json_compact(request);
