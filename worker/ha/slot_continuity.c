@@ -7,8 +7,9 @@ enum slot_fate slot_fate(const struct slot_record *r, const struct slot_primary 
 {
 	const struct slot_place *at = &r->consumed;
 	const struct pg_upgrade *u = &p->c->pg_upgrade;
-	/* It was missing on this very timeline, so a user has created it. */
-	if (r->missing.timeline == p->timeline && str_eq(r->missing.system_id, p->c->init))
+	/* It is new; or it was missing on this very timeline, so a user has created it. */
+	if (at->system_id[0] == '\0' ||
+		(r->missing.timeline == p->timeline && str_eq(r->missing.system_id, p->c->init)))
 		return SLOT_CONTINUES;
 	/* pg_upgrade carries only slots that have no unread changes. The way back has an old copy.
 	 */

@@ -41,6 +41,12 @@ static void test_fate(void **state)
 		if (slot_fate(&r, &p) != rows[i].fate)
 			fail_msg("%s: %d", rows[i].what, slot_fate(&r, &p));
 	}
+	/* An upgrade that was aborted before its initdb has no new system identifier. */
+	static const struct cluster aborted = { .init = "old",
+		.pg_upgrade = { .old_system_id = "old" } };
+	struct slot_record new_slot = { .name = "new" };
+	struct slot_primary primary = { .c = &aborted, .timeline = 1, .history_known = true };
+	assert_int_equal(slot_fate(&new_slot, &primary), SLOT_CONTINUES);
 }
 
 int main(void)
