@@ -22,4 +22,5 @@ REGRESSIONS = {
     "adopted_unlogged_table": script(adopted=True, unlogged=True),
     "settings_after_a_disaster": script("edit_config", "all_machines_lost"),
 }
-SCRIPTS = {"short": SHORT, **REGRESSIONS}
+LEAVE_BESIDE_KEPT = script(KEEP_NODE3, ("leave", {"name": "node2"}), "pg_upgrade_finish")
+SCRIPTS = {"short": SHORT, "leave_beside_kept_replica": LEAVE_BESIDE_KEPT, **REGRESSIONS}

@@ -1,5 +1,6 @@
 /* pgregent leave. It only changes the registry: the agents remove the etcd member and replace the
  * authorities, also if this command is interrupted. pgregent-setup. */
+#include <errno.h>
 #include <libpq-fe.h>
 #include <poll.h>
 #include <stdio.h>
@@ -196,8 +197,10 @@ static enum err_code end_sessions(const struct setup *s, const json_t *registry,
 				   ? PQexecParams(conn, sql, 2, NULL, arguments, NULL, NULL, 0)
 				   : NULL;
 	const char *why = PQerrorMessage(conn);
+	/* A stopped server, such as the replica that an upgrade keeps, has no sessions. */
+	bool stopped = result == NULL && strstr(why, strerror(ECONNREFUSED)) != NULL;
 	enum err_code rc =
-		PQresultStatus(result) == PGRES_TUPLES_OK
+		stopped || PQresultStatus(result) == PGRES_TUPLES_OK
 			? ERR_OK
 			: err_set(err, ERR_STATE, 0, "%.*s", (int)strcspn(why, "\n"), why);
 	PQclear(result);

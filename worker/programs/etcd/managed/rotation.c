@@ -12,7 +12,7 @@
 #include "worker/programs/etcd/managed/wire.h"
 
 #define FETCH_MS   8000
-#define RENEWED_MS 4000 /* between two restarts of the only voting member, for a lease renewal */
+#define RENEWED_MS 10000 /* between two restarts of the only voting member, for a lease renewal */
 
 static bool save_authorities(struct node *n, json_t *next)
 {
