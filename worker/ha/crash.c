@@ -29,6 +29,7 @@ static bool crash_recovery(struct step *s, enum rule rule)
 	if (space_recovery_waits(s, rule))
 		return true;
 	s->m->postgres.crash_recovery_started_ms = s->v->now_ms;
+	s->m->rewind.recovered_unchecked = rule == RULE_B4;
 	plan_task(s, TASK_CRASH_RECOVERY);
 	return plan_done(s, rule, "doing crash recovery in a single user mode");
 }
@@ -53,6 +54,13 @@ static bool source_is_primary(const struct step *s)
 {
 	const struct member *m = s->standby ? NULL : cluster_member_peek(s->c, s->leader);
 	return m == NULL || str_eq(m->role, "primary") || str_eq(m->role, "master");
+}
+
+/* X43: on a disk that was rolled back, crash recovery writes WAL at an LSN that the cluster has
+ * used already. Streaming would overwrite those records before the check can compare them. */
+bool rewind_check_comes_first(const struct step *s)
+{
+	return s->m->rewind.recovered_unchecked && !s->unlocked && !source_is_primary(s);
 }
 
 /* Patroni keeps the state CHECK when it could not tell and asks again in its next cycle; ours

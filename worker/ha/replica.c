@@ -39,7 +39,7 @@ bool follow_target(const struct step *s, char out[static LIMIT_NAME])
 	const char *named = upstream_named(s->c, s->leader, s->v->name, t->replicatefrom);
 	out[0] = '\0';
 	/* X43: with no leader in sight the one that replicatefrom names would feed it. */
-	if (t->nostream || (s->m->rewind.twin && s->unlocked))
+	if (t->nostream || (s->m->rewind.twin && s->unlocked) || rewind_check_comes_first(s))
 		return false;
 	if (standby_target(s))
 		name = HA_TARGET_REMOTE;

@@ -147,6 +147,7 @@ bool rewind_step(struct step *s);
 /* pg_rewind went through, and nothing says that it copied from another one than the leader of now.
  */
 bool rewound_for_leader(const struct step *s);
+bool rewind_check_comes_first(const struct step *s);
 
 /* hung_primary.c */
 bool rule_hung(struct step *s);

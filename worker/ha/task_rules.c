@@ -41,6 +41,7 @@ static void rewind_check_ended(struct step *s, enum ha_task_result result)
 {
 	struct ha_memory *m = s->m;
 	m->rewind.checked_ms = s->v->now_ms;
+	m->rewind.recovered_unchecked = false;
 	if (!s->pg_there)
 		m->rewind.checked_generation = s->v->generation;
 	/* Without an answer all that was known stays: a twin that forgot it would follow. */

@@ -215,7 +215,7 @@ void timeline_remember(struct step *s)
 		(s->v->sql->receiver_streaming || s->set->tags.nostream))
 		t->followed = true;
 	if (s->has_lock && s->primary)
-		t->diverged = t->told = false;
+		t->diverged = t->told = s->m->rewind.recovered_unchecked = false;
 	/* Promoted by hand in a pause: its records are the cluster's now. */
 	if (s->has_lock && s->primary && s->v->sql->valid)
 		s->m->rewind.twin = false;

@@ -36,11 +36,13 @@ def said(m, since, pattern, bound=15):
     return wait_until(lambda: re.search(pattern, m.proc.text()[since:]), bound, "%s says %r" % (m.name, pattern))
 
 
-def test_a_rewind_was_interrupted(cluster):
+@pytest.mark.parametrize("unaided", [False, True], ids=["by hand", "reinit_broken_replica"])
+def test_a_rewind_was_interrupted(cluster, unaided):
     """Whoever the leader is by now: what an interrupted pg_rewind left is no server, also when there is nothing to rewind (X42)."""
     c = cluster
     n0 = c.leader()
     n1 = c.others(n0)[0]
+    assert n0.status("/config", "PATCH", {"postgresql": {"reinit_broken_replica": unaided}})[0] == 200
     with Writers(c) as w:
         stop(n1)
         since = len(n1.proc.text())
@@ -49,9 +51,10 @@ def test_a_rewind_was_interrupted(cluster):
         give_to_pg_user(n1.dir + "/data.unfinished")
         n1.start()
         said(n1, since, "pg_rewind failed: it found nothing to rewind from %s, although an interrupted run left" % n0.name)
-        said(n1, since, "cannot be repeated: reinitialize this member")
-        assert "PostgreSQL started" not in n1.proc.text()[since:]
-        assert n1.post_when_free("/reinitialize") == (200, "reinitialize started")
+        if not unaided:
+            said(n1, since, "cannot be repeated: reinitialize this member")
+            assert "PostgreSQL started" not in n1.proc.text()[since:]
+            assert n1.post_when_free("/reinitialize") == (200, "reinitialize started")
         wait_until(n1.streams_from_somebody, 30, "a new copy streams")
         assert not os.path.exists(n1.dir + "/data.unfinished")
         assert settled(c) is n0

@@ -2,14 +2,17 @@
 import os
 import re
 import shutil
+import subprocess
+import time
 
 import pytest
 
-from machines import CONFIG, STATE, create_application, insert, machines_on_bridge, three_commands, wait_cluster, wait_voters
+from machines import CONFIG, STATE, create_application, etcdctl, insert, machines_on_bridge, three_commands, wait_cluster, wait_voters
 from util import wait_until
 
 pytestmark = pytest.mark.root
 BOUND = 90
+RETURNED = "using the embedded etcd of this node again"
 
 
 def etcd_dir(machine):
@@ -90,3 +93,47 @@ def test_events_outlast_a_power_cut_and_name_it(work):
         events = only.ok("pgregentctl", "events", "--since", "1d")
         assert "maximum_lag_on_failover" in events and "duplicate_name" not in events
         assert "the machine has restarted; the agent had not been stopped" in only.run("pgregentctl", "why").stdout
+
+
+def test_a_leader_whose_disk_is_rolled_back_becomes_a_standby(work):
+    with machines_on_bridge(work, 3) as machines:
+        first, *others = machines
+        three_commands(machines)
+        create_application(first)
+        first.ok("pgregentctl", "edit-config", "--force", "-s", "ttl=16", "-s", "loop_wait=2", "-s", "retry_timeout=7")
+        data = first.disk + first.sql("SHOW data_directory")
+        first.sql("CHECKPOINT")
+        subprocess.run(["cp", "-a", data, data + ".snapshot"], check=True, timeout=BOUND)
+        for row in range(3):
+            assert insert([first], row)
+            first.sql("SELECT pg_switch_wal(); CHECKPOINT")
+        first.power_off()
+        shutil.rmtree(data)
+        os.rename(data + ".snapshot", data)
+        boot(first)
+        wait_until(lambda: insert(others, 3), BOUND, "another node takes over", 0.5)
+        wait_until(lambda: others[0].members().get(first.name) == ("Quorum Standby", "streaming"), 2 * BOUND, lambda: first.logged()[-3000:], 0.5)
+        wait_until(lambda: first.sql("SELECT count(*) FROM t") == "4", BOUND, "the former leader has all rows")
+
+
+def test_an_agent_leaves_its_silent_etcd_and_returns(work):
+    with machines_on_bridge(work, 3) as machines:
+        first, _, third = machines
+        three_commands(machines)
+        wait_voters(first, machines)
+        first.ok("pgregentctl", "edit-config", "--force", "-s", "ttl=10", "-s", "loop_wait=2", "-s", "retry_timeout=1")
+
+        def member_key():
+            return etcdctl(first, "get", "/service/main/members/node3")["kvs"][0]
+
+        def has_new_lease():
+            return etcdctl(first, "lease", "timetolive", "%x" % member_key()["lease"])["granted-ttl"] == 10
+        wait_until(has_new_lease, BOUND, "node3 uses the new ttl", 0.5)
+        created, returns = member_key()["create_revision"], third.logged().count(RETURNED)
+        third.ok("nft", "add table ip silent; add chain ip silent in { type filter hook input priority 0; };"
+                 "add rule ip silent in tcp dport 2322 drop")
+        until = time.monotonic() + 25
+        wait_until(lambda: member_key()["create_revision"] != created or time.monotonic() > until, BOUND, "more than two ttl pass", 1)
+        assert member_key()["create_revision"] == created
+        third.ok("nft", "delete table ip silent")
+        wait_until(lambda: third.logged().count(RETURNED) > returns, 2 * BOUND, "node3 uses its own etcd again", 0.5)

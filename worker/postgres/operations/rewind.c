@@ -142,15 +142,16 @@ static void prepare_wal(struct seq_rewind_check *s)
 		s->wal.end = s->wal.begin + FIRST_RECORD;
 }
 
-/* After pg_waldump: a clean end exactly at the fork is no divergence. */
+/* After pg_waldump: a clean end exactly at the fork is no divergence. One before the fork is that
+ * of an older copy of the disk. pg_rewind would do nothing there, so the records are compared. */
 static void end_of_checkpoint(struct seq_rewind_check *s)
 {
 	uint64_t lsn = 0;
 	bool found = branch_switch_point(buf_str(&s->leader_history), s->local_timeline, &lsn);
 	uint64_t end = waldump_checkpoint_end(buf_str(&s->co.data), s->co.note, s->local_lsn);
-	s->out_state = !found || end != lsn;
+	s->out_state = !found || end == 0 || end > lsn;
 	log_info("rewind check: end of the shutdown checkpoint %s the switchpoint",
-		s->out_state ? "is not" : "is");
+		found && end == lsn ? "is" : "is not");
 }
 
 void seq_rewind_check_step(struct co *co)

@@ -212,7 +212,9 @@ static void write_bootstrap(const struct setup *s, struct buf *out)
 		line(out, "    ignore_slots:", NULL, "the adopted server's; they are not dropped");
 	write_list(out, "    - name:", slots);
 	buf_adds(out, "    postgresql:\n      use_pg_rewind: true\n      use_slots: true\n"
-		      "      reinit_broken_replica: true\n      basebackup: [checkpoint: fast]\n");
+		      "      reinit_broken_replica: true\n"
+		      "      remove_data_directory_on_diverged_timelines: true\n      basebackup: "
+		      "[checkpoint: fast]\n");
 	write_parameters(s, out);
 	write_access_rules(s, out);
 }
