@@ -91,12 +91,18 @@ static void on_waiters(struct loop *l, void *arg)
 }
 
 /* X72: a request is removed before a leader that could not stop cleanly gives its key back. Who
- * leads in the end is open until that one starts again. */
-static bool leader_is_going(const struct cluster *c)
+ * leads in the end is open until that one runs as the primary again. */
+static bool leader_is_going(const struct requests *rq, struct waiter *x)
 {
+	const struct cluster *c = rq->store->c;
 	const struct member *m = cluster_member_peek(c, c->leader);
-	return m != NULL && (str_eq(m->state, "stopping") || str_eq(m->state, "stopped") ||
-				    str_eq(m->state, "crashed"));
+	bool stops = str_eq(c->leader, rq->g->welcome.name) && rq->server->task == TASK_DEMOTE;
+	if (stops || (m != NULL && (str_eq(m->state, "stopping") || str_eq(m->state, "stopped") ||
+					   str_eq(m->state, "crashed")))) {
+		x->leader_stopped = true;
+		return true;
+	}
+	return x->leader_stopped && !(member_reports_leading(m) && str_eq(m->state, "running"));
 }
 
 /* A client that gets "Successfully switched over" sends its first write at once. */
@@ -154,6 +160,7 @@ void requests_progress(struct requests *rq)
 		const char *now = cluster_unlocked(rq->store->c) ? "" : rq->store->c->leader;
 		uint64_t id = x->id;
 		bool moved = now[0] != '\0' && strcmp(now, x->leader) != 0;
+		bool going = leader_is_going(rq, x);
 		if (moved && leader_serves(rq->store->c)) {
 			if (x->candidate[0] == '\0' || strcmp(x->candidate, now) == 0)
 				snprintf(text, sizeof(text), "Successfully %s over to \"%s\"",
@@ -165,7 +172,7 @@ void requests_progress(struct requests *rq)
 			requests_answer(rq, id, 200, API_TEXT, text);
 		} else if (!moved && !rq->store->c->failover_present &&
 			   rq->store->c->failover_version > x->version && now[0] != '\0' &&
-			   !leader_is_going(rq->store->c)) {
+			   !going) {
 			x->id = 0;
 			answer_failure(rq, id, x);
 		} else {

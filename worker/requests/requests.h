@@ -49,6 +49,7 @@ struct waiter {
 	int64_t at_wall_us, version;
 	bool sent, scheduled, allow_slot_loss, terminates;
 	struct requests *rq;
+	bool leader_stopped; /* during this switchover or failover */
 };
 
 struct requests {
