@@ -1,4 +1,4 @@
-"""The threads that record events: for each host a writer and a health check, and two threads that measure scheduling delay."""
+"""The threads that record events: for each host a writer, a health check and a status reader, and two that measure scheduling delay."""
 import contextlib
 import http.client
 import itertools
@@ -9,11 +9,12 @@ from typing import Any
 
 import psycopg2
 
+from .dcs import request
 from .hosts import Host
 from .judge import Commit, Events, Health, Refusal, Span, delay_within
 
 REST_PORT, PG_PORT = 8008, 5432
-WRITE_EVERY_S, RETRY_EVERY_S, HEALTH_EVERY_S = 0.1, 0.2, 0.4
+WRITE_EVERY_S, RETRY_EVERY_S, HEALTH_EVERY_S, STATUS_EVERY_S = 0.1, 0.2, 0.4, 3
 TICK_S, LATE_S, SAMPLE_EVERY_S = 0.05, 0.03, 0.5
 INSERT = "INSERT INTO probe VALUES (%s) RETURNING substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)"
 
@@ -24,6 +25,12 @@ def connect(host: Host, options: str = "") -> Any:
                             options="-c log_min_messages=fatal " + options)
     conn.autocommit = True
     return conn
+
+
+def health_of(host: Host) -> dict[str, Any]:
+    """The first lines of `pgregentctl status`; empty without a response."""
+    status, document = request(host, REST_PORT, "/pgregent/status", timeout=10)
+    return document["health"] if status == 200 else {}
 
 
 def run_queue_waits() -> dict[str, float]:
@@ -44,10 +51,12 @@ class Clients:
         self.commits: list[Commit] = []
         self.refusals: list[Refusal] = []
         self.health: list[Health] = []
+        self.writes_claimed: list[Span] = []
         self.delays: list[Span] = []
         self.slow_healing = False
         self.values = itertools.count(1)
-        self.threads = [threading.Thread(target=job, args=(host,), daemon=True) for host in hosts for job in (self.write, self.check_health)]
+        self.threads = [threading.Thread(target=job, args=(host,), daemon=True)
+                        for host in hosts for job in (self.write, self.check_health, self.read_status)]
         self.threads += [threading.Thread(target=job, daemon=True) for job in (self.measure_own_delay, self.measure_server_delay)]
         for thread in self.threads:
             thread.start()
@@ -81,6 +90,13 @@ class Clients:
             except (OSError, http.client.HTTPException):
                 conn.close()
             time.sleep(HEALTH_EVERY_S)
+
+    def read_status(self, host: Host) -> None:
+        while True:
+            sent = time.monotonic()
+            if health_of(host).get("writes", {}).get("ok"):
+                self.writes_claimed.append(Span(sent, time.monotonic(), host.name))
+            time.sleep(STATUS_EVERY_S)
 
     def measure_own_delay(self) -> None:
         due = time.monotonic() + TICK_S
@@ -117,4 +133,5 @@ class Clients:
             raise RuntimeError("a client thread has exited, so the recorded events are incomplete")
         end = time.monotonic()
         return Events(end, [c for c in self.commits if begin <= c.got <= end], [r for r in self.refusals if begin <= r.got <= end],
-                      [h for h in self.health if begin <= h.sent and h.got <= end], delays=[d for d in self.delays if d.end >= begin])
+                      [h for h in self.health if begin <= h.sent and h.got <= end], delays=[d for d in self.delays if d.end >= begin],
+                      writes_claimed=[c for c in self.writes_claimed if begin <= c.begin and c.end <= end])

@@ -6,10 +6,10 @@ import threading
 import time
 from typing import Iterator
 
-from .clients import PG_PORT, REST_PORT
+from .clients import PG_PORT, REST_PORT, health_of
 from .dcs import request
 from .hosts import Drop, Host
-from .judge import Span, stall_bound
+from .judge import Promise, Span, stall_bound
 from .members import Cluster
 
 # The name of each fault, which is a method of Fault, and how often it is drawn.
@@ -38,6 +38,7 @@ class Fault:
         self.short_s = self.rng.uniform(0.5, self.setup.lease + 1) if self.rng.random() < 0.35 else 0.0
         self.excused: list[Span] = []
         self.frozen: list[Span] = []
+        self.promise: Promise | None = None
         self.request: threading.Thread | None = None
         self.response = ""
 
@@ -141,13 +142,16 @@ class Fault:
         return f"link of {self.name(self.host)} {times} times down for {down_s:.1f} s and up for {up_s:.1f} s"
 
     def power_cut(self) -> str:
+        health = health_of(self.rng.choice(self.cluster.roles)) if self.host is self.leader and not self.short_s else {}
         begin = time.monotonic()
         self.host.power_off()
         self.hold()
+        if health and health["failover"]["ok"]:
+            self.promise = Promise(self.host.name, begin, time.monotonic(), health["data_loss"]["synchronous"])
         if self.setup.failsafe and self.short_s and self.host is self.leader:
             self.excused.append(Span(begin, time.monotonic(), FAILSAFE_WAIT))
         self.host.power_on()
-        return f"power cut of {self.name(self.host)}"
+        return f"power cut of {self.name(self.host)}" + (' after "Failover: yes"' if self.promise else "")
 
     def freeze(self) -> str:
         """The kernel of a frozen container still acknowledges packets, and that of a frozen VM does not."""

@@ -9,6 +9,7 @@ RESTARTS_TTL = {"etcd3": 1.0, "raft": 1.5, "consul": 0.0, "zookeeper": 0.0}
 ELECTION = "the DCS elected a leader, and started the ttl again"
 THAW_S = 1.0  # a frozen primary is killed within this time after it continues
 HEALTH_LAG_S = 1.0  # /primary may lag behind PostgreSQL by this time
+FALSE_CLAIM_S = 30.0  # status may say "Writes: yes" for this long after the last commit
 OVERLOAD_S = 1.0  # a process that is this late can miss a lease renewal or start an election of the DCS
 
 
@@ -48,6 +49,14 @@ class Span(NamedTuple):
     what: str = ""
 
 
+class Promise(NamedTuple):
+    """`status` said "Failover: yes" just before a power cut of the leader that lasted from begin to end."""
+    leader: str
+    begin: float
+    end: float
+    lossless: bool
+
+
 @dataclass
 class Events:
     """From the last commit before a fault until the cluster is healthy again, or until the wait for that has timed out."""
@@ -60,6 +69,8 @@ class Events:
     frozen: list[Span] = field(default_factory=list)  # with the name of the host
     delays: list[Span] = field(default_factory=list)  # a process that was ready to run had to wait
     unhealed: str = ""
+    writes_claimed: list[Span] = field(default_factory=list)  # a request for the status that got "Writes: yes", with the host
+    promise: Promise | None = None
 
 
 class Finding(NamedTuple):
@@ -166,6 +177,21 @@ def judge_health(events: Events, verdict: Verdict) -> None:
         verdict.findings.append(Finding("wrong /primary", answers[0].sent, f"{host} answered {error}, {len(answers)} times", overload))
 
 
+def judge_status(events: Events, verdict: Verdict) -> None:
+    for claim in events.writes_claimed:
+        if not any(claim.begin - FALSE_CLAIM_S <= c.got <= claim.end + HEALTH_LAG_S for c in events.commits):
+            verdict.findings.append(Finding("wrong status", claim.begin,
+                                            f'{claim.what} said "Writes: yes" after {FALSE_CLAIM_S:.0f} s without a commit'))
+            break
+    if (p := events.promise) is None:
+        return
+    if not any(c.host != p.leader and p.begin < c.got <= p.end for c in events.commits):
+        overload = max(delay_within(events.delays, p.begin, p.end), default=0.0) >= OVERLOAD_S
+        verdict.findings.append(Finding("wrong status", p.begin, f'"Failover: yes", and none followed the power cut of {p.leader}', overload))
+    if p.lossless and events.lost:
+        verdict.findings.append(Finding("wrong status", p.begin, f'"Could lose: nothing", and {len(events.lost)} commits were lost'))
+
+
 def unexcused(begin: float, end: float, excused: list[Span]) -> Span:
     """The longest part of a stall in which a member could have accepted commits."""
     parts = []
@@ -201,5 +227,6 @@ def judge(events: Events, synchronous: bool, bound_s: float) -> Verdict:
     if events.unhealed:
         verdict.findings.append(Finding("not healed", events.end, events.unhealed))
     judge_health(events, verdict)
+    judge_status(events, verdict)
     judge_stalls(events, bound_s, verdict)
     return verdict

@@ -43,6 +43,7 @@ def run_cluster(setup: Setup) -> None:
         events = cluster.clients.since(judged_until)
         elections = cluster.dcs_watch.elections_since(judged_until)
         events.lost, events.excused, events.frozen = sorted(lost - known_lost), fault.excused + elections, fault.frozen
+        events.promise = fault.promise
         events.unhealed = problem and (f"{events.end - removed:.0f} s after the fault: {problem}; scheduling delays in that time: "
                                        f"{sum(delay_within(events.delays, removed, events.end)):.0f} s")
         known_lost, judged_until = known_lost | lost, max(c.got for c in events.commits)

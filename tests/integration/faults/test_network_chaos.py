@@ -8,7 +8,7 @@ import util
 
 sys.path.insert(0, os.path.join(util.ROOT, "tests", "chaos"))
 import network_faults  # noqa: E402
-from network.judge import Claim, Commit, Events, Health, Refusal, Span, elections, judge, stall_bound  # noqa: E402
+from network.judge import Claim, Commit, Events, Health, Promise, Refusal, Span, elections, judge, stall_bound  # noqa: E402
 
 
 @pytest.mark.root
@@ -71,6 +71,11 @@ CASES = {
     "200 just after a stop": (failover(refusals=refused("n1", 3, 40), health=[Health("n1", 3.2, 3.21, 200)]), False, []),
     "503 from the primary": (failover(health=[Health("n2", t, t + 0.01, 503) for t in ticks(20, 22)]), False, ["wrong /primary"]),
     "503 for a moment": (failover(health=[Health("n2", 20, 20.01, 503)]), False, []),
+    "writes claimed early in a stall": (failover(36, excused=[Span(3, 36)], writes_claimed=[Span(20, 20.1, "n1")]), True, []),
+    "writes claimed after 30 s": (failover(36, excused=[Span(3, 36)], writes_claimed=[Span(34, 34.1, "n1")]), True, ["wrong status"]),
+    "a promised failover": (failover(promise=Promise("n1", 3, 12, True)), True, []),
+    "a promised failover that comes after the fault": (failover(13, promise=Promise("n1", 3, 12, False)), False, ["wrong status"]),
+    "more loss than promised": (failover(lost=[1029], promise=Promise("n1", 3, 12, True)), False, ["wrong status"]),
     "a stall": (failover(14.1), False, ["stall"]),
     "a stall within the bound": (failover(13.8), False, []),
     "a stall without an end": (Events(40, commits("n1", 1, 0, 3)), False, ["stall"]),
