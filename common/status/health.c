@@ -226,7 +226,10 @@ static json_t *assess_writes(
 		blocked != NULL ? blocked : leader, blocked != NULL ? "message" : "state");
 	buf_adds(&text, "no: ");
 	add_name(&text, leader);
-	buf_adds(&text, blocked != NULL ? ": " : " is not a running primary; its state is ");
+	buf_adds(&text, blocked != NULL ? ": "
+			: str_eq(why, "running")
+				? " does not respond as a primary, although its state is "
+				: " is not a running primary; its state is ");
 	buf_add_shown(&text, why != NULL ? why : "unknown");
 	return answer(json_false(), &text);
 }

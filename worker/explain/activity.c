@@ -4,6 +4,8 @@
 #include <stdio.h>
 
 #include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/core/utf8.h"
 #include "common/ext/json.h"
 #include "worker/explain/explain.h"
 
@@ -11,6 +13,37 @@
 #define XID_AGE_LIMIT	  2144483647 /* from version 14 on */
 #define XID_AGE_LIMIT_OLD 2146483647
 #define CRASHES_MS	  600000
+
+#define PASSWORD_WATCH_MS	3600000
+#define ROLLBACKS_MIN		10
+#define ROLLBACKS_PERCENT	20
+#define ROLLBACKS_USUAL_PERCENT 5
+#define ROLLBACKS_CYCLES	3
+#define ROLLBACKS_UNUSUAL_MS	3600000
+
+/* An open session that could not be opened again. A line with a group, a pattern or a host name may
+ * or may not apply, so it counts if it admits the client, and never as the line that rejects it. */
+#define HBA_REJECTS                                                                                \
+	"WITH r AS (SELECT *, row_number() OVER () AS place FROM pg_hba_file_rules)"               \
+	" SELECT json_build_object('role', usename, 'database', datname, 'reason', "               \
+	"host(client_addr),"                                                                       \
+	" 'state', line_number::text) FROM (SELECT DISTINCT usename, datname, client_addr, ssl"    \
+	" FROM a JOIN pg_stat_ssl USING (pid) WHERE backend_type = 'client backend'"               \
+	" AND client_addr IS NOT NULL AND usename IS NOT NULL AND datname IS NOT NULL"             \
+	" AND application_name !~ '^(Patroni|pgregent)' LIMIT 500) c"                              \
+	" LEFT JOIN LATERAL (SELECT line_number, auth_method FROM r"                               \
+	" WHERE type NOT IN ('local', CASE WHEN ssl THEN 'hostnossl' ELSE 'hostssl' END)"          \
+	" AND (auth_method <> 'reject' OR type !~ 'gss')"                                          \
+	" AND (database && ARRAY['all', datname::text] OR auth_method <> 'reject'"                 \
+	" AND array_to_string(database, ' ') ~ '(^| )(same|/)')"                                   \
+	" AND (user_name && ARRAY['all', usename::text] OR auth_method <> 'reject'"                \
+	" AND array_to_string(user_name, ' ') ~ '(^| )[+/]')"                                      \
+	" AND CASE WHEN netmask IS NULL OR address ~ '%' THEN address = 'all' OR auth_method <> "  \
+	"'reject'"                                                                                 \
+	" WHEN family(client_addr) <> family(netmask::inet) THEN false"                            \
+	" ELSE client_addr & netmask::inet = address::inet & netmask::inet END"                    \
+	" ORDER BY place LIMIT 1) m ON true WHERE COALESCE(auth_method, 'reject') = 'reject'"      \
+	" AND NOT EXISTS (SELECT FROM r WHERE type IS NULL) ORDER BY usename LIMIT 1"
 
 /* Sessions wait for advisory locks on purpose, and CREATE INDEX CONCURRENTLY waits for virtual
  * transactions without keeping anybody out. pg_locks has waitstart from version 14 on. A small
@@ -71,6 +104,15 @@ const char activity_query[] =
 	" WHERE backend_type = 'client backend' GROUP BY 1) u ON usesysid = r.oid"
 	" WHERE NOT rolsuper AND (rolcanlogin OR n > 0)) l WHERE why IS NOT NULL ORDER BY rolname "
 	"LIMIT 1),"
+	"'hba', (" HBA_REJECTS "),"
+	"'passwords', (SELECT json_object_agg(rolname, json_build_array(hashtext(rolpassword), at))"
+	" FROM pg_authid r JOIN (SELECT usesysid, (extract(epoch FROM max(backend_start)) * "
+	"1000)::bigint"
+	" AS at FROM a WHERE backend_type = 'client backend' AND client_addr IS NOT NULL GROUP BY "
+	"1) u"
+	" ON usesysid = r.oid),"
+	"'transactions', (SELECT json_object_agg(datname, ARRAY[xact_commit, xact_rollback])"
+	" FROM pg_stat_database WHERE datname IS NOT NULL),"
 	"'oldest_database', (SELECT json_build_object('database', datname, 'age', "
 	"age(datfrozenxid))"
 	" FROM pg_database ORDER BY age(datfrozenxid) DESC LIMIT 1),"
@@ -87,15 +129,84 @@ static int64_t number(const json_t *row, const char *key)
 	return json_integer_value(json_object_get(row, key));
 }
 
+static int64_t counter(const json_t *counters, size_t index)
+{
+	return json_integer_value(json_array_get(counters, index));
+}
+
+/* An error of a statement shows only as a rollback. Some applications end every read with one, so a
+ * database counts only if its share of them was small within the last hour. */
+static void compare_rollbacks(struct explain *ex, json_t *now)
+{
+	struct rollbacks *r = &ex->vitals.rollbacks;
+	int64_t now_ms = ex->vitals.asked_ms;
+	bool found = false;
+	const char *database;
+	json_t *counters;
+	json_object_foreach(now, database, counters)
+	{
+		const json_t *before = json_object_get(r->counters, database);
+		int64_t commits = counter(counters, 0) - counter(before, 0),
+			rollbacks = counter(counters, 1) - counter(before, 1);
+		bool few = counter(counters, 1) * 100 <=
+			   counter(counters, 0) * ROLLBACKS_USUAL_PERCENT;
+		bool is_new = before == NULL && r->counters != NULL;
+		int64_t few_ms = few || is_new ? now_ms : counter(before, 2);
+		json_array_append_new(counters, json_integer(few_ms));
+		if (before == NULL || few_ms == 0 || now_ms - few_ms > ROLLBACKS_UNUSUAL_MS ||
+			commits < 0 || rollbacks < ROLLBACKS_MIN ||
+			rollbacks * 100 < (commits + rollbacks) * ROLLBACKS_PERCENT || found)
+			continue;
+		found = true;
+		utf8_copy(r->database, sizeof(r->database), database);
+		r->count = rollbacks;
+		r->transactions = commits + rollbacks;
+		r->span_ms = now_ms - r->counted_ms;
+	}
+	if (r->counters != NULL &&
+		now_ms - r->counted_ms < ROLLBACKS_CYCLES * ex->g->set.loop_wait_ms)
+		return;
+	if (!found)
+		r->database[0] = '\0';
+	json_decref(r->counters);
+	r->counters = json_incref(now);
+	r->counted_ms = now_ms;
+}
+
+/* PostgreSQL counts no failed logins. What can be seen is that a role in use has got another
+ * password, and has opened no session since. Each row has a checksum of the password, and the
+ * newest login. */
+static void compare_passwords(struct vitals *v, const json_t *before, json_t *now)
+{
+	const json_t *watched = json_object_get(now, v->password.role);
+	const char *role;
+	json_t *row;
+	if (counter(watched, 1) > v->password.login_ms ||
+		v->asked_ms - v->password.changed_ms > PASSWORD_WATCH_MS)
+		v->password.role[0] = '\0';
+	json_object_foreach(now, role, row)
+	{
+		const json_t *was = json_object_get(before, role);
+		if (was == NULL || counter(was, 0) == counter(row, 0))
+			continue;
+		utf8_copy(v->password.role, sizeof(v->password.role), role);
+		v->password.changed_ms = v->asked_ms;
+		v->password.login_ms = counter(row, 1);
+	}
+}
+
 /* The postmaster replaces all of its children after any of them has crashed. */
 void activity_take(struct explain *ex, json_t *sample)
 {
 	struct vitals *v = &ex->vitals;
 	int64_t pid = number(sample, "checkpointer");
+	compare_passwords(
+		v, json_object_get(v->activity, "passwords"), json_object_get(sample, "passwords"));
 	json_decref(v->activity);
 	v->activity = sample;
 	if (pid == 0)
 		return;
+	compare_rollbacks(ex, json_object_get(sample, "transactions"));
 	if (v->checkpointer_pid != 0 && v->checkpointer_pid != pid &&
 		v->checkpointer_generation == v->generation) {
 		event(ex->g, EVENT_BACKEND_CRASHED, .count = 0);
@@ -144,6 +255,14 @@ void detect_activity(struct explain *ex)
 	hold_if_found(ex, "lock", CONDITION_LOCK_QUEUE);
 	hold_if_found(ex, "read_only", CONDITION_DATABASE_READ_ONLY);
 	hold_if_found(ex, "login", CONDITION_ROLE_CANNOT_LOG_IN);
+	hold_if_found(ex, "hba", CONDITION_HBA_REJECTS_CLIENTS);
+	if (v->password.role[0] != '\0')
+		condition_holds(
+			&ex->conditions, CONDITION_PASSWORD_CHANGED, .role = v->password.role);
+	if (v->rollbacks.database[0] != '\0')
+		condition_holds(&ex->conditions, CONDITION_TRANSACTIONS_FAIL,
+			.database = v->rollbacks.database, .count = v->rollbacks.count,
+			.limit = v->rollbacks.transactions, .duration_ms = v->rollbacks.span_ms);
 	hold_if_found(ex, "password",
 		json_integer_value(json_path(v->activity, "password.ms")) > 0
 			? CONDITION_PASSWORD_EXPIRES

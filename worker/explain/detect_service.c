@@ -7,6 +7,7 @@
 
 #define INODES_MIN	   10000
 #define INODES_MIN_PERCENT 5
+#define STALLED_MS	   10000
 #define UNCONFIRMED_MS	   2000
 
 static void detect_address(struct explain *ex)
@@ -51,6 +52,28 @@ static void detect_unconfirmed_wal(struct explain *ex)
 			.bytes = (int64_t)(f->flush_lsn - best_lsn));
 }
 
+static void detect_stalled_standby(struct explain *ex)
+{
+	const struct pg_sql *f = &ex->server->probe.facts;
+	const struct ha_sync_memory *m = &ex->g->mem->sync;
+	if (!f->valid || f->in_recovery || settings_sync_mode(&ex->g->set) == SYNC_OFF)
+		return;
+	for (unsigned i = 0; i < m->behind_count; i++) {
+		const struct ha_standby_behind *b = &m->behind[i];
+		int64_t stalled_ms =
+			b->flush_since_ms != 0 ? ex->view->now_ms - b->flush_since_ms : 0;
+		for (unsigned k = 0; stalled_ms >= STALLED_MS && k < f->walsender_count; k++) {
+			const struct pg_walsender *w = &f->walsenders[k];
+			if (w->pid == b->walsender_pid && w->flush_lsn == b->flush_lsn) {
+				condition_holds(&ex->conditions, CONDITION_STANDBY_STALLED,
+					.member = w->application_name, .duration_ms = stalled_ms,
+					.bytes = (int64_t)(f->flush_lsn - w->flush_lsn));
+				return;
+			}
+		}
+	}
+}
+
 static void detect_wrong_ignore(struct explain *ex)
 {
 	const json_t *names = json_object_get(ex->g->dynamic, "ignore_conditions");
@@ -81,9 +104,13 @@ void detect_service(struct explain *ex)
 	if (dc->database[0] != '\0')
 		condition_holds(&ex->conditions, CONDITION_DATABASE_LACKS_SOFTWARE,
 			.database = dc->database, .reason = dc->reason);
+	if (pooler_check_fails(&sc->pooler))
+		condition_holds(&ex->conditions, CONDITION_CANNOT_REACH_POOLER,
+			.member = sc->pooler.member, .reason = sc->pooler.reason);
 	detect_address(ex);
 	detect_inodes(ex);
 	detect_unconfirmed_wal(ex);
+	detect_stalled_standby(ex);
 	detect_wrong_ignore(ex);
 }
 

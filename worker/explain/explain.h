@@ -43,6 +43,17 @@ struct vitals {
 	int64_t sampled_ms, asked_ms;
 	int64_t checkpointer_pid, crashed_ms, crashes; /* of backends, in close succession */
 	uint64_t checkpointer_generation;
+	struct rollbacks {
+		/* {database: [commits, rollbacks, when few of all were rollbacks]} at counted_ms */
+		json_t *counters;	   /* owned */
+		char database[LIMIT_NAME]; /* it has unusually many; "" = none */
+		int64_t counted_ms, count, transactions, span_ms;
+	} rollbacks;
+	struct {
+		char role[LIMIT_NAME]; /* it has opened no session with its new password; "" = none
+					*/
+		int64_t changed_ms, login_ms;
+	} password;
 	uint64_t generation;
 	unsigned settings_serial;
 	int64_t settings_changed_ms;

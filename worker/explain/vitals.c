@@ -152,6 +152,8 @@ static void detect_primary(struct explain *ex, const json_t *sample)
 		condition_holds(cs, CONDITION_COMMITS_WAIT,
 			.count = number(sample, "waiting_commits"),
 			.setting = ex->server->probe.facts.synchronous_standby_names);
+	if (number(sample, "clients") >= number(sample, "client_limit"))
+		condition_holds(cs, CONDITION_CLIENTS_REFUSED, .count = 0);
 	if (json_is_true(json_object_get(sample, "read_only")))
 		condition_holds(cs, CONDITION_PRIMARY_READ_ONLY, .count = 0);
 }

@@ -141,6 +141,9 @@ void pooler_shutdown(struct pooler *pl);
 void pooler_supervisor_lost(const struct pooler *pl);
 void pooler_take_state(struct pooler *pl, const struct ipc_msg *m); /* MSG_POOLER_STATE */
 bool pooler_runs(const struct pooler *pl);
+/* session_check.c. The write port, while it is open on this member's published host; 0 = it is not.
+ */
+int pooler_public_port(const struct pooler *pl);
 json_t *pooler_describe(const struct pooler *pl); /* for the member's report; null without one */
 static inline bool pool_wanted(const struct pool *pool)
 {

@@ -57,6 +57,17 @@ static bool own_host(const struct pool *pool, char out[static LIMIT_URL])
 	       pgctx_parse_url(pool->pooler->pg->conn_url, out, LIMIT_URL, port, sizeof(port));
 }
 
+int pooler_public_port(const struct pooler *pl)
+{
+	const struct pool *pool = &pl->pools[POOL_WRITE];
+	char host[LIMIT_URL], published[LIMIT_URL], port[16];
+	bool open = pool->process.pid != 0 && own_host(pool, host) &&
+		    pgctx_parse_url(
+			    pl->pg->conn_url, published, sizeof(published), port, sizeof(port)) &&
+		    str_eq(host, published);
+	return open ? pl->set.listen[POOL_WRITE].port : 0;
+}
+
 static bool set_parameters(struct pool *pool)
 {
 	const struct pooler_settings *set = &pool->pooler->set;

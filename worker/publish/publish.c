@@ -438,6 +438,9 @@ void publish_member(struct publish *pb)
 		json_boolean(ha_switchover_seen(pb->store->c, pb->g->welcome.name)));
 	if (pooler_runs(pb->server->pooler))
 		json_object_set_new(o, "pooler", json_true());
+	if (pooler_public_port(pb->server->pooler) != 0)
+		json_object_set_new(
+			o, "pooler_port", json_integer(pooler_public_port(pb->server->pooler)));
 	slot_report_describe(pb->server, o);
 	if (pb->view->set != NULL && pgu_part_of(pb->view) != PGU_PART_NONE)
 		json_object_set_new(o, "pg_upgrade",

@@ -373,6 +373,7 @@ void service_checks_follow(struct server *srv, void (*changed)(void *arg), void 
 		return;
 	forget_outdated(sc);
 	follow_doubt(sc);
+	pooler_check_follow(&sc->pooler, srv);
 	/* At rest it is waking up that costs, so a check that is almost due joins this turn. */
 	begin_due(sc, interval_ms - interval_ms / 10);
 	for (unsigned i = 0; are_wanted(srv) && !sc->stale && i < ARRAY_LEN(all); i++) {

@@ -7,6 +7,7 @@
 #include "common/core/files_msgs.h"
 #include "common/model/service.h"
 #include "worker/server/address_check.h"
+#include "worker/server/pooler_check.h"
 #include "worker/server/server.h"
 
 enum check_outcome {
@@ -29,6 +30,7 @@ struct service_checks {
 	struct service_check address; /* the leader's, from here */
 	char address_of[LIMIT_NAME];
 	struct files_write_test write_test; /* the last one that has ended */
+	struct pooler_check pooler;
 	struct service_facts facts;
 	/* private */
 	struct server *srv;

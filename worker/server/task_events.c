@@ -58,6 +58,8 @@ void task_record_end(struct server *srv, const struct co *co)
 	 */
 	bool postponed = srv->task == TASK_REWIND &&
 			 (srv->rewind_need.wal_bytes != 0 || srv->rewind_need.data_bytes != 0);
-	srv->failure.task = co->result_ok || postponed ? TASK_NONE : srv->task;
+	/* A restart that was refused has left the server running, and explains no later outage. */
+	bool refused = srv->task == TASK_RESTART && srv->pg.state == PG_STATE_RUNNING;
+	srv->failure.task = co->result_ok || postponed || refused ? TASK_NONE : srv->task;
 	utf8_copy(srv->failure.reason, sizeof(srv->failure.reason), co->result_text);
 }

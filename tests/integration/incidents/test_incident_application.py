@@ -1,5 +1,7 @@
 """Incidents in which the server is healthy and the application fails: `status` must not say "Writes: yes", and `why` gives the cure."""
 import contextlib
+import itertools
+import json
 import os
 import re
 import signal
@@ -91,6 +93,61 @@ def a_role_that_is_shut_out(c, op):
     op.gone("role_cannot_log_in")
 
 
+def a_line_of_pg_hba_that_rejects(c, op):
+    n0 = c.members[0]
+    n0.sql("CREATE ROLE till LOGIN")
+    others = ["local all all trust", "host replication all 127.0.0.1/32 trust", "host all postgres 127.0.0.0/8 trust"]
+
+    def set_hba(*lines):
+        op.edit("-s", "postgresql.pg_hba=" + json.dumps([*others, *lines]))
+    with contextlib.closing(connect(n0, user="till")):
+        set_hba("host all till ::1/128 trust", "host all till 10.0.0.0/8 trust", "host postgres till 127.0.0.0/24 reject", "host all all all trust")
+        op.finds("hba_rejects_clients", n0, r"role till .* database postgres from 127.0.0.1, .* line \d+ of pg_hba.conf rejects", "edit-config")
+        assert_writes_are_limited(op, "hba_rejects_clients")
+        set_hba("host all +till samehost trust", "host all all all reject")
+        op.gone("hba_rejects_clients")
+        set_hba("host other till all trust", "hostssl all till all trust")
+        op.finds("hba_rejects_clients", n0, "no line of pg_hba.conf admits it", "edit-config")
+        set_hba("host all all 127.0.0.1/32 trust")
+        op.gone("hba_rejects_clients")
+
+
+def a_changed_password(c, op):
+    n0 = c.members[0]
+    with contextlib.closing(connect(n0, user="till")):
+        changes = itertools.count()
+
+        def noticed():
+            n0.sql("ALTER ROLE till PASSWORD 'secret-%d'" % next(changes))
+            return "password_changed" in json.dumps(op.status())
+        wait_until(noticed, BOUND, "the change is noticed", 0.5)
+        op.finds("password_changed", n0, "role till is in use", "give it the new password")
+
+        def ends_with_a_login():
+            with contextlib.closing(connect(n0, user="till")):
+                return "password_changed" not in json.dumps(op.status()["conditions"])
+        wait_until(ends_with_a_login, BOUND, "the condition ends", 0.5)
+
+
+def a_sequence_that_has_run_out(c, op):
+    n0 = c.members[0]
+    n0.sql("CREATE DATABASE tickets")
+    with contextlib.closing(connect(n0, dbname="tickets")) as session:
+        session.cursor().execute("CREATE SEQUENCE s MAXVALUE 2")
+
+        def fails_visibly():
+            for _ in range(10):
+                with contextlib.suppress(psycopg2.Error):
+                    session.cursor().execute("SELECT nextval('s')")
+            return "transactions_fail" in health(op)["writes"]["text"]
+        for _ in range(400):
+            session.cursor().execute("SELECT 1")
+        op.all_clear()
+        wait_until(fails_visibly, BOUND, "status shows the failures", 0.3)
+        op.finds("transactions_fail", n0, "transactions in database tickets were rolled back", "a sequence that has run out")
+    op.gone("transactions_fail")
+
+
 def a_role_that_waits_for_no_standby(c, op):
     n0 = c.members[0]
     wait_until(lambda: health(op)["data_loss"]["synchronous"], BOUND, "a standby is synchronous")
@@ -125,10 +182,25 @@ def test_what_makes_an_application_fail(make):
     c, op = start(make, 2, synchronous_mode=True)
     with a_queue_behind_an_idle_transaction(c, op):
         a_read_only_database(c, op)
-    for incident in (passwords_that_expire, a_role_that_is_shut_out, a_role_that_waits_for_no_standby, the_wraparound_limit):
+    for incident in (passwords_that_expire, a_role_that_is_shut_out, a_line_of_pg_hba_that_rejects, a_changed_password,
+                     a_sequence_that_has_run_out, a_role_that_waits_for_no_standby, the_wraparound_limit):
         incident(c, op)
     op.all_clear()
     backends_that_crash(c, op)
+
+
+def test_a_standby_whose_walreceiver_is_frozen_is_named(make):
+    c, op = start(make, 2, synchronous_mode=True)
+    n0, n1 = c.members
+    wait_until(lambda: health(op)["data_loss"]["synchronous"], BOUND, "a standby is synchronous")
+    walreceiver = pid_of(n1, "walreceiver")
+    os.kill(walreceiver, signal.SIGSTOP)
+    try:
+        n0.sql("SET synchronous_commit = local; CREATE TABLE t ()")
+        op.finds("standby_stalled", n0, "n1 is connected, but has confirmed no WAL", "restart it n1")
+    finally:
+        os.kill(walreceiver, signal.SIGCONT)
+    op.all_clear()
 
 
 def test_a_standby_that_lacks_a_library_is_no_candidate(make):

@@ -5,7 +5,9 @@ import os
 import signal
 
 import poolers
+import pytest
 from incidents import aside
+from own_network import own_network
 from poolers import BOUND, ask, connect
 from util import wait_until
 
@@ -43,3 +45,17 @@ def test_a_full_pool_and_a_pause_by_hand(work):
         wait_until(lambda: writes(member)["ok"], BOUND, "the pool serves again", 0.5)
     finally:
         cluster.stop()
+
+
+@pytest.mark.root
+def test_a_port_that_is_closed_is_found_from_another_member(work):
+    with own_network() as network:
+        cluster = poolers.new_cluster(work, n=2, service_check_interval=1)
+        try:
+            n0, n1 = poolers.started(cluster).members
+            network.drop(n1.write_port)
+            closed = wait_until(lambda: n0.condition("cannot_reach_pooler"), BOUND, "the condition", 0.5)
+            assert "pooler of n1" in closed["message"] and str(n1.write_port) in closed["message"] and "firewall" in closed["hint"]
+            assert not n1.condition("cannot_reach_pooler")
+        finally:
+            cluster.stop()
