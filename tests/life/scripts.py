@@ -18,9 +18,9 @@ REGRESSIONS = {
     "unmounted_repository": script("repository_unreachable"),
     "pgbackrest_too_old": script(KEEP_NODE3, oldest_pgbackrest=True),
     "kept_replica_leaves": script(KEEP_NODE3, ("leave", {"name": "node3"}), "pg_upgrade_back"),
+    "leave_beside_kept_replica": script(KEEP_NODE3, ("leave", {"name": "node2"})),
     "dropped_database": script("create_database", "dropped_database_restored"),
     "adopted_unlogged_table": script(adopted=True, unlogged=True),
     "settings_after_a_disaster": script("edit_config", "all_machines_lost"),
 }
-LEAVE_BESIDE_KEPT = script(KEEP_NODE3, ("leave", {"name": "node2"}), "pg_upgrade_finish")
-SCRIPTS = {"short": SHORT, "leave_beside_kept_replica": LEAVE_BESIDE_KEPT, **REGRESSIONS}
+SCRIPTS = {"short": SHORT, **REGRESSIONS}
