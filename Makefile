@@ -4,7 +4,7 @@
 
 .DEFAULT_GOAL := all
 
-VERSION  := 0.2.0
+VERSION  := 0.3.0
 PREFIX   ?= /usr/local
 DESTDIR  ?=
 CC       ?= gcc
@@ -189,6 +189,11 @@ deb: ## Debian packages, in build/deb
 rpm: ## RPM packages, in build/rpm; BUILT=DIR packages the programs that DIR already has
 	@ZOOKEEPER=$(ZOOKEEPER) BUILT=$(BUILT) conf/packaging/rpm/build.sh $(VERSION)
 
+site: ## the manual as a static site with navigation and search, in build/site
+	@tests/deps-install.sh mkdocs
+	@PYTHONDONTWRITEBYTECODE=1 mkdocs build --quiet --strict --config-file conf/site/mkdocs.yml
+	@echo "open build/site/index.html"
+
 clean: ## remove build/
 	rm -rf build
 
@@ -196,7 +201,7 @@ help: ## this list
 	@awk '/^## / {printf "%s%s\n", n++ ? "\n" : "", substr($$0, 4)} /^[a-z-]+:.* ## / {what = $$0; sub(/.* ## /, "", what); \
 		sub(/:.*/, ""); printf "  %-24s%s\n", $$0, what}' $(filter-out %.d,$(MAKEFILE_LIST))
 
-.PHONY: all demo install install-programs deb rpm clean help packages
+.PHONY: all demo install install-programs deb rpm site clean help packages
 
 # The container image and the Debian package are built from a tree without tests.
 -include tests/tests.mk

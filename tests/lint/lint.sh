@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# make lint: formatter, banned calls and static analysis for C; shellcheck; flake8. Everything that git knows is looked at.
+# make lint: formatter, banned calls and static analysis for C; shellcheck; flake8; links in Markdown. Everything that git knows is looked at.
 set -u
 cd "$(dirname "$0")/../.." || exit 1
 . tests/run/totals.sh
@@ -49,6 +49,7 @@ if /usr/bin/python3 -m flake8 --version >/dev/null 2>&1 || need flake8 python3-f
 	# F811: a fixture that a test takes has the name of the import that brings it.
 	/usr/bin/python3 -m flake8 --max-line-length 150 --extend-ignore=F811,W503 "${python[@]}" || bad=$((bad + 1))
 fi
+tests/lint/links.py || bad=$((bad + 1))
 [ $bad -eq 0 ] && echo "lint: clean"
 report "$((bad == 0)) $bad"
 [ $bad -eq 0 ]
