@@ -11,7 +11,7 @@
 
 #define PATCH_WAIT_MS	40000
 #define STATUS_WAIT_MS	5000
-#define LEADERLESS_TTLS 3
+#define LEADERLESS_TTLS 4
 
 struct role_change {
 	struct ctl *c;
@@ -132,6 +132,8 @@ static const json_t *most_advanced(const struct ctl *c, const struct view *v)
 	json_array_foreach(json_object_get(v->doc, "members"), index, m)
 	{
 		const char *state = member_str(m, "state");
+		if (member_may_lead(m) && str_eq(state, "starting"))
+			return NULL; /* It may have more WAL than the others. */
 		if (!member_may_lead(m) || !str_to_lsn(member_str(m, "lsn"), &lsn) ||
 			!(str_eq(state, "running") || str_eq(state, "streaming") ||
 				str_eq(state, "in archive recovery")))
@@ -178,8 +180,10 @@ static void find_leader(struct role_change *r, const struct view *v)
 		     "run: %s why",
 			(long long)(LEADERLESS_TTLS * ttl_ms / 1000), r->c->prog);
 	}
-	if (now_ms - r->leaderless_ms <
-		2 * timing_ms(r->c, v, "loop_wait", DEFAULT_LOOP_WAIT_S) + 1000)
+	/* The members may wait one ttl for the last standby leader (X81). */
+	if (document_paused(v->config) ||
+		now_ms - r->leaderless_ms <
+			ttl_ms + timing_ms(r->c, v, "loop_wait", DEFAULT_LOOP_WAIT_S))
 		return;
 	const json_t *best = most_advanced(r->c, v);
 	if (best == NULL)
@@ -190,7 +194,7 @@ static void find_leader(struct role_change *r, const struct view *v)
 	       "(%s)\n",
 		member_str(best, "name"), member_str(best, "lsn"));
 	(void)fflush(stdout);
-	rest_call(r->c, r->c->store ? best : NULL, "POST", "/failover", body, 0, &ans);
+	rest_call(r->c, r->c->store ? best : NULL, "POST", "/failover", body, PATCH_WAIT_MS, &ans);
 	if (ans.status != 200)
 		printf("The failover has not succeeded: %s\n", ans.body);
 	json_decref(body);

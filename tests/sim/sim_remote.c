@@ -199,7 +199,8 @@ static void promote_cluster_waits(struct sim *s)
 		s->checks.promote_waits_ms =
 			leader >= 0 && s->nodes[leader].pg.phase != PGP_PRIMARY ? s->now_ms : 0;
 	if (leader >= 0 || s->checks.promote_waits_ms == 0 ||
-		s->now_ms - s->checks.promote_waits_ms < 2 * sim_config_now(s)->loop_wait_ms + 1000)
+		s->now_ms - s->checks.promote_waits_ms <
+			sim_config_now(s)->ttl_ms + sim_config_now(s)->loop_wait_ms)
 		return;
 	for (int i = 0; i < (int)s->cfg.member_count; i++) {
 		const struct member *m = cluster_member_peek(&s->dcs.now.c, sim_name(i));

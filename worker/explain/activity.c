@@ -15,6 +15,7 @@
 #define CRASHES_MS	  600000
 
 #define PASSWORD_WATCH_MS	3600000
+#define COMMITS_MIN		200 /* before the share of rollbacks means anything */
 #define ROLLBACKS_MIN		10
 #define ROLLBACKS_PERCENT	20
 #define ROLLBACKS_USUAL_PERCENT 5
@@ -140,6 +141,7 @@ static void compare_rollbacks(struct explain *ex, json_t *now)
 {
 	struct rollbacks *r = &ex->vitals.rollbacks;
 	int64_t now_ms = ex->vitals.asked_ms;
+	json_t *all_few_ms = json_object();
 	bool found = false;
 	const char *database;
 	json_t *counters;
@@ -148,11 +150,11 @@ static void compare_rollbacks(struct explain *ex, json_t *now)
 		const json_t *before = json_object_get(r->counters, database);
 		int64_t commits = counter(counters, 0) - counter(before, 0),
 			rollbacks = counter(counters, 1) - counter(before, 1);
-		bool few = counter(counters, 1) * 100 <=
-			   counter(counters, 0) * ROLLBACKS_USUAL_PERCENT;
-		bool is_new = before == NULL && r->counters != NULL;
-		int64_t few_ms = few || is_new ? now_ms : counter(before, 2);
-		json_array_append_new(counters, json_integer(few_ms));
+		bool few = counter(counters, 0) >= COMMITS_MIN &&
+			   counter(counters, 1) * 100 <=
+				   counter(counters, 0) * ROLLBACKS_USUAL_PERCENT;
+		int64_t few_ms = few ? now_ms : number(r->few_ms, database);
+		json_object_set_new(all_few_ms, database, json_integer(few_ms));
 		if (before == NULL || few_ms == 0 || now_ms - few_ms > ROLLBACKS_UNUSUAL_MS ||
 			commits < 0 || rollbacks < ROLLBACKS_MIN ||
 			rollbacks * 100 < (commits + rollbacks) * ROLLBACKS_PERCENT || found)
@@ -163,6 +165,8 @@ static void compare_rollbacks(struct explain *ex, json_t *now)
 		r->transactions = commits + rollbacks;
 		r->span_ms = now_ms - r->counted_ms;
 	}
+	json_decref(r->few_ms);
+	r->few_ms = all_few_ms;
 	if (r->counters != NULL &&
 		now_ms - r->counted_ms < ROLLBACKS_CYCLES * ex->g->set.loop_wait_ms)
 		return;
@@ -206,7 +210,10 @@ void activity_take(struct explain *ex, json_t *sample)
 	v->activity = sample;
 	if (pid == 0)
 		return;
-	compare_rollbacks(ex, json_object_get(sample, "transactions"));
+	/* A standby's statistics say nothing about the application. */
+	compare_rollbacks(ex, ex->server->probe.facts.in_recovery
+				      ? NULL
+				      : json_object_get(sample, "transactions"));
 	if (v->checkpointer_pid != 0 && v->checkpointer_pid != pid &&
 		v->checkpointer_generation == v->generation) {
 		event(ex->g, EVENT_BACKEND_CRASHED, .count = 0);

@@ -44,7 +44,9 @@ struct vitals {
 	int64_t checkpointer_pid, crashed_ms, crashes; /* of backends, in close succession */
 	uint64_t checkpointer_generation;
 	struct rollbacks {
-		/* {database: [commits, rollbacks, when few of all were rollbacks]} at counted_ms */
+		json_t *few_ms; /* {database: when few of all its transactions were rollbacks};
+				   owned */
+		/* {database: [commits, rollbacks]} at counted_ms */
 		json_t *counters;	   /* owned */
 		char database[LIMIT_NAME]; /* it has unusually many; "" = none */
 		int64_t counted_ms, count, transactions, span_ms;

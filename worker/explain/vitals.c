@@ -20,6 +20,7 @@ static const char query[] =
 	" SELECT pg_catalog.json_build_object("
 	"'clients', (SELECT pg_catalog.count(*) FROM a WHERE backend_type = 'client backend'),"
 	"'client_limit', pg_catalog.current_setting('max_connections')::int"
+	" - COALESCE(pg_catalog.current_setting('reserved_connections', true)::int, 0)"
 	" - pg_catalog.current_setting('superuser_reserved_connections')::int,"
 	"'waiting_commits', (SELECT pg_catalog.count(*) FROM a WHERE wait_event = 'SyncRep'"
 	" AND pg_catalog.clock_timestamp() - query_start > '2 s'),"

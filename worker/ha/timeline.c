@@ -175,7 +175,7 @@ bool timeline_just_won(const struct step *s)
 	return s->r->present && s->m->cycle.stage == STAGE_ACQUIRE && s->has_lock;
 }
 
-/* X43 after the promotion of a standby cluster: a member with the remote primary's data has one ttl
+/* X43 after the promotion of a standby cluster: a member with the remote primary's data has two ttl
  * to become leader. Then the members that have diverged from the remote primary may lead too. */
 static void forget_remote_twin(struct step *s)
 {
@@ -183,7 +183,7 @@ static void forget_remote_twin(struct step *s)
 	if (s->standby || !s->unlocked || !r->twin || !r->twin_of_remote) {
 		r->twin_until_ms = 0;
 	} else if (r->twin_until_ms == 0) {
-		r->twin_until_ms = s->v->now_ms + s->set->ttl_ms;
+		r->twin_until_ms = s->v->now_ms + 2 * s->set->ttl_ms;
 	} else if (s->v->now_ms >= r->twin_until_ms) {
 		r->twin = r->twin_of_remote = false;
 		s->m->timeline.diverged = s->m->timeline.told = false;

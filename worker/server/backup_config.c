@@ -219,7 +219,7 @@ static bool write_confs(struct server *srv, const struct backup_repository *repo
 	snprintf(
 		link, sizeof(link), "%s/%s" BACKUP_OPENS_SUFFIX, srv->g->welcome.runtime_dir, name);
 	bool written = write_conf(srv, repo, name) && write_conf(srv, &misread, other);
-	if (options != NULL)
+	if (options != NULL && !srv->backup->files_written)
 		unlink(link);
 	return written;
 }

@@ -140,8 +140,10 @@ def a_sequence_that_has_run_out(c, op):
                 with contextlib.suppress(psycopg2.Error):
                     session.cursor().execute("SELECT nextval('s')")
             return "transactions_fail" in health(op)["writes"]["text"]
-        for _ in range(400):
-            session.cursor().execute("SELECT 1")
+        with contextlib.closing(connect(n0, dbname="tickets")) as earlier:
+            for _ in range(4000):
+                earlier.cursor().execute("SELECT 1")
+        wait_until(lambda: n0.sql("SELECT 1 FROM pg_stat_database WHERE datname = 'tickets' AND xact_commit >= 4000"), BOUND, "the statistics")
         op.all_clear()
         wait_until(fails_visibly, BOUND, "status shows the failures", 0.3)
         op.finds("transactions_fail", n0, "transactions in database tickets were rolled back", "a sequence that has run out")

@@ -235,5 +235,5 @@ void step_bootstrap(struct job *j);
 /* fetch.c */
 _Noreturn void fetch_wal(const struct job *j, const char *name, const char *to);
 
-/* passphrase.c. which: "own" or "source". */
+/* passphrase.c. which: "own" or "source". With 0 seconds only an earlier result is used. */
 void passphrase_choose(struct job *j, const char *which, int64_t seconds);

@@ -173,7 +173,7 @@ int main(int argc, char **argv)
 		return printf("pgregent-backup %s\n", PGREGENT_VERSION) < 0;
 	if (argc == 5 && strcmp(argv[1], "fetch") == 0) {
 		read_request(&self.job, argv[2]);
-		passphrase_choose(&self.job, "own", request_number(&self.job, "fetch_timeout"));
+		passphrase_choose(&self.job, "own", 0); /* it must not delay a promotion */
 		fetch_wal(&self.job, argv[3], argv[4]);
 	}
 	if (argc == 4 && strcmp(argv[1], BACKUP_PUSH_STEP) == 0) {

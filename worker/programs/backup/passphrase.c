@@ -17,7 +17,7 @@ static bool opens(const struct job *j, const char *config, const char *stanza, i
 	       strstr(buf_str(&output), "[backrest]") != NULL;
 }
 
-/* The link saves the question for later steps, until the agent writes its files again. */
+/* The link saves the question for later steps, until the agent is reloaded. */
 void passphrase_choose(struct job *j, const char *which, int64_t seconds)
 {
 	json_t *repository = json_object_get(j->request, which);
@@ -28,6 +28,8 @@ void passphrase_choose(struct job *j, const char *which, int64_t seconds)
 		return;
 	struct path link = path_of("%s" BACKUP_OPENS_SUFFIX, typed), chosen = { "" };
 	if (readlink(link.s, chosen.s, sizeof(chosen.s) - 1) <= 0) {
+		if (seconds == 0)
+			return;
 		bool typed_opens = opens(j, typed, stanza, seconds);
 		if (!typed_opens && !opens(j, misread, stanza, seconds))
 			return;

@@ -199,6 +199,10 @@ static enum err_code end_sessions(const struct setup *s, const json_t *registry,
 	const char *why = PQerrorMessage(conn);
 	/* A stopped server, such as the replica that an upgrade keeps, has no sessions. */
 	bool stopped = result == NULL && strstr(why, strerror(ECONNREFUSED)) != NULL;
+	if (stopped)
+		printf("PostgreSQL at %s refuses connections, so no session was ended there. If it "
+		       "runs behind a firewall, restart it.\n",
+			json_path_str(server, "host"));
 	enum err_code rc =
 		stopped || PQresultStatus(result) == PGRES_TUPLES_OK
 			? ERR_OK
