@@ -14,8 +14,8 @@ from util import as_pg_user, pg_bin, program, wait_until
 
 @pytest.mark.parametrize("kind", stores.kinds())
 def test_short_life(work, kind):
-    # On a busy machine the embedded etcd needs several seconds for its restart and the TLS handshakes.
-    timings = {"ttl": 16, "retry_timeout": 5} if kind == "raft" else {"ttl": 8}
+    # On a busy machine the embedded etcd and the API server of Kubernetes need several seconds for a restart and the TLS handshakes.
+    timings = {"ttl": 16, "retry_timeout": 5} if kind in ("raft", "kubernetes") else {"ttl": 8}
     c = Cluster(work, n=2, store=stores.new(work, kind), synchronous_mode=True, **timings)
 
     def ctl(*args):
