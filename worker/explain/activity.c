@@ -263,7 +263,8 @@ void detect_activity(struct explain *ex)
 	hold_if_found(ex, "read_only", CONDITION_DATABASE_READ_ONLY);
 	hold_if_found(ex, "login", CONDITION_ROLE_CANNOT_LOG_IN);
 	hold_if_found(ex, "hba", CONDITION_HBA_REJECTS_CLIENTS);
-	if (v->password.role[0] != '\0')
+	/* The agent itself sets the password of the pooler's role. */
+	if (v->password.role[0] != '\0' && !str_eq(v->password.role, ex->server->pooler->set.user))
 		condition_holds(
 			&ex->conditions, CONDITION_PASSWORD_CHANGED, .role = v->password.role);
 	if (v->rollbacks.database[0] != '\0')

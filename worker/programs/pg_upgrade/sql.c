@@ -16,10 +16,12 @@ static void drop_notice(void *arg, const char *message)
 
 PGconn *sql_try_connect(const json_t *words, const char *dbname)
 {
-	/* libpq takes the last value of a word. */
-	const char *keys[WORDS_MAX] = { "connect_timeout", "application_name", "tcp_user_timeout" },
-		   *values[WORDS_MAX] = { "10", "pgregent pg-upgrade", "30000" }, *key;
-	unsigned n = 3;
+	/* libpq takes the last value of a word. While a client only waits for a result,
+	 * tcp_user_timeout needs keepalives to find a server that has lost its power. */
+	const char *keys[WORDS_MAX] = { "connect_timeout", "application_name", "tcp_user_timeout",
+		"keepalives_idle", "keepalives_interval" };
+	const char *values[WORDS_MAX] = { "10", "pgregent pg-upgrade", "30000", "10", "5" }, *key;
+	unsigned n = 5;
 	json_t *value;
 	json_object_foreach((json_t *)words, key, value)
 	{

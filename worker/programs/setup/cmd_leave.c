@@ -182,12 +182,13 @@ static enum err_code end_sessions(const struct setup *s, const json_t *registry,
 	snprintf(crt, sizeof(crt), "%s/postgres-client.crt", s->state_dir);
 	snprintf(key, sizeof(key), "%s/postgres-client.key", s->state_dir);
 	const char *const names[] = { "host", "port", "user", "dbname", "sslmode", "sslrootcert",
-		"sslcert", "sslkey", "connect_timeout", "options", NULL };
+		"sslcert", "sslkey", "connect_timeout", "tcp_user_timeout", "keepalives_idle",
+		"keepalives_interval", "options", NULL };
 	const char *role = json_is_true(json_object_get(registry, "adopted"))
 				   ? ADMIN_ROLE
 				   : json_path_str(registry, "superuser");
 	const char *const values[] = { json_path_str(server, "host"), port, role, "postgres",
-		"verify-full", ca, crt, key, "10",
+		"verify-full", ca, crt, key, "10", "30000", "10", "5",
 		"-c search_path=pg_catalog -c statement_timeout=10s", NULL };
 	alive_say(ALIVE_S);
 	become_user(s);
