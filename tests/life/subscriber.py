@@ -30,7 +30,9 @@ class Subscriber:
 
     @staticmethod
     def connection(addresses: list[str]) -> str:
-        return f"host={','.join(addresses)} dbname={DATABASE} user=dba password={PASSWORD} target_session_attrs=read-write connect_timeout=3"
+        """An apply worker ignores connect_timeout, and would wait for hours for a machine that loses its power during the login."""
+        return (f"host={','.join(addresses)} dbname={DATABASE} user=dba password={PASSWORD} target_session_attrs=read-write connect_timeout=3 "
+                "tcp_user_timeout=10000 keepalives_idle=3 keepalives_interval=2")
 
     def unsubscribe(self) -> None:
         if self.first is not None:
