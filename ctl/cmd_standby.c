@@ -141,10 +141,9 @@ static const json_t *most_advanced(const struct ctl *c, const struct view *v)
 		if (best != NULL && json_integer_value(json_object_get(m, "timeline")) !=
 					    json_integer_value(json_object_get(best, "timeline"))) {
 			members_print(v, TABLE_PRETTY, false, false);
-			fail("The cluster is no standby cluster any more, but has no leader, and "
-			     "%s and "
-			     "%s are on different timelines. Choose the member whose data is to be "
-			     "kept: %s failover %s --candidate MEMBER",
+			fail("standby_cluster was removed, but the cluster has no leader, and %s "
+			     "and %s are on different timelines. Choose the member whose data is "
+			     "to be kept: %s failover %s --candidate MEMBER",
 				member_str(best, "name"), member_str(m, "name"), c->prog, v->scope);
 		}
 		if (lsn > best_lsn) {
@@ -173,11 +172,8 @@ static void find_leader(struct role_change *r, const struct view *v)
 	}
 	if (now_ms - r->leaderless_ms > LEADERLESS_TTLS * ttl_ms) {
 		members_print(v, TABLE_PRETTY, false, false);
-		fail("The cluster is no standby cluster any more, but no member has become its "
-		     "leader "
-		     "within %lld s. The first member that can lead will be promoted. For the "
-		     "cause, "
-		     "run: %s why",
+		fail("standby_cluster was removed, but no member has become the leader within "
+		     "%lld s. A member may still be promoted later. For the cause, run: %s why",
 			(long long)(LEADERLESS_TTLS * ttl_ms / 1000), r->c->prog);
 	}
 	/* The members may wait one ttl for the last standby leader (X81). */
@@ -196,7 +192,7 @@ static void find_leader(struct role_change *r, const struct view *v)
 	(void)fflush(stdout);
 	rest_call(r->c, r->c->store ? best : NULL, "POST", "/failover", body, PATCH_WAIT_MS, &ans);
 	if (ans.status != 200)
-		printf("The failover has not succeeded: %s\n", ans.body);
+		printf("The failover is not confirmed: %s\n", ans.body);
 	json_decref(body);
 	answer_done(&ans);
 }

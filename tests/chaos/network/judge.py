@@ -189,7 +189,7 @@ def judge_status(events: Events, verdict: Verdict) -> None:
         overload = max(delay_within(events.delays, p.begin, p.end), default=0.0) >= OVERLOAD_S
         verdict.findings.append(Finding("wrong status", p.begin, f'"Failover: yes", and none followed the power cut of {p.leader}', overload))
     if p.lossless and events.lost:
-        verdict.findings.append(Finding("wrong status", p.begin, f'"Could lose: nothing", and {len(events.lost)} commits were lost'))
+        verdict.findings.append(Finding("wrong status", p.begin, f'status promised no loss, and {len(events.lost)} commits were lost'))
 
 
 def unexcused(begin: float, end: float, excused: list[Span]) -> Span:

@@ -208,8 +208,8 @@ def test_a_cluster_without_a_leader_is_promoted(clusters):
     b.wait_followed(n0)
     n0.kill_all()
     n0.proc.wait(5)
-    a.stop()
     b.store.put("status", json.dumps({"optime": 2 ** 40}))
+    a.stop()
     wait_until(lambda: logged(n1, "My wal position exceeds maximum replication lag"), 60, "n1 counts as too far behind")
     assert b.store.get("leader") is None
     out = Ctl(b).ok("promote-cluster", "--force")
