@@ -4,15 +4,21 @@
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/model/history.h"
 #include "worker/programs/backup/backup.h"
 
-#define PAUSE_S 60
-#define LOOK_MS 5
+#define PAUSE_S	   60
+#define LOOK_MS	   5
+#define HEX_DIGITS "0123456789ABCDEF"
 
 /* The worker makes the file for a promotion, and a fetch that was too slow makes it too. */
 static bool is_paused(const char *file)
@@ -22,6 +28,43 @@ static bool is_paused(const char *file)
 	return stat(file, &st) == 0 && now_s < st.st_mtime + PAUSE_S && now_s >= st.st_mtime - 1;
 }
 
+static unsigned newest_history(void)
+{
+	json_auto_t *names = files_list("pg_wal");
+	unsigned newest = 0;
+	for (size_t i = 0; i < json_array_size(names); i++) {
+		const char *name = json_string_value(json_array_get(names, i));
+		if (strspn(name, HEX_DIGITS) == 8 && str_eq(name + 8, ".history"))
+			newest = MAX(newest, (unsigned)strtoul(name, NULL, 16));
+	}
+	return newest;
+}
+
+/* Whether a standby asks for the segment in which an earlier timeline of its history ended.
+ * PostgreSQL does so while the archive lacks that segment of the next timeline. If a former primary
+ * has archived its own copy, the standby would replay it past the switch point and diverge, while
+ * it reports the new timeline. The primary streams the same WAL up to the switch point.
+ * pg_rewind needs that copy, and names another destination. */
+static bool is_last_segment_of_ended_timeline(const char *name, const char *to)
+{
+	unsigned timeline, high, low;
+	if (strlen(name) != 24 || strspn(name, HEX_DIGITS) != 24 ||
+		!str_eq(to, "pg_wal/RECOVERYXLOG") || !files_exist("standby.signal") ||
+		sscanf(name, "%8X%8X%8X", &timeline, &high, &low) != 3)
+		return false;
+	unsigned newest = newest_history();
+	AUTO(buf) text = BUF_INIT(LINEAGE_MAX * 256);
+	if (newest <= timeline || !files_read(path_of("pg_wal/%08X.history", newest).s, &text))
+		return false;
+	uint32_t size = data_control(".").wal_segment_size;
+	struct history_reader reader = { .text = buf_str(&text), .len = text.len };
+	for (struct history_row row; size != 0 && history_next_row(&reader, &row);) {
+		if (row.timeline == timeline)
+			return row.lsn >> 32 == high && (uint32_t)row.lsn / size == low;
+	}
+	return false;
+}
+
 /* PostgreSQL takes the status 1 for a missing file, and goes on with pg_wal and streaming. */
 void fetch_wal(const struct job *j, const char *name, const char *to)
 {
@@ -29,7 +72,7 @@ void fetch_wal(const struct job *j, const char *name, const char *to)
 	int64_t limit_s = request_number(j, "fetch_timeout");
 	int64_t until_ms = clock_boot_ms() + limit_s * 1000;
 	int status = 0;
-	if (is_paused(pause.s))
+	if (is_paused(pause.s) || is_last_segment_of_ended_timeline(name, to))
 		_exit(1);
 	struct path program = repo_program(j);
 	pid_t child = fork(), ended = 0;

@@ -1,0 +1,36 @@
+"""A former primary archives its own end of a timeline, which no replica may replay."""
+import glob
+import signal
+
+from backup_rig import BOUND, kill_node
+from incidents import settings
+from util import wait_until
+
+
+def test_a_replica_does_not_replay_the_archive_past_a_switch_point(backups):
+    b = backups(n=3, postgresql={**settings({"archive_timeout": "1h"}), "use_pg_rewind": True}).start()
+    old = b.c.leader()
+    new, late = b.c.others(old)
+    b.back_up()
+    old.sql("SELECT pg_switch_wal()")
+    b.insert(1)
+    b.wait_rows([1])
+    late.proc.signal(signal.SIGTERM)
+    late.proc.wait(BOUND)
+    b.insert(2)
+    b.wait_rows([1, 2], [old, new])
+    segment = old.sql("SELECT pg_walfile_name(pg_current_wal_lsn())")[0][0]
+
+    # Crash recovery completes that segment, and it is archived before pg_rewind.
+    kill_node(old)
+    wait_until(new.is_primary, BOUND, "the replica is promoted")
+    b.insert(3)
+    old.start()
+    b.wait_rows([1, 2, 3], [old, new])
+    archived = [path.rpartition("/")[2][:8] for path in glob.glob(f"{b.base}/repo/archive/*/*/*/*{segment[8:]}-*")]
+    assert archived == [segment[:8]], "only the ended timeline has this segment in the archive"
+
+    late.start()
+    b.insert(4)
+    b.wait_rows([1, 2, 3, 4])
+    assert "reinit" not in late.proc.text() and "pg_rewind" not in late.proc.text()
