@@ -57,5 +57,12 @@ def test_leave_spares_a_node_that_an_operation_needs(work):
             refused(m, "node3", "this member is the kept replica")
         first.ok("pgregentctl", "pg-upgrade", "--finish", "--force")
         wait_cluster(machines, "Quorum Standby", 180)
+
+        # A refused connection does not show that a server has no sessions.
+        second.ok("nft", "add table ip wall; add chain ip wall in { type filter hook input priority 0; };"
+                  f"add rule ip wall in ip saddr {first.address} tcp dport 5432 tcp flags syn reject with tcp reset")
+        done = first.run("pgregent", "leave", "node3", "--force")
+        assert done.returncode == 1 and "to PostgreSQL on node2 may not have ended" in done.stderr, done
+        second.ok("nft", "delete table ip wall")
         assert "The access of node3 has ended" in first.ok("pgregent", "leave", "node3", "--force")
         assert ("leave", "node3") not in holders(first)

@@ -4,6 +4,7 @@
 #include <libpq-fe.h>
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/core/clock.h"
@@ -166,7 +167,8 @@ static enum err_code remove_node(json_t *registry, void *arg, struct err *err)
 }
 
 /* PostgreSQL checks a certificate only at the login, so the sessions that are open must be ended.
- * arguments: the addresses of the remaining nodes, and the name of the one that has left. */
+ * arguments: the addresses of the remaining nodes, and the name of the one that has left.
+ * Returns ERR_NOTFOUND if the server's port refuses the connection. */
 static enum err_code end_sessions(const struct setup *s, const json_t *registry,
 	const json_t *server, const char *const arguments[2], struct err *err)
 {
@@ -198,24 +200,60 @@ static enum err_code end_sessions(const struct setup *s, const json_t *registry,
 				   ? PQexecParams(conn, sql, 2, NULL, arguments, NULL, NULL, 0)
 				   : NULL;
 	const char *why = PQerrorMessage(conn);
-	/* A stopped server, such as the replica that an upgrade keeps, has no sessions. */
-	bool stopped = result == NULL && strstr(why, strerror(ECONNREFUSED)) != NULL;
-	if (stopped)
-		printf("PostgreSQL at %s refuses connections, so no session was ended there. If it "
-		       "runs behind a firewall, restart it.\n",
-			json_path_str(server, "host"));
-	enum err_code rc =
-		stopped || PQresultStatus(result) == PGRES_TUPLES_OK
-			? ERR_OK
-			: err_set(err, ERR_STATE, 0, "%.*s", (int)strcspn(why, "\n"), why);
+	bool refused = result == NULL && strstr(why, strerror(ECONNREFUSED)) != NULL;
+	enum err_code rc = PQresultStatus(result) == PGRES_TUPLES_OK
+				   ? ERR_OK
+				   : err_set(err, refused ? ERR_NOTFOUND : ERR_STATE, 0, "%.*s",
+					     (int)strcspn(why, "\n"), why);
 	PQclear(result);
 	PQfinish(conn);
 	return rc;
 }
 
-static enum err_code end_all_sessions(
-	const struct setup *s, const json_t *registry, const char *leaving, struct err *err)
+static json_t *member_key(const struct setup *s, const char *name)
 {
+	char key[5 * LIMIT_NAME];
+	return str_format(key, sizeof(key), "%smembers/%s", s->node.prefix, name)
+		       ? json_pack("{s:o}", "key", b64_json(key))
+		       : NULL;
+}
+
+/* Whether the member's key says that its PostgreSQL accepts no connections. */
+static bool reports_no_server(struct setup *s, const char *base, const char *name)
+{
+	json_auto_t *r = ask_etcd(
+		&s->node, base, "/kv/range", member_key(s, name), REGISTRY_CALL_MS, NULL, 0);
+	const char *coded = json_path_str(json_array_get(json_object_get(r, "kvs"), 0), "value");
+	size_t length;
+	char *text = coded != NULL ? b64_decode(coded, &length) : NULL;
+	json_auto_t *member = text != NULL ? json_loads(text, 0, NULL) : NULL;
+	free(text);
+	const char *state = json_path_str(member, "state");
+	return state != NULL && !str_eq(state, "running");
+}
+
+/* A stopped server, such as the replica that an upgrade keeps, has no sessions. A firewall can also
+ * refuse a connection, so the member has to confirm that the server does not run. */
+static enum err_code end_sessions_unless_stopped(struct setup *s, const struct entry *e,
+	const char *name, const char *const arguments[2], struct err *err)
+{
+	for (int64_t until_ms = clock_boot_ms() + DCS_PATIENCE_MS;; poll(NULL, 0, POLL_MS)) {
+		struct err why = { 0 };
+		enum err_code rc =
+			end_sessions(s, e->doc, registry_node(e->doc, name), arguments, &why);
+		if (rc == ERR_OK || (rc == ERR_NOTFOUND && reports_no_server(s, e->base, name)))
+			return ERR_OK;
+		if (rc != ERR_NOTFOUND || clock_boot_ms() >= until_ms) {
+			*err = why;
+			return err->code = ERR_STATE;
+		}
+	}
+}
+
+static enum err_code end_all_sessions(
+	struct setup *s, const struct entry *e, const char *leaving, struct err *err)
+{
+	const json_t *registry = e->doc;
 	AUTO(buf) hosts = BUF_INIT(4096);
 	const char *name;
 	json_t *node;
@@ -231,7 +269,7 @@ static enum err_code end_all_sessions(
 	json_object_foreach(json_object_get(registry, "nodes"), name, node)
 	{
 		if (registry_int(node, "postgres") != 0 &&
-			end_sessions(s, registry, node, arguments, err) != ERR_OK)
+			end_sessions_unless_stopped(s, e, name, arguments, err) != ERR_OK)
 			rc = err_wrap(err,
 				"the access of %s to PostgreSQL on %s may not have ended: see that "
 				"server's log, and repeat this command",
@@ -260,10 +298,8 @@ static const char *node_that_stays_down(struct setup *s, const json_t *registry,
 /* The key would otherwise stay for one ttl, and other operations would wait for that member. */
 static void delete_member_key(struct setup *s, const char *base, const char *name)
 {
-	char key[5 * LIMIT_NAME];
-	if (str_format(key, sizeof(key), "%smembers/%s", s->node.prefix, name))
-		json_decref(ask_etcd(&s->node, base, "/kv/deleterange",
-			json_pack("{s:o}", "key", b64_json(key)), REGISTRY_CALL_MS, NULL, 0));
+	json_decref(ask_etcd(
+		&s->node, base, "/kv/deleterange", member_key(s, name), REGISTRY_CALL_MS, NULL, 0));
 }
 
 static enum err_code await_rotation(
@@ -292,7 +328,7 @@ static enum err_code await_rotation(
 			return err->code;
 	}
 	delete_member_key(s, e->base, name);
-	if (end_all_sessions(s, e->doc, name, err) != ERR_OK)
+	if (end_all_sessions(s, e, name, err) != ERR_OK)
 		return err->code;
 	printf("The access of %s has ended. All tokens are revoked. If its agent still runs, stop "
 	       "it.\n",
