@@ -56,8 +56,13 @@ function box({member: m, x, y, w, h}, old) {
     compact ? svg('text', {x: w - 8, y: 17, 'text-anchor': 'end'}, short) : svg('text', {x: 11, y: 38}, cut(detail, Math.floor((w - 16) / 6.2))));
 }
 
+// The member key of a data node that is down has expired.
+const downNodes = ({members, dcs}) => (dcs.nodes ?? [])
+  .filter(n => n.responds === false && !n.witness && !members.some(m => m.name === n.name))
+  .map(n => ({name: n.name ?? n.address, role: 'node', state: 'down'}));
+
 export function showTopology({members, dcs, observer}) {
-  const nodes = tree(members), width = Math.max(200, $('topology').clientWidth - 4);
+  const nodes = tree([...members, ...downNodes({members, dcs})]), width = Math.max(200, $('topology').clientWidth - 4);
   const levels = Math.max(0, ...nodes.map(n => n.depth)) + 1, compact = nodes.length >= COMPACT_FROM;
   const edge = !compact && levels * 190 - 40 <= width ? placeInColumns(nodes, width, levels) : placeInList(nodes, width, levels, compact);
   const height = Math.max(0, ...nodes.map(n => n.y + n.h)), old = m => !dcs.reachable && m.name !== observer;

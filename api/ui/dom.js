@@ -65,7 +65,9 @@ export const words = name => String(name ?? 'unknown').replaceAll('_', ' ');
 export const leads = member => member.role === 'leader' || member.role === 'standby_leader';
 
 export function levelOf(member) {
-  const levels = (member.conditions ?? []).map(c => c.level);
+  if (member.state === 'down') return 'critical';
+  // A condition without a member concerns the cluster, such as another node that is down.
+  const levels = (member.conditions ?? []).filter(c => c.member !== null).map(c => c.level);
   if (levels.includes('critical')) return 'critical';
   const works = member.state === 'streaming' || (leads(member) && ['running', 'in archive recovery'].includes(member.state));
   return works && !levels.includes('warning') ? 'ok' : 'warning';

@@ -56,6 +56,16 @@ def check_names_stay_text(c, page):
     wait_until(lambda: "clone:" not in page.text("#members"), 60, "the member leaves the page")
 
 
+def check_a_node_that_is_down(_, page):
+    status = {"observer": "n0", "dcs": {"reachable": True, "nodes": [{"name": "n0", "responds": True}, {"name": "n9", "responds": False}]},
+              "members": [{"name": "n0", "role": "leader", "state": "running", "conditions": [{"level": "warning", "member": None}]}]}
+    boxes = page.js("""return import(new URL('charts.js', document.querySelector('script[type=module]').src)).then(charts => {
+        charts.showTopology(%s);
+        return [...document.querySelectorAll('#topology .node')].map(n => [n.firstChild.textContent, [...n.classList].at(-1)]);
+    })""" % json.dumps(status))
+    assert boxes == [["n0: leader · running", "ok"], ["n9: node · down", "critical"]]
+
+
 def confirm(page, action, effect, result):
     page.activate("[data-action=%s]" % action)
     page.wait_text("#effect", effect)
@@ -139,7 +149,8 @@ def check_another_site_is_refused(c, page):
 
 def test_web_page(make, page):
     c = make(n=2, member=WithLogin, ttl=30, retry_timeout=3)
-    for step in (check_rendering, check_names_stay_text, check_switchover_by_keyboard, check_other_commands, check_stale_data_is_marked):
+    for step in (check_rendering, check_names_stay_text, check_a_node_that_is_down,
+                 check_switchover_by_keyboard, check_other_commands, check_stale_data_is_marked):
         step(c, page)
         assert page.errors() == [], step.__name__
     check_another_site_is_refused(c, page)
