@@ -214,6 +214,10 @@ static void change_role(struct role_change *r, const struct args *a, json_t *sta
 	operations_ask(&v, r->c->command, NULL);
 	printf("Current cluster topology\n");
 	members_print(&v, TABLE_PRETTY, false, false);
+	if (!r->demote)
+		printf("If no member wins the leader race within ttl, this command fails over to "
+		       "the "
+		       "member with the most WAL.\n");
 	put_format(question, sizeof(question), "Are you sure you want to %s %s cluster?", r->verb,
 		v.scope);
 	if (!args_has(a, "force") && !prompt_confirm(question))
