@@ -84,6 +84,8 @@ void ha_space_warning(const struct ha_view *view, const struct ha_memory *memory
 	char out[static HA_SPACE_TEXT_LEN]);
 /* Only a new base backup helps this replica, so its health checks fail (X105, X106). */
 bool ha_repair_needed(const struct ha_memory *memory);
+/* X43 can leave a standby cluster without a leader. A reinit then copies the remote primary. */
+bool ha_reinit_needs_no_leader(const struct settings *set, const struct ha_memory *memory);
 /* What is wrong with this replica and what happens next, for the member list. False: nothing. */
 bool ha_repair_problem(
 	const struct settings *set, const struct ha_memory *memory, char *out, size_t size);

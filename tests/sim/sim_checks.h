@@ -65,6 +65,7 @@ struct sim_checks {
 	/* Faults that may not heal by themselves, and the excuse that was used; see sim_excuses.c.
 	 */
 	bool data_may_be_lost, rewind_source_lost;
+	bool advice_followed; /* an operator has run reinit after the heal */
 	const char *excuse;
 	unsigned quiet_tasks, quiet_promotions;
 	bool quiet;

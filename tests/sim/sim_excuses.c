@@ -166,7 +166,7 @@ static struct {
 	{ "a data directory was lost, perhaps the only one with all commits", data_was_lost, false,
 		0 },
 };
-static uint64_t histories;
+static uint64_t histories, helped;
 
 bool excused(struct sim *s)
 {
@@ -183,6 +183,7 @@ bool excused(struct sim *s)
 void excuses_count(const struct sim *s)
 {
 	histories++;
+	helped += s->checks.advice_followed && s->checks.excuse == NULL;
 	for (unsigned i = 0; i < ARRAY_LEN(excuses); i++)
 		excuses[i].count += s->checks.excuse == excuses[i].text;
 }
@@ -195,6 +196,9 @@ void excuses_print(void)
 		if (excuses[i].count)
 			printf("excused %5" PRIu64 ": %s\n", excuses[i].count, excuses[i].text);
 	}
+	if (helped > 0)
+		printf("%" PRIu64 " histories recovered after a reinit that a member had advised\n",
+			helped);
 	printf("%" PRIu64 " of %" PRIu64 " histories (%.1f %%) did not recover, and were excused\n",
 		total, histories, histories ? 100.0 * (double)total / (double)histories : 0);
 }

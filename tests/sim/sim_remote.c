@@ -217,6 +217,29 @@ static void promote_cluster_waits(struct sim *s)
 	}
 }
 
+/* After the heal, an operator follows the advice of X43 in a standby cluster: reinit for each
+ * member that `list` shows with "reinit needed". The history must then recover like any other. */
+static void operator_reinitializes(struct sim *s)
+{
+	if (s->now_ms < s->cfg.heal_ms || !remote_stands_by(s) || !s->nodes[SIM_REMOTE].on)
+		return;
+	for (int i = 0; i < (int)s->cfg.member_count; i++) {
+		struct sim_node *n = &s->nodes[i];
+		char listed[HA_NOTE_LEN];
+		ha_replication_note(&n->w.memory, listed);
+		if (strstr(listed, "reinit needed") == NULL || !n->procs[PROC_WORKER].alive ||
+			n->w.task.kind == TASK_REINIT ||
+			(s->checks.hand_ms[i] && s->now_ms - s->checks.hand_ms[i] < 10000))
+			continue;
+		sim_log(s, i, "operator: reinit, as advised");
+		s->checks.hand_ms[i] = s->now_ms;
+		s->checks.advice_followed = true;
+		n->w.request.reinit = true;
+		n->w.request.reinit_force = false;
+		node_turn_soon(s, i, 1);
+	}
+}
+
 void remote_event(struct sim *s, const struct sim_event *ev)
 {
 	struct sim_pg *p = remote_pg(s);
@@ -230,6 +253,7 @@ void remote_event(struct sim *s, const struct sim_event *ev)
 		wal_send_all(s, SIM_REMOTE);
 	}
 	promote_cluster_waits(s);
+	operator_reinitializes(s);
 	if (s->cfg.backup && s->now_ms / BACKUP_MS != (s->now_ms - 700) / BACKUP_MS)
 		take_backup(s);
 	sim_at(s, s->now_ms + 700, EV_REMOTE, -1, 0, 0, NULL);

@@ -72,9 +72,16 @@ static bool check_due(const struct step *s)
 		       s->v->now_ms - s->m->rewind.checked_ms >= s->set->loop_wait_ms);
 }
 
-/* X43: as a standby it would append the leader's records to others. */
+/* X43: as a standby it would append the leader's records to others. A standby leader releases the
+ * leader key, so that a member with the remote primary's data can lead, and reinit is allowed. */
 static bool stay_apart(struct step *s, const char *leader)
 {
+	if (s->has_lock && s->standby && !s->primary && !s->paused) {
+		if (handover_void(s))
+			return true;
+		plan_add(s, HA_RELEASE);
+		s->plan->verdict = VERDICT_DROP;
+	}
 	if (s->pg_there && s->v->following[0] != '\0')
 		plan_add(s, HA_FOLLOW_RELOAD)->follow.role = PG_ROLE_REPLICA;
 	return plan_done(s, RULE_X43,

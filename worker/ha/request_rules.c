@@ -143,6 +143,11 @@ static bool refuse(struct step *s, enum ha_task task, enum rule rule, const char
 	return plan_done(s, rule, "%s", text);
 }
 
+bool ha_reinit_needs_no_leader(const struct settings *set, const struct ha_memory *memory)
+{
+	return set->standby_cluster && set->standby_host[0] != '\0' && memory->rewind.twin;
+}
+
 bool rule_reinit(struct step *s)
 {
 	if (!s->v->request.reinit)
@@ -157,7 +162,8 @@ bool stage_reinit(struct step *s)
 	if (s->r->outcome != HA_OUT_OK)
 		return refuse(
 			s, TASK_REINIT, RULE_O, "DCS is not accessible, can not reinitialize");
-	if (s->unlocked)
+	bool from_remote = s->unlocked && ha_reinit_needs_no_leader(s->set, s->m);
+	if (s->unlocked && !from_remote)
 		return refuse(
 			s, TASK_REINIT, RULE_O, "Cluster has no leader, can not reinitialize");
 	if (s->has_lock || str_eq(s->leader, s->v->name))
@@ -180,7 +186,9 @@ bool stage_reinit(struct step *s)
 	a->task.force = force;
 	a->task.clone.from_leader = s->v->request.reinit_from_leader;
 	a->task.timeout_ms = s->set->retry_timeout_ms;
-	if (!clone_source(s, s->v->request.reinit_from_leader, a->task.clone.source)) {
+	if (from_remote ? !str_copy(a->task.clone.source, LIMIT_NAME, HA_TARGET_REMOTE)
+			: !clone_source(
+				  s, s->v->request.reinit_from_leader, a->task.clone.source)) {
 		s->plan->count--;
 		return refuse(
 			s, TASK_REINIT, RULE_O, "leader has no address yet, can not reinitialize");

@@ -243,7 +243,7 @@ bool timeline_diverged(struct step *s, const char *failure)
 {
 	struct ha_timeline *t = &s->m->timeline;
 	const char *why = failure != NULL ? failure : why_not_mended(s);
-	const char *from = s->leader[0] != '\0' ? s->leader : "the remote primary";
+	const char *from = s->leader[0] != '\0' && !s->standby ? s->leader : "the remote primary";
 	t->diverged = true;
 	t->diverged_lsn = s->v->rewind_fork;
 	if (why == NULL || (t->told && str_eq(t->diverged_from, from)))

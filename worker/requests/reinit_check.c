@@ -67,6 +67,10 @@ static void list_sources(struct reinit_check *c)
 {
 	const struct cluster *cluster = c->rq->store->c;
 	c->source_count = 0;
+	if (cluster_unlocked(cluster)) {
+		add_source(c, HA_TARGET_REMOTE);
+		return;
+	}
 	for (unsigned i = 0; !c->from_leader && i < cluster->member_count; i++) {
 		const struct member *m = &cluster->members[i];
 		if (m->tags.clonefrom && str_eq(m->state, "running") && !upstream_is_broken(m) &&

@@ -240,7 +240,7 @@ static void reinitialize(struct requests *rq, uint64_t id, const json_t *body)
 	char text[120];
 	/* The start of a broken replica may never end: the rules decide whether it gives way. */
 	bool broken = ha_repair_needed(rq->g->mem) || rq->g->mem->timeline.told;
-	if (cluster_unlocked(rq->store->c)) {
+	if (cluster_unlocked(rq->store->c) && !ha_reinit_needs_no_leader(&rq->g->set, rq->g->mem)) {
 		requests_answer(
 			rq, id, 503, API_TEXT, "Cluster has no leader, can not reinitialize");
 	} else if (strcmp(rq->store->c->leader, rq->g->welcome.name) == 0) {

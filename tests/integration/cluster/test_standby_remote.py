@@ -6,6 +6,7 @@ import shutil
 import pytest
 
 from cluster import Cluster
+from ctl_rig import Ctl
 from util import wait_until
 
 
@@ -53,6 +54,25 @@ def test_remote_primary_is_replaced_by_one_behind(sites):
     wait_until(lambda: all(has(m, 6) and not has(m, 5) for m in b.members), 90,
                "the standby cluster is rewound and follows")
     assert not any(m.is_primary() for m in b.members)
+
+
+def test_reinit_of_a_cluster_that_has_the_timeline_id_of_the_remote(sites):
+    a, b = sites
+    wait_until(lambda: all(m.streams_from_somebody() for m in b.members + a.members[1:]), 60, "all standbys stream")
+    ctl, remote = Ctl(b), a.members[1]
+    ctl.ok("promote-cluster", "--force")
+    b.members[0].sql("INSERT INTO t VALUES (8)")
+    wait_until(lambda: has(b.members[1], 8), 60, "both members are on timeline 2")
+    a.members[0].sql("INSERT INTO t VALUES (9)")
+    Ctl(a).ok("switchover", "--candidate", "n1", "--force")
+    wait_until(remote.is_primary, 60, "the remote cluster has a timeline 2 of its own")
+    ctl.ok("edit-config", "--force", "-s", "standby_cluster.host=127.0.0.1", "-s", "standby_cluster.port=%d" % remote.pg)
+    wait_until(lambda: all("rule=X43" in m.proc.text() for m in b.members) and b.store.get("leader") is None, 90, "no member can lead", 0.5)
+    assert "Success" in ctl.ok("reinit", "it", "n1", "--force")
+    wait_until(lambda: b.store.get("leader") == "n1" and has(b.members[1], 9) and "Standby Leader" in ctl.ok("list"), 90, "n1 leads", 0.5)
+    assert "Success" in ctl.ok("reinit", "it", "n0", "--force")
+    remote.sql("INSERT INTO t VALUES (10)")
+    wait_until(lambda: all(has(m, 10) and not has(m, 8) for m in b.members), 90, "both members have the remote primary's data")
 
 
 def test_every_member_has_lost_its_data(sites):
