@@ -1,7 +1,7 @@
-/* Holds back the member key and the HA cycle during a switchover, as worker/ha/postpone.h decides,
- * and catches up afterwards. Worker process. */
+/* Holds back the member key and the HA cycle during a switchover, as
+ * worker/ha/switchover/postpone.h decides, and catches up afterwards. Worker process. */
 #include "common/core/clock.h"
-#include "worker/ha/keeper_state.h"
+#include "worker/ha/lease/keeper_state.h"
 #include "worker/worker.h"
 
 static void update(struct worker *w)

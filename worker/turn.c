@@ -5,7 +5,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/log.h"
-#include "worker/ha/keeper_state.h"
+#include "worker/ha/lease/keeper_state.h"
 #include "worker/server/observe.h"
 #include "worker/server/progress.h"
 #include "worker/server/task.h"

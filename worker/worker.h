@@ -8,7 +8,7 @@
 #include "worker/base/base.h"
 #include "worker/checks/checks.h"
 #include "worker/explain/explain.h"
-#include "worker/ha/postpone.h"
+#include "worker/ha/switchover/postpone.h"
 #include "worker/peers/peers.h"
 #include "worker/publish/publish.h"
 #include "worker/requests/requests.h"

@@ -1,5 +1,5 @@
 /* What a member remembers of timelines between decisions: part of struct ha_memory. Rules X80 to
- * X82 in worker/ha/timeline.c. */
+ * X82 in worker/ha/repair/divergence.c. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>

@@ -88,7 +88,8 @@ enum ha_demote_mode {
 /* What TASK_DEMOTE does: stop, role := demoted, release where the mode says so. Starting again is
  * another decision (TASK_FOLLOW_AFTER_DEMOTION), because it needs the cluster as it is then.
  * Result TRUE = stopped, and released if the mode releases; FALSE = stopped, and the key is kept
- * because no candidate has the shutdown checkpoint (X6, S15). See worker/ha/demotion.h. */
+ * because no candidate has the shutdown checkpoint (X6, S15). See worker/ha/switchover/demotion.h.
+ */
 
 enum ha_rewind_state {
 	REWIND_INITIAL = 0,

@@ -1,5 +1,6 @@
 /* Whether a member could be promoted in an automatic failover, as far as the DCS shows it. This
- * predicts the leader race of worker/ha/race.c for people, and no decision depends on it. No I/O.
+ * predicts the leader race of worker/ha/election/race.c for people, and no decision depends on it.
+ * No I/O.
  */
 #pragma once
 #include "common/model/cluster.h"

@@ -2,7 +2,7 @@
  * (sync_names_write). */
 #include "common/core/str.h"
 #include "tests/fuzz/lib/fuzz.h"
-#include "worker/ha/ssn.h"
+#include "worker/ha/sync/ssn.h"
 #include "worker/postgres/config/sync_names.h"
 
 #define SERVER_VERSION 150000

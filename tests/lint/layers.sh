@@ -5,6 +5,9 @@ cd "$(dirname "$0")/../.." || exit 1
 . tests/run/totals.sh
 bad=0
 base="common/core/ common/ext/ common/model/"
+pure="common/model/ common/core/str.h common/core/utf8.h common/core/limits.h common/core/invariant.h"
+# The subjects of the HA rules. Each may include only those before it.
+subjects="base|citus|slots|sync|failsafe|cluster_ops|eligibility|switchover|space|bootstrap|repair|replica|outage|leader|election|requests|postgres|lease"
 allowed() { # file -> regular expressions, separated by spaces, for the start of what it may include
 	case $1 in
 	common/core/*) echo "common/core/" ;;
@@ -20,7 +23,12 @@ allowed() { # file -> regular expressions, separated by spaces, for the start of
 	common/dcs/*) echo "$base common/dcs/[^/]*$" ;;
 	supervisor/fence/*) echo "common/core/ supervisor/fence/" ;;
 	supervisor/*) echo "common/core/ supervisor/" ;;
-	worker/ha/*) echo "common/model/ common/core/str.h common/core/utf8.h common/core/limits.h common/core/invariant.h worker/ha/" ;;
+	worker/ha/*/*)
+		local subject=${1#worker/ha/}
+		subject=${subject%%/*}
+		[[ "|$subjects|" == *"|$subject|"* ]] && echo "$pure worker/ha/(${subjects%%"$subject"*}$subject)/"
+		;;
+	worker/ha/*) echo "$pure worker/ha/" ;;
 	worker/programs/files/*) echo "common/core/ common/model/ worker/programs/files/" ;;
 	worker/programs/pg_upgrade/*) echo "common/ worker/programs/(files|pg_upgrade)/" ;;
 	worker/programs/setup/*) echo "common/ worker/programs/(etcd|setup)/" ;;

@@ -21,183 +21,183 @@ mkdir -p "$work/build" && [ -d "$build" ] && cp -a "$build" "$work/build/"
 
 table() {
 	cat <<'ROWS'
-race: nofailover is ignored | worker/ha/race.c | if (s->paused || is_nofailover(s)) | if (s->paused)
-race: a peer that says primary does not count | worker/ha/race_peers.c | if (!p->in_recovery) { | if (false) {
-race: a peer that is ahead does not count | worker/ha/race_peers.c | if (p->position > my_position(s)) { | if (false) {
-race: lag is not looked at | worker/ha/race.c | if (with_lag && race_lagging(s, my_position(s)) && !took_over(s)) { | if (false) {
-race: a non-voter may be elected | worker/ha/race.c | if (s->sync_active && !s->quorum_active && !cluster_sync_matches(s->c, s->v->name)) | if (false)
-race: quorum votes are not counted | worker/ha/race_peers.c | if (!s->quorum_active || votes >= s->c->sync_quorum) | if (true)
-race: one vote less is enough | worker/ha/race_peers.c | votes >= s->c->sync_quorum | votes + 1 >= s->c->sync_quorum
-race: a lowered ttl shortens the wait after a start (X13) | worker/ha/failsafe.c | s->m->started_ms + longest_promise_ms(s); | s->m->started_ms + s->m->ttl_most_ms;
-race: a failsafe promise is forgotten by a restart (X13) | worker/ha/failsafe.c | int64_t until_ms = s->m->started_ms + longest_promise_ms(s); | int64_t until_ms = 0;
-race: whoever is not in /failsafe may be elected by hand (X16) | worker/ha/race.c | if (failsafe_excludes(s, s->v->name)) { | if (false) {
-leader: a late key is promoted on, whatever word was given (X17; X18 comes first) | worker/ha/leader.c | if (failsafe_word_forbids(s)) | if (false) | worker/ha/leader.c | bool decided = s->m->leader.lock_won && !promise_moved(s); | bool decided = !promise_moved(s);
-leader: a key that nobody decided on is promoted on (X18) | worker/ha/leader.c | bool decided = s->m->leader.lock_won && !promise_moved(s); | bool decided = !promise_moved(s);
-leader: a decision is good for as long as the answer takes (X51) | worker/ha/leader.c | bool decided = s->m->leader.lock_won && !promise_moved(s); | bool decided = s->m->leader.lock_won; (void)promise_moved;
-race: answers count under another mode (X52) | worker/ha/race.c | || poll_outdated(s)) | )
-bootstrap: a leader that is not promoted yet is cloned (X53) | worker/ha/bootstrap_plan.c | if (leader != NULL && !s->injected && str_eq(leader->role, "replica")) | if (false)
-race: a candidate by name needs no votes (X19) | worker/ha/handover.c | return s->quorum_active && s->c->failover_leader[0] != '\0'; | return false;
-race: a dead end is waited for (X20) | worker/ha/race_peers.c | if (peer_on_dead_end(s, p)) { | if (false) {
-failsafe: the map as it was seen is taken for the map (X21) | worker/ha/failsafe.c | 	name_unmapped(s, a);@@NL@@ | 	(void)name_unmapped;@@NL@@
-sync: whoever was ready stays ready (X15, X29) | worker/ha/sync_state.c | if (s->sync == SYNC_QUORUM || partly || !ssn_lists(ssn, m->sync.ready[i])) | if (!ssn_lists(ssn, m->sync.ready[i]))
-sync: ready under ANY n is ready in priority mode (X29) | worker/ha/sync_state.c | s->sync == SYNC_QUORUM || partly || | s->sync == SYNC_QUORUM ||
-sync: older commits do not count for the votes (X25) | worker/ha/quorum.c | quorum = max(quorum, votes_for_older(w, &voters)); | 
-~ race: a peer that may not lead is waited for (X26) | worker/ha/race_peers.c | if (failsafe_excludes(s, p->name)) | if (false)
-handover: a peer that may not lead is waited for (X26, in list and answers; X57 behind it) | worker/ha/handover.c | if (s->unlocked && failsafe_excludes(s, p->name)) | if (false) | worker/ha/handover.c | else if ((s->unlocked || s->v->hung) && race_peer_barred(s, p)) | else if (false) | worker/ha/handover.c | if (s->v->now_ms - m->switchover.left_to_ms < turns * turn_ms) | if (turn_ms)
-sync: strict mode waits for /sync (X27; X63 behind it) | worker/ha/sync.c | if (s->set->sync_strict && st.ssn.n == 0) | if (false) | worker/ha/failsafe.c | 	sync_keep_strict(s);@@NL@@ | 	(void)s;@@NL@@
-race: /sync is read by the mode of the moment (X28) | worker/ha/step.c | (s->sync == SYNC_QUORUM || v->c->sync_quorum > 0) | s->sync == SYNC_QUORUM
-leader: nobody looks for a dead end (X44, before the task and in it) | worker/ha/leader.c | a->task.promote.lsn_limit = race_timeline_end(s); |  | worker/ha/leader.c | if (race_diverged(s)) | if (false) | worker/ha/leader.c | if (race_diverged(s)) | if (false)
-~ leader: a standby on an ended timeline keeps its upstream (X56) | worker/ha/leader.c | if (race_timeline_end(s) == 0 || | if (true || race_timeline_end(s) == 0 ||
-failsafe: the mode, not the map, keeps others out (X71) | worker/ha/failsafe.c | return s->set->failsafe_mode || s->failsafe_void == 0 | return s->set->failsafe_mode; return s->failsafe_void == 0
-failsafe: a primary stands on a map to be emptied (X71) | worker/ha/failsafe.c | if (asked_to_empty(s) || !m->failsafe.lock_was_held) | if (!m->failsafe.lock_was_held)
-failsafe: the next worker does not know of a map to be emptied (X74) | worker/ha/failsafe.c | m->emptied_version = emptied_version; | (void)emptied_version;
-failsafe: the next worker asks nobody beside the map (X74) | worker/ha/failsafe.c | m->sent[i].sent_ms = now_ms;@@NL@@	m->sent_count++; | m->sent[i].sent_ms = now_ms;
-failsafe: nobody empties the map (X71) | worker/ha/failsafe.c | plan_add(s, HA_EMPTY_FAILSAFE)->cas.version = s->c->failsafe_version; | (void)s;
-service: a leader that fails its checks stays (X196) | worker/ha/unfit_leader.c | return is_enabled(s) && s->m->unfit.cause != UNFIT_NONE | return false && s->m->unfit.cause != UNFIT_NONE
-service: a standby need not pass its checks (X196) | worker/ha/unfit_leader.c | m->service == SERVICE_PASSED && | true &&
-service: a leader that nobody reaches empties /sync (X197) | worker/ha/sync.c | if (unfit_holds_sync( | if (false && unfit_holds_sync(
-hang: nobody gives way (X90) | worker/ha/hung_primary.c | return v->hung && s->primary | return false && s->primary
-hang: silence is enough (X90) | worker/ha/pulse.c | if (first || at_work(p, l)) { | if (first) { (void)at_work;
-hang: a stalled disk is a hang (X90) | worker/ha/pulse.c | if ((p->disk || !readable) && need_ms < DISK_MS) | if (false)
-hang: a frozen machine is a hang (X90) | worker/ha/pulse.c | if (l->at_ms - since_ms > LOOK_GAP_MS) { | if (false) {
+race: nofailover is ignored | worker/ha/election/race.c | if (s->paused || is_nofailover(s)) | if (s->paused)
+race: a peer that says primary does not count | worker/ha/eligibility/peers.c | if (!p->in_recovery) { | if (false) {
+race: a peer that is ahead does not count | worker/ha/eligibility/peers.c | if (p->position > my_position(s)) { | if (false) {
+race: lag is not looked at | worker/ha/eligibility/own_data.c | if (with_lag && race_lagging(s, my_position(s)) && !took_over(s)) { | if (false) {
+race: a non-voter may be elected | worker/ha/election/race.c | if (s->sync_active && !s->quorum_active && !cluster_sync_matches(s->c, s->v->name)) | if (false)
+race: quorum votes are not counted | worker/ha/eligibility/peers.c | if (!s->quorum_active || votes >= s->c->sync_quorum) | if (true)
+race: one vote less is enough | worker/ha/eligibility/peers.c | votes >= s->c->sync_quorum | votes + 1 >= s->c->sync_quorum
+race: a lowered ttl shortens the wait after a start (X13) | worker/ha/failsafe/failsafe.c | s->m->started_ms + longest_promise_ms(s); | s->m->started_ms + s->m->ttl_most_ms;
+race: a failsafe promise is forgotten by a restart (X13) | worker/ha/failsafe/failsafe.c | int64_t until_ms = s->m->started_ms + longest_promise_ms(s); | int64_t until_ms = 0;
+race: whoever is not in /failsafe may be elected by hand (X16) | worker/ha/election/race.c | if (failsafe_excludes(s, s->v->name)) { | if (false) {
+leader: a late key is promoted on, whatever word was given (X17; X18 comes first) | worker/ha/leader/leader.c | if (failsafe_forbids_promotion(s)) | if (false) | worker/ha/leader/leader.c | bool decided = s->m->leader.lock_won && !promise_moved(s); | bool decided = !promise_moved(s);
+leader: a key that nobody decided on is promoted on (X18) | worker/ha/leader/leader.c | bool decided = s->m->leader.lock_won && !promise_moved(s); | bool decided = !promise_moved(s);
+leader: a decision is good for as long as the answer takes (X51) | worker/ha/leader/leader.c | bool decided = s->m->leader.lock_won && !promise_moved(s); | bool decided = s->m->leader.lock_won; (void)promise_moved;
+race: answers count under another mode (X52) | worker/ha/election/race.c | || poll_outdated(s)) | )
+bootstrap: a leader that is not promoted yet is cloned (X53) | worker/ha/bootstrap/bootstrap.c | if (leader != NULL && !s->injected && str_eq(leader->role, "replica")) | if (false)
+race: a candidate by name needs no votes (X19) | worker/ha/eligibility/successors.c | return s->quorum_active && s->c->failover_leader[0] != '\0'; | return false;
+race: a dead end is waited for (X20) | worker/ha/eligibility/peers.c | if (peer_on_ended_timeline(s, p)) { | if (false) {
+failsafe: the map as it was seen is taken for the map (X21) | worker/ha/failsafe/failsafe.c | 	name_unmapped(s, a);@@NL@@ | 	(void)name_unmapped;@@NL@@
+sync: whoever was ready stays ready (X15, X29) | worker/ha/sync/sync_state.c | if (s->sync == SYNC_QUORUM || partly || !ssn_lists(ssn, m->sync.ready[i])) | if (!ssn_lists(ssn, m->sync.ready[i]))
+sync: ready under ANY n is ready in priority mode (X29) | worker/ha/sync/sync_state.c | s->sync == SYNC_QUORUM || partly || | s->sync == SYNC_QUORUM ||
+sync: older commits do not count for the votes (X25) | worker/ha/sync/quorum.c | quorum = max(quorum, votes_for_older(w, &voters)); | 
+~ race: a peer that may not lead is waited for (X26) | worker/ha/eligibility/peers.c | if (failsafe_excludes(s, p->name)) | if (false)
+handover: a peer that may not lead is waited for (X26, in list and answers; X57 behind it) | worker/ha/eligibility/successors.c | if (s->unlocked && failsafe_excludes(s, p->name)) | if (false) | worker/ha/eligibility/successors.c | else if ((s->unlocked || s->v->hung) && race_peer_barred(s, p)) | else if (false) | worker/ha/election/manual_race.c | if (s->v->now_ms - m->switchover.left_to_ms < turns * turn_ms) | if (turn_ms)
+sync: strict mode waits for /sync (X27; X63 behind it) | worker/ha/sync/sync.c | if (s->set->sync_strict && st.ssn.n == 0) | if (false) | worker/ha/lease/dcs_outage.c | 	sync_keep_strict(s);@@NL@@ | 	(void)s;@@NL@@
+race: /sync is read by the mode of the moment (X28) | worker/ha/base/facts.c | (s->sync == SYNC_QUORUM || v->c->sync_quorum > 0) | s->sync == SYNC_QUORUM
+leader: nobody looks for a dead end (X44, before the task and in it) | worker/ha/leader/leader.c | a->task.promote.lsn_limit = race_timeline_end(s); |  | worker/ha/leader/leader.c | if (race_diverged(s)) | if (false) | worker/ha/leader/leader.c | if (race_diverged(s)) | if (false)
+~ leader: a standby on an ended timeline keeps its upstream (X56) | worker/ha/leader/leader.c | if (race_timeline_end(s) == 0 || | if (true || race_timeline_end(s) == 0 ||
+failsafe: the mode, not the map, keeps others out (X71) | worker/ha/failsafe/failsafe.c | return s->set->failsafe_mode || s->failsafe_void == 0 | return s->set->failsafe_mode; return s->failsafe_void == 0
+failsafe: a primary stands on a map to be emptied (X71) | worker/ha/failsafe/failsafe.c | if (asked_to_empty(s) || !m->failsafe.lock_was_held) | if (!m->failsafe.lock_was_held)
+failsafe: the next worker does not know of a map to be emptied (X74) | worker/ha/failsafe/failsafe.c | m->emptied_version = emptied_version; | (void)emptied_version;
+failsafe: the next worker asks nobody beside the map (X74) | worker/ha/failsafe/failsafe.c | m->sent[i].sent_ms = now_ms;@@NL@@	m->sent_count++; | m->sent[i].sent_ms = now_ms;
+failsafe: nobody empties the map (X71) | worker/ha/failsafe/failsafe.c | plan_add(s, HA_EMPTY_FAILSAFE)->cas.version = s->c->failsafe_version; | (void)s;
+service: a leader that fails its checks stays (X196) | worker/ha/outage/unfit_leader.c | return unfit_may_step_down(s) && s->m->unfit.cause != UNFIT_NONE | return false && s->m->unfit.cause != UNFIT_NONE
+service: a standby need not pass its checks (X196) | worker/ha/outage/unfit_leader.c | m->service == SERVICE_PASSED && | true &&
+service: a leader that nobody reaches empties /sync (X197) | worker/ha/sync/sync.c | if (unfit_holds_sync( | if (false && unfit_holds_sync(
+hang: nobody gives way (X90) | worker/ha/outage/hung_primary.c | return v->hung && s->primary | return false && s->primary
+hang: silence is enough (X90) | worker/ha/outage/pulse.c | if (first || at_work(p, l)) { | if (first) { (void)at_work;
+hang: a stalled disk is a hang (X90) | worker/ha/outage/pulse.c | if ((p->disk || !readable) && need_ms < DISK_MS) | if (false)
+hang: a frozen machine is a hang (X90) | worker/ha/outage/pulse.c | if (l->at_ms - since_ms > LOOK_GAP_MS) { | if (false) {
 hang: what cannot die keeps the key (X4) | worker/ha/decide.c | if (fence_overdue(&s) && str_eq(s.leader, view->name)) | if (false)
-hang: a stop that never ends is waited for (X91) | worker/ha/hung_primary.c | if (!s->v->hung || !stops | if (true || !stops
-handover: a key given back leaves its switchover (X72) | worker/ha/handover.c | if (!c->failover_present || s->paused || c->failover_candidate[0] | if (s->paused || !s->paused || c->failover_candidate[0]
-handover: whoever is named while the leader stops (X72) | worker/ha/handover.c | if (s->v->task != TASK_DEMOTE || !mine | if (true || !mine
-handover: the end of the agent is for a candidate (X72) | worker/ha/handover.c | m->demote.mode != DEMOTE_SHUTDOWN && !weaker | !weaker
-~ handover: without a lease the request stays (X72) | worker/ha/handover.c | bool mine = lock_usable(s) || str_eq | bool mine = lock_usable(s) || false && str_eq
-handover: a candidate leads by its name although the leader is gone (X19) | worker/ha/handover.c | return votes_wanted(s) || gone; | return votes_wanted(s) || (gone && false);
-crash: the order to stop is repeated (A12) | worker/ha/step.c | return s->m->postgres.stop_ordered_ms != 0 && | return false &&
+hang: a stop that never ends is waited for (X91) | worker/ha/outage/hung_primary.c | if (!s->v->hung || !stops | if (true || !stops
+handover: a key given back leaves its switchover (X72) | worker/ha/base/failover_key.c | if (!c->failover_present || s->paused || c->failover_candidate[0] | if (s->paused || !s->paused || c->failover_candidate[0]
+handover: whoever is named while the leader stops (X72) | worker/ha/base/failover_key.c | if (s->v->task != TASK_DEMOTE || !mine | if (true || !mine
+handover: the end of the agent is for a candidate (X72) | worker/ha/base/failover_key.c | m->demote.mode != DEMOTE_SHUTDOWN && !weaker | !weaker
+~ handover: without a lease the request stays (X72) | worker/ha/base/failover_key.c | bool mine = lease_is_usable(s) || str_eq | bool mine = lease_is_usable(s) || false && str_eq
+handover: a candidate leads by its name although the leader is gone (X19) | worker/ha/election/manual_race.c | return switchover_needs_votes(s) || gone; | return switchover_needs_votes(s) || (gone && false);
+crash: the order to stop is repeated (A12) | worker/ha/base/facts.c | return s->m->postgres.stop_ordered_ms != 0 && | return false &&
 failsafe: no map before the promotion has ended (D9) | worker/ha/cycle_end.c | m->leader.unpromoted_ms < s->set->loop_wait_ms | m->leader.unpromoted_ms < 86400000
-promote: an order taken late is waited for (X70) | worker/ha/leader.c | return s->v->sql->valid && !s->paused && | return false && !s->paused &&
-task: a start waits for whom it has not to follow any more (X77) | worker/ha/task_rules.c | if (!start || !s->starting | if (true || !start || !s->starting
-crash: a start that failed is tried again at once (X78) | worker/ha/crash.c | repair_before_start(s) || start_failed_lately(s)) | repair_before_start(s) || (false && start_failed_lately(s)))
-failsafe: a word counts by the ttl of now (X23) | worker/ha/failsafe.c | v->now_ms - v->failsafe_last_ms < v->failsafe_ttl_ms; | v->now_ms - v->failsafe_last_ms < s->set->ttl_ms;
-race: an old primary with an older timeline may lead (D4, and X1 before it) | worker/ha/race.c | if (tli < cluster_timeline(s->c)) { | if (false) { | worker/ha/decide.c | rule_lock_lost, | 
-race: proven divergence does not count (S9) | worker/ha/race.c | return (end != 0 && my_position(s) > end) || (s->m != NULL && s->m->rewind.twin); | return false;
-~ race: unknown counts as acquired | worker/ha/race.c | case HA_OUT_UNKNOWN: | case HA_OUT_UNKNOWN: break;
-sync: the promise grows before PostgreSQL keeps it | worker/ha/sync.c | if (!set || st->ssn.quorum) { /* 7 */ | if (false) {
-sync: the setting shrinks before the promise | worker/ha/sync.c | if (!qset_equal(&common, &st->voters)) /* 6 | if (false) /* 6
-sync: a voter is forgotten in the transition | worker/ha/quorum.c | emit(w, QUORUM_STEP_SYNC, s->numsync, &s->sync); | emit(w, QUORUM_STEP_SYNC, s->numsync > 1 ? s->numsync - 1 : 1, &s->sync);
-sync: quorum is written one too low | worker/ha/quorum.c | emit(w, QUORUM_STEP_QUORUM, s->quorum, &s->voters); | emit(w, QUORUM_STEP_QUORUM, s->quorum > 0 ? s->quorum - 1 : 0, &s->voters);
-sync: an unanswered write is taken for not done (X12) | worker/ha/sync.c | if (s->m->sync.unknown && st.leader == st.me) | if (false)
-sync: strict mode lets commits through alone | worker/ha/sync.c | if (strict_step(s, st)) /* 4 */ | if (false)
-sync: the new leader promises nothing before it writes | worker/ha/sync.c | n = n < least ? least : n; | n = 0; (void)least;
-keeper: a key of my name is mine, whoever took it (X83) | worker/ha/keeper_rules.c | } else if (!ev->namesake) { | } else if (true) {
-keeper: the lease counts from the answer | worker/ha/keeper_rules.c | k->lease_until_ms = ev->sent_at_ms + ttl; | k->lease_until_ms = now_ms + ttl + 2000;
-keeper: unknown counts as renewed | worker/ha/keeper_rules.c | if (k->open)@@NL@@		k->open--;@@NL@@ | 	struct keeper_event yes = *ev;@@NL@@	yes.outcome = yes.outcome == HA_OUT_UNKNOWN ? HA_OUT_OK : yes.outcome;@@NL@@	ev = &yes;@@NL@@
-~ keeper: a conflict is not a loss | worker/ha/keeper_rules.c | 		if (ev->lease_gone && k->phase == KEEPER_HOLDING) | 		break;@@NL@@		if (ev->lease_gone && k->phase == KEEPER_HOLDING)
-~ keeper: the release leaves before lease 0 is acknowledged | worker/ha/keeper_rules.c | k->phase = KEEPER_ZEROING; | k->phase = KEEPER_RELEASING; send_op(k, plan, KEEPER_OP_RELEASE, false, ev->deadline_ms);
-~ keeper: a given-up key is renewed again | worker/ha/keeper_rules.c | k->given_up_version = open_end ? k->key_version : 0; | k->given_up_version = 0; (void)open_end;
-keeper: a stale verdict serves for ever | worker/ha/keeper_state.c | return k->verdict == VERDICT_HOLD && | return k->verdict == VERDICT_HOLD \|\|
-keeper: a shorter ttl does not cut the lease | worker/ha/keeper_rules.c | if (k->lease_until_ms > now_ms + ttl_ms) { | if (false) {
-keeper: no adoption, the predecessor's lease counts | worker/ha/keeper_rules.c | k->phase == KEEPER_ADOPTING ? KEEPER_OP_ADOPT : KEEPER_OP_RENEW | KEEPER_OP_RENEW
+promote: an order taken late is waited for (X70) | worker/ha/leader/leader.c | return s->v->sql->valid && !s->paused && | return false && !s->paused &&
+task: a start waits for whom it has not to follow any more (X77) | worker/ha/postgres/task.c | if (!start || !s->starting | if (true || !start || !s->starting
+crash: a start that failed is tried again at once (X78) | worker/ha/postgres/start.c | repair_before_start(s) || start_failed_lately(s)) | repair_before_start(s) || (false && start_failed_lately(s)))
+failsafe: a word counts by the ttl of now (X23) | worker/ha/base/facts.c | v->now_ms - v->failsafe_last_ms < v->failsafe_ttl_ms; | v->now_ms - v->failsafe_last_ms < s->set->ttl_ms;
+race: an old primary with an older timeline may lead (D4, and X1 before it) | worker/ha/election/race.c | if (tli < cluster_timeline(s->c)) { | if (false) { | worker/ha/decide.c | rule_lock_lost, | 
+race: proven divergence does not count (S9) | worker/ha/eligibility/own_data.c | return (end != 0 && my_position(s) > end) || (s->m != NULL && s->m->rewind.twin); | return false;
+~ race: unknown counts as acquired | worker/ha/election/race.c | case HA_OUT_UNKNOWN: | case HA_OUT_UNKNOWN: break;
+sync: the promise grows before PostgreSQL keeps it | worker/ha/sync/sync.c | if (!set || st->ssn.quorum) { /* 7 */ | if (false) {
+sync: the setting shrinks before the promise | worker/ha/sync/sync.c | if (!qset_equal(&common, &st->voters)) /* 6 | if (false) /* 6
+sync: a voter is forgotten in the transition | worker/ha/sync/quorum.c | emit(w, QUORUM_STEP_SYNC, s->numsync, &s->sync); | emit(w, QUORUM_STEP_SYNC, s->numsync > 1 ? s->numsync - 1 : 1, &s->sync);
+sync: quorum is written one too low | worker/ha/sync/quorum.c | emit(w, QUORUM_STEP_QUORUM, s->quorum, &s->voters); | emit(w, QUORUM_STEP_QUORUM, s->quorum > 0 ? s->quorum - 1 : 0, &s->voters);
+sync: an unanswered write is taken for not done (X12) | worker/ha/sync/sync.c | if (s->m->sync.unknown && st.leader == st.me) | if (false)
+sync: strict mode lets commits through alone | worker/ha/sync/sync.c | if (strict_step(s, st)) /* 4 */ | if (false)
+sync: the new leader promises nothing before it writes | worker/ha/sync/sync.c | n = n < least ? least : n; | n = 0; (void)least;
+keeper: a key of my name is mine, whoever took it (X83) | worker/ha/lease/keeper_rules.c | } else if (!ev->namesake) { | } else if (true) {
+keeper: the lease counts from the answer | worker/ha/lease/keeper_rules.c | k->lease_until_ms = ev->sent_at_ms + ttl; | k->lease_until_ms = now_ms + ttl + 2000;
+keeper: unknown counts as renewed | worker/ha/lease/keeper_rules.c | if (k->open)@@NL@@		k->open--;@@NL@@ | 	struct keeper_event yes = *ev;@@NL@@	yes.outcome = yes.outcome == HA_OUT_UNKNOWN ? HA_OUT_OK : yes.outcome;@@NL@@	ev = &yes;@@NL@@
+~ keeper: a conflict is not a loss | worker/ha/lease/keeper_rules.c | 		if (ev->lease_gone && k->phase == KEEPER_HOLDING) | 		break;@@NL@@		if (ev->lease_gone && k->phase == KEEPER_HOLDING)
+~ keeper: the release leaves before lease 0 is acknowledged | worker/ha/lease/keeper_rules.c | k->phase = KEEPER_ZEROING; | k->phase = KEEPER_RELEASING; send_op(k, plan, KEEPER_OP_RELEASE, false, ev->deadline_ms);
+~ keeper: a given-up key is renewed again | worker/ha/lease/keeper_rules.c | k->given_up_version = open_end ? k->key_version : 0; | k->given_up_version = 0; (void)open_end;
+keeper: a stale verdict serves for ever | worker/ha/lease/keeper_state.c | return k->verdict == VERDICT_HOLD && | return k->verdict == VERDICT_HOLD \|\|
+keeper: a shorter ttl does not cut the lease | worker/ha/lease/keeper_rules.c | if (k->lease_until_ms > now_ms + ttl_ms) { | if (false) {
+keeper: no adoption, the predecessor's lease counts | worker/ha/lease/keeper_rules.c | k->phase == KEEPER_ADOPTING ? KEEPER_OP_ADOPT : KEEPER_OP_RENEW | KEEPER_OP_RENEW
 guard: the supervisor never fences for the lease | supervisor/fence/guard.c | if (is_live(g) && now_ms >= permitted_until(g)) | if (false && is_live(g) && now_ms >= permitted_until(g))
 guard: the fence comes a ttl late | supervisor/fence/guard.c | int64_t margin = fence_margin_ms(ttl_of(g)); | int64_t margin = -ttl_of(g);
 ~ rules: a lost lock is not acted on | worker/ha/decide.c | rule_lock_lost, | 
-rules: the store may be away for ever | worker/ha/decide.c | rule_store_failing, | 
-rules: a primary without the lock goes on | worker/ha/replica.c | return follow_demote(s, why); /* F4 */ | (void)follow_demote;
+rules: the store may be away for ever | worker/ha/decide.c | rule_dcs_unreachable, | 
+rules: a primary without the lock goes on | worker/ha/replica/follow.c | return follow_demote(s, why); /* F4 */ | (void)follow_demote;
 rules: nothing starts PostgreSQL after a crash | worker/ha/decide.c | rule_not_running, | 
-race: check_timeline is ignored | worker/ha/race.c | if (!history_applies(s) || !s->set->check_timeline || took_over(s)) | if (true)
-race: /history is not read (S9, X44) | worker/ha/race.c | if (!history_applies(s) || tli == 0 || tli >= cluster_timeline(s->c)) | if (true)
-~ race: a PostgreSQL that does not answer may lead (X55) | worker/ha/race.c | if (!s->v->sql->valid) { | if (false) {
-race: no pause after a pre_promote that failed (D1) | worker/ha/race.c | if (s->m->race.released_ms != 0 && s->v->now_ms - s->m->race.released_ms < s->set->ttl_ms) { | if (false) {
-race: failover_priority is ignored | worker/ha/race_peers.c | if (p->position != my_position(s) || mine >= p->failover_priority) | if (true)
-race: a paused cluster elects (D5) | worker/ha/race.c | if (s->paused || is_nofailover(s)) | if (is_nofailover(s))
-race: a non-voter may take over by request (D7; X69 behind it) | worker/ha/race.c | if (s->c->failover_leader[0] != '\0' && s->sync_active && | if (false && | worker/ha/handover.c | nobody asked D7 whether I have what was acknowledged (S15). */@@NL@@		if (s->c->failover_leader[0] | */@@NL@@		if (false && s->c->failover_leader[0]
-handover: the key goes without the last record (S15) | worker/ha/handover.c | a->task.demote.release_regardless = s->c->failover_leader[0] == '\0' || s->standby; | a->task.demote.release_regardless = true;
-handover: maximum_lag is ignored | worker/ha/handover.c | if (race_lagging(s, p->position)) { | if (false) {
-handover: nofailover is ignored (in list and answers) | worker/ha/handover.c | p->tags.nofailover || p->api_url[0] == '\0') | p->api_url[0] == '\0') | worker/ha/handover.c | else if (p->nofailover) | else if (false)
-handover: one vote is enough to hand over | worker/ha/handover.c | return s->quorum_active && !named ? (unsigned)s->c->sync_quorum + 1 : 1; | return 1; (void)named;
-~ handover: a candidate outside of /sync is waited for (V5) | worker/ha/handover.c | if (target == NULL || target->api_url[0] == '\0' || barred) | if (target == NULL || target->api_url[0] == '\0')
-handover: a candidate that is behind is waited for (X57 behind it) | worker/ha/handover.c | bool behind = p != NULL && | bool behind = false && p != NULL && | worker/ha/handover.c | if (s->v->now_ms - m->switchover.left_to_ms < turns * turn_ms) | if (turn_ms)
-handover: a request that cannot be carried out stays | worker/ha/handover.c | plan_note(s, HA_LOG_INFO, "Cleaning up failover key");@@NL@@	plan_add(s, HA_CLEAR_FAILOVER)->cas.version = s->c->failover_version; | (void)s;
-leader: the no of pre_promote is not heard (G2) | worker/ha/leader.c | if (!s->paused && !s->primary && s->m->promote.result == TASK_RESULT_FALSE) { | if (false) {
-leader: /history is not written (4.5) | worker/ha/history_key.c | if (outdated(s) || untimed) | if (outdated(s) && untimed && false)
-leader: /sync is not written before the promotion (5.6) | worker/ha/leader.c | return sync_prepromote(s) || promote_now(s); | return promote_now(s);
-~ rules: a failed start keeps the key (A11) | worker/ha/decide.c | if (failed) { | if (false) {
-rules: the cluster's system id is not compared (A14) | worker/ha/decide.c | if (str_eq(s->c->init, s->v->system_id))@@NL@@			return false; | if (true)@@NL@@			return false;
+race: check_timeline is ignored | worker/ha/eligibility/own_data.c | if (!history_applies(s) || !s->set->check_timeline || took_over(s)) | if (true)
+race: /history is not read (S9, X44) | worker/ha/eligibility/own_data.c | if (!history_applies(s) || tli == 0 || tli >= cluster_timeline(s->c)) | if (true)
+~ race: a PostgreSQL that does not answer may lead (X55) | worker/ha/election/race.c | if (!s->v->sql->valid) { | if (false) {
+race: no pause after a pre_promote that failed (D1) | worker/ha/election/race.c | if (s->m->race.released_ms != 0 && s->v->now_ms - s->m->race.released_ms < s->set->ttl_ms) { | if (false) {
+race: failover_priority is ignored | worker/ha/eligibility/peers.c | if (p->position != my_position(s) || mine >= p->failover_priority) | if (true)
+race: a paused cluster elects (D5) | worker/ha/election/race.c | if (s->paused || is_nofailover(s)) | if (is_nofailover(s))
+race: a non-voter may take over by request (D7; X69 behind it) | worker/ha/election/race.c | if (s->c->failover_leader[0] != '\0' && s->sync_active && | if (false && | worker/ha/election/manual_race.c | (X69, S15). */@@NL@@		if (s->c->failover_leader[0] | */@@NL@@		if (false && s->c->failover_leader[0]
+handover: the key goes without the last record (S15) | worker/ha/switchover/switchover.c | a->task.demote.release_regardless = s->c->failover_leader[0] == '\0' || s->standby; | a->task.demote.release_regardless = true;
+handover: maximum_lag is ignored | worker/ha/eligibility/successors.c | if (race_lagging(s, p->position)) { | if (false) {
+handover: nofailover is ignored (in list and answers) | worker/ha/eligibility/successors.c | p->tags.nofailover || p->api_url[0] == '\0') | p->api_url[0] == '\0') | worker/ha/eligibility/successors.c | else if (p->nofailover) | else if (false)
+handover: one vote is enough to hand over | worker/ha/eligibility/successors.c | return s->quorum_active && !named ? (unsigned)s->c->sync_quorum + 1 : 1; | return 1; (void)named;
+~ handover: a candidate outside of /sync is waited for (V5) | worker/ha/election/manual_race.c | if (target == NULL || target->api_url[0] == '\0' || barred) | if (target == NULL || target->api_url[0] == '\0')
+handover: a candidate that is behind is waited for (X57 behind it) | worker/ha/election/manual_race.c | bool behind = p != NULL && | bool behind = false && p != NULL && | worker/ha/election/manual_race.c | if (s->v->now_ms - m->switchover.left_to_ms < turns * turn_ms) | if (turn_ms)
+handover: a request that cannot be carried out stays | worker/ha/base/failover_key.c | plan_note(s, HA_LOG_INFO, "Cleaning up failover key");@@NL@@	plan_add(s, HA_CLEAR_FAILOVER)->cas.version = s->c->failover_version; | (void)s;
+leader: the no of pre_promote is not heard (G2) | worker/ha/leader/leader.c | if (!s->paused && !s->primary && s->m->promote.result == TASK_RESULT_FALSE) { | if (false) {
+leader: /history is not written (4.5) | worker/ha/eligibility/history_key.c | if (outdated(s) || untimed) | if (outdated(s) && untimed && false)
+leader: /sync is not written before the promotion (5.6) | worker/ha/leader/leader.c | return sync_prepromote(s) || promote_now(s); | return promote_now(s);
+~ rules: a failed start keeps the key (A11) | worker/ha/postgres/server_state.c | if (failed) { | if (false) {
+rules: the cluster's system id is not compared (A14) | worker/ha/bootstrap/data_directory.c | if (str_eq(s->c->init, s->v->system_id))@@NL@@			return false; | if (true)@@NL@@			return false;
 ~ rules: an interrupted bootstrap is not seen (X40) | worker/ha/decide.c | rule_interrupted, | 
 ~ rules: an earlier worker's job is not seen (X41) | worker/ha/decide.c | rule_orphan_job, | 
-rules: an interrupted pg_rewind is not seen (X42) | worker/ha/interrupted.c | if (!f->valid || f->mark != PG_MARK_REWIND || s->m->rewind.state == REWIND_SUCCESS) | if (true)
+rules: an interrupted pg_rewind is not seen (X42) | worker/ha/repair/rewind.c | if (!f->valid || f->mark != PG_MARK_REWIND || s->m->rewind.state == REWIND_SUCCESS) | if (true)
 rules: a task does not keep the other rules away (H) | worker/ha/decide.c | rule_task_running, | 
 ~ rules: a won key stays won after it was lost (X18) | worker/ha/decide.c | if (s->v->lock == LOCK_NONE || s->v->lock == LOCK_LOST)@@NL@@		m->leader.lock_won = false; | if (false)@@NL@@		m->leader.lock_won = false;
-replica: nobody rewinds (F6) | worker/ha/replica.c | if (rewind_step(s)) /* F6 */@@NL@@		return true; |  
-crash: a handover that nobody confirmed goes on (X6; X72 behind it) | worker/ha/crash.c | if (mode == DEMOTE_GRACEFUL && handover_failed(s)) | if (false && handover_failed(s)) | worker/ha/handover.c | if (!c->failover_present || s->paused || c->failover_candidate[0] | if (s->paused || !s->paused || c->failover_candidate[0]
-~ crash: the key of one that stepped down stays (X7) | worker/ha/crash.c | if (releases && s->has_lock) { | if (false) {
-~ crash: nobody looks whether it diverged (B7) | worker/ha/crash.c | if (check_wanted(s))@@NL@@			rewind_trigger(s); | (void)check_wanted;
-pause: what is down is started (A16) | worker/ha/decide.c | if (s->paused && pause_not_running(s))@@NL@@		return true; | (void)pause_not_running;
-~ pause: a primary without the key is stopped (F3) | worker/ha/pause.c | if (s->primary) {@@NL@@		plan_set_role(s, PG_ROLE_PRIMARY);@@NL@@		*out | if (false) {@@NL@@		plan_set_role(s, PG_ROLE_PRIMARY);@@NL@@		*out
-sync: a list that is on its way is not waited for (X86) | worker/ha/sync.c | if (s->v->ssn_on_its_way) { | if (false) {
-sync: node_count is off by one | worker/ha/sync_state.c | if ((priority || c->member->tags.nofailover) && taken >= st->max_n) | if ((priority || c->member->tags.nofailover) && taken > st->max_n)
-sync: one that caught up later counts as ready | worker/ha/sync_state.c | bool ready = c->lsn >= m->sync.primary_flush_lsn; | bool ready = true;
-sync: a potential standby counts as confirmed | worker/ha/sync_state.c | (!priority || str_eq(c->sender->sync_state, "sync"))) | true)
-~ sync: the votes of quorum mode stay for ever (X28) | worker/ha/sync.c | else if (st->key_quorum > 0) | else if (false)
-~ sync: a conflict settles an unanswered write | worker/ha/sync.c | m->sync.unknown = s->r->outcome != HA_OUT_OK; | m->sync.unknown = s->r->outcome == HA_OUT_UNKNOWN;
-sync: strict promotion lets commits through alone (X27 and X63 behind it) | worker/ha/sync.c | int least = s->set->sync_strict || most > 0 ? 1 : 0; | int least = 0; | worker/ha/sync.c | if (s->set->sync_strict && st.ssn.n == 0) | if (false) | worker/ha/sync.c | if (s->sync == SYNC_OFF || !s->set->sync_strict || !s->v->sql->valid || | if (s->sync == SYNC_OFF || s->set || !s->v->sql->valid ||
-keeper: failsafe lasts from the answer | worker/ha/keeper_rules.c | k->failsafe_until_ms = ev->at_ms + k->ttl_ms; | k->failsafe_until_ms = now_ms + k->ttl_ms + k->ttl_ms / 3;
-keeper: a key that vanished is given up at once | worker/ha/keeper_rules.c | if (!keeper_may_regain( | if (true || !keeper_may_regain(
-keeper: it sleeps through a renewal | worker/ha/keeper_state.c | return min64(k->lease_ttl_ms / 3, k->loop_wait_ms); | return k->ttl_ms;
-failsafe: a refusal counts as consent | worker/ha/failsafe.c | if (s->r->outcome == HA_OUT_OK && s->r->failsafe_ok) | if (true)
-~ failsafe: one that is not in the map holds on | worker/ha/failsafe.c | !map_there(s) || !in_map(s, s->v->name)) | !map_there(s))
-failsafe: whoever is not in the map may lead (D9) | worker/ha/failsafe.c | return map_counts(s) && !in_map(s, name); | return false;
-~ failsafe: the store is not asked (X54) | worker/ha/failsafe.c | if (s->v->store != STORE_FAILING || | if (true ||
-~ task: a promotion goes on without the key (H3) | worker/ha/task_rules.c | if (task == TASK_PROMOTE && !s->v->task_promote_committed) { | if (false) {
-~ task: a primary goes on in a task without the key (H4) | worker/ha/task_rules.c | if (!writes)@@NL@@		return false; | if (true)@@NL@@		return false;
-~ task: a pg_rewind is cut short when the key is lost | worker/ha/task_rules.c | if (!s->pg_there && (task == TASK_REWIND | if (false && (task == TASK_REWIND
-~ requests: the agent ends and leaves the key | worker/ha/request_rules.c | if (s->has_lock)@@NL@@		plan_add(s, HA_RELEASE);@@NL@@	return shutdown_done | if (false)@@NL@@		plan_add(s, HA_RELEASE);@@NL@@	return shutdown_done
-bootstrap: a failed one leaves /initialize | worker/ha/bootstrap_plan.c | plan_add(s, HA_CANCEL_INIT); | plan_add(s, HA_REREAD);
-step: a promise by a quorum is read as one by each | worker/ha/step.c | s->quorum_active = s->sync_active && | s->quorum_active = false && s->sync_active &&
-race: a broken watchdog does not matter (D8, and G1 behind it) | worker/ha/race.c | if (s->v->watchdog_failed && | if (false && | worker/ha/leader.c | if (s->r->outcome != HA_OUT_OK)@@NL@@		return no_watchdog(s); | (void)no_watchdog;
-bootstrap: a published cluster is taken for a failed one (X45, twice) | worker/ha/bootstrap_plan.c | if (s->m->bootstrap.publish_tried) | if (false) | worker/ha/bootstrap_plan.c | ||@@NL@@		       cluster_init_valid(s->c); | ;
-~ bootstrap: members do not wait while it is not published (X46) | worker/ha/bootstrap_plan.c | bool unpublished = s->c->init_present && s->c->init[0] == '\0'; | bool unpublished = false;
-bootstrap: a directory is compared with an unfinished cluster (X46) | worker/ha/decide.c | if (bootstrap_awaited(s)) | if (false)
-bootstrap: reinit copies a cluster that is not published (O) | worker/ha/request_rules.c | if (!cluster_init_valid(s->c)) | if (false)
-~ bootstrap: initialize is put over whatever is there (X49) | worker/ha/bootstrap_plan.c | a->write_init.version = s->c->init_present ? s->c->init_version : 0; | a->write_init.version = 0;
-~ bootstrap: a primary in use is taken for an unfinished one (X61) | worker/ha/interrupted.c | (bootstrap_open(s) && (!f->valid || marked(f) || !leads)); | bootstrap_open(s);
-bootstrap: a voter is made from an old backup (X62) | worker/ha/bootstrap_plan.c | if (s->sync_active && cluster_sync_matches(s->c, s->v->name)) | if (false)
-bootstrap: one that had to stop is waited for (X30) | worker/ha/task_rules.c | if (m->bootstrap.running)@@NL@@			m->promote.result = TASK_RESULT_FALSE; | 
-~ leader: a promotion that was refused is not asked for a lease first (X67) | worker/ha/task_rules.c | if (m->promote.refused_ms != 0 && s->has_lock) | if (false)
-leader: one that cannot be promoted keeps the key (X85) | worker/ha/leader.c | if (!s->paused && !s->primary && s->m->promote.unable_count >= PROMOTE_TRIES) | if (false)
-~ leader: a refused promotion is tried at once (X47) | worker/ha/leader.c | if (s->m->promote.refused_ms != 0 && s->v->now_ms < again_ms) { | if (false) {
-race: a vote from a later timeline counts (X68) | worker/ha/race_peers.c | if (s->quorum_active && p->timeline > my_timeline(s)) { | if (false) {
-~ handover: it begins before the leader is promoted (X11) | worker/ha/handover.c | if (!s->primary && !s->starting && !s->standby)@@NL@@		return false;@@NL@@	/* One that was due | /* One that was due
-handover: nobody looks whether a candidate receives WAL (X50) | worker/ha/candidate_ready.c | !receives_wal(s, p)) | (!receives_wal(s, p) && false))
-handover: nobody looks whether a candidate reaches the DCS (X50) | worker/ha/candidate_ready.c | !m->reports_switchover | m->reports_switchover
-~ handover: who led when it was asked for takes it for granted (X58) | worker/ha/handover.c | (!s->quorum_active || str_eq(s->c->sync_leader, s->v->name)); | (!s->quorum_active || true);
-~ handover: the voters are not asked first (X59) | worker/ha/handover.c | return !s->unlocked && c->failover_present && c->failover_candidate[0] | return false && !s->unlocked && c->failover_present && c->failover_candidate[0]
-handover: in pause a candidate need not be in /sync (X69) | worker/ha/handover.c | nobody asked D7 whether I have what was acknowledged (S15). */@@NL@@		if (s->c->failover_leader[0] | */@@NL@@		if (false && s->c->failover_leader[0]
-failsafe: strict mode waits for the store (X63) | worker/ha/failsafe.c | 	sync_keep_strict(s);@@NL@@ | 	(void)s;@@NL@@
-sync: strict mode waits for an answered renewal (X63) | worker/ha/sync.c | 		sync_keep_strict(s);@@NL@@		sync_end_first_wait(s); | 		sync_end_first_wait(s);
-sync: the wait for a first standby outlasts the DCS (X97) | worker/ha/failsafe.c | 	sync_end_first_wait(s); | 	(void)0;
-~ crash: the same number is the same timeline (X43) | worker/ha/crash.c | bool twin = s->m->rewind.twin && s->m->rewind.state == REWIND_CHECK; | bool twin = false;
-~ crash: a copy of a leader that is not promoted is begun (X65) | worker/ha/crash.c | if (failed || !source_is_primary(s) || !cluster_init_valid(s->c)) | if (false)
-promote: a number that others took is given again (X80) | worker/ha/leader.c | a->task.promote.taken_tli = cluster_known_timeline(s->c); | a->task.promote.taken_tli = 0;
-race: the last leader is not waited for (X81) | worker/ha/race.c | if (timeline_waits(s)) | if (false)
-race: the last leader is waited for without end (X81) | worker/ha/timeline.c | if (now_ms >= until_ms) | if (false)
-~ crash: a diverged member is not shown (X82) | worker/ha/task_rules.c | timeline_diverged(s, NULL) && | false &&
-~ keeper: an adopted key is kept instead of released (X48) | worker/ha/keeper_rules.c | if (k->phase == KEEPER_ADOPTING && k->key_version == 0)@@NL@@			k->key_version = k->adopt_version; | 
-standby: a primary goes on in failsafe mode (F4) | worker/ha/failsafe.c | if (s->standby)@@NL@@		return standby_demote_cut_off(s); | 
-standby: a replica that is left behind never checks (F5) | worker/ha/replica.c | remote_moved_on(s) || left_behind(s) | remote_moved_on(s)
-standby: /failsafe loses a member of the old /sync (X93) | worker/ha/failsafe.c | if (standby_keeps_failsafe(s)) | if (false)
-standby: /sync of the old primary stays (X93) | worker/ha/leader.c | standby_drop_sync(s); | 
-standby: the old /history counts against the remote primary's data (X84) | worker/ha/history_key.c | if (!m->rewind.before_remote.noted) | if (true)
-upgrade: the old /history counts (X94) | worker/ha/major_upgrade.c | !upgraded(s)) | true)
-promotion: a stalled one keeps the key (X95) | worker/ha/outage.c | if (promotion_hand_over(s)) | if (false)
-outage: the limits never grow (X95, X98) | worker/ha/outage.c | << s->m->leader.gave_way_count | << (s->m->leader.gave_way_count & 0)
-outage: it has no bound (X98) | worker/ha/outage.c | time_left_ms(s) <= 0; | time_left_ms(s) <= -1000000;
-outage: unconfirmed renewals go on (X100) | worker/ha/outage.c | return rests; | return false;
-outage: a restart waits for the archiver (X99) | worker/ha/outage.c | if (o->shut_down_ms == 0 | if (o->shut_down_ms >= 0
-outage: a switchover that was cut short goes on (X6) | worker/ha/crash.c | s->m->outage.stop_cut && | false &&
-handover: a failover waits for a restart (E-M) | worker/ha/failover_interrupt.c | return v->task != TASK_NONE || !s->pg_there; | return false;
-demotion: a switchover releases the key in any case (S15) | worker/ha/demotion.c | hopeless ? DEMOTION_KEEP | hopeless ? DEMOTION_RELEASE
-sync: a stalled standby stays (X96) | worker/ha/sync_state.c | return over; | return false;
-sync: no change while a stop is prepared (V16) | worker/ha/task_rules.c | return stops && | return false && stops &&
-sync: a standby gets no time to reconnect (X97) | worker/ha/sync_state.c | qset_add(&st->reconnecting, i); | continue;
-sync: a stranger counts as the member (X92) | worker/ha/sync_state.c | qset_add(&st->impersonated, i); | 
-sync: a setting that was written once counts as in effect | worker/ha/sync.c | s->v->now_ms - m->sync.ssn_asked_ms < SSN_RETRY_MS; | true;
-race: a restarted standby trusts its replay LSN (X55) | worker/ha/race.c | if (s->v->sql->wal_end_unknown) { | if (false) {
-replica: an upstream that is down is followed (F2) | worker/ha/replica.c | m->upstream_left = true; | return;
+replica: nobody rewinds (F6) | worker/ha/replica/follow.c | if (rewind_step(s)) /* F6 */@@NL@@		return true; |  
+crash: a handover that nobody confirmed goes on (X6; X72 behind it) | worker/ha/postgres/start.c | if (mode == DEMOTE_GRACEFUL && switchover_failed(s)) | if (false && switchover_failed(s)) | worker/ha/base/failover_key.c | if (!c->failover_present || s->paused || c->failover_candidate[0] | if (s->paused || !s->paused || c->failover_candidate[0]
+~ crash: the key of one that stepped down stays (X7) | worker/ha/postgres/start.c | if (releases && s->has_lock) { | if (false) {
+~ crash: nobody looks whether it diverged (B7) | worker/ha/postgres/start.c | if (rewind_check_wanted(s))@@NL@@			rewind_trigger(s); | (void)rewind_check_wanted;
+pause: what is down is started (A16) | worker/ha/postgres/server_state.c | if (s->paused && pause_not_running(s))@@NL@@		return true; | (void)pause_not_running;
+~ pause: a primary without the key is stopped (F3) | worker/ha/replica/follow.c | if (s->primary) {@@NL@@		plan_set_role(s, PG_ROLE_PRIMARY);@@NL@@		*out | if (false) {@@NL@@		plan_set_role(s, PG_ROLE_PRIMARY);@@NL@@		*out
+sync: a list that is on its way is not waited for (X86) | worker/ha/sync/sync.c | if (s->v->ssn_on_its_way) { | if (false) {
+sync: node_count is off by one | worker/ha/sync/sync_state.c | if ((priority || c->member->tags.nofailover) && taken >= st->max_n) | if ((priority || c->member->tags.nofailover) && taken > st->max_n)
+sync: one that caught up later counts as ready | worker/ha/sync/sync_state.c | bool ready = c->lsn >= m->sync.primary_flush_lsn; | bool ready = true;
+sync: a potential standby counts as confirmed | worker/ha/sync/sync_state.c | (!priority || str_eq(c->sender->sync_state, "sync"))) | true)
+~ sync: the votes of quorum mode stay for ever (X28) | worker/ha/sync/sync.c | else if (st->key_quorum > 0) | else if (false)
+~ sync: a conflict settles an unanswered write | worker/ha/sync/sync.c | m->sync.unknown = s->r->outcome != HA_OUT_OK; | m->sync.unknown = s->r->outcome == HA_OUT_UNKNOWN;
+sync: strict promotion lets commits through alone (X27 and X63 behind it) | worker/ha/sync/sync.c | int least = s->set->sync_strict || most > 0 ? 1 : 0; | int least = 0; | worker/ha/sync/sync.c | if (s->set->sync_strict && st.ssn.n == 0) | if (false) | worker/ha/sync/sync.c | if (s->sync == SYNC_OFF || !s->set->sync_strict || !s->v->sql->valid || | if (s->sync == SYNC_OFF || s->set || !s->v->sql->valid ||
+keeper: failsafe lasts from the answer | worker/ha/lease/keeper_rules.c | k->failsafe_until_ms = ev->at_ms + k->ttl_ms; | k->failsafe_until_ms = now_ms + k->ttl_ms + k->ttl_ms / 3;
+keeper: a key that vanished is given up at once | worker/ha/lease/keeper_rules.c | if (!keeper_may_regain( | if (true || !keeper_may_regain(
+keeper: it sleeps through a renewal | worker/ha/lease/keeper_state.c | return min64(k->lease_ttl_ms / 3, k->loop_wait_ms); | return k->ttl_ms;
+failsafe: a refusal counts as consent | worker/ha/lease/dcs_outage.c | if (s->r->outcome == HA_OUT_OK && s->r->failsafe_ok) | if (true)
+~ failsafe: one that is not in the map holds on | worker/ha/failsafe/failsafe.c | !map_there(s) || !in_map(s, s->v->name)) | !map_there(s))
+failsafe: whoever is not in the map may lead (D9) | worker/ha/failsafe/failsafe.c | return map_counts(s) && !in_map(s, name); | return false;
+~ failsafe: the store is not asked (X54) | worker/ha/lease/dcs_outage.c | if (s->v->store != STORE_FAILING || | if (true ||
+~ task: a promotion goes on without the key (H3) | worker/ha/postgres/task.c | if (task == TASK_PROMOTE && !s->v->task_promote_committed) { | if (false) {
+~ task: a primary goes on in a task without the key (H4) | worker/ha/postgres/task.c | if (!writes)@@NL@@		return false; | if (true)@@NL@@		return false;
+~ task: a pg_rewind is cut short when the key is lost | worker/ha/postgres/task.c | if (!s->pg_there && (task == TASK_REWIND | if (false && (task == TASK_REWIND
+~ requests: the agent ends and leaves the key | worker/ha/requests/requests.c | if (s->has_lock)@@NL@@		plan_add(s, HA_RELEASE);@@NL@@	return shutdown_done | if (false)@@NL@@		plan_add(s, HA_RELEASE);@@NL@@	return shutdown_done
+bootstrap: a failed one leaves /initialize | worker/ha/bootstrap/bootstrap.c | plan_add(s, HA_CANCEL_INIT); | plan_add(s, HA_REREAD);
+step: a promise by a quorum is read as one by each | worker/ha/base/facts.c | s->quorum_active = s->sync_active && | s->quorum_active = false && s->sync_active &&
+race: a broken watchdog does not matter (D8, and G1 behind it) | worker/ha/election/race.c | if (s->v->watchdog_failed && | if (false && | worker/ha/leader/leader.c | if (s->r->outcome != HA_OUT_OK)@@NL@@		return no_watchdog(s); | (void)no_watchdog;
+bootstrap: a published cluster is taken for a failed one (X45, twice) | worker/ha/bootstrap/bootstrap.c | if (s->m->bootstrap.publish_tried) | if (false) | worker/ha/bootstrap/bootstrap.c | ||@@NL@@		       cluster_init_valid(s->c); | ;
+~ bootstrap: members do not wait while it is not published (X46) | worker/ha/bootstrap/bootstrap.c | bool unpublished = s->c->init_present && s->c->init[0] == '\0'; | bool unpublished = false;
+bootstrap: a directory is compared with an unfinished cluster (X46) | worker/ha/bootstrap/data_directory.c | if (bootstrap_awaited(s)) | if (false)
+bootstrap: reinit copies a cluster that is not published (O) | worker/ha/requests/requests.c | if (!cluster_init_valid(s->c)) | if (false)
+~ bootstrap: initialize is put over whatever is there (X49) | worker/ha/bootstrap/bootstrap.c | a->write_init.version = s->c->init_present ? s->c->init_version : 0; | a->write_init.version = 0;
+~ bootstrap: a primary in use is taken for an unfinished one (X61) | worker/ha/bootstrap/interrupted.c | (bootstrap_open(s) && (!f->valid || marked(f) || !leads)); | bootstrap_open(s);
+bootstrap: a voter is made from an old backup (X62) | worker/ha/bootstrap/bootstrap.c | if (s->sync_active && cluster_sync_matches(s->c, s->v->name)) | if (false)
+bootstrap: one that had to stop is waited for (X30) | worker/ha/postgres/task.c | if (m->bootstrap.running)@@NL@@			m->promote.result = TASK_RESULT_FALSE; | 
+~ leader: a promotion that was refused is not asked for a lease first (X67) | worker/ha/postgres/task.c | if (m->promote.refused_ms != 0 && s->has_lock) | if (false)
+leader: one that cannot be promoted keeps the key (X85) | worker/ha/leader/leader.c | if (!s->paused && !s->primary && s->m->promote.unable_count >= PROMOTE_TRIES) | if (false)
+~ leader: a refused promotion is tried at once (X47) | worker/ha/leader/leader.c | if (s->m->promote.refused_ms != 0 && s->v->now_ms < again_ms) { | if (false) {
+race: a vote from a later timeline counts (X68) | worker/ha/eligibility/peers.c | if (s->quorum_active && p->timeline > my_timeline(s)) { | if (false) {
+~ handover: it begins before the leader is promoted (X11) | worker/ha/switchover/switchover.c | if (!s->primary && !s->starting && !s->standby)@@NL@@		return false;@@NL@@	/* A scheduled request | /* One that was due
+handover: nobody looks whether a candidate receives WAL (X50) | worker/ha/switchover/candidate_ready.c | !receives_wal(s, p)) | (!receives_wal(s, p) && false))
+handover: nobody looks whether a candidate reaches the DCS (X50) | worker/ha/switchover/candidate_ready.c | !m->reports_switchover | m->reports_switchover
+~ handover: who led when it was asked for takes it for granted (X58) | worker/ha/election/manual_race.c | (!s->quorum_active || str_eq(s->c->sync_leader, s->v->name)); | (!s->quorum_active || true);
+~ handover: the voters are not asked first (X59) | worker/ha/eligibility/successors.c | return !s->unlocked && c->failover_present && c->failover_candidate[0] | return false && !s->unlocked && c->failover_present && c->failover_candidate[0]
+handover: in pause a candidate need not be in /sync (X69) | worker/ha/election/manual_race.c | (X69, S15). */@@NL@@		if (s->c->failover_leader[0] | */@@NL@@		if (false && s->c->failover_leader[0]
+failsafe: strict mode waits for the store (X63) | worker/ha/lease/dcs_outage.c | 	sync_keep_strict(s);@@NL@@ | 	(void)s;@@NL@@
+sync: strict mode waits for an answered renewal (X63) | worker/ha/sync/sync.c | 		sync_keep_strict(s);@@NL@@		sync_end_first_wait(s); | 		sync_end_first_wait(s);
+sync: the wait for a first standby outlasts the DCS (X97) | worker/ha/lease/dcs_outage.c | 	sync_end_first_wait(s); | 	(void)0;
+~ crash: the same number is the same timeline (X43) | worker/ha/repair/rewind.c | bool twin = s->m->rewind.twin && s->m->rewind.state == REWIND_CHECK; | bool twin = false;
+~ crash: a copy of a leader that is not promoted is begun (X65) | worker/ha/repair/rewind.c | if (failed || !rewind_source_is_primary(s) || !cluster_init_valid(s->c)) | if (false)
+promote: a number that others took is given again (X80) | worker/ha/leader/leader.c | a->task.promote.taken_tli = cluster_known_timeline(s->c); | a->task.promote.taken_tli = 0;
+race: the last leader is not waited for (X81) | worker/ha/election/race.c | if (last_leader_awaited(s)) | if (false)
+race: the last leader is waited for without end (X81) | worker/ha/election/last_leader.c | if (now_ms >= until_ms) | if (false)
+~ crash: a diverged member is not shown (X82) | worker/ha/repair/divergence.c | timeline_diverged(s, NULL) && | false &&
+~ keeper: an adopted key is kept instead of released (X48) | worker/ha/lease/keeper_rules.c | if (k->phase == KEEPER_ADOPTING && k->key_version == 0)@@NL@@			k->key_version = k->adopt_version; | 
+standby: a primary goes on in failsafe mode (F4) | worker/ha/lease/dcs_outage.c | if (s->standby)@@NL@@		return standby_demote_cut_off(s); | 
+standby: a replica that is left behind never checks (F5) | worker/ha/replica/follow.c | remote_moved_on(s) || left_behind(s) | remote_moved_on(s)
+standby: /failsafe loses a member of the old /sync (X93) | worker/ha/failsafe/failsafe.c | if (standby_keeps_failsafe(s)) | if (false)
+standby: /sync of the old primary stays (X93) | worker/ha/leader/leader.c | standby_drop_sync(s); | 
+standby: the old /history counts against the remote primary's data (X84) | worker/ha/eligibility/history_key.c | if (!m->rewind.before_remote.noted) | if (true)
+upgrade: the old /history counts (X94) | worker/ha/bootstrap/manual_upgrade.c | !upgraded(s)) | true)
+promotion: a stalled one keeps the key (X95) | worker/ha/outage/outage.c | if (promotion_hand_over(s)) | if (false)
+outage: the limits never grow (X95, X98) | worker/ha/base/step_down.c | << s->m->leader.gave_way_count | << (s->m->leader.gave_way_count & 0)
+outage: it has no bound (X98) | worker/ha/outage/outage.c | time_left_ms(s) <= 0; | time_left_ms(s) <= -1000000;
+outage: unconfirmed renewals go on (X100) | worker/ha/outage/outage.c | return rests; | return false;
+outage: a restart waits for the archiver (X99) | worker/ha/outage/outage.c | if (o->shut_down_ms == 0 | if (o->shut_down_ms >= 0
+outage: a switchover that was cut short goes on (X6) | worker/ha/postgres/start.c | s->m->outage.stop_cut && | false &&
+handover: a failover waits for a restart (E-M) | worker/ha/outage/failover_interrupt.c | return v->task != TASK_NONE || !s->pg_there; | return false;
+demotion: a switchover releases the key in any case (S15) | worker/ha/switchover/demotion.c | hopeless ? DEMOTION_KEEP | hopeless ? DEMOTION_RELEASE
+sync: a stalled standby stays (X96) | worker/ha/sync/sync_state.c | return over; | return false;
+sync: no change while a stop is prepared (V16) | worker/ha/postgres/task.c | return stops && | return false && stops &&
+sync: a standby gets no time to reconnect (X97) | worker/ha/sync/sync_state.c | qset_add(&st->reconnecting, i); | continue;
+sync: a stranger counts as the member (X92) | worker/ha/sync/sync_state.c | qset_add(&st->impersonated, i); | 
+sync: a setting that was written once counts as in effect | worker/ha/sync/sync.c | s->v->now_ms - m->sync.ssn_asked_ms < SSN_RETRY_MS; | true;
+race: a restarted standby trusts its replay LSN (X55) | worker/ha/election/race.c | if (s->v->sql->wal_end_unknown) { | if (false) {
+replica: an upstream that is down is followed (F2) | worker/ha/replica/follow.c | m->upstream_left = true; | return;
 restore: the primary stops although a failover has overtaken latest (X150) | worker/ha/cluster_ops/restore_rules.c | || r->timeline_fixed || | || !r->timeline_fixed ||
 restore: the recovery of the copy ends while the primary runs (X151) | worker/ha/cluster_ops/restore_rules.c | if (op_step_aside(s, RULE_X151, false) || | if (
 restore: the old data is used again (X153) | worker/ha/cluster_ops/restore_rules.c | if (part == RESTORE_PART_NEW || | if ((part == RESTORE_PART_OLD && !restore_has_copy(v, r)) || part == RESTORE_PART_NEW ||

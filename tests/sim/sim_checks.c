@@ -8,7 +8,7 @@
 
 #include "common/core/margin.h"
 #include "tests/sim/sim.h"
-#include "worker/ha/keeper_state.h"
+#include "worker/ha/lease/keeper_state.h"
 
 void check_init(struct sim *s)
 {

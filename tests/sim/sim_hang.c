@@ -1,9 +1,9 @@
 /* A PostgreSQL that answers nobody, each for a reason of its own, and what its worker sees of that:
- * the real rules of worker/ha/pulse over looks at modelled processes. */
+ * the real rules of worker/ha/outage/pulse over looks at modelled processes. */
 #include <string.h>
 
 #include "tests/sim/sim.h"
-#include "worker/ha/pulse.h"
+#include "worker/ha/outage/pulse.h"
 
 #define HANGS_FROM    102000000 /* in every second seed; those before keep their meaning */
 #define FIRST_LOOK_MS 1000

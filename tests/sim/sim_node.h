@@ -6,8 +6,8 @@
 #include "tests/sim/sim_ops.h"
 #include "tests/sim/sim_pg.h"
 #include "tests/sim/sim_traits.h"
-#include "worker/ha/demotion.h"
-#include "worker/ha/keeper_rules.h"
+#include "worker/ha/switchover/demotion.h"
+#include "worker/ha/lease/keeper_rules.h"
 
 enum sim_proc { PROC_NONE = 0, PROC_SUP, PROC_DM, PROC_WORKER, PROC_API, PROC_COUNT };
 

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "tests/sim/sim.h"
-#include "worker/ha/keeper_state.h"
+#include "worker/ha/lease/keeper_state.h"
 
 #define DOUBLINGS_MAX 10
 

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "tests/sim/sim.h"
-#include "worker/ha/unfit_leader.h"
+#include "worker/ha/outage/unfit_leader.h"
 
 /* In every second seed of this range, and of those that --fresh makes. The corpus keeps its
  * meaning. */

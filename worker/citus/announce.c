@@ -1,5 +1,5 @@
-/* On the leader of a worker group: sends what worker/ha/citus_notice.h decides to the coordinator's
- * leader, one request at a time, so that they arrive in order. Worker process. */
+/* On the leader of a worker group: sends what worker/ha/citus/citus_notice.h decides to the
+ * coordinator's leader, one request at a time, so that they arrive in order. Worker process. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -4,7 +4,7 @@
  * citus there is no struct citus, and every function accepts NULL. Worker process. */
 #pragma once
 #include "worker/base/coroutine.h"
-#include "worker/ha/citus_notice.h"
+#include "worker/ha/citus/citus_notice.h"
 #include "worker/postgres/pgctx.h"
 #include "worker/store/store.h"
 

@@ -1,5 +1,5 @@
-/* On the coordinator's leader: runs the steps of worker/ha/citus_coordinator.h, and responds to the
- * workers' requests. Worker process. */
+/* On the coordinator's leader: runs the steps of worker/ha/citus/citus_coordinator.h, and responds
+ * to the workers' requests. Worker process. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,7 +1,7 @@
 /* What the files of worker/citus share. */
 #pragma once
 #include "worker/citus/citus.h"
-#include "worker/ha/citus_coordinator.h"
+#include "worker/ha/citus/citus_coordinator.h"
 
 #define CITUS_FRESH_MS 1000 /* a read of the DCS that is younger needs no repetition */
 

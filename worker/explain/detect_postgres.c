@@ -5,8 +5,8 @@
 #include "common/core/clock.h"
 #include "common/status/eligibility.h"
 #include "worker/explain/explain.h"
-#include "worker/ha/pulse.h"
-#include "worker/ha/upstream.h"
+#include "worker/ha/outage/pulse.h"
+#include "worker/ha/base/upstream.h"
 #include "worker/server/repair.h"
 #include "worker/server/task_events.h"
 

@@ -1,9 +1,10 @@
-/* What follows every decision, whichever rule made it: slots, on_start, and the keys that a member
- * keeps up to date (A18, A19). Pure. */
-#include "worker/ha/step.h"
+/* What follows every decision: replication slots, on_start, and the keys that a member keeps up
+ * to date (A18, A19). */
+#include "worker/ha/cycle_end.h"
+#include "worker/ha/failsafe/failsafe.h"
 
-/* Is this plan's end a moment at which PostgreSQL answers for itself? (A18) Not before the store
- * was read: on_start would come before A15 could say that this node has to wait. */
+/* Whether PostgreSQL responds, and keeps running after this plan (A18). The DCS must have been
+ * read, because on_start must not run on a member that A15 stops. */
 static bool slots_may_run(const struct step *s)
 {
 	if (!s->v->c_fresh || !s->pg_there || s->starting || s->m->bootstrap.running ||
@@ -29,10 +30,11 @@ static bool plan_has(const struct step *s, enum ha_action_kind kind)
 	return false;
 }
 
-/* The end of A18. It stops PostgreSQL for a moment, so nothing else may be under way. */
+/* Copying logical slots restarts PostgreSQL, so no other task may run (A18). */
 static void copy_slots(struct step *s)
 {
-	bool replay_paused = s->v->sql->valid && s->v->sql->replay_paused; /* a restart ends that */
+	bool replay_paused =
+		s->v->sql->valid && s->v->sql->replay_paused; /* A restart would resume replay. */
 	if (s->v->slots_to_copy == 0 || replay_paused || s->v->task != TASK_NONE ||
 		plan_has(s, HA_TASK_START) || s->unlocked || s->injected || s->primary ||
 		s->has_lock)
@@ -41,10 +43,9 @@ static void copy_slots(struct step *s)
 	plan_done(s, RULE_A18, "Copying logical slots from the primary");
 }
 
-/* Whoever reads /failsafe takes it for the map of a leader that takes writes, so it waits for the
- * promotion. Not for long: nobody stands on the map of the last leader any more (X17), and if this
- * one dies before it has led, those who are missing there would be kept from the race for ever (D9,
- * V1). */
+/* A new leader writes /failsafe after its promotion, but waits one loop_wait at most. If it died
+ * with the old list in place, the members that the list lacks could never take part in the leader
+ * race (D9, V1). */
 static bool map_waits(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -56,7 +57,7 @@ static bool map_waits(struct step *s)
 	       s->v->now_ms - m->leader.unpromoted_ms < s->set->loop_wait_ms;
 }
 
-/* A18, A19 and the writes of E3 that are no renewal. */
+/* Synchronizes slots, and writes /status, /failsafe and the member key (A18, A19, E3). */
 bool finish_cycle(struct step *s)
 {
 	bool leader = s->has_lock && s->v->lock == LOCK_HELD && !plan_has(s, HA_RELEASE);
@@ -76,18 +77,19 @@ bool finish_cycle(struct step *s)
 		return true;
 	if (leader) {
 		s->m->failsafe.active_until_ms = 0;
-		/* Not while the cluster is being made: /status says that it was complete (X40). */
+		/* /status is not written during a bootstrap, because it marks a complete cluster
+		 * (X40). */
 		bool leads =
 			s->pg_there && !s->m->bootstrap.running && s->plan->verdict != VERDICT_DROP;
-		/* A promotion that begins now writes it with the number of its timeline (X80), and
-		 * two at once would take each other for somebody else's. */
+		/* A promotion writes /status itself, with its timeline ID. Two writes at once would
+		 * conflict (X80). */
 		if (leads && s->v->task == TASK_NONE && !plan_has(s, HA_TASK_START))
 			plan_add(s, HA_WRITE_STATUS);
 		if (leads && (s->v->task == TASK_NONE || s->v->task == TASK_PROMOTE) && !map_late)
 			failsafe_map_step(s);
 	}
-	/* Where both keys hang on one session, a write of the member key would keep alive the
-	 * leader key that is to run out. */
+	/* With some kinds of DCS, a write of the member key would also renew a leader key that is
+	 * meant to expire. */
 	bool running_out = (s->has_lock || fence_overdue(s)) && s->plan->verdict == VERDICT_DROP &&
 			   !plan_has(s, HA_RELEASE);
 	if (!running_out)

@@ -1,7 +1,7 @@
 /* Who outside the cluster depends on its WAL, for the question of pgregentctl restore. Worker
  * process. */
 #include "common/core/str.h"
-#include "worker/ha/app_name.h"
+#include "worker/ha/base/app_name.h"
 #include "worker/requests/parts.h"
 
 static bool is_member_slot(const struct cluster *c, const char *slot)

@@ -6,7 +6,6 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/ext/json.h"
-#include "worker/ha/step.h"
 #include "worker/requests/parts.h"
 
 void local_status(struct requests *rq, uint64_t id)

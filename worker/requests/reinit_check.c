@@ -9,7 +9,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
-#include "worker/ha/upstream.h"
+#include "worker/ha/base/upstream.h"
 #include "worker/postgres/operations/identify.h"
 #include "worker/requests/parts.h"
 #include "worker/server/task.h"

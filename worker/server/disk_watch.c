@@ -5,7 +5,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/files_msgs.h"
-#include "worker/ha/slot_budget.h"
+#include "worker/ha/slots/slot_budget.h"
 
 #define ANSWER_MS	   60000
 #define INTERVAL_MIN_MS	   1000

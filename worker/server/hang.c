@@ -1,6 +1,6 @@
 /* Does the PostgreSQL that leads live? (V12) It is asked on a connection that is
  * held open; while the answer is out a new connection is tried and its processes are looked at.
- * What follows is for worker/ha/pulse to say. Worker process; nothing here waits. */
+ * What follows is for worker/ha/outage/pulse to say. Worker process; nothing here waits. */
 #include <errno.h>
 #include <string.h>
 
@@ -8,7 +8,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/files_msgs.h"
-#include "worker/ha/pulse.h"
+#include "worker/ha/outage/pulse.h"
 #include "worker/postgres/process_state.h"
 #include "worker/server/hang.h"
 

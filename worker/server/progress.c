@@ -11,7 +11,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/status/catalogue.h"
-#include "worker/ha/app_name.h"
+#include "worker/ha/base/app_name.h"
 #include "worker/postgres/process_work.h"
 #include "worker/server/progress_meter.h"
 #include "worker/server/recovering.h"

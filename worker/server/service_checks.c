@@ -8,7 +8,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/core/utf8.h"
-#include "worker/ha/unfit_leader.h"
+#include "worker/ha/outage/unfit_leader.h"
 
 #define SESSION_MS	 8000
 #define SYNC_MS		 10000 /* a write test that takes longer is reported while it goes on */

@@ -1,9 +1,9 @@
 /* The permanent logical slots that have existed in this cluster, and how far their consumers got.
  * The leader keeps them in the field logical_slots of /status, also across a restore and a major
- * upgrade. A slot with a record is never created by the agent (worker/ha/slot_continuity.h). Worker
- * process. */
+ * upgrade. A slot with a record is never created by the agent (worker/ha/slots/slot_continuity.h).
+ * Worker process. */
 #pragma once
-#include "worker/ha/slot_continuity.h"
+#include "worker/ha/slots/slot_continuity.h"
 #include "worker/server/server.h"
 
 struct slot_records *slot_records_new(void); /* NULL = no memory */

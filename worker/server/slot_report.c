@@ -6,7 +6,7 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
-#include "worker/ha/slot_ready.h"
+#include "worker/ha/slots/slot_ready.h"
 
 #define SQL_MS 5000
 

@@ -9,7 +9,7 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
-#include "worker/ha/slot_budget.h"
+#include "worker/ha/slots/slot_budget.h"
 #include "worker/postgres/client/co_sql.h"
 
 #define SQL_MS	      5000

@@ -1,5 +1,5 @@
 /* Warns of replication slots that retain much WAL, and gives up those over slot_wal_budget, as
- * worker/ha/slot_budget.h decides. Worker process. */
+ * worker/ha/slots/slot_budget.h decides. Worker process. */
 #pragma once
 #include "worker/server/server.h"
 

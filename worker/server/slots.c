@@ -1,5 +1,5 @@
-/* Replication slots of this server: the plan of worker/ha/slots_plan against what is there. One
- * statement at a time, on a connection of its own. Worker process. */
+/* Replication slots of this server: the plan of worker/ha/slots/slots_plan against what is there.
+ * One statement at a time, on a connection of its own. Worker process. */
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,6 +1,6 @@
 /* Replication slots of this server. Worker process. */
 #pragma once
-#include "worker/ha/slots_plan.h"
+#include "worker/ha/slots/slots_plan.h"
 #include "worker/server/server.h"
 
 struct slots_work *slots_new(struct server *srv); /* NULL = no memory */

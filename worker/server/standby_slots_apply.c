@@ -7,7 +7,7 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
-#include "worker/ha/standby_slots.h"
+#include "worker/ha/slots/standby_slots.h"
 #include "worker/server/slots.h"
 #include "worker/server/upkeep.h"
 

@@ -1,5 +1,5 @@
-/* Writes the synchronized_standby_slots that worker/ha/standby_slots.h computes, or warns of faults
- * in the user's own value. Worker process. */
+/* Writes the synchronized_standby_slots that worker/ha/slots/standby_slots.h computes, or warns of
+ * faults in the user's own value. Worker process. */
 #pragma once
 #include "worker/server/server.h"
 

@@ -10,7 +10,7 @@
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 #include "common/ext/dns.h"
-#include "worker/ha/upstream.h"
+#include "worker/ha/base/upstream.h"
 #include "worker/pooler/hold.h"
 #include "worker/postgres/operations/archive.h"
 #include "worker/postgres/operations/bootstrap.h"

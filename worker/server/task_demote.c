@@ -1,5 +1,5 @@
 /* Carries out a demotion: stops PostgreSQL, polls the candidates and releases the leader key, as
- * worker/ha/demotion.h decides. Worker process. */
+ * worker/ha/switchover/demotion.h decides. Worker process. */
 #include "worker/server/task_demote.h"
 
 #include <stdlib.h>
@@ -8,7 +8,7 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/ext/json.h"
-#include "worker/ha/demotion.h"
+#include "worker/ha/switchover/demotion.h"
 #include "worker/pooler/hold.h"
 #include "worker/postgres/operations/archive.h"
 #include "worker/postgres/operations/control.h"
@@ -135,7 +135,7 @@ static void release_key(struct seq_hand *h)
 	/* The last position may still be on its way: its answer is not that of the release. */
 	store_on_position(srv->store, NULL, NULL);
 	/* Health checks show the demotion before the leader key is free. In a switchover the member
-	 * key follows later (worker/ha/postpone.h). */
+	 * key follows later (worker/ha/switchover/postpone.h). */
 	stale_publish(srv->g);
 	h->ticket = co_ticket(&h->co);
 	if (keeper_lock(&srv->store->keeper, clock_boot_ms()) == LOCK_NONE) {

@@ -8,7 +8,7 @@
 
 #include "common/core/clock.h"
 #include "common/ext/json.h"
-#include "worker/ha/keeper_state.h"
+#include "worker/ha/lease/keeper_state.h"
 #include "worker/postgres/operations/control.h"
 
 #define CLAIM_MS 3000 /* the store has that long to take the number of a timeline */

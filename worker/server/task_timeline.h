@@ -1,5 +1,5 @@
-/* Numbers of timelines in /status (X80 in worker/ha/timeline.c), and how much is said of checks for
- * divergence. Worker process. */
+/* Numbers of timelines in /status (X80 in docs/rules.md), and how much is said
+ * of checks for divergence. Worker process. */
 #pragma once
 #include "worker/server/server.h"
 

@@ -7,7 +7,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/files_msgs.h"
-#include "worker/ha/app_name.h"
+#include "worker/ha/base/app_name.h"
 #include "worker/postgres/operations/control.h"
 #include "worker/postgres/config/sync_names.h"
 #include "worker/server/observe.h"

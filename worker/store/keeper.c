@@ -1,5 +1,5 @@
-/* Carries out what the keeper's rules say (worker/ha/keeper_rules): renewals to the store, reports
- * to the supervisor. Worker process. It decides nothing. */
+/* Carries out what the keeper's rules say (worker/ha/lease/keeper_rules): renewals to the store,
+ * reports to the supervisor. Worker process. It decides nothing. */
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,5 +1,5 @@
-/* The leader key: what the rules of worker/ha/keeper_rules say is carried out here, and their state
- * (store.h, .keeper) is told to the supervisor and to the page. Worker process. */
+/* The leader key: what the rules of worker/ha/lease/keeper_rules say is carried out here, and their
+ * state (store.h, .keeper) is told to the supervisor and to the page. Worker process. */
 #pragma once
 #include "worker/store/store.h"
 

@@ -9,7 +9,7 @@
 #include "common/core/str.h"
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/model/defaults.h"
-#include "worker/ha/postpone.h"
+#include "worker/ha/switchover/postpone.h"
 #include "worker/store/keeper.h"
 #include "worker/store/lineage.h"
 

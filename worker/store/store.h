@@ -4,7 +4,7 @@
 #include "common/dcs/dcs.h"
 #include "common/model/ha_view.h"
 #include "worker/base/base.h"
-#include "worker/ha/keeper_rules.h"
+#include "worker/ha/lease/keeper_rules.h"
 #include "worker/store/failsafe_word.h"
 
 /* What is reported upwards. */

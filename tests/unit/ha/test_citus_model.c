@@ -12,7 +12,7 @@
 
 #include "common/core/rng.h"
 #include "common/core/str.h"
-#include "worker/ha/citus_coordinator.h"
+#include "worker/ha/citus/citus_coordinator.h"
 
 #define SEEDS	   200
 #define TURNS	   300

@@ -11,7 +11,7 @@
 #include "common/core/buf.h"
 #include "common/core/str.h"
 #include "common/dcs/groups.h"
-#include "worker/ha/citus_coordinator.h"
+#include "worker/ha/citus/citus_coordinator.h"
 
 static struct citus_coordinator co;
 static const struct settings set = {

@@ -1,6 +1,6 @@
 /* worker/ha: a manual failover while the leader is busy with something else (E-M). */
 #include "tests/unit/lib/ha_fixture.h"
-#include "worker/ha/demotion.h"
+#include "worker/ha/switchover/demotion.h"
 
 enum site { PLAIN, PAUSED, STANDBY };
 enum reaction { NONE, CLEAN, IMMEDIATE, RELEASE };

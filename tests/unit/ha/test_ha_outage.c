@@ -1,6 +1,6 @@
 /* worker/ha: a leader that accepts no commits (X98, X99), and the decisions within a demotion. */
 #include "tests/unit/lib/ha_fixture.h"
-#include "worker/ha/demotion.h"
+#include "worker/ha/switchover/demotion.h"
 
 static struct fx *leader(void)
 {

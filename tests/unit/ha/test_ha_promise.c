@@ -2,7 +2,7 @@
  * not answer (X27), who may lead at all (X26), and the way to the promotion (X44). */
 #include "tests/unit/lib/ha_fixture.h"
 
-#include "worker/ha/sync_state.h"
+#include "worker/ha/sync/sync_state.h"
 
 static void sender(struct fx *f, const char *name, const char *state, uint64_t lsn)
 {

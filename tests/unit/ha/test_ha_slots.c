@@ -1,7 +1,7 @@
-/* worker/ha/slots_plan: who needs a slot where. Members b, c, d beside a; names and expectations as
- * text. */
+/* worker/ha/slots/slots_plan: who needs a slot where. Members b, c, d beside a; names and
+ * expectations as text. */
 #include "tests/unit/lib/ha_fixture.h"
-#include "worker/ha/slots_plan.h"
+#include "worker/ha/slots/slots_plan.h"
 
 struct world {
 	struct cluster c;

@@ -1,6 +1,6 @@
 /* worker/ha: a WAL volume that fills (X110 to X112), and the budget of slots (X113, X114). */
 #include "tests/unit/lib/ha_fixture.h"
-#include "worker/ha/slot_budget.h"
+#include "worker/ha/slots/slot_budget.h"
 
 #define MB SPACE_MB
 

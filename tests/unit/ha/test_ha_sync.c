@@ -2,7 +2,7 @@
  * /sync; parsing of the setting; what is written before a promotion. The promise of /sync is
  * checked after every single write. */
 #include "tests/unit/lib/ha_fixture.h"
-#include "worker/ha/sync_state.h"
+#include "worker/ha/sync/sync_state.h"
 
 /* ---- the setting as text ---- */
 

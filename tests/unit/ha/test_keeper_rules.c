@@ -1,11 +1,11 @@
-/* worker/ha/keeper_rules: the lease arithmetic and the orders that safety rests on. */
+/* worker/ha/lease/keeper_rules: the lease arithmetic and the orders that safety rests on. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "worker/ha/keeper_rules.h"
+#include "worker/ha/lease/keeper_rules.h"
 
 struct fix {
 	struct keeper k;

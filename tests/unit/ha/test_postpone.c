@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <cmocka.h>
 
-#include "worker/ha/postpone.h"
+#include "worker/ha/switchover/postpone.h"
 
 enum postponed { NOTHING, KEY, KEY_AND_CYCLE };
 

@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "common/core/clock.h"
-#include "worker/ha/pulse.h"
+#include "worker/ha/outage/pulse.h"
 #include "worker/postgres/process_state.h"
 
 #define ASKED	1000000

@@ -9,7 +9,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "worker/ha/quorum.h"
+#include "worker/ha/sync/quorum.h"
 
 /* ---- vectors ---- */
 

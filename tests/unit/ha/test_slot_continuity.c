@@ -1,7 +1,7 @@
-/* worker/ha/slot_continuity: which logical slots may go on. The primary is of system "old", and on
- * timeline 4, which left timeline 1 at LSN 100 and timeline 3 at LSN 200. */
+/* worker/ha/slots/slot_continuity: which logical slots may go on. The primary is of system "old",
+ * and on timeline 4, which left timeline 1 at LSN 100 and timeline 3 at LSN 200. */
 #include "tests/unit/lib/ha_fixture.h"
-#include "worker/ha/slot_continuity.h"
+#include "worker/ha/slots/slot_continuity.h"
 
 static void test_fate(void **state)
 {

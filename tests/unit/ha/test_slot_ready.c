@@ -1,7 +1,7 @@
-/* worker/ha/slot_ready: the state of a standby's copy of a logical slot, and what a leader does
- * with a switchover to members that lack one. */
+/* worker/ha/slots/slot_ready: the state of a standby's copy of a logical slot, and what a leader
+ * does with a switchover to members that lack one. */
 #include "tests/unit/lib/ha_fixture.h"
-#include "worker/ha/slot_ready.h"
+#include "worker/ha/slots/slot_ready.h"
 
 static void test_copy_state(void **state)
 {

@@ -1,6 +1,7 @@
-/* worker/ha/standby_slots: which slots synchronized_standby_slots names. Member a is under test. */
+/* worker/ha/slots/standby_slots: which slots synchronized_standby_slots names. Member a is under
+ * test. */
 #include "tests/unit/lib/ha_fixture.h"
-#include "worker/ha/standby_slots.h"
+#include "worker/ha/slots/standby_slots.h"
 
 struct world {
 	struct fx *f;

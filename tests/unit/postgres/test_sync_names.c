@@ -7,7 +7,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "worker/ha/sync_state.h"
+#include "worker/ha/sync/sync_state.h"
 #include "worker/postgres/config/sync_names.h"
 
 static void test_write(void **state)

@@ -3,6 +3,7 @@
 #include "worker/ha/cluster_ops/driver.h"
 
 #include "common/core/utf8.h"
+#include "worker/ha/sync/sync.h"
 
 void op_enter(struct step *s, const struct op_kind *kind, const struct op_steps *steps)
 {
@@ -103,7 +104,7 @@ bool op_needs_leader_key(struct step *s, enum rule rule, bool may_take)
 bool stage_op_acquire(struct step *s)
 {
 	if (s->r->outcome == HA_OUT_OK)
-		return cycle_run(s);
+		return cycle_again(s);
 	plan_wake(s, s->v->now_ms + OP_LOOK_MS);
 	return plan_done(s, (enum rule)s->m->cycle.op_rule,
 		"could not acquire the leader key, trying again");

@@ -2,12 +2,18 @@
  * result of true means that the HA cycle is decided. Private to worker/ha; pure. */
 #pragma once
 #include "worker/ha/cluster_ops/tracker.h"
-#include "worker/ha/step.h"
+#include "worker/ha/base/base.h"
 
 #define OP_LOOK_MS 1000
 /* Clients wait at the start of a phase, and no event tells of another member's progress. */
 #define OP_LOOK_SOON_MS	    50
 #define OP_LOOK_SOON_FOR_MS 5000
+
+/* For decide.c */
+void op_remember(struct step *s);
+bool stage_op_acquire(struct step *s);
+bool rule_pg_upgrade(struct step *s); /* X130 to X133 */
+bool rule_restore(struct step *s);    /* X150 to X153 */
 
 /* The other functions act for this operation, until the next call. */
 void op_enter(struct step *s, const struct op_kind *kind, const struct op_steps *steps);

@@ -6,6 +6,7 @@
 #include "common/core/utf8.h"
 #include "worker/ha/cluster_ops/driver.h"
 #include "worker/ha/cluster_ops/restore.h"
+#include "worker/ha/failsafe/failsafe.h"
 
 #define ARCHIVE_MS 60000 /* for the leader to archive its new timeline */
 #define ACTIVATE_MS                                                                                \
@@ -109,8 +110,8 @@ static bool switching(struct step *s, const struct restore *r)
 		return aborts(s, "the member that was to lead did not get the leader key");
 	if (op_step_aside(s, RULE_X151, false) ||
 		op_needs_leader_key(s, RULE_X151,
-			s->has_lock ||
-				(!failsafe_word_forbids(s) && !failsafe_excludes(s, s->v->name))))
+			s->has_lock || (!failsafe_forbids_promotion(s) &&
+					       !failsafe_excludes(s, s->v->name))))
 		return true;
 	if (op_outcome(s, RESTORE_STEP_PROMOTE) == STEP_NOT_RUN)
 		return op_run(
@@ -170,7 +171,7 @@ static bool set_aside(struct step *s, const struct restore *r)
 	const struct op_step_record *last = &f->steps.of[RESTORE_STEP_SET_ASIDE];
 	int64_t again_ms = last->ended_ms + s->set->loop_wait_ms;
 	bool may_clone = last->outcome == STEP_FAILED && leader_has_data(s, r);
-	if (may_clone && rule_reinit(s))
+	if (may_clone && plan_requested_reinit(s))
 		return true;
 	if (may_clone && f->old_is_archived && s->m->bootstrap.clone_failed_ms < last->ended_ms) {
 		struct ha_action *a = plan_task(s, TASK_REINIT);

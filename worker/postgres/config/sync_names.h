@@ -1,5 +1,5 @@
 /* Writes the value of synchronous_standby_names, and finds it in postgresql.conf. The value is
- * parsed by ssn_parse() in worker/ha/sync_state.h. Pure; run by the worker. */
+ * parsed by ssn_parse() in worker/ha/sync/sync_state.h. Pure; run by the worker. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>

@@ -1,0 +1,160 @@
+/* What all subjects of the HA rules share during one call of ha_step().
+ *
+ * A rule returns true if it has decided. The plan is then complete, or it ends with a request whose
+ * response the HA cycle awaits; memory.cycle.stage names the function that continues. A stage may
+ * be abandoned at any moment, so no guarantee may depend on its end. */
+#pragma once
+#include <stdbool.h>
+#include <stdint.h>
+#include <string.h>
+
+#include "common/core/invariant.h"
+#include "common/core/str.h"
+#include "common/model/ha_plan.h"
+#include "common/model/ha_view.h"
+#include "common/model/rules.h"
+
+struct step {
+	const struct ha_view *v;
+	const struct settings *set;
+	const struct cluster *c;
+	const struct ha_result *r;
+	struct ha_memory *m;
+	struct ha_plan *plan;
+	/* Facts that many rules use. */
+	char leader[LIMIT_NAME]; /* of the snapshot, or the primary in failsafe mode; "" = none */
+	const char *leader_conn_url; /* never NULL */
+	bool unlocked, injected;
+	bool has_lock;	      /* This member holds the leader key. */
+	bool paused, standby; /* in maintenance mode; in a standby cluster */
+	bool pg_there;	      /* A postmaster exists. */
+	bool primary;	      /* PostgreSQL is a primary, or may be one. */
+	bool starting;
+	int64_t failsafe_void; /* a version of /failsafe on which no primary relies (X71) */
+	bool history_is_older; /* /history predates this member's data (X84). */
+	enum sync_mode sync;
+	bool sync_active, quorum_active;
+	bool again;	     /* see cycle_again() */
+	unsigned peer_count; /* responses in view.peers that this stage has requested */
+	/* The cluster operation whose rules run: see cluster_ops/driver.h. */
+	const struct op_kind *op;
+	const struct op_steps *op_steps;
+};
+
+/* The part of an HA cycle that follows an awaited response. */
+enum ha_stage {
+	STAGE_START = 0,
+	STAGE_ADOPT,	    /* X2: the leader key was moved to this worker's lease */
+	STAGE_CONFIRM_LOST, /* X3: the DCS was read again */
+	STAGE_POLL,	    /* members were polled, for the rule in memory.poll.use */
+	STAGE_ACQUIRE,
+	STAGE_FOLLOW,	  /* F1: the DCS was read again; see memory.cycle.follow_why */
+	STAGE_RECOVER,	  /* B5: the DCS was read again */
+	STAGE_WATCHDOG,	  /* G1; see memory.cycle.act_why */
+	STAGE_SYNC,	  /* G3: /sync was written; see memory.cycle.act_why */
+	STAGE_PREPROMOTE, /* G5 */
+	STAGE_FAILSAFE,	  /* J1 */
+	STAGE_INIT_RACE,  /* K1 */
+	STAGE_BOOT_WATCHDOG,
+	STAGE_BOOT_LEADER,    /* L4 */
+	STAGE_BOOT_CANCEL,    /* L1: /initialize was deleted */
+	STAGE_BOOT_PUBLISHED, /* X45: the DCS was read again */
+	STAGE_REINIT,	      /* O: the DCS was read again */
+	STAGE_ADOPTED,	      /* X195: the leader key was requested */
+	STAGE_MANUAL_UPGRADE, /* X94: the leader key was requested */
+	STAGE_GIVE_WAY,	      /* X95: /sync was written */
+	STAGE_OP_ACQUIRE,     /* a cluster operation has requested the leader key */
+	STAGE_COUNT,
+};
+
+enum poll_use {
+	POLL_RACE = 1,	       /* D11 */
+	POLL_MANUAL_TARGET,    /* D-M: the named candidate */
+	POLL_MANUAL_LEADER,    /* D-M: the former leader looks for a successor */
+	POLL_MANUAL_RACE,      /* D-M: the leader race among the other members */
+	POLL_SWITCHOVER,       /* E-M from E4 */
+	POLL_SWITCHOVER_START, /* E-M from I5 */
+	POLL_START_TIMEOUT,    /* I3 */
+	POLL_CRASH_TASK,       /* H1 */
+	POLL_CRASHED,	       /* B1 */
+	POLL_HUNG,	       /* X90 */
+	POLL_UNFIT,	       /* X196 */
+	POLL_OUTAGE,	       /* X95, X98 */
+	POLL_OUTAGE_FAILOVER,  /* E-M while PostgreSQL cannot be stopped cleanly */
+	POLL_BUSY_FAILOVER,    /* E-M during a task, while no outage is counted */
+};
+
+enum act_why { ACT_HAD_LOCK = 0, ACT_ACQUIRED };
+
+enum follow_why {
+	FOLLOW_NO_LOCK = 0, /* E6 */
+	FOLLOW_LOST_RACE,   /* C3 */
+	FOLLOW_NOT_ALLOWED, /* C4, nofailover */
+	FOLLOW_NOT_HEALTHIEST,
+	FOLLOW_STANDBY_LEADER,	 /* E4 in a standby cluster */
+	FOLLOW_STANDBY_PROMOTED, /* C2 in a standby cluster */
+};
+
+enum may { MAY_NO = 0, MAY_YES, MAY_GO_ON, MAY_AWAIT };
+enum due { DUE_NO = 0, DUE_NOW, DUE_STALE };
+
+/* facts.c */
+bool failsafe_acknowledged(const struct step *s);
+void step_init(struct step *s, const struct ha_view *v, struct ha_memory *m,
+	const struct ha_result *r, struct ha_plan *plan);
+bool stop_is_ordered(const struct step *s);
+uint64_t my_position(const struct step *s);
+int64_t my_timeline(const struct step *s);
+bool sender_is(const struct step *s, const struct pg_walsender *w, const char *member);
+bool is_nofailover(const struct step *s);
+bool rewind_allowed(const struct step *s);
+bool rewind_is_pending(const struct step *s);
+bool lease_is_usable(const struct step *s);
+bool fence_overdue(const struct step *s);
+bool leader_key_just_won(const struct step *s);
+
+/* plan.c */
+struct ha_action *plan_add(struct step *s, enum ha_action_kind kind);
+bool plan_name(struct step *s, struct ha_action *a, const char *name);
+void plan_note(struct step *s, int level, const char *fmt, ...) PRINTF(3, 4);
+bool plan_done(struct step *s, enum rule rule, const char *fmt, ...) PRINTF(3, 4);
+bool plan_stuck(struct step *s, enum rule rule, const char *fmt, ...) PRINTF(3, 4);
+bool plan_await(
+	struct step *s, enum ha_stage stage, enum ha_await await, int64_t wait_ms, enum rule rule);
+bool plan_reread(struct step *s, enum ha_stage stage, enum rule rule);
+bool cycle_again(struct step *s);
+bool plan_requested_reinit(struct step *s);
+struct ha_action *plan_task(struct step *s, enum ha_task task);
+struct ha_follow *plan_follow(struct step *s, bool restart);
+struct ha_action *plan_demote(struct step *s, enum ha_demote_mode mode);
+void plan_release(struct step *s);
+void plan_wake(struct step *s, int64_t at_ms);
+void plan_set_role(struct step *s, enum pg_role role);
+void plan_stop_at_once(struct step *s);
+void plan_on_stop(struct step *s);
+void rewind_trigger(struct step *s);
+bool plan_task_continues(struct step *s);
+bool start_failed_lately(struct step *s);
+
+/* step_down.c */
+int64_t outage_doubled_ms(const struct step *s, int64_t limit_ms);
+void race_stay_out(struct step *s, bool unable);
+void outage_count_attempt(struct step *s, int64_t timeline);
+int64_t unfit_step_down_ms(const struct step *s);
+bool unfit_may_step_down(const struct step *s);
+
+/* failover_key.c */
+const char *failover_request_name(const struct step *s);
+const char *failover_request_noun(const struct step *s);
+bool failover_request_is_open(const struct step *s);
+void failover_request_clear(struct step *s);
+bool failover_is_manual(const struct step *s);
+void failover_request_refuse(struct step *s);
+bool switchover_remove(struct step *s);
+bool switchover_removal_pending(struct step *s);
+void switchover_removal_failed(struct step *s);
+void switchover_remove_late(struct step *s);
+
+/* schedule.c */
+void iso_time(int64_t wall_us, char out[static 40]);
+enum due schedule_due(struct step *s, const char *what, int64_t at_wall_us, bool bad);

@@ -1,0 +1,118 @@
+/* The manual switchover or failover in /failover: its kind, and its removal. */
+#include "worker/ha/base/base.h"
+
+const char *failover_request_name(const struct step *s)
+{
+	if (!s->c->failover_present)
+		return "failover";
+	return s->c->failover_leader[0] != '\0' ? "switchover" : "manual failover";
+}
+
+const char *failover_request_noun(const struct step *s)
+{
+	return s->c->failover_leader[0] != '\0' ? "switchover" : "failover";
+}
+
+/* A request that is scheduled for later has no effect yet. If the leader fails before that time, an
+ * ordinary leader race follows. */
+bool failover_request_is_open(const struct step *s)
+{
+	const struct cluster *c = s->c;
+	return c->failover_present &&
+	       !(c->failover_scheduled &&
+		       (c->failover_at_wall_us - s->v->wall_us) / 1000 > s->set->loop_wait_ms);
+}
+
+void failover_request_clear(struct step *s)
+{
+	plan_note(s, HA_LOG_INFO, "Cleaning up failover key");
+	plan_add(s, HA_CLEAR_FAILOVER)->cas.version = s->c->failover_version;
+}
+
+bool failover_is_manual(const struct step *s)
+{
+	const struct cluster *c = s->c;
+	return c->failover_present && c->failover_leader[0] == '\0' && !c->failover_scheduled &&
+	       !c->failover_schedule_bad && c->failover_candidate[0] != '\0' &&
+	       !str_eq(c->failover_candidate, s->v->name);
+}
+
+void failover_request_refuse(struct step *s)
+{
+	plan_note(s, HA_LOG_WARNING, "%s: no healthy members found, %s is not possible",
+		failover_request_name(s), failover_request_noun(s));
+	failover_request_clear(s);
+}
+
+/* Removes a switchover from this leader to a named candidate, and returns whether there was one.
+ * The candidate would take a released key as the end of a clean stop. If the key is released for
+ * another reason, the candidate may lack acknowledged commits (S15, X72). */
+bool switchover_remove(struct step *s)
+{
+	const struct cluster *c = s->c;
+	if (!c->failover_present || s->paused || c->failover_candidate[0] == '\0' ||
+		!str_eq(c->failover_leader, s->v->name) ||
+		str_eq(c->failover_candidate, s->v->name))
+		return false;
+	plan_add(s, HA_CLEAR_FAILOVER)->cas.version = c->failover_version;
+	return true;
+}
+
+/* Call this before the leader key is released. It ends the HA cycle and returns true while a
+ * switchover is still to be removed, for one loop_wait at most (X72). */
+bool switchover_removal_pending(struct step *s)
+{
+	struct ha_memory *m = s->m;
+	bool heard = s->v->store == STORE_OK;
+	/* The time starts again when the DCS becomes reachable. */
+	if (m->switchover.void_version != s->c->failover_version ||
+		m->switchover.void_since_ms == 0 || (m->switchover.void_unheard && heard)) {
+		m->switchover.void_version = s->c->failover_version;
+		m->switchover.void_since_ms = s->v->now_ms;
+	}
+	m->switchover.void_unheard = !heard;
+	if (s->v->now_ms - m->switchover.void_since_ms >= s->set->loop_wait_ms ||
+		!switchover_remove(s))
+		return false;
+	plan_wake(s, m->switchover.void_since_ms + s->set->loop_wait_ms);
+	s->plan->log_level = HA_LOG_WARNING;
+	return plan_done(s, RULE_X72,
+		"%s: removing the request, the leader key is being released for another reason",
+		failover_request_name(s));
+}
+
+/* The DCS fails, so the removal gets a second loop_wait. It gets no third: a DCS that renews the
+ * lease and fails this write every time must not keep the leader key here. */
+void switchover_removal_failed(struct step *s)
+{
+	struct ha_memory *m = s->m;
+	if (m->switchover.void_repeated_version == m->switchover.void_version)
+		return;
+	m->switchover.void_repeated_version = m->switchover.void_version;
+	m->switchover.void_unheard = true;
+}
+
+/* Removes a switchover that was requested after the running demotion had begun, or during the
+ * shutdown of the agent. That stop does not wait until the new candidate has the shutdown
+ * checkpoint (X72). */
+void switchover_remove_late(struct step *s)
+{
+	struct ha_memory *m = s->m;
+	const struct cluster *c = s->c;
+	bool asked = m->switchover.void_version == c->failover_version &&
+		     m->switchover.void_since_ms != 0 &&
+		     s->v->now_ms - m->switchover.void_since_ms < s->set->loop_wait_ms;
+	bool mine = lease_is_usable(s) || str_eq(c->leader, s->v->name);
+	/* The stop for a manual failover does not wait until the candidate has all WAL. */
+	bool weaker = m->demote.for_failover && c->failover_leader[0] != '\0';
+	bool for_them = m->demote.mode != DEMOTE_SHUTDOWN && !weaker &&
+			str_eq(c->failover_candidate, m->demote.candidate);
+	if (s->v->task != TASK_DEMOTE || !mine || asked || for_them || !switchover_remove(s))
+		return;
+	m->switchover.void_version = c->failover_version;
+	m->switchover.void_since_ms = s->v->now_ms;
+	plan_note(s, HA_LOG_WARNING,
+		"%s: removing the request for %s, PostgreSQL is stopping for another reason "
+		"already rule=X72",
+		failover_request_name(s), c->failover_candidate);
+}

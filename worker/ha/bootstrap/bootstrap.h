@@ -1,0 +1,47 @@
+/* How a member gets its first data directory. Its state is in memory.bootstrap.
+ *
+ * A new cluster is created in this order:
+ *
+ * 1. A member creates an empty /initialize. Only one member can (K1).
+ * 2. It runs initdb or the custom method, and then post_bootstrap (L3).
+ * 3. It writes the system identifier to /initialize, writes /config, and takes the leader key
+ *    (L4).
+ *
+ * After a failure it deletes /initialize and renames the directory (L1). Other members clone
+ * the leader only after step 3 and after its promotion (S12, X53). A marker file beside the
+ * data directory records the step, so a new worker can resume or repeat it (X40). A data
+ * directory with another system identifier is never started (S11). */
+#pragma once
+#include "worker/ha/base/base.h"
+
+/* bootstrap.c */
+bool clone_source(const struct step *s, bool from_leader, char out[static LIMIT_NAME]);
+bool bootstrap_empty(struct step *s);
+bool stage_init_race(struct step *s);
+bool stage_boot_published(struct step *s);
+bool stage_boot_cancel(struct step *s);
+bool rule_bootstrapping(struct step *s);
+bool stage_boot_watchdog(struct step *s);
+bool stage_boot_leader(struct step *s);
+
+/* interrupted.c */
+bool bootstrap_open(const struct step *s);
+bool bootstrap_lost_its_key(const struct step *s);
+bool bootstrap_unfinished(const struct step *s);
+bool data_dir_unfinished(const struct step *s);
+bool rule_resume(struct step *s);
+bool rule_interrupted(struct step *s);
+bool bootstrap_unclaimed(struct step *s);
+bool bootstrap_awaited(struct step *s);
+
+/* data_directory.c */
+bool rule_data_dir(struct step *s);
+bool rule_system_id(struct step *s);
+
+/* adopted.c */
+bool rule_adopted(struct step *s);
+bool stage_adopted(struct step *s);
+
+/* manual_upgrade.c */
+bool rule_manual_upgrade(struct step *s);
+bool stage_manual_upgrade(struct step *s);

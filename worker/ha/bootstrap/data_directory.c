@@ -1,0 +1,117 @@
+/* Whether there is a data directory, and whether it belongs to this cluster (A12 to A15). */
+#include "worker/ha/bootstrap/bootstrap.h"
+
+/* Without a data directory PostgreSQL is not started again, also if it has exited by itself. */
+static void stopped_for_good(struct step *s)
+{
+	enum pg_state state = s->v->state;
+	plan_on_stop(s);
+	if (state == PG_STATE_RUNNING || state == PG_STATE_STARTING || state == PG_STATE_STOPPING ||
+		state == PG_STATE_CRASHED)
+		plan_add(s, HA_SET_STATE)->set_state.state = PG_STATE_STOPPED;
+}
+
+/* The data directory is empty, unfinished or not accessible (A12). The leader key is released only
+ * after PostgreSQL has stopped (S2). */
+bool rule_data_dir(struct step *s)
+{
+	const struct pg_files *f = s->v->files;
+	if (!f->valid) {
+		/* pgregent-files has not responded. That says nothing about the directory, so a
+		 * running server keeps running. */
+		if (s->pg_there)
+			return false;
+		return plan_done(s, RULE_X5, "waiting for the state of the data directory");
+	}
+	bool readable = !f->dir_exists || f->dir_readable;
+	if (readable && f->dir_exists && !f->dir_empty && !data_dir_unfinished(s))
+		return false;
+	plan_set_role(s, PG_ROLE_UNINITIALIZED);
+	if (s->pg_there)
+		plan_stop_at_once(s);
+	else
+		stopped_for_good(s);
+	plan_add(s, HA_WATCHDOG_OFF);
+	if (s->has_lock && s->pg_there)
+		return plan_done(s, RULE_A12, "stopping PostgreSQL as data dir is %s",
+			readable ? "empty" : "not accessible");
+	if (s->has_lock && switchover_removal_pending(s))
+		return true;
+	if (s->has_lock) {
+		plan_release(s);
+		return plan_done(s, RULE_A12,
+			"released leader key voluntarily as data dir %s and currently leader",
+			readable ? "empty" : "not accessible");
+	}
+	if (!readable)
+		return plan_done(s, RULE_A12, "data directory is not accessible");
+	if (s->paused)
+		return plan_done(s, RULE_A12, "running with empty data directory");
+	return bootstrap_empty(s);
+}
+
+static bool sysid_valid(const char *id)
+{
+	return strlen(id) >= 10 && strspn(id, "0123456789") == strlen(id);
+}
+
+/* In maintenance mode the leader key is released although PostgreSQL keeps running, because that
+ * server has another cluster's data (A14, S11). */
+static bool pause_sysid_mismatch(struct step *s)
+{
+	plan_note(s, HA_LOG_WARNING,
+		"system ID has changed while in paused mode. The agent will exit when resuming "
+		"unless system ID is "
+		"reset: %s != %s",
+		s->c->init, s->v->system_id);
+	if (!s->has_lock)
+		return false;
+	plan_release(s);
+	return plan_done(
+		s, RULE_A14, "released leader key voluntarily due to the system ID mismatch");
+}
+
+/* The data directory must have the system identifier that is in /initialize (A13 to A15, S11). */
+bool rule_system_id(struct step *s)
+{
+	if (!sysid_valid(s->v->system_id)) {
+		if (s->pg_there && !s->v->files->valid)
+			return false; /* pg_control has not been read yet. */
+		return plan_done(s, RULE_A13,
+			"data dir for the cluster is not empty, but system ID is invalid; consider "
+			"doing reinitialize");
+	}
+	if (cluster_init_valid(s->c)) {
+		if (str_eq(s->c->init, s->v->system_id))
+			return false;
+		if (s->paused)
+			return pause_sysid_mismatch(s);
+		plan_add(s, HA_EXIT)->exit.code = 1;
+		s->plan->verdict = VERDICT_DROP;
+		s->plan->log_level = HA_LOG_CRITICAL;
+		return plan_done(s, RULE_A14,
+			"system ID mismatch, node %s belongs to a different cluster: %s != %s",
+			s->v->name, s->c->init, s->v->system_id);
+	}
+	if (bootstrap_awaited(s))
+		return true;
+	if (!s->unlocked || s->paused || s->v->callbacks_called || s->v->store == STORE_FAILING)
+		return false;
+	if (!s->pg_there && bootstrap_open(s))
+		return bootstrap_unclaimed(s);
+	if (s->pg_there && !s->primary && !s->starting) {
+		s->m->bootstrap.join_aborted = true;
+		plan_note(s, HA_LOG_ERROR,
+			"Please first start the agent on the node running as primary");
+		struct ha_action *a = plan_add(s, HA_EXIT);
+		a->exit.code = 1;
+		a->exit.leave_postgres = true;
+		s->plan->log_level = HA_LOG_ERROR;
+		return plan_done(s, RULE_A15,
+			"No initialize key in DCS and PostgreSQL is running as replica, aborting "
+			"start");
+	}
+	if (!bootstrap_lost_its_key(s))
+		plan_add(s, HA_WRITE_INIT)->write_init.create = !s->c->init_present;
+	return false;
+}

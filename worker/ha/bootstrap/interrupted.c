@@ -1,0 +1,142 @@
+/* A bootstrap or a base backup that was interrupted by the death of a process (X40). */
+#include "worker/ha/bootstrap/bootstrap.h"
+
+static bool marked(const struct pg_files *f)
+{
+	return f->valid && (f->mark == PG_MARK_ROLES || f->mark == PG_MARK_BOOTSTRAP);
+}
+
+bool bootstrap_open(const struct step *s)
+{
+	const struct pg_files *f = s->v->files;
+	/* If /status exists, /initialize was emptied by hand, and the leader writes it again (A6).
+	 */
+	return s->c->init_present && s->c->init[0] == '\0' && (marked(f) || !s->c->status_present);
+}
+
+/* A late request of an earlier, failed bootstrap (L1) has deleted the key of this one. A standby
+ * leader takes the leader key only after it has written /initialize. */
+bool bootstrap_lost_its_key(const struct step *s)
+{
+	return !s->c->init_present && !s->standby && marked(s->v->files);
+}
+
+/* A bootstrap writes its marker file before it fills the directory. So a leader without the marker
+ * belongs to a complete cluster, whose DCS lost its keys while an empty member began a new
+ * bootstrap. Finishing that bootstrap here would run post_bootstrap on data that is in use (X61).
+ */
+bool bootstrap_unfinished(const struct step *s)
+{
+	const struct pg_files *f = s->v->files;
+	bool leads = s->primary || (s->standby && s->has_lock && s->pg_there);
+	return bootstrap_lost_its_key(s) ||
+	       (bootstrap_open(s) && (!f->valid || marked(f) || !leads));
+}
+
+bool data_dir_unfinished(const struct step *s)
+{
+	const struct pg_files *f = s->v->files;
+	if (!f->valid || s->pg_there)
+		return false;
+	switch (f->mark) {
+	case PG_MARK_REPLACING:
+	case PG_MARK_BOOTSTRAP:
+	/* A valid pg_control does not show that the other files are complete. */
+	case PG_MARK_COPYING: return true;
+	case PG_MARK_ROLES: return !cluster_init_valid(s->c);
+	case PG_MARK_REWIND: /* pg_rewind is repeated (X42). */
+	case PG_MARK_NONE:
+	case PG_MARK_COUNT: break;
+	}
+	return false;
+}
+
+/* The primary of an unfinished bootstrap was stopped, and an earlier worker has started it as a
+ * standby (X30). A custom bootstrap method may create a standby on purpose. */
+static bool started_again(const struct step *s)
+{
+	return !s->primary && s->v->files->standby_signal &&
+	       (!s->set->custom_stands_by || s->v->follow_known);
+}
+
+/* An earlier worker has started the primary of a new cluster, and died before it wrote /initialize.
+ * The roles may be missing, so post_bootstrap runs again. Each of its steps can be repeated (X40).
+ */
+bool rule_resume(struct step *s)
+{
+	/* A standby leader takes the key last; its roles come from the remote primary. */
+	bool mine =
+		s->standby ? s->unlocked && s->v->files->valid && s->v->files->mark == PG_MARK_ROLES
+			   : s->has_lock && s->v->lock == LOCK_HELD;
+	if (s->m->bootstrap.running || !mine || !s->pg_there || s->v->task != TASK_NONE ||
+		!marked(s->v->files) || !(bootstrap_open(s) || bootstrap_lost_its_key(s)))
+		return false;
+	s->m->bootstrap.running = true;
+	s->m->bootstrap.init_cancelled = s->m->bootstrap.publish_tried = false;
+	bool failed = s->v->files->mark == PG_MARK_BOOTSTRAP || started_again(s);
+	s->m->promote.result = s->standby ? TASK_RESULT_TRUE
+			       : failed	  ? TASK_RESULT_FALSE
+					  : TASK_RESULT_NONE;
+	plan_note(s, HA_LOG_WARNING, "resuming an interrupted bootstrap rule=X40");
+	return false; /* rule_bootstrapping() continues. */
+}
+
+static bool bootstrap_again(struct step *s, bool resume)
+{
+	s->m->bootstrap.running = true;
+	s->m->bootstrap.init_cancelled = s->m->bootstrap.publish_tried = false;
+	s->m->promote.result = TASK_RESULT_NONE;
+	s->m->demote.mode = 0; /* A demotion of the earlier attempt is over. */
+	struct ha_action *a =
+		plan_task(s, s->standby ? TASK_BOOTSTRAP_STANDBY_LEADER : TASK_BOOTSTRAP);
+	a->task.bootstrap.resume = resume;
+	a->task.bootstrap.set_aside = !resume && s->v->files->dir_exists && !s->v->files->dir_empty;
+	s->plan->log_level = HA_LOG_WARNING;
+	return plan_done(s, RULE_X40,
+		resume ? "resuming an interrupted bootstrap after initdb"
+		       : "restarting an interrupted bootstrap from the beginning");
+}
+
+/* Resumes or repeats an interrupted bootstrap while no postmaster runs. /initialize stays, so that
+ * no other member begins one. A custom method is always repeated, because its progress is unknown
+ * (X40). */
+bool rule_interrupted(struct step *s)
+{
+	const struct pg_files *f = s->v->files;
+	/* PostgreSQL accepts connections, so the base backup was complete. */
+	if (f->valid && s->pg_there && f->mark == PG_MARK_COPYING && s->v->sql->valid)
+		plan_add(s, HA_CLEAR_MARK);
+	if (!f->valid || s->pg_there || s->paused || !bootstrap_open(s) ||
+		(f->dir_exists && !f->dir_readable) || !(s->unlocked || s->has_lock) ||
+		s->v->store == STORE_FAILING)
+		return false;
+	bool empty = !f->dir_exists || f->dir_empty;
+	if (f->mark == PG_MARK_BOOTSTRAP || (f->mark == PG_MARK_ROLES && empty))
+		return bootstrap_again(s, false);
+	if (f->mark == PG_MARK_ROLES)
+		return bootstrap_again(s, !s->set->custom_bootstrap && !s->standby);
+	return false;
+}
+
+bool bootstrap_unclaimed(struct step *s)
+{
+	s->plan->log_level = HA_LOG_ERROR;
+	return plan_stuck(s, RULE_X40,
+		"initialize key is empty: a bootstrap was interrupted, and this data directory may "
+		"be incomplete; waiting for the member that began it. If there is none, remove the "
+		"cluster's keys (pgregentctl remove) and, if this data directory is not wanted, "
+		"remove it too");
+}
+
+/* The leader's bootstrap may still fail, and then this directory may have the only data. A
+ * comparison with that leader would call it diverged, and might delete it (X46). */
+bool bootstrap_awaited(struct step *s)
+{
+	if (s->pg_there || s->paused || s->unlocked || s->has_lock ||
+		str_eq(s->leader, s->v->name) || !bootstrap_open(s))
+		return false;
+	return plan_done(s, RULE_X46,
+		"waiting for leader '%s' to finish its bootstrap, to check that this data "
+		"directory belongs to the cluster",
+		s->leader);
+}

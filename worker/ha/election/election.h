@@ -1,0 +1,28 @@
+/* The leader race, while the cluster has no leader. Its state is in memory.race.
+ *
+ * 1. Wait while WAL of the old primary still arrives (C1).
+ * 2. Check this member: tags, /failsafe, /sync, its own data (rules D).
+ * 3. Poll the other members. A member that is ahead, or has a higher priority, comes first
+ *    (D11).
+ * 4. Wait for the last leader if this member lacks its WAL (X81).
+ * 5. Request the leader key (C2). The DCS grants it to one member, which leader/ then promotes.
+ *
+ * A member that fails a step follows the winner. While /failover holds a request, manual_race.c
+ * replaces steps 2 and 3, for a bounded time (X57). In doubt nobody leads. */
+#pragma once
+#include "worker/ha/base/base.h"
+
+/* race.c */
+bool race_answer(struct step *s, bool yes);
+bool rule_no_leader(struct step *s);
+bool race_polled(struct step *s, enum poll_use use);
+bool stage_acquire(struct step *s);
+
+/* manual_race.c */
+enum may manual_race_begin(struct step *s);
+bool manual_race_polled(struct step *s, enum poll_use use);
+
+/* last_leader.c */
+bool last_leader_awaited(struct step *s);
+void last_leader_replaced(struct step *s);
+void last_leader_remember(struct step *s);

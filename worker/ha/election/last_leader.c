@@ -1,0 +1,183 @@
+/* A member that lacks WAL of the last leader waits for it (X81), and records why it was
+ * promoted. */
+#include <stdio.h>
+
+#include "common/core/utf8.h"
+#include "worker/ha/election/election.h"
+#include "worker/ha/eligibility/eligibility.h"
+#include "worker/ha/leader/leader.h"
+
+#define LOOK_SOON_MS  200 /* The member may still be replaying its local WAL. */
+#define LOOK_SOON_FOR 2000
+#define LOOK_MS	      1000
+
+/* WAL of the last leader that this member lacks. */
+struct lack {
+	char leader[LIMIT_NAME]; /* the member that has it; "" = not known */
+	char what[160];
+};
+
+static const struct history_row *last_promotion(const struct step *s)
+{
+	return s->c->history_valid && s->c->history_count > 0
+		       ? &s->c->history[s->c->history_count - 1]
+		       : NULL;
+}
+
+/* This member is on an earlier timeline than the cluster. */
+static bool lacks_timeline(const struct step *s, struct lack *out)
+{
+	const struct history_row *last = last_promotion(s);
+	int64_t tli = my_timeline(s);
+	char lsn[20];
+	if (last == NULL || tli == 0 || tli >= cluster_timeline(s->c))
+		return false;
+	str_from_lsn(last->lsn, lsn);
+	memcpy(out->leader, last->new_leader, sizeof(out->leader));
+	snprintf(out->what, sizeof(out->what), "timeline %lld from %s on",
+		(long long)last->timeline + 1, lsn);
+	return true;
+}
+
+/* This standby streamed from the leader until it failed, or ran before this worker started. That is
+ * an ordinary failover, whose loss maximum_lag_on_failover bounds. */
+static bool was_there(const struct step *s)
+{
+	const struct ha_timeline *t = &s->m->timeline;
+	return (t->followed && str_eq(t->followed_leader, s->m->seen.leader)) ||
+	       s->v->proc_started_at_ms < s->m->started_ms;
+}
+
+static bool lacks_records(const struct step *s, struct lack *out)
+{
+	uint64_t mine = my_position(s), last_position = race_last_position(s);
+	char from[20], to[20];
+	if (!s->c->status_present || mine == 0 || mine >= last_position || was_there(s))
+		return false;
+	str_from_lsn(mine, from);
+	str_from_lsn(last_position, to);
+	memcpy(out->leader, s->m->seen.leader, sizeof(out->leader));
+	const struct history_row *last = last_promotion(s);
+	if (out->leader[0] == '\0' && last != NULL)
+		memcpy(out->leader, last->new_leader, sizeof(out->leader));
+	snprintf(out->what, sizeof(out->what), "the records from %s to %s", from, to);
+	return true;
+}
+
+static bool lacks(const struct step *s, struct lack *out)
+{
+	memset(out, 0, sizeof(*out));
+	if (s->standby || !s->v->sql->valid)
+		return false;
+	return lacks_timeline(s, out) || lacks_records(s, out);
+}
+
+static void no_longer_waits(struct step *s)
+{
+	s->m->timeline.behind_since_ms = 0;
+	s->m->timeline.waits_for[0] = '\0';
+}
+
+/* Whether the upstream may be on the cluster's last timeline, and so can supply the missing WAL. */
+static bool upstream_may_feed(const struct step *s)
+{
+	const struct member *m = cluster_member_peek(s->c, s->v->following);
+	return !s->v->follow_known || (m != NULL && m->timeline >= cluster_timeline(s->c));
+}
+
+/* After the members were shut down one by one, an earlier one may return first. Its promotion would
+ * lose every later commit, so it waits up to last_leader_timeout for the last leader. There is no
+ * wait with synchronous replication, or for a manual failover (X81). */
+bool last_leader_awaited(struct step *s)
+{
+	struct ha_timeline *t = &s->m->timeline;
+	struct lack lack;
+	int64_t timeout_ms = s->set->last_leader_timeout_ms, now_ms = s->v->now_ms;
+	if (timeout_ms <= 0 || s->paused || s->primary || s->sync_active ||
+		failover_request_is_open(s) || !lacks(s, &lack)) {
+		no_longer_waits(s);
+		return false;
+	}
+	if (t->behind_since_ms == 0)
+		t->behind_since_ms = now_ms;
+	int64_t until_ms = t->behind_since_ms + timeout_ms;
+	if (now_ms >= until_ms)
+		return false;
+	/* The old upstream may return during the wait, with WAL past the switch point (X56). */
+	if (!upstream_may_feed(s))
+		leave_upstream(s);
+	const char *leader = lack.leader[0] != '\0' ? lack.leader : "the last leader";
+	bool fits = str_copy(t->waits_for, sizeof(t->waits_for), leader);
+	INVARIANT(fits);
+	int64_t again_ms =
+		now_ms + (now_ms - t->behind_since_ms < LOOK_SOON_FOR ? LOOK_SOON_MS : LOOK_MS);
+	plan_wake(s, again_ms < until_ms ? again_ms : until_ms);
+	return plan_done(s, RULE_X81,
+		"waiting for %s before taking the leader key: this member lacks %s "
+		"(last_leader_timeout is %d seconds)",
+		leader, lack.what, (int)(timeout_ms / 1000));
+}
+
+/* Writes to `out` why the last leader was replaced. Returns the cause that its member key gives, or
+ * "". */
+static const char *promotion_cause(const struct step *s, char *out, size_t size)
+{
+	const char *old = s->m->seen.leader;
+	const struct member *m = cluster_member_peek(s->c, old);
+	if (s->c->failover_present && s->c->failover_leader[0] != '\0')
+		snprintf(out, size, "switchover from %s, asked for", s->c->failover_leader);
+	else if (s->c->failover_present)
+		snprintf(out, size, "failover by hand");
+	else if (old[0] == '\0')
+		snprintf(out, size, "there was no leader");
+	else if (str_eq(old, s->v->name))
+		snprintf(out, size, "%s leads again", old);
+	else if (m == NULL)
+		snprintf(out, size, "failover: no sign of life from %s", old);
+	else if (str_eq(m->state, "running"))
+		snprintf(out, size, "failover: %s lost its leader key", old);
+	else {
+		snprintf(out, size, "failover: PostgreSQL of %s was %s", old, m->state);
+		return m->stepped_down;
+	}
+	return "";
+}
+
+/* This member has won the leader key. Records the reason for /history, and logs the WAL that is
+ * lost. */
+void last_leader_replaced(struct step *s)
+{
+	struct lack lack;
+	char why[400], text[800];
+	const char *cause = promotion_cause(s, why, sizeof(why));
+	if (!s->primary && lacks(s, &lack)) {
+		const char *leader = lack.leader[0] != '\0' ? lack.leader : "the last leader";
+		plan_note(s, HA_LOG_WARNING,
+			"promoting without %s, which %s wrote: that WAL is lost to the cluster, "
+			"and remains only on %s until it is rewound or reinitialized rule=X81",
+			lack.what, leader, leader);
+		snprintf(text, sizeof(text), "%s; given up: %s, of %s", why, lack.what, leader);
+	} else {
+		snprintf(text, sizeof(text), "%s%s%s", why, cause[0] != '\0' ? ": " : "", cause);
+	}
+	utf8_copy(s->m->timeline.reason, sizeof(s->m->timeline.reason), text);
+	s->m->timeline.reason_generation = 0;
+	no_longer_waits(s);
+}
+
+/* Remembers whether this standby streams from the leader. A member with the tag nostream counts as
+ * if it did, because its lag is intended. */
+void last_leader_remember(struct step *s)
+{
+	struct ha_timeline *t = &s->m->timeline;
+	if (s->unlocked || s->injected || leader_key_just_won(s))
+		return;
+	no_longer_waits(s);
+	if (!str_eq(t->followed_leader, s->leader) || !s->pg_there)
+		t->followed = false;
+	bool fits = str_copy(t->followed_leader, LIMIT_NAME, s->leader);
+	INVARIANT(fits);
+	if (s->v->sql->valid && s->v->sql->in_recovery &&
+		(s->v->sql->receiver_streaming || s->set->tags.nostream))
+		t->followed = true;
+}

@@ -1,0 +1,208 @@
+/* The leader race while /failover holds a manual switchover or failover (rule D-M). */
+#include "worker/ha/election/election.h"
+#include "worker/ha/eligibility/eligibility.h"
+#include "worker/ha/failsafe/failsafe.h"
+
+#define TURN_MIN_MS 3000
+
+/* Whether the candidate must compare its LSN with the other members. Without synchronous
+ * replication that is so if the leader's member key is gone, because it may have died before a
+ * clean stop. */
+static bool health_wanted(const struct step *s)
+{
+	bool gone = !s->sync_active && !s->paused && s->c->failover_leader[0] != '\0' &&
+		    cluster_member_peek(s->c, s->c->failover_leader) == NULL;
+	return switchover_needs_votes(s) || gone;
+}
+
+/* The leader that the request names is normally not polled. But if another member has led since, it
+ * is an ordinary voter, and the quorum may need its vote (V1). */
+static bool vote_counts(const struct step *s, const char *name)
+{
+	return s->quorum_active && cluster_sync_is_voter(s->c, name) &&
+	       !str_eq_nocase(s->c->sync_leader, name);
+}
+
+/* A candidate may look healthy and still never take the key, for lack of votes, of the DCS or of a
+ * watchdog. The candidate gets one turn, and the other standbys a second. Then the members hold an
+ * ordinary leader race (X57, V1, V5). */
+static bool left_long_enough(struct step *s, int turns)
+{
+	struct ha_memory *m = s->m;
+	if (m->switchover.left_to_ms == 0 ||
+		m->switchover.left_to_version != s->c->failover_version) {
+		m->switchover.left_to_version = s->c->failover_version;
+		m->switchover.left_to_ms = s->v->now_ms;
+	}
+	/* A candidate that has just confirmed the request needs milliseconds for the key. */
+	const struct member *named = cluster_member_peek(s->c, s->c->failover_candidate);
+	int64_t turn_ms = s->set->ttl_ms;
+	if (named != NULL && named->switchover_seen)
+		turn_ms = turn_ms / 6 > TURN_MIN_MS ? turn_ms / 6 : TURN_MIN_MS;
+	if (s->v->now_ms - m->switchover.left_to_ms < turns * turn_ms) {
+		plan_wake(s, m->switchover.left_to_ms + turns * turn_ms);
+		return false;
+	}
+	plan_note(s, HA_LOG_WARNING,
+		"%s: no member took the leader key for %d seconds, no longer waiting rule=X57",
+		failover_request_name(s), (int)((s->v->now_ms - m->switchover.left_to_ms) / 1000));
+	return true;
+}
+
+/* Another member may have led since the request was made. With a quorum only /sync shows the last
+ * leader, and every other member needs votes (X58, S4). */
+static bool led_last(const struct step *s)
+{
+	return str_eq(s->c->failover_leader, s->v->name) &&
+	       (!s->quorum_active || str_eq(s->c->sync_leader, s->v->name));
+}
+
+/* An ordinary leader race, but without maximum_lag_on_failover. */
+static enum may manual_race(struct step *s)
+{
+	const struct cluster *c = s->c;
+	struct ha_action *a;
+	if (!race_own_data_allows(s, false))
+		return MAY_NO;
+	poll_begin(s, POLL_MANUAL_RACE, &a);
+	for (unsigned i = 0; i < c->member_count; i++) {
+		const struct member *p = &c->members[i];
+		if (!(str_eq(p->name, c->failover_leader) && !vote_counts(s, p->name)) &&
+			race_polls_member(s, p->name, p->api_url, p->tags.nofailover) &&
+			(!s->sync_active || cluster_sync_is_voter(c, p->name)))
+			plan_name(s, a, p->name);
+	}
+	if (a->name_count == 0) {
+		s->plan->count--;
+		return race_peers_allow(s, "") ? MAY_YES : MAY_NO;
+	}
+	plan_await(s, STAGE_POLL, AWAIT_PEERS, 2500, RULE_D_M);
+	return MAY_AWAIT;
+}
+
+/* The request names no candidate, or the candidate cannot take over. */
+static enum may manual_rest(struct step *s, bool candidate_failed)
+{
+	if (!led_last(s))
+		return manual_race(s);
+	if (race_diverged(s))
+		return MAY_NO; /* S9 */
+	if (successors_poll(s, POLL_MANUAL_LEADER, candidate_failed))
+		return MAY_AWAIT;
+	return MAY_YES; /* No other member could take over. */
+}
+
+enum may manual_race_begin(struct step *s)
+{
+	const struct cluster *c = s->c;
+	const char *candidate = c->failover_candidate;
+	if (candidate[0] == '\0')
+		return s->paused ? MAY_NO : manual_rest(s, false);
+	if (str_eq(candidate, s->v->name)) {
+		if (health_wanted(s))
+			return manual_race(s);
+		/* In maintenance mode D7 has not checked /sync (X69, S15). */
+		if (s->c->failover_leader[0] != '\0' && s->sync_active &&
+			!cluster_sync_matches(s->c, s->v->name))
+			return MAY_NO;
+		/* The leader has written its last LSN to /status. A candidate that is behind it was
+		 * named after the stop had begun, so it has to win a leader race. */
+		if (s->c->failover_leader[0] != '\0' && my_position(s) < race_last_position(s))
+			return manual_race(s);
+		return race_diverged(s) && !s->quorum_active ? MAY_NO : MAY_YES; /* S9 */
+	}
+	const struct member *target = cluster_member_peek(c, candidate);
+	if (s->paused) {
+		if (target != NULL || !s->primary)
+			return MAY_NO;
+		plan_note(s, HA_LOG_WARNING,
+			"%s: removing failover key because failover candidate is not running",
+			failover_request_name(s));
+		plan_add(s, HA_CLEAR_FAILOVER)->cas.version = c->failover_version;
+		return MAY_GO_ON;
+	}
+	/* This needs names in /sync. If synchronous mode was turned on just before the leader died,
+	 * it has none, and no member could ever lead (V5). */
+	if (s->sync_active && s->sync == SYNC_PRIORITY && !cluster_sync_matches(c, s->v->name))
+		return MAY_NO;
+	/* A candidate outside of /sync never takes over (D7), so it is not waited for (V5). */
+	bool barred = (c->failover_leader[0] != '\0' && s->sync_active &&
+			      !cluster_sync_matches(c, candidate)) ||
+		      failsafe_excludes(s, candidate); /* X26 */
+	if (target == NULL || target->api_url[0] == '\0' || barred)
+		return manual_rest(s, true);
+	struct ha_action *a;
+	poll_begin(s, POLL_MANUAL_TARGET, &a);
+	plan_name(s, a, candidate);
+	plan_await(s, STAGE_POLL, AWAIT_PEERS, 2500, RULE_D_M);
+	return MAY_AWAIT;
+}
+
+static enum may target_polled(struct step *s)
+{
+	const struct ha_peer *p = NULL;
+	for (unsigned i = 0; i < s->peer_count; i++) {
+		if (str_eq(s->v->peers[i].name, s->c->failover_candidate))
+			p = &s->v->peers[i];
+	}
+	bool behind = p != NULL && p->answered && health_wanted(s) && p->position < my_position(s);
+	if (behind) {
+		char its[20], mine[20];
+		str_from_lsn(p->position, its);
+		str_from_lsn(my_position(s), mine);
+		plan_note(s, HA_LOG_WARNING, "%s: member %s is behind me: %s < %s",
+			failover_request_name(s), p->name, its, mine);
+		return manual_rest(s, true);
+	}
+	/* A manual failover accepts any loss, so only a switchover skips a diverged candidate
+	 * (X26). */
+	bool barred = p != NULL && switchover_needs_votes(s) && race_peer_barred(s, p);
+	bool fit = p != NULL && p->answered && !p->nofailover && !p->watchdog_failed && !barred;
+	if (fit && left_long_enough(s, 1))
+		return manual_rest(s, true);
+	if (fit) {
+		plan_note(s, HA_LOG_INFO, "%s: to %s, i am %s", failover_request_name(s), p->name,
+			s->v->name);
+		return MAY_NO;
+	}
+	plan_note(s, HA_LOG_WARNING, "%s: member %s is %s", failover_request_name(s),
+		s->c->failover_candidate,
+		p == NULL || !p->answered ? "not reachable"
+		: p->nofailover || barred ? "not allowed to promote"
+					  : "not watchdog capable");
+	return manual_rest(s, true);
+}
+
+/* This member was the leader. If another one could take over, it gets two turns for that. */
+static enum may leader_polled(struct step *s)
+{
+	if (!successor_exists(s, s->m->poll.exclude_candidate))
+		return MAY_YES;
+	return left_long_enough(s, 2) ? manual_race(s) : MAY_NO;
+}
+
+/* Patroni members leave the leader key to a healthy candidate for as long as the request exists.
+ * So a candidate that keeps losing the leader race removes the request (V1). */
+static void withdraw_as_candidate(struct step *s)
+{
+	if (!s->paused && s->c->failover_leader[0] != '\0' &&
+		str_eq(s->c->failover_candidate, s->v->name) && left_long_enough(s, 3))
+		failover_request_clear(s);
+}
+
+bool manual_race_polled(struct step *s, enum poll_use use)
+{
+	if (!s->unlocked || s->primary || s->starting || !s->c->failover_present ||
+		poll_outdated(s))
+		return cycle_again(s);
+	enum may may = MAY_NO;
+	if (use == POLL_MANUAL_TARGET)
+		may = target_polled(s);
+	else if (use == POLL_MANUAL_LEADER)
+		may = leader_polled(s);
+	else if (race_own_data_allows(s, false))
+		may = race_peers_allow(s, "") ? MAY_YES : MAY_NO;
+	if (may == MAY_NO)
+		withdraw_as_candidate(s);
+	return may == MAY_AWAIT || race_answer(s, may == MAY_YES);
+}

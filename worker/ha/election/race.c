@@ -1,0 +1,259 @@
+/* The leader race: whether this member takes part (rules D), and its request for the key (C). */
+#include "worker/ha/election/election.h"
+#include "worker/ha/eligibility/eligibility.h"
+#include "worker/ha/failsafe/failsafe.h"
+#include "worker/ha/leader/leader.h"
+#include "worker/ha/replica/replica.h"
+
+/* A primary without the leader key takes it again, unless another member was promoted meanwhile
+ * (D4). */
+static enum may primary_may(struct step *s)
+{
+	if (s->paused)
+		return !s->c->init_present || str_eq(s->c->init, s->v->system_id) ? MAY_YES
+										  : MAY_NO;
+	int64_t tli = my_timeline(s);
+	if (tli < cluster_timeline(s->c)) {
+		plan_note(s, HA_LOG_WARNING,
+			"My timeline %d is behind last known cluster timeline %d", (int)tli,
+			(int)cluster_timeline(s->c));
+		return MAY_NO;
+	}
+	/* A primary whose timeline is unknown may be behind the cluster (S10). */
+	return tli > 0 ? MAY_YES : MAY_NO;
+}
+
+static bool known_later(const struct step *s, const char *name)
+{
+	return cluster_member_peek(s->c, name) != NULL;
+}
+
+/* Polls the current members, those in /failsafe, and those seen under the last leader. Each name is
+ * polled once (D11). */
+static enum may ask_all_known(struct step *s)
+{
+	struct ha_action *a;
+	const struct cluster *c = s->c;
+	bool failsafe = s->set->failsafe_mode && c->failsafe_present;
+	poll_begin(s, POLL_RACE, &a);
+	for (unsigned i = 0; i < c->member_count; i++) {
+		const struct member *p = &c->members[i];
+		if (race_polls_member(s, p->name, p->api_url, p->tags.nofailover) &&
+			(!s->sync_active || cluster_sync_matches(c, p->name)))
+			plan_name(s, a, p->name);
+	}
+	for (unsigned i = 0; failsafe && i < c->failsafe_count; i++) {
+		const struct failsafe_member *p = &c->failsafe[i];
+		if (!known_later(s, p->name) && race_polls_member(s, p->name, p->api_url, false) &&
+			(!s->sync_active || cluster_sync_matches(c, p->name)))
+			plan_name(s, a, p->name);
+	}
+	for (unsigned i = 0; i < s->m->seen.member_count; i++) {
+		bool later = known_later(s, s->m->seen.members[i].name);
+		for (unsigned k = 0; failsafe && !later && k < c->failsafe_count; k++)
+			later = str_eq(c->failsafe[k].name, s->m->seen.members[i].name);
+		if (!later &&
+			race_polls_member(s, s->m->seen.members[i].name,
+				s->m->seen.members[i].api_url, s->m->seen.members[i].nofailover) &&
+			(!s->sync_active || cluster_sync_matches(c, s->m->seen.members[i].name)))
+			plan_name(s, a, s->m->seen.members[i].name);
+	}
+	if (a->name_count == 0) {
+		s->plan->count--;
+		return race_peers_allow(s, s->m->seen.leader) ? MAY_YES : MAY_NO;
+	}
+	plan_await(s, STAGE_POLL, AWAIT_PEERS, 2500, RULE_D11);
+	return MAY_AWAIT;
+}
+
+static enum may standby_may(struct step *s)
+{
+	if (s->paused || is_nofailover(s))
+		return MAY_NO; /* D5, D6 */
+	if (failsafe_promise_forgotten(s))
+		return MAY_NO;
+	/* A primary in failsafe mode asks only the members in /failsafe. So no other member may be
+	 * promoted, not even by a manual failover (D9, X16, S1). */
+	if (failsafe_excludes(s, s->v->name)) {
+		const char *advice =
+			", and failsafe mode was turned off while no leader could clear that key: "
+			"delete it once none of its members runs PostgreSQL";
+		plan_note(s, HA_LOG_INFO,
+			"not taking part in the leader race: this member is not in /failsafe%s "
+			"rule=D9",
+			s->set->failsafe_mode ? "" : advice);
+		return MAY_NO;
+	}
+	/* A member whose PostgreSQL does not respond has no LSN to compare. As a candidate it would
+	 * win, write only itself to /failsafe, and release the key again (X55, V1). */
+	if (!s->v->sql->valid) {
+		plan_note(s, HA_LOG_INFO,
+			"not taking part in the leader race: PostgreSQL does not answer rule=X55");
+		return MAY_NO;
+	}
+	if (s->v->sql->wal_end_unknown) {
+		plan_note(s, HA_LOG_INFO,
+			"not taking part in the leader race: the end of the WAL in pg_wal is not "
+			"known yet rule=X55");
+		return MAY_NO;
+	}
+	if (failover_request_is_open(s)) { /* D7 */
+		if (s->c->failover_leader[0] != '\0' && s->sync_active &&
+			!cluster_sync_matches(s->c, s->v->name))
+			return MAY_NO;
+		enum may may = manual_race_begin(s);
+		return may == MAY_GO_ON ? MAY_NO : may;
+	}
+	if (s->v->watchdog_failed && s->set->watchdog_mode == WATCHDOG_REQUIRED) {
+		plan_note(s, HA_LOG_WARNING, "Watchdog device is not usable");
+		return MAY_NO; /* D8 */
+	}
+	if (s->sync_active && !s->quorum_active && !cluster_sync_matches(s->c, s->v->name))
+		return MAY_NO; /* D10 */
+	return race_own_data_allows(s, true) ? ask_all_known(s) : MAY_NO;
+}
+
+static enum may eligible(struct step *s)
+{
+	if (s->m->race.released_ms != 0 && s->v->now_ms - s->m->race.released_ms < s->set->ttl_ms) {
+		plan_note(s, HA_LOG_INFO,
+			"backoff: skip leader race after %s and releasing the "
+			"lock voluntarily",
+			s->m->race.released_unable ? "failed promotions"
+						   : "pre_promote script failure");
+		plan_wake(s, s->m->race.released_ms + s->set->ttl_ms);
+		return MAY_NO; /* D1 */
+	}
+	if (s->paused && !is_nofailover(s) && s->c->failover_present && !s->c->failover_scheduled) {
+		enum may may = manual_race_begin(s); /* D2 */
+		if (may != MAY_GO_ON)
+			return may;
+	}
+	if (s->starting)
+		return MAY_NO; /* D3 */
+	return s->primary ? primary_may(s) : standby_may(s);
+}
+
+/* The old primary may only have lost its agent. While its WAL still arrives, the race waits for up
+ * to primary_race_backoff (C1). */
+static bool race_backoff(struct step *s)
+{
+	const struct settings *set = s->set;
+	if (s->paused || s->standby || s->c->failover_candidate[0] != '\0' ||
+		set->primary_race_backoff_ms <= 0 || s->m->wal.prev_lsn == 0)
+		return false;
+	if (s->m->race.backoff_ms == 0)
+		s->m->race.backoff_ms = s->v->now_ms;
+	int64_t left = s->m->race.backoff_ms + set->primary_race_backoff_ms - s->v->now_ms;
+	bool moved =
+		left > 0 && s->v->sql->receiver_streaming && my_position(s) > s->m->wal.prev_lsn;
+	if (!moved && left <= set->primary_race_backoff_ms - set->loop_wait_ms)
+		return false;
+	plan_wake(s, s->v->now_ms + (left < set->loop_wait_ms ? left : set->loop_wait_ms));
+	return plan_done(s, RULE_C1,
+		"My (%s) wal position moved since last heart beat loop, %d seconds until leader "
+		"race",
+		s->v->name, (int)((left + 500) / 1000));
+}
+
+/* C4, C5. */
+static bool not_eligible(struct step *s)
+{
+	bool nofailover = is_nofailover(s);
+	enum follow_why why = nofailover ? FOLLOW_NOT_ALLOWED : FOLLOW_NOT_HEALTHIEST;
+	if (s->c->failover_candidate[0] == '\0' && (!nofailover || s->paused))
+		return follow(s, why);
+	/* This member may be ahead of the new leader, after a manual failover or with the tag
+	 * nofailover. */
+	rewind_trigger(s);
+	if (s->m->race.wait_ms == 0)
+		s->m->race.wait_ms = s->v->now_ms;
+	int64_t until_ms = s->m->race.wait_ms + 2000;
+	if (s->primary || s->v->now_ms >= until_ms)
+		return follow(s, why);
+	plan_wake(s, until_ms);
+	return plan_done(s, RULE_C4, "%s",
+		nofailover ? "following a different leader because I am not allowed to promote"
+			   : "following a different leader because i am not the healthiest node");
+}
+
+bool race_answer(struct step *s, bool yes)
+{
+	if (!yes) {
+		s->m->timeline.waits_for[0] = '\0'; /* Another member comes first. */
+		return not_eligible(s);
+	}
+	if (last_leader_awaited(s))
+		return true;
+	s->m->race.decided = true;
+	s->m->race.sync_version = s->c->sync_key_exists ? s->c->sync_version : -1;
+	plan_add(s, HA_ACQUIRE);
+	return plan_await(s, STAGE_ACQUIRE, AWAIT_DCS, s->set->retry_timeout_ms, RULE_C2);
+}
+
+bool rule_no_leader(struct step *s)
+{
+	if (!s->unlocked)
+		return false;
+	if (race_backoff(s))
+		return true;
+	enum may may = eligible(s);
+	return may == MAY_AWAIT || race_answer(s, may == MAY_YES);
+}
+
+bool race_polled(struct step *s, enum poll_use use)
+{
+	INVARIANT(use == POLL_RACE);
+	if (!s->unlocked && !s->has_lock && !s->primary && !s->paused)
+		race_tell_who_was_first(s);
+	/* A leader has appeared, or this member's state has changed since the poll. */
+	if (!s->unlocked || s->primary || s->starting || s->paused || poll_outdated(s))
+		return cycle_again(s);
+	return race_answer(
+		s, race_own_data_allows(s, true) && race_peers_allow(s, s->m->seen.leader));
+}
+
+/* The manual switchover or failover is carried out, so /failover is updated (C2). */
+static void acquired_failover_key(struct step *s)
+{
+	if (!s->c->failover_key_exists || !s->c->failover_present)
+		return;
+	bool keep = s->paused && s->c->failover_leader[0] != '\0' &&
+		    s->c->failover_candidate[0] != '\0';
+	plan_note(s, HA_LOG_INFO, "%s failover key after acquiring leader lock...",
+		keep ? "Updating" : "Cleaning up");
+	struct ha_action *a = plan_add(s, keep ? HA_REWRITE_FAILOVER : HA_CLEAR_FAILOVER);
+	/* The version keeps a newer request from being overwritten. */
+	a->cas.version = s->c->failover_version;
+}
+
+bool ha_awaits_leader_key(const struct ha_memory *memory)
+{
+	return memory->cycle.awaiting == AWAIT_DCS && memory->cycle.stage == STAGE_ACQUIRE;
+}
+
+bool stage_acquire(struct step *s)
+{
+	switch (s->r->outcome) {
+	case HA_OUT_OK: break;
+	case HA_OUT_CONFLICT:
+	case HA_OUT_DENIED: return follow(s, FOLLOW_LOST_RACE);
+	case HA_OUT_NONE:
+	case HA_OUT_UNKNOWN:
+		/* If the write was applied, the key will show this member's name, and X2 takes it
+		 * over. */
+		s->plan->log_level = HA_LOG_ERROR;
+		return plan_done(s, RULE_J3, "DCS is not accessible");
+	}
+	if (!s->has_lock)
+		return cycle_again(s); /* The key is lost again already. */
+	s->m->leader.lock_won = true;
+	s->m->promote.unable_count = 0;
+	s->m->leader.stood_by =
+		s->history_is_older; /* Another member may have led in between (X84). */
+	last_leader_replaced(s);
+	acquired_failover_key(s);
+	if (s->standby)
+		return follow(s, FOLLOW_STANDBY_PROMOTED);
+	return act_primary(s, ACT_ACQUIRED);
+}

@@ -1,0 +1,45 @@
+/* Who may lead. Its state is in memory.poll. docs/leader-race.md lists the conditions in order.
+ *
+ * The leader race, a switchover and a leader that steps down all ask three questions here:
+ *
+ * 1. Does this member's own data allow it to lead: lag, timeline, divergence? (own_data.c)
+ * 2. Does another member come first, and are there enough quorum votes? (peers.c)
+ * 3. Could another member take over from this one? (successors.c)
+ *
+ * Questions 2 and 3 need a poll of the other members, which ends the stage. The responses are
+ * discarded if the synchronous mode, /sync or /failover has changed meanwhile (X52). A member
+ * on a diverged timeline never leads, and is never waited for (S9, X26). */
+#pragma once
+#include "worker/ha/base/base.h"
+
+/* history_key.c */
+void history_step(struct step *s);
+void history_of_remote(struct step *s);
+void history_data_from_remote(struct step *s);
+bool history_predates_data(const struct cluster *c, const struct ha_memory *m);
+bool history_applies(const struct step *s);
+bool history_comes_first(struct step *s);
+
+/* own_data.c */
+uint64_t race_timeline_end(const struct step *s);
+bool race_diverged(const struct step *s);
+uint64_t race_last_position(const struct step *s);
+bool race_lagging(const struct step *s, uint64_t position);
+bool race_own_data_allows(struct step *s, bool with_lag);
+
+/* peers.c */
+bool race_peer_barred(const struct step *s, const struct ha_peer *p);
+bool race_peers_allow(struct step *s, const char *former);
+void race_tell_who_was_first(struct step *s);
+
+/* successors.c */
+void poll_begin(struct step *s, enum poll_use use, struct ha_action **out);
+bool poll_outdated(const struct step *s);
+bool race_polls_member(
+	const struct step *s, const char *name, const char *api_url, bool nofailover);
+bool switchover_needs_votes(const struct step *s);
+bool switchover_lacks_votes(const struct step *s);
+bool may_take_over(const struct step *s, const struct member *p, bool exclude_candidate);
+bool successors_poll(struct step *s, enum poll_use use, bool exclude_candidate);
+bool successor_exists(struct step *s, bool exclude_candidate);
+void successors_name(struct step *s, struct ha_action *a);

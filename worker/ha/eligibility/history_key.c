@@ -1,0 +1,109 @@
+/* When /history is written, and whether it describes this member's data. */
+#include "common/model/history.h"
+#include "worker/ha/eligibility/eligibility.h"
+
+#define LOOK_AGAIN_MS 100
+
+/* /history lacks this member's last promotion, or has another one for that timeline. */
+static bool outdated(const struct step *s)
+{
+	const struct cluster *c = s->c;
+	const struct ha_view *v = s->v;
+	int64_t tli = my_timeline(s);
+	if (tli <= 1)
+		return tli == 1 && c->history_count > 0;
+	if (!c->history_present || !c->history_valid || c->history_count == 0 ||
+		c->history[c->history_count - 1].timeline != tli - 1)
+		return true;
+	return v->local_history_tli == tli && history_fork(v->local_history, v->local_history_count,
+						      c->history, c->history_count) != 0;
+}
+
+/* The worker takes the content from the local history file. */
+void history_step(struct step *s)
+{
+	const struct cluster *c = s->c;
+	bool untimed = my_timeline(s) > 1 && c->history_count > 0 &&
+		       c->history[c->history_count - 1].time[0] == '\0';
+	if (outdated(s) || untimed)
+		plan_add(s, HA_WRITE_HISTORY);
+}
+
+/* The standby leader streams from the remote primary, so it replaces the cluster's own /history
+ * with the remote one (X84). */
+void history_of_remote(struct step *s)
+{
+	const struct ha_view *v = s->v;
+	if (!v->follow_known || !str_eq(v->following, HA_TARGET_REMOTE) || !v->sql->valid ||
+		!v->sql->receiver_streaming)
+		return;
+	s->m->leader.stood_by = true;
+	history_step(s);
+}
+
+static struct ha_last_promotion last_promotion(const struct cluster *c)
+{
+	return (struct ha_last_promotion){ .noted = true,
+		.timeline = cluster_timeline(c),
+		.claimed_timeline = c->status_timeline,
+		.lsn = c->history_count > 0 ? c->history[c->history_count - 1].lsn : 0 };
+}
+
+/* X84: a rewind or a base backup has ended, with the remote primary as its source. Once the cluster
+ * is promoted, /history may already be that of a new primary. */
+void history_data_from_remote(struct step *s)
+{
+	if (s->standby)
+		s->m->rewind.before_remote = last_promotion(s->c);
+}
+
+/* A delayed write of the old version can reach /history after a major upgrade has emptied it. The
+ * WAL of the new version begins after the shutdown checkpoint of the old one. */
+static bool of_older_version(const struct cluster *c)
+{
+	const struct pg_upgrade *u = pgu_peek(c);
+	return u != NULL && pgu_is_new(u) && c->history_count > 0 &&
+	       c->history[c->history_count - 1].lsn <= u->checkpoint;
+}
+
+/* Whether /history describes WAL that this member was told to discard. That is so if no member was
+ * promoted or has led since the data came from the remote primary. */
+bool history_predates_data(const struct cluster *c, const struct ha_memory *m)
+{
+	if (of_older_version(c))
+		return true;
+	if (!m->rewind.before_remote.noted)
+		return false;
+	const struct ha_last_promotion *then = &m->rewind.before_remote;
+	struct ha_last_promotion now = last_promotion(c);
+	return then->timeline == now.timeline && then->lsn == now.lsn &&
+	       then->claimed_timeline == now.claimed_timeline;
+}
+
+/* Whether the timelines in /history describe this member's data. */
+bool history_applies(const struct step *s)
+{
+	return !s->standby && !s->history_is_older;
+}
+
+/* A standby cluster was promoted before /history got the remote primary's timelines, so they are
+ * written before the promotion. No other member can have led meanwhile (X84). */
+bool history_comes_first(struct step *s)
+{
+	const struct ha_view *v = s->v;
+	int64_t tli = my_timeline(s);
+	if (!s->m->leader.stood_by)
+		return false;
+	bool read = tli == 1 || v->local_history_tli == tli;
+	if (read && !outdated(s)) {
+		s->m->leader.stood_by = false;
+		return false;
+	}
+	if (v->now_ms - s->m->leader.history_asked_ms >= s->set->retry_timeout_ms) {
+		s->m->leader.history_asked_ms = v->now_ms;
+		plan_add(s, HA_WRITE_HISTORY);
+	}
+	plan_wake(s, v->now_ms + LOOK_AGAIN_MS);
+	return plan_done(s, RULE_X84,
+		"not promoting until /history lists the timelines of the remote primary");
+}

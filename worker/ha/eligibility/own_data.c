@@ -1,0 +1,163 @@
+/* Whether the WAL and the timeline of this member allow it to lead. */
+#include "common/model/history.h"
+#include "worker/ha/cluster_ops/pg_upgrade.h"
+#include "worker/ha/cluster_ops/restore.h"
+#include "worker/ha/eligibility/eligibility.h"
+#include "worker/ha/failsafe/failsafe.h"
+
+/* The LSN at which this member's timeline ended according to /history; 0 = it has not ended. */
+uint64_t race_timeline_end(const struct step *s)
+{
+	int64_t tli = my_timeline(s);
+	if (!history_applies(s) || tli == 0 || tli >= cluster_timeline(s->c))
+		return 0;
+	return history_left_at(s->c->history, s->c->history_count, tli);
+}
+
+/* This member's timeline has the ID of the cluster's last one. Returns the LSN at which their
+ * histories differ; 0 = nowhere. */
+static uint64_t same_id_switch_point(const struct step *s)
+{
+	const struct ha_view *v = s->v;
+	int64_t tli = my_timeline(s);
+	if (!history_applies(s) || tli <= 1 || tli != cluster_timeline(s->c) ||
+		v->local_history_tli != tli)
+		return 0;
+	return history_fork(
+		v->local_history, v->local_history_count, s->c->history, s->c->history_count);
+}
+
+/* Whether this member has WAL past the end of its timeline in /history (S9, S10). A standby that
+ * has only replayed up to that switch point has not diverged. */
+bool race_diverged(const struct step *s)
+{
+	uint64_t end = race_timeline_end(s);
+	if (end == 0)
+		end = same_id_switch_point(s);
+	/* Only a comparison of the WAL finds two timelines with the same ID and switch point. */
+	return (end != 0 && my_position(s) > end) || (s->m != NULL && s->m->rewind.twin);
+}
+
+/* The last leader's LSN, but no further than the point where this member's data from the remote
+ * primary branches off (V1). */
+static uint64_t last_of_the_remote(const struct step *s)
+{
+	const struct cluster *c = s->c;
+	const struct ha_view *v = s->v;
+	int64_t tli = my_timeline(s), led = c->last_lsn_timeline;
+	bool whole = c->history_count == 0 ? led == 1 : c->history[0].timeline == 1;
+	if (led <= 0 || tli <= 0 || !whole || (tli > 1 && v->local_history_tli != tli))
+		return c->last_lsn;
+	uint64_t end = history_parting(c->history, c->history_count, led, v->local_history,
+		tli > 1 ? v->local_history_count : 0, tli);
+	return end < c->last_lsn ? end : c->last_lsn;
+}
+
+uint64_t race_last_position(const struct step *s)
+{
+	uint64_t last = history_applies(s) ? cluster_last_position(s->c) : last_of_the_remote(s);
+	bool superseded = cluster_position_superseded(s->c, s->v->name, my_timeline(s));
+	return superseded && my_position(s) < last ? my_position(s) : last;
+}
+
+bool race_lagging(const struct step *s, uint64_t position)
+{
+	uint64_t last = race_last_position(s);
+	return last > position && last - position > (uint64_t)s->set->maximum_lag_on_failover;
+}
+
+/* Only a holder of the leader key writes /sync or /failsafe with no name but its own. */
+static bool nobody_else_may_lead(const struct step *s)
+{
+	const struct cluster *c = s->c;
+	if (s->sync_active)
+		return str_eq(c->sync_leader, s->v->name) && c->sync_voter_count == 0;
+	return failsafe_names_only_me(s);
+}
+
+/* This member won the last leader race, and failed before its promotion. /status is still its
+ * predecessor's, and a manual failover may have chosen it despite its lag. No other member may
+ * lead, so its lag and timeline do not bar it (X73, V1). */
+static bool took_over(const struct step *s)
+{
+	const struct cluster *c = s->c;
+	int64_t tli = my_timeline(s);
+	if (!nobody_else_may_lead(s))
+		return false;
+	/* After a promotion, this member's timeline would be the last one reserved in /status
+	 * (X80). That also works where /history names no leader. */
+	if (tli > 0 && tli == c->last_lsn_timeline && c->status_timeline > 0 &&
+		c->status_timeline != tli)
+		return true;
+	if (c->history_count == 0 || tli == 0 || tli > cluster_timeline(c))
+		return false;
+	const char *led = c->history[c->history_count - 1].new_leader;
+	return led[0] != '\0' && !str_eq(led, s->v->name);
+}
+
+bool race_own_data_allows(struct step *s, bool with_lag)
+{
+	int64_t tli = my_timeline(s), cluster_tli = cluster_timeline(s->c);
+	if (with_lag && race_lagging(s, my_position(s)) && !took_over(s)) {
+		plan_note(s, HA_LOG_INFO, "My wal position exceeds maximum replication lag");
+		return false;
+	}
+	if (s->m->rewind.twin) {
+		plan_note(s, HA_LOG_WARNING,
+			"not taking part in the leader race: timeline %d of this member differs "
+			"from that of its former upstream rule=X43",
+			(int)tli);
+		return false;
+	}
+	if (race_diverged(s)) {
+		plan_note(s, HA_LOG_WARNING,
+			"My wal position is past the end of timeline %d in the history of the "
+			"cluster",
+			(int)tli);
+		return false;
+	}
+	if (!history_applies(s) || !s->set->check_timeline || took_over(s))
+		return true;
+	if (tli == 0)
+		plan_note(s, HA_LOG_INFO, "Can not figure out my timeline");
+	else if (tli < cluster_tli)
+		plan_note(s, HA_LOG_INFO, "My timeline %d is behind last known cluster timeline %d",
+			(int)tli, (int)cluster_tli);
+	return tli != 0 && tli >= cluster_tli;
+}
+
+const char *ha_nofailover_reason(const struct ha_view *view, const struct ha_memory *memory)
+{
+	if (view->set->tags.nofailover)
+		return "it is set in this member's configuration";
+	struct step s;
+	step_init(
+		&s, view, NULL, NULL, NULL); /* Nothing below writes to the memory or to a plan. */
+	if (!s.has_lock && pgu_holds_back(view))
+		return "a major upgrade keeps it from serving";
+	if (!s.has_lock && restore_holds_back(view))
+		return "a restore keeps it from serving";
+	if (s.has_lock || s.primary || s.quorum_active)
+		return NULL;
+	s.failsafe_void = memory->failsafe.void_version;
+	if (memory->race.released_ms != 0 &&
+		view->now_ms - memory->race.released_ms < view->set->ttl_ms)
+		return memory->race.released_unable /* D1 */
+			       ? "its last promotion failed recently"
+			       : "its pre_promote script refused a promotion recently";
+	if (failsafe_excludes(&s, view->name))
+		return "it is not in /failsafe, so a primary without DCS access does not contact "
+		       "it";
+	s.history_is_older = history_predates_data(view->c, memory);
+	if (race_diverged(&s) || memory->rewind.twin)
+		return "its WAL has diverged from the cluster's timeline history";
+	if (view->set->check_timeline && history_applies(&s) && my_timeline(&s) > 0 &&
+		my_timeline(&s) < cluster_timeline(view->c) && !took_over(&s))
+		return "its timeline is older than the cluster's, and check_timeline is on";
+	return NULL;
+}
+
+bool ha_effective_nofailover(const struct ha_view *view, const struct ha_memory *memory)
+{
+	return ha_nofailover_reason(view, memory) != NULL;
+}

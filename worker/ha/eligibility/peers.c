@@ -1,0 +1,176 @@
+/* Compares this member with the responses of the others, by LSN, timeline, priority and votes. */
+#include "common/model/history.h"
+#include "worker/ha/eligibility/eligibility.h"
+#include "worker/ha/failsafe/failsafe.h"
+
+static bool peer_limited(const struct ha_peer *p)
+{
+	return !p->answered || p->nofailover || p->watchdog_failed;
+}
+
+static bool past_the_end(const struct step *s, int64_t timeline, uint64_t position)
+{
+	uint64_t end = history_left_at(s->c->history, s->c->history_count, timeline);
+	return end != 0 && position > end;
+}
+
+/* Whether the peer may never lead, although it shows no tag nofailover. A voter cannot show that
+ * tag, and Patroni shows none for check_timeline. Such a peer is not waited for, even if it is
+ * ahead (X26, V1). */
+bool race_peer_barred(const struct step *s, const struct ha_peer *p)
+{
+	if (failsafe_excludes(s, p->name))
+		return true;
+	if (!history_applies(s) || p->timeline <= 0 || p->timeline >= cluster_timeline(s->c))
+		return false;
+	return s->set->check_timeline || past_the_end(s, p->timeline, p->position);
+}
+
+/* Whether the peer has the same LSN and a higher failover_priority. */
+static bool comes_first(struct step *s, const struct ha_peer *p, const char *former)
+{
+	int mine = s->set->tags.failover_priority;
+	if (p->position != my_position(s) || mine >= p->failover_priority)
+		return false;
+	if (former[0] != '\0' && str_eq(former, p->name)) {
+		plan_note(s, HA_LOG_INFO,
+			"Ignoring former leader %s having priority %d higher than this nodes %d "
+			"priority",
+			former, p->failover_priority, mine);
+		return false;
+	}
+	if (race_peer_barred(s, p) || (s->quorum_active && !cluster_sync_matches(s->c, p->name)))
+		return false;
+	plan_note(s, HA_LOG_INFO,
+		"%s has equally tolerable WAL position and priority %d, while this node "
+		"has priority %d",
+		p->name, p->failover_priority, mine);
+	return true;
+}
+
+/* For a peer that is not ahead: returns false if it comes first, and otherwise counts its quorum
+ * vote. */
+static bool peer_level(struct step *s, const struct ha_peer *p, const char *former, int *votes)
+{
+	if (comes_first(s, p, former))
+		return false;
+	if (s->quorum_active && cluster_sync_matches(s->c, p->name)) {
+		plan_note(s, HA_LOG_INFO, "Got quorum vote from %s", p->name);
+		(*votes)++;
+	}
+	return true;
+}
+
+/* The LSN at which this member's history file leaves an earlier timeline; 0 = the file is not
+ * known. A skipped timeline ID ends where the one before it ended. */
+static uint64_t left_by_my_branch(const struct step *s, int64_t timeline)
+{
+	const struct ha_view *v = s->v;
+	if (v->local_history_tli != my_timeline(s) || v->local_history_count == 0 ||
+		timeline <= 0 || timeline >= my_timeline(s))
+		return 0;
+	const struct history_row *last = &v->local_history[v->local_history_count - 1];
+	return timeline > last->timeline
+		       ? last->lsn
+		       : history_left_at(v->local_history, v->local_history_count, timeline);
+}
+
+/* The peer has diverged, but /history lacks the promotion that shows it. The peer waits for this
+ * member's later timeline (X68), so this member must not wait for its LSN. It gives no vote (X26).
+ */
+static bool peer_waits_for_my_timeline(const struct step *s, const struct ha_peer *p)
+{
+	uint64_t end = left_by_my_branch(s, p->timeline);
+	return s->quorum_active && end != 0 && p->position > end;
+}
+
+/* /sync names this member as the last leader, so no later commit was acknowledged. A peer with WAL
+ * past the end of an earlier timeline is then not ahead, and can never lead (X20, S9). In other
+ * cases only the LSN counts, because a peer may report an outdated timeline. */
+static bool peer_on_ended_timeline(const struct step *s, const struct ha_peer *p)
+{
+	const struct ha_view *v = s->v;
+	int64_t tli = my_timeline(s);
+	if (!s->quorum_active || !str_eq(s->c->sync_leader, v->name) || p->timeline <= 0 ||
+		p->timeline >= tli || tli < cluster_timeline(s->c))
+		return false;
+	/* /history may lack this member's own promotion, so its local history file is used first.
+	 */
+	uint64_t end = left_by_my_branch(s, p->timeline);
+	return end != 0 ? p->position > end : past_the_end(s, p->timeline, p->position);
+}
+
+/* With a quorum, a peer on a later timeline is ahead at any LSN: it may have commits that a later
+ * leader acknowledged (X68, S4). Without a quorum every member in /sync has all commits, and only
+ * the LSN counts. Otherwise two members could wait for each other. */
+static bool peer_ahead(struct step *s, const struct ha_peer *p)
+{
+	if (s->quorum_active && p->timeline > my_timeline(s)) {
+		plan_note(s, HA_LOG_INFO, "Timeline %d of %s is later than my timeline %d rule=X68",
+			(int)p->timeline, p->name, (int)my_timeline(s));
+		return true;
+	}
+	if (p->position > my_position(s)) {
+		plan_note(
+			s, HA_LOG_INFO, "Wal position of %s is ahead of my wal position", p->name);
+		return true;
+	}
+	return false;
+}
+
+bool race_peers_allow(struct step *s, const char *former)
+{
+	int votes = s->quorum_active && cluster_sync_matches(s->c, s->v->name) ? 0 : -1;
+	unsigned ahead = 0;
+	if (s->sync_active)
+		former = s->c->sync_leader;
+	for (unsigned i = 0; i < s->peer_count; i++) {
+		const struct ha_peer *p = &s->v->peers[i];
+		if (peer_limited(p))
+			continue;
+		if (!p->in_recovery) {
+			plan_note(s, HA_LOG_WARNING, "Primary (%s) is still alive", p->name);
+			return false;
+		}
+		if (peer_on_ended_timeline(s, p)) {
+			plan_note(s, HA_LOG_INFO,
+				"Timeline %d of %s ended before its wal position rule=X20",
+				(int)p->timeline, p->name);
+			continue;
+		}
+		if (peer_ahead(s, p)) {
+			ahead++;
+			if (race_peer_barred(s, p) || peer_waits_for_my_timeline(s, p))
+				plan_note(s, HA_LOG_INFO,
+					"%s is on a diverged timeline and cannot be promoted "
+					"rule=X26",
+					p->name);
+			else if (!s->sync_active || !str_eq_nocase(s->c->sync_leader, p->name))
+				return false;
+			else
+				plan_note(s, HA_LOG_INFO,
+					"Ignoring the former leader being ahead of us");
+		} else if (p->position > 0 && !peer_level(s, p, former, &votes)) {
+			return false;
+		}
+	}
+	if (!s->quorum_active || votes >= s->c->sync_quorum)
+		return true;
+	if (ahead == 0 && str_eq(s->c->sync_leader, s->v->name))
+		return true;
+	plan_note(s, HA_LOG_INFO, "not enough quorum votes: %d, needed: %d", votes < 0 ? 0 : votes,
+		s->c->sync_quorum);
+	return false;
+}
+
+/* Logs that the new leader had a higher priority, also if it took the key before this member's poll
+ * ended. */
+void race_tell_who_was_first(struct step *s)
+{
+	for (unsigned i = 0; i < s->peer_count; i++) {
+		const struct ha_peer *p = &s->v->peers[i];
+		if (str_eq(p->name, s->leader) && !peer_limited(p) && p->in_recovery &&
+			!peer_ahead(s, p))
+			(void)comes_first(s, p, "");
+	}
+}

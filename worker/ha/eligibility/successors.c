@@ -1,0 +1,171 @@
+/* Polls the other members, and judges whether one of them could take over (rule 3.6). */
+#include "worker/ha/eligibility/eligibility.h"
+#include "worker/ha/failsafe/failsafe.h"
+
+void poll_begin(struct step *s, enum poll_use use, struct ha_action **out)
+{
+	s->m->poll.sync_mode = s->sync;
+	s->m->poll.quorum = s->quorum_active;
+	s->m->poll.sync_version = s->c->sync_version;
+	s->m->poll.failover_version = s->c->failover_version;
+	s->m->poll.use = (int)use;
+	*out = plan_add(s, HA_POLL_PEERS);
+}
+
+/* Who is polled, and whether this member may lead, depends on the synchronous mode, /sync and
+ * /failover. If one has changed, the poll is repeated (X52, S4). */
+bool poll_outdated(const struct step *s)
+{
+	return s->m->poll.sync_mode != s->sync || s->m->poll.quorum != s->quorum_active ||
+	       s->m->poll.sync_version != s->c->sync_version ||
+	       s->m->poll.failover_version != s->c->failover_version;
+}
+
+bool race_polls_member(const struct step *s, const char *name, const char *api_url, bool nofailover)
+{
+	if (str_eq(name, s->v->name) || api_url[0] == '\0')
+		return false;
+	return !nofailover || (s->quorum_active && cluster_sync_matches(s->c, name));
+}
+
+/* A switchover must lose no acknowledged commit (S15), and the leader may die before it has checked
+ * the candidate. With quorum commit only the votes show that the candidate has all commits, so it
+ * has to win them (X19). A manual failover needs no votes. */
+bool switchover_needs_votes(const struct step *s)
+{
+	return s->quorum_active && s->c->failover_leader[0] != '\0';
+}
+
+/* Before the leader stops for a named candidate, it also polls the voters. If the candidate could
+ * not win, the cluster would have no leader until X57 ends the wait (X59). */
+static bool vote_asked(const struct step *s, const struct member *p)
+{
+	const struct cluster *c = s->c;
+	return !s->unlocked && c->failover_present && c->failover_candidate[0] != '\0' &&
+	       switchover_needs_votes(s) && cluster_sync_is_voter(c, p->name) &&
+	       !str_eq(p->name, s->v->name) && p->api_url[0] != '\0';
+}
+
+bool switchover_lacks_votes(const struct step *s)
+{
+	unsigned votes = 0, need = (unsigned)s->c->sync_quorum + 1;
+	if (s->unlocked || !s->c->failover_present || s->c->failover_candidate[0] == '\0' ||
+		!switchover_needs_votes(s))
+		return false;
+	for (unsigned i = 0; i < s->peer_count; i++) {
+		const struct ha_peer *p = &s->v->peers[i];
+		if (p->answered && p->in_recovery && cluster_sync_is_voter(s->c, p->name))
+			votes++;
+	}
+	return votes < need;
+}
+
+bool may_take_over(const struct step *s, const struct member *p, bool exclude_candidate)
+{
+	const struct cluster *c = s->c;
+	const char *candidate = failover_request_is_open(s) ? c->failover_candidate : "";
+	if (str_eq(p->name, s->v->name) || p->tags.nofailover || p->api_url[0] == '\0')
+		return false;
+	/* A member that /failsafe lacks cannot win the leader race (D9, X26). A running leader
+	 * would still add it. */
+	if (s->unlocked && failsafe_excludes(s, p->name))
+		return false;
+	if (candidate[0] != '\0') {
+		bool named = str_eq(p->name, candidate);
+		if (exclude_candidate ? named : !named)
+			return false;
+	}
+	bool any = c->failover_present && c->failover_leader[0] == '\0';
+	/* A leader that cannot start has not written /sync, so its predecessor has every commit. */
+	bool predecessor = s->has_lock && s->starting && str_eq(c->sync_leader, p->name);
+	return !s->sync_active || any || predecessor || cluster_sync_is_voter(c, p->name);
+}
+
+bool successors_poll(struct step *s, enum poll_use use, bool exclude_candidate)
+{
+	struct ha_action *a;
+	bool any = false;
+	poll_begin(s, use, &a);
+	s->m->poll.exclude_candidate = exclude_candidate;
+	for (unsigned i = 0; i < s->c->member_count; i++) {
+		bool able = may_take_over(s, &s->c->members[i], exclude_candidate);
+		any |= able;
+		if (able || vote_asked(s, &s->c->members[i]))
+			plan_name(s, a, s->c->members[i].name);
+	}
+	if (!any) {
+		s->plan->name_count = a->name_first;
+		s->plan->count--;
+		plan_note(s, HA_LOG_WARNING, "%s: candidates list is empty",
+			failover_request_name(s));
+		return false;
+	}
+	return plan_await(s, STAGE_POLL, AWAIT_PEERS, 2500, RULE_3_6);
+}
+
+static unsigned needed_votes(const struct step *s, bool exclude_candidate)
+{
+	bool named =
+		s->c->failover_present && s->c->failover_candidate[0] != '\0' && !exclude_candidate;
+	return s->quorum_active && !named ? (unsigned)s->c->sync_quorum + 1 : 1;
+}
+
+static bool peer_can(struct step *s, const struct ha_peer *p)
+{
+	const char *limit = NULL;
+	if (!p->answered)
+		limit = "not reachable";
+	else if (p->nofailover)
+		limit = "not allowed to promote";
+	else if (p->watchdog_failed)
+		limit = "not watchdog capable";
+	else if ((s->unlocked || s->v->hung) && race_peer_barred(s, p))
+		limit = "on a diverged timeline rule=X26";
+	if (limit != NULL) {
+		plan_note(s, HA_LOG_INFO, "Member %s is %s", p->name, limit);
+		return false;
+	}
+	if (race_lagging(s, p->position)) {
+		plan_note(s, HA_LOG_INFO, "Member %s exceeds maximum replication lag", p->name);
+		return false;
+	}
+	int64_t cluster_tli = cluster_timeline(s->c);
+	if (!s->standby && s->set->check_timeline &&
+		(p->timeline == 0 || p->timeline < cluster_tli)) {
+		plan_note(s, HA_LOG_INFO,
+			"Timeline %d of member %s is behind the cluster timeline %d",
+			(int)p->timeline, p->name, (int)cluster_tli);
+		return false;
+	}
+	return true;
+}
+
+bool successor_exists(struct step *s, bool exclude_candidate)
+{
+	unsigned able = 0;
+	for (unsigned i = 0; i < s->peer_count; i++) {
+		const struct member *m = cluster_member_peek(s->c, s->v->peers[i].name);
+		/* The request may have changed while the answers were under way. */
+		if (m != NULL && may_take_over(s, m, exclude_candidate) &&
+			peer_can(s, &s->v->peers[i]))
+			able++;
+	}
+	unsigned need = needed_votes(s, exclude_candidate);
+	if (able > 0 && able < need)
+		plan_note(s, HA_LOG_INFO, "Quorum requirement %d can not be reached",
+			s->c->sync_quorum);
+	bool voteless = switchover_lacks_votes(s);
+	if (voteless)
+		plan_note(s, HA_LOG_INFO, "%s: %s would not get enough quorum votes rule=X59",
+			failover_request_name(s), s->c->failover_candidate);
+	return able >= need && !voteless;
+}
+
+void successors_name(struct step *s, struct ha_action *a)
+{
+	INVARIANT(a->kind == HA_TASK_START && a->task.kind == TASK_DEMOTE);
+	for (unsigned i = 0; i < s->c->member_count; i++) {
+		if (may_take_over(s, &s->c->members[i], false))
+			plan_name(s, a, s->c->members[i].name);
+	}
+}

@@ -1,0 +1,327 @@
+/* The key /failsafe, and the requests that a primary without the DCS sends to the members in it. */
+#include "worker/ha/failsafe/failsafe.h"
+
+#define FAILSAFE_AGAIN_MS 1000 /* A crashed worker of another member has restarted by then (X75).  \
+				*/
+#define FAILSAFE_SHORT_MS                                                                          \
+	1000 /* The least time for a repeated round. A short ttl leaves no more. */
+/* A primary without the DCS does not see failsafe_mode turned off. So the list in /failsafe applies
+ * until it is emptied, whatever the setting. A pgregent leader empties it by compare-and-swap, and
+ * never relies on that version again. A Patroni leader leaves the list in place. It reads the
+ * setting before each write of its member key, so the list is void after that many writes and ttls
+ * (X71). */
+#define LED_TTLS   3
+#define LED_WRITES 3
+/* No DCS applies a write later than this after it was sent (X21). */
+#define FAILSAFE_WRITE_MS 60000
+#define EMPTY_AGAIN_MS	  5000
+
+/* While /sync of this cluster's last primary exists, only its members are elected after a promotion
+ * of the cluster. So /failsafe must not lose one of them whose member key has expired (X93, D9). */
+static bool standby_keeps_failsafe(const struct step *s)
+{
+	for (unsigned i = 0; s->standby && i < s->c->failsafe_count; i++) {
+		const char *name = s->c->failsafe[i].name;
+		if (cluster_sync_matches(s->c, name) && !str_eq(name, s->v->name) &&
+			cluster_member_peek(s->c, name) == NULL)
+			return true;
+	}
+	return false;
+}
+
+static bool map_there(const struct step *s)
+{
+	return s->c->failsafe_present && s->c->failsafe_count > 0;
+}
+
+static bool map_counts(const struct step *s)
+{
+	if (!map_there(s))
+		return false;
+	return s->set->failsafe_mode || s->failsafe_void == 0 ||
+	       s->failsafe_void != s->c->failsafe_version;
+}
+
+/* This leader has asked the DCS to empty this version of /failsafe. */
+static bool asked_to_empty(const struct step *s)
+{
+	return s->m->failsafe.emptied_version != 0 &&
+	       s->m->failsafe.emptied_version == s->c->failsafe_version;
+}
+
+static void look_at_leader(struct step *s)
+{
+	struct ha_memory *m = s->m;
+	const struct member *leader = cluster_leader_peek(s->c);
+	m->failsafe.lock_was_held |= s->v->lock == LOCK_HELD;
+	if (s->set->failsafe_mode)
+		m->failsafe.void_version = 0;
+	bool led = !s->set->failsafe_mode && map_there(s) && s->v->c_fresh &&
+		   s->v->store != STORE_FAILING && !cluster_unlocked(s->c) && leader != NULL &&
+		   leader->is_patroni;
+	if (!led || !str_eq(m->failsafe.led_by, leader->name) || m->failsafe.led_ms == 0) {
+		m->failsafe.led_ms = led ? s->v->now_ms : 0;
+		m->failsafe.led_version = led ? leader->version_no : 0;
+		m->failsafe.led_writes = 0;
+		memcpy(m->failsafe.led_by, led ? leader->name : "", led ? LIMIT_NAME : 1);
+		return;
+	}
+	if (leader->version_no == m->failsafe.led_version)
+		return;
+	m->failsafe.led_version = leader->version_no;
+	m->failsafe.led_writes++;
+	if (m->failsafe.led_writes >= LED_WRITES &&
+		s->v->now_ms - m->failsafe.led_ms >= LED_TTLS * m->ttl_most_ms)
+		m->failsafe.void_version = s->c->failsafe_version;
+}
+
+void failsafe_remember(struct step *s)
+{
+	look_at_leader(s);
+	s->failsafe_void = s->m->failsafe.void_version;
+}
+
+static bool in_map(const struct step *s, const char *name)
+{
+	for (unsigned i = 0; i < s->c->failsafe_count; i++) {
+		if (str_eq(s->c->failsafe[i].name, name))
+			return true;
+	}
+	return false;
+}
+
+/* An empty or invalid /failsafe excludes no member (D9). */
+bool failsafe_excludes(const struct step *s, const char *name)
+{
+	return map_counts(s) && !in_map(s, name);
+}
+
+bool failsafe_names_only_me(const struct step *s)
+{
+	return map_counts(s) && s->c->failsafe_count == 1 && in_map(s, s->v->name);
+}
+
+/* ttl may have been lowered since the primary lost the DCS. /status still has the primary's. */
+static int64_t longest_promise_ms(const struct step *s)
+{
+	return s->c->failsafe_ttl_ms > s->m->ttl_most_ms ? s->c->failsafe_ttl_ms
+							 : s->m->ttl_most_ms;
+}
+
+/* Failsafe acknowledgements are kept only in the worker's memory. So for one ttl after its start, a
+ * member in /failsafe acts as if it had sent one, unless it is the only member there (X13, S1). */
+bool failsafe_promise_forgotten(struct step *s)
+{
+	int64_t until_ms = s->m->started_ms + longest_promise_ms(s);
+	if (!map_counts(s) || s->v->now_ms >= until_ms)
+		return false;
+	if (!in_map(s, s->v->name) || s->c->failsafe_count == 1)
+		return false; /* D9 */
+	plan_wake(s, until_ms);
+	plan_note(s, HA_LOG_INFO,
+		"waiting for one ttl after the start: this member may have sent a failsafe "
+		"acknowledgement before it rule=X13");
+	return true;
+}
+
+/* A delayed request may win the leader key after this member has acknowledged a failsafe request.
+ * The acknowledgement takes precedence (X17, S1, S18). */
+bool failsafe_forbids_promotion(struct step *s)
+{
+	return failsafe_acknowledged(s) || failsafe_promise_forgotten(s);
+}
+
+static int64_t round_interval_ms(const struct step *s)
+{
+	int64_t third = s->set->ttl_ms / 3;
+	return s->set->loop_wait_ms < third ? s->set->loop_wait_ms : third;
+}
+
+static bool hold_by_failsafe(struct step *s)
+{
+	plan_wake(s, s->m->failsafe.round_ms + round_interval_ms(s));
+	/* The responses had the LSNs of the standbys, up to which their slots are advanced. */
+	if (s->v->sql->valid && s->v->task == TASK_NONE)
+		plan_add(s, HA_SYNC_SLOTS);
+	s->plan->log_level = HA_LOG_WARNING;
+	return plan_done(s, RULE_J1,
+		"continue to run as a leader because failsafe mode is enabled and all members are "
+		"accessible");
+}
+
+bool failsafe_round_accepted(struct step *s)
+{
+	s->m->failsafe.again_ms = 0;
+	s->m->failsafe.active_until_ms = s->m->failsafe.round_ms + s->m->failsafe.round_ttl_ms;
+	plan_add(s, HA_FAILSAFE_HOLD)->failsafe_hold.until_ms = s->m->failsafe.active_until_ms;
+	return hold_by_failsafe(s);
+}
+
+static bool asking_again(struct step *s)
+{
+	plan_wake(s, s->m->failsafe.again_ms);
+	s->plan->log_level = HA_LOG_WARNING;
+	return plan_done(
+		s, RULE_X75, "not all members acknowledged the failsafe request, trying once more");
+}
+
+/* Repeats a failed round once, if the lease leaves time for it. A member whose worker is just
+ * restarting then causes no demotion (X75). */
+bool failsafe_repeat_round(struct step *s)
+{
+	int64_t at_ms = s->v->now_ms + FAILSAFE_AGAIN_MS;
+	if (s->m->failsafe.again_ms != 0 || s->v->lease_until_ms <= 0 ||
+		at_ms + FAILSAFE_SHORT_MS > s->v->gentle_at_ms)
+		return false;
+	s->m->failsafe.again_ms = at_ms;
+	return asking_again(s);
+}
+
+static void sent_to(struct step *s, const struct member *p)
+{
+	struct ha_memory *m = s->m;
+	unsigned i = 0;
+	while (i < m->failsafe.sent_count && !str_eq(m->failsafe.sent[i].name, p->name))
+		i++;
+	if (i == LIMIT_MEMBERS)
+		return; /* Not reached: map_written() keeps no more than that. */
+	memcpy(m->failsafe.sent[i].name, p->name, LIMIT_NAME);
+	memcpy(m->failsafe.sent[i].api_url, p->api_url, LIMIT_URL);
+	m->failsafe.sent[i].sent_ms = s->v->now_ms;
+	if (i == m->failsafe.sent_count)
+		m->failsafe.sent_count++;
+}
+
+/* A round must reach every member that /failsafe may list (S18). A write without a response may
+ * still be applied, so the members of all recent writes are remembered (X21). */
+static void map_written(struct step *s)
+{
+	struct ha_memory *m = s->m;
+	unsigned kept = 0;
+	for (unsigned i = 0; i < m->failsafe.sent_count; i++) {
+		if (s->v->now_ms - m->failsafe.sent[i].sent_ms < FAILSAFE_WRITE_MS &&
+			cluster_member_peek(s->c, m->failsafe.sent[i].name) == NULL)
+			m->failsafe.sent[kept++] = m->failsafe.sent[i];
+	}
+	m->failsafe.sent_count = kept;
+	for (unsigned i = 0; i < s->c->member_count; i++) {
+		if (s->c->members[i].api_url[0] != '\0' &&
+			!str_eq(s->c->members[i].name, s->v->name))
+			sent_to(s, &s->c->members[i]);
+	}
+}
+
+/* Writes /failsafe, or empties it if failsafe_mode is off (E3, X71). A request to empty it may
+ * still arrive later, so the next list is written even if it is unchanged: the new version makes
+ * that request fail. */
+void failsafe_map_step(struct step *s)
+{
+	struct ha_memory *m = s->m;
+	if (s->set->failsafe_mode) {
+		if (standby_keeps_failsafe(s))
+			return;
+		struct ha_action *a = plan_add(s, HA_WRITE_FAILSAFE);
+		a->write_failsafe.even_if_equal = asked_to_empty(s);
+		map_written(s);
+		return;
+	}
+	if (!map_there(s) ||
+		(asked_to_empty(s) && s->v->now_ms - m->failsafe.emptied_ms < EMPTY_AGAIN_MS))
+		return;
+	m->failsafe.emptied_version = s->c->failsafe_version;
+	m->failsafe.emptied_ms = s->v->now_ms;
+	plan_add(s, HA_EMPTY_FAILSAFE)->cas.version = s->c->failsafe_version;
+	plan_note(s, HA_LOG_INFO,
+		"failsafe mode is off: clearing /failsafe, which excludes other members from the "
+		"leader race rule=X71");
+}
+
+static bool mapped(const struct step *s, const char *name)
+{
+	return in_map(s, name) || str_eq(name, s->v->name);
+}
+
+/* Adds the members that /failsafe may list after a delayed write, of this leader or of its
+ * predecessor (X21). */
+static void name_unmapped(struct step *s, struct ha_action *a)
+{
+	const struct ha_memory *m = s->m;
+	for (unsigned i = 0; i < s->c->member_count; i++) {
+		const struct member *p = &s->c->members[i];
+		if (p->api_url[0] != '\0' && !mapped(s, p->name))
+			plan_name(s, a, p->name);
+	}
+	for (unsigned i = 0; i < m->failsafe.sent_count; i++) {
+		const char *name = m->failsafe.sent[i].name;
+		if (!mapped(s, name) && cluster_member_peek(s->c, name) == NULL)
+			plan_name(s, a, name);
+	}
+}
+
+/* A raised ttl counts once it is in /status, where a member that restarts finds it (X13). */
+static int64_t round_ttl_ms(const struct step *s)
+{
+	int64_t published_ms = s->c->failsafe_ttl_ms;
+	return published_ms > 0 && published_ms < s->set->ttl_ms ? published_ms : s->set->ttl_ms;
+}
+
+/* Sends a round if one is due. Returns false if failsafe mode does not apply (J1). */
+bool failsafe_round(struct step *s)
+{
+	struct ha_memory *m = s->m;
+	if (!s->set->failsafe_mode || !map_there(s) || !in_map(s, s->v->name))
+		return false;
+	if (asked_to_empty(s) || !m->failsafe.lock_was_held)
+		return false; /* This worker or the previous one may have emptied /failsafe (X71).
+			       */
+	if (m->failsafe.again_ms > s->v->now_ms)
+		return asking_again(s);
+	if (m->failsafe.again_ms == 0 && m->failsafe.active_until_ms > s->v->now_ms &&
+		s->v->now_ms - m->failsafe.round_ms < round_interval_ms(s))
+		return hold_by_failsafe(s);
+	m->failsafe.round_ms = s->v->now_ms;
+	m->failsafe.round_ttl_ms = round_ttl_ms(s);
+	struct ha_action *a = plan_add(s, HA_FAILSAFE_ROUND);
+	name_unmapped(s, a);
+	if (s->c->failsafe_count == 1 && a->name_count == 0) {
+		s->plan->count--;
+		return failsafe_round_accepted(s);
+	}
+	int64_t left_ms = s->v->gentle_at_ms - s->v->now_ms;
+	bool hurry = m->failsafe.again_ms != 0 && left_ms > 0 && left_ms < FAILSAFE_ROUND_MS;
+	return plan_await(
+		s, STAGE_FAILSAFE, AWAIT_FAILSAFE, hurry ? left_ms : FAILSAFE_ROUND_MS, RULE_J1);
+}
+
+/* The demotion may be due between two HA cycles, so a timer is set for it. */
+void failsafe_wake(struct step *s)
+{
+	int64_t at_ms = s->v->gentle_at_ms - (s->set->failsafe_mode ? FAILSAFE_ROUND_MS : 0);
+	if (s->has_lock && s->primary && !s->paused && at_ms > s->v->now_ms)
+		plan_wake(s, at_ms);
+}
+
+bool failsafe_bequeathed(const struct ha_view *v, const struct ha_failsafe_memory *m)
+{
+	return m->lock_was_held && v->set->failsafe_mode && v->c->failsafe_present &&
+	       v->c->failsafe_count > 0 &&
+	       (v->role == PG_ROLE_PRIMARY || v->role == PG_ROLE_PROMOTED);
+}
+
+void failsafe_inherit(struct ha_failsafe_memory *m, int64_t emptied_version)
+{
+	m->lock_was_held = true;
+	m->emptied_version = emptied_version;
+}
+
+bool failsafe_inherit_sent(
+	struct ha_failsafe_memory *m, const char *name, const char *api_url, int64_t now_ms)
+{
+	unsigned i = m->sent_count;
+	if (i == LIMIT_MEMBERS || !str_copy(m->sent[i].name, LIMIT_NAME, name) ||
+		!str_copy(m->sent[i].api_url, LIMIT_URL, api_url))
+		return false;
+	m->sent[i].sent_ms = now_ms;
+	m->sent_count++;
+	return true;
+}

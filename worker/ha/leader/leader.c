@@ -1,0 +1,336 @@
+/* The rules for a cluster that has a leader (E), and for the member that holds the key (G). */
+#include "worker/ha/eligibility/eligibility.h"
+#include "worker/ha/failsafe/failsafe.h"
+#include "worker/ha/leader/leader.h"
+#include "worker/ha/outage/outage.h"
+#include "worker/ha/replica/replica.h"
+#include "worker/ha/space/space.h"
+#include "worker/ha/switchover/switchover.h"
+#include "worker/ha/sync/sync.h"
+
+#define PROMOTE_AGAIN_MS 1000
+#define PROMOTE_TRIES	 2 /* The first attempt may be too early on a busy machine (X85). */
+
+/* E1, E2. */
+static bool pause_lock_not_primary(struct step *s)
+{
+	if (s->primary)
+		return false;
+	if (s->c->failover_present && str_eq(s->c->failover_candidate, s->v->name))
+		return plan_done(s, RULE_E1, "waiting to become primary after promote...");
+	/* A promotion cannot be taken back, and nothing fences in maintenance mode: without the key
+	 * this server would become a second primary (S1). A manual failover stops it first. */
+	if (s->v->promote_sent && s->pg_there) {
+		if (!failover_is_manual(s))
+			return plan_done(s, RULE_E1, "waiting to become primary after promote...");
+		plan_demote(s, DEMOTE_IMMEDIATE);
+		return plan_done(s, RULE_E_M, "%s: demoting myself", failover_request_name(s));
+	}
+	/* A manual failover continues after the standby has left its upstream (X56). */
+	if (s->standby || s->m->promote.detaching)
+		return false;
+	plan_release(s);
+	return plan_done(
+		s, RULE_E2, "removed leader lock because postgres is not running as primary");
+}
+
+/* pg_rewind from here is safe only after a checkpoint on this timeline. */
+static void checkpoint_step(struct step *s)
+{
+	if (!s->primary || !s->v->sql->valid || s->m->rewind.state == REWIND_CHECKPOINT)
+		return;
+	if (s->v->control_timeline > 0 && s->v->control_timeline == s->v->sql->timeline)
+		s->m->rewind.state = REWIND_CHECKPOINT;
+	else if (!s->v->checkpoint_running)
+		plan_add(s, HA_CHECKPOINT);
+}
+
+static bool leader_continue(struct step *s)
+{
+	checkpoint_step(s);
+	space_request_switchover(s);
+	if (s->standby) {
+		history_of_remote(s);
+		standby_drop_sync(s);
+		return follow(s, FOLLOW_STANDBY_LEADER);
+	}
+	return act_primary(s, ACT_HAD_LOCK);
+}
+
+bool leader_switchover_polled(struct step *s, bool possible)
+{
+	return switchover_polled(s, possible) || leader_continue(s);
+}
+
+bool rule_leader_exists(struct step *s)
+{
+	if (!s->has_lock) {
+		s->m->promote.detaching = false;
+		s->m->leader.stood_by = false;
+		bool mine = str_eq(s->leader, s->v->name);
+		if (mine && s->v->lock == LOCK_LOST && !s->primary)
+			return plan_done(s, RULE_E5,
+				"not promoting because failed to update leader lock in DCS");
+		return follow(s, FOLLOW_NO_LOCK);
+	}
+	if (s->paused && pause_lock_not_primary(s))
+		return true;
+	if (switchover_begin(s, POLL_SWITCHOVER))
+		return true;
+	return leader_continue(s);
+}
+
+static bool no_watchdog(struct step *s)
+{
+	s->plan->log_level = HA_LOG_ERROR;
+	if (s->primary) {
+		switchover_remove(s);
+		plan_demote(s, DEMOTE_IMMEDIATE);
+		return plan_done(
+			s, RULE_G1, "Demoting self because watchdog could not be activated");
+	}
+	if (switchover_removal_pending(s))
+		return true;
+	plan_release(s);
+	return plan_done(s, RULE_G1, "Not promoting self because watchdog could not be activated");
+}
+
+static bool leader_reason(struct step *s, enum act_why why)
+{
+	if (why == ACT_ACQUIRED)
+		return plan_done(s, RULE_C2, "acquired session lock as a leader");
+	if (s->v->silent_since_ms != 0)
+		return plan_done(s, RULE_E4,
+			"PostgreSQL does not answer. I am (%s), the leader with the lock",
+			s->v->name);
+	return plan_done(s, RULE_E4, "no action. I am (%s), the leader with the lock", s->v->name);
+}
+
+/* Ends the HA cycle of a primary, or of a promotion that has not finished (G3, G4). */
+static bool leader_end_cycle(struct step *s, enum act_why why)
+{
+	if (s->v->task != TASK_NONE)
+		return plan_task_continues(s);
+	return promotion_report(s) || leader_reason(s, why);
+}
+
+/* A server that was told to promote may still do so. It is therefore stopped first, and the
+ * demotion releases the key (S2). */
+static bool release_key(struct step *s, enum rule rule, const char *why)
+{
+	if (s->v->promote_sent && s->pg_there) {
+		switchover_remove(s);
+		plan_demote(s, DEMOTE_IMMEDIATE);
+	} else if (switchover_removal_pending(s)) {
+		return true;
+	} else {
+		plan_release(s);
+	}
+	s->plan->log_level = HA_LOG_WARNING;
+	return plan_done(s, rule, "%s", why);
+}
+
+static bool release_key_diverged(struct step *s)
+{
+	return release_key(s, RULE_X44,
+		"releasing the leader key instead of promoting: the local WAL has diverged from "
+		"the cluster's timeline history");
+}
+
+/* The promotion keeps failing here, so another member gets the key. If none can lead, the cluster
+ * stays without a primary, because commits without the synchronous standbys could be lost (X85,
+ * S4). */
+static bool release_key_unpromotable(struct step *s)
+{
+	if (switchover_removal_pending(s))
+		return true;
+	race_stay_out(s, true);
+	s->m->promote.unable_count = 0;
+	return release_key(s, RULE_X85,
+		"releasing the leader key: this member could not be promoted, see the errors of "
+		"the previous attempts");
+}
+
+/* Disconnects a standby whose timeline has ended from its upstream. That may be the old primary,
+ * which could return at any moment with WAL past the switch point (X56, S9). Returns whether a
+ * change was planned. */
+bool leave_upstream(struct step *s)
+{
+	const struct ha_view *v = s->v;
+	bool restart = v->recovery_settings_differ && v->recovery_needs_restart;
+	if (race_timeline_end(s) == 0 || (v->follow_known && v->following[0] == '\0' && !restart))
+		return false;
+	plan_follow(s, restart)->role = PG_ROLE_REPLICA;
+	return true;
+}
+
+static bool detach(struct step *s)
+{
+	const struct ha_view *v = s->v;
+	s->m->promote.detaching = leave_upstream(s);
+	if (!s->m->promote.detaching)
+		return false;
+	plan_wake(s, v->now_ms + 100);
+	return plan_done(s, RULE_X56,
+		"stopping replication before the promotion: timeline %d has ended, and %s may have "
+		"WAL past its switchpoint",
+		(int)my_timeline(s), v->following[0] != '\0' ? v->following : "its upstream");
+}
+
+/* The last checks, and the start of the promotion (G5). */
+static bool promote_now(struct step *s)
+{
+	enum act_why why = (enum act_why)s->m->cycle.act_why;
+	/* The DCS must have confirmed the lease (S3). */
+	if (s->v->lock != LOCK_HELD)
+		return plan_done(
+			s, RULE_X10, "not promoting while the leader key is not confirmed");
+	if (failsafe_forbids_promotion(s))
+		return release_key(s, RULE_X17,
+			"releasing the leader key instead of promoting: another member may run as "
+			"primary in failsafe mode with this member's acknowledgement");
+	/* Since the leader race, the standby may have received diverged WAL from the old primary.
+	 * The task checks again after pre_promote (X44, S9). */
+	if (race_diverged(s))
+		return release_key_diverged(s);
+	if (detach(s))
+		return true;
+	/* The supervisor has refused the promotion, or did not respond. It waits for the next lease
+	 * renewal, and each attempt runs pre_promote again (X47). */
+	int64_t again_ms = s->m->promote.refused_ms + PROMOTE_AGAIN_MS;
+	if (s->m->promote.refused_ms != 0 && s->v->now_ms < again_ms) {
+		plan_wake(s, again_ms);
+		return plan_done(s, RULE_X47,
+			"the supervisor has not allowed the promotion yet, trying again");
+	}
+	s->m->failsafe.active_until_ms = 0;
+	s->m->wal.timeline = 0;
+	s->m->promote.refused_ms = 0;
+	s->m->rewind.state = REWIND_INITIAL;
+	s->m->promote.result = TASK_RESULT_NONE;
+	struct ha_action *a = plan_task(s, TASK_PROMOTE);
+	a->task.timeout_ms = s->set->loop_wait_ms;
+	a->task.promote.lsn_limit = race_timeline_end(s);
+	/* PostgreSQL takes the first timeline ID for which it finds no history file. Neither
+	 * pg_rewind nor a standby can tell two timelines with one ID apart, so the task reserves
+	 * its ID in the DCS, and creates history files for all IDs that are taken (X80). */
+	a->task.promote.taken_tli = cluster_known_timeline(s->c);
+	if (s->c->status_timeline > a->task.promote.taken_tli)
+		plan_note(s, HA_LOG_WARNING,
+			"ignoring timeline %lld in /status: it is far higher than all other "
+			"timeline IDs rule=X80",
+			(long long)s->c->status_timeline);
+	if (why == ACT_ACQUIRED)
+		return plan_done(s, RULE_G5, "promoted self to leader by acquiring session lock");
+	return plan_done(s, RULE_G5, "promoted self to leader because I had the session lock");
+}
+
+/* Whether another member has led between this member's decision and its getting the key. Every
+ * leader writes /sync before its first commit, so the version of that key shows it (X51). */
+static bool promise_moved(const struct step *s)
+{
+	int64_t version = s->c->sync_key_exists ? s->c->sync_version : -1;
+	return s->m->race.decided && s->sync != SYNC_OFF && version != s->m->race.sync_version &&
+	       !str_eq(s->c->sync_leader, s->v->name);
+}
+
+/* A request for the leader key may be applied long after it was sent, even after its worker has
+ * exited. Other members may have led since. So a standby that did not just win the key releases it,
+ * and takes part in a new leader race (X18, S4, S5). */
+static bool stray_key(struct step *s)
+{
+	bool decided = s->m->leader.lock_won && !promise_moved(s);
+	/* Also in maintenance mode, the key is released if another member has led. */
+	if (decided || s->primary || (s->paused && !promise_moved(s)) || !s->v->sql->valid)
+		return false;
+	return release_key(s, RULE_X18,
+		"releasing the leader key: the result of the leader race is no longer valid");
+}
+
+/* The promotion was ordered, but PostgreSQL is in recovery and the promote file was never created.
+ * It has to be started again (X70, V1). */
+static bool promotion_forgotten(const struct step *s)
+{
+	return s->v->sql->valid && !s->paused && !s->v->task_promote_committed;
+}
+
+static bool act_armed(struct step *s, enum act_why why)
+{
+	/* The key is never released while PostgreSQL is a primary (S2). */
+	if (!s->paused && !s->primary && s->m->promote.result == TASK_RESULT_FALSE) {
+		if (switchover_removal_pending(s))
+			return true;
+		plan_note(s, HA_LOG_WARNING,
+			"Releasing the leader key voluntarily because the pre-promote script "
+			"failed");
+		race_stay_out(s, false);
+		s->m->promote.result = TASK_RESULT_NONE;
+		return release_key(
+			s, RULE_G2, "Promotion cancelled because the pre-promote script failed");
+	}
+	if (!s->paused && !s->primary && s->m->promote.unable_count >= PROMOTE_TRIES)
+		return release_key_unpromotable(s);
+	if (stray_key(s))
+		return true;
+	if (s->primary) {
+		s->m->race.decided = false;
+		/* A query that fails during a slow promotion does not show that it has finished. */
+		if (s->v->role != PG_ROLE_PROMOTED || !still_in_recovery(s))
+			plan_set_role(s, PG_ROLE_PRIMARY);
+		s->m->demote.mode = 0;
+		s->m->demote.ended_ms = 0;
+		history_step(s);
+		return sync_step(s, why) || leader_end_cycle(s, why);
+	}
+	if ((s->v->role == PG_ROLE_PRIMARY || s->v->role == PG_ROLE_PROMOTED) &&
+		!promotion_forgotten(s))
+		return sync_step(s, why) || leader_end_cycle(s, why);
+	if (!s->v->sql->valid)
+		return plan_done(s, RULE_X10, "not promoting while PostgreSQL does not answer");
+	if (promotion_left_to_others(s) || history_comes_first(s))
+		return true;
+	/* Before /sync is written: it would name a member that cannot lead, and bar all others. */
+	if (race_diverged(s))
+		return release_key_diverged(s);
+	s->m->cycle.act_why = (int)why;
+	return sync_prepromote(s) || promote_now(s);
+}
+
+bool act_primary(struct step *s, enum act_why why)
+{
+	if (s->paused || s->set->watchdog_mode == WATCHDOG_OFF || s->v->watchdog_armed)
+		return act_armed(s, why);
+	if (s->set->watchdog_mode == WATCHDOG_AUTOMATIC) {
+		plan_add(s, HA_WATCHDOG_ARM); /* A failure is only logged. */
+		return act_armed(s, why);
+	}
+	s->m->cycle.act_why = (int)why;
+	plan_add(s, HA_WATCHDOG_ARM);
+	return plan_await(s, STAGE_WATCHDOG, AWAIT_WATCHDOG, 2000, RULE_G1);
+}
+
+bool stage_watchdog(struct step *s)
+{
+	if (!s->has_lock)
+		return cycle_again(s);
+	if (s->r->outcome != HA_OUT_OK)
+		return no_watchdog(s);
+	return act_armed(s, (enum act_why)s->m->cycle.act_why);
+}
+
+bool stage_sync(struct step *s)
+{
+	enum act_why why = (enum act_why)s->m->cycle.act_why;
+	bool written = sync_written(s);
+	if (!s->has_lock || !s->primary || s->sync == SYNC_OFF || s->v->lock != LOCK_HELD ||
+		!s->v->sql->valid)
+		return cycle_again(s);
+	return (written && sync_continue(s, why)) || leader_end_cycle(s, why);
+}
+
+bool stage_prepromote(struct step *s)
+{
+	if (!s->has_lock || s->primary || s->v->task != TASK_NONE)
+		return cycle_again(s);
+	return sync_written(s) ? promote_now(s) : sync_postpones_promotion(s);
+}

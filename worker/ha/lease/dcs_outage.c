@@ -1,0 +1,156 @@
+/* The rules while the DCS is unreachable (J). */
+#include "worker/ha/failsafe/failsafe.h"
+#include "worker/ha/lease/lease.h"
+#include "worker/ha/postgres/postgres.h"
+#include "worker/ha/repair/repair.h"
+#include "worker/ha/sync/sync.h"
+
+/* Neither a lease nor failsafe mode lets a primary write beside the remote primary (S16). The
+ * leader key cannot be released now, so it expires (F4). */
+static bool standby_demote_cut_off(struct step *s)
+{
+	s->m->failsafe.again_ms = 0;
+	s->m->failsafe.active_until_ms = 0;
+	plan_demote(s, DEMOTE_OFFLINE);
+	return plan_done(s, RULE_F4, "cannot be a real primary in a standby cluster");
+}
+
+static bool dcs_responds(const struct step *s)
+{
+	return s->v->store == STORE_OK && s->v->store_failing_since_ms == 0;
+}
+
+/* If the DCS responds, the lease ends because the supervisor has not confirmed a renewal, for
+ * example while it was frozen. */
+static const char *why_lease_ends(const struct step *s)
+{
+	return dcs_responds(s)
+		       ? "the lease is expiring and the supervisor has not confirmed a renewal"
+		       : "DCS is not accessible and I was a leader";
+}
+
+static bool demote_without_dcs(struct step *s)
+{
+	const char *why = why_lease_ends(s);
+	s->m->failsafe.again_ms = 0;
+	s->m->failsafe.active_until_ms = 0;
+	plan_note(s, HA_LOG_INFO, "demoting self because %s", why);
+	plan_demote(s, DEMOTE_OFFLINE);
+	s->plan->log_level = HA_LOG_ERROR;
+	return plan_done(s, RULE_J2, "demoted self because %s", why);
+}
+
+/* Whether the primary has a lease, and its demotion is not due yet. */
+static bool lease_allows(const struct step *s)
+{
+	return s->v->lease_until_ms > 0 && s->v->now_ms < s->v->gentle_at_ms;
+}
+
+static bool dcs_fails(const struct step *s)
+{
+	if (s->v->store == STORE_FAILING)
+		return true;
+	/* After a failed bootstrap no server depends on the lease, and /initialize must still be
+	 * deleted (L1). */
+	if (s->v->lock != LOCK_UNCERTAIN || (s->m->bootstrap.running && !s->pg_there))
+		return false;
+	/* Reads work, but renewals get no response. A failsafe round must end before the demotion
+	 * is due. */
+	int64_t ahead_ms = s->set->failsafe_mode ? FAILSAFE_ROUND_MS : 0;
+	return s->v->now_ms >= s->v->gentle_at_ms - ahead_ms;
+}
+
+/* A worker that starts while the DCS is unreachable has only the saved state of the previous
+ * worker. It continues failsafe mode from that, in time for the lease (X74). */
+bool failsafe_continues_without_snapshot(struct step *s)
+{
+	if (!s->m->failsafe.lock_was_held || !s->set->failsafe_mode || !s->primary || s->paused ||
+		s->v->lock != LOCK_UNCERTAIN)
+		return false;
+	int64_t at_ms = s->v->gentle_at_ms - FAILSAFE_ROUND_MS;
+	if (at_ms > s->v->now_ms)
+		plan_wake(s, at_ms);
+	return dcs_fails(s);
+}
+
+static bool primary_cut_off(struct step *s)
+{
+	if (s->standby)
+		return standby_demote_cut_off(s);
+	sync_keep_strict(s);
+	if (s->v->lock == LOCK_HELD && lease_allows(s)) {
+		/* Only reads fail. The DCS has confirmed the leader key, so the primary continues.
+		 */
+		plan_wake(s, s->v->gentle_at_ms);
+		return plan_done(s, RULE_J4, "DCS is not accessible");
+	}
+	if (failsafe_round(s))
+		return true;
+	bool wait = lease_allows(s) && !s->set->failsafe_mode;
+	if (!wait)
+		return demote_without_dcs(s);
+	plan_wake(s, s->v->gentle_at_ms);
+	s->plan->log_level = HA_LOG_ERROR;
+	return plan_done(s, RULE_J2, "DCS is not accessible, demotion in %d seconds",
+		(int)((s->v->gentle_at_ms - s->v->now_ms + 999) / 1000));
+}
+
+/* Nothing is written while the DCS counts as unreachable, and an idle watch reports nothing.
+ * Without a read, a primary in failsafe mode would never notice that the DCS is back (X54, V1). */
+static void read_dcs_again(struct step *s)
+{
+	if (s->v->store != STORE_FAILING ||
+		s->v->now_ms - s->m->failsafe.store_asked_ms < s->set->loop_wait_ms)
+		return;
+	s->m->failsafe.store_asked_ms = s->v->now_ms;
+	plan_add(s, HA_REREAD); /* Not awaited. The response starts the next HA cycle. */
+}
+
+bool rule_dcs_unreachable(struct step *s)
+{
+	if (!dcs_fails(s))
+		return false;
+	read_dcs_again(s);
+	switchover_removal_failed(s);
+	sync_end_first_wait(s);
+	s->plan->log_level = HA_LOG_ERROR;
+	bool stopping = s->v->task == TASK_DEMOTE;
+	if (!s->paused && s->primary && !stopping)
+		return primary_cut_off(s);
+	if (!s->paused && s->v->task == TASK_PROMOTE && !lease_allows(s)) {
+		plan_demote(s, DEMOTE_OFFLINE); /* The promotion may finish at any moment (S3). */
+		return plan_done(s, RULE_J2, "demoted self because %s", why_lease_ends(s));
+	}
+	s->plan->log_level = 0; /* The start of a standby is not logged as an error. */
+	/* X42: only the data directory tells whether an interrupted pg_rewind has left it
+	 * inconsistent. */
+	if (!s->pg_there && s->v->task == TASK_NONE && s->v->proc != PG_PROC_FENCING &&
+		s->v->files->valid && !s->paused &&
+		(rule_rewind_interrupted(s) || rule_after_demotion(s)))
+		return true;
+	s->plan->log_level = HA_LOG_ERROR;
+	if (s->pg_there && s->v->task == TASK_NONE && s->set->failsafe_mode && !s->primary &&
+		s->v->sql->valid)
+		plan_add(s, HA_SYNC_SLOTS);
+	if (s->v->store_forming && !s->pg_there) {
+		s->plan->log_level = HA_LOG_INFO;
+		return plan_done(s, RULE_X0,
+			"waiting for the first response from the DCS, which needs its other nodes");
+	}
+	enum rule rule = s->pg_there ? RULE_J3 : RULE_J4;
+	if (!dcs_responds(s))
+		return plan_done(s, rule, "DCS is not accessible");
+	/* The key is being taken over, or the supervisor has not confirmed the lease. */
+	s->plan->log_level = HA_LOG_INFO;
+	return plan_done(s, rule, "waiting for the lease to be confirmed");
+}
+
+bool stage_failsafe(struct step *s)
+{
+	if (!dcs_fails(s) || !s->primary || s->paused || s->standby || s->v->task == TASK_DEMOTE)
+		return cycle_again(s);
+	/* A round that has timed out counts as refused. */
+	if (s->r->outcome == HA_OUT_OK && s->r->failsafe_ok)
+		return failsafe_round_accepted(s);
+	return failsafe_repeat_round(s) || demote_without_dcs(s);
+}

@@ -1,0 +1,26 @@
+/* The leader key and its lease, as the HA rules see them. keeper_rules.h renews the lease.
+ *
+ *     LOCK_NONE       no key. One with this member's name is taken over first (X2)
+ *     LOCK_HELD       the DCS has confirmed the key
+ *     LOCK_UNCERTAIN  a renewal has no response. The primary runs until its demotion is due, or
+ *                     longer in failsafe mode (J1, J2)
+ *     LOCK_LOST       the key is gone. The primary is stopped at once (X1)
+ *
+ * The supervisor fences at the end of the lease in any case, so these rules only make the stop
+ * earlier and cleaner. The key is released only after PostgreSQL has stopped writing (S2). */
+#pragma once
+#include "worker/ha/base/base.h"
+
+/* leader_key.c */
+bool rule_dcs_not_read(struct step *s);
+bool rule_adopt_key(struct step *s);
+bool stage_adopt(struct step *s);
+bool rule_foreign_key(struct step *s);
+bool stage_confirm_lost(struct step *s);
+bool rule_keys(struct step *s);
+bool rule_lock_lost(struct step *s);
+
+/* dcs_outage.c */
+bool failsafe_continues_without_snapshot(struct step *s);
+bool rule_dcs_unreachable(struct step *s);
+bool stage_failsafe(struct step *s);

@@ -1,0 +1,98 @@
+/* A manual failover that arrives while the leader runs a task (E-M). While an outage is counted,
+ * outage.c handles the request. Here none is: commits are still accepted, as during the
+ * CHECKPOINT before a restart, or this is maintenance mode or a standby cluster. */
+#include "worker/ha/cluster_ops/pg_upgrade.h"
+#include "worker/ha/cluster_ops/restore.h"
+#include "worker/ha/eligibility/eligibility.h"
+#include "worker/ha/outage/outage.h"
+#include "worker/ha/switchover/demotion.h"
+#include "worker/ha/switchover/switchover.h"
+
+#define POLL_AGAIN_MS 2000 /* the removal of a refused request takes a moment */
+
+static bool runs(const struct step *s)
+{
+	return s->v->proc == PG_PROC_RUNNING && !s->starting && !s->v->hung;
+}
+
+/* Any other demotion has a reason that comes first, and waits for before_stop at most. */
+static bool demotes_for_switchover(const struct step *s)
+{
+	return s->m->demote.mode == DEMOTE_GRACEFUL && !s->m->demote.for_failover;
+}
+
+/* Without a task, rules E and I take the request as long as there is a postmaster. */
+static bool request_waits(const struct step *s)
+{
+	const struct ha_view *v = s->v;
+	if (!failover_is_manual(s) || !s->has_lock || outage_is_acted_on(s) ||
+		s->m->bootstrap.running || v->request.shutdown || v->proc == PG_PROC_FENCING ||
+		(s->paused && !s->primary) || pgu_holds_back(v) || restore_holds_back(v))
+		return false;
+	if (v->task == TASK_DEMOTE && runs(s))
+		return demotes_for_switchover(s);
+	return v->task != TASK_NONE || !s->pg_there;
+}
+
+/* A stop that has not begun is given up at once. Anything else first gets the time to finish, after
+ * which PostgreSQL can be stopped cleanly. */
+static int64_t patience_ms(const struct step *s)
+{
+	enum ha_task task = s->v->task;
+	if (s->v->proc == PG_PROC_STOPPING)
+		return demotion_patience_ms(s->set);
+	bool prepares_stop =
+		task == TASK_RESTART || task == TASK_DEMOTE || task == TASK_CHANGE_CONNINFO;
+	return prepares_stop && runs(s) ? 0 : s->set->loop_wait_ms;
+}
+
+static bool request_due(struct step *s)
+{
+	struct ha_switchover_memory *m = &s->m->switchover;
+	if (!request_waits(s)) {
+		m->busy_since_ms = 0;
+		return false;
+	}
+	if (m->busy_since_ms == 0)
+		m->busy_since_ms = s->v->now_ms;
+	int64_t at_ms = m->busy_since_ms + patience_ms(s);
+	if (s->v->now_ms < at_ms)
+		plan_wake(s, at_ms);
+	return s->v->now_ms >= at_ms && s->v->lock == LOCK_HELD && s->v->store == STORE_OK;
+}
+
+bool rule_failover_interrupts(struct step *s)
+{
+	struct ha_switchover_memory *m = &s->m->switchover;
+	if (!request_due(s))
+		return false;
+	if (s->v->now_ms < m->busy_polled_ms + POLL_AGAIN_MS) {
+		plan_wake(s, m->busy_polled_ms + POLL_AGAIN_MS);
+		return false;
+	}
+	m->busy_polled_ms = s->v->now_ms;
+	if (successors_poll(s, POLL_BUSY_FAILOVER, false))
+		return true;
+	failover_request_refuse(s);
+	return false;
+}
+
+/* If the candidate cannot take over, the request is removed and the task goes on. */
+bool failover_interrupt_polled(struct step *s, bool possible)
+{
+	struct ha_memory *m = s->m;
+	m->switchover.busy_polled_ms = s->v->now_ms;
+	if (!request_due(s) || poll_outdated(s))
+		return cycle_again(s);
+	if (!possible) {
+		failover_request_refuse(s);
+		return cycle_again(s);
+	}
+	/* Rule A11 would report the cancelled restart as a start that failed. */
+	m->postgres.recovering = false;
+	m->switchover.busy_since_ms = 0;
+	if (runs(s))
+		return switchover_demote(s);
+	outage_step_down(s);
+	return plan_done(s, RULE_E_M, "manual failover: demoting myself");
+}

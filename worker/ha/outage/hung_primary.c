@@ -1,0 +1,64 @@
+/* A primary whose PostgreSQL hangs (X90, X91). pulse.c decides whether it hangs or is only slow. */
+#include "worker/ha/eligibility/eligibility.h"
+#include "worker/ha/outage/outage.h"
+
+#define ASK_AGAIN_MS 2000 /* A member that can take over may appear at any moment. */
+
+static bool may_step_down(const struct step *s)
+{
+	const struct ha_view *v = s->v;
+	return v->hung && s->primary && !s->standby && !s->paused && !s->m->bootstrap.running &&
+	       s->has_lock && v->lock == LOCK_HELD && v->proc == PG_PROC_RUNNING &&
+	       v->task == TASK_NONE;
+}
+
+/* A hung primary is killed only if another member could win the leader race. Otherwise that would
+ * gain nothing, and a user may still revive the server (X90). */
+bool rule_hung(struct step *s)
+{
+	struct ha_memory *m = s->m;
+	if (!may_step_down(s)) {
+		m->leader.hung_asked_ms = 0;
+		return false;
+	}
+	bool asked = m->leader.hung_asked_ms != 0 &&
+		     s->v->now_ms < m->leader.hung_asked_ms + ASK_AGAIN_MS;
+	if (!asked)
+		m->leader.hung_asked_ms = s->v->now_ms;
+	plan_wake(s, m->leader.hung_asked_ms + ASK_AGAIN_MS);
+	return !asked && successors_poll(s, POLL_HUNG, false);
+}
+
+/* A stopped process would ignore a shutdown signal, so PostgreSQL is killed. The task releases the
+ * key after the confirmed exit (S2). */
+bool hung_polled(struct step *s, bool possible)
+{
+	if (!possible || !may_step_down(s)) {
+		/* The poll may have taken as long as the pause between two polls, so the pause
+		 * starts now. */
+		s->m->leader.hung_asked_ms = s->v->now_ms;
+		return cycle_again(s);
+	}
+	if (switchover_removal_pending(s))
+		return true;
+	plan_demote(s, DEMOTE_IMMEDIATE)->task.demote.kill = true;
+	s->plan->log_level = HA_LOG_ERROR;
+	return plan_done(s, RULE_X90,
+		"PostgreSQL hangs: it has been unresponsive and idle for %d seconds; killing it so "
+		"that another member takes over",
+		(int)((s->v->now_ms - s->v->silent_since_ms + 500) / 1000));
+}
+
+/* A hung server never finishes its shutdown. It is killed, and the restart or the demotion
+ * continues (X91). */
+void hung_while_stopping(struct step *s)
+{
+	enum ha_task task = s->v->task;
+	bool stops = task == TASK_RESTART || task == TASK_DEMOTE;
+	/* The CHECKPOINT before the stop hangs as well. */
+	bool before = s->v->proc == PG_PROC_RUNNING && !s->starting;
+	if (!s->v->hung || !stops || (s->v->proc != PG_PROC_STOPPING && !before) || s->paused)
+		return;
+	plan_note(s, HA_LOG_ERROR, "PostgreSQL hangs during shutdown: killing it rule=X91");
+	plan_add(s, HA_FENCE);
+}

@@ -1,0 +1,133 @@
+/* Is a PostgreSQL that answers nothing slow, or hung? See pulse.h. Pure.
+ *
+ * Silence alone says nothing: a server under load, in a long recovery or on a disk that stalls is
+ * silent, too, and it comes back. Hung is one whose processes were seen to do nothing at all during
+ * the whole silence, look by look, while this process ran and the data directory could be read.
+ * Whatever else is seen, or cannot be seen, is doubt, and begins the time anew. */
+#include "worker/ha/outage/pulse.h"
+
+#include <stddef.h>
+
+#include "common/core/invariant.h"
+
+#define ASK_MIN_MS     1000
+#define ASK_MAX_MS     5100 /* with default timings: once between two cycles */
+#define WATCH_MIN_MS   4000
+#define RESERVE_MIN_MS 500
+#define RESERVE_MAX_MS 2000
+/* The first look comes a moment after the question. */
+#define FIRST_LOOK_MS 1000
+/* Looks are half a second apart. After a longer pause it was we who did not run: the machine was
+ * frozen or overloaded, and PostgreSQL had no chance to answer either. */
+#define LOOK_GAP_MS 3000
+/* Timers wake idle processes, and whoever connects costs a fork: a fiftieth of a processor is no
+ * work. */
+#define IDLE_SHARE   50
+#define IDLE_MORE_US 20000
+/* A disk that stalls mostly comes back, and its standbys may be on the same one. */
+#define DISK_MS		60000
+#define FILES_SILENT_MS 1500
+
+static int64_t clamp(int64_t v, int64_t min, int64_t max)
+{
+	return v < min ? min : v > max ? max : v;
+}
+
+/* A short time-out is needed for watching the silence; of a longer one, half can be spared. */
+int64_t pulse_ask_every_ms(int64_t timeout_ms)
+{
+	return clamp((timeout_ms - WATCH_MIN_MS) / 2, ASK_MIN_MS, ASK_MAX_MS);
+}
+
+int64_t pulse_limit_ms(int64_t timeout_ms)
+{
+	return timeout_ms - pulse_ask_every_ms(timeout_ms) -
+	       clamp(timeout_ms / 10, RESERVE_MIN_MS, RESERVE_MAX_MS);
+}
+
+const char *pulse_word(enum pulse_why why)
+{
+	static const char *const words[PULSE_WHY_COUNT] = {
+		[PULSE_ANSWERS] = "it answers",
+		[PULSE_UNKNOWN] = "its processes cannot be seen",
+		[PULSE_WORKS] = "its processes are active",
+		[PULSE_DISK] = "it waits for the disk",
+		[PULSE_IDLE] = "its processes are idle",
+		[PULSE_DEAF] = "it accepts no connections, its postmaster is stopped",
+		[PULSE_STOPPED] = "its processes are stopped",
+	};
+	INVARIANT((unsigned)why < PULSE_WHY_COUNT);
+	return words[why];
+}
+
+void pulse_answered(struct pulse *p)
+{
+	*p = (struct pulse){ .silent_ms = 0 };
+}
+
+static void begin_anew(struct pulse *p, const struct pulse_look *l)
+{
+	p->still_ms = l->at_ms;
+	p->still_worked_us = l->worked_us;
+}
+
+/* A process that ended takes its time out of the sum: ending is work, too. */
+static bool at_work(const struct pulse *p, const struct pulse_look *l)
+{
+	int64_t idle_us = (l->at_ms - p->still_ms) * 1000 / IDLE_SHARE + IDLE_MORE_US;
+	return l->running > 0 || l->worked_us < p->still_worked_us ||
+	       l->worked_us - p->still_worked_us > idle_us;
+}
+
+static void judge(struct pulse *p, const struct pulse_look *l, int64_t limit_ms)
+{
+	bool all_stopped = l->stopped == l->processes;
+	bool readable = l->files_answered_ms >= p->still_ms;
+	int64_t need_ms = limit_ms - FIRST_LOOK_MS;
+	if ((p->disk || !readable) && need_ms < DISK_MS)
+		need_ms = DISK_MS;
+	/* Without a connection that answered before, a new one may wait for what only newcomers
+	 * need, a locked catalog for instance, while everybody else is served. */
+	p->hung = p->lasting && (all_stopped || l->held) && l->at_ms - p->still_ms >= need_ms;
+}
+
+static void weigh(struct pulse *p, const struct pulse_look *l, int64_t limit_ms)
+{
+	bool first = p->still_ms == 0;
+	if (first || at_work(p, l)) {
+		begin_anew(p, l);
+		p->why = PULSE_WORKS;
+		if (!first || l->running > 0)
+			return;
+	}
+	bool disk = l->waiting > 0 || l->files_waiting_ms >= FILES_SILENT_MS;
+	bool woken = p->why == PULSE_STOPPED && l->stopped == 0;
+	if (disk != p->disk || woken)
+		begin_anew(p, l);
+	p->disk = disk;
+	p->why = disk ? PULSE_DISK : l->stopped > 0 ? PULSE_STOPPED : PULSE_IDLE;
+	judge(p, l, limit_ms);
+}
+
+void pulse_looked(struct pulse *p, const struct pulse_look *l, int64_t asked_ms, int64_t timeout_ms)
+{
+	int64_t limit_ms = pulse_limit_ms(timeout_ms);
+	if (p->silent_ms == 0)
+		p->silent_ms = asked_ms;
+	int64_t since_ms = p->looked_ms != 0 ? p->looked_ms : asked_ms;
+	if (l->at_ms - since_ms > LOOK_GAP_MS) {
+		p->silent_ms = l->at_ms;
+		p->still_ms = 0;
+	}
+	p->looked_ms = l->at_ms;
+	p->lasting = l->at_ms - p->silent_ms >= limit_ms;
+	p->hung = false;
+	if (!l->told) {
+		p->why = PULSE_UNKNOWN;
+		p->still_ms = 0;
+		return;
+	}
+	weigh(p, l, limit_ms);
+	if (l->deaf && l->stopped < l->processes)
+		p->why = PULSE_DEAF;
+}

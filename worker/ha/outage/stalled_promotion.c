@@ -1,0 +1,240 @@
+/* A promotion that does not finish, for instance because restore_command blocks (G4, X95). */
+#include "worker/ha/eligibility/eligibility.h"
+#include "worker/ha/outage/outage.h"
+
+#define STALLED_MIN_MS 3000
+#define CATCH_UP_MS    8000 /* longer than a walreceiver sleeps between two connections */
+
+static bool under_way(const struct step *s)
+{
+	return s->has_lock && s->pg_there && s->v->promote_sent && !s->primary;
+}
+
+/* A primary that crashes is promoted again without a leader race, and for another reason. */
+static void forget_used_reason(struct step *s)
+{
+	struct ha_timeline *t = &s->m->timeline;
+	if (t->reason_generation != 0 && t->reason_generation != s->v->generation)
+		t->reason[0] = '\0';
+	if (s->primary || t->reason[0] == '\0')
+		t->reason_generation = t->reason[0] != '\0' ? s->v->generation : 0;
+}
+
+void promotion_remember(struct step *s)
+{
+	const struct ha_view *v = s->v;
+	struct ha_promote_memory *p = &s->m->promote;
+	if (!s->has_lock || s->standby || (v->sql->valid && !v->sql->in_recovery) ||
+		v->generation != p->end_generation)
+		p->end_lsn = 0;
+	if (s->has_lock && !s->standby && v->sql->valid && v->sql->in_recovery) {
+		/* Near its end a promotion reports the new timeline, with the LSN of the old one.
+		 */
+		if (!v->promote_sent || p->end_lsn == 0)
+			p->end_tli = my_timeline(s);
+		p->end_lsn = v->sql->wal_end_unknown ? 0 : my_position(s);
+		p->end_generation = v->generation;
+	}
+	if (!s->has_lock || (s->pg_there && v->generation != s->m->postgres.stop_generation))
+		p->successor_count = 0;
+	if (p->second_try && p->second_try_ms == 0 && p->end_lsn != 0 && s->pg_there)
+		p->second_try_ms = v->now_ms + CATCH_UP_MS;
+	if (!s->has_lock || s->primary || (p->second_try_ms != 0 && v->now_ms >= p->second_try_ms))
+		p->second_try = false;
+	forget_used_reason(s);
+	if (s->m->sync.promotion_seen && s->has_lock && s->primary && v->sql->valid)
+		s->m->sync.promoted_ms = v->now_ms;
+	if (v->sql->valid || !s->has_lock)
+		s->m->sync.promotion_seen = s->has_lock && v->sql->in_recovery;
+	if (!under_way(s)) {
+		p->generation = 0;
+		return;
+	}
+	if (p->generation != v->generation) {
+		p->generation = v->generation;
+		p->replayed_ms = v->now_ms;
+		p->since_wall_us = v->wall_us;
+	}
+	if (p->replay_lsn != v->sql->replay_lsn) {
+		p->replay_lsn = v->sql->replay_lsn;
+		p->replayed_ms = v->now_ms;
+	}
+}
+
+/* Two fifths of ttl, so that writes resume within ttl/2 including the change of leader. */
+static int64_t stalled_at_ms(const struct step *s)
+{
+	int64_t limit_ms = s->set->ttl_ms * 2 / 5;
+	limit_ms = limit_ms > STALLED_MIN_MS ? limit_ms : STALLED_MIN_MS;
+	return s->m->promote.replayed_ms + outage_doubled_ms(s, limit_ms);
+}
+
+bool promotion_stalled(const struct step *s)
+{
+	const struct ha_promote_memory *p = &s->m->promote;
+	if (s->v->task != TASK_NONE)
+		return false;
+	return under_way(s) ? s->v->now_ms >= stalled_at_ms(s)
+			    : p->second_try && p->second_try_ms != 0;
+}
+
+bool promotion_replays(const struct step *s)
+{
+	return under_way(s) && s->v->now_ms < stalled_at_ms(s);
+}
+
+static void stop_for_successor(struct step *s)
+{
+	if (s->v->task != TASK_NONE)
+		plan_add(s, HA_TASK_CANCEL);
+	if (s->v->hung)
+		plan_add(s, HA_FENCE);
+	else
+		plan_stop_at_once(s);
+}
+
+bool promotion_stopping(struct step *s)
+{
+	const struct ha_promote_memory *p = &s->m->promote;
+	if (p->successor_count > 0 && s->pg_there && !s->v->request.shutdown) {
+		stop_for_successor(s);
+		return plan_done(s, RULE_X95, "stopping PostgreSQL so that %s can take over",
+			p->successors[0]);
+	}
+	/* Before version 13 the promotion signal does not end a pause of replay (F7). */
+	if (under_way(s) && s->v->sql->replay_paused && s->m->cycle.stage_count == 0) {
+		plan_note(s, HA_LOG_INFO, "resuming WAL replay for the promotion rule=F7");
+		plan_add(s, HA_RESUME_REPLAY);
+	}
+	return false;
+}
+
+/* A member with all the WAL of this one has every commit that this one could have kept. */
+static bool can_take_over(struct step *s, const struct ha_peer *p)
+{
+	const struct ha_promote_memory *m = &s->m->promote;
+	return p->answered && p->in_recovery && p->timeline != 0 && !p->nofailover &&
+	       !p->watchdog_failed &&
+	       (p->timeline == m->end_tli || p->timeline == my_timeline(s)) &&
+	       p->position >= m->end_lsn && !race_lagging(s, p->position) &&
+	       !race_peer_barred(s, p);
+}
+
+/* PostgreSQL is stopped first and the leader key is kept: the promotion may finish at any moment,
+ * and only the stopped data directory shows that it has not (X95). */
+bool promotion_hand_over(struct step *s)
+{
+	struct ha_promote_memory *p = &s->m->promote;
+	if (p->end_lsn == 0 || !s->pg_there || s->v->request.shutdown || s->v->task == TASK_DEMOTE)
+		return false;
+	for (unsigned i = 0; i < s->peer_count && p->successor_count < LIMIT_SYNC_NAMES; i++) {
+		if (can_take_over(s, &s->v->peers[i]))
+			memcpy(p->successors[p->successor_count++], s->v->peers[i].name,
+				LIMIT_NAME);
+	}
+	if (p->successor_count == 0)
+		return false;
+	bool stalled = promotion_stalled(s) && !p->second_try;
+	int64_t since_ms = stalled ? p->replayed_ms : s->m->outage.since_ms;
+	if (!p->second_try)
+		outage_count_attempt(s, p->end_tli);
+	/* plan_stop_at_once records this too, but a kill does not. */
+	s->m->postgres.stop_generation = s->v->generation;
+	stop_for_successor(s);
+	s->plan->log_level = HA_LOG_ERROR;
+	return plan_done(s, RULE_X95,
+		"could not finish the promotion: %s for %d seconds; stopping PostgreSQL so that %s "
+		"can take over",
+		stalled ? "no WAL was replayed"
+		: s->v->task == TASK_PROMOTE && !s->v->promote_sent
+			? "pre_promote has been running"
+			: "PostgreSQL has been in recovery",
+		(int)((s->v->now_ms - since_ms) / 1000), p->successors[0]);
+}
+
+/* The member stays out of the race for one ttl (D1). */
+static bool give_way(struct step *s)
+{
+	s->m->promote.successor_count = 0;
+	race_stay_out(s, true);
+	plan_demote(s, DEMOTE_IMMEDIATE);
+	return plan_done(
+		s, RULE_X95, "releasing the leader key after a promotion that did not finish");
+}
+
+/* PostgreSQL removes its recovery settings file before it takes the first write. */
+static bool never_promoted(const struct pg_files *f)
+{
+	return f->control.valid && f->control.state == PG_DB_IN_ARCHIVE_RECOVERY &&
+	       (f->standby_signal || f->recovery_conf);
+}
+
+/* PostgreSQL has stopped for a successor. If the promotion had finished after all, rules B start it
+ * again here. */
+bool promotion_stopped(struct step *s)
+{
+	struct ha_promote_memory *p = &s->m->promote;
+	if (p->successor_count == 0)
+		return false;
+	if (s->paused || s->v->lock != LOCK_HELD || !never_promoted(s->v->files)) {
+		/* The timeline may have changed already, for example if recovery_end_command
+		 * blocked. */
+		p->second_try = s->v->files->control.state == PG_DB_IN_ARCHIVE_RECOVERY;
+		p->second_try_ms = 0;
+		p->successor_count = 0;
+		return false;
+	}
+	if (switchover_removal_pending(s))
+		return true;
+	if (s->sync == SYNC_OFF)
+		return give_way(s);
+	/* Each successor has every acknowledged commit, which is what a quorum of 0 says. */
+	struct ha_action *a = plan_add(s, HA_WRITE_SYNC);
+	a->write_sync.version = s->c->sync_key_exists ? s->c->sync_version : -1;
+	for (unsigned i = 0; i < p->successor_count; i++)
+		plan_name(s, a, p->successors[i]);
+	/* The write may apply at any time, and the next promotion here must write over it (X12). */
+	s->m->sync.unknown = true;
+	s->m->sync.written = false;
+	return plan_await(s, STAGE_GIVE_WAY, AWAIT_DCS, s->set->retry_timeout_ms, RULE_X95);
+}
+
+bool stage_give_way(struct step *s)
+{
+	if (s->r->outcome == HA_OUT_OK && s->has_lock && s->v->task == TASK_NONE)
+		return give_way(s);
+	s->m->promote.successor_count = 0;
+	plan_note(s, HA_LOG_WARNING,
+		"could not name a successor in /sync: keeping the leader key and starting "
+		"PostgreSQL again rule=X95");
+	return cycle_again(s);
+}
+
+/* A second promotion would stall again after its timeline switch, so other members first get time
+ * to catch up and take over (X95). */
+bool promotion_left_to_others(struct step *s)
+{
+	if (!s->m->promote.second_try || s->paused)
+		return false;
+	plan_wake(s, s->v->now_ms + 1000);
+	return plan_stuck(s, RULE_X95,
+		"the last promotion did not finish: waiting for another member to catch up");
+}
+
+/* Logs a promotion that has not finished, and ends the HA cycle (G4). */
+bool promotion_report(struct step *s)
+{
+	char since[40];
+	if (!under_way(s))
+		return false;
+	iso_time(s->m->promote.since_wall_us, since);
+	if (!promotion_stalled(s)) {
+		plan_wake(s, stalled_at_ms(s));
+		return plan_stuck(s, RULE_G4, "promotion in progress since %s", since);
+	}
+	s->plan->log_level = HA_LOG_WARNING;
+	return plan_stuck(s, RULE_G4,
+		"promotion in progress since %s, WAL replay does not advance, and no other member "
+		"can take over without loss: check restore_command, or run pgregentctl failover",
+		since);
+}

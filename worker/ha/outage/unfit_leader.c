@@ -1,0 +1,157 @@
+/* A leader whose PostgreSQL runs and responds to the agent, but is of no use to new clients, for a
+ * cause of its own machine (V17). The service checks supply the evidence:
+ *
+ * 1. The leader or a standby writes a failure to its member key.
+ * 2. Each standby repeats its own checks, and writes `passed` to its key. A cause that it shares
+ *    with the leader keeps it from doing so.
+ * 3. When the failure has lasted for half of primary_outage_timeout, and such a standby could win
+ *    the leader race, the leader stops cleanly and releases its key (X196).
+ *
+ * A single success of the failing check ends the sequence. */
+#include "worker/ha/eligibility/eligibility.h"
+#include "worker/ha/outage/outage.h"
+#include "worker/ha/outage/unfit_leader.h"
+
+#define POLL_AGAIN_MS 2000
+
+bool unfit_counts_standby(const struct tags *tags)
+{
+	return tags->replicatefrom[0] == '\0' && !tags->nostream;
+}
+
+bool unfit_leader_is_in_doubt(const struct cluster *c)
+{
+	const struct member *leader = cluster_leader_peek(c);
+	for (unsigned i = 0; leader != NULL && i < c->member_count; i++) {
+		if (str_eq(c->members[i].cannot_reach, leader->name))
+			return true;
+	}
+	return leader != NULL && leader->service == SERVICE_FAILED;
+}
+
+/* One standby alone may have a broken network itself. If the leader still reaches its own address,
+ * clients may too, and then a failover must not lose their commits. */
+static bool nobody_reaches_me(const struct step *s)
+{
+	unsigned failing = 0, streaming = 0;
+	for (unsigned i = 0; i < s->c->member_count; i++) {
+		const struct member *m = &s->c->members[i];
+		if (str_eq(m->name, s->v->name) || !str_eq(m->state, "running") ||
+			!unfit_counts_standby(&m->tags))
+			continue;
+		if (!str_eq(m->cannot_reach, s->v->name))
+			return false;
+		failing++;
+	}
+	for (unsigned i = 0; s->v->sql->valid && i < s->v->sql->walsender_count; i++)
+		streaming += s->v->sql->walsenders[i].flush_lsn >= s->m->wal.prev_lsn;
+	bool lossless = s->sync_active ? s->c->sync_voter_count > 0 : streaming >= failing;
+	return failing > 0 && (s->v->service.own_address_fails || (failing > 1 && lossless));
+}
+
+static enum ha_unfit_cause cause_now(const struct step *s)
+{
+	if (!s->has_lock || !s->primary || s->standby || s->v->proc != PG_PROC_RUNNING ||
+		s->m->bootstrap.running)
+		return UNFIT_NONE;
+	switch (s->v->service.fault) {
+	case SERVICE_FAULT_VOLUME: return UNFIT_VOLUME;
+	case SERVICE_FAULT_SESSIONS: return UNFIT_SESSIONS;
+	case SERVICE_FAULT_NONE: break;
+	}
+	return nobody_reaches_me(s) ? UNFIT_ADDRESS : UNFIT_NONE;
+}
+
+void unfit_remember(struct step *s)
+{
+	struct ha_unfit_memory *u = &s->m->unfit;
+	enum ha_unfit_cause cause = cause_now(s);
+	if (cause == UNFIT_NONE || u->cause == UNFIT_NONE)
+		*u = (struct ha_unfit_memory){ .since_ms = s->v->now_ms };
+	u->cause = cause;
+}
+
+static bool may_step_down(const struct step *s)
+{
+	return unfit_may_step_down(s) && s->m->unfit.cause != UNFIT_NONE &&
+	       s->v->lock == LOCK_HELD && s->v->store == STORE_OK && s->v->task == TASK_NONE &&
+	       !s->starting && !failover_request_is_open(s);
+}
+
+static bool is_fit_successor(const struct step *s, const struct member *m)
+{
+	return m != NULL && m->service == SERVICE_PASSED && may_take_over(s, m, false) &&
+	       (s->m->unfit.cause != UNFIT_ADDRESS || s->v->service.reaches_a_member);
+}
+
+static const char *cause_text(const struct step *s)
+{
+	static const char *const texts[] = { [UNFIT_NONE] = "nothing is wrong",
+		[UNFIT_VOLUME] = "a volume of PostgreSQL takes no new file",
+		[UNFIT_SESSIONS] = "new sessions fail",
+		[UNFIT_ADDRESS] = "no standby can connect to this member" };
+	return texts[s->m->unfit.cause];
+}
+
+static void warn_once(struct step *s)
+{
+	if (!s->m->unfit.warned)
+		plan_note(s, HA_LOG_WARNING,
+			"%s, and no other member has passed its service checks and can take over "
+			"rule=X196",
+			cause_text(s));
+	s->m->unfit.warned = true;
+}
+
+bool rule_unfit_leader(struct step *s)
+{
+	struct ha_unfit_memory *u = &s->m->unfit;
+	bool successor = false;
+	if (!may_step_down(s))
+		return false;
+	int64_t at_ms = u->polled_ms != 0 ? u->polled_ms + POLL_AGAIN_MS : unfit_step_down_ms(s);
+	/* A cycle that has polled already, for any rule, does not poll again. */
+	if (s->v->now_ms < at_ms || s->peer_count > 0) {
+		plan_wake(s, at_ms > s->v->now_ms ? at_ms : s->v->now_ms + 1);
+		return false;
+	}
+	u->polled_ms = s->v->now_ms;
+	plan_wake(s, u->polled_ms + POLL_AGAIN_MS);
+	for (unsigned i = 0; i < s->c->member_count; i++)
+		successor |= is_fit_successor(s, &s->c->members[i]);
+	if (successor && successors_poll(s, POLL_UNFIT, false))
+		return true;
+	warn_once(s);
+	return false;
+}
+
+/* The stop is a clean one, so that the standbys that still stream get every commit. The member then
+ * stays out of the leader race for one ttl (D1). */
+bool unfit_polled(struct step *s, bool possible)
+{
+	bool successor = false;
+	s->m->unfit.polled_ms = s->m->unfit.polled_ms != 0 ? s->v->now_ms : 0;
+	if (!may_step_down(s) || s->v->now_ms < unfit_step_down_ms(s) || poll_outdated(s))
+		return cycle_again(s);
+	for (unsigned i = 0; i < s->peer_count; i++) {
+		const struct ha_peer *p = &s->v->peers[i];
+		successor |= p->answered && p->in_recovery && !p->nofailover &&
+			     is_fit_successor(s, cluster_member_peek(s->c, p->name));
+	}
+	if (!possible || !successor) {
+		warn_once(s);
+		return cycle_again(s);
+	}
+	if (switchover_removal_pending(s))
+		return true;
+	int lasted_s = (int)((s->v->now_ms - s->m->unfit.since_ms) / 1000);
+	outage_count_attempt(s, my_timeline(s));
+	race_stay_out(s, true);
+	struct ha_action *a = plan_demote(s, DEMOTE_GRACEFUL);
+	a->task.demote.release_regardless = true;
+	a->task.timeout_ms = s->sync != SYNC_OFF ? s->set->primary_stop_timeout_ms : 0;
+	successors_name(s, a);
+	s->plan->log_level = HA_LOG_ERROR;
+	return plan_done(
+		s, RULE_X196, "%s, for %d seconds now: demoting self", cause_text(s), lasted_s);
+}

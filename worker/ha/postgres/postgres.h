@@ -1,0 +1,36 @@
+/* Starts and stops of PostgreSQL, and the one background task. Its state is in memory.postgres
+ * and memory.demote.
+ *
+ * When no postmaster runs, in this order:
+ *
+ * 1. Nothing starts until fencing has confirmed the exit of all processes (X4).
+ * 2. After a demotion, release the leader key, or continue as the leader if a switchover has
+ *    failed (X6, X7).
+ * 3. A crashed primary that still holds the key starts as a primary (B2).
+ * 4. Any other server finishes crash recovery, is checked for divergence, and starts as a
+ *    standby (B4 to B8). Only leader/ promotes it.
+ *
+ * While a task runs, no other starts. A primary that loses the key meanwhile is demoted (H4). */
+#pragma once
+#include "worker/ha/base/base.h"
+
+/* start.c */
+bool recover_as_standby(struct step *s);
+bool crashed_polled(struct step *s, bool possible);
+bool rule_crashed(struct step *s);
+bool rule_after_demotion(struct step *s);
+
+/* task.c */
+void task_ended(struct step *s);
+bool task_crash_polled(struct step *s, bool possible);
+bool rule_task_running(struct step *s);
+bool starting_polled(struct step *s, enum poll_use use, bool possible);
+bool rule_starting(struct step *s);
+
+/* server_state.c */
+bool rule_recovered(struct step *s);
+void remember_fence(struct step *s);
+void remember_stop(struct step *s);
+bool rule_fencing(struct step *s);
+bool rule_not_running(struct step *s);
+bool rule_facts_unknown(struct step *s);

@@ -1,0 +1,279 @@
+/* The start of PostgreSQL after a crash (rules B) or a demotion (4.2). */
+#include "worker/ha/eligibility/eligibility.h"
+#include "worker/ha/postgres/postgres.h"
+#include "worker/ha/repair/repair.h"
+#include "worker/ha/replica/replica.h"
+#include "worker/ha/sync/sync.h"
+
+#define RELEASE_AGAIN_MS 1000
+#define SUCCESSOR_MS	 1000 /* after a switchover, the longest wait for the new leader's promotion \
+			       */
+#define PROMOTION_MS 5000     /* the same after any other demotion */
+
+/* The states of pg_control in which a primary was not shut down cleanly. */
+static bool control_unclean(const struct step *s)
+{
+	const struct pg_control *k = &s->v->files->control;
+	return k->valid && (k->state == PG_DB_IN_PRODUCTION || k->state == PG_DB_SHUTDOWNING ||
+				   k->state == PG_DB_IN_CRASH_RECOVERY);
+}
+
+/* A base backup that has never run. Single-user recovery would append WAL of its own, and so make
+ * it diverge. Before version 15, a primary that crashed during an exclusive backup also has a
+ * backup_label. */
+static bool fresh_copy(const struct pg_files *f)
+{
+	return f->backup_label && (f->major >= 15 || f->standby_signal);
+}
+
+/* Starts PostgreSQL as a standby, which also ends a demotion (B8). */
+static bool start_in_recovery(struct step *s, enum ha_task task, enum pg_role role,
+	const char *target, int64_t timeout_ms)
+{
+	struct ha_action *a = plan_task(s, task);
+	a->task.start.role = role;
+	a->task.timeout_ms = timeout_ms;
+	bool fits = str_copy(a->task.start.target, LIMIT_NAME, target);
+	INVARIANT(fits);
+	s->m->demote.mode = 0;
+	s->m->demote.ended_ms = 0;
+	return true;
+}
+
+static void drop_ssn(struct step *s)
+{
+	if (s->sync == SYNC_OFF)
+		return;
+	plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){ .managed = true };
+}
+
+/* Starts PostgreSQL as a standby, after a check for divergence unless this member leads (B6 to B8).
+ * It needs no response from the DCS. */
+bool recover_as_standby(struct step *s)
+{
+	char target[LIMIT_NAME] = "";
+	enum pg_role role = PG_ROLE_REPLICA;
+	enum rule rule = RULE_B8;
+	const char *reason = "starting as a secondary";
+	if (s->has_lock && !s->standby) {
+		/* The leader starts as a standby, and a later HA cycle promotes it (B6). */
+		s->m->rewind.state = REWIND_INITIAL;
+		rule = RULE_B6;
+		reason = "starting as readonly because i had the session lock";
+	} else {
+		if (rewind_check_wanted(s))
+			rewind_trigger(s);
+		if (rewind_step(s) || repair_before_start(s) || start_failed_lately(s))
+			return true;
+		if (s->has_lock) {
+			role = PG_ROLE_STANDBY_LEADER;
+			reason = "starting as a standby leader because i had the session lock";
+		} else if (s->standby && s->unlocked) {
+			reason = "trying to follow a remote member because standby cluster is "
+				 "unhealthy";
+		}
+		if (s->standby && s->unlocked) {
+			bool fits = str_copy(target, sizeof(target), HA_TARGET_REMOTE);
+			INVARIANT(fits);
+		} else if (!follow_target(s, target)) {
+			target[0] = '\0';
+		}
+		drop_ssn(s);
+	}
+	s->m->postgres.recovering = true;
+	/* On the leader, I3 bounds the start by primary_start_timeout. */
+	start_in_recovery(s, TASK_RESTART_AFTER_FAILURE, role, target,
+		s->has_lock ? s->set->primary_start_timeout_ms : 0);
+	return plan_done(s, rule, "%s", reason);
+}
+
+/* Starts a crashed primary again, or prepares a start as a standby (B2 to B5). */
+static bool recover(struct step *s, int64_t timeout_ms)
+{
+	const struct pg_files *f = s->v->files;
+	const struct pg_control *k = &f->control;
+	bool stopped_as_primary =
+		k->valid &&
+		(k->state == PG_DB_IN_PRODUCTION || k->state == PG_DB_IN_CRASH_RECOVERY ||
+			k->state == PG_DB_SHUTDOWNING || k->state == PG_DB_SHUTDOWNED);
+	bool crashed = s->v->state == PG_STATE_CRASHED || s->v->state == PG_STATE_RUNNING ||
+		       s->v->state == PG_STATE_STARTING;
+	if (timeout_ms > 0 && stopped_as_primary && crashed && s->v->role == PG_ROLE_PRIMARY &&
+		!f->standby_signal && !f->recovery_signal && !s->standby &&
+		s->v->lock == LOCK_HELD) {
+		sync_start_strict(s);
+		struct ha_action *a = plan_task(s, TASK_START_PRIMARY);
+		a->task.start.role = PG_ROLE_PRIMARY;
+		a->task.timeout_ms = timeout_ms;
+		s->m->postgres.recovering = true;
+		return plan_done(s, RULE_B2, "starting primary after failure");
+	}
+	if (s->v->watchdog_armed)
+		plan_add(s, HA_WATCHDOG_OFF);
+	if (control_unclean(s)) {
+		if (fresh_copy(f))
+			plan_note(s, HA_LOG_INFO,
+				"Skipping single-user crash recovery because backup_label exists "
+				"rule=B4");
+		else if (plan_crash_recovery(s, RULE_B4))
+			return true;
+	}
+	return plan_reread(s, STAGE_RECOVER, RULE_B5);
+}
+
+bool crashed_polled(struct step *s, bool possible)
+{
+	if (!possible)
+		return recover(s, 0);
+	if (switchover_removal_pending(s))
+		return true;
+	plan_note(s, HA_LOG_INFO, "Primary crashed. Failing over.");
+	plan_add(s, HA_WATCHDOG_OFF);
+	plan_on_stop(s); /* The demotion finds no postmaster, and would not run on_stop. */
+	plan_demote(s, DEMOTE_IMMEDIATE);
+	return plan_done(s, RULE_B1, "stopped PostgreSQL to fail over after a crash");
+}
+
+bool rule_crashed(struct step *s)
+{
+	if (!s->has_lock || !lease_is_usable(s))
+		return recover(s, 0);
+	if (s->set->primary_start_timeout_ms == 0) {
+		if (successors_poll(s, POLL_CRASHED, false))
+			return true;
+		return recover(s, 0);
+	}
+	return recover(s, s->set->primary_start_timeout_ms);
+}
+
+/* PostgreSQL has stopped for a switchover, and no standby has the shutdown checkpoint. The
+ * candidate might lack acknowledged commits, so this member keeps the key and starts as the primary
+ * again (X6, S15). */
+static bool undo_switchover(struct step *s)
+{
+	if (s->c->failover_present) {
+		struct ha_action *a = plan_add(s, HA_CLEAR_FAILOVER);
+		a->cas.version = s->c->failover_version;
+	}
+	sync_start_strict(s);
+	struct ha_action *a = plan_task(s, TASK_START_PRIMARY);
+	a->task.start.role = PG_ROLE_PRIMARY;
+	a->task.timeout_ms = s->set->primary_start_timeout_ms;
+	s->m->postgres.recovering = true;
+	s->m->demote.mode = 0;
+	s->m->demote.ended_ms = 0;
+	s->m->switchover.undone_ms = s->v->now_ms;
+	s->m->rewind.state = REWIND_INITIAL;
+	s->plan->log_level = HA_LOG_WARNING;
+	return plan_done(s, RULE_X6,
+		"%s: no member received the shutdown checkpoint, continuing as the leader",
+		failover_request_name(s));
+}
+
+/* Without synchronous replication no standby is known to have the last commits of a stop that X98
+ * cut short. A manual failover accepts their loss, and a standby cluster has none of its own. */
+static bool switchover_failed(const struct step *s)
+{
+	const struct pg_control *k = &s->v->files->control;
+	bool cut = s->m->outage.stop_cut && !s->sync_active && !s->v->files->standby_signal &&
+		   !s->v->files->recovery_conf;
+	return lease_is_usable(s) && !s->standby && !failover_is_manual(s) && k->valid &&
+	       (k->state == PG_DB_SHUTDOWNED || cut);
+}
+
+/* The check for divergence needs the new leader's timeline, which exists only after its promotion.
+ * A standby that started before would have to be stopped again for pg_rewind. After a switchover
+ * there is no divergence, and no wait. */
+static bool waits_for_promotion(struct step *s)
+{
+	char source[LIMIT_NAME];
+	int64_t until_ms = s->m->demote.ended_ms + PROMOTION_MS;
+	if (s->m->demote.mode == DEMOTE_GRACEFUL || s->m->rewind.state != REWIND_CHECK ||
+		!rewind_allowed(s) || rewind_source_is_primary(s) || !rewind_source(s, source) ||
+		s->v->now_ms >= until_ms)
+		return false;
+	plan_wake(s, until_ms);
+	return plan_done(
+		s, RULE_4_2, "waiting until %s is promoted, to check for divergence", source);
+}
+
+/* On a shared machine or disk, this start would slow down the promotion that clients wait for. In
+ * synchronous mode there is no wait, because commits may need this standby. */
+static bool lets_successor_go_first(struct step *s)
+{
+	int64_t until_ms = s->m->demote.ended_ms + SUCCESSOR_MS;
+	if (s->m->demote.mode != DEMOTE_GRACEFUL || s->sync != SYNC_OFF || s->has_lock ||
+		rewind_source_is_primary(s) || s->v->now_ms >= until_ms)
+		return false;
+	plan_wake(s, until_ms);
+	return plan_done(s, RULE_4_2, "waiting until %s is promoted", s->leader);
+}
+
+/* Finishes a demotion: releases the leader key if that is still to do, and starts PostgreSQL as a
+ * standby (rule 4.2). */
+bool rule_after_demotion(struct step *s)
+{
+	enum ha_demote_mode mode = s->m->demote.mode;
+	if (mode == 0 || mode == DEMOTE_SHUTDOWN)
+		return false;
+	/* A new worker would take a running standby for a bootstrap that is still in recovery
+	 * (X30). */
+	if (s->m->bootstrap.running && !s->m->bootstrap.publish_tried &&
+		s->m->promote.result == TASK_RESULT_FALSE) {
+		s->plan->verdict = VERDICT_DROP;
+		return plan_done(s, RULE_X30,
+			"the bootstrap has failed, waiting for the DCS to release the leader key");
+	}
+	if (s->m->demote.ended_ms == 0)
+		s->m->demote.ended_ms = s->v->now_ms;
+	bool releases = mode == DEMOTE_GRACEFUL || mode == DEMOTE_IMMEDIATE;
+	if (mode == DEMOTE_GRACEFUL && switchover_failed(s))
+		return undo_switchover(s);
+	if (releases && s->has_lock) {
+		/* The demotion has ended without releasing the key. The release is repeated once a
+		 * second, because its response takes time (X7, X48). */
+		int64_t again_ms = s->m->demote.release_again_ms;
+		s->plan->verdict = VERDICT_DROP;
+		if (again_ms != 0 && s->v->now_ms < again_ms) {
+			plan_wake(s, again_ms);
+			return plan_done(s, RULE_X7, "waiting for the leader key to expire");
+		}
+		if (switchover_removal_pending(s))
+			return true;
+		plan_add(s, HA_RELEASE);
+		s->m->demote.release_again_ms = s->v->now_ms + RELEASE_AGAIN_MS;
+		return plan_done(s, RULE_X7, "released leader key after demotion");
+	}
+	bool leads = s->standby && s->has_lock;
+	if (mode == DEMOTE_OFFLINE || s->v->store == STORE_FAILING) {
+		/* PostgreSQL is stopped, so the watchdog is no longer needed. */
+		if (s->v->watchdog_armed)
+			plan_add(s, HA_WATCHDOG_OFF);
+		drop_ssn(s);
+		/* The leader is unknown. Only in a standby cluster is there an upstream: the remote
+		 * primary. */
+		start_in_recovery(s, TASK_FOLLOW_AFTER_DEMOTION,
+			leads ? PG_ROLE_STANDBY_LEADER : PG_ROLE_REPLICA,
+			standby_target(s) ? HA_TARGET_REMOTE : "", 0);
+		return plan_done(s, RULE_4_2, "starting after demotion");
+	}
+	int64_t until_ms = s->m->demote.ended_ms + 2000;
+	if (releases && s->unlocked && s->v->now_ms < until_ms) {
+		/* Other members get two seconds to take the key, so that this one starts with the
+		 * right upstream. */
+		plan_wake(s, until_ms);
+		return plan_done(s, RULE_4_2, "waiting for a new leader after demotion");
+	}
+	if (control_unclean(s) && s->v->can_rewind && !fresh_copy(s->v->files) &&
+		plan_crash_recovery(s, RULE_B4))
+		return true;
+	if (rewind_step(s) || waits_for_promotion(s) || lets_successor_go_first(s))
+		return true;
+	char target[LIMIT_NAME];
+	if (!follow_target(s, target))
+		target[0] = '\0';
+	drop_ssn(s);
+	start_in_recovery(s, TASK_FOLLOW_AFTER_DEMOTION,
+		leads ? PG_ROLE_STANDBY_LEADER : PG_ROLE_REPLICA, target, 0);
+	return plan_done(s, RULE_4_2, "starting after demotion");
+}

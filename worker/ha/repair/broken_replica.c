@@ -1,0 +1,499 @@
+/* Replicas that cannot recover by themselves: removed WAL (X105), failed starts and damaged data
+ * (X106), the automatic clone (X107), a restore_command that hangs (X108), and a refused
+ * replication login (X109). Each fault rests on the result of a check, never on a timeout. */
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "common/core/utf8.h"
+#include "worker/ha/bootstrap/bootstrap.h"
+#include "worker/ha/repair/repair.h"
+
+#define FAILURES_BEFORE_TRIAL 2
+#define TRIAL_AGAIN_CYCLES    10
+#define TRIAL_MIN_MS	      5000
+#define TRIAL_MAX_MS	      600000
+#define SURVIVED_MS	      2000 /* beyond the lifetime of the postmaster that failed */
+#define CLONE_PAUSE_MAX_MS    3600000
+
+static bool clone_helps(enum repair_fault fault)
+{
+	return fault != FAULT_NONE && fault < FAULT_START;
+}
+
+/* remove_on_diverged already lets the agent delete a replica that has WAL of its own, which is more
+ * than is asked here. As in Patroni, it does not apply to a standby cluster. */
+static bool clone_allowed(const struct settings *set, enum repair_fault fault)
+{
+	bool rewind = fault == FAULT_HALF_REWOUND && set->remove_on_rewind_failure;
+	return clone_helps(fault) && (set->reinit_broken || set->remove_on_diverged || rewind) &&
+	       !set->standby_cluster;
+}
+
+static void clear_fault(struct step *s)
+{
+	struct ha_repair *r = &s->m->repair;
+	r->fault = FAULT_NONE;
+	r->obstacle[0] = '\0';
+	r->approved_ms = 0;
+}
+
+static void fault_over(struct step *s)
+{
+	if (s->m->repair.fault != FAULT_NONE)
+		plan_note(s, HA_LOG_INFO, "resolved: %s", s->m->repair.reason);
+	clear_fault(s);
+}
+
+static void set_fault(struct step *s, enum repair_fault fault, const char *fmt, ...) PRINTF(3, 4);
+
+static void set_fault(struct step *s, enum repair_fault fault, const char *fmt, ...)
+{
+	struct ha_repair *r = &s->m->repair;
+	char text[2 * sizeof(r->reason)];
+	va_list ap;
+	va_start(ap, fmt);
+	vsnprintf(text, sizeof(text), fmt, ap);
+	va_end(ap);
+	utf8_copy(r->reason, sizeof(r->reason), text);
+	if (r->fault == fault)
+		return;
+	clear_fault(s);
+	r->fault = fault;
+	r->since_ms = s->v->now_ms;
+	plan_note(s, HA_LOG_WARNING, "%s%s rule=%s", r->reason,
+		clone_helps(fault) && !clone_allowed(s->set, fault) ? "; run pgregentctl reinit"
+								    : "",
+		fault == FAULT_WAL_REMOVED     ? "X105"
+		: fault == FAULT_RESTORE_HANGS ? "X108"
+		: fault == FAULT_LOGIN_REFUSED ? "X109"
+					       : "X106");
+}
+
+static void set_obstacle(struct step *s, const char *text)
+{
+	struct ha_repair *r = &s->m->repair;
+	if (text[0] != '\0' && !str_eq(text, r->obstacle))
+		plan_note(s, HA_LOG_INFO, "the replica is not cloned yet: %s rule=X107", text);
+	utf8_copy(r->obstacle, sizeof(r->obstacle), text);
+}
+
+static void watch_directory(struct step *s)
+{
+	const struct pg_files *f = s->v->files;
+	enum repair_fault fault = s->m->repair.fault;
+	if (!f->valid)
+		return;
+	if ((fault == FAULT_CONTROL_FILE && f->control.valid) ||
+		(fault == FAULT_HALF_REWOUND && f->mark != PG_MARK_REWIND))
+		fault_over(s);
+	if (s->v->proc != PG_PROC_NONE || s->v->task != TASK_NONE || s->v->orphan_job)
+		return;
+	enum pg_control_fault control = f->control.valid ? PG_CONTROL_GOOD : f->control.fault;
+	if (!f->dir_readable)
+		set_fault(s, FAULT_START, "the data directory is not accessible");
+	else if (f->mark == PG_MARK_REWIND && s->m->rewind.state == REWIND_FAILED)
+		set_fault(s, FAULT_HALF_REWOUND, "pg_rewind did not finish and cannot be repeated");
+	/* A base backup or a restore that a user runs writes pg_control last. */
+	else if (control == PG_CONTROL_ABSENT && f->backup_label)
+		set_fault(s, FAULT_START,
+			"the data directory holds an incomplete base backup: finish it, or run "
+			"pgregentctl reinit");
+	else if (control == PG_CONTROL_ABSENT || control == PG_CONTROL_SHORT ||
+		 control == PG_CONTROL_CRC)
+		set_fault(s, FAULT_CONTROL_FILE, "data is damaged: global/pg_control %s",
+			control == PG_CONTROL_ABSENT ? "is missing" : "is not valid");
+	else if (control != PG_CONTROL_GOOD)
+		set_fault(s, FAULT_START, "could not read global/pg_control");
+}
+
+static bool is_start(enum ha_task task)
+{
+	return task == TASK_RESTART_AFTER_FAILURE || task == TASK_FOLLOW_AFTER_DEMOTION ||
+	       task == TASK_CHANGE_CONNINFO;
+}
+
+static void trial_ended(struct step *s)
+{
+	const struct repair_facts *f = s->v->repair;
+	s->m->repair.trial_ms = s->v->now_ms;
+	if (s->v->task_result == TASK_RESULT_CANCELLED)
+		return;
+	if (f->trial_damage)
+		set_fault(s, FAULT_DAMAGE_AT_START, "data is damaged: %s", f->trial_error);
+	else
+		set_fault(s, FAULT_START, "PostgreSQL does not start: %s",
+			f->trial_error[0] != '\0' ? f->trial_error : "its log has the cause");
+}
+
+/* A WAL record that cannot be replayed may end a server that has accepted connections, so a server
+ * has to outlive the last one before its failures are forgotten. */
+static void watch_survival(struct step *s)
+{
+	struct ha_repair *r = &s->m->repair;
+	bool fault = r->fault == FAULT_START || r->fault == FAULT_DAMAGE_AT_START;
+	if ((r->failures == 0 && !fault) || !s->pg_there ||
+		!(s->v->sql->valid || s->v->sql->refused))
+		return;
+	int64_t span_ms = r->failures > 0 ? r->lifetime_ms + SURVIVED_MS : 0;
+	int64_t until_ms =
+		s->v->proc_started_at_ms + (span_ms < s->set->ttl_ms ? span_ms : s->set->ttl_ms);
+	if (s->v->now_ms < until_ms) {
+		plan_wake(s, until_ms);
+		return;
+	}
+	r->failures = 0;
+	r->trial_ms = 0;
+	if (fault)
+		fault_over(s);
+}
+
+static void watch_starts(struct step *s)
+{
+	const struct ha_view *v = s->v;
+	struct ha_repair *r = &s->m->repair;
+	bool exited = v->proc == PG_PROC_NONE && v->repair->exit_failed;
+	if (exited && v->generation != r->failed_generation) {
+		r->failed_generation = v->generation;
+		r->lifetime_ms = v->now_ms - v->proc_started_at_ms;
+		r->failures++;
+	}
+	/* No postmaster was started, so the agent has the cause itself. */
+	if (is_start(v->task_ended) && v->task_result == TASK_RESULT_FALSE &&
+		v->repair->start_error[0] != '\0' && r->fault != FAULT_CONTROL_FILE)
+		set_fault(s, FAULT_START, "PostgreSQL does not start: %s", v->repair->start_error);
+	if (v->task_ended == TASK_TRIAL_START)
+		trial_ended(s);
+	watch_survival(s);
+}
+
+static void watch_logins(struct step *s)
+{
+	const struct ha_view *v = s->v;
+	bool damage = s->pg_there && v->sql->refused && v->repair->login_damage[0] != '\0';
+	if (damage && v->now_ms - v->sql->failed_since_ms >= s->set->loop_wait_ms)
+		set_fault(s, FAULT_DAMAGE_AT_LOGIN, "data is damaged: %s", v->repair->login_damage);
+	else if (!damage && s->m->repair.fault == FAULT_DAMAGE_AT_LOGIN)
+		fault_over(s);
+}
+
+static bool is_about_wal(enum repair_fault fault)
+{
+	return fault == FAULT_WAL_REMOVED || fault == FAULT_RESTORE_HANGS ||
+	       fault == FAULT_LOGIN_REFUSED;
+}
+
+static bool streams(const struct step *s)
+{
+	return s->pg_there && s->v->sql->valid && s->v->sql->receiver_streaming;
+}
+
+static bool restore_hangs(const struct step *s)
+{
+	int64_t since_ms = s->v->repair->restore_since_ms;
+	return since_ms != 0 && s->v->now_ms - since_ms >= s->set->ttl_ms;
+}
+
+/* A WAL receiver shows "streaming" for a moment each time it fails, so only replay counts. */
+static void watch_replay(struct step *s)
+{
+	struct ha_repair *r = &s->m->repair;
+	bool advanced = s->v->sql->valid && s->v->sql->replay_lsn > r->replay_lsn;
+	if (advanced || !s->pg_there || r->replayed_ms == 0)
+		r->replayed_ms = s->v->now_ms;
+	if (advanced)
+		r->replay_lsn = s->v->sql->replay_lsn;
+	if ((advanced && is_about_wal(r->fault)) ||
+		(r->fault == FAULT_RESTORE_HANGS && !restore_hangs(s)))
+		fault_over(s);
+	if (restore_hangs(s) && !clone_helps(r->fault))
+		set_fault(s, FAULT_RESTORE_HANGS,
+			"restore_command has not returned for %d seconds, and WAL replay waits for "
+			"it",
+			(int)(s->set->ttl_ms / 1000));
+	if (!streams(s))
+		r->streams_since_ms = 0;
+	else if (r->streams_since_ms == 0)
+		r->streams_since_ms = s->v->now_ms;
+	else if (s->v->now_ms - r->streams_since_ms >= s->set->loop_wait_ms &&
+		 r->fault == FAULT_NONE)
+		r->clones = 0;
+}
+
+/* Before version 14 restore_command needs a restart, which would only hang again. There it comes
+ * back with the next start. */
+static void resume_restore(struct step *s)
+{
+	struct ha_repair *r = &s->m->repair;
+	if (!r->restore_suspended || s->v->generation == r->suspended_generation ||
+		s->v->task != TASK_NONE)
+		return;
+	if (!s->pg_there || (streams(s) && s->v->sql->server_version >= 140000))
+		r->restore_suspended = false;
+}
+
+/* Each clone that did not end in streaming doubles the pause before the next one. */
+static int64_t clone_due_ms(const struct step *s)
+{
+	const struct ha_repair *r = &s->m->repair;
+	int64_t pause_ms = r->clones > 0 ? s->set->ttl_ms : 0;
+	for (unsigned i = 1; i < r->clones && pause_ms < CLONE_PAUSE_MAX_MS; i++)
+		pause_ms *= 2;
+	return r->cloned_ms + (pause_ms < CLONE_PAUSE_MAX_MS ? pause_ms : CLONE_PAUSE_MAX_MS);
+}
+
+/* Returns true if removed WAL is confirmed: an earlier check found the same. An archive that was
+ * unreachable gets a ttl, because restore_command fails the same way then. */
+static bool take_supply(struct step *s)
+{
+	const struct repair_facts *f = s->v->repair;
+	struct ha_repair *r = &s->m->repair;
+	if (f->supply == SUPPLY_UNKNOWN || (clone_helps(r->fault) && !is_about_wal(r->fault)))
+		return false;
+	if (f->supply != SUPPLY_UPSTREAM && f->supply != SUPPLY_LOCAL && r->restore_suspended) {
+		r->restore_suspended = false; /* the archive may be the only source */
+	} else if (f->supply == SUPPLY_NONE && f->needed_lsn >= r->replay_lsn) {
+		bool again = r->fault == FAULT_WAL_REMOVED && r->needed_lsn == f->needed_lsn;
+		set_fault(s, FAULT_WAL_REMOVED, "cannot catch up: %s", f->detail);
+		r->needed_lsn = f->needed_lsn;
+		if (!again)
+			r->since_ms = s->v->now_ms;
+		return again && (!f->has_archive || s->v->now_ms - r->since_ms >= s->set->ttl_ms);
+	} else if (r->fault == FAULT_RESTORE_HANGS) {
+		r->approved_ms = f->supply == SUPPLY_UPSTREAM ? s->v->now_ms : 0;
+	} else if (f->supply == SUPPLY_LOGIN_REFUSED) {
+		if (r->fault == FAULT_WAL_REMOVED)
+			set_obstacle(s, f->detail);
+		else
+			set_fault(s, FAULT_LOGIN_REFUSED, "%s", f->detail);
+	} else if (is_about_wal(r->fault)) {
+		fault_over(s);
+	}
+	return false;
+}
+
+static void take_response(struct step *s)
+{
+	const struct repair_facts *f = s->v->repair;
+	struct ha_repair *r = &s->m->repair;
+	if (!r->pending || f->serial != r->order.serial)
+		return;
+	r->pending = false;
+	r->answered_ms = s->v->now_ms;
+	r->approved_ms = 0;
+	bool about_wal = r->order.upstream[0] != '\0';
+	bool confirmed = about_wal ? take_supply(s) : r->fault != FAULT_WAL_REMOVED;
+	if (!clone_helps(r->fault) || r->order.source[0] == '\0')
+		return;
+	/* The obstacle may have been the cause of the failure too, like a volume that is mounted
+	 * only now. So PostgreSQL has to fail again before its data is deleted. */
+	if (f->clone_safe && r->fault == FAULT_DAMAGE_AT_START && r->obstacle[0] != '\0') {
+		clear_fault(s);
+		r->trial_ms = 0;
+		return;
+	}
+	if (f->clone_safe || f->obstacle[0] != '\0')
+		set_obstacle(s, f->obstacle);
+	if (confirmed && f->clone_safe)
+		r->approved_ms = s->v->now_ms;
+}
+
+/* NULL: as far as the DCS tells, the data directory may be replaced. */
+static const char *cluster_obstacle(const struct step *s)
+{
+	const struct member *leader = cluster_leader_peek(s->c);
+	if (s->paused)
+		return "the cluster is in maintenance mode";
+	if (s->v->store != STORE_OK || !s->v->c_fresh || s->injected)
+		return "the DCS is unreachable";
+	if (leader == NULL || str_eq(s->leader, s->v->name) || !cluster_init_valid(s->c) ||
+		!str_eq(leader->state, "running") ||
+		!(str_eq(leader->role, "primary") || str_eq(leader->role, "master")))
+		return "the cluster has no running primary";
+	if (s->v->now_ms < clone_due_ms(s))
+		return "the last clone did not help, and the next one is delayed";
+	return NULL;
+}
+
+/* A member that has diverged is left to pg_rewind and to X82. */
+static bool waits_for_wal(const struct step *s)
+{
+	const struct ha_repair *r = &s->m->repair;
+	const struct ha_view *v = s->v;
+	bool recovers = v->sql->valid ? !v->sql->replay_paused : s->starting && !v->sql->refused;
+	return v->proc == PG_PROC_RUNNING && recovers && !s->set->tags.nostream &&
+	       (!streams(s) || is_about_wal(r->fault)) && !s->m->timeline.diverged &&
+	       (!clone_helps(r->fault) || r->fault == FAULT_WAL_REMOVED) &&
+	       v->now_ms - r->replayed_ms >= s->set->loop_wait_ms &&
+	       cluster_member_peek(s->c, v->following) != NULL;
+}
+
+static void order_check(struct step *s)
+{
+	struct ha_repair *r = &s->m->repair;
+	struct repair_order order = { .serial = r->order.serial + 1 };
+	if (r->pending || r->approved_ms != 0)
+		return;
+	if (waits_for_wal(s))
+		memcpy(order.upstream, s->v->following, LIMIT_NAME);
+	bool considered = clone_allowed(s->set, r->fault) &&
+			  (r->fault != FAULT_WAL_REMOVED || order.upstream[0] != '\0');
+	const char *obstacle = considered ? cluster_obstacle(s) : NULL;
+	if (obstacle != NULL)
+		set_obstacle(s, obstacle);
+	/* What pg_rewind was to discard does not have to be on the leader. */
+	else if (considered && clone_source(s, false, order.source) &&
+		 r->fault != FAULT_HALF_REWOUND)
+		memcpy(order.leader, s->leader, LIMIT_NAME);
+	if (order.upstream[0] == '\0' && order.source[0] == '\0')
+		return;
+	int64_t due_ms = r->answered_ms + s->set->loop_wait_ms;
+	if (s->v->now_ms < due_ms) {
+		plan_wake(s, due_ms);
+		return;
+	}
+	r->order = order;
+	r->pending = true;
+}
+
+/* Nothing that was found applies to a leader, or to the next data directory. */
+static bool is_replica_with_data(const struct step *s)
+{
+	const struct pg_files *f = s->v->files;
+	bool empty = f->valid && (!f->dir_exists || (f->dir_readable && f->dir_empty));
+	bool rewound = s->v->task_ended == TASK_REWIND && s->v->task_result == TASK_RESULT_TRUE;
+	bool copies = (s->v->task == TASK_CLONE || s->v->task == TASK_REINIT) && !s->starting;
+	return !s->has_lock && !s->primary && !s->m->bootstrap.running && !empty && !rewound &&
+	       !copies && !data_dir_unfinished(s);
+}
+
+static void forget(struct step *s)
+{
+	struct ha_repair *r = &s->m->repair;
+	clear_fault(s);
+	r->pending = false;
+	r->replay_lsn = 0;
+	r->replayed_ms = r->trial_ms = r->streams_since_ms = 0;
+	r->failures = 0;
+	r->failed_generation = s->pg_there ? 0 : s->v->generation;
+	r->restore_suspended = false;
+}
+
+void repair_remember(struct step *s)
+{
+	struct ha_repair *r = &s->m->repair;
+	if (s->v->repair == NULL)
+		return;
+	if (!is_replica_with_data(s)) {
+		forget(s);
+		return;
+	}
+	if (s->v->now_ms - r->approved_ms >= s->set->loop_wait_ms)
+		r->approved_ms = 0;
+	watch_starts(s);
+	watch_directory(s);
+	watch_logins(s);
+	watch_replay(s);
+	resume_restore(s);
+	take_response(s);
+	order_check(s);
+}
+
+static bool restart_without_restore(struct step *s)
+{
+	struct ha_repair *r = &s->m->repair;
+	struct ha_action *a = plan_task(s, TASK_CHANGE_CONNINFO);
+	a->task.force = true;
+	a->task.start.role = PG_ROLE_REPLICA;
+	memcpy(a->task.start.target, r->order.upstream, LIMIT_NAME);
+	r->restore_suspended = true;
+	r->suspended_generation = s->v->generation;
+	clear_fault(s);
+	return plan_done(s, RULE_X108,
+		"restarting PostgreSQL without restore_command, to stream from %s",
+		r->order.upstream);
+}
+
+/* A clone or a restart ends with a start, too. */
+static bool task_only_starts(const struct step *s)
+{
+	enum ha_task task = s->v->task;
+	bool ends_with_start = task == TASK_RESTART || task == TASK_CLONE || task == TASK_REINIT;
+	return is_start(task) || task == TASK_TRIAL_START || (ends_with_start && s->starting);
+}
+
+bool repair_start_is_futile(const struct step *s)
+{
+	const struct ha_timeline *t = &s->m->timeline;
+	return (clone_helps(s->m->repair.fault) || (t->diverged && t->told)) && task_only_starts(s);
+}
+
+/* This comes before the rules for a running task, because a start may wait for the very WAL that is
+ * removed. */
+bool rule_repair(struct step *s)
+{
+	struct ha_repair *r = &s->m->repair;
+	if (r->approved_ms == 0 || s->paused || s->v->orphan_job || s->v->proc == PG_PROC_FENCING ||
+		(s->v->task != TASK_NONE && !(task_only_starts(s) && s->starting)))
+		return false;
+	if (r->fault == FAULT_RESTORE_HANGS)
+		return str_eq(r->order.upstream, s->v->following) && restart_without_restore(s);
+	bool same_leader = r->order.leader[0] == '\0' || str_eq(r->order.leader, s->leader);
+	bool replay_paused = s->v->sql->valid && s->v->sql->replay_paused;
+	if (!clone_allowed(s->set, r->fault) || cluster_obstacle(s) != NULL || !same_leader ||
+		replay_paused || (r->fault == FAULT_DAMAGE_AT_START && s->pg_there))
+		return false;
+	struct ha_action *a = plan_task(s, TASK_REINIT);
+	a->task.force = true;
+	a->task.timeout_ms = s->set->retry_timeout_ms;
+	memcpy(a->task.clone.source, r->order.source, LIMIT_NAME);
+	r->approved_ms = 0;
+	r->clones++;
+	r->cloned_ms = s->v->now_ms;
+	s->plan->log_level = HA_LOG_WARNING;
+	return plan_done(s, RULE_X107, "reinitializing from %s: %s", r->order.source, r->reason);
+}
+
+/* The log of PostgreSQL can go anywhere, so the cause of repeated failures is learnt from a start
+ * whose messages the agent reads. That is repeated, because the cause may change. */
+bool repair_before_start(struct step *s)
+{
+	struct ha_repair *r = &s->m->repair;
+	const struct pg_files *f = s->v->files;
+	if (r->fault == FAULT_DAMAGE_AT_START && r->pending && r->order.source[0] != '\0')
+		return plan_done(s, RULE_X107, "checking whether the replica can be cloned");
+	bool due = r->trial_ms == 0 ||
+		   s->v->now_ms - r->trial_ms >= TRIAL_AGAIN_CYCLES * s->set->loop_wait_ms;
+	if (r->failures < FAILURES_BEFORE_TRIAL || !due || !f->control.valid ||
+		!(f->standby_signal || f->recovery_conf) || s->m->rewind.twin)
+		return false;
+	int64_t limit_ms = TRIAL_MIN_MS + 2 * r->lifetime_ms;
+	plan_task(s, TASK_TRIAL_START)->task.timeout_ms =
+		limit_ms < TRIAL_MAX_MS ? limit_ms : TRIAL_MAX_MS;
+	r->failures = FAILURES_BEFORE_TRIAL - 1; /* a real start comes between two trials */
+	return plan_done(s, RULE_X106,
+		"PostgreSQL failed repeatedly: starting it without clients to read its error");
+}
+
+bool ha_repair_needed(const struct ha_memory *memory)
+{
+	return clone_helps(memory->repair.fault);
+}
+
+bool ha_repair_problem(
+	const struct settings *set, const struct ha_memory *memory, char *out, size_t size)
+{
+	const struct ha_repair *r = &memory->repair;
+	char text[sizeof(r->reason) + sizeof(r->obstacle) + 64];
+	if (r->fault == FAULT_NONE)
+		return false;
+	if (!clone_helps(r->fault))
+		snprintf(text, sizeof(text), "%s", r->reason);
+	else if (!clone_allowed(set, r->fault))
+		snprintf(text, sizeof(text), "%s; run pgregentctl reinit", r->reason);
+	else if (r->obstacle[0] == '\0')
+		snprintf(text, sizeof(text), "%s; automatic reinit is pending", r->reason);
+	else
+		snprintf(text, sizeof(text), "%s; no automatic reinit: %s", r->reason, r->obstacle);
+	utf8_copy(out, size, text);
+	return true;
+}

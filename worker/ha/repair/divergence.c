@@ -1,0 +1,160 @@
+/* What this member knows about its divergence from the leader, and how that is reported (X43,
+ * X82). */
+#include <stdio.h>
+
+#include "common/core/utf8.h"
+#include "worker/ha/eligibility/eligibility.h"
+#include "worker/ha/repair/repair.h"
+
+/* X43 after the promotion of a standby cluster: a member with the remote primary's data has two ttl
+ * to become leader. Then the members that have diverged from the remote primary may lead too. */
+static void expire_remote_divergence(struct step *s)
+{
+	struct ha_rewind_memory *r = &s->m->rewind;
+	if (s->standby || !s->unlocked || !r->twin || !r->twin_of_remote) {
+		r->twin_until_ms = 0;
+	} else if (r->twin_until_ms == 0) {
+		r->twin_until_ms = s->v->now_ms + 2 * s->set->ttl_ms;
+	} else if (s->v->now_ms >= r->twin_until_ms) {
+		r->twin = r->twin_of_remote = false;
+		s->m->timeline.diverged = s->m->timeline.told = false;
+	}
+}
+
+void divergence_remember(struct step *s)
+{
+	struct ha_timeline *t = &s->m->timeline;
+	/* After the promotion of a standby cluster, its leader's divergence from the remote primary
+	 * no longer matters, even if its key has expired meanwhile. */
+	bool led = s->has_lock || (s->unlocked && str_eq(s->m->seen.leader, s->v->name));
+	if (led && !s->standby && s->m->rewind.twin_of_remote)
+		s->m->rewind.twin = s->m->rewind.twin_of_remote = false;
+	expire_remote_divergence(s);
+	if (!s->unlocked && !str_eq(s->leader, s->v->name))
+		s->m->rewind.before_remote.noted =
+			false; /* The data may come from that leader now (X84). */
+	if (!s->has_lock || !s->primary || leader_key_just_won(s))
+		return;
+	t->diverged = t->told = s->m->rewind.recovered_unchecked = false;
+	/* A user has promoted this member in maintenance mode, so its WAL is the cluster's now. */
+	if (s->v->sql->valid)
+		s->m->rewind.twin = false;
+}
+
+/* Returns why a diverged member needs a manual reinit. NULL: it will be rewound or cloned, or that
+ * is not known yet. */
+static const char *why_not_repaired(const struct step *s)
+{
+	const struct pg_files *f = s->v->files;
+	if (s->set->remove_on_diverged && !s->standby)
+		return NULL;
+	if (s->m->rewind.twin)
+		return "pg_rewind cannot distinguish two timelines with the same ID";
+	if (s->v->can_rewind)
+		return NULL;
+	if (!s->set->use_pg_rewind)
+		return "rewind is off";
+	return f->valid && f->control.valid ? "rewind needs wal_log_hints or data checksums" : NULL;
+}
+
+/* A diverged member serves rows that the cluster does not have, so its health checks fail. If only
+ * a reinit helps, that is logged once, and the result is true (X82). */
+static bool timeline_diverged(struct step *s, const char *failure)
+{
+	struct ha_timeline *t = &s->m->timeline;
+	const char *why = failure != NULL ? failure : why_not_repaired(s);
+	const char *from = s->leader[0] != '\0' && !s->standby ? s->leader : "the remote primary";
+	t->diverged = true;
+	t->diverged_lsn = s->v->rewind_fork;
+	if (why == NULL || (t->told && str_eq(t->diverged_from, from)))
+		return why != NULL;
+	char lsn[20] = "?";
+	if (t->diverged_lsn != 0)
+		str_from_lsn(t->diverged_lsn, lsn);
+	plan_note(s, HA_LOG_ERROR,
+		"diverged at %s from %s, %s, reinit needed (pgregentctl reinit): until then this "
+		"member is not a healthy replica rule=X82",
+		lsn, from, why);
+	t->told = true;
+	bool fits = str_copy(t->diverged_from, LIMIT_NAME, from);
+	INVARIANT(fits);
+	return true;
+}
+
+void ha_replication_note(const struct ha_memory *m, char out[static HA_NOTE_LEN])
+{
+	const struct ha_timeline *t = &m->timeline;
+	char lsn[20];
+	out[0] = '\0';
+	if (t->diverged) {
+		str_from_lsn(t->diverged_lsn, lsn);
+		snprintf(out, HA_NOTE_LEN, "diverged%s%s%s", t->diverged_lsn != 0 ? " at " : "",
+			t->diverged_lsn != 0 ? lsn : "", t->told ? ", reinit needed" : "");
+	} else if (ha_repair_needed(m)) {
+		snprintf(out, HA_NOTE_LEN, "%s, reinit needed",
+			m->repair.fault == FAULT_WAL_REMOVED ? "WAL removed" : "damaged");
+	} else if (t->waits_for[0] != '\0') {
+		int n = (int)utf8_fit(t->waits_for, strlen(t->waits_for), 80);
+		snprintf(out, HA_NOTE_LEN, "waiting for %.*s", n, t->waits_for);
+	}
+}
+
+/* This member's WAL is now known to be an ancestor of the leader's. */
+void data_replaced(struct ha_memory *m)
+{
+	m->rewind.twin = false;
+	m->timeline.diverged = m->timeline.told = false;
+}
+
+void rewind_check_ended(struct step *s, enum ha_task_result result)
+{
+	struct ha_memory *m = s->m;
+	m->rewind.checked_ms = s->v->now_ms;
+	m->rewind.recovered_unchecked = false;
+	if (!s->pg_there)
+		m->rewind.checked_generation = s->v->generation;
+	/* A failed check changes nothing. A member that forgot its divergence would follow the
+	 * leader. */
+	if (result != TASK_RESULT_TRUE)
+		return;
+	enum ha_rewind_state now = s->v->rewind_check_result;
+	/* With the same timeline ID the state stays CHECK, so that the next leader is compared too.
+	 */
+	m->rewind.twin = s->v->rewind_twin;
+	m->rewind.twin_of_remote = m->rewind.twin && s->standby;
+	m->rewind.need_of_remote = now == REWIND_NEED && s->standby;
+	if (m->rewind.state == REWIND_CHECK && (now == REWIND_NEED || now == REWIND_NOT_NEED))
+		m->rewind.state = now;
+	if (now == REWIND_NOT_NEED)
+		data_replaced(m);
+	else if ((now == REWIND_NEED || m->rewind.twin) && timeline_diverged(s, NULL) &&
+		 !m->rewind.twin)
+		m->rewind.state = REWIND_FAILED;
+}
+
+void rewind_ended(struct step *s, enum ha_task_result result)
+{
+	struct ha_memory *m = s->m;
+	bool removes = settings_failed_rewind_removes(s->set);
+	m->rewind.failed_ms = result == TASK_RESULT_TRUE ? 0 : s->v->now_ms;
+	if (result == TASK_RESULT_TRUE) {
+		m->rewind.state = REWIND_SUCCESS;
+		m->postgres.start_failed_ms =
+			0; /* Failed starts of the old data no longer count. */
+		data_replaced(m);
+		/* X84: the cluster may be promoted before this leader is seen to stream. */
+		if (str_eq(m->rewind.source, HA_TARGET_REMOTE)) {
+			m->leader.stood_by |= s->has_lock;
+			history_data_from_remote(s);
+		}
+	} else if (result == TASK_RESULT_FALSE) { /* If the directory was removed, A12 clones it. */
+		m->rewind.state = removes ? REWIND_INITIAL : REWIND_FAILED;
+		if (!removes)
+			timeline_diverged(s, "pg_rewind failed");
+	} else if (s->v->rewind_check_again) {
+		/* The check is repeated first, because a standby would append the leader's WAL to
+		 * diverged WAL (X76). */
+		m->rewind.state = REWIND_CHECK;
+		m->rewind.checked_ms = 0;
+	}
+}

@@ -1,0 +1,320 @@
+/* The upstream of a member that must not be a primary, and when to check it for divergence
+ * (rules F). */
+#include "worker/ha/base/upstream.h"
+#include "worker/ha/repair/repair.h"
+#include "worker/ha/replica/replica.h"
+
+/* F3. */
+static bool pause_follow(struct step *s, bool have_target, bool *out_decided)
+{
+	bool rewinding = rewind_is_pending(s);
+	*out_decided = false;
+	if (!s->unlocked && rewinding)
+		return false;
+	if (s->primary) {
+		plan_set_role(s, PG_ROLE_PRIMARY);
+		*out_decided = plan_done(s, RULE_F3, "continue to run as primary without lock");
+		return true;
+	}
+	if (s->v->role != PG_ROLE_STANDBY_LEADER)
+		plan_set_role(s, PG_ROLE_REPLICA);
+	if (!have_target)
+		*out_decided = plan_done(s, RULE_F3, "no action. I am (%s)", s->v->name);
+	return true;
+}
+
+/* An upstream gets one ttl for a restart. A new worker that finds its standby streaming although
+ * the upstream is down keeps what the previous worker decided (F2). */
+void follow_remember(struct step *s)
+{
+	struct ha_memory *m = s->m;
+	const struct ha_view *v = s->v;
+	const char *named = upstream_named(s->c, s->leader, v->name, s->set->tags.replicatefrom);
+	if (s->has_lock || str_eq(named, s->leader) || !upstream_is_down(s->c, named)) {
+		m->upstream_down_ms = 0;
+		m->upstream_left = false;
+		return;
+	}
+	if (m->upstream_down_ms == 0)
+		m->upstream_down_ms = v->now_ms;
+	bool left_before = !v->follow_known && v->sql->valid && v->sql->receiver_streaming;
+	if (m->upstream_left || s->unlocked || s->paused ||
+		(!left_before && v->now_ms - m->upstream_down_ms < s->set->ttl_ms))
+		return;
+	m->upstream_left = true;
+	plan_note(s, HA_LOG_WARNING,
+		"PostgreSQL %s on %s, which replicatefrom names: following the leader "
+		"until that changes rule=F2",
+		upstream_is_broken(cluster_member_peek(s->c, named)) ? "cannot replicate"
+								     : "is not running",
+		named);
+}
+
+/* Chooses the upstream, and returns false if there is none. If the member in replicatefrom is gone,
+ * or those tags form a loop, it is the leader (F2). */
+bool follow_target(const struct step *s, char out[static LIMIT_NAME])
+{
+	const struct tags *t = &s->set->tags;
+	const char *name = NULL;
+	const char *named = upstream_named(s->c, s->leader, s->v->name, t->replicatefrom);
+	out[0] = '\0';
+	/* Without a leader, a diverged member would otherwise stream from the member in
+	 * replicatefrom (X43). */
+	if (t->nostream || (s->m->rewind.twin && s->unlocked) || rewind_check_comes_first(s))
+		return false;
+	if (standby_target(s))
+		name = HA_TARGET_REMOTE;
+	else if (named[0] != '\0' && !s->m->upstream_left)
+		name = named;
+	else if (!s->unlocked && s->leader[0] != '\0')
+		name = s->leader;
+	if (name == NULL || str_eq(name, s->v->name))
+		return false;
+	return str_copy(out, LIMIT_NAME, name);
+}
+
+static const struct {
+	enum rule rule;
+	const char *demoted, *follow;
+} follow_words[] = {
+	[FOLLOW_NO_LOCK] = { RULE_E6,
+		"demoting self because I do not have the lock and I was a leader", NULL },
+	[FOLLOW_LOST_RACE] = { RULE_C3, "demoted self after trying and failing to obtain lock",
+		"following new leader after trying and failing to obtain lock" },
+	[FOLLOW_NOT_ALLOWED] = { RULE_C4,
+		"demoting self because I am not allowed to become primary",
+		"following a different leader because I am not allowed to promote" },
+	[FOLLOW_NOT_HEALTHIEST] = { RULE_C5, "demoting self because i am not the healthiest node",
+		"following a different leader because i am not the healthiest node" },
+	[FOLLOW_STANDBY_LEADER] = { RULE_E4, "cannot be a real primary in standby cluster", NULL },
+	[FOLLOW_STANDBY_PROMOTED] = { RULE_C2, "cannot be a real primary in standby cluster",
+		"promoted self to a standby leader by acquiring session lock" },
+};
+
+static bool follow_reason(struct step *s, enum follow_why why)
+{
+	enum rule rule = follow_words[why].rule;
+	if (follow_words[why].follow != NULL)
+		return plan_done(s, rule, "%s", follow_words[why].follow);
+	if (why == FOLLOW_STANDBY_LEADER && s->v->role == PG_ROLE_STANDBY_LEADER)
+		return plan_done(s, rule, "no action. I am (%s), the standby leader with the lock",
+			s->v->name);
+	if (why == FOLLOW_STANDBY_LEADER)
+		return plan_done(s, rule,
+			"promoted self to a standby leader because i had the session lock");
+	return plan_done(s, rule, "no action. I am (%s), a secondary, and following a %s (%s)",
+		s->v->name, s->standby ? "standby leader" : "leader", s->leader);
+}
+
+/* Demotes a primary that does not hold the leader key, or is in a standby cluster (F4). */
+static bool follow_demote(struct step *s, enum follow_why why)
+{
+	if (s->standby)
+		return standby_demote(s, why == FOLLOW_NO_LOCK
+						 ? "cannot be a real primary in a standby cluster"
+						 : follow_words[why].demoted);
+	plan_demote(s, DEMOTE_IMMEDIATE_NOLOCK);
+	return plan_done(s, follow_words[why].rule, "%s", follow_words[why].demoted);
+}
+
+/* Changes the upstream, by a reload or a restart. The new upstream may have another history, so a
+ * check for divergence is due (F10). */
+static void change_target(struct step *s, const char *target, enum pg_role role)
+{
+	struct ha_follow *to = plan_follow(s, s->v->recovery_needs_restart);
+	to->role = role;
+	bool fits = str_copy(to->target, LIMIT_NAME, target);
+	INVARIANT(fits);
+	rewind_trigger(s);
+}
+
+bool target_has_address(const struct step *s, const char *target)
+{
+	if (str_eq(target, HA_TARGET_REMOTE))
+		return true;
+	if (s->injected && str_eq(target, s->leader))
+		return s->leader_conn_url[0] != '\0';
+	const struct member *m = cluster_member_peek(s->c, target);
+	return m != NULL && m->conn_url[0] != '\0';
+}
+
+void follow_while_starting(struct step *s)
+{
+	char target[LIMIT_NAME];
+	if (s->standby && follow_target(s, target) &&
+		(!s->v->follow_known || !str_eq(target, s->v->following)))
+		change_target(s, target, PG_ROLE_STANDBY_LEADER);
+}
+
+/* In a standby cluster, a history file shows a timeline after the standby leader's. That triggers a
+ * check once in each loop_wait, until the leader is on that timeline (F5). */
+static bool remote_moved_on(struct step *s)
+{
+	int64_t next = s->m->seen.leader_timeline + 1;
+	if (!s->standby || s->m->seen.leader_timeline <= 0 || s->v->next_history_tli != next ||
+		s->m->rewind.state == REWIND_CHECK)
+		return false;
+	if (s->m->rewind.next_checked_tli == next &&
+		s->v->now_ms - s->m->rewind.next_checked_ms < s->set->loop_wait_ms)
+		return false;
+	s->m->rewind.next_checked_tli = next;
+	s->m->rewind.next_checked_ms = s->v->now_ms;
+	return true;
+}
+
+/* A new worker finds a standby on the leader's timeline that does not stream. The previous worker
+ * may have found it diverged, so it is checked again (X43). */
+static bool not_compared(const struct step *s)
+{
+	return s->m->rewind.state == REWIND_INITIAL && !s->v->follow_known && s->v->sql->valid &&
+	       s->v->sql->in_recovery && !s->v->sql->receiver_streaming && my_timeline(s) > 1 &&
+	       my_timeline(s) == s->m->seen.leader_timeline;
+}
+
+/* In a standby cluster a member is compared with the remote primary, and may be rewound to it.
+ * After the promotion of the cluster its upstream can be the same member as before, which may never
+ * have had that WAL. True once. */
+static bool cluster_was_promoted(struct step *s)
+{
+	bool was_standby = s->m->rewind.in_standby_cluster;
+	s->m->rewind.in_standby_cluster = s->standby;
+	return was_standby && !s->standby;
+}
+
+/* The standby leader may have been rewound to a lower timeline ID, or within its timeline. Neither
+ * a history file nor a new upstream reports that to a replica, which only stops streaming (F5). */
+static bool left_behind(const struct step *s)
+{
+	const struct member *leader = cluster_leader_peek(s->c);
+	enum ha_rewind_state state = s->m->rewind.state;
+	if (!s->standby || s->has_lock || s->paused || s->set->tags.nostream || leader == NULL ||
+		!s->v->sql->valid || s->v->sql->receiver_streaming)
+		return false;
+	return str_eq(leader->replication_state, "streaming") && state != REWIND_CHECK &&
+	       state != REWIND_NEED && state != REWIND_FAILED &&
+	       s->v->now_ms - s->m->rewind.checked_ms >= s->set->ttl_ms;
+}
+
+/* From version 14 on, PostgreSQL pauses replay when the primary has raised one of these settings
+ * above its own. It writes the primary's values to pg_control first. */
+static bool paused_for_settings(const struct ha_view *v)
+{
+	const struct pg_control *k = &v->files->control;
+	const struct pg_sql *f = v->sql;
+	return f->server_version >= 140000 && v->files->valid && k->valid &&
+	       (k->max_connections > f->limits.max_connections ||
+		       k->max_prepared_xacts > f->limits.max_prepared_xacts ||
+		       k->max_locks_per_xact > f->limits.max_locks_per_xact ||
+		       k->max_worker_processes > f->limits.max_worker_processes ||
+		       k->max_wal_senders > f->limits.max_wal_senders);
+}
+
+/* Any other pause is a user's, who may be saving rows that the primary has dropped (F7). */
+static void resume_replay(struct step *s)
+{
+	if (!s->v->sql->valid || s->paused)
+		return;
+	bool paused = s->v->sql->replay_paused;
+	if (paused && paused_for_settings(s->v)) {
+		plan_note(s, HA_LOG_INFO,
+			"resuming WAL replay: PostgreSQL paused it because a setting is lower than "
+			"on "
+			"the primary, and will restart rule=F7");
+		plan_add(s, HA_RESUME_REPLAY);
+	} else if (paused && !s->m->wal.pause_logged) {
+		plan_note(s, HA_LOG_INFO,
+			"WAL replay is paused: if a user paused it, it stays paused until "
+			"pg_wal_replay_resume(), a restart or a promotion rule=F7");
+	}
+	s->m->wal.pause_logged = paused;
+}
+
+/* The HA cycle of a standby: rewind if needed, then follow the target (F5 to F11). */
+static bool follow_as_standby(struct step *s, enum follow_why why, const char *target)
+{
+	if (remote_moved_on(s) || left_behind(s))
+		rewind_trigger(s); /* F5 */
+	if (cluster_was_promoted(s) || not_compared(s))
+		rewind_trigger(s);
+	if (rewind_step(s)) /* F6 */
+		return true;
+	resume_replay(s);
+	/* A starting standby keeps its old upstream while there is no new one, because the WAL that
+	 * it needs may still come from there (X77). */
+	if (s->starting && target[0] == '\0' && s->v->following[0] != '\0' &&
+		!s->set->tags.nostream)
+		return follow_reason(s, why);
+	bool remote = str_eq(target, HA_TARGET_REMOTE);
+	enum pg_role role =
+		remote && s->has_lock ? PG_ROLE_STANDBY_LEADER : PG_ROLE_REPLICA; /* F8 */
+	if (s->standby && role == PG_ROLE_REPLICA &&
+		(target[0] == '\0' || !target_has_address(s, target)))
+		return plan_done(s, RULE_F9, "continue following the old known standby leader");
+	bool differs = !s->v->follow_known || !str_eq(s->v->following, target) ||
+		       s->v->recovery_settings_differ;
+	if (differs) {
+		if (!remote &&
+			upstream_is_circle(s->c, s->leader, s->v->name, s->set->tags.replicatefrom))
+			plan_note(s, HA_LOG_WARNING,
+				"replicatefrom forms a loop from %s through %s: following the "
+				"leader rule=F2",
+				s->v->name, s->set->tags.replicatefrom);
+		change_target(s, target, role);
+	} else {
+		if (role == PG_ROLE_STANDBY_LEADER && s->v->role != role) {
+			plan_set_role(s, role);
+			struct ha_action *a = plan_add(s, HA_CALLBACK);
+			a->callback.which = CB_ON_ROLE_CHANGE;
+			a->callback.role = role;
+		}
+		if (s->m->wal.timeline > 0 && s->m->wal.timeline < s->m->seen.leader_timeline &&
+			s->m->rewind.state != REWIND_CHECK &&
+			(s->m->rewind.behind_checked_tli != s->m->seen.leader_timeline ||
+				s->v->now_ms - s->m->rewind.behind_checked_ms >=
+					s->set->loop_wait_ms)) {
+			s->m->rewind.behind_checked_tli = s->m->seen.leader_timeline;
+			s->m->rewind.behind_checked_ms = s->v->now_ms;
+			rewind_trigger(s);
+			if (rewind_step(s))
+				return true;
+		}
+	}
+	return follow_reason(s, why);
+}
+
+static bool follow_now(struct step *s, enum follow_why why)
+{
+	char target[LIMIT_NAME];
+	bool have_target = follow_target(s, target);
+	if (s->paused) {
+		bool decided = false;
+		if (pause_follow(s, have_target, &decided) && decided)
+			return true;
+	} else if (s->primary) {
+		return follow_demote(s, why); /* F4 */
+	}
+	return follow_as_standby(s, why, have_target ? target : "");
+}
+
+/* After a leader race the DCS is read again first. The winner has often taken the key by then, and
+ * a stream is not interrupted for nothing (F1). */
+bool follow(struct step *s, enum follow_why why)
+{
+	bool leads = why == FOLLOW_STANDBY_LEADER || why == FOLLOW_STANDBY_PROMOTED;
+	if (why == FOLLOW_NO_LOCK || leads || (s->primary && !s->paused))
+		return follow_now(s, why);
+	s->m->cycle.follow_why = (int)why;
+	return plan_reread(s, STAGE_FOLLOW, follow_words[why].rule);
+}
+
+bool stage_follow(struct step *s)
+{
+	enum follow_why why = (enum follow_why)s->m->cycle.follow_why;
+	INVARIANT((unsigned)why < sizeof(follow_words) / sizeof(follow_words[0]));
+	if (s->r->outcome != HA_OUT_OK)
+		return plan_done(s, RULE_J3, "DCS is not accessible");
+	/* The new snapshot may show that this member holds the key. */
+	if (s->has_lock)
+		return cycle_again(s);
+	return follow_now(s, why);
+}

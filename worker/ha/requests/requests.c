@@ -1,0 +1,249 @@
+/* The shutdown of the agent (rule 1.15), a restart (N) and a reinit (O). */
+#include "worker/ha/bootstrap/bootstrap.h"
+#include "worker/ha/eligibility/eligibility.h"
+#include "worker/ha/repair/repair.h"
+#include "worker/ha/replica/replica.h"
+#include "worker/ha/requests/requests.h"
+#include "worker/ha/sync/sync.h"
+
+bool ha_effective_nosync(const struct ha_view *view, const struct ha_memory *memory)
+{
+	return view->set->tags.nosync || memory->request.nosync_until_ms != 0;
+}
+
+/* The stop of a synchronous standby would block commits. So it shows the tag nosync first, and
+ * waits up to two HA cycles to be removed from /sync (N1). */
+static bool wait_not_sync(struct step *s)
+{
+	if (s->has_lock || s->primary || s->sync == SYNC_OFF || s->set->tags.nosync || s->paused ||
+		s->v->store == STORE_FAILING)
+		return false;
+	if (s->m->request.nosync_until_ms == 0)
+		s->m->request.nosync_until_ms = s->v->now_ms + 2 * s->set->loop_wait_ms;
+	if (!cluster_sync_is_voter(s->c, s->v->name) ||
+		s->v->now_ms >= s->m->request.nosync_until_ms)
+		return false;
+	plan_wake(s, s->v->now_ms + 2000 < s->m->request.nosync_until_ms
+			     ? s->v->now_ms + 2000
+			     : s->m->request.nosync_until_ms);
+	return plan_done(s, RULE_N1, "Waiting for primary to release us from synchronous standby");
+}
+
+static bool shutdown_done(struct step *s, bool leave)
+{
+	plan_add(s, HA_SHUTDOWN_DONE)->shutdown_done.leave_postgres = leave;
+	s->plan->verdict = leave && s->has_lock ? VERDICT_HOLD : VERDICT_DROP;
+	if (leave)
+		return plan_done(s, RULE_1_15,
+			"Leader key is not deleted and Postgresql is not stopped due paused state");
+	return plan_done(s, RULE_1_15, "PostgreSQL is stopped, the agent is exiting");
+}
+
+/* A shutdown releases the key whether or not a candidate has the shutdown checkpoint, so a pending
+ * switchover is removed first (X72, S15). */
+static bool removes_switchover(struct step *s)
+{
+	return s->has_lock && lease_is_usable(s) && s->v->store == STORE_OK &&
+	       switchover_removal_pending(s);
+}
+
+bool rule_shutdown(struct step *s)
+{
+	if (!s->v->request.shutdown)
+		return false;
+	s->m->request.shutdown_seen = true;
+	if (s->v->task == TASK_DEMOTE && s->m->demote.mode == DEMOTE_SHUTDOWN &&
+		s->v->lock == LOCK_LOST && s->primary)
+		return false; /* The key is lost, so H4 makes the stop immediate. */
+	if (s->v->task != TASK_NONE) {
+		switchover_remove_late(s);
+		if (s->v->task != TASK_DEMOTE)
+			plan_add(s, HA_TASK_CANCEL);
+		return plan_done(
+			s, RULE_1_15, "shutting down, %s in progress", ha_task_word(s->v->task));
+	}
+	if (s->paused || s->m->bootstrap.join_aborted) {
+		if (s->v->watchdog_armed)
+			plan_add(s, HA_WATCHDOG_OFF);
+		return shutdown_done(s, true);
+	}
+	if (s->pg_there) {
+		if (wait_not_sync(s) || removes_switchover(s))
+			return true;
+		struct ha_action *a = plan_demote(s, DEMOTE_SHUTDOWN);
+		/* The agent exits, so this member cannot continue as the primary. */
+		a->task.demote.release_regardless = true;
+		a->task.timeout_ms = s->sync != SYNC_OFF ? s->set->primary_stop_timeout_ms : 0;
+		if (s->has_lock)
+			successors_name(s, a);
+		return plan_done(s, RULE_1_15, "shutting down, stopping PostgreSQL");
+	}
+	if (s->v->proc == PG_PROC_FENCING)
+		return plan_done(s, RULE_X4, "waiting for the killed PostgreSQL processes to exit");
+	plan_on_stop(s); /* PostgreSQL may have crashed. */
+	if (removes_switchover(s))
+		return true;
+	if (s->has_lock)
+		plan_add(s, HA_RELEASE);
+	return shutdown_done(s, false);
+}
+
+static bool refuse(struct step *s, enum ha_task task, enum rule rule, const char *text)
+{
+	plan_add(s, HA_REQUEST_REFUSED)->refused.task = task;
+	s->plan->log_level = HA_LOG_WARNING;
+	return plan_done(s, rule, "%s", text);
+}
+
+bool ha_reinit_needs_no_leader(const struct settings *set, const struct ha_memory *memory)
+{
+	return set->standby_cluster && set->standby_host[0] != '\0' && memory->rewind.twin;
+}
+
+bool stage_reinit(struct step *s)
+{
+	if (!s->v->request.reinit)
+		return cycle_again(s);
+	if (s->r->outcome != HA_OUT_OK)
+		return refuse(
+			s, TASK_REINIT, RULE_O, "DCS is not accessible, can not reinitialize");
+	bool from_remote = s->unlocked && ha_reinit_needs_no_leader(s->set, s->m);
+	if (s->unlocked && !from_remote)
+		return refuse(
+			s, TASK_REINIT, RULE_O, "Cluster has no leader, can not reinitialize");
+	if (s->has_lock || str_eq(s->leader, s->v->name))
+		return refuse(s, TASK_REINIT, RULE_O, "I am the leader, can not reinitialize");
+	/* The leader has not finished its bootstrap. If it failed now, a clone could be promoted
+	 * without the results of post_bootstrap (S12). */
+	if (!cluster_init_valid(s->c))
+		return refuse(s, TASK_REINIT, RULE_O,
+			"Cluster is not initialized yet, can not reinitialize");
+	bool force = s->v->request.reinit_force || repair_start_is_futile(s) ||
+		     s->v->task == TASK_REWIND_CHECK;
+	if (s->v->task != TASK_NONE && !force) {
+		char text[96];
+		bool fits = str_format(
+			text, sizeof(text), "%s already in progress", ha_task_word(s->v->task));
+		INVARIANT(fits);
+		return refuse(s, TASK_REINIT, RULE_O, text);
+	}
+	struct ha_action *a = plan_task(s, TASK_REINIT);
+	a->task.force = force;
+	a->task.clone.from_leader = s->v->request.reinit_from_leader;
+	a->task.timeout_ms = s->set->retry_timeout_ms;
+	if (from_remote ? !str_copy(a->task.clone.source, LIMIT_NAME, HA_TARGET_REMOTE)
+			: !clone_source(
+				  s, s->v->request.reinit_from_leader, a->task.clone.source)) {
+		s->plan->count--;
+		return refuse(
+			s, TASK_REINIT, RULE_O, "leader has no address yet, can not reinitialize");
+	}
+	return plan_done(s, RULE_O, "reinitialize started");
+}
+
+/* Refuses a restart or a reinit that an earlier rule has kept from running, because it might
+ * otherwise run hours later. A request waits if that rule ends in a moment, or if it arrived during
+ * this HA cycle. */
+void refuse_unreached(struct step *s)
+{
+	static const enum rule moments[] = { RULE_X0, RULE_X2, RULE_X8, RULE_N1, RULE_O };
+	bool starts = false;
+	for (unsigned i = 0; i < sizeof(moments) / sizeof(moments[0]); i++)
+		if (str_eq(s->plan->rule, rule_name(moments[i])))
+			return;
+	for (unsigned i = 0; i < s->plan->count; i++)
+		starts = starts || s->plan->actions[i].kind == HA_TASK_START;
+	if (s->v->request.reinit && s->m->request.reinit_seen)
+		plan_add(s, HA_REQUEST_REFUSED)->refused.task = TASK_REINIT;
+	if (s->v->request.restart && s->m->request.restart_seen && s->v->task == TASK_NONE &&
+		!starts)
+		plan_add(s, HA_REQUEST_REFUSED)->refused.task = TASK_RESTART;
+}
+
+/* An empty `upstream` keeps the configured one. After pg_rewind there may be none, and the server
+ * needs one to become consistent. */
+static bool restart_now(struct step *s, int64_t timeout_ms, enum rule rule, const char *upstream)
+{
+	if (wait_not_sync(s))
+		return true;
+	/* X63: the restart may come before the first synchronous replication step of this primary.
+	 */
+	if (s->primary && s->has_lock && !s->paused) {
+		if (s->v->sql->valid)
+			sync_keep_strict(s);
+		else
+			sync_start_strict(s);
+	}
+	struct ha_action *a = plan_task(s, TASK_RESTART);
+	bool fits = str_copy(a->task.start.target, sizeof(a->task.start.target), upstream);
+	INVARIANT(fits);
+	a->task.start.role = s->v->role;
+	a->task.timeout_ms = timeout_ms > 0 ? timeout_ms : s->set->primary_start_timeout_ms;
+	s->m->postgres.start_timeout_ms = a->task.timeout_ms;
+	s->m->postgres.recovering = true;
+	return plan_done(s, rule, "restart initiated");
+}
+
+/* Whether a scheduled restart is due. As in Patroni, it needs a leader (N3). */
+static bool scheduled_restart(struct step *s)
+{
+	const struct ha_request *r = &s->v->request;
+	if (!r->scheduled_restart || s->unlocked)
+		return false;
+	if (r->scheduled_restart_start_us != 0 && s->v->postmaster_start_us != 0 &&
+		r->scheduled_restart_start_us != s->v->postmaster_start_us) {
+		plan_note(s, HA_LOG_INFO,
+			"Cancelling scheduled restart: postgres restart has already happened");
+		plan_add(s, HA_DROP_SCHEDULED_RESTART);
+		return false;
+	}
+	/* The restart was due, and waits to be removed from /sync. It does not become stale
+	 * meanwhile. */
+	if (s->m->request.nosync_until_ms != 0 && !s->paused &&
+		s->m->request.restart_due_wall_us == r->scheduled_restart_at_wall_us)
+		return true;
+	enum due due = schedule_due(s, "restart", r->scheduled_restart_at_wall_us, false);
+	/* Its conditions are checked once, when it is due. */
+	bool unmet = due == DUE_NOW && r->scheduled_restart_unmet;
+	if (unmet)
+		plan_note(s, HA_LOG_WARNING,
+			"Scheduled restart: restart conditions are not satisfied");
+	if (due == DUE_STALE || unmet)
+		plan_add(s, HA_DROP_SCHEDULED_RESTART);
+	if (due != DUE_NOW || unmet)
+		return false;
+	s->m->request.restart_due_wall_us = r->scheduled_restart_at_wall_us;
+	return true;
+}
+
+/* In maintenance mode a requested restart starts a stopped standby. A former primary is not
+ * started, because another member may lead by now. */
+bool restart_while_down(struct step *s)
+{
+	if (!s->v->request.restart)
+		return false;
+	if (s->v->role == PG_ROLE_PRIMARY || s->v->role == PG_ROLE_PROMOTED || s->has_lock)
+		return false;
+	/* pg_rewind may have been interrupted, and must finish before PostgreSQL starts. */
+	if (s->m->rewind.state == REWIND_NEED)
+		return !rewind_allowed(s) && refuse(s, TASK_RESTART, RULE_N1,
+						     "pg_rewind is needed first, can not restart");
+	char target[LIMIT_NAME];
+	bool checked = rewound_for_leader(s) ||
+		       (s->m->rewind.state == REWIND_NOT_NEED &&
+			       s->m->rewind.checked_generation == s->v->generation);
+	const char *upstream =
+		checked && follow_target(s, target) && target_has_address(s, target) ? target : "";
+	return restart_now(s, s->v->request.restart_timeout_ms, RULE_N1, upstream);
+}
+
+bool rule_restart(struct step *s)
+{
+	if (s->v->request.restart)
+		return restart_now(s, s->v->request.restart_timeout_ms, RULE_N1, "");
+	if (s->v->request.scheduled_restart_due || scheduled_restart(s))
+		return restart_now(s, s->v->request.scheduled_restart_timeout_ms, RULE_N3, "");
+	/* No restart is pending, so the temporary tag nosync ends. */
+	s->m->request.nosync_until_ms = 0;
+	return false;
+}

@@ -1,0 +1,45 @@
+/* See slot_continuity.h. Pure. */
+#include "worker/ha/slots/slot_continuity.h"
+
+#include "common/core/str.h"
+
+enum slot_fate slot_fate(const struct slot_record *r, const struct slot_primary *p)
+{
+	const struct slot_place *at = &r->consumed;
+	const struct pg_upgrade *u = &p->c->pg_upgrade;
+	/* It is new; or it was missing on this very timeline, so a user has created it. */
+	if (at->system_id[0] == '\0' ||
+		(r->missing.timeline == p->timeline && str_eq(r->missing.system_id, p->c->init)))
+		return SLOT_CONTINUES;
+	/* pg_upgrade carries only slots that have no unread changes. The way back has an old copy.
+	 */
+	if (!str_eq(at->system_id, p->c->init))
+		return str_eq(at->system_id, u->new_system_id) &&
+				       str_eq(p->c->init, u->old_system_id)
+			       ? SLOT_DIVERGED
+			       : SLOT_CONTINUES;
+	if (at->timeline == 0 || at->timeline == p->timeline)
+		return SLOT_CONTINUES;
+	if (!p->history_known)
+		return SLOT_UNDECIDED;
+	for (unsigned i = 0; i < p->history_count; i++) {
+		if (p->history[i].timeline == at->timeline)
+			return at->lsn <= p->history[i].lsn ? SLOT_CONTINUES : SLOT_DIVERGED;
+	}
+	return SLOT_DIVERGED;
+}
+
+const char *slot_loss_cause(const struct slot_record *r, const struct cluster *c)
+{
+	const struct restore *restore = restore_peek(c);
+	if (r->consumed.lsn == 0)
+		return "with the cluster whose backup this one was made from";
+	if (!str_eq(r->consumed.system_id, c->init))
+		return "in a change of the major version";
+	if (r->consumed.timeline == r->missing.timeline)
+		return "on this primary, which drops a slot whose consumer resumes past the end of "
+		       "WAL";
+	if (restore != NULL && restore->data_timeline > r->consumed.timeline)
+		return "in a restore";
+	return "in a change of leader";
+}

@@ -1,0 +1,34 @@
+/* Judges the copy of a logical slot on a standby. */
+#include "worker/ha/slots/slot_ready.h"
+
+#include "common/core/str.h"
+
+enum slot_state slot_kind(const struct settings *set, const struct pg_slot *slot)
+{
+	if (!slot->logical || slot->invalidated || slot->confirmed_flush_lsn == 0)
+		return SLOT_UNREPORTED;
+	if (slot->failover)
+		return SLOT_FAILOVER;
+	for (unsigned i = 0; i < set->permanent_count; i++) {
+		if (set->permanent[i].logical && str_eq(set->permanent[i].name, slot->name))
+			return SLOT_PERMANENT;
+	}
+	return SLOT_UNREPORTED;
+}
+
+enum slot_state slot_copy_state(
+	const struct pg_slot *copy, enum slot_state kind, uint64_t wal_begin)
+{
+	if (copy == NULL)
+		return kind == SLOT_FAILOVER ? SLOT_NOT_SYNCED : SLOT_NOT_COPIED;
+	if (copy->invalidated)
+		return SLOT_INVALIDATED;
+	if (copy->synced) /* PostgreSQL keeps it temporary until it has the WAL */
+		return SLOT_READY;
+	if (!copy->logical || copy->failover || kind == SLOT_FAILOVER)
+		return SLOT_LEFT_OVER;
+	if (wal_begin == 0)
+		return SLOT_UNREPORTED;
+	/* wal_status says "reserved" for WAL from before the standby's base backup. */
+	return copy->restart_lsn < wal_begin ? SLOT_WAL_MISSING : SLOT_READY;
+}

@@ -1,0 +1,104 @@
+/* Before a switchover stops PostgreSQL, a candidate has to receive WAL and reach the DCS (X50). */
+#include "worker/ha/eligibility/eligibility.h"
+#include "worker/ha/switchover/switchover.h"
+
+#define CANDIDATE_WAIT_MS 10000 /* longer than a walreceiver sleeps between two connections */
+#define NEW_WAL_MS	  1000	/* The primary may be unable to write WAL, on a full disk. */
+#define LOOK_AGAIN_MS	  20
+
+/* Returns how long the request has waited. WAL is written at first, so that the position of a
+ * candidate shows whether replication works now. */
+int64_t candidate_begin_wait(struct step *s)
+{
+	struct ha_switchover_memory *m = &s->m->switchover;
+	if (m->stream_wait_version != s->c->failover_version || m->stream_wait_ms == 0) {
+		m->stream_wait_version = s->c->failover_version;
+		m->stream_wait_ms = s->v->now_ms;
+		m->stream_wait_lsn = s->primary ? my_position(s) : 0;
+		m->stream_wait_logged = m->slot_wait_logged = false;
+		if (m->stream_wait_lsn != 0 && s->c->failover_leader[0] != '\0')
+			plan_add(s, HA_POKE_WAL);
+	}
+	return s->v->now_ms - m->stream_wait_ms;
+}
+
+bool ha_switchover_seen(const struct cluster *c, const char *name)
+{
+	return c->failover_present && c->failover_leader[0] != '\0' &&
+	       !str_eq(c->failover_leader, name) &&
+	       (c->failover_candidate[0] == '\0' || str_eq(c->failover_candidate, name));
+}
+
+/* A member key outlives its member's connection to the DCS, so the candidate confirms the request
+ * in that key. Patroni and earlier releases do not (X50). */
+static bool reaches_dcs(const struct step *s, const struct member *m)
+{
+	return s->c->failover_leader[0] == '\0' || !m->reports_switchover || m->switchover_seen;
+}
+
+/* X50: a walsender outlives its connection until wal_sender_timeout, so only WAL that arrived after
+ * the request shows that a candidate can receive the shutdown checkpoint. Without that the stop
+ * would be an outage that ends with X6. */
+static bool receives_wal(struct step *s, const struct ha_peer *p)
+{
+	uint64_t asked_lsn = s->m->switchover.stream_wait_lsn;
+	if (s->c->failover_leader[0] == '\0' || s->standby || !s->primary || !s->v->sql->valid ||
+		asked_lsn == 0)
+		return true;
+	bool no_new_wal = my_position(s) == asked_lsn && candidate_begin_wait(s) >= NEW_WAL_MS;
+	return p->position > asked_lsn || (no_new_wal && p->position == asked_lsn);
+}
+
+/* No member may take over now, but one is about to become a synchronous standby, as the former
+ * leader is shortly after a switchover. */
+bool candidate_is_expected(const struct step *s)
+{
+	const struct cluster *c = s->c;
+	bool expected = false;
+	if (c->failover_leader[0] == '\0' || !s->sync_active || s->paused || !s->primary ||
+		(s->sync != SYNC_QUORUM && (int)c->sync_voter_count >= s->set->sync_node_count))
+		return false;
+	for (unsigned i = 0; i < c->member_count; i++) {
+		const struct member *m = &c->members[i];
+		if (may_take_over(s, m, false))
+			return false;
+		expected |= !str_eq(m->name, s->v->name) && !m->tags.nofailover &&
+			    !m->tags.nosync &&
+			    (c->failover_candidate[0] == '\0' ||
+				    str_eq(c->failover_candidate, m->name));
+	}
+	return expected;
+}
+
+/* NULL: a candidate is ready. */
+const char *candidates_lack(struct step *s)
+{
+	const char *lack = "no candidate has received new WAL";
+	for (unsigned i = 0; i < s->peer_count; i++) {
+		const struct ha_peer *p = &s->v->peers[i];
+		const struct member *m = cluster_member_peek(s->c, p->name);
+		if (m == NULL || !may_take_over(s, m, false) || !p->answered || p->nofailover ||
+			!receives_wal(s, p))
+			continue;
+		if (reaches_dcs(s, m))
+			return NULL;
+		lack = "no candidate has confirmed the request in the DCS";
+	}
+	return lack;
+}
+
+/* Returns false when the wait for a candidate is over. Writes continue meanwhile. A wait is logged
+ * only after one second. */
+bool candidate_wait(struct step *s, const char *what)
+{
+	int64_t waited_ms = candidate_begin_wait(s);
+	if (waited_ms >= CANDIDATE_WAIT_MS)
+		return false;
+	if (waited_ms >= NEW_WAL_MS && !s->m->switchover.stream_wait_logged) {
+		s->m->switchover.stream_wait_logged = true;
+		plan_note(s, HA_LOG_INFO, "%s: %s yet, waiting up to %d seconds for it",
+			failover_request_name(s), what, CANDIDATE_WAIT_MS / 1000);
+	}
+	plan_wake(s, s->v->now_ms + (waited_ms < 2000 ? LOOK_AGAIN_MS + waited_ms / 2 : 1000));
+	return true;
+}

@@ -1,0 +1,120 @@
+/* Before a switchover stops PostgreSQL, a candidate has to have the logical slots (X115, X116). */
+#include "worker/ha/eligibility/eligibility.h"
+#include "worker/ha/slots/slot_ready.h"
+#include "worker/ha/switchover/switchover.h"
+
+/* A report can be one HA cycle old, and a former primary needs a moment to get its copies. The
+ * REST request waits twice as long for its result. */
+#define REPORT_WAIT_MS	10000
+#define REPORT_AGAIN_MS 500
+
+/* The first slot of this primary that the member lacks; NULL = none. */
+static const char *first_lacking(const struct step *s, const struct member *m)
+{
+	const struct pg_sql *f = s->v->sql;
+	/* PostgreSQL 10 cannot advance a copy, so none is made. */
+	for (unsigned i = 0; f->server_version >= 110000 && i < f->slot_count; i++) {
+		if (slot_kind(s->set, &f->slots[i]) != SLOT_UNREPORTED &&
+			slot_lack(m, f->slots[i].name) != NULL)
+			return f->slots[i].name;
+	}
+	return NULL;
+}
+
+/* Members that were polled only for their vote are no candidates (X59). */
+static const struct member *candidate_peek(const struct step *s, unsigned peer)
+{
+	const char *name = s->v->peers[peer].name, *named = s->c->failover_candidate;
+	return named[0] == '\0' || str_eq(name, named) ? cluster_member_peek(s->c, name) : NULL;
+}
+
+static bool possible_by_name(const struct step *s, const char *name)
+{
+	struct cluster c = *s->c;
+	struct step named = *s;
+	named.c = &c;
+	return str_copy(c.failover_candidate, sizeof(c.failover_candidate), name) &&
+	       successor_exists(&named, false);
+}
+
+static bool is_better(const struct step *s, const struct ha_peer *a, const struct ha_peer *b)
+{
+	bool a_reports = cluster_member_peek(s->c, a->name)->slots_reported;
+	if (a_reports != cluster_member_peek(s->c, b->name)->slots_reported)
+		return a_reports;
+	if (a->failover_priority != b->failover_priority)
+		return a->failover_priority > b->failover_priority;
+	return a->position > b->position;
+}
+
+/* The best member that could take over and lacks no slot; NULL = none. */
+static const struct ha_peer *best_ready(const struct step *s)
+{
+	const struct ha_peer *best = NULL;
+	for (unsigned i = 0; i < s->peer_count; i++) {
+		const struct ha_peer *p = &s->v->peers[i];
+		const struct member *m = candidate_peek(s, i);
+		if (m != NULL && first_lacking(s, m) == NULL && possible_by_name(s, p->name) &&
+			(best == NULL || is_better(s, p, best)))
+			best = p;
+	}
+	return best;
+}
+
+/* Returns how many candidates lack a slot. prefix: NULL = nothing is logged. */
+static unsigned note_lacking(struct step *s, int level, const char *prefix)
+{
+	unsigned count = 0;
+	for (unsigned i = 0; i < s->peer_count; i++) {
+		const struct member *m = candidate_peek(s, i);
+		const char *slot = m != NULL ? first_lacking(s, m) : NULL;
+		count += slot != NULL;
+		if (slot != NULL && prefix != NULL)
+			plan_note(s, level, "%s: " SLOT_LACK_FORMAT " rule=X115", prefix, m->name,
+				slot, slot_lack(m, slot));
+	}
+	return count;
+}
+
+/* The leader race ignores slots, so the chosen member is written to /failover as the candidate
+ * (X116). */
+static void name_candidate(struct step *s, const char *name)
+{
+	struct ha_action *a = plan_add(s, HA_REWRITE_FAILOVER);
+	a->cas.version = s->c->failover_version;
+	plan_name(s, a, name);
+	plan_note(s, HA_LOG_INFO, "switchover: choosing %s, others lack a logical slot rule=X116",
+		name);
+}
+
+/* Shares the timer of X50, which also keeps a scheduled request from becoming stale meanwhile. */
+static bool waits_for_reports(struct step *s, bool log)
+{
+	struct ha_switchover_memory *m = &s->m->switchover;
+	if (log && !m->slot_wait_logged)
+		note_lacking(s, HA_LOG_INFO, "switchover is waiting");
+	m->slot_wait_logged |= log;
+	return s->v->now_ms - m->stream_wait_ms < REPORT_WAIT_MS;
+}
+
+bool slots_hold_switchover(struct step *s)
+{
+	const struct pg_sql *f = s->v->sql;
+	if (s->c->failover_leader[0] == '\0' || !f->valid || f->in_recovery ||
+		note_lacking(s, HA_LOG_INFO, NULL) == 0)
+		return false;
+	const struct ha_peer *ready = best_ready(s);
+	if (ready == NULL && s->c->failover_allow_slot_loss) {
+		note_lacking(s, HA_LOG_WARNING, "switchover continues with allow_slot_loss");
+		return false;
+	}
+	if (waits_for_reports(s, ready == NULL) || ready != NULL) {
+		plan_wake(s, s->v->now_ms + REPORT_AGAIN_MS);
+	} else {
+		note_lacking(s, HA_LOG_WARNING, "switchover is refused");
+		plan_add(s, HA_CLEAR_FAILOVER)->cas.version = s->c->failover_version;
+	}
+	if (ready != NULL)
+		name_candidate(s, ready->name);
+	return true;
+}

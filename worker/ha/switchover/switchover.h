@@ -1,0 +1,28 @@
+/* A manual switchover or failover, on the leader. Its state is in memory.switchover.
+ *
+ * 1. The request in /failover is due and names this leader, or no leader.
+ * 2. A poll finds a candidate that may lead.
+ * 3. For a switchover, the candidate receives new WAL, has confirmed the request in the DCS,
+ *    and has the logical slots. The leader waits up to 10 s for that, and still accepts
+ *    commits.
+ * 4. The leader stops PostgreSQL. demotion.h decides when the leader key is released.
+ *
+ * A request that fails before step 4 is removed, and PostgreSQL is not stopped. A switchover
+ * loses no acknowledged commit (S15); a manual failover may. election/ has the part of the
+ * other members. */
+#pragma once
+#include "worker/ha/base/base.h"
+
+/* switchover.c */
+bool switchover_demote(struct step *s);
+bool switchover_begin(struct step *s, enum poll_use use);
+bool switchover_polled(struct step *s, bool possible);
+
+/* candidate_ready.c */
+int64_t candidate_begin_wait(struct step *s);
+bool candidate_is_expected(const struct step *s);
+const char *candidates_lack(struct step *s);
+bool candidate_wait(struct step *s, const char *what);
+
+/* candidate_slots.c */
+bool slots_hold_switchover(struct step *s);

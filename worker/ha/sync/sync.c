@@ -1,0 +1,536 @@
+/* The changes of /sync and of synchronous_standby_names, on a primary and before a promotion. */
+#include "worker/ha/sync/sync.h"
+#include "worker/ha/sync/sync_state.h"
+
+#define SYNC_WRITES_MAX	      8	   /* writes of /sync in one HA cycle; more than any change needs */
+#define SSN_LOOK_MS	      200  /* until PostgreSQL is asked whether it has the new setting */
+#define SSN_LOOK_MAX_MS	      1000 /* for so long */
+#define SSN_RETRY_MS	      9000 /* until a setting that PostgreSQL does not report is written again */
+#define RECONNECT_LOOK_MS     500
+#define FIRST_STANDBY_LOOK_MS 100 /* Commits wait meanwhile. */
+
+enum pass { PASS_DONE = 0, PASS_AWAITS };
+
+static void print_set(const struct sync_state *st, const struct qset *set, char *out, size_t n)
+{
+	size_t used = 0;
+	out[0] = '\0';
+	for (unsigned i = 0; i < st->name_count; i++) {
+		if (!qset_has(set, (int)i))
+			continue;
+		size_t len = strlen(st->names[i]);
+		if (used + len + 2 >= n)
+			return;
+		if (used > 0)
+			out[used++] = ',';
+		memcpy(out + used, st->names[i], len + 1);
+		used += len;
+	}
+}
+
+static uint64_t hash_text(uint64_t h, const char *text)
+{
+	for (; *text != '\0'; text++)
+		h = (h ^ (unsigned char)*text) * UINT64_C(1099511628211);
+	return h * 31;
+}
+
+/* Sets synchronous_standby_names. The same value is not written again before SSN_RETRY_MS. */
+static void ask_ssn(struct step *s, const struct sync_state *st, const struct qset *set, int n,
+	bool placeholder)
+{
+	struct ha_memory *m = s->m;
+	struct ha_ssn ssn = { .managed = true,
+		.quorum = s->sync == SYNC_QUORUM,
+		.n = n,
+		.placeholder = placeholder };
+	uint64_t hash =
+		hash_text(UINT64_C(14695981039346656037) + (uint64_t)n, ssn.quorum ? "any" : "");
+	hash = hash_text(hash, placeholder ? "placeholder" : "");
+	for (unsigned i = 0; i < st->name_count; i++) {
+		if (qset_has(set, (int)i))
+			hash = hash_text(hash, st->names[i]);
+	}
+	bool asked = hash == m->sync.ssn_asked_hash &&
+		     s->v->now_ms - m->sync.ssn_asked_ms < SSN_RETRY_MS;
+	if (!asked || s->v->now_ms - m->sync.ssn_asked_ms < SSN_LOOK_MAX_MS)
+		plan_wake(s, s->v->now_ms + SSN_LOOK_MS);
+	if (asked)
+		return;
+	m->sync.ssn_asked_hash = hash;
+	m->sync.ssn_asked_ms = s->v->now_ms;
+	char text[200];
+	print_set(st, set, text, sizeof(text));
+	plan_note(s, HA_LOG_INFO, "Assigning synchronous_standby_names to %s%d (%s)",
+		ssn.quorum ? "ANY " : "", n, placeholder ? SSN_PLACEHOLDER : text);
+	struct ha_action *a = plan_add(s, HA_SET_SSN);
+	a->ssn = ssn;
+	for (unsigned i = 0; i < st->name_count; i++) {
+		bool listed = !qset_has(set, (int)i) || plan_name(s, a, st->names[i]);
+		INVARIANT(listed); /* A partial list would not match /sync. */
+	}
+}
+
+static void ask_ssn_none(struct step *s, const struct sync_state *st)
+{
+	struct qset none = { { 0 } };
+	ask_ssn(s, st, &none, 0, false);
+}
+
+/* Writes /sync with this member as its leader, and remembers the content until the snapshot shows
+ * it. */
+static enum pass write_sync(struct step *s, const struct sync_state *st, const struct qset *voters,
+	int quorum, enum ha_stage stage)
+{
+	struct ha_memory *m = s->m;
+	struct ha_action *a = plan_add(s, HA_WRITE_SYNC);
+	a->write_sync.version = st->version;
+	a->write_sync.quorum = quorum;
+	/* st->names may point into m->sync.voters, so the new list is built in a copy. */
+	char names[LIMIT_SYNC_NAMES][LIMIT_NAME];
+	unsigned count = 0;
+	for (unsigned i = 0; i < st->name_count; i++) {
+		if (!qset_has(voters, (int)i))
+			continue;
+		/* sync_state_read() has checked the number of names. */
+		INVARIANT(count < LIMIT_SYNC_NAMES);
+		bool fits = plan_name(s, a, st->names[i]) &&
+			    str_copy(names[count++], LIMIT_NAME, st->names[i]);
+		INVARIANT(fits);
+	}
+	memcpy(m->sync.voters, names, count * sizeof(names[0]));
+	m->sync.voter_count = count;
+	m->sync.written = false;
+	m->sync.unknown = true; /* until the response arrives */
+	m->sync.quorum = quorum;
+	memcpy(m->sync.leader, s->v->name, LIMIT_NAME);
+	m->sync.pass_writes++;
+	plan_await(s, stage, AWAIT_DCS, s->set->retry_timeout_ms,
+		stage == STAGE_SYNC ? RULE_5_5 : RULE_5_6);
+	return PASS_AWAITS;
+}
+
+static bool is_being_cloned(const struct step *s, const char *name)
+{
+	const struct member *m = sync_member_named(s, name);
+	return m != NULL && str_eq(m->state, pg_state_word(PG_STATE_CREATING_REPLICA));
+}
+
+/* X62: strict mode keeps a lost standby in /sync, but one that is cloned again no longer has the
+ * commits. With a quorum, it may have been the only standby that had some, so none is kept. */
+static bool voters_lost_data(
+	const struct step *s, const struct sync_state *st, struct qset *out_kept)
+{
+	*out_kept = st->voters;
+	for (int i = 0; s->set->sync_strict && qset_empty(&st->active) && i < (int)st->name_count;
+		i++) {
+		if (is_being_cloned(s, st->names[i]))
+			qset_del(out_kept, i);
+	}
+	if (qset_equal(out_kept, &st->voters))
+		return false;
+	if (st->key_quorum > 0)
+		*out_kept = (struct qset){ { 0 } };
+	return true;
+}
+
+static bool strict_step(struct step *s, const struct sync_state *st)
+{
+	bool quorum_type = s->sync == SYNC_QUORUM && st->leader >= 0;
+	if (s->set->sync_strict && qset_empty(&st->active)) {
+		int n = qset_count(&st->voters) - (quorum_type ? st->quorum : 0);
+		n = n < 1 ? 1 : n;
+		bool placeholder = qset_empty(&st->voters);
+		bool differs = !qset_equal(&st->voters, &st->listed) || n != st->ssn.n ||
+			       quorum_type != st->ssn.quorum;
+		if (differs)
+			ask_ssn(s, st, &st->voters, n, placeholder);
+		if (!s->m->sync.strict_warned)
+			plan_note(s, HA_LOG_WARNING,
+				"No active replication connections from Patroni members and "
+				"synchronous_mode_strict "
+				"is requested. %sCommits will be delayed.",
+				differs || placeholder ? ""
+						       : "Continue using old value of "
+							 "synchronous_standby_names. ");
+		s->m->sync.strict_warned = true;
+		return true;
+	}
+	s->m->sync.strict_warned = false;
+	if (!s->set->sync_strict && qset_empty(&st->active) && qset_empty(&st->voters) &&
+		(!qset_empty(&st->listed) || st->ssn.n > 0))
+		ask_ssn_none(s, st);
+	return false;
+}
+
+static bool impostor_acknowledges(const struct sync_state *st)
+{
+	struct qset counted = qset_and(st->impersonated, qset_or(st->listed, st->voters));
+	return st->leader == st->me && !qset_empty(&counted);
+}
+
+/* A foreign client uses a member's application_name, and may be the only one with some acknowledged
+ * commits. So /sync names no standby until the setting is free of that name and the standbys have
+ * caught up (X92, S4, S5). */
+static enum pass drop_impostors(struct step *s, const struct sync_state *st)
+{
+	struct qset none = { { 0 } };
+	int count = qset_count(&st->active);
+	s->m->sync.ready_count = 0;
+	s->m->sync.primary_flush_lsn = s->v->sql->flush_lsn;
+	if (!qset_empty(&st->voters))
+		return write_sync(s, st, &none, 0, STAGE_SYNC);
+	if (count == 0 && s->set->sync_strict)
+		ask_ssn(s, st, &none, 1, true);
+	else
+		ask_ssn(s, st, &st->active, count < st->max_n ? count : st->max_n, false);
+	return PASS_DONE;
+}
+
+static enum pass priority_pass(struct step *s, const struct sync_state *st)
+{
+	struct qset none = { { 0 } };
+	const struct qset *picked = &st->active, *ok = &st->confirmed;
+	int count = qset_count(picked);
+	if (st->leader < 0 || st->leader != st->me) { /* 1, 2 */
+		if (st->leader >= 0)
+			plan_note(s, HA_LOG_WARNING,
+				"Inconsistent state of /sync key detected, leader = %s doesn't "
+				"match %s, updating "
+				"synchronous replication key",
+				st->names[st->leader], s->v->name);
+		return write_sync(s, st, &none, 0, STAGE_SYNC);
+	}
+	if (qset_equal(picked, &st->voters) && !qset_equal(&st->voters, ok)) /* 3 */
+		return write_sync(s, st, ok, 0, STAGE_SYNC);
+	if (strict_step(s, st)) /* 4 */
+		return PASS_DONE;
+	bool set = qset_equal(picked, &st->listed) && st->ssn.n == count;
+	if (qset_equal(picked, &st->voters) && set) { /* 5 */
+		if (st->ssn.quorum && count > 0)
+			ask_ssn(s, st, picked, count, false);
+		/* Each standby has all commits now, so the quorum of the old mode can go (X28). */
+		else if (st->key_quorum > 0)
+			return write_sync(s, st, ok, 0, STAGE_SYNC);
+		return PASS_DONE;
+	}
+	struct qset common = qset_and(st->voters, *ok);
+	if (!qset_equal(&common, &st->voters)) /* 6: /sync shrinks before the setting */
+		return write_sync(s, st, &common, 0, STAGE_SYNC);
+	if (!set || st->ssn.quorum) { /* 7 */
+		ask_ssn(s, st, picked, count, false);
+		return PASS_DONE; /* 9 needs PostgreSQL to report the setting */
+	}
+	if (count > 0 &&
+		!qset_equal(ok, picked)) /* 8: a standby that catches up is checked again soon */
+		plan_wake(s, s->v->now_ms + 2000);
+	if (!qset_empty(ok) && !qset_equal(ok, &common)) { /* 9 */
+		char text[200];
+		print_set(st, ok, text, sizeof(text));
+		plan_note(s, HA_LOG_INFO, "Synchronous standby status assigned to %s", text);
+		return write_sync(s, st, ok, 0, STAGE_SYNC);
+	}
+	return PASS_DONE;
+}
+
+/* All members except those that have caught up under the current setting (X25). */
+static struct qset lagging(const struct sync_state *st)
+{
+	struct qset set = { { 0 } };
+	for (unsigned i = 0; i < st->name_count; i++)
+		qset_add(&set, (int)i);
+	qset_del(&set, st->me);
+	return qset_minus(set, st->confirmed);
+}
+
+static struct quorum_state quorum_of(const struct step *s, const struct sync_state *st)
+{
+	return (struct quorum_state){ .leader = st->leader,
+		.me = st->me,
+		.quorum = st->quorum,
+		.voters = st->voters,
+		.numsync = st->ssn.n,
+		.sync = st->listed,
+		.confirmed = qset_count(&st->confirmed),
+		.active = st->active,
+		.lagging = lagging(st),
+		.wanted = s->set->sync_node_count > 1 ? s->set->sync_node_count : 1 };
+}
+
+static enum pass quorum_pass(struct step *s, const struct sync_state *st)
+{
+	struct qset none = { { 0 } };
+	if (st->leader < 0)
+		return write_sync(s, st, &none, 0, STAGE_SYNC);
+	if (st->leader == st->me && strict_step(s, st))
+		return PASS_DONE;
+	struct quorum_state state = quorum_of(s, st);
+	struct quorum_steps steps;
+	quorum_resolve(&state, &steps);
+	if (steps.repaired)
+		plan_note(
+			s, HA_LOG_WARNING, "Quorum and sync not guaranteed to overlap, repairing");
+	if (steps.broken)
+		plan_note(s, HA_LOG_ERROR,
+			"could not change the quorum safely: the next step could lose acknowledged "
+			"commits");
+	if (steps.count == 0) {
+		if (!st->ssn.quorum && st->ssn.n > 0 && !qset_empty(&st->listed))
+			ask_ssn(s, st, &st->listed, state.numsync > 0 ? state.numsync : 1, false);
+		return PASS_DONE;
+	}
+	const struct quorum_step *step = &steps.step[0];
+	char text[200];
+	print_set(st, &step->set, text, sizeof(text));
+	switch (step->kind) {
+	case QUORUM_STEP_QUORUM:
+		plan_note(s, HA_LOG_INFO, "Setting leader to %s, quorum to %d of (%s)",
+			st->names[step->leader], step->num, text);
+		if (step->leader == st->me)
+			return write_sync(s, st, &step->set, step->num, STAGE_SYNC);
+		break; /* This member never writes another leader into /sync. */
+	case QUORUM_STEP_SYNC: ask_ssn(s, st, &step->set, step->num, false); break;
+	case QUORUM_STEP_RESTART: plan_wake(s, s->v->now_ms + 1000); break;
+	}
+	return PASS_DONE;
+}
+
+/* Turns synchronous replication off. /sync is deleted first, because it would be untrue without the
+ * setting. */
+static void sync_off(struct step *s)
+{
+	if (s->c->sync_leader[0] != '\0') {
+		plan_add(s, HA_DELETE_SYNC)->cas.version = s->c->sync_version;
+		plan_note(s, HA_LOG_INFO, "Disabled synchronous replication");
+	}
+	/* The setting is about to be removed from the file, which X63 has to know. */
+	s->m->sync.last_ssn[0] = '\0';
+	s->m->sync.ready_count = 0;
+	plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){ .managed = false };
+}
+
+bool sync_continue(struct step *s, enum act_why why)
+{
+	struct sync_state st;
+	s->m->cycle.act_why = (int)why;
+	if (s->m->sync.pass_writes >= SYNC_WRITES_MAX) {
+		plan_note(s, HA_LOG_WARNING,
+			"synchronous replication is still being reconfigured, continuing in the "
+			"next HA cycle");
+		plan_wake(s, s->v->now_ms + 1000);
+		return false;
+	}
+	if (!sync_state_read(s, &st)) {
+		plan_note(s, HA_LOG_ERROR,
+			"more than %d names take part in synchronous replication",
+			LIMIT_SYNC_NAMES);
+		return false;
+	}
+	/* A change of the setting is under way, so a standby that PostgreSQL still lists must not
+	 * be added to /sync (X86, S7). */
+	if (s->v->ssn_on_its_way) {
+		plan_wake(s, s->v->now_ms + 100);
+		return false;
+	}
+	/* A write of /sync may take as long as the DCS is unreachable. In strict mode a placeholder
+	 * blocks all commits meanwhile (X27, S6). */
+	if (s->set->sync_strict && st.ssn.n == 0)
+		ask_ssn(s, &st, &(struct qset){ { 0 } }, 1, true);
+	/* A write of /sync without a response may still be applied, and a smaller setting could
+	 * then make it untrue. So the same content is written again, and the new version makes the
+	 * old write fail (X12, S7). */
+	if (s->m->sync.unknown && st.leader == st.me)
+		return write_sync(s, &st, &st.voters, st.key_quorum, STAGE_SYNC) == PASS_AWAITS;
+	if (impostor_acknowledges(&st))
+		return drop_impostors(s, &st) == PASS_AWAITS;
+	/* X97: a primary that crashes often dies soon after, and then only /sync can name a
+	 * successor. Commits wait meanwhile, so nothing that /sync says becomes untrue. */
+	if (st.leader == st.me && !qset_empty(&st.reconnecting)) {
+		char text[200];
+		print_set(&st, &st.reconnecting, text, sizeof(text));
+		plan_note(s, HA_LOG_INFO,
+			"waiting for synchronous standby %s to reconnect rule=X97", text);
+		plan_wake(s, s->v->now_ms + RECONNECT_LOOK_MS);
+		return false;
+	}
+	if (st.leader == st.me && !s->set->sync_strict && sync_awaits_first_standby(s, &st)) {
+		plan_note(s, HA_LOG_INFO, "commits wait for the first standby to connect rule=X97");
+		plan_wake(s, s->v->now_ms + FIRST_STANDBY_LOOK_MS);
+		return false;
+	}
+	if (unfit_holds_sync(
+		    s, st.leader == st.me && !qset_empty(&st.voters), !qset_empty(&st.active)))
+		return false;
+	struct qset kept;
+	if (st.leader == st.me && voters_lost_data(s, &st, &kept))
+		return write_sync(s, &st, &kept, 0, STAGE_SYNC) == PASS_AWAITS;
+	enum pass pass = s->sync == SYNC_QUORUM ? quorum_pass(s, &st) : priority_pass(s, &st);
+	return pass == PASS_AWAITS;
+}
+
+/* In strict mode a primary without synchronous standbys gets a placeholder that blocks all commits.
+ * That needs neither the DCS nor a confirmed lease (X63, S6). */
+void sync_keep_strict(struct step *s)
+{
+	if (s->sync == SYNC_OFF || !s->set->sync_strict || !s->v->sql->valid ||
+		s->v->sql->in_recovery || s->v->sql->synchronous_standby_names[0] != '\0')
+		return;
+	plan_note(s, HA_LOG_WARNING,
+		"strict mode: commits wait until a synchronous standby is chosen rule=X63");
+	plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){
+		.managed = true, .quorum = s->sync == SYNC_QUORUM, .n = 1, .placeholder = true
+	};
+}
+
+/* Without the DCS no standby can become synchronous, so the wait for the first one ends. /sync
+ * names no standby, so it stays true (X97). */
+void sync_end_first_wait(struct step *s)
+{
+	struct sync_state st;
+	if (s->sync == SYNC_OFF || s->set->sync_strict || !s->primary || !s->v->sql->valid ||
+		strstr(s->v->sql->synchronous_standby_names, SSN_PLACEHOLDER) == NULL ||
+		s->m->sync.unknown || !sync_state_read(s, &st) || st.leader != st.me ||
+		!qset_empty(&st.voters))
+		return;
+	ask_ssn_none(s, &st);
+}
+
+/* In strict mode a primary is started with the placeholder if its setting is unknown, because it
+ * accepts commits before the first query of the agent (X63). */
+void sync_start_strict(struct step *s)
+{
+	if (s->sync == SYNC_OFF || !s->set->sync_strict || s->m->sync.last_ssn[0] != '\0')
+		return;
+	plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){
+		.managed = true, .quorum = s->sync == SYNC_QUORUM, .n = 1, .placeholder = true
+	};
+}
+
+bool sync_step(struct step *s, enum act_why why)
+{
+	s->m->sync.pass_writes = 0;
+	if (s->sync == SYNC_OFF) {
+		sync_off(s);
+		return false;
+	}
+	/* Nothing changes until the primary responds. */
+	if (!s->primary || !s->v->sql->valid)
+		return false;
+	if (s->v->lock != LOCK_HELD) {
+		sync_keep_strict(s);
+		sync_end_first_wait(s);
+		return false;
+	}
+	return sync_continue(s, why);
+}
+
+/* A write of /sync by the previous worker may still be applied (X12). */
+void ha_memory_begin(struct ha_memory *m)
+{
+	m->sync.unknown = true;
+}
+
+/* Takes the response to a write of /sync, and returns whether it succeeded. */
+bool sync_written(struct step *s)
+{
+	struct ha_memory *m = s->m;
+	/* After a conflict the content is still unknown, because an earlier write of this member
+	 * may have caused it. Only a successful write ends that state (S7). */
+	m->sync.unknown = s->r->outcome != HA_OUT_OK;
+	if (s->r->outcome != HA_OUT_OK) {
+		m->sync.written = false;
+		plan_note(s, HA_LOG_INFO,
+			"Synchronous replication key updated by someone else, or not written.");
+		return false;
+	}
+	m->sync.written = true;
+	m->sync.version = s->r->version;
+	return true;
+}
+
+/* The other members of the old /sync, which may have the commits of the last leader. */
+static struct qset old_members(const struct sync_state *st)
+{
+	struct qset set = st->voters;
+	if (st->leader >= 0)
+		qset_add(&set, st->leader);
+	qset_del(&set, st->me);
+	return set;
+}
+
+static enum pass prepromote_priority(struct step *s, const struct sync_state *st)
+{
+	struct qset none = { { 0 } }, old = old_members(st);
+	if (!s->set->sync_strict) {
+		bool waits = sync_expects_standby(s);
+		ask_ssn(s, st, &none, waits ? 1 : 0, waits);
+		if (st->leader == st->me && qset_empty(&st->voters) && !s->m->sync.unknown)
+			return PASS_DONE;
+		return write_sync(s, st, &none, 0, STAGE_PREPROMOTE);
+	}
+	ask_ssn(s, st, &old, qset_empty(&old) ? 1 : qset_count(&old), qset_empty(&old));
+	if (st->leader == st->me && qset_equal(&st->voters, &old) && !s->m->sync.unknown)
+		return PASS_DONE;
+	/* The commits of a predecessor in quorum mode are still on only some of these members. With
+	 * quorum 0, any one of them could be promoted if this member is lost now (S4). */
+	int most = qset_empty(&old) ? 0 : qset_count(&old) - 1;
+	return write_sync(
+		s, st, &old, st->key_quorum < most ? st->key_quorum : most, STAGE_PREPROMOTE);
+}
+
+/* The new leader writes /sync before its promotion. If it died between its first commit and that
+ * write, the old leader could win the next race without votes (S5). */
+static enum pass prepromote_quorum(struct step *s, const struct sync_state *st)
+{
+	struct qset old = old_members(st), none = { { 0 } };
+	int members =
+		qset_count(&st->voters) + (st->leader >= 0 && !qset_has(&st->voters, st->leader));
+	bool among = qset_has(&st->voters, st->me) || st->leader == st->me;
+	int n = members - st->quorum - 1 + (among ? 0 : 1), most = qset_count(&old);
+	int least = s->set->sync_strict || most > 0 ? 1 : 0;
+	n = n > most ? most : n;
+	n = n < least ? least : n;
+	ask_ssn(s, st, &old, n, most == 0 && s->set->sync_strict);
+	if (st->leader == st->me)
+		return s->m->sync.unknown
+			       ? write_sync(s, st, &st->voters, st->quorum, STAGE_PREPROMOTE)
+			       : PASS_DONE;
+	if (st->leader < 0)
+		return write_sync(s, st, &none, 0, STAGE_PREPROMOTE);
+	struct quorum_state state = quorum_of(s, st);
+	struct quorum_steps steps;
+	state.sync = old;
+	state.numsync = most > 0 ? n : 0;
+	state.active = none; /* Only the leader of /sync changes in this step. */
+	state.confirmed = 0;
+	quorum_resolve(&state, &steps);
+	for (unsigned i = 0; i < steps.count; i++) {
+		if (steps.step[i].kind == QUORUM_STEP_QUORUM)
+			return write_sync(
+				s, st, &steps.step[i].set, steps.step[i].num, STAGE_PREPROMOTE);
+	}
+	return PASS_DONE;
+}
+
+bool sync_postpones_promotion(struct step *s)
+{
+	s->plan->log_level = HA_LOG_WARNING;
+	return plan_done(s, RULE_G5,
+		"Postponing promotion because synchronous replication state was updated by "
+		"somebody else");
+}
+
+bool sync_prepromote(struct step *s)
+{
+	struct sync_state st;
+	s->m->sync.pass_writes = 0;
+	s->m->sync.ssn_asked_hash = 0; /* Before a promotion the setting is always written. */
+	if (s->sync == SYNC_OFF) {
+		sync_off(s);
+		return false;
+	}
+	if (!sync_state_read(s, &st))
+		return sync_postpones_promotion(s);
+	return (s->sync == SYNC_QUORUM ? prepromote_quorum(s, &st) : prepromote_priority(s, &st)) ==
+	       PASS_AWAITS;
+}

@@ -1,0 +1,32 @@
+/* Synchronous replication. Its state is in memory.sync.
+ *
+ * Two places name the synchronous standbys: /sync tells the leader race which members have
+ * every acknowledged commit, and synchronous_standby_names makes PostgreSQL wait for them. They
+ * cannot change together, so the leader changes one at a time and keeps this invariant (S4,
+ * S7):
+ *
+ *     /sync never claims more than the setting in effect enforces.
+ *
+ * 1. To add a standby: change the setting, wait until the standby has caught up, then write
+ *    /sync.
+ * 2. To remove a standby: write /sync, then change the setting.
+ * 3. Before a promotion: set the setting, and write /sync with this member as its leader (S5).
+ *
+ * Each step starts from what the DCS and PostgreSQL report, never from what was requested. A
+ * write of /sync without a response may still apply, so it is repeated before anything else
+ * (X12). */
+#pragma once
+#include "worker/ha/base/base.h"
+
+/* sync.c */
+bool sync_continue(struct step *s, enum act_why why);
+void sync_keep_strict(struct step *s);
+void sync_end_first_wait(struct step *s);
+void sync_start_strict(struct step *s);
+bool sync_step(struct step *s, enum act_why why);
+bool sync_written(struct step *s);
+bool sync_postpones_promotion(struct step *s);
+bool sync_prepromote(struct step *s);
+
+/* unreachable_leader.c */
+bool unfit_holds_sync(struct step *s, bool has_voters, bool has_standbys);

@@ -1,0 +1,571 @@
+/* See sync_state.h. Pure. */
+#include "worker/ha/sync/sync_state.h"
+
+#include "worker/ha/base/app_name.h"
+
+#define STALLED_MIN_MS 3000 /* a busy disk may hold up a healthy standby for less */
+#define LOOK_MIN_MS    2000 /* with that, a stalled standby is replaced within 5 s */
+#define RECONNECT_MS   7000 /* the default of wal_retrieve_retry_interval, and a login */
+
+/* ---- names ---- */
+
+/* Order of names without case, ASCII; equal names are one. */
+static int name_compare(const char *a, const char *b)
+{
+	for (; *a != '\0' || *b != '\0'; a++, b++) {
+		int x = *a >= 'A' && *a <= 'Z' ? *a + 32 : (unsigned char)*a;
+		int y = *b >= 'A' && *b <= 'Z' ? *b + 32 : (unsigned char)*b;
+		if (x != y)
+			return x - y;
+	}
+	return 0;
+}
+
+static bool name_insert(struct sync_state *st, const char *name)
+{
+	unsigned at = 0;
+	while (at < st->name_count && name_compare(st->names[at], name) < 0)
+		at++;
+	if (at < st->name_count && name_compare(st->names[at], name) == 0)
+		return true;
+	if (st->name_count >= QUORUM_NAMES)
+		return false;
+	memmove(&st->names[at + 1], &st->names[at], (st->name_count - at) * sizeof(st->names[0]));
+	st->names[at] = name;
+	st->name_count++;
+	return true;
+}
+
+static int name_bit(const struct sync_state *st, const char *name)
+{
+	for (unsigned i = 0; i < st->name_count; i++) {
+		if (name_compare(st->names[i], name) == 0)
+			return (int)i;
+	}
+	return -1;
+}
+
+/* ---- /sync: C, or what this node wrote since ---- */
+
+struct sync_key {
+	const char *leader;
+	int quorum;
+	char (*voters)[LIMIT_NAME];
+	unsigned voter_count;
+	int64_t version;
+};
+
+static struct sync_key sync_key(struct step *s)
+{
+	struct ha_memory *m = s->m;
+	const struct cluster *c = s->c;
+	/* By what C shows, never by time: one that cannot be read again stays older (S7). Another
+	 * key that was written since says nothing of this one. */
+	if (m->sync.written && (c->whole_to >= m->sync.version ||
+				       (c->sync_key_exists && c->sync_version >= m->sync.version)))
+		m->sync.written = false;
+	if (m->sync.written)
+		return (struct sync_key){ m->sync.leader, m->sync.quorum, m->sync.voters,
+			m->sync.voter_count, m->sync.version };
+	return (struct sync_key){ c->sync_leader, c->sync_quorum, c->sync_voters,
+		c->sync_voter_count, c->sync_key_exists ? c->sync_version : -1 };
+}
+
+/* ---- who could be synchronous, and who has confirmed ---- */
+
+struct candidate {
+	const struct member *member;
+	const struct pg_walsender *sender;
+	uint64_t lsn;
+	bool voter; /* /sync names it */
+};
+
+static bool key_names(const struct sync_key *key, const char *name)
+{
+	for (unsigned i = 0; i < key->voter_count; i++) {
+		if (str_eq_nocase(key->voters[i], name))
+			return true;
+	}
+	return false;
+}
+
+static uint64_t sender_lsn(const struct step *s, const struct pg_walsender *w)
+{
+	const char *commit = s->v->sql->synchronous_commit;
+	if (str_eq(commit, "remote_apply"))
+		return w->replay_lsn;
+	return str_eq(commit, "remote_write") ? w->write_lsn : w->flush_lsn;
+}
+
+const struct member *sync_member_named(const struct step *s, const char *name)
+{
+	for (unsigned i = 0; i < s->c->member_count; i++) {
+		if (str_eq_nocase(s->c->members[i].name, name))
+			return &s->c->members[i];
+	}
+	return NULL;
+}
+
+/* Another member that PostgreSQL cannot tell from this one; NULL = none. */
+static const struct member *namesake(const struct step *s, const struct member *m)
+{
+	char name[128], other[128];
+	int32_t version = s->v->sql->server_version;
+	if (!app_name(m->name, version, name))
+		return NULL;
+	for (unsigned i = 0; i < s->c->member_count; i++) {
+		const struct member *o = &s->c->members[i];
+		if (o != m && !str_eq_nocase(o->name, m->name) &&
+			app_name(o->name, version, other) && str_eq_nocase(name, other))
+			return o;
+	}
+	return NULL;
+}
+
+/* Whose walsender; one that could be of two members is nobody's. */
+static const struct member *member_of_sender(const struct step *s, const struct pg_walsender *w)
+{
+	for (unsigned i = 0; i < s->c->member_count; i++) {
+		const struct member *m = &s->c->members[i];
+		if (sender_is(s, w, m->name))
+			return namesake(s, m) == NULL ? m : NULL;
+	}
+	return NULL;
+}
+
+/* PostgreSQL lists application names, the rules and /sync member names. */
+static void ssn_to_members(const struct step *s, struct ssn *ssn)
+{
+	char name[128];
+	for (unsigned i = 0; i < ssn->count; i++) {
+		for (unsigned k = 0; k < s->c->member_count; k++) {
+			const char *member = s->c->members[k].name;
+			if (app_name(member, s->v->sql->server_version, name) &&
+				str_eq_nocase(name, ssn->names[i]))
+				memcpy(ssn->names[i], member, LIMIT_NAME);
+		}
+	}
+}
+
+/* Else nobody would learn why such a member never becomes synchronous. */
+static void tell_names(struct step *s)
+{
+	char name[128];
+	for (unsigned i = 0; i < s->c->member_count; i++) {
+		const struct member *m = &s->c->members[i], *other = namesake(s, m);
+		if (!app_name(m->name, s->v->sql->server_version, name))
+			plan_note(s, HA_LOG_WARNING,
+				"%s cannot be synchronous: its name is too long for PostgreSQL, "
+				"which escapes each non-ASCII byte as four bytes",
+				m->name);
+		else if (other != NULL && other > m)
+			plan_note(s, HA_LOG_WARNING,
+				"%s and %s cannot be synchronous: PostgreSQL truncates both names "
+				"to %s",
+				m->name, other->name, name);
+	}
+}
+
+/* X92: any client may use the application_name of a member, and PostgreSQL then takes its
+ * acknowledgements for that member's. The member's own walsender holds the member's slot. Without
+ * slots, only a second walsender of that name gives an impostor away. */
+static const struct pg_walsender *impostor_of(const struct step *s, const char *name)
+{
+	const struct pg_sql *sql = s->v->sql;
+	bool by_slot = s->set->use_slots && sql->slots_valid, seen = false;
+	char slot[LIMIT_SLOT_NAME];
+	str_slot_name(name, slot);
+	for (unsigned i = 0; i < sql->walsender_count; i++) {
+		const struct pg_walsender *w = &sql->walsenders[i];
+		if (!sender_is(s, w, name))
+			continue;
+		if (by_slot ? !str_eq(w->slot, slot) : seen)
+			return w;
+		seen = true;
+	}
+	return NULL;
+}
+
+static void find_impostors(struct step *s, struct sync_state *st)
+{
+	for (int i = 0; i < (int)st->name_count; i++) {
+		const struct member *m = sync_member_named(s, st->names[i]);
+		if (i == st->me || (m != NULL ? namesake(s, m) != NULL : !qset_has(&st->voters, i)))
+			continue;
+		const struct pg_walsender *w = impostor_of(s, st->names[i]);
+		if (w == NULL)
+			continue;
+		qset_add(&st->impersonated, i);
+		plan_note(s, HA_LOG_WARNING,
+			"replication connection from %s uses the name %s, %s: %s cannot be "
+			"synchronous "
+			"until it closes rule=X92",
+			w->client_addr[0] != '\0' ? w->client_addr : "a Unix socket", st->names[i],
+			s->set->use_slots ? "but not that member's slot"
+					  : "as does another connection",
+			st->names[i]);
+	}
+}
+
+static void warn_of_commit_level(struct step *s)
+{
+	const char *level = s->v->sql->synchronous_commit;
+	bool local = str_eq(level, "off") || str_eq(level, "local");
+	if (local && !s->m->sync.commit_level_warned)
+		plan_note(s, HA_LOG_WARNING,
+			"synchronous_commit is %s: commits do not wait for a standby in spite of "
+			"synchronous_mode, and a failover can lose them",
+			level);
+	s->m->sync.commit_level_warned = local;
+}
+
+static bool may_be_sync(const struct step *s, const struct member *m)
+{
+	return m != NULL && str_eq(m->state, "running") && !m->tags.nosync &&
+	       !str_eq_nocase(m->name, s->v->name);
+}
+
+static bool streams_from_me(const struct step *s, const struct member *m)
+{
+	for (unsigned i = 0; i < s->v->sql->walsender_count; i++) {
+		const struct pg_walsender *w = &s->v->sql->walsenders[i];
+		if (sender_is(s, w, m->name) && sender_lsn(s, w) > 0)
+			return true;
+	}
+	return false;
+}
+
+/* Its upstream chain ends at a node that streams from here: then it is to stream from there, not
+ * from here. Bounded by the number of members, because tags can form a circle. */
+static bool should_cascade(const struct step *s, const struct member *m)
+{
+	for (unsigned hops = 0; hops <= s->c->member_count; hops++) {
+		if (m->tags.replicatefrom[0] == '\0')
+			return hops > 0 && streams_from_me(s, m);
+		m = sync_member_named(s, m->tags.replicatefrom);
+		if (!may_be_sync(s, m))
+			return false;
+	}
+	return false;
+}
+
+/* Does a stand before b? Higher sync_priority, then "sync" > "quorum" > "potential" > "async" as
+ * text orders them backwards, then a voter, then the more advanced. Under load the positions of two
+ * synchronous standbys overtake each other all the time: a choice by them alone would drop the one
+ * that /sync has just kept, and nobody could be elected until the other is named. */
+static bool better(const struct candidate *a, const struct candidate *b)
+{
+	if (a->member->tags.nofailover != b->member->tags.nofailover)
+		return b->member->tags.nofailover;
+	if (a->member->tags.sync_priority != b->member->tags.sync_priority)
+		return a->member->tags.sync_priority > b->member->tags.sync_priority;
+	int state = strcmp(a->sender->sync_state, b->sender->sync_state);
+	if (state != 0)
+		return state > 0;
+	if (a->voter != b->voter)
+		return a->voter;
+	return a->lsn > b->lsn;
+}
+
+/* The walsender of each member that may be synchronous, the best one first. */
+static unsigned candidates_read(const struct step *s, const struct sync_state *st,
+	const struct sync_key *key, struct candidate out[static LIMIT_MEMBERS])
+{
+	unsigned count = 0;
+	for (unsigned i = 0; i < s->v->sql->walsender_count; i++) {
+		const struct pg_walsender *w = &s->v->sql->walsenders[i];
+		struct candidate c = { member_of_sender(s, w), w, sender_lsn(s, w), false };
+		if (!may_be_sync(s, c.member) || c.lsn == 0 || should_cascade(s, c.member) ||
+			qset_has(&st->impersonated, name_bit(st, c.member->name)))
+			continue;
+		c.voter = key_names(key, c.member->name);
+		if (count < LIMIT_MEMBERS)
+			out[count++] = c;
+	}
+	for (unsigned i = 1; i < count; i++) { /* insertion sort: stable, and the list is short */
+		struct candidate c = out[i];
+		unsigned k = i;
+		for (; k > 0 && better(&c, &out[k - 1]); k--)
+			out[k] = out[k - 1];
+		out[k] = c;
+	}
+	return count;
+}
+
+/* Since when the standby is behind without any progress. */
+static struct ha_standby_behind behind_since(
+	const struct step *s, const struct candidate *c, uint64_t top)
+{
+	const struct ha_sync_memory *m = &s->m->sync;
+	struct ha_standby_behind b = { .walsender_pid = c->sender->pid,
+		.lsn = c->lsn,
+		.flush_lsn = c->sender->flush_lsn,
+		.since_ms = c->lsn < top ? s->v->now_ms : 0,
+		.flush_since_ms = c->sender->flush_lsn < s->v->sql->flush_lsn ? s->v->now_ms : 0 };
+	for (unsigned k = 0; k < m->behind_count; k++) {
+		const struct ha_standby_behind *was = &m->behind[k];
+		if (was->walsender_pid != b.walsender_pid)
+			continue;
+		if (was->lsn == b.lsn && was->since_ms != 0 && b.since_ms != 0)
+			b.since_ms = was->since_ms;
+		if (was->flush_lsn == b.flush_lsn && was->flush_since_ms != 0 &&
+			b.flush_since_ms != 0)
+			b.flush_since_ms = was->flush_since_ms;
+	}
+	return b;
+}
+
+/* A limit of 0 is none. */
+static bool stalled(struct step *s, const struct candidate *c, int64_t since_ms, int64_t limit_ms,
+	const char *why)
+{
+	if (since_ms == 0 || limit_ms == 0)
+		return false;
+	bool over = s->v->now_ms - since_ms >= limit_ms;
+	if (c->voter && over && !s->m->sync.strict_warned)
+		plan_note(s, HA_LOG_WARNING,
+			"synchronous standby %s has acknowledged nothing for %d s, and %s rule=X96",
+			c->member->name, (int)((s->v->now_ms - since_ms) / 1000), why);
+	else if (c->voter && !over && since_ms + limit_ms < s->v->now_ms + s->set->loop_wait_ms)
+		plan_wake(s, since_ms + limit_ms);
+	return over;
+}
+
+/* X96: PostgreSQL keeps the walsender of a standby that is cut off until wal_sender_timeout, and
+ * commits wait for that standby all the time. It is replaced soon if another one is ahead. Else its
+ * removal weakens the guarantee, and comes later. Returns how many candidates remain. */
+static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned count)
+{
+	struct ha_standby_behind behind[LIMIT_MEMBERS];
+	unsigned kept = 0;
+	uint64_t top = 0;
+	int64_t replace_ms =
+		s->set->ttl_ms / 10 > STALLED_MIN_MS ? s->set->ttl_ms / 10 : STALLED_MIN_MS;
+	for (unsigned i = 0; s->sync == SYNC_PRIORITY && i < count; i++)
+		top = list[i].lsn > top ? list[i].lsn : top;
+	for (unsigned i = 0; i < count; i++) {
+		const struct candidate *c = &list[i];
+		behind[i] = behind_since(s, c, top);
+		if (!stalled(s, c, behind[i].since_ms, replace_ms,
+			    "another standby is ahead: replacing it") &&
+			!stalled(s, c, behind[i].flush_since_ms,
+				s->set->primary_outage_timeout_ms / 2,
+				"WAL is pending for it: treating it as disconnected"))
+			list[kept++] = *c;
+	}
+	memcpy(s->m->sync.behind, behind, count * sizeof(behind[0]));
+	s->m->sync.behind_count = count;
+	/* With one cycle in loop_wait, commits would wait for longer than ttl/3. */
+	int64_t look_ms = s->set->ttl_ms / 6 >= STALLED_MIN_MS ? s->set->ttl_ms / 6 : LOOK_MIN_MS;
+	if (s->sync == SYNC_PRIORITY && count > 1 && look_ms < s->set->loop_wait_ms)
+		plan_wake(s, s->v->now_ms + look_ms);
+	return kept;
+}
+
+static bool has_flushed_nothing(const struct ha_sync_memory *m, const struct pg_walsender *w)
+{
+	for (unsigned i = 0; i < m->behind_count; i++) {
+		const struct ha_standby_behind *b = &m->behind[i];
+		if (b->walsender_pid == w->pid)
+			return b->flush_since_ms != 0 && b->flush_lsn == w->flush_lsn;
+	}
+	return false;
+}
+
+bool sync_lacks_standbys(const struct step *s)
+{
+	const struct pg_sql *sql = s->v->sql;
+	struct ssn ssn;
+	int working = 0;
+	for (unsigned i = 0; i < sql->walsender_count; i++) {
+		const struct pg_walsender *w = &sql->walsenders[i];
+		working += (str_eq(w->sync_state, "sync") || str_eq(w->sync_state, "quorum")) &&
+			   !has_flushed_nothing(&s->m->sync, w);
+	}
+	return ssn_parse(sql->synchronous_standby_names, &ssn) && working < ssn.n;
+}
+
+/* X97: after a start, a crash recovery or a promotion, these members are healthy and only wait for
+ * their next attempt to connect. */
+static void find_reconnecting(const struct step *s, struct sync_state *st)
+{
+	int64_t since_ms = s->v->sql->connected_at_ms > s->m->sync.promoted_ms
+				   ? s->v->sql->connected_at_ms
+				   : s->m->sync.promoted_ms;
+	if (since_ms == 0 || s->v->now_ms - since_ms >= RECONNECT_MS)
+		return;
+	/* The standby of a switchover that was cancelled has just shown that it is cut off. */
+	if (s->m->switchover.undone_ms != 0 && since_ms - s->m->switchover.undone_ms < RECONNECT_MS)
+		return;
+	for (int i = 0; i < (int)st->name_count; i++) {
+		const struct member *m = sync_member_named(s, st->names[i]);
+		if (qset_has(&st->voters, i) && qset_has(&st->listed, i) && may_be_sync(s, m) &&
+			!streams_from_me(s, m))
+			qset_add(&st->reconnecting, i);
+	}
+}
+
+bool sync_expects_standby(const struct step *s)
+{
+	for (unsigned i = 0; i < s->c->member_count; i++) {
+		const struct member *m = &s->c->members[i];
+		if (may_be_sync(s, m) && m->is_pgregent && str_eq(m->role, "replica") &&
+			!m->tags.nostream && m->tags.replicatefrom[0] == '\0' &&
+			!str_starts(m->replication_state, "diverged"))
+			return true;
+	}
+	return false;
+}
+
+bool sync_awaits_first_standby(const struct step *s, const struct sync_state *st)
+{
+	int64_t since_ms = s->m->sync.promoted_ms;
+	return since_ms != 0 && s->v->now_ms - since_ms < RECONNECT_MS && st->ssn.n > 0 &&
+	       qset_empty(&st->voters) && qset_empty(&st->active) && sync_expects_standby(s);
+}
+
+static int ready_find(const struct ha_memory *m, const char *name)
+{
+	for (unsigned i = 0; i < m->sync.ready_count; i++) {
+		if (str_eq_nocase(m->sync.ready[i], name))
+			return (int)i;
+	}
+	return -1;
+}
+
+static bool ssn_lists(const struct ssn *ssn, const char *name)
+{
+	for (unsigned i = 0; i < ssn->count; i++) {
+		if (str_eq_nocase(ssn->names[i], name))
+			return true;
+	}
+	return false;
+}
+
+/* The setting that PostgreSQL reports changed: who is not listed any more has to prove itself anew.
+ */
+static void ssn_changed(struct step *s, const struct ssn *ssn)
+{
+	struct ha_memory *m = s->m;
+	if (str_eq(m->sync.last_ssn, s->v->sql->synchronous_standby_names))
+		return;
+	/* X29: under ANY n of more than n whoever is ready may since have missed what n others
+	 * acknowledged. Priority mode names only those who have all. */
+	struct ssn before;
+	bool partly = ssn_parse(m->sync.last_ssn, &before) && before.quorum &&
+		      before.n < (int)before.count;
+	bool fits = str_copy(
+		m->sync.last_ssn, sizeof(m->sync.last_ssn), s->v->sql->synchronous_standby_names);
+	INVARIANT(fits); /* both arrays have one size */
+	unsigned kept = 0;
+	for (unsigned i = 0; i < m->sync.ready_count; i++) {
+		/* X15: in quorum mode everybody confirms anew. A name that was ready may lack
+		 * commits that others of the old list acknowledged, and a smaller list or a larger
+		 * n lets it be elected with fewer votes (S5; found by the simulator). */
+		if (s->sync == SYNC_QUORUM || partly || !ssn_lists(ssn, m->sync.ready[i]))
+			continue;
+		if (kept != i)
+			memcpy(m->sync.ready[kept], m->sync.ready[i], LIMIT_NAME);
+		kept++;
+	}
+	m->sync.ready_count = kept;
+	m->sync.primary_flush_lsn = s->v->sql->flush_lsn;
+	plan_add(s, HA_POKE_WAL);
+}
+
+static void ready_learn(struct step *s, const struct ssn *ssn, const struct sync_key *key,
+	const struct candidate *c)
+{
+	struct ha_memory *m = s->m;
+	const char *name = c->member->name;
+	if (!ssn_lists(ssn, name) || ready_find(m, name) >= 0 ||
+		m->sync.ready_count >= LIMIT_SYNC_NAMES)
+		return;
+	bool ready = c->lsn >= m->sync.primary_flush_lsn;
+	if (s->sync == SYNC_QUORUM) {
+		ready = ready && (str_eq(c->sender->sync_state, "quorum") ||
+					 (s->v->sql->server_version < 100000 &&
+						 !str_eq(c->sender->sync_state, "async")));
+	} else {
+		ready = ready && str_eq(c->sender->sync_state, "sync");
+		/* ... X29: a voter among so many need not have all. */
+		ready |= key->quorum == 0 && c->voter;
+	}
+	if (ready)
+		memcpy(m->sync.ready[m->sync.ready_count++], name, LIMIT_NAME);
+}
+
+/* Who of the candidates is taken, and who of them is confirmed. */
+static void take(
+	struct step *s, struct sync_state *st, const struct candidate *list, unsigned count)
+{
+	uint64_t max_lsn = count == 1 ? s->v->sql->flush_lsn : 0;
+	for (unsigned i = 0; count > 1 && i < count; i++)
+		max_lsn = list[i].lsn > max_lsn ? list[i].lsn : max_lsn;
+	int taken = 0;
+	for (unsigned i = 0; i < count; i++) {
+		const struct candidate *c = &list[i];
+		int64_t limit = s->set->maximum_lag_on_syncnode;
+		if (limit > 0 && max_lsn > c->lsn && max_lsn - c->lsn > (uint64_t)limit)
+			continue;
+		bool priority = s->sync == SYNC_PRIORITY;
+		if ((priority || c->member->tags.nofailover) && taken >= st->max_n)
+			continue;
+		int bit = name_bit(st, c->member->name);
+		INVARIANT(bit >= 0);
+		qset_add(&st->active, bit);
+		taken++;
+		if (ready_find(s->m, c->member->name) >= 0 &&
+			(!priority || str_eq(c->sender->sync_state, "sync")))
+			qset_add(&st->confirmed, bit);
+	}
+}
+
+bool sync_state_read(struct step *s, struct sync_state *st)
+{
+	memset(st, 0, sizeof(*st));
+	struct sync_key key = sync_key(s);
+	if (!ssn_parse(s->v->sql->synchronous_standby_names, &st->ssn))
+		plan_note(s, HA_LOG_WARNING, "Unparsable synchronous_standby_names value '%s'",
+			s->v->sql->synchronous_standby_names);
+	ssn_to_members(s, &st->ssn);
+	bool fits = name_insert(st, s->v->name);
+	for (unsigned i = 0; fits && i < s->c->member_count; i++)
+		fits = name_insert(st, s->c->members[i].name);
+	for (unsigned i = 0; fits && i < key.voter_count; i++)
+		fits = name_insert(st, key.voters[i]);
+	for (unsigned i = 0; fits && i < st->ssn.count; i++)
+		fits = name_insert(st, st->ssn.names[i]);
+	if (fits && key.leader[0] != '\0')
+		fits = name_insert(st, key.leader);
+	/* Any set of these names must fit into one action and one key. */
+	if (!fits || st->name_count > LIMIT_SYNC_NAMES)
+		return false;
+	st->me = name_bit(st, s->v->name);
+	st->leader = key.leader[0] != '\0' ? name_bit(st, key.leader) : -1;
+	st->quorum = s->sync == SYNC_QUORUM ? key.quorum : 0;
+	st->key_quorum = key.quorum;
+	st->version = key.version;
+	for (unsigned i = 0; i < key.voter_count && st->leader >= 0; i++)
+		qset_add(&st->voters, name_bit(st, key.voters[i]));
+	for (unsigned i = 0; i < st->ssn.count; i++)
+		qset_add(&st->listed, name_bit(st, st->ssn.names[i]));
+	int min_sync = s->set->sync_strict ? 1 : 0;
+	st->max_n = s->set->sync_node_count > min_sync ? s->set->sync_node_count : min_sync;
+	if (s->v->sql->server_version < 90600)
+		st->max_n = 1;
+	if (!s->primary || !s->v->sql->valid)
+		return true;
+	ssn_changed(s, &st->ssn);
+	tell_names(s);
+	warn_of_commit_level(s);
+	find_impostors(s, st);
+	struct candidate list[LIMIT_MEMBERS];
+	unsigned count = candidates_read(s, st, &key, list);
+	count = drop_stalled(s, list, count);
+	find_reconnecting(s, st);
+	for (unsigned i = 0; i < count; i++)
+		ready_learn(s, &st->ssn, &key, &list[i]);
+	take(s, st, list, count);
+	return true;
+}
