@@ -306,7 +306,6 @@ static void pg_action(struct worker *w, const struct ha_action *a, bool awaited)
 	case HA_POKE_WAL: errand_poke_wal(&w->server); break;
 	case HA_CHECKPOINT: errand_checkpoint(&w->server); break;
 	case HA_SYNC_SLOTS: slots_sync(&w->server); break;
-	case HA_FORGET_SLOTS: break; /* every fact query reads the list */
 	case HA_CALLBACK: upkeep_callback(&w->server, a->callback.which, a->callback.role); break;
 	case HA_WATCHDOG_ARM: watchdog_order_arm(&w->server, awaited); break;
 	case HA_WATCHDOG_OFF: watchdog_off(&w->server); break;
@@ -393,7 +392,6 @@ static void one_action(struct worker *w, const struct ha_action *a, bool awaited
 	case HA_RESUME_REPLAY:
 	case HA_CHECKPOINT:
 	case HA_SYNC_SLOTS:
-	case HA_FORGET_SLOTS:
 	case HA_CALLBACK:
 	case HA_WATCHDOG_ARM:
 	case HA_WATCHDOG_OFF:

@@ -58,7 +58,6 @@ enum ha_action_kind {
 	HA_WATCHDOG_ARM,  /* Await: OK | DENIED */
 	HA_WATCHDOG_OFF,
 	HA_RENAME_FAILED, /* rename the data directory to DIR.failed (L1) */
-	HA_FORGET_SLOTS,  /* reload the slot list next time */
 	HA_FAILSAFE_HOLD, /* .failsafe_hold: report POLICY_FAILSAFE */
 	HA_RENEW,	  /* renew the lease at once (X67) */
 	HA_DROP_SCHEDULED_RESTART,

@@ -380,7 +380,6 @@ static void one(struct sim *s, int node, const struct ha_action *a, bool awaited
 	switch (a->kind) {
 	case HA_NOP:
 	case HA_SYNC_SLOTS:
-	case HA_FORGET_SLOTS:
 	case HA_WAIT: break;
 	case HA_DROP_SCHEDULED_RESTART: w->request.scheduled_restart = false; break;
 	case HA_REQUEST_REFUSED: task_request_done(s, node); break;

@@ -18,16 +18,16 @@
 
 /* In maintenance mode a user may change PostgreSQL in any way, so the state of a rewind is reset
  * when that mode ends (A4). */
-static bool pause_changed(struct step *s)
+static void pause_changed(struct step *s)
 {
 	if (s->paused) {
 		if (s->v->watchdog_armed)
 			plan_add(s, HA_WATCHDOG_OFF);
 		s->m->cycle.was_paused = true;
-		return false;
+		return;
 	}
 	if (!s->m->cycle.was_paused)
-		return false;
+		return;
 	s->m->cycle.was_paused = false;
 	/* A check for divergence that was due is repeated. Nothing else would trigger it on a
 	 * standby leader. */
@@ -35,8 +35,6 @@ static bool pause_changed(struct step *s)
 	s->m->rewind.state = REWIND_INITIAL;
 	if (open && !s->primary)
 		rewind_trigger(s);
-	plan_add(s, HA_FORGET_SLOTS);
-	return true;
 }
 
 /* The first rule that decides ends the HA cycle. */

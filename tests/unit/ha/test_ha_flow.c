@@ -476,10 +476,7 @@ static void test_resume(void **state)
 	f->v.watchdog_armed = false;
 	f->v.control_timeline = 0;
 	fx_run(f);
-	assert_non_null(fx_find(f, HA_FORGET_SLOTS));
 	assert_non_null(fx_find(f, HA_CHECKPOINT)); /* 4.4 again */
-	fx_run(f);
-	assert_null(fx_find(f, HA_FORGET_SLOTS));
 	free(f);
 }
 
