@@ -253,12 +253,13 @@ struct ha_rewind_memory {
 	/* The leader has the same timeline ID with a different history. Only a new base backup
 	 * helps while that member leads (X43). */
 	bool twin;
-	bool twin_of_remote;	  /* that was found in a standby cluster */
-	int64_t twin_until_ms;	  /* after that cluster's promotion; 0 = not counting */
-	bool recovered_unchecked; /* no check has followed the last single-user crash recovery */
-	bool in_standby_cluster;  /* as of the last cycle as a standby */
-	bool need_of_remote;	  /* REWIND_NEED was found against the remote primary */
-	char source[LIMIT_NAME];  /* of the last pg_rewind; "" = not known */
+	bool twin_of_remote;	    /* that was found in a standby cluster */
+	int64_t twin_until_ms;	    /* after that cluster's promotion; 0 = not counting */
+	bool recovered_unchecked;   /* no check has followed the last single-user crash recovery */
+	bool checked_before_replay; /* the last check saw only pg_control of a crashed standby */
+	bool in_standby_cluster;    /* as of the last cycle as a standby */
+	bool need_of_remote;	    /* REWIND_NEED was found against the remote primary */
+	char source[LIMIT_NAME];    /* of the last pg_rewind; "" = not known */
 	/* The last promotion in the DCS at the time when the data was last taken from the remote
 	 * primary (X84). */
 	struct ha_last_promotion {

@@ -209,6 +209,29 @@ static void test_promoted_as_a_twin_of_the_remote(void **state)
 	}
 }
 
+/* The check before its start saw only pg_control. Replay may have gone on to another timeline. */
+static void test_crashed_standby_is_checked_after_its_replay(void **state)
+{
+	(void)state;
+	for (int streams = 0; streams <= 1; streams++) {
+		struct fx *f = fx_new();
+		fx_as_replica(f);
+		f->m.rewind.state = REWIND_NOT_NEED;
+		f->m.rewind.checked_before_replay = true;
+		f->sql.receiver_streaming = streams;
+		f->v.state_since_ms = f->v.now_ms;
+		fx_run(f);
+		assert_null(fx_task(f));
+		f->v.now_ms += f->set.loop_wait_ms;
+		fx_run(f);
+		if (streams)
+			assert_null(fx_task(f));
+		else
+			fx_expect_task(f, TASK_REWIND_CHECK);
+		free(f);
+	}
+}
+
 /* A replica that was rewound to the remote primary waits for WAL that its leader never had. */
 static void test_promoted_while_a_replica_starts(void **state)
 {
@@ -512,6 +535,7 @@ int main(void)
 		cmocka_unit_test(test_promoted_just_after_a_rewind),
 		cmocka_unit_test(test_promoted_without_a_standby_leader),
 		cmocka_unit_test(test_promoted_as_a_twin_of_the_remote),
+		cmocka_unit_test(test_crashed_standby_is_checked_after_its_replay),
 		cmocka_unit_test(test_promoted_while_a_replica_starts),
 		cmocka_unit_test(test_history_of_a_leader_in_between),
 		cmocka_unit_test(test_start_outdated),

@@ -111,6 +111,8 @@ void rewind_check_ended(struct step *s, enum ha_task_result result)
 	struct ha_memory *m = s->m;
 	m->rewind.checked_ms = s->v->now_ms;
 	m->rewind.recovered_unchecked = false;
+	m->rewind.checked_before_replay =
+		!s->v->sql->valid && s->v->files->control.state == PG_DB_IN_ARCHIVE_RECOVERY;
 	if (!s->pg_there)
 		m->rewind.checked_generation = s->v->generation;
 	/* A failed check changes nothing. A member that forgot its divergence would follow the

@@ -171,6 +171,19 @@ static bool not_compared(const struct step *s)
 	       my_timeline(s) == s->m->seen.leader_timeline;
 }
 
+/* A crashed standby may have WAL, and even a timeline, beyond what pg_control showed to the check
+ * before its start. If it does not stream after its replay, it is checked again (rule 6.3). */
+static bool replayed_past_the_check(struct step *s)
+{
+	struct ha_rewind_memory *r = &s->m->rewind;
+	const struct pg_sql *f = s->v->sql;
+	if (f->valid && f->receiver_streaming)
+		r->checked_before_replay = false;
+	return r->checked_before_replay && r->state == REWIND_NOT_NEED && f->valid &&
+	       !s->set->tags.nostream &&
+	       s->v->now_ms - s->v->state_since_ms >= s->set->loop_wait_ms;
+}
+
 /* In a standby cluster a member is compared with the remote primary, and may be rewound to it.
  * After the promotion of the cluster its upstream can be the same member as before, which may never
  * have had that WAL. True once. */
@@ -234,7 +247,7 @@ static bool follow_as_standby(struct step *s, enum follow_why why, const char *t
 {
 	if (remote_moved_on(s) || left_behind(s))
 		rewind_trigger(s); /* F5 */
-	if (cluster_was_promoted(s) || not_compared(s))
+	if (cluster_was_promoted(s) || not_compared(s) || replayed_past_the_check(s))
 		rewind_trigger(s);
 	if (rewind_step(s)) /* F6 */
 		return true;
