@@ -189,6 +189,12 @@ deb: ## Debian packages, in build/deb
 rpm: ## RPM packages, in build/rpm; BUILT=DIR packages the programs that DIR already has
 	@ZOOKEEPER=$(ZOOKEEPER) BUILT=$(BUILT) conf/packaging/rpm/build.sh $(VERSION)
 
+dist: ## the source of the last commit, as build/pgregent-VERSION.tar.gz
+	@git diff --quiet HEAD || { echo "make dist needs a git checkout without uncommitted changes" >&2; exit 1; }
+	@mkdir -p build
+	@git archive --prefix=pgregent-$(VERSION)/ -o build/pgregent-$(VERSION).tar.gz HEAD
+	@echo build/pgregent-$(VERSION).tar.gz
+
 site: ## the manual as a static site with navigation and search, in build/site
 	@tests/deps-install.sh mkdocs
 	@PYTHONDONTWRITEBYTECODE=1 mkdocs build --quiet --strict --config-file conf/site/mkdocs.yml
@@ -201,7 +207,7 @@ help: ## this list
 	@awk '/^## / {printf "%s%s\n", n++ ? "\n" : "", substr($$0, 4)} /^[a-z-]+:.* ## / {what = $$0; sub(/.* ## /, "", what); \
 		sub(/:.*/, ""); printf "  %-24s%s\n", $$0, what}' $(filter-out %.d,$(MAKEFILE_LIST))
 
-.PHONY: all demo install install-programs deb rpm site clean help packages
+.PHONY: all demo install install-programs deb rpm dist site clean help packages
 
 # The container image and the Debian package are built from a tree without tests.
 -include tests/tests.mk

@@ -41,7 +41,7 @@ for page in "$pages"/*.[158]; do
 done
 put conf/packaging/completion.bash "$share/bash-completion/completions" pgregentctl
 put conf/packaging/completion.zsh "$DESTDIR$ZSHDIR" _pgregentctl
-put README.md "$share/doc/pgregent"
+for page in README.md CHANGELOG.md CONTRIBUTING.md; do put "$page" "$share/doc/pgregent"; done
 for page in docs/*.md docs/*.png; do put "$page" "$share/doc/pgregent/docs"; done
 # The examples that the manual names, where it says.
 for file in conf/haproxy.cfg conf/keepalived.conf conf/pgbouncer.ini conf/pgregent.yml.sample conf/grafana/* conf/prometheus/* \

@@ -23,7 +23,8 @@ sql "CREATE TABLE shop AS SELECT 1 AS kept"
 
 # Debian's file has no password for the superuser, who logs in over the socket.
 differs=$(pgregent --validate-config -i $file 2>&1)
-check "the file is refused: $differs" [ "$(sed 's/ (line [0-9]*)$//' <<<"$differs")" = "postgresql.authentication.superuser.password None is not a string: it is empty" ]
+check "the open REST port is not warned of: $differs" grep -q "restapi.listen.*without authentication" <<<"$differs"
+check "the file is refused: $differs" [ "$(sed '/restapi.listen.*without authentication/d; s/ (line [0-9]*)$//' <<<"$differs")" = "postgresql.authentication.superuser.password None is not a string: it is empty" ]
 ln -s $file /etc/pgregent/patroni.yml
 # In the wrong order: Patroni was not stopped.
 pid_of() { head -n 1 "/var/lib/postgresql/$major/main/postmaster.pid"; }

@@ -30,10 +30,11 @@ check "found \"$found\", expected \"$expected\"" [ "$found" = "$expected" ]
 others=$(cd "$dest" && find . -type f ! -perm 755 ! -path './usr/share/doc/pgregent/*/*' | sed 's,^\./,,' | sort | paste -sd ' ')
 expected="etc/pgregent/pgregent.yml.sample usr/lib/systemd/system/pgregent-witness.service"
 expected+=" usr/lib/systemd/system/pgregent.service usr/lib/systemd/system/pgregent@.service"
-expected+=" usr/share/bash-completion/completions/pgregentctl usr/share/doc/pgregent/README.md usr/share/man/man1/pgregentctl.1"
+expected+=" usr/share/bash-completion/completions/pgregentctl usr/share/doc/pgregent/CHANGELOG.md usr/share/doc/pgregent/CONTRIBUTING.md"
+expected+=" usr/share/doc/pgregent/README.md usr/share/man/man1/pgregentctl.1"
 expected+=" usr/share/man/man5/pgregent.yml.5 usr/share/man/man8/pgregent.8 usr/share/zsh/site-functions/_pgregentctl"
 check "found \"$others\", expected \"$expected\"" [ "$others" = "$expected" ]
-check "pages of docs/ are missing" [ "$(find "$dest/usr/share/doc/pgregent/docs" -name '*.md' | wc -l)" -eq "$(git ls-files 'docs/*.md' | wc -l)" ]
+check "pages of docs/ are missing" [ "$(find "$dest/usr/share/doc/pgregent/docs" -name '*.md' | wc -l)" -eq "$(tests/run/source-files.sh 'docs/*.md' | wc -l)" ]
 named=$(cd "$dest/usr/share/doc/pgregent" && grep -hoE '(`|\]\(\.\./)(conf/|docker/kubernetes)[^)` ]*' docs/*.md | sed -E 's,^(`|\]\(\.\./),,' | sort -u)
 check "the manual names no examples" [ "$(wc -l <<<"$named")" -ge 8 ]
 for file in $named; do
@@ -102,7 +103,7 @@ user=$dest/user
 as_user=()
 [ "$(id -u)" -ne 0 ] || as_user=(setpriv --reuid=65534 --regid=65534 --clear-groups)
 mkdir -p "$user/tree/docker" "$user/etc" "$user/prefix"
-cp -r conf docs README.md "$user/tree" && cp -r docker/kubernetes "$user/tree/docker" && cp -r "$man/man8" "$user/tree/man"
+cp -r conf docs ./*.md "$user/tree" && cp -r docker/kubernetes "$user/tree/docker" && cp -r "$man/man8" "$user/tree/man"
 chmod -R a+rX "$user" && chmod 711 "$dest" && chmod 555 "$user/etc" && chmod 777 "$user/prefix"
 note=$(DESTDIR='' PREFIX=$user/prefix SYSCONFDIR=$user/etc UNITDIR=$user/prefix/units ZSHDIR=$user/prefix/zsh COMPAT=0 \
 	"${as_user[@]}" "$user/tree/conf/packaging/install.sh" "$user/tree/man" 2>&1)

@@ -65,13 +65,13 @@ while IFS= read -r file; do
 			bad=$((bad + 1))
 		fi
 	done < <(sed -nE 's/^[[:space:]]*#[[:space:]]*include[[:space:]]*"([^"]+)".*/\1/p' "$file")
-done < <(git ls-files '*.c' '*.h')
+done < <(tests/run/source-files.sh '*.c' '*.h')
 # A room's struct is written in its own directory: others call. main.c and inbox.c connect the rooms; the settings on the
 # ground floor are made by config.c.
 while IFS= read -r line; do
 	echo "written from outside of its room: $line"
 	bad=$((bad + 1))
-done < <(git ls-files 'worker/*.c' | grep -vE '^worker/(ha|postgres|programs|main\.c|inbox\.c)' | xargs grep -nE \
+done < <(tests/run/source-files.sh 'worker/*.c' | grep -vE '^worker/(ha|postgres|programs|main\.c|inbox\.c)' | xargs grep -nE \
 	'(->|\.)(g|store|peers|server|config|requests|explain|publish)(->|\.)[][a-z_0-9.>-]*[[:space:]]*(=[^=]|[-+|]=|\+\+|--)' |
 	grep -vE 'cf->g->(tree|dynamic) = ')
 # common/core is libc only; worker/ha sees of common/core what the table says, also through model headers.

@@ -27,7 +27,7 @@ def broken_links(page):
 
 
 def main():
-    pages = [ROOT / name for name in subprocess.check_output(["git", "ls-files", "*.md"], cwd=ROOT, text=True).split()]
+    pages = [ROOT / name for name in subprocess.check_output([ROOT / "tests/run/source-files.sh", "*.md"], cwd=ROOT, text=True).split()]
     index = (ROOT / "docs/README.md").read_text()
     problems = [problem for page in pages for problem in broken_links(page)]
     problems += [f"docs/README.md does not list {page.name}" for page in sorted(ROOT.glob("docs/*.md"))

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# make lint: formatter, banned calls and static analysis for C; shellcheck; flake8; links in Markdown. Everything that git knows is looked at.
+# make lint: formatter, banned calls and static analysis for C; shellcheck; flake8; links in Markdown.
 set -u
 cd "$(dirname "$0")/../.." || exit 1
 . tests/run/totals.sh
@@ -10,7 +10,7 @@ need() { # program, package
 	bad=$((bad + 1))
 	false
 }
-mapfile -t files < <(git ls-files '*.c' '*.h')
+mapfile -t files < <(tests/run/source-files.sh '*.c' '*.h')
 # Each release of the formatter breaks some lines differently: the one of Debian 12 decides.
 if need clang-format clang-format; then
 	if clang-format --version | grep -q 'version 14\.'; then
@@ -34,18 +34,18 @@ if ! tests/lint/function-length.awk "${files[@]}"; then
 	bad=$((bad + 1))
 fi
 if need cppcheck cppcheck; then
-	mapfile -t sources < <(git ls-files '*.c')
+	mapfile -t sources < <(tests/run/source-files.sh '*.c')
 	mkdir -p build/cppcheck
 	cppcheck --quiet -j "$(nproc)" --cppcheck-build-dir=build/cppcheck --error-exitcode=1 --inline-suppr --std=c11 --enable=warning,portability \
 		--suppress=missingIncludeSystem --suppress=uninitMemberVar -I. -D_GNU_SOURCE \
 		'-Djson_object_foreach(o,k,v)=for ((k) = json_object_iter_key(o); (v) = (k);)' "${sources[@]}" || bad=$((bad + 1))
 fi
 if need shellcheck shellcheck; then
-	mapfile -t scripts < <(git ls-files '*.sh' .ci/run)
+	mapfile -t scripts < <(tests/run/source-files.sh '*.sh' .ci/run)
 	shellcheck --severity=warning "${scripts[@]}" || bad=$((bad + 1))
 fi
 if /usr/bin/python3 -m flake8 --version >/dev/null 2>&1 || need flake8 python3-flake8; then
-	mapfile -t python < <(git ls-files '*.py')
+	mapfile -t python < <(tests/run/source-files.sh '*.py')
 	# F811: a fixture that a test takes has the name of the import that brings it.
 	/usr/bin/python3 -m flake8 --max-line-length 150 --extend-ignore=F811,W503 "${python[@]}" || bad=$((bad + 1))
 fi

@@ -73,7 +73,7 @@ def unknown(path, text, names):
 def main():
     with open(PAGE, encoding="utf-8") as f:
         names = set(re.findall(r"^\| \*+([^* ]+)\*+ ", f.read(), re.M))
-    files = subprocess.run(["git", "ls-files", "--", *sys.argv[1:]], capture_output=True, text=True, check=True).stdout.split("\n")
+    files = subprocess.check_output(["tests/run/source-files.sh", *(folder + "/*" for folder in sys.argv[1:])], text=True).split("\n")
     bad = 0
     for path in files:
         if not path.endswith((".c", ".h", ".sh", ".py")):
