@@ -1,6 +1,5 @@
 /* pgregent leave. It only changes the registry: the agents remove the etcd member and replace the
  * authorities, also if this command is interrupted. pgregent-setup. */
-#include <errno.h>
 #include <libpq-fe.h>
 #include <poll.h>
 #include <stdio.h>
@@ -168,7 +167,7 @@ static enum err_code remove_node(json_t *registry, void *arg, struct err *err)
 
 /* PostgreSQL checks a certificate only at the login, so the sessions that are open must be ended.
  * arguments: the addresses of the remaining nodes, and the name of the one that has left.
- * Returns ERR_NOTFOUND if the server's port refuses the connection. */
+ * Returns ERR_NOTFOUND if no session could be opened. */
 static enum err_code end_sessions(const struct setup *s, const json_t *registry,
 	const json_t *server, const char *const arguments[2], struct err *err)
 {
@@ -200,11 +199,10 @@ static enum err_code end_sessions(const struct setup *s, const json_t *registry,
 				   ? PQexecParams(conn, sql, 2, NULL, arguments, NULL, NULL, 0)
 				   : NULL;
 	const char *why = PQerrorMessage(conn);
-	bool refused = result == NULL && strstr(why, strerror(ECONNREFUSED)) != NULL;
 	enum err_code rc = PQresultStatus(result) == PGRES_TUPLES_OK
 				   ? ERR_OK
-				   : err_set(err, refused ? ERR_NOTFOUND : ERR_STATE, 0, "%.*s",
-					     (int)strcspn(why, "\n"), why);
+				   : err_set(err, result == NULL ? ERR_NOTFOUND : ERR_STATE, 0,
+					     "%.*s", (int)strcspn(why, "\n"), why);
 	PQclear(result);
 	PQfinish(conn);
 	return rc;
@@ -232,8 +230,9 @@ static bool reports_no_server(struct setup *s, const char *base, const char *nam
 	return state != NULL && !str_eq(state, "running");
 }
 
-/* A stopped server, such as the replica that an upgrade keeps, has no sessions. A firewall can also
- * refuse a connection, so the member has to confirm that the server does not run. */
+/* A server that stops, starts or is stopped, such as the replica that an upgrade keeps, has no
+ * sessions of the removed node. A firewall can also refuse a connection, so the member has to
+ * confirm that the server does not run. */
 static enum err_code end_sessions_unless_stopped(struct setup *s, const struct entry *e,
 	const char *name, const char *const arguments[2], struct err *err)
 {

@@ -24,6 +24,7 @@ struct managed {
 	int64_t renewal_s, checked_s;
 	bool reload_due;		/* the agent has not read the changed files yet */
 	char etcd_trust[PKI_HASH_TEXT]; /* hash of the authorities with which etcd was started */
+	int64_t restart_served_ms;	/* after a restart for new authorities; -1 = not yet */
 	int64_t kill_ms;		/* etcd is killed then, if it still runs */
 	char said[480];			/* the last warning */
 

@@ -86,6 +86,14 @@ void rotation_fetch(struct node *n)
 	}
 }
 
+/* On a busy machine etcd needs seconds to start, which the leader cannot use for a renewal. */
+static bool lease_was_renewed(const struct node *n)
+{
+	int64_t now_ms = clock_boot_ms();
+	return now_ms - n->etcd.started_ms > RENEWED_MS &&
+	       now_ms - n->managed->restart_served_ms > RENEWED_MS;
+}
+
 /* etcd reads its certificate for each connection, but the authorities only when it starts. The
  * restart also ends the connections of the removed node. The nodes take turns in the order of the
  * registry, and each waits until all others run. */
@@ -99,13 +107,15 @@ void rotation_apply(struct node *n, struct entry *registry)
 	if (own == NULL || registry_int(own, "epoch") >= epoch || m->files_epoch != epoch ||
 		m->reload_due || n->etcd.pid == 0 || n->wanted_end)
 		return;
+	if (m->restart_served_ms < 0 && registry->own)
+		m->restart_served_ms = clock_boot_ms();
 	managed_trust(n, trust);
 	if (!str_eq(trust, m->etcd_trust)) {
 		if (str_eq(registry_behind(registry->doc), name) &&
-			(m->voters > 1 || m->learner ||
-				clock_boot_ms() - n->etcd.started_ms > RENEWED_MS) &&
+			(m->voters > 1 || m->learner || lease_was_renewed(n)) &&
 			coordinator_all_run(n, registry->doc)) {
 			log_info("restarting etcd, because the trusted authorities have changed");
+			m->restart_served_ms = -1;
 			managed_stop_etcd(n);
 		}
 		return;
