@@ -79,6 +79,7 @@ HA_SRC     := $(call src,worker/ha)
 FILES_SRC  := $(call src,worker/programs/files)
 ETCD_SRC   := $(call src,worker/programs/etcd)
 SETUP_SRC  := $(call src,worker/programs/setup)
+STEP_SRC   := $(call src,worker/programs/step)
 PGUP_SRC   := $(call src,worker/programs/pg_upgrade)
 BACKUP_SRC := $(call src,worker/programs/backup)
 WORKER_SRC := $(filter-out worker/ha/% worker/programs/%,$(call src,worker))
@@ -94,7 +95,7 @@ $(B)/lib$(1).a: $$(call obj,$$($(1)_SRC))
 	@rm -f $$@
 	@ar rcsTP $$@ $$(filter %.o,$$^)
 endef
-$(foreach n,CORE EXT MODEL CONFIG STATUS DCS HA FILES WORKER FENCE SUP API ETCD SETUP PGUP BACKUP CTL,$(eval $(call archive,$(n))))
+$(foreach n,CORE EXT MODEL CONFIG STATUS DCS HA FILES WORKER FENCE SUP API ETCD SETUP STEP PGUP BACKUP CTL,$(eval $(call archive,$(n))))
 
 # Later archives first: the linker resolves from left to right.
 A_EXT    := $(STATUS_A) $(EXT_A) $(MODEL_A) $(CORE_A)
@@ -143,9 +144,9 @@ $(B)/pgregent-store: $(B)/worker/programs/etcd/main.o $(ETCD_A) $(CONFIG_A) $(DC
 	$(call link,$^,$(LIBS_EXT) $(LIBS_TLS) -lm)
 $(B)/pgregent-setup: $(B)/worker/programs/setup/main.o $(SETUP_A) $(ETCD_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
 	$(call link,$^,$(LIBS_EXT) $(LIBS_TLS) $(LIBS_PQ) -lm)
-$(B)/pgregent-pgupgrade: $(B)/worker/programs/pg_upgrade/main.o $(PGUP_A) $(FILES_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
+$(B)/pgregent-pgupgrade: $(B)/worker/programs/pg_upgrade/main.o $(PGUP_A) $(STEP_A) $(FILES_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
 	$(call link,$^,$(LIBS_EXT) $(LIBS_PQ) -lm)
-$(B)/pgregent-backup: $(B)/worker/programs/backup/main.o $(BACKUP_A) $(PGUP_A) $(FILES_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
+$(B)/pgregent-backup: $(B)/worker/programs/backup/main.o $(BACKUP_A) $(STEP_A) $(FILES_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
 	$(call link,$^,$(LIBS_EXT) $(LIBS_PQ) -lm)
 # libcurl is opened when it is needed: ctl/libcurl.c.
 $(B)/pgregentctl: $(B)/ctl/main.o $(B)/ctl/libcurl.o $(CTL_A) $(CONFIG_A) $(DCS_A) $(A_EXT)

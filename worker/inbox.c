@@ -4,10 +4,10 @@
 
 #include "common/core/log.h"
 #include "worker/requests/parts.h"
-#include "worker/server/backup.h"
+#include "worker/server/backup/backup.h"
 #include "worker/server/observe.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
-#include "worker/server/slots.h"
+#include "worker/server/slots/slots.h"
 #include "worker/server/upkeep.h"
 #include "worker/server/watchdog_orders.h"
 #include "worker/store/keeper.h"

@@ -7,8 +7,8 @@
 #include "common/core/log.h"
 #include "worker/ha/lease/keeper_state.h"
 #include "worker/server/observe.h"
-#include "worker/server/progress.h"
-#include "worker/server/task.h"
+#include "worker/server/task/progress.h"
+#include "worker/server/task/task.h"
 #include "worker/store/keeper.h"
 #include "worker/worker.h"
 

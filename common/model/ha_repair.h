@@ -1,6 +1,6 @@
 /* What the rules for broken replicas (worker/ha/repair/broken_replica.c) see and remember. The
- * rules order a check by raising order.serial in their memory, and worker/server/repair.c responds
- * in the facts.
+ * rules order a check by raising order.serial in their memory, and worker/server/health/repair.c
+ * responds in the facts.
  */
 #pragma once
 #include <stdbool.h>

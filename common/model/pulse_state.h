@@ -1,6 +1,6 @@
 /* What is seen of a PostgreSQL that gives no answer, and what was concluded from it so far. Plain
- * data: made by worker/server/hang, or by the simulator, judged by worker/ha/outage/pulse. Times
- * are boot-time milliseconds. */
+ * data: made by worker/server/health/hang, or by the simulator, judged by worker/ha/outage/pulse.
+ * Times are boot-time milliseconds. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>

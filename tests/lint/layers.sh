@@ -30,9 +30,10 @@ allowed() { # file -> regular expressions, separated by spaces, for the start of
 		;;
 	worker/ha/*) echo "$pure worker/ha/" ;;
 	worker/programs/files/*) echo "common/core/ common/model/ worker/programs/files/" ;;
-	worker/programs/pg_upgrade/*) echo "common/ worker/programs/(files|pg_upgrade)/" ;;
+	worker/programs/step/*) echo "common/ worker/programs/(files|step)/" ;;
+	worker/programs/pg_upgrade/*) echo "common/ worker/programs/(files|step|pg_upgrade)/" ;;
 	worker/programs/setup/*) echo "common/ worker/programs/(etcd|setup)/" ;;
-	worker/programs/backup/*) echo "common/ worker/programs/(files|pg_upgrade|backup)/" ;;
+	worker/programs/backup/*) echo "common/ worker/programs/(files|step|backup)/" ;;
 	worker/programs/etcd/*) echo "common/ worker/programs/etcd/" ;;
 	worker/postgres/client/*) echo "common/ worker/base/coroutine.h worker/postgres/client/ worker/postgres/config/recovery.h" ;;
 	worker/postgres/*) echo "common/ worker/base/coroutine.h worker/base/supervisor_client.h worker/postgres/" ;;

@@ -4,7 +4,7 @@
 
 #include "tests/sim/sim.h"
 
-#define POSITION_MS 300 /* as worker/server/task_demote.c */
+#define POSITION_MS 300 /* as worker/server/task/task_demote.c */
 
 #define POLL_MS		  20
 #define PG_CTL_TIMEOUT_MS 60000
@@ -348,7 +348,7 @@ static void shut_down_seen(struct sim *s, int node)
 	worker_to_sup(s, node, m);
 }
 
-/* The model of hand_step in worker/server/task_demote.c. */
+/* The model of hand_step in worker/server/task/task_demote.c. */
 static void hand_over(struct sim *s, int node)
 {
 	struct sim_task *t = task_of(s, node);

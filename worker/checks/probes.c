@@ -9,7 +9,7 @@
 #include "common/ext/json.h"
 #include "worker/checks/checks.h"
 #include "worker/postgres/operations/identify.h"
-#include "worker/server/backup.h"
+#include "worker/server/backup/backup.h"
 
 #define REPLY_BYTES (256 * 1024)
 

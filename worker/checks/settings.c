@@ -11,7 +11,7 @@
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
 #include "worker/checks/checks.h"
-#include "worker/server/backup.h"
+#include "worker/server/backup/backup.h"
 
 #define LATENCY_SHARE 4 /* of retry_timeout */
 

@@ -6,7 +6,7 @@
 #include "common/core/str.h"
 #include "worker/explain/explain.h"
 #include "worker/ha/cluster_ops/restore.h"
-#include "worker/server/backup.h"
+#include "worker/server/backup/backup.h"
 
 static const char *target_of(const struct restore *r)
 {

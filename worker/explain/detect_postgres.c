@@ -7,8 +7,8 @@
 #include "worker/explain/explain.h"
 #include "worker/ha/outage/pulse.h"
 #include "worker/ha/base/upstream.h"
-#include "worker/server/repair.h"
-#include "worker/server/task_events.h"
+#include "worker/server/health/repair.h"
+#include "worker/server/task/task_events.h"
 
 #define REPLAY_IDLE_MS 10000 /* a standby that replays from the archive is not stuck */
 #define RETRY_WORKS_MS 15000 /* an attempt that runs this long has got past the last failure */

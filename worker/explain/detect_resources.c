@@ -1,7 +1,7 @@
 /* Conditions of disk space and replication slots. Worker process. */
 #include "worker/explain/explain.h"
 #include "worker/ha/slots/slot_budget.h"
-#include "worker/server/slot_records.h"
+#include "worker/server/slots/slot_records.h"
 
 #define DATA_FREE_MIN_BYTES	(256 * SPACE_MB)
 #define INACTIVE_SLOT_MAX_BYTES (256 * SPACE_MB)

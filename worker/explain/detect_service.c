@@ -2,8 +2,8 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "worker/explain/explain.h"
-#include "worker/server/database_check.h"
-#include "worker/server/service_checks.h"
+#include "worker/server/health/database_check.h"
+#include "worker/server/health/service_checks.h"
 
 #define INODES_MIN	   10000
 #define INODES_MIN_PERCENT 5

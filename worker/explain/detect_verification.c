@@ -5,7 +5,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/explain/explain.h"
-#include "worker/server/verification.h"
+#include "worker/server/backup/verification.h"
 
 /* After a restart only the repository knows of the failure. If its member is gone, the leader
  * reports it. */

@@ -11,12 +11,12 @@
 #include "worker/ha/slots/slot_budget.h"
 #include "worker/requests/parts.h"
 #include "worker/server/installed.h"
-#include "worker/server/progress.h"
-#include "worker/server/database_check.h"
-#include "worker/server/service_checks.h"
-#include "worker/server/task_events.h"
+#include "worker/server/task/progress.h"
+#include "worker/server/health/database_check.h"
+#include "worker/server/health/service_checks.h"
+#include "worker/server/task/task_events.h"
 #include "worker/server/upkeep.h"
-#include "worker/server/verification.h"
+#include "worker/server/backup/verification.h"
 #include "worker/store/keeper.h"
 
 #define FRESH_MS      500 /* facts of this age are used without a query */

@@ -4,8 +4,8 @@
 #include "common/core/clock.h"
 #include "common/ext/json.h"
 #include "worker/explain/explain.h"
-#include "worker/server/archive_queue.h"
-#include "worker/server/backup.h"
+#include "worker/server/backup/archive_queue.h"
+#include "worker/server/backup/backup.h"
 
 #define QUERY_MS	 3000
 #define INTERVAL_CYCLES	 6

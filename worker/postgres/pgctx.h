@@ -26,7 +26,7 @@ struct pg_address {
 	char port[16], url[LIMIT_URL];	     /* url: for others */
 };
 
-/* An external command whose progress is reported (worker/server/progress.h). */
+/* An external command whose progress is reported (worker/server/task/progress.h). */
 struct long_job {
 	enum long_job_kind { LONG_BASEBACKUP = 1, LONG_METHOD, LONG_REWIND, LONG_RECOVERY } kind;
 	uint64_t id;		 /* for host_job_pid */

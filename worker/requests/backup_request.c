@@ -11,7 +11,7 @@
 #include "common/ext/json.h"
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/requests/parts.h"
-#include "worker/server/verification.h"
+#include "worker/server/backup/verification.h"
 
 #define QUESTIONS_MAX 2 /* the supervisor runs few jobs, and a failover needs some */
 

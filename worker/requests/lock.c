@@ -10,7 +10,7 @@
 #include "common/dcs/operation_key.h"
 #include "common/ext/json.h"
 #include "worker/requests/parts.h"
-#include "worker/server/backup.h"
+#include "worker/server/backup/backup.h"
 
 #define TRIES	 8 /* each conflict means that another writer has succeeded */
 #define RENEW_MS (OPERATION_LEASE_MS / 3)

@@ -10,7 +10,7 @@
 #include "common/ext/json.h"
 #include "worker/ha/cluster_ops/pg_upgrade.h"
 #include "worker/requests/parts.h"
-#include "worker/server/backup.h"
+#include "worker/server/backup/backup.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
 
 #define CHECK_MS	  3500000 /* pgregent-api waits an hour */

@@ -12,7 +12,7 @@
 #include "worker/ha/base/upstream.h"
 #include "worker/postgres/operations/identify.h"
 #include "worker/requests/parts.h"
-#include "worker/server/task.h"
+#include "worker/server/task/task.h"
 
 #define LOGIN_MS    5000
 #define ALL_MS	    15000 /* the REST API waits 30 s, and the rules read the DCS afterwards */

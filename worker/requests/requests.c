@@ -13,8 +13,8 @@
 #include "common/dcs/decode.h"
 #include "common/ext/json.h"
 #include "worker/requests/parts.h"
-#include "worker/server/slots.h"
-#include "worker/server/task.h"
+#include "worker/server/slots/slots.h"
+#include "worker/server/task/task.h"
 
 static void send_answer(struct requests *rq, uint64_t id, struct msg_api_answer m, const char *body)
 {

@@ -4,7 +4,7 @@
 
 #include "common/core/clock.h"
 #include "worker/requests/parts.h"
-#include "worker/server/backup.h"
+#include "worker/server/backup/backup.h"
 
 #define LOOK_MS 2000
 /* pgregentctl polls at least every 10 s, and then reads each member's result. */

@@ -10,9 +10,9 @@
 #include "common/dcs/decode.h"
 #include "common/ext/json.h"
 #include "common/model/history.h"
-#include "worker/server/slot_records.h"
-#include "worker/server/slots.h"
-#include "worker/server/task_timeline.h"
+#include "worker/server/slots/slot_records.h"
+#include "worker/server/slots/slots.h"
+#include "worker/server/task/task_timeline.h"
 
 json_t *keys_slots(const struct server *srv)
 {

@@ -12,7 +12,7 @@
 #include "worker/postgres/config/sync_names.h"
 #include "worker/server/observe.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
-#include "worker/server/task.h"
+#include "worker/server/task/task.h"
 #include "worker/server/upkeep.h"
 
 struct upkeep {

@@ -1,5 +1,5 @@
-/* worker/server/opening: when a server that starts is asked, and when the sequences are woken. The
- * files, the fact query and the sequences are the test's. */
+/* worker/server/task/opening: when a server that starts is asked, and when the sequences are woken.
+ * The files, the fact query and the sequences are the test's. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -18,7 +18,7 @@ static struct {
 #define probe_ask(p)	 rig.questions++
 #define co_pg_changed(h) rig.wakes++
 
-#include "worker/server/opening.c"
+#include "worker/server/task/opening.c"
 
 static void started(uint64_t generation)
 {

@@ -1,4 +1,4 @@
-/* worker/server/progress_meter: the numbers and the text of a progress report. */
+/* worker/server/task/progress_meter: the numbers and the text of a progress report. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,7 +8,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/postgres/process_work.h"
-#include "worker/server/progress_meter.h"
+#include "worker/server/task/progress_meter.h"
 
 #define MB   (INT64_C(1) << 20)
 #define TB   (INT64_C(1) << 40)

@@ -1,5 +1,5 @@
-/* worker/server/task_demote: the leader key is given away, and who answers what in which order. Its
- * store is the test. */
+/* worker/server/task/task_demote: the leader key is given away, and who answers what in which
+ * order. Its store is the test. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "worker/server/keys.h"
-#include "worker/server/task_demote.h"
+#include "worker/server/task/task_demote.h"
 #include "worker/store/keeper.h"
 
 /* Those of the test, below. */
@@ -25,7 +25,7 @@ void keeper_on_done(struct store *st,
 void test_keeper_event(struct store *st, const struct keeper_event *ev);
 void stale_publish(struct worker_base *g);
 
-#include "worker/server/task_demote.c"
+#include "worker/server/task/task_demote.c"
 
 static struct {
 	struct loop loop;

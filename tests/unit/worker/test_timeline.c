@@ -16,7 +16,7 @@
 #include "tests/unit/lib/ha_fixture.h"
 #include "worker/postgres/operations/branch.h"
 #include "worker/postgres/operations/wal_compare.h"
-#include "worker/server/task_timeline.h"
+#include "worker/server/task/task_timeline.h"
 
 #define ROW(t, l)                                                                                  \
 	{                                                                                          \

@@ -1,13 +1,11 @@
-/* pgregent-backup does one step of a backup or a restore with pgBackRest, and exits. It is built
- * like pgregent-pgupgrade, and from its parts (upgrade.h): each step must be safe to kill, and to
- * repeat.
+/* pgregent-backup does one step of a backup or a restore with pgBackRest, and exits.
  *
  * It works in <data directory>.restore. There "new" is the restored copy, "before-ID" is the data
  * that the restore ID has replaced, and "verify" is a scratch copy. Their WAL and tablespaces are
  * on the volumes of the data directory's, in directories with the prefix OUTSIDE_PREFIX. */
 #pragma once
 #include "common/model/restore.h"
-#include "worker/programs/pg_upgrade/upgrade.h"
+#include "worker/programs/step/step.h"
 
 #define OUTSIDE_PREFIX "pgregent."
 #define LINEAGE_MAX    4096

@@ -10,9 +10,9 @@
 #include "worker/postgres/config/parameters.h"
 #include "worker/postgres/config/render.h"
 #include "worker/postgres/config/syncfs.h"
-#include "worker/server/backup.h"
+#include "worker/server/backup/backup.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
-#include "worker/server/task.h"
+#include "worker/server/task/task.h"
 
 /* The rewind user may read files, and pg_hba.conf often admits no other from a replica. */
 static json_t *leader_connections(struct server *srv)

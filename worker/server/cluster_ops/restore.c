@@ -7,7 +7,7 @@
 #include "common/dcs/restore_key.h"
 #include "common/ext/json.h"
 #include "worker/ha/cluster_ops/restore.h"
-#include "worker/server/backup.h"
+#include "worker/server/backup/backup.h"
 #include "worker/server/cluster_ops/driver.h"
 
 #define SURVEY_AGAIN_MS 2000

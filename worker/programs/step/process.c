@@ -1,0 +1,139 @@
+/* Running programs of PostgreSQL, and ending what they leave behind. */
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "worker/programs/step/step.h"
+
+#define KILL_PASSES_MAX 1000
+#define LOOK_MS		10
+#define OUTPUT_END	700
+
+/* Orphans become children of this process, so the passes reach every descendant. Only calls that
+ * are safe in a signal handler. */
+void process_kill_descendants(void)
+{
+	for (int pass = 0; pass < KILL_PASSES_MAX; pass++) {
+		char list[4096];
+		int fd = open("/proc/thread-self/children", O_RDONLY | O_CLOEXEC);
+		ssize_t n = fd >= 0 ? read(fd, list, sizeof(list)) : 0;
+		pid_t pid = 0;
+		if (fd >= 0)
+			close(fd);
+		if (n <= 0)
+			return;
+		for (ssize_t i = 0; i < n; i++) {
+			if (list[i] != ' ') {
+				pid = pid * 10 + (list[i] - '0');
+				continue;
+			}
+			if (pid > 1 && kill(pid, SIGKILL) == 0)
+				waitpid(pid, NULL, 0);
+			pid = 0;
+		}
+	}
+}
+
+static void on_term(int signo)
+{
+	process_kill_descendants();
+	_exit(128 + signo);
+}
+
+/* The supervisor's death kills this process without warning, so a child does the work. If that one
+ * is killed instead, its servers become children of this one. */
+void process_own_descendants(void)
+{
+	pid_t parent = getpid();
+	int status = 0;
+	if (prctl(PR_SET_CHILD_SUBREAPER, 1) < 0 || signal(SIGTERM, on_term) == SIG_ERR)
+		fail("could not adopt child processes: %m");
+	pid_t child = fork();
+	if (child < 0)
+		fail_for_now("could not fork: %m");
+	if (child == 0) {
+		if (prctl(PR_SET_CHILD_SUBREAPER, 1) < 0 || prctl(PR_SET_PDEATHSIG, SIGTERM) < 0 ||
+			getppid() != parent)
+			_exit(1);
+		return;
+	}
+	while (waitpid(child, &status, 0) < 0 && errno == EINTR)
+		;
+	process_kill_descendants();
+	_exit(WIFEXITED(status) ? WEXITSTATUS(status) : 1);
+}
+
+/* The buffer grows beyond its maximum, because a part of the output could be misread. */
+static void read_output(int fd, const char *program, struct buf *output)
+{
+	char block[65536];
+	off_t size = lseek(fd, 0, SEEK_END), at = 0;
+	buf_reset(output);
+	if (size > 0 && (size_t)size >= output->max)
+		output->max = (size_t)size + 1;
+	for (ssize_t n; at < size && (n = pread(fd, block, sizeof(block), at)) > 0; at += n)
+		buf_add(output, block, (size_t)(n < size - at ? n : size - at));
+	if (output->failed || at < size)
+		fail_for_now("could not read the %lld bytes that %s has printed", (long long)size,
+			program);
+}
+
+const char **process_arguments(const char *const *first, size_t count, const char *const *more)
+{
+	size_t added = 0;
+	while (more[added] != NULL)
+		added++;
+	const char **all = calloc(count + added + 1, sizeof(*all));
+	if (all == NULL)
+		fail("out of memory");
+	memcpy(all, first, count * sizeof(*all));
+	memcpy(all + count, more, added * sizeof(*all));
+	return all;
+}
+
+/* The output goes to a file, because a server that the program starts would keep a pipe open. */
+bool process_run(const struct job *j, const char *dir, const char *const *argv, struct buf *output)
+{
+	struct path program = path_of("%s/%s", dir, argv[0]);
+	AUTO_FREE const char **args = process_arguments((const char *[]){ program.s }, 1, argv + 1);
+	int status = 0;
+	AUTO_FD log = memfd_create("output", MFD_CLOEXEC);
+	pid_t child = log >= 0 ? fork() : -1, ended;
+	if (child < 0)
+		fail_for_now("could not start %s: %m", program.s);
+	if (child == 0) {
+		if (dup2(log, STDOUT_FILENO) >= 0 && dup2(log, STDERR_FILENO) >= 0 &&
+			(chdir(j->work.s) == 0 || chdir("/") == 0))
+			execv(program.s, (char *const *)args);
+		dprintf(STDERR_FILENO, "could not execute %s: %m\n", program.s);
+		_exit(127);
+	}
+	while ((ended = waitpid(-1, &status, j->while_waiting != NULL ? WNOHANG : 0)) != child) {
+		if (ended == 0 && j->while_waiting != NULL) {
+			j->while_waiting();
+			poll(NULL, 0, LOOK_MS);
+		}
+		if (ended < 0 && errno != EINTR)
+			fail("could not wait for %s: %m", program.s);
+	}
+	if (WIFSIGNALED(status))
+		dprintf(log, "\n%s was killed by signal %d\n", argv[0], WTERMSIG(status));
+	read_output(log, argv[0], output);
+	return WIFEXITED(status) && WEXITSTATUS(status) == 0;
+}
+
+const char *output_end(const struct buf *output)
+{
+	const char *text = buf_str(output);
+	if (output->len <= OUTPUT_END)
+		return text;
+	const char *line = strchr(text + output->len - OUTPUT_END, '\n');
+	return line != NULL && line[1] != '\0' ? line + 1 : text + output->len - OUTPUT_END;
+}

@@ -1,0 +1,111 @@
+/* Blocking connections, with the parameters that the worker has sent. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/ext/json.h"
+#include "worker/programs/step/step.h"
+
+#define WORDS_MAX 80
+
+static void drop_notice(void *arg, const char *message)
+{
+	(void)arg;
+	(void)message;
+}
+
+PGconn *sql_try_connect(const json_t *words, const char *dbname)
+{
+	/* libpq takes the last value of a word. While a client only waits for a result,
+	 * tcp_user_timeout needs keepalives to find a server that has lost its power. */
+	const char *keys[WORDS_MAX] = { "connect_timeout", "application_name", "tcp_user_timeout",
+		"keepalives_idle", "keepalives_interval" };
+	const char *values[WORDS_MAX] = { "10", "pgregent pg-upgrade", "30000", "10", "5" }, *key;
+	unsigned n = 5;
+	json_t *value;
+	json_object_foreach((json_t *)words, key, value)
+	{
+		if (n < WORDS_MAX - 3) {
+			keys[n] = key;
+			values[n++] = json_string_value(value);
+		}
+	}
+	keys[n] = "options";
+	values[n++] = "-c statement_timeout=0 -c search_path=pg_catalog "
+		      "-c default_transaction_read_only=off";
+	keys[n] = "dbname";
+	values[n] = dbname;
+	PGconn *conn = PQconnectdbParams(keys, values, 0);
+	PQsetNoticeProcessor(conn, drop_notice, NULL);
+	return conn;
+}
+
+PGconn *sql_connect(const json_t *words, const char *dbname)
+{
+	PGconn *conn = sql_try_connect(words, dbname);
+	if (PQstatus(conn) != CONNECTION_OK)
+		fail("could not connect to PostgreSQL: %s", PQerrorMessage(conn));
+	return conn;
+}
+
+PGresult *sql_rows(PGconn *conn, const char *query)
+{
+	PGresult *rows = PQexec(conn, query);
+	if (PQresultStatus(rows) != PGRES_TUPLES_OK)
+		fail("could not query database %s: %s", PQdb(conn), PQerrorMessage(conn));
+	return rows;
+}
+
+int64_t sql_number(PGconn *conn, const char *query)
+{
+	PGresult *rows = sql_rows(conn, query);
+	int64_t n = PQntuples(rows) > 0 ? strtoll(PQgetvalue(rows, 0, 0), NULL, 10) : 0;
+	PQclear(rows);
+	return n;
+}
+
+json_t *sql_databases(const struct job *j)
+{
+	PGconn *conn = sql_connect(json_object_get(j->request, "local"), NULL);
+	PGresult *rows = sql_rows(conn, "SELECT datname FROM pg_database "
+					"WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1");
+	json_t *names = json_array();
+	for (int i = 0; i < PQntuples(rows); i++)
+		json_array_append_new(names, json_string_nocheck(PQgetvalue(rows, i, 0)));
+	PQclear(rows);
+	PQfinish(conn);
+	return names;
+}
+
+void sql_export(const json_t *words)
+{
+	PQconninfoOption *options = PQconndefaults();
+	for (const PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++) {
+		const char *value = json_string_value(json_object_get(words, o->keyword));
+		if (o->envvar != NULL && value != NULL && setenv(o->envvar, value, 1) < 0)
+			fail("could not set %s: %m", o->envvar);
+	}
+	PQconninfoFree(options);
+}
+
+PGconn *sql_leader(const struct job *j, struct buf *why)
+{
+	size_t index;
+	json_t *words;
+	json_array_foreach(json_object_get(j->request, "leader"), index, words)
+	{
+		PGconn *conn = sql_try_connect(words, NULL);
+		PGresult *res =
+			PQstatus(conn) != CONNECTION_OK
+				? NULL
+				: PQexec(conn, "SELECT pg_read_binary_file('PG_VERSION', 0, 1, "
+					       "true), pg_stat_file('PG_VERSION', true)");
+		bool reads = PQresultStatus(res) == PGRES_TUPLES_OK;
+		PQclear(res);
+		if (reads)
+			return conn;
+		buf_reset(why);
+		buf_adds(why, PQerrorMessage(conn));
+		PQfinish(conn);
+	}
+	return NULL;
+}

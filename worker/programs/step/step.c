@@ -1,0 +1,75 @@
+/* How a step ends, and the texts that it works with. */
+#include <stdio.h>
+#include <string.h>
+
+#include "common/core/utf8.h"
+#include "common/ext/json.h"
+#include "worker/programs/step/step.h"
+
+#define TEXT_MAX 1200 /* the supervisor keeps 16 kB of the response */
+
+json_t *text_json(const char *text)
+{
+	char line[TEXT_MAX];
+	size_t n = 0;
+	utf8_copy(line, sizeof(line), text);
+	for (const char *c = line; *c != '\0'; c++) {
+		bool blank = (unsigned char)*c <= ' ';
+		if (!blank || (n > 0 && line[n - 1] != ' '))
+			line[n++] = blank ? ' ' : *c;
+	}
+	line[n > 0 && line[n - 1] == ' ' ? n - 1 : n] = '\0';
+	json_t *valid = json_string(line);
+	for (char *c = line; valid == NULL && *c != '\0'; c++)
+		*c = (unsigned char)*c < 128 ? *c : '?';
+	return valid != NULL ? valid : json_string(line);
+}
+
+void fail(const char *fmt, ...)
+{
+	char text[8 * TEXT_MAX];
+	va_list ap;
+	va_start(ap, fmt);
+	vsnprintf(text, sizeof(text), fmt, ap);
+	va_end(ap);
+	step_respond("failed", text);
+}
+
+void fail_for_now(const char *fmt, ...)
+{
+	char text[TEXT_MAX];
+	va_list ap;
+	va_start(ap, fmt);
+	vsnprintf(text, sizeof(text), fmt, ap);
+	va_end(ap);
+	step_respond("try_again", text);
+}
+
+struct path path_of(const char *fmt, ...)
+{
+	struct path path;
+	va_list ap;
+	va_start(ap, fmt);
+	int n = vsnprintf(path.s, sizeof(path.s), fmt, ap);
+	va_end(ap);
+	if (n < 0 || n >= (int)sizeof(path.s))
+		fail("a path is longer than %d bytes: %.200s", LIMIT_PATH - 1, path.s);
+	return path;
+}
+
+const char *request_text(const struct job *j, const char *key)
+{
+	const char *text = json_path_str(j->request, key);
+	return text != NULL ? text : "";
+}
+
+const char *output_cause(const struct buf *output)
+{
+	static const char *const levels[] = { "PANIC:", "ERROR:", "FATAL:", "error:" };
+	for (unsigned i = 0; i < ARRAY_LEN(levels); i++) {
+		const char *at = strstr(buf_str(output), levels[i]);
+		if (at != NULL)
+			return at;
+	}
+	return output_end(output);
+}

@@ -1,0 +1,347 @@
+/* When the repository is read, and when a backup runs. Only the primary that holds the leader key
+ * writes to the repository. See backup.h. Worker process. */
+#include "worker/server/backup/backup.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/core/utf8.h"
+#include "common/ext/json.h"
+#include "worker/ha/cluster_ops/restore.h"
+#include "worker/server/cluster_ops/pg_upgrade.h"
+#include "worker/server/operations.h"
+#include "worker/server/upkeep.h"
+#include "worker/server/backup/verification.h"
+
+#define READ_EVERY_MS	 600000
+#define READ_SOON_MS	 15000 /* while the repository cannot be used, or archiving fails */
+#define RETRY_FIRST_MS	 10000
+#define RETRY_LONGEST_MS 3600000
+
+struct backup *backup_new(struct server *srv)
+{
+	struct backup *b = calloc(1, sizeof(*b));
+	if (b != NULL) {
+		b->restore = restore_work_new(srv);
+		b->verification = verification_new(srv);
+	}
+	if (b == NULL || b->restore == NULL || b->verification == NULL) {
+		free(b);
+		return NULL;
+	}
+	b->srv = srv;
+	b->retention_doubt = "";
+	b->fetch_paused = true; /* perhaps, by the previous worker */
+	b->backup.b = b->verify.b = b;
+	return b;
+}
+
+static bool leads(const struct server *srv)
+{
+	return srv->host.pg.state == PG_PROC_RUNNING && !pgu_runs(srv) &&
+	       !cluster_unlocked(srv->store->c) && str_eq(srv->store->c->leader, srv->pg.name);
+}
+
+bool backup_is_primary(const struct server *srv)
+{
+	return leads(srv) && srv->probe.facts.valid && !srv->probe.facts.in_recovery &&
+	       cluster_init_valid(srv->store->c) && !srv->pg.bootstrapping;
+}
+
+static int64_t number(const json_t *doc, const char *key)
+{
+	return json_integer_value(json_object_get(doc, key));
+}
+
+static void copy_text(char out[static BACKUP_TEXT_BYTES], const json_t *doc, const char *key)
+{
+	const char *text = json_path_str(doc, key);
+	utf8_copy(out, BACKUP_TEXT_BYTES, text != NULL ? text : "");
+}
+
+static int64_t doubled(int64_t ms, int64_t first_ms, int64_t longest_ms)
+{
+	return ms == 0 ? first_ms : 2 * ms < longest_ms ? 2 * ms : longest_ms;
+}
+
+static void changed(struct server *srv)
+{
+	stale_member(srv->g);
+	stale_page(srv->g);
+	turn_want(srv->g, "backup");
+}
+
+/* ---- reading the repository ---- */
+
+static void on_read(struct host *h, const struct host_reply *r, void *arg)
+{
+	struct backup *b = arg;
+	struct server *srv = b->srv;
+	json_auto_t *doc = backup_response(srv, r->data, r->data_len, r->text);
+	(void)h;
+	b->seen.job = 0;
+	if (r->cancelled)
+		return;
+	bool ok = step_outcome_of(doc) == STEP_OK;
+	copy_text(b->seen.error, doc, "error");
+	copy_text(b->seen.rival, doc, "rival");
+	copy_text(b->seen.lost, doc, "lost");
+	b->seen.pause_ms =
+		ok ? 0 : doubled(b->seen.pause_ms, srv->g->set.loop_wait_ms, READ_SOON_MS);
+	changed(srv);
+	if (!ok) {
+		if (b->seen.next_ms != 0)
+			b->seen.next_ms = clock_boot_ms() + b->seen.pause_ms;
+		return;
+	}
+	/* A backup has ended meanwhile, or the role or the settings have changed. */
+	if (b->seen.next_ms == 0)
+		return;
+	const char *label = json_path_str(doc, "label");
+	utf8_copy(b->seen.label, sizeof(b->seen.label), label != NULL ? label : "");
+	b->seen.known = true;
+	b->seen.last_s = number(doc, "last");
+	b->seen.last_start_s = number(doc, "last_start");
+	copy_text(b->seen.damaged, doc, "damaged");
+	b->seen.lacks_backup = b->seen.last_s < b->seen.leader_last_s;
+	if (json_path_str(doc, "settings_error") != NULL)
+		log_warning("could not save the settings in the backup repository: %s",
+			json_path_str(doc, "settings_error"));
+	if (json_path_str(doc, "missing") != NULL)
+		event(srv->g, EVENT_ARCHIVE_INCOMPLETE, .segment = json_path_str(doc, "missing"));
+}
+
+static void read_when_due(struct backup *b, bool primary)
+{
+	struct server *srv = b->srv;
+	const struct member *leader = cluster_leader_peek(srv->store->c);
+	int64_t leader_last_s = !primary && leader != NULL ? leader->last_backup_s : 0;
+	int64_t timeline = primary ? srv->probe.facts.timeline : 0;
+	bool other = primary != b->seen.as_primary || timeline != b->seen.timeline ||
+		     srv->host.pg.generation != b->seen.generation ||
+		     srv->pg.settings_serial != b->seen.settings_serial;
+	/* A reading that runs is not cancelled, because it may be creating the stanza. */
+	if (other) {
+		b->seen.known = false;
+		b->seen.next_ms = b->seen.pause_ms = b->retry_ms = 0;
+	}
+	/* A replica only checks that it can see the leader's backups. */
+	if (b->seen.job != 0 || (!primary && leader_last_s == 0) ||
+		(!other && leader_last_s == b->seen.leader_last_s &&
+			clock_boot_ms() < b->seen.next_ms))
+		return;
+	b->seen.as_primary = primary;
+	b->seen.timeline = timeline;
+	b->seen.generation = srv->host.pg.generation;
+	b->seen.settings_serial = srv->pg.settings_serial;
+	b->seen.leader_last_s = leader_last_s;
+	b->seen.began_ms = clock_boot_ms();
+	b->seen.next_ms = b->seen.began_ms + READ_EVERY_MS;
+	b->seen.job = backup_job(srv, "maintain", NULL, NULL, on_read, b);
+}
+
+void backup_suspend_expiry(struct server *srv, const char *why)
+{
+	if (srv->backup != NULL)
+		srv->backup->retention_doubt = why;
+}
+
+void backup_read_soon(struct server *srv)
+{
+	struct backup *b = srv->backup;
+	if (backup_configured(srv) && b->seen.error[0] == '\0' &&
+		b->seen.next_ms > b->seen.began_ms + READ_SOON_MS)
+		b->seen.next_ms = b->seen.began_ms + READ_SOON_MS;
+}
+
+/* ---- backups ---- */
+
+static void end_run(struct backup_run *run, json_t *result)
+{
+	struct backup *b = run->b;
+	struct server *srv = b->srv;
+	const char *what = "backup";
+	int64_t took_ms = clock_boot_ms() - run->began_ms;
+	run->job = 0;
+	run->result = result;
+	bool ok = step_outcome_of(run->result) == STEP_OK;
+	copy_text(run->error, run->result, "error");
+	if (ok)
+		event(srv->g, EVENT_OPERATION_FINISHED, .operation = what, .duration_ms = took_ms);
+	else
+		event(srv->g, EVENT_OPERATION_FAILED, .operation = what, .duration_ms = took_ms,
+			.reason = run->error);
+	log_line(ok ? LOG_INFO : LOG_WARNING, "%s ended after_ms=%lld result=%s%s%s", what,
+		(long long)took_ms, ok ? "ok" : "failed", ok ? "" : ": ", run->error);
+	if (json_path_str(run->result, "not_expired") != NULL)
+		log_warning(
+			"no old backup was deleted: %s", json_path_str(run->result, "not_expired"));
+	b->retry_pause_ms = ok ? 0 : doubled(b->retry_pause_ms, RETRY_FIRST_MS, RETRY_LONGEST_MS);
+	b->retry_ms = clock_boot_ms() + b->retry_pause_ms;
+	b->seen.known = false;
+	b->seen.next_ms = 0;
+	changed(srv);
+}
+
+static void on_expired(struct host *h, const struct host_reply *r, void *arg)
+{
+	struct backup *b = arg;
+	json_auto_t *doc = backup_response(b->srv, r->data, r->data_len, r->text);
+	json_t *result = b->taken;
+	(void)h;
+	b->taken = NULL;
+	copy_text(b->expiry_error, r->cancelled ? NULL : doc, "error");
+	if (b->expiry_error[0] != '\0') {
+		log_warning("could not remove the expired backups: %s", b->expiry_error);
+		json_object_set_new(result, "not_expired", json_string(b->expiry_error));
+	}
+	end_run(&b->backup, result);
+}
+
+/* After a failover the leader may be a member that was cloned, and has no old data itself. */
+static bool any_keeps_old_data(const struct server *srv)
+{
+	const struct cluster *c = srv->store->c;
+	bool keeps = restore_kept_peek(srv) != NULL;
+	for (unsigned i = 0; i < c->member_count; i++)
+		keeps = keeps || c->members[i].keeps_old_data;
+	return keeps;
+}
+
+/* The expiry is a job of its own, because the settings may have changed during the backup, and a
+ * restore or an upgrade may have begun. False: nothing is to expire now. */
+static bool begin_expiry(struct backup *b, json_t *result)
+{
+	struct server *srv = b->srv;
+	const struct retention *keep = &b->set.retention;
+	const struct restore *restore = restore_peek(srv->store->c);
+	if (!backup_configured(srv) || !backup_is_primary(srv) || !server_may_run(srv, CMD_EXPIRE))
+		return false;
+	if (b->retention_doubt[0] != '\0') {
+		json_object_set_new(result, "not_expired", json_string(b->retention_doubt));
+		return false;
+	}
+	if (keep->count == 0 && keep->span_s == 0)
+		return false;
+	bool can_undo = restore != NULL && any_keeps_old_data(srv);
+	json_auto_t *options = json_pack("{s:I,s:I,s:I}", "count", (json_int_t)keep->count, "span",
+		(json_int_t)keep->span_s, "restored_at",
+		(json_int_t)(can_undo ? restore->data_id / 1000 : 0));
+	b->taken = result;
+	b->backup.job = backup_job(srv, "expire", NULL, options, on_expired, b);
+	return true;
+}
+
+static const char *cancel_reason(const struct server *srv)
+{
+	return leads(srv) ? "it was cancelled, because the agent is stopping"
+			  : "it was cancelled, because this member is no longer the primary, as "
+			    "after a switchover, a failover or a restart: take the backup again";
+}
+
+static void on_run(struct host *h, const struct host_reply *r, void *arg)
+{
+	struct backup_run *run = arg;
+	struct backup *b = run->b;
+	json_t *result = backup_response(b->srv, r->data, r->data_len, r->text);
+	(void)h;
+	if (r->cancelled)
+		json_object_set_new(result, "error", json_string(cancel_reason(b->srv)));
+	if (step_outcome_of(result) != STEP_OK || !begin_expiry(b, result))
+		end_run(run, result);
+}
+
+void backup_run_begin(struct backup_run *run, uint64_t job)
+{
+	json_decref(run->result);
+	run->result = NULL;
+	run->job = job;
+	run->id = clock_wall_us() / 1000;
+	run->began_ms = clock_boot_ms();
+}
+
+static struct backup_schedule schedule_of(const struct backup *b)
+{
+	return (struct backup_schedule){ .interval_s = b->set.interval_s,
+		.full_interval_s = b->set.full_interval_s,
+		.start_s = b->set.start_s };
+}
+
+const struct backup_run *backup_start(struct server *srv, const char *type)
+{
+	struct backup *b = srv->backup;
+	struct backup_schedule schedule = schedule_of(b);
+	if (b->backup.job != 0)
+		return &b->backup;
+	json_auto_t *options = json_pack("{s:s*,s:I}", "type", type, "full_if_before",
+		(json_int_t)backup_full_if_before(&schedule, clock_wall_us() / 1000000));
+	log_info("backup begins");
+	backup_run_begin(&b->backup, backup_job(srv, "backup", NULL, options, on_run, &b->backup));
+	stale_member(srv->g);
+	return &b->backup;
+}
+
+static void adopt(struct backup_run *run, const char *name)
+{
+	struct host *h = &run->b->srv->host;
+	if (run->job == 0 && host_job_there(h, name))
+		backup_run_begin(run, host_job_adopt(h, name, on_run, run));
+}
+
+static void follow_schedule(struct backup *b)
+{
+	struct server *srv = b->srv;
+	struct backup_schedule schedule = schedule_of(b);
+	bool due = b->script.on
+			   ? backup_script_due(b)
+			   : backup_due(&schedule, b->seen.last_start_s, clock_wall_us() / 1000000);
+	if (due && b->seen.known && b->seen.job == 0 && b->seen.error[0] == '\0' &&
+		clock_boot_ms() >= b->retry_ms && server_may_run(srv, CMD_BACKUP))
+		backup_start(srv, NULL);
+}
+
+void backup_follow(struct server *srv)
+{
+	struct backup *b = srv->backup;
+	if ((!backup_configured(srv) && !backup_scripted(srv)) || !srv->host.told ||
+		!srv->store->fresh)
+		return;
+	if (!b->files_written)
+		backup_write_files(srv);
+	backup_repository_follow(srv);
+	if (b->fetch_paused && srv->task != TASK_PROMOTE &&
+		!(srv->host.pg.promote_sent && leads(srv) && !backup_is_primary(srv)))
+		backup_pause_fetch(srv, false);
+	adopt(&b->backup, b->script.on ? BACKUP_SCRIPT_JOB : "pgregent-backup backup");
+	/* A restore that has begun during the expiry must find its backup and WAL. */
+	bool unwanted = !leads(srv) || (b->taken != NULL && !server_may_run(srv, CMD_EXPIRE));
+	if (b->backup.job != 0 && unwanted && b->cancelled_job != b->backup.job) {
+		b->cancelled_job = b->backup.job;
+		host_job_cancel(&srv->host, b->backup.job);
+	}
+	if (b->rival != NULL || !srv->probe.facts.valid || srv->task != TASK_NONE ||
+		srv->host.pg.state != PG_PROC_RUNNING || upkeep_reloading(srv))
+		return;
+	bool primary = backup_is_primary(srv);
+	read_when_due(b, primary);
+	if (primary)
+		follow_schedule(b);
+}
+
+/* The member key has only what the replicas need. */
+void backup_describe(const struct server *srv, bool for_key, json_t *out)
+{
+	const struct backup *b = srv->backup;
+	bool shown = backup_configured(srv) || (backup_scripted(srv) && !for_key);
+	if (!shown || !b->seen.as_primary || !leads(srv) ||
+		(for_key && b->seen.last_s == 0 && b->backup.job == 0))
+		return;
+	json_t *doc = json_pack("{s:I}", "last", (json_int_t)b->seen.last_s);
+	if (!for_key || b->backup.job != 0)
+		json_object_set_new(doc, "running", json_integer(b->backup.job != 0));
+	if (!for_key)
+		verification_describe_metrics(srv, doc);
+	json_object_set_new(out, "backup", doc);
+}

@@ -1,0 +1,123 @@
+/* The DCS key /repository: where the cluster's backups are, and which is the last. With it a
+ * repository that has vanished is told from one that was never made. Worker process. */
+#include <stdio.h>
+
+#include "common/core/clock.h"
+#include "common/core/runfile.h"
+#include "common/core/str.h"
+#include "common/core/utf8.h"
+#include "common/config/secrets.h"
+#include "common/ext/json.h"
+#include "worker/server/backup/backup.h"
+
+#define WRITE_AGAIN_MS 2000
+
+/* The key outlasts a cluster that is bootstrapped again, or upgraded by hand. */
+static const struct cluster_repository *remembered(const struct server *srv)
+{
+	const struct cluster *c = srv->store->c;
+	if (c == NULL || c->repository.place[0] == '\0' || !cluster_init_valid(c) ||
+		c->repository.version == srv->backup->key.replaced_version)
+		return NULL;
+	const struct pg_upgrade *u = pgu_peek(c);
+	const char *id = c->repository.system_id;
+	return str_eq(id, c->init) || (u != NULL && (str_eq(id, u->old_system_id) ||
+							    str_eq(id, u->new_system_id)))
+		       ? &c->repository
+		       : NULL;
+}
+
+static void place_of(const struct backup_repository *repo, char out[static REPOSITORY_PLACE_BYTES])
+{
+	AUTO(buf) text = BUF_INIT(3 * LIMIT_PATH);
+	const char *bucket = json_path_str(repo->options, "repo1-s3-bucket");
+	const char *path = json_path_str(repo->options, "repo1-path");
+	buf_addf(&text, "stanza %s in %s%s%s", repo->stanza, bucket != NULL ? "s3://" : "",
+		bucket != NULL ? bucket : "", path != NULL ? path : "");
+	utf8_copy(out, REPOSITORY_PLACE_BYTES, buf_str(&text));
+}
+
+void backup_repository_describe(const struct server *srv, json_t *request)
+{
+	const struct cluster_repository *known = remembered(srv);
+	const json_t *options = srv->backup->set.own.options;
+	char place[REPOSITORY_PLACE_BYTES];
+	place_of(&srv->backup->set.own, place);
+	json_object_set_new(request, "place", json_string(place));
+	if (json_object_get(options, "repo1-type") == NULL &&
+		json_object_get(options, "repo1-host") == NULL)
+		json_object_set(request, "directory", json_object_get(options, "repo1-path"));
+	if (known != NULL)
+		json_object_set_new(request, "remembered",
+			json_pack("{s:s,s:s}", "place", known->place, "backup", known->backup));
+}
+
+static void on_written(const struct dcs_event *e, void *arg)
+{
+	struct server *srv = arg;
+	store_answered(srv->store, e->outcome);
+}
+
+static void write_when_changed(struct server *srv)
+{
+	struct backup *b = srv->backup;
+	const struct cluster *c = srv->store->c;
+	const struct cluster_repository *known = remembered(srv);
+	char place[REPOSITORY_PLACE_BYTES];
+	place_of(&b->set.own, place);
+	if (clock_boot_ms() < b->key.next_ms ||
+		(known != NULL && str_eq(known->system_id, c->init) &&
+			str_eq(known->place, place) && str_eq(known->backup, b->seen.label)))
+		return;
+	json_auto_t *value = json_pack(
+		"{s:s,s:s,s:s}", "system_id", c->init, "place", place, "backup", b->seen.label);
+	AUTO_FREE char *text = value != NULL ? json_compact(value) : NULL;
+	int64_t version = c->repository.version;
+	struct dcs_op op = { .kind = DCS_SET_REPOSITORY,
+		.value = text,
+		.when = version != 0 ? dcs_at(version) : DCS_ABSENT,
+		.leader_only = true };
+	b->key.next_ms = clock_boot_ms() + WRITE_AGAIN_MS;
+	if (text != NULL)
+		dcs_submit(srv->store->dcs, &op, on_written, srv);
+}
+
+void backup_repository_follow(struct server *srv)
+{
+	struct backup *b = srv->backup;
+	const struct cluster_repository *known = remembered(srv);
+	const char *label = known != NULL ? known->backup : "";
+	if (!backup_configured(srv))
+		return;
+	if (!str_eq(label, b->key.label_in_files)) {
+		utf8_copy(b->key.label_in_files, sizeof(b->key.label_in_files), label);
+		backup_write_files(srv);
+	}
+	if (backup_is_primary(srv) && b->seen.as_primary && b->seen.known &&
+		b->seen.settings_serial == srv->pg.settings_serial && b->seen.error[0] == '\0')
+		write_when_changed(srv);
+}
+
+void backup_repository_replaced(struct server *srv)
+{
+	struct backup *b = srv->backup;
+	log_warning("the lost backup repository was replaced by pgregentctl backup new-repository");
+	b->key.replaced_version = srv->store->c->repository.version;
+	b->seen.known = false;
+	b->seen.next_ms = b->seen.pause_ms = b->retry_ms = 0;
+	backup_write_files(srv);
+}
+
+void backup_push_error(const struct server *srv, struct buf *out)
+{
+	AUTO(buf) text = BUF_INIT(LIMIT_JOB_OUTPUT);
+	struct err err = ERR_INIT;
+	if (!backup_configured(srv) || srv->backup->rival != NULL ||
+		srv->backup->seen.rival[0] != '\0')
+		return;
+	if (runfile_read(srv->g->welcome.runtime_dir, BACKUP_PUSH_ERROR_FILE, &text, &err) ==
+		ERR_OK)
+		secrets_mask(srv->g->tree, buf_str(&text), out);
+	else
+		buf_adds(out, "see the log of PostgreSQL");
+}

@@ -1,0 +1,168 @@
+/* See database_check.h. A run opens one short session in each database, one after the other. */
+#include "worker/server/health/database_check.h"
+
+#include <stddef.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/core/utf8.h"
+#include "worker/postgres/client/co_sql.h"
+#include "worker/server/health/service_checks.h"
+
+#define RUN_EVERY_MS 600000
+#define AGAIN_MS     30000 /* while something is missing, and while somebody asks for the status */
+#define FIRST_MS     30000 /* after a start, when other work is more urgent */
+#define SQL_MS	     5000
+#define UNPAUSED     16 /* databases; BETWEEN_MS comes before each further one */
+#define BETWEEN_MS   100
+#define FROM_12_0    120000
+
+static const char names_sql[] = "SELECT datname FROM pg_database WHERE datallowconn"
+				" AND NOT datistemplate AND datconnlimit <> -2 ORDER BY oid";
+
+/* The libraries of C functions are looked for as PostgreSQL does, but not loaded. The second column
+ * is a statement that uses each collation on which something depends. */
+static const char needs_sql[] =
+	"WITH lib AS (SELECT setting AS dir FROM pg_config WHERE name = 'PKGLIBDIR'),"
+	" wanted AS (SELECT DISTINCT probin FROM pg_proc WHERE oid >= 16384 AND prolang = 13)"
+	" SELECT (SELECT string_agg(probin, ', ' ORDER BY probin) FROM wanted WHERE NOT EXISTS ("
+	"SELECT FROM lib, unnest(ARRAY['', '.so']) suffix, unnest(probin || ARRAY("
+	"SELECT d || '/' || regexp_replace(probin, '^[$]libdir/', '')"
+	" FROM unnest(string_to_array(current_setting('dynamic_library_path'), ':')) d)) path"
+	" WHERE (pg_stat_file(replace(path, '$libdir', dir) || suffix, true)).size > 0)),"
+	" (SELECT 'SELECT ARRAY[' || string_agg(format('''a'' < ''b'' COLLATE %s.%I',"
+	" collnamespace::regnamespace, collname), ', ') || ']' FROM pg_collation WHERE oid IN ("
+	"SELECT refobjid FROM pg_depend WHERE refclassid = 'pg_collation'::regclass))";
+
+struct database_check *database_check_new(struct server *srv)
+{
+	struct database_check *dc = calloc(1, sizeof(*dc));
+	if (dc != NULL) {
+		dc->srv = srv;
+		pgc_init(&dc->conn, &srv->g->loop, "service check");
+	}
+	return dc;
+}
+
+static bool is_wanted(const struct database_check *dc)
+{
+	const struct server *srv = dc->srv;
+	return srv->service->session.outcome == CHECK_PASSED && srv->task == TASK_NONE &&
+	       srv->pg.state == PG_STATE_RUNNING && srv->probe.facts.server_version >= FROM_12_0 &&
+	       dc->generation == srv->host.pg.generation;
+}
+
+/* A missing file, or a locale that the system does not know. Any other error, such as that of a
+ * database that was just dropped, says nothing about the machine. */
+static bool lacks_something(const struct co *co)
+{
+	return !co->ok && (str_starts(co->sqlstate, "58") || str_eq(co->sqlstate, "XX000") ||
+				  str_eq(co->sqlstate, "22023"));
+}
+
+static bool is_named_by_result(const struct database_check *dc, int row)
+{
+	return str_eq(PQgetvalue(dc->names, row, 0), dc->database);
+}
+
+static void ask(struct database_check *dc, const char *database, const char *sql)
+{
+	if (database != NULL) {
+		pgc_close(&dc->conn);
+		pgctx_params_database(&dc->srv->pg, &dc->conn, database,
+			" -c statement_timeout=2000 -c client_min_messages=error");
+	}
+	co_sql(&dc->co, &dc->conn, sql, NULL, 0, SQL_MS);
+}
+
+/* Ends badly if a database lacks something: dc->at is that database, and result_text the reason.
+ * Otherwise dc->cleared says whether the database of the last result was checked, or is gone. */
+static void run_step(struct co *co)
+{
+	struct database_check *dc =
+		(struct database_check *)(void *)((char *)co - offsetof(struct database_check, co));
+	CO_BEGIN(co);
+	ask(dc, dc->srv->pg.database, names_sql);
+	CO_WAIT(co);
+	dc->names = co->ok ? PQcopyResult(co->res, PG_COPYRES_TUPLES | PG_COPYRES_ATTRS) : NULL;
+	dc->cleared = dc->names != NULL;
+	for (int i = 0; i < PQntuples(dc->names); i++)
+		dc->cleared = dc->cleared && !is_named_by_result(dc, i);
+	for (dc->at = 0; dc->at < PQntuples(dc->names) && is_wanted(dc); dc->at++) {
+		if (dc->at >= UNPAUSED) {
+			pgc_close(&dc->conn);
+			co_sleep(co, BETWEEN_MS);
+			CO_WAIT(co);
+		}
+		ask(dc, PQgetvalue(dc->names, dc->at, 0), needs_sql);
+		CO_WAIT(co);
+		if (co->ok && !PQgetisnull(co->res, 0, 0))
+			CO_RETURN(co, false, "its functions need the library %s",
+				PQgetvalue(co->res, 0, 0));
+		if (co->ok && !PQgetisnull(co->res, 0, 1)) {
+			{
+				AUTO_FREE char *sql = strdup(PQgetvalue(co->res, 0, 1));
+				ask(dc, NULL, sql != NULL ? sql : "SELECT");
+			}
+			CO_WAIT(co);
+		}
+		if (lacks_something(co))
+			CO_RETURN(co, false, "%s", co->note);
+		dc->cleared = dc->cleared || (co->ok && is_named_by_result(dc, dc->at));
+	}
+	CO_RETURN(co, true, "nothing is missing");
+	CO_END(co);
+}
+
+static void on_run(struct co *co, void *arg)
+{
+	struct database_check *dc = arg;
+	bool lacks = !co->result_ok && dc->at < PQntuples(dc->names) && is_wanted(dc);
+	if (lacks || dc->cleared) {
+		utf8_copy(dc->database, sizeof(dc->database),
+			lacks ? PQgetvalue(dc->names, dc->at, 0) : "");
+		utf8_copy(dc->reason, sizeof(dc->reason), lacks ? co->result_text : "");
+	}
+	PQclear(dc->names);
+	dc->names = NULL;
+	pgc_close(&dc->conn);
+	dc->runs = false;
+	dc->ended_ms = clock_boot_ms();
+	dc->changed(dc->arg);
+}
+
+static void begin_after(struct database_check *dc, int64_t age_ms)
+{
+	if (dc->runs || dc->changed == NULL || !is_wanted(dc) ||
+		clock_boot_ms() - dc->ended_ms < age_ms)
+		return;
+	dc->runs = true;
+	co_start(&dc->co, &dc->srv->host, run_step, on_run, dc);
+}
+
+/* The HA cycles turn the loop often enough for these intervals, so there is no timer. */
+void database_check_follow(struct server *srv, void (*changed)(void *arg), void *arg)
+{
+	struct database_check *dc = srv->database_check;
+	dc->changed = changed;
+	dc->arg = arg;
+	if (dc->generation != srv->host.pg.generation ||
+		srv->g->set.service_check_interval_ms == 0) {
+		dc->generation = srv->host.pg.generation;
+		dc->database[0] = '\0';
+		dc->ended_ms = clock_boot_ms() + FIRST_MS - RUN_EVERY_MS;
+	}
+	begin_after(dc, dc->database[0] != '\0' ? AGAIN_MS : RUN_EVERY_MS);
+}
+
+void database_check_refresh(struct server *srv)
+{
+	begin_after(srv->database_check, AGAIN_MS);
+}
+
+bool database_check_ends_soon(const struct server *srv)
+{
+	return srv->database_check->runs && PQntuples(srv->database_check->names) <= UNPAUSED;
+}

@@ -1,0 +1,297 @@
+/* Does the PostgreSQL that leads live? (V12) It is asked on a connection that is
+ * held open; while the answer is out a new connection is tried and its processes are looked at.
+ * What follows is for worker/ha/outage/pulse to say. Worker process; nothing here waits. */
+#include <errno.h>
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/log.h"
+#include "common/core/str.h"
+#include "common/core/files_msgs.h"
+#include "worker/ha/outage/pulse.h"
+#include "worker/postgres/process_state.h"
+#include "worker/server/health/hang.h"
+
+#define OPEN_MS	    3600000 /* the question stays open: a late answer is one, too */
+#define PATIENCE_MS 1000    /* without an answer for so long: look */
+#define NEW_TRY_MS  30000   /* under load a new connection takes its time */
+
+static void on_timer(struct loop *l, void *arg);
+
+/* Whoever does not lead is not needed by anybody's writes. */
+static bool is_asked(const struct server *srv)
+{
+	enum ha_lock lock = keeper_lock(&srv->store->keeper, clock_boot_ms());
+	bool runs = srv->host.pg.state == PG_PROC_RUNNING || srv->host.pg.state == PG_PROC_STOPPING;
+	return runs && (lock == LOCK_HELD || lock == LOCK_UNCERTAIN) &&
+	       !srv->g->set.standby_cluster && srv->g->set.primary_hang_timeout_ms != 0;
+}
+
+static bool postmaster_is_stopped(struct server *srv)
+{
+	return look_stopped(&srv->hang.stat, (pid_t)srv->host.pg.pid);
+}
+
+/* ---- what is concluded ---- */
+
+static void tell(struct server *srv, const struct pulse *was)
+{
+	const struct pulse *p = &srv->hang.pulse;
+	int64_t silent_ms = clock_boot_ms() - (p->lasting ? p->silent_ms : was->silent_ms);
+	if (p->lasting == was->lasting && p->hung == was->hung && p->why == was->why)
+		return;
+	if (p->lasting && !was->lasting)
+		srv->hang.since_wall_us = clock_wall_us() - silent_ms * 1000;
+	if (p->lasting)
+		turn_note(srv->g, LOG_WARNING, "PostgreSQL does not answer: %s%s",
+			pulse_word(p->why), p->hung ? ", it hangs" : "");
+	else if (was->lasting)
+		log_info("PostgreSQL answers again after %lld ms", (long long)silent_ms);
+	if (p->lasting == was->lasting && p->hung == was->hung)
+		return;
+	stale_page(srv->g);
+	stale_member(srv->g);
+	/* The facts that a decision waits for will not come. */
+	if (p->hung)
+		turn_facts(srv->g, FACT_SQL);
+	turn_want(srv->g, "PostgreSQL does not answer, or does again");
+}
+
+void hang_answered(struct server *srv)
+{
+	struct pulse was = srv->hang.pulse;
+	if (was.silent_ms == 0 || srv->hang.deaf)
+		return;
+	pulse_answered(&srv->hang.pulse);
+	tell(srv, &was);
+}
+
+/* ---- questions ---- */
+
+static void ask_later(struct server *srv)
+{
+	int64_t every_ms = pulse_ask_every_ms(srv->g->set.primary_hang_timeout_ms);
+	loop_timer_set(&srv->g->loop, &srv->hang.timer, clock_boot_ms() + every_ms, on_timer, srv);
+}
+
+/* At rest it is waking up that costs. Every other question is asked all the same, which keeps the
+ * held connection in use. */
+void hang_spare_question(struct server *srv)
+{
+	struct hang *h = &srv->hang;
+	if (h->spared || !h->held_good || h->deaf || h->asked_ms != 0 || postmaster_is_stopped(srv))
+		return;
+	h->spared = true;
+	ask_later(srv);
+}
+
+/* Our own sessions serve nobody. */
+static const char others_sql[] =
+	"SELECT count(*) FROM pg_catalog.pg_stat_get_activity(NULL) a"
+	" WHERE a.backend_type = 'client backend' AND a.application_name !~ '^Patroni '";
+
+static void on_others(struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
+{
+	struct server *srv = arg;
+	(void)c;
+	(void)text;
+	srv->hang.deaf_asked_ms = 0;
+	srv->hang.alone = f == PGC_OK && strcmp(PQgetvalue(res, 0, 0), "0") == 0;
+	if (srv->hang.deaf || f != PGC_OK)
+		return;
+	srv->hang.asked_ms = 0;
+	hang_answered(srv); /* it was woken in between */
+	ask_later(srv);
+}
+
+static void on_held(struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
+{
+	struct server *srv = arg;
+	(void)res;
+	if (c != &srv->hang.conn[srv->hang.held])
+		return; /* given up for a new one */
+	srv->hang.held_good = f == PGC_OK;
+	/* The queue of its socket is full, so nobody takes connections out of it: that is silence.
+	 */
+	if (f == PGC_CONNECT && strstr(text, strerror(EAGAIN)) != NULL)
+		return;
+	srv->hang.asked_ms = 0;
+	if (f == PGC_CONNECT || f == PGC_TIMEOUT)
+		return;
+	hang_answered(srv);
+	ask_later(srv);
+}
+
+/* A new connection was let in, or refused in words: the server lives, and what is silent is the
+ * session that was held. */
+static void on_new(struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
+{
+	struct server *srv = arg;
+	struct hang *h = &srv->hang;
+	(void)res;
+	(void)text;
+	if (f == PGC_CONNECT || f == PGC_TIMEOUT || c == &h->conn[h->held])
+		return;
+	if (f == PGC_OK) {
+		h->held ^= 1u;
+		h->held_good = true;
+		h->asked_ms = 0;
+		pgc_close(&h->conn[h->held ^ 1u]);
+	}
+	hang_answered(srv);
+}
+
+static const char one_sql[] = "SELECT 1";
+
+static void ask(struct server *srv, struct pgc *c, const char *sql, int64_t wait_ms, pgc_fn fn)
+{
+	struct err err = ERR_INIT;
+	if (pgc_busy(c))
+		return;
+	if (pgc_exec(c, sql, NULL, 0, clock_boot_ms() + wait_ms, fn, srv, &err) != ERR_OK)
+		log_warning("could not send a query to PostgreSQL: %s", err.text);
+}
+
+static void on_files(struct host *host, const struct host_reply *r, void *arg)
+{
+	struct server *srv = arg;
+	(void)host;
+	srv->hang.files_open = false;
+	if (r->code == ANSWER_OK)
+		srv->hang.files_answered_ms = srv->hang.files_asked_ms;
+}
+
+/* Whoever waits for a file system in user space or on the net may look idle: pgregent-files asks
+ * the same one. */
+static void ask_files(struct server *srv, int64_t now_ms)
+{
+	if (srv->hang.files_open)
+		return;
+	srv->hang.files_open = true;
+	srv->hang.files_asked_ms = now_ms;
+	host_files(&srv->host, FILES_PROBE, 0, 0, 0, 0, NULL, 0, OPEN_MS, on_files, srv);
+}
+
+/* ---- looks ---- */
+
+/* Silent itself, or the only one that is heard? */
+static bool nobody_heard(const struct hang *h, int64_t now_ms)
+{
+	if (!h->deaf)
+		return h->held_good;
+	return h->alone ||
+	       (h->held_good && h->deaf_asked_ms != 0 && now_ms - h->deaf_asked_ms >= PATIENCE_MS);
+}
+
+static void ask_others(struct server *srv, int64_t now_ms)
+{
+	struct hang *h = &srv->hang;
+	if (!h->deaf || h->deaf_asked_ms != 0)
+		return;
+	h->deaf_asked_ms = now_ms;
+	ask(srv, &h->conn[h->held], others_sql, OPEN_MS, on_others);
+}
+
+/* A stopped postmaster is seen at once; a question would find nothing wrong. */
+static void check_deaf(struct server *srv)
+{
+	struct hang *h = &srv->hang;
+	bool deaf = postmaster_is_stopped(srv);
+	if (deaf == h->deaf)
+		return;
+	h->deaf = deaf;
+	h->alone = false;
+	h->deaf_asked_ms = 0;
+	if (!deaf)
+		h->asked_ms = 0; /* it is asked anew */
+}
+
+static void look(struct server *srv, int64_t now_ms)
+{
+	struct hang *h = &srv->hang;
+	struct pulse was = h->pulse;
+	struct pulse_look l = { .at_ms = now_ms,
+		.files_answered_ms = h->files_answered_ms,
+		.files_waiting_ms = h->files_open ? now_ms - h->files_asked_ms : 0,
+		.held = nobody_heard(h, now_ms) };
+	look_at((pid_t)srv->host.pg.pid, &l);
+	pulse_looked(&h->pulse, &l, h->asked_ms, srv->g->set.primary_hang_timeout_ms);
+	tell(srv, &was);
+	ask_files(srv, now_ms);
+	ask(srv, &h->conn[h->held ^ 1u], one_sql, NEW_TRY_MS, on_new);
+	ask_others(srv, now_ms);
+}
+
+static void begin(struct server *srv)
+{
+	struct hang *h = &srv->hang;
+	h->deaf = false;
+	hang_answered(srv);		 /* of another postmaster nothing is known */
+	(void)look_stopped(&h->stat, 0); /* the next one may have the same number */
+	h->generation = srv->host.pg.generation;
+	h->held_good = h->deaf = h->alone = false;
+	h->asked_ms = h->deaf_asked_ms = 0;
+	pgc_close(&h->conn[0]);
+	pgc_close(&h->conn[1]);
+}
+
+static void on_timer(struct loop *l, void *arg)
+{
+	struct server *srv = arg;
+	struct hang *h = &srv->hang;
+	int64_t now_ms = clock_boot_ms(), next_ms = now_ms + PULSE_LOOK_MS;
+	if (h->generation != srv->host.pg.generation || !is_asked(srv))
+		begin(srv);
+	if (!is_asked(srv))
+		return; /* hang_watch begins it again */
+	check_deaf(srv);
+	if (h->asked_ms == 0) {
+		h->asked_ms = now_ms;
+		h->spared = false;
+		if (!h->deaf)
+			ask(srv, &h->conn[h->held], one_sql, OPEN_MS, on_held);
+	}
+	if (now_ms - h->asked_ms >= PATIENCE_MS)
+		look(srv, now_ms);
+	else
+		next_ms = h->asked_ms + PATIENCE_MS;
+	loop_timer_set(l, &h->timer, next_ms, on_timer, srv);
+}
+
+void hang_watch(struct server *srv)
+{
+	if (srv->hang.generation != srv->host.pg.generation)
+		begin(srv);
+	/* A decision is due, and it was woken since the last look. Not else: our own question makes
+	 * a session run. */
+	if (srv->hang.pulse.hung && srv->hang.deaf && !postmaster_is_stopped(srv))
+		look(srv, clock_boot_ms());
+	if (srv->hang.timer.at_ms == 0 && is_asked(srv))
+		loop_timer_set(&srv->g->loop, &srv->hang.timer, clock_boot_ms(), on_timer, srv);
+}
+
+void hang_describe(const struct server *srv, json_t *out)
+{
+	char since[40];
+	if (!srv->hang.pulse.lasting)
+		return;
+	clock_iso8601(srv->hang.since_wall_us, since, sizeof(since));
+	char *t = strchr(since, 'T');
+	if (t != NULL)
+		*t = ' ';
+	json_object_set_new(out, "not_answering_since", json_string(since));
+	json_object_set_new(
+		out, "not_answering_reason", json_string(pulse_word(srv->hang.pulse.why)));
+}
+
+void hang_configure(struct server *srv)
+{
+	pgctx_params_local(&srv->pg, &srv->hang.conn[0], "0");
+	pgctx_params_local(&srv->pg, &srv->hang.conn[1], "0");
+}
+
+void hang_init(struct server *srv)
+{
+	pgc_init(&srv->hang.conn[0], &srv->g->loop, "pulse");
+	pgc_init(&srv->hang.conn[1], &srv->g->loop, "pulse");
+}

@@ -1,0 +1,224 @@
+/* See repair.h. Worker process. */
+#include "worker/server/health/repair.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/log.h"
+#include "common/core/str.h"
+#include "common/core/utf8.h"
+#include "worker/postgres/operations/clone_check.h"
+#include "worker/postgres/operations/control.h"
+#include "worker/postgres/operations/damage.h"
+#include "worker/postgres/operations/trial_start.h"
+#include "worker/postgres/operations/wal_supply.h"
+#include "worker/server/task/task.h"
+
+struct repair {
+	struct co co;
+	struct server *srv;
+	struct pgc conn;
+	struct repair_order order; /* the last one that was begun */
+	uint64_t generation;	   /* of the postmaster at that time */
+	struct repair_facts facts;
+	struct seq_wal_supply supply;
+	struct seq_clone_check clone;
+	struct seq_trial_start trial;
+	pid_t restore_pid;
+	char finding[480]; /* of the last check of the upstream */
+};
+
+struct repair *repair_new(struct server *srv)
+{
+	struct repair *r = calloc(1, sizeof(*r));
+	if (r == NULL)
+		return NULL;
+	r->srv = srv;
+	pgc_init(&r->conn, &srv->g->loop, "replica check");
+	return r;
+}
+
+/* ---- the ordered check ---- */
+
+static bool prepare_supply(struct repair *r)
+{
+	struct server *srv = r->srv;
+	const struct pg_sql *f = &srv->probe.facts;
+	struct seq_wal_supply *s = &r->supply;
+	s->p = &srv->pg;
+	s->conn = &r->conn;
+	s->out = &r->facts;
+	s->files = srv->files;
+	s->restore_hangs = srv->g->mem->repair.fault == FAULT_RESTORE_HANGS;
+	s->replay_lsn = f->valid ? f->replay_lsn : 0;
+	s->receive_lsn = f->valid ? f->receive_lsn : 0;
+	s->replay_timeline = srv->probe.replay_timeline;
+	return task_target_of(srv, r->order.upstream, &s->upstream);
+}
+
+static bool prepare_clone(struct repair *r)
+{
+	struct seq_clone_check *s = &r->clone;
+	s->p = &r->srv->pg;
+	s->conn = &r->conn;
+	memcpy(s->system_id, r->srv->store->c->init, sizeof(s->system_id));
+	return task_target_of(r->srv, r->order.source, &s->source) &&
+	       task_target_of(r->srv, r->order.leader, &s->leader);
+}
+
+static void check_step(struct co *co)
+{
+	struct repair *r = (struct repair *)co;
+	CO_BEGIN(co);
+	if (r->order.upstream[0] != '\0') {
+		if (!prepare_supply(r))
+			CO_RETURN(co, false, "%s has no address", r->order.upstream);
+		co_call(co, &r->supply.co, seq_wal_supply_step);
+		CO_WAIT(co);
+		if (co->cancelled || r->facts.supply != SUPPLY_NONE || r->facts.obstacle[0] != '\0')
+			CO_RETURN(co, co->ok, "%s", co->note);
+	}
+	if (r->order.source[0] == '\0' || !prepare_clone(r))
+		CO_RETURN(co, true, "no clone is considered");
+	co_call(co, &r->clone.co, seq_clone_check_step);
+	CO_WAIT(co);
+	r->facts.clone_safe = co->ok;
+	if (!co->ok)
+		utf8_copy(r->facts.obstacle, sizeof(r->facts.obstacle), co->note);
+	CO_RETURN(co, co->ok, "%s", co->note);
+	CO_END(co);
+}
+
+static void clear_response(struct repair_facts *f)
+{
+	f->supply = SUPPLY_UNKNOWN;
+	f->has_archive = f->clone_safe = false;
+	f->detail[0] = f->obstacle[0] = '\0';
+}
+
+static const char *finding_of(const struct repair *r)
+{
+	switch (r->facts.supply) {
+	case SUPPLY_LOCAL: return "PostgreSQL first replays the WAL that it already has";
+	case SUPPLY_ARCHIVE: return "the next WAL is only in the archive";
+	case SUPPLY_UPSTREAM:
+		return "the upstream accepts a replication connection and has the WAL, so the "
+		       "replication slot is the likely cause";
+	default: return r->co.result_text;
+	}
+}
+
+const char *repair_last_finding(const struct server *srv)
+{
+	const struct repair *r = srv->repair;
+	bool current = r->finding[0] != '\0' && str_eq(r->order.upstream, srv->pg.following);
+	return current ? r->finding : "the upstream has not been checked yet";
+}
+
+static void on_checked(struct co *co, void *arg)
+{
+	struct repair *r = arg;
+	pgc_close(&r->conn);
+	buf_done(&r->supply.identify.history);
+	buf_done(&r->clone.identify.history);
+	log_debug("check of the replica ended: %s", co->result_text);
+	if (co->cancelled)
+		clear_response(&r->facts);
+	utf8_copy(r->finding, sizeof(r->finding), co->cancelled ? "" : finding_of(r));
+	r->facts.serial = r->order.serial;
+	turn_want(r->srv->g, "replica check");
+}
+
+void repair_follow(struct server *srv)
+{
+	struct repair *r = srv->repair;
+	const struct ha_repair *m = &srv->g->mem->repair;
+	pgctx_suspend_restore(&srv->pg, m->restore_suspended);
+	bool new_server = r->generation != srv->host.pg.generation;
+	if (co_busy(&r->co)) {
+		bool outdated = !m->pending || m->order.serial != r->order.serial || new_server;
+		if (outdated && r->co.active && !r->co.cancelled)
+			co_cancel(&r->co);
+		return;
+	}
+	if (!m->pending || m->order.serial == r->order.serial)
+		return;
+	if (new_server)
+		r->supply.scan = (struct files_wal_scan){ .end = 0 };
+	r->order = m->order;
+	r->generation = srv->host.pg.generation;
+	clear_response(&r->facts);
+	co_start(&r->co, &srv->host, check_step, on_checked, r);
+}
+
+/* ---- the present state ---- */
+
+static void take_child(pid_t child, void *out)
+{
+	*(pid_t *)out = child;
+}
+
+/* In recovery the startup process has no other child than restore_command. Reading the title of a
+ * process that waits for the disk could block. */
+static void find_restore_command(pid_t pid, void *out)
+{
+	char title[256];
+	pid_t child = 0;
+	if (process_each_child(pid, take_child, &child) && child != 0 &&
+		!process_waits_for_disk(pid) &&
+		process_read(pid, "cmdline", title, sizeof(title)) &&
+		strstr(title, ": startup") != NULL)
+		*(pid_t *)out = child;
+}
+
+static void watch_restore_command(struct repair *r)
+{
+	const struct server *srv = r->srv;
+	const struct pg_sql *f = &srv->probe.facts;
+	pid_t pid = 0;
+	bool may_restore = f->valid ? f->in_recovery && !f->receiver_streaming
+				    : srv->pg.state == PG_STATE_STARTING;
+	if (srv->host.pg.state == PG_PROC_RUNNING && may_restore)
+		process_each_child(srv->host.pg.pid, find_restore_command, &pid);
+	if (pid != r->restore_pid)
+		r->facts.restore_since_ms = pid != 0 ? clock_boot_ms() : 0;
+	r->restore_pid = pid;
+}
+
+/* The message of libpq names the address first, and then has "FATAL:  " and the server's text. */
+static void take_login_damage(struct repair *r)
+{
+	const struct probe *probe = &r->srv->probe;
+	char text[sizeof(probe->trouble) + sizeof(probe->conn.detail) + 2];
+	const char *message = strstr(probe->trouble, ":  ");
+	r->facts.login_damage[0] = '\0';
+	if (!probe->facts.refused)
+		return;
+	snprintf(text, sizeof(text), "%s%s%s", message != NULL ? message + 3 : probe->trouble,
+		probe->conn.detail[0] != '\0' ? ": " : "", probe->conn.detail);
+	if (damage_in_error(probe->said_state, text))
+		utf8_copy(r->facts.login_damage, sizeof(r->facts.login_damage), text);
+}
+
+const struct repair_facts *repair_facts_peek(struct server *srv)
+{
+	struct repair *r = srv->repair;
+	struct repair_facts *f = &r->facts;
+	const struct msg_pg_event *e = &srv->host.pg;
+	f->exit_failed = e->exit_class == EXIT_CLASS_CODE && e->exit_code != 0;
+	utf8_copy(f->start_error, sizeof(f->start_error),
+		str_starts(srv->pg.last_error, START_EXITED) ? "" : srv->pg.last_error);
+	f->trial_damage = r->trial.damage;
+	memcpy(f->trial_error, r->trial.error, sizeof(f->trial_error));
+	take_login_damage(r);
+	watch_restore_command(r);
+	return f;
+}
+
+struct co *repair_prepare_trial(struct server *srv, int64_t timeout_ms)
+{
+	srv->repair->trial = (struct seq_trial_start){ .p = &srv->pg, .timeout_ms = timeout_ms };
+	return &srv->repair->trial.co;
+}

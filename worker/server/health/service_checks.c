@@ -1,0 +1,433 @@
+/* See service_checks.h. The three checks run beside each other, and no HA cycle waits for one. */
+#include "worker/server/health/service_checks.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/core/utf8.h"
+#include "worker/ha/outage/unfit_leader.h"
+
+#define SESSION_MS	 8000
+#define SYNC_MS		 10000 /* a write test that takes longer is reported while it goes on */
+#define FILES_MS	 30000
+#define POLL_FIRST_MS	 20
+#define POLL_LONGEST_MS	 1000
+#define AGAIN_MS	 2000 /* between the runs of a check that fails */
+#define RARE_INTERVALS	 4
+#define REFRESH_MS	 3000
+#define FIRST_MS	 1000 /* the first run does not compete with a start or a promotion */
+#define SILENT_FROM_12_0 120000
+
+struct service_checks *service_checks_new(struct server *srv)
+{
+	struct service_checks *sc = calloc(1, sizeof(*sc));
+	if (sc != NULL) {
+		sc->srv = srv;
+		pgc_init(&sc->conn, &srv->g->loop, "service check");
+	}
+	return sc;
+}
+
+static bool leads(const struct server *srv)
+{
+	return !cluster_unlocked(srv->store->c) && str_eq(srv->store->c->leader, srv->pg.name);
+}
+
+/* A server that starts, stops or is being promoted has conditions of its own. */
+static bool are_wanted(const struct server *srv)
+{
+	return srv->g->set.service_check_interval_ms != 0 && srv->store->fresh &&
+	       srv->host.pg.state == PG_PROC_RUNNING && srv->pg.state == PG_STATE_RUNNING &&
+	       srv->task == TASK_NONE && !srv->probe.facts.rejecting;
+}
+
+static void derive_facts(struct service_checks *sc)
+{
+	sc->facts.fault = sc->volumes.outcome == CHECK_FAULT   ? SERVICE_FAULT_VOLUME
+			  : sc->session.outcome == CHECK_FAULT ? SERVICE_FAULT_SESSIONS
+							       : SERVICE_FAULT_NONE;
+	bool own = str_eq(sc->address_of, sc->srv->pg.name);
+	sc->facts.own_address_fails = own && sc->address.outcome == CHECK_FAULT;
+	sc->facts.own_address_passed_ms =
+		own && sc->address.outcome == CHECK_PASSED ? sc->address.proved_ms : 0;
+}
+
+/* A leader that has lost all of its standbys waits for a new check of its own address (X197). */
+static bool is_awaited(
+	const struct service_checks *sc, const struct service_check *c, int64_t run_ms)
+{
+	return c == &sc->address && sc->facts.own_address_passed_ms != 0 &&
+	       run_ms < sc->srv->g->mem->sync.alone_since_ms;
+}
+
+static void record(struct service_checks *sc, struct service_check *c, enum check_outcome outcome,
+	const char *reason)
+{
+	struct server *srv = sc->srv;
+	if (sc->stale)
+		return;
+	bool troubled = c->outcome >= CHECK_FAILED || outcome >= CHECK_FAILED;
+	bool differs = c->outcome != outcome, awaited = is_awaited(sc, c, c->proved_ms);
+	c->outcome = outcome;
+	c->proved_ms = c->began_ms;
+	utf8_copy(c->reason, sizeof(c->reason), reason);
+	derive_facts(sc);
+	if (sc->doubt_since_ms != 0 || (troubled && differs))
+		stale_member(srv->g);
+	if ((troubled && differs) || awaited)
+		turn_want(srv->g, "service check");
+}
+
+static void end_run(struct service_checks *sc, struct service_check *c)
+{
+	c->runs = false;
+	c->ended_ms = clock_boot_ms();
+	sc->changed(sc->arg);
+}
+
+/* ---- a new session ---- */
+
+/* Errors of the file system and damaged data. PostgreSQL reports EROFS and EACCES as 42501. A lock,
+ * a limit or a wrong password would be the same on a standby after its promotion. */
+static bool is_fault_of_machine(const char *sqlstate)
+{
+	return str_starts(sqlstate, "58") || str_eq(sqlstate, "XX001") ||
+	       str_eq(sqlstate, "XX002") || str_eq(sqlstate, "42501") || str_eq(sqlstate, "53100");
+}
+
+static void on_session(
+	struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
+{
+	struct service_checks *sc = arg;
+	(void)res;
+	if (f == PGC_OK && c->by_walsender)
+		record(sc, &sc->session, CHECK_FAILED, c->full);
+	else if (f == PGC_OK)
+		record(sc, &sc->session, CHECK_PASSED, "");
+	/* The agent's own password or socket says nothing about the sessions of others. */
+	else if (f == PGC_CONNECT || f == PGC_REJECTING || str_starts(c->sqlstate, "28") ||
+		 str_starts(c->sqlstate, "57P"))
+		record(sc, &sc->session, CHECK_UNKNOWN, text);
+	else if (f == PGC_TIMEOUT)
+		record(sc, &sc->session, CHECK_FAILED, "the login has not finished within 8 s");
+	else
+		record(sc, &sc->session,
+			is_fault_of_machine(c->sqlstate) ? CHECK_FAULT : CHECK_FAILED, text);
+	pgc_close(c);
+	end_run(sc, &sc->session);
+}
+
+static bool begin_session(struct service_checks *sc)
+{
+	pgctx_params_local(&sc->srv->pg, &sc->conn, "0");
+	return pgc_exec(&sc->conn, "SELECT 1", NULL, 0, clock_boot_ms() + SESSION_MS, on_session,
+		       sc, NULL) == ERR_OK;
+}
+
+/* ---- the volumes ---- */
+
+/* False: the test goes on. */
+static bool take_write_test(struct service_checks *sc, const struct buf *answer)
+{
+	struct files_write_test t;
+	char reason[sizeof(sc->volumes.reason) + sizeof(t.path)];
+	memcpy(&t, answer->data, sizeof(t));
+	t.path[sizeof(t.path) - 1] = t.inodes_path[sizeof(t.inodes_path) - 1] = '\0';
+	if (t.runs && clock_boot_ms() - sc->volumes.began_ms >= SYNC_MS) {
+		snprintf(reason, sizeof(reason), "%s: the write has not finished within %d s",
+			t.path, SYNC_MS / 1000);
+		record(sc, &sc->volumes, CHECK_FAILED, reason);
+	}
+	if (t.runs)
+		return false;
+	bool no_inodes = t.sys_errno == ENOSPC && t.inodes_total != 0 && t.inodes_free == 0;
+	snprintf(reason, sizeof(reason), "%s: %s", t.path,
+		no_inodes ? "the file system has no free inodes" : strerror(t.sys_errno));
+	sc->write_test = t;
+	record(sc, &sc->volumes, t.sys_errno == 0 ? CHECK_PASSED : CHECK_FAULT,
+		t.sys_errno == 0 ? "" : reason);
+	return true;
+}
+
+static struct service_checks *of_volumes(struct co *co)
+{
+	return (struct service_checks *)(void *)((char *)co -
+						 offsetof(struct service_checks, volumes_co));
+}
+
+static void volumes_step(struct co *co)
+{
+	struct service_checks *sc = of_volumes(co);
+	CO_BEGIN(co);
+	co_files(co, FILES_WRITE_TEST_BEGIN, 0, 0, 0, NULL, 0, FILES_MS);
+	CO_WAIT(co);
+	for (sc->poll_ms = POLL_FIRST_MS; co->ok;
+		sc->poll_ms *= sc->poll_ms < POLL_LONGEST_MS ? 2 : 1) {
+		co_sleep(co, sc->poll_ms);
+		CO_WAIT(co);
+		co_files(co, FILES_WRITE_TEST_RESULT, 0, 0, 0, NULL, 0, FILES_MS);
+		CO_WAIT(co);
+		if (co->ok && co->data.len == sizeof(struct files_write_test) &&
+			take_write_test(sc, &co->data))
+			CO_RETURN(co, true, "tested");
+	}
+	record(sc, &sc->volumes, CHECK_UNKNOWN, co->note);
+	CO_END(co);
+}
+
+static void on_volumes(struct co *co, void *arg)
+{
+	struct service_checks *sc = arg;
+	(void)co;
+	end_run(sc, &sc->volumes);
+}
+
+/* ---- the leader's address ---- */
+
+/* NULL: there is none that this member could be expected to reach. Before version 12, PostgreSQL
+ * logs each connection that sends nothing. */
+static const struct member *leader_to_check(const struct server *srv)
+{
+	const struct member *leader = cluster_leader_peek(srv->store->c);
+	bool expected = leads(srv) || unfit_counts_standby(&srv->g->set.tags);
+	return expected && member_reports_leading(leader) && str_eq(leader->state, "running") &&
+			       srv->probe.facts.server_version >= SILENT_FROM_12_0
+		       ? leader
+		       : NULL;
+}
+
+static bool connect_to(struct service_checks *sc, const struct member *m)
+{
+	struct address_check *c = &sc->connect;
+	c->names = sc->srv->pg.names;
+	if (m == NULL ||
+		!pgctx_parse_url(m->conn_url, c->host, sizeof(c->host), c->port, sizeof(c->port)))
+		return false;
+	co_call(&sc->address_co, &c->co, address_check_step);
+	return true;
+}
+
+/* Behind some kinds of NAT a machine can never reach its own published address. */
+static void take_address(struct service_checks *sc, const struct co *co)
+{
+	const struct member *leader = leader_to_check(sc->srv);
+	const char *own_url = sc->srv->pg.conn_url;
+	bool own = str_eq(sc->address_of, sc->srv->pg.name);
+	if (leader == NULL || !str_eq(leader->name, sc->address_of))
+		return;
+	if (own && co->ok)
+		utf8_copy(sc->reached_url, sizeof(sc->reached_url), own_url);
+	record(sc, &sc->address,
+		co->ok				   ? CHECK_PASSED
+		: !own				   ? CHECK_FAILED
+		: str_eq(sc->reached_url, own_url) ? CHECK_FAULT
+						   : CHECK_UNKNOWN,
+		co->ok ? "" : co->note);
+}
+
+static void address_step(struct co *co)
+{
+	struct service_checks *sc =
+		(struct service_checks *)(void *)((char *)co -
+						  offsetof(struct service_checks, address_co));
+	const struct cluster *c = sc->srv->store->c;
+	CO_BEGIN(co);
+	if (!connect_to(sc, cluster_member_peek(c, sc->address_of)))
+		CO_RETURN(co, false, "no address");
+	CO_WAIT(co);
+	take_address(sc, co);
+	/* If a firewall has closed the port on all nodes, another leader would be no better. */
+	for (sc->member_at = 0;
+		leads(sc->srv) && sc->doubt_since_ms != 0 && sc->member_at < c->member_count;
+		sc->member_at++) {
+		if (c->members[sc->member_at].service != SERVICE_PASSED ||
+			!connect_to(sc, &c->members[sc->member_at]))
+			continue;
+		CO_WAIT(co);
+		if (co->ok)
+			CO_RETURN(co, true, "a member was reached");
+	}
+	CO_RETURN(co, false, "no member was reached");
+	CO_END(co);
+}
+
+static void on_address(struct co *co, void *arg)
+{
+	struct service_checks *sc = arg;
+	sc->facts.reaches_a_member = co->result_ok && !sc->stale;
+	end_run(sc, &sc->address);
+}
+
+/* ---- the schedule ---- */
+
+bool service_checks_run(const struct server *srv)
+{
+	const struct service_checks *sc = srv->service;
+	return sc->session.runs || sc->volumes.runs || sc->address.runs;
+}
+
+/* The other checks decide nothing until one of these has failed, and then they run at once. */
+static bool finds_unfit_leader(const struct service_checks *sc, const struct service_check *c)
+{
+	return leads(sc->srv) != (c == &sc->address);
+}
+
+static int64_t due_ms(
+	const struct service_checks *sc, const struct service_check *c, int64_t interval_ms)
+{
+	if (c->runs)
+		return INT64_MAX;
+	if (c->began_ms < sc->doubt_since_ms || is_awaited(sc, c, c->began_ms))
+		return 0;
+	bool again = c->outcome >= CHECK_FAILED || sc->doubt_since_ms != 0;
+	if (!again && c->outcome == CHECK_PASSED && interval_ms > REFRESH_MS &&
+		!finds_unfit_leader(sc, c))
+		interval_ms += (RARE_INTERVALS - 1) * sc->srv->g->set.service_check_interval_ms;
+	return again && AGAIN_MS < interval_ms ? c->ended_ms + AGAIN_MS : c->began_ms + interval_ms;
+}
+
+static bool begins(struct service_checks *sc, struct service_check *c, int64_t interval_ms)
+{
+	if (clock_boot_ms() < due_ms(sc, c, interval_ms))
+		return false;
+	c->began_ms = clock_boot_ms();
+	c->runs = true;
+	return true;
+}
+
+static void begin_due(struct service_checks *sc, int64_t interval_ms)
+{
+	struct server *srv = sc->srv;
+	if (!are_wanted(srv) || sc->stale || sc->changed == NULL)
+		return;
+	if (begins(sc, &sc->session, interval_ms))
+		sc->session.runs = begin_session(sc);
+	if (begins(sc, &sc->volumes, interval_ms))
+		co_start(&sc->volumes_co, &srv->host, volumes_step, on_volumes, sc);
+	if (begins(sc, &sc->address, interval_ms))
+		co_start(&sc->address_co, &srv->host, address_step, on_address, sc);
+}
+
+static void on_timer(struct loop *l, void *arg)
+{
+	struct service_checks *sc = arg;
+	(void)l;
+	begin_due(sc, sc->srv->g->set.service_check_interval_ms);
+}
+
+/* The next run of the check is FIRST_MS away. */
+static void forget(struct service_checks *sc, struct service_check *c)
+{
+	if (c->outcome >= CHECK_FAILED)
+		stale_member(sc->srv->g);
+	int64_t began_ms = clock_boot_ms() + FIRST_MS - sc->srv->g->set.service_check_interval_ms;
+	*c = (struct service_check){ .runs = c->runs, .began_ms = began_ms };
+	derive_facts(sc);
+}
+
+/* A result holds for one postmaster, and that of the address for one leader. */
+static void forget_outdated(struct service_checks *sc)
+{
+	struct server *srv = sc->srv;
+	const struct member *leader = leader_to_check(srv);
+	bool on =
+		srv->g->set.service_check_interval_ms != 0 && srv->host.pg.state == PG_PROC_RUNNING;
+	uint64_t generation = on ? srv->host.pg.generation : 0;
+	if (sc->generation != generation) {
+		sc->generation = generation;
+		sc->stale = true;
+		sc->write_test = (struct files_write_test){ 0 };
+		forget(sc, &sc->session);
+		forget(sc, &sc->volumes);
+		forget(sc, &sc->address);
+	}
+	sc->stale = sc->stale && service_checks_run(srv);
+	if (!str_eq(sc->address_of, leader != NULL ? leader->name : "")) {
+		utf8_copy(
+			sc->address_of, sizeof(sc->address_of), leader != NULL ? leader->name : "");
+		forget(sc, &sc->address);
+	}
+}
+
+static void follow_doubt(struct service_checks *sc)
+{
+	bool doubted = unfit_leader_is_in_doubt(sc->srv->store->c);
+	if (doubted == (sc->doubt_since_ms != 0))
+		return;
+	sc->doubt_since_ms = doubted ? clock_boot_ms() : 0;
+	sc->facts.reaches_a_member = false;
+	stale_member(sc->srv->g);
+}
+
+void service_checks_follow(struct server *srv, void (*changed)(void *arg), void *arg)
+{
+	struct service_checks *sc = srv->service;
+	const struct service_check *all[] = { &sc->session, &sc->volumes, &sc->address };
+	int64_t at_ms = INT64_MAX, interval_ms = srv->g->set.service_check_interval_ms;
+	sc->changed = changed;
+	sc->arg = arg;
+	if (!srv->store->fresh)
+		return;
+	forget_outdated(sc);
+	follow_doubt(sc);
+	pooler_check_follow(&sc->pooler, srv);
+	/* At rest it is waking up that costs, so a check that is almost due joins this turn. */
+	begin_due(sc, interval_ms - interval_ms / 10);
+	for (unsigned i = 0; are_wanted(srv) && !sc->stale && i < ARRAY_LEN(all); i++) {
+		int64_t next_ms = due_ms(sc, all[i], interval_ms + interval_ms / 10);
+		at_ms = next_ms < at_ms ? next_ms : at_ms;
+	}
+	if (at_ms == INT64_MAX)
+		loop_timer_stop(&srv->g->loop, &sc->timer);
+	else if (at_ms != sc->timer.at_ms)
+		loop_timer_set(&srv->g->loop, &sc->timer, at_ms, on_timer, sc);
+}
+
+void service_checks_refresh(struct server *srv)
+{
+	begin_due(srv->service, REFRESH_MS);
+}
+
+/* ---- what others are told ---- */
+
+static bool passed_since(const struct service_check *c, int64_t since_ms, int64_t limit_ms)
+{
+	return c->outcome == CHECK_PASSED && c->proved_ms >= since_ms &&
+	       !(c->runs && clock_boot_ms() - c->began_ms > limit_ms);
+}
+
+void service_checks_describe_in_key(const struct server *srv, json_t *out)
+{
+	const struct service_checks *sc = srv->service;
+	if (sc->facts.fault != SERVICE_FAULT_NONE || sc->facts.own_address_fails)
+		json_object_set_new(out, "service_checks", json_string("failed"));
+	else if (sc->doubt_since_ms != 0 && !leads(srv) &&
+		 passed_since(&sc->session, sc->doubt_since_ms, SESSION_MS) &&
+		 passed_since(&sc->volumes, sc->doubt_since_ms, SYNC_MS))
+		json_object_set_new(out, "service_checks", json_string("passed"));
+	if (sc->address.outcome == CHECK_FAILED)
+		json_object_set_new(out, "cannot_reach", json_string(sc->address_of));
+}
+
+static json_t *describe(const struct service_check *c)
+{
+	static const char *const words[] = { [CHECK_UNKNOWN] = "unknown",
+		[CHECK_PASSED] = "passed",
+		[CHECK_FAILED] = "failed",
+		[CHECK_FAULT] = "failed" };
+	return json_pack("{s:s,s:o,s:s?}", "result", words[c->outcome], "age_ms",
+		c->proved_ms != 0 ? json_integer(clock_boot_ms() - c->proved_ms) : json_null(),
+		"reason", c->reason[0] != '\0' ? c->reason : NULL);
+}
+
+json_t *service_checks_report(const struct server *srv)
+{
+	const struct service_checks *sc = srv->service;
+	if (srv->g->set.service_check_interval_ms == 0)
+		return json_null();
+	return json_pack("{s:o,s:o,s:o}", "session", describe(&sc->session), "volumes",
+		describe(&sc->volumes), "leader_address", describe(&sc->address));
+}

@@ -1,0 +1,288 @@
+/* See slot_records.h. Worker process. */
+#include "worker/server/slots/slot_records.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/core/str.h"
+#include "common/ext/json.h"
+#include "worker/server/backup/backup.h"
+#include "worker/server/slots/slots.h"
+
+#define FIELD "logical_slots"
+
+struct known_slot {
+	struct slot_record record;
+	/* The postmaster in which it existed as a primary's slot. If it is missing in the same one,
+	 * a user has dropped it, or its definition has changed. */
+	uint64_t seen_generation;
+	bool lost, diverged;
+	uint64_t ahead_lsn; /* confirmed, but past the end of WAL; 0 = none was */
+	int64_t ahead_ms;   /* of the query that found it */
+};
+
+struct slot_records {
+	struct known_slot entries[LIMIT_SLOTS];
+	unsigned count;
+	bool leads;	/* when the records were last loaded */
+	uint32_t epoch; /* of the leader key then */
+};
+
+struct slot_records *slot_records_new(void)
+{
+	return calloc(1, sizeof(struct slot_records));
+}
+
+static struct known_slot *find(struct slot_records *all, const char *name)
+{
+	for (unsigned i = 0; i < all->count; i++) {
+		if (str_eq(all->entries[i].record.name, name))
+			return &all->entries[i];
+	}
+	return NULL;
+}
+
+/* NULL = no room. */
+static struct known_slot *add(struct slot_records *all, const char *name)
+{
+	if (all->count == LIMIT_SLOTS)
+		return NULL;
+	struct known_slot *e = &all->entries[all->count];
+	*e = (struct known_slot){ .lost = false };
+	if (!str_copy(e->record.name, sizeof(e->record.name), name))
+		return NULL;
+	all->count++;
+	return e;
+}
+
+static void forget(struct slot_records *all, struct known_slot *e)
+{
+	*e = all->entries[--all->count];
+}
+
+static bool is_configured(const struct settings *set, const char *name)
+{
+	for (unsigned i = 0; i < set->permanent_count; i++) {
+		if (set->permanent[i].logical && str_eq(set->permanent[i].name, name))
+			return true;
+	}
+	return false;
+}
+
+static struct slot_place place_at(const char *system_id, int64_t timeline, uint64_t lsn)
+{
+	struct slot_place place = { .timeline = timeline, .lsn = lsn };
+	snprintf(
+		place.system_id, sizeof(place.system_id), "%s", system_id != NULL ? system_id : "");
+	return place;
+}
+
+/* ---- /status ---- */
+
+static struct slot_place place_of(const json_t *value)
+{
+	return place_at(json_path_str(value, "system_id"),
+		json_integer_value(json_object_get(value, "timeline")),
+		(uint64_t)json_integer_value(json_object_get(value, "lsn")));
+}
+
+static json_t *place_json(const struct slot_place *place)
+{
+	return json_pack("{s:s,s:I,s:o*}", "system_id", place->system_id, "timeline",
+		(json_int_t)place->timeline, "lsn",
+		place->lsn != 0 ? json_integer((json_int_t)place->lsn) : NULL);
+}
+
+/* Patroni and earlier releases write only the positions. The slots of a cluster that has just been
+ * made from a backup may have had consumers in the original. */
+static void add_unrecorded(const struct server *srv)
+{
+	const struct cluster *c = srv->store->c;
+	const struct settings *set = &srv->g->set;
+	struct slot_records *all = srv->slot_records;
+	bool from_backup = srv->backup->set.source.options != NULL && c->last_lsn == 0 &&
+			   restore_peek(c) == NULL && pgu_peek(c) == NULL;
+	struct known_slot *e;
+	for (unsigned i = 0; i < c->slot_count; i++) {
+		const struct slot_lsn *s = &c->slots[i];
+		if (s->lsn != 0 && is_configured(set, s->name) && find(all, s->name) == NULL &&
+			(e = add(all, s->name)) != NULL)
+			e->record.consumed = place_at(c->init, c->last_lsn_timeline, s->lsn);
+	}
+	for (unsigned i = 0; from_backup && i < set->permanent_count; i++) {
+		if (set->permanent[i].logical && find(all, set->permanent[i].name) == NULL)
+			add(all, set->permanent[i].name);
+	}
+}
+
+/* A /status that the DCS has lost leaves the records as they are. */
+static void load(struct server *srv)
+{
+	const struct cluster *c = srv->store->c;
+	struct slot_records *all = srv->slot_records;
+	const char *text = c->status_json, *name;
+	json_auto_t *status = text != NULL && strstr(text, FIELD) != NULL
+				      ? json_read(text, strlen(text), NULL)
+				      : NULL;
+	json_t *value;
+	if (status != NULL || c->last_lsn != 0)
+		all->count = 0;
+	json_object_foreach(json_object_get(status, FIELD), name, value)
+	{
+		struct known_slot *e = add(all, name);
+		if (e == NULL)
+			continue;
+		e->record.consumed = place_of(value);
+		e->record.missing = place_of(json_object_get(value, "missing_on"));
+	}
+	add_unrecorded(srv);
+}
+
+void slot_records_put(struct server *srv, json_t *status)
+{
+	const struct slot_records *all = srv->slot_records;
+	slot_records_update(srv);
+	if (all->count == 0)
+		return;
+	json_t *map = json_object();
+	for (unsigned i = 0; i < all->count; i++) {
+		const struct slot_record *r = &all->entries[i].record;
+		json_t *value = place_json(&r->consumed);
+		if (r->missing.timeline != 0)
+			json_object_set_new(value, "missing_on", place_json(&r->missing));
+		json_object_set_new(map, r->name, value);
+	}
+	json_object_set_new(status, FIELD, map);
+}
+
+/* ---- on the primary ---- */
+
+static const struct pg_slot *slot_peek(const struct pg_sql *f, const char *name)
+{
+	for (unsigned i = 0; i < f->slot_count; i++) {
+		if (str_eq(f->slots[i].name, name))
+			return &f->slots[i];
+	}
+	return NULL;
+}
+
+static void note_missing(const struct server *srv, struct known_slot *e)
+{
+	/* With the tag nostream the agent itself drops logical slots. */
+	if (e->seen_generation == srv->probe.generation && !e->lost && !srv->g->set.tags.nostream) {
+		forget(srv->slot_records, e);
+		return;
+	}
+	e->lost = true;
+	e->diverged = false;
+	e->ahead_lsn = 0;
+	e->record.missing = place_at(srv->store->c->init, srv->probe.facts.timeline, 0);
+}
+
+/* A consumer that resumes at an LSN of WAL that the cluster has lost confirms that LSN. One query
+ * reads the end of WAL and the slots at different moments, so a second one must agree. */
+static bool confirms_unwritten_wal(
+	struct server *srv, struct known_slot *e, const struct pg_slot *slot)
+{
+	const struct pg_sql *f = &srv->probe.facts;
+	if (f->flush_lsn == 0 ||
+		(e->ahead_lsn != 0 && (e->diverged || f->asked_at_ms == e->ahead_ms)))
+		return e->diverged && e->ahead_lsn != 0;
+	if (e->ahead_lsn > f->flush_lsn)
+		return true;
+	e->ahead_lsn = slot->confirmed_flush_lsn > f->flush_lsn ? slot->confirmed_flush_lsn : 0;
+	e->ahead_ms = f->asked_at_ms;
+	if (e->ahead_lsn != 0) {
+		slots_look_again(srv);
+		probe_ask(&srv->probe);
+	}
+	return false;
+}
+
+static void note_present(struct server *srv, struct known_slot *e, const struct pg_slot *slot)
+{
+	const struct cluster *c = srv->store->c;
+	const struct slot_primary primary = { .c = c,
+		.timeline = srv->probe.facts.timeline,
+		.history_known = srv->probe.facts.timeline == 1 ||
+				 srv->history_tli == srv->probe.facts.timeline,
+		.history = srv->history,
+		.history_count = srv->probe.facts.timeline == 1 ? 0 : srv->history_count };
+	enum slot_fate fate = slot->logical ? slot_fate(&e->record, &primary) : SLOT_CONTINUES;
+	if (fate == SLOT_CONTINUES && confirms_unwritten_wal(srv, e, slot))
+		fate = SLOT_DIVERGED;
+	e->lost = false;
+	e->diverged = fate == SLOT_DIVERGED;
+	e->seen_generation = fate == SLOT_CONTINUES ? srv->probe.generation : 0;
+	if (fate != SLOT_CONTINUES)
+		return;
+	e->record.missing = (struct slot_place){ .timeline = 0 };
+	if (slot->confirmed_flush_lsn != 0)
+		e->record.consumed = place_at(c->init, primary.timeline, slot->confirmed_flush_lsn);
+}
+
+bool slot_records_current(const struct server *srv)
+{
+	const struct pg_sql *f = &srv->probe.facts;
+	return srv->slot_records->leads && f->valid && f->slots_valid && !f->in_recovery &&
+	       f->timeline != 0 && cluster_init_valid(srv->store->c) &&
+	       str_eq(srv->system_id, srv->store->c->init);
+}
+
+static void follow_primary(struct server *srv)
+{
+	const struct settings *set = &srv->g->set;
+	struct slot_records *all = srv->slot_records;
+	/* A configuration that is unreadable or has a mistake is no decision to remove a slot.
+	 */
+	for (unsigned i = all->count; i-- > 0;) {
+		if (is_configured(set, all->entries[i].record.name))
+			continue;
+		all->entries[i].seen_generation = 0;
+		if (srv->store->c->config_valid && !set->keep_slots)
+			forget(all, &all->entries[i]);
+	}
+	for (unsigned i = 0; i < set->permanent_count; i++) {
+		const char *name = set->permanent[i].name;
+		const struct pg_slot *slot = slot_peek(&srv->probe.facts, name);
+		struct known_slot *e = find(all, name);
+		if (!set->permanent[i].logical)
+			continue;
+		/* A slot that is still being created has no position, and no consumer. */
+		if (e == NULL && slot != NULL && slot->confirmed_flush_lsn != 0)
+			e = add(all, name);
+		if (e != NULL && slot != NULL)
+			note_present(srv, e, slot);
+		else if (e != NULL)
+			note_missing(srv, e);
+	}
+}
+
+/* The leader's own records are newer than the /status that it has last read. */
+void slot_records_update(struct server *srv)
+{
+	const struct cluster *c = srv->store->c;
+	struct slot_records *all = srv->slot_records;
+	bool leads = !cluster_unlocked(c) && str_eq(c->leader, srv->pg.name);
+	if (!srv->store->fresh)
+		return;
+	if (!leads || !all->leads || all->epoch != srv->store->keeper.epoch)
+		load(srv);
+	all->leads = leads;
+	all->epoch = srv->store->keeper.epoch;
+	if (slot_records_current(srv))
+		follow_primary(srv);
+}
+
+const struct slot_record *slot_records_lost_peek(const struct server *srv, const char *name)
+{
+	const struct known_slot *e = find(srv->slot_records, name);
+	return e != NULL && e->lost ? &e->record : NULL;
+}
+
+bool slot_records_diverged(const struct server *srv, const char *name)
+{
+	const struct known_slot *e = find(srv->slot_records, name);
+	return e != NULL && e->diverged && slot_records_current(srv);
+}

@@ -1,0 +1,143 @@
+/* See slot_report.h. Worker process. */
+#include "worker/server/slots/slot_report.h"
+
+#include <stdlib.h>
+
+#include "common/core/clock.h"
+#include "common/core/log.h"
+#include "common/core/str.h"
+#include "worker/ha/slots/slot_ready.h"
+
+#define SQL_MS 5000
+
+/* A copy is installed while PostgreSQL is stopped, and from then on retains its WAL or is
+ * invalidated. So pg_wal is listed once for each postmaster. */
+struct slot_reporter {
+	struct pgc conn;
+	uint64_t generation; /* of the postmaster that was asked last */
+	uint64_t wal_begin;  /* 0 = it has not answered */
+	int64_t retry_ms;
+	bool warned;
+};
+
+struct slot_reporter *slot_reporter_new(struct server *srv)
+{
+	struct slot_reporter *r = calloc(1, sizeof(*r));
+	if (r != NULL)
+		pgc_init(&r->conn, &srv->g->loop, "oldest WAL segment");
+	return r;
+}
+
+static void on_wal_begin(
+	struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
+{
+	struct server *srv = arg;
+	struct slot_reporter *r = srv->slot_reporter;
+	if (f == PGC_OK && PQntuples(res) == 1 &&
+		str_to_u64(PQgetvalue(res, 0, 0), &r->wal_begin)) {
+		stale_member(srv->g);
+	} else if (!r->warned && srv->pg.state == PG_STATE_RUNNING) {
+		log_warning("could not list pg_wal to check the copies of logical slots, will "
+			    "retry: %s",
+			f == PGC_OK ? "it has no WAL segment" : text);
+		r->warned = true;
+	}
+	pgc_close(c);
+}
+
+static bool has_agent_copy(const struct pg_sql *f)
+{
+	for (unsigned i = 0; f->valid && f->in_recovery && i < f->slot_count; i++) {
+		if (f->slots[i].logical && !f->slots[i].failover)
+			return true;
+	}
+	return false;
+}
+
+void slot_report_follow(struct server *srv)
+{
+	struct slot_reporter *r = srv->slot_reporter;
+	struct err err = ERR_INIT;
+	if (!has_agent_copy(&srv->probe.facts) || pgc_busy(&r->conn))
+		return;
+	if (r->generation != srv->probe.generation) {
+		r->generation = srv->probe.generation;
+		r->wal_begin = 0;
+		r->retry_ms = 0;
+		r->warned = false;
+	}
+	if (r->wal_begin != 0 || clock_boot_ms() < r->retry_ms)
+		return;
+	r->retry_ms = clock_boot_ms() + srv->g->set.loop_wait_ms;
+	pgctx_params_local(&srv->pg, &r->conn, "3000");
+	if (pgc_exec(&r->conn,
+		    "SELECT min(('x' || pg_catalog.substr(f, 9, 8))::bit(32)::bigint * 4294967296"
+		    " + ('x' || pg_catalog.substr(f, 17, 8))::bit(32)::bigint"
+		    " * pg_catalog.pg_size_bytes(pg_catalog.current_setting('wal_segment_size')))"
+		    " FROM pg_catalog.pg_ls_dir('pg_wal') f WHERE f ~ '^[0-9A-F]{24}$'",
+		    NULL, 0, clock_boot_ms() + SQL_MS, on_wal_begin, srv, &err) != ERR_OK)
+		log_warning("could not list pg_wal, will retry: %s", err.text);
+}
+
+static void put(json_t *map, const char *slot, enum slot_state state)
+{
+	json_object_set_new(map, slot, json_string(slot_state_word(state)));
+}
+
+static const struct pg_slot *slot_peek(const struct pg_sql *f, const char *name)
+{
+	for (unsigned i = 0; i < f->slot_count; i++) {
+		if (str_eq(f->slots[i].name, name))
+			return &f->slots[i];
+	}
+	return NULL;
+}
+
+/* Ready copies are listed also before the leader's key names their slots, since a switchover may be
+ * waiting for them. Any other state is listed only for a slot that the leader has. */
+static void describe_copies(const struct server *srv, const struct member *leader, json_t *map)
+{
+	const struct pg_sql *f = &srv->probe.facts;
+	const struct slot_reporter *r = srv->slot_reporter;
+	uint64_t wal_begin = r->generation == srv->probe.generation ? r->wal_begin : 0;
+	for (unsigned i = 0; i < f->slot_count; i++) {
+		enum slot_state kind = slot_kind(&srv->g->set, &f->slots[i]);
+		if (kind != SLOT_UNREPORTED &&
+			slot_copy_state(&f->slots[i], kind, wal_begin) == SLOT_READY)
+			put(map, f->slots[i].name, SLOT_READY);
+	}
+	for (unsigned i = 0; leader != NULL && i < leader->slot_count; i++) {
+		const struct slot_report *s = &leader->slots[i];
+		if (s->state == SLOT_FAILOVER || s->state == SLOT_PERMANENT)
+			put(map, s->name,
+				slot_copy_state(slot_peek(f, s->name), s->state, wal_begin));
+	}
+}
+
+/* An empty report differs from none: a member without a report is never refused. */
+static bool report_matters(const struct server *srv, const struct member *leader)
+{
+	bool matters = srv->pg.major >= 17 || (leader != NULL && leader->slot_count > 0 &&
+						      !str_eq(leader->name, srv->g->welcome.name));
+	for (unsigned i = 0; i < srv->g->set.permanent_count; i++)
+		matters |= srv->g->set.permanent[i].logical;
+	return matters && !srv->g->set.standby_cluster;
+}
+
+void slot_report_describe(const struct server *srv, json_t *out)
+{
+	const struct pg_sql *f = &srv->probe.facts;
+	const struct member *leader = cluster_leader_peek(srv->store->c);
+	if (!report_matters(srv, leader))
+		return;
+	json_t *map = json_object();
+	bool known = f->valid && f->slots_valid, primary = known && !f->in_recovery;
+	for (unsigned i = 0; primary && f->server_version >= 110000 && i < f->slot_count; i++) {
+		enum slot_state kind = slot_kind(&srv->g->set, &f->slots[i]);
+		if (kind != SLOT_UNREPORTED)
+			put(map, f->slots[i].name, kind);
+	}
+	if (known && !primary)
+		describe_copies(srv, srv->g->set.tags.nofailover ? NULL : leader, map);
+	json_object_set_new(out, primary ? "logical_slots" : "slot_copies", map);
+}

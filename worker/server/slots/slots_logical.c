@@ -1,0 +1,476 @@
+/* Logical slots of the configuration: created on the primary; on a standby
+ * copied from the primary, advanced behind it, and watched until they are safe to be used after a
+ * promotion. Statements go over connections of their own: creating waits for running transactions,
+ * advancing reads WAL, and neither may hold back the physical slots. Worker process. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/log.h"
+#include "common/core/str.h"
+#include "worker/postgres/operations/slot_copy.h"
+#include "worker/server/slots/slot_records.h"
+#include "worker/server/slots/slots.h"
+#include "worker/server/task/task.h"
+
+#define CREATE_MS  30000  /* until all transactions that run now have ended */
+#define ADVANCE_MS 600000 /* decodes what lies in between */
+#define LEADER_MS  2000
+
+/* A slot on this standby that a promotion might make unusable: the primary's catalog rows that it
+ * needs may be gone here. */
+struct unproven {
+	char name[LIMIT_SLOT_NAME];
+	bool seen; /* primary_xmin was taken when our own slot there held an xmin */
+	uint32_t primary_xmin;
+};
+
+/* An invalidated slot that was dealt with: reported on a primary, offered for a copy on a standby.
+ */
+struct invalid {
+	char name[LIMIT_SLOT_NAME];
+	uint64_t lsn; /* what the consumer had confirmed on the primary */
+	bool on_standby;
+};
+
+struct slots_logical {
+	struct pgc create, advance, leader;
+	char advancing[LIMIT_SLOT_NAME];
+	unsigned advance_next; /* whose turn it is: one that fails must not starve the others */
+	char create_error[200], advance_error[200], leader_error[200];
+	/* to be copied by the task */
+	struct slot_to_copy copy[LIMIT_SLOTS];
+	uint64_t copy_lsn[LIMIT_SLOTS]; /* of each on the primary */
+	unsigned copy_count;
+	char again[LIMIT_SLOT_NAME]; /* could not be advanced: its WAL is gone here */
+	int64_t copy_after_ms;
+	struct invalid invalid[LIMIT_SLOTS];
+	unsigned invalid_count;
+	/* readiness */
+	struct unproven queue[LIMIT_SLOTS];
+	unsigned queue_count;
+	uint64_t generation; /* of the server that the queue was made for */
+	int64_t asked_ms;
+	bool asking;
+	char own_slot[LIMIT_SLOT_NAME]; /* through which our feedback reaches the primary */
+	struct pg_target target;
+};
+
+struct slots_logical *slots_logical_new(struct server *srv)
+{
+	struct slots_logical *l = calloc(1, sizeof(*l));
+	if (l == NULL)
+		return NULL;
+	pgc_init(&l->create, &srv->g->loop, "slot creation");
+	pgc_init(&l->advance, &srv->g->loop, "slot advance");
+	pgc_init(&l->leader, &srv->g->loop, "slot readiness");
+	return l;
+}
+
+/* One line for one reason, not one for each try. */
+static void complain(char last[static 200], const char *what, const char *name, const char *text)
+{
+	char line[200];
+	snprintf(line, sizeof(line), "%s %s: %s", what, name, text);
+	if (strcmp(line, last) == 0)
+		return;
+	memcpy(last, line, sizeof(line));
+	log_error("%s", line);
+}
+
+static bool to_database(struct server *srv, struct pgc *c, const char *database)
+{
+	struct pgc_params p = { .count = 0 };
+	pgctx_params_local(&srv->pg, c, "0");
+	bool ok = pgc_params_copy(&p, &c->params) && pgc_params_set(&p, "dbname", database) &&
+		  pgc_configure(c, &p);
+	pgc_params_done(&p);
+	return ok;
+}
+
+static const struct pg_slot *existing(const struct server *srv, const char *name)
+{
+	for (unsigned i = 0; i < srv->probe.facts.slot_count; i++) {
+		if (strcmp(srv->probe.facts.slots[i].name, name) == 0)
+			return &srv->probe.facts.slots[i];
+	}
+	return NULL;
+}
+
+/* ---- invalidated slots ---- */
+
+static bool is_invalid(const struct server *srv, const char *name)
+{
+	const struct pg_slot *s = existing(srv, name);
+	return s != NULL && s->logical && s->invalidated && !s->synced;
+}
+
+static bool invalid_known(const struct server *srv, const char *name, uint64_t lsn)
+{
+	for (unsigned i = 0; i < srv->logical->invalid_count; i++) {
+		const struct invalid *known = &srv->logical->invalid[i];
+		if (str_eq(known->name, name) && known->lsn == lsn)
+			return true;
+	}
+	return false;
+}
+
+static void invalid_remember(struct server *srv, const char *name, uint64_t lsn)
+{
+	struct slots_logical *l = srv->logical;
+	unsigned i = 0;
+	while (i < l->invalid_count && !str_eq(l->invalid[i].name, name))
+		i++;
+	if (i == LIMIT_SLOTS || !str_copy(l->invalid[i].name, LIMIT_SLOT_NAME, name))
+		return;
+	l->invalid[i].lsn = lsn;
+	l->invalid[i].on_standby = srv->probe.facts.in_recovery;
+	l->invalid_count += i == l->invalid_count;
+}
+
+/* Forgets slots that were replaced, and all of them after a change of role. */
+static void invalid_forget(struct server *srv)
+{
+	struct slots_logical *l = srv->logical;
+	unsigned kept = 0;
+	for (unsigned i = 0; i < l->invalid_count; i++) {
+		if (is_invalid(srv, l->invalid[i].name) &&
+			l->invalid[i].on_standby == srv->probe.facts.in_recovery)
+			l->invalid[kept++] = l->invalid[i];
+	}
+	l->invalid_count = kept;
+}
+
+static void invalid_report(struct server *srv, const struct slots_plan *plan)
+{
+	char lsn[20];
+	for (unsigned i = 0; i < plan->count; i++) {
+		const char *name = plan->slot[i].name;
+		const struct pg_slot *s = existing(srv, name);
+		if (s == NULL || !is_invalid(srv, name) ||
+			invalid_known(srv, name, s->confirmed_flush_lsn))
+			continue;
+		invalid_remember(srv, name, s->confirmed_flush_lsn);
+		str_from_lsn(s->confirmed_flush_lsn, lsn);
+		log_warning(
+			"logical replication slot %s was invalidated: its consumer cannot get the "
+			"changes after %s. The slot is kept so that the consumer fails. Run "
+			"SELECT pg_drop_replication_slot('%s') to have it recreated, and give the "
+			"consumer a new snapshot",
+			name, lsn, name);
+	}
+}
+
+/* ---- on the primary ---- */
+
+static void on_created(
+	struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
+{
+	struct server *srv = arg;
+	(void)c;
+	if (f != PGC_OK) {
+		complain(srv->logical->create_error, "Failed to create logical replication", "slot",
+			text);
+		return;
+	}
+	srv->logical->create_error[0] = '\0';
+	/* It was there already: the next cycle is soon enough to see it. */
+	if (PQntuples(res) == 0)
+		return;
+	slots_look_again(srv);
+	probe_ask(&srv->probe);
+	turn_want(srv->g, "slot created"); /* standbys wait for its position in /status */
+}
+
+/* A slot that the cluster has lost stays missing, so that its consumer fails. */
+static void create_one(struct server *srv, const struct slots_plan *plan)
+{
+	struct err err = ERR_INIT;
+	for (unsigned i = 0; i < plan->count && !pgc_busy(&srv->logical->create); i++) {
+		const struct slot_wanted *want = &plan->slot[i];
+		if (!want->logical || existing(srv, want->name) != NULL ||
+			slot_records_lost_peek(srv, want->name) != NULL)
+			continue;
+		const char *args[] = { want->name, want->plugin };
+		log_line(srv->logical->create_error[0] == '\0' ? LOG_INFO : LOG_DEBUG,
+			"creating logical replication slot %s in %s", want->name, want->database);
+		if (!to_database(srv, &srv->logical->create, want->database) ||
+			pgc_exec(&srv->logical->create,
+				"SELECT pg_catalog.pg_create_logical_replication_slot($1, $2)"
+				" WHERE NOT EXISTS (SELECT 1 FROM pg_catalog.pg_replication_slots"
+				" WHERE slot_name = $1)",
+				args, 2, clock_boot_ms() + CREATE_MS, on_created, srv,
+				&err) != ERR_OK)
+			complain(srv->logical->create_error, "logical slot", want->name, err.text);
+	}
+}
+
+/* ---- on a standby: advance ---- */
+
+static void on_advanced(
+	struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
+{
+	struct server *srv = arg;
+	(void)res;
+	if (f == PGC_OK) {
+		srv->logical->advance_error[0] = '\0';
+		slots_look_again(srv);
+		probe_ask(&srv->probe);
+		return;
+	}
+	complain(srv->logical->advance_error, "Failed to advance logical replication slot",
+		srv->logical->advancing, text);
+	/* The WAL file is gone, or the slot was invalidated: only a new copy helps. */
+	if (strcmp(c->sqlstate, "58P01") == 0 || strcmp(c->sqlstate, "55000") == 0)
+		memcpy(srv->logical->again, srv->logical->advancing, sizeof(srv->logical->again));
+}
+
+/* S19: never past what the consumer confirmed on the primary, nor past what is replayed here. */
+static uint64_t advance_to(const struct server *srv, const struct slot_wanted *want)
+{
+	uint64_t replayed = srv->probe.facts.replay_lsn;
+	return want->lsn < replayed ? want->lsn : replayed;
+}
+
+static void advance_one(struct server *srv, const struct slots_plan *plan)
+{
+	struct err err = ERR_INIT;
+	char lsn[20];
+	for (unsigned n = 0; n < plan->count && !pgc_busy(&srv->logical->advance); n++) {
+		const struct slot_wanted *want =
+			&plan->slot[srv->logical->advance_next++ % plan->count];
+		const struct pg_slot *s = want->logical ? existing(srv, want->name) : NULL;
+		if (s == NULL || !s->logical || s->synced || s->failover || s->active ||
+			s->invalidated || s->confirmed_flush_lsn >= advance_to(srv, want))
+			continue;
+		str_from_lsn(advance_to(srv, want), lsn);
+		const char *args[] = { want->name, lsn };
+		memcpy(srv->logical->advancing, want->name, sizeof(srv->logical->advancing));
+		if (!to_database(srv, &srv->logical->advance, want->database) ||
+			pgc_exec(&srv->logical->advance,
+				"SELECT pg_catalog.pg_replication_slot_advance($1, $2::pg_lsn)",
+				args, 2, clock_boot_ms() + ADVANCE_MS, on_advanced, srv,
+				&err) != ERR_OK)
+			complain(srv->logical->advance_error, "logical slot", want->name, err.text);
+	}
+}
+
+/* ---- on a standby: what is to be copied ---- */
+
+static void list_copies(struct server *srv, const struct slots_plan *plan)
+{
+	unsigned before = srv->logical->copy_count;
+	srv->logical->copy_count = 0;
+	for (unsigned i = 0; i < plan->count; i++) {
+		const struct slot_wanted *want = &plan->slot[i];
+		/* The primary's slot may be invalid too, so it is asked once for each position. */
+		bool invalid = is_invalid(srv, want->name);
+		bool again = invalid ? !invalid_known(srv, want->name, want->lsn)
+				     : str_eq(srv->logical->again, want->name);
+		/* Without a position the primary does not have it either. */
+		if (!want->logical || want->lsn == 0 ||
+			(existing(srv, want->name) != NULL && !again))
+			continue;
+		struct slot_to_copy *c = &srv->logical->copy[srv->logical->copy_count];
+		c->invalid_here = invalid;
+		srv->logical->copy_lsn[srv->logical->copy_count] = want->lsn;
+		if (str_copy(c->name, sizeof(c->name), want->name) &&
+			str_copy(c->database, sizeof(c->database), want->database) &&
+			str_copy(c->plugin, sizeof(c->plugin), want->plugin))
+			srv->logical->copy_count++;
+	}
+	if (before == 0 && srv->logical->copy_count > 0)
+		turn_want(srv->g, "logical slots to copy");
+}
+
+unsigned slots_to_copy(const struct server *srv)
+{
+	const struct pg_sql *f = &srv->probe.facts;
+	return f->valid && f->in_recovery && clock_boot_ms() >= srv->logical->copy_after_ms
+		       ? srv->logical->copy_count
+		       : 0;
+}
+
+void slots_copy_begin(struct server *srv, struct seq_copy_slots *s)
+{
+	memcpy(s->want, srv->logical->copy, sizeof(s->want));
+	s->count = srv->logical->copy_count;
+	for (unsigned i = 0; i < s->count; i++)
+		invalid_remember(srv, s->want[i].name, srv->logical->copy_lsn[i]);
+}
+
+/* A failed copy costs a restart of the server at worst: not oftener than Patroni does. */
+void slots_copy_ended(struct server *srv)
+{
+	srv->logical->copy_count = 0;
+	srv->logical->again[0] = '\0';
+	srv->logical->copy_after_ms = clock_boot_ms() + srv->g->set.loop_wait_ms;
+}
+
+/* ---- on a standby: safe to be used after a promotion? ---- */
+
+/* xids turn over; a transaction precedes those of the half circle after it. */
+static bool xid_at_or_before(uint32_t a, uint32_t b)
+{
+	return (int32_t)(a - b) <= 0;
+}
+
+static void queue_new(struct server *srv)
+{
+	const struct pg_sql *f = &srv->probe.facts;
+	if (srv->logical->generation == srv->host.pg.generation)
+		return;
+	srv->logical->generation = srv->host.pg.generation;
+	srv->logical->queue_count = 0;
+	for (unsigned i = 0; i < f->slot_count && srv->logical->queue_count < LIMIT_SLOTS; i++) {
+		const struct pg_slot *s = &f->slots[i];
+		if (!s->logical || s->failover || s->invalidated || slots_ignored(&srv->g->set, s))
+			continue;
+		struct unproven *u = &srv->logical->queue[srv->logical->queue_count++];
+		*u = (struct unproven){ .seen = false };
+		memcpy(u->name, s->name, sizeof(u->name));
+	}
+}
+
+/* Safe once our slot on the primary (hot_standby_feedback) holds back the catalog from where the
+ * primary's logical slot stood then, and the copy needs nothing older. */
+static void prove(struct server *srv, uint32_t held_xmin)
+{
+	unsigned left = 0;
+	for (unsigned i = 0; i < srv->logical->queue_count; i++) {
+		const struct unproven *u = &srv->logical->queue[i];
+		const struct pg_slot *s = existing(srv, u->name);
+		if (s == NULL || !s->logical)
+			continue;
+		if (u->seen && xid_at_or_before(u->primary_xmin, held_xmin) &&
+			xid_at_or_before(held_xmin, (uint32_t)s->catalog_xmin))
+			log_info("Logical slot %s is safe to be used after a failover", u->name);
+		else
+			srv->logical->queue[left++] = *u;
+	}
+	srv->logical->queue_count = left;
+}
+
+static struct unproven *queued(struct server *srv, const char *name)
+{
+	for (unsigned i = 0; i < srv->logical->queue_count; i++) {
+		if (strcmp(srv->logical->queue[i].name, name) == 0)
+			return &srv->logical->queue[i];
+	}
+	return NULL;
+}
+
+static void on_xmins(struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
+{
+	struct server *srv = arg;
+	(void)c;
+	srv->logical->asking = false;
+	if (f != PGC_OK) {
+		complain(srv->logical->leader_error, "Failed to check physical slot on the primary",
+			srv->logical->own_slot, text);
+		return;
+	}
+	bool there = false;
+	uint64_t held = 0, xmin;
+	for (int i = 0; i < PQntuples(res); i++) {
+		if (strcmp(PQgetvalue(res, i, 0), srv->logical->own_slot) != 0)
+			continue;
+		there = true;
+		if (!PQgetisnull(res, i, 1) && !str_to_u64(PQgetvalue(res, i, 1), &held))
+			held = 0;
+	}
+	if (!there) {
+		complain(srv->logical->leader_error, "Physical slot", srv->logical->own_slot,
+			"does not exist on the primary");
+		return;
+	}
+	if (held == 0) {
+		complain(srv->logical->leader_error, "Physical slot", srv->logical->own_slot,
+			"holds no catalog_xmin on the primary: not streaming, or "
+			"hot_standby_feedback is off (postgresql.auto.conf?)");
+		return;
+	}
+	srv->logical->leader_error[0] = '\0';
+	for (int i = 0; i < PQntuples(res); i++) {
+		struct unproven *u = queued(srv, PQgetvalue(res, i, 0));
+		if (u == NULL || u->seen || PQgetisnull(res, i, 1) ||
+			!str_to_u64(PQgetvalue(res, i, 1), &xmin))
+			continue;
+		u->seen = true;
+		u->primary_xmin = (uint32_t)xmin;
+	}
+	prove(srv, (uint32_t)held);
+}
+
+static void on_leader_found(const struct dns_answer *a, void *arg)
+{
+	struct server *srv = arg;
+	struct err err = ERR_INIT;
+	AUTO(buf) names = BUF_INIT(LIMIT_SLOTS * (LIMIT_SLOT_NAME + 1) + LIMIT_SLOT_NAME + 16);
+	srv->logical->asking = false;
+	if (a->count == 0 || pgc_busy(&srv->logical->leader))
+		return;
+	buf_addf(&names, "{%s", srv->logical->own_slot);
+	for (unsigned i = 0; i < srv->logical->queue_count; i++)
+		buf_addf(&names, ",%s", srv->logical->queue[i].name);
+	buf_adds(&names, "}");
+	const char *args[] = { buf_str(&names) };
+	char hostaddr[DNS_LIST_LEN];
+	dns_list(a, hostaddr);
+	if (names.failed || !pgctx_params_remote(&srv->pg, &srv->logical->leader, "rewind",
+				    hostaddr, srv->logical->target.host, srv->logical->target.port))
+		return;
+	srv->logical->asking =
+		pgc_exec(&srv->logical->leader,
+			"SELECT slot_name, catalog_xmin::text::bigint"
+			" FROM pg_catalog.pg_get_replication_slots()"
+			" WHERE NOT pg_catalog.pg_is_in_recovery()"
+			" AND slot_name = ANY($1::pg_catalog.name[])",
+			args, 1, clock_boot_ms() + LEADER_MS, on_xmins, srv, &err) == ERR_OK;
+}
+
+static void check_readiness(struct server *srv, const struct slots_in *in)
+{
+	int64_t now_ms = clock_boot_ms();
+	queue_new(srv);
+	if (srv->logical->queue_count == 0 || srv->logical->asking || in->leader[0] == '\0' ||
+		now_ms - srv->logical->asked_ms < srv->g->set.loop_wait_ms)
+		return;
+	if (!slots_name_on_primary(in, in->me, srv->logical->own_slot) ||
+		!task_target_of(srv, in->leader, &srv->logical->target) ||
+		srv->logical->target.kind != TARGET_MEMBER)
+		return;
+	srv->logical->asked_ms = now_ms;
+	srv->logical->asking = true;
+	dns_lookup(http_dns(srv->g->http), srv->logical->target.host, on_leader_found, srv);
+}
+
+void slots_promoting(struct server *srv)
+{
+	AUTO(buf) names = BUF_INIT(2000);
+	for (unsigned i = 0; i < srv->logical->queue_count; i++)
+		buf_addf(&names, "%s%s", i > 0 ? ", " : "", srv->logical->queue[i].name);
+	if (srv->logical->queue_count > 0)
+		log_warning("Logical replication slots that might be unsafe to use after promote: "
+			    "%s",
+			names.failed ? "(many)" : buf_str(&names));
+	srv->logical->queue_count = srv->logical->copy_count = 0;
+	pgc_close(&srv->logical->advance);
+}
+
+void slots_logical_sync(
+	struct server *srv, const struct slots_in *in, const struct slots_plan *plan)
+{
+	invalid_forget(srv);
+	if (!srv->probe.facts.in_recovery) {
+		invalid_report(srv, plan);
+		srv->logical->queue_count = srv->logical->copy_count = 0;
+		if (slot_records_current(srv))
+			create_one(srv, plan);
+		return;
+	}
+	check_readiness(srv, in);
+	advance_one(srv, plan);
+	list_copies(srv, plan);
+}

@@ -1,0 +1,73 @@
+/* See opening.h. The sequences try to connect at growing distances, because each try costs the
+ * server a process and a line in its log. postmaster.pid tells for less when a try is worth it. */
+#include "worker/server/task/opening.h"
+
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/files_msgs.h"
+
+#define LOOK_MS	    10
+#define LOOK_FOR_MS 3000  /* a recovery that takes longer is not waited for by the millisecond */
+#define ANSWER_MS   60000 /* a slow disk is not asked twice */
+
+static bool is_closed(const struct server *srv)
+{
+	return srv->host.pg.state == PG_PROC_RUNNING && !probe_runs(&srv->probe) &&
+	       clock_boot_ms() < srv->opening.until_ms;
+}
+
+static void on_look(struct loop *l, void *arg);
+
+static void look_soon(struct server *srv)
+{
+	loop_timer_set(&srv->g->loop, &srv->opening.timer, clock_boot_ms() + LOOK_MS, on_look, srv);
+}
+
+static void on_files(struct host *h, const struct host_reply *r, void *arg)
+{
+	struct server *srv = arg;
+	struct pg_files files = { 0 };
+	srv->opening.asked = false;
+	if (!is_closed(srv))
+		return;
+	if (r->code == ANSWER_OK && r->data_len == sizeof(files))
+		memcpy(&files, r->data, sizeof(files));
+	if (files.open_pid == h->pg.pid)
+		probe_ask(&srv->probe);
+	else
+		look_soon(srv);
+}
+
+static void on_look(struct loop *l, void *arg)
+{
+	struct server *srv = arg;
+	(void)l;
+	if (!is_closed(srv) || srv->opening.asked)
+		return;
+	srv->opening.asked = true;
+	host_files(&srv->host, FILES_PROBE, 0, 0, 0, 0, NULL, 0, ANSWER_MS, on_files, srv);
+}
+
+void opening_watch(struct server *srv)
+{
+	struct opening *o = &srv->opening;
+	if (srv->host.pg.state != PG_PROC_RUNNING || o->generation == srv->host.pg.generation)
+		return;
+	o->generation = srv->host.pg.generation;
+	o->until_ms = clock_boot_ms() + LOOK_FOR_MS;
+	o->runs = o->writes = false;
+	look_soon(srv);
+}
+
+/* Only news wakes a sequence: each of them asks again when it wakes. */
+void opening_probed(struct server *srv)
+{
+	struct opening *o = &srv->opening;
+	const struct pg_sql *f = &srv->probe.facts;
+	bool runs = probe_runs(&srv->probe), writes = f->valid && !f->in_recovery;
+	if ((runs && !o->runs) || (writes && !o->writes))
+		co_pg_changed(&srv->host);
+	o->runs |= runs;
+	o->writes |= writes;
+}

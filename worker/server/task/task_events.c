@@ -1,0 +1,65 @@
+/* See task_events.h. Worker process. */
+#include "worker/server/task/task_events.h"
+
+#include "common/core/clock.h"
+#include "common/core/utf8.h"
+
+const char *task_label(enum ha_task task)
+{
+	static const char *const labels[TASK_COUNT] = { [TASK_NONE] = "nothing",
+		[TASK_BOOTSTRAP] = "bootstrap",
+		[TASK_BOOTSTRAP_STANDBY_LEADER] = "base backup of the remote primary",
+		[TASK_CLONE] = "base backup",
+		[TASK_POST_BOOTSTRAP] = "post_bootstrap",
+		[TASK_CRASH_RECOVERY] = "crash recovery",
+		[TASK_REWIND] = "pg_rewind",
+		[TASK_REINIT] = "reinit",
+		[TASK_START_PRIMARY] = "start as primary",
+		[TASK_RESTART_AFTER_FAILURE] = "start as standby",
+		[TASK_CHANGE_CONNINFO] = "restart for a new upstream",
+		[TASK_PROMOTE] = "promotion",
+		[TASK_DEMOTE] = "shutdown of PostgreSQL",
+		[TASK_FOLLOW_AFTER_DEMOTION] = "start after demotion",
+		[TASK_RESTART] = "restart",
+		[TASK_COPY_SLOTS] = "copy of logical slots",
+		[TASK_REWIND_CHECK] = "check for a diverged timeline",
+		[TASK_TRIAL_START] = "trial start",
+		[TASK_PG_UPGRADE] = "step of the major upgrade",
+		[TASK_RESTORE] = "step of the restore" };
+	return labels[task];
+}
+
+/* These only gather facts, and may run in every cycle. */
+static bool is_check(enum ha_task task)
+{
+	return task == TASK_REWIND_CHECK || task == TASK_TRIAL_START;
+}
+
+void task_record_start(struct server *srv, const struct task_order *order)
+{
+	enum ha_task task = order->args.kind;
+	if (task == TASK_DEMOTE && srv->pg.role == PG_ROLE_PRIMARY)
+		event(srv->g, EVENT_DEMOTING, .reason = order->cause);
+	else if (!is_check(task))
+		event(srv->g, EVENT_OPERATION_STARTED, .operation = task_label(task),
+			.rule = order->rule);
+}
+
+void task_record_end(struct server *srv, const struct co *co)
+{
+	if (is_check(srv->task))
+		return;
+	event(srv->g, co->result_ok ? EVENT_OPERATION_FINISHED : EVENT_OPERATION_FAILED,
+		.operation = task_label(srv->task), .reason = co->result_text,
+		.duration_ms = clock_boot_ms() - srv->task_since_ms);
+	if (co->cancelled)
+		return;
+	/* A rewind that waits for disk space has not failed, and its rule reports the wait (X112).
+	 */
+	bool postponed = srv->task == TASK_REWIND &&
+			 (srv->rewind_need.wal_bytes != 0 || srv->rewind_need.data_bytes != 0);
+	/* A restart that was refused has left the server running, and explains no later outage. */
+	bool refused = srv->task == TASK_RESTART && srv->pg.state == PG_STATE_RUNNING;
+	srv->failure.task = co->result_ok || postponed || refused ? TASK_NONE : srv->task;
+	utf8_copy(srv->failure.reason, sizeof(srv->failure.reason), co->result_text);
+}
