@@ -231,7 +231,8 @@ def test_doctor_finds_a_short_idle_timeout_of_slots(make, version):
 @pytest.mark.parametrize("version", VERSIONS, indirect=True)
 def test_a_restart_ends_a_process_that_outlives_the_shutdown_checkpoint(make, version):
     """From 18 on that is an I/O worker. Earlier postmasters wait for a client that connects during the shutdown and sends nothing."""
-    n0 = make(n=1, postgresql={"parameters": {"authentication_timeout": "10min"}}).members[0]
+    # Hang detection (X91) would end the same shutdown, at about the same time.
+    n0 = make(n=1, primary_hang_timeout=0, postgresql={"parameters": {"authentication_timeout": "10min"}}).members[0]
     io_workers = [pid for pid, in n0.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'io worker'")]
     assert bool(io_workers) == (version >= 18)
     session = psycopg2.connect(host="127.0.0.1", port=n0.pg, user="postgres", dbname="postgres")

@@ -294,11 +294,18 @@ static const char *node_that_stays_down(struct setup *s, const json_t *registry,
 	return NULL;
 }
 
-/* The key would otherwise stay for one ttl, and other operations would wait for that member. */
+/* The key would otherwise stay for one ttl, and other operations would wait for that member. The
+ * nodes have just restarted their etcd, so a request may fail. */
 static void delete_member_key(struct setup *s, const char *base, const char *name)
 {
-	json_decref(ask_etcd(
-		&s->node, base, "/kv/deleterange", member_key(s, name), REGISTRY_CALL_MS, NULL, 0));
+	for (int64_t until_ms = clock_boot_ms() + DCS_PATIENCE_MS; clock_boot_ms() < until_ms;
+		poll(NULL, 0, POLL_MS)) {
+		json_auto_t *deleted = ask_etcd(&s->node, base, "/kv/deleterange",
+			member_key(s, name), REGISTRY_CALL_MS, NULL, 0);
+		if (deleted != NULL)
+			return;
+		alive_say(ALIVE_S);
+	}
 }
 
 static enum err_code await_rotation(
