@@ -1,10 +1,10 @@
 /* The key /failsafe, and the requests that a primary without the DCS sends to the members in it. */
 #include "worker/ha/failsafe/failsafe.h"
 
-#define FAILSAFE_AGAIN_MS 1000 /* A crashed worker of another member has restarted by then (X75).  \
-				*/
-#define FAILSAFE_SHORT_MS                                                                          \
-	1000 /* The least time for a repeated round. A short ttl leaves no more. */
+/* A failed round is repeated after a crashed worker of another member has restarted (X75). */
+#define FAILSAFE_AGAIN_MS 1000
+/* The least time that a repeated round needs. A short ttl leaves no more. */
+#define FAILSAFE_SHORT_MS 1000
 /* A primary without the DCS does not see failsafe_mode turned off. So the list in /failsafe applies
  * until it is emptied, whatever the setting. A pgregent leader empties it by compare-and-swap, and
  * never relies on that version again. A Patroni leader leaves the list in place. It reads the

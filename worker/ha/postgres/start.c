@@ -6,9 +6,9 @@
 #include "worker/ha/sync/sync.h"
 
 #define RELEASE_AGAIN_MS 1000
-#define SUCCESSOR_MS	 1000 /* after a switchover, the longest wait for the new leader's promotion \
-			       */
-#define PROMOTION_MS 5000     /* the same after any other demotion */
+/* How long a demoted member waits for the promotion of the new leader, before it starts. */
+#define SUCCESSOR_MS 1000 /* after a switchover */
+#define PROMOTION_MS 5000 /* after any other demotion */
 
 /* The states of pg_control in which a primary was not shut down cleanly. */
 static bool control_unclean(const struct step *s)
