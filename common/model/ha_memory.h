@@ -72,7 +72,7 @@ struct ha_race_memory {
 	int64_t backoff_ms;   /* when primary_race_backoff began; 0 = it has not */
 	int64_t wait_ms;      /* since when other members get time to take the leader key (C4) */
 	int64_t released_ms;  /* when the key was released unpromoted: no race for one ttl (D1) */
-	bool released_unable; /* the cause was the promotion, not pre_promote (X85, X95) */
+	bool released_unable; /* this member could not serve; false = pre_promote refused */
 	bool decided;	      /* the key was requested, and no primary ran under it yet (X51) */
 	int64_t sync_version; /* of /sync when the key was requested; -1 = no /sync */
 };

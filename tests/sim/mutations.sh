@@ -76,12 +76,12 @@ failsafe: a word counts by the ttl of now (X23) | worker/ha/base/facts.c | v->no
 race: an old primary with an older timeline may lead (D4, and X1 before it) | worker/ha/election/race.c | if (tli < cluster_timeline(s->c)) { | if (false) { | worker/ha/decide.c | rule_lock_lost, | 
 race: proven divergence does not count (S9) | worker/ha/eligibility/own_data.c | return (end != 0 && my_position(s) > end) || (s->m != NULL && s->m->rewind.twin); | return false;
 ~ race: unknown counts as acquired | worker/ha/election/race.c | case HA_OUT_UNKNOWN: | case HA_OUT_UNKNOWN: break;
-sync: the promise grows before PostgreSQL keeps it | worker/ha/sync/sync.c | if (!set || st->ssn.quorum) { /* 7 */ | if (false) {
-sync: the setting shrinks before the promise | worker/ha/sync/sync.c | if (!qset_equal(&common, &st->voters)) /* 6 | if (false) /* 6
+sync: the promise grows before PostgreSQL keeps it | worker/ha/sync/sync.c | if (!set || st->ssn.quorum) { | if (false) {
+sync: the setting shrinks before the promise | worker/ha/sync/sync.c | if (!qset_equal(&common, &st->voters)) | if (false)
 sync: a voter is forgotten in the transition | worker/ha/sync/quorum.c | emit(w, QUORUM_STEP_SYNC, s->numsync, &s->sync); | emit(w, QUORUM_STEP_SYNC, s->numsync > 1 ? s->numsync - 1 : 1, &s->sync);
 sync: quorum is written one too low | worker/ha/sync/quorum.c | emit(w, QUORUM_STEP_QUORUM, s->quorum, &s->voters); | emit(w, QUORUM_STEP_QUORUM, s->quorum > 0 ? s->quorum - 1 : 0, &s->voters);
 sync: an unanswered write is taken for not done (X12) | worker/ha/sync/sync.c | if (s->m->sync.unknown && st.leader == st.me) | if (false)
-sync: strict mode lets commits through alone | worker/ha/sync/sync.c | if (strict_step(s, st)) /* 4 */ | if (false)
+sync: strict mode lets commits through alone | worker/ha/sync/sync.c | if (strict_step(s, st)) | if (false)
 sync: the new leader promises nothing before it writes | worker/ha/sync/sync.c | n = n < least ? least : n; | n = 0; (void)least;
 keeper: a key of my name is mine, whoever took it (X83) | worker/ha/lease/keeper_rules.c | } else if (!ev->namesake) { | } else if (true) {
 keeper: the lease counts from the answer | worker/ha/lease/keeper_rules.c | k->lease_until_ms = ev->sent_at_ms + ttl; | k->lease_until_ms = now_ms + ttl + 2000;

@@ -72,16 +72,16 @@ enum poll_use {
 	POLL_MANUAL_TARGET,    /* D-M: the named candidate */
 	POLL_MANUAL_LEADER,    /* D-M: the former leader looks for a successor */
 	POLL_MANUAL_RACE,      /* D-M: the leader race among the other members */
-	POLL_SWITCHOVER,       /* E-M from E4 */
-	POLL_SWITCHOVER_START, /* E-M from I5 */
+	POLL_SWITCHOVER,       /* a switchover or failover on a running leader */
+	POLL_SWITCHOVER_START, /* the same while PostgreSQL starts */
 	POLL_START_TIMEOUT,    /* I3 */
 	POLL_CRASH_TASK,       /* H1 */
 	POLL_CRASHED,	       /* B1 */
 	POLL_HUNG,	       /* X90 */
 	POLL_UNFIT,	       /* X196 */
 	POLL_OUTAGE,	       /* X95, X98 */
-	POLL_OUTAGE_FAILOVER,  /* E-M while PostgreSQL cannot be stopped cleanly */
-	POLL_BUSY_FAILOVER,    /* E-M during a task, while no outage is counted */
+	POLL_OUTAGE_FAILOVER,  /* a manual failover while no clean stop is possible */
+	POLL_BUSY_FAILOVER,    /* a manual failover while the leader runs a task */
 };
 
 enum act_why { ACT_HAD_LOCK = 0, ACT_ACQUIRED };

@@ -103,7 +103,8 @@ void switchover_remove_late(struct step *s)
 		     m->switchover.void_since_ms != 0 &&
 		     s->v->now_ms - m->switchover.void_since_ms < s->set->loop_wait_ms;
 	bool mine = lease_is_usable(s) || str_eq(c->leader, s->v->name);
-	/* The stop for a manual failover does not wait until the candidate has all WAL. */
+	/* A stop that began for a manual failover is too weak for a switchover, because it does not
+	 * wait until the candidate has all WAL. */
 	bool weaker = m->demote.for_failover && c->failover_leader[0] != '\0';
 	bool for_them = m->demote.mode != DEMOTE_SHUTDOWN && !weaker &&
 			str_eq(c->failover_candidate, m->demote.candidate);

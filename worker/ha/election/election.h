@@ -8,7 +8,7 @@
  * 5. Request the leader key (C2). The DCS grants it to one member, which leader/ then promotes.
  *
  * A member that fails a step follows the winner. While /failover holds a request, manual_race.c
- * replaces steps 2 and 3, for a bounded time (X57). In doubt nobody leads. */
+ * replaces step 3 and the limit on lag, for a bounded time (X57). In doubt nobody leads. */
 #pragma once
 #include "worker/ha/base/base.h"
 

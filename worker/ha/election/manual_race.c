@@ -154,8 +154,7 @@ static enum may target_polled(struct step *s)
 			failover_request_name(s), p->name, its, mine);
 		return manual_rest(s, true);
 	}
-	/* A manual failover accepts any loss, so only a switchover skips a diverged candidate
-	 * (X26). */
+	/* A diverged candidate is skipped only where it would need quorum votes (X26). */
 	bool barred = p != NULL && switchover_needs_votes(s) && race_peer_barred(s, p);
 	bool fit = p != NULL && p->answered && !p->nofailover && !p->watchdog_failed && !barred;
 	if (fit && left_long_enough(s, 1))

@@ -5,8 +5,8 @@
 #include "worker/ha/leader/leader.h"
 #include "worker/ha/replica/replica.h"
 
-/* A primary without the leader key takes it again, unless another member was promoted meanwhile
- * (D4). */
+/* A primary without the leader key takes it again, unless another member was promoted meanwhile. In
+ * maintenance mode it only needs the cluster's system identifier (D4). */
 static enum may primary_may(struct step *s)
 {
 	if (s->paused)
@@ -119,7 +119,7 @@ static enum may eligible(struct step *s)
 		plan_note(s, HA_LOG_INFO,
 			"backoff: skip leader race after %s and releasing the "
 			"lock voluntarily",
-			s->m->race.released_unable ? "failed promotions"
+			s->m->race.released_unable ? "being unable to serve"
 						   : "pre_promote script failure");
 		plan_wake(s, s->m->race.released_ms + s->set->ttl_ms);
 		return MAY_NO; /* D1 */

@@ -8,7 +8,7 @@
  *
  * Questions 2 and 3 need a poll of the other members, which ends the stage. The responses are
  * discarded if the synchronous mode, /sync or /failover has changed meanwhile (X52). A member
- * on a diverged timeline never leads, and is never waited for (S9, X26). */
+ * on a diverged timeline never leads, and the leader race does not wait for its LSN (S9, X26). */
 #pragma once
 #include "worker/ha/base/base.h"
 

@@ -84,8 +84,8 @@ static bool took_over(const struct step *s)
 	int64_t tli = my_timeline(s);
 	if (!nobody_else_may_lead(s))
 		return false;
-	/* After a promotion, this member's timeline would be the last one reserved in /status
-	 * (X80). That also works where /history names no leader. */
+	/* /status shows that a later timeline was reserved (X80), and this member is still on the
+	 * last leader's. So its promotion began and did not finish. */
 	if (tli > 0 && tli == c->last_lsn_timeline && c->status_timeline > 0 &&
 		c->status_timeline != tli)
 		return true;
@@ -143,7 +143,7 @@ const char *ha_nofailover_reason(const struct ha_view *view, const struct ha_mem
 	if (memory->race.released_ms != 0 &&
 		view->now_ms - memory->race.released_ms < view->set->ttl_ms)
 		return memory->race.released_unable /* D1 */
-			       ? "its last promotion failed recently"
+			       ? "it recently stepped down because it could not serve"
 			       : "its pre_promote script refused a promotion recently";
 	if (failsafe_excludes(&s, view->name))
 		return "it is not in /failsafe, so a primary without DCS access does not contact "

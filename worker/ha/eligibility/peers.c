@@ -14,9 +14,9 @@ static bool past_the_end(const struct step *s, int64_t timeline, uint64_t positi
 	return end != 0 && position > end;
 }
 
-/* Whether the peer may never lead, although it shows no tag nofailover. A voter cannot show that
- * tag, and Patroni shows none for check_timeline. Such a peer is not waited for, even if it is
- * ahead (X26, V1). */
+/* Whether the peer may never lead, although it shows no tag nofailover. In quorum mode a member
+ * does not add that tag, because its vote is needed, and Patroni adds none for check_timeline. Such
+ * a peer is not waited for, even if it is ahead (X26, V1). */
 bool race_peer_barred(const struct step *s, const struct ha_peer *p)
 {
 	if (failsafe_excludes(s, p->name))

@@ -248,7 +248,7 @@ static bool stray_key(struct step *s)
 }
 
 /* The promotion was ordered, but PostgreSQL is in recovery and the promote file was never created.
- * It has to be started again (X70, V1). */
+ * The promotion must then be ordered again (X70, V1). */
 static bool promotion_forgotten(const struct step *s)
 {
 	return s->v->sql->valid && !s->paused && !s->v->task_promote_committed;
@@ -256,7 +256,7 @@ static bool promotion_forgotten(const struct step *s)
 
 static bool act_armed(struct step *s, enum act_why why)
 {
-	/* The key is never released while PostgreSQL is a primary (S2). */
+	/* pre_promote has refused. The key stays if PostgreSQL became a primary anyway (S2). */
 	if (!s->paused && !s->primary && s->m->promote.result == TASK_RESULT_FALSE) {
 		if (switchover_removal_pending(s))
 			return true;

@@ -6,8 +6,9 @@
  *                     longer in failsafe mode (J1, J2)
  *     LOCK_LOST       the key is gone. The primary is stopped at once (X1)
  *
- * The supervisor fences at the end of the lease in any case, so these rules only make the stop
- * earlier and cleaner. The key is released only after PostgreSQL has stopped writing (S2). */
+ * In maintenance mode a primary keeps running without the key. Otherwise the supervisor fences
+ * at the end of the lease, so these rules only make the stop earlier and cleaner. The key is
+ * released only after PostgreSQL has stopped writing (S2). */
 #pragma once
 #include "worker/ha/base/base.h"
 

@@ -35,8 +35,7 @@ void task_ended(struct step *s)
 		m->promote.result =
 			result == TASK_RESULT_TRUE ? TASK_RESULT_NONE : TASK_RESULT_FALSE;
 		break;
-	case TASK_BOOTSTRAP_STANDBY_LEADER: /* The roles come from the remote primary, so L4 is
-					       next. */
+	case TASK_BOOTSTRAP_STANDBY_LEADER: /* A clone needs no post_bootstrap. */
 	case TASK_POST_BOOTSTRAP:
 		m->promote.result =
 			result == TASK_RESULT_TRUE ? TASK_RESULT_TRUE : TASK_RESULT_FALSE;

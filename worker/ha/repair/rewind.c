@@ -32,7 +32,8 @@ bool rewind_source(const struct step *s, char out[static LIMIT_NAME])
 	return str_copy(out, LIMIT_NAME, s->leader);
 }
 
-/* A new leader's timeline exists only after its promotion, which its member key shows (rule 6.3).
+/* False while the leader's member key shows that it is not promoted yet. Its new timeline does not
+ * exist before that, so no check is possible (rule 6.3).
  */
 bool rewind_source_is_primary(const struct step *s)
 {
@@ -177,8 +178,8 @@ bool rewind_step(struct step *s)
 	return false;
 }
 
-/* Whether the last pg_rewind was from the current leader. A later leader may lack the WAL that was
- * copied (S9). */
+/* Whether the last pg_rewind has succeeded, and is not known to be from another member than the
+ * current leader. A later leader may lack the WAL that was copied (S9). */
 bool rewound_for_leader(const struct step *s)
 {
 	char source[LIMIT_NAME];

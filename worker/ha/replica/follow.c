@@ -58,8 +58,8 @@ bool follow_target(const struct step *s, char out[static LIMIT_NAME])
 	const char *name = NULL;
 	const char *named = upstream_named(s->c, s->leader, s->v->name, t->replicatefrom);
 	out[0] = '\0';
-	/* Without a leader, a diverged member would otherwise stream from the member in
-	 * replicatefrom (X43). */
+	/* A member that has diverged, or may have, follows nobody until it can be compared with a
+	 * leader (X43). */
 	if (t->nostream || (s->m->rewind.twin && s->unlocked) || rewind_check_comes_first(s))
 		return false;
 	if (standby_target(s))

@@ -2,10 +2,11 @@
 #include "worker/ha/sync/sync.h"
 #include "worker/ha/sync/sync_state.h"
 
-#define SYNC_WRITES_MAX	      8	   /* writes of /sync in one HA cycle; more than any change needs */
-#define SSN_LOOK_MS	      200  /* until PostgreSQL is asked whether it has the new setting */
-#define SSN_LOOK_MAX_MS	      1000 /* for so long */
-#define SSN_RETRY_MS	      9000 /* until a setting that PostgreSQL does not report is written again */
+#define SYNC_WRITES_MAX 8    /* writes of /sync in one HA cycle; more than any change needs */
+#define SSN_LOOK_MS	200  /* until PostgreSQL is asked whether it has the new setting */
+#define SSN_LOOK_MAX_MS 1000 /* for so long */
+/* If SHOW still has the old synchronous_standby_names then, the new value is written again. */
+#define SSN_RETRY_MS	      9000
 #define RECONNECT_LOOK_MS     500
 #define FIRST_STANDBY_LOOK_MS 100 /* Commits wait meanwhile. */
 
@@ -187,12 +188,13 @@ static enum pass drop_impostors(struct step *s, const struct sync_state *st)
 	return PASS_DONE;
 }
 
+/* One change towards the chosen standbys, with synchronous_mode: on. */
 static enum pass priority_pass(struct step *s, const struct sync_state *st)
 {
 	struct qset none = { { 0 } };
 	const struct qset *picked = &st->active, *ok = &st->confirmed;
 	int count = qset_count(picked);
-	if (st->leader < 0 || st->leader != st->me) { /* 1, 2 */
+	if (st->leader < 0 || st->leader != st->me) {
 		if (st->leader >= 0)
 			plan_note(s, HA_LOG_WARNING,
 				"Inconsistent state of /sync key detected, leader = %s doesn't "
@@ -201,12 +203,12 @@ static enum pass priority_pass(struct step *s, const struct sync_state *st)
 				st->names[st->leader], s->v->name);
 		return write_sync(s, st, &none, 0, STAGE_SYNC);
 	}
-	if (qset_equal(picked, &st->voters) && !qset_equal(&st->voters, ok)) /* 3 */
+	if (qset_equal(picked, &st->voters) && !qset_equal(&st->voters, ok))
 		return write_sync(s, st, ok, 0, STAGE_SYNC);
-	if (strict_step(s, st)) /* 4 */
+	if (strict_step(s, st))
 		return PASS_DONE;
 	bool set = qset_equal(picked, &st->listed) && st->ssn.n == count;
-	if (qset_equal(picked, &st->voters) && set) { /* 5 */
+	if (qset_equal(picked, &st->voters) && set) {
 		if (st->ssn.quorum && count > 0)
 			ask_ssn(s, st, picked, count, false);
 		/* Each standby has all commits now, so the quorum of the old mode can go (X28). */
@@ -215,16 +217,16 @@ static enum pass priority_pass(struct step *s, const struct sync_state *st)
 		return PASS_DONE;
 	}
 	struct qset common = qset_and(st->voters, *ok);
-	if (!qset_equal(&common, &st->voters)) /* 6: /sync shrinks before the setting */
+	if (!qset_equal(&common, &st->voters)) /* /sync shrinks before the setting */
 		return write_sync(s, st, &common, 0, STAGE_SYNC);
-	if (!set || st->ssn.quorum) { /* 7 */
+	if (!set || st->ssn.quorum) {
 		ask_ssn(s, st, picked, count, false);
-		return PASS_DONE; /* 9 needs PostgreSQL to report the setting */
+		return PASS_DONE; /* /sync grows only once PostgreSQL reports the setting. */
 	}
 	if (count > 0 &&
-		!qset_equal(ok, picked)) /* 8: a standby that catches up is checked again soon */
+		!qset_equal(ok, picked)) /* a standby that catches up is checked again soon */
 		plan_wake(s, s->v->now_ms + 2000);
-	if (!qset_empty(ok) && !qset_equal(ok, &common)) { /* 9 */
+	if (!qset_empty(ok) && !qset_equal(ok, &common)) {
 		char text[200];
 		print_set(st, ok, text, sizeof(text));
 		plan_note(s, HA_LOG_INFO, "Synchronous standby status assigned to %s", text);
