@@ -53,7 +53,7 @@ def test_leave_ends_the_access_of_a_lost_node(work):
                     "SELECT pg_sleep(600)")
         wait_until(lambda: first.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") == "1", 30, "the session is open")
         assert "The access of node3 has ended" in second.ok("pgregent", "leave", "node3", stdin="y\n")
-        wait_until(lambda: "node3" not in first.ok("pgregentctl", "list"), 8, "the member key is deleted, long before it would expire", 0.3)
+        assert "node3" not in first.ok("pgregentctl", "list")
         assert third.agent.wait(30) != 0 and "terminating connection" in third.logged()
         for m in (first, second):
             assert has_access(third, m, keys) == [False] * 3

@@ -216,7 +216,8 @@ static json_t *member_key(const struct setup *s, const char *name)
 		       : NULL;
 }
 
-/* Whether the member's key says that its PostgreSQL accepts no connections. */
+/* Whether the member's key says that its PostgreSQL accepts no connections. In other states, such
+ * as "restarting" or "stop failed", the server may still have its sessions. */
 static bool reports_no_server(struct setup *s, const char *base, const char *name)
 {
 	json_auto_t *r = ask_etcd(
@@ -227,7 +228,10 @@ static bool reports_no_server(struct setup *s, const char *base, const char *nam
 	json_auto_t *member = text != NULL ? json_loads(text, 0, NULL) : NULL;
 	free(text);
 	const char *state = json_path_str(member, "state");
-	return state != NULL && !str_eq(state, "running");
+	return state != NULL &&
+	       (str_eq(state, "stopped") || str_eq(state, "stopping") ||
+		       str_eq(state, "starting") || str_eq(state, "start failed") ||
+		       str_eq(state, "crashed") || str_eq(state, "creating replica"));
 }
 
 /* A server that stops, starts or is stopped, such as the replica that an upgrade keeps, has no
