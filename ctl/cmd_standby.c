@@ -216,8 +216,7 @@ static void change_role(struct role_change *r, const struct args *a, json_t *sta
 	members_print(&v, TABLE_PRETTY, false, false);
 	if (!r->demote)
 		printf("If no member wins the leader race within ttl, this command fails over to "
-		       "the "
-		       "member with the most WAL.\n");
+		       "the member with the most WAL.\n");
 	put_format(question, sizeof(question), "Are you sure you want to %s %s cluster?", r->verb,
 		v.scope);
 	if (!args_has(a, "force") && !prompt_confirm(question))

@@ -87,7 +87,7 @@ void rotation_fetch(struct node *n)
 }
 
 /* On a busy machine etcd needs seconds to start, which the leader cannot use for a renewal. */
-static bool lease_was_renewed(const struct node *n)
+static bool renewal_had_time(const struct node *n)
 {
 	int64_t now_ms = clock_boot_ms();
 	return now_ms - n->etcd.started_ms > RENEWED_MS &&
@@ -112,7 +112,7 @@ void rotation_apply(struct node *n, struct entry *registry)
 	managed_trust(n, trust);
 	if (!str_eq(trust, m->etcd_trust)) {
 		if (str_eq(registry_behind(registry->doc), name) &&
-			(m->voters > 1 || m->learner || lease_was_renewed(n)) &&
+			(m->voters > 1 || m->learner || renewal_had_time(n)) &&
 			coordinator_all_run(n, registry->doc)) {
 			log_info("restarting etcd, because the trusted authorities have changed");
 			m->restart_served_ms = -1;
