@@ -4,6 +4,8 @@
 /* In raft.data_dir: {"partner_addrs": [HOST:PORT, ...], "voters": N, "learner": BOOL,
  * "nodes": {HOST:PORT: {"name": NAME, "witness": BOOL}}}. pgregent-store writes it. */
 #define RAFT_PARTNERS_FILE "partners.json"
+/* In raft.data_dir, from pgregent init --adopt until the agent has first read the DCS. */
+#define MANAGED_ADOPTING_FILE "adopt-running"
 
 #define CONFIG_DIR     "/etc/pgregent"
 #define AGENT_CONFIG   CONFIG_DIR "/pgregent.yml"

@@ -262,6 +262,7 @@ static void apply(struct config *cf)
 		    &err) != ERR_OK &&
 		cf->loud)
 		log_error("%s: keeping the current timing settings", err.text);
+	cf->g->set.pause |= cf->adoption.pending;
 	suspend_deletions(cf);
 	json_t *pg = dynamic_postgresql(cf->dynamic, cf->local.tree);
 	if (pg == NULL) {
@@ -396,6 +397,8 @@ static void take_dynamic(struct config *cf)
 void config_take_dynamic(struct config *cf)
 {
 	AUTO(buf) lines = BUF_INIT(1024);
+	if (adoption_end(&cf->adoption))
+		apply(cf);
 	take_dynamic(cf);
 	findings_sizes(cf->store->c, cf->dynamic, &lines);
 	findings_tell(&cf->told.sizes, &lines, LOG_WARNING, "");
@@ -535,6 +538,7 @@ enum err_code config_start(struct config *cf, const char *path, struct err *err)
 	if (cf->dynamic == NULL)
 		return err_set(err, ERR_NOMEM, 0, "configuration");
 	dynamic_warn_tags(json_object_get(cf->local.tree, "tags"));
+	adoption_begin(&cf->adoption, cf->local.tree);
 	cf->loud = true;
 	apply(cf);
 	return ERR_OK;

@@ -3,6 +3,7 @@
 #pragma once
 #include "common/config/deletion.h"
 #include "common/config/local.h"
+#include "worker/config/adoption.h"
 #include "worker/config/findings.h"
 #include "worker/postgres/operations/write_file.h"
 #include "worker/server/server.h"
@@ -33,6 +34,7 @@ struct config {
 	bool cache_asked;
 	/* There is no such file, and it is not written before PostgreSQL has run (X195). */
 	bool never_managed;
+	struct adoption adoption;
 	uint64_t found_generation; /* of the postmaster whose address was looked for */
 	bool all_pgregent;
 	bool loud; /* what is wrong with the settings is told, next time */

@@ -1,6 +1,7 @@
 """init --adopt takes over a running PostgreSQL with its rows, settings, logins and slots."""
 import json
 import os
+import shutil
 
 import pytest
 
@@ -28,6 +29,14 @@ def old_server(m, settings, debian):
     m.as_postgres("pg_ctl", "start", "-D", place, "-l", DATA + ".log")
     create_application(m)
     m.sql("INSERT INTO t SELECT generate_series(1, 1000); SELECT pg_create_physical_replication_slot('barman', true)")
+
+
+def delay_etcd(m):
+    """It starts later than the 5 s for which the fence tolerates a primary without a lease."""
+    os.mkdir(m.disk + "/var/lib/slow")
+    m.write("/var/lib/slow/etcd", f'#!/bin/sh\n[ "$1" = --version ] || sleep 7\nexec {shutil.which("etcd")} "$@"\n')
+    os.chmod(m.disk + "/var/lib/slow/etcd", 0o755)
+    m.env["PATH"] = "/var/lib/slow:" + m.env["PATH"]
 
 
 def check_adopted(first, second):
@@ -82,8 +91,10 @@ def test_adopt_without_a_restart(work):
         assert "includes another file" in first.run("pgregent", "init", "--adopt").stderr
         first.write(DATA + "/pg_hba.conf", rules)
         second.ok("install", "-d", "-o", PG_USER, "-m", "755", "/var/lib/postgresql/mine")
+        delay_etcd(first)
         second.join(first.init_cluster("--adopt"), "--data-dir", "/var/lib/postgresql/mine")
         check_adopted(first, second)
+        assert not os.path.exists(f"{first.disk}{STATE}/adopt-running") and "Maintenance" not in first.ok("pgregentctl", "list")
         assert first.sql("SELECT pg_postmaster_start_time()") == started
         assert "pgregent join" not in first.ok("pgregent", "init")
         assert "--backup would have no effect" in first.run("pgregent", "init", "--backup", "/tmp").stderr

@@ -8,6 +8,7 @@
 
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/managed.h"
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/setup/setup.h"
 
@@ -298,8 +299,10 @@ enum err_code adopt_prepare(struct setup *s, struct err *err)
 	if (rc == ERR_OK && !in_data_dir(s, "config_file", "postgresql.conf"))
 		rc = private_write(s->data_dir, "postgresql.conf", EMPTY_CONF, NULL, err);
 	private_remove(s->state_dir, RESTART_FILE);
-	if (rc == ERR_OK && restart)
-		rc = private_write(s->state_dir, RESTART_FILE, "", NULL, err);
+	private_remove(s->state_dir, MANAGED_ADOPTING_FILE);
+	if (rc == ERR_OK)
+		rc = private_write(s->state_dir, restart ? RESTART_FILE : MANAGED_ADOPTING_FILE, "",
+			NULL, err);
 	become_caller();
 	if (rc != ERR_OK)
 		return rc;

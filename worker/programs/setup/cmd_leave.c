@@ -310,6 +310,9 @@ static void delete_member_key(struct setup *s, const char *base, const char *nam
 			return;
 		alive_say(ALIVE_S);
 	}
+	printf("Could not delete the member key of %s: it stays in pgregentctl list until it "
+	       "expires, after ttl.\n",
+		name);
 }
 
 static enum err_code await_rotation(
