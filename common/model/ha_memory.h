@@ -33,6 +33,7 @@ struct ha_cycle_memory {
 		uint64_t generation;
 		bool lock_lost, store_failing, paused;
 	} began;
+	bool restart_seen, reinit_seen; /* the request was there when the rules last began */
 	bool was_paused; /* the last cycle ran in pause: the end of pause is still to be handled */
 };
 
@@ -71,10 +72,9 @@ struct ha_wal_memory {
 struct ha_race_memory {
 	int64_t backoff_ms;   /* when primary_race_backoff began; 0 = it has not */
 	int64_t wait_ms;      /* since when other members get time to take the leader key (C4) */
-	int64_t released_ms;  /* when the key was released unpromoted: no race for one ttl (D1) */
-	bool released_unable; /* this member could not serve; false = pre_promote refused */
-	bool decided;	      /* the key was requested, and no primary ran under it yet (X51) */
 	int64_t sync_version; /* of /sync when the key was requested; -1 = no /sync */
+	/* The version of /failover that is left to other members, and since when (X57). */
+	int64_t left_to_version, left_to_ms;
 };
 
 /* This member as the holder of the leader key. */
@@ -82,12 +82,12 @@ struct ha_leader_memory {
 	int64_t held_ms; /* when this worker last saw that it holds the key */
 	/* The key that is held now was won in a leader race, or a primary runs under it (X18). */
 	bool lock_won;
-	int64_t unpromoted_ms;	  /* since when the key is held without a primary; 0 = it is not */
-	bool stood_by;		  /* the key has been held since this was a standby leader (X84) */
+	int64_t released_ms;   /* when the key was released unpromoted: no race for one ttl (D1) */
+	bool released_unable;  /* this member could not serve; false = pre_promote refused */
+	bool race_decided;     /* the key was requested, and no primary ran under it yet (X51) */
+	int64_t unpromoted_ms; /* since when the key is held without a primary; 0 = it is not */
+	bool stood_by;	       /* the key has been held since this was a standby leader (X84) */
 	int64_t history_asked_ms; /* when /history was last written before a promotion (X84) */
-	int64_t hung_asked_ms;	  /* when a hung primary last polled for a successor (X90) */
-	/* When a missing /initialize or /config was last written (A6, A7); 0 = it is there. */
-	int64_t init_written_ms, config_written_ms;
 	/* How often this member gave up the key during an outage, and on which timeline. */
 	int gave_way_count;
 	int64_t gave_way_tli;
@@ -124,6 +124,15 @@ struct ha_outage_memory {
 	bool warned;   /* that nobody can take over has been logged */
 };
 
+/* A leader that is stuck in a task, in a shutdown, or in a PostgreSQL that does not respond. */
+struct ha_stall_memory {
+	int64_t hung_asked_ms;	      /* when a hung primary last polled for a successor (X90) */
+	uint64_t smart_generation;    /* the postmaster whose smart shutdown was made fast (X185) */
+	int64_t needed_as_standby_ms; /* since when commits wait for its shutdown; 0 = no (X186) */
+	/* Since when a manual failover waits for a task, and when its candidate was last polled. */
+	int64_t busy_since_ms, busy_polled_ms;
+};
+
 enum ha_unfit_cause { UNFIT_NONE = 0, UNFIT_VOLUME, UNFIT_SESSIONS, UNFIT_ADDRESS };
 
 /* The leader's PostgreSQL runs, and fails its service checks (X196). */
@@ -138,9 +147,11 @@ struct ha_promote_memory {
 	/* FALSE = pre_promote failed. During a bootstrap this is the result of the bootstrap
 	 * instead: NONE = post_bootstrap is still to run, TRUE = complete, FALSE = failed. */
 	enum ha_task_result result;
-	int64_t refused_ms; /* when the last attempt ended without a promotion (X47) */
-	int unable_count;   /* attempts in a row that failed for a local cause (X85) */
-	bool detaching;	    /* the standby leaves its upstream before the promotion (X56) */
+	int64_t refused_ms;  /* when the last attempt ended without a promotion (X47) */
+	int unable_count;    /* attempts in a row that failed for a local cause (X85) */
+	bool detaching;	     /* the standby leaves its upstream before the promotion (X56) */
+	int64_t promoted_ms; /* when this member was last seen to be promoted (X97) */
+	bool promotion_seen; /* it holds the leader key, and was still a standby */
 	/* A promotion that was signalled and has not finished (G4, X95). */
 	uint64_t generation; /* of its postmaster; 0 = there is none */
 	int64_t since_wall_us;
@@ -167,20 +178,20 @@ struct ha_demote_memory {
 	bool for_failover;	    /* a manual failover was requested when the demotion began */
 };
 
-/* A manual switchover or failover. Each version is that of /failover, and identifies a request. */
-struct ha_switchover_memory {
+/* The key /failover. Each of its versions identifies a request. */
+struct ha_failover_key_memory {
 	/* The request that is being removed from the DCS, and since when (X72). */
 	int64_t void_version, void_since_ms;
 	int64_t void_repeated_version; /* the request whose removal got a second loop_wait */
 	bool void_unheard; /* the DCS was unreachable at the last attempt to remove it */
-	/* The request that is left to other members, and since when (X57). */
-	int64_t left_to_version, left_to_ms;
+	int64_t undone_ms; /* when a switchover was last cancelled after its stop (X6) */
+};
+
+/* A manual switchover or failover, on the leader. */
+struct ha_switchover_memory {
 	/* The request that waits for its candidate, and since when; 0 = none (X50, X59). */
 	int64_t stream_wait_version, stream_wait_ms;
 	uint64_t stream_wait_lsn; /* the primary's LSN at that time */
-	int64_t undone_ms;	  /* when a switchover was last cancelled after its stop (X6) */
-	/* Since when a manual failover waits for a task, and when its candidate was last polled. */
-	int64_t busy_since_ms, busy_polled_ms;
 	bool stream_wait_logged, slot_wait_logged;
 };
 
@@ -213,8 +224,6 @@ struct ha_sync_memory {
 	bool written;		  /* that write succeeded, and the cluster snapshot is older */
 	bool unknown;		  /* a write of /sync got no response and may still apply (X12) */
 	int pass_writes;	  /* writes of /sync in this cycle */
-	int64_t promoted_ms;	  /* when this member was last seen to be promoted (X97) */
-	bool promotion_seen;	  /* it holds the leader key, and was still a standby */
 	bool commit_level_warned; /* a synchronous_commit that waits for no standby was logged */
 	bool strict_warned;	  /* the lack of a standby in strict mode has been logged */
 };
@@ -236,7 +245,6 @@ struct ha_failsafe_memory {
 	int64_t round_ttl_ms;	 /* the ttl at that time */
 	int64_t active_until_ms; /* the last complete round keeps the primary up until then */
 	int64_t again_ms;	 /* when a failed round is repeated; 0 = none failed (X75) */
-	int64_t store_asked_ms;	 /* when the unreachable DCS was last read again (X54) */
 	/* The version of /failsafe that this member asked the DCS to empty, and when (X71). */
 	int64_t emptied_version, emptied_ms;
 	int64_t void_version; /* of /failsafe, on which no primary can still rely (X71) */
@@ -313,46 +321,60 @@ struct ha_postgres_memory {
 	/* The postmaster whose immediate stop was ordered, and when (A12, L1). */
 	uint64_t stop_generation;
 	int64_t stop_ordered_ms;
-	uint64_t smart_generation;    /* the postmaster whose smart shutdown was made fast (X185) */
-	int64_t needed_as_standby_ms; /* since when commits wait for its shutdown; 0 = no (X186) */
-	enum pg_role ran_as;	      /* the last role of a running postmaster, for on_stop */
-	int64_t fencing_ms; /* since when fencing waits for the confirmed exit; 0 = no fencing */
+	enum pg_role ran_as; /* the last role of a running postmaster, for on_stop */
+	int64_t fencing_ms;  /* since when fencing waits for the confirmed exit; 0 = no fencing */
 };
 
 /* Requests to restart, reinitialize or shut down. */
 struct ha_request_memory {
-	bool restart_seen, reinit_seen; /* the request was there when the rules last began */
-	bool shutdown_seen;		/* the rules have begun the shutdown */
-	int64_t restart_due_wall_us;	/* the scheduled restart that is being carried out (N3) */
+	bool shutdown_seen;	     /* the rules have begun the shutdown */
+	int64_t restart_due_wall_us; /* the scheduled restart that is being carried out (N3) */
 	/* Before a restart the member shows nosync, and waits until then at most to be removed
 	 * from the synchronous standbys; 0 = it does not wait. */
 	int64_t nosync_until_ms;
 };
 
-struct ha_memory {
-	int64_t started_ms;  /* the first decision of this worker */
-	int64_t ttl_most_ms; /* the longest ttl that this worker has seen */
-	struct ha_cycle_memory cycle;
-	struct ha_poll_memory poll;
-	struct ha_seen_memory seen;
-	struct ha_wal_memory wal;
-	struct ha_race_memory race;
-	struct ha_leader_memory leader;
-	struct ha_outage_memory outage;
-	struct ha_unfit_memory unfit;
-	struct ha_promote_memory promote;
-	struct ha_demote_memory demote;
-	struct ha_switchover_memory switchover;
-	struct ha_sync_memory sync;
-	struct ha_failsafe_memory failsafe;
-	struct ha_rewind_memory rewind;
-	struct ha_space_memory space;
-	struct ha_bootstrap_memory bootstrap;
-	struct ha_postgres_memory postgres;
-	struct ha_request_memory request;
-	struct ha_timeline timeline;
-	struct ha_repair repair;
+struct ha_lease_memory {
+	/* When a missing /initialize or /config was last written (A6, A7); 0 = it is there. */
+	int64_t init_written_ms, config_written_ms;
+	int64_t store_asked_ms; /* when the unreachable DCS was last read again (X54) */
+};
+
+struct ha_follow_memory {
 	/* Since when PostgreSQL does not run on the member named by replicatefrom; 0 = it runs. */
 	int64_t upstream_down_ms;
 	bool upstream_left; /* the leader is followed in its place (F2) */
+};
+
+struct ha_memory {
+	int64_t started_ms;  /* the first decision of this worker */
+	int64_t ttl_most_ms; /* the longest ttl that this worker has seen */
+
+	/* The state of this member, which passes from one subject to another. */
+	struct ha_cycle_memory cycle;
+	struct ha_seen_memory seen;
+	struct ha_wal_memory wal;
+	struct ha_leader_memory leader;
+	struct ha_promote_memory promote;
+	struct ha_demote_memory demote;
+	struct ha_postgres_memory postgres;
+	struct ha_rewind_memory rewind;
+	struct ha_timeline timeline;
+
+	/* Only the folder of worker/ha that is named writes each of these; make deps checks it. */
+	struct ha_failover_key_memory failover_key; /* of base */
+	struct ha_sync_memory sync;		    /* of sync */
+	struct ha_failsafe_memory failsafe;	    /* of failsafe */
+	struct ha_poll_memory poll;		    /* of eligibility */
+	struct ha_switchover_memory switchover;	    /* of switchover */
+	struct ha_space_memory space;		    /* of space */
+	struct ha_bootstrap_memory bootstrap;	    /* of bootstrap */
+	struct ha_repair repair;		    /* of repair */
+	struct ha_follow_memory follow;		    /* of replica */
+	struct ha_outage_memory outage;		    /* of outage */
+	struct ha_stall_memory stall;		    /* of outage */
+	struct ha_unfit_memory unfit;		    /* of outage */
+	struct ha_race_memory race;		    /* of election */
+	struct ha_request_memory request;	    /* of requests */
+	struct ha_lease_memory lease;		    /* of lease */
 };

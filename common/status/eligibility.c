@@ -1,4 +1,3 @@
-/* See eligibility.h. */
 #include "common/status/eligibility.h"
 
 #include <string.h>
@@ -6,6 +5,7 @@
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
+#include "common/model/may_lead.h"
 
 json_t *member_key_conditions(const struct member *m)
 {
@@ -35,31 +35,47 @@ static void set_obstacle(struct obstacle *out, enum entry_id id, struct fields f
 	out->fields = fields;
 }
 
-void eligibility_of_standby(const struct cluster *c, const struct settings *set, const char *name,
-	uint64_t lsn, int64_t timeline, struct obstacle *out)
+/* Of several obstacles, the one that explains the others: a diverged member also shows the tag
+ * nofailover. */
+static void describe(const struct cluster *c, const struct settings *set, struct candidate m,
+	struct obstacle *out)
 {
-	enum sync_mode mode = settings_sync_mode(set);
-	bool synchronous = mode != SYNC_OFF && c->sync_leader[0] != '\0';
-	bool by_quorum = (mode == SYNC_QUORUM || c->sync_quorum > 0) && c->sync_voter_count > 0;
-	int64_t lag_bytes = eligibility_lag_bytes(c, lsn);
-	out->id = ENTRY_NONE;
-	if (synchronous && !by_quorum && !cluster_sync_matches(c, name)) {
+	if (!cluster_position_superseded(c, m.name, m.timeline))
+		m.leader_lsn = cluster_last_position(c);
+	unsigned found = lead_obstacles(c, set, &m);
+	set_obstacle(out, ENTRY_NONE, (struct fields){ 0 });
+	if (found & LEAD_DIVERGED) {
+		out->id = CONDITION_DIVERGED;
+	} else if (found & LEAD_NOFAILOVER) {
+		out->id = CONDITION_INELIGIBLE_NOFAILOVER;
+	} else if (found & LEAD_NO_WATCHDOG) {
+		out->id = CONDITION_WATCHDOG_UNUSABLE;
+	} else if (found & (LEAD_NOT_SYNCHRONOUS | LEAD_NO_VOTERS)) {
 		AUTO(buf) holders = BUF_INIT(LIMIT_MEMBERS * (LIMIT_NAME + 2));
 		buf_addf(&holders, "%s%s", c->sync_leader, c->sync_voter_count > 0 ? ", " : "");
 		sync_standbys_text(c, &holders);
 		utf8_copy(out->text, sizeof(out->text), buf_str(&holders));
 		set_obstacle(out, CONDITION_INELIGIBLE_NOT_SYNCHRONOUS,
 			(struct fields){ .member = out->text });
-	} else if (lag_bytes > set->maximum_lag_on_failover &&
-		   !cluster_position_superseded(c, name, timeline)) {
+	} else if (found & LEAD_LAG) {
 		set_obstacle(out, CONDITION_INELIGIBLE_LAG,
-			(struct fields){
-				.bytes = lag_bytes, .limit_bytes = set->maximum_lag_on_failover });
-	} else if (set->check_timeline && !set->standby_cluster && timeline != 0 &&
-		   timeline < cluster_timeline(c)) {
+			(struct fields){ .bytes = eligibility_lag_bytes(c, m.lsn),
+				.limit_bytes = set->maximum_lag_on_failover });
+	} else if (found & LEAD_TIMELINE_OLD) {
 		set_obstacle(out, CONDITION_INELIGIBLE_TIMELINE,
-			(struct fields){ .timeline = timeline, .limit = cluster_timeline(c) });
+			(struct fields){ .timeline = m.timeline, .limit = cluster_timeline(c) });
 	}
+}
+
+void eligibility_of_standby(const struct cluster *c, const struct settings *set, const char *name,
+	uint64_t lsn, int64_t timeline, struct obstacle *out)
+{
+	describe(c, set,
+		(struct candidate){ .name = name,
+			.nofailover = set->tags.nofailover,
+			.lsn = lsn,
+			.timeline = timeline },
+		out);
 }
 
 static bool has_condition(const json_t *conditions, enum entry_id id)
@@ -85,13 +101,14 @@ void eligibility_of_member(const struct cluster *c, const struct settings *set,
 		set_obstacle(out, CONDITION_INELIGIBLE_DOWN,
 			(struct fields){ .state = str_eq(m->state, "running") ? "not responding"
 									      : m->state });
-	else if (str_starts(m->replication_state, "diverged"))
-		set_obstacle(out, CONDITION_DIVERGED, (struct fields){ 0 });
-	else if (m->tags.nofailover)
-		set_obstacle(out, CONDITION_INELIGIBLE_NOFAILOVER, (struct fields){ 0 });
-	else if (has_condition(conditions, CONDITION_WATCHDOG_UNUSABLE))
-		set_obstacle(out, CONDITION_WATCHDOG_UNUSABLE, (struct fields){ 0 });
 	else
-		eligibility_of_standby(c, set, m->name, keeps_up ? UINT64_MAX : m->xlog_location,
-			m->timeline, out);
+		describe(c, set,
+			(struct candidate){ .name = m->name,
+				.nofailover = m->tags.nofailover,
+				.watchdog_failed =
+					has_condition(conditions, CONDITION_WATCHDOG_UNUSABLE),
+				.diverged = str_starts(m->replication_state, "diverged"),
+				.lsn = keeps_up ? UINT64_MAX : m->xlog_location,
+				.timeline = m->timeline },
+			out);
 }

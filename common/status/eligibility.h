@@ -1,7 +1,5 @@
-/* Whether a member could be promoted in an automatic failover, as far as the DCS shows it. This
- * predicts the leader race of worker/ha/election/race.c for people, and no decision depends on it.
- * No I/O.
- */
+/* Whether a member could be promoted in an automatic failover, as a condition for status and why.
+ * common/model/may_lead.h judges it, here by the facts in the DCS. No I/O. */
 #pragma once
 #include "common/model/cluster.h"
 #include "common/model/settings.h"
@@ -16,7 +14,7 @@ struct obstacle {
 /* For a member as its key describes it. */
 void eligibility_of_member(const struct cluster *c, const struct settings *set,
 	const struct member *m, struct obstacle *out);
-/* For a running standby whose LSN and timeline are known exactly. */
+/* For this member as a running standby, whose LSN and timeline are known exactly. */
 void eligibility_of_standby(const struct cluster *c, const struct settings *set, const char *name,
 	uint64_t lsn, int64_t timeline, struct obstacle *out);
 /* How far an LSN is behind the one that the leader last wrote to the DCS. */

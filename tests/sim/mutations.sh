@@ -21,16 +21,16 @@ mkdir -p "$work/build" && [ -d "$build" ] && cp -a "$build" "$work/build/"
 
 table() {
 	cat <<'ROWS'
-race: nofailover is ignored | worker/ha/election/race.c | if (s->paused || is_nofailover(s)) | if (s->paused)
+race: nofailover is ignored | worker/ha/election/race.c | if (s->paused || (found & LEAD_NOFAILOVER)) | if (s->paused)
 race: a peer that says primary does not count | worker/ha/eligibility/peers.c | if (!p->in_recovery) { | if (false) {
 race: a peer that is ahead does not count | worker/ha/eligibility/peers.c | if (p->position > my_position(s)) { | if (false) {
-race: lag is not looked at | worker/ha/eligibility/own_data.c | if (with_lag && race_lagging(s, my_position(s)) && !took_over(s)) { | if (false) {
-race: a non-voter may be elected | worker/ha/election/race.c | if (s->sync_active && !s->quorum_active && !cluster_sync_matches(s->c, s->v->name)) | if (false)
+race: lag is not looked at | worker/ha/eligibility/own_data.c | (with_lag ? LEAD_LAG : 0) | (with_lag ? 0 : 0)
+race: a non-voter may be elected | worker/ha/election/race.c | if (found & LEAD_NOT_SYNCHRONOUS) | if (false)
 race: quorum votes are not counted | worker/ha/eligibility/peers.c | if (!s->quorum_active || votes >= s->c->sync_quorum) | if (true)
 race: one vote less is enough | worker/ha/eligibility/peers.c | votes >= s->c->sync_quorum | votes + 1 >= s->c->sync_quorum
 race: a lowered ttl shortens the wait after a start (X13) | worker/ha/failsafe/failsafe.c | s->m->started_ms + longest_promise_ms(s); | s->m->started_ms + s->m->ttl_most_ms;
 race: a failsafe promise is forgotten by a restart (X13) | worker/ha/failsafe/failsafe.c | int64_t until_ms = s->m->started_ms + longest_promise_ms(s); | int64_t until_ms = 0;
-race: whoever is not in /failsafe may be elected by hand (X16) | worker/ha/election/race.c | if (failsafe_excludes(s, s->v->name)) { | if (false) {
+race: whoever is not in /failsafe may be elected by hand (X16) | worker/ha/election/race.c | if (found & LEAD_OUTSIDE_FAILSAFE) { | if (false) {
 leader: a late key is promoted on, whatever word was given (X17; X18 comes first) | worker/ha/leader/leader.c | if (failsafe_forbids_promotion(s)) | if (false) | worker/ha/leader/leader.c | bool decided = s->m->leader.lock_won && !promise_moved(s); | bool decided = !promise_moved(s);
 leader: a key that nobody decided on is promoted on (X18) | worker/ha/leader/leader.c | bool decided = s->m->leader.lock_won && !promise_moved(s); | bool decided = !promise_moved(s);
 leader: a decision is good for as long as the answer takes (X51) | worker/ha/leader/leader.c | bool decided = s->m->leader.lock_won && !promise_moved(s); | bool decided = s->m->leader.lock_won; (void)promise_moved;
@@ -43,7 +43,7 @@ sync: whoever was ready stays ready (X15, X29) | worker/ha/sync/sync_state.c | i
 sync: ready under ANY n is ready in priority mode (X29) | worker/ha/sync/sync_state.c | s->sync == SYNC_QUORUM || partly || | s->sync == SYNC_QUORUM ||
 sync: older commits do not count for the votes (X25) | worker/ha/sync/quorum.c | quorum = max(quorum, votes_for_older(w, &voters)); | 
 ~ race: a peer that may not lead is waited for (X26) | worker/ha/eligibility/peers.c | if (failsafe_excludes(s, p->name)) | if (false)
-handover: a peer that may not lead is waited for (X26, in list and answers; X57 behind it) | worker/ha/eligibility/successors.c | if (s->unlocked && failsafe_excludes(s, p->name)) | if (false) | worker/ha/eligibility/successors.c | else if ((s->unlocked || s->v->hung) && race_peer_barred(s, p)) | else if (false) | worker/ha/election/manual_race.c | if (s->v->now_ms - m->switchover.left_to_ms < turns * turn_ms) | if (turn_ms)
+handover: a peer that may not lead is waited for (X26, in list and answers; X57 behind it) | worker/ha/eligibility/successors.c | if (s->unlocked && failsafe_excludes(s, p->name)) | if (false) | worker/ha/eligibility/successors.c | else if ((s->unlocked || s->v->hung) && race_peer_barred(s, p)) | else if (false) | worker/ha/election/manual_race.c | if (s->v->now_ms - m->race.left_to_ms < turns * turn_ms) | if (turn_ms)
 sync: strict mode waits for /sync (X27; X63 behind it) | worker/ha/sync/sync.c | if (s->set->sync_strict && st.ssn.n == 0) | if (false) | worker/ha/lease/dcs_outage.c | 	sync_keep_strict(s);@@NL@@ | 	(void)s;@@NL@@
 race: /sync is read by the mode of the moment (X28) | worker/ha/base/facts.c | (s->sync == SYNC_QUORUM || v->c->sync_quorum > 0) | s->sync == SYNC_QUORUM
 leader: nobody looks for a dead end (X44, before the task and in it) | worker/ha/leader/leader.c | a->task.promote.lsn_limit = race_timeline_end(s); |  | worker/ha/leader/leader.c | if (race_diverged(s)) | if (false) | worker/ha/leader/leader.c | if (race_diverged(s)) | if (false)
@@ -60,7 +60,7 @@ hang: nobody gives way (X90) | worker/ha/outage/hung_primary.c | return v->hung 
 hang: silence is enough (X90) | worker/ha/outage/pulse.c | if (first || at_work(p, l)) { | if (first) { (void)at_work;
 hang: a stalled disk is a hang (X90) | worker/ha/outage/pulse.c | if ((p->disk || !readable) && need_ms < DISK_MS) | if (false)
 hang: a frozen machine is a hang (X90) | worker/ha/outage/pulse.c | if (l->at_ms - since_ms > LOOK_GAP_MS) { | if (false) {
-hang: what cannot die keeps the key (X4) | worker/ha/decide.c | if (fence_overdue(&s) && str_eq(s.leader, view->name)) | if (false)
+hang: what cannot die keeps the key (X4) | worker/ha/decide.c | (fence_overdue(&s) && str_eq(s.leader, view->name)) | false
 hang: a stop that never ends is waited for (X91) | worker/ha/outage/hung_primary.c | if (!s->v->hung || !stops | if (true || !stops
 handover: a key given back leaves its switchover (X72) | worker/ha/base/failover_key.c | if (!c->failover_present || s->paused || c->failover_candidate[0] | if (s->paused || !s->paused || c->failover_candidate[0]
 handover: whoever is named while the leader stops (X72) | worker/ha/base/failover_key.c | if (s->v->task != TASK_DEMOTE || !mine | if (true || !mine
@@ -98,19 +98,19 @@ guard: the fence comes a ttl late | supervisor/fence/guard.c | int64_t margin = 
 rules: the store may be away for ever | worker/ha/decide.c | rule_dcs_unreachable, | 
 rules: a primary without the lock goes on | worker/ha/replica/follow.c | return follow_demote(s, why); /* F4 */ | (void)follow_demote;
 rules: nothing starts PostgreSQL after a crash | worker/ha/decide.c | rule_not_running, | 
-race: check_timeline is ignored | worker/ha/eligibility/own_data.c | if (!history_applies(s) || !s->set->check_timeline || took_over(s)) | if (true)
+race: check_timeline is ignored | worker/ha/eligibility/own_data.c | if (!history_applies(s))@@NL@@		waived | if (true)@@NL@@		waived
 race: /history is not read (S9, X44) | worker/ha/eligibility/own_data.c | if (!history_applies(s) || tli == 0 || tli >= cluster_timeline(s->c)) | if (true)
-~ race: a PostgreSQL that does not answer may lead (X55) | worker/ha/election/race.c | if (!s->v->sql->valid) { | if (false) {
-race: no pause after a pre_promote that failed (D1) | worker/ha/election/race.c | if (s->m->race.released_ms != 0 && s->v->now_ms - s->m->race.released_ms < s->set->ttl_ms) { | if (false) {
+~ race: a PostgreSQL that does not answer may lead (X55) | worker/ha/election/race.c | if (found & LEAD_SILENT) { | if ((found & LEAD_SILENT) && s->v->sql->valid) {
+race: no pause after a pre_promote that failed (D1) | worker/ha/election/race.c | if (s->m->leader.released_ms != 0 && | if (false &&
 race: failover_priority is ignored | worker/ha/eligibility/peers.c | if (p->position != my_position(s) || mine >= p->failover_priority) | if (true)
-race: a paused cluster elects (D5) | worker/ha/election/race.c | if (s->paused || is_nofailover(s)) | if (is_nofailover(s))
+race: a paused cluster elects (D5) | worker/ha/election/race.c | if (s->paused || (found & LEAD_NOFAILOVER)) | if (found & LEAD_NOFAILOVER)
 race: a non-voter may take over by request (D7; X69 behind it) | worker/ha/election/race.c | if (s->c->failover_leader[0] != '\0' && s->sync_active && | if (false && | worker/ha/election/manual_race.c | (X69, S15). */@@NL@@		if (s->c->failover_leader[0] | */@@NL@@		if (false && s->c->failover_leader[0]
 handover: the key goes without the last record (S15) | worker/ha/switchover/switchover.c | a->task.demote.release_regardless = s->c->failover_leader[0] == '\0' || s->standby; | a->task.demote.release_regardless = true;
-handover: maximum_lag is ignored | worker/ha/eligibility/successors.c | if (race_lagging(s, p->position)) { | if (false) {
-handover: nofailover is ignored (in list and answers) | worker/ha/eligibility/successors.c | p->tags.nofailover || p->api_url[0] == '\0') | p->api_url[0] == '\0') | worker/ha/eligibility/successors.c | else if (p->nofailover) | else if (false)
+handover: maximum_lag is ignored | worker/ha/eligibility/successors.c | else if (found & LEAD_LAG) | else if (false)
+handover: nofailover is ignored (in list and answers) | worker/ha/eligibility/successors.c | p->tags.nofailover || p->api_url[0] == '\0') | p->api_url[0] == '\0') | worker/ha/eligibility/peers.c | m.leader_lsn = | m.nofailover = false; m.leader_lsn =
 handover: one vote is enough to hand over | worker/ha/eligibility/successors.c | return s->quorum_active && !named ? (unsigned)s->c->sync_quorum + 1 : 1; | return 1; (void)named;
 ~ handover: a candidate outside of /sync is waited for (V5) | worker/ha/election/manual_race.c | if (target == NULL || target->api_url[0] == '\0' || barred) | if (target == NULL || target->api_url[0] == '\0')
-handover: a candidate that is behind is waited for (X57 behind it) | worker/ha/election/manual_race.c | bool behind = p != NULL && | bool behind = false && p != NULL && | worker/ha/election/manual_race.c | if (s->v->now_ms - m->switchover.left_to_ms < turns * turn_ms) | if (turn_ms)
+handover: a candidate that is behind is waited for (X57 behind it) | worker/ha/election/manual_race.c | bool behind = p != NULL && | bool behind = false && p != NULL && | worker/ha/election/manual_race.c | if (s->v->now_ms - m->race.left_to_ms < turns * turn_ms) | if (turn_ms)
 handover: a request that cannot be carried out stays | worker/ha/base/failover_key.c | plan_note(s, HA_LOG_INFO, "Cleaning up failover key");@@NL@@	plan_add(s, HA_CLEAR_FAILOVER)->cas.version = s->c->failover_version; | (void)s;
 leader: the no of pre_promote is not heard (G2) | worker/ha/leader/leader.c | if (!s->paused && !s->primary && s->m->promote.result == TASK_RESULT_FALSE) { | if (false) {
 leader: /history is not written (4.5) | worker/ha/eligibility/history_key.c | if (outdated(s) || untimed) | if (outdated(s) && untimed && false)
@@ -148,7 +148,7 @@ failsafe: whoever is not in the map may lead (D9) | worker/ha/failsafe/failsafe.
 ~ requests: the agent ends and leaves the key | worker/ha/requests/requests.c | if (s->has_lock)@@NL@@		plan_add(s, HA_RELEASE);@@NL@@	return shutdown_done | if (false)@@NL@@		plan_add(s, HA_RELEASE);@@NL@@	return shutdown_done
 bootstrap: a failed one leaves /initialize | worker/ha/bootstrap/bootstrap.c | plan_add(s, HA_CANCEL_INIT); | plan_add(s, HA_REREAD);
 step: a promise by a quorum is read as one by each | worker/ha/base/facts.c | s->quorum_active = s->sync_active && | s->quorum_active = false && s->sync_active &&
-race: a broken watchdog does not matter (D8, and G1 behind it) | worker/ha/election/race.c | if (s->v->watchdog_failed && | if (false && | worker/ha/leader/leader.c | if (s->r->outcome != HA_OUT_OK)@@NL@@		return no_watchdog(s); | (void)no_watchdog;
+race: a broken watchdog does not matter (D8, and G1 behind it) | worker/ha/election/race.c | if (found & LEAD_NO_WATCHDOG) | if (false) | worker/ha/leader/leader.c | if (s->r->outcome != HA_OUT_OK)@@NL@@		return no_watchdog(s); | (void)no_watchdog;
 bootstrap: a published cluster is taken for a failed one (X45, twice) | worker/ha/bootstrap/bootstrap.c | if (s->m->bootstrap.publish_tried) | if (false) | worker/ha/bootstrap/bootstrap.c | ||@@NL@@		       cluster_init_valid(s->c); | ;
 ~ bootstrap: members do not wait while it is not published (X46) | worker/ha/bootstrap/bootstrap.c | bool unpublished = s->c->init_present && s->c->init[0] == '\0'; | bool unpublished = false;
 bootstrap: a directory is compared with an unfinished cluster (X46) | worker/ha/bootstrap/data_directory.c | if (bootstrap_awaited(s)) | if (false)
@@ -196,8 +196,8 @@ sync: no change while a stop is prepared (V16) | worker/ha/postgres/task.c | ret
 sync: a standby gets no time to reconnect (X97) | worker/ha/sync/sync_state.c | qset_add(&st->reconnecting, i); | continue;
 sync: a stranger counts as the member (X92) | worker/ha/sync/sync_state.c | qset_add(&st->impersonated, i); | 
 sync: a setting that was written once counts as in effect | worker/ha/sync/sync.c | s->v->now_ms - m->sync.ssn_asked_ms < SSN_RETRY_MS; | true;
-race: a restarted standby trusts its replay LSN (X55) | worker/ha/election/race.c | if (s->v->sql->wal_end_unknown) { | if (false) {
-replica: an upstream that is down is followed (F2) | worker/ha/replica/follow.c | m->upstream_left = true; | return;
+race: a restarted standby trusts its replay LSN (X55) | worker/ha/election/race.c | if (found & LEAD_SILENT) { | if (!s->v->sql->valid) {
+replica: an upstream that is down is followed (F2) | worker/ha/replica/follow.c | m->follow.upstream_left = true; | return;
 restore: the primary stops although a failover has overtaken latest (X150) | worker/ha/cluster_ops/restore_rules.c | || r->timeline_fixed || | || !r->timeline_fixed ||
 restore: the recovery of the copy ends while the primary runs (X151) | worker/ha/cluster_ops/restore_rules.c | if (op_step_aside(s, RULE_X151, false) || | if (
 restore: the old data is used again (X153) | worker/ha/cluster_ops/restore_rules.c | if (part == RESTORE_PART_NEW || | if ((part == RESTORE_PART_OLD && !restore_has_copy(v, r)) || part == RESTORE_PART_NEW ||

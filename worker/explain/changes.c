@@ -251,8 +251,6 @@ static void remember_race(struct explain *ex)
 	if (!f->valid)
 		obstacle = (struct obstacle){ .id = CONDITION_INELIGIBLE_DOWN,
 			.fields.state = state_without_facts(ex) };
-	else if (set->tags.nofailover)
-		obstacle.id = CONDITION_INELIGIBLE_NOFAILOVER;
 	else
 		eligibility_of_standby(ex->store->c, set, ex->g->welcome.name, pg_sql_position(f),
 			f->timeline, &obstacle);

@@ -67,9 +67,7 @@ static void detect_own_obstacle(struct explain *ex)
 	if (!f->valid) {
 		condition_holds(&ex->conditions, CONDITION_INELIGIBLE_DOWN,
 			.state = state_without_facts(ex));
-	} else if (set->tags.nofailover) {
-		condition_holds(&ex->conditions, CONDITION_INELIGIBLE_NOFAILOVER, .count = 0);
-	} else if (last_leader[0] != '\0') {
+	} else if (last_leader[0] != '\0' && !set->tags.nofailover) {
 		condition_holds(&ex->conditions, CONDITION_WAITS_FOR_LAST_LEADER,
 			.member = last_leader, .limit_ms = set->last_leader_timeout_ms);
 	} else {

@@ -76,7 +76,7 @@ bool finish_cycle(struct step *s)
 	if (s->v->store == STORE_FAILING || !s->v->c_fresh)
 		return true;
 	if (leader) {
-		s->m->failsafe.active_until_ms = 0;
+		failsafe_deactivate(s);
 		/* /status is not written during a bootstrap, because it marks a complete cluster
 		 * (X40). */
 		bool leads =

@@ -81,8 +81,8 @@ static bool cycle_run(struct step *s)
 			"could not reach a decision in this HA cycle, trying again in the next");
 	}
 	s->m->cycle.stage = STAGE_START;
-	s->m->request.restart_seen = s->v->request.restart;
-	s->m->request.reinit_seen = s->v->request.reinit;
+	s->m->cycle.restart_seen = s->v->request.restart;
+	s->m->cycle.reinit_seen = s->v->request.reinit;
 	for (unsigned i = 0; i < sizeof(cycle_rules) / sizeof(cycle_rules[0]); i++) {
 		if (cycle_rules[i](s))
 			return true;
@@ -162,11 +162,6 @@ static void remember_cluster(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	const struct cluster *c = s->c;
-	if (!s->unlocked) {
-		m->race.backoff_ms = 0;
-		m->race.wait_ms = 0;
-		m->switchover.left_to_ms = 0;
-	}
 	if (s->has_lock)
 		m->leader.held_ms = s->v->now_ms;
 	if (s->v->lock == LOCK_NONE || s->v->lock == LOCK_LOST)
@@ -225,6 +220,7 @@ void ha_step(const struct ha_view *view, struct ha_memory *memory, const struct 
 	struct step s;
 	memset(plan, 0, offsetof(struct ha_plan, actions));
 	step_init(&s, view, memory, result != NULL ? result : &none, plan);
+	race_remember(&s);
 	remember_cluster(&s);
 	remember_position(&s);
 	divergence_remember(&s);
@@ -246,15 +242,15 @@ void ha_step(const struct ha_view *view, struct ha_memory *memory, const struct 
 	if (view->set->ttl_ms > memory->ttl_most_ms)
 		memory->ttl_most_ms = view->set->ttl_ms;
 	failsafe_remember(&s);
+	s.key_must_expire =
+		outage_lets_key_expire(&s) || (fence_overdue(&s) && str_eq(s.leader, view->name));
+	if (s.key_must_expire)
+		plan->verdict = VERDICT_DROP;
 	bool resumes = s.r->present && memory->cycle.stage != STAGE_START && !stage_is_stale(&s);
 	bool decided = resumes && stage_rules[memory->cycle.stage](&s);
 	if (!resumes || s.again)
 		decided = cycle_run(&s);
 	INVARIANT(decided);
-	if (fence_overdue(&s) && str_eq(s.leader, view->name))
-		plan->verdict = VERDICT_DROP;
-	if (outage_lets_key_expire(&s))
-		plan->verdict = VERDICT_DROP;
 	if (plan->await == AWAIT_NONE) {
 		refuse_unreached(&s);
 		failsafe_wake(&s);

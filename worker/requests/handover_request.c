@@ -9,6 +9,7 @@
 #include "common/core/str.h"
 #include "common/dcs/decode.h"
 #include "common/ext/json.h"
+#include "common/model/may_lead.h"
 #include "worker/pooler/hold.h"
 #include "worker/requests/parts.h"
 
@@ -229,9 +230,10 @@ static void write_key(struct waiter *x)
 	requests_answer(x->rq, id, 503, API_TEXT, "failed to write failover key into DCS");
 }
 
-static bool can_take_over(const struct ha_peer *p)
+static bool can_take_over(const struct requests *rq, const struct ha_peer *p)
 {
-	return p->answered && !p->nofailover && !p->watchdog_failed;
+	struct candidate m = candidate_of_peer(p);
+	return (lead_obstacles(rq->store->c, &rq->g->set, &m) & LEAD_UNABLE) == 0;
 }
 
 /* Nobody can: each one with its reason, in the log and in the answer. Where tags alone are in the
@@ -272,7 +274,7 @@ static void on_candidates(void *arg)
 	if (x->id == 0)
 		return;
 	for (unsigned i = 0; i < rq->peers->aside.count; i++) {
-		if (can_take_over(&rq->peers->aside.peers[i])) {
+		if (can_take_over(rq, &rq->peers->aside.peers[i])) {
 			write_key(x);
 			return;
 		}

@@ -486,15 +486,15 @@ static void test_left_for_a_while(void **state)
 		request(f, rows[i].leader, rows[i].candidate);
 		f->c.failover_version = 5;
 		fx_peer(f, "c", 1000);
-		f->m.switchover.left_to_version = rows[i].version;
-		f->m.switchover.left_to_ms = rows[i].since_ms;
+		f->m.race.left_to_version = rows[i].version;
+		f->m.race.left_to_ms = rows[i].since_ms;
 		assert_int_equal(wins(f), rows[i].wins);
 	}
 	struct fx *f = fx_new();
 	fx_as_replica(f);
-	f->m.switchover.left_to_ms = 1;
+	f->m.race.left_to_ms = 1;
 	fx_run(f);
-	assert_int_equal(f->m.switchover.left_to_ms, 0);
+	assert_int_equal(f->m.race.left_to_ms, 0);
 	free(f);
 }
 

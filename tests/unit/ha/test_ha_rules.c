@@ -125,7 +125,7 @@ static void failsafe_map_without_me(struct fx *f)
 }
 static void released_recently(struct fx *f)
 {
-	f->m.race.released_ms = FX_NOW - 1000;
+	f->m.leader.released_ms = FX_NOW - 1000;
 }
 static void starting_standby(struct fx *f)
 {
@@ -512,13 +512,13 @@ static void stray_key_switchover_promoting(struct fx *f)
 static void stray_key_switchover_stays(struct fx *f)
 {
 	stray_key_switchover(f);
-	f->m.switchover.void_version = 5;
-	f->m.switchover.void_since_ms = FX_NOW - 10000;
+	f->m.failover_key.void_version = 5;
+	f->m.failover_key.void_since_ms = FX_NOW - 10000;
 }
 static void stray_key_switchover_unheard(struct fx *f)
 {
 	stray_key_switchover_stays(f);
-	f->m.switchover.void_unheard = true;
+	f->m.failover_key.void_unheard = true;
 }
 static void stray_key_switchover_of_c(struct fx *f)
 {
@@ -596,8 +596,8 @@ static void agent_ends_named(struct fx *f)
 static void task_demote_named_asked(struct fx *f)
 {
 	task_demote_named_later(f);
-	f->m.switchover.void_version = 5;
-	f->m.switchover.void_since_ms = FX_NOW - 100;
+	f->m.failover_key.void_version = 5;
+	f->m.failover_key.void_since_ms = FX_NOW - 100;
 }
 static void task_demote_failover(struct fx *f)
 {
@@ -1835,7 +1835,7 @@ static void test_a_failed_removal_is_repeated_once(void **state)
 	fx_lock(f, LOCK_HELD);
 	stray_key_switchover_stays(f);
 	for (int failures = 1; failures <= 2; failures++) {
-		f->m.switchover.void_since_ms = FX_NOW - 10000;
+		f->m.failover_key.void_since_ms = FX_NOW - 10000;
 		f->v.store = STORE_FAILING;
 		fx_run(f);
 		f->v.store = STORE_OK;

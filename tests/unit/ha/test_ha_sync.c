@@ -650,9 +650,9 @@ static void test_effective_tags(void **state)
 	struct fx *f = fx_new();
 	fx_as_replica(f);
 	assert_false(ha_effective_nofailover(&f->v, &f->m));
-	f->m.race.released_ms = f->v.now_ms - 1;
+	f->m.leader.released_ms = f->v.now_ms - 1;
 	assert_true(ha_effective_nofailover(&f->v, &f->m));
-	f->m.race.released_ms = 0;
+	f->m.leader.released_ms = 0;
 	f->c.history_count = 1;
 	f->history[0] = (struct history_row){ .timeline = 1, .lsn = 999 };
 	assert_true(ha_effective_nofailover(&f->v, &f->m));

@@ -68,7 +68,7 @@ static void test_promises(void **state)
 		const struct rule_text *t = rule_text_at(i);
 		char keeps[64];
 		assert_true(strlen(t->keeps) < sizeof(keeps));
-		strncpy(keeps, t->keeps, sizeof(keeps));
+		snprintf(keeps, sizeof(keeps), "%s", t->keeps);
 		for (char *rest = keeps, *name; (name = strsep(&rest, " ")) != NULL;) {
 			const struct rule_text *promise = rule_text_of(name);
 			if (name[0] != '\0' &&

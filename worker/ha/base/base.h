@@ -34,8 +34,9 @@ struct step {
 	bool history_is_older; /* /history predates this member's data (X84). */
 	enum sync_mode sync;
 	bool sync_active, quorum_active;
-	bool again;	     /* see cycle_again() */
-	unsigned peer_count; /* responses in view.peers that this stage has requested */
+	bool key_must_expire; /* No rule can renew the lease (X4, X100). */
+	bool again;	      /* see cycle_again() */
+	unsigned peer_count;  /* responses in view.peers that this stage has requested */
 	/* The cluster operation whose rules run: see cluster_ops/driver.h. */
 	const struct op_kind *op;
 	const struct op_steps *op_steps;
@@ -127,6 +128,7 @@ bool plan_requested_reinit(struct step *s);
 struct ha_action *plan_task(struct step *s, enum ha_task task);
 struct ha_follow *plan_follow(struct step *s, bool restart);
 struct ha_action *plan_demote(struct step *s, enum ha_demote_mode mode);
+void plan_hold_key(struct step *s, bool hold); /* whether the lease is renewed */
 void plan_release(struct step *s);
 void plan_wake(struct step *s, int64_t at_ms);
 void plan_set_role(struct step *s, enum pg_role role);
@@ -147,6 +149,7 @@ bool unfit_may_step_down(const struct step *s);
 const char *failover_request_name(const struct step *s);
 const char *failover_request_noun(const struct step *s);
 bool failover_request_is_open(const struct step *s);
+void failover_request_undone(struct step *s); /* cancelled after the leader had stopped (X6) */
 void failover_request_clear(struct step *s);
 bool failover_is_manual(const struct step *s);
 void failover_request_refuse(struct step *s);

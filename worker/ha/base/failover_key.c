@@ -65,16 +65,16 @@ bool switchover_removal_pending(struct step *s)
 	struct ha_memory *m = s->m;
 	bool heard = s->v->store == STORE_OK;
 	/* The time starts again when the DCS becomes reachable. */
-	if (m->switchover.void_version != s->c->failover_version ||
-		m->switchover.void_since_ms == 0 || (m->switchover.void_unheard && heard)) {
-		m->switchover.void_version = s->c->failover_version;
-		m->switchover.void_since_ms = s->v->now_ms;
+	if (m->failover_key.void_version != s->c->failover_version ||
+		m->failover_key.void_since_ms == 0 || (m->failover_key.void_unheard && heard)) {
+		m->failover_key.void_version = s->c->failover_version;
+		m->failover_key.void_since_ms = s->v->now_ms;
 	}
-	m->switchover.void_unheard = !heard;
-	if (s->v->now_ms - m->switchover.void_since_ms >= s->set->loop_wait_ms ||
+	m->failover_key.void_unheard = !heard;
+	if (s->v->now_ms - m->failover_key.void_since_ms >= s->set->loop_wait_ms ||
 		!switchover_remove(s))
 		return false;
-	plan_wake(s, m->switchover.void_since_ms + s->set->loop_wait_ms);
+	plan_wake(s, m->failover_key.void_since_ms + s->set->loop_wait_ms);
 	s->plan->log_level = HA_LOG_WARNING;
 	return plan_done(s, RULE_X72,
 		"%s: removing the request, the leader key is being released for another reason",
@@ -86,10 +86,10 @@ bool switchover_removal_pending(struct step *s)
 void switchover_removal_failed(struct step *s)
 {
 	struct ha_memory *m = s->m;
-	if (m->switchover.void_repeated_version == m->switchover.void_version)
+	if (m->failover_key.void_repeated_version == m->failover_key.void_version)
 		return;
-	m->switchover.void_repeated_version = m->switchover.void_version;
-	m->switchover.void_unheard = true;
+	m->failover_key.void_repeated_version = m->failover_key.void_version;
+	m->failover_key.void_unheard = true;
 }
 
 /* Removes a switchover that was requested after the running demotion had begun, or during the
@@ -99,9 +99,9 @@ void switchover_remove_late(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	const struct cluster *c = s->c;
-	bool asked = m->switchover.void_version == c->failover_version &&
-		     m->switchover.void_since_ms != 0 &&
-		     s->v->now_ms - m->switchover.void_since_ms < s->set->loop_wait_ms;
+	bool asked = m->failover_key.void_version == c->failover_version &&
+		     m->failover_key.void_since_ms != 0 &&
+		     s->v->now_ms - m->failover_key.void_since_ms < s->set->loop_wait_ms;
 	bool mine = lease_is_usable(s) || str_eq(c->leader, s->v->name);
 	/* A stop that began for a manual failover is too weak for a switchover, because it does not
 	 * wait until the candidate has all WAL. */
@@ -110,10 +110,15 @@ void switchover_remove_late(struct step *s)
 			str_eq(c->failover_candidate, m->demote.candidate);
 	if (s->v->task != TASK_DEMOTE || !mine || asked || for_them || !switchover_remove(s))
 		return;
-	m->switchover.void_version = c->failover_version;
-	m->switchover.void_since_ms = s->v->now_ms;
+	m->failover_key.void_version = c->failover_version;
+	m->failover_key.void_since_ms = s->v->now_ms;
 	plan_note(s, HA_LOG_WARNING,
 		"%s: removing the request for %s, PostgreSQL is stopping for another reason "
 		"already rule=X72",
 		failover_request_name(s), c->failover_candidate);
+}
+
+void failover_request_undone(struct step *s)
+{
+	s->m->failover_key.undone_ms = s->v->now_ms;
 }

@@ -147,8 +147,13 @@ struct ha_action *plan_demote(struct step *s, enum ha_demote_mode mode)
 	/* The lease is renewed during the stop, unless the key is lost or the DCS is unreachable.
 	 */
 	bool renew = mode != DEMOTE_OFFLINE && mode != DEMOTE_IMMEDIATE_NOLOCK && s->has_lock;
-	s->plan->verdict = renew ? VERDICT_HOLD : VERDICT_DROP;
+	plan_hold_key(s, renew);
 	return a;
+}
+
+void plan_hold_key(struct step *s, bool hold)
+{
+	s->plan->verdict = hold && !s->key_must_expire ? VERDICT_HOLD : VERDICT_DROP;
 }
 
 void plan_release(struct step *s)

@@ -31,6 +31,6 @@ bool unfit_may_step_down(const struct step *s)
  * has refused. */
 void race_stay_out(struct step *s, bool unable)
 {
-	s->m->race.released_ms = s->v->now_ms;
-	s->m->race.released_unable = unable;
+	s->m->leader.released_ms = s->v->now_ms;
+	s->m->leader.released_unable = unable;
 }

@@ -206,7 +206,7 @@ bool stage_boot_published(struct step *s)
 	bool lost = s->v->system_id[0] == '\0';
 	if (!cluster_init_valid(s->c) || (!lost && !str_eq(s->c->init, s->v->system_id)))
 		return bootstrap_failed(s);
-	s->plan->verdict = VERDICT_NONE;
+	s->plan->verdict = s->key_must_expire ? VERDICT_DROP : VERDICT_NONE;
 	return bootstrap_over(
 		s, "the new cluster was registered in the DCS before PostgreSQL exited");
 }
@@ -305,4 +305,9 @@ bool stage_boot_leader(struct step *s)
 		a->callback.role = s->standby ? PG_ROLE_STANDBY_LEADER : PG_ROLE_PRIMARY;
 	}
 	return plan_done(s, RULE_L4, "initialized a new cluster");
+}
+
+void bootstrap_clone_ended(struct step *s, bool succeeded)
+{
+	s->m->bootstrap.clone_failed_ms = succeeded ? 0 : s->v->now_ms;
 }

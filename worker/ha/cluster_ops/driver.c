@@ -119,15 +119,14 @@ void op_forget_data(struct step *s)
 	m->timeline.diverged = m->timeline.told = false;
 	m->leader.gave_way_tli = m->leader.gave_way_count = 0;
 	m->postgres.recovering = false;
-	m->sync.ready_count = m->sync.behind_count = 0;
-	m->sync.written = false;
+	sync_forget_standbys(s);
 }
 
 void op_lead_other_data(struct step *s)
 {
 	op_forget_data(s);
 	s->m->leader.lock_won = true;
-	s->m->race.decided = false;
+	s->m->leader.race_decided = false;
 	bool strict = s->set->sync_strict;
 	if (s->sync != SYNC_OFF)
 		plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){ .managed = true,

@@ -166,7 +166,7 @@ static bool reverting(struct step *s, const struct pg_upgrade *u, enum pgu_data 
 	if (op_needs_leader_key(s, RULE_X133, true))
 		return true;
 	s->m->leader.lock_won = true;
-	s->m->race.decided = false;
+	s->m->leader.race_decided = false;
 	op_set_phase(s, PGU_REVERTED, "");
 	return op_waits(s, RULE_X133, "making the old version the cluster");
 }

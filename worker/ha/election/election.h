@@ -13,6 +13,7 @@
 #include "worker/ha/base/base.h"
 
 /* race.c */
+void race_remember(struct step *s);
 bool race_answer(struct step *s, bool yes);
 bool rule_no_leader(struct step *s);
 bool race_polled(struct step *s, enum poll_use use);

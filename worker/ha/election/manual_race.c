@@ -29,23 +29,22 @@ static bool vote_counts(const struct step *s, const char *name)
 static bool left_long_enough(struct step *s, int turns)
 {
 	struct ha_memory *m = s->m;
-	if (m->switchover.left_to_ms == 0 ||
-		m->switchover.left_to_version != s->c->failover_version) {
-		m->switchover.left_to_version = s->c->failover_version;
-		m->switchover.left_to_ms = s->v->now_ms;
+	if (m->race.left_to_ms == 0 || m->race.left_to_version != s->c->failover_version) {
+		m->race.left_to_version = s->c->failover_version;
+		m->race.left_to_ms = s->v->now_ms;
 	}
 	/* A candidate that has just confirmed the request needs milliseconds for the key. */
 	const struct member *named = cluster_member_peek(s->c, s->c->failover_candidate);
 	int64_t turn_ms = s->set->ttl_ms;
 	if (named != NULL && named->switchover_seen)
 		turn_ms = turn_ms / 6 > TURN_MIN_MS ? turn_ms / 6 : TURN_MIN_MS;
-	if (s->v->now_ms - m->switchover.left_to_ms < turns * turn_ms) {
-		plan_wake(s, m->switchover.left_to_ms + turns * turn_ms);
+	if (s->v->now_ms - m->race.left_to_ms < turns * turn_ms) {
+		plan_wake(s, m->race.left_to_ms + turns * turn_ms);
 		return false;
 	}
 	plan_note(s, HA_LOG_WARNING,
 		"%s: no member took the leader key for %d seconds, no longer waiting rule=X57",
-		failover_request_name(s), (int)((s->v->now_ms - m->switchover.left_to_ms) / 1000));
+		failover_request_name(s), (int)((s->v->now_ms - m->race.left_to_ms) / 1000));
 	return true;
 }
 
@@ -155,8 +154,10 @@ static enum may target_polled(struct step *s)
 		return manual_rest(s, true);
 	}
 	/* A diverged candidate is skipped only where it would need quorum votes (X26). */
-	bool barred = p != NULL && switchover_needs_votes(s) && race_peer_barred(s, p);
-	bool fit = p != NULL && p->answered && !p->nofailover && !p->watchdog_failed && !barred;
+	unsigned unable = p != NULL ? race_peer_obstacles(s, p) & LEAD_UNABLE : LEAD_SILENT;
+	if (p != NULL && switchover_needs_votes(s) && race_peer_barred(s, p))
+		unable |= LEAD_NOFAILOVER;
+	bool fit = unable == 0;
 	if (fit && left_long_enough(s, 1))
 		return manual_rest(s, true);
 	if (fit) {
@@ -165,10 +166,7 @@ static enum may target_polled(struct step *s)
 		return MAY_NO;
 	}
 	plan_note(s, HA_LOG_WARNING, "%s: member %s is %s", failover_request_name(s),
-		s->c->failover_candidate,
-		p == NULL || !p->answered ? "not reachable"
-		: p->nofailover || barred ? "not allowed to promote"
-					  : "not watchdog capable");
+		s->c->failover_candidate, race_unable_text(unable));
 	return manual_rest(s, true);
 }
 

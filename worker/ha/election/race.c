@@ -68,13 +68,14 @@ static enum may ask_all_known(struct step *s)
 
 static enum may standby_may(struct step *s)
 {
-	if (s->paused || is_nofailover(s))
+	unsigned found = race_own_obstacles(s);
+	if (s->paused || (found & LEAD_NOFAILOVER))
 		return MAY_NO; /* D5, D6 */
 	if (failsafe_promise_forgotten(s))
 		return MAY_NO;
 	/* A primary in failsafe mode asks only the members in /failsafe. So no other member may be
 	 * promoted, not even by a manual failover (D9, X16, S1). */
-	if (failsafe_excludes(s, s->v->name)) {
+	if (found & LEAD_OUTSIDE_FAILSAFE) {
 		const char *advice =
 			", and failsafe mode was turned off while no leader could clear that key: "
 			"delete it once none of its members runs PostgreSQL";
@@ -86,15 +87,10 @@ static enum may standby_may(struct step *s)
 	}
 	/* A member whose PostgreSQL does not respond has no LSN to compare. As a candidate it would
 	 * win, write only itself to /failsafe, and release the key again (X55, V1). */
-	if (!s->v->sql->valid) {
-		plan_note(s, HA_LOG_INFO,
-			"not taking part in the leader race: PostgreSQL does not answer rule=X55");
-		return MAY_NO;
-	}
-	if (s->v->sql->wal_end_unknown) {
-		plan_note(s, HA_LOG_INFO,
-			"not taking part in the leader race: the end of the WAL in pg_wal is not "
-			"known yet rule=X55");
+	if (found & LEAD_SILENT) {
+		plan_note(s, HA_LOG_INFO, "not taking part in the leader race: %s rule=X55",
+			s->v->sql->valid ? "the end of the WAL in pg_wal is not known yet"
+					 : "PostgreSQL does not answer");
 		return MAY_NO;
 	}
 	if (failover_request_is_open(s)) { /* D7 */
@@ -104,24 +100,25 @@ static enum may standby_may(struct step *s)
 		enum may may = manual_race_begin(s);
 		return may == MAY_GO_ON ? MAY_NO : may;
 	}
-	if (s->v->watchdog_failed && s->set->watchdog_mode == WATCHDOG_REQUIRED) {
+	if (found & LEAD_NO_WATCHDOG) {
 		plan_note(s, HA_LOG_WARNING, "Watchdog device is not usable");
 		return MAY_NO; /* D8 */
 	}
-	if (s->sync_active && !s->quorum_active && !cluster_sync_matches(s->c, s->v->name))
+	if (found & LEAD_NOT_SYNCHRONOUS)
 		return MAY_NO; /* D10 */
 	return race_own_data_allows(s, true) ? ask_all_known(s) : MAY_NO;
 }
 
 static enum may eligible(struct step *s)
 {
-	if (s->m->race.released_ms != 0 && s->v->now_ms - s->m->race.released_ms < s->set->ttl_ms) {
+	if (s->m->leader.released_ms != 0 &&
+		s->v->now_ms - s->m->leader.released_ms < s->set->ttl_ms) {
 		plan_note(s, HA_LOG_INFO,
 			"backoff: skip leader race after %s and releasing the "
 			"lock voluntarily",
-			s->m->race.released_unable ? "being unable to serve"
-						   : "pre_promote script failure");
-		plan_wake(s, s->m->race.released_ms + s->set->ttl_ms);
+			s->m->leader.released_unable ? "being unable to serve"
+						     : "pre_promote script failure");
+		plan_wake(s, s->m->leader.released_ms + s->set->ttl_ms);
 		return MAY_NO; /* D1 */
 	}
 	if (s->paused && !is_nofailover(s) && s->c->failover_present && !s->c->failover_scheduled) {
@@ -185,10 +182,16 @@ bool race_answer(struct step *s, bool yes)
 	}
 	if (last_leader_awaited(s))
 		return true;
-	s->m->race.decided = true;
+	s->m->leader.race_decided = true;
 	s->m->race.sync_version = s->c->sync_key_exists ? s->c->sync_version : -1;
 	plan_add(s, HA_ACQUIRE);
 	return plan_await(s, STAGE_ACQUIRE, AWAIT_DCS, s->set->retry_timeout_ms, RULE_C2);
+}
+
+void race_remember(struct step *s)
+{
+	if (!s->unlocked)
+		s->m->race.backoff_ms = s->m->race.wait_ms = s->m->race.left_to_ms = 0;
 }
 
 bool rule_no_leader(struct step *s)

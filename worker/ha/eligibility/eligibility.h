@@ -2,7 +2,7 @@
  *
  * The leader race, a switchover and a leader that steps down all ask three questions here:
  *
- * 1. Does this member's own data allow it to lead: lag, timeline, divergence? (own_data.c)
+ * 1. Has this member an obstacle of common/model/may_lead.h, such as its lag? (own_data.c)
  * 2. Does another member come first, and are there enough quorum votes? (peers.c)
  * 3. Could another member take over from this one? (successors.c)
  *
@@ -10,6 +10,7 @@
  * discarded if the synchronous mode, /sync or /failover has changed meanwhile (X52). A member
  * on a diverged timeline never leads, and the leader race does not wait for its LSN (S9, X26). */
 #pragma once
+#include "common/model/may_lead.h"
 #include "worker/ha/base/base.h"
 
 /* history_key.c */
@@ -25,9 +26,11 @@ uint64_t race_timeline_end(const struct step *s);
 bool race_diverged(const struct step *s);
 uint64_t race_last_position(const struct step *s);
 bool race_lagging(const struct step *s, uint64_t position);
+unsigned race_own_obstacles(const struct step *s); /* a set of enum lead_obstacle */
 bool race_own_data_allows(struct step *s, bool with_lag);
 
 /* peers.c */
+unsigned race_peer_obstacles(const struct step *s, const struct ha_peer *p);
 bool race_peer_barred(const struct step *s, const struct ha_peer *p);
 bool race_peers_allow(struct step *s, const char *former);
 void race_tell_who_was_first(struct step *s);
@@ -41,5 +44,6 @@ bool switchover_needs_votes(const struct step *s);
 bool switchover_lacks_votes(const struct step *s);
 bool may_take_over(const struct step *s, const struct member *p, bool exclude_candidate);
 bool successors_poll(struct step *s, enum poll_use use, bool exclude_candidate);
+const char *race_unable_text(unsigned obstacles); /* for one of LEAD_UNABLE */
 bool successor_exists(struct step *s, bool exclude_candidate);
 void successors_name(struct step *s, struct ha_action *a);

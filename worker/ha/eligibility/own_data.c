@@ -62,8 +62,8 @@ uint64_t race_last_position(const struct step *s)
 
 bool race_lagging(const struct step *s, uint64_t position)
 {
-	uint64_t last = race_last_position(s);
-	return last > position && last - position > (uint64_t)s->set->maximum_lag_on_failover;
+	struct candidate m = { .name = "", .lsn = position, .leader_lsn = race_last_position(s) };
+	return (lead_obstacles(s->c, s->set, &m) & LEAD_LAG) != 0;
 }
 
 /* Only a holder of the leader key writes /sync or /failsafe with no name but its own. */
@@ -95,35 +95,49 @@ static bool took_over(const struct step *s)
 	return led[0] != '\0' && !str_eq(led, s->v->name);
 }
 
+unsigned race_own_obstacles(const struct step *s)
+{
+	struct candidate me = { .name = s->v->name,
+		.silent = !s->v->sql->valid || s->v->sql->wal_end_unknown,
+		.nofailover = is_nofailover(s),
+		.outside_failsafe = failsafe_excludes(s, s->v->name),
+		.watchdog_failed =
+			s->v->watchdog_failed && s->set->watchdog_mode == WATCHDOG_REQUIRED,
+		.diverged = race_diverged(s),
+		.lsn = my_position(s),
+		.leader_lsn = race_last_position(s),
+		.timeline = my_timeline(s) };
+	unsigned waived = LEAD_NO_VOTERS; /* The last leader may still respond, and vote. */
+	if (took_over(s))
+		waived |= LEAD_LAG | LEAD_TIMELINE;
+	if (!history_applies(s))
+		waived |= LEAD_TIMELINE;
+	return lead_obstacles(s->c, s->set, &me) & ~waived;
+}
+
 bool race_own_data_allows(struct step *s, bool with_lag)
 {
-	int64_t tli = my_timeline(s), cluster_tli = cluster_timeline(s->c);
-	if (with_lag && race_lagging(s, my_position(s)) && !took_over(s)) {
+	int tli = (int)my_timeline(s);
+	unsigned found =
+		race_own_obstacles(s) & ((with_lag ? LEAD_LAG : 0) | LEAD_DIVERGED | LEAD_TIMELINE);
+	if (found & LEAD_LAG)
 		plan_note(s, HA_LOG_INFO, "My wal position exceeds maximum replication lag");
-		return false;
-	}
-	if (s->m->rewind.twin) {
+	else if (s->m->rewind.twin)
 		plan_note(s, HA_LOG_WARNING,
 			"not taking part in the leader race: timeline %d of this member differs "
 			"from that of its former upstream rule=X43",
-			(int)tli);
-		return false;
-	}
-	if (race_diverged(s)) {
+			tli);
+	else if (found & LEAD_DIVERGED)
 		plan_note(s, HA_LOG_WARNING,
 			"My wal position is past the end of timeline %d in the history of the "
 			"cluster",
-			(int)tli);
-		return false;
-	}
-	if (!history_applies(s) || !s->set->check_timeline || took_over(s))
-		return true;
-	if (tli == 0)
+			tli);
+	else if (found & LEAD_TIMELINE_UNKNOWN)
 		plan_note(s, HA_LOG_INFO, "Can not figure out my timeline");
-	else if (tli < cluster_tli)
+	else if (found & LEAD_TIMELINE_OLD)
 		plan_note(s, HA_LOG_INFO, "My timeline %d is behind last known cluster timeline %d",
-			(int)tli, (int)cluster_tli);
-	return tli != 0 && tli >= cluster_tli;
+			tli, (int)cluster_timeline(s->c));
+	return found == 0;
 }
 
 const char *ha_nofailover_reason(const struct ha_view *view, const struct ha_memory *memory)
@@ -140,19 +154,19 @@ const char *ha_nofailover_reason(const struct ha_view *view, const struct ha_mem
 	if (s.has_lock || s.primary || s.quorum_active)
 		return NULL;
 	s.failsafe_void = memory->failsafe.void_version;
-	if (memory->race.released_ms != 0 &&
-		view->now_ms - memory->race.released_ms < view->set->ttl_ms)
-		return memory->race.released_unable /* D1 */
+	if (memory->leader.released_ms != 0 &&
+		view->now_ms - memory->leader.released_ms < view->set->ttl_ms)
+		return memory->leader.released_unable /* D1 */
 			       ? "it recently stepped down because it could not serve"
 			       : "its pre_promote script refused a promotion recently";
-	if (failsafe_excludes(&s, view->name))
+	s.history_is_older = history_predates_data(view->c, memory);
+	unsigned found = race_own_obstacles(&s);
+	if (found & LEAD_OUTSIDE_FAILSAFE)
 		return "it is not in /failsafe, so a primary without DCS access does not contact "
 		       "it";
-	s.history_is_older = history_predates_data(view->c, memory);
-	if (race_diverged(&s) || memory->rewind.twin)
+	if ((found & LEAD_DIVERGED) || memory->rewind.twin)
 		return "its WAL has diverged from the cluster's timeline history";
-	if (view->set->check_timeline && history_applies(&s) && my_timeline(&s) > 0 &&
-		my_timeline(&s) < cluster_timeline(view->c) && !took_over(&s))
+	if (found & LEAD_TIMELINE_OLD)
 		return "its timeline is older than the cluster's, and check_timeline is on";
 	return NULL;
 }

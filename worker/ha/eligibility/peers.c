@@ -3,9 +3,12 @@
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/failsafe/failsafe.h"
 
-static bool peer_limited(const struct ha_peer *p)
+/* Its place in /sync is judged before a poll, by may_take_over(). */
+unsigned race_peer_obstacles(const struct step *s, const struct ha_peer *p)
 {
-	return !p->answered || p->nofailover || p->watchdog_failed;
+	struct candidate m = candidate_of_peer(p);
+	m.leader_lsn = race_last_position(s);
+	return lead_obstacles(s->c, s->set, &m) & ~(LEAD_NOT_SYNCHRONOUS | LEAD_NO_VOTERS);
 }
 
 static bool past_the_end(const struct step *s, int64_t timeline, uint64_t position)
@@ -126,7 +129,7 @@ bool race_peers_allow(struct step *s, const char *former)
 		former = s->c->sync_leader;
 	for (unsigned i = 0; i < s->peer_count; i++) {
 		const struct ha_peer *p = &s->v->peers[i];
-		if (peer_limited(p))
+		if (race_peer_obstacles(s, p) & LEAD_UNABLE)
 			continue;
 		if (!p->in_recovery) {
 			plan_note(s, HA_LOG_WARNING, "Primary (%s) is still alive", p->name);
@@ -169,8 +172,8 @@ void race_tell_who_was_first(struct step *s)
 {
 	for (unsigned i = 0; i < s->peer_count; i++) {
 		const struct ha_peer *p = &s->v->peers[i];
-		if (str_eq(p->name, s->leader) && !peer_limited(p) && p->in_recovery &&
-			!peer_ahead(s, p))
+		if (str_eq(p->name, s->leader) && !(race_peer_obstacles(s, p) & LEAD_UNABLE) &&
+			p->in_recovery && !peer_ahead(s, p))
 			(void)comes_first(s, p, "");
 	}
 }

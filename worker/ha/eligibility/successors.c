@@ -110,34 +110,29 @@ static unsigned needed_votes(const struct step *s, bool exclude_candidate)
 	return s->quorum_active && !named ? (unsigned)s->c->sync_quorum + 1 : 1;
 }
 
+const char *race_unable_text(unsigned obstacles)
+{
+	return obstacles & LEAD_SILENT	     ? "not reachable"
+	       : obstacles & LEAD_NOFAILOVER ? "not allowed to promote"
+					     : "not watchdog capable";
+}
+
 static bool peer_can(struct step *s, const struct ha_peer *p)
 {
-	const char *limit = NULL;
-	if (!p->answered)
-		limit = "not reachable";
-	else if (p->nofailover)
-		limit = "not allowed to promote";
-	else if (p->watchdog_failed)
-		limit = "not watchdog capable";
+	unsigned found = race_peer_obstacles(s, p);
+	if (found & LEAD_UNABLE)
+		plan_note(s, HA_LOG_INFO, "Member %s is %s", p->name, race_unable_text(found));
 	else if ((s->unlocked || s->v->hung) && race_peer_barred(s, p))
-		limit = "on a diverged timeline rule=X26";
-	if (limit != NULL) {
-		plan_note(s, HA_LOG_INFO, "Member %s is %s", p->name, limit);
-		return false;
-	}
-	if (race_lagging(s, p->position)) {
+		plan_note(s, HA_LOG_INFO, "Member %s is on a diverged timeline rule=X26", p->name);
+	else if (found & LEAD_LAG)
 		plan_note(s, HA_LOG_INFO, "Member %s exceeds maximum replication lag", p->name);
-		return false;
-	}
-	int64_t cluster_tli = cluster_timeline(s->c);
-	if (!s->standby && s->set->check_timeline &&
-		(p->timeline == 0 || p->timeline < cluster_tli)) {
+	else if (found & LEAD_TIMELINE)
 		plan_note(s, HA_LOG_INFO,
 			"Timeline %d of member %s is behind the cluster timeline %d",
-			(int)p->timeline, p->name, (int)cluster_tli);
-		return false;
-	}
-	return true;
+			(int)p->timeline, p->name, (int)cluster_timeline(s->c));
+	else
+		return true;
+	return false;
 }
 
 bool successor_exists(struct step *s, bool exclude_candidate)

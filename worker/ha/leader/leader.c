@@ -203,7 +203,7 @@ static bool promote_now(struct step *s)
 		return plan_done(s, RULE_X47,
 			"the supervisor has not allowed the promotion yet, trying again");
 	}
-	s->m->failsafe.active_until_ms = 0;
+	failsafe_deactivate(s);
 	s->m->wal.timeline = 0;
 	s->m->promote.refused_ms = 0;
 	s->m->rewind.state = REWIND_INITIAL;
@@ -230,8 +230,8 @@ static bool promote_now(struct step *s)
 static bool promise_moved(const struct step *s)
 {
 	int64_t version = s->c->sync_key_exists ? s->c->sync_version : -1;
-	return s->m->race.decided && s->sync != SYNC_OFF && version != s->m->race.sync_version &&
-	       !str_eq(s->c->sync_leader, s->v->name);
+	return s->m->leader.race_decided && s->sync != SYNC_OFF &&
+	       version != s->m->race.sync_version && !str_eq(s->c->sync_leader, s->v->name);
 }
 
 /* A request for the leader key may be applied long after it was sent, even after its worker has
@@ -273,7 +273,7 @@ static bool act_armed(struct step *s, enum act_why why)
 	if (stray_key(s))
 		return true;
 	if (s->primary) {
-		s->m->race.decided = false;
+		s->m->leader.race_decided = false;
 		/* A query that fails during a slow promotion does not show that it has finished. */
 		if (s->v->role != PG_ROLE_PROMOTED || !still_in_recovery(s))
 			plan_set_role(s, PG_ROLE_PRIMARY);

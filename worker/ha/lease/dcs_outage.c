@@ -9,8 +9,7 @@
  * leader key cannot be released now, so it expires (F4). */
 static bool standby_demote_cut_off(struct step *s)
 {
-	s->m->failsafe.again_ms = 0;
-	s->m->failsafe.active_until_ms = 0;
+	failsafe_give_up(s);
 	plan_demote(s, DEMOTE_OFFLINE);
 	return plan_done(s, RULE_F4, "cannot be a real primary in a standby cluster");
 }
@@ -32,8 +31,7 @@ static const char *why_lease_ends(const struct step *s)
 static bool demote_without_dcs(struct step *s)
 {
 	const char *why = why_lease_ends(s);
-	s->m->failsafe.again_ms = 0;
-	s->m->failsafe.active_until_ms = 0;
+	failsafe_give_up(s);
 	plan_note(s, HA_LOG_INFO, "demoting self because %s", why);
 	plan_demote(s, DEMOTE_OFFLINE);
 	s->plan->log_level = HA_LOG_ERROR;
@@ -100,9 +98,9 @@ static bool primary_cut_off(struct step *s)
 static void read_dcs_again(struct step *s)
 {
 	if (s->v->store != STORE_FAILING ||
-		s->v->now_ms - s->m->failsafe.store_asked_ms < s->set->loop_wait_ms)
+		s->v->now_ms - s->m->lease.store_asked_ms < s->set->loop_wait_ms)
 		return;
-	s->m->failsafe.store_asked_ms = s->v->now_ms;
+	s->m->lease.store_asked_ms = s->v->now_ms;
 	plan_add(s, HA_REREAD); /* Not awaited. The response starts the next HA cycle. */
 }
 

@@ -56,7 +56,7 @@ bool rule_adopt_key(struct step *s)
 		return false;
 	if (s->v->lock_busy) {
 		/* The watch shows the key before this worker's own request has its response. */
-		s->plan->verdict = VERDICT_HOLD;
+		plan_hold_key(s, true);
 		plan_wake(s, s->v->now_ms + 200);
 		return plan_done(
 			s, RULE_X2, "waiting for the DCS to confirm who holds the leader key");
@@ -144,7 +144,7 @@ bool rule_keys(struct step *s)
 	/* During a bootstrap, /initialize is written only once the roles exist (L4). */
 	bool init_missing = !cluster_init_valid(s->c) && strlen(s->v->system_id) >= 10 &&
 			    !s->m->bootstrap.running && !bootstrap_unfinished(s);
-	if (key_write_due(s, init_missing, &s->m->leader.init_written_ms))
+	if (key_write_due(s, init_missing, &s->m->lease.init_written_ms))
 		plan_add(s, HA_WRITE_INIT)->write_init.create = !s->c->init_present;
 	/* The marker file is removed, so that a later worker does not take this data for a failed
 	 * bootstrap. */
@@ -153,7 +153,7 @@ bool rule_keys(struct step *s)
 			(mark == PG_MARK_BOOTSTRAP && s->primary && !s->m->bootstrap.running);
 	if (cluster_init_valid(s->c) && outdated && s->v->task == TASK_NONE)
 		plan_add(s, HA_CLEAR_MARK);
-	if (key_write_due(s, !s->c->config_present, &s->m->leader.config_written_ms))
+	if (key_write_due(s, !s->c->config_present, &s->m->lease.config_written_ms))
 		plan_add(s, HA_WRITE_CONFIG);
 	return false;
 }

@@ -10,9 +10,9 @@ static void end_smart_shutdown(struct step *s)
 	const struct ha_view *v = s->v;
 	if (v->task != TASK_NONE || v->proc != PG_PROC_RUNNING || !v->sql->valid ||
 		!v->files->stopping || v->files->read_at_ms <= v->proc_started_at_ms ||
-		s->m->postgres.smart_generation == v->generation)
+		s->m->stall.smart_generation == v->generation)
 		return;
-	s->m->postgres.smart_generation = v->generation;
+	s->m->stall.smart_generation = v->generation;
 	plan_add(s, HA_STOP_PG)->stop.mode = PG_STOP_FAST;
 	plan_note(s, HA_LOG_WARNING,
 		"PostgreSQL is in a smart shutdown, which would wait for the agent's sessions: "
@@ -39,7 +39,7 @@ static bool is_the_only_standby(const struct step *s)
 static void end_archiving(struct step *s)
 {
 	const struct ha_view *v = s->v;
-	int64_t *since_ms = &s->m->postgres.needed_as_standby_ms;
+	int64_t *since_ms = &s->m->stall.needed_as_standby_ms;
 	if (v->task != TASK_DEMOTE || v->proc != PG_PROC_STOPPING || v->request.shutdown ||
 		!v->files->control.valid || v->files->control.state != PG_DB_SHUTDOWNED ||
 		s->set->primary_outage_timeout_ms == 0 || !is_the_only_standby(s)) {

@@ -48,7 +48,7 @@ static int64_t patience_ms(const struct step *s)
 
 static bool request_due(struct step *s)
 {
-	struct ha_switchover_memory *m = &s->m->switchover;
+	struct ha_stall_memory *m = &s->m->stall;
 	if (!request_waits(s)) {
 		m->busy_since_ms = 0;
 		return false;
@@ -63,7 +63,7 @@ static bool request_due(struct step *s)
 
 bool rule_failover_interrupts(struct step *s)
 {
-	struct ha_switchover_memory *m = &s->m->switchover;
+	struct ha_stall_memory *m = &s->m->stall;
 	if (!request_due(s))
 		return false;
 	if (s->v->now_ms < m->busy_polled_ms + POLL_AGAIN_MS) {
@@ -81,7 +81,7 @@ bool rule_failover_interrupts(struct step *s)
 bool failover_interrupt_polled(struct step *s, bool possible)
 {
 	struct ha_memory *m = s->m;
-	m->switchover.busy_polled_ms = s->v->now_ms;
+	m->stall.busy_polled_ms = s->v->now_ms;
 	if (!request_due(s) || poll_outdated(s))
 		return cycle_again(s);
 	if (!possible) {
@@ -90,7 +90,7 @@ bool failover_interrupt_polled(struct step *s, bool possible)
 	}
 	/* Rule A11 would report the cancelled restart as a start that failed. */
 	m->postgres.recovering = false;
-	m->switchover.busy_since_ms = 0;
+	m->stall.busy_since_ms = 0;
 	if (runs(s))
 		return switchover_demote(s);
 	outage_step_down(s);

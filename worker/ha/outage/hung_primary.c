@@ -18,14 +18,14 @@ bool rule_hung(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	if (!may_step_down(s)) {
-		m->leader.hung_asked_ms = 0;
+		m->stall.hung_asked_ms = 0;
 		return false;
 	}
-	bool asked = m->leader.hung_asked_ms != 0 &&
-		     s->v->now_ms < m->leader.hung_asked_ms + ASK_AGAIN_MS;
+	bool asked =
+		m->stall.hung_asked_ms != 0 && s->v->now_ms < m->stall.hung_asked_ms + ASK_AGAIN_MS;
 	if (!asked)
-		m->leader.hung_asked_ms = s->v->now_ms;
-	plan_wake(s, m->leader.hung_asked_ms + ASK_AGAIN_MS);
+		m->stall.hung_asked_ms = s->v->now_ms;
+	plan_wake(s, m->stall.hung_asked_ms + ASK_AGAIN_MS);
 	return !asked && successors_poll(s, POLL_HUNG, false);
 }
 
@@ -36,7 +36,7 @@ bool hung_polled(struct step *s, bool possible)
 	if (!possible || !may_step_down(s)) {
 		/* The poll may have taken as long as the pause between two polls, so the pause
 		 * starts now. */
-		s->m->leader.hung_asked_ms = s->v->now_ms;
+		s->m->stall.hung_asked_ms = s->v->now_ms;
 		return cycle_again(s);
 	}
 	if (switchover_removal_pending(s))

@@ -1,6 +1,7 @@
 /* A promotion that does not finish, for instance because restore_command blocks (G4, X95). */
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/outage/outage.h"
+#include "worker/ha/sync/sync.h"
 
 #define STALLED_MIN_MS 3000
 #define CATCH_UP_MS    8000 /* longer than a walreceiver sleeps between two connections */
@@ -42,10 +43,10 @@ void promotion_remember(struct step *s)
 	if (!s->has_lock || s->primary || (p->second_try_ms != 0 && v->now_ms >= p->second_try_ms))
 		p->second_try = false;
 	forget_used_reason(s);
-	if (s->m->sync.promotion_seen && s->has_lock && s->primary && v->sql->valid)
-		s->m->sync.promoted_ms = v->now_ms;
+	if (s->m->promote.promotion_seen && s->has_lock && s->primary && v->sql->valid)
+		s->m->promote.promoted_ms = v->now_ms;
 	if (v->sql->valid || !s->has_lock)
-		s->m->sync.promotion_seen = s->has_lock && v->sql->in_recovery;
+		s->m->promote.promotion_seen = s->has_lock && v->sql->in_recovery;
 	if (!under_way(s)) {
 		p->generation = 0;
 		return;
@@ -113,11 +114,9 @@ bool promotion_stopping(struct step *s)
 static bool can_take_over(struct step *s, const struct ha_peer *p)
 {
 	const struct ha_promote_memory *m = &s->m->promote;
-	return p->answered && p->in_recovery && p->timeline != 0 && !p->nofailover &&
-	       !p->watchdog_failed &&
-	       (p->timeline == m->end_tli || p->timeline == my_timeline(s)) &&
-	       p->position >= m->end_lsn && !race_lagging(s, p->position) &&
-	       !race_peer_barred(s, p);
+	return !(race_peer_obstacles(s, p) & (LEAD_UNABLE | LEAD_LAG)) && p->in_recovery &&
+	       p->timeline != 0 && (p->timeline == m->end_tli || p->timeline == my_timeline(s)) &&
+	       p->position >= m->end_lsn && !race_peer_barred(s, p);
 }
 
 /* PostgreSQL is stopped first and the leader key is kept: the promotion may finish at any moment,
@@ -194,8 +193,7 @@ bool promotion_stopped(struct step *s)
 	for (unsigned i = 0; i < p->successor_count; i++)
 		plan_name(s, a, p->successors[i]);
 	/* The write may apply at any time, and the next promotion here must write over it (X12). */
-	s->m->sync.unknown = true;
-	s->m->sync.written = false;
+	sync_write_may_apply(s);
 	return plan_await(s, STAGE_GIVE_WAY, AWAIT_DCS, s->set->retry_timeout_ms, RULE_X95);
 }
 

@@ -162,7 +162,7 @@ static bool undo_switchover(struct step *s)
 	s->m->postgres.recovering = true;
 	s->m->demote.mode = 0;
 	s->m->demote.ended_ms = 0;
-	s->m->switchover.undone_ms = s->v->now_ms;
+	failover_request_undone(s);
 	s->m->rewind.state = REWIND_INITIAL;
 	s->plan->log_level = HA_LOG_WARNING;
 	return plan_done(s, RULE_X6,

@@ -1,10 +1,12 @@
 /* The result of the background task, and the rules while it runs (H) or PostgreSQL starts (I). */
+#include "worker/ha/bootstrap/bootstrap.h"
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/leader/leader.h"
 #include "worker/ha/outage/outage.h"
 #include "worker/ha/postgres/postgres.h"
 #include "worker/ha/repair/repair.h"
 #include "worker/ha/replica/replica.h"
+#include "worker/ha/requests/requests.h"
 #include "worker/ha/switchover/switchover.h"
 #include "worker/ha/sync/sync.h"
 
@@ -56,14 +58,14 @@ void task_ended(struct step *s)
 		if (result == TASK_RESULT_TRUE && s->v->follow_known &&
 			str_eq(s->v->following, HA_TARGET_REMOTE))
 			history_data_from_remote(s);
-		m->bootstrap.clone_failed_ms = result == TASK_RESULT_TRUE ? 0 : s->v->now_ms;
+		bootstrap_clone_ended(s, result == TASK_RESULT_TRUE);
 		break;
 	case TASK_RESTART_AFTER_FAILURE:
 	case TASK_FOLLOW_AFTER_DEMOTION:
 	case TASK_CHANGE_CONNINFO:
 		m->postgres.start_failed_ms = result == TASK_RESULT_FALSE ? s->v->now_ms : 0;
 		break;
-	case TASK_RESTART: m->request.nosync_until_ms = 0; break;
+	case TASK_RESTART: restart_ended(s); break;
 	default: break;
 	}
 }

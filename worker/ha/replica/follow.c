@@ -31,17 +31,17 @@ void follow_remember(struct step *s)
 	const struct ha_view *v = s->v;
 	const char *named = upstream_named(s->c, s->leader, v->name, s->set->tags.replicatefrom);
 	if (s->has_lock || str_eq(named, s->leader) || !upstream_is_down(s->c, named)) {
-		m->upstream_down_ms = 0;
-		m->upstream_left = false;
+		m->follow.upstream_down_ms = 0;
+		m->follow.upstream_left = false;
 		return;
 	}
-	if (m->upstream_down_ms == 0)
-		m->upstream_down_ms = v->now_ms;
+	if (m->follow.upstream_down_ms == 0)
+		m->follow.upstream_down_ms = v->now_ms;
 	bool left_before = !v->follow_known && v->sql->valid && v->sql->receiver_streaming;
-	if (m->upstream_left || s->unlocked || s->paused ||
-		(!left_before && v->now_ms - m->upstream_down_ms < s->set->ttl_ms))
+	if (m->follow.upstream_left || s->unlocked || s->paused ||
+		(!left_before && v->now_ms - m->follow.upstream_down_ms < s->set->ttl_ms))
 		return;
-	m->upstream_left = true;
+	m->follow.upstream_left = true;
 	plan_note(s, HA_LOG_WARNING,
 		"PostgreSQL %s on %s, which replicatefrom names: following the leader "
 		"until that changes rule=F2",
@@ -64,7 +64,7 @@ bool follow_target(const struct step *s, char out[static LIMIT_NAME])
 		return false;
 	if (standby_target(s))
 		name = HA_TARGET_REMOTE;
-	else if (named[0] != '\0' && !s->m->upstream_left)
+	else if (named[0] != '\0' && !s->m->follow.upstream_left)
 		name = named;
 	else if (!s->unlocked && s->leader[0] != '\0')
 		name = s->leader;

@@ -32,7 +32,7 @@ static bool wait_not_sync(struct step *s)
 static bool shutdown_done(struct step *s, bool leave)
 {
 	plan_add(s, HA_SHUTDOWN_DONE)->shutdown_done.leave_postgres = leave;
-	s->plan->verdict = leave && s->has_lock ? VERDICT_HOLD : VERDICT_DROP;
+	plan_hold_key(s, leave && s->has_lock);
 	if (leave)
 		return plan_done(s, RULE_1_15,
 			"Leader key is not deleted and Postgresql is not stopped due paused state");
@@ -153,10 +153,9 @@ void refuse_unreached(struct step *s)
 			return;
 	for (unsigned i = 0; i < s->plan->count; i++)
 		starts = starts || s->plan->actions[i].kind == HA_TASK_START;
-	if (s->v->request.reinit && s->m->request.reinit_seen)
+	if (s->v->request.reinit && s->m->cycle.reinit_seen)
 		plan_add(s, HA_REQUEST_REFUSED)->refused.task = TASK_REINIT;
-	if (s->v->request.restart && s->m->request.restart_seen && s->v->task == TASK_NONE &&
-		!starts)
+	if (s->v->request.restart && s->m->cycle.restart_seen && s->v->task == TASK_NONE && !starts)
 		plan_add(s, HA_REQUEST_REFUSED)->refused.task = TASK_RESTART;
 }
 
@@ -246,4 +245,9 @@ bool rule_restart(struct step *s)
 	/* No restart is pending, so the temporary tag nosync ends. */
 	s->m->request.nosync_until_ms = 0;
 	return false;
+}
+
+void restart_ended(struct step *s)
+{
+	s->m->request.nosync_until_ms = 0;
 }

@@ -12,4 +12,5 @@ bool rule_shutdown(struct step *s);
 bool stage_reinit(struct step *s);
 void refuse_unreached(struct step *s);
 bool restart_while_down(struct step *s);
+void restart_ended(struct step *s);
 bool rule_restart(struct step *s);

@@ -536,3 +536,15 @@ bool sync_prepromote(struct step *s)
 	return (s->sync == SYNC_QUORUM ? prepromote_quorum(s, &st) : prepromote_priority(s, &st)) ==
 	       PASS_AWAITS;
 }
+
+void sync_forget_standbys(struct step *s)
+{
+	s->m->sync.ready_count = s->m->sync.behind_count = 0;
+	s->m->sync.written = false;
+}
+
+void sync_write_may_apply(struct step *s)
+{
+	s->m->sync.unknown = true;
+	s->m->sync.written = false;
+}

@@ -19,6 +19,8 @@
 #include "worker/ha/base/base.h"
 
 /* sync.c */
+void sync_forget_standbys(struct step *s); /* The data directory has been replaced. */
+void sync_write_may_apply(struct step *s); /* Another subject writes /sync (X12). */
 bool sync_continue(struct step *s, enum act_why why);
 void sync_keep_strict(struct step *s);
 void sync_end_first_wait(struct step *s);

@@ -389,13 +389,14 @@ bool sync_lacks_standbys(const struct step *s)
  * their next attempt to connect. */
 static void find_reconnecting(const struct step *s, struct sync_state *st)
 {
-	int64_t since_ms = s->v->sql->connected_at_ms > s->m->sync.promoted_ms
+	int64_t since_ms = s->v->sql->connected_at_ms > s->m->promote.promoted_ms
 				   ? s->v->sql->connected_at_ms
-				   : s->m->sync.promoted_ms;
+				   : s->m->promote.promoted_ms;
 	if (since_ms == 0 || s->v->now_ms - since_ms >= RECONNECT_MS)
 		return;
 	/* The standby of a switchover that was cancelled has just shown that it is cut off. */
-	if (s->m->switchover.undone_ms != 0 && since_ms - s->m->switchover.undone_ms < RECONNECT_MS)
+	if (s->m->failover_key.undone_ms != 0 &&
+		since_ms - s->m->failover_key.undone_ms < RECONNECT_MS)
 		return;
 	for (int i = 0; i < (int)st->name_count; i++) {
 		const struct member *m = sync_member_named(s, st->names[i]);
@@ -419,7 +420,7 @@ bool sync_expects_standby(const struct step *s)
 
 bool sync_awaits_first_standby(const struct step *s, const struct sync_state *st)
 {
-	int64_t since_ms = s->m->sync.promoted_ms;
+	int64_t since_ms = s->m->promote.promoted_ms;
 	return since_ms != 0 && s->v->now_ms - since_ms < RECONNECT_MS && st->ssn.n > 0 &&
 	       qset_empty(&st->voters) && qset_empty(&st->active) && sync_expects_standby(s);
 }

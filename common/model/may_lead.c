@@ -1,0 +1,48 @@
+#include "common/model/may_lead.h"
+
+#include "common/model/ha_view.h"
+
+static unsigned sync_obstacle(const struct cluster *c, const struct settings *set, const char *name)
+{
+	enum sync_mode mode = settings_sync_mode(set);
+	if (mode == SYNC_OFF || c->sync_leader[0] == '\0' || cluster_sync_matches(c, name))
+		return 0;
+	/* After a change of the mode, /sync may still have a quorum (X28). */
+	if (mode != SYNC_QUORUM && c->sync_quorum == 0)
+		return LEAD_NOT_SYNCHRONOUS;
+	return c->sync_voter_count == 0 ? LEAD_NO_VOTERS : 0;
+}
+
+unsigned lead_obstacles(
+	const struct cluster *c, const struct settings *set, const struct candidate *m)
+{
+	unsigned found = sync_obstacle(c, set, m->name);
+	if (m->silent)
+		found |= LEAD_SILENT;
+	if (m->nofailover)
+		found |= LEAD_NOFAILOVER;
+	if (m->outside_failsafe)
+		found |= LEAD_OUTSIDE_FAILSAFE;
+	if (m->watchdog_failed)
+		found |= LEAD_NO_WATCHDOG;
+	if (m->leader_lsn > m->lsn &&
+		m->leader_lsn - m->lsn > (uint64_t)set->maximum_lag_on_failover)
+		found |= LEAD_LAG;
+	if (m->diverged)
+		found |= LEAD_DIVERGED;
+	if (!set->check_timeline || set->standby_cluster)
+		return found;
+	if (m->timeline == 0)
+		return found | LEAD_TIMELINE_UNKNOWN;
+	return m->timeline < cluster_timeline(c) ? found | LEAD_TIMELINE_OLD : found;
+}
+
+struct candidate candidate_of_peer(const struct ha_peer *p)
+{
+	return (struct candidate){ .name = p->name,
+		.silent = !p->answered,
+		.nofailover = p->nofailover,
+		.watchdog_failed = p->watchdog_failed,
+		.lsn = p->position,
+		.timeline = p->timeline };
+}
