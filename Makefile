@@ -86,7 +86,7 @@ WORKER_SRC := $(filter-out worker/ha/% worker/programs/%,$(call src,worker))
 FENCE_SRC  := $(filter-out supervisor/fence/deadman.c,$(call src,supervisor/fence))
 SUP_SRC    := $(filter-out supervisor/fence/%,$(call src,supervisor))
 API_SRC    := $(call src,api)
-CTL_SRC    := $(filter-out ctl/libcurl.c,$(call src,ctl))
+CTL_SRC    := $(filter-out ctl/libcurl.c ctl/libpq.c,$(call src,ctl))
 
 # Thin archives keep the path of each object, so two folders may each have a watch.c.
 define archive
@@ -148,9 +148,9 @@ $(B)/pgregent-pgupgrade: $(B)/worker/programs/pg_upgrade/main.o $(PGUP_A) $(STEP
 	$(call link,$^,$(LIBS_EXT) $(LIBS_PQ) -lm)
 $(B)/pgregent-backup: $(B)/worker/programs/backup/main.o $(BACKUP_A) $(STEP_A) $(FILES_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
 	$(call link,$^,$(LIBS_EXT) $(LIBS_PQ) -lm)
-# libcurl is opened when it is needed: ctl/libcurl.c.
-$(B)/pgregentctl: $(B)/ctl/main.o $(B)/ctl/libcurl.o $(CTL_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
-	$(call link,$^,$(filter-out -lcurl,$(LIBS_EXT)) $(LIBS_PQ) -lm)
+# libcurl and libpq are loaded when they are needed: ctl/forward.h.
+$(B)/pgregentctl: $(B)/ctl/main.o $(B)/ctl/libcurl.o $(B)/ctl/libpq.o $(CTL_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
+	$(call link,$^,$(filter-out -lcurl,$(LIBS_EXT)) -lm)
 
 -include $(shell find $(B) -name '*.d' 2>/dev/null)
 .SECONDARY:

@@ -10,6 +10,7 @@
 #include "ctl/choice.h"
 #include "ctl/explain/bar.h"
 #include "ctl/explain/refusal.h"
+#include "ctl/interrupt.h"
 
 #define POLL_MS 2000
 
@@ -114,7 +115,6 @@ static enum progress look(struct ctl *c, const json_t *m, enum progress before, 
 /* Every 2 s until each member runs again, or has failed. */
 static void wait_reinit(struct ctl *c, const struct choice *ch, enum progress *at, int64_t asked_ms)
 {
-	struct err err = ERR_INIT;
 	unsigned before = 0;
 	for (;;) {
 		AUTO(buf) names = BUF_INIT(LIMIT_MEMBERS * LIMIT_NAME);
@@ -132,9 +132,7 @@ static void wait_reinit(struct ctl *c, const struct choice *ch, enum progress *a
 			if (at[i] != REINIT_OFF)
 				bar_watch(c, ch->members[i]);
 		before = n;
-		for (int64_t end = clock_boot_ms() + POLL_MS; clock_boot_ms() < end;)
-			if (loop_turn(&c->loop, (int)(end - clock_boot_ms()) + 1, &err) != ERR_OK)
-				fail("%s", err.text);
+		interrupt_sleep(c, POLL_MS);
 		for (unsigned i = 0; i < ch->count; i++)
 			if (at[i] != REINIT_OFF)
 				at[i] = look(c, ch->members[i], at[i], asked_ms);

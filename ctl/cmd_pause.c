@@ -11,6 +11,7 @@
 #include "ctl/ctl.h"
 #include "ctl/explain/refusal.h"
 #include "ctl/groups.h"
+#include "ctl/interrupt.h"
 #include "ctl/operations.h"
 
 #define PATCH_WAIT_MS 40000
@@ -90,7 +91,6 @@ static unsigned disagree(struct ctl *c, const struct view *before, const struct 
 static void wait_all(struct ctl *c, const struct view *before, bool paused)
 {
 	const char *action = paused ? "pause" : "resume";
-	struct err err = ERR_INIT;
 	const json_t *lw = json_object_get(before->config, "loop_wait");
 	int64_t loop_wait =
 		json_is_number(lw)
@@ -113,11 +113,7 @@ static void wait_all(struct ctl *c, const struct view *before, bool paused)
 				buf_str(&names), action, (long long)loop_wait);
 			return;
 		}
-		int64_t next_ms = clock_boot_ms() + POLL_MS;
-		while (clock_boot_ms() < next_ms)
-			if (loop_turn(&c->loop, (int)(next_ms - clock_boot_ms()) + 1, &err) !=
-				ERR_OK)
-				fail("%s", err.text);
+		interrupt_sleep(c, POLL_MS);
 	}
 	printf("Success: cluster management is %s\n", paused ? "paused" : "resumed");
 }

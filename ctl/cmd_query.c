@@ -1,6 +1,4 @@
-/* query: SQL at one member. libpq is loaded here and only here: linked, it would cost every other
- * command the start of its libraries. Part of pgregentctl. */
-#include <libpq-fe.h>
+/* query: SQL at one member. Part of pgregentctl. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -9,7 +7,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
-#include "common/ext/library.h"
+#include "common/ext/sql.h"
 #include "ctl/ctl.h"
 #include "ctl/groups.h"
 
@@ -19,46 +17,11 @@
 enum { OID_BOOL = 16, OID_INT8 = 20, OID_INT2 = 21, OID_INT4 = 23, OID_OID = 26 };
 enum { OID_FLOAT4 = 700, OID_FLOAT8 = 701, OID_TIMESTAMPTZ = 1184 };
 
-struct libpq {
-	__typeof__(PQconnectdbParams) *connect;
-	__typeof__(PQstatus) *status;
-	__typeof__(PQerrorMessage) *error;
-	__typeof__(PQfinish) *finish;
-	__typeof__(PQexec) *exec;
-	__typeof__(PQresultStatus) *result_status;
-	__typeof__(PQresultErrorField) *error_field;
-	__typeof__(PQclear) *clear;
-	__typeof__(PQntuples) *rows;
-	__typeof__(PQnfields) *columns;
-	__typeof__(PQfname) *name;
-	__typeof__(PQftype) *type;
-	__typeof__(PQgetisnull) *is_null;
-	__typeof__(PQgetvalue) *value;
-};
-
 struct query {
-	struct libpq pq;
 	struct view v;
 	const char *member, *role, *user, *database, *password;
 	char *sql;
 };
-
-static void load_libpq(struct libpq *pq)
-{
-	static const struct library library = { .file = "libpq.so.5",
-		.if_missing = "query needs PostgreSQL's client library" };
-	const struct library_symbol wanted[] = { { "PQconnectdbParams", &pq->connect },
-		{ "PQstatus", &pq->status }, { "PQerrorMessage", &pq->error },
-		{ "PQfinish", &pq->finish }, { "PQexec", &pq->exec },
-		{ "PQresultStatus", &pq->result_status },
-		{ "PQresultErrorField", &pq->error_field }, { "PQclear", &pq->clear },
-		{ "PQntuples", &pq->rows }, { "PQnfields", &pq->columns }, { "PQfname", &pq->name },
-		{ "PQftype", &pq->type }, { "PQgetisnull", &pq->is_null },
-		{ "PQgetvalue", &pq->value } };
-	struct err err = ERR_INIT;
-	if (library_load(&library, wanted, ARRAY_LEN(wanted), &err) != ERR_OK)
-		fail("%s", err.text);
-}
 
 static char *read_sql(const char *path)
 {
@@ -110,15 +73,15 @@ static void print_note(const char *note, const char *format, const char *delimit
 }
 
 /* As Patroni's driver gives it: numbers, booleans, None, and an offset with minutes. */
-static json_t *cell(const struct libpq *pq, const PGresult *r, int row, int col)
+static json_t *cell(const PGresult *r, int row, int col)
 {
-	if (pq->is_null(r, row, col))
+	if (PQgetisnull(r, row, col))
 		return json_null();
-	const char *text = pq->value(r, row, col);
+	const char *text = PQgetvalue(r, row, col);
 	size_t len = strlen(text);
 	int64_t n = 0;
 	char *end = NULL, longer[80];
-	switch (pq->type(r, col)) {
+	switch (PQftype(r, col)) {
 	case OID_BOOL: return json_boolean(text[0] == 't');
 	case OID_INT2:
 	case OID_INT4:
@@ -160,22 +123,21 @@ static void print_delimited(const struct table *t, const char *delimiter)
 	}
 }
 
-static void print_rows(
-	const struct libpq *pq, const PGresult *r, const char *format, const char *delimiter)
+static void print_rows(const PGresult *r, const char *format, const char *delimiter)
 {
 	static struct table_column columns[COLUMNS_MAX];
 	if (!format_known(format))
 		return;
-	int count = pq->columns(r);
+	int count = PQnfields(r);
 	if (count > COLUMNS_MAX)
 		fail("The result has more than %d columns", COLUMNS_MAX);
 	for (int i = 0; i < count; i++)
-		columns[i] = (struct table_column){ pq->name(r, i), pq->name(r, i), false };
+		columns[i] = (struct table_column){ PQfname(r, i), PQfname(r, i), false };
 	json_t *rows = json_array();
-	for (int i = 0; i < pq->rows(r); i++) {
+	for (int i = 0; i < PQntuples(r); i++) {
 		json_t *row = json_array();
 		for (int k = 0; k < count; k++)
-			if (json_array_append_new(row, cell(pq, r, i, k)) != 0)
+			if (json_array_append_new(row, cell(r, i, k)) != 0)
 				fail("The result has a value that is not valid UTF-8");
 		(void)json_array_append_new(rows, row);
 	}
@@ -208,12 +170,11 @@ static PGconn *connect_to(const struct query *q, const json_t *m)
 	char port[16];
 	put_format(port, sizeof(port), "%lld",
 		(long long)json_integer_value(json_object_get(m, "port")));
-	const char *const names[] = { "host", "port", "user", "password", "dbname",
-		"fallback_application_name", "connect_timeout", NULL };
 	/* What is NULL is left to libpq: its environment and ~/.pgpass. */
-	const char *const values[] = { member_str(m, "host"), port, q->user, q->password,
-		q->database, "Patroni ctl", "5", NULL };
-	return q->pq.connect(names, values, 0);
+	const struct sql_word words[] = { { "host", member_str(m, "host") }, { "port", port },
+		{ "user", q->user }, { "password", q->password }, { "dbname", q->database },
+		{ "fallback_application_name", "Patroni ctl" }, { "connect_timeout", "5" }, { 0 } };
+	return sql_open(NULL, words);
 }
 
 /* Only these roles are asked of the server itself; the leader is whoever holds the key. */
@@ -221,10 +182,10 @@ static bool role_agrees(const struct query *q, PGconn *conn)
 {
 	if (q->role == NULL || strcmp(q->role, "any") == 0 || strcmp(q->role, "leader") == 0)
 		return true;
-	PGresult *r = q->pq.exec(conn, "SELECT pg_catalog.pg_is_in_recovery()");
-	bool known = q->pq.result_status(r) == PGRES_TUPLES_OK && q->pq.rows(r) == 1;
-	bool recovers = !known || q->pq.value(r, 0, 0)[0] == 't';
-	q->pq.clear(r);
+	PGresult *r = PQexec(conn, "SELECT pg_catalog.pg_is_in_recovery()");
+	bool known = PQresultStatus(r) == PGRES_TUPLES_OK && PQntuples(r) == 1;
+	bool recovers = !known || PQgetvalue(r, 0, 0)[0] == 't';
+	PQclear(r);
 	return recovers == (strcmp(q->role, "primary") != 0);
 }
 
@@ -252,22 +213,22 @@ static void query_once(const struct query *q, const char *format, const char *de
 		print_note(note, format, delimiter);
 		return;
 	}
-	if (q->pq.status(conn) != CONNECTION_OK) {
-		note_error(q->pq.error(conn), format, delimiter);
+	if (PQstatus(conn) != CONNECTION_OK) {
+		note_error(PQerrorMessage(conn), format, delimiter);
 	} else if (!role_agrees(q, conn)) {
 		print_note(note, format, delimiter);
 	} else {
-		PGresult *r = q->pq.exec(conn, q->sql);
-		const char *state = q->pq.error_field(r, PG_DIAG_SQLSTATE);
-		if (q->pq.result_status(r) == PGRES_TUPLES_OK)
-			print_rows(&q->pq, r, format, delimiter);
-		else if (q->pq.result_status(r) == PGRES_COMMAND_OK)
+		PGresult *r = PQexec(conn, q->sql);
+		const char *state = PQresultErrorField(r, PG_DIAG_SQLSTATE);
+		if (PQresultStatus(r) == PGRES_TUPLES_OK)
+			print_rows(r, format, delimiter);
+		else if (PQresultStatus(r) == PGRES_COMMAND_OK)
 			note_error("no results to fetch", format, delimiter);
 		else
-			note_error(state != NULL ? state : q->pq.error(conn), format, delimiter);
-		q->pq.clear(r);
+			note_error(state != NULL ? state : PQerrorMessage(conn), format, delimiter);
+		PQclear(r);
 	}
-	q->pq.finish(conn);
+	PQfinish(conn);
 }
 
 void cmd_query(struct ctl *c, const struct args *a)
@@ -303,7 +264,6 @@ void cmd_query(struct ctl *c, const struct args *a)
 			"Warning: format %s is not one of pretty, tsv, json, yaml, yml: "
 			"nothing will be shown\n",
 			format);
-	load_libpq(&q.pq);
 	groups_read(c, source_scope(c, a->word_count > 0 ? a->words[0] : NULL), &q.v);
 	double seconds = watch_interval(a);
 	int64_t at_us = clock_monotonic_us();

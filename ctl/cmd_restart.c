@@ -11,6 +11,7 @@
 #include "ctl/explain/bar.h"
 #include "ctl/explain/refusal.h"
 #include "ctl/groups.h"
+#include "ctl/interrupt.h"
 #include "ctl/rolling/plan.h"
 #include "ctl/when.h"
 
@@ -32,14 +33,6 @@ static void narrow(const struct args *a, struct choice *ch, const char *at)
 		ch->members[0] = ch->members[(uint64_t)clock_boot_us() % ch->count];
 		ch->count = 1;
 	}
-}
-
-static void wait_ms(struct ctl *c, int64_t ms)
-{
-	struct err err = ERR_INIT;
-	for (int64_t end = clock_boot_ms() + ms; clock_boot_ms() < end;)
-		if (loop_turn(&c->loop, (int)(end - clock_boot_ms()) + 1, &err) != ERR_OK)
-			fail("%s", err.text);
 }
 
 /* Whoever does not answer is not waited for. */
@@ -76,7 +69,7 @@ void restart_wait_settled(struct ctl *c, const struct args *a)
 		}
 		source_done(&v);
 		if (!all)
-			wait_ms(c, POLL_MS);
+			interrupt_sleep(c, POLL_MS);
 	}
 }
 
@@ -204,7 +197,7 @@ static void wait_replayed(struct ctl *c, const json_t *m, int64_t lsn)
 {
 	int64_t until = clock_boot_ms() + REPLAY_WAIT_MS;
 	while (lsn > 0 && clock_boot_ms() < until && position(c, m, "xlog.replayed_location") < lsn)
-		wait_ms(c, POLL_MS);
+		interrupt_sleep(c, POLL_MS);
 }
 
 /* Each group of a Citus cluster has a leader, and LSNs, of its own. */

@@ -7,6 +7,7 @@
 #include "common/core/clock.h"
 #include "common/ext/json.h"
 #include "ctl/ctl.h"
+#include "ctl/interrupt.h"
 
 #define ASK_MS 5000
 /* The supervisor checks the new program for 5 s, and goes back when it is not up 5 s later; then
@@ -55,15 +56,6 @@ static const char *text(const json_t *o, const char *key)
 	return s != NULL ? s : "?";
 }
 
-static void pause_ms(struct ctl *c, int64_t ms)
-{
-	struct err err = ERR_INIT;
-	int64_t until_ms = clock_boot_ms() + ms;
-	for (int64_t now_ms = clock_boot_ms(); now_ms < until_ms; now_ms = clock_boot_ms())
-		if (loop_turn(&c->loop, (int)(until_ms - now_ms), &err) != ERR_OK)
-			fail("%s", err.text);
-}
-
 /* The agent under another program, or under the old one again: never the one before. NULL: it did
  * not come back. */
 static json_t *wait_other(struct ctl *c, const json_t *before)
@@ -77,7 +69,7 @@ static json_t *wait_other(struct ctl *c, const json_t *before)
 			number(now, "supervisor_pid") != 0)
 			return now;
 		json_decref(now);
-		pause_ms(c, POLL_MS);
+		interrupt_sleep(c, POLL_MS);
 	} while (clock_boot_ms() < until_ms);
 	return NULL;
 }
@@ -91,7 +83,7 @@ static void order(struct ctl *c, struct answer *out)
 		if (out->code != REPLY_JOBS_RUN || clock_boot_ms() >= until_ms)
 			return;
 		answer_done(out);
-		pause_ms(c, JOBS_AGAIN_MS);
+		interrupt_sleep(c, JOBS_AGAIN_MS);
 	}
 }
 
@@ -132,7 +124,7 @@ static void upgrade_if_there(struct ctl *c)
 	bool reached;
 	json_auto_t *before = status(c, &reached);
 	while (!reached && clock_boot_ms() < until_ms) {
-		pause_ms(c, POLL_MS);
+		interrupt_sleep(c, POLL_MS);
 		before = status(c, &reached);
 	}
 	if (before != NULL)

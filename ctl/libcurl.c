@@ -7,31 +7,14 @@
 #undef curl_url_get
 #include <stdarg.h>
 
-#include "common/ext/library.h"
-#include "ctl/ctl.h"
+#define LIBRARY	   "libcurl.so.4"
+#define IF_MISSING "This needs libcurl"
+#include "ctl/forward.h"
 
 #undef curl_easy_setopt
 #undef curl_easy_getinfo
 #undef curl_multi_setopt
 
-static void load(const char *name, void *slot)
-{
-	static const struct library library = {
-		.file = "libcurl.so.4", .if_missing = "This needs libcurl", .global = true
-	};
-	struct err err = ERR_INIT;
-	if (library_load(&library, &(struct library_symbol){ name, slot }, 1, &err) != ERR_OK)
-		fail("%s", err.text);
-}
-
-#define FORWARD(result, name, parameters, arguments)                                               \
-	result name parameters                                                                     \
-	{                                                                                          \
-		static __typeof__(&name) real;                                                     \
-		if (real == NULL)                                                                  \
-			load(#name, &real);                                                        \
-		return real arguments;                                                             \
-	}
 /* One more argument, a number or a pointer of the width of a register. */
 #define FORWARD_OPTION(result, name, handle, option)                                               \
 	result name(handle h, option o, ...)                                                       \

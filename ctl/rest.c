@@ -6,6 +6,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
+#include "common/core/wait.h"
 #include "common/ext/json.h"
 #include "ctl/ctl.h"
 
@@ -142,9 +143,8 @@ static void send_one(struct ctl *c, struct http_request *req, struct call *call,
 	req->deadline_ms = wait_ms > 0 ? clock_boot_ms() + wait_ms : 0;
 	call->done = false;
 	(void)http_send(c->http, req, on_reply, NULL, call);
-	while (!call->done)
-		if (loop_turn(&c->loop, 500, &err) != ERR_OK)
-			fail("%s", err.text);
+	if (wait_in_loop(&c->loop, &call->done, WAIT_FOREVER, &err) != ERR_OK)
+		fail("%s", err.text);
 }
 
 /* The request borrows url and the configuration. */
@@ -255,9 +255,8 @@ void rest_call_each(struct ctl *c, const json_t *members, const char *method, co
 		(void)http_send(c->http, &req, on_reply, NULL, &p->call);
 	}
 	for (size_t i = 0; i < count; i++) {
-		while (!calls[i].call.done)
-			if (loop_turn(&c->loop, 500, &err) != ERR_OK)
-				fail("%s", err.text);
+		if (wait_in_loop(&c->loop, &calls[i].call.done, WAIT_FOREVER, &err) != ERR_OK)
+			fail("%s", err.text);
 	}
 	free(calls);
 }

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/core/wait.h"
 #include "common/model/managed.h"
 #include "common/core/clock.h"
 #include "common/core/duty.h"
@@ -421,38 +422,36 @@ void source_socket(struct ctl *c, const char *word)
 			scope != NULL ? " of cluster " : "", scope != NULL ? scope : "");
 }
 
-struct wait {
+struct pending {
 	struct dcs_event ev;
 	bool done;
 };
 
 static void on_done(const struct dcs_event *ev, void *arg)
 {
-	struct wait *w = arg;
+	struct pending *w = arg;
 	w->ev = *ev;
 	w->done = true;
 }
 
-static void submit(struct ctl *c, const struct dcs_op *op, struct wait *w)
+static void submit(struct ctl *c, const struct dcs_op *op, struct pending *w)
 {
 	struct err err = ERR_INIT;
 	/* The store ends every operation by its budget; this bound is for a fault in it. */
-	int64_t end_ms = clock_boot_ms() +
-			 3 * source_timing_ms(c, "retry_timeout", DEFAULT_RETRY_TIMEOUT_S * 1000) +
-			 5000;
+	int64_t timeout_ms =
+		3 * source_timing_ms(c, "retry_timeout", DEFAULT_RETRY_TIMEOUT_S * 1000) + 5000;
 	(void)dcs_submit(c->dcs, op, on_done, w);
-	while (!w->done) {
-		if (loop_turn(&c->loop, 200, &err) != ERR_OK)
-			fail("%s", err.text);
-		if (!w->done && clock_boot_ms() > end_ms)
-			fail("%s does not answer", c->told);
-	}
+	enum err_code rc = wait_in_loop(&c->loop, &w->done, timeout_ms, &err);
+	if (rc == ERR_TIMEOUT)
+		fail("%s does not answer", c->told);
+	if (rc != ERR_OK)
+		fail("%s", err.text);
 }
 
 enum dcs_outcome source_write(
 	struct ctl *c, enum dcs_op_kind kind, const char *value, struct dcs_when when)
 {
-	struct wait w = { .done = false };
+	struct pending w = { .done = false };
 	if (c->dcs == NULL)
 		fail("This command needs access to the DCS: give a configuration file with -c");
 	submit(c, &(struct dcs_op){ .kind = kind, .value = value, .when = when }, &w);
@@ -470,7 +469,7 @@ static json_t *parse(const char *text)
 
 struct cluster *source_try_read(struct ctl *c, const char *scope, struct err *err)
 {
-	struct wait w = { .done = false };
+	struct pending w = { .done = false };
 	source_connect(c, scope);
 	submit(c, &(struct dcs_op){ .kind = DCS_READ }, &w);
 	if (w.ev.outcome == DCS_OK && w.ev.cluster != NULL)
@@ -503,7 +502,7 @@ void source_describe(const struct cluster *cluster, struct view *v)
 
 static void read_store(struct ctl *c, const char *scope, struct view *v)
 {
-	struct wait w = { .done = false };
+	struct pending w = { .done = false };
 	submit(c, &(struct dcs_op){ .kind = DCS_READ }, &w);
 	if (w.ev.outcome != DCS_OK || w.ev.cluster == NULL)
 		fail("Can not read cluster %s from %s: %s", scope, c->told, w.ev.text);

@@ -2,9 +2,9 @@
  * pgregentctl. */
 #include <math.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include "common/core/clock.h"
+#include "common/core/wait.h"
 #include "ctl/ctl.h"
 
 #define INTERVAL_MAX_S 86400
@@ -28,7 +28,5 @@ void watch_sleep(double seconds, int64_t *at_us)
 	/* A round that took longer than the interval is followed at once, never by a burst. */
 	if (*at_us < now_us)
 		*at_us = now_us;
-	struct timespec left = { (time_t)((*at_us - now_us) / 1000000),
-		(long)((*at_us - now_us) % 1000000) * 1000 };
-	(void)nanosleep(&left, NULL);
+	wait_sleep((*at_us - now_us + 999) / 1000);
 }

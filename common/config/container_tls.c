@@ -118,15 +118,15 @@ static enum err_code write_text(
 /* The certificate is written last, so a pair that has it is complete. */
 static enum err_code self_sign(struct place cert, struct place key, struct err *err)
 {
-	char program[LIMIT_PATH], output[1024] = "";
+	char program[LIMIT_PATH];
 	if (access(cert.path, R_OK) == 0)
 		return ERR_OK;
 	if (!program_find(NULL, "openssl", program, sizeof(program)))
 		return err_set(err, ERR_NOTFOUND, 0, "this image has no openssl");
-	char *const argv[] = { program, "req", "-x509", "-newkey", "ec", "-pkeyopt",
+	const char *const argv[] = { program, "req", "-x509", "-newkey", "ec", "-pkeyopt",
 		"ec_paramgen_curve:prime256v1", "-nodes", "-days", "3650", "-subj", "/CN=pgregent",
 		"-keyout", key.path, "-out", cert.path, NULL };
-	enum err_code rc = program_run(argv, "", output, sizeof(output), err);
+	enum err_code rc = program_run(argv, "", NULL, err);
 	if (rc == ERR_OK && chmod(key.path, 0600) < 0)
 		rc = err_set(err, ERR_SYS, errno, "%s", key.path);
 	if (rc != ERR_OK)

@@ -3,20 +3,15 @@
 
 #include <ctype.h>
 #include <errno.h>
-#include <fcntl.h>
-#include <poll.h>
-#include <signal.h>
-#include <spawn.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
-#include "common/core/buf.h"
-#include "common/core/clock.h"
+#include "common/core/child.h"
+#include "common/core/file.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
 
@@ -49,68 +44,16 @@ bool program_find(const char *dir, const char *name, char *out, size_t out_len)
 	return false;
 }
 
-/* What the program printed before it ended or the time was over; the child is reaped in any case.
- */
-static enum err_code read_output(pid_t pid, int fd, char *out, size_t len, struct err *err)
-{
-	int64_t until_ms = clock_boot_ms() + VERSION_MS;
-	size_t have = 0;
-	bool ended = false;
-	while (have + 1 < len && !ended) {
-		struct pollfd p = { .fd = fd, .events = POLLIN };
-		int64_t left_ms = until_ms - clock_boot_ms();
-		if (left_ms <= 0 || poll(&p, 1, (int)left_ms) <= 0)
-			break;
-		ssize_t n = read(fd, out + have, len - 1 - have);
-		ended = n <= 0;
-		have += n > 0 ? (size_t)n : 0;
-	}
-	out[have] = '\0';
-	if (!ended)
-		kill(pid, SIGKILL);
-	int status = 0;
-	while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
-		;
-	if (!ended || !WIFEXITED(status) || WEXITSTATUS(status) != 0)
-		return err_set(err, ERR_STATE, 0, "it exited with status %d", status);
-	return ERR_OK;
-}
-
-/* input: descriptor of its standard input; then its errors are wanted, too. -1: as ours. */
-static enum err_code ask(char *const argv[], int input, char *out, size_t len, struct err *err)
-{
-	int fds[2];
-	const char *path = argv[0];
-	if (pipe2(fds, O_CLOEXEC) < 0)
-		return err_set(err, ERR_SYS, errno, "pipe");
-	posix_spawn_file_actions_t actions;
-	posix_spawn_file_actions_init(&actions);
-	posix_spawn_file_actions_adddup2(&actions, fds[1], 1);
-	if (input >= 0) {
-		posix_spawn_file_actions_adddup2(&actions, fds[1], 2);
-		posix_spawn_file_actions_adddup2(&actions, input, 0);
-	}
-	pid_t pid;
-	int failed = posix_spawn(&pid, path, &actions, NULL, argv, environ);
-	posix_spawn_file_actions_destroy(&actions);
-	close(fds[1]);
-	enum err_code rc = failed != 0 ? err_set(err, ERR_SYS, failed, "%s", path)
-				       : read_output(pid, fds[0], out, len, err);
-	close(fds[0]);
-	return rc;
-}
-
 enum err_code program_run(
-	char *const argv[], const char *input, char *out, size_t len, struct err *err)
+	const char *const *argv, const char *input, struct buf *out, struct err *err)
 {
 	AUTO_FD fd = memfd_create("input", MFD_CLOEXEC);
-	size_t n = strlen(input);
-	out[0] = '\0';
-	if (fd < 0 || write(fd, input, n) != (ssize_t)n)
+	if (fd < 0 || !file_write_all(fd, input, strlen(input)))
 		return err_set(err, ERR_SYS, errno, "input of %s", argv[0]);
 	if (setenv("LC_ALL", "C", 1) < 0)
 		return err_set(err, ERR_SYS, errno, "environment of %s", argv[0]);
-	return ask(argv, fd, out, len, err);
+	struct child c = { .argv = argv, .input = fd, .errors_to_output = true };
+	return child_run(&c, VERSION_MS, out, err);
 }
 
 /* "postgres (PostgreSQL) 15.4 (Debian ...)", "... 16beta1", "... 9.6.24": the first word that
@@ -133,16 +76,18 @@ static bool major_of(const char *text, char *out, size_t len)
 enum err_code program_version(
 	const char *dir, const char *name, char *out_major, size_t out_len, struct err *err)
 {
-	char path[LIMIT_PATH], text[512];
+	char path[LIMIT_PATH];
+	AUTO(buf) text = BUF_INIT(4096);
 	if (!program_find(dir, name, path, sizeof(path)))
 		return err_set(err, ERR_NOTFOUND, 0, "%s is not an executable in %s", name,
 			dir != NULL && dir[0] != '\0' ? dir : "PATH");
-	char *argv[] = { path, "--version", NULL };
-	enum err_code rc = ask(argv, -1, text, sizeof(text), err);
+	struct child c = { .argv = (const char *[]){ path, "--version", NULL } };
+	enum err_code rc = child_run(&c, VERSION_MS, &text, err);
 	if (rc != ERR_OK)
-		return err_wrap(err, "%s --version", path);
-	if (!major_of(text, out_major, out_len))
-		return err_set(err, ERR_PARSE, 0, "%s --version printed: %.100s", path, text);
+		return rc;
+	if (!major_of(buf_str(&text), out_major, out_len))
+		return err_set(
+			err, ERR_PARSE, 0, "%s --version printed: %.100s", path, buf_str(&text));
 	return ERR_OK;
 }
 

@@ -5,7 +5,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "common/core/err.h"
+#include "common/core/buf.h"
 
 /* An executable file `name` in dir ("" or NULL: in PATH); a name with a slash is taken as it is. */
 MUST_USE bool program_find(const char *dir, const char *name, char *out, size_t out_len);
@@ -15,6 +15,6 @@ MUST_USE enum err_code program_version(
 /* Its output and errors, in English; input is what /dev/stdin holds. Bounded at 5 s; ERR_OK: it
  * ended well. */
 MUST_USE enum err_code program_run(
-	char *const argv[], const char *input, char *out, size_t len, struct err *err);
+	const char *const *argv, const char *input, struct buf *out, struct err *err);
 /* "15" -> 150000, "9.6" -> 90600; 0 = not understood. */
 int32_t program_version_number(const char *major);

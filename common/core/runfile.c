@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "common/core/fd.h"
+#include "common/core/file.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
 
@@ -23,17 +24,11 @@ static enum err_code path_of(
 enum err_code runfile_write(
 	const char *dir, const char *name, const char *text, size_t len, struct err *err)
 {
-	char path[LIMIT_PATH], fresh[LIMIT_PATH];
+	char path[LIMIT_PATH];
 	enum err_code rc = path_of(dir, name, path, err);
-	if (rc == ERR_OK && !str_format(fresh, sizeof(fresh), "%s.new", path))
-		rc = err_set(err, ERR_LIMIT, 0, "%s: the name is too long", dir);
-	if (rc != ERR_OK)
-		return rc;
-	unlink(fresh); /* its mode may be another one */
-	AUTO_FD fd = open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600);
-	if (fd < 0 || write(fd, text, len) != (ssize_t)len || rename(fresh, path) < 0)
-		return err_set(err, ERR_SYS, errno, "%s", path);
-	return ERR_OK;
+	return rc != ERR_OK
+		       ? rc
+		       : file_write(path, text, len, (struct file_options){ .no_sync = true }, err);
 }
 
 enum err_code runfile_read(const char *dir, const char *name, struct buf *out, struct err *err)

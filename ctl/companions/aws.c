@@ -9,6 +9,7 @@
 #include "common/core/rng.h"
 #include "common/core/str.h"
 #include "ctl/companions/aws.h"
+#include "common/core/wait.h"
 #include "ctl/companions/companions.h"
 
 #define VERSION	       "&Version=2016-11-15"
@@ -128,7 +129,7 @@ static enum err_code insist(const struct tagging *t, const char *what,
 			log_warning(
 				"could not set the tags of %s: %s, trying again", what, err.text);
 		told = true;
-		companion_sleep_ms(wait_ms);
+		wait_sleep(wait_ms);
 	}
 }
 

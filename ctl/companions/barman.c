@@ -8,6 +8,7 @@
 #include "common/core/limits.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/core/wait.h"
 #include "common/ext/json.h"
 #include "ctl/companions/companions.h"
 #include "ctl/companions/web.h"
@@ -169,7 +170,7 @@ static bool ask(
 			return false;
 		}
 		if (i < b->tries)
-			companion_sleep_ms(b->retry_wait_ms);
+			wait_sleep(b->retry_wait_ms);
 	}
 	log_error("%s: giving up", what);
 	return false;
@@ -197,7 +198,7 @@ static enum outcome carry_out(
 		if (strcmp(state, "IN_PROGRESS") != 0)
 			break;
 		log_info("%s: still running, operation=%s", name, id);
-		companion_sleep_ms(look_ms);
+		wait_sleep(look_ms);
 	}
 	if (strcmp(state, "DONE") != 0) {
 		log_error("%s: failed on the Barman host, operation=%s", name, id);

@@ -138,9 +138,3 @@ void companion_log_open(const char *path)
 		companion_refuse("--log-file: %s cannot be written: %m", path);
 	log_open("", fd, LOG_INFO);
 }
-
-void companion_sleep_ms(int64_t ms)
-{
-	struct timespec left = { .tv_sec = ms / 1000, .tv_nsec = ms % 1000 * 1000000 };
-	(void)nanosleep(&left, NULL);
-}

@@ -37,4 +37,3 @@ _Noreturn void companion_refuse(const char *fmt, ...) PRINTF(1, 2);
 
 /* Lines as "YYYY-MM-DD hh:mm:ss,mmm LEVEL: text", to a file that grows; NULL = standard error. */
 void companion_log_open(const char *path);
-void companion_sleep_ms(int64_t ms);

@@ -2,14 +2,12 @@
  * name that takes its commands), unless so much WAL came since that a copy of the leader is the
  * shorter way. Part of pgregentctl. */
 #include <errno.h>
-#include <fcntl.h>
-#include <spawn.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "common/core/buf.h"
+#include "common/core/child.h"
 #include "common/core/limits.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
@@ -51,69 +49,32 @@ static const struct companion_line line = {
 	.required = (const char *const[]){ "scope", "datadir", "connstring", "envdir", NULL },
 };
 
-/* Starts wal-e with up to three words; its output goes to out_fd, where one is given. */
-static enum err_code start(const struct wale *w, const char *const words[3], int out_fd,
-	pid_t *out_pid, struct err *err)
+/* Runs wal-e with three words, and collects its output if out is given. Returns the exit status as
+ * Patroni passes it on, where a signal is a negative number; or -1, after logging why. */
+static int run_wale(const struct wale *w, const char *const words[3], struct buf *out)
 {
-	const char *argv[8] = { "envdir", w->env_dir, "wal-e" };
-	size_t n = 3;
-	if (w->use_iam)
-		argv[n++] = "--aws-instance-profile";
-	memcpy(argv + n, words, 3 * sizeof(words[0]));
-	posix_spawn_file_actions_t actions;
-	int rc = posix_spawn_file_actions_init(&actions);
-	if (rc == 0 && out_fd >= 0)
-		rc = posix_spawn_file_actions_adddup2(&actions, out_fd, STDOUT_FILENO);
-	if (rc == 0)
-		rc = posix_spawnp(out_pid, argv[0], &actions, NULL, (char *const *)argv, environ);
-	(void)posix_spawn_file_actions_destroy(&actions);
-	return rc == 0 ? ERR_OK : err_set(err, ERR_SYS, rc, "start envdir");
-}
-
-/* The exit status as Patroni hands it on: a signal is a negative number. */
-static int ended(pid_t pid)
-{
-	int status = 0;
-	while (waitpid(pid, &status, 0) < 0)
-		if (errno != EINTR)
-			return GIVE_UP;
-	return WIFEXITED(status) ? WEXITSTATUS(status) : 256 - WTERMSIG(status);
+	struct err err = ERR_INIT;
+	const char *argv[8] = { "envdir", w->env_dir, "wal-e", "--aws-instance-profile" };
+	memcpy(argv + 3 + w->use_iam, words, 3 * sizeof(words[0]));
+	struct child c = { .argv = argv };
+	enum err_code rc =
+		out != NULL ? child_run(&c, WAIT_FOREVER, out, &err) : child_start(&c, &err);
+	if (rc == ERR_STATE || (rc == ERR_OK && (out != NULL || child_wait(&c, WAIT_FOREVER))))
+		return c.status & 0xff;
+	if (rc == ERR_LIMIT)
+		log_error("wal-e's list of backups is larger than %d bytes", LIST_MAX);
+	else
+		log_error("%s", err.text);
+	return -1;
 }
 
 /* Exit code RESTORED with the list in out, or what to end with. */
 static int list_backups(const struct wale *w, struct buf *out)
 {
-	struct err err = ERR_INIT;
-	static const char *const words[3] = { "backup-list", "--detail", "LATEST" };
-	int fds[2];
-	pid_t pid;
-	if (pipe2(fds, O_CLOEXEC) != 0) {
-		log_error("could not create a pipe: %m");
-		return GIVE_UP;
-	}
-	enum err_code rc = start(w, words, fds[1], &pid, &err);
-	fd_close(&fds[1]);
-	if (rc != ERR_OK) {
-		log_error("%s", err.text);
-		fd_close(&fds[0]);
-		return GIVE_UP;
-	}
-	char part[4096];
-	ssize_t n;
-	while (!out->failed &&
-		((n = read(fds[0], part, sizeof(part))) > 0 || (n < 0 && errno == EINTR)))
-		if (n > 0)
-			buf_add(out, part, (size_t)n);
-	/* One that goes on writing ends by that. */
-	fd_close(&fds[0]);
-	int status = ended(pid);
-	if (out->failed) {
-		log_error("wal-e's list of backups is larger than %d bytes", LIST_MAX);
-		return GIVE_UP;
-	}
-	if (status != 0)
+	int status = run_wale(w, (const char *[]){ "backup-list", "--detail", "LATEST" }, out);
+	if (status > 0)
 		log_error("wal-e cannot list its backups: exit code %d", status);
-	return status == 0 ? RESTORED : RETRY_LATER;
+	return status == 0 ? RESTORED : status > 0 ? RETRY_LATER : GIVE_UP;
 }
 
 /* Bytes of WAL since the backup; 0 where nobody can be asked, but a backup will do. */
@@ -131,7 +92,7 @@ static bool wal_since(const struct wale *w, const struct wale_backup *b, int64_t
 		}
 		log_error("could not get the leader's LSN: %s", err.text);
 		if (i < w->retries)
-			companion_sleep_ms(PAUSE_MS);
+			wait_sleep(PAUSE_MS);
 	}
 	if (w->no_leader)
 		log_info("restoring the backup anyway, because the leader does not respond");
@@ -195,14 +156,9 @@ static int mend_wal_dir(const struct wale *w)
 
 static int restore(const struct wale *w)
 {
-	struct err err = ERR_INIT;
-	const char *const words[3] = { "backup-fetch", w->data_dir, "LATEST" };
-	pid_t pid;
-	if (start(w, words, -1, &pid, &err) != ERR_OK) {
-		log_error("%s", err.text);
+	int code = run_wale(w, (const char *[]){ "backup-fetch", w->data_dir, "LATEST" }, NULL);
+	if (code < 0)
 		return RETRY_LATER;
-	}
-	int code = ended(pid);
 	if (code != 0)
 		log_error("wal-e cannot restore the backup: exit code %d", code);
 	return code == 0 ? mend_wal_dir(w) : code;
@@ -235,6 +191,6 @@ int patroni_wale_restore(int argc, char **argv)
 			code = restore(&w);
 		if (code != RETRY_LATER || i >= w.retries)
 			return code;
-		companion_sleep_ms(PAUSE_MS);
+		wait_sleep(PAUSE_MS);
 	}
 }

@@ -7,6 +7,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
+#include "common/core/wait.h"
 
 struct call {
 	struct web_answer *out;
@@ -49,12 +50,9 @@ void web_call(struct web *w, struct http_request *req, int64_t wait_ms, struct w
 	req->deadline_ms = clock_boot_ms() + wait_ms;
 	req->reply_max = WEB_ANSWER_MAX;
 	struct http_call *sent = http_send(w->http, req, on_reply, NULL, &call);
-	while (!call.done) {
-		if (loop_turn(&w->loop, 500, &err) == ERR_OK)
-			continue;
+	if (wait_in_loop(&w->loop, &call.done, WAIT_FOREVER, &err) != ERR_OK) {
 		http_cancel(sent);
 		(void)snprintf(out->why, sizeof(out->why), "%s", err.text);
-		return;
 	}
 }
 

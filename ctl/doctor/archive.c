@@ -1,8 +1,6 @@
 /* See archive.h. Part of pgregentctl. */
 #include "ctl/doctor/archive.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -13,6 +11,7 @@
 
 #include "common/config/secrets.h"
 #include "common/core/clock.h"
+#include "common/core/file.h"
 #include "common/core/str.h"
 
 #define BLOCK	  512
@@ -172,38 +171,11 @@ void archive_omit(struct archive *a, const char *name, const char *fmt, ...)
 
 /* ---- the file ---- */
 
-static bool write_all(int fd, const struct buf *data)
-{
-	for (size_t done = 0; done < data->len;) {
-		ssize_t n = write(fd, data->data + done, data->len - done);
-		if (n < 0)
-			return false;
-		done += (size_t)n;
-	}
-	return fsync(fd) == 0;
-}
-
-/* NFS has no RENAME_NOREPLACE, and some other file systems have no hard links. Returns an errno. */
-static int create_file(const char *path, const struct buf *data)
-{
-	char temporary[LIMIT_PATH + 16];
-	if (!str_format(temporary, sizeof(temporary), "%s.XXXXXX", path))
-		return ENAMETOOLONG;
-	AUTO_FD fd = mkostemp(temporary, O_CLOEXEC);
-	if (fd < 0)
-		return errno;
-	bool ok = fchmod(fd, 0600) == 0 && write_all(fd, data);
-	if (ok && renameat2(AT_FDCWD, temporary, AT_FDCWD, path, RENAME_NOREPLACE) == 0)
-		return 0;
-	int error = ok && errno != EEXIST && link(temporary, path) == 0 ? 0 : errno;
-	(void)unlink(temporary);
-	return error;
-}
-
 void archive_write(struct archive *a, const char *path)
 {
 	AUTO(buf) manifest = BUF_INIT(ARCHIVE_TEXT_BYTES);
 	char now[40];
+	struct err err = ERR_INIT;
 	sigset_t all, before;
 	clock_iso8601(clock_wall_us(), now, sizeof(now));
 	buf_addf(&manifest,
@@ -221,8 +193,9 @@ void archive_write(struct archive *a, const char *path)
 	/* A signal must not leave the temporary file behind. */
 	sigfillset(&all);
 	sigprocmask(SIG_BLOCK, &all, &before);
-	int error = create_file(path, &a->tar);
+	struct file_options o = { .no_replace = true, .many_writers = true };
+	enum err_code rc = file_write(path, a->tar.data, a->tar.len, o, &err);
 	sigprocmask(SIG_SETMASK, &before, NULL);
-	if (error != 0)
-		fail("could not write %s: %s", path, strerror(error));
+	if (rc != ERR_OK)
+		fail("%s", err.text);
 }

@@ -1,14 +1,9 @@
 /* The ends of this node's logs, for pgregentctl report. Part of pgregentctl. */
 #include <errno.h>
 #include <fcntl.h>
-#include <poll.h>
-#include <signal.h>
-#include <spawn.h>
 #include <string.h>
-#include <sys/wait.h>
-#include <unistd.h>
 
-#include "common/core/clock.h"
+#include "common/core/child.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "ctl/doctor/archive.h"
@@ -16,6 +11,7 @@
 
 #define TAIL_BYTES    (1024 * 1024)
 #define JOURNAL_LINES "5000"
+#define JOURNAL_BYTES (64 * TAIL_BYTES)
 #define JOURNAL_MS    15000
 
 /* A line that was cut is dropped, because a part of a secret would not be recognized. */
@@ -81,66 +77,22 @@ static bool add_postgres_log(struct archive *a, const struct doctor *d)
 	return add_file(a, "postgresql.log", path);
 }
 
-/* Keeps the last TAIL_BYTES. False: the output did not end in time. */
-static bool read_output(int fd, struct buf *out, bool *out_cut)
-{
-	int64_t until_ms = clock_boot_ms() + JOURNAL_MS;
-	char chunk[65536];
-	for (;;) {
-		int64_t left_ms = until_ms - clock_boot_ms();
-		struct pollfd p = { .fd = fd, .events = POLLIN };
-		if (left_ms <= 0 || poll(&p, 1, (int)left_ms) <= 0)
-			return false;
-		ssize_t n = read(fd, chunk, sizeof(chunk));
-		if (n <= 0)
-			return n == 0;
-		buf_add(out, chunk, (size_t)n);
-		if (out->len > TAIL_BYTES) {
-			buf_consume(out, out->len - TAIL_BYTES);
-			*out_cut = true;
-		}
-	}
-}
-
-static int spawn_journalctl(int output_fd, pid_t *out_pid)
-{
-	static const char *const argv[] = { "journalctl", "--quiet", "--no-pager",
-		"--output=short-iso", "--lines=" JOURNAL_LINES, "--unit=pgregent.service",
-		"--unit=pgregent@*.service", "--unit=patroni.service", NULL };
-	posix_spawn_file_actions_t actions;
-	int error = posix_spawn_file_actions_init(&actions);
-	if (error != 0)
-		return error;
-	if ((error = posix_spawn_file_actions_adddup2(&actions, output_fd, 1)) == 0 &&
-		(error = posix_spawn_file_actions_addopen(&actions, 2, "/dev/null", O_WRONLY, 0)) ==
-			0)
-		error = posix_spawnp(
-			out_pid, argv[0], &actions, NULL, (char *const *)argv, environ);
-	posix_spawn_file_actions_destroy(&actions);
-	return error;
-}
-
 static void add_journal(struct archive *a)
 {
 	static const char name[] = "journal.log";
-	AUTO(buf) log = BUF_INIT(2 * TAIL_BYTES);
-	int fds[2];
-	pid_t pid = 0;
-	bool cut = false;
-	if (pipe2(fds, O_CLOEXEC) < 0)
-		fail("could not create a pipe: %m");
-	AUTO_FD output = fds[0];
-	int error = spawn_journalctl(fds[1], &pid);
-	close(fds[1]);
-	if (error != 0) {
-		archive_omit(a, name, "could not run journalctl: %s", strerror(error));
-		return;
-	}
-	bool complete = read_output(output, &log, &cut);
-	(void)kill(pid, SIGKILL);
-	(void)waitpid(pid, NULL, 0);
-	if (!complete)
-		archive_omit(a, name, "journalctl did not finish within %d s", JOURNAL_MS / 1000);
+	static const char *const argv[] = { "journalctl", "--quiet", "--no-pager",
+		"--output=short-iso", "--lines=" JOURNAL_LINES, "--unit=pgregent.service",
+		"--unit=pgregent@*.service", "--unit=patroni.service", NULL };
+	struct err err = ERR_INIT;
+	AUTO(buf) log = BUF_INIT(JOURNAL_BYTES);
+	AUTO_FD nowhere = open("/dev/null", O_WRONLY | O_CLOEXEC);
+	struct child c = { .argv = argv, .errors = nowhere > 0 ? nowhere : 0 };
+	enum err_code rc = child_run(&c, JOURNAL_MS, &log, &err);
+	bool cut = log.len > TAIL_BYTES;
+	if (cut)
+		buf_consume(&log, log.len - TAIL_BYTES);
+	if (rc != ERR_OK && rc != ERR_STATE)
+		archive_omit(a, name, "%s", err.text);
 	else if (log.len == 0)
 		archive_omit(a, name,
 			"journalctl shows this user no entries of pgregent.service or "

@@ -153,7 +153,7 @@ bool rolling_survey(struct rolling_run *r, struct buf *out_error)
 	return !r->now_is_stale;
 }
 
-struct wait {
+struct awaited {
 	struct rolling_goal goal;
 	const char *restarted, *old_start_time; /* NULL = no member has to have restarted */
 	const char *old_leader;			/* of a switchover that has just finished */
@@ -162,7 +162,7 @@ struct wait {
 };
 
 /* The new leader removes the request, and a DCS may show that before it shows the new leader. */
-static bool switchover_failed(const struct rolling_run *r, struct wait *w)
+static bool switchover_failed(const struct rolling_run *r, struct awaited *w)
 {
 	const struct rolling_member *m = rolling_find(&r->now, w->old_leader);
 	if (m == NULL || !str_eq(r->now.leader, m->name) || !m->running || m->busy ||
@@ -174,7 +174,7 @@ static bool switchover_failed(const struct rolling_run *r, struct wait *w)
 }
 
 /* False: the cluster has changed so that the plan no longer applies. */
-static bool plan_applies(struct rolling_run *r, const struct wait *w)
+static bool plan_applies(struct rolling_run *r, const struct awaited *w)
 {
 	const char *leader = r->now.leader;
 	if (r->now.paused)
@@ -188,7 +188,7 @@ static bool plan_applies(struct rolling_run *r, const struct wait *w)
 }
 
 static bool has_arrived(
-	struct rolling_run *r, struct wait *w, struct buf *missing, const char **out_member)
+	struct rolling_run *r, struct awaited *w, struct buf *missing, const char **out_member)
 {
 	const struct rolling_member *leader = rolling_find(&r->now, r->leader);
 	const struct rolling_member *m = rolling_find(&r->now, w->restarted);
@@ -218,7 +218,7 @@ static bool has_arrived(
 	       rolling_may_stop(&r->now, &r->first, &r->options, w->next, missing);
 }
 
-static bool wait_for(struct rolling_run *r, struct wait w)
+static bool wait_for(struct rolling_run *r, struct awaited w)
 {
 	AUTO(buf) missing = BUF_INIT(ROLLING_TEXT_BYTES * 16);
 	AUTO(buf) told = BUF_INIT(ROLLING_TEXT_BYTES * 16);
@@ -288,7 +288,7 @@ static bool request_restart(struct rolling_run *r, const struct rolling_member *
 		AUTO(buf) ignored = BUF_INIT(ROLLING_TEXT_BYTES);
 		ok = failed_request(r, "restart", m->name, &a);
 		/* A failover cancels a restart, and is then the better reason. */
-		if (!rolling_survey(r, &ignored) || plan_applies(r, &(struct wait){ 0 }))
+		if (!rolling_survey(r, &ignored) || plan_applies(r, &(struct awaited){ 0 }))
 			refusal_explain(r->c, &refusal);
 	}
 	answer_done(&a);
@@ -329,7 +329,7 @@ static bool hand_off_sync(struct rolling_run *r, const struct rolling_step *step
 		return true;
 	put_copy(r->nosync, sizeof(r->nosync), name);
 	return rolling_reserve(r) &&
-	       wait_for(r, (struct wait){ .goal.without = name, .next = step });
+	       wait_for(r, (struct awaited){ .goal.without = name, .next = step });
 }
 
 /* A lower limit may have to wait for the primary; the final report lists it. */
@@ -348,7 +348,7 @@ static bool run_step(struct rolling_run *r, const struct rolling_step *step)
 {
 	const char *name = r->first.members[step->member].name;
 	bool switches = step->kind == STEP_SWITCHOVER;
-	if (!wait_for(r, (struct wait){ .next = step }) ||
+	if (!wait_for(r, (struct awaited){ .next = step }) ||
 		(step->kind == STEP_REPLICA && !hand_off_sync(r, step)))
 		return false;
 	const struct rolling_member *found = rolling_find(&r->now, name);
@@ -358,7 +358,7 @@ static bool run_step(struct rolling_run *r, const struct rolling_step *step)
 	if (switches ? !request_switchover(r, &before)
 		     : !request_restart(r, &before, step->kind == STEP_LEADER_IN_PLACE))
 		return false;
-	if (!wait_for(r, (struct wait){ .restarted = name,
+	if (!wait_for(r, (struct awaited){ .restarted = name,
 				 .old_start_time = before.start_time,
 				 .old_leader = switches ? name : NULL }))
 		return false;
@@ -407,5 +407,5 @@ bool rolling_run_steps(struct rolling_run *r)
 			return false;
 		print_done(r, r->first.members[step->member].name, clock_boot_ms() - began_ms);
 	}
-	return wait_for(r, (struct wait){ .next = NULL });
+	return wait_for(r, (struct awaited){ .next = NULL });
 }

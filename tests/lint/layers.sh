@@ -97,7 +97,7 @@ check_libs pgregent-store '^lib(gnutls|yaml|jansson|curl|cares).*\.so'
 check_libs pgregent-setup '^lib(gnutls|pq|yaml|jansson|curl|cares).*\.so'
 check_libs pgregent-pgupgrade '^lib(pq|jansson).*\.so'
 check_libs pgregent-backup '^lib(pq|yaml|jansson|cares).*\.so'
-check_libs pgregentctl '^lib(pq|yaml|jansson|curl|cares).*\.so'
+check_libs pgregentctl '^lib(yaml|jansson|cares).*\.so'
 # What must never be wrong is what the dead-man is built from, headers included. It has to stay so short that a
 # careful person reads it in an afternoon; blank lines are not counted.
 trusted_max=4000
@@ -137,9 +137,25 @@ for b in build/release build/san; do
 	check_calls "$run|$resolve|connect" $b/pgregent-api
 	# The worker's program also serves --validate-config and --generate-config, which end by themselves.
 	mapfile -t objects < <(find $b/worker $b/common -name '*.o' 2>/dev/null |
-		grep -vE '/worker/programs/|/config/(program|checks_net)\.o$|/worker/(oneshot/)?generate(_mode)?\.o$')
-	check_calls "$run|$resolve" "${objects[@]}"
+		grep -vE '/worker/programs/|/core/child\.o$|/config/(program|checks_net)\.o$|/worker/(oneshot/)?generate(_mode)?\.o$')
+	check_calls "$run|$resolve|child_(start|run)" "${objects[@]}"
 done
+# Outside of the supervisor, each of these jobs is done in one place.
+only_in() { # what to use instead, regex of calls, regex of the files that may have them
+	while IFS= read -r line; do
+		echo "use $1: $line"
+		bad=$((bad + 1))
+	done < <(tests/run/source-files.sh 'api/*.c' 'common/*.c' 'ctl/*.c' 'worker/*.c' | grep -vE "$3" | xargs grep -nE "\b($2)")
+}
+# The exceptions replace their own process with pgregent or pgregent-store.
+only_in common/core/child.h '(posix_spawnp?|f?exec[vl][pe]*)\(' 'core/child\.c|setup/(main|service)\.c|etcd/node\.c'
+only_in common/core/wait.h '(nanosleep|u?sleep)\(|poll\(NULL' 'core/(wait|loop|killtree|last_fence)\.c'
+only_in common/ext/sql.h 'PQ(connect(db|Start)\w*|sendQuery\w*)\(' 'ext/sql\.c|postgres/client/connection\.c'
+only_in worker/programs/etcd/x509.h 'gnutls_x509_crt_(privkey_)?sign2?\(' 'etcd/x509\.c'
+# The exceptions create a file in its place: a test, a signal file, or a part of a new directory.
+only_in common/core/file.h 'mko?stemp\(|O_EXCL' 'core/file\.c|files/(fs|ops)\.c|pg_upgrade/unpack\.c|step/data_dir\.c'
+tests/lint/ha_memory_owners.py
+bad=$((bad + $?))
 # Pages that are printed from the code are what it prints.
 for page in ${PAGES:-build/release/tests/docs/*_page}; do
 	name=${page##*/}

@@ -10,6 +10,7 @@
 #include "common/config/program.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
+#include "common/core/wait.h"
 #include "common/dcs/dcs.h"
 #include "common/ext/http.h"
 #include "common/ext/json.h"
@@ -41,12 +42,7 @@ static void wait_for_read(struct dcs *dcs, struct loop *loop, struct reading *r)
 	struct dcs_op op = { .kind = DCS_READ, .deadline_ms = clock_boot_ms() + DCS_WAIT_MS };
 	dcs_submit(dcs, &op, on_read, r);
 	/* The backend gives up at the deadline with a better message, so it gets more time. */
-	while (!r->done && clock_boot_ms() < op.deadline_ms + DCS_WAIT_MS) {
-		if (loop_turn(loop, 200, r->err) != ERR_OK)
-			r->done = true;
-	}
-	if (!r->done)
-		err_set(r->err, ERR_TIMEOUT, 0, "no response");
+	(void)!wait_in_loop(loop, &r->done, 2 * DCS_WAIT_MS, r->err);
 	r->done = true;
 }
 

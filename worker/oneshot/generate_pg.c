@@ -3,7 +3,6 @@
 #include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <libpq-fe.h>
 #include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,11 +14,11 @@
 #include "common/core/limits.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/ext/sql.h"
 #include "worker/oneshot/oneshot.h"
 #include "worker/postgres/config/parameters.h"
 
-#define CONNECT_SECONDS "10"
-#define LINE_MAX_BYTES	8192
+#define LINE_MAX_BYTES 8192
 
 /* Connection words that authentication.superuser may hold. */
 static const struct {
@@ -114,27 +113,6 @@ static enum err_code superuser(json_t **out, const PQconninfoOption *dsn, struct
 	}
 	*out = su;
 	return ERR_OK;
-}
-
-static PGconn *connect_server(const PQconninfoOption *dsn, const json_t *su)
-{
-	const char *keys[64], *values[64];
-	unsigned n = 0;
-	for (const PQconninfoOption *o = dsn; o != NULL && o->keyword != NULL; o++) {
-		if (o->val == NULL || strcmp(o->keyword, "password") == 0 ||
-			n >= ARRAY_LEN(keys) - 4)
-			continue;
-		keys[n] = o->keyword;
-		values[n++] = o->val;
-	}
-	keys[n] = "password";
-	values[n++] = json_path_str(su, "password");
-	if (dsn_word(dsn, "connect_timeout") == NULL && getenv("PGCONNECT_TIMEOUT") == NULL) {
-		keys[n] = "connect_timeout";
-		values[n++] = CONNECT_SECONDS;
-	}
-	keys[n] = values[n] = NULL;
-	return PQconnectdbParams(keys, values, 0);
 }
 
 /* ---- settings ---- */
@@ -328,7 +306,9 @@ enum err_code generate_from_server(json_t *config, const char *dsn_text, struct 
 	}
 	enum err_code rc = superuser(&su, dsn, err);
 	if (rc == ERR_OK) {
-		PGconn *conn = connect_server(dsn, su);
+		const struct sql_word login[] = { { "password", json_path_str(su, "password") },
+			{ 0 } };
+		PGconn *conn = sql_open(dsn_text, login);
 		rc = enrich(config, conn, su, dsn, err);
 		PQfinish(conn);
 	}

@@ -83,7 +83,6 @@ struct pgctx {
 	char following[LIMIT_NAME];
 	enum pg_role written_role; /* whose settings the files have; control.c */
 	bool files_in_force;	   /* this worker has had the server read them; control.c */
-	char *conf_text, *hba_text, *ident_text; /* last written; owned */
 	/* A difference of recovery settings that a reload should have ended: see
 	 * pgctx_check_recovery. */
 	uint64_t differs_sign, reloaded_sign;

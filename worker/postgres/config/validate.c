@@ -29,18 +29,18 @@ static bool find_program(const json_t *tree, char *out, size_t len)
 /* What the program refuses of these settings; false: it could not be asked. */
 static bool ask(const char *program, const json_t *params, int32_t version, json_t *refused)
 {
-	static char output[OUTPUT_MAX];
-	char *argv[] = { (char *)program, "-C", "server_version_num", "-D", "/",
+	const char *argv[] = { program, "-C", "server_version_num", "-D", "/",
 		"--config-file=/dev/stdin", NULL };
 	for (unsigned round = 0; round < ROUNDS_MAX; round++) {
 		struct err err = ERR_INIT;
 		AUTO(buf) text = BUF_INIT(LIMIT_CONFIG_FILE);
+		AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
 		trial_text(params, refused, version, &text);
 		if (text.failed)
 			return false;
-		if (program_run(argv, buf_str(&text), output, sizeof(output), &err) == ERR_OK)
+		if (program_run(argv, buf_str(&text), &output, &err) == ERR_OK)
 			return true;
-		if (trial_read(output, buf_str(&text), params, version, refused) == 0)
+		if (trial_read(buf_str(&output), buf_str(&text), params, version, refused) == 0)
 			return false;
 	}
 	return false;

@@ -108,7 +108,7 @@ struct seq_clone {
 	void *arg;
 	/* private */
 	int64_t sync_until_ms;
-	size_t method, method_count;
+	size_t method;
 	int attempt;
 	bool use_basebackup, keep_data;
 	int32_t major; /* of pg_basebackup; 0 = not known */

@@ -76,7 +76,7 @@ struct seq_stop {
 	struct pg_control shutdown; /* as it was read when shutdown_seen was set */
 	bool abandoned;		    /* the caller has to set the state of the server again */
 	/* private */
-	bool had_postmaster, ordered;
+	bool ordered;
 	struct seq_control control;
 	int64_t ordered_ms; /* to stop */
 	struct walsenders walsenders;

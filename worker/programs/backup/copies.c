@@ -213,7 +213,7 @@ static void rename_durably(const char *from, const char *to)
 	struct err err = ERR_INIT;
 	if (rename(from, to) < 0)
 		fail("could not rename %s to %s: %m", from, to);
-	if (fs_sync_dir_of(from, &err) != ERR_OK || fs_sync_dir_of(to, &err) != ERR_OK)
+	if (file_sync_dir_of(from, &err) != ERR_OK || file_sync_dir_of(to, &err) != ERR_OK)
 		fail("could not sync the directory of %s: %s", to, err.text);
 }
 

@@ -1,16 +1,14 @@
 /* restore_command of a member: pgbackrest archive-get with a time limit. A standby replays nothing
  * and cannot be promoted while this runs, so a repository that hangs must not hold it. Part of
  * pgregent-backup. */
-#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
-#include <sys/prctl.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/core/child.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/model/history.h"
@@ -70,29 +68,26 @@ void fetch_wal(const struct job *j, const char *name, const char *to)
 {
 	struct path pause = path_of("%s/fetch.paused", request_text(j, "runtime_dir"));
 	int64_t limit_s = request_number(j, "fetch_timeout");
-	int64_t until_ms = clock_boot_ms() + limit_s * 1000;
-	int status = 0;
+	struct wait w = wait_begin(limit_s * 1000, LOOK_MS);
+	struct err err = ERR_INIT;
 	if (is_paused(pause.s) || is_last_segment_of_ended_timeline(name, to))
 		_exit(1);
 	struct path program = repo_program(j);
-	pid_t child = fork(), ended = 0;
-	if (child == 0) {
-		prctl(PR_SET_PDEATHSIG, SIGKILL);
-		execl(program.s, program.s, "--config", request_text(j, "own.config"), "--stanza",
-			request_text(j, "own.stanza"), "archive-get", name, to, (char *)NULL);
-		fail("could not execute %s: %m", program.s);
+	struct child c = { .death_signal = SIGKILL,
+		.argv = (const char *[]){ program.s, "--config", request_text(j, "own.config"),
+			"--stanza", request_text(j, "own.stanza"), "archive-get", name, to,
+			NULL } };
+	if (child_start(&c, &err) != ERR_OK)
+		fail("%s", err.text);
+	while (!child_wait(&c, 0)) {
+		if (is_paused(pause.s))
+			_exit(1);
+		if (wait_more(&w))
+			continue;
+		files_write(pause.s, "");
+		fail("could not fetch %s within backup.fetch_timeout of %lld s: not using the "
+		     "archive for %d s",
+			name, (long long)limit_s, PAUSE_S);
 	}
-	if (child < 0)
-		fail("could not fork: %m");
-	while ((ended = waitpid(child, &status, WNOHANG)) == 0 && !is_paused(pause.s)) {
-		if (clock_boot_ms() >= until_ms) {
-			files_write(pause.s, "");
-			fail("could not fetch %s within backup.fetch_timeout of %lld s: not using "
-			     "the "
-			     "archive for %d s",
-				name, (long long)limit_s, PAUSE_S);
-		}
-		poll(NULL, 0, LOOK_MS);
-	}
-	_exit(ended == child && WIFEXITED(status) && WEXITSTATUS(status) == 0 ? 0 : 1);
+	_exit(c.status == 0 ? 0 : 1);
 }

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/ext/sql.h"
 #include "worker/programs/backup/wal_reader.h"
 
 /* Of commits after the target. DROP DATABASE lasts as long as an immediate checkpoint. */
@@ -17,10 +18,10 @@ PGconn *inspect_log_in(const struct job *j, int major, const char *database)
 			"default_transaction_read_only=off "
 			"-c session_preload_libraries= -c local_preload_libraries= -c role=none%s",
 			major >= 17 ? " -c event_triggers=off -c transaction_timeout=0" : "");
-	const char *const keys[] = { "host", "port", "user", "dbname", "options", NULL };
-	const char *const values[] = { j->sockets.s, PRIVATE_PORT, request_text(j, "superuser"),
-		database, options.s, NULL };
-	return PQconnectdbParams(keys, values, 0);
+	const struct sql_word words[] = { { "host", j->sockets.s }, { "port", PRIVATE_PORT },
+		{ "user", request_text(j, "superuser") }, { "dbname", database },
+		{ "options", options.s }, { "connect_timeout", "0" }, { 0 } };
+	return sql_open(NULL, words);
 }
 
 static bool follows(uint32_t xid, uint32_t other)

@@ -3,6 +3,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/core/wait.h"
 #include "common/ext/json.h"
 #include "worker/programs/backup/settings.h"
 #include "worker/programs/backup/verify.h"
@@ -51,7 +52,7 @@ static bool close_gaps(
 	if (!timelines_gap(r, l, &at))
 		return true;
 	/* After a switchover the former primary is still archiving its last segment. */
-	sleep(FORMER_PRIMARY_S);
+	wait_sleep(FORMER_PRIMARY_S * 1000);
 	for (unsigned n = 0; n < PUSH_MAX && timelines_gap(r, l, &at); n++) {
 		struct path name = segment_name(r, at.timeline, at.lsn);
 		struct path file = path_of("%s/pg_wal/%s", j->data.s, name.s);

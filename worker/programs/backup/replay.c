@@ -3,17 +3,15 @@
  * pgregent-backup. */
 #include <errno.h>
 #include <fcntl.h>
-#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "common/config/backup.h"
 #include "common/config/program.h"
+#include "common/core/child.h"
 #include "common/ext/json.h"
 #include "worker/programs/backup/backup.h"
 
@@ -189,7 +187,8 @@ static void add_settings(const struct job *j, const struct replay *p, struct arg
 	add_target(p, a);
 }
 
-static pid_t start(const struct job *j, const struct replay *p, const struct capacity *c, int log)
+static struct child start(
+	const struct job *j, const struct replay *p, const struct capacity *c, int log)
 {
 	struct arguments a = { .count = 0 };
 	add(&a, "%s", postgres_program(j).s);
@@ -197,16 +196,17 @@ static pid_t start(const struct job *j, const struct replay *p, const struct cap
 	add(&a, "%s", p->dir);
 	add_settings(j, p, &a);
 	add_capacity(p, c, &a);
-	pid_t child = fork();
-	if (child < 0)
-		fail_for_now("could not fork: %m");
-	if (child > 0)
-		return child;
-	if (prctl(PR_SET_PDEATHSIG, SIGQUIT) == 0 && dup2(log, STDOUT_FILENO) >= 0 &&
-		dup2(log, STDERR_FILENO) >= 0)
-		execv(a.list[0], (char *const *)a.list);
-	dprintf(log, "FATAL:  could not execute %s: %m\n", a.list[0]);
-	_exit(127);
+	struct err err = ERR_INIT;
+	struct child server = { .argv = (const char *const *)a.list,
+		.output = log,
+		.errors_to_output = true,
+		.death_signal = SIGQUIT };
+	if (child_start(&server, &err) == ERR_SYS)
+		fail_for_now("%s", err.text);
+	if (err.code != ERR_OK)
+		fail("could not replay the WAL: %s", err.text);
+	server.argv = NULL;
+	return server;
 }
 
 /* The first line of the log with these words, from them on. */
@@ -264,28 +264,27 @@ static bool recover(
 	const struct job *j, struct replay *p, const struct capacity *c, const char *file)
 {
 	char line[80];
-	int status = 0;
+	bool opened;
 	prepare_files(j, p->dir);
 	AUTO_FD log = open(file, O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0600);
 	if (log < 0)
 		fail("could not create %s: %m", file);
 	time_limit(request_number(j, "timeout"), "WAL replay");
-	pid_t server = start(j, p, c, log), ended;
-	while ((ended = waitpid(server, &status, WNOHANG)) == 0 && !is_open(p->dir)) {
+	struct child server = start(j, p, c, log);
+	while ((opened = !child_wait(&server, 0)) && !is_open(p->dir)) {
 		if (j->while_waiting != NULL)
 			j->while_waiting();
-		poll(NULL, 0, LOOK_MS);
+		wait_sleep(LOOK_MS);
 	}
-	bool opened = ended == 0;
 	if (opened && p->faults != NULL)
 		inspect_copy(p, p->faults);
 	if (opened && p->while_open != NULL)
 		p->while_open(j);
-	if (opened && (kill(server, SIGINT) < 0 || waitpid(server, &status, 0) < 0))
+	if (opened && (kill(server.pid, SIGINT) < 0 || !child_wait(&server, WAIT_FOREVER)))
 		explain(file);
 	time_limit(0, "");
 	bool stopped = log_has(file, "recovery stopping ", line, sizeof(line));
-	return WIFEXITED(status) && WEXITSTATUS(status) == 0 && opened == p->promote &&
+	return server.status == 0 && opened == p->promote &&
 	       stopped == (has_stop(p) || p->setting != NULL) &&
 	       data_control(p->dir).state ==
 		       (p->promote ? PG_DB_SHUTDOWNED : PG_DB_SHUTDOWNED_IN_RECOVERY);

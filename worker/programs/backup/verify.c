@@ -8,6 +8,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "common/core/wait.h"
 #include "common/ext/json.h"
 #include "common/model/verification.h"
 #include "common/status/catalogue.h"
@@ -111,7 +112,7 @@ static void stay_behind_member(const struct job *j, const struct backup *b)
 	for (unsigned s = 0; lsn < b->stop_lsn; s++) {
 		if (s > CATCH_UP_S)
 			fail("this member has not replayed the end of backup %s yet", b->label);
-		sleep(s > 0);
+		wait_sleep(s > 0 ? 1000 : 0);
 		PGresult *rows =
 			sql_rows(conn, "SELECT CASE WHEN pg_is_in_recovery() THEN "
 				       "pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END");

@@ -1,7 +1,6 @@
 /* See certificates.h. pgregent-store process. */
 #include "worker/programs/etcd/certificates.h"
 
-#include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <gnutls/abstract.h>
@@ -14,7 +13,9 @@
 #include <unistd.h>
 
 #include "common/core/buf.h"
+#include "common/core/file.h"
 #include "common/core/str.h"
+#include "worker/programs/etcd/x509.h"
 
 #define ROUNDS	    210000 /* of the stretching */
 #define MARK_ROUNDS 10000  /* of what tells whether the files are of this password still */
@@ -53,32 +54,19 @@ static int make_key(const struct authority *a, const char *purpose, gnutls_x509_
 	return rc;
 }
 
-/* What all have in common. Valid at any time: a node whose clock is wrong has to find the others,
- * too, and whoever has the password makes a new one at once. */
-static int begin_crt(const struct authority *a, const char *name, gnutls_x509_privkey_t key,
-	gnutls_x509_crt_t *out)
+/* Valid at any time: a node whose clock is wrong has to find the others, too, and whoever has the
+ * password can make a new certificate at once. */
+static int make_crt(const struct authority *a, struct x509_request r, gnutls_x509_crt_t *out)
 {
 	unsigned char serial[KEY_BYTES];
 	char purpose[400];
-	if (!str_format(purpose, sizeof(purpose), "serial %s", name))
+	if (!str_format(purpose, sizeof(purpose), "serial %s", r.name))
 		return GNUTLS_E_SHORT_MEMORY_BUFFER;
 	int rc = derive(a->master, purpose, serial);
-	serial[0] = (serial[0] & 0x3f) | 0x40; /* positive, always of the same length */
-	if (rc == 0)
-		rc = gnutls_x509_crt_init(out);
-	gnutls_x509_crt_t c = rc == 0 ? *out : NULL;
-	if (rc == 0)
-		rc = gnutls_x509_crt_set_version(c, 3);
-	if (rc == 0)
-		rc = gnutls_x509_crt_set_serial(c, serial, 16);
-	if (rc == 0)
-		rc = gnutls_x509_crt_set_activation_time(c, 0);
-	if (rc == 0)
-		rc = gnutls_x509_crt_set_expiration_time(c, GNUTLS_X509_NO_WELL_DEFINED_EXPIRATION);
-	if (rc == 0)
-		rc = gnutls_x509_crt_set_dn_by_oid(
-			c, GNUTLS_OID_X520_COMMON_NAME, 0, name, (unsigned)strlen(name));
-	return rc == 0 ? gnutls_x509_crt_set_key(c, key) : rc;
+	r.serial = serial;
+	r.until = GNUTLS_X509_NO_WELL_DEFINED_EXPIRATION;
+	r.digest = GNUTLS_DIG_SHA512;
+	return rc == 0 ? x509_make(&r, out) : rc;
 }
 
 static int make_authority(struct authority *a, const char *password, const char *scope)
@@ -91,27 +79,8 @@ static int make_authority(struct authority *a, const char *password, const char 
 	int rc = gnutls_pbkdf2(GNUTLS_MAC_SHA512, &word, &s, ROUNDS, a->master, KEY_BYTES);
 	if (rc == 0)
 		rc = make_key(a, "authority", &a->key);
-	if (rc == 0)
-		rc = begin_crt(a, "pgregent store", a->key, &a->crt);
-	if (rc == 0)
-		rc = gnutls_x509_crt_set_basic_constraints(a->crt, 1, 0);
-	if (rc == 0)
-		rc = gnutls_x509_crt_set_key_usage(a->crt, GNUTLS_KEY_KEY_CERT_SIGN);
-	return rc == 0 ? gnutls_x509_crt_sign2(a->crt, a->crt, a->key, GNUTLS_DIG_SHA512, 0) : rc;
-}
-
-static int add_host(gnutls_x509_crt_t c, const char *host)
-{
-	unsigned char ip[16];
-	unsigned flags = GNUTLS_FSAN_APPEND;
-	if (host[0] == '\0')
-		return 0;
-	if (inet_pton(AF_INET, host, ip) == 1)
-		return gnutls_x509_crt_set_subject_alt_name(c, GNUTLS_SAN_IPADDRESS, ip, 4, flags);
-	if (inet_pton(AF_INET6, host, ip) == 1)
-		return gnutls_x509_crt_set_subject_alt_name(c, GNUTLS_SAN_IPADDRESS, ip, 16, flags);
-	return gnutls_x509_crt_set_subject_alt_name(
-		c, GNUTLS_SAN_DNSNAME, host, (unsigned)strlen(host), flags);
+	struct x509_request r = { .name = "pgregent store", .key = a->key };
+	return rc == 0 ? make_crt(a, r, &a->crt) : rc;
 }
 
 /* node: also a server, at these hosts. One for clients has none: etcd would compare them with where
@@ -120,21 +89,16 @@ static int make_leaf(const struct authority *a, const char *name, const struct r
 	gnutls_x509_privkey_t *key, gnutls_x509_crt_t *crt)
 {
 	int rc = make_key(a, name, key);
-	if (rc == 0)
-		rc = begin_crt(a, name, *key, crt);
-	if (rc == 0)
-		rc = gnutls_x509_crt_set_key_purpose_oid(*crt, GNUTLS_KP_TLS_WWW_CLIENT, 0);
-	if (rc == 0)
-		rc = gnutls_x509_crt_set_key_usage(*crt, GNUTLS_KEY_DIGITAL_SIGNATURE);
-	if (node != NULL) {
-		const char *hosts[] = { "127.0.0.1", "::1", "localhost", node->self.host,
-			node->bind.host };
-		if (rc == 0)
-			rc = gnutls_x509_crt_set_key_purpose_oid(*crt, GNUTLS_KP_TLS_WWW_SERVER, 0);
-		for (unsigned i = 0; rc == 0 && i < ARRAY_LEN(hosts); i++)
-			rc = add_host(*crt, hosts[i]);
-	}
-	return rc == 0 ? gnutls_x509_crt_sign2(*crt, a->crt, a->key, GNUTLS_DIG_SHA512, 0) : rc;
+	const char *hosts[] = { "127.0.0.1", "::1", "localhost",
+		node != NULL ? node->self.host : NULL, node != NULL ? node->bind.host : NULL,
+		NULL };
+	struct x509_request r = { .name = name,
+		.key = *key,
+		.issuer = a->crt,
+		.issuer_key = a->key,
+		.client = true,
+		.hosts = node != NULL ? hosts : NULL };
+	return rc == 0 ? make_crt(a, r, crt) : rc;
 }
 
 /* ---- files ---- */
@@ -146,22 +110,16 @@ static bool is_there(const char *path, const char *text, size_t len)
 	return fd >= 0 && read(fd, old, sizeof(old)) == (ssize_t)len && memcmp(old, text, len) == 0;
 }
 
-static enum err_code write_file(const struct raft_settings *s, const char *name, const void *text,
-	size_t len, bool *changed, struct err *err)
+static enum err_code write_if_changed(const struct raft_settings *s, const char *name,
+	const void *text, size_t len, bool *changed, struct err *err)
 {
-	char path[LIMIT_PATH], next[LIMIT_PATH];
-	if (!raft_file(s, name, path, sizeof(path)) ||
-		!str_format(next, sizeof(next), "%s.%d", path, getpid()))
+	char path[LIMIT_PATH];
+	if (!raft_file(s, name, path, sizeof(path)))
 		return err_set(err, ERR_LIMIT, 0, "raft.data_dir is too long");
 	if (is_there(path, text, len))
 		return ERR_OK;
 	*changed = true;
-	(void)unlink(next);
-	AUTO_FD fd = open(next, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
-	if (fd < 0 || write(fd, text, len) != (ssize_t)len || fsync(fd) < 0 ||
-		rename(next, path) < 0)
-		return err_set(err, ERR_SYS, errno, "%s", path);
-	return ERR_OK;
+	return file_write(path, text, len, (struct file_options){ .many_writers = true }, err);
 }
 
 static enum err_code write_crt(const struct raft_settings *s, const char *name,
@@ -170,7 +128,7 @@ static enum err_code write_crt(const struct raft_settings *s, const char *name,
 	gnutls_datum_t pem = { NULL, 0 };
 	if (gnutls_x509_crt_export2(crt, GNUTLS_X509_FMT_PEM, &pem) < 0)
 		return err_set(err, ERR_NOMEM, 0, "certificate %s", name);
-	enum err_code rc = write_file(s, name, pem.data, pem.size, changed, err);
+	enum err_code rc = write_if_changed(s, name, pem.data, pem.size, changed, err);
 	gnutls_free(pem.data);
 	return rc;
 }
@@ -182,7 +140,7 @@ static enum err_code write_key(const struct raft_settings *s, const char *name,
 	if (gnutls_x509_privkey_export2_pkcs8(
 		    key, GNUTLS_X509_FMT_PEM, NULL, GNUTLS_PKCS_PLAIN, &pem) < 0)
 		return err_set(err, ERR_NOMEM, 0, "key %s", name);
-	enum err_code rc = write_file(s, name, pem.data, pem.size, changed, err);
+	enum err_code rc = write_if_changed(s, name, pem.data, pem.size, changed, err);
 	gnutls_memset(pem.data, 0, pem.size);
 	gnutls_free(pem.data);
 	return rc;
@@ -285,7 +243,7 @@ enum err_code identity_write(
 	if (rc == ERR_OK && s->self.text[0] != '\0')
 		rc = write_leaf(&a, s, "node", s, out_changed, err);
 	if (rc == ERR_OK) /* the last one: it says that all are there */
-		rc = write_file(s, "mark", mark, strlen(mark), &unused, err);
+		rc = write_if_changed(s, "mark", mark, strlen(mark), &unused, err);
 	gnutls_x509_crt_deinit(a.crt);
 	gnutls_x509_privkey_deinit(a.key);
 	gnutls_memset(&a, 0, sizeof(a));

@@ -9,11 +9,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/config/program.h"
 #include "common/core/buf.h"
+#include "common/core/child.h"
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
@@ -52,8 +53,9 @@ static bool is_withheld(const char *name)
 	return str_starts(name, "ETCD_") && !str_eq(name, "ETCD_UNSUPPORTED_ARCH");
 }
 
-static void clean_environment(void)
+static bool clean_environment(const void *unused)
 {
+	(void)unused;
 	for (char **v = environ; *v != NULL;) {
 		char name[128];
 		size_t n = strcspn(*v, "=");
@@ -61,43 +63,25 @@ static void clean_environment(void)
 			!is_withheld(name) || unsetenv(name) < 0)
 			v++;
 	}
+	return true;
 }
 
-static pid_t run(const char *path, char *const *argv, int out, struct err *err)
+/* It dies with this process, because the next one must find the ports free. */
+static struct child etcd_process(const char *const *argv, int out)
 {
-	pid_t parent = getpid(), pid = fork();
-	if (pid != 0) {
-		if (pid < 0)
-			err_set(err, ERR_SYS, errno, "fork");
-		return pid;
-	}
-	sigset_t none;
-	sigemptyset(&none);
-	sigprocmask(SIG_SETMASK, &none, NULL);
-	signal(SIGPIPE, SIG_DFL);
-	dup2(out, 1);
-	dup2(out, 2);
-	/* Whoever starts the next one must find the ports free. */
-	if (prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0) == 0 && getppid() == parent) {
-		clean_environment();
-		execv(path, argv);
-	}
-	dprintf(2, "%s: %s\n", path, strerror(errno));
-	_exit(127);
+	return (struct child){ .argv = argv,
+		.output = out,
+		.errors_to_output = true,
+		.death_signal = SIGKILL,
+		.prepare = clean_environment };
 }
 
 static bool search(char *out, size_t len)
 {
-	const char *path = getenv("PATH");
-	char all[4096];
-	if (!str_format(all, sizeof(all), "%s:/usr/bin:/usr/local/bin:/opt/etcd",
-		    path != NULL ? path : ""))
-		return false;
-	for (const char *p = all; *p != '\0';) {
-		size_t n = strcspn(p, ":");
-		if (n > 0 && str_format(out, len, "%.*s/etcd", (int)n, p) && access(out, X_OK) == 0)
+	static const char *const dirs[] = { NULL, "/usr/bin", "/usr/local/bin", "/opt/etcd" };
+	for (unsigned i = 0; i < ARRAY_LEN(dirs); i++) {
+		if (program_find(dirs[i], "etcd", out, len))
 			return true;
-		p += n + (p[n] == ':');
 	}
 	return false;
 }
@@ -125,37 +109,16 @@ static enum err_code read_version(struct etcd *e, const char *text, struct err *
 
 enum err_code etcd_find(struct etcd *e, struct err *err)
 {
-	int fds[2];
-	char text[1024];
-	size_t len = 0;
+	AUTO(buf) text = BUF_INIT(65536);
 	if (!search(e->program, sizeof(e->program)))
 		return err_set(err, ERR_NOTFOUND, 0,
 			"section raft needs the program etcd (Debian: apt-get install "
 			"etcd-server; RPM: dnf install etcd); it is not in PATH (%s), /usr/bin, "
 			"/usr/local/bin, /opt/etcd",
 			getenv("PATH") != NULL ? getenv("PATH") : "");
-	if (pipe2(fds, O_CLOEXEC) < 0)
-		return err_set(err, ERR_SYS, errno, "pipe");
-	char *argv[] = { e->program, "--version", NULL };
-	AUTO_FD rd = fds[0];
-	pid_t pid = run(e->program, argv, fds[1], err);
-	close(fds[1]);
-	if (pid < 0)
-		return err->code;
-	int64_t until_ms = clock_boot_ms() + VERSION_MS;
-	for (ssize_t n = 1; n > 0 && len < sizeof(text) - 1;) {
-		struct pollfd p = { .fd = rd, .events = POLLIN };
-		int64_t left = until_ms - clock_boot_ms();
-		n = left > 0 && poll(&p, 1, (int)left) == 1
-			    ? read(rd, text + len, sizeof(text) - 1 - len)
-			    : 0;
-		len += n > 0 ? (size_t)n : 0;
-	}
-	text[len] = '\0';
-	kill(pid, SIGKILL); /* it has said all, or hangs */
-	while (waitpid(pid, NULL, 0) < 0 && errno == EINTR)
-		;
-	return read_version(e, text, err);
+	struct child c = etcd_process((const char *[]){ e->program, "--version", NULL }, 0);
+	enum err_code rc = child_run(&c, VERSION_MS, &text, err);
+	return rc == ERR_SYS || rc == ERR_NOTFOUND ? rc : read_version(e, buf_str(&text), err);
 }
 
 enum err_code etcd_has_data(const struct raft_settings *s, bool *out, struct err *err)
@@ -342,14 +305,16 @@ enum err_code etcd_start(struct etcd *e, const struct raft_settings *s, const ch
 	e->removed = e->damaged = false;
 	e->silent_ms = 0;
 	rc = loop_fd_set(e->loop, e->out_fd, POLLIN, on_out, e, err);
-	pid_t pid = rc == ERR_OK ? run(e->program, args.argv, fds[1], err) : -1;
+	struct child c = etcd_process((const char *const *)args.argv, fds[1]);
+	if (rc == ERR_OK)
+		rc = child_start(&c, err);
 	close(fds[1]);
 	etcd_args_done(&args);
-	if (pid < 0)
-		return err->code;
-	e->pid = pid;
+	if (rc != ERR_OK)
+		return rc;
+	e->pid = c.pid;
 	e->started_ms = clock_boot_ms();
-	log_info("etcd %s started pid=%d", e->version, pid);
+	log_info("etcd %s started pid=%d", e->version, c.pid);
 	return ERR_OK;
 }
 

@@ -10,21 +10,14 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
-#include "common/core/clock.h"
 #include "common/core/str.h"
+#include "common/core/wait.h"
 #include "worker/programs/etcd/process.h"
 
 #define LOCK_WAIT_MS	5000
 #define RECOVER_WAIT_MS 80000
-
-static void pause_ms(int ms)
-{
-	struct timespec ts = { .tv_nsec = (long)ms * 1000000 };
-	nanosleep(&ts, NULL);
-}
 
 enum err_code files_lock(const struct raft_settings *s, struct err *err)
 {
@@ -35,12 +28,10 @@ enum err_code files_lock(const struct raft_settings *s, struct err *err)
 	int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
 	if (fd < 0)
 		return err_set(err, ERR_SYS, errno, "%s", path);
-	int64_t until_ms = clock_boot_ms() + LOCK_WAIT_MS;
-	while (fcntl(fd, F_SETLK, &l) < 0) {
-		if (clock_boot_ms() >= until_ms)
+	for (struct wait w = wait_begin(LOCK_WAIT_MS, 50); fcntl(fd, F_SETLK, &l) < 0;) {
+		if (!wait_more(&w))
 			return err_set(err, ERR_CONFLICT, errno,
 				"another pgregent-store runs on %s", s->dir);
-		pause_ms(50);
 	}
 	return ERR_OK; /* until this process ends */
 }
@@ -189,9 +180,8 @@ int files_recover(const struct raft_settings *s)
 	}
 	if (l.l_pid > 0) /* 0: it runs in another container, and looks by itself */
 		kill(l.l_pid, SIGUSR1);
-	for (int64_t until_ms = clock_boot_ms() + RECOVER_WAIT_MS; files_recovery_wanted(s);
-		pause_ms(100)) {
-		if (clock_boot_ms() >= until_ms) {
+	for (struct wait w = wait_begin(RECOVER_WAIT_MS, 100); files_recovery_wanted(s);) {
+		if (!wait_more(&w)) {
 			fprintf(stderr,
 				"pgregent: the embedded etcd does not respond after %d s; see the "
 				"agent's log\n",

@@ -391,7 +391,7 @@ static enum tree_step set_aside(
 		log_info("renamed %s to %s", target, failed);
 		if (*part != PART_DATA)
 			relink_all(s, from, to);
-		else if (fs_sync_dir_of(failed, err) != ERR_OK)
+		else if (file_sync_dir_of(failed, err) != ERR_OK)
 			return TREE_FAILED;
 	}
 	advance(s);

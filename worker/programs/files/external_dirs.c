@@ -386,8 +386,8 @@ static enum err_code move_up(const char *link, const char *detour, struct err *e
 	if (symlink(location, fresh) < 0 || rename(fresh, link) < 0)
 		return err_set(err, ERR_SYS, errno, "link %s to %s", link, location);
 	rmdir(detour);
-	enum err_code rc = fs_sync_dir_of(detour, err);
-	return rc == ERR_OK ? fs_sync_dir_of(link, err) : rc;
+	enum err_code rc = file_sync_dir_of(detour, err);
+	return rc == ERR_OK ? file_sync_dir_of(link, err) : rc;
 }
 
 enum err_code outside_settle(const struct fs *fs, int64_t *out_count, struct err *err)

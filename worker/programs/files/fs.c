@@ -11,8 +11,7 @@
 
 #include "common/core/str.h"
 
-#define TEMP_SUFFIX ".pgregent-new"
-#define LINKS_MAX   16 /* symbolic links in a row, as the kernel is strict at 40 */
+#define LINKS_MAX 16 /* symbolic links in a row, as the kernel is strict at 40 */
 
 enum err_code fs_path(
 	const struct fs *fs, const char *path, char out[static LIMIT_PATH], struct err *err)
@@ -117,21 +116,6 @@ enum err_code fs_read(const char *path, int64_t offset, size_t max, struct buf *
 	return ERR_OK;
 }
 
-static enum err_code write_all(int fd, const void *bytes, size_t len, struct err *err)
-{
-	const char *p = bytes;
-	while (len > 0) {
-		ssize_t n = write(fd, p, len);
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n < 0)
-			return err_set(err, ERR_SYS, errno, "write");
-		p += n;
-		len -= (size_t)n;
-	}
-	return ERR_OK;
-}
-
 static void dir_of(const char *path, char out[static LIMIT_PATH])
 {
 	const char *slash = strrchr(path, '/');
@@ -139,19 +123,6 @@ static void dir_of(const char *path, char out[static LIMIT_PATH])
 		memcpy(out, ".", 2);
 	else if (!str_copy_n(out, LIMIT_PATH, path, slash == path ? 1 : (size_t)(slash - path)))
 		memcpy(out, ".", 2); /* cannot be: every path here fits LIMIT_PATH */
-}
-
-enum err_code fs_sync_dir_of(const char *path, struct err *err)
-{
-	char dir[LIMIT_PATH];
-	dir_of(path, dir);
-	AUTO_FD fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (fd < 0)
-		return err_set(err, ERR_SYS, errno, "open %s", dir);
-	/* Some file systems have no sync for directories; they order renames themselves. */
-	if (fsync(fd) < 0 && errno != EINVAL && errno != ENOTSUP)
-		return err_set(err, ERR_SYS, errno, "sync %s", dir);
-	return ERR_OK;
 }
 
 /* The file that a chain of symbolic links leads to, also when it does not exist yet. */
@@ -185,41 +156,19 @@ static enum err_code write_in_place(
 	AUTO_FD fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOCTTY, mode);
 	if (fd < 0)
 		return err_set(err, ERR_SYS, errno, "open %s for writing", path);
-	if (write_all(fd, bytes, len, err) != ERR_OK)
-		return err_wrap(err, "%s", path);
+	if (!file_write_all(fd, bytes, len))
+		return err_set(err, ERR_SYS, errno, "could not write %s", path);
 	/* Not our file: its owner decides on its mode, and the content counts. */
 	if (fchmod(fd, mode) < 0 && errno != EPERM)
 		return err_set(err, ERR_SYS, errno, "chmod %s", path);
 	return fsync(fd) < 0 ? err_set(err, ERR_SYS, errno, "sync %s", path) : ERR_OK;
 }
 
-/* *out_in_place: the directory does not let us make files, or the name itself cannot be replaced (a
- * bind mount). */
-static enum err_code write_beside(const char *path, const void *bytes, size_t len, mode_t mode,
-	bool *out_in_place, struct err *err)
+/* The directory does not let us make files, or the name cannot be replaced (a bind mount). */
+static bool needs_writing_in_place(int error)
 {
-	char temp[LIMIT_PATH + sizeof(TEMP_SUFFIX)];
-	snprintf(temp, sizeof(temp), "%s" TEMP_SUFFIX, path);
-	/* Left over by a files process that was killed; there is only one of us. */
-	unlink(temp);
-	AUTO_FD fd = open(temp, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600);
-	if (fd < 0) {
-		*out_in_place = errno == EACCES || errno == EPERM || errno == EROFS ||
-				errno == ENAMETOOLONG;
-		return err_set(err, ERR_SYS, errno, "create %s", temp);
-	}
-	enum err_code rc = write_all(fd, bytes, len, err);
-	if (rc != ERR_OK)
-		rc = err_wrap(err, "%s", temp);
-	else if (fchmod(fd, mode) < 0 || fsync(fd) < 0)
-		rc = err_set(err, ERR_SYS, errno, "chmod and sync %s", temp);
-	else if (rename(temp, path) < 0) {
-		*out_in_place = errno == EBUSY || errno == EPERM || errno == EACCES;
-		rc = err_set(err, ERR_SYS, errno, "rename %s", temp);
-	}
-	if (rc != ERR_OK)
-		unlink(temp);
-	return rc;
+	return error == EACCES || error == EPERM || error == EROFS || error == ENAMETOOLONG ||
+	       error == EBUSY;
 }
 
 enum err_code fs_write(const struct fs *fs, const char *path, const void *bytes, size_t len,
@@ -237,11 +186,14 @@ enum err_code fs_write(const struct fs *fs, const char *path, const void *bytes,
 	if (mode == 0)
 		mode = present && !fs_below_data_dir(fs, path) ? st.st_mode & 07777
 							       : fs_file_mode(fs, path);
-	bool in_place = false;
-	rc = write_beside(target, bytes, len, mode, &in_place, err);
-	if (rc != ERR_OK && in_place)
+	struct err why = ERR_INIT;
+	if (file_write(target, bytes, len, (struct file_options){ .mode = mode }, &why) == ERR_OK)
+		return ERR_OK;
+	if (needs_writing_in_place(why.sys_errno))
 		return write_in_place(target, bytes, len, mode, err);
-	return rc == ERR_OK ? fs_sync_dir_of(target, err) : rc;
+	if (err != NULL)
+		*err = why;
+	return why.code;
 }
 
 bool fs_same(const char *path, const void *bytes, size_t len, mode_t mode)
@@ -269,7 +221,7 @@ static enum err_code mkdir_one(const char *path, mode_t mode, bool *out_made, st
 		/* mkdir heeds our umask; the mode was meant. */
 		if (chmod(path, mode) < 0)
 			return err_set(err, ERR_SYS, errno, "chmod %s", path);
-		return fs_sync_dir_of(path, err);
+		return file_sync_dir_of(path, err);
 	}
 	int saved = errno;
 	struct stat st;

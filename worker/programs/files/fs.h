@@ -6,7 +6,7 @@
 #include <sys/types.h>
 
 #include "common/core/buf.h"
-#include "common/core/err.h"
+#include "common/core/file.h"
 #include "common/core/limits.h"
 
 /* What every operation knows; owned by the process struct. */
@@ -43,8 +43,6 @@ MUST_USE enum err_code fs_write(const struct fs *fs, const char *path, const voi
 bool fs_same(const char *path, const void *bytes, size_t len, mode_t mode);
 MUST_USE enum err_code fs_copy(
 	const struct fs *fs, const char *from, const char *to, struct err *err);
-/* Sync the directory that holds path. */
-MUST_USE enum err_code fs_sync_dir_of(const char *path, struct err *err);
 /* The directory and its parents; *out_made = it was not there. */
 MUST_USE enum err_code fs_mkdir(
 	const struct fs *fs, const char *path, mode_t mode, bool *out_made, struct err *err);

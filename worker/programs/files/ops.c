@@ -172,7 +172,7 @@ static enum err_code op_remove(
 	if (unlink(path) < 0)
 		return errno == ENOENT ? ERR_OK : err_set(err, ERR_SYS, errno, "remove %s", path);
 	out->value = 1;
-	return fs_sync_dir_of(path, err);
+	return file_sync_dir_of(path, err);
 }
 
 static enum err_code op_mkdir(
@@ -216,8 +216,8 @@ static enum err_code op_rename(
 		return err_set(err, errno == ENOENT ? ERR_NOTFOUND : ERR_SYS, errno,
 			"rename %s to %s", from, to);
 	out->value = 1;
-	rc = fs_sync_dir_of(to, err);
-	return rc == ERR_OK ? fs_sync_dir_of(from, err) : rc;
+	rc = file_sync_dir_of(to, err);
+	return rc == ERR_OK ? file_sync_dir_of(from, err) : rc;
 }
 
 static char entry_letter(const char *dir, const struct dirent *e)

@@ -4,10 +4,10 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "common/core/buf.h"
+#include "common/core/wait.h"
 #include "worker/programs/files/crc32c.h"
 
 /* Offsets of ControlFileData up to PostgreSQL 18. PostgreSQL 17 put wal_level into a hole of the
@@ -142,7 +142,7 @@ void pgcontrol_read(int dir_fd, struct pg_control *out)
 			return;
 		/* The server writes the file in place, and no lock of its is open to us: it takes
 		 * microseconds. */
-		nanosleep(&(struct timespec){ .tv_nsec = 1000000 }, NULL);
+		wait_sleep(1);
 	}
 }
 

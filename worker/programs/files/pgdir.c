@@ -196,7 +196,7 @@ enum err_code pgdir_write_slot(
 		return rc;
 	if (rename(temp, dir) < 0)
 		return err_set(err, ERR_SYS, errno, "rename %s", temp);
-	return fs_sync_dir_of(dir, err);
+	return file_sync_dir_of(dir, err);
 }
 
 /* ---- archive status ---- */
@@ -283,7 +283,7 @@ enum err_code pgdir_archive_done(const struct fs *fs, const char *segment, struc
 	if (rename(ready, done) < 0)
 		return err_set(
 			err, errno == ENOENT ? ERR_NOTFOUND : ERR_SYS, errno, "rename %s", ready);
-	return fs_sync_dir_of(done, err);
+	return file_sync_dir_of(done, err);
 }
 
 /* ---- history ---- */

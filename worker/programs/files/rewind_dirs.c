@@ -131,7 +131,7 @@ static enum err_code point(const struct link *l, const char *suffix, struct err 
 	unlink(next);
 	if (symlink(target, next) < 0 || rename(next, l->path) < 0)
 		return err_set(err, ERR_SYS, errno, "could not change the link %s", l->path);
-	return fs_sync_dir_of(l->path, err);
+	return file_sync_dir_of(l->path, err);
 }
 
 /* ---- after pg_rewind ---- */
@@ -228,7 +228,7 @@ static enum err_code move_down(const struct link *l, struct err *err)
 		return ERR_OK;
 	if (mkdir(l->subdir, st.st_mode & 0750) < 0 && errno != EEXIST)
 		return err_set(err, ERR_SYS, errno, "could not create %s", l->subdir);
-	enum err_code rc = fs_sync_dir_of(l->subdir, err);
+	enum err_code rc = file_sync_dir_of(l->subdir, err);
 	if (rc == ERR_OK)
 		rc = point(l, subdir_name(l), err);
 	return rc == ERR_OK ? move_live(l, l->dir, l->subdir, err) : rc;

@@ -76,7 +76,7 @@ static void read_from_dir(const struct fs *fs, char out[static WORD_MAX])
 static enum err_code drop(const char *path, struct err *err)
 {
 	if (unlink(path) == 0)
-		return fs_sync_dir_of(path, err);
+		return file_sync_dir_of(path, err);
 	int why = errno;
 	/* Where nothing could be written nothing can lie. A read-only file system refuses before it
 	 * looks for the name. */

@@ -1,9 +1,9 @@
 /* What pg_upgrade leaves to do on the running new version: a first commit, planner statistics, and
  * the updates of extensions. Part of pgregent-pgupgrade. */
-#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/ext/sql.h"
 #include "worker/programs/pg_upgrade/upgrade.h"
 
 #define COMMIT_MS 3000
@@ -14,16 +14,13 @@ void step_commit(struct job *j)
 {
 	char ignored[256];
 	PGconn *conn = sql_connect(json_object_get(j->request, "local"), NULL);
-	struct pollfd fd = { .fd = PQsocket(conn), .events = POLLIN };
-	bool sent = PQsendQuery(conn, "SELECT lo_unlink(lo_create(0))") == 1;
-	while (sent && PQisBusy(conn) && poll(&fd, 1, COMMIT_MS) > 0 && PQconsumeInput(conn) == 1)
-		;
+	PGresult *result = sql_result_within(conn, "SELECT lo_unlink(lo_create(0))", COMMIT_MS);
 	if (PQstatus(conn) == CONNECTION_OK && PQisBusy(conn)) {
 		/* The wait would otherwise outlast this connection. */
 		PQcancel(PQgetCancel(conn), ignored, sizeof(ignored));
 		fail("a commit was not acknowledged within %d s", COMMIT_MS / 1000);
 	}
-	if (PQresultStatus(PQgetResult(conn)) != PGRES_TUPLES_OK)
+	if (PQresultStatus(result) != PGRES_TUPLES_OK)
 		fail("a commit failed: %s", PQerrorMessage(conn));
 }
 

@@ -103,7 +103,7 @@ void data_complete(const struct job *j)
 static void sync_dir_of(const char *path)
 {
 	struct err err = ERR_INIT;
-	if (fs_sync_dir_of(path, &err) != ERR_OK)
+	if (file_sync_dir_of(path, &err) != ERR_OK)
 		fail("could not sync the directory of %s: %s", path, err.text);
 }
 

@@ -1,6 +1,5 @@
 /* init --adopt: reads a running PostgreSQL's settings into the new configuration, and gives the
  * server the roles that the members need. No table is touched. pgregent-setup. */
-#include <libpq-fe.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,6 +7,7 @@
 
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/ext/sql.h"
 #include "common/model/managed.h"
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/setup/setup.h"
@@ -69,13 +69,13 @@ static enum err_code query(const struct setup *s, const char *sql, json_t **out,
 {
 	char port[16];
 	snprintf(port, sizeof(port), "%d", s->o.port);
-	const char *const names[] = { "host", "port", "user", "dbname", "connect_timeout",
-		"client_encoding", "options", NULL };
-	const char *const values[] = { s->reached_at[0] != '\0' ? s->reached_at : s->socket_dir,
-		port, s->user, "postgres", "10", "UTF8",
-		"-c search_path=pg_catalog -c statement_timeout=30s", NULL };
+	const struct sql_word words[] = { { "host", s->reached_at[0] != '\0' ? s->reached_at
+									     : s->socket_dir },
+		{ "port", port }, { "user", s->user }, { "dbname", "postgres" },
+		{ "client_encoding", "UTF8" },
+		{ "options", "-c search_path=pg_catalog -c statement_timeout=30s" }, { 0 } };
 	become_user(s);
-	PGconn *conn = PQconnectdbParams(names, values, 0);
+	PGconn *conn = sql_open(NULL, words);
 	become_caller();
 	bool by_password = PQconnectionUsedPassword(conn);
 	PGresult *result =

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "common/core/clock.h"
+#include "common/core/file.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/programs/etcd/managed/private_files.h"
@@ -103,16 +104,13 @@ enum err_code command_authority(struct setup *s, struct err *err)
 		return err_set(err, ERR_STATE, 0,
 			"%s/" AUTHORITIES_FILE " is damaged: run this on another node",
 			s->state_dir);
-	AUTO_FD fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-	if (fd < 0)
-		return err_set(err, ERR_SYS, errno, "could not create %s", path);
-	if (dprintf(fd, "%s%s", json_path_str(authority, "crt"), json_path_str(authority, "key")) <
-			0 ||
-		fsync(fd) < 0) {
-		err_set(err, ERR_SYS, errno, "could not write %s", path);
-		unlink(path);
+	AUTO(buf) pem = BUF_INIT(PRIVATE_FILE_MAX);
+	buf_addf(&pem, "%s%s", json_path_str(authority, "crt"), json_path_str(authority, "key"));
+	struct file_options o = { .no_replace = true, .many_writers = true };
+	if (pem.failed)
+		return err_set(err, ERR_NOMEM, 0, "could not write %s: out of memory", path);
+	if (file_write(path, pem.data, pem.len, o, err) != ERR_OK)
 		return err->code;
-	}
 	printf("Wrote postgres-ca.crt and its private key to %s. Keep that file secret, and away "
 	       "from the nodes.\nAfter their loss, give it to pgregent init --authority.\n",
 		path);

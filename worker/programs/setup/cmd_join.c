@@ -2,13 +2,13 @@
  * node saves its key before the second request, by which the cluster knows it if the command is
  * repeated. pgregent-setup. */
 #include <errno.h>
-#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
+#include "common/core/wait.h"
 #include "common/ext/json.h"
 #include "worker/programs/setup/setup.h"
 
@@ -50,15 +50,14 @@ static json_t *call(const struct setup *s, const struct token *t, const json_t *
 	json_auto_t *node = machine_entry(s);
 	pki_key_id(json_string_value(identity), key);
 	json_object_set_new(node, "key", json_string(key));
-	for (int64_t until_ms = clock_boot_ms() + STARTING_MS;; poll(NULL, 0, POLL_MS)) {
+	for (struct wait w = wait_begin(STARTING_MS, POLL_MS);;) {
 		json_auto_t *request = json_pack("{s:s,s:s,s:s,s:s,s:I,s:O}", "op", op, "secret",
 			t->secret, "name", s->name, "user", s->user, "time",
 			(json_int_t)(clock_wall_us() / 1000000), "node", node);
 		json_t *response = wire_call(&client, request, err);
 		if (response != NULL)
 			return response;
-		if (err->code != ERR_SYS || err->sys_errno != ECONNREFUSED ||
-			clock_boot_ms() >= until_ms)
+		if (err->code != ERR_SYS || err->sys_errno != ECONNREFUSED || !wait_more(&w))
 			break;
 	}
 	if (err->code == ERR_SYS)
@@ -151,11 +150,11 @@ static enum err_code await_membership(struct setup *s, struct err *err)
 	bool votes = json_object_size(json_object_get(s->registry, "nodes")) >= 3;
 	raft_own_url(&s->node.set, base);
 	fflush(stdout);
-	for (int64_t until_ms = clock_boot_ms() + MEMBER_MS; clock_boot_ms() < until_ms;
-		poll(NULL, 0, POLL_MS)) {
+	struct wait w = wait_begin(MEMBER_MS, POLL_MS);
+	do {
 		if (member_state(&s->node, base, &state) && (!votes || !state.learner))
 			return ERR_OK;
-	}
+	} while (wait_more(&w));
 	return err_set(err, ERR_TIMEOUT, 0,
 		"this node has joined, but has no %s after %d s: see its log, and pgregent nodes "
 		"for "

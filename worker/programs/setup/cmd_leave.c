@@ -1,15 +1,15 @@
 /* pgregent leave. It only changes the registry: the agents remove the etcd member and replace the
  * authorities, also if this command is interrupted. pgregent-setup. */
-#include <libpq-fe.h>
-#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
+#include "common/core/wait.h"
 #include "common/ext/b64.h"
 #include "common/ext/json.h"
+#include "common/ext/sql.h"
 #include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/etcd/managed/node_lock.h"
 #include "worker/programs/etcd/managed/private_files.h"
@@ -26,12 +26,11 @@ static enum err_code check_not_leader(
 	struct setup *s, const char *base, const char *name, struct err *err)
 {
 	json_auto_t *own = b64_json(name), *r = NULL;
-	for (int64_t until_ms = clock_boot_ms() + DCS_PATIENCE_MS;
+	for (struct wait w = wait_begin(DCS_PATIENCE_MS, POLL_MS);
 		(r = ask_etcd(&s->node, base, "/kv/range",
 			 json_pack("{s:o}", "key", b64_json(s->node.leader_key)), REGISTRY_CALL_MS,
-			 NULL, 0)) == NULL;
-		poll(NULL, 0, POLL_MS)) {
-		if (clock_boot_ms() >= until_ms)
+			 NULL, 0)) == NULL;) {
+		if (!wait_more(&w))
 			return err_set(err, ERR_TIMEOUT, 0,
 				"the DCS does not say whether %s is the leader, and nothing was "
 				"changed: repeat this command",
@@ -182,18 +181,17 @@ static enum err_code end_sessions(const struct setup *s, const json_t *registry,
 	snprintf(ca, sizeof(ca), "%s/postgres-ca.crt", s->state_dir);
 	snprintf(crt, sizeof(crt), "%s/postgres-client.crt", s->state_dir);
 	snprintf(key, sizeof(key), "%s/postgres-client.key", s->state_dir);
-	const char *const names[] = { "host", "port", "user", "dbname", "sslmode", "sslrootcert",
-		"sslcert", "sslkey", "connect_timeout", "tcp_user_timeout", "keepalives_idle",
-		"keepalives_interval", "options", NULL };
 	const char *role = json_is_true(json_object_get(registry, "adopted"))
 				   ? ADMIN_ROLE
 				   : json_path_str(registry, "superuser");
-	const char *const values[] = { json_path_str(server, "host"), port, role, "postgres",
-		"verify-full", ca, crt, key, "10", "30000", "10", "5",
-		"-c search_path=pg_catalog -c statement_timeout=10s", NULL };
+	const struct sql_word words[] = { { "host", json_path_str(server, "host") },
+		{ "port", port }, { "user", role }, { "dbname", "postgres" },
+		{ "sslmode", "verify-full" }, { "sslrootcert", ca }, { "sslcert", crt },
+		{ "sslkey", key },
+		{ "options", "-c search_path=pg_catalog -c statement_timeout=10s" }, { 0 } };
 	alive_say(ALIVE_S);
 	become_user(s);
-	PGconn *conn = PQconnectdbParams(names, values, 0);
+	PGconn *conn = sql_open(NULL, words);
 	become_caller();
 	PGresult *result = PQstatus(conn) == CONNECTION_OK
 				   ? PQexecParams(conn, sql, 2, NULL, arguments, NULL, NULL, 0)
@@ -240,13 +238,13 @@ static bool reports_no_server(struct setup *s, const char *base, const char *nam
 static enum err_code end_sessions_unless_stopped(struct setup *s, const struct entry *e,
 	const char *name, const char *const arguments[2], struct err *err)
 {
-	for (int64_t until_ms = clock_boot_ms() + DCS_PATIENCE_MS;; poll(NULL, 0, POLL_MS)) {
+	for (struct wait w = wait_begin(DCS_PATIENCE_MS, POLL_MS);;) {
 		struct err why = { 0 };
 		enum err_code rc =
 			end_sessions(s, e->doc, registry_node(e->doc, name), arguments, &why);
 		if (rc == ERR_OK || (rc == ERR_NOTFOUND && reports_no_server(s, e->base, name)))
 			return ERR_OK;
-		if (rc != ERR_NOTFOUND || clock_boot_ms() >= until_ms) {
+		if (rc != ERR_NOTFOUND || !wait_more(&w)) {
 			*err = why;
 			return err->code = ERR_STATE;
 		}
@@ -302,14 +300,14 @@ static const char *node_that_stays_down(struct setup *s, const json_t *registry,
  * nodes have just restarted their etcd, so a request may fail. */
 static void delete_member_key(struct setup *s, const char *base, const char *name)
 {
-	for (int64_t until_ms = clock_boot_ms() + DCS_PATIENCE_MS; clock_boot_ms() < until_ms;
-		poll(NULL, 0, POLL_MS)) {
+	struct wait w = wait_begin(DCS_PATIENCE_MS, POLL_MS);
+	do {
 		json_auto_t *deleted = ask_etcd(&s->node, base, "/kv/deleterange",
 			member_key(s, name), REGISTRY_CALL_MS, NULL, 0);
 		if (deleted != NULL)
 			return;
 		alive_say(ALIVE_S);
-	}
+	} while (wait_more(&w));
 	printf("Could not delete the member key of %s: it stays in pgregentctl list until it "
 	       "expires, after ttl.\n",
 		name);
@@ -321,8 +319,7 @@ static enum err_code await_rotation(
 	json_auto_t *silent_since = json_object();
 	printf("Removed %s. Replacing the certificate authorities that it knows...\n", name);
 	fflush(stdout);
-	for (int64_t until_ms = clock_boot_ms() + WAIT_MS; registry_rotating(e->doc);
-		poll(NULL, 0, POLL_MS)) {
+	for (struct wait w = wait_begin(WAIT_MS, POLL_MS); registry_rotating(e->doc);) {
 		const char *behind = registry_behind(e->doc);
 		const char *down = node_that_stays_down(s, e->doc, silent_since);
 		if (down != NULL)
@@ -331,7 +328,7 @@ static enum err_code await_rotation(
 				"and "
 				"repeat this command, or run pgregent leave %s too",
 				name, down, down, down);
-		if (clock_boot_ms() >= until_ms)
+		if (!wait_more(&w))
 			return err_set(err, ERR_TIMEOUT, 0,
 				"the access of %s has not ended after %d s, because %s has not "
 				"finished: see that node's log, and repeat this command",
@@ -352,16 +349,15 @@ static enum err_code await_rotation(
 /* The node's etcd has to run until the others have removed it. */
 static enum err_code leave_here(struct setup *s, const char *name, struct err *err)
 {
-	int64_t until_ms = clock_boot_ms() + WAIT_MS;
+	struct wait w = wait_begin(WAIT_MS, POLL_MS);
 	alive_say(0);
 	while (node_store_pid(s) != 0 && !private_exists(s->state_dir, LEFT_FILE)) {
-		if (clock_boot_ms() >= until_ms)
+		if (!wait_more(&w))
 			return err_set(err, ERR_TIMEOUT, 0,
 				"the other nodes have not removed this node's etcd member after %d "
 				"s: "
 				"keep the agent running, and see pgregent nodes",
 				WAIT_MS / 1000);
-		poll(NULL, 0, POLL_MS);
 	}
 	become_user(s);
 	enum err_code rc = private_write(s->state_dir, LEFT_FILE, "", NULL, err);

@@ -1,12 +1,12 @@
 /* The configuration file that init and join write. Its only secrets are those of a backup
  * repository. pgregent-setup. */
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "common/core/file.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
@@ -225,27 +225,11 @@ static void (*const sections[])(const struct setup *s, struct buf *out) = { writ
 enum err_code config_file_write(const struct setup *s, struct err *err)
 {
 	AUTO(buf) text = BUF_INIT(TEXT_MAX);
-	char next[LIMIT_PATH + 16];
 	for (unsigned i = 0; i < ARRAY_LEN(sections); i++)
 		sections[i](s, &text);
 	if (text.failed)
 		return err_set(err, ERR_LIMIT, 0,
 			"could not write %s: a value is too long, or not UTF-8", s->config);
-	snprintf(next, sizeof(next), "%s.pgregent-new", s->config);
-	(void)unlink(next);
-	AUTO_FD fd = open(next, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-	if (fd >= 0)
-		errno = ENOSPC; /* A short write sets no error. */
-	bool written = fd >= 0 && (geteuid() != 0 || fchown(fd, s->uid, s->gid) == 0) &&
-		       write(fd, text.data, text.len) == (ssize_t)text.len && fsync(fd) == 0 &&
-		       link(next, s->config) == 0;
-	int why = errno;
-	(void)unlink(next);
-	if (!written)
-		return err_set(err, ERR_SYS, why, "could not write %s", s->config);
-	strrchr(next, '/')[1] = '\0';
-	AUTO_FD dir = open(next, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	return dir >= 0 && fsync(dir) == 0
-		       ? ERR_OK
-		       : err_set(err, ERR_SYS, errno, "could not sync %s", next);
+	struct file_options o = { .no_replace = true, .uid = s->uid, .gid = s->gid };
+	return file_write(s->config, text.data, text.len, o, err);
 }

@@ -1,42 +1,33 @@
 /* Starts and stops the agent of a node, with systemd or without. pgregent-setup. */
 #include <errno.h>
-#include <fcntl.h>
 #include <grp.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/core/child.h"
 #include "common/core/str.h"
 #include "worker/programs/setup/setup.h"
 
 #define UNIT_MAX (LIMIT_NAME + 32)
 
+static bool drop_to_user(const void *setup)
+{
+	const struct setup *s = setup;
+	return geteuid() != 0 || (chdir("/") == 0 && initgroups(s->user, s->gid) == 0 &&
+					 setgid(s->gid) == 0 && setuid(s->uid) == 0);
+}
+
 int run_program(const struct setup *s, char *const argv[], bool as_user, struct buf *out)
 {
-	int fds[2], status = 0;
-	char chunk[1024];
-	fflush(stdout);
-	if (pipe2(fds, O_CLOEXEC) < 0)
-		return -1;
-	pid_t pid = fork();
-	if (pid == 0) {
-		dup2(fds[1], 1);
-		if (!as_user || geteuid() != 0 ||
-			(chdir("/") == 0 && initgroups(s->user, s->gid) == 0 &&
-				setgid(s->gid) == 0 && setuid(s->uid) == 0))
-			execvp(argv[0], argv);
-		_exit(127);
-	}
-	close(fds[1]);
-	for (ssize_t n; (n = read(fds[0], chunk, sizeof(chunk))) > 0;) {
-		if (out != NULL)
-			buf_add(out, chunk, (size_t)n);
-	}
-	close(fds[0]);
-	return pid > 0 && waitpid(pid, &status, 0) == pid && WIFEXITED(status) ? WEXITSTATUS(status)
-									       : -1;
+	struct child c = { .argv = (const char *const *)argv,
+		.prepare = as_user ? drop_to_user : NULL,
+		.arg = s };
+	enum err_code rc = child_run(&c, WAIT_FOREVER, out, NULL);
+	return (rc == ERR_OK || rc == ERR_STATE) && c.status >= 0 ? c.status
+	       : rc == ERR_NOTFOUND				  ? 127
+								  : -1;
 }
 
 /* The installed unit that reads this configuration, if systemd runs. */

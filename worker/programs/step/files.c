@@ -86,7 +86,7 @@ void files_write(const char *path, const char *text)
 	static const struct fs fs = { .umask = 077 };
 	struct err err = ERR_INIT;
 	if (fs_write(&fs, path, text, strlen(text), 0600, &err) != ERR_OK)
-		fail("could not write %s: %s", path, err.text);
+		fail("%s", err.text);
 }
 
 void files_remove(const char *path)
@@ -123,10 +123,6 @@ void files_sync(const char *path)
 
 void write_all(int fd, const void *bytes, size_t len, const char *path)
 {
-	for (size_t at = 0; at < len;) {
-		ssize_t n = write(fd, (const char *)bytes + at, len - at);
-		if (n < 0 && errno != EINTR)
-			fail("could not write %s: %m", path);
-		at += n > 0 ? (size_t)n : 0;
-	}
+	if (!file_write_all(fd, bytes, len))
+		fail("could not write %s: %m", path);
 }

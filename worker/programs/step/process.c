@@ -1,7 +1,6 @@
 /* Running programs of PostgreSQL, and ending what they leave behind. */
 #include <errno.h>
 #include <fcntl.h>
-#include <poll.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,6 +9,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/core/child.h"
 #include "worker/programs/step/step.h"
 
 #define KILL_PASSES_MAX 1000
@@ -98,27 +98,40 @@ const char **process_arguments(const char *const *first, size_t count, const cha
 	return all;
 }
 
-/* The output goes to a file, because a server that the program starts would keep a pipe open. */
+static bool enter_work_dir(const void *job)
+{
+	return chdir(((const struct job *)job)->work.s) == 0 || chdir("/") == 0;
+}
+
+/* The output goes to a file, because a server that the program starts would keep a pipe open. The
+ * wait also reaps such servers, which become children of this process. */
 bool process_run(const struct job *j, const char *dir, const char *const *argv, struct buf *output)
 {
 	struct path program = path_of("%s/%s", dir, argv[0]);
 	AUTO_FREE const char **args = process_arguments((const char *[]){ program.s }, 1, argv + 1);
+	struct err err = ERR_INIT;
 	int status = 0;
 	AUTO_FD log = memfd_create("output", MFD_CLOEXEC);
-	pid_t child = log >= 0 ? fork() : -1, ended;
-	if (child < 0)
-		fail_for_now("could not start %s: %m", program.s);
-	if (child == 0) {
-		if (dup2(log, STDOUT_FILENO) >= 0 && dup2(log, STDERR_FILENO) >= 0 &&
-			(chdir(j->work.s) == 0 || chdir("/") == 0))
-			execv(program.s, (char *const *)args);
-		dprintf(STDERR_FILENO, "could not execute %s: %m\n", program.s);
-		_exit(127);
+	struct child c = { .argv = args,
+		.output = log,
+		.errors_to_output = true,
+		.prepare = enter_work_dir,
+		.arg = j };
+	enum err_code rc = log >= 0
+				   ? child_start(&c, &err)
+				   : err_set(&err, ERR_SYS, errno, "could not start %s", program.s);
+	if (rc == ERR_SYS)
+		fail_for_now("%s", err.text);
+	if (rc != ERR_OK) {
+		buf_reset(output);
+		buf_addf(output, "%s\n", err.text);
+		return false;
 	}
-	while ((ended = waitpid(-1, &status, j->while_waiting != NULL ? WNOHANG : 0)) != child) {
+	for (pid_t ended;
+		(ended = waitpid(-1, &status, j->while_waiting != NULL ? WNOHANG : 0)) != c.pid;) {
 		if (ended == 0 && j->while_waiting != NULL) {
 			j->while_waiting();
-			poll(NULL, 0, LOOK_MS);
+			wait_sleep(LOOK_MS);
 		}
 		if (ended < 0 && errno != EINTR)
 			fail("could not wait for %s: %m", program.s);

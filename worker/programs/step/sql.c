@@ -3,9 +3,8 @@
 #include <string.h>
 
 #include "common/ext/json.h"
+#include "common/ext/sql.h"
 #include "worker/programs/step/step.h"
-
-#define WORDS_MAX 80
 
 static void drop_notice(void *arg, const char *message)
 {
@@ -15,26 +14,19 @@ static void drop_notice(void *arg, const char *message)
 
 PGconn *sql_try_connect(const json_t *words, const char *dbname)
 {
-	/* libpq takes the last value of a word. While a client only waits for a result,
-	 * tcp_user_timeout needs keepalives to find a server that has lost its power. */
-	const char *keys[WORDS_MAX] = { "connect_timeout", "application_name", "tcp_user_timeout",
-		"keepalives_idle", "keepalives_interval" };
-	const char *values[WORDS_MAX] = { "10", "pgregent pg-upgrade", "30000", "10", "5" }, *key;
-	unsigned n = 5;
+	struct sql_word all[SQL_WORDS_MAX] = { { "application_name", "pgregent pg-upgrade" } };
+	unsigned n = 1;
+	const char *key;
 	json_t *value;
 	json_object_foreach((json_t *)words, key, value)
 	{
-		if (n < WORDS_MAX - 3) {
-			keys[n] = key;
-			values[n++] = json_string_value(value);
-		}
+		if (n < SQL_WORDS_MAX - 3)
+			all[n++] = (struct sql_word){ key, json_string_value(value) };
 	}
-	keys[n] = "options";
-	values[n++] = "-c statement_timeout=0 -c search_path=pg_catalog "
-		      "-c default_transaction_read_only=off";
-	keys[n] = "dbname";
-	values[n] = dbname;
-	PGconn *conn = PQconnectdbParams(keys, values, 0);
+	all[n++] = (struct sql_word){ "options", "-c statement_timeout=0 -c search_path=pg_catalog "
+						 "-c default_transaction_read_only=off" };
+	all[n] = (struct sql_word){ "dbname", dbname };
+	PGconn *conn = sql_open(NULL, all);
 	PQsetNoticeProcessor(conn, drop_notice, NULL);
 	return conn;
 }

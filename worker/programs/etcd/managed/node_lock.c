@@ -1,13 +1,13 @@
 /* Reads the cluster's keys in one request, and changes /operation by compare-and-swap. */
 #include "worker/programs/etcd/managed/node_lock.h"
 
-#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/core/utf8.h"
+#include "common/core/wait.h"
 #include "common/dcs/decode.h"
 #include "common/dcs/operation_key.h"
 #include "common/ext/b64.h"
@@ -107,7 +107,7 @@ enum err_code node_lock_ask(struct node *n, const struct entry *registry,
 	struct err *err)
 {
 	struct lock_holder h = holder_of(command, name);
-	for (int64_t until_ms = clock_boot_ms() + PATIENCE_MS;; poll(NULL, 0, RETRY_MS)) {
+	for (struct wait w = wait_begin(PATIENCE_MS, RETRY_MS);;) {
 		struct cluster *c = read_cluster(n, registry->base);
 		enum err_code rc =
 			c != NULL
@@ -124,7 +124,7 @@ enum err_code node_lock_ask(struct node *n, const struct entry *registry,
 					       "again "
 					       "in 30 s");
 		cluster_free(c);
-		if (rc == ERR_OK || rc == ERR_STATE || clock_boot_ms() >= until_ms)
+		if (rc == ERR_OK || rc == ERR_STATE || !wait_more(&w))
 			return rc;
 	}
 }

@@ -1,7 +1,6 @@
 /* See pki.h. */
 #include "worker/programs/etcd/managed/pki.h"
 
-#include <arpa/inet.h>
 #include <gnutls/crypto.h>
 #include <gnutls/x509.h>
 #include <stdio.h>
@@ -9,6 +8,7 @@
 
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "worker/programs/etcd/x509.h"
 
 /* A certificate is valid from this long before it was issued, for nodes whose clocks differ. */
 #define BACKDATE_S 3600
@@ -72,33 +72,6 @@ json_t *pki_key_new(struct err *err)
 	return result(rc, &pem, "a private key", err);
 }
 
-static int begin_crt(gnutls_x509_crt_t *out, const char *name, gnutls_x509_privkey_t key,
-	time_t from, time_t until)
-{
-	unsigned char serial[16] = { 0 }, id[PKI_HASH_BYTES];
-	size_t id_len = sizeof(id);
-	int rc = gnutls_rnd(GNUTLS_RND_NONCE, serial, sizeof(serial));
-	serial[0] = (serial[0] & 0x3f) | 0x40; /* positive, and without a leading zero */
-	if (rc >= 0)
-		rc = gnutls_x509_crt_init(out);
-	if (rc >= 0)
-		rc = gnutls_x509_crt_set_version(*out, 3);
-	if (rc >= 0)
-		rc = gnutls_x509_crt_set_serial(*out, serial, sizeof(serial));
-	if (rc >= 0)
-		rc = gnutls_x509_crt_set_activation_time(*out, from);
-	if (rc >= 0)
-		rc = gnutls_x509_crt_set_expiration_time(*out, until);
-	if (rc >= 0)
-		rc = gnutls_x509_crt_set_dn_by_oid(
-			*out, GNUTLS_OID_X520_COMMON_NAME, 0, name, (unsigned)strlen(name));
-	if (rc >= 0)
-		rc = gnutls_x509_crt_set_key(*out, key);
-	if (rc >= 0)
-		rc = gnutls_x509_privkey_get_key_id(key, 0, id, &id_len);
-	return rc < 0 ? rc : gnutls_x509_crt_set_subject_key_id(*out, id, id_len);
-}
-
 json_t *pki_authority_new(const char *purpose, struct err *err)
 {
 	AUTO_KEY key = NULL;
@@ -112,42 +85,16 @@ json_t *pki_authority_new(const char *purpose, struct err *err)
 	pki_key_id(json_string_value(key_text), id);
 	snprintf(name, sizeof(name), "pgregent %.30s %.12s", purpose, id);
 	int rc = import_key(&key, json_string_value(key_text));
+	struct x509_request r = { .name = name,
+		.key = key,
+		.until = GNUTLS_X509_NO_WELL_DEFINED_EXPIRATION,
+		.digest = GNUTLS_DIG_SHA256 };
 	if (rc >= 0)
-		rc = begin_crt(&crt, name, key, 0, GNUTLS_X509_NO_WELL_DEFINED_EXPIRATION);
-	if (rc >= 0)
-		rc = gnutls_x509_crt_set_basic_constraints(crt, 1, 0);
-	if (rc >= 0)
-		rc = gnutls_x509_crt_set_key_usage(crt, GNUTLS_KEY_KEY_CERT_SIGN);
-	if (rc >= 0)
-		rc = gnutls_x509_crt_sign2(crt, crt, key, GNUTLS_DIG_SHA256, 0);
+		rc = x509_make(&r, &crt);
 	if (rc >= 0)
 		rc = gnutls_x509_crt_export2(crt, GNUTLS_X509_FMT_PEM, &pem);
 	json_auto_t *crt_text = result(rc, &pem, "a certificate authority", err);
 	return crt_text != NULL ? json_pack("{s:O,s:O}", "crt", crt_text, "key", key_text) : NULL;
-}
-
-static int add_name(gnutls_x509_crt_t crt, const char *name)
-{
-	return gnutls_x509_crt_set_subject_alt_name(
-		crt, GNUTLS_SAN_DNSNAME, name, (unsigned)strlen(name), GNUTLS_FSAN_APPEND);
-}
-
-static int add_server(gnutls_x509_crt_t crt, const struct pki_subject *subject)
-{
-	const char *hosts[] = { subject->host, "127.0.0.1", "::1", "localhost" };
-	int rc = gnutls_x509_crt_set_key_purpose_oid(crt, GNUTLS_KP_TLS_WWW_SERVER, 0);
-	for (unsigned i = 0; rc >= 0 && i < ARRAY_LEN(hosts); i++) {
-		unsigned char ip[16];
-		unsigned len = inet_pton(AF_INET, hosts[i], ip) == 1	? 4
-			       : inet_pton(AF_INET6, hosts[i], ip) == 1 ? 16
-									: 0;
-		if (len > 0)
-			rc = gnutls_x509_crt_set_subject_alt_name(
-				crt, GNUTLS_SAN_IPADDRESS, ip, len, GNUTLS_FSAN_APPEND);
-		if (rc >= 0 && (len == 0 || (len == 4 && subject->host_as_name)))
-			rc = add_name(crt, hosts[i]);
-	}
-	return rc;
 }
 
 json_t *pki_issue(const json_t *authority, const char *key, const struct pki_subject *subject,
@@ -164,19 +111,19 @@ json_t *pki_issue(const json_t *authority, const char *key, const struct pki_sub
 	if (rc >= 0)
 		rc = import_crt(
 			&issuer, pki_datum(json_path_str(authority, "crt")), GNUTLS_X509_FMT_PEM);
+	const char *hosts[] = { subject->host, "127.0.0.1", "::1", "localhost", NULL };
+	struct x509_request r = { .name = subject->name,
+		.key = own,
+		.from = now_s - BACKDATE_S,
+		.until = now_s + subject->lifetime_s,
+		.digest = GNUTLS_DIG_SHA256,
+		.issuer = issuer,
+		.issuer_key = signer,
+		.client = subject->client,
+		.hosts = subject->host != NULL ? hosts : NULL,
+		.ipv4_as_name = subject->host_as_name };
 	if (rc >= 0)
-		rc = begin_crt(
-			&crt, subject->name, own, now_s - BACKDATE_S, now_s + subject->lifetime_s);
-	if (rc >= 0)
-		rc = gnutls_x509_crt_set_basic_constraints(crt, 0, -1);
-	if (rc >= 0)
-		rc = gnutls_x509_crt_set_key_usage(crt, GNUTLS_KEY_DIGITAL_SIGNATURE);
-	if (rc >= 0 && subject->client)
-		rc = gnutls_x509_crt_set_key_purpose_oid(crt, GNUTLS_KP_TLS_WWW_CLIENT, 0);
-	if (rc >= 0 && subject->host != NULL)
-		rc = add_server(crt, subject);
-	if (rc >= 0)
-		rc = gnutls_x509_crt_sign2(crt, issuer, signer, GNUTLS_DIG_SHA256, 0);
+		rc = x509_make(&r, &crt);
 	if (rc >= 0)
 		rc = gnutls_x509_crt_export2(crt, GNUTLS_X509_FMT_PEM, &pem);
 	return result(rc, &pem, "a certificate", err);

@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/core/file.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -47,23 +48,15 @@ enum err_code private_write(
 	const char *dir, const char *name, const char *text, bool *changed, struct err *err)
 {
 	AUTO(buf) old = BUF_INIT(PRIVATE_FILE_MAX);
-	char next[LIMIT_NAME];
-	size_t len = strlen(text);
+	char path[LIMIT_PATH];
 	if (private_read(dir, name, &old, NULL) == ERR_OK && str_eq(buf_str(&old), text))
 		return ERR_OK;
-	AUTO_FD at = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (at < 0 || !str_format(next, sizeof(next), "%s.new", name))
-		return err_set(err, ERR_SYS, errno, "could not write %s/%s", dir, name);
-	(void)unlinkat(at, next, 0);
-	AUTO_FD fd = openat(at, next, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-	if (fd >= 0)
-		errno = ENOSPC; /* A short write sets no error. */
-	if (fd < 0 || write(fd, text, len) != (ssize_t)len || fsync(fd) < 0 ||
-		renameat(at, next, at, name) < 0)
-		return err_set(err, ERR_SYS, errno, "could not write %s/%s", dir, name);
-	if (changed != NULL)
+	if (!str_format(path, sizeof(path), "%s/%s", dir, name))
+		return err_set(err, ERR_LIMIT, 0, "the path of %s is too long", name);
+	enum err_code rc = file_write(path, text, strlen(text), (struct file_options){ 0 }, err);
+	if (rc == ERR_OK && changed != NULL)
 		*changed = true;
-	return fsync(at) == 0 ? ERR_OK : err_set(err, ERR_SYS, errno, "could not sync %s", dir);
+	return rc;
 }
 
 enum err_code private_write_json(

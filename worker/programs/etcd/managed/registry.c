@@ -2,12 +2,12 @@
 #include "worker/programs/etcd/managed/registry.h"
 
 #include <ctype.h>
-#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
+#include "common/core/wait.h"
 #include "common/ext/b64.h"
 #include "common/ext/json.h"
 #include "worker/programs/etcd/managed/private_files.h"
@@ -144,7 +144,7 @@ enum err_code registry_put(struct node *n, const struct entry *e, struct err *er
 enum err_code registry_change(struct node *n, const json_t *known, int64_t patience_ms,
 	registry_change_fn change, void *arg, struct entry *out, struct err *err)
 {
-	for (int64_t until_ms = clock_boot_ms() + patience_ms;; poll(NULL, 0, RETRY_MS)) {
+	for (struct wait w = wait_begin(patience_ms, RETRY_MS);;) {
 		enum err_code rc = ERR_OK;
 		if (!registry_get(n, known, false, out) || out->doc == NULL) {
 			rc = err_set(err, ERR_TIMEOUT, 0,
@@ -156,7 +156,7 @@ enum err_code registry_change(struct node *n, const json_t *known, int64_t patie
 			if (!json_equal(before, out->doc))
 				rc = registry_put(n, out, err);
 		}
-		if (rc == ERR_OK || clock_boot_ms() >= until_ms)
+		if (rc == ERR_OK || !wait_more(&w))
 			return rc;
 	}
 }

@@ -1,0 +1,25 @@
+/* Writing a whole file atomically: a reader, and the next start after a crash, find the old content
+ * or the new one. These functions block. */
+#pragma once
+#include <stdbool.h>
+#include <stddef.h>
+#include <sys/types.h>
+
+#include "common/core/err.h"
+
+struct file_options {
+	mode_t mode;	   /* 0 = 0600 */
+	bool no_sync;	   /* for a file that does not have to outlast a power cut */
+	bool no_replace;   /* fail with EEXIST if the file exists */
+	bool many_writers; /* other processes may write this file at the same time */
+	uid_t uid;	   /* with gid, the owner if this process is root; 0 = root */
+	gid_t gid;
+};
+
+/* A symbolic link at path is replaced, not followed. */
+MUST_USE enum err_code file_write(
+	const char *path, const void *bytes, size_t len, struct file_options o, struct err *err);
+/* Syncs the directory that holds path. */
+MUST_USE enum err_code file_sync_dir_of(const char *path, struct err *err);
+/* False, with errno: not all bytes were written. */
+MUST_USE bool file_write_all(int fd, const void *bytes, size_t len);

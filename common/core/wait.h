@@ -1,0 +1,24 @@
+/* Waiting with a bound, for programs that may block. The supervisor and the worker's event loop
+ * never wait; they use timers. */
+#pragma once
+#include "common/core/loop.h"
+
+#define WAIT_FOREVER INT64_C(-1) /* as a timeout, where something else bounds the wait */
+
+/* for (struct wait w = wait_begin(5000, 50); !ready();)
+ *         if (!wait_more(&w))
+ *                 return err_set(err, ERR_TIMEOUT, ...); */
+struct wait {
+	int64_t until_ms, every_ms;
+};
+
+struct wait wait_begin(int64_t timeout_ms, int64_t every_ms);
+/* Sleeps for one interval. Returns false at once if the timeout has passed. */
+MUST_USE bool wait_more(const struct wait *w);
+/* A signal with a handler ends this sleep early. */
+void wait_sleep(int64_t ms);
+/* Returns false when the timeout has passed. */
+MUST_USE bool wait_readable(const struct wait *w, int fd);
+/* Runs the loop until a callback sets *done. Returns ERR_TIMEOUT when the timeout has passed. */
+MUST_USE enum err_code wait_in_loop(
+	struct loop *l, const bool *done, int64_t timeout_ms, struct err *err);

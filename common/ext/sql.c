@@ -1,0 +1,31 @@
+#include "common/ext/sql.h"
+
+#include <stdlib.h>
+
+#include "common/core/wait.h"
+
+PGconn *sql_open(const char *conninfo, const struct sql_word *words)
+{
+	/* libpq takes the last value of a word, and expands only the first dbname. While a client
+	 * only waits for a result, tcp_user_timeout needs keepalives to find a dead server. */
+	const char *keys[SQL_WORDS_MAX + 6] = { "connect_timeout", "tcp_user_timeout",
+		"keepalives_idle", "keepalives_interval", "dbname" };
+	const char *values[SQL_WORDS_MAX + 6] = { getenv("PGCONNECT_TIMEOUT") == NULL ? "10" : NULL,
+		"30000", "10", "5", conninfo };
+	for (unsigned i = 0; i < SQL_WORDS_MAX && words[i].key != NULL; i++) {
+		keys[5 + i] = words[i].key;
+		values[5 + i] = words[i].value;
+	}
+	return PQconnectdbParams(keys, values, conninfo != NULL && conninfo[0] != '\0');
+}
+
+PGresult *sql_result_within(PGconn *conn, const char *statement, int64_t timeout_ms)
+{
+	if (PQsendQuery(conn, statement) != 1)
+		return NULL;
+	for (struct wait w = wait_begin(timeout_ms, 0); PQisBusy(conn);) {
+		if (!wait_readable(&w, PQsocket(conn)) || PQconsumeInput(conn) != 1)
+			return NULL;
+	}
+	return PQgetResult(conn);
+}

@@ -1,0 +1,27 @@
+/* libpq, loaded at the first call. Linked, it would cost every command the start of its libraries.
+ * These functions are linked into pgregentctl instead. */
+#include <libpq-fe.h>
+
+#define LIBRARY	   "libpq.so.5"
+#define IF_MISSING "This needs PostgreSQL's client library"
+#include "ctl/forward.h"
+
+FORWARD(PGconn *, PQconnectdbParams, (const char *const *k, const char *const *v, int e), (k, v, e))
+FORWARD(ConnStatusType, PQstatus, (const PGconn *c), (c))
+FORWARD(char *, PQerrorMessage, (const PGconn *c), (c))
+FORWARD(void, PQfinish, (PGconn * c), (c))
+FORWARD(PGresult *, PQexec, (PGconn * c, const char *sql), (c, sql))
+FORWARD(int, PQsendQuery, (PGconn * c, const char *sql), (c, sql))
+FORWARD(int, PQsocket, (const PGconn *c), (c))
+FORWARD(int, PQconsumeInput, (PGconn * c), (c))
+FORWARD(int, PQisBusy, (PGconn * c), (c))
+FORWARD(PGresult *, PQgetResult, (PGconn * c), (c))
+FORWARD(ExecStatusType, PQresultStatus, (const PGresult *r), (r))
+FORWARD(char *, PQresultErrorField, (const PGresult *r, int field), (r, field))
+FORWARD(void, PQclear, (PGresult * r), (r))
+FORWARD(int, PQntuples, (const PGresult *r), (r))
+FORWARD(int, PQnfields, (const PGresult *r), (r))
+FORWARD(char *, PQfname, (const PGresult *r, int column), (r, column))
+FORWARD(Oid, PQftype, (const PGresult *r, int column), (r, column))
+FORWARD(int, PQgetisnull, (const PGresult *r, int row, int column), (r, row, column))
+FORWARD(char *, PQgetvalue, (const PGresult *r, int row, int column), (r, row, column))

@@ -1,0 +1,78 @@
+#include "worker/programs/etcd/x509.h"
+
+#include <arpa/inet.h>
+#include <gnutls/crypto.h>
+#include <string.h>
+
+static int add_subject(gnutls_x509_crt_t crt, const struct x509_request *r)
+{
+	unsigned char serial[X509_SERIAL_BYTES] = { 0 }, id[32];
+	size_t id_len = sizeof(id);
+	int rc = gnutls_rnd(GNUTLS_RND_NONCE, serial, sizeof(serial));
+	if (r->serial != NULL)
+		memcpy(serial, r->serial, sizeof(serial));
+	serial[0] = (serial[0] & 0x3f) | 0x40; /* positive, and without a leading zero */
+	if (rc >= 0)
+		rc = gnutls_x509_crt_set_version(crt, 3);
+	if (rc >= 0)
+		rc = gnutls_x509_crt_set_serial(crt, serial, sizeof(serial));
+	if (rc >= 0)
+		rc = gnutls_x509_crt_set_activation_time(crt, r->from);
+	if (rc >= 0)
+		rc = gnutls_x509_crt_set_expiration_time(crt, r->until);
+	if (rc >= 0)
+		rc = gnutls_x509_crt_set_dn_by_oid(
+			crt, GNUTLS_OID_X520_COMMON_NAME, 0, r->name, (unsigned)strlen(r->name));
+	if (rc >= 0)
+		rc = gnutls_x509_crt_set_key(crt, r->key);
+	if (rc < 0 || r->serial != NULL)
+		return rc;
+	rc = gnutls_x509_privkey_get_key_id(r->key, 0, id, &id_len);
+	return rc < 0 ? rc : gnutls_x509_crt_set_subject_key_id(crt, id, id_len);
+}
+
+static int add_host(gnutls_x509_crt_t crt, const char *host, bool ipv4_as_name)
+{
+	unsigned char ip[16];
+	int rc = 0;
+	unsigned len = inet_pton(AF_INET, host, ip) == 1    ? 4
+		       : inet_pton(AF_INET6, host, ip) == 1 ? 16
+							    : 0;
+	if (len > 0)
+		rc = gnutls_x509_crt_set_subject_alt_name(
+			crt, GNUTLS_SAN_IPADDRESS, ip, len, GNUTLS_FSAN_APPEND);
+	if (rc >= 0 && host[0] != '\0' && (len == 0 || (len == 4 && ipv4_as_name)))
+		rc = gnutls_x509_crt_set_subject_alt_name(
+			crt, GNUTLS_SAN_DNSNAME, host, (unsigned)strlen(host), GNUTLS_FSAN_APPEND);
+	return rc;
+}
+
+static int add_uses(gnutls_x509_crt_t crt, const struct x509_request *r)
+{
+	bool authority = r->issuer == NULL;
+	int rc = 0;
+	if (authority || r->serial == NULL)
+		rc = gnutls_x509_crt_set_basic_constraints(crt, authority, authority ? 0 : -1);
+	if (rc >= 0)
+		rc = gnutls_x509_crt_set_key_usage(
+			crt, authority ? GNUTLS_KEY_KEY_CERT_SIGN : GNUTLS_KEY_DIGITAL_SIGNATURE);
+	if (rc >= 0 && r->client)
+		rc = gnutls_x509_crt_set_key_purpose_oid(crt, GNUTLS_KP_TLS_WWW_CLIENT, 0);
+	if (rc >= 0 && r->hosts != NULL)
+		rc = gnutls_x509_crt_set_key_purpose_oid(crt, GNUTLS_KP_TLS_WWW_SERVER, 0);
+	for (unsigned i = 0; rc >= 0 && r->hosts != NULL && r->hosts[i] != NULL; i++)
+		rc = add_host(crt, r->hosts[i], r->ipv4_as_name);
+	return rc;
+}
+
+int x509_make(const struct x509_request *r, gnutls_x509_crt_t *out)
+{
+	int rc = gnutls_x509_crt_init(out);
+	if (rc >= 0)
+		rc = add_subject(*out, r);
+	if (rc >= 0)
+		rc = add_uses(*out, r);
+	return rc < 0 ? rc
+		      : gnutls_x509_crt_sign2(*out, r->issuer != NULL ? r->issuer : *out,
+				r->issuer != NULL ? r->issuer_key : r->key, r->digest, 0);
+}
