@@ -95,7 +95,7 @@ integration-versions: ## a cluster on other versions of PostgreSQL and etcd; VER
 	@set -e; for e in $(ETCDS); do PGREGENT_ETCD_BIN=$(CURDIR)/$(DEBS)/etcd$$e/usr/bin \
 		tests/run/integration.sh "test_etcd or test_cluster or test_raft.py"; done
 # What is tested on etcd's v3 API each day, on the other stores: STORES="consul etcd" for some of them, K= for some tests.
-STORES ?= $(filter-out etcd3,$(patsubst tests/integration/lib/store_%.py,%,$(wildcard tests/integration/lib/store_*.py)))
+STORES ?= $(filter-out etcd3,$(patsubst tests/integration/lib/dcs_servers/store_%.py,%,$(wildcard tests/integration/lib/dcs_servers/store_*.py)))
 ON_STORES := test_cluster or test_ha_life or test_sync or test_failsafe or test_fault_store or test_fault_process or test_kills or \
 	test_ctl.py or test_ctl_commands or test_rest_cluster
 # Patroni's raft speaks another protocol: there is no cluster of both on it.

@@ -3,9 +3,9 @@ share of PostgreSQL and PgBouncer alone."""
 import concurrent.futures
 import contextlib
 
-import poolers
+from features import poolers
 from bare_postgres import Bare, Server
-from util import Process, as_pg_user, free_port, wait_until
+from basics.util import Process, as_pg_user, free_port, wait_until
 
 INI = """[databases]
 * = host=127.0.0.1 port={server} auth_user=pgbouncer

@@ -8,7 +8,7 @@ import subprocess
 
 import psycopg2
 
-from util import Process, alive, as_pg_user, descendants, free_port, pg_bin, wait_until
+from basics.util import Process, alive, as_pg_user, descendants, free_port, pg_bin, wait_until
 
 LOOK_S = 0.002
 SHUT_DOWN = 1  # DB_SHUTDOWNED

@@ -224,7 +224,7 @@ def start(base, program):
 
 
 def leave_root():
-    from util import as_pg_user
+    from basics.util import as_pg_user
     if os.geteuid() == 0:
         who = as_pg_user()
         os.setgroups(who["extra_groups"])
@@ -246,12 +246,12 @@ def main():
     os.environ["PGREGENT_BUILD"] = a.build
     global psycopg2, either_member, util, Cluster, Either, wait_until
     import psycopg2
-    import util
+    from basics import util
     leave_root()
-    import either_member
-    from cluster import Cluster
-    from either_member import Either
-    from util import wait_until
+    from members import either_member
+    from members.cluster import Cluster
+    from members.either_member import Either
+    from basics.util import wait_until
     with tempfile.TemporaryDirectory(prefix="pgbp", dir="/tmp") as base:
         ours = start(base, "pgregent")
         try:

@@ -10,8 +10,8 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "integration", "lib"))
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
-from citus_rig import REAL, Formation, Writers  # noqa: E402
-from util import give_to_pg_user  # noqa: E402
+from features.citus_rig import REAL, Formation, Writers  # noqa: E402
+from basics.util import give_to_pg_user  # noqa: E402
 
 
 def switch_under_load(f: Formation, program: str, switchovers: int) -> float:

@@ -253,8 +253,8 @@ def memory(members, what, bound):
 
 def with_tls(base, runs):
     """Client certificates between all: agents and store, agents and whoever asks them."""
-    from cluster import Member
-    from secured_etcd import SecuredEtcd
+    from members.cluster import Member
+    from dcs_servers.secured_etcd import SecuredEtcd
 
     class Secured(Member):
         def __init__(self, cluster, name, **more):
@@ -436,9 +436,9 @@ def main():
         base = tempfile.mkdtemp(prefix="pgregent-bench.", dir="/tmp")
     global util, psycopg2, Cluster, WriteProbe, wait_until
     import psycopg2
-    import util
-    from cluster import Cluster, WriteProbe
-    from util import wait_until
+    from basics import util
+    from members.cluster import Cluster, WriteProbe
+    from basics.util import wait_until
     print("%-62s %-28s %-34s %s" % ("what", "bound", "least / median / most", "by hand, beside it"))
     for name, group in GROUPS.items():
         if a.only in (None, name):

@@ -15,8 +15,9 @@ from collections.abc import Iterator
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 sys.path.insert(0, os.path.join(ROOT, "tests", "integration", "lib"))
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
-from machines import Machine, create_application, etcdctl, insert, leader_key, machines_on_bridge, three_commands, wait_cluster  # noqa: E402
-from util import remove_tree, wait_until  # noqa: E402
+from namespaces.machines import (Machine, create_application, etcdctl, insert, leader_key, machines_on_bridge, three_commands,  # noqa: E402
+                                 wait_cluster)
+from basics.util import remove_tree, wait_until  # noqa: E402
 
 BOUND_S = 10
 

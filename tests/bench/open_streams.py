@@ -13,8 +13,8 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "integration", "lib"))
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
-from cluster import Cluster  # noqa: E402
-from util import give_to_pg_user, program  # noqa: E402
+from members.cluster import Cluster  # noqa: E402
+from basics.util import give_to_pg_user, program  # noqa: E402
 
 STREAMS = 100
 TURNS = int(sys.argv[1]) if len(sys.argv) > 1 else 5

@@ -7,8 +7,8 @@ from typing import Iterator
 import psycopg2
 import psycopg2.extras
 
-from cluster import Cluster, Member
-from util import wait_until
+from members.cluster import Cluster, Member
+from basics.util import wait_until
 
 WRITE_EVERY_S = 0.05
 CHECK_EVERY_S = 0.2

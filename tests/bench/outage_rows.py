@@ -7,13 +7,13 @@ import time
 from dataclasses import dataclass, field
 from typing import Any, Callable, ContextManager, Optional
 
-from blocking_archive import ArchiveMember
-from cluster import Cluster, Member
-from faults import kill
-from major_upgrade import pg_upgrade
+from failures.blocking_archive import ArchiveMember
+from members.cluster import Cluster, Member
+from failures.faults import kill
+from features.major_upgrade import pg_upgrade
 from outage_clients import Clients, stuck_consumer
-from sync_key import promise
-from util import freeze, wait_until
+from members.sync_key import promise
+from basics.util import freeze, wait_until
 
 TTL = 30
 DEFAULT_TIMINGS = {"ttl": TTL, "loop_wait": 10, "retry_timeout": 10}

@@ -24,12 +24,12 @@ from typing import Iterator, Optional
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "integration", "lib"))
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
 import primary_rate  # noqa: E402
-from cluster import Cluster  # noqa: E402
-from either_member import Either  # noqa: E402
+from members.cluster import Cluster  # noqa: E402
+from members.either_member import Either  # noqa: E402
 from outage_clients import Clients  # noqa: E402
 from outage_rows import DEFAULT_TIMINGS, ROWS, Row, start_cluster  # noqa: E402
-from own_network import own_network  # noqa: E402
-from util import give_to_pg_user  # noqa: E402
+from namespaces.own_network import own_network  # noqa: E402
+from basics.util import give_to_pg_user  # noqa: E402
 
 PROGRAMS = ("pgregent", "patroni")
 RATE_ROW = "primary-rate"

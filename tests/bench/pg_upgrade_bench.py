@@ -12,10 +12,10 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "integration", "lib"))
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
-import poolers  # noqa: E402
-from incidents import connect  # noqa: E402
-from pg_upgrade_rig import BOUND, Upgrade, programs_of, with_poolers  # noqa: E402
-from util import give_to_pg_user, wait_until  # noqa: E402
+from features import poolers  # noqa: E402
+from members.incidents import connect  # noqa: E402
+from features.pg_upgrade_rig import BOUND, Upgrade, programs_of, with_poolers  # noqa: E402
+from basics.util import give_to_pg_user, wait_until  # noqa: E402
 
 TABLES = 1000
 

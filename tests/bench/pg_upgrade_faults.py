@@ -14,13 +14,13 @@ from typing import Iterator
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "integration", "lib"))
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
-import stores  # noqa: E402
-from backup_rig import kill_node  # noqa: E402
-from cluster import Cluster, WriteProbe  # noqa: E402
-from faults import kill, through_proxies  # noqa: E402
-from own_network import own_network  # noqa: E402
-from pg_upgrade_rig import BOUND, PlacedMember, Upgrade  # noqa: E402
-from util import as_pg_user, descendants, give_to_pg_user, processes_with, wait_until  # noqa: E402
+from dcs_servers import stores  # noqa: E402
+from features.backup_rig import kill_node  # noqa: E402
+from members.cluster import Cluster, WriteProbe  # noqa: E402
+from failures.faults import kill, through_proxies  # noqa: E402
+from namespaces.own_network import own_network  # noqa: E402
+from features.pg_upgrade_rig import BOUND, PlacedMember, Upgrade  # noqa: E402
+from basics.util import as_pg_user, descendants, give_to_pg_user, processes_with, wait_until  # noqa: E402
 
 BOUND_S = 30
 # The program that is held in each of these phases. pg_upgrade is held after it has linked the files.

@@ -17,12 +17,12 @@ from typing import Iterator
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "integration", "lib"))
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
-import poolers  # noqa: E402
+from features import poolers  # noqa: E402
 from bare_poolers import BarePoolers  # noqa: E402
-from cluster import Cluster  # noqa: E402
-from own_network import own_network  # noqa: E402
-from poolers import BOUND, Load, PoolerMember, wait_settled  # noqa: E402
-from util import give_to_pg_user, wait_until  # noqa: E402
+from members.cluster import Cluster  # noqa: E402
+from namespaces.own_network import own_network  # noqa: E402
+from features.poolers import BOUND, Load, PoolerMember, wait_settled  # noqa: E402
+from basics.util import give_to_pg_user, wait_until  # noqa: E402
 
 STANDING, ARRIVALS, THINK_S = 64, 200, 0.2
 PAUSE_S = 5

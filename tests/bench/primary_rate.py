@@ -7,11 +7,11 @@ import statistics
 import subprocess
 import tempfile
 
-from cluster import Cluster, Member
-from either_member import Either
-from installed import Installed
+from members.cluster import Cluster, Member
+from members.either_member import Either
+from members.installed import Installed
 from outage_rows import DEFAULT_TIMINGS, start_cluster
-from util import ROOT, give_to_pg_user, program
+from basics.util import ROOT, give_to_pg_user, program
 
 RELEASE = "ef0ced8"
 RELEASE_BUILD = os.path.join(ROOT, "build/released-optimized", RELEASE, "build/release")

@@ -9,8 +9,8 @@ import tempfile
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(os.path.dirname(HERE), "integration", "lib"))
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
-import apirig  # noqa: E402
-import util  # noqa: E402
+from doubles import apirig  # noqa: E402
+from basics import util  # noqa: E402
 
 SECONDS = sys.argv[1] if len(sys.argv) > 1 else "5"
 

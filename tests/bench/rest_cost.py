@@ -13,9 +13,9 @@ import cluster_bench
 
 os.environ.setdefault("PGREGENT_BUILD", os.path.join(cluster_bench.ROOT, "build/release"))
 
-from cluster import Cluster  # noqa: E402
-from installed import Installed  # noqa: E402
-from util import BUILD, give_to_pg_user  # noqa: E402
+from members.cluster import Cluster  # noqa: E402
+from members.installed import Installed  # noqa: E402
+from basics.util import BUILD, give_to_pg_user  # noqa: E402
 
 # The first minute has the bootstrap's remaining work.
 SETTLE_S = 60

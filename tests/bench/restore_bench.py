@@ -10,10 +10,10 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "integration", "lib"))
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
-from backup_rig import BOUND, Backups  # noqa: E402
-from cluster import WriteProbe  # noqa: E402
-from incidents import edit_file  # noqa: E402
-from util import Process, as_pg_user, give_to_pg_user, pg_bin, wait_until  # noqa: E402
+from features.backup_rig import BOUND, Backups  # noqa: E402
+from members.cluster import WriteProbe  # noqa: E402
+from members.incidents import edit_file  # noqa: E402
+from basics.util import Process, as_pg_user, give_to_pg_user, pg_bin, wait_until  # noqa: E402
 
 
 def alone(b: Backups, target: str) -> float:

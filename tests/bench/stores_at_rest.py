@@ -17,7 +17,7 @@ SETTLE_S = 60  # what a start leaves to do is done
 
 
 def counting_relay(port):
-    from faults import Proxy
+    from failures.faults import Proxy
 
     class Counting(Proxy):
         requests = 0
@@ -38,8 +38,8 @@ def counting_relay(port):
 
 def new_store(base, kind, relays):
     """A store whose members get a relay each, in `relays` by their names."""
-    import store_raft
-    import stores
+    from dcs_servers import store_raft
+    from dcs_servers import stores
     if kind == "raft":
         return store_raft.Votes(base, ("n0", "n1"))
     store = stores.new(base, kind)
@@ -55,9 +55,9 @@ def new_store(base, kind, relays):
 
 def start(stack, base, kind, program):
     """Its two members, the leader first. PostgreSQL is asked who leads: nobody but Patroni can read its raft."""
-    from cluster import Cluster
-    from either_member import Either
-    from util import wait_until
+    from members.cluster import Cluster
+    from members.either_member import Either
+    from basics.util import wait_until
     base, relays = tempfile.mkdtemp(dir=base), {}
     store = new_store(base, kind, relays)
     c = Cluster(base, n=2, store=store, member=Either, ttl=30 * store.promise, loop_wait=10, retry_timeout=10)
@@ -71,7 +71,7 @@ def start(stack, base, kind, program):
 
 
 def pids_of(m):
-    from util import below_named
+    from basics.util import below_named
     found = processes(m)
     if m.program == "pgregent" and m.cluster.store.kind == "raft":
         found.update(store=m.helper("store"), etcd=below_named(m.proc.pid, "etcd"))
@@ -105,7 +105,7 @@ def main():
     p.add_argument("kinds", nargs="*", metavar="STORE")
     a = p.parse_args()
     os.environ["PGREGENT_BUILD"] = a.build  # the modules of the tests read it when they are imported
-    import stores
+    from dcs_servers import stores
     for kind in set(a.kinds) - set(stores.kinds()):
         p.error("%s is no store; there are %s" % (kind, ", ".join(stores.kinds())))
     leave_root()

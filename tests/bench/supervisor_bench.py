@@ -15,7 +15,7 @@ import time
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 sys.path.insert(0, os.path.join(ROOT, "tests", "integration", "lib"))
-import util  # noqa: E402
+from basics import util  # noqa: E402
 
 
 def cpu_ms(pid):
@@ -100,7 +100,7 @@ def main():
     ap.add_argument("--build", default="build/release")
     a = ap.parse_args()
     util.BUILD = os.path.join(ROOT, a.build)
-    from sup import Supervisor
+    from doubles.sup import Supervisor
     base = tempfile.mkdtemp(prefix="pgs", dir="/tmp")
     os.chmod(base, 0o755)
     util.give_to_pg_user(base)

@@ -20,9 +20,9 @@ import tempfile
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "integration", "lib"))
-import util  # noqa: E402
-from pace import Pace  # noqa: E402
-from sup import PG_RUNNING, Supervisor  # noqa: E402
+from basics import util  # noqa: E402
+from basics.pace import Pace  # noqa: E402
+from doubles.sup import PG_RUNNING, Supervisor  # noqa: E402
 
 ROLES = ["supervisor", "deadman", "worker", "files", "api", "postmaster"]
 TTL_MS, RENEW_MS = 4000, 350

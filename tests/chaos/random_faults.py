@@ -4,7 +4,7 @@ killed, the store killed and frozen, switchovers. After each of them the cluster
 beside another, and nothing that was acknowledged may be missing.
 
 usage: random_faults.py [--store NAME] [--faults N] [--seed N] [--build DIR]   (default etcd3, 100 faults, a new seed, build/release)
-Of the store votes (tests/integration/lib/stores.py) single nodes are lost, too.
+Of the store votes (tests/integration/lib/dcs_servers/stores.py) single nodes are lost, too.
 As root it turns into the PostgreSQL user. Exit status 1 and what happened when something did."""
 import argparse
 import os
@@ -172,9 +172,9 @@ def main():
     base = tempfile.mkdtemp(prefix="pgregent-faults.", dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else "/tmp")
     os.chmod(base, 0o755)
     os.environ["HOME"] = base
-    import faults
-    import stores
-    import util
+    from failures import faults
+    from dcs_servers import stores
+    from basics import util
     print("%s, seed %d" % (a.store, a.seed), flush=True)
     c = faults.Cluster(base, n=3, store=stores.new(base, a.store), ttl=10, loop_wait=2, retry_timeout=3, synchronous_mode=True,
                        # A node that goes off in the middle of a pg_rewind which cannot be repeated needs a new copy.

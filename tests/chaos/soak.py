@@ -119,9 +119,9 @@ def main():
         signal.signal(n, lambda *_: sys.exit(130))
     base = tempfile.mkdtemp(prefix="pgregent-soak.", dir="/tmp")
     os.environ["HOME"] = base
-    import stores
-    import util
-    from cluster import Cluster
+    from dcs_servers import stores
+    from basics import util
+    from members.cluster import Cluster
     timing = {"ttl": a.ttl, "loop_wait": max(1, a.ttl // 3), "retry_timeout": max(2, a.ttl // 3)}
     c = Cluster(base, store=stores.new(base, a.store), **timing, **({} if a.hang is None else {"primary_hang_timeout": a.hang}))
     try:

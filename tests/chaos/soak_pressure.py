@@ -12,8 +12,8 @@ import time
 from soak import ALARMS
 
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
-from machines import Machine, leader_key, machines_on_bridge, three_commands  # noqa: E402
-from util import remove_tree  # noqa: E402
+from namespaces.machines import Machine, leader_key, machines_on_bridge, three_commands  # noqa: E402
+from basics.util import remove_tree  # noqa: E402
 
 # It offers itself to the OOM killer, which makes the run fail: the pressure would be gone.
 MEMORY = """import sys

@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 import rig
-from pace import Pace
+from basics.pace import Pace
 
 TTL = 30
 

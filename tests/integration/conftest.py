@@ -9,9 +9,9 @@ import tempfile
 import pytest
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "lib"))
-import faults  # noqa: E402
-import util  # noqa: E402
-from sup import Supervisor  # noqa: E402
+from failures import faults  # noqa: E402
+from basics import util  # noqa: E402
+from doubles.sup import Supervisor  # noqa: E402
 
 LOG_TAIL = 30000
 # A standby without an upstream says these ten times a second.

@@ -10,7 +10,7 @@ import psycopg2
 import psycopg2.extensions as pq
 
 from life.ledger import FIRST_ROWS, MODULUS, Ledger, Transaction
-from machines import PASSWORD
+from namespaces.machines import PASSWORD
 
 DATABASE, TEMPLATE = "app", "app_template"
 TABLES = ("hot", "cold", "far")

@@ -19,10 +19,10 @@ from life.ledger import EMPTY, Ledger, Loss, Violation
 from life.repository import BRIDGE, Bucket, Directory
 from life.subscriber import Subscriber
 from life.variation import Variation
-from machines import CONFIG, PASSWORD, token_in
-from own_network import ip, own_network
-from pg_upgrade_rig import programs_of
-from util import wait_until
+from namespaces.machines import CONFIG, PASSWORD, token_in
+from namespaces.own_network import ip, own_network
+from features.pg_upgrade_rig import programs_of
+from basics.util import wait_until
 
 TABLESPACE, WAL_VOLUME, MOUNT_POINT = "/var/lib/tablespace", "/var/lib/wal", "/var/lib/volume"
 ADOPTED = "/var/lib/postgresql/old"

@@ -11,7 +11,7 @@ from life.application import Session
 from life.cluster_site import Site, Switch
 from life.hosts import Command, Host
 from life.ledger import ABSENT, Loss, Violation
-from pg_upgrade_rig import programs_of
+from features.pg_upgrade_rig import programs_of
 
 # A command that does not succeed counts as refused, unless it has printed that its work began or that the result is unknown.
 BEGAN = re.compile(r"Each member restores|Stopping the primary|(preparing|reverting|finishing): |Step 1 of|Backing up|Restoring the|Removed node|"

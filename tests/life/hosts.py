@@ -8,8 +8,8 @@ import time
 from collections.abc import Callable
 
 from life.ledger import Violation
-from machines import CONFIG, Machine
-from util import PG_USER, descendants
+from namespaces.machines import CONFIG, Machine
+from basics.util import PG_USER, descendants
 
 WITNESS_CONFIG = "/etc/pgregent/witness.yml"
 AUTHORITIES = "/etc/ssl/certs/ca-certificates.crt"

@@ -13,7 +13,7 @@ from life.application import DATABASE, POOLER, TABLES, UNLOGGED_ROWS, Session, t
 from life.cluster_site import Site
 from life.hosts import Host
 from life.ledger import ABSENT, Violation, difference
-from util import wait_until
+from basics.util import wait_until
 
 PATIENCE, BOUND = 25, 240  # seconds beyond ttl: until the advice of `why` is followed, and until the life fails
 AGENT_RESTARTS_MAX = 3

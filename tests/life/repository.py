@@ -5,8 +5,8 @@ import shutil
 import subprocess
 
 from life.hosts import Host, Transcript
-from mounts import SmallDisk
-from s3_server import S3Server
+from namespaces.mounts import SmallDisk
+from features.s3_server import S3Server
 
 BRIDGE = "10.78.0.254"
 SIZE = 8 << 30

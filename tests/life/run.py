@@ -15,7 +15,7 @@ from dataclasses import dataclass
 
 TESTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path[:1] = [TESTS, TESTS + "/integration/lib"]
-import mounts  # noqa: E402
+from namespaces import mounts  # noqa: E402
 from life.cluster_site import Site  # noqa: E402
 from life.ledger import Violation  # noqa: E402
 from life.scripts import REGRESSIONS, SCRIPTS  # noqa: E402

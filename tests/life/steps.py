@@ -16,8 +16,8 @@ from life.commands import Order, was_refused
 from life.hosts import COMMAND_BOUND, Command, Host
 from life.judge import Judge
 from life.ledger import ABSENT, EMPTY, Loss, Violation
-from machines import CONFIG
-from util import wait_until
+from namespaces.machines import CONFIG
+from basics.util import wait_until
 
 Maker = Callable[[Site], Order | None]
 DATABASES_MAX = 3

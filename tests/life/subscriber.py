@@ -4,8 +4,8 @@ import time
 from life.application import DATABASE
 from life.hosts import Host
 from life.ledger import Ledger, Violation
-from machines import PASSWORD
-from pg_upgrade_rig import programs_of
+from namespaces.machines import PASSWORD
+from features.pg_upgrade_rig import programs_of
 
 DATA = "/var/lib/postgresql/subscriber"
 ERROR_PATIENCE = 12

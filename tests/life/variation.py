@@ -3,8 +3,8 @@ import os
 import random
 from dataclasses import dataclass, fields
 
-from backup_rig import fetched
-from pg_upgrade_rig import programs_of
+from features.backup_rig import fetched
+from features.pg_upgrade_rig import programs_of
 
 
 @dataclass

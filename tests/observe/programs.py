@@ -4,7 +4,7 @@ import os
 import urllib.parse
 import urllib.request
 
-from util import ROOT, Process, as_pg_user, free_port, wait_until
+from basics.util import ROOT, Process, as_pg_user, free_port, wait_until
 
 CONF = os.path.join(ROOT, "conf")
 

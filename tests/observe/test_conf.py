@@ -9,9 +9,9 @@ import subprocess
 import psycopg2
 import pytest
 
-from faults import settled
+from failures.faults import settled
 from programs import CONF, Haproxy, Keepalived, Pgbouncer, Prometheus
-from util import ROOT, wait_until
+from basics.util import ROOT, wait_until
 
 MEMBERS = 2
 PASSWORD = "super-pass"

@@ -5,10 +5,10 @@ import socket
 import ssl
 from typing import Any
 
-import store_consul
-import store_kubernetes
-import store_zookeeper
-import util
+from dcs_servers import store_consul
+from dcs_servers import store_kubernetes
+from dcs_servers import store_zookeeper
+from basics import util
 
 from .hosts import AS_POSTGRES, Host, make_directory, run
 

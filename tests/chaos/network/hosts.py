@@ -8,7 +8,7 @@ import socket
 import subprocess
 from dataclasses import dataclass
 
-import util
+from basics import util
 
 OBSERVER = "10.77.0.254"  # the address of the bridge; no rule drops its packets
 UNSHARE = ["unshare", "--net", "--ipc", "--pid", "--fork", "--kill-child", "--mount-proc"]

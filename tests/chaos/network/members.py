@@ -7,7 +7,7 @@ from typing import Any
 
 import psycopg2
 
-import util
+from basics import util
 
 from . import dcs
 from .clients import PG_PORT, REST_PORT, Clients, connect

@@ -14,12 +14,12 @@ import time
 
 import pytest
 
-import apirig
-import util
-from apirig import CLUSTER, KIND, PRIMARY_FACTS, REPLICA_FACTS, ROLE, STOPPED
-from names import serving
-from pace import Pace, undisturbed
-from pki import pki  # noqa: F401: fixtures
+from doubles import apirig
+from basics import util
+from doubles.apirig import CLUSTER, KIND, PRIMARY_FACTS, REPLICA_FACTS, ROLE, STOPPED
+from namespaces.names import serving
+from basics.pace import Pace, undisturbed
+from basics.pki import pki  # noqa: F401: fixtures
 
 
 @pytest.fixture

@@ -5,10 +5,10 @@ import time
 
 import pytest
 
-import apirig
-from apirig import REPLICA_FACTS
-from faults import Cluster, made, wait_until
-from pace import undisturbed
+from doubles import apirig
+from doubles.apirig import REPLICA_FACTS
+from failures.faults import Cluster, made, wait_until
+from basics.pace import undisturbed
 
 
 @pytest.fixture

@@ -3,10 +3,10 @@ import json
 import os
 import signal
 
-from cluster import Cluster
-from faults import kill
-from incidents import edit_file
-from util import freeze, pid_state, wait_until
+from members.cluster import Cluster
+from failures.faults import kill
+from members.incidents import edit_file
+from basics.util import freeze, pid_state, wait_until
 
 
 def test_the_postmaster_dies_while_the_worker_hangs(make):

@@ -4,9 +4,9 @@ import json
 import os
 import re
 
-from event_stream import EventStream
-from faults import cluster, shared, wait_until  # noqa: F401
-from util import ROOT
+from members.event_stream import EventStream
+from failures.faults import cluster, shared, wait_until  # noqa: F401
+from basics.util import ROOT
 
 MEMBERS = 2
 LATER = "2099-01-01T00:00:00+00:00"

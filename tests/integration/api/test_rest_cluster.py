@@ -4,8 +4,8 @@ import json
 import os
 import re
 
-from faults import Writers, cluster, pg_start, settled, shared, wait_until  # noqa: F401
-from util import ROOT
+from failures.faults import Writers, cluster, pg_start, settled, shared, wait_until  # noqa: F401
+from basics.util import ROOT
 
 LATER = (datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=1)).isoformat()
 

@@ -5,8 +5,8 @@ import socket
 
 import pytest
 
-from cluster import Cluster, Member
-from util import wait_until
+from members.cluster import Cluster, Member
+from basics.util import wait_until
 
 LATER = "2031-01-01T10:00:00+00:00"
 

@@ -7,9 +7,9 @@ import time
 
 import pytest
 
-from apirig import KIND, Rig
-from event_stream import EventStream
-from util import ROOT, free_port, wait_until
+from doubles.apirig import KIND, Rig
+from members.event_stream import EventStream
+from basics.util import ROOT, free_port, wait_until
 
 STREAMS_MAX = 256
 

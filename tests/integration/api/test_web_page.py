@@ -5,10 +5,10 @@ import signal
 
 import pytest
 
-from browser import ENTER, ESCAPE, TAB, Browser
-from cluster import Member
-from faults import settled
-from util import freeze, wait_until
+from basics.browser import ENTER, ESCAPE, TAB, Browser
+from members.cluster import Member
+from failures.faults import settled
+from basics.util import freeze, wait_until
 
 MARKUP = "<img src=x onerror=document.title=1>"
 

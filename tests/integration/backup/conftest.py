@@ -1,6 +1,6 @@
 import pytest
 
-from backup_rig import Backups
+from features.backup_rig import Backups
 
 
 @pytest.fixture

@@ -9,11 +9,11 @@ import socket
 import subprocess
 import tarfile
 
-from backup_rig import BOUND, aside, fetched, kill_node, set_section
-from incidents import edit_file, power_off, settings, stop
-from pg_upgrade_rig import Upgrade
-from pki import openssl
-from util import Process, free_port, give_to_pg_user, wait_until
+from features.backup_rig import BOUND, aside, fetched, kill_node, set_section
+from members.incidents import edit_file, power_off, settings, stop
+from features.pg_upgrade_rig import Upgrade
+from basics.pki import openssl
+from basics.util import Process, free_port, give_to_pg_user, wait_until
 
 
 def reload_with(m, section):

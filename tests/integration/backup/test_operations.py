@@ -8,13 +8,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from backup_rig import BOUND, aside, fetched
-from cluster import Cluster
-from incidents import FastMember, settings, stop
-from installed import Installed
-from operations_table import assert_refusals, phases_of, request
-from pg_upgrade_rig import Upgrade
-from util import ROOT, program, wait_until
+from features.backup_rig import BOUND, aside, fetched
+from members.cluster import Cluster
+from members.incidents import FastMember, settings, stop
+from members.installed import Installed
+from members.operations_table import assert_refusals, phases_of, request
+from features.pg_upgrade_rig import Upgrade
+from basics.util import ROOT, program, wait_until
 
 RELEASED = ROOT + "/build/released/2c97f47"
 PATIENT = {"ttl": 40, "retry_timeout": 15}

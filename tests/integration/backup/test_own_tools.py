@@ -8,10 +8,10 @@ import time
 
 import yaml
 
-from backup_rig import BOUND
-from cluster import Cluster
-from incidents import FastMember, settings
-from util import ROOT, as_pg_user, give_to_pg_user, program, wait_until
+from features.backup_rig import BOUND
+from members.cluster import Cluster
+from members.incidents import FastMember, settings
+from basics.util import ROOT, as_pg_user, give_to_pg_user, program, wait_until
 
 with open(ROOT + "/docs/backup-tools.md") as page:
     PAGE = page.read()

@@ -4,10 +4,10 @@ import os
 
 import pytest
 
-from backup_rig import BOUND, fetched
-from incidents import connect
-from pg_upgrade_rig import programs_of
-from util import wait_until
+from features.backup_rig import BOUND, fetched
+from members.incidents import connect
+from features.pg_upgrade_rig import programs_of
+from basics.util import wait_until
 
 ORIGINS = """SELECT pg_replication_origin_create('o' || n), pg_replication_origin_advance('o' || n, '0/1') FROM generate_series(%d, %d) n"""
 

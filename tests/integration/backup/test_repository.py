@@ -10,10 +10,10 @@ import time
 
 import pytest
 
-from backup_rig import BOUND, set_section
-from incidents import edit_file, settings
-from repository_rig import backup_entries, full_backup, labels, reload_section
-from util import give_to_pg_user, wait_until
+from features.backup_rig import BOUND, set_section
+from members.incidents import edit_file, settings
+from features.repository_rig import backup_entries, full_backup, labels, reload_section
+from basics.util import give_to_pg_user, wait_until
 
 
 def write_segment(b, value):

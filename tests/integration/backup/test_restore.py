@@ -5,12 +5,12 @@ import subprocess
 
 import pytest
 
-from backup_rig import BOUND, aside, kill_node, set_section
-from cluster import WriteProbe
-from incidents import stop
-from mounts import SmallDisk
-from pg_upgrade_rig import PlacedMember
-from util import ROOT, Process, as_pg_user, wait_until
+from features.backup_rig import BOUND, aside, kill_node, set_section
+from members.cluster import WriteProbe
+from members.incidents import stop
+from namespaces.mounts import SmallDisk
+from features.pg_upgrade_rig import PlacedMember
+from basics.util import ROOT, Process, as_pg_user, wait_until
 
 
 def test_a_dropped_table_is_restored(backups):

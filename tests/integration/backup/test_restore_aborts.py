@@ -1,6 +1,6 @@
 """A restore that cannot succeed does not stop the primary, and an abort leaves a serving primary."""
-from backup_rig import BOUND, kill_node
-from util import wait_until
+from features.backup_rig import BOUND, kill_node
+from basics.util import wait_until
 
 
 def timeline_of(m):

@@ -2,9 +2,9 @@
 import psycopg2
 import pytest
 
-from backup_rig import BOUND
-from poolers import ask, ask_once, connect, create_application, new_cluster, refusal, wait_settled
-from util import wait_until
+from features.backup_rig import BOUND
+from features.poolers import ask, ask_once, connect, create_application, new_cluster, refusal, wait_settled
+from basics.util import wait_until
 
 
 def test_the_clients_of_all_poolers_are_disconnected(backups, work):

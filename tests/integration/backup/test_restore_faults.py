@@ -3,10 +3,10 @@ import contextlib
 import os
 import pathlib
 
-from backup_rig import BOUND, aside, kill_node
-from cluster import WriteProbe
-from faults import kill
-from util import wait_until
+from features.backup_rig import BOUND, aside, kill_node
+from members.cluster import WriteProbe
+from failures.faults import kill
+from basics.util import wait_until
 
 
 @contextlib.contextmanager

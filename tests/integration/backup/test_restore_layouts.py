@@ -4,10 +4,10 @@ import os
 
 import pytest
 
-from backup_rig import BOUND, kill_node
-from incidents import stop
-from mounts import SmallDisk
-from util import give_to_pg_user, wait_until
+from features.backup_rig import BOUND, kill_node
+from members.incidents import stop
+from namespaces.mounts import SmallDisk
+from basics.util import give_to_pg_user, wait_until
 
 
 def test_seventy_tablespaces(backups):

@@ -9,10 +9,10 @@ import time
 
 import psycopg2
 
-from backup_rig import BOUND, fetched, kill_node
-from cluster import Member
-from pg_upgrade_rig import PlacedMember
-from util import give_to_pg_user, pg_bin, wait_until
+from features.backup_rig import BOUND, fetched, kill_node
+from members.cluster import Member
+from features.pg_upgrade_rig import PlacedMember
+from basics.util import give_to_pg_user, pg_bin, wait_until
 
 
 def newest_pgbackrest() -> dict:

@@ -2,11 +2,11 @@
 import glob
 import subprocess
 
-from backup_rig import BOUND, fetched, set_section
-from incidents import edit_file, settings
-from pg_upgrade_rig import Upgrade
-from repository_rig import full_backup, labels, reload_section, set_ages
-from util import program, wait_until
+from features.backup_rig import BOUND, fetched, set_section
+from members.incidents import edit_file, settings
+from features.pg_upgrade_rig import Upgrade
+from features.repository_rig import full_backup, labels, reload_section, set_ages
+from basics.util import program, wait_until
 
 
 def test_retention_by_time_and_mistakes_in_it(backups, work):

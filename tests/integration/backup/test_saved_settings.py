@@ -7,10 +7,10 @@ import subprocess
 import psycopg2
 import pytest
 
-from backup_rig import BOUND
-from incidents import power_off, settings
-from s3_server import SECRETS, S3Server
-from util import Process, free_port, give_to_pg_user, program, wait_until
+from features.backup_rig import BOUND
+from members.incidents import power_off, settings
+from features.s3_server import SECRETS, S3Server
+from basics.util import Process, free_port, give_to_pg_user, program, wait_until
 
 
 def query(**words) -> list:

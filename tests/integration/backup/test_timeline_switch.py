@@ -2,9 +2,9 @@
 import glob
 import signal
 
-from backup_rig import BOUND, kill_node
-from incidents import settings
-from util import wait_until
+from features.backup_rig import BOUND, kill_node
+from members.incidents import settings
+from basics.util import wait_until
 
 
 def test_a_replica_does_not_replay_the_archive_past_a_switch_point(backups):

@@ -7,11 +7,11 @@ import signal
 
 import pytest
 
-from backup_rig import BOUND, aside, fetched, kill_node, set_section
-from incidents import Operator, power_off, stop
-from mounts import SmallDisk
-from pg_upgrade_rig import Upgrade
-from util import wait_until
+from features.backup_rig import BOUND, aside, fetched, kill_node, set_section
+from members.incidents import Operator, power_off, stop
+from namespaces.mounts import SmallDisk
+from features.pg_upgrade_rig import Upgrade
+from basics.util import wait_until
 
 WEEKLY = {"verify_interval": "7d"}
 BEGINS = "verification of the backup begins"

@@ -1,4 +1,4 @@
-"""Citus clusters on real PostgreSQL and a real DCS; lib/citus_rig.py says with which extension. A cluster is expensive, so each test has
+"""Citus clusters on real PostgreSQL and a real DCS; citus_rig.py says with which extension. A cluster is expensive, so each test has
 several steps."""
 import contextlib
 import json
@@ -7,12 +7,12 @@ import signal
 
 import pytest
 
-import stores
-from browser import Browser
-from citus_rig import BOUND, DATABASE, Formation, Writers
-from faults import EtcdOfThree
-from incidents import frozen
-from util import descendants, wait_until
+from dcs_servers import stores
+from basics.browser import Browser
+from features.citus_rig import BOUND, DATABASE, Formation, Writers
+from failures.faults import EtcdOfThree
+from members.incidents import frozen
+from basics.util import descendants, wait_until
 
 HOLDING = "SELECT pid FROM pg_stat_activity WHERE state = 'idle in transaction' AND query ~ 'citus_update_node'"
 

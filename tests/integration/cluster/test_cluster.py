@@ -7,9 +7,9 @@ import time
 
 import pytest
 
-from cluster import Cluster, WriteProbe
-from faults import Writers
-from util import program, wait_until
+from members.cluster import Cluster, WriteProbe
+from failures.faults import Writers
+from basics.util import program, wait_until
 
 
 @pytest.fixture

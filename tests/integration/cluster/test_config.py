@@ -8,9 +8,9 @@ import urllib.request
 
 import pytest
 
-from cluster import Cluster
-from util import as_pg_user, free_port, give_to_pg_user, pg_bin, program, run_pg, wait_until
-from run_pgregent import run
+from members.cluster import Cluster
+from basics.util import as_pg_user, free_port, give_to_pg_user, pg_bin, program, run_pg, wait_until
+from basics.run_pgregent import run
 
 
 @pytest.fixture

@@ -8,10 +8,10 @@ import subprocess
 
 import pytest
 
-import store_consul
-import store_kubernetes
-import store_zookeeper
-from util import Process, alive, as_pg_user, pg_bin, program, wait_until
+from dcs_servers import store_consul
+from dcs_servers import store_kubernetes
+from dcs_servers import store_zookeeper
+from basics.util import Process, alive, as_pg_user, pg_bin, program, wait_until
 
 DEMO = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../conf/demo/demo.sh")
 

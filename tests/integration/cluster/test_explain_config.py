@@ -4,8 +4,8 @@ import re
 import signal
 import subprocess
 
-from run_pgregent import run
-from util import free_port, program, wait_until
+from basics.run_pgregent import run
+from basics.util import free_port, program, wait_until
 
 SECRET = "not-to-be-shown"
 

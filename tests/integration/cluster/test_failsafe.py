@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from cluster import Cluster, WriteProbe
-from util import freeze, wait_until
+from members.cluster import Cluster, WriteProbe
+from basics.util import freeze, wait_until
 
 
 def all_named(c):

@@ -7,7 +7,7 @@ import signal
 import socket
 import subprocess
 
-from util import ROOT, as_pg_user, descendants, give_to_pg_user, pg_bin, processes_with, program, wait_until
+from basics.util import ROOT, as_pg_user, descendants, give_to_pg_user, pg_bin, processes_with, program, wait_until
 
 # The page's ports are these three digits and the member's number. The embedded etcd also uses its port plus 100.
 PORTS = ("222", "544", "801")

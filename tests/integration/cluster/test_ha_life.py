@@ -4,8 +4,8 @@ import datetime
 import re
 import time
 
-from faults import Member, Writers, kill, pg_start, settled, wait_until
-from callbacks import CallbackMember, Called
+from failures.faults import Member, Writers, kill, pg_start, settled, wait_until
+from members.callbacks import CallbackMember, Called
 
 
 def test_callbacks(make):

@@ -8,9 +8,9 @@ import time
 
 import pytest
 
-from cluster import Cluster
-from pace import Pace
-from util import alive, wait_until
+from members.cluster import Cluster
+from basics.pace import Pace
+from basics.util import alive, wait_until
 
 
 @pytest.fixture

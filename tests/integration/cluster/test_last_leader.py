@@ -3,8 +3,8 @@ import json
 import os
 import signal
 
-from cluster import Cluster
-from util import descendants, freeze, wait_until
+from members.cluster import Cluster
+from basics.util import descendants, freeze, wait_until
 
 ROWS = 1000
 

@@ -1,9 +1,9 @@
 """Which replica wins the leader race, and when no replica may win it."""
 import signal
 
-from cluster import Member
-from faults import kill
-from util import freeze, wait_until
+from members.cluster import Member
+from failures.faults import kill
+from basics.util import freeze, wait_until
 
 
 def wait_logged(m, text, times=3):

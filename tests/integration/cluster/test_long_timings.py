@@ -4,8 +4,8 @@ import os
 import signal
 import time
 
-import stores
-from faults import settled, wait_until
+from dcs_servers import stores
+from failures.faults import settled, wait_until
 
 
 def rests_in_peace(m, loop_wait):

@@ -2,9 +2,9 @@
 import shutil
 import signal
 
-from cluster import Cluster
-from major_upgrade import pg_upgrade
-from util import wait_until
+from members.cluster import Cluster
+from features.major_upgrade import pg_upgrade
+from basics.util import wait_until
 
 
 def test_the_upgraded_primary_leads_despite_the_old_history(work):

@@ -3,9 +3,9 @@ the program in PGREGENT_PATRONI, else that of a newer Debian (tests/fetch/unpack
 
 import pytest
 
-from cluster import Cluster, WriteProbe
-from util import wait_until
-from either_member import Either
+from members.cluster import Cluster, WriteProbe
+from basics.util import wait_until
+from members.either_member import Either
 
 
 @pytest.fixture

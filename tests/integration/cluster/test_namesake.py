@@ -2,7 +2,7 @@
 leader key of the old one is waited for; a node that comes back where it was leads again at once."""
 import os
 
-from util import give_to_pg_user, wait_until
+from basics.util import give_to_pg_user, wait_until
 
 
 def off(m):

@@ -2,9 +2,9 @@
 import os
 import signal
 
-from callbacks import CallbackMember, Called
-from cluster import Cluster
-from util import wait_until
+from members.callbacks import CallbackMember, Called
+from members.cluster import Cluster
+from basics.util import wait_until
 
 
 def test_on_stop_runs_when_the_data_directory_is_lost(work):

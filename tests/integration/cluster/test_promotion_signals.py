@@ -3,8 +3,8 @@ import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
 
-from cluster import Member
-from util import pg_bin, wait_until
+from members.cluster import Member
+from basics.util import pg_bin, wait_until
 
 
 class SlowPromotion(Member):

@@ -7,12 +7,12 @@ import signal
 
 import pytest
 
-import util
-from cluster import Cluster
-from faults import Writers
-from installed import hold_a_callback, upgrade_while
-from released import Released, require_release
-from util import ROOT, alive, program, wait_until
+from basics import util
+from members.cluster import Cluster
+from failures.faults import Writers
+from members.installed import hold_a_callback, upgrade_while
+from members.released import Released, require_release
+from basics.util import ROOT, alive, program, wait_until
 
 with open(ROOT + "/tests/fetch/fetch.mk") as makefile:
     RELEASED = re.search(r"^RELEASED := (.*)", makefile.read(), re.M)[1].split()

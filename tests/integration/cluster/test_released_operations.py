@@ -3,13 +3,13 @@ import contextlib
 import subprocess
 from collections.abc import Iterator
 
-from backup_rig import BOUND, Backups, aside, kill_node
-from cluster import WriteProbe
-from incidents import FastMember
-from installed import HELPERS
-from pg_upgrade_rig import PlacedMember, Upgrade
-from released import Released, require_release
-from util import wait_until
+from features.backup_rig import BOUND, Backups, aside, kill_node
+from members.cluster import WriteProbe
+from members.incidents import FastMember
+from members.installed import HELPERS
+from features.pg_upgrade_rig import PlacedMember, Upgrade
+from members.released import Released, require_release
+from basics.util import wait_until
 
 COMMIT = "2c97f47"  # the first release with these operations
 PROGRAMS = HELPERS + ("pgregent-backup", "pgregent-pgupgrade")

@@ -2,8 +2,8 @@
 import os
 import signal
 
-from cluster import Cluster, Member
-from util import wait_until
+from members.cluster import Cluster, Member
+from basics.util import wait_until
 
 
 def sender_port(m):

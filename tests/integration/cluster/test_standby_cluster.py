@@ -7,9 +7,9 @@ import signal
 import psycopg2
 import pytest
 
-from cluster import Cluster
-from ctl_rig import Ctl
-from util import alive, wait_until
+from members.cluster import Cluster
+from members.ctl_rig import Ctl
+from basics.util import alive, wait_until
 
 
 @pytest.fixture

@@ -5,9 +5,9 @@ import shutil
 
 import pytest
 
-from cluster import Cluster
-from ctl_rig import Ctl
-from util import wait_until
+from members.cluster import Cluster
+from members.ctl_rig import Ctl
+from basics.util import wait_until
 
 
 @pytest.fixture

@@ -6,9 +6,9 @@ import signal
 
 import pytest
 
-from blocking_archive import ArchiveMember
-from cluster import Cluster
-from util import wait_until
+from failures.blocking_archive import ArchiveMember
+from members.cluster import Cluster
+from basics.util import wait_until
 
 
 class EndCommandMember(ArchiveMember):

@@ -1,9 +1,9 @@
 """What members prepare for a switchover, and what they postpone during it. The time that this saves is measured in tests/bench."""
 import json
 
-from cluster import WriteProbe
-from incidents import BOUND, FastMember, aside, edit_file, start
-from util import wait_until
+from members.cluster import WriteProbe
+from members.incidents import BOUND, FastMember, aside, edit_file, start
+from basics.util import wait_until
 
 PREPARED = "SELECT pid FROM pg_stat_activity WHERE application_name = 'Patroni heartbeat' AND query LIKE '%PREPARE pgregent_facts%'"
 IDENTITY = "SELECT pid FROM pg_stat_activity WHERE application_name = 'Patroni replication'"

@@ -5,11 +5,11 @@ import os
 import signal
 from pathlib import Path
 
-import stores
-from cluster import Member
-from control_file import control
-from incidents import BOUND, aside, edit_file, start
-from util import wait_until
+from dcs_servers import stores
+from members.cluster import Member
+from basics.control_file import control
+from members.incidents import BOUND, aside, edit_file, start
+from basics.util import wait_until
 
 ATTEMPTS = 10
 

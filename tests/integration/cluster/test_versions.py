@@ -9,12 +9,12 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg2
 import pytest
 
-from cluster import Cluster
-from ctl_rig import Ctl
-from faults import Writers, frozen, kill, nobody_streams, thawed
-from logical_slots import PLUGIN, consume, in_sync, log_of, slots
-from sync_key import promise, wait_promise
-from util import ROOT, freeze, wait_until
+from members.cluster import Cluster
+from members.ctl_rig import Ctl
+from failures.faults import Writers, frozen, kill, nobody_streams, thawed
+from members.logical_slots import PLUGIN, consume, in_sync, log_of, slots
+from members.sync_key import promise, wait_promise
+from basics.util import ROOT, freeze, wait_until
 
 VERSIONS = os.environ.get("PGREGENT_PG_VERSIONS", "17").split()
 # Known from that version on, or up to it; with a value that is not its default. Without a restart first.

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from util import ROOT
+from basics.util import ROOT
 
 DAY = 86400
 MARK = '{"taken_by":"pgregent"}'

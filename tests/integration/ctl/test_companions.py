@@ -10,9 +10,9 @@ import urllib.parse
 
 import pytest
 
-from cluster import Cluster, Member
-from mocks import Mock, signed_rightly
-from util import as_pg_user, free_port, program, run_pg, wait_until
+from members.cluster import Cluster, Member
+from doubles.mocks import Mock, signed_rightly
+from basics.util import as_pg_user, free_port, program, run_pg, wait_until
 
 SECRET = "SecretSecret/Secret+Secret"
 # As the agent calls every method that has no no_params.

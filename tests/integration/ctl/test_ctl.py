@@ -3,9 +3,9 @@ import json
 
 import pytest
 
-from cluster import Cluster
-from util import wait_until
-from ctl_rig import Ctl
+from members.cluster import Cluster
+from basics.util import wait_until
+from members.ctl_rig import Ctl
 
 
 @pytest.fixture

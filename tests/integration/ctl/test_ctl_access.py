@@ -11,11 +11,11 @@ import threading
 
 import pytest
 
-from cluster import Cluster, Member
-from pki import openssl, pki  # noqa: F401
-from run_pgregent import run
-from ctl_rig import Ctl
-from util import free_port, program, wait_until
+from members.cluster import Cluster, Member
+from basics.pki import openssl, pki  # noqa: F401
+from basics.run_pgregent import run
+from members.ctl_rig import Ctl
+from basics.util import free_port, program, wait_until
 
 
 class Secured(Member):

@@ -5,9 +5,9 @@ import signal
 
 import pytest
 
-from cluster import Cluster
-from ctl_rig import Ctl
-from util import free_port, wait_until
+from members.cluster import Cluster
+from members.ctl_rig import Ctl
+from basics.util import free_port, wait_until
 
 LATER = "2030-01-01T10:00+00:00"
 

@@ -8,8 +8,8 @@ import socket
 
 import pytest
 
-from mocks import Mock
-from ctl_rig import Ctl
+from doubles.mocks import Mock
+from members.ctl_rig import Ctl
 
 SECRET = "not-to-be-told"
 

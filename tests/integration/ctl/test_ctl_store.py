@@ -8,8 +8,8 @@ import socket
 
 import pytest
 
-from store_etcd3 import Store as Etcd
-from ctl_rig import Ctl
+from dcs_servers.store_etcd3 import Store as Etcd
+from members.ctl_rig import Ctl
 
 MEMBERS = {
     "a": {"conn_url": "postgres://h1:5432/postgres", "api_url": "http://127.0.0.1:1/patroni", "state": "running", "role": "primary",

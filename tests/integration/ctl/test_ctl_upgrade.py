@@ -7,10 +7,10 @@ import threading
 
 import pytest
 
-import util
-from cluster import Cluster
-from util import program, wait_until
-from installed import HELPERS, Installed, hold_a_callback, upgrade_while
+from basics import util
+from members.cluster import Cluster
+from basics.util import program, wait_until
+from members.installed import HELPERS, Installed, hold_a_callback, upgrade_while
 
 
 def helpers(m):

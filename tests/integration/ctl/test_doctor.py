@@ -14,12 +14,12 @@ import tempfile
 
 import pytest
 
-from cluster import Cluster, Member
-from ctl_rig import Ctl
-from mocks import Mock
-from pki import openssl
-from store_raft import PASSWORD as RAFT_PASSWORD, Votes
-from util import give_to_pg_user, remove_tree, wait_until
+from members.cluster import Cluster, Member
+from members.ctl_rig import Ctl
+from doubles.mocks import Mock
+from basics.pki import openssl
+from dcs_servers.store_raft import PASSWORD as RAFT_PASSWORD, Votes
+from basics.util import give_to_pg_user, remove_tree, wait_until
 
 HBA = ["local all all trust", "host all postgres 127.0.0.1/32 trust", "host replication all 127.0.0.1/32 md5", "host all all 127.0.0.1/32 md5"]
 REST_PASSWORD = "rest-s3cret"

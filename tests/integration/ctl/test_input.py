@@ -7,11 +7,11 @@ import pty
 import signal
 import subprocess
 
-import stores
-from cluster import Cluster
-from ctl_rig import Ctl
-from run_pgregent import run
-from util import program, wait_until
+from dcs_servers import stores
+from members.cluster import Cluster
+from members.ctl_rig import Ctl
+from basics.run_pgregent import run
+from basics.util import program, wait_until
 
 LIMIT = 262144
 RULES = ["local all all trust", "host all all 127.0.0.1/32 trust", "host replication all 127.0.0.1/32 trust"]

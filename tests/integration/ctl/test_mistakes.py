@@ -5,10 +5,10 @@ import urllib.request
 
 import pytest
 
-from ctl_rig import Ctl
-from faults import pg_start
-from run_pgregent import run
-from util import wait_until
+from members.ctl_rig import Ctl
+from failures.faults import pg_start
+from basics.run_pgregent import run
+from basics.util import wait_until
 
 OPEN = "accepts changes from other hosts without authentication"
 

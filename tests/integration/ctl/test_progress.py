@@ -7,12 +7,12 @@ import signal
 
 import pytest
 
-from cluster import Cluster
-from ctl_rig import Ctl
-from divergence import diverge
-from faults import children, kill
-from terminal import OnTerminal
-from util import freeze, pg_bin, wait_until
+from members.cluster import Cluster
+from members.ctl_rig import Ctl
+from failures.divergence import diverge
+from failures.faults import children, kill
+from basics.terminal import OnTerminal
+from basics.util import freeze, pg_bin, wait_until
 
 FIELDS = {"operation", "text", "done_bytes", "total_bytes", "bytes_per_s", "remaining_s"}
 MB = 1 << 20

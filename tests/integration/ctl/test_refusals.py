@@ -7,10 +7,10 @@ import signal
 
 import pytest
 
-from cluster import Cluster
-from ctl_rig import Ctl
-from terminal import OnTerminal
-from util import freeze, wait_until
+from members.cluster import Cluster
+from members.ctl_rig import Ctl
+from basics.terminal import OnTerminal
+from basics.util import freeze, wait_until
 
 FAILED = "Switchover failed, details: 503, Switchover failed\n"
 

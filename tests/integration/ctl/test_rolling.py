@@ -7,12 +7,12 @@ import subprocess
 
 import pytest
 
-import poolers
-from cluster import Cluster, WriteProbe
-from either_member import Either
-from incidents import BOUND, CALM, FastMember, Operator, edit_file, reconfigure, settings, start, stop
-from sync_key import promise
-from util import ROOT, Process, as_pg_user, pg_bin, program, wait_until
+from features import poolers
+from members.cluster import Cluster, WriteProbe
+from members.either_member import Either
+from members.incidents import BOUND, CALM, FastMember, Operator, edit_file, reconfigure, settings, start, stop
+from members.sync_key import promise
+from basics.util import ROOT, Process, as_pg_user, pg_bin, program, wait_until
 
 ROLLING = ("restart", "it", "--rolling")
 OLD = os.path.join(ROOT, "build/debs/pg15.8")

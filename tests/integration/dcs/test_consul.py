@@ -5,12 +5,12 @@ import signal
 import subprocess
 import time
 
-import util
-from cluster import Member
-from faults import Proxy, Writers
-from pace import Pace
-from store_consul import Store
-from consul_rig import RULES, consul, said, token, tool, world  # noqa: F401: fixtures
+from basics import util
+from members.cluster import Member
+from failures.faults import Proxy, Writers
+from basics.pace import Pace
+from dcs_servers.store_consul import Store
+from dcs_servers.consul_rig import RULES, consul, said, token, tool, world  # noqa: F401: fixtures
 
 
 def test_leader_life(consul, tool):

@@ -11,13 +11,13 @@ from unittest import mock
 
 import pytest
 
-from cluster import Member
-from faults import Cluster, Proxy, SlowToConnect, Writers, made, pg_start, settled
-from store_consul import Store
-from storetool import Tool
-from consul_rig import RULES, said, token, tool, world  # noqa: F401: fixtures
-from etcd_rig import openssl
-from util import as_pg_user, free_port, give_to_pg_user, program, wait_until
+from members.cluster import Member
+from failures.faults import Cluster, Proxy, SlowToConnect, Writers, made, pg_start, settled
+from dcs_servers.store_consul import Store
+from dcs_servers.storetool import Tool
+from dcs_servers.consul_rig import RULES, said, token, tool, world  # noqa: F401: fixtures
+from dcs_servers.etcd_rig import openssl
+from basics.util import as_pg_user, free_port, give_to_pg_user, program, wait_until
 
 SCOPE_RULES = (RULES % "write").replace("batman", "it")
 # Consul 1.8 takes long for each handshake with RSA.

@@ -7,11 +7,11 @@ import urllib.parse
 import urllib.request
 
 import pytest
-import util
-from gate import Gate
-from pace import Pace
-from etcd_rig import Etcd, Tool, world  # noqa: F401: fixture
-from backend_log import begin_again, log_of
+from basics import util
+from dcs_servers.gate import Gate
+from basics.pace import Pace
+from dcs_servers.etcd_rig import Etcd, Tool, world  # noqa: F401: fixture
+from dcs_servers.backend_log import begin_again, log_of
 
 pytestmark = pytest.mark.skipif(shutil.which("etcd") is None, reason="make deps-install installs etcd")
 V2 = ["--enable-v2"]

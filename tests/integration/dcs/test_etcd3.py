@@ -5,9 +5,9 @@ import signal
 import time
 
 import pytest
-import util
-from pace import Pace
-from etcd_rig import Etcd, etcd, openssl, three, tool, world  # noqa: F401: fixtures
+from basics import util
+from basics.pace import Pace
+from dcs_servers.etcd_rig import Etcd, etcd, openssl, three, tool, world  # noqa: F401: fixtures
 
 pytestmark = pytest.mark.skipif(shutil.which("etcd") is None, reason="make deps-install installs etcd")
 

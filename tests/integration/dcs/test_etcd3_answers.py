@@ -9,10 +9,10 @@ import threading
 import time
 
 import pytest
-import util
-from gate import Gate
-from etcd_rig import Etcd, etcd, openssl, three, tool, world  # noqa: F401: fixtures
-from backend_log import begin_again, log_of, says
+from basics import util
+from dcs_servers.gate import Gate
+from dcs_servers.etcd_rig import Etcd, etcd, openssl, three, tool, world  # noqa: F401: fixtures
+from dcs_servers.backend_log import begin_again, log_of, says
 
 pytestmark = pytest.mark.skipif(shutil.which("etcd") is None, reason="make deps-install installs etcd")
 

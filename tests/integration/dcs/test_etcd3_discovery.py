@@ -4,8 +4,8 @@ import time
 
 import pytest
 
-from faults import Cluster, EtcdOfThree, Writers, alive, free_port, pg_start, settled, wait_until
-from names import serving
+from failures.faults import Cluster, EtcdOfThree, Writers, alive, free_port, pg_start, settled, wait_until
+from namespaces.names import serving
 
 pytestmark = pytest.mark.root
 DOMAIN = "disc.test"

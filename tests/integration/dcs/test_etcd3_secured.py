@@ -8,9 +8,9 @@ import time
 
 import pytest
 
-from faults import Cluster, LeaseWatch, SlowToConnect, Writers, made, pg_start, settled, wait_until
-from storetool import Tool
-from secured_etcd import SecuredEtcd, TOKEN_S
+from failures.faults import Cluster, LeaseWatch, SlowToConnect, Writers, made, pg_start, settled, wait_until
+from dcs_servers.storetool import Tool
+from dcs_servers.secured_etcd import SecuredEtcd, TOKEN_S
 
 TTL = 20  # a store with TLS and passwords may need some seconds to begin anew
 

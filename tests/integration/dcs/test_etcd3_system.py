@@ -5,10 +5,10 @@ import shutil
 
 import pytest
 
-import mounts
-from names import NameServer
-from etcd_rig import Etcd, etcd, openssl, tool, world  # noqa: F401: fixtures
-from util import wait_until
+from namespaces import mounts
+from namespaces.names import NameServer
+from dcs_servers.etcd_rig import Etcd, etcd, openssl, tool, world  # noqa: F401: fixtures
+from basics.util import wait_until
 
 pytestmark = pytest.mark.root
 

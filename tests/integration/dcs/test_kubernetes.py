@@ -9,15 +9,15 @@ import subprocess
 import time
 
 import pytest
-import mounts
-import store_kubernetes
-from cluster import Cluster, Member
-from faults import SlowToConnect, Writers, made, settled
-from gate import Gate
-from store_kubernetes import RBAC, documents
-from etcd_rig import Tool, world  # noqa: F401: fixture
-from backend_log import log_of, says
-from util import ROOT, Process, as_pg_user, pg_bin, program, wait_until
+from namespaces import mounts
+from dcs_servers import store_kubernetes
+from members.cluster import Cluster, Member
+from failures.faults import SlowToConnect, Writers, made, settled
+from dcs_servers.gate import Gate
+from dcs_servers.store_kubernetes import RBAC, documents
+from dcs_servers.etcd_rig import Tool, world  # noqa: F401: fixture
+from dcs_servers.backend_log import log_of, says
+from basics.util import ROOT, Process, as_pg_user, pg_bin, program, wait_until
 
 scopes = itertools.count(1)
 

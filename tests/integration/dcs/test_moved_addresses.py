@@ -4,11 +4,11 @@ import signal
 
 import pytest
 
-import store_zookeeper
-from etcd_rig import Tool, world  # noqa: F401: fixture
-from faults import Cluster, Member, Proxy, kill, made, thawed
-from names import serving
-from util import free_port, freeze, wait_until
+from dcs_servers import store_zookeeper
+from dcs_servers.etcd_rig import Tool, world  # noqa: F401: fixture
+from failures.faults import Cluster, Member, Proxy, kill, made, thawed
+from namespaces.names import serving
+from basics.util import free_port, freeze, wait_until
 
 pytestmark = pytest.mark.root
 DOMAIN = ".it.test"

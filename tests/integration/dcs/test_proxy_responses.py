@@ -4,9 +4,9 @@ import types
 
 import pytest
 
-import stores
-from etcd_rig import Tool, world  # noqa: F401: fixture
-from gate import Gate
+from dcs_servers import stores
+from dcs_servers.etcd_rig import Tool, world  # noqa: F401: fixture
+from dcs_servers.gate import Gate
 
 RESPONSES = [(307, ""), (302, '{"header": {}, "succeeded": true, "action": "set", "Results": []}'), (200, ""), (200, "{}"), (202, "{}")]
 

@@ -10,12 +10,12 @@ import subprocess
 
 import pytest
 
-import mounts
-import store_raft
-from cluster import Cluster
-from faults import Writers, made, settled
-from store_raft import PASSWORD, Files, Node, Votes
-from util import alive, as_pg_user, below_named, give_to_pg_user, program, wait_until
+from namespaces import mounts
+from dcs_servers import store_raft
+from members.cluster import Cluster
+from failures.faults import Writers, made, settled
+from dcs_servers.store_raft import PASSWORD, Files, Node, Votes
+from basics.util import alive, as_pg_user, below_named, give_to_pg_user, program, wait_until
 
 pytestmark = pytest.mark.etcd3  # a store of its own
 

@@ -6,8 +6,8 @@ import signal
 
 import pytest
 
-import store_raft
-from util import wait_until
+from dcs_servers import store_raft
+from basics.util import wait_until
 
 pytestmark = pytest.mark.etcd3  # a store of its own
 

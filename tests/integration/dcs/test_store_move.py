@@ -2,9 +2,9 @@
 import re
 import subprocess
 
-import stores
-from faults import Cluster, Writers, made, pg_start, settled
-from util import as_pg_user, program, wait_until
+from dcs_servers import stores
+from failures.faults import Cluster, Writers, made, pg_start, settled
+from basics.util import as_pg_user, program, wait_until
 
 
 def ctl(m, *args):

@@ -7,9 +7,9 @@ import subprocess
 
 import pytest
 
-import stores
-from faults import Cluster, Writers, made, settled
-from util import as_pg_user, pg_bin, program, wait_until
+from dcs_servers import stores
+from failures.faults import Cluster, Writers, made, settled
+from basics.util import as_pg_user, pg_bin, program, wait_until
 
 
 @pytest.mark.parametrize("kind", stores.kinds())

@@ -10,10 +10,10 @@ import time
 
 import pytest
 
-from store_zookeeper import Store, client
-from etcd_rig import Tool as AnyTool
-from backend_log import log_of
-from util import free_port, freeze, give_to_pg_user, wait_until
+from dcs_servers.store_zookeeper import Store, client
+from dcs_servers.etcd_rig import Tool as AnyTool
+from dcs_servers.backend_log import log_of
+from basics.util import free_port, freeze, give_to_pg_user, wait_until
 
 
 class Tool(AnyTool):

@@ -1,8 +1,8 @@
 """A crashed primary that must not, or cannot, come up again: another takes over, and the old one rejoins by itself."""
 import os
 
-from faults import Writers, cluster, kill, settled, shared, wait_until  # noqa: F401
-from killrig import GatedMember
+from failures.faults import Writers, cluster, kill, settled, shared, wait_until  # noqa: F401
+from failures.killrig import GatedMember
 
 MEMBER = GatedMember
 

@@ -7,8 +7,8 @@ import shutil
 
 import pytest
 
-from faults import Process, Writers, alive, cluster, free_port, settled, shared, wait_until  # noqa: F401
-from util import as_pg_user, give_to_pg_user, program, run_pg
+from failures.faults import Process, Writers, alive, cluster, free_port, settled, shared, wait_until  # noqa: F401
+from basics.util import as_pg_user, give_to_pg_user, program, run_pg
 
 
 MEMBERS = 3

@@ -4,8 +4,8 @@ import time
 
 import pytest
 
-from faults import Cluster, LeaseWatch, Writers, made, pg_start, psycopg2, settled, wait_until
-from mounts import SmallDisk, StallingDisk
+from failures.faults import Cluster, LeaseWatch, Writers, made, pg_start, psycopg2, settled, wait_until
+from namespaces.mounts import SmallDisk, StallingDisk
 
 pytestmark = pytest.mark.root
 TTL = 6

@@ -8,9 +8,9 @@ import time
 
 import pytest
 
-from faults import LeaseWatch, Writers, cluster, gone, kill, pg_start, settled, shared, wait_until, with_ttl  # noqa: F401
-from member_processes import server_of
-from util import alive
+from failures.faults import LeaseWatch, Writers, cluster, gone, kill, pg_start, settled, shared, wait_until, with_ttl  # noqa: F401
+from members.member_processes import server_of
+from basics.util import alive
 
 TTL = 6
 AGAIN_S = 60

@@ -4,8 +4,8 @@ import time
 
 import pytest
 
-from names import serving
-from faults import Cluster, Etcd, Member, Proxy, Writers, kill, made, pg_start, settled, wait_until
+from namespaces.names import serving
+from failures.faults import Cluster, Etcd, Member, Proxy, Writers, kill, made, pg_start, settled, wait_until
 
 pytestmark = pytest.mark.root
 TTL = 6

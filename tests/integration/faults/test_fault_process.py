@@ -8,9 +8,9 @@ import time
 
 import pytest
 
-from faults import Again, Member, Process, Writers, cluster, gone, kill, pg_start, settled, shared, wait_until  # noqa: F401
-from util import as_pg_user, dead, give_to_pg_user
-from member_processes import server_of
+from failures.faults import Again, Member, Process, Writers, cluster, gone, kill, pg_start, settled, shared, wait_until  # noqa: F401
+from basics.util import as_pg_user, dead, give_to_pg_user
+from members.member_processes import server_of
 
 TTL = 6
 

@@ -11,8 +11,8 @@ import urllib.request
 
 import pytest
 
-import stores
-from faults import EtcdOfThree, LeaseWatch, Writers, pg_start, settled, through_proxies, wait_until
+from dcs_servers import stores
+from failures.faults import EtcdOfThree, LeaseWatch, Writers, pg_start, settled, through_proxies, wait_until
 
 TTL = 6
 

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from faults import Writers, alive, cluster, kill, pg_start, settled, shared, wait_until, with_ttl  # noqa: F401
+from failures.faults import Writers, alive, cluster, kill, pg_start, settled, shared, wait_until, with_ttl  # noqa: F401
 
 TTL = 6
 HUGE = 1400 * 1024  # etcd takes 1.5 MiB in one request

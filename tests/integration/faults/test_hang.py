@@ -9,8 +9,8 @@ import time
 
 import pytest
 
-from faults import Writers, cluster, frozen, gone, kill, pg_start, psycopg2, settled, shared, thawed, wait_until  # noqa: F401
-from util import descendants, pid_state
+from failures.faults import Writers, cluster, frozen, gone, kill, pg_start, psycopg2, settled, shared, thawed, wait_until  # noqa: F401
+from basics.util import descendants, pid_state
 
 TIMEOUT = 5  # the default at this ttl
 

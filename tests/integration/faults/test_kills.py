@@ -4,9 +4,9 @@ import os
 
 import pytest
 
-from killrig import GatedMember, make
-from faults import frozen, nobody_streams, thawed
-from util import freeze, wait_until
+from failures.killrig import GatedMember, make
+from failures.faults import frozen, nobody_streams, thawed
+from basics.util import freeze, wait_until
 
 # What is killed, and in which gate. Each step is hit by both; the other half of the matrix behaves alike and costs
 # minutes: PGREGENT_TEST_FULL=1 runs it too.

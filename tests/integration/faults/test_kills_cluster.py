@@ -3,8 +3,8 @@ promotion and rewind, before and after the program that does it, and is started 
 already went past, and no member needs a hand."""
 import pytest
 
-from faults import Writers, cluster, frozen, nobody_streams, settled, shared, thawed, wait_until  # noqa: F401
-from killrig import GatedMember
+from failures.faults import Writers, cluster, frozen, nobody_streams, settled, shared, thawed, wait_until  # noqa: F401
+from failures.killrig import GatedMember
 
 
 MEMBER = GatedMember

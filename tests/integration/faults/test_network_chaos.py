@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-import util
+from basics import util
 
 sys.path.insert(0, os.path.join(util.ROOT, "tests", "chaos"))
 import network_faults  # noqa: E402

@@ -11,10 +11,10 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg2
 import pytest
 
-import stores
-from cluster import Member, WriteProbe
-from faults import kill, through_proxies
-from util import as_pg_user, freeze, pg_bin, wait_until
+from dcs_servers import stores
+from members.cluster import Member, WriteProbe
+from failures.faults import kill, through_proxies
+from basics.util import as_pg_user, freeze, pg_bin, wait_until
 
 ARCHIVE = "while [ -e ../archive.hangs ]; do sleep 0.1; done; if [ -e ../archive.slow ]; then sleep 1; fi"
 SETTINGS = {"primary_outage_timeout": 6, "postgresql": {"use_pg_rewind": True, "parameters": {

@@ -7,8 +7,8 @@ import time
 import psycopg2
 import pytest
 
-from cluster import Cluster
-from util import wait_until
+from members.cluster import Cluster
+from basics.util import wait_until
 
 START_TIMEOUT = 3
 

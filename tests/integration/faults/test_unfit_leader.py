@@ -3,8 +3,8 @@ import os
 
 import pytest
 
-from incidents import BOUND, start
-from util import wait_until
+from members.incidents import BOUND, start
+from basics.util import wait_until
 
 
 def lose_write_permission(member):

@@ -5,11 +5,11 @@ import subprocess
 
 import pytest
 
-from divergence import diverge
-from faults import Cluster, WriteProbe, made, wait_until
-from mounts import SmallDisk
-from util import as_pg_user, program
-from wal_space import MB, SEGMENT, metric, set_config, write_segment
+from failures.divergence import diverge
+from failures.faults import Cluster, WriteProbe, made, wait_until
+from namespaces.mounts import SmallDisk
+from basics.util import as_pg_user, program
+from failures.wal_space import MB, SEGMENT, metric, set_config, write_segment
 
 pytestmark = pytest.mark.root
 NO_SWITCHOVER = "no switchover although the WAL volume has only"

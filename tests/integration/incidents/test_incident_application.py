@@ -9,8 +9,8 @@ import signal
 import psycopg2
 import pytest
 
-from incidents import BOUND, aside, connect, pid_of, start
-from util import wait_until
+from members.incidents import BOUND, aside, connect, pid_of, start
+from basics.util import wait_until
 
 
 def health(op):

@@ -5,12 +5,12 @@ import time
 
 import pytest
 
-import stores
-from cluster import WriteProbe
-from faults import Again, Proxy, thawed, through_proxies
-from incidents import BOUND, Operator, edit_file, reconfigure, start, stop
-from store_raft import Votes
-from util import give_to_pg_user, wait_until
+from dcs_servers import stores
+from members.cluster import WriteProbe
+from failures.faults import Again, Proxy, thawed, through_proxies
+from members.incidents import BOUND, Operator, edit_file, reconfigure, start, stop
+from dcs_servers.store_raft import Votes
+from basics.util import give_to_pg_user, wait_until
 
 
 @pytest.mark.etcd3

@@ -3,9 +3,9 @@ import json
 import os
 import signal
 
-from incidents import BOUND, Operator, aside, edit_file, frozen, pid_of, power_off, reconfigure, start, stop
-from util import wait_until
-from wal_space import write_segment
+from members.incidents import BOUND, Operator, aside, edit_file, frozen, pid_of, power_off, reconfigure, start, stop
+from basics.util import wait_until
+from failures.wal_space import write_segment
 
 
 def test_no_replica_may_take_over(make):

@@ -8,9 +8,9 @@ import time
 
 import pytest
 
-from cluster import WriteProbe
-from incidents import BOUND, Operator, start, stop
-from util import program, wait_until
+from members.cluster import WriteProbe
+from members.incidents import BOUND, Operator, start, stop
+from basics.util import program, wait_until
 
 AGENT_TROUBLE = re.compile(r"^[\d-]+ [\d:]+,\d+ (?:WARNING|ERROR|CRITICAL)\b.*", re.M)
 

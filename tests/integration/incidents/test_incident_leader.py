@@ -6,11 +6,11 @@ import signal
 import psycopg2
 import pytest
 
-import faults
-from incidents import (BOUND, CALM, FastMember, Operator, aside, connect, edit_file, frozen, reconfigure, settings, start)
-from mounts import SmallDisk
-from util import run_pg, wait_until
-from wal_space import MB, SEGMENT, set_config, write_segment
+from failures import faults
+from members.incidents import BOUND, CALM, FastMember, Operator, aside, connect, edit_file, frozen, reconfigure, settings, start
+from namespaces.mounts import SmallDisk
+from basics.util import run_pg, wait_until
+from failures.wal_space import MB, SEGMENT, set_config, write_segment
 
 HBA = ["local all all trust", "host all all 127.0.0.1/32 trust", "host replication all 127.0.0.1/32 trust"]
 NEVER_MATCHES = "hostssl all all 10.0.0.0/8 md5"  # ssl is off; PostgreSQL shows an error for the rule, and loads the file

@@ -6,10 +6,10 @@ import psycopg2
 import pytest
 from psycopg2.extras import PhysicalReplicationConnection
 
-from broken_replica import rig, rigs  # noqa: F401
-from incidents import BOUND, Operator, connect, disconnect, edit_file, frozen, pid_of, reconfigure, settings, start
-from util import wait_until
-from wal_space import set_config, write_segment
+from failures.broken_replica import rig, rigs  # noqa: F401
+from members.incidents import BOUND, Operator, connect, disconnect, edit_file, frozen, pid_of, reconfigure, settings, start
+from basics.util import wait_until
+from failures.wal_space import set_config, write_segment
 
 HBA = ["local all all trust", "host all all 127.0.0.1/32 trust", "host replication replicator 127.0.0.1/32 md5"]
 

@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-import util
-from pg_upgrade_rig import programs_of
+from basics import util
+from features.pg_upgrade_rig import programs_of
 
 sys.path.insert(0, os.path.join(util.ROOT, "tests"))
 from life.ledger import ABSENT, EMPTY, Ledger, Loss, Violation, difference  # noqa: E402

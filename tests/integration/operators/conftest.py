@@ -1,6 +1,6 @@
 import pytest
 
-import pods
+from namespaces import pods
 
 
 @pytest.fixture(scope="module")

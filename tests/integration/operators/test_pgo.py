@@ -5,9 +5,9 @@ import ssl
 
 import pytest
 
-from pki import openssl
-from pods import Pod, write
-from util import wait_until
+from basics.pki import openssl
+from namespaces.pods import Pod, write
+from basics.util import wait_until
 
 pytestmark = pytest.mark.root
 RIGHTS = {"endpoints": "create deletecollection get list patch watch", "pods": "get list patch watch", "services": "create"}

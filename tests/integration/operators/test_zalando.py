@@ -8,9 +8,9 @@ import time
 import psycopg2
 import pytest
 
-from pki import pki  # noqa: F401
-from pods import AS_POSTGRES, Pod, write
-from util import BUILD, give_to_pg_user, wait_until
+from basics.pki import pki  # noqa: F401
+from namespaces.pods import AS_POSTGRES, Pod, write
+from basics.util import BUILD, give_to_pg_user, wait_until
 
 pytestmark = pytest.mark.root
 ALL = "create delete deletecollection get list patch update watch"

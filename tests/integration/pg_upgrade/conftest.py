@@ -1,6 +1,6 @@
 import pytest
 
-from pg_upgrade_rig import Upgrade
+from features.pg_upgrade_rig import Upgrade
 
 
 @pytest.fixture

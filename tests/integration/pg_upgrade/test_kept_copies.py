@@ -4,11 +4,11 @@ import hashlib
 import os
 import subprocess
 
-from backup_rig import Backups
-from divergence import diverge
-from incidents import settings
-from pg_upgrade_rig import BOUND, PlacedMember
-from util import as_pg_user, wait_until
+from features.backup_rig import Backups
+from failures.divergence import diverge
+from members.incidents import settings
+from features.pg_upgrade_rig import BOUND, PlacedMember
+from basics.util import as_pg_user, wait_until
 
 
 def digests(*patterns: str) -> dict[str, str]:

@@ -5,10 +5,10 @@ import subprocess
 
 import pytest
 
-from cluster import WriteProbe
-from incidents import stop
-from pg_upgrade_rig import BOUND, programs_of
-from util import as_pg_user, wait_until
+from members.cluster import WriteProbe
+from members.incidents import stop
+from features.pg_upgrade_rig import BOUND, programs_of
+from basics.util import as_pg_user, wait_until
 
 # Pairs of versions, such as "15:18 17:18"; 0 is the version of the other tests.
 PAIRS = [tuple(map(int, pair.split(":"))) for pair in os.environ.get("PGREGENT_PG_UPGRADES", "0:17").split()]

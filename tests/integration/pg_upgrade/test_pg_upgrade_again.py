@@ -2,9 +2,9 @@
 import os
 import shutil
 
-from incidents import power_off, settings
-from pg_upgrade_rig import BOUND
-from util import give_to_pg_user, wait_until
+from members.incidents import power_off, settings
+from features.pg_upgrade_rig import BOUND
+from basics.util import give_to_pg_user, wait_until
 
 
 def test_member_that_was_down_across_back_and_a_second_upgrade_returns(upgrade, work):

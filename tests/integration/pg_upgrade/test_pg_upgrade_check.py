@@ -6,9 +6,9 @@ import signal
 
 import pytest
 
-import mounts
-from pg_upgrade_rig import BOUND
-from util import give_to_pg_user, processes_with, wait_until
+from namespaces import mounts
+from features.pg_upgrade_rig import BOUND
+from basics.util import give_to_pg_user, processes_with, wait_until
 
 
 def test_check_names_each_obstacle(upgrade):

@@ -3,13 +3,13 @@ import contextlib
 import json
 import os
 
-import stores
-from backup_rig import kill_node
-from cluster import WriteProbe
-from faults import kill, through_proxies
-from incidents import connect, frozen, stop
-from pg_upgrade_rig import BOUND
-from util import alive, descendants, processes_with, wait_until
+from dcs_servers import stores
+from features.backup_rig import kill_node
+from members.cluster import WriteProbe
+from failures.faults import kill, through_proxies
+from members.incidents import connect, frozen, stop
+from features.pg_upgrade_rig import BOUND
+from basics.util import alive, descendants, processes_with, wait_until
 
 
 def servers_of_pg_upgrade(m):

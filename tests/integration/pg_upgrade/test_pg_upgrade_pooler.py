@@ -1,10 +1,10 @@
 """Clients of the poolers wait during a major upgrade, and get no error."""
 import time
 
-import poolers
-from faults import kill
-from pg_upgrade_rig import BOUND, with_poolers
-from util import wait_until
+from features import poolers
+from failures.faults import kill
+from features.pg_upgrade_rig import BOUND, with_poolers
+from basics.util import wait_until
 
 
 def test_no_error_through_the_poolers(work):

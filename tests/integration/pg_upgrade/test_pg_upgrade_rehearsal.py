@@ -10,10 +10,10 @@ import time
 import psycopg2.errors
 import pytest
 
-from backup_rig import Backups, fetched
-from incidents import connect, reconfigure, settings
-from pg_upgrade_rig import BOUND, programs_of
-from util import as_pg_user, wait_until
+from features.backup_rig import Backups, fetched
+from members.incidents import connect, reconfigure, settings
+from features.pg_upgrade_rig import BOUND, programs_of
+from basics.util import as_pg_user, wait_until
 
 
 def append(path: str, line: str) -> str:

@@ -7,12 +7,12 @@ import urllib.request
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [HERE + "/../lib", HERE + "/../../chaos"]
-import poolers  # noqa: E402
+from features import poolers  # noqa: E402
 from network import dcs, members  # noqa: E402
 from network.clients import PG_PORT, REST_PORT  # noqa: E402
 from network.hosts import Drop  # noqa: E402
-from poolers import BOUND, Load  # noqa: E402
-from util import wait_until  # noqa: E402
+from features.poolers import BOUND, Load  # noqa: E402
+from basics.util import wait_until  # noqa: E402
 
 PORT = 6432
 

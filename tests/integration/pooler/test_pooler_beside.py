@@ -3,10 +3,10 @@ import os
 
 import pytest
 
-import poolers
-from either_member import Either
-from poolers import BOUND, Load, PoolerMember, ask, ask_once, connect, switch_over, wait_settled
-from util import wait_until
+from features import poolers
+from members.either_member import Either
+from features.poolers import BOUND, Load, PoolerMember, ask, ask_once, connect, switch_over, wait_settled
+from basics.util import wait_until
 
 
 def patroni_last(cluster, name):

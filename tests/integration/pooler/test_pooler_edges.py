@@ -5,9 +5,9 @@ import signal
 import psycopg2
 import pytest
 
-import poolers
-from poolers import BOUND, ask, ask_once, connect, refusal, wait_settled
-from util import alive, free_port, wait_until
+from features import poolers
+from features.poolers import BOUND, ask, ask_once, connect, refusal, wait_settled
+from basics.util import alive, free_port, wait_until
 
 
 @pytest.fixture

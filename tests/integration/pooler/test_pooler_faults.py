@@ -6,11 +6,11 @@ import threading
 
 import pytest
 
-import poolers
-from ctl_rig import Ctl
-from incidents import aside, frozen
-from poolers import BOUND, Load, ask, connect, wait_settled
-from util import alive, freeze, program, wait_until
+from features import poolers
+from members.ctl_rig import Ctl
+from members.incidents import aside, frozen
+from features.poolers import BOUND, Load, ask, connect, wait_settled
+from basics.util import alive, freeze, program, wait_until
 
 NOTICE = {"action": "pause", "id": 1, "member": "n0", "postmaster_start_us": 0, "wait_ms": 1000}
 

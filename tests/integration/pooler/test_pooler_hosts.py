@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-import util
+from basics import util
 
 sys.path.insert(0, os.path.join(util.ROOT, "tests", "chaos"))
 from network.hosts import UNSHARE  # noqa: E402

@@ -4,12 +4,12 @@ import json
 import os
 import signal
 
-import poolers
+from features import poolers
 import pytest
-from incidents import aside
-from own_network import own_network
-from poolers import BOUND, ask, connect
-from util import wait_until
+from members.incidents import aside
+from namespaces.own_network import own_network
+from features.poolers import BOUND, ask, connect
+from basics.util import wait_until
 
 
 def writes(member):

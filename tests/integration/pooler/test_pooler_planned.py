@@ -7,10 +7,10 @@ import threading
 import psycopg2
 import pytest
 
-import poolers
-from ctl_rig import Ctl
-from poolers import BOUND, Load, ask, ask_once, connect, switch_over, wait_settled
-from util import wait_until
+from features import poolers
+from members.ctl_rig import Ctl
+from features.poolers import BOUND, Load, ask, ask_once, connect, switch_over, wait_settled
+from basics.util import wait_until
 
 
 @pytest.fixture(params=["debian", "newest"])

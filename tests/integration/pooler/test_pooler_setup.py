@@ -8,11 +8,11 @@ import psycopg2
 import pytest
 import yaml
 
-import poolers
-from ctl_rig import Ctl
-from pki import pki  # noqa: F401
-from poolers import BOUND, Load, ask, ask_once, connect, refusal
-from util import free_port, pg_bin, program, wait_until
+from features import poolers
+from members.ctl_rig import Ctl
+from basics.pki import pki  # noqa: F401
+from features.poolers import BOUND, Load, ask, ask_once, connect, refusal
+from basics.util import free_port, pg_bin, program, wait_until
 
 
 @pytest.fixture

@@ -4,9 +4,9 @@ import os
 
 import pytest
 
-from cluster import Cluster
-from faults import frozen, nobody_streams, thawed
-from util import give_to_pg_user, wait_until
+from members.cluster import Cluster
+from failures.faults import frozen, nobody_streams, thawed
+from basics.util import give_to_pg_user, wait_until
 
 # Both run in the data directory, as PostgreSQL runs them. The segment is taken away: as a checkpoint would do with those
 # that are archived, if nothing else held them.

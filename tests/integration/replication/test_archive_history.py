@@ -9,8 +9,8 @@ import subprocess
 
 import pytest
 
-from cluster import Cluster
-from util import Postgres, Process, as_pg_user, give_to_pg_user, run_pg, wait_until
+from members.cluster import Cluster
+from basics.util import Postgres, Process, as_pg_user, give_to_pg_user, run_pg, wait_until
 
 # Both run in the data directory. A member with a file "cut" cannot reach the archive, and one with "picky" cannot archive timeline 2's history.
 COPY = "test ! -e ../cut && test ! -e ../picky -o %f != 00000002.history && cp %p ../../archive/%f"

@@ -6,9 +6,9 @@ import signal
 
 import pytest
 
-from broken_replica import BOUND, major, rig, rigs  # noqa: F401
-from control_file import control
-from util import alive, wait_until
+from failures.broken_replica import BOUND, major, rig, rigs  # noqa: F401
+from basics.control_file import control
+from basics.util import alive, wait_until
 
 STATES = {}
 REMOVED = r"n1: cannot catch up: n0 has removed WAL segment [0-9A-F]{24}.*; run pgregentctl reinit"

@@ -5,8 +5,8 @@ import signal
 
 import pytest
 
-from broken_replica import BOUND, rig, rigs  # noqa: F401
-from util import wait_until
+from failures.broken_replica import BOUND, rig, rigs  # noqa: F401
+from basics.util import wait_until
 
 
 def healthy_and_kept(r):

@@ -4,8 +4,8 @@ import os
 import shutil
 import signal
 
-from cluster import Cluster, Member
-from util import give_to_pg_user, wait_until
+from members.cluster import Cluster, Member
+from basics.util import give_to_pg_user, wait_until
 
 
 class PlacesMember(Member):

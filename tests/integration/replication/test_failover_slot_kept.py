@@ -1,9 +1,9 @@
 """A forced switchover to a member that has not synchronized a failover slot does not drop the slot's last copy. Needs PostgreSQL 17."""
 import re
 
-from cluster import Cluster
-from logical_slots import PLUGIN, consume, use_postgresql_17
-from util import wait_until
+from members.cluster import Cluster
+from members.logical_slots import PLUGIN, consume, use_postgresql_17
+from basics.util import wait_until
 
 
 def switch(c, old, new):

@@ -2,9 +2,9 @@
 import psycopg2
 import pytest
 
-from cluster import Cluster
-from logical_slots import PLUGIN, consume, in_sync
-from util import wait_until
+from members.cluster import Cluster
+from members.logical_slots import PLUGIN, consume, in_sync
+from basics.util import wait_until
 
 WARNING = "logical replication slot cdc was invalidated"
 

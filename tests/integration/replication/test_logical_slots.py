@@ -2,9 +2,9 @@
 usable after a switchover from where the consumer stood."""
 import pytest
 
-from cluster import Cluster
-from util import wait_until
-from logical_slots import PLUGIN, consume, in_sync, log_of, slots
+from members.cluster import Cluster
+from basics.util import wait_until
+from members.logical_slots import PLUGIN, consume, in_sync, log_of, slots
 
 
 @pytest.fixture

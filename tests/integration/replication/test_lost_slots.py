@@ -6,12 +6,12 @@ import subprocess
 import psycopg2
 import pytest
 
-from backup_rig import BOUND, Backups
-from cluster import Cluster
-from incidents import FastMember, Operator, frozen, pid_of, settings, stop
-from logical_slots import PLUGIN, consume, in_sync, slots
-from pg_upgrade_rig import Upgrade, programs_of
-from util import give_to_pg_user, wait_until
+from features.backup_rig import BOUND, Backups
+from members.cluster import Cluster
+from members.incidents import FastMember, Operator, frozen, pid_of, settings, stop
+from members.logical_slots import PLUGIN, consume, in_sync, slots
+from features.pg_upgrade_rig import Upgrade, programs_of
+from basics.util import give_to_pg_user, wait_until
 
 LOGICAL = settings({"wal_level": "logical", "track_commit_timestamp": "on"})
 

@@ -2,8 +2,8 @@
 import os
 import time
 
-from faults import Member, settled, wait_until
-from util import give_to_pg_user
+from failures.faults import Member, settled, wait_until
+from basics.util import give_to_pg_user
 
 TTL = 6
 

@@ -1,6 +1,6 @@
 """A standby whose upstream changes without a restart."""
-from cluster import Cluster
-from util import wait_until
+from members.cluster import Cluster
+from basics.util import wait_until
 
 
 def test_the_postmaster_is_woken_only_where_it_can_miss_the_new_walreceiver(work):

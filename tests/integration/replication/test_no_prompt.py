@@ -1,6 +1,6 @@
 """No program that the agent runs asks for a password."""
-from cluster import Cluster
-from util import wait_until
+from members.cluster import Cluster
+from basics.util import wait_until
 
 
 def test_a_base_backup_without_a_password_fails_with_the_reason(work):

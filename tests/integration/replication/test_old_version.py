@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from util import as_pg_user, free_port, program
+from basics.util import as_pg_user, free_port, program
 
 CONF = """
 scope: it

@@ -1,9 +1,9 @@
 """An agent that is started with PGPASSWORD in its environment still logs in with the passwords of its configuration."""
 import os
 
-from cluster import Cluster
-from divergence import diverge
-from util import wait_until
+from members.cluster import Cluster
+from failures.divergence import diverge
+from basics.util import wait_until
 
 HBA = ["local all all trust", "host all postgres 127.0.0.1/32 trust", "host replication all 127.0.0.1/32 md5", "host all all 127.0.0.1/32 md5"]
 

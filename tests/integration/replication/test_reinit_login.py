@@ -2,8 +2,8 @@
 import os
 import shutil
 
-from cluster import Cluster
-from util import wait_until
+from members.cluster import Cluster
+from basics.util import wait_until
 
 
 def test_reinit_is_refused_while_the_source_refuses_the_login(work):

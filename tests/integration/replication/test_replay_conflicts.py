@@ -4,8 +4,8 @@ import contextlib
 import psycopg2
 import pytest
 
-from incidents import BOUND, connect, settings, start
-from util import wait_until
+from members.incidents import BOUND, connect, settings, start
+from basics.util import wait_until
 
 
 def test_a_failover_ends_the_queries_that_block_replay(make):

@@ -5,8 +5,8 @@ import pathlib
 
 import pytest
 
-from cluster import Cluster, Member
-from util import give_to_pg_user, wait_until
+from members.cluster import Cluster, Member
+from basics.util import give_to_pg_user, wait_until
 
 METHODS = """  create_replica_methods: [broken, mine, basebackup]
   broken: {{command: '{base}/broken', no_leader: false}}

@@ -1,7 +1,7 @@
 """A pg_rewind that fails because of its source is repeated, and nobody is told to reinitialize the member."""
-from cluster import Cluster
-from divergence import diverge
-from util import wait_until
+from members.cluster import Cluster
+from failures.divergence import diverge
+from basics.util import wait_until
 
 FUNCTION = "EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean)"
 

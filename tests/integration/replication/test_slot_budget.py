@@ -6,10 +6,10 @@ import signal
 import psycopg2
 import pytest
 
-from cluster import Cluster
-from logical_slots import PLUGIN, consume
-from util import Process, as_pg_user, give_to_pg_user, pg_bin, wait_until
-from wal_space import MB, SEGMENT, metric, set_config, write_segment
+from members.cluster import Cluster
+from members.logical_slots import PLUGIN, consume
+from basics.util import Process, as_pg_user, give_to_pg_user, pg_bin, wait_until
+from failures.wal_space import MB, SEGMENT, metric, set_config, write_segment
 
 RETAINED = "pgregent_slot_retained_wal_bytes"
 SLOTS = ["n1", "idle", "stuck", "cdc"]  # in the order in which they are given up

@@ -6,10 +6,10 @@ import signal
 
 import pytest
 
-from cluster import Cluster
-from divergence import diverge
-from own_network import own_network
-from util import descendants, freeze, wait_until
+from members.cluster import Cluster
+from failures.divergence import diverge
+from namespaces.own_network import own_network
+from basics.util import descendants, freeze, wait_until
 
 pytestmark = pytest.mark.root
 # Holds the first directory listing of one client, on the server with this port alone.

@@ -6,8 +6,8 @@ import psycopg2
 import psycopg2.extras
 import pytest
 
-from faults import kill
-from util import freeze, wait_until
+from failures.faults import kill
+from basics.util import freeze, wait_until
 
 SETTINGS = {"use_pg_rewind": True, "parameters": {"wal_level": "logical", "wal_sender_timeout": 0}}
 TERMINATED = "terminating a walsender that holds up the shutdown"

@@ -2,11 +2,11 @@
 import os
 import signal
 
-from cluster import Cluster
-from faults import kill, thawed
-from logical_slots import PLUGIN, use_postgresql_17
-from sync_key import promise
-from util import Process, pg_bin, wait_until
+from members.cluster import Cluster
+from failures.faults import kill, thawed
+from members.logical_slots import PLUGIN, use_postgresql_17
+from members.sync_key import promise
+from basics.util import Process, pg_bin, wait_until
 
 
 def wait_list(m, value):

@@ -2,10 +2,10 @@
 import os
 import re
 
-from cluster import Cluster
-from callbacks import CallbackMember, Called
-from control_file import control
-from util import wait_until
+from members.cluster import Cluster
+from members.callbacks import CallbackMember, Called
+from basics.control_file import control
+from basics.util import wait_until
 
 
 def segment(lsn):

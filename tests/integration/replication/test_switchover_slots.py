@@ -1,10 +1,10 @@
 """A switchover to a member without a usable copy of a logical slot is refused before the primary stops, unless the loss is allowed."""
 import json
 
-from cluster import Cluster
-from ctl_rig import Ctl
-from logical_slots import PLUGIN, consume, use_postgresql_17
-from util import wait_until
+from members.cluster import Cluster
+from members.ctl_rig import Ctl
+from members.logical_slots import PLUGIN, consume, use_postgresql_17
+from basics.util import wait_until
 
 
 def copies(c, m):

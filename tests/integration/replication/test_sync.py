@@ -7,9 +7,9 @@ import signal
 import psycopg2
 import pytest
 
-from cluster import Cluster, Member, WriteProbe
-from util import freeze, wait_until
-from sync_key import promise, wait_promise
+from members.cluster import Cluster, Member, WriteProbe
+from basics.util import freeze, wait_until
+from members.sync_key import promise, wait_promise
 
 
 @pytest.fixture

@@ -6,10 +6,10 @@ import signal
 import psycopg2
 import pytest
 
-from cluster import Member
-from faults import kill
-from sync_key import promise, wait_promise
-from util import Process, freeze, pg_bin, wait_until
+from members.cluster import Member
+from failures.faults import kill
+from members.sync_key import promise, wait_promise
+from basics.util import Process, freeze, pg_bin, wait_until
 
 
 def rows(m):

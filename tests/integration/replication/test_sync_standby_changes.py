@@ -1,9 +1,9 @@
 """When the synchronous standby is replaced, and when it keeps its place."""
 import signal
 
-from faults import kill
-from sync_key import promise, wait_promise
-from util import freeze, wait_until
+from failures.faults import kill
+from members.sync_key import promise, wait_promise
+from basics.util import freeze, wait_until
 
 
 def test_a_stalled_synchronous_standby_is_replaced(make):

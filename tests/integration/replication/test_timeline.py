@@ -3,9 +3,9 @@ import os
 import signal
 import socket
 
-from cluster import Cluster, WriteProbe
-from util import wait_until
-from control_file import control
+from members.cluster import Cluster, WriteProbe
+from basics.util import wait_until
+from basics.control_file import control
 
 
 def test_a_standby_alone_knows_its_timeline(work):

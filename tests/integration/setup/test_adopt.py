@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
-from machines import PASSWORD, STATE, connect, create_application, insert, machines_on_bridge, token_in, wait_cluster
-from util import PG_USER, give_to_pg_user, wait_until
+from namespaces.machines import PASSWORD, STATE, connect, create_application, insert, machines_on_bridge, token_in, wait_cluster
+from basics.util import PG_USER, give_to_pg_user, wait_until
 
 pytestmark = pytest.mark.root
 DATA = "/var/lib/postgresql/old"

@@ -3,9 +3,9 @@ import json
 
 import pytest
 
-from machines import CONFIG, Machine, machines_on_bridge, wait_cluster
+from namespaces.machines import CONFIG, Machine, machines_on_bridge, wait_cluster
 from test_adopt import DATA, old_server
-from util import wait_until
+from basics.util import wait_until
 
 pytestmark = pytest.mark.root
 

@@ -9,9 +9,9 @@ import time
 
 import pytest
 
-from machines import CONFIG, STATE, create_application, insert, machines_on_bridge, token_in, wait_cluster
-from pki import pki  # noqa: F401
-from util import give_to_pg_user, wait_until
+from namespaces.machines import CONFIG, STATE, create_application, insert, machines_on_bridge, token_in, wait_cluster
+from basics.pki import pki  # noqa: F401
+from basics.util import give_to_pg_user, wait_until
 
 LIFETIME = 20
 

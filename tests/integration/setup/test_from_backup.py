@@ -4,9 +4,9 @@ import os
 
 import pytest
 
-from machines import CONFIG, connect, create_application, machines_on_bridge, wait_cluster
-from pg_upgrade_rig import programs_of
-from util import give_to_pg_user, wait_until
+from namespaces.machines import CONFIG, connect, create_application, machines_on_bridge, wait_cluster
+from features.pg_upgrade_rig import programs_of
+from basics.util import give_to_pg_user, wait_until
 
 pytestmark = pytest.mark.root
 

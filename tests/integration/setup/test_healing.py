@@ -7,8 +7,8 @@ import time
 
 import pytest
 
-from machines import CONFIG, STATE, create_application, etcdctl, insert, machines_on_bridge, three_commands, wait_cluster, wait_voters
-from util import wait_until
+from namespaces.machines import CONFIG, STATE, create_application, etcdctl, insert, machines_on_bridge, three_commands, wait_cluster, wait_voters
+from basics.util import wait_until
 
 pytestmark = pytest.mark.root
 BOUND = 90

@@ -7,9 +7,9 @@ import subprocess
 
 import pytest
 
-from machines import CONFIG, STATE, create_application, insert, leader_key, machines_on_bridge, token_in, wait_cluster, wait_voters
-from own_network import ip
-from util import descendants, remove_tree, wait_until
+from namespaces.machines import CONFIG, STATE, create_application, insert, leader_key, machines_on_bridge, token_in, wait_cluster, wait_voters
+from namespaces.own_network import ip
+from basics.util import descendants, remove_tree, wait_until
 
 pytestmark = pytest.mark.root
 

@@ -9,8 +9,8 @@ import threading
 
 import pytest
 
-from machines import CONFIG, STATE, machines_on_bridge, token_in, wait_cluster
-from util import remove_tree, wait_until
+from namespaces.machines import CONFIG, STATE, machines_on_bridge, token_in, wait_cluster
+from basics.util import remove_tree, wait_until
 
 pytestmark = pytest.mark.root
 

@@ -7,8 +7,8 @@ import psycopg2
 import psycopg2.extras
 import pytest
 
-from machines import STATE, create_application, insert, machines_on_bridge, three_commands, token_in, wait_cluster, wait_voters
-from util import wait_until
+from namespaces.machines import STATE, create_application, insert, machines_on_bridge, three_commands, token_in, wait_cluster, wait_voters
+from basics.util import wait_until
 
 pytestmark = pytest.mark.root
 

@@ -5,9 +5,9 @@ import subprocess
 
 import pytest
 
-from machines import etcdctl, machines_on_bridge, token_in, wait_cluster
-from pg_upgrade_rig import programs_of
-from util import wait_until
+from namespaces.machines import etcdctl, machines_on_bridge, token_in, wait_cluster
+from features.pg_upgrade_rig import programs_of
+from basics.util import wait_until
 
 pytestmark = pytest.mark.root
 

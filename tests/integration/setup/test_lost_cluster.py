@@ -7,10 +7,10 @@ import shutil
 import psycopg2
 import pytest
 
-from backup_rig import fetched
-from machines import CONFIG, PASSWORD, STATE, Machine, connect, create_application, machines_on_bridge, wait_cluster
-from pg_upgrade_rig import programs_of
-from util import give_to_pg_user, wait_until
+from features.backup_rig import fetched
+from namespaces.machines import CONFIG, PASSWORD, STATE, Machine, connect, create_application, machines_on_bridge, wait_cluster
+from features.pg_upgrade_rig import programs_of
+from basics.util import give_to_pg_user, wait_until
 
 pytestmark = pytest.mark.root
 SHOWN = "SHOW work_mem; SHOW timezone; SHOW max_connections; SHOW shared_preload_libraries; SHOW lock_timeout; SHOW temp_buffers"

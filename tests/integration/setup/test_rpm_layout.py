@@ -3,9 +3,9 @@ import os
 
 import pytest
 
-from logical_slots import use_postgresql_17
-from machines import CONFIG, machines_on_bridge, wait_cluster
-from util import BUILD, PG_USER, pg_bin
+from members.logical_slots import use_postgresql_17
+from namespaces.machines import CONFIG, machines_on_bridge, wait_cluster
+from basics.util import BUILD, PG_USER, pg_bin
 
 pytestmark = pytest.mark.root
 

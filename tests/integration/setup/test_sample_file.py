@@ -3,8 +3,8 @@ import re
 
 import pytest
 
-from machines import machines_on_bridge
-from util import ROOT, pg_bin
+from namespaces.machines import machines_on_bridge
+from basics.util import ROOT, pg_bin
 
 
 @pytest.mark.root

@@ -3,9 +3,9 @@ import json
 
 import pytest
 
-from machines import create_application, insert, machines_on_bridge, three_commands, wait_cluster, wait_voters
-from own_network import ip
-from util import wait_until
+from namespaces.machines import create_application, insert, machines_on_bridge, three_commands, wait_cluster, wait_voters
+from namespaces.own_network import ip
+from basics.util import wait_until
 
 pytestmark = pytest.mark.root
 BOUND = 90

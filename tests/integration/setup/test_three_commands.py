@@ -9,8 +9,8 @@ import urllib.request
 import psycopg2
 import pytest
 
-from machines import CONFIG, STATE, connect, create_application, insert, machines_on_bridge, three_commands, token_in, wait_cluster
-from util import descendants, wait_until
+from namespaces.machines import CONFIG, STATE, connect, create_application, insert, machines_on_bridge, three_commands, token_in, wait_cluster
+from basics.util import descendants, wait_until
 
 pytestmark = pytest.mark.root
 

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-import util
+from basics import util
 
 sys.path.insert(0, os.path.join(util.ROOT, "tests", "chaos"))
 import enforcers  # noqa: E402

@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-import util
+from basics import util
 
 PROVEN = 3
 

@@ -6,9 +6,9 @@ import signal
 
 import pytest
 
-import util
-from sup import FAST, PG_NONE, PG_RUNNING
-from stopped_backend import stopped_backend, sup  # noqa: F401: fixtures
+from basics import util
+from doubles.sup import FAST, PG_NONE, PG_RUNNING
+from failures.stopped_backend import stopped_backend, sup  # noqa: F401: fixtures
 
 pytestmark = pytest.mark.alone
 

@@ -5,8 +5,8 @@ import threading
 
 import pytest
 
-from cluster import Cluster
-from util import wait_until
+from members.cluster import Cluster
+from basics.util import wait_until
 
 
 @pytest.fixture

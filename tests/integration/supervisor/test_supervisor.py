@@ -5,9 +5,9 @@ import time
 
 import pytest
 
-import util
-from pace import Pace
-from sup import (CODE, FAST, FENCED, PAUSED, PG_NONE, PG_RUNNING, PRIMARY, STANDBY, Supervisor)
+from basics import util
+from basics.pace import Pace
+from doubles.sup import CODE, FAST, FENCED, PAUSED, PG_NONE, PG_RUNNING, PRIMARY, STANDBY, Supervisor
 
 
 def test_start_and_orderly_stop(sup):

@@ -5,9 +5,9 @@ import signal
 import sys
 import time
 
-import util
-from pace import Pace
-from sup import (CODE, FAST, FENCED, IMMEDIATE, KILL, PG_NONE, SIGNAL, Supervisor)
+from basics import util
+from basics.pace import Pace
+from doubles.sup import CODE, FAST, FENCED, IMMEDIATE, KILL, PG_NONE, SIGNAL, Supervisor
 
 # What a careless service script may hand down: blocked and ignored signals, a mask, a descriptor.
 HOSTILE = [sys.executable, "-c", """

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-import util
+from basics import util
 
 TTL_MS = 9000
 PTRACE_SEIZE, PTRACE_INTERRUPT = 0x4206, 0x4207

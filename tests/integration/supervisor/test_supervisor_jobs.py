@@ -3,8 +3,8 @@ import os
 import signal
 import time
 
-import util
-from sup import CODE
+from basics import util
+from doubles.sup import CODE
 
 
 def test_job_output_and_status(sup):

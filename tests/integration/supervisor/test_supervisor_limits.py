@@ -12,9 +12,9 @@ import time
 
 import pytest
 
-import util
-from pace import Pace
-from sup import (FENCED, PG_NONE, PG_RUNNING, PRIMARY, Supervisor)
+from basics import util
+from basics.pace import Pace
+from doubles.sup import FENCED, PG_NONE, PG_RUNNING, PRIMARY, Supervisor
 
 BOUND_MS = 100  # until SIGKILL is pending on every backend
 LATE_MS = 400   # on a machine that runs other tests as well: the bound itself is measured by make bench

@@ -7,9 +7,9 @@ import time
 
 import pytest
 
-import util
-from sup import FAST, FENCED, PAUSED, PG_NONE, PG_RUNNING, PG_STARTING, PRIMARY, STANDBY, Supervisor, clean_env
-from stopped_backend import stopped_backend
+from basics import util
+from doubles.sup import FAST, FENCED, PAUSED, PG_NONE, PG_RUNNING, PG_STARTING, PRIMARY, STANDBY, Supervisor, clean_env
+from failures.stopped_backend import stopped_backend
 
 pytestmark = pytest.mark.alone
 REFUSED, TIMEOUT = 1, 3

@@ -8,9 +8,9 @@ import time
 
 import pytest
 
-import util
-from pace import Pace, undisturbed
-from sup import (FAST, FENCED, PG_NONE, PG_RUNNING, PRIMARY, STANDBY, Supervisor)
+from basics import util
+from basics.pace import Pace, undisturbed
+from doubles.sup import FAST, FENCED, PG_NONE, PG_RUNNING, PRIMARY, STANDBY, Supervisor
 
 
 @pytest.fixture

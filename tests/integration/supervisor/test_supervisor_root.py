@@ -7,10 +7,10 @@ import time
 
 import pytest
 
-import util
-from faults import children
-from mounts import StallingDisk
-from sup import FAST, FENCED, PG_FENCING, PG_NONE, PG_RUNNING, PRIMARY, Supervisor
+from basics import util
+from failures.faults import children
+from namespaces.mounts import StallingDisk
+from doubles.sup import FAST, FENCED, PG_FENCING, PG_NONE, PG_RUNNING, PRIMARY, Supervisor
 
 pytestmark = pytest.mark.root
 

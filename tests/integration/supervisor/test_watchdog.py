@@ -4,9 +4,9 @@ import signal
 
 import pytest
 
-import stores
-from cluster import Cluster, Member
-from util import give_to_pg_user, wait_until
+from dcs_servers import stores
+from members.cluster import Cluster, Member
+from basics.util import give_to_pg_user, wait_until
 
 WATCHDOG = "watchdog:\n  mode: required\n  driver: testing\n  device: %s\n"
 

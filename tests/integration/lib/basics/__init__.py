@@ -1,0 +1,1 @@
+"""Waits, ports, processes and other tools that need no cluster."""

@@ -1,0 +1,1 @@
+"""One real program, with test doubles for the processes or servers around it."""

@@ -1,0 +1,1 @@
+"""Faults of processes, networks and data that tests provoke."""

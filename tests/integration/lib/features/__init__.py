@@ -1,0 +1,1 @@
+"""Clusters with backups, a major upgrade, poolers or Citus."""

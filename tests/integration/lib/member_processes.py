@@ -1,8 +1,0 @@
-"""The PostgreSQL processes of a member."""
-from util import descendants
-
-
-def server_of(m):
-    """All processes of its PostgreSQL."""
-    pm = m.postmaster()
-    return {pm} | descendants(pm)

@@ -1,0 +1,1 @@
+"""Clusters of real members on loopback, and what tests read from them."""
