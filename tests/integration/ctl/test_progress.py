@@ -1,4 +1,4 @@
-"""Long operations show done of total, speed and time left (docs/progress.md)."""
+"""Long operations show done of total, speed and time left (docs/diagnose.md)."""
 import contextlib
 import json
 import os
