@@ -239,8 +239,10 @@ static void list(struct ctl *c, const json_t *member, const char *format)
 		       "earlier, sound backup.\n",
 			member_str(json_object_get(doc, "last_damaged"), "label"),
 			member_str(json_object_get(doc, "last_damaged"), "files"));
+	bool unbroken = false;
 	json_array_foreach(spans, i, span)
 	{
+		unbroken |= !json_is_true(json_object_get(span, "before_gap"));
 		printf("Recoverable from %s to %s (timeline %d%s%s).\n",
 			backup_time(backup_number(span, "from") * 1000000).s,
 			backup_time(backup_number(span, "to") * 1000000).s,
@@ -255,7 +257,7 @@ static void list(struct ctl *c, const json_t *member, const char *format)
 		       "to "
 		       "it.\n",
 			json_path_str(doc, "missing"));
-	if (json_array_size(spans) == 0)
+	if (!unbroken)
 		printf("Nothing can be recovered up to now: run `%s backup now`.\n", c->prog);
 	if (json_array_size(json_object_get(doc, "backups")) > 0)
 		print_verification(c, json_object_get(doc, "verification"));

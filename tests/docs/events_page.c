@@ -47,7 +47,8 @@ static const char *const meanings[ENTRY_COUNT] = {
 	[CONDITION_DATA_DAMAGED] = "the replica's data directory is damaged",
 	[CONDITION_START_FAILS] = "PostgreSQL does not start, with its error",
 	[CONDITION_RESTORE_COMMAND_HANGS] = "restore_command has not returned for one ttl",
-	[CONDITION_REPLICATION_LOGIN_FAILS] = "the upstream refuses the replication login",
+	[CONDITION_REPLICATION_LOGIN_FAILS] =
+		"the upstream refuses the replication login, or would at the next connection",
 	[CONDITION_REPLICATION_HBA_MISSING] =
 		"the upstream's pg_hba.conf does not admit the replica",
 	[CONDITION_WAL_SENDERS_EXHAUSTED] = "the upstream has no free WAL sender",

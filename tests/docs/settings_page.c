@@ -27,8 +27,7 @@ static const struct section sections[] = {
 	SECTION("consul.", "consul", .says = STORE("consul")),
 	SECTION("etcd3.", "etcd, etcd3",
 		.says = "One of `host`, `hosts`, `url`, `proxy` and `srv` is needed. More on "
-			"these stores: [store-etcd.md](store-etcd.md),\n"
-			"[store-etcd3.md](store-etcd3.md)."),
+			"these stores: [store-etcd.md](store-etcd.md)."),
 	SECTION("exhibitor.", "exhibitor", .says = STORE("zookeeper")),
 	SECTION("kubernetes.", "kubernetes", .says = STORE("kubernetes")),
 	SECTION("raft.", "raft", .says = STORE("raft")),

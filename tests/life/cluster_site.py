@@ -55,7 +55,7 @@ class Site:
         self.began = self.archived = 0.0
         self.recoverable_since: dict[int, int] = {}  # by major version
         self.switches: list[Switch] = []
-        self.undo_offered = self.repository_lost = False
+        self.undo_offered = self.repository_lost = self.may_have_gap = False
         self.work_mem: set[str] = {"4MB"}
         self.writer = Writer(self.ledger, lambda: [h.address for h in self.data_nodes()], lambda: self.claims("writes"), variation.large_objects)
 

@@ -148,6 +148,8 @@ class Judge:
                 lacking[host.name] = str(e)
         if len(primaries) != 1:
             raise NotYet(f"primaries: {[h.name for h, _ in primaries]}")
+        # WAL that only the former leader had is discarded when it rejoins, if it cannot reach the repository.
+        site.may_have_gap |= site.repository_fault_until is not None and primaries[0][0] is not site.leader
         site.leader, site.major = primaries[0]
         self.upgrade = site.leader.look("pg-upgrade")
         site.upgrade_open = phase_in(self.upgrade) == "upgraded"
@@ -279,6 +281,8 @@ class Judge:
         if not any(span["from"] <= now + 1 and span["to"] >= now - 1 and not span.get("replaced") for span in spans):
             raise NotYet(f"backup list does not call the present ({now:.0f}) recoverable: {spans}")
         site.archived, site.repository_lost = now, False
+        if not site.may_have_gap and any(span.get("before_gap") for span in spans):
+            raise Violation(f"the archive has a gap, although the repository was never lost together with a leader: {spans}")
         since = min(span["from"] for span in spans)
         if since > site.recoverable_since.setdefault(site.major, since):
             raise Violation(f"backups were deleted: the cluster was recoverable from {time.ctime(site.recoverable_since[site.major])}, "

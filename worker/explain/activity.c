@@ -106,6 +106,12 @@ const char activity_query[] =
 	" WHERE NOT rolsuper AND (rolcanlogin OR n > 0)) l WHERE why IS NOT NULL ORDER BY rolname "
 	"LIMIT 1),"
 	"'hba', (" HBA_REJECTS "),"
+	"'replication', (SELECT json_build_object('reason', format("
+	"'role %I streams WAL now, but has lost %s, so no standby could connect again', rolname,"
+	" CASE WHEN rolcanlogin THEN 'REPLICATION' ELSE 'LOGIN' END))"
+	" FROM a JOIN pg_roles r ON r.oid = usesysid WHERE backend_type = 'walsender' AND datid IS "
+	"NULL"
+	" AND NOT (rolcanlogin AND (rolreplication OR rolsuper)) LIMIT 1),"
 	"'passwords', (SELECT json_object_agg(rolname, json_build_array(hashtext(rolpassword), at))"
 	" FROM pg_authid r JOIN (SELECT usesysid, (extract(epoch FROM max(backend_start)) * "
 	"1000)::bigint"
@@ -263,6 +269,7 @@ void detect_activity(struct explain *ex)
 	hold_if_found(ex, "read_only", CONDITION_DATABASE_READ_ONLY);
 	hold_if_found(ex, "login", CONDITION_ROLE_CANNOT_LOG_IN);
 	hold_if_found(ex, "hba", CONDITION_HBA_REJECTS_CLIENTS);
+	hold_if_found(ex, "replication", CONDITION_REPLICATION_LOGIN_FAILS);
 	/* The agent itself sets the password of the pooler's role. */
 	if (v->password.role[0] != '\0' && !str_eq(v->password.role, ex->server->pooler->set.user))
 		condition_holds(

@@ -4,6 +4,7 @@
 #include "common/config/deletion.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
+#include "common/ext/json.h"
 #include "worker/explain/explain.h"
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/server/backup/backup.h"
@@ -107,8 +108,10 @@ void detect_backup(struct explain *ex)
 	}
 	if (b->seen.as_primary != primary)
 		return;
-	if (b->seen.rival[0] != '\0')
-		condition_holds(cs, CONDITION_BACKUP_ARCHIVE_CONFLICT, .setting = b->seen.rival);
+	/* The repository is surveyed only every ten minutes, and such a setting loses WAL. */
+	const char *rival = json_path_str(ex->vitals.sample, "archive_rival");
+	if (rival != NULL && primary && backup_configured(ex->server))
+		condition_holds(cs, CONDITION_BACKUP_ARCHIVE_CONFLICT, .setting = rival);
 	if (b->seen.lost[0] != '\0')
 		condition_holds(cs, CONDITION_BACKUP_REPOSITORY_LOST, .reason = b->seen.lost);
 	else if (b->seen.error[0] != '\0')

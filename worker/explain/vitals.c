@@ -16,7 +16,8 @@
 /* pg_file_settings also reports a valid value that needs a restart as an error. The value of a
  * string setting is left out, because it may be a secret. */
 static const char query[] =
-	"WITH a AS (SELECT * FROM pg_catalog.pg_stat_activity)"
+	"WITH a AS (SELECT * FROM pg_catalog.pg_stat_activity),"
+	" files AS (SELECT * FROM pg_catalog.pg_file_settings)"
 	" SELECT pg_catalog.json_build_object("
 	"'clients', (SELECT pg_catalog.count(*) FROM a WHERE backend_type = 'client backend'),"
 	"'client_limit', pg_catalog.current_setting('max_connections')::int"
@@ -29,8 +30,12 @@ static const char query[] =
 	" OR wait_event_type LIKE 'Buffer%' OR wait_event LIKE 'RecoveryConflict%')),"
 	"'standby_delay', pg_catalog.current_setting('max_standby_streaming_delay'),"
 	"'read_only', (SELECT pg_catalog.lower(setting) IN ('on', 'true', 'yes', '1')"
-	" FROM pg_catalog.pg_file_settings WHERE applied"
+	" FROM files WHERE applied"
 	" AND pg_catalog.lower(name) = 'default_transaction_read_only' LIMIT 1),"
+	"'archive_rival', (SELECT pg_catalog.format('%s in %s line %s', name, sourcefile, "
+	"sourceline)"
+	" FROM files WHERE pg_catalog.lower(name) IN ('archive_command', 'archive_library')"
+	" AND setting <> '' AND sourcefile <> pg_catalog.current_setting('config_file') LIMIT 1),"
 	"'archive', (SELECT pg_catalog.json_build_object("
 	"'mode', pg_catalog.current_setting('archive_mode'), 'count', archived_count,"
 	"'last_wal', last_archived_wal, 'last_time', last_archived_time,"
@@ -43,7 +48,7 @@ static const char query[] =
 	" FROM pg_catalog.pg_settings s WHERE s.vartype <> 'string'"
 	" AND pg_catalog.lower(s.name) = pg_catalog.lower(f.name)),"
 	" CASE WHEN f.name IS NOT NULL THEN ' in ' END, f.sourcefile, ' line ', f.sourceline))"
-	" FROM pg_catalog.pg_file_settings f WHERE error IS NOT NULL AND NOT EXISTS (SELECT"
+	" FROM files f WHERE error IS NOT NULL AND NOT EXISTS (SELECT"
 	" FROM pg_catalog.pg_settings s WHERE s.context = 'postmaster'"
 	" AND pg_catalog.lower(s.name) = pg_catalog.lower(f.name)) AND f.sourcefile IS NOT NULL"
 	" LIMIT 1))";

@@ -31,6 +31,7 @@ static void on_session(
 	struct pool_check *check = &pool->check;
 	bool failed = f == PGC_TIMEOUT ||
 		      (f != PGC_OK && (strstr(text, "max_client_conn") != NULL ||
+					      strstr(text, "is disabled") != NULL ||
 					      strstr(text, strerror(ECONNREFUSED)) != NULL));
 	bool was_failing = check->failure[0] != '\0';
 	(void)res;

@@ -87,7 +87,7 @@ def test_conditions_name_what_keeps_backups_from_working(backups, work):
     op.edit("-p", "archive_command=null")
     op.gone("backup_archive_conflict")
     n0.sql("ALTER SYSTEM SET archive_command = 'true'")
-    n0.proc.signal(signal.SIGHUP)
+    n0.sql("SELECT pg_reload_conf()")
     op.finds("backup_archive_conflict", n0, "archive_command in .*postgresql.auto.conf", "Remove")
     n0.sql("ALTER SYSTEM RESET archive_command")
     n0.proc.signal(signal.SIGHUP)

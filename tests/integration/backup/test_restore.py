@@ -2,6 +2,7 @@
 import datetime
 import os
 import subprocess
+import time
 
 import pytest
 
@@ -190,6 +191,10 @@ def lose_segment(b, value):
     return lost
 
 
+def unbroken_spans(b):
+    return [span for span in b.listed()["recoverable"] if not span["before_gap"]]
+
+
 def test_wal_that_the_archive_lacks_is_not_passed_over(backups):
     b = backups(n=1).start()
     n0, = b.c.members
@@ -199,10 +204,10 @@ def test_wal_that_the_archive_lacks_is_not_passed_over(backups):
     archive_with(n0, "")
     archive_segment(b, 3)
     listed = b.listed()
-    assert listed["missing"] == lost and listed["recoverable"] == [], listed
+    assert listed["missing"] == lost and unbroken_spans(b) == [] and "Nothing can be recovered up to now" in b.ctl("backup", "list"), listed
     assert "the archive lacks the WAL segment " + lost in b.ctl("restore", "--to", "latest", "--force", status=1)
     b.back_up()
-    assert len(b.listed()["recoverable"]) == 1
+    assert len(unbroken_spans(b)) == 1
 
     archive_segment(b, 4)
     lost = lose_segment(b, 5)
@@ -224,7 +229,25 @@ def test_a_missing_segment_is_reported_and_makes_a_backup_due(backups):
     b.operator.recorded("archive_incomplete")
     assert "the WAL archive lacks " + lost in b.ctl("events")
     wait_until(lambda: len(b.listed()["backups"]) == 2, BOUND, "a second backup is taken by itself", 0.5)
-    assert len(b.listed()["recoverable"]) == 1
+    assert len(unbroken_spans(b)) == 1
+
+
+def test_the_time_before_a_missing_segment_stays_recoverable(backups):
+    b = backups(n=1).start()
+    n0, = b.c.members
+    b.back_up()
+    b.insert(1)
+    until = int(time.time()) + 2
+    wait_until(lambda: time.time() > until, BOUND, "a whole second has passed since the backup")
+    archive_segment(b, 2)
+    lose_segment(b, 3)
+    archive_with(n0, "")
+    archive_segment(b, 4)
+    b.back_up()
+    before, after = b.listed()["recoverable"]
+    assert before["before_gap"] and not after["before_gap"] and until <= before["to"] < after["from"]
+    b.ctl("restore", "--to", datetime.datetime.fromtimestamp(before["to"], datetime.timezone.utc).isoformat(" "), "--force")
+    b.wait_rows([1])
 
 
 def test_latest_takes_the_wal_of_the_former_primary(backups):

@@ -93,6 +93,14 @@ def a_role_that_is_shut_out(c, op):
     op.gone("role_cannot_log_in")
 
 
+def a_replication_role_that_could_not_connect_again(c, op):
+    n0 = c.members[0]
+    n0.sql("ALTER ROLE replicator NOREPLICATION")
+    op.finds("replication_login_fails", n0, "role replicator .* has lost REPLICATION", "ALTER ROLE")
+    n0.sql("ALTER ROLE replicator REPLICATION")
+    op.gone("replication_login_fails")
+
+
 def a_line_of_pg_hba_that_rejects(c, op):
     n0 = c.members[0]
     n0.sql("CREATE ROLE till LOGIN")
@@ -185,7 +193,8 @@ def test_what_makes_an_application_fail(make):
     with a_queue_behind_an_idle_transaction(c, op):
         a_read_only_database(c, op)
     for incident in (passwords_that_expire, a_role_that_is_shut_out, a_line_of_pg_hba_that_rejects, a_changed_password,
-                     a_sequence_that_has_run_out, a_role_that_waits_for_no_standby, the_wraparound_limit):
+                     a_sequence_that_has_run_out, a_role_that_waits_for_no_standby, a_replication_role_that_could_not_connect_again,
+                     the_wraparound_limit):
         incident(c, op)
     op.all_clear()
     backends_that_crash(c, op)

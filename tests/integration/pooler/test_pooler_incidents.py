@@ -43,6 +43,11 @@ def test_a_full_pool_and_a_pause_by_hand(work):
         assert writes(member)["ok"] is None
         os.kill(member.pgbouncer(), signal.SIGUSR2)
         wait_until(lambda: writes(member)["ok"], BOUND, "the pool serves again", 0.5)
+        with contextlib.closing(connect((member.run + "/it.n0", member.write_port), "pgbouncer", None, "pgbouncer")) as console:
+            ask(console, "DISABLE postgres")
+            assert "is disabled" in wait_until(lambda: member.condition("pooler_sessions_fail"), BOUND, "the condition", 0.5)["message"]
+            ask(console, "ENABLE postgres")
+        wait_until(lambda: writes(member)["ok"], BOUND, "the pool serves again", 0.5)
     finally:
         cluster.stop()
 

@@ -162,6 +162,8 @@ int64_t stop_first_unarchived_us(
 	const struct repo *r, const struct lineage *l, struct segment last);
 /* The second up to which the archive has all commits of this history. */
 int64_t stop_archived_until(const struct repo *r, const struct lineage *l, struct segment last);
+/* The last second that the WAL between these two LSNs reaches; 0 = none was found. */
+int64_t stop_before_gap(const struct repo *r, const struct lineage *l, uint64_t from, uint64_t gap);
 
 /* inspect.c */
 /* To the private server, as the superuser. Check PQstatus. */

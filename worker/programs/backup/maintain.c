@@ -137,32 +137,35 @@ void step_backup(struct job *j)
 		respond_with(j, "damaged_files", repo_damaged_files(&r, b.label));
 }
 
-/* From the oldest backup after which no WAL is missing. */
-static void add_span(const struct repo *r, const struct lineage *l, int64_t until_s, json_t *spans)
+/* A span begins with a backup, and ends with the archive or before a missing segment. */
+static void add_spans(const struct repo *r, const struct lineage *l, int64_t until_s, json_t *spans)
 {
 	struct segment last = repo_last_segment(r, l->timeline);
 	struct wal_place gap = { 0, 0 };
-	for (size_t i = 0; i < repo_backup_count(r); i++) {
+	bool broken = true;
+	for (size_t i = 0, added = 0; broken && i < repo_backup_count(r); i++) {
 		struct backup b = repo_backup(r, i);
 		struct wal_place at = { b.timeline, b.stop_lsn };
 		if (b.json == NULL || !lineage_has(l, b.timeline, b.stop_lsn) ||
 			b.stop_lsn <= gap.lsn)
 			continue;
-		if (timelines_gap(r, l, &at)) {
+		if ((broken = timelines_gap(r, l, &at)))
 			gap = at;
-			continue;
-		}
 		int64_t from_s = b.stop_s + 1, began_s = l->restored_us / 1000000 + 1;
-		int64_t to_s = stop_archived_until(r, l, last);
+		int64_t to_s = broken ? stop_before_gap(r, l, b.stop_lsn, gap.lsn)
+				      : stop_archived_until(r, l, last);
 		to_s = until_s != 0 && until_s < to_s ? until_s : to_s;
 		from_s = from_s > began_s ? from_s : began_s;
-		json_array_insert_new(spans, 0,
-			json_pack("{s:b,s:b,s:I,s:I,s:I,s:s}", "damaged", b.damaged, "replaced",
-				until_s != 0, "timeline", (json_int_t)l->timeline, "from",
-				(json_int_t)from_s, "to",
+		if (broken && to_s < from_s)
+			continue;
+		struct path name = broken ? segment_name(r, gap.timeline, gap.lsn - 1)
+					  : segment_name(r, l->timeline, last.lsn);
+		json_array_insert_new(spans, added++,
+			json_pack("{s:b,s:b,s:b,s:I,s:I,s:I,s:s}", "damaged", b.damaged, "replaced",
+				until_s != 0, "before_gap", broken, "timeline",
+				(json_int_t)l->timeline, "from", (json_int_t)from_s, "to",
 				(json_int_t)(to_s > from_s ? to_s : from_s), "last_segment",
-				segment_name(r, l->timeline, last.lsn).s));
-		break;
+				name.s));
 	}
 	if (gap.timeline != 0)
 		json_object_set_new(r->j->response, "missing",
@@ -218,7 +221,7 @@ void step_list(struct job *j)
 	}
 	timelines_newest(&r, &l);
 	for (int64_t until_s = 0; true;) {
-		add_span(&r, &l, until_s, spans);
+		add_spans(&r, &l, until_s, spans);
 		until_s = l.restored_us / 1000000;
 		if (l.replaced == 0 || l.replaced >= l.timeline ||
 			!lineage_read(&r, l.replaced, &l))

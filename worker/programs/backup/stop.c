@@ -12,6 +12,8 @@
 /* Commit times are not quite in the order of WAL: clocks are adjusted, and leaders change. */
 #define DISORDER_US (INT64_C(60) * 1000000)
 
+#define LOOK_BACK_SEGMENTS 4 /* for the last commit before a gap */
+
 struct search {
 	struct wal_reader wal;
 	struct restore_target target;
@@ -119,6 +121,24 @@ int64_t stop_archived_until(const struct repo *r, const struct lineage *l, struc
 {
 	int64_t before_s = (stop_first_unarchived_us(r, l, last) - 1) / 1000000;
 	return before_s < last.archived_s ? before_s : last.archived_s;
+}
+
+/* A time is reached only if a later commit is in the archive, before the gap. */
+int64_t stop_before_gap(const struct repo *r, const struct lineage *l, uint64_t from, uint64_t gap)
+{
+	AUTO(wal_reader)
+	wal = { .repo = r, .lineage = l, .dir = r->j->data.s, .tolerant = true, .end = gap };
+	struct wal_record record;
+	int64_t commit_us = 0;
+	for (unsigned n = 0; commit_us == 0 && n < LOOK_BACK_SEGMENTS && wal.end > from; n++) {
+		wal_reader_seek(&wal, wal.end - r->segment_size);
+		while (wal_reader_next(&wal, &record)) {
+			if (record.kind == WAL_COMMIT && record.lsn >= from)
+				commit_us = record.wall_us;
+		}
+		wal.end -= r->segment_size;
+	}
+	return (commit_us - 1) / 1000000;
 }
 
 /* No commit follows the target in the archive. That is enough where backup list says so, and on an

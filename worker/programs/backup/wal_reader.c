@@ -59,7 +59,7 @@ static int open_segment(const struct wal_reader *w, uint64_t segment)
 	const char *const args[] = { "archive-get", "--no-archive-async", "--pg1-path", w->dir,
 		name.s, file.s, NULL };
 	if (!repo_try(w->repo, request_number(w->repo->j, "timeout"), args, &output)) {
-		if (output.len > 0)
+		if (output.len > 0 && !w->tolerant)
 			fail("could not fetch the WAL segment %s: %.700s", name.s,
 				buf_str(&output));
 		return -1;

@@ -30,6 +30,7 @@ struct wal_reader {
 	const struct lineage *lineage;
 	const char *dir; /* a data directory of that database system */
 	bool unarchived; /* read pg_wal of .dir, and not the archive */
+	bool tolerant;	 /* a segment that cannot be fetched counts as missing */
 	uint64_t end;	 /* no segment from this LSN on is read */
 	uint64_t next;	 /* all records that begin before this LSN have been returned */
 	/* The rest is private. */
