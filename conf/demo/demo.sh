@@ -12,6 +12,7 @@ store=${STORE:-raft}
 store_port=${DEMO_ETCD_PORT:-12379} rest_port=${DEMO_REST_PORT:-18008} pg_port=${DEMO_PG_PORT:-15432}
 pooler_port=${DEMO_POOLER_PORT:-16432}
 member_pid=()
+signals=(HUP INT QUIT PIPE ALRM TERM USR1 USR2)
 pgbin=$(ls -d /usr/lib/postgresql/*/bin /usr/pgsql-*/bin 2>/dev/null | sort -V | tail -n 1)
 
 fail() {
@@ -68,15 +69,32 @@ start_member() {
 	member_pid[$1]=$!
 }
 
+# A signal ends a wait early.
+wait_ended() {
+	local p
+	for p in "$@"; do
+		wait "$p" 2>/dev/null
+		! kill -0 "$p" 2>/dev/null || return 1
+	done
+}
+
 stop_all() {
-	trap - INT TERM EXIT
+	# A second signal, or a terminal that is gone, must not end this script before its processes.
+	trap : "${signals[@]}"
+	trap - EXIT
 	local i
 	printf '\nstopping\n'
+	for i in "${!member_pid[@]}"; do
+		# A supervisor that has just been killed has left PostgreSQL running, and only the next one stops it.
+		if ! kill -CONT "${member_pid[i]}" 2>/dev/null && [ -e "$base/data/pgregent$i/postmaster.pid" ]; then
+			start_member "$i"
+			sleep 2
+		fi
+	done
 	[ ${#member_pid[@]} -eq 0 ] || kill "${member_pid[@]}" 2>/dev/null
-	[ ${#member_pid[@]} -eq 0 ] || wait "${member_pid[@]}" 2>/dev/null
-	# A member that was killed for good has left its dead-man; that one ends PostgreSQL when the lease is over.
+	until wait_ended "${member_pid[@]}"; do :; done
 	for ((i = ${#store_pids[@]} - 1; i >= 0; i--)); do
-		kill -CONT "${store_pids[i]}" && kill "${store_pids[i]}" && wait "${store_pids[i]}"
+		kill -CONT "${store_pids[i]}" && kill "${store_pids[i]}" && until wait_ended "${store_pids[i]}"; do :; done
 	done 2>/dev/null
 	[ ! -e "$base" ] || echo "stopped; logs: $base/*.log"
 	exit "$1"
@@ -163,7 +181,7 @@ supervise() {
 	done
 }
 
-trap 'stop_all 0' INT TERM
+trap 'stop_all 0' "${signals[@]}"
 trap 'stop_all $?' EXIT
 prepare
 "${store}_start"

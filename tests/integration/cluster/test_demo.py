@@ -69,6 +69,10 @@ def test_demo(work, store):
         wait_until(lambda: b"| Leader  | running " in subprocess.run(listing, stdout=subprocess.PIPE, timeout=20).stdout, 20, "it leads")
         assert alive(postmaster)
         pids.append(postmaster)
+        # The terminal is closed while one supervisor is frozen, as the demo suggests, and a second signal follows.
+        os.kill(next(int(pid) for name, pid in supervisors.items() if name != leader), signal.SIGSTOP)
+        demo.signal(signal.SIGHUP)
+        wait_until(lambda: "\nstopping\n" in demo.text(), 20, "the demo begins to stop")
     finally:
         demo.signal(signal.SIGTERM)
         try:
