@@ -274,10 +274,17 @@ void check_task(struct sim *s, int node, const struct ha_action *a)
 		[TASK_COPY_SLOTS] = true,
 		[TASK_REWIND_CHECK] = true };
 	const struct sim_node *n = &s->nodes[node];
-	enum ha_rewind_state rewind = n->w.memory.rewind.state;
-	bool joins = a->task.kind == TASK_REWIND || a->task.kind == TASK_FOLLOW_AFTER_DEMOTION ||
-		     n->w.memory.demote.mode != 0 || rewind == REWIND_CHECK ||
-		     rewind == REWIND_NEED || rewind == REWIND_SUCCESS;
+	static const bool rejoining[TASK_COUNT] = { [TASK_DEMOTE] = true,
+		[TASK_REWIND_CHECK] = true,
+		[TASK_CRASH_RECOVERY] = true,
+		[TASK_REWIND] = true,
+		[TASK_FOLLOW_AFTER_DEMOTION] = true };
+	enum ha_task previous = s->checks.last_task[node];
+	s->checks.last_task[node] = a->task.kind;
+	bool joins = a->task.kind == TASK_DEMOTE || a->task.kind == TASK_REWIND ||
+		     a->task.kind == TASK_FOLLOW_AFTER_DEMOTION ||
+		     (rejoining[previous] && a->task.kind != TASK_PROMOTE &&
+			     a->task.kind != TASK_START_PRIMARY);
 	bool asked = s->now_ms - s->checks.manual_ms < 300000 ||
 		     (s->checks.hand_ms[node] && s->now_ms - s->checks.hand_ms[node] < 300000);
 	int64_t retry_ms = worker_settings(s, node)->retry_timeout_ms;
@@ -292,8 +299,7 @@ void check_task(struct sim *s, int node, const struct ha_action *a)
 	bool goes_on = n->orphan == a->task.kind;
 	/* So does a restore or a major upgrade, until the primary that it has stopped runs again.
 	 */
-	bool resumes = strcmp(n->w.plan.rule, "X131") == 0 || strcmp(n->w.plan.rule, "X151") == 0 ||
-		       strcmp(n->w.plan.rule, "X152") == 0;
+	bool resumes = previous == TASK_RESTORE || previous == TASK_PG_UPGRADE;
 	goes_on |= a->task.kind == TASK_RESTORE || a->task.kind == TASK_PG_UPGRADE ||
 		   (a->task.kind == TASK_START_PRIMARY && resumes);
 	if (n->patroni || !worker_settings(s, node)->pause || by_itself[a->task.kind] || asked ||
@@ -388,7 +394,7 @@ void check_exit(struct sim *s, int node, int code)
 {
 	int cluster = boot_sysid(s);
 	/* A15 waits for the primary by coming back; just now that one may have written the key. */
-	if (s->checks.store_lost && strcmp(s->nodes[node].w.plan.rule, "A15") == 0)
+	if (s->checks.store_lost && s->nodes[node].pg.standby_signal)
 		return;
 	if (code != 0 && cluster && s->nodes[node].pg.sysid == cluster && !check_in_pause(s))
 		violation(s, "EXIT", "the worker of %s gave up with status %d: %s", sim_name(node),

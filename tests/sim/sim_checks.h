@@ -51,6 +51,7 @@ struct sim_checks {
 	int manual_candidate; /* -1 */
 	int64_t manual_ms;
 	struct sim_replaced_request replaced;
+	enum ha_task last_task[SIM_NODES];
 	int64_t hand_ms[SIM_NODES];  /* a restart or reinitialisation was asked of it */
 	int64_t raced_ms[SIM_NODES]; /* it asked for the key, and knew of no pause */
 	int8_t handed_to;      /* the key was given away for this candidate; -1 = for nobody */

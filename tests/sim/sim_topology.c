@@ -144,7 +144,17 @@ void topo_fault(struct sim *s, const struct sim_fault *f, bool begin)
 	}
 }
 
-/* What is of no cluster, or of another, only an operator can clear away. */
+static bool cluster_has_data(const struct sim *s)
+{
+	for (unsigned i = 0; i < s->cfg.member_count; i++) {
+		if (!s->nodes[i].pg.dir_empty && s->nodes[i].pg.sysid == boot_sysid(s))
+			return true;
+	}
+	return false;
+}
+
+/* What is of no cluster, or of another, only an operator can clear away. If it had replaced the
+ * cluster's only data directory, as a wrong mount does, the operator puts that one back. */
 void topo_heal(struct sim *s)
 {
 	for (unsigned i = 0; i < s->cfg.member_count; i++) {
@@ -152,9 +162,14 @@ void topo_heal(struct sim *s)
 		n->watchdog_broken = false;
 		if (!n->pg.dir_empty && (n->pg.sysid == 0 || n->pg.sysid >= FOREIGN_SYSID) &&
 			!n->pg.damaged && n->w.task.kind == TASK_NONE && !s->cfg.empty) {
-			sim_log(s, (int)i, "operator: removes the data directory");
+			bool back = boot_sysid(s) != 0 && !cluster_has_data(s);
+			sim_log(s, (int)i, "operator: %s the data directory",
+				back ? "puts back" : "removes");
 			pg_kill(s, (int)i, EXIT_CLASS_SIGNAL, "data directory removed");
-			boot_wipe(s, (int)i);
+			if (back)
+				n->pg.sysid = boot_sysid(s);
+			else
+				boot_wipe(s, (int)i);
 		}
 	}
 }
