@@ -1,4 +1,4 @@
-/* See citus_coordinator.h. */
+/* Chooses the coordinator's next statement on pg_dist_node. Pure. */
 #include "worker/ha/citus/citus_coordinator.h"
 
 #include <string.h>
@@ -8,11 +8,10 @@
 #include "common/core/utf8.h"
 
 #define FIRST_RETRY_MS 200
-#define UNSYNCED_MS    1000 /* Citus sends the metadata in the background, after a commit */
-#define RESIZE_MS      1000 /* an interrupted two-phase commit is left to Citus's recovery */
+#define UNSYNCED_MS    1000 /* reread interval while Citus syncs metadata in the background */
+/* An add or remove may be interrupted after this time; Citus recovers its two-phase commit. */
+#define RESIZE_MS      1000
 #define IDLE_MARGIN_MS 5000
-
-/* ---- the state of each group ---- */
 
 const struct citus_group_state *citus_state_peek(const struct citus_coordinator *c, int group)
 {
@@ -53,8 +52,9 @@ static bool asks_to_hold(const struct citus_notice *n)
 	return n->event == CITUS_BEFORE_DEMOTE || n->event == CITUS_BEFORE_PROMOTE;
 }
 
-/* The DCS may show the outcome before after_promote arrives, or that request may be lost. A leader
- * that has announced its stop still looks like a primary there, so its own key proves nothing. */
+/* Ends a notice that has timed out, or whose outcome the DCS already shows; after_promote may be
+ * late or lost. The sender of before_demote still appears as a primary in the DCS, so only a
+ * different leader ends that notice early. */
 static void review_notice(struct citus_group_state *s, const struct citus_group *g, int64_t now_ms)
 {
 	const struct citus_notice *n = &s->notice;
@@ -112,9 +112,7 @@ enum citus_hold citus_hold_of(const struct citus_coordinator *c, int group, cons
 	return CITUS_HOLD_FAILED;
 }
 
-/* ---- primaries ---- */
-
-/* Where the primary of the group is, or will be. NULL: that is not known. */
+/* The current or announced address of the group's primary; NULL if it is not known. */
 static const struct citus_address *primary_of(
 	const struct citus_group_state *s, const struct citus_group *g)
 {
@@ -176,7 +174,7 @@ static struct citus_step continue_transaction(struct citus_coordinator *c,
 	const struct citus_address *address = primary_of(s, citus_group_peek(all, s->id));
 	if (tx->holds && !asks_to_hold(&s->notice)) {
 		if (s->expired || address == NULL)
-			return step_of(CITUS_ROLLBACK, s->id, now_ms); /* X182 */
+			return step_of(CITUS_ROLLBACK, s->id, now_ms); /* no primary (X182) */
 		tx->holds = false;
 	}
 	/* The leader may have changed while a statement waited for its locks. */
@@ -193,7 +191,7 @@ static struct citus_step continue_transaction(struct citus_coordinator *c,
 	}
 	if (!tx->holds)
 		return step_of(CITUS_COMMIT, s->id, now_ms);
-	/* The time for the new primary counts from when the locks are held. */
+	/* The timeout for a new primary starts only now that the locks are held. */
 	if (tx->held_ms == 0) {
 		tx->held_ms = now_ms;
 		tx->limit_ms = now_ms + 2 * s->notice.timeout_ms;
@@ -218,7 +216,8 @@ static struct citus_step begin(struct citus_coordinator *c, const struct citus_g
 	return step;
 }
 
-/* A group whose queries fail now comes before one that asks to hold them. */
+/* Begins a transaction for the first group whose primary row needs an update. Groups whose queries
+ * are already failing come before groups that ask for a hold. */
 static struct citus_step move_primaries(struct citus_coordinator *c, const struct citus_groups *all,
 	const struct settings *set, int64_t now_ms)
 {
@@ -239,8 +238,6 @@ static struct citus_step move_primaries(struct citus_coordinator *c, const struc
 	}
 	return (struct citus_step){ .kind = CITUS_WAIT };
 }
-
-/* ---- adding and removing ---- */
 
 static const struct citus_row *unsynced_peek(const struct citus_table *t)
 {
@@ -293,8 +290,6 @@ int64_t citus_interrupt_at_ms(struct citus_coordinator *c, const struct citus_gr
 	}
 	return 0;
 }
-
-/* ---- the steps ---- */
 
 static void wake_by(struct citus_step *wait, int64_t at_ms, int64_t now_ms)
 {

@@ -1,8 +1,7 @@
-/* The leader of the Citus coordinator: which statement comes next on its one connection, when a
- * transaction stays open to hold queries, and when it ends. Pure. The caller runs one step at a
- * time, and reports its outcome before it asks for the next.
- *
- * Only one transaction can be open, because every update of a node also changes the rows of all
+/* Decides which statement the Citus coordinator's leader runs next to maintain pg_dist_node. To
+ * "hold" a group's queries, it updates the group's row and leaves the transaction open, so that the
+ * queries wait for its locks. Pure. The caller reports each step's outcome before it asks for the
+ * next. Only one transaction can be open, because an update of a node also changes the rows of all
  * other primaries. */
 #pragma once
 #include "worker/ha/citus/citus_nodes.h"
@@ -10,7 +9,7 @@
 
 #define CITUS_REASON_BYTES 400
 
-/* A POST /citus of a group's leader. */
+/* A notice: a POST /citus request from the leader of a worker group. */
 struct citus_notice {
 	enum citus_event event;
 	char leader[LIMIT_NAME];
@@ -22,8 +21,8 @@ struct citus_notice {
 struct citus_group_state {
 	int id;
 	struct citus_notice notice;
-	bool unregistered; /* before_demote has found no row to lock; none is added meanwhile */
-	bool expired;	   /* the last notice has ended without its effect */
+	bool unregistered; /* before_demote found no row to lock; none is added during the stop */
+	bool expired;	   /* the last notice timed out or failed */
 	char failure[CITUS_REASON_BYTES];
 	int64_t retry_at_ms;
 };
@@ -31,11 +30,11 @@ struct citus_group_state {
 struct citus_transaction {
 	bool open;
 	int group;
-	bool holds;		      /* it waits for a primary; otherwise: */
-	struct citus_address address; /* of the primary that it commits */
+	bool holds;		      /* holds queries until the group has a primary */
+	struct citus_address address; /* of the primary to commit, if `holds` is false */
 	int64_t cooldown_ms;
-	int64_t held_ms;  /* since when the queries wait; 0 = they never did */
-	int64_t limit_ms; /* no notice extends that beyond this time */
+	int64_t held_ms;  /* when it began to hold the group's queries; 0 = it has not */
+	int64_t limit_ms; /* later notices cannot extend the hold beyond this time */
 };
 
 struct citus_step {
@@ -49,39 +48,40 @@ struct citus_step {
 	} kind;
 	int group;
 	struct citus_change change;
-	int64_t cooldown_ms; /* of an update: then Citus ends the sessions that block it */
-	int64_t idle_ms;     /* BEGIN: the transaction is never idle for longer */
-	int64_t at_ms;	     /* WAIT: ask again by then; 0 = only after news. Else: when it began */
+	int64_t cooldown_ms; /* how long an update waits before Citus kills blocking sessions */
+	int64_t idle_ms;     /* for BEGIN: idle_in_transaction_session_timeout */
+	int64_t at_ms;	     /* start time; for WAIT, when to call again (0 = on the next event) */
 };
 
-/* All zero at first, and again when this member stops being the primary. */
+/* The coordinator's state. It is zeroed at the start, and when this member stops being primary. */
 struct citus_coordinator {
 	struct citus_table table;
 	bool table_known;
-	int64_t load_at_ms; /* when the table is read again; 0 = after citus_refresh */
+	int64_t load_at_ms; /* when to reread pg_dist_node; 0 = after citus_refresh() */
 	char load_failure[CITUS_REASON_BYTES];
 	struct citus_transaction tx;
-	struct citus_group_state states[CITUS_GROUPS_MAX + 1]; /* and one of a group that is gone */
+	struct citus_group_state states[CITUS_GROUPS_MAX + 1]; /* +1: tx.group may be gone */
 	unsigned state_count;
 };
 
-/* The groups were read again, so the table is read again too. */
+/* Schedules a reread of pg_dist_node. Call it after the groups were reread from the DCS. */
 void citus_refresh(struct citus_coordinator *c);
-/* False: the sender is not the leader of that worker group. Fills address and until_ms. */
+/* Records a notice, and sets its address and until_ms. False: its sender does not lead the
+ * group. */
 bool citus_take_notice(struct citus_coordinator *c, const struct citus_groups *all, int group,
 	const struct citus_notice *notice, int64_t now_ms);
 
 struct citus_step citus_next(struct citus_coordinator *c, const struct citus_groups *all,
 	const struct settings *set, int64_t now_ms);
-/* failure NULL: it has succeeded. After a failure the caller closes the connection. "" is that of a
- * step that was interrupted. */
+/* Reports a step's outcome. failure is NULL on success, "" if the step was interrupted, or else the
+ * error. After a failure the caller closes the connection. */
 void citus_done(struct citus_coordinator *c, const struct citus_step *step, const char *failure,
 	const struct settings *set, int64_t now_ms);
-/* From when on the running step is to be interrupted; 0 = it is not in the way (X183). */
+/* When to interrupt a running add or remove that delays a primary's update; 0 = never (X183). */
 int64_t citus_interrupt_at_ms(struct citus_coordinator *c, const struct citus_groups *all,
 	const struct citus_step *running);
 
-/* For the sender of before_demote. */
+/* The response to before_demote: whether the group's primary may stop now. */
 enum citus_hold { CITUS_HOLD_PENDING, CITUS_HOLD_OK, CITUS_HOLD_FAILED };
 enum citus_hold citus_hold_of(
 	const struct citus_coordinator *c, int group, const char **out_reason);

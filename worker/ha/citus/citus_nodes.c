@@ -1,4 +1,4 @@
-/* See citus_nodes.h. */
+/* Computes the next change to pg_dist_node. Pure. */
 #include "worker/ha/citus/citus_nodes.h"
 
 #include <string.h>
@@ -60,7 +60,7 @@ static struct citus_change update(const struct citus_row *row, const struct citu
 	return change;
 }
 
-/* Gives the row a name that no server has. */
+/* Appends "-demoted" to the row's host until the address is unique, which frees the old address. */
 static struct citus_change demote(const struct citus_table *t, const struct citus_row *row)
 {
 	struct citus_address to = row->address;
@@ -90,8 +90,9 @@ static bool is_secondary_of(const struct citus_group *g, const struct citus_addr
 	return false;
 }
 
-/* Pods get each other's addresses. The primary's row of another group gives its address up only if
- * that group has a primary elsewhere, to which the row is moved next. */
+/* Whether another group's row may lose its address, which happens when pod addresses are reused.
+ * The DCS must no longer list the address for that group. A primary's row also needs a running
+ * primary elsewhere, to which it is moved next. */
 static bool may_displace(const struct citus_groups *all, const struct citus_row *row)
 {
 	const struct citus_group *g = citus_group_peek(all, row->group);
@@ -101,8 +102,9 @@ static bool may_displace(const struct citus_groups *all, const struct citus_row 
 	return !row->primary || (g != NULL && g->serves);
 }
 
-/* The secondary that was promoted gets the address of the former primary. Its row cannot be removed
- * instead, because the metadata is out of sync from the first update on. */
+/* The next update in swapping the addresses of the primary's row and the promoted secondary's row.
+ * Citus cannot remove the latter instead, because the first update puts the metadata out of
+ * sync. */
 static struct citus_change exchange(const struct citus_table *t, const struct citus_row *primary,
 	const struct citus_row *promoted)
 {
@@ -140,8 +142,7 @@ struct citus_change citus_place_secondaries(
 		if (row->group == g->id && !row->primary && !is_secondary_of(g, &row->address))
 			return change_of(CITUS_REMOVE, row);
 	}
-	/* An address that another group's row still has is added after that row has been changed.
-	 */
+	/* Skip an address that another group's row still has, until that row has been changed. */
 	for (unsigned i = 0; i < g->secondary_count; i++) {
 		if (row_at(t, &g->secondaries[i]) == NULL)
 			return (struct citus_change){

@@ -1,14 +1,14 @@
-/* Which call of Citus brings pg_dist_node one step closer to the groups in the DCS. Pure.
+/* Computes the next Citus call that brings pg_dist_node in line with the groups in the DCS. Pure.
  *
- * The steps respect what Citus demands: an address occurs in one row only, the primary's row of a
- * group is never replaced, and a row keeps its role. So a switchover exchanges the addresses of two
- * rows, by way of the name HOST-demoted, which Patroni uses too. */
+ * Citus requires that an address occurs in one row only, that a group's primary row is never
+ * replaced, and that a row keeps its role. So a switchover swaps the addresses of two rows, through
+ * the temporary name HOST-demoted, which Patroni uses too. */
 #pragma once
 #include <stdbool.h>
 
 #include "common/core/limits.h"
 
-#define CITUS_COORDINATOR 0   /* its group */
+#define CITUS_COORDINATOR 0   /* the group ID of the coordinator */
 #define CITUS_HOST_BYTES  256 /* the limit of Citus */
 #define CITUS_ROWS_MAX	  2048
 #define CITUS_GROUPS_MAX  512
@@ -30,7 +30,7 @@ struct citus_table {
 	unsigned count;
 };
 
-/* A group as the DCS has it. */
+/* A Citus group as recorded in the DCS. */
 struct citus_group {
 	int id;
 	char leader[LIMIT_NAME];      /* "" = none */
@@ -51,7 +51,7 @@ struct citus_change {
 		CITUS_UPDATE,	/* row `node` gets the address */
 		CITUS_ADD,
 		CITUS_REMOVE,
-		CITUS_CONFLICT, /* the address stays with `group`, which is another one */
+		CITUS_CONFLICT, /* the address is in use by another group, `group` */
 	} kind;
 	int node, group;
 	bool primary;
@@ -63,12 +63,12 @@ bool citus_is_demoted(const struct citus_address *a);
 const struct citus_group *citus_group_peek(const struct citus_groups *all, int id);
 const struct citus_row *citus_primary_peek(const struct citus_table *t, int group);
 
-/* Towards a primary of the group at this address (X180). */
+/* The next change that registers this address as the group's primary (X180). */
 struct citus_change citus_place_primary(const struct citus_table *t, const struct citus_groups *all,
 	int group, const struct citus_address *address);
-/* The update whose locks make the queries to this group wait (X181). */
+/* Renames the group's primary to HOST-demoted. The update's locks make its queries wait (X181). */
 struct citus_change citus_demote_primary(const struct citus_table *t, int group);
-/* Towards the secondaries of a group whose primary is in place (X183). */
+/* The next secondary to add or remove, once the group's primary is registered (X183). */
 struct citus_change citus_place_secondaries(
 	const struct citus_table *t, const struct citus_group *g);
 void citus_apply_update(struct citus_table *t, const struct citus_change *change);

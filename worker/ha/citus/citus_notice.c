@@ -1,11 +1,11 @@
-/* See citus_notice.h. */
+/* The requests that a worker group's leader sends to the Citus coordinator. Pure. */
 #include "worker/ha/citus/citus_notice.h"
 
 #include <string.h>
 
 #include "common/core/str.h"
 
-#define SHUTDOWN_WAIT_MS 5000 /* the service manager limits the time for the end of the agent */
+#define SHUTDOWN_WAIT_MS 5000 /* short, because the service manager limits the shutdown time */
 
 static const char *const words[] = { [CITUS_NO_EVENT] = "",
 	[CITUS_BEFORE_DEMOTE] = "before_demote",
@@ -39,7 +39,8 @@ enum citus_event citus_announce(
 	return a->settled || now_ms < a->retry_at_ms ? CITUS_NO_EVENT : event;
 }
 
-/* Only after_promote is repeated. The others hold queries, which is of no use when it is late. */
+/* Records the outcome of a request. Only after_promote is retried, because the other events ask the
+ * coordinator to hold queries, which is useless once it is late. */
 void citus_announced(
 	struct citus_announcer *a, enum citus_event event, bool confirmed, int64_t retry_at_ms)
 {
@@ -57,7 +58,7 @@ int64_t citus_stop_wait_ms(enum citus_stop stop, const struct settings *set)
 									     : set->ttl_ms;
 }
 
-/* Two or three times an underscore and a positive number. */
+/* Whether p consists of two or three parts of the form _N, where N is a positive number. */
 static bool is_slot_suffix(const char *p)
 {
 	unsigned numbers = 0;

@@ -17,15 +17,15 @@ const char *citus_event_word(enum citus_event event);
 enum citus_event citus_event_of_word(const char *word); /* NULL is allowed */
 
 struct citus_member {
-	bool leads;	/* it holds the leader key */
+	bool leads;	/* this member holds the leader key */
 	bool promoting; /* its promotion has begun */
 	bool serves;	/* PostgreSQL runs as a primary */
-	bool stops;	/* a planned stop has begun, and its task has not ended */
+	bool stops;	/* a planned stop of PostgreSQL is in progress */
 };
 
 struct citus_announcer {
-	enum citus_event event; /* that describes the member now */
-	bool settled;		/* it needs no further request */
+	enum citus_event event; /* the event that matches the member's current state */
+	bool settled;		/* that event need not be sent again */
 	int64_t retry_at_ms;
 };
 
@@ -39,6 +39,6 @@ enum citus_stop { CITUS_STOP_PLANNED, CITUS_STOP_SHUTDOWN, CITUS_STOP_FAILOVER }
 /* How long this stop waits for the coordinator to hold the queries (X184). */
 int64_t citus_stop_wait_ms(enum citus_stop stop, const struct settings *set);
 
-/* Citus has created this logical slot to move or split a shard. */
+/* Whether Citus has created this logical slot to move or split a shard. */
 bool citus_owns_slot(
 	const struct settings *set, const char *name, const char *database, const char *plugin);

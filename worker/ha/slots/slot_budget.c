@@ -1,9 +1,9 @@
-/* See slot_budget.h. Pure. */
+/* Limits the WAL that replication slots retain. Pure. */
 #include "worker/ha/slots/slot_budget.h"
 
 #include "common/core/str.h"
 
-/* A slot that streams retains a segment or two, however full the volume is. */
+/* Never warn below this size, because even a healthy slot retains a segment or two. */
 #define WARNING_SEGMENTS_MIN 4
 
 int64_t slot_retained_bytes(const struct pg_sql *sql, const struct pg_slot *slot)
@@ -14,8 +14,8 @@ int64_t slot_retained_bytes(const struct pg_sql *sql, const struct pg_slot *slot
 	return (int64_t)(end - slot->restart_lsn);
 }
 
-/* Without a budget the limit is the volume: a slot that retains as much as is left has used half of
- * the space that it can get. */
+/* The threshold is half the budget or the free WAL space, whichever is less. A slot that retains as
+ * much as is still free has used half of the space that it can get. */
 int64_t slot_warning_bytes(const struct slot_budget_in *in)
 {
 	int64_t half = in->set->slot_wal_budget_bytes / 2;
@@ -35,8 +35,8 @@ static bool is_permanent(const struct settings *set, const char *name)
 	return false;
 }
 
-/* A dropped permanent slot is recreated. A physical consumer then fails, because it asks for an LSN
- * that is gone; a logical one would skip changes without an error. */
+/* A permanent logical slot is never dropped: it would be recreated, and its consumer would silently
+ * skip changes. A physical consumer gets an error instead, because its WAL is gone. */
 enum slot_remedy slot_remedy_of(const struct slot_budget_in *in, const struct pg_slot *slot)
 {
 	if (in->sql->server_version >= 130000)
@@ -71,8 +71,8 @@ static enum slot_rank rank_of(const struct slot_budget_in *in, const struct pg_s
 						      : SLOT_RANK_INACTIVE;
 }
 
-/* PostgreSQL needs the WAL since its last checkpoint in any case, and a recreated slot begins
- * there. So a drop of such a slot would free nothing, and be repeated for ever. */
+/* Whether the slot exceeds the budget and giving it up would free WAL. Dropping a slot that starts
+ * at or after the last checkpoint frees none, and would repeat each time the slot is recreated. */
 static bool is_over_budget(const struct slot_budget_in *in, const struct pg_slot *slot)
 {
 	enum slot_remedy remedy = slot_remedy_of(in, slot);

@@ -1,5 +1,5 @@
-/* WAL that replication slots retain: when a slot deserves a warning (X113), and which slot is given
- * up for slot_wal_budget (X114). Pure. */
+/* WAL that replication slots retain: when to warn of a slot (X113), and which slot to drop or
+ * invalidate ("give up") when it exceeds slot_wal_budget (X114). Pure. */
 #pragma once
 #include "common/model/disk_space.h"
 #include "worker/ha/slots/slots_plan.h"
@@ -27,7 +27,7 @@ enum slot_remedy {
 };
 
 int64_t slot_retained_bytes(const struct pg_sql *sql, const struct pg_slot *slot);
-/* A slot that retains this much is warned of; 0 = not known. */
+/* The amount of retained WAL at which a slot gets a warning; 0 = not known. */
 int64_t slot_warning_bytes(const struct slot_budget_in *in);
 /* How the slot is given up when it is over the budget. */
 enum slot_remedy slot_remedy_of(const struct slot_budget_in *in, const struct pg_slot *slot);

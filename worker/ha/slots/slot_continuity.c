@@ -1,4 +1,4 @@
-/* See slot_continuity.h. Pure. */
+/* Decides whether the consumer of a permanent logical slot can resume without a gap. Pure. */
 #include "worker/ha/slots/slot_continuity.h"
 
 #include "common/core/str.h"
@@ -7,12 +7,13 @@ enum slot_fate slot_fate(const struct slot_record *r, const struct slot_primary 
 {
 	const struct slot_place *at = &r->consumed;
 	const struct pg_upgrade *u = &p->c->pg_upgrade;
-	/* It is new; or it was missing on this very timeline, so a user has created it. */
+	/* The slot is new, or a user has recreated it after it was found missing on this
+	 * timeline. */
 	if (at->system_id[0] == '\0' ||
 		(r->missing.timeline == p->timeline && str_eq(r->missing.system_id, p->c->init)))
 		return SLOT_CONTINUES;
-	/* pg_upgrade carries only slots that have no unread changes. The way back has an old copy.
-	 */
+	/* The system identifier has changed. pg_upgrade keeps only slots without unread changes,
+	 * which is safe. After a rollback of the upgrade, the old cluster's slot is out of date. */
 	if (!str_eq(at->system_id, p->c->init))
 		return str_eq(at->system_id, u->new_system_id) &&
 				       str_eq(p->c->init, u->old_system_id)

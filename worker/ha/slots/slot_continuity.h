@@ -1,22 +1,21 @@
-/* Whether the consumer of a permanent logical slot can go on without a gap. A consumer resumes at
- * the LSN that it has stored, and PostgreSQL raises no error if the slot begins later, or if that
- * LSN belongs to WAL that the cluster no longer has. So such a slot must not exist. Pure. */
+/* Whether the consumer of a permanent logical slot can resume without a gap. PostgreSQL raises no
+ * error if the slot begins after the consumer's stored LSN, or if that LSN is in WAL that the
+ * cluster has lost. Such a slot must not exist, or changes would be skipped silently. Pure. */
 #pragma once
 #include "common/model/cluster.h"
 
-/* A place in the WAL of a database system. */
+/* An LSN, with the system identifier and the timeline that it belongs to. */
 struct slot_place {
 	char system_id[32];
 	int64_t timeline; /* 0 = not known */
 	uint64_t lsn;
 };
 
-/* A permanent logical slot that has existed. */
+/* What is remembered about a permanent logical slot, even after the slot is lost. */
 struct slot_record {
 	char name[LIMIT_SLOT_NAME];
-	struct slot_place
-		consumed; /* what its consumer had confirmed; no LSN: before this cluster */
-	struct slot_place missing; /* the last timeline on which it was found missing, if any */
+	struct slot_place consumed; /* last confirmed; LSN 0 = slot predates this cluster */
+	struct slot_place missing;  /* the last timeline on which the slot was missing, if any */
 };
 
 /* The running primary. */
@@ -24,7 +23,7 @@ struct slot_primary {
 	const struct cluster *c;
 	int64_t timeline;
 	bool history_known;
-	const struct history_row *history; /* of that timeline */
+	const struct history_row *history; /* the rows of that timeline's history file */
 	unsigned history_count;
 };
 
@@ -34,7 +33,7 @@ enum slot_fate {
 	SLOT_DIVERGED, /* its consumer has changes that this primary lacks, and would skip others */
 };
 
-/* For a slot that exists on the primary. */
+/* Whether the consumer of a slot that exists on the primary can resume safely. */
 enum slot_fate slot_fate(const struct slot_record *r, const struct slot_primary *p);
-/* For one that does not: words to follow "was lost". */
+/* Why a slot is missing on the primary, as a phrase that follows "was lost" in a message. */
 const char *slot_loss_cause(const struct slot_record *r, const struct cluster *c);

@@ -1,4 +1,4 @@
-/* Judges the copy of a logical slot on a standby. */
+/* Checks whether a standby's copy of a logical slot would be usable after a promotion. */
 #include "worker/ha/slots/slot_ready.h"
 
 #include "common/core/str.h"
@@ -23,12 +23,13 @@ enum slot_state slot_copy_state(
 		return kind == SLOT_FAILOVER ? SLOT_NOT_SYNCED : SLOT_NOT_COPIED;
 	if (copy->invalidated)
 		return SLOT_INVALIDATED;
-	if (copy->synced) /* PostgreSQL keeps it temporary until it has the WAL */
+	if (copy->synced) /* a synced slot is temporary, and not listed, until it is usable */
 		return SLOT_READY;
 	if (!copy->logical || copy->failover || kind == SLOT_FAILOVER)
 		return SLOT_LEFT_OVER;
 	if (wal_begin == 0)
 		return SLOT_UNREPORTED;
-	/* wal_status says "reserved" for WAL from before the standby's base backup. */
+	/* Compare LSNs, because wal_status is "reserved" even for WAL older than the base
+	 * backup. */
 	return copy->restart_lsn < wal_begin ? SLOT_WAL_MISSING : SLOT_READY;
 }

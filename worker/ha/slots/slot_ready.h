@@ -5,11 +5,11 @@
 #include "common/model/settings.h"
 #include "common/model/slot_state.h"
 
-/* For a slot of the primary: SLOT_FAILOVER, SLOT_PERMANENT, or SLOT_UNREPORTED when it is not meant
- * to survive or is invalidated already. */
+/* Classifies a slot of the primary as SLOT_FAILOVER or SLOT_PERMANENT. Returns SLOT_UNREPORTED if
+ * the slot is invalidated, or is not meant to survive a change of leader. */
 enum slot_state slot_kind(const struct settings *set, const struct pg_slot *slot);
 
-/* For a slot of a standby. copy: NULL = there is none. kind: what the primary reports for that
- * name. wal_begin: LSN of the oldest segment in pg_wal; 0 = not known yet. */
+/* Returns the state of a standby's copy of a slot; copy is NULL if there is none. kind is what the
+ * primary reports for the slot. wal_begin is the LSN of the oldest segment in pg_wal, or 0. */
 enum slot_state slot_copy_state(
 	const struct pg_slot *copy, enum slot_state kind, uint64_t wal_begin);

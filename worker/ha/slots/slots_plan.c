@@ -1,4 +1,4 @@
-/* See slots_plan.h. Pure. */
+/* Computes which replication slots should exist on this node. Pure. */
 #include "worker/ha/slots/slots_plan.h"
 
 #include <string.h>
@@ -27,7 +27,7 @@ const struct slot_wanted *slots_plan_find(const struct slots_plan *plan, const c
 	return NULL;
 }
 
-/* NULL = no room. */
+/* Appends a slot to the plan. Returns NULL if the plan is full or the name is too long. */
 static struct slot_wanted *slot_new(struct slots_plan *plan, const char *name)
 {
 	if (plan->count == LIMIT_SLOTS) {
@@ -58,8 +58,7 @@ static uint64_t status_lsn(const struct slots_in *in, const char *slot)
 	return stored > heard ? stored : heard;
 }
 
-/* "4.0.0" or newer; members of pgregent write a version of their own numbering beside their own
- * field. */
+/* Whether the leader publishes the LSNs of member slots, as pgregent and Patroni 4.0+ do. */
 static bool publishes_member_slots(const struct member *leader)
 {
 	if (leader == NULL || leader->is_pgregent)
@@ -79,8 +78,8 @@ static bool member_expected_active(const struct slots_in *in, const struct membe
 	       cluster_member_peek(in->c, from) == NULL || upstream_is_down(in->c, from);
 }
 
-/* Members keep their slots on every node that may lead one day, so that a new leader still has the
- * WAL they need. */
+/* Whether this node should have a slot for m. Every node that may become leader keeps the members'
+ * slots, so that it still has the WAL that they need after a failover. */
 static bool member_wanted(const struct slots_in *in, const struct member *m)
 {
 	if (str_eq(m->name, in->me) || m->tags.nostream)
@@ -123,15 +122,14 @@ static void plan_members(const struct slots_in *in, struct slots_plan *out)
 			continue;
 		slot->expected_active = member_expected_active(in, m);
 		slot->lsn = status_lsn(in, name);
-		/* Its slot on the leader stands still when it streams from somewhere else. */
+		/* Use the member's own LSN if it cascades, or the leader publishes none for it. */
 		bool own = m->tags.replicatefrom[0] != '\0' || !status_is_enough;
 		if (own && m->xlog_location > slot->lsn)
 			slot->lsn = m->xlog_location;
 	}
 }
 
-/* Members that went a while ago may come back: the leader names them until member_slots_ttl is
- * over. */
+/* Keeps the slots of absent members, which the leader lists until member_slots_ttl expires. */
 static void plan_retained(const struct slots_in *in, struct slots_plan *out)
 {
 	char mine[LIMIT_SLOT_NAME];
@@ -155,7 +153,7 @@ bool slots_name_on_primary(
 	const struct slots_in *in, const char *node, char out[static LIMIT_SLOT_NAME])
 {
 	out[0] = '\0';
-	/* A chain longer than there are members ends in a circle above this node. */
+	/* More hops than there are members mean that the replicatefrom tags form a cycle. */
 	for (unsigned hops = 0; hops <= in->c->member_count; hops++) {
 		bool me = str_eq(node, in->me);
 		const struct member *m = cluster_member_peek(in->c, node);
@@ -174,7 +172,7 @@ bool slots_name_on_primary(
 	return false;
 }
 
-/* Does somebody with this slot name stream from another node than the leader? */
+/* Whether the member with this slot name has a replicatefrom tag. */
 static bool cascades_elsewhere(const struct slots_in *in, const char *slot)
 {
 	for (unsigned i = 0; i < in->c->member_count; i++) {
@@ -186,7 +184,7 @@ static bool cascades_elsewhere(const struct slots_in *in, const char *slot)
 	return false;
 }
 
-/* cluster_type holds everywhere; Patroni forgets it on a primary cluster. */
+/* Whether the slot's cluster_type matches this cluster. Patroni ignores it on a primary cluster. */
 static bool type_fits(const struct slots_in *in, const struct permanent_slot *p)
 {
 	const char *here = in->set->standby_cluster ? "standby" : "primary";
@@ -230,7 +228,7 @@ static void plan_permanent(const struct slots_in *in, struct slots_plan *out)
 
 void slots_plan_make(const struct slots_in *in, struct slots_plan *out)
 {
-	out->count = 0; /* slot_new clears the few that are used */
+	out->count = 0; /* slot_new() initializes each entry when it is used */
 	out->overflow = false;
 	memset(out->collision, 0, sizeof(out->collision));
 	if (!slots_supported(in))
@@ -274,8 +272,7 @@ static bool any_logical(const struct settings *set)
 	return false;
 }
 
-/* This node, and everybody below it: a breadth-first walk over replicatefrom, each member at most
- * once. */
+/* Checks this node, then each member that cascades from it, directly or indirectly. */
 bool slots_force_feedback(const struct slots_in *in)
 {
 	const struct cluster *c = in->c;

@@ -1,5 +1,4 @@
-/* Which replication slots should exist on this node, what the leader publishes of
- * them, and who needs hot_standby_feedback for them. Pure. */
+/* Which replication slots should exist on this node, and whether they need hot_standby_feedback. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
@@ -10,13 +9,12 @@
 
 struct slots_in {
 	const char *me;
-	const char
-		*leader; /* as decided on: C's, or the injected one of failsafe mode; "" = none */
-	bool leads;	 /* role here is primary or standby_leader (also promoted) */
+	const char *leader; /* from the DCS, or from failsafe mode; "" = none */
+	bool leads;	    /* this node is a primary, a standby leader, or just promoted */
 	const struct cluster *c;
 	const struct settings *set;
 	int32_t server_version; /* 150020 */
-	/* Positions heard outside of the store (failsafe mode): the higher one counts. */
+	/* Slot LSNs received in failsafe mode. They override lower LSNs from the DCS. */
 	const struct slot_lsn *said;
 	unsigned said_count;
 };
@@ -24,34 +22,33 @@ struct slots_in {
 struct slot_wanted {
 	char name[LIMIT_SLOT_NAME];
 	bool logical, permanent;
-	bool retained;		       /* of a member that is away and may come back */
-	bool expected_active;	       /* somebody is to stream from it here */
-	uint64_t lsn;		       /* advance to; 0 = leave */
-	const char *database, *plugin; /* logical; borrowed from the settings; "" = none */
+	bool retained;		       /* belongs to an absent member that may return */
+	bool expected_active;	       /* a client should be streaming from it on this node */
+	uint64_t lsn;		       /* the LSN to advance it to; 0 = do not advance */
+	const char *database, *plugin; /* of a logical slot, else ""; borrowed from the settings */
 };
 
 struct slots_plan {
 	struct slot_wanted slot[LIMIT_SLOTS];
 	unsigned count;
-	bool overflow;		       /* more than LIMIT_SLOTS wanted: none may be dropped */
-	char collision[2][LIMIT_NAME]; /* two members with one slot name, the first pair found; "" =
-					  none */
+	bool overflow;		       /* more than LIMIT_SLOTS are wanted, so drop no slot */
+	char collision[2][LIMIT_NAME]; /* the first two members that share a slot name, or "" */
 };
 
 void slots_plan_make(const struct slots_in *in, struct slots_plan *out);
 const struct slot_wanted *slots_plan_find(const struct slots_plan *plan, const char *name);
 
-/* An idle slot with an xmin would hold vacuum back for ever: it is made anew. But not that of a
- * member that is away, which needs the WAL behind it, nor before it is clear who leads: somebody
- * may still be about to connect. */
+/* Whether to recreate an inactive slot because its xmin would hold back vacuum for ever. Not if it
+ * belongs to an absent member, which needs its WAL. Not while there is no leader or this node is
+ * being promoted, because a standby may be about to connect. */
 bool slots_stale_xmin(const struct slots_in *in, const struct slot_wanted *want,
 	const struct pg_slot *slot, bool in_recovery);
 
-/* An entry of ignore_slots matches, or the slot is one of Citus. */
+/* Whether the slot matches an entry of ignore_slots, or belongs to Citus. */
 bool slots_ignored(const struct settings *set, const struct pg_slot *slot);
-/* Slot through which a node's changes reach the primary: its own, or that of the topmost node of
- * its replicatefrom chain. False: it has none (nostream, or below a circle that has no leader). */
+/* Names the primary's slot that feeds `node`: its own, or that of the topmost node of its
+ * replicatefrom chain. Returns false if there is none (nostream, or the chain has a cycle). */
 bool slots_name_on_primary(
 	const struct slots_in *in, const char *node, char out[static LIMIT_SLOT_NAME]);
-/* 7.6. */
+/* Whether hot_standby_feedback must be on, for logical slots here or on a cascading standby. */
 bool slots_force_feedback(const struct slots_in *in);

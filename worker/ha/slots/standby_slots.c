@@ -1,4 +1,4 @@
-/* See standby_slots.h. Pure. */
+/* Computes and checks synchronized_standby_slots. Pure. */
 #include "worker/ha/slots/standby_slots.h"
 
 #include <string.h>
@@ -58,8 +58,9 @@ static const struct pg_slot *candidate_slot(
 	return slot != NULL && !slot->invalidated ? slot : NULL;
 }
 
-/* A slot leaves the list only after ttl without progress. A primary that is cut off from its
- * standbys and the DCS is fenced by then, so its consumers never get what its successor lacks. */
+/* Whether the slot has kept up or made progress within the last ttl; if not, it leaves the list. A
+ * primary that is cut off from its standbys and the DCS is fenced within ttl, so its logical
+ * consumers never get changes that the next leader lacks. */
 static bool keeps_up(const struct slots_in *in, const struct pg_sql *f, const struct pg_slot *slot,
 	int64_t now_ms, const struct standby_slots_memory *m, struct standby_slot_progress *p)
 {
@@ -73,7 +74,8 @@ static bool keeps_up(const struct slots_in *in, const struct pg_sql *f, const st
 	return now_ms - p->at_ms < in->set->ttl_ms;
 }
 
-/* A standby that is still catching up would delay the consumers, and could not be promoted. */
+/* Whether the slot may be added to the list. A standby that is still catching up may not, because
+ * it would delay the logical consumers and could not be promoted. */
 static bool may_join(const struct slots_in *in, const struct pg_slot *slot)
 {
 	uint64_t last = in->c->last_lsn;
@@ -83,7 +85,7 @@ static bool may_join(const struct slots_in *in, const struct pg_slot *slot)
 		       (max_lag > 0 && last - slot->restart_lsn <= (uint64_t)max_lag));
 }
 
-/* Cascading standbys share the slot of their upstream. */
+/* Whether the slot was handled already, as happens when cascading standbys share it. */
 static bool was_seen(const struct standby_slots_memory *m, const char *name)
 {
 	for (unsigned i = 0; i < m->count; i++) {
@@ -125,8 +127,8 @@ void standby_slots_next(const struct slots_in *in, const struct pg_sql *f, const
 			append(out, slot->name);
 	}
 	*m = next;
-	/* In strict mode no commit is acknowledged without a standby, and a consumer must not get a
-	 * change that a failover can take back. */
+	/* In strict mode, replace an empty list by the slots of the standbys in /sync. A logical
+	 * consumer must not get a change that a failover can lose. */
 	if (out[0] != '\0' || f->in_recovery || !follows_sync(in) || !in->set->sync_strict)
 		return;
 	for (unsigned i = 0; i < c->sync_voter_count; i++) {

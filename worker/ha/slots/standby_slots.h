@@ -1,6 +1,6 @@
-/* The value of synchronized_standby_slots (PostgreSQL 17 and later) where the agent manages it, and
- * the faults of a value that the user has set. A consumer of a failover slot gets a change only
- * after each physical slot in that list has confirmed it. Pure. */
+/* Computes synchronized_standby_slots (PostgreSQL 17+) if the agent manages it, and checks a value
+ * that the user has set. A consumer of a failover slot gets a change only after each physical slot
+ * in that list has confirmed the change. Pure. */
 #pragma once
 #include "worker/ha/slots/slots_plan.h"
 
@@ -14,12 +14,13 @@ struct standby_slots_memory {
 	unsigned count;
 };
 
-/* Computes the list that follows `current`, with commas (X117). On a standby, where the setting has
- * no effect, it is the list that has to be in effect from the moment of a promotion. */
+/* Computes the comma-separated value that should replace `current` (X117). A standby ignores the
+ * setting, but gets the value that must be in effect from the moment of its promotion. */
 void standby_slots_next(const struct slots_in *in, const struct pg_sql *f, const char *current,
 	int64_t now_ms, struct standby_slots_memory *m, char out[static LIMIT_STANDBY_SLOTS]);
 
 enum standby_slots_fault { STANDBY_SLOTS_GOOD = 0, STANDBY_SLOTS_OWN, STANDBY_SLOTS_ABSENT };
-/* Finds the first name in the value in effect that would make consumers wait for ever. */
+/* Finds the first listed slot that would block consumers for ever: this node's, or a missing
+ * one. */
 enum standby_slots_fault standby_slots_check(
 	const char *me, const struct pg_sql *f, char out_name[static LIMIT_SLOT_NAME]);

@@ -1,8 +1,7 @@
-/* From what /sync and PostgreSQL say now to what they should say, in steps of which every prefix is
- * safe: whoever can be elected has heard from a node that acknowledged. The phases and their
- * numbers are those of Patroni's resolver. Three changes let it always come to an end (V8): a write
- * of /sync raises its quorum, a change of the setting its number of standbys, where an invariant
- * would break, and phase 3b removes no voter. Raising either is always safe. Worker process. */
+/* Computes the steps that bring /sync and synchronous_standby_names to their target values. It is
+ * safe to stop after any step. The phases are numbered as in Patroni's resolver. Unlike Patroni's,
+ * it always converges (V8): it raises the quorum or the number of standbys where an invariant would
+ * break, which is always safe, and phase 3b removes no voter. */
 #include "worker/ha/sync/quorum.h"
 
 #include <string.h>
@@ -73,7 +72,7 @@ static struct qset qset_with(struct qset s, int bit)
 	return s;
 }
 
-/* a is a part of b, and not all of it. */
+/* Whether a is a proper subset of b. */
 static bool qset_less(const struct qset *a, const struct qset *b)
 {
 	struct qset outside = qset_minus(*a, *b);
@@ -110,7 +109,7 @@ static int max(int a, int b)
 	return a > b ? a : b;
 }
 
-/* How many nodes there are that hold an opinion: V, L, S and me. */
+/* Counts the distinct nodes among `voters`, `sync`, the leader in /sync and this node. */
 static int everybody(
 	const struct quorum_state *s, const struct qset *voters, const struct qset *sync)
 {
@@ -129,14 +128,13 @@ bool quorum_invariants(const struct quorum_state *s)
 
 struct work {
 	struct quorum_state s;
-	const struct quorum_state
-		*found; /* /sync as it is: what holds for all that was acknowledged */
+	const struct quorum_state *found; /* the state before the first step */
 	struct quorum_steps *out;
 	bool stop;
 };
 
-/* Two steps of one kind in a row: only the last is carried out. The invariants hold after each of
- * them all the same. */
+/* Appends a step, or stops if the step would violate the invariants. A step replaces the previous
+ * one if both are of the same kind, which is safe. */
 static void emit(struct work *w, enum quorum_step_kind kind, int num, const struct qset *set)
 {
 	if (w->stop)
@@ -161,18 +159,18 @@ static void sync_update(struct work *w, int numsync, struct qset sync)
 	struct quorum_state *s = &w->s;
 	if (w->stop)
 		return;
-	if (!qset_empty(&s->voters)) /* R */
+	if (!qset_empty(&s->voters)) /* keep the overlap; Patroni does not raise the number */
 		numsync = max(numsync, everybody(s, &s->voters, &sync) - s->quorum - 1);
 	int count = qset_count(&sync);
-	/* ANY 0 (..) is refused by PostgreSQL and would keep it from starting. */
+	/* PostgreSQL rejects ANY 0 (...), and would not start with it. */
 	s->numsync = count == 0 ? 0 : max(1, min(numsync, count));
 	s->sync = sync;
 	emit(w, QUORUM_STEP_SYNC, s->numsync, &s->sync);
 }
 
-/* X25: the votes that keep older commits safe. Whoever holds them all (X is who may not) is in
- * every electing set of more than #X; in a smaller one only the old promise counts, and names that
- * it did not ask are no votes for it. */
+/* The lowest quorum that protects commits acknowledged under earlier settings (X25). Either of two
+ * values is enough: the number of lagging voters, so that every election includes a member with all
+ * commits; or the old quorum plus the lagging voters that the old /sync did not name. */
 static int votes_for_older(const struct work *w, const struct qset *voters)
 {
 	const struct quorum_state *f = w->found;
@@ -199,7 +197,7 @@ static void quorum_update(
 	} else if (adjust == ADJUST) {
 		quorum += max(s->numsync - s->confirmed, 0);
 	}
-	if (!qset_empty(&voters)) /* R */
+	if (!qset_empty(&voters)) /* keep the overlap; Patroni does not raise the quorum */
 		quorum = max(quorum, everybody(s, &voters, &s->sync) - s->numsync - 1);
 	quorum = max(quorum, votes_for_older(w, &voters));
 	if (s->leader == old_leader && quorum == s->quorum && qset_equal(&voters, &s->voters)) {
@@ -212,8 +210,8 @@ static void quorum_update(
 	emit(w, QUORUM_STEP_QUORUM, s->quorum, &s->voters);
 }
 
-/* Phase 1: the promise must be in my name before anything else; a broken state is replaced by what
- * PostgreSQL enforces. */
+/* Phase 1: makes this node the leader in /sync before any other change. If the invariants do not
+ * hold, /sync is rewritten to match synchronous_standby_names. */
 static void phase_leader(struct work *w)
 {
 	struct quorum_state *s = &w->s;
@@ -234,16 +232,16 @@ static void phase_leader(struct work *w)
 		w->out->broken = w->stop = false;
 		w->out->repaired = true;
 		s->leader = s->me;
-		s->quorum = -1; /* differs from everything: the step is written */
+		s->quorum = -1; /* differs from any real quorum, which forces the write */
 		quorum_update(w, qset_count(&s->sync) - s->numsync, s->sync, s->me, ADJUST_NO);
 		return;
 	}
 	struct qset streaming = qset_and(s->sync, s->active);
 	if (qset_empty(&streaming))
-		w->stop = true; /* replicas get one cycle to come back */
+		w->stop = true; /* give the standbys one HA cycle to reconnect */
 }
 
-/* Phases 3a, 3b: an interrupted change left V and S different. */
+/* Phases 3a, 3b: makes /sync and the setting name the same standbys after an interrupted change. */
 static void phase_equal(struct work *w)
 {
 	struct quorum_state *s = &w->s;
@@ -258,7 +256,7 @@ static void phase_equal(struct work *w)
 		if (!qset_empty(&missing))
 			sync_update(w, s->numsync, qset_or(s->sync, missing));
 	} else if (qset_less(&s->voters, &s->sync)) {
-		struct qset gone = qset_minus(qset_minus(s->sync, s->active), s->voters); /* R */
+		struct qset gone = qset_minus(qset_minus(s->sync, s->active), s->voters);
 		struct qset rest = qset_minus(s->sync, gone), common = qset_and(rest, s->voters);
 		if (!qset_empty(&gone) && !qset_empty(&rest) &&
 			(qset_empty(&s->voters) || !qset_empty(&common)))
@@ -276,7 +274,7 @@ static void phase_equal(struct work *w)
 	}
 }
 
-/* Phase 3c: V = S; a change of the replication factor may be half done. */
+/* Phase 3c: completes an interrupted change of synchronous_node_count. */
 static void phase_margin(struct work *w)
 {
 	struct quorum_state *s = &w->s;
@@ -292,7 +290,7 @@ static void phase_margin(struct work *w)
 	}
 }
 
-/* Phase 4: standbys that went. */
+/* Phase 4: removes the standbys that are no longer active. */
 static void phase_gone(struct work *w)
 {
 	struct quorum_state *s = &w->s;
@@ -323,7 +321,7 @@ static void phase_gone(struct work *w)
 	sync_update(w, numsync, sync);
 }
 
-/* Phase 5: standbys that came. */
+/* Phase 5: adds the standbys that have become active. */
 static void phase_new(struct work *w)
 {
 	struct quorum_state *s = &w->s;
@@ -349,7 +347,7 @@ static void phase_new(struct work *w)
 	sync_update(w, wanted, qset_or(s->sync, fresh));
 }
 
-/* Phase 6: another synchronous_node_count. */
+/* Phase 6: applies a changed synchronous_node_count. */
 static void phase_factor(struct work *w)
 {
 	struct quorum_state *s = &w->s;
@@ -375,7 +373,7 @@ void quorum_resolve(const struct quorum_state *state, struct quorum_steps *out)
 	INVARIANT(s->wanted >= 1);
 	s->numsync = min(s->numsync, qset_count(&s->sync));
 	phase_leader(&w);
-	/* Phase 2, see quorum.h: why it is not taken for granted. */
+	/* Phase 2 runs only in tests, because it is unsafe after a promotion (X14). */
 	struct qset streaming = qset_and(s->sync, s->active);
 	if (s->assume_confirmed && s->confirmed == 0 && !qset_empty(&streaming))
 		s->confirmed =

@@ -1,12 +1,12 @@
-/* Quorum commit: in which order /sync and synchronous_standby_names may change. Names are
- * bits of a set; the bit order is the sort order of the names. Pure: used by sync.c, and searched
- * exhaustively by its test. */
+/* Quorum commit: the safe order of changes to /sync and synchronous_standby_names ("the setting").
+ * A member name is a bit in a set, in the sort order of the names. Pure; its test searches all
+ * states. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
 
-#define QUORUM_NAMES                                                                               \
-	384 /* voters, listed standbys and members may all be different ones: 3 * LIMIT_MEMBERS */
+/* Voters, listed standbys and members may all have different names: 3 * LIMIT_MEMBERS. */
+#define QUORUM_NAMES	 384
 #define QUORUM_STEPS_MAX 24
 
 struct qset {
@@ -15,30 +15,27 @@ struct qset {
 
 struct quorum_state {
 	int leader, me;	    /* bits of /sync's leader and of this node */
-	int quorum;	    /* q */
-	struct qset voters; /* V */
-	int numsync;	    /* n: how many must confirm */
-	struct qset sync;   /* S: names in synchronous_standby_names */
-	int confirmed;	    /* c */
-	/* Phase 2 of Patroni's resolver: with c = 0 take #V - q of the streaming names for
-	 * confirmed. X14: worker/ha does not. It holds for commits of the leader that asks, not
-	 * after a promotion: there the complete voter may be the new leader itself, and a standby
-	 * that lags would be let in with no votes (S5; found by the simulator). Without it q stays
-	 * higher until a standby confirmed, which takes one answer of it. */
+	int quorum;	    /* `quorum` of /sync: votes that a candidate needs besides its own */
+	struct qset voters; /* the standbys that /sync names */
+	int numsync;	    /* how many standbys a commit waits for */
+	struct qset sync;   /* the standbys that the setting names */
+	int confirmed;	    /* how many of those have caught up under the setting */
+	/* Only tests set this. If no standby is confirmed, count the streaming ones as confirmed,
+	 * like Patroni's resolver. That is unsafe after a promotion: only the new leader may have
+	 * all commits, and a lagging standby could be elected without votes (X14, S5). */
 	bool assume_confirmed;
-	/* X25: names that are not proven to hold what was acknowledged under earlier settings. n
-	 * and S speak for commits of now; whoever got on without the older ones must not be let in
-	 * with fewer votes than /sync asks for today. Empty: all are complete, as
-	 * Patroni assumes. */
+	/* Standbys that may lack commits acknowledged under an earlier setting. They must not
+	 * become electable with fewer votes than /sync now requires (X25). Patroni assumes that
+	 * there are none. */
 	struct qset lagging;
-	struct qset active; /* A: who should be there */
-	int wanted;	    /* w: synchronous_node_count, at least 1 */
+	struct qset active; /* the connected standbys that should be in the setting */
+	int wanted;	    /* synchronous_node_count, at least 1 */
 };
 
 enum quorum_step_kind {
-	QUORUM_STEP_SYNC = 1, /* set synchronous_standby_names: ANY num (set) */
-	QUORUM_STEP_QUORUM,   /* write /sync: leader, quorum num, voters set */
-	QUORUM_STEP_RESTART,  /* nothing can be written yet: look again in a second */
+	QUORUM_STEP_SYNC = 1, /* set synchronous_standby_names to ANY `num` (`set`) */
+	QUORUM_STEP_QUORUM,   /* write /sync with `leader`, quorum `num` and voters `set` */
+	QUORUM_STEP_RESTART,  /* nothing can be written yet; try again in a second */
 };
 
 struct quorum_step {
@@ -50,14 +47,13 @@ struct quorum_step {
 struct quorum_steps {
 	struct quorum_step step[QUORUM_STEPS_MAX];
 	unsigned count;
-	bool repaired; /* the state that was found broke an invariant */
-	bool broken;   /* a step would have: it and all after it were dropped (not reachable, as far
-			  as searched) */
+	bool repaired; /* the initial state violated an invariant */
+	bool broken;   /* an unsafe step and all later ones were dropped; never seen in tests */
 };
 
 void quorum_resolve(const struct quorum_state *state, struct quorum_steps *out);
-/* Any set that can elect a leader shares a member with any that can acknowledge a commit; and of
- * voters and listed standbys one set contains the other. */
+/* Whether every set that can elect a leader overlaps every set that can acknowledge a commit, and
+ * either the members in /sync include those in the setting, or the reverse. */
 bool quorum_invariants(const struct quorum_state *state);
 
 void qset_add(struct qset *s, int bit);

@@ -81,7 +81,7 @@ static const char *token_next(const char *p, struct token *t)
 		t->text[used++] = *p++;
 	}
 	int64_t value;
-	/* A number of any size may be a name. As a count it must not become 0, which means off. */
+	/* Digits may be a name, so overflow is no error. Cap the count, because 0 means off. */
 	if (number)
 		t->number = str_to_i64(t->text, &value) && value < SSN_COUNT_MAX ? (int)value
 										 : SSN_COUNT_MAX;
@@ -101,7 +101,7 @@ static bool ssn_add(struct ssn *out, const struct token *t)
 	       str_copy(out->names[out->count++], LIMIT_NAME, name);
 }
 
-/* The names up to the end (or the closing parenthesis, when one was opened). */
+/* Parses the names up to the end of the text, which must be ")" if in_list is set. */
 static bool ssn_list(const char *p, bool in_list, struct ssn *out, bool *star)
 {
 	struct token t;
@@ -123,7 +123,7 @@ static bool ssn_list(const char *p, bool in_list, struct ssn *out, bool *star)
 	return false;
 }
 
-/* "ANY n (", "FIRST n (", "n (" or nothing; returns where the names begin. */
+/* Parses the optional prefix "ANY n (", "FIRST n (" or "n (". Returns where the names begin. */
 static const char *ssn_head(const char *text, struct ssn *out, bool *in_list)
 {
 	struct token a, b, c;

@@ -1,4 +1,4 @@
-/* The value of synchronous_standby_names. Pure. */
+/* The parser of synchronous_standby_names. Pure. */
 #pragma once
 #include <stdbool.h>
 
@@ -7,13 +7,12 @@
 #define SSN_PLACEHOLDER "__patroni_strict_sync_replica_placeholder__"
 #define SSN_COUNT_MAX	1000000 /* a larger count of standbys is read as this one */
 
-/* Parsed synchronous_standby_names. */
 struct ssn {
-	bool quorum; /* ANY */
-	int n;	     /* 0 = off */
+	bool quorum; /* ANY, as opposed to FIRST */
+	int n;	     /* how many standbys a commit waits for; 0 = off */
 	char names[LIMIT_SYNC_NAMES][LIMIT_NAME];
 	unsigned count;
 };
-/* False: not parsable, *out is "off". The placeholder alone reads as no names; "*" reads as the
- * placeholder. */
+/* Returns false, with *out set to "off", if the text is invalid. SSN_PLACEHOLDER alone yields no
+ * names. A list that contains "*" yields SSN_PLACEHOLDER as its only name. */
 bool ssn_parse(const char *text, struct ssn *out);

@@ -1,14 +1,14 @@
-/* The changes of /sync and of synchronous_standby_names, on a primary and before a promotion. */
+/* Changes /sync and synchronous_standby_names ("the setting"), on a primary or before promotion. */
 #include "worker/ha/sync/sync.h"
 #include "worker/ha/sync/sync_state.h"
 
 #define SYNC_WRITES_MAX 8    /* writes of /sync in one HA cycle; more than any change needs */
-#define SSN_LOOK_MS	200  /* until PostgreSQL is asked whether it has the new setting */
-#define SSN_LOOK_MAX_MS 1000 /* for so long */
-/* If SHOW still has the old synchronous_standby_names then, the new value is written again. */
+#define SSN_LOOK_MS	200  /* interval between checks that the new setting is in effect */
+#define SSN_LOOK_MAX_MS 1000 /* how long those frequent checks go on */
+/* If the new synchronous_standby_names is not in effect after this time, it is written again. */
 #define SSN_RETRY_MS	      9000
 #define RECONNECT_LOOK_MS     500
-#define FIRST_STANDBY_LOOK_MS 100 /* Commits wait meanwhile. */
+#define FIRST_STANDBY_LOOK_MS 100 /* short, because commits wait for the first standby */
 
 enum pass { PASS_DONE = 0, PASS_AWAITS };
 
@@ -78,8 +78,7 @@ static void ask_ssn_none(struct step *s, const struct sync_state *st)
 	ask_ssn(s, st, &none, 0, false);
 }
 
-/* Writes /sync with this member as its leader, and remembers the content until the snapshot shows
- * it. */
+/* Writes /sync with this member as leader, and caches it until the cluster snapshot shows it. */
 static enum pass write_sync(struct step *s, const struct sync_state *st, const struct qset *voters,
 	int quorum, enum ha_stage stage)
 {
@@ -117,8 +116,9 @@ static bool is_being_cloned(const struct step *s, const char *name)
 	return m != NULL && str_eq(m->state, pg_state_word(PG_STATE_CREATING_REPLICA));
 }
 
-/* X62: strict mode keeps a lost standby in /sync, but one that is cloned again no longer has the
- * commits. With a quorum, it may have been the only standby that had some, so none is kept. */
+/* Whether a lost standby that strict mode keeps in /sync is being cloned, and so has lost its
+ * commits. *out_kept gets the other voters, or none under a quorum, where that standby may have had
+ * the only copy of a commit (X62). */
 static bool voters_lost_data(
 	const struct step *s, const struct sync_state *st, struct qset *out_kept)
 {
@@ -170,9 +170,9 @@ static bool impostor_acknowledges(const struct sync_state *st)
 	return st->leader == st->me && !qset_empty(&counted);
 }
 
-/* A foreign client uses a member's application_name, and may be the only one with some acknowledged
- * commits. So /sync names no standby until the setting is free of that name and the standbys have
- * caught up (X92, S4, S5). */
+/* Handles a foreign client that streams under a member's application_name. Only that client may
+ * have some acknowledged commits, so /sync names no standby until the name is out of the setting
+ * and the real standbys have caught up (X92, S4, S5). */
 static enum pass drop_impostors(struct step *s, const struct sync_state *st)
 {
 	struct qset none = { { 0 } };
@@ -188,7 +188,7 @@ static enum pass drop_impostors(struct step *s, const struct sync_state *st)
 	return PASS_DONE;
 }
 
-/* One change towards the chosen standbys, with synchronous_mode: on. */
+/* With synchronous_mode: on, makes the next change to /sync or the setting. */
 static enum pass priority_pass(struct step *s, const struct sync_state *st)
 {
 	struct qset none = { { 0 } };
@@ -211,7 +211,7 @@ static enum pass priority_pass(struct step *s, const struct sync_state *st)
 	if (qset_equal(picked, &st->voters) && set) {
 		if (st->ssn.quorum && count > 0)
 			ask_ssn(s, st, picked, count, false);
-		/* Each standby has all commits now, so the quorum of the old mode can go (X28). */
+		/* All standbys have caught up, so reset the quorum left by quorum mode (X28). */
 		else if (st->key_quorum > 0)
 			return write_sync(s, st, ok, 0, STAGE_SYNC);
 		return PASS_DONE;
@@ -223,8 +223,7 @@ static enum pass priority_pass(struct step *s, const struct sync_state *st)
 		ask_ssn(s, st, picked, count, false);
 		return PASS_DONE; /* /sync grows only once PostgreSQL reports the setting. */
 	}
-	if (count > 0 &&
-		!qset_equal(ok, picked)) /* a standby that catches up is checked again soon */
+	if (count > 0 && !qset_equal(ok, picked)) /* recheck a standby that is catching up */
 		plan_wake(s, s->v->now_ms + 2000);
 	if (!qset_empty(ok) && !qset_equal(ok, &common)) {
 		char text[200];
@@ -297,15 +296,14 @@ static enum pass quorum_pass(struct step *s, const struct sync_state *st)
 	return PASS_DONE;
 }
 
-/* Turns synchronous replication off. /sync is deleted first, because it would be untrue without the
- * setting. */
+/* Turns synchronous replication off. /sync goes first, since it is untrue without the setting. */
 static void sync_off(struct step *s)
 {
 	if (s->c->sync_leader[0] != '\0') {
 		plan_add(s, HA_DELETE_SYNC)->cas.version = s->c->sync_version;
 		plan_note(s, HA_LOG_INFO, "Disabled synchronous replication");
 	}
-	/* The setting is about to be removed from the file, which X63 has to know. */
+	/* Forget the setting, so that a later start in strict mode writes the placeholder (X63). */
 	s->m->sync.last_ssn[0] = '\0';
 	s->m->sync.ready_count = 0;
 	plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){ .managed = false };
@@ -334,8 +332,8 @@ bool sync_continue(struct step *s, enum act_why why)
 		plan_wake(s, s->v->now_ms + 100);
 		return false;
 	}
-	/* A write of /sync may take as long as the DCS is unreachable. In strict mode a placeholder
-	 * blocks all commits meanwhile (X27, S6). */
+	/* In strict mode, block commits with a placeholder name first, because the write of /sync
+	 * can take as long as the DCS is unreachable (X27, S6). */
 	if (s->set->sync_strict && st.ssn.n == 0)
 		ask_ssn(s, &st, &(struct qset){ { 0 } }, 1, true);
 	/* A write of /sync without a response may still be applied, and a smaller setting could
@@ -345,8 +343,8 @@ bool sync_continue(struct step *s, enum act_why why)
 		return write_sync(s, &st, &st.voters, st.key_quorum, STAGE_SYNC) == PASS_AWAITS;
 	if (impostor_acknowledges(&st))
 		return drop_impostors(s, &st) == PASS_AWAITS;
-	/* X97: a primary that crashes often dies soon after, and then only /sync can name a
-	 * successor. Commits wait meanwhile, so nothing that /sync says becomes untrue. */
+	/* Keep reconnecting standbys in /sync: a primary that has crashed may soon fail for good,
+	 * and only they could take over. Commits wait meanwhile, so /sync stays true (X97). */
 	if (st.leader == st.me && !qset_empty(&st.reconnecting)) {
 		char text[200];
 		print_set(&st, &st.reconnecting, text, sizeof(text));
@@ -384,8 +382,8 @@ void sync_keep_strict(struct step *s)
 	};
 }
 
-/* Without the DCS no standby can become synchronous, so the wait for the first one ends. /sync
- * names no standby, so it stays true (X97). */
+/* Removes the placeholder that makes a new leader's commits wait for its first standby, because
+ * without the DCS no standby can become synchronous. /sync names none, so it stays true (X97). */
 void sync_end_first_wait(struct step *s)
 {
 	struct sync_state st;
@@ -397,8 +395,8 @@ void sync_end_first_wait(struct step *s)
 	ask_ssn_none(s, &st);
 }
 
-/* In strict mode a primary is started with the placeholder if its setting is unknown, because it
- * accepts commits before the first query of the agent (X63). */
+/* In strict mode, blocks commits with the placeholder before a start if the setting is unknown.
+ * PostgreSQL would otherwise accept commits before the agent first queries it (X63). */
 void sync_start_strict(struct step *s)
 {
 	if (s->sync == SYNC_OFF || !s->set->sync_strict || s->m->sync.last_ssn[0] != '\0')
@@ -432,12 +430,12 @@ void ha_memory_begin(struct ha_memory *m)
 	m->sync.unknown = true;
 }
 
-/* Takes the response to a write of /sync, and returns whether it succeeded. */
+/* Handles the response to a write of /sync, and returns whether the write succeeded. */
 bool sync_written(struct step *s)
 {
 	struct ha_memory *m = s->m;
-	/* After a conflict the content is still unknown, because an earlier write of this member
-	 * may have caused it. Only a successful write ends that state (S7). */
+	/* After a conflict the content of /sync stays unknown, because an earlier write of this
+	 * member may have caused the conflict. Only a successful write settles it (S7). */
 	m->sync.unknown = s->r->outcome != HA_OUT_OK;
 	if (s->r->outcome != HA_OUT_OK) {
 		m->sync.written = false;
@@ -473,15 +471,15 @@ static enum pass prepromote_priority(struct step *s, const struct sync_state *st
 	ask_ssn(s, st, &old, qset_empty(&old) ? 1 : qset_count(&old), qset_empty(&old));
 	if (st->leader == st->me && qset_equal(&st->voters, &old) && !s->m->sync.unknown)
 		return PASS_DONE;
-	/* The commits of a predecessor in quorum mode are still on only some of these members. With
-	 * quorum 0, any one of them could be promoted if this member is lost now (S4). */
+	/* Keep the quorum of a previous leader in quorum mode: only some of these members have its
+	 * commits, and with quorum 0 any of them could be promoted if this member fails (S4). */
 	int most = qset_empty(&old) ? 0 : qset_count(&old) - 1;
 	return write_sync(
 		s, st, &old, st->key_quorum < most ? st->key_quorum : most, STAGE_PREPROMOTE);
 }
 
-/* The new leader writes /sync before its promotion. If it died between its first commit and that
- * write, the old leader could win the next race without votes (S5). */
+/* In quorum mode, writes the setting and /sync before the promotion. If the new leader died after a
+ * commit but before writing /sync, the old leader could win the next race without votes (S5). */
 static enum pass prepromote_quorum(struct step *s, const struct sync_state *st)
 {
 	struct qset old = old_members(st), none = { { 0 } };

@@ -10,7 +10,7 @@
  * 1. To add a standby: change the setting, wait until the standby has caught up, then write
  *    /sync.
  * 2. To remove a standby: write /sync, then change the setting.
- * 3. Before a promotion: set the setting, and write /sync with this member as its leader (S5).
+ * 3. Before a promotion: change the setting, and write /sync with this member as leader (S5).
  *
  * Each step starts from what the DCS and PostgreSQL report, never from what was requested. A
  * write of /sync without a response may still apply, so it is repeated before anything else
@@ -19,8 +19,8 @@
 #include "worker/ha/base/base.h"
 
 /* sync.c */
-void sync_forget_standbys(struct step *s); /* The data directory has been replaced. */
-void sync_write_may_apply(struct step *s); /* Another subject writes /sync (X12). */
+void sync_forget_standbys(struct step *s); /* Call after the data directory was replaced. */
+void sync_write_may_apply(struct step *s); /* Call when other code writes /sync (X12). */
 bool sync_continue(struct step *s, enum act_why why);
 void sync_keep_strict(struct step *s);
 void sync_end_first_wait(struct step *s);

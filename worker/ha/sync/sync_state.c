@@ -1,15 +1,13 @@
-/* See sync_state.h. Pure. */
+/* Reads the state of synchronous replication, and chooses the synchronous standbys. Pure. */
 #include "worker/ha/sync/sync_state.h"
 
 #include "worker/ha/base/app_name.h"
 
-#define STALLED_MIN_MS 3000 /* a busy disk may hold up a healthy standby for less */
-#define LOOK_MIN_MS    2000 /* with that, a stalled standby is replaced within 5 s */
-#define RECONNECT_MS   7000 /* the default of wal_retrieve_retry_interval, and a login */
+#define STALLED_MIN_MS 3000 /* shorter stalls can come from a healthy standby's busy disk */
+#define LOOK_MIN_MS    2000 /* check interval; a stalled standby is then replaced within 5 s */
+#define RECONNECT_MS   7000 /* the default wal_retrieve_retry_interval, plus time to log in */
 
-/* ---- names ---- */
-
-/* Order of names without case, ASCII; equal names are one. */
+/* Compares like strcmp(), ignoring ASCII case. */
 static int name_compare(const char *a, const char *b)
 {
 	for (; *a != '\0' || *b != '\0'; a++, b++) {
@@ -45,8 +43,6 @@ static int name_bit(const struct sync_state *st, const char *name)
 	return -1;
 }
 
-/* ---- /sync: C, or what this node wrote since ---- */
-
 struct sync_key {
 	const char *leader;
 	int quorum;
@@ -59,8 +55,8 @@ static struct sync_key sync_key(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	const struct cluster *c = s->c;
-	/* By what C shows, never by time: one that cannot be read again stays older (S7). Another
-	 * key that was written since says nothing of this one. */
+	/* Use this member's last write of /sync until the cluster snapshot includes it. Neither
+	 * elapsed time nor a newer revision of another key proves that it does (S7). */
 	if (m->sync.written && (c->whole_to >= m->sync.version ||
 				       (c->sync_key_exists && c->sync_version >= m->sync.version)))
 		m->sync.written = false;
@@ -71,13 +67,11 @@ static struct sync_key sync_key(struct step *s)
 		c->sync_voter_count, c->sync_key_exists ? c->sync_version : -1 };
 }
 
-/* ---- who could be synchronous, and who has confirmed ---- */
-
 struct candidate {
 	const struct member *member;
 	const struct pg_walsender *sender;
 	uint64_t lsn;
-	bool voter; /* /sync names it */
+	bool voter; /* /sync names this member */
 };
 
 static bool key_names(const struct sync_key *key, const char *name)
@@ -106,7 +100,8 @@ const struct member *sync_member_named(const struct step *s, const char *name)
 	return NULL;
 }
 
-/* Another member that PostgreSQL cannot tell from this one; NULL = none. */
+/* Returns another member whose application_name PostgreSQL truncates to the same as m's, or
+ * NULL. */
 static const struct member *namesake(const struct step *s, const struct member *m)
 {
 	char name[128], other[128];
@@ -122,7 +117,7 @@ static const struct member *namesake(const struct step *s, const struct member *
 	return NULL;
 }
 
-/* Whose walsender; one that could be of two members is nobody's. */
+/* Returns the member that this walsender serves; NULL if its name matches no member, or several. */
 static const struct member *member_of_sender(const struct step *s, const struct pg_walsender *w)
 {
 	for (unsigned i = 0; i < s->c->member_count; i++) {
@@ -133,7 +128,7 @@ static const struct member *member_of_sender(const struct step *s, const struct 
 	return NULL;
 }
 
-/* PostgreSQL lists application names, the rules and /sync member names. */
+/* Replaces the application names in the setting by member names, which /sync and the rules use. */
 static void ssn_to_members(const struct step *s, struct ssn *ssn)
 {
 	char name[128];
@@ -147,7 +142,7 @@ static void ssn_to_members(const struct step *s, struct ssn *ssn)
 	}
 }
 
-/* Else nobody would learn why such a member never becomes synchronous. */
+/* Warns of members that can never become synchronous because of their names. */
 static void tell_names(struct step *s)
 {
 	char name[128];
@@ -166,9 +161,9 @@ static void tell_names(struct step *s)
 	}
 }
 
-/* X92: any client may use the application_name of a member, and PostgreSQL then takes its
- * acknowledgements for that member's. The member's own walsender holds the member's slot. Without
- * slots, only a second walsender of that name gives an impostor away. */
+/* Returns the walsender of a foreign client that uses this member's application_name, or NULL.
+ * PostgreSQL would count its acknowledgements as the member's. It is recognized by not holding the
+ * member's slot or, without slots, by being the second walsender of that name (X92). */
 static const struct pg_walsender *impostor_of(const struct step *s, const char *name)
 {
 	const struct pg_sql *sql = s->v->sql;
@@ -235,8 +230,8 @@ static bool streams_from_me(const struct step *s, const struct member *m)
 	return false;
 }
 
-/* Its upstream chain ends at a node that streams from here: then it is to stream from there, not
- * from here. Bounded by the number of members, because tags can form a circle. */
+/* Whether m's replicatefrom chain ends at a member that streams from this node, so that m should
+ * not stream from here directly. The loop is bounded because the tags can form a cycle. */
 static bool should_cascade(const struct step *s, const struct member *m)
 {
 	for (unsigned hops = 0; hops <= s->c->member_count; hops++) {
@@ -249,10 +244,10 @@ static bool should_cascade(const struct step *s, const struct member *m)
 	return false;
 }
 
-/* Does a stand before b? Higher sync_priority, then "sync" > "quorum" > "potential" > "async" as
- * text orders them backwards, then a voter, then the more advanced. Under load the positions of two
- * synchronous standbys overtake each other all the time: a choice by them alone would drop the one
- * that /sync has just kept, and nobody could be elected until the other is named. */
+/* Whether a is a better synchronous standby than b. The criteria are, in order: no nofailover tag,
+ * higher sync_priority, sync_state (sync > quorum > potential > async), named in /sync, higher LSN.
+ * LSNs overtake each other under load, so choosing by LSN alone could drop the standby that /sync
+ * has just kept, and leave no member electable for a while. */
 static bool better(const struct candidate *a, const struct candidate *b)
 {
 	if (a->member->tags.nofailover != b->member->tags.nofailover)
@@ -267,7 +262,7 @@ static bool better(const struct candidate *a, const struct candidate *b)
 	return a->lsn > b->lsn;
 }
 
-/* The walsender of each member that may be synchronous, the best one first. */
+/* Lists the members that may be synchronous, with their walsenders, best first. */
 static unsigned candidates_read(const struct step *s, const struct sync_state *st,
 	const struct sync_key *key, struct candidate out[static LIMIT_MEMBERS])
 {
@@ -292,7 +287,7 @@ static unsigned candidates_read(const struct step *s, const struct sync_state *s
 	return count;
 }
 
-/* Since when the standby is behind without any progress. */
+/* Computes since when the standby has been behind without making progress. */
 static struct ha_standby_behind behind_since(
 	const struct step *s, const struct candidate *c, uint64_t top)
 {
@@ -315,7 +310,7 @@ static struct ha_standby_behind behind_since(
 	return b;
 }
 
-/* A limit of 0 is none. */
+/* Whether the standby has been stalled for limit_ms; 0 = no limit. Warns if it is in /sync. */
 static bool stalled(struct step *s, const struct candidate *c, int64_t since_ms, int64_t limit_ms,
 	const char *why)
 {
@@ -331,9 +326,9 @@ static bool stalled(struct step *s, const struct candidate *c, int64_t since_ms,
 	return over;
 }
 
-/* X96: PostgreSQL keeps the walsender of a standby that is cut off until wal_sender_timeout, and
- * commits wait for that standby all the time. It is replaced soon if another one is ahead. Else its
- * removal weakens the guarantee, and comes later. Returns how many candidates remain. */
+/* Removes stalled standbys from the list, and returns how many remain. Commits would otherwise wait
+ * for a cut-off standby until wal_sender_timeout. It is removed early if another standby is ahead
+ * of it, and later if not, because that weakens durability (X96). */
 static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned count)
 {
 	struct ha_standby_behind behind[LIMIT_MEMBERS];
@@ -355,7 +350,7 @@ static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned co
 	}
 	memcpy(s->m->sync.behind, behind, count * sizeof(behind[0]));
 	s->m->sync.behind_count = count;
-	/* With one cycle in loop_wait, commits would wait for longer than ttl/3. */
+	/* Check more often than loop_wait, or a stall could block commits for over ttl/3. */
 	int64_t look_ms = s->set->ttl_ms / 6 >= STALLED_MIN_MS ? s->set->ttl_ms / 6 : LOOK_MIN_MS;
 	if (s->sync == SYNC_PRIORITY && count > 1 && look_ms < s->set->loop_wait_ms)
 		plan_wake(s, s->v->now_ms + look_ms);
@@ -385,8 +380,8 @@ bool sync_lacks_standbys(const struct step *s)
 	return ssn_parse(sql->synchronous_standby_names, &ssn) && working < ssn.n;
 }
 
-/* X97: after a start, a crash recovery or a promotion, these members are healthy and only wait for
- * their next attempt to connect. */
+/* Finds the healthy standbys in /sync that have not yet reconnected after a recent start, crash
+ * recovery or promotion of this primary (X97). */
 static void find_reconnecting(const struct step *s, struct sync_state *st)
 {
 	int64_t since_ms = s->v->sql->connected_at_ms > s->m->promote.promoted_ms
@@ -394,7 +389,7 @@ static void find_reconnecting(const struct step *s, struct sync_state *st)
 				   : s->m->promote.promoted_ms;
 	if (since_ms == 0 || s->v->now_ms - since_ms >= RECONNECT_MS)
 		return;
-	/* The standby of a switchover that was cancelled has just shown that it is cut off. */
+	/* Do not wait after a cancelled switchover: its standby has proved to be unreachable. */
 	if (s->m->failover_key.undone_ms != 0 &&
 		since_ms - s->m->failover_key.undone_ms < RECONNECT_MS)
 		return;
@@ -443,15 +438,14 @@ static bool ssn_lists(const struct ssn *ssn, const char *name)
 	return false;
 }
 
-/* The setting that PostgreSQL reports changed: who is not listed any more has to prove itself anew.
- */
+/* When synchronous_standby_names changes, resets which standbys count as caught up. */
 static void ssn_changed(struct step *s, const struct ssn *ssn)
 {
 	struct ha_memory *m = s->m;
 	if (str_eq(m->sync.last_ssn, s->v->sql->synchronous_standby_names))
 		return;
-	/* X29: under ANY n of more than n whoever is ready may since have missed what n others
-	 * acknowledged. Priority mode names only those who have all. */
+	/* Under ANY n with more than n names, a standby that had caught up may have missed later
+	 * commits. In priority mode /sync may name only standbys that have them all (X29). */
 	struct ssn before;
 	bool partly = ssn_parse(m->sync.last_ssn, &before) && before.quorum &&
 		      before.n < (int)before.count;
@@ -460,9 +454,9 @@ static void ssn_changed(struct step *s, const struct ssn *ssn)
 	INVARIANT(fits); /* both arrays have one size */
 	unsigned kept = 0;
 	for (unsigned i = 0; i < m->sync.ready_count; i++) {
-		/* X15: in quorum mode everybody confirms anew. A name that was ready may lack
-		 * commits that others of the old list acknowledged, and a smaller list or a larger
-		 * n lets it be elected with fewer votes (S5; found by the simulator). */
+		/* In quorum mode every standby must catch up again. It may lack commits that others
+		 * acknowledged, and the new setting may let it be elected with fewer votes (X15,
+		 * S5). */
 		if (s->sync == SYNC_QUORUM || partly || !ssn_lists(ssn, m->sync.ready[i]))
 			continue;
 		if (kept != i)
@@ -489,14 +483,14 @@ static void ready_learn(struct step *s, const struct ssn *ssn, const struct sync
 						 !str_eq(c->sender->sync_state, "async")));
 	} else {
 		ready = ready && str_eq(c->sender->sync_state, "sync");
-		/* ... X29: a voter among so many need not have all. */
+		/* A standby in /sync is known to have all commits only if the quorum is 0 (X29). */
 		ready |= key->quorum == 0 && c->voter;
 	}
 	if (ready)
 		memcpy(m->sync.ready[m->sync.ready_count++], name, LIMIT_NAME);
 }
 
-/* Who of the candidates is taken, and who of them is confirmed. */
+/* Chooses the synchronous standbys (st->active), and marks those that have caught up. */
 static void take(
 	struct step *s, struct sync_state *st, const struct candidate *list, unsigned count)
 {
@@ -539,7 +533,7 @@ bool sync_state_read(struct step *s, struct sync_state *st)
 		fits = name_insert(st, st->ssn.names[i]);
 	if (fits && key.leader[0] != '\0')
 		fits = name_insert(st, key.leader);
-	/* Any set of these names must fit into one action and one key. */
+	/* Any subset of these names must fit into one ha_action and into /sync. */
 	if (!fits || st->name_count > LIMIT_SYNC_NAMES)
 		return false;
 	st->me = name_bit(st, s->v->name);

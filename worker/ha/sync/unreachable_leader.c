@@ -1,11 +1,11 @@
-/* A leader that takes no connection keeps its synchronous standbys (X197). */
+/* A leader that clients cannot connect to keeps its standbys in /sync (X197). */
 #include "worker/ha/sync/sync.h"
 
 #define OWN_CHECK_MS 4000
-#define HOLD_MORE_MS 5000 /* for the poll, and for the checks of the standbys */
+#define HOLD_MORE_MS 5000 /* extra time to poll the standbys, and for their own checks */
 
-/* Connections can break before any standby has reported the cause. A leader that has lost all of
- * its standbys therefore checks its own address first, which takes a millisecond if all is well. */
+/* Until when /sync is left unchanged; 0 = no hold. A leader that loses all standbys first waits for
+ * a check of its own address, because connections can break before any standby reports why. */
 static int64_t hold_until_ms(const struct step *s)
 {
 	const struct service_facts *f = &s->v->service;
@@ -19,7 +19,8 @@ static int64_t hold_until_ms(const struct step *s)
 	return 0;
 }
 
-/* X197: without the names in /sync no standby could take over. Commits wait meanwhile. */
+/* Whether /sync must stay unchanged because this leader may be unreachable. Without its name in
+ * /sync no standby could take over. Commits wait meanwhile (X197). */
 bool unfit_holds_sync(struct step *s, bool has_voters, bool has_standbys)
 {
 	if (!has_voters || has_standbys)
