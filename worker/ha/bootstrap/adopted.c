@@ -1,10 +1,10 @@
-/* The first start of a server that pgregent init --adopt has found or left stopped (X195). Any
- * other server starts as a standby, and that recovery empties unlogged tables. */
+/* Starts a stopped server that pgregent init --adopt took over directly as the primary. The usual
+ * start as a standby would empty its unlogged tables (X195). */
 #include "worker/ha/bootstrap/bootstrap.h"
 #include "worker/ha/sync/sync.h"
 
-/* No agent has run this data, and no other member can have it or have led. So there is neither a
- * leader race to hold, nor a timeline to leave. */
+/* Whether this is a cleanly stopped primary that no agent has run, and no other member has data or
+ * has led. Then neither a leader race nor a new timeline is needed. */
 static bool is_only_copy(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -24,7 +24,7 @@ static bool is_only_copy(const struct step *s)
 	return true;
 }
 
-/* As after initdb, the leader key comes first, and the primary runs under its lease (X195). */
+/* Takes the leader key first, and then starts the adopted primary under its lease (X195). */
 bool rule_adopted(struct step *s)
 {
 	if (!is_only_copy(s) || s->standby || s->paused || is_nofailover(s) ||

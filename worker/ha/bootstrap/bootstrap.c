@@ -1,4 +1,4 @@
-/* An empty data directory is initialized or cloned (rules K), and a bootstrap is finished (L). */
+/* Initializes or clones an empty data directory (rules K), and finishes a bootstrap (rules L). */
 #include "worker/ha/base/upstream.h"
 #include "worker/ha/bootstrap/bootstrap.h"
 
@@ -35,8 +35,8 @@ bool clone_source(const struct step *s, bool from_leader, char out[static LIMIT_
 	return str_copy(out, LIMIT_NAME, s->leader);
 }
 
-/* No member of this standby cluster has run PostgreSQL, or is being cloned. After a start, the
- * others have one ttl to register. */
+/* Whether no member that may lead this standby cluster has data or is being cloned. False for one
+ * ttl after the agent's start, so that the other members can register. */
 static bool only_the_remote_has_data(const struct step *s)
 {
 	if (!s->standby || s->set->standby_host[0] == '\0' || !s->unlocked ||
@@ -57,8 +57,8 @@ static bool clone_without_leader(struct step *s)
 {
 	bool unpublished = s->c->init_present && s->c->init[0] == '\0';
 	if (s->set->no_leader_methods && !unpublished && s->unlocked) {
-		/* Such a replica is only as new as the backup. While /sync names this member, it
-		 * could be promoted without commits that were acknowledged (S4, X62). */
+		/* A replica created without a leader is only as new as its backup. If /sync names
+		 * this member, it could be promoted without acknowledged commits (S4, X62). */
 		if (s->sync_active && cluster_sync_matches(s->c, s->v->name))
 			return plan_done(s, RULE_X62,
 				"waiting for leader to bootstrap: /sync names this member, and a "
@@ -95,9 +95,8 @@ bool bootstrap_empty(struct step *s)
 	if (!s->unlocked && !cluster_init_valid(c))
 		return plan_done(s, RULE_K2, "waiting for %sleader '%s' to finish its bootstrap",
 			kind_word(s), s->leader);
-	/* A leader that is not promoted yet may lack acknowledged commits, and may release the key
-	 * again. If /sync still names this member, its clone could then be promoted without them
-	 * (S4, X53). */
+	/* Clone only a promoted leader. Before that it may lack acknowledged commits, and if it
+	 * steps down, /sync could let this incomplete clone be promoted (S4, X53). */
 	const struct member *leader = s->unlocked ? NULL : cluster_leader_peek(c);
 	if (leader != NULL && !s->injected && str_eq(leader->role, "replica"))
 		return plan_done(s, RULE_K2, "waiting for %sleader '%s' to be promoted",
@@ -138,7 +137,7 @@ bool stage_init_race(struct step *s)
 		s->standby ? "standby leader" : "cluster");
 }
 
-/* PostgreSQL is stopped first, because a data directory in use cannot be renamed (L1). */
+/* After a failed bootstrap, stops PostgreSQL, then renames the data directory and exits (L1). */
 static bool bootstrap_clean_up(struct step *s)
 {
 	s->plan->verdict = VERDICT_DROP;
@@ -154,15 +153,14 @@ static bool bootstrap_clean_up(struct step *s)
 	return plan_done(s, RULE_L1, "Failed to bootstrap cluster");
 }
 
-/* Deletes /initialize, and waits for the response before the agent exits. A key that stayed would
- * keep all members from bootstrapping (L1). */
+/* After a failed bootstrap, deletes /initialize and waits for the response before the agent exits.
+ * A leftover key would keep every member from bootstrapping (L1). */
 static bool bootstrap_failed(struct step *s)
 {
 	s->m->promote.result = TASK_RESULT_FALSE;
 	if (s->m->bootstrap.publish_tried)
 		return plan_reread(s, STAGE_BOOT_PUBLISHED, RULE_X45);
-	/* /initialize stays if another member has the leader key, or if it names a complete
-	 * cluster. */
+	/* Keep /initialize if another member leads, or if it holds a system identifier. */
 	bool foreign = (s->leader[0] != '\0' && !str_eq(s->leader, s->v->name)) ||
 		       cluster_init_valid(s->c);
 	if (s->m->bootstrap.init_cancelled || foreign)
@@ -170,10 +168,9 @@ static bool bootstrap_failed(struct step *s)
 	plan_note(s, HA_LOG_INFO,
 		"removing initialize key after failed attempt to bootstrap the cluster");
 	s->plan->verdict = VERDICT_DROP;
-	/* Once the key is gone, another member may restore the same backup, with the same system
-	 * identifier. Should this node lose power before the rename, only the marker can show that
-	 * its data directory is not of that cluster. A copy of a remote primary is as good as any.
-	 */
+	/* Mark the directory as failed first, in case of a power loss before its rename: another
+	 * member may then bootstrap from the same backup, with the same system identifier. A
+	 * standby cluster needs no mark, because any copy of the remote primary is valid. */
 	if (!s->standby && s->v->files->valid && s->v->files->mark == PG_MARK_ROLES)
 		plan_add(s, HA_MARK_FAILED);
 	plan_add(s, HA_CANCEL_INIT);
@@ -232,8 +229,7 @@ static bool bootstrap_publish(struct step *s)
 	s->m->bootstrap.publish_tried = true;
 	struct ha_action *a = plan_add(s, HA_WRITE_INIT);
 	a->write_init.create = !s->c->init_present;
-	/* The write is conditional, because it could arrive after a failed bootstrap has deleted
-	 * the key (X49). */
+	/* Use compare-and-swap: a delayed write must not recreate a deleted /initialize (X49). */
 	a->write_init.version = s->c->init_present ? s->c->init_version : 0;
 	a->write_init.leader_only = s->has_lock && s->v->lock == LOCK_HELD;
 	plan_add(s, HA_WRITE_CONFIG);
@@ -254,8 +250,7 @@ bool rule_bootstrapping(struct step *s)
 		plan_task(s, TASK_POST_BOOTSTRAP);
 		return plan_done(s, RULE_L3, "running post_bootstrap");
 	}
-	/* Another member has taken the leader key of the standby cluster that this one has
-	 * bootstrapped (X45). */
+	/* This member bootstrapped the standby cluster, but another took the leader key (X45). */
 	if (s->m->bootstrap.publish_tried && cluster_init_valid(s->c) &&
 		str_eq(s->c->init, s->v->system_id) && s->leader[0] != '\0' &&
 		!str_eq(s->leader, s->v->name))
@@ -290,8 +285,8 @@ bool stage_boot_leader(struct step *s)
 	s->m->bootstrap.running = false;
 	s->m->promote.result = TASK_RESULT_NONE;
 	plan_add(s, HA_CLEAR_MARK);
-	/* A failed bootstrap may have left /sync. The key would keep this member, the only one
-	 * with data, out of the next leader race (V1), so the cycle that rewrites it runs now. */
+	/* Run the next cycle at once to rewrite a /sync left by a failed bootstrap. That key would
+	 * keep this member, the only one with data, out of the next leader race (V1). */
 	if (s->c->sync_leader[0] != '\0' && !str_eq(s->c->sync_leader, s->v->name))
 		plan_wake(s, s->v->now_ms + 1);
 	if (s->sync != SYNC_OFF && !s->standby)

@@ -1,7 +1,7 @@
 /* Whether there is a data directory, and whether it belongs to this cluster (A12 to A15). */
 #include "worker/ha/bootstrap/bootstrap.h"
 
-/* Without a data directory PostgreSQL is not started again, also if it has exited by itself. */
+/* Reports PostgreSQL as stopped, even after a crash: without data it will not be restarted. */
 static void stopped_for_good(struct step *s)
 {
 	enum pg_state state = s->v->state;
@@ -11,14 +11,13 @@ static void stopped_for_good(struct step *s)
 		plan_add(s, HA_SET_STATE)->set_state.state = PG_STATE_STOPPED;
 }
 
-/* The data directory is empty, unfinished or not accessible (A12). The leader key is released only
- * after PostgreSQL has stopped (S2). */
+/* Handles an empty, unfinished or inaccessible data directory (A12): stops PostgreSQL, only then
+ * releases the leader key (S2), and bootstraps or clones if possible. */
 bool rule_data_dir(struct step *s)
 {
 	const struct pg_files *f = s->v->files;
 	if (!f->valid) {
-		/* pgregent-files has not responded. That says nothing about the directory, so a
-		 * running server keeps running. */
+		/* The helper pgregent-files has not responded yet. Leave a running server alone. */
 		if (s->pg_there)
 			return false;
 		return plan_done(s, RULE_X5, "waiting for the state of the data directory");

@@ -1,4 +1,4 @@
-/* A bootstrap or a base backup that was interrupted by the death of a process (X40). */
+/* Handles a bootstrap or a base backup that was interrupted because a process died (X40). */
 #include "worker/ha/bootstrap/bootstrap.h"
 
 static bool marked(const struct pg_files *f)
@@ -9,22 +9,21 @@ static bool marked(const struct pg_files *f)
 bool bootstrap_open(const struct step *s)
 {
 	const struct pg_files *f = s->v->files;
-	/* If /status exists, /initialize was emptied by hand, and the leader writes it again (A6).
-	 */
+	/* An empty /initialize means a bootstrap in progress. But with /status and no local marker
+	 * file, a user emptied the key, and the leader writes it again (A6). */
 	return s->c->init_present && s->c->init[0] == '\0' && (marked(f) || !s->c->status_present);
 }
 
-/* A late request of an earlier, failed bootstrap (L1) has deleted the key of this one. A standby
- * leader takes the leader key only after it has written /initialize. */
+/* Whether /initialize vanished during this member's bootstrap, by a delayed delete of an earlier,
+ * failed one (L1). A standby leader is exempt: it writes /initialize before the leader key. */
 bool bootstrap_lost_its_key(const struct step *s)
 {
 	return !s->c->init_present && !s->standby && marked(s->v->files);
 }
 
-/* A bootstrap writes its marker file before it fills the directory. So a leader without the marker
- * belongs to a complete cluster, whose DCS lost its keys while an empty member began a new
- * bootstrap. Finishing that bootstrap here would run post_bootstrap on data that is in use (X61).
- */
+/* Whether this member must treat the bootstrap as unfinished. A leader without the bootstrap's
+ * marker file must not: its DCS lost the keys, and an empty member began a new bootstrap. Finishing
+ * that one would run post_bootstrap on live data (X61). */
 bool bootstrap_unfinished(const struct step *s)
 {
 	const struct pg_files *f = s->v->files;
@@ -51,20 +50,19 @@ bool data_dir_unfinished(const struct step *s)
 	return false;
 }
 
-/* The primary of an unfinished bootstrap was stopped, and an earlier worker has started it as a
- * standby (X30). A custom bootstrap method may create a standby on purpose. */
+/* Whether an earlier worker stopped the primary of an unfinished bootstrap and restarted it as a
+ * standby (X30). A standby that a custom bootstrap method created on purpose does not count. */
 static bool started_again(const struct step *s)
 {
 	return !s->primary && s->v->files->standby_signal &&
 	       (!s->set->custom_stands_by || s->v->follow_known);
 }
 
-/* An earlier worker has started the primary of a new cluster, and died before it wrote /initialize.
- * The roles may be missing, so post_bootstrap runs again. Each of its steps can be repeated (X40).
- */
+/* Resumes a bootstrap whose worker died after it started PostgreSQL, but before it completed
+ * /initialize. Roles may be missing, so post_bootstrap, which is repeatable, runs again (X40). */
 bool rule_resume(struct step *s)
 {
-	/* A standby leader takes the key last; its roles come from the remote primary. */
+	/* A standby leader takes the leader key last, so only the marker file identifies it. */
 	bool mine =
 		s->standby ? s->unlocked && s->v->files->valid && s->v->files->mark == PG_MARK_ROLES
 			   : s->has_lock && s->v->lock == LOCK_HELD;
@@ -97,9 +95,8 @@ static bool bootstrap_again(struct step *s, bool resume)
 		       : "restarting an interrupted bootstrap from the beginning");
 }
 
-/* Resumes or repeats an interrupted bootstrap while no postmaster runs. /initialize stays, so that
- * no other member begins one. A custom method is always repeated, because its progress is unknown
- * (X40). */
+/* Resumes or repeats an interrupted bootstrap while PostgreSQL is down. /initialize stays, to block
+ * other members. A custom method is always repeated, because its progress is unknown (X40). */
 bool rule_interrupted(struct step *s)
 {
 	const struct pg_files *f = s->v->files;
@@ -128,8 +125,8 @@ bool bootstrap_unclaimed(struct step *s)
 		"remove it too");
 }
 
-/* The leader's bootstrap may still fail, and then this directory may have the only data. A
- * comparison with that leader would call it diverged, and might delete it (X46). */
+/* Keeps this member stopped until the leader's bootstrap finishes. That may still fail, leaving the
+ * only data here, so a divergence check must not cause its deletion now (X46). */
 bool bootstrap_awaited(struct step *s)
 {
 	if (s->pg_there || s->paused || s->unlocked || s->has_lock ||

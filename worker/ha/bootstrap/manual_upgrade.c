@@ -5,9 +5,9 @@
 
 #define CHECK_AGAIN_MS 1000
 
-/* The keys do not name their system identifier, and /initialize may have been deleted for another
- * reason: then /history must still keep a stale member from leading. So the data directory has to
- * look as pg_upgrade leaves it: a primary on timeline 1, past every LSN that the DCS knows. */
+/* Whether the data looks as pg_upgrade leaves it: a primary on timeline 1, past every LSN in the
+ * DCS. A missing /initialize alone is no proof: /history names no system identifier, and may still
+ * be needed to keep a stale member from leading. */
 static bool upgraded(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -34,7 +34,7 @@ static const char *running_member(const struct step *s)
 
 static bool take_key(struct step *s)
 {
-	/* A member that still runs on that history may be elected, and writes /initialize then. */
+	/* Wait while a peer runs on the old data: it could be elected and write /initialize. */
 	const char *other = running_member(s);
 	if (other != NULL)
 		return plan_stuck(s, RULE_X94,
@@ -46,8 +46,8 @@ static bool take_key(struct step *s)
 	return plan_await(s, STAGE_MANUAL_UPGRADE, AWAIT_DCS, s->set->retry_timeout_ms, RULE_X94);
 }
 
-/* Only the leader may write /history, so the leader key comes first. /history is emptied last and
- * /initialize written after it (A6): a worker that dies in between finds the same state (X94). */
+/* Takes the leader key, which writing /history requires, then clears /sync and last /history.
+ * /initialize is written only afterwards (A6), so a new worker can resume at any point (X94). */
 bool rule_manual_upgrade(struct step *s)
 {
 	if (s->paused || s->standby || s->v->task != TASK_NONE || s->v->proc == PG_PROC_FENCING ||
@@ -57,7 +57,7 @@ bool rule_manual_upgrade(struct step *s)
 		return take_key(s);
 	if (!s->has_lock)
 		return false;
-	/* No member has this data, so no leader race is needed unless this member may not lead. */
+	/* Skip the leader race if this member may lead, since no peer has the upgraded data. */
 	s->m->leader.lock_won = !is_nofailover(s) && !failsafe_excludes(s, s->v->name);
 	bool sync = s->c->sync_leader[0] != '\0';
 	if (sync)

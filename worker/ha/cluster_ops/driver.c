@@ -1,5 +1,4 @@
-/* Waits, retries, stops and the leader key, as every cluster operation needs them. Runs in the
- * worker and in the simulator; pure. */
+/* Plans waits, retries, stops and leader key changes for restores and major upgrades. Pure. */
 #include "worker/ha/cluster_ops/driver.h"
 
 #include "common/core/utf8.h"
@@ -135,8 +134,8 @@ void op_lead_other_data(struct step *s)
 			.placeholder = strict };
 }
 
-/* The key of an operation outlasts it, so the rules of the other kind still run, and must not take
- * this stop for their own. */
+/* Records which operation stopped the primary, so that only that one restarts it. The rules of the
+ * other operation may run too, because its DCS key remains after it has finished. */
 void op_keeps_primary_stopped(struct step *s)
 {
 	s->m->leader.stopped_by = s->op->task;
@@ -148,9 +147,8 @@ void op_remember(struct step *s)
 		s->m->leader.stopped_by = TASK_NONE;
 }
 
-/* If the key was lost meanwhile, the ordinary rules start a standby, which takes part in a leader
- * race. Maintenance mode is no obstacle: it would leave the cluster stopped although no user has
- * stopped it. */
+/* Also applies in maintenance mode, because no user stopped the server. If the leader key was lost
+ * meanwhile, the ordinary rules start a standby for the leader race instead. */
 bool op_resume_primary(struct step *s, enum rule rule)
 {
 	const struct pg_files *f = s->v->files;

@@ -1,4 +1,4 @@
-/* What other modules ask of the rules of a major upgrade. Pure. */
+/* Queries about a major upgrade (pgregentctl pg-upgrade), for other modules. Pure. */
 #pragma once
 #include "worker/ha/cluster_ops/tracker.h"
 
@@ -8,23 +8,23 @@ extern const struct op_kind pgu_kind;
 enum pgu_data {
 	PGU_DATA_NONE = 0, /* empty, unfinished or foreign: the ordinary rules apply */
 	PGU_DATA_OLD,
-	PGU_DATA_LINKED, /* the old one, whose pg_control pg_upgrade has renamed */
+	PGU_DATA_LINKED, /* the old system, after pg_upgrade --link renamed its pg_control */
 	PGU_DATA_NEW,
-	PGU_DATA_EARLIER, /* of an earlier upgrade: the member was down since, and is cloned */
+	PGU_DATA_EARLIER, /* the member was down during an earlier upgrade; it is cloned */
 };
 enum pgu_data pgu_data_of(const struct ha_view *v, const struct pg_upgrade *u);
 enum pgu_part pgu_part_of(const struct ha_view *v);
-/* The upgrade is why this member's PostgreSQL does not serve. */
+/* Whether the upgrade keeps this member's PostgreSQL from serving. */
 bool pgu_holds_back(const struct ha_view *v);
-/* Why no upgrade can start, or "" if one can. keep is NULL if that choice is not checked. */
+/* Writes why no upgrade can start, or "". `keep` is the value of --keep; NULL skips its check. */
 void pgu_obstacle(const struct cluster *c, const struct settings *set, const char *keep,
 	char out[static PGU_TEXT_BYTES]);
-/* The replica to keep if the user names none; NULL = the user has to choose. */
+/* The default replica to stay on the old version (--keep); NULL = the user must choose. */
 const char *pgu_default_keep(const struct cluster *c);
-/* The value of /pg_upgrade that the action asks for. True: only the leader may write it. */
+/* Builds /pg_upgrade for the action's phase. Returns true if only the leader may write it. */
 bool pgu_next_value(const struct pg_upgrade *now, const struct pgu_facts *f,
 	const struct ha_action *a, struct pg_upgrade *out);
-/* The value that records the end of ANALYZE. */
+/* Builds the value of /pg_upgrade that records that ANALYZE has finished. */
 struct pg_upgrade pgu_analyzed_value(const struct pg_upgrade *now, const struct pgu_facts *f);
-/* For the shutdown of PostgreSQL, after which it is killed. */
+/* How long PostgreSQL may take to shut down before it is killed. */
 int64_t pgu_stop_timeout_ms(const struct pg_upgrade *u, const struct settings *set);

@@ -1,4 +1,4 @@
-/* See pg_upgrade.h. Runs in the worker and in the simulator; pure. */
+/* The steps of a major upgrade, and which version's data a member has. Pure. */
 #include <stdio.h>
 #include <string.h>
 
@@ -51,9 +51,9 @@ struct pg_upgrade pgu_analyzed_value(const struct pg_upgrade *now, const struct 
 	return u;
 }
 
-/* A server that is killed aborts the upgrade or needs a base backup, so it gets as long as
- * pg_upgrade, unless the old version waits for it. primary_outage_timeout may end the leader's
- * shutdown earlier. */
+/* A shutdown gets the upgrade's timeout, because a kill aborts the upgrade or forces a clone;
+ * during --back, only retry_timeout. primary_outage_timeout may end the leader's shutdown
+ * sooner. */
 int64_t pgu_stop_timeout_ms(const struct pg_upgrade *u, const struct settings *set)
 {
 	return u->phase == PGU_REVERTING ? set->retry_timeout_ms : u->timeout_ms;
@@ -116,7 +116,7 @@ static bool streams(const struct member *m)
 	return str_eq(m->state, "running") && str_eq(m->replication_state, "streaming");
 }
 
-/* A synchronous standby is better used to acknowledge the first commits of the new version. */
+/* Prefers an asynchronous replica: synchronous ones must acknowledge the new version's commits. */
 const char *pgu_default_keep(const struct cluster *c)
 {
 	const struct member *best = NULL;

@@ -1,6 +1,5 @@
-/* pgregentctl pg-upgrade: the next step of this member, from /pg_upgrade and its data directory.
- * Until the phase "upgraded" is written, any fault ends in the old version; afterwards it ends in
- * the new one. Runs in the worker and in the simulator; pure. */
+/* Decides this member's next step in pgregentctl pg-upgrade. A failure before the phase "upgraded"
+ * is written leaves the cluster on the old version, a later one on the new version. Pure. */
 #include "worker/ha/cluster_ops/driver.h"
 #include "worker/ha/cluster_ops/pg_upgrade.h"
 
@@ -15,10 +14,10 @@ static enum pgu_part part_of(const struct step *s, const char *name)
 								    : PGU_PART_NONE;
 }
 
-/* ---- before the new version is the cluster (X130) ---- */
+/* ---- until the cluster switches to the new version (X130) ---- */
 
-/* A member whose worker restarts reports nothing for a moment, so the time counts only once the
- * leader itself is ready. */
+/* Whether all members are ready. Aborts if one lacks the new binaries or stays silent. The timeout
+ * starts once the leader is ready, since a restarting worker is briefly silent. */
 static bool members_ready(struct step *s)
 {
 	bool late =
@@ -78,7 +77,8 @@ static bool aborts(struct step *s, const char *reason)
 	return op_waits(s, RULE_X130, "going back to the old version");
 }
 
-/* A lease that ends meanwhile needs no rule: the supervisor fences pg_upgrade and its servers. */
+/* The leader runs pg_upgrade, then commits to the new version or aborts. If the lease expires
+ * meanwhile, the supervisor fences pg_upgrade and its servers. */
 static bool upgrading_leader(struct step *s, const struct pg_upgrade *u)
 {
 	const struct pgu_facts *f = &s->v->pg_upgrade;
@@ -114,7 +114,8 @@ static bool upgrading_leader(struct step *s, const struct pg_upgrade *u)
 	return op_waits(s, RULE_X131, "making the new version the cluster");
 }
 
-/* The shutdown checkpoint follows every commit, so a replica that has it loses none. */
+/* If the leader is lost during pg_upgrade, a replica aborts the upgrade so that it can take over.
+ * It needs the leader's shutdown checkpoint for that, which proves that it has every commit. */
 static bool upgrading_replica(struct step *s, const struct pg_upgrade *u)
 {
 	bool complete = s->v->sql->valid && my_position(s) > u->checkpoint;
@@ -135,9 +136,9 @@ static bool upgrading_replica(struct step *s, const struct pg_upgrade *u)
 		u->leader);
 }
 
-/* ---- one version is the cluster (X131 to X133) ---- */
+/* ---- after the decision for the new or the old version (X131 to X133) ---- */
 
-/* No other member has the data of this version yet, so there is no leader race. */
+/* Takes the leader key and rewrites the DCS keys. No leader race: no peer has this data yet. */
 static bool rewrite_keys(struct step *s, enum rule rule)
 {
 	if (op_step_aside(s, rule, false) || op_needs_leader_key(s, rule, true))
@@ -155,8 +156,7 @@ static bool reverting(struct step *s, const struct pg_upgrade *u, enum pgu_data 
 		op_set_phase(s, PGU_UPGRADED, "the kept replica no longer has the old data");
 	else if (!mine && cluster_member_peek(s->c, u->keep) == NULL)
 		op_set_phase(s, PGU_UPGRADED, "the kept replica left before it took over");
-	/* The new version may have to serve again, and any of its replicas may win that leader
-	 * race. So they stream until the primary has stopped. */
+	/* Replicas stream until the primary stops, as one may have to lead if --back fails. */
 	if (!mine && !s->has_lock && !s->unlocked && s->pg_there && !s->primary)
 		return op_waits(s, RULE_X133, "waiting for the primary to stop");
 	if (op_step_aside(s, RULE_X133, !mine))
@@ -179,14 +179,14 @@ static bool still_replays(const struct step *s, const struct pg_upgrade *u)
 	       !op_phase_older(s, REPLAY_MS);
 }
 
-/* The proof that the files may be linked is in pg_control, and pgregent-pgupgrade checks it. */
+/* Whether to try upgrading this replica with hard links. pgregent-pgupgrade checks pg_control. */
 static bool may_link(const struct step *s, const struct pg_upgrade *u, enum pgu_data data)
 {
 	return data == PGU_DATA_OLD && u->phase != PGU_FINISHED &&
 	       s->v->files->mark == PG_MARK_NONE && !op_gave_up(s, PGU_STEP_FOLLOW, PACK_MS);
 }
 
-/* The data is replaced only while a primary of the cluster's version runs. */
+/* Brings this member to the cluster's version, by hard links or a clone, once its primary runs. */
 static bool catch_up(struct step *s, const struct pg_upgrade *u, enum pgu_data data)
 {
 	const struct member *leader = s->unlocked ? NULL : cluster_leader_peek(s->c);
@@ -241,7 +241,7 @@ static bool afterwards(struct step *s, const struct pg_upgrade *u)
 		return false;
 	if (op_resume_primary(s, RULE_X131))
 		return true;
-	/* Commits may wait for the first standby, and no event tells that it streams. */
+	/* Poll for the first streaming standby: commits may wait for it, and no event comes. */
 	if (serves && s->sync != SYNC_OFF && s->c->sync_voter_count == 0 &&
 		u->phase == PGU_UPGRADED && !op_phase_older(s, PACK_MS))
 		plan_wake(s, s->v->now_ms + 2 * OP_LOOK_SOON_MS);
@@ -284,8 +284,8 @@ static bool settled(struct step *s, const struct pg_upgrade *u, enum pgu_data da
 		      : op_run(s, PGU_STEP_UNDO, RULE_X130, "restoring the old data directory");
 }
 
-/* The DCS was lost, or restored to a time before the decision. By the ordinary rules the kept
- * replica could write /initialize and lead, without any commit of the new version. */
+/* Whether this replica stayed on the old version in an upgrade that the DCS has lost. If started,
+ * it could write /initialize and lead without the new version's commits. */
 static bool kept_but_forgotten(const struct step *s, const struct pg_upgrade *u)
 {
 	int64_t id = s->v->pg_upgrade.kept_id;
@@ -302,7 +302,7 @@ bool rule_pg_upgrade(struct step *s)
 	op_enter(s, &pgu_kind, &f->steps);
 	if (f->runs && s->v->c_fresh && (u == NULL || u->phase != PGU_UPGRADING)) {
 		plan_add(s, HA_STOP_PG)->stop.mode = PG_STOP_KILL;
-		plan_wake(s, s->v->now_ms + OP_LOOK_MS); /* its exit begins the next cycle */
+		plan_wake(s, s->v->now_ms + OP_LOOK_MS); /* pg_upgrade's exit also starts a cycle */
 		return plan_done(s, RULE_X130, "major upgrade: killing pg_upgrade");
 	}
 	if (f->runs && u == NULL)

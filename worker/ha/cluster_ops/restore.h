@@ -1,28 +1,28 @@
-/* What other modules ask of the rules of a restore, and when a backup is due. Pure. */
+/* Queries about a restore and about the backup schedule, for other modules. Pure. */
 #pragma once
 #include "worker/ha/cluster_ops/tracker.h"
 
 extern const struct op_kind restore_kind;
 
-/* The value of /restore that the action asks for. */
+/* Builds the value of /restore for the action's phase. */
 struct restore restore_next_value(
 	const struct restore *now, const struct restore_facts *f, const struct ha_action *a);
 bool restore_needs_leader(const struct restore *r); /* only the leader may write this value */
 
 bool restore_dir_is_empty(const struct pg_files *f);
-/* The next three are about the last restore that has reached the phase restored. */
+/* These three refer to the last restore that reached the phase "restored". */
 bool restore_has_copy(const struct ha_view *v, const struct restore *r);
 bool restore_clones(const struct ha_view *v, const struct restore *r);
 enum restore_part restore_data_part(const struct ha_view *v, const struct restore *r);
 
 enum restore_part restore_part_of(const struct ha_view *v);
-/* The restore is why this member's PostgreSQL does not serve, or may not lead. */
+/* Whether the restore keeps this member from serving or from leading. */
 bool restore_holds_back(const struct ha_view *v);
-/* Why no restore can start or switch, or "" if one can. */
+/* Writes why a restore cannot start or switch to the restored data, or "" if it can. */
 void restore_obstacle(
 	const struct cluster *c, const struct settings *set, char out[static OP_TEXT_BYTES]);
 
-/* Times are seconds of the wall clock. */
+/* All times are wall-clock seconds. */
 struct backup_schedule {
 	int64_t interval_s, full_interval_s, start_s;
 };

@@ -1,5 +1,4 @@
-/* The steps of a restore, and which data a member has. Runs in the worker and in the simulator;
- * pure. */
+/* The steps of a restore, and whether a member has the old or the restored data. Pure. */
 #include <stdio.h>
 #include <string.h>
 
@@ -9,8 +8,8 @@
 #define UNLESS_ABORTED                                                                             \
 	(OP_PHASE(RESTORE_PREPARING) | OP_PHASE(RESTORE_SWITCHING) | OP_PHASE(RESTORE_RESTORED))
 
-/* A side job asks for another try if it is killed, for example for lack of memory. An inherited
- * promotion is cancelled after an abort, because it would keep the old data from starting (X41). */
+/* A killed side job is retried. After an abort, a previous worker's promote job is cancelled,
+ * because it blocks starting the old data (X41). */
 static const struct op_step steps[RESTORE_STEP_COUNT] = {
 	[RESTORE_STEP_PREPARE] = { OP_SIDE_JOB, "prepare", UNLESS_ABORTED, .tries_max = 3,
 		.retry_ms = 5000 },
@@ -68,7 +67,8 @@ bool restore_clones(const struct ha_view *v, const struct restore *r)
 	       v->restore.clone_id == r->data_id;
 }
 
-/* No member had a timeline of that ID before the restore. A foreign database system is A14's. */
+/* Whether the data certainly needs no replacing: no restore has completed, the data has reached the
+ * timeline that the restore created, or it belongs to another cluster (A14). */
 static bool beyond_doubt(const struct ha_view *v, const struct restore *r)
 {
 	const struct pg_control *k = &v->files->control;
@@ -79,7 +79,7 @@ static bool beyond_doubt(const struct ha_view *v, const struct restore *r)
 		       !str_eq(v->system_id, r->system_id));
 }
 
-/* An unfinished clone or bootstrap is never started, and the ordinary rules remove it. */
+/* Whether the data predates the restore. The ordinary rules remove an unfinished directory. */
 static bool has_old_data(const struct ha_view *v, const struct restore *r)
 {
 	const struct pg_files *f = v->files;
@@ -109,7 +109,7 @@ enum restore_part restore_part_of(const struct ha_view *v)
 	enum step_outcome prepared = v->restore.steps.of[RESTORE_STEP_PREPARE].outcome;
 	if (!restore_runs(r))
 		return r != NULL && r->data_id != 0 ? restore_data_part(v, r) : RESTORE_PART_NONE;
-	/* The member key is also written between a new snapshot and the next decision. */
+	/* The member key may be written before the HA cycle has seen this new attempt. */
 	if (v->restore.steps.id != r->id)
 		return RESTORE_PART_RESTORING;
 	return prepared == STEP_OK	 ? RESTORE_PART_READY

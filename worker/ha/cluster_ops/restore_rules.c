@@ -1,6 +1,5 @@
-/* pgregentctl restore: the next step of this member, from /restore and its data directory. Until
- * the phase "restored" is written, any fault ends with the old data; afterwards no member starts
- * that data again. Runs in the worker and in the simulator; pure. */
+/* Decides this member's next step in pgregentctl restore. A failure before the phase "restored" is
+ * written leaves the old data in use; afterwards no member starts the old data again. Pure. */
 #include <stdio.h>
 
 #include "common/core/utf8.h"
@@ -8,13 +7,11 @@
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/ha/failsafe/failsafe.h"
 
-#define ARCHIVE_MS 60000 /* for the leader to archive its new timeline */
-#define ACTIVATE_MS                                                                                \
-	60000	   /* for the copy to get into place, before a new restore may replace it          \
-		    */
-#define KEY_TTLS 3 /* for the previous leader to stop, and its key to expire */
+#define ARCHIVE_MS  60000 /* for the leader to archive its new timeline */
+#define ACTIVATE_MS 60000 /* for retries of activating a copy, before a new restore replaces it */
+#define KEY_TTLS    3	  /* for the previous leader to stop, and its key to expire */
 
-/* ---- before the restored data is the cluster (X150, X151) ---- */
+/* ---- until the cluster switches to the restored data (X150, X151) ---- */
 
 static bool aborts(struct step *s, const char *reason)
 {
@@ -22,9 +19,8 @@ static bool aborts(struct step *s, const char *reason)
 	return op_waits(s, RULE_X151, "going back to the old data");
 }
 
-/* The target latest stands for every commit. But the copies replay one timeline, and only pg_wal of
- * the member that is to lead is added to the archive. Any other target is still right after a
- * failover. */
+/* Whether the leader or timeline changed since a restore to `latest` began. It would miss commits,
+ * as it replays one timeline and the original leader's pg_wal. Other targets are unaffected. */
 static bool overtaken(const struct step *s, const struct restore *r, char why[static OP_TEXT_BYTES])
 {
 	const struct member *m = s->unlocked ? NULL : cluster_leader_peek(s->c);
@@ -50,7 +46,7 @@ static bool overtaken(const struct step *s, const struct restore *r, char why[st
 	return true;
 }
 
-/* The cluster serves meanwhile, so the ordinary rules go on (X150). */
+/* Restores a copy beside the data directory, while the ordinary rules keep serving (X150). */
 static void preparing(struct step *s, const struct restore *r)
 {
 	char why[OP_TEXT_BYTES];
@@ -61,14 +57,14 @@ static void preparing(struct step *s, const struct restore *r)
 	op_run_beside(s, RESTORE_STEP_PREPARE);
 	if (op_outcome(s, RESTORE_STEP_PREPARE) != STEP_FAILED)
 		return;
-	/* An unfinished copy may have filled the volume of the running server. */
+	/* On failure, abort or delete the partial copy: it may have filled the server's volume. */
 	if (str_eq(r->member, s->v->name))
 		op_set_phase(s, RESTORE_ABORTED, s->v->restore.steps.error);
 	else if (s->v->restore.known && !restore_has_copy(s->v, r))
 		op_run_beside(s, RESTORE_STEP_CLEAN);
 }
 
-/* Every member asks this before it stops anything. */
+/* Whether the switch must be aborted. Every member checks this before it stops PostgreSQL. */
 static bool cannot_switch(
 	const struct step *s, const struct restore *r, char why[static OP_TEXT_BYTES])
 {
@@ -80,7 +76,8 @@ static bool cannot_switch(
 	return true;
 }
 
-/* The standbys keep running, so they have every commit if the restore is aborted. */
+/* On members that will not lead, only a primary stops. Standbys keep streaming, so that they have
+ * every commit if the restore is aborted. */
 static bool switching_other(struct step *s)
 {
 	if ((s->has_lock || s->primary) && op_step_aside(s, RULE_X151, true))
@@ -88,7 +85,8 @@ static bool switching_other(struct step *s)
 	return op_waits(s, RULE_X151, "waiting for the switch to the restored data");
 }
 
-/* A primary in failsafe mode runs without the leader key, as long as the members allow it (S1). */
+/* Stops the primary; the designated member then takes the leader key and promotes its copy. It
+ * leaves the key alone while a primary may still be running under failsafe_mode (S1). */
 static bool switching(struct step *s, const struct restore *r)
 {
 	const struct restore_facts *f = &s->v->restore;
@@ -97,7 +95,7 @@ static bool switching(struct step *s, const struct restore *r)
 	if ((serves || s->v->store != STORE_FAILING) && cannot_switch(s, r, why)) {
 		if (!serves)
 			return aborts(s, why);
-		/* It goes on serving, so it needs the ordinary rules. */
+		/* The primary keeps serving, so the ordinary rules must run. */
 		op_set_phase(s, RESTORE_ABORTED, why);
 		return false;
 	}
@@ -124,9 +122,9 @@ static bool switching(struct step *s, const struct restore *r)
 	return op_waits(s, RULE_X152, "making the restored data the cluster");
 }
 
-/* ---- afterwards (X152, X153) ---- */
+/* ---- after the switch to the restored data (X152, X153) ---- */
 
-/* No other member can run the restored data yet, so there is no leader race. */
+/* Takes the leader key and activates the restored copy. No leader race: no peer can run it yet. */
 static bool lead(struct step *s)
 {
 	if (op_needs_leader_key(s, RULE_X152, true))
@@ -155,16 +153,16 @@ static bool follow_leader(struct step *s)
 	return op_run(s, RESTORE_STEP_FOLLOW, RULE_X153, "moving the restored data into place");
 }
 
-/* A request to reinitialize is refused in a cycle that ends with another rule than O. It is to wait
- * for the moment in which setting the data aside is tried again. */
+/* Returns RULE_O instead of `rule` to keep a reinit request pending until set_aside() can serve it.
+ * An HA cycle that ends with `rule` would refuse the request. */
 static enum rule unless_reinit_waits(const struct step *s, enum rule rule)
 {
 	bool waits = s->v->request.reinit && op_outcome(s, RESTORE_STEP_SET_ASIDE) == STEP_FAILED;
 	return waits ? RULE_O : rule;
 }
 
-/* A data directory that cannot be renamed, such as a mount point, is replaced by a clone: at once
- * if the repository has all its commits, and else at the user's request. */
+/* Renames the old data directory. If that fails, as on a mount point, a clone overwrites it:
+ * automatically if the repository has all its commits, otherwise after pgregentctl reinit. */
 static bool set_aside(struct step *s, const struct restore *r)
 {
 	const struct restore_facts *f = &s->v->restore;
@@ -186,8 +184,8 @@ static bool set_aside(struct step *s, const struct restore *r)
 		s, RULE_X153, "restore: could not set the old data aside: %s", f->steps.error);
 }
 
-/* Until it is in place, this copy is the only restored data that can lead. The preparation of
- * another restore would remove it, and an abort of that restore would leave no data to serve. */
+/* Whether this member must still move its restored copy into place. That precedes a new restore,
+ * which would delete the only copy that can lead, and leave no data if it were then aborted. */
 static bool activation_due(const struct step *s, const struct restore *r)
 {
 	return str_eq(r->data_member, s->v->name) && restore_has_copy(s->v, r) &&
@@ -202,7 +200,7 @@ static bool replace_data(struct step *s, const struct restore *r)
 	bool leads = str_eq(r->data_member, v->name) && restore_has_copy(v, r);
 	if (part == RESTORE_PART_NEW || restore_clones(v, r) || s->m->bootstrap.running)
 		return false;
-	/* A stalled disk must not keep the other rules from demoting a primary. */
+	/* The data's state is unknown, as on a stalled disk. Let other rules demote the primary. */
 	if (part == RESTORE_PART_NONE && s->primary && v->lock != LOCK_NONE)
 		return false;
 	if (part == RESTORE_PART_NONE)
@@ -244,7 +242,7 @@ bool rule_restore(struct step *s)
 		return false;
 	if (r->phase == RESTORE_SWITCHING)
 		return switching(s, r);
-	/* A preparation would keep the other steps waiting. */
+	/* Prepare a new restore only when that does not block the steps of the previous one. */
 	enum restore_part part = restore_data_part(v, r);
 	bool in_the_way = part == RESTORE_PART_NONE ||
 			  (part == RESTORE_PART_OLD &&

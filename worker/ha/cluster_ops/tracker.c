@@ -1,5 +1,4 @@
-/* Records the progress of a cluster operation on this member. Runs in the worker and in the
- * simulator; pure. */
+/* Records this member's progress in a restore or major upgrade. Pure. */
 #include "worker/ha/cluster_ops/tracker.h"
 
 #include <string.h>
@@ -23,7 +22,7 @@ enum op_change op_key_seen(
 	steps->id = id;
 	t->phase = phase;
 	t->version = version;
-	/* A version can come again, for example after pgregentctl remove. */
+	/* Forget the replaced key version: numbers can repeat, as after pgregentctl remove. */
 	if (version != t->written_version)
 		t->written_version = 0;
 	return change;
@@ -65,8 +64,8 @@ bool op_step_wanted(const struct op_tracker *t, unsigned step)
 	return phases == 0 || (phases & OP_PHASE(t->phase)) != 0;
 }
 
-/* An inherited job may be of an earlier attempt, so its result is not used. The rules ask for the
- * step again when the job has ended. */
+/* `inherited` means that a previous worker started the job, perhaps for an earlier attempt. Its
+ * result is therefore ignored, and the step runs again. */
 void op_side_job_begins(struct op_tracker *t, unsigned step, bool inherited)
 {
 	t->side.runs = true;

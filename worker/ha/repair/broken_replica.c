@@ -1,6 +1,5 @@
-/* Replicas that cannot recover by themselves: removed WAL (X105), failed starts and damaged data
- * (X106), the automatic clone (X107), a restore_command that hangs (X108), and a refused
- * replication login (X109). Each fault rests on the result of a check, never on a timeout. */
+/* Detects broken replicas by checks, never by a timeout alone: removed WAL (X105), failed starts or
+ * damage (X106), a hung restore_command (X108), a refused login (X109). May clone them (X107). */
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -12,7 +11,7 @@
 #define TRIAL_AGAIN_CYCLES    10
 #define TRIAL_MIN_MS	      5000
 #define TRIAL_MAX_MS	      600000
-#define SURVIVED_MS	      2000 /* beyond the lifetime of the postmaster that failed */
+#define SURVIVED_MS	      2000 /* how long a server must outlive the last failed one */
 #define CLONE_PAUSE_MAX_MS    3600000
 
 static bool clone_helps(enum repair_fault fault)
@@ -20,8 +19,8 @@ static bool clone_helps(enum repair_fault fault)
 	return fault != FAULT_NONE && fault < FAULT_START;
 }
 
-/* remove_on_diverged already lets the agent delete a replica that has WAL of its own, which is more
- * than is asked here. As in Patroni, it does not apply to a standby cluster. */
+/* Whether the settings allow an automatic clone. remove_data_directory_on_diverged_timelines does,
+ * as it permits even the loss of local WAL. As in Patroni, standby clusters are excluded. */
 static bool clone_allowed(const struct settings *set, enum repair_fault fault)
 {
 	bool rewind = fault == FAULT_HALF_REWOUND && set->remove_on_rewind_failure;
@@ -93,7 +92,7 @@ static void watch_directory(struct step *s)
 		set_fault(s, FAULT_START, "the data directory is not accessible");
 	else if (f->mark == PG_MARK_REWIND && s->m->rewind.state == REWIND_FAILED)
 		set_fault(s, FAULT_HALF_REWOUND, "pg_rewind did not finish and cannot be repeated");
-	/* A base backup or a restore that a user runs writes pg_control last. */
+	/* A user's base backup or restore may still be running: it writes pg_control last. */
 	else if (control == PG_CONTROL_ABSENT && f->backup_label)
 		set_fault(s, FAULT_START,
 			"the data directory holds an incomplete base backup: finish it, or run "
@@ -125,8 +124,8 @@ static void trial_ended(struct step *s)
 			f->trial_error[0] != '\0' ? f->trial_error : "its log has the cause");
 }
 
-/* A WAL record that cannot be replayed may end a server that has accepted connections, so a server
- * has to outlive the last one before its failures are forgotten. */
+/* Resets the failure count once the server has run longer than the last failed one. Accepting
+ * connections is not enough, because a bad WAL record may crash the server later. */
 static void watch_survival(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;
@@ -157,7 +156,7 @@ static void watch_starts(struct step *s)
 		r->lifetime_ms = v->now_ms - v->proc_started_at_ms;
 		r->failures++;
 	}
-	/* No postmaster was started, so the agent has the cause itself. */
+	/* The start failed before a postmaster ran, so the agent already knows the error. */
 	if (is_start(v->task_ended) && v->task_result == TASK_RESULT_FALSE &&
 		v->repair->start_error[0] != '\0' && r->fault != FAULT_CONTROL_FILE)
 		set_fault(s, FAULT_START, "PostgreSQL does not start: %s", v->repair->start_error);
@@ -193,7 +192,7 @@ static bool restore_hangs(const struct step *s)
 	return since_ms != 0 && s->v->now_ms - since_ms >= s->set->ttl_ms;
 }
 
-/* A WAL receiver shows "streaming" for a moment each time it fails, so only replay counts. */
+/* Tracks progress by replay LSN, as even a failing WAL receiver briefly shows "streaming". */
 static void watch_replay(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;
@@ -219,8 +218,8 @@ static void watch_replay(struct step *s)
 		r->clones = 0;
 }
 
-/* Before version 14 restore_command needs a restart, which would only hang again. There it comes
- * back with the next start. */
+/* Re-enables a suspended restore_command once the standby streams or has stopped. Before version 14
+ * only a stopped one qualifies: the change needs a restart, which would hang again. */
 static void resume_restore(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;
@@ -231,7 +230,7 @@ static void resume_restore(struct step *s)
 		r->restore_suspended = false;
 }
 
-/* Each clone that did not end in streaming doubles the pause before the next one. */
+/* When the next automatic clone may start. Each one that did not help doubles the delay. */
 static int64_t clone_due_ms(const struct step *s)
 {
 	const struct ha_repair *r = &s->m->repair;
@@ -241,8 +240,8 @@ static int64_t clone_due_ms(const struct step *s)
 	return r->cloned_ms + (pause_ms < CLONE_PAUSE_MAX_MS ? pause_ms : CLONE_PAUSE_MAX_MS);
 }
 
-/* Returns true if removed WAL is confirmed: an earlier check found the same. An archive that was
- * unreachable gets a ttl, because restore_command fails the same way then. */
+/* Applies the check of where the next WAL is available. Returns true if two checks found it
+ * removed; with an archive only after a ttl, because an unreachable archive looks the same. */
 static bool take_supply(struct step *s)
 {
 	const struct repair_facts *f = s->v->repair;
@@ -284,8 +283,8 @@ static void take_response(struct step *s)
 	bool confirmed = about_wal ? take_supply(s) : r->fault != FAULT_WAL_REMOVED;
 	if (!clone_helps(r->fault) || r->order.source[0] == '\0')
 		return;
-	/* The obstacle may have been the cause of the failure too, like a volume that is mounted
-	 * only now. So PostgreSQL has to fail again before its data is deleted. */
+	/* Whatever blocked the clone, such as an unmounted volume, may also have made the start
+	 * fail. Now that it is fixed, PostgreSQL must fail again before its data is deleted. */
 	if (f->clone_safe && r->fault == FAULT_DAMAGE_AT_START && r->obstacle[0] != '\0') {
 		clear_fault(s);
 		r->trial_ms = 0;
@@ -297,7 +296,7 @@ static void take_response(struct step *s)
 		r->approved_ms = s->v->now_ms;
 }
 
-/* NULL: as far as the DCS tells, the data directory may be replaced. */
+/* Returns why the cluster's state forbids an automatic clone now, or NULL if it allows one. */
 static const char *cluster_obstacle(const struct step *s)
 {
 	const struct member *leader = cluster_leader_peek(s->c);
@@ -314,7 +313,7 @@ static const char *cluster_obstacle(const struct step *s)
 	return NULL;
 }
 
-/* A member that has diverged is left to pg_rewind and to X82. */
+/* Whether replay has stalled for loop_wait. Diverged members are handled separately (X82). */
 static bool waits_for_wal(const struct step *s)
 {
 	const struct ha_repair *r = &s->m->repair;
@@ -340,7 +339,7 @@ static void order_check(struct step *s)
 	const char *obstacle = considered ? cluster_obstacle(s) : NULL;
 	if (obstacle != NULL)
 		set_obstacle(s, obstacle);
-	/* What pg_rewind was to discard does not have to be on the leader. */
+	/* The leader must have all of this member's WAL, unless pg_rewind was discarding it. */
 	else if (considered && clone_source(s, false, order.source) &&
 		 r->fault != FAULT_HALF_REWOUND)
 		memcpy(order.leader, s->leader, LIMIT_NAME);
@@ -355,7 +354,7 @@ static void order_check(struct step *s)
 	r->pending = true;
 }
 
-/* Nothing that was found applies to a leader, or to the next data directory. */
+/* Whether faults are tracked: not on a leader, nor while the data directory is being replaced. */
 static bool is_replica_with_data(const struct step *s)
 {
 	const struct pg_files *f = s->v->files;
@@ -413,7 +412,7 @@ static bool restart_without_restore(struct step *s)
 		r->order.upstream);
 }
 
-/* A clone or a restart ends with a start, too. */
+/* Whether the running task only starts PostgreSQL, as a clone or restart does in its last step. */
 static bool task_only_starts(const struct step *s)
 {
 	enum ha_task task = s->v->task;
@@ -427,8 +426,8 @@ bool repair_start_is_futile(const struct step *s)
 	return (clone_helps(s->m->repair.fault) || (t->diverged && t->told)) && task_only_starts(s);
 }
 
-/* This comes before the rules for a running task, because a start may wait for the very WAL that is
- * removed. */
+/* Clones a broken replica, or restarts it without a hung restore_command. This precedes the rules
+ * for a running task, because a start may wait forever for removed WAL. */
 bool rule_repair(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;
@@ -453,8 +452,8 @@ bool rule_repair(struct step *s)
 	return plan_done(s, RULE_X107, "reinitializing from %s: %s", r->order.source, r->reason);
 }
 
-/* The log of PostgreSQL can go anywhere, so the cause of repeated failures is learnt from a start
- * whose messages the agent reads. That is repeated, because the cause may change. */
+/* After repeated failures, plans a trial start whose error the agent reads directly, because the
+ * server log may go anywhere. The trial is repeated periodically, as the cause may change. */
 bool repair_before_start(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;

@@ -1,13 +1,12 @@
-/* What this member knows about its divergence from the leader, and how that is reported (X43,
- * X82). */
+/* Tracks and reports this member's divergence from the leader (X43, X82). */
 #include <stdio.h>
 
 #include "common/core/utf8.h"
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/repair/repair.h"
 
-/* X43 after the promotion of a standby cluster: a member with the remote primary's data has two ttl
- * to become leader. Then the members that have diverged from the remote primary may lead too. */
+/* Forgets a divergence from the remote primary once the promoted standby cluster has had no leader
+ * for two ttl. Until then, only members that have not diverged may lead (X43). */
 static void expire_remote_divergence(struct step *s)
 {
 	struct ha_rewind_memory *r = &s->m->rewind;
@@ -32,7 +31,7 @@ void divergence_remember(struct step *s)
 	expire_remote_divergence(s);
 	if (!s->unlocked && !str_eq(s->leader, s->v->name))
 		s->m->rewind.before_remote.noted =
-			false; /* The data may come from that leader now (X84). */
+			false; /* The data may now come from another leader (X84). */
 	if (!s->has_lock || !s->primary || leader_key_just_won(s))
 		return;
 	t->diverged = t->told = s->m->rewind.recovered_unchecked = false;
@@ -57,8 +56,8 @@ static const char *why_not_repaired(const struct step *s)
 	return f->valid && f->control.valid ? "rewind needs wal_log_hints or data checksums" : NULL;
 }
 
-/* A diverged member serves rows that the cluster does not have, so its health checks fail. If only
- * a reinit helps, that is logged once, and the result is true (X82). */
+/* Marks this member as diverged, which fails its health checks: it serves rows that the cluster
+ * lacks. If only a reinit helps, logs that once and returns true (X82). */
 static bool timeline_diverged(struct step *s, const char *failure)
 {
 	struct ha_timeline *t = &s->m->timeline;
@@ -99,7 +98,7 @@ void ha_replication_note(const struct ha_memory *m, char out[static HA_NOTE_LEN]
 	}
 }
 
-/* This member's WAL is now known to be an ancestor of the leader's. */
+/* Clears the divergence flags: this member's WAL is now an ancestor of the leader's. */
 void data_replaced(struct ha_memory *m)
 {
 	m->rewind.twin = false;
@@ -115,13 +114,12 @@ void rewind_check_ended(struct step *s, enum ha_task_result result)
 		!s->v->sql->valid && s->v->files->control.state == PG_DB_IN_ARCHIVE_RECOVERY;
 	if (!s->pg_there)
 		m->rewind.checked_generation = s->v->generation;
-	/* A failed check changes nothing. A member that forgot its divergence would follow the
+	/* After a failed check, keep any known divergence, or the member would follow the
 	 * leader. */
 	if (result != TASK_RESULT_TRUE)
 		return;
 	enum ha_rewind_state now = s->v->rewind_check_result;
-	/* With the same timeline ID the state stays CHECK, so that the next leader is compared too.
-	 */
+	/* Same timeline ID, different history: stay in CHECK, to compare with the next leader. */
 	m->rewind.twin = s->v->rewind_twin;
 	m->rewind.twin_of_remote = m->rewind.twin && s->standby;
 	m->rewind.need_of_remote = now == REWIND_NEED && s->standby;
@@ -141,21 +139,21 @@ void rewind_ended(struct step *s, enum ha_task_result result)
 	m->rewind.failed_ms = result == TASK_RESULT_TRUE ? 0 : s->v->now_ms;
 	if (result == TASK_RESULT_TRUE) {
 		m->rewind.state = REWIND_SUCCESS;
-		m->postgres.start_failed_ms =
-			0; /* Failed starts of the old data no longer count. */
+		m->postgres.start_failed_ms = 0; /* Forget failed starts of the old data. */
 		data_replaced(m);
-		/* X84: the cluster may be promoted before this leader is seen to stream. */
+		/* Record the data's origin now: the cluster may be promoted before streaming starts
+		 * (X84). */
 		if (str_eq(m->rewind.source, HA_TARGET_REMOTE)) {
 			m->leader.stood_by |= s->has_lock;
 			history_data_from_remote(s);
 		}
-	} else if (result == TASK_RESULT_FALSE) { /* If the directory was removed, A12 clones it. */
+	} else if (result == TASK_RESULT_FALSE) { /* A removed directory is cloned (A12). */
 		m->rewind.state = removes ? REWIND_INITIAL : REWIND_FAILED;
 		if (!removes)
 			timeline_diverged(s, "pg_rewind failed");
 	} else if (s->v->rewind_check_again) {
-		/* The check is repeated first, because a standby would append the leader's WAL to
-		 * diverged WAL (X76). */
+		/* Check again before following, or the leader's WAL would extend diverged WAL
+		 * (X76). */
 		m->rewind.state = REWIND_CHECK;
 		m->rewind.checked_ms = 0;
 	}

@@ -1,5 +1,4 @@
-/* When to check for divergence, run pg_rewind, or finish an interrupted one (rules 6.3, 6.5,
- * X41, X42). */
+/* Plans divergence checks and pg_rewind, also after an interruption (rules 6.3, 6.5, X41, X42). */
 #include "worker/ha/bootstrap/bootstrap.h"
 #include "worker/ha/repair/repair.h"
 #include "worker/ha/space/space.h"
@@ -18,11 +17,10 @@ bool plan_crash_recovery(struct step *s, enum rule rule)
 	return plan_done(s, rule, "doing crash recovery in a single user mode");
 }
 
-/* The server to compare with and to rewind from: the remote primary, or a leader with an address.
- */
+/* Chooses the server to compare with and rewind from: the remote primary or the leader. */
 bool rewind_source(const struct step *s, char out[static LIMIT_NAME])
 {
-	/* A standby cluster that uses only an archive has none. */
+	/* An archive-only standby cluster has no server to rewind from. */
 	if (s->standby)
 		return s->set->standby_host[0] != '\0' &&
 		       str_copy(out, LIMIT_NAME, HA_TARGET_REMOTE);
@@ -32,23 +30,22 @@ bool rewind_source(const struct step *s, char out[static LIMIT_NAME])
 	return str_copy(out, LIMIT_NAME, s->leader);
 }
 
-/* False while the leader's member key shows that it is not promoted yet. Its new timeline does not
- * exist before that, so no check is possible (rule 6.3).
- */
+/* False while the leader's member key shows that it is not promoted yet. Divergence cannot be
+ * checked until the leader's new timeline exists (rule 6.3). */
 bool rewind_source_is_primary(const struct step *s)
 {
 	const struct member *m = s->standby ? NULL : cluster_member_peek(s->c, s->leader);
 	return m == NULL || str_eq(m->role, "primary") || str_eq(m->role, "master");
 }
 
-/* X43: on a disk that was rolled back, crash recovery writes WAL at an LSN that the cluster has
- * used already. Streaming would overwrite those records before the check can compare them. */
+/* Whether streaming must wait for the divergence check. On a rolled-back disk, crash recovery
+ * writes WAL at LSNs already used, and streaming would overwrite that evidence (X43). */
 bool rewind_check_comes_first(const struct step *s)
 {
 	return s->m->rewind.recovered_unchecked && !s->unlocked && !rewind_source_is_primary(s);
 }
 
-/* A check without a result is repeated after one loop_wait. */
+/* Whether to run the divergence check now. One without a result is repeated after loop_wait. */
 static bool check_due(const struct step *s)
 {
 	return s->m->rewind.state == REWIND_CHECK && rewind_source_is_primary(s) &&
@@ -56,9 +53,8 @@ static bool check_due(const struct step *s)
 		       s->v->now_ms - s->m->rewind.checked_ms >= s->set->loop_wait_ms);
 }
 
-/* A standby would append the leader's WAL to its own, different WAL (X43). A standby leader
- * releases the leader key, so that a member with the remote primary's data can lead, and reinit is
- * allowed. */
+/* Stops following, which would append the leader's WAL to different local WAL (X43). A standby
+ * leader releases the leader key, so that an intact member can lead and reinit is allowed. */
 static bool refuse_to_follow(struct step *s, const char *leader)
 {
 	if (s->has_lock && s->standby && !s->primary && !s->paused) {
@@ -74,9 +70,9 @@ static bool refuse_to_follow(struct step *s, const char *leader)
 		leader);
 }
 
-/* A rewound member needs WAL of the remote primary before it opens. If all members were rewound at
- * once and that primary then failed, none would open. So the standby leader is rewound first. A
- * running one gets one ttl to notice its own divergence. */
+/* Delays a replica's pg_rewind until the standby leader is rewound; a running leader gets one ttl
+ * to notice its divergence. A rewound server needs the remote primary's WAL to accept connections,
+ * so if all were rewound at once and that primary failed, none would come up. */
 static bool standby_leader_goes_first(struct step *s)
 {
 	const struct member *m = s->unlocked ? NULL : cluster_member_peek(s->c, s->leader);
@@ -88,26 +84,27 @@ static bool standby_leader_goes_first(struct step *s)
 	if (str_eq(m->state, "running") &&
 		(arrived || s->v->now_ms - s->m->rewind.checked_ms >= s->set->ttl_ms))
 		return false;
-	/* The leader's rewind has no time limit, so the member list shows this wait. */
+	/* Show this wait in the member list, because the leader's rewind has no time limit. */
 	return plan_stuck(s, RULE_6_5,
 		"pg_rewind is needed, waiting until the standby leader %s follows the remote "
 		"member",
 		s->leader);
 }
 
-/* Plans the check for divergence, pg_rewind or a new base backup, if one is due (rule 6.5). Where
- * rewind is off, the check still runs for X82, but no start waits for it. */
+/* Plans the divergence check, pg_rewind or a new base backup, if one is due (rule 6.5). With rewind
+ * off, the check still runs to report divergence (X82), but does not delay a start. */
 bool rewind_step(struct step *s)
 {
 	char source[LIMIT_NAME];
 	bool open = s->m->rewind.state == REWIND_CHECK || s->m->rewind.state == REWIND_NEED;
-	/* Only another check can end a divergence under the same timeline ID (X43). */
+	/* Keep checking a same-ID timeline with a different history: nothing else clears it
+	 * (X43). */
 	if (s->m->rewind.twin && !open) {
 		rewind_trigger(s);
 		open = true;
 	}
-	/* The cluster was promoted since the check. Its leader may never open, and a standby that
-	 * was stopped for pg_rewind could not take over from it. */
+	/* The standby cluster was promoted since the check, so check again. Its leader may never
+	 * come up, and a standby that was stopped for pg_rewind could not take over. */
 	if (s->m->rewind.state == REWIND_NEED && s->m->rewind.need_of_remote && !s->standby &&
 		s->pg_there) {
 		s->m->rewind.state = REWIND_CHECK;
@@ -122,8 +119,8 @@ bool rewind_step(struct step *s)
 		fits = str_copy(
 			plan_task(s, TASK_REWIND_CHECK)->task.rewind.source, LIMIT_NAME, source);
 		INVARIANT(fits);
-		/* This repeats every loop_wait on a diverged member. The check logs a changed
-		 * result itself. */
+		/* Debug level, as this repeats every loop_wait. The check itself logs any
+		 * change. */
 		s->plan->log_level = HA_LOG_DEBUG;
 		return plan_done(s, RULE_6_3, "checking whether this node diverged from %s", shown);
 	}
@@ -178,8 +175,8 @@ bool rewind_step(struct step *s)
 	return false;
 }
 
-/* Whether the last pg_rewind has succeeded, and is not known to be from another member than the
- * current leader. A later leader may lack the WAL that was copied (S9). */
+/* Whether the last pg_rewind succeeded, and its source was the current leader or is unknown. A
+ * different leader may lack the WAL that was copied (S9). */
 bool rewound_for_leader(const struct step *s)
 {
 	char source[LIMIT_NAME];
@@ -204,8 +201,7 @@ bool rewind_check_wanted(const struct step *s)
 	return true;
 }
 
-/* A job of the previous worker still works on the data directory. It is taken over or waited for
- * (X41). */
+/* Takes over, or waits for, a previous worker's job that still uses the data directory (X41). */
 bool rule_orphan_job(struct step *s)
 {
 	if (!s->v->orphan_job || s->pg_there)
@@ -227,7 +223,7 @@ bool rule_orphan_job(struct step *s)
 		return plan_done(s, RULE_X41, "taking over pg_rewind of the previous worker");
 	}
 	if (s->v->orphan_task == TASK_CLONE && data_dir_unfinished(s) && !s->paused && !s->unlocked)
-		return false; /* K2 takes the clone over. */
+		return false; /* The bootstrap rule takes over the clone (K2). */
 	return plan_done(s, RULE_X41,
 		"waiting for the previous worker's job on the data directory to finish");
 }
@@ -239,9 +235,8 @@ bool rule_rewind_interrupted(struct step *s)
 	const struct pg_files *f = s->v->files;
 	if (!f->valid || f->mark != PG_MARK_REWIND || s->m->rewind.state == REWIND_SUCCESS)
 		return false;
-	/* pg_rewind writes this state and a backup_label at its end, and syncs the files only after
-	 * that. So the directory is complete, unless pg_rewind failed or the machine has rebooted
-	 * since. */
+	/* pg_rewind writes this state and backup_label last, and only then syncs the files. So the
+	 * directory is complete, unless pg_rewind failed or the machine has rebooted since. */
 	bool written = f->control.valid && f->control.state == PG_DB_IN_ARCHIVE_RECOVERY &&
 		       f->backup_label;
 	if (written && s->m->rewind.state != REWIND_FAILED && !f->mark_from_before) {

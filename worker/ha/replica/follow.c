@@ -1,10 +1,9 @@
-/* The upstream of a member that must not be a primary, and when to check it for divergence
- * (rules F). */
+/* Chooses a standby's upstream, and decides when to check for divergence (rules F). */
 #include "worker/ha/base/upstream.h"
 #include "worker/ha/repair/repair.h"
 #include "worker/ha/replica/replica.h"
 
-/* F3. */
+/* In maintenance mode, only updates the reported role: a primary is not demoted (F3). */
 static bool pause_follow(struct step *s, bool have_target, bool *out_decided)
 {
 	bool rewinding = rewind_is_pending(s);
@@ -23,8 +22,8 @@ static bool pause_follow(struct step *s, bool have_target, bool *out_decided)
 	return true;
 }
 
-/* An upstream gets one ttl for a restart. A new worker that finds its standby streaming although
- * the upstream is down keeps what the previous worker decided (F2). */
+/* Falls back to the leader once the member in replicatefrom has been down for one ttl. A new worker
+ * does so at once if the standby streams anyway: the previous worker had fallen back (F2). */
 void follow_remember(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -50,16 +49,15 @@ void follow_remember(struct step *s)
 		named);
 }
 
-/* Chooses the upstream, and returns false if there is none. If the member in replicatefrom is gone,
- * or those tags form a loop, it is the leader (F2). */
+/* Chooses the upstream, or returns false if there is none. The leader is chosen if the member in
+ * replicatefrom is gone, or if the replicatefrom tags form a loop (F2). */
 bool follow_target(const struct step *s, char out[static LIMIT_NAME])
 {
 	const struct tags *t = &s->set->tags;
 	const char *name = NULL;
 	const char *named = upstream_named(s->c, s->leader, s->v->name, t->replicatefrom);
 	out[0] = '\0';
-	/* A member that has diverged, or may have, follows nobody until it can be compared with a
-	 * leader (X43). */
+	/* A possibly diverged member has no upstream until it is compared with a leader (X43). */
 	if (t->nostream || (s->m->rewind.twin && s->unlocked) || rewind_check_comes_first(s))
 		return false;
 	if (standby_target(s))
@@ -146,8 +144,8 @@ void follow_while_starting(struct step *s)
 		change_target(s, target, PG_ROLE_STANDBY_LEADER);
 }
 
-/* In a standby cluster, a history file shows a timeline after the standby leader's. That triggers a
- * check once in each loop_wait, until the leader is on that timeline (F5). */
+/* Whether a history file shows the remote primary on a newer timeline than the standby leader. True
+ * at most once per loop_wait, since it triggers a check for divergence (F5). */
 static bool remote_moved_on(struct step *s)
 {
 	int64_t next = s->m->seen.leader_timeline + 1;
@@ -162,8 +160,8 @@ static bool remote_moved_on(struct step *s)
 	return true;
 }
 
-/* A new worker finds a standby on the leader's timeline that does not stream. The previous worker
- * may have found it diverged, so it is checked again (X43). */
+/* Whether a new worker has found a standby that is on the leader's timeline but does not stream.
+ * The previous worker may have found it diverged, so the check is repeated (X43). */
 static bool not_compared(const struct step *s)
 {
 	return s->m->rewind.state == REWIND_INITIAL && !s->v->follow_known && s->v->sql->valid &&
@@ -171,8 +169,8 @@ static bool not_compared(const struct step *s)
 	       my_timeline(s) == s->m->seen.leader_timeline;
 }
 
-/* A crashed standby may have WAL, and even a timeline, beyond what pg_control showed to the check
- * before its start. If it does not stream after its replay, it is checked again (rule 6.3). */
+/* Whether a crashed standby that still does not stream needs another divergence check. The first
+ * one saw only pg_control, and replay may have reached later WAL or timelines (rule 6.3). */
 static bool replayed_past_the_check(struct step *s)
 {
 	struct ha_rewind_memory *r = &s->m->rewind;
@@ -184,9 +182,8 @@ static bool replayed_past_the_check(struct step *s)
 	       s->v->now_ms - s->v->state_since_ms >= s->set->loop_wait_ms;
 }
 
-/* In a standby cluster a member is compared with the remote primary, and may be rewound to it.
- * After the promotion of the cluster its upstream can be the same member as before, which may never
- * have had that WAL. True once. */
+/* Returns true once after a standby cluster is promoted, to trigger a divergence check. This member
+ * may have been rewound to WAL of the remote primary that its unchanged upstream never received. */
 static bool cluster_was_promoted(struct step *s)
 {
 	bool was_standby = s->m->rewind.in_standby_cluster;
@@ -194,8 +191,8 @@ static bool cluster_was_promoted(struct step *s)
 	return was_standby && !s->standby;
 }
 
-/* The standby leader may have been rewound to a lower timeline ID, or within its timeline. Neither
- * a history file nor a new upstream reports that to a replica, which only stops streaming (F5). */
+/* Whether the standby leader streams but this replica does not; if so, check for divergence every
+ * ttl. That is the only sign that the leader was rewound to the same or a lower timeline (F5). */
 static bool left_behind(const struct step *s)
 {
 	const struct member *leader = cluster_leader_peek(s->c);
@@ -208,8 +205,8 @@ static bool left_behind(const struct step *s)
 	       s->v->now_ms - s->m->rewind.checked_ms >= s->set->ttl_ms;
 }
 
-/* From version 14 on, PostgreSQL pauses replay when the primary has raised one of these settings
- * above its own. It writes the primary's values to pg_control first. */
+/* Whether PostgreSQL (14 or later) paused replay because one of these settings is higher on the
+ * primary. It writes the primary's values to pg_control before it pauses. */
 static bool paused_for_settings(const struct ha_view *v)
 {
 	const struct pg_control *k = &v->files->control;
@@ -222,7 +219,7 @@ static bool paused_for_settings(const struct ha_view *v)
 		       k->max_wal_senders > f->limits.max_wal_senders);
 }
 
-/* Any other pause is a user's, who may be saving rows that the primary has dropped (F7). */
+/* Resumes only replay that PostgreSQL paused itself: a user may be rescuing dropped rows (F7). */
 static void resume_replay(struct step *s)
 {
 	if (!s->v->sql->valid || s->paused)
@@ -309,8 +306,8 @@ static bool follow_now(struct step *s, enum follow_why why)
 	return follow_as_standby(s, why, have_target ? target : "");
 }
 
-/* After a leader race the DCS is read again first. The winner has often taken the key by then, and
- * a stream is not interrupted for nothing (F1). */
+/* Follows the upstream. After a leader race the DCS is reread first: the winner often has the
+ * leader key by then, which avoids interrupting replication (F1). */
 bool follow(struct step *s, enum follow_why why)
 {
 	bool leads = why == FOLLOW_STANDBY_LEADER || why == FOLLOW_STANDBY_PROMOTED;
@@ -326,7 +323,7 @@ bool stage_follow(struct step *s)
 	INVARIANT((unsigned)why < sizeof(follow_words) / sizeof(follow_words[0]));
 	if (s->r->outcome != HA_OUT_OK)
 		return plan_done(s, RULE_J3, "DCS is not accessible");
-	/* The new snapshot may show that this member holds the key. */
+	/* The reread may show that this member holds the leader key. */
 	if (s->has_lock)
 		return cycle_again(s);
 	return follow_now(s, why);

@@ -2,8 +2,8 @@
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/replica/replica.h"
 
-/* The standby leader follows the remote primary. Without a leader all members do, so that they
- * reach the same LSN for the leader race (F2). */
+/* Whether this member follows the remote primary. The standby leader does, and without a leader all
+ * members do, so that they reach the same LSN for the leader race (F2). */
 bool standby_target(const struct step *s)
 {
 	if (!s->standby)
@@ -22,9 +22,8 @@ bool standby_demote(struct step *s, const char *reason)
 	return plan_done(s, RULE_F4, "%s", reason);
 }
 
-/* /sync names the members that had every commit of this cluster's last primary. Once WAL comes from
- * the remote primary it is wrong, and after a promotion of the cluster it would keep the members
- * with the most WAL out of the leader race (X93). */
+/* Deletes /sync once the standby leader receives the remote primary's WAL. The stale key would bar
+ * the members with the most WAL from the leader race after the cluster's promotion (X93). */
 void standby_drop_sync(struct step *s)
 {
 	const struct ha_view *v = s->v;
