@@ -1,23 +1,22 @@
 /* The key /failsafe, and the requests that a primary without the DCS sends to the members in it. */
 #include "worker/ha/failsafe/failsafe.h"
 
-/* A failed round is repeated after a crashed worker of another member has restarted (X75). */
+/* Delay before a failed round is repeated: time for a member's crashed worker to restart (X75). */
 #define FAILSAFE_AGAIN_MS 1000
-/* The least time that a repeated round needs. A short ttl leaves no more. */
+/* A round is repeated only if this much time is left for it before the demotion is due. */
 #define FAILSAFE_SHORT_MS 1000
-/* A primary without the DCS does not see failsafe_mode turned off. So the list in /failsafe applies
- * until it is emptied, whatever the setting. A pgregent leader empties it by compare-and-swap, and
- * never relies on that version again. A Patroni leader leaves the list in place. It reads the
- * setting before each write of its member key, so the list is void after that many writes and ttls
- * (X71). */
+/* A primary without the DCS cannot see failsafe_mode turned off, so /failsafe applies until it is
+ * emptied. A pgregent leader empties it, but a Patroni leader does not. Patroni reads the setting
+ * before each write of its member key, so /failsafe is ignored once a Patroni leader has led with
+ * the setting off for this many ttls and writes (X71). */
 #define LED_TTLS   3
 #define LED_WRITES 3
-/* No DCS applies a write later than this after it was sent (X21). */
+/* The longest delay with which a DCS may still apply a write (X21). */
 #define FAILSAFE_WRITE_MS 60000
 #define EMPTY_AGAIN_MS	  5000
 
-/* While /sync of this cluster's last primary exists, only its members are elected after a promotion
- * of the cluster. So /failsafe must not lose one of them whose member key has expired (X93, D9). */
+/* Whether a standby cluster must keep /failsafe unchanged, as it lists a /sync member whose member
+ * key has expired. After a promotion of the cluster, a leader must be in both keys (X93, D9). */
 static bool standby_keeps_failsafe(const struct step *s)
 {
 	for (unsigned i = 0; s->standby && i < s->c->failsafe_count; i++) {
@@ -101,7 +100,8 @@ bool failsafe_names_only_me(const struct step *s)
 	return map_counts(s) && s->c->failsafe_count == 1 && in_map(s, s->v->name);
 }
 
-/* ttl may have been lowered since the primary lost the DCS. /status still has the primary's. */
+/* How long a failsafe acknowledgement may bind this member. ttl may have been lowered since the
+ * primary lost the DCS, so the primary's ttl in /status counts too. */
 static int64_t longest_promise_ms(const struct step *s)
 {
 	return s->c->failsafe_ttl_ms > s->m->ttl_most_ms ? s->c->failsafe_ttl_ms
@@ -124,8 +124,8 @@ bool failsafe_promise_forgotten(struct step *s)
 	return true;
 }
 
-/* A delayed request may win the leader key after this member has acknowledged a failsafe request.
- * The acknowledgement takes precedence (X17, S1, S18). */
+/* Whether a failsafe acknowledgement to another primary forbids a promotion. It does so even if a
+ * delayed request has since won the leader key for this member (X17, S1, S18). */
 bool failsafe_forbids_promotion(struct step *s)
 {
 	return failsafe_acknowledged(s) || failsafe_promise_forgotten(s);
@@ -140,7 +140,7 @@ static int64_t round_interval_ms(const struct step *s)
 static bool hold_by_failsafe(struct step *s)
 {
 	plan_wake(s, s->m->failsafe.round_ms + round_interval_ms(s));
-	/* The responses had the LSNs of the standbys, up to which their slots are advanced. */
+	/* Advance the standbys' slots to the LSNs in their failsafe responses. */
 	if (s->v->sql->valid && s->v->task == TASK_NONE)
 		plan_add(s, HA_SYNC_SLOTS);
 	s->plan->log_level = HA_LOG_WARNING;
@@ -258,7 +258,8 @@ static void name_unmapped(struct step *s, struct ha_action *a)
 	}
 }
 
-/* A raised ttl counts once it is in /status, where a member that restarts finds it (X13). */
+/* How long a round is valid. A raised ttl applies only once it is in /status, because a member that
+ * restarts reads there how long it must not lead (X13). */
 static int64_t round_ttl_ms(const struct step *s)
 {
 	int64_t published_ms = s->c->failsafe_ttl_ms;
@@ -272,8 +273,7 @@ bool failsafe_round(struct step *s)
 	if (!s->set->failsafe_mode || !map_there(s) || !in_map(s, s->v->name))
 		return false;
 	if (asked_to_empty(s) || !m->failsafe.lock_was_held)
-		return false; /* This worker or the previous one may have emptied /failsafe (X71).
-			       */
+		return false; /* This or the previous worker may have emptied it (X71). */
 	if (m->failsafe.again_ms > s->v->now_ms)
 		return asking_again(s);
 	if (m->failsafe.again_ms == 0 && m->failsafe.active_until_ms > s->v->now_ms &&

@@ -5,8 +5,8 @@
 #include "worker/ha/repair/repair.h"
 #include "worker/ha/sync/sync.h"
 
-/* Neither a lease nor failsafe mode lets a primary write beside the remote primary (S16). The
- * leader key cannot be released now, so it expires (F4). */
+/* Demotes a primary in a standby cluster, whatever its lease or failsafe mode: it must not write
+ * beside the remote primary (S16). Without the DCS the leader key is left to expire (F4). */
 static bool standby_demote_cut_off(struct step *s)
 {
 	failsafe_give_up(s);
@@ -58,8 +58,8 @@ static bool dcs_fails(const struct step *s)
 	return s->v->now_ms >= s->v->gentle_at_ms - ahead_ms;
 }
 
-/* A worker that starts while the DCS is unreachable has only the saved state of the previous
- * worker. It continues failsafe mode from that, in time for the lease (X74). */
+/* Whether a new worker that has never read the DCS must now continue failsafe mode from the
+ * previous worker's saved state, because the demotion is nearly due (X74). */
 bool failsafe_continues_without_snapshot(struct step *s)
 {
 	if (!s->m->failsafe.lock_was_held || !s->set->failsafe_mode || !s->primary || s->paused ||
@@ -77,8 +77,7 @@ static bool primary_cut_off(struct step *s)
 		return standby_demote_cut_off(s);
 	sync_keep_strict(s);
 	if (s->v->lock == LOCK_HELD && lease_allows(s)) {
-		/* Only reads fail. The DCS has confirmed the leader key, so the primary continues.
-		 */
+		/* Only reads fail. The leader key is confirmed, so the primary keeps running. */
 		plan_wake(s, s->v->gentle_at_ms);
 		return plan_done(s, RULE_J4, "DCS is not accessible");
 	}
@@ -93,8 +92,8 @@ static bool primary_cut_off(struct step *s)
 		(int)((s->v->gentle_at_ms - s->v->now_ms + 999) / 1000));
 }
 
-/* Nothing is written while the DCS counts as unreachable, and an idle watch reports nothing.
- * Without a read, a primary in failsafe mode would never notice that the DCS is back (X54, V1). */
+/* Reads an unreachable DCS every loop_wait. Nothing is written and an idle watch is silent, so a
+ * primary in failsafe mode would not otherwise notice that the DCS is back (X54, V1). */
 static void read_dcs_again(struct step *s)
 {
 	if (s->v->store != STORE_FAILING ||
@@ -120,8 +119,7 @@ bool rule_dcs_unreachable(struct step *s)
 		return plan_done(s, RULE_J2, "demoted self because %s", why_lease_ends(s));
 	}
 	s->plan->log_level = 0; /* The start of a standby is not logged as an error. */
-	/* X42: only the data directory tells whether an interrupted pg_rewind has left it
-	 * inconsistent. */
+	/* An interrupted pg_rewind is detected from the data directory, without the DCS (X42). */
 	if (!s->pg_there && s->v->task == TASK_NONE && s->v->proc != PG_PROC_FENCING &&
 		s->v->files->valid && !s->paused &&
 		(rule_rewind_interrupted(s) || rule_after_demotion(s)))

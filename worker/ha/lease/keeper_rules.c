@@ -1,6 +1,6 @@
-/* The keeper's rules: the lease counts from the time before the renewal was sent; a new
- * incarnation adopts first; a release leaves only after lease 0 was acknowledged; an answer from
- * before a release or a loss counts for nothing. Pure: whatever is done, the caller does. */
+/* The lease manager (see keeper_rules.h). A lease counts from before its renewal was sent. A new
+ * worker first adopts the key. A release is sent only after the supervisor has acknowledged lease 0
+ * (no lease). Responses to requests from before a release or a loss are ignored. Pure. */
 #include "worker/ha/lease/keeper_rules.h"
 
 #include <string.h>
@@ -24,8 +24,7 @@ static void wake(struct keeper_plan *plan)
 	add(plan, KEEPER_WAKE);
 }
 
-/* Tell the supervisor. Its rule refuses a send time before the previous one, so that never goes
- * back. */
+/* Reports the lease to the supervisor, which refuses a send time earlier than the last one. */
 static void report(struct keeper *k, struct keeper_plan *plan, int64_t sent_at_ms, int64_t until_ms,
 	int64_t now_ms)
 {
@@ -50,7 +49,7 @@ static void take_pause(struct keeper *k)
 	k->resume_at_ms = 0;
 }
 
-/* The supervisor must learn of pause and resume even when nothing is renewed. */
+/* Reports a change of maintenance mode to the supervisor, even when no lease is renewed. */
 static void report_pause(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
 {
 	if (keeper_policy(k) != k->report_policy && k->phase != KEEPER_ZEROING)
@@ -58,9 +57,9 @@ static void report_pause(struct keeper *k, struct keeper_plan *plan, int64_t now
 			keeper_lease_until_ms(k), now_ms);
 }
 
-/* In pause nobody misses a proof; where it ends, a standby that was not asked for long would be
- * fenced before it can answer. So it is asked first, and the end of the pause waits for that, but
- * not for ever: what does not answer is what the fence is for. */
+/* Applies a change of maintenance mode. When fencing resumes, a standby without a recent recovery
+ * report would be fenced at once. So it is queried first, and the change waits for the result, but
+ * only for a limited time: an unresponsive server must be fenced. */
 static void set_pause(
 	struct keeper *k, const struct keeper_event *ev, struct keeper_plan *plan, int64_t now_ms)
 {
@@ -104,7 +103,7 @@ static void send_op(struct keeper *k, struct keeper_plan *plan, enum keeper_op o
 		a->version = k->key_version;
 }
 
-/* Whatever is under way belongs to the past: its answers are void. */
+/* Starts a new epoch, so that responses to all outstanding requests are ignored. */
 static void new_epoch(struct keeper *k)
 {
 	k->epoch++;
@@ -112,8 +111,9 @@ static void new_epoch(struct keeper *k)
 	k->unanswered_since_ms = k->resend_at_ms = k->renew_at_ms = 0;
 }
 
-/* A definite no: the key is not ours. Lease 0 at once, because its new owner may promote now. A
- * failsafe round that is still good stands on the members' word, not on the key. */
+/* The key is definitely lost. Lease 0 is reported at once, because the new owner may promote. A
+ * valid failsafe round stays in effect: it relies on the members' acknowledgements, not on the
+ * key. */
 static void lose(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
 {
 	bool told = k->lease_until_ms || k->acked_until_ms;
@@ -131,11 +131,10 @@ static void lose(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
 	wake(plan);
 }
 
-/* The key is gone although the lease that it hung on lasts by every promise of the store: somebody
- * deleted it, or the store revoked the lease too early (etcd 3.4, when a leader that was frozen
- * goes on). Nobody held it at that moment, and those who could take it see a primary that is alive.
- * So it is created again if it still is not there, once, and quickly. Whatever else comes back than
- * a yes, or nothing, is the loss. A member that was cut off reads the DCS first (S10). */
+/* Makes one quick attempt to recreate a key that vanished before its lease ended: it was deleted,
+ * or etcd 3.4 revoked the lease early after its leader was frozen. No member held the key then, and
+ * the others see a live primary. Any outcome but success, or none, loses the key. A member that was
+ * cut off from the DCS reads it first (S10). */
 static void regain_or_lose(struct keeper *k, struct keeper_plan *plan, bool read, int64_t now_ms)
 {
 	int64_t until_ms = now_ms + min64(k->ttl_ms / 10, KEEPER_REGAIN_MS);
@@ -162,8 +161,8 @@ static void hold(struct keeper *k, int64_t version)
 		k->key_version = version;
 }
 
-/* The store proved the lease by a request sent at sent_at_ms. Newer requests win over older ones,
- * also when their lease is shorter: the ttl may just have been lowered. */
+/* Extends the lease from the time at which the confirmed request was sent. The newest request takes
+ * precedence even if its lease is shorter, because ttl may just have been lowered. */
 static void extend(
 	struct keeper *k, struct keeper_plan *plan, const struct keeper_event *ev, int64_t now_ms)
 {
@@ -177,14 +176,13 @@ static void extend(
 	k->unanswered_since_ms = k->resend_at_ms = 0;
 	k->renew_at_ms = ev->sent_at_ms + keeper_renew_interval_ms(k);
 	if (k->resume_at_ms)
-		take_pause(k); /* the lease is what lets it run */
+		take_pause(k); /* With a lease, PostgreSQL needs no recovery report. */
 	report(k, plan, ev->sent_at_ms, k->lease_until_ms, now_ms);
 }
 
-/* Repeats keep a steady, short beat, each on the next endpoint: while a store elects a leader it
- * loses what it was asked before, without a word, and one of its members may be the frozen one. A
- * pause that grew would cost the lease after the election is over. The ordinary beat goes on beside
- * them, with its longer budget, for a store that is merely slow. */
+/* Sends a renewal, or with `other` a quick repeat on the next endpoint: a DCS silently drops
+ * requests during its own election, and one endpoint may be frozen. A backoff could outlast the
+ * lease, so there is none. Regular renewals continue, with a longer timeout for a slow DCS. */
 static void renew(struct keeper *k, struct keeper_plan *plan, bool other, int64_t now_ms)
 {
 	int64_t gap = k->unanswered_since_ms ? min64(keeper_first_gap_ms(k), KEEPER_REPEAT_MS)
@@ -203,9 +201,8 @@ static void renew(struct keeper *k, struct keeper_plan *plan, bool other, int64_
 		now_ms + (other ? min64(budget, KEEPER_REPEAT_BUDGET_MS) : budget));
 }
 
-/* A release without an answer may still arrive, and then it deletes this revision of the key. So
- * that revision is never ours again: when the key turns out to be there, it is moved to a new one
- * first (adopted), and the late release finds another. */
+/* Records the outcome of a release. An unanswered release may still delete this revision of the
+ * key, so that revision is never held again: a key that still exists is first adopted. */
 static void give_up(struct keeper *k, enum ha_outcome outcome)
 {
 	bool open_end = outcome != HA_OUT_OK && outcome != HA_OUT_CONFLICT;
@@ -222,8 +219,7 @@ static void tick(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
 		if (k->phase == KEEPER_RELEASING || k->phase == KEEPER_ACQUIRING)
 			k->phase = KEEPER_IDLE;
 		else if (k->phase == KEEPER_ZEROING)
-			k->phase = KEEPER_IDLE; /* nobody acknowledged: the release stays here, the
-						   lease runs out */
+			k->phase = KEEPER_IDLE; /* Unacknowledged: let the lease expire. */
 		if (k->phase == KEEPER_IDLE)
 			new_epoch(k);
 		done(k, plan, HA_OUT_UNKNOWN);
@@ -245,9 +241,8 @@ static void tick(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
 		renew(k, plan, false, now_ms);
 }
 
-/* A shorter ttl: from the moment that the store may hear of it, the key may be gone that much
- * earlier, also when the answer is lost. So the lease is cut first, and the store is told after the
- * supervisor has agreed. */
+/* Applies a new ttl. A shorter one may take effect in the DCS even if the response is lost. So the
+ * lease is shortened first, and the DCS gets the ttl after the supervisor's acknowledgement. */
 static void set_ttl(struct keeper *k, int64_t ttl_ms, struct keeper_plan *plan, int64_t now_ms)
 {
 	k->ttl_ms = ttl_ms;
@@ -286,17 +281,16 @@ static void on_snapshot(
 	switch (k->phase) {
 	case KEEPER_START:
 	case KEEPER_IDLE:
-		/* News that is older than the release. */
+		/* Ignore a snapshot from before the release. */
 		if (k->released_version && ev->leader_version == k->released_version)
 			break;
 		if (!ev->leader_is_me) {
-			/* What a predecessor reported is spent: the key is free or another's. */
+			/* The key is free or another member's: drop the inherited lease. */
 			if (k->phase == KEEPER_START && k->lease_until_ms)
 				lose(k, plan, now_ms);
 			k->phase = KEEPER_IDLE;
 		} else if (ev->session_is_mine && ev->leader_version != k->given_up_version) {
-			/* An acquire without an answer did happen. No lease before a renewal proves
-			 * it. */
+			/* An unanswered acquire succeeded. The lease needs a renewal first. */
 			hold(k, ev->leader_version);
 			k->renew_at_ms = now_ms;
 		} else if (!ev->namesake) {
@@ -316,15 +310,15 @@ static void on_snapshot(
 		}
 		break;
 	case KEEPER_HOLDING:
-		/* Only a snapshot from after our own write proves anything. */
+		/* Only a snapshot newer than this worker's write of the key shows a loss. */
 		if (ev->no_leader && ev->revision > k->key_version && k->key_version &&
 			!promoted_since)
 			regain_or_lose(k, plan, false, now_ms);
 		else if (!ev->session_is_mine && ev->revision > k->key_version)
 			lose(k, plan, now_ms);
 		else if (ev->session_is_mine && !k->key_version)
-			/* A renewal says that it is ours, not which revision; a release must name
-			 * one, or a late copy of it deletes the key of another time (S2). */
+			/* Learn the key's revision, which a renewal does not return. Without it a
+			 * delayed release could delete a later key (S2). */
 			k->key_version = ev->leader_version;
 		break;
 	case KEEPER_REGAINING:
@@ -353,21 +347,20 @@ static void on_command(
 {
 	bool adopt = ev->kind == KEEPER_ACQUIRE && ev->leader_version != 0;
 	if (adopt && (k->phase == KEEPER_ZEROING || k->phase == KEEPER_RELEASING)) {
-		/* The key that the rules still see is the one that is being given away. */
+		/* The HA rules still see the key that is being released. Do not adopt it. */
 		refuse(plan, KEEPER_OP_ADOPT);
 		return;
 	}
 	if (ev->kind == KEEPER_RELEASE && k->phase == KEEPER_ADOPTING && !k->ttl_seq &&
 		k->refused_version != 0 && k->adopt_version == k->refused_version) {
-		/* Only its owner may delete the key of an earlier process, so it is adopted first.
-		 */
+		/* The DCS lets only the owner delete the key, so adopt it first. */
 		refuse(plan, KEEPER_OP_RELEASE);
 		renew(k, plan, false, now_ms);
 		return;
 	}
 	if ((adopt || ev->kind == KEEPER_TAKE) && k->phase == KEEPER_HOLDING) {
-		/* Adopted meanwhile, or held since before the bootstrap began: the next
-		 * acknowledgement of a renewal answers. */
+		/* The key is held already. Renew it, and report success when the supervisor has
+		 * acknowledged that renewal. */
 		k->pending = adopt ? KEEPER_OP_ADOPT : KEEPER_OP_TAKE;
 		k->pending_deadline_ms = ev->deadline_ms;
 		k->renew_at_ms = now_ms;
@@ -378,14 +371,13 @@ static void on_command(
 			    : ev->kind == KEEPER_TAKE	 ? KEEPER_OP_TAKE
 							 : KEEPER_OP_RELEASE;
 	if (k->pending)
-		done(k, plan, HA_OUT_UNKNOWN); /* superseded: its outcome will show in the next
-						  snapshot */
+		done(k, plan, HA_OUT_UNKNOWN); /* Superseded. A snapshot will show the outcome. */
 	new_epoch(k);
 	k->pending = op;
 	k->pending_deadline_ms = ev->deadline_ms;
 	if (op == KEEPER_OP_RELEASE) {
-		/* Released before, without an answer: the same revision once more (X48). Adopted
-		 * only to be released, it would be kept alive and never go. */
+		/* Repeat an unanswered release for the same revision (X48). Adopting the key first
+		 * would renew it, and it might never disappear. */
 		if (k->phase == KEEPER_ADOPTING && k->key_version == 0)
 			k->key_version = k->adopt_version;
 		k->phase = KEEPER_ZEROING;
@@ -396,14 +388,14 @@ static void on_command(
 	if (op == KEEPER_OP_ADOPT) {
 		k->phase = KEEPER_ADOPTING;
 		k->adopt_version = ev->leader_version;
-		k->verdict = VERDICT_HOLD; /* the rules want it */
+		k->verdict = VERDICT_HOLD; /* The HA rules have asked for the key. */
 		k->verdict_at_ms = now_ms;
 		return;
 	}
 	k->phase = KEEPER_ACQUIRING;
-	k->released_version = 0; /* a store may count from the start again */
-	/* X64: the end of a bootstrap is no reason to put the key over another's. A copy of such a
-	 * request that arrives late would take it from the leader of then (S3). */
+	k->released_version = 0; /* The DCS may restart its revision numbers. */
+	/* Never overwrite an existing key, even at the end of a bootstrap: a delayed request would
+	 * take the key from a later leader (X64, S3). */
 	send_op(k, plan, KEEPER_OP_ACQUIRE, false, ev->deadline_ms);
 }
 
@@ -414,19 +406,18 @@ static void on_renew_answer(
 		k->open--;
 	switch (ev->outcome) {
 	case HA_OUT_OK:
-		/* An answer that was overtaken may name a revision that the key has left since. */
+		/* Ignore the revision in an out-of-order response: it may be outdated. */
 		hold(k, ev->sent_at_ms < k->lease_sent_ms && k->key_version ? 0 : ev->version);
 		extend(k, plan, ev, now_ms);
 		break;
 	case HA_OUT_CONFLICT:
 		if (ev->op == KEEPER_OP_ADOPT && !ev->lease_gone && k->phase == KEEPER_HOLDING) {
-			/* A repeat of an adoption that did happen, or of one that is looked at. */
+			/* An earlier adoption succeeded, or is being checked by a renewal. */
 			k->renew_at_ms = now_ms;
 			break;
 		}
 		if (ev->op == KEEPER_OP_ADOPT && !ev->lease_gone) {
-			/* Perhaps an earlier adoption did happen and only its answer was lost: look
-			 * before giving up. */
+			/* An earlier adoption may have succeeded unanswered. A renewal checks. */
 			k->phase = k->given_up_version ? KEEPER_IDLE : KEEPER_HOLDING;
 			k->key_version = 0;
 			k->renew_at_ms = now_ms;
@@ -444,8 +435,7 @@ static void on_renew_answer(
 	case HA_OUT_NONE:
 		if (ev->lease_gone)
 			lose(k, plan, now_ms);
-		break; /* nothing changed, or nobody knows: the lease runs down, the timer sends
-			  again */
+		break; /* The lease is not extended. The timer sends the next renewal. */
 	}
 }
 
@@ -453,7 +443,7 @@ static void on_command_answer(
 	struct keeper *k, const struct keeper_event *ev, struct keeper_plan *plan, int64_t now_ms)
 {
 	if (ev->op == KEEPER_OP_RELEASE) {
-		/* Unknown counts as released: nothing of ours rests on the key any more. */
+		/* An unknown outcome counts as released: this node no longer relies on the key. */
 		give_up(k, ev->outcome);
 		k->phase = KEEPER_IDLE;
 		k->lost = false;
@@ -465,8 +455,7 @@ static void on_command_answer(
 	switch (ev->outcome) {
 	case HA_OUT_OK:
 		hold(k, ev->version);
-		extend(k, plan, ev,
-			now_ms); /* KEEPER_DONE follows the supervisor's acknowledgement */
+		extend(k, plan, ev, now_ms); /* KEEPER_DONE follows in on_ack(). */
 		break;
 	case HA_OUT_CONFLICT:
 	case HA_OUT_DENIED:
@@ -490,8 +479,7 @@ static void on_ack(
 		return;
 	k->ack_seq = ev->seq;
 	if (!ev->accepted) {
-		/* Refused, for instance after a clock jump: only a fresh renewal can put a lease in
-		 * force. */
+		/* The supervisor refused the lease, as after a clock jump. Renew it soon. */
 		k->acked_until_ms = 0;
 		if (k->phase == KEEPER_HOLDING)
 			k->renew_at_ms = min64(k->renew_at_ms, now_ms + keeper_first_gap_ms(k));
@@ -505,17 +493,16 @@ static void on_ack(
 		add(plan, KEEPER_SET_TTL)->ttl_ms = k->ttl_ms;
 	}
 	if (k->lost && k->report_until_ms == 0)
-		k->lost = false; /* told: nothing of ours can write any more */
+		k->lost = false; /* Lease 0 is accepted: PostgreSQL can no longer write. */
 	if (k->phase == KEEPER_ZEROING && k->report_until_ms == 0) {
 		if (k->key_version != 0) {
 			k->phase = KEEPER_RELEASING;
 			send_op(k, plan, KEEPER_OP_RELEASE, false, k->pending_deadline_ms);
 			return;
 		}
-		/* X24: a release that names no revision would delete whatever is there when it
-		 * arrives, also a later key of ours under which PostgreSQL leads (S2). Without
-		 * one the lease runs out instead; nobody is woken for it, who still
-		 * wants the release would ask again at once (OSC). */
+		/* The revision is unknown, so let the lease expire: a delayed release could delete
+		 * a later key under which PostgreSQL leads (X24, S2). No HA cycle is started,
+		 * because it would request the release again at once (OSC). */
 		k->phase = KEEPER_IDLE;
 		new_epoch(k);
 		done(k, plan, HA_OUT_UNKNOWN);

@@ -1,5 +1,4 @@
-/* The keeper's initial state, and what can be read off the keeper at a time: how the lock stands,
- * whether renewing goes on, when to look again. Pure. */
+/* The lease manager's initial state, and the functions that only read its state. Pure. */
 #include "worker/ha/lease/keeper_state.h"
 
 #include "common/model/defaults.h"
@@ -13,8 +12,7 @@ void keeper_init(struct keeper *k, uint64_t lease_seq, int64_t inherited_until_m
 		.ttl_ms = DEFAULT_TTL_S * 1000,
 		.loop_wait_ms = DEFAULT_LOOP_WAIT_S * 1000,
 		.retry_timeout_ms = DEFAULT_RETRY_TIMEOUT_S * 1000,
-		/* The predecessor held the key for a reason; one freshness period to come to a
-		   verdict of our own. */
+		/* Keep the previous worker's key until the first HA cycle has decided. */
 		.verdict = VERDICT_HOLD,
 		.verdict_at_ms = now_ms,
 		.lease_until_ms = inherited_until_ms,
@@ -50,8 +48,7 @@ enum keeper_key keeper_key_of(const struct keeper *k, int64_t now_ms)
 	enum ha_lock lock = keeper_lock(k, now_ms);
 	if (lock == LOCK_HELD)
 		return KEEPER_KEY_MINE;
-	/* A new command supersedes the adoption of our own key, and asked again and again it would
-	 * never end. */
+	/* Wait, because each new request would cancel a running adoption of the key. */
 	if (lock == LOCK_UNCERTAIN || keeper_busy(k) || k->phase == KEEPER_ZEROING ||
 		k->phase == KEEPER_RELEASING)
 		return KEEPER_KEY_WAIT;
@@ -70,7 +67,7 @@ int64_t keeper_gentle_ms(const struct keeper *k)
 		     : 0;
 }
 
-/* By what the store promises, which may be less than the ttl. */
+/* The interval is based on the lease that the DCS guarantees, which may be shorter than ttl. */
 int64_t keeper_renew_interval_ms(const struct keeper *k)
 {
 	return min64(k->lease_ttl_ms / 3, k->loop_wait_ms);
@@ -88,13 +85,12 @@ uint32_t keeper_policy(const struct keeper *k)
 	return keeper_in_failsafe(k) ? POLICY_FAILSAFE : POLICY_ENFORCE;
 }
 
-/* Renewing goes on while the verdict is fresh and says hold, and somebody enforces what we renew.
- */
+/* The lease is renewed only while the HA rules want the key and the supervisor responds. */
 bool keeper_may_renew(const struct keeper *k, int64_t now_ms)
 {
 	if (k->phase != KEEPER_HOLDING && k->phase != KEEPER_ADOPTING)
 		return false;
-	/* Moving the key to a lease of a shorter ttl waits until the supervisor knows of that. */
+	/* Adoption with a shorter ttl waits until the supervisor has acknowledged that ttl. */
 	if (k->phase == KEEPER_ADOPTING && k->ttl_seq)
 		return false;
 	return keeper_verdict_holds(k, now_ms) && !k->supervisor_silent;
@@ -109,8 +105,7 @@ bool keeper_may_regain(const struct keeper *k, int64_t now_ms, int64_t until_ms)
 	       !k->pending && keeper_verdict_holds(k, now_ms);
 }
 
-/* Quick repeats make sense until the gentle demotion must start; after that the ordinary beat is
- * enough. */
+/* An unanswered renewal is repeated quickly until the demotion is due, or during an adoption. */
 bool keeper_may_resend(const struct keeper *k, int64_t now_ms)
 {
 	int64_t gentle = keeper_gentle_ms(k);
@@ -118,8 +113,8 @@ bool keeper_may_resend(const struct keeper *k, int64_t now_ms)
 	       (!gentle || now_ms < gentle || k->phase == KEEPER_ADOPTING);
 }
 
-/* A release goes on asking: the supervisor refuses lease 0 as long as PostgreSQL may still write.
- */
+/* Whether the last report must be repeated. The supervisor refuses lease 0 while PostgreSQL may
+ * still write, so that report is repeated until it is accepted. */
 bool keeper_report_open(const struct keeper *k)
 {
 	bool zero_wanted = k->phase == KEEPER_ZEROING || k->lost;

@@ -1,4 +1,4 @@
-/* Between keeper_rules.c, which changes the keeper, and keeper_state.c, which reads it. Pure. */
+/* Read-only functions of keeper_state.c that keeper_rules.c uses. Pure. */
 #pragma once
 #include "worker/ha/lease/keeper_rules.h"
 
@@ -12,10 +12,10 @@ static inline int64_t max64(int64_t a, int64_t b)
 	return a > b ? a : b;
 }
 
-/* The primary stands on a failsafe round, which lasts longer than the lease. */
+/* Whether the primary relies on a failsafe round that outlasts its lease. */
 bool keeper_in_failsafe(const struct keeper *k);
 int64_t keeper_renew_interval_ms(const struct keeper *k);
-/* Without an answer for three of these the lock is in doubt; the first repeat comes after one. */
+/* Delay before an unanswered renewal is first repeated. Three such delays mean LOCK_UNCERTAIN. */
 int64_t keeper_first_gap_ms(const struct keeper *k);
 uint32_t keeper_policy(const struct keeper *k); /* POLICY_... of a report made now */
 bool keeper_may_renew(const struct keeper *k, int64_t now_ms);

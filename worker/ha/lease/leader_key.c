@@ -23,8 +23,8 @@ bool rule_dcs_not_read(struct step *s)
 	return plan_done(s, RULE_X0, "waiting for the first response from the DCS");
 }
 
-/* The leader ran before this agent started, for instance under Patroni, so the key with its name is
- * its own. */
+/* Whether this member was leading before the agent started, for instance under Patroni. The leader
+ * key with its name is then its own. */
 static bool led_before_the_agent(const struct step *s)
 {
 	bool leads = s->primary || (s->standby && s->paused && s->pg_there);
@@ -45,10 +45,9 @@ static bool rule_duplicate_name(struct step *s)
 		s->v->name);
 }
 
-/* The leader key has this member's name, but the lease of an earlier worker. It is moved to this
- * worker's lease by compare-and-swap before anything else is decided, because a demotion would make
- * each restart of the worker an outage (X2). A key under another member's session is left to that
- * member. */
+/* Moves a leader key with this member's name from an earlier worker's lease to this worker's, by
+ * compare-and-swap. This comes first, or each restart of the worker would demote the primary (X2).
+ * A key under another member's session is left to that member. */
 bool rule_adopt_key(struct step *s)
 {
 	if (s->v->lock != LOCK_NONE || s->v->store == STORE_FAILING ||
@@ -106,8 +105,8 @@ bool stage_adopt(struct step *s)
 	return dcs_error(s);
 }
 
-/* The snapshot names another leader while this worker holds the key. The DCS is read again before
- * PostgreSQL is stopped for that. If the other name stays, F4 demotes (X3). */
+/* Reads the DCS again if the snapshot names another leader while this worker holds the key (X3).
+ * PostgreSQL is demoted only if that read confirms the other leader (F4). */
 bool rule_foreign_key(struct step *s)
 {
 	bool held = s->v->lock == LOCK_HELD || s->v->lock == LOCK_UNCERTAIN;
@@ -123,8 +122,8 @@ bool stage_confirm_lost(struct step *s)
 	return cycle_again(s);
 }
 
-/* A lagging watch still shows a key as missing after it was written, and HA cycles can be only
- * milliseconds apart. */
+/* Whether to write a missing key now. Writes are loop_wait/4 apart, because a lagging watch still
+ * shows the key as missing, and HA cycles can be only milliseconds apart. */
 static bool key_write_due(struct step *s, bool missing, int64_t *written_ms)
 {
 	int64_t again_ms = *written_ms + s->set->loop_wait_ms / 4;
@@ -158,8 +157,8 @@ bool rule_keys(struct step *s)
 	return false;
 }
 
-/* A promotion cannot be taken back and may finish at any moment. The agent began it, so the agent
- * ends it, in maintenance mode too (S1, S22). */
+/* Whether the leader key was lost during a promotion, which may finish at any moment. The agent
+ * began the promotion, so it stops PostgreSQL even in maintenance mode (S1, S22). */
 static bool promotion_lost_its_key(struct step *s)
 {
 	const struct ha_view *v = s->v;
@@ -202,5 +201,5 @@ bool rule_lock_lost(struct step *s)
 		return plan_done(
 			s, RULE_X1, "demoted self because failed to update leader lock in DCS");
 	}
-	return false; /* H3, H4 */
+	return false; /* The rules for a running task handle the loss (H3, H4). */
 }

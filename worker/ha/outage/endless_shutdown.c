@@ -1,10 +1,10 @@
-/* Two shutdowns that PostgreSQL would never finish, and that outage.c does not count: a smart
- * one, and that of a former leader whose archiver hangs (X185, X186). */
+/* Ends two shutdowns that could last for ever and that outage.c does not cover: a smart shutdown,
+ * and the shutdown of a former leader whose archiver hangs (X185, X186). */
 #include "worker/ha/outage/outage.h"
 #include "worker/ha/sync/sync_state.h"
 
-/* X185: a smart shutdown refuses new clients and waits for all sessions, the agent's included. The
- * fast one has no time-out here, because X98 bounds it on a leader. */
+/* Turns a smart shutdown into a fast one, because it would wait for the agent's own sessions
+ * (X185). No timeout is set here: outage.c limits the shutdown of a leader (X98). */
 static void end_smart_shutdown(struct step *s)
 {
 	const struct ha_view *v = s->v;
@@ -19,7 +19,8 @@ static void end_smart_shutdown(struct step *s)
 		"changing to a fast shutdown rule=X185");
 }
 
-/* Strict mode keeps a lost standby in /sync, so only those with a member key count. */
+/* Whether the leader, in strict synchronous mode, has no standby but this member. Strict mode keeps
+ * a lost standby in /sync, so names without a member key are ignored. */
 static bool is_the_only_standby(const struct step *s)
 {
 	if (s->sync == SYNC_OFF || !s->set->sync_strict || s->standby || s->unlocked ||
@@ -34,8 +35,8 @@ static bool is_the_only_standby(const struct step *s)
 	return true;
 }
 
-/* X186: the archiver of a former leader is waited for, because nobody else archives its last
- * segments. That wait ends only if the new leader accepts no commits without this member (V16). */
+/* A former leader waits for its archiver, since no other member archives its last WAL. It stops
+ * waiting once the new leader has needed it as a standby for primary_outage_timeout (X186, V16). */
 static void end_archiving(struct step *s)
 {
 	const struct ha_view *v = s->v;

@@ -1,6 +1,6 @@
-/* A manual failover that arrives while the leader runs a task (E-M). While an outage is counted,
- * outage.c handles the request. Here none is: commits are still accepted, as during the
- * CHECKPOINT before a restart, or this is maintenance mode or a standby cluster. */
+/* Handles a manual failover that arrives while the leader runs a task, such as a restart (E-M). If
+ * the leader is in an outage, outage.c handles the request instead. That leaves a leader that still
+ * accepts commits, maintenance mode, and standby clusters. */
 #include "worker/ha/cluster_ops/pg_upgrade.h"
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/ha/eligibility/eligibility.h"
@@ -8,20 +8,22 @@
 #include "worker/ha/switchover/demotion.h"
 #include "worker/ha/switchover/switchover.h"
 
-#define POLL_AGAIN_MS 2000 /* the removal of a refused request takes a moment */
+#define POLL_AGAIN_MS 2000 /* Removing a refused request from the DCS takes a moment. */
 
 static bool runs(const struct step *s)
 {
 	return s->v->proc == PG_PROC_RUNNING && !s->starting && !s->v->hung;
 }
 
-/* Any other demotion has a reason that comes first, and waits for before_stop at most. */
+/* Only a switchover's demotion is interrupted. Others have priority, and only before_stop can delay
+ * them. */
 static bool demotes_for_switchover(const struct step *s)
 {
 	return s->m->demote.mode == DEMOTE_GRACEFUL && !s->m->demote.for_failover;
 }
 
-/* Without a task, rules E and I take the request as long as there is a postmaster. */
+/* Whether a manual failover is held up by a task, or because PostgreSQL is down. Otherwise the
+ * ordinary rules handle the request (E, I). */
 static bool request_waits(const struct step *s)
 {
 	const struct ha_view *v = s->v;
@@ -34,8 +36,8 @@ static bool request_waits(const struct step *s)
 	return v->task != TASK_NONE || !s->pg_there;
 }
 
-/* A stop that has not begun is given up at once. Anything else first gets the time to finish, after
- * which PostgreSQL can be stopped cleanly. */
+/* How long the request waits for the current task. A task that only prepares a stop is cancelled at
+ * once. Other tasks get time to finish, so that PostgreSQL can then stop cleanly. */
 static int64_t patience_ms(const struct step *s)
 {
 	enum ha_task task = s->v->task;
@@ -88,7 +90,7 @@ bool failover_interrupt_polled(struct step *s, bool possible)
 		failover_request_refuse(s);
 		return cycle_again(s);
 	}
-	/* Rule A11 would report the cancelled restart as a start that failed. */
+	/* Otherwise the cancelled restart would be reported as a failed start (A11). */
 	m->postgres.recovering = false;
 	m->stall.busy_since_ms = 0;
 	if (runs(s))

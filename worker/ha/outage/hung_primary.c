@@ -12,8 +12,8 @@ static bool may_step_down(const struct step *s)
 	       v->task == TASK_NONE;
 }
 
-/* A hung primary is killed only if another member could win the leader race. Otherwise that would
- * gain nothing, and a user may still revive the server (X90). */
+/* Polls for a member that could win the leader race. Without such a member the hung primary is not
+ * killed: that would gain nothing, and an operator may still revive it (X90). */
 bool rule_hung(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -29,13 +29,12 @@ bool rule_hung(struct step *s)
 	return !asked && successors_poll(s, POLL_HUNG, false);
 }
 
-/* A stopped process would ignore a shutdown signal, so PostgreSQL is killed. The task releases the
- * key after the confirmed exit (S2). */
+/* Kills the hung primary if the poll found a successor; a frozen process would ignore a shutdown
+ * signal. The leader key is released after the confirmed exit (S2). */
 bool hung_polled(struct step *s, bool possible)
 {
 	if (!possible || !may_step_down(s)) {
-		/* The poll may have taken as long as the pause between two polls, so the pause
-		 * starts now. */
+		/* Count the interval from the end of the poll, which may have been slow. */
 		s->m->stall.hung_asked_ms = s->v->now_ms;
 		return cycle_again(s);
 	}

@@ -21,7 +21,7 @@ static const char *const cause_words[] = {
 	[OUTAGE_RECONNECT] = "the synchronous standbys have not reconnected",
 };
 
-/* Somebody ran pg_ctl stop: postmaster.pid no longer says "ready". */
+/* Whether an operator ran pg_ctl stop on the primary: postmaster.pid no longer says "ready". */
 static bool stopped_by_hand(const struct step *s)
 {
 	const struct pg_files *f = s->v->files;
@@ -29,8 +29,8 @@ static bool stopped_by_hand(const struct step *s)
 	       f->open_pid == 0 && f->control.valid && f->control.state != PG_DB_IN_CRASH_RECOVERY;
 }
 
-/* A server that was told to promote counts as a primary while it does not respond, but pg_control
- * may show that it is none yet. That file is read once in each cycle. */
+/* Whether pg_control, which is read once per HA cycle, shows an unresponsive server in recovery.
+ * After a promotion request such a server would otherwise be taken for a primary. */
 bool still_in_recovery(const struct step *s)
 {
 	const struct pg_files *f = s->v->files;
@@ -39,8 +39,8 @@ bool still_in_recovery(const struct step *s)
 	       s->v->now_ms - f->read_at_ms <= 2 * s->set->loop_wait_ms;
 }
 
-/* A primary that is only slow to respond, or has no connection left for the agent, may well serve
- * its clients, so an outage needs evidence (V12). */
+/* Why this leader accepts no commits, if there is evidence of that. A primary that is only slow, or
+ * has no connection left for the agent, may well serve its clients (V12). */
 static enum ha_outage_cause cause_now(const struct step *s)
 {
 	const struct ha_view *v = s->v;
@@ -63,8 +63,8 @@ static enum ha_outage_cause cause_now(const struct step *s)
 		return OUTAGE_NONE;
 	if (s->set->sync_strict && s->m->sync.strict_warned)
 		return OUTAGE_NO_STANDBY;
-	/* The standbys get their time to reconnect (X97). If that wait ended the outage, each
-	 * restart would begin a new period. */
+	/* An outage continues while the standbys get time to reconnect (X97). Otherwise each
+	 * restart of PostgreSQL would reset the outage timer. */
 	return s->m->outage.cause != OUTAGE_NONE ? OUTAGE_RECONNECT : OUTAGE_NONE;
 }
 
@@ -89,7 +89,7 @@ void outage_remember(struct step *s)
 		o->recovery_ms += v->now_ms - o->counted_ms;
 	else
 		o->waited_ms += v->now_ms - o->counted_ms;
-	/* A series of crashes is bounded by recovery_ms alone. */
+	/* Only recovery_ms limits a crash loop, so it includes the waits for standbys. */
 	if (o->cause == OUTAGE_RECONNECT)
 		o->recovery_ms += v->now_ms - o->counted_ms;
 	/* Without a lease nothing can be promoted or started, so that time does not count. */
@@ -106,8 +106,9 @@ void outage_remember(struct step *s)
 		o->shut_down_ms = shut_down ? v->now_ms : 0;
 }
 
-/* Recovery has primary_start_timeout, which rules H1 and I3 apply to a single start. The sum also
- * bounds a series of starts, and a recovery that the postmaster began by itself. */
+/* Time left until the outage is overdue. Recovery also gets primary_start_timeout. Other rules
+ * apply that to a single start (H1, I3); the total here also limits a series of starts, and a
+ * recovery that the postmaster began by itself. */
 static int64_t time_left_ms(const struct step *s)
 {
 	const struct ha_outage_memory *o = &s->m->outage;
@@ -130,10 +131,9 @@ static int lasted_s(const struct step *s)
 	return (int)((s->v->now_ms - s->m->outage.since_ms) / 1000);
 }
 
-/* Returns true while the lease must not be renewed. Renewals may reach the DCS although no response
- * arrives in time, and would keep the key for a member that cannot serve. But after an outage of
- * the DCS a renewal is the fastest recovery. So while reads work, renewals and pauses alternate
- * (X100). */
+/* Whether to stop renewing an expired lease. Renewals whose responses are lost would keep the key
+ * for a member that cannot serve. But after a DCS outage a renewal is the fastest recovery, so
+ * while reads work, periods with and without renewals alternate (X100). */
 bool outage_lets_key_expire(struct step *s)
 {
 	struct ha_outage_memory *o = &s->m->outage;
@@ -166,8 +166,8 @@ static bool may_act(const struct step *s)
 	       (!s->v->request.shutdown || s->m->outage.cause == OUTAGE_STOPPING);
 }
 
-/* Rules E-M and I5 take the request when PostgreSQL can stop cleanly. The request by which this
- * member has just won the leader key may still be in the snapshot, hence the delay. */
+/* Whether to act now on a manual failover, unless PostgreSQL can stop cleanly (E-M, I5). The delay
+ * avoids acting on a request that has just made this member leader and is not yet removed. */
 static bool failover_due(struct step *s)
 {
 	const struct ha_outage_memory *o = &s->m->outage;
@@ -187,8 +187,8 @@ static bool may_be_standby(const struct member *m)
 	return m != NULL && !m->tags.nosync && !m->tags.nostream;
 }
 
-/* /sync does not select the members to poll, because this leader has rewritten it for its own
- * promotion. */
+/* Polls possible successors, if there are enough of them. Members outside /sync are included,
+ * because this leader rewrote /sync for its own promotion. */
 static bool poll_members(struct step *s)
 {
 	struct ha_action *a;
@@ -220,8 +220,8 @@ static bool somebody_can_serve(struct step *s)
 	return successor_exists(s, false);
 }
 
-/* The shutdown checkpoint is written, and only the archiver or a slow replica keeps the postmaster
- * running (X99). */
+/* Changes to an immediate shutdown if the shutdown checkpoint is long written, and only the
+ * archiver or a slow replica keeps the postmaster running (X99). */
 static bool end_finished_shutdown(struct step *s)
 {
 	const struct ha_outage_memory *o = &s->m->outage;
@@ -239,7 +239,8 @@ static bool end_finished_shutdown(struct step *s)
 		(int)((s->v->now_ms - o->shut_down_ms) / 1000));
 }
 
-/* The task that ordered the stop continues afterwards, and gets a new primary_outage_timeout. */
+/* Changes to an immediate shutdown. The task that ordered the stop then continues, with a new
+ * primary_outage_timeout. */
 static bool cut_stop_short(struct step *s)
 {
 	s->m->outage.stop_cut = true;
@@ -264,7 +265,7 @@ void outage_step_down(struct step *s)
 		plan_release(s);
 		return;
 	}
-	/* A task that stops PostgreSQL ends only with the postmaster. */
+	/* Force the stop, because a task that stops PostgreSQL waits for the postmaster's exit. */
 	if (s->m->outage.cause == OUTAGE_HUNG)
 		plan_add(s, HA_FENCE);
 	else if (s->m->outage.cause == OUTAGE_STOPPING || s->v->proc == PG_PROC_STOPPING)
@@ -274,7 +275,7 @@ void outage_step_down(struct step *s)
 			s->m->outage.cause == OUTAGE_HUNG;
 }
 
-/* The member stays out of the leader race for one ttl (D1). */
+/* Steps down after an overdue outage, and stays out of the leader race for one ttl (D1). */
 static bool give_way(struct step *s)
 {
 	if (switchover_removal_pending(s))
@@ -316,7 +317,7 @@ bool rule_outage(struct step *s)
 	bool requested = failover_due(s);
 	if (!requested && !overdue(s) && !promotion_stalled(s))
 		return false;
-	/* Another rule's poll may have taken so long that the two would alternate in one cycle. */
+	/* At most one poll per HA cycle: slow polls of two rules could alternate for ever. */
 	if (s->v->now_ms < o->polled_ms + POLL_AGAIN_MS || s->peer_count > 0) {
 		int64_t at_ms = o->polled_ms + POLL_AGAIN_MS;
 		plan_wake(s, at_ms > s->v->now_ms ? at_ms : s->v->now_ms + 1);
@@ -349,7 +350,7 @@ bool outage_polled(struct step *s)
 	return give_way(s);
 }
 
-/* The stop is immediate, because a clean one would wait for the same obstacle. */
+/* Steps down for a manual failover, by immediate shutdown: a clean one would block too. */
 bool outage_failover_polled(struct step *s, bool possible)
 {
 	s->m->outage.polled_ms = s->v->now_ms;

@@ -1,9 +1,6 @@
-/* Is a PostgreSQL that answers nothing slow, or hung? See pulse.h. Pure.
- *
- * Silence alone says nothing: a server under load, in a long recovery or on a disk that stalls is
- * silent, too, and it comes back. Hung is one whose processes were seen to do nothing at all during
- * the whole silence, look by look, while this process ran and the data directory could be read.
- * Whatever else is seen, or cannot be seen, is doubt, and begins the time anew. */
+/* Decides whether an unresponsive PostgreSQL is hung, or only slowed by load, recovery or its disk.
+ * It counts as hung only if every sample shows idle processes, while the worker runs and the data
+ * directory is readable. Anything else restarts the timer; a stalled disk gets DISK_MS. Pure. */
 #include "worker/ha/outage/pulse.h"
 
 #include <stddef.h>
@@ -11,20 +8,19 @@
 #include "common/core/invariant.h"
 
 #define ASK_MIN_MS     1000
-#define ASK_MAX_MS     5100 /* with default timings: once between two cycles */
+#define ASK_MAX_MS     5100 /* with default settings, one probe between two HA cycles */
 #define WATCH_MIN_MS   4000
 #define RESERVE_MIN_MS 500
 #define RESERVE_MAX_MS 2000
-/* The first look comes a moment after the question. */
+/* The first sample of the processes is taken up to this long after the probe query. */
 #define FIRST_LOOK_MS 1000
-/* Looks are half a second apart. After a longer pause it was we who did not run: the machine was
- * frozen or overloaded, and PostgreSQL had no chance to answer either. */
+/* A longer gap between samples restarts the timer: the machine was frozen or overloaded, so
+ * PostgreSQL could not respond either. */
 #define LOOK_GAP_MS 3000
-/* Timers wake idle processes, and whoever connects costs a fork: a fiftieth of a processor is no
- * work. */
+/* Up to 1/50 of a CPU counts as idle, because timers and new connections use some CPU time. */
 #define IDLE_SHARE   50
 #define IDLE_MORE_US 20000
-/* A disk that stalls mostly comes back, and its standbys may be on the same one. */
+/* The minimum wait for a stalled disk: it usually recovers, and the standbys may share it. */
 #define DISK_MS		60000
 #define FILES_SILENT_MS 1500
 
@@ -33,7 +29,7 @@ static int64_t clamp(int64_t v, int64_t min, int64_t max)
 	return v < min ? min : v > max ? max : v;
 }
 
-/* A short time-out is needed for watching the silence; of a longer one, half can be spared. */
+/* The probe interval is half of what the timeout leaves after the minimum time for sampling. */
 int64_t pulse_ask_every_ms(int64_t timeout_ms)
 {
 	return clamp((timeout_ms - WATCH_MIN_MS) / 2, ASK_MIN_MS, ASK_MAX_MS);
@@ -71,7 +67,7 @@ static void begin_anew(struct pulse *p, const struct pulse_look *l)
 	p->still_worked_us = l->worked_us;
 }
 
-/* A process that ended takes its time out of the sum: ending is work, too. */
+/* Whether the processes were active. A drop in total CPU time is an exit, which counts too. */
 static bool at_work(const struct pulse *p, const struct pulse_look *l)
 {
 	int64_t idle_us = (l->at_ms - p->still_ms) * 1000 / IDLE_SHARE + IDLE_MORE_US;
@@ -86,8 +82,8 @@ static void judge(struct pulse *p, const struct pulse_look *l, int64_t limit_ms)
 	int64_t need_ms = limit_ms - FIRST_LOOK_MS;
 	if ((p->disk || !readable) && need_ms < DISK_MS)
 		need_ms = DISK_MS;
-	/* Without a connection that answered before, a new one may wait for what only newcomers
-	 * need, a locked catalog for instance, while everybody else is served. */
+	/* Unless all processes are stopped, an established connection must be unresponsive too. A
+	 * new one may be blocked, say by a catalog lock, while existing sessions are served. */
 	p->hung = p->lasting && (all_stopped || l->held) && l->at_ms - p->still_ms >= need_ms;
 }
 

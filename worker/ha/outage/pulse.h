@@ -1,18 +1,16 @@
-/* Slow or hung? Pure rules over what is seen of a silent PostgreSQL; the simulator runs them too.
- */
+/* Hang detection: decides whether an unresponsive PostgreSQL is slow or hung. Pure. */
 #pragma once
 #include "common/model/pulse_state.h"
 
-#define PULSE_LOOK_MS 500 /* between two looks at a silent server */
+#define PULSE_LOOK_MS 500 /* between two samples of an unresponsive server's processes */
 
-/* From primary_hang_timeout: how often a server that answers is asked, and how long it may be
- * silent before the verdict. Together with a reserve for the question to the others, the fence and
- * the release they are the time-out. */
+/* The probe interval, and how long a server may be unresponsive before it counts as hung. These two
+ * and a reserve for the poll, fencing and key release add up to primary_hang_timeout. */
 int64_t pulse_ask_every_ms(int64_t timeout_ms);
 int64_t pulse_limit_ms(int64_t timeout_ms);
-/* It said something, whatever it was. */
+/* Resets the detection after any response from PostgreSQL, even an error. */
 void pulse_answered(struct pulse *p);
-/* The question that was asked at asked_ms has no answer yet. */
+/* Records a sample of the processes while the probe sent at asked_ms has no response. */
 void pulse_looked(
 	struct pulse *p, const struct pulse_look *l, int64_t asked_ms, int64_t timeout_ms);
 const char *pulse_word(enum pulse_why why);

@@ -11,7 +11,8 @@ static bool under_way(const struct step *s)
 	return s->has_lock && s->pg_there && s->v->promote_sent && !s->primary;
 }
 
-/* A primary that crashes is promoted again without a leader race, and for another reason. */
+/* Clears the recorded reason for a promotion once the promoted postmaster is gone. After a crash
+ * the primary is promoted again without a leader race, so the old reason would be wrong. */
 static void forget_used_reason(struct step *s)
 {
 	struct ha_timeline *t = &s->m->timeline;
@@ -29,8 +30,7 @@ void promotion_remember(struct step *s)
 		v->generation != p->end_generation)
 		p->end_lsn = 0;
 	if (s->has_lock && !s->standby && v->sql->valid && v->sql->in_recovery) {
-		/* Near its end a promotion reports the new timeline, with the LSN of the old one.
-		 */
+		/* Late in a promotion PostgreSQL reports the new timeline with the old LSN. */
 		if (!v->promote_sent || p->end_lsn == 0)
 			p->end_tli = my_timeline(s);
 		p->end_lsn = v->sql->wal_end_unknown ? 0 : my_position(s);
@@ -62,7 +62,7 @@ void promotion_remember(struct step *s)
 	}
 }
 
-/* Two fifths of ttl, so that writes resume within ttl/2 including the change of leader. */
+/* A promotion is stalled after 2/5 of ttl without replay, so that writes resume within ttl/2. */
 static int64_t stalled_at_ms(const struct step *s)
 {
 	int64_t limit_ms = s->set->ttl_ms * 2 / 5;
@@ -110,7 +110,7 @@ bool promotion_stopping(struct step *s)
 	return false;
 }
 
-/* A member with all the WAL of this one has every commit that this one could have kept. */
+/* Whether this peer is eligible and has all of this member's WAL, so that no commit is lost. */
 static bool can_take_over(struct step *s, const struct ha_peer *p)
 {
 	const struct ha_promote_memory *m = &s->m->promote;
@@ -119,8 +119,8 @@ static bool can_take_over(struct step *s, const struct ha_peer *p)
 	       p->position >= m->end_lsn && !race_peer_barred(s, p);
 }
 
-/* PostgreSQL is stopped first and the leader key is kept: the promotion may finish at any moment,
- * and only the stopped data directory shows that it has not (X95). */
+/* Stops PostgreSQL if a peer can take over, but keeps the leader key for now: the promotion may
+ * finish at any moment, and only the stopped data directory shows that it has not (X95). */
 bool promotion_hand_over(struct step *s)
 {
 	struct ha_promote_memory *p = &s->m->promote;
@@ -137,7 +137,7 @@ bool promotion_hand_over(struct step *s)
 	int64_t since_ms = stalled ? p->replayed_ms : s->m->outage.since_ms;
 	if (!p->second_try)
 		outage_count_attempt(s, p->end_tli);
-	/* plan_stop_at_once records this too, but a kill does not. */
+	/* Record which postmaster is stopped, because HA_FENCE does not. */
 	s->m->postgres.stop_generation = s->v->generation;
 	stop_for_successor(s);
 	s->plan->log_level = HA_LOG_ERROR;
@@ -151,7 +151,7 @@ bool promotion_hand_over(struct step *s)
 		(int)((s->v->now_ms - since_ms) / 1000), p->successors[0]);
 }
 
-/* The member stays out of the race for one ttl (D1). */
+/* Releases the leader key, and stays out of the leader race for one ttl (D1). */
 static bool give_way(struct step *s)
 {
 	s->m->promote.successor_count = 0;
@@ -161,23 +161,22 @@ static bool give_way(struct step *s)
 		s, RULE_X95, "releasing the leader key after a promotion that did not finish");
 }
 
-/* PostgreSQL removes its recovery settings file before it takes the first write. */
+/* No write was accepted yet if standby.signal or recovery.conf exists: a promotion removes it. */
 static bool never_promoted(const struct pg_files *f)
 {
 	return f->control.valid && f->control.state == PG_DB_IN_ARCHIVE_RECOVERY &&
 	       (f->standby_signal || f->recovery_conf);
 }
 
-/* PostgreSQL has stopped for a successor. If the promotion had finished after all, rules B start it
- * again here. */
+/* Releases the leader key after PostgreSQL was stopped for a successor. If the promotion had
+ * finished after all, the key is kept and PostgreSQL is started again (B). */
 bool promotion_stopped(struct step *s)
 {
 	struct ha_promote_memory *p = &s->m->promote;
 	if (p->successor_count == 0)
 		return false;
 	if (s->paused || s->v->lock != LOCK_HELD || !never_promoted(s->v->files)) {
-		/* The timeline may have changed already, for example if recovery_end_command
-		 * blocked. */
+		/* The timeline may have changed already, as when recovery_end_command hangs. */
 		p->second_try = s->v->files->control.state == PG_DB_IN_ARCHIVE_RECOVERY;
 		p->second_try_ms = 0;
 		p->successor_count = 0;
@@ -187,12 +186,12 @@ bool promotion_stopped(struct step *s)
 		return true;
 	if (s->sync == SYNC_OFF)
 		return give_way(s);
-	/* Each successor has every acknowledged commit, which is what a quorum of 0 says. */
+	/* Name the successors in /sync with quorum 0, since each has every acknowledged commit. */
 	struct ha_action *a = plan_add(s, HA_WRITE_SYNC);
 	a->write_sync.version = s->c->sync_key_exists ? s->c->sync_version : -1;
 	for (unsigned i = 0; i < p->successor_count; i++)
 		plan_name(s, a, p->successors[i]);
-	/* The write may apply at any time, and the next promotion here must write over it (X12). */
+	/* The write may apply late, so the next promotion here must overwrite /sync (X12). */
 	sync_write_may_apply(s);
 	return plan_await(s, STAGE_GIVE_WAY, AWAIT_DCS, s->set->retry_timeout_ms, RULE_X95);
 }
@@ -208,8 +207,8 @@ bool stage_give_way(struct step *s)
 	return cycle_again(s);
 }
 
-/* A second promotion would stall again after its timeline switch, so other members first get time
- * to catch up and take over (X95). */
+/* Delays a second attempt to promote, so that other members can catch up and take over. The attempt
+ * would stall again after its timeline switch (X95). */
 bool promotion_left_to_others(struct step *s)
 {
 	if (!s->m->promote.second_try || s->paused)

@@ -1,11 +1,10 @@
-/* A leader whose PostgreSQL runs and responds to the agent, but is of no use to new clients, for a
- * cause of its own machine (V17). The service checks supply the evidence:
+/* A leader whose PostgreSQL responds to the agent, but cannot serve new clients because of a fault
+ * of its own machine (V17). The service checks supply the evidence:
  *
  * 1. The leader or a standby writes a failure to its member key.
- * 2. Each standby repeats its own checks, and writes `passed` to its key. A cause that it shares
- *    with the leader keeps it from doing so.
- * 3. When the failure has lasted for half of primary_outage_timeout, and such a standby could win
- *    the leader race, the leader stops cleanly and releases its key (X196).
+ * 2. Each standby repeats its own checks, and writes `passed` to its key unless it fails too.
+ * 3. When the failure has lasted for half of primary_outage_timeout, and a standby that passed
+ *    could win the leader race, the leader stops cleanly and releases its key (X196).
  *
  * A single success of the failing check ends the sequence. */
 #include "worker/ha/eligibility/eligibility.h"
@@ -29,8 +28,8 @@ bool unfit_leader_is_in_doubt(const struct cluster *c)
 	return leader != NULL && leader->service == SERVICE_FAILED;
 }
 
-/* One standby alone may have a broken network itself. If the leader still reaches its own address,
- * clients may too, and then a failover must not lose their commits. */
+/* Whether no direct standby can connect to this leader. If the leader reaches its own address,
+ * clients may too: then two standbys must agree, and a failover must lose no commit. */
 static bool nobody_reaches_me(const struct step *s)
 {
 	unsigned failing = 0, streaming = 0;
@@ -125,8 +124,8 @@ bool rule_unfit_leader(struct step *s)
 	return false;
 }
 
-/* The stop is a clean one, so that the standbys that still stream get every commit. The member then
- * stays out of the leader race for one ttl (D1). */
+/* Steps down if the poll found a fit successor. The shutdown is clean, so that streaming standbys
+ * get every commit. The member then stays out of the leader race for one ttl (D1). */
 bool unfit_polled(struct step *s, bool possible)
 {
 	bool successor = false;

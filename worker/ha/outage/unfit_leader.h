@@ -1,9 +1,8 @@
-/* What the service checks share with the rules for a leader that fails them. Pure. */
+/* Functions of unfit_leader.c that the service checks also use. Pure. */
 #pragma once
 #include "common/model/cluster.h"
 
-/* A standby that streams from another member, or from none, need not be able to reach the leader.
- */
+/* Whether a standby must be able to reach the leader: not if it cascades or does not stream. */
 bool unfit_counts_standby(const struct tags *tags);
-/* The leader's key reports a failed check, or a standby's key that it cannot reach the leader. */
+/* Whether the leader reports a failed check, or a standby reports that it cannot reach it. */
 bool unfit_leader_is_in_doubt(const struct cluster *c);

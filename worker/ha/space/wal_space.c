@@ -5,22 +5,23 @@
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/space/space.h"
 
-/* The fill rate is measured over one to two windows. WAL takes space a segment at a time, so a
- * shorter span than RATE_SPAN_MIN_MS would make one new segment look like a flood. */
+/* The fill rate is measured over one to two windows, and over at least RATE_SPAN_MIN_MS: in a
+ * shorter span one new WAL segment would give a very high rate. */
 #define RATE_WINDOW_MS	 15000
 #define RATE_SPAN_MIN_MS 5000
-/* A switchover starts with room for its own checkpoints and for so many seconds of WAL. */
+/* Space is critical or low when it is less than this many segments plus this many seconds of WAL.
+ * The critical level leaves enough for a switchover and its checkpoints. */
 #define CRITICAL_SEGMENTS (2 * SPACE_CHECKPOINT_SEGMENTS)
 #define CRITICAL_S	  60
 #define LOW_SEGMENTS	  (2 * CRITICAL_SEGMENTS)
 #define LOW_S		  600
-#define LOW_RESERVE_MAX	  (2048 * SPACE_MB) /* of the tenth of a volume that is always to be free */
+#define LOW_RESERVE_MAX	  (2048 * SPACE_MB) /* Under 10% free is also low; this caps that 10%. */
 #define WARN_AGAIN_MS	  600000
-#define RETRY_MS	  5000	 /* after the first request; each further one doubles it */
-#define HOLD_OFF_MS	  600000 /* for which a member that asked is no candidate itself */
-/* A promotion has to replay what the candidate has received, and nobody writes meanwhile. */
+#define RETRY_MS	  5000	 /* before a second switchover request; doubles each time */
+#define HOLD_OFF_MS	  600000 /* a member is no candidate for this long after its request */
+/* The most unreplayed WAL that a candidate may have: writes wait while its promotion replays it. */
 #define REPLAY_LAG_MAX	 (1024 * SPACE_MB)
-#define MEASURE_AGAIN_MS 60000 /* what pg_rewind needs changes with the source's pg_wal */
+#define MEASURE_AGAIN_MS 60000 /* how long an estimate of pg_rewind's space is valid */
 
 static int64_t min_of(int64_t a, int64_t b)
 {
@@ -32,8 +33,8 @@ static int64_t max_of(int64_t a, int64_t b)
 	return a > b ? a : b;
 }
 
-/* The rate counts for a quarter of the volume at most: a burst on a volume that is mostly empty
- * usually ends at max_wal_size. */
+/* Bytes for `segments` plus `seconds` of WAL at the fill rate. The second part is capped at a
+ * quarter of the volume, because a burst of WAL usually ends at max_wal_size. */
 static int64_t threshold(const struct step *s, int segments, int seconds)
 {
 	const struct pg_space *space = &s->v->space;
@@ -46,7 +47,7 @@ static int64_t critical_threshold(const struct step *s)
 	return threshold(s, CRITICAL_SEGMENTS, CRITICAL_S);
 }
 
-/* A small volume that is half empty is not called nearly full, unless a switchover is due. */
+/* The warning level: at most half of the volume, but never below the critical level. */
 static int64_t low_threshold(const struct step *s)
 {
 	int64_t total = s->v->space.wal_total;
@@ -59,7 +60,7 @@ static void measure_rate(struct step *s, int64_t room)
 {
 	struct ha_space_memory *m = &s->m->space;
 	struct ha_space_sample now = { s->v->now_ms, room };
-	/* Space that was freed says nothing of how fast the rest is taken. */
+	/* Restart the measurement when space was freed, which would hide the fill rate. */
 	if (m->older.at_ms == 0 || room > m->older.room)
 		m->older = m->newer = now;
 	if (now.at_ms - m->newer.at_ms >= RATE_WINDOW_MS) {
@@ -93,7 +94,7 @@ static void judge_room(struct step *s, int64_t room)
 {
 	struct ha_space_memory *m = &s->m->space;
 	char text[HA_SPACE_TEXT_LEN];
-	/* The warning ends a quarter above where it begins, so that it does not flicker. */
+	/* The warning ends only 25% above its threshold, so that it does not flap. */
 	int64_t limit = low_threshold(s) + (m->low ? low_threshold(s) / 4 : 0);
 	bool was_low = m->low;
 	m->low = room < limit;
@@ -124,7 +125,7 @@ void space_remember(struct step *s)
 	} else if (s->m->rewind.state != REWIND_NEED) {
 		m->rewind_need = (struct space_need){ 0 };
 	}
-	/* A clone or a rewind takes space at a rate that ends with it. */
+	/* No rate is measured while PostgreSQL is down: a clone or rewind writes only briefly. */
 	if (s->v->space.wal_total == 0 || !s->pg_there) {
 		m->older.at_ms = m->fill_rate = m->published_room = 0;
 		m->low = m->low && s->v->space.wal_total != 0 && room < low_threshold(s);
@@ -132,7 +133,8 @@ void space_remember(struct step *s)
 	}
 	measure_rate(s, room);
 	judge_room(s, room);
-	/* Small changes are not worth a write to the DCS. */
+	/* Publish the free space only after a large change, to save DCS writes. After its own
+	 * switchover request a member publishes none, so that it is not chosen in return. */
 	int64_t change = max_of(room - m->published_room, m->published_room - room);
 	if (m->requested_ms != 0 && s->v->now_ms - m->requested_ms < HOLD_OFF_MS)
 		m->published_room = 0;
@@ -151,7 +153,7 @@ static bool keeps_up(const struct step *s, const struct member *p)
 	return false;
 }
 
-/* Twice the room at which this member gives up, so that the candidate does not give up at once. */
+/* A candidate needs twice the critical free space, or it would soon request a switchover itself. */
 static bool is_candidate(const struct step *s, const struct member *p)
 {
 	return !str_eq(p->name, s->v->name) && p->wal_room >= 2 * critical_threshold(s) &&
@@ -159,7 +161,7 @@ static bool is_candidate(const struct step *s, const struct member *p)
 	       (!s->sync_active || cluster_sync_is_voter(s->c, p->name)) && keeps_up(s, p);
 }
 
-/* A member for which the last request came to nothing is the last choice. */
+/* Whether a is a better candidate than b. The candidate of the last failed request ranks last. */
 static bool is_better(const struct step *s, const struct member *a, const struct member *b)
 {
 	const char *tried = s->m->space.request_count > 0 ? s->m->space.candidate : "";
@@ -195,7 +197,7 @@ static const char *obstacle(const struct step *s, const struct member *candidate
 	return NULL;
 }
 
-/* Only /failover is written here. The switchover itself, with its checks, is that of rule E-M. */
+/* Writes /failover if space is critical. An ordinary, checked switchover follows (E-M). */
 void space_request_switchover(struct step *s)
 {
 	struct ha_space_memory *m = &s->m->space;
@@ -267,7 +269,8 @@ static bool another_may_lead(const struct step *s)
 	return false;
 }
 
-/* A member on which writes depend tries in any case: the need is an estimate. */
+/* Whether crash recovery must wait for disk space. The need is only an estimate, so the leader, or
+ * the only member that could lead, does not wait. */
 bool space_recovery_waits(struct step *s, enum rule rule)
 {
 	struct space_need need = space_need_of_recovery(&s->v->space);
@@ -276,7 +279,7 @@ bool space_recovery_waits(struct step *s, enum rule rule)
 	return wait_for_space(s, rule, "crash recovery", &need);
 }
 
-/* The task has asked the source what pg_rewind will copy, and has ended without running it. */
+/* Whether pg_rewind must wait for disk space, by the last attempt's estimate of what it copies. */
 bool space_rewind_waits(struct step *s)
 {
 	const struct ha_space_memory *m = &s->m->space;

@@ -3,11 +3,11 @@
 #include "worker/ha/switchover/switchover.h"
 
 #define CANDIDATE_WAIT_MS 10000 /* longer than a walreceiver sleeps between two connections */
-#define NEW_WAL_MS	  1000	/* The primary may be unable to write WAL, on a full disk. */
+#define NEW_WAL_MS	  1000 /* longest wait for the primary to write WAL; its disk may be full */
 #define LOOK_AGAIN_MS	  20
 
-/* Returns how long the request has waited. WAL is written at first, so that the position of a
- * candidate shows whether replication works now. */
+/* Returns how long the request has waited. The first call makes the primary write WAL, so that a
+ * candidate's LSN shows whether replication works now. */
 int64_t candidate_begin_wait(struct step *s)
 {
 	struct ha_switchover_memory *m = &s->m->switchover;
@@ -29,16 +29,15 @@ bool ha_switchover_seen(const struct cluster *c, const char *name)
 	       (c->failover_candidate[0] == '\0' || str_eq(c->failover_candidate, name));
 }
 
-/* A member key outlives its member's connection to the DCS, so the candidate confirms the request
- * in that key. Patroni and earlier releases do not (X50). */
+/* Whether the candidate has shown that it reaches the DCS, by confirming the request in its member
+ * key. Patroni and earlier releases cannot confirm, so they pass (X50). */
 static bool reaches_dcs(const struct step *s, const struct member *m)
 {
 	return s->c->failover_leader[0] == '\0' || !m->reports_switchover || m->switchover_seen;
 }
 
-/* X50: a walsender outlives its connection until wal_sender_timeout, so only WAL that arrived after
- * the request shows that a candidate can receive the shutdown checkpoint. Without that the stop
- * would be an outage that ends with X6. */
+/* Whether the candidate has received WAL since the request; a walsender can outlive its connection
+ * (X50). A candidate that misses the shutdown checkpoint makes the stop a needless outage (X6). */
 static bool receives_wal(struct step *s, const struct ha_peer *p)
 {
 	uint64_t asked_lsn = s->m->switchover.stream_wait_lsn;
@@ -49,8 +48,8 @@ static bool receives_wal(struct step *s, const struct ha_peer *p)
 	return p->position > asked_lsn || (no_new_wal && p->position == asked_lsn);
 }
 
-/* No member may take over now, but one is about to become a synchronous standby, as the former
- * leader is shortly after a switchover. */
+/* Whether no member may take over yet, but one is about to become a synchronous standby, such as
+ * the former leader shortly after a switchover. */
 bool candidate_is_expected(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -70,7 +69,7 @@ bool candidate_is_expected(const struct step *s)
 	return expected;
 }
 
-/* NULL: a candidate is ready. */
+/* Returns why no candidate is ready, or NULL if one is. */
 const char *candidates_lack(struct step *s)
 {
 	const char *lack = "no candidate has received new WAL";

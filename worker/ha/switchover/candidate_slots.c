@@ -3,16 +3,16 @@
 #include "worker/ha/slots/slot_ready.h"
 #include "worker/ha/switchover/switchover.h"
 
-/* A report can be one HA cycle old, and a former primary needs a moment to get its copies. The
- * REST request waits twice as long for its result. */
+/* How long to wait for a candidate to report the slots. A report can be one HA cycle old, and a
+ * former primary must first copy the slots. The REST request waits twice as long. */
 #define REPORT_WAIT_MS	10000
 #define REPORT_AGAIN_MS 500
 
-/* The first slot of this primary that the member lacks; NULL = none. */
+/* The first logical slot of this primary that the member lacks; NULL = none. */
 static const char *first_lacking(const struct step *s, const struct member *m)
 {
 	const struct pg_sql *f = s->v->sql;
-	/* PostgreSQL 10 cannot advance a copy, so none is made. */
+	/* PostgreSQL 10 cannot advance a slot, so slots are not copied to its standbys. */
 	for (unsigned i = 0; f->server_version >= 110000 && i < f->slot_count; i++) {
 		if (slot_kind(s->set, &f->slots[i]) != SLOT_UNREPORTED &&
 			slot_lack(m, f->slots[i].name) != NULL)
@@ -21,7 +21,7 @@ static const char *first_lacking(const struct step *s, const struct member *m)
 	return NULL;
 }
 
-/* Members that were polled only for their vote are no candidates (X59). */
+/* The polled peer's member entry, or NULL if it was polled only for its quorum vote (X59). */
 static const struct member *candidate_peek(const struct step *s, unsigned peer)
 {
 	const char *name = s->v->peers[peer].name, *named = s->c->failover_candidate;
@@ -61,7 +61,7 @@ static const struct ha_peer *best_ready(const struct step *s)
 	return best;
 }
 
-/* Returns how many candidates lack a slot. prefix: NULL = nothing is logged. */
+/* Returns how many candidates lack a slot, and logs each of them unless prefix is NULL. */
 static unsigned note_lacking(struct step *s, int level, const char *prefix)
 {
 	unsigned count = 0;
@@ -87,7 +87,8 @@ static void name_candidate(struct step *s, const char *name)
 		name);
 }
 
-/* Shares the timer of X50, which also keeps a scheduled request from becoming stale meanwhile. */
+/* Whether to keep waiting for the slots. The timer is that of candidate_begin_wait(), which also
+ * keeps a scheduled request from becoming stale (X50). */
 static bool waits_for_reports(struct step *s, bool log)
 {
 	struct ha_switchover_memory *m = &s->m->switchover;

@@ -1,14 +1,14 @@
-/* See demotion.h. Pure. */
+/* Decides how a demotion stops PostgreSQL, and when it releases the leader key. Pure. */
 #include "worker/ha/switchover/demotion.h"
 
-#define CONFIRM_MS 3000 /* without progress of any candidate */
-/* A container gets 10 s to exit as a rule, and a manual failover is ordered for a primary that may
- * never finish a checkpoint. What the checkpoint has written by then is not written again. */
+#define CONFIRM_MS 3000 /* the wait for candidates ends after this long without progress */
+/* Limits the CHECKPOINT before an agent shutdown (a container usually gets 10 s) or a manual
+ * failover (the primary may never finish it). Pages written by then are not written again. */
 #define CHECKPOINT_MS 4000
-#define SOON_MS	      10 /* between polls at first: the last record is only on its way */
+#define SOON_MS	      10 /* poll interval at first, while the shutdown checkpoint is in transit */
 #define SOON_FOR_MS   300
 #define ASK_AGAIN_MS  100
-/* A cascading standby gets its WAL after the postmaster has exited. */
+/* Time for WAL to reach a cascading standby after the postmaster has exited. */
 #define IN_FLIGHT_MS	200
 #define STOP_MIN_MS	2000
 #define PATIENCE_MIN_MS 5000 /* a normal stop on a busy machine must never be cut short */
@@ -27,8 +27,8 @@ int64_t demotion_patience_ms(const struct settings *set)
 	return set->ttl_ms / 3 > PATIENCE_MIN_MS ? set->ttl_ms / 3 : PATIENCE_MIN_MS;
 }
 
-/* The rules of outage.c do not apply in a standby cluster, so the stop that begins one has a bound
- * of its own. A backend that ignores it could commit beside the remote primary (S16). */
+/* The timeout of the stop. outage.c does not cover standby clusters, so the demotion to one has its
+ * own limit: a backend that ignores the stop could commit beside the remote primary (S16). */
 static int64_t stop_timeout_ms(const struct demotion *d, const struct settings *set)
 {
 	int64_t sync_ms = settings_sync_mode(set) != SYNC_OFF ? set->primary_stop_timeout_ms : 0;
@@ -44,11 +44,11 @@ struct demotion_stop demotion_stop_of(const struct demotion *d, const struct set
 		.mode = d->kill	    ? PG_STOP_KILL
 			: immediate ? PG_STOP_IMMEDIATE
 				    : PG_STOP_FAST,
-		/* At the end of an agent only if somebody takes over: a restart of the service is
-		 * not to take longer. */
+		/* An agent shutdown runs a CHECKPOINT only if a member can take over, so that a
+		 * plain restart of the service is not delayed. */
 		.checkpoint = graceful || (exits && d->candidates > 0),
 		.checkpoint_ms = exits || failover ? CHECKPOINT_MS : 0,
-		/* The script may be what has held up the cancelled task. */
+		/* Limit before_stop, which may be what blocked the cancelled task. */
 		.script_ms = failover && d->interrupts ? demotion_patience_ms(set) : 0,
 		.planned = graceful || exits || d->mode == DEMOTE_CLUSTER,
 		.abandonable = graceful,
@@ -70,8 +70,8 @@ void demotion_shut_down(struct demotion *d, uint64_t lsn, int64_t ordered_ms, in
 	d->shut_down_ms = d->progress_ms = now_ms;
 }
 
-/* One candidate is enough, also in quorum mode: the leader race counts the votes, and a member that
- * is dead would hold back the others. A candidate exactly at checkpoint_lsn lacks that record. */
+/* One candidate with the shutdown checkpoint is enough, even in quorum mode: the leader race counts
+ * the votes, and a dead member must not delay the rest. Its LSN must be past checkpoint_lsn. */
 void demotion_heard(struct demotion *d, const struct ha_peer *peers, unsigned count,
 	int64_t asked_ms, int64_t now_ms)
 {

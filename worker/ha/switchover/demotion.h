@@ -10,44 +10,44 @@
 struct demotion {
 	enum ha_demote_mode mode;
 	bool release_regardless, kill;
-	bool interrupts;	 /* it has cancelled another task, if there was one */
+	bool interrupts;	 /* the demotion cancels any running task */
 	unsigned candidates;	 /* members that may take over */
 	uint64_t checkpoint_lsn; /* where the shutdown checkpoint begins; 0 = not known */
 	int64_t ordered_ms;	 /* when PostgreSQL was told to stop */
 	int64_t shut_down_ms;	 /* when the checkpoint was seen, or the stop ended without one */
 	int64_t exited_ms;	 /* when the postmaster was first seen gone; 0 = it runs */
-	uint64_t best_lsn;	 /* of the most advanced candidate */
+	uint64_t best_lsn;	 /* LSN of the most advanced candidate */
 	int64_t progress_ms;	 /* when best_lsn last grew; shut_down_ms at first */
 	bool confirmed;		 /* a candidate has the checkpoint */
-	bool refuted;		 /* every candidate lacks it, and can get no more WAL */
+	bool refuted;		 /* no candidate has the checkpoint, or can still get it */
 };
 
 struct demotion_stop {
 	enum pg_stop_mode mode;
 	bool checkpoint;       /* a CHECKPOINT first, while writes are still accepted */
-	int64_t checkpoint_ms; /* how long that is waited for; 0 = the default of a stop */
+	int64_t checkpoint_ms; /* how long to wait for the CHECKPOINT; 0 = the default */
 	int64_t script_ms;     /* how long before_stop may run; 0 = the default of a stop */
 	bool planned;	       /* no fault is the cause, so the poolers are paused first */
 	bool abandonable;      /* a cancellation before the stop leaves PostgreSQL running */
-	int64_t timeout_ms;    /* until the stop becomes harder; 0 = never */
+	int64_t timeout_ms;    /* until the stop is escalated; 0 = never */
 	bool releases_early;   /* demotion_shut_down is called before the postmaster has exited */
 	bool restarts_here;    /* no other member takes over, so writes wait for the exit */
 };
 
 enum demotion_next {
-	DEMOTION_ASK,	  /* poll the candidates, and look again by demotion_look_ms */
+	DEMOTION_ASK,	  /* poll the candidates, and decide again at demotion_look_ms() */
 	DEMOTION_RELEASE, /* write the last LSN, then release the leader key */
-	DEMOTION_KEEP,	  /* keep the key, and end a postmaster that still runs */
+	DEMOTION_KEEP,	  /* keep the key, and stop a postmaster that still runs */
 };
 
 struct demotion demotion_of(const struct ha_task_args *args, unsigned candidates);
 struct demotion_stop demotion_stop_of(const struct demotion *d, const struct settings *set);
-/* How long a step of a stop may hold up a manual failover, or the start of a restart. */
+/* How long one step of a shutdown may delay a manual failover, or the start in a restart. */
 int64_t demotion_patience_ms(const struct settings *set);
-/* False: the demotion ends with the stop, and the leader key is not its business. */
+/* Whether the demotion releases the leader key after the stop. */
 bool demotion_releases(const struct demotion *d);
 void demotion_shut_down(struct demotion *d, uint64_t lsn, int64_t ordered_ms, int64_t now_ms);
-/* The responses so far to a poll that was sent at asked_ms. */
+/* Records the responses received so far to a poll that was sent at asked_ms. */
 void demotion_heard(struct demotion *d, const struct ha_peer *peers, unsigned count,
 	int64_t asked_ms, int64_t now_ms);
 enum demotion_next demotion_next(struct demotion *d, bool exited, bool cancelled, int64_t now_ms);

@@ -1,4 +1,4 @@
-/* See postpone.h. Pure. */
+/* Decides which work a member postpones during a switchover. Pure. */
 #include "worker/ha/switchover/postpone.h"
 
 #include <string.h>
@@ -10,7 +10,7 @@ static bool holds_key(const struct cluster *c, const char *name)
 	return !cluster_unlocked(c) && str_eq(c->leader, name);
 }
 
-/* The other members learn of the stop when the leader key is released. */
+/* The phase of the switchover. Only the leader knows of its stop before the key is released. */
 static enum postpone_phase phase_of(const struct postpone_facts *f)
 {
 	if (!cluster_switchover_due(f->c, f->wall_us))
@@ -30,7 +30,8 @@ static bool has_ended(const struct postpone *p, const struct postpone_facts *f)
 	return holds_key(c, f->name) ? f->serves : member_reports_leading(cluster_leader_peek(c));
 }
 
-/* With synchronous replication the first commit waits for a standby to follow the new leader. */
+/* Whether the switchover is waiting for another member. With synchronous replication a standby must
+ * act once there is a new leader, because the first commit waits for it. */
 static bool next_step_is_elsewhere(const struct postpone_facts *f)
 {
 	const struct cluster *c = f->c;
@@ -46,8 +47,8 @@ static bool nothing_to_decide(const struct postpone_facts *f)
 	       (f->idle_standby && next_step_is_elsewhere(f));
 }
 
-/* The former leader has stopped, so the candidate's LSN no longer changes. The last LSN in /status
- * is where the shutdown checkpoint begins. */
+/* Whether the candidate may skip the state query: its LSN is past the shutdown checkpoint (the last
+ * LSN in /status), so it no longer changes. */
 static bool state_is_known(const struct postpone_facts *f)
 {
 	const struct cluster *c = f->c;

@@ -4,8 +4,8 @@
 #pragma once
 #include "common/model/cluster.h"
 
-#define POSTPONE_MS    300 /* at most, in each phase of a request */
-#define STATE_LASTS_MS 100 /* a candidate takes the leader key without a newer state query */
+#define POSTPONE_MS    300 /* longest delay in each phase of a switchover */
+#define STATE_LASTS_MS 100 /* how long a candidate may reuse the last state query */
 
 enum postpone_phase {
 	POSTPONE_NONE,
@@ -18,10 +18,10 @@ struct postpone_facts {
 	const char *name; /* of this member */
 	int64_t now_ms, wall_us;
 	int64_t state_asked_ms; /* when PostgreSQL was last asked for its state */
-	uint64_t standby_lsn;	/* in that state; 0 = no state, or not a standby */
+	uint64_t standby_lsn;	/* LSN from that query; 0 = no result, or not a standby */
 	bool demoting, promoting;
 	bool awaits_leader_key; /* the HA cycle has asked the DCS for the key */
-	bool stopping;		/* the state that the member key would show */
+	bool stopping;		/* PostgreSQL is shutting down */
 	bool idle_standby;	/* a replica or a demoted leader, without a task */
 	bool serves;		/* PostgreSQL runs as primary or standby leader */
 	bool synchronous;

@@ -79,8 +79,8 @@ bool switchover_polled(struct step *s, bool possible)
 		return !slots_hold_switchover(s) && switchover_demote(s);
 	if (possible && candidate_wait(s, lack))
 		return false;
-	/* A voter that has just started, or that lags, will respond or leave /sync in a moment
-	 * (X59). */
+	/* Wait for missing quorum votes: a standby that has just started, or that lags, will soon
+	 * respond or leave /sync (X59). */
 	if (switchover_lacks_votes(s) &&
 		candidate_wait(s, "the candidate does not have enough quorum votes"))
 		return false;
