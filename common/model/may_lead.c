@@ -7,7 +7,7 @@ static unsigned sync_obstacle(const struct cluster *c, const struct settings *se
 	enum sync_mode mode = settings_sync_mode(set);
 	if (mode == SYNC_OFF || c->sync_leader[0] == '\0' || cluster_sync_matches(c, name))
 		return 0;
-	/* After a change of the mode, /sync may still have a quorum (X28). */
+	/* /sync may still have a quorum after synchronous_mode has left quorum mode (X28). */
 	if (mode != SYNC_QUORUM && c->sync_quorum == 0)
 		return LEAD_NOT_SYNCHRONOUS;
 	return c->sync_voter_count == 0 ? LEAD_NO_VOTERS : 0;

@@ -1,10 +1,9 @@
-/* What follows every decision: replication slots, on_start, and the keys that a member keeps up
- * to date (A18, A19). */
+/* The end of every HA cycle: replication slots, on_start, and routine DCS writes (A18, A19). */
 #include "worker/ha/cycle_end.h"
 #include "worker/ha/failsafe/failsafe.h"
 
-/* Whether PostgreSQL responds, and keeps running after this plan (A18). The DCS must have been
- * read, because on_start must not run on a member that A15 stops. */
+/* Whether slot maintenance and on_start may run: PostgreSQL responds and keeps running (A18). The
+ * DCS must have been read, or on_start could run on a replica of an uninitialized cluster (A15). */
 static bool slots_may_run(const struct step *s)
 {
 	if (!s->v->c_fresh || !s->pg_there || s->starting || s->m->bootstrap.running ||
@@ -30,7 +29,7 @@ static bool plan_has(const struct step *s, enum ha_action_kind kind)
 	return false;
 }
 
-/* Copying logical slots restarts PostgreSQL, so no other task may run (A18). */
+/* Copies logical slots from the primary if no task runs, as it restarts PostgreSQL (A18). */
 static void copy_slots(struct step *s)
 {
 	bool replay_paused =
@@ -43,9 +42,8 @@ static void copy_slots(struct step *s)
 	plan_done(s, RULE_A18, "Copying logical slots from the primary");
 }
 
-/* A new leader writes /failsafe after its promotion, but waits one loop_wait at most. If it died
- * with the old list in place, the members that the list lacks could never take part in the leader
- * race (D9, V1). */
+/* Whether a new leader still delays writing /failsafe until its promotion. The limit is one
+ * loop_wait: if it died first, members missing from the old list could never lead (D9, V1). */
 static bool map_waits(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -77,12 +75,10 @@ bool finish_cycle(struct step *s)
 		return true;
 	if (leader) {
 		failsafe_deactivate(s);
-		/* /status is not written during a bootstrap, because it marks a complete cluster
-		 * (X40). */
+		/* /status marks a cluster as complete, so a bootstrap must not write it (X40). */
 		bool leads =
 			s->pg_there && !s->m->bootstrap.running && s->plan->verdict != VERDICT_DROP;
-		/* A promotion writes /status itself, with its timeline ID. Two writes at once would
-		 * conflict (X80). */
+		/* A promotion task writes /status too, and two writes would conflict (X80). */
 		if (leads && s->v->task == TASK_NONE && !plan_has(s, HA_TASK_START))
 			plan_add(s, HA_WRITE_STATUS);
 		if (leads && (s->v->task == TASK_NONE || s->v->task == TASK_PROMOTE) && !map_late)

@@ -1,6 +1,5 @@
-/* The ordered table of one HA cycle (rules A), and ha_step(), which runs it. The first rule that
- * decides ends the cycle. docs/rules.md describes each rule, and docs/design.md the subjects in
- * the folders below. Nothing in worker/ha does I/O or reads a clock. */
+/* The ordered table of HA rules, and ha_step(), which runs it. docs/rules.md describes each rule,
+ * and docs/design.md each subfolder. Nothing in worker/ha does I/O or reads a clock. */
 #include "worker/ha/bootstrap/bootstrap.h"
 #include "worker/ha/cluster_ops/driver.h"
 #include "worker/ha/cycle_end.h"
@@ -16,8 +15,8 @@
 #include "worker/ha/requests/requests.h"
 #include "worker/ha/space/space.h"
 
-/* In maintenance mode a user may change PostgreSQL in any way, so the state of a rewind is reset
- * when that mode ends (A4). */
+/* Turns the watchdog off in maintenance mode. When the mode ends, resets the rewind state, because
+ * a user may have changed PostgreSQL in any way (A4). */
 static void pause_changed(struct step *s)
 {
 	if (s->paused) {
@@ -29,24 +28,23 @@ static void pause_changed(struct step *s)
 	if (!s->m->cycle.was_paused)
 		return;
 	s->m->cycle.was_paused = false;
-	/* A check for divergence that was due is repeated. Nothing else would trigger it on a
-	 * standby leader. */
+	/* Keep a pending divergence check: on a standby leader nothing would trigger it again. */
 	bool open = s->m->rewind.state == REWIND_CHECK || s->m->rewind.state == REWIND_NEED;
 	s->m->rewind.state = REWIND_INITIAL;
 	if (open && !s->primary)
 		rewind_trigger(s);
 }
 
-/* The first rule that decides ends the HA cycle. */
+/* The first rule that decides ends the HA cycle. The numbers are those of docs/rules.md. */
 static bool (*const cycle_rules[])(struct step *) = {
 	rule_dcs_not_read,	  /* X0 */
 	rule_endless_shutdown,	  /* X185, X186 */
-	rule_outage,		  /* X98: before every rule that may wait while it holds the key */
-	rule_failover_interrupts, /* E-M: for the same reason */
+	rule_outage,		  /* X98: before all rules that may wait with the key held */
+	rule_failover_interrupts, /* E-M: before all rules that may wait with the key held */
 	rule_shutdown,		  /* 1.15 */
 	rule_adopt_key,		  /* X2 */
 	rule_pg_upgrade,	  /* X130 to X133: before every rule that starts PostgreSQL */
-	rule_restore,		  /* X150 to X153: for the same reason */
+	rule_restore,		  /* X150 to X153: before every rule that starts PostgreSQL */
 	rule_lock_lost,		  /* X1, E5 */
 	rule_dcs_unreachable,	  /* J */
 	rule_foreign_key,	  /* X3 */
@@ -87,8 +85,8 @@ static bool cycle_run(struct step *s)
 		if (cycle_rules[i](s))
 			return true;
 	}
-	return plan_done(s, RULE_A17,
-		"nothing to do"); /* Not reached: rule_leader_exists() always decides. */
+	/* Not reached: rule_leader_exists() always decides. */
+	return plan_done(s, RULE_A17, "nothing to do");
 }
 
 static bool stage_poll(struct step *s)
@@ -137,8 +135,7 @@ static bool (*const stage_rules[STAGE_COUNT])(struct step *) = {
 	[STAGE_OP_ACQUIRE] = stage_op_acquire,
 };
 
-/* Whether so much has changed during the wait that the response must be discarded, and the HA cycle
- * begins again. */
+/* Whether the state has changed so much during a wait that the HA cycle must start over. */
 static bool stage_is_stale(const struct step *s)
 {
 	const struct ha_memory *m = s->m;
@@ -150,7 +147,7 @@ static bool stage_is_stale(const struct step *s)
 	if ((s->v->lock == LOCK_LOST && !m->cycle.began.lock_lost) ||
 		(s->v->request.shutdown && !m->request.shutdown_seen))
 		return true;
-	/* In maintenance mode PostgreSQL is not started (A16). */
+	/* Maintenance mode began during the wait, so PostgreSQL must not be started (A16). */
 	if (m->cycle.stage == STAGE_RECOVER && s->paused && !m->cycle.began.paused)
 		return true;
 	return s->v->store == STORE_FAILING && !m->cycle.began.store_failing;
@@ -164,12 +161,12 @@ static void remember_cluster(struct step *s)
 	const struct cluster *c = s->c;
 	if (s->has_lock)
 		m->leader.held_ms = s->v->now_ms;
+	/* A standby leader may have its key from the bootstrap, which counts as won (L4). */
 	if (s->v->lock == LOCK_NONE || s->v->lock == LOCK_LOST)
 		m->leader.lock_won = false;
 	else if (s->has_lock &&
 		 (s->primary || (s->standby && s->v->role == PG_ROLE_STANDBY_LEADER)))
-		m->leader.lock_won =
-			true; /* A standby leader gets its first key from the bootstrap (L4). */
+		m->leader.lock_won = true;
 	const struct member *leader = cluster_leader_peek(c);
 	m->seen.leader_timeline = leader != NULL ? leader->timeline : 0;
 	if (!s->v->c_fresh || leader_key_just_won(s) ||
@@ -188,8 +185,8 @@ static void remember_cluster(struct step *s)
 	}
 }
 
-/* Samples this member's LSN, at most once in a loop_wait. C1 compares the last two samples, and
- * events can start HA cycles milliseconds apart (A1). */
+/* Samples this member's LSN, so that the leader race can tell whether WAL still arrives (C1). It
+ * samples once per loop_wait at most, because HA cycles may be milliseconds apart (A1). */
 static void remember_position(struct step *s)
 {
 	struct ha_memory *m = s->m;

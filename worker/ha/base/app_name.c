@@ -1,4 +1,3 @@
-/* See app_name.h. */
 #include "worker/ha/base/app_name.h"
 
 #include <stddef.h>

@@ -1,11 +1,11 @@
-/* What PostgreSQL makes of a member name that it gets as application_name. Pure. */
+/* Converts a member name to the application_name that PostgreSQL will show for it. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
 
 #define APP_NAME_MAX	   128
-#define APP_NAME_SHOWN_MAX 63 /* pg_stat_activity cuts it once more */
+#define APP_NAME_SHOWN_MAX 63 /* pg_stat_activity truncates the escaped name again. */
 
-/* 63 bytes at most, and what is not printable ASCII replaced, by version (150020). False: the
- * result does not fit. */
+/* Takes the first 63 bytes, and replaces each that is not printable ASCII: by \xNN since PostgreSQL
+ * 16 (server_version 160000), by '?' before. Returns false if the result does not fit. */
 bool app_name(const char *member, int32_t server_version, char out[static APP_NAME_MAX]);

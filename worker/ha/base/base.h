@@ -1,8 +1,8 @@
-/* What all subjects of the HA rules share during one call of ha_step().
+/* The state and the helpers that all HA rules share during one call of ha_step().
  *
- * A rule returns true if it has decided. The plan is then complete, or it ends with a request whose
- * response the HA cycle awaits; memory.cycle.stage names the function that continues. A stage may
- * be abandoned at any moment, so no guarantee may depend on its end. */
+ * A rule returns true if it has decided. The plan is then complete, or ends with a request whose
+ * response the HA cycle awaits; memory.cycle.stage names the function that handles the response.
+ * That function may never run, so no guarantee may depend on it. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
@@ -22,7 +22,7 @@ struct step {
 	struct ha_memory *m;
 	struct ha_plan *plan;
 	/* Facts that many rules use. */
-	char leader[LIMIT_NAME]; /* of the snapshot, or the primary in failsafe mode; "" = none */
+	char leader[LIMIT_NAME];     /* from the DCS, or the failsafe primary; "" = none */
 	const char *leader_conn_url; /* never NULL */
 	bool unlocked, injected;
 	bool has_lock;	      /* This member holds the leader key. */
@@ -30,57 +30,57 @@ struct step {
 	bool pg_there;	      /* A postmaster exists. */
 	bool primary;	      /* PostgreSQL is a primary, or may be one. */
 	bool starting;
-	int64_t failsafe_void; /* a version of /failsafe on which no primary relies (X71) */
+	int64_t failsafe_void; /* the /failsafe version that no primary relies on (X71) */
 	bool history_is_older; /* /history predates this member's data (X84). */
 	enum sync_mode sync;
 	bool sync_active, quorum_active;
-	bool key_must_expire; /* No rule can renew the lease (X4, X100). */
-	bool again;	      /* see cycle_again() */
-	unsigned peer_count;  /* responses in view.peers that this stage has requested */
-	/* The cluster operation whose rules run: see cluster_ops/driver.h. */
+	bool key_must_expire; /* No rule may renew the lease (X4, X100). */
+	bool again;	      /* The table of rules must run again. */
+	unsigned peer_count;  /* responses in view.peers; 0 unless a poll has just ended */
+	/* The restore or major upgrade whose rules are running (cluster_ops/driver.h). */
 	const struct op_kind *op;
 	const struct op_steps *op_steps;
 };
 
-/* The part of an HA cycle that follows an awaited response. */
+/* Where an HA cycle continues after an awaited response. Each comment says what was awaited. */
 enum ha_stage {
 	STAGE_START = 0,
-	STAGE_ADOPT,	    /* X2: the leader key was moved to this worker's lease */
-	STAGE_CONFIRM_LOST, /* X3: the DCS was read again */
+	STAGE_ADOPT,	    /* the leader key was moved to this worker's lease (X2) */
+	STAGE_CONFIRM_LOST, /* the DCS was read again, to see who holds the key (X3) */
 	STAGE_POLL,	    /* members were polled, for the rule in memory.poll.use */
 	STAGE_ACQUIRE,
-	STAGE_FOLLOW,	  /* F1: the DCS was read again; see memory.cycle.follow_why */
-	STAGE_RECOVER,	  /* B5: the DCS was read again */
-	STAGE_WATCHDOG,	  /* G1; see memory.cycle.act_why */
-	STAGE_SYNC,	  /* G3: /sync was written; see memory.cycle.act_why */
-	STAGE_PREPROMOTE, /* G5 */
-	STAGE_FAILSAFE,	  /* J1 */
-	STAGE_INIT_RACE,  /* K1 */
+	STAGE_FOLLOW,	  /* the DCS was read again, before following a leader (F1) */
+	STAGE_RECOVER,	  /* the DCS was read again, before a start as a standby (B5) */
+	STAGE_WATCHDOG,	  /* the watchdog was armed (G1) */
+	STAGE_SYNC,	  /* the primary wrote /sync (G3) */
+	STAGE_PREPROMOTE, /* /sync was written before a promotion (G5) */
+	STAGE_FAILSAFE,	  /* the members in /failsafe were contacted (J1) */
+	STAGE_INIT_RACE,  /* /initialize was requested, to bootstrap (K1) */
 	STAGE_BOOT_WATCHDOG,
-	STAGE_BOOT_LEADER,    /* L4 */
-	STAGE_BOOT_CANCEL,    /* L1: /initialize was deleted */
-	STAGE_BOOT_PUBLISHED, /* X45: the DCS was read again */
-	STAGE_REINIT,	      /* O: the DCS was read again */
-	STAGE_ADOPTED,	      /* X195: the leader key was requested */
-	STAGE_MANUAL_UPGRADE, /* X94: the leader key was requested */
-	STAGE_GIVE_WAY,	      /* X95: /sync was written */
+	STAGE_BOOT_LEADER,    /* the leader key was requested after a bootstrap (L4) */
+	STAGE_BOOT_CANCEL,    /* /initialize was deleted after a failed bootstrap (L1) */
+	STAGE_BOOT_PUBLISHED, /* the DCS was read to see if the bootstrap is in it (X45) */
+	STAGE_REINIT,	      /* the DCS was read again, before a reinit (O) */
+	STAGE_ADOPTED,	      /* the leader key was requested for adopted data (X195) */
+	STAGE_MANUAL_UPGRADE, /* the leader key was requested after pg_upgrade (X94) */
+	STAGE_GIVE_WAY,	      /* /sync was written after a stuck promotion (X95) */
 	STAGE_OP_ACQUIRE,     /* a cluster operation has requested the leader key */
 	STAGE_COUNT,
 };
 
 enum poll_use {
-	POLL_RACE = 1,	       /* D11 */
-	POLL_MANUAL_TARGET,    /* D-M: the named candidate */
-	POLL_MANUAL_LEADER,    /* D-M: the former leader looks for a successor */
-	POLL_MANUAL_RACE,      /* D-M: the leader race among the other members */
+	POLL_RACE = 1,	       /* the ordinary leader race (D11) */
+	POLL_MANUAL_TARGET,    /* whether the named candidate can lead (D-M) */
+	POLL_MANUAL_LEADER,    /* whether the former leader has a successor (D-M) */
+	POLL_MANUAL_RACE,      /* the leader race during a manual request (D-M) */
 	POLL_SWITCHOVER,       /* a switchover or failover on a running leader */
-	POLL_SWITCHOVER_START, /* the same while PostgreSQL starts */
-	POLL_START_TIMEOUT,    /* I3 */
-	POLL_CRASH_TASK,       /* H1 */
-	POLL_CRASHED,	       /* B1 */
-	POLL_HUNG,	       /* X90 */
-	POLL_UNFIT,	       /* X196 */
-	POLL_OUTAGE,	       /* X95, X98 */
+	POLL_SWITCHOVER_START, /* a switchover or failover on a starting leader */
+	POLL_START_TIMEOUT,    /* the start of the leader has timed out (I3) */
+	POLL_CRASH_TASK,       /* the crash recovery of the leader has timed out (H1) */
+	POLL_CRASHED,	       /* the primary has crashed (B1) */
+	POLL_HUNG,	       /* the primary hangs (X90) */
+	POLL_UNFIT,	       /* the primary fails its service checks (X196) */
+	POLL_OUTAGE,	       /* the leader accepts no commits (X95, X98) */
 	POLL_OUTAGE_FAILOVER,  /* a manual failover while no clean stop is possible */
 	POLL_BUSY_FAILOVER,    /* a manual failover while the leader runs a task */
 };
@@ -88,12 +88,12 @@ enum poll_use {
 enum act_why { ACT_HAD_LOCK = 0, ACT_ACQUIRED };
 
 enum follow_why {
-	FOLLOW_NO_LOCK = 0, /* E6 */
-	FOLLOW_LOST_RACE,   /* C3 */
-	FOLLOW_NOT_ALLOWED, /* C4, nofailover */
+	FOLLOW_NO_LOCK = 0, /* another member holds the leader key (E6) */
+	FOLLOW_LOST_RACE,   /* another member took the key first (C3) */
+	FOLLOW_NOT_ALLOWED, /* this member has the tag nofailover (C4) */
 	FOLLOW_NOT_HEALTHIEST,
-	FOLLOW_STANDBY_LEADER,	 /* E4 in a standby cluster */
-	FOLLOW_STANDBY_PROMOTED, /* C2 in a standby cluster */
+	FOLLOW_STANDBY_LEADER,	 /* this member is the standby leader (E4) */
+	FOLLOW_STANDBY_PROMOTED, /* this member has just become the standby leader (C2) */
 };
 
 enum may { MAY_NO = 0, MAY_YES, MAY_GO_ON, MAY_AWAIT };
@@ -149,7 +149,7 @@ bool unfit_may_step_down(const struct step *s);
 const char *failover_request_name(const struct step *s);
 const char *failover_request_noun(const struct step *s);
 bool failover_request_is_open(const struct step *s);
-void failover_request_undone(struct step *s); /* cancelled after the leader had stopped (X6) */
+void failover_request_undone(struct step *s); /* records a cancelled switchover (X6) */
 void failover_request_clear(struct step *s);
 bool failover_is_manual(const struct step *s);
 void failover_request_refuse(struct step *s);

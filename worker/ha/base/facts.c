@@ -1,17 +1,17 @@
-/* Facts about this member and the cluster that the rules of several subjects use. */
+/* Facts about this member and the cluster that many HA rules use. */
 #include "worker/ha/base/app_name.h"
 #include "worker/ha/base/base.h"
 
-/* A postmaster that is being fenced does not count. Rules that start PostgreSQL wait for its
- * confirmed exit (X4). */
+/* Whether a postmaster exists and is not being fenced. Fencing has its own rule, which delays any
+ * start until all processes have exited (X4). */
 static bool postmaster_there(const struct ha_view *v)
 {
 	return v->proc == PG_PROC_STARTING || v->proc == PG_PROC_RUNNING ||
 	       v->proc == PG_PROC_STOPPING;
 }
 
-/* A server that does not respond counts as a primary if it was one, was told to promote, or
- * pg_control says so. */
+/* Whether PostgreSQL is a primary. A server that does not respond counts as a primary if that was
+ * its last role, it was told to promote, or pg_control says "in production". */
 static bool taken_for_primary(const struct ha_view *v)
 {
 	if (!postmaster_there(v))
@@ -25,10 +25,9 @@ static bool taken_for_primary(const struct ha_view *v)
 	       !v->files->recovery_signal;
 }
 
-/* Whether this member has acknowledged a failsafe request of another member within the ttl of that
- * request. It then keeps following that primary, although the DCS shows no leader key. A later
- * change of ttl or failsafe_mode does not apply, because that primary cannot see the change (X23).
- */
+/* Whether this member acknowledged another primary's failsafe request less than one ttl ago. It
+ * then follows that primary, although the DCS shows no leader key. The ttl of the request applies,
+ * because that primary cannot see a later change of ttl or failsafe_mode (X23). */
 bool failsafe_acknowledged(const struct step *s)
 {
 	const struct ha_view *v = s->v;
@@ -62,8 +61,8 @@ void step_init(struct step *s, const struct ha_view *v, struct ha_memory *m,
 	s->standby = v->set->standby_cluster;
 	s->sync = settings_sync_mode(v->set);
 	s->sync_active = s->sync != SYNC_OFF && v->c->sync_leader[0] != '\0';
-	/* After a change of synchronous_mode, /sync may still have the quorum of the old mode. No
-	 * single standby is then known to have every commit, so votes are still needed (X28). */
+	/* /sync may still have a quorum after synchronous_mode has left quorum mode. No single
+	 * standby is then known to have every commit, so votes are still needed (X28). */
 	s->quorum_active = s->sync_active && (s->sync == SYNC_QUORUM || v->c->sync_quorum > 0);
 	s->pg_there = postmaster_there(v);
 	s->primary = taken_for_primary(v);
@@ -78,7 +77,7 @@ void step_init(struct step *s, const struct ha_view *v, struct ha_memory *m,
 			s->leader_conn_url = leader->conn_url;
 		s->has_lock = held && str_eq(s->leader, v->name);
 	} else if (held) {
-		/* The leader key was created a moment ago, and the cluster snapshot lacks it. */
+		/* This member has just taken the leader key, and the snapshot is older. */
 		s->has_lock = true;
 		s->unlocked = false;
 		memcpy(s->leader, v->name, sizeof(s->leader));
@@ -123,8 +122,7 @@ bool rewind_allowed(const struct step *s)
 	return s->v->can_rewind || s->set->remove_on_diverged;
 }
 
-/* This member holds the leader key, and its lease is confirmed or has time left. Patroni calls that
- * a successful lock update. */
+/* Whether this member holds the leader key, and its lease is confirmed or has time left. */
 bool lease_is_usable(const struct step *s)
 {
 	if (!s->has_lock)
@@ -133,18 +131,17 @@ bool lease_is_usable(const struct step *s)
 	       (s->v->lock == LOCK_UNCERTAIN && s->v->now_ms < s->v->gentle_at_ms);
 }
 
-/* Fencing has not ended all processes for one ttl. The leader key cannot be released without their
- * confirmed exit (S2), and keeping it would leave the cluster without a primary (V2). So the key
- * expires. That is safe, because a process with a pending SIGKILL never responds to a client again
- * (S1). */
+/* Whether killed PostgreSQL processes have still not exited after one ttl. The leader key is then
+ * left to expire: releasing it needs their exit (S2), and renewing it would block a failover (V2).
+ * That is safe, because a process with a pending SIGKILL never responds to a client again (S1). */
 bool fence_overdue(const struct step *s)
 {
 	return s->v->proc == PG_PROC_FENCING && s->m->postgres.fencing_ms != 0 &&
 	       s->v->now_ms - s->m->postgres.fencing_ms >= s->set->ttl_ms;
 }
 
-/* The new leader key is visible before stage_acquire() has run. That stage still needs what this
- * member remembers of the last leader. */
+/* Whether this member has won the leader key, but stage_acquire() has not run yet. What is
+ * remembered of the previous leader must not be overwritten until it has. */
 bool leader_key_just_won(const struct step *s)
 {
 	return s->r->present && s->m->cycle.stage == STAGE_ACQUIRE && s->has_lock;

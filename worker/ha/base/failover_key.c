@@ -1,4 +1,4 @@
-/* The manual switchover or failover in /failover: its kind, and its removal. */
+/* Classifies and removes the manual switchover or failover request in /failover. */
 #include "worker/ha/base/base.h"
 
 const char *failover_request_name(const struct step *s)
@@ -13,8 +13,8 @@ const char *failover_request_noun(const struct step *s)
 	return s->c->failover_leader[0] != '\0' ? "switchover" : "failover";
 }
 
-/* A request that is scheduled for later has no effect yet. If the leader fails before that time, an
- * ordinary leader race follows. */
+/* Whether /failover holds a request that is unscheduled, or due within one loop_wait. A later one
+ * has no effect yet: if the leader fails before then, an ordinary leader race follows. */
 bool failover_request_is_open(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -44,9 +44,9 @@ void failover_request_refuse(struct step *s)
 	failover_request_clear(s);
 }
 
-/* Removes a switchover from this leader to a named candidate, and returns whether there was one.
- * The candidate would take a released key as the end of a clean stop. If the key is released for
- * another reason, the candidate may lack acknowledged commits (S15, X72). */
+/* Removes a request to switch over from this leader to a named candidate; returns whether there was
+ * one. Used when the key is released for another reason: the candidate would assume a clean stop,
+ * and could promote without all acknowledged commits (S15, X72). */
 bool switchover_remove(struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -58,13 +58,13 @@ bool switchover_remove(struct step *s)
 	return true;
 }
 
-/* Call this before the leader key is released. It ends the HA cycle and returns true while a
- * switchover is still to be removed, for one loop_wait at most (X72). */
+/* Delays the release of the leader key, by one loop_wait at most, until a pending switchover is
+ * removed from the DCS. Returns true if it has ended the HA cycle for that (X72). */
 bool switchover_removal_pending(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	bool heard = s->v->store == STORE_OK;
-	/* The time starts again when the DCS becomes reachable. */
+	/* The wait restarts for a new request, and when the DCS becomes reachable again. */
 	if (m->failover_key.void_version != s->c->failover_version ||
 		m->failover_key.void_since_ms == 0 || (m->failover_key.void_unheard && heard)) {
 		m->failover_key.void_version = s->c->failover_version;
@@ -81,8 +81,8 @@ bool switchover_removal_pending(struct step *s)
 		failover_request_name(s));
 }
 
-/* The DCS fails, so the removal gets a second loop_wait. It gets no third: a DCS that renews the
- * lease and fails this write every time must not keep the leader key here. */
+/* Gives the removal of a switchover a second loop_wait after a DCS failure. There is no third, or a
+ * DCS that renews the lease but always fails this write would block the key's release for ever. */
 void switchover_removal_failed(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -92,9 +92,8 @@ void switchover_removal_failed(struct step *s)
 	m->failover_key.void_unheard = true;
 }
 
-/* Removes a switchover that was requested after the running demotion had begun, or during the
- * shutdown of the agent. That stop does not wait until the new candidate has the shutdown
- * checkpoint (X72). */
+/* Removes a switchover that was requested after the current demotion began, or during the agent's
+ * shutdown. Such a stop does not wait until the candidate has the shutdown checkpoint (X72). */
 void switchover_remove_late(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -103,8 +102,7 @@ void switchover_remove_late(struct step *s)
 		     m->failover_key.void_since_ms != 0 &&
 		     s->v->now_ms - m->failover_key.void_since_ms < s->set->loop_wait_ms;
 	bool mine = lease_is_usable(s) || str_eq(c->leader, s->v->name);
-	/* A stop that began for a manual failover is too weak for a switchover, because it does not
-	 * wait until the candidate has all WAL. */
+	/* Unlike a switchover, a manual failover does not wait for the candidate to get all WAL. */
 	bool weaker = m->demote.for_failover && c->failover_leader[0] != '\0';
 	bool for_them = m->demote.mode != DEMOTE_SHUTDOWN && !weaker &&
 			str_eq(c->failover_candidate, m->demote.candidate);

@@ -14,7 +14,7 @@ struct ha_action *plan_add(struct step *s, enum ha_action_kind kind)
 	return a;
 }
 
-/* The names of one action are adjacent, so all must be added before those of the next action. */
+/* Adds a member name to an action. Add all names of one action before those of the next. */
 bool plan_name(struct step *s, struct ha_action *a, const char *name)
 {
 	unsigned max = sizeof(s->plan->names) / sizeof(s->plan->names[0]);
@@ -28,7 +28,6 @@ bool plan_name(struct step *s, struct ha_action *a, const char *name)
 	return true;
 }
 
-/* A log line that does not fit is truncated. */
 static void print_cut(char *dst, size_t size, const char *fmt, va_list ap)
 {
 	if (vsnprintf(dst, size, fmt, ap) < 0)
@@ -38,8 +37,7 @@ static void print_cut(char *dst, size_t size, const char *fmt, va_list ap)
 void plan_note(struct step *s, int level, const char *fmt, ...)
 {
 	unsigned max = sizeof(s->plan->notes) / sizeof(s->plan->notes[0]);
-	/* In a large cluster the notes can overflow. The last one is kept, because it has the
-	 * outcome. */
+	/* When the list is full, overwrite the last note: the newest one has the outcome. */
 	if (s->plan->note_count >= max)
 		s->plan->note_count = max - 1;
 	va_list ap;
@@ -106,7 +104,7 @@ bool plan_reread(struct step *s, enum ha_stage stage, enum rule rule)
 	return plan_await(s, stage, AWAIT_REREAD, s->set->retry_timeout_ms, rule);
 }
 
-/* The response that a stage has awaited decides nothing, so the table of rules runs again. */
+/* Runs the table of rules again, for when an awaited response no longer decides anything. */
 bool cycle_again(struct step *s)
 {
 	s->again = true;
@@ -144,8 +142,7 @@ struct ha_action *plan_demote(struct step *s, enum ha_demote_mode mode)
 	INVARIANT(fits);
 	if (mode != DEMOTE_SHUTDOWN)
 		rewind_trigger(s);
-	/* The lease is renewed during the stop, unless the key is lost or the DCS is unreachable.
-	 */
+	/* Renew the lease during the stop, unless the key is lost or the DCS is unreachable. */
 	bool renew = mode != DEMOTE_OFFLINE && mode != DEMOTE_IMMEDIATE_NOLOCK && s->has_lock;
 	plan_hold_key(s, renew);
 	return a;
@@ -212,7 +209,7 @@ bool plan_task_continues(struct step *s)
 	return plan_done(s, RULE_H2, "updated leader lock during %s", ha_task_word(s->v->task));
 }
 
-/* A failed start triggers an HA cycle at once, so the next attempt waits one loop_wait (X78). */
+/* Delays the next start until one loop_wait after a failed one, to avoid a tight loop (X78). */
 bool start_failed_lately(struct step *s)
 {
 	int64_t again_ms = s->m->postgres.start_failed_ms + s->set->loop_wait_ms;

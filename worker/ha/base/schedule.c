@@ -3,7 +3,7 @@
 
 #include "worker/ha/base/base.h"
 
-/* Formats a time in UTC. It uses no function of the C library that reads time zones. */
+/* Formats a time as ISO 8601 in UTC, without C library functions that read time zone files. */
 void iso_time(int64_t wall_us, char out[static 40])
 {
 	int64_t sec = wall_us / 1000000, days = sec / 86400, rest = sec % 86400;
@@ -17,7 +17,7 @@ void iso_time(int64_t wall_us, char out[static 40])
 	INVARIANT(fits);
 }
 
-/* Sets a timer if the time is less than one loop_wait away. Patroni sleeps there. */
+/* Whether a scheduled time is due or stale. Within one loop_wait of it, sets a wake-up timer. */
 enum due schedule_due(struct step *s, const char *what, int64_t at_wall_us, bool bad)
 {
 	if (s->paused)

@@ -3,8 +3,8 @@
 
 #define DOUBLINGS_MAX 10
 
-/* If the cause is the same on every member, a fixed limit would pass the leader key around for
- * ever. So each limit doubles when this member gives way, until replication works again. */
+/* Doubles a time limit for each step-down of this member since replication last worked. With a
+ * fixed limit, a fault that all members share would pass the leader key around for ever. */
 int64_t outage_doubled_ms(const struct step *s, int64_t limit_ms)
 {
 	return limit_ms << s->m->leader.gave_way_count;
@@ -27,8 +27,8 @@ bool unfit_may_step_down(const struct step *s)
 	return !s->paused && s->set->primary_outage_timeout_ms != 0;
 }
 
-/* This member takes no part in the leader race for one ttl (D1). `unable` is false if pre_promote
- * has refused. */
+/* Keeps this member out of the leader race for one ttl (D1). `unable` is the reason to log: true =
+ * it could not serve, false = its pre_promote script failed. */
 void race_stay_out(struct step *s, bool unable)
 {
 	s->m->leader.released_ms = s->v->now_ms;

@@ -1,4 +1,3 @@
-/* See upstream.h. Runs in the worker and in the simulator; pure. */
 #include "worker/ha/base/upstream.h"
 
 #include "common/core/str.h"
@@ -9,7 +8,7 @@ bool upstream_is_circle(
 	const char *node = from;
 	if (leader[0] == '\0' || from[0] == '\0' || str_eq(from, name))
 		return false;
-	/* Longer than there are members: a circle further up, of which this one is no part. */
+	/* More hops than members means a cycle further upstream, which `name` is not part of. */
 	for (unsigned hops = 0; hops <= c->member_count; hops++) {
 		if (str_eq(node, name))
 			return true;

@@ -1,18 +1,16 @@
-/* Whom a member is to stream from by its tag replicatefrom. Pure. */
+/* Resolves the tag replicatefrom to the member to stream from. */
 #pragma once
 #include "common/model/cluster.h"
 
-/* The member that .from names, or "": it names nobody, itself, a member that is gone, or the names
- * come round in a circle, in which everybody would wait for everybody; then each member of the
- * circle follows the leader, whoever hangs on it does not change. Without a leader a circle stays:
- * a stream is not cut for nothing. */
+/* Returns `from`, the replicatefrom tag of member `name`. Returns "" (follow the leader) if the tag
+ * is empty, names that member itself or a missing one, or leads back to it in a cycle. */
 const char *upstream_named(
 	const struct cluster *c, const char *leader, const char *name, const char *from);
-/* Does that circle exist? */
+/* Whether the replicatefrom tags lead from `name` back to `name`, so that no member of the cycle
+ * gets WAL. False without a leader: there is no better upstream to break the cycle for. */
 bool upstream_is_circle(
 	const struct cluster *c, const char *leader, const char *name, const char *from);
-/* Its key has a note of ha_replication_note(): PostgreSQL may run, but with old or diverged data.
- */
+/* Whether the member reports diverged data or a needed reinit, even if its PostgreSQL runs. */
 bool upstream_is_broken(const struct member *m);
-/* The member exists, and its key says that PostgreSQL does not run there, or is broken. */
+/* Whether member `from` exists, and reports that its PostgreSQL is not running or is broken. */
 bool upstream_is_down(const struct cluster *c, const char *from);

@@ -2,13 +2,13 @@
  *
  * 1. Wait while WAL of the old primary still arrives (C1).
  * 2. Check this member: tags, /failsafe, /sync, its own data (rules D).
- * 3. Poll the other members. A member that is ahead, or has a higher priority, comes first
- *    (D11).
+ * 3. Poll the other members, and yield to one with more WAL or a higher priority (D11).
  * 4. Wait for the last leader if this member lacks its WAL (X81).
  * 5. Request the leader key (C2). The DCS grants it to one member, which leader/ then promotes.
  *
  * A member that fails a step follows the winner. While /failover holds a request, manual_race.c
- * replaces step 3 and the limit on lag, for a bounded time (X57). In doubt nobody leads. */
+ * replaces step 3 and the lag limit, for a bounded time (X57). If unsure, a member does not
+ * lead. */
 #pragma once
 #include "worker/ha/base/base.h"
 

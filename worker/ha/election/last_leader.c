@@ -1,5 +1,4 @@
-/* A member that lacks WAL of the last leader waits for it (X81), and records why it was
- * promoted. */
+/* Waits for the last leader if this member lacks its WAL (X81), and records promotion reasons. */
 #include <stdio.h>
 
 #include "common/core/utf8.h"
@@ -7,13 +6,13 @@
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/leader/leader.h"
 
-#define LOOK_SOON_MS  200 /* The member may still be replaying its local WAL. */
+#define LOOK_SOON_MS  200 /* a short interval at first, while local WAL may still replay */
 #define LOOK_SOON_FOR 2000
 #define LOOK_MS	      1000
 
 /* WAL of the last leader that this member lacks. */
 struct lack {
-	char leader[LIMIT_NAME]; /* the member that has it; "" = not known */
+	char leader[LIMIT_NAME]; /* the member that has this WAL; "" = unknown */
 	char what[160];
 };
 
@@ -24,7 +23,7 @@ static const struct history_row *last_promotion(const struct step *s)
 		       : NULL;
 }
 
-/* This member is on an earlier timeline than the cluster. */
+/* Whether this member is on an earlier timeline than the cluster. */
 static bool lacks_timeline(const struct step *s, struct lack *out)
 {
 	const struct history_row *last = last_promotion(s);
@@ -39,8 +38,8 @@ static bool lacks_timeline(const struct step *s, struct lack *out)
 	return true;
 }
 
-/* This standby streamed from the leader until it failed, or ran before this worker started. That is
- * an ordinary failover, whose loss maximum_lag_on_failover bounds. */
+/* Whether this standby streamed from the leader until the leader failed, or is older than this
+ * worker. Either means an ordinary failover, whose data loss maximum_lag_on_failover bounds. */
 static bool was_there(const struct step *s)
 {
 	const struct ha_timeline *t = &s->m->timeline;
@@ -85,9 +84,9 @@ static bool upstream_may_feed(const struct step *s)
 	return !s->v->follow_known || (m != NULL && m->timeline >= cluster_timeline(s->c));
 }
 
-/* After the members were shut down one by one, an earlier one may return first. Its promotion would
- * lose every later commit, so it waits up to last_leader_timeout for the last leader. There is no
- * wait with synchronous replication, or for a manual failover (X81). */
+/* Waits up to last_leader_timeout for the last leader if this member lacks its WAL. After a
+ * shutdown of all members, one that stopped early may return first, and its promotion would lose
+ * the later commits. Synchronous replication and a manual failover skip the wait (X81). */
 bool last_leader_awaited(struct step *s)
 {
 	struct ha_timeline *t = &s->m->timeline;
@@ -103,7 +102,7 @@ bool last_leader_awaited(struct step *s)
 	int64_t until_ms = t->behind_since_ms + timeout_ms;
 	if (now_ms >= until_ms)
 		return false;
-	/* The old upstream may return during the wait, with WAL past the switch point (X56). */
+	/* Disconnect from an outdated upstream: it could return and send diverged WAL (X56). */
 	if (!upstream_may_feed(s))
 		leave_upstream(s);
 	const char *leader = lack.leader[0] != '\0' ? lack.leader : "the last leader";
@@ -118,8 +117,7 @@ bool last_leader_awaited(struct step *s)
 		leader, lack.what, (int)(timeout_ms / 1000));
 }
 
-/* Writes to `out` why the last leader was replaced. Returns the cause that its member key gives, or
- * "". */
+/* Writes to `out` why the leader changed. Returns the old leader's reason to step down, or "". */
 static const char *promotion_cause(const struct step *s, char *out, size_t size)
 {
 	const char *old = s->m->seen.leader;
@@ -143,8 +141,7 @@ static const char *promotion_cause(const struct step *s, char *out, size_t size)
 	return "";
 }
 
-/* This member has won the leader key. Records the reason for /history, and logs the WAL that is
- * lost. */
+/* After winning the leader key, records the reason for /history, and logs any lost WAL. */
 void last_leader_replaced(struct step *s)
 {
 	struct lack lack;
@@ -165,8 +162,8 @@ void last_leader_replaced(struct step *s)
 	no_longer_waits(s);
 }
 
-/* Remembers whether this standby streams from the leader. A member with the tag nostream counts as
- * if it did, because its lag is intended. */
+/* Remembers whether this standby streams from the leader. The tag nostream counts as streaming,
+ * because the lag of such a member is intended. */
 void last_leader_remember(struct step *s)
 {
 	struct ha_timeline *t = &s->m->timeline;

@@ -5,9 +5,8 @@
 
 #define TURN_MIN_MS 3000
 
-/* Whether the candidate must compare its LSN with the other members. Without synchronous
- * replication that is so if the leader's member key is gone, because it may have died before a
- * clean stop. */
+/* Whether a switchover's candidate must still win a leader race: in quorum mode, or in asynchronous
+ * mode if the leader's member key is gone, because the leader may have crashed. */
 static bool health_wanted(const struct step *s)
 {
 	bool gone = !s->sync_active && !s->paused && s->c->failover_leader[0] != '\0' &&
@@ -15,17 +14,17 @@ static bool health_wanted(const struct step *s)
 	return switchover_needs_votes(s) || gone;
 }
 
-/* The leader that the request names is normally not polled. But if another member has led since, it
- * is an ordinary voter, and the quorum may need its vote (V1). */
+/* Whether `name` is a quorum voter and not the last leader. The leader named in /failover is polled
+ * only then: another member has led since, and the quorum may need this vote (V1). */
 static bool vote_counts(const struct step *s, const char *name)
 {
 	return s->quorum_active && cluster_sync_is_voter(s->c, name) &&
 	       !str_eq_nocase(s->c->sync_leader, name);
 }
 
-/* A candidate may look healthy and still never take the key, for lack of votes, of the DCS or of a
- * watchdog. The candidate gets one turn, and the other standbys a second. Then the members hold an
- * ordinary leader race (X57, V1, V5). */
+/* Whether the request has waited `turns` periods (one ttl each, by default) for a new leader. A
+ * healthy candidate may never take the key, for lack of votes, the DCS or a watchdog. It gets one
+ * period, and the other standbys a second; then an ordinary leader race follows (X57, V1, V5). */
 static bool left_long_enough(struct step *s, int turns)
 {
 	struct ha_memory *m = s->m;
@@ -33,7 +32,7 @@ static bool left_long_enough(struct step *s, int turns)
 		m->race.left_to_version = s->c->failover_version;
 		m->race.left_to_ms = s->v->now_ms;
 	}
-	/* A candidate that has just confirmed the request needs milliseconds for the key. */
+	/* A candidate that has confirmed the request needs little time, so shorten the period. */
 	const struct member *named = cluster_member_peek(s->c, s->c->failover_candidate);
 	int64_t turn_ms = s->set->ttl_ms;
 	if (named != NULL && named->switchover_seen)
@@ -48,15 +47,15 @@ static bool left_long_enough(struct step *s, int turns)
 	return true;
 }
 
-/* Another member may have led since the request was made. With a quorum only /sync shows the last
- * leader, and every other member needs votes (X58, S4). */
+/* Whether this member is the leader named in /failover, and was the last to lead. In quorum mode
+ * /sync must confirm that: if another member has led since, this one needs votes (X58, S4). */
 static bool led_last(const struct step *s)
 {
 	return str_eq(s->c->failover_leader, s->v->name) &&
 	       (!s->quorum_active || str_eq(s->c->sync_leader, s->v->name));
 }
 
-/* An ordinary leader race, but without maximum_lag_on_failover. */
+/* Runs an ordinary leader race, but ignores maximum_lag_on_failover. */
 static enum may manual_race(struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -79,7 +78,7 @@ static enum may manual_race(struct step *s)
 	return MAY_AWAIT;
 }
 
-/* The request names no candidate, or the candidate cannot take over. */
+/* Whether this member may lead if the request names no candidate, or one that cannot take over. */
 static enum may manual_rest(struct step *s, bool candidate_failed)
 {
 	if (!led_last(s))
@@ -100,12 +99,12 @@ enum may manual_race_begin(struct step *s)
 	if (str_eq(candidate, s->v->name)) {
 		if (health_wanted(s))
 			return manual_race(s);
-		/* In maintenance mode D7 has not checked /sync (X69, S15). */
+		/* Maintenance mode skips the /sync check of rule D7, so check here (X69, S15). */
 		if (s->c->failover_leader[0] != '\0' && s->sync_active &&
 			!cluster_sync_matches(s->c, s->v->name))
 			return MAY_NO;
-		/* The leader has written its last LSN to /status. A candidate that is behind it was
-		 * named after the stop had begun, so it has to win a leader race. */
+		/* A candidate behind the old leader's final LSN in /status was named after that
+		 * leader began to stop. It may lack commits, so it must win a leader race. */
 		if (s->c->failover_leader[0] != '\0' && my_position(s) < race_last_position(s))
 			return manual_race(s);
 		return race_diverged(s) && !s->quorum_active ? MAY_NO : MAY_YES; /* S9 */
@@ -120,11 +119,11 @@ enum may manual_race_begin(struct step *s)
 		plan_add(s, HA_CLEAR_FAILOVER)->cas.version = c->failover_version;
 		return MAY_GO_ON;
 	}
-	/* This needs names in /sync. If synchronous mode was turned on just before the leader died,
-	 * it has none, and no member could ever lead (V5). */
+	/* Only a member in /sync may lead, unless /sync is empty. Otherwise none could ever lead if
+	 * the leader died just after synchronous mode was turned on (V5). */
 	if (s->sync_active && s->sync == SYNC_PRIORITY && !cluster_sync_matches(c, s->v->name))
 		return MAY_NO;
-	/* A candidate outside of /sync never takes over (D7), so it is not waited for (V5). */
+	/* Do not wait for a candidate that /sync or /failsafe bars from leading (D7, V5). */
 	bool barred = (c->failover_leader[0] != '\0' && s->sync_active &&
 			      !cluster_sync_matches(c, candidate)) ||
 		      failsafe_excludes(s, candidate); /* X26 */
@@ -153,7 +152,7 @@ static enum may target_polled(struct step *s)
 			failover_request_name(s), p->name, its, mine);
 		return manual_rest(s, true);
 	}
-	/* A diverged candidate is skipped only where it would need quorum votes (X26). */
+	/* Only a switchover in quorum mode skips a diverged or otherwise barred candidate (X26). */
 	unsigned unable = p != NULL ? race_peer_obstacles(s, p) & LEAD_UNABLE : LEAD_SILENT;
 	if (p != NULL && switchover_needs_votes(s) && race_peer_barred(s, p))
 		unable |= LEAD_NOFAILOVER;
@@ -170,7 +169,7 @@ static enum may target_polled(struct step *s)
 	return manual_rest(s, true);
 }
 
-/* This member was the leader. If another one could take over, it gets two turns for that. */
+/* Whether the former leader may lead again. It first waits two periods for a possible successor. */
 static enum may leader_polled(struct step *s)
 {
 	if (!successor_exists(s, s->m->poll.exclude_candidate))
@@ -178,8 +177,8 @@ static enum may leader_polled(struct step *s)
 	return left_long_enough(s, 2) ? manual_race(s) : MAY_NO;
 }
 
-/* Patroni members leave the leader key to a healthy candidate for as long as the request exists.
- * So a candidate that keeps losing the leader race removes the request (V1). */
+/* Removes the switchover request if this member is its candidate and keeps losing the leader race.
+ * Patroni members would otherwise wait for this candidate for ever (V1). */
 static void withdraw_as_candidate(struct step *s)
 {
 	if (!s->paused && s->c->failover_leader[0] != '\0' &&

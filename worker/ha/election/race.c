@@ -5,8 +5,8 @@
 #include "worker/ha/leader/leader.h"
 #include "worker/ha/replica/replica.h"
 
-/* A primary without the leader key takes it again, unless another member was promoted meanwhile. In
- * maintenance mode it only needs the cluster's system identifier (D4). */
+/* Whether a running primary may take the free leader key: yes, unless another member was promoted
+ * meanwhile. In maintenance mode it only needs the cluster's system identifier (D4). */
 static enum may primary_may(struct step *s)
 {
 	if (s->paused)
@@ -28,8 +28,7 @@ static bool known_later(const struct step *s, const char *name)
 	return cluster_member_peek(s->c, name) != NULL;
 }
 
-/* Polls the current members, those in /failsafe, and those seen under the last leader. Each name is
- * polled once (D11). */
+/* Polls each member once that is in the DCS, in /failsafe, or known from earlier (D11). */
 static enum may ask_all_known(struct step *s)
 {
 	struct ha_action *a;
@@ -73,8 +72,8 @@ static enum may standby_may(struct step *s)
 		return MAY_NO; /* D5, D6 */
 	if (failsafe_promise_forgotten(s))
 		return MAY_NO;
-	/* A primary in failsafe mode asks only the members in /failsafe. So no other member may be
-	 * promoted, not even by a manual failover (D9, X16, S1). */
+	/* A primary in failsafe mode contacts only the members in /failsafe, and would not notice
+	 * another one's promotion. So not even a manual failover may promote it (D9, X16, S1). */
 	if (found & LEAD_OUTSIDE_FAILSAFE) {
 		const char *advice =
 			", and failsafe mode was turned off while no leader could clear that key: "
@@ -85,8 +84,8 @@ static enum may standby_may(struct step *s)
 			s->set->failsafe_mode ? "" : advice);
 		return MAY_NO;
 	}
-	/* A member whose PostgreSQL does not respond has no LSN to compare. As a candidate it would
-	 * win, write only itself to /failsafe, and release the key again (X55, V1). */
+	/* Without a known LSN this member stays out. As the named candidate it would otherwise win,
+	 * leave only itself in /failsafe, and then release the key unpromoted (X55, V1). */
 	if (found & LEAD_SILENT) {
 		plan_note(s, HA_LOG_INFO, "not taking part in the leader race: %s rule=X55",
 			s->v->sql->valid ? "the end of the WAL in pg_wal is not known yet"
@@ -131,8 +130,8 @@ static enum may eligible(struct step *s)
 	return s->primary ? primary_may(s) : standby_may(s);
 }
 
-/* The old primary may only have lost its agent. While its WAL still arrives, the race waits for up
- * to primary_race_backoff (C1). */
+/* Delays the leader race, by up to primary_race_backoff, while WAL still arrives from the old
+ * primary: only its agent may have failed (C1). */
 static bool race_backoff(struct step *s)
 {
 	const struct settings *set = s->set;
@@ -153,15 +152,14 @@ static bool race_backoff(struct step *s)
 		s->v->name, (int)((left + 500) / 1000));
 }
 
-/* C4, C5. */
+/* Follows another member, because this one may not lead or is not the healthiest (C4, C5). */
 static bool not_eligible(struct step *s)
 {
 	bool nofailover = is_nofailover(s);
 	enum follow_why why = nofailover ? FOLLOW_NOT_ALLOWED : FOLLOW_NOT_HEALTHIEST;
 	if (s->c->failover_candidate[0] == '\0' && (!nofailover || s->paused))
 		return follow(s, why);
-	/* This member may be ahead of the new leader, after a manual failover or with the tag
-	 * nofailover. */
+	/* A manual failover or the tag nofailover can leave this member ahead of the new leader. */
 	rewind_trigger(s);
 	if (s->m->race.wait_ms == 0)
 		s->m->race.wait_ms = s->v->now_ms;
@@ -209,14 +207,15 @@ bool race_polled(struct step *s, enum poll_use use)
 	INVARIANT(use == POLL_RACE);
 	if (!s->unlocked && !s->has_lock && !s->primary && !s->paused)
 		race_tell_who_was_first(s);
-	/* A leader has appeared, or this member's state has changed since the poll. */
+	/* Start over if a leader has appeared, or the state has changed since the poll. */
 	if (!s->unlocked || s->primary || s->starting || s->paused || poll_outdated(s))
 		return cycle_again(s);
 	return race_answer(
 		s, race_own_data_allows(s, true) && race_peers_allow(s, s->m->seen.leader));
 }
 
-/* The manual switchover or failover is carried out, so /failover is updated (C2). */
+/* Clears the request in /failover after this member has won the leader key. In maintenance mode a
+ * switchover request is rewritten instead (C2). */
 static void acquired_failover_key(struct step *s)
 {
 	if (!s->c->failover_key_exists || !s->c->failover_present)
@@ -226,7 +225,7 @@ static void acquired_failover_key(struct step *s)
 	plan_note(s, HA_LOG_INFO, "%s failover key after acquiring leader lock...",
 		keep ? "Updating" : "Cleaning up");
 	struct ha_action *a = plan_add(s, keep ? HA_REWRITE_FAILOVER : HA_CLEAR_FAILOVER);
-	/* The version keeps a newer request from being overwritten. */
+	/* Compare-and-swap, so that a newer request is not overwritten. */
 	a->cas.version = s->c->failover_version;
 }
 
@@ -243,17 +242,16 @@ bool stage_acquire(struct step *s)
 	case HA_OUT_DENIED: return follow(s, FOLLOW_LOST_RACE);
 	case HA_OUT_NONE:
 	case HA_OUT_UNKNOWN:
-		/* If the write was applied, the key will show this member's name, and X2 takes it
-		 * over. */
+		/* If the write was applied after all, a later HA cycle adopts the key (X2). */
 		s->plan->log_level = HA_LOG_ERROR;
 		return plan_done(s, RULE_J3, "DCS is not accessible");
 	}
 	if (!s->has_lock)
-		return cycle_again(s); /* The key is lost again already. */
+		return cycle_again(s); /* The key has already been lost again. */
 	s->m->leader.lock_won = true;
 	s->m->promote.unable_count = 0;
-	s->m->leader.stood_by =
-		s->history_is_older; /* Another member may have led in between (X84). */
+	/* Others may have led: keep /history until promoted, unless it predates the data (X84). */
+	s->m->leader.stood_by = s->history_is_older;
 	last_leader_replaced(s);
 	acquired_failover_key(s);
 	if (s->standby)

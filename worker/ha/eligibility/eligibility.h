@@ -1,14 +1,14 @@
-/* Who may lead. Its state is in memory.poll. docs/leader-race.md lists the conditions in order.
+/* Who may lead. The state is in memory.poll, and docs/leader-race.md lists the conditions.
  *
  * The leader race, a switchover and a leader that steps down all ask three questions here:
  *
- * 1. Has this member an obstacle of common/model/may_lead.h, such as its lag? (own_data.c)
- * 2. Does another member come first, and are there enough quorum votes? (peers.c)
+ * 1. Does anything, such as lag, keep this member from leading? (own_data.c)
+ * 2. Is another member a better candidate, and are there enough quorum votes? (peers.c)
  * 3. Could another member take over from this one? (successors.c)
  *
- * Questions 2 and 3 need a poll of the other members, which ends the stage. The responses are
- * discarded if the synchronous mode, /sync or /failover has changed meanwhile (X52). A member
- * on a diverged timeline never leads, and the leader race does not wait for its LSN (S9, X26). */
+ * For questions 2 and 3 the HA cycle awaits a poll of the other members. The responses are
+ * discarded if the synchronous mode, /sync or /failover has changed meanwhile (X52). A member on a
+ * diverged timeline never leads, and its higher LSN holds no other member back (S9, X26). */
 #pragma once
 #include "common/model/may_lead.h"
 #include "worker/ha/base/base.h"
@@ -44,6 +44,6 @@ bool switchover_needs_votes(const struct step *s);
 bool switchover_lacks_votes(const struct step *s);
 bool may_take_over(const struct step *s, const struct member *p, bool exclude_candidate);
 bool successors_poll(struct step *s, enum poll_use use, bool exclude_candidate);
-const char *race_unable_text(unsigned obstacles); /* for one of LEAD_UNABLE */
+const char *race_unable_text(unsigned obstacles); /* describes a LEAD_UNABLE obstacle */
 bool successor_exists(struct step *s, bool exclude_candidate);
 void successors_name(struct step *s, struct ha_action *a);

@@ -4,7 +4,7 @@
 
 #define LOOK_AGAIN_MS 100
 
-/* /history lacks this member's last promotion, or has another one for that timeline. */
+/* Whether /history lacks this member's latest timeline, or contradicts its history file. */
 static bool outdated(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -19,7 +19,7 @@ static bool outdated(const struct step *s)
 						      c->history, c->history_count) != 0;
 }
 
-/* The worker takes the content from the local history file. */
+/* Rewrites /history from the local history file if it is outdated or its last row has no time. */
 void history_step(struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -29,8 +29,7 @@ void history_step(struct step *s)
 		plan_add(s, HA_WRITE_HISTORY);
 }
 
-/* The standby leader streams from the remote primary, so it replaces the cluster's own /history
- * with the remote one (X84). */
+/* Writes the remote primary's timelines to /history once this member streams from it (X84). */
 void history_of_remote(struct step *s)
 {
 	const struct ha_view *v = s->v;
@@ -49,16 +48,16 @@ static struct ha_last_promotion last_promotion(const struct cluster *c)
 		.lsn = c->history_count > 0 ? c->history[c->history_count - 1].lsn : 0 };
 }
 
-/* X84: a rewind or a base backup has ended, with the remote primary as its source. Once the cluster
- * is promoted, /history may already be that of a new primary. */
+/* After a rewind or clone from the remote primary, marks the current /history as older than the
+ * data. Skipped once the cluster is promoted: a new primary may have written /history (X84). */
 void history_data_from_remote(struct step *s)
 {
 	if (s->standby)
 		s->m->rewind.before_remote = last_promotion(s->c);
 }
 
-/* A delayed write of the old version can reach /history after a major upgrade has emptied it. The
- * WAL of the new version begins after the shutdown checkpoint of the old one. */
+/* Whether /history dates from before a major upgrade: its last LSN is not past the old version's
+ * shutdown checkpoint. The upgrade empties /history, but a delayed write can refill it. */
 static bool of_older_version(const struct cluster *c)
 {
 	const struct pg_upgrade *u = pgu_peek(c);
@@ -66,8 +65,8 @@ static bool of_older_version(const struct cluster *c)
 	       c->history[c->history_count - 1].lsn <= u->checkpoint;
 }
 
-/* Whether /history describes WAL that this member was told to discard. That is so if no member was
- * promoted or has led since the data came from the remote primary. */
+/* Whether /history is older than this member's data: it dates from before a major upgrade, or no
+ * member has been promoted or has led since the data came from the remote primary. */
 bool history_predates_data(const struct cluster *c, const struct ha_memory *m)
 {
 	if (of_older_version(c))
@@ -86,8 +85,8 @@ bool history_applies(const struct step *s)
 	return !s->standby && !s->history_is_older;
 }
 
-/* A standby cluster was promoted before /history got the remote primary's timelines, so they are
- * written before the promotion. No other member can have led meanwhile (X84). */
+/* Delays the promotion of a former standby leader until /history lists the remote primary's
+ * timelines. Overwriting /history is safe, because no other member can have led meanwhile (X84). */
 bool history_comes_first(struct step *s)
 {
 	const struct ha_view *v = s->v;

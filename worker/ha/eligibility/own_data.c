@@ -14,8 +14,8 @@ uint64_t race_timeline_end(const struct step *s)
 	return history_left_at(s->c->history, s->c->history_count, tli);
 }
 
-/* This member's timeline has the ID of the cluster's last one. Returns the LSN at which their
- * histories differ; 0 = nowhere. */
+/* If this member's timeline has the same ID as the cluster's latest but a different history,
+ * returns the LSN at which the two fork. Otherwise returns 0. */
 static uint64_t same_id_switch_point(const struct step *s)
 {
 	const struct ha_view *v = s->v;
@@ -34,12 +34,12 @@ bool race_diverged(const struct step *s)
 	uint64_t end = race_timeline_end(s);
 	if (end == 0)
 		end = same_id_switch_point(s);
-	/* Only a comparison of the WAL finds two timelines with the same ID and switch point. */
+	/* rewind.twin: comparing WAL showed two timelines with the same ID and switch point. */
 	return (end != 0 && my_position(s) > end) || (s->m != NULL && s->m->rewind.twin);
 }
 
-/* The last leader's LSN, but no further than the point where this member's data from the remote
- * primary branches off (V1). */
+/* The last leader's LSN, capped at the point where this member's data, taken from the remote
+ * primary, forks from that leader's. WAL past the fork must not count as lag (V1). */
 static uint64_t last_of_the_remote(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -66,7 +66,7 @@ bool race_lagging(const struct step *s, uint64_t position)
 	return (lead_obstacles(s->c, s->set, &m) & LEAD_LAG) != 0;
 }
 
-/* Only a holder of the leader key writes /sync or /failsafe with no name but its own. */
+/* Whether /sync or /failsafe names only this member, which shows that it last held the key. */
 static bool nobody_else_may_lead(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -75,17 +75,17 @@ static bool nobody_else_may_lead(const struct step *s)
 	return failsafe_names_only_me(s);
 }
 
-/* This member won the last leader race, and failed before its promotion. /status is still its
- * predecessor's, and a manual failover may have chosen it despite its lag. No other member may
- * lead, so its lag and timeline do not bar it (X73, V1). */
+/* Whether this member won the last leader race, failed before its promotion, and is now the only
+ * one allowed to lead. Its lag and timeline are then ignored: /status is still the previous
+ * leader's, and a manual failover may have chosen this member despite its lag (X73, V1). */
 static bool took_over(const struct step *s)
 {
 	const struct cluster *c = s->c;
 	int64_t tli = my_timeline(s);
 	if (!nobody_else_may_lead(s))
 		return false;
-	/* /status shows that a later timeline was reserved (X80), and this member is still on the
-	 * last leader's. So its promotion began and did not finish. */
+	/* A promotion began and did not finish: /status reserves a new timeline ID (X80), but this
+	 * member is still on the last leader's timeline. */
 	if (tli > 0 && tli == c->last_lsn_timeline && c->status_timeline > 0 &&
 		c->status_timeline != tli)
 		return true;
@@ -145,8 +145,8 @@ const char *ha_nofailover_reason(const struct ha_view *view, const struct ha_mem
 	if (view->set->tags.nofailover)
 		return "it is set in this member's configuration";
 	struct step s;
-	step_init(
-		&s, view, NULL, NULL, NULL); /* Nothing below writes to the memory or to a plan. */
+	/* The NULLs are safe: nothing below writes to the memory or to a plan. */
+	step_init(&s, view, NULL, NULL, NULL);
 	if (!s.has_lock && pgu_holds_back(view))
 		return "a major upgrade keeps it from serving";
 	if (!s.has_lock && restore_holds_back(view))

@@ -3,7 +3,7 @@
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/failsafe/failsafe.h"
 
-/* Its place in /sync is judged before a poll, by may_take_over(). */
+/* Why this peer cannot lead, ignoring /sync membership, which is checked before polling. */
 unsigned race_peer_obstacles(const struct step *s, const struct ha_peer *p)
 {
 	struct candidate m = candidate_of_peer(p);
@@ -17,9 +17,9 @@ static bool past_the_end(const struct step *s, int64_t timeline, uint64_t positi
 	return end != 0 && position > end;
 }
 
-/* Whether the peer may never lead, although it shows no tag nofailover. In quorum mode a member
- * does not add that tag, because its vote is needed, and Patroni adds none for check_timeline. Such
- * a peer is not waited for, even if it is ahead (X26, V1). */
+/* Whether /failsafe, divergence or check_timeline bars the peer, so that its higher LSN is ignored.
+ * Such a peer may lack the tag nofailover: pgregent omits it in quorum mode, where the peer's vote
+ * is needed, and Patroni does not set it for check_timeline (X26, V1). */
 bool race_peer_barred(const struct step *s, const struct ha_peer *p)
 {
 	if (failsafe_excludes(s, p->name))
@@ -51,8 +51,7 @@ static bool comes_first(struct step *s, const struct ha_peer *p, const char *for
 	return true;
 }
 
-/* For a peer that is not ahead: returns false if it comes first, and otherwise counts its quorum
- * vote. */
+/* Returns false if a peer that is not ahead wins by priority; otherwise counts its quorum vote. */
 static bool peer_level(struct step *s, const struct ha_peer *p, const char *former, int *votes)
 {
 	if (comes_first(s, p, former))
@@ -64,8 +63,8 @@ static bool peer_level(struct step *s, const struct ha_peer *p, const char *form
 	return true;
 }
 
-/* The LSN at which this member's history file leaves an earlier timeline; 0 = the file is not
- * known. A skipped timeline ID ends where the one before it ended. */
+/* The LSN at which an earlier timeline ends in this member's history file; 0 = unknown. A timeline
+ * ID that the file skips ends at the same LSN as the ID before it. */
 static uint64_t left_by_my_branch(const struct step *s, int64_t timeline)
 {
 	const struct ha_view *v = s->v;
@@ -78,18 +77,17 @@ static uint64_t left_by_my_branch(const struct step *s, int64_t timeline)
 		       : history_left_at(v->local_history, v->local_history_count, timeline);
 }
 
-/* The peer has diverged, but /history lacks the promotion that shows it. The peer waits for this
- * member's later timeline (X68), so this member must not wait for its LSN. It gives no vote (X26).
- */
+/* In quorum mode, whether the local history file shows that the peer has diverged; /history may not
+ * yet. Each would wait for the other, so the peer's LSN and vote are ignored (X68, X26). */
 static bool peer_waits_for_my_timeline(const struct step *s, const struct ha_peer *p)
 {
 	uint64_t end = left_by_my_branch(s, p->timeline);
 	return s->quorum_active && end != 0 && p->position > end;
 }
 
-/* /sync names this member as the last leader, so no later commit was acknowledged. A peer with WAL
- * past the end of an earlier timeline is then not ahead, and can never lead (X20, S9). In other
- * cases only the LSN counts, because a peer may report an outdated timeline. */
+/* Whether the peer has WAL past the end of an earlier timeline, and so is not really ahead (X20,
+ * S9). Applies only in quorum mode if /sync names this member as the last leader, so no later
+ * commit was acknowledged. Otherwise the LSN decides: a peer may report an outdated timeline. */
 static bool peer_on_ended_timeline(const struct step *s, const struct ha_peer *p)
 {
 	const struct ha_view *v = s->v;
@@ -97,15 +95,14 @@ static bool peer_on_ended_timeline(const struct step *s, const struct ha_peer *p
 	if (!s->quorum_active || !str_eq(s->c->sync_leader, v->name) || p->timeline <= 0 ||
 		p->timeline >= tli || tli < cluster_timeline(s->c))
 		return false;
-	/* /history may lack this member's own promotion, so its local history file is used first.
-	 */
+	/* Prefer the local history file, because /history may lack this member's own promotion. */
 	uint64_t end = left_by_my_branch(s, p->timeline);
 	return end != 0 ? p->position > end : past_the_end(s, p->timeline, p->position);
 }
 
-/* With a quorum, a peer on a later timeline is ahead at any LSN: it may have commits that a later
- * leader acknowledged (X68, S4). Without a quorum every member in /sync has all commits, and only
- * the LSN counts. Otherwise two members could wait for each other. */
+/* Whether the peer has a higher LSN or, in quorum mode, a later timeline, which may hold commits of
+ * a later leader (X68, S4). In other modes the timeline is ignored: every member in /sync has all
+ * commits, and two members could otherwise wait for each other. */
 static bool peer_ahead(struct step *s, const struct ha_peer *p)
 {
 	if (s->quorum_active && p->timeline > my_timeline(s)) {
@@ -166,8 +163,7 @@ bool race_peers_allow(struct step *s, const char *former)
 	return false;
 }
 
-/* Logs that the new leader had a higher priority, also if it took the key before this member's poll
- * ended. */
+/* If a member took the key during the poll, still logs that it won by its higher priority. */
 void race_tell_who_was_first(struct step *s)
 {
 	for (unsigned i = 0; i < s->peer_count; i++) {

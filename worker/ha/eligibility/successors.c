@@ -12,8 +12,8 @@ void poll_begin(struct step *s, enum poll_use use, struct ha_action **out)
 	*out = plan_add(s, HA_POLL_PEERS);
 }
 
-/* Who is polled, and whether this member may lead, depends on the synchronous mode, /sync and
- * /failover. If one has changed, the poll is repeated (X52, S4). */
+/* Whether the synchronous mode, /sync or /failover has changed since the poll began. They determine
+ * who is polled and who may lead, so the poll must then be repeated (X52, S4). */
 bool poll_outdated(const struct step *s)
 {
 	return s->m->poll.sync_mode != s->sync || s->m->poll.quorum != s->quorum_active ||
@@ -28,16 +28,16 @@ bool race_polls_member(const struct step *s, const char *name, const char *api_u
 	return !nofailover || (s->quorum_active && cluster_sync_matches(s->c, name));
 }
 
-/* A switchover must lose no acknowledged commit (S15), and the leader may die before it has checked
- * the candidate. With quorum commit only the votes show that the candidate has all commits, so it
- * has to win them (X19). A manual failover needs no votes. */
+/* Whether the candidate needs quorum votes: in a switchover, but not in a manual failover. A
+ * switchover must lose no acknowledged commit (S15), and if the leader dies before checking the
+ * candidate, only the votes show that the candidate has them all (X19). */
 bool switchover_needs_votes(const struct step *s)
 {
 	return s->quorum_active && s->c->failover_leader[0] != '\0';
 }
 
-/* Before the leader stops for a named candidate, it also polls the voters. If the candidate could
- * not win, the cluster would have no leader until X57 ends the wait (X59). */
+/* Whether to poll this member as a voter before the leader stops for a named candidate. If too few
+ * voters respond, the cluster would have no leader until the request times out (X57, X59). */
 static bool vote_asked(const struct step *s, const struct member *p)
 {
 	const struct cluster *c = s->c;
@@ -66,8 +66,8 @@ bool may_take_over(const struct step *s, const struct member *p, bool exclude_ca
 	const char *candidate = failover_request_is_open(s) ? c->failover_candidate : "";
 	if (str_eq(p->name, s->v->name) || p->tags.nofailover || p->api_url[0] == '\0')
 		return false;
-	/* A member that /failsafe lacks cannot win the leader race (D9, X26). A running leader
-	 * would still add it. */
+	/* A member missing from /failsafe cannot win the leader race (D9, X26). While there is a
+	 * leader this is no obstacle, because the leader can still add the member. */
 	if (s->unlocked && failsafe_excludes(s, p->name))
 		return false;
 	if (candidate[0] != '\0') {
@@ -76,7 +76,7 @@ bool may_take_over(const struct step *s, const struct member *p, bool exclude_ca
 			return false;
 	}
 	bool any = c->failover_present && c->failover_leader[0] == '\0';
-	/* A leader that cannot start has not written /sync, so its predecessor has every commit. */
+	/* A leader that cannot start has not written /sync, so the old leader has every commit. */
 	bool predecessor = s->has_lock && s->starting && str_eq(c->sync_leader, p->name);
 	return !s->sync_active || any || predecessor || cluster_sync_is_voter(c, p->name);
 }
@@ -140,7 +140,7 @@ bool successor_exists(struct step *s, bool exclude_candidate)
 	unsigned able = 0;
 	for (unsigned i = 0; i < s->peer_count; i++) {
 		const struct member *m = cluster_member_peek(s->c, s->v->peers[i].name);
-		/* The request may have changed while the answers were under way. */
+		/* Check again, because /failover may have changed during the poll. */
 		if (m != NULL && may_take_over(s, m, exclude_candidate) &&
 			peer_can(s, &s->v->peers[i]))
 			able++;

@@ -11,22 +11,22 @@
 #define PROMOTE_AGAIN_MS 1000
 #define PROMOTE_TRIES	 2 /* The first attempt may be too early on a busy machine (X85). */
 
-/* E1, E2. */
+/* In maintenance mode, a standby releases the key unless it is being promoted (E1, E2). */
 static bool pause_lock_not_primary(struct step *s)
 {
 	if (s->primary)
 		return false;
 	if (s->c->failover_present && str_eq(s->c->failover_candidate, s->v->name))
 		return plan_done(s, RULE_E1, "waiting to become primary after promote...");
-	/* A promotion cannot be taken back, and nothing fences in maintenance mode: without the key
-	 * this server would become a second primary (S1). A manual failover stops it first. */
+	/* Keep the key once the promotion is signalled: nothing fences in maintenance mode, so
+	 * releasing it would allow split brain (S1). A manual failover stops this server first. */
 	if (s->v->promote_sent && s->pg_there) {
 		if (!failover_is_manual(s))
 			return plan_done(s, RULE_E1, "waiting to become primary after promote...");
 		plan_demote(s, DEMOTE_IMMEDIATE);
 		return plan_done(s, RULE_E_M, "%s: demoting myself", failover_request_name(s));
 	}
-	/* A manual failover continues after the standby has left its upstream (X56). */
+	/* A standby leader keeps the key, as does a standby disconnecting to be promoted (X56). */
 	if (s->standby || s->m->promote.detaching)
 		return false;
 	plan_release(s);
@@ -34,7 +34,7 @@ static bool pause_lock_not_primary(struct step *s)
 		s, RULE_E2, "removed leader lock because postgres is not running as primary");
 }
 
-/* pg_rewind from here is safe only after a checkpoint on this timeline. */
+/* Requests a checkpoint on a new timeline: only then is this server a safe pg_rewind source. */
 static void checkpoint_step(struct step *s)
 {
 	if (!s->primary || !s->v->sql->valid || s->m->rewind.state == REWIND_CHECKPOINT)
@@ -114,8 +114,8 @@ static bool leader_end_cycle(struct step *s, enum act_why why)
 	return promotion_report(s) || leader_reason(s, why);
 }
 
-/* A server that was told to promote may still do so. It is therefore stopped first, and the
- * demotion releases the key (S2). */
+/* Releases the leader key instead of promoting. A server that was already told to promote may still
+ * do so, so it is stopped first, and that demotion releases the key (S2). */
 static bool release_key(struct step *s, enum rule rule, const char *why)
 {
 	if (s->v->promote_sent && s->pg_there) {
@@ -137,9 +137,8 @@ static bool release_key_diverged(struct step *s)
 		"the cluster's timeline history");
 }
 
-/* The promotion keeps failing here, so another member gets the key. If none can lead, the cluster
- * stays without a primary, because commits without the synchronous standbys could be lost (X85,
- * S4). */
+/* Releases the key after repeated failed promotions, even if no other member can lead. Promoting
+ * without the synchronous standbys in effect could lose commits (X85, S4). */
 static bool release_key_unpromotable(struct step *s)
 {
 	if (switchover_removal_pending(s))
@@ -151,9 +150,8 @@ static bool release_key_unpromotable(struct step *s)
 		"the previous attempts");
 }
 
-/* Disconnects a standby whose timeline has ended from its upstream. That may be the old primary,
- * which could return at any moment with WAL past the switch point (X56, S9). Returns whether a
- * change was planned. */
+/* Disconnects this standby from its upstream if its timeline has ended: the old primary could
+ * return and send WAL past the switch point (X56, S9). Returns whether a change was planned. */
 bool leave_upstream(struct step *s)
 {
 	const struct ha_view *v = s->v;
@@ -177,7 +175,7 @@ static bool detach(struct step *s)
 		(int)my_timeline(s), v->following[0] != '\0' ? v->following : "its upstream");
 }
 
-/* The last checks, and the start of the promotion (G5). */
+/* Makes the final checks and starts the promotion (G5). */
 static bool promote_now(struct step *s)
 {
 	enum act_why why = (enum act_why)s->m->cycle.act_why;
@@ -195,8 +193,8 @@ static bool promote_now(struct step *s)
 		return release_key_diverged(s);
 	if (detach(s))
 		return true;
-	/* The supervisor has refused the promotion, or did not respond. It waits for the next lease
-	 * renewal, and each attempt runs pre_promote again (X47). */
+	/* Pause before a retry if the supervisor refused the promotion or did not respond. The
+	 * supervisor needs a lease renewal first, and each attempt reruns pre_promote (X47). */
 	int64_t again_ms = s->m->promote.refused_ms + PROMOTE_AGAIN_MS;
 	if (s->m->promote.refused_ms != 0 && s->v->now_ms < again_ms) {
 		plan_wake(s, again_ms);
@@ -211,9 +209,9 @@ static bool promote_now(struct step *s)
 	struct ha_action *a = plan_task(s, TASK_PROMOTE);
 	a->task.timeout_ms = s->set->loop_wait_ms;
 	a->task.promote.lsn_limit = race_timeline_end(s);
-	/* PostgreSQL takes the first timeline ID for which it finds no history file. Neither
-	 * pg_rewind nor a standby can tell two timelines with one ID apart, so the task reserves
-	 * its ID in the DCS, and creates history files for all IDs that are taken (X80). */
+	/* PostgreSQL picks the first timeline ID without a history file, and neither pg_rewind nor
+	 * a standby can tell two timelines with one ID apart. So the task reserves its ID in the
+	 * DCS, and creates history files for all IDs that are taken (X80). */
 	a->task.promote.taken_tli = cluster_known_timeline(s->c);
 	if (s->c->status_timeline > a->task.promote.taken_tli)
 		plan_note(s, HA_LOG_WARNING,
@@ -225,8 +223,8 @@ static bool promote_now(struct step *s)
 	return plan_done(s, RULE_G5, "promoted self to leader because I had the session lock");
 }
 
-/* Whether another member has led between this member's decision and its getting the key. Every
- * leader writes /sync before its first commit, so the version of that key shows it (X51). */
+/* Whether another member has led between this member's request for the key and the grant. Every
+ * leader writes /sync before its first commit, so the version of /sync shows that (X51). */
 static bool promise_moved(const struct step *s)
 {
 	int64_t version = s->c->sync_key_exists ? s->c->sync_version : -1;
@@ -234,21 +232,20 @@ static bool promise_moved(const struct step *s)
 	       version != s->m->race.sync_version && !str_eq(s->c->sync_leader, s->v->name);
 }
 
-/* A request for the leader key may be applied long after it was sent, even after its worker has
- * exited. Other members may have led since. So a standby that did not just win the key releases it,
- * and takes part in a new leader race (X18, S4, S5). */
+/* Releases the key if this standby holds it without having just won the leader race. The DCS may
+ * apply a request for the key long after it was sent, even after the sending worker has exited, and
+ * other members may have led in between (X18, S4, S5). */
 static bool stray_key(struct step *s)
 {
 	bool decided = s->m->leader.lock_won && !promise_moved(s);
-	/* Also in maintenance mode, the key is released if another member has led. */
+	/* In maintenance mode the key is released only if another member has led. */
 	if (decided || s->primary || (s->paused && !promise_moved(s)) || !s->v->sql->valid)
 		return false;
 	return release_key(s, RULE_X18,
 		"releasing the leader key: the result of the leader race is no longer valid");
 }
 
-/* The promotion was ordered, but PostgreSQL is in recovery and the promote file was never created.
- * The promotion must then be ordered again (X70, V1). */
+/* Whether the promote file was never created, so the promotion must be repeated (X70, V1). */
 static bool promotion_forgotten(const struct step *s)
 {
 	return s->v->sql->valid && !s->paused && !s->v->task_promote_committed;
@@ -256,7 +253,7 @@ static bool promotion_forgotten(const struct step *s)
 
 static bool act_armed(struct step *s, enum act_why why)
 {
-	/* pre_promote has refused. The key stays if PostgreSQL became a primary anyway (S2). */
+	/* Release the key if pre_promote failed, unless PostgreSQL became a primary anyway (S2). */
 	if (!s->paused && !s->primary && s->m->promote.result == TASK_RESULT_FALSE) {
 		if (switchover_removal_pending(s))
 			return true;
@@ -274,7 +271,7 @@ static bool act_armed(struct step *s, enum act_why why)
 		return true;
 	if (s->primary) {
 		s->m->leader.race_decided = false;
-		/* A query that fails during a slow promotion does not show that it has finished. */
+		/* During a slow promotion, a failed query is no proof that recovery has ended. */
 		if (s->v->role != PG_ROLE_PROMOTED || !still_in_recovery(s))
 			plan_set_role(s, PG_ROLE_PRIMARY);
 		s->m->demote.mode = 0;
@@ -289,7 +286,7 @@ static bool act_armed(struct step *s, enum act_why why)
 		return plan_done(s, RULE_X10, "not promoting while PostgreSQL does not answer");
 	if (promotion_left_to_others(s) || history_comes_first(s))
 		return true;
-	/* Before /sync is written: it would name a member that cannot lead, and bar all others. */
+	/* Check before writing /sync, which would name a diverged member and bar all others. */
 	if (race_diverged(s))
 		return release_key_diverged(s);
 	s->m->cycle.act_why = (int)why;

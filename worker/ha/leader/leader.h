@@ -1,17 +1,15 @@
-/* The member that holds the leader key. Its state is in memory.leader and memory.promote.
+/* Rules for the holder of the leader key. Their state is in memory.leader and memory.promote.
  *
  * A standby with the key is promoted in this order, and any step may release the key instead:
  *
  * 1. Arm the watchdog (G1).
- * 2. Check that the result of the leader race still holds (X18, X51), and that the WAL has not
- *    diverged (X44).
+ * 2. Check that the race result is still valid (X18, X51), and the WAL has not diverged (X44).
  * 3. Write /sync (rule 5.6).
- * 4. Check that the lease is confirmed (X10), and that no failsafe acknowledgement forbids it
- *    (X17).
- * 5. Leave an upstream whose timeline has ended (X56), and start the promotion (G5).
+ * 4. Check that the lease is confirmed (X10), and no other primary may run in failsafe mode (X17).
+ * 5. Disconnect from an upstream whose timeline has ended (X56), and start the promotion (G5).
  *
- * A primary keeps /history and synchronous replication up to date. Once the promotion may have
- * been signalled, the key is released only after PostgreSQL has stopped (S2). */
+ * A primary keeps /history and synchronous replication up to date. Once the promotion may have been
+ * signalled, the key is released only after PostgreSQL has stopped (S2). */
 #pragma once
 #include "worker/ha/base/base.h"
 

@@ -1,18 +1,16 @@
-/* Starts and stops of PostgreSQL, and the one background task. Its state is in memory.postgres
- * and memory.demote.
+/* Starts, stops and the background task. The state is in memory.postgres and memory.demote.
  *
  * When no postmaster runs, in this order:
  *
  * 1. Nothing starts until fencing has confirmed the exit of all processes (X4).
- * 2. After a demotion, release the leader key, or continue as the leader if a switchover has
- *    failed (X6, X7).
- * 3. A crashed primary that still holds the key starts as a primary, unless
- *    primary_start_timeout is 0 (B1, B2).
- * 4. Any other server finishes crash recovery and starts as a standby. Unless it holds the key,
- *    it is checked for divergence first (B4 to B8). Only leader/ promotes it.
+ * 2. After a demotion, release the leader key, or keep leading if the switchover failed (X6, X7).
+ * 3. A crashed primary that still holds the key starts as a primary, unless primary_start_timeout
+ *    is 0 (B1, B2).
+ * 4. Any other server finishes crash recovery and starts as a standby. Unless it holds the key, it
+ *    is checked for divergence first (B4 to B8). Only the rules in leader/ promote it.
  *
- * One task runs at a time; a demotion or a forced reinit cancels it. A primary that loses the
- * key meanwhile is demoted (H4). */
+ * One task runs at a time; a demotion or a forced reinit cancels it. A primary that loses the key
+ * during a task is demoted (H4). */
 #pragma once
 #include "worker/ha/base/base.h"
 

@@ -42,12 +42,12 @@ void remember_fence(struct step *s)
 	} else if (s->m->postgres.fencing_ms == 0) {
 		s->m->postgres.fencing_ms = s->v->now_ms;
 		if (s->has_lock)
-			plan_add(s, HA_RENEW); /* X67 */
+			plan_add(s, HA_RENEW); /* Fencing may have discarded the lease (X67). */
 	}
 }
 
-/* A task runs on_stop for the postmaster that it stops. Fencing and the immediate stop of a rule
- * need the callback too, because it may be what takes a virtual IP address off this node. */
+/* Runs on_stop after fencing, or after an immediate stop outside a task (a task runs it itself).
+ * The callback must not be missed, because it may remove a virtual IP address from this node. */
 void remember_stop(struct step *s)
 {
 	const struct ha_view *v = s->v;
@@ -58,7 +58,7 @@ void remember_stop(struct step *s)
 	bool fenced = v->proc == PG_PROC_NONE && v->exit_class == EXIT_CLASS_FENCED;
 	if (v->task != TASK_NONE || s->m->bootstrap.running)
 		return;
-	/* A new worker cannot tell whether the callback has run. Twice is better than never. */
+	/* A new worker cannot tell whether on_stop has run, and runs it again to be safe. */
 	if (fenced && !v->callbacks_called) {
 		struct ha_action *a = plan_add(s, HA_CALLBACK);
 		a->callback.which = CB_ON_STOP;
@@ -101,7 +101,7 @@ static bool pause_not_running(struct step *s)
 	return plan_done(s, RULE_A16, "postgres is not running");
 }
 
-/* No postmaster runs (A16). */
+/* Decides the HA cycle when no postmaster runs (A16). */
 bool rule_not_running(struct step *s)
 {
 	if (s->pg_there)
@@ -116,8 +116,8 @@ bool rule_not_running(struct step *s)
 	       rule_crashed(s);
 }
 
-/* The role of a postmaster is unknown until the first query has succeeded or failed. After a failed
- * query, its last known role applies (X8). */
+/* Waits until the first query to a postmaster has succeeded or failed, because its role is unknown
+ * before. After a failed query, the last known role applies (X8). */
 bool rule_facts_unknown(struct step *s)
 {
 	if (s->v->sql->valid || s->v->sql->failed_since_ms != 0)

@@ -10,7 +10,7 @@
 #define SUCCESSOR_MS 1000 /* after a switchover */
 #define PROMOTION_MS 5000 /* after any other demotion */
 
-/* The states of pg_control in which a primary was not shut down cleanly. */
+/* Whether pg_control shows a primary that was not shut down cleanly. */
 static bool control_unclean(const struct step *s)
 {
 	const struct pg_control *k = &s->v->files->control;
@@ -18,9 +18,9 @@ static bool control_unclean(const struct step *s)
 				   k->state == PG_DB_IN_CRASH_RECOVERY);
 }
 
-/* A base backup that has never run. Single-user recovery would append WAL of its own, and so make
- * it diverge. Before version 15, a primary that crashed during an exclusive backup also has a
- * backup_label. */
+/* Whether the data is a base backup that was never started; single-user recovery would write WAL
+ * and make it diverge. Before version 15 backup_label alone is no proof, because a primary that
+ * crashed during an exclusive backup has one too. */
 static bool fresh_copy(const struct pg_files *f)
 {
 	return f->backup_label && (f->major >= 15 || f->standby_signal);
@@ -47,8 +47,8 @@ static void drop_ssn(struct step *s)
 	plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){ .managed = true };
 }
 
-/* Starts PostgreSQL as a standby, after a check for divergence unless this member leads (B6 to B8).
- * It needs no response from the DCS. */
+/* Starts PostgreSQL as a standby, even without the DCS. Unless this member leads, it first checks
+ * for divergence (B6 to B8). */
 bool recover_as_standby(struct step *s)
 {
 	char target[LIMIT_NAME] = "";
@@ -81,7 +81,7 @@ bool recover_as_standby(struct step *s)
 		drop_ssn(s);
 	}
 	s->m->postgres.recovering = true;
-	/* On the leader, I3 bounds the start by primary_start_timeout. */
+	/* Only the leader's start is limited by primary_start_timeout (I3). */
 	start_in_recovery(s, TASK_RESTART_AFTER_FAILURE, role, target,
 		s->has_lock ? s->set->primary_start_timeout_ms : 0);
 	return plan_done(s, rule, "%s", reason);
@@ -146,9 +146,8 @@ bool rule_crashed(struct step *s)
 	return recover(s, s->set->primary_start_timeout_ms);
 }
 
-/* PostgreSQL has stopped for a switchover, and no standby has the shutdown checkpoint. The
- * candidate might lack acknowledged commits, so this member keeps the key and starts as the primary
- * again (X6, S15). */
+/* Cancels a switchover after the stop: keeps the key and starts as the primary again. No standby
+ * received the shutdown checkpoint, so the candidate might lack acknowledged commits (X6, S15). */
 static bool undo_switchover(struct step *s)
 {
 	if (s->c->failover_present) {
@@ -170,8 +169,9 @@ static bool undo_switchover(struct step *s)
 		failover_request_name(s));
 }
 
-/* Without synchronous replication no standby is known to have the last commits of a stop that X98
- * cut short. A manual failover accepts their loss, and a standby cluster has none of its own. */
+/* Whether a switchover must be undone: the key is still held after a clean stop, or after one made
+ * immediate (X98) without synchronous replication, so that standbys may lack commits. A manual
+ * failover accepts that loss, and a standby cluster has no commits of its own. */
 static bool switchover_failed(const struct step *s)
 {
 	const struct pg_control *k = &s->v->files->control;
@@ -181,9 +181,9 @@ static bool switchover_failed(const struct step *s)
 	       (k->state == PG_DB_SHUTDOWNED || cut);
 }
 
-/* The check for divergence needs the new leader's timeline, which exists only after its promotion.
- * A standby that started before would have to be stopped again for pg_rewind. After a switchover
- * there is no divergence, and no wait. */
+/* Delays the start until the new leader is promoted, because the divergence check needs its new
+ * timeline. A standby started earlier might have to stop again for pg_rewind. A switchover causes
+ * no divergence, and skips this wait. */
 static bool waits_for_promotion(struct step *s)
 {
 	char source[LIMIT_NAME];
@@ -197,8 +197,8 @@ static bool waits_for_promotion(struct step *s)
 		s, RULE_4_2, "waiting until %s is promoted, to check for divergence", source);
 }
 
-/* On a shared machine or disk, this start would slow down the promotion that clients wait for. In
- * synchronous mode there is no wait, because commits may need this standby. */
+/* After a switchover, briefly delays this start, which on a shared machine or disk would slow the
+ * new leader's promotion. Not in synchronous mode, where commits may need this standby. */
 static bool lets_successor_go_first(struct step *s)
 {
 	int64_t until_ms = s->m->demote.ended_ms + SUCCESSOR_MS;
@@ -209,15 +209,14 @@ static bool lets_successor_go_first(struct step *s)
 	return plan_done(s, RULE_4_2, "waiting until %s is promoted", s->leader);
 }
 
-/* Finishes a demotion: releases the leader key if that is still to do, and starts PostgreSQL as a
- * standby (rule 4.2). */
+/* Finishes a demotion: releases the leader key if still held, then starts a standby (rule 4.2). */
 bool rule_after_demotion(struct step *s)
 {
 	enum ha_demote_mode mode = s->m->demote.mode;
 	if (mode == 0 || mode == DEMOTE_SHUTDOWN)
 		return false;
-	/* A new worker would take a running standby for a bootstrap that is still in recovery
-	 * (X30). */
+	/* Do not start after a failed bootstrap: a new worker would mistake the running standby for
+	 * a bootstrap that is still in recovery (X30). */
 	if (s->m->bootstrap.running && !s->m->bootstrap.publish_tried &&
 		s->m->promote.result == TASK_RESULT_FALSE) {
 		s->plan->verdict = VERDICT_DROP;
@@ -230,8 +229,8 @@ bool rule_after_demotion(struct step *s)
 	if (mode == DEMOTE_GRACEFUL && switchover_failed(s))
 		return undo_switchover(s);
 	if (releases && s->has_lock) {
-		/* The demotion has ended without releasing the key. The release is repeated once a
-		 * second, because its response takes time (X7, X48). */
+		/* The key is still held after the demotion. Repeat the release only once a second,
+		 * to leave the DCS time to respond (X7, X48). */
 		int64_t again_ms = s->m->demote.release_again_ms;
 		s->plan->verdict = VERDICT_DROP;
 		if (again_ms != 0 && s->v->now_ms < again_ms) {
@@ -250,8 +249,8 @@ bool rule_after_demotion(struct step *s)
 		if (s->v->watchdog_armed)
 			plan_add(s, HA_WATCHDOG_OFF);
 		drop_ssn(s);
-		/* The leader is unknown. Only in a standby cluster is there an upstream: the remote
-		 * primary. */
+		/* The leader is unknown, so start without an upstream, except in a standby cluster,
+		 * which follows the remote primary. */
 		start_in_recovery(s, TASK_FOLLOW_AFTER_DEMOTION,
 			leads ? PG_ROLE_STANDBY_LEADER : PG_ROLE_REPLICA,
 			standby_target(s) ? HA_TARGET_REMOTE : "", 0);

@@ -19,8 +19,7 @@ void task_ended(struct step *s)
 	case TASK_REWIND_CHECK: rewind_check_ended(s, result); break;
 	case TASK_REWIND: rewind_ended(s, result); break;
 	case TASK_PROMOTE:
-		/* FALSE means that pre_promote has refused. After any other failure, E4 tries
-		 * again. */
+		/* FALSE means that pre_promote refused. Any other failure is retried (E4). */
 		m->promote.result =
 			result == TASK_RESULT_FALSE ? TASK_RESULT_FALSE : TASK_RESULT_NONE;
 		m->promote.refused_ms = result == TASK_RESULT_NONE || result == TASK_RESULT_UNABLE
@@ -28,8 +27,8 @@ void task_ended(struct step *s)
 						: 0;
 		m->promote.unable_count =
 			result == TASK_RESULT_UNABLE ? m->promote.unable_count + 1 : 0;
-		/* The supervisor may have dropped the lease after a jump of the wall clock. It
-		 * refuses every promotion until the next renewal (X67). */
+		/* Renew the lease now: if the supervisor dropped it after a jump of the wall clock,
+		 * it refuses every promotion until the next renewal (X67). */
 		if (m->promote.refused_ms != 0 && s->has_lock)
 			plan_add(s, HA_RENEW);
 		break;
@@ -43,8 +42,8 @@ void task_ended(struct step *s)
 			result == TASK_RESULT_TRUE ? TASK_RESULT_TRUE : TASK_RESULT_FALSE;
 		break;
 	case TASK_DEMOTE:
-		/* The bootstrap has failed if its primary was demoted. As a standby without an
-		 * upstream it would wait for its own promotion for ever (X30, L2). */
+		/* A demotion fails a running bootstrap. Otherwise the server would start as a
+		 * standby without an upstream, and wait for its promotion for ever (X30, L2). */
 		if (m->bootstrap.running)
 			m->promote.result = TASK_RESULT_FALSE;
 		if (m->demote.mode != 0)
@@ -70,7 +69,7 @@ void task_ended(struct step *s)
 	}
 }
 
-/* Looks for a successor if crash recovery takes longer than primary_start_timeout (H1). */
+/* Polls for a successor if crash recovery takes longer than primary_start_timeout (H1). */
 static bool crash_task_late(struct step *s)
 {
 	if (s->v->task != TASK_CRASH_RECOVERY)
@@ -97,8 +96,8 @@ bool task_crash_polled(struct step *s, bool possible)
 	return plan_done(s, RULE_H1, "terminated crash recovery because of startup timeout");
 }
 
-/* The leader key is lost during a task. A promotion is cancelled if the promote file does not exist
- * yet. Any server that may accept writes is stopped (H3, H4, S3). */
+/* Handles a task that runs without the leader key: cancels a promotion that has not created the
+ * promote file yet, and stops any server that may accept writes (H3, H4, S3). */
 static bool task_without_lock(struct step *s)
 {
 	enum ha_task task = s->v->task;
@@ -106,8 +105,8 @@ static bool task_without_lock(struct step *s)
 		plan_add(s, HA_TASK_CANCEL);
 		return plan_done(s, RULE_H3, "lost leader before promote");
 	}
-	/* No server runs that could write, and an interrupted pg_rewind would leave the directory
-	 * inconsistent (S9). */
+	/* Let these tasks finish: no server runs that could accept writes, and an interrupted
+	 * pg_rewind would leave the data directory inconsistent (S9). */
 	if (!s->pg_there && (task == TASK_REWIND || task == TASK_CRASH_RECOVERY ||
 				    task == TASK_CLONE || task == TASK_REINIT))
 		return false;
@@ -128,8 +127,8 @@ static bool task_without_lock(struct step *s)
 	return plan_done(s, RULE_H4, "lost leader lock during %s", ha_task_word(task));
 }
 
-/* A starting standby may need WAL from its upstream to become consistent. If the upstream has
- * changed, it could wait for ever. So the task is cancelled, and PostgreSQL keeps running (X77). */
+/* Cancels the start task, but leaves PostgreSQL running, if the standby should now follow another
+ * upstream. It could otherwise wait for ever for the WAL it needs to become consistent (X77). */
 static bool start_outdated(struct step *s)
 {
 	char target[LIMIT_NAME];
@@ -140,8 +139,8 @@ static bool start_outdated(struct step *s)
 	/* A leader has an upstream only in a standby cluster. */
 	if (s->has_lock && !s->standby)
 		return false;
-	/* The supervisor must have confirmed the start. An earlier cancellation would look like a
-	 * refusal. */
+	/* Wait until the supervisor has confirmed the start: a task cancelled earlier would be
+	 * mistaken for a refused start. */
 	if (!start || !s->starting || s->v->proc != PG_PROC_RUNNING || s->primary || s->paused ||
 		!follow_target(s, target) || str_eq(target, s->v->following) ||
 		!target_has_address(s, target))
@@ -152,8 +151,8 @@ static bool start_outdated(struct step *s)
 		s->v->following[0] != '\0' ? s->v->following : "nobody");
 }
 
-/* The CHECKPOINT and before_stop of a stop may take minutes, in which clients still commit. They
- * must not wait for a synchronous standby that is lost meanwhile (V16). */
+/* Keeps managing synchronous standbys while a stop runs CHECKPOINT and before_stop. That may take
+ * minutes, and commits must not hang on a standby that is lost meanwhile (V16). */
 static bool sync_before_stop(struct step *s)
 {
 	bool stops = s->v->task == TASK_RESTART || s->v->task == TASK_DEMOTE;
@@ -161,8 +160,8 @@ static bool sync_before_stop(struct step *s)
 	       !s->paused && !s->standby && sync_step(s, ACT_HAD_LOCK);
 }
 
-/* The cluster became a standby cluster while its primary was starting. At the end of the start
- * that server would accept writes beside the remote primary (S16). */
+/* Demotes a starting primary if the cluster has become a standby cluster. Once started, it would
+ * accept writes alongside the remote primary (S16). */
 static bool start_in_standby_cluster(struct step *s)
 {
 	bool starts = s->v->task == TASK_START_PRIMARY || s->v->task == TASK_RESTART ||
@@ -210,7 +209,7 @@ static bool still_starting(struct step *s)
 
 static bool start_timed_out(struct step *s)
 {
-	/* While a request names a candidate, no other member is asked to take over. */
+	/* Drop a request whose candidate cannot take over, so that other members get polled. */
 	if (failover_request_is_open(s) && s->c->failover_candidate[0] != '\0')
 		failover_request_refuse(s);
 	return plan_done(s, RULE_I4,

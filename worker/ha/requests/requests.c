@@ -11,8 +11,8 @@ bool ha_effective_nosync(const struct ha_view *view, const struct ha_memory *mem
 	return view->set->tags.nosync || memory->request.nosync_until_ms != 0;
 }
 
-/* The stop of a synchronous standby would block commits. So it shows the tag nosync first, and
- * waits up to two HA cycles to be removed from /sync (N1). */
+/* Delays the stop of a synchronous standby, which would block commits. The member publishes the tag
+ * nosync, and waits up to twice loop_wait for the leader to remove it from /sync (N1). */
 static bool wait_not_sync(struct step *s)
 {
 	if (s->has_lock || s->primary || s->sync == SYNC_OFF || s->set->tags.nosync || s->paused ||
@@ -39,8 +39,8 @@ static bool shutdown_done(struct step *s, bool leave)
 	return plan_done(s, RULE_1_15, "PostgreSQL is stopped, the agent is exiting");
 }
 
-/* A shutdown releases the key whether or not a candidate has the shutdown checkpoint, so a pending
- * switchover is removed first (X72, S15). */
+/* Removes a pending switchover before a shutdown, because a shutdown releases the key even if the
+ * candidate lacks the shutdown checkpoint (X72, S15). */
 static bool removes_switchover(struct step *s)
 {
 	return s->has_lock && lease_is_usable(s) && s->v->store == STORE_OK &&
@@ -54,7 +54,7 @@ bool rule_shutdown(struct step *s)
 	s->m->request.shutdown_seen = true;
 	if (s->v->task == TASK_DEMOTE && s->m->demote.mode == DEMOTE_SHUTDOWN &&
 		s->v->lock == LOCK_LOST && s->primary)
-		return false; /* The key is lost, so H4 makes the stop immediate. */
+		return false; /* The key is lost: a later rule forces an immediate stop (H4). */
 	if (s->v->task != TASK_NONE) {
 		switchover_remove_late(s);
 		if (s->v->task != TASK_DEMOTE)
@@ -71,7 +71,7 @@ bool rule_shutdown(struct step *s)
 		if (wait_not_sync(s) || removes_switchover(s))
 			return true;
 		struct ha_action *a = plan_demote(s, DEMOTE_SHUTDOWN);
-		/* The agent exits, so this member cannot continue as the primary. */
+		/* Always release the key: the agent exits, so this primary cannot resume. */
 		a->task.demote.release_regardless = true;
 		a->task.timeout_ms = s->sync != SYNC_OFF ? s->set->primary_stop_timeout_ms : 0;
 		if (s->has_lock)
@@ -141,9 +141,8 @@ bool stage_reinit(struct step *s)
 	return plan_done(s, RULE_O, "reinitialize started");
 }
 
-/* Refuses a restart or a reinit that an earlier rule has kept from running, because it might
- * otherwise run hours later. A request waits if that rule ends in a moment, or if it arrived during
- * this HA cycle. */
+/* Refuses a restart or reinit that an earlier rule has blocked, so that it does not run hours
+ * later. The request stays pending if that rule is brief, or if it arrived in this cycle. */
 void refuse_unreached(struct step *s)
 {
 	static const enum rule moments[] = { RULE_X0, RULE_X2, RULE_X8, RULE_N1, RULE_O };
@@ -159,14 +158,13 @@ void refuse_unreached(struct step *s)
 		plan_add(s, HA_REQUEST_REFUSED)->refused.task = TASK_RESTART;
 }
 
-/* An empty `upstream` keeps the configured one. After pg_rewind there may be none, and the server
- * needs one to become consistent. */
+/* Restarts PostgreSQL; an empty `upstream` keeps the configured one. After pg_rewind none may be
+ * configured, and the server needs one to become consistent. */
 static bool restart_now(struct step *s, int64_t timeout_ms, enum rule rule, const char *upstream)
 {
 	if (wait_not_sync(s))
 		return true;
-	/* X63: the restart may come before the first synchronous replication step of this primary.
-	 */
+	/* Enforce strict mode now: a new primary may not have set it up yet (X63). */
 	if (s->primary && s->has_lock && !s->paused) {
 		if (s->v->sql->valid)
 			sync_keep_strict(s);
@@ -196,13 +194,12 @@ static bool scheduled_restart(struct step *s)
 		plan_add(s, HA_DROP_SCHEDULED_RESTART);
 		return false;
 	}
-	/* The restart was due, and waits to be removed from /sync. It does not become stale
-	 * meanwhile. */
+	/* A due restart does not become stale while this member waits to be removed from /sync. */
 	if (s->m->request.nosync_until_ms != 0 && !s->paused &&
 		s->m->request.restart_due_wall_us == r->scheduled_restart_at_wall_us)
 		return true;
 	enum due due = schedule_due(s, "restart", r->scheduled_restart_at_wall_us, false);
-	/* Its conditions are checked once, when it is due. */
+	/* The conditions of a scheduled restart are checked once, when it is due. */
 	bool unmet = due == DUE_NOW && r->scheduled_restart_unmet;
 	if (unmet)
 		plan_note(s, HA_LOG_WARNING,
@@ -242,7 +239,7 @@ bool rule_restart(struct step *s)
 		return restart_now(s, s->v->request.restart_timeout_ms, RULE_N1, "");
 	if (s->v->request.scheduled_restart_due || scheduled_restart(s))
 		return restart_now(s, s->v->request.scheduled_restart_timeout_ms, RULE_N3, "");
-	/* No restart is pending, so the temporary tag nosync ends. */
+	/* No restart is pending, so drop the temporary tag nosync. */
 	s->m->request.nosync_until_ms = 0;
 	return false;
 }

@@ -1,10 +1,9 @@
-/* What a user or a schedule asks of this member. Its state is in memory.request.
+/* Requests to shut down, reinitialize or restart this member. Their state is in memory.request.
  *
- * A shutdown comes before most rules and cancels the running task. A reinit reads the DCS again
- * first, and is refused on the leader. A restart needs a running server and no task. Before a
- * synchronous standby stops, it shows the tag nosync and waits up to two HA cycles to be
- * removed from /sync (N1). A request that an earlier rule keeps from running is refused, unless
- * that rule ends in a moment. */
+ * A shutdown comes before most rules and cancels the running task. A reinit first rereads the DCS,
+ * and is refused on the leader. A restart needs a running server and no task. A synchronous standby
+ * first waits up to two HA cycles to be removed from /sync, using the tag nosync (N1). A request
+ * that an earlier rule blocks is refused, unless that rule lasts only a moment. */
 #pragma once
 #include "worker/ha/base/base.h"
 

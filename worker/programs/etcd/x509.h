@@ -1,4 +1,4 @@
-/* Makes and signs a certificate. pgregent-store and pgregent-setup. */
+/* Creates and signs a certificate, for pgregent-store and pgregent-setup. */
 #pragma once
 #include <gnutls/x509.h>
 #include <stdbool.h>
@@ -9,16 +9,16 @@ struct x509_request {
 	const char *name; /* the common name */
 	gnutls_x509_privkey_t key;
 	time_t from, until;
-	/* NULL: a random one. Certificates that several nodes derive from a password must be equal,
-	 * also between releases. They have their serial number here, and no optional extension. */
+	/* The serial number; NULL = random. Setting it also omits optional extensions, so that all
+	 * nodes and releases derive an identical certificate from the same password. */
 	const unsigned char *serial;
 	gnutls_digest_algorithm_t digest;
-	gnutls_x509_crt_t issuer; /* NULL: this is a self-signed authority */
+	gnutls_x509_crt_t issuer; /* NULL = create a self-signed CA */
 	gnutls_x509_privkey_t issuer_key;
 	bool client;
-	const char *const *hosts; /* of a server, up to NULL; NULL: not for a server */
-	bool ipv4_as_name;	  /* libpq before 15 compares an IP address only with DNS names */
+	const char *const *hosts; /* a server's names, NULL-terminated; NULL = not a server */
+	bool ipv4_as_name;	  /* also list IPv4 addresses as DNS names, for libpq < 15 */
 };
 
-/* Returns a code of GnuTLS. The caller frees *out, also after a failure. */
+/* Returns a GnuTLS error code. The caller frees *out, even after a failure. */
 int x509_make(const struct x509_request *r, gnutls_x509_crt_t *out);
