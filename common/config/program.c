@@ -34,8 +34,7 @@ bool program_find(const char *dir, const char *name, char *out, size_t out_len)
 		path = "/bin:/usr/bin";
 	while (*path != '\0') {
 		size_t n = strcspn(path, ":");
-		if (str_format(out, out_len, "%.*s/%s", n > 0 ? (int)n : 1, n > 0 ? path : ".",
-			    name) &&
+		if (n > 0 && str_format(out, out_len, "%.*s/%s", (int)n, path, name) &&
 			executable(out))
 			return true;
 		path += n + (path[n] == ':');

@@ -34,6 +34,10 @@ enum err_code child_start(struct child *c, struct err *err)
 {
 	int report[2], error = 0;
 	pid_t parent = getpid();
+	struct sigaction inherited;
+	/* While SIGCHLD is ignored, the kernel discards the exit status of a child. */
+	if (sigaction(SIGCHLD, NULL, &inherited) == 0 && inherited.sa_handler == SIG_IGN)
+		signal(SIGCHLD, SIG_DFL);
 	(void)fflush(stdout);
 	if (pipe2(report, O_CLOEXEC) < 0)
 		return err_set(err, ERR_SYS, errno, "could not start %s", c->argv[0]);

@@ -27,8 +27,9 @@ enum err_code file_sync_dir_of(const char *path, struct err *err)
 	snprintf(copy, sizeof(copy), "%s", path);
 	const char *dir = dirname(copy);
 	AUTO_FD fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	/* Some file systems have no sync for directories; they order renames themselves. */
-	if (fd < 0 || (fsync(fd) < 0 && errno != EINVAL && errno != ENOTSUP))
+	/* As in PostgreSQL, it is no error if the directory may not be read, or if its file system
+	 * has no sync for directories. */
+	if (fd < 0 ? errno != EACCES : (fsync(fd) < 0 && errno != EINVAL && errno != ENOTSUP))
 		return err_set(err, ERR_SYS, errno, "could not sync %s", dir);
 	return ERR_OK;
 }

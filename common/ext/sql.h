@@ -11,9 +11,9 @@ struct sql_word {
 	const char *key, *value;
 };
 
-/* The words, up to one without a key, override conninfo, which may be NULL. Unless either says
- * otherwise, the attempt ends after 10 s, and a server that has lost its power is noticed after
- * 30 s. The caller checks PQstatus, and calls PQfinish. */
+/* Connects with conninfo, which may be NULL, overridden by the parameters in words, which end at a
+ * NULL key. The defaults are connect_timeout 10 s, unless PGCONNECT_TIMEOUT is set, and
+ * tcp_user_timeout 30 s with keepalives. The caller checks PQstatus, and calls PQfinish. */
 PGconn *sql_open(const char *conninfo, const struct sql_word *words);
 /* The result of one statement. NULL: there was none within the timeout, or the connection broke. */
 PGresult *sql_result_within(PGconn *conn, const char *statement, int64_t timeout_ms);

@@ -78,7 +78,7 @@ struct ha_repair {
 	int64_t lifetime_ms; /* of the last one */
 	int64_t trial_ms;    /* when the last trial start ended; 0 = there was none */
 	/* These outlast the data directory. */
-	unsigned clones; /* automatic ones since the member last streamed for a ttl */
+	unsigned clones; /* automatic ones since the member last streamed for loop_wait */
 	int64_t cloned_ms, streams_since_ms;
 	bool restore_suspended;	       /* PostgreSQL runs without restore_command (X108) */
 	uint64_t suspended_generation; /* of the postmaster whose restore_command hung */

@@ -80,7 +80,7 @@ struct pg_control {
 enum pg_mark {
 	PG_MARK_NONE = 0,
 	PG_MARK_REPLACING, /* removed, or restored over what was there: pg_control proves nothing */
-	PG_MARK_COPYING, /* filled from nothing: whole when pg_control is there, which comes last */
+	PG_MARK_COPYING,   /* being filled from nothing: the copy is unfinished */
 	PG_MARK_BOOTSTRAP, /* initdb, custom script: not ended */
 	PG_MARK_ROLES,	   /* initdb ended: roles are missing until the cluster is published (L4) */
 	PG_MARK_REWIND,	   /* pg_rewind: between two states */

@@ -93,6 +93,10 @@ stop_all() {
 	done
 	[ ${#member_pid[@]} -eq 0 ] || kill "${member_pid[@]}" 2>/dev/null
 	until wait_ended "${member_pid[@]}"; do :; done
+	# In maintenance mode an agent leaves PostgreSQL running.
+	for i in "${!member_pid[@]}"; do
+		[ ! -e "$base/data/pgregent$i/postmaster.pid" ] || run "$pgbin/pg_ctl" stop -s -m fast -D "$base/data/pgregent$i" 2>/dev/null
+	done
 	for ((i = ${#store_pids[@]} - 1; i >= 0; i--)); do
 		kill -CONT "${store_pids[i]}" && kill "${store_pids[i]}" && until wait_ended "${store_pids[i]}"; do :; done
 	done 2>/dev/null

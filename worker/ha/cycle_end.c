@@ -42,8 +42,8 @@ static void copy_slots(struct step *s)
 	plan_done(s, RULE_A18, "Copying logical slots from the primary");
 }
 
-/* Whether a new leader still delays writing /failsafe until its promotion. The limit is one
- * loop_wait: if it died first, members missing from the old list could never lead (D9, V1). */
+/* Whether an unpromoted leader still postpones writing /failsafe. It waits one loop_wait at most:
+ * if it died before that write, members that the old list lacks could never lead (D9, V1). */
 static bool map_waits(struct step *s)
 {
 	struct ha_memory *m = s->m;

@@ -69,6 +69,8 @@ def test_demo(work, store):
         wait_until(lambda: b"| Leader  | running " in subprocess.run(listing, stdout=subprocess.PIPE, timeout=20).stdout, 20, "it leads")
         assert alive(postmaster)
         pids.append(postmaster)
+        if store == "etcd3":
+            subprocess.run([*listing[:-1], "pause", "--wait"], check=True, timeout=60)
         # The terminal is closed while one supervisor is frozen, as the demo suggests, and a second signal follows.
         os.kill(next(int(pid) for name, pid in supervisors.items() if name != leader), signal.SIGSTOP)
         demo.signal(signal.SIGHUP)

@@ -36,6 +36,7 @@ static void test_each_end_of_a_program_is_told(void **state)
 			ERR_LIMIT, -SIGKILL },
 	};
 	(void)state;
+	signal(SIGCHLD, SIG_IGN); /* as a shell with trap '' CHLD passes it on */
 	for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
 		AUTO(buf) out = BUF_INIT(100);
 		struct err err = ERR_INIT;

@@ -6,8 +6,8 @@
 #define CHECK_AGAIN_MS 1000
 
 /* Whether the data looks as pg_upgrade leaves it: a primary on timeline 1, past every LSN in the
- * DCS. A missing /initialize alone is no proof: /history names no system identifier, and may still
- * be needed to keep a stale member from leading. */
+ * DCS. A missing /initialize alone does not justify clearing /history, which may still describe
+ * this cluster and keep a stale member from leading. */
 static bool upgraded(const struct step *s)
 {
 	const struct cluster *c = s->c;

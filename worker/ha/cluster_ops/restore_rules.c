@@ -242,7 +242,8 @@ bool rule_restore(struct step *s)
 		return false;
 	if (r->phase == RESTORE_SWITCHING)
 		return switching(s, r);
-	/* Prepare a new restore only when that does not block the steps of the previous one. */
+	/* No new restore is prepared while the state of this member's data is unknown, or while it
+	 * must still set its old data aside or activate the copy of the previous restore. */
 	enum restore_part part = restore_data_part(v, r);
 	bool in_the_way = part == RESTORE_PART_NONE ||
 			  (part == RESTORE_PART_OLD &&

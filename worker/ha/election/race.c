@@ -72,8 +72,9 @@ static enum may standby_may(struct step *s)
 		return MAY_NO; /* D5, D6 */
 	if (failsafe_promise_forgotten(s))
 		return MAY_NO;
-	/* A primary in failsafe mode contacts only the members in /failsafe, and would not notice
-	 * another one's promotion. So not even a manual failover may promote it (D9, X16, S1). */
+	/* A primary in failsafe mode contacts only the members in /failsafe. An unlisted member
+	 * could be promoted unnoticed, so it may not lead, even by a manual failover (D9, X16, S1).
+	 */
 	if (found & LEAD_OUTSIDE_FAILSAFE) {
 		const char *advice =
 			", and failsafe mode was turned off while no leader could clear that key: "

@@ -18,8 +18,8 @@ static bool past_the_end(const struct step *s, int64_t timeline, uint64_t positi
 }
 
 /* Whether /failsafe, divergence or check_timeline bars the peer, so that its higher LSN is ignored.
- * Such a peer may lack the tag nofailover: pgregent omits it in quorum mode, where the peer's vote
- * is needed, and Patroni does not set it for check_timeline (X26, V1). */
+ * A barred member normally publishes nofailover itself. But pgregent does not in quorum mode, where
+ * its vote is needed, nor does Patroni for check_timeline (X26, V1). */
 bool race_peer_barred(const struct step *s, const struct ha_peer *p)
 {
 	if (failsafe_excludes(s, p->name))

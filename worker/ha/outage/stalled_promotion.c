@@ -176,7 +176,9 @@ bool promotion_stopped(struct step *s)
 	if (p->successor_count == 0)
 		return false;
 	if (s->paused || s->v->lock != LOCK_HELD || !never_promoted(s->v->files)) {
-		/* The timeline may have changed already, as when recovery_end_command hangs. */
+		/* PostgreSQL is still in archive recovery, so the promotion may have hung after its
+		 * timeline switch, as in recovery_end_command. Other members may catch up before it
+		 * is tried again. */
 		p->second_try = s->v->files->control.state == PG_DB_IN_ARCHIVE_RECOVERY;
 		p->second_try_ms = 0;
 		p->successor_count = 0;

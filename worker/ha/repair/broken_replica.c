@@ -11,8 +11,10 @@
 #define TRIAL_AGAIN_CYCLES    10
 #define TRIAL_MIN_MS	      5000
 #define TRIAL_MAX_MS	      600000
-#define SURVIVED_MS	      2000 /* how long a server must outlive the last failed one */
-#define CLONE_PAUSE_MAX_MS    3600000
+#define SURVIVED_MS                                                                                \
+	2000 /* The count of failures resets when the uptime exceeds that of the last failed       \
+		postmaster by this much, or reaches ttl. */
+#define CLONE_PAUSE_MAX_MS 3600000
 
 static bool clone_helps(enum repair_fault fault)
 {

@@ -2,7 +2,7 @@
  *
  * A shutdown comes before most rules and cancels the running task. A reinit first rereads the DCS,
  * and is refused on the leader. A restart needs a running server and no task. A synchronous standby
- * first waits up to two HA cycles to be removed from /sync, using the tag nosync (N1). A request
+ * first waits up to twice loop_wait to be removed from /sync, using the tag nosync (N1). A request
  * that an earlier rule blocks is refused, unless that rule lasts only a moment. */
 #pragma once
 #include "worker/ha/base/base.h"

@@ -4,7 +4,8 @@
 #pragma once
 #include "worker/ha/slots/slots_plan.h"
 
-/* When each listed slot last kept up with the primary. */
+/* For each slot that is eligible for synchronized_standby_slots: its restart_lsn, and when it last
+ * advanced or was caught up. */
 struct standby_slots_memory {
 	struct standby_slot_progress {
 		char name[LIMIT_SLOT_NAME];

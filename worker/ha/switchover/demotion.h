@@ -42,7 +42,8 @@ enum demotion_next {
 
 struct demotion demotion_of(const struct ha_task_args *args, unsigned candidates);
 struct demotion_stop demotion_stop_of(const struct demotion *d, const struct settings *set);
-/* How long one step of a shutdown may delay a manual failover, or the start in a restart. */
+/* How long a manual failover waits for before_stop or for a shutdown in progress. Also how long the
+ * postmaster may outlast its shutdown checkpoint before an immediate shutdown. */
 int64_t demotion_patience_ms(const struct settings *set);
 /* Whether the demotion releases the leader key after the stop. */
 bool demotion_releases(const struct demotion *d);

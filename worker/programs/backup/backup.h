@@ -126,6 +126,7 @@ struct path segment_name(const struct repo *r, int64_t timeline, uint64_t lsn);
 void lineage_parse(const char *text, int64_t timeline, struct lineage *out);
 bool lineage_read(const struct repo *r, int64_t timeline, struct lineage *out);
 void lineage_own(const struct repo *r, struct lineage *out); /* of the running primary */
+struct path lineage_segment_name(const struct repo *r, const struct lineage *l, uint64_t segment);
 bool lineage_has(const struct lineage *l, int64_t timeline, uint64_t lsn);
 int64_t timelines_highest(const struct repo *r);		  /* ID that the archive knows of */
 void timelines_newest(const struct repo *r, struct lineage *out); /* that has archived WAL */

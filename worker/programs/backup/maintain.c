@@ -158,7 +158,7 @@ static void add_spans(const struct repo *r, const struct lineage *l, int64_t unt
 		from_s = from_s > began_s ? from_s : began_s;
 		if (broken && to_s < from_s)
 			continue;
-		struct path name = broken ? segment_name(r, gap.timeline, gap.lsn - 1)
+		struct path name = broken ? lineage_segment_name(r, l, gap.lsn - r->segment_size)
 					  : segment_name(r, l->timeline, last.lsn);
 		json_array_insert_new(spans, added++,
 			json_pack("{s:b,s:b,s:b,s:I,s:I,s:I,s:s}", "damaged", b.damaged, "replaced",

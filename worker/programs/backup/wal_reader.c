@@ -3,6 +3,7 @@
 
 #include <fcntl.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -39,23 +40,25 @@ enum { ID_TOP_XID = 252, ID_ORIGIN = 253, ID_DATA_LONG = 254, XLOG_SWITCH = 0x40
 /* ---- segments ---- */
 
 /* As in PostgreSQL, the segment in which a timeline begins belongs to that timeline. */
-static int64_t timeline_of(const struct wal_reader *w, uint64_t segment)
+struct path lineage_segment_name(const struct repo *r, const struct lineage *l, uint64_t segment)
 {
-	const struct lineage *l = w->lineage;
 	int64_t timeline = l->timeline;
-	for (unsigned i = l->count; i-- > 0 && l->rows[i].end >= segment + w->repo->segment_size;)
+	for (unsigned i = l->count; i-- > 0 && l->rows[i].end >= segment + r->segment_size;)
 		timeline = l->rows[i].timeline;
-	return timeline;
+	return segment_name(r, timeline, segment);
 }
 
 /* Negative: there is no such segment. pgBackRest prints nothing in that case. */
 static int open_segment(const struct wal_reader *w, uint64_t segment)
 {
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
-	struct path name = segment_name(w->repo, timeline_of(w, segment), segment);
+	struct path name = lineage_segment_name(w->repo, w->lineage, segment);
 	if (w->unarchived)
 		return open(path_of("%s/pg_wal/%s", w->dir, name.s).s, O_RDONLY | O_CLOEXEC);
 	struct path file = path_of("%s/pg_wal/pgregent.segment", w->dir);
+	/* Two runs of backup list may read the archive at the same time. */
+	AUTO_FD lock = open(path_of("%s/pg_wal", w->dir).s, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	(void)flock(lock, LOCK_EX);
 	const char *const args[] = { "archive-get", "--no-archive-async", "--pg1-path", w->dir,
 		name.s, file.s, NULL };
 	if (!repo_try(w->repo, request_number(w->repo->j, "timeout"), args, &output)) {

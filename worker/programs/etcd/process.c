@@ -118,7 +118,9 @@ enum err_code etcd_find(struct etcd *e, struct err *err)
 			getenv("PATH") != NULL ? getenv("PATH") : "");
 	struct child c = etcd_process((const char *[]){ e->program, "--version", NULL }, 0);
 	enum err_code rc = child_run(&c, VERSION_MS, &text, err);
-	return rc == ERR_SYS || rc == ERR_NOTFOUND ? rc : read_version(e, buf_str(&text), err);
+	if (rc == ERR_SYS || rc == ERR_NOTFOUND)
+		return err->code = ERR_SYS; /* ERR_NOTFOUND would say that it is not installed. */
+	return read_version(e, buf_str(&text), err);
 }
 
 enum err_code etcd_has_data(const struct raft_settings *s, bool *out, struct err *err)
