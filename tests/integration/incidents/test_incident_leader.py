@@ -75,6 +75,17 @@ def connections_that_run_out(c, op):
             sessions.callback(connect(n1).close)
         op.finds("connections_nearly_exhausted", n1, r"2\d of the 22 connections", "End idle sessions")
     op.gone("connections_nearly_exhausted")
+    n0 = c.members[0]
+    n0.sql("CREATE ROLE crowd LOGIN")
+    with contextlib.ExitStack() as sessions:
+        def is_refused():
+            try:
+                sessions.callback(connect(n0, user="crowd").close)
+            except psycopg2.OperationalError as e:
+                return "reserved" in str(e) and any(found["name"] == "clients_refused" for found in op.status()["conditions"])
+        wait_until(is_refused, BOUND, "an ordinary role is refused, and status says so")
+        assert "clients_refused" in op.status()["health"]["writes"]["text"]
+    op.gone("connections_nearly_exhausted", "clients_refused")
 
 
 def a_database_near_wraparound(c, op):
@@ -181,6 +192,10 @@ def test_volumes_that_fill_up(work):
         op.finds("data_volume_low", n0, r"has (199|200)(\.\d)? MB left, less than 256", "Free space")
         wal.free()
         data.free()
+        op.all_clear()
+        data.leave_inodes(20)
+        op.finds("inodes_low", n0, r"has \d+ of its \d+ inodes left", "df -i")
+        data.leave_inodes(100000)
         op.all_clear()
 
 

@@ -50,6 +50,10 @@ class SmallDisk:
         st = os.statvfs(self.path)
         subprocess.run(["mount", "-o", "remount,size=%d" % (st.f_blocks * st.f_frsize + by), self.path], check=True, timeout=10)
 
+    def leave_inodes(self, count):
+        st = os.statvfs(self.path)
+        subprocess.run(["mount", "-o", "remount,nr_inodes=%d" % (st.f_files - st.f_ffree + count), self.path], check=True, timeout=10)
+
     def fill_until(self, left):
         with open(self.path + "/filler", "wb") as f:
             os.posix_fallocate(f.fileno(), 0, self.free_bytes() - left)
