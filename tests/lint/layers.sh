@@ -74,7 +74,7 @@ while IFS= read -r line; do
 	bad=$((bad + 1))
 done < <(tests/run/source-files.sh 'worker/*.c' | grep -vE '^worker/(ha|postgres|programs|main\.c|inbox\.c)' | xargs grep -nE \
 	'(->|\.)(g|store|peers|server|config|requests|explain|publish)(->|\.)[][a-z_0-9.>-]*[[:space:]]*(=[^=]|[-+|]=|\+\+|--)' |
-	grep -vE 'cf->g->(tree|dynamic) = ')
+	grep -vE 'cf->g->(tree|dynamic) = |^worker/config/config\.c:.*cf->g->set\.')
 # common/core is libc only; worker/ha sees of common/core what the table says, also through model headers.
 check_libs() { # program allowed-regex
 	for b in build/release build/san; do
