@@ -10,12 +10,13 @@ rpm_build() { # variables for make
 }
 
 # Both print "MODE PATH LINK" for each file. The directories of units and of zsh differ, and so do each format's own documents.
+# Debian installs CHANGELOG.md as changelog.gz.
 deb_files() {
 	dpkg-deb -c "$1" | awk '$1 !~ /^d/ { print $1, substr($6, 2), $8 }' |
 		sed 's, /lib/systemd/, /usr/lib/systemd/,; s,/zsh/vendor-completions/,/zsh/site-functions/,' |
 		grep -vE ' /usr/share/(lintian/|doc/[^/]*/(copyright|changelog.gz) $)' | sort
 }
-rpm_files() { rpm -qp --qf '[%{FILEMODES:perms} %{FILENAMES} %{FILELINKTOS}\n]' "$1" | grep -vE '^d| /usr/share/licenses/' | sort; }
+rpm_files() { rpm -qp --qf '[%{FILEMODES:perms} %{FILENAMES} %{FILELINKTOS}\n]' "$1" | grep -vE '^d| /usr/share/licenses/|/CHANGELOG.md ' | sort; }
 same_files() { # name of the files in $dir/debs, a file that must be among them
 	diff <(deb_files "$dir/debs/$1.deb") <(rpm_files "$dir/debs/$1.rpm") && rpm_files "$dir/debs/$1.rpm" | grep -q " $2 "
 }
