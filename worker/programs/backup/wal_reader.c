@@ -58,7 +58,9 @@ static int open_segment(const struct wal_reader *w, uint64_t segment)
 	struct path file = path_of("%s/pg_wal/pgregent.segment", w->dir);
 	/* Two runs of backup list may read the archive at the same time. */
 	AUTO_FD lock = open(path_of("%s/pg_wal", w->dir).s, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	time_limit(ASK_S, "the wait for another reader of the archive");
 	(void)flock(lock, LOCK_EX);
+	time_limit(0, "");
 	const char *const args[] = { "archive-get", "--no-archive-async", "--pg1-path", w->dir,
 		name.s, file.s, NULL };
 	if (!repo_try(w->repo, request_number(w->repo->j, "timeout"), args, &output)) {
