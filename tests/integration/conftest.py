@@ -38,6 +38,18 @@ def pytest_runtest_makereport(item, call):
     outcome = yield
     report = outcome.get_result()
     setattr(item, "report_" + report.when, report)
+    if os.environ.get("PGREGENT_TEST_DIR") and (report.when == "call" or report.failed):
+        record_result(report)
+
+
+def record_result(report):
+    """pytest prints failures only at the end of a run, which can take hours. These files show each result at once."""
+    name = os.path.join(os.environ["PGREGENT_TEST_DIR"], f"results-{os.geteuid()}")
+    with open(name + ".txt", "a") as f:
+        f.write(f"{report.outcome} {report.duration:.0f} s {report.nodeid}\n")
+    if report.failed:
+        with open(name + "-failures.txt", "a", errors="replace") as f:
+            f.write(f"==== {report.nodeid}\n{report.longreprtext}\n")
 
 
 @pytest.fixture(scope="session")

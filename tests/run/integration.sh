@@ -32,6 +32,7 @@ only=
 [ "${PGREGENT_STORE:-etcd3}" = etcd3 ] || only=" and not etcd3"
 # TMPDIR: edit-config saves there what it could not write to the DCS.
 export PGREGENT_TEST_DIR=$work TMPDIR=$work PYTHONDONTWRITEBYTECODE=1
+echo "results so far: $work/results-*.txt"
 broken=0
 # Status 1 is counted below, and 5 means that this run selected nothing. Any other status is a run that never reached its tests.
 run() {
