@@ -1,10 +1,10 @@
-/* Starts a stopped server that pgregent init --adopt took over directly as the primary. The usual
- * start as a standby would empty its unlogged tables (X195). */
+/* After pgregent init --adopt, starts the stopped server directly as the primary. The usual start
+ * as a standby would empty its unlogged tables (X195). */
 #include "worker/ha/bootstrap/bootstrap.h"
 #include "worker/ha/sync/sync.h"
 
-/* Whether this is a cleanly stopped primary that no agent has run, and no other member has data or
- * has led. Then neither a leader race nor a new timeline is needed. */
+/* Whether this member has the only data, so that it needs no leader race and no new timeline. It
+ * must be a cleanly stopped primary that no agent has run, and no other member may have led. */
 static bool is_only_copy(const struct step *s)
 {
 	const struct cluster *c = s->c;

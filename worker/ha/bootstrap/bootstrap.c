@@ -35,8 +35,8 @@ bool clone_source(const struct step *s, bool from_leader, char out[static LIMIT_
 	return str_copy(out, LIMIT_NAME, s->leader);
 }
 
-/* Whether no member that may lead this standby cluster has data or is being cloned. False for one
- * ttl after the agent's start, so that the other members can register. */
+/* Whether only the remote primary has data: every member that may lead is empty, and none is being
+ * cloned. False for one ttl after the agent's start, so that the other members can register. */
 static bool only_the_remote_has_data(const struct step *s)
 {
 	if (!s->standby || s->set->standby_host[0] == '\0' || !s->unlocked ||
@@ -95,8 +95,8 @@ bool bootstrap_empty(struct step *s)
 	if (!s->unlocked && !cluster_init_valid(c))
 		return plan_done(s, RULE_K2, "waiting for %sleader '%s' to finish its bootstrap",
 			kind_word(s), s->leader);
-	/* Clone only a promoted leader. Before that it may lack acknowledged commits, and if it
-	 * steps down, /sync could let this incomplete clone be promoted (S4, X53). */
+	/* Wait until the leader is promoted. Until then it may lack acknowledged commits. If it
+	 * stepped down, /sync could let this clone be promoted without them (S4, X53). */
 	const struct member *leader = s->unlocked ? NULL : cluster_leader_peek(c);
 	if (leader != NULL && !s->injected && str_eq(leader->role, "replica"))
 		return plan_done(s, RULE_K2, "waiting for %sleader '%s' to be promoted",
@@ -137,7 +137,6 @@ bool stage_init_race(struct step *s)
 		s->standby ? "standby leader" : "cluster");
 }
 
-/* After a failed bootstrap, stops PostgreSQL, then renames the data directory and exits (L1). */
 static bool bootstrap_clean_up(struct step *s)
 {
 	s->plan->verdict = VERDICT_DROP;
@@ -168,9 +167,9 @@ static bool bootstrap_failed(struct step *s)
 	plan_note(s, HA_LOG_INFO,
 		"removing initialize key after failed attempt to bootstrap the cluster");
 	s->plan->verdict = VERDICT_DROP;
-	/* Mark the directory as failed first, in case of a power loss before its rename: another
-	 * member may then bootstrap from the same backup, with the same system identifier. A
-	 * standby cluster needs no mark, because any copy of the remote primary is valid. */
+	/* Mark the directory as failed now, in case power is lost before its rename. Otherwise it
+	 * could join a cluster that another member bootstraps from the same backup, since the
+	 * system identifiers match. In a standby cluster that would be harmless. */
 	if (!s->standby && s->v->files->valid && s->v->files->mark == PG_MARK_ROLES)
 		plan_add(s, HA_MARK_FAILED);
 	plan_add(s, HA_CANCEL_INIT);
@@ -185,8 +184,8 @@ static bool bootstrap_over(struct step *s, const char *why)
 	return plan_done(s, RULE_X45, "%s", why);
 }
 
-/* The final writes of a bootstrap got no response, and then PostgreSQL exited. If the writes were
- * applied, clients and replicas may have used the cluster, so it is kept (X45). */
+/* Handles a bootstrap whose final DCS writes got no response before PostgreSQL exited. Keeps the
+ * cluster if the writes were applied, because clients and replicas may have used it (X45). */
 bool stage_boot_published(struct step *s)
 {
 	if (!s->m->bootstrap.running)
@@ -277,7 +276,6 @@ bool stage_boot_leader(struct step *s)
 	if (!s->m->bootstrap.running)
 		return cycle_again(s);
 	if (s->r->outcome != HA_OUT_OK) {
-		/* Nothing is lost: the next cycle writes the same keys again. */
 		s->plan->log_level = HA_LOG_ERROR;
 		return plan_done(s, RULE_L4,
 			"DCS is not accessible, the new cluster is not registered in it yet");
@@ -285,8 +283,8 @@ bool stage_boot_leader(struct step *s)
 	s->m->bootstrap.running = false;
 	s->m->promote.result = TASK_RESULT_NONE;
 	plan_add(s, HA_CLEAR_MARK);
-	/* Run the next cycle at once to rewrite a /sync left by a failed bootstrap. That key would
-	 * keep this member, the only one with data, out of the next leader race (V1). */
+	/* A failed bootstrap may have left a /sync with another leader. Rewrite it in an immediate
+	 * next cycle, or it bars this member, the only one with data, from leader races (V1). */
 	if (s->c->sync_leader[0] != '\0' && !str_eq(s->c->sync_leader, s->v->name))
 		plan_wake(s, s->v->now_ms + 1);
 	if (s->sync != SYNC_OFF && !s->standby)

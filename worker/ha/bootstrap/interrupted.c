@@ -9,21 +9,22 @@ static bool marked(const struct pg_files *f)
 bool bootstrap_open(const struct step *s)
 {
 	const struct pg_files *f = s->v->files;
-	/* An empty /initialize means a bootstrap in progress. But with /status and no local marker
-	 * file, a user emptied the key, and the leader writes it again (A6). */
+	/* An empty /initialize means that a bootstrap is in progress. The exception: if /status
+	 * exists and this member has no marker file, a user has emptied the key (A6). */
 	return s->c->init_present && s->c->init[0] == '\0' && (marked(f) || !s->c->status_present);
 }
 
-/* Whether /initialize vanished during this member's bootstrap, by a delayed delete of an earlier,
- * failed one (L1). A standby leader is exempt: it writes /initialize before the leader key. */
+/* Whether /initialize vanished during this member's bootstrap. An earlier, failed bootstrap can
+ * cause that if its delete arrives late (L1). This does not apply to a standby leader, which writes
+ * /initialize before it takes the leader key. */
 bool bootstrap_lost_its_key(const struct step *s)
 {
 	return !s->c->init_present && !s->standby && marked(s->v->files);
 }
 
-/* Whether this member must treat the bootstrap as unfinished. A leader without the bootstrap's
- * marker file must not: its DCS lost the keys, and an empty member began a new bootstrap. Finishing
- * that one would run post_bootstrap on live data (X61). */
+/* Whether a bootstrap is unfinished, so that the leader must not write /initialize yet. False on a
+ * running leader without the marker file: its cluster is complete, but the DCS lost the keys and an
+ * empty member began a new bootstrap. post_bootstrap must not run on such live data (X61). */
 bool bootstrap_unfinished(const struct step *s)
 {
 	const struct pg_files *f = s->v->files;
@@ -43,15 +44,15 @@ bool data_dir_unfinished(const struct step *s)
 	/* A valid pg_control does not show that the other files are complete. */
 	case PG_MARK_COPYING: return true;
 	case PG_MARK_ROLES: return !cluster_init_valid(s->c);
-	case PG_MARK_REWIND: /* pg_rewind is repeated (X42). */
+	case PG_MARK_REWIND: /* The directory is kept, and pg_rewind runs again (X42). */
 	case PG_MARK_NONE:
 	case PG_MARK_COUNT: break;
 	}
 	return false;
 }
 
-/* Whether an earlier worker stopped the primary of an unfinished bootstrap and restarted it as a
- * standby (X30). A standby that a custom bootstrap method created on purpose does not count. */
+/* Whether the bootstrap's primary was stopped and now runs as a standby, which fails the bootstrap
+ * (X30). False if a custom bootstrap method started it as a standby on purpose. */
 static bool started_again(const struct step *s)
 {
 	return !s->primary && s->v->files->standby_signal &&
@@ -62,7 +63,7 @@ static bool started_again(const struct step *s)
  * /initialize. Roles may be missing, so post_bootstrap, which is repeatable, runs again (X40). */
 bool rule_resume(struct step *s)
 {
-	/* A standby leader takes the leader key last, so only the marker file identifies it. */
+	/* Is this our bootstrap? A standby leader has no leader key yet, only the marker file. */
 	bool mine =
 		s->standby ? s->unlocked && s->v->files->valid && s->v->files->mark == PG_MARK_ROLES
 			   : s->has_lock && s->v->lock == LOCK_HELD;
@@ -84,7 +85,7 @@ static bool bootstrap_again(struct step *s, bool resume)
 	s->m->bootstrap.running = true;
 	s->m->bootstrap.init_cancelled = s->m->bootstrap.publish_tried = false;
 	s->m->promote.result = TASK_RESULT_NONE;
-	s->m->demote.mode = 0; /* A demotion of the earlier attempt is over. */
+	s->m->demote.mode = 0; /* Forget any demotion from the interrupted attempt. */
 	struct ha_action *a =
 		plan_task(s, s->standby ? TASK_BOOTSTRAP_STANDBY_LEADER : TASK_BOOTSTRAP);
 	a->task.bootstrap.resume = resume;
@@ -95,8 +96,8 @@ static bool bootstrap_again(struct step *s, bool resume)
 		       : "restarting an interrupted bootstrap from the beginning");
 }
 
-/* Resumes or repeats an interrupted bootstrap while PostgreSQL is down. /initialize stays, to block
- * other members. A custom method is always repeated, because its progress is unknown (X40). */
+/* Resumes or repeats an interrupted bootstrap while PostgreSQL is down. Keeps /initialize, so that
+ * no other member bootstraps. A custom method starts over, as its progress is unknown (X40). */
 bool rule_interrupted(struct step *s)
 {
 	const struct pg_files *f = s->v->files;
@@ -125,8 +126,8 @@ bool bootstrap_unclaimed(struct step *s)
 		"remove it too");
 }
 
-/* Keeps this member stopped until the leader's bootstrap finishes. That may still fail, leaving the
- * only data here, so a divergence check must not cause its deletion now (X46). */
+/* Keeps this member stopped until the leader's bootstrap finishes. Otherwise the divergence check
+ * could delete this member's data, which is the only copy if that bootstrap fails (X46). */
 bool bootstrap_awaited(struct step *s)
 {
 	if (s->pg_there || s->paused || s->unlocked || s->has_lock ||

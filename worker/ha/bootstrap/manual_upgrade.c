@@ -6,8 +6,8 @@
 #define CHECK_AGAIN_MS 1000
 
 /* Whether the data looks as pg_upgrade leaves it: a primary on timeline 1, past every LSN in the
- * DCS. A missing /initialize alone does not justify clearing /history, which may still describe
- * this cluster and keep a stale member from leading. */
+ * DCS. A missing /initialize is not proof enough. Without an upgrade /history is still valid, and
+ * clearing it could let a stale member lead. */
 static bool upgraded(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -46,8 +46,8 @@ static bool take_key(struct step *s)
 	return plan_await(s, STAGE_MANUAL_UPGRADE, AWAIT_DCS, s->set->retry_timeout_ms, RULE_X94);
 }
 
-/* Takes the leader key, which writing /history requires, then clears /sync and last /history.
- * /initialize is written only afterwards (A6), so a new worker can resume at any point (X94). */
+/* Takes the leader key, deletes /sync, and then clears /history, one step per HA cycle. /initialize
+ * is written only afterwards (A6), so a new worker can resume at any step (X94). */
 bool rule_manual_upgrade(struct step *s)
 {
 	if (s->paused || s->standby || s->v->task != TASK_NONE || s->v->proc == PG_PROC_FENCING ||

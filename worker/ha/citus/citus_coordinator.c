@@ -9,7 +9,8 @@
 
 #define FIRST_RETRY_MS 200
 #define UNSYNCED_MS    1000 /* reread interval while Citus syncs metadata in the background */
-/* An add or remove may be interrupted after this time; Citus recovers its two-phase commit. */
+/* How long the add or remove of a node may delay a primary's update before it is interrupted.
+ * Interrupting is safe, because Citus recovers its two-phase commits. */
 #define RESIZE_MS      1000
 #define IDLE_MARGIN_MS 5000
 
@@ -52,9 +53,9 @@ static bool asks_to_hold(const struct citus_notice *n)
 	return n->event == CITUS_BEFORE_DEMOTE || n->event == CITUS_BEFORE_PROMOTE;
 }
 
-/* Ends a notice that has timed out, or whose outcome the DCS already shows; after_promote may be
- * late or lost. The sender of before_demote still appears as a primary in the DCS, so only a
- * different leader ends that notice early. */
+/* Ends a notice when it times out, or when the DCS shows a running primary for the group. The DCS
+ * is checked because after_promote may be late or lost. Only a different leader's primary ends
+ * before_demote, because the sender still appears as the primary while it stops. */
 static void review_notice(struct citus_group_state *s, const struct citus_group *g, int64_t now_ms)
 {
 	const struct citus_notice *n = &s->notice;
@@ -105,7 +106,7 @@ enum citus_hold citus_hold_of(const struct citus_coordinator *c, int group, cons
 			       ? CITUS_HOLD_OK
 			       : CITUS_HOLD_PENDING;
 	if (s == NULL || !s->expired)
-		return CITUS_HOLD_OK; /* The stop is over. */
+		return CITUS_HOLD_OK; /* The notice has ended normally: nothing is left to hold. */
 	*out_reason = c->load_failure[0] != '\0' ? c->load_failure
 		      : s->failure[0] != '\0'	 ? s->failure
 					      : "another change of pg_dist_node has taken too long";
@@ -191,7 +192,7 @@ static struct citus_step continue_transaction(struct citus_coordinator *c,
 	}
 	if (!tx->holds)
 		return step_of(CITUS_COMMIT, s->id, now_ms);
-	/* The timeout for a new primary starts only now that the locks are held. */
+	/* Queries are held from now on, so start the timeout for the new primary now. */
 	if (tx->held_ms == 0) {
 		tx->held_ms = now_ms;
 		tx->limit_ms = now_ms + 2 * s->notice.timeout_ms;
@@ -216,8 +217,8 @@ static struct citus_step begin(struct citus_coordinator *c, const struct citus_g
 	return step;
 }
 
-/* Begins a transaction for the first group whose primary row needs an update. Groups whose queries
- * are already failing come before groups that ask for a hold. */
+/* Begins a transaction for the first group whose primary row needs an update. Groups that ask for a
+ * hold come last, because the queries of the other groups are already failing. */
 static struct citus_step move_primaries(struct citus_coordinator *c, const struct citus_groups *all,
 	const struct settings *set, int64_t now_ms)
 {

@@ -1,8 +1,9 @@
-/* Decides which statement the Citus coordinator's leader runs next to maintain pg_dist_node. To
- * "hold" a group's queries, it updates the group's row and leaves the transaction open, so that the
- * queries wait for its locks. Pure. The caller reports each step's outcome before it asks for the
- * next. Only one transaction can be open, because an update of a node also changes the rows of all
- * other primaries. */
+/* Decides which statement the Citus coordinator's leader runs next to maintain pg_dist_node. Pure.
+ * The caller reports each step's outcome before it asks for the next step.
+ *
+ * To "hold" a group's queries, the coordinator updates the group's row and does not commit, so the
+ * queries wait for its locks. Only one transaction can be open at a time, because Citus also
+ * changes the rows of all other primaries when it updates a node. */
 #pragma once
 #include "worker/ha/citus/citus_nodes.h"
 #include "worker/ha/citus/citus_notice.h"
@@ -21,8 +22,9 @@ struct citus_notice {
 struct citus_group_state {
 	int id;
 	struct citus_notice notice;
-	bool unregistered; /* before_demote found no row to lock; none is added during the stop */
-	bool expired;	   /* the last notice timed out or failed */
+	/* before_demote had no row to lock, so the stop need not wait. None is added meanwhile. */
+	bool unregistered;
+	bool expired; /* the last notice timed out or failed */
 	char failure[CITUS_REASON_BYTES];
 	int64_t retry_at_ms;
 };
@@ -30,10 +32,10 @@ struct citus_group_state {
 struct citus_transaction {
 	bool open;
 	int group;
-	bool holds;		      /* holds queries until the group has a primary */
-	struct citus_address address; /* of the primary to commit, if `holds` is false */
+	bool holds;		      /* stay open until the group has a new primary */
+	struct citus_address address; /* the new primary's address; set once `holds` is false */
 	int64_t cooldown_ms;
-	int64_t held_ms;  /* when it began to hold the group's queries; 0 = it has not */
+	int64_t held_ms;  /* when the transaction began to hold queries; 0 = not yet */
 	int64_t limit_ms; /* later notices cannot extend the hold beyond this time */
 };
 
@@ -57,17 +59,17 @@ struct citus_step {
 struct citus_coordinator {
 	struct citus_table table;
 	bool table_known;
-	int64_t load_at_ms; /* when to reread pg_dist_node; 0 = after citus_refresh() */
+	int64_t load_at_ms; /* when to reread pg_dist_node; 0 = only if !table_known */
 	char load_failure[CITUS_REASON_BYTES];
 	struct citus_transaction tx;
-	struct citus_group_state states[CITUS_GROUPS_MAX + 1]; /* +1: tx.group may be gone */
+	/* One extra entry, for a group that left the DCS while its transaction is open. */
+	struct citus_group_state states[CITUS_GROUPS_MAX + 1];
 	unsigned state_count;
 };
 
 /* Schedules a reread of pg_dist_node. Call it after the groups were reread from the DCS. */
 void citus_refresh(struct citus_coordinator *c);
-/* Records a notice, and sets its address and until_ms. False: its sender does not lead the
- * group. */
+/* Records a notice. Returns false if its sender is not the leader of that worker group. */
 bool citus_take_notice(struct citus_coordinator *c, const struct citus_groups *all, int group,
 	const struct citus_notice *notice, int64_t now_ms);
 
@@ -77,7 +79,8 @@ struct citus_step citus_next(struct citus_coordinator *c, const struct citus_gro
  * error. After a failure the caller closes the connection. */
 void citus_done(struct citus_coordinator *c, const struct citus_step *step, const char *failure,
 	const struct settings *set, int64_t now_ms);
-/* When to interrupt a running add or remove that delays a primary's update; 0 = never (X183). */
+/* When to interrupt the running add or remove of a node, because a primary's row is waiting for an
+ * update. 0 = do not interrupt it (X183). */
 int64_t citus_interrupt_at_ms(struct citus_coordinator *c, const struct citus_groups *all,
 	const struct citus_step *running);
 

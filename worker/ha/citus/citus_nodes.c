@@ -90,9 +90,9 @@ static bool is_secondary_of(const struct citus_group *g, const struct citus_addr
 	return false;
 }
 
-/* Whether another group's row may lose its address, which happens when pod addresses are reused.
- * The DCS must no longer list the address for that group. A primary's row also needs a running
- * primary elsewhere, to which it is moved next. */
+/* Whether this row of another group may be renamed to free its address, as needed when a pod
+ * address is reused. The DCS must no longer list the address for that group. If the row is a
+ * primary's, its group must also have a running primary, whose address the row gets next. */
 static bool may_displace(const struct citus_groups *all, const struct citus_row *row)
 {
 	const struct citus_group *g = citus_group_peek(all, row->group);
@@ -102,9 +102,9 @@ static bool may_displace(const struct citus_groups *all, const struct citus_row 
 	return !row->primary || (g != NULL && g->serves);
 }
 
-/* The next update in swapping the addresses of the primary's row and the promoted secondary's row.
- * Citus cannot remove the latter instead, because the first update puts the metadata out of
- * sync. */
+/* The next update that swaps the addresses of the primary's row and the promoted secondary's row.
+ * Removing the secondary's row is no option: the first update leaves the metadata out of sync, and
+ * Citus then refuses to remove a node. */
 static struct citus_change exchange(const struct citus_table *t, const struct citus_row *primary,
 	const struct citus_row *promoted)
 {

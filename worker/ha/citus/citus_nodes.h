@@ -1,8 +1,8 @@
 /* Computes the next Citus call that brings pg_dist_node in line with the groups in the DCS. Pure.
  *
- * Citus requires that an address occurs in one row only, that a group's primary row is never
- * replaced, and that a row keeps its role. So a switchover swaps the addresses of two rows, through
- * the temporary name HOST-demoted, which Patroni uses too. */
+ * Citus has three rules: no two rows have the same address, a group's primary row is never
+ * replaced, and a row keeps its role. So a switchover swaps the addresses of two rows. During the
+ * swap the old primary has the temporary name HOST-demoted, as in Patroni. */
 #pragma once
 #include <stdbool.h>
 
@@ -66,7 +66,7 @@ const struct citus_row *citus_primary_peek(const struct citus_table *t, int grou
 /* The next change that registers this address as the group's primary (X180). */
 struct citus_change citus_place_primary(const struct citus_table *t, const struct citus_groups *all,
 	int group, const struct citus_address *address);
-/* Renames the group's primary to HOST-demoted. The update's locks make its queries wait (X181). */
+/* Renames the group's primary to HOST-demoted. Queries then wait for the update's locks (X181). */
 struct citus_change citus_demote_primary(const struct citus_table *t, int group);
 /* The next secondary to add or remove, once the group's primary is registered (X183). */
 struct citus_change citus_place_secondaries(

@@ -58,7 +58,6 @@ int64_t citus_stop_wait_ms(enum citus_stop stop, const struct settings *set)
 									     : set->ttl_ms;
 }
 
-/* Whether p consists of two or three parts of the form _N, where N is a positive number. */
 static bool is_slot_suffix(const char *p)
 {
 	unsigned numbers = 0;

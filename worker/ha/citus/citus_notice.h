@@ -29,14 +29,13 @@ struct citus_announcer {
 	int64_t retry_at_ms;
 };
 
-/* The event to send now, if any. */
 enum citus_event citus_announce(
 	struct citus_announcer *a, const struct citus_member *m, int64_t now_ms);
 void citus_announced(
 	struct citus_announcer *a, enum citus_event event, bool confirmed, int64_t retry_at_ms);
 
 enum citus_stop { CITUS_STOP_PLANNED, CITUS_STOP_SHUTDOWN, CITUS_STOP_FAILOVER };
-/* How long this stop waits for the coordinator to hold the queries (X184). */
+/* How long a worker's primary waits for the response to before_demote before it stops (X184). */
 int64_t citus_stop_wait_ms(enum citus_stop stop, const struct settings *set);
 
 /* Whether Citus has created this logical slot to move or split a shard. */

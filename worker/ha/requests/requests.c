@@ -39,8 +39,8 @@ static bool shutdown_done(struct step *s, bool leave)
 	return plan_done(s, RULE_1_15, "PostgreSQL is stopped, the agent is exiting");
 }
 
-/* Removes a pending switchover before a shutdown, because a shutdown releases the key even if the
- * candidate lacks the shutdown checkpoint (X72, S15). */
+/* Removes a pending switchover request before a shutdown. A shutdown releases the leader key in any
+ * case, so the candidate could otherwise take over without having all WAL (X72, S15). */
 static bool removes_switchover(struct step *s)
 {
 	return s->has_lock && lease_is_usable(s) && s->v->store == STORE_OK &&
@@ -141,8 +141,9 @@ bool stage_reinit(struct step *s)
 	return plan_done(s, RULE_O, "reinitialize started");
 }
 
-/* Refuses a restart or reinit that an earlier rule has blocked, so that it does not run hours
- * later. The request stays pending if that rule is brief, or if it arrived in this cycle. */
+/* Refuses a restart or reinit request if a rule of higher priority ended the HA cycle. It could
+ * otherwise run hours later. A request stays pending if it is new in this cycle, or if the rule is
+ * one of `moments`, which block only briefly. */
 void refuse_unreached(struct step *s)
 {
 	static const enum rule moments[] = { RULE_X0, RULE_X2, RULE_X8, RULE_N1, RULE_O };
@@ -158,8 +159,8 @@ void refuse_unreached(struct step *s)
 		plan_add(s, HA_REQUEST_REFUSED)->refused.task = TASK_RESTART;
 }
 
-/* Restarts PostgreSQL; an empty `upstream` keeps the configured one. After pg_rewind none may be
- * configured, and the server needs one to become consistent. */
+/* Restarts PostgreSQL to follow `upstream`; "" keeps the configured upstream. The caller names one
+ * after pg_rewind, because the server may then have none and needs WAL to become consistent. */
 static bool restart_now(struct step *s, int64_t timeout_ms, enum rule rule, const char *upstream)
 {
 	if (wait_not_sync(s))
@@ -194,7 +195,7 @@ static bool scheduled_restart(struct step *s)
 		plan_add(s, HA_DROP_SCHEDULED_RESTART);
 		return false;
 	}
-	/* A due restart does not become stale while this member waits to be removed from /sync. */
+	/* A restart that was due stays due while this member waits to be removed from /sync. */
 	if (s->m->request.nosync_until_ms != 0 && !s->paused &&
 		s->m->request.restart_due_wall_us == r->scheduled_restart_at_wall_us)
 		return true;
@@ -239,7 +240,6 @@ bool rule_restart(struct step *s)
 		return restart_now(s, s->v->request.restart_timeout_ms, RULE_N1, "");
 	if (s->v->request.scheduled_restart_due || scheduled_restart(s))
 		return restart_now(s, s->v->request.scheduled_restart_timeout_ms, RULE_N3, "");
-	/* No restart is pending, so drop the temporary tag nosync. */
 	s->m->request.nosync_until_ms = 0;
 	return false;
 }

@@ -14,8 +14,8 @@ int64_t slot_retained_bytes(const struct pg_sql *sql, const struct pg_slot *slot
 	return (int64_t)(end - slot->restart_lsn);
 }
 
-/* The threshold is half the budget or the free WAL space, whichever is less. A slot that retains as
- * much as is still free has used half of the space that it can get. */
+/* Returns the smaller of two sizes: half the budget, and the free space of the WAL volume. A slot
+ * that retains 5 GB while 5 GB are free has used half of what it can get. */
 int64_t slot_warning_bytes(const struct slot_budget_in *in)
 {
 	int64_t half = in->set->slot_wal_budget_bytes / 2;
@@ -35,8 +35,8 @@ static bool is_permanent(const struct settings *set, const char *name)
 	return false;
 }
 
-/* A permanent logical slot is never dropped: it would be recreated, and its consumer would silently
- * skip changes. A physical consumer gets an error instead, because its WAL is gone. */
+/* Never drops a permanent logical slot: the agent would recreate it, and its consumer would skip
+ * changes unnoticed. Dropping a physical slot is safe, because its consumer gets an error. */
 enum slot_remedy slot_remedy_of(const struct slot_budget_in *in, const struct pg_slot *slot)
 {
 	if (in->sql->server_version >= 130000)
@@ -71,8 +71,8 @@ static enum slot_rank rank_of(const struct slot_budget_in *in, const struct pg_s
 						      : SLOT_RANK_INACTIVE;
 }
 
-/* Whether the slot exceeds the budget and giving it up would free WAL. Dropping a slot that starts
- * at or after the last checkpoint frees none, and would repeat each time the slot is recreated. */
+/* Whether the slot exceeds the budget and giving it up would free WAL. PostgreSQL keeps the WAL
+ * since the last checkpoint anyway, so dropping a slot that needs only that WAL gains nothing. */
 static bool is_over_budget(const struct slot_budget_in *in, const struct pg_slot *slot)
 {
 	enum slot_remedy remedy = slot_remedy_of(in, slot);

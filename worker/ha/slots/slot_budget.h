@@ -23,7 +23,7 @@ enum slot_rank {
 enum slot_remedy {
 	SLOT_REMEDY_NONE,
 	SLOT_REMEDY_DROP,
-	SLOT_REMEDY_INVALIDATE, /* by a checkpoint, under max_slot_wal_keep_size */
+	SLOT_REMEDY_INVALIDATE, /* run a checkpoint, which enforces max_slot_wal_keep_size */
 };
 
 int64_t slot_retained_bytes(const struct pg_sql *sql, const struct pg_slot *slot);
@@ -31,6 +31,6 @@ int64_t slot_retained_bytes(const struct pg_sql *sql, const struct pg_slot *slot
 int64_t slot_warning_bytes(const struct slot_budget_in *in);
 /* How the slot is given up when it is over the budget. */
 enum slot_remedy slot_remedy_of(const struct slot_budget_in *in, const struct pg_slot *slot);
-/* The slot to give up next, or NULL. Drops come before invalidations, because the checkpoint that
- * invalidates also removes the WAL of the dropped slots. */
+/* The slot to give up next, or NULL. Slots to drop come first. An invalidation runs a checkpoint,
+ * which then also removes the WAL of the slots dropped before. */
 const struct pg_slot *slot_budget_next(const struct slot_budget_in *in);

@@ -1,6 +1,6 @@
-/* Whether the consumer of a permanent logical slot can resume without a gap. PostgreSQL raises no
- * error if the slot begins after the consumer's stored LSN, or if that LSN is in WAL that the
- * cluster has lost. Such a slot must not exist, or changes would be skipped silently. Pure. */
+/* Whether the consumer of a permanent logical slot can resume without a gap. A gap arises if the
+ * slot begins after the consumer's stored LSN, or if that LSN is in WAL that the cluster has lost.
+ * PostgreSQL would then skip changes without an error, so such a slot must not exist. Pure. */
 #pragma once
 #include "common/model/cluster.h"
 
@@ -14,11 +14,12 @@ struct slot_place {
 /* What is remembered about a permanent logical slot, even after the slot is lost. */
 struct slot_record {
 	char name[LIMIT_SLOT_NAME];
-	struct slot_place consumed; /* last confirmed; LSN 0 = slot predates this cluster */
-	struct slot_place missing;  /* the last timeline on which the slot was missing, if any */
+	/* Where the consumer last confirmed. LSN 0 = the slot existed only in the cluster from
+	 * whose backup this one was created. */
+	struct slot_place consumed;
+	struct slot_place missing; /* the last timeline on which the slot was missing, if any */
 };
 
-/* The running primary. */
 struct slot_primary {
 	const struct cluster *c;
 	int64_t timeline;
@@ -30,7 +31,7 @@ struct slot_primary {
 enum slot_fate {
 	SLOT_CONTINUES = 0,
 	SLOT_UNDECIDED, /* the history file has not been read yet */
-	SLOT_DIVERGED, /* its consumer has changes that this primary lacks, and would skip others */
+	SLOT_DIVERGED,	/* the consumer has read WAL that this primary does not have */
 };
 
 /* Whether the consumer of a slot that exists on the primary can resume safely. */

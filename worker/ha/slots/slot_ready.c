@@ -23,13 +23,12 @@ enum slot_state slot_copy_state(
 		return kind == SLOT_FAILOVER ? SLOT_NOT_SYNCED : SLOT_NOT_COPIED;
 	if (copy->invalidated)
 		return SLOT_INVALIDATED;
-	if (copy->synced) /* a synced slot is temporary, and not listed, until it is usable */
+	if (copy->synced) /* a synced slot is listed only once it is usable */
 		return SLOT_READY;
 	if (!copy->logical || copy->failover || kind == SLOT_FAILOVER)
 		return SLOT_LEFT_OVER;
 	if (wal_begin == 0)
 		return SLOT_UNREPORTED;
-	/* Compare LSNs, because wal_status is "reserved" even for WAL older than the base
-	 * backup. */
+	/* wal_status cannot be used: it says "reserved" even for WAL that this clone never had. */
 	return copy->restart_lsn < wal_begin ? SLOT_WAL_MISSING : SLOT_READY;
 }

@@ -27,7 +27,6 @@ const struct slot_wanted *slots_plan_find(const struct slots_plan *plan, const c
 	return NULL;
 }
 
-/* Appends a slot to the plan. Returns NULL if the plan is full or the name is too long. */
 static struct slot_wanted *slot_new(struct slots_plan *plan, const char *name)
 {
 	if (plan->count == LIMIT_SLOTS) {
@@ -129,7 +128,7 @@ static void plan_members(const struct slots_in *in, struct slots_plan *out)
 	}
 }
 
-/* Keeps the slots of absent members, which the leader lists until member_slots_ttl expires. */
+/* Keeps the slots of absent members. The leader lists them in /status for member_slots_ttl. */
 static void plan_retained(const struct slots_in *in, struct slots_plan *out)
 {
 	char mine[LIMIT_SLOT_NAME];
@@ -184,7 +183,7 @@ static bool cascades_elsewhere(const struct slots_in *in, const char *slot)
 	return false;
 }
 
-/* Whether the slot's cluster_type matches this cluster. Patroni ignores it on a primary cluster. */
+/* Whether the slot's cluster_type fits this cluster. Patroni checks it only in standby clusters. */
 static bool type_fits(const struct slots_in *in, const struct permanent_slot *p)
 {
 	const char *here = in->set->standby_cluster ? "standby" : "primary";
@@ -272,7 +271,6 @@ static bool any_logical(const struct settings *set)
 	return false;
 }
 
-/* Checks this node, then each member that cascades from it, directly or indirectly. */
 bool slots_force_feedback(const struct slots_in *in)
 {
 	const struct cluster *c = in->c;

@@ -38,16 +38,16 @@ struct slots_plan {
 void slots_plan_make(const struct slots_in *in, struct slots_plan *out);
 const struct slot_wanted *slots_plan_find(const struct slots_plan *plan, const char *name);
 
-/* Whether to recreate an inactive slot because its xmin would hold back vacuum for ever. Not if it
- * belongs to an absent member, which needs its WAL. Not while there is no leader or this node is
- * being promoted, because a standby may be about to connect. */
+/* Whether to recreate an inactive slot because its xmin would hold back vacuum for ever. The slot
+ * of an absent member is kept, because that member needs the WAL. All slots are kept while there is
+ * no leader or this node is being promoted, because a standby may be about to connect. */
 bool slots_stale_xmin(const struct slots_in *in, const struct slot_wanted *want,
 	const struct pg_slot *slot, bool in_recovery);
 
 /* Whether the slot matches an entry of ignore_slots, or belongs to Citus. */
 bool slots_ignored(const struct settings *set, const struct pg_slot *slot);
-/* Names the primary's slot that feeds `node`: its own, or that of the topmost node of its
- * replicatefrom chain. Returns false if there is none (nostream, or the chain has a cycle). */
+/* Finds the slot on the primary through which `node` gets its WAL. If node c cascades from b, that
+ * is b's slot. Returns false if there is none (nostream, or a cycle of replicatefrom tags). */
 bool slots_name_on_primary(
 	const struct slots_in *in, const char *node, char out[static LIMIT_SLOT_NAME]);
 /* Whether hot_standby_feedback must be on, for logical slots here or on a cascading standby. */

@@ -58,9 +58,9 @@ static const struct pg_slot *candidate_slot(
 	return slot != NULL && !slot->invalidated ? slot : NULL;
 }
 
-/* Whether the slot has kept up or made progress within the last ttl; if not, it leaves the list. A
- * primary that is cut off from its standbys and the DCS is fenced within ttl, so its logical
- * consumers never get changes that the next leader lacks. */
+/* Whether the slot was caught up or has advanced within the last ttl. If not, it leaves the list.
+ * The wait is ttl because a primary that is cut off from its standbys and the DCS is fenced by
+ * then. So its logical consumers never get changes that the next leader lacks. */
 static bool keeps_up(const struct slots_in *in, const struct pg_sql *f, const struct pg_slot *slot,
 	int64_t now_ms, const struct standby_slots_memory *m, struct standby_slot_progress *p)
 {

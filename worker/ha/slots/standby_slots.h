@@ -15,13 +15,12 @@ struct standby_slots_memory {
 	unsigned count;
 };
 
-/* Computes the comma-separated value that should replace `current` (X117). A standby ignores the
- * setting, but gets the value that must be in effect from the moment of its promotion. */
+/* Computes the comma-separated list that should replace `current` (X117). A standby gets a list
+ * too, so that the right one is already in effect when it is promoted. */
 void standby_slots_next(const struct slots_in *in, const struct pg_sql *f, const char *current,
 	int64_t now_ms, struct standby_slots_memory *m, char out[static LIMIT_STANDBY_SLOTS]);
 
 enum standby_slots_fault { STANDBY_SLOTS_GOOD = 0, STANDBY_SLOTS_OWN, STANDBY_SLOTS_ABSENT };
-/* Finds the first listed slot that would block consumers for ever: this node's, or a missing
- * one. */
+/* Finds a listed slot that would block consumers for ever: this node's own, or a missing one. */
 enum standby_slots_fault standby_slots_check(
 	const char *me, const struct pg_sql *f, char out_name[static LIMIT_SLOT_NAME]);

@@ -5,20 +5,20 @@
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/space/space.h"
 
-/* The fill rate is measured over one to two windows, and over at least RATE_SPAN_MIN_MS: in a
- * shorter span one new WAL segment would give a very high rate. */
+/* The fill rate is averaged over the last one to two RATE_WINDOW_MS. A span below RATE_SPAN_MIN_MS
+ * is rounded up, or a single new WAL segment would give a very high rate. */
 #define RATE_WINDOW_MS	 15000
 #define RATE_SPAN_MIN_MS 5000
-/* Space is critical or low when it is less than this many segments plus this many seconds of WAL.
- * The critical level leaves enough for a switchover and its checkpoints. */
+/* Free space is critical below CRITICAL_SEGMENTS plus the WAL written in CRITICAL_S seconds. That
+ * is enough for a switchover and its checkpoints. LOW_* likewise set the warning level. */
 #define CRITICAL_SEGMENTS (2 * SPACE_CHECKPOINT_SEGMENTS)
 #define CRITICAL_S	  60
 #define LOW_SEGMENTS	  (2 * CRITICAL_SEGMENTS)
 #define LOW_S		  600
-#define LOW_RESERVE_MAX	  (2048 * SPACE_MB) /* Under 10% free is also low; this caps that 10%. */
+#define LOW_RESERVE_MAX	  (2048 * SPACE_MB) /* low also means under 10% free, up to this size */
 #define WARN_AGAIN_MS	  600000
 #define RETRY_MS	  5000	 /* before a second switchover request; doubles each time */
-#define HOLD_OFF_MS	  600000 /* a member is no candidate for this long after its request */
+#define HOLD_OFF_MS	  600000 /* no switchover back to the requesting member for this long */
 /* The most unreplayed WAL that a candidate may have: writes wait while its promotion replays it. */
 #define REPLAY_LAG_MAX	 (1024 * SPACE_MB)
 #define MEASURE_AGAIN_MS 60000 /* how long an estimate of pg_rewind's space is valid */
@@ -33,8 +33,8 @@ static int64_t max_of(int64_t a, int64_t b)
 	return a > b ? a : b;
 }
 
-/* Bytes for `segments` plus `seconds` of WAL at the fill rate. The second part is capped at a
- * quarter of the volume, because a burst of WAL usually ends at max_wal_size. */
+/* The size of `segments` WAL segments plus the WAL written in `seconds` at the fill rate. The
+ * latter is capped at a quarter of the volume, because a burst usually ends at max_wal_size. */
 static int64_t threshold(const struct step *s, int segments, int seconds)
 {
 	const struct pg_space *space = &s->v->space;
@@ -133,8 +133,8 @@ void space_remember(struct step *s)
 	}
 	measure_rate(s, room);
 	judge_room(s, room);
-	/* Publish the free space only after a large change, to save DCS writes. After its own
-	 * switchover request a member publishes none, so that it is not chosen in return. */
+	/* Publish the free space only after a large change, to save DCS writes. A member that has
+	 * just requested a switchover publishes 0, so that the new leader does not switch back. */
 	int64_t change = max_of(room - m->published_room, m->published_room - room);
 	if (m->requested_ms != 0 && s->v->now_ms - m->requested_ms < HOLD_OFF_MS)
 		m->published_room = 0;
@@ -269,8 +269,8 @@ static bool another_may_lead(const struct step *s)
 	return false;
 }
 
-/* Whether crash recovery must wait for disk space. The need is only an estimate, so the leader, or
- * the only member that could lead, does not wait. */
+/* Whether crash recovery must wait for disk space. The leader never waits, nor does the only member
+ * that could lead: the required space is only an estimate, and the cluster needs a primary. */
 bool space_recovery_waits(struct step *s, enum rule rule)
 {
 	struct space_need need = space_need_of_recovery(&s->v->space);
@@ -279,7 +279,7 @@ bool space_recovery_waits(struct step *s, enum rule rule)
 	return wait_for_space(s, rule, "crash recovery", &need);
 }
 
-/* Whether pg_rewind must wait for disk space, by the last attempt's estimate of what it copies. */
+/* Whether pg_rewind must wait for disk space. The previous attempt estimated how much it needs. */
 bool space_rewind_waits(struct step *s)
 {
 	const struct ha_space_memory *m = &s->m->space;

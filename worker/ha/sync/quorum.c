@@ -1,7 +1,7 @@
 /* Computes the steps that bring /sync and synchronous_standby_names to their target values. It is
- * safe to stop after any step. The phases are numbered as in Patroni's resolver. Unlike Patroni's,
- * it always converges (V8): it raises the quorum or the number of standbys where an invariant would
- * break, which is always safe, and phase 3b removes no voter. */
+ * safe to stop after any step. The phases are numbered as in Patroni's resolver, but two changes
+ * make this one always converge (V8). First, a step that would break an invariant raises `quorum`
+ * or `numsync`, which is always safe. Second, phase 3b removes no standby from /sync. */
 #include "worker/ha/sync/quorum.h"
 
 #include <string.h>
@@ -133,8 +133,8 @@ struct work {
 	bool stop;
 };
 
-/* Appends a step, or stops if the step would violate the invariants. A step replaces the previous
- * one if both are of the same kind, which is safe. */
+/* Appends a step, or stops if the step would violate the invariants. Two steps of one kind in a row
+ * write the same place, so only the second is kept. */
 static void emit(struct work *w, enum quorum_step_kind kind, int num, const struct qset *set)
 {
 	if (w->stop)
@@ -159,7 +159,7 @@ static void sync_update(struct work *w, int numsync, struct qset sync)
 	struct quorum_state *s = &w->s;
 	if (w->stop)
 		return;
-	if (!qset_empty(&s->voters)) /* keep the overlap; Patroni does not raise the number */
+	if (!qset_empty(&s->voters)) /* raise numsync to keep the invariants, unlike Patroni */
 		numsync = max(numsync, everybody(s, &s->voters, &sync) - s->quorum - 1);
 	int count = qset_count(&sync);
 	/* PostgreSQL rejects ANY 0 (...), and would not start with it. */
@@ -168,9 +168,9 @@ static void sync_update(struct work *w, int numsync, struct qset sync)
 	emit(w, QUORUM_STEP_SYNC, s->numsync, &s->sync);
 }
 
-/* The lowest quorum that protects commits acknowledged under earlier settings (X25). Either of two
- * values is enough: the number of lagging voters, so that every election includes a member with all
- * commits; or the old quorum plus the lagging voters that the old /sync did not name. */
+/* The lowest quorum that protects commits acknowledged under earlier settings (X25). It is the
+ * smaller of two safe values. One is the number of lagging voters: every election then includes a
+ * member with all commits. The other is the old quorum plus the newly added lagging voters. */
 static int votes_for_older(const struct work *w, const struct qset *voters)
 {
 	const struct quorum_state *f = w->found;
@@ -197,7 +197,7 @@ static void quorum_update(
 	} else if (adjust == ADJUST) {
 		quorum += max(s->numsync - s->confirmed, 0);
 	}
-	if (!qset_empty(&voters)) /* keep the overlap; Patroni does not raise the quorum */
+	if (!qset_empty(&voters)) /* raise the quorum to keep the invariants, unlike Patroni */
 		quorum = max(quorum, everybody(s, &voters, &s->sync) - s->numsync - 1);
 	quorum = max(quorum, votes_for_older(w, &voters));
 	if (s->leader == old_leader && quorum == s->quorum && qset_equal(&voters, &s->voters)) {
@@ -373,7 +373,7 @@ void quorum_resolve(const struct quorum_state *state, struct quorum_steps *out)
 	INVARIANT(s->wanted >= 1);
 	s->numsync = min(s->numsync, qset_count(&s->sync));
 	phase_leader(&w);
-	/* Phase 2 runs only in tests, because it is unsafe after a promotion (X14). */
+	/* Phase 2: assumes that streaming standbys have caught up. Unsafe, so tests only (X14). */
 	struct qset streaming = qset_and(s->sync, s->active);
 	if (s->assume_confirmed && s->confirmed == 0 && !qset_empty(&streaming))
 		s->confirmed =

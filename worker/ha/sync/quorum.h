@@ -1,11 +1,10 @@
 /* Quorum commit: the safe order of changes to /sync and synchronous_standby_names ("the setting").
- * A member name is a bit in a set, in the sort order of the names. Pure; its test searches all
- * states. */
+ * A set of members is a bitmap, in which bit i is the i-th name in sort order. Pure. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
 
-/* Voters, listed standbys and members may all have different names: 3 * LIMIT_MEMBERS. */
+/* 3 * LIMIT_MEMBERS, because /sync, the setting and the member list may share no name. */
 #define QUORUM_NAMES	 384
 #define QUORUM_STEPS_MAX 24
 
@@ -20,13 +19,12 @@ struct quorum_state {
 	int numsync;	    /* how many standbys a commit waits for */
 	struct qset sync;   /* the standbys that the setting names */
 	int confirmed;	    /* how many of those have caught up under the setting */
-	/* Only tests set this. If no standby is confirmed, count the streaming ones as confirmed,
-	 * like Patroni's resolver. That is unsafe after a promotion: only the new leader may have
-	 * all commits, and a lagging standby could be elected without votes (X14, S5). */
+	/* Counts the streaming standbys as caught up if `confirmed` is 0, as Patroni does. Only
+	 * tests set this. It is unsafe after a promotion, when the standbys may still lack commits:
+	 * one of them could then be elected without votes (X14, S5). */
 	bool assume_confirmed;
 	/* Standbys that may lack commits acknowledged under an earlier setting. They must not
-	 * become electable with fewer votes than /sync now requires (X25). Patroni assumes that
-	 * there are none. */
+	 * become electable with fewer votes than /sync now requires (X25). Patroni ignores this. */
 	struct qset lagging;
 	struct qset active; /* the connected standbys that should be in the setting */
 	int wanted;	    /* synchronous_node_count, at least 1 */
@@ -52,8 +50,9 @@ struct quorum_steps {
 };
 
 void quorum_resolve(const struct quorum_state *state, struct quorum_steps *out);
-/* Whether every set that can elect a leader overlaps every set that can acknowledge a commit, and
- * either the members in /sync include those in the setting, or the reverse. */
+/* Whether both invariants hold. 1: any group that can elect a leader shares a member with any group
+ * that can acknowledge a commit. 2: counting the leader, /sync names a subset or a superset of the
+ * members in the setting. */
 bool quorum_invariants(const struct quorum_state *state);
 
 void qset_add(struct qset *s, int bit);

@@ -81,7 +81,7 @@ static const char *token_next(const char *p, struct token *t)
 		t->text[used++] = *p++;
 	}
 	int64_t value;
-	/* Digits may be a name, so overflow is no error. Cap the count, because 0 means off. */
+	/* Cap a huge number instead of rejecting it, because it may be a standby's name. */
 	if (number)
 		t->number = str_to_i64(t->text, &value) && value < SSN_COUNT_MAX ? (int)value
 										 : SSN_COUNT_MAX;
@@ -101,7 +101,6 @@ static bool ssn_add(struct ssn *out, const struct token *t)
 	       str_copy(out->names[out->count++], LIMIT_NAME, name);
 }
 
-/* Parses the names up to the end of the text, which must be ")" if in_list is set. */
 static bool ssn_list(const char *p, bool in_list, struct ssn *out, bool *star)
 {
 	struct token t;

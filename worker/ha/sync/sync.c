@@ -78,7 +78,7 @@ static void ask_ssn_none(struct step *s, const struct sync_state *st)
 	ask_ssn(s, st, &none, 0, false);
 }
 
-/* Writes /sync with this member as leader, and caches it until the cluster snapshot shows it. */
+/* Writes /sync with this member as leader. Remembers the value, since the snapshot lags behind. */
 static enum pass write_sync(struct step *s, const struct sync_state *st, const struct qset *voters,
 	int quorum, enum ha_stage stage)
 {
@@ -116,9 +116,9 @@ static bool is_being_cloned(const struct step *s, const char *name)
 	return m != NULL && str_eq(m->state, pg_state_word(PG_STATE_CREATING_REPLICA));
 }
 
-/* Whether a lost standby that strict mode keeps in /sync is being cloned, and so has lost its
- * commits. *out_kept gets the other voters, or none under a quorum, where that standby may have had
- * the only copy of a commit (X62). */
+/* Whether a standby in /sync is being cloned, and so has lost its data. Only strict mode keeps such
+ * a standby in /sync. *out_kept gets the standbys that may stay. With a quorum above 0 none may,
+ * because the cloned one may have had the only copy of a commit (X62). */
 static bool voters_lost_data(
 	const struct step *s, const struct sync_state *st, struct qset *out_kept)
 {
@@ -170,9 +170,9 @@ static bool impostor_acknowledges(const struct sync_state *st)
 	return st->leader == st->me && !qset_empty(&counted);
 }
 
-/* Handles a foreign client that streams under a member's application_name. Only that client may
- * have some acknowledged commits, so /sync names no standby until the name is out of the setting
- * and the real standbys have caught up (X92, S4, S5). */
+/* Empties /sync, then removes from the setting a member's name that another client is using. That
+ * client may have acknowledged commits that no real standby has. The real standbys return to /sync
+ * after they have caught up again (X92, S4, S5). */
 static enum pass drop_impostors(struct step *s, const struct sync_state *st)
 {
 	struct qset none = { { 0 } };
@@ -211,7 +211,7 @@ static enum pass priority_pass(struct step *s, const struct sync_state *st)
 	if (qset_equal(picked, &st->voters) && set) {
 		if (st->ssn.quorum && count > 0)
 			ask_ssn(s, st, picked, count, false);
-		/* All standbys have caught up, so reset the quorum left by quorum mode (X28). */
+		/* Reset a quorum left over from quorum mode: all standbys have caught up (X28). */
 		else if (st->key_quorum > 0)
 			return write_sync(s, st, ok, 0, STAGE_SYNC);
 		return PASS_DONE;
@@ -296,7 +296,7 @@ static enum pass quorum_pass(struct step *s, const struct sync_state *st)
 	return PASS_DONE;
 }
 
-/* Turns synchronous replication off. /sync goes first, since it is untrue without the setting. */
+/* Turns synchronous replication off. Deletes /sync first, as it is valid only with the setting. */
 static void sync_off(struct step *s)
 {
 	if (s->c->sync_leader[0] != '\0') {
@@ -326,25 +326,25 @@ bool sync_continue(struct step *s, enum act_why why)
 			LIMIT_SYNC_NAMES);
 		return false;
 	}
-	/* A change of the setting is under way, so a standby that PostgreSQL still lists must not
-	 * be added to /sync (X86, S7). */
+	/* Leave /sync alone until PostgreSQL has applied the new setting. Otherwise /sync could
+	 * gain a standby that is about to leave the setting (X86, S7). */
 	if (s->v->ssn_on_its_way) {
 		plan_wake(s, s->v->now_ms + 100);
 		return false;
 	}
-	/* In strict mode, block commits with a placeholder name first, because the write of /sync
-	 * can take as long as the DCS is unreachable (X27, S6). */
+	/* In strict mode, first block commits by setting a standby name that never connects (the
+	 * placeholder). Writing /sync can take long if the DCS is unreachable (X27, S6). */
 	if (s->set->sync_strict && st.ssn.n == 0)
 		ask_ssn(s, &st, &(struct qset){ { 0 } }, 1, true);
-	/* A write of /sync without a response may still be applied, and a smaller setting could
-	 * then make it untrue. So the same content is written again, and the new version makes the
-	 * old write fail (X12, S7). */
+	/* If a write of /sync got no response, rewrite /sync with its current content. That raises
+	 * the key's version, so the old write can no longer succeed. Otherwise it could arrive late
+	 * and name a standby that has since left the setting (X12, S7). */
 	if (s->m->sync.unknown && st.leader == st.me)
 		return write_sync(s, &st, &st.voters, st.key_quorum, STAGE_SYNC) == PASS_AWAITS;
 	if (impostor_acknowledges(&st))
 		return drop_impostors(s, &st) == PASS_AWAITS;
-	/* Keep reconnecting standbys in /sync: a primary that has crashed may soon fail for good,
-	 * and only they could take over. Commits wait meanwhile, so /sync stays true (X97). */
+	/* Keep standbys in /sync while they reconnect to a restarted primary. If it fails again,
+	 * only they can take over. They miss no commit, because commits wait for them (X97). */
 	if (st.leader == st.me && !qset_empty(&st.reconnecting)) {
 		char text[200];
 		print_set(&st, &st.reconnecting, text, sizeof(text));
@@ -382,8 +382,8 @@ void sync_keep_strict(struct step *s)
 	};
 }
 
-/* Removes the placeholder that makes a new leader's commits wait for its first standby, because
- * without the DCS no standby can become synchronous. /sync names none, so it stays true (X97). */
+/* Stops a new leader's commits from waiting for its first standby, by removing the placeholder.
+ * Without the DCS no standby can become synchronous. This is safe while /sync names none (X97). */
 void sync_end_first_wait(struct step *s)
 {
 	struct sync_state st;
@@ -395,8 +395,8 @@ void sync_end_first_wait(struct step *s)
 	ask_ssn_none(s, &st);
 }
 
-/* In strict mode, blocks commits with the placeholder before a start if the setting is unknown.
- * PostgreSQL would otherwise accept commits before the agent first queries it (X63). */
+/* In strict mode, sets the placeholder before PostgreSQL starts, unless the setting is known.
+ * Otherwise commits would not wait for a standby until the agent's first query (X63). */
 void sync_start_strict(struct step *s)
 {
 	if (s->sync == SYNC_OFF || !s->set->sync_strict || s->m->sync.last_ssn[0] != '\0')
@@ -413,7 +413,6 @@ bool sync_step(struct step *s, enum act_why why)
 		sync_off(s);
 		return false;
 	}
-	/* Nothing changes until the primary responds. */
 	if (!s->primary || !s->v->sql->valid)
 		return false;
 	if (s->v->lock != LOCK_HELD) {
@@ -430,12 +429,11 @@ void ha_memory_begin(struct ha_memory *m)
 	m->sync.unknown = true;
 }
 
-/* Handles the response to a write of /sync, and returns whether the write succeeded. */
 bool sync_written(struct step *s)
 {
 	struct ha_memory *m = s->m;
-	/* After a conflict the content of /sync stays unknown, because an earlier write of this
-	 * member may have caused the conflict. Only a successful write settles it (S7). */
+	/* Only a successful write makes the content of /sync known. A conflict does not, because an
+	 * earlier write of this member may have arrived late and caused it (S7). */
 	m->sync.unknown = s->r->outcome != HA_OUT_OK;
 	if (s->r->outcome != HA_OUT_OK) {
 		m->sync.written = false;
@@ -471,15 +469,15 @@ static enum pass prepromote_priority(struct step *s, const struct sync_state *st
 	ask_ssn(s, st, &old, qset_empty(&old) ? 1 : qset_count(&old), qset_empty(&old));
 	if (st->leader == st->me && qset_equal(&st->voters, &old) && !s->m->sync.unknown)
 		return PASS_DONE;
-	/* Keep the quorum of a previous leader in quorum mode: only some of these members have its
-	 * commits, and with quorum 0 any of them could be promoted if this member fails (S4). */
+	/* Keep the quorum if the previous leader ran in quorum mode. Only some of these members
+	 * have all its commits, and quorum 0 would let any of them succeed this member (S4). */
 	int most = qset_empty(&old) ? 0 : qset_count(&old) - 1;
 	return write_sync(
 		s, st, &old, st->key_quorum < most ? st->key_quorum : most, STAGE_PREPROMOTE);
 }
 
-/* In quorum mode, writes the setting and /sync before the promotion. If the new leader died after a
- * commit but before writing /sync, the old leader could win the next race without votes (S5). */
+/* In quorum mode, writes the setting and /sync before the promotion. If /sync still named the old
+ * leader, that member could win the next race without votes, and lose newer commits (S5). */
 static enum pass prepromote_quorum(struct step *s, const struct sync_state *st)
 {
 	struct qset old = old_members(st), none = { { 0 } };

@@ -4,10 +4,9 @@
 #include "worker/ha/base/app_name.h"
 
 #define STALLED_MIN_MS 3000 /* shorter stalls can come from a healthy standby's busy disk */
-#define LOOK_MIN_MS    2000 /* check interval; a stalled standby is then replaced within 5 s */
+#define LOOK_MIN_MS    2000 /* shortest interval between checks for stalled standbys */
 #define RECONNECT_MS   7000 /* the default wal_retrieve_retry_interval, plus time to log in */
 
-/* Compares like strcmp(), ignoring ASCII case. */
 static int name_compare(const char *a, const char *b)
 {
 	for (; *a != '\0' || *b != '\0'; a++, b++) {
@@ -55,8 +54,8 @@ static struct sync_key sync_key(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	const struct cluster *c = s->c;
-	/* Use this member's last write of /sync until the cluster snapshot includes it. Neither
-	 * elapsed time nor a newer revision of another key proves that it does (S7). */
+	/* Return what this member last wrote to /sync until the cluster snapshot has caught up with
+	 * that write. A newer revision of some other key does not prove that it has (S7). */
 	if (m->sync.written && (c->whole_to >= m->sync.version ||
 				       (c->sync_key_exists && c->sync_version >= m->sync.version)))
 		m->sync.written = false;
@@ -100,8 +99,7 @@ const struct member *sync_member_named(const struct step *s, const char *name)
 	return NULL;
 }
 
-/* Returns another member whose application_name PostgreSQL truncates to the same as m's, or
- * NULL. */
+/* Returns another member whose truncated application_name equals that of m, or NULL. */
 static const struct member *namesake(const struct step *s, const struct member *m)
 {
 	char name[128], other[128];
@@ -161,9 +159,9 @@ static void tell_names(struct step *s)
 	}
 }
 
-/* Returns the walsender of a foreign client that uses this member's application_name, or NULL.
- * PostgreSQL would count its acknowledgements as the member's. It is recognized by not holding the
- * member's slot or, without slots, by being the second walsender of that name (X92). */
+/* Returns the walsender of another client that uses the member's application_name, or NULL.
+ * PostgreSQL would count its acknowledgements as the member's. With use_slots, it is a walsender
+ * that does not hold the member's slot. Otherwise it is the second one of that name (X92). */
 static const struct pg_walsender *impostor_of(const struct step *s, const char *name)
 {
 	const struct pg_sql *sql = s->v->sql;
@@ -230,8 +228,8 @@ static bool streams_from_me(const struct step *s, const struct member *m)
 	return false;
 }
 
-/* Whether m's replicatefrom chain ends at a member that streams from this node, so that m should
- * not stream from here directly. The loop is bounded because the tags can form a cycle. */
+/* Whether m should stream from another standby: its replicatefrom tags lead to a member that
+ * streams from this node. The loop is bounded because the tags can form a cycle. */
 static bool should_cascade(const struct step *s, const struct member *m)
 {
 	for (unsigned hops = 0; hops <= s->c->member_count; hops++) {
@@ -246,8 +244,8 @@ static bool should_cascade(const struct step *s, const struct member *m)
 
 /* Whether a is a better synchronous standby than b. The criteria are, in order: no nofailover tag,
  * higher sync_priority, sync_state (sync > quorum > potential > async), named in /sync, higher LSN.
- * LSNs overtake each other under load, so choosing by LSN alone could drop the standby that /sync
- * has just kept, and leave no member electable for a while. */
+ * /sync ranks above the LSN because the highest LSN moves between standbys under load. Each switch
+ * of the synchronous standby can leave no member electable for a while. */
 static bool better(const struct candidate *a, const struct candidate *b)
 {
 	if (a->member->tags.nofailover != b->member->tags.nofailover)
@@ -287,7 +285,7 @@ static unsigned candidates_read(const struct step *s, const struct sync_state *s
 	return count;
 }
 
-/* Computes since when the standby has been behind without making progress. */
+/* Finds when the standby stalled, that is, stopped advancing while behind `top` or the primary. */
 static struct ha_standby_behind behind_since(
 	const struct step *s, const struct candidate *c, uint64_t top)
 {
@@ -327,8 +325,8 @@ static bool stalled(struct step *s, const struct candidate *c, int64_t since_ms,
 }
 
 /* Removes stalled standbys from the list, and returns how many remain. Commits would otherwise wait
- * for a cut-off standby until wal_sender_timeout. It is removed early if another standby is ahead
- * of it, and later if not, because that weakens durability (X96). */
+ * for them until wal_sender_timeout. The timeout is short if another standby is ahead and can take
+ * over. Otherwise it is longer, because commits may then go on without a standby (X96). */
 static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned count)
 {
 	struct ha_standby_behind behind[LIMIT_MEMBERS];
@@ -350,7 +348,7 @@ static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned co
 	}
 	memcpy(s->m->sync.behind, behind, count * sizeof(behind[0]));
 	s->m->sync.behind_count = count;
-	/* Check more often than loop_wait, or a stall could block commits for over ttl/3. */
+	/* Check again before loop_wait, so that a stall blocks commits for ttl/3 at most. */
 	int64_t look_ms = s->set->ttl_ms / 6 >= STALLED_MIN_MS ? s->set->ttl_ms / 6 : LOOK_MIN_MS;
 	if (s->sync == SYNC_PRIORITY && count > 1 && look_ms < s->set->loop_wait_ms)
 		plan_wake(s, s->v->now_ms + look_ms);
@@ -389,7 +387,7 @@ static void find_reconnecting(const struct step *s, struct sync_state *st)
 				   : s->m->promote.promoted_ms;
 	if (since_ms == 0 || s->v->now_ms - since_ms >= RECONNECT_MS)
 		return;
-	/* Do not wait after a cancelled switchover: its standby has proved to be unreachable. */
+	/* Skip this after a cancelled switchover, whose candidate has proved unreachable. */
 	if (s->m->failover_key.undone_ms != 0 &&
 		since_ms - s->m->failover_key.undone_ms < RECONNECT_MS)
 		return;
@@ -444,8 +442,8 @@ static void ssn_changed(struct step *s, const struct ssn *ssn)
 	struct ha_memory *m = s->m;
 	if (str_eq(m->sync.last_ssn, s->v->sql->synchronous_standby_names))
 		return;
-	/* Under ANY n with more than n names, a standby that had caught up may have missed later
-	 * commits. In priority mode /sync may name only standbys that have them all (X29). */
+	/* After a setting like ANY 1 (a, b), each standby may have missed commits. It must catch up
+	 * again, because in priority mode every standby in /sync needs all commits (X29). */
 	struct ssn before;
 	bool partly = ssn_parse(m->sync.last_ssn, &before) && before.quorum &&
 		      before.n < (int)before.count;
@@ -454,8 +452,8 @@ static void ssn_changed(struct step *s, const struct ssn *ssn)
 	INVARIANT(fits); /* both arrays have one size */
 	unsigned kept = 0;
 	for (unsigned i = 0; i < m->sync.ready_count; i++) {
-		/* In quorum mode every standby must catch up again. It may lack commits that others
-		 * acknowledged, and the new setting may let it be elected with fewer votes (X15,
+		/* In quorum mode all standbys must catch up again. Each may lack commits that
+		 * others acknowledged, and the new setting may lower the votes it needs (X15,
 		 * S5). */
 		if (s->sync == SYNC_QUORUM || partly || !ssn_lists(ssn, m->sync.ready[i]))
 			continue;

@@ -1,6 +1,6 @@
 /* The current state of synchronous replication: /sync, synchronous_standby_names and the
- * walsenders, as sets over one sorted list of names. The names are borrowed, so the state is valid
- * for one call only. Private to worker/ha. */
+ * walsenders. Bit i of each set stands for names[i]. The names are sorted, and point into the
+ * caller's data, so do not keep the state across calls. Private to worker/ha. */
 #pragma once
 #include "worker/ha/sync/quorum.h"
 #include "worker/ha/sync/ssn.h"
@@ -15,8 +15,8 @@ struct sync_state {
 	int key_quorum;	 /* the quorum stored in /sync, even outside quorum mode */
 	int64_t version; /* of /sync; -1 = the key does not exist */
 	struct qset voters, listed, active, confirmed;
-	struct qset impersonated; /* names under which a foreign client streams (X92) */
-	struct qset reconnecting; /* voters still to reconnect after a restart (X97) */
+	struct qset impersonated; /* members whose name another client is using (X92) */
+	struct qset reconnecting; /* in /sync, but not reconnected since a restart (X97) */
 	int max_n;		  /* standbys wanted; at least 1 in strict mode */
 };
 

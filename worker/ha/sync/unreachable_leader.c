@@ -4,8 +4,8 @@
 #define OWN_CHECK_MS 4000
 #define HOLD_MORE_MS 5000 /* extra time to poll the standbys, and for their own checks */
 
-/* Until when /sync is left unchanged; 0 = no hold. A leader that loses all standbys first waits for
- * a check of its own address, because connections can break before any standby reports why. */
+/* The time until which /sync must stay unchanged, or 0. A leader that has just lost all standbys
+ * waits for a connection test of its own address, because that address may be the cause. */
 static int64_t hold_until_ms(const struct step *s)
 {
 	const struct service_facts *f = &s->v->service;
@@ -19,8 +19,8 @@ static int64_t hold_until_ms(const struct step *s)
 	return 0;
 }
 
-/* Whether /sync must stay unchanged because this leader may be unreachable. Without its name in
- * /sync no standby could take over. Commits wait meanwhile (X197). */
+/* Whether /sync must stay unchanged because this leader may be unreachable. Removing the
+ * disconnected standbys would leave none that may take over. Commits wait meanwhile (X197). */
 bool unfit_holds_sync(struct step *s, bool has_voters, bool has_standbys)
 {
 	if (!has_voters || has_standbys)
