@@ -1,9 +1,9 @@
-/* The end of every HA cycle: replication slots, on_start, and routine DCS writes (A18, A19). */
+/* Ends every HA cycle: replication slots, on_start, and routine DCS writes (A18, A19, E3). */
 #include "worker/ha/cycle_end.h"
 #include "worker/ha/failsafe/failsafe.h"
 
-/* Whether slot maintenance and on_start may run: PostgreSQL responds and keeps running (A18). The
- * DCS must have been read, or on_start could run on a replica of an uninitialized cluster (A15). */
+/* Whether slot maintenance and on_start may run: PostgreSQL responds and no stop is planned (A18).
+ * Both wait for the first DCS read, which shows whether the cluster is initialized (A15). */
 static bool slots_may_run(const struct step *s)
 {
 	if (!s->v->c_fresh || !s->pg_there || s->starting || s->m->bootstrap.running ||
@@ -29,7 +29,7 @@ static bool plan_has(const struct step *s, enum ha_action_kind kind)
 	return false;
 }
 
-/* Copies logical slots from the primary if no task runs, as it restarts PostgreSQL (A18). */
+/* Starts copying logical slots from the primary, which restarts PostgreSQL (A18). */
 static void copy_slots(struct step *s)
 {
 	bool replay_paused =
@@ -42,8 +42,9 @@ static void copy_slots(struct step *s)
 	plan_done(s, RULE_A18, "Copying logical slots from the primary");
 }
 
-/* Whether an unpromoted leader still postpones writing /failsafe. It waits one loop_wait at most:
- * if it died before that write, members that the old list lacks could never lead (D9, V1). */
+/* Whether a new leader delays writing /failsafe until it is promoted, as readers expect a primary
+ * by then. The delay is one loop_wait at most: if the leader died before the write, members missing
+ * from the old list could never lead (D9, V1). */
 static bool map_waits(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -55,7 +56,6 @@ static bool map_waits(struct step *s)
 	       s->v->now_ms - m->leader.unpromoted_ms < s->set->loop_wait_ms;
 }
 
-/* Synchronizes slots, and writes /status, /failsafe and the member key (A18, A19, E3). */
 bool finish_cycle(struct step *s)
 {
 	bool leader = s->has_lock && s->v->lock == LOCK_HELD && !plan_has(s, HA_RELEASE);
@@ -75,7 +75,7 @@ bool finish_cycle(struct step *s)
 		return true;
 	if (leader) {
 		failsafe_deactivate(s);
-		/* /status marks a cluster as complete, so a bootstrap must not write it (X40). */
+		/* Write no /status during a bootstrap: it marks the cluster as complete (X40). */
 		bool leads =
 			s->pg_there && !s->m->bootstrap.running && s->plan->verdict != VERDICT_DROP;
 		/* A promotion task writes /status too, and two writes would conflict (X80). */
@@ -84,8 +84,8 @@ bool finish_cycle(struct step *s)
 		if (leads && (s->v->task == TASK_NONE || s->v->task == TASK_PROMOTE) && !map_late)
 			failsafe_map_step(s);
 	}
-	/* With some kinds of DCS, a write of the member key would also renew a leader key that is
-	 * meant to expire. */
+	/* Skip the member key while the leader key must expire. If both keys share one DCS session,
+	 * the write would renew the leader key too. */
 	bool running_out = (s->has_lock || fence_overdue(s)) && s->plan->verdict == VERDICT_DROP &&
 			   !plan_has(s, HA_RELEASE);
 	if (!running_out)

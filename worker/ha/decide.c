@@ -135,7 +135,6 @@ static bool (*const stage_rules[STAGE_COUNT])(struct step *) = {
 	[STAGE_OP_ACQUIRE] = stage_op_acquire,
 };
 
-/* Whether the state has changed so much during a wait that the HA cycle must start over. */
 static bool stage_is_stale(const struct step *s)
 {
 	const struct ha_memory *m = s->m;
@@ -153,15 +152,16 @@ static bool stage_is_stale(const struct step *s)
 	return s->v->store == STORE_FAILING && !m->cycle.began.store_failing;
 }
 
-/* Remembers the members while the cluster has a leader, so that the leader race can poll them after
- * their keys have expired (A2). */
+/* Remembers the member list while the cluster has a leader. The leader race polls these members
+ * even after their member keys have expired (A2). */
 static void remember_cluster(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	const struct cluster *c = s->c;
 	if (s->has_lock)
 		m->leader.held_ms = s->v->now_ms;
-	/* A standby leader may have its key from the bootstrap, which counts as won (L4). */
+	/* A primary or standby leader with the key counts as the race winner, even if the key came
+	 * from a bootstrap (L4). */
 	if (s->v->lock == LOCK_NONE || s->v->lock == LOCK_LOST)
 		m->leader.lock_won = false;
 	else if (s->has_lock &&

@@ -1,8 +1,8 @@
 /* The state and the helpers that all HA rules share during one call of ha_step().
  *
- * A rule returns true if it has decided. The plan is then complete, or ends with a request whose
- * response the HA cycle awaits; memory.cycle.stage names the function that handles the response.
- * That function may never run, so no guarantee may depend on it. */
+ * A rule returns true if it has decided. It has then either finished the plan or added a request.
+ * The function that memory.cycle.stage selects handles the response to that request. The HA cycle
+ * may start over without calling that function, so safety must not depend on it. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
@@ -22,7 +22,7 @@ struct step {
 	struct ha_memory *m;
 	struct ha_plan *plan;
 	/* Facts that many rules use. */
-	char leader[LIMIT_NAME];     /* from the DCS, or the failsafe primary; "" = none */
+	char leader[LIMIT_NAME];     /* the key's holder, or a failsafe primary; "" = none */
 	const char *leader_conn_url; /* never NULL */
 	bool unlocked, injected;
 	bool has_lock;	      /* This member holds the leader key. */
@@ -30,7 +30,7 @@ struct step {
 	bool pg_there;	      /* A postmaster exists. */
 	bool primary;	      /* PostgreSQL is a primary, or may be one. */
 	bool starting;
-	int64_t failsafe_void; /* the /failsafe version that no primary relies on (X71) */
+	int64_t failsafe_void; /* /failsafe is ignored at this version (X71). */
 	bool history_is_older; /* /history predates this member's data (X84). */
 	enum sync_mode sync;
 	bool sync_active, quorum_active;

@@ -25,9 +25,9 @@ static bool taken_for_primary(const struct ha_view *v)
 	       !v->files->recovery_signal;
 }
 
-/* Whether this member acknowledged another primary's failsafe request less than one ttl ago. It
- * then follows that primary, although the DCS shows no leader key. The ttl of the request applies,
- * because that primary cannot see a later change of ttl or failsafe_mode (X23). */
+/* Whether this member acknowledged another primary's failsafe request less than one ttl ago. If so,
+ * it treats that primary as the leader. The ttl is the one in the request, because a primary
+ * without the DCS cannot see later changes of ttl or failsafe_mode (X23). */
 bool failsafe_acknowledged(const struct step *s)
 {
 	const struct ha_view *v = s->v;
@@ -61,8 +61,8 @@ void step_init(struct step *s, const struct ha_view *v, struct ha_memory *m,
 	s->standby = v->set->standby_cluster;
 	s->sync = settings_sync_mode(v->set);
 	s->sync_active = s->sync != SYNC_OFF && v->c->sync_leader[0] != '\0';
-	/* /sync may still have a quorum after synchronous_mode has left quorum mode. No single
-	 * standby is then known to have every commit, so votes are still needed (X28). */
+	/* Keep the quorum rules while /sync has a quorum, even if synchronous_mode has changed
+	 * since. No single standby in such a /sync is known to have every commit (X28). */
 	s->quorum_active = s->sync_active && (s->sync == SYNC_QUORUM || v->c->sync_quorum > 0);
 	s->pg_there = postmaster_there(v);
 	s->primary = taken_for_primary(v);
@@ -122,7 +122,6 @@ bool rewind_allowed(const struct step *s)
 	return s->v->can_rewind || s->set->remove_on_diverged;
 }
 
-/* Whether this member holds the leader key, and its lease is confirmed or has time left. */
 bool lease_is_usable(const struct step *s)
 {
 	if (!s->has_lock)
@@ -140,8 +139,8 @@ bool fence_overdue(const struct step *s)
 	       s->v->now_ms - s->m->postgres.fencing_ms >= s->set->ttl_ms;
 }
 
-/* Whether this member has won the leader key, but stage_acquire() has not run yet. What is
- * remembered of the previous leader must not be overwritten until it has. */
+/* Whether this member has won the leader key, but stage_acquire() has not run yet. That function
+ * still needs the remembered state of the previous leader, so callers must not overwrite it. */
 bool leader_key_just_won(const struct step *s)
 {
 	return s->r->present && s->m->cycle.stage == STAGE_ACQUIRE && s->has_lock;

@@ -44,9 +44,9 @@ void failover_request_refuse(struct step *s)
 	failover_request_clear(s);
 }
 
-/* Removes a request to switch over from this leader to a named candidate; returns whether there was
- * one. Used when the key is released for another reason: the candidate would assume a clean stop,
- * and could promote without all acknowledged commits (S15, X72). */
+/* Removes a pending switchover from this leader to a named candidate, and returns whether there was
+ * one. Call it before releasing the key for any other reason. Otherwise the candidate would assume
+ * a clean switchover, and could promote without all acknowledged commits (S15, X72). */
 bool switchover_remove(struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -81,8 +81,8 @@ bool switchover_removal_pending(struct step *s)
 		failover_request_name(s));
 }
 
-/* Gives the removal of a switchover a second loop_wait after a DCS failure. There is no third, or a
- * DCS that renews the lease but always fails this write would block the key's release for ever. */
+/* After a DCS failure, lets switchover_removal_pending() wait another loop_wait, once per request.
+ * Without that limit, a DCS that always fails the removal would block the key's release. */
 void switchover_removal_failed(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -92,8 +92,8 @@ void switchover_removal_failed(struct step *s)
 	m->failover_key.void_unheard = true;
 }
 
-/* Removes a switchover that was requested after the current demotion began, or during the agent's
- * shutdown. Such a stop does not wait until the candidate has the shutdown checkpoint (X72). */
+/* Removes a switchover request while PostgreSQL is already stopping for another reason. Such a stop
+ * does not wait until the candidate has received the shutdown checkpoint (X72). */
 void switchover_remove_late(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -102,7 +102,7 @@ void switchover_remove_late(struct step *s)
 		     m->failover_key.void_since_ms != 0 &&
 		     s->v->now_ms - m->failover_key.void_since_ms < s->set->loop_wait_ms;
 	bool mine = lease_is_usable(s) || str_eq(c->leader, s->v->name);
-	/* Unlike a switchover, a manual failover does not wait for the candidate to get all WAL. */
+	/* A stop for a manual failover cannot serve a switchover: the candidate may lack WAL. */
 	bool weaker = m->demote.for_failover && c->failover_leader[0] != '\0';
 	bool for_them = m->demote.mode != DEMOTE_SHUTDOWN && !weaker &&
 			str_eq(c->failover_candidate, m->demote.candidate);

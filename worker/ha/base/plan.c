@@ -104,7 +104,7 @@ bool plan_reread(struct step *s, enum ha_stage stage, enum rule rule)
 	return plan_await(s, stage, AWAIT_REREAD, s->set->retry_timeout_ms, rule);
 }
 
-/* Runs the table of rules again, for when an awaited response no longer decides anything. */
+/* Discards the current stage, so that ha_step() runs the table of rules from the top. */
 bool cycle_again(struct step *s)
 {
 	s->again = true;

@@ -3,8 +3,8 @@
 
 #define DOUBLINGS_MAX 10
 
-/* Doubles a time limit for each step-down of this member since replication last worked. With a
- * fixed limit, a fault that all members share would pass the leader key around for ever. */
+/* Returns limit_ms, doubled for each time this member has stepped down since replication last
+ * worked. With a fixed limit, members that all have the same fault would take turns for ever. */
 int64_t outage_doubled_ms(const struct step *s, int64_t limit_ms)
 {
 	return limit_ms << s->m->leader.gave_way_count;

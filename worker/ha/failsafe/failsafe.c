@@ -5,18 +5,18 @@
 #define FAILSAFE_AGAIN_MS 1000
 /* A round is repeated only if this much time is left for it before the demotion is due. */
 #define FAILSAFE_SHORT_MS 1000
-/* A primary without the DCS cannot see failsafe_mode turned off, so /failsafe applies until it is
- * emptied. A pgregent leader empties it, but a Patroni leader does not. Patroni reads the setting
- * before each write of its member key, so /failsafe is ignored once a Patroni leader has led with
- * the setting off for this many ttls and writes (X71). */
+/* After failsafe_mode is turned off, /failsafe applies until it is emptied: a primary without the
+ * DCS may still rely on it. A Patroni leader never empties it. So /failsafe is ignored once a
+ * Patroni leader has led for LED_TTLS ttls and written its member key LED_WRITES times. By then
+ * that leader has seen the setting, which it reads before each write (X71). */
 #define LED_TTLS   3
 #define LED_WRITES 3
 /* The longest delay with which a DCS may still apply a write (X21). */
 #define FAILSAFE_WRITE_MS 60000
 #define EMPTY_AGAIN_MS	  5000
 
-/* Whether a standby cluster must keep /failsafe unchanged, as it lists a /sync member whose member
- * key has expired. After a promotion of the cluster, a leader must be in both keys (X93, D9). */
+/* Whether a standby cluster must not rewrite /failsafe, as that would drop an absent member that
+ * /sync names. After the cluster's promotion, a leader must be in both keys (X93, D9). */
 static bool standby_keeps_failsafe(const struct step *s)
 {
 	for (unsigned i = 0; s->standby && i < s->c->failsafe_count; i++) {
@@ -41,7 +41,6 @@ static bool map_counts(const struct step *s)
 	       s->failsafe_void != s->c->failsafe_version;
 }
 
-/* This leader has asked the DCS to empty this version of /failsafe. */
 static bool asked_to_empty(const struct step *s)
 {
 	return s->m->failsafe.emptied_version != 0 &&
@@ -100,16 +99,16 @@ bool failsafe_names_only_me(const struct step *s)
 	return map_counts(s) && s->c->failsafe_count == 1 && in_map(s, s->v->name);
 }
 
-/* How long a failsafe acknowledgement may bind this member. ttl may have been lowered since the
- * primary lost the DCS, so the primary's ttl in /status counts too. */
+/* The longest time for which a primary may rely on this member's acknowledgement. The primary may
+ * still use an older, longer ttl, so the ttl that it wrote to /status counts too. */
 static int64_t longest_promise_ms(const struct step *s)
 {
 	return s->c->failsafe_ttl_ms > s->m->ttl_most_ms ? s->c->failsafe_ttl_ms
 							 : s->m->ttl_most_ms;
 }
 
-/* Failsafe acknowledgements are kept only in the worker's memory. So for one ttl after its start, a
- * member in /failsafe acts as if it had sent one, unless it is the only member there (X13, S1). */
+/* Whether this member must not lead because its worker started less than one ttl ago. The previous
+ * worker may have acknowledged a round, and acknowledgements are not saved (X13, S1). */
 bool failsafe_promise_forgotten(struct step *s)
 {
 	int64_t until_ms = s->m->started_ms + longest_promise_ms(s);
@@ -124,8 +123,8 @@ bool failsafe_promise_forgotten(struct step *s)
 	return true;
 }
 
-/* Whether a failsafe acknowledgement to another primary forbids a promotion. It does so even if a
- * delayed request has since won the leader key for this member (X17, S1, S18). */
+/* Whether this member must not promote, because it may have acknowledged another primary's round.
+ * This holds even if a delayed request has since won it the leader key (X17, S1, S18). */
 bool failsafe_forbids_promotion(struct step *s)
 {
 	return failsafe_acknowledged(s) || failsafe_promise_forgotten(s);
@@ -192,8 +191,8 @@ static void sent_to(struct step *s, const struct member *p)
 		m->failsafe.sent_count++;
 }
 
-/* A round must reach every member that /failsafe may list (S18). A write without a response may
- * still be applied, so the members of all recent writes are remembered (X21). */
+/* Remembers the members in this and other recent writes of /failsafe. The DCS may apply an
+ * unanswered write late, and a round must reach every member that may be listed (S18, X21). */
 static void map_written(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -211,9 +210,9 @@ static void map_written(struct step *s)
 	}
 }
 
-/* Writes /failsafe, or empties it if failsafe_mode is off (E3, X71). A request to empty it may
- * still arrive later, so the next list is written even if it is unchanged: the new version makes
- * that request fail. */
+/* Writes /failsafe, or empties it if failsafe_mode is off (E3, X71). After a request to empty it,
+ * even an unchanged list is written. That changes the key's version, so the request fails if it
+ * reaches the DCS late. */
 void failsafe_map_step(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -241,8 +240,8 @@ static bool mapped(const struct step *s, const char *name)
 	return in_map(s, name) || str_eq(name, s->v->name);
 }
 
-/* Adds the members that /failsafe may list after a delayed write, of this leader or of its
- * predecessor (X21). */
+/* Adds to a round the known members that the snapshot's /failsafe lacks. A delayed write by this
+ * leader or the previous one may have added them to the key (X21). */
 static void name_unmapped(struct step *s, struct ha_action *a)
 {
 	const struct ha_memory *m = s->m;
@@ -258,8 +257,8 @@ static void name_unmapped(struct step *s, struct ha_action *a)
 	}
 }
 
-/* How long a round is valid. A raised ttl applies only once it is in /status, because a member that
- * restarts reads there how long it must not lead (X13). */
+/* How long a round is valid: ttl, or the ttl in /status if that is shorter. A restarted member
+ * reads from /status how long it must not lead, so the primary cannot rely on more (X13). */
 static int64_t round_ttl_ms(const struct step *s)
 {
 	int64_t published_ms = s->c->failsafe_ttl_ms;
@@ -273,7 +272,7 @@ bool failsafe_round(struct step *s)
 	if (!s->set->failsafe_mode || !map_there(s) || !in_map(s, s->v->name))
 		return false;
 	if (asked_to_empty(s) || !m->failsafe.lock_was_held)
-		return false; /* This or the previous worker may have emptied it (X71). */
+		return false; /* /failsafe may have been emptied since the snapshot (X71). */
 	if (m->failsafe.again_ms > s->v->now_ms)
 		return asking_again(s);
 	if (m->failsafe.again_ms == 0 && m->failsafe.active_until_ms > s->v->now_ms &&
@@ -293,7 +292,7 @@ bool failsafe_round(struct step *s)
 		s, STAGE_FAILSAFE, AWAIT_FAILSAFE, hurry ? left_ms : FAILSAFE_ROUND_MS, RULE_J1);
 }
 
-/* The demotion may be due between two HA cycles, so a timer is set for it. */
+/* Schedules an HA cycle for when the demotion is due, or early enough for a failsafe round. */
 void failsafe_wake(struct step *s)
 {
 	int64_t at_ms = s->v->gentle_at_ms - (s->set->failsafe_mode ? FAILSAFE_ROUND_MS : 0);

@@ -10,7 +10,7 @@
 #pragma once
 #include "worker/ha/base/base.h"
 
-/* A response takes up to two attempts of 2 s. A round must end before the demotion is due. */
+/* Timeout of a round. It allows two attempts of 2 s for each member. */
 #define FAILSAFE_ROUND_MS 4500
 
 void failsafe_remember(struct step *s);

@@ -9,7 +9,7 @@
 #include "worker/ha/sync/sync.h"
 
 #define PROMOTE_AGAIN_MS 1000
-#define PROMOTE_TRIES	 2 /* The first attempt may be too early on a busy machine (X85). */
+#define PROMOTE_TRIES	 2 /* A busy machine may just be too slow for the first try (X85). */
 
 /* In maintenance mode, a standby releases the key unless it is being promoted (E1, E2). */
 static bool pause_lock_not_primary(struct step *s)
@@ -18,15 +18,15 @@ static bool pause_lock_not_primary(struct step *s)
 		return false;
 	if (s->c->failover_present && str_eq(s->c->failover_candidate, s->v->name))
 		return plan_done(s, RULE_E1, "waiting to become primary after promote...");
-	/* Keep the key once the promotion is signalled: nothing fences in maintenance mode, so
-	 * releasing it would allow split brain (S1). A manual failover stops this server first. */
+	/* Keep the key once PostgreSQL was told to promote. Maintenance mode has no fencing, so a
+	 * release could cause split brain (S1). For a manual failover, stop PostgreSQL first. */
 	if (s->v->promote_sent && s->pg_there) {
 		if (!failover_is_manual(s))
 			return plan_done(s, RULE_E1, "waiting to become primary after promote...");
 		plan_demote(s, DEMOTE_IMMEDIATE);
 		return plan_done(s, RULE_E_M, "%s: demoting myself", failover_request_name(s));
 	}
-	/* A standby leader keeps the key, as does a standby disconnecting to be promoted (X56). */
+	/* Keep the key as standby leader, or while replication is stopped for a promotion (X56). */
 	if (s->standby || s->m->promote.detaching)
 		return false;
 	plan_release(s);
@@ -34,7 +34,7 @@ static bool pause_lock_not_primary(struct step *s)
 		s, RULE_E2, "removed leader lock because postgres is not running as primary");
 }
 
-/* Requests a checkpoint on a new timeline: only then is this server a safe pg_rewind source. */
+/* Requests a checkpoint after a promotion. Until then, this server is no safe pg_rewind source. */
 static void checkpoint_step(struct step *s)
 {
 	if (!s->primary || !s->v->sql->valid || s->m->rewind.state == REWIND_CHECKPOINT)
@@ -106,7 +106,6 @@ static bool leader_reason(struct step *s, enum act_why why)
 	return plan_done(s, RULE_E4, "no action. I am (%s), the leader with the lock", s->v->name);
 }
 
-/* Ends the HA cycle of a primary, or of a promotion that has not finished (G3, G4). */
 static bool leader_end_cycle(struct step *s, enum act_why why)
 {
 	if (s->v->task != TASK_NONE)
@@ -137,8 +136,8 @@ static bool release_key_diverged(struct step *s)
 		"the cluster's timeline history");
 }
 
-/* Releases the key after repeated failed promotions, even if no other member can lead. Promoting
- * without the synchronous standbys in effect could lose commits (X85, S4). */
+/* Releases the key after repeated failed promotions, even if no other member can lead. Forcing the
+ * promotion could lose commits, as synchronous_standby_names may not be in effect (X85, S4). */
 static bool release_key_unpromotable(struct step *s)
 {
 	if (switchover_removal_pending(s))
@@ -150,7 +149,7 @@ static bool release_key_unpromotable(struct step *s)
 		"the previous attempts");
 }
 
-/* Disconnects this standby from its upstream if its timeline has ended: the old primary could
+/* Stops replication if /history shows that this standby's timeline has ended. The old primary could
  * return and send WAL past the switch point (X56, S9). Returns whether a change was planned. */
 bool leave_upstream(struct step *s)
 {
@@ -175,7 +174,6 @@ static bool detach(struct step *s)
 		(int)my_timeline(s), v->following[0] != '\0' ? v->following : "its upstream");
 }
 
-/* Makes the final checks and starts the promotion (G5). */
 static bool promote_now(struct step *s)
 {
 	enum act_why why = (enum act_why)s->m->cycle.act_why;
@@ -187,14 +185,14 @@ static bool promote_now(struct step *s)
 		return release_key(s, RULE_X17,
 			"releasing the leader key instead of promoting: another member may run as "
 			"primary in failsafe mode with this member's acknowledgement");
-	/* Since the leader race, the standby may have received diverged WAL from the old primary.
-	 * The task checks again after pre_promote (X44, S9). */
+	/* Check for divergence again: the old primary may have sent more WAL since the leader race.
+	 * The promotion task checks once more after pre_promote (X44, S9). */
 	if (race_diverged(s))
 		return release_key_diverged(s);
 	if (detach(s))
 		return true;
-	/* Pause before a retry if the supervisor refused the promotion or did not respond. The
-	 * supervisor needs a lease renewal first, and each attempt reruns pre_promote (X47). */
+	/* Wait before retrying if the supervisor refused the promotion or did not respond. The
+	 * lease needs time to be renewed, and each attempt would run pre_promote again (X47). */
 	int64_t again_ms = s->m->promote.refused_ms + PROMOTE_AGAIN_MS;
 	if (s->m->promote.refused_ms != 0 && s->v->now_ms < again_ms) {
 		plan_wake(s, again_ms);
@@ -209,9 +207,9 @@ static bool promote_now(struct step *s)
 	struct ha_action *a = plan_task(s, TASK_PROMOTE);
 	a->task.timeout_ms = s->set->loop_wait_ms;
 	a->task.promote.lsn_limit = race_timeline_end(s);
-	/* PostgreSQL picks the first timeline ID without a history file, and neither pg_rewind nor
-	 * a standby can tell two timelines with one ID apart. So the task reserves its ID in the
-	 * DCS, and creates history files for all IDs that are taken (X80). */
+	/* Give the new timeline an unused ID, as pg_rewind and standbys confuse timelines that
+	 * share one. PostgreSQL picks the first ID without a history file. So the task creates such
+	 * files for all IDs up to taken_tli, and reserves its own ID in the DCS (X80). */
 	a->task.promote.taken_tli = cluster_known_timeline(s->c);
 	if (s->c->status_timeline > a->task.promote.taken_tli)
 		plan_note(s, HA_LOG_WARNING,
@@ -223,8 +221,8 @@ static bool promote_now(struct step *s)
 	return plan_done(s, RULE_G5, "promoted self to leader because I had the session lock");
 }
 
-/* Whether another member has led between this member's request for the key and the grant. Every
- * leader writes /sync before its first commit, so the version of /sync shows that (X51). */
+/* Whether another member may have led while this member's request for the key was under way. Every
+ * leader writes /sync before its first commit, so a new version of /sync reveals it (X51). */
 static bool promise_moved(const struct step *s)
 {
 	int64_t version = s->c->sync_key_exists ? s->c->sync_version : -1;
@@ -245,7 +243,7 @@ static bool stray_key(struct step *s)
 		"releasing the leader key: the result of the leader race is no longer valid");
 }
 
-/* Whether the promote file was never created, so the promotion must be repeated (X70, V1). */
+/* Whether the promotion must be repeated because its trigger file was never created (X70, V1). */
 static bool promotion_forgotten(const struct step *s)
 {
 	return s->v->sql->valid && !s->paused && !s->v->task_promote_committed;
@@ -286,7 +284,7 @@ static bool act_armed(struct step *s, enum act_why why)
 		return plan_done(s, RULE_X10, "not promoting while PostgreSQL does not answer");
 	if (promotion_left_to_others(s) || history_comes_first(s))
 		return true;
-	/* Check before writing /sync, which would name a diverged member and bar all others. */
+	/* Check for divergence first. Once /sync names this member, no other member may lead. */
 	if (race_diverged(s))
 		return release_key_diverged(s);
 	s->m->cycle.act_why = (int)why;

@@ -19,8 +19,8 @@ static bool dcs_responds(const struct step *s)
 	return s->v->store == STORE_OK && s->v->store_failing_since_ms == 0;
 }
 
-/* If the DCS responds, the lease ends because the supervisor has not confirmed a renewal, for
- * example while it was frozen. */
+/* Returns the reason to log for a demotion. If the DCS responds, the supervisor must have failed to
+ * confirm a renewal, for example because it was frozen. */
 static const char *why_lease_ends(const struct step *s)
 {
 	return dcs_responds(s)
@@ -38,7 +38,6 @@ static bool demote_without_dcs(struct step *s)
 	return plan_done(s, RULE_J2, "demoted self because %s", why);
 }
 
-/* Whether the primary has a lease, and its demotion is not due yet. */
 static bool lease_allows(const struct step *s)
 {
 	return s->v->lease_until_ms > 0 && s->v->now_ms < s->v->gentle_at_ms;
@@ -48,18 +47,18 @@ static bool dcs_fails(const struct step *s)
 {
 	if (s->v->store == STORE_FAILING)
 		return true;
-	/* After a failed bootstrap no server depends on the lease, and /initialize must still be
-	 * deleted (L1). */
+	/* Ignore an unconfirmed lease after a failed bootstrap. No server depends on it, and the
+	 * later rules must run to delete /initialize (L1). */
 	if (s->v->lock != LOCK_UNCERTAIN || (s->m->bootstrap.running && !s->pg_there))
 		return false;
-	/* Reads work, but renewals get no response. A failsafe round must end before the demotion
-	 * is due. */
+	/* Reads work, but the lease is unconfirmed. That counts as an outage once the demotion is
+	 * due, or earlier in failsafe mode to leave time for a round. */
 	int64_t ahead_ms = s->set->failsafe_mode ? FAILSAFE_ROUND_MS : 0;
 	return s->v->now_ms >= s->v->gentle_at_ms - ahead_ms;
 }
 
-/* Whether a new worker that has never read the DCS must now continue failsafe mode from the
- * previous worker's saved state, because the demotion is nearly due (X74). */
+/* Whether a new worker must send a failsafe round before its first DCS read, because the demotion
+ * is nearly due. The round uses the state that the previous worker saved (X74). */
 bool failsafe_continues_without_snapshot(struct step *s)
 {
 	if (!s->m->failsafe.lock_was_held || !s->set->failsafe_mode || !s->primary || s->paused ||
@@ -92,8 +91,8 @@ static bool primary_cut_off(struct step *s)
 		(int)((s->v->gentle_at_ms - s->v->now_ms + 999) / 1000));
 }
 
-/* Reads an unreachable DCS every loop_wait. Nothing is written and an idle watch is silent, so a
- * primary in failsafe mode would not otherwise notice that the DCS is back (X54, V1). */
+/* Retries a read of the unreachable DCS every loop_wait. A primary in failsafe mode sends the DCS
+ * no other request, so it would not notice otherwise that the DCS is back (X54, V1). */
 static void read_dcs_again(struct step *s)
 {
 	if (s->v->store != STORE_FAILING ||

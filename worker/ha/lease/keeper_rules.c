@@ -1,6 +1,5 @@
-/* The lease manager (see keeper_rules.h). A lease counts from before its renewal was sent. A new
- * worker first adopts the key. A release is sent only after the supervisor has acknowledged lease 0
- * (no lease). Responses to requests from before a release or a loss are ignored. Pure. */
+/* The lease manager (see keeper_rules.h). A lease starts when its renewal is sent, not when the DCS
+ * responds. The key is released only after the supervisor has accepted lease 0 (no lease). */
 #include "worker/ha/lease/keeper_rules.h"
 
 #include <string.h>
@@ -57,9 +56,9 @@ static void report_pause(struct keeper *k, struct keeper_plan *plan, int64_t now
 			keeper_lease_until_ms(k), now_ms);
 }
 
-/* Applies a change of maintenance mode. When fencing resumes, a standby without a recent recovery
- * report would be fenced at once. So it is queried first, and the change waits for the result, but
- * only for a limited time: an unresponsive server must be fenced. */
+/* Applies a change of maintenance mode. When the mode ends, the supervisor would at once fence a
+ * standby that was not recently reported to be in recovery. So the change waits for a query that
+ * confirms recovery. The wait is limited, because an unresponsive server must be fenced. */
 static void set_pause(
 	struct keeper *k, const struct keeper_event *ev, struct keeper_plan *plan, int64_t now_ms)
 {
@@ -103,7 +102,6 @@ static void send_op(struct keeper *k, struct keeper_plan *plan, enum keeper_op o
 		a->version = k->key_version;
 }
 
-/* Starts a new epoch, so that responses to all outstanding requests are ignored. */
 static void new_epoch(struct keeper *k)
 {
 	k->epoch++;
@@ -111,9 +109,8 @@ static void new_epoch(struct keeper *k)
 	k->unanswered_since_ms = k->resend_at_ms = k->renew_at_ms = 0;
 }
 
-/* The key is definitely lost. Lease 0 is reported at once, because the new owner may promote. A
- * valid failsafe round stays in effect: it relies on the members' acknowledgements, not on the
- * key. */
+/* Handles the loss of the key, and reports lease 0 at once because another member may promote. A
+ * valid failsafe round prevents that report: the round does not depend on the key. */
 static void lose(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
 {
 	bool told = k->lease_until_ms || k->acked_until_ms;
@@ -131,10 +128,10 @@ static void lose(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
 	wake(plan);
 }
 
-/* Makes one quick attempt to recreate a key that vanished before its lease ended: it was deleted,
- * or etcd 3.4 revoked the lease early after its leader was frozen. No member held the key then, and
- * the others see a live primary. Any outcome but success, or none, loses the key. A member that was
- * cut off from the DCS reads it first (S10). */
+/* Tries once to recreate a key that vanished before its lease ended. A user may have deleted it, or
+ * etcd 3.4 revoked the lease after its own leader froze. Meanwhile the other members see a live
+ * primary and do not take over. A failure or timeout means that the key is lost. With `read`, the
+ * DCS is read first, because another member may have led while this one was cut off (S10). */
 static void regain_or_lose(struct keeper *k, struct keeper_plan *plan, bool read, int64_t now_ms)
 {
 	int64_t until_ms = now_ms + min64(k->ttl_ms / 10, KEEPER_REGAIN_MS);
@@ -176,13 +173,13 @@ static void extend(
 	k->unanswered_since_ms = k->resend_at_ms = 0;
 	k->renew_at_ms = ev->sent_at_ms + keeper_renew_interval_ms(k);
 	if (k->resume_at_ms)
-		take_pause(k); /* With a lease, PostgreSQL needs no recovery report. */
+		take_pause(k); /* The new lease prevents fencing, so stop waiting. */
 	report(k, plan, ev->sent_at_ms, k->lease_until_ms, now_ms);
 }
 
-/* Sends a renewal, or with `other` a quick repeat on the next endpoint: a DCS silently drops
- * requests during its own election, and one endpoint may be frozen. A backoff could outlast the
- * lease, so there is none. Regular renewals continue, with a longer timeout for a slow DCS. */
+/* Sends a renewal. With `other` it is a quick retry on the next endpoint, because an endpoint may
+ * be frozen or drop requests during a DCS election. Retries have no backoff, which could outlast
+ * the lease. Regular renewals continue meanwhile, and their longer timeout suits a slow DCS. */
 static void renew(struct keeper *k, struct keeper_plan *plan, bool other, int64_t now_ms)
 {
 	int64_t gap = k->unanswered_since_ms ? min64(keeper_first_gap_ms(k), KEEPER_REPEAT_MS)
@@ -202,7 +199,7 @@ static void renew(struct keeper *k, struct keeper_plan *plan, bool other, int64_
 }
 
 /* Records the outcome of a release. An unanswered release may still delete this revision of the
- * key, so that revision is never held again: a key that still exists is first adopted. */
+ * key. So before the key is held again, it must be adopted, which gives it a new revision. */
 static void give_up(struct keeper *k, enum ha_outcome outcome)
 {
 	bool open_end = outcome != HA_OUT_OK && outcome != HA_OUT_CONFLICT;
@@ -219,7 +216,7 @@ static void tick(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
 		if (k->phase == KEEPER_RELEASING || k->phase == KEEPER_ACQUIRING)
 			k->phase = KEEPER_IDLE;
 		else if (k->phase == KEEPER_ZEROING)
-			k->phase = KEEPER_IDLE; /* Unacknowledged: let the lease expire. */
+			k->phase = KEEPER_IDLE; /* Lease 0 was not accepted: let the key expire. */
 		if (k->phase == KEEPER_IDLE)
 			new_epoch(k);
 		done(k, plan, HA_OUT_UNKNOWN);
@@ -241,8 +238,8 @@ static void tick(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
 		renew(k, plan, false, now_ms);
 }
 
-/* Applies a new ttl. A shorter one may take effect in the DCS even if the response is lost. So the
- * lease is shortened first, and the DCS gets the ttl after the supervisor's acknowledgement. */
+/* Applies a new ttl. A shorter ttl is passed to the DCS only after the supervisor has accepted the
+ * shorter lease. Otherwise the key could expire before the supervisor fences PostgreSQL. */
 static void set_ttl(struct keeper *k, int64_t ttl_ms, struct keeper_plan *plan, int64_t now_ms)
 {
 	k->ttl_ms = ttl_ms;
@@ -290,7 +287,7 @@ static void on_snapshot(
 				lose(k, plan, now_ms);
 			k->phase = KEEPER_IDLE;
 		} else if (ev->session_is_mine && ev->leader_version != k->given_up_version) {
-			/* An unanswered acquire succeeded. The lease needs a renewal first. */
+			/* An unanswered acquire succeeded. Renew now to confirm the lease. */
 			hold(k, ev->leader_version);
 			k->renew_at_ms = now_ms;
 		} else if (!ev->namesake) {
@@ -317,8 +314,8 @@ static void on_snapshot(
 		else if (!ev->session_is_mine && ev->revision > k->key_version)
 			lose(k, plan, now_ms);
 		else if (ev->session_is_mine && !k->key_version)
-			/* Learn the key's revision, which a renewal does not return. Without it a
-			 * delayed release could delete a later key (S2). */
+			/* Take the key's revision from the snapshot, as a renewal returns none. A
+			 * release must name it, or it could delete a later key (S2). */
 			k->key_version = ev->leader_version;
 		break;
 	case KEEPER_REGAINING:
@@ -347,13 +344,13 @@ static void on_command(
 {
 	bool adopt = ev->kind == KEEPER_ACQUIRE && ev->leader_version != 0;
 	if (adopt && (k->phase == KEEPER_ZEROING || k->phase == KEEPER_RELEASING)) {
-		/* The HA rules still see the key that is being released. Do not adopt it. */
+		/* Refuse to adopt the key while it is being released. */
 		refuse(plan, KEEPER_OP_ADOPT);
 		return;
 	}
 	if (ev->kind == KEEPER_RELEASE && k->phase == KEEPER_ADOPTING && !k->ttl_seq &&
 		k->refused_version != 0 && k->adopt_version == k->refused_version) {
-		/* The DCS lets only the owner delete the key, so adopt it first. */
+		/* The DCS refused this release before: only the owner may delete. Adopt first. */
 		refuse(plan, KEEPER_OP_RELEASE);
 		renew(k, plan, false, now_ms);
 		return;
@@ -376,8 +373,8 @@ static void on_command(
 	k->pending = op;
 	k->pending_deadline_ms = ev->deadline_ms;
 	if (op == KEEPER_OP_RELEASE) {
-		/* Repeat an unanswered release for the same revision (X48). Adopting the key first
-		 * would renew it, and it might never disappear. */
+		/* After an unanswered release, release the same revision again (X48). Do not adopt
+		 * the key first: each adoption renews it, so it might never expire. */
 		if (k->phase == KEEPER_ADOPTING && k->key_version == 0)
 			k->key_version = k->adopt_version;
 		k->phase = KEEPER_ZEROING;
@@ -393,7 +390,7 @@ static void on_command(
 		return;
 	}
 	k->phase = KEEPER_ACQUIRING;
-	k->released_version = 0; /* The DCS may restart its revision numbers. */
+	k->released_version = 0; /* Forget it: the DCS may reuse revision numbers. */
 	/* Never overwrite an existing key, even at the end of a bootstrap: a delayed request would
 	 * take the key from a later leader (X64, S3). */
 	send_op(k, plan, KEEPER_OP_ACQUIRE, false, ev->deadline_ms);
@@ -412,12 +409,12 @@ static void on_renew_answer(
 		break;
 	case HA_OUT_CONFLICT:
 		if (ev->op == KEEPER_OP_ADOPT && !ev->lease_gone && k->phase == KEEPER_HOLDING) {
-			/* An earlier adoption succeeded, or is being checked by a renewal. */
+			/* An earlier attempt probably adopted the key. Renew to check. */
 			k->renew_at_ms = now_ms;
 			break;
 		}
 		if (ev->op == KEEPER_OP_ADOPT && !ev->lease_gone) {
-			/* An earlier adoption may have succeeded unanswered. A renewal checks. */
+			/* An unanswered attempt may have adopted the key. Renew to check. */
 			k->phase = k->given_up_version ? KEEPER_IDLE : KEEPER_HOLDING;
 			k->key_version = 0;
 			k->renew_at_ms = now_ms;
@@ -500,9 +497,9 @@ static void on_ack(
 			send_op(k, plan, KEEPER_OP_RELEASE, false, k->pending_deadline_ms);
 			return;
 		}
-		/* The revision is unknown, so let the lease expire: a delayed release could delete
-		 * a later key under which PostgreSQL leads (X24, S2). No HA cycle is started,
-		 * because it would request the release again at once (OSC). */
+		/* Without the key's revision, send no release and let the lease expire. A delayed
+		 * release could delete a key that this member acquires later (X24, S2). Do not
+		 * start an HA cycle either: it would request the release again in a tight loop. */
 		k->phase = KEEPER_IDLE;
 		new_epoch(k);
 		done(k, plan, HA_OUT_UNKNOWN);

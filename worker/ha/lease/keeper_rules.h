@@ -1,6 +1,8 @@
 /* The lease manager ("keeper") decides when the leader key is renewed, released, or adopted (moved
- * from a previous worker's lease to this one's). Pure: events in, ordered actions out, no I/O, no
- * clock. worker/store/keeper.c carries out the actions; tests/sim runs the same object file. */
+ * from a previous worker's lease to this one's). It reports each lease to the supervisor; "lease 0"
+ * reports that there is none. A "recovery report" tells the supervisor that PostgreSQL is a
+ * standby, which needs no lease. This code does no I/O and reads no clock, so tests/sim can run it.
+ * worker/store/keeper.c carries out its actions in order. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
@@ -13,7 +15,7 @@ enum keeper_op {
 	KEEPER_OP_RENEW,   /* renew the lease, then check that it holds the key */
 	KEEPER_OP_ACQUIRE, /* create the key with this worker's lease */
 	KEEPER_OP_ADOPT,   /* move the key to this lease by compare-and-swap on .version */
-	KEEPER_OP_TAKE,	   /* end of a bootstrap: sent as RENEW if held, else as ACQUIRE */
+	KEEPER_OP_TAKE,	   /* after a bootstrap: RENEW if the key is held, else ACQUIRE */
 	KEEPER_OP_RELEASE, /* delete the key if this lease holds it at revision .version */
 };
 
@@ -27,10 +29,10 @@ enum keeper_event_kind {
 	KEEPER_RELEASE,	   /* HA_RELEASE; PostgreSQL can no longer write */
 	KEEPER_ANSWER,	   /* outcome of a KEEPER_SEND */
 	KEEPER_ACK,	   /* the supervisor's answer to a KEEPER_REPORT */
-	KEEPER_FAILSAFE,   /* a complete failsafe round that was sent at .at_ms */
+	KEEPER_FAILSAFE,   /* all members acknowledged the failsafe round sent at .at_ms */
 	KEEPER_SUPERVISOR, /* the supervisor stopped responding, or responds again */
-	KEEPER_PROOF,	   /* a recovery report has just been sent to the supervisor */
-	KEEPER_DOUBT,	   /* HA_RENEW: the supervisor may have dropped the lease */
+	KEEPER_PROOF,	   /* the supervisor was just told that PostgreSQL is in recovery */
+	KEEPER_DOUBT,	   /* HA_RENEW: renew now, as the supervisor may have no valid lease */
 };
 
 struct keeper_event {
@@ -38,7 +40,7 @@ struct keeper_event {
 	/* CONFIG */
 	int64_t ttl_ms, loop_wait_ms, retry_timeout_ms;
 	bool paused, pause_enforce;
-	bool unproven; /* a standby runs, and has no recent recovery report */
+	bool unproven; /* a standby runs, but the supervisor was not told so recently */
 	/* VERDICT */
 	enum ha_verdict verdict;
 	int64_t at_ms; /* VERDICT, FAILSAFE */
@@ -67,10 +69,10 @@ enum keeper_action_kind {
 	KEEPER_SEND = 1, /* send .op to the DCS; with .other, on another endpoint and connection */
 	KEEPER_REPORT,	 /* MSG_LEASE to the supervisor */
 	KEEPER_DONE,	 /* result of KEEPER_ACQUIRE, TAKE, RELEASE: hand it to ha_step */
-	KEEPER_SET_TTL,	 /* only now may .ttl_ms be passed to the DCS (dcs_reconfigure) */
+	KEEPER_SET_TTL,	 /* pass .ttl_ms to the DCS, which is safe now (dcs_reconfigure) */
 	KEEPER_WAKE,	 /* the state of the leader key has changed: run an HA cycle now */
-	KEEPER_READ,	 /* read the DCS now; KEEPER_SNAPSHOT follows, or nothing */
-	KEEPER_PROVE, /* ask PostgreSQL whether it is a standby; KEEPER_PROOF follows, or nothing */
+	KEEPER_READ,	 /* read the DCS now; on success, KEEPER_SNAPSHOT follows */
+	KEEPER_PROVE,	 /* check that PostgreSQL is a standby; if so, KEEPER_PROOF follows */
 };
 
 struct keeper_action {
@@ -113,7 +115,7 @@ struct keeper {
 	enum keeper_phase phase;
 	int64_t ttl_ms, loop_wait_ms, retry_timeout_ms;
 	bool paused, pause_enforce, supervisor_silent;
-	/* Leaving maintenance mode waits until resume_at_ms for a recovery report. */
+	/* When maintenance mode ends, fencing resumes after a recovery report, or at this time. */
 	int64_t resume_at_ms; /* 0 = nothing waits */
 	bool next_paused, next_pause_enforce;
 	bool lost; /* the key is lost, and the supervisor has not accepted lease 0 yet */
@@ -125,7 +127,7 @@ struct keeper {
 	int64_t given_up_version; /* a release of this revision may still arrive; 0 = none */
 	int64_t refused_version;  /* the DCS refused to delete this revision; 0 = none */
 	int64_t released_version; /* this revision was deleted by us; 0 = none */
-	/* as confirmed by the DCS, or by a failsafe round */
+	/* the lease that the DCS last confirmed, and the one from the last failsafe round */
 	int64_t lease_sent_ms, lease_until_ms, lease_ttl_ms;
 	int64_t failsafe_sent_ms, failsafe_until_ms;
 	/* lease reports to the supervisor */
@@ -133,11 +135,11 @@ struct keeper {
 	int64_t report_sent_at_ms, report_until_ms, report_made_ms, acked_until_ms, last_sent_at_ms;
 	uint32_t report_policy;
 	int64_t store_ttl_ms; /* the ttl last passed to the DCS; 0 = none */
-	uint64_t ttl_seq; /* a shorter ttl awaits the acknowledgement of this report; 0 = none */
+	uint64_t ttl_seq; /* the DCS gets a shorter ttl once this report is accepted; 0 = none */
 	/* renewals */
 	int64_t renew_at_ms, resend_at_ms, unanswered_since_ms;
 	int64_t regain_until_ms; /* REGAINING: the key is lost if no response comes by then */
-	bool regain_reads;	 /* REGAINING: the acquisition waits for a snapshot */
+	bool regain_reads;	 /* REGAINING: the DCS is read before the key is recreated */
 	int64_t timeline;	 /* of the last snapshot in which the key was ours */
 	unsigned open;
 	/* the acquire, adoption or release whose result is outstanding */
@@ -155,7 +157,7 @@ int64_t keeper_next_ms(const struct keeper *k, int64_t now_ms);
 /* The state of the leader key, as the HA rules see it. */
 enum ha_lock keeper_lock(const struct keeper *k, int64_t now_ms);
 bool keeper_busy(const struct keeper *k); /* an acquire or adoption is under way */
-/* Whether a bootstrap holds the leader key, may request it, or must wait for a pending request. */
+/* Tells a bootstrap whether it holds the leader key, may request it, or must wait. */
 enum keeper_key { KEEPER_KEY_MINE, KEEPER_KEY_ASK, KEEPER_KEY_WAIT };
 enum keeper_key keeper_key_of(const struct keeper *k, int64_t now_ms);
 int64_t keeper_lease_until_ms(const struct keeper *k);

@@ -85,7 +85,6 @@ uint32_t keeper_policy(const struct keeper *k)
 	return keeper_in_failsafe(k) ? POLICY_FAILSAFE : POLICY_ENFORCE;
 }
 
-/* The lease is renewed only while the HA rules want the key and the supervisor responds. */
 bool keeper_may_renew(const struct keeper *k, int64_t now_ms)
 {
 	if (k->phase != KEEPER_HOLDING && k->phase != KEEPER_ADOPTING)
@@ -113,8 +112,8 @@ bool keeper_may_resend(const struct keeper *k, int64_t now_ms)
 	       (!gentle || now_ms < gentle || k->phase == KEEPER_ADOPTING);
 }
 
-/* Whether the last report must be repeated. The supervisor refuses lease 0 while PostgreSQL may
- * still write, so that report is repeated until it is accepted. */
+/* Whether the last lease report must be sent again: it is unanswered, or the supervisor has yet to
+ * accept lease 0. The supervisor refuses lease 0 while PostgreSQL may still write. */
 bool keeper_report_open(const struct keeper *k)
 {
 	bool zero_wanted = k->phase == KEEPER_ZEROING || k->lost;

@@ -15,9 +15,9 @@ static inline int64_t max64(int64_t a, int64_t b)
 /* Whether the primary relies on a failsafe round that outlasts its lease. */
 bool keeper_in_failsafe(const struct keeper *k);
 int64_t keeper_renew_interval_ms(const struct keeper *k);
-/* Delay before an unanswered renewal is first repeated. Three such delays mean LOCK_UNCERTAIN. */
+/* Delay before the first retry of a renewal. After three times as long, the key is uncertain. */
 int64_t keeper_first_gap_ms(const struct keeper *k);
-uint32_t keeper_policy(const struct keeper *k); /* POLICY_... of a report made now */
+uint32_t keeper_policy(const struct keeper *k); /* the fencing policy for the supervisor */
 bool keeper_may_renew(const struct keeper *k, int64_t now_ms);
 bool keeper_may_resend(const struct keeper *k, int64_t now_ms);
 bool keeper_report_open(const struct keeper *k);

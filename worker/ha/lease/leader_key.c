@@ -2,7 +2,7 @@
 #include "worker/ha/bootstrap/bootstrap.h"
 #include "worker/ha/lease/lease.h"
 
-/* The attempts to take over the leader key in one HA cycle. */
+/* Adoption of the leader key is given up after this many awaited requests in one HA cycle. */
 #define ADOPT_STAGES_MAX 6
 
 /* A failed request ends the HA cycle (J4). keeper_rules.c decides what it means for the lease. */
@@ -12,8 +12,8 @@ static bool dcs_error(struct step *s)
 	return plan_done(s, RULE_J4, "DCS is not accessible");
 }
 
-/* The DCS has not been read yet. The supervisor still fences a running primary at the end of its
- * lease (X0). */
+/* Waits for the first response from the DCS. Meanwhile the supervisor still fences a running
+ * primary at the end of its lease (X0). */
 bool rule_dcs_not_read(struct step *s)
 {
 	if (s->v->c_fresh || s->v->store == STORE_FAILING || failsafe_continues_without_snapshot(s))
@@ -45,16 +45,16 @@ static bool rule_duplicate_name(struct step *s)
 		s->v->name);
 }
 
-/* Moves a leader key with this member's name from an earlier worker's lease to this worker's, by
- * compare-and-swap. This comes first, or each restart of the worker would demote the primary (X2).
- * A key under another member's session is left to that member. */
+/* Adopts a leader key with this member's name: moves it from the previous worker's lease to this
+ * worker's. This rule runs early, because later rules would demote a primary without the key (X2).
+ * It does not adopt a key that another member's session holds. */
 bool rule_adopt_key(struct step *s)
 {
 	if (s->v->lock != LOCK_NONE || s->v->store == STORE_FAILING ||
 		!str_eq(s->c->leader, s->v->name) || !s->c->leader_present)
 		return false;
 	if (s->v->lock_busy) {
-		/* The watch shows the key before this worker's own request has its response. */
+		/* The watch already shows the key, but the request for it has no response yet. */
 		plan_hold_key(s, true);
 		plan_wake(s, s->v->now_ms + 200);
 		return plan_done(
@@ -145,8 +145,8 @@ bool rule_keys(struct step *s)
 			    !s->m->bootstrap.running && !bootstrap_unfinished(s);
 	if (key_write_due(s, init_missing, &s->m->lease.init_written_ms))
 		plan_add(s, HA_WRITE_INIT)->write_init.create = !s->c->init_present;
-	/* The marker file is removed, so that a later worker does not take this data for a failed
-	 * bootstrap. */
+	/* Remove the bootstrap's marker file once /initialize is valid. A later worker would
+	 * otherwise treat the data directory as a failed bootstrap. */
 	enum pg_mark mark = s->v->files->valid ? s->v->files->mark : PG_MARK_NONE;
 	bool outdated = mark == PG_MARK_ROLES ||
 			(mark == PG_MARK_BOOTSTRAP && s->primary && !s->m->bootstrap.running);
@@ -157,14 +157,14 @@ bool rule_keys(struct step *s)
 	return false;
 }
 
-/* Whether the leader key was lost during a promotion, which may finish at any moment. The agent
- * began the promotion, so it stops PostgreSQL even in maintenance mode (S1, S22). */
+/* Whether the leader key was lost during a promotion that may still finish. The caller then stops
+ * PostgreSQL even in maintenance mode, because the agent began that promotion (S1, S22). */
 static bool promotion_lost_its_key(struct step *s)
 {
 	const struct ha_view *v = s->v;
 	if (!s->pg_there || !v->promote_sent || s->primary || v->task != TASK_NONE)
 		return false;
-	/* Outside of maintenance mode the supervisor enforces the end of the lease. */
+	/* In maintenance mode the supervisor does not fence, so check the lease's end here. */
 	if (s->paused && v->gentle_at_ms != 0) {
 		if (v->now_ms >= v->gentle_at_ms)
 			return true;
@@ -174,8 +174,8 @@ static bool promotion_lost_its_key(struct step *s)
 	return v->lock == LOCK_LOST || (v->lock == LOCK_NONE && taken);
 }
 
-/* The leader key is lost, and another member may hold it already. A primary is stopped at once,
- * without any further request (X1, I2, S1). */
+/* Stops a primary at once when the leader key is lost. It does not ask the DCS first, because
+ * another member may hold the key already (X1, I2, S1). */
 bool rule_lock_lost(struct step *s)
 {
 	if (promotion_lost_its_key(s)) {

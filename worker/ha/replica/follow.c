@@ -3,7 +3,7 @@
 #include "worker/ha/repair/repair.h"
 #include "worker/ha/replica/replica.h"
 
-/* In maintenance mode, only updates the reported role: a primary is not demoted (F3). */
+/* Updates the reported role in maintenance mode, where a primary is not demoted (F3). */
 static bool pause_follow(struct step *s, bool have_target, bool *out_decided)
 {
 	bool rewinding = rewind_is_pending(s);
@@ -23,7 +23,7 @@ static bool pause_follow(struct step *s, bool have_target, bool *out_decided)
 }
 
 /* Falls back to the leader once the member in replicatefrom has been down for one ttl. A new worker
- * does so at once if the standby streams anyway: the previous worker had fallen back (F2). */
+ * does not wait if the standby is streaming, which shows that it had already fallen back (F2). */
 void follow_remember(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -57,7 +57,7 @@ bool follow_target(const struct step *s, char out[static LIMIT_NAME])
 	const char *name = NULL;
 	const char *named = upstream_named(s->c, s->leader, s->v->name, t->replicatefrom);
 	out[0] = '\0';
-	/* A possibly diverged member has no upstream until it is compared with a leader (X43). */
+	/* A member that may have diverged must not stream before a check against a leader (X43). */
 	if (t->nostream || (s->m->rewind.twin && s->unlocked) || rewind_check_comes_first(s))
 		return false;
 	if (standby_target(s))
@@ -144,8 +144,8 @@ void follow_while_starting(struct step *s)
 		change_target(s, target, PG_ROLE_STANDBY_LEADER);
 }
 
-/* Whether a history file shows the remote primary on a newer timeline than the standby leader. True
- * at most once per loop_wait, since it triggers a check for divergence (F5). */
+/* Whether the remote primary is on a newer timeline than the standby leader, as a history file
+ * shows. The caller then checks for divergence, so this is true only once per loop_wait (F5). */
 static bool remote_moved_on(struct step *s)
 {
 	int64_t next = s->m->seen.leader_timeline + 1;
@@ -160,8 +160,8 @@ static bool remote_moved_on(struct step *s)
 	return true;
 }
 
-/* Whether a new worker has found a standby that is on the leader's timeline but does not stream.
- * The previous worker may have found it diverged, so the check is repeated (X43). */
+/* Whether a new worker must check for divergence because the standby does not stream, although it
+ * is on the leader's timeline. The previous worker's result of that check is lost (X43). */
 static bool not_compared(const struct step *s)
 {
 	return s->m->rewind.state == REWIND_INITIAL && !s->v->follow_known && s->v->sql->valid &&
@@ -169,8 +169,8 @@ static bool not_compared(const struct step *s)
 	       my_timeline(s) == s->m->seen.leader_timeline;
 }
 
-/* Whether a crashed standby that still does not stream needs another divergence check. The first
- * one saw only pg_control, and replay may have reached later WAL or timelines (rule 6.3). */
+/* Whether to repeat the divergence check on a standby that has crashed and still does not stream.
+ * The first check used pg_control, but replay may have gone further since (rule 6.3). */
 static bool replayed_past_the_check(struct step *s)
 {
 	struct ha_rewind_memory *r = &s->m->rewind;
@@ -182,8 +182,8 @@ static bool replayed_past_the_check(struct step *s)
 	       s->v->now_ms - s->v->state_since_ms >= s->set->loop_wait_ms;
 }
 
-/* Returns true once after a standby cluster is promoted, to trigger a divergence check. This member
- * may have been rewound to WAL of the remote primary that its unchanged upstream never received. */
+/* Returns true once after a standby cluster is promoted, so that the caller checks for divergence.
+ * A rewind may have given this member WAL from the remote primary that the new primary lacks. */
 static bool cluster_was_promoted(struct step *s)
 {
 	bool was_standby = s->m->rewind.in_standby_cluster;
@@ -191,8 +191,9 @@ static bool cluster_was_promoted(struct step *s)
 	return was_standby && !s->standby;
 }
 
-/* Whether the standby leader streams but this replica does not; if so, check for divergence every
- * ttl. That is the only sign that the leader was rewound to the same or a lower timeline (F5). */
+/* Whether the standby leader streams but this replica does not. The caller then checks for
+ * divergence, once per ttl: the leader may have been rewound without getting a higher timeline ID
+ * (F5). */
 static bool left_behind(const struct step *s)
 {
 	const struct member *leader = cluster_leader_peek(s->c);
@@ -219,7 +220,8 @@ static bool paused_for_settings(const struct ha_view *v)
 		       k->max_wal_senders > f->limits.max_wal_senders);
 }
 
-/* Resumes only replay that PostgreSQL paused itself: a user may be rescuing dropped rows (F7). */
+/* Resumes WAL replay if PostgreSQL paused it itself. A pause by a user is kept, because that user
+ * may be rescuing dropped rows (F7). */
 static void resume_replay(struct step *s)
 {
 	if (!s->v->sql->valid || s->paused)
@@ -239,7 +241,6 @@ static void resume_replay(struct step *s)
 	s->m->wal.pause_logged = paused;
 }
 
-/* The HA cycle of a standby: rewind if needed, then follow the target (F5 to F11). */
 static bool follow_as_standby(struct step *s, enum follow_why why, const char *target)
 {
 	if (remote_moved_on(s) || left_behind(s))
@@ -323,7 +324,6 @@ bool stage_follow(struct step *s)
 	INVARIANT((unsigned)why < sizeof(follow_words) / sizeof(follow_words[0]));
 	if (s->r->outcome != HA_OUT_OK)
 		return plan_done(s, RULE_J3, "DCS is not accessible");
-	/* The reread may show that this member holds the leader key. */
 	if (s->has_lock)
 		return cycle_again(s);
 	return follow_now(s, why);

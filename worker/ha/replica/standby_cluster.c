@@ -22,8 +22,8 @@ bool standby_demote(struct step *s, const char *reason)
 	return plan_done(s, RULE_F4, "%s", reason);
 }
 
-/* Deletes /sync once the standby leader receives the remote primary's WAL. The stale key would bar
- * the members with the most WAL from the leader race after the cluster's promotion (X93). */
+/* Deletes /sync once the standby leader follows the remote primary. After the cluster's promotion,
+ * an old /sync could exclude the members with the most WAL from the leader race (X93). */
 void standby_drop_sync(struct step *s)
 {
 	const struct ha_view *v = s->v;
