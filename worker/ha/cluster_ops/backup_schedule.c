@@ -1,5 +1,5 @@
-/* When a backup is due. Only the repository's last backup is used, so a new leader continues the
- * schedule of the previous one. Pure. */
+/* Decides when a backup is due. The only state is the time of the last backup in the repository, so
+ * a new leader continues the schedule of the previous one. Pure. */
 #include "worker/ha/cluster_ops/restore.h"
 
 bool backup_due(const struct backup_schedule *b, int64_t last_start_s, int64_t now_s)
@@ -7,7 +7,7 @@ bool backup_due(const struct backup_schedule *b, int64_t last_start_s, int64_t n
 	return b->interval_s != 0 && last_start_s < now_s - (now_s - b->start_s) % b->interval_s;
 }
 
-/* Adds half an interval of slack, because the last full backup began a little late. */
+/* Backups start a little late, so add half an interval, or each full backup would slip by one. */
 int64_t backup_full_if_before(const struct backup_schedule *b, int64_t now_s)
 {
 	return now_s - b->full_interval_s + b->interval_s / 2;

@@ -9,7 +9,6 @@
 #define OP_LOOK_SOON_MS	    50
 #define OP_LOOK_SOON_FOR_MS 5000
 
-/* Called by decide.c. */
 void op_remember(struct step *s);
 bool stage_op_acquire(struct step *s);
 bool rule_pg_upgrade(struct step *s); /* X130 to X133 */
@@ -37,7 +36,6 @@ bool op_step_aside(struct step *s, enum rule rule, bool release);
 /* Acquires the leader key if may_take, or waits for it. Returns false once the key is held. */
 bool op_needs_leader_key(struct step *s, enum rule rule, bool may_take);
 
-/* Forgets the LSNs, timelines and rewind state of a data directory that is being replaced. */
 void op_forget_data(struct step *s);
 /* Prepares to lead with the replacement data, without a leader race and without standbys. */
 void op_lead_other_data(struct step *s);

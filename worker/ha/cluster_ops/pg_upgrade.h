@@ -4,7 +4,6 @@
 
 extern const struct op_kind pgu_kind;
 
-/* Which database system a member's data directory holds. */
 enum pgu_data {
 	PGU_DATA_NONE = 0, /* empty, unfinished or foreign: the ordinary rules apply */
 	PGU_DATA_OLD,
@@ -24,7 +23,6 @@ const char *pgu_default_keep(const struct cluster *c);
 /* Builds /pg_upgrade for the action's phase. Returns true if only the leader may write it. */
 bool pgu_next_value(const struct pg_upgrade *now, const struct pgu_facts *f,
 	const struct ha_action *a, struct pg_upgrade *out);
-/* Builds the value of /pg_upgrade that records that ANALYZE has finished. */
 struct pg_upgrade pgu_analyzed_value(const struct pg_upgrade *now, const struct pgu_facts *f);
 /* How long PostgreSQL may take to shut down before it is killed. */
 int64_t pgu_stop_timeout_ms(const struct pg_upgrade *u, const struct settings *set);

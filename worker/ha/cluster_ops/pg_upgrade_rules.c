@@ -16,8 +16,8 @@ static enum pgu_part part_of(const struct step *s, const char *name)
 
 /* ---- until the cluster switches to the new version (X130) ---- */
 
-/* Whether all members are ready. Aborts if one lacks the new binaries or stays silent. The timeout
- * starts once the leader is ready, since a restarting worker is briefly silent. */
+/* Whether all members are ready. Aborts the upgrade if a member lacks the new binaries, or has not
+ * reported MEMBERS_MS after the leader became ready. That allows for a worker's restart. */
 static bool members_ready(struct step *s)
 {
 	bool late =
@@ -115,7 +115,7 @@ static bool upgrading_leader(struct step *s, const struct pg_upgrade *u)
 }
 
 /* If the leader is lost during pg_upgrade, a replica aborts the upgrade so that it can take over.
- * It needs the leader's shutdown checkpoint for that, which proves that it has every commit. */
+ * It does so only if it has received the shutdown checkpoint, and so has every commit. */
 static bool upgrading_replica(struct step *s, const struct pg_upgrade *u)
 {
 	bool complete = s->v->sql->valid && my_position(s) > u->checkpoint;
@@ -156,7 +156,7 @@ static bool reverting(struct step *s, const struct pg_upgrade *u, enum pgu_data 
 		op_set_phase(s, PGU_UPGRADED, "the kept replica no longer has the old data");
 	else if (!mine && cluster_member_peek(s->c, u->keep) == NULL)
 		op_set_phase(s, PGU_UPGRADED, "the kept replica left before it took over");
-	/* Replicas stream until the primary stops, as one may have to lead if --back fails. */
+	/* A replica streams until the primary has stopped: it may have to lead if --back fails. */
 	if (!mine && !s->has_lock && !s->unlocked && s->pg_there && !s->primary)
 		return op_waits(s, RULE_X133, "waiting for the primary to stop");
 	if (op_step_aside(s, RULE_X133, !mine))
@@ -179,7 +179,7 @@ static bool still_replays(const struct step *s, const struct pg_upgrade *u)
 	       !op_phase_older(s, REPLAY_MS);
 }
 
-/* Whether to try upgrading this replica with hard links. pgregent-pgupgrade checks pg_control. */
+/* Whether to try hard links instead of a clone. pgregent-pgupgrade then checks pg_control. */
 static bool may_link(const struct step *s, const struct pg_upgrade *u, enum pgu_data data)
 {
 	return data == PGU_DATA_OLD && u->phase != PGU_FINISHED &&
@@ -241,7 +241,7 @@ static bool afterwards(struct step *s, const struct pg_upgrade *u)
 		return false;
 	if (op_resume_primary(s, RULE_X131))
 		return true;
-	/* Poll for the first streaming standby: commits may wait for it, and no event comes. */
+	/* Wake often until a standby streams: commits may wait for it, and no event reports it. */
 	if (serves && s->sync != SYNC_OFF && s->c->sync_voter_count == 0 &&
 		u->phase == PGU_UPGRADED && !op_phase_older(s, PACK_MS))
 		plan_wake(s, s->v->now_ms + 2 * OP_LOOK_SOON_MS);
@@ -284,8 +284,8 @@ static bool settled(struct step *s, const struct pg_upgrade *u, enum pgu_data da
 		      : op_run(s, PGU_STEP_UNDO, RULE_X130, "restoring the old data directory");
 }
 
-/* Whether this replica stayed on the old version in an upgrade that the DCS has lost. If started,
- * it could write /initialize and lead without the new version's commits. */
+/* Whether this replica was kept on the old version (--keep), but the DCS has lost the record of the
+ * upgrade. It must not start: it could lead without the commits made on the new version. */
 static bool kept_but_forgotten(const struct step *s, const struct pg_upgrade *u)
 {
 	int64_t id = s->v->pg_upgrade.kept_id;

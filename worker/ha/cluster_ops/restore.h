@@ -4,7 +4,6 @@
 
 extern const struct op_kind restore_kind;
 
-/* Builds the value of /restore for the action's phase. */
 struct restore restore_next_value(
 	const struct restore *now, const struct restore_facts *f, const struct ha_action *a);
 bool restore_needs_leader(const struct restore *r); /* only the leader may write this value */

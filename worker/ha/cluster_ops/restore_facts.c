@@ -8,8 +8,8 @@
 #define UNLESS_ABORTED                                                                             \
 	(OP_PHASE(RESTORE_PREPARING) | OP_PHASE(RESTORE_SWITCHING) | OP_PHASE(RESTORE_RESTORED))
 
-/* A killed side job is retried. After an abort, a previous worker's promote job is cancelled,
- * because it blocks starting the old data (X41). */
+/* Side jobs are retried in case they were killed. An abort cancels the promote job, even one of a
+ * previous worker, because that job blocks the start of the old data (X41). */
 static const struct op_step steps[RESTORE_STEP_COUNT] = {
 	[RESTORE_STEP_PREPARE] = { OP_SIDE_JOB, "prepare", UNLESS_ABORTED, .tries_max = 3,
 		.retry_ms = 5000 },
@@ -67,8 +67,8 @@ bool restore_clones(const struct ha_view *v, const struct restore *r)
 	       v->restore.clone_id == r->data_id;
 }
 
-/* Whether the data certainly needs no replacing: no restore has completed, the data has reached the
- * timeline that the restore created, or it belongs to another cluster (A14). */
+/* Whether this member's data certainly need not be replaced: no restore has completed, the data is
+ * on the restored timeline or a later one, or it belongs to another cluster (A14). */
 static bool beyond_doubt(const struct ha_view *v, const struct restore *r)
 {
 	const struct pg_control *k = &v->files->control;
@@ -79,7 +79,8 @@ static bool beyond_doubt(const struct ha_view *v, const struct restore *r)
 		       !str_eq(v->system_id, r->system_id));
 }
 
-/* Whether the data predates the restore. The ordinary rules remove an unfinished directory. */
+/* Whether the data directory holds data from before the restore. An unfinished directory, such as a
+ * partial clone, is left to the ordinary rules unless a restored copy is ready to replace it. */
 static bool has_old_data(const struct ha_view *v, const struct restore *r)
 {
 	const struct pg_files *f = v->files;
@@ -109,7 +110,7 @@ enum restore_part restore_part_of(const struct ha_view *v)
 	enum step_outcome prepared = v->restore.steps.of[RESTORE_STEP_PREPARE].outcome;
 	if (!restore_runs(r))
 		return r != NULL && r->data_id != 0 ? restore_data_part(v, r) : RESTORE_PART_NONE;
-	/* The member key may be written before the HA cycle has seen this new attempt. */
+	/* The recorded outcomes are from an earlier restore until an HA cycle has seen this one. */
 	if (v->restore.steps.id != r->id)
 		return RESTORE_PART_RESTORING;
 	return prepared == STEP_OK	 ? RESTORE_PART_READY

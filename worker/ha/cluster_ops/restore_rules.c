@@ -7,9 +7,9 @@
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/ha/failsafe/failsafe.h"
 
-#define ARCHIVE_MS  60000 /* for the leader to archive its new timeline */
-#define ACTIVATE_MS 60000 /* for retries of activating a copy, before a new restore replaces it */
-#define KEY_TTLS    3	  /* for the previous leader to stop, and its key to expire */
+#define ARCHIVE_MS  60000 /* wait for the leader to archive its new timeline */
+#define ACTIVATE_MS 60000 /* retry activating a copy this long; then a new restore may begin */
+#define KEY_TTLS    3	  /* wait this many ttl for the old leader to stop and lose its key */
 
 /* ---- until the cluster switches to the restored data (X150, X151) ---- */
 
@@ -19,8 +19,8 @@ static bool aborts(struct step *s, const char *reason)
 	return op_waits(s, RULE_X151, "going back to the old data");
 }
 
-/* Whether the leader or timeline changed since a restore to `latest` began. It would miss commits,
- * as it replays one timeline and the original leader's pg_wal. Other targets are unaffected. */
+/* Whether the leader or timeline changed since a restore to `latest` began. Such a restore would
+ * miss commits: it replays only one timeline and the original leader's pg_wal. */
 static bool overtaken(const struct step *s, const struct restore *r, char why[static OP_TEXT_BYTES])
 {
 	const struct member *m = s->unlocked ? NULL : cluster_leader_peek(s->c);
@@ -46,7 +46,7 @@ static bool overtaken(const struct step *s, const struct restore *r, char why[st
 	return true;
 }
 
-/* Restores a copy beside the data directory, while the ordinary rules keep serving (X150). */
+/* Restores a copy next to the data directory. PostgreSQL keeps serving meanwhile (X150). */
 static void preparing(struct step *s, const struct restore *r)
 {
 	char why[OP_TEXT_BYTES];
@@ -57,7 +57,8 @@ static void preparing(struct step *s, const struct restore *r)
 	op_run_beside(s, RESTORE_STEP_PREPARE);
 	if (op_outcome(s, RESTORE_STEP_PREPARE) != STEP_FAILED)
 		return;
-	/* On failure, abort or delete the partial copy: it may have filled the server's volume. */
+	/* The step has failed. The member that was to lead aborts the restore. Any other member
+	 * deletes its partial copy, which may have filled the volume. */
 	if (str_eq(r->member, s->v->name))
 		op_set_phase(s, RESTORE_ABORTED, s->v->restore.steps.error);
 	else if (s->v->restore.known && !restore_has_copy(s->v, r))
@@ -85,8 +86,8 @@ static bool switching_other(struct step *s)
 	return op_waits(s, RULE_X151, "waiting for the switch to the restored data");
 }
 
-/* Stops the primary; the designated member then takes the leader key and promotes its copy. It
- * leaves the key alone while a primary may still be running under failsafe_mode (S1). */
+/* Stops the primary. The member named in /restore then takes the leader key and promotes its copy,
+ * but not while the old primary may still be running under failsafe_mode (S1). */
 static bool switching(struct step *s, const struct restore *r)
 {
 	const struct restore_facts *f = &s->v->restore;
@@ -124,7 +125,7 @@ static bool switching(struct step *s, const struct restore *r)
 
 /* ---- after the switch to the restored data (X152, X153) ---- */
 
-/* Takes the leader key and activates the restored copy. No leader race: no peer can run it yet. */
+/* Takes the key and activates the copy, without a leader race: no other member can lead yet. */
 static bool lead(struct step *s)
 {
 	if (op_needs_leader_key(s, RULE_X152, true))
@@ -153,16 +154,16 @@ static bool follow_leader(struct step *s)
 	return op_run(s, RESTORE_STEP_FOLLOW, RULE_X153, "moving the restored data into place");
 }
 
-/* Returns RULE_O instead of `rule` to keep a reinit request pending until set_aside() can serve it.
- * An HA cycle that ends with `rule` would refuse the request. */
+/* Returns RULE_O if a reinit request waits for set_aside(), and `rule` otherwise. An HA cycle that
+ * ends with RULE_O keeps the request pending; one that ends with `rule` would refuse it. */
 static enum rule unless_reinit_waits(const struct step *s, enum rule rule)
 {
 	bool waits = s->v->request.reinit && op_outcome(s, RESTORE_STEP_SET_ASIDE) == STEP_FAILED;
 	return waits ? RULE_O : rule;
 }
 
-/* Renames the old data directory. If that fails, as on a mount point, a clone overwrites it:
- * automatically if the repository has all its commits, otherwise after pgregentctl reinit. */
+/* Renames the old data directory. If that fails, for example on a mount point, a clone overwrites
+ * it. The clone needs pgregentctl reinit, unless the backup repository has all the old commits. */
 static bool set_aside(struct step *s, const struct restore *r)
 {
 	const struct restore_facts *f = &s->v->restore;
@@ -184,8 +185,8 @@ static bool set_aside(struct step *s, const struct restore *r)
 		s, RULE_X153, "restore: could not set the old data aside: %s", f->steps.error);
 }
 
-/* Whether this member must still move its restored copy into place. That precedes a new restore,
- * which would delete the only copy that can lead, and leave no data if it were then aborted. */
+/* Whether this member must still move its restored copy into place, to lead with it. A new restore
+ * must wait: it would delete that copy, so aborting it would leave no data at all. */
 static bool activation_due(const struct step *s, const struct restore *r)
 {
 	return str_eq(r->data_member, s->v->name) && restore_has_copy(s->v, r) &&
@@ -200,7 +201,8 @@ static bool replace_data(struct step *s, const struct restore *r)
 	bool leads = str_eq(r->data_member, v->name) && restore_has_copy(v, r);
 	if (part == RESTORE_PART_NEW || restore_clones(v, r) || s->m->bootstrap.running)
 		return false;
-	/* The data's state is unknown, as on a stalled disk. Let other rules demote the primary. */
+	/* It is unknown whether the data is old or restored, for example because the disk is
+	 * stalled. Leave a running primary to the other rules, which can demote it. */
 	if (part == RESTORE_PART_NONE && s->primary && v->lock != LOCK_NONE)
 		return false;
 	if (part == RESTORE_PART_NONE)
@@ -242,8 +244,8 @@ bool rule_restore(struct step *s)
 		return false;
 	if (r->phase == RESTORE_SWITCHING)
 		return switching(s, r);
-	/* No new restore is prepared while the state of this member's data is unknown, or while it
-	 * must still set its old data aside or activate the copy of the previous restore. */
+	/* A new restore waits until this member has finished the previous one: it must know which
+	 * data it has, set old data aside, and activate its copy if it is to lead. */
 	enum restore_part part = restore_data_part(v, r);
 	bool in_the_way = part == RESTORE_PART_NONE ||
 			  (part == RESTORE_PART_OLD &&

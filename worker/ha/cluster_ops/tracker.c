@@ -22,7 +22,8 @@ enum op_change op_key_seen(
 	steps->id = id;
 	t->phase = phase;
 	t->version = version;
-	/* Forget the replaced key version: numbers can repeat, as after pgregentctl remove. */
+	/* Forget written_version once the key has changed. Otherwise it could block a later write,
+	 * because version numbers start again after pgregentctl remove. */
 	if (version != t->written_version)
 		t->written_version = 0;
 	return change;

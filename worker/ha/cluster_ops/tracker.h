@@ -58,7 +58,6 @@ enum op_change op_key_seen(
 bool op_write_begins(struct op_tracker *t, int64_t version);
 void op_write_ended(struct op_tracker *t, bool written);
 
-/* Whether the step's job may keep running in the current phase. */
 bool op_step_wanted(const struct op_tracker *t, unsigned step);
 void op_side_job_begins(struct op_tracker *t, unsigned step, bool inherited);
 bool op_side_job_obsolete(const struct op_tracker *t);

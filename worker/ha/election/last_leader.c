@@ -10,7 +10,6 @@
 #define LOOK_SOON_FOR 2000
 #define LOOK_MS	      1000
 
-/* WAL of the last leader that this member lacks. */
 struct lack {
 	char leader[LIMIT_NAME]; /* the member that has this WAL; "" = unknown */
 	char what[160];
@@ -23,7 +22,6 @@ static const struct history_row *last_promotion(const struct step *s)
 		       : NULL;
 }
 
-/* Whether this member is on an earlier timeline than the cluster. */
 static bool lacks_timeline(const struct step *s, struct lack *out)
 {
 	const struct history_row *last = last_promotion(s);
@@ -38,8 +36,8 @@ static bool lacks_timeline(const struct step *s, struct lack *out)
 	return true;
 }
 
-/* Whether this standby streamed from the leader until the leader failed, or is older than this
- * worker. Either means an ordinary failover, whose data loss maximum_lag_on_failover bounds. */
+/* Whether this standby streamed until the leader failed, or was started before this worker. Both
+ * count as an ordinary failover, where maximum_lag_on_failover limits the loss of WAL. */
 static bool was_there(const struct step *s)
 {
 	const struct ha_timeline *t = &s->m->timeline;
@@ -77,15 +75,15 @@ static void no_longer_waits(struct step *s)
 	s->m->timeline.waits_for[0] = '\0';
 }
 
-/* Whether the upstream may be on the cluster's last timeline, and so can supply the missing WAL. */
+/* Whether the upstream may supply the missing WAL: it is on the latest timeline, or unknown. */
 static bool upstream_may_feed(const struct step *s)
 {
 	const struct member *m = cluster_member_peek(s->c, s->v->following);
 	return !s->v->follow_known || (m != NULL && m->timeline >= cluster_timeline(s->c));
 }
 
-/* Waits up to last_leader_timeout for the last leader if this member lacks its WAL. After a
- * shutdown of all members, one that stopped early may return first, and its promotion would lose
+/* Waits up to last_leader_timeout for the last leader if this member lacks its WAL. Example: all
+ * members were shut down, and a standby that stopped early returns first. Promoting it would lose
  * the later commits. Synchronous replication and a manual failover skip the wait (X81). */
 bool last_leader_awaited(struct step *s)
 {
@@ -117,7 +115,7 @@ bool last_leader_awaited(struct step *s)
 		leader, lack.what, (int)(timeout_ms / 1000));
 }
 
-/* Writes to `out` why the leader changed. Returns the old leader's reason to step down, or "". */
+/* Writes to `out` why the leader changed. Returns why the old leader stepped down, or "". */
 static const char *promotion_cause(const struct step *s, char *out, size_t size)
 {
 	const char *old = s->m->seen.leader;
@@ -162,8 +160,8 @@ void last_leader_replaced(struct step *s)
 	no_longer_waits(s);
 }
 
-/* Remembers whether this standby streams from the leader. The tag nostream counts as streaming,
- * because the lag of such a member is intended. */
+/* Remembers whether this standby streams from the leader, for was_there(). A member with the tag
+ * nostream counts as streaming, because its lag is intended. */
 void last_leader_remember(struct step *s)
 {
 	struct ha_timeline *t = &s->m->timeline;

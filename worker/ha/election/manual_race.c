@@ -5,8 +5,8 @@
 
 #define TURN_MIN_MS 3000
 
-/* Whether a switchover's candidate must still win a leader race: in quorum mode, or in asynchronous
- * mode if the leader's member key is gone, because the leader may have crashed. */
+/* Whether a switchover's named candidate must still win a leader race. It must in quorum mode, and
+ * in asynchronous mode if the leader may have crashed (its member key is gone). */
 static bool health_wanted(const struct step *s)
 {
 	bool gone = !s->sync_active && !s->paused && s->c->failover_leader[0] != '\0' &&
@@ -14,17 +14,18 @@ static bool health_wanted(const struct step *s)
 	return switchover_needs_votes(s) || gone;
 }
 
-/* Whether `name` is a quorum voter and not the last leader. The leader named in /failover is polled
- * only then: another member has led since, and the quorum may need this vote (V1). */
+/* Whether `name` is a quorum voter, and not the leader in /sync. If so, the old leader in /failover
+ * is polled too: another member has led since, and the quorum may need its vote (V1). */
 static bool vote_counts(const struct step *s, const char *name)
 {
 	return s->quorum_active && cluster_sync_is_voter(s->c, name) &&
 	       !str_eq_nocase(s->c->sync_leader, name);
 }
 
-/* Whether the request has waited `turns` periods (one ttl each, by default) for a new leader. A
- * healthy candidate may never take the key, for lack of votes, the DCS or a watchdog. It gets one
- * period, and the other standbys a second; then an ordinary leader race follows (X57, V1, V5). */
+/* Whether the request has waited `turns` periods (one ttl each, by default) for a new leader. Even
+ * a healthy candidate may never take the key, for example if it cannot reach the DCS. So only the
+ * first period is reserved for it. In the second, any standby but the old leader may win, and after
+ * that any member (X57, V1, V5). */
 static bool left_long_enough(struct step *s, int turns)
 {
 	struct ha_memory *m = s->m;
@@ -47,8 +48,8 @@ static bool left_long_enough(struct step *s, int turns)
 	return true;
 }
 
-/* Whether this member is the leader named in /failover, and was the last to lead. In quorum mode
- * /sync must confirm that: if another member has led since, this one needs votes (X58, S4). */
+/* Whether this member is the leader named in /failover, and no other member has led since. In
+ * quorum mode /sync must still name it as the leader; otherwise it needs votes (X58, S4). */
 static bool led_last(const struct step *s)
 {
 	return str_eq(s->c->failover_leader, s->v->name) &&
@@ -103,8 +104,8 @@ enum may manual_race_begin(struct step *s)
 		if (s->c->failover_leader[0] != '\0' && s->sync_active &&
 			!cluster_sync_matches(s->c, s->v->name))
 			return MAY_NO;
-		/* A candidate behind the old leader's final LSN in /status was named after that
-		 * leader began to stop. It may lack commits, so it must win a leader race. */
+		/* If this candidate is behind the old leader's final LSN in /status, it may lack
+		 * commits and must win a leader race. (It was named after the stop began.) */
 		if (s->c->failover_leader[0] != '\0' && my_position(s) < race_last_position(s))
 			return manual_race(s);
 		return race_diverged(s) && !s->quorum_active ? MAY_NO : MAY_YES; /* S9 */
@@ -119,8 +120,8 @@ enum may manual_race_begin(struct step *s)
 		plan_add(s, HA_CLEAR_FAILOVER)->cas.version = c->failover_version;
 		return MAY_GO_ON;
 	}
-	/* Only a member in /sync may lead, unless /sync is empty. Otherwise none could ever lead if
-	 * the leader died just after synchronous mode was turned on (V5). */
+	/* Only a member in /sync may lead. An empty /sync bars no member, because the leader may
+	 * have died just after synchronous mode was turned on (V5). */
 	if (s->sync_active && s->sync == SYNC_PRIORITY && !cluster_sync_matches(c, s->v->name))
 		return MAY_NO;
 	/* Do not wait for a candidate that /sync or /failsafe bars from leading (D7, V5). */
@@ -152,7 +153,7 @@ static enum may target_polled(struct step *s)
 			failover_request_name(s), p->name, its, mine);
 		return manual_rest(s, true);
 	}
-	/* Only a switchover in quorum mode skips a diverged or otherwise barred candidate (X26). */
+	/* A quorum-mode switchover does not wait for a barred (say, diverged) candidate (X26). */
 	unsigned unable = p != NULL ? race_peer_obstacles(s, p) & LEAD_UNABLE : LEAD_SILENT;
 	if (p != NULL && switchover_needs_votes(s) && race_peer_barred(s, p))
 		unable |= LEAD_NOFAILOVER;
@@ -169,7 +170,7 @@ static enum may target_polled(struct step *s)
 	return manual_rest(s, true);
 }
 
-/* Whether the former leader may lead again. It first waits two periods for a possible successor. */
+/* Whether the former leader may lead again. A possible successor first gets two periods. */
 static enum may leader_polled(struct step *s)
 {
 	if (!successor_exists(s, s->m->poll.exclude_candidate))

@@ -28,7 +28,7 @@ static bool known_later(const struct step *s, const char *name)
 	return cluster_member_peek(s->c, name) != NULL;
 }
 
-/* Polls each member once that is in the DCS, in /failsafe, or known from earlier (D11). */
+/* Polls the members that are in the DCS, in /failsafe, or were seen earlier (D11). */
 static enum may ask_all_known(struct step *s)
 {
 	struct ha_action *a;
@@ -72,9 +72,8 @@ static enum may standby_may(struct step *s)
 		return MAY_NO; /* D5, D6 */
 	if (failsafe_promise_forgotten(s))
 		return MAY_NO;
-	/* A primary in failsafe mode contacts only the members in /failsafe. An unlisted member
-	 * could be promoted unnoticed, so it may not lead, even by a manual failover (D9, X16, S1).
-	 */
+	/* A member missing from /failsafe may not lead, even by a manual failover: a primary
+	 * without DCS access would not contact it, and so miss its promotion (D9, X16, S1). */
 	if (found & LEAD_OUTSIDE_FAILSAFE) {
 		const char *advice =
 			", and failsafe mode was turned off while no leader could clear that key: "
@@ -85,8 +84,9 @@ static enum may standby_may(struct step *s)
 			s->set->failsafe_mode ? "" : advice);
 		return MAY_NO;
 	}
-	/* Without a known LSN this member stays out. As the named candidate it would otherwise win,
-	 * leave only itself in /failsafe, and then release the key unpromoted (X55, V1). */
+	/* A member that does not know its LSN stays out, even as the named candidate. If it won, it
+	 * would remove all other members from /failsafe, and then release the key without a
+	 * promotion. No other member could then lead (X55, V1). */
 	if (found & LEAD_SILENT) {
 		plan_note(s, HA_LOG_INFO, "not taking part in the leader race: %s rule=X55",
 			s->v->sql->valid ? "the end of the WAL in pg_wal is not known yet"
@@ -160,7 +160,8 @@ static bool not_eligible(struct step *s)
 	enum follow_why why = nofailover ? FOLLOW_NOT_ALLOWED : FOLLOW_NOT_HEALTHIEST;
 	if (s->c->failover_candidate[0] == '\0' && (!nofailover || s->paused))
 		return follow(s, why);
-	/* A manual failover or the tag nofailover can leave this member ahead of the new leader. */
+	/* Request a divergence check: after a manual failover, or with the tag nofailover, this
+	 * member may have more WAL than the new leader. */
 	rewind_trigger(s);
 	if (s->m->race.wait_ms == 0)
 		s->m->race.wait_ms = s->v->now_ms;
@@ -216,7 +217,7 @@ bool race_polled(struct step *s, enum poll_use use)
 }
 
 /* Clears the request in /failover after this member has won the leader key. In maintenance mode a
- * switchover request is rewritten instead (C2). */
+ * switchover request stays, with its candidate but without the old leader (C2). */
 static void acquired_failover_key(struct step *s)
 {
 	if (!s->c->failover_key_exists || !s->c->failover_present)
@@ -226,7 +227,6 @@ static void acquired_failover_key(struct step *s)
 	plan_note(s, HA_LOG_INFO, "%s failover key after acquiring leader lock...",
 		keep ? "Updating" : "Cleaning up");
 	struct ha_action *a = plan_add(s, keep ? HA_REWRITE_FAILOVER : HA_CLEAR_FAILOVER);
-	/* Compare-and-swap, so that a newer request is not overwritten. */
 	a->cas.version = s->c->failover_version;
 }
 
@@ -251,7 +251,8 @@ bool stage_acquire(struct step *s)
 		return cycle_again(s); /* The key has already been lost again. */
 	s->m->leader.lock_won = true;
 	s->m->promote.unable_count = 0;
-	/* Others may have led: keep /history until promoted, unless it predates the data (X84). */
+	/* Allow /history to be overwritten before the promotion only if it is older than this
+	 * member's data. Otherwise it may record the promotions of other members (X84). */
 	s->m->leader.stood_by = s->history_is_older;
 	last_leader_replaced(s);
 	acquired_failover_key(s);

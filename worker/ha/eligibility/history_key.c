@@ -48,8 +48,9 @@ static struct ha_last_promotion last_promotion(const struct cluster *c)
 		.lsn = c->history_count > 0 ? c->history[c->history_count - 1].lsn : 0 };
 }
 
-/* After a rewind or clone from the remote primary, marks the current /history as older than the
- * data. Skipped once the cluster is promoted: a new primary may have written /history (X84). */
+/* Call after a rewind or clone from the remote primary. Remembers the last promotion in the DCS, so
+ * that history_predates_data() can detect a later one. Does nothing once the standby cluster is
+ * promoted, because /history may then be newer than the data (X84). */
 void history_data_from_remote(struct step *s)
 {
 	if (s->standby)
@@ -65,8 +66,8 @@ static bool of_older_version(const struct cluster *c)
 	       c->history[c->history_count - 1].lsn <= u->checkpoint;
 }
 
-/* Whether /history is older than this member's data: it dates from before a major upgrade, or no
- * member has been promoted or has led since the data came from the remote primary. */
+/* Whether /history is older than this member's data. That is so after a major upgrade (see above).
+ * It is also so if the data came from the remote primary, and no member was promoted since. */
 bool history_predates_data(const struct cluster *c, const struct ha_memory *m)
 {
 	if (of_older_version(c))
@@ -79,7 +80,6 @@ bool history_predates_data(const struct cluster *c, const struct ha_memory *m)
 	       then->claimed_timeline == now.claimed_timeline;
 }
 
-/* Whether the timelines in /history describe this member's data. */
 bool history_applies(const struct step *s)
 {
 	return !s->standby && !s->history_is_older;

@@ -34,12 +34,13 @@ bool race_diverged(const struct step *s)
 	uint64_t end = race_timeline_end(s);
 	if (end == 0)
 		end = same_id_switch_point(s);
-	/* rewind.twin: comparing WAL showed two timelines with the same ID and switch point. */
+	/* rewind.twin is a divergence that /history cannot show: same timeline ID, other WAL. */
 	return (end != 0 && my_position(s) > end) || (s->m != NULL && s->m->rewind.twin);
 }
 
-/* The last leader's LSN, capped at the point where this member's data, taken from the remote
- * primary, forks from that leader's. WAL past the fork must not count as lag (V1). */
+/* The LSN against which lag is measured if this member's data came from the remote primary. It is
+ * the last leader's LSN, or the point where the two timelines fork if that is lower. This member
+ * can never receive the leader's WAL past the fork, so that is not lag (V1). */
 static uint64_t last_of_the_remote(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -66,7 +67,7 @@ bool race_lagging(const struct step *s, uint64_t position)
 	return (lead_obstacles(s->c, s->set, &m) & LEAD_LAG) != 0;
 }
 
-/* Whether /sync or /failsafe names only this member, which shows that it last held the key. */
+/* Whether /sync or /failsafe names only this member. If so, it was the last to hold the key. */
 static bool nobody_else_may_lead(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -76,8 +77,8 @@ static bool nobody_else_may_lead(const struct step *s)
 }
 
 /* Whether this member won the last leader race, failed before its promotion, and is now the only
- * one allowed to lead. Its lag and timeline are then ignored: /status is still the previous
- * leader's, and a manual failover may have chosen this member despite its lag (X73, V1). */
+ * one allowed to lead. The caller then ignores its lag and timeline. /status still has the previous
+ * leader's LSN, and a manual failover may have chosen this member despite its lag (X73, V1). */
 static bool took_over(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -107,7 +108,7 @@ unsigned race_own_obstacles(const struct step *s)
 		.lsn = my_position(s),
 		.leader_lsn = race_last_position(s),
 		.timeline = my_timeline(s) };
-	unsigned waived = LEAD_NO_VOTERS; /* The last leader may still respond, and vote. */
+	unsigned waived = LEAD_NO_VOTERS; /* The last leader may still vote for this member. */
 	if (took_over(s))
 		waived |= LEAD_LAG | LEAD_TIMELINE;
 	if (!history_applies(s))

@@ -17,9 +17,9 @@ static bool past_the_end(const struct step *s, int64_t timeline, uint64_t positi
 	return end != 0 && position > end;
 }
 
-/* Whether /failsafe, divergence or check_timeline bars the peer, so that its higher LSN is ignored.
- * A barred member normally publishes nofailover itself. But pgregent does not in quorum mode, where
- * its vote is needed, nor does Patroni for check_timeline (X26, V1). */
+/* Whether the peer cannot lead because of /failsafe, divergence or check_timeline. Its higher LSN
+ * is then ignored. Such a peer does not always report nofailover: pgregent does not in quorum mode,
+ * where its vote is needed, and Patroni does not for check_timeline (X26, V1). */
 bool race_peer_barred(const struct step *s, const struct ha_peer *p)
 {
 	if (failsafe_excludes(s, p->name))
@@ -29,7 +29,7 @@ bool race_peer_barred(const struct step *s, const struct ha_peer *p)
 	return s->set->check_timeline || past_the_end(s, p->timeline, p->position);
 }
 
-/* Whether the peer has the same LSN and a higher failover_priority. */
+/* Whether the peer takes precedence: it has the same LSN and a higher failover_priority. */
 static bool comes_first(struct step *s, const struct ha_peer *p, const char *former)
 {
 	int mine = s->set->tags.failover_priority;
@@ -51,7 +51,7 @@ static bool comes_first(struct step *s, const struct ha_peer *p, const char *for
 	return true;
 }
 
-/* Returns false if a peer that is not ahead wins by priority; otherwise counts its quorum vote. */
+/* Counts the quorum vote of a peer that is not ahead. Returns false if it wins by priority. */
 static bool peer_level(struct step *s, const struct ha_peer *p, const char *former, int *votes)
 {
 	if (comes_first(s, p, former))
@@ -63,8 +63,8 @@ static bool peer_level(struct step *s, const struct ha_peer *p, const char *form
 	return true;
 }
 
-/* The LSN at which an earlier timeline ends in this member's history file; 0 = unknown. A timeline
- * ID that the file skips ends at the same LSN as the ID before it. */
+/* The LSN at which the given earlier timeline ends, according to this member's history file; 0 =
+ * unknown. If the file lists timelines 1 and 3, then 2 counts as ending where 1 ends. */
 static uint64_t left_by_my_branch(const struct step *s, int64_t timeline)
 {
 	const struct ha_view *v = s->v;
@@ -77,17 +77,19 @@ static uint64_t left_by_my_branch(const struct step *s, int64_t timeline)
 		       : history_left_at(v->local_history, v->local_history_count, timeline);
 }
 
-/* In quorum mode, whether the local history file shows that the peer has diverged; /history may not
- * yet. Each would wait for the other, so the peer's LSN and vote are ignored (X68, X26). */
+/* Whether, in quorum mode, the peer has WAL past the end of its timeline in the local history file.
+ * Its LSN and vote are then ignored. Otherwise this member would wait for the peer's higher LSN,
+ * while the peer waits for this member's later timeline (X68, X26). */
 static bool peer_waits_for_my_timeline(const struct step *s, const struct ha_peer *p)
 {
 	uint64_t end = left_by_my_branch(s, p->timeline);
 	return s->quorum_active && end != 0 && p->position > end;
 }
 
-/* Whether the peer has WAL past the end of an earlier timeline, and so is not really ahead (X20,
- * S9). Applies only in quorum mode if /sync names this member as the last leader, so no later
- * commit was acknowledged. Otherwise the LSN decides: a peer may report an outdated timeline. */
+/* Whether the peer's higher LSN is ignored because it lies past the end of an earlier timeline
+ * (X20, S9). This requires quorum mode, and that /sync names this member as the last leader: then
+ * the peer's extra WAL holds no acknowledged commit. In other cases the LSN counts, because the
+ * peer may have reported an outdated timeline. */
 static bool peer_on_ended_timeline(const struct step *s, const struct ha_peer *p)
 {
 	const struct ha_view *v = s->v;
@@ -100,9 +102,9 @@ static bool peer_on_ended_timeline(const struct step *s, const struct ha_peer *p
 	return end != 0 ? p->position > end : past_the_end(s, p->timeline, p->position);
 }
 
-/* Whether the peer has a higher LSN or, in quorum mode, a later timeline, which may hold commits of
- * a later leader (X68, S4). In other modes the timeline is ignored: every member in /sync has all
- * commits, and two members could otherwise wait for each other. */
+/* Whether the peer has a higher LSN. In quorum mode a later timeline also counts as ahead, because
+ * it may hold commits of a later leader (X68, S4). Other modes ignore the timeline: every member in
+ * /sync has all commits, and two members could end up waiting for each other. */
 static bool peer_ahead(struct step *s, const struct ha_peer *p)
 {
 	if (s->quorum_active && p->timeline > my_timeline(s)) {
@@ -163,7 +165,7 @@ bool race_peers_allow(struct step *s, const char *former)
 	return false;
 }
 
-/* If a member took the key during the poll, still logs that it won by its higher priority. */
+/* Only logs: if a peer took the key during the poll, reports that it had the higher priority. */
 void race_tell_who_was_first(struct step *s)
 {
 	for (unsigned i = 0; i < s->peer_count; i++) {

@@ -28,16 +28,16 @@ bool race_polls_member(const struct step *s, const char *name, const char *api_u
 	return !nofailover || (s->quorum_active && cluster_sync_matches(s->c, name));
 }
 
-/* Whether the candidate needs quorum votes: in a switchover, but not in a manual failover. A
- * switchover must lose no acknowledged commit (S15), and if the leader dies before checking the
- * candidate, only the votes show that the candidate has them all (X19). */
+/* Whether the candidate needs quorum votes. It does in a switchover, which must lose no
+ * acknowledged commit (S15), but not in a manual failover. The leader may die before it has checked
+ * the candidate, and then only the votes prove that no commit is missing (X19). */
 bool switchover_needs_votes(const struct step *s)
 {
 	return s->quorum_active && s->c->failover_leader[0] != '\0';
 }
 
-/* Whether to poll this member as a voter before the leader stops for a named candidate. If too few
- * voters respond, the cluster would have no leader until the request times out (X57, X59). */
+/* Whether the leader polls this voter before it stops for a named candidate. The candidate will
+ * need votes: without them the cluster has no leader until the request times out (X57, X59). */
 static bool vote_asked(const struct step *s, const struct member *p)
 {
 	const struct cluster *c = s->c;
@@ -76,7 +76,8 @@ bool may_take_over(const struct step *s, const struct member *p, bool exclude_ca
 			return false;
 	}
 	bool any = c->failover_present && c->failover_leader[0] == '\0';
-	/* A leader that cannot start has not written /sync, so the old leader has every commit. */
+	/* If this leader is still starting, /sync still names the previous leader. That member has
+	 * every commit, so it may take over. */
 	bool predecessor = s->has_lock && s->starting && str_eq(c->sync_leader, p->name);
 	return !s->sync_active || any || predecessor || cluster_sync_is_voter(c, p->name);
 }

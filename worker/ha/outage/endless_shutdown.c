@@ -35,8 +35,9 @@ static bool is_the_only_standby(const struct step *s)
 	return true;
 }
 
-/* A former leader waits for its archiver, since no other member archives its last WAL. It stops
- * waiting once the new leader has needed it as a standby for primary_outage_timeout (X186, V16). */
+/* Ends a former leader's wait for its archiver by an immediate shutdown. The wait is normally
+ * unlimited, because no other member archives that WAL. It ends once commits on the new leader have
+ * waited primary_outage_timeout for this member as their standby (X186, V16). */
 static void end_archiving(struct step *s)
 {
 	const struct ha_view *v = s->v;

@@ -1,6 +1,6 @@
-/* Handles a manual failover that arrives while the leader runs a task, such as a restart (E-M). If
- * the leader is in an outage, outage.c handles the request instead. That leaves a leader that still
- * accepts commits, maintenance mode, and standby clusters. */
+/* Handles a manual failover that arrives while the leader runs a task, such as a restart (E-M).
+ * This applies if the leader still accepts commits, in maintenance mode, and in a standby cluster.
+ * In all other cases the leader is in an outage, and outage.c handles the request. */
 #include "worker/ha/cluster_ops/pg_upgrade.h"
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/ha/eligibility/eligibility.h"
@@ -15,8 +15,8 @@ static bool runs(const struct step *s)
 	return s->v->proc == PG_PROC_RUNNING && !s->starting && !s->v->hung;
 }
 
-/* Only a switchover's demotion is interrupted. Others have priority, and only before_stop can delay
- * them. */
+/* Whether the running demotion belongs to a switchover. A manual failover interrupts only that
+ * kind. Other demotions take precedence, and nothing but before_stop can delay them. */
 static bool demotes_for_switchover(const struct step *s)
 {
 	return s->m->demote.mode == DEMOTE_GRACEFUL && !s->m->demote.for_failover;
@@ -90,7 +90,7 @@ bool failover_interrupt_polled(struct step *s, bool possible)
 		failover_request_refuse(s);
 		return cycle_again(s);
 	}
-	/* Otherwise the cancelled restart would be reported as a failed start (A11). */
+	/* Clear the flag, or the cancelled restart would be reported as a failed start (A11). */
 	m->postgres.recovering = false;
 	m->stall.busy_since_ms = 0;
 	if (runs(s))

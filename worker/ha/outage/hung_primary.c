@@ -54,7 +54,7 @@ void hung_while_stopping(struct step *s)
 {
 	enum ha_task task = s->v->task;
 	bool stops = task == TASK_RESTART || task == TASK_DEMOTE;
-	/* The CHECKPOINT before the stop hangs as well. */
+	/* Also kill before the stop has begun, because the preceding CHECKPOINT hangs too. */
 	bool before = s->v->proc == PG_PROC_RUNNING && !s->starting;
 	if (!s->v->hung || !stops || (s->v->proc != PG_PROC_STOPPING && !before) || s->paused)
 		return;

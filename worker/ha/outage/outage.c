@@ -29,8 +29,8 @@ static bool stopped_by_hand(const struct step *s)
 	       f->open_pid == 0 && f->control.valid && f->control.state != PG_DB_IN_CRASH_RECOVERY;
 }
 
-/* Whether pg_control, which is read once per HA cycle, shows an unresponsive server in recovery.
- * After a promotion request such a server would otherwise be taken for a primary. */
+/* Whether PostgreSQL does not respond, and a recent read of pg_control shows it in recovery.
+ * Without this test, a server that was asked to promote would be taken for a primary. */
 bool still_in_recovery(const struct step *s)
 {
 	const struct pg_files *f = s->v->files;
@@ -39,8 +39,8 @@ bool still_in_recovery(const struct step *s)
 	       s->v->now_ms - f->read_at_ms <= 2 * s->set->loop_wait_ms;
 }
 
-/* Why this leader accepts no commits, if there is evidence of that. A primary that is only slow, or
- * has no connection left for the agent, may well serve its clients (V12). */
+/* Why this leader accepts no commits; OUTAGE_NONE without clear evidence. A primary that is slow,
+ * or has no free connection for the agent, may still be serving its clients (V12). */
 static enum ha_outage_cause cause_now(const struct step *s)
 {
 	const struct ha_view *v = s->v;
@@ -89,10 +89,11 @@ void outage_remember(struct step *s)
 		o->recovery_ms += v->now_ms - o->counted_ms;
 	else
 		o->waited_ms += v->now_ms - o->counted_ms;
-	/* Only recovery_ms limits a crash loop, so it includes the waits for standbys. */
+	/* Count the wait for standbys as recovery time too. A crash loop alternates between the
+	 * two, and only recovery_ms limits it. */
 	if (o->cause == OUTAGE_RECONNECT)
 		o->recovery_ms += v->now_ms - o->counted_ms;
-	/* Without a lease nothing can be promoted or started, so that time does not count. */
+	/* Time without a lease is not outage time: nothing can be promoted or started then. */
 	o->unconfirmed = v->lock == LOCK_UNCERTAIN && v->now_ms >= v->lease_until_ms && !s->primary;
 	o->store_ok = v->store == STORE_OK;
 	if (v->lock == LOCK_HELD)
@@ -106,9 +107,9 @@ void outage_remember(struct step *s)
 		o->shut_down_ms = shut_down ? v->now_ms : 0;
 }
 
-/* Time left until the outage is overdue. Recovery also gets primary_start_timeout. Other rules
- * apply that to a single start (H1, I3); the total here also limits a series of starts, and a
- * recovery that the postmaster began by itself. */
+/* Time left until the leader must step down. The limit is primary_outage_timeout, plus
+ * primary_start_timeout during WAL recovery. Unlike H1 and I3, which limit a single start, this
+ * also covers a series of starts, and a recovery that the postmaster began by itself. */
 static int64_t time_left_ms(const struct step *s)
 {
 	const struct ha_outage_memory *o = &s->m->outage;
@@ -131,9 +132,10 @@ static int lasted_s(const struct step *s)
 	return (int)((s->v->now_ms - s->m->outage.since_ms) / 1000);
 }
 
-/* Whether to stop renewing an expired lease. Renewals whose responses are lost would keep the key
- * for a member that cannot serve. But after a DCS outage a renewal is the fastest recovery, so
- * while reads work, periods with and without renewals alternate (X100). */
+/* Whether to stop renewing the leader key after the lease has expired. If renewals arrive but their
+ * responses are lost, they keep the key for a member that cannot serve. After a DCS outage,
+ * however, a renewal is the fastest way back. So while the DCS can be read, the member alternates
+ * between renewing and pausing long enough for the key to expire (X100). */
 bool outage_lets_key_expire(struct step *s)
 {
 	struct ha_outage_memory *o = &s->m->outage;
@@ -166,8 +168,9 @@ static bool may_act(const struct step *s)
 	       (!s->v->request.shutdown || s->m->outage.cause == OUTAGE_STOPPING);
 }
 
-/* Whether to act now on a manual failover, unless PostgreSQL can stop cleanly (E-M, I5). The delay
- * avoids acting on a request that has just made this member leader and is not yet removed. */
+/* Whether a manual failover must be handled here and now. If PostgreSQL can stop cleanly, the
+ * ordinary rules handle it (E-M, I5). Otherwise it is due after a short delay, because the request
+ * may be the one that has just made this member leader, and is about to be removed. */
 static bool failover_due(struct step *s)
 {
 	const struct ha_outage_memory *o = &s->m->outage;
@@ -187,8 +190,8 @@ static bool may_be_standby(const struct member *m)
 	return m != NULL && !m->tags.nosync && !m->tags.nostream;
 }
 
-/* Polls possible successors, if there are enough of them. Members outside /sync are included,
- * because this leader rewrote /sync for its own promotion. */
+/* Polls possible successors; returns false if there are too few. Members outside /sync are polled
+ * too, because this leader removed them from /sync for its own promotion. */
 static bool poll_members(struct step *s)
 {
 	struct ha_action *a;
@@ -206,7 +209,7 @@ static bool poll_members(struct step *s)
 	return false;
 }
 
-/* In strict mode a successor without a standby of its own would accept no commits either. */
+/* Whether the poll found a successor. In strict mode it may also need a standby of its own. */
 static bool somebody_can_serve(struct step *s)
 {
 	unsigned standbys = 0;
@@ -220,8 +223,8 @@ static bool somebody_can_serve(struct step *s)
 	return successor_exists(s, false);
 }
 
-/* Changes to an immediate shutdown if the shutdown checkpoint is long written, and only the
- * archiver or a slow replica keeps the postmaster running (X99). */
+/* Changes to an immediate shutdown if the postmaster still runs long after its shutdown checkpoint.
+ * It is then only waiting for the archiver or a slow replica (X99). */
 static bool end_finished_shutdown(struct step *s)
 {
 	const struct ha_outage_memory *o = &s->m->outage;
@@ -239,8 +242,8 @@ static bool end_finished_shutdown(struct step *s)
 		(int)((s->v->now_ms - o->shut_down_ms) / 1000));
 }
 
-/* Changes to an immediate shutdown. The task that ordered the stop then continues, with a new
- * primary_outage_timeout. */
+/* Changes an overdue shutdown to an immediate one, and restarts the outage timer. The task that
+ * ordered the shutdown, such as a restart, then continues. */
 static bool cut_stop_short(struct step *s)
 {
 	s->m->outage.stop_cut = true;
@@ -253,8 +256,8 @@ static bool cut_stop_short(struct step *s)
 		lasted_s(s), cause_words[OUTAGE_STOPPING]);
 }
 
-/* The demotion releases the key after PostgreSQL has exited (S2). Without a postmaster the key is
- * released at once, and a running pg_rewind or clone is not interrupted. */
+/* Plans an immediate demotion, which releases the key after PostgreSQL has exited (S2). If no
+ * postmaster runs, it may only release the key, so that a pg_rewind or clone can go on. */
 void outage_step_down(struct step *s)
 {
 	enum ha_task task = s->v->task;
@@ -265,7 +268,7 @@ void outage_step_down(struct step *s)
 		plan_release(s);
 		return;
 	}
-	/* Force the stop, because a task that stops PostgreSQL waits for the postmaster's exit. */
+	/* Force the stop here: a task that is stopping PostgreSQL ends only after the exit. */
 	if (s->m->outage.cause == OUTAGE_HUNG)
 		plan_add(s, HA_FENCE);
 	else if (s->m->outage.cause == OUTAGE_STOPPING || s->v->proc == PG_PROC_STOPPING)
@@ -284,7 +287,7 @@ static bool give_way(struct step *s)
 		outage_count_attempt(
 			s, my_timeline(s) > 0 ? my_timeline(s) : cluster_timeline(s->c));
 	race_stay_out(s, true);
-	/* If the demotion does not finish, the next HA cycle releases the key without it. */
+	/* Keep the outage overdue, so that a later cycle releases the key if the demotion hangs. */
 	s->m->outage.waited_ms = outage_doubled_ms(s, s->set->primary_outage_timeout_ms);
 	outage_step_down(s);
 	s->plan->log_level = HA_LOG_ERROR;
@@ -317,7 +320,7 @@ bool rule_outage(struct step *s)
 	bool requested = failover_due(s);
 	if (!requested && !overdue(s) && !promotion_stalled(s))
 		return false;
-	/* At most one poll per HA cycle: slow polls of two rules could alternate for ever. */
+	/* Poll at most once per HA cycle, or two rules could take turns polling for ever. */
 	if (s->v->now_ms < o->polled_ms + POLL_AGAIN_MS || s->peer_count > 0) {
 		int64_t at_ms = o->polled_ms + POLL_AGAIN_MS;
 		plan_wake(s, at_ms > s->v->now_ms ? at_ms : s->v->now_ms + 1);

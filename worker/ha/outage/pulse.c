@@ -1,6 +1,6 @@
-/* Decides whether an unresponsive PostgreSQL is hung, or only slowed by load, recovery or its disk.
- * It counts as hung only if every sample shows idle processes, while the worker runs and the data
- * directory is readable. Anything else restarts the timer; a stalled disk gets DISK_MS. Pure. */
+/* Decides whether an unresponsive PostgreSQL is hung or only slow. It is hung if its processes stay
+ * idle in every sample until the time limit. Any activity, or a gap in the samples, restarts the
+ * timer. If the disk is stalled, the limit is at least DISK_MS. Pure. */
 #include "worker/ha/outage/pulse.h"
 
 #include <stddef.h>
@@ -29,7 +29,7 @@ static int64_t clamp(int64_t v, int64_t min, int64_t max)
 	return v < min ? min : v > max ? max : v;
 }
 
-/* The probe interval is half of what the timeout leaves after the minimum time for sampling. */
+/* Reserves WATCH_MIN_MS of the timeout for sampling; the probe interval is half of the rest. */
 int64_t pulse_ask_every_ms(int64_t timeout_ms)
 {
 	return clamp((timeout_ms - WATCH_MIN_MS) / 2, ASK_MIN_MS, ASK_MAX_MS);
@@ -67,7 +67,7 @@ static void begin_anew(struct pulse *p, const struct pulse_look *l)
 	p->still_worked_us = l->worked_us;
 }
 
-/* Whether the processes were active. A drop in total CPU time is an exit, which counts too. */
+/* Whether the processes were active. That includes an exit, which lowers the total CPU time. */
 static bool at_work(const struct pulse *p, const struct pulse_look *l)
 {
 	int64_t idle_us = (l->at_ms - p->still_ms) * 1000 / IDLE_SHARE + IDLE_MORE_US;
@@ -82,8 +82,8 @@ static void judge(struct pulse *p, const struct pulse_look *l, int64_t limit_ms)
 	int64_t need_ms = limit_ms - FIRST_LOOK_MS;
 	if ((p->disk || !readable) && need_ms < DISK_MS)
 		need_ms = DISK_MS;
-	/* Unless all processes are stopped, an established connection must be unresponsive too. A
-	 * new one may be blocked, say by a catalog lock, while existing sessions are served. */
+	/* A new connection without a response is no proof: a catalog lock may block only logins. So
+	 * an established one (l->held) must hang too, or all processes must be stopped. */
 	p->hung = p->lasting && (all_stopped || l->held) && l->at_ms - p->still_ms >= need_ms;
 }
 

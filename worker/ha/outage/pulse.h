@@ -4,8 +4,8 @@
 
 #define PULSE_LOOK_MS 500 /* between two samples of an unresponsive server's processes */
 
-/* The probe interval, and how long a server may be unresponsive before it counts as hung. These two
- * and a reserve for the poll, fencing and key release add up to primary_hang_timeout. */
+/* primary_hang_timeout has three parts: the probe interval, the limit for an unresponsive server,
+ * and a reserve for the failover. These functions return the first two. */
 int64_t pulse_ask_every_ms(int64_t timeout_ms);
 int64_t pulse_limit_ms(int64_t timeout_ms);
 /* Resets the detection after any response from PostgreSQL, even an error. */

@@ -11,8 +11,8 @@ static bool under_way(const struct step *s)
 	return s->has_lock && s->pg_there && s->v->promote_sent && !s->primary;
 }
 
-/* Clears the recorded reason for a promotion once the promoted postmaster is gone. After a crash
- * the primary is promoted again without a leader race, so the old reason would be wrong. */
+/* Clears the promotion's reason for /history once the promoted postmaster has exited. After a crash
+ * this member may be promoted again without a leader race, and must not reuse that reason. */
 static void forget_used_reason(struct step *s)
 {
 	struct ha_timeline *t = &s->m->timeline;
@@ -30,7 +30,8 @@ void promotion_remember(struct step *s)
 		v->generation != p->end_generation)
 		p->end_lsn = 0;
 	if (s->has_lock && !s->standby && v->sql->valid && v->sql->in_recovery) {
-		/* Late in a promotion PostgreSQL reports the new timeline with the old LSN. */
+		/* Keep the timeline from before the promotion request. Late in a promotion,
+		 * PostgreSQL reports the new timeline with the old LSN. */
 		if (!v->promote_sent || p->end_lsn == 0)
 			p->end_tli = my_timeline(s);
 		p->end_lsn = v->sql->wal_end_unknown ? 0 : my_position(s);
@@ -137,7 +138,7 @@ bool promotion_hand_over(struct step *s)
 	int64_t since_ms = stalled ? p->replayed_ms : s->m->outage.since_ms;
 	if (!p->second_try)
 		outage_count_attempt(s, p->end_tli);
-	/* Record which postmaster is stopped, because HA_FENCE does not. */
+	/* Set stop_generation here, because a stop by HA_FENCE would not set it. */
 	s->m->postgres.stop_generation = s->v->generation;
 	stop_for_successor(s);
 	s->plan->log_level = HA_LOG_ERROR;
@@ -161,7 +162,7 @@ static bool give_way(struct step *s)
 		s, RULE_X95, "releasing the leader key after a promotion that did not finish");
 }
 
-/* No write was accepted yet if standby.signal or recovery.conf exists: a promotion removes it. */
+/* Whether no write was accepted: a promotion first removes standby.signal or recovery.conf. */
 static bool never_promoted(const struct pg_files *f)
 {
 	return f->control.valid && f->control.state == PG_DB_IN_ARCHIVE_RECOVERY &&
@@ -176,9 +177,9 @@ bool promotion_stopped(struct step *s)
 	if (p->successor_count == 0)
 		return false;
 	if (s->paused || s->v->lock != LOCK_HELD || !never_promoted(s->v->files)) {
-		/* PostgreSQL is still in archive recovery, so the promotion may have hung after its
-		 * timeline switch, as in recovery_end_command. Other members may catch up before it
-		 * is tried again. */
+		/* If pg_control still shows archive recovery, the promotion may have hung after its
+		 * timeline switch, for example in recovery_end_command. Delay the next try, so that
+		 * other members can catch up. */
 		p->second_try = s->v->files->control.state == PG_DB_IN_ARCHIVE_RECOVERY;
 		p->second_try_ms = 0;
 		p->successor_count = 0;
@@ -188,12 +189,12 @@ bool promotion_stopped(struct step *s)
 		return true;
 	if (s->sync == SYNC_OFF)
 		return give_way(s);
-	/* Name the successors in /sync with quorum 0, since each has every acknowledged commit. */
+	/* List the successors in /sync. Quorum 0 is safe: each has every acknowledged commit. */
 	struct ha_action *a = plan_add(s, HA_WRITE_SYNC);
 	a->write_sync.version = s->c->sync_key_exists ? s->c->sync_version : -1;
 	for (unsigned i = 0; i < p->successor_count; i++)
 		plan_name(s, a, p->successors[i]);
-	/* The write may apply late, so the next promotion here must overwrite /sync (X12). */
+	/* The write may arrive late, so make the next promotion here rewrite /sync (X12). */
 	sync_write_may_apply(s);
 	return plan_await(s, STAGE_GIVE_WAY, AWAIT_DCS, s->set->retry_timeout_ms, RULE_X95);
 }
@@ -209,8 +210,8 @@ bool stage_give_way(struct step *s)
 	return cycle_again(s);
 }
 
-/* Delays a second attempt to promote, so that other members can catch up and take over. The attempt
- * would stall again after its timeline switch (X95). */
+/* Delays the second try of a promotion that hung after its timeline switch. It would probably hang
+ * again, so other members first get time to catch up and take over (X95). */
 bool promotion_left_to_others(struct step *s)
 {
 	if (!s->m->promote.second_try || s->paused)
@@ -220,7 +221,6 @@ bool promotion_left_to_others(struct step *s)
 		"the last promotion did not finish: waiting for another member to catch up");
 }
 
-/* Logs a promotion that has not finished, and ends the HA cycle (G4). */
 bool promotion_report(struct step *s)
 {
 	char since[40];

@@ -2,7 +2,7 @@
 #pragma once
 #include "common/model/cluster.h"
 
-/* Whether a standby must be able to reach the leader: not if it cascades or does not stream. */
+/* Whether a standby connects directly to the leader: it has neither replicatefrom nor nostream. */
 bool unfit_counts_standby(const struct tags *tags);
-/* Whether the leader reports a failed check, or a standby reports that it cannot reach it. */
+/* Whether the leader reports a failed service check, or a standby cannot reach the leader. */
 bool unfit_leader_is_in_doubt(const struct cluster *c);

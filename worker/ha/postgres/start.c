@@ -6,11 +6,10 @@
 #include "worker/ha/sync/sync.h"
 
 #define RELEASE_AGAIN_MS 1000
-/* How long a demoted member waits for the promotion of the new leader, before it starts. */
+/* How long a demoted member delays its own start while the new leader is being promoted. */
 #define SUCCESSOR_MS 1000 /* after a switchover */
 #define PROMOTION_MS 5000 /* after any other demotion */
 
-/* Whether pg_control shows a primary that was not shut down cleanly. */
 static bool control_unclean(const struct step *s)
 {
 	const struct pg_control *k = &s->v->files->control;
@@ -18,9 +17,9 @@ static bool control_unclean(const struct step *s)
 				   k->state == PG_DB_IN_CRASH_RECOVERY);
 }
 
-/* Whether the data is a base backup that was never started; single-user recovery would write WAL
- * and make it diverge. Before version 15 backup_label alone is no proof, because a primary that
- * crashed during an exclusive backup has one too. */
+/* Whether the data is a base backup that was never started. Single-user recovery must not run on
+ * it, because that writes WAL and makes it diverge. Before version 15, standby.signal is required
+ * too: a primary that crashed during an exclusive backup also has a backup_label. */
 static bool fresh_copy(const struct pg_files *f)
 {
 	return f->backup_label && (f->major >= 15 || f->standby_signal);
@@ -169,9 +168,9 @@ static bool undo_switchover(struct step *s)
 		failover_request_name(s));
 }
 
-/* Whether a switchover must be undone: the key is still held after a clean stop, or after one made
- * immediate (X98) without synchronous replication, so that standbys may lack commits. A manual
- * failover accepts that loss, and a standby cluster has no commits of its own. */
+/* Whether a switchover must be undone because the standbys may lack commits. The sign is that the
+ * key is still held after a clean stop or, in asynchronous mode, after a forced one (X98). A manual
+ * failover accepts the loss, and a standby cluster has no commits of its own. */
 static bool switchover_failed(const struct step *s)
 {
 	const struct pg_control *k = &s->v->files->control;
@@ -197,8 +196,8 @@ static bool waits_for_promotion(struct step *s)
 		s, RULE_4_2, "waiting until %s is promoted, to check for divergence", source);
 }
 
-/* After a switchover, briefly delays this start, which on a shared machine or disk would slow the
- * new leader's promotion. Not in synchronous mode, where commits may need this standby. */
+/* After a switchover, briefly delays the old leader's start, which could slow the promotion on a
+ * shared machine or disk. Synchronous mode skips the delay: commits may need this standby. */
 static bool lets_successor_go_first(struct step *s)
 {
 	int64_t until_ms = s->m->demote.ended_ms + SUCCESSOR_MS;
@@ -215,8 +214,8 @@ bool rule_after_demotion(struct step *s)
 	enum ha_demote_mode mode = s->m->demote.mode;
 	if (mode == 0 || mode == DEMOTE_SHUTDOWN)
 		return false;
-	/* Do not start after a failed bootstrap: a new worker would mistake the running standby for
-	 * a bootstrap that is still in recovery (X30). */
+	/* After a failed bootstrap, do not start a standby. If the worker restarted, it would
+	 * mistake that standby for a bootstrap that is still in recovery (X30). */
 	if (s->m->bootstrap.running && !s->m->bootstrap.publish_tried &&
 		s->m->promote.result == TASK_RESULT_FALSE) {
 		s->plan->verdict = VERDICT_DROP;
@@ -245,7 +244,6 @@ bool rule_after_demotion(struct step *s)
 	}
 	bool leads = s->standby && s->has_lock;
 	if (mode == DEMOTE_OFFLINE || s->v->store == STORE_FAILING) {
-		/* PostgreSQL is stopped, so the watchdog is no longer needed. */
 		if (s->v->watchdog_armed)
 			plan_add(s, HA_WATCHDOG_OFF);
 		drop_ssn(s);

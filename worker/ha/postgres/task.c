@@ -10,7 +10,6 @@
 #include "worker/ha/switchover/switchover.h"
 #include "worker/ha/sync/sync.h"
 
-/* Records the result of a task that has ended, before any rule runs. */
 void task_ended(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -42,8 +41,8 @@ void task_ended(struct step *s)
 			result == TASK_RESULT_TRUE ? TASK_RESULT_TRUE : TASK_RESULT_FALSE;
 		break;
 	case TASK_DEMOTE:
-		/* A demotion fails a running bootstrap. Otherwise the server would start as a
-		 * standby without an upstream, and wait for its promotion for ever (X30, L2). */
+		/* If a bootstrap is running, mark it as failed. Otherwise the server would start as
+		 * a standby without an upstream, and wait for ever to be promoted (X30, L2). */
 		if (m->bootstrap.running)
 			m->promote.result = TASK_RESULT_FALSE;
 		if (m->demote.mode != 0)
@@ -139,8 +138,8 @@ static bool start_outdated(struct step *s)
 	/* A leader has an upstream only in a standby cluster. */
 	if (s->has_lock && !s->standby)
 		return false;
-	/* Wait until the supervisor has confirmed the start: a task cancelled earlier would be
-	 * mistaken for a refused start. */
+	/* Cancel only after the supervisor has confirmed that the postmaster runs. An earlier
+	 * cancellation would look as if the supervisor had refused the start. */
 	if (!start || !s->starting || s->v->proc != PG_PROC_RUNNING || s->primary || s->paused ||
 		!follow_target(s, target) || str_eq(target, s->v->following) ||
 		!target_has_address(s, target))

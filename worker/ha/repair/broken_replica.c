@@ -1,5 +1,5 @@
-/* Detects broken replicas by checks, never by a timeout alone: removed WAL (X105), failed starts or
- * damage (X106), a hung restore_command (X108), a refused login (X109). May clone them (X107). */
+/* Detects broken replicas, never by a timeout alone, and may clone them (X107). Faults: removed WAL
+ * (X105), failed starts or damage (X106), hung restore_command (X108), refused login (X109). */
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -21,8 +21,8 @@ static bool clone_helps(enum repair_fault fault)
 	return fault != FAULT_NONE && fault < FAULT_START;
 }
 
-/* Whether the settings allow an automatic clone. remove_data_directory_on_diverged_timelines does,
- * as it permits even the loss of local WAL. As in Patroni, standby clusters are excluded. */
+/* Whether the settings allow an automatic clone. remove_data_directory_on_diverged_timelines
+ * implies it, since that permits even losing WAL. As in Patroni, a standby cluster never clones. */
 static bool clone_allowed(const struct settings *set, enum repair_fault fault)
 {
 	bool rewind = fault == FAULT_HALF_REWOUND && set->remove_on_rewind_failure;
@@ -126,8 +126,8 @@ static void trial_ended(struct step *s)
 			f->trial_error[0] != '\0' ? f->trial_error : "its log has the cause");
 }
 
-/* Resets the failure count once the server has run longer than the last failed one. Accepting
- * connections is not enough, because a bad WAL record may crash the server later. */
+/* Resets the count of failed starts once the postmaster has run longer than the last one that
+ * failed. Accepting connections is not enough: a bad WAL record may crash the server later. */
 static void watch_survival(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;
@@ -194,7 +194,7 @@ static bool restore_hangs(const struct step *s)
 	return since_ms != 0 && s->v->now_ms - since_ms >= s->set->ttl_ms;
 }
 
-/* Tracks progress by replay LSN, as even a failing WAL receiver briefly shows "streaming". */
+/* Tracks progress by the replay LSN, because even a failing WAL receiver briefly "streams". */
 static void watch_replay(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;
@@ -220,8 +220,8 @@ static void watch_replay(struct step *s)
 		r->clones = 0;
 }
 
-/* Re-enables a suspended restore_command once the standby streams or has stopped. Before version 14
- * only a stopped one qualifies: the change needs a restart, which would hang again. */
+/* Turns restore_command on again once the standby streams or has stopped. Before version 14 this
+ * waits for a stop: there the change needs a restart, and the command would hang again. */
 static void resume_restore(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;
@@ -242,8 +242,9 @@ static int64_t clone_due_ms(const struct step *s)
 	return r->cloned_ms + (pause_ms < CLONE_PAUSE_MAX_MS ? pause_ms : CLONE_PAUSE_MAX_MS);
 }
 
-/* Applies the check of where the next WAL is available. Returns true if two checks found it
- * removed; with an archive only after a ttl, because an unreachable archive looks the same. */
+/* Handles the result of the search for the next WAL that replay needs. Returns true if two searches
+ * found that WAL removed. With an archive they must be one ttl apart, because an unreachable
+ * archive looks like one that lacks the WAL. */
 static bool take_supply(struct step *s)
 {
 	const struct repair_facts *f = s->v->repair;
@@ -285,8 +286,8 @@ static void take_response(struct step *s)
 	bool confirmed = about_wal ? take_supply(s) : r->fault != FAULT_WAL_REMOVED;
 	if (!clone_helps(r->fault) || r->order.source[0] == '\0')
 		return;
-	/* Whatever blocked the clone, such as an unmounted volume, may also have made the start
-	 * fail. Now that it is fixed, PostgreSQL must fail again before its data is deleted. */
+	/* An obstacle to the clone has just gone, such as an unmounted volume. It may also have
+	 * caused the failed start, so try another start before deleting the data. */
 	if (f->clone_safe && r->fault == FAULT_DAMAGE_AT_START && r->obstacle[0] != '\0') {
 		clear_fault(s);
 		r->trial_ms = 0;
@@ -298,7 +299,6 @@ static void take_response(struct step *s)
 		r->approved_ms = s->v->now_ms;
 }
 
-/* Returns why the cluster's state forbids an automatic clone now, or NULL if it allows one. */
 static const char *cluster_obstacle(const struct step *s)
 {
 	const struct member *leader = cluster_leader_peek(s->c);
@@ -341,7 +341,8 @@ static void order_check(struct step *s)
 	const char *obstacle = considered ? cluster_obstacle(s) : NULL;
 	if (obstacle != NULL)
 		set_obstacle(s, obstacle);
-	/* The leader must have all of this member's WAL, unless pg_rewind was discarding it. */
+	/* Clone only if the leader has all of this member's WAL. Skip that check after an
+	 * interrupted pg_rewind, which was discarding the extra WAL anyway. */
 	else if (considered && clone_source(s, false, order.source) &&
 		 r->fault != FAULT_HALF_REWOUND)
 		memcpy(order.leader, s->leader, LIMIT_NAME);
@@ -454,8 +455,8 @@ bool rule_repair(struct step *s)
 	return plan_done(s, RULE_X107, "reinitializing from %s: %s", r->order.source, r->reason);
 }
 
-/* After repeated failures, plans a trial start whose error the agent reads directly, because the
- * server log may go anywhere. The trial is repeated periodically, as the cause may change. */
+/* After repeated failed starts, plans a trial start, whose error the agent reads directly instead
+ * of from the server log. The trial is repeated periodically, as the cause may change. */
 bool repair_before_start(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;

@@ -5,8 +5,8 @@
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/repair/repair.h"
 
-/* Forgets a divergence from the remote primary once the promoted standby cluster has had no leader
- * for two ttl. Until then, only members that have not diverged may lead (X43). */
+/* After a standby cluster is promoted, a member that had diverged from the remote primary may not
+ * lead. If no leader appears for two ttl, this clears the divergence so that it may (X43). */
 static void expire_remote_divergence(struct step *s)
 {
 	struct ha_rewind_memory *r = &s->m->rewind;
@@ -23,8 +23,8 @@ static void expire_remote_divergence(struct step *s)
 void divergence_remember(struct step *s)
 {
 	struct ha_timeline *t = &s->m->timeline;
-	/* After the promotion of a standby cluster, its leader's divergence from the remote primary
-	 * no longer matters, even if its key has expired meanwhile. */
+	/* When a standby cluster is promoted, its leader's WAL becomes the reference. So the leader
+	 * forgets its divergence from the remote primary, even if its key has just expired. */
 	bool led = s->has_lock || (s->unlocked && str_eq(s->m->seen.leader, s->v->name));
 	if (led && !s->standby && s->m->rewind.twin_of_remote)
 		s->m->rewind.twin = s->m->rewind.twin_of_remote = false;
@@ -56,8 +56,8 @@ static const char *why_not_repaired(const struct step *s)
 	return f->valid && f->control.valid ? "rewind needs wal_log_hints or data checksums" : NULL;
 }
 
-/* Marks this member as diverged, which fails its health checks: it serves rows that the cluster
- * lacks. If only a reinit helps, logs that once and returns true (X82). */
+/* Marks this member as diverged. Its health checks then fail, because it has rows that the cluster
+ * lacks. If only a reinit can repair it, logs that once and returns true (X82). */
 static bool timeline_diverged(struct step *s, const char *failure)
 {
 	struct ha_timeline *t = &s->m->timeline;
@@ -98,7 +98,6 @@ void ha_replication_note(const struct ha_memory *m, char out[static HA_NOTE_LEN]
 	}
 }
 
-/* Clears the divergence flags: this member's WAL is now an ancestor of the leader's. */
 void data_replaced(struct ha_memory *m)
 {
 	m->rewind.twin = false;
@@ -114,12 +113,11 @@ void rewind_check_ended(struct step *s, enum ha_task_result result)
 		!s->v->sql->valid && s->v->files->control.state == PG_DB_IN_ARCHIVE_RECOVERY;
 	if (!s->pg_there)
 		m->rewind.checked_generation = s->v->generation;
-	/* After a failed check, keep any known divergence, or the member would follow the
-	 * leader. */
+	/* If the check failed, keep any known divergence, so that this member does not follow. */
 	if (result != TASK_RESULT_TRUE)
 		return;
 	enum ha_rewind_state now = s->v->rewind_check_result;
-	/* Same timeline ID, different history: stay in CHECK, to compare with the next leader. */
+	/* A "twin" has the leader's timeline ID but another history. It stays in state CHECK. */
 	m->rewind.twin = s->v->rewind_twin;
 	m->rewind.twin_of_remote = m->rewind.twin && s->standby;
 	m->rewind.need_of_remote = now == REWIND_NEED && s->standby;
@@ -141,8 +139,8 @@ void rewind_ended(struct step *s, enum ha_task_result result)
 		m->rewind.state = REWIND_SUCCESS;
 		m->postgres.start_failed_ms = 0; /* Forget failed starts of the old data. */
 		data_replaced(m);
-		/* Record the data's origin now: the cluster may be promoted before streaming starts
-		 * (X84). */
+		/* Record now that the data came from the remote primary, because the standby
+		 * cluster may be promoted before streaming starts (X84). */
 		if (str_eq(m->rewind.source, HA_TARGET_REMOTE)) {
 			m->leader.stood_by |= s->has_lock;
 			history_data_from_remote(s);
@@ -152,8 +150,8 @@ void rewind_ended(struct step *s, enum ha_task_result result)
 		if (!removes)
 			timeline_diverged(s, "pg_rewind failed");
 	} else if (s->v->rewind_check_again) {
-		/* Check again before following, or the leader's WAL would extend diverged WAL
-		 * (X76). */
+		/* Repeat the divergence check before following. Otherwise the leader's WAL could be
+		 * appended to diverged WAL (X76). */
 		m->rewind.state = REWIND_CHECK;
 		m->rewind.checked_ms = 0;
 	}

@@ -3,8 +3,8 @@
 #include "worker/ha/repair/repair.h"
 #include "worker/ha/space/space.h"
 
-/* Plans crash recovery in single-user mode, at most once between two starts. It is needed only for
- * pg_rewind or for a leader race (B4). */
+/* Plans crash recovery in single-user mode, at most once between two starts. Skips it unless
+ * pg_rewind may run or the cluster has no leader (B4). */
 bool plan_crash_recovery(struct step *s, enum rule rule)
 {
 	if (s->m->postgres.crash_recovery_started_ms != 0 || !(s->unlocked || s->v->can_rewind))
@@ -38,14 +38,14 @@ bool rewind_source_is_primary(const struct step *s)
 	return m == NULL || str_eq(m->role, "primary") || str_eq(m->role, "master");
 }
 
-/* Whether streaming must wait for the divergence check. On a rolled-back disk, crash recovery
- * writes WAL at LSNs already used, and streaming would overwrite that evidence (X43). */
+/* Whether streaming must wait for the divergence check. After a disk rollback, crash recovery
+ * writes diverged WAL. Streaming would overwrite that WAL before the check has seen it (X43). */
 bool rewind_check_comes_first(const struct step *s)
 {
 	return s->m->rewind.recovered_unchecked && !s->unlocked && !rewind_source_is_primary(s);
 }
 
-/* Whether to run the divergence check now. One without a result is repeated after loop_wait. */
+/* Whether the divergence check is due. If it gave no result, it is repeated after loop_wait. */
 static bool check_due(const struct step *s)
 {
 	return s->m->rewind.state == REWIND_CHECK && rewind_source_is_primary(s) &&
@@ -53,8 +53,8 @@ static bool check_due(const struct step *s)
 		       s->v->now_ms - s->m->rewind.checked_ms >= s->set->loop_wait_ms);
 }
 
-/* Stops following, which would append the leader's WAL to different local WAL (X43). A standby
- * leader releases the leader key, so that an intact member can lead and reinit is allowed. */
+/* Disconnects from the upstream, whose WAL must not be appended to different local WAL (X43). A
+ * standby leader also releases the key, so that it can be reinitialized while another leads. */
 static bool refuse_to_follow(struct step *s, const char *leader)
 {
 	if (s->has_lock && s->standby && !s->primary && !s->paused) {
@@ -70,9 +70,9 @@ static bool refuse_to_follow(struct step *s, const char *leader)
 		leader);
 }
 
-/* Delays a replica's pg_rewind until the standby leader is rewound; a running leader gets one ttl
- * to notice its divergence. A rewound server needs the remote primary's WAL to accept connections,
- * so if all were rewound at once and that primary failed, none would come up. */
+/* In a standby cluster, delays a replica's pg_rewind until the leader is rewound, or has kept
+ * running for one ttl. A rewound server needs the remote primary's WAL to accept connections. So if
+ * all members were rewound at once and that primary failed, none would come up. */
 static bool standby_leader_goes_first(struct step *s)
 {
 	const struct member *m = s->unlocked ? NULL : cluster_member_peek(s->c, s->leader);
@@ -97,14 +97,14 @@ bool rewind_step(struct step *s)
 {
 	char source[LIMIT_NAME];
 	bool open = s->m->rewind.state == REWIND_CHECK || s->m->rewind.state == REWIND_NEED;
-	/* Keep checking a same-ID timeline with a different history: nothing else clears it
-	 * (X43). */
+	/* Repeat the check while this member has the leader's timeline ID but a different history.
+	 * Only a new check can clear that state (X43). */
 	if (s->m->rewind.twin && !open) {
 		rewind_trigger(s);
 		open = true;
 	}
-	/* The standby cluster was promoted since the check, so check again. Its leader may never
-	 * come up, and a standby that was stopped for pg_rewind could not take over. */
+	/* The cluster was promoted after the check against the remote primary. Check again rather
+	 * than stop for pg_rewind: this standby may have to take over if the leader fails. */
 	if (s->m->rewind.state == REWIND_NEED && s->m->rewind.need_of_remote && !s->standby &&
 		s->pg_there) {
 		s->m->rewind.state = REWIND_CHECK;
@@ -119,8 +119,7 @@ bool rewind_step(struct step *s)
 		fits = str_copy(
 			plan_task(s, TASK_REWIND_CHECK)->task.rewind.source, LIMIT_NAME, source);
 		INVARIANT(fits);
-		/* Debug level, as this repeats every loop_wait. The check itself logs any
-		 * change. */
+		/* Use debug level: this repeats every loop_wait, and the check logs any change. */
 		s->plan->log_level = HA_LOG_DEBUG;
 		return plan_done(s, RULE_6_3, "checking whether this node diverged from %s", shown);
 	}
@@ -175,8 +174,8 @@ bool rewind_step(struct step *s)
 	return false;
 }
 
-/* Whether the last pg_rewind succeeded, and its source was the current leader or is unknown. A
- * different leader may lack the WAL that was copied (S9). */
+/* Whether the last pg_rewind succeeded and still applies. It does not if the leader is known to
+ * have changed since, because the new leader may lack the WAL that was copied (S9). */
 bool rewound_for_leader(const struct step *s)
 {
 	char source[LIMIT_NAME];
@@ -215,7 +214,7 @@ bool rule_orphan_job(struct step *s)
 	if (s->v->orphan_task == TASK_REWIND && !s->unlocked && s->leader_conn_url[0] != '\0' &&
 		!str_eq(s->leader, s->v->name)) {
 		s->m->rewind.state = REWIND_NEED;
-		s->m->rewind.source[0] = '\0'; /* Its source is not known. */
+		s->m->rewind.source[0] = '\0'; /* The job's source is not known. */
 		struct ha_action *a = plan_task(s, TASK_REWIND);
 		a->task.rewind.remove_on_failure = settings_failed_rewind_removes(s->set);
 		bool fits = str_copy(a->task.rewind.source, LIMIT_NAME, s->leader);
@@ -235,8 +234,8 @@ bool rule_rewind_interrupted(struct step *s)
 	const struct pg_files *f = s->v->files;
 	if (!f->valid || f->mark != PG_MARK_REWIND || s->m->rewind.state == REWIND_SUCCESS)
 		return false;
-	/* pg_rewind writes this state and backup_label last, and only then syncs the files. So the
-	 * directory is complete, unless pg_rewind failed or the machine has rebooted since. */
+	/* pg_rewind writes pg_control and backup_label last, and then syncs. If both are there, the
+	 * rewind is complete, unless it failed or a reboot may have lost unsynced files. */
 	bool written = f->control.valid && f->control.state == PG_DB_IN_ARCHIVE_RECOVERY &&
 		       f->backup_label;
 	if (written && s->m->rewind.state != REWIND_FAILED && !f->mark_from_before) {

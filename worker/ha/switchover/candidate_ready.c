@@ -30,14 +30,15 @@ bool ha_switchover_seen(const struct cluster *c, const char *name)
 }
 
 /* Whether the candidate has shown that it reaches the DCS, by confirming the request in its member
- * key. Patroni and earlier releases cannot confirm, so they pass (X50). */
+ * key. Members that run Patroni or an older pgregent cannot confirm, and always pass (X50). */
 static bool reaches_dcs(const struct step *s, const struct member *m)
 {
 	return s->c->failover_leader[0] == '\0' || !m->reports_switchover || m->switchover_seen;
 }
 
-/* Whether the candidate has received WAL since the request; a walsender can outlive its connection
- * (X50). A candidate that misses the shutdown checkpoint makes the stop a needless outage (X6). */
+/* Whether the candidate has received WAL since the request. A walsender is no proof, because it can
+ * outlive its connection (X50). If the candidate then missed the shutdown checkpoint, the primary
+ * would have been stopped for nothing (X6). */
 static bool receives_wal(struct step *s, const struct ha_peer *p)
 {
 	uint64_t asked_lsn = s->m->switchover.stream_wait_lsn;
@@ -69,7 +70,6 @@ bool candidate_is_expected(const struct step *s)
 	return expected;
 }
 
-/* Returns why no candidate is ready, or NULL if one is. */
 const char *candidates_lack(struct step *s)
 {
 	const char *lack = "no candidate has received new WAL";
@@ -86,8 +86,8 @@ const char *candidates_lack(struct step *s)
 	return lack;
 }
 
-/* Returns false when the wait for a candidate is over. Writes continue meanwhile. A wait is logged
- * only after one second. */
+/* Keeps the request waiting for a candidate, while the primary still accepts writes. Returns false
+ * after CANDIDATE_WAIT_MS. Logs `what` once the wait has lasted a second. */
 bool candidate_wait(struct step *s, const char *what)
 {
 	int64_t waited_ms = candidate_begin_wait(s);

@@ -3,12 +3,11 @@
 #include "worker/ha/slots/slot_ready.h"
 #include "worker/ha/switchover/switchover.h"
 
-/* How long to wait for a candidate to report the slots. A report can be one HA cycle old, and a
- * former primary must first copy the slots. The REST request waits twice as long. */
+/* How long to wait until a candidate reports that it has the slots. Its report can be one HA cycle
+ * old, and a former primary must first copy them. The REST API waits twice as long. */
 #define REPORT_WAIT_MS	10000
 #define REPORT_AGAIN_MS 500
 
-/* The first logical slot of this primary that the member lacks; NULL = none. */
 static const char *first_lacking(const struct step *s, const struct member *m)
 {
 	const struct pg_sql *f = s->v->sql;
@@ -47,7 +46,6 @@ static bool is_better(const struct step *s, const struct ha_peer *a, const struc
 	return a->position > b->position;
 }
 
-/* The best member that could take over and lacks no slot; NULL = none. */
 static const struct ha_peer *best_ready(const struct step *s)
 {
 	const struct ha_peer *best = NULL;
@@ -76,8 +74,7 @@ static unsigned note_lacking(struct step *s, int level, const char *prefix)
 	return count;
 }
 
-/* The leader race ignores slots, so the chosen member is written to /failover as the candidate
- * (X116). */
+/* Writes the chosen candidate to /failover, because the leader race ignores slots (X116). */
 static void name_candidate(struct step *s, const char *name)
 {
 	struct ha_action *a = plan_add(s, HA_REWRITE_FAILOVER);
@@ -87,8 +84,8 @@ static void name_candidate(struct step *s, const char *name)
 		name);
 }
 
-/* Whether to keep waiting for the slots. The timer is that of candidate_begin_wait(), which also
- * keeps a scheduled request from becoming stale (X50). */
+/* Whether to keep waiting for the slots. The wait shares the timer of candidate_begin_wait(),
+ * because a scheduled request is not removed as stale while that timer runs (X50). */
 static bool waits_for_reports(struct step *s, bool log)
 {
 	struct ha_switchover_memory *m = &s->m->switchover;

@@ -19,7 +19,7 @@ struct demotion {
 	uint64_t best_lsn;	 /* LSN of the most advanced candidate */
 	int64_t progress_ms;	 /* when best_lsn last grew; shut_down_ms at first */
 	bool confirmed;		 /* a candidate has the checkpoint */
-	bool refuted;		 /* no candidate has the checkpoint, or can still get it */
+	bool refuted;		 /* no candidate has the checkpoint, and none can still get it */
 };
 
 struct demotion_stop {
@@ -30,8 +30,8 @@ struct demotion_stop {
 	bool planned;	       /* no fault is the cause, so the poolers are paused first */
 	bool abandonable;      /* a cancellation before the stop leaves PostgreSQL running */
 	int64_t timeout_ms;    /* until the stop is escalated; 0 = never */
-	bool releases_early;   /* demotion_shut_down is called before the postmaster has exited */
-	bool restarts_here;    /* no other member takes over, so writes wait for the exit */
+	bool releases_early;   /* the key may be released before the postmaster has exited */
+	bool restarts_here;    /* this member restarts next, so skip the archive backlog */
 };
 
 enum demotion_next {
@@ -42,16 +42,15 @@ enum demotion_next {
 
 struct demotion demotion_of(const struct ha_task_args *args, unsigned candidates);
 struct demotion_stop demotion_stop_of(const struct demotion *d, const struct settings *set);
-/* How long a manual failover waits for before_stop or for a shutdown in progress. Also how long the
- * postmaster may outlast its shutdown checkpoint before an immediate shutdown. */
+/* The time limit for three waits: a manual failover's wait for before_stop, its wait for a shutdown
+ * in progress, and the wait for the postmaster's exit after the shutdown checkpoint. */
 int64_t demotion_patience_ms(const struct settings *set);
-/* Whether the demotion releases the leader key after the stop. */
 bool demotion_releases(const struct demotion *d);
 void demotion_shut_down(struct demotion *d, uint64_t lsn, int64_t ordered_ms, int64_t now_ms);
 /* Records the responses received so far to a poll that was sent at asked_ms. */
 void demotion_heard(struct demotion *d, const struct ha_peer *peers, unsigned count,
 	int64_t asked_ms, int64_t now_ms);
 enum demotion_next demotion_next(struct demotion *d, bool exited, bool cancelled, int64_t now_ms);
-/* When the next poll is due, and when a poll without responses is no longer waited for. */
+/* The time of the next poll, and the time at which the wait for the candidates ends. */
 int64_t demotion_look_ms(const struct demotion *d, int64_t now_ms);
 int64_t demotion_deadline_ms(const struct demotion *d);

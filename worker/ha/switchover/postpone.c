@@ -10,7 +10,7 @@ static bool holds_key(const struct cluster *c, const char *name)
 	return !cluster_unlocked(c) && str_eq(c->leader, name);
 }
 
-/* The phase of the switchover. Only the leader knows of its stop before the key is released. */
+/* The switchover's phase. On other members it is NONE until the leader releases the key. */
 static enum postpone_phase phase_of(const struct postpone_facts *f)
 {
 	if (!cluster_switchover_due(f->c, f->wall_us))
@@ -30,8 +30,8 @@ static bool has_ended(const struct postpone *p, const struct postpone_facts *f)
 	return holds_key(c, f->name) ? f->serves : member_reports_leading(cluster_leader_peek(c));
 }
 
-/* Whether the switchover is waiting for another member. With synchronous replication a standby must
- * act once there is a new leader, because the first commit waits for it. */
+/* Whether the switchover's next step is up to another member. With synchronous replication that
+ * ends once there is a new leader: its first commit waits until this standby follows it. */
 static bool next_step_is_elsewhere(const struct postpone_facts *f)
 {
 	const struct cluster *c = f->c;
@@ -47,8 +47,8 @@ static bool nothing_to_decide(const struct postpone_facts *f)
 	       (f->idle_standby && next_step_is_elsewhere(f));
 }
 
-/* Whether the candidate may skip the state query: its LSN is past the shutdown checkpoint (the last
- * LSN in /status), so it no longer changes. */
+/* Whether the candidate may reuse its last query of PostgreSQL's state. It may if its LSN is past
+ * the old leader's shutdown checkpoint in /status, because no more WAL will arrive. */
 static bool state_is_known(const struct postpone_facts *f)
 {
 	const struct cluster *c = f->c;

@@ -1,6 +1,6 @@
-/* What a member postpones while clients wait for a switchover. Each write of a member key delays
- * the DCS writes of the switchover, and starts HA cycles and queries on all members. The HA rules
- * cope with a late cycle or write in any case, so no guarantee depends on this. Pure. */
+/* A member postpones some work during a switchover, to shorten the clients' wait. A write of its
+ * member key, for example, would delay the switchover's DCS writes and start an HA cycle on every
+ * member. This is only an optimization: no guarantee depends on it. Pure. */
 #pragma once
 #include "common/model/cluster.h"
 

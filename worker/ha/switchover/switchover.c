@@ -30,7 +30,7 @@ bool switchover_begin(struct step *s, enum poll_use use)
 	 * failover in that state. */
 	if (!s->primary && !s->starting && !s->standby)
 		return false;
-	/* A scheduled request that waits for its candidate does not become stale. */
+	/* A scheduled request is not removed as stale while it waits for its candidate. */
 	bool waits = !s->paused && s->m->switchover.stream_wait_ms != 0 &&
 		     s->m->switchover.stream_wait_version == c->failover_version;
 	if (!waits && (c->failover_scheduled || c->failover_schedule_bad)) {
