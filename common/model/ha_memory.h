@@ -86,7 +86,7 @@ struct ha_leader_memory {
 	bool released_unable;  /* this member could not serve; false = pre_promote refused */
 	bool race_decided;     /* the key was requested, and no primary ran under it yet (X51) */
 	int64_t unpromoted_ms; /* since when the key is held without a primary; 0 = it is not */
-	bool stood_by;	       /* the key has been held since this was a standby leader (X84) */
+	bool history_first;    /* write /history before the promotion (X84) */
 	int64_t history_asked_ms; /* when /history was last written before a promotion (X84) */
 	/* How often this member gave up the key during an outage, and on which timeline. */
 	int gave_way_count;

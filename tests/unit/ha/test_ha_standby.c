@@ -260,7 +260,7 @@ static void test_history_of_a_leader_in_between(void **state)
 	(void)state;
 	struct fx *f = fx_new();
 	fx_pg(f, 'R');
-	f->m.leader.stood_by = true;
+	f->m.leader.history_first = true;
 	f->history[0] = (struct history_row){ .timeline = 1, .lsn = UINT32_MAX };
 	FX_SET(f->history[0].time, "2026-01-01T00:00:00+00:00");
 	f->c.history_count = 1;

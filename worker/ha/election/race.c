@@ -251,9 +251,9 @@ bool stage_acquire(struct step *s)
 		return cycle_again(s); /* The key has already been lost again. */
 	s->m->leader.lock_won = true;
 	s->m->promote.unable_count = 0;
-	/* Allow /history to be overwritten before the promotion only if it is older than this
-	 * member's data. Otherwise it may record the promotions of other members (X84). */
-	s->m->leader.stood_by = s->history_is_older;
+	/* Write /history before the promotion only if it predates this member's data, as after a
+	 * major upgrade. Otherwise it may record the promotions of other members (X84). */
+	s->m->leader.history_first = s->history_is_older;
 	last_leader_replaced(s);
 	acquired_failover_key(s);
 	if (s->standby)

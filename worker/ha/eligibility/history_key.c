@@ -36,7 +36,7 @@ void history_of_remote(struct step *s)
 	if (!v->follow_known || !str_eq(v->following, HA_TARGET_REMOTE) || !v->sql->valid ||
 		!v->sql->receiver_streaming)
 		return;
-	s->m->leader.stood_by = true;
+	s->m->leader.history_first = true;
 	history_step(s);
 }
 
@@ -91,11 +91,11 @@ bool history_comes_first(struct step *s)
 {
 	const struct ha_view *v = s->v;
 	int64_t tli = my_timeline(s);
-	if (!s->m->leader.stood_by)
+	if (!s->m->leader.history_first)
 		return false;
 	bool read = tli == 1 || v->local_history_tli == tli;
 	if (read && !outdated(s)) {
-		s->m->leader.stood_by = false;
+		s->m->leader.history_first = false;
 		return false;
 	}
 	if (v->now_ms - s->m->leader.history_asked_ms >= s->set->retry_timeout_ms) {

@@ -66,7 +66,7 @@ bool rule_leader_exists(struct step *s)
 {
 	if (!s->has_lock) {
 		s->m->promote.detaching = false;
-		s->m->leader.stood_by = false;
+		s->m->leader.history_first = false;
 		bool mine = str_eq(s->leader, s->v->name);
 		if (mine && s->v->lock == LOCK_LOST && !s->primary)
 			return plan_done(s, RULE_E5,

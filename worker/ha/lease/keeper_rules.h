@@ -69,7 +69,7 @@ enum keeper_action_kind {
 	KEEPER_SEND = 1, /* send .op to the DCS; with .other, on another endpoint and connection */
 	KEEPER_REPORT,	 /* MSG_LEASE to the supervisor */
 	KEEPER_DONE,	 /* result of KEEPER_ACQUIRE, TAKE, RELEASE: hand it to ha_step */
-	KEEPER_SET_TTL,	 /* pass .ttl_ms to the DCS, which is safe now (dcs_reconfigure) */
+	KEEPER_SET_TTL,	 /* use .ttl_ms in the DCS; the local lease is no longer than that */
 	KEEPER_WAKE,	 /* the state of the leader key has changed: run an HA cycle now */
 	KEEPER_READ,	 /* read the DCS now; on success, KEEPER_SNAPSHOT follows */
 	KEEPER_PROVE,	 /* check that PostgreSQL is a standby; if so, KEEPER_PROOF follows */
@@ -118,7 +118,7 @@ struct keeper {
 	/* When maintenance mode ends, fencing resumes after a recovery report, or at this time. */
 	int64_t resume_at_ms; /* 0 = nothing waits */
 	bool next_paused, next_pause_enforce;
-	bool lost; /* the key is lost, and the supervisor has not accepted lease 0 yet */
+	bool lost; /* the key is lost, and the supervisor has not confirmed the lease's end */
 	enum ha_verdict verdict;
 	int64_t verdict_at_ms;
 	uint32_t epoch;	     /* responses to requests of an earlier epoch are ignored */

@@ -142,7 +142,7 @@ void rewind_ended(struct step *s, enum ha_task_result result)
 		/* Record now that the data came from the remote primary, because the standby
 		 * cluster may be promoted before streaming starts (X84). */
 		if (str_eq(m->rewind.source, HA_TARGET_REMOTE)) {
-			m->leader.stood_by |= s->has_lock;
+			m->leader.history_first |= s->has_lock;
 			history_data_from_remote(s);
 		}
 	} else if (result == TASK_RESULT_FALSE) { /* A removed directory is cloned (A12). */
