@@ -333,11 +333,11 @@ enum err_code adopt_finish(const struct setup *s, struct err *err)
 	snprintf(pg_ctl, sizeof(pg_ctl), "%s/pg_ctl", bin_dir);
 	char *status[] = { pg_ctl, "status", "-D", data_dir, NULL };
 	char *stop[] = { pg_ctl, "stop", "-m", "fast", "-t", "3600", "-D", data_dir, NULL };
-	if (node_store_pid(s) == 0 && run_program(s, status, true, NULL) == 0) {
+	if (node_store_pid(s) == 0 && run_as_user(s, status, NULL) == 0) {
 		printf(s->o.no_start
 				? "Stopping PostgreSQL. It stays down until you start the agent.\n"
 				: "Stopping PostgreSQL; the agent starts it again.\n");
-		if (run_program(s, stop, true, NULL) != 0)
+		if (run_as_user(s, stop, NULL) != 0)
 			return err_set(err, ERR_STATE, 0,
 				"could not stop the server in %s: stop it, and repeat this command",
 				data_dir);

@@ -10,7 +10,9 @@
 #include "common/core/str.h"
 #include "worker/programs/setup/setup.h"
 
-#define UNIT_MAX (LIMIT_NAME + 32)
+#define UNIT_MAX     (LIMIT_NAME + 32)
+#define SYSTEMCTL_MS 120000
+#define UNIT_STOP_MS 3600000 /* it includes the shutdown checkpoint */
 
 static bool drop_to_user(const void *setup)
 {
@@ -19,15 +21,26 @@ static bool drop_to_user(const void *setup)
 					 setgid(s->gid) == 0 && setuid(s->uid) == 0);
 }
 
-int run_program(const struct setup *s, char *const argv[], bool as_user, struct buf *out)
+static int run_within(int64_t timeout_ms, struct child *c, struct buf *out)
 {
-	struct child c = { .argv = (const char *const *)argv,
-		.prepare = as_user ? drop_to_user : NULL,
-		.arg = s };
-	enum err_code rc = child_run(&c, WAIT_FOREVER, out, NULL);
-	return (rc == ERR_OK || rc == ERR_STATE) && c.status >= 0 ? c.status
-	       : rc == ERR_NOTFOUND				  ? 127
-								  : -1;
+	enum err_code rc = child_run(c, timeout_ms, out, NULL);
+	if (rc == ERR_TIMEOUT)
+		fprintf(stderr, "pgregent: %s did not finish within %d s\n", c->argv[0],
+			(int)(timeout_ms / 1000));
+	return (rc == ERR_OK || rc == ERR_STATE) && c->status >= 0 ? c->status
+	       : rc == ERR_NOTFOUND				   ? 127
+								   : -1;
+}
+
+static int systemctl(char *const argv[], int64_t timeout_ms, struct buf *out)
+{
+	return run_within(timeout_ms, &(struct child){ .argv = (const char *const *)argv }, out);
+}
+
+int run_as_user(const struct setup *s, char *const argv[], struct buf *out)
+{
+	struct child c = { .argv = (const char *const *)argv, .prepare = drop_to_user, .arg = s };
+	return run_within(WAIT_FOREVER, &c, out);
 }
 
 /* The installed unit that reads this configuration, if systemd runs. */
@@ -42,7 +55,7 @@ static bool find_unit(const struct setup *s, char out[static UNIT_MAX])
 	snprintf(wanted, sizeof(wanted), " %s ", s->config);
 	char *argv[] = { "systemctl", "show", "--property=ExecStart", out, NULL };
 	return geteuid() == 0 && access("/run/systemd/system", F_OK) == 0 &&
-	       run_program(s, argv, false, &command) == 0 &&
+	       systemctl(argv, SYSTEMCTL_MS, &command) == 0 &&
 	       strstr(buf_str(&command), wanted) != NULL;
 }
 
@@ -57,7 +70,7 @@ enum err_code service_start(const struct setup *s, bool *out_runs, struct err *e
 	/* The unit's own start has no time limit, so it is not waited for. */
 	char *enable[] = { "systemctl", "--quiet", "enable", unit, NULL };
 	char *start[] = { "systemctl", "--no-block", "start", unit, NULL };
-	if (run_program(s, enable, false, NULL) != 0 || run_program(s, start, false, NULL) != 0)
+	if (systemctl(enable, SYSTEMCTL_MS, NULL) != 0 || systemctl(start, SYSTEMCTL_MS, NULL) != 0)
 		return err_set(err, ERR_STATE, 0,
 			"could not start %s: see journalctl -u %s, and repeat this command", unit,
 			unit);
@@ -95,6 +108,6 @@ void service_disable(const struct setup *s)
 {
 	char unit[UNIT_MAX];
 	char *argv[] = { "systemctl", "--quiet", "disable", "--now", unit, NULL };
-	if (find_unit(s, unit) && run_program(s, argv, false, NULL) != 0)
+	if (find_unit(s, unit) && systemctl(argv, UNIT_STOP_MS, NULL) != 0)
 		fprintf(stderr, "pgregent: could not disable %s\n", unit);
 }

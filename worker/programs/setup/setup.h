@@ -115,8 +115,9 @@ bool authority_is_original(const struct setup *s);
 MUST_USE enum err_code authority_match(const struct setup *s, struct err *err);
 
 /* service.c */
-/* Runs a program to its end; its exit status, or -1. out: NULL, or its standard output. */
-int run_program(const struct setup *s, char *const argv[], bool as_user, struct buf *out);
+/* Runs a program that has a time limit of its own as PostgreSQL's user. Returns its exit status, or
+ * -1. out: NULL, or its standard output. */
+int run_as_user(const struct setup *s, char *const argv[], struct buf *out);
 /* Starts the unit that reads this configuration. *out_runs: an agent runs afterwards. */
 MUST_USE enum err_code service_start(const struct setup *s, bool *out_runs, struct err *err);
 /* Without a unit: executes the agent, unless --no-start was given. */
