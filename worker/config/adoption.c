@@ -12,7 +12,8 @@
 void adoption_begin(struct adoption *a, const json_t *local)
 {
 	const char *dir = json_path_str(local, "raft.data_dir");
-	a->pending = dir != NULL &&
+	/* A file that cannot be deleted would start every later worker without a lease. */
+	a->pending = dir != NULL && access(dir, W_OK) == 0 &&
 		     str_format(a->file, sizeof(a->file), "%s/" MANAGED_ADOPTING_FILE, dir) &&
 		     access(a->file, F_OK) == 0;
 	if (a->pending)
