@@ -363,6 +363,8 @@ static json_t *assess_data_loss(const json_t *status, const json_t *leader, cons
 		buf_adds(&text, " plus the last ");
 		text_of_duration(number(status, "settings.ttl_ms"), &text);
 	}
+	if (best != NULL && condition_with(leader, 0, CONDITION_UNLOGGED_TABLES) != NULL)
+		buf_adds(&text, "; but all rows of unlogged tables");
 	return json_pack("{s:o,s:b,s:s}", "bytes",
 		best == NULL ? json_null()
 			     : json_integer(synchronous ? 0 : number(best, "lag_bytes")),

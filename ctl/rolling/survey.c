@@ -94,7 +94,7 @@ static void read_pending(const json_t *own, struct rolling_member *m)
 static void read_status(const json_t *entry, struct rolling_member *m)
 {
 	static const char *const obstacles[] = { "hba_invalid", "settings_file_invalid",
-		"other_major_installed" };
+		"tls_file_unusable", "other_major_installed" };
 	SET_TEXT(m->name, member_str(entry, "name"));
 	SET_TEXT(m->api_url, member_str(entry, "api_url"));
 	SET_TEXT(m->upstream, member_str(entry, "upstream"));

@@ -1,6 +1,7 @@
 /* What makes an application fail while the server is healthy: locks, forgotten transactions, and
  * the settings of its database or role. The query follows that of vitals.c on the same connection.
- * It reads no query text, because conditions are served without authentication. Worker process. */
+ * It returns no query text, because conditions are served without authentication. Worker process.
+ */
 #include <stdio.h>
 
 #include "common/core/clock.h"
@@ -21,6 +22,7 @@
 #define ROLLBACKS_USUAL_PERCENT 5
 #define ROLLBACKS_CYCLES	3
 #define ROLLBACKS_UNUSUAL_MS	3600000
+#define STATISTICS_DELAY_MS	15000 /* an idle session reports its statistics after 10 s */
 
 /* An open session that could not be opened again. A line with a group, a pattern or a host name may
  * or may not apply, so it counts if it admits the client, and never as the line that rejects it. */
@@ -120,6 +122,14 @@ const char activity_query[] =
 	" ON usesysid = r.oid),"
 	"'transactions', (SELECT json_object_agg(datname, ARRAY[xact_commit, xact_rollback])"
 	" FROM pg_stat_database WHERE datname IS NOT NULL),"
+	"'inserts', (SELECT json_object_agg(datname, json_build_object('rows', tup_inserted,"
+	" 'role', usename, 'ago_ms', (extract(epoch FROM at - state_change) * 1000)::bigint))"
+	" FROM pg_stat_database LEFT JOIN (SELECT DISTINCT ON (datid) datid, usename, at, "
+	"state_change"
+	" FROM a WHERE state LIKE 'idle%' AND state <> 'idle in transaction'"
+	" AND query ~* '^[[:space:]]*insert[[:space:]]' AND query !~* 'select|conflict'"
+	" AND octet_length(query) < 1000 ORDER BY datid, state_change DESC) i USING (datid)"
+	" WHERE datname IS NOT NULL),"
 	"'oldest_database', (SELECT json_build_object('database', datname, 'age', "
 	"age(datfrozenxid))"
 	" FROM pg_database ORDER BY age(datfrozenxid) DESC LIMIT 1),"
@@ -183,6 +193,36 @@ static void compare_rollbacks(struct explain *ex, json_t *now)
 	r->counted_ms = now_ms;
 }
 
+/* From version 15 on, a session whose statements all fail before they touch a table reports no
+ * rollbacks. But an INSERT with VALUES and without ON CONFLICT either adds a row or has failed. A
+ * database counts once it was seen to get rows, which excludes one with only foreign tables. */
+static void compare_inserts(struct vitals *v, const json_t *before, json_t *now)
+{
+	const char *database;
+	json_t *row;
+	v->inserts.database[0] = '\0';
+	json_object_foreach(now, database, row)
+	{
+		const json_t *was = json_object_get(before, database);
+		const char *role = json_path_str(row, "role");
+		bool grew = was != NULL && number(row, "rows") != number(was, "rows");
+		int64_t grew_ms = grew ? v->asked_ms : number(was, "grew_ms");
+		int64_t last_ms = role != NULL ? v->asked_ms - number(row, "ago_ms") : 0;
+		/* The first INSERT that ended after the last new row was counted. */
+		int64_t first_ms = grew ? 0 : number(was, "first_ms");
+		if (first_ms == 0 && grew_ms != 0 && last_ms > grew_ms)
+			first_ms = last_ms;
+		json_object_set_new(row, "grew_ms", json_integer(grew_ms));
+		json_object_set_new(row, "first_ms", json_integer(first_ms));
+		if (first_ms == 0 || last_ms - first_ms < STATISTICS_DELAY_MS ||
+			v->asked_ms - last_ms > STATISTICS_DELAY_MS)
+			continue;
+		utf8_copy(v->inserts.database, sizeof(v->inserts.database), database);
+		utf8_copy(v->inserts.role, sizeof(v->inserts.role), role);
+		v->inserts.span_ms = v->asked_ms - grew_ms;
+	}
+}
+
 /* PostgreSQL counts no failed logins. What can be seen is that a role in use has got another
  * password, and has opened no session since. Each row has a checksum of the password, and the
  * newest login. */
@@ -212,6 +252,8 @@ void activity_take(struct explain *ex, json_t *sample)
 	int64_t pid = number(sample, "checkpointer");
 	compare_passwords(
 		v, json_object_get(v->activity, "passwords"), json_object_get(sample, "passwords"));
+	compare_inserts(
+		v, json_object_get(v->activity, "inserts"), json_object_get(sample, "inserts"));
 	json_decref(v->activity);
 	v->activity = sample;
 	if (pid == 0)
@@ -278,6 +320,10 @@ void detect_activity(struct explain *ex)
 		condition_holds(&ex->conditions, CONDITION_TRANSACTIONS_FAIL,
 			.database = v->rollbacks.database, .count = v->rollbacks.count,
 			.limit = v->rollbacks.transactions, .duration_ms = v->rollbacks.span_ms);
+	/* A Citus coordinator passes the rows on to its workers. */
+	else if (v->inserts.database[0] != '\0' && !ex->g->set.citus)
+		condition_holds(&ex->conditions, CONDITION_INSERTS_FAIL, .role = v->inserts.role,
+			.database = v->inserts.database, .duration_ms = v->inserts.span_ms);
 	hold_if_found(ex, "password",
 		json_integer_value(json_path(v->activity, "password.ms")) > 0
 			? CONDITION_PASSWORD_EXPIRES

@@ -104,6 +104,12 @@ void detect_service(struct explain *ex)
 	if (dc->database[0] != '\0')
 		condition_holds(&ex->conditions, CONDITION_DATABASE_LACKS_SOFTWARE,
 			.database = dc->database, .reason = dc->reason);
+	if (dc->tls_fault[0] != '\0')
+		condition_holds(
+			&ex->conditions, CONDITION_TLS_FILE_UNUSABLE, .reason = dc->tls_fault);
+	if (leads && dc->unlogged.count > 0)
+		condition_holds(&ex->conditions, CONDITION_UNLOGGED_TABLES,
+			.database = dc->unlogged.database, .count = dc->unlogged.count);
 	if (pooler_check_fails(&sc->pooler))
 		condition_holds(&ex->conditions, CONDITION_CANNOT_REACH_POOLER,
 			.member = sc->pooler.member, .reason = sc->pooler.reason);

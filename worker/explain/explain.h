@@ -52,6 +52,11 @@ struct vitals {
 		int64_t counted_ms, count, transactions, span_ms;
 	} rollbacks;
 	struct {
+		char database[LIMIT_NAME]; /* INSERT statements add no rows to it; "" = none */
+		char role[LIMIT_NAME];
+		int64_t span_ms;
+	} inserts;
+	struct {
 		char role[LIMIT_NAME]; /* it has opened no session with its new password; "" = none
 					*/
 		int64_t changed_ms, login_ms;

@@ -4,12 +4,15 @@ import itertools
 import json
 import os
 import re
+import shutil
 import signal
+import time
 
 import psycopg2
 import pytest
 
-from members.incidents import BOUND, aside, connect, pid_of, start
+from members.incidents import BOUND, aside, connect, pid_of, settings, start
+from basics.pki import pki  # noqa: F401
 from basics.util import wait_until
 
 
@@ -158,6 +161,27 @@ def a_sequence_that_has_run_out(c, op):
     op.gone("transactions_fail")
 
 
+def a_privilege_that_was_revoked(c, op):
+    """The session stays open and runs nothing else, so PostgreSQL 15 and later count none of its rollbacks."""
+    n0 = c.members[0]
+    n0.sql("CREATE DATABASE forum")
+    with contextlib.closing(connect(n0, dbname="forum")) as owner, contextlib.closing(connect(n0, user="app", dbname="forum")) as session:
+        def status_after_an_insert():
+            with contextlib.suppress(psycopg2.errors.InsufficientPrivilege):
+                session.cursor().execute("INSERT INTO posts VALUES ('a secret')")
+            return op.status()
+        owner.cursor().execute("CREATE TABLE posts (body text); GRANT INSERT ON posts TO app")
+        for _ in range(6):
+            assert "inserts_fail" not in json.dumps(status_after_an_insert())
+            time.sleep(0.5)
+        owner.cursor().execute("REVOKE INSERT ON posts FROM app")
+        wait_until(lambda: "inserts_fail" in status_after_an_insert()["health"]["writes"]["text"], BOUND, "status shows the failures", 0.5)
+        op.finds("inserts_fail", n0, "role app keeps running INSERT in database forum", "a privilege")
+        assert "secret" not in n0.status("/pgregent/member")[1]
+        owner.cursor().execute("GRANT INSERT ON posts TO app")
+        wait_until(lambda: status_after_an_insert()["health"]["writes"]["ok"], BOUND, "the condition ends", 0.5)
+
+
 def a_role_that_waits_for_no_standby(c, op):
     n0 = c.members[0]
     wait_until(lambda: health(op)["data_loss"]["synchronous"], BOUND, "a standby is synchronous")
@@ -193,8 +217,8 @@ def test_what_makes_an_application_fail(make):
     with a_queue_behind_an_idle_transaction(c, op):
         a_read_only_database(c, op)
     for incident in (passwords_that_expire, a_role_that_is_shut_out, a_line_of_pg_hba_that_rejects, a_changed_password,
-                     a_sequence_that_has_run_out, a_role_that_waits_for_no_standby, a_replication_role_that_could_not_connect_again,
-                     the_wraparound_limit):
+                     a_sequence_that_has_run_out, a_privilege_that_was_revoked, a_role_that_waits_for_no_standby,
+                     a_replication_role_that_could_not_connect_again, the_wraparound_limit):
         incident(c, op)
     op.all_clear()
     backends_that_crash(c, op)
@@ -236,6 +260,29 @@ def test_a_standby_that_lacks_a_library_is_no_candidate(make):
     for m in c.members:
         op.finds("database_lacks_software", m, "database postgres needs: .*xx_XX", "locale")
     assert health(op)["failover"]["ok"]
+
+
+def test_unlogged_tables_and_tls_files_are_named_before_they_do_harm(make, pki, work):  # noqa: F811
+    key, certificate = (shutil.copy(pki + "/server" + suffix, work) for suffix in (".key", ".crt"))
+    os.chmod(key, 0o600)
+    c, op = start(make, 2, postgresql=settings({"ssl": "on", "ssl_key_file": key, "ssl_cert_file": certificate}))
+    n0, n1 = c.members
+    n0.sql("CREATE UNLOGGED TABLE carts (id int)")
+    os.chmod(key, 0o644)
+    op.finds("unlogged_tables", n0, r"database postgres has unlogged tables.*: 1\)", "SET LOGGED")
+    assert health(op)["data_loss"]["text"].endswith("all rows of unlogged tables")
+    op.finds("tls_file_unusable", n1, "the file of ssl_key_file has mode 0644", "chmod")
+    postmaster = n1.postmaster()
+    for how in (["n1"], ["--rolling"]):
+        refused = op.run("restart", "--force", "it", *how)
+        assert b"ssl_key_file has mode 0644" in refused.stdout + refused.stderr
+    os.chmod(key, 0o600)
+    os.rename(certificate, certificate + ".old")
+    assert b"ssl_cert_file cannot be opened" in op.run("restart", "--force", "it", "n1").stdout
+    assert n1.postmaster() == postmaster
+    os.rename(certificate + ".old", certificate)
+    n0.sql("ALTER TABLE carts SET LOGGED")
+    op.all_clear()
 
 
 def test_a_failure_that_the_standby_shares_causes_no_failover(make):

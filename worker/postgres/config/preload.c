@@ -58,5 +58,12 @@ void seq_preload_step(struct co *co)
 			"%s has an error, PostgreSQL would not start: correct it, and run "
 			"pgregentctl reload",
 			PQgetvalue(co->res, 0, 0));
+	s->tls = (struct seq_tls_files){ .conn = &s->p->sql };
+	co_call(co, &s->tls.co, seq_tls_files_step);
+	CO_WAIT(co);
+	if (co->cancelled)
+		CO_RETURN(co, false, "cancelled");
+	if (!co->ok)
+		CO_RETURN(co, false, "%s, PostgreSQL would not start", co->note);
 	CO_END(co);
 }

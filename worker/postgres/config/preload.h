@@ -1,12 +1,14 @@
 /* Before a planned restart: are the libraries there that the server is to load at its start, and
  * are its configuration files valid? One misspelled word would keep it down. Worker process. */
 #pragma once
+#include "worker/postgres/config/tls_files.h"
 #include "worker/postgres/pgctx.h"
 
-/* Ends badly only when a library is missing or a line is invalid; result_text names it. A server
+/* Fails only for a missing library, an invalid line or a TLS file; result_text names it. A server
  * that cannot be asked is no reason against a restart. */
 struct seq_preload {
 	struct co co;
 	struct pgctx *p;
+	struct seq_tls_files tls; /* private */
 };
 void seq_preload_step(struct co *co);

@@ -23,7 +23,8 @@ static const char names_sql[] = "SELECT datname FROM pg_database WHERE datallowc
 				" AND NOT datistemplate AND datconnlimit <> -2 ORDER BY oid";
 
 /* The libraries of C functions are looked for as PostgreSQL does, but not loaded. The second column
- * is a statement that uses each collation on which something depends. */
+ * is a statement that uses each collation on which something depends. The third counts the unlogged
+ * tables that no extension owns. */
 static const char needs_sql[] =
 	"WITH lib AS (SELECT setting AS dir FROM pg_config WHERE name = 'PKGLIBDIR'),"
 	" wanted AS (SELECT DISTINCT probin FROM pg_proc WHERE oid >= 16384 AND prolang = 13)"
@@ -34,7 +35,10 @@ static const char needs_sql[] =
 	" WHERE (pg_stat_file(replace(path, '$libdir', dir) || suffix, true)).size > 0)),"
 	" (SELECT 'SELECT ARRAY[' || string_agg(format('''a'' < ''b'' COLLATE %s.%I',"
 	" collnamespace::regnamespace, collname), ', ') || ']' FROM pg_collation WHERE oid IN ("
-	"SELECT refobjid FROM pg_depend WHERE refclassid = 'pg_collation'::regclass))";
+	"SELECT refobjid FROM pg_depend WHERE refclassid = 'pg_collation'::regclass)),"
+	" (SELECT count(*) FROM pg_class c WHERE relpersistence = 'u' AND relkind = 'r'"
+	" AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass"
+	" AND objid = c.oid AND deptype = 'e'))";
 
 struct database_check *database_check_new(struct server *srv)
 {
@@ -77,6 +81,14 @@ static void ask(struct database_check *dc, const char *database, const char *sql
 	co_sql(&dc->co, &dc->conn, sql, NULL, 0, SQL_MS);
 }
 
+static void count_unlogged(struct database_check *dc)
+{
+	if (dc->counted.count == 0)
+		utf8_copy(dc->counted.database, sizeof(dc->counted.database),
+			PQgetvalue(dc->names, dc->at, 0));
+	dc->counted.count += strtoll(PQgetvalue(dc->co.res, 0, 2), NULL, 10);
+}
+
 /* Ends badly if a database lacks something: dc->at is that database, and result_text the reason.
  * Otherwise dc->cleared says whether the database of the last result was checked, or is gone. */
 static void run_step(struct co *co)
@@ -90,6 +102,11 @@ static void run_step(struct co *co)
 	dc->cleared = dc->names != NULL;
 	for (int i = 0; i < PQntuples(dc->names); i++)
 		dc->cleared = dc->cleared && !is_named_by_result(dc, i);
+	dc->tls = (struct seq_tls_files){ .conn = &dc->conn };
+	co_call(co, &dc->tls.co, seq_tls_files_step);
+	CO_WAIT(co);
+	utf8_copy(dc->tls_fault, sizeof(dc->tls_fault), co->ok ? "" : co->note);
+	dc->counted.count = 0;
 	for (dc->at = 0; dc->at < PQntuples(dc->names) && is_wanted(dc); dc->at++) {
 		if (dc->at >= UNPAUSED) {
 			pgc_close(&dc->conn);
@@ -98,6 +115,8 @@ static void run_step(struct co *co)
 		}
 		ask(dc, PQgetvalue(dc->names, dc->at, 0), needs_sql);
 		CO_WAIT(co);
+		if (co->ok)
+			count_unlogged(dc);
 		if (co->ok && !PQgetisnull(co->res, 0, 0))
 			CO_RETURN(co, false, "its functions need the library %s",
 				PQgetvalue(co->res, 0, 0));
@@ -125,6 +144,8 @@ static void on_run(struct co *co, void *arg)
 			lacks ? PQgetvalue(dc->names, dc->at, 0) : "");
 		utf8_copy(dc->reason, sizeof(dc->reason), lacks ? co->result_text : "");
 	}
+	if (dc->names != NULL && is_wanted(dc))
+		dc->unlogged = dc->counted;
 	PQclear(dc->names);
 	dc->names = NULL;
 	pgc_close(&dc->conn);
@@ -151,10 +172,12 @@ void database_check_follow(struct server *srv, void (*changed)(void *arg), void 
 	if (dc->generation != srv->host.pg.generation ||
 		srv->g->set.service_check_interval_ms == 0) {
 		dc->generation = srv->host.pg.generation;
-		dc->database[0] = '\0';
+		dc->database[0] = dc->tls_fault[0] = '\0';
+		dc->unlogged.count = 0;
 		dc->ended_ms = clock_boot_ms() + FIRST_MS - RUN_EVERY_MS;
 	}
-	begin_after(dc, dc->database[0] != '\0' ? AGAIN_MS : RUN_EVERY_MS);
+	bool failed = dc->database[0] != '\0' || dc->tls_fault[0] != '\0';
+	begin_after(dc, failed ? AGAIN_MS : RUN_EVERY_MS);
 }
 
 void database_check_refresh(struct server *srv)

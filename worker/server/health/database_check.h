@@ -1,16 +1,25 @@
 /* Does this machine have the libraries and locales that each database needs? A standby replays WAL
- * without them, so their absence would show only after its promotion. Worker process. */
+ * without them, so their absence would show only after its promotion. The same run finds unlogged
+ * tables, and TLS files with which PostgreSQL would not start again. Worker process. */
 #pragma once
+#include "worker/postgres/config/tls_files.h"
 #include "worker/server/server.h"
 
 struct database_check {
 	char database[LIMIT_NAME]; /* the first one that lacks something; "" = none */
 	char reason[400];
+	char tls_fault[200]; /* "" = none */
+	struct unlogged_tables {
+		char database[LIMIT_NAME]; /* the first one that has any */
+		int64_t count;		   /* in all databases */
+	} unlogged;
 	/* private */
 	struct server *srv;
 	struct co co;
 	struct pgc conn;
 	PGresult *names; /* of the databases, during a run; owned */
+	struct seq_tls_files tls;
+	struct unlogged_tables counted; /* so far in this run */
 	int at;
 	bool cleared;
 	bool runs;
