@@ -63,9 +63,7 @@ static void view_pg(const struct server *srv, struct ha_view *v)
 		srv->g->set.use_pg_rewind && srv->files.control.valid &&
 		(srv->files.control.wal_log_hints || srv->files.control.checksum_version != 0);
 	v->control_timeline = srv->files.control.valid ? srv->files.control.checkpoint_tli : 0;
-	v->shutdown_state = srv->files.control.state;
 	v->checkpoint_running = srv->checkpoint_running;
-	v->checkpoint_done = srv->checkpoint_done;
 	v->callbacks_called = srv->pg.callbacks_called;
 	v->on_stop_called = srv->pg.on_stop_called;
 	v->rewind_check_result = srv->rewind_check_result;
@@ -89,23 +87,19 @@ static void view_pg(const struct server *srv, struct ha_view *v)
 static void view_task(const struct server *srv, struct ha_view *v)
 {
 	v->task = srv->task;
-	v->task_since_ms = srv->task_since_ms;
 	v->task_ended = srv->task_ended;
 	v->task_result = srv->task_result;
 	v->task_promote_committed = srv->pg.promote_committed;
-	v->task_released_key = srv->task_released;
 }
 
 static void view_others(const struct peers *ps, const struct store *st, struct ha_view *v)
 {
 	v->peers = ps->round.peers;
 	v->peer_count = ps->round.count;
-	v->peers_asked_at_ms = ps->round.asked_at_ms;
 	if (st->word_ms == 0)
 		return;
 	memcpy(v->failsafe_leader, st->word.name, sizeof(v->failsafe_leader));
 	memcpy(v->failsafe_conn_url, st->word.conn_url, sizeof(v->failsafe_conn_url));
-	memcpy(v->failsafe_api_url, st->word.api_url, sizeof(v->failsafe_api_url));
 	v->failsafe_last_ms = st->word_ms;
 	v->failsafe_ttl_ms = st->word.ttl_ms;
 }

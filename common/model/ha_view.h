@@ -180,8 +180,7 @@ struct ha_view {
 	bool on_stop_called;	  /* the last callback, on_reload aside, was on_stop */
 	int64_t control_timeline; /* of pg_control, for the checkpoint-after-promote step; 0 unknown
 				   */
-	bool checkpoint_running, checkpoint_done; /* HA_CHECKPOINT */
-	enum pg_db_state shutdown_state; /* convenience copy of files->control.state when valid */
+	bool checkpoint_running;  /* HA_CHECKPOINT */
 	enum ha_rewind_state rewind_check_result; /* outcome of the last TASK_REWIND_CHECK: CHECK =
 						     could not tell */
 	struct history_row
@@ -210,22 +209,19 @@ struct ha_view {
 	struct restore_facts restore;
 
 	/* the background task */
-	enum ha_task task; /* running one */
-	int64_t task_since_ms;
+	enum ha_task task;	 /* running one */
 	enum ha_task task_ended; /* ended since the last call, TASK_NONE = none */
 	enum ha_task_result task_result;
 	bool task_promote_committed; /* TASK_PROMOTE: the promote file was made (no way back but a
 					stop) */
-	bool task_released_key;	     /* TASK_DEMOTE released the key already */
 
 	/* peers polled by the last AWAIT_PEERS */
 	const struct ha_peer *peers;
 	unsigned peer_count;
-	int64_t peers_asked_at_ms;
 
 	/* failsafe mode */
 	char failsafe_leader[LIMIT_NAME]; /* last sender of POST /failsafe, "" = none */
-	char failsafe_conn_url[LIMIT_URL], failsafe_api_url[LIMIT_URL];
+	char failsafe_conn_url[LIMIT_URL];
 	int64_t failsafe_last_ms; /* when it came */
 	int64_t failsafe_ttl_ms;  /* how long the word given to it counts */
 

@@ -316,10 +316,7 @@ static void postgres_action(struct sim *s, int node, const struct ha_action *a)
 			wal_send_all(s, node);
 		}
 		break;
-	case HA_CHECKPOINT:
-		w->checkpoint_done = true;
-		n->pg.checkpoint_tli = s->branches[n->pg.branch].tli;
-		break;
+	case HA_CHECKPOINT: n->pg.checkpoint_tli = s->branches[n->pg.branch].tli; break;
 	case HA_CALLBACK:
 		w->callbacks_called = true;
 		w->on_stop_called = a->callback.which == CB_ON_STOP;

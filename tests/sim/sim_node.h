@@ -182,7 +182,7 @@ struct sim_worker {
 	int64_t state_since_ms;
 	int8_t following;
 	bool on_stop_called;
-	bool follow_known, callbacks_called, checkpoint_done, checkpoint_running;
+	bool follow_known, callbacks_called, checkpoint_running;
 	enum ha_rewind_state rewind_result;
 	struct sim_task task;
 	enum ha_task task_ended;
@@ -190,7 +190,7 @@ struct sim_worker {
 	struct ha_request request;
 	struct ha_peer peers[SIM_NODES];
 	unsigned peer_count, peers_open;
-	int64_t peers_asked_ms, peers_asked_true_ms;
+	int64_t peers_asked_true_ms;
 	uint32_t poll_serial;
 	bool failsafe_all_ok, poll_failsafe;
 	int8_t failsafe_leader;

@@ -20,7 +20,6 @@ void peer_poll(struct sim *s, int node, const struct ha_action *a, bool failsafe
 	mask &= ~(1u << node);
 	w->poll_failsafe = failsafe;
 	w->peer_count = w->peers_open = 0;
-	w->peers_asked_ms = node_clock(s, node);
 	w->peers_asked_true_ms = s->now_ms;
 	w->failsafe_all_ok = true;
 	w->poll_serial++;

@@ -87,7 +87,7 @@ static void ask_start(struct sim *s, int node, uint32_t kind)
 			.deadline_ms = node_clock(s, node) + 2000 });
 	n->w.state = PG_STATE_STARTING;
 	n->w.state_since_ms = node_clock(s, node);
-	n->w.checkpoint_done = n->w.on_stop_called = false;
+	n->w.on_stop_called = false;
 	t->until_ms = node_clock(s, node) + 3000;
 }
 
@@ -277,7 +277,6 @@ static void run_promote(struct sim *s, int node)
 		if (n->pg.phase == PGP_PRIMARY) {
 			n->w.role = PG_ROLE_PRIMARY;
 			n->w.follow_known = false;
-			n->w.checkpoint_done = false;
 			n->w.callbacks_called = true;
 			finish(s, node, TASK_RESULT_TRUE);
 		} else if (n->pg.phase == PGP_NONE ||

@@ -191,7 +191,6 @@ static void view_failsafe(const struct sim_worker *w, struct ha_view *v)
 		return;
 	sim_put(v->failsafe_leader, sizeof(v->failsafe_leader), sim_name(w->failsafe_leader));
 	sim_put_conn_url(v->failsafe_conn_url, v->failsafe_leader);
-	sim_put_api_url(v->failsafe_api_url, v->failsafe_leader);
 	v->failsafe_last_ms = w->failsafe_last_ms;
 	v->failsafe_ttl_ms = w->failsafe_ttl_ms;
 }
@@ -277,9 +276,7 @@ void view_build(struct sim *s, int node, struct ha_view *v, const struct ha_resu
 	v->callbacks_called = w->callbacks_called;
 	v->on_stop_called = w->on_stop_called;
 	v->control_timeline = scratch.files.valid ? n->pg.checkpoint_tli : 0;
-	v->checkpoint_done = w->checkpoint_done;
 	v->checkpoint_running = w->checkpoint_running;
-	v->shutdown_state = scratch.files.control.state;
 	v->rewind_check_result = w->rewind_result;
 	v->local_history_count = view_history(s, node, scratch.history);
 	v->local_history = scratch.history;
@@ -289,14 +286,11 @@ void view_build(struct sim *s, int node, struct ha_view *v, const struct ha_resu
 			    memcmp(&n->pg.ssn, &n->pg.ssn_file, sizeof(n->pg.ssn)) != 0;
 	v->postmaster_start_us = scratch.sql.start_time_us;
 	v->task = w->task.kind;
-	v->task_since_ms = w->task.since_ms;
 	v->task_ended = w->task_ended;
 	v->task_result = w->task_result;
 	v->task_promote_committed = w->task.promote_committed;
-	v->task_released_key = w->task.released;
 	v->peers = w->peers;
 	v->peer_count = w->peer_count;
-	v->peers_asked_at_ms = w->peers_asked_ms;
 	view_failsafe(w, v);
 	hang_view(s, node, v);
 	if (w->service.generation == n->pg.generation)

@@ -212,7 +212,6 @@ static void begin(struct peer_round *r, bool failsafe)
 	r->failsafe = failsafe;
 	r->failsafe_ok = true;
 	r->count = r->due = 0;
-	r->asked_at_ms = clock_boot_ms();
 }
 
 static void end_if_nobody(struct peers *ps, struct peer_round *r)

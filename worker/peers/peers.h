@@ -13,7 +13,6 @@ struct peer_round {
 	struct ha_peer peers[LIMIT_PEERS];
 	char silent[LIMIT_PEERS][PEER_WHY]; /* why there is no position, "" = there is one */
 	unsigned count, due;
-	int64_t asked_at_ms;
 	void (*done)(void *arg);
 	/* Beside it, may be NULL: called after each answer; true ends the round. */
 	bool (*heard)(void *arg);

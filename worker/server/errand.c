@@ -10,8 +10,6 @@ static void on_checkpoint(
 	struct server *srv = arg;
 	(void)res;
 	srv->checkpoint_running = false;
-	if (srv->checkpoint_generation == srv->host.pg.generation)
-		srv->checkpoint_done = f == PGC_OK;
 	if (f != PGC_OK)
 		log_warning("could not run the checkpoint after promotion: %s", text);
 	pgc_close(c); /* once for each promotion: its place belongs to the clients */
@@ -24,7 +22,6 @@ void errand_checkpoint(struct server *srv)
 	if (srv->checkpoint_running)
 		return;
 	pgctx_params_local(&srv->pg, &srv->checkpoint, "0");
-	srv->checkpoint_generation = srv->host.pg.generation;
 	if (pgc_exec(&srv->checkpoint, "CHECKPOINT", NULL, 0, clock_boot_ms() + 3600000,
 		    on_checkpoint, srv, &err) == ERR_OK)
 		srv->checkpoint_running = true;
@@ -80,7 +77,7 @@ void errand_again(struct server *srv)
 
 void errand_new_server(struct server *srv)
 {
-	srv->checkpoint_running = srv->checkpoint_done = false;
+	srv->checkpoint_running = false;
 }
 
 void errand_init(struct server *srv)

@@ -125,7 +125,6 @@ struct server {
 
 	/* task_demote.c */
 	char stepped_down[CAUSE_BYTES]; /* why, if the last task was a demotion; else "" */
-	bool task_released;		/* the key was given away */
 	struct seq_demote *demotion;
 
 	/* task_timeline.c */
@@ -153,9 +152,8 @@ struct server {
 	struct backup *backup;	/* backup.c */
 
 	/* errand.c */
-	bool checkpoint_running, checkpoint_done; /* the one after a promotion */
+	bool checkpoint_running; /* the one after a promotion */
 	struct pgc checkpoint;
-	uint64_t checkpoint_generation;
 	bool poke_due; /* it waits for the connection */
 
 	/* watchdog_orders.c */

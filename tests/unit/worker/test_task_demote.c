@@ -108,7 +108,6 @@ static void a_late_position_is_no_release(void **state)
 	r.on_done(KEEPER_OP_RELEASE, HA_OUT_OK, r.done_arg);
 	while (!d->hand.ended)
 		turn();
-	assert_true(r.srv.task_released);
 	free(d);
 	loop_done(&r.loop);
 }

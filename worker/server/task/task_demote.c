@@ -71,12 +71,10 @@ static void now_demoted(struct server *srv)
 static void on_released(enum keeper_op op, enum ha_outcome outcome, void *arg)
 {
 	struct seq_hand *h = arg;
-	struct server *srv = h->d->srv;
 	if (op != KEEPER_OP_RELEASE)
 		return;
-	keeper_on_done(srv->store, NULL, NULL);
+	keeper_on_done(h->d->srv->store, NULL, NULL);
 	/* An unknown outcome counts as released: the key runs out. */
-	srv->task_released = true;
 	co_wake(&h->co, h->ticket, true, outcome == HA_OUT_OK ? "" : "released, outcome unknown");
 }
 
@@ -376,6 +374,5 @@ struct co *demote_prepare(struct server *srv, const struct task_order *o)
 	d->request_version = c->failover_version;
 	d->hand.begun = d->hand.ended = false;
 	memcpy(d->names, o->names, sizeof(d->names));
-	srv->task_released = false;
 	return &d->co;
 }
