@@ -49,7 +49,6 @@ struct api {
 	struct ipc_rx rx;
 	struct view view;
 	struct api_settings settings;
-	bool configured; /* settings have been read */
 	uint64_t settings_serial;
 	int worker_fd; /* -1 = none */
 	uint64_t next_id;

@@ -91,7 +91,6 @@ static void on_settings(struct api *a, const struct ipc_msg *m)
 		link_report(a, a->ports.tcp != NULL, err.text);
 		return;
 	}
-	a->configured = true;
 	AUTO(buf) notes = BUF_INIT(16384); /* the worker has told them already */
 	if (logging_apply(json_object_get(a->settings.raw, "log"), &notes, &err) != ERR_OK)
 		log_error("%s: keeping the current log settings", err.text);

@@ -46,10 +46,8 @@ enum err_code ports_open_local(struct ports *p, const char *runtime_dir, struct 
 		chmod(sa.sun_path, 0600) < 0 || rename(sa.sun_path, final) < 0)
 		return err_set(err, ERR_SYS, errno, "%s", final);
 	enum err_code rc = http_start(&p->api->http, fd, true, NULL, &p->local, err);
-	if (rc == ERR_OK) {
+	if (rc == ERR_OK)
 		fd = -1;
-		memcpy(p->path, final, sizeof(p->path));
-	}
 	return rc;
 }
 

@@ -17,7 +17,6 @@ struct ports {
 	uint16_t port;
 	uint64_t files_hash;
 	struct api_settings *bound; /* settings of tcp that matter here; owned, NULL = not bound */
-	char path[sizeof(((struct sockaddr_un *)0)->sun_path)];
 	struct loop_timer retry;
 	uint32_t lookups; /* counts look-ups of the listen name: only the last one counts */
 	bool complained;

@@ -284,7 +284,6 @@ static void standby_settings(const json_t *doc, struct settings *s)
 	copy_text(s->standby_port, sizeof(s->standby_port), json_object_get(sc, "port"));
 	copy_text(
 		s->standby_slot, sizeof(s->standby_slot), json_object_get(sc, "primary_slot_name"));
-	s->standby_restore_command = json_truthy(json_object_get(sc, "restore_command"));
 }
 
 static void watchdog_settings(const json_t *local, struct settings *s)

@@ -455,7 +455,6 @@ static void decode_member(struct member *m, const char *name, const struct dcs_k
 	const json_t *cp = json_object_get(v, "checkpoint_after_promote");
 	m->checkpoint_pending = cp != NULL && !json_truthy(cp);
 	m->pause = json_truthy(json_object_get(v, "pause"));
-	m->pending_restart = json_truthy(json_object_get(v, "pending_restart"));
 	m->is_pgregent = json_object_get(v, "pgregent") != NULL;
 	m->is_patroni = !m->is_pgregent && (m->conn_url[0] != '\0' || m->api_url[0] != '\0');
 	m->pooler_port = (uint16_t)json_integer_value(json_object_get(v, "pooler_port"));

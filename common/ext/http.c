@@ -91,12 +91,9 @@ static void answer(struct http_call *c, const struct http_reply *r)
 
 void http_call_fail(struct http_call *c, const char *text, bool timed_out)
 {
-	struct http_reply r = { .text = text,
-		.timed_out = timed_out,
-		.unsent = true,
-		.body = "",
-		.headers = "",
-		.sent_at_ms = c->sent_at_ms };
+	struct http_reply r = {
+		.text = text, .timed_out = timed_out, .unsent = true, .body = "", .headers = ""
+	};
 	answer(c, &r);
 }
 
@@ -268,10 +265,9 @@ struct http_call *http_send(struct http *h, const struct http_request *req, http
 	c->body.max = LIMIT_HTTP_BODY;
 	c->reply.max = req->reply_max != 0 ? req->reply_max : LIMIT_DCS_TREE;
 	c->reply_headers.max = HEADERS_MAX;
-	c->sent_at_ms = clock_boot_ms();
 	prepare(c, req);
 	/* From the loop: done is never called from within http_send. */
-	loop_timer_set(h->loop, &c->timer, c->sent_at_ms, on_early, c);
+	loop_timer_set(h->loop, &c->timer, clock_boot_ms(), on_early, c);
 	return c;
 }
 

@@ -29,7 +29,6 @@ struct http_reply {
 	const char *body;
 	size_t len;
 	const char *headers; /* raw header lines */
-	int64_t sent_at_ms;  /* just before the request was handed to the network */
 };
 typedef void (*http_done_fn)(const struct http_reply *r, void *arg);
 typedef bool (*http_chunk_fn)(

@@ -14,7 +14,7 @@ struct http_call {
 	struct curl_slist *headers, *resolve, *connect;
 	struct buf body, reply, reply_headers;
 	char host[256], port[8];
-	int64_t deadline_ms, connect_ms, sent_at_ms, user_ms, idle_ms;
+	int64_t deadline_ms, connect_ms, user_ms, idle_ms;
 	http_done_fn done;
 	http_chunk_fn chunk;
 	void *arg;

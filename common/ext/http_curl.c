@@ -76,8 +76,7 @@ static void read_done(struct http *h)
 		struct http_reply r = { .text = "",
 			.body = buf_str(&c->reply),
 			.len = c->reply.len,
-			.headers = buf_str(&c->reply_headers),
-			.sent_at_ms = c->sent_at_ms };
+			.headers = buf_str(&c->reply_headers) };
 		curl_easy_getinfo(c->easy, CURLINFO_RESPONSE_CODE, &r.status);
 		if (rc == CURLE_UNSUPPORTED_PROTOCOL && c->sendings == 1)
 			c->sendings++; /* on_trace has prevented the second attempt */
@@ -305,7 +304,6 @@ void http_curl_start(struct http_call *c, const struct dns_answer *addrs)
 	}
 	curl_easy_setopt(c->easy, CURLOPT_CONNECTTIMEOUT_MS,
 		(long)(c->connect_ms != 0 ? c->connect_ms : 5000));
-	c->sent_at_ms = now_ms;
 	if (curl_multi_add_handle(c->h->multi, c->easy) != CURLM_OK) {
 		http_call_fail(c, "libcurl refused the request", false);
 		return;

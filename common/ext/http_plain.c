@@ -109,7 +109,6 @@ static void finish(struct plain *p, struct http_reply *r)
 {
 	close_socket(p);
 	loop_timer_stop(p->loop, &p->timer);
-	r->sent_at_ms = p->began_ms;
 	if (r->status == 0) {
 		r->body = r->headers = "";
 		r->len = 0;

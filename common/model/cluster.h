@@ -32,7 +32,7 @@ struct member {
 	int64_t timeline;				 /* 0 = not given */
 	int64_t wal_room;	 /* bytes of WAL that its volume can still take; 0 = not given */
 	bool checkpoint_pending; /* "checkpoint_after_promote": false is there */
-	bool pause, pending_restart;
+	bool pause;
 	bool is_pgregent; /* the field "pgregent" is there: low ttl allowed */
 	bool is_patroni;  /* looks like a running Patroni: it has an address, and no such field */
 	uint16_t pooler_port; /* for writes, on the host of conn_url; 0 = none */

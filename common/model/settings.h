@@ -50,7 +50,6 @@ struct settings {
 	/* standby cluster */
 	bool standby_cluster;
 	char standby_host[LIMIT_URL], standby_port[LIMIT_PORTS], standby_slot[LIMIT_SLOT_NAME];
-	bool standby_restore_command;
 	/* Citus */
 	bool citus;
 	int citus_group; /* 0 = the coordinator */

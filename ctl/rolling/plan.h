@@ -43,7 +43,7 @@ struct rolling_cluster {
 	bool no_leader_change; /* none is requested; false also if that is not known */
 	enum sync_mode sync_mode;
 	unsigned sync_node_count;
-	int64_t max_lag_bytes, loop_wait_ms;
+	int64_t max_lag_bytes;
 };
 
 struct rolling_options {

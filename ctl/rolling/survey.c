@@ -171,7 +171,6 @@ static void read_settings(const json_t *status, struct rolling_cluster *c)
 	c->strict = json_is_true(json_object_get(set, "synchronous_mode_strict"));
 	c->sync_node_count = (unsigned)number(set, "synchronous_node_count");
 	c->max_lag_bytes = number(set, "maximum_lag_on_failover");
-	c->loop_wait_ms = number(set, "loop_wait_ms");
 }
 
 bool survey_read(

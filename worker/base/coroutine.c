@@ -40,7 +40,6 @@ static void prepare(struct co *co)
 	co->ok = false;
 	co->code = ANSWER_OK;
 	co->note[0] = '\0';
-	co->text = co->note;
 	co->sqlstate[0] = '\0';
 }
 

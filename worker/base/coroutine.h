@@ -10,13 +10,13 @@
  *		co_pg_stop(co, PG_STOP_FAST, 0);
  *		CO_WAIT(co);
  *		if (!co->ok)
- *			CO_RETURN(co, false, "stop refused: %s", co->text);
+ *			CO_RETURN(co, false, "stop refused: %s", co->note);
  *		...
  *		CO_END(co);
  *	}
  *
  * A child sequence is started with co_call; the parent waits for its end, then reads co->ok and
- *co->text. Cancel: co_cancel marks the sequence and its children; a running job is ended; the
+ *co->note. Cancel: co_cancel marks the sequence and its children; a running job is ended; the
  *sequence sees co->cancelled after its wait and returns. Nothing here allocates; the structs belong
  *to whoever started the sequence. Worker process. */
 #pragma once
@@ -36,12 +36,11 @@ struct co {
 	struct co *parent, *child;
 	void (*done)(struct co *co, void *arg); /* root only: ended */
 	void *done_arg;
-	/* what the last wait, or child, brought; text lives in note */
+	/* what the last wait, or child, brought */
 	bool ok;
 	enum answer_code code;
 	int sys_errno; /* files: why it failed, 0 = not an error of the system */
 	char note[480];
-	const char *text; /* = note */
 	int64_t value;
 	int exit_code;
 	bool timed_out;

@@ -22,7 +22,7 @@
 struct fake_call {
 	char request[256]; /* method and URL */
 	bool open;
-	int64_t sent_at_ms, deadline_ms;
+	int64_t deadline_ms;
 	http_done_fn done;
 	http_chunk_fn chunk;
 	void *arg;
@@ -47,7 +47,6 @@ struct http_call *http_send(struct http *h, const struct http_request *req, http
 	INVARIANT(run.call_count < CALLS_MAX);
 	struct fake_call *c = &run.calls[run.call_count++];
 	*c = (struct fake_call){ .open = true,
-		.sent_at_ms = sandbox_now_ms,
 		.deadline_ms = req->deadline_ms,
 		.done = done,
 		.chunk = chunk,
@@ -95,8 +94,7 @@ static void respond(struct fake_call *c, long status, const char *body)
 		.timed_out = status == 0 && c->deadline_ms != 0 && sandbox_now_ms >= c->deadline_ms,
 		.body = status == 0 ? "" : body,
 		.len = status == 0 ? 0 : strlen(body),
-		.headers = status == 0 ? "" : buf_str(&run.headers),
-		.sent_at_ms = c->sent_at_ms };
+		.headers = status == 0 ? "" : buf_str(&run.headers) };
 	c->done(&r, c->arg);
 	c->open = false;
 }

@@ -93,7 +93,6 @@ static struct recovery_env member(int32_t major)
 	return (struct recovery_env){ .major = major,
 		.name = "node-1",
 		.database = "postgres",
-		.pgpass = "/p/pgpass",
 		.auth = auth,
 		.use_slots = true,
 		.from = RECOVERY_FROM_MEMBER,
@@ -109,7 +108,7 @@ static void text_of(const struct recovery_env *e, struct buf *out, struct buf *p
 	struct recovery r;
 	AUTO(buf) notes = BUF_INIT(8192);
 	assert_int_equal(recovery_want(e, &r, &err), ERR_OK);
-	recovery_write(&r, e->major, e->pgpass, out, pass, &notes);
+	recovery_write(&r, e->major, "/p/pgpass", out, pass, &notes);
 	assert_string_equal(buf_str(&notes), "");
 	recovery_done(&r);
 }
@@ -395,7 +394,7 @@ static void test_words(void **state)
 		e.auth = words;
 		assert_int_equal(recovery_want(&e, &want, &err), ERR_OK);
 		struct conninfo c = want.conninfo;
-		assert_true(conninfo_set(&c, "passfile", e.pgpass));
+		assert_true(conninfo_set(&c, "passfile", "/p/pgpass"));
 		conninfo_format(&c, major, &text);
 		for (size_t i = 0; i < ARRAY_LEN(expected); i++) {
 			bool there = strstr(buf_str(&text), expected[i].word) != NULL;

@@ -14,7 +14,6 @@ struct recovery_env {
 	const char *name;	/* of this member: application_name, slot */
 	const char *database;	/* postgresql.database */
 	const char *krbsrvname; /* NULL = none */
-	const char *pgpass;	/* our password file */
 	const json_t *auth;	/* postgresql.authentication.replication */
 	const json_t *conf;	/* recovery_conf in force (params_compute); may be NULL */
 	const json_t *standby;	/* standby_cluster; may be NULL */

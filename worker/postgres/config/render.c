@@ -168,7 +168,6 @@ static enum err_code want_recovery(const struct pgctx *p, const struct pg_target
 		.name = p->name,
 		.database = p->database,
 		.krbsrvname = json_path_text(p->pg, "krbsrvname"),
-		.pgpass = p->pgpass,
 		.auth = json_path(p->pg, "authentication.replication"),
 		.conf = conf,
 		.standby = p->standby,

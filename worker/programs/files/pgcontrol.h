@@ -8,8 +8,6 @@
 #include "common/core/err.h"
 #include "common/model/pgstate.h"
 
-#define PGCONTROL_BYTES 8192 /* of the file; less than 300 of them are used */
-
 /* out->valid says whether it can be relied on, out->fault why not. read_at_ms is the caller's. */
 void pgcontrol_parse(const void *bytes, size_t len, struct pg_control *out);
 /* Catalog version, which stands at the same place in every version; 0 = cannot be read. */
