@@ -147,9 +147,8 @@ static void query_facts(const json_t *query, struct health_facts *f)
 	f->latest_end_lsn = lsn_of(query, "latest_end_lsn");
 	f->replayed_lsn = lsn_of(query, "xlog.replayed_location");
 	f->received_lsn = lsn_of(query, "xlog.received_location");
-	const char *state = json_path_str(query, "replication_state");
-	if (state == NULL || !str_copy(f->replication_state, sizeof(f->replication_state), state))
-		f->replication_state[0] = '\0';
+	str_copy_or_empty(f->replication_state, sizeof(f->replication_state),
+		json_path_str(query, "replication_state"));
 }
 
 void view_facts(struct view *v, int64_t now_ms, const json_t *query, struct health_facts *out)

@@ -45,10 +45,8 @@ static void stand(struct ctl *c, const struct view *v, const char *name, struct 
 	rest_call(c, m, "GET", "/patroni", NULL, STATUS_WAIT_MS, &ans);
 	json_t *doc = ans.status != 0 ? json_read(ans.body, strlen(ans.body), NULL) : NULL;
 	const char *role = json_path_str(doc, "role"), *state = json_path_str(doc, "state");
-	if (role == NULL || !str_copy(out->role, sizeof(out->role), role))
-		out->role[0] = '\0';
-	if (state == NULL || !str_copy(out->state, sizeof(out->state), state))
-		out->state[0] = '\0';
+	str_copy_or_empty(out->role, sizeof(out->role), role);
+	str_copy_or_empty(out->state, sizeof(out->state), state);
 	json_decref(doc);
 	answer_done(&ans);
 }

@@ -65,8 +65,7 @@ static void find_address(struct container_host *h)
 	if (container_hosts_find(buf_str(&hosts), h->name, h->address, sizeof(h->address)) &&
 		!str_starts(h->address, "127.") && !str_eq(h->address, "::1"))
 		return;
-	if (!str_copy(h->address, sizeof(h->address), h->name))
-		h->address[0] = '\0';
+	str_copy_or_empty(h->address, sizeof(h->address), h->name);
 	if (getifaddrs(&list) != 0)
 		return;
 	for (const struct ifaddrs *a = list; a != NULL; a = a->ifa_next) {

@@ -370,8 +370,7 @@ static enum err_code add_field(struct setup *s, const char **at, struct err *err
 	if (letter == 'r')
 		p->spec[spec] = 's';
 	p->field = f;
-	if (!str_copy(p->text, sizeof(p->text), field_names[f]))
-		p->text[0] = '\0';
+	str_copy_or_empty(p->text, sizeof(p->text), field_names[f]);
 	*at = end + 2 + spec;
 	return ERR_OK;
 }

@@ -27,6 +27,12 @@ bool str_copy(char *dst, size_t dst_len, const char *src)
 	return str_copy_n(dst, dst_len, src, strlen(src));
 }
 
+void str_copy_or_empty(char *dst, size_t dst_len, const char *src)
+{
+	if (src == NULL || !str_copy(dst, dst_len, src))
+		dst[0] = '\0';
+}
+
 void str_copy_end(char *dst, size_t dst_len, const char *src)
 {
 	static const char gap[] = "... ";

@@ -10,6 +10,8 @@
 MUST_USE bool str_copy(char *dst, size_t dst_len, const char *src);
 /* The same for n bytes of src (no zero needed there; an embedded zero ends it). */
 MUST_USE bool str_copy_n(char *dst, size_t dst_len, const char *src, size_t n);
+/* For a text that is optional: dst is left empty when src is NULL or does not fit. */
+void str_copy_or_empty(char *dst, size_t dst_len, const char *src);
 /* Of a text that is too long, its end, from a word on: a program tells last why it failed. */
 void str_copy_end(char *dst, size_t dst_len, const char *src);
 /* Print into dst; false (and dst left empty) when it does not fit. */

@@ -16,12 +16,6 @@
 #include "common/model/defaults.h"
 #include "common/model/timestamp.h"
 
-static void copy_or_empty(char *dst, size_t len, const char *src)
-{
-	if (src == NULL || !str_copy(dst, len, src))
-		dst[0] = '\0';
-}
-
 static int64_t int_of(const json_t *v)
 {
 	int64_t n = 0;
@@ -79,7 +73,7 @@ void decode_tags(const json_t *tags, struct tags *out)
 	out->noloadbalance = tag_bool(json_object_get(tags, "noloadbalance"));
 	out->clonefrom = tag_bool(json_object_get(tags, "clonefrom"));
 	out->nostream = tag_bool(json_object_get(tags, "nostream"));
-	copy_or_empty(out->replicatefrom, sizeof(out->replicatefrom),
+	str_copy_or_empty(out->replicatefrom, sizeof(out->replicatefrom),
 		json_string_value(json_object_get(tags, "replicatefrom")));
 }
 
@@ -103,7 +97,7 @@ static void decode_leader(struct cluster *c, const struct dcs_kv *kv)
 	memcpy(c->leader_session, kv->session, sizeof(c->leader_session));
 	/* A name that cannot be a member's still means that somebody holds the key. */
 	if (!str_copy(c->leader, sizeof(c->leader), kv->value))
-		copy_or_empty(c->leader, sizeof(c->leader), "\x01unreadable");
+		str_copy_or_empty(c->leader, sizeof(c->leader), "\x01unreadable");
 }
 
 static void decode_config(struct cluster *c, const struct dcs_kv *kv)
@@ -224,15 +218,15 @@ static void decode_failover(struct cluster *c, const struct dcs_kv *kv)
 		if (!str_copy_n(c->failover_leader, sizeof(c->failover_leader), kv->value,
 			    (size_t)(colon - kv->value)))
 			return;
-		copy_or_empty(c->failover_candidate, sizeof(c->failover_candidate), colon + 1);
+		str_copy_or_empty(c->failover_candidate, sizeof(c->failover_candidate), colon + 1);
 	} else if (json_is_object(v)) {
-		copy_or_empty(c->failover_leader, sizeof(c->failover_leader),
+		str_copy_or_empty(c->failover_leader, sizeof(c->failover_leader),
 			json_string_value(json_object_get(v, "leader")));
-		copy_or_empty(c->failover_candidate, sizeof(c->failover_candidate),
+		str_copy_or_empty(c->failover_candidate, sizeof(c->failover_candidate),
 			json_string_value(json_object_get(v, "member")));
 		c->failover_allow_slot_loss = tag_bool(json_object_get(v, "allow_slot_loss"));
 		c->failover_terminates = tag_bool(json_object_get(v, "terminate_transactions"));
-		copy_or_empty(c->failover_refused, sizeof(c->failover_refused),
+		str_copy_or_empty(c->failover_refused, sizeof(c->failover_refused),
 			json_string_value(json_object_get(v, "refused")));
 		const json_t *at = json_object_get(v, "scheduled_at");
 		if (at != NULL && !json_is_null(at) && json_truthy(at)) {
@@ -242,7 +236,7 @@ static void decode_failover(struct cluster *c, const struct dcs_kv *kv)
 						   !decode_time(json_string_value(at),
 							   &c->failover_at_wall_us, &no_zone) ||
 						   no_zone;
-			copy_or_empty(
+			str_copy_or_empty(
 				c->failover_at, sizeof(c->failover_at), json_string_value(at));
 		}
 	}
@@ -263,7 +257,7 @@ static void decode_sync(struct cluster *c, const struct dcs_kv *kv)
 	c->sync_key_exists = true;
 	c->sync_version = kv->version;
 	json_auto_t *v = json_read(kv->value, kv->value_len, &err);
-	copy_or_empty(c->sync_leader, sizeof(c->sync_leader),
+	str_copy_or_empty(c->sync_leader, sizeof(c->sync_leader),
 		json_string_value(json_object_get(v, "leader")));
 	if (c->sync_leader[0] == '\0')
 		return;
@@ -304,9 +298,10 @@ static bool decode_history_row(const json_t *row, struct history_row *out)
 	memset(out, 0, sizeof(*out));
 	out->timeline = json_integer_value(tli);
 	out->lsn = lsn_of(lsn);
-	copy_or_empty(out->reason, sizeof(out->reason), json_string_value(json_array_get(row, 2)));
-	copy_or_empty(out->time, sizeof(out->time), json_string_value(json_array_get(row, 3)));
-	copy_or_empty(out->new_leader, sizeof(out->new_leader),
+	str_copy_or_empty(
+		out->reason, sizeof(out->reason), json_string_value(json_array_get(row, 2)));
+	str_copy_or_empty(out->time, sizeof(out->time), json_string_value(json_array_get(row, 3)));
+	str_copy_or_empty(out->new_leader, sizeof(out->new_leader),
 		json_string_value(json_array_get(row, 4)));
 	return true;
 }
@@ -354,7 +349,7 @@ static void decode_failsafe(struct cluster *c, const struct dcs_kv *kv)
 			c->failsafe_count = 0;
 			return;
 		}
-		copy_or_empty(m->api_url, sizeof(m->api_url), json_string_value(url));
+		str_copy_or_empty(m->api_url, sizeof(m->api_url), json_string_value(url));
 		c->failsafe_count++;
 	}
 	c->failsafe_json = strdup(kv->value);
@@ -415,7 +410,7 @@ static void decode_member_slots(struct member *m, const json_t *value)
 static void decode_member(struct member *m, const char *name, const struct dcs_kv *kv)
 {
 	struct err err;
-	copy_or_empty(m->name, sizeof(m->name), name);
+	str_copy_or_empty(m->name, sizeof(m->name), name);
 	memcpy(m->session, kv->session, sizeof(m->session));
 	m->version_no = kv->version;
 	decode_tags(NULL, &m->tags);
@@ -423,12 +418,12 @@ static void decode_member(struct member *m, const char *name, const struct dcs_k
 		/* Legacy URL: ?application_name=<api_url> */
 		const char *q = strstr(kv->value, "?application_name=");
 		if (q != NULL) {
-			copy_or_empty(m->api_url, sizeof(m->api_url), q + 18);
+			str_copy_or_empty(m->api_url, sizeof(m->api_url), q + 18);
 			if (!str_copy_n(m->conn_url, sizeof(m->conn_url), kv->value,
 				    (size_t)(q - kv->value)))
 				m->conn_url[0] = '\0';
 		} else {
-			copy_or_empty(m->conn_url, sizeof(m->conn_url), kv->value);
+			str_copy_or_empty(m->conn_url, sizeof(m->conn_url), kv->value);
 		}
 		m->is_patroni = true;
 		return;
@@ -437,16 +432,17 @@ static void decode_member(struct member *m, const char *name, const struct dcs_k
 	if (!json_is_object(v))
 		return;
 	m->json = strdup(kv->value);
-	copy_or_empty(m->conn_url, sizeof(m->conn_url), json_path_str(v, "conn_url"));
-	copy_or_empty(m->api_url, sizeof(m->api_url), json_path_str(v, "api_url"));
-	copy_or_empty(m->state, sizeof(m->state), json_path_str(v, "state"));
-	copy_or_empty(m->role, sizeof(m->role), json_path_str(v, "role"));
+	str_copy_or_empty(m->conn_url, sizeof(m->conn_url), json_path_str(v, "conn_url"));
+	str_copy_or_empty(m->api_url, sizeof(m->api_url), json_path_str(v, "api_url"));
+	str_copy_or_empty(m->state, sizeof(m->state), json_path_str(v, "state"));
+	str_copy_or_empty(m->role, sizeof(m->role), json_path_str(v, "role"));
 	if (strcmp(m->role, "master") == 0)
-		copy_or_empty(m->role, sizeof(m->role), "primary");
-	copy_or_empty(m->version, sizeof(m->version), json_path_str(v, "version"));
-	copy_or_empty(m->replication_state, sizeof(m->replication_state),
+		str_copy_or_empty(m->role, sizeof(m->role), "primary");
+	str_copy_or_empty(m->version, sizeof(m->version), json_path_str(v, "version"));
+	str_copy_or_empty(m->replication_state, sizeof(m->replication_state),
 		json_path_str(v, "replication_state"));
-	copy_or_empty(m->stepped_down, sizeof(m->stepped_down), json_path_str(v, "stepped_down"));
+	str_copy_or_empty(
+		m->stepped_down, sizeof(m->stepped_down), json_path_str(v, "stepped_down"));
 	m->xlog_location = lsn_of(json_object_get(v, "xlog_location"));
 	m->replay_lsn = lsn_of(json_object_get(v, "replay_lsn"));
 	m->receive_lsn = lsn_of(json_object_get(v, "receive_lsn"));
@@ -466,8 +462,7 @@ static void decode_member(struct member *m, const char *name, const struct dcs_k
 	m->service = str_eq(checks, "passed")	? SERVICE_PASSED
 		     : str_eq(checks, "failed") ? SERVICE_FAILED
 						: SERVICE_UNREPORTED;
-	if (leader == NULL || !str_copy(m->cannot_reach, sizeof(m->cannot_reach), leader))
-		m->cannot_reach[0] = '\0';
+	str_copy_or_empty(m->cannot_reach, sizeof(m->cannot_reach), leader);
 	decode_member_slots(m, v);
 	pgu_decode_part(json_object_get(v, "pg_upgrade"), m);
 	restore_decode_member(v, m);
@@ -506,7 +501,7 @@ static void decode_one(struct cluster *c, const struct dcs_kv *kv)
 	else if (strcmp(k, "initialize") == 0) {
 		c->init_present = true;
 		c->init_version = kv->version;
-		copy_or_empty(c->init, sizeof(c->init), kv->value);
+		str_copy_or_empty(c->init, sizeof(c->init), kv->value);
 	} else if (strcmp(k, "config") == 0)
 		decode_config(c, kv);
 	else if (strcmp(k, "status") == 0)

@@ -550,7 +550,6 @@ bool layer_owns(struct dcs *d, const char *session)
 bool layer_holding(struct dcs *d, const struct cluster *c, char out[static DCS_HOLDING])
 {
 	(void)d;
-	if (!str_copy(out, DCS_HOLDING, c->leader_session))
-		out[0] = '\0';
+	str_copy_or_empty(out, DCS_HOLDING, c->leader_session);
 	return true;
 }

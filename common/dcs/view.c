@@ -71,8 +71,7 @@ void view_put(struct dcs_view *v, const char *key, const char *value, int64_t ve
 		drop(&kv);
 		return;
 	}
-	if (!str_copy(kv.session, sizeof(kv.session), session))
-		kv.session[0] = '\0';
+	str_copy_or_empty(kv.session, sizeof(kv.session), session);
 	view_take(v, &kv);
 	/* Answers overtake each other. */
 	if (version > v->revision && version > v->written)

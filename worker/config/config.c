@@ -101,8 +101,7 @@ static void absolute(char *out, size_t len, const char *path)
 {
 	char cwd[PATH_MAX];
 	if (path[0] == '/' || getcwd(cwd, sizeof(cwd)) == NULL) {
-		if (!str_copy(out, len, path))
-			out[0] = '\0';
+		str_copy_or_empty(out, len, path);
 	} else if (!str_format(out, len, "%s/%s", cwd, path)) {
 		out[0] = '\0';
 	}
@@ -140,8 +139,7 @@ static void fill_pgctx(struct config *cf)
 	memcpy(p->name, cf->g->welcome.name, sizeof(p->name));
 	memcpy(p->scope, cf->g->welcome.scope, sizeof(p->scope));
 	memcpy(p->data_dir, cf->g->welcome.data_dir, sizeof(p->data_dir));
-	if (text == NULL || !str_copy(p->bin_dir, sizeof(p->bin_dir), text))
-		p->bin_dir[0] = '\0';
+	str_copy_or_empty(p->bin_dir, sizeof(p->bin_dir), text);
 	text = json_path_text(pg, "config_dir");
 	absolute(p->config_dir, sizeof(p->config_dir), text != NULL ? text : p->data_dir);
 	text = json_path_text(pg, "database");

@@ -62,8 +62,7 @@ void pgctx_set_target(struct pgctx *p, const struct pg_target *target)
 	p->target = *target;
 	p->follow_known = true;
 	const char *name = target->kind == TARGET_NONE ? "" : target->name;
-	if (!str_copy(p->following, sizeof(p->following), name))
-		p->following[0] = '\0';
+	str_copy_or_empty(p->following, sizeof(p->following), name);
 }
 
 void pgctx_set_follow_known(struct pgctx *p, bool known)

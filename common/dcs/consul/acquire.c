@@ -51,8 +51,7 @@ static void finish_as(struct taking *t, const struct consul_answer *a, enum cons
 	struct consul_said said = { .verdict = verdict, .undone = true };
 	struct consul_answer own = { .said = &said, .sent_at_ms = a->sent_at_ms };
 	own.again_ms = again_ms;
-	if (!str_copy(said.text, sizeof(said.text), text))
-		said.text[0] = '\0';
+	str_copy_or_empty(said.text, sizeof(said.text), text);
 	finish(t, &own);
 }
 

@@ -80,9 +80,8 @@ static int64_t promise_ms(const struct consul *c, int64_t session_ms)
 /* a: of a renewal. Something between us and Consul may lead to several agents. */
 static void note_node(struct consul *c, const struct consul_answer *a)
 {
-	const char *node = json_path_str(json_array_get(a->body, 0), "Node");
-	if (node == NULL || !str_copy(c->lease_node, sizeof(c->lease_node), node))
-		c->lease_node[0] = '\0';
+	str_copy_or_empty(c->lease_node, sizeof(c->lease_node),
+		json_path_str(json_array_get(a->body, 0), "Node"));
 }
 
 static void on_granted(struct consul *c, const struct consul_session *session,

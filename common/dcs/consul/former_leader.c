@@ -16,9 +16,7 @@ json_t *consul_former_value(const char *name, const char *session, int64_t lease
 
 static void take_text(char *dst, size_t len, const json_t *value, const char *key)
 {
-	const char *text = json_path_str(value, key);
-	if (text == NULL || !str_copy(dst, len, text))
-		dst[0] = '\0';
+	str_copy_or_empty(dst, len, json_path_str(value, key));
 }
 
 void consul_former_seen(struct consul_former *f, const struct dcs_kv *kvs, unsigned count,

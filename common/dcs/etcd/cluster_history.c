@@ -31,8 +31,7 @@ static void forget_other(struct etcd_history *h)
 
 static void learn(struct etcd_history *h, const struct etcd_header *a, int64_t now_ms)
 {
-	if (!str_copy(h->cluster_id, sizeof(h->cluster_id), a->cluster_id))
-		h->cluster_id[0] = '\0';
+	str_copy_or_empty(h->cluster_id, sizeof(h->cluster_id), a->cluster_id);
 	h->term = a->term > h->term ? a->term : h->term;
 	h->revision = a->revision > h->revision ? a->revision : h->revision;
 	h->heard_ms = now_ms;

@@ -383,8 +383,7 @@ static void answer(struct pgc *c)
 	const char *state = PQresultErrorField(res, PG_DIAG_SQLSTATE);
 	const char *message = PQresultErrorField(res, PG_DIAG_MESSAGE_PRIMARY);
 	copy_line(text, sizeof(text), message != NULL ? message : PQresultErrorMessage(res));
-	if (!str_copy(c->sqlstate, sizeof(c->sqlstate), state != NULL ? state : ""))
-		c->sqlstate[0] = '\0';
+	str_copy_or_empty(c->sqlstate, sizeof(c->sqlstate), state);
 	bool dead = PQstatus(c->conn) == CONNECTION_BAD;
 	if (dead)
 		drop_connection(c);

@@ -143,8 +143,7 @@ static uint64_t col_u64(const PGresult *res, int col)
 
 static void col_text(const PGresult *res, int col, char *out, size_t len)
 {
-	if (!str_copy(out, len, PQgetisnull(res, 0, col) ? "" : PQgetvalue(res, 0, col)))
-		out[0] = '\0';
+	str_copy_or_empty(out, len, PQgetisnull(res, 0, col) ? "" : PQgetvalue(res, 0, col));
 }
 
 static const char *item_text(const json_t *row, size_t i)

@@ -93,8 +93,7 @@ void address_configure(struct pgctx *p, const char *listen, const char *url)
 		snprintf(a->port, sizeof(a->port), "%d", port);
 		snprintf(a->tcp, sizeof(a->tcp), "%s", tcp_host(a->listen, first));
 		socket_dir(p, a->dir);
-		if (!str_copy(a->url, sizeof(a->url), url))
-			a->url[0] = '\0';
+		str_copy_or_empty(a->url, sizeof(a->url), url);
 		if (control_gone(p) || now->port[0] == '\0')
 			*now = *a;
 		/* Others come by TCP: another directory of sockets is nothing to them. */

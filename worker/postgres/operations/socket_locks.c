@@ -83,8 +83,7 @@ static void tell(struct pgctx *p, const char *why)
 	if (why[0] != '\0')
 		log_warning("could not check the socket lock files: %s; starting PostgreSQL anyway",
 			why);
-	if (!str_copy(p->sockets_told, sizeof(p->sockets_told), why))
-		p->sockets_told[0] = '\0';
+	str_copy_or_empty(p->sockets_told, sizeof(p->sockets_told), why);
 }
 
 void seq_sockets_step(struct co *co)

@@ -20,9 +20,7 @@
 
 static void take_text(const json_t *answer, const char *path, char out[static 24])
 {
-	const char *text = json_path_str(answer, path);
-	if (text == NULL || !str_copy(out, 24, text))
-		out[0] = '\0';
+	str_copy_or_empty(out, 24, json_path_str(answer, path));
 }
 
 bool member_state(struct node *n, const char *base, struct member_state *out)

@@ -96,8 +96,7 @@ static void tell_held(struct node *n, const char *place)
 		log_info("%s is not in raft.partner_addrs here, but remains a voting member until "
 			 "the other nodes remove it too",
 			place);
-	if (!str_copy(n->held, sizeof(n->held), place))
-		n->held[0] = '\0';
+	str_copy_or_empty(n->held, sizeof(n->held), place);
 }
 
 /* Nodes that did not name each other at their first start have founded two stores. */
@@ -118,8 +117,7 @@ static void tell_apart(struct node *n, const json_t *members)
 			"%s belongs to a separate etcd cluster, and two cannot be merged: stop the "
 			"agent of one, remove *.etcd from its raft.data_dir, and start it again",
 			place);
-	if (!str_copy(n->apart, sizeof(n->apart), place))
-		n->apart[0] = '\0';
+	str_copy_or_empty(n->apart, sizeof(n->apart), place);
 }
 
 /* etcd refuses as long as it has not caught up. */

@@ -28,8 +28,7 @@ void node_names(const struct raft_settings *s, char *out, size_t len)
 	AUTO(buf) b = BUF_INIT(8192);
 	for (unsigned i = 0; i < n; i++)
 		buf_addf(&b, "%s%s", i > 0 ? "," : "", list[i]);
-	if (!str_copy(out, len, buf_str(&b)))
-		out[0] = '\0';
+	str_copy_or_empty(out, len, buf_str(&b));
 }
 
 bool names_have(const char *names, const char *name)

@@ -56,8 +56,8 @@ static bool on_welcome(void *arg, const struct msg_welcome *w)
 	(void)arg;
 	files.welcome = *w;
 	ops_init(&files.ops, w->data_dir, files.umask);
-	if (!str_copy(files.ops.fs.runtime_dir, sizeof(files.ops.fs.runtime_dir), w->runtime_dir))
-		files.ops.fs.runtime_dir[0] = '\0';
+	str_copy_or_empty(
+		files.ops.fs.runtime_dir, sizeof(files.ops.fs.runtime_dir), w->runtime_dir);
 	peer_init(&files.peer, &files.loop, &files.ops, &files.rx);
 	supervised_ready(&files.sup);
 	return true;

@@ -64,8 +64,7 @@ static void job_ended(struct op_driver *d, unsigned step, json_t *doc)
 	if (doc == NULL)
 		return;
 	if (step == PGU_STEP_RUN) {
-		if (id == NULL || !str_copy(f->new_system_id, sizeof(f->new_system_id), id))
-			f->new_system_id[0] = '\0';
+		str_copy_or_empty(f->new_system_id, sizeof(f->new_system_id), id);
 		f->upgrade_ms = json_integer_value(json_object_get(doc, "upgrade_ms"));
 	}
 	/* After a change of leader the next one runs ANALYZE again. */

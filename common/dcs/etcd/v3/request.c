@@ -96,8 +96,7 @@ static void take_version(struct etcd_call *c, const json_t *body)
 		return;
 	}
 	c->is_version = false;
-	if (!str_copy(e->api, sizeof(e->api), api))
-		e->api[0] = '\0';
+	str_copy_or_empty(e->api, sizeof(e->api), api);
 	etcd_tries_go(&c->t);
 }
 
