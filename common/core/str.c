@@ -81,6 +81,11 @@ bool str_ends(const char *s, const char *suffix)
 	return a >= b && strcmp(s + a - b, suffix) == 0;
 }
 
+int str_order(const void *a, const void *b)
+{
+	return strcmp(*(const char *const *)a, *(const char *const *)b);
+}
+
 bool str_to_i64(const char *s, int64_t *out)
 {
 	const char *p = s + (*s == '-' || *s == '+');

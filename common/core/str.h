@@ -20,6 +20,8 @@ bool str_eq(const char *a, const char *b);	  /* NULL equals NULL only */
 bool str_eq_nocase(const char *a, const char *b); /* ASCII case only */
 bool str_starts(const char *s, const char *prefix);
 bool str_ends(const char *s, const char *suffix);
+/* For qsort() of an array of strings. */
+int str_order(const void *a, const void *b);
 /* Whole text is a decimal integer in range; blanks are not accepted. */
 MUST_USE bool str_to_i64(const char *s, int64_t *out);
 MUST_USE bool str_to_u64(const char *s, uint64_t *out);

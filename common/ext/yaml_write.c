@@ -1,4 +1,5 @@
 /* Values to YAML as PyYAML's safe_dump writes it. See yaml.h. */
+#include "common/core/str.h"
 #include "common/ext/yaml.h"
 
 #include <stdio.h>
@@ -29,11 +30,6 @@ static yaml_scalar_style_t style_of(const char *text)
 		     !looks_like_time(text);
 	json_decref(v);
 	return plain ? YAML_ANY_SCALAR_STYLE : YAML_SINGLE_QUOTED_SCALAR_STYLE;
-}
-
-static int by_key(const void *a, const void *b)
-{
-	return strcmp(*(const char *const *)a, *(const char *const *)b);
 }
 
 static bool emit_text(yaml_emitter_t *e, const char *text, yaml_scalar_style_t style)
@@ -94,7 +90,7 @@ static bool emit(yaml_emitter_t *e, const json_t *v, bool flow)
 		if (keys == NULL)
 			return false;
 		json_object_foreach((json_t *)v, key, item) keys[k++] = key;
-		qsort(keys, n, sizeof(*keys), by_key);
+		qsort(keys, n, sizeof(*keys), str_order);
 		bool f = flow || n == 0;
 		bool ok = yaml_mapping_start_event_initialize(&ev, NULL, NULL, 1,
 				  f ? YAML_FLOW_MAPPING_STYLE : YAML_BLOCK_MAPPING_STYLE) &&

@@ -188,11 +188,6 @@ static void print_key(const struct explanation *x, const char *key)
 	}
 }
 
-static int by_name(const void *a, const void *b)
-{
-	return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
 static enum err_code print_all(const struct explanation *x, struct err *err)
 {
 	json_auto_t *all = json_copy(x->offers);
@@ -204,7 +199,7 @@ static enum err_code print_all(const struct explanation *x, struct err *err)
 	if (keys == NULL)
 		return err_set(err, ERR_NOMEM, 0, "out of memory");
 	json_object_foreach(all, key, unused) keys[count++] = key;
-	qsort(keys, count, sizeof(*keys), by_name);
+	qsort(keys, count, sizeof(*keys), str_order);
 	for (const char *p = buf_str(&x->remarks); *p != '\0';) {
 		size_t n = strcspn(p, "\n");
 		printf("# %.*s\n", (int)n, p);

@@ -9,11 +9,6 @@
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
 
-static int by_text(const void *a, const void *b)
-{
-	return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
 /* A list, or a text with commas. */
 static json_t *sorted_tags(const json_t *section)
 {
@@ -27,7 +22,7 @@ static json_t *sorted_tags(const json_t *section)
 		if (one != NULL)
 			texts[count++] = one;
 	}
-	qsort(texts, count, sizeof(*texts), by_text);
+	qsort(texts, count, sizeof(*texts), str_order);
 	for (size_t i = 0; i < count; i++)
 		json_array_append_new(out, json_string(texts[i]));
 	free(texts);

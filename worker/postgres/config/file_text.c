@@ -68,11 +68,6 @@ static void write_setting(const struct conf_env *env, const char *name, const js
 		conf_write_line(out, name, buf_str(&text));
 }
 
-static int by_name(const void *a, const void *b)
-{
-	return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
 bool conf_write_main(const struct conf_env *env, const json_t *params, const char *recovery,
 	struct buf *out, struct buf *notes)
 {
@@ -85,7 +80,7 @@ bool conf_write_main(const struct conf_env *env, const json_t *params, const cha
 	const char *name;
 	json_t *value;
 	json_object_foreach((json_t *)params, name, value) names[n++] = name;
-	qsort(names, n, sizeof(*names), by_name);
+	qsort(names, n, sizeof(*names), str_order);
 	buf_adds(out, HEADER);
 	/* Above all others, so that each of them counts instead. */
 	if (env->syncfs && env->version >= 140000)

@@ -184,11 +184,6 @@ const char *recovery_signal_file(const struct recovery *r, int32_t major)
 
 /* ---- text ---- */
 
-static int by_name(const void *a, const void *b)
-{
-	return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
 /* pause_at_recovery_target became recovery_target_action in 9.5. */
 static void write_pause(const json_t *set, struct buf *out)
 {
@@ -252,7 +247,7 @@ void recovery_write(const struct recovery *r, int32_t major, const char *pgpass,
 	}
 	if (r->has_conninfo)
 		names[n++] = "primary_conninfo";
-	qsort(names, n, sizeof(names[0]), by_name);
+	qsort(names, n, sizeof(names[0]), str_order);
 	write_pause(r->settings, out);
 	for (unsigned i = 0; i < n; i++) {
 		if (strcmp(names[i], "primary_conninfo") == 0 && r->has_conninfo)
@@ -303,11 +298,6 @@ static bool left_alone(const struct recovery_row *row, const struct recovery_sta
 	return false;
 }
 
-static int by_line(const void *a, const void *b)
-{
-	return strcmp(*(char *const *)a, *(char *const *)b);
-}
-
 /* Unique lines, sorted, cut out of text in place. */
 static unsigned split_sorted(char *text, char *lines[], unsigned max)
 {
@@ -321,7 +311,7 @@ static unsigned split_sorted(char *text, char *lines[], unsigned max)
 		p += len + !last;
 	}
 	if (n > 1)
-		qsort(lines, n, sizeof(lines[0]), by_line);
+		qsort(lines, n, sizeof(lines[0]), str_order);
 	for (unsigned i = 0; i < n; i++) {
 		if (kept == 0 || strcmp(lines[kept - 1], lines[i]) != 0)
 			lines[kept++] = lines[i];

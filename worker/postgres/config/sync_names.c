@@ -39,11 +39,6 @@ static void add_quoted_name(struct buf *out, const char *name)
 	buf_adds(out, "\"");
 }
 
-static int by_name(const void *a, const void *b)
-{
-	return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
 bool sync_names_write(const char (*names)[LIMIT_NAME], unsigned count, int num, bool quorum,
 	int32_t server_version, struct buf *out)
 {
@@ -61,7 +56,7 @@ bool sync_names_write(const char (*names)[LIMIT_NAME], unsigned count, int num, 
 		sorted[0] = SYNC_PLACEHOLDER;
 		count = 1;
 	}
-	qsort(sorted, count, sizeof(sorted[0]), by_name);
+	qsort(sorted, count, sizeof(sorted[0]), str_order);
 	bool multiple = server_version >= 90600;
 	if (!multiple)
 		count = 1;

@@ -278,11 +278,6 @@ void argv_rewind(struct argv *a, const char *program, const char *data_dir, cons
 		buf_adds(notes, "rewind: the options named above are ignored\n");
 }
 
-static int by_text(const void *a, const void *b)
-{
-	return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
 void argv_single(struct argv *a, const char *program, const char *data_dir, const char *conf_file,
 	const char *postmaster_opts)
 {
@@ -310,7 +305,7 @@ void argv_single(struct argv *a, const char *program, const char *data_dir, cons
 	}
 	options[n++] = "archive_mode=on";
 	options[n++] = "archive_command=false";
-	qsort(options, n, sizeof(options[0]), by_text);
+	qsort(options, n, sizeof(options[0]), str_order);
 	argv_add(a, program);
 	argv_add(a, "--single");
 	argv_add(a, "-D");

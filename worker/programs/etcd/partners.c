@@ -13,18 +13,13 @@
 #define ASK_MS	   5000
 #define COUNTED_MS 30000
 
-static int by_name(const void *a, const void *b)
-{
-	return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
 void node_names(const struct raft_settings *s, char *out, size_t len)
 {
 	const char *list[RAFT_PARTNERS_MAX + 1] = { s->self.text };
 	unsigned n = s->self.text[0] != '\0';
 	for (unsigned i = 0; i < s->partner_count; i++)
 		list[n++] = s->partners[i].text;
-	qsort(list, n, sizeof(*list), by_name);
+	qsort(list, n, sizeof(*list), str_order);
 	AUTO(buf) b = BUF_INIT(8192);
 	for (unsigned i = 0; i < n; i++)
 		buf_addf(&b, "%s%s", i > 0 ? "," : "", list[i]);
