@@ -72,19 +72,12 @@ static bool wrong(struct rule *r, const char *fmt, ...)
 	return false;
 }
 
-static bool is_one_of(const char *word, const char *const *words)
-{
-	while (*words != NULL && !str_eq(word, *words))
-		words++;
-	return *words != NULL;
-}
-
 static bool check_word(
 	struct rule *r, const struct field *f, const char *what, const char *const *words)
 {
 	if (f->count > 1)
 		return wrong(r, "only one %s is allowed", what);
-	if (is_one_of(f->text, words))
+	if (str_among(f->text, words))
 		return true;
 	wrong(r, "invalid %s \"%.*s\"; ", what, (int)strcspn(f->text, "="), f->text);
 	for (unsigned i = 0; words[i] != NULL; i++) {
@@ -195,7 +188,7 @@ bool auth_line_ok(enum schema_pg what, const char *line, struct buf *why)
 	struct field first = read_field(&r);
 	if (first.count == 0)
 		return true;
-	if (is_one_of(first.text, includes)) {
+	if (str_among(first.text, includes)) {
 		struct rule rest = r;
 		if (read_field(&rest).count > 0 && read_field(&rest).count == 0)
 			return true;

@@ -448,22 +448,13 @@ enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_
 static const char *const controlled[] = { "listen_addresses", "port", "cluster_name", "wal_level",
 	"hot_standby", "max_connections", "max_wal_senders", "max_prepared_transactions",
 	"max_locks_per_transaction", "track_commit_timestamp", "max_replication_slots",
-	"max_worker_processes", "wal_log_hints", "wal_keep_size", "wal_keep_segments" };
+	"max_worker_processes", "wal_log_hints", "wal_keep_size", "wal_keep_segments", NULL };
 static const char *const local_only[] = { "connect_address", "proxy_address", "listen",
-	"config_dir", "data_dir", "pgpass", "authentication" };
-
-static bool in_list(const char *const *list, unsigned n, const char *name)
-{
-	for (unsigned i = 0; i < n; i++) {
-		if (strcasecmp(list[i], name) == 0)
-			return true;
-	}
-	return false;
-}
+	"config_dir", "data_dir", "pgpass", "authentication", NULL };
 
 bool dynamic_is_shared(const char *name)
 {
-	return in_list(controlled, ARRAY_LEN(controlled), name);
+	return str_among_nocase(name, controlled);
 }
 
 /* Names of settings are case-insensitive: the later source wins with its spelling. */
@@ -491,7 +482,7 @@ json_t *dynamic_postgresql(const json_t *doc, const json_t *local)
 		return NULL;
 	json_object_foreach((json_t *)dyn, key, v)
 	{
-		if (!in_list(local_only, ARRAY_LEN(local_only), key))
+		if (!str_among_nocase(key, local_only))
 			json_object_set_new(out, key, json_deep_copy(v));
 	}
 	json_t *params = json_object();
@@ -500,7 +491,7 @@ json_t *dynamic_postgresql(const json_t *doc, const json_t *local)
 	json_object_foreach((json_t *)dp, key, v) set_parameter(params, key, v);
 	json_object_foreach((json_t *)lp, key, v)
 	{
-		if (!in_list(controlled, ARRAY_LEN(controlled), key))
+		if (!str_among_nocase(key, controlled))
 			set_parameter(params, key, v);
 	}
 	json_object_foreach((json_t *)loc, key, v)
@@ -538,14 +529,13 @@ void dynamic_warn_tags(const json_t *tags)
 json_t *dynamic_tags(const json_t *tags)
 {
 	static const char *const builtin[] = { "clonefrom", "nofailover", "noloadbalance", "nosync",
-		"nostream" };
+		"nostream", NULL };
 	json_t *out = json_object();
 	const char *key;
 	json_t *v;
 	json_object_foreach((json_t *)tags, key, v)
 	{
-		bool drop = in_list(builtin, ARRAY_LEN(builtin), key) &&
-			    !dynamic_bool(tags, key, false);
+		bool drop = str_among_nocase(key, builtin) && !dynamic_bool(tags, key, false);
 		if (drop && strcmp(key, "nofailover") == 0 &&
 			json_object_get(tags, "failover_priority") != NULL)
 			drop = false;

@@ -381,15 +381,12 @@ json_t *env_tree(char **environ_block)
 bool env_is_setting(const char *entry)
 {
 	static const char *const whole[] = { "CONFIGURATION", "ETCD_USERNAME", "ETCD_PASSWORD",
-		"ETCD3_USERNAME", "ETCD3_PASSWORD" };
+		"ETCD3_USERNAME", "ETCD3_PASSWORD", NULL };
 	json_auto_t *unused = json_object();
 	char name[LIMIT_NAME];
 	const char *value;
 	if (!split(entry, name, sizeof(name), &value))
 		return false;
-	for (unsigned i = 0; i < ARRAY_LEN(whole); i++) {
-		if (strcmp(name, whole[i]) == 0)
-			return true;
-	}
-	return set_named(unused, name, value) || set_generic(unused, own, name, value);
+	return str_among(name, whole) || set_named(unused, name, value) ||
+	       set_generic(unused, own, name, value);
 }

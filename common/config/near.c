@@ -77,12 +77,8 @@ static bool is_common(const char *key)
 	static const char *const words[] = { "host", "hosts", "port", "name", "type", "url", "key",
 		"cert", "mode", "user", "username", "password", "database", "group", "device",
 		"format", "level", "method", "token", "scheme", "verify", "checks", "labels",
-		"ports", "dir", "plugin", "driver", "context", "proxy", "protocol" };
-	for (unsigned i = 0; i < ARRAY_LEN(words); i++) {
-		if (strcmp(key, words[i]) == 0)
-			return true;
-	}
-	return false;
+		"ports", "dir", "plugin", "driver", "context", "proxy", "protocol", NULL };
+	return str_among(key, words);
 }
 
 static bool is_below(const char *path, const char *section)

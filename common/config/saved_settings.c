@@ -11,13 +11,6 @@
 /* A cluster of pgregent init has such rules for its members, who have no password. */
 #define MEMBER_RULE " cert map=pgregent"
 
-static bool is_among(const char *name, const char *const *names)
-{
-	while (*names != NULL && !str_eq(*names, name))
-		names++;
-	return *names != NULL;
-}
-
 static bool is_rule_list(const char *key)
 {
 	return str_starts(key, "pg_hba") || str_starts(key, "pg_ident");
@@ -39,7 +32,7 @@ static void add_other_keys(
 	json_t *value;
 	json_object_foreach((json_t *)section, key, value)
 	{
-		if (!is_among(key, usual) && !is_rule_list(key) && json_truthy(value))
+		if (!str_among(key, usual) && !is_rule_list(key) && json_truthy(value))
 			json_array_append_new(out, json_sprintf("%s%s", prefix, key));
 	}
 }
@@ -77,7 +70,7 @@ json_t *saved_settings_describe(const json_t *tree, const json_t *dynamic, const
 	add_other_keys(postgresql, "postgresql.", below, others);
 	json_object_foreach(json_object_get(tree, "backup"), key, value)
 	{
-		if (is_among(key, of_schedule))
+		if (str_among(key, of_schedule))
 			json_object_set(schedule, key, value);
 	}
 	return json_pack("{s:O?,s:O*,s:o,s:o,s:o,s:s?}", "dynamic", dynamic, "first_rules",

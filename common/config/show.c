@@ -36,12 +36,9 @@ static bool names_secret(const char *name)
 
 bool show_is_secret(const char *key)
 {
-	static const char *const keys[] = { "auth", "auth_data", "set_acls", "authorization" };
-	for (unsigned i = 0; i < ARRAY_LEN(keys); i++) {
-		if (strcasecmp(key, keys[i]) == 0)
-			return true;
-	}
-	return names_secret(key);
+	static const char *const keys[] = { "auth", "auth_data", "set_acls", "authorization",
+		NULL };
+	return str_among_nocase(key, keys) || names_secret(key);
 }
 
 /* Is s preceded by "NAME=", "NAME:" or "--NAME ", with the name of a secret? */

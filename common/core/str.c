@@ -81,6 +81,32 @@ bool str_ends(const char *s, const char *suffix)
 	return a >= b && strcmp(s + a - b, suffix) == 0;
 }
 
+bool str_among(const char *word, const char *const *words)
+{
+	while (*words != NULL && !str_eq(word, *words))
+		words++;
+	return *words != NULL;
+}
+
+bool str_among_nocase(const char *word, const char *const *words)
+{
+	while (*words != NULL && !str_eq_nocase(word, *words))
+		words++;
+	return *words != NULL;
+}
+
+bool str_in_list(const char *word, const char *list, char separator)
+{
+	size_t len = strlen(word);
+	for (const char *p = list; *p != '\0';) {
+		size_t n = (size_t)(strchrnul(p, separator) - p);
+		if (n == len && memcmp(p, word, n) == 0)
+			return true;
+		p += n + (p[n] == separator);
+	}
+	return false;
+}
+
 int str_order(const void *a, const void *b)
 {
 	return strcmp(*(const char *const *)a, *(const char *const *)b);

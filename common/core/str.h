@@ -20,6 +20,11 @@ bool str_eq(const char *a, const char *b);	  /* NULL equals NULL only */
 bool str_eq_nocase(const char *a, const char *b); /* ASCII case only */
 bool str_starts(const char *s, const char *prefix);
 bool str_ends(const char *s, const char *suffix);
+/* Whether word is one of the words; the last of them is NULL. */
+bool str_among(const char *word, const char *const *words);
+bool str_among_nocase(const char *word, const char *const *words);
+/* Whether word is an item of a list such as "a,b,c". */
+bool str_in_list(const char *word, const char *list, char separator);
 /* For qsort() of an array of strings. */
 int str_order(const void *a, const void *b);
 /* Whole text is a decimal integer in range; blanks are not accepted. */

@@ -327,7 +327,7 @@ static bool merge_all(struct reader *r, json_t *map, const json_t *merges, yaml_
 static void keep_text(const struct reader *r, const char *key, yaml_event_t *ev)
 {
 	if (ev->type != YAML_SCALAR_EVENT || !ev->data.scalar.plain_implicit ||
-		r->want->text_keys == NULL || !yaml_word_in(key, r->want->text_keys))
+		r->want->text_keys == NULL || !str_among(key, r->want->text_keys))
 		return;
 	json_t *v = yaml_scalar((const char *)ev->data.scalar.value);
 	if (!json_is_null(v))

@@ -8,7 +8,6 @@
 
 #include "common/core/buf.h"
 
-bool yaml_word_in(const char *s, const char *const *words); /* words end with NULL */
 /* A float of YAML 1.1, infinity and not-a-number too. */
 bool yaml_is_real(const char *text);
 /* A scalar with an explicit tag; NULL: the tag is unknown or does not fit the text. */

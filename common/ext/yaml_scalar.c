@@ -1,4 +1,5 @@
 /* Plain scalars of YAML 1.1 as PyYAML's safe loader resolves them. See yaml.h. */
+#include "common/core/str.h"
 #include "common/ext/yaml.h"
 
 #include <ctype.h>
@@ -8,15 +9,6 @@
 #include <string.h>
 
 #include "common/ext/yaml_parts.h"
-
-bool yaml_word_in(const char *s, const char *const *words)
-{
-	for (; *words != NULL; words++) {
-		if (strcmp(s, *words) == 0)
-			return true;
-	}
-	return false;
-}
 
 /* "190:20:30". A number that does not fit stays a string, as in the other bases. */
 static bool as_base60_int(const char *p, json_int_t *out)
@@ -155,11 +147,11 @@ static bool as_real(const char *s, double *out)
 	const char *p = s + (*s == '-' || *s == '+');
 	static const char *const inf[] = { ".inf", ".Inf", ".INF", NULL };
 	static const char *const nan_[] = { ".nan", ".NaN", ".NAN", NULL };
-	if (yaml_word_in(p, inf)) {
+	if (str_among(p, inf)) {
 		*out = *s == '-' ? -HUGE_VAL : HUGE_VAL;
 		return true;
 	}
-	if (yaml_word_in(s, nan_)) {
+	if (str_among(s, nan_)) {
 		*out = NAN;
 		return true;
 	}
@@ -190,11 +182,11 @@ json_t *yaml_scalar(const char *text)
 		"FALSE", NULL };
 	json_int_t i;
 	double d;
-	if (yaml_word_in(text, nulls))
+	if (str_among(text, nulls))
 		return json_null();
-	if (yaml_word_in(text, yes))
+	if (str_among(text, yes))
 		return json_true();
-	if (yaml_word_in(text, no))
+	if (str_among(text, no))
 		return json_false();
 	if (as_int(text, &i))
 		return json_integer(i);

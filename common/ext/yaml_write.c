@@ -26,7 +26,7 @@ static yaml_scalar_style_t style_of(const char *text)
 {
 	static const char *const special[] = { "=", "<<", NULL };
 	json_t *v = yaml_scalar(text);
-	bool plain = json_is_string(v) && !yaml_is_real(text) && !yaml_word_in(text, special) &&
+	bool plain = json_is_string(v) && !yaml_is_real(text) && !str_among(text, special) &&
 		     !looks_like_time(text);
 	json_decref(v);
 	return plain ? YAML_ANY_SCALAR_STYLE : YAML_SINGLE_QUOTED_SCALAR_STYLE;

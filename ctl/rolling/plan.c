@@ -13,12 +13,8 @@
 bool rolling_is_limit(const char *setting)
 {
 	static const char *const names[] = { "max_connections", "max_worker_processes",
-		"max_wal_senders", "max_prepared_transactions", "max_locks_per_transaction" };
-	for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-		if (str_eq(names[i], setting))
-			return true;
-	}
-	return false;
+		"max_wal_senders", "max_prepared_transactions", "max_locks_per_transaction", NULL };
+	return str_among(setting, names);
 }
 
 const struct rolling_member *rolling_find(const struct rolling_cluster *c, const char *name)

@@ -130,12 +130,8 @@ static bool is_local(const char *name)
 {
 	static const char *const list[] = { "archive_command", "restore_command",
 		"archive_cleanup_command", "recovery_end_command", "ssl_passphrase_command",
-		"hba_file", "ident_file", "config_file" };
-	for (unsigned i = 0; i < ARRAY_LEN(list); i++) {
-		if (strcmp(list[i], name) == 0)
-			return true;
-	}
-	return false;
+		"hba_file", "ident_file", "config_file", NULL };
+	return str_among(name, list);
 }
 
 struct found {

@@ -29,26 +29,17 @@ static const char *variable(const char *name)
 	return v != NULL ? v : "";
 }
 
-static bool is_one_of(const char *text, const char *const words[4])
-{
-	for (unsigned i = 0; i < 4; i++) {
-		if (str_eq_nocase(text, words[i]))
-			return true;
-	}
-	return false;
-}
-
 /* Of a URL its own, else as configured. variables: that may also be by Consul's. False: not
  * http(s). */
 static bool take_scheme(
 	const char *address, const char *configured, bool variables, char out[static 8])
 {
-	static const char *const yes[4] = { "true", "on", "yes", "1" };
+	static const char *const yes[] = { "true", "on", "yes", "1", NULL };
 	const char *sep = strstr(address, "://");
 	size_t n = sep != NULL ? (size_t)(sep - address) : 0;
 	if (configured == NULL)
 		configured = DEFAULT_CONSUL_SCHEME;
-	if (variables && is_one_of(variable("CONSUL_HTTP_SSL"), yes))
+	if (variables && str_among_nocase(variable("CONSUL_HTTP_SSL"), yes))
 		return str_copy(out, 8, "https");
 	return (sep != NULL ? str_copy_n(out, 8, address, n) : str_copy(out, 8, configured)) &&
 	       (strcmp(out, "http") == 0 || strcmp(out, "https") == 0);
@@ -92,12 +83,12 @@ static enum err_code set_base(struct consul *c, const json_t *section, struct er
 /* "on", "yes" and the like are texts when they come from the environment. */
 static bool verifies(const json_t *section)
 {
-	static const char *const no[4] = { "false", "off", "no", "0" };
+	static const char *const no[] = { "false", "off", "no", "0", NULL };
 	const json_t *v = json_object_get(section, "verify");
 	char text[16];
 	if (v == NULL || json_is_null(v))
-		return !is_one_of(variable("CONSUL_HTTP_SSL_VERIFY"), no);
-	return !json_text(v, text, sizeof(text)) || !is_one_of(text, no);
+		return !str_among_nocase(variable("CONSUL_HTTP_SSL_VERIFY"), no);
+	return !json_text(v, text, sizeof(text)) || !str_among_nocase(text, no);
 }
 
 static enum err_code set_tls(struct consul *c, const json_t *section, struct err *err)

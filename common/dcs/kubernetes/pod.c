@@ -9,15 +9,6 @@
 #include "common/dcs/kubernetes/kubernetes.h"
 #include "common/ext/json.h"
 
-static bool one_of(const char *word, const char *const *list)
-{
-	for (; *list != NULL; list++) {
-		if (strcmp(word, *list) == 0)
-			return true;
-	}
-	return false;
-}
-
 json_t *kube_labels(const struct kube *k, const char *member, bool leads)
 {
 	static const char *const beginning[] = { "initializing new cluster",
@@ -45,7 +36,7 @@ json_t *kube_labels(const struct kube *k, const char *member, bool leads)
 	json_object_foreach(s->bootstrap_labels, name, v)
 	{
 		json_object_set_new(
-			labels, name, one_of(state, beginning) ? json_incref(v) : json_null());
+			labels, name, str_among(state, beginning) ? json_incref(v) : json_null());
 	}
 	return labels;
 }

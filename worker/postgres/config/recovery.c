@@ -263,12 +263,8 @@ void recovery_write(const struct recovery *r, int32_t major, const char *pgpass,
 static bool compared(const char *name, int32_t major)
 {
 	static const char *const skipped[] = { "pause_at_recovery_target",
-		"recovery_target_inclusive", "recovery_target_action", "standby_mode" };
-	for (size_t i = 0; i < ARRAY_LEN(skipped); i++) {
-		if (str_eq_nocase(name, skipped[i]))
-			return false;
-	}
-	return params_is_recovery(name) &&
+		"recovery_target_inclusive", "recovery_target_action", "standby_mode", NULL };
+	return !str_among_nocase(name, skipped) && params_is_recovery(name) &&
 	       !str_eq_nocase(name, major >= 12 ? "trigger_file" : "promote_trigger_file");
 }
 
@@ -286,16 +282,12 @@ static bool left_alone(const struct recovery_row *row, const struct recovery_sta
 	const struct recovery *wanted)
 {
 	static const char *const names[] = { "archive_cleanup_command", "promote_trigger_file",
-		"recovery_end_command", "recovery_min_apply_delay", "restore_command" };
+		"recovery_end_command", "recovery_min_apply_delay", "restore_command", NULL };
 	if (row->sourcefile == NULL || str_eq(row->sourcefile, s->conf_file) ||
 		str_eq(row->sourcefile, s->auto_file) ||
 		params_get(wanted->settings, row->name) != NULL)
 		return false;
-	for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-		if (str_eq_nocase(row->name, names[i]))
-			return true;
-	}
-	return false;
+	return str_among_nocase(row->name, names);
 }
 
 /* Unique lines, sorted, cut out of text in place. */

@@ -43,12 +43,10 @@ void etcd_init(struct etcd *e, struct loop *loop)
  * would also reach its peers through a proxy that is meant for another program. */
 static bool is_withheld(const char *name)
 {
-	static const char *const proxies[] = { "http_proxy", "https_proxy", "all_proxy",
-		"no_proxy" };
-	for (unsigned i = 0; i < ARRAY_LEN(proxies); i++) {
-		if (str_eq_nocase(name, proxies[i]))
-			return true;
-	}
+	static const char *const proxies[] = { "http_proxy", "https_proxy", "all_proxy", "no_proxy",
+		NULL };
+	if (str_among_nocase(name, proxies))
+		return true;
 	/* This one is no flag: on some architectures etcd does not start without it. */
 	return str_starts(name, "ETCD_") && !str_eq(name, "ETCD_UNSUPPORTED_ARCH");
 }

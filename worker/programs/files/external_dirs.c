@@ -29,12 +29,9 @@ static bool is_hex(const char *s, size_t n)
 bool outside_is_wal(const char *name)
 {
 	static const char *const others[] = { "archive_status", "summaries", "RECOVERYXLOG",
-		"RECOVERYHISTORY" };
-	for (unsigned i = 0; i < ARRAY_LEN(others); i++) {
-		if (strcmp(name, others[i]) == 0)
-			return true;
-	}
-	return (is_hex(name, 24) && (name[24] == '\0' || name[24] == '.')) ||
+		"RECOVERYHISTORY", NULL };
+	return str_among(name, others) ||
+	       (is_hex(name, 24) && (name[24] == '\0' || name[24] == '.')) ||
 	       (is_hex(name, 8) && strcmp(name + 8, ".history") == 0) ||
 	       str_starts(name, "xlogtemp.");
 }

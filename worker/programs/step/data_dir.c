@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/core/str.h"
 #include "worker/programs/files/pgcontrol.h"
 #include "worker/programs/step/step.h"
 
@@ -38,13 +39,9 @@ bool data_belongs_to_version(const char *name)
 		"pg_twophase", "pg_wal", "pg_xact", "postmaster.pid", "postmaster.opts",
 		"current_logfiles", "backup_manifest", "standby.signal", "recovery.signal",
 		"promote", "pg_upgrade_output.d", "autoprewarm.blocks", "lost+found",
-		PGU_BIN_DIR_FILE, PGU_KEPT_FILE };
-	for (unsigned i = 0; i < ARRAY_LEN(names); i++) {
-		if (str_eq(name, names[i]))
-			return true;
-	}
-	return str_starts(name, "backup_label") || str_starts(name, "tablespace_map") ||
-	       str_starts(name, "pgsql_tmp");
+		PGU_BIN_DIR_FILE, PGU_KEPT_FILE, NULL };
+	return str_among(name, names) || str_starts(name, "backup_label") ||
+	       str_starts(name, "tablespace_map") || str_starts(name, "pgsql_tmp");
 }
 
 /* PostgreSQL refuses a key of its own user that the group may read, although root's may be. */
