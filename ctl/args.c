@@ -25,18 +25,6 @@ static const struct opt *find_letter(const struct opt *opts, char letter)
 	return NULL;
 }
 
-bool args_is_choice(const char *choices, const char *value)
-{
-	size_t len = strlen(value);
-	for (const char *p = choices; *p != '\0';) {
-		size_t n = strcspn(p, "|");
-		if (n == len && strncmp(p, value, n) == 0)
-			return true;
-		p += n + (p[n] == '|');
-	}
-	return false;
-}
-
 static enum err_code not_a_choice(const struct opt *o, const char *value, struct err *err)
 {
 	AUTO(buf) list = BUF_INIT(500);
@@ -54,7 +42,7 @@ static enum err_code not_a_choice(const struct opt *o, const char *value, struct
 
 static enum err_code add(struct args *a, const struct opt *o, const char *value, struct err *err)
 {
-	if (value != NULL && o->choices != NULL && !args_is_choice(o->choices, value))
+	if (value != NULL && o->choices != NULL && !str_in_list(value, o->choices, '|'))
 		return not_a_choice(o, value, err);
 	if (a->given_count == ARGS_GIVEN_MAX)
 		return err_set(err, ERR_INVAL, 0, "More than %d options.", ARGS_GIVEN_MAX);

@@ -36,5 +36,3 @@ MUST_USE enum err_code args_read(struct args *a, const struct opt *opts, bool fi
 bool args_has(const struct args *a, const char *name);
 /* The last value given; NULL = not given. */
 const char *args_value(const struct args *a, const char *name);
-/* value is one of choices, "a|b|c". */
-bool args_is_choice(const char *choices, const char *value);

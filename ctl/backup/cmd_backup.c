@@ -288,15 +288,15 @@ void cmd_backup(struct ctl *c, const struct args *a)
 		{ "force", "new-repository" }, { "member", "list|verify" } };
 	const char *action = a->word_count > 0 ? a->words[0] : "";
 	static struct view v;
-	if (!args_is_choice("now|list|verify|new-repository", action))
+	if (!str_in_list(action, "now|list|verify|new-repository", '|'))
 		fail_usage("Missing or invalid argument: now, list, verify or new-repository is "
 			   "allowed.");
 	for (unsigned i = 0; i < ARRAY_LEN(options); i++) {
-		if (args_has(a, options[i][0]) && !args_is_choice(options[i][1], action))
+		if (args_has(a, options[i][0]) && !str_in_list(action, options[i][1], '|'))
 			fail_usage("Option '--%s' is not for backup %s.", options[i][0], action);
 	}
 	source_read(c, source_scope(c, a->word_count > 1 ? a->words[1] : NULL), &v);
-	if (args_is_choice("now|new-repository", action) && member_find(&v, v.leader) == NULL)
+	if (str_in_list(action, "now|new-repository", '|') && member_find(&v, v.leader) == NULL)
 		fail("Cluster %s has no leader", v.scope);
 	operations_ask(&v,
 		str_eq(action, "now")		   ? CMD_BACKUP

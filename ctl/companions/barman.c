@@ -143,7 +143,7 @@ static bool take(const json_t *doc, const struct wanted *w, struct err *err)
 	const char *said = json_path_str(doc, "error");
 	const json_t *v = json_object_get(doc, w->key);
 	if (json_is_string(v) && str_copy(w->out, w->out_len, json_string_value(v)) &&
-		w->out[0] != '\0' && (w->words == NULL || args_is_choice(w->words, w->out)))
+		w->out[0] != '\0' && (w->words == NULL || str_in_list(w->out, w->words, '|')))
 		return true;
 	err_set(err, ERR_PROTO, 0, "the response has no usable \"%s\"%s%.200s", w->key,
 		said != NULL ? ", but: " : "", said != NULL ? said : "");
@@ -230,7 +230,7 @@ static void check_switch(const struct args *a)
 		companion_refuse("missing: on_role_change ROLE CLUSTER, as the callback adds them");
 	if (strcmp(a->words[0], "on_role_change") != 0)
 		companion_refuse("'%s' is not on_role_change", a->words[0]);
-	if (!args_is_choice("primary|promoted|standby_leader|replica|demoted", a->words[1]))
+	if (!str_in_list(a->words[1], "primary|promoted|standby_leader|replica|demoted", '|'))
 		companion_refuse("'%s' is not a role", a->words[1]);
 	if (args_has(a, "barman-model") == args_has(a, "reset"))
 		companion_refuse("either --barman-model or --reset is needed");
@@ -243,7 +243,7 @@ static int config_switch(struct barman *b, const struct args *a)
 	const char *roles = strcmp(when, "promoted") == 0  ? "primary|promoted"
 			    : strcmp(when, "demoted") == 0 ? "replica|demoted"
 							   : role;
-	if (!args_is_choice(roles, role)) {
+	if (!str_in_list(role, roles, '|')) {
 		log_info("configuration switch: skipped (role=%s, switch_when=%s)", role, when);
 		return SWITCH_SKIPPED;
 	}

@@ -100,11 +100,10 @@ static void address_url(
 static void absolute(char *out, size_t len, const char *path)
 {
 	char cwd[PATH_MAX];
-	if (path[0] == '/' || getcwd(cwd, sizeof(cwd)) == NULL) {
+	if (path[0] == '/' || getcwd(cwd, sizeof(cwd)) == NULL)
 		str_copy_or_empty(out, len, path);
-	} else if (!str_format(out, len, "%s/%s", cwd, path)) {
+	else if (!str_format(out, len, "%s/%s", cwd, path))
 		out[0] = '\0';
-	}
 }
 
 static void configure_connections(struct server *srv)

@@ -55,8 +55,7 @@ static void take(struct etcd_search *s)
 	h->srv_told = false;
 	memcpy(h->seeds, s->found, sizeof(h->seeds));
 	h->seed_count = s->count;
-	str_copy_or_empty(
-		h->protocol, sizeof(h->protocol), services[s->service].scheme); /* cannot be */
+	str_copy_or_empty(h->protocol, sizeof(h->protocol), services[s->service].scheme);
 	for (unsigned i = 0; i < s->count; i++)
 		etcd_hosts_add(h->list, &h->count, s->found[i]);
 	if (first)

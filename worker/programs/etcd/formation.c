@@ -196,7 +196,7 @@ static bool is_agreed(struct node *n, const json_t *members, const json_t *names
 		node_names(&n->set, own, sizeof(own));
 		if (strcmp(at, n->set.self.text) == 0)
 			continue;
-		if (!names_have(own, at)) {
+		if (!str_in_list(at, own, ',')) {
 			node_waits(n,
 				"%s is an etcd member, but is not in raft.partner_addrs here: add "
 				"it, or remove it from raft.partner_addrs on the other nodes",
@@ -204,7 +204,7 @@ static bool is_agreed(struct node *n, const json_t *members, const json_t *names
 			return false;
 		}
 		const char *theirs = json_string_value(json_object_get(names, at));
-		if (theirs == NULL || !names_have(theirs, n->set.self.text)) {
+		if (theirs == NULL || !str_in_list(n->set.self.text, theirs, ',')) {
 			node_waits(n, "%s does not name %s in its raft.partner_addrs yet", at,
 				n->set.self.text);
 			return false;

@@ -68,16 +68,16 @@ bool care_is_forsaken(const struct raft_settings *s, const json_t *members, cons
 	char own[NAMES_MAX];
 	unsigned others = 0, agree = 0;
 	node_names(s, own, sizeof(own));
-	if (place[0] == '\0' || names_have(own, place))
+	if (place[0] == '\0' || str_in_list(place, own, ','))
 		return false;
 	for (size_t i = 0; i < json_array_size(members); i++) {
 		const json_t *m = json_array_get(members, i);
 		const char *other = member_place(m);
 		const char *theirs = json_string_value(json_object_get(names, other));
-		bool named = theirs == NULL || names_have(theirs, place);
+		bool named = theirs == NULL || str_in_list(place, theirs, ',');
 		if (strcmp(other, place) == 0)
 			continue;
-		if (named && names_have(own, other))
+		if (named && str_in_list(other, own, ','))
 			return false;
 		if (json_is_true(json_object_get(m, "isLearner")))
 			continue;
@@ -143,7 +143,7 @@ static void members(struct node *n, const char *base, const json_t *names)
 		const char *place = member_place(m), *id = json_path_str(m, "ID");
 		char why[200] = "";
 		bool forsaken = care_is_forsaken(&n->set, list, names, place);
-		if (!forsaken && held[0] == '\0' && !names_have(own, place))
+		if (!forsaken && held[0] == '\0' && !str_in_list(place, own, ','))
 			held = place;
 		if (id != NULL && !forsaken && json_is_true(json_object_get(m, "isLearner")))
 			promote(n, base, id, place);

@@ -95,7 +95,6 @@ void partners_forget(struct node *n);
 enum partner_is partner_judge(struct partner *p, struct ask *a, const char *own_id, bool self);
 /* All that the configuration names, this one too, in an order that is the same on each node. */
 void node_names(const struct raft_settings *s, char *out, size_t len);
-bool names_have(const char *names, const char *name);
 /* Of a list of members as etcd tells it: where one is, as struct raft_place has it in text; "" =
  * unknown. And the one at a place, or NULL. */
 const char *member_place(const json_t *member);

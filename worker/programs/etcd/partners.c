@@ -26,18 +26,6 @@ void node_names(const struct raft_settings *s, char *out, size_t len)
 	str_copy_or_empty(out, len, buf_str(&b));
 }
 
-bool names_have(const char *names, const char *name)
-{
-	size_t n = strlen(name);
-	for (const char *p = names; *p != '\0';) {
-		size_t k = strcspn(p, ",");
-		if (k == n && memcmp(p, name, n) == 0)
-			return true;
-		p += k + (p[k] == ',');
-	}
-	return false;
-}
-
 const char *member_place(const json_t *member)
 {
 	const char *url = json_string_value(json_array_get(json_object_get(member, "peerURLs"), 0));

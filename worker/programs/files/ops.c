@@ -517,8 +517,8 @@ void ops_init(struct ops *o, const char *data_dir, mode_t umask)
 	memset(o, 0, sizeof(*o));
 	o->fs.umask = umask;
 	o->write_bytes = (struct buf)BUF_INIT(FILES_WRITE_MAX);
-	str_copy_or_empty(o->fs.data_dir, sizeof(o->fs.data_dir),
-		data_dir); /* cannot be: WELCOME was checked */
+	/* It fits: WELCOME was checked. */
+	str_copy_or_empty(o->fs.data_dir, sizeof(o->fs.data_dir), data_dir);
 }
 
 void ops_done(struct ops *o)
