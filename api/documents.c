@@ -244,7 +244,7 @@ static json_t *member_entry(const struct cluster_view *c, const char *name, cons
 	if (json_object_size(json_object_get(d.json, "slot_copies")) == 0)
 		json_object_del(d.json, "slot_copies");
 	if (!leader) {
-		json_int_t last = json_integer_value(json_object_get(c->cluster, "last_lsn"));
+		json_int_t last = json_path_int(c->cluster, "last_lsn");
 		uint64_t top = last > 0 ? (uint64_t)last : 0;
 		position(&d, "receive_", json_object_get(data, "receive_lsn"), top);
 		position(&d, "replay_", json_object_get(data, "replay_lsn"), top);

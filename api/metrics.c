@@ -83,11 +83,6 @@ static void moment(const struct writer *w, const char *name, const char *help, c
 	sample(w, name, "gauge", help, "", text);
 }
 
-static int64_t number(const json_t *d, const char *path)
-{
-	return json_integer_value(json_path(d, path));
-}
-
 static bool is(const json_t *d, const char *key, const char *word)
 {
 	return str_eq(json_path_str(d, key), word);
@@ -128,7 +123,7 @@ static void postgres_part(const struct writer *w, const json_t *d)
 		json_object_get(d, "postmaster_start_time"));
 	flag(w, "patroni_primary", "1 if PostgreSQL is not in recovery.", is(d, "role", "primary"));
 	count(w, "patroni_xlog_location", "counter", "WAL position of a primary, bytes.",
-		number(d, "xlog.location"));
+		json_path_int(d, "xlog.location"));
 	flag(w, "patroni_standby_leader", "1 if this node leads a standby cluster.",
 		is(d, "role", "standby_leader"));
 	flag(w, "patroni_replica", "1 if this node is a replica.", is(d, "role", "replica"));
@@ -137,14 +132,14 @@ static void postgres_part(const struct writer *w, const json_t *d)
 	flag(w, "patroni_quorum_standby", "1 if this node is a quorum standby.",
 		json_is_true(json_object_get(d, "quorum_standby")));
 	count(w, "patroni_xlog_received_location", "counter", "WAL received by a replica, bytes.",
-		number(d, "xlog.received_location"));
+		json_path_int(d, "xlog.received_location"));
 	count(w, "patroni_xlog_replayed_location", "counter", "WAL replayed by a replica, bytes.",
-		number(d, "xlog.replayed_location"));
+		json_path_int(d, "xlog.replayed_location"));
 	moment(w, "patroni_xlog_replayed_timestamp", "Commit time last replayed, epoch seconds.",
 		json_path(d, "xlog.replayed_timestamp"));
 	flag(w, "patroni_xlog_paused", "1 if replay is paused.",
 		json_is_true(json_path(d, "xlog.paused")));
-	if (number(d, "server_version") >= 90600) {
+	if (json_path_int(d, "server_version") >= 90600) {
 		flag(w, "patroni_postgres_streaming", "1 if the replica streams.",
 			is(d, "replication_state", "streaming"));
 		flag(w, "patroni_postgres_in_archive_recovery",
@@ -152,7 +147,7 @@ static void postgres_part(const struct writer *w, const json_t *d)
 			is(d, "replication_state", "in archive recovery"));
 	}
 	count(w, "patroni_postgres_server_version", "gauge", "Server version, 0 if not known.",
-		number(d, "server_version"));
+		json_path_int(d, "server_version"));
 }
 
 /* ---- what Patroni does not have ---- */
@@ -202,18 +197,18 @@ static void wal_space(const struct writer *w)
 	const json_t *d = w->in->wal_space;
 	const char *slot;
 	json_t *bytes;
-	if (number(d, "total") > 0) {
+	if (json_path_int(d, "total") > 0) {
 		count(w, "pgregent_wal_volume_size_bytes", "gauge",
-			"Size of the file system of pg_wal.", number(d, "total"));
+			"Size of the file system of pg_wal.", json_path_int(d, "total"));
 		count(w, "pgregent_wal_volume_free_bytes", "gauge",
-			"Free space on the file system of pg_wal.", number(d, "free"));
+			"Free space on the file system of pg_wal.", json_path_int(d, "free"));
 		count(w, "pgregent_wal_recycled_bytes", "gauge",
-			"Segments in pg_wal that wait to be reused.", number(d, "recycled"));
+			"Segments in pg_wal that wait to be reused.", json_path_int(d, "recycled"));
 		flag(w, "pgregent_wal_volume_low", "1 if the WAL volume is nearly full.",
 			json_is_true(json_object_get(d, "low")));
 	}
 	count(w, "pgregent_slot_wal_budget_bytes", "gauge", "slot_wal_budget; 0 if it is not set.",
-		number(d, "budget"));
+		json_path_int(d, "budget"));
 	head(w, "pgregent_slot_retained_wal_bytes", "gauge",
 		"WAL that a replication slot retains.");
 	json_object_foreach(json_object_get(d, "slots"), slot, bytes)
@@ -236,8 +231,8 @@ static void backup(const struct writer *w)
 	};
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
 		char text[32];
-		snprintf(
-			text, sizeof(text), "%" PRId64, (int64_t)number(w->in->backup, rows[i][1]));
+		snprintf(text, sizeof(text), "%" PRId64,
+			(int64_t)json_path_int(w->in->backup, rows[i][1]));
 		head(w, rows[i][0], "gauge", rows[i][2]);
 		if (json_object_get(w->in->backup, rows[i][1]) != NULL)
 			plain(w, rows[i][0], text);
@@ -354,9 +349,9 @@ void metrics_write(const struct metrics_input *in, struct buf *out)
 	flag(&w, "patroni_failsafe_member", "1 if this node is in the failsafe key.",
 		in->failsafe_member);
 	count(&w, "patroni_postgres_timeline", "gauge", "Timeline, 0 if not known.",
-		number(d, "timeline"));
+		json_path_int(d, "timeline"));
 	count(&w, "patroni_dcs_last_seen", "gauge", "Last full read of the DCS, epoch seconds.",
-		number(d, "dcs_last_seen"));
+		json_path_int(d, "dcs_last_seen"));
 	flag(&w, "patroni_pending_restart", "1 if a setting waits for a restart.",
 		json_is_true(json_object_get(d, "pending_restart")));
 	flag(&w, "patroni_is_paused", "1 if the cluster is in maintenance mode.",

@@ -53,12 +53,6 @@ bool net_holds(const struct net *net, const uint8_t addr[static 16])
 	return (net->addr[whole] & mask) == (addr[whole] & mask);
 }
 
-static const char *text_or_null(const json_t *root, const char *key)
-{
-	const char *s = json_string_value(json_object_get(root, key));
-	return s != NULL && s[0] != '\0' ? s : NULL;
-}
-
 /* host:port; false: not understood. */
 static bool split_listen(const char *listen, char *host, size_t host_len, int64_t *out_port)
 {
@@ -77,9 +71,9 @@ static bool split_listen(const char *listen, char *host, size_t host_len, int64_
 static enum err_code read_listen(
 	struct api_settings *s, const struct api_settings *old, struct err *err)
 {
-	const char *listen = text_or_null(s->raw, "listen");
+	const char *listen = json_path_text(s->raw, "listen");
 	int64_t port = 0;
-	json_int_t backlog = json_integer_value(json_object_get(s->raw, "request_queue_size"));
+	json_int_t backlog = json_path_int(s->raw, "request_queue_size");
 	s->backlog = backlog > BACKLOG_MIN && backlog <= 4096 ? (int)backlog : BACKLOG_MIN;
 	if (!split_listen(listen, s->listen_host, sizeof(s->listen_host), &port)) {
 		err_set(err, ERR_INVAL, 0,
@@ -108,8 +102,8 @@ static bool set_basic_token(struct api_settings *s, const char *login)
 static void read_auth(struct api_settings *s, const struct api_settings *old)
 {
 	const json_t *a = json_object_get(s->raw, "authentication");
-	const char *user = text_or_null(a, "username"), *password = text_or_null(a, "password");
-	const char *flat = text_or_null(s->raw, "auth");
+	const char *user = json_path_text(a, "username"), *password = json_path_text(a, "password");
+	const char *flat = json_path_text(s->raw, "auth");
 	char pair[SETTINGS_TEXT];
 	const char *wrong = NULL;
 	if (user != NULL && password != NULL) {
@@ -133,13 +127,13 @@ static void read_auth(struct api_settings *s, const struct api_settings *old)
 
 static void read_tls(struct api_settings *s)
 {
-	s->certfile = text_or_null(s->raw, "certfile");
-	s->keyfile = text_or_null(s->raw, "keyfile");
-	s->keyfile_password = text_or_null(s->raw, "keyfile_password");
-	s->cafile = text_or_null(s->raw, "cafile");
-	s->ciphers = text_or_null(s->raw, "ciphers");
+	s->certfile = json_path_text(s->raw, "certfile");
+	s->keyfile = json_path_text(s->raw, "keyfile");
+	s->keyfile_password = json_path_text(s->raw, "keyfile_password");
+	s->cafile = json_path_text(s->raw, "cafile");
+	s->ciphers = json_path_text(s->raw, "ciphers");
 	s->tls = s->certfile != NULL;
-	const char *verify = text_or_null(s->raw, "verify_client");
+	const char *verify = json_path_text(s->raw, "verify_client");
 	if (verify == NULL || str_eq_nocase(verify, "none"))
 		s->verify_client = VERIFY_NONE;
 	else if (str_eq_nocase(verify, "optional"))
@@ -221,7 +215,7 @@ static void read_headers(
 
 static void read_tokens(struct api_settings *s)
 {
-	const char *tokens = text_or_null(s->raw, "server_tokens");
+	const char *tokens = json_path_text(s->raw, "server_tokens");
 	bool ok = true;
 	if (str_eq_nocase(tokens, "minimal"))
 		ok = str_format(s->server, sizeof(s->server), "Patroni/%s", s->patroni_version);
@@ -254,7 +248,7 @@ static void read_ui(struct api_settings *s)
 static enum err_code copy_text(
 	const json_t *root, const char *key, char *out, size_t len, struct err *err)
 {
-	const char *s = text_or_null(root, key);
+	const char *s = json_path_text(root, key);
 	if (s == NULL || !str_copy(out, len, s))
 		return err_set(err, ERR_INVAL, 0, "settings: \"%s\" is missing or over %zu bytes",
 			key, len - 1);

@@ -136,7 +136,7 @@ bool view_query_possible(const struct view *v)
 
 static uint64_t lsn_of(const json_t *query, const char *path)
 {
-	json_int_t n = json_integer_value(json_path(query, path));
+	json_int_t n = json_path_int(query, path);
 	return n > 0 ? (uint64_t)n : 0;
 }
 

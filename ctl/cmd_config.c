@@ -53,13 +53,6 @@ static json_t *read_mapping(const char *path)
 	return v;
 }
 
-static json_t *child_object(json_t *at, const char *key)
-{
-	if (!json_is_object(json_object_get(at, key)))
-		(void)json_object_set_new(at, key, json_object());
-	return json_object_get(at, key);
-}
-
 /* Objects that a removal left empty go with it. whole: the rest is one name, dots included. */
 static void set_path(json_t *at, char *path, json_t *value, bool whole)
 {
@@ -72,7 +65,7 @@ static void set_path(json_t *at, char *path, json_t *value, bool whole)
 		return;
 	}
 	*dot = '\0';
-	json_t *child = child_object(at, path);
+	json_t *child = json_map_at(at, path);
 	set_path(child, dot + 1, value, false);
 	if (json_object_size(child) == 0)
 		(void)json_object_del(at, path);
@@ -100,8 +93,8 @@ static void set_one(json_t *config, const char *text, bool parameter)
 		fail("Invalid parameter setting %s: %s", text, err.text);
 	static const char below[] = "postgresql.parameters.";
 	if (str_starts(path, below)) {
-		json_t *pg = child_object(config, "postgresql");
-		json_t *params = child_object(pg, "parameters");
+		json_t *pg = json_map_at(config, "postgresql");
+		json_t *params = json_map_at(pg, "parameters");
 		set_path(params, path + sizeof(below) - 1, value, true);
 		if (json_object_size(params) == 0)
 			(void)json_object_del(pg, "parameters");

@@ -148,7 +148,7 @@ void cmd_dsn(struct ctl *c, const struct args *a)
 		if (!fits || member_str(m, "host")[0] == '\0')
 			continue;
 		printf("host=%s port=%lld\n", member_str(m, "host"),
-			(long long)json_integer_value(json_object_get(m, "port")));
+			(long long)json_path_int(m, "port"));
 		source_done(&v);
 		return;
 	}
@@ -175,7 +175,7 @@ static void member_version(struct ctl *c, const json_t *m)
 			ans.status == 0 ? ans.body : "the response has no version");
 	} else {
 		printf("%s: Patroni %s", name, version);
-		json_int_t n = json_integer_value(json_object_get(doc, "server_version"));
+		json_int_t n = json_path_int(doc, "server_version");
 		if (n >= 100000)
 			printf(" PostgreSQL %d.%d", (int)(n / 10000), (int)(n % 10000));
 		else if (n > 0)

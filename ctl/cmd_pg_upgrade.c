@@ -268,12 +268,12 @@ static void check_member(struct run *r, const json_t *member, const json_t *body
 	}
 	if (json_is_integer(json_object_get(doc, "omitted")))
 		printf("  %s: %lld less severe or similar findings are left out\n", name,
-			(long long)json_integer_value(json_object_get(doc, "omitted")));
+			(long long)json_path_int(doc, "omitted"));
 	if (json_path_text(doc, "error") != NULL)
 		print_finding(r, name, "error", json_path_text(doc, "error"));
 	if (member_is_leader(member)) {
-		r->pause_ms = json_integer_value(json_object_get(doc, "pause_ms"));
-		r->from = json_integer_value(json_object_get(doc, "from"));
+		r->pause_ms = json_path_int(doc, "pause_ms");
+		r->from = json_path_int(doc, "from");
 	}
 	(void)fflush(stdout);
 }

@@ -136,8 +136,8 @@ static const json_t *most_advanced(const struct ctl *c, const struct view *v)
 			!(str_eq(state, "running") || str_eq(state, "streaming") ||
 				str_eq(state, "in archive recovery")))
 			continue;
-		if (best != NULL && json_integer_value(json_object_get(m, "timeline")) !=
-					    json_integer_value(json_object_get(best, "timeline"))) {
+		if (best != NULL &&
+			json_path_int(m, "timeline") != json_path_int(best, "timeline")) {
 			members_print(v, TABLE_PRETTY, false, false);
 			fail("standby_cluster was removed, but the cluster has no leader, and %s "
 			     "and %s are on different timelines. Choose the member whose data is "

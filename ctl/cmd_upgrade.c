@@ -45,11 +45,6 @@ static json_t *status(struct ctl *c, bool *out_reached)
 	return o;
 }
 
-static json_int_t number(const json_t *o, const char *key)
-{
-	return json_integer_value(json_object_get(o, key));
-}
-
 static const char *text(const json_t *o, const char *key)
 {
 	const char *s = json_string_value(json_object_get(o, key));
@@ -64,9 +59,9 @@ static json_t *wait_other(struct ctl *c, const json_t *before)
 	bool reached;
 	do {
 		json_t *now = status(c, &reached);
-		if (number(now, "supervisor_started_ms") !=
-				number(before, "supervisor_started_ms") &&
-			number(now, "supervisor_pid") != 0)
+		if (json_path_int(now, "supervisor_started_ms") !=
+				json_path_int(before, "supervisor_started_ms") &&
+			json_path_int(now, "supervisor_pid") != 0)
 			return now;
 		json_decref(now);
 		interrupt_sleep(c, POLL_MS);
@@ -110,11 +105,11 @@ static void upgrade_from(struct ctl *c, const json_t *before)
 		complain(c,
 			"The new program did not start; pgregent %s runs again (pid %lld), "
 			"PostgreSQL was not touched",
-			text(now, "version"), (long long)number(now, "supervisor_pid"));
+			text(now, "version"), (long long)json_path_int(now, "supervisor_pid"));
 	else
 		printf("Success: %s of cluster %s runs pgregent %s now, before %s (pid %lld)\n",
 			text(now, "name"), text(now, "scope"), text(now, "version"),
-			text(before, "version"), (long long)number(now, "supervisor_pid"));
+			text(before, "version"), (long long)json_path_int(now, "supervisor_pid"));
 }
 
 /* One of --all: a socket that nobody serves any more belongs to no running agent. */

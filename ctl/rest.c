@@ -80,9 +80,7 @@ void access_fill(json_t *own, const json_t *agent)
 		json_t *value = json_object_get(json_object_get(agent, section), key);
 		if (keep[access_keys[i].group] || value == NULL)
 			continue;
-		if (!json_is_object(json_object_get(own, section)))
-			(void)json_object_set_new(own, section, json_object());
-		(void)json_object_set(json_object_get(own, section), key, value);
+		(void)json_object_set(json_map_at(own, section), key, value);
 	}
 }
 

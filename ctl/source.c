@@ -547,8 +547,7 @@ static void read_socket(struct ctl *c, const char *scope, struct view *v)
 	/* An agent of an earlier release reports only the identifier of its own data directory. */
 	const json_t *init = json_object_get(v->doc, "initialize");
 	set_system_id(v, init != NULL ? json_string_value(init) : id != NULL ? id : "unknown");
-	v->members_omitted =
-		(unsigned)json_integer_value(json_object_get(v->doc, "members_omitted"));
+	v->members_omitted = (unsigned)json_path_int(v->doc, "members_omitted");
 	v->config_unreadable = json_is_true(json_object_get(v->doc, "config_unreadable"));
 	put_copy(c->socket_member, sizeof(c->socket_member), name != NULL ? name : "");
 	json_decref(own);

@@ -250,8 +250,7 @@ CHECK(http_codes)
 
 static const char *bin_dir_of(const struct validate *v)
 {
-	const char *dir = json_path_str(v->root, "postgresql.bin_dir");
-	return dir != NULL ? dir : "";
+	return json_path_or_empty(v->root, "postgresql.bin_dir");
 }
 
 static const char *bin_name_of(const struct validate *v, const char *program)

@@ -19,18 +19,11 @@ bool citus_differs(const json_t *tree, const json_t *other)
 	return (json_truthy(a) || json_truthy(b)) && !json_equal(a, b);
 }
 
-static json_t *section_of(json_t *parent, const char *key)
-{
-	if (!json_is_object(json_object_get(parent, key)))
-		json_object_set_new(parent, key, json_object());
-	return json_object_get(parent, key);
-}
-
 void citus_fill_defaults(json_t *tree)
 {
 	if (citus_group_of(tree) < 0)
 		return;
-	json_t *dcs = section_of(section_of(tree, "bootstrap"), "dcs");
+	json_t *dcs = json_map_at(json_map_at(tree, "bootstrap"), "dcs");
 	if (json_object_get(dcs, "synchronous_mode") == NULL)
 		json_object_set_new(dcs, "synchronous_mode", json_string("quorum"));
 }

@@ -16,13 +16,6 @@ static bool is_rule_list(const char *key)
 	return str_starts(key, "pg_hba") || str_starts(key, "pg_ident");
 }
 
-static json_t *map_at(json_t *parent, const char *key)
-{
-	if (!json_is_object(json_object_get(parent, key)))
-		json_object_set_new(parent, key, json_object());
-	return json_object_get(parent, key);
-}
-
 /* ---- describing ---- */
 
 static void add_other_keys(
@@ -50,7 +43,7 @@ static json_t *file_part(const json_t *postgresql, const json_t *parameters)
 	{
 		/* The file has no effect on those that must be the same on all members. */
 		if (json_same(value, params_get(parameters, key)))
-			json_object_set(map_at(file, "parameters"), key, value);
+			json_object_set(json_map_at(file, "parameters"), key, value);
 	}
 	return file;
 }
@@ -157,8 +150,8 @@ static void take_file(json_t *postgresql, const json_t *saved, const json_t *own
 	{
 		if (params_get(json_path(own, "file.parameters"), key) == NULL &&
 			(!with_parameters || is_of_machine(key, value) ||
-				!params_set_new(
-					map_at(postgresql, "parameters"), key, json_incref(value))))
+				!params_set_new(json_map_at(postgresql, "parameters"), key,
+					json_incref(value))))
 			add_name(&names, "postgresql.parameters.", key);
 	}
 	json_array_foreach(json_object_get(saved, "other_keys"), i, value)
@@ -251,7 +244,7 @@ json_t *saved_settings_restore(
 {
 	const json_t *initial = json_object_get(own, "dynamic");
 	json_t *dynamic = laid_over(NULL, json_object_get(saved, "dynamic"));
-	json_t *postgresql = map_at(dynamic, "postgresql");
+	json_t *postgresql = json_map_at(dynamic, "postgresql");
 	take_file(postgresql, saved, own, choice == SETTINGS_ORIGINAL, omitted);
 	take_rule_file(postgresql, saved, "pg_hba", "pg_hba.conf", choice);
 	take_rule_file(postgresql, saved, "pg_ident", "pg_ident.conf", choice);

@@ -110,16 +110,6 @@ static bool is_for_others(const struct validate *v, const char *path)
 			    : json_integer_value(line) < 0 || (text != NULL && text[0] == '-');
 }
 
-static bool list_names(const json_t *section, const char *key, const char *name)
-{
-	const json_t *list = json_object_get(section, key);
-	for (size_t i = 0; i < json_array_size(list); i++) {
-		if (str_eq(json_string_value(json_array_get(list, i)), name))
-			return true;
-	}
-	return str_eq(json_string_value(list), name);
-}
-
 /* postgresql.<method>: any list may name it, also that of a standby cluster. */
 static bool is_replica_method(const struct validate *v, const char *name)
 {
@@ -127,8 +117,8 @@ static bool is_replica_method(const struct validate *v, const char *name)
 	const json_t *sections[] = { json_object_get(v->root, "postgresql"),
 		json_object_get(dcs, "postgresql"), json_object_get(dcs, "standby_cluster") };
 	for (unsigned i = 0; i < ARRAY_LEN(sections); i++) {
-		if (list_names(sections[i], "create_replica_methods", name) ||
-			list_names(sections[i], "create_replica_method", name))
+		if (json_names(json_object_get(sections[i], "create_replica_methods"), name) ||
+			json_names(json_object_get(sections[i], "create_replica_method"), name))
 			return true;
 	}
 	return false;

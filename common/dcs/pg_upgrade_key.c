@@ -9,8 +9,7 @@
 
 bool key_text(const json_t *value, const char *key, char *out, size_t len)
 {
-	const char *text = json_path_str(value, key);
-	return str_copy(out, len, text != NULL ? text : "");
+	return str_copy(out, len, json_path_or_empty(value, key));
 }
 
 int64_t key_number(const json_t *value, const char *key, int64_t max)

@@ -71,6 +71,39 @@ const char *json_path_text(const json_t *root, const char *path)
 	return text != NULL && text[0] != '\0' ? text : NULL;
 }
 
+const char *json_path_or_empty(const json_t *root, const char *path)
+{
+	const char *text = json_path_str(root, path);
+	return text != NULL ? text : "";
+}
+
+int64_t json_path_int(const json_t *root, const char *path)
+{
+	return json_integer_value(json_path(root, path));
+}
+
+json_t *json_map_at(json_t *parent, const char *key)
+{
+	if (!json_is_object(json_object_get(parent, key)))
+		json_object_set_new(parent, key, json_object());
+	return json_object_get(parent, key);
+}
+
+bool json_names(const json_t *list, const char *name)
+{
+	for (size_t i = 0; i < json_array_size(list); i++) {
+		if (str_eq(json_string_value(json_array_get(list, i)), name))
+			return true;
+	}
+	return str_eq(json_string_value(list), name);
+}
+
+json_t *json_string_or_null(const char *text)
+{
+	json_t *value = text != NULL && text[0] != '\0' ? json_string(text) : NULL;
+	return value != NULL ? value : json_null();
+}
+
 bool json_truthy(const json_t *v)
 {
 	switch (v != NULL ? json_typeof(v) : JSON_NULL) {

@@ -17,6 +17,14 @@ json_t *json_path(const json_t *root, const char *path);
 const char *json_path_str(const json_t *root, const char *path); /* NULL: absent or no string */
 /* The same of a setting that may be left out: an empty text is none, too. */
 const char *json_path_text(const json_t *root, const char *path);
+const char *json_path_or_empty(const json_t *root, const char *path); /* "": absent or no string */
+int64_t json_path_int(const json_t *root, const char *path);	      /* 0: absent or no integer */
+/* The map below key; a new one replaces any other value. Borrowed. */
+json_t *json_map_at(json_t *parent, const char *key);
+/* Whether list is this string, or an array that has it. */
+bool json_names(const json_t *list, const char *name);
+/* A new string; null for a text that is NULL, empty or not UTF-8. */
+json_t *json_string_or_null(const char *text);
 /* Truth as Python has it: null, false, 0, "", [] and {} are false, all else true. */
 bool json_truthy(const json_t *v);
 /* A number as Python writes it. */

@@ -15,11 +15,6 @@ static bool is_true(const json_t *object, const char *path)
 	return json_is_true(json_path(object, path));
 }
 
-static int64_t number(const json_t *object, const char *path)
-{
-	return json_integer_value(json_path(object, path));
-}
-
 static bool is_live(const json_t *member)
 {
 	return str_eq(json_path_str(member, "source"), "agent");
@@ -243,15 +238,15 @@ static bool is_synchronous(const json_t *member)
 static bool is_candidate(const json_t *member, const json_t *leader)
 {
 	return member != leader && json_is_null(json_object_get(member, "failover_obstacle")) &&
-	       number(member, "failover_priority") > 0;
+	       json_path_int(member, "failover_priority") > 0;
 }
 
 /* The leader race is won by the highest LSN, and among equals by the highest priority. */
 static bool wins_against(const json_t *a, const json_t *b)
 {
-	if (number(a, "lag_bytes") != number(b, "lag_bytes"))
-		return number(a, "lag_bytes") < number(b, "lag_bytes");
-	return number(a, "failover_priority") > number(b, "failover_priority");
+	if (json_path_int(a, "lag_bytes") != json_path_int(b, "lag_bytes"))
+		return json_path_int(a, "lag_bytes") < json_path_int(b, "lag_bytes");
+	return json_path_int(a, "failover_priority") > json_path_int(b, "failover_priority");
 }
 
 static const json_t *best_candidate(const json_t *members, const json_t *leader)
@@ -269,7 +264,7 @@ static bool quorum_responds(const json_t *status)
 {
 	const json_t *members = json_object_get(status, "members");
 	int64_t voters = 0;
-	if (number(status, "settings.quorum") == 0 ||
+	if (json_path_int(status, "settings.quorum") == 0 ||
 		str_eq(json_path_str(status, "settings.synchronous_mode"), "off"))
 		return true;
 	for (size_t i = 0; i < json_array_size(members); i++) {
@@ -277,13 +272,13 @@ static bool quorum_responds(const json_t *status)
 		voters += is_synchronous(m) && !is_true(m, "unreachable") &&
 			  json_is_string(json_object_get(m, "lsn"));
 	}
-	return voters > number(status, "settings.quorum");
+	return voters > json_path_int(status, "settings.quorum");
 }
 
 /* NULL: nothing but the candidates decides. */
 static const char *cluster_obstacle(const json_t *status, const json_t *leader)
 {
-	int64_t nodes = number(status, "dcs.embedded_nodes");
+	int64_t nodes = json_path_int(status, "dcs.embedded_nodes");
 	if (!is_true(status, "dcs.reachable"))
 		return "no: a failover needs the DCS";
 	if (is_true(status, "settings.pause"))
@@ -357,17 +352,17 @@ static json_t *assess_data_loss(const json_t *status, const json_t *leader, cons
 	} else if (synchronous) {
 		buf_adds(&text, "no acknowledged commit: replication is synchronous");
 	} else {
-		text_of_bytes(number(best, "lag_bytes"), &text);
+		text_of_bytes(json_path_int(best, "lag_bytes"), &text);
 		buf_adds(&text, " of WAL now; replication is asynchronous, so up to ");
-		text_of_bytes(number(status, "settings.maximum_lag_on_failover"), &text);
+		text_of_bytes(json_path_int(status, "settings.maximum_lag_on_failover"), &text);
 		buf_adds(&text, " plus the last ");
-		text_of_duration(number(status, "settings.ttl_ms"), &text);
+		text_of_duration(json_path_int(status, "settings.ttl_ms"), &text);
 	}
 	if (best != NULL && condition_with(leader, 0, CONDITION_UNLOGGED_TABLES) != NULL)
 		buf_adds(&text, "; but all rows of unlogged tables");
 	return json_pack("{s:o,s:b,s:s}", "bytes",
 		best == NULL ? json_null()
-			     : json_integer(synchronous ? 0 : number(best, "lag_bytes")),
+			     : json_integer(synchronous ? 0 : json_path_int(best, "lag_bytes")),
 		"synchronous", synchronous, "text", buf_str(&text));
 }
 

@@ -26,12 +26,6 @@ int64_t status_time_us(const json_t *time)
 		       : 0;
 }
 
-static json_t *text_or_null(const char *text)
-{
-	json_t *value = text != NULL && text[0] != '\0' ? json_string(text) : NULL;
-	return value != NULL ? value : json_null();
-}
-
 static json_t *lsn_or_null(uint64_t lsn)
 {
 	char text[20];
@@ -106,14 +100,16 @@ static json_t *member_entry(const struct status_source *s, const struct member *
 	json_t *out = json_pack("{s:s,s:s,s:s,s:s,s:o,s:o,s:o,s:o,s:o,s:o,s:b}", "name", m->name,
 		"source", "dcs", "role", role_of(s, m), "agent",
 		m->is_pgregent ? "pgregent" : "patroni", "version",
-		text_or_null(m->is_pgregent ? json_path_str(key, "pgregent") : m->version), "state",
-		text_or_null(m->replication_state[0] != '\0' && !primary ? m->replication_state
-									 : m->state),
-		"address", address_of(m->conn_url), "api_url", text_or_null(m->api_url), "lsn",
-		lsn_or_null(m->xlog_location), "timeline",
+		json_string_or_null(m->is_pgregent ? json_path_str(key, "pgregent") : m->version),
+		"state",
+		json_string_or_null(m->replication_state[0] != '\0' && !primary
+					    ? m->replication_state
+					    : m->state),
+		"address", address_of(m->conn_url), "api_url", json_string_or_null(m->api_url),
+		"lsn", lsn_or_null(m->xlog_location), "timeline",
 		m->timeline != 0 ? json_integer(m->timeline) : json_null(), "accepts_writes",
 		leads && primary && str_eq(m->state, "running"));
-	json_object_set_new(out, "upstream", text_or_null(leads ? NULL : upstream_of(c, m)));
+	json_object_set_new(out, "upstream", json_string_or_null(leads ? NULL : upstream_of(c, m)));
 	json_object_set_new(out, "lag_bytes",
 		leads || m->xlog_location == 0
 			? json_null()
@@ -139,11 +135,12 @@ static json_t *history_rows(const struct cluster *c)
 		c->history_count > STATUS_HISTORY_ROWS ? c->history_count - STATUS_HISTORY_ROWS : 0;
 	for (unsigned i = first; i < c->history_count; i++) {
 		const struct history_row *row = &c->history[i];
-		json_array_append_new(rows,
-			json_pack("{s:I,s:o,s:o,s:o,s:o}", "timeline", (json_int_t)row->timeline,
-				"lsn", lsn_or_null(row->lsn), "reason", text_or_null(row->reason),
-				"time", text_or_null(row->time), "new_leader",
-				text_or_null(row->new_leader)));
+		json_array_append_new(
+			rows, json_pack("{s:I,s:o,s:o,s:o,s:o}", "timeline",
+				      (json_int_t)row->timeline, "lsn", lsn_or_null(row->lsn),
+				      "reason", json_string_or_null(row->reason), "time",
+				      json_string_or_null(row->time), "new_leader",
+				      json_string_or_null(row->new_leader)));
 	}
 	return rows;
 }
@@ -171,11 +168,12 @@ json_t *status_build(const struct status_source *s)
 	for (unsigned i = 0; i < c->member_count; i++)
 		json_array_append_new(members, member_entry(s, &c->members[i]));
 	json_t *status = json_pack("{s:o,s:o,s:o,s:o,s:o,s:n,s:[],s:{s:b,s:i},s:o,s:o,s:o}",
-		"scope", text_or_null(s->scope), "system_identifier", text_or_null(c->init), "time",
-		status_time(s->wall_us), "observer", text_or_null(s->observer), "leader",
-		text_or_null(cluster_unlocked(c) ? NULL : c->leader), "health", "conditions", "dcs",
-		"reachable", s->dcs_reachable, "embedded_nodes", (int)s->embedded_nodes, "settings",
-		settings_of(s), "members", members, "history", history_rows(c));
+		"scope", json_string_or_null(s->scope), "system_identifier",
+		json_string_or_null(c->init), "time", status_time(s->wall_us), "observer",
+		json_string_or_null(s->observer), "leader",
+		json_string_or_null(cluster_unlocked(c) ? NULL : c->leader), "health", "conditions",
+		"dcs", "reachable", s->dcs_reachable, "embedded_nodes", (int)s->embedded_nodes,
+		"settings", settings_of(s), "members", members, "history", history_rows(c));
 	json_object_set_new(status, "leader_change_requested", json_boolean(c->failover_present));
 	struct operations ops;
 	operations_of(c, s->set->pause, s->wall_us / 1000, &ops);

@@ -9,7 +9,6 @@
 json_t *backup_post(struct ctl *c, const json_t *member, const char *route, const json_t *body,
 	int64_t wait_ms, struct buf *why);
 void backup_poll_sleep(int64_t began_ms);
-int64_t backup_number(const json_t *doc, const char *path);
 struct shown {
 	char s[64];
 };

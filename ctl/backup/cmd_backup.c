@@ -44,11 +44,6 @@ void backup_poll_sleep(int64_t began_ms)
 	watch_sleep((double)(ms < POLL_MAX_MS ? ms : POLL_MAX_MS) / 1000, &at_us);
 }
 
-int64_t backup_number(const json_t *doc, const char *path)
-{
-	return json_integer_value(json_path(doc, path));
-}
-
 struct shown backup_time(int64_t wall_us)
 {
 	struct shown out = { "" };
@@ -102,7 +97,7 @@ static json_t *wait_for(struct ctl *c, const json_t *member, const char *action,
 			continue;
 		heard_ms = clock_boot_ms();
 		/* A new worker takes the job over under a later id. */
-		if (backup_number(run, "id") < id)
+		if (json_path_int(run, "id") < id)
 			fail("The agent of %s was restarted: `%s events` shows the result, if any",
 				name, c->prog);
 		if (json_path_text(result, "error") != NULL)
@@ -120,14 +115,14 @@ static void now(struct ctl *c, const json_t *leader, const char *type)
 	if (json_is_true(json_object_get(run, "earlier"))) {
 		printf("Waiting for the backup that is already running on %s.\n",
 			member_str(leader, "name"));
-		json_decref(wait_for(c, leader, "now", backup_number(run, "id")));
+		json_decref(wait_for(c, leader, "now", json_path_int(run, "id")));
 		json_decref(run);
 		run = request(c, leader, json_pack("{s:s,s:s*}", "action", "now", "type", type),
 			REQUEST_MS);
 	}
 	printf("Backing up on %s. It goes on if you interrupt this command.\n",
 		member_str(leader, "name"));
-	json_auto_t *result = wait_for(c, leader, "now", backup_number(run, "id"));
+	json_auto_t *result = wait_for(c, leader, "now", json_path_int(run, "id"));
 	const json_t *b = json_object_get(result, "backup");
 	if (json_object_get(b, "bytes") == NULL) {
 		printf("Backup %s is complete.\n", member_str(b, "label"));
@@ -135,8 +130,8 @@ static void now(struct ctl *c, const json_t *leader, const char *type)
 	}
 	printf("Backup %s (%s) is complete: %s of data, %s added to the repository.\n",
 		member_str(b, "label"), member_str(b, "type"),
-		backup_bytes(backup_number(b, "bytes")).s,
-		backup_bytes(backup_number(b, "stored_bytes")).s);
+		backup_bytes(json_path_int(b, "bytes")).s,
+		backup_bytes(json_path_int(b, "stored_bytes")).s);
 	if (json_path_str(result, "damaged_files") != NULL)
 		printf("WARNING: the backup is damaged, because the primary has pages with a wrong "
 		       "checksum in %s. See `%s why`.\n",
@@ -151,7 +146,7 @@ static void verify(struct ctl *c, const json_t *member)
 	json_auto_t *run = request(c, member, json_pack("{s:s}", "action", "verify"), REQUEST_MS);
 	printf("Restoring the newest backup into a scratch directory on %s.\n",
 		member_str(member, "name"));
-	json_auto_t *result = wait_for(c, member, "verify", backup_number(run, "id"));
+	json_auto_t *result = wait_for(c, member, "verify", json_path_int(run, "id"));
 	printf("Backup %s is good:\n  its files match their checksums\n  WAL was replayed up to "
 	       "segment %s\n  PostgreSQL started, and the schema of each database was read\n  %s\n",
 		member_str(result, "backup"), member_str(result, "segment"),
@@ -190,10 +185,10 @@ static void print_backups(const json_t *doc)
 		json_array_append_new(rows,
 			json_pack("[s,s+,s,I,s,s]", member_str(b, "label"), member_str(b, "type"),
 				json_is_true(json_object_get(b, "damaged")) ? ", damaged" : "",
-				backup_time(backup_number(b, "stop") * 1000000).s,
-				(json_int_t)backup_number(b, "timeline"),
-				backup_bytes(backup_number(b, "bytes")).s,
-				backup_bytes(backup_number(b, "stored_bytes")).s));
+				backup_time(json_path_int(b, "stop") * 1000000).s,
+				(json_int_t)json_path_int(b, "timeline"),
+				backup_bytes(json_path_int(b, "bytes")).s,
+				backup_bytes(json_path_int(b, "stored_bytes")).s));
 	}
 	struct table t = { .columns = columns, .column_count = ARRAY_LEN(columns), .rows = rows };
 	if (json_array_size(rows) > 0 && table_write(&t, TABLE_PRETTY, &out))
@@ -203,16 +198,16 @@ static void print_backups(const json_t *doc)
 /* A member of an earlier release reports nothing. */
 static void print_verification(const struct ctl *c, const json_t *record)
 {
-	if (backup_number(record, "succeeded_ms") != 0)
+	if (json_path_int(record, "succeeded_ms") != 0)
 		printf("A restore last succeeded at %s (backup %s, verified on %s).\n",
-			backup_time(backup_number(record, "succeeded_ms") / 1000 * 1000000).s,
+			backup_time(json_path_int(record, "succeeded_ms") / 1000 * 1000000).s,
 			member_str(record, "backup"), member_str(record, "member"));
 	else if (record != NULL)
 		printf("No backup has been verified by a restore yet: run `%s backup verify`.\n",
 			c->prog);
-	if (backup_number(record, "failed_ms") != 0)
+	if (json_path_int(record, "failed_ms") != 0)
 		printf("The last verification FAILED at %s on %s: see `%s status`.\n",
-			backup_time(backup_number(record, "failed_ms") / 1000 * 1000000).s,
+			backup_time(json_path_int(record, "failed_ms") / 1000 * 1000000).s,
 			member_str(record, "failed_on"), c->prog);
 }
 
@@ -228,12 +223,12 @@ static void list(struct ctl *c, const json_t *member, const char *format)
 		return;
 	}
 	print_backups(doc);
-	if (backup_number(doc, "older_backups") > 0)
-		printf("Not shown: %d older backups.\n", (int)backup_number(doc, "older_backups"));
-	if (backup_number(doc, "backups_of_other_versions") > 0)
+	if (json_path_int(doc, "older_backups") > 0)
+		printf("Not shown: %d older backups.\n", (int)json_path_int(doc, "older_backups"));
+	if (json_path_int(doc, "backups_of_other_versions") > 0)
 		printf("Not shown: %d backups from before a major upgrade, or of an upgrade that "
 		       "was undone.\n",
-			(int)backup_number(doc, "backups_of_other_versions"));
+			(int)json_path_int(doc, "backups_of_other_versions"));
 	if (json_object_get(doc, "last_damaged") != NULL)
 		printf("Backup %s has pages with a wrong checksum in %s. A restore prefers an "
 		       "earlier, sound backup.\n",
@@ -244,9 +239,9 @@ static void list(struct ctl *c, const json_t *member, const char *format)
 	{
 		unbroken |= !json_is_true(json_object_get(span, "before_gap"));
 		printf("Recoverable from %s to %s (timeline %d%s%s).\n",
-			backup_time(backup_number(span, "from") * 1000000).s,
-			backup_time(backup_number(span, "to") * 1000000).s,
-			(int)backup_number(span, "timeline"),
+			backup_time(json_path_int(span, "from") * 1000000).s,
+			backup_time(json_path_int(span, "to") * 1000000).s,
+			(int)json_path_int(span, "timeline"),
 			json_is_true(json_object_get(span, "replaced")) ? ", replaced by a restore"
 									: "",
 			json_is_true(json_object_get(span, "damaged")) ? ", from a damaged backup"

@@ -42,7 +42,7 @@ static void decode(const json_t *state, void *arg)
 static int64_t request(struct run *r, const json_t *member, const json_t *body)
 {
 	json_auto_t *doc = follow_request(&r->f, member, body);
-	return backup_number(doc, "restore.id");
+	return json_path_int(doc, "restore.id");
 }
 
 static void change(struct run *r, const char *action, int64_t id)
@@ -243,7 +243,7 @@ static const json_t *most_wal(struct run *r, const json_t *body, bool *out_prima
 			printf("  %s: %s\n", member_str(m, "name"), buf_str(&r->f.why));
 			continue;
 		}
-		int64_t timeline = backup_number(old, "timeline");
+		int64_t timeline = json_path_int(old, "timeline");
 		bool was_primary = json_is_true(json_object_get(old, "was_primary"));
 		/* The LSN of a primary is that of its last checkpoint, so a standby's may be
 		 * higher. */
@@ -308,14 +308,14 @@ static void check(struct run *r, const json_t *lead, json_t *body)
 		fail("The restore is not possible; nothing was changed");
 	}
 	printf("The restore starts from backup %s (%s, ended %s), and replays timeline %d.\n",
-		member_str(plan, "backup"), backup_bytes(backup_number(plan, "bytes")).s,
-		backup_time(backup_number(plan, "backup_stop") * 1000000).s,
-		(int)backup_number(plan, "timeline"));
-	if (backup_number(plan, "given_up_from") != 0)
+		member_str(plan, "backup"), backup_bytes(json_path_int(plan, "bytes")).s,
+		backup_time(json_path_int(plan, "backup_stop") * 1000000).s,
+		(int)json_path_int(plan, "timeline"));
+	if (json_path_int(plan, "given_up_from") != 0)
 		printf("Warning: the target lies in a major upgrade that began at about %s and was "
 		       "undone with --back. The restored data lacks all that the newer version "
 		       "committed.\n",
-			backup_time(backup_number(plan, "given_up_from") * 1000000).s);
+			backup_time(json_path_int(plan, "given_up_from") * 1000000).s);
 	json_object_del(plan, "given_up_from");
 	json_object_update(body, plan);
 	json_array_foreach(members(r), i, m)
@@ -358,7 +358,7 @@ static void print_loss(struct run *r)
 	json_auto_t *own = follow_show_on(&r->f, member_find(&r->v, r->r.member));
 	const char *stopped = json_path_text(own, "prepared.stopped_at");
 	const char *at = json_path_text(own, "prepared.lsn");
-	uint64_t lsn = 0, position = (uint64_t)backup_number(own, "position");
+	uint64_t lsn = 0, position = (uint64_t)json_path_int(own, "position");
 	const char *name;
 	json_t *entry;
 	json_object_foreach(json_object_get(r->f.state, "members"), name, entry)
@@ -528,7 +528,7 @@ static void finish(struct run *r)
 		json_auto_t *doc = follow_post(&r->f, m, body, 0);
 		printf("  %s: %s%s\n", member_str(m, "name"), doc == NULL ? "error: " : "",
 			doc == NULL			    ? buf_str(&r->f.why)
-			: backup_number(doc, "removed") > 0 ? "removed the old data"
+			: json_path_int(doc, "removed") > 0 ? "removed the old data"
 							    : "had no old data");
 		r->c->status |= doc == NULL;
 	}

@@ -63,7 +63,7 @@ static enum err_code read_expiry(const char *path, bool last, int64_t *out_s, st
 /* A node of pgregent init renews its certificates after half of their lifetime. */
 static int64_t warning_s(const struct doctor *d)
 {
-	int64_t third_s = json_integer_value(json_path(d->tree, "raft.certificate_lifetime")) / 3;
+	int64_t third_s = json_path_int(d->tree, "raft.certificate_lifetime") / 3;
 	bool renews = json_is_true(json_path(d->tree, "raft.managed")) && third_s > 0;
 	return renews && third_s < WARNING_DAYS * DAY_S ? third_s : WARNING_DAYS * DAY_S;
 }

@@ -16,11 +16,6 @@
 
 static const char own_checks[] = "its settings, clock and connections to other members";
 
-static int64_t number(const json_t *doc, const char *path)
-{
-	return json_integer_value(json_path(doc, path));
-}
-
 /* ---- the members' checks ---- */
 
 /* The member received the request after sent_us and responded before a->wall_us, so the offset of
@@ -99,13 +94,13 @@ static void check_clocks(struct doctor *d)
 	{
 		if (json_object_get(response, "offset_us") == NULL)
 			continue;
-		if (ahead == NULL || number(response, "offset_us.min") > ahead_us) {
+		if (ahead == NULL || json_path_int(response, "offset_us.min") > ahead_us) {
 			ahead = name;
-			ahead_us = number(response, "offset_us.min");
+			ahead_us = json_path_int(response, "offset_us.min");
 		}
-		if (behind == NULL || number(response, "offset_us.max") < behind_us) {
+		if (behind == NULL || json_path_int(response, "offset_us.max") < behind_us) {
 			behind = name;
-			behind_us = number(response, "offset_us.max");
+			behind_us = json_path_int(response, "offset_us.max");
 		}
 	}
 	if (ahead != behind && ahead_us - behind_us > SKEW_MAX_US)
@@ -129,7 +124,7 @@ static void check_postgres_versions(struct doctor *d)
 	json_t *m;
 	json_array_foreach(json_object_get(d->status, "members"), index, m)
 	{
-		long long version = number(m, "server_version");
+		long long version = json_path_int(m, "server_version");
 		if (version == 0) {
 			checks_skipped(d->doc, member_str(m, "name"), "PostgreSQL's version",
 				"the member did not report it");
@@ -191,7 +186,7 @@ static void check_replicas(struct doctor *d, bool synchronous)
 	{
 		if (str_eq(member_str(m, "name"), leader))
 			continue;
-		bool candidate = number(m, "failover_priority") > 0;
+		bool candidate = json_path_int(m, "failover_priority") > 0;
 		replicas++;
 		candidates += candidate;
 		standbys += !has_tag(m, "nosync") && !has_tag(m, "nostream");
@@ -212,7 +207,7 @@ static void check_replicas(struct doctor *d, bool synchronous)
 void doctor_check_cluster(struct doctor *d)
 {
 	bool synchronous = !str_eq(json_path_str(d->status, "settings.synchronous_mode"), "off");
-	long long nodes = number(d->status, "dcs.embedded_nodes");
+	long long nodes = json_path_int(d->status, "dcs.embedded_nodes");
 	check_clocks(d);
 	check_postgres_versions(d);
 	check_agent_versions(d);
@@ -226,7 +221,7 @@ void doctor_check_cluster(struct doctor *d)
 	}
 	if (json_is_true(json_path(d->status, "settings.pause")))
 		checks_found(d->doc, FINDING_PAUSED, NULL, "the cluster is in maintenance mode");
-	if (!synchronous && number(d->status, "settings.maximum_lag_on_failover") <= 0)
+	if (!synchronous && json_path_int(d->status, "settings.maximum_lag_on_failover") <= 0)
 		checks_found(
 			d->doc, FINDING_MAXIMUM_LAG_ZERO, NULL, "maximum_lag_on_failover is 0");
 	check_replicas(d, synchronous);

@@ -109,7 +109,7 @@ static void add_versions(struct archive *a, const struct doctor *d)
 		buf_addf(&text, "%s %s %s\n", system.sysname, system.release, system.machine);
 	for (size_t i = 0; i < json_array_size(members); i++) {
 		const json_t *m = json_array_get(members, i);
-		long long version = json_integer_value(json_object_get(m, "server_version"));
+		long long version = json_path_int(m, "server_version");
 		buf_addf(&text, "%s: %s %s", member_str(m, "name"), member_str(m, "agent"),
 			member_str(m, "version"));
 		if (version != 0)

@@ -24,11 +24,6 @@ enum { EXIT_OK, EXIT_WARNING, EXIT_CRITICAL, EXIT_NO_READER = 128 + SIGPIPE };
 #define WATCH_DEFAULT_S 2
 #define WATCH_MAX_S	86400
 
-static int64_t number(const json_t *object, const char *path)
-{
-	return json_integer_value(json_path(object, path));
-}
-
 static json_t *cell(const struct buf *text)
 {
 	return json_string(buf_str(text));
@@ -47,8 +42,8 @@ static json_t *measure_cell(const json_t *value, void (*format)(int64_t, struct 
 static json_t *disk_cell(const json_t *member)
 {
 	AUTO(buf) text = BUF_INIT(CELL_BYTES);
-	int64_t total = number(member, "disk.wal_total_bytes");
-	int64_t free_bytes = number(member, "disk.wal_free_bytes");
+	int64_t total = json_path_int(member, "disk.wal_total_bytes");
+	int64_t free_bytes = json_path_int(member, "disk.wal_free_bytes");
 	if (total > 0) {
 		text_of_bytes(free_bytes, &text);
 		buf_addf(&text, " (%d%%)", (int)(100.0 * (double)free_bytes / (double)total));
@@ -71,8 +66,8 @@ static json_t *failover_cell(const json_t *status, const json_t *member)
 static json_t *version_cell(const json_t *member)
 {
 	char running[SERVER_VERSION_BYTES], installed[SERVER_VERSION_BYTES];
-	server_version_text(number(member, "server_version"), running);
-	server_version_text(number(member, "installed_server_version"), installed);
+	server_version_text(json_path_int(member, "server_version"), running);
+	server_version_text(json_path_int(member, "installed_server_version"), installed);
 	if (installed[0] == '\0' || str_eq(installed, running))
 		return json_string(running);
 	return json_sprintf(
@@ -152,9 +147,9 @@ static void print_lease(const json_t *status, const json_t *leader)
 	AUTO(buf) text = BUF_INIT(CELL_BYTES);
 	if (!json_is_integer(json_object_get(leader, "lease_left_ms")))
 		return;
-	text_of_duration(number(leader, "lease_left_ms"), &text);
+	text_of_duration(json_path_int(leader, "lease_left_ms"), &text);
 	buf_adds(&text, " left of ");
-	text_of_duration(number(status, "settings.ttl_ms"), &text);
+	text_of_duration(json_path_int(status, "settings.ttl_ms"), &text);
 	text_paragraph(COLOUR_NONE, "Lease:", INDENT, buf_str(&text));
 }
 
@@ -175,7 +170,7 @@ static void print_archive(const json_t *leader)
 	} else {
 		buf_adds(&text, "no file archived yet");
 	}
-	buf_addf(&text, ", %lld waiting", (long long)number(archive, "waiting"));
+	buf_addf(&text, ", %lld waiting", (long long)json_path_int(archive, "waiting"));
 	text_paragraph(COLOUR_NONE, "Archive:", INDENT, buf_str(&text));
 }
 
@@ -211,8 +206,8 @@ static void print_slots(const json_t *leader)
 	for (unsigned shown = 0; shown < SLOTS_SHOWN && json_array_size(slots) > 0; shown++) {
 		size_t largest = 0;
 		for (size_t i = 1; i < json_array_size(slots); i++) {
-			if (number(json_array_get(slots, i), "retained_bytes") >
-				number(json_array_get(slots, largest), "retained_bytes"))
+			if (json_path_int(json_array_get(slots, i), "retained_bytes") >
+				json_path_int(json_array_get(slots, largest), "retained_bytes"))
 				largest = i;
 		}
 		const json_t *slot = json_array_get(slots, largest);
@@ -222,7 +217,7 @@ static void print_slots(const json_t *leader)
 			json_is_true(json_object_get(slot, "invalid"))	? "invalid"
 			: json_is_true(json_object_get(slot, "active")) ? "active"
 									: "inactive");
-		text_of_bytes(number(slot, "retained_bytes"), &text);
+		text_of_bytes(json_path_int(slot, "retained_bytes"), &text);
 		text_paragraph(COLOUR_NONE, shown == 0 ? "Slots:" : "", INDENT, buf_str(&text));
 		json_array_remove(slots, largest);
 	}
@@ -238,14 +233,15 @@ static void add_pool(const json_t *member, const char *kind, struct buf *text)
 	if (pool == NULL)
 		return;
 	buf_addf(text, "%s %s port %lld", str_eq(kind, "write") ? ":" : ";", kind,
-		(long long)number(pool, "port"));
+		(long long)json_path_int(pool, "port"));
 	if (str_eq(member_str(pool, "state"), "running") && server != NULL)
 		buf_addf(text, " to %s", server);
 	else
 		buf_addf(text, " %s", member_str(pool, "state"));
-	if (number(pool, "clients") > 0)
+	if (json_path_int(pool, "clients") > 0)
 		buf_addf(text, " (clients: %lld, waiting: %lld)",
-			(long long)number(pool, "clients"), (long long)number(pool, "waiting"));
+			(long long)json_path_int(pool, "clients"),
+			(long long)json_path_int(pool, "waiting"));
 }
 
 static void print_poolers(const json_t *status)

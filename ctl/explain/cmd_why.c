@@ -78,8 +78,7 @@ static bool explains_change(const json_t *event, int64_t change_us)
 /* A failover has its cause up to two ttl earlier: the leader's last renewal, and the lease. */
 static json_t *events_of_change(const json_t *status, const json_t *events, int64_t change_us)
 {
-	int64_t from_us =
-		change_us - 2000 * json_integer_value(json_path(status, "settings.ttl_ms"));
+	int64_t from_us = change_us - 2000 * json_path_int(status, "settings.ttl_ms");
 	json_t *out = json_array(), *event;
 	size_t index;
 	json_array_foreach(events, index, event)
@@ -249,10 +248,9 @@ static void print_retention(const json_t *member)
 {
 	const json_t *slots = json_object_get(member, "slots"), *largest = NULL;
 	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
-	json_int_t most = 0, waiting = json_integer_value(json_path(member, "archive.waiting"));
+	json_int_t most = 0, waiting = json_path_int(member, "archive.waiting");
 	for (size_t i = 0; i < json_array_size(slots); i++) {
-		json_int_t bytes =
-			json_integer_value(json_path(json_array_get(slots, i), "retained_bytes"));
+		json_int_t bytes = json_path_int(json_array_get(slots, i), "retained_bytes");
 		largest = bytes > most ? json_array_get(slots, i) : largest;
 		most = bytes > most ? bytes : most;
 	}
@@ -270,7 +268,7 @@ static void print_retention(const json_t *member)
 static void print_replay_lag(const json_t *member)
 {
 	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
-	json_int_t bytes = json_integer_value(json_object_get(member, "replay_lag_bytes"));
+	json_int_t bytes = json_path_int(member, "replay_lag_bytes");
 	if (bytes <= 0)
 		return;
 	text_of_bytes(bytes, &text);

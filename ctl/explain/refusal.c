@@ -204,9 +204,8 @@ static void print_found(
 /* A member reports lag only after it has lasted a while, but the leader refuses at once. */
 static bool explain_lag(const json_t *status, const json_t *m)
 {
-	struct fields values = { .bytes = json_integer_value(json_object_get(m, "lag_bytes")),
-		.limit_bytes =
-			json_integer_value(json_path(status, "settings.maximum_lag_on_failover")) };
+	struct fields values = { .bytes = json_path_int(m, "lag_bytes"),
+		.limit_bytes = json_path_int(status, "settings.maximum_lag_on_failover") };
 	if (values.bytes <= values.limit_bytes || has_condition(m, CONDITION_REPLICA_LAGS))
 		return false;
 	print_found(status, m, CONDITION_REPLICA_LAGS, &values);
@@ -277,7 +276,7 @@ static void explain_restart_conditions(const json_t *report, const json_t *body)
 {
 	const char *name = member_str(report, "name");
 	const char *wanted = json_path_str(body, "postgres_version");
-	int version = (int)json_integer_value(json_object_get(report, "server_version"));
+	int version = (int)json_path_int(report, "server_version");
 	if (json_object_get(body, "restart_pending") != NULL &&
 		!has_condition(report, CONDITION_RESTART_PENDING)) {
 		print_line("Reason:", "%s: no changed setting needs a restart", name);

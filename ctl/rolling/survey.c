@@ -17,11 +17,6 @@
 
 #define SET_TEXT(field, text) utf8_copy(field, sizeof(field), text)
 
-static int64_t number(const json_t *object, const char *path)
-{
-	return json_integer_value(json_path(object, path));
-}
-
 static const json_t *condition_named(const json_t *holder, const char *name)
 {
 	const json_t *list = json_object_get(holder, "conditions");
@@ -104,8 +99,8 @@ static void read_status(const json_t *entry, struct rolling_member *m)
 	m->delayed = json_is_true(json_object_get(entry, "replay_delayed"));
 	m->synchronous = str_ends(member_str(entry, "role"), "_standby");
 	m->lacks_slot = condition_named(entry, "slot_copy_unusable") != NULL;
-	m->failover_priority = number(entry, "failover_priority");
-	m->installed = m->reports ? (int32_t)number(entry, "installed_server_version") : 0;
+	m->failover_priority = json_path_int(entry, "failover_priority");
+	m->installed = m->reports ? (int32_t)json_path_int(entry, "installed_server_version") : 0;
 	for (size_t i = 0; i < ARRAY_LEN(obstacles) && m->start_obstacle[0] == '\0'; i++)
 		SET_TEXT(m->start_obstacle,
 			member_str(condition_named(entry, obstacles[i]), "message"));
@@ -126,14 +121,15 @@ static void read_own(
 					 : "its REST API does not respond");
 		return;
 	}
-	m->replayed = number(own, "xlog.location") + number(own, "xlog.replayed_location");
-	m->received = number(own, "xlog.received_location");
+	m->replayed =
+		json_path_int(own, "xlog.location") + json_path_int(own, "xlog.replayed_location");
+	m->received = json_path_int(own, "xlog.received_location");
 	if (m->received < m->replayed)
 		m->received = m->replayed;
 	m->running = str_eq(member_str(own, "state"), "running") && m->replayed > 0;
 	m->streaming = m->running && str_eq(replication, "streaming");
 	m->replay_paused = json_is_true(json_path(own, "xlog.paused"));
-	m->version = (int32_t)number(own, "server_version");
+	m->version = (int32_t)json_path_int(own, "server_version");
 	SET_TEXT(m->start_time, member_str(own, "postmaster_start_time"));
 	m->nofailover |= json_truthy(json_object_get(own, "watchdog_failed"));
 	SET_TEXT(m->state, replication != NULL ? replication : member_str(own, "state"));
@@ -169,8 +165,8 @@ static void read_settings(const json_t *status, struct rolling_cluster *c)
 		       : str_eq(mode, "on")   ? SYNC_PRIORITY
 					      : SYNC_OFF;
 	c->strict = json_is_true(json_object_get(set, "synchronous_mode_strict"));
-	c->sync_node_count = (unsigned)number(set, "synchronous_node_count");
-	c->max_lag_bytes = number(set, "maximum_lag_on_failover");
+	c->sync_node_count = (unsigned)json_path_int(set, "synchronous_node_count");
+	c->max_lag_bytes = json_path_int(set, "maximum_lag_on_failover");
 }
 
 bool survey_read(

@@ -170,7 +170,7 @@ void checks_of_postgres(struct checks *ck, json_t *result)
 		const json_t *row = json_array_get(hba, i);
 		const char *error = json_path_str(row, "error");
 		checks_found(ck->doc, FINDING_HBA_ERROR, self, "line %lld of pg_hba.conf: %s",
-			(long long)json_integer_value(json_object_get(row, "line_number")),
+			(long long)json_path_int(row, "line_number"),
 			error != NULL ? error : "the line is not valid");
 	}
 }

@@ -22,12 +22,6 @@
 #define FRESH_MS      500 /* facts of this age are used without a query */
 #define QUERY_WAIT_MS 500 /* after that the report has the facts of the last HA cycle */
 
-static json_t *text_or_null(const char *text)
-{
-	json_t *value = text != NULL && text[0] != '\0' ? json_string(text) : NULL;
-	return value != NULL ? value : json_null();
-}
-
 static json_t *conditions_described(const struct explain *ex)
 {
 	json_auto_t *stored = conditions_stored(&ex->conditions, CONDITIONS_ALL, SIZE_MAX);
@@ -144,13 +138,14 @@ static void add_postgres(const struct explain *ex, json_t *out)
 	bool runs = srv->host.pg.state == PG_PROC_RUNNING && srv->pg.state == PG_STATE_RUNNING;
 	bool standby = f->valid && f->in_recovery;
 	str_from_lsn(pg_sql_position(f), lsn);
-	json_object_set_new(out, "state", text_or_null(state_of(ex, note)));
+	json_object_set_new(out, "state", json_string_or_null(state_of(ex, note)));
 	json_object_set_new(out, "accepts_writes",
 		json_boolean(runs && srv->pg.role == PG_ROLE_PRIMARY && !standby && !f->rejecting));
-	json_object_set_new(out, "lsn", text_or_null(f->valid ? lsn : NULL));
+	json_object_set_new(out, "lsn", json_string_or_null(f->valid ? lsn : NULL));
 	json_object_set_new(out, "timeline",
 		f->valid && f->timeline != 0 ? json_integer(f->timeline) : json_null());
-	json_object_set_new(out, "upstream", text_or_null(standby ? srv->pg.following : NULL));
+	json_object_set_new(
+		out, "upstream", json_string_or_null(standby ? srv->pg.following : NULL));
 	json_object_set_new(out, "replay_lag_bytes",
 		standby ? json_integer((json_int_t)(pg_sql_position(f) - f->replay_lsn))
 			: json_null());
@@ -178,13 +173,14 @@ static json_t *member_report(const struct explain *ex)
 	json_t *out = json_pack("{s:s,s:s,s:o,s:s,s:s,s:o,s:b,s:o,s:{s:b,s:o},s:O,s:o,s:o,s:n}",
 		"name", ex->g->welcome.name, "scope", ex->g->welcome.scope, "time",
 		status_time(clock_wall_us()), "agent", "pgregent", "version", PGREGENT_VERSION,
-		"api_url", text_or_null(ex->g->api_url), "holds_leader_key", left_ms > 0,
+		"api_url", json_string_or_null(ex->g->api_url), "holds_leader_key", left_ms > 0,
 		"lease_left_ms", left_ms > 0 ? json_integer(left_ms) : json_null(), "dcs",
 		"reachable", dcs_is_reachable(ex), "latency_ms",
 		st->latency_at_ms != 0 && dcs_is_reachable(ex) ? json_integer(st->latency_ms)
 							       : json_null(),
 		"decision", json_object_get(decision, "reason"), "operation",
-		text_or_null(ex->server->task != TASK_NONE ? task_label(ex->server->task) : NULL),
+		json_string_or_null(
+			ex->server->task != TASK_NONE ? task_label(ex->server->task) : NULL),
 		"conditions", conditions_described(ex), "progress");
 	progress_describe(ex->server, out);
 	add_postgres(ex, out);

@@ -71,7 +71,7 @@ static void on_read(struct host *h, const struct host_reply *r, void *arg)
 		return;
 	ex->saved = SAVED_IDLE;
 	json_auto_t *doc = r->code == ANSWER_OK ? json_read(r->data, r->data_len, NULL) : NULL;
-	if (json_integer_value(json_object_get(doc, "format")) != FILE_FORMAT) {
+	if (json_path_int(doc, "format") != FILE_FORMAT) {
 		if (r->sys_errno != ENOENT)
 			log_info("could not read the earlier events from events.json: %s",
 				r->code == ANSWER_OK ? "the content is not valid" : r->text);

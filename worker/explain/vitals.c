@@ -53,11 +53,6 @@ static const char query[] =
 	" AND pg_catalog.lower(s.name) = pg_catalog.lower(f.name)) AND f.sourcefile IS NOT NULL"
 	" LIMIT 1))";
 
-static int64_t number(const json_t *sample, const char *path)
-{
-	return json_integer_value(json_path(sample, path));
-}
-
 static json_t *sample_of(
 	struct vitals *v, enum pgc_failure f, const PGresult *res, const char *text)
 {
@@ -91,8 +86,9 @@ static void on_result(struct pgc *c, enum pgc_failure f, PGresult *res, const ch
 	struct explain *ex = arg;
 	struct vitals *v = &ex->vitals;
 	json_t *sample = sample_of(v, f, res, text);
-	v->archiver_idle = v->sample != NULL && sample != NULL &&
-			   number(sample, "archive.count") == number(v->sample, "archive.count");
+	v->archiver_idle =
+		v->sample != NULL && sample != NULL &&
+		json_path_int(sample, "archive.count") == json_path_int(v->sample, "archive.count");
 	json_decref(v->sample);
 	v->sample = sample;
 	v->sampled_ms = v->asked_ms;
@@ -154,11 +150,12 @@ static void detect_archiving(struct explain *ex, const json_t *sample)
 static void detect_primary(struct explain *ex, const json_t *sample)
 {
 	struct conditions *cs = &ex->conditions;
-	if (number(sample, "waiting_commits") > 0 && ex->g->mem->outage.cause != OUTAGE_NO_STANDBY)
+	if (json_path_int(sample, "waiting_commits") > 0 &&
+		ex->g->mem->outage.cause != OUTAGE_NO_STANDBY)
 		condition_holds(cs, CONDITION_COMMITS_WAIT,
-			.count = number(sample, "waiting_commits"),
+			.count = json_path_int(sample, "waiting_commits"),
 			.setting = ex->server->probe.facts.synchronous_standby_names);
-	if (number(sample, "clients") >= number(sample, "client_limit"))
+	if (json_path_int(sample, "clients") >= json_path_int(sample, "client_limit"))
 		condition_holds(cs, CONDITION_CLIENTS_REFUSED, .count = 0);
 	if (json_is_true(json_object_get(sample, "read_only")))
 		condition_holds(cs, CONDITION_PRIMARY_READ_ONLY, .count = 0);
@@ -193,12 +190,13 @@ void detect_vitals(struct explain *ex)
 		detect_primary(ex, sample);
 	else
 		detect_replay(ex, sample);
-	if (number(sample, "clients") * 100 >= number(sample, "client_limit") * CLIENTS_PERCENT)
+	if (json_path_int(sample, "clients") * 100 >=
+		json_path_int(sample, "client_limit") * CLIENTS_PERCENT)
 		condition_holds(cs, CONDITION_CONNECTIONS_NEARLY_EXHAUSTED,
-			.count = number(sample, "clients"),
-			.limit = number(sample, "client_limit"));
+			.count = json_path_int(sample, "clients"),
+			.limit = json_path_int(sample, "client_limit"));
 	if (json_is_object(hba))
-		condition_holds(cs, CONDITION_HBA_INVALID, .count = number(hba, "line"),
+		condition_holds(cs, CONDITION_HBA_INVALID, .count = json_path_int(hba, "line"),
 			.reason = json_path_str(hba, "error") != NULL ? json_path_str(hba, "error")
 								      : "the line is not valid");
 	if (json_is_object(json_object_get(sample, "setting")))

@@ -293,8 +293,8 @@ static void add_altered(struct explanation *x, const json_t *entry)
 	const struct param_ours *ours = params_ours_find(name);
 	json_t *value = json_object_get(entry, "value");
 	json_auto_t *one = json_pack("{s:O}", name, value), *flat = json_object();
-	json_auto_t *source = json_sprintf("ALTER SYSTEM, postgresql.auto.conf:%lld",
-		(long long)json_integer_value(json_object_get(entry, "line")));
+	json_auto_t *source = json_sprintf(
+		"ALTER SYSTEM, postgresql.auto.conf:%lld", (long long)json_path_int(entry, "line"));
 	offers_flatten(OFFERS_PARAMETERS, one, flat);
 	const char *key = json_object_iter_key(json_object_iter(flat));
 	json_t *offer = offers_add(x, key, value, json_string_value(source));

@@ -91,25 +91,16 @@ void offers_reject(const struct explanation *x, const char *key, const char *rea
 
 /* ---- which offers count ---- */
 
-static bool names(const json_t *list, const char *name)
-{
-	for (size_t i = 0; i < json_array_size(list); i++) {
-		if (str_eq(json_string_value(json_array_get(list, i)), name))
-			return true;
-	}
-	return str_eq(json_string_value(list), name);
-}
-
 /* A section such as postgresql.pgbackrest has no row in the table of settings. */
 static bool is_method(const struct explanation *x, const char *path)
 {
 	const char *name = schema_last_key(path);
 	if (str_starts(path, "bootstrap.") && !str_starts(path, DYNAMIC))
-		return names(json_path(x->local.tree, "bootstrap.method"), name);
+		return json_names(json_path(x->local.tree, "bootstrap.method"), name);
 	return strstr(path, "postgresql.") != NULL &&
-	       (names(json_object_get(x->postgresql, "create_replica_methods"), name) ||
-		       names(json_object_get(x->postgresql, "create_replica_method"), name) ||
-		       names(json_path(x->dynamic, "standby_cluster.create_replica_methods"),
+	       (json_names(json_object_get(x->postgresql, "create_replica_methods"), name) ||
+		       json_names(json_object_get(x->postgresql, "create_replica_method"), name) ||
+		       json_names(json_path(x->dynamic, "standby_cluster.create_replica_methods"),
 			       name));
 }
 

@@ -96,15 +96,15 @@ static void read_peer(struct ha_peer *p, const json_t *doc)
 	if (!json_is_object(x))
 		return; /* counts as not reachable */
 	const char *role = json_path_str(doc, "role");
-	json_int_t location = json_integer_value(json_object_get(x, "location"));
-	json_int_t received = json_integer_value(json_object_get(x, "received_location"));
-	json_int_t replayed = json_integer_value(json_object_get(x, "replayed_location"));
+	json_int_t location = json_path_int(x, "location");
+	json_int_t received = json_path_int(x, "received_location");
+	json_int_t replayed = json_path_int(x, "replayed_location");
 	p->answered = true;
 	p->in_recovery = location == 0 && !str_eq(role, "primary") && !str_eq(role, "master");
 	p->position = (uint64_t)(location > 0	       ? location
 				 : received > replayed ? received
 						       : replayed);
-	p->timeline = json_integer_value(json_object_get(doc, "timeline"));
+	p->timeline = json_path_int(doc, "timeline");
 	struct tags tags;
 	const json_t *t = json_object_get(doc, "tags");
 	decode_tags(json_is_object(t) ? t : NULL, &tags);

@@ -148,8 +148,8 @@ void pooler_request(struct pooler *pl, uint64_t id, const json_t *body)
 {
 	const char *action = json_path_str(body, "action"), *member = json_path_str(body, "member");
 	const json_t *started = json_object_get(body, "postmaster_start_us");
-	int64_t wait_ms = json_integer_value(json_object_get(body, "wait_ms"));
-	struct stop_notice notice = { .id = json_integer_value(json_object_get(body, "id")),
+	int64_t wait_ms = json_path_int(body, "wait_ms");
+	struct stop_notice notice = { .id = json_path_int(body, "id"),
 		.started_us = json_integer_value(started),
 		.until_ms = clock_boot_ms() + PAUSE_MS,
 		.withdrawn = str_eq(action, "resume") };

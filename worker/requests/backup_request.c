@@ -316,7 +316,7 @@ static void confirm(struct requests *rq, uint64_t id, struct restore r)
 static void change(struct requests *rq, uint64_t id, const json_t *body, bool cancel)
 {
 	const struct restore *now = restore_peek(rq->store->c);
-	bool same = now != NULL && json_integer_value(json_object_get(body, "id")) == now->id;
+	bool same = now != NULL && json_path_int(body, "id") == now->id;
 	char why[PGU_TEXT_BYTES + 64] = "no restore of that id is in progress";
 	if (same && now->phase == RESTORE_ABORTED)
 		snprintf(why, sizeof(why),

@@ -149,7 +149,7 @@ static bool describe(struct requests *rq, uint64_t id, const json_t *body, struc
 	const char *keep = json_path_str(body, "keep"), *dir = json_path_text(body, "bin_dir");
 	const char *own = pgctx_programs_peek(&srv->pg, srv->pg.major);
 	const json_t *timeout = json_object_get(body, "timeout");
-	int64_t to = json_integer_value(json_object_get(body, "to"));
+	int64_t to = json_path_int(body, "to");
 	int64_t timeout_s = timeout != NULL ? json_integer_value(timeout) : TIMEOUT_DEFAULT_S;
 	char why[PGU_TEXT_BYTES] = "";
 	*out = (struct pg_upgrade){ .phase = PGU_PREPARING,

@@ -141,7 +141,7 @@ static void restart(struct requests *rq, uint64_t id, const json_t *body)
 	const char *role = json_path_str(body, "role"),
 		   *version = json_path_str(body, "postgres_version");
 	bool pending = json_object_get(body, "restart_pending") != NULL;
-	json_int_t timeout = json_integer_value(json_object_get(body, "timeout"));
+	json_int_t timeout = json_path_int(body, "timeout");
 	char text[120];
 	/* Any number of seconds is allowed; one that its milliseconds cannot hold means no limit
 	 * that anybody would see. */

@@ -41,7 +41,7 @@ void consul_former_seen(struct consul_former *f, const struct dcs_kv *kvs, unsig
 	if (f->version == node->version)
 		return;
 	json_auto_t *value = json_read(node->value, node->value_len, NULL);
-	int64_t lease_ms = json_integer_value(json_object_get(value, "lease_ms"));
+	int64_t lease_ms = json_path_int(value, "lease_ms");
 	bool said = lease_ms > 0 && lease_ms <= LEASE_MAX_MS;
 	f->version = node->version;
 	f->until_ms = now_ms + (said ? lease_ms : longest_ms);

@@ -227,15 +227,14 @@ int64_t consul_txn_version(const json_t *body)
 {
 	const json_t *results = json_object_get(body, "Results");
 	const json_t *last = json_array_get(results, json_array_size(results) - 1);
-	return json_integer_value(json_path(last, "KV.ModifyIndex"));
+	return json_path_int(last, "KV.ModifyIndex");
 }
 
 /* False: no memory. */
 static bool read_kv(const json_t *j, const char *key, struct dcs_kv *out)
 {
 	const char *value = json_path_str(j, "Value"), *session = json_path_str(j, "Session");
-	*out = (struct dcs_kv){ .key = strdup(key),
-		.version = json_integer_value(json_object_get(j, "ModifyIndex")) };
+	*out = (struct dcs_kv){ .key = strdup(key), .version = json_path_int(j, "ModifyIndex") };
 	/* What nobody will read is not kept; its size says so (decode). */
 	bool huge = value != NULL && strlen(value) / 4 * 3 > LIMIT_DCS_VALUE;
 	out->value = b64_decode(value != NULL && !huge ? value : "", &out->value_len);

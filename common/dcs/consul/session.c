@@ -55,8 +55,7 @@ static void on_renewed(struct consul *c, const struct consul_answer *a, void *ar
 		return;
 	}
 	if (a->said->verdict == CONSUL_SAYS_OK) {
-		int64_t index = json_integer_value(
-			json_object_get(json_array_get(a->body, 0), "CreateIndex"));
+		int64_t index = json_path_int(json_array_get(a->body, 0), "CreateIndex");
 		m->s.sent_at_ms = a->sent_at_ms;
 		if (index > 0 && index < m->newest && !c->l.closing) {
 			char why[100];

@@ -19,12 +19,6 @@
 #define TOKEN_AGE_MS	 60000
 #define REFUSED_AGAIN_MS 1000
 
-static const char *text_of(const json_t *o, const char *key)
-{
-	const char *s = json_string_value(json_object_get(o, key));
-	return s != NULL ? s : "";
-}
-
 /* ---- tokens ---- */
 
 /* A token is one line. False, and what is known stays: there is none to be read. */
@@ -96,7 +90,7 @@ static const json_t *named(const json_t *file, const char *kind, const char *nam
 		return NULL;
 	json_array_foreach(json_object_get(file, list), i, row)
 	{
-		if (strcmp(text_of(row, "name"), name) == 0)
+		if (strcmp(json_path_or_empty(row, "name"), name) == 0)
 			return json_object_get(row, kind);
 	}
 	return NULL;
@@ -120,7 +114,7 @@ static bool file_or_data(const json_t *o, const char *key, const char *config, i
 	char data_key[64];
 	if (!str_format(data_key, sizeof(data_key), "%s-data", key))
 		return false;
-	const char *data = text_of(o, data_key), *file = text_of(o, key);
+	const char *data = json_path_or_empty(o, data_key), *file = json_path_or_empty(o, key);
 	const char *slash = strrchr(config, '/');
 	if (data[0] != '\0')
 		return keep_data(out_fd, path, data);
@@ -143,11 +137,13 @@ static enum err_code take_user(
 	}
 	bool ok = file_or_data(user, "client-certificate", config, &a->fds[0], a->cert) &&
 		  file_or_data(user, "client-key", config, &a->fds[1], a->key) &&
-		  str_copy(a->token, sizeof(a->token), text_of(user, "token")) &&
-		  str_copy(a->token_file, sizeof(a->token_file), text_of(user, "tokenFile"));
+		  str_copy(a->token, sizeof(a->token), json_path_or_empty(user, "token")) &&
+		  str_copy(a->token_file, sizeof(a->token_file),
+			  json_path_or_empty(user, "tokenFile"));
 	if (ok && a->token[0] == '\0' && a->token_file[0] == '\0')
-		ok = str_copy(a->user, sizeof(a->user), text_of(user, "username")) &&
-		     str_copy(a->password, sizeof(a->password), text_of(user, "password"));
+		ok = str_copy(a->user, sizeof(a->user), json_path_or_empty(user, "username")) &&
+		     str_copy(a->password, sizeof(a->password),
+			     json_path_or_empty(user, "password"));
 	if (!ok)
 		return err_set(err, ERR_LIMIT, 0, "%s: a value of the user is too long", config);
 	if (a->token_file[0] != '\0' && !read_token(a))
@@ -159,7 +155,7 @@ static enum err_code take_user(
 static enum err_code outside(struct kube_access *a, const json_t *section, struct err *err)
 {
 	char path[LIMIT_PATH];
-	const char *context = text_of(section, "context");
+	const char *context = json_path_or_empty(section, "context");
 	if (context[0] == '\0')
 		context = DEFAULT_KUBE_CONTEXT;
 	bool fits = env("KUBECONFIG")[0] != '\0'
@@ -176,17 +172,17 @@ static enum err_code outside(struct kube_access *a, const json_t *section, struc
 	if (file == NULL)
 		return err_wrap(err, "%s", path);
 	const json_t *c = named(file, "context", context);
-	const json_t *cluster = named(file, "cluster", text_of(c, "cluster"));
-	const json_t *user = named(file, "user", text_of(c, "user"));
+	const json_t *cluster = named(file, "cluster", json_path_or_empty(c, "cluster"));
+	const json_t *user = named(file, "user", json_path_or_empty(c, "user"));
 	if (cluster == NULL || user == NULL)
 		return err_set(err, ERR_NOTFOUND, 0,
 			"%s has no context %s with a cluster and a user: set kubernetes.context",
 			path, context);
-	if (!str_copy(a->server, sizeof(a->server), text_of(cluster, "server")) ||
+	if (!str_copy(a->server, sizeof(a->server), json_path_or_empty(cluster, "server")) ||
 		!file_or_data(cluster, "certificate-authority", path, &a->fds[2], a->cacert) ||
 		!str_starts(a->server, "http"))
 		return err_set(err, ERR_INVAL, 0, "%s: cluster %s: server is not a URL", path,
-			text_of(c, "cluster"));
+			json_path_or_empty(c, "cluster"));
 	while (str_ends(a->server, "/"))
 		a->server[strlen(a->server) - 1] = '\0';
 	a->insecure = json_is_true(json_object_get(cluster, "insecure-skip-tls-verify"));
@@ -195,7 +191,7 @@ static enum err_code outside(struct kube_access *a, const json_t *section, struc
 
 enum err_code kube_access_open(struct kube_access *a, const json_t *section, struct err *err)
 {
-	const char *cacert = text_of(section, "cacert");
+	const char *cacert = json_path_or_empty(section, "cacert");
 	if (in_pod(a, cacert[0] != '\0' ? cacert : ACCOUNT "ca.crt"))
 		return ERR_OK;
 	*a = (struct kube_access){ 0 };

@@ -82,8 +82,7 @@ struct kube_object *kube_object_at(struct kube *k, enum kube_slot slot)
 
 static const char *version_of(const json_t *body)
 {
-	const char *v = json_path_str(body, "metadata.resourceVersion");
-	return v != NULL ? v : "";
+	return json_path_or_empty(body, "metadata.resourceVersion");
 }
 
 /* A copy without what is long and nobody here reads. */

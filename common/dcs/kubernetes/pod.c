@@ -49,12 +49,6 @@ static const json_t *first_address(const json_t *doc)
 	return json_array_get(json_object_get(subset, "addresses"), 0);
 }
 
-static const char *uid_of(const json_t *doc, const char *path)
-{
-	const char *uid = json_path_str(doc, path);
-	return uid != NULL ? uid : "";
-}
-
 /* By the address of the leader, as Patroni writes it, too. A ConfigMap has none, but a note, which
  * counts for the holding that it names: Patroni leaves it there. "": it does not say. */
 static const char *holder_uid(const struct kube *k, const json_t *doc)
@@ -65,7 +59,7 @@ static const char *holder_uid(const struct kube *k, const json_t *doc)
 	if (!k->set.use_endpoints)
 		return str_starts(note, since) && note[n] == ' ' ? note + n + 1 : "";
 	return str_eq(json_path_str(address, "targetRef.name"), kube_note(doc, "leader"))
-		       ? uid_of(address, "targetRef.uid")
+		       ? json_path_or_empty(address, "targetRef.uid")
 		       : "";
 }
 
@@ -121,7 +115,8 @@ json_t *kube_subsets(struct kube *k, const json_t *leader_doc)
 	const struct kube_object *pod = kube_object_at(k, KUBE_POD);
 	/* The successor of this pod has another address. */
 	const json_t *doc =
-		pod != NULL && is_my_uid(k, uid_of(pod->doc, "metadata.uid")) ? pod->doc : NULL;
+		pod != NULL && is_my_uid(k, json_path_or_empty(pod->doc, "metadata.uid")) ? pod->doc
+											  : NULL;
 	const json_t *all = json_object_get(leader_doc, "subsets"), *one = json_array_get(all, 0);
 	const json_t *addresses = json_object_get(one, "addresses"),
 		     *old = first_address(leader_doc);
@@ -129,7 +124,7 @@ json_t *kube_subsets(struct kube *k, const json_t *leader_doc)
 	if (ip == NULL)
 		return NULL;
 	bool same_ip = str_eq(json_path_str(old, "ip"), ip);
-	bool same_pod = is_my_uid(k, uid_of(old, "targetRef.uid"));
+	bool same_pod = is_my_uid(k, json_path_or_empty(old, "targetRef.uid"));
 	if (json_array_size(all) == 1 && json_array_size(addresses) == 1 && same_ip && same_pod &&
 		same_ports(json_object_get(one, "ports"), k->set.ports))
 		return NULL;

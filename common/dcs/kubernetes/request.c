@@ -72,7 +72,7 @@ static void take_servers(struct kube *k, const json_t *body)
 		json_array_foreach(json_object_get(subset, "ports"), j, port)
 		{
 			if (number == 0 && str_eq(json_path_str(port, "name"), "https"))
-				number = json_integer_value(json_object_get(port, "port"));
+				number = json_path_int(port, "port");
 		}
 		json_array_foreach(json_object_get(subset, "addresses"), j, address)
 		{
@@ -249,9 +249,8 @@ static void on_reply(const struct http_reply *r, void *arg)
 		return;
 	}
 	json_auto_t *body = json_read(r->body, r->len, NULL);
-	const char *words = json_path_str(body, "message");
-	if (!str_format(
-		    text, sizeof(text), "HTTP %ld %.200s", r->status, words != NULL ? words : ""))
+	if (!str_format(text, sizeof(text), "HTTP %ld %.200s", r->status,
+		    json_path_or_empty(body, "message")))
 		text[0] = '\0';
 	if (r->status < 400 && !is_success(c, r->status, body)) {
 		(void)snprintf(text, sizeof(text),

@@ -120,8 +120,8 @@ static void report_removed(struct seq_wal_supply *s)
 /* Before version 12 restore_command is no setting of the server. */
 static bool take_old_restore_command(struct seq_wal_supply *s)
 {
-	const char *text = json_path_str(s->p->pg, "recovery_conf.restore_command");
-	return str_copy(s->setting.value, sizeof(s->setting.value), text != NULL ? text : "");
+	return str_copy(s->setting.value, sizeof(s->setting.value),
+		json_path_or_empty(s->p->pg, "recovery_conf.restore_command"));
 }
 
 /* Runs with the upstream identified, and tries it and the archive for one segment after the other.

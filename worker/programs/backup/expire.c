@@ -34,7 +34,7 @@ struct set {
 static void place_system(const struct repo *r, const json_t *backup, struct path *out_system_id,
 	bool *out_abandoned, bool *out_returned)
 {
-	json_int_t id = json_integer_value(json_path(backup, "database.id"));
+	json_int_t id = json_path_int(backup, "database.id");
 	long major = 0;
 	json_t *db;
 	size_t i;
@@ -44,7 +44,7 @@ static void place_system(const struct repo *r, const json_t *backup, struct path
 	{
 		const char *version = json_path_str(db, "version");
 		long db_major = version != NULL ? strtol(version, NULL, 10) : 0;
-		if (json_integer_value(json_object_get(db, "id")) == id) {
+		if (json_path_int(db, "id") == id) {
 			*out_system_id = repo_system_id(db);
 			major = db_major;
 		} else if (str_eq(repo_system_id(db).s, out_system_id->s)) {
@@ -62,7 +62,7 @@ static struct set set_of(const struct repo *r, const struct lineage *l, size_t i
 	const struct pg_upgrade *u = &r->j->u;
 	struct backup own = repo_backup(r, index);
 	struct set s = { .label = json_path_str(json, "label"),
-		.stop_s = json_integer_value(json_path(json, "timestamp.stop")),
+		.stop_s = json_path_int(json, "timestamp.stop"),
 		.kinds = KIND_ANY };
 	struct path system_id;
 	bool abandoned, sound = !json_is_true(json_object_get(json, "error"));

@@ -102,7 +102,7 @@ void step_respond(const char *outcome, const char *error)
 
 int64_t request_number(const struct job *j, const char *key)
 {
-	return json_integer_value(json_path(j->request, key));
+	return json_path_int(j->request, key);
 }
 
 void respond_with(struct job *j, const char *key, json_t *value)

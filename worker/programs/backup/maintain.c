@@ -108,8 +108,7 @@ static json_t *describe(const struct backup *b)
 		json_path_str(b->json, "type"), "start", (json_int_t)b->start_s, "stop",
 		(json_int_t)b->stop_s, "timeline", (json_int_t)b->timeline, "bytes",
 		(json_int_t)b->bytes, "stored_bytes",
-		json_integer_value(json_path(b->json, "info.repository.delta")), "damaged",
-		b->damaged);
+		json_path_int(b->json, "info.repository.delta"), "damaged", b->damaged);
 }
 
 void step_backup(struct job *j)
@@ -179,8 +178,8 @@ static json_t *spans_without(json_t *spans, int64_t from_s, int64_t to_s)
 	size_t i;
 	json_array_foreach(spans, i, span)
 	{
-		int64_t first_s = json_integer_value(json_object_get(span, "from"));
-		int64_t last_s = json_integer_value(json_object_get(span, "to"));
+		int64_t first_s = json_path_int(span, "from");
+		int64_t last_s = json_path_int(span, "to");
 		const int64_t parts[2][2] = { { first_s, last_s < from_s ? last_s : from_s },
 			{ first_s > to_s ? first_s : to_s, last_s } };
 		for (unsigned k = 0; k < 2; k++) {

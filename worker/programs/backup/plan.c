@@ -84,8 +84,7 @@ static void refuse_other_version(const struct repo *r, const char *label, int64_
 	json_array_foreach(json_object_get(r->info, "backup"), i, b)
 	{
 		if (label != NULL ? str_eq(json_path_str(b, "label"), label)
-				  : json_integer_value(json_path(b, "timestamp.stop")) <
-					    wall_us / 1000000)
+				  : json_path_int(b, "timestamp.stop") < wall_us / 1000000)
 			major = major_of(r, b);
 	}
 	if (major == 0 || major == r->major)

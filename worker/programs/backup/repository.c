@@ -152,8 +152,7 @@ static uint32_t segment_size(const struct repo *r)
 
 struct path repo_system_id(const json_t *db)
 {
-	const char *id = json_path_str(db, "system-id");
-	return path_of("%s", id != NULL ? id : "");
+	return path_of("%s", json_path_or_empty(db, "system-id"));
 }
 
 /* pgbackrest info lists the systems by ascending ID. */
@@ -168,7 +167,7 @@ static void find_system(struct repo *r, const char *system_id, int major)
 			(major != 0 && strtol(version, NULL, 10) != major) ||
 			!str_copy(r->system_id, sizeof(r->system_id), id.s))
 			continue;
-		json_int_t db_id = json_integer_value(json_object_get(db, "id"));
+		json_int_t db_id = json_path_int(db, "id");
 		system_id = r->system_id;
 		major = r->major = (int)strtol(version, NULL, 10);
 		r->db_ids[r->db_count] = db_id;
@@ -190,7 +189,7 @@ bool repo_open(
 		repo_json(out, (const char *[]){ "info", "--output=json", NULL }), 0);
 	const json_t *status =
 		json_object_get(json_array_get(json_path(out->info, "repo"), 0), "status");
-	if (json_integer_value(json_object_get(status, "code")) == STATUS_OTHER)
+	if (json_path_int(status, "code") == STATUS_OTHER)
 		fail("could not read the repository: %s", json_path_str(status, "message"));
 	find_system(out, system_id, major);
 	out->segment_size = segment_size(out);
@@ -225,13 +224,13 @@ struct backup repo_backup(const struct repo *r, size_t index)
 	struct backup b = { .json = json,
 		.label = json_path_str(json, "label"),
 		.timeline = hex_part(json_path_str(json, "archive.stop"), 0),
-		.start_s = json_integer_value(json_path(json, "timestamp.start")),
-		.stop_s = json_integer_value(json_path(json, "timestamp.stop")),
-		.bytes = json_integer_value(json_path(json, "info.size")),
+		.start_s = json_path_int(json, "timestamp.start"),
+		.stop_s = json_path_int(json, "timestamp.stop"),
+		.bytes = json_path_int(json, "info.size"),
 		.damaged = json_is_true(json_object_get(json, "error")) };
 	bool ours = false;
 	for (unsigned i = 0; i < r->db_count; i++)
-		ours = ours || json_integer_value(json_path(json, "database.id")) == r->db_ids[i];
+		ours = ours || json_path_int(json, "database.id") == r->db_ids[i];
 	ours = ours && b.label != NULL && stop != NULL &&
 	       json_path_str(json, "lsn.start") != NULL && str_to_lsn(stop, &b.stop_lsn);
 	return ours ? b : (struct backup){ .json = NULL };
@@ -299,7 +298,7 @@ static struct path last_entry(
 		if (strspn(name, HEX) < 16 || strcmp(name, last.s) < 0)
 			continue;
 		last = path_of("%s", name);
-		*out_time_s = json_integer_value(json_object_get(entry, "time"));
+		*out_time_s = json_path_int(entry, "time");
 	}
 	return last;
 }
@@ -343,7 +342,7 @@ static int64_t archived_at_edge(const struct repo *r, unsigned index, bool last)
 	json_auto_t *files = dir.s[0] != '\0' ? list_archive(&one, dir.s, "^[0-9A-F]{24}") : NULL;
 	json_object_foreach(files, name, entry)
 	{
-		int64_t at_s = json_integer_value(json_object_get(entry, "time"));
+		int64_t at_s = json_path_int(entry, "time");
 		if (at_s != 0 && (edge_s == 0 || (at_s > edge_s) == last))
 			edge_s = at_s;
 	}

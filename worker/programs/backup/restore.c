@@ -45,7 +45,7 @@ static json_t *read_note(const struct job *j)
 
 static int64_t id_of(const json_t *note)
 {
-	return json_integer_value(json_object_get(note, "id"));
+	return json_path_int(note, "id");
 }
 
 static json_t *need_note(const struct job *j, int64_t id)
@@ -446,7 +446,7 @@ void step_lead(struct job *j)
 {
 	struct restore r = request_of(j);
 	json_t *note = need_note(j, r.data_id);
-	if (json_integer_value(json_object_get(note, "timeline")) != r.data_timeline)
+	if (json_path_int(note, "timeline") != r.data_timeline)
 		fail("the restored copy is not on timeline %lld", (long long)r.data_timeline);
 	if (json_is_true(json_object_get(note, "promote_later")))
 		promote_old_data(j, &r, note);

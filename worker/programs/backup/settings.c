@@ -103,7 +103,7 @@ json_t *settings_read(const struct repo *r, const struct backup *b)
 			fail("could not read the original's settings from %s in the repository: "
 			     "without that file, those of the backup are used",
 				file.s);
-		int64_t saved_s = json_integer_value(json_object_get(doc, "saved"));
+		int64_t saved_s = json_path_int(doc, "saved");
 		return saved_s + OUTDATED_S > b->start_s ? json_incref(doc) : NULL;
 	}
 	return NULL;

@@ -26,7 +26,7 @@ static size_t position_of_target(const struct repo *r, const char *target)
 	bool is_time = restore_target_parse(target, &t) && t.kind == TARGET_IS_TIME;
 	for (size_t i = 0; i < repo_backup_count(r); i++) {
 		const json_t *b = json_array_get(json_object_get(r->info, "backup"), i);
-		int64_t stop_s = json_integer_value(json_path(b, "timestamp.stop"));
+		int64_t stop_s = json_path_int(b, "timestamp.stop");
 		if (is_time ? (stop_s + 1) * 1000000 <= t.wall_us
 			    : str_eq(json_path_str(b, "label"), target))
 			db_id = json_path(b, "database.id");

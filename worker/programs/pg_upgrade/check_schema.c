@@ -136,8 +136,8 @@ static void report_restore_errors(struct check *k, const struct buf *output)
  * the statements of its clients would fail too. */
 static bool dump_has_locks(struct check *k)
 {
-	int64_t tables = json_integer_value(json_object_get(k->old, "most_tables"));
-	int64_t sessions = json_integer_value(json_object_get(k->old, "sessions"));
+	int64_t tables = json_path_int(k->old, "most_tables");
+	int64_t sessions = json_path_int(k->old, "sessions");
 	int64_t each =
 		strtoll(json_path_str(k->old, "settings.max_locks_per_transaction"), NULL, 10);
 	int64_t wanted = tables + tables / 3;

@@ -99,7 +99,7 @@ void cluster_add_setting(struct buf *conf, const char *name, const char *value)
 static struct path lock_option(const json_t *old, int major)
 {
 	int64_t each = strtoll(json_path_str(old, "settings.max_locks_per_transaction"), NULL, 10);
-	int64_t locks = json_integer_value(json_object_get(old, "locks"));
+	int64_t locks = json_path_int(old, "locks");
 	return path_of("-c %s=%" PRId64,
 		major >= 18 ? "autovacuum_worker_slots" : "autovacuum_max_workers",
 		AUTOVACUUM_SLOTS + (locks + locks / 2) / (each > 0 ? each : 1));
@@ -263,8 +263,7 @@ static json_t *read_note(const struct job *j, const char *name)
 	json_auto_t *note = files_read(path_of("%s/%s", j->work.s, name).s, &text)
 				    ? json_read(buf_str(&text), text.len, NULL)
 				    : NULL;
-	return json_integer_value(json_object_get(note, "id")) == j->u.id ? json_incref(note)
-									  : NULL;
+	return json_path_int(note, "id") == j->u.id ? json_incref(note) : NULL;
 }
 
 void step_result(struct job *j)

@@ -134,6 +134,6 @@ enum err_code command_init(struct setup *s, struct err *err)
 		       "USER\n\n",
 			geteuid() == 0 ? "sudo -u " : "", geteuid() == 0 ? s->user : "",
 			geteuid() == 0 ? " " : "", s->socket_dir,
-			(long long)registry_int(registry_node(s->registry, s->name), "postgres"));
+			(long long)json_path_int(registry_node(s->registry, s->name), "postgres"));
 	return runs ? ERR_OK : service_foreground(s, err);
 }

@@ -114,7 +114,7 @@ static enum err_code create_node(struct setup *s, const struct token *t, struct 
 	print_warnings(json_object_get(facts, "warnings"));
 	if (facts == NULL ||
 		check_their_ports(t->host, json_object_get(facts, "ports"), err) != ERR_OK ||
-		(!s->o.witness && machine_postgres(s, (int)registry_int(facts, "postgres_major"),
+		(!s->o.witness && machine_postgres(s, (int)json_path_int(facts, "postgres_major"),
 					  err) != ERR_OK) ||
 		(!s->o.witness &&
 			backup_check_machine(s, json_object_get(facts, "backup"), err) != ERR_OK) ||

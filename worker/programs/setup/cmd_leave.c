@@ -89,7 +89,7 @@ static enum err_code check_leave(
 	if (node == NULL)
 		return err_set(err, ERR_NOTFOUND, 0,
 			"the cluster has no node %s: pgregent nodes lists them", name);
-	if (registry_int(node, "postgres") != 0 && registry_data_nodes(e->doc) == 1)
+	if (json_path_int(node, "postgres") != 0 && registry_data_nodes(e->doc) == 1)
 		return err_set(
 			err, ERR_STATE, 0, "%s is the only node with data, and cannot leave", name);
 	if (check_not_leader(s, e->base, name, err) != ERR_OK)
@@ -152,7 +152,7 @@ static enum err_code remove_node(json_t *registry, void *arg, struct err *err)
 	if (node == NULL)
 		return ERR_OK;
 	/* Another leave may have come between the check and this write. */
-	if (registry_int(node, "postgres") != 0 && registry_data_nodes(registry) == 1)
+	if (json_path_int(node, "postgres") != 0 && registry_data_nodes(registry) == 1)
 		return err_set(err, ERR_STATE, 0, "%s is the only node with data", name);
 	if (json_object_size(left) >= LEFT_MAX)
 		json_object_del(left, json_object_iter_key(json_object_iter(left)));
@@ -177,7 +177,7 @@ static enum err_code end_sessions(const struct setup *s, const json_t *registry,
 		" AND pid <> pg_backend_pid()"
 		" AND '/CN=" CLIENT_NAME "' IN (to_json(s)->>'client_dn', to_json(s)->>'clientdn')";
 	char port[16], ca[LIMIT_PATH + 32], crt[LIMIT_PATH + 32], key[LIMIT_PATH + 32];
-	snprintf(port, sizeof(port), "%lld", (long long)registry_int(server, "postgres"));
+	snprintf(port, sizeof(port), "%lld", (long long)json_path_int(server, "postgres"));
 	snprintf(ca, sizeof(ca), "%s/postgres-ca.crt", s->state_dir);
 	snprintf(crt, sizeof(crt), "%s/postgres-client.crt", s->state_dir);
 	snprintf(key, sizeof(key), "%s/postgres-client.key", s->state_dir);
@@ -269,7 +269,7 @@ static enum err_code end_all_sessions(
 	const char *const arguments[] = { buf_str(&hosts), leaving };
 	json_object_foreach(json_object_get(registry, "nodes"), name, node)
 	{
-		if (registry_int(node, "postgres") != 0 &&
+		if (json_path_int(node, "postgres") != 0 &&
 			end_sessions_unless_stopped(s, e, name, arguments, err) != ERR_OK)
 			rc = err_wrap(err,
 				"the access of %s to PostgreSQL on %s may not have ended: see that "

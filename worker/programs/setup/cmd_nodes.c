@@ -26,9 +26,9 @@ void print_connection(const struct setup *s, const json_t *registry)
 	json_object_foreach(json_object_get(registry, "nodes"), name, node)
 	{
 		const char *host = json_path_str(node, "host");
-		if (host == NULL || registry_int(node, "postgres") == 0)
+		if (host == NULL || json_path_int(node, "postgres") == 0)
 			continue;
-		printf("%s%s", comma, address_text(host, (int)registry_int(node, "postgres")));
+		printf("%s%s", comma, address_text(host, (int)json_path_int(node, "postgres")));
 		comma = ",";
 	}
 	printf("/postgres?target_session_attrs=read-write&sslmode=verify-full"
@@ -47,7 +47,7 @@ static void print_node(struct setup *s, const char *name, const json_t *node, co
 	const json_t *member = member_at(members, place);
 	coordinator_probe(&s->node, &place, 1, &state);
 	printf("%-16s %-22s %-8s %-5s %s\n", name, place,
-		registry_int(node, "postgres") != 0 ? "data" : "witness",
+		json_path_int(node, "postgres") != 0 ? "data" : "witness",
 		members == NULL								? "?"
 		: member != NULL && !json_is_true(json_object_get(member, "isLearner")) ? "yes"
 											: "no",

@@ -56,7 +56,7 @@ static enum err_code list_tokens(struct setup *s, struct err *err)
 	{
 		char text[64] = "";
 		struct tm local;
-		time_t expires = registry_int(entry, "expires");
+		time_t expires = json_path_int(entry, "expires");
 		if (localtime_r(&expires, &local) != NULL)
 			strftime(text, sizeof(text), "%Y-%m-%d %H:%M:%S %Z", &local);
 		printf("%-10s%s%s\n", id, text,

@@ -77,8 +77,7 @@ static enum err_code check_found(const struct setup *s, const char *stanza, stru
 			"that was restored from it: choose one with --from-stanza",
 			stanza, later);
 	if (!str_eq(json_path_str(s->original, "outcome"), "ok")) {
-		const char *error = json_path_str(s->original, "error");
-		secrets_mask(tree, error != NULL ? error : "", &masked);
+		secrets_mask(tree, json_path_or_empty(s->original, "error"), &masked);
 		return err_set(err, ERR_STATE, 0, "--from-backup: %s", buf_str(&masked));
 	}
 	if (superuser != NULL && !str_eq(superuser, s->user))
@@ -117,7 +116,7 @@ enum err_code original_inspect(struct setup *s, const struct backup_settings *se
 
 enum err_code original_find_postgres(struct setup *s, struct err *err)
 {
-	int major = (int)json_integer_value(json_object_get(s->original, "major"));
+	int major = (int)json_path_int(s->original, "major");
 	const char *stanza = json_path_str(s->backup, "bootstrap_from.stanza");
 	enum err_code rc = machine_postgres(s, major, err);
 	if (rc != ERR_NOTFOUND)

@@ -59,8 +59,7 @@ struct path path_of(const char *fmt, ...)
 
 const char *request_text(const struct job *j, const char *key)
 {
-	const char *text = json_path_str(j->request, key);
-	return text != NULL ? text : "";
+	return json_path_or_empty(j->request, key);
 }
 
 const char *output_cause(const struct buf *output)

@@ -50,15 +50,9 @@ bool backup_is_primary(const struct server *srv)
 	       cluster_init_valid(srv->store->c) && !srv->pg.bootstrapping;
 }
 
-static int64_t number(const json_t *doc, const char *key)
-{
-	return json_integer_value(json_object_get(doc, key));
-}
-
 static void copy_text(char out[static BACKUP_TEXT_BYTES], const json_t *doc, const char *key)
 {
-	const char *text = json_path_str(doc, key);
-	utf8_copy(out, BACKUP_TEXT_BYTES, text != NULL ? text : "");
+	utf8_copy(out, BACKUP_TEXT_BYTES, json_path_or_empty(doc, key));
 }
 
 static int64_t doubled(int64_t ms, int64_t first_ms, int64_t longest_ms)
@@ -99,11 +93,10 @@ static void on_read(struct host *h, const struct host_reply *r, void *arg)
 	/* A backup has ended meanwhile, or the role or the settings have changed. */
 	if (b->seen.next_ms == 0)
 		return;
-	const char *label = json_path_str(doc, "label");
-	utf8_copy(b->seen.label, sizeof(b->seen.label), label != NULL ? label : "");
+	utf8_copy(b->seen.label, sizeof(b->seen.label), json_path_or_empty(doc, "label"));
 	b->seen.known = true;
-	b->seen.last_s = number(doc, "last");
-	b->seen.last_start_s = number(doc, "last_start");
+	b->seen.last_s = json_path_int(doc, "last");
+	b->seen.last_start_s = json_path_int(doc, "last_start");
 	copy_text(b->seen.damaged, doc, "damaged");
 	b->seen.lacks_backup = b->seen.last_s < b->seen.leader_last_s;
 	if (json_path_str(doc, "settings_error") != NULL)

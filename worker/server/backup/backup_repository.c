@@ -31,9 +31,8 @@ static void place_of(const struct backup_repository *repo, char out[static REPOS
 {
 	AUTO(buf) text = BUF_INIT(3 * LIMIT_PATH);
 	const char *bucket = json_path_str(repo->options, "repo1-s3-bucket");
-	const char *path = json_path_str(repo->options, "repo1-path");
 	buf_addf(&text, "stanza %s in %s%s%s", repo->stanza, bucket != NULL ? "s3://" : "",
-		bucket != NULL ? bucket : "", path != NULL ? path : "");
+		bucket != NULL ? bucket : "", json_path_or_empty(repo->options, "repo1-path"));
 	utf8_copy(out, REPOSITORY_PLACE_BYTES, buf_str(&text));
 }
 

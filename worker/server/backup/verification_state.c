@@ -69,7 +69,7 @@ void verification_read_keys(struct verification *v)
 			if (str_eq(json_path_str(key, "verification.state"), offer_words[offer]))
 				v->keys.offers[i] = offer;
 		}
-		ended += (uint64_t)json_integer_value(json_path(key, "verification.ended"));
+		ended += (uint64_t)json_path_int(key, "verification.ended");
 	}
 	if (ended != v->keys.ended)
 		v->record.next_ms = 0;

@@ -65,7 +65,7 @@ static void job_ended(struct op_driver *d, unsigned step, json_t *doc)
 		return;
 	if (step == PGU_STEP_RUN) {
 		str_copy_or_empty(f->new_system_id, sizeof(f->new_system_id), id);
-		f->upgrade_ms = json_integer_value(json_object_get(doc, "upgrade_ms"));
+		f->upgrade_ms = json_path_int(doc, "upgrade_ms");
 	}
 	/* After a change of leader the next one runs ANALYZE again. */
 	pgu->analysis_unrecorded |=

@@ -41,10 +41,9 @@ static void on_survey(struct host *h, const struct host_reply *r, void *arg)
 		return;
 	}
 	w->facts.known = !w->survey_outdated;
-	w->facts.mark = json_integer_value(json_object_get(doc, "mark"));
-	w->facts.copy_id = json_integer_value(json_object_get(doc, "copy"));
-	if (json_integer_value(json_object_get(doc, "kept")) == 0 ||
-		json_path_str(doc, "work_dir") == NULL ||
+	w->facts.mark = json_path_int(doc, "mark");
+	w->facts.copy_id = json_path_int(doc, "copy");
+	if (json_path_int(doc, "kept") == 0 || json_path_str(doc, "work_dir") == NULL ||
 		!str_copy(w->kept_in, sizeof(w->kept_in), json_path_str(doc, "work_dir")))
 		w->kept_in[0] = '\0';
 }
@@ -153,8 +152,8 @@ static void job_ended(struct op_driver *d, unsigned step, json_t *doc)
 	if (step == RESTORE_STEP_SET_ASIDE)
 		w->facts.old_is_archived = json_is_true(json_object_get(doc, "archived"));
 	if (doc != NULL && step == RESTORE_STEP_PROMOTE) {
-		w->facts.promoted_to = json_integer_value(json_object_get(doc, "timeline"));
-		w->facts.replaces = json_integer_value(json_object_get(doc, "replaces"));
+		w->facts.promoted_to = json_path_int(doc, "timeline");
+		w->facts.replaces = json_path_int(doc, "replaces");
 	}
 }
 

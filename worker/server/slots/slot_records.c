@@ -82,9 +82,8 @@ static struct slot_place place_at(const char *system_id, int64_t timeline, uint6
 
 static struct slot_place place_of(const json_t *value)
 {
-	return place_at(json_path_str(value, "system_id"),
-		json_integer_value(json_object_get(value, "timeline")),
-		(uint64_t)json_integer_value(json_object_get(value, "lsn")));
+	return place_at(json_path_str(value, "system_id"), json_path_int(value, "timeline"),
+		(uint64_t)json_path_int(value, "lsn"));
 }
 
 static json_t *place_json(const struct slot_place *place)

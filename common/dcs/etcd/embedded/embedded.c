@@ -132,7 +132,7 @@ static unsigned managed_voters(const json_t *section)
 /* local_load has converted the lifetime to seconds. */
 static void read_managed(struct raft_settings *s, const json_t *section)
 {
-	int64_t lifetime_s = json_integer_value(json_object_get(section, "certificate_lifetime"));
+	int64_t lifetime_s = json_path_int(section, "certificate_lifetime");
 	s->managed = json_is_true(json_object_get(section, "managed"));
 	s->voters = managed_voters(section);
 	s->certificate_s =

@@ -25,7 +25,7 @@
 
 static bool is_port(const json_t *node, const char *key)
 {
-	return registry_int(node, key) > 0 && registry_int(node, key) < 65536;
+	return json_path_int(node, key) > 0 && json_path_int(node, key) < 65536;
 }
 
 static bool is_well_formed(const char *name, const json_t *node)
@@ -87,7 +87,7 @@ enum err_code admission_decide(
 		   *secret = json_path_str(request, "secret");
 	const char *superuser = json_path_str(registry, "superuser");
 	const json_t *node = json_object_get(request, "node");
-	int64_t time_s = registry_int(request, "time");
+	int64_t time_s = json_path_int(request, "time");
 	enum err_code rc = token_check(registry, secret != NULL ? secret : "", now_s, err);
 	if (rc != ERR_OK)
 		return rc;
@@ -170,10 +170,11 @@ static int64_t postgres_major(struct node *n, const struct entry *registry)
 				       ? entry_list(n, registry->base, prefix)
 				       : NULL;
 	for (size_t i = 0; i < json_array_size(members); i++) {
-		int64_t theirs = registry_int(json_array_get(members, i), "server_version") / 10000;
+		int64_t theirs =
+			json_path_int(json_array_get(members, i), "server_version") / 10000;
 		major = theirs > major ? theirs : major;
 	}
-	return major != 0 ? major : registry_int(registry->doc, "postgres_major");
+	return major != 0 ? major : json_path_int(registry->doc, "postgres_major");
 }
 
 /* Every member must archive into the same repository, so a new one gets this node's section backup.

@@ -34,8 +34,7 @@ void authorities_generation_id(const json_t *generation, char out[static PKI_HAS
 {
 	AUTO(buf) all = BUF_INIT(PRIVATE_FILE_MAX);
 	for (unsigned i = 0; i < ARRAY_LEN(purposes); i++) {
-		const char *crt = json_path_str(json_object_get(generation, purposes[i]), "crt");
-		buf_adds(&all, crt != NULL ? crt : "");
+		buf_adds(&all, json_path_or_empty(json_object_get(generation, purposes[i]), "crt"));
 	}
 	pki_hash(buf_str(&all), all.len, out);
 }

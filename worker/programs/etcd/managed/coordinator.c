@@ -105,7 +105,7 @@ static bool has_settled(struct managed *m, unsigned i, const char *place, const 
 static int rank_of(struct node *n, const struct entry *registry, const char *name)
 {
 	char key[4 * LIMIT_NAME];
-	if (registry_int(registry_node(registry->doc, name), "postgres") == 0 ||
+	if (json_path_int(registry_node(registry->doc, name), "postgres") == 0 ||
 		!str_format(key, sizeof(key), "%sleader", n->prefix))
 		return 0;
 	json_auto_t *r = ask_etcd(n, registry->base, "/kv/range",

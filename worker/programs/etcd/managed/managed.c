@@ -108,7 +108,7 @@ static enum err_code refresh_files(struct node *n, struct err *err)
 {
 	struct managed *m = n->managed;
 	struct tls_refresh done;
-	int64_t now_s = clock_wall_us() / 1000000, epoch = registry_int(m->registry, "epoch");
+	int64_t now_s = clock_wall_us() / 1000000, epoch = json_path_int(m->registry, "epoch");
 	if (m->files_epoch == epoch && now_s < m->renewal_s &&
 		llabs(now_s - m->checked_s) < CHECK_S)
 		return ERR_OK;
@@ -214,7 +214,7 @@ static void start_etcd(struct node *n, enum etcd_begin begin, const char *member
 	/* A recovered cluster gets another ID, so that members of the lost one cannot mix with it.
 	 */
 	snprintf(token, sizeof(token), "%s %lld", n->scope,
-		(long long)registry_int(n->managed->registry, "recovered"));
+		(long long)json_path_int(n->managed->registry, "recovered"));
 	greeter_close(n);
 	managed_etcd_starts(n);
 	if (etcd_start(&n->etcd, &n->set, token, begin, members, &err) == ERR_OK)
@@ -282,7 +282,7 @@ static void begin_recovery(struct node *n)
 {
 	struct managed *m = n->managed;
 	json_auto_t *next = json_deep_copy(m->registry);
-	int64_t now_s = clock_wall_us() / 1000000, last_s = registry_int(next, "recovered");
+	int64_t now_s = clock_wall_us() / 1000000, last_s = json_path_int(next, "recovered");
 	if (m->learner && !discard_etcd_data(n))
 		return;
 	json_object_set_new(next, "recovered", json_integer(now_s > last_s ? now_s : last_s + 1));
@@ -314,8 +314,8 @@ static bool read_registry(struct node *n, struct entry *e)
 		m->others_ms = clock_boot_ms() + OTHERS_MS;
 	if (!registry_get(n, m->registry, ask_others, e))
 		return false;
-	int64_t theirs = registry_int(e->doc, "recovered"),
-		ours = registry_int(m->registry, "recovered");
+	int64_t theirs = json_path_int(e->doc, "recovered"),
+		ours = json_path_int(m->registry, "recovered");
 	if (e->own && (e->doc == NULL || theirs < ours)) {
 		json_decref(e->doc);
 		e->doc = json_deep_copy(m->registry);

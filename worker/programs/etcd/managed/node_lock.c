@@ -30,8 +30,7 @@ enum err_code registry_allows(const json_t *registry, enum cluster_command comma
 
 static char *decoded(const json_t *kv, const char *field, size_t *out_len)
 {
-	const char *coded = json_path_str(kv, field);
-	return b64_decode(coded != NULL ? coded : "", out_len);
+	return b64_decode(json_path_or_empty(kv, field), out_len);
 }
 
 /* NULL: the DCS has not responded. */

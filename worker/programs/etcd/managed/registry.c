@@ -115,8 +115,8 @@ static void get_from_others(struct node *n, const json_t *known, struct entry *o
 			take_entry(asks[i].answer, bases[i], &e);
 		json_decref(asks[i].answer);
 		if (e.doc != NULL &&
-			(out->base[0] == '\0' || registry_int(e.doc, "recovered") >
-							 registry_int(out->doc, "recovered"))) {
+			(out->base[0] == '\0' || json_path_int(e.doc, "recovered") >
+							 json_path_int(out->doc, "recovered"))) {
 			struct entry before = *out;
 			*out = e;
 			e = before;
@@ -173,11 +173,6 @@ bool registry_name_ok(const char *name)
 	return len > 0 && len < 64;
 }
 
-int64_t registry_int(const json_t *doc, const char *key)
-{
-	return json_integer_value(json_object_get(doc, key));
-}
-
 json_t *registry_node(const json_t *registry, const char *name)
 {
 	return name != NULL ? json_object_get(json_object_get(registry, "nodes"), name) : NULL;
@@ -209,7 +204,7 @@ unsigned registry_data_nodes(const json_t *registry)
 	json_t *node;
 	json_object_foreach(json_object_get(registry, "nodes"), name, node)
 	{
-		count += registry_int(node, "postgres") != 0;
+		count += json_path_int(node, "postgres") != 0;
 	}
 	return count;
 }
@@ -220,7 +215,7 @@ const char *registry_behind(const json_t *registry)
 	json_t *node;
 	json_object_foreach(json_object_get(registry, "nodes"), name, node)
 	{
-		if (registry_int(node, "epoch") < registry_int(registry, "epoch"))
+		if (json_path_int(node, "epoch") < json_path_int(registry, "epoch"))
 			return name;
 	}
 	return NULL;
@@ -244,7 +239,7 @@ enum err_code registry_write_partners(const struct raft_settings *s, const json_
 	{
 		json_object_set_new(json_object_get(doc, "nodes"), json_path_str(node, "raft"),
 			json_pack("{s:s,s:b}", "name", name, "witness",
-				registry_int(node, "postgres") == 0));
+				json_path_int(node, "postgres") == 0));
 		if (!str_eq(json_path_str(node, "raft"), s->self.text))
 			json_array_append(json_object_get(doc, "partner_addrs"),
 				json_object_get(node, "raft"));

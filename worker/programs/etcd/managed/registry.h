@@ -42,7 +42,6 @@ MUST_USE enum err_code registry_change(struct node *n, const json_t *known, int6
 
 /* Letters, digits, ".", "_" and "-", beginning with a letter or digit; at most 63. */
 bool registry_name_ok(const char *name);
-int64_t registry_int(const json_t *doc, const char *key);
 json_t *registry_node(const json_t *registry, const char *name);
 /* The name of the node of `list`, "nodes" or "left", whose field has this value; or NULL. */
 const char *registry_find(

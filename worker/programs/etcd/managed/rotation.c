@@ -102,9 +102,9 @@ void rotation_apply(struct node *n, struct entry *registry)
 	struct managed *m = n->managed;
 	char trust[PKI_HASH_TEXT];
 	const char *name = registry_find(registry->doc, "nodes", "key", m->key);
-	int64_t epoch = registry_int(registry->doc, "epoch");
+	int64_t epoch = json_path_int(registry->doc, "epoch");
 	json_t *own = registry_node(registry->doc, name);
-	if (own == NULL || registry_int(own, "epoch") >= epoch || m->files_epoch != epoch ||
+	if (own == NULL || json_path_int(own, "epoch") >= epoch || m->files_epoch != epoch ||
 		m->reload_due || n->etcd.pid == 0 || n->wanted_end)
 		return;
 	if (m->restart_served_ms < 0 && registry->own)
@@ -167,7 +167,7 @@ void rotation_advance(struct node *n, struct entry *registry)
 		json_object_set_new(doc, "trusted", json_pack("[O]", newest));
 		step = "all nodes stop trusting the old ones";
 	}
-	json_object_set_new(doc, "epoch", json_integer(registry_int(doc, "epoch") + 1));
+	json_object_set_new(doc, "epoch", json_integer(json_path_int(doc, "epoch") + 1));
 	if (registry_put(n, registry, NULL) != ERR_OK)
 		return;
 	log_info("replacing the certificate authorities: %s", step);

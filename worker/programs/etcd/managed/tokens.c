@@ -112,7 +112,7 @@ void token_id(const char *secret, char out[static TOKEN_ID_TEXT])
 
 static int64_t expiry_s(const json_t *entry)
 {
-	return json_integer_value(json_object_get(entry, "expires"));
+	return json_path_int(entry, "expires");
 }
 
 enum err_code token_register(

@@ -103,8 +103,8 @@ unsigned wire_ports(const json_t *node, int out[static WIRE_PORTS_MAX])
 	out[0] = at.port;
 	out[1] = at.port + RAFT_CLIENT_PORT;
 	out[2] = at.port + RAFT_JOIN_PORT;
-	out[3] = (int)registry_int(node, "postgres");
-	out[4] = (int)registry_int(node, "rest");
+	out[3] = (int)json_path_int(node, "postgres");
+	out[4] = (int)json_path_int(node, "rest");
 	return out[3] != 0 ? 5 : 3;
 }
 
