@@ -105,7 +105,7 @@ bool choice_reaches(struct ctl *c, const char *what, const char *scope, const js
 	struct answer ans;
 	const char *name = member_str(member, "name");
 	rest_call(c, member, "GET", "/patroni", NULL, IDENTITY_WAIT_MS, &ans);
-	json_auto_t *doc = ans.status != 0 ? json_read(ans.body, strlen(ans.body), NULL) : NULL;
+	json_auto_t *doc = answer_json(&ans);
 	answer_done(&ans);
 	const char *who = json_path_str(doc, "patroni.name");
 	const char *its_scope = json_path_str(doc, "patroni.scope");

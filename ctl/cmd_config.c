@@ -211,7 +211,7 @@ static void check_unchanged(struct ctl *c, const struct view *v)
 {
 	struct answer ans;
 	rest_call(c, NULL, "GET", "/config", NULL, PATCH_WAIT_MS, &ans);
-	json_auto_t *now = ans.status == 200 ? json_read(ans.body, strlen(ans.body), NULL) : NULL;
+	json_auto_t *now = answer_json_ok(&ans);
 	if (now == NULL)
 		fail("Config modification failed: %ld, %s", ans.status, ans.body);
 	if (!json_equal(now, v->config))

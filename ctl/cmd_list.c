@@ -168,7 +168,7 @@ static void member_version(struct ctl *c, const json_t *m)
 	struct answer ans;
 	const char *name = member_str(m, "name");
 	rest_call_url(c, member_str(m, "api_url"), "GET", NULL, VERSION_WAIT_MS, &ans);
-	json_t *doc = ans.status != 0 ? json_read(ans.body, strlen(ans.body), NULL) : NULL;
+	json_t *doc = answer_json(&ans);
 	const char *version = json_path_str(doc, "patroni.version");
 	if (version == NULL) {
 		printf("%s: failed to get version: %s\n", name,

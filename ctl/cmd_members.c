@@ -93,7 +93,7 @@ static enum progress look(struct ctl *c, const json_t *m, enum progress before, 
 	struct answer ans;
 	const char *name = member_str(m, "name");
 	rest_call(c, m, "GET", "/patroni", NULL, 5000, &ans);
-	json_auto_t *doc = ans.status ? json_read(ans.body, strlen(ans.body), NULL) : NULL;
+	json_auto_t *doc = answer_json(&ans);
 	const char *state = json_path_str(doc, "state");
 	enum progress now = state != NULL ? progress_of(state) : REINIT_GOES_ON;
 	answer_done(&ans);

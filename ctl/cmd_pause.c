@@ -56,7 +56,7 @@ static bool asked_pause(struct ctl *c, const json_t *m)
 {
 	struct answer a;
 	rest_call(c, m, "GET", "/patroni", NULL, 5000, &a);
-	json_t *doc = a.status != 0 ? json_read(a.body, strlen(a.body), NULL) : NULL;
+	json_t *doc = answer_json(&a);
 	bool paused = json_truthy(json_object_get(doc, "pause"));
 	json_decref(doc);
 	answer_done(&a);

@@ -39,7 +39,7 @@ static json_t *post(struct run *r, const json_t *member, const json_t *body, int
 	struct answer *out)
 {
 	rest_call(r->c, member, "POST", ROUTE, body, wait_ms, out);
-	return out->status == 200 ? json_read(out->body, strlen(out->body), NULL) : NULL;
+	return answer_json_ok(out);
 }
 
 static const char *refusal(const struct answer *a)

@@ -40,7 +40,7 @@ static bool has_read(struct ctl *c, const json_t *m, const json_t *config)
 {
 	struct answer ans;
 	rest_call(c, m, "GET", "/config", NULL, 2000, &ans);
-	json_auto_t *own = ans.status == 200 ? json_read(ans.body, strlen(ans.body), NULL) : NULL;
+	json_auto_t *own = answer_json_ok(&ans);
 	answer_done(&ans);
 	return own == NULL || json_equal(own, config);
 }
@@ -184,7 +184,7 @@ static int64_t position(struct ctl *c, const json_t *m, const char *path)
 {
 	struct answer ans;
 	rest_call(c, m, "GET", "/patroni", NULL, SHORT_WAIT_MS, &ans);
-	json_t *doc = ans.status != 0 ? json_read(ans.body, strlen(ans.body), NULL) : NULL;
+	json_t *doc = answer_json(&ans);
 	const json_t *at = json_path(doc, path);
 	int64_t lsn = json_is_integer(at) ? json_integer_value(at) : -1;
 	json_decref(doc);

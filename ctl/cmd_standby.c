@@ -43,7 +43,7 @@ static void stand(struct ctl *c, const struct view *v, const char *name, struct 
 		return;
 	struct answer ans;
 	rest_call(c, m, "GET", "/patroni", NULL, STATUS_WAIT_MS, &ans);
-	json_t *doc = ans.status != 0 ? json_read(ans.body, strlen(ans.body), NULL) : NULL;
+	json_t *doc = answer_json(&ans);
 	const char *role = json_path_str(doc, "role"), *state = json_path_str(doc, "state");
 	str_copy_or_empty(out->role, sizeof(out->role), role);
 	str_copy_or_empty(out->state, sizeof(out->state), state);

@@ -39,7 +39,7 @@ static json_t *status(struct ctl *c, bool *out_reached)
 {
 	struct answer a;
 	rest_call(c, NULL, "POST", "/status-local", NULL, ASK_MS, &a);
-	json_t *o = a.status == 200 ? json_read(a.body, strlen(a.body), NULL) : NULL;
+	json_t *o = answer_json_ok(&a);
 	*out_reached = a.reached;
 	answer_done(&a);
 	return o;

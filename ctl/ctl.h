@@ -126,6 +126,8 @@ void rest_call_each(struct ctl *c, const json_t *members, const char *method, co
 /* Frees the body that out had. */
 void answer_take(struct answer *out, const struct http_reply *r);
 void answer_done(struct answer *a);
+json_t *answer_json(const struct answer *a);	/* NULL: no response, or it is not JSON */
+json_t *answer_json_ok(const struct answer *a); /* the same; also NULL unless the status is 200 */
 /* Login, certificate and CA of an agent's configuration into our own where that has none. */
 void access_fill(json_t *own, const json_t *agent);
 

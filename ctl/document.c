@@ -71,7 +71,7 @@ static json_t *member_doc(const struct cluster *c, const struct member *m, const
 		"scheduled_restart", "tags", "not_answering_since", "not_answering_reason",
 		"problem", "progress", "slot_copies" };
 	json_t *o = json_object();
-	json_t *stored = m->json != NULL ? json_read(m->json, strlen(m->json), NULL) : NULL;
+	json_t *stored = json_read_str(m->json);
 	const char *role = role_of(c, m, config);
 	bool leader = str_eq(m->name, c->leader);
 	const char *state = strcmp(role, "leader") != 0 && m->replication_state[0] != '\0'

@@ -18,7 +18,7 @@ static json_t *ask(struct ctl *c, const json_t *member, const char *action, long
 	struct answer a;
 	json_auto_t *body = json_pack("{s:s}", "action", action);
 	rest_call(c, member, "POST", "/pgregent/pg-upgrade", body, REQUEST_MS, &a);
-	json_t *doc = a.status == 200 ? json_read(a.body, strlen(a.body), NULL) : NULL;
+	json_t *doc = answer_json_ok(&a);
 	*out_status = a.status;
 	answer_done(&a);
 	return doc;

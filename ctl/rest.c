@@ -36,6 +36,16 @@ void answer_take(struct answer *out, const struct http_reply *r)
 	out->wall_us = clock_wall_us();
 }
 
+json_t *answer_json(const struct answer *a)
+{
+	return a->status != 0 ? json_read_str(a->body) : NULL;
+}
+
+json_t *answer_json_ok(const struct answer *a)
+{
+	return a->status == 200 ? json_read_str(a->body) : NULL;
+}
+
 static void on_reply(const struct http_reply *r, void *arg)
 {
 	struct call *call = arg;

@@ -462,11 +462,6 @@ enum dcs_outcome source_write(
 	return w.ev.outcome;
 }
 
-static json_t *parse(const char *text)
-{
-	return text != NULL ? json_read(text, strlen(text), NULL) : NULL;
-}
-
 struct cluster *source_try_read(struct ctl *c, const char *scope, struct err *err)
 {
 	struct pending w = { .done = false };
@@ -491,9 +486,9 @@ void source_describe(const struct cluster *cluster, struct view *v)
 {
 	v->members_omitted = cluster->members_omitted;
 	v->config_unreadable = cluster->config_unreadable;
-	v->config = cluster->config_valid ? parse(cluster->config_json) : NULL;
+	v->config = cluster->config_valid ? json_read_str(cluster->config_json) : NULL;
 	v->config_version = cluster->config_version;
-	v->history = cluster->history_valid ? parse(cluster->history_json) : NULL;
+	v->history = cluster->history_valid ? json_read_str(cluster->history_json) : NULL;
 	v->doc = document_make(cluster, v->scope, v->config);
 	set_system_id(v, cluster->init_present ? cluster->init : NULL);
 	if (!cluster_unlocked(cluster))
@@ -516,8 +511,7 @@ static json_t *socket_get(struct ctl *c, const char *path, bool needed)
 {
 	struct answer a;
 	rest_call(c, NULL, "GET", path, NULL, SOCKET_WAIT_MS, &a);
-	json_t *doc =
-		a.status != 0 && a.body != NULL ? json_read(a.body, strlen(a.body), NULL) : NULL;
+	json_t *doc = answer_json(&a);
 	if (needed && (doc == NULL || a.status != 200))
 		fail("The agent at %s did not respond to GET %s: %ld %s", c->socket, path, a.status,
 			a.body != NULL ? a.body : "");

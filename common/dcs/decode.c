@@ -83,8 +83,7 @@ bool decode_same(const char *a, const char *b)
 		return a == b;
 	if (strcmp(a, b) == 0)
 		return true;
-	struct err err;
-	json_auto_t *x = json_read(a, strlen(a), &err), *y = json_read(b, strlen(b), &err);
+	json_auto_t *x = json_read_str(a), *y = json_read_str(b);
 	return x != NULL && y != NULL && json_same(x, y);
 }
 

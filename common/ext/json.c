@@ -44,6 +44,11 @@ json_t *json_read(const char *text, size_t len, struct err *err)
 	return v;
 }
 
+json_t *json_read_str(const char *text)
+{
+	return text != NULL ? json_read(text, strlen(text), NULL) : NULL;
+}
+
 json_t *json_path(const json_t *root, const char *path)
 {
 	const json_t *v = root;

@@ -12,7 +12,7 @@ json_t *member_key_conditions(const struct member *m)
 	/* Healthy members have none, so their keys are not parsed again in every cycle. */
 	if (m->json == NULL || strstr(m->json, "\"conditions\"") == NULL)
 		return NULL;
-	json_auto_t *key = json_read(m->json, strlen(m->json), NULL);
+	json_auto_t *key = json_read_str(m->json);
 	json_t *list = json_object_get(key, "conditions");
 	return json_is_array(list) ? json_incref(list) : NULL;
 }

@@ -93,7 +93,7 @@ static const char *upstream_of(const struct cluster *c, const struct member *m)
 static json_t *member_entry(const struct status_source *s, const struct member *m)
 {
 	const struct cluster *c = s->cluster;
-	json_auto_t *key = m->json != NULL ? json_read(m->json, strlen(m->json), NULL) : NULL;
+	json_auto_t *key = json_read_str(m->json);
 	json_t *tags = json_object_get(key, "tags"), *progress = json_object_get(key, "progress");
 	bool leads = !cluster_unlocked(c) && str_eq(m->name, c->leader);
 	bool primary = str_eq(m->role, "primary") || str_eq(m->role, "master");

@@ -23,7 +23,7 @@ json_t *backup_post(struct ctl *c, const json_t *member, const char *route, cons
 {
 	struct answer a;
 	rest_call(c, member, "POST", route, body, wait_ms, &a);
-	json_t *doc = a.status == 200 ? json_read(a.body, strlen(a.body), NULL) : NULL;
+	json_t *doc = answer_json_ok(&a);
 	const char *error = json_path_text(doc, "error");
 	buf_reset(why);
 	if (a.status == 501 || a.status == 404)

@@ -25,7 +25,7 @@ static void take_response(
 	struct doctor *d, const char *name, const struct answer *a, int64_t sent_us)
 {
 	const char *body = a->body != NULL ? a->body : "";
-	json_auto_t *doc = a->status == 200 ? json_read(body, strlen(body), NULL) : NULL;
+	json_auto_t *doc = answer_json_ok(a);
 	if (a->status == 401 || a->status == 403) {
 		checks_skipped(d->doc, name, own_checks,
 			"its REST API refuses the request with status %ld; set ctl.authentication "

@@ -19,8 +19,7 @@ static json_t *config_of_member(struct ctl *c, const json_t *member)
 {
 	struct answer a;
 	rest_call(c, member, "GET", "/config", NULL, CONFIG_MS, &a);
-	json_t *config =
-		a.status == 200 && a.body != NULL ? json_read(a.body, strlen(a.body), NULL) : NULL;
+	json_t *config = answer_json_ok(&a);
 	answer_done(&a);
 	return config;
 }
@@ -38,8 +37,7 @@ static json_t *dynamic_config(const struct doctor *d, const char **out_source)
 	if (d->status != NULL && d->c->store && json_path_str(d->status, "observer") == NULL) {
 		struct cluster *cluster = source_try_read(d->c, d->scope, &err);
 		if (cluster != NULL && cluster->config_valid)
-			config =
-				json_read(cluster->config_json, strlen(cluster->config_json), NULL);
+			config = json_read_str(cluster->config_json);
 		cluster_free(cluster);
 	}
 	for (size_t i = 0; config == NULL && i < json_array_size(members); i++) {

@@ -19,9 +19,7 @@
 
 static json_t *document_of(const struct answer *a, const char *array_key)
 {
-	json_t *doc = a->status == 200 && a->body != NULL
-			      ? json_read(a->body, strlen(a->body), NULL)
-			      : NULL;
+	json_t *doc = answer_json_ok(a);
 	if (json_is_array(json_object_get(doc, array_key)))
 		return doc;
 	json_decref(doc);
@@ -66,9 +64,7 @@ static json_t *status_from_agent(struct ctl *c, const json_t *member, struct err
 	struct answer a;
 	rest_call(c, member, "GET", "/pgregent/status", NULL, MEMBER_MS, &a);
 	json_t *status = document_of(&a, "members");
-	json_auto_t *other = status == NULL && a.status != 0 && a.body != NULL
-				     ? json_read(a.body, strlen(a.body), NULL)
-				     : NULL;
+	json_auto_t *other = status == NULL ? answer_json(&a) : NULL;
 	bool is_health_check = json_object_get(other, "patroni") != NULL;
 	if (status == NULL)
 		err_set(err, ERR_CLOSED, 0, "%s",
@@ -138,9 +134,7 @@ static struct answer *ask_members(struct ctl *c, const json_t *members, const ch
 static void take_report(json_t *status, const char *name, const struct answer *a, json_t *reports)
 {
 	json_auto_t *report = document_of(a, "conditions");
-	json_auto_t *refusal = a->status == 503 && a->body != NULL
-				       ? json_read(a->body, strlen(a->body), NULL)
-				       : NULL;
+	json_auto_t *refusal = a->status == 503 ? answer_json(a) : NULL;
 	char other[2 * LIMIT_NAME + 80];
 	if (report != NULL && str_eq(json_path_str(report, "name"), name) &&
 		str_eq(json_path_str(report, "scope"), json_path_str(status, "scope"))) {

@@ -46,9 +46,7 @@ static void print_entry(const char *member, const json_t *entry)
 /* Patroni responds to an unknown path with its health check, which lacks the array. */
 static json_t *document_of(struct answer *a, const char *array_key)
 {
-	json_auto_t *doc = a->status == 200 && a->body != NULL
-				   ? json_read(a->body, strlen(a->body), NULL)
-				   : NULL;
+	json_auto_t *doc = answer_json_ok(a);
 	answer_done(a);
 	return json_is_array(json_object_get(doc, array_key)) ? json_incref(doc) : NULL;
 }

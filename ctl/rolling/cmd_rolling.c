@@ -84,7 +84,7 @@ static bool has_config(struct rolling_run *r, const struct rolling_member *m, co
 	json_auto_t *address = survey_address(m);
 	struct answer a;
 	rest_call(r->c, address, "GET", "/config", NULL, VERSION_MS, &a);
-	json_auto_t *own = a.status == 200 ? json_read(a.body, strlen(a.body), NULL) : NULL;
+	json_auto_t *own = answer_json_ok(&a);
 	answer_done(&a);
 	return own == NULL || config == NULL || json_equal(own, config);
 }

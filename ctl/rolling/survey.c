@@ -189,9 +189,7 @@ bool survey_read(
 	for (unsigned i = 0; i < out->count; i++) {
 		const struct answer *a = &answers[i];
 		const json_t *entry = json_array_get(members, i);
-		json_auto_t *own = a->status != 0 && a->body != NULL
-					   ? json_read(a->body, strlen(a->body), NULL)
-					   : NULL;
+		json_auto_t *own = answer_json(a);
 		read_status(entry, &out->members[i]);
 		read_own(member_str(status, "scope"), entry, own, &out->members[i]);
 		if (str_eq(out->members[i].name, out->leader) && leader_own == NULL)

@@ -169,7 +169,7 @@ json_t *journal_describe(const struct worker_base *g)
 	json_t *out = json_array();
 	for (unsigned i = 0; i < g->journal.count; i++) {
 		const char *text = g->journal.rows[i].json;
-		json_auto_t *row = json_read(text, strlen(text), NULL);
+		json_auto_t *row = json_read_str(text);
 		json_array_append_new(out, entry_describe(row, g->welcome.name, g->welcome.scope));
 	}
 	return out;

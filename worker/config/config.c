@@ -366,13 +366,12 @@ static void adopt_document(struct config *cf, json_t *take)
 
 static void take_dynamic(struct config *cf)
 {
-	struct err err;
 	const struct cluster *c = cf->store->c;
 	bool members_changed = all_pgregent(cf) != cf->all_pgregent;
 	bootstrap_published(&cf->server->pg, cluster_init_valid(c));
 	if (c->config_valid && (c->config_version != cf->dynamic_version ||
 				       c->epoch != cf->dynamic_epoch || !cf->dynamic_from_store)) {
-		json_t *doc = json_read(c->config_json, strlen(c->config_json), &err);
+		json_t *doc = json_read_str(c->config_json);
 		cf->dynamic_version = c->config_version;
 		cf->dynamic_epoch = c->epoch;
 		bool empty = json_object_size(doc) == 0;

@@ -169,7 +169,7 @@ static void read_version(struct explanation *x)
 /* The agent, too, uses an empty document only if it has no other. */
 static json_t *read_document(const char *text)
 {
-	json_t *doc = json_read(text, strlen(text), NULL);
+	json_t *doc = json_read_str(text);
 	if (json_object_size(doc) > 0)
 		return doc;
 	json_decref(doc);

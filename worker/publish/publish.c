@@ -76,7 +76,6 @@ static void put_doc(struct publish *pb, enum shm_worker_doc doc, json_t *take)
 static json_t *cluster_head(const struct cluster *c)
 {
 	json_t *o = json_object();
-	struct err err;
 	json_object_set_new(
 		o, "leader", cluster_unlocked(c) ? json_null() : json_string(c->leader));
 	if (c->sync_leader[0] != '\0') {
@@ -94,8 +93,8 @@ static json_t *cluster_head(const struct cluster *c)
 			c->failover_scheduled && !c->failover_schedule_bad ? c->failover_at_wall_us
 									   : 0,
 			failover_options(c->failover_allow_slot_loss, c->failover_terminates));
-		json_object_set_new(o, "failover",
-			text != NULL ? json_read(text, strlen(text), &err) : json_null());
+		json_object_set_new(
+			o, "failover", text != NULL ? json_read_str(text) : json_null());
 	} else {
 		json_object_set_new(o, "failover", json_null());
 	}

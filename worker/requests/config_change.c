@@ -89,8 +89,7 @@ static bool ask_store(struct config_write *c)
 /* Compact text in the form of the REST interface; freed by the caller. */
 static char *python_of(const char *text)
 {
-	struct err err;
-	json_auto_t *v = json_read(text, strlen(text), &err);
+	json_auto_t *v = json_read_str(text);
 	return v != NULL ? json_python(v) : NULL;
 }
 

@@ -83,8 +83,7 @@ static void add_replication(struct buf *out, const struct requests *rq, const st
 	if (s->latest_end_lsn != 0)
 		buf_addf(out, ", \"latest_end_lsn\": %lld", (long long)s->latest_end_lsn);
 	if (s->replication_json != NULL) {
-		struct err err;
-		json_t *r = json_read(s->replication_json, strlen(s->replication_json), &err);
+		json_t *r = json_read_str(s->replication_json);
 		if (json_array_size(r) > 0) {
 			buf_adds(out, ", \"replication\": ");
 			add_value(out, json_incref(r));

@@ -45,7 +45,7 @@ static int64_t position_timeline(
 static json_t *stored(const struct server *srv, const char *part)
 {
 	const char *text = srv->store->c->status_json;
-	json_auto_t *status = text != NULL ? json_read(text, strlen(text), NULL) : NULL;
+	json_auto_t *status = json_read_str(text);
 	return json_incref(json_object_get(status, part));
 }
 

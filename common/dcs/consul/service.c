@@ -80,7 +80,7 @@ static char *wanted(const struct consul_service *s, json_t **out)
 	if (!s->on || s->member == NULL)
 		return s->was_on ? strdup("") : NULL;
 	struct consul_member m;
-	json_auto_t *member = json_read(s->member, strlen(s->member), NULL);
+	json_auto_t *member = json_read_str(s->member);
 	if (!consul_member_read(member, &m))
 		return NULL;
 	if (m.state == CONSUL_MEMBER_STOPPED)

@@ -68,8 +68,7 @@ static char *fields_value(const json_t *doc, const struct row *r)
 		const char *s = note(doc, r->fields[i]);
 		if (s == NULL)
 			continue;
-		struct err err;
-		json_t *v = r->json >> i & 1 ? json_read(s, strlen(s), &err) : json_string(s);
+		json_t *v = r->json >> i & 1 ? json_read_str(s) : json_string(s);
 		if (v != NULL)
 			json_object_set_new(o, r->fields[i], v);
 	}
@@ -110,10 +109,9 @@ static json_t *field_note(const json_t *v, bool json)
 json_t *kube_notes(const char *key, const char *value)
 {
 	const struct row *r = row_of(key);
-	struct err err;
 	if (r->note != NULL)
 		return json_pack("{s:s?}", r->note, value);
-	json_auto_t *v = value != NULL ? json_read(value, strlen(value), &err) : NULL;
+	json_auto_t *v = json_read_str(value);
 	json_t *notes = json_object();
 	for (unsigned i = 0; r->fields[i] != NULL; i++)
 		json_object_set_new(notes, r->fields[i],

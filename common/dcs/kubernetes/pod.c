@@ -15,7 +15,7 @@ json_t *kube_labels(const struct kube *k, const char *member, bool leads)
 		"running custom bootstrap script", "starting after custom bootstrap",
 		"creating replica", NULL };
 	const struct kube_settings *s = &k->set;
-	json_auto_t *m = json_read(member, strlen(member), NULL);
+	json_auto_t *m = json_read_str(member);
 	const char *role = json_path_str(m, "role"), *state = json_path_str(m, "state");
 	const char *label = NULL, *tmp = NULL, *name;
 	json_t *labels = json_object(), *v;

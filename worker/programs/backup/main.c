@@ -157,7 +157,7 @@ static void read_request(struct job *j, const char *runtime_dir)
 	if (runtime_dir != NULL && !files_read(path_of("%s/backup.json", runtime_dir).s, &file))
 		fail("could not read %s/backup.json, which the agent writes", runtime_dir);
 	const char *text = runtime_dir != NULL ? buf_str(&file) : getenv("PGREGENT_BACKUP");
-	j->request = text != NULL ? json_read(text, strlen(text), NULL) : NULL;
+	j->request = json_read_str(text);
 	if (request_text(j, "data_dir")[0] != '/')
 		fail("the request is malformed");
 	pgu_decode(json_object_get(j->request, "upgrade"), &j->u);

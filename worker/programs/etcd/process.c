@@ -193,7 +193,7 @@ void etcd_hear(struct etcd *e, const char *line)
 	char text[300];
 	if (strstr(line, "ignoring common name") != NULL)
 		return; /* with each request that has a certificate */
-	json_auto_t *o = json_read(line, strlen(line), NULL);
+	json_auto_t *o = json_read_str(line);
 	const char *level = json_path_str(o, "level"), *msg = json_path_str(o, "msg"),
 		   *why = json_path_str(o, "error");
 	if (strstr(line, "permanently removed from the cluster") != NULL ||

@@ -84,7 +84,7 @@ static void wait_for_other_steps(const struct job *j)
 static void read_request(struct job *j, const struct step *step, const char *text)
 {
 	char real[PATH_MAX];
-	j->request = json_read(text, strlen(text), NULL);
+	j->request = json_read_str(text);
 	if (!json_is_object(j->request) || request_text(j, "data_dir")[0] != '/')
 		fail("the request is malformed");
 	pgu_decode(json_object_get(j->request, "upgrade"), &j->u);

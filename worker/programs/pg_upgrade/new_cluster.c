@@ -66,7 +66,7 @@ json_t *cluster_describe(const struct job *j)
 	PGconn *conn = sql_connect(json_object_get(j->request, "local"), NULL);
 	PGresult *rows = sql_rows(conn, describe_query);
 	const char *text = PQntuples(rows) == 1 ? PQgetvalue(rows, 0, 0) : "";
-	json_t *old = json_read(text, strlen(text), NULL);
+	json_t *old = json_read_str(text);
 	if (json_path_str(old, "user") == NULL)
 		fail("could not read the locale of template0 and the name of the bootstrap "
 		     "superuser");

@@ -63,7 +63,7 @@ void verification_read_keys(struct verification *v)
 	v->keys.versions = versions;
 	for (unsigned i = 0; i < c->member_count; i++) {
 		const char *text = c->members[i].json;
-		json_auto_t *key = text != NULL ? json_read(text, strlen(text), NULL) : NULL;
+		json_auto_t *key = json_read_str(text);
 		v->keys.offers[i] = OFFER_NONE;
 		for (unsigned offer = 0; offer < ARRAY_LEN(offer_words); offer++) {
 			if (str_eq(json_path_str(key, "verification.state"), offer_words[offer]))

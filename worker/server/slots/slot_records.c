@@ -121,9 +121,8 @@ static void load(struct server *srv)
 	const struct cluster *c = srv->store->c;
 	struct slot_records *all = srv->slot_records;
 	const char *text = c->status_json, *name;
-	json_auto_t *status = text != NULL && strstr(text, FIELD) != NULL
-				      ? json_read(text, strlen(text), NULL)
-				      : NULL;
+	json_auto_t *status =
+		text != NULL && strstr(text, FIELD) != NULL ? json_read_str(text) : NULL;
 	json_t *value;
 	if (status != NULL || c->last_lsn != 0)
 		all->count = 0;

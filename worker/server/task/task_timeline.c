@@ -75,10 +75,7 @@ int64_t timeline_taken(const struct server *srv)
 static char *status_with_claim(const struct server *srv, int64_t tli)
 {
 	const struct cluster *c = srv->store->c;
-	struct err err;
-	json_auto_t *o = c->status_json != NULL
-				 ? json_read(c->status_json, strlen(c->status_json), &err)
-				 : NULL;
+	json_auto_t *o = json_read_str(c->status_json);
 	if (!json_is_object(o)) {
 		json_decref(o);
 		o = json_pack("{s:I}", "optime", (json_int_t)pg_sql_position(&srv->probe.facts));

@@ -87,8 +87,7 @@ static enum err_code judge(
 {
 	struct operations ops;
 	struct ruling ruling;
-	json_auto_t *config =
-		c->config_valid ? json_read(c->config_json, strlen(c->config_json), NULL) : NULL;
+	json_auto_t *config = c->config_valid ? json_read_str(c->config_json) : NULL;
 	operations_of(
 		c, json_truthy(json_object_get(config, "pause")), clock_wall_us() / 1000, &ops);
 	if (!operations_allow(&ops, intent, &ruling))
