@@ -9,6 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/core/hash.h"
 #include "common/core/str.h"
 
 void tls_files_done(struct tls_files *f)
@@ -44,9 +45,7 @@ static enum err_code read_file(const char *path, const char *key, struct buf *ou
 
 static uint64_t mix(uint64_t hash, const struct buf *b)
 {
-	for (size_t i = 0; i < b->len; i++)
-		hash = (hash ^ (uint8_t)b->data[i]) * 1099511628211u;
-	return (hash ^ 0xff) * 1099511628211u;
+	return hash_add(hash_add_bytes(hash, b->data, b->len), 0xff);
 }
 
 enum err_code tls_files_read(struct tls_files *out, const struct api_settings *s, struct err *err)
@@ -57,7 +56,7 @@ enum err_code tls_files_read(struct tls_files *out, const struct api_settings *s
 					: read_file(s->certfile, "certfile", &out->key, err);
 	if (rc == ERR_OK && s->cafile != NULL)
 		rc = read_file(s->cafile, "cafile", &out->trust, err);
-	out->hash = mix(mix(mix(14695981039346656037u, &out->cert), &out->key), &out->trust);
+	out->hash = mix(mix(mix(HASH_START, &out->cert), &out->key), &out->trust);
 	return rc;
 }
 

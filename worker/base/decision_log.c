@@ -3,12 +3,11 @@
 
 #include <stddef.h>
 
-#define HASH_BASE  0xcbf29ce484222325ULL
-#define HASH_PRIME 0x100000001b3ULL
+#include "common/core/hash.h"
 
 static uint64_t hash_byte(uint64_t h, char c)
 {
-	return (h ^ (unsigned char)c) * HASH_PRIME;
+	return hash_add(h, (unsigned char)c);
 }
 
 static bool digit(char c)
@@ -72,7 +71,7 @@ static bool say(
 bool declog_decision(struct declog *d, const char *owner, const char *reason, int64_t now_ms,
 	int64_t loop_wait_ms)
 {
-	uint64_t hash = hash_text(hash_text(HASH_BASE, owner), reason);
+	uint64_t hash = hash_text(hash_text(HASH_START, owner), reason);
 	bool due = d->last_ms == 0 || is_over(d->last_ms, now_ms, loop_wait_ms);
 	if (!due && (hash == d->last || !say(d, hash, DECLOG_TURNS, now_ms, loop_wait_ms)))
 		return false;
@@ -85,5 +84,5 @@ bool declog_decision(struct declog *d, const char *owner, const char *reason, in
 
 bool declog_note(struct declog *d, const char *text, int64_t now_ms, int64_t loop_wait_ms)
 {
-	return say(d, hash_text(HASH_BASE, text), 1, now_ms, loop_wait_ms);
+	return say(d, hash_text(HASH_START, text), 1, now_ms, loop_wait_ms);
 }

@@ -7,6 +7,7 @@
 
 #include "common/config/secrets.h"
 #include "common/core/clock.h"
+#include "common/core/hash.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/status/status.h"
@@ -114,12 +115,12 @@ void journal_event(struct worker_base *g, enum entry_id id, const struct fields 
 /* Numbers are left out, because a countdown or a duration does not make a line a new one. */
 static bool warning_is_new(struct journal *j, const char *text)
 {
-	uint64_t hash = 14695981039346656037u;
+	uint64_t hash = HASH_START;
 	int64_t now_ms = clock_boot_ms();
 	unsigned oldest = 0;
 	for (const char *p = text; *p != '\0'; p++) {
 		if (!isdigit((unsigned char)*p))
-			hash = (hash ^ (unsigned char)*p) * 1099511628211u;
+			hash = hash_add(hash, (unsigned char)*p);
 	}
 	for (unsigned i = 0; i < JOURNAL_WARNINGS; i++) {
 		if (j->warnings[i].hash == hash && now_ms - j->warnings[i].at_ms < WARNING_AGAIN_MS)

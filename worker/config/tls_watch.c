@@ -6,17 +6,11 @@
 #include "common/config/value.h"
 #include "common/core/clock.h"
 #include "common/core/files_msgs.h"
+#include "common/core/hash.h"
 #include "common/core/log.h"
 #include "worker/config/config.h"
 
 #define FILES_MS 30000
-
-static uint64_t mix(uint64_t hash, const void *bytes, size_t len)
-{
-	for (size_t i = 0; i < len; i++)
-		hash = (hash ^ ((const unsigned char *)bytes)[i]) * 1099511628211u;
-	return hash;
-}
 
 /* The paths, each with its final zero. False: ssl is not on. */
 static bool list_files(const json_t *parameters, struct buf *out)
@@ -47,7 +41,7 @@ static void on_stat(struct host *h, const struct host_reply *r, void *arg)
 	cf->tls.asking = false;
 	if (r->code != ANSWER_OK)
 		return;
-	uint64_t now = mix(1, r->data, r->data_len), before = cf->tls.seen;
+	uint64_t now = hash_add_bytes(1, r->data, r->data_len), before = cf->tls.seen;
 	cf->tls.seen = now;
 	if (cf->tls.loaded == 0 || cf->server->host.pg.state != PG_PROC_RUNNING)
 		cf->tls.loaded = now;
@@ -68,7 +62,7 @@ void tls_watch_follow(struct config *cf)
 	 * early. */
 	cf->tls.next_ms = now_ms + cf->g->set.loop_wait_ms / 2;
 	bool on = list_files(json_object_get(cf->pg_section, "parameters"), &paths);
-	uint64_t which = mix(1, paths.data, paths.len);
+	uint64_t which = hash_add_bytes(1, paths.data, paths.len);
 	/* Other paths are a change of the configuration, which has caused its own reload. */
 	if (which != cf->tls.paths)
 		cf->tls.loaded = 0;

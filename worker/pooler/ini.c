@@ -9,6 +9,7 @@
 
 #include "common/config/params.h"
 #include "common/config/value.h"
+#include "common/core/hash.h"
 #include "common/core/runfile.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -163,10 +164,7 @@ static void render_users(const struct pool *pool, struct buf *out)
 
 static uint64_t hash_of(const struct buf *text)
 {
-	uint64_t hash = 14695981039346656037u; /* FNV-1a */
-	for (size_t i = 0; i < text->len; i++)
-		hash = (hash ^ (unsigned char)text->data[i]) * 1099511628211u;
-	return hash;
+	return hash_add_bytes(HASH_START, text->data, text->len);
 }
 
 void ini_mark(const struct pool *pool, char out[static 48])

@@ -7,6 +7,7 @@
 
 #include "common/config/params.h"
 #include "common/core/clock.h"
+#include "common/core/hash.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/dns.h"
@@ -358,39 +359,27 @@ static bool receiver_differs(const struct recovery *wanted, const struct pg_sql 
 	       (slot != NULL && strcmp(f->receiver_slot, slot) != 0);
 }
 
-static uint64_t sign_add(uint64_t sign, const char *text)
-{
-	for (; text != NULL && *text != '\0'; text++)
-		sign = (sign ^ (unsigned char)*text) * 1099511628211u;
-	return sign;
-}
-
 static uint64_t sign_of(const struct pgctx *p, const struct recovery *wanted, const char *rows)
 {
 	AUTO(buf) text = BUF_INIT(LIMIT_CONNINFO * 4);
 	conninfo_format(&wanted->conninfo, p->major, &text);
 	char *set = json_dumps(wanted->settings, JSON_SORT_KEYS);
-	uint64_t sign = sign_add(sign_add(14695981039346656037u, rows), set);
+	uint64_t sign = hash_add_str(hash_add_str(HASH_START, rows), set);
 	free(set);
-	return sign_add(sign, buf_str(&text));
-}
-
-static uint64_t sign_number(uint64_t sign, uint64_t n)
-{
-	return (sign ^ n) * 1099511628211u;
+	return hash_add_str(sign, buf_str(&text));
 }
 
 /* What the comparison rests on, without the work of it: at rest it is always the same. */
 static uint64_t sign_of_facts(
 	const struct pgctx *p, const struct pg_sql *f, const struct pg_target *target)
 {
-	uint64_t sign = sign_number(14695981039346656037u, p->settings_serial);
-	sign = sign_number(sign, (uint64_t)p->major << 32 | (uint64_t)p->role << 16 |
-					 (uint64_t)p->hot_standby_feedback << 8 | target->kind);
+	uint64_t sign = hash_add(HASH_START, p->settings_serial);
+	sign = hash_add(sign, (uint64_t)p->major << 32 | (uint64_t)p->role << 16 |
+				      (uint64_t)p->hot_standby_feedback << 8 | target->kind);
 	const char *const texts[] = { target->name, target->host, target->port, p->ssn,
 		f->receiver_conninfo, f->receiver_slot, f->recovery_json };
 	for (unsigned i = 0; i < ARRAY_LEN(texts); i++)
-		sign = sign_number(sign_add(sign, texts[i]), i);
+		sign = hash_add(hash_add_str(sign, texts[i]), i);
 	return sign;
 }
 
@@ -479,7 +468,7 @@ void pgctx_check_recovery(struct pgctx *p, const struct pg_sql *f, const struct 
 	if (p->major < 12) {
 		bool differs = receiver_differs(&wanted, f);
 		p->differs_sign =
-			sign_add(sign_of(p, &wanted, f->receiver_conninfo), f->receiver_slot);
+			hash_add_str(sign_of(p, &wanted, f->receiver_conninfo), f->receiver_slot);
 		recovery_done(&wanted);
 		*out_differ = *out_restart = differs && p->differs_sign != p->restarted_sign;
 		return;

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/core/hash.h"
 #include "common/core/str.h"
 #include "common/dcs/kubernetes/kubernetes.h"
 #include "common/ext/json.h"
@@ -123,21 +124,17 @@ json_t *kube_notes(const char *key, const char *value)
 
 static uint64_t hash_more(uint64_t h, const char *text)
 {
-	for (const char *p = text; *p != '\0'; p++)
-		h = (h ^ (unsigned char)*p) * 0x100000001b3u;
-	return (h ^ 0xff) * 0x100000001b3u;
+	return hash_add(hash_add_str(h, text), 0xff);
 }
-
-#define HASH_FIRST 0xcbf29ce484222325u
 
 int64_t kube_hash(const char *text)
 {
-	return (int64_t)hash_more(HASH_FIRST, text);
+	return (int64_t)hash_more(HASH_START, text);
 }
 
 static int64_t hash_notes(const json_t *doc, const char *const *names, unsigned count)
 {
-	uint64_t h = HASH_FIRST;
+	uint64_t h = HASH_START;
 	for (unsigned i = 0; i < count; i++)
 		h = hash_more(h, kube_note(doc, names[i]));
 	return (int64_t)h;

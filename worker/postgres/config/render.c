@@ -5,6 +5,7 @@
 #include <strings.h>
 
 #include "common/config/value.h"
+#include "common/core/hash.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -399,9 +400,7 @@ static bool recovers(const struct pgctx *p, enum pg_role role, const struct pg_c
  * is said once, and again when it is something else. */
 static void notes_changed(struct pgctx *p, const struct buf *notes)
 {
-	uint64_t hash = 14695981039346656037u;
-	for (const char *c = buf_str(notes); *c != '\0'; c++)
-		hash = (hash ^ (unsigned char)*c) * 1099511628211u;
+	uint64_t hash = hash_add_str(HASH_START, buf_str(notes));
 	if (hash != p->notes_hash)
 		render_log_notes(notes);
 	p->notes_hash = hash;

@@ -7,6 +7,7 @@
 #include <strings.h>
 
 #include "common/config/params.h"
+#include "common/core/hash.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/files_msgs.h"
@@ -195,12 +196,7 @@ unsigned trial_read(const char *messages, const char *text, const json_t *params
 
 static uint64_t sign_of(const char *program, const char *text)
 {
-	uint64_t sign = 14695981039346656037u;
-	for (; *program != '\0'; program++)
-		sign = (sign ^ (unsigned char)*program) * 1099511628211u;
-	for (; *text != '\0'; text++)
-		sign = (sign ^ (unsigned char)*text) * 1099511628211u;
-	return sign;
+	return hash_add_str(hash_add_str(HASH_START, program), text);
 }
 
 /* Two sequences may write the configuration at a time. */

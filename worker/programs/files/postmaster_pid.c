@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "common/core/buf.h"
+#include "common/core/hash.h"
 #include "common/core/str.h"
 #include "worker/programs/files/datadir.h"
 
@@ -21,9 +22,7 @@ static uint64_t file_id_of(const struct stat *st)
 	const uint64_t parts[] = { (uint64_t)st->st_dev, (uint64_t)st->st_ino,
 		(uint64_t)st->st_mtim.tv_sec, (uint64_t)st->st_mtim.tv_nsec,
 		(uint64_t)st->st_size };
-	uint64_t h = 14695981039346656037u;
-	for (size_t i = 0; i < sizeof(parts); i++)
-		h = (h ^ ((const unsigned char *)parts)[i]) * 1099511628211u;
+	uint64_t h = hash_add_bytes(HASH_START, parts, sizeof(parts));
 	return h != 0 ? h : 1;
 }
 
