@@ -15,11 +15,11 @@
 #include "api/link_api.h"
 #include "common/core/clock.h"
 #include "common/core/log.h"
+#include "common/core/signals.h"
 
 static struct process {
 	struct api api;
 	struct link link;
-	int signal_fd;
 } process;
 
 static void on_signal(struct loop *l, int fd, short revents, void *arg)
@@ -45,24 +45,9 @@ static void after_turn(struct loop *l, void *arg)
 	http_after_turn(&process.api.http);
 }
 
-static enum err_code setup_signals(struct err *err)
-{
-	sigset_t set;
-	sigemptyset(&set);
-	sigaddset(&set, SIGTERM);
-	sigaddset(&set, SIGINT);
-	sigaddset(&set, SIGHUP);
-	if (sigprocmask(SIG_SETMASK, &set, NULL) < 0)
-		return err_set(err, ERR_SYS, errno, "sigprocmask");
-	signal(SIGPIPE, SIG_IGN);
-	process.signal_fd = signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
-	if (process.signal_fd < 0)
-		return err_set(err, ERR_SYS, errno, "signalfd");
-	return loop_fd_set(&process.api.loop, process.signal_fd, POLLIN, on_signal, NULL, err);
-}
-
 static enum err_code setup(struct err *err)
 {
+	static const int taken[] = { SIGTERM, SIGINT, SIGHUP, 0 };
 	struct api *a = &process.api;
 	umask(0077);
 	loop_init(&a->loop);
@@ -72,7 +57,7 @@ static enum err_code setup(struct err *err)
 	names_init(&a->names, &a->loop);
 	http_init(&a->http, a);
 	ports_init(&a->ports, a);
-	enum err_code rc = setup_signals(err);
+	enum err_code rc = signals_listen(&a->loop, taken, on_signal, NULL, err);
 	return rc == ERR_OK ? link_open(&process.link, a, err) : rc;
 }
 

@@ -14,6 +14,7 @@
 #include "common/config/env.h"
 #include "common/core/clock.h"
 #include "common/core/log.h"
+#include "common/core/signals.h"
 #include "common/core/str.h"
 #include "worker/oneshot/oneshot.h"
 #include "worker/server/backup/archive_check.h"
@@ -160,17 +161,8 @@ static void on_signal(struct loop *l, int fd, short revents, void *arg)
 
 static enum err_code open_signals(struct worker *w, struct err *err)
 {
-	sigset_t set;
-	sigemptyset(&set);
-	sigaddset(&set, SIGTERM);
-	sigaddset(&set, SIGINT);
-	if (sigprocmask(SIG_SETMASK, &set, NULL) < 0)
-		return err_set(err, ERR_SYS, errno, "sigprocmask");
-	signal(SIGPIPE, SIG_IGN);
-	int fd = signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
-	if (fd < 0)
-		return err_set(err, ERR_SYS, errno, "signalfd");
-	return loop_fd_set(&w->g.loop, fd, POLLIN, on_signal, w, err);
+	static const int taken[] = { SIGTERM, SIGINT, 0 };
+	return signals_listen(&w->g.loop, taken, on_signal, w, err);
 }
 
 static enum err_code run(struct worker *w, const char *config, struct err *err)

@@ -70,7 +70,6 @@ void target_start(void)
 	far_end = pair[0];
 	memset(&files, 0, sizeof(files));
 	files.umask = 0077;
-	files.signal_fd = -1;
 	loop_init(&files.loop);
 	if (open_supervisor(&err) != ERR_OK)
 		abort();

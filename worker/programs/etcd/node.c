@@ -17,6 +17,7 @@
 #include "common/config/citus.h"
 #include "common/core/clock.h"
 #include "common/core/log.h"
+#include "common/core/signals.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
@@ -206,18 +207,8 @@ static void on_signal(struct loop *l, int fd, short revents, void *arg)
 
 static enum err_code open_signals(struct node *n, struct err *err)
 {
-	static const int taken[] = { SIGTERM, SIGINT, SIGHUP, SIGCHLD, SIGUSR1, SIGUSR2 };
-	sigset_t set;
-	sigemptyset(&set);
-	for (unsigned i = 0; i < ARRAY_LEN(taken); i++)
-		sigaddset(&set, taken[i]);
-	signal(SIGPIPE, SIG_IGN);
-	if (sigprocmask(SIG_SETMASK, &set, NULL) < 0)
-		return err_set(err, ERR_SYS, errno, "sigprocmask");
-	n->signal_fd = signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
-	if (n->signal_fd < 0)
-		return err_set(err, ERR_SYS, errno, "signalfd");
-	return loop_fd_set(&n->loop, n->signal_fd, POLLIN, on_signal, n, err);
+	static const int taken[] = { SIGTERM, SIGINT, SIGHUP, SIGCHLD, SIGUSR1, SIGUSR2, 0 };
+	return signals_listen(&n->loop, taken, on_signal, n, err);
 }
 
 /* ---- an upgrade: the new program goes on with the etcd of the old one ---- */

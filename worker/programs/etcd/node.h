@@ -61,7 +61,6 @@ struct node {
 			     */
 	char held[280];	    /* a member that only other nodes name; told once */
 	char apart[280];    /* a partner that has another store; told once */
-	int signal_fd;
 	bool stop, reload, reap, renew; /* marks of signals */
 	bool wanted_end;		/* etcd was told to end */
 	bool left;			/* this node has left a managed cluster */

@@ -21,6 +21,7 @@
 #include "common/core/loop.h"
 #include "common/core/shm.h"
 #include "common/core/shm_layout.h"
+#include "common/core/signals.h"
 #include "common/core/str.h"
 #include "common/core/supervised.h"
 #include "worker/programs/files/datadir.h"
@@ -33,7 +34,6 @@ static struct files {
 	struct loop loop;
 	struct supervised sup;
 	struct ipc_rx rx;
-	int signal_fd;
 	mode_t umask; /* that we were started with */
 	struct msg_welcome welcome;
 	struct shm status; /* the supervisor's page */
@@ -184,20 +184,10 @@ static void on_signal(struct loop *l, int fd, short revents, void *arg)
 
 static enum err_code setup(struct err *err)
 {
+	static const int taken[] = { SIGTERM, SIGINT, SIGHUP, 0 };
 	files.umask = umask(0077);
-	sigset_t set;
-	sigemptyset(&set);
-	sigaddset(&set, SIGTERM);
-	sigaddset(&set, SIGINT);
-	sigaddset(&set, SIGHUP);
-	if (sigprocmask(SIG_SETMASK, &set, NULL) < 0)
-		return err_set(err, ERR_SYS, errno, "sigprocmask");
-	signal(SIGPIPE, SIG_IGN);
-	files.signal_fd = signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
-	if (files.signal_fd < 0)
-		return err_set(err, ERR_SYS, errno, "signalfd");
 	loop_init(&files.loop);
-	enum err_code rc = loop_fd_set(&files.loop, files.signal_fd, POLLIN, on_signal, NULL, err);
+	enum err_code rc = signals_listen(&files.loop, taken, on_signal, NULL, err);
 	return rc == ERR_OK ? open_supervisor(err) : rc;
 }
 
