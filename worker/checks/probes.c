@@ -190,11 +190,10 @@ static void on_layout(struct host *h, const struct host_reply *r, void *arg)
 static void begin_layout(struct check_probe *probe, int64_t deadline_ms)
 {
 	struct server *srv = probe->checks->server;
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	backup_command(srv, "layout", NULL, NULL, &cmd);
 	host_job(&srv->host, "pgregent-layout", &cmd, "/", JOB_KEEP_STDOUT | JOB_DIES_WITH_US,
 		deadline_ms - clock_boot_ms(), 0, on_layout, probe);
-	host_cmd_done(&cmd);
 }
 
 void checks_probe_begin(struct check_probe *probe, int64_t deadline_ms)

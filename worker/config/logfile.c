@@ -122,7 +122,7 @@ static void start(struct config *cf)
 	char exe[LIMIT_PATH], socket[LIMIT_PATH], text[64];
 	const json_t *s = section(cf), *mode = json_object_get(s, "mode");
 	int64_t bits = -1;
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	cf->logfile.again_ms = clock_boot_ms() + AGAIN_MS;
 	if (cf->logfile.starting || !syncfs_program(exe, sizeof(exe)) ||
 		!socket_path(cf, socket, sizeof(socket)))
@@ -142,7 +142,6 @@ static void start(struct config *cf)
 	host_cmd_argf(&cmd, "%lld", (long long)bits);
 	cf->logfile.starting = true;
 	host_job(&cf->server->host, "log file", &cmd, NULL, 0, START_MS, 1000, on_started, cf);
-	host_cmd_done(&cmd);
 }
 
 void logfile_init(struct config *cf)

@@ -210,13 +210,12 @@ static void check(struct requests *rq, uint64_t id, const json_t *body)
 	struct pending *p = describe(rq, id, body, &u) ? pending_new(rq, id, &u) : NULL;
 	if (p == NULL)
 		return;
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	json_auto_t *options = pgu_check_options(rq->server, &u, body);
 	pgu_command(rq->server, "check", &u, options, &cmd);
 	rq->pg_upgrade_checks = true;
 	host_job(&rq->server->host, "pg-upgrade check", &cmd, "/",
 		JOB_KEEP_STDOUT | JOB_DIES_WITH_US, CHECK_MS, GRACE_MS, on_checked, p);
-	host_cmd_done(&cmd);
 }
 
 static void on_committed(struct host *h, const struct host_reply *r, void *arg)
@@ -229,7 +228,7 @@ static void on_committed(struct host *h, const struct host_reply *r, void *arg)
 
 static void try_commit(struct requests *rq, uint64_t id, const struct pg_upgrade *u)
 {
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	if (u == NULL || !backup_is_primary(rq->server) ||
 		!str_eq(rq->server->system_id, u->new_system_id)) {
 		requests_answer(
@@ -242,7 +241,6 @@ static void try_commit(struct requests *rq, uint64_t id, const struct pg_upgrade
 	pgu_command(rq->server, "commit", u, NULL, &cmd);
 	host_job(&rq->server->host, "pg-upgrade commit", &cmd, "/",
 		JOB_KEEP_STDOUT | JOB_DIES_WITH_US, COMMIT_MS, GRACE_MS, on_committed, p);
-	host_cmd_done(&cmd);
 }
 
 static void start(struct requests *rq, uint64_t id, const json_t *body)

@@ -83,7 +83,7 @@ static void take_stat(struct installed *in)
 
 static void ask_program(struct installed *in)
 {
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	char program[LIMIT_PATH];
 	if (!pgctx_program(&in->srv->pg, "postgres", program, sizeof(program)))
 		program[0] = '\0';
@@ -91,7 +91,6 @@ static void ask_program(struct installed *in)
 	host_cmd_arg(&cmd, "--version");
 	co_job(&in->co, "installed version", &cmd, JOB_KEEP_STDOUT | JOB_DIES_WITH_US, PROGRAM_MS,
 		GRACE_MS);
-	host_cmd_done(&cmd);
 }
 
 static void take_output(struct installed *in)

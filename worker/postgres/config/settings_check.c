@@ -241,7 +241,7 @@ static bool write_trial(struct seq_trial *s)
 /* The shell joins the two outputs: what is kept of the second alone is short. */
 static void run_trial(struct seq_trial *s)
 {
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	char program[LIMIT_PATH], path[LIMIT_PATH];
 	bool ok = pgctx_program(s->p, "postgres", program, sizeof(program)) &&
 		  file_name(s, path, sizeof(path));
@@ -259,7 +259,6 @@ static void run_trial(struct seq_trial *s)
 		co_job(&s->co, "settings", &cmd, JOB_KEEP_STDOUT | JOB_DIES_WITH_US, TRIAL_MS, 200);
 	else
 		co_wake(&s->co, co_ticket(&s->co), false, "path is too long");
-	host_cmd_done(&cmd);
 }
 
 /* The last line is the version. */

@@ -25,7 +25,7 @@
 static void ask_setting(struct seq_setting *s)
 {
 	struct pgctx *p = s->p;
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	char program[LIMIT_PATH];
 	bool ok = pgctx_program(p, "postgres", program, sizeof(program));
 	host_cmd_arg(&cmd, program);
@@ -40,7 +40,6 @@ static void ask_setting(struct seq_setting *s)
 			s->timeout_ms != 0 ? s->timeout_ms : SETTING_MS, 1000);
 	else
 		co_wake(&s->co, co_ticket(&s->co), false, "path of postgres is too long");
-	host_cmd_done(&cmd);
 }
 
 void seq_setting_step(struct co *co)
@@ -68,29 +67,27 @@ const char *archive_wal_dir(const struct pgctx *p)
 	return p->major >= 10 ? "pg_wal" : "pg_xlog";
 }
 
-/* As the server runs it: by the shell, in the data directory, %p relative to it. */
-static void run_command(struct co *co, const struct pgctx *p, const char *job, const char *command,
-	const char *segment, uint32_t flags)
+void archive_run(struct co *co, const struct pgctx *p, const char *job, const char *command,
+	const char *dir, const char *file, uint32_t flags, int64_t timeout_ms)
 {
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	AUTO(buf) line = BUF_INIT(LIMIT_CONNINFO * 2);
-	argv_archive_command(command, archive_wal_dir(p), segment, &line);
+	argv_archive_command(command, dir, file, &line);
 	host_cmd_arg(&cmd, "/bin/sh");
 	host_cmd_arg(&cmd, "-c");
 	host_cmd_arg(&cmd, buf_str(&line));
 	if (line.failed)
 		co_wake(co, co_ticket(co), false, "command is too long");
 	else
-		co_job_in(co, job, &cmd, p->data_dir, flags, COMMAND_MS, 1000);
-	host_cmd_done(&cmd);
+		co_job_in(co, job, &cmd, p->data_dir, flags, timeout_ms, 1000);
 }
 
 void archive_fetch(
 	struct co *co, const struct pgctx *p, const char *restore_command, const char *segment)
 {
 	log_info("fetching the missing segment %s by restore_command", segment);
-	run_command(
-		co, p, "restore_command", restore_command, segment, JOB_LOG_OUTPUT | JOB_DATA_DIR);
+	archive_run(co, p, "restore_command", restore_command, archive_wal_dir(p), segment,
+		JOB_LOG_OUTPUT | JOB_DATA_DIR, COMMAND_MS);
 }
 
 static bool is_segment(const char *s, size_t n)
@@ -238,8 +235,8 @@ void seq_archive_step(struct co *co)
 			}
 			log_info("archiving segment %s before it can be lost", s->segment);
 			s->began_ms = clock_boot_ms();
-			run_command(co, p, "archive_command", s->command, s->segment,
-				JOB_LOG_OUTPUT | JOB_DIES_WITH_US);
+			archive_run(co, p, "archive_command", s->command, archive_wal_dir(p),
+				s->segment, JOB_LOG_OUTPUT | JOB_DIES_WITH_US, COMMAND_MS);
 			CO_WAIT(co);
 			if (co->ok) {
 				co_files(co, FILES_ARCHIVE_DONE, 0, 0, 0, s->segment,
@@ -312,8 +309,8 @@ void seq_archive_last_step(struct co *co)
 	if (!last_segment(s))
 		CO_RETURN(co, false, "pg_control does not name the last checkpoint's segment");
 	log_info("archiving segment %s with the shutdown checkpoint", s->segment);
-	run_command(co, p, "archive_command", s->setting.value, s->segment,
-		JOB_LOG_OUTPUT | JOB_DATA_DIR);
+	archive_run(co, p, "archive_command", s->setting.value, archive_wal_dir(p), s->segment,
+		JOB_LOG_OUTPUT | JOB_DATA_DIR, COMMAND_MS);
 	CO_WAIT(co);
 	if (!co->ok)
 		log_error(

@@ -48,6 +48,10 @@ void seq_archive_last_step(struct co *co);
 /* Name of the segment that holds a position. */
 void archive_segment_name(char out[static 25], uint32_t tli, uint64_t lsn, uint32_t segment_size);
 
+/* Runs a command for dir/file as the server does: by the shell, in the data directory, %p relative
+ * to it. Answered like co_job. */
+void archive_run(struct co *co, const struct pgctx *p, const char *job, const char *command,
+	const char *dir, const char *file, uint32_t flags, int64_t timeout_ms);
 /* restore_command for one segment, into pg_wal; answered like co_job. */
 void archive_fetch(
 	struct co *co, const struct pgctx *p, const char *restore_command, const char *segment);

@@ -11,6 +11,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/timeline_placeholder.h"
+#include "worker/postgres/operations/archive.h"
 #include "worker/postgres/operations/argv.h"
 #include "worker/postgres/operations/branch.h"
 
@@ -69,23 +70,12 @@ static bool exists(const struct co *co, size_t index)
 	return st.mode != 0;
 }
 
-/* Runs the command as the server does: by the shell, in the data directory. */
 static void run_command(struct co *co, const struct pgctx *p, const char *job, const char *command,
 	const char *dir, uint32_t timeline)
 {
-	struct host_cmd cmd = HOST_CMD_INIT;
-	AUTO(buf) line = BUF_INIT(LIMIT_CONNINFO * 2);
 	char name[20];
 	snprintf(name, sizeof(name), "%08X.history", timeline);
-	argv_archive_command(command, dir, name, &line);
-	host_cmd_arg(&cmd, "/bin/sh");
-	host_cmd_arg(&cmd, "-c");
-	host_cmd_arg(&cmd, buf_str(&line));
-	if (line.failed)
-		co_wake(co, co_ticket(co), false, "command is too long");
-	else
-		co_job_in(co, job, &cmd, p->data_dir, JOB_DIES_WITH_US, COMMAND_MS, 1000);
-	host_cmd_done(&cmd);
+	archive_run(co, p, job, command, dir, name, JOB_DIES_WITH_US, COMMAND_MS);
 }
 
 /* ---- PostgreSQL's archiver ---- */

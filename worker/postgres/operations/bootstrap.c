@@ -15,6 +15,7 @@
 #include "worker/postgres/client/sql_text.h"
 #include "worker/postgres/operations/argv.h"
 #include "worker/postgres/config/render.h"
+#include "worker/postgres/operations/control.h"
 
 #define ACQUIRE_PAUSE_MS 200
 #define BUSY_PAUSE_MS	 20
@@ -99,7 +100,7 @@ void bootstrap_published(struct pgctx *p, bool published)
 static void run_initdb(struct seq_bootstrap *s)
 {
 	struct pgctx *p = s->p;
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	struct argv argv = ARGV_INIT;
 	AUTO(buf) notes = BUF_INIT(LIMIT_CONNINFO);
 	char program[LIMIT_PATH];
@@ -114,13 +115,12 @@ static void run_initdb(struct seq_bootstrap *s)
 	else
 		co_wake(&s->co, co_ticket(&s->co), false,
 			notes.len > 0 ? buf_str(&notes) : "path of initdb is too long");
-	host_cmd_done(&cmd);
 }
 
 static void run_method(struct seq_bootstrap *s, const char *method)
 {
 	struct pgctx *p = s->p;
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	struct argv argv = ARGV_INIT;
 	AUTO(buf) notes = BUF_INIT(LIMIT_CONNINFO);
 	bool ok = argv_custom_bootstrap(
@@ -130,7 +130,6 @@ static void run_method(struct seq_bootstrap *s, const char *method)
 		co_job(&s->co, "bootstrap", &cmd, JOB_LOG_OUTPUT | JOB_DATA_DIR, 0, 10000);
 	else
 		co_wake(&s->co, co_ticket(&s->co), false, buf_str(&notes));
-	host_cmd_done(&cmd);
 }
 
 /* False: there is nothing to append. */
@@ -165,19 +164,9 @@ static bool rules_are_bad(struct seq_bootstrap *s)
 	return true;
 }
 
-static void configs(struct co *co, const char *dir, enum files_op op)
-{
-	static const char names[] =
-		"postgresql.conf\0postgresql.base.conf\0pg_hba.conf\0pg_ident.conf";
-	AUTO(buf) tail = BUF_INIT(LIMIT_PATH * 2);
-	buf_add(&tail, dir, strlen(dir) + 1);
-	buf_add(&tail, names, sizeof(names));
-	co_files(co, op, 0, 0, 0, tail.data, tail.len, FILES_MS);
-}
-
 static void backup_configs(struct co *co, const struct pgctx *p, enum files_op op)
 {
-	configs(co, p->config_dir, op);
+	control_copy_configs(co, p->config_dir, op);
 }
 
 /* Files of a copy that would promote it at once, or make it recover in another way than we are
@@ -274,7 +263,7 @@ ended:
 	}
 	if (!str_eq(p->config_dir, p->data_dir)) {
 		/* What the configuration directory lacks is taken from the new cluster. */
-		configs(co, p->data_dir, FILES_BACKUP_CONFIGS);
+		control_copy_configs(co, p->data_dir, FILES_BACKUP_CONFIGS);
 		CO_WAIT(co);
 		if (co->ok) {
 			backup_configs(co, p, FILES_RESTORE_CONFIGS);
@@ -418,7 +407,7 @@ static const char *script_of(const struct pgctx *p)
 static void run_script(struct seq_post_bootstrap *s)
 {
 	struct pgctx *p = s->p;
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	static struct conninfo c; /* large */
 	AUTO(buf) where = BUF_INIT(LIMIT_CONNINFO);
 	memset(&c, 0, sizeof(c));
@@ -436,7 +425,6 @@ static void run_script(struct seq_post_bootstrap *s)
 	else
 		co_wake(&s->co, co_ticket(&s->co), false,
 			"cannot be split into words, or its argument is too long");
-	host_cmd_done(&cmd);
 }
 
 static void write_passfile(struct seq_post_bootstrap *s)

@@ -67,7 +67,7 @@ void control_callback(struct pgctx *p, const char *event, enum pg_role role)
 		host_forget(p->h, *lane);
 		*lane = 0;
 	}
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	if (!control_split(&cmd, text)) {
 		log_error("postgresql.callbacks.%s: cannot be split into words: %s", event, text);
 	} else {
@@ -77,7 +77,6 @@ void control_callback(struct pgctx *p, const char *event, enum pg_role role)
 		*lane = host_job(p->h, event, &cmd, NULL, JOB_LOG_OUTPUT, 0, 0,
 			reload ? on_reload_end : on_end, p);
 	}
-	host_cmd_done(&cmd);
 }
 
 void control_defer_promotion_callback(struct pgctx *p)

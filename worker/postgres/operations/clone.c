@@ -23,7 +23,6 @@
 #define BASEBACKUP_PAUSE_MS 5000
 #define SYNC_LOOK_MS	    100
 #define OLDEST_LIBPQ	    10
-#define VERSION_MS	    10000
 
 /* NULL: pg_basebackup. An empty list is as good as none. */
 static const json_t *methods_of(const struct seq_clone *s)
@@ -126,23 +125,6 @@ static void add_places(struct argv *argv, const struct seq_clone *s)
 	*argv = all;
 }
 
-/* What options it has is not known before there is a data directory. */
-static void ask_version(struct seq_clone *s)
-{
-	struct host_cmd cmd = HOST_CMD_INIT;
-	char program[LIMIT_PATH];
-	bool ok = pgctx_program(s->p, "pg_basebackup", program, sizeof(program));
-	host_cmd_arg(&cmd, program);
-	host_cmd_arg(&cmd, "--version");
-	host_cmd_env(&cmd, "LC_ALL", "C");
-	if (ok)
-		co_job(&s->co, "version", &cmd, JOB_KEEP_STDOUT | JOB_DIES_WITH_US, VERSION_MS,
-			1000);
-	else
-		co_wake(&s->co, co_ticket(&s->co), false, "path of pg_basebackup is too long");
-	host_cmd_done(&cmd);
-}
-
 /* "pg_basebackup (PostgreSQL) 15.18 (Debian ...)" */
 static void take_version(struct seq_clone *s)
 {
@@ -154,7 +136,7 @@ static void take_version(struct seq_clone *s)
 
 static void run_basebackup(struct seq_clone *s)
 {
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	struct argv argv = ARGV_INIT;
 	AUTO(buf) notes = BUF_INIT(LIMIT_CONNINFO);
 	char program[LIMIT_PATH];
@@ -173,13 +155,12 @@ static void run_basebackup(struct seq_clone *s)
 		co_job(&s->co, "pg_basebackup", &cmd, JOB_LOG_OUTPUT | JOB_DATA_DIR, 0, 10000);
 	else
 		co_wake(&s->co, co_ticket(&s->co), false, "path of pg_basebackup is too long");
-	host_cmd_done(&cmd);
 }
 
 static void run_method(struct seq_clone *s)
 {
 	const char *name = method_name(s);
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	struct argv argv = ARGV_INIT;
 	AUTO(buf) notes = BUF_INIT(LIMIT_CONNINFO);
 	AUTO(buf) dsn = BUF_INIT(LIMIT_CONNINFO * 2);
@@ -196,17 +177,6 @@ static void run_method(struct seq_clone *s)
 		co_job(&s->co, name, &cmd, JOB_LOG_OUTPUT | JOB_DATA_DIR, 0, 10000);
 	else
 		co_wake(&s->co, co_ticket(&s->co), false, "command cannot be split into words");
-	host_cmd_done(&cmd);
-}
-
-static void restore_configs(struct seq_clone *s)
-{
-	static const char names[] =
-		"postgresql.conf\0postgresql.base.conf\0pg_hba.conf\0pg_ident.conf";
-	AUTO(buf) tail = BUF_INIT(LIMIT_PATH * 2);
-	buf_add(&tail, s->p->config_dir, strlen(s->p->config_dir) + 1);
-	buf_add(&tail, names, sizeof(names));
-	co_files(&s->co, FILES_RESTORE_CONFIGS, 0, 0, 0, tail.data, tail.len, FILES_MS);
 }
 
 /* A copy from an older backup is not on the timeline of the last restore yet (X153). */
@@ -367,7 +337,9 @@ void seq_clone_step(struct co *co)
 					pgctx_set_error(p, co->note);
 					continue;
 				}
-				ask_version(s);
+				/* What options it has is not known before there is a data
+				 * directory. */
+				control_ask_version(&s->co, s->p, "pg_basebackup");
 				CO_WAIT(co);
 				if (co->cancelled)
 					break;
@@ -426,7 +398,7 @@ copied:
 	if (!co->ok)
 		CO_RETURN(co, false, "could not update the data directory's progress marker: %s",
 			co->note);
-	restore_configs(s);
+	control_copy_configs(&s->co, s->p->config_dir, FILES_RESTORE_CONFIGS);
 	CO_WAIT(co);
 	co_files(co, FILES_REMOVE, 0, 0, 0, "promote", sizeof("promote"), FILES_MS);
 	CO_WAIT(co);

@@ -7,9 +7,9 @@
 
 #include "common/core/str.h"
 #include "worker/postgres/operations/branch.h"
+#include "worker/postgres/operations/control.h"
 
-#define FILES_MS   60000
-#define VERSION_MS 10000
+#define FILES_MS 60000
 
 static void identify(struct seq_clone_check *s, const struct pg_target *member)
 {
@@ -69,22 +69,6 @@ static bool same_history(const struct seq_clone_check *s)
 		s->timeline);
 }
 
-static void ask_version(struct seq_clone_check *s)
-{
-	struct host_cmd cmd = HOST_CMD_INIT;
-	char program[LIMIT_PATH];
-	bool ok = pgctx_program(s->p, "postgres", program, sizeof(program));
-	host_cmd_arg(&cmd, program);
-	host_cmd_arg(&cmd, "--version");
-	host_cmd_env(&cmd, "LC_ALL", "C");
-	if (ok)
-		co_job(&s->co, "version", &cmd, JOB_KEEP_STDOUT | JOB_DIES_WITH_US, VERSION_MS,
-			1000);
-	else
-		co_wake(&s->co, co_ticket(&s->co), false, "path of postgres is too long");
-	host_cmd_done(&cmd);
-}
-
 /* The output is "postgres (PostgreSQL) 15.18 (Debian ...)". */
 static bool same_version(const struct seq_clone_check *s)
 {
@@ -134,7 +118,7 @@ void seq_clone_check_step(struct co *co)
 		CO_RETURN(co, false, "no replication connection to %s: %s", s->source.name,
 			co->ok ? "another cluster runs at its address" : co->note);
 	s->source_major = s->conn->server_version / 10000;
-	ask_version(s);
+	control_ask_version(&s->co, s->p, "postgres");
 	CO_WAIT(co);
 	if (!same_version(s))
 		CO_RETURN(co, false, "postgresql.bin_dir does not have PostgreSQL %d",

@@ -62,7 +62,7 @@ static void ask_source(struct seq_places *s)
 		"SELECT l FROM (SELECT pg_catalog.pg_tablespace_location(oid) AS l FROM "
 		"pg_catalog.pg_tablespace) t WHERE l LIKE '/%'",
 	};
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	char program[LIMIT_PATH];
 	AUTO(buf) dsn = BUF_INIT(LIMIT_CONNINFO);
 	bool ok = pgctx_program(s->p, "psql", program, sizeof(program)) && source_dsn(s, &dsn);
@@ -81,7 +81,6 @@ static void ask_source(struct seq_places *s)
 			1000);
 	else
 		co_wake(&s->co, co_ticket(&s->co), false, "connection string is too long");
-	host_cmd_done(&cmd);
 }
 
 /* The answer's lines: the version directory, then locations, as the configuration maps them. */

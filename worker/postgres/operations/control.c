@@ -22,6 +22,7 @@
 #include "worker/postgres/config/sync_names.h"
 
 #define FILES_MS       30000
+#define VERSION_MS     10000
 #define START_ORDER_MS 10000 /* a start that the supervisor did not carry out by then is void */
 /* Between looks at a server that starts or stops: whoever waits for the role wants to know at once,
  * but a recovery of hours need not be asked ten times a second. */
@@ -51,14 +52,13 @@ const char *control_hook(const struct pgctx *p, const char *key)
 
 void control_hook_start(struct co *co, const char *key, const char *text, int64_t timeout_ms)
 {
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	if (!control_split(&cmd, text)) {
 		co_wake(co, co_ticket(co), false, "cannot be split into words");
 		log_error("postgresql.%s: cannot be split into words: %s", key, text);
 	} else {
 		co_job(co, key, &cmd, JOB_LOG_OUTPUT | JOB_DIES_WITH_US, timeout_ms, 1000);
 	}
-	host_cmd_done(&cmd);
 }
 
 /* The last one removed its lock files itself. */
@@ -118,7 +118,7 @@ static int64_t poll_ms(unsigned tries)
 
 static void order_start(struct seq_start *s)
 {
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	struct err err = ERR_INIT;
 	if (render_postmaster(s->p, s->role, &s->files.control, &cmd, &err) != ERR_OK)
 		co_wake(&s->co, co_ticket(&s->co), false, err.text);
@@ -126,7 +126,6 @@ static void order_start(struct seq_start *s)
 		co_pg_start(&s->co,
 			s->role == PG_ROLE_PRIMARY ? PG_START_PRIMARY : PG_START_STANDBY,
 			s->lease_until_ms, &cmd, clock_boot_ms() + START_ORDER_MS);
-	host_cmd_done(&cmd);
 }
 
 /* Password, pg_hba or database: a new cluster that its superuser cannot enter is of no use. */
@@ -417,4 +416,29 @@ void seq_reload_step(struct co *co)
 		}
 	}
 	CO_END(co);
+}
+
+void control_ask_version(struct co *co, const struct pgctx *p, const char *name)
+{
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
+	char program[LIMIT_PATH], why[64];
+	if (!pgctx_program(p, name, program, sizeof(program))) {
+		snprintf(why, sizeof(why), "path of %s is too long", name);
+		co_wake(co, co_ticket(co), false, why);
+		return;
+	}
+	host_cmd_arg(&cmd, program);
+	host_cmd_arg(&cmd, "--version");
+	host_cmd_env(&cmd, "LC_ALL", "C");
+	co_job(co, "version", &cmd, JOB_KEEP_STDOUT | JOB_DIES_WITH_US, VERSION_MS, 1000);
+}
+
+void control_copy_configs(struct co *co, const char *dir, enum files_op op)
+{
+	static const char names[] =
+		"postgresql.conf\0postgresql.base.conf\0pg_hba.conf\0pg_ident.conf";
+	AUTO(buf) tail = BUF_INIT(LIMIT_PATH * 2);
+	buf_add(&tail, dir, strlen(dir) + 1);
+	buf_add(&tail, names, sizeof(names));
+	co_files(co, op, 0, 0, 0, tail.data, tail.len, FILES_MS);
 }

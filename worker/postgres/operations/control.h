@@ -1,6 +1,7 @@
 /* Sequences that change the local server: write its configuration, start, stop, restart, reload,
  * follow, promote. Each is a struct that begins with struct co; see worker/base/coroutine.h. */
 #pragma once
+#include "common/core/files_msgs.h"
 #include "worker/postgres/operations/controldata_job.h"
 #include "worker/postgres/operations/previous_worker.h"
 #include "worker/postgres/pgctx.h"
@@ -168,6 +169,10 @@ MUST_USE bool control_split(struct host_cmd *cmd, const char *text);
 /* A script of the configuration; NULL = there is none. */
 const char *control_hook(const struct pgctx *p, const char *key);
 void control_hook_start(struct co *co, const char *key, const char *text, int64_t timeout_ms);
+/* Runs a program of PostgreSQL with --version; answered like co_job. */
+void control_ask_version(struct co *co, const struct pgctx *p, const char *name);
+/* op: FILES_BACKUP_CONFIGS or FILES_RESTORE_CONFIGS, for all configuration files of dir. */
+void control_copy_configs(struct co *co, const char *dir, enum files_op op);
 static inline bool control_gone(const struct pgctx *p)
 {
 	return p->h->pg.state == PG_PROC_NONE;

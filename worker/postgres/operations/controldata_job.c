@@ -47,7 +47,7 @@ enum err_code control_job_take(
 
 static void run(struct seq_control *s)
 {
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	char program[LIMIT_PATH];
 	bool ok = pgctx_program(s->p, "pg_controldata", program, sizeof(program));
 	host_cmd_arg(&cmd, program);
@@ -59,7 +59,6 @@ static void run(struct seq_control *s)
 			1000);
 	else
 		co_wake(&s->co, co_ticket(&s->co), false, "path of pg_controldata is too long");
-	host_cmd_done(&cmd);
 }
 
 /* Once for each state of things, not once a second. */

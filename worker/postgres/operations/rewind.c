@@ -63,7 +63,7 @@ static void decide(struct seq_rewind_check *s, const char *history)
 
 static void run_waldump(struct seq_rewind_check *s)
 {
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	char program[LIMIT_PATH], lsn[20];
 	bool ok = pgctx_program(s->p, "pg_waldump", program, sizeof(program));
 	str_from_lsn(s->local_lsn, lsn);
@@ -77,7 +77,6 @@ static void run_waldump(struct seq_rewind_check *s)
 		co_job(&s->co, "pg_waldump", &cmd, JOB_KEEP_STDOUT, 30000, 1000);
 	else
 		co_wake(&s->co, co_ticket(&s->co), false, "path of pg_waldump is too long");
-	host_cmd_done(&cmd);
 }
 
 static bool replication_params(struct seq_rewind_check *s)

@@ -53,7 +53,7 @@ static bool source_conninfo(const struct seq_rewind_run *s, struct buf *out)
 static void run_rewind(struct seq_rewind_run *s)
 {
 	struct pgctx *p = s->p;
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	struct argv argv = ARGV_INIT;
 	char program[LIMIT_PATH], conf[LIMIT_PATH * 2];
 	AUTO(buf) dsn = BUF_INIT(LIMIT_CONNINFO);
@@ -80,7 +80,6 @@ static void run_rewind(struct seq_rewind_run *s)
 			10000);
 	else
 		co_wake(&s->co, co_ticket(&s->co), false, "command line is too long");
-	host_cmd_done(&cmd);
 }
 
 static void write_passfile(struct seq_rewind_run *s)

@@ -42,7 +42,7 @@ static bool was_standby(const struct pg_control *c)
 static void run_single(struct co *co, const struct pgctx *p)
 {
 	struct argv argv = ARGV_INIT;
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	char program[LIMIT_PATH], conf[LIMIT_PATH * 2];
 	bool ok = pgctx_program(p, "postgres", program, sizeof(program)) &&
 		  str_format(conf, sizeof(conf), "%s/%s.conf", p->config_dir, p->conf_name);
@@ -54,7 +54,6 @@ static void run_single(struct co *co, const struct pgctx *p)
 		co_job(co, "crash recovery", &cmd, JOB_LOG_OUTPUT | JOB_DATA_DIR, 0, 1000);
 	else
 		co_wake(co, co_ticket(co), false, "path of postgres is too long");
-	host_cmd_done(&cmd);
 }
 
 void seq_crash_step(struct co *co)

@@ -13,7 +13,7 @@ static void run(struct seq_trial_start *s)
 		"--unix_socket_permissions=0", "--logging_collector=off",
 		"--log_destination=stderr", "--log_line_prefix=", "--log_error_verbosity=verbose",
 		"--log_min_messages=fatal", "--lc_messages=C" };
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	struct err err = ERR_INIT;
 	if (render_postmaster(s->p, PG_ROLE_REPLICA, &s->control.files.control, &cmd, &err) !=
 		ERR_OK) {
@@ -23,7 +23,6 @@ static void run(struct seq_trial_start *s)
 			host_cmd_arg(&cmd, options[i]);
 		co_job(&s->co, "trial start", &cmd, JOB_DATA_DIR, s->timeout_ms, STOP_MS);
 	}
-	host_cmd_done(&cmd);
 }
 
 void seq_trial_start_step(struct co *co)

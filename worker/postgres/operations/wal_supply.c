@@ -78,7 +78,7 @@ static void run_restore(struct seq_wal_supply *s)
 	static const char script[] =
 		"mkdir -p " SCRATCH_DIR " || exit 126; /bin/sh -c \"$1\"; s=$?;"
 		" rm -rf " SCRATCH_DIR "; exit $s";
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	AUTO(buf) line = BUF_INIT(LIMIT_CONNINFO * 2);
 	argv_archive_command(s->setting.value, SCRATCH_DIR, s->segment, &line);
 	host_cmd_arg(&cmd, "/bin/sh");
@@ -91,7 +91,6 @@ static void run_restore(struct seq_wal_supply *s)
 	else
 		co_job_in(&s->sources, "WAL lookup", &cmd, s->p->data_dir, JOB_DIES_WITH_US,
 			RESTORE_MS, 1000);
-	host_cmd_done(&cmd);
 }
 
 static void say(

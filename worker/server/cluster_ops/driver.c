@@ -111,14 +111,13 @@ void op_start_side_job(struct op_driver *d, unsigned step)
 {
 	if (d->tracker.side.runs || inherit_side_job(d))
 		return;
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	char name[OP_JOB_NAME_BYTES];
 	op_side_job_begins(&d->tracker, step, false);
 	d->effects->command(d, step, &cmd);
 	d->side_job = host_job(&d->srv->host, op_job_name(d, step, name), &cmd, "/",
 		JOB_KEEP_STDOUT | JOB_DIES_WITH_US, d->effects->timeout_ms(d, step),
 		(uint32_t)d->effects->grace_ms, on_side_job, d);
-	host_cmd_done(&cmd);
 }
 
 /* ---- steps of a previous worker ---- */

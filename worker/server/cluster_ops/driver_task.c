@@ -103,13 +103,12 @@ static void write_keys(struct op_task *t)
 void op_task_start_job(struct op_task *t)
 {
 	const struct op_effects *effects = t->d->effects;
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	char name[OP_JOB_NAME_BYTES];
 	effects->command(t->d, t->step, &cmd);
 	co_job_in(&t->co, op_job_name(t->d, t->step, name), &cmd, "/",
 		JOB_KEEP_STDOUT | JOB_DATA_DIR, effects->timeout_ms(t->d, t->step),
 		(uint32_t)effects->grace_ms);
-	host_cmd_done(&cmd);
 }
 
 void op_task_finish_job(struct op_task *t)

@@ -133,13 +133,12 @@ static void stop_leader(struct op_task *t)
 static void start_fenced(struct op_task *t)
 {
 	struct server *srv = t->d->srv;
-	struct host_cmd cmd = HOST_CMD_INIT;
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	int64_t now_ms = clock_boot_ms();
 	bool held = keeper_lock(&srv->store->keeper, now_ms) == LOCK_HELD;
 	pgu_command(srv, "run", &pgu_of(t->d)->task_upgrade, NULL, &cmd);
 	co_pg_start(&t->co, PG_START_PRIMARY, held ? srv->store->keeper.acked_until_ms : 0, &cmd,
 		now_ms + START_ORDER_MS);
-	host_cmd_done(&cmd);
 }
 
 /* The program keeps its result, so a second run after a restart of the worker only confirms it. */
