@@ -46,6 +46,12 @@ MUST_USE enum err_code backup_find_program(
 	const char *named, char out[static LIMIT_PATH], struct err *err);
 /* The name of a setting of this postgresql section that archives WAL elsewhere, or NULL. */
 const char *backup_rival_setting(const json_t *postgresql);
+/* A subquery for such a setting in another file of the server: "NAME in FILE line N", or null. The
+ * query around it gives pg_file_settings the name "files". */
+#define BACKUP_RIVAL_SQL                                                                           \
+	"(SELECT pg_catalog.format('%s in %s line %s', name, sourcefile, sourceline) FROM files"   \
+	" WHERE pg_catalog.lower(name) IN ('archive_command', 'archive_library')"                  \
+	" AND setting <> '' AND sourcefile <> pg_catalog.current_setting('config_file') LIMIT 1)"
 /* bootstrap_from for pgregent-backup, without "config". */
 json_t *backup_source_request(const struct backup_settings *set);
 /* The text of pgbackrest.conf. */

@@ -1,6 +1,7 @@
 /* A query for what goes wrong in PostgreSQL without affecting the HA rules: the archiver, waiting
  * commits, errors in its files. It shares the connection of the health checks, which fall back to
  * the HA cycle's query while it runs. Worker process. */
+#include "common/config/backup.h"
 #include "common/core/clock.h"
 #include "common/ext/json.h"
 #include "worker/explain/explain.h"
@@ -32,10 +33,7 @@ static const char query[] =
 	"'read_only', (SELECT pg_catalog.lower(setting) IN ('on', 'true', 'yes', '1')"
 	" FROM files WHERE applied"
 	" AND pg_catalog.lower(name) = 'default_transaction_read_only' LIMIT 1),"
-	"'archive_rival', (SELECT pg_catalog.format('%s in %s line %s', name, sourcefile, "
-	"sourceline)"
-	" FROM files WHERE pg_catalog.lower(name) IN ('archive_command', 'archive_library')"
-	" AND setting <> '' AND sourcefile <> pg_catalog.current_setting('config_file') LIMIT 1),"
+	"'archive_rival', " BACKUP_RIVAL_SQL ","
 	"'archive', (SELECT pg_catalog.json_build_object("
 	"'mode', pg_catalog.current_setting('archive_mode'), 'count', archived_count,"
 	"'last_wal', last_archived_wal, 'last_time', last_archived_time,"

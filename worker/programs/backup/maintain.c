@@ -3,6 +3,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/config/backup.h"
 #include "common/core/wait.h"
 #include "common/ext/json.h"
 #include "worker/programs/backup/settings.h"
@@ -23,11 +24,8 @@ void archive_flush(const struct repo *r)
 	repo_run_online(r, ASK_S, "check", NULL);
 }
 
-static const char settings_query[] =
-	"SELECT current_setting('archive_mode'), (SELECT format('%s in %s line %s', name, "
-	"sourcefile, sourceline) FROM pg_file_settings WHERE lower(name) IN ('archive_command', "
-	"'archive_library') AND setting <> '' AND sourcefile <> current_setting('config_file') "
-	"LIMIT 1)";
+static const char settings_query[] = "WITH files AS (SELECT * FROM pg_file_settings)"
+				     " SELECT current_setting('archive_mode'), " BACKUP_RIVAL_SQL;
 
 static void check_settings(struct job *j)
 {
