@@ -119,22 +119,13 @@ bool route_path(const char *target, char *out, size_t out_len)
 	return str_copy_n(out, out_len, target, len);
 }
 
-static int hex(char c)
-{
-	if (c >= '0' && c <= '9')
-		return c - '0';
-	if (c >= 'a' && c <= 'f')
-		return c - 'a' + 10;
-	return c >= 'A' && c <= 'F' ? c - 'A' + 10 : -1;
-}
-
 /* '+' and %XX; a broken escape stays as it is; a zero byte would end the string and is dropped. */
 static void decode(char *s)
 {
 	char *out = s;
 	for (; *s != '\0'; s++) {
-		if (*s == '%' && hex(s[1]) >= 0 && hex(s[2]) >= 0) {
-			char c = (char)(hex(s[1]) * 16 + hex(s[2]));
+		if (*s == '%' && str_hex_digit(s[1]) >= 0 && str_hex_digit(s[2]) >= 0) {
+			char c = (char)(str_hex_digit(s[1]) * 16 + str_hex_digit(s[2]));
 			s += 2;
 			if (c != '\0')
 				*out++ = c;

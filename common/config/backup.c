@@ -18,15 +18,6 @@
 #define YEAR_S	 (366 * DAY_S)
 #define NAME_SET "abcdefghijklmnopqrstuvwxyz0123456789-"
 
-static bool is_one_line(const char *text)
-{
-	for (; *text != '\0'; text++) {
-		if ((unsigned char)*text < ' ')
-			return false;
-	}
-	return true;
-}
-
 static void set_option(struct backup_repository *repo, const char *name, const char *value)
 {
 	if (value != NULL)
@@ -98,7 +89,7 @@ static enum err_code read_options(
 			return err_set(err, ERR_INVAL, 0,
 				"%s.options \"%.80s\" is not allowed: it is not an option of "
 				"pgBackRest, or the agent depends on its value",
-				at, is_one_line(name) ? name : "");
+				at, str_is_one_line(name) ? name : "");
 		if (json_is_null(value) || !json_text(value, text, sizeof(text)))
 			return err_set(err, ERR_INVAL, 0,
 				"%s.options.%.80s: a number, a Boolean or one line is allowed", at,
@@ -111,7 +102,7 @@ static enum err_code read_options(
 	/* The value is not shown, because it may be a secret. */
 	json_object_foreach(out->options, name, value)
 	{
-		if (!is_one_line(json_string_value(value)))
+		if (!str_is_one_line(json_string_value(value)))
 			return err_set(err, ERR_INVAL, 0,
 				"%s: the value for pgBackRest's %.80s has a control character", at,
 				name);
@@ -128,10 +119,10 @@ static enum err_code read_repository(
 		return err_set(err, ERR_INVAL, 0, "%s.repository is not defined.", at);
 	bool s3 = str_starts(text, "s3://");
 	if (!str_copy(place, sizeof(place), s3 ? text + strlen("s3://") : text) ||
-		(!s3 && place[0] != '/') || strstr(place, "//") != NULL || !is_one_line(text))
+		(!s3 && place[0] != '/') || strstr(place, "//") != NULL || !str_is_one_line(text))
 		return err_set(err, ERR_INVAL, 0,
 			"%s.repository \"%.200s\": an absolute path or s3://BUCKET/PATH is allowed",
-			at, is_one_line(text) ? text : "");
+			at, str_is_one_line(text) ? text : "");
 	if (strlen(place) > 1 && str_ends(place, "/"))
 		place[strlen(place) - 1] = '\0';
 	set_option(out, "repo1-path", place);
@@ -152,7 +143,7 @@ static enum err_code read_stanza(
 		return ERR_OK;
 	return err_set(err, ERR_INVAL, 0,
 		"%s.stanza \"%.80s\": a name of letters, digits, - and _ is allowed, except global",
-		at, name != NULL && is_one_line(name) ? name : "");
+		at, name != NULL && str_is_one_line(name) ? name : "");
 }
 
 static enum err_code read_number(const json_t *section, const char *key, const char *unit,
@@ -234,7 +225,7 @@ static enum err_code read_source_choices(
 	if (out->source_settings == SETTINGS_MERGE && !str_eq(word, "merge"))
 		return err_set(err, ERR_INVAL, 0,
 			"backup.bootstrap_from.settings \"%s\": merge, original or own is allowed",
-			is_one_line(word) ? word : "");
+			str_is_one_line(word) ? word : "");
 	return read_number(
 		section, "bootstrap_from.version", NULL, 10, 99, &out->source_version, err);
 }

@@ -142,13 +142,6 @@ static void copy_text(char *dst, size_t len, const json_t *v)
 		dst[0] = '\0';
 }
 
-static bool slot_name_ok(const char *name)
-{
-	size_t n = strlen(name);
-	return n > 0 && n < LIMIT_SLOT_NAME &&
-	       strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789_") == n;
-}
-
 static void permanent_slots(const json_t *doc, bool loud, struct settings *s)
 {
 	static const char *const keys[] = { "permanent_replication_slots", "permanent_slots",
@@ -168,7 +161,7 @@ static void permanent_slots(const json_t *doc, bool loud, struct settings *s)
 		struct permanent_slot p = { 0 };
 		if (s->permanent == NULL || s->permanent_count == LIMIT_SLOTS)
 			break;
-		bool ok = slot_name_ok(name) && str_copy(p.name, sizeof(p.name), name);
+		bool ok = str_is_slot_name(name) && str_copy(p.name, sizeof(p.name), name);
 		copy_text(p.database, sizeof(p.database), json_object_get(v, "database"));
 		copy_text(p.plugin, sizeof(p.plugin), json_object_get(v, "plugin"));
 		copy_text(

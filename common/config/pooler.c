@@ -18,20 +18,11 @@
 static const char *const reserved[] = { "listen_addr", "listen_port", "unix_socket_dir",
 	"auth_file", "auth_user", "auth_query", "pidfile", "user", "conffile", "syslog_ident" };
 
-static bool is_one_line(const char *text)
-{
-	for (; *text != '\0'; text++) {
-		if ((unsigned char)*text < ' ')
-			return false;
-	}
-	return true;
-}
-
 bool pooler_parameter_text(const json_t *value, char out[static LIMIT_PATH])
 {
 	if (json_is_boolean(value))
 		return str_copy(out, LIMIT_PATH, json_is_true(value) ? "1" : "0");
-	return !json_is_null(value) && json_text(value, out, LIMIT_PATH) && is_one_line(out);
+	return !json_is_null(value) && json_text(value, out, LIMIT_PATH) && str_is_one_line(out);
 }
 
 static enum err_code check_parameters(json_t *parameters, struct err *err)
@@ -75,7 +66,7 @@ static enum err_code read_listen(struct pooler_settings *set, enum pool_kind kin
 		return kind == POOL_READ
 			       ? ERR_OK
 			       : err_set(err, ERR_INVAL, 0, "pooler.listen is not defined.");
-	if (!json_text(value, text, sizeof(text)) || !is_one_line(text))
+	if (!json_text(value, text, sizeof(text)) || !str_is_one_line(text))
 		text[0] = '\0';
 	if (!local_split_address(text, -1, hosts, LIMIT_URL, port) || *port < 1 || *port > 65535 ||
 		hosts[strspn(hosts, "0123456789")] == '\0')
@@ -97,7 +88,7 @@ static enum err_code read_login(const json_t *tree, struct pooler_settings *set,
 	json_t *value;
 	json_object_foreach((json_t *)login, key, value)
 	{
-		if (json_is_string(value) && !is_one_line(json_string_value(value)))
+		if (json_is_string(value) && !str_is_one_line(json_string_value(value)))
 			return err_set(err, ERR_INVAL, 0,
 				"pooler.authentication.%.40s contains a control character: only "
 				"printable characters are allowed",

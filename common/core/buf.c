@@ -84,6 +84,29 @@ void buf_add_shown(struct buf *b, const char *s)
 	}
 }
 
+void buf_add_quoted(struct buf *b, char quote, const char *text)
+{
+	buf_add(b, &quote, 1);
+	for (; *text != '\0'; text++) {
+		if (*text == quote)
+			buf_add(b, &quote, 1);
+		buf_add(b, text, 1);
+	}
+	buf_add(b, &quote, 1);
+}
+
+void buf_add_percent_encoded(struct buf *b, const char *text, const char *also)
+{
+	static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
+				    "0123456789-._~";
+	for (const char *p = text; *p != '\0'; p++) {
+		if (strchr(plain, *p) != NULL || strchr(also, *p) != NULL)
+			buf_add(b, p, 1);
+		else
+			buf_addf(b, "%%%02X", (unsigned char)*p);
+	}
+}
+
 void buf_consume(struct buf *b, size_t n)
 {
 	if (n >= b->len)

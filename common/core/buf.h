@@ -28,6 +28,10 @@ void buf_addv(struct buf *b, const char *fmt, va_list ap);
 /* Text of a user for a message: control characters are written out, so that it stays one line and
  * moves no cursor. */
 void buf_add_shown(struct buf *b, const char *s);
+/* Between two quotes, and with each quote in it doubled. */
+void buf_add_quoted(struct buf *b, char quote, const char *text);
+/* As part of a URL. also: what stays as it is besides letters, digits and "-._~". */
+void buf_add_percent_encoded(struct buf *b, const char *text, const char *also);
 void buf_consume(struct buf *b, size_t n); /* drop n bytes from the front */
 void buf_reset(struct buf *b);		   /* empty, keeps memory, clears the failure */
 void buf_done(struct buf *b);

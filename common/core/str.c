@@ -81,6 +81,38 @@ bool str_ends(const char *s, const char *suffix)
 	return a >= b && strcmp(s + a - b, suffix) == 0;
 }
 
+bool str_is_one_line(const char *s)
+{
+	for (; *s != '\0'; s++) {
+		if ((unsigned char)*s < ' ')
+			return false;
+	}
+	return true;
+}
+
+int str_hex_digit(char c)
+{
+	if (c >= '0' && c <= '9')
+		return c - '0';
+	if (c >= 'a' && c <= 'f')
+		return c - 'a' + 10;
+	return c >= 'A' && c <= 'F' ? c - 'A' + 10 : -1;
+}
+
+void str_copy_first_line(char *dst, size_t dst_len, const char *text, size_t len)
+{
+	size_t n = 0;
+	while (len > 0 && isspace((unsigned char)*text)) {
+		text++;
+		len--;
+	}
+	for (; n < len && n + 1 < dst_len && text[n] != '\n' && text[n] != '\0'; n++)
+		dst[n] = isprint((unsigned char)text[n]) ? text[n] : ' ';
+	while (n > 0 && dst[n - 1] == ' ')
+		n--;
+	dst[n] = '\0';
+}
+
 bool str_among(const char *word, const char *const *words)
 {
 	while (*words != NULL && !str_eq(word, *words))

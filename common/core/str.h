@@ -20,6 +20,10 @@ bool str_eq(const char *a, const char *b);	  /* NULL equals NULL only */
 bool str_eq_nocase(const char *a, const char *b); /* ASCII case only */
 bool str_starts(const char *s, const char *prefix);
 bool str_ends(const char *s, const char *suffix);
+bool str_is_one_line(const char *s); /* no byte below the blank */
+int str_hex_digit(char c);	     /* its value, in either case; -1 = not a digit */
+/* The first line of len bytes, without what would break a log line; cut to fit. */
+void str_copy_first_line(char *dst, size_t dst_len, const char *text, size_t len);
 /* Whether word is one of the words; the last of them is NULL. */
 bool str_among(const char *word, const char *const *words);
 bool str_among_nocase(const char *word, const char *const *words);
@@ -36,6 +40,7 @@ void str_from_lsn(uint64_t lsn, char out[static 20]);
 /* Member name to replication slot name: small letters as in lower.h, '-' and '.' to '_', else
  * u%04d; at most 63 bytes. */
 void str_slot_name(const char *member, char out[static 64]);
+bool str_is_slot_name(const char *name); /* PostgreSQL accepts it */
 /* Scope to the name of a service in DNS: small letters, '.', '_' and blanks to '-', else u%04d; at
  * most 230 bytes. */
 void str_service_name(const char *scope, char out[static 231]);

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "common/core/limits.h"
 #include "common/core/lower.h"
@@ -98,4 +99,11 @@ void str_slot_name(const char *member, char out[static 64])
 void str_service_name(const char *scope, char out[static 231])
 {
 	small_name(scope, service_piece, out, 231);
+}
+
+bool str_is_slot_name(const char *name)
+{
+	size_t n = strlen(name);
+	return n > 0 && n < LIMIT_SLOT_NAME &&
+	       strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789_") == n;
 }

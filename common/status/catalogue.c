@@ -171,10 +171,7 @@ static void add_identifier(struct buf *out, const char *text)
 {
 	AUTO(buf) shown = BUF_INIT(ENTRY_TEXT_BYTES);
 	buf_add_shown(&shown, text);
-	buf_adds(out, "\"");
-	for (const char *p = buf_str(&shown); *p != '\0'; p++)
-		buf_addf(out, *p == '"' ? "%c\"" : "%c", *p);
-	buf_adds(out, "\"");
+	buf_add_quoted(out, '"', buf_str(&shown));
 }
 
 static void add_number(struct buf *out, const char *field, int64_t value)

@@ -65,14 +65,14 @@ static enum err_code call_ec2(
 static void add_tag(struct buf *form, int number, const char *key, const char *value)
 {
 	buf_addf(form, "&Tag.%d.Key=%s&Tag.%d.Value=", number, key, number);
-	web_add_escaped(form, value);
+	buf_add_percent_encoded(form, value, "");
 }
 
 static enum err_code tag_instance(const struct tagging *t, struct web_answer *out, struct err *err)
 {
 	AUTO(buf) form = BUF_INIT(FORM_MAX);
 	buf_adds(&form, "Action=CreateTags" VERSION "&ResourceId.1=");
-	web_add_escaped(&form, t->aws->instance);
+	buf_add_percent_encoded(&form, t->aws->instance, "");
 	add_tag(&form, 1, "Role", t->role);
 	return call_ec2(t->aws, &form, out, err);
 }
@@ -84,7 +84,7 @@ static enum err_code tag_volumes(const struct tagging *t, struct web_answer *out
 	AUTO(buf) name = BUF_INIT(FORM_MAX);
 	buf_adds(&ask, "Action=DescribeVolumes" VERSION
 		       "&Filter.1.Name=attachment.instance-id&Filter.1.Value.1=");
-	web_add_escaped(&ask, t->aws->instance);
+	buf_add_percent_encoded(&ask, t->aws->instance, "");
 	enum err_code rc = call_ec2(t->aws, &ask, out, err);
 	if (rc != ERR_OK)
 		return rc;

@@ -59,7 +59,7 @@ int aws_add_volumes(struct buf *form, const char *xml)
 			continue;
 		count++;
 		buf_addf(form, "&ResourceId.%d=", count);
-		web_add_escaped(form, ids[i]);
+		buf_add_percent_encoded(form, ids[i], "");
 	}
 	return count;
 }

@@ -183,14 +183,14 @@ static enum outcome carry_out(
 	char id[LIMIT_NAME] = "", state[16] = "";
 	AUTO(buf) path = BUF_INIT(WEB_URL_MAX);
 	buf_adds(&path, "servers/");
-	web_add_escaped(&path, b->server);
+	buf_add_percent_encoded(&path, b->server, "");
 	buf_adds(&path, "/operations");
 	if (!ask(b, name, buf_str(&path), order,
 		    (struct wanted){ "operation_id", NULL, id, sizeof(id) }))
 		return UNKNOWN;
 	log_info("%s: started, operation=%s", name, id);
 	buf_adds(&path, "/");
-	web_add_escaped(&path, id);
+	buf_add_percent_encoded(&path, id, "");
 	for (;;) {
 		if (!ask(b, name, buf_str(&path), NULL,
 			    (struct wanted){ "status", STATES, state, sizeof(state) }))

@@ -82,15 +82,3 @@ bool web_join(const char *base, const char *path, char *out, size_t out_len)
 	       str_format(out, out_len, "%.*s%.*s%.*s%s%s", scheme_len, base, (int)host_len, host,
 		       (int)dir_len, rest, dir_len == 0 ? "/" : "", path);
 }
-
-void web_add_escaped(struct buf *out, const char *text)
-{
-	static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
-				    "0123456789-._~";
-	for (const char *p = text; *p != '\0'; p++) {
-		if (strchr(plain, *p) != NULL)
-			buf_add(out, p, 1);
-		else
-			buf_addf(out, "%%%02X", (unsigned char)*p);
-	}
-}

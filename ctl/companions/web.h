@@ -32,5 +32,3 @@ void web_answer_done(struct web_answer *a);
  * behind the last slash. A login in base is left out. False: base is no URL of HTTP, or too long.
  */
 MUST_USE bool web_join(const char *base, const char *path, char *out, size_t out_len);
-/* The text as one part of a path or of a form. */
-void web_add_escaped(struct buf *out, const char *text);

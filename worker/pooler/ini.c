@@ -9,6 +9,7 @@
 
 #include "common/config/params.h"
 #include "common/config/value.h"
+#include "common/core/buf.h"
 #include "common/core/hash.h"
 #include "common/core/runfile.h"
 #include "common/core/str.h"
@@ -113,17 +114,6 @@ static void add_timeouts(const struct pool *pool, struct buf *out)
 		(long long)(timeout_ms / 2000 + 1));
 }
 
-static void add_quoted(struct buf *out, char quote, const char *text)
-{
-	buf_add(out, &quote, 1);
-	for (; *text != '\0'; text++) {
-		if (*text == quote)
-			buf_add(out, &quote, 1);
-		buf_add(out, text, 1);
-	}
-	buf_add(out, &quote, 1);
-}
-
 /* auth_user stands in the line of the databases, because a reload changes it only there. template1
  * has none: even a failed login would leave a connection to it, which blocks CREATE DATABASE. */
 static void render_ini(const struct pool *pool, struct buf *out)
@@ -137,7 +127,7 @@ static void render_ini(const struct pool *pool, struct buf *out)
 		"; The agent writes this file. Change the section pooler of its configuration.\n"
 		"[databases]\ntemplate1 = host=%s port=%s\n* = host=%s port=%s auth_user=",
 		server->host, server->port, server->host, server->port);
-	add_quoted(out, '\'', pl->set.user);
+	buf_add_quoted(out, '\'', pl->set.user);
 	buf_addf(out,
 		"\n\n[pgbouncer]\nlisten_addr = %s\nlisten_port = %d\nunix_socket_dir = %s\n"
 		"auth_file = %s/" USERS_FILE "\n",
@@ -156,9 +146,9 @@ static void render_ini(const struct pool *pool, struct buf *out)
 
 static void render_users(const struct pool *pool, struct buf *out)
 {
-	add_quoted(out, '"', pool->pooler->set.user);
+	buf_add_quoted(out, '"', pool->pooler->set.user);
 	buf_adds(out, " ");
-	add_quoted(out, '"', pool->pooler->set.password);
+	buf_add_quoted(out, '"', pool->pooler->set.password);
 	buf_adds(out, "\n");
 }
 

@@ -70,21 +70,6 @@ static const struct {
 			     "cert and key" },
 };
 
-/* The first line, without what would break a log line. */
-static void take_words(struct consul_said *out, const char *text, size_t len)
-{
-	size_t n = 0;
-	while (len > 0 && isspace((unsigned char)*text)) {
-		text++;
-		len--;
-	}
-	for (; n < len && n + 1 < sizeof(out->text) && text[n] != '\n' && text[n] != '\0'; n++)
-		out->text[n] = isprint((unsigned char)text[n]) ? text[n] : ' ';
-	while (n > 0 && out->text[n - 1] == ' ')
-		n--;
-	out->text[n] = '\0';
-}
-
 int64_t consul_duration_ms(const char *text)
 {
 	static const struct {
@@ -134,7 +119,8 @@ static bool take_meaning(struct consul_said *out)
 static void read_txn(const json_t *errors, struct consul_said *out)
 {
 	const char *first = json_path_str(json_array_get(errors, 0), "What");
-	take_words(out, first != NULL ? first : "refused", first != NULL ? strlen(first) : 7);
+	str_copy_first_line(out->text, sizeof(out->text), first != NULL ? first : "refused",
+		first != NULL ? strlen(first) : 7);
 	out->undone = true;
 	for (size_t i = 0; i < ARRAY_LEN(conflicts); i++) {
 		if (strstr(out->text, conflicts[i]) != NULL) {
@@ -176,7 +162,7 @@ void consul_read_answer(
 	*out = (struct consul_said){ .verdict = CONSUL_SAYS_OK };
 	const json_t *errors = json_object_get(body, "Errors");
 	if (r->status == 0) {
-		take_words(out, r->text, strlen(r->text));
+		str_copy_first_line(out->text, sizeof(out->text), r->text, strlen(r->text));
 		out->verdict = CONSUL_SAYS_AGAIN;
 		out->undone = r->unsent;
 	} else if (r->status != 200 && r->status < 400) {
@@ -187,10 +173,10 @@ void consul_read_answer(
 		read_txn(errors, out);
 		return;
 	} else if (r->status >= 400) {
-		take_words(out, r->body, r->len);
+		str_copy_first_line(out->text, sizeof(out->text), r->body, r->len);
 		read_status(r, out);
 	} else if (!is_expected(path, r, body)) {
-		take_words(out, r->body, r->len);
+		str_copy_first_line(out->text, sizeof(out->text), r->body, r->len);
 		if (out->text[0] == '\0')
 			(void)snprintf(out->text, sizeof(out->text), "HTTP 200 without a body");
 		out->verdict = CONSUL_SAYS_AGAIN;

@@ -34,7 +34,7 @@ static void test_join(void **state)
 	}
 	assert_false(web_join("http://h", "status", url, 8));
 	AUTO(buf) out = BUF_INIT(100);
-	web_add_escaped(&out, "a-b_c.~9/&= \xc3\xa9");
+	buf_add_percent_encoded(&out, "a-b_c.~9/&= \xc3\xa9", "");
 	assert_string_equal(buf_str(&out), "a-b_c.~9%2F%26%3D%20%C3%A9");
 }
 

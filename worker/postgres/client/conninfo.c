@@ -156,13 +156,6 @@ static bool parse_words(const char *p, struct conninfo *out)
 	}
 }
 
-static int hex(char c)
-{
-	if (isdigit((unsigned char)c))
-		return c - '0';
-	return isxdigit((unsigned char)c) ? tolower((unsigned char)c) - 'a' + 10 : -1;
-}
-
 /* Percent decoding of text[0..n-1] into the word. */
 static bool set_decoded(struct conninfo *out, const char *key, const char *text, size_t n)
 {
@@ -171,8 +164,10 @@ static bool set_decoded(struct conninfo *out, const char *key, const char *text,
 	for (size_t i = 0; i < n; i++) {
 		if (len + 1 >= sizeof(value))
 			return false;
-		if (text[i] == '%' && i + 2 < n && hex(text[i + 1]) >= 0 && hex(text[i + 2]) >= 0) {
-			value[len++] = (char)(hex(text[i + 1]) * 16 + hex(text[i + 2]));
+		if (text[i] == '%' && i + 2 < n && str_hex_digit(text[i + 1]) >= 0 &&
+			str_hex_digit(text[i + 2]) >= 0) {
+			value[len++] = (char)(str_hex_digit(text[i + 1]) * 16 +
+					      str_hex_digit(text[i + 2]));
 			i += 2;
 		} else {
 			value[len++] = text[i];

@@ -19,11 +19,5 @@ void sql_add_literal(struct buf *b, const char *text)
 
 void sql_add_ident(struct buf *b, const char *text)
 {
-	buf_adds(b, "\"");
-	for (; *text != '\0'; text++) {
-		if (*text == '"')
-			buf_adds(b, "\"");
-		buf_add(b, text, 1);
-	}
-	buf_adds(b, "\"");
+	buf_add_quoted(b, '"', text);
 }

@@ -26,17 +26,10 @@ static bool needs_quotes(const char *name)
 
 static void add_quoted_name(struct buf *out, const char *name)
 {
-	if (!needs_quotes(name)) {
+	if (needs_quotes(name))
+		buf_add_quoted(out, '"', name);
+	else
 		buf_adds(out, name);
-		return;
-	}
-	buf_adds(out, "\"");
-	for (const char *p = name; *p != '\0'; p++) {
-		buf_add(out, p, 1);
-		if (*p == '"')
-			buf_add(out, p, 1);
-	}
-	buf_adds(out, "\"");
 }
 
 bool sync_names_write(const char (*names)[LIMIT_NAME], unsigned count, int num, bool quorum,

@@ -151,13 +151,6 @@ enum err_code pgdir_clean_auto_conf(
 
 /* ---- replication slots ---- */
 
-static bool slot_name_ok(const char *s)
-{
-	size_t n = strlen(s);
-	return n > 0 && n < LIMIT_SLOT_NAME &&
-	       strspn(s, "abcdefghijklmnopqrstuvwxyz0123456789_") == n;
-}
-
 /* A slot directory holds a state file and some spill files: one bounded walk. */
 static enum err_code remove_small_tree(const char *path, struct err *err)
 {
@@ -177,7 +170,7 @@ static enum err_code remove_small_tree(const char *path, struct err *err)
 enum err_code pgdir_write_slot(
 	const struct fs *fs, const char *slot, const void *bytes, size_t len, struct err *err)
 {
-	if (!slot_name_ok(slot))
+	if (!str_is_slot_name(slot))
 		return err_set(err, ERR_INVAL, EINVAL, "slot name \"%s\"", slot);
 	char dir[LIMIT_PATH], temp[LIMIT_PATH], state[LIMIT_PATH];
 	if (!str_format(dir, sizeof(dir), "%s/pg_replslot/%s", fs->data_dir, slot) ||

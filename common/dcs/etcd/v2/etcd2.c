@@ -92,7 +92,7 @@ static void grant(struct dcs_layer *l, const struct dcs_way *way)
 static void put_body(struct buf *out, const char *value, int64_t ttl_ms)
 {
 	buf_adds(out, "value=");
-	etcd2_add_escaped(out, value, "");
+	buf_add_percent_encoded(out, value, "");
 	if (ttl_ms != 0)
 		buf_addf(out, "&ttl=%lld", (long long)(ttl_ms / 1000));
 }

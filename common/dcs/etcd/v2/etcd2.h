@@ -79,7 +79,6 @@ void etcd2_call_give_up(struct etcd_tries *t, const char *why);
 void etcd2_http_request(struct etcd2 *e, struct http_request *req);
 MUST_USE bool etcd2_url(const struct etcd2 *e, const char *endpoint, const char *key,
 	const char *query, struct buf *out);
-void etcd2_add_escaped(struct buf *out, const char *text, const char *also);
 
 /* leader_key.c: what the layer wants of the leader key. */
 void etcd2_leader_write(struct etcd2 *e, const struct dcs_call *c, const char *guard,

@@ -232,7 +232,7 @@ static void change(struct etcd2 *e, struct step *s)
 	bool unseen = s->what == RENEW && e->refreshes;
 	if (s->what != GIVE_BACK && !unseen) {
 		buf_adds(&body, "value=");
-		etcd2_add_escaped(&body, e->l.name, "");
+		buf_add_percent_encoded(&body, e->l.name, "");
 		buf_adds(&body, "&");
 	}
 	switch (s->what) {

@@ -32,28 +32,15 @@ void etcd2_http_request(struct etcd2 *e, struct http_request *req)
 	}
 }
 
-/* also: what stays as it is besides letters, digits and "-._~". */
-void etcd2_add_escaped(struct buf *out, const char *text, const char *also)
-{
-	static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
-				    "0123456789-._~";
-	for (const char *p = text; *p != '\0'; p++) {
-		if (strchr(plain, *p) != NULL || strchr(also, *p) != NULL)
-			buf_add(out, p, 1);
-		else
-			buf_addf(out, "%%%02X", (unsigned char)*p);
-	}
-}
-
 bool etcd2_url(const struct etcd2 *e, const char *endpoint, const char *key, const char *query,
 	struct buf *out)
 {
 	buf_adds(out, endpoint);
 	if (!str_starts(key, "/v2")) {
 		buf_adds(out, "/v2/keys");
-		etcd2_add_escaped(out, e->l.prefix, "/");
+		buf_add_percent_encoded(out, e->l.prefix, "/");
 	}
-	etcd2_add_escaped(out, key, "/");
+	buf_add_percent_encoded(out, key, "/");
 	/* A directory is named without its slash. */
 	if (out->len > 0 && out->data[out->len - 1] == '/')
 		out->data[--out->len] = '\0';

@@ -113,21 +113,6 @@ static const struct {
 		"the port may use TLS (protocol: https is needed), or belong to another service" },
 };
 
-/* The first line, without what would break a log line. */
-static void take_words(struct etcd_said *out, const char *text, size_t len)
-{
-	size_t n = 0;
-	while (len > 0 && isspace((unsigned char)*text)) {
-		text++;
-		len--;
-	}
-	for (; n < len && n + 1 < sizeof(out->text) && text[n] != '\n' && text[n] != '\0'; n++)
-		out->text[n] = isprint((unsigned char)text[n]) ? text[n] : ' ';
-	while (n > 0 && out->text[n - 1] == ' ')
-		n--;
-	out->text[n] = '\0';
-}
-
 static const char *foreign_hint(const char *text)
 {
 	for (size_t i = 0; i < ARRAY_LEN(by_foreign_words); i++) {
@@ -140,7 +125,7 @@ static const char *foreign_hint(const char *text)
 static void read_foreign(const struct http_reply *r, struct etcd_said *out)
 {
 	char words[sizeof(out->text)];
-	take_words(out, r->body, r->len);
+	str_copy_first_line(out->text, sizeof(out->text), r->body, r->len);
 	memcpy(words, out->text, sizeof(words));
 	(void)snprintf(out->text, sizeof(out->text), "HTTP %ld%s%s", r->status,
 		words[0] != '\0' ? ": " : "", words);
@@ -192,7 +177,7 @@ static void read_error(const struct http_reply *r, const json_t *body, struct et
 {
 	int64_t code;
 	const char *text = words_of(body, &code);
-	take_words(out, text, strlen(text));
+	str_copy_first_line(out->text, sizeof(out->text), text, strlen(text));
 	bool foreign = code <= 0 || code >= (int64_t)ARRAY_LEN(by_code);
 	if (foreign)
 		code = code_of_status(r->status);
@@ -223,7 +208,7 @@ void etcd_read_answer(const struct http_reply *r, const json_t *body, struct etc
 {
 	*out = (struct etcd_said){ .verdict = ETCD_SAYS_OK };
 	if (r->status == 0) {
-		take_words(out, r->text, strlen(r->text));
+		str_copy_first_line(out->text, sizeof(out->text), r->text, strlen(r->text));
 		out->verdict = ETCD_SAYS_ELSEWHERE;
 		out->undone = r->unsent;
 		out->hint = foreign_hint(r->text);
