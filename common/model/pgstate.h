@@ -176,3 +176,11 @@ static inline uint64_t pg_sql_position(const struct pg_sql *s)
 	uint64_t received = s->written_lsn > s->receive_lsn ? s->written_lsn : s->receive_lsn;
 	return received > s->replay_lsn ? received : s->replay_lsn;
 }
+
+const struct pg_slot *pg_sql_slot_peek(const struct pg_sql *s, const char *name); /* NULL = none */
+
+/* The newest timeline that pg_control names. */
+static inline uint32_t pg_control_timeline(const struct pg_control *c)
+{
+	return c->min_recovery_tli > c->checkpoint_tli ? c->min_recovery_tli : c->checkpoint_tli;
+}

@@ -21,9 +21,7 @@ static void identify(struct seq_clone_check *s, const struct pg_target *member)
 
 static uint32_t control_timeline(const struct pg_control *c)
 {
-	uint32_t timeline =
-		c->min_recovery_tli > c->checkpoint_tli ? c->min_recovery_tli : c->checkpoint_tli;
-	return c->valid ? timeline : 0;
+	return c->valid ? pg_control_timeline(c) : 0;
 }
 
 /* A mistyped data_dir must not cost somebody else's files. */

@@ -15,6 +15,7 @@
 #include "common/core/str.h"
 #include "common/core/files_msgs.h"
 #include "common/model/defaults.h"
+#include "common/model/pgstate.h"
 #include "worker/postgres/operations/argv.h"
 #include "worker/postgres/config/file_text.h"
 #include "worker/postgres/client/state_query.h"
@@ -166,11 +167,6 @@ static void restore_hba(struct seq_start *s)
 	co_files(&s->co, FILES_RESTORE_CONFIGS, 0, 0, 0, tail.data, tail.len, FILES_MS);
 }
 
-static uint64_t control_timeline(const struct pg_control *c)
-{
-	return c->min_recovery_tli > c->checkpoint_tli ? c->min_recovery_tli : c->checkpoint_tli;
-}
-
 void seq_start_step(struct co *co)
 {
 	struct seq_start *s = (struct seq_start *)co;
@@ -197,8 +193,8 @@ void seq_start_step(struct co *co)
 	if (!co->ok)
 		goto failed;
 	if (s->role != PG_ROLE_PRIMARY && s->files.control.valid) {
-		co_files(co, FILES_TIMELINES_DROP, 0, 0, control_timeline(&s->files.control), NULL,
-			0, FILES_MS);
+		co_files(co, FILES_TIMELINES_DROP, 0, 0, pg_control_timeline(&s->files.control),
+			NULL, 0, FILES_MS);
 		CO_WAIT(co);
 		if (!co->ok)
 			log_warning(

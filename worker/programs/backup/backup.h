@@ -176,7 +176,6 @@ void inspect_copy(const struct replay *p, struct buf *out_faults); /* in sentenc
 struct path postgres_dir(const struct job *j);
 int postgres_major(const struct job *j);
 void replay_run(const struct job *j, struct replay *p);
-int64_t control_timeline(const struct pg_control *k);
 
 /* layout.c */
 struct path layout_obstacle(const struct job *j);  /* "" = none */

@@ -66,7 +66,7 @@ bool layout_data_is_archived(const struct job *j)
 {
 	static struct lineage l; /* large */
 	struct pg_control k = data_control(j->data.s);
-	int64_t timeline = control_timeline(&k);
+	int64_t timeline = pg_control_timeline(&k);
 	struct repo r;
 	if (!k.valid || request_text(j, "own.config")[0] == '\0' || has_wal_after(j, timeline) ||
 		!repo_open(j, "own", request_text(j, "system_id"), 0, &r) ||

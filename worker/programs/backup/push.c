@@ -37,7 +37,7 @@ static bool give_up(const struct job *j, const char *name)
 {
 	struct pg_control control = data_control(j->data.s);
 	int64_t timeline = strtoll(path_of("%.8s", name).s, NULL, 16);
-	if (!control.valid || timeline == 0 || timeline >= control_timeline(&control))
+	if (!control.valid || timeline == 0 || timeline >= pg_control_timeline(&control))
 		return false;
 	fprintf(stderr,
 		"pgregent-backup: not archiving %s: its timeline has ended, and the archive has "

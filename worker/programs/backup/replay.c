@@ -56,11 +56,6 @@ int postgres_major(const struct job *j)
 	return program_version_number(version) / 10000;
 }
 
-int64_t control_timeline(const struct pg_control *k)
-{
-	return k->min_recovery_tli > k->checkpoint_tli ? k->min_recovery_tli : k->checkpoint_tli;
-}
-
 static void PRINTF(2, 3) add(struct arguments *a, const char *fmt, ...)
 {
 	char *text;

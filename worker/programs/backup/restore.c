@@ -117,9 +117,9 @@ static struct pg_control need_old_data(const struct job *j, const struct restore
 static struct pg_control need_old_data_to_lead(const struct job *j, const struct restore *r)
 {
 	struct pg_control k = need_old_data(j, r);
-	if (control_timeline(&k) < r->data_replaced)
+	if (pg_control_timeline(&k) < r->data_replaced)
 		fail("its old data is of timeline %lld, and lacks the commits of timeline %lld",
-			(long long)control_timeline(&k), (long long)r->data_replaced);
+			(long long)pg_control_timeline(&k), (long long)r->data_replaced);
 	return k;
 }
 
@@ -141,7 +141,7 @@ static void respond_position(struct job *j, struct pg_control k)
 {
 	if (!k.valid)
 		fail("its data directory has no valid pg_control");
-	respond_with(j, "timeline", json_integer(control_timeline(&k)));
+	respond_with(j, "timeline", json_integer(pg_control_timeline(&k)));
 	respond_with(j, "lsn", lsn_json(control_lsn(&k)));
 	respond_with(j, "was_primary", json_boolean(k.min_recovery_lsn == 0));
 }
@@ -319,10 +319,10 @@ static void extend_to_latest(
 	if (l.timeline != r->timeline)
 		fail("the timeline has changed since the restore began");
 	struct pg_control k = data_control(repo->j->data.s);
-	if (k.valid && control_timeline(&k) > r->timeline)
+	if (k.valid && pg_control_timeline(&k) > r->timeline)
 		fail("the archive has no WAL of timeline %lld yet, on which this member is: give "
 		     "--timeline %lld to restore without it",
-			(long long)control_timeline(&k), (long long)r->timeline);
+			(long long)pg_control_timeline(&k), (long long)r->timeline);
 	*wal = path_of("%s/pg_wal", repo->j->data.s);
 	p->more_wal = files_exist(wal->s) ? wal->s : NULL;
 }
@@ -351,7 +351,7 @@ static int64_t replaced_timeline(const struct repo *r)
 {
 	struct pg_control k = data_control(r->j->data.s);
 	int64_t archived = newest_archived(r);
-	return k.valid && control_timeline(&k) > archived ? control_timeline(&k) : archived;
+	return k.valid && pg_control_timeline(&k) > archived ? pg_control_timeline(&k) : archived;
 }
 
 /* Returns the new timeline. A copy that an earlier release has prepared has no stop in its note:
@@ -419,7 +419,7 @@ static void promote_old_data(const struct job *j, const struct restore *r, json_
 	struct repo repo;
 	struct path dir = dir_of(j, note);
 	struct pg_control k = data_control(dir.s);
-	struct replay replay = { .repo = &repo, .dir = dir.s, .timeline = control_timeline(&k) };
+	struct replay replay = { .repo = &repo, .dir = dir.s, .timeline = pg_control_timeline(&k) };
 	repo_need(j, &repo);
 	promote_above(&repo, &replay, r->data_timeline - 1);
 	json_object_del(note, "promote_later");
@@ -470,12 +470,13 @@ void step_join(struct job *j)
 			(long long)r.data_timeline);
 	/* pg_control does not say where the WAL of a crashed primary ends. */
 	bool crashed = k.min_recovery_lsn == 0 && k.state != PG_DB_SHUTDOWNED;
-	if (!k.valid || crashed || control_timeline(&k) >= r.data_timeline ||
-		!lineage_has(&l, control_timeline(&k), control_lsn(&k) + (k.min_recovery_lsn == 0)))
+	if (!k.valid || crashed || pg_control_timeline(&k) >= r.data_timeline ||
+		!lineage_has(
+			&l, pg_control_timeline(&k), control_lsn(&k) + (k.min_recovery_lsn == 0)))
 		fail("the copy in %s is not part of the history of timeline %lld", dir.s,
 			(long long)r.data_timeline);
 	int64_t highest = timelines_highest(&repo);
-	timelines_fetch(&repo, dir.s, control_timeline(&k), highest);
+	timelines_fetch(&repo, dir.s, pg_control_timeline(&k), highest);
 	struct path first = segment_name(&repo, r.data_timeline, l.rows[l.count - 1].end);
 	struct path file = path_of("%s/pg_wal/%s", dir.s, first.s);
 	repo_run(&repo, ASK_S,

@@ -7,6 +7,7 @@
 
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/pgstate.h"
 #include "worker/server/backup/backup.h"
 #include "worker/server/slots/slots.h"
 
@@ -156,15 +157,6 @@ void slot_records_put(struct server *srv, json_t *status)
 
 /* ---- on the primary ---- */
 
-static const struct pg_slot *slot_peek(const struct pg_sql *f, const char *name)
-{
-	for (unsigned i = 0; i < f->slot_count; i++) {
-		if (str_eq(f->slots[i].name, name))
-			return &f->slots[i];
-	}
-	return NULL;
-}
-
 static void note_missing(const struct server *srv, struct known_slot *e)
 {
 	/* With the tag nostream the agent itself drops logical slots. */
@@ -243,7 +235,7 @@ static void follow_primary(struct server *srv)
 	}
 	for (unsigned i = 0; i < set->permanent_count; i++) {
 		const char *name = set->permanent[i].name;
-		const struct pg_slot *slot = slot_peek(&srv->probe.facts, name);
+		const struct pg_slot *slot = pg_sql_slot_peek(&srv->probe.facts, name);
 		struct known_slot *e = find(all, name);
 		if (!set->permanent[i].logical)
 			continue;

@@ -6,6 +6,7 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/model/pgstate.h"
 #include "worker/ha/slots/slot_ready.h"
 
 #define SQL_MS 5000
@@ -84,15 +85,6 @@ static void put(json_t *map, const char *slot, enum slot_state state)
 	json_object_set_new(map, slot, json_string(slot_state_word(state)));
 }
 
-static const struct pg_slot *slot_peek(const struct pg_sql *f, const char *name)
-{
-	for (unsigned i = 0; i < f->slot_count; i++) {
-		if (str_eq(f->slots[i].name, name))
-			return &f->slots[i];
-	}
-	return NULL;
-}
-
 /* Ready copies are listed also before the leader's key names their slots, since a switchover may be
  * waiting for them. Any other state is listed only for a slot that the leader has. */
 static void describe_copies(const struct server *srv, const struct member *leader, json_t *map)
@@ -110,7 +102,7 @@ static void describe_copies(const struct server *srv, const struct member *leade
 		const struct slot_report *s = &leader->slots[i];
 		if (s->state == SLOT_FAILOVER || s->state == SLOT_PERMANENT)
 			put(map, s->name,
-				slot_copy_state(slot_peek(f, s->name), s->state, wal_begin));
+				slot_copy_state(pg_sql_slot_peek(f, s->name), s->state, wal_begin));
 	}
 }
 

@@ -175,15 +175,6 @@ static void run(struct server *srv, const char *sql, const char *const *args, un
 		log_warning("could not update a replication slot: %s", err.text);
 }
 
-static const struct pg_slot *existing(const struct server *srv, const char *name)
-{
-	for (unsigned i = 0; i < srv->probe.facts.slot_count; i++) {
-		if (strcmp(srv->probe.facts.slots[i].name, name) == 0)
-			return &srv->probe.facts.slots[i];
-	}
-	return NULL;
-}
-
 /* Its consumer may have reconnected already. True = a statement was sent. */
 static bool drop_diverged(struct server *srv)
 {
@@ -317,7 +308,7 @@ void slots_sync(struct server *srv)
 	slots_logical_sync(srv, &in, &srv->slots->plan);
 	for (unsigned i = 0; i < srv->slots->plan.count; i++) {
 		const struct slot_wanted *want = &srv->slots->plan.slot[i];
-		const struct pg_slot *s = existing(srv, want->name);
+		const struct pg_slot *s = pg_sql_slot_peek(&srv->probe.facts, want->name);
 		if (!want->logical && (s == NULL || !s->logical) && physical_one(srv, &in, want, s))
 			return;
 	}

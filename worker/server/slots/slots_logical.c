@@ -89,20 +89,11 @@ static bool to_database(struct server *srv, struct pgc *c, const char *database)
 	return ok;
 }
 
-static const struct pg_slot *existing(const struct server *srv, const char *name)
-{
-	for (unsigned i = 0; i < srv->probe.facts.slot_count; i++) {
-		if (strcmp(srv->probe.facts.slots[i].name, name) == 0)
-			return &srv->probe.facts.slots[i];
-	}
-	return NULL;
-}
-
 /* ---- invalidated slots ---- */
 
 static bool is_invalid(const struct server *srv, const char *name)
 {
-	const struct pg_slot *s = existing(srv, name);
+	const struct pg_slot *s = pg_sql_slot_peek(&srv->probe.facts, name);
 	return s != NULL && s->logical && s->invalidated && !s->synced;
 }
 
@@ -147,7 +138,7 @@ static void invalid_report(struct server *srv, const struct slots_plan *plan)
 	char lsn[20];
 	for (unsigned i = 0; i < plan->count; i++) {
 		const char *name = plan->slot[i].name;
-		const struct pg_slot *s = existing(srv, name);
+		const struct pg_slot *s = pg_sql_slot_peek(&srv->probe.facts, name);
 		if (s == NULL || !is_invalid(srv, name) ||
 			invalid_known(srv, name, s->confirmed_flush_lsn))
 			continue;
@@ -189,7 +180,7 @@ static void create_one(struct server *srv, const struct slots_plan *plan)
 	struct err err = ERR_INIT;
 	for (unsigned i = 0; i < plan->count && !pgc_busy(&srv->logical->create); i++) {
 		const struct slot_wanted *want = &plan->slot[i];
-		if (!want->logical || existing(srv, want->name) != NULL ||
+		if (!want->logical || pg_sql_slot_peek(&srv->probe.facts, want->name) != NULL ||
 			slot_records_lost_peek(srv, want->name) != NULL)
 			continue;
 		const char *args[] = { want->name, want->plugin };
@@ -240,7 +231,8 @@ static void advance_one(struct server *srv, const struct slots_plan *plan)
 	for (unsigned n = 0; n < plan->count && !pgc_busy(&srv->logical->advance); n++) {
 		const struct slot_wanted *want =
 			&plan->slot[srv->logical->advance_next++ % plan->count];
-		const struct pg_slot *s = want->logical ? existing(srv, want->name) : NULL;
+		const struct pg_slot *s =
+			want->logical ? pg_sql_slot_peek(&srv->probe.facts, want->name) : NULL;
 		if (s == NULL || !s->logical || s->synced || s->failover || s->active ||
 			s->invalidated || s->confirmed_flush_lsn >= advance_to(srv, want))
 			continue;
@@ -270,7 +262,7 @@ static void list_copies(struct server *srv, const struct slots_plan *plan)
 				     : str_eq(srv->logical->again, want->name);
 		/* Without a position the primary does not have it either. */
 		if (!want->logical || want->lsn == 0 ||
-			(existing(srv, want->name) != NULL && !again))
+			(pg_sql_slot_peek(&srv->probe.facts, want->name) != NULL && !again))
 			continue;
 		struct slot_to_copy *c = &srv->logical->copy[srv->logical->copy_count];
 		c->invalid_here = invalid;
@@ -340,7 +332,7 @@ static void prove(struct server *srv, uint32_t held_xmin)
 	unsigned left = 0;
 	for (unsigned i = 0; i < srv->logical->queue_count; i++) {
 		const struct unproven *u = &srv->logical->queue[i];
-		const struct pg_slot *s = existing(srv, u->name);
+		const struct pg_slot *s = pg_sql_slot_peek(&srv->probe.facts, u->name);
 		if (s == NULL || !s->logical)
 			continue;
 		if (u->seen && xid_at_or_before(u->primary_xmin, held_xmin) &&
