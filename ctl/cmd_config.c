@@ -285,7 +285,7 @@ static void warn(const json_t *before, const json_t *after)
 void cmd_edit_config(struct ctl *c, const struct args *a)
 {
 	struct view v;
-	source_read(c, source_scope(c, a->word_count > 0 ? a->words[0] : NULL), &v);
+	source_read(c, source_scope_of(c, a), &v);
 	if (v.config_unreadable)
 		fail(CHANGE_UNREADABLE, LIMIT_DCS_VALUE);
 	if (v.config == NULL)

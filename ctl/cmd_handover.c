@@ -172,6 +172,17 @@ static void confirm(struct handover *h)
 	fail("Aborting %s", h->action);
 }
 
+/* The REST request and the key /failover have the same names for these. */
+static void add_options(const struct handover *h, json_t *body)
+{
+	if (h->at[0] != '\0')
+		(void)json_object_set_new(body, "scheduled_at", json_string(h->at));
+	if (h->allow_slot_loss)
+		(void)json_object_set_new(body, "allow_slot_loss", json_true());
+	if (h->terminates)
+		(void)json_object_set_new(body, "terminate_transactions", json_true());
+}
+
 /* Nobody answered: leave the request in the store, where the members look for it. Whoever cannot do
  * that must not ask again blindly: once it is over, the same request goes back. */
 static void fall_back(struct handover *h, const struct answer *ans)
@@ -191,12 +202,7 @@ static void fall_back(struct handover *h, const struct answer *ans)
 		(void)json_object_set_new(body, "leader", json_string(h->leader));
 	if (h->candidate[0] != '\0')
 		(void)json_object_set_new(body, "member", json_string(h->candidate));
-	if (h->at[0] != '\0')
-		(void)json_object_set_new(body, "scheduled_at", json_string(h->at));
-	if (h->allow_slot_loss)
-		(void)json_object_set_new(body, "allow_slot_loss", json_true());
-	if (h->terminates)
-		(void)json_object_set_new(body, "terminate_transactions", json_true());
+	add_options(h, body);
 	AUTO_FREE char *text = json_compact(body);
 	json_decref(body);
 	if (text == NULL || source_write(h->c, DCS_SET_FAILOVER, text, DCS_ANY) != DCS_OK)
@@ -243,12 +249,7 @@ static void ask(struct handover *h)
 		(void)json_object_set_new(body, "leader", json_string(h->leader));
 	(void)json_object_set_new(body, "candidate",
 		h->candidate[0] != '\0' ? json_string(h->candidate) : json_null());
-	if (h->at[0] != '\0')
-		(void)json_object_set_new(body, "scheduled_at", json_string(h->at));
-	if (h->allow_slot_loss)
-		(void)json_object_set_new(body, "allow_slot_loss", json_true());
-	if (h->terminates)
-		(void)json_object_set_new(body, "terminate_transactions", json_true());
+	add_options(h, body);
 	const json_t *to = !h->c->store ? NULL
 					: member_find(&h->v, h->v.leader[0] != '\0' ? h->v.leader
 										    : h->candidate);
@@ -289,7 +290,7 @@ static void handover(struct ctl *c, const struct args *a, bool switchover)
 		.allow_slot_loss = switchover && args_has(a, "allow-slot-loss"),
 		.terminates = switchover && args_has(a, "terminate-transactions"),
 		.force = args_has(a, "force") };
-	const char *scope = source_scope(c, a->word_count > 0 ? a->words[0] : NULL);
+	const char *scope = source_scope_of(c, a);
 	groups_ask(c, scope, h.force);
 	source_read(c, scope, &h.v);
 	printf("Current cluster topology\n");

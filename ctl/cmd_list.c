@@ -67,11 +67,6 @@ void cmd_topology(struct ctl *c, const struct args *a)
 	list(c, a, true);
 }
 
-static const char *scope_arg(struct ctl *c, const struct args *a)
-{
-	return source_scope(c, a->word_count > 0 ? a->words[0] : NULL);
-}
-
 /* PostgreSQL writes these words for every promotion, and people mistake them for its cause. Rows
  * that Patroni wrote have nothing after them, and stay as they are. */
 static void shorten_reasons(json_t *history)
@@ -91,7 +86,7 @@ void cmd_history(struct ctl *c, const struct args *a)
 		{ "Reason", "Reason", false }, { "Timestamp", "Timestamp", false },
 		{ "New Leader", "New Leader", false } };
 	struct view v;
-	source_read(c, scope_arg(c, a), &v);
+	source_read(c, source_scope_of(c, a), &v);
 	size_t index;
 	json_t *row;
 	json_array_foreach(v.history, index, row) while (
@@ -114,7 +109,7 @@ void cmd_history(struct ctl *c, const struct args *a)
 void cmd_show_config(struct ctl *c, const struct args *a)
 {
 	struct view v;
-	source_read(c, scope_arg(c, a), &v);
+	source_read(c, source_scope_of(c, a), &v);
 	AUTO(buf) out = BUF_INIT(LIMIT_DCS_TREE);
 	if (v.config_unreadable)
 		fail(CHANGE_UNREADABLE, LIMIT_DCS_VALUE);
@@ -138,7 +133,7 @@ void cmd_dsn(struct ctl *c, const struct args *a)
 	if (role == NULL)
 		role = "leader";
 	struct view v;
-	groups_read(c, scope_arg(c, a), &v);
+	groups_read(c, source_scope_of(c, a), &v);
 	size_t index;
 	json_t *m;
 	json_array_foreach(json_object_get(v.doc, "members"), index, m)

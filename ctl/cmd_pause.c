@@ -17,11 +17,6 @@
 #define PATCH_WAIT_MS 40000
 #define POLL_MS	      1000
 
-static const char *scope_arg(struct ctl *c, const struct args *a)
-{
-	return source_scope(c, a->word_count > 0 ? a->words[0] : NULL);
-}
-
 /* PATCH /config at the first member that answers, the leader first. */
 static void send_patch(struct ctl *c, const struct view *v, const json_t *body, struct answer *out)
 {
@@ -122,7 +117,7 @@ static void toggle(struct ctl *c, const struct args *a, bool paused)
 {
 	struct view v;
 	struct answer ans;
-	source_read(c, scope_arg(c, a), &v);
+	source_read(c, source_scope_of(c, a), &v);
 	if (v.config_unreadable)
 		fail(CHANGE_UNREADABLE, LIMIT_DCS_VALUE);
 	/* Members stay in maintenance mode if the DCS loses /config, so they are asked. */

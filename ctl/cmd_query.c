@@ -264,7 +264,7 @@ void cmd_query(struct ctl *c, const struct args *a)
 			"Warning: format %s is not one of pretty, tsv, json, yaml, yml: "
 			"nothing will be shown\n",
 			format);
-	groups_read(c, source_scope(c, a->word_count > 0 ? a->words[0] : NULL), &q.v);
+	groups_read(c, source_scope_of(c, a), &q.v);
 	double seconds = watch_interval(a);
 	int64_t at_us = clock_monotonic_us();
 	for (;;) {

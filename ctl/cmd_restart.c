@@ -38,10 +38,7 @@ static void narrow(const struct args *a, struct choice *ch, const char *at)
 /* Whoever does not answer is not waited for. */
 static bool has_read(struct ctl *c, const json_t *m, const json_t *config)
 {
-	struct answer ans;
-	rest_call(c, m, "GET", "/config", NULL, 2000, &ans);
-	json_auto_t *own = answer_json_ok(&ans);
-	answer_done(&ans);
+	json_auto_t *own = rest_get_json(c, m, "/config", 2000);
 	return own == NULL || json_equal(own, config);
 }
 

@@ -200,7 +200,7 @@ static void change_role(struct role_change *r, const struct args *a, json_t *sta
 	struct view v;
 	struct standing s;
 	char old_leader[LIMIT_NAME], question[LIMIT_NAME + 64];
-	const char *scope = source_scope(r->c, a->word_count > 0 ? a->words[0] : NULL);
+	const char *scope = source_scope_of(r->c, a);
 	source_read(r->c, scope, &v);
 	if (v.leader[0] == '\0' &&
 		(r->demote || json_object_size(json_object_get(v.config, "standby_cluster")) == 0))

@@ -77,6 +77,8 @@ bool source_is_available(const struct ctl *c);
 void source_close(struct ctl *c);
 /* The named cluster, the configured one with NULL. */
 const char *source_scope(struct ctl *c, const char *word);
+/* The same for a command whose first word is the cluster. */
+const char *source_scope_of(struct ctl *c, const struct args *a);
 /* The agent of this node, whatever the configuration says; ends the run when there is none. */
 void source_socket(struct ctl *c, const char *word);
 /* Each agent of this node: c->socket is its own while fn runs. One that was killed has left its
@@ -98,6 +100,8 @@ int64_t source_timing_ms(const struct ctl *c, const char *key, int64_t def_ms);
 /* document.c: struct cluster to the document of GET /cluster */
 json_t *document_make(const struct cluster *c, const char *scope, const json_t *config);
 bool document_paused(const json_t *config);
+/* A setting or a tag as a boolean; "off" and the like are false. */
+bool document_is_on(const json_t *map, const char *key);
 
 /* rest.c */
 struct answer {
@@ -112,6 +116,8 @@ void rest_call(struct ctl *c, const json_t *member, const char *method, const ch
 	const json_t *body, int64_t wait_ms, struct answer *out);
 void rest_call_url(struct ctl *c, const char *url, const char *method, const json_t *body,
 	int64_t wait_ms, struct answer *out);
+/* The document that a GET returns; NULL unless the status is 200. */
+json_t *rest_get_json(struct ctl *c, const json_t *member, const char *path, int64_t wait_ms);
 /* The same GET to all members at once; out has one element for each. */
 void rest_get_each(struct ctl *c, const json_t *members, const char *path, int64_t wait_ms,
 	struct answer *out);

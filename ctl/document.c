@@ -8,9 +8,9 @@
 #include "common/ext/json.h"
 #include "ctl/ctl.h"
 
-static bool setting_on(const json_t *config, const char *key)
+bool document_is_on(const json_t *map, const char *key)
 {
-	const json_t *v = json_object_get(config, key);
+	const json_t *v = json_object_get(map, key);
 	bool on = false;
 	if (json_is_string(v) && value_parse_bool(json_string_value(v), &on))
 		return on;
@@ -19,7 +19,7 @@ static bool setting_on(const json_t *config, const char *key)
 
 bool document_paused(const json_t *config)
 {
-	return setting_on(config, "pause");
+	return document_is_on(config, "pause");
 }
 
 static void put_address(json_t *m, const char *conn_url)
@@ -59,7 +59,7 @@ static const char *role_of(const struct cluster *c, const struct member *m, cons
 		return standby ? "standby_leader" : "leader";
 	const char *mode = json_string_value(json_object_get(config, "synchronous_mode"));
 	bool quorum = mode != NULL && str_eq_nocase(mode, "quorum");
-	if (!standby && (quorum || setting_on(config, "synchronous_mode")) &&
+	if (!standby && (quorum || document_is_on(config, "synchronous_mode")) &&
 		cluster_sync_matches(c, m->name))
 		return quorum ? "quorum_standby" : "sync_standby";
 	return "replica";

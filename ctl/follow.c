@@ -51,7 +51,7 @@ void follow_open(struct follower *f, struct ctl *c, const struct args *a, const 
 	f->a = a;
 	f->v = v;
 	f->why = (struct buf)BUF_INIT(4 * ENTRY_TEXT_BYTES);
-	source_read(c, source_scope(c, a->word_count > 0 ? a->words[0] : NULL), v);
+	source_read(c, source_scope_of(c, a), v);
 	groups_refuse(v, command);
 	if (!follow_read(f))
 		fail("No member of cluster %s responds to POST %s: they are down, or run Patroni "

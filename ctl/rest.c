@@ -193,6 +193,15 @@ static void perform(struct ctl *c, const char *url, const char *unix_socket, con
 		send_one(c, &req, &call, wait_ms);
 }
 
+json_t *rest_get_json(struct ctl *c, const json_t *member, const char *path, int64_t wait_ms)
+{
+	struct answer a;
+	rest_call(c, member, "GET", path, NULL, wait_ms, &a);
+	json_t *doc = answer_json_ok(&a);
+	answer_done(&a);
+	return doc;
+}
+
 void rest_call_url(struct ctl *c, const char *url, const char *method, const json_t *body,
 	int64_t wait_ms, struct answer *out)
 {

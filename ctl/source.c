@@ -411,6 +411,11 @@ const char *source_scope(struct ctl *c, const char *word)
 	return NULL; /* the socket's own */
 }
 
+const char *source_scope_of(struct ctl *c, const struct args *a)
+{
+	return source_scope(c, a->word_count > 0 ? a->words[0] : NULL);
+}
+
 void source_socket(struct ctl *c, const char *word)
 {
 	const char *scope =

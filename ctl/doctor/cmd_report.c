@@ -15,15 +15,6 @@
 
 #define CONFIG_MS 3000
 
-static json_t *config_of_member(struct ctl *c, const json_t *member)
-{
-	struct answer a;
-	rest_call(c, member, "GET", "/config", NULL, CONFIG_MS, &a);
-	json_t *config = answer_json_ok(&a);
-	answer_done(&a);
-	return config;
-}
-
 /* Without the DCS, the copy in the data directory still tells which secrets to mask in the logs. */
 static json_t *dynamic_config(const struct doctor *d, const char **out_source)
 {
@@ -42,7 +33,8 @@ static json_t *dynamic_config(const struct doctor *d, const char **out_source)
 	}
 	for (size_t i = 0; config == NULL && i < json_array_size(members); i++) {
 		if (str_eq(member_str(json_array_get(members, i), "source"), "agent"))
-			config = config_of_member(d->c, json_array_get(members, i));
+			config = rest_get_json(
+				d->c, json_array_get(members, i), "/config", CONFIG_MS);
 	}
 	if (config != NULL || d->node == NULL)
 		return config;
@@ -140,7 +132,7 @@ void cmd_report(struct ctl *c, const struct args *args)
 		fail_usage("Invalid value for '--output': '%s' is not the name of a file.", path);
 	if (lstat(path, &st) == 0)
 		fail("%s already exists: remove it, or give another name with -o", path);
-	doctor_run(&d, c, source_scope(c, args->word_count > 0 ? args->words[0] : NULL));
+	doctor_run(&d, c, source_scope_of(c, args));
 	archive_init(&a);
 	add_configurations(&a, &d);
 	add_cluster(&a, &d);

@@ -196,7 +196,7 @@ void cmd_doctor(struct ctl *c, const struct args *a)
 {
 	AUTO(doctor) d = { .c = c };
 	unsigned counts[ARRAY_LEN(levels)] = { 0 };
-	doctor_run(&d, c, source_scope(c, a->word_count > 0 ? a->words[0] : NULL));
+	doctor_run(&d, c, source_scope_of(c, a));
 	const json_t *findings = json_object_get(d.doc, "findings");
 	for (size_t i = 0; i < json_array_size(findings); i++)
 		counts[rank_of(json_array_get(findings, i))]++;

@@ -65,8 +65,7 @@ unsigned events_name_columns(const json_t *events)
 void cmd_events(struct ctl *c, const struct args *a)
 {
 	int64_t since_us = since_us_of(args_value(a, "since"));
-	json_auto_t *status =
-		gather_status(c, source_scope(c, a->word_count > 0 ? a->words[0] : NULL));
+	json_auto_t *status = gather_status(c, source_scope_of(c, a));
 	json_auto_t *missing = json_array(), *shown = json_array();
 	json_auto_t *events = gather_events(c, status, missing);
 	size_t index;

@@ -366,7 +366,7 @@ void cmd_status(struct ctl *c, const struct args *a)
 {
 	bool json = str_eq(args_value(a, "format"), "json");
 	double interval = status_interval(a);
-	const char *scope = source_scope(c, a->word_count > 0 ? a->words[0] : NULL);
+	const char *scope = source_scope_of(c, a);
 	if (interval > 0)
 		status_watch(c, scope, json, interval);
 	else

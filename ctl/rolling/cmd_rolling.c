@@ -82,10 +82,7 @@ static void name_owner(struct rolling_run *r)
 static bool has_config(struct rolling_run *r, const struct rolling_member *m, const json_t *config)
 {
 	json_auto_t *address = survey_address(m);
-	struct answer a;
-	rest_call(r->c, address, "GET", "/config", NULL, VERSION_MS, &a);
-	json_auto_t *own = answer_json_ok(&a);
-	answer_done(&a);
+	json_auto_t *own = rest_get_json(r->c, address, "/config", VERSION_MS);
 	return own == NULL || config == NULL || json_equal(own, config);
 }
 

@@ -27,15 +27,6 @@ static const json_t *condition_named(const json_t *holder, const char *name)
 	return NULL;
 }
 
-static bool tag_is_on(const json_t *tags, const char *name)
-{
-	const json_t *value = json_object_get(tags, name);
-	bool on;
-	return json_is_string(value) && value_parse_bool(json_string_value(value), &on)
-		       ? on
-		       : json_truthy(value);
-}
-
 /* The tag decides where it is set, also to false; only without it the priority does. */
 static bool tag_excludes(const json_t *tags, const char *name, const char *priority_name)
 {
@@ -43,7 +34,7 @@ static bool tag_excludes(const json_t *tags, const char *name, const char *prior
 	char text[40];
 	int64_t priority;
 	if (tag != NULL && !json_is_null(tag))
-		return tag_is_on(tags, name);
+		return document_is_on(tags, name);
 	return json_text(json_object_get(tags, priority_name), text, sizeof(text)) &&
 	       value_parse_int(text, NULL, &priority) && priority <= 0;
 }
@@ -52,11 +43,11 @@ static void read_tags(const json_t *tags, struct rolling_member *m)
 {
 	m->nofailover = tag_excludes(tags, "nofailover", "failover_priority");
 	m->nosync = tag_excludes(tags, "nosync", "sync_priority");
-	m->nostream = tag_is_on(tags, "nostream");
+	m->nostream = document_is_on(tags, "nostream");
 	SET_TEXT(m->replicatefrom, member_str(tags, "replicatefrom"));
 	/* Patroni does not report a delay. These are the tags that a delayed replica needs. */
 	if (!m->reports)
-		m->delayed = m->nofailover && tag_is_on(tags, "noloadbalance");
+		m->delayed = m->nofailover && document_is_on(tags, "noloadbalance");
 }
 
 static void read_pending(const json_t *own, struct rolling_member *m)
