@@ -224,12 +224,7 @@ void env_set(json_t *root, const char *path, json_t *v)
 			json_object_set_new(at, key, v);
 			return;
 		}
-		json_t *next = json_object_get(at, key);
-		if (!json_is_object(next)) {
-			next = json_object();
-			json_object_set_new(at, key, next);
-		}
-		at = next;
+		at = json_map_at(at, key);
 		path += n + 1;
 	}
 }

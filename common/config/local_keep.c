@@ -25,12 +25,7 @@ static void put(json_t *root, const char *path, const json_t *value)
 		json_object_set_new(root, path, json_deep_copy(value));
 		return;
 	}
-	json_t *map = json_object_get(root, section);
-	if (!json_is_object(map)) {
-		map = json_object();
-		json_object_set_new(root, section, map);
-	}
-	json_object_set_new(map, path + n + 1, json_deep_copy(value));
+	json_object_set_new(json_map_at(root, section), path + n + 1, json_deep_copy(value));
 }
 
 static bool has_replication_user(const json_t *auth)

@@ -124,21 +124,12 @@ static void install_function(struct auth_role *a)
 	run_block(a, &a->database, &block);
 }
 
-static bool address_database(struct auth_role *a, const char *name)
-{
-	struct pgc_params params = { .count = 0 };
-	pgctx_params_local(a->pooler->pg, &a->database, "0");
-	bool ok = pgc_params_copy(&params, &a->database.params) &&
-		  pgc_params_set(&params, "dbname", name) && pgc_configure(&a->database, &params);
-	pgc_params_done(&params);
-	return ok;
-}
-
 static bool needs_function(struct auth_role *a)
 {
 	return (json_object_get(a->installed, PQgetvalue(a->databases, a->row, 0)) == NULL ||
 		       !str_eq(PQgetvalue(a->databases, a->row, 2), "t")) &&
-	       address_database(a, PQgetvalue(a->databases, a->row, 1));
+	       pgctx_params_local_in(
+		       a->pooler->pg, &a->database, PQgetvalue(a->databases, a->row, 1));
 }
 
 /* One database that cannot take the function must not keep the others from getting it. */

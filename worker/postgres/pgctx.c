@@ -266,6 +266,16 @@ void pgctx_params_database(
 	params_local(p, conn, database, "0", buf_str(&quiet));
 }
 
+bool pgctx_params_local_in(const struct pgctx *p, struct pgc *conn, const char *database)
+{
+	struct pgc_params params = { .count = 0 };
+	pgctx_params_local(p, conn, "0");
+	bool ok = pgc_params_copy(&params, &conn->params) &&
+		  pgc_params_set(&params, "dbname", database) && pgc_configure(conn, &params);
+	pgc_params_done(&params);
+	return ok;
+}
+
 void pgctx_params_secret(const struct pgctx *p, struct pgc *conn)
 {
 	pgctx_params_database(p, conn, p->database, "");

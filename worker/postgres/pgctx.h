@@ -182,6 +182,8 @@ void pgctx_params_database(
 	const struct pgctx *p, struct pgc *conn, const char *database, const char *options);
 /* The same for replication commands, with that section's user. */
 void pgctx_params_local_repl(const struct pgctx *p, struct pgc *conn);
+/* As pgctx_params_local, to that database and without a statement_timeout. */
+bool pgctx_params_local_in(const struct pgctx *p, struct pgc *conn, const char *database);
 /* To another member as superuser (or `section`: "replication", "rewind"); hostaddr: its numeric
  * addresses, separated by commas. libpq goes on to the next when one refuses. */
 bool pgctx_params_remote(const struct pgctx *p, struct pgc *conn, const char *section,

@@ -27,9 +27,7 @@ struct pending {
 static void answer(struct requests *rq, uint64_t id, json_t *taken)
 {
 	json_auto_t *doc = taken;
-	AUTO_FREE char *text = doc != NULL ? json_compact(doc) : NULL;
-	requests_answer(rq, id, text != NULL ? 200 : 503, text != NULL ? API_JSON : API_TEXT,
-		text != NULL ? text : "out of memory");
+	requests_answer_json(rq, id, doc);
 }
 
 static void refuse(struct requests *rq, uint64_t id, unsigned status, const char *why)

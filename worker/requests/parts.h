@@ -4,6 +4,8 @@
 
 void requests_answer(struct requests *rq, uint64_t id, unsigned status, enum api_content content,
 	const char *body);
+/* Status 200 with the document, or 503 if doc is NULL or memory is lacking. */
+void requests_answer_json(struct requests *rq, uint64_t id, const json_t *doc);
 /* A refusal or a failure that clients tell from others by its code. */
 void requests_refuse(
 	struct requests *rq, uint64_t id, unsigned status, enum reply_code code, const char *text);

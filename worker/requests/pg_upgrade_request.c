@@ -29,13 +29,6 @@ struct pending {
 	struct lock_holder holder; /* of an upgrade that starts; id 0 = none */
 };
 
-static void answer(struct requests *rq, uint64_t id, const json_t *doc)
-{
-	AUTO_FREE char *text = doc != NULL ? json_compact(doc) : NULL;
-	requests_answer(rq, id, text != NULL ? 200 : 503, text != NULL ? API_JSON : API_TEXT,
-		text != NULL ? text : "out of memory");
-}
-
 static void refuse(struct requests *rq, uint64_t id, unsigned status, const char *why)
 {
 	event(rq->g, EVENT_PG_UPGRADE_REFUSED, .reason = why);
@@ -60,7 +53,7 @@ static void on_written(const struct dcs_event *e, void *arg)
 	if (p->holder.id != 0 && e->outcome != DCS_OK && e->outcome != DCS_UNKNOWN)
 		lock_release(p->rq, &p->holder, NULL, NULL);
 	if (e->outcome == DCS_OK)
-		answer(p->rq, p->id, doc);
+		requests_answer_json(p->rq, p->id, doc);
 	else
 		refuse(p->rq, p->id, e->outcome == DCS_CONFLICT ? 409 : 503,
 			e->outcome == DCS_CONFLICT
@@ -139,7 +132,7 @@ static void show(struct requests *rq, uint64_t id)
 		u != NULL ? pgu_encode(u) : NULL, "members", parts, "default_keep",
 		pgu_default_keep(c), "abort_loses_commits", abort_loses_commits(rq));
 	json_object_set_new(doc, "lacks_backup", json_boolean(lacks_backup(rq->server, u)));
-	answer(rq, id, doc);
+	requests_answer_json(rq, id, doc);
 }
 
 /* The upgrade that the body describes. False: the request was refused. */
@@ -201,7 +194,7 @@ static void on_checked(struct host *h, const struct host_reply *r, void *arg)
 	p->rq->pg_upgrade_checks = false;
 	if (step_outcome_of(doc) != STEP_OK)
 		event(p->rq->g, EVENT_PG_UPGRADE_REFUSED, .reason = json_path_str(doc, "error"));
-	answer(p->rq, p->id, doc);
+	requests_answer_json(p->rq, p->id, doc);
 }
 
 static void check(struct requests *rq, uint64_t id, const json_t *body)
@@ -223,7 +216,7 @@ static void on_committed(struct host *h, const struct host_reply *r, void *arg)
 	AUTO_FREE struct pending *p = arg;
 	json_auto_t *doc = pgu_response(r->data, r->data_len, r->text);
 	(void)h;
-	answer(p->rq, p->id, doc);
+	requests_answer_json(p->rq, p->id, doc);
 }
 
 static void try_commit(struct requests *rq, uint64_t id, const struct pg_upgrade *u)

@@ -41,6 +41,13 @@ void requests_answer(struct requests *rq, uint64_t id, unsigned status, enum api
 	send_answer(rq, id, (struct msg_api_answer){ status, content, .lsn = -1 }, body);
 }
 
+void requests_answer_json(struct requests *rq, uint64_t id, const json_t *doc)
+{
+	AUTO_FREE char *text = doc != NULL ? json_compact(doc) : NULL;
+	requests_answer(rq, id, text != NULL ? 200 : 503, text != NULL ? API_JSON : API_TEXT,
+		text != NULL ? text : "out of memory");
+}
+
 void requests_refuse(
 	struct requests *rq, uint64_t id, unsigned status, enum reply_code code, const char *text)
 {

@@ -79,16 +79,6 @@ static void complain(char last[static 200], const char *what, const char *name, 
 	log_error("%s", line);
 }
 
-static bool to_database(struct server *srv, struct pgc *c, const char *database)
-{
-	struct pgc_params p = { .count = 0 };
-	pgctx_params_local(&srv->pg, c, "0");
-	bool ok = pgc_params_copy(&p, &c->params) && pgc_params_set(&p, "dbname", database) &&
-		  pgc_configure(c, &p);
-	pgc_params_done(&p);
-	return ok;
-}
-
 /* ---- invalidated slots ---- */
 
 static bool is_invalid(const struct server *srv, const char *name)
@@ -186,7 +176,7 @@ static void create_one(struct server *srv, const struct slots_plan *plan)
 		const char *args[] = { want->name, want->plugin };
 		log_line(srv->logical->create_error[0] == '\0' ? LOG_INFO : LOG_DEBUG,
 			"creating logical replication slot %s in %s", want->name, want->database);
-		if (!to_database(srv, &srv->logical->create, want->database) ||
+		if (!pgctx_params_local_in(&srv->pg, &srv->logical->create, want->database) ||
 			pgc_exec(&srv->logical->create,
 				"SELECT pg_catalog.pg_create_logical_replication_slot($1, $2)"
 				" WHERE NOT EXISTS (SELECT 1 FROM pg_catalog.pg_replication_slots"
@@ -239,7 +229,7 @@ static void advance_one(struct server *srv, const struct slots_plan *plan)
 		str_from_lsn(advance_to(srv, want), lsn);
 		const char *args[] = { want->name, lsn };
 		memcpy(srv->logical->advancing, want->name, sizeof(srv->logical->advancing));
-		if (!to_database(srv, &srv->logical->advance, want->database) ||
+		if (!pgctx_params_local_in(&srv->pg, &srv->logical->advance, want->database) ||
 			pgc_exec(&srv->logical->advance,
 				"SELECT pg_catalog.pg_replication_slot_advance($1, $2::pg_lsn)",
 				args, 2, clock_boot_ms() + ADVANCE_MS, on_advanced, srv,
