@@ -9,7 +9,6 @@
 #include "common/core/api_contract.h"
 #include "common/core/clock.h"
 #include "common/core/log.h"
-#include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/status/intent.h"
 #include "common/status/reply_code.h"

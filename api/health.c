@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "common/core/buf.h"
-#include "common/core/str.h"
 #include "common/ext/json.h"
 
 #define TAG_TEXT_MAX 4096 /* longer than any request line can ask for usefully */

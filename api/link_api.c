@@ -11,8 +11,6 @@
 #include "api/api.h"
 #include "common/core/api_contract.h"
 #include "common/core/bigtail.h"
-#include "common/core/clock.h"
-#include "common/core/last_fence.h"
 #include "common/config/logging.h"
 #include "common/core/log.h"
 #include "common/core/str.h"

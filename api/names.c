@@ -1,7 +1,6 @@
 /* Host names in the loop. See names.h. */
 #include "api/names.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "common/core/clock.h"

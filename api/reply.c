@@ -6,7 +6,6 @@
 
 #include "api/api.h"
 #include "api/http_server.h"
-#include "common/core/api_contract.h"
 #include "common/core/invariant.h"
 #include "common/core/log.h"
 #include "common/core/str.h"

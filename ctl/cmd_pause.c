@@ -5,7 +5,6 @@
 
 #include "common/config/change.h"
 #include "common/core/clock.h"
-#include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
 #include "ctl/ctl.h"

@@ -2,7 +2,6 @@
 #include "ctl/follow.h"
 
 #include "common/core/clock.h"
-#include "common/ext/json.h"
 #include "common/status/catalogue.h"
 #include "ctl/backup/backup.h"
 #include "ctl/groups.h"

@@ -2,7 +2,6 @@
 #include "ctl/groups.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 #include "common/config/citus.h"
 #include "common/core/str.h"

@@ -2,7 +2,6 @@
  * Part of pgregentctl. */
 #include <string.h>
 
-#include "common/core/limits.h"
 #include "ctl/ctl.h"
 
 static const struct {

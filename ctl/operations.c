@@ -2,7 +2,6 @@
 #include "ctl/operations.h"
 
 #include "common/core/clock.h"
-#include "common/ext/json.h"
 #include "common/status/intent.h"
 
 void view_operations(const struct view *v, struct operations *out)

@@ -11,7 +11,6 @@
 
 #include "common/core/wait.h"
 #include "common/model/managed.h"
-#include "common/core/clock.h"
 #include "common/core/duty.h"
 #include "common/core/str.h"
 #include "common/dcs/etcd/embedded/embedded.h"

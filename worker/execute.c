@@ -7,7 +7,6 @@
 #include "common/core/clock.h"
 #include "common/core/invariant.h"
 #include "common/core/log.h"
-#include "common/core/str.h"
 #include "common/core/utf8.h"
 #include "common/dcs/decode.h"
 #include "common/ext/json.h"

@@ -12,7 +12,6 @@
 #include <unistd.h>
 
 #include "common/config/env.h"
-#include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/signals.h"
 #include "common/core/str.h"

@@ -1,7 +1,6 @@
 /* Holds back the member key and the HA cycle during a switchover, as
  * worker/ha/switchover/postpone.h decides, and catches up afterwards. Worker process. */
 #include "common/core/clock.h"
-#include "worker/ha/lease/keeper_state.h"
 #include "worker/worker.h"
 
 static void update(struct worker *w)

@@ -13,7 +13,6 @@
 #include "common/config/program.h"
 #include "common/config/value.h"
 #include "common/core/fd.h"
-#include "common/core/str.h"
 
 enum { SERVER_CERT, SERVER_KEY };
 

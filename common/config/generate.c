@@ -5,7 +5,6 @@
 
 #include "common/config/value.h"
 #include "common/core/limits.h"
-#include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
 #include "common/model/defaults.h"

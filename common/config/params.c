@@ -12,7 +12,6 @@
 #include "common/config/local.h"
 #include "common/config/near.h"
 #include "common/config/value.h"
-#include "common/core/limits.h"
 #include "common/core/str.h"
 
 /* Of the supported versions, each with all its minor releases. */

@@ -1,11 +1,9 @@
 /* A growing byte buffer. See buf.h. */
 #include "common/core/buf.h"
 
-#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 static bool reserve(struct buf *b, size_t more)
 {

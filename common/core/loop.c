@@ -8,7 +8,6 @@
 #include <unistd.h>
 
 #include "common/core/clock.h"
-#include "common/core/invariant.h"
 #include "common/core/limits.h"
 
 #define READY_MAX 64 /* what else is ready, the next turn finds */

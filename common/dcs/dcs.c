@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/core/str.h"
 #include "common/dcs/again.h"
 #include "common/dcs/consul/consul.h"
 #include "common/dcs/etcd/v2/etcd2.h"

@@ -1,7 +1,6 @@
 /* See tls_library.h. */
 #include "common/ext/tls_library.h"
 
-#include "common/core/str.h"
 #include "common/ext/library.h"
 
 struct tls_library tls;

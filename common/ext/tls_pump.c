@@ -9,7 +9,6 @@
 #include <unistd.h>
 
 #include "common/core/clock.h"
-#include "common/core/str.h"
 #include "common/ext/tls_library.h"
 
 struct way {

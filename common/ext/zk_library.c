@@ -1,7 +1,6 @@
 /* See zk_library.h. */
 #include "common/ext/zk_library.h"
 
-#include "common/core/str.h"
 #include "common/ext/library.h"
 
 struct zk_library zk;

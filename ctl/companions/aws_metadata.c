@@ -4,7 +4,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "ctl/companions/aws.h"

@@ -12,7 +12,6 @@
 #include "common/config/secrets.h"
 #include "common/core/clock.h"
 #include "common/core/file.h"
-#include "common/core/str.h"
 
 #define BLOCK	  512
 #define DIRECTORY "pgregent-report"

@@ -1,7 +1,6 @@
 /* When the certificates of a file expire. GnuTLS is loaded only on a node that has certificates.
  * Part of pgregentctl. */
 #include <gnutls/x509.h>
-#include <string.h>
 
 #include "common/core/clock.h"
 #include "common/ext/library.h"

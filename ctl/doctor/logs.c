@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "common/core/child.h"
-#include "common/core/str.h"
 #include "common/ext/json.h"
 #include "ctl/doctor/archive.h"
 #include "ctl/doctor/doctor.h"

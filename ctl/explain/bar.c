@@ -1,12 +1,10 @@
 /* See bar.h. Part of pgregentctl. */
 #include "ctl/explain/bar.h"
 
-#include <string.h>
 #include <sys/ioctl.h>
 #include <unistd.h>
 
 #include "common/core/clock.h"
-#include "common/core/str.h"
 #include "common/ext/json.h"
 #include "ctl/explain/text.h"
 

@@ -4,7 +4,6 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
-#include "common/ext/json.h"
 #include "common/status/status.h"
 #include "ctl/explain/gather.h"
 #include "ctl/explain/text.h"

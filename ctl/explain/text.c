@@ -8,7 +8,6 @@
 #include <unistd.h>
 
 #include "common/core/str.h"
-#include "common/ext/json.h"
 #include "common/status/status.h"
 
 #define TEXT_BYTES (64 * 1024)

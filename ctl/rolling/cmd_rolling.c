@@ -7,7 +7,6 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
-#include "common/ext/json.h"
 #include "common/status/server_version.h"
 #include "ctl/choice.h"
 #include "ctl/explain/gather.h"

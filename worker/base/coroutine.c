@@ -6,7 +6,6 @@
 
 #include "common/core/clock.h"
 #include "common/core/invariant.h"
-#include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/files_msgs.h"
 

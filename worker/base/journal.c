@@ -8,7 +8,6 @@
 #include "common/config/secrets.h"
 #include "common/core/clock.h"
 #include "common/core/hash.h"
-#include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/status/status.h"
 #include "worker/base/base.h"

@@ -4,7 +4,6 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "worker/citus/parts.h"
-#include "worker/store/keeper.h"
 
 enum err_code citus_start(struct citus **out, const struct citus_setup *setup, struct err *err)
 {

@@ -1,7 +1,6 @@
 /* log.dir: starts the process that writes the file and connects the log to it. Nothing
  * here waits: while there is no writer, lines go to standard error. Worker process. */
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/un.h>

@@ -6,7 +6,6 @@
 #include "common/status/eligibility.h"
 #include "worker/explain/explain.h"
 #include "worker/ha/outage/pulse.h"
-#include "worker/ha/base/upstream.h"
 #include "worker/server/health/repair.h"
 #include "worker/server/task/task_events.h"
 

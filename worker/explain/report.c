@@ -17,7 +17,6 @@
 #include "worker/server/task/task_events.h"
 #include "worker/server/upkeep.h"
 #include "worker/server/backup/verification.h"
-#include "worker/store/keeper.h"
 
 #define FRESH_MS      500 /* facts of this age are used without a query */
 #define QUERY_WAIT_MS 500 /* after that the report has the facts of the last HA cycle */

@@ -3,7 +3,6 @@
  * read instead. pgregent-files reads and writes it, because the worker must not wait for a disk.
  * Worker process. */
 #include <errno.h>
-#include <string.h>
 
 #include "common/core/clock.h"
 #include "common/core/files_msgs.h"

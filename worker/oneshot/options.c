@@ -3,8 +3,6 @@
 
 #include <string.h>
 
-#include "common/core/str.h"
-
 const char options_usage[] =
 	"usage: pgregent [-h] [--version] [--validate-config | --generate-sample-config |\n"
 	"                --generate-config | --explain-config] [--dsn DSN]\n"

@@ -2,7 +2,6 @@
  * one postmaster by its start time, and expires unless it is renewed. So a pool resumes by itself
  * as soon as it finds any other postmaster usable, and no further message has to arrive. Worker
  * process. */
-#include <string.h>
 
 #include "common/core/clock.h"
 #include "common/core/str.h"

@@ -1,9 +1,6 @@
 /* What the other modules call. See pooler.h. Worker process. */
 #include <signal.h>
-#include <string.h>
 
-#include "common/core/log.h"
-#include "common/core/str.h"
 #include "worker/pooler/parts.h"
 
 static void activate(struct pooler *pl)

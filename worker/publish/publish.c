@@ -20,7 +20,6 @@
 #include "common/ext/dns.h"
 #include "common/ext/http.h"
 #include "common/ext/json.h"
-#include "common/model/history.h"
 #include "common/status/intent.h"
 #include "worker/ha/cluster_ops/pg_upgrade.h"
 #include "worker/ha/cluster_ops/restore.h"

@@ -6,7 +6,6 @@
 
 #include "common/core/buf.h"
 #include "common/core/clock.h"
-#include "common/core/log.h"
 #include "common/ext/json.h"
 #include "worker/requests/parts.h"
 

@@ -5,8 +5,6 @@
 #include <string.h>
 
 #include "common/core/clock.h"
-#include "common/core/log.h"
-#include "common/core/str.h"
 #include "common/dcs/operation_key.h"
 #include "common/ext/json.h"
 #include "worker/requests/parts.h"

@@ -9,7 +9,6 @@
 #include "common/core/clock.h"
 #include "common/core/files_msgs.h"
 #include "common/core/log.h"
-#include "common/core/str.h"
 #include "common/status/server_version.h"
 
 #define STAT_MS	      5000

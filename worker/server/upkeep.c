@@ -5,7 +5,6 @@
 
 #include "common/core/clock.h"
 #include "common/core/log.h"
-#include "common/core/str.h"
 #include "common/core/files_msgs.h"
 #include "worker/ha/base/app_name.h"
 #include "worker/postgres/operations/control.h"

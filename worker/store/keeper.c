@@ -1,7 +1,6 @@
 /* Carries out what the keeper's rules say (worker/ha/lease/keeper_rules): renewals to the store,
  * reports to the supervisor. Worker process. It decides nothing. */
 #include <stdlib.h>
-#include <string.h>
 
 #include "common/core/clock.h"
 #include "common/core/log.h"

@@ -3,7 +3,6 @@
  */
 #include "worker/store/lineage.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "common/core/clock.h"

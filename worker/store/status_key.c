@@ -5,7 +5,6 @@
 
 #include "common/core/clock.h"
 #include "worker/store/store.h"
-#include "worker/ha/lease/keeper_state.h"
 
 #define POSITION_TRIES 5
 

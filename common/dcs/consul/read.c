@@ -4,11 +4,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/core/clock.h"
 #include "common/core/invariant.h"
 #include "common/core/str.h"
 #include "common/dcs/consul/consul.h"
-#include "common/ext/json.h"
 
 #define AGAIN_MAX 3 /* a key that was missing has come meanwhile */
 

@@ -2,7 +2,6 @@
 #include "common/dcs/etcd/cluster_history.h"
 
 #include <stdio.h>
-#include <string.h>
 
 #include "common/core/str.h"
 #include "common/dcs/etcd/v3/etcd3.h"

@@ -10,7 +10,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/core/clock.h"
 #include "common/core/invariant.h"
 #include "common/core/str.h"
 #include "common/dcs/zookeeper/zookeeper.h"

@@ -7,7 +7,6 @@
 #include "common/core/clock.h"
 #include "common/core/invariant.h"
 #include "common/core/str.h"
-#include "common/ext/json.h"
 
 #define PING_MIN_MS 1000
 #define TIME_MAX_MS 600 /* that a connection has before a repeated renewal ends it ... */

@@ -5,6 +5,7 @@
 #include <stdint.h>
 #include <stdlib.h>
 #include <cmocka.h>
+#include <string.h>
 
 #define ask_etcd fake_ask
 #include "worker/programs/etcd/defragment.c"

@@ -4,8 +4,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/core/str.h"
-
 bool pgc_params_set(struct pgc_params *p, const char *static_key, const char *value)
 {
 	unsigned i = 0;

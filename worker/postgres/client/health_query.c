@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "common/core/buf.h"
-#include "common/core/clock.h"
 #include "common/core/str.h"
 
 /* Two statements that differ in their last column. Setting up the list of WAL senders takes

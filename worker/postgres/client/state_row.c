@@ -2,7 +2,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/core/log.h"
 #include "common/core/str.h"
 #include "worker/postgres/client/state_query.h"
 #include "worker/postgres/config/recovery.h"

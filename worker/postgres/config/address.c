@@ -9,7 +9,6 @@
 #include "common/config/params.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
-#include "common/ext/json.h"
 #include "worker/postgres/operations/control.h"
 
 /* The first directory of sockets; "" = there is none. */

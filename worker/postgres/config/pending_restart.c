@@ -1,5 +1,4 @@
 /* Which settings wait for a restart of PostgreSQL. See render.h. Worker process. */
-#include "common/config/value.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "worker/postgres/config/parameters.h"

@@ -6,7 +6,6 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
-#include "common/core/limits.h"
 #include "common/core/str.h"
 
 bool syncfs_tells(void)

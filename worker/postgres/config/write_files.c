@@ -8,7 +8,6 @@
 
 #include "common/core/invariant.h"
 #include "common/core/log.h"
-#include "common/core/str.h"
 #include "common/core/files_msgs.h"
 #include "worker/postgres/config/file_text.h"
 #include "worker/postgres/config/address.h"

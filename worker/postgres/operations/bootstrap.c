@@ -6,7 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/config/params.h"
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"

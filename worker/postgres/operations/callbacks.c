@@ -3,7 +3,6 @@
 #include <string.h>
 
 #include "common/core/log.h"
-#include "worker/postgres/operations/argv.h"
 #include "worker/postgres/operations/control.h"
 #include "worker/base/supervisor_client.h"
 

@@ -17,10 +17,8 @@
 #include "common/model/defaults.h"
 #include "common/model/pgstate.h"
 #include "worker/postgres/operations/argv.h"
-#include "worker/postgres/config/file_text.h"
 #include "worker/postgres/client/state_query.h"
 #include "worker/postgres/config/render.h"
-#include "worker/postgres/config/sync_names.h"
 
 #define FILES_MS       30000
 #define VERSION_MS     10000

@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/core/limits.h"
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 

@@ -2,7 +2,6 @@
 #include "worker/postgres/operations/identify.h"
 
 #include <stdio.h>
-#include <string.h>
 
 #include "common/core/str.h"
 #include "common/model/history.h"

@@ -10,7 +10,6 @@
 #include <unistd.h>
 
 #include "common/core/log.h"
-#include "common/core/str.h"
 #include "worker/postgres/process_state.h"
 
 /* A stop that nothing holds up has finished before the first check. */

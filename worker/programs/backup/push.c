@@ -7,7 +7,6 @@
 
 #include "common/config/backup.h"
 #include "common/core/runfile.h"
-#include "common/ext/json.h"
 #include "worker/programs/backup/backup.h"
 
 #define DIFFERENT_FILE "ERROR: [045]" /* the archive has this name with other content */

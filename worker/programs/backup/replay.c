@@ -12,7 +12,6 @@
 #include "common/config/backup.h"
 #include "common/config/program.h"
 #include "common/core/child.h"
-#include "common/ext/json.h"
 #include "worker/programs/backup/backup.h"
 
 #define ARGS_MAX      80

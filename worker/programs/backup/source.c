@@ -4,7 +4,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/config/saved_settings.h"
 #include "common/ext/json.h"
 #include "worker/programs/backup/settings.h"
 

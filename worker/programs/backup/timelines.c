@@ -3,7 +3,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/ext/json.h"
 #include "common/model/history.h"
 #include "common/model/timeline_placeholder.h"
 #include "worker/programs/backup/backup.h"

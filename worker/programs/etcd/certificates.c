@@ -12,7 +12,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "common/core/buf.h"
 #include "common/core/file.h"
 #include "common/core/str.h"
 #include "worker/programs/etcd/x509.h"

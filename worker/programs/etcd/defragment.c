@@ -1,8 +1,6 @@
 /* Space of the store. The etcd that leads gives it back for all, one after the other: while it does
  * so an etcd answers nobody, and the others have to be a majority. So no node does it by itself,
  * and no turns are written down, which a full store would not take. pgregent-store process. */
-#include <stdio.h>
-#include <string.h>
 
 #include "common/core/clock.h"
 #include "common/core/log.h"

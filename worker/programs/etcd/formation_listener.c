@@ -7,14 +7,11 @@
 #include <gnutls/x509.h>
 #include <poll.h>
 #include <signal.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "common/core/buf.h"
-#include "common/core/log.h"
 #include "common/core/str.h"
 #include "worker/programs/etcd/node.h"
 

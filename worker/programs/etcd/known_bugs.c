@@ -4,7 +4,6 @@
 #include <stdio.h>
 
 #include "common/core/log.h"
-#include "common/core/str.h"
 
 #define MINOR_FIRST   4
 #define MINORS	      3

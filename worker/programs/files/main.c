@@ -14,13 +14,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "common/core/buf.h"
-#include "common/core/clock.h"
 #include "common/core/ipc.h"
 #include "common/core/log.h"
 #include "common/core/loop.h"
 #include "common/core/shm.h"
-#include "common/core/shm_layout.h"
 #include "common/core/signals.h"
 #include "common/core/str.h"
 #include "common/core/supervised.h"

@@ -13,7 +13,6 @@
 #include <unistd.h>
 
 #include "common/core/ipc.h"
-#include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/model/history.h"
 #include "common/core/files_msgs.h"

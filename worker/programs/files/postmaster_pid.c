@@ -7,7 +7,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "common/core/buf.h"
 #include "common/core/hash.h"
 #include "common/core/str.h"
 #include "worker/programs/files/datadir.h"

@@ -8,7 +8,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/core/str.h"
 #include "common/model/timeline_placeholder.h"
 
 static const char text[] = TIMELINE_PLACEHOLDER;

@@ -7,7 +7,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "common/core/buf.h"
 #include "common/core/str.h"
 
 #define PASSES_MAX 8 /* readings of one directory whose entries come back */

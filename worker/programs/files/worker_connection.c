@@ -2,7 +2,6 @@
 #include "worker/programs/files/worker_connection.h"
 
 #include <poll.h>
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 

@@ -15,7 +15,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "common/core/str.h"
 #include "common/core/utf8.h"
 
 /* pg_basebackup, pg_rewind and pgBackRest skip names with this prefix. */

@@ -1,6 +1,5 @@
 /* The list of findings in the response of the check. Part of pgregent-pgupgrade. */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "common/ext/json.h"

@@ -1,7 +1,5 @@
 /* Where the programs of a major version are. A directory counts only if its postgres reports that
  * version. Part of pgregent-pgupgrade. */
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "common/config/program.h"

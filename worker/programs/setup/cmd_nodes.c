@@ -1,7 +1,6 @@
 /* pgregent nodes: the registry beside etcd's members. pgregent-setup. */
 #include <stdio.h>
 
-#include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/setup/setup.h"

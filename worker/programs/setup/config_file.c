@@ -7,8 +7,6 @@
 #include <unistd.h>
 
 #include "common/core/file.h"
-#include "common/core/str.h"
-#include "common/ext/json.h"
 #include "common/ext/yaml.h"
 #include "worker/programs/setup/setup.h"
 

@@ -2,7 +2,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/ext/json.h"
 #include "common/ext/sql.h"
 #include "worker/programs/step/step.h"
 

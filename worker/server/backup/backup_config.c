@@ -16,7 +16,6 @@
 #include "worker/postgres/config/syncfs.h"
 #include "worker/postgres/operations/bootstrap.h"
 #include "worker/server/backup/backup.h"
-#include "worker/server/cluster_ops/pg_upgrade.h"
 
 #define ARCHIVE_TIMEOUT "60s"
 #define COMMAND_MAX	(8 * LIMIT_PATH)

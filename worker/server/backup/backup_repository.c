@@ -1,6 +1,5 @@
 /* The DCS key /repository: where the cluster's backups are, and which is the last. With it a
  * repository that has vanished is told from one that was never made. Worker process. */
-#include <stdio.h>
 
 #include "common/core/clock.h"
 #include "common/core/runfile.h"

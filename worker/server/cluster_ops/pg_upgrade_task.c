@@ -6,7 +6,6 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/ha/cluster_ops/pg_upgrade.h"
-#include "worker/ha/lease/keeper_state.h"
 #include "worker/pooler/hold.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
 

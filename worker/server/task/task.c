@@ -5,14 +5,11 @@
 #include <string.h>
 
 #include "common/core/clock.h"
-#include "common/core/invariant.h"
 #include "common/core/log.h"
-#include "common/core/str.h"
 #include "common/core/utf8.h"
 #include "common/ext/dns.h"
 #include "worker/ha/base/upstream.h"
 #include "worker/pooler/hold.h"
-#include "worker/postgres/operations/archive.h"
 #include "worker/postgres/operations/bootstrap.h"
 #include "worker/postgres/config/preload.h"
 #include "worker/postgres/operations/slot_copy.h"

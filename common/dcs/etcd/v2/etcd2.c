@@ -9,7 +9,6 @@
 #include "common/core/clock.h"
 #include "common/core/invariant.h"
 #include "common/core/str.h"
-#include "common/ext/json.h"
 
 #define VALUE_MAX (4 * LIMIT_DCS_VALUE)
 

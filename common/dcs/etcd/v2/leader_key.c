@@ -15,7 +15,6 @@
 #include "common/core/invariant.h"
 #include "common/core/str.h"
 #include "common/dcs/etcd/v2/etcd2.h"
-#include "common/ext/json.h"
 
 #define ROUNDS_MAX    8
 #define CLAIM_SEEN_MS 1000

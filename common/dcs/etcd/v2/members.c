@@ -13,7 +13,6 @@
 #include <time.h>
 
 #include "common/core/clock.h"
-#include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/dcs/etcd/v2/etcd2.h"
 #include "common/ext/json.h"

@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/core/str.h"
 #include "common/dcs/etcd/v3/response.h"
 #include "common/dcs/etcd/endpoints.h"
 #include "common/ext/json.h"

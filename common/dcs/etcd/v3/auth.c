@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "common/core/clock.h"
-#include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/dcs/etcd/v3/request.h"
 #include "common/ext/json.h"

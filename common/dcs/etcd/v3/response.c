@@ -3,14 +3,12 @@
  * and ctl. */
 #include "common/dcs/etcd/v3/response.h"
 
-#include <ctype.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
 #include "common/core/str.h"
 #include "common/dcs/etcd/v3/etcd3.h"
-#include "common/ext/json.h"
 
 struct meaning {
 	enum etcd_verdict verdict;

@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/core/wait.h"
 #include "common/ext/b64.h"

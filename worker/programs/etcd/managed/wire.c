@@ -3,7 +3,6 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <string.h>
@@ -11,7 +10,6 @@
 #include <unistd.h>
 
 #include "common/core/clock.h"
-#include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/programs/etcd/managed/registry.h"
 
