@@ -4,7 +4,7 @@ integration-debs: $(DEBS)/zookeeper.ready
 # The short life upgrades from it.
 integration-debs: $(DEBS)/pg13.ready
 # What make test does not need.
-integration-debs-full: integration-debs $(DEBS)/pgbouncer.ready $(DEBS)/pg17.ready
+integration-debs-full: integration-debs $(DEBS)/pgbouncer.ready $(DEBS)/pg17.ready $(DEBS)/pg18.ready
 $(DEBS)/zookeeper.ready: tests/fetch/unpack-zookeeper.sh tests/fetch/unpack-deb.sh
 	@tests/fetch/unpack-zookeeper.sh $(DEBS)/zookeeper
 	@[ -e $(DEBS)/zookeeper.unavailable ] || touch $@
