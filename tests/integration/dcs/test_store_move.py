@@ -2,7 +2,7 @@
 import re
 import subprocess
 
-from dcs_servers import stores
+from dcs_servers import store_etcd3, stores
 from failures.faults import Cluster, Writers, made, pg_start, settled
 from basics.util import as_pg_user, program, wait_until
 
@@ -15,7 +15,7 @@ def ctl(m, *args):
 
 def test_from_etcd_to_etcd3(work):
     c = Cluster(work, n=2, store=stores.new(work, "etcd"), ttl=8)
-    v3 = stores.importlib.import_module("store_etcd3").Store(work)
+    v3 = store_etcd3.Store(work)
     v3.client, v3.url = c.store.client, c.store.url  # the same server, seen by the other API
     old = c.store
     try:
