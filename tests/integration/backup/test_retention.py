@@ -1,5 +1,6 @@
 """Which backups expire: never because of a mistake in the settings, a damaged backup, or an upgrade that was undone."""
 import glob
+import os
 import subprocess
 
 from features.backup_rig import BOUND, fetched, set_section
@@ -67,6 +68,26 @@ def test_damaged_backups_do_not_displace_a_sound_one(backups):
     b.operator.gone("backup_damaged")
     assert labels(b) == [sound, new]
     b.ctl("restore", "--finish", "--force")
+    assert [full_backup(b)] == labels(b)
+
+
+def test_backups_that_fail_their_verification_do_not_displace_a_verified_one(backups):
+    b = backups(n=1, section={"retention": 1}).start()
+    n0, = b.c.members
+    b.insert(1)
+    n0.sql("CREATE TABLE lost AS SELECT 7 AS v")
+    verified = full_backup(b)
+    assert "is good" in b.ctl("backup", "verify")
+    os.unlink("%s/data/%s" % (n0.dir, n0.sql("SELECT pg_relation_filepath('lost')")[0][0]))
+    b.ctl("backup", "now", "--type", "diff")
+    assert "lacks the file" in b.ctl("backup", "verify", status=1)
+    assert "no backup has expired: the last verification" in b.ctl("backup", "now", "--type", "full")
+    assert verified in labels(b)
+    assert "starts from backup %s (" % verified in b.ctl("restore", "--to", "latest", "--force")
+    assert b.wait_rows([1]).sql("SELECT v FROM lost") == [(7,)]
+    b.ctl("restore", "--finish", "--force")
+    full_backup(b)
+    assert "is good" in b.ctl("backup", "verify")
     assert [full_backup(b)] == labels(b)
 
 

@@ -7,7 +7,7 @@
 #include "common/config/retention.h"
 #include "common/core/clock.h"
 #include "common/ext/json.h"
-#include "worker/programs/backup/backup.h"
+#include "worker/programs/backup/verify.h"
 
 /* The retention is applied to each of these kinds separately, and a backup stays if one of them
  * keeps it. */
@@ -143,6 +143,13 @@ void step_expire(struct job *j)
 		fail("the request has no retention");
 	step_lock(j, "expire"); /* A restore chooses and reads its backup only afterwards. */
 	repo_need(j, &r);
+	/* The newer backups may have the same fault, which only a restore shows. */
+	json_auto_t *record = record_read(&r);
+	if (json_path_int(record, "failed_ms") != 0) {
+		respond_with(j, "not_expired",
+			json_string("the last verification of a backup has failed"));
+		return;
+	}
 	lineage_own(&r, &l);
 	AUTO_FREE struct set *sets = calloc(repo_backup_count(&r) + 1, sizeof(*sets));
 	if (sets == NULL)

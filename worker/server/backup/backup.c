@@ -189,6 +189,8 @@ static void on_expired(struct host *h, const struct host_reply *r, void *arg)
 	if (b->expiry_error[0] != '\0') {
 		log_warning("could not remove the expired backups: %s", b->expiry_error);
 		json_object_set_new(result, "not_expired", json_string(b->expiry_error));
+	} else if (json_object_get(doc, "not_expired") != NULL) {
+		json_object_set(result, "not_expired", json_object_get(doc, "not_expired"));
 	}
 	end_run(&b->backup, result);
 }
