@@ -68,6 +68,8 @@ def test_settings_rules_and_authority_come_back(work, repository):
 
         # None of this is in a backup.
         original.sql("ALTER SYSTEM SET lock_timeout = '77s'")
+        base_conf = original.sql("SHOW data_directory") + "/postgresql.base.conf"
+        original.ok("sh", "-c", f"(yes '# filler' | head -n 20000; printf '# caf\\351\\ndeadlock_timeout = 7s\\n') >>{base_conf}")
         original.write(CONFIG, original.read(CONFIG).replace("    ssl: on\n", "    ssl: on\n    temp_buffers: 9MB\n") + "tags: {clonefrom: true}\n")
         original.ok("pgregentctl", "reload", "main", "--force")
         original.ok("pgregentctl", "edit-config", "--force", "-p", "work_mem=77MB", "-p", "timezone=Asia/Tokyo", "-p", "max_connections=150",
@@ -90,6 +92,7 @@ def test_settings_rules_and_authority_come_back(work, repository):
         said = restored(new, repository, "--authority", "/etc/authority.pem")
         assert "keeps the original's postgres-ca.crt" in said and "  - slots: " in said and "  - tags: " in said, said
         assert new.sql(SHOWN).split() == ["77MB", "Asia/Tokyo", "150", "pg_stat_statements", "77s", "9MB"]
+        assert new.sql("SHOW deadlock_timeout") == "7s", "the end of a large file with a Latin-1 comment"
         assert config_of(new) == expected and "retention: 7" in new.read(CONFIG)
         trusted = original.disk + STATE + "/postgres-ca.crt"
         with connect([new], sslrootcert=trusted) as conn, conn.cursor() as cursor:

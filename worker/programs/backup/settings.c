@@ -5,10 +5,12 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "common/config/params.h"
 #include "common/config/saved_settings.h"
 #include "common/core/clock.h"
+#include "common/ext/b64.h"
 #include "common/ext/json.h"
 
 /* The leader saves them every ten minutes, unless it runs an earlier release. */
@@ -31,16 +33,35 @@ static json_t *own_description(const struct job *j)
 	return read_json(request_text(j, "runtime_dir"), "settings.json");
 }
 
-static json_t *read_files(const char *data_dir, const char *config_dir)
+/* JSON takes only UTF-8. A file in another encoding is stored exactly in "files_base64", and as
+ * ASCII in "files", from which the rules of pg_hba are read. */
+static void add_file(json_t *doc, const char *name, struct buf *text)
 {
-	json_t *files = json_object();
-	for (unsigned i = 0; i < ARRAY_LEN(edited_files); i++) {
-		AUTO(buf) text = BUF_INIT(OUTPUT_MAX / 8);
-		if (files_read(path_of("%s/%s", i == 0 ? data_dir : config_dir, edited_files[i]).s,
-			    &text))
-			json_object_set_new(files, edited_files[i], json_string(buf_str(&text)));
+	json_t *value = json_string(buf_str(text));
+	if (value == NULL) {
+		json_object_set_new(
+			json_map_at(doc, "files_base64"), name, b64_json(buf_str(text)));
+		for (size_t i = 0; i < text->len; i++)
+			text->data[i] = (unsigned char)text->data[i] < 128 ? text->data[i] : '?';
+		value = json_string(buf_str(text));
 	}
-	return files;
+	json_object_set_new(json_map_at(doc, "files"), name, value);
+}
+
+/* False: a file exists, and is too large or cannot be read. */
+static bool add_files(json_t *doc, const char *data_dir, const char *config_dir)
+{
+	bool all = true;
+	for (unsigned i = 0; i < ARRAY_LEN(edited_files); i++) {
+		AUTO(buf) text = BUF_INIT(OUTPUT_MAX);
+		struct path file =
+			path_of("%s/%s", i == 0 ? data_dir : config_dir, edited_files[i]);
+		if (files_read(file.s, &text))
+			add_file(doc, edited_files[i], &text);
+		else if (access(file.s, F_OK) == 0)
+			all = false;
+	}
+	return all;
 }
 
 static void add_authority(const struct repo *r, const char *state_dir, json_t *doc)
@@ -75,10 +96,12 @@ void settings_save(const struct repo *r)
 	const char *error = "could not read settings.json in the runtime directory";
 	if (config_dir != NULL) {
 		json_object_set_new(doc, "saved", json_integer(clock_wall_us() / 1000000));
-		json_object_set_new(doc, "files", read_files(r->j->data.s, config_dir));
 		if (json_path_text(doc, "state_dir") != NULL)
 			add_authority(r, json_path_text(doc, "state_dir"), doc);
-		error = push(r, doc, &output);
+		error = add_files(doc, r->j->data.s, config_dir)
+				? push(r, doc, &output)
+				: "a configuration file of PostgreSQL is unreadable, or larger "
+				  "than 1 MB";
 	}
 	if (error != NULL)
 		json_object_set_new(r->j->response, "settings_error", text_json(error));
@@ -133,8 +156,10 @@ json_t *settings_choose(const struct repo *r, const json_t *saved, const char *d
 	if (choice == SETTINGS_OWN)
 		return NULL;
 	json_auto_t *own = own_description(r->j), *omitted = json_array();
-	json_auto_t *of_backup = json_pack(
-		"{s:o?,s:o}", "dynamic", read_json(dir, DYNAMIC), "files", read_files(dir, dir));
+	json_auto_t *of_backup = json_pack("{s:o?}", "dynamic", read_json(dir, DYNAMIC));
+	if (!add_files(of_backup, dir, dir) && saved == NULL)
+		json_array_append_new(
+			omitted, json_string("a configuration file larger than 1 MB"));
 	if (own == NULL)
 		fail("could not read settings.json in the runtime directory");
 	json_t *dynamic =
@@ -157,11 +182,15 @@ void settings_write(const json_t *saved, const json_t *dynamic, const char *dir)
 	if (dynamic == NULL)
 		return;
 	for (unsigned i = 0; i < ARRAY_LEN(edited_files); i++) {
-		const json_t *text =
-			json_object_get(json_object_get(saved, "files"), edited_files[i]);
-		if (json_is_string(text))
-			files_write(
-				path_of("%s/%s", dir, edited_files[i]).s, json_string_value(text));
+		const char *name = edited_files[i];
+		const char *text =
+			json_string_value(json_object_get(json_object_get(saved, "files"), name));
+		const char *coded = json_string_value(
+			json_object_get(json_object_get(saved, "files_base64"), name));
+		size_t len = 0;
+		AUTO_FREE char *exact = coded != NULL ? b64_decode(coded, &len) : NULL;
+		if (text != NULL)
+			files_write(path_of("%s/%s", dir, name).s, exact != NULL ? exact : text);
 	}
 	AUTO_FREE char *text = json_compact(dynamic);
 	if (text == NULL)

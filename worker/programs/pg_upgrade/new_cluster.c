@@ -173,7 +173,8 @@ static struct path old_options(const struct job *j, const char *dir)
 static void add_report(const char *path, const char *name, const struct stat *st, void *arg)
 {
 	AUTO(buf) text = BUF_INIT(DETAIL_MAX);
-	if (S_ISREG(st->st_mode) && str_ends(name, ".txt") && files_read(path, &text))
+	if (S_ISREG(st->st_mode) && str_ends(name, ".txt") &&
+		(files_read(path, &text) || text.len > 0))
 		buf_addf(arg, "%s ", buf_str(&text));
 }
 

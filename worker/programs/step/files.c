@@ -68,7 +68,9 @@ bool files_exist(const char *path)
 bool files_read(const char *path, struct buf *out)
 {
 	struct err err = ERR_INIT;
-	return fs_read(path, 0, out->max - 1, out, NULL, &err) == ERR_OK;
+	int64_t size = 0;
+	return fs_read(path, 0, out->max - 1, out, &size, &err) == ERR_OK &&
+	       (uint64_t)size < out->max;
 }
 
 void files_read_end(const char *path, struct buf *out)

@@ -65,6 +65,7 @@ typedef void (*visit_fn)(const char *path, const char *name, const struct stat *
 void files_walk(const char *root, const char *below, visit_fn fn, void *arg);
 json_t *files_list(const char *dir); /* names; empty if there is no such directory */
 bool files_exist(const char *path);
+/* False also if the file does not fit; out then has its beginning. */
 bool files_read(const char *path, struct buf *out);
 void files_read_end(const char *path, struct buf *out); /* as much of a log as fits */
 void files_write(const char *path, const char *text);	/* durably */
