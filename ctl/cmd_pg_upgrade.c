@@ -308,7 +308,7 @@ static void check(struct run *r, const json_t *body)
 static void upgrade(struct run *r)
 {
 	char question[200];
-	int64_t timeout_s = number_option(r, "timeout");
+	int64_t timeout_s = option_seconds(r->a, "timeout", INT32_MAX);
 	json_auto_t *body = json_pack("{s:s,s:I,s:s*,s:s*,s:b,s:b,s:b,s:b}", "action", "check",
 		"to", (json_int_t)number_option(r, "to"), "keep", replica_to_keep(r), "bin_dir",
 		args_value(r->a, "bin-dir"), "skip_trial", args_has(r->a, "skip-trial"),

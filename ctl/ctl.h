@@ -62,6 +62,8 @@ void usage_print(FILE *to);
 void fail_context(const char *prefix, int exit_status);
 _Noreturn void fail(const char *fmt, ...) PRINTF(1, 2);
 _Noreturn void fail_usage(const char *fmt, ...) PRINTF(1, 2);
+/* An option that is a duration of 1 s to max_s; 0 = not given. */
+int64_t option_seconds(const struct args *a, const char *name, int64_t max_s);
 
 /* notes.c: what --help adds; "" = of the tool itself. NULL = nothing. */
 const char *command_notes(const char *command);

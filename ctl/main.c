@@ -39,7 +39,7 @@
 	}
 #define WATCH                                                                                      \
 	{                                                                                          \
-		'w', "watch", NULL, true, NULL, "Repeat at this interval in seconds"               \
+		'w', "watch", NULL, true, NULL, "Repeat at this interval, such as 5s"              \
 	}
 #define HELP                                                                                       \
 	{                                                                                          \
@@ -99,7 +99,7 @@ static const struct opt restart_opts[] = { GROUP, FORCE, ROLE,
 	{ 0, "allow-fewer-standbys", NULL, false, NULL,
 		"With --rolling: even if a synchronous standby has no substitute" },
 	{ 0, "step-timeout", NULL, true, NULL,
-		"With --rolling: seconds for each wait, default 600" },
+		"With --rolling: limit for each wait, default 10min" },
 	TERMINATE, HELP, END };
 static const struct opt member_opts[] = { GROUP, FORCE, ROLE, HELP, END };
 static const struct opt reinit_opts[] = { GROUP, FORCE,
@@ -126,7 +126,7 @@ static const struct opt pg_upgrade_opts[] = { FORCE, TERMINATE,
 	{ 0, "check", NULL, false, NULL, "Only check, and predict the pause" },
 	{ 0, "keep", NULL, true, NULL, "Replica that stays on the old version, or none" },
 	{ 0, "bin-dir", NULL, true, NULL, "Directory of the new version's programs" },
-	{ 0, "timeout", NULL, true, NULL, "Limit in seconds for pg_upgrade and shutdowns" },
+	{ 0, "timeout", NULL, true, NULL, "Time limit for pg_upgrade and shutdowns" },
 	{ 0, "skip-trial", NULL, false, NULL, "Do not restore the schema on trial" },
 	{ 0, "archive-ready", NULL, false, NULL, "The WAL archive keeps the versions apart" },
 	{ 0, "keep-extensions", NULL, false, NULL, "Do not update extensions afterwards" },
@@ -154,7 +154,7 @@ static const struct opt why_opts[] = { GROUP,
 static const struct opt status_opts[] = { GROUP,
 	{ 'f', "format", NULL, true, "pretty|json", "Output format" },
 	{ 'W', "watch", NULL, false, NULL, "Repeat every 2 seconds" },
-	{ 'w', "interval", NULL, true, NULL, "Repeat at this interval in seconds" }, HELP, END };
+	{ 'w', "interval", NULL, true, NULL, "Repeat at this interval, such as 5s" }, HELP, END };
 static const struct opt events_opts[] = { GROUP,
 	{ 'f', "format", NULL, true, "pretty|json", "Output format" },
 	{ 0, "since", NULL, true, NULL, "An age such as 15m, 2h or 3d, or a time" }, HELP, END };

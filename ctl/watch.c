@@ -3,11 +3,26 @@
 #include <math.h>
 #include <stdlib.h>
 
+#include "common/config/quantity.h"
 #include "common/core/clock.h"
+#include "common/core/str.h"
 #include "common/core/wait.h"
 #include "ctl/ctl.h"
 
 #define INTERVAL_MAX_S 86400
+
+int64_t option_seconds(const struct args *a, const char *name, int64_t max_s)
+{
+	const char *text = args_value(a, name);
+	int64_t seconds = 0;
+	/* quantity_parse() reads a leading zero as octal, as PostgreSQL does. */
+	if (text != NULL &&
+		((!str_to_i64(text, &seconds) && !quantity_parse(text, "s", &seconds)) ||
+			seconds < 1 || seconds > max_s))
+		fail_usage("Invalid value for '--%s': '%s' is not %s, from 1 to %lld seconds.",
+			name, text, quantity_forms("s"), (long long)max_s);
+	return seconds;
+}
 
 double watch_interval(const struct args *a)
 {
@@ -15,8 +30,11 @@ double watch_interval(const struct args *a)
 	if (text == NULL)
 		return args_has(a, "W") ? 2 : 0;
 	char *end = NULL;
+	int64_t ms = 0;
 	double s = strtod(text, &end);
-	if (end == text || *end != '\0' || !isfinite(s) || s < 0 || s > INTERVAL_MAX_S)
+	if (end == text || *end != '\0')
+		s = duration_parse(text, &ms) ? (double)ms / 1000 : NAN;
+	if (!isfinite(s) || s < 0 || s > INTERVAL_MAX_S)
 		fail_usage("Invalid value for '-w' / '--watch': '%s' is not a valid float.", text);
 	return s;
 }

@@ -283,13 +283,8 @@ static void print_status(const json_t *status)
 
 static double status_interval(const struct args *a)
 {
-	const char *text = args_value(a, "interval");
-	int64_t seconds = WATCH_DEFAULT_S;
-	if (text != NULL && (!str_to_i64(text, &seconds) || seconds < 1 || seconds > WATCH_MAX_S))
-		fail_usage("Invalid value for '--interval': '%s' is not a number of seconds from 1 "
-			   "to %d.",
-			text, WATCH_MAX_S);
-	return text != NULL || args_has(a, "watch") ? (double)seconds : 0;
+	int64_t seconds = option_seconds(a, "interval", WATCH_MAX_S);
+	return seconds == 0 && args_has(a, "watch") ? WATCH_DEFAULT_S : (double)seconds;
 }
 
 static int verdict_of(const json_t *status)

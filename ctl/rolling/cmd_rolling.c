@@ -46,18 +46,13 @@ static void check_options(const struct args *a)
 
 static void take_options(struct rolling_run *r, const struct args *a)
 {
-	const char *step = args_value(a, "step-timeout"), *version = args_value(a, "pg-version");
-	int64_t seconds = STEP_DEFAULT_S;
-	if (step != NULL && (!str_to_i64(step, &seconds) || seconds < 1 || seconds > STEP_MAX_S))
-		fail_usage(
-			"Invalid value for '--step-timeout': '%s' is not a number of seconds from "
-			"1 to %d.",
-			step, STEP_MAX_S);
+	const char *version = args_value(a, "pg-version");
+	int64_t seconds = option_seconds(a, "step-timeout", STEP_MAX_S);
 	if (version != NULL) {
 		restart_check_version(version);
 		r->options.older_than = server_version_of_text(version);
 	}
-	r->step_ms = seconds * 1000;
+	r->step_ms = (seconds != 0 ? seconds : STEP_DEFAULT_S) * 1000;
 	r->start_timeout = args_value(a, "timeout");
 	r->terminates = args_has(a, "terminate-transactions");
 	r->options.all = args_has(a, "all");

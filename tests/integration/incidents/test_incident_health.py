@@ -67,7 +67,7 @@ def test_a_watch_outlasts_the_agent_and_since_looks_back(make):
     n0 = c.members[0]
     log = pathlib.Path(c.base, "watch.log")
     with log.open("w") as out:
-        watch = subprocess.Popen([program("pgregentctl"), "status", "--interval", "1"], stdout=out, stderr=out,
+        watch = subprocess.Popen([program("pgregentctl"), "status", "--interval", "1 second"], stdout=out, stderr=out,
                                  env={"RUNTIME_DIRECTORY": n0.run, "HOME": c.base})
     try:
         wait_until(lambda: "Writes:     yes" in log.read_text(), BOUND, "the first status")
