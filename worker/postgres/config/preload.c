@@ -2,6 +2,8 @@
 #include "worker/postgres/config/preload.h"
 
 #include "common/core/log.h"
+#include "common/status/server_version.h"
+#include "worker/postgres/operations/control.h"
 
 #define SQL_MS 3000
 
@@ -31,10 +33,25 @@ static const char invalid_sql[] =
 	" FROM pg_catalog.pg_settings s WHERE s.context = 'postmaster'"
 	" AND pg_catalog.lower(s.name) = pg_catalog.lower(f.name)) LIMIT 1";
 
+/* From the output of postgres --version; 0 = not known. */
+static int installed_major(const struct co *co)
+{
+	return co->ok ? server_version_of_output(buf_str(&co->data)) / 10000 : 0;
+}
+
 void seq_preload_step(struct co *co)
 {
 	struct seq_preload *s = (struct seq_preload *)co;
 	CO_BEGIN(co);
+	control_ask_version(co, s->p, "postgres");
+	CO_WAIT(co);
+	if (co->cancelled)
+		CO_RETURN(co, false, "cancelled");
+	if (s->p->major != 0 && installed_major(co) != 0 && installed_major(co) != s->p->major)
+		CO_RETURN(co, false,
+			"the program postgres is version %d and the data is of version %d, "
+			"PostgreSQL would not start",
+			installed_major(co), s->p->major);
 	pgctx_params_local(s->p, &s->p->sql, "3000");
 	co_sql(co, &s->p->sql, missing_sql, NULL, 0, SQL_MS);
 	CO_WAIT(co);

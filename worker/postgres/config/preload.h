@@ -4,8 +4,8 @@
 #include "worker/postgres/config/tls_files.h"
 #include "worker/postgres/pgctx.h"
 
-/* Fails only for a missing library, an invalid line or a TLS file; result_text names it. A server
- * that cannot be asked is no reason against a restart. */
+/* Fails only for another major version, a missing library, an invalid line or a TLS file;
+ * result_text names it. A server that cannot be asked is no reason against a restart. */
 struct seq_preload {
 	struct co co;
 	struct pgctx *p;
