@@ -84,7 +84,7 @@ class Life:
 
     def long_order(self) -> tuple[str, Order]:
         """One that is unlikely to be refused at once, and runs long enough for something to happen meanwhile."""
-        return self.some_order(lambda maker, weight: maker in commands.POINTS and weight >= 1)
+        return self.some_order(lambda maker, weight: maker in commands.POINTS and (weight >= 1 or maker is commands.pg_upgrade_check))
 
     # ---- commands ----
 
