@@ -98,6 +98,8 @@ async function submit(event) {
     $('user').focus();
   } else if (code >= 200 && code < 300) {
     showResult('ok', mine.command.done ?? text);
+  } else if (code === 403 && text.includes('client certificate')) {
+    showResult('critical', `403: ${text}. Run this command with pgregentctl on a node instead.`);
   } else {
     showResult('critical', code ? `${code}: ${text}` : text);
   }

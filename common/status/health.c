@@ -8,6 +8,9 @@
 #include "common/status/status.h"
 #include "common/status/votes.h"
 
+/* A request for the status renews the checks, unless they are suspended. */
+#define CHECK_OUTDATED_MS 120000
+
 #define EMBEDDED_NODES_MIN 3 /* fewer lose their quorum with any one node */
 
 static bool is_true(const json_t *object, const char *path)
@@ -147,16 +150,18 @@ static const json_t *limit_of_writes(const json_t *conditions)
 	return NULL;
 }
 
-/* A check that has run and has proved nothing, for example because the agent's password is wrong.
- */
-static const char *failure_to_check(const json_t *leader)
+/* Why a member's own report has no recent result of a check, for example because the agent's
+ * password is wrong. NULL also for a member that runs no checks. */
+static const char *failure_to_check(const json_t *member)
 {
 	static const char *const checks[] = { "service_checks.session", "service_checks.volumes" };
 	for (unsigned i = 0; i < ARRAY_LEN(checks); i++) {
-		const json_t *check = json_path(leader, checks[i]);
-		if (str_eq(json_path_str(check, "result"), "unknown") &&
-			json_path_str(check, "reason") != NULL)
-			return json_path_str(check, "reason");
+		const json_t *check = json_path(member, checks[i]);
+		const char *reason = json_path_str(check, "reason");
+		if (str_eq(json_path_str(check, "result"), "unknown"))
+			return reason != NULL ? reason : "the first check has not finished";
+		if (json_path_int(check, "age_ms") > CHECK_OUTDATED_MS)
+			return "the last check is too old";
 	}
 	return NULL;
 }
@@ -167,6 +172,8 @@ static json_t *assess_primary(const json_t *leader, const json_t *conditions)
 	AUTO(buf) text = BUF_INIT(2 * ENTRY_TEXT_BYTES);
 	const json_t *limit = limit_of_writes(conditions);
 	const char *unchecked = failure_to_check(leader);
+	if (limit == NULL)
+		limit = condition_with(leader, 0, CONDITION_DATABASE_LACKS_SOFTWARE);
 	buf_adds(&text, limit != NULL	    ? "not for all clients: the primary is "
 			: unchecked != NULL ? "unknown: the primary is "
 					    : "yes, on ");
@@ -177,9 +184,6 @@ static json_t *assess_primary(const json_t *leader, const json_t *conditions)
 	} else if (unchecked != NULL) {
 		buf_adds(&text, ", and its agent could not check it: ");
 		buf_add_shown(&text, unchecked);
-	} else if (condition_with(leader, 0, CONDITION_PRIMARY_READ_ONLY) != NULL) {
-		buf_adds(&text,
-			", but only from sessions that turn default_transaction_read_only off");
 	}
 	return answer(limit == NULL && unchecked == NULL ? json_true() : json_null(), &text);
 }
@@ -317,12 +321,20 @@ static json_t *assess_failover(const json_t *status, const json_t *leader, const
 {
 	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
 	const char *obstacle = cluster_obstacle(status, leader);
-	bool possible = obstacle == NULL && best != NULL;
-	if (possible) {
+	const char *unchecked = leader != NULL ? failure_to_check(best) : NULL;
+	bool possible = obstacle == NULL && best != NULL && unchecked == NULL;
+	if (obstacle == NULL && unchecked != NULL) {
+		buf_adds(&text, "unknown: the candidate is ");
+		add_name(&text, best);
+		buf_adds(&text, ", and its agent could not check it: ");
+		buf_add_shown(&text, unchecked);
+	} else if (possible) {
 		buf_adds(&text, leader != NULL ? "yes, " : "");
 		add_name(&text, best);
 		add_equals(&text, json_object_get(status, "members"), leader, best);
 		buf_adds(&text, leader != NULL ? " would take over" : " looks eligible");
+		if (condition_with(best, 0, CONDITION_REPLAY_BLOCKED) != NULL)
+			buf_adds(&text, ", after ending the queries that block its replay");
 	} else {
 		buf_adds(&text, obstacle != NULL ? obstacle : "no: no replica can be promoted");
 	}

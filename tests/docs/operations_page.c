@@ -29,6 +29,7 @@ static const char head[] =
 	"responds with `Pgregent-Code: operation_conflict`,\nand gives a warning in the header "
 	"`Pgregent-Warning`. **A failover, automatic or manual, is never refused and never "
 	"waits.** "
+	"Nor is `pgregent --recover-store`, which runs when the DCS cannot be read. "
 	"Members that run\nPatroni or an earlier release do not check requests that are sent to "
 	"them "
 	"directly. `make docs` generates this page.\n\n"

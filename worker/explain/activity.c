@@ -107,6 +107,12 @@ const char activity_query[] =
 	" WHERE backend_type = 'client backend' GROUP BY 1) u ON usesysid = r.oid"
 	" WHERE NOT rolsuper AND (rolcanlogin OR n > 0)) l WHERE why IS NOT NULL ORDER BY rolname "
 	"LIMIT 1),"
+	"'closed', (SELECT json_build_object('database', datname, 'reason', CASE WHEN datallowconn"
+	" THEN 'its CONNECTION LIMIT of ' || datconnlimit || ' is reached'"
+	" ELSE 'ALLOW_CONNECTIONS is false' END) FROM pg_database d"
+	" WHERE NOT datistemplate AND (NOT datallowconn OR datconnlimit = 0 OR datconnlimit >= 10"
+	" AND datconnlimit <= (SELECT count(*) FROM a WHERE datid = d.oid"
+	" AND backend_type = 'client backend')) ORDER BY datname LIMIT 1),"
 	"'hba', (" HBA_REJECTS "),"
 	"'replication', (SELECT json_build_object('reason', format("
 	"'role %I streams WAL now, but has lost %s, so no standby could connect again', rolname,"
@@ -309,6 +315,7 @@ void detect_activity(struct explain *ex)
 		return;
 	hold_if_found(ex, "lock", CONDITION_LOCK_QUEUE);
 	hold_if_found(ex, "read_only", CONDITION_DATABASE_READ_ONLY);
+	hold_if_found(ex, "closed", CONDITION_DATABASE_REFUSES_SESSIONS);
 	hold_if_found(ex, "login", CONDITION_ROLE_CANNOT_LOG_IN);
 	hold_if_found(ex, "hba", CONDITION_HBA_REJECTS_CLIENTS);
 	hold_if_found(ex, "replication", CONDITION_REPLICATION_LOGIN_FAILS);

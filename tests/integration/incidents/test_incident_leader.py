@@ -51,7 +51,7 @@ def mistakes_in_the_configuration(c, op):
 
     op.edit("-p", "default_transaction_read_only=on")
     read_only = op.finds("primary_read_only", n0, "default_transaction_read_only is on", "ALTER SYSTEM RESET")
-    assert "Writes:     yes, on n0, but only" in op.last
+    assert "Writes:     not for all clients" in op.last
     read_only.run("pgregentctl edit-config it -p default_transaction_read_only=null")
     op.gone("primary_read_only")
 

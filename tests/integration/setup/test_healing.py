@@ -137,3 +137,24 @@ def test_an_agent_leaves_its_silent_etcd_and_returns(work):
         assert member_key()["create_revision"] == created
         third.ok("nft", "delete table ip silent")
         wait_until(lambda: third.logged().count(RETURNED) > returns, 2 * BOUND, "node3 uses its own etcd again", 0.5)
+
+
+def test_a_leader_behind_a_new_firewall_rule_gives_way(work):
+    with machines_on_bridge(work, 3) as machines:
+        first = three_commands(machines)
+        wait_voters(first, machines)
+        create_application(first)
+        assert insert(machines, 1)
+        first.ok("pgregentctl", "edit-config", "--force", "-s", "primary_outage_timeout=30")
+        # Replication goes on, because its connections are open.
+        first.ok("nft", "add table ip wall; add chain ip wall in { type filter hook input priority 0; };"
+                 "add rule ip wall in iifname != lo tcp dport 5432 tcp flags & (syn|ack) == syn drop")
+        for condition in ("cannot_reach_leader", "leader_unreachable"):
+            said = wait_until(lambda: condition in (out := first.run("pgregentctl", "why").stdout) and out, BOUND, condition, 0.5)
+            assert "Writes:     yes" not in said, said
+        wait_until(lambda: "rule=X196" in first.logged(), BOUND, "the leader steps down", 0.5)
+        others = [m for m in machines if m is not first]
+        wait_until(lambda: insert(others, 2), BOUND, "another node accepts writes", 0.5)
+        with connect(others) as conn, conn.cursor() as cursor:
+            cursor.execute("SELECT DISTINCT n FROM t ORDER BY n")
+            assert cursor.fetchall() == [(1,), (2,)]

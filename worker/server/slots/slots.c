@@ -219,10 +219,11 @@ static bool drop_one(struct server *srv)
 				!slots_ignored(&srv->g->set, s) && !(s->logical && s->failover));
 		if (!drop || s->active || (srv->g->set.keep_slots && !s->invalidated))
 			continue;
-		log_info("dropping replication slot %s: %s", s->name,
-			differs	       ? "its definition differs"
-			: want == NULL ? "it is not configured for this member"
-				       : "its WAL was removed");
+		const char *why = differs	 ? "its definition differs"
+				  : want == NULL ? "it is not configured for this member"
+						 : "its WAL was removed";
+		log_info("dropping replication slot %s: %s", s->name, why);
+		event(srv->g, EVENT_SLOT_DROPPED, .slot = s->name, .reason = why);
 		const char *args[] = { s->name };
 		run(srv,
 			"SELECT pg_catalog.pg_drop_replication_slot($1) FROM "

@@ -1,0 +1,127 @@
+"""What the lines Writes, Failover and Could lose of `status` rest on, and what they say without it."""
+import contextlib
+import os
+import signal
+
+import psycopg2
+
+from features.pg_upgrade_rig import programs_of
+from members.incidents import BOUND, FastMember, aside, connect, edit_file, frozen, pid_of, settings, start
+from basics.util import pg_bin, wait_until
+
+
+def health(op):
+    return op.status()["health"]
+
+
+def a_commit_whose_wait_was_cancelled(c, op):
+    n0, n1 = c.members
+    wait_until(lambda: health(op)["data_loss"]["synchronous"], BOUND, "a standby is synchronous")
+    with frozen(pid_of(n1, "walreceiver")), contextlib.closing(connect(n0)) as session:
+        commit = aside(session.cursor().execute, "CREATE TABLE cancelled ()")
+        wait_until(lambda: n0.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep'"), BOUND, "the commit waits")
+        os.kill(session.get_backend_pid(), signal.SIGINT)
+        commit.join(BOUND)
+        op.finds("wal_unconfirmed", n0, "no synchronous standby has confirmed", "a failover would lose it")
+        loss = health(op)["data_loss"]
+        assert not loss["synchronous"] and "whose wait was cancelled" in loss["text"], loss
+    op.all_clear()
+
+
+def a_standby_that_cannot_write(c, op):
+    n1 = c.members[1]
+    os.chmod(n1.dir + "/data", 0o500)
+    try:
+        op.finds("standby_cannot_write", n1, "Permission denied", "df -i")
+        assert not health(op)["failover"]["ok"]
+    finally:
+        os.chmod(n1.dir + "/data", 0o700)
+    op.all_clear()
+
+
+def a_database_that_takes_no_session(c, op):
+    n0 = c.members[0]
+    n0.sql("CREATE DATABASE shop")
+    for change, fact in (("ALLOW_CONNECTIONS false", "ALLOW_CONNECTIONS is false"), ("CONNECTION LIMIT 0", "LIMIT of 0 is reached")):
+        n0.sql("ALTER DATABASE shop " + change)
+        closed = op.finds("database_refuses_sessions", n0, "database shop accepts no new session: .*" + fact, "ignore_conditions")
+        assert health(op)["writes"]["ok"] is None
+        n0.sql(closed.advised('ALTER DATABASE "shop" ALLOW_CONNECTIONS true CONNECTION LIMIT -1'))
+        op.all_clear()
+    n0.sql("ALTER DATABASE shop SET session_preload_libraries = auto_explian")
+    op.finds("database_lacks_software", n0, "database shop needs: .*auto_explian", "Install the package")
+    assert health(op)["writes"]["ok"] is None
+    n0.sql("DROP DATABASE shop WITH (FORCE)")
+    op.all_clear()
+
+
+def a_slot_that_was_made_by_hand(c, op):
+    c.members[0].sql("SELECT pg_create_physical_replication_slot('by_hand')")
+    wait_until(lambda: any(e["name"] == "slot_dropped" and "by_hand" in e["message"] for e in op.events()), BOUND, "the event", 0.5)
+
+
+def checks_that_are_turned_off(c, op):
+    n1 = c.members[1]
+    op.edit("-s", "service_check_interval=0")
+    wait_until(lambda: all(m["service_checks"] is None for m in op.status()["members"]), BOUND, "no member runs checks", 0.5)
+    os.chmod(n1.dir + "/data", 0o500)
+    try:
+        assert health(op)["level"] == "ok"
+        op.edit("-s", "service_check_interval=null")
+        op.finds("standby_cannot_write", n1, "Permission denied", "df -i")
+    finally:
+        os.chmod(n1.dir + "/data", 0o700)
+
+
+def test_each_claim_follows_its_evidence(make):
+    c, op = start(make, 2, synchronous_mode=True)
+    for incident in (a_commit_whose_wait_was_cancelled, a_standby_that_cannot_write, a_database_that_takes_no_session,
+                     a_slot_that_was_made_by_hand, checks_that_are_turned_off):
+        incident(c, op)
+
+
+def test_a_forgotten_transaction(make):
+    c, op = start(make, 1)
+    n0, = c.members
+    with contextlib.closing(connect(n0)) as session:
+        session.cursor().execute("BEGIN; SELECT 1")
+        wait_until(lambda: n0.sql("SELECT 1 FROM pg_stat_activity WHERE now() - xact_start > '2 min'"), 2 * BOUND, "two minutes", 2)
+        op.finds("idle_transaction", n0, "process %d of role postgres" % session.get_backend_pid(), "pg_terminate_backend")
+
+
+def test_a_switchover_ends_the_queries_that_block_the_candidate(make):
+    c, op = start(make, 2, postgresql=settings({"max_standby_streaming_delay": -1}))
+    n0, n1 = c.members
+    n0.sql("CREATE TABLE t AS SELECT 1 n")
+    wait_until(lambda: n1.try_sql("SELECT 1 FROM t"), BOUND, "the table is replayed")
+    with contextlib.closing(connect(n1)) as reader:
+        reader.cursor().execute("BEGIN; SELECT * FROM t")
+        n0.sql("TRUNCATE t; INSERT INTO t VALUES (2)")
+        op.finds("replay_blocked", n1, "waits for a query", "pg_terminate_backend")
+        assert health(op)["failover"]["text"] == "yes, n1 would take over, after ending the queries that block its replay"
+        assert "Successfully switched over" in op.ok("switchover", "it", "--candidate", "n1", "--force")
+        with contextlib.suppress(psycopg2.OperationalError):
+            reader.cursor().execute("SELECT 1")
+        assert reader.closed
+    assert n1.is_primary() and n1.sql("SELECT n FROM t") == [(2,)]
+
+
+def test_restart_keeps_a_server_that_the_installed_programs_cannot_start(make):
+    usual = os.path.dirname(pg_bin("postgres"))
+
+    class Linked(FastMember):
+        def __init__(self, cluster, name):
+            super().__init__(cluster, name)
+            os.symlink(usual, self.dir + "/bin")
+            edit_file(self, "bin_dir: " + usual, "bin_dir: %s/bin" % self.dir)
+
+    c, op = start(make, 1, member=Linked)
+    n0, = c.members
+    postmaster = n0.postmaster()
+    os.unlink(n0.dir + "/bin")
+    os.symlink(programs_of(17 if int(n0.sql("SHOW server_version_num")[0][0]) // 10000 == 13 else 13), n0.dir + "/bin")
+    assert b"the program postgres is version 1" in op.run("restart", "--force", "it", "n0").stdout
+    assert n0.postmaster() == postmaster and n0.is_primary()
+    refused = op.run("status", "--interval", "soon")
+    assert refused.returncode != 0 and b"a duration such as 90s" in refused.stderr
+    assert b"Invalid value" not in op.run("restart", "--rolling", "--force", "--step-timeout", "5m").stderr
