@@ -7,7 +7,8 @@ import time
 
 import pytest
 
-from namespaces.machines import CONFIG, STATE, create_application, etcdctl, insert, machines_on_bridge, three_commands, wait_cluster, wait_voters
+from namespaces.machines import (CONFIG, STATE, connect, create_application, etcdctl, insert, machines_on_bridge, three_commands, wait_cluster,
+                                 wait_voters)
 from basics.util import wait_until
 
 pytestmark = pytest.mark.root
