@@ -1,9 +1,11 @@
 """A former primary archives its own end of a timeline, which no replica may replay."""
 import glob
+import os
 import signal
+import time
 
 from features.backup_rig import BOUND, kill_node
-from members.incidents import settings
+from members.incidents import power_off, settings
 from basics.util import wait_until
 
 
@@ -34,3 +36,21 @@ def test_a_replica_does_not_replay_the_archive_past_a_switch_point(backups):
     b.insert(4)
     b.wait_rows([1, 2, 3, 4])
     assert "reinit" not in late.proc.text() and "pg_rewind" not in late.proc.text()
+
+
+def test_a_former_primarys_late_segment_does_not_extend_the_recoverable_span(backups):
+    b = backups(postgresql=settings({"archive_timeout": "1h"})).start()
+    n0, n1 = b.c.members
+    b.back_up()
+    b.insert(1)
+    b.wait_rows([1])
+    power_off(n0)
+    wait_until(n1.is_primary, BOUND, "n1 takes over")
+    b.insert(2)
+    committed = time.time()
+    wait_until(lambda: time.time() > committed + 2, BOUND, "two seconds")
+    n0.start()
+    b.wait_rows([1, 2])
+    archived = max(os.path.getmtime(path) for path in glob.glob(b.base + "/repo/archive/*/*/00000001*/" + "?" * 24 + "-*"))
+    span, = b.listed()["recoverable"]
+    assert span["timeline"] == 1 and span["to"] < committed < archived, (span, committed, archived)

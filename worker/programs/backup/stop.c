@@ -101,25 +101,43 @@ static struct path last_commit(const struct search *s)
 	return path_of("last completed transaction at %s", time_text(s->last.wall_us).s);
 }
 
-int64_t stop_first_unarchived_us(const struct repo *r, const struct lineage *l, struct segment last)
+/* The time of the first commit in this member's pg_wal from an LSN on; INT64_MAX = none. */
+static int64_t first_local_commit_us(const struct repo *r, const struct lineage *l, uint64_t from)
 {
 	AUTO(wal_reader)
 	wal = {
 		.repo = r, .lineage = l, .dir = r->j->data.s, .unarchived = true, .end = UINT64_MAX
 	};
 	struct wal_record record;
-	wal_reader_seek(&wal, last.lsn + r->segment_size);
+	wal_reader_seek(&wal, from);
 	while (wal_reader_next(&wal, &record)) {
-		if (record.kind == WAL_COMMIT)
+		if (record.kind == WAL_COMMIT && record.lsn >= from)
 			return record.wall_us;
 	}
 	return INT64_MAX;
 }
 
-/* An archiver that lags stores a segment long after it was complete. */
+int64_t stop_first_unarchived_us(const struct repo *r, const struct lineage *l, struct segment last)
+{
+	return first_local_commit_us(r, l, last.lsn + r->segment_size);
+}
+
+/* An archiver that lags stores a segment long after it was complete. So does a former primary that
+ * returns after a failover, when its successor may have commits that are not archived yet. */
 int64_t stop_archived_until(const struct repo *r, const struct lineage *l, struct segment last)
 {
-	int64_t before_s = (stop_first_unarchived_us(r, l, last) - 1) / 1000000;
+	static struct lineage own; /* large */
+	int64_t missing_us = stop_first_unarchived_us(r, l, last);
+	own.count = 0;
+	if (request_number(r->j, "timeline") > l->timeline)
+		lineage_own(r, &own);
+	for (unsigned i = 0; i < own.count; i++) {
+		int64_t us = own.rows[i].timeline == l->timeline
+				     ? first_local_commit_us(r, &own, own.rows[i].end)
+				     : INT64_MAX;
+		missing_us = us < missing_us ? us : missing_us;
+	}
+	int64_t before_s = (missing_us - 1) / 1000000;
 	return before_s < last.archived_s ? before_s : last.archived_s;
 }
 
