@@ -23,7 +23,7 @@ static void expire_remote_divergence(struct step *s)
 void divergence_remember(struct step *s)
 {
 	struct ha_timeline *t = &s->m->timeline;
-	/* When a standby cluster is promoted, its leader's WAL becomes the reference. So the leader
+	/* When a standby cluster is promoted, all members follow its leader's WAL. So the leader
 	 * forgets its divergence from the remote primary, even if its key has just expired. */
 	bool led = s->has_lock || (s->unlocked && str_eq(s->m->seen.leader, s->v->name));
 	if (led && !s->standby && s->m->rewind.twin_of_remote)
