@@ -7,7 +7,7 @@
 #include "common/core/clock.h"
 #include "common/ext/json.h"
 #include "common/status/catalogue.h"
-#include "worker/programs/backup/verify.h"
+#include "worker/programs/backup/backup.h"
 
 #define MAJOR_MIN   13 /* older versions promote without an error if the target is not reached */
 #define WAL_RESERVE (INT64_C(256) << 20)
@@ -33,25 +33,15 @@ struct backup plan_backup(
 	return (struct backup){ .json = NULL };
 }
 
-/* After a failed verification, no backup that is newer than the last successful one is trusted. */
-static bool is_suspect(const struct backup *b, const json_t *record)
-{
-	return b->damaged || (json_path_int(record, "failed_ms") != 0 &&
-				     b->stop_s * 1000 > json_path_int(record, "succeeded_ms"));
-}
-
 /* WAL replay from an earlier, sound backup rebuilds the pages that are damaged in a later one. */
 static struct backup prefer_sound(const struct repo *r, const struct lineage *l,
 	const struct restore_target *t, struct backup newest)
 {
-	if (r->damaged_too || newest.json == NULL)
-		return newest;
-	json_auto_t *record = record_read(r);
-	for (size_t i = repo_backup_count(r); is_suspect(&newest, record) && i-- > 0;) {
+	for (size_t i = repo_backup_count(r); newest.damaged && !r->damaged_too && i-- > 0;) {
 		struct backup b = repo_backup(r, i);
 		struct wal_place gap = { b.timeline, b.stop_lsn };
-		if (b.json == NULL || is_suspect(&b, record) ||
-			!lineage_has(l, b.timeline, b.stop_lsn) || !ended_before(&b, t))
+		if (b.json == NULL || b.damaged || !lineage_has(l, b.timeline, b.stop_lsn) ||
+			!ended_before(&b, t))
 			continue;
 		bool reaches = !timelines_gap(r, l, &gap) || gap.lsn > newest.stop_lsn;
 		return reaches && plan_new_tablespace(r, b.label) == NULL ? b : newest;
