@@ -327,8 +327,10 @@ void detect_activity(struct explain *ex)
 		condition_holds(&ex->conditions, CONDITION_TRANSACTIONS_FAIL,
 			.database = v->rollbacks.database, .count = v->rollbacks.count,
 			.limit = v->rollbacks.transactions, .duration_ms = v->rollbacks.span_ms);
-	/* A Citus coordinator passes the rows on to its workers. */
-	else if (v->inserts.database[0] != '\0' && !ex->g->set.citus)
+	/* A Citus coordinator passes the rows on to its workers. Before version 15, an idle session
+	 * may never report its last rows. */
+	else if (v->inserts.database[0] != '\0' && !ex->g->set.citus &&
+		 ex->server->probe.facts.server_version >= 150000)
 		condition_holds(&ex->conditions, CONDITION_INSERTS_FAIL, .role = v->inserts.role,
 			.database = v->inserts.database, .duration_ms = v->inserts.span_ms);
 	hold_if_found(ex, "password",

@@ -164,6 +164,8 @@ def a_sequence_that_has_run_out(c, op):
 def a_privilege_that_was_revoked(c, op):
     """The session stays open and runs nothing else, so PostgreSQL 15 and later count none of its rollbacks."""
     n0 = c.members[0]
+    if int(n0.sql("SHOW server_version_num")[0][0]) < 150000:
+        return
     n0.sql("CREATE DATABASE forum")
     with contextlib.closing(connect(n0, dbname="forum")) as owner, contextlib.closing(connect(n0, user="app", dbname="forum")) as session:
         def status_after_an_insert():
@@ -276,6 +278,8 @@ def test_unlogged_tables_and_tls_files_are_named_before_they_do_harm(make, pki, 
     for how in (["n1"], ["--rolling"]):
         refused = op.run("restart", "--force", "it", *how)
         assert b"ssl_key_file has mode 0644" in refused.stdout + refused.stderr
+    os.chmod(key, 0)
+    assert b"ssl_key_file cannot be opened: Permission denied" in op.run("restart", "--force", "it", "n1").stdout
     os.chmod(key, 0o600)
     os.rename(certificate, certificate + ".old")
     assert b"ssl_cert_file cannot be opened" in op.run("restart", "--force", "it", "n1").stdout

@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 
 #include "common/core/files_msgs.h"
+#include "common/core/str.h"
 
 #define WAIT_MS 3000
 
@@ -19,6 +20,12 @@ static const char paths_sql[] =
 	" pg_catalog.current_setting('data_directory')) FROM (VALUES ('ssl_key_file'),"
 	" ('ssl_cert_file'), ('ssl_ca_file'), ('ssl_crl_file')) s (name)"
 	" WHERE pg_catalog.current_setting('ssl')::bool";
+
+/* Before version 11, SQL cannot open a file outside the data directory. */
+static const char open_sql[] =
+	"SELECT pg_catalog.pg_read_binary_file(pg_catalog.current_setting($1), 0, 0)"
+	" WHERE pg_catalog.current_setting($1) <> ''"
+	" AND pg_catalog.current_setting('server_version_num')::int >= 110000";
 
 static void stat_files(struct co *co)
 {
@@ -52,5 +59,13 @@ void seq_tls_files_step(struct co *co)
 	if ((files[0].mode & (S_IWGRP | S_IXGRP | S_IRWXO)) != 0)
 		CO_RETURN(co, false, "the file of %s has mode %04o instead of 0600", settings[0],
 			files[0].mode & 0777);
+	/* A renewed file often belongs to root. */
+	for (s->at = 0; s->at < ARRAY_LEN(settings) && !co->cancelled; s->at++) {
+		co_sql(co, s->conn, open_sql, &settings[s->at], 1, WAIT_MS);
+		CO_WAIT(co);
+		if (!co->ok && str_eq(co->sqlstate, "42501"))
+			CO_RETURN(co, false, "the file of %s cannot be opened: %s", settings[s->at],
+				strerror(EACCES));
+	}
 	CO_END(co);
 }

@@ -7,5 +7,6 @@
 struct seq_tls_files {
 	struct co co;
 	struct pgc *conn; /* with its connection parameters set */
+	unsigned at;	  /* private */
 };
 void seq_tls_files_step(struct co *co);
