@@ -293,9 +293,9 @@ static const char *cluster_obstacle(const json_t *status, const json_t *leader)
 		return "no: the embedded etcd has fewer than three nodes, and would lose its "
 		       "quorum";
 	if (leader != NULL && !votes_outlast_leader(status))
-		return "no: a node of the embedded etcd is down, so it would lose its majority "
-		       "with the "
-		       "leader's node";
+		return "no: a node is down or its agent does not respond, and without that node "
+		       "the "
+		       "embedded etcd would lose its majority with the leader's node";
 	if (!quorum_responds(status))
 		return "no: too few quorum standbys run to tell which of them has every commit";
 	return NULL;
