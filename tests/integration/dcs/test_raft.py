@@ -130,7 +130,8 @@ def test_password_and_lost_majority(votes):
     b.start()
     c.start()
     a.has([a, b, c])
-    assert c.files.ctl("get", "--print-value-only", "what") == "stays\n"
+    # A learner is listed as a member, and serves no reads until it has its vote.
+    assert wait_until(lambda: c.files.ctl("get", "--print-value-only", "what"), 60, "the third node serves reads") == "stays\n"
 
 
 def test_members_that_join_after_a_recovery_have_the_same_revisions(votes):
