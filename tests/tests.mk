@@ -37,7 +37,7 @@ check: ## 1 minute after a build: unit tests, simulator scenarios and corpus, la
 	@tests/run/tier.sh check
 test: deps-install ## 15 minutes: also lint, fuzzer corpus, and every feature and DCS on real servers
 	@tests/run/tier.sh test
-test-full: deps-install deps-install-web ## 90 minutes: also all integration tests, more seeds and a deeper search
+test-full: deps-install deps-install-web ## hours: also all integration tests, more seeds and a deeper search
 	@tests/run/tier.sh full
 test-nightly: deps-install deps-install-web ## hours: also all versions, every DCS, new seeds, mutations, fuzzing, chaos
 	@tests/run/tier.sh nightly

@@ -18,12 +18,13 @@ if [ "$(df --output=avail -k /dev/shm 2>/dev/null | tail -n 1)" -gt 8000000 ] 2>
 fi
 work=$(mktemp -d "$base/pgregent-it.XXXXXX") || exit 1
 pytest=(/usr/bin/python3 -B -m pytest -p no:cacheprovider -q --no-header -rfEsx)
-# Most tests wait half of their time. With more jobs than this, those with tight time limits fail.
-jobs=${JOBS:-$((2 * $(nproc)))}
 if [ "${1:-}" = --quick ]; then
 	mapfile -t tests < <(awk '/^[a-z]/ {print "tests/integration/" $1}' tests/integration/quick.txt)
+	jobs=${JOBS:-$((2 * $(nproc)))}
 else
 	tests=("${@:2}")
+	# Some tests of the whole suite keep a processor busy, and others have tight time limits.
+	jobs=${JOBS:-$(nproc)}
 	[ -z "${1:-}" ] || pytest+=(-k "$1")
 fi
 pytest+=("${tests[@]:-tests/integration}")
