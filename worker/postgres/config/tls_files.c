@@ -43,7 +43,8 @@ void seq_tls_files_step(struct co *co)
 	CO_BEGIN(co);
 	co_sql(co, s->conn, paths_sql, NULL, 0, WAIT_MS);
 	CO_WAIT(co);
-	if (co->cancelled || !co->ok || PQntuples(co->res) == 0)
+	s->checked = co->ok && PQntuples(co->res) == 0;
+	if (co->cancelled || !co->ok || s->checked)
 		CO_RETURN(co, true, "not checked");
 	stat_files(co);
 	CO_WAIT(co);
@@ -66,6 +67,9 @@ void seq_tls_files_step(struct co *co)
 		if (!co->ok && str_eq(co->sqlstate, "42501"))
 			CO_RETURN(co, false, "the file of %s cannot be opened: %s", settings[s->at],
 				strerror(EACCES));
+		if (!co->ok)
+			CO_RETURN(co, true, "not checked");
 	}
+	s->checked = true;
 	CO_END(co);
 }

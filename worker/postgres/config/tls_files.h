@@ -7,6 +7,7 @@
 struct seq_tls_files {
 	struct co co;
 	struct pgc *conn; /* with its connection parameters set */
+	bool checked;	  /* result; false if the server or the files did not respond */
 	unsigned at;	  /* private */
 };
 void seq_tls_files_step(struct co *co);

@@ -105,7 +105,8 @@ static void run_step(struct co *co)
 	dc->tls = (struct seq_tls_files){ .conn = &dc->conn };
 	co_call(co, &dc->tls.co, seq_tls_files_step);
 	CO_WAIT(co);
-	utf8_copy(dc->tls_fault, sizeof(dc->tls_fault), co->ok ? "" : co->note);
+	if (!co->ok || dc->tls.checked)
+		utf8_copy(dc->tls_fault, sizeof(dc->tls_fault), co->ok ? "" : co->note);
 	dc->counted.count = 0;
 	for (dc->at = 0; dc->at < PQntuples(dc->names) && is_wanted(dc); dc->at++) {
 		if (dc->at >= UNPAUSED) {
