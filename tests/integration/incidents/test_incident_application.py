@@ -161,29 +161,6 @@ def a_sequence_that_has_run_out(c, op):
     op.gone("transactions_fail")
 
 
-def a_privilege_that_was_revoked(c, op):
-    """The session stays open and runs nothing else, so PostgreSQL 15 and later count none of its rollbacks."""
-    n0 = c.members[0]
-    if int(n0.sql("SHOW server_version_num")[0][0]) < 150000:
-        return
-    n0.sql("CREATE DATABASE forum")
-    with contextlib.closing(connect(n0, dbname="forum")) as owner, contextlib.closing(connect(n0, user="app", dbname="forum")) as session:
-        def status_after_an_insert():
-            with contextlib.suppress(psycopg2.errors.InsufficientPrivilege):
-                session.cursor().execute("INSERT INTO posts VALUES ('a secret')")
-            return op.status()
-        owner.cursor().execute("CREATE TABLE posts (body text); GRANT INSERT ON posts TO app")
-        for _ in range(6):
-            assert "inserts_fail" not in json.dumps(status_after_an_insert())
-            time.sleep(0.5)
-        owner.cursor().execute("REVOKE INSERT ON posts FROM app")
-        wait_until(lambda: "inserts_fail" in status_after_an_insert()["health"]["writes"]["text"], BOUND, "status shows the failures", 0.5)
-        op.finds("inserts_fail", n0, "role app keeps running INSERT in database forum", "a privilege")
-        assert "secret" not in n0.status("/pgregent/member")[1]
-        owner.cursor().execute("GRANT INSERT ON posts TO app")
-        wait_until(lambda: status_after_an_insert()["health"]["writes"]["ok"], BOUND, "the condition ends", 0.5)
-
-
 def a_role_that_waits_for_no_standby(c, op):
     n0 = c.members[0]
     wait_until(lambda: health(op)["data_loss"]["synchronous"], BOUND, "a standby is synchronous")
@@ -219,11 +196,40 @@ def test_what_makes_an_application_fail(make):
     with a_queue_behind_an_idle_transaction(c, op):
         a_read_only_database(c, op)
     for incident in (passwords_that_expire, a_role_that_is_shut_out, a_line_of_pg_hba_that_rejects, a_changed_password,
-                     a_sequence_that_has_run_out, a_privilege_that_was_revoked, a_role_that_waits_for_no_standby,
+                     a_sequence_that_has_run_out, a_role_that_waits_for_no_standby,
                      a_replication_role_that_could_not_connect_again, the_wraparound_limit):
         incident(c, op)
     op.all_clear()
     backends_that_crash(c, op)
+
+
+def test_a_privilege_that_was_revoked(make):
+    """The session stays open and runs nothing else, so PostgreSQL 15 and later count none of its rollbacks."""
+    c, op = start(make, 1)
+    n0, = c.members
+    if int(n0.sql("SHOW server_version_num")[0][0]) < 150000:
+        pytest.skip("inserts_fail needs PostgreSQL 15")
+    n0.sql("CREATE ROLE app LOGIN")
+    n0.sql("CREATE DATABASE forum")
+    with contextlib.closing(connect(n0, dbname="forum")) as owner, contextlib.closing(connect(n0, user="app", dbname="forum")) as session:
+        def status_after_an_insert():
+            with contextlib.suppress(psycopg2.errors.InsufficientPrivilege):
+                session.cursor().execute("INSERT INTO posts VALUES ('a secret')")
+            return op.status()
+        owner.cursor().execute("CREATE TABLE posts (body text); GRANT INSERT ON posts TO app")
+        # The condition needs 15 s, so only a longer run of successful inserts can show a false alarm.
+        until = time.monotonic() + 20
+
+        def stays_quiet():
+            assert "inserts_fail" not in json.dumps(status_after_an_insert())
+            return time.monotonic() > until
+        wait_until(stays_quiet, BOUND, "20 s of successful inserts", 0.5)
+        owner.cursor().execute("REVOKE INSERT ON posts FROM app")
+        wait_until(lambda: "inserts_fail" in status_after_an_insert()["health"]["writes"]["text"], BOUND, "status shows the failures", 0.5)
+        op.finds("inserts_fail", n0, "role app keeps running INSERT in database forum", "a privilege")
+        assert "secret" not in n0.status("/pgregent/member")[1]
+        owner.cursor().execute("GRANT INSERT ON posts TO app")
+        wait_until(lambda: status_after_an_insert()["health"]["writes"]["ok"], BOUND, "the condition ends", 0.5)
 
 
 def test_a_standby_whose_walreceiver_is_frozen_is_named(make):

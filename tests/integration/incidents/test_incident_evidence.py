@@ -124,4 +124,8 @@ def test_restart_keeps_a_server_that_the_installed_programs_cannot_start(make):
     assert n0.postmaster() == postmaster and n0.is_primary()
     refused = op.run("status", "--interval", "soon")
     assert refused.returncode != 0 and b"a duration such as 90s" in refused.stderr
-    assert b"Invalid value" not in op.run("restart", "--rolling", "--force", "--step-timeout", "5m").stderr
+    assert b"from 1 to" in op.run("restart", "it", "--rolling", "--force", "--step-timeout", "500w").stderr
+    os.unlink(n0.dir + "/bin")
+    os.symlink(usual, n0.dir + "/bin")
+    op.gone("other_major_installed")
+    assert "No member needs a restart" in op.ok("restart", "it", "--rolling", "--force", "--step-timeout", "5m")
