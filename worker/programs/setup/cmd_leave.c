@@ -363,7 +363,8 @@ static enum err_code leave_here(struct setup *s, const char *name, struct err *e
 	enum err_code rc = private_write(s->state_dir, LEFT_FILE, "", NULL, err);
 	authorities_remove_keys(&s->node.set);
 	become_caller();
-	service_disable(s);
+	if (service_disable(s, err) != ERR_OK)
+		rc = ERR_STATE;
 	printf("This node has left the cluster: its agent stops, and its keys are deleted. Its "
 	       "data "
 	       "directory is kept.\nThe other nodes now end its access. To wait for that, run on "

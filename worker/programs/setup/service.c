@@ -43,8 +43,9 @@ int run_as_user(const struct setup *s, char *const argv[], struct buf *out)
 	return run_within(WAIT_FOREVER, &c, out);
 }
 
-/* The installed unit that reads this configuration, if systemd runs. */
-static bool find_unit(const struct setup *s, char out[static UNIT_MAX])
+/* The installed unit that reads this configuration, if systemd runs. ERR_NOTFOUND: there is none.
+ */
+static enum err_code find_unit(const struct setup *s, char out[static UNIT_MAX])
 {
 	AUTO(buf) command = BUF_INIT(16384);
 	char wanted[LIMIT_PATH + 2];
@@ -54,9 +55,12 @@ static bool find_unit(const struct setup *s, char out[static UNIT_MAX])
 	snprintf(out, UNIT_MAX, form, s->instance);
 	snprintf(wanted, sizeof(wanted), " %s ", s->config);
 	char *argv[] = { "systemctl", "show", "--property=ExecStart", out, NULL };
-	return geteuid() == 0 && access("/run/systemd/system", F_OK) == 0 &&
-	       systemctl(argv, SYSTEMCTL_MS, &command) == 0 &&
-	       strstr(buf_str(&command), wanted) != NULL;
+	if (geteuid() != 0 || access("/run/systemd/system", F_OK) != 0)
+		return ERR_NOTFOUND;
+	int status = systemctl(argv, SYSTEMCTL_MS, &command);
+	if (status < 0)
+		return ERR_TIMEOUT;
+	return status == 0 && strstr(buf_str(&command), wanted) != NULL ? ERR_OK : ERR_NOTFOUND;
 }
 
 enum err_code service_start(const struct setup *s, bool *out_runs, struct err *err)
@@ -64,13 +68,16 @@ enum err_code service_start(const struct setup *s, bool *out_runs, struct err *e
 	char unit[UNIT_MAX];
 	*out_runs = node_store_pid(s) != 0;
 	/* The units run as postgres. */
-	if (*out_runs || s->o.foreground || s->o.no_start || !str_eq(s->user, "postgres") ||
-		!find_unit(s, unit))
+	if (*out_runs || s->o.foreground || s->o.no_start || !str_eq(s->user, "postgres"))
+		return ERR_OK;
+	enum err_code found = find_unit(s, unit);
+	if (found == ERR_NOTFOUND)
 		return ERR_OK;
 	/* The unit's own start has no time limit, so it is not waited for. */
 	char *enable[] = { "systemctl", "--quiet", "enable", unit, NULL };
 	char *start[] = { "systemctl", "--no-block", "start", unit, NULL };
-	if (systemctl(enable, SYSTEMCTL_MS, NULL) != 0 || systemctl(start, SYSTEMCTL_MS, NULL) != 0)
+	if (found != ERR_OK || systemctl(enable, SYSTEMCTL_MS, NULL) != 0 ||
+		systemctl(start, SYSTEMCTL_MS, NULL) != 0)
 		return err_set(err, ERR_STATE, 0,
 			"could not start %s: see journalctl -u %s, and repeat this command", unit,
 			unit);
@@ -104,10 +111,13 @@ enum err_code service_foreground(struct setup *s, struct err *err)
 	return err_set(err, ERR_SYS, errno, "could not execute %s", s->program);
 }
 
-void service_disable(const struct setup *s)
+enum err_code service_disable(const struct setup *s, struct err *err)
 {
 	char unit[UNIT_MAX];
 	char *argv[] = { "systemctl", "--quiet", "disable", "--now", unit, NULL };
-	if (find_unit(s, unit) && systemctl(argv, UNIT_STOP_MS, NULL) != 0)
-		fprintf(stderr, "pgregent: could not disable %s\n", unit);
+	enum err_code found = find_unit(s, unit);
+	if (found == ERR_NOTFOUND || (found == ERR_OK && systemctl(argv, UNIT_STOP_MS, NULL) == 0))
+		return ERR_OK;
+	return err_set(err, ERR_STATE, 0,
+		"could not disable the service: run systemctl disable --now %s", unit);
 }

@@ -122,7 +122,7 @@ int run_as_user(const struct setup *s, char *const argv[], struct buf *out);
 MUST_USE enum err_code service_start(const struct setup *s, bool *out_runs, struct err *err);
 /* Without a unit: executes the agent, unless --no-start was given. */
 MUST_USE enum err_code service_foreground(struct setup *s, struct err *err);
-void service_disable(const struct setup *s);
+enum err_code service_disable(const struct setup *s, struct err *err);
 
 /* adopt.c */
 MUST_USE enum err_code adopt_inspect(struct setup *s, struct err *err); /* changes nothing */
