@@ -22,6 +22,8 @@ struct slots_work {
 	char moving[LIMIT_SLOT_NAME]; /* the statement under way advances this one; "" = another */
 	uint64_t moving_to;
 	char collision[2][LIMIT_NAME]; /* that was told */
+	char dropping[LIMIT_SLOT_NAME];
+	const char *drop_reason; /* NULL = the last statement drops no slot */
 	/* members whose slots are kept */
 	struct {
 		char name[LIMIT_SLOT_NAME];
@@ -145,7 +147,8 @@ static void on_done(struct pgc *c, enum pgc_failure f, PGresult *res, const char
 	struct server *srv = arg;
 	struct slots_work *k = srv->slots;
 	(void)c;
-	(void)res;
+	if (f == PGC_OK && k->drop_reason != NULL && PQntuples(res) > 0)
+		event(srv->g, EVENT_SLOT_DROPPED, .slot = k->dropping, .reason = k->drop_reason);
 	if (f == PGC_OK)
 		k->last_error[0] = '\0';
 	if (f == PGC_OK && k->moving[0] != '\0') {
@@ -169,6 +172,7 @@ static void run(struct server *srv, const char *sql, const char *const *args, un
 {
 	struct err err = ERR_INIT;
 	srv->slots->moving[0] = '\0';
+	srv->slots->drop_reason = NULL;
 	pgctx_params_local(&srv->pg, &srv->slots->conn, "3000");
 	if (pgc_exec(&srv->slots->conn, sql, args, n, clock_boot_ms() + SLOT_MS, on_done, srv,
 		    &err) != ERR_OK)
@@ -223,13 +227,14 @@ static bool drop_one(struct server *srv)
 				  : want == NULL ? "it is not configured for this member"
 						 : "its WAL was removed";
 		log_info("dropping replication slot %s: %s", s->name, why);
-		event(srv->g, EVENT_SLOT_DROPPED, .slot = s->name, .reason = why);
 		const char *args[] = { s->name };
 		run(srv,
 			"SELECT pg_catalog.pg_drop_replication_slot($1) FROM "
 			"pg_catalog.pg_replication_slots"
 			" WHERE slot_name = $1 AND NOT active",
 			args, 1);
+		memcpy(srv->slots->dropping, s->name, sizeof(srv->slots->dropping));
+		srv->slots->drop_reason = why;
 		return true;
 	}
 	return false;
