@@ -393,8 +393,9 @@ void check_sync_written(struct sim *s)
 void check_exit(struct sim *s, int node, int code)
 {
 	int cluster = boot_sysid(s);
-	/* A15 waits for the primary by coming back; just now that one may have written the key. */
-	if (s->checks.store_lost && strcmp(s->nodes[node].w.plan.rule, "A15") == 0)
+	/* After the DCS was lost, a standby's agent exits until the primary's has written
+	 * /initialize. */
+	if (s->checks.store_lost && s->nodes[node].pg.standby_signal)
 		return;
 	if (code != 0 && cluster && s->nodes[node].pg.sysid == cluster && !check_in_pause(s))
 		violation(s, "EXIT", "the worker of %s gave up with status %d: %s", sim_name(node),
