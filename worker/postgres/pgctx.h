@@ -113,7 +113,8 @@ struct pgctx {
 	unsigned trial_count;
 	uint64_t notes_hash; /* of what render_all had to say about the settings last */
 	/* callbacks */
-	bool rendering; /* a sequence writes the configuration files: one at a time */
+	uint64_t hba_hash; /* of the pg_hba.conf that this worker wrote last; 0 = none */
+	bool rendering;	   /* a sequence writes the configuration files: one at a time */
 	bool callbacks_called, bootstrapping;
 	bool on_stop_called; /* callbacks.c: it was the last callback, on_reload aside */
 	bool accept_due;     /* of the last start: nobody has seen it accept connections yet */

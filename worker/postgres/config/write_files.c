@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/core/hash.h"
 #include "common/core/invariant.h"
 #include "common/core/log.h"
 #include "common/core/files_msgs.h"
@@ -94,6 +95,22 @@ static void take_standby_slots(struct pgctx *p, const struct co *co)
 			sizeof(p->standby_slots));
 }
 
+static uint64_t hash_of(const struct buf *text)
+{
+	return hash_add_bytes(1, text->data, text->len);
+}
+
+/* After FILES_READ of pg_hba.conf. A file that is too long to read whole is not compared. */
+static bool take_edited_hba(struct seq_render *s, const struct co *co)
+{
+	if (!co->ok || co->data.len >= CONF_READ_MAX || hash_of(&co->data) == s->p->hba_hash ||
+		hash_of(&co->data) == hash_of(&s->texts.hba))
+		return false;
+	s->edited = (struct buf)BUF_INIT(2 * CONF_READ_MAX);
+	buf_add(&s->edited, co->data.data, co->data.len);
+	return true;
+}
+
 #define RENDER_FAIL(s, co, what)                                                                   \
 	do {                                                                                       \
 		render_texts_done(&(s)->texts);                                                    \
@@ -167,11 +184,28 @@ static void write_step(struct co *co)
 	if (!co->ok)
 		RENDER_FAIL(s, co, "postgresql.conf");
 	s->changed |= s->put.changed;
+	/* Before a start the file may be that of a base backup or a rewind. */
+	if (s->texts.hba.len > 0 && p->hba_hash != 0 && !s->for_start &&
+		p->state == PG_STATE_RUNNING) {
+		read_file(co, p->config_dir, "pg_hba.conf");
+		CO_WAIT(co);
+		if (take_edited_hba(s, co)) {
+			write_file(s, p->config_dir, "pg_hba.conf.edited", &s->edited);
+			CO_WAIT(co);
+			buf_done(&s->edited);
+			log_warning(
+				"replacing pg_hba.conf, which was edited by hand%s; put such rules "
+				"into postgresql.pg_hba",
+				co->ok ? " and is kept as pg_hba.conf.edited" : "");
+		}
+	}
+	p->hba_hash = 0;
 	if (s->texts.hba.len > 0) {
 		write_file(s, p->config_dir, "pg_hba.conf", &s->texts.hba);
 		CO_WAIT(co);
 		if (!co->ok)
 			RENDER_FAIL(s, co, "pg_hba.conf");
+		p->hba_hash = hash_of(&s->texts.hba);
 		s->changed |= s->put.changed;
 	}
 	if (s->texts.ident.len > 0) {

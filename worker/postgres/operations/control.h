@@ -24,6 +24,7 @@ struct seq_render {
 	const struct pg_control *control;
 	bool changed, is_users;
 	struct render_texts texts;
+	struct buf edited; /* a pg_hba.conf that is about to be replaced */
 	struct seq_found found;
 	struct seq_put put;
 	struct seq_trial trial;
