@@ -100,7 +100,8 @@ static void correct_obstacles(const json_t *members, const json_t *leader)
 		const json_t *own = NULL;
 		for (unsigned k = 0; own == NULL && k < ARRAY_LEN(obstacles); k++)
 			own = condition_with(m, 0, obstacles[k]);
-		own = own != NULL ? own : lack_of_standby(m, leader);
+		if (own == NULL && json_is_null(json_object_get(m, "failover_obstacle")))
+			own = lack_of_standby(m, leader);
 		if (own != NULL && m != leader && !is_true(m, "holds_leader_key"))
 			json_object_set(m, "failover_obstacle", (json_t *)own);
 	}
@@ -317,13 +318,32 @@ static void add_equals(
 		buf_addf(text, " or one of %u more", equals - 2);
 }
 
+/* The leader race knows nothing of a missing library, so such a standby can still win it. */
+static const json_t *unfit_rival(const json_t *members, const json_t *leader)
+{
+	for (size_t i = 0; i < json_array_size(members); i++) {
+		const json_t *m = json_array_get(members, i);
+		if (m != leader && json_path_int(m, "failover_priority") > 0 &&
+			str_eq(json_path_str(m, "failover_obstacle.name"),
+				entry_of(CONDITION_DATABASE_LACKS_SOFTWARE)->name))
+			return m;
+	}
+	return NULL;
+}
+
 static json_t *assess_failover(const json_t *status, const json_t *leader, const json_t *best)
 {
 	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
 	const char *obstacle = cluster_obstacle(status, leader);
 	const char *unchecked = leader != NULL ? failure_to_check(best) : NULL;
-	bool possible = obstacle == NULL && best != NULL && unchecked == NULL;
-	if (obstacle == NULL && unchecked != NULL) {
+	const json_t *rival = unfit_rival(json_object_get(status, "members"), leader);
+	bool happens = obstacle == NULL && best != NULL;
+	bool possible = happens && unchecked == NULL && rival == NULL;
+	if (happens && rival != NULL) {
+		buf_adds(&text, "unknown: the leader race could be won by ");
+		add_name(&text, rival);
+		buf_adds(&text, "; see the condition database_lacks_software");
+	} else if (happens && unchecked != NULL) {
 		buf_adds(&text, "unknown: the candidate is ");
 		add_name(&text, best);
 		buf_adds(&text, ", and its agent could not check it: ");
@@ -338,7 +358,7 @@ static json_t *assess_failover(const json_t *status, const json_t *leader, const
 	} else {
 		buf_adds(&text, obstacle != NULL ? obstacle : "no: no replica can be promoted");
 	}
-	json_t *out = answer(json_boolean(possible), &text);
+	json_t *out = answer(happens && !possible ? json_null() : json_boolean(possible), &text);
 	json_object_set(out, "candidate", possible ? json_object_get(best, "name") : json_null());
 	return out;
 }

@@ -247,8 +247,8 @@ def test_a_standby_whose_walreceiver_is_frozen_is_named(make):
 
 
 def test_a_standby_that_lacks_a_library_is_no_candidate(make):
-    c, op = start(make, 2)
-    n0, n1 = c.members
+    c, op = start(make, 3)
+    n0, n1, n2 = c.members
     # A relative path is looked for in the data directory, so each member can have its own files.
     library = n0.sql("SELECT setting || '/plpgsql.so' FROM pg_config WHERE name = 'PKGLIBDIR'")[0][0]
     own = [m.sql("SHOW data_directory")[0][0] + "/special.so" for m in c.members]
@@ -258,11 +258,15 @@ def test_a_standby_that_lacks_a_library_is_no_candidate(make):
         session.cursor().execute("CREATE EXTENSION hstore; CREATE TABLE t (name text COLLATE ucs_basic);"
                                  "CREATE FUNCTION f() RETURNS language_handler LANGUAGE c AS './special', 'plpgsql_call_handler'")
     op.finds("database_lacks_software", n1, "database host=shop needs: its functions need the library ./special", "Install the package")
+    op.finds("database_lacks_software", n2, "./special", "nofailover")
     seen = health(op)
     assert (seen["level"], seen["writes"]["ok"], seen["failover"]["ok"]) == ("warning", True, False), seen
+    os.symlink(library, own[2])
+    wait_until(lambda: "could be won by n1" in health(op)["failover"]["text"], BOUND, "n2 is fit, and n1 still races", 0.5)
+    assert health(op)["failover"]["ok"] is None
     os.symlink(library, own[1])
     op.all_clear()
-    # Both machines lack this locale, so the standby is as good as the leader.
+    # All machines lack this locale, so a standby is as good as the leader.
     n0.sql('CREATE COLLATION gone FROM "C"; CREATE TABLE t (name text COLLATE gone);'
            "UPDATE pg_collation SET collcollate = 'xx_XX', collctype = 'xx_XX' WHERE collname = 'gone'")
     for m in c.members:
