@@ -8,6 +8,7 @@
 #include "api/snapshot.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/status/withhold.h"
 
 /* jansson's setters take the reference also when they fail: then the document is short of memory,
  * which the caller sees in `failed`. */
@@ -218,6 +219,15 @@ static void position(struct doc *d, const char *prefix, const json_t *value, uin
 	put_new(d, lsn_key, json_string(text));
 }
 
+/* The member key has its conditions in the order of their level. */
+static void withhold_problem(struct doc *d, const json_t *data, const char *name, const char *scope)
+{
+	json_auto_t *first = json_deep_copy(json_array_get(json_object_get(data, "conditions"), 0));
+	withhold_values(first, name, scope);
+	json_object_del(d->json, "problem");
+	put(d, "problem", json_object_get(first, "message"));
+}
+
 static json_t *member_entry(const struct cluster_view *c, const char *name, const json_t *data)
 {
 	static const char *const stored[] = { "timeline", "pending_restart",
@@ -241,6 +251,8 @@ static json_t *member_entry(const struct cluster_view *c, const char *name, cons
 	host_port(&d, json_path_str(data, "conn_url"));
 	for (unsigned i = 0; i < ARRAY_LEN(stored); i++)
 		put(&d, stored[i], json_object_get(data, stored[i]));
+	if (c->anonymous && json_object_get(data, "problem") != NULL)
+		withhold_problem(&d, data, name, c->scope);
 	if (json_object_size(json_object_get(d.json, "slot_copies")) == 0)
 		json_object_del(d.json, "slot_copies");
 	if (!leader) {

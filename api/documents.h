@@ -27,6 +27,7 @@ void status_text_done(struct status_text *t);
 struct cluster_view {
 	const json_t *cluster; /* DOC_CLUSTER */
 	bool paused, standby_cluster;
+	bool anonymous; /* see withhold.h */
 	enum sync_mode sync;
 	const char *scope;
 };

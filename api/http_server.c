@@ -207,7 +207,8 @@ static void authorize(struct request *r)
 		.local_trusted = r->conn->local_trusted,
 		.tls = r->listener->tls,
 		.certificate = r->listener->tls && has_certificate(r),
-		.members_count = r->route->by_members,
+		.members_count = r->route->by_members || r->route->kind == ROUTE_REPORT ||
+				 r->route->kind == ROUTE_STREAM || r->route->kind == ROUTE_CLUSTER,
 		.authorization = MHD_lookup_connection_value(
 			r->mhd, MHD_HEADER_KIND, MHD_HTTP_HEADER_AUTHORIZATION) };
 	memcpy(q.addr, r->conn->addr, sizeof(q.addr));
@@ -239,6 +240,12 @@ static void begin(struct request *r, const char *verb)
 		(r->route->kind == ROUTE_CONFIG &&
 			json_is_true(json_object_get(r->api->settings.raw, "managed"))))
 		authorize(r);
+	if (r->route->kind == ROUTE_REPORT || r->route->kind == ROUTE_STREAM ||
+		r->route->kind == ROUTE_CLUSTER) {
+		authorize(r);
+		r->anonymous = r->refused.status != 0;
+		r->refused = (struct auth_answer){ 0 };
+	}
 }
 
 static enum MHD_Result queue(struct request *r)

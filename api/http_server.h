@@ -70,6 +70,7 @@ struct request {
 	bool first_again; /* it was suspended in the library's first call, which comes once more */
 	bool has_length, too_large;
 	bool unsized;		    /* a body came without its length: it was not read */
+	bool anonymous;		    /* it would be refused a change, and reads no setting's value */
 	struct auth_answer refused; /* status 0 = may */
 	int64_t hope_until_ms;	    /* refused for its address, and names are being looked up */
 	struct buf body;

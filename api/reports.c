@@ -2,9 +2,12 @@
 #include "api/reports.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "api/api.h"
 #include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/status/withhold.h"
 
 #define WORKER_MS 2000
 /* These routes need no authentication, so a flood of requests must not keep the worker busy. */
@@ -14,11 +17,21 @@ static void ask(struct report *report);
 
 static void reply_all(struct request **list, unsigned status, const char *body, size_t len)
 {
+	static const struct reply_extra extra = { .lsn = -1, .json = true };
+	AUTO_FREE char *withheld = NULL;
 	while (*list != NULL) {
 		struct request *r = *list;
 		*list = r->next;
 		r->next = NULL;
-		reply_doc(r, status, body, len, (struct reply_extra){ .lsn = -1, .json = true });
+		if (r->anonymous && withheld == NULL)
+			withheld = withhold_in_text(
+				body, len, r->api->settings.name, r->api->settings.scope);
+		if (!r->anonymous)
+			reply_doc(r, status, body, len, extra);
+		else if (withheld != NULL)
+			reply_doc(r, status, withheld, strlen(withheld), extra);
+		else
+			reply_json(r, 503, NULL);
 	}
 }
 
@@ -71,7 +84,11 @@ static void ask(struct report *report)
 	report->asked_ms = clock_boot_ms();
 	report->id = ++a->next_id;
 	int64_t deadline_ms = report->asked_ms + WORKER_MS;
-	if (link_ask(a, kind, report->id, deadline_ms, NULL, 0, NULL) == ERR_OK)
+	/* The web page also shows figures for which the worker has to ask the other members. */
+	const char *wanted =
+		report->polled && kind == API_REPORT_STATUS ? "{\"members\":true}" : NULL;
+	if (link_ask(a, kind, report->id, deadline_ms, wanted, wanted != NULL ? strlen(wanted) : 0,
+		    NULL) == ERR_OK)
 		loop_timer_set(&a->loop, &report->timer, deadline_ms, on_timeout, report);
 	else
 		give_up(report, "the agent's worker is not running");

@@ -135,6 +135,7 @@ static void serve_cluster(struct request *r)
 		.paused = view_get(v, WRK_PAUSED) != 0,
 		.standby_cluster = view_get(v, WRK_STANDBY_CLUSTER) != 0,
 		.sync = view_sync_mode(v),
+		.anonymous = r->anonymous,
 		.scope = r->api->settings.scope };
 	/* In the store's own words; they are for this machine. */
 	json_t *trouble = r->listener->local

@@ -13,6 +13,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/status/status.h"
+#include "common/status/withhold.h"
 
 #define POLL_MS	    1000
 #define STALLED_MS  10000 /* a client that accepts no byte for this long is disconnected */
@@ -24,7 +25,8 @@
 struct message {
 	unsigned owners;
 	int64_t id; /* an event's time in microseconds, or the serial number of a status */
-	size_t len;
+	size_t head_len, len;
+	struct message *withheld; /* for anonymous clients, once one has needed it */
 	char text[];
 };
 
@@ -50,6 +52,8 @@ static struct message *message_new(int64_t id, const char *head, const char *dat
 		return NULL;
 	m->owners = 1;
 	m->id = id;
+	m->head_len = head_len;
+	m->withheld = NULL;
 	m->len = head_len + len + 2;
 	memcpy(m->text, head, head_len);
 	memcpy(m->text + head_len, data, len);
@@ -59,9 +63,24 @@ static struct message *message_new(int64_t id, const char *head, const char *dat
 
 static void message_release(struct message **m)
 {
-	if (*m != NULL && --(*m)->owners == 0)
+	if (*m != NULL && --(*m)->owners == 0) {
+		message_release(&(*m)->withheld);
 		free(*m);
+	}
 	*m = NULL;
+}
+
+/* NULL: no memory. */
+static struct message *message_withheld(struct message *m, const struct api_settings *s)
+{
+	if (m->withheld != NULL)
+		return m->withheld;
+	AUTO_FREE char *head = strndup(m->text, m->head_len);
+	AUTO_FREE char *data =
+		withhold_in_text(m->text + m->head_len, m->len - m->head_len, s->name, s->scope);
+	if (head != NULL && data != NULL)
+		m->withheld = message_new(m->id, head, data, strlen(data));
+	return m->withheld;
 }
 
 static void release_events(struct streams *all)
@@ -130,6 +149,8 @@ static bool take_next(struct stream *s)
 	} else {
 		return false;
 	}
+	if (s->request->anonymous && (m = message_withheld(m, &s->request->api->settings)) == NULL)
+		return false;
 	m->owners++;
 	s->sending = m;
 	s->sent = 0;

@@ -30,6 +30,9 @@ enum entry_flag {
 	BY_CLIENT = 1u << 4, /* found by pgregentctl, not by a member */
 	LIMITS_WRITES = 1u << 5, /* some clients cannot write while it holds */
 	IGNORABLE = 1u << 6,	 /* it may be intended, so ignore_conditions can name it */
+	/* That field can hold the value of a setting without quotes; see withhold.h. */
+	VALUE_IN_REASON = 1u << 7,
+	VALUE_IN_SETTING = 1u << 8,
 };
 
 struct entry {
