@@ -1,4 +1,4 @@
-// The lines that `pgregentctl status` prints below its table. A member reports them only of itself.
+// The lines that `pgregentctl status` prints below its table. They are listed by member, the leader first.
 import {$, el, show, bytes, duration, clock, leads} from './dom.js';
 
 const SLOTS_SHOWN = 10;
@@ -17,11 +17,12 @@ function archive(m) {
   return `${a.last_time ? `last file ${a.last_wal} at ${clock(a.last_time)}` : 'no file archived yet'}, ${a.waiting ?? 0} waiting`;
 }
 
-const verification = ({verification: v}) => v &&
+const verification = ({verification: v, ...m}) => v && leads(m) &&
   (v.last_success ? `a restore last succeeded at ${clock(v.last_success)} (backup ${v.backup} on ${v.member})` : 'no backup has been verified by a restore yet') +
   (v.running_on ? `; a verification runs on ${v.running_on}` : '');
 
 function slots(m) {
+  if (!leads(m)) return null;
   const all = [...m.slots ?? []].sort((a, b) => (b.retained_bytes ?? 0) - (a.retained_bytes ?? 0));
   const state = s => s.invalid ? 'invalid' : s.active ? 'active' : 'inactive';
   return [...all.slice(0, SLOTS_SHOWN).map(s => `${s.name} (${s.type}, ${state(s)}) retains ${bytes(s.retained_bytes)}`),
@@ -36,9 +37,9 @@ const pools = ({pooler}) => ['write', 'read'].filter(kind => pooler?.[kind]).map
 const ROWS = [['Lease', lease], ['DCS', dcs], ['Free for WAL', disk], ['Archive', archive], ['Verified', verification], ['Slots', slots], ['Pooler', pools]];
 
 export function showDetails(status) {
-  const own = status.members.find(m => m.name === status.observer) ?? {};
-  const rows = ROWS.map(([title, of]) => [title, [of(own, status)].flat().filter(Boolean)]).filter(([, lines]) => lines.length > 0);
+  const members = [...status.members.filter(leads), ...status.members.filter(m => !leads(m))];
+  const linesOf = of => members.flatMap(m => [of(m, status)].flat().filter(Boolean).map(line => `${m.name}: ${line}`));
+  const rows = ROWS.map(([title, of]) => [title, linesOf(of)]).filter(([, lines]) => lines.length > 0);
   $('details-panel').hidden = rows.length === 0;
-  show($('details-title'), `Details of ${status.observer}`);
   show($('details'), rows.map(([title, lines]) => el('div', {}, el('dt', {}, title), lines.map(line => el('dd', {}, line)))));
 }

@@ -6,6 +6,7 @@
 #include "worker/config/config.h"
 #include "worker/explain/conditions.h"
 #include "worker/peers/etcd_nodes.h"
+#include "worker/peers/reports.h"
 #include "worker/requests/requests.h"
 
 #define EXPLAIN_WAITERS 4 /* pgregent-api has one request of each kind under way */
@@ -94,6 +95,7 @@ struct explain {
 		enum api_kind kind;
 	} waiters[EXPLAIN_WAITERS];
 	struct loop_timer report_timer;
+	struct peer_reports peer_reports;
 
 	/* saved.c */
 	enum saved_state {

@@ -206,6 +206,7 @@ static json_t *cluster_status(const struct explain *ex)
 				status, "citus_groups", citus_describe_groups(ex->server->citus));
 		status_merge_report(status, own);
 		status_assess(status);
+		peer_reports_merge(&ex->peer_reports, status);
 	}
 	return status;
 }
@@ -253,6 +254,8 @@ bool report_request(struct explain *ex, const struct ipc_msg *m)
 	if (m->type != MSG_API_REQ || m->id == 0 || request->kind < API_REPORT_STATUS ||
 		request->kind > API_REPORT_EVENTS)
 		return false;
+	if (m->tail_len > 0 && ex->store->fresh)
+		peer_reports_refresh(&ex->peer_reports, ex->g, ex->store->c);
 	unsigned i = 0;
 	while (i < EXPLAIN_WAITERS && ex->waiters[i].id != 0)
 		i++;
