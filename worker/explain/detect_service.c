@@ -21,6 +21,9 @@ static void detect_address(struct explain *ex)
 	else if (sc->address.outcome == CHECK_FAILED)
 		condition_holds(&ex->conditions, CONDITION_CANNOT_REACH_LEADER,
 			.member = sc->address_of, .reason = sc->address.reason);
+	else if (login_check_fails(&sc->login))
+		condition_holds(&ex->conditions, CONDITION_CANNOT_LOG_IN_TO_LEADER,
+			.member = sc->login.leader.name, .reason = sc->login.reason);
 }
 
 static void detect_inodes(struct explain *ex)

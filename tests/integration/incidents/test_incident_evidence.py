@@ -1,12 +1,16 @@
 """What the lines Writes, Failover and Could lose of `status` rest on, and what they say without it."""
 import contextlib
+import json
 import os
+import pathlib
+import shutil
 import signal
 
 import psycopg2
 
 from features.pg_upgrade_rig import programs_of
 from members.incidents import BOUND, FastMember, aside, connect, edit_file, frozen, pid_of, settings, start
+from basics.pki import pki  # noqa: F401
 from basics.util import pg_bin, wait_until
 
 
@@ -60,6 +64,19 @@ def a_slot_that_was_made_by_hand(c, op):
     wait_until(lambda: any(e["name"] == "slot_dropped" and "by_hand" in e["message"] for e in op.events()), BOUND, "the event", 0.5)
 
 
+def a_rule_that_was_added_by_hand(c, op):
+    n1 = c.members[1]
+    rules = ["local all all trust", "host all all 127.0.0.1/32 trust", "host replication all 127.0.0.1/32 trust"]
+    op.edit("-s", "postgresql.pg_hba=" + json.dumps(rules))
+    hba, by_hand = pathlib.Path(n1.dir, "data/pg_hba.conf"), "host all all 10.9.8.7/32 reject\n"
+    wait_until(lambda: hba.read_text().endswith(rules[-1] + "\n"), BOUND, "the agent writes the rules", 0.5)
+    hba.write_text(hba.read_text() + by_hand)
+    op.edit("-p", "work_mem=5MB")
+    wait_until(lambda: any("kept as pg_hba.conf.edited" in e["message"] for e in op.events()), BOUND, "the event", 0.5)
+    assert hba.with_name("pg_hba.conf.edited").read_text().endswith(by_hand)
+    assert not os.path.exists(c.members[0].dir + "/data/pg_hba.conf.edited")
+
+
 def checks_that_are_turned_off(c, op):
     n1 = c.members[1]
     op.edit("-s", "service_check_interval=0")
@@ -76,8 +93,44 @@ def checks_that_are_turned_off(c, op):
 def test_each_claim_follows_its_evidence(make):
     c, op = start(make, 2, synchronous_mode=True)
     for incident in (a_commit_whose_wait_was_cancelled, a_standby_that_cannot_write, a_database_that_takes_no_session,
-                     a_slot_that_was_made_by_hand, checks_that_are_turned_off):
+                     a_slot_that_was_made_by_hand, a_rule_that_was_added_by_hand, checks_that_are_turned_off):
         incident(c, op)
+
+
+def test_a_claim_is_unknown_while_its_check_cannot_run(make):
+    c, op = start(make, 2)
+    n0, n1 = c.members
+    wait_until(lambda: health(op)["level"] == "ok", BOUND, "the checks have passed", 0.5)
+    # The agents keep their open sessions, but can open no new one.
+    op.edit("-s", 'postgresql.pg_hba=["local all postgres reject", "host all postgres all reject", "host replication all all trust"]')
+    seen = wait_until(lambda: (h := health(op))["writes"]["ok"] is None and h["failover"]["ok"] is None and h, BOUND, "no claim", 0.5)
+    assert seen["level"] == "warning" and seen["failover"]["candidate"] is None
+    assert seen["writes"]["text"].startswith("unknown: the primary is n0, and its agent could not check it")
+    assert seen["failover"]["text"].startswith("unknown: the candidate is n1, and its agent could not check it")
+    assert c.leader() is n0 and n1.postmaster()
+
+
+def test_a_leader_whose_address_opens_no_session(make, pki, work):  # noqa: F811
+    class WithTls(FastMember):
+        def __init__(self, cluster, name):
+            super().__init__(cluster, name)
+            edit_file(self, "password: repl-pass}", "password: repl-pass, sslmode: verify-ca, sslrootcert: %s/ca.crt}" % pki)
+
+    key, certificate = (shutil.copy(pki + "/server" + suffix, work) for suffix in (".key", ".crt"))
+    os.chmod(key, 0o600)
+    c, op = start(make, 2, member=WithTls, postgresql=settings({"ssl": "on", "ssl_key_file": key, "ssl_cert_file": certificate}))
+    n0, n1 = c.members
+
+    def install(name):
+        shutil.copyfile("%s/%s.key" % (pki, name), key)
+        shutil.copyfile("%s/%s.crt" % (pki, name), certificate)
+        n0.sql("SELECT pg_reload_conf()")
+
+    install("stranger")
+    op.finds("cannot_log_in_to_leader", n1, "leader n0 .*certificate verify failed", "TLS certificate of n0")
+    assert health(op)["writes"]["ok"] is None and c.leader() is n0
+    install("server")
+    op.all_clear()
 
 
 def test_a_forgotten_transaction(make):

@@ -374,6 +374,8 @@ void service_checks_follow(struct server *srv, void (*changed)(void *arg), void 
 	forget_outdated(sc);
 	follow_doubt(sc);
 	pooler_check_follow(&sc->pooler, srv);
+	bool reached = are_wanted(srv) && !leads(srv) && sc->address.outcome == CHECK_PASSED;
+	login_check_follow(&sc->login, srv, reached ? leader_to_check(srv) : NULL);
 	/* At rest it is waking up that costs, so a check that is almost due joins this turn. */
 	begin_due(sc, interval_ms - interval_ms / 10);
 	for (unsigned i = 0; are_wanted(srv) && !sc->stale && i < ARRAY_LEN(all); i++) {
@@ -389,6 +391,7 @@ void service_checks_follow(struct server *srv, void (*changed)(void *arg), void 
 void service_checks_refresh(struct server *srv)
 {
 	begin_due(srv->service, REFRESH_MS);
+	login_check_refresh(&srv->service->login);
 }
 
 /* ---- what others are told ---- */

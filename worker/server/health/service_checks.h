@@ -7,6 +7,7 @@
 #include "common/core/files_msgs.h"
 #include "common/model/service.h"
 #include "worker/server/health/address_check.h"
+#include "worker/server/health/login_check.h"
 #include "worker/server/health/pooler_check.h"
 #include "worker/server/server.h"
 
@@ -31,6 +32,7 @@ struct service_checks {
 	char address_of[LIMIT_NAME];
 	struct files_write_test write_test; /* the last one that has ended */
 	struct pooler_check pooler;
+	struct login_check login;
 	struct service_facts facts;
 	/* private */
 	struct server *srv;
