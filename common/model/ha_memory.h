@@ -144,14 +144,12 @@ struct ha_unfit_memory {
 };
 
 struct ha_promote_memory {
-	/* FALSE = pre_promote failed. During a bootstrap this is the result of the bootstrap
-	 * instead: NONE = post_bootstrap is still to run, TRUE = complete, FALSE = failed. */
-	enum ha_task_result result;
-	int64_t refused_ms;  /* when the last attempt ended without a promotion (X47) */
-	int unable_count;    /* attempts in a row that failed for a local cause (X85) */
-	bool detaching;	     /* the standby leaves its upstream before the promotion (X56) */
-	int64_t promoted_ms; /* when this member was last seen to be promoted (X97) */
-	bool promotion_seen; /* it holds the leader key, and was still a standby */
+	enum ha_task_result result; /* FALSE = pre_promote failed */
+	int64_t refused_ms;	    /* when the last attempt ended without a promotion (X47) */
+	int unable_count;	    /* attempts in a row that failed for a local cause (X85) */
+	bool detaching;		    /* the standby leaves its upstream before the promotion (X56) */
+	int64_t promoted_ms;	    /* when this member was last seen to be promoted (X97) */
+	bool promotion_seen;	    /* it holds the leader key, and was still a standby */
 	/* A promotion that was signalled and has not finished (G4, X95). */
 	uint64_t generation; /* of its postmaster; 0 = there is none */
 	int64_t since_wall_us;
@@ -305,11 +303,12 @@ struct ha_space_memory {
 
 /* The bootstrap of a new cluster, and the way of a new member into an existing one. */
 struct ha_bootstrap_memory {
-	bool running;		 /* this member bootstraps the cluster; see also promote.result */
-	bool init_cancelled;	 /* /initialize was removed after a failure (L1) */
-	bool publish_tried;	 /* /initialize was written and may exist in the DCS (X45) */
-	bool join_aborted;	 /* the agent exits and leaves a running standby as it is */
-	int64_t clone_failed_ms; /* when a base backup last failed: the retry waits loop_wait */
+	bool running;		    /* this member bootstraps the cluster */
+	enum ha_task_result result; /* NONE = post_bootstrap is still to run; FALSE = failed */
+	bool init_cancelled;	    /* /initialize was removed after a failure (L1) */
+	bool publish_tried;	    /* /initialize was written and may exist in the DCS (X45) */
+	bool join_aborted;	    /* the agent exits and leaves a running standby as it is */
+	int64_t clone_failed_ms;    /* when a base backup last failed: the retry waits loop_wait */
 };
 
 /* Starts and stops of PostgreSQL. */
@@ -350,7 +349,8 @@ struct ha_memory {
 	int64_t started_ms;  /* the first decision of this worker */
 	int64_t ttl_most_ms; /* the longest ttl that this worker has seen */
 
-	/* The state of this member, which passes from one subject to another. */
+	/* The state of this member. One subject writes each field directly, and the others use
+	 * worker/ha/base/transitions.c; make deps checks it. */
 	struct ha_cycle_memory cycle;
 	struct ha_seen_memory seen;
 	struct ha_wal_memory wal;

@@ -156,8 +156,8 @@ bootstrap: reinit copies a cluster that is not published (O) | worker/ha/request
 ~ bootstrap: initialize is put over whatever is there (X49) | worker/ha/bootstrap/bootstrap.c | a->write_init.version = s->c->init_present ? s->c->init_version : 0; | a->write_init.version = 0;
 ~ bootstrap: a primary in use is taken for an unfinished one (X61) | worker/ha/bootstrap/interrupted.c | (bootstrap_open(s) && (!f->valid || marked(f) || !leads)); | bootstrap_open(s);
 bootstrap: a voter is made from an old backup (X62) | worker/ha/bootstrap/bootstrap.c | if (s->sync_active && cluster_sync_matches(s->c, s->v->name)) | if (false)
-bootstrap: one that had to stop is waited for (X30) | worker/ha/postgres/task.c | if (m->bootstrap.running)@@NL@@			m->promote.result = TASK_RESULT_FALSE; | 
-~ leader: a promotion that was refused is not asked for a lease first (X67) | worker/ha/postgres/task.c | if (m->promote.refused_ms != 0 && s->has_lock) | if (false)
+bootstrap: one that had to stop is waited for (X30) | worker/ha/bootstrap/bootstrap.c | == TASK_DEMOTE && !b->running) | == TASK_DEMOTE)
+~ leader: a promotion that was refused is not asked for a lease first (X67) | worker/ha/leader/leader.c | if (p->refused_ms != 0 && s->has_lock) | if (false)
 leader: one that cannot be promoted keeps the key (X85) | worker/ha/leader/leader.c | if (!s->paused && !s->primary && s->m->promote.unable_count >= PROMOTE_TRIES) | if (false)
 ~ leader: a refused promotion is tried at once (X47) | worker/ha/leader/leader.c | if (s->m->promote.refused_ms != 0 && s->v->now_ms < again_ms) { | if (false) {
 race: a vote from a later timeline counts (X68) | worker/ha/eligibility/peers.c | if (s->quorum_active && p->timeline > my_timeline(s)) { | if (false) {

@@ -30,7 +30,7 @@ static void pause_changed(struct step *s)
 	s->m->cycle.was_paused = false;
 	/* Keep a pending divergence check: on a standby leader nothing would trigger it again. */
 	bool open = s->m->rewind.state == REWIND_CHECK || s->m->rewind.state == REWIND_NEED;
-	s->m->rewind.state = REWIND_INITIAL;
+	rewind_forget(s);
 	if (open && !s->primary)
 		rewind_trigger(s);
 }

@@ -7,7 +7,7 @@ static struct fx *publishing(void)
 	struct fx *f = fx_new();
 	fx_as_leader(f);
 	f->m.bootstrap.running = true;
-	f->m.promote.result = TASK_RESULT_TRUE;
+	f->m.bootstrap.result = TASK_RESULT_TRUE;
 	f->c.init_present = true;
 	f->c.init_version = 77;
 	f->c.init[0] = '\0';

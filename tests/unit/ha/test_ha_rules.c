@@ -679,7 +679,7 @@ static void boot_recovery(struct fx *f)
 static void boot_done(struct fx *f)
 {
 	boot_recovery(f);
-	f->m.promote.result = TASK_RESULT_TRUE;
+	f->m.bootstrap.result = TASK_RESULT_TRUE;
 }
 static void boot_failed(struct fx *f)
 {

@@ -134,9 +134,29 @@ void plan_wake(struct step *s, int64_t at_ms);
 void plan_set_role(struct step *s, enum pg_role role);
 void plan_stop_at_once(struct step *s);
 void plan_on_stop(struct step *s);
-void rewind_trigger(struct step *s);
 bool plan_task_continues(struct step *s);
 bool start_failed_lately(struct step *s);
+
+/* transitions.c */
+void leader_key_won(struct step *s, bool won);
+void leader_key_was_held(struct step *s);
+void race_is_over(struct step *s);
+void history_is_due_first(struct step *s, bool due);
+void promotion_has_reason(struct step *s, const char *reason);
+void promotion_reason_is_unused(struct step *s);
+void promotion_begins(struct step *s);
+void demotion_forget(struct step *s);
+void release_waits(struct step *s, int64_t wait_ms);
+void start_is_awaited(struct step *s, bool awaited);
+void restart_is_awaited(struct step *s, int64_t timeout_ms);
+void start_failures_forget(struct step *s);
+void crash_recovery_forget(struct step *s);
+void rewind_trigger(struct step *s);
+void rewind_forget(struct step *s);
+void rewind_source_is_ready(struct step *s);
+void rewind_check_confirmed(struct step *s);
+void remote_origin_forget(struct step *s);
+void old_data_forget(struct step *s);
 
 /* step_down.c */
 int64_t outage_doubled_ms(const struct step *s, int64_t limit_ms);

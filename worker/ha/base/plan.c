@@ -196,14 +196,6 @@ void plan_on_stop(struct step *s)
 	a->callback.role = role;
 }
 
-void rewind_trigger(struct step *s)
-{
-	if (s->m->rewind.state == REWIND_NEED)
-		return;
-	s->m->rewind.state = REWIND_CHECK;
-	s->m->rewind.checked_ms = 0;
-}
-
 bool plan_task_continues(struct step *s)
 {
 	return plan_done(s, RULE_H2, "updated leader lock during %s", ha_task_word(s->v->task));

@@ -42,7 +42,8 @@ bool rule_adopted(struct step *s)
 	struct ha_action *a = plan_task(s, TASK_START_PRIMARY);
 	a->task.start.role = PG_ROLE_PRIMARY;
 	a->task.timeout_ms = s->set->primary_start_timeout_ms;
-	s->m->leader.lock_won = s->m->postgres.recovering = true;
+	leader_key_won(s, true);
+	start_is_awaited(s, true);
 	return plan_done(s, RULE_X195, "starting the adopted server as the primary");
 }
 

@@ -128,7 +128,7 @@ bool stage_init_race(struct step *s)
 	}
 	s->m->bootstrap.running = true;
 	s->m->bootstrap.init_cancelled = s->m->bootstrap.publish_tried = false;
-	s->m->promote.result = TASK_RESULT_NONE;
+	s->m->bootstrap.result = TASK_RESULT_NONE;
 	/* initdb needs an empty directory, so an unfinished one is renamed first (A12). */
 	struct ha_action *a =
 		plan_task(s, s->standby ? TASK_BOOTSTRAP_STANDBY_LEADER : TASK_BOOTSTRAP);
@@ -156,7 +156,7 @@ static bool bootstrap_clean_up(struct step *s)
  * A leftover key would keep every member from bootstrapping (L1). */
 static bool bootstrap_failed(struct step *s)
 {
-	s->m->promote.result = TASK_RESULT_FALSE;
+	s->m->bootstrap.result = TASK_RESULT_FALSE;
 	if (s->m->bootstrap.publish_tried)
 		return plan_reread(s, STAGE_BOOT_PUBLISHED, RULE_X45);
 	/* Keep /initialize if another member leads, or if it holds a system identifier. */
@@ -179,7 +179,7 @@ static bool bootstrap_failed(struct step *s)
 static bool bootstrap_over(struct step *s, const char *why)
 {
 	s->m->bootstrap.running = s->m->bootstrap.publish_tried = false;
-	s->m->promote.result = TASK_RESULT_NONE;
+	s->m->bootstrap.result = TASK_RESULT_NONE;
 	plan_add(s, HA_CLEAR_MARK);
 	return plan_done(s, RULE_X45, "%s", why);
 }
@@ -240,9 +240,9 @@ bool rule_bootstrapping(struct step *s)
 {
 	if (!s->m->bootstrap.running)
 		return false;
-	if (!s->pg_there || s->m->promote.result == TASK_RESULT_FALSE)
+	if (!s->pg_there || s->m->bootstrap.result == TASK_RESULT_FALSE)
 		return bootstrap_failed(s);
-	if (s->m->promote.result == TASK_RESULT_NONE) {
+	if (s->m->bootstrap.result == TASK_RESULT_NONE) {
 		if (!s->primary)
 			return plan_done(s, RULE_L2, "waiting for end of recovery after bootstrap");
 		plan_set_role(s, PG_ROLE_PRIMARY);
@@ -281,7 +281,7 @@ bool stage_boot_leader(struct step *s)
 			"DCS is not accessible, the new cluster is not registered in it yet");
 	}
 	s->m->bootstrap.running = false;
-	s->m->promote.result = TASK_RESULT_NONE;
+	s->m->bootstrap.result = TASK_RESULT_NONE;
 	plan_add(s, HA_CLEAR_MARK);
 	/* A failed bootstrap may have left a /sync with another leader. Rewrite it in an immediate
 	 * next cycle, or it bars this member, the only one with data, from leader races (V1). */
@@ -303,4 +303,18 @@ bool stage_boot_leader(struct step *s)
 void bootstrap_clone_ended(struct step *s, bool succeeded)
 {
 	s->m->bootstrap.clone_failed_ms = succeeded ? 0 : s->v->now_ms;
+}
+
+void bootstrap_task_ended(struct step *s, enum ha_task_result result)
+{
+	struct ha_bootstrap_memory *b = &s->m->bootstrap;
+	/* After a demotion the server would start as a standby without an upstream, and wait for
+	 * ever to be promoted (X30, L2). */
+	if (s->v->task_ended == TASK_DEMOTE && !b->running)
+		return;
+	if (s->v->task_ended == TASK_DEMOTE || result != TASK_RESULT_TRUE)
+		b->result = TASK_RESULT_FALSE;
+	else /* The clone of a standby leader needs no post_bootstrap. */
+		b->result =
+			s->v->task_ended == TASK_BOOTSTRAP ? TASK_RESULT_NONE : TASK_RESULT_TRUE;
 }

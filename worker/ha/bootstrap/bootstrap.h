@@ -15,6 +15,7 @@
 #include "worker/ha/base/base.h"
 
 /* bootstrap.c */
+void bootstrap_task_ended(struct step *s, enum ha_task_result result);
 void bootstrap_clone_ended(struct step *s, bool succeeded);
 bool clone_source(const struct step *s, bool from_leader, char out[static LIMIT_NAME]);
 bool bootstrap_empty(struct step *s);

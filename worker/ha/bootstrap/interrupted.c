@@ -73,9 +73,9 @@ bool rule_resume(struct step *s)
 	s->m->bootstrap.running = true;
 	s->m->bootstrap.init_cancelled = s->m->bootstrap.publish_tried = false;
 	bool failed = s->v->files->mark == PG_MARK_BOOTSTRAP || started_again(s);
-	s->m->promote.result = s->standby ? TASK_RESULT_TRUE
-			       : failed	  ? TASK_RESULT_FALSE
-					  : TASK_RESULT_NONE;
+	s->m->bootstrap.result = s->standby ? TASK_RESULT_TRUE
+				 : failed   ? TASK_RESULT_FALSE
+					    : TASK_RESULT_NONE;
 	plan_note(s, HA_LOG_WARNING, "resuming an interrupted bootstrap rule=X40");
 	return false; /* rule_bootstrapping() continues. */
 }
@@ -84,8 +84,8 @@ static bool bootstrap_again(struct step *s, bool resume)
 {
 	s->m->bootstrap.running = true;
 	s->m->bootstrap.init_cancelled = s->m->bootstrap.publish_tried = false;
-	s->m->promote.result = TASK_RESULT_NONE;
-	s->m->demote.mode = 0; /* Forget any demotion from the interrupted attempt. */
+	s->m->bootstrap.result = TASK_RESULT_NONE;
+	demotion_forget(s); /* Forget any demotion from the interrupted attempt. */
 	struct ha_action *a =
 		plan_task(s, s->standby ? TASK_BOOTSTRAP_STANDBY_LEADER : TASK_BOOTSTRAP);
 	a->task.bootstrap.resume = resume;

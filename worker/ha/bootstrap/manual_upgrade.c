@@ -58,7 +58,7 @@ bool rule_manual_upgrade(struct step *s)
 	if (!s->has_lock)
 		return false;
 	/* Skip the leader race if this member may lead, since no peer has the upgraded data. */
-	s->m->leader.lock_won = !is_nofailover(s) && !failsafe_excludes(s, s->v->name);
+	leader_key_won(s, !is_nofailover(s) && !failsafe_excludes(s, s->v->name));
 	bool sync = s->c->sync_leader[0] != '\0';
 	if (sync)
 		plan_add(s, HA_DELETE_SYNC)->cas.version = s->c->sync_version;

@@ -3,7 +3,15 @@
  *
  * To "hold" a group's queries, the coordinator updates the group's row and does not commit, so the
  * queries wait for its locks. Only one transaction can be open at a time, because Citus also
- * changes the rows of all other primaries when it updates a node. */
+ * changes the rows of all other primaries when it updates a node.
+ *
+ * A worker group's switchover passes through these states:
+ *
+ * 1. Its leader announces the stop (citus_notice.h), and the coordinator holds the queries.
+ * 2. The new primary announces its promotion. The coordinator writes its address and commits.
+ * 3. Without that notice the hold ends at its time limit, and the coordinator rolls back.
+ *
+ * Between such transactions the coordinator makes pg_dist_node match the DCS (citus_nodes.h). */
 #pragma once
 #include "worker/ha/citus/citus_nodes.h"
 #include "worker/ha/citus/citus_notice.h"

@@ -83,7 +83,7 @@ bool op_step_aside(struct step *s, enum rule rule, bool release)
 	if (s->v->now_ms < s->m->demote.release_again_ms)
 		return op_waits(
 			s, rule, "waiting for the DCS to confirm the release of the leader key");
-	s->m->demote.release_again_ms = s->v->now_ms + OP_LOOK_MS;
+	release_waits(s, OP_LOOK_MS);
 	plan_add(s, HA_WATCHDOG_OFF);
 	plan_add(s, HA_RELEASE);
 	return plan_done(s, rule, "%s: released the leader key", s->op->name);
@@ -111,21 +111,15 @@ bool stage_op_acquire(struct step *s)
 
 void op_forget_data(struct step *s)
 {
-	struct ha_memory *m = s->m;
-	m->wal = (struct ha_wal_memory){ .timeline = 0 };
-	m->rewind = (struct ha_rewind_memory){ .state = REWIND_INITIAL };
-	m->demote = (struct ha_demote_memory){ .ended_ms = 0 };
-	m->timeline.diverged = m->timeline.told = false;
-	m->leader.gave_way_tli = m->leader.gave_way_count = 0;
-	m->postgres.recovering = false;
+	old_data_forget(s);
 	sync_forget_standbys(s);
 }
 
 void op_lead_other_data(struct step *s)
 {
 	op_forget_data(s);
-	s->m->leader.lock_won = true;
-	s->m->leader.race_decided = false;
+	leader_key_won(s, true);
+	race_is_over(s);
 	bool strict = s->set->sync_strict;
 	if (s->sync != SYNC_OFF)
 		plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){ .managed = true,
@@ -158,7 +152,7 @@ bool op_resume_primary(struct step *s, enum rule rule)
 		f->standby_signal || f->recovery_signal)
 		return false;
 	s->m->leader.stopped_by = TASK_NONE;
-	s->m->postgres.recovering = true;
+	start_is_awaited(s, true);
 	sync_start_strict(s);
 	struct ha_action *a = plan_task(s, TASK_START_PRIMARY);
 	a->task.start.role = PG_ROLE_PRIMARY;

@@ -1,5 +1,17 @@
-/* Helpers for the rules of both cluster operations: restore and major upgrade. Those that plan an
- * action return true if the HA cycle is decided. Private to worker/ha; pure. */
+/* Restore and major upgrade. The state of each is the phase in its DCS key, /restore or
+ * /pg_upgrade. Both pass through the same stages:
+ *
+ * 1. The members prepare the new data beside the old, while the primary serves.
+ * 2. The leader stops the primary, and completes the new data.
+ * 3. One compare-and-swap by the leader decides for the new data. Before that write an abort
+ *    restarts the old primary. After it, every member moves to the new data.
+ * 4. The old data stays on disk until the user finishes the operation, or takes it back.
+ *
+ * No member directs another. Each derives its next step from the phase and its own files, so every
+ * step must be repeatable. These rules come before all rules that start PostgreSQL.
+ *
+ * This file has the helpers of both operations. Those that plan an action return true if the HA
+ * cycle is decided. */
 #pragma once
 #include "worker/ha/cluster_ops/tracker.h"
 #include "worker/ha/base/base.h"

@@ -165,8 +165,8 @@ static bool reverting(struct step *s, const struct pg_upgrade *u, enum pgu_data 
 		return op_waits(s, RULE_X133, "waiting for the kept replica to take over");
 	if (op_needs_leader_key(s, RULE_X133, true))
 		return true;
-	s->m->leader.lock_won = true;
-	s->m->leader.race_decided = false;
+	leader_key_won(s, true);
+	race_is_over(s);
 	op_set_phase(s, PGU_REVERTED, "");
 	return op_waits(s, RULE_X133, "making the old version the cluster");
 }

@@ -131,7 +131,7 @@ static bool lead(struct step *s)
 	if (op_needs_leader_key(s, RULE_X152, true))
 		return true;
 	op_lead_other_data(s);
-	utf8_copy(s->m->timeline.reason, sizeof(s->m->timeline.reason), "pgregentctl restore");
+	promotion_has_reason(s, "pgregentctl restore");
 	op_keeps_primary_stopped(s);
 	if (op_outcome(s, RESTORE_STEP_KEYS) != STEP_OK)
 		return op_run(

@@ -155,8 +155,8 @@ void last_leader_replaced(struct step *s)
 	} else {
 		snprintf(text, sizeof(text), "%s%s%s", why, cause[0] != '\0' ? ": " : "", cause);
 	}
-	utf8_copy(s->m->timeline.reason, sizeof(s->m->timeline.reason), text);
-	s->m->timeline.reason_generation = 0;
+	promotion_has_reason(s, text);
+	promotion_reason_is_unused(s);
 	no_longer_waits(s);
 }
 

@@ -250,10 +250,10 @@ bool stage_acquire(struct step *s)
 	if (!s->has_lock)
 		return cycle_again(s); /* The key has already been lost again. */
 	s->m->leader.lock_won = true;
-	s->m->promote.unable_count = 0;
+	promotion_attempts_forget(s);
 	/* Write /history before the promotion only if it predates this member's data, as after a
 	 * major upgrade. Otherwise it may record the promotions of other members (X84). */
-	s->m->leader.history_first = s->history_is_older;
+	history_is_due_first(s, s->history_is_older);
 	last_leader_replaced(s);
 	acquired_failover_key(s);
 	if (s->standby)

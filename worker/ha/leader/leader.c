@@ -40,7 +40,7 @@ static void checkpoint_step(struct step *s)
 	if (!s->primary || !s->v->sql->valid || s->m->rewind.state == REWIND_CHECKPOINT)
 		return;
 	if (s->v->control_timeline > 0 && s->v->control_timeline == s->v->sql->timeline)
-		s->m->rewind.state = REWIND_CHECKPOINT;
+		rewind_source_is_ready(s);
 	else if (!s->v->checkpoint_running)
 		plan_add(s, HA_CHECKPOINT);
 }
@@ -66,7 +66,7 @@ bool rule_leader_exists(struct step *s)
 {
 	if (!s->has_lock) {
 		s->m->promote.detaching = false;
-		s->m->leader.history_first = false;
+		history_is_due_first(s, false);
 		bool mine = str_eq(s->leader, s->v->name);
 		if (mine && s->v->lock == LOCK_LOST && !s->primary)
 			return plan_done(s, RULE_E5,
@@ -200,9 +200,8 @@ static bool promote_now(struct step *s)
 			"the supervisor has not allowed the promotion yet, trying again");
 	}
 	failsafe_deactivate(s);
-	s->m->wal.timeline = 0;
+	promotion_begins(s);
 	s->m->promote.refused_ms = 0;
-	s->m->rewind.state = REWIND_INITIAL;
 	s->m->promote.result = TASK_RESULT_NONE;
 	struct ha_action *a = plan_task(s, TASK_PROMOTE);
 	a->task.timeout_ms = s->set->loop_wait_ms;
@@ -268,18 +267,17 @@ static bool act_armed(struct step *s, enum act_why why)
 	if (stray_key(s))
 		return true;
 	if (s->primary) {
-		s->m->leader.race_decided = false;
+		race_is_over(s);
 		/* During a slow promotion, a failed query is no proof that recovery has ended. */
 		if (s->v->role != PG_ROLE_PROMOTED || !still_in_recovery(s))
 			plan_set_role(s, PG_ROLE_PRIMARY);
-		s->m->demote.mode = 0;
-		s->m->demote.ended_ms = 0;
+		demotion_forget(s);
 		history_step(s);
-		return sync_step(s, why) || leader_end_cycle(s, why);
+		return sync_step(s) || leader_end_cycle(s, why);
 	}
 	if ((s->v->role == PG_ROLE_PRIMARY || s->v->role == PG_ROLE_PROMOTED) &&
 		!promotion_forgotten(s))
-		return sync_step(s, why) || leader_end_cycle(s, why);
+		return sync_step(s) || leader_end_cycle(s, why);
 	if (!s->v->sql->valid)
 		return plan_done(s, RULE_X10, "not promoting while PostgreSQL does not answer");
 	if (promotion_left_to_others(s) || history_comes_first(s))
@@ -287,19 +285,37 @@ static bool act_armed(struct step *s, enum act_why why)
 	/* Check for divergence first. Once /sync names this member, no other member may lead. */
 	if (race_diverged(s))
 		return release_key_diverged(s);
-	s->m->cycle.act_why = (int)why;
 	return sync_prepromote(s) || promote_now(s);
+}
+
+void promotion_ended(struct step *s, enum ha_task_result result)
+{
+	struct ha_promote_memory *p = &s->m->promote;
+	/* FALSE means that pre_promote refused. Any other failure is retried (E4). */
+	p->result = result == TASK_RESULT_FALSE ? TASK_RESULT_FALSE : TASK_RESULT_NONE;
+	p->refused_ms =
+		result == TASK_RESULT_NONE || result == TASK_RESULT_UNABLE ? s->v->now_ms : 0;
+	p->unable_count = result == TASK_RESULT_UNABLE ? p->unable_count + 1 : 0;
+	/* Renew the lease now: if the supervisor dropped it after a jump of the wall clock, it
+	 * refuses every promotion until the next renewal (X67). */
+	if (p->refused_ms != 0 && s->has_lock)
+		plan_add(s, HA_RENEW);
+}
+
+void promotion_attempts_forget(struct step *s)
+{
+	s->m->promote.unable_count = 0;
 }
 
 bool act_primary(struct step *s, enum act_why why)
 {
+	s->m->cycle.act_why = (int)why;
 	if (s->paused || s->set->watchdog_mode == WATCHDOG_OFF || s->v->watchdog_armed)
 		return act_armed(s, why);
 	if (s->set->watchdog_mode == WATCHDOG_AUTOMATIC) {
 		plan_add(s, HA_WATCHDOG_ARM); /* A failure is only logged. */
 		return act_armed(s, why);
 	}
-	s->m->cycle.act_why = (int)why;
 	plan_add(s, HA_WATCHDOG_ARM);
 	return plan_await(s, STAGE_WATCHDOG, AWAIT_WATCHDOG, 2000, RULE_G1);
 }
@@ -320,7 +336,7 @@ bool stage_sync(struct step *s)
 	if (!s->has_lock || !s->primary || s->sync == SYNC_OFF || s->v->lock != LOCK_HELD ||
 		!s->v->sql->valid)
 		return cycle_again(s);
-	return (written && sync_continue(s, why)) || leader_end_cycle(s, why);
+	return (written && sync_continue(s)) || leader_end_cycle(s, why);
 }
 
 bool stage_prepromote(struct step *s)

@@ -16,6 +16,8 @@
 bool leader_switchover_polled(struct step *s, bool possible);
 bool rule_leader_exists(struct step *s);
 bool leave_upstream(struct step *s);
+void promotion_ended(struct step *s, enum ha_task_result result);
+void promotion_attempts_forget(struct step *s);
 bool act_primary(struct step *s, enum act_why why);
 bool stage_watchdog(struct step *s);
 bool stage_sync(struct step *s);

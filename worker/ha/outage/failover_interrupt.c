@@ -91,7 +91,7 @@ bool failover_interrupt_polled(struct step *s, bool possible)
 		return cycle_again(s);
 	}
 	/* Clear the flag, or the cancelled restart would be reported as a failed start (A11). */
-	m->postgres.recovering = false;
+	start_is_awaited(s, false);
 	m->stall.busy_since_ms = 0;
 	if (runs(s))
 		return switchover_demote(s);

@@ -135,7 +135,8 @@ bool unfit_polled(struct step *s, bool possible)
 		return cycle_again(s);
 	for (unsigned i = 0; i < s->peer_count; i++) {
 		const struct ha_peer *p = &s->v->peers[i];
-		successor |= p->answered && p->in_recovery && !p->nofailover &&
+		successor |= p->in_recovery &&
+			     (race_peer_obstacles(s, p) & (LEAD_SILENT | LEAD_NOFAILOVER)) == 0 &&
 			     is_fit_successor(s, cluster_member_peek(s->c, p->name));
 	}
 	if (!possible || !successor) {

@@ -29,9 +29,9 @@ bool rule_recovered(struct step *s)
 		return plan_done(s, RULE_A11,
 			"removed leader key after trying and failing to start postgres");
 	}
-	s->m->postgres.crash_recovery_started_ms = 0;
+	crash_recovery_forget(s);
 	if (s->m->rewind.state == REWIND_SUCCESS)
-		s->m->rewind.state = REWIND_INITIAL;
+		rewind_forget(s);
 	return false;
 }
 

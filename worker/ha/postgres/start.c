@@ -34,8 +34,7 @@ static bool start_in_recovery(struct step *s, enum ha_task task, enum pg_role ro
 	a->task.timeout_ms = timeout_ms;
 	bool fits = str_copy(a->task.start.target, LIMIT_NAME, target);
 	INVARIANT(fits);
-	s->m->demote.mode = 0;
-	s->m->demote.ended_ms = 0;
+	demotion_forget(s);
 	return true;
 }
 
@@ -56,7 +55,7 @@ bool recover_as_standby(struct step *s)
 	const char *reason = "starting as a secondary";
 	if (s->has_lock && !s->standby) {
 		/* The leader starts as a standby, and a later HA cycle promotes it (B6). */
-		s->m->rewind.state = REWIND_INITIAL;
+		rewind_forget(s);
 		rule = RULE_B6;
 		reason = "starting as readonly because i had the session lock";
 	} else {
@@ -158,10 +157,9 @@ static bool undo_switchover(struct step *s)
 	a->task.start.role = PG_ROLE_PRIMARY;
 	a->task.timeout_ms = s->set->primary_start_timeout_ms;
 	s->m->postgres.recovering = true;
-	s->m->demote.mode = 0;
-	s->m->demote.ended_ms = 0;
+	demotion_forget(s);
 	failover_request_undone(s);
-	s->m->rewind.state = REWIND_INITIAL;
+	rewind_forget(s);
 	s->plan->log_level = HA_LOG_WARNING;
 	return plan_done(s, RULE_X6,
 		"%s: no member received the shutdown checkpoint, continuing as the leader",
@@ -217,7 +215,7 @@ bool rule_after_demotion(struct step *s)
 	/* After a failed bootstrap, do not start a standby. If the worker restarted, it would
 	 * mistake that standby for a bootstrap that is still in recovery (X30). */
 	if (s->m->bootstrap.running && !s->m->bootstrap.publish_tried &&
-		s->m->promote.result == TASK_RESULT_FALSE) {
+		s->m->bootstrap.result == TASK_RESULT_FALSE) {
 		s->plan->verdict = VERDICT_DROP;
 		return plan_done(s, RULE_X30,
 			"the bootstrap has failed, waiting for the DCS to release the leader key");
@@ -239,7 +237,7 @@ bool rule_after_demotion(struct step *s)
 		if (switchover_removal_pending(s))
 			return true;
 		plan_add(s, HA_RELEASE);
-		s->m->demote.release_again_ms = s->v->now_ms + RELEASE_AGAIN_MS;
+		release_waits(s, RELEASE_AGAIN_MS);
 		return plan_done(s, RULE_X7, "released leader key after demotion");
 	}
 	bool leads = s->standby && s->has_lock;

@@ -17,40 +17,18 @@ void task_ended(struct step *s)
 	switch (s->v->task_ended) {
 	case TASK_REWIND_CHECK: rewind_check_ended(s, result); break;
 	case TASK_REWIND: rewind_ended(s, result); break;
-	case TASK_PROMOTE:
-		/* FALSE means that pre_promote refused. Any other failure is retried (E4). */
-		m->promote.result =
-			result == TASK_RESULT_FALSE ? TASK_RESULT_FALSE : TASK_RESULT_NONE;
-		m->promote.refused_ms = result == TASK_RESULT_NONE || result == TASK_RESULT_UNABLE
-						? s->v->now_ms
-						: 0;
-		m->promote.unable_count =
-			result == TASK_RESULT_UNABLE ? m->promote.unable_count + 1 : 0;
-		/* Renew the lease now: if the supervisor dropped it after a jump of the wall clock,
-		 * it refuses every promotion until the next renewal (X67). */
-		if (m->promote.refused_ms != 0 && s->has_lock)
-			plan_add(s, HA_RENEW);
-		break;
+	case TASK_PROMOTE: promotion_ended(s, result); break;
 	case TASK_BOOTSTRAP:
-		m->promote.result =
-			result == TASK_RESULT_TRUE ? TASK_RESULT_NONE : TASK_RESULT_FALSE;
-		break;
-	case TASK_BOOTSTRAP_STANDBY_LEADER: /* A clone needs no post_bootstrap. */
-	case TASK_POST_BOOTSTRAP:
-		m->promote.result =
-			result == TASK_RESULT_TRUE ? TASK_RESULT_TRUE : TASK_RESULT_FALSE;
-		break;
+	case TASK_BOOTSTRAP_STANDBY_LEADER:
+	case TASK_POST_BOOTSTRAP: bootstrap_task_ended(s, result); break;
 	case TASK_DEMOTE:
-		/* If a bootstrap is running, mark it as failed. Otherwise the server would start as
-		 * a standby without an upstream, and wait for ever to be promoted (X30, L2). */
-		if (m->bootstrap.running)
-			m->promote.result = TASK_RESULT_FALSE;
+		bootstrap_task_ended(s, result);
 		if (m->demote.mode != 0)
 			m->demote.ended_ms = s->v->now_ms;
 		break;
 	case TASK_CLONE:
 	case TASK_REINIT:
-		m->rewind.state = REWIND_INITIAL;
+		rewind_forget(s);
 		if (result == TASK_RESULT_TRUE)
 			data_replaced(m);
 		if (result == TASK_RESULT_TRUE && s->v->follow_known &&
@@ -154,9 +132,10 @@ static bool start_outdated(struct step *s)
  * minutes, and commits must not hang on a standby that is lost meanwhile (V16). */
 static bool sync_before_stop(struct step *s)
 {
+	leader_key_was_held(s);
 	bool stops = s->v->task == TASK_RESTART || s->v->task == TASK_DEMOTE;
 	return stops && s->sync != SYNC_OFF && s->v->proc == PG_PROC_RUNNING && !s->starting &&
-	       !s->paused && !s->standby && sync_step(s, ACT_HAD_LOCK);
+	       !s->paused && !s->standby && sync_step(s);
 }
 
 /* Demotes a starting primary if the cluster has become a standby cluster. Once started, it would

@@ -30,8 +30,7 @@ void divergence_remember(struct step *s)
 		s->m->rewind.twin = s->m->rewind.twin_of_remote = false;
 	expire_remote_divergence(s);
 	if (!s->unlocked && !str_eq(s->leader, s->v->name))
-		s->m->rewind.before_remote.noted =
-			false; /* The data may now come from another leader (X84). */
+		remote_origin_forget(s);
 	if (!s->has_lock || !s->primary || leader_key_just_won(s))
 		return;
 	t->diverged = t->told = s->m->rewind.recovered_unchecked = false;
@@ -137,12 +136,13 @@ void rewind_ended(struct step *s, enum ha_task_result result)
 	m->rewind.failed_ms = result == TASK_RESULT_TRUE ? 0 : s->v->now_ms;
 	if (result == TASK_RESULT_TRUE) {
 		m->rewind.state = REWIND_SUCCESS;
-		m->postgres.start_failed_ms = 0; /* Forget failed starts of the old data. */
+		start_failures_forget(s);
 		data_replaced(m);
 		/* Record now that the data came from the remote primary, because the standby
 		 * cluster may be promoted before streaming starts (X84). */
 		if (str_eq(m->rewind.source, HA_TARGET_REMOTE)) {
-			m->leader.history_first |= s->has_lock;
+			if (s->has_lock)
+				history_is_due_first(s, true);
 			history_data_from_remote(s);
 		}
 	} else if (result == TASK_RESULT_FALSE) { /* A removed directory is cloned (A12). */

@@ -173,10 +173,10 @@ static bool not_compared(const struct step *s)
  * The first check used pg_control, but replay may have gone further since (rule 6.3). */
 static bool replayed_past_the_check(struct step *s)
 {
-	struct ha_rewind_memory *r = &s->m->rewind;
+	const struct ha_rewind_memory *r = &s->m->rewind;
 	const struct pg_sql *f = s->v->sql;
 	if (f->valid && f->receiver_streaming)
-		r->checked_before_replay = false;
+		rewind_check_confirmed(s);
 	return r->checked_before_replay && r->state == REWIND_NOT_NEED && f->valid &&
 	       !s->set->tags.nostream &&
 	       s->v->now_ms - s->v->state_since_ms >= s->set->loop_wait_ms;

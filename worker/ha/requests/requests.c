@@ -177,8 +177,7 @@ static bool restart_now(struct step *s, int64_t timeout_ms, enum rule rule, cons
 	INVARIANT(fits);
 	a->task.start.role = s->v->role;
 	a->task.timeout_ms = timeout_ms > 0 ? timeout_ms : s->set->primary_start_timeout_ms;
-	s->m->postgres.start_timeout_ms = a->task.timeout_ms;
-	s->m->postgres.recovering = true;
+	restart_is_awaited(s, a->task.timeout_ms);
 	return plan_done(s, rule, "restart initiated");
 }
 

@@ -1,4 +1,19 @@
-/* Which replication slots should exist on this node, and whether they need hot_standby_feedback. */
+/* Replication slots. This subject has no state in memory: it computes from the DCS and the settings
+ * which slots should exist, and worker/server/slots makes PostgreSQL match.
+ *
+ * A node has a physical slot for each member that streams from it, one for each member that has
+ * left less than member_slots_ttl ago, and the permanent slots of the configuration. The leader
+ * publishes their LSNs in /status, and each standby advances its own copies to those LSNs.
+ *
+ * A standby's copy of a logical slot passes through these states:
+ *
+ * 1. Missing. The standby copies the slot from the primary, which takes a restart (A18).
+ * 2. Copied, but not usable while the primary may still remove catalog rows that it needs.
+ * 3. Usable (slot_ready.h). A switchover waits for this state.
+ *
+ * A logical slot that would begin after its consumer's position is never created, because the
+ * consumer would skip changes without an error (slot_continuity.h). slot_budget.h limits the WAL
+ * that slots retain, and standby_slots.h keeps consumers from passing the standbys. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>

@@ -76,7 +76,8 @@ const char *candidates_lack(struct step *s)
 	for (unsigned i = 0; i < s->peer_count; i++) {
 		const struct ha_peer *p = &s->v->peers[i];
 		const struct member *m = cluster_member_peek(s->c, p->name);
-		if (m == NULL || !may_take_over(s, m, false) || !p->answered || p->nofailover ||
+		if (m == NULL || !may_take_over(s, m, false) ||
+			(race_peer_obstacles(s, p) & (LEAD_SILENT | LEAD_NOFAILOVER)) != 0 ||
 			!receives_wal(s, p))
 			continue;
 		if (reaches_dcs(s, m))

@@ -309,10 +309,9 @@ static void sync_off(struct step *s)
 	plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){ .managed = false };
 }
 
-bool sync_continue(struct step *s, enum act_why why)
+bool sync_continue(struct step *s)
 {
 	struct sync_state st;
-	s->m->cycle.act_why = (int)why;
 	if (s->m->sync.pass_writes >= SYNC_WRITES_MAX) {
 		plan_note(s, HA_LOG_WARNING,
 			"synchronous replication is still being reconfigured, continuing in the "
@@ -406,7 +405,7 @@ void sync_start_strict(struct step *s)
 	};
 }
 
-bool sync_step(struct step *s, enum act_why why)
+bool sync_step(struct step *s)
 {
 	s->m->sync.pass_writes = 0;
 	if (s->sync == SYNC_OFF) {
@@ -420,7 +419,7 @@ bool sync_step(struct step *s, enum act_why why)
 		sync_end_first_wait(s);
 		return false;
 	}
-	return sync_continue(s, why);
+	return sync_continue(s);
 }
 
 /* A write of /sync by the previous worker may still be applied (X12). */

@@ -21,11 +21,11 @@
 /* sync.c */
 void sync_forget_standbys(struct step *s); /* Call after the data directory was replaced. */
 void sync_write_may_apply(struct step *s); /* Call when other code writes /sync (X12). */
-bool sync_continue(struct step *s, enum act_why why);
+bool sync_continue(struct step *s);
 void sync_keep_strict(struct step *s);
 void sync_end_first_wait(struct step *s);
 void sync_start_strict(struct step *s);
-bool sync_step(struct step *s, enum act_why why);
+bool sync_step(struct step *s);
 bool sync_written(struct step *s);
 bool sync_postpones_promotion(struct step *s);
 bool sync_prepromote(struct step *s);
