@@ -1,5 +1,6 @@
 /* Checks of addresses: they resolve and connect, which blocks. See checks.h. */
 #include "common/config/checks.h"
+#include "common/core/wait.h"
 
 #include <errno.h>
 #include <netdb.h>
@@ -13,6 +14,7 @@
 #include "common/config/validate.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
+#include "common/core/wait.h"
 
 #define CONNECT_MS 3000 /* of one address */
 #define ITEM_PATH  128
@@ -27,14 +29,9 @@ static bool answers(const struct addrinfo *a)
 	if (fd < 0)
 		return false;
 	int failed = connect(fd, a->ai_addr, a->ai_addrlen) == 0 ? 0 : errno;
-	if (failed == EINPROGRESS) {
-		struct pollfd p = { .fd = fd, .events = POLLOUT };
-		socklen_t len = sizeof(failed);
-		failed = ETIMEDOUT;
-		if (poll(&p, 1, CONNECT_MS) == 1 &&
-			getsockopt(fd, SOL_SOCKET, SO_ERROR, &failed, &len) < 0)
-			failed = errno;
-	}
+	struct wait w = wait_begin(CONNECT_MS, 0);
+	if (failed == EINPROGRESS)
+		failed = wait_connected(&w, fd);
 	close(fd);
 	return failed == 0;
 }

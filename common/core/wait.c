@@ -1,6 +1,7 @@
 #include "common/core/wait.h"
 
 #include <errno.h>
+#include <sys/socket.h>
 
 #include "common/core/clock.h"
 
@@ -25,15 +26,33 @@ void wait_sleep(int64_t ms)
 	poll(NULL, 0, ms <= 0 ? 0 : ms < INT32_MAX ? (int)ms : INT32_MAX);
 }
 
-bool wait_readable(const struct wait *w, int fd)
+bool wait_ready(const struct wait *w, int fd, short events)
 {
-	for (int64_t left_ms; (left_ms = w->until_ms - clock_boot_ms()) > 0;) {
-		struct pollfd p = { .fd = fd, .events = POLLIN };
-		int ready = poll(&p, 1, left_ms < INT32_MAX ? (int)left_ms : INT32_MAX);
-		if (ready > 0 || (ready < 0 && errno != EINTR))
+	for (;;) {
+		struct pollfd p = { .fd = fd, .events = events };
+		int64_t left_ms = w->until_ms - clock_boot_ms();
+		int ready = poll(&p, 1,
+			left_ms <= 0	      ? 0
+			: left_ms < INT32_MAX ? (int)left_ms
+					      : INT32_MAX);
+		if (ready > 0 || (ready < 0 && errno != EINTR) || left_ms <= 0)
 			return ready > 0;
 	}
-	return false;
+}
+
+bool wait_readable(const struct wait *w, int fd)
+{
+	return clock_boot_ms() < w->until_ms && wait_ready(w, fd, POLLIN);
+}
+
+int wait_connected(const struct wait *w, int fd)
+{
+	int error = 0;
+	if (!wait_ready(w, fd, POLLOUT))
+		return ETIMEDOUT;
+	return getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &(socklen_t){ sizeof(error) }) < 0
+		       ? errno
+		       : error;
 }
 
 enum err_code wait_in_loop(struct loop *l, const bool *done, int64_t timeout_ms, struct err *err)

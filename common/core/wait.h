@@ -17,8 +17,11 @@ struct wait wait_begin(int64_t timeout_ms, int64_t every_ms);
 MUST_USE bool wait_more(const struct wait *w);
 /* A signal with a handler ends this sleep early. */
 void wait_sleep(int64_t ms);
-/* Returns false when the timeout has passed. */
+/* Both return false when the timeout has passed. `events` are those of poll(). */
+MUST_USE bool wait_ready(const struct wait *w, int fd, short events);
 MUST_USE bool wait_readable(const struct wait *w, int fd);
+/* Waits for a connect() that is in progress. Returns 0, its error, or ETIMEDOUT. */
+int wait_connected(const struct wait *w, int fd);
 /* Runs the loop until a callback sets *done. Returns ERR_TIMEOUT when the timeout has passed. */
 MUST_USE enum err_code wait_in_loop(
 	struct loop *l, const bool *done, int64_t timeout_ms, struct err *err);

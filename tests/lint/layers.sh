@@ -150,8 +150,13 @@ only_in() { # what to use instead, regex of calls, regex of the files that may h
 # The exceptions replace their own process with pgregent or pgregent-store.
 only_in common/core/child.h '(posix_spawnp?|f?exec[vl][pe]*)\(' 'core/child\.c|setup/(main|service)\.c|etcd/node\.c'
 only_in common/core/wait.h '(nanosleep|u?sleep)\(|poll\(NULL' 'core/(wait|loop|killtree|last_fence)\.c'
+# The exceptions are event loops, or look at a descriptor without waiting.
+only_in common/core/wait.h '(p?poll|p?select)\(' 'core/(wait|loop|supervised|ipc_helpers)\.c|files/logwriter\.c|base/link\.c|health/address_check\.c'
+only_in common/core/child.h '(system|popen)\(' '^$'
 only_in common/ext/sql.h 'PQ(connect(db|Start)\w*|sendQuery\w*)\(' 'ext/sql\.c|postgres/client/connection\.c'
 only_in worker/programs/etcd/x509.h 'gnutls_x509_crt_(privkey_)?sign2?\(' 'etcd/x509\.c'
+# A container's self-signed certificate is made by the worker, which does not link GnuTLS.
+only_in worker/programs/etcd/x509.h 'openssl"' 'config/container_tls\.c'
 # The exceptions create a file in its place: a test, a signal file, or a part of a new directory.
 only_in common/core/file.h 'mko?stemp\(|O_EXCL' 'core/file\.c|files/(fs|ops)\.c|pg_upgrade/unpack\.c|step/data_dir\.c'
 tests/lint/ha_memory_owners.py

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "common/core/clock.h"
+#include "common/core/wait.h"
 #include "common/ext/json.h"
 #include "worker/programs/etcd/managed/registry.h"
 
@@ -62,22 +63,6 @@ static int connect_begin(const char *host, int port)
 	return result;
 }
 
-static bool wait_for(int fd, short events, int64_t until_ms)
-{
-	struct pollfd p = { .fd = fd, .events = events };
-	int64_t left_ms = until_ms - clock_boot_ms();
-	return poll(&p, 1, left_ms > 0 ? (int)left_ms : 0) == 1;
-}
-
-static int connect_end(int fd, int64_t until_ms)
-{
-	int error = 0;
-	socklen_t len = sizeof(error);
-	if (!wait_for(fd, POLLOUT, until_ms))
-		return ETIMEDOUT;
-	return getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &len) < 0 ? errno : error;
-}
-
 void wire_probe(const char *host, const int *ports, unsigned count, int *out_errors)
 {
 	int fds[WIRE_PORTS_MAX];
@@ -88,7 +73,8 @@ void wire_probe(const char *host, const int *ports, unsigned count, int *out_err
 	}
 	for (unsigned i = 0; i < count; i++) {
 		if (fds[i] >= 0)
-			out_errors[i] = connect_end(fds[i], until_ms);
+			out_errors[i] =
+				wait_connected(&(struct wait){ .until_ms = until_ms }, fds[i]);
 		fd_close(&fds[i]);
 	}
 }
@@ -128,8 +114,8 @@ static bool again(const struct tls_link *l, ssize_t rc)
 {
 	if ((rc != GNUTLS_E_AGAIN && rc != GNUTLS_E_INTERRUPTED) || clock_boot_ms() >= l->until_ms)
 		return false;
-	(void)wait_for(
-		l->fd, gnutls_record_get_direction(l->session) ? POLLOUT : POLLIN, l->until_ms);
+	(void)!wait_ready(&(struct wait){ .until_ms = l->until_ms }, l->fd,
+		gnutls_record_get_direction(l->session) ? POLLOUT : POLLIN);
 	return true;
 }
 
@@ -219,7 +205,10 @@ static json_t *exchange(
 json_t *wire_call(const struct wire_client *c, const json_t *request, struct err *err)
 {
 	AUTO_FD fd = connect_begin(c->host, c->port);
-	int error = fd < 0 ? errno : connect_end(fd, clock_boot_ms() + CONNECT_MS);
+	int error =
+		fd < 0 ? errno
+		       : wait_connected(
+				 &(struct wait){ .until_ms = clock_boot_ms() + CONNECT_MS }, fd);
 	if (error != 0) {
 		err_set(err, ERR_SYS, error, "could not connect to %s port %d", c->host, c->port);
 		return NULL;
