@@ -188,6 +188,12 @@ static const char *header_of(const struct request *r, const char *name)
 	return MHD_lookup_connection_value(r->mhd, MHD_HEADER_KIND, name);
 }
 
+static bool reads_conditions(const struct route *route)
+{
+	return route->kind == ROUTE_REPORT || route->kind == ROUTE_STREAM ||
+	       route->kind == ROUTE_CLUSTER;
+}
+
 static void authorize(struct request *r)
 {
 	struct api *a = r->api;
@@ -203,17 +209,20 @@ static void authorize(struct request *r)
 				"restapi.http_extra_headers as Access-Control-Allow-Origin" };
 		return;
 	}
+	/* A client that only reads is still taken for a member while the DCS is down. */
+	bool reads = reads_conditions(r->route);
+	const json_t *cluster =
+		reads ? view_doc(&a->view, DOC_CLUSTER) : view_cluster(&a->view, clock_boot_ms());
 	struct auth_request q = { .local = r->listener->local,
 		.local_trusted = r->conn->local_trusted,
 		.tls = r->listener->tls,
 		.certificate = r->listener->tls && has_certificate(r),
-		.members_count = r->route->by_members || r->route->kind == ROUTE_REPORT ||
-				 r->route->kind == ROUTE_STREAM || r->route->kind == ROUTE_CLUSTER,
+		.members_count = r->route->by_members || reads,
 		.authorization = MHD_lookup_connection_value(
 			r->mhd, MHD_HEADER_KIND, MHD_HTTP_HEADER_AUTHORIZATION) };
 	memcpy(q.addr, r->conn->addr, sizeof(q.addr));
 	r->refused = auth_check(&a->settings, &q, names_allowlist(&a->names, &a->settings),
-		names_members(&a->names, view_cluster(&a->view, clock_boot_ms())));
+		names_members(&a->names, cluster));
 	/* The web page asks for the login itself. A challenge would make the browser store it. */
 	if (str_eq(header_of(r, "X-Requested-With"), "pgregent-ui"))
 		r->refused.challenge = false;
@@ -240,8 +249,7 @@ static void begin(struct request *r, const char *verb)
 		(r->route->kind == ROUTE_CONFIG &&
 			json_is_true(json_object_get(r->api->settings.raw, "managed"))))
 		authorize(r);
-	if (r->route->kind == ROUTE_REPORT || r->route->kind == ROUTE_STREAM ||
-		r->route->kind == ROUTE_CLUSTER) {
+	if (reads_conditions(r->route)) {
 		authorize(r);
 		r->anonymous = r->refused.status != 0;
 		r->refused = (struct auth_answer){ 0 };

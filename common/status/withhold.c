@@ -12,6 +12,12 @@
 
 static bool opens_quote(const char *text, const char *p)
 {
+	/* PostgreSQL's translations also use other quotation marks. */
+	static const char *const marks[] = { "«", "»", "„", "“", "「" };
+	for (unsigned i = 0; i < ARRAY_LEN(marks); i++) {
+		if (str_starts(p, marks[i]))
+			return true;
+	}
 	return *p == '"' || (*p == '\'' && (p == text || strchr(" (=:", p[-1]) != NULL));
 }
 
@@ -20,6 +26,10 @@ static bool opens_quote(const char *text, const char *p)
 static void withhold_quoted(json_t *string)
 {
 	const char *text = json_string_value(string), *first = text;
+	/* libpq's prefix quotes only the address, which is public. */
+	const char *prefix_end = strstr(text, " failed: ");
+	if (prefix_end != NULL && str_starts(text, "connection to server "))
+		first = prefix_end;
 	while (*first != '\0' && !opens_quote(text, first))
 		first++;
 	if (*first == '\0')
@@ -30,7 +40,8 @@ static void withhold_quoted(json_t *string)
 		doubles += *p == '"';
 		rest = *p == '"' || *p == '\'' ? p + 1 : rest;
 	}
-	if (rest == first + 1 || doubles % 2 != 0 || len + 4 >= FIELD_TEXT_BYTES)
+	if (strchr("\"'", *first) == NULL || rest == first + 1 || doubles % 2 != 0 ||
+		len + 4 >= FIELD_TEXT_BYTES)
 		rest = text + len;
 	json_auto_t *shorter = json_sprintf("%.*s\"...\"%s", (int)(first - text), text, rest);
 	if (shorter == NULL || json_string_set(string, json_string_value(shorter)) < 0)
@@ -63,7 +74,8 @@ void withhold_values(json_t *doc, const char *member, const char *scope)
 	json_object_foreach(doc, key, value)
 	{
 		if (json_is_string(value) &&
-			(str_eq(key, "reason") || str_eq(key, "decision") || str_eq(key, "text")))
+			(str_eq(key, "reason") || str_eq(key, "setting") ||
+				str_eq(key, "decision") || str_eq(key, "text")))
 			withhold_quoted(value);
 		else if (!str_eq(key, "tags"))
 			withhold_values(value, member, scope);

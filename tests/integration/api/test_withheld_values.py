@@ -54,4 +54,4 @@ def test_values_of_settings_need_a_login(make):
     problems = [m["problem"] for m in read(n0, "/cluster", {})["members"]]
     assert not quoted_in(problems) and "the parameter work_mem is not applied: (shown only with a login)" in problems
     messages = [condition["message"] for condition in read(n1, "/pgregent/member", {})["conditions"]]
-    assert any('"...": No such file or directory' in message for message in messages), messages
+    assert any('could not access file "...": No such file or directory' in message for message in messages), messages

@@ -317,7 +317,7 @@ def check_restart_order(c, ctl):
     ctl.ok("edit-config", "-p", "shared_preload_libraries=no_such_library", "--force", "-q")
     before = started(n0)  # at once: the members have not read it yet
     r = ctl.run("restart", "it", "--pending", "--force")
-    assert r.returncode == 1 and b"Failed: restart for member n1" in r.stdout and b"no library no_such_library on this node" in r.stdout
+    assert r.returncode == 1 and b"Failed: restart for member n1" in r.stdout and b'no library "no_such_library" on this node' in r.stdout
     assert b"not restarted: n0" in r.stdout and started(n0) == before and ctl.rows()["n1"]["State"] == "streaming"
     r = ctl.run("edit-config", "-p", "shared_preload_libraries=null", "-p", "max_connections=50", "--set", "work_mem=5MB", "--force", "-q")
     assert r.returncode == 0 and b"Warning: work_mem " in r.stderr and b"-p work_mem=" in r.stderr

@@ -206,6 +206,7 @@ static void fail_connect(struct pgc *c)
 		start_connect(c);
 		return;
 	}
+	c->lacked_password = c->conn != NULL && PQconnectionNeedsPassword(c->conn);
 	drop_connection(c);
 	enum pgc_failure f = refusal_kind(c->sqlstate);
 	if (was_full && f == PGC_REFUSED) {

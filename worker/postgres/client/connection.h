@@ -71,9 +71,10 @@ struct pgc {
 	int64_t deadline_ms;
 	struct loop_timer timer;
 	char sqlstate[6];
-	char detail[160];   /* the DETAIL line of the last login that failed */
-	int server_version; /* of the last connection, 0 = none */
-	char full[300];	    /* what the server said when it had no free connection */
+	bool lacked_password; /* the last login that failed was asked for one, and had none */
+	char detail[160];     /* the DETAIL line of the last login that failed */
+	int server_version;   /* of the last connection, 0 = none */
+	char full[300];	      /* what the server said when it had no free connection */
 };
 
 void pgc_init(struct pgc *c, struct loop *loop, const char *purpose);

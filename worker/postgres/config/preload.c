@@ -61,7 +61,8 @@ void seq_preload_step(struct co *co)
 		log_info("could not check shared_preload_libraries: %s", co->note);
 	else if (PQntuples(co->res) == 1 && !PQgetisnull(co->res, 0, 0))
 		CO_RETURN(co, false,
-			"shared_preload_libraries: no library %s on this node, PostgreSQL would "
+			"shared_preload_libraries: no library \"%s\" on this node, PostgreSQL "
+			"would "
 			"not start",
 			PQgetvalue(co->res, 0, 0));
 	if (!co->ok)

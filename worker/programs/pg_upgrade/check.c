@@ -136,11 +136,11 @@ static void check_slots(struct check *k, PGconn *conn)
 
 static void check_outside_standbys(struct check *k, PGconn *conn)
 {
-	PGresult *rows =
-		sql_rows(conn, "SELECT application_name, coalesce(host(client_addr), 'this host') "
-			       "FROM pg_stat_replication WHERE state <> 'backup' AND pid NOT IN "
-			       "(SELECT active_pid "
-			       "FROM pg_replication_slots WHERE slot_type = 'logical' AND active)");
+	PGresult *rows = sql_rows(conn,
+		"SELECT application_name, coalesce(host(client_addr), 'this host') "
+		"FROM pg_stat_replication WHERE state NOT IN ('backup', 'startup') AND pid NOT IN "
+		"(SELECT active_pid "
+		"FROM pg_replication_slots WHERE slot_type = 'logical' AND active)");
 	for (int i = 0; i < PQntuples(rows); i++) {
 		if (!is_member(k, PQgetvalue(rows, i, 0)))
 			report(k, LEVEL_WARNING,

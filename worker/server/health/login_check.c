@@ -20,7 +20,9 @@ static void on_login(
 	bool failed_before = login_check_fails(c);
 	(void)res;
 	/* A server that refuses the replication role has responded, and may admit other roles. */
-	c->failures = f == PGC_CONNECT || f == PGC_TIMEOUT ? c->failures + 1 : 0;
+	c->failures = (f == PGC_CONNECT && !conn->lacked_password) || f == PGC_TIMEOUT
+			      ? c->failures + 1
+			      : 0;
 	utf8_copy(c->reason, sizeof(c->reason), text != NULL ? text : "");
 	c->ended_ms = clock_boot_ms();
 	pgc_close(conn);
