@@ -149,9 +149,9 @@ bench-cluster:
 bench-rest-cost: build/released-optimized/$(or $(BASE),49ce6f8).ready ## CPU and memory at rest, beside the commit BASE
 	@$(MAKE) --no-print-directory SAN=0 all
 	@tests/bench/rest_cost.py build/released-optimized/$(or $(BASE),49ce6f8)/build/release
-bench-patroni: ## benchmarks beside Patroni
+bench-patroni: ## benchmarks beside Patroni; RUNS=3 MINUTES=0
 	@$(MAKE) --no-print-directory SAN=0 all integration-bins
-	@tests/bench/beside_patroni.py
+	@tests/bench/beside_patroni.py $(if $(RUNS),--runs $(RUNS)) $(if $(MINUTES),--minutes $(MINUTES))
 # ONLY="row row" for some rows. With PGREGENT_BUILD=DIR the programs in DIR are measured as they are.
 bench-outages: build/released-optimized/ef0ced8.ready ## time without writes in each kind of outage, beside Patroni (as root)
 	@tests/deps-install.sh nftables
@@ -177,14 +177,15 @@ bench-citus: deps-install ## pauses and errors in switchovers of Citus workers, 
 bench-pg-upgrade: deps-install ## the pause of a major upgrade, and --back; FROM=17 TO=18 ROWS=1000
 	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pg17.ready $(DEBS)/pg18.ready
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/pg_upgrade_bench.py $(if $(FROM),--old $(FROM)) $(if $(TO),--new $(TO)) $(if $(ROWS),--rows $(ROWS))
-bench-pg-upgrade-faults: deps-install ## each fault in each phase of a major upgrade; as root, about 20 minutes
+bench-pg-upgrade-faults: deps-install ## each fault in each phase of a major upgrade; as root, about 20 minutes; PHASES= and FAULTS= choose some
 	@tests/deps-install.sh nftables
 	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pg17.ready
-	@PYTHONDONTWRITEBYTECODE=1 tests/bench/pg_upgrade_faults.py
+	@PYTHONDONTWRITEBYTECODE=1 tests/bench/pg_upgrade_faults.py $(if $(PHASES),--phases $(PHASES)) $(if $(FAULTS),--faults $(FAULTS))
 .PHONY: bench-pg-upgrade bench-pg-upgrade-faults
-bench-node-loss: ## time without writes when the leader's machine of a cluster of pgregent init is lost; as root; RUNS=100 TTL=10 REPLICA=1
+bench-node-loss: ## time without writes when the leader's machine of a cluster of pgregent init is lost; as root; RUNS=100 TTL=10 REPLICA=1 REST=60
 	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) deps-install
-	@PYTHONDONTWRITEBYTECODE=1 tests/bench/node_loss.py $(if $(RUNS),--runs $(RUNS)) $(if $(TTL),--ttl $(TTL)) $(if $(REPLICA),--replica)
+	@PYTHONDONTWRITEBYTECODE=1 tests/bench/node_loss.py $(if $(RUNS),--runs $(RUNS)) $(if $(TTL),--ttl $(TTL)) $(if $(REPLICA),--replica) \
+		$(if $(REST),--rest $(REST))
 .PHONY: bench-node-loss
 bench-restore: deps-install ## a restore of three members beside pgBackRest alone; MEGABYTES=1000
 	@$(MAKE) --no-print-directory SAN=0 all

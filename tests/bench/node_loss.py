@@ -3,9 +3,11 @@
 With --replica the machine of the etcd leader, a replica, is lost instead, and the primary must keep its leader key.
 Root is needed. PGREGENT_BUILD names the directory of the programs. The exit status is 1 if p99 is 10 s or more, or a commit is lost."""
 import argparse
+import contextlib
 import itertools
 import math
 import os
+import pathlib
 import random
 import sys
 import tempfile
@@ -20,11 +22,31 @@ from namespaces.machines import (Machine, create_application, etcdctl, insert, l
 from basics.util import remove_tree, wait_until  # noqa: E402
 
 BOUND_S = 10
+SETTLE_S = 30
 
 
 def is_etcd_leader(m: Machine) -> bool:
     status = etcdctl(m, "endpoint", "status")[0]["Status"]
     return status["header"]["member_id"] == status.get("leader")
+
+
+def cpu_ms(m: Machine, program: str) -> float:
+    """The CPU time of all threads of the machine's processes whose name begins with this."""
+    namespace, total = os.readlink(f"/proc/{m.init}/ns/pid"), 0
+    for process in pathlib.Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if os.readlink(process / "ns/pid") == namespace and (process / "comm").read_text().startswith(program):
+                total += sum(int(path.read_text().split()[0]) for path in process.glob("task/*/schedstat"))
+    return total / 1e6
+
+
+def print_cost_at_rest(machines: list[Machine], leader: Machine, seconds: int) -> None:
+    time.sleep(SETTLE_S)
+    before = {(m, program): cpu_ms(m, program) for m in machines for program in ("pgregent", "etcd")}
+    time.sleep(seconds)
+    for (m, program), used in before.items():
+        role = "leader" if m is leader else "replica"
+        print(f"at rest, {program} on {m.name} ({role}): {(cpu_ms(m, program) - used) * 60 / seconds:.0f} ms of CPU a minute")
 
 
 def lose_machine(machines: list[Machine], replica: bool, numbers: Iterator[int], written: list[int]) -> float:
@@ -59,6 +81,7 @@ def main() -> int:
     parser.add_argument("--runs", type=int, default=100)
     parser.add_argument("--ttl", type=int, help="instead of the one that init sets")
     parser.add_argument("--replica", action="store_true")
+    parser.add_argument("--rest", type=int, metavar="SECONDS", help="first measure the CPU time of the idle cluster for this long")
     args = parser.parse_args()
     base = tempfile.mkdtemp(prefix="pgregent-node-loss.", dir="/tmp")
     print("logs: " + base)
@@ -70,6 +93,8 @@ def main() -> int:
         leader = three_commands(machines)
         print(f"from init to a leader with two streaming quorum standbys: {time.monotonic() - began:.1f} s")
         create_application(leader)
+        if args.rest:
+            print_cost_at_rest(machines, leader, args.rest)
         if args.ttl:
             leader.ok("pgregentctl", "edit-config", "--force", "--set", f"ttl={args.ttl}")
         for run in range(args.runs):
