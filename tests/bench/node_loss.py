@@ -22,6 +22,7 @@ from namespaces.machines import (Machine, create_application, etcdctl, insert, l
 from basics.util import remove_tree, wait_until  # noqa: E402
 
 BOUND_S = 10
+# A new cluster has work that does not recur, so the measurement at rest begins later.
 SETTLE_S = 30
 
 
