@@ -6,6 +6,10 @@
 set -u
 cd "$(dirname "$0")/../../.." || exit 1
 top=$PWD only=${1:-} depth=${DEPTH:-8}
+if ! [[ $depth =~ ^[0-9]+$ ]] || ((depth < 8)); then
+	echo "DEPTH=$depth: 8 or more moves are allowed" >&2
+	exit 2
+fi
 dir=$(mktemp -d) || exit 1
 trap 'rm -rf "$dir"' EXIT
 . tests/unit/guard/mutate.sh
