@@ -16,8 +16,7 @@
 #define PATCH_WAIT_MS 40000
 #define POLL_MS	      1000
 
-/* PATCH /config at the first member that answers, the leader first. */
-static void send_patch(struct ctl *c, const struct view *v, const json_t *body, struct answer *out)
+void config_patch(struct ctl *c, const struct view *v, const json_t *body, struct answer *out)
 {
 	*out = (struct answer){ 0 };
 	if (!c->store) {
@@ -126,7 +125,7 @@ static void toggle(struct ctl *c, const struct args *a, bool paused)
 	operations_ask(&v, c->command, NULL);
 	json_t *body = json_object();
 	(void)json_object_set_new(body, "pause", paused ? json_true() : json_null());
-	send_patch(c, &v, body, &ans);
+	config_patch(c, &v, body, &ans);
 	json_decref(body);
 	if (lost && ans.status == 503)
 		fail("Cluster is not paused");

@@ -139,6 +139,9 @@ json_t *answer_json_ok(const struct answer *a); /* the same; also NULL unless th
 /* Login, certificate and CA of an agent's configuration into our own where that has none. */
 void access_fill(json_t *own, const json_t *agent);
 
+/* cmd_pause.c: PATCH /config at the first member that answers, the leader first. */
+void config_patch(struct ctl *c, const struct view *v, const json_t *body, struct answer *out);
+
 /* prompt.c */
 /* The answer, not shown on a terminal while it is typed. */
 void prompt_hidden(const char *text, char *out, size_t out_len);
@@ -173,6 +176,8 @@ void cmd_switchover(struct ctl *c, const struct args *a);
 void cmd_failover(struct ctl *c, const struct args *a);
 void cmd_pause(struct ctl *c, const struct args *a);
 void cmd_resume(struct ctl *c, const struct args *a);
+void cmd_stop(struct ctl *c, const struct args *a);
+void cmd_start(struct ctl *c, const struct args *a);
 void cmd_show_config(struct ctl *c, const struct args *a);
 void cmd_edit_config(struct ctl *c, const struct args *a);
 void cmd_restart(struct ctl *c, const struct args *a);

@@ -72,6 +72,13 @@ static const struct opt topology_opts[] = { GROUP, WATCH2, WATCH, HELP, END };
 static const struct opt format_opts[] = { GROUP, FORMAT, HELP, END };
 static const struct opt group_opts[] = { GROUP, HELP, END };
 static const struct opt pause_opts[] = { GROUP, WAIT, HELP, END };
+static const struct opt stop_opts[] = { FORCE,
+	{ 0, "timeout", NULL, true, NULL, "How long to wait for the outcome, default 5min" }, HELP,
+	END };
+static const struct opt start_opts[] = { { 0, "without-leader", NULL, false, NULL,
+						 "Even if the former leader does not respond" },
+	{ 0, "timeout", NULL, true, NULL, "How long to wait for the outcome, default 5min" }, HELP,
+	END };
 static const struct opt edit_opts[] = { GROUP, FORCE,
 	{ 'q', "quiet", NULL, false, NULL, "Do not show changes" },
 	{ 's', "set", NULL, true, NULL, "Set specific configuration value" },
@@ -223,8 +230,13 @@ static const struct command commands[] = {
 		CMD_RESUME },
 	{ "show-config", "[CLUSTER_NAME]", "Show cluster configuration", group_opts, 0, 1,
 		cmd_show_config, CMD_NONE },
+	{ "start", "[CLUSTER_NAME] [MEMBER_NAMES]...", "Start what the command stop has stopped",
+		start_opts, 0, ARGS_WORDS_MAX, cmd_start, CMD_START_CLUSTER },
 	{ "status", "[CLUSTER_NAME]", "Show the health of the cluster, and what is wrong",
 		status_opts, 0, 1, cmd_status, CMD_NONE },
+	{ "stop", "[CLUSTER_NAME] [MEMBER_NAMES]...",
+		"Stop PostgreSQL on members, or on the whole cluster", stop_opts, 0, ARGS_WORDS_MAX,
+		cmd_stop, CMD_STOP_CLUSTER },
 	{ "switchover", "[CLUSTER_NAME]", "Switchover to a replica", switchover_opts, 0, 1,
 		cmd_switchover, CMD_SWITCHOVER },
 	{ "topology", "[CLUSTER_NAMES]...", "Prints ASCII topology for given cluster",

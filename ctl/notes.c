@@ -32,6 +32,14 @@ static const struct {
 		   "leaves PostgreSQL running. Work on a single node does not need it: switch over "
 		   "if\n"
 		   "the node is the leader, then stop its service." },
+	{ "stop", "Without member names, the leader stops first and then the replicas, with no "
+		  "failover.\n"
+		  "The leader cannot be stopped alone: switch over first. The agents keep running, "
+		  "and\n"
+		  "PostgreSQL stays down until `start`, also after a reboot." },
+	{ "start", "Without member names, starts a stopped cluster, and its former leader leads "
+		   "again.\n"
+		   "Members that were stopped by name are started by name." },
 	{ "switchover",
 		"A planned change of the leader: no acknowledged commit is lost. Prompts for the\n"
 		"candidate and the time unless --force is given. Without a leader, use "

@@ -12,6 +12,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/ext/stop_keys.h"
 #include "common/model/defaults.h"
 
 bool dynamic_bool(const json_t *map, const char *key, bool def)
@@ -376,6 +377,16 @@ static void primary_timeouts(const json_t *doc, bool loud, struct settings *s)
 		doc, "service_check_interval", check_ms, LIMIT_HANG_MIN_S * 1000, loud);
 }
 
+static void pause_and_stop(const json_t *doc, const json_t *local, struct settings *s)
+{
+	s->pause = dynamic_bool(doc, "pause", false);
+	s->pause_enforce = dynamic_bool(doc, "pause_enforce", false);
+	s->stopped_cluster = stop_of_cluster(doc) != NULL;
+	s->stopped_member = stop_names_member(doc, json_path_str(local, "name"));
+	copy_text(s->stopped_leader, sizeof(s->stopped_leader),
+		json_object_get(stop_of_cluster(doc), "leader"));
+}
+
 enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_limits, bool loud,
 	struct settings *out, struct err *err)
 {
@@ -400,8 +411,7 @@ enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_
 	primary_timeouts(doc, loud, &s);
 	sync_settings(doc, &s);
 	s.failsafe_mode = dynamic_bool(doc, "failsafe_mode", false);
-	s.pause = dynamic_bool(doc, "pause", false);
-	s.pause_enforce = dynamic_bool(doc, "pause_enforce", false);
+	pause_and_stop(doc, local, &s);
 	s.member_slots_ttl_ms = member_slots_ttl_ms(doc);
 	s.slot_wal_budget_bytes = slot_wal_budget_bytes(doc, loud);
 	s.switchover_on_low_wal_space = dynamic_bool(doc, "switchover_on_low_wal_space", true);

@@ -104,6 +104,8 @@ static void drop_foreign(json_t *dynamic, json_t *omitted)
 	json_t *postgresql = json_object_get(dynamic, "postgresql");
 	drop(dynamic, "", (const char *[]){ "pause", "standby_cluster", NULL }, &names);
 	omit(omitted, &names, "the new cluster starts with a primary, and not paused");
+	drop(dynamic, "", (const char *[]){ "stopped_cluster", "stopped_members", NULL }, &names);
+	omit(omitted, &names, "all members of the new cluster start");
 	drop(dynamic, "",
 		(const char *[]){ "slots", "permanent_slots", "permanent_replication_slots", NULL },
 		&names);

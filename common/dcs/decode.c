@@ -13,6 +13,7 @@
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/dcs/restore_key.h"
 #include "common/ext/json.h"
+#include "common/ext/stop_keys.h"
 #include "common/model/defaults.h"
 #include "common/model/timestamp.h"
 
@@ -99,6 +100,23 @@ static void decode_leader(struct cluster *c, const struct dcs_kv *kv)
 		str_copy_or_empty(c->leader, sizeof(c->leader), "\x01unreadable");
 }
 
+static void decode_stopped(struct cluster *c, const json_t *config)
+{
+	json_t *names = json_object_get(config, STOP_MEMBERS_KEY), *since;
+	size_t most =
+		json_object_size(names) < LIMIT_MEMBERS ? json_object_size(names) : LIMIT_MEMBERS;
+	const char *name;
+	c->stopped_cluster = stop_of_cluster(config) != NULL;
+	c->stopped_members = most > 0 ? calloc(most, sizeof(*c->stopped_members)) : NULL;
+	json_object_foreach(names, name, since)
+	{
+		if (c->stopped_members != NULL && c->stopped_count < most &&
+			json_is_string(since) &&
+			str_copy(c->stopped_members[c->stopped_count], LIMIT_NAME, name))
+			c->stopped_count++;
+	}
+}
+
 static void decode_config(struct cluster *c, const struct dcs_kv *kv)
 {
 	struct err err;
@@ -108,6 +126,7 @@ static void decode_config(struct cluster *c, const struct dcs_kv *kv)
 		return;
 	c->config_valid = true;
 	c->config_version = kv->version;
+	decode_stopped(c, v);
 	c->config_json = strdup(kv->value);
 	if (c->config_json == NULL)
 		c->config_valid = false;
@@ -406,6 +425,13 @@ static void decode_member_slots(struct member *m, const json_t *value)
 	}
 }
 
+static void decode_member_modes(struct member *m, const json_t *v)
+{
+	m->pause = json_truthy(json_object_get(v, "pause"));
+	m->knows_stop = json_is_boolean(json_object_get(v, "stopped"));
+	m->stopped = json_is_true(json_object_get(v, "stopped"));
+}
+
 static void decode_member(struct member *m, const char *name, const struct dcs_kv *kv)
 {
 	struct err err;
@@ -449,7 +475,7 @@ static void decode_member(struct member *m, const char *name, const struct dcs_k
 	m->wal_room = int_of(json_object_get(v, "wal_room"));
 	const json_t *cp = json_object_get(v, "checkpoint_after_promote");
 	m->checkpoint_pending = cp != NULL && !json_truthy(cp);
-	m->pause = json_truthy(json_object_get(v, "pause"));
+	decode_member_modes(m, v);
 	m->is_pgregent = json_object_get(v, "pgregent") != NULL;
 	m->is_patroni = !m->is_pgregent && (m->conn_url[0] != '\0' || m->api_url[0] != '\0');
 	m->pooler_port = (uint16_t)json_path_int(v, "pooler_port");

@@ -139,6 +139,7 @@ static void free_keys(struct cluster *c)
 	}
 	free(c->members);
 	free(c->config_json);
+	free(c->stopped_members);
 	free(c->slots);
 	free(c->retain_slots);
 	free(c->status_json);

@@ -33,6 +33,9 @@ struct member {
 	int64_t wal_room;	 /* bytes of WAL that its volume can still take; 0 = not given */
 	bool checkpoint_pending; /* "checkpoint_after_promote": false is there */
 	bool pause;
+	/* The field "stopped" is there, so its agent obeys pgregentctl stop, and its value:
+	 * PostgreSQL is down for that reason. */
+	bool knows_stop, stopped;
 	bool is_pgregent; /* the field "pgregent" is there: low ttl allowed */
 	bool is_patroni;  /* looks like a running Patroni: it has an address, and no such field */
 	uint16_t pooler_port; /* for writes, on the host of conn_url; 0 = none */
@@ -102,6 +105,10 @@ struct cluster {
 	bool config_unreadable; /* present, and larger than LIMIT_DCS_VALUE */
 	int64_t config_version; /* modify version; 0 = no valid config */
 	char *config_json;	/* owned; NULL when absent or not valid */
+	/* What pgregentctl stop has written there. */
+	bool stopped_cluster;
+	char (*stopped_members)[LIMIT_NAME]; /* owned */
+	unsigned stopped_count;
 	/* leader */
 	bool leader_present; /* the key exists; unlocked = !leader_present || leader[0] == 0 */
 	char leader[LIMIT_NAME];

@@ -31,7 +31,7 @@ struct ha_cycle_memory {
 	struct {
 		bool pg_there; /* a postmaster existed */
 		uint64_t generation;
-		bool lock_lost, store_failing, paused;
+		bool lock_lost, store_failing, paused, stopped;
 	} began;
 	bool restart_seen, reinit_seen; /* the request was there when the rules last began */
 	bool was_paused; /* the last cycle ran in pause: the end of pause is still to be handled */
@@ -333,6 +333,15 @@ struct ha_request_memory {
 	int64_t nosync_until_ms;
 };
 
+/* pgregentctl stop and start. */
+struct ha_stop_memory {
+	/* Who led when the cluster was stopped, until it has a leader again; "" = nobody. */
+	char leader[LIMIT_NAME];
+	int64_t started_ms;  /* when the start of the cluster was seen; 0 = it is still stopped */
+	int64_t unlocked_ms; /* since when the stopped cluster has no leader; 0 = it has one */
+	bool done;	     /* PostgreSQL is down, and stays down until pgregentctl start */
+};
+
 struct ha_lease_memory {
 	/* When a missing /initialize or /config was last written (A6, A7); 0 = it is there. */
 	int64_t init_written_ms, config_written_ms;
@@ -376,5 +385,6 @@ struct ha_memory {
 	struct ha_unfit_memory unfit;		    /* of outage */
 	struct ha_race_memory race;		    /* of election */
 	struct ha_request_memory request;	    /* of requests */
+	struct ha_stop_memory stop;		    /* of stop */
 	struct ha_lease_memory lease;		    /* of lease */
 };

@@ -46,12 +46,13 @@ struct cell {
 #define UPGRADE(a, b, c, d, e) [PHASE_UPGRADE_PREPARING] = a, b, c, d, e
 #define NODES(a, b, c, d)      [PHASE_ROLLING] = a, b, c, d
 #define OTHER(a, b, c, d)      [PHASE_BACKUP] = a, b, c, d
+#define STOPPED(a, b)          [PHASE_CLUSTER_STOPPED] = a, b
 // clang-format on
-_Static_assert(PHASE_COUNT == 5 + 5 + 4 + 4, "a new phase needs a cell in each command");
+_Static_assert(PHASE_COUNT == 5 + 5 + 4 + 4 + 2, "a new phase needs a cell in each command");
 
 static const struct cell cells[CMD_COUNT][PHASE_COUNT] = {
-#define COMMAND(id, title, route, restore, upgrade, nodes, other)                                  \
-	{ restore, upgrade, nodes, other },
+#define COMMAND(id, title, route, restore, upgrade, nodes, other, stopped)                         \
+	{ restore, upgrade, nodes, other, stopped },
 #include "common/model/operations.def"
 };
 
@@ -69,7 +70,7 @@ void operations_add(
 	while (i < ops->count &&
 		(ops->list[i].phase != phase || !str_eq(ops->list[i].subject, subject)))
 		i++;
-	/* Only the members that keep old data can be this many, and one of them is enough. */
+	/* Only members that keep old data or are stopped can be this many. */
 	if (i == OPERATIONS_MAX)
 		i--;
 	ops->count += i == ops->count;
@@ -144,6 +145,8 @@ void operations_of(const struct cluster *c, bool paused, int64_t wall_ms, struct
 	add_holders(c, wall_ms, out);
 	if (paused)
 		operations_add(out, PHASE_MAINTENANCE, "", NULL);
+	if (c->stopped_cluster)
+		operations_add(out, PHASE_CLUSTER_STOPPED, "", NULL);
 	if (c->failover_present)
 		operations_add(
 			out, c->failover_scheduled ? PHASE_SCHEDULED : PHASE_HANDOVER, "", NULL);
@@ -153,6 +156,8 @@ void operations_of(const struct cluster *c, bool paused, int64_t wall_ms, struct
 		if (c->members[i].keeps_old_data)
 			operations_add(out, PHASE_RESTORE_UNFINISHED, c->members[i].name, NULL);
 	}
+	for (unsigned i = 0; i < c->stopped_count; i++)
+		operations_add(out, PHASE_MEMBER_STOPPED, c->stopped_members[i], NULL);
 }
 
 /* ---- the table ---- */

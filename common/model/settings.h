@@ -40,6 +40,9 @@ struct settings {
 	int sync_node_count; /* >= 1 */
 	bool failsafe_mode;
 	bool pause, pause_enforce;
+	/* pgregentctl stop was run for the whole cluster, and for this member by its name. */
+	bool stopped_cluster, stopped_member;
+	char stopped_leader[LIMIT_NAME]; /* who led when the cluster was stopped; "" = nobody */
 	int64_t member_slots_ttl_ms;
 	int64_t slot_wal_budget_bytes;	  /* X114; 0 = off */
 	bool switchover_on_low_wal_space; /* X111 */

@@ -89,7 +89,8 @@ static const json_t *lack_of_standby(const json_t *member, const json_t *leader)
  * as the tag nofailover, and the wait for the last leader not at all. */
 static void correct_obstacles(const json_t *members, const json_t *leader)
 {
-	static const enum entry_id obstacles[] = { CONDITION_DIVERGED, CONDITION_WATCHDOG_UNUSABLE,
+	static const enum entry_id obstacles[] = { CONDITION_CLUSTER_STOPPED,
+		CONDITION_MEMBER_STOPPED, CONDITION_DIVERGED, CONDITION_WATCHDOG_UNUSABLE,
 		CONDITION_STANDBY_CANNOT_WRITE, CONDITION_STANDBY_SESSIONS_FAIL,
 		CONDITION_INELIGIBLE_NOFAILOVER, CONDITION_INELIGIBLE_NOT_SYNCHRONOUS,
 		CONDITION_INELIGIBLE_LAG, CONDITION_INELIGIBLE_TIMELINE,
@@ -189,6 +190,32 @@ static json_t *assess_primary(const json_t *leader, const json_t *conditions)
 	return answer(limit == NULL && unchecked == NULL ? json_true() : json_null(), &text);
 }
 
+/* Without the DCS, or if it has lost /config, only the members' conditions tell of the stop. */
+static bool is_stopped(const json_t *status, const json_t *leader)
+{
+	const json_t *members = json_object_get(status, "members");
+	for (size_t i = 0; leader == NULL && i < json_array_size(members); i++) {
+		if (condition_with(json_array_get(members, i), 0, CONDITION_CLUSTER_STOPPED) !=
+			NULL)
+			return true;
+	}
+	return is_true(status, "settings.stopped");
+}
+
+static json_t *assess_stopped(const json_t *leader)
+{
+	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
+	if (!is_true(leader, "accepts_writes")) {
+		buf_adds(&text, "no: the cluster was stopped by pgregentctl stop; pgregentctl "
+				"start starts it");
+		return answer(json_false(), &text);
+	}
+	buf_adds(&text, "unknown: pgregentctl stop was run for the cluster, but the primary has "
+			"not stopped yet: ");
+	add_name(&text, leader);
+	return answer(json_null(), &text);
+}
+
 /* *out_serves: at least some clients can write. */
 static json_t *assess_writes(
 	const json_t *status, const json_t *leader, const json_t *conditions, bool *out_serves)
@@ -196,6 +223,8 @@ static json_t *assess_writes(
 	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
 	const json_t *blocked = condition_with(leader, BLOCKS_WRITES, ENTRY_NONE);
 	bool dcs = is_true(status, "dcs.reachable");
+	if (is_stopped(status, leader))
+		return assess_stopped(leader);
 	if (leader == NULL) {
 		buf_adds(&text, dcs ? "no: the cluster has no leader"
 				    : "no: the DCS does not respond, and no member that was asked "
@@ -286,6 +315,8 @@ static const char *cluster_obstacle(const json_t *status, const json_t *leader)
 	int64_t nodes = json_path_int(status, "dcs.embedded_nodes");
 	if (!is_true(status, "dcs.reachable"))
 		return "no: a failover needs the DCS";
+	if (is_stopped(status, leader))
+		return "no: the cluster is stopped";
 	if (is_true(status, "settings.pause"))
 		return "no: the cluster is in maintenance mode";
 	if (leader != NULL && json_array_size(json_object_get(status, "members")) == 1)

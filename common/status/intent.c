@@ -3,6 +3,7 @@
 
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/ext/stop_keys.h"
 
 /* An action that is missing here is refused, so none can bypass the table of operations. */
 static const struct {
@@ -71,8 +72,39 @@ static bool turns_on(const json_t *before, const json_t *change, const char *key
 	       !json_truthy(json_object_get(before, key));
 }
 
+static bool stops_a_member(const json_t *before, const json_t *change)
+{
+	const char *name;
+	json_t *since;
+	json_object_foreach(json_object_get(change, STOP_MEMBERS_KEY), name, since)
+	{
+		if (json_is_string(since) && !stop_names_member(before, name))
+			return true;
+	}
+	return false;
+}
+
+/* A PUT repeats what is stopped already, and that is no new stop. */
+static enum cluster_command command_of_config_request(
+	const json_t *body, const struct operations *ops)
+{
+	json_auto_t *before = json_pack("{s:{}}", STOP_MEMBERS_KEY);
+	for (unsigned i = 0; i < ops->count; i++) {
+		if (ops->list[i].phase == PHASE_CLUSTER_STOPPED)
+			json_object_set_new(before, STOP_CLUSTER_KEY, json_object());
+		if (ops->list[i].phase == PHASE_MEMBER_STOPPED)
+			json_object_set_new(json_object_get(before, STOP_MEMBERS_KEY),
+				ops->list[i].subject, json_string(""));
+	}
+	return command_of_config(before, body);
+}
+
 enum cluster_command command_of_config(const json_t *before, const json_t *change)
 {
+	if (stop_of_cluster(change) != NULL && stop_of_cluster(before) == NULL)
+		return CMD_STOP_CLUSTER;
+	if (stops_a_member(before, change))
+		return CMD_STOP_MEMBER;
 	return turns_on(before, change, "standby_cluster") ? CMD_DEMOTE_CLUSTER
 	       : turns_on(before, change, "pause")	   ? CMD_PAUSE
 							   : CMD_EDIT_CONFIG;
@@ -85,7 +117,7 @@ static enum cluster_command command_of(
 {
 	switch (kind) {
 	case API_CONFIG_PATCH:
-	case API_CONFIG_PUT: return command_of_config(NULL, body);
+	case API_CONFIG_PUT: return command_of_config_request(body, ops);
 	case API_SWITCHOVER: return CMD_SWITCHOVER;
 	/* A failover from a named leader is carried out as a switchover. */
 	case API_FAILOVER:

@@ -118,6 +118,7 @@ static json_t *member_entry(const struct status_source *s, const struct member *
 		out, "server_version", integer_or_null(json_object_get(key, "server_version")));
 	json_object_set_new(out, "installed_server_version",
 		integer_or_null(json_object_get(key, "installed_server_version")));
+	json_object_set_new(out, "stopped", m->knows_stop ? json_boolean(m->stopped) : json_null());
 	json_object_set_new(out, "failover_priority", json_integer(m->tags.failover_priority));
 	json_object_set_new(out, "failover_obstacle", leads ? json_null() : obstacle_of(s, m));
 	json_object_set_new(out, "tags", json_is_object(tags) ? json_incref(tags) : json_object());
@@ -151,14 +152,14 @@ static json_t *settings_of(const struct status_source *s)
 		[SYNC_OFF] = "off", [SYNC_PRIORITY] = "on", [SYNC_QUORUM] = "quorum"
 	};
 	const struct settings *set = s->set;
-	return json_pack("{s:I,s:I,s:I,s:I,s:s,s:b,s:i,s:i,s:b,s:b,s:b}", "ttl_ms",
+	return json_pack("{s:I,s:I,s:I,s:I,s:s,s:b,s:i,s:i,s:b,s:b,s:b,s:b}", "ttl_ms",
 		(json_int_t)set->ttl_ms, "loop_wait_ms", (json_int_t)set->loop_wait_ms,
 		"retry_timeout_ms", (json_int_t)set->retry_timeout_ms, "maximum_lag_on_failover",
 		(json_int_t)set->maximum_lag_on_failover, "synchronous_mode",
 		modes[settings_sync_mode(set)], "synchronous_mode_strict", set->sync_strict,
 		"synchronous_node_count", (int)set->sync_node_count, "quorum",
 		s->cluster->sync_quorum, "failsafe_mode", set->failsafe_mode, "standby_cluster",
-		set->standby_cluster, "pause", set->pause);
+		set->standby_cluster, "pause", set->pause, "stopped", set->stopped_cluster);
 }
 
 json_t *status_build(const struct status_source *s)

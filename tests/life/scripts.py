@@ -23,4 +23,5 @@ REGRESSIONS = {
     "adopted_unlogged_table": script(adopted=True, unlogged=True),
     "settings_after_a_disaster": script("edit_config", "all_machines_lost"),
 }
-SCRIPTS = {"short": SHORT, **REGRESSIONS}
+STOPS = script(("stop_and_start", {"whole": True, "reboot": True}), ("stop_and_start", {"whole": False, "reboot": False}))
+SCRIPTS = {"short": SHORT, "stops": STOPS, **REGRESSIONS}

@@ -74,7 +74,7 @@ class Life:
             "node_stays_away": 3,
             "repository_unreachable": 2, "repository_full": 1, "repository_emptied": 1, "repository_moved": 1, "mistyped_retention": 1,
             "create_database": 3, "drop_database": 2, "dropped_database_restored": 2, "all_machines_lost": 1.5, "majority_lost": 0.7,
-            "standby_cluster_and_back": 0.7}
+            "standby_cluster_and_back": 0.7, "stop_and_start": 3}
 
     def some_order(self, fits: Callable[[Maker, float], bool] = lambda maker, weight: True) -> tuple[str, Order]:
         weights = {maker: weight for maker, weight in commands.weights(self.site).items() if fits(maker, weight)}
@@ -183,6 +183,35 @@ class Life:
             command = site.any_node().type("pgregentctl", *words, "--force")
             site.counts[words[0], "done" if command.ok else "refused"] += 1
         self.judge.settle()
+        return True
+
+    def stop_and_start(self, whole: bool | None = None, reboot: bool | None = None) -> bool:
+        """The judge cannot wait for a stopped cluster to serve, so both commands are one step."""
+        site, leader = self.site, self.site.leader
+        if not site.undisturbed() or not site.standbys():
+            return False
+        whole = self.rng.random() < 0.6 if whole is None else whole
+        hosts = [leader] + site.standbys() if whole else [self.rng.choice(site.standbys())]
+        names = [] if whole else [hosts[0].name]
+        self.wait_for_votes()
+        stop = site.any_node().type("pgregentctl", "stop", "main", *names, "--force", "--timeout", 120)
+        site.counts["stop", "done" if stop.ok else "refused"] += 1
+        if not stop.ok:
+            if "nothing was changed" not in stop.output:
+                raise Violation(f"{stop.line} failed: {stop.output[-500:]}")
+            self.judge.settle(keeps_unlogged=True)
+            return True
+        if self.rng.random() < 0.5 if reboot is None else reboot:
+            self.cut_and_boot([h for h in site.nodes if h.up])
+        wait_until(lambda: all("rule=X200" in leader.look("why", h.name) for h in hosts), 180, "the stopped members report the stop", 1)
+        if running := [h.name for h in hosts if commands.start_time(h) is not None]:
+            raise Violation(f"PostgreSQL runs on {running} after {stop.line}")
+        if whole and site.claims("writes"):
+            raise Violation('status says "Writes: yes" in a stopped cluster')
+        site.any_node().must("pgregentctl", "start", "main", *names, "--timeout", 120)
+        self.judge.settle()
+        if whole and site.leader is not leader:
+            raise Violation(f"{leader.name} led before the stop, and {site.leader.name} leads after the start")
         return True
 
     # ---- machines ----

@@ -84,6 +84,13 @@ struct sim_config {
 
 #define SIM_SETTINGS 16 /* versions of the dynamic configuration in one history */
 
+struct sim_stop {
+	uint32_t members[SIM_SETTINGS]; /* stopped_members by version, a bit for each */
+	/* At the last start: all that was to stop was down, and all standbys had the leader's WAL.
+	 */
+	bool was_down, was_complete;
+};
+
 struct sim {
 	uint64_t seed;
 	int64_t now_ms;
@@ -104,6 +111,7 @@ struct sim {
 	struct sim_faults faults;
 	struct sim_checks checks;
 	struct sim_ops ops;
+	struct sim_stop stop;
 	bool healed;
 	uint64_t events, turns, commits, acks, promotions;
 };
@@ -163,6 +171,12 @@ void service_fault(struct sim *s, const struct sim_fault *f, bool begin);
 void service_tick(struct sim *s);
 void hang_profile(struct sim *s, uint64_t seed);
 void hang_fault(struct sim *s, const struct sim_fault *f, bool begin);
+
+/* sim_stop.c: pgregentctl stop and start */
+void stop_profile(struct sim *s, uint64_t seed);
+void stop_fault(struct sim *s, const struct sim_fault *f, bool begin);
+bool stop_names(const struct sim *s, int node); /* in the settings that its worker knows */
+void stop_check_plan(struct sim *s, int node, const struct ha_plan *plan);
 
 /* sim_unkind.c: steps that never end, connections that linger, facts that are not true */
 void unkind_profile(struct sim *s, uint64_t seed);

@@ -333,6 +333,7 @@ void check_release(struct sim *s, int node)
 void check_plan(struct sim *s, int node, const struct ha_plan *plan)
 {
 	rules_decided(s, node, plan);
+	stop_check_plan(s, node, plan);
 	for (unsigned i = 0; i < plan->count; i++) {
 		check_mix(s, plan->actions[i].kind);
 		if (plan->actions[i].kind == HA_TASK_START &&

@@ -32,6 +32,7 @@ void faults_change_config(
 		return;
 	struct settings *next = &s->settings[++s->settings_count];
 	*next = s->settings[s->settings_count - 1];
+	s->stop.members[s->settings_count] = s->stop.members[s->settings_count - 1];
 	edit(next, arg);
 	sim_log(s, -1,
 		"config: ttl %" PRId64 " loop_wait %" PRId64
@@ -274,7 +275,9 @@ void fault_event(struct sim *s, unsigned index, bool begin)
 	} else {
 		sim_log(s, f->hit, "fault %u %s ends", index, fault_name(f->kind));
 	}
-	if (f->kind >= FAULT_VOLUME_FAILS)
+	if (f->kind >= FAULT_OP_STOP)
+		stop_fault(s, f, begin);
+	else if (f->kind >= FAULT_VOLUME_FAILS)
 		service_fault(s, f, begin);
 	else if (f->kind >= FAULT_OP_RESTORE)
 		ops_fault(s, f, begin);

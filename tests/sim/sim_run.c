@@ -160,6 +160,7 @@ void sim_build(struct sim *s, uint64_t seed, const struct sim_fault_mask *drop)
 	faults_plan(s, &plan);
 	hang_profile(s, seed);
 	service_profile(s, seed);
+	stop_profile(s, seed);
 	traits_draw(s, seed);
 	s->cfg.short_copies = seed >= SHORT_COPIES_FROM && seed % 4 == 0;
 	if (drop)

@@ -83,6 +83,10 @@ static bool read_expect(struct sim_scenario *sc, char **rest)
 		snprintf(sc->phase, sizeof(sc->phase), "%s", value);
 	else if (strcmp(what, "kept") == 0)
 		sc->kept = true;
+	else if (strcmp(what, "stopped") == 0)
+		sc->stopped = true;
+	else if (strcmp(what, "complete") == 0)
+		sc->complete = true;
 	else if (strcmp(what, "no_hand") == 0)
 		sc->no_hand = true;
 	else if (strcmp(what, "sync") == 0 && value)
@@ -302,6 +306,10 @@ void scenario_judge(struct sim *s, const struct sim_scenario *sc)
 	if (sc->phase[0] && strcmp(sc->phase, ops_last_phase(s)) != 0)
 		violation(s, "EXPECT", "phase %s at the end, %s expected", ops_last_phase(s),
 			sc->phase);
+	if (sc->stopped && !s->stop.was_down)
+		violation(s, "EXPECT", "PostgreSQL ran, or the leader key was held, at the start");
+	if (sc->complete && !s->stop.was_complete)
+		violation(s, "EXPECT", "a standby stopped without the leader's last WAL");
 	if (sc->no_hand && s->checks.init_removed)
 		violation(s, "EXPECT", "a failed bootstrap left /initialize behind");
 	unsigned names =

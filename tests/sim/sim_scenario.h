@@ -15,6 +15,7 @@
  *   expect no_failover | failover | promotions N (at most) | outage S (acknowledged commits) */
 /* Also: priority NODE N (failover_priority), expect leader NODE, expect follower NODE (at
  * the end), expect on_stop NODE, expect streams NODE (just before the heal),
+ * expect stopped, expect complete (at the last start: see struct sim_stop),
  * expect phase WORD (at the end, of the last restore or major upgrade). */
 #pragma once
 #include <stdbool.h>
@@ -50,7 +51,7 @@ struct sim_scenario {
 	int64_t outage_max_ms;		    /* 0 = not judged */
 	char on_stop; /* a rule calls on_stop once on this member; 0 = not judged */
 	char streams; /* this member streams when the faults end; 0 = not judged */
-	bool kept;
+	bool kept, stopped, complete;
 	char phase[16];	     /* "" = not judged */
 	bool no_hand;	     /* nobody had to remove /initialize (V10) */
 	unsigned sync_names; /* synchronous standbys at the end; 0 = not judged */

@@ -124,7 +124,7 @@ void check_serves(struct sim *s)
 		      keeper_lock(&n->w.keeper, node_clock(s, leader)) != LOCK_HELD ||
 		      k->serves_incarnation != n->procs[PROC_WORKER].incarnation ||
 		      k->serves_key_ms != k->key_since_ms;
-	exempt |= ops_stop_writes(s, leader);
+	exempt |= ops_stop_writes(s, leader) || set->stopped_cluster;
 	k->serves_incarnation = n->procs[PROC_WORKER].incarnation;
 	k->serves_key_ms = k->key_since_ms;
 	if (exempt || (primary && !commits_wait) || !another_could_serve(s, leader, commits_wait))

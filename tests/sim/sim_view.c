@@ -247,6 +247,7 @@ void view_build(struct sim *s, int node, struct ha_view *v, const struct ha_resu
 		sim_put_system_id(v->system_id, (unsigned)n->pg.sysid);
 	scratch.set = *set;
 	scratch.set.tags = n->tags;
+	scratch.set.stopped_member = stop_names(s, node);
 	v->set = &scratch.set;
 	v->c = worker_cluster(n);
 	v->c_fresh = w->snap != NULL;

@@ -62,7 +62,7 @@ static void detect_own_obstacle(struct explain *ex)
 	const char *last_leader = ex->g->mem->timeline.waits_for;
 	struct obstacle obstacle = { .id = ENTRY_NONE };
 	/* Each of these is a condition already. */
-	if (set->pause || ex->view->watchdog_failed)
+	if (set->pause || set->stopped_member || ex->view->watchdog_failed)
 		return;
 	if (!f->valid) {
 		condition_holds(&ex->conditions, CONDITION_INELIGIBLE_DOWN,
@@ -184,11 +184,27 @@ static void detect_namesake(struct explain *ex)
 		condition_holds(&ex->conditions, CONDITION_DUPLICATE_NAME, .count = 0);
 }
 
+/* The settings also come from patroni.dynamic.json, so this needs no DCS. */
+static void detect_stop(struct explain *ex)
+{
+	const struct settings *set = &ex->g->set;
+	bool runs = ex->server->host.pg.state != PG_PROC_NONE;
+	bool leads = runs && str_eq(ex->store->c->leader, ex->g->welcome.name);
+	if (set->stopped_cluster)
+		condition_holds(&ex->conditions, CONDITION_CLUSTER_STOPPED, .count = 0);
+	if (set->stopped_member)
+		condition_holds(&ex->conditions, CONDITION_MEMBER_STOPPED,
+			.reason = leads	 ? "it is the leader, and stops only after a switchover"
+				  : runs ? "PostgreSQL still runs"
+					 : "");
+}
+
 void detect_cluster(struct explain *ex)
 {
 	const struct cluster *c = ex->store->c;
 	if (ex->g->set.pause)
 		condition_holds(&ex->conditions, CONDITION_MAINTENANCE_MODE, .count = 0);
+	detect_stop(ex);
 	if (!detect_dcs(ex))
 		return;
 	detect_duplicate_address(ex);
@@ -202,6 +218,8 @@ void detect_cluster(struct explain *ex)
 	if (!cluster_init_valid(c))
 		return;
 	detect_missing_members(ex);
+	if (ex->g->set.stopped_cluster && cluster_unlocked(c))
+		return;
 	if (!cluster_unlocked(c)) {
 		const struct pg_sql *f = &ex->server->probe.facts;
 		if (f->valid && !f->in_recovery && !str_eq(c->leader, ex->g->welcome.name))

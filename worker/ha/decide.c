@@ -14,6 +14,7 @@
 #include "worker/ha/replica/replica.h"
 #include "worker/ha/requests/requests.h"
 #include "worker/ha/space/space.h"
+#include "worker/ha/stop/stop.h"
 
 /* Turns the watchdog off in maintenance mode. When the mode ends, resets the rewind state, because
  * a user may have changed PostgreSQL in any way (A4). */
@@ -48,12 +49,13 @@ static bool (*const cycle_rules[])(struct step *) = {
 	rule_lock_lost,		  /* X1, E5 */
 	rule_dcs_unreachable,	  /* J */
 	rule_foreign_key,	  /* X3 */
-	rule_resume,		  /* X40: before A6 writes /initialize */
-	rule_manual_upgrade,	  /* X94: before A6 and A15 write /initialize */
-	rule_keys,		  /* A6, A7 */
-	plan_requested_reinit,	  /* O */
-	rule_repair,		  /* X107, X108 */
-	rule_task_running,	  /* H */
+	rule_stop,   /* X200, X201: before the rules that start PostgreSQL or take the key */
+	rule_resume, /* X40: before A6 writes /initialize */
+	rule_manual_upgrade,   /* X94: before A6 and A15 write /initialize */
+	rule_keys,	       /* A6, A7 */
+	plan_requested_reinit, /* O */
+	rule_repair,	       /* X107, X108 */
+	rule_task_running,     /* H */
 	rule_hung,	    /* X90: before I, because a new worker sees a hung server as starting */
 	rule_unfit_leader,  /* X196 */
 	rule_starting,	    /* I */
@@ -149,6 +151,8 @@ static bool stage_is_stale(const struct step *s)
 	/* Maintenance mode began during the wait, so PostgreSQL must not be started (A16). */
 	if (m->cycle.stage == STAGE_RECOVER && s->paused && !m->cycle.began.paused)
 		return true;
+	if (s->stopped && !m->cycle.began.stopped)
+		return true;
 	return s->v->store == STORE_FAILING && !m->cycle.began.store_failing;
 }
 
@@ -234,6 +238,7 @@ void ha_step(const struct ha_view *view, struct ha_memory *memory, const struct 
 	follow_remember(&s);
 	repair_remember(&s);
 	op_remember(&s);
+	stop_remember(&s);
 	if (memory->started_ms == 0)
 		memory->started_ms = view->now_ms;
 	if (view->set->ttl_ms > memory->ttl_most_ms)

@@ -406,6 +406,14 @@ static void explain_nofailover(struct publish *pb)
 	pb->nofailover_told = why;
 }
 
+/* The field "stopped" is always there: by it pgregentctl stop knows that this agent obeys. */
+static void add_modes(const struct publish *pb, json_t *o)
+{
+	if (pb->g->set.pause)
+		json_object_set_new(o, "pause", json_true());
+	json_object_set_new(o, "stopped", json_boolean(pb->g->mem->stop.done));
+}
+
 void publish_member(struct publish *pb)
 {
 	if (!pb->store->fresh || pb->store->dcs == NULL || !pb->server->peers->name_checked)
@@ -457,8 +465,7 @@ void publish_member(struct publish *pb)
 		json_object_set_new(o, "stepped_down", json_string(pb->server->stepped_down));
 	if (pb->requests->scheduled.set)
 		json_object_set_new(o, "scheduled_restart", scheduled_json(pb, true));
-	if (pb->g->set.pause)
-		json_object_set_new(o, "pause", json_true());
+	add_modes(pb, o);
 	const struct member *m = cluster_member_peek(pb->store->c, pb->g->welcome.name);
 	const char *session = dcs_session(pb->store->dcs);
 	AUTO_FREE char *text = json_compact(o);

@@ -9,6 +9,7 @@
 #include "common/config/validate.h"
 #include "common/core/api_contract.h"
 #include "common/ext/json.h"
+#include "common/ext/stop_keys.h"
 #include "worker/postgres/config/parameters.h"
 #include "worker/requests/parts.h"
 
@@ -108,6 +109,15 @@ static void on_config(const struct dcs_event *e, void *arg)
 	}
 }
 
+/* Only a leader writes a lost /config again, and neither maintenance mode nor a stopped cluster
+ * elects one. The request to resume or to start therefore begins with this member's copy. */
+static bool ends_state_without_leader(const struct config_write *c)
+{
+	const struct settings *set = &c->rq->g->set;
+	return (set->pause && json_object_get(c->body, "pause") != NULL) ||
+	       (set->stopped_cluster && json_object_get(c->body, STOP_CLUSTER_KEY) != NULL);
+}
+
 static void change(struct config_write *c)
 {
 	struct err err;
@@ -115,10 +125,8 @@ static void change(struct config_write *c)
 	json_auto_t *stored = now->config_valid
 				      ? json_read(now->config_json, strlen(now->config_json), &err)
 				      : NULL;
-	/* Only a leader writes a lost /config again, and maintenance mode elects none. The request
-	 * to resume therefore starts from this member's copy. */
-	bool restores = !c->put && !now->config_present && c->reread && c->rq->g->set.pause &&
-			json_object_get(c->body, "pause") != NULL;
+	bool restores =
+		!c->put && !now->config_present && c->reread && ends_state_without_leader(c);
 	if (restores)
 		stored = json_deep_copy(c->rq->g->dynamic);
 	if (!c->put && !json_is_object(stored)) {
@@ -140,6 +148,8 @@ static void change(struct config_write *c)
 		succeed(c, same != NULL ? same : "{}");
 		return;
 	}
+	if (!c->put && json_object_size(json_object_get(next, STOP_MEMBERS_KEY)) == 0)
+		json_object_del(next, STOP_MEMBERS_KEY); /* The last stopped member was started. */
 	free(c->text);
 	c->text = json_compact(next);
 	if (c->text == NULL) {

@@ -882,6 +882,29 @@ static void shutdown_asked(struct fx *f)
 {
 	f->v.request.shutdown = true;
 }
+static void cluster_stopped(struct fx *f)
+{
+	f->set.stopped_cluster = true;
+}
+static void cluster_stopped_paused(struct fx *f)
+{
+	f->set.stopped_cluster = f->set.pause = true;
+}
+static void cluster_stopped_demoted_without_dcs(struct fx *f)
+{
+	f->set.stopped_cluster = true;
+	f->m.demote.mode = DEMOTE_OFFLINE;
+	f->v.store = STORE_FAILING;
+}
+static void member_stopped(struct fx *f)
+{
+	f->set.stopped_member = true;
+}
+static void started_after_b_led(struct fx *f)
+{
+	FX_SET(f->m.stop.leader, "b");
+	f->c.member_count = 1;
+}
 static void shutdown_switchover(struct fx *f)
 {
 	switchover_to_b(f);
@@ -1667,6 +1690,25 @@ static const struct row rows[] = {
 	{ "X6 unconfirmed switchover", "a", LOCK_HELD, 'd', demoted_unconfirmed, "X6",
 		TASK(TASK_START_PRIMARY), VERDICT_HOLD,
 		"no member received the shutdown checkpoint" },
+
+	{ "X200 the leader stops first", "a", LOCK_HELD, 'P', cluster_stopped, "X200",
+		DEMOTE(DEMOTE_SHUTDOWN), VERDICT_HOLD, "stopping PostgreSQL" },
+	{ "X200 ... and releases the key", "a", LOCK_HELD, 'D', cluster_stopped, "X200", HA_RELEASE,
+		0, VERDICT_DROP, "releasing the leader key" },
+	{ "X200 ... but not in maintenance mode", "a", LOCK_HELD, 'P', cluster_stopped_paused, "E4",
+		QUIET, VERDICT_HOLD, "no action" },
+	{ "X200 no start without the DCS", "b", LOCK_NONE, 'd', cluster_stopped_demoted_without_dcs,
+		"J4", QUIET, VERDICT_NONE, "DCS is not accessible" },
+	{ "X200 a replica", "b", LOCK_NONE, 'R', member_stopped, "X200", DEMOTE(DEMOTE_SHUTDOWN),
+		VERDICT_DROP, "stopping PostgreSQL" },
+	{ "X200 ... stays down", "b", LOCK_NONE, 'D', member_stopped, "X200", QUIET, VERDICT_NONE,
+		"this member was stopped" },
+	{ "X200 the leader does not stop alone", "a", LOCK_HELD, 'P', member_stopped, "E4", QUIET,
+		VERDICT_HOLD, "no action" },
+	{ "X201 a standby waits for the leader", "b", LOCK_NONE, 'R', cluster_stopped, "X201",
+		QUIET, VERDICT_NONE, "until the leader b has stopped" },
+	{ "X202 the former leader goes first", "", LOCK_NONE, 'R', started_after_b_led, "X202",
+		QUIET, VERDICT_NONE, "for b, which led before" },
 
 	{ "1.15 leader", "a", LOCK_HELD, 'P', shutdown_asked, "1.15", DEMOTE(DEMOTE_SHUTDOWN),
 		VERDICT_HOLD, "stopping PostgreSQL" },

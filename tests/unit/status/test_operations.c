@@ -48,6 +48,9 @@ static const struct row {
 		"{\"leader\":\"b\",\"scheduled_at\":\"2099-01-01T00:00:00+00:00\"}", "{}" },
 	[PHASE_HANDOVER] = { "failover", "{\"leader\":\"b\"}", "{}" },
 	[PHASE_MAINTENANCE] = { "none", "", "{}" },
+	[PHASE_CLUSTER_STOPPED] = { "config", "{\"stopped_cluster\":{}}", "{}" },
+	[PHASE_MEMBER_STOPPED] = { "config", "{\"stopped_members\":{\"a\":null,\"b\":\"\"}}",
+		"{}" },
 };
 
 /* The table once more, as the words of its cells. */
@@ -55,6 +58,7 @@ static const struct row {
 #define UPGRADE(a, b, c, d, e) #a, #b, #c, #d, #e
 #define NODES(a, b, c, d)      #a, #b, #c, #d
 #define OTHER(a, b, c, d)      #a, #b, #c, #d
+#define STOPPED(a, b)	       #a, #b
 static const char *const words[CMD_COUNT][PHASE_COUNT] = {
 #define COMMAND(id, title, route, ...) { __VA_ARGS__ },
 #include "common/model/operations.def"

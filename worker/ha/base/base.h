@@ -27,6 +27,7 @@ struct step {
 	bool unlocked, injected;
 	bool has_lock;	      /* This member holds the leader key. */
 	bool paused, standby; /* in maintenance mode; in a standby cluster */
+	bool stopped;	      /* pgregentctl stop applies to this member now. */
 	bool pg_there;	      /* A postmaster exists. */
 	bool primary;	      /* PostgreSQL is a primary, or may be one. */
 	bool starting;

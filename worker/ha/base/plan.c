@@ -91,6 +91,7 @@ bool plan_await(
 	s->m->cycle.began.lock_lost = s->v->lock == LOCK_LOST;
 	s->m->cycle.began.store_failing = s->v->store == STORE_FAILING;
 	s->m->cycle.began.paused = s->paused;
+	s->m->cycle.began.stopped = s->stopped;
 	bool fits = str_copy(s->plan->rule, sizeof(s->plan->rule), rule_name(rule));
 	INVARIANT(fits);
 	s->plan->await = await;

@@ -3,7 +3,7 @@
  * 1. Wait while WAL of the old primary still arrives (C1).
  * 2. Check this member: tags, /failsafe, /sync, its own data (rules D).
  * 3. Poll the other members, and yield to one with more WAL or a higher priority (D11).
- * 4. Wait for the last leader if this member lacks its WAL (X81).
+ * 4. Wait for the last leader if this member lacks its WAL (X81), or after a stop (X202).
  * 5. Request the leader key (C2). The DCS grants it to one member, which leader/ then promotes.
  *
  * A member that fails a step follows the winner. While /failover holds a request, manual_race.c
@@ -24,6 +24,7 @@ enum may manual_race_begin(struct step *s);
 bool manual_race_polled(struct step *s, enum poll_use use);
 
 /* last_leader.c */
+bool stopped_leader_awaited(struct step *s);
 bool last_leader_awaited(struct step *s);
 void last_leader_replaced(struct step *s);
 void last_leader_remember(struct step *s);

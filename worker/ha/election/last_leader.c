@@ -115,6 +115,29 @@ bool last_leader_awaited(struct step *s)
 		leader, lack.what, (int)(timeout_ms / 1000));
 }
 
+/* After pgregentctl start, leaves the leader key to the member that led before the stop. That
+ * member gets more time while its agent reports that PostgreSQL is starting (X202). */
+bool stopped_leader_awaited(struct step *s)
+{
+	const struct ha_stop_memory *stop = &s->m->stop;
+	const struct member *leader = cluster_member_peek(s->c, stop->leader);
+	if (stop->leader[0] == '\0' || str_eq(stop->leader, s->v->name) || s->primary ||
+		s->paused || failover_request_is_open(s))
+		return false;
+	int64_t limit_ms = s->set->last_leader_timeout_ms > s->set->ttl_ms
+				   ? s->set->last_leader_timeout_ms
+				   : s->set->ttl_ms;
+	if (leader != NULL && str_eq(leader->state, "starting"))
+		limit_ms += s->set->primary_start_timeout_ms;
+	if (s->v->now_ms >= stop->started_ms + limit_ms)
+		return false;
+	plan_wake(s, stop->started_ms + limit_ms);
+	return plan_done(s, RULE_X202,
+		"waiting up to %d seconds for %s, which led before pgregentctl stop, to take the "
+		"leader key",
+		(int)(limit_ms / 1000), stop->leader);
+}
+
 /* Writes to `out` why the leader changed. Returns why the old leader stepped down, or "". */
 static const char *promotion_cause(const struct step *s, char *out, size_t size)
 {
@@ -124,6 +147,11 @@ static const char *promotion_cause(const struct step *s, char *out, size_t size)
 		snprintf(out, size, "switchover from %s, asked for", s->c->failover_leader);
 	else if (s->c->failover_present)
 		snprintf(out, size, "failover by hand");
+	else if (str_eq(s->m->stop.leader, s->v->name))
+		snprintf(out, size, "%s leads again after pgregentctl start", s->v->name);
+	else if (s->m->stop.leader[0] != '\0')
+		snprintf(out, size, "failover: %s did not return after pgregentctl start",
+			s->m->stop.leader);
 	else if (old[0] == '\0')
 		snprintf(out, size, "there was no leader");
 	else if (str_eq(old, s->v->name))

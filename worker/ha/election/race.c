@@ -180,6 +180,8 @@ bool race_answer(struct step *s, bool yes)
 		s->m->timeline.waits_for[0] = '\0'; /* Another member comes first. */
 		return not_eligible(s);
 	}
+	if (stopped_leader_awaited(s))
+		return true;
 	if (last_leader_awaited(s))
 		return true;
 	s->m->leader.race_decided = true;

@@ -35,6 +35,9 @@ static bool comes_first(struct step *s, const struct ha_peer *p, const char *for
 	int mine = s->set->tags.failover_priority;
 	if (p->position != my_position(s) || mine >= p->failover_priority)
 		return false;
+	if (str_eq(s->m->stop.leader, s->v->name))
+		return false; /* The peer waits for this member, which led before the stop (X202).
+			       */
 	if (former[0] != '\0' && str_eq(former, p->name)) {
 		plan_note(s, HA_LOG_INFO,
 			"Ignoring former leader %s having priority %d higher than this nodes %d "

@@ -120,7 +120,7 @@ bool rule_dcs_unreachable(struct step *s)
 	s->plan->log_level = 0; /* The start of a standby is not logged as an error. */
 	/* An interrupted pg_rewind is detected from the data directory, without the DCS (X42). */
 	if (!s->pg_there && s->v->task == TASK_NONE && s->v->proc != PG_PROC_FENCING &&
-		s->v->files->valid && !s->paused &&
+		s->v->files->valid && !s->paused && !s->stopped &&
 		(rule_rewind_interrupted(s) || rule_after_demotion(s)))
 		return true;
 	s->plan->log_level = HA_LOG_ERROR;

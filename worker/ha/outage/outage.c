@@ -315,6 +315,10 @@ bool rule_outage(struct step *s)
 		return false;
 	if (end_finished_shutdown(s) || promotion_stopping(s))
 		return true;
+	/* No member takes over from a cluster that is being stopped, so its shutdown may be slow.
+	 */
+	if (s->stopped)
+		return false;
 	if (s->set->primary_outage_timeout_ms != 0 && !overdue(s))
 		plan_wake(s, s->v->now_ms + time_left_ms(s));
 	bool requested = failover_due(s);

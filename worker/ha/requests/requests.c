@@ -13,7 +13,7 @@ bool ha_effective_nosync(const struct ha_view *view, const struct ha_memory *mem
 
 /* Delays the stop of a synchronous standby, which would block commits. The member publishes the tag
  * nosync, and waits up to twice loop_wait for the leader to remove it from /sync (N1). */
-static bool wait_not_sync(struct step *s)
+bool wait_not_sync(struct step *s)
 {
 	if (s->has_lock || s->primary || s->sync == SYNC_OFF || s->set->tags.nosync || s->paused ||
 		s->v->store == STORE_FAILING)

@@ -7,6 +7,7 @@
 #pragma once
 #include "worker/ha/base/base.h"
 
+bool wait_not_sync(struct step *s);
 bool rule_shutdown(struct step *s);
 bool stage_reinit(struct step *s);
 void refuse_unreached(struct step *s);

@@ -1,0 +1,17 @@
+/* pgregentctl stop and start. The order is in the dynamic configuration, the state in memory.stop.
+ *
+ * The whole cluster stops in this order, so that every standby that streams gets all commits:
+ *
+ * 1. The leader shuts PostgreSQL down, and releases the leader key once the postmaster has exited.
+ * 2. A standby stops when the key is free and it has the leader's last WAL (X201).
+ * 3. No member starts PostgreSQL or takes part in the leader race (X200).
+ *
+ * A single member stops only while it does not lead, and first leaves the synchronous standbys.
+ *
+ * After the start the ordinary rules apply, with an ordinary leader race. The other members only
+ * let the former leader go first (X202), so no guarantee depends on what is remembered here. */
+#pragma once
+#include "worker/ha/base/base.h"
+
+void stop_remember(struct step *s);
+bool rule_stop(struct step *s);
