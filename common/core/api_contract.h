@@ -8,7 +8,7 @@
  * allowlist_include_members, http_extra_headers {..}, https_extra_headers {..},
  * request_queue_size, server_tokens), plus "scope", "name", "version" (ours), "patroni_version"
  * ("4.1.4"), "ttl" and "loop_wait" (seconds), "log_level" (python's number, may be absent),
- * "managed" (raft.managed, may be absent).
+ * "managed" and "managed_dir" (raft.managed and raft.data_dir, may be absent).
  *
  * API_REQ (api -> worker), by kind; api has parsed and checked the body against the page, what
  * needs the store, the other members or the state machine is the worker's:

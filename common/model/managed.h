@@ -7,6 +7,12 @@
 /* In raft.data_dir, from pgregent init --adopt until the agent has first read the DCS. */
 #define MANAGED_ADOPTING_FILE "adopt-running"
 
+/* pgregent leave replaces the REST authority, of which monitoring would need a new copy. So a
+ * client that asks the REST API for this server name gets the certificate MONITORING_FILE.crt in
+ * raft.data_dir instead. The authority of PostgreSQL's servers signs it, and never changes. */
+#define MONITORING_NAME "monitoring.pgregent.internal"
+#define MONITORING_FILE "monitoring"
+
 #define CONFIG_DIR     "/etc/pgregent"
 #define AGENT_CONFIG   CONFIG_DIR "/pgregent.yml"
 #define WITNESS_CONFIG CONFIG_DIR "/witness.yml"

@@ -612,6 +612,7 @@ void config_send_api(struct config *cf)
 	json_object_set_new(o, "loop_wait", json_integer(cf->g->set.loop_wait_ms / 1000));
 	json_object_set_new(o, "managed",
 		json_boolean(json_is_true(json_path(cf->local.tree, "raft.managed"))));
+	json_object_set(o, "managed_dir", json_path(cf->local.tree, "raft.data_dir"));
 	if (json_object_get(cf->local.tree, "log") != NULL)
 		json_object_set(o, "log", json_object_get(cf->local.tree, "log"));
 	AUTO_FREE char *text = json_compact(o);

@@ -8,6 +8,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/managed.h"
 #include "worker/programs/etcd/managed/private_files.h"
 
 static const char *const purposes[] = { "dcs", "rest", "clients" };
@@ -21,6 +22,7 @@ static const struct leaf {
 	{ "rest", "rest", false, true, true },
 	{ "postgres", "postgres", false, true, false },
 	{ "postgres-client", "clients", false, false, true },
+	{ MONITORING_FILE, "postgres", false, true, false },
 };
 
 json_t *authorities_new(struct err *err)
@@ -151,8 +153,10 @@ static enum err_code write_leaf(const struct raft_settings *s, const struct leaf
 		due_s = pki_renewal_s(
 			buf_str(&old), authority, buf_str(&key), s->certificate_s, now_s);
 	if (due_s <= now_s) {
-		struct pki_subject subject = { .name = leaf->server ? s->self.host : CLIENT_NAME,
-			.host = leaf->server ? s->self.host : NULL,
+		const char *host =
+			str_eq(leaf->file, MONITORING_FILE) ? MONITORING_NAME : s->self.host;
+		struct pki_subject subject = { .name = leaf->server ? host : CLIENT_NAME,
+			.host = leaf->server ? host : NULL,
 			.client = leaf->client,
 			.host_as_name = str_eq(leaf->purpose, "postgres"),
 			.lifetime_s = s->certificate_s };
