@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "api/access.h"
 #include "api/api.h"
 #include "api/validate_body.h"
 #include "common/core/api_contract.h"
@@ -88,6 +89,9 @@ static void forward(struct request *r, const char *tail, size_t len)
 		return;
 	}
 	log_info("request verb=%s path=%s id=%llu", r->verb, r->path, (unsigned long long)id);
+	if (r->session != 0)
+		log_info("web page: a browser sent the request id=%llu login=%llu",
+			(unsigned long long)id, (unsigned long long)r->session);
 	r->id = id;
 	a->pending.rows[i].id = id;
 	a->pending.rows[i].deadline_ms = deadline_ms;
@@ -137,6 +141,10 @@ static void answer_request(struct request *r, const struct ipc_msg *m)
 		return;
 	}
 	log_info("answer status=%u id=%llu", head->status, (unsigned long long)m->id);
+	if (config && head->status == 200 && r->session != 0) {
+		reply_json(r, 200, json_object()); /* A session does not open GET /config either. */
+		return;
+	}
 	if (config && head->status == 200 && m->tail_len == 0) {
 		answer_from_page(r);
 		return;
@@ -255,6 +263,10 @@ void action_start(struct request *r)
 	bool optional = r->route->body == BODY_OPTIONAL && !r->unsized;
 	if (!validate_object(buf_str(&r->body), r->body.len, r->has_length, optional, &body, &v)) {
 		refuse(r, &v);
+		return;
+	}
+	if (!access_allows_body(r, body)) {
+		reply_text(r, 403, "a login of the web page may change no setting but pause");
 		return;
 	}
 	check(r, body, &v);

@@ -5,6 +5,7 @@
 
 #include "api/documents.h"
 #include "api/http_server.h"
+#include "api/logins.h"
 #include "api/names.h"
 #include "api/ports.h"
 #include "api/reports.h"
@@ -57,6 +58,7 @@ struct api {
 	struct pending pending;
 	struct report reports[REPORT_COUNT];
 	struct streams streams;
+	struct logins logins;
 	struct names names;
 	struct http http;
 	struct ports ports;

@@ -41,10 +41,19 @@ static bool same_secret(const char *sent, const char *want)
 	return diff == 0;
 }
 
+static struct auth_answer lacks_login(unsigned status, const char *text)
+{
+	return (struct auth_answer){
+		.status = status, .text = text, .challenge = status == 401, .lacks_login = true
+	};
+}
+
 struct auth_answer auth_check(const struct api_settings *s, const struct auth_request *r,
 	struct auth_nets names, struct auth_nets members)
 {
-	static const struct auth_answer denied = { 403, "Access is denied", false, true },
+	static const struct auth_answer denied = { .status = 403,
+		.text = "Access is denied",
+		.by_address = true },
 					allowed = { 0 };
 	/* The local socket knows the caller better than any password does. */
 	if (r->local)
@@ -55,13 +64,13 @@ struct auth_answer auth_check(const struct api_settings *s, const struct auth_re
 		!listed(names, r->addr) && !(by_members && listed(members, r->addr)))
 		return denied;
 	if (r->tls && s->verify_client != VERIFY_NONE && !r->certificate)
-		return (struct auth_answer){ 403, "client certificate required", false, false };
+		return lacks_login(403, "client certificate required");
 	if (s->basic_token[0] == '\0')
 		return (struct auth_answer){ 0 };
 	if (r->authorization == NULL || r->authorization[0] == '\0')
-		return (struct auth_answer){ 401, "no auth header received", true, false };
+		return lacks_login(401, "no auth header received");
 	if (!str_starts(r->authorization, "Basic ") ||
 		!same_secret(r->authorization + 6, s->basic_token))
-		return (struct auth_answer){ 401, "not authenticated", true, false };
+		return lacks_login(401, "not authenticated");
 	return (struct auth_answer){ 0 };
 }

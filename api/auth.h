@@ -25,6 +25,7 @@ struct auth_answer {
 	const char *text;
 	bool challenge; /* WWW-Authenticate */
 	bool by_address;
+	bool lacks_login; /* the address is allowed; the certificate or the password is missing */
 };
 
 struct auth_answer auth_check(const struct api_settings *s, const struct auth_request *r,

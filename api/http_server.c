@@ -11,9 +11,10 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "api/access.h"
 #include "api/api.h"
-#include "api/cross_site.h"
 #include "api/tls.h"
+#include "api/tls_session.h"
 #include "common/core/api_contract.h"
 #include "common/core/clock.h"
 #include "common/core/invariant.h"
@@ -87,11 +88,14 @@ static void connection_opened(struct listener *l, struct MHD_Connection *mhd, vo
 	info = MHD_get_connection_info(mhd, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
 	if (info == NULL || !auth_addr(info->client_addr, c->addr))
 		memset(c->addr, 0, sizeof(c->addr));
-	if (!l->tls || l->verify_client == VERIFY_NONE)
+	if (!l->tls)
 		return;
 	info = MHD_get_connection_info(mhd, MHD_CONNECTION_INFO_GNUTLS_SESSION);
 	gnutls_session_t session = info != NULL ? info->tls_session : NULL;
 	INVARIANT(session != NULL); /* else verify_client would silently not be enforced */
+	tls_session_prepare(session, l->monitoring);
+	if (l->verify_client == VERIFY_NONE)
+		return;
 	gnutls_certificate_server_set_request(session,
 		l->verify_client == VERIFY_REQUIRED ? GNUTLS_CERT_REQUIRE : GNUTLS_CERT_REQUEST);
 	gnutls_session_set_verify_function(session, tls_verify_peer);
@@ -174,60 +178,6 @@ static void on_completed(
 	*con_cls = NULL;
 }
 
-static bool has_certificate(const struct request *r)
-{
-	unsigned n = 0;
-	const union MHD_ConnectionInfo *info =
-		MHD_get_connection_info(r->mhd, MHD_CONNECTION_INFO_GNUTLS_SESSION);
-	return info != NULL && info->tls_session != NULL &&
-	       gnutls_certificate_get_peers(info->tls_session, &n) != NULL && n > 0;
-}
-
-static const char *header_of(const struct request *r, const char *name)
-{
-	return MHD_lookup_connection_value(r->mhd, MHD_HEADER_KIND, name);
-}
-
-static bool reads_conditions(const struct route *route)
-{
-	return route->kind == ROUTE_REPORT || route->kind == ROUTE_STREAM ||
-	       route->kind == ROUTE_CLUSTER;
-}
-
-static void authorize(struct request *r)
-{
-	struct api *a = r->api;
-	struct site_request site = { .fetch_site = header_of(r, "Sec-Fetch-Site"),
-		.origin = header_of(r, "Origin"),
-		.host = header_of(r, "Host"),
-		.forwarded_host = header_of(r, "X-Forwarded-Host"),
-		.tls = r->listener->tls };
-	/* This comes first, so that another site cannot make the browser ask for the login. */
-	if (cross_site(&a->settings, &site)) {
-		r->refused = (struct auth_answer){ .status = 403,
-			.text = "cross-site request refused: to allow an origin, name it in "
-				"restapi.http_extra_headers as Access-Control-Allow-Origin" };
-		return;
-	}
-	/* A client that only reads is still taken for a member while the DCS is down. */
-	bool reads = reads_conditions(r->route);
-	const json_t *cluster =
-		reads ? view_doc(&a->view, DOC_CLUSTER) : view_cluster(&a->view, clock_boot_ms());
-	struct auth_request q = { .local = r->listener->local,
-		.local_trusted = r->conn->local_trusted,
-		.tls = r->listener->tls,
-		.certificate = r->listener->tls && has_certificate(r),
-		.members_count = r->route->by_members || reads,
-		.authorization = MHD_lookup_connection_value(
-			r->mhd, MHD_HEADER_KIND, MHD_HTTP_HEADER_AUTHORIZATION) };
-	memcpy(q.addr, r->conn->addr, sizeof(q.addr));
-	r->refused = auth_check(&a->settings, &q, names_allowlist(&a->names, &a->settings),
-		names_members(&a->names, cluster));
-	/* The web page asks for the login itself. A challenge would make the browser store it. */
-	if (str_eq(header_of(r, "X-Requested-With"), "pgregent-ui"))
-		r->refused.challenge = false;
-}
-
 static void begin(struct request *r, const char *verb)
 {
 	r->started = true;
@@ -243,17 +193,7 @@ static void begin(struct request *r, const char *verb)
 	if (r->route->action == API_CONFIG_PATCH || r->route->action == API_CONFIG_PUT)
 		r->body.max = API_CONFIG_BODY_MAX;
 	r->too_large = length != NULL && (!str_to_u64(length, &bytes) || bytes > r->body.max);
-	/* pgregent init --adopt copies pg_hba rules and settings, which may hold passwords, into
-	 * the dynamic configuration. */
-	if (r->route->guarded ||
-		(r->route->kind == ROUTE_CONFIG &&
-			json_is_true(json_object_get(r->api->settings.raw, "managed"))))
-		authorize(r);
-	if (reads_conditions(r->route)) {
-		authorize(r);
-		r->anonymous = r->refused.status != 0;
-		r->refused = (struct auth_answer){ 0 };
-	}
+	access_begin(r);
 }
 
 static enum MHD_Result queue(struct request *r)
@@ -285,7 +225,7 @@ static void on_hope(struct loop *l, void *arg)
 		struct request *r = c->waiting;
 		if (r == NULL || r->hope_until_ms == 0)
 			continue;
-		authorize(r);
+		access_check(r);
 		if (r->refused.by_address && now_ms < r->hope_until_ms &&
 			names_hope(&h->api->names, now_ms) != 0) {
 			more = true;
@@ -479,6 +419,7 @@ enum err_code http_start(struct http *h, int listen_fd, bool local, const struct
 		free(l);
 		return rc;
 	}
+	l->monitoring = tls != NULL ? tls_session_monitoring_new(tls) : NULL;
 	l->next = h->listeners;
 	h->listeners = l;
 	*out = l;
@@ -519,6 +460,8 @@ static void stop(struct http *h, struct listener **at)
 	}
 	MHD_stop_daemon(l->daemon);
 	*at = l->next;
+	if (l->monitoring != NULL)
+		gnutls_certificate_free_credentials(l->monitoring);
 	free(l);
 }
 

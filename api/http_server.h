@@ -4,6 +4,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <gnutls/gnutls.h>
 #include <jansson.h>
 #include <microhttpd.h>
 
@@ -26,7 +27,8 @@ struct listener {
 	int epoll_fd;
 	bool local, tls;
 	enum verify_client verify_client;
-	bool kick;	   /* a connection was resumed: run it */
+	gnutls_certificate_credentials_t monitoring; /* see tls_session.h; NULL = none; owned */
+	bool kick;				     /* a connection was resumed: run it */
 	bool closing;	   /* retired or stopping: it takes no new stream */
 	int64_t end_at_ms; /* retired: idle connections are closed then */
 	struct loop_timer timer;
@@ -69,8 +71,10 @@ struct request {
 	bool started, suspended, complete, http_1_0;
 	bool first_again; /* it was suspended in the library's first call, which comes once more */
 	bool has_length, too_large;
-	bool unsized;		    /* a body came without its length: it was not read */
-	bool anonymous;		    /* it would be refused a change, and reads no setting's value */
+	bool unsized;	/* a body came without its length: it was not read */
+	bool anonymous; /* it would be refused a change, and reads no setting's value */
+	uint64_t
+		session; /* the login of the web page without which it would be refused; 0 = none */
 	struct auth_answer refused; /* status 0 = may */
 	int64_t hope_until_ms;	    /* refused for its address, and names are being looked up */
 	struct buf body;
@@ -86,6 +90,7 @@ struct request {
 void http_init(struct http *h, struct api *api);
 struct http_tls {
 	const char *cert, *key, *key_password, *trust, *priorities; /* texts; NULL = none */
+	const char *monitoring_cert, *monitoring_key; /* the same; see MONITORING_NAME */
 	enum verify_client verify_client;
 };
 /* Serve an open listening socket (taken on success); tls NULL = plain HTTP. */

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "api/api.h"
+#include "api/login_routes.h"
 #include "common/core/api_contract.h"
 #include "common/core/bigtail.h"
 #include "common/config/logging.h"
@@ -93,6 +94,7 @@ static void on_settings(struct api *a, const struct ipc_msg *m)
 	if (logging_apply(json_object_get(a->settings.raw, "log"), &notes, &err) != ERR_OK)
 		log_error("%s: keeping the current log settings", err.text);
 	names_reload(&a->names, &a->settings);
+	login_follow_settings(a);
 	a->ports.complained = false; /* what is wrong with these is news */
 	ports_apply(&a->ports);
 }

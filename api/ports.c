@@ -153,9 +153,14 @@ static enum err_code start_tls(
 		.key_password = s->keyfile_password,
 		.trust = files.trust.len > 0 ? buf_str(&files.trust) : NULL,
 		.priorities = priorities,
+		.monitoring_cert =
+			files.monitoring_cert.len > 0 ? buf_str(&files.monitoring_cert) : NULL,
+		.monitoring_key = buf_str(&files.monitoring_key),
 		.verify_client = s->verify_client };
 	if (rc == ERR_OK)
 		rc = http_start(&p->api->http, fd, false, &tls, out, err);
+	if (rc == ERR_OK)
+		tls_fingerprint(&files, p->fingerprint);
 	*out_hash = files.hash;
 	tls_files_done(&files);
 	return rc;
@@ -194,6 +199,8 @@ static enum err_code rebind(struct ports *p, const char *host, struct err *err)
 	p->bound = bound;
 	p->tcp = started;
 	p->files_hash = hash;
+	if (!s->tls)
+		p->fingerprint[0] = '\0';
 	p->port = s->listen_port;
 	snprintf(p->host, sizeof(p->host), "%s", host); /* numeric: it fits */
 	return ERR_OK;

@@ -6,6 +6,7 @@
 #include <sys/un.h>
 
 #include "api/http_server.h"
+#include "api/tls.h"
 #include "common/core/loop.h"
 
 struct api;
@@ -16,6 +17,7 @@ struct ports {
 	char host[64]; /* numeric, that tcp is bound to; "" = all */
 	uint16_t port;
 	uint64_t files_hash;
+	char fingerprint[TLS_FINGERPRINT_TEXT]; /* of the certificate that tcp serves; "" = none */
 	struct api_settings *bound; /* settings of tcp that matter here; owned, NULL = not bound */
 	struct loop_timer retry;
 	uint32_t lookups; /* counts look-ups of the listen name: only the last one counts */

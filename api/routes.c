@@ -29,6 +29,11 @@
 		.verb = v, .segment = path, .kind = ROUTE_ACTION, .action = k, .body = body_need,  \
 		.guarded = true, .by_members = k != API_FAILSAFE, .answer_ms = ms                  \
 	}
+#define LOGIN(v, path, route_kind)                                                                 \
+	{                                                                                          \
+		.verb = v, .segment = path, .kind = route_kind, .guarded = true,                   \
+		.by_members = true, .local_only = route_kind == ROUTE_LOGIN_LINK                   \
+	}
 
 static const struct route table[] = {
 	SAFE("liveness", ROUTE_LIVENESS),
@@ -43,6 +48,11 @@ static const struct route table[] = {
 	REPORT("pgregent/member", API_REPORT_MEMBER),
 	REPORT("pgregent/events", API_REPORT_EVENTS),
 	SAFE("pgregent/stream", ROUTE_STREAM),
+	LOGIN("GET", "pgregent/login", ROUTE_LOGIN),
+	LOGIN("POST", "pgregent/login", ROUTE_LOGIN),
+	LOGIN("DELETE", "pgregent/login", ROUTE_LOGIN),
+	LOGIN("POST", "pgregent/login-link", ROUTE_LOGIN_LINK),
+	LOGIN("DELETE", "pgregent/login-link", ROUTE_LOGIN_LINK),
 	SAFE("pgregent", ROUTE_NOT_FOUND),
 	SAFE("ui", ROUTE_UI),
 	ACT("PATCH", "config", API_CONFIG_PATCH, BODY_REQUIRED, STORE_MS),

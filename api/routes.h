@@ -20,7 +20,9 @@ enum route_kind {
 	ROUTE_FAILSAFE,
 	ROUTE_REPORT, /* the worker builds the document that `action` names */
 	ROUTE_STREAM,
-	ROUTE_UI,	   /* a health check if the page is turned off */
+	ROUTE_UI, /* a health check if the page is turned off */
+	ROUTE_LOGIN,
+	ROUTE_LOGIN_LINK,
 	ROUTE_NOT_FOUND,   /* below /pgregent/, unless static_files.c has the path */
 	ROUTE_ACTION,	   /* goes to the worker as `action` */
 	ROUTE_UNSUPPORTED, /* 501 */
@@ -33,7 +35,7 @@ struct route {
 	enum route_kind kind;
 	enum api_kind action;
 	enum body_kind body;
-	bool guarded;	 /* HEAD, GET, OPTIONS never are; but see begin() in http_server.c */
+	bool guarded;	 /* its requests are checked; access_begin() adds some that read */
 	bool local_only; /* on the Unix socket alone */
 	bool by_members; /* the members' addresses open the allowlist */
 	int answer_ms;	 /* how long the worker may take */

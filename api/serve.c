@@ -4,6 +4,7 @@
 
 #include "api/api.h"
 #include "api/documents.h"
+#include "api/login_routes.h"
 #include "api/metrics.h"
 #include "api/static_files.h"
 #include "common/config/change.h"
@@ -208,7 +209,7 @@ static void serve_refused(struct request *r)
 
 void serve_request(struct request *r)
 {
-	if (r->refused.status != 0) {
+	if (r->refused.status != 0 && r->route->kind != ROUTE_LOGIN) {
 		serve_refused(r);
 		return;
 	}
@@ -216,7 +217,8 @@ void serve_request(struct request *r)
 		reply_page(r, 400, "too many tag filters in the query string");
 		return;
 	}
-	switch (r->route->kind) {
+	bool hidden = r->route->local_only && !r->listener->local;
+	switch (hidden ? ROUTE_UNSUPPORTED : r->route->kind) {
 	case ROUTE_LIVENESS: serve_liveness(r); break;
 	case ROUTE_HEALTH:
 	case ROUTE_READINESS: serve_health(r); break;
@@ -238,12 +240,9 @@ void serve_request(struct request *r)
 				json_pack("{s:s}", "error",
 					"no such route; see /pgregent/openapi.json"));
 		break;
-	case ROUTE_ACTION:
-		if (!r->route->local_only || r->listener->local) {
-			action_start(r);
-			break;
-		}
-		/* fall through */
+	case ROUTE_LOGIN: login_serve(r); break;
+	case ROUTE_LOGIN_LINK: login_serve_link(r); break;
+	case ROUTE_ACTION: action_start(r); break;
 	case ROUTE_UNSUPPORTED: reply_page(r, 501, "Server does not support this operation"); break;
 	}
 }

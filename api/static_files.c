@@ -3,13 +3,8 @@
 #include "api/static_files.h"
 
 #include "api/api.h"
+#include "common/core/embed.h"
 #include "common/core/str.h"
-
-/* The assembler reads the file. The Makefile has the dependency. */
-#define EMBED(name, file)                                                                          \
-	__asm__(".pushsection .rodata\n.globl " #name ", " #name "_end\n.hidden " #name ", " #name \
-		"_end\n" #name ":\n.incbin \"" file "\"\n" #name "_end:\n.popsection");            \
-	extern const char name[], name##_end[]
 
 EMBED(file_index, "api/ui/index.html");
 EMBED(file_style, "api/ui/style.css");
@@ -20,6 +15,8 @@ EMBED(file_panels, "api/ui/panels.js");
 EMBED(file_details, "api/ui/details.js");
 EMBED(file_charts, "api/ui/charts.js");
 EMBED(file_actions, "api/ui/actions.js");
+EMBED(file_login, "api/ui/login.js");
+EMBED(file_stream, "api/ui/stream.js");
 EMBED(file_openapi, "api/openapi.json");
 
 #define SCRIPT "text/javascript; charset=utf-8"
@@ -41,6 +38,8 @@ static const struct static_file {
 	{ "/pgregent/ui/details.js", SCRIPT, file_details, file_details_end },
 	{ "/pgregent/ui/charts.js", SCRIPT, file_charts, file_charts_end },
 	{ "/pgregent/ui/actions.js", SCRIPT, file_actions, file_actions_end },
+	{ "/pgregent/ui/login.js", SCRIPT, file_login, file_login_end },
+	{ "/pgregent/ui/stream.js", SCRIPT, file_stream, file_stream_end },
 	{ "/pgregent/openapi.json", "application/json", file_openapi, file_openapi_end },
 };
 

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <sys/socket.h>
 
+#include "api/access.h"
 #include "api/api.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
@@ -149,7 +150,8 @@ static bool take_next(struct stream *s)
 	} else {
 		return false;
 	}
-	if (s->request->anonymous && (m = message_withheld(m, &s->request->api->settings)) == NULL)
+	if (access_is_anonymous(s->request) &&
+		(m = message_withheld(m, &s->request->api->settings)) == NULL)
 		return false;
 	m->owners++;
 	s->sending = m;

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <gnutls/crypto.h>
 #include <gnutls/gnutls.h>
 #include <gnutls/x509.h>
 #include <stdio.h>
@@ -10,12 +11,19 @@
 #include <unistd.h>
 
 #include "common/core/hash.h"
+#include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/ext/json.h"
+#include "common/model/managed.h"
 
 void tls_files_done(struct tls_files *f)
 {
 	if (f->key.data != NULL)
 		explicit_bzero(f->key.data, f->key.len);
+	if (f->monitoring_key.data != NULL)
+		explicit_bzero(f->monitoring_key.data, f->monitoring_key.len);
+	buf_done(&f->monitoring_cert);
+	buf_done(&f->monitoring_key);
 	buf_done(&f->cert);
 	buf_done(&f->key);
 	buf_done(&f->trust);
@@ -48,6 +56,20 @@ static uint64_t mix(uint64_t hash, const struct buf *b)
 	return hash_add(hash_add_bytes(hash, b->data, b->len), 0xff);
 }
 
+/* The REST API also serves without these files. After an upgrade from a release that lacks them,
+ * pgregent-store writes them and then reloads the agent. */
+static void read_monitoring(const struct api_settings *s, const char *suffix, struct buf *out)
+{
+	struct err err = ERR_INIT;
+	char path[LIMIT_PATH];
+	const char *dir = json_path_text(s->raw, "managed_dir");
+	if (json_is_true(json_object_get(s->raw, "managed")) && dir != NULL &&
+		str_format(path, sizeof(path), "%s/" MONITORING_FILE ".%s", dir, suffix) &&
+		read_file(path, "certfile", out, &err) != ERR_OK && err.sys_errno != ENOENT)
+		log_error("could not read the certificate for monitoring: %s: %s", path,
+			err.sys_errno != 0 ? strerror(err.sys_errno) : "it is too large");
+}
+
 enum err_code tls_files_read(struct tls_files *out, const struct api_settings *s, struct err *err)
 {
 	enum err_code rc = read_file(s->certfile, "certfile", &out->cert, err);
@@ -56,7 +78,10 @@ enum err_code tls_files_read(struct tls_files *out, const struct api_settings *s
 					: read_file(s->certfile, "certfile", &out->key, err);
 	if (rc == ERR_OK && s->cafile != NULL)
 		rc = read_file(s->cafile, "cafile", &out->trust, err);
+	read_monitoring(s, "crt", &out->monitoring_cert);
+	read_monitoring(s, "key", &out->monitoring_key);
 	out->hash = mix(mix(mix(HASH_START, &out->cert), &out->key), &out->trust);
+	out->hash = mix(mix(out->hash, &out->monitoring_cert), &out->monitoring_key);
 	return rc;
 }
 
@@ -91,6 +116,18 @@ enum err_code tls_check(const struct tls_files *f, const struct api_settings *s,
 	if (rc < 0)
 		return err_set(err, ERR_INVAL, 0, "restapi.%s: %s", what, gnutls_strerror(rc));
 	return ERR_OK;
+}
+
+void tls_fingerprint(const struct tls_files *f, char out[static TLS_FINGERPRINT_TEXT])
+{
+	gnutls_datum_t pem = datum(&f->cert), der = { NULL, 0 };
+	unsigned char hash[TLS_FINGERPRINT_TEXT / 2];
+	bool ok = gnutls_pem_base64_decode2("CERTIFICATE", &pem, &der) >= 0 &&
+		  gnutls_hash_fast(GNUTLS_DIG_SHA256, der.data, der.size, hash) >= 0;
+	gnutls_free(der.data);
+	out[0] = '\0';
+	for (unsigned i = 0; ok && i < sizeof(hash); i++)
+		snprintf(out + 2 * i, 3, "%02x", hash[i]);
 }
 
 /* ---- ciphers ---- */

@@ -1,5 +1,6 @@
 // The commands. Each is a request to an ordinary REST route, sent only from the confirmation dialog.
 import {$, el, show, leads} from './dom.js';
+import {loginHeaders, obstacle, refreshAccess} from './login.js';
 
 const dialog = document.querySelector('dialog');
 let status;  // null while the page is not live
@@ -35,7 +36,10 @@ const COMMANDS = {
 
 export function setStatus(next) {
   status = next;
-  for (const button of document.querySelectorAll('[data-action]')) button.setAttribute('aria-disabled', !status);
+  for (const button of document.querySelectorAll('[data-action]')) {
+    button.setAttribute('aria-disabled', !status);
+    button.title = status ? '' : 'Commands are off until the page is live again.';
+  }
 }
 
 function showResult(level, text) {
@@ -51,22 +55,32 @@ function describe() {
   $('confirm').className = command.danger ? 'danger' : 'primary';
 }
 
+// A command that is sure to be refused is not offered.
+function showObstacle(mine) {
+  if (current !== mine || mine.sent || mine.tried) return;
+  const found = obstacle();
+  $('confirm').hidden = Boolean(found?.final);
+  showResult(found?.final ? 'warning' : '', found?.final ? found.text : '');
+}
+
 function open(name) {
-  current = {name, status};
+  const mine = current = {name, status};
   const others = status.members.filter(m => m.name !== status.leader);
   $('candidate').replaceChildren(...others.map(m =>
     el('option', {value: m.name, selected: m.name === status.health.failover.candidate}, m.name)));
   $('choice').hidden = name !== 'switchover';
-  $('confirm').hidden = $('candidate').disabled = false;
+  $('candidate').disabled = false;
+  if (!obstacle()) $('login').hidden = true;
   show($('cancel'), 'Cancel');
-  showResult('', '');
+  showObstacle(mine);
+  refreshAccess().then(() => showObstacle(mine));
   describe();
   dialog.showModal();
   $('cancel').focus();
 }
 
 async function send({method, path, body}) {
-  const headers = {'Content-Type': 'application/json', 'X-Requested-With': 'pgregent-ui'};
+  const headers = {'Content-Type': 'application/json', ...loginHeaders()};
   if ($('user').value) {
     const login = new TextEncoder().encode(`${$('user').value}:${$('password').value}`);
     headers.Authorization = `Basic ${btoa(String.fromCharCode(...login))}`;
@@ -84,22 +98,24 @@ async function send({method, path, body}) {
 async function submit(event) {
   event.preventDefault();
   const mine = current;
-  if (!mine || mine.sent) return;
-  mine.sent = $('confirm').hidden = $('candidate').disabled = true;
+  if (!mine || mine.sent || $('confirm').hidden) return;
+  mine.tried = mine.sent = $('confirm').hidden = $('candidate').disabled = true;
   show($('cancel'), 'Close');
   $('cancel').focus();
   showResult('', 'In progress. Closing this dialog does not cancel the operation.');
   const {code, text} = await send(mine.command);
+  if (code === 401 || code === 403) await refreshAccess();
   if (current !== mine) return;
   if (code === 401) {
-    showResult('critical', $('user').value ? '401: the user name or password is wrong.' : '401: this command needs a login.');
+    showResult('critical', $('user').value ? '401: the user name or password is wrong.' :
+      `401: this command needs a login. Enter that of restapi.authentication, or run "pgregentctl ui" on ${mine.status.observer}.`);
     mine.sent = $('confirm').hidden = $('candidate').disabled = $('login').hidden = false;
     show($('cancel'), 'Cancel');
     $('user').focus();
   } else if (code >= 200 && code < 300) {
     showResult('ok', mine.command.done ?? text);
-  } else if (code === 403 && text.includes('client certificate')) {
-    showResult('critical', `403: ${text}. Run this command with pgregentctl on a node instead.`);
+  } else if (code === 403 && obstacle()?.final) {
+    showResult('critical', `403: ${obstacle().text}`);
   } else {
     showResult('critical', code ? `${code}: ${text}` : text);
   }

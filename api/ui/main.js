@@ -4,6 +4,8 @@ import {showPanels, showEvents} from './panels.js';
 import {showDetails} from './details.js';
 import {recordLag, showLag, showTopology} from './charts.js';
 import {setStatus} from './actions.js';
+import {loginHeaders, refreshAccess, setMember, startLogin} from './login.js';
+import {openStream} from './stream.js';
 
 const SILENCE_MS = 8000; // The server sends a message at least every 3 s.
 const RETRY_MS = 2000;
@@ -40,6 +42,7 @@ function onStatus(next) {
   status = next;
   status.members.sort((a, b) => a.name.localeCompare(b.name, 'en', {numeric: true}));
   document.querySelector('main').hidden = false;
+  setMember(status.observer);
   recordLag(status);
   showPanels(status);
   showDetails(status);
@@ -64,25 +67,24 @@ function disconnect() {
   source = null;
 }
 
-// EventSource gives up for good after an HTTP error, so the page reconnects by itself.
 function onLost() {
   disconnect();
   showFreshness('The connection to the agent is lost; trying again.');
   retry = setTimeout(connect, RETRY_MS);
 }
 
+function onMessage({event, id, data}) {
+  heardAt = performance.now();
+  if (event === 'status') onStatus(JSON.parse(data));
+  else if (event === 'event') onEvent(JSON.parse(data), id);
+  else if (event === 'unavailable') showFreshness(`No current status: ${JSON.parse(data).error}.`);
+}
+
 function connect() {
   disconnect();
   heardAt = performance.now();
-  source = new EventSource('pgregent/stream');
-  const on = (name, handle) => source.addEventListener(name, message => {
-    heardAt = performance.now();
-    handle(JSON.parse(message.data), message.lastEventId);
-  });
-  on('status', onStatus);
-  on('event', onEvent);
-  on('unavailable', data => showFreshness(`No current status: ${data.error}.`));
-  source.onerror = onLost;
+  source = openStream('pgregent/stream', loginHeaders(), onMessage, onLost);
+  refreshAccess();
 }
 
 setInterval(() => {
@@ -100,4 +102,4 @@ document.addEventListener('visibilitychange', () => {
 });
 addEventListener('resize', showCharts);
 showEvents([]);
-connect();
+startLogin(() => document.hidden || connect());

@@ -106,7 +106,8 @@ def test_a_cluster_responds_as_described(cluster):
     for m, method, path, body, code in (
             (leader, "PUT", "/config", config, 200), (leader, "PATCH", "/config", [], 400),
             (leader, "PATCH", "/config", {"filler": "x" * 300000}, 413), (leader, "POST", "/reload", None, 202),
-            (leader, "POST", "/pgregent/checks", None, 200),
+            (leader, "POST", "/pgregent/checks", None, 200), (leader, "POST", "/pgregent/login", None, 403),
+            (leader, "DELETE", "/pgregent/login", None, 200), (leader, "POST", "/pgregent/login-link", {"duration_s": 60}, 501),
             (leader, "POST", "/pgregent/pg-upgrade", {"action": "show"}, 200), (leader, "POST", "/pgregent/pg-upgrade", {"action": "x"}, 400),
             (leader, "POST", "/pgregent/restore", {"action": "show"}, 200), (leader, "POST", "/pgregent/restore", {"action": "x"}, 400),
             (leader, "POST", "/pgregent/backup", {"action": "list"}, 409), (leader, "POST", "/pgregent/backup", {"action": "x"}, 400),
