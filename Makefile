@@ -126,7 +126,8 @@ $(B)/%.o: %.c | packages
 
 # The assembler includes these files, which neither -MMD nor ccache can see.
 $(B)/api/static_files.o: $(wildcard api/ui/*) api/openapi.json
-$(B)/api/static_files.o: export CCACHE_DISABLE := 1
+$(B)/ctl/generate/prometheus.o: conf/prometheus/alerts.yml
+$(B)/api/static_files.o $(B)/ctl/generate/prometheus.o: export CCACHE_DISABLE := 1
 
 link = @echo "  LD  $@"; $(CC) $(LDFLAGS) -o $@ $(1) $(2)
 

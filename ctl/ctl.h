@@ -136,6 +136,8 @@ void answer_take(struct answer *out, const struct http_reply *r);
 void answer_done(struct answer *a);
 json_t *answer_json(const struct answer *a);	/* NULL: no response, or it is not JSON */
 json_t *answer_json_ok(const struct answer *a); /* the same; also NULL unless the status is 200 */
+/* The configuration of the agent at c->socket, as a new reference; NULL = it cannot be read. */
+json_t *agent_configuration(const struct ctl *c);
 /* Login, certificate and CA of an agent's configuration into our own where that has none. */
 void access_fill(json_t *own, const json_t *agent);
 
@@ -201,6 +203,8 @@ void cmd_restore(struct ctl *c, const struct args *a);
 void cmd_upgrade(struct ctl *c, const struct args *a);
 void cmd_demote_cluster(struct ctl *c, const struct args *a);
 void cmd_promote_cluster(struct ctl *c, const struct args *a);
+void cmd_ui(struct ctl *c, const struct args *a);
+void cmd_generate(struct ctl *c, const struct args *a);
 void cmd_health(struct ctl *c, const struct args *a);
 void cmd_status(struct ctl *c, const struct args *a);
 void cmd_events(struct ctl *c, const struct args *a);

@@ -152,6 +152,15 @@ static const struct opt restore_opts[] = { FORCE,
 	{ 0, "check", NULL, false, NULL, "Only prove that the target can be reached" },
 	{ 0, "undo", NULL, false, NULL, "Cancel the restore, or go back to the old data" },
 	{ 0, "finish", NULL, false, NULL, "Remove the old data" }, HELP, END };
+static const struct opt ui_opts[] = {
+	{ 0, "duration", NULL, true, NULL, "How long the login lasts: 1h by default, up to 24h" },
+	{ 0, "logout", NULL, false, NULL, "End all logins and unused links of this node" }, HELP,
+	END
+};
+static const struct opt generate_opts[] = { GROUP,
+	{ 0, "ca-file", NULL, true, NULL,
+		"Where that program will find the output of generate ca" },
+	HELP, END };
 static const struct opt health_opts[] = { HELP, END };
 static const struct opt why_opts[] = { GROUP,
 	{ 'm', "member", NULL, true, NULL,
@@ -200,6 +209,9 @@ static const struct command commands[] = {
 		CMD_FAILOVER },
 	{ "flush", "CLUSTER_NAME [MEMBER_NAMES]... {restart|switchover}",
 		"Discard scheduled events", member_opts, 2, ARGS_WORDS_MAX, cmd_flush, CMD_FLUSH },
+	{ "generate", "{prometheus|alerts|haproxy|ca} [CLUSTER_NAME]",
+		"Print a configuration for Prometheus or HAProxy", generate_opts, 0, 2,
+		cmd_generate, CMD_NONE },
 	{ "health", "[CHECK]", "Run a health check against the agent on this node", health_opts, 0,
 		1, cmd_health, CMD_NONE },
 	{ "history", "[CLUSTER_NAME]", "Show the history of failovers/switchovers", format_opts, 0,
@@ -241,6 +253,8 @@ static const struct command commands[] = {
 		cmd_switchover, CMD_SWITCHOVER },
 	{ "topology", "[CLUSTER_NAMES]...", "Prints ASCII topology for given cluster",
 		topology_opts, 0, ARGS_WORDS_MAX, cmd_topology, CMD_NONE },
+	{ "ui", "[CLUSTER_NAME]", "Print a link that logs a browser in to the web page", ui_opts, 0,
+		1, cmd_ui, CMD_NONE },
 	{ "upgrade", "[CLUSTER_NAME]",
 		"Switch this node's agent to the installed version; PostgreSQL keeps running",
 		upgrade_opts, 0, 1, cmd_upgrade, CMD_AGENT_UPGRADE },

@@ -85,6 +85,15 @@ static const struct {
 	{ "report", "Writes a tar archive with mode 0600; its file MANIFEST lists the content.\n"
 		    "Passwords are masked, but PostgreSQL's log can hold query text and data:\n"
 		    "read the archive before you send it." },
+	{ "ui", "The link works once, within 5 minutes, and only for the page of this node. The\n"
+		"login allows what the page's buttons do, and does not replace "
+		"restapi.allowlist." },
+	{ "generate",
+		"  prometheus   prometheus.yml, with the present members as targets\n"
+		"  alerts       pgregent-alerts.yml, the alerting rules that it names\n"
+		"  haproxy      haproxy.cfg: port 5000 for the primary, 5001 for the replicas\n"
+		"  ca           CLUSTER-ca.crt, with which both verify a REST API that has TLS\n"
+		"Repeat the command after a node has joined or left." },
 	{ "history", "Shows when each leader was promoted, which leader it replaced, and why." },
 	{ "remove", "Deletes the cluster's keys from the DCS; data directories are kept. Stop all\n"
 		    "members first. Requires -c." },

@@ -94,9 +94,8 @@ void access_fill(json_t *own, const json_t *agent)
 	}
 }
 
-/* Without a configuration the other members are reached as the agent of this node reaches them. Its
- * settings are for its own user alone; of a release that did not leave them there are none. */
-static void take_access(struct ctl *c)
+/* The agent keeps the configuration that is in effect next to its socket. */
+json_t *agent_configuration(const struct ctl *c)
 {
 	struct err err = ERR_INIT;
 	struct local_config agent = { 0 };
@@ -104,16 +103,26 @@ static void take_access(struct ctl *c)
 	char dir[LIMIT_PATH];
 	const char *slash = strrchr(c->socket, '/');
 	uid_t me = geteuid();
-	if (c->access_taken || slash == NULL || stat(c->socket, &st) < 0 ||
+	if (slash == NULL || stat(c->socket, &st) < 0 ||
 		!str_copy_n(dir, sizeof(dir), c->socket, (size_t)(slash - c->socket)))
-		return;
-	c->access_taken = true;
+		return NULL;
 	bool other = me != st.st_uid && seteuid(st.st_uid) == 0;
-	if (local_restore(&agent, dir, &err) == ERR_OK)
-		access_fill(c->tree, agent.tree);
+	json_t *tree = local_restore(&agent, dir, &err) == ERR_OK ? json_incref(agent.tree) : NULL;
 	if (other && seteuid(me) < 0)
 		fail("Could not switch back to user %u: %m", me);
 	local_done(&agent);
+	return tree;
+}
+
+/* Without a configuration the other members are reached as the agent of this node reaches them. Its
+ * settings are for its own user alone; of a release that did not leave them there are none. */
+static void take_access(struct ctl *c)
+{
+	json_auto_t *agent = c->access_taken ? NULL : agent_configuration(c);
+	if (agent == NULL)
+		return;
+	c->access_taken = true;
+	access_fill(c->tree, agent);
 }
 
 static const char *setting(const struct ctl *c, const char *path)

@@ -16,6 +16,7 @@ COPY supervisor supervisor
 COPY worker worker
 COPY api api
 COPY ctl ctl
+COPY conf/prometheus/alerts.yml conf/prometheus/
 # /out/packages: the packages that the programs load their libraries from.
 RUN make -j"$(nproc)" && make install-programs DESTDIR=/out && strip /out/usr/local/bin/pgregent /out/usr/local/bin/pgregentctl /out/usr/local/lib/pgregent/* \
 	&& mkdir debian && touch debian/control && dpkg-shlibdeps -O /out/usr/local/bin/pgregent /out/usr/local/lib/pgregent/pgregent-* \

@@ -51,33 +51,13 @@ int doctor_read_tail(const char *path, size_t max_bytes, struct buf *out, bool *
 	return out->failed ? ENOMEM : 0;
 }
 
-/* The agent keeps the configuration that is in effect next to its socket. */
-static json_t *tree_of_agent(const struct ctl *c)
-{
-	struct err err = ERR_INIT;
-	struct local_config agent = { 0 };
-	struct stat st;
-	char dir[LIMIT_PATH];
-	const char *slash = strrchr(c->socket, '/');
-	uid_t me = geteuid();
-	if (slash == NULL || stat(c->socket, &st) < 0 ||
-		!str_copy_n(dir, sizeof(dir), c->socket, (size_t)(slash - c->socket)))
-		return NULL;
-	bool other = me != st.st_uid && seteuid(st.st_uid) == 0;
-	json_t *tree = local_restore(&agent, dir, &err) == ERR_OK ? json_incref(agent.tree) : NULL;
-	if (other && seteuid(me) < 0)
-		fail("Could not switch back to user %u: %m", me);
-	local_done(&agent);
-	return tree;
-}
-
 /* A member's file can be used on any machine. It describes this one if its data directory is here.
  */
 void doctor_find_node(struct doctor *d)
 {
 	const struct ctl *c = d->c;
 	struct stat st;
-	d->tree = c->store ? json_incref(c->tree) : tree_of_agent(c);
+	d->tree = c->store ? json_incref(c->tree) : agent_configuration(c);
 	const char *name = json_path_text(d->tree, "name");
 	if (name == NULL ||
 		(d->scope != NULL && !str_eq(d->scope, json_path_str(d->tree, "scope"))))

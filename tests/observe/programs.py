@@ -22,17 +22,9 @@ def adapted(name, to, *pairs):
     return to
 
 
-class Prometheus:
-    """Scrapes each second, and evaluates the rules as often."""
-
-    def __init__(self, base, members):
-        self.url = "127.0.0.1:%d" % free_port()
-        targets = json.dumps(["127.0.0.1:%d" % m.rest for m in members])
-        conf = adapted("prometheus/prometheus.yml", base + "/prometheus.yml", ("10s", "1s"), ("scrape_timeout: 5s", "scrape_timeout: 1s"),
-                       ("[alerts.yml]", "[%s/prometheus/alerts.yml]" % CONF), ("scope: demo", "scope: it"),
-                       ('["node1:8008", "node2:8008", "node3:8008"]', targets))
-        self.proc = Process(["prometheus", "--config.file=" + conf, "--storage.tsdb.path=" + base + "/prometheus",
-                             "--web.listen-address=" + self.url, "--log.level=warn"], base + "/prometheus.log", **as_pg_user())
+class PrometheusClient:
+    def __init__(self, url: str):
+        self.url = url
 
     def ask(self, path, **query):
         with urllib.request.urlopen("http://%s/api/v1/%s?%s" % (self.url, path, urllib.parse.urlencode(query)), timeout=10) as r:
@@ -57,6 +49,19 @@ class Prometheus:
         rules = [r for g in self.ask("rules")["groups"] for r in g["rules"]]
         assert not [r for r in rules if r["health"] == "err"], rules
         return {r["name"]: r["state"] for r in rules}
+
+
+class Prometheus(PrometheusClient):
+    """Scrapes each second, and evaluates the rules as often."""
+
+    def __init__(self, base, members):
+        super().__init__("127.0.0.1:%d" % free_port())
+        targets = json.dumps(["127.0.0.1:%d" % m.rest for m in members])
+        conf = adapted("prometheus/prometheus.yml", base + "/prometheus.yml", ("10s", "1s"), ("scrape_timeout: 5s", "scrape_timeout: 1s"),
+                       ("[alerts.yml]", "[%s/prometheus/alerts.yml]" % CONF), ("scope: demo", "scope: it"),
+                       ('["node1:8008", "node2:8008", "node3:8008"]', targets))
+        self.proc = Process(["prometheus", "--config.file=" + conf, "--storage.tsdb.path=" + base + "/prometheus",
+                             "--web.listen-address=" + self.url, "--log.level=warn"], base + "/prometheus.log", **as_pg_user())
 
 
 class Haproxy:

@@ -7,6 +7,7 @@ import pytest
 
 from basics.browser import ENTER, ESCAPE, TAB, Browser
 from members.cluster import Member
+from members.ctl_rig import Ctl
 from failures.faults import settled
 from basics.util import freeze, wait_until
 
@@ -120,6 +121,27 @@ def check_other_commands(c, page):
     wait_until(lambda: n0.copies() > copies, 60, "n0 is cloned again")
 
 
+def check_a_link_replaces_the_password(c, page):
+    n1 = c.members[1]
+    page.driver.get(Ctl(c).ok("ui", store=False, env={"RUNTIME_DIRECTORY": n1.run}).strip())
+    page.wait_text("#access", "Logged in until")
+    for action, result in (("pause", "Maintenance mode is on"), ("resume", "Maintenance mode is off")):
+        page.wait_text("#cluster-actions", action.capitalize())
+        page.activate("[data-action=%s]" % action)
+        page.activate("#confirm")
+        page.wait_text("#result", result)
+        page.press(ESCAPE)
+    with open(n1.yml) as f:
+        text = f.read()
+    with open(n1.yml, "w") as f:
+        f.write(text.replace("restapi:\n", "restapi:\n  allowlist: [127.0.0.2]\n"))
+    n1.proc.signal(signal.SIGHUP)
+    wait_until(lambda: n1.status("/reload", "POST")[0] == 403, 30, "the allowlist is in effect")
+    page.activate("[data-action=restart]")
+    page.wait_text("#result", "accepts no commands from 127.0.0.1. Add that address to restapi.allowlist")
+    assert page.text("#confirm") == ""
+
+
 def check_stale_data_is_marked(c, page):
     n1 = c.members[1]
     page.open(n1)
@@ -151,7 +173,7 @@ def check_another_site_is_refused(c, page):
 def test_web_page(make, page):
     c = make(n=2, member=WithLogin, ttl=30, retry_timeout=3)
     for step in (check_rendering, check_names_stay_text, check_a_node_that_is_down,
-                 check_switchover_by_keyboard, check_other_commands, check_stale_data_is_marked):
+                 check_switchover_by_keyboard, check_other_commands, check_a_link_replaces_the_password, check_stale_data_is_marked):
         step(c, page)
         assert page.errors() == [], step.__name__
     check_another_site_is_refused(c, page)

@@ -4,6 +4,7 @@ import json
 import urllib.request
 
 from basics.util import wait_until
+from members.ctl_rig import Ctl
 from members.event_stream import EventStream
 from members.incidents import BOUND, FastMember, edit_file, start
 
@@ -34,6 +35,19 @@ def quoted_in(document):
     return {value for value in VALUES if value in json.dumps(document)}
 
 
+def check_login_of_the_page(c, member):
+    """A stream that is open when the login ends gets no more values."""
+    def ui(*options):
+        return Ctl(c).ok("ui", *options, store=False, env={"RUNTIME_DIRECTORY": member.run}).strip()
+    request = urllib.request.Request("http://127.0.0.1:%d/pgregent/login" % member.rest, b"", {"Pgregent-Login": ui().split("#login=")[1]})
+    with urllib.request.urlopen(request, timeout=BOUND) as response:
+        session = {"Pgregent-Login": json.load(response)["session"]}
+    with EventStream(member.rest, session) as stream:
+        assert quoted_in(stream.until(lambda name, _: name == "status")[-1]) == set(VALUES)
+        assert ui("--logout").endswith(": 1")
+        stream.until(lambda name, data: name == "status" and not quoted_in(data), most=30)
+
+
 def test_values_of_settings_need_a_login(make):
     c, op = start(make, 2, member=WithLogin)
     n0, n1 = c.members
@@ -51,6 +65,7 @@ def test_values_of_settings_need_a_login(make):
             assert not quoted_in(read(member, path, {})), path
     assert quoted_in(streamed(n1, LOGIN)) == set(VALUES)
     assert not quoted_in(streamed(n1, {}))
+    check_login_of_the_page(c, n1)
     problems = [m["problem"] for m in read(n0, "/cluster", {})["members"]]
     assert not quoted_in(problems) and "the parameter work_mem is not applied: (shown only with a login)" in problems
     messages = [condition["message"] for condition in read(n1, "/pgregent/member", {})["conditions"]]

@@ -7,7 +7,8 @@ TAB, ENTER, ESCAPE = "\ue004", "\ue007", "\ue00c"  # WebDriver's codes for these
 
 
 class Browser:
-    def __init__(self, home):
+    def __init__(self, home, hosts=()):
+        """hosts: addresses in the test's own network, whose certificates are accepted unverified."""
         # Imported here, so that pytest can collect the tests on a machine that has only the packages of `make test`.
         from selenium import webdriver
         from selenium.webdriver.chrome.service import Service
@@ -15,9 +16,11 @@ class Browser:
         options.binary_location = "/usr/bin/chromium"
         # Containers lack what the sandbox needs. No name resolves, so all traffic stays on loopback.
         for flag in ("--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--disable-background-networking",
-                     "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--window-size=1280,900",
+                     "--no-proxy-server", "--window-size=1280,900",
+                     "--host-resolver-rules=MAP * ~NOTFOUND" + "".join(", EXCLUDE " + host for host in ("127.0.0.1", *hosts)),
                      "--user-data-dir=" + os.path.join(home, "chromium")):
             options.add_argument(flag)
+        options.accept_insecure_certs = bool(hosts)
         options.set_capability("goog:loggingPrefs", {"browser": "SEVERE"})
         service = Service("/usr/bin/chromedriver", port=free_port(), env=dict(os.environ, HOME=home))
         self.driver = webdriver.Chrome(service=service, options=options)

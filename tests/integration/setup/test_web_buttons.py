@@ -1,0 +1,70 @@
+"""The buttons of the web page in a cluster of pgregent init, in a browser that has no client certificate."""
+import contextlib
+import hashlib
+import ssl
+
+import pytest
+
+from basics.browser import ESCAPE, Browser
+from namespaces.machines import machines_on_bridge, wait_cluster
+
+pytestmark = pytest.mark.root
+
+
+def press(page, action, result):
+    page.activate(f"[data-action={action}]")
+    page.activate("#confirm")
+    page.wait_text("#result", result)
+    page.press(ESCAPE)
+
+
+def check_without_login(page, m):
+    page.driver.get(f"http://{m.address}:8008/ui")
+    page.wait_text("body", "Open the same address with https://")
+    page.driver.get(f"https://{m.address}:8008/ui")
+    page.wait_text("#access", 'not logged in. To use the buttons, run "pgregentctl ui" on node1')
+    page.activate("[data-action=pause]")
+    page.wait_text("#result", 'run "pgregentctl ui" on node1')
+    assert page.text("#confirm") == ""
+    page.press(ESCAPE)
+
+
+def test_buttons_work_with_a_link(work):
+    with machines_on_bridge(work, 2) as machines, contextlib.closing(Browser(work, [m.address for m in machines])) as page:
+        first, second = machines
+        second.join(first.init_cluster())
+        wait_cluster(machines)
+        check_without_login(page, first)
+
+        done = first.run("pgregentctl", "ui")
+        link, secret = done.stdout.strip(), done.stdout.strip().split("#login=")[1]
+        served = ssl.PEM_cert_to_DER_cert(ssl.get_server_certificate((first.address, 8008)))
+        assert "works once, within 5 min. It logs a browser in to node1 for 1 h" in done.stderr and hashlib.sha256(served).hexdigest() in done.stderr
+        page.driver.get(link)  # The page is open already, so only its fragment changes.
+        page.wait_text("#access", "Logged in until")
+        assert page.driver.current_url == f"https://{first.address}:8008/ui"
+        press(page, "pause", "Maintenance mode is on")
+        page.wait_text("#cluster-actions", "Resume")
+        press(page, "resume", "Maintenance mode is off")
+        page.driver.refresh()
+        page.wait_text("#members [data-name=node2]", "streaming")
+        press(page, "switchover", 'Successfully switched over to "node2"')
+        assert wait_cluster(machines) is second
+        page.wait_text("#members [data-name=node1]", "streaming")
+        press(page, "restart", "restarted successfully")
+        session, = page.js("return Object.values(localStorage)")
+        assert page.driver.get_cookies() == []
+
+        page.activate("#logout")
+        page.wait_text("#access", "The login has ended")
+        page.driver.get(link)
+        page.wait_text("#login-error", "the link was used before")
+        page.driver.get(second.ok("pgregentctl", "ui", "--duration", "15s").strip())
+        page.wait_text("#access", "Logged in until")
+        page.wait_text("#access", 'The login has ended. To use the buttons, run "pgregentctl ui" on node2')
+        assert page.errors() == []
+        shown = first.logged() + first.ok("pgregentctl", "events")
+        assert "a browser logged in" in shown and secret not in shown and session not in shown
+
+        other_user = first.run("setpriv", "--reuid", "nobody", "--regid", "nogroup", "--clear-groups", "pgregentctl", "ui")
+        assert (other_user.returncode, other_user.stdout) == (1, "") and "accessible only to root and its owner" in other_user.stderr
