@@ -212,7 +212,7 @@ stop: the order is ignored (X200) | worker/ha/stop/stop.c | if (!s->stopped || s
 stop: the leader is stopped alone (X200) | worker/ha/base/facts.c | && !s->has_lock && !s->primary) | )
 stop: a synchronous standby stops at once (X200) | worker/ha/stop/stop.c | wait_not_sync(s) || | false ||
 stop: a slow shutdown is cut short (X200) | worker/ha/outage/outage.c | if (s->stopped) | if (false)
-stop: standbys do not wait for the leader (X201) | worker/ha/stop/stop.c | if (!s->unlocked)@@NL@@ | if (false)@@NL@@ | worker/ha/stop/stop.c | if (awaits_last_wal(s)) | if (false)
+stop: standbys do not wait for the leader (X201) | worker/ha/stop/stop.c | if (!s->unlocked)@@NL@@ | if (false)@@NL@@ | worker/ha/stop/stop.c | if (awaits_last_wal(s)) | if (false && awaits_last_wal(s))
 stop: the former leader is not waited for (X202) | worker/ha/election/race.c | if (stopped_leader_awaited(s)) | if (false)
 stop: the former leader yields to a higher priority (X202) | worker/ha/eligibility/peers.c | if (str_eq(s->m->stop.leader, s->v->name)) | if (false)
 stop: the former leader is waited for without a limit (X202) | worker/ha/election/last_leader.c | if (s->v->now_ms >= stop->started_ms + limit_ms) | limit_ms += 1000000; if (false)
