@@ -340,6 +340,8 @@ struct ha_stop_memory {
 	int64_t started_ms;  /* when the start of the cluster was seen; 0 = it is still stopped */
 	int64_t unlocked_ms; /* since when the stopped cluster has no leader; 0 = it has one */
 	bool done;	     /* PostgreSQL is down, and stays down until pgregentctl start */
+	bool resume_tried; /* the former leader was started as the primary; that is done once (X203)
+			    */
 };
 
 struct ha_lease_memory {

@@ -23,5 +23,5 @@ REGRESSIONS = {
     "adopted_unlogged_table": script(adopted=True, unlogged=True),
     "settings_after_a_disaster": script("edit_config", "all_machines_lost"),
 }
-STOPS = script(("stop_and_start", {"whole": True, "reboot": True}), ("stop_and_start", {"whole": False, "reboot": False}))
+STOPS = script(("stop_and_start", {"whole": True, "reboot": True}), ("stop_and_start", {"whole": False, "reboot": False}), unlogged=True)
 SCRIPTS = {"short": SHORT, "stops": STOPS, **REGRESSIONS}

@@ -201,7 +201,7 @@ class Life:
                 raise Violation(f"{stop.line} failed: {stop.output[-500:]}")
             self.judge.settle(keeps_unlogged=True)
             return True
-        if self.rng.random() < 0.5 if reboot is None else reboot:
+        if reboot := self.rng.random() < 0.5 if reboot is None else reboot:
             self.cut_and_boot([h for h in site.nodes if h.up])
         wait_until(lambda: all("rule=X200" in leader.look("why", h.name) for h in hosts), 180, "the stopped members report the stop", 1)
         if running := [h.name for h in hosts if commands.start_time(h) is not None]:
@@ -209,7 +209,7 @@ class Life:
         if whole and site.claims("writes"):
             raise Violation('status says "Writes: yes" in a stopped cluster')
         site.any_node().must("pgregentctl", "start", "main", *names, "--timeout", 120)
-        self.judge.settle()
+        self.judge.settle(keeps_unlogged=whole or not reboot)
         if whole and site.leader is not leader:
             raise Violation(f"{leader.name} led before the stop, and {site.leader.name} leads after the start")
         return True

@@ -59,6 +59,9 @@ void stop_check_plan(struct sim *s, int node, const struct ha_plan *plan)
 {
 	const struct sim_node *n = &s->nodes[node];
 	bool holds = keeper_lock(&n->w.keeper, node_clock(s, node)) != LOCK_NONE;
+	/* pgregentctl refuses a stop during these operations. If both meet, they go first. */
+	if (worker_cluster(n)->restore.id != 0 || worker_cluster(n)->pg_upgrade.id != 0)
+		return;
 	if (n->pg.phase != PGP_NONE ||
 		!(worker_settings(s, node)->stopped_cluster || (stop_names(s, node) && !holds)))
 		return;

@@ -66,6 +66,7 @@ static bool (*const cycle_rules[])(struct step *) = {
 	rule_orphan_job,    /* X41 */
 	rule_data_dir,	    /* A12, K */
 	rule_system_id,	    /* A13 to A15 */
+	rule_resume_leader, /* X203 */
 	rule_not_running,   /* A16, B */
 	rule_facts_unknown, /* X8 */
 	rule_restart,	    /* N */
@@ -135,6 +136,8 @@ static bool (*const stage_rules[STAGE_COUNT])(struct step *) = {
 	[STAGE_ADOPTED] = stage_adopted,
 	[STAGE_MANUAL_UPGRADE] = stage_manual_upgrade,
 	[STAGE_OP_ACQUIRE] = stage_op_acquire,
+	[STAGE_RESUME_ACQUIRE] = stage_resume_acquire,
+	[STAGE_RESUME_READ] = stage_resume_read,
 };
 
 static bool stage_is_stale(const struct step *s)

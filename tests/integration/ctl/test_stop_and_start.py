@@ -26,7 +26,7 @@ def synchronous(leader):
     return leader.sql("SELECT application_name FROM pg_stat_replication WHERE sync_state = 'sync'")
 
 
-def test_stop_of_one_member(make):
+def test_stop_with_synchronous_replication(make):
     c, op = start(make, 3, synchronous_mode=True, synchronous_mode_strict=True)
     leader = c.leader()
     name = wait_until(lambda: synchronous(leader), BOUND, "a synchronous standby")[0][0]
@@ -58,10 +58,18 @@ def test_stop_of_one_member(make):
     assert "stopped_members" not in c.store.json("config") and c.leader() is leader
     op.gone("member_stopped")
 
+    # Synchronous replication is in effect again after a stop of the whole cluster.
+    op.ok("stop", "--force")
+    reboot(op, leader)
+    assert f"{leader.name} is the leader" in op.ok("start")
+    leader.sql("INSERT INTO meanwhile VALUES (2)")
+    assert synchronous(leader)
+
 
 def test_stop_of_the_whole_cluster(make):
     c, _ = start(make, 3, ttl=10, loop_wait=2, retry_timeout=3)
     leader, op = c.leader(), Operator(c, None)
+    leader.sql("CREATE UNLOGGED TABLE unlogged AS SELECT 1")
     with WriteProbe(c) as probe:
         probe.first_ack()
         assert "Success: PostgreSQL is stopped on n0, n1, n2" in op.ok("stop", "--force")
@@ -76,6 +84,7 @@ def test_stop_of_the_whole_cluster(make):
     assert b"Success" not in failover.stdout and not c.store.json("failover")
     assert f"{leader.name} is the leader" in op.ok("start")
     assert leader.is_primary() and not probe.missing_on(leader)
+    assert leader.sql("SELECT * FROM unlogged") == [(1,)] and not c.store.json("history")
     op.gone("cluster_stopped")
 
     # The replication is asynchronous, so only the order of the stop gives the replicas the last commits.

@@ -66,6 +66,8 @@ enum ha_stage {
 	STAGE_MANUAL_UPGRADE, /* the leader key was requested after pg_upgrade (X94) */
 	STAGE_GIVE_WAY,	      /* /sync was written after a stuck promotion (X95) */
 	STAGE_OP_ACQUIRE,     /* a cluster operation has requested the leader key */
+	STAGE_RESUME_ACQUIRE, /* the former leader has requested the leader key (X203) */
+	STAGE_RESUME_READ,    /* the DCS was read again under that key (X203) */
 	STAGE_COUNT,
 };
 

@@ -29,6 +29,7 @@ void stop_remember(struct step *s)
 	if (s->set->stopped_cluster) {
 		memcpy(stop->leader, s->set->stopped_leader, sizeof(stop->leader));
 		stop->started_ms = 0;
+		stop->resume_tried = false;
 	} else if (stop->leader[0] != '\0') {
 		if (stop->started_ms == 0)
 			stop->started_ms = s->v->now_ms;

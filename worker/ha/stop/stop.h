@@ -8,10 +8,17 @@
  *
  * A single member stops only while it does not lead, and first leaves the synchronous standbys.
  *
- * After the start the ordinary rules apply, with an ordinary leader race. The other members only
- * let the former leader go first (X202), so no guarantee depends on what is remembered here. */
+ * After the start the other members let the former leader go first (X202). It starts as the
+ * primary if the DCS proves that no member has led since (X203). Otherwise an ordinary leader race
+ * follows. So no guarantee depends on what is remembered here. */
 #pragma once
 #include "worker/ha/base/base.h"
 
+/* stop.c */
 void stop_remember(struct step *s);
 bool rule_stop(struct step *s);
+
+/* resume.c */
+bool rule_resume_leader(struct step *s);
+bool stage_resume_acquire(struct step *s);
+bool stage_resume_read(struct step *s);
