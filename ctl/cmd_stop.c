@@ -134,7 +134,8 @@ static bool has_ended(const struct order *o, struct buf *out)
 	for (size_t i = 0; i < json_array_size(o->names); i++) {
 		const json_t *m = status_member(o->status, name_at(o, i));
 		bool stopped = json_is_true(json_object_get(m, "stopped"));
-		if (responds(m) && (o->stops ? stopped : !stopped && has_started(o, m)))
+		/* The member key confirms a stop, also if this machine cannot reach the agent. */
+		if (o->stops ? stopped : responds(m) && !stopped && has_started(o, m))
 			continue;
 		buf_adds(out, "\n  ");
 		buf_add_shown(out, name_at(o, i));

@@ -3,13 +3,18 @@ import json
 import re
 
 from members.cluster import WriteProbe
-from members.incidents import BOUND, Operator, power_off, start
+from members.incidents import BOUND, Operator, start
 from basics.util import wait_until
 
 
 def refused(op, words, text, status=1):
     r = op.run(*words.split())
     assert r.returncode == status and text in r.stderr.decode(), (r.stdout, r.stderr)
+
+
+def power_off(m):
+    m.kill_all()
+    m.proc.wait(BOUND)
 
 
 def reboot(op, *members):
@@ -97,8 +102,9 @@ def test_stop_of_the_whole_cluster(make):
     assert successor.sql("SELECT count(*) FROM last") == [(100000,)]
 
     # The members remember the stop if the DCS loses the dynamic configuration.
+    config = c.store.json("config")
     op.ok("stop", "--force")
     c.store.delete("config")
     reboot(op, successor)
     assert f"{successor.name} is the leader" in op.ok("start")
-    assert c.store.json("config")["ttl"] == 10
+    assert c.store.json("config") == config
