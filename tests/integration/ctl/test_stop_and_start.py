@@ -2,6 +2,8 @@
 import json
 import re
 
+import pytest
+
 from members.cluster import WriteProbe
 from members.incidents import BOUND, Operator, start
 from basics.util import wait_until
@@ -31,6 +33,7 @@ def synchronous(leader):
     return leader.sql("SELECT application_name FROM pg_stat_replication WHERE sync_state = 'sync'")
 
 
+@pytest.mark.etcd3
 def test_stop_with_synchronous_replication(make):
     c, op = start(make, 3, synchronous_mode=True, synchronous_mode_strict=True)
     leader = c.leader()
