@@ -78,6 +78,7 @@ DCS_SRC    := $(call src,common/dcs)
 HA_SRC     := $(call src,worker/ha)
 FILES_SRC  := $(call src,worker/programs/files)
 ETCD_SRC   := $(call src,worker/programs/etcd)
+VIP_SRC    := $(call src,worker/programs/vip)
 SETUP_SRC  := $(call src,worker/programs/setup)
 STEP_SRC   := $(call src,worker/programs/step)
 PGUP_SRC   := $(call src,worker/programs/pg_upgrade)
@@ -95,13 +96,13 @@ $(B)/lib$(1).a: $$(call obj,$$($(1)_SRC))
 	@rm -f $$@
 	@ar rcsTP $$@ $$(filter %.o,$$^)
 endef
-$(foreach n,CORE EXT MODEL CONFIG STATUS DCS HA FILES WORKER FENCE SUP API ETCD SETUP STEP PGUP BACKUP CTL,$(eval $(call archive,$(n))))
+$(foreach n,CORE EXT MODEL CONFIG STATUS DCS HA FILES WORKER FENCE SUP API ETCD SETUP VIP STEP PGUP BACKUP CTL,$(eval $(call archive,$(n))))
 
 # Later archives first: the linker resolves from left to right.
 A_EXT    := $(STATUS_A) $(EXT_A) $(MODEL_A) $(CORE_A)
 A_WORKER := $(WORKER_A) $(HA_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
 
-PROGRAMS := $(addprefix $(B)/,pgregent pgregent-deadman pgregent-worker pgregent-files pgregent-api pgregent-store pgregent-setup pgregent-pgupgrade pgregent-backup pgregentctl)
+PROGRAMS := $(addprefix $(B)/,pgregent pgregent-deadman pgregent-worker pgregent-files pgregent-api pgregent-store pgregent-setup pgregent-pgupgrade pgregent-backup pgregent-vip pgregentctl)
 
 ## Build and install
 all: $(PROGRAMS) ## the programs, in build/release; with SAN=1 in build/san, with sanitizers
@@ -139,11 +140,13 @@ $(B)/pgregent-worker: $(B)/worker/main.o $(A_WORKER)
 	$(call link,$^,$(LIBS_EXT) $(LIBS_PQ) -lm)
 $(B)/pgregent-files: $(B)/worker/programs/files/main.o $(FILES_A) $(MODEL_A) $(CORE_A)
 	$(call link,$^,)
+$(B)/pgregent-vip: $(B)/worker/programs/vip/main.o $(VIP_A) $(CORE_A)
+	$(call link,$^,)
 $(B)/pgregent-api: $(B)/api/main.o $(API_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
 	$(call link,$^,$(LIBS_EXT) $(LIBS_MHD) -lm)
 $(B)/pgregent-store: $(B)/worker/programs/etcd/main.o $(ETCD_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
 	$(call link,$^,$(LIBS_EXT) $(LIBS_TLS) -lm)
-$(B)/pgregent-setup: $(B)/worker/programs/setup/main.o $(SETUP_A) $(ETCD_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
+$(B)/pgregent-setup: $(B)/worker/programs/setup/main.o $(SETUP_A) $(VIP_A) $(ETCD_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
 	$(call link,$^,$(LIBS_EXT) $(LIBS_TLS) $(LIBS_PQ) -lm)
 $(B)/pgregent-pgupgrade: $(B)/worker/programs/pg_upgrade/main.o $(PGUP_A) $(STEP_A) $(FILES_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
 	$(call link,$^,$(LIBS_EXT) $(LIBS_PQ) -lm)

@@ -208,4 +208,5 @@ void cmd_generate(struct ctl *c, const struct args *a);
 void cmd_health(struct ctl *c, const struct args *a);
 void cmd_status(struct ctl *c, const struct args *a);
 void cmd_events(struct ctl *c, const struct args *a);
+void cmd_connect(struct ctl *c, const struct args *a);
 void cmd_why(struct ctl *c, const struct args *a);

@@ -70,6 +70,10 @@ static const struct opt list_opts[] = { GROUP,
 	END };
 static const struct opt topology_opts[] = { GROUP, WATCH2, WATCH, HELP, END };
 static const struct opt format_opts[] = { GROUP, FORMAT, HELP, END };
+static const struct opt connect_opts[] = { GROUP,
+	{ 0, "driver", NULL, true, "libpq|jdbc|pgx|npgsql|node-postgres",
+		"Print only the string of this driver" },
+	{ 'f', "format", NULL, true, "text|json", "Output format" }, HELP, END };
 static const struct opt group_opts[] = { GROUP, HELP, END };
 static const struct opt pause_opts[] = { GROUP, WAIT, HELP, END };
 static const struct opt stop_opts[] = { FORCE,
@@ -195,6 +199,8 @@ static const struct command commands[] = {
 	{ "backup", "{now|list|verify|new-repository} [CLUSTER_NAME]",
 		"Take, list or verify backups, or replace a lost repository", backup_opts, 0, 2,
 		cmd_backup, CMD_BACKUP },
+	{ "connect", "[CLUSTER_NAME]", "Print connection strings that survive a failover",
+		connect_opts, 0, 1, cmd_connect, CMD_NONE },
 	{ "demote-cluster", "[CLUSTER_NAME]", "Demote cluster to a standby cluster", demote_opts, 0,
 		1, cmd_demote_cluster, CMD_DEMOTE_CLUSTER },
 	{ "doctor", "[CLUSTER_NAME]", "Find mistakes in the setup before they cause an outage",

@@ -347,6 +347,7 @@ static void dispatch(struct sup *s, struct helper *h, struct ipc_msg *m)
 	case MSG_NOTIFY: on_notify(s, m); break;
 	case MSG_SHUTDOWN_DONE: ending_worker_done(s, m->payload); break;
 	case MSG_POOLER_ORDER: poolers_order(s, m); break;
+	case MSG_VIP_START: vip_process_order(s); break;
 	case MSG_UPGRADE: upgrade_order(s, m); break;
 	default: helper_kill(s, h, "a message that is not for the supervisor"); break;
 	}

@@ -15,6 +15,7 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/core/vip_contract.h"
 #include "supervisor/spawn.h"
 #include "supervisor/sup.h"
 #include "supervisor/upgrade.h"
@@ -59,7 +60,7 @@ static void set_state(struct helper *h, enum helper_state state, int64_t now_ms)
 bool sup_is_related(const struct sup *s, pid_t pid)
 {
 	bool related = pid == getpid() || pid == getppid() || pid == s->dm.pid ||
-		       (s->kept.pid != 0 && pid == s->kept.pid);
+		       (pid != 0 && (pid == s->kept.pid || pid == s->vip.pid));
 	for (unsigned i = 0; i < HELPER_COUNT; i++)
 		related = related || s->helpers[i].pid == pid;
 	for (unsigned i = 0; i < POOL_COUNT; i++)
@@ -398,7 +399,7 @@ void helper_welcome(struct sup *s, struct helper *h, int64_t now_ms)
 		.is_pid1 = getpid() == 1,
 		.started_ms = s->started_ms,
 		.upgrade = upgrade_outcome(),
-		.poolers = WELCOME_POOLERS_KNOWN |
+		.poolers = WELCOME_POOLERS_KNOWN | WELCOME_VIP_KNOWN |
 			   (poolers_running(&s->poolers) ? WELCOME_POOLERS_RUN : 0) };
 	if (!str_copy(w.data_dir, sizeof(w.data_dir), s->launch.data_dir) ||
 		!str_copy(w.runtime_dir, sizeof(w.runtime_dir), s->launch.runtime_dir) ||

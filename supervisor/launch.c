@@ -22,8 +22,9 @@
 #include "common/core/str.h"
 #include "supervisor/spawn.h"
 
-#define STORE_WANTED  "store=raft" /* a line of --launch */
-#define LAUNCH_OUTPUT 8192	   /* four lines of at most LIMIT_PATH */
+#define STORE_WANTED  "store=raft"   /* a line of --launch */
+#define VIP_POSSIBLE  "vip=possible" /* another */
+#define LAUNCH_OUTPUT 8192	     /* four lines of at most LIMIT_PATH */
 
 /* ---- arguments ---- */
 
@@ -57,7 +58,7 @@ static bool take_ignored(int argc, char **argv, int *i)
 static bool is_setup_command(const char *word)
 {
 	static const char *const commands[] = { "init", "join", "leave", "nodes", "token",
-		"authority" };
+		"authority", "set" };
 	for (unsigned i = 0; i < ARRAY_LEN(commands); i++) {
 		if (str_eq(word, commands[i]))
 			return true;
@@ -200,7 +201,9 @@ static uint64_t unit_watchdog_usec(void)
 enum err_code launch_environment(struct launch *l, const struct privs *p, struct err *err)
 {
 	static const char *const ours[] = { "NOTIFY_SOCKET=", "WATCHDOG_USEC=", "WATCHDOG_PID=",
-		"LISTEN_", "PGREGENT_LIBEXEC=", "PGREGENT_HANDOVER=", "RUNTIME_DIRECTORY=", NULL };
+		"LISTEN_",
+		"PGREGENT_LIBEXEC=", "PGREGENT_HANDOVER=", "RUNTIME_DIRECTORY=", NETWORK_MARK "=",
+		NULL };
 	static const char *const secret[] = { "PATRONI_", "KUBERNETES_", NULL };
 	/* Settings of a container that hold passwords. Elsewhere they are somebody else's. */
 	static const char *const spilo[] = { "PGPASSWORD_", "SPILO_CONFIGURATION=", "ETCD_",
@@ -261,8 +264,8 @@ static enum err_code take_line(struct launch *l, char *line, struct err *err)
 		{ "name=", l->name, sizeof(l->name) },
 		{ "runtime_dir=", l->runtime_base, sizeof(l->runtime_base) },
 	};
-	if (str_eq(line, STORE_WANTED)) {
-		l->store = true;
+	if (str_eq(line, STORE_WANTED) || str_eq(line, VIP_POSSIBLE)) {
+		*(str_eq(line, STORE_WANTED) ? &l->store : &l->vip) = true;
 		return ERR_OK;
 	}
 	for (unsigned i = 0; i < ARRAY_LEN(keys); i++) {

@@ -20,7 +20,8 @@ struct launch {
 	char data_real[LIMIT_PATH]; /* data_dir without symbolic links; pm_start.c, too: one that
 				       was not there yet, or is another now */
 	char data_dir[LIMIT_PATH], scope[LIMIT_NAME], name[LIMIT_NAME];
-	bool store;		       /* pgregent-store is wanted on this node */
+	bool store; /* pgregent-store is wanted on this node */
+	bool vip;   /* the node has a virtual IP, or may get one by pgregent set */
 	char runtime_base[LIMIT_PATH]; /* as the configuration says; "" = not */
 	char runtime_dir[LIMIT_PATH];  /* <base>/<scope>.<name> */
 	int runtime_fd;

@@ -178,7 +178,8 @@ static int prepare(struct sup *s, struct err *err)
 		return status;
 	status = 1;
 	upgrade_runtime_base(s->launch.runtime_base, sizeof(s->launch.runtime_base));
-	if (open_own(s, err) != ERR_OK || take_place(s, err) != ERR_OK)
+	if (privs_reserve_network(&s->privs, s->launch.vip, err) != ERR_OK ||
+		open_own(s, err) != ERR_OK || take_place(s, err) != ERR_OK)
 		return status;
 	if (privs_keep(&s->privs, err) != ERR_OK)
 		return status;
@@ -216,6 +217,7 @@ int main(int argc, char **argv)
 	int status = prepare(&sup, &err);
 	if (status != 0) {
 		log_fatal("%s", err.text);
+		privs_pass_network(&sup.privs, true);
 		upgrade_roll_back();
 		return status;
 	}

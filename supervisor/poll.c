@@ -100,7 +100,7 @@ static void reap(struct sup *s)
 		}
 		if (!postmaster_reaped(s, pid, status) && !deadlink_reaped(s, pid, status) &&
 			!helpers_reaped(s, pid, status, s->now_ms) &&
-			!kept_reaped(s, pid, status, s->now_ms) &&
+			!kept_reaped(s, pid, status, s->now_ms) && !vip_process_reaped(s, pid) &&
 			!poolers_reaped(s, pid, status) && !jobs_reaped(s, pid, status, s->now_ms))
 			log_debug("reaped an orphaned process pid=%d status=%d", pid, status);
 	}

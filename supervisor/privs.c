@@ -15,6 +15,7 @@
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -187,6 +188,48 @@ enum err_code privs_step_up(const struct privs *p, struct err *err)
 	return ERR_OK;
 }
 
+#define NETWORK_CAPS (1u << CAP_NET_ADMIN | 1u << CAP_NET_RAW)
+
+static bool caps_get(struct __user_cap_data_struct out[static 2])
+{
+	struct __user_cap_header_struct head = { .version = _LINUX_CAPABILITY_VERSION_3 };
+	return syscall(SYS_capget, &head, out) == 0;
+}
+
+/* A capability that is not inheritable is not ambient either. Async-signal-safe. */
+static bool set_network_ambient(bool on)
+{
+	struct __user_cap_header_struct head = { .version = _LINUX_CAPABILITY_VERSION_3 };
+	struct __user_cap_data_struct caps[2];
+	if (!caps_get(caps))
+		return false;
+	caps[0].effective &= ~NETWORK_CAPS;
+	caps[0].inheritable = (caps[0].inheritable & ~NETWORK_CAPS) | (on ? NETWORK_CAPS : 0);
+	return syscall(SYS_capset, &head, caps) == 0 &&
+	       (!on || (prctl(PR_CAP_AMBIENT, PR_CAP_AMBIENT_RAISE, CAP_NET_ADMIN, 0, 0) == 0 &&
+			       prctl(PR_CAP_AMBIENT, PR_CAP_AMBIENT_RAISE, CAP_NET_RAW, 0, 0) ==
+				       0));
+}
+
+enum err_code privs_reserve_network(struct privs *p, bool wanted, struct err *err)
+{
+	struct __user_cap_data_struct caps[2] = { 0 };
+	if (!wanted && getenv(NETWORK_MARK) == NULL)
+		return ERR_OK;
+	if (!caps_get(caps) || !set_network_ambient(false) || setenv(NETWORK_MARK, "1", 1) < 0)
+		return err_set(
+			err, ERR_SYS, errno, "could not withhold CAP_NET_ADMIN from children");
+	p->network = (caps[0].permitted & NETWORK_CAPS) == NETWORK_CAPS;
+	return ERR_OK;
+}
+
+/* Root gets them back with each exec. */
+void privs_pass_network(const struct privs *p, bool passes)
+{
+	if (p->network && !p->root && !set_network_ambient(passes))
+		log_error("could not change the ambient capabilities: %s", strerror(errno));
+}
+
 enum err_code privs_keep(const struct privs *p, struct err *err)
 {
 	if (!p->root)
@@ -204,6 +247,9 @@ enum err_code privs_keep(const struct privs *p, struct err *err)
 			cap_set_flag(want, CAP_EFFECTIVE, 1, &kept[i].cap, CAP_SET);
 		}
 	}
+	if (rc == ERR_OK && p->network)
+		cap_set_flag(want, CAP_PERMITTED, 2, (cap_value_t[]){ CAP_NET_ADMIN, CAP_NET_RAW },
+			CAP_SET);
 	/* The bounding set stays: jobs must be able to use sudo as an ordinary login could. */
 	if (rc == ERR_OK && cap_set_proc(want) < 0)
 		rc = err_set(err, ERR_SYS, errno, "cap_set_proc");
@@ -276,9 +322,11 @@ static void raise_limits(void)
 		0, SCHED_FIFO | SCHED_RESET_ON_FORK, &sp); /* kept over its change of user */
 }
 
-static const char *drop_bounding_set(void)
+static const char *drop_bounding_set(bool network)
 {
 	for (int cap = 0; cap <= CAP_LAST_CAP; cap++) {
+		if (network && (cap == CAP_NET_ADMIN || cap == CAP_NET_RAW))
+			continue;
 		if (prctl(PR_CAPBSET_DROP, cap, 0, 0, 0) < 0 && errno != EINVAL)
 			return "bounding set";
 	}
@@ -287,14 +335,17 @@ static const char *drop_bounding_set(void)
 
 const char *privs_child_become(const struct privs *p, enum priv_kind kind, pid_t parent)
 {
+	bool network = kind == PRIV_NETWORK && p->network;
 	/* Scheduling came back to normal by SCHED_RESET_ON_FORK. */
 	if (kind == PRIV_DEADMAN)
 		raise_limits();
 	else if (p->oom_lowered && !write_text(OOM_PATH, p->oom_saved))
 		return "OOM score";
 	if (p->root) {
-		if (kind != PRIV_PLAIN && drop_bounding_set() != NULL)
+		if (kind != PRIV_PLAIN && drop_bounding_set(network) != NULL)
 			return "bounding set";
+		if (network && prctl(PR_SET_KEEPCAPS, 1, 0, 0, 0) < 0)
+			return "keeping capabilities";
 		if (setgroups((size_t)p->group_count, p->groups) < 0)
 			return "setgroups";
 		if (setresgid(p->gid, p->gid, p->gid) < 0)
@@ -302,6 +353,8 @@ const char *privs_child_become(const struct privs *p, enum priv_kind kind, pid_t
 		if (setresuid(p->uid, p->uid, p->uid) < 0)
 			return "setresuid";
 	}
+	if (network && !set_network_ambient(true))
+		return "ambient capabilities";
 	if (kind == PRIV_PLAIN)
 		return NULL;
 	if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0)

@@ -22,11 +22,13 @@ struct privs {
 	mode_t umask;	    /* as we were started */
 	char oom_saved[16]; /* as we were started; "" = unknown */
 	bool oom_lowered;
+	bool network; /* CAP_NET_ADMIN and CAP_NET_RAW are kept for pgregent-vip */
 };
 
 enum priv_kind {
 	PRIV_HELPER,  /* our own: no_new_privs, empty bounding set, dies with us */
 	PRIV_DEADMAN, /* the same, but it outlives us, and keeps the OOM score */
+	PRIV_NETWORK, /* as a helper, with CAP_NET_ADMIN and CAP_NET_RAW if they were kept */
 	PRIV_PLAIN,   /* job, postmaster: what an ordinary login of that user has */
 };
 
@@ -40,6 +42,13 @@ MUST_USE enum err_code privs_require(const struct privs *p, struct err *err);
  * anybody else. */
 MUST_USE enum err_code privs_step_down(const struct privs *p, struct err *err);
 MUST_USE enum err_code privs_step_up(const struct privs *p, struct err *err);
+/* With `wanted`, or after an upgrade from a program that did so, CAP_NET_ADMIN and CAP_NET_RAW stay
+ * permitted here, and no child but pgregent-vip inherits them. Otherwise they are left as they are,
+ * because a user's scripts may need them. */
+#define NETWORK_MARK "PGREGENT_KEEPS_NETWORK"
+MUST_USE enum err_code privs_reserve_network(struct privs *p, bool wanted, struct err *err);
+/* Around the exec of an upgrade: the next program inherits those two, or no program does. */
+void privs_pass_network(const struct privs *p, bool passes);
 /* Reduce the capabilities to what is needed; a log line for each that would be of use and is
  * missing. */
 MUST_USE enum err_code privs_keep(const struct privs *p, struct err *err);

@@ -19,6 +19,7 @@
 #include "supervisor/poolers.h"
 #include "supervisor/postmaster.h"
 #include "supervisor/privs.h"
+#include "supervisor/vip_process.h"
 #include "supervisor/watchdog.h"
 
 enum page_index { PAGE_SUPERVISOR, PAGE_WORKER, PAGE_API, PAGE_COUNT };
@@ -80,6 +81,7 @@ struct sup {
 	struct jobs jobs;
 	struct kept kept;
 	struct poolers poolers;
+	struct vip_process vip;
 	struct watchdog watchdog;
 	int64_t watchdog_again_ms; /* a device that could not be opened: not before this */
 	struct notify notify;

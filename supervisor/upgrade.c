@@ -96,9 +96,11 @@ void upgrade_exec(struct sup *s)
 	/* Runs on in the new program, which takes it over: one that hangs before that ends, and is
 	 * started again. */
 	alarm(2 * CHECK_MS / 1000);
+	privs_pass_network(&s->privs, true);
 	if (fits && exe >= 0)
 		execve(s->upgrade.path, s->argv, environment_with(entry));
 	log_error("upgrade: could not execute %s: %s", s->upgrade.path, strerror(errno));
+	privs_pass_network(&s->privs, false);
 	alarm(0);
 	keep_over_exec(s->lock_fd, false);
 	keep_over_exec(s->data_lock_fd, false);

@@ -3,7 +3,7 @@
 include tests/fetch/fetch.mk
 
 # Test programs are offered every archive, and the linker takes what they use.
-ALL_A    := $(SUP_A) $(FENCE_A) $(API_A) $(SETUP_A) $(ETCD_A) $(CTL_A) $(FILES_A) $(A_WORKER)
+ALL_A    := $(SUP_A) $(FENCE_A) $(API_A) $(SETUP_A) $(VIP_A) $(ETCD_A) $(CTL_A) $(FILES_A) $(A_WORKER)
 ALL_LIBS  = -Wl$(comma)--start-group $(ALL_A) -Wl$(comma)--end-group $(LIBS_EXT) $(LIBS_PQ) $(LIBS_MHD) $(LIBS_CAP) -lm
 
 # Each tests/unit/AREA/test_NAME.c becomes the program build/san/tests/unit/test_NAME.
@@ -182,10 +182,10 @@ bench-pg-upgrade-faults: deps-install ## each fault in each phase of a major upg
 	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pg17.ready
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/pg_upgrade_faults.py $(if $(PHASES),--phases $(PHASES)) $(if $(FAULTS),--faults $(FAULTS))
 .PHONY: bench-pg-upgrade bench-pg-upgrade-faults
-bench-node-loss: ## time without writes when the leader's machine of a cluster of pgregent init is lost; as root; RUNS=100 TTL=10 REPLICA=1 REST=60
+bench-node-loss: ## time without writes when the leader's machine of a cluster of pgregent init is lost; as root; RUNS=100 VIP=1 POOLER=1 TTL=10 REPLICA=1 REST=60
 	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) deps-install
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/node_loss.py $(if $(RUNS),--runs $(RUNS)) $(if $(TTL),--ttl $(TTL)) $(if $(REPLICA),--replica) \
-		$(if $(REST),--rest $(REST))
+		$(if $(REST),--rest $(REST)) $(if $(VIP),--vip) $(if $(POOLER),--pooler)
 .PHONY: bench-node-loss
 bench-restore: deps-install ## a restore of three members beside pgBackRest alone; MEGABYTES=1000
 	@$(MAKE) --no-print-directory SAN=0 all

@@ -170,7 +170,7 @@ static void shutdown_say(struct worker *w)
 static void shutdown_step(void *arg)
 {
 	struct worker *w = arg;
-	if (!w->shutdown_scripts && !w->store.touch_running)
+	if (!w->shutdown_scripts && !w->store.touch_running && !vip_holds(&w->vip))
 		shutdown_say(w);
 }
 
@@ -178,8 +178,10 @@ static void on_shutdown_late(struct loop *l, void *arg)
 {
 	struct worker *w = arg;
 	(void)l;
-	log_warning("no longer waiting for the %s",
-		w->shutdown_scripts ? "callback" : "last write of the member key");
+	log_warning("no longer waiting for the %s", w->shutdown_scripts ? "callback"
+						    : w->store.touch_running
+							    ? "last write of the member key"
+							    : "release of the virtual IP");
 	shutdown_say(w);
 }
 
@@ -207,6 +209,7 @@ static void shutdown_done(struct worker *w, const struct ha_action *a)
 	w->shutdown_begun = true;
 	link_leaving(&w->g);
 	store_on_touched(&w->store, shutdown_step, w);
+	vip_shutdown(&w->vip, shutdown_step, w);
 	touch_member(w); /* now: what is on its way is waited for */
 	w->shutdown_scripts = control_callbacks_await(&w->server.pg, on_scripts_end, w);
 	shutdown_bound(w, w->shutdown_scripts ? LIMIT_ON_STOP_MS : LAST_WRITE_MS);

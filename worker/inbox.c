@@ -34,6 +34,7 @@ static void take_peer(struct worker *w, struct ipc_msg *m)
 		link_take_api(&w->g, fd);
 		config_send_api(&w->config);
 		break;
+	case ROLE_VIP: vip_link_take(&w->vip, fd); break;
 	default: close(fd); break;
 	}
 }
@@ -201,6 +202,7 @@ static void on_applied(void *arg)
 	struct worker *w = arg;
 	requests_settings(&w->requests);
 	pooler_configure(&w->pooler);
+	vip_configure(&w->vip);
 	citus_reconfigure(w->server.citus);
 }
 
@@ -264,6 +266,8 @@ void inbox_open(struct worker *w)
 		.respond = on_pooler_response,
 		.arg = w };
 	w->server.pooler = &w->pooler;
+	w->vip = (struct vip){ .g = &w->g, .store = &w->store, .pooler = &w->pooler };
+	w->explain.vip = &w->vip;
 	w->checks = (struct checks){ .g = &w->g,
 		.store = &w->store,
 		.server = &w->server,

@@ -64,6 +64,7 @@ static void after_turn(struct loop *l, void *arg)
 	replay_conflicts_follow(&w->server);
 	etcd_nodes_follow(&w->etcd_nodes);
 	pooler_follow(&w->pooler);
+	vip_follow(&w->vip);
 	citus_follow(w->server.citus, w->server.task == TASK_PROMOTE);
 	saved_follow(&w->explain);
 	postponed_follow(w);

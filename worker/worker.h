@@ -27,6 +27,7 @@ struct worker {
 	struct peers peers;
 	struct etcd_nodes etcd_nodes;
 	struct pooler pooler;
+	struct vip vip;
 	struct server server;
 	struct config config;
 	struct requests requests;

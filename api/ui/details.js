@@ -34,12 +34,21 @@ const pools = ({pooler}) => ['write', 'read'].filter(kind => pooler?.[kind]).map
   return `${kind} port ${p.port} ${state}${p.clients > 0 ? ` (clients: ${p.clients}, waiting: ${p.waiting})` : ''}`;
 });
 
-const ROWS = [['Lease', lease], ['DCS', dcs], ['Free for WAL', disk], ['Archive', archive], ['Verified', verification], ['Slots', slots], ['Pooler', pools]];
+const vip = ({vip: v}) => v?.held && `${v.address} (${v.interface})`;
+
+const ROWS = [['Lease', lease], ['DCS', dcs], ['Free for WAL', disk], ['Archive', archive], ['Verified', verification], ['Slots', slots], ['Pooler', pools],
+  ['Virtual IP', vip]];
+
+// All members report the same strings.
+function connectionRows(members) {
+  const strings = members.find(m => m.connection)?.connection.strings ?? [];
+  return strings.filter(s => s.string).map(s => [`Connect: ${s.driver}`, [s.string, `${s.note}${s.tested ? '' : ' Not tested with this driver.'}`]]);
+}
 
 export function showDetails(status) {
   const members = [...status.members.filter(leads), ...status.members.filter(m => !leads(m))];
   const linesOf = of => members.flatMap(m => [of(m, status)].flat().filter(Boolean).map(line => `${m.name}: ${line}`));
-  const rows = ROWS.map(([title, of]) => [title, linesOf(of)]).filter(([, lines]) => lines.length > 0);
+  const rows = ROWS.map(([title, of]) => [title, linesOf(of)]).filter(([, lines]) => lines.length > 0).concat(connectionRows(members));
   $('details-panel').hidden = rows.length === 0;
   show($('details'), rows.map(([title, lines]) => el('div', {}, el('dt', {}, title), lines.map(line => el('dd', {}, line)))));
 }

@@ -13,6 +13,7 @@
 #include "common/config/container.h"
 #include "common/config/env.h"
 #include "common/config/managed.h"
+#include "common/config/shared.h"
 #include "common/config/show.h"
 #include "common/core/limits.h"
 #include "common/core/log.h"
@@ -193,6 +194,7 @@ static enum err_code build(struct local_config *c, const char *text, struct err 
 		json_patch(next.tree, c->over);
 		legacy(next.tree);
 		managed_fill_raft(next.tree);
+		rc = shared_fill(next.tree, err);
 		if (c->base != NULL) {
 			container_fill_raft(next.tree, c->base);
 			container_fill_locale(next.tree, c->base);

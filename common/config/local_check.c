@@ -11,6 +11,8 @@
 #include "common/config/container.h"
 #include "common/config/local.h"
 #include "common/config/pooler.h"
+#include "common/config/shared.h"
+#include "common/config/vip.h"
 #include "common/core/buf.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
@@ -209,6 +211,21 @@ static void check_pooler(const json_t *tree, struct buf *found)
 	pooler_settings_done(&set);
 }
 
+static void check_vip(const json_t *tree, struct buf *found)
+{
+	struct vip_settings set;
+	struct err err = ERR_INIT;
+	if (vip_settings_read(tree, &set, &err) != ERR_OK)
+		add(found, "%s", err.text);
+}
+
+static void check_names(const json_t *tree, struct buf *found)
+{
+	struct err err = ERR_INIT;
+	if (shared_check_names("raft.names", json_path(tree, "raft.names"), &err) != ERR_OK)
+		add(found, "%s", err.text);
+}
+
 static void check_backup(const json_t *tree, struct buf *found)
 {
 	struct backup_settings set;
@@ -237,6 +254,8 @@ enum err_code local_check(const struct local_config *c, struct err *err)
 	check_store(c->tree, &found);
 	check_citus(c->tree, &found);
 	check_pooler(c->tree, &found);
+	check_vip(c->tree, &found);
+	check_names(c->tree, &found);
 	check_backup(c->tree, &found);
 	if (found.len > 0 || found.failed)
 		return err_set(err, ERR_INVAL, 0, "%s", buf_str(&found));

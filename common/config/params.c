@@ -34,6 +34,21 @@ json_t *params_get(const json_t *set, const char *name)
 	return NULL;
 }
 
+json_t *params_over_defaults(const json_t *set, const json_t *defaults)
+{
+	const char *name;
+	json_t *value;
+	if (json_object_size(defaults) == 0)
+		return json_incref((json_t *)set);
+	json_t *all = json_is_object(set) ? json_copy((json_t *)set) : json_object();
+	json_object_foreach((json_t *)defaults, name, value)
+	{
+		if (params_get(all, name) == NULL)
+			json_object_set(all, name, value);
+	}
+	return all;
+}
+
 /* A block of YAML ends in a line break, which belongs to no value. */
 static json_t *without_line_end(json_t *value)
 {

@@ -66,6 +66,8 @@ void params_pretty(const char *value, const char *vartype, const char *unit, str
 /* ---- helpers over sets ---- */
 
 json_t *params_get(const json_t *set, const char *name); /* borrowed; NULL = not there */
+/* A new reference to `set`, or to a copy that also has the defaults which it lacks. */
+json_t *params_over_defaults(const json_t *set, const json_t *defaults);
 /* Takes the reference of value; a text loses the line breaks at its end. Replaces under the
  * spelling that is there. */
 MUST_USE bool params_set_new(json_t *set, const char *name, json_t *value);

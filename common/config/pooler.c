@@ -100,6 +100,11 @@ static enum err_code read_login(const json_t *tree, struct pooler_settings *set,
 	set->sslrootcert = json_path_text(login, "sslrootcert");
 	set->sslcert = json_path_text(login, "sslcert");
 	set->sslkey = json_path_text(login, "sslkey");
+	set->by_certificate = str_eq_nocase(json_path_str(login, "method"), "cert");
+	if (set->by_certificate && (set->sslcert == NULL || set->sslkey == NULL))
+		return err_set(err, ERR_INVAL, 0,
+			"pooler.authentication.method \"cert\": only password is allowed without "
+			"sslcert and sslkey");
 	if (set->password == NULL)
 		return err_set(err, ERR_INVAL, 0, "pooler.authentication.password is not defined.");
 	if (strlen(set->password) > PASSWORD_MAX)
@@ -155,6 +160,9 @@ enum err_code pooler_settings_read(const json_t *tree, struct pooler_settings *o
 	out->drain_ms = drain_s * 1000;
 	out->read_max_lag = rc == ERR_OK ? lag_mb * 1024 * 1024 : 0;
 	out->allow_superusers = dynamic_bool(section, "allow_superusers", false);
+	out->use_pg_hba = dynamic_bool(section, "use_pg_hba", false);
+	out->limit_connections = dynamic_bool(section, "limit_connections", false);
+	out->list_databases = dynamic_bool(section, "list_databases", false);
 	if (rc != ERR_OK)
 		pooler_settings_done(out);
 	return rc;
@@ -164,6 +172,25 @@ void pooler_settings_done(struct pooler_settings *set)
 {
 	json_decref(set->section);
 	*set = (struct pooler_settings){ .drain_ms = POOLER_DEFAULT_DRAIN_S * 1000 };
+}
+
+void pooler_amend_pg_hba(const json_t *tree, json_t *postgresql)
+{
+	struct pooler_settings set;
+	struct err err = ERR_INIT;
+	json_t *rules = json_object_get(postgresql, "pg_hba");
+	if (pooler_settings_read(tree, &set, &err) == ERR_OK && set.by_certificate &&
+		json_array_size(rules) > 0) {
+		AUTO(buf) rule = BUF_INIT(LIMIT_PATH);
+		buf_adds(&rule, "hostssl all ");
+		buf_add_quoted(&rule, '"', set.user);
+		buf_adds(&rule, " all cert");
+		json_t *amended = json_pack("[s]", buf_str(&rule));
+		if (json_array_extend(amended, rules) == 0)
+			json_object_set(postgresql, "pg_hba", amended);
+		json_decref(amended);
+	}
+	pooler_settings_done(&set);
 }
 
 enum err_code pooler_find_program(const json_t *tree, char out[static LIMIT_PATH], struct err *err)

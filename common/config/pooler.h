@@ -22,7 +22,9 @@ struct pooler_settings {
 	} listen[POOL_COUNT];
 	const char *user, *password;
 	const char *sslmode, *sslrootcert, *sslcert, *sslkey; /* NULL = not set */
-	bool allow_superusers;
+	bool by_certificate; /* the password serves only for the agent's own sessions at PgBouncer
+			      */
+	bool allow_superusers, use_pg_hba, limit_connections, list_databases;
 	int64_t drain_ms;
 	int64_t read_max_lag; /* bytes; 0 = any */
 };
@@ -33,5 +35,7 @@ MUST_USE enum err_code pooler_settings_read(
 void pooler_settings_done(struct pooler_settings *set);
 MUST_USE enum err_code pooler_find_program(
 	const json_t *tree, char out[static LIMIT_PATH], struct err *err);
+/* Puts the rule for a pooler that logs in with a certificate first in pg_hba of the section. */
+void pooler_amend_pg_hba(const json_t *tree, json_t *postgresql);
 /* A value of pooler.parameters as PgBouncer reads it. False: it is no scalar, or too long. */
 MUST_USE bool pooler_parameter_text(const json_t *value, char out[static LIMIT_PATH]);

@@ -53,7 +53,8 @@ json_t *saved_settings_describe(const json_t *tree, const json_t *dynamic, const
 	static const char *const top[] = { "scope", "name", "raft", "log", "restapi", "ctl",
 		"postgresql", "backup", "bootstrap", NULL };
 	static const char *const below[] = { "listen", "connect_address", "bin_dir", "data_dir",
-		"pgpass", "use_unix_socket", "authentication", "parameters", NULL };
+		"pgpass", "use_unix_socket", "authentication", "parameters", "default_parameters",
+		NULL };
 	static const char *const of_schedule[] = { "interval", "full_interval", "start_time",
 		"retention", "max_age", "timeout", "fetch_timeout", "verify_interval", NULL };
 	const json_t *postgresql = json_object_get(tree, "postgresql");

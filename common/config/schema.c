@@ -348,6 +348,8 @@ const struct schema_row schema_rows[] = {
 	OPT("raft.password", TEXT, ABOUT(RELOAD, "the same on all nodes: any node that has it can join, read and write. Needed unless all addresses are loopback", .values = "12 characters or more")),
 	OPT("raft.managed", BOOL, ABOUT(AGENT, "written by `pgregent init` and `join`: the partners are read from the DCS, and the node issues its own certificates ([nodes.md](nodes.md)). It replaces `partner_addrs` and `password`")),
 	OPT("raft.certificate_lifetime", NUMBER, .unit = "s", .min = CERTIFICATE_MIN_S, .max = CERTIFICATE_MAX_S, ABOUT(RELOAD, "with `managed`: how long this node's certificates are valid. They are renewed after half of that time", .by_default = DEFAULT_AS_TEXT(CERTIFICATE_DEFAULT_DAYS) "d")),
+	OPT("raft.names", ANY, ABOUT(RELOAD, "with `managed`: further host names and addresses in this node's certificates for PostgreSQL, the pooler and the REST API", .values = "list, or a text with commas")),
+	ALSO("raft.overridden", TEXT, .old = true), /* set by shared_apply() */
 	ALSO("raft.voters", INT, .old = true), /* set by managed_fill_raft() */
 	ALSO("raft.learner", BOOL, .old = true), /* the same */
 	ALSO("raft.nodes", MAP, .old = true), /* the same */
@@ -377,6 +379,7 @@ const struct schema_row schema_rows[] = {
 	REQ("postgresql", SECTION),
 	REQ("postgresql.listen", CHECK, .check = check_listen_many, ABOUT(RESTART, "`listen_addresses` and `port` of PostgreSQL", .values = "HOST[,HOST]:PORT")),
 	REQ("postgresql.connect_address", CHECK, .check = check_connect_address, ABOUT(RELOAD, "where the other members reach PostgreSQL", .values = "HOST:PORT", .by_default = "from `listen`")),
+	OPT("postgresql.default_parameters", MAP, ABOUT(RELOAD, "settings of PostgreSQL for this node that apply unless `parameters` has them, here or in the dynamic configuration", .values = "map")),
 	OPT("postgresql.proxy_address", CHECK, .check = check_connect_address, ABOUT(RELOAD, "address of a connection pooler; published in the member key", .values = "HOST:PORT")),
 	REQ("postgresql.authentication", SECTION),
 	REQ("postgresql.authentication.replication", SECTION),
@@ -426,9 +429,18 @@ const struct schema_row schema_rows[] = {
 	OPT("pooler.authentication.sslrootcert", TEXT, ABOUT(RELOAD, "the authorities of PostgreSQL's certificates", .values = "file")),
 	OPT("pooler.authentication.sslcert", TEXT, ABOUT(RELOAD, "client certificate of those connections", .values = "file")),
 	OPT("pooler.authentication.sslkey", TEXT, ABOUT(RELOAD, "its key", .values = "file")),
+	OPT("pooler.authentication.method", ENUM, .words = "password|cert", ABOUT(RELOAD, "with `cert` the role logs in to PostgreSQL with `sslcert`, and the agent adds that rule to `postgresql.pg_hba`", .by_default = "password")),
+	OPT("pooler.use_pg_hba", BOOL, ABOUT(RELOAD, "PgBouncer admits only the clients that `postgresql.pg_hba` admits with a password")),
+	OPT("pooler.limit_connections", BOOL, ABOUT(RELOAD, "the poolers share `max_connections` among themselves and the databases")),
+	OPT("pooler.list_databases", BOOL, ABOUT(RELOAD, "PgBouncer before 1.22 is given the names of the databases, so that a mistyped one gets an error")),
 	OPT("pooler.allow_superusers", BOOL, ABOUT(RELOAD, "superusers and replication roles may log in through the poolers. The primary's value counts")),
 	OPT("pooler.parameters", MAP, ABOUT(RELOAD, "settings of PgBouncer's section `[pgbouncer]`, for both ports", .values = "map")),
 	OPT("pooler.program", TEXT, ABOUT(RELOAD, "PgBouncer 1.18 or later. A change restarts it and disconnects its clients", .values = "file", .by_default = "`pgbouncer` in `PATH` or `/usr/sbin`")),
+
+	OPT("vip", SECTION),
+	REQ("vip.address", TEXT, ABOUT(RELOAD, "the virtual IP, the same on all members", .values = "IPv4 or IPv6 address")),
+	OPT("vip.interface", TEXT, ABOUT(RELOAD, "the network interface that gets it", .by_default = "the one in whose subnet it is")),
+	OPT("vip.follows", ENUM, .words = "leader|pooler", ABOUT(RELOAD, "with `pooler` the address stays at a switchover, and applications use the pooler's port", .by_default = "leader")),
 
 	OPT("backup", SECTION),
 	REQ("backup.repository", TEXT, ABOUT(RELOAD, "where pgBackRest stores backups and WAL. All members must share a directory", .values = "absolute path, or `s3://BUCKET/PATH`")),

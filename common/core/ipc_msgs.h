@@ -11,6 +11,7 @@ enum ipc_role {
 	ROLE_WORKER,
 	ROLE_FILES,
 	ROLE_API,
+	ROLE_VIP,
 	ROLE_COUNT,
 };
 
@@ -308,6 +309,13 @@ struct msg_notify {
 struct msg_upgrade {
 	char path[1024]; /* "" = the same file */
 };
+/* An order for the virtual IP, or its state. Values: vip_contract.h. */
+struct msg_vip {
+	uint32_t op, present;
+	int64_t until_ms;
+	char address[48], interface[16];
+	char failure[240]; /* "" = none */
+};
 /* An order for one PgBouncer, or its state. Values: pooler_contract.h. */
 struct msg_pooler {
 	uint32_t pool, op;
@@ -470,7 +478,10 @@ struct msg_empty {
 		RM(ROLE_SUPERVISOR) | RM(ROLE_FILES) | RM(ROLE_API) | RM(ROLE_DEADMAN),            \
 		MSG_NO_PAYLOAD, 0)                                                                 \
 	X(POOLER_ORDER, RM(ROLE_WORKER), RM(ROLE_SUPERVISOR), struct msg_pooler, 1)                \
-	X(POOLER_STATE, RM(ROLE_SUPERVISOR), RM(ROLE_WORKER), struct msg_pooler, 0)
+	X(POOLER_STATE, RM(ROLE_SUPERVISOR), RM(ROLE_WORKER), struct msg_pooler, 0)                \
+	X(VIP_START, RM(ROLE_WORKER), RM(ROLE_SUPERVISOR), MSG_NO_PAYLOAD, 0)                      \
+	X(VIP_ORDER, RM(ROLE_WORKER), RM(ROLE_VIP), struct msg_vip, 0)                             \
+	X(VIP_STATE, RM(ROLE_VIP), RM(ROLE_WORKER), struct msg_vip, 0)
 
 enum msg_type {
 	MSG_NONE = 0,

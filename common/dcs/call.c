@@ -34,6 +34,7 @@ static const struct row {
 	[DCS_DELETE_SYNC] = { "delete sync", "sync", DCS_ACT_DELETE },
 	[DCS_SET_PG_UPGRADE] = { "pg_upgrade", "pg_upgrade", DCS_ACT_PUT },
 	[DCS_SET_REPOSITORY] = { "repository", "repository", DCS_ACT_PUT },
+	[DCS_SET_VIP] = { "vip", "vip", DCS_ACT_PUT },
 	[DCS_SET_RESTORE] = { "restore", "restore", DCS_ACT_PUT },
 	[DCS_SET_OPERATION] = { "operation", "operation", DCS_ACT_PUT },
 	[DCS_DELETE_CLUSTER] = { "delete cluster", "", DCS_ACT_CLEAR },

@@ -66,6 +66,7 @@ enum dcs_op_kind {
 	DCS_SET_RESTORE,
 	DCS_SET_OPERATION,
 	DCS_SET_REPOSITORY,
+	DCS_SET_VIP,
 	DCS_DELETE_CLUSTER, /* ctl remove: every key below the prefix */
 	DCS_OP_COUNT,
 };

@@ -406,6 +406,20 @@ static void decode_repository(struct cluster *c, const struct dcs_kv *kv)
 	c->repository.version = kv->version;
 }
 
+/* A value that is not understood counts as held. */
+static void decode_vip(struct cluster *c, const struct dcs_kv *kv)
+{
+	json_auto_t *v = json_read(kv->value, kv->value_len, NULL);
+	struct vip_key key = { .released = json_is_true(json_object_get(v, "released")),
+		.served = json_is_true(json_object_get(v, "served")),
+		.holder_id = key_number(v, "id", INT64_MAX),
+		.lease_ms = key_number(v, "lease_ms", VIP_LEASE_MAX_MS) };
+	if (key_text(v, "member", key.member, sizeof(key.member)) &&
+		key_text(v, "address", key.address, sizeof(key.address)))
+		c->vip = key;
+	c->vip.version = kv->version;
+}
+
 static void decode_member_slots(struct member *m, const json_t *value)
 {
 	const char *name;
@@ -519,6 +533,8 @@ static void decode_one(struct cluster *c, const struct dcs_kv *kv)
 			c->config_present = c->config_unreadable = true;
 		else if (strcmp(k, "operation") == 0)
 			decode_operation(c, &there);
+		else if (strcmp(k, "vip") == 0)
+			decode_vip(c, &there);
 		return;
 	}
 	if (strcmp(k, "leader") == 0)
@@ -547,6 +563,8 @@ static void decode_one(struct cluster *c, const struct dcs_kv *kv)
 		decode_restore(c, kv);
 	else if (strcmp(k, "operation") == 0)
 		decode_operation(c, kv);
+	else if (strcmp(k, "vip") == 0)
+		decode_vip(c, kv);
 	else if (str_starts(k, "members/") && strchr(k + 8, '/') == NULL && k[8] != '\0' &&
 		 strlen(k + 8) < LIMIT_NAME) {
 		if (c->member_count < LIMIT_MEMBERS)

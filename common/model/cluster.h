@@ -11,6 +11,7 @@
 #include "common/model/restore.h"
 #include "common/model/service.h"
 #include "common/model/slot_state.h"
+#include "common/model/vip_key.h"
 
 /* Effective tags: the boolean, when given, beats the priority. */
 struct tags {
@@ -163,6 +164,7 @@ struct cluster {
 	struct restore restore;
 	struct operation_lock operation;
 	struct cluster_repository repository;
+	struct vip_key vip;
 	/* members, sorted by name */
 	struct member *members; /* owned */
 	unsigned member_count;

@@ -2,8 +2,11 @@
 #pragma once
 
 /* In raft.data_dir: {"partner_addrs": [HOST:PORT, ...], "voters": N, "learner": BOOL,
- * "nodes": {HOST:PORT: {"name": NAME, "witness": BOOL}}}. pgregent-store writes it. */
+ * "nodes": {HOST:PORT: {"name": NAME, "witness": BOOL, "postgres": PORT}}}. pgregent-store writes
+ * it. */
 #define RAFT_PARTNERS_FILE "partners.json"
+/* In raft.data_dir: the settings of pgregent set; see common/config/shared.h. */
+#define SHARED_FILE "shared.json"
 /* In raft.data_dir, from pgregent init --adopt until the agent has first read the DCS. */
 #define MANAGED_ADOPTING_FILE "adopt-running"
 

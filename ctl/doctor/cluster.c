@@ -204,6 +204,19 @@ static void check_replicas(struct doctor *d, bool synchronous)
 			standbys == 0 ? "no" : "only one");
 }
 
+static void check_poolers(struct doctor *d)
+{
+	size_t index;
+	json_t *m;
+	json_array_foreach(json_object_get(d->status, "members"), index, m)
+	{
+		const char *version = json_path_str(m, "pooler.write.version");
+		if (version != NULL && strverscmp(version, "1.21") < 0)
+			checks_found(d->doc, FINDING_NO_PREPARED_STATEMENTS, member_str(m, "name"),
+				"PgBouncer %s cannot serve prepared statements", version);
+	}
+}
+
 void doctor_check_cluster(struct doctor *d)
 {
 	bool synchronous = !str_eq(json_path_str(d->status, "settings.synchronous_mode"), "off");
@@ -211,6 +224,7 @@ void doctor_check_cluster(struct doctor *d)
 	check_clocks(d);
 	check_postgres_versions(d);
 	check_agent_versions(d);
+	check_poolers(d);
 	if (nodes > 0 && nodes < EMBEDDED_NODES_MIN)
 		checks_found(d->doc, FINDING_ETCD_TOO_FEW, NULL,
 			"the embedded etcd has %lld node%s", nodes, nodes == 1 ? "" : "s");

@@ -262,6 +262,26 @@ static void print_poolers(const json_t *status)
 	}
 }
 
+static void print_vip(const json_t *status)
+{
+	AUTO(buf) text = BUF_INIT(SCREEN_BYTES);
+	const char *address = NULL;
+	size_t index;
+	json_t *m;
+	json_array_foreach(json_object_get(status, "members"), index, m)
+	{
+		address = address != NULL ? address : json_path_str(m, "vip.address");
+		if (json_is_true(json_path(m, "vip.held")))
+			buf_addf(&text, "%s%s on %s (%s)", text.len > 0 ? ", " : "",
+				json_path_or_empty(m, "vip.address"), member_str(m, "name"),
+				json_path_or_empty(m, "vip.interface"));
+	}
+	if (address != NULL && text.len == 0)
+		buf_addf(&text, "%s is on no member that responds", address);
+	if (address != NULL)
+		text_paragraph(COLOUR_NONE, "Virtual IP:", INDENT, buf_str(&text));
+}
+
 static void print_status(const json_t *status)
 {
 	const json_t *leader = status_member(status, json_path_str(status, "leader"));
@@ -279,6 +299,7 @@ static void print_status(const json_t *status)
 	print_verification(status, leader);
 	print_slots(leader);
 	print_poolers(status);
+	print_vip(status);
 }
 
 static double status_interval(const struct args *a)

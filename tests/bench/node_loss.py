@@ -1,27 +1,29 @@
 #!/usr/bin/python3
 """Time without writes when the leader's machine loses power, in a cluster that pgregent init and join have made on three machines.
+A client on a fourth host has an open connection with the printed string; --vip and --pooler are passed to pgregent init.
 With --replica the machine of the etcd leader, a replica, is lost instead, and the primary must keep its leader key.
-Root is needed. PGREGENT_BUILD names the directory of the programs. The exit status is 1 if p99 is 10 s or more, or a commit is lost."""
+Root is needed. PGREGENT_BUILD names the directory of the programs. The exit status is 1 if a commit is lost,
+two machines had the virtual IP, or a bound after the promotion is missed."""
 import argparse
 import contextlib
-import itertools
+import datetime
 import math
 import os
 import pathlib
 import random
+import re
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 sys.path.insert(0, os.path.join(ROOT, "tests", "integration", "lib"))
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
-from namespaces.machines import (Machine, create_application, etcdctl, insert, leader_key, machines_on_bridge, three_commands,  # noqa: E402
-                                 wait_cluster)
+from features.one_address import VIP, AddressLog, Application, install_authorities, printed_string  # noqa: E402
+from namespaces.machines import CONFIG, Machine, create_application, etcdctl, leader_key, machines_on_bridge, wait_cluster  # noqa: E402
 from basics.util import remove_tree, wait_until  # noqa: E402
 
-BOUND_S = 10
+BOUNDS_S = {"first commit after the promotion": 3, "address after the promotion": 0.5}
 # A new cluster has work that does not recur, so the measurement at rest begins later.
 SETTLE_S = 30
 
@@ -50,31 +52,49 @@ def print_cost_at_rest(machines: list[Machine], leader: Machine, seconds: int) -
         print(f"at rest, {program} on {m.name} ({role}): {(cpu_ms(m, program) - used) * 60 / seconds:.0f} ms of CPU a minute")
 
 
-def lose_machine(machines: list[Machine], replica: bool, numbers: Iterator[int], written: list[int]) -> float:
-    def write(to: list[Machine]) -> bool:
-        n = next(numbers)
-        if done := insert(to, n):
-            written.append(n)
-        return done
+def last_promotion(machines: list[Machine]) -> float:
+    times = [t for m in machines for t in re.findall(r"^(\S+ \S+) UTC .*ready to accept connections", m.logged(), re.M)]
+    return datetime.datetime.fromisoformat(max(times) + "+00:00").timestamp()
+
+
+def lose_machine(machines: list[Machine], replica: bool, app: Application, addresses: AddressLog) -> dict[str, float]:
     leader = wait_cluster(machines, "Quorum Standby")
     wait_until(lambda: leader.run("pgregent", "nodes").stdout.count("yes   runs") == 3, 120, "all etcd members run", every=0.5)
     # The agents move the etcd leadership off the primary's machine, at most once a minute.
     wait_until(lambda: not is_etcd_leader(leader), 120, "the etcd leader is on another machine", every=0.5)
     lost = next(m for m in machines if is_etcd_leader(m)) if replica else leader
-    others, key = [m for m in machines if m is not lost], leader_key(leader)
+    key = leader_key(leader)
+    app.wait_commit()
     # The loss falls on a random moment between two renewals of the lease.
-    until = time.monotonic() + random.uniform(1, 3)
-    while time.monotonic() < until:
-        assert write([leader])
-    start = time.monotonic()
+    time.sleep(random.uniform(1, 3))
+    start = time.time()
     lost.power_off()
-    wait_until(lambda: write(others), 120, "a write on another machine", every=0.03)
-    gap = time.monotonic() - start
     if replica:
         wait_until(lambda: len(leader.members()) == 2, 120, "the member key of the replica expires", every=0.5)
         assert leader_key(leader) == key, "the primary has lost its leader key"
-    lost.reboot()
-    return gap
+    app.wait_commit(120)
+    commits = [start] + [t for t in app.commits if t > start]
+    gap, resumed = max((after - before, after) for before, after in zip(commits, commits[1:]))
+    result = {"without writes": gap}
+    if not replica:
+        result["first commit after the promotion"] = resumed - last_promotion(machines)
+    if not replica and addresses.spans and addresses.spans[-1][1] > start:
+        result["address after the promotion"] = addresses.spans[-1][1] - last_promotion(machines)
+    lost.power_on()
+    addresses.watch(lost)
+    lost.start("pgregent", CONFIG)
+    return result
+
+
+def summarize(results: list[dict[str, float]]) -> bool:
+    """False: a bound is missed."""
+    within = True
+    for name in dict.fromkeys(name for result in results for name in result):
+        times = sorted(result[name] for result in results if name in result)
+        p50, p99 = (times[math.ceil(len(times) * share) - 1] for share in (0.5, 0.99))
+        print(f"{name}, {len(times)} runs: min {times[0]:.2f} s, p50 {p50:.2f} s, p99 {p99:.2f} s, max {times[-1]:.2f} s")
+        within = within and times[-1] <= BOUNDS_S.get(name, math.inf)
+    return within
 
 
 def main() -> int:
@@ -82,31 +102,39 @@ def main() -> int:
     parser.add_argument("--runs", type=int, default=100)
     parser.add_argument("--ttl", type=int, help="instead of the one that init sets")
     parser.add_argument("--replica", action="store_true")
+    parser.add_argument("--vip", action="store_true")
+    parser.add_argument("--pooler", action="store_true")
     parser.add_argument("--rest", type=int, metavar="SECONDS", help="first measure the CPU time of the idle cluster for this long")
     args = parser.parse_args()
     base = tempfile.mkdtemp(prefix="pgregent-node-loss.", dir="/tmp")
     print("logs: " + base)
-    gaps: list[float] = []
-    written: list[int] = []
-    numbers = itertools.count()
+    results: list[dict[str, float]] = []
+    addresses = AddressLog()
     with machines_on_bridge(base, 3) as machines:
+        for m in machines:
+            install_authorities(m)
+            addresses.watch(m)
         began = time.monotonic()
-        leader = three_commands(machines)
+        token = machines[0].init_cluster(*["--vip", VIP] * args.vip, *["--pooler"] * args.pooler)
+        for m in machines[1:]:
+            m.join(token)
+        leader = wait_cluster(machines, "Quorum Standby")
         print(f"from init to a leader with two streaming quorum standbys: {time.monotonic() - began:.1f} s")
         create_application(leader)
         if args.rest:
             print_cost_at_rest(machines, leader, args.rest)
         if args.ttl:
             leader.ok("pgregentctl", "edit-config", "--force", "--set", f"ttl={args.ttl}")
-        for run in range(args.runs):
-            gaps.append(lose_machine(machines, args.replica, numbers, written))
-            print(f"run {run + 1}: {gaps[-1]:.2f} s", flush=True)
-        lost = set(written) - set(map(int, wait_cluster(machines, "Quorum Standby").sql("SELECT n FROM t").split()))
-    gaps.sort()
-    p50, p99 = (gaps[math.ceil(len(gaps) * share) - 1] for share in (0.5, 0.99))
-    print(f"{len(gaps)} runs: min {gaps[0]:.2f} s, p50 {p50:.2f} s, p99 {p99:.2f} s, max {gaps[-1]:.2f} s")
-    print(f"{len(lost)} of {len(written)} commits lost")
-    if p99 >= BOUND_S or lost:
+            wait_until(lambda: f"tcp_user_timeout={args.ttl * 375}&" in printed_string(leader), 30, "the string has the new ttl")
+        with Application(printed_string(leader)) as app:
+            for run in range(args.runs):
+                results.append(lose_machine(machines, args.replica, app, addresses))
+                print(f"run {run + 1}: " + ", ".join(f"{name} {seconds:.2f} s" for name, seconds in results[-1].items()), flush=True)
+        lost = set(app.written) - set(map(int, wait_cluster(machines, "Quorum Standby").sql("SELECT n FROM t").split()))
+        overlaps = addresses.overlaps()
+    within = summarize(results)
+    print(f"{len(lost)} of {len(app.written)} commits lost" + f"; {len(overlaps)} times two machines had the address" * args.vip)
+    if not within or lost or overlaps:
         return 1
     remove_tree(base)
     return 0

@@ -46,6 +46,7 @@ static const struct section sections[] = {
 			"`parameters` are merged\nby name. What is said of `_primary` holds for "
 			"`_replica` and `_standby_leader`, too."),
 	SECTION("postgresql.", "postgresql, in the file alone"),
+	SECTION("vip.", "vip", .says = "See [virtual-ip.md](virtual-ip.md)."),
 	SECTION("pooler.", "pooler", .says = "See [pooler.md](pooler.md)."),
 	SECTION("backup.", "backup", .says = "See [backup.md](backup.md)."),
 	SECTION("watchdog.", "watchdog"),

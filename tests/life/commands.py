@@ -126,6 +126,14 @@ def edit_config(site: Site) -> Order:
     return ctl(site, "edit-config", "--force", "--quiet", "-p", "work_mem=" + value, record=record, promised=True, keeps_unlogged=True)
 
 
+def set_names(site: Site) -> Order:
+    """Each node renews its certificates, and reloads PostgreSQL and its pooler."""
+    name = f"db{site.step}.example.org"
+    return Order(site.any_node(), ["pgregent", "set", "--hostname", name], keeps_unlogged=True,
+                 succeeded=lambda command: command.ok or "the settings are stored" in command.output,
+                 effect=lambda: name in site.leader.run("pgregent", "set").stdout)
+
+
 def agent_upgrade(site: Site) -> Order:
     return ctl(site, "upgrade", keeps_unlogged=True)
 
@@ -319,4 +327,4 @@ def weights(site: Site) -> dict[Callable[[Site], Order | None], float]:
             restore_undo: 0.5 + 3 * restored, restore_finish: 0.5 + 4 * ("restore_keeps_old_data" in site.leader.look("status")),
             pg_upgrade: 0.7 if upgraded else 4, pg_upgrade_check: 0.5,
             pg_upgrade_back: 0.4 + 5 * upgraded, pg_upgrade_finish: 0.4 + 3 * upgraded, join: 1.5 + 8 * (len(site.nodes) < 3),
-            leave: 1.5 + 3 * (len(site.nodes) > 3), revoke_tokens: 0.3}
+            leave: 1.5 + 3 * (len(site.nodes) > 3), revoke_tokens: 0.3, set_names: 1}

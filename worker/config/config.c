@@ -173,9 +173,10 @@ static void merge_parameters(struct config *cf, json_t *pg)
 	struct err err = ERR_INIT;
 	json_t *merged = NULL;
 	AUTO(buf) notes = BUF_INIT(16384);
-	if (params_merge(json_path(cf->dynamic, "postgresql.parameters"),
-		    json_path(cf->local.tree, "postgresql.parameters"), &merged, &notes,
-		    &err) != ERR_OK) {
+	json_auto_t *shared = params_over_defaults(json_path(cf->dynamic, "postgresql.parameters"),
+		json_path(cf->local.tree, "postgresql.default_parameters"));
+	if (params_merge(shared, json_path(cf->local.tree, "postgresql.parameters"), &merged,
+		    &notes, &err) != ERR_OK) {
 		log_error("postgresql.parameters: %s", err.text);
 		return;
 	}
@@ -269,6 +270,7 @@ static void apply(struct config *cf)
 	tell_one_role(cf, pg);
 	warn_of_open_rest(cf);
 	backup_configure(cf->server, pg);
+	pooler_amend_pg_hba(cf->local.tree, pg);
 	amend_in_container(cf, pg);
 	json_decref(cf->pg_section);
 	cf->pg_section = pg;

@@ -72,6 +72,9 @@ void detect_config(struct explain *ex)
 		condition_holds(&ex->conditions, CONDITION_SETTING_REJECTED,
 			.setting = json_object_iter_key(refused),
 			.reason = json_path_str(json_object_iter_value(refused), "note"));
+	if (json_path_text(ex->g->tree, "raft.overridden") != NULL)
+		condition_holds(&ex->conditions, CONDITION_SHARED_SETTING_OVERRIDDEN,
+			.setting = json_path_text(ex->g->tree, "raft.overridden"));
 	if (cf->file_error[0] != '\0')
 		condition_holds(
 			&ex->conditions, CONDITION_CONFIG_FILE_INVALID, .reason = cf->file_error);

@@ -1,5 +1,6 @@
 /* Conditions of this node's PgBouncer processes. Where both have one, that of the write port is
  * reported. Worker process. */
+#include "common/core/str.h"
 #include "worker/explain/explain.h"
 
 #define WAIT_MAX_S 10 /* longer than a pause of the agent's own */
@@ -51,6 +52,11 @@ void detect_pooler(struct explain *ex)
 	if (writes->refused[0] != '\0')
 		condition_holds(&ex->conditions, CONDITION_POOLER_PARAMETERS_REFUSED,
 			.reason = writes->refused);
+	if (pooler_connections_needed(pl) > writes->route.max_connections &&
+		str_eq(writes->route.server.member, ex->g->welcome.name))
+		condition_holds(&ex->conditions, CONDITION_POOLER_CAN_EXHAUST,
+			.count = pooler_connections_needed(pl),
+			.limit = writes->route.max_connections);
 	if (!detect_outage(&ex->conditions, writes) && pool_wanted(reads))
 		(void)detect_outage(&ex->conditions, reads);
 }

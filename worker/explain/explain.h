@@ -8,6 +8,7 @@
 #include "worker/peers/etcd_nodes.h"
 #include "worker/peers/reports.h"
 #include "worker/requests/requests.h"
+#include "worker/vip/vip.h"
 
 #define EXPLAIN_WAITERS 4 /* pgregent-api has one request of each kind under way */
 
@@ -77,6 +78,7 @@ struct explain {
 	const struct config *config;
 	struct requests *requests;
 	struct etcd_nodes *etcd_nodes;
+	const struct vip *vip;
 	const struct ha_view *view; /* of the last decision */
 
 	struct conditions conditions;
@@ -132,6 +134,7 @@ void detect_service(struct explain *ex);
 void detect_etcd_nodes(struct explain *ex);
 void detect_citus(struct explain *ex);
 void detect_pooler(struct explain *ex);
+void detect_vip(struct explain *ex);
 bool detect_pg_upgrade(struct explain *ex); /* true: it is why PostgreSQL does not serve */
 void pg_upgrade_changes(struct explain *ex, const struct cluster *c, bool first);
 bool detect_restore(struct explain *ex); /* the same */

@@ -2,6 +2,7 @@
  * are built only on request, so a node that nobody asks pays nothing for them. Worker process. */
 #include <string.h>
 
+#include "common/config/connection.h"
 #include "common/core/clock.h"
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/ext/json.h"
@@ -186,6 +187,9 @@ static json_t *member_report(const struct explain *ex)
 	json_object_set_new(out, "service_checks", service_checks_report(ex->server));
 	json_object_set_new(out, "etcd_nodes", etcd_nodes_describe(ex->etcd_nodes));
 	json_object_set_new(out, "pooler", pooler_describe(ex->server->pooler));
+	json_object_set_new(out, "vip", vip_describe(ex->vip));
+	json_object_set_new(out, "connection",
+		connection_describe(ex->g->tree, ex->store->c, ex->g->set.ttl_ms));
 	return out;
 }
 

@@ -107,6 +107,9 @@ int oneshot_launch(const char *path)
 	if (dcs_choose(c.tree, backend, others, sizeof(others), &err) == ERR_OK &&
 		str_eq(backend, "raft"))
 		printf("store=raft\n"); /* the supervisor starts it */
+	if (json_object_get(c.tree, "vip") != NULL ||
+		json_is_true(json_path(c.tree, "raft.managed")))
+		printf("vip=possible\n");
 	printf("data_dir=%s\nscope=%s\nname=%s\n", dir, json_path_str(c.tree, "scope"),
 		json_path_str(c.tree, "name"));
 	local_done(&c);

@@ -7,7 +7,7 @@ const char options_usage[] =
 	"usage: pgregent [-h] [--version] [--validate-config | --generate-sample-config |\n"
 	"                --generate-config | --explain-config] [--dsn DSN]\n"
 	"                [--ignore-listen-port] [--print] [configfile]\n"
-	"       pgregent init | join | token | nodes | leave [--help]\n"
+	"       pgregent init | join | token | nodes | set | leave [--help]\n"
 	"\n"
 	"  init                      create a cluster with this machine as its first node\n"
 	"  join TOKEN                add this machine to a cluster\n"

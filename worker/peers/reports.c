@@ -52,7 +52,7 @@ void peer_reports_refresh(struct peer_reports *all, struct worker_base *g, const
 void peer_reports_merge(const struct peer_reports *all, json_t *status)
 {
 	static const char *const keys[] = { "dcs", "disk", "archive", "verification", "slots",
-		"pooler" };
+		"pooler", "vip" };
 	for (unsigned i = 0; i < ARRAY_LEN(all->rows); i++) {
 		const struct peer_report *row = &all->rows[i];
 		int64_t age_ms = clock_boot_ms() - row->received_ms;

@@ -78,7 +78,10 @@ static void enable_role(struct auth_role *a)
 	declare_role(a, &block);
 	buf_adds(&block, "BEGIN EXECUTE format('ALTER ROLE %I SET search_path = pg_catalog', r);"
 			 " EXECUTE format('ALTER ROLE %I LOGIN PASSWORD %L', r, ");
-	sql_add_literal(&block, a->pooler->set.password);
+	if (a->pooler->set.by_certificate)
+		buf_adds(&block, "NULL::text");
+	else
+		sql_add_literal(&block, a->pooler->set.password);
 	buf_adds(&block, "); END");
 	run_block(a, &a->catalog, &block);
 }

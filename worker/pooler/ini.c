@@ -18,6 +18,8 @@
 #include "worker/pooler/parts.h"
 
 #define USERS_FILE	  "pgbouncer-users.txt"
+#define HBA_FILE	  "pgbouncer-hba.conf"
+#define LISTED_MAX	  1000
 #define INI_BYTES	  (256 * 1024)
 #define MARK_PREFIX	  "pgregent-"
 #define MARK_DATA	  "_"
@@ -114,20 +116,71 @@ static void add_timeouts(const struct pool *pool, struct buf *out)
 		(long long)(timeout_ms / 2000 + 1));
 }
 
-/* auth_user stands in the line of the databases, because a reload changes it only there. template1
- * has none: even a failed login would leave a connection to it, which blocks CREATE DATABASE. */
+static bool is_plain_name(const char *name)
+{
+	static const char plain[] =
+		"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.";
+	return name != NULL && name[strspn(name, plain)] == '\0' && !str_eq(name, "pgbouncer");
+}
+
+/* auth_user stands in the line of each database, because a reload changes it only there. */
+static void add_database(const struct pool *pool, const char *name, struct buf *out)
+{
+	const struct pool_server *server = &pool->route.server;
+	buf_addf(out, "\n%s = host=%s port=%s auth_user=", name, server->host, server->port);
+	buf_add_quoted(out, '\'', pool->pooler->set.user);
+}
+
+/* template1 has no auth_user: even a failed login would leave a connection to it, which blocks
+ * CREATE DATABASE. With the wildcard, a client of PgBouncer before 1.22 waits without an error if
+ * its database does not exist. No reload removes the wildcard, so it is added only when the version
+ * is known. */
+static void add_databases(const struct pool *pool, struct buf *out)
+{
+	const struct pool_server *server = &pool->route.server;
+	size_t count =
+		pool->pooler->set.list_databases ? json_array_size(pool->route.databases) : 0;
+	bool wildcard = count == 0 || count > LISTED_MAX || pool->version >= 12200;
+	buf_addf(out, "[databases]\ntemplate1 = host=%s port=%s", server->host, server->port);
+	for (size_t i = 0; i < count && i < LISTED_MAX; i++) {
+		const char *name = json_string_value(json_array_get(pool->route.databases, i));
+		if (is_plain_name(name))
+			add_database(pool, name, out);
+		else
+			wildcard = true;
+	}
+	if (wildcard)
+		add_database(pool, "*", out);
+}
+
+static void add_limits_and_rules(const struct pool *pool, struct buf *out)
+{
+	if (pool->pooler->set.limit_connections)
+		buf_addf(out, "max_db_connections = %d\n", limits_per_database(pool));
+	/* It is the default from 1.24 on, and unknown before 1.21. */
+	if (pool->version >= 12100 && pool->version < 12400)
+		buf_adds(out, "max_prepared_statements = 200\n");
+	if (pool->pooler->set.use_pg_hba)
+		buf_addf(out, "auth_type = hba\nauth_hba_file = %s/" HBA_FILE "\n",
+			pool->pooler->g->welcome.runtime_dir);
+}
+
+static void render_hba(const struct pool *pool, struct buf *out)
+{
+	const struct pooler *pl = pool->pooler;
+	if (pl->set.use_pg_hba)
+		hba_translate(json_object_get(pl->pg->pg, "pg_hba"), pl->set.user, out);
+}
+
 static void render_ini(const struct pool *pool, struct buf *out)
 {
 	const struct pooler *pl = pool->pooler;
-	const struct pool_server *server = &pool->route.server;
 	const char *name, *dir = pl->g->welcome.runtime_dir;
 	char text[LIMIT_PATH];
 	json_t *value;
-	buf_addf(out,
-		"; The agent writes this file. Change the section pooler of its configuration.\n"
-		"[databases]\ntemplate1 = host=%s port=%s\n* = host=%s port=%s auth_user=",
-		server->host, server->port, server->host, server->port);
-	buf_add_quoted(out, '\'', pl->set.user);
+	buf_adds(out,
+		"; The agent writes this file. Change the section pooler of its configuration.\n");
+	add_databases(pool, out);
 	buf_addf(out,
 		"\n\n[pgbouncer]\nlisten_addr = %s\nlisten_port = %d\nunix_socket_dir = %s\n"
 		"auth_file = %s/" USERS_FILE "\n",
@@ -137,6 +190,7 @@ static void render_ini(const struct pool *pool, struct buf *out)
 		add_setting(out, defaults[i][0], defaults[i][1]);
 	add_timeouts(pool, out);
 	add_tls(pool, out);
+	add_limits_and_rules(pool, out);
 	json_object_foreach(parameters_of(pool), name, value)
 	{
 		if (pooler_parameter_text(value, text))
@@ -167,6 +221,7 @@ void ini_mark(const struct pool *pool, char out[static 48])
 		program != NULL ? program : "");
 	render_ini(pool, &all);
 	render_users(pool, &all);
+	render_hba(pool, &all);
 	snprintf(out, 48, MARK_PREFIX "%08x-%016llx" MARK_DATA "%llx", (unsigned)hash_of(&fixed),
 		(unsigned long long)hash_of(&all), (unsigned long long)pool->data_id);
 }
@@ -201,17 +256,21 @@ enum err_code ini_write(const struct pool *pool, struct err *err)
 	const char *dir = pool->pooler->g->welcome.runtime_dir;
 	AUTO(buf) ini = BUF_INIT(INI_BYTES);
 	AUTO(buf) users = BUF_INIT(INI_BYTES);
+	AUTO(buf) hba = BUF_INIT(INI_BYTES);
 	char mark[48], path[LIMIT_PATH];
 	ini_mark(pool, mark);
 	render_ini(pool, &ini);
 	add_setting(&ini, "syslog_ident", mark);
 	render_users(pool, &users);
-	if (ini.failed || users.failed || !ini_path(pool, path))
+	render_hba(pool, &hba);
+	if (ini.failed || users.failed || hba.failed || !ini_path(pool, path))
 		return err_set(err, ERR_LIMIT, 0,
 			"PgBouncer's configuration is larger than %d bytes, or its path is too "
 			"long",
 			INI_BYTES);
 	enum err_code rc = runfile_write(dir, USERS_FILE, users.data, users.len, err);
+	if (rc == ERR_OK && hba.len > 0)
+		rc = runfile_write(dir, HBA_FILE, hba.data, hba.len, err);
 	return rc == ERR_OK ? runfile_write(dir, strrchr(path, '/') + 1, ini.data, ini.len, err)
 			    : rc;
 }

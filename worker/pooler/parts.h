@@ -43,6 +43,12 @@ MUST_USE bool ini_path(const struct pool *pool, char out[static LIMIT_PATH]);
 const char *ini_parameter(const struct pool *pool, const char *name, const char *otherwise,
 	char out[static LIMIT_PATH]);
 
+/* hba_rules.c. rules: the list postgresql.pg_hba. own_role may log in from anywhere. */
+void hba_translate(const json_t *rules, const char *own_role, struct buf *out);
+
+/* limits.c. The value of max_db_connections; 0 = no limit. */
+int limits_per_database(const struct pool *pool);
+
 /* session_check.c */
 void session_check_init(struct pool *pool);
 void session_check_follow(struct pool *pool);

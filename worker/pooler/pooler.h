@@ -7,6 +7,8 @@
  *   steps.c      carries out that step, through the supervisor and PgBouncer's admin console
  *   session_check.c  opens a session through the TCP port, as a client would
  *   ini.c        writes PgBouncer's files
+ *   hba_rules.c  translates pg_hba for PgBouncer
+ *   limits.c     shares max_connections among the poolers and the databases
  *   notices.c    a server has announced that it stops; this member's response
  *   hold.c       announces the stop of the local server, and waits for all members' responses
  *   auth_role.c  the role and the function through which PgBouncer looks up passwords */
@@ -38,6 +40,9 @@ struct route {
 	char login_error[300];	   /* the server runs, and refuses the pooler's role */
 	char avoided[LIMIT_NAME];  /* the replica that the read port leaves out for that reason */
 	char avoided_error[300];
+	/* Of `server`, with limit_connections or list_databases. */
+	json_t *databases; /* their names, sorted; NULL = not known */
+	int max_connections;
 	/* private */
 	struct pool_server checked;
 	char refused_by[LIMIT_NAME]; /* the replica whose last check ended in a refusal */
@@ -150,6 +155,8 @@ static inline bool pool_wanted(const struct pool *pool)
 	return pool->pooler->set.listen[pool->kind].port != 0;
 }
 
+/* limits.c. The least max_connections that the poolers cannot use up; 0 = not known. */
+int pooler_connections_needed(const struct pooler *pl);
 /* hold.c: this member or another one runs a pooler. */
 bool pooler_anywhere(const struct pooler *pl);
 /* notices.c: POST /pgregent/pooler */

@@ -7,6 +7,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/core/utf8.h"
+#include "common/ext/json.h"
 #include "worker/pooler/parts.h"
 
 #define CHECK_MS	 1000 /* between the checks of a usable server */
@@ -21,9 +22,13 @@
 #define SHUN_MS	       5000  /* a replica that failed a check is not tried again before that */
 #define UNFIT_MS       10000 /* every replica stops streaming for a moment when the leader changes */
 
-static const char check_sql[] =
-	"SELECT pg_catalog.pg_is_in_recovery(),"
-	" (extract(epoch FROM pg_catalog.pg_postmaster_start_time()) * 1000000)::bigint";
+#define CHECK_SQL                                                                                  \
+	"SELECT pg_catalog.pg_is_in_recovery(),"                                                   \
+	" (extract(epoch FROM pg_catalog.pg_postmaster_start_time()) * 1000000)::bigint"
+#define CHECK_WITH_DATABASES_SQL                                                                   \
+	CHECK_SQL ", pg_catalog.current_setting('max_connections'), (SELECT"                       \
+		  " pg_catalog.json_agg(datname ORDER BY datname) FROM pg_catalog.pg_database"     \
+		  " WHERE datallowconn AND datname <> 'template1')"
 
 static bool leads(const struct cluster *c, const char *member)
 {
@@ -239,6 +244,20 @@ static void passed(struct pool *pool, int64_t started_us)
 		pool_wake(pool);
 }
 
+static void take_databases(struct pool *pool, const PGresult *res)
+{
+	struct route *r = &pool->route;
+	int64_t max_connections = 0;
+	if (PQnfields(res) != 4 || !str_to_i64(PQgetvalue(res, 0, 2), &max_connections))
+		return;
+	json_t *databases = json_read_str(PQgetvalue(res, 0, 3));
+	if (max_connections != r->max_connections || !json_equal(databases, r->databases))
+		pool_wake(pool);
+	json_decref(r->databases);
+	r->databases = databases;
+	r->max_connections = (int)max_connections;
+}
+
 static void failed(struct pool *pool, const char *cause)
 {
 	struct route *r = &pool->route;
@@ -355,7 +374,7 @@ static void on_checked(
 		return;
 	}
 	forget_refusals(pool);
-	bool answered = f == PGC_OK && PQntuples(res) == 1 && PQnfields(res) == 2 &&
+	bool answered = f == PGC_OK && PQntuples(res) == 1 && PQnfields(res) >= 2 &&
 			str_to_i64(PQgetvalue(res, 0, 1), &started_us);
 	bool needs_primary = pool->kind == POOL_WRITE && !pool->pooler->g->set.standby_cluster;
 	bool good = answered ? !needs_primary || str_eq(PQgetvalue(res, 0, 0), "f")
@@ -366,6 +385,8 @@ static void on_checked(
 		utf8_copy(r->login_error, sizeof(r->login_error), answered ? "" : text);
 	}
 	bool held = good && answered && awaits_restore(pool, started_us);
+	if (good && !held && answered)
+		take_databases(pool, res);
 	if (good && !held)
 		passed(pool, started_us);
 	else
@@ -405,9 +426,12 @@ static void check(struct loop *l, void *arg)
 	if (!pool_wanted(pool) || r->checked.member[0] == '\0' || pgc_busy(&r->conn))
 		return;
 	r->in_doubt = same_server(&r->server, &r->checked);
+	const struct pooler_settings *set = &pool->pooler->set;
+	const char *sql = set->limit_connections || set->list_databases ? CHECK_WITH_DATABASES_SQL
+									: CHECK_SQL;
 	if ((r->conn.state == PGC_CLOSED && !set_parameters(pool)) ||
-		pgc_exec(&r->conn, check_sql, NULL, 0, clock_boot_ms() + CHECK_TIMEOUT_MS,
-			on_checked, pool, &err) != ERR_OK)
+		pgc_exec(&r->conn, sql, NULL, 0, clock_boot_ms() + CHECK_TIMEOUT_MS, on_checked,
+			pool, &err) != ERR_OK)
 		check_in(pool, CHECK_MS);
 }
 

@@ -27,6 +27,7 @@ static const struct row {
 	{ "history", KUBE_CONFIG, .note = "history" },
 	{ "pg_upgrade", KUBE_CONFIG, .note = "pg_upgrade" },
 	{ "repository", KUBE_CONFIG, .note = "repository" },
+	{ "vip", KUBE_CONFIG, .note = "vip" },
 	{ "restore", KUBE_CONFIG, .note = "restore" },
 	{ "operation", KUBE_CONFIG, .note = "operation" },
 	{ "failover", KUBE_FAILOVER, NULL,

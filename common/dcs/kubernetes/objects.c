@@ -19,7 +19,7 @@
 #include "common/ext/json.h"
 
 static const char *const keys[] = { "leader", "status", "failsafe", "config", "initialize",
-	"history", "failover", "sync", "pg_upgrade", "restore", "operation", "repository" };
+	"history", "failover", "sync", "pg_upgrade", "restore", "operation", "repository", "vip" };
 
 /* ---- objects ---- */
 

@@ -15,7 +15,7 @@
 /* What a scope has; directories end in a slash and come last. */
 static const char *const keys[ZK_KEYS + 2] = { "leader", "initialize", "config", "status",
 	"failover", "sync", "history", "failsafe", "pg_upgrade", "restore", "operation",
-	"repository", "members/", "optime/" };
+	"repository", "vip", "members/", "optime/" };
 
 struct fetch {
 	struct zookeeper *z;

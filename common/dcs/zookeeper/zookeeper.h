@@ -22,7 +22,7 @@
 #define ZK_ACLS_MAX    16
 #define ZK_LEASES_MAX  3 /* mine, the one before it, one that is being granted */
 #define ZK_PATH	       (5 * LIMIT_NAME)
-#define ZK_KEYS	       12 /* that a scope has, without those in directories */
+#define ZK_KEYS	       13 /* that a scope has, without those in directories */
 
 struct zookeeper;
 struct zk_op;

@@ -60,6 +60,8 @@ static const struct {
 		"pg_upgrade", "{}", { DCS_WHEN_AT, 4 }, PLAIN },
 	{ { .kind = DCS_SET_REPOSITORY, .value = "{}", .when = { DCS_WHEN_AT, 4 } }, DCS_ACT_PUT,
 		"repository", "{}", { DCS_WHEN_AT, 4 }, PLAIN },
+	{ { .kind = DCS_SET_VIP, .value = "{}", .when = { DCS_WHEN_AT, 4 } }, DCS_ACT_PUT, "vip",
+		"{}", { DCS_WHEN_AT, 4 }, PLAIN },
 	{ { .kind = DCS_SET_RESTORE, .value = "{}", .when = { DCS_WHEN_AT, 4 } }, DCS_ACT_PUT,
 		"restore", "{}", { DCS_WHEN_AT, 4 }, PLAIN },
 	{ { .kind = DCS_SET_OPERATION, .value = "{}", .when = { DCS_WHEN_AT, 4 } }, DCS_ACT_PUT,

@@ -5,15 +5,8 @@
 
 #include "common/core/str.h"
 
-#define FIELDS_MAX 6 /* type, database, user, address, mask or method, method */
-
-struct field {
-	char text[512]; /* of a list: its words, separated by commas */
-	bool quoted;	/* the first word: then it is a name, never a keyword */
-};
-
 /* One field: words with commas between them, blanks after a comma included. */
-static const char *next_field(const char *p, struct field *f)
+static const char *next_field(const char *p, struct hba_field *f)
 {
 	size_t n = 0;
 	bool in_quotes = false;
@@ -23,6 +16,7 @@ static const char *next_field(const char *p, struct field *f)
 	for (; *p != '\0' && *p != '\n' && (in_quotes || *p != '#'); p++) {
 		if (*p == '"') {
 			in_quotes = !in_quotes;
+			f->has_quotes = true;
 			continue;
 		}
 		if (!in_quotes && (*p == ' ' || *p == '\t' || *p == '\r')) {
@@ -36,7 +30,18 @@ static const char *next_field(const char *p, struct field *f)
 	return p;
 }
 
-static bool lists(const struct field *f, const char *name, const char *const keywords[])
+unsigned hba_split(const char *line, struct hba_field out[static HBA_FIELDS_MAX])
+{
+	unsigned count = 0;
+	for (const char *p = line; count < HBA_FIELDS_MAX; count++) {
+		p = next_field(p, &out[count]);
+		if (out[count].text[0] == '\0')
+			break;
+	}
+	return count;
+}
+
+static bool lists(const struct hba_field *f, const char *name, const char *const keywords[])
 {
 	for (const char *p = f->text; *p != '\0';) {
 		size_t n = strcspn(p, ",");
@@ -58,13 +63,8 @@ static bool line_lets_in(const char *line, const char *user, const char *databas
 	static const char *const users[] = { "all", NULL }, *const none[] = { NULL },
 				 *const databases[] = { "all", "sameuser", "samerole", "samegroup",
 					 NULL };
-	struct field f[FIELDS_MAX];
-	unsigned count = 0;
-	for (const char *p = line; count < FIELDS_MAX; count++) {
-		p = next_field(p, &f[count]);
-		if (f[count].text[0] == '\0')
-			break;
-	}
+	struct hba_field f[HBA_FIELDS_MAX];
+	unsigned count = hba_split(line, f);
 	if (count > 0 && str_starts(f[0].text, "include"))
 		return true;
 	if (count < 4)

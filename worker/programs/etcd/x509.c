@@ -47,6 +47,27 @@ static int add_host(gnutls_x509_crt_t crt, const char *host, bool ipv4_as_name)
 	return rc;
 }
 
+bool x509_has_hosts(gnutls_x509_crt_t crt, const char *const *hosts, bool ipv4_as_name)
+{
+	gnutls_x509_crt_t model = NULL;
+	gnutls_datum_t has = { NULL, 0 }, wanted = { NULL, 0 };
+	int rc = gnutls_x509_crt_init(&model);
+	for (unsigned i = 0; rc >= 0 && hosts[i] != NULL; i++)
+		rc = add_host(model, hosts[i], ipv4_as_name);
+	if (rc >= 0)
+		rc = gnutls_x509_crt_get_extension_by_oid2(
+			model, GNUTLS_X509EXT_OID_SAN, 0, &wanted, NULL);
+	if (rc >= 0)
+		rc = gnutls_x509_crt_get_extension_by_oid2(
+			crt, GNUTLS_X509EXT_OID_SAN, 0, &has, NULL);
+	bool same =
+		rc >= 0 && has.size == wanted.size && memcmp(has.data, wanted.data, has.size) == 0;
+	gnutls_free(has.data);
+	gnutls_free(wanted.data);
+	gnutls_x509_crt_deinit(model);
+	return same;
+}
+
 static int add_uses(gnutls_x509_crt_t crt, const struct x509_request *r)
 {
 	bool authority = r->issuer == NULL;

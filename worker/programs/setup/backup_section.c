@@ -42,6 +42,11 @@ static json_t *read_section(const char *option, const char *where, struct err *e
 	return json_path_text(section, "repository") != NULL ? json_incref(section) : NULL;
 }
 
+json_t *backup_section_read(const char *where, struct err *err)
+{
+	return read_section("backup", where, err);
+}
+
 /* The new cluster needs a stanza that no cluster has used, also if it has the original's name. */
 static json_t *new_stanza(const char *scope, bool unique)
 {

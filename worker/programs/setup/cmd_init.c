@@ -6,6 +6,15 @@
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/setup/setup.h"
 
+static enum err_code choose_shared(struct setup *s, struct err *err)
+{
+	s->shared = json_object();
+	if (shared_take_options(&s->o, s->shared, err) != ERR_OK ||
+		shared_check(s->shared, err) != ERR_OK)
+		return err->code;
+	return shared_check_machine(s, s->shared, true, err);
+}
+
 static enum err_code check_machine(struct setup *s, struct err *err)
 {
 	const char *scope = s->o.cluster != NULL ? s->o.cluster : "main";
@@ -26,6 +35,8 @@ static enum err_code check_machine(struct setup *s, struct err *err)
 		rc = backup_section_make(s, err);
 	if (rc == ERR_OK && s->o.from_backup != NULL)
 		rc = original_find_postgres(s, err);
+	if (rc == ERR_OK)
+		rc = choose_shared(s, err);
 	return rc == ERR_OK ? node_files_check(s, err) : rc;
 }
 
@@ -43,6 +54,8 @@ static enum err_code create_registry(struct setup *s, const json_t *identity, st
 		s->node.scope, "superuser", s->user, "postgres_major", s->major, "epoch", 1,
 		"trusted", generation, "signing", generation, "nodes", s->name, node, "left",
 		"tokens");
+	if (json_object_size(s->shared) > 0)
+		json_object_set(s->registry, "settings", s->shared);
 	/* The restored roles and rules are those of an adopted server too. */
 	bool adopted = s->o.adopt || json_is_true(json_path(s->original, "settings.adopted"));
 	if (json_object_set_new(s->registry, "adopted", json_boolean(adopted)) < 0)
@@ -54,6 +67,7 @@ static enum err_code create_node(struct setup *s, struct err *err)
 {
 	if (check_machine(s, err) != ERR_OK)
 		return err->code;
+	sizing_choose(s);
 	json_auto_t *identity = node_files_identity(s, err);
 	if (identity == NULL || create_registry(s, identity, err) != ERR_OK ||
 		node_files_begin(s, identity, err) != ERR_OK ||
@@ -64,6 +78,7 @@ static enum err_code create_node(struct setup *s, struct err *err)
 	machine_release_ports(s);
 	printf("Created the cluster %s with the node %s at %s. Its configuration: %s\n",
 		s->node.scope, s->name, s->host, s->config);
+	sizing_print(s);
 	if (s->backup != NULL)
 		printf("Its backups go to the stanza %s.\n", json_path_str(s->backup, "stanza"));
 	if (s->backup != NULL && json_path_text(s->backup, "cipher_pass") == NULL &&

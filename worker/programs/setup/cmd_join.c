@@ -97,7 +97,8 @@ static enum err_code take_response(struct setup *s, const json_t *response, stru
 	const char *scope = json_path_str(response, "registry.scope");
 	s->registry = json_incref(json_object_get(response, "registry"));
 	s->authorities = json_incref(json_object_get(response, "authorities"));
-	s->backup = json_incref(json_object_get(response, "backup"));
+	if (json_path(s->registry, "settings.backup") == NULL)
+		s->backup = json_incref(json_object_get(response, "backup"));
 	if (scope == NULL || !str_copy(s->node.scope, sizeof(s->node.scope), scope) ||
 		registry_node(s->registry, s->name) == NULL)
 		return err_set(err, ERR_PROTO, 0, "the cluster's response is malformed");
@@ -118,8 +119,10 @@ static enum err_code create_node(struct setup *s, const struct token *t, struct 
 					  err) != ERR_OK) ||
 		(!s->o.witness &&
 			backup_check_machine(s, json_object_get(facts, "backup"), err) != ERR_OK) ||
+		(!s->o.witness && shared_check_machine(s, facts, false, err) != ERR_OK) ||
 		node_files_check(s, err) != ERR_OK || node_files_begin(s, identity, err) != ERR_OK)
 		return err->code;
+	sizing_choose(s);
 	json_auto_t *response = call(s, t, identity, "join", err);
 	if (response == NULL || take_response(s, response, err) != ERR_OK ||
 		node_files_write(s, err) != ERR_OK || config_file_write(s, err) != ERR_OK)
@@ -127,6 +130,7 @@ static enum err_code create_node(struct setup *s, const struct token *t, struct 
 	machine_release_ports(s);
 	printf("Joined the cluster %s as the %s %s at %s. Its configuration: %s\n", s->node.scope,
 		s->o.witness ? "witness" : "node", s->name, s->host, s->config);
+	sizing_print(s);
 	return ERR_OK;
 }
 

@@ -1,6 +1,9 @@
 /* pgregent nodes: the registry beside etcd's members. pgregent-setup. */
 #include <stdio.h>
 
+#include "common/config/connection.h"
+#include "common/config/shared.h"
+#include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/setup/setup.h"
@@ -15,23 +18,37 @@ void print_warnings(const json_t *texts)
 	}
 }
 
-void print_connection(const struct setup *s, const json_t *registry)
+/* Before the DCS has a configuration, the cluster has the ttl of init. */
+static int64_t ttl_ms(struct setup *s)
 {
-	const char *name, *comma = "";
-	json_t *node;
-	printf("\nApplications connect with a copy of %s/postgres-ca.crt:\n\n    "
-	       "postgresql://USER@",
-		s->state_dir);
-	json_object_foreach(json_object_get(registry, "nodes"), name, node)
-	{
-		const char *host = json_path_str(node, "host");
-		if (host == NULL || json_path_int(node, "postgres") == 0)
-			continue;
-		printf("%s%s", comma, address_text(host, (int)json_path_int(node, "postgres")));
-		comma = ",";
+	char key[4 * LIMIT_NAME], base[LIMIT_URL];
+	AUTO(entry) config = { .doc = NULL };
+	raft_own_url(&s->node.set, base);
+	bool read = node_store_pid(s) != 0 &&
+		    str_format(key, sizeof(key), "%sconfig", s->node.prefix) &&
+		    entry_get(&s->node, base, key, &config);
+	int64_t ttl_s = read ? json_path_int(config.doc, "ttl") : 0;
+	return 1000 * (ttl_s > 0 ? ttl_s : INIT_TTL_S);
+}
+
+void print_connection(struct setup *s, const json_t *registry)
+{
+	json_auto_t *tree = json_deep_copy(s->tree);
+	/* A witness applies no shared settings, and has no PostgreSQL with a port. */
+	if (s->o.witness) {
+		json_object_set_new(tree, "postgresql", json_pack("{s:s}", "listen", "*:5432"));
+		shared_apply(tree, json_object_get(registry, "settings"));
 	}
-	printf("/postgres?target_session_attrs=read-write&sslmode=verify-full"
-	       "&sslrootcert=postgres-ca.crt\n\n");
+	json_object_set_new(
+		json_object_get(tree, "raft"), "nodes", registry_nodes_by_address(registry));
+	json_auto_t *all = connection_describe(tree, NULL, ttl_ms(s));
+	printf("\nApplications connect with a copy of %s/postgres-ca.crt:\n\n    %s\n\n"
+	       "pgregentctl connect prints the string for each driver%s.\n",
+		s->state_dir,
+		json_path_or_empty(json_array_get(json_object_get(all, "strings"), 0), "string"),
+		registry_data_nodes(registry) < 3 && json_object_get(tree, "vip") == NULL
+			? "; run it again when all nodes have joined"
+			: "");
 }
 
 static void print_node(struct setup *s, const char *name, const json_t *node, const json_t *members)

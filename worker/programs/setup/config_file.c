@@ -8,6 +8,7 @@
 
 #include "common/core/file.h"
 #include "common/ext/yaml.h"
+#include "common/model/defaults.h"
 #include "worker/programs/setup/setup.h"
 
 #define COMMENT_COLUMN 52
@@ -111,6 +112,19 @@ static void write_login(const struct setup *s, struct buf *out, const char *head
 	state_file(s, out, "      sslkey:", "postgres-client.key");
 }
 
+static void write_sizes(const struct setup *s, struct buf *out)
+{
+	const char *name;
+	json_t *value;
+	if (s->sizes == NULL)
+		return;
+	line(out, "  default_parameters:", NULL, "for this machine; edit-config overrides them");
+	json_object_foreach(s->sizes, name, value)
+	{
+		buf_addf(out, "    %s: %s\n", name, json_string_value(value));
+	}
+}
+
 static void write_postgresql(const struct setup *s, struct buf *out)
 {
 	if (s->o.witness)
@@ -122,6 +136,11 @@ static void write_postgresql(const struct setup *s, struct buf *out)
 	line(out, "  data_dir:", s->data_dir, NULL);
 	state_file(s, out, "  pgpass:", "pgpass");
 	line(out, "  use_unix_socket: true", NULL, NULL);
+	if (s->wal_dir[0] != '\0') {
+		buf_adds(out, "  basebackup:\n  - checkpoint: fast\n");
+		line(out, "  - waldir:", s->wal_dir, NULL);
+	}
+	write_sizes(s, out);
 	line(out, "  authentication:", NULL, "by certificate; these roles have no password");
 	write_login(s, out, "    superuser:", s->user);
 	write_login(s, out, "    replication:", REPLICATION_ROLE);
@@ -184,6 +203,8 @@ static void write_parameters(const struct setup *s, struct buf *out)
 	line(out, "      parameters:", NULL, NULL);
 	if (s->adopted == NULL)
 		line(out, "        password_encryption: scram-sha-256", NULL, NULL);
+	if (s->adopted == NULL && s->o.pooler)
+		line(out, "        max_connections: 200", NULL, "the poolers share them");
 	json_object_foreach(json_object_get(s->adopted, "parameters"), name, value)
 	{
 		buf_adds(out, "        ");
@@ -199,12 +220,16 @@ static void write_bootstrap(const struct setup *s, struct buf *out)
 	if (!s->first)
 		return;
 	line(out, "\nbootstrap:", NULL, "used once, for the new cluster");
-	if (s->adopted == NULL && s->o.from_backup == NULL)
+	if (s->wal_dir[0] != '\0')
+		line(out, "  initdb:\n  - data-checksums\n  - encoding: UTF8\n  - waldir:",
+			s->wal_dir, NULL);
+	else if (s->adopted == NULL && s->o.from_backup == NULL)
 		line(out, "  initdb: [data-checksums, encoding: UTF8]", NULL, NULL);
 	line(out, "  dcs:", NULL,
 		s->o.from_backup != NULL ? "the original's settings take precedence"
 					 : "afterwards: pgregentctl edit-config");
-	line(out, "    ttl: 8", NULL, "seconds until a lost leader is replaced");
+	line(out, "    ttl: " DEFAULT_AS_TEXT(INIT_TTL_S), NULL,
+		"seconds until a lost leader is replaced");
 	buf_adds(out, "    loop_wait: 1\n    retry_timeout: 3\n");
 	if (json_array_size(slots) > 0)
 		line(out, "    ignore_slots:", NULL, "the adopted server's; they are not dropped");

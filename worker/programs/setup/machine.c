@@ -287,22 +287,41 @@ static bool search_postgres(struct setup *s, int wanted)
 	return has_postgres(s, wanted);
 }
 
-static enum err_code check_empty(const struct setup *s, struct err *err)
+static enum err_code check_empty(const struct setup *s, const char *dir, struct err *err)
 {
-	DIR *d = opendir(s->data_dir);
+	DIR *d = opendir(dir);
 	if (d == NULL)
-		return errno == ENOENT
-			       ? ERR_OK
-			       : err_set(err, ERR_SYS, errno, "could not read %s", s->data_dir);
+		return errno == ENOENT ? ERR_OK
+				       : err_set(err, ERR_SYS, errno, "could not read %s", dir);
 	unsigned entries = 0;
 	while (readdir(d) != NULL)
 		entries++;
 	closedir(d);
 	if (entries <= 2)
 		return ERR_OK;
+	if (dir == s->wal_dir)
+		return err_set(err, ERR_CONFLICT, 0,
+			"--wal-dir %s is not empty: name a new directory, below a mount point",
+			dir);
 	return err_set(err, ERR_CONFLICT, 0,
 		"the data directory %s is not empty: move it away, or choose another --data-dir%s",
 		s->data_dir, s->first ? "; --adopt takes over a server that runs" : "");
+}
+
+static bool is_within(const char *path, const char *dir)
+{
+	return str_starts(path, dir) && strchr("/", path[strlen(dir)]) != NULL;
+}
+
+static enum err_code choose_wal_dir(struct setup *s, struct err *err)
+{
+	if (absolute(s->o.wal_dir, "", s->wal_dir, err) != ERR_OK)
+		return err->code;
+	if (is_within(s->wal_dir, s->data_dir) || is_within(s->data_dir, s->wal_dir))
+		return err_set(err, ERR_INVAL, 0,
+			"--wal-dir %s: a directory outside of the data directory %s is needed",
+			s->wal_dir, s->data_dir);
+	return check_empty(s, s->wal_dir, err);
 }
 
 enum err_code machine_postgres(struct setup *s, int major, struct err *err)
@@ -326,5 +345,7 @@ enum err_code machine_postgres(struct setup *s, int major, struct err *err)
 		rc = absolute(s->o.data_dir, "", s->data_dir, err);
 	else if (s->o.dir != NULL)
 		rc = absolute(s->o.dir, "/data", s->data_dir, err);
-	return rc == ERR_OK ? check_empty(s, err) : rc;
+	if (rc == ERR_OK && s->o.wal_dir != NULL)
+		rc = choose_wal_dir(s, err);
+	return rc == ERR_OK ? check_empty(s, s->data_dir, err) : rc;
 }

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/config/shared.h"
 #include "common/core/invariant.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -85,6 +86,8 @@ enum err_code node_files_check(const struct setup *s, struct err *err)
 		rc = check_writable(s, s->state_dir, true, err);
 	if (rc == ERR_OK && !s->o.witness)
 		rc = check_writable(s, s->data_dir, true, err);
+	if (rc == ERR_OK && s->wal_dir[0] != '\0')
+		rc = check_writable(s, s->wal_dir, true, err);
 	if (rc == ERR_OK && !s->o.witness && !s->o.adopt)
 		rc = check_writable(s, s->socket_dir, true, err);
 	struct stat st;
@@ -146,6 +149,8 @@ enum err_code node_files_begin(struct setup *s, const json_t *identity, struct e
 		rc = make_dir(s, s->state_dir, 0700, true, err);
 	if (rc == ERR_OK && !s->o.witness)
 		rc = make_dir(s, s->data_dir, 0700, true, err);
+	if (rc == ERR_OK && s->wal_dir[0] != '\0')
+		rc = make_dir(s, s->wal_dir, 0700, true, err);
 	if (rc == ERR_OK && !s->o.witness && !s->o.adopt)
 		rc = make_dir(s, s->socket_dir, 0755, true, err);
 	if (rc != ERR_OK)
@@ -165,10 +170,13 @@ enum err_code node_files_write(struct setup *s, struct err *err)
 {
 	struct raft_settings *set = &s->node.set;
 	struct tls_refresh unused;
-	json_auto_t *raft = json_pack("{s:b,s:s,s:s}", "managed", 1, "self_addr",
-		address_text(s->host, s->o.raft_port), "data_dir", s->state_dir);
+	json_auto_t *tree = json_pack("{s:{s:b,s:s,s:s},s:{}}", "raft", "managed", 1, "self_addr",
+		address_text(s->host, s->o.raft_port), "data_dir", s->state_dir, "postgresql");
+	shared_apply(tree, json_object_get(s->registry, "settings"));
 	become_user(s);
-	enum err_code rc = raft_read(set, raft, err);
+	enum err_code rc = raft_read(set, json_object_get(tree, "raft"), err);
+	if (rc == ERR_OK)
+		rc = registry_write_shared(set, s->registry, NULL, err);
 	if (rc == ERR_OK)
 		rc = private_write_json(set->base, AUTHORITIES_FILE, s->authorities, NULL, err);
 	if (rc == ERR_OK)
@@ -257,9 +265,24 @@ static const char *option_without_effect(const struct setup *s)
 	return s->o.to != NULL && !str_eq(s->o.to, to) ? "--to" : NULL;
 }
 
+static bool shared_options_differ(const struct setup *s)
+{
+	const json_t *has = json_object_get(s->registry, "settings");
+	json_auto_t *before = has != NULL ? json_deep_copy(has) : json_object();
+	json_auto_t *after = json_deep_copy(before);
+	struct err err = ERR_INIT;
+	return shared_take_options(&s->o, after, &err) != ERR_OK || !json_equal(before, after);
+}
+
 enum err_code node_files_match(const struct setup *s, struct err *err)
 {
 	const struct options *o = &s->o;
+	if (shared_options_differ(s))
+		return err_set(err, ERR_CONFLICT, 0,
+			"--vip, --hostname or --pooler would have no effect: this machine is the "
+			"node "
+			"%s of cluster %s already. Give them to pgregent set",
+			s->name, s->node.scope);
 	if (option_without_effect(s) != NULL)
 		return err_set(err, ERR_CONFLICT, 0,
 			"%s would have no effect: this machine is the node %s of cluster %s "

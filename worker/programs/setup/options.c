@@ -16,8 +16,9 @@ enum {
 	NODES = 8,
 	LEAVE = 16,
 	AUTHORITY = 32,
+	SET = 64,
 	BOTH = INIT | JOIN,
-	ALL = 63
+	ALL = 127
 };
 
 static const struct command {
@@ -35,6 +36,10 @@ static const struct command {
 		"Prints a join command with a new token, lists the tokens, or revokes them." },
 	{ "nodes", NODES, 0, "[OPTIONS]",
 		"Lists the nodes with their votes, and prints a connection string." },
+	{ "set", SET, WORDS_MAX, "[OPTIONS] [KEY=VALUE]...",
+		"Changes the backup, pooler, virtual IP and host names of all nodes, or shows "
+		"them.\n"
+		"KEY is a setting of the section backup, pooler or vip; KEY= removes it." },
 	{ "leave", LEAVE, 1, "[OPTIONS] [NAME]",
 		"Removes the node NAME, by default this one, and replaces the certificate\n"
 		"authorities that it knows. Its data directory is kept." },
@@ -43,7 +48,7 @@ static const struct command {
 		"private key. After all nodes are lost, pgregent init --authority takes it." },
 };
 
-enum kind { FLAG, TEXT, PORT, SECONDS };
+enum kind { FLAG, TEXT, PORT, SECONDS, MEGABYTES };
 #define AT(field) offsetof(struct options, field)
 
 static const struct option {
@@ -62,6 +67,9 @@ static const struct option {
 	{ "raft-port", "N", BOTH, PORT, AT(raft_port),
 		"etcd uses N and N+100, and join N+200 (default: 2222)" },
 	{ "data-dir", "DIR", BOTH, TEXT, AT(data_dir), "PostgreSQL's data directory" },
+	{ "wal-dir", "DIR", BOTH, TEXT, AT(wal_dir), "a separate directory for pg_wal" },
+	{ "memory", "SIZE", BOTH, MEGABYTES, AT(memory_mb),
+		"size PostgreSQL for this much, such as 16GB (default: all)" },
 	{ "bin-dir", "DIR", BOTH, TEXT, AT(bin_dir), "PostgreSQL's programs" },
 	{ "socket-dir", "DIR", BOTH, TEXT, AT(socket_dir), "PostgreSQL's Unix socket" },
 	{ "user", "NAME", BOTH, TEXT, AT(user), "as root: the agent's user (default: postgres)" },
@@ -69,7 +77,12 @@ static const struct option {
 	{ "restart", "", INIT, FLAG, AT(restart), "with --adopt: it may be restarted" },
 	{ "replace-certificate", "", INIT, FLAG, AT(replace_certificate),
 		"with --adopt: its TLS certificate may be replaced" },
-	{ "backup", "WHERE", INIT, TEXT, AT(backup),
+	{ "vip", "IP", INIT | SET, TEXT, AT(vip), "a virtual IP for the applications, or none" },
+	{ "hostname", "NAMES", INIT | SET, TEXT, AT(hostname),
+		"further names in the certificates, with commas, or none" },
+	{ "pooler", "", INIT | SET, FLAG, AT(pooler), "run PgBouncer on the ports 6432 and 6433" },
+	{ "no-pooler", "", SET, FLAG, AT(no_pooler), "stop PgBouncer on all nodes" },
+	{ "backup", "WHERE", INIT | SET, TEXT, AT(backup),
 		"back up to this shared directory, or as this YAML file says" },
 	{ "from-backup", "WHERE", INIT, TEXT, AT(from_backup),
 		"restore the data from this directory, or as this file says" },
@@ -138,6 +151,13 @@ static enum err_code set_value(
 				k->name, value);
 		*(int64_t *)field = number;
 		break;
+	case MEGABYTES:
+		if (!quantity_parse(value, "MB", &number) || number < 64 || number > INT32_MAX)
+			return err_set(err, ERR_INVAL, 0,
+				"--%s %s: allowed is 64MB or more, with the units MB, GB and TB",
+				k->name, value);
+		*(int64_t *)field = number;
+		break;
 	}
 	return ERR_OK;
 }
@@ -178,6 +198,14 @@ static enum err_code check_together(const struct options *o, struct err *err)
 		return err_set(err, ERR_INVAL, 0, "--from-stanza and --to need --from-backup");
 	if (o->from_version != NULL && o->from_backup == NULL)
 		return err_set(err, ERR_INVAL, 0, "--from-version needs --from-backup");
+	if (o->pooler && o->no_pooler)
+		return err_set(err, ERR_INVAL, 0, "--pooler and --no-pooler exclude each other");
+	if (o->wal_dir != NULL && (o->adopt || o->from_backup != NULL || o->witness))
+		return err_set(err, ERR_INVAL, 0,
+			"--wal-dir is not possible with --adopt, --from-backup or --witness");
+	if (o->memory_mb != 0 && (o->adopt || o->witness))
+		return err_set(
+			err, ERR_INVAL, 0, "--memory has no effect with --adopt or --witness");
 	if (o->witness && (o->data_dir != NULL || o->bin_dir != NULL))
 		return err_set(err, ERR_INVAL, 0, "a witness needs no --data-dir or --bin-dir");
 	return ERR_OK;
@@ -189,7 +217,7 @@ enum err_code options_read(struct options *o, int argc, char **argv, struct err 
 	unsigned words = 0;
 	if (c == NULL)
 		return err_set(err, ERR_INVAL, 0,
-			"the commands are init, join, token, nodes, leave, authority");
+			"the commands are init, join, token, nodes, set, leave, authority");
 	*o = (struct options){ .command = c->name,
 		.port = 5432,
 		.rest_port = 8008,

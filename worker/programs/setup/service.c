@@ -1,12 +1,16 @@
 /* Starts and stops the agent of a node, with systemd or without. pgregent-setup. */
 #include <errno.h>
 #include <grp.h>
+#include <linux/capability.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/core/child.h"
+#include "common/core/file.h"
 #include "common/core/str.h"
 #include "worker/programs/setup/setup.h"
 
@@ -63,6 +67,26 @@ static enum err_code find_unit(const struct setup *s, char out[static UNIT_MAX])
 	return status == 0 && strstr(buf_str(&command), wanted) != NULL ? ERR_OK : ERR_NOTFOUND;
 }
 
+/* With this file a virtual IP can be added without a restart of the agent. A unit that asks for a
+ * capability which its container lacks would not start. */
+static enum err_code grant_capabilities(const struct setup *s, const char *unit, struct err *err)
+{
+	static const char text[] = "# Written by pgregent. Only pgregent-vip gets these; "
+				   "PostgreSQL and scripts do not.\n"
+				   "[Service]\nAmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW\n";
+	char dir[UNIT_MAX + 32], path[UNIT_MAX + 64];
+	if (s->o.witness || prctl(PR_CAPBSET_READ, CAP_NET_ADMIN, 0, 0, 0) != 1 ||
+		prctl(PR_CAPBSET_READ, CAP_NET_RAW, 0, 0, 0) != 1)
+		return ERR_OK;
+	snprintf(dir, sizeof(dir), "/etc/systemd/system/%s.d", unit);
+	snprintf(path, sizeof(path), "%s/virtual-ip.conf", dir);
+	if (access(path, F_OK) == 0)
+		return ERR_OK;
+	if (mkdir(dir, 0755) < 0 && errno != EEXIST)
+		return err_set(err, ERR_SYS, errno, "could not create %s", dir);
+	return file_write(path, text, strlen(text), (struct file_options){ .mode = 0644 }, err);
+}
+
 enum err_code service_start(const struct setup *s, bool *out_runs, struct err *err)
 {
 	char unit[UNIT_MAX];
@@ -73,7 +97,10 @@ enum err_code service_start(const struct setup *s, bool *out_runs, struct err *e
 	enum err_code found = find_unit(s, unit);
 	if (found == ERR_NOTFOUND)
 		return ERR_OK;
-	/* The unit's own start has no time limit, so it is not waited for. */
+	if (found == ERR_OK && grant_capabilities(s, unit, err) != ERR_OK)
+		return err->code;
+	/* Enabling also reloads the unit. Its own start has no time limit, so it is not waited for.
+	 */
 	char *enable[] = { "systemctl", "--quiet", "enable", unit, NULL };
 	char *start[] = { "systemctl", "--no-block", "start", unit, NULL };
 	if (found != ERR_OK || systemctl(enable, SYSTEMCTL_MS, NULL) != 0 ||

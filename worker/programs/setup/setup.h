@@ -1,4 +1,4 @@
-/* pgregent-setup: the commands init, join, token, nodes, leave and authority of pgregent. It
+/* pgregent-setup: the commands init, join, token, nodes, set, leave and authority of pgregent. It
  * prepares a node and exits, or executes the agent. It never runs beside the agent as a part of it.
  */
 #pragma once
@@ -12,14 +12,19 @@
 #define REPLICATION_ROLE "pgregent_replication"
 #define REWIND_ROLE	 "pgregent_rewind"
 #define ADMIN_ROLE	 "pgregent_admin" /* only on an adopted server */
+#define WORDS_MAX	 16
+#define INIT_TTL_S	 8
 #define DCS_PATIENCE_MS	 20000
 
 /* The command line. NULL: not given. */
 struct options {
-	const char *command, *words[2];
+	const char *command, *words[WORDS_MAX];
 	const char *cluster, *name, *address, *config, *dir, *data_dir, *bin_dir, *user,
 		*socket_dir;
 	const char *backup, *from_backup, *from_stanza, *from_version, *to, *authority;
+	const char *vip, *hostname, *wal_dir;
+	bool pooler, no_pooler;
+	int64_t memory_mb; /* 0 = not given */
 	int port, rest_port, raft_port;
 	int64_t expires_s;
 	bool help, witness, adopt, restart, replace_certificate, foreground, no_start, force;
@@ -40,11 +45,14 @@ struct setup {
 	int major;
 	int held[WIRE_PORTS_MAX]; /* listening sockets on this node's ports; -1 = none */
 	bool first;		  /* this node creates the cluster */
-	json_t *adopted;  /* --adopt: {parameters, pg_hba, pg_ident, slots} of the running server */
-	json_t *backup;	  /* the section of that name; NULL = none */
-	json_t *original; /* --from-backup: the response of pgregent-backup inspect */
-	struct node node; /* scope, the section raft, and the connection to etcd */
-	json_t *tree;	  /* the configuration, once it exists */
+	json_t *adopted; /* --adopt: {parameters, pg_hba, pg_ident, slots} of the running server */
+	json_t *backup;	 /* the section of that name; NULL = none */
+	json_t *shared;	 /* init: the registry's "settings"; NULL = none */
+	char wal_dir[LIMIT_PATH];	/* "" = in the data directory */
+	json_t *sizes;			/* postgresql.default_parameters; NULL = none */
+	json_t *original;		/* --from-backup: the response of pgregent-backup inspect */
+	struct node node;		/* scope, the section raft, and the connection to etcd */
+	json_t *tree;			/* the configuration, once it exists */
 	json_t *registry, *authorities; /* this node's copies */
 };
 
@@ -100,6 +108,24 @@ MUST_USE enum err_code backup_section_make(struct setup *s, struct err *err);
 MUST_USE enum err_code backup_check_machine(
 	const struct setup *s, const json_t *section, struct err *err);
 
+/* The section of --backup WHERE, as a new reference. */
+json_t *backup_section_read(const char *where, struct err *err);
+
+/* shared_settings.c: none of these changes anything on the machine. */
+/* Applies --vip, --hostname, --pooler and --no-pooler to the registry's "settings". */
+MUST_USE enum err_code shared_take_options(
+	const struct options *o, json_t *settings, struct err *err);
+/* Refuses settings with which an agent would not start. */
+MUST_USE enum err_code shared_check(const json_t *settings, struct err *err);
+/* This machine has what the sections pooler and vip need. is_new: nothing of ours uses the ports or
+ * the address yet. */
+MUST_USE enum err_code shared_check_machine(
+	const struct setup *s, const json_t *settings, bool is_new, struct err *err);
+
+/* sizing.c. Sets s->sizes, from the memory and the WAL volume of this machine. */
+void sizing_choose(struct setup *s);
+void sizing_print(const struct setup *s);
+
 /* original.c */
 struct backup_settings;
 /* Sets s->original, and gives s->backup the original's schedule. */
@@ -136,10 +162,11 @@ MUST_USE enum err_code command_init(struct setup *s, struct err *err);
 MUST_USE enum err_code command_join(struct setup *s, struct err *err);
 MUST_USE enum err_code command_token(struct setup *s, struct err *err);
 MUST_USE enum err_code command_nodes(struct setup *s, struct err *err);
+MUST_USE enum err_code command_set(struct setup *s, struct err *err);
 MUST_USE enum err_code command_leave(struct setup *s, struct err *err);
 MUST_USE enum err_code command_authority(struct setup *s, struct err *err);
 /* cmd_token.c. Adds a token to the registry in the DCS, or else to s->registry. */
 MUST_USE enum err_code token_create(struct setup *s, bool in_dcs, struct buf *out, struct err *err);
 /* cmd_nodes.c */
 void print_warnings(const json_t *texts);
-void print_connection(const struct setup *s, const json_t *registry);
+void print_connection(struct setup *s, const json_t *registry);

@@ -135,6 +135,7 @@ static void read_managed(struct raft_settings *s, const json_t *section)
 	int64_t lifetime_s = json_path_int(section, "certificate_lifetime");
 	s->managed = json_is_true(json_object_get(section, "managed"));
 	s->voters = managed_voters(section);
+	str_copy_or_empty(s->names, sizeof(s->names), json_path_str(section, "names"));
 	s->certificate_s =
 		lifetime_s >= CERTIFICATE_MIN_S ? lifetime_s : CERTIFICATE_DEFAULT_DAYS * 86400;
 }

@@ -34,6 +34,7 @@ struct raft_settings {
 	bool managed;	       /* set up by pgregent init or join: worker/programs/etcd/managed */
 	unsigned voters;       /* managed: the voting etcd members */
 	int64_t certificate_s; /* managed: the lifetime of a certificate */
+	char names[1024];      /* managed: further names of the certificates, with commas */
 	bool quick_election;   /* managed: set by pgregent-store for the next start of etcd */
 	char base[LIMIT_PATH]; /* data_dir */
 	char dir[LIMIT_PATH];  /* what this node keeps: data_dir/HOST_PORT.etcd */

@@ -17,6 +17,7 @@ STATE = "/var/lib/pgregent/pgregent"
 CONFIG = "/etc/pgregent/pgregent.yml"
 UNSHARE = ["unshare", "--net", "--ipc", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc"]
 BOOT = """mount --bind {disk}/etc /etc; mount --bind {disk}/var/lib /var/lib; mount -t tmpfs -o mode=755 run /run
+mount -t tmpfs cgroup /sys/fs/cgroup; echo {memory} >/sys/fs/cgroup/memory.max
 install -d -o postgres /run/postgresql; echo {name} >/proc/sys/kernel/hostname; echo; read -r _
 ip link set lo up; ip address add {address}/24 dev eth0; ip link set eth0 up; echo; read -r _"""
 PASSWORD = "app-secret"
@@ -29,6 +30,7 @@ class Machine:
         self.env = {k: v for k, v in os.environ.items() if k.endswith("SAN_OPTIONS")}
         self.env["PATH"] = f"{BUILD}:{os.path.dirname(pg_bin('psql'))}:{os.environ['PATH']}"
         self.unshare, self.init, self.agent, self.children = None, 0, None, []
+        self.memory = 512 << 20  # as init reads it from the cgroup; nothing enforces it
         os.makedirs(self.disk + "/etc")
         os.makedirs(self.disk + "/var/lib/postgresql")
         give_to_pg_user(self.disk + "/var/lib/postgresql")

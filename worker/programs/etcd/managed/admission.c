@@ -208,7 +208,9 @@ static json_t *join(struct node *n, const json_t *request, bool commit, struct e
 		node_lock_ask(n, &e, CMD_JOIN, name, false, warnings, err) != ERR_OK)
 		return NULL;
 	if (!commit)
-		return json_pack("{s:O,s:I,s:o,s:o*}", "warnings", warnings, "postgres_major",
+		return json_pack("{s:O*,s:O*,s:O,s:I,s:o,s:o*}", "pooler",
+			json_path(e.doc, "settings.pooler"), "vip",
+			json_path(e.doc, "settings.vip"), "warnings", warnings, "postgres_major",
 			(json_int_t)postgres_major(n, &e), "ports", open_ports(n, e.doc), "backup",
 			backup_section(n, false));
 	if (!authorities_complete(m->authorities, e.doc)) {

@@ -2,9 +2,14 @@
 #include "worker/programs/etcd/managed/authorities.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
+#include "common/config/pooler.h"
+#include "common/config/shared.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -16,13 +21,16 @@ static const char *const purposes[] = { "dcs", "rest", "clients" };
 static const struct leaf {
 	const char *file, *purpose;
 	bool for_etcd, server, client;
+	const char *role; /* a client's common name; NULL = CLIENT_NAME */
 } leaves[] = {
-	{ "client", "dcs", true, false, true },
-	{ "node", "dcs", true, true, true },
-	{ "rest", "rest", false, true, true },
-	{ "postgres", "postgres", false, true, false },
-	{ "postgres-client", "clients", false, false, true },
-	{ MONITORING_FILE, "postgres", false, true, false },
+	{ "client", "dcs", true, false, true, NULL },
+	{ "node", "dcs", true, true, true, NULL },
+	{ "rest", "rest", false, true, true, NULL },
+	{ "postgres", "postgres", false, true, false, NULL },
+	{ "postgres-client", "clients", false, false, true, NULL },
+	/* PgBouncer shows it for each role, so it must not be the one that admits the superuser. */
+	{ "pooler", "clients", false, false, true, POOLER_DEFAULT_USER },
+	{ MONITORING_FILE, "postgres", false, true, false, NULL },
 };
 
 json_t *authorities_new(struct err *err)
@@ -137,6 +145,30 @@ static enum err_code leaf_key(const struct raft_settings *s, const struct leaf *
 	return private_write(dir, name, buf_str(out), changed, err);
 }
 
+struct names {
+	char own[HOST_NAME_MAX + 1], own_short[HOST_NAME_MAX + 1];
+	char given[sizeof(((struct raft_settings *)NULL)->names)];
+	const char *list[PKI_NAMES_MAX + 1];
+};
+
+/* The machine's host name, with and without its domain, and raft.names. */
+static void list_names(const struct raft_settings *s, struct names *n)
+{
+	unsigned count = 0;
+	memset(n, 0, sizeof(*n));
+	if (gethostname(n->own, HOST_NAME_MAX) == 0 && shared_is_host_name(n->own)) {
+		memcpy(n->own_short, n->own, strcspn(n->own, "."));
+		n->list[count++] = n->own;
+		n->list[count++] = n->own_short;
+	}
+	memcpy(n->given, s->names, sizeof(n->given));
+	for (char *rest = n->given, *name;
+		count < PKI_NAMES_MAX && (name = strsep(&rest, ",")) != NULL;) {
+		if (shared_is_host_name(name))
+			n->list[count++] = name;
+	}
+}
+
 static enum err_code write_leaf(const struct raft_settings *s, const struct leaf *leaf,
 	const json_t *authority, struct tls_refresh *out, struct err *err)
 {
@@ -149,17 +181,22 @@ static enum err_code write_leaf(const struct raft_settings *s, const struct leaf
 	enum err_code rc = leaf_key(s, leaf, &key, &out->changed, err);
 	if (rc != ERR_OK)
 		return rc;
-	if (private_read(dir, name, &old, NULL) == ERR_OK)
+	struct names names;
+	list_names(s, &names);
+	bool for_monitoring = str_eq(leaf->file, MONITORING_FILE);
+	const char *host = for_monitoring ? MONITORING_NAME : s->self.host;
+	struct pki_subject subject = { .name = leaf->server	    ? host
+					       : leaf->role != NULL ? leaf->role
+								    : CLIENT_NAME,
+		.host = leaf->server ? host : NULL,
+		.names = leaf->for_etcd || for_monitoring ? NULL : names.list,
+		.client = leaf->client,
+		.host_as_name = str_eq(leaf->purpose, "postgres"),
+		.lifetime_s = s->certificate_s };
+	if (private_read(dir, name, &old, NULL) == ERR_OK && pki_has_names(buf_str(&old), &subject))
 		due_s = pki_renewal_s(
 			buf_str(&old), authority, buf_str(&key), s->certificate_s, now_s);
 	if (due_s <= now_s) {
-		const char *host =
-			str_eq(leaf->file, MONITORING_FILE) ? MONITORING_NAME : s->self.host;
-		struct pki_subject subject = { .name = leaf->server ? host : CLIENT_NAME,
-			.host = leaf->server ? host : NULL,
-			.client = leaf->client,
-			.host_as_name = str_eq(leaf->purpose, "postgres"),
-			.lifetime_s = s->certificate_s };
 		json_auto_t *crt = pki_issue(authority, buf_str(&key), &subject, now_s, err);
 		rc = crt != NULL
 			     ? private_write(dir, name, json_string_value(crt), &out->changed, err)

@@ -126,6 +126,38 @@ static enum err_code refresh_files(struct node *n, struct err *err)
 	return ERR_OK;
 }
 
+/* This process reads the new names of the certificates before its next round. */
+static void keep_shared(struct node *n)
+{
+	struct err err = ERR_INIT;
+	bool changed = false;
+	n->managed->shared_kept =
+		registry_write_shared(&n->set, n->managed->registry, &changed, &err) == ERR_OK;
+	if (!n->managed->shared_kept)
+		managed_warn(n, err.text);
+	if (!changed)
+		return;
+	log_info("the cluster's shared settings have changed serial=%lld",
+		(long long)json_path_int(n->managed->registry, "settings.serial"));
+	n->reload = true;
+	want_reload(n);
+}
+
+/* pgregent set waits for this. */
+static void report_applied(struct node *n, struct entry *e)
+{
+	const struct managed *m = n->managed;
+	const char *name = registry_find(e->doc, "nodes", "key", m->key);
+	json_t *serial = json_path(e->doc, "settings.serial");
+	if (name == NULL || serial == NULL || !m->shared_kept || n->reload || m->reload_due ||
+		json_equal(json_object_get(json_object_get(e->doc, "applied"), name), serial))
+		return;
+	json_object_set(json_map_at(e->doc, "applied"), name, serial);
+	/* Other nodes report at the same time, so a conflict is usual. */
+	if (registry_put(n, e, NULL) != ERR_OK)
+		managed_hurry(n);
+}
+
 static bool keep_registry(struct node *n, const json_t *doc)
 {
 	struct managed *m = n->managed;
@@ -365,6 +397,7 @@ static bool run_round(struct node *n)
 		rotation_fetch(n);
 		give_up_damaged_data(n);
 	}
+	keep_shared(n);
 	if (authorities_complete(m->authorities, m->registry) && refresh_files(n, &err) != ERR_OK)
 		managed_warn(n, err.text);
 	reload_agent(n);
@@ -381,6 +414,8 @@ static bool run_round(struct node *n)
 		log_info("restarting etcd with the election timeout for three members");
 		managed_stop_etcd(n);
 	}
+	if (json_equal(e.doc, m->registry))
+		report_applied(n, &e);
 	if (json_equal(e.doc, m->registry))
 		coordinator_step(n, &e, members);
 	return settled && !m->reload_due && n->etcd.pid != 0;

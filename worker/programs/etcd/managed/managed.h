@@ -22,6 +22,7 @@ struct managed {
 	int64_t busy_ms;     /* until then rounds are frequent, because something has changed */
 	int64_t files_epoch; /* the TLS files are those of this epoch; 0 = they must be checked */
 	int64_t renewal_s, checked_s;
+	bool shared_kept;		/* SHARED_FILE has the settings of `registry` */
 	bool reload_due;		/* the agent has not read the changed files yet */
 	char etcd_trust[PKI_HASH_TEXT]; /* hash of the authorities with which etcd was started */
 	int64_t restart_served_ms;	/* after a restart for new authorities; -1 = not yet */

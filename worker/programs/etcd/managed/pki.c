@@ -97,6 +97,30 @@ json_t *pki_authority_new(const char *purpose, struct err *err)
 	return crt_text != NULL ? json_pack("{s:O,s:O}", "crt", crt_text, "key", key_text) : NULL;
 }
 
+#define HOSTS_MAX (PKI_NAMES_MAX + 5)
+
+static void list_hosts(const struct pki_subject *subject, const char *out[static HOSTS_MAX])
+{
+	const char *usual[] = { subject->host, "127.0.0.1", "::1", "localhost", NULL };
+	unsigned count = ARRAY_LEN(usual) - 1;
+	memset(out, 0, HOSTS_MAX * sizeof(*out));
+	memcpy(out, usual, sizeof(usual));
+	for (unsigned i = 0; subject->names != NULL && subject->names[i] != NULL; i++) {
+		if (count < HOSTS_MAX - 1 && !str_among_nocase(subject->names[i], out))
+			out[count++] = subject->names[i];
+	}
+}
+
+bool pki_has_names(const char *crt, const struct pki_subject *subject)
+{
+	AUTO_CRT own = NULL;
+	const char *hosts[HOSTS_MAX];
+	list_hosts(subject, hosts);
+	return subject->host == NULL ||
+	       (import_crt(&own, pki_datum(crt), GNUTLS_X509_FMT_PEM) >= 0 &&
+		       x509_has_hosts(own, hosts, subject->host_as_name));
+}
+
 json_t *pki_issue(const json_t *authority, const char *key, const struct pki_subject *subject,
 	int64_t now_s, struct err *err)
 {
@@ -111,7 +135,8 @@ json_t *pki_issue(const json_t *authority, const char *key, const struct pki_sub
 	if (rc >= 0)
 		rc = import_crt(
 			&issuer, pki_datum(json_path_str(authority, "crt")), GNUTLS_X509_FMT_PEM);
-	const char *hosts[] = { subject->host, "127.0.0.1", "::1", "localhost", NULL };
+	const char *hosts[HOSTS_MAX];
+	list_hosts(subject, hosts);
 	struct x509_request r = { .name = subject->name,
 		.key = own,
 		.from = now_s - BACKDATE_S,

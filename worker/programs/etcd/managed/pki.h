@@ -9,15 +9,17 @@
 
 #include "common/core/err.h"
 
+#define PKI_NAMES_MAX  24
 #define PKI_HASH_BYTES 32
 #define PKI_HASH_TEXT  (2 * PKI_HASH_BYTES + 1)
 
 struct pki_subject {
-	const char *name;   /* the common name */
-	const char *host;   /* a server's IP address; NULL: the certificate is not for a server */
-	bool client;	    /* it may be used as a client certificate */
-	bool host_as_name;  /* libpq before 15 compares an IP address only with DNS names */
-	int64_t lifetime_s; /* counted from now_s */
+	const char *name; /* the common name */
+	const char *host; /* a server's IP address; NULL: the certificate is not for a server */
+	const char *const *names; /* a server's further names, NULL-terminated; may be NULL */
+	bool client;		  /* it may be used as a client certificate */
+	bool host_as_name;	  /* libpq before 15 compares an IP address only with DNS names */
+	int64_t lifetime_s;	  /* counted from now_s */
 };
 
 /* Each returns a new reference, or NULL with err. An authority is {"crt": PEM, "key": PEM}. */
@@ -29,6 +31,9 @@ json_t *pki_issue(const json_t *authority, const char *key, const struct pki_sub
  * this authority and key, is not valid yet, or has a longer lifetime than is wanted. */
 int64_t pki_renewal_s(const char *crt, const json_t *authority, const char *key, int64_t lifetime_s,
 	int64_t now_s);
+
+/* Whether the certificate has exactly the names that pki_issue would give it. */
+bool pki_has_names(const char *crt, const struct pki_subject *subject);
 
 /* SHA-256 in hexadecimal digits; "" when the input cannot be read. */
 void pki_hash(const void *bytes, size_t len, char out[static PKI_HASH_TEXT]);

@@ -9,6 +9,7 @@
 #include "common/core/wait.h"
 #include "common/ext/b64.h"
 #include "common/ext/json.h"
+#include "worker/programs/etcd/managed/authorities.h"
 #include "worker/programs/etcd/managed/private_files.h"
 
 #define KEY_MAX	 (4 * LIMIT_NAME)
@@ -227,18 +228,51 @@ bool registry_rotating(const json_t *registry)
 	       registry_behind(registry) != NULL;
 }
 
+json_t *registry_shared(const json_t *settings, const char *identity_key)
+{
+	char password[PKI_HASH_TEXT];
+	json_t *shared = settings != NULL ? json_deep_copy(settings) : json_object();
+	pki_hash(identity_key, strlen(identity_key), password);
+	json_object_set_new(shared, "pooler_password", json_string(password));
+	return shared;
+}
+
+enum err_code registry_write_shared(
+	const struct raft_settings *s, const json_t *registry, bool *changed, struct err *err)
+{
+	AUTO(buf) key = BUF_INIT(PRIVATE_FILE_MAX);
+	const json_t *settings = json_object_get(registry, "settings");
+	if (settings == NULL && !private_exists(s->base, SHARED_FILE))
+		return ERR_OK;
+	if (private_read(s->base, IDENTITY_FILE, &key, err) != ERR_OK)
+		return err->code;
+	json_auto_t *shared = registry_shared(settings, buf_str(&key));
+	return private_write_json(s->base, SHARED_FILE, shared, changed, err);
+}
+
+json_t *registry_nodes_by_address(const json_t *registry)
+{
+	json_t *nodes = json_object(), *node;
+	const char *name;
+	json_object_foreach(json_object_get(registry, "nodes"), name, node)
+	{
+		json_object_set_new(nodes, json_path_str(node, "raft"),
+			json_pack("{s:s,s:b,s:O*}", "name", name, "witness",
+				json_path_int(node, "postgres") == 0, "postgres",
+				json_object_get(node, "postgres")));
+	}
+	return nodes;
+}
+
 enum err_code registry_write_partners(const struct raft_settings *s, const json_t *registry,
 	unsigned voters, bool learner, bool *changed, struct err *err)
 {
-	json_auto_t *doc = json_pack("{s:[],s:i,s:b,s:{}}", "partner_addrs", "voters", (int)voters,
-		"learner", learner, "nodes");
+	json_auto_t *doc = json_pack("{s:[],s:i,s:b,s:o}", "partner_addrs", "voters", (int)voters,
+		"learner", learner, "nodes", registry_nodes_by_address(registry));
 	const char *name;
 	json_t *node;
 	json_object_foreach(json_object_get(registry, "nodes"), name, node)
 	{
-		json_object_set_new(json_object_get(doc, "nodes"), json_path_str(node, "raft"),
-			json_pack("{s:s,s:b}", "name", name, "witness",
-				json_path_int(node, "postgres") == 0));
 		if (!str_eq(json_path_str(node, "raft"), s->self.text))
 			json_array_append(json_object_get(doc, "partner_addrs"),
 				json_object_get(node, "raft"));

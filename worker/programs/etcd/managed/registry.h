@@ -1,5 +1,7 @@
 /* The registry of a managed cluster: one JSON document in the DCS, changed by compare-and-swap.
- * Each node has a copy in REGISTRY_FILE. It holds no secret. pgregent-store and pgregent-setup.
+ * Each node has a copy in REGISTRY_FILE. Its only secrets are those of a backup repository in
+ * "settings", which common/config/shared.h describes; "applied" has the serial of those settings
+ * for each node that has reloaded them. pgregent-store and pgregent-setup.
  *
  * nodes       {NAME: {raft: HOST:PORT, host, postgres: PORT, rest: PORT, key, epoch}}; a witness
  * has no postgres and rest. key identifies the node; epoch is the last one that it applied left
@@ -52,6 +54,13 @@ unsigned registry_data_nodes(const json_t *registry);
 const char *registry_behind(const json_t *registry);
 /* Authorities that a removed node knows are still accepted somewhere. */
 bool registry_rotating(const json_t *registry);
+/* The content of SHARED_FILE for the node with this key, as a new reference. */
+json_t *registry_shared(const json_t *settings, const char *identity_key);
+/* Writes SHARED_FILE, if the cluster has ever had shared settings. */
+MUST_USE enum err_code registry_write_shared(
+	const struct raft_settings *s, const json_t *registry, bool *changed, struct err *err);
+/* The value of raft.nodes, as a new reference. */
+json_t *registry_nodes_by_address(const json_t *registry);
 /* Writes RAFT_PARTNERS_FILE, from which the agent's configuration takes the other nodes. */
 MUST_USE enum err_code registry_write_partners(const struct raft_settings *s,
 	const json_t *registry, unsigned voters, bool learner, bool *changed, struct err *err);

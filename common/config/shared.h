@@ -1,0 +1,27 @@
+/* The settings that all nodes of a cluster of pgregent init share. pgregent set changes them in the
+ * registry, and pgregent-store copies them to SHARED_FILE on each node:
+ *
+ *   backup, pooler, vip   sections as in a configuration file. pooler.listen and read_listen may
+ *                         be a port alone
+ *   names                 the host names of the certificates, with commas
+ *   serial                counts the changes
+ *   replaced              {"backup": ..}: the section that the nodes' files had before. A key of a
+ *                         file that still has this value overrides nothing
+ *   pooler_password       only in the file: this node's own
+ *
+ * A node's file takes precedence, and raft.overridden then names the keys that differ. */
+#pragma once
+#include <jansson.h>
+#include <stdbool.h>
+
+#include "common/core/err.h"
+
+#define SHARED_NAMES_MAX 16
+
+/* Applies the file of a node with raft.managed, if there is one. */
+MUST_USE enum err_code shared_fill(json_t *tree, struct err *err);
+/* shared may be NULL. Also turns raft.names into one text with commas, with the virtual IP last. */
+void shared_apply(json_t *tree, const json_t *shared);
+/* names: a list, a text with commas, or NULL. key names it in the error. */
+MUST_USE enum err_code shared_check_names(const char *key, const json_t *names, struct err *err);
+bool shared_is_host_name(const char *name); /* of the DNS, or an IP address */

@@ -1,0 +1,22 @@
+/* The DCS key /vip: the lease of the virtual IP. Its holder renews it by compare-and-swap. The
+ * leader takes it over once it has seen the same version for lease_ms by its own clock, so the
+ * lease needs no sessions in the DCS and no synchronized clocks. */
+#pragma once
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "common/core/limits.h"
+
+#define VIP_ADDRESS_BYTES 48
+#define VIP_LEASE_MAX_MS  86400000
+
+struct vip_key {
+	int64_t version; /* 0 = the key does not exist */
+	/* The last holder has removed the address from its interface. */
+	bool released;
+	char member[LIMIT_NAME];
+	int64_t holder_id; /* random; two machines may have the same member name */
+	int64_t lease_ms;
+	char address[VIP_ADDRESS_BYTES];
+	bool served; /* the address was on the holder's interface when it wrote this */
+};

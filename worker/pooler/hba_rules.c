@@ -1,0 +1,122 @@
+/* Translates PostgreSQL's pg_hba into the subset that PgBouncer 1.18 reads. PgBouncer skips a line
+ * that it does not understand, also one that rejects. So a rule that cannot be translated exactly
+ * admits nobody, and if it keeps a password out, it rejects every client that it might match.
+ * Worker process. */
+#include <arpa/inet.h>
+#include <string.h>
+
+#include "common/core/str.h"
+#include "worker/pooler/parts.h"
+#include "worker/postgres/config/hba.h"
+
+/* Roles of a group (+), files (@), patterns (/) and quoted names are PostgreSQL's alone. */
+static bool is_plain_list(const struct hba_field *f)
+{
+	static const char plain[] =
+		"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.,";
+	return !f->has_quotes && strlen(f->text) + 1 < sizeof(f->text) &&
+	       f->text[strspn(f->text, plain)] == '\0' && !str_in_list("samerole", f->text, ',') &&
+	       !str_in_list("samegroup", f->text, ',');
+}
+
+static unsigned ip_bytes(const char *text, unsigned char out[static 16])
+{
+	return inet_pton(AF_INET, text, out) == 1    ? 4
+	       : inet_pton(AF_INET6, text, out) == 1 ? 16
+						     : 0;
+}
+
+/* Writes the network in CIDR form, without host bits. False: a host name or a keyword. */
+static bool network_of(const char *address, const char *mask, char out[static 64])
+{
+	unsigned char ip[16], bits[16];
+	char host[INET6_ADDRSTRLEN];
+	const char *slash = strchr(address, '/');
+	int64_t length = 0;
+	unsigned bytes = str_copy_n(host, sizeof(host), address, strcspn(address, "/"))
+				 ? ip_bytes(host, ip)
+				 : 0;
+	if (bytes == 0 || (slash != NULL ? !str_to_i64(slash + 1, &length)
+					 : mask == NULL || ip_bytes(mask, bits) != bytes))
+		return false;
+	while (slash == NULL && length < 8 * bytes && (bits[length / 8] & 0x80 >> length % 8) != 0)
+		length++;
+	if (length < 0 || length > 8 * bytes)
+		return false;
+	for (int64_t bit = length; bit < 8 * bytes; bit++) {
+		if (slash == NULL && (bits[bit / 8] & 0x80 >> bit % 8) != 0)
+			return false;
+		ip[bit / 8] &= (unsigned char)~(0x80 >> bit % 8);
+	}
+	return inet_ntop(bytes == 4 ? AF_INET : AF_INET6, ip, host, sizeof(host)) != NULL &&
+	       str_format(out, 64, "%s/%d", host, (int)length);
+}
+
+/* network NULL: all addresses. */
+static void add_rule(struct buf *out, const char *head, const char *network, const char *method)
+{
+	buf_addf(out, "%s %s %s\n", head, network != NULL ? network : "0.0.0.0/0", method);
+	if (network == NULL)
+		buf_addf(out, "%s ::/0 %s\n", head, method);
+}
+
+/* PostgreSQL would trust the pooler's address, so the client must at least give its password. An
+ * option, such as clientcert, asks for something that PgBouncer does not check. */
+static const char *method_of(const char *method, bool has_options)
+{
+	static const char *const by_password[] = { "md5", "password", "trust", NULL };
+	if (has_options)
+		return NULL;
+	return str_eq(method, "scram-sha-256")	? method
+	       : str_among(method, by_password) ? "md5"
+						: NULL;
+}
+
+/* No client of the pooler uses a Unix socket, GSSAPI encryption or physical replication. */
+static void translate_line(const char *line, struct buf *out)
+{
+	struct hba_field f[HBA_FIELDS_MAX];
+	unsigned char unused[16];
+	char head[3 * sizeof(f[0].text)], network[64];
+	unsigned count = hba_split(line, f);
+	if (count == 0 || str_eq(f[0].text, "local") || str_eq(f[0].text, "hostgssenc") ||
+		(count > 1 && !f[1].has_quotes && str_eq(f[1].text, "replication")))
+		return;
+	unsigned at = count > 5 && ip_bytes(f[3].text, unused) != 0 ? 5 : 4;
+	if (count <= at || !str_starts(f[0].text, "host")) {
+		add_rule(out, "host all all", NULL, "reject");
+		return;
+	}
+	const char *method = method_of(f[at].text, count > at + 1);
+	bool has_network = network_of(f[3].text, at == 5 ? f[4].text : NULL, network);
+	bool exact = is_plain_list(&f[1]) && is_plain_list(&f[2]) &&
+		     (has_network || str_eq(f[3].text, "all"));
+	if (method != NULL && !exact)
+		return;
+	snprintf(head, sizeof(head), "%s %s %s", str_ends(f[0].text, "ssl") ? f[0].text : "host",
+		is_plain_list(&f[1]) ? f[1].text : "all", is_plain_list(&f[2]) ? f[2].text : "all");
+	add_rule(out, head, has_network ? network : NULL, method != NULL ? method : "reject");
+}
+
+void hba_translate(const json_t *rules, const char *own_role, struct buf *out)
+{
+	AUTO(buf) own = BUF_INIT(LIMIT_PATH);
+	buf_adds(&own, "hostssl all ");
+	buf_add_quoted(&own, '"', own_role);
+	buf_adds(&own, " all cert");
+	buf_addf(out, "# The agent writes this file from postgresql.pg_hba.\n");
+	for (unsigned i = 0; i < 2; i++) {
+		buf_adds(out, "host all ");
+		buf_add_quoted(out, '"', own_role);
+		buf_addf(out, " %s md5\n", i == 0 ? "0.0.0.0/0" : "::/0");
+	}
+	for (size_t i = 0; i < json_array_size(rules); i++) {
+		const char *line = json_string_value(json_array_get(rules, i));
+		if (str_eq(line, buf_str(&own)))
+			continue;
+		for (; line != NULL && *line != '\0'; line += *line == '\n') {
+			translate_line(line, out);
+			line += strcspn(line, "\n");
+		}
+	}
+}

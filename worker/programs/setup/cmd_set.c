@@ -1,0 +1,230 @@
+/* pgregent set: shows or changes the settings that all nodes share, and waits until each node has
+ * reloaded them. pgregent-setup. */
+#include <stdio.h>
+#include <string.h>
+
+#include "common/config/show.h"
+#include "common/core/str.h"
+#include "common/core/wait.h"
+#include "common/ext/json.h"
+#include "common/ext/yaml.h"
+#include "worker/programs/etcd/managed/node_lock.h"
+#include "worker/programs/setup/setup.h"
+
+#define APPLIED_MS 20000 /* a node at rest reads the registry every 5 s */
+#define POLL_MS	   200
+#define TEXT_MAX   (1024 * 1024)
+
+static bool changes_anything(const struct options *o)
+{
+	return o->words[0] != NULL || o->vip != NULL || o->hostname != NULL || o->backup != NULL ||
+	       o->pooler || o->no_pooler;
+}
+
+static void print_settings(const json_t *settings)
+{
+	AUTO(buf) text = BUF_INIT(TEXT_MAX);
+	json_auto_t *shown = settings != NULL ? show_without_secrets(settings) : NULL;
+	json_object_del(shown, "serial");
+	json_object_del(shown, "replaced");
+	if (json_object_size(shown) > 0 && yaml_write(shown, &text))
+		fputs(buf_str(&text), stdout);
+	else
+		printf("The nodes share no settings; pgregent set --help lists them.\n");
+}
+
+/* ---- the change ---- */
+
+/* init and join write the section backup into each file. Its first change starts from that section,
+ * and takes its place. */
+static void adopt_backup(const struct setup *s, json_t *settings)
+{
+	json_t *own = json_object_get(s->tree, "backup");
+	if (json_object_get(settings, "backup") != NULL || json_object_size(own) == 0)
+		return;
+	json_t *section = json_deep_copy(own);
+	json_object_del(section, "bootstrap_from");
+	json_object_set_new(json_map_at(settings, "replaced"), "backup", json_deep_copy(section));
+	json_object_set_new(settings, "backup", section);
+}
+
+static enum err_code take_backup(const struct setup *s, json_t *settings, struct err *err)
+{
+	if (s->o.backup == NULL)
+		return ERR_OK;
+	json_auto_t *section = backup_section_read(s->o.backup, err);
+	if (section == NULL)
+		return err->code;
+	adopt_backup(s, settings);
+	if (json_object_get(settings, "backup") == NULL)
+		json_object_set_new(
+			settings, "backup", json_pack("{s:s}", "verify_interval", "7d"));
+	json_patch(json_object_get(settings, "backup"), section);
+	return ERR_OK;
+}
+
+/* The word is not shown in an error, because it may be a secret. */
+static enum err_code take_word(
+	const struct setup *s, const char *word, json_t *settings, struct err *err)
+{
+	static const char *const sections[] = { "backup", "pooler", "vip", NULL };
+	char path[LIMIT_NAME], *rest = path;
+	const char *equals = strchr(word, '=');
+	bool fits = equals != NULL && str_copy_n(path, sizeof(path), word, (size_t)(equals - word));
+	const char *section = fits ? strsep(&rest, ".") : "", *key;
+	if (!str_among(section, sections) || rest == NULL)
+		return err_set(err, ERR_INVAL, 0,
+			"each argument must be SECTION.KEY=VALUE, with the section backup, pooler "
+			"or vip");
+	if (str_eq(section, "backup"))
+		adopt_backup(s, settings);
+	json_t *parent = json_object_get(settings, section);
+	if (parent == NULL)
+		return err_set(err, ERR_INVAL, 0, "the cluster has no section %s: also give --%s",
+			section, section);
+	while (key = strsep(&rest, "."), rest != NULL)
+		parent = json_map_at(parent, key);
+	if (equals[1] == '\0') {
+		json_object_del(parent, key);
+		return ERR_OK;
+	}
+	if (show_is_secret(key))
+		return err_set(err, ERR_INVAL, 0,
+			"%s is a secret, and other users can read a command line: give it in the "
+			"file of --backup",
+			key);
+	json_t *value =
+		str_among(key, local_text_keys) ? json_string(equals + 1) : yaml_scalar(equals + 1);
+	if (json_object_set_new(parent, key, value) < 0)
+		return err_set(err, ERR_INVAL, 0, "the key and the value must be UTF-8");
+	return ERR_OK;
+}
+
+static bool section_changes(const json_t *before, const json_t *after, const char *path)
+{
+	return json_path(after, path) != NULL &&
+	       !json_equal(json_path(before, path), json_path(after, path));
+}
+
+static enum err_code check_here(
+	const struct setup *s, const json_t *before, const json_t *after, struct err *err)
+{
+	json_auto_t *changed = json_object();
+	if (s->o.witness)
+		return ERR_OK;
+	bool new_address = section_changes(before, after, "vip.address");
+	if (section_changes(before, after, "pooler"))
+		json_object_set(changed, "pooler", json_object_get(after, "pooler"));
+	if (section_changes(before, after, "pooler") || section_changes(before, after, "vip"))
+		json_object_set(changed, "vip", json_object_get(after, "vip"));
+	if (section_changes(before, after, "backup") &&
+		backup_check_machine(s, json_object_get(after, "backup"), err) != ERR_OK)
+		return err->code;
+	return shared_check_machine(s, changed, new_address, err);
+}
+
+static enum err_code change(json_t *registry, void *arg, struct err *err)
+{
+	const struct setup *s = arg;
+	json_t *stored = json_object_get(registry, "settings");
+	json_auto_t *before = stored != NULL ? json_incref(stored) : json_object();
+	json_auto_t *after = json_deep_copy(before);
+	enum err_code rc = shared_take_options(&s->o, after, err);
+	if (rc == ERR_OK)
+		rc = take_backup(s, after, err);
+	for (unsigned i = 0; rc == ERR_OK && i < WORDS_MAX && s->o.words[i] != NULL; i++)
+		rc = take_word(s, s->o.words[i], after, err);
+	if (rc != ERR_OK || json_equal(before, after))
+		return rc;
+	/* Only a node with data knows the section that the files have. */
+	if (s->o.witness && section_changes(before, after, "backup") &&
+		json_path(before, "backup") == NULL)
+		return err_set(
+			err, ERR_STATE, 0, "run the first change of backup on a node with data");
+	if (shared_check(after, err) != ERR_OK || check_here(s, before, after, err) != ERR_OK)
+		return err->code;
+	json_object_set_new(after, "serial", json_integer(json_path_int(before, "serial") + 1));
+	if (json_object_set(registry, "settings", after) < 0)
+		return err_set(err, ERR_NOMEM, 0, "out of memory");
+	return ERR_OK;
+}
+
+/* ---- the outcome ---- */
+
+static void list_behind(const json_t *registry, int64_t serial, struct buf *out)
+{
+	const char *name;
+	json_t *node;
+	buf_reset(out);
+	json_object_foreach(json_object_get(registry, "nodes"), name, node)
+	{
+		const json_t *applied = json_object_get(json_object_get(registry, "applied"), name);
+		if (json_integer_value(applied) < serial)
+			buf_addf(out, "%s%s", out->len > 0 ? ", " : "", name);
+	}
+}
+
+static enum err_code await_nodes(struct setup *s, struct entry *e, struct err *err)
+{
+	AUTO(buf) behind = BUF_INIT(TEXT_MAX);
+	int64_t serial = json_path_int(e->doc, "settings.serial");
+	list_behind(e->doc, serial, &behind);
+	fflush(stdout);
+	for (struct wait w = wait_begin(APPLIED_MS, POLL_MS); behind.len > 0 && wait_more(&w);) {
+		if (registry_get(&s->node, s->registry, false, e) && e->doc != NULL)
+			list_behind(e->doc, serial, &behind);
+	}
+	if (behind.len == 0)
+		return ERR_OK;
+	return err_set(err, ERR_TIMEOUT, 0,
+		"the settings are stored, but not applied after %d s on: %s. A node that is down "
+		"applies them when it returns, and one with a release before 0.3.0 after its "
+		"upgrade",
+		APPLIED_MS / 1000, buf_str(&behind));
+}
+
+static void print_next_steps(const json_t *before, const json_t *after)
+{
+	bool by_pooler = str_eq_nocase(json_path_str(after, "vip.follows"), "pooler");
+	bool was_direct = json_path(before, "vip") != NULL &&
+			  !str_eq_nocase(json_path_str(before, "vip.follows"), "pooler");
+	bool is_direct = json_path(after, "vip") != NULL && !by_pooler;
+	if (was_direct != is_direct ||
+		(json_path(before, "backup") == NULL && json_path(after, "backup") != NULL &&
+			json_path(after, "replaced.backup") == NULL))
+		printf("PostgreSQL must be restarted for this: pgregentctl restart --rolling\n");
+	if (is_direct && json_path(before, "pooler") == NULL && json_path(after, "pooler") != NULL)
+		printf("The virtual IP still moves at each switchover. When all applications use "
+		       "the "
+		       "pooler's port, run: pgregent set vip.follows=pooler\n");
+	if (json_path(before, "replaced.backup") == NULL &&
+		json_path(after, "replaced.backup") != NULL)
+		printf("The section backup of the nodes' files no longer applies, and can be "
+		       "removed.\n");
+}
+
+enum err_code command_set(struct setup *s, struct err *err)
+{
+	AUTO(entry) e = { .doc = NULL };
+	json_auto_t *warnings = json_array();
+	if (node_files_open(s, err) != ERR_OK ||
+		registry_change(&s->node, s->registry, DCS_PATIENCE_MS, NULL, NULL, &e, err) !=
+			ERR_OK)
+		return err->code;
+	json_auto_t *before = json_incref(json_object_get(e.doc, "settings"));
+	if (!changes_anything(&s->o)) {
+		print_settings(before);
+		return ERR_OK;
+	}
+	if (node_lock_ask(&s->node, &e, CMD_SET, s->name, false, warnings, err) != ERR_OK ||
+		registry_change(&s->node, s->registry, DCS_PATIENCE_MS, change, s, &e, err) !=
+			ERR_OK)
+		return err->code;
+	print_warnings(warnings);
+	print_settings(json_object_get(e.doc, "settings"));
+	print_next_steps(before, json_object_get(e.doc, "settings"));
+	if (await_nodes(s, &e, err) != ERR_OK)
+		return err->code;
+	printf("All nodes have reloaded these settings; pgregentctl status shows their effect.\n");
+	return ERR_OK;
+}

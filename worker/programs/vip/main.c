@@ -1,0 +1,121 @@
+/* pgregent-vip: adds and removes the virtual IP as the worker orders it on descriptor 3. It is the
+ * only process that uses CAP_NET_ADMIN and CAP_NET_RAW, and it makes no decision. It exits with its
+ * worker and leaves the address, which the next worker renews or the kernel removes. */
+#include <linux/capability.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "common/core/clock.h"
+#include "common/core/ipc.h"
+#include "common/core/loop.h"
+#include "common/core/str.h"
+#include "common/core/vip_contract.h"
+#include "worker/programs/vip/vip_program.h"
+
+#define WORKER_FD 3
+/* A switch or a router can miss an announcement, so some renewals repeat it. */
+#define FIRST_ANNOUNCEMENTS 3
+#define ANNOUNCE_EVERY	    8
+
+struct program {
+	struct loop loop;
+	struct ipc_rx rx;
+	struct msg_vip last; /* the last order that set the address */
+	unsigned renewals;
+	struct loop_timer expiry;
+};
+
+static enum err_code check_capabilities(struct err *err)
+{
+	struct __user_cap_header_struct head = { .version = _LINUX_CAPABILITY_VERSION_3 };
+	struct __user_cap_data_struct have[2] = { 0 };
+	uint32_t needed = 1u << CAP_NET_ADMIN | 1u << CAP_NET_RAW;
+	if (syscall(SYS_capget, &head, have) == 0 && (have[0].effective & needed) == needed)
+		return ERR_OK;
+	return err_set(err, ERR_DENIED, 0,
+		"the agent was started without the capabilities CAP_NET_ADMIN and CAP_NET_RAW, or "
+		"before it had the section vip");
+}
+
+/* The kernel's own timer does not count the time for which the machine was suspended. */
+static void on_expiry(struct loop *l, void *arg)
+{
+	struct program *p = arg;
+	struct address a;
+	struct err err = ERR_INIT;
+	(void)l;
+	if (address_find(&a, p->last.address, p->last.interface, &err) == ERR_OK && a.present &&
+		address_remove(&a, &err) != ERR_OK)
+		fprintf(stderr, "pgregent-vip: %s\n", err.text);
+}
+
+static enum err_code set(
+	struct program *p, const struct msg_vip *order, struct address *a, struct err *err)
+{
+	if (!a->present && neighbours_probe(a, err) != ERR_OK)
+		return err->code;
+	p->renewals = a->present ? p->renewals + 1 : 0;
+	int64_t lifetime_s = (order->until_ms - VIP_MARGIN_MS - clock_boot_ms()) / 1000;
+	if (lifetime_s > 0 && address_set(a, (unsigned)lifetime_s, err) != ERR_OK)
+		return err->code;
+	/* The lifetime counts from the system call, which may have been delayed. */
+	if (lifetime_s <= 0 || clock_boot_ms() + (lifetime_s + 1) * 1000 > order->until_ms)
+		return a->present ? address_remove(a, err) : ERR_OK;
+	p->last = *order;
+	loop_timer_set(&p->loop, &p->expiry, order->until_ms - VIP_MARGIN_MS / 2, on_expiry, p);
+	bool announces = p->renewals < FIRST_ANNOUNCEMENTS || p->renewals % ANNOUNCE_EVERY == 0;
+	return announces ? neighbours_announce(a, err) : ERR_OK;
+}
+
+static enum err_code carry_out(
+	struct program *p, const struct msg_vip *order, struct address *a, struct err *err)
+{
+	enum err_code rc = address_find(a, order->address, order->interface, err);
+	if (order->op == VIP_REMOVE) {
+		loop_timer_stop(&p->loop, &p->expiry);
+		return a->present ? address_remove(a, err) : rc == ERR_SYS ? rc : ERR_OK;
+	}
+	if (rc == ERR_OK)
+		rc = check_capabilities(err);
+	return rc == ERR_OK && order->op == VIP_SET ? set(p, order, a, err) : rc;
+}
+
+static void on_order(struct loop *l, int fd, short revents, void *arg)
+{
+	struct program *p = arg;
+	struct ipc_msg m;
+	struct address a;
+	struct err err = ERR_INIT;
+	(void)revents;
+	enum err_code rc = ipc_recv(fd, ROLE_WORKER, ROLE_VIP, &p->rx, &m, &err);
+	if (rc == ERR_AGAIN)
+		return;
+	const struct msg_vip *order = rc == ERR_OK ? m.payload : NULL;
+	if (order == NULL || !ipc_str_ok(order->address, sizeof(order->address)) ||
+		!ipc_str_ok(order->interface, sizeof(order->interface))) {
+		loop_stop(l);
+		return;
+	}
+	struct msg_vip state = { .op = order->op };
+	if (carry_out(p, order, &a, &err) != ERR_OK)
+		snprintf(state.failure, sizeof(state.failure), "%s", err.text);
+	state.present = a.present;
+	memcpy(state.interface, a.link_name, sizeof(state.interface));
+	if (ipc_send(fd, MSG_VIP_STATE, m.id, &state, NULL, 0, NULL, 0, &err) != ERR_OK)
+		loop_stop(l);
+}
+
+int main(void)
+{
+	static struct program p;
+	struct err err = ERR_INIT;
+	loop_init(&p.loop);
+	bool ok = loop_fd_set(&p.loop, WORKER_FD, POLLIN, on_order, &p, &err) == ERR_OK &&
+		  loop_run(&p.loop, &err) == ERR_OK;
+	if (!ok)
+		fprintf(stderr, "pgregent-vip, which only pgregent starts: %s\n", err.text);
+	loop_done(&p.loop);
+	return !ok;
+}

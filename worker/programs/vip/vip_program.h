@@ -1,0 +1,30 @@
+/* Between the files of pgregent-vip. */
+#pragma once
+#include <net/if.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "common/core/err.h"
+
+struct address {
+	int family;
+	unsigned bytes; /* 4 or 16 */
+	unsigned char ip[16];
+	const char *text; /* borrowed */
+	unsigned link;	  /* the interface's index */
+	char link_name[IF_NAMESIZE];
+	bool present; /* on that interface, with a limited lifetime */
+};
+
+/* address.c: the kernel's addresses, through netlink. */
+/* Sets link and present. interface "": the one whose subnet contains the address. ERR_CONFLICT:
+ * this machine has the address, and not from pgregent-vip. */
+MUST_USE enum err_code address_find(
+	struct address *a, const char *text, const char *interface, struct err *err);
+MUST_USE enum err_code address_set(struct address *a, unsigned lifetime_s, struct err *err);
+MUST_USE enum err_code address_remove(struct address *a, struct err *err);
+
+/* neighbours.c: ARP and IPv6 neighbour discovery. A link without Ethernet addresses needs none. */
+/* ERR_CONFLICT: another machine answers for the address. */
+MUST_USE enum err_code neighbours_probe(const struct address *a, struct err *err);
+MUST_USE enum err_code neighbours_announce(const struct address *a, struct err *err);

@@ -1,0 +1,118 @@
+/* Has the supervisor start pgregent-vip, sends it one order at a time, and replaces it when it
+ * exits or does not respond. Worker process. */
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/log.h"
+#include "common/core/str.h"
+#include "common/core/utf8.h"
+#include "common/core/vip_contract.h"
+#include "worker/vip/vip.h"
+
+#define RESPONSE_MS 2000
+#define START_MS    1000 /* between two requests for a new process */
+
+void vip_link_close(struct vip *v)
+{
+	struct vip_link *l = &v->link;
+	if (!l->connected)
+		return;
+	loop_fd_remove(&v->g->loop, l->fd);
+	fd_close(&l->fd);
+	l->connected = l->answered = false;
+	l->op = 0;
+}
+
+static void set_failure(struct vip *v, const char *text)
+{
+	if (!str_eq(v->link.failure, text))
+		turn_want(v->g, "virtual IP");
+	utf8_copy(v->link.failure, sizeof(v->link.failure), text);
+}
+
+static void lose(struct vip *v, const char *why)
+{
+	if (!str_eq(v->link.failure, why))
+		log_warning("%s: starting a new one", why);
+	set_failure(v, why);
+	vip_link_close(v);
+}
+
+static void take_state(struct vip *v, const struct msg_vip *state)
+{
+	struct vip_link *l = &v->link;
+	bool removed = l->op == VIP_REMOVE && state->failure[0] == '\0';
+	if (l->op == VIP_SET && state->present && !l->present)
+		event(v->g, EVENT_VIP_ADDED, .setting = v->set.address);
+	else if (removed && l->present)
+		event(v->g, EVENT_VIP_REMOVED, .setting = v->set.address);
+	if (removed)
+		v->set_until_ms = 0;
+	if (l->present != (state->present != 0))
+		stale_page(v->g);
+	l->op = 0;
+	l->answered = true;
+	l->present = state->present != 0;
+	l->usable = state->failure[0] == '\0';
+	utf8_copy(l->interface, sizeof(l->interface), state->interface);
+	set_failure(v, state->failure);
+}
+
+static void on_response(struct loop *loop, int fd, short revents, void *arg)
+{
+	struct vip *v = arg;
+	struct ipc_msg m;
+	struct err err = ERR_INIT;
+	(void)loop;
+	(void)revents;
+	enum err_code rc = ipc_recv(fd, ROLE_VIP, ROLE_WORKER, &v->g->link.rx, &m, &err);
+	const struct msg_vip *state = rc == ERR_OK ? m.payload : NULL;
+	if (state != NULL && state->op == v->link.op &&
+		ipc_str_ok(state->failure, sizeof(state->failure)) &&
+		ipc_str_ok(state->interface, sizeof(state->interface)))
+		take_state(v, state);
+	else if (rc != ERR_AGAIN)
+		lose(v, "pgregent-vip has exited");
+}
+
+void vip_link_take(struct vip *v, int fd)
+{
+	struct err err = ERR_INIT;
+	vip_link_close(v);
+	v->link.fd = fd;
+	v->link.connected = true;
+	if (loop_fd_set(&v->g->loop, fd, POLLIN, on_response, v, &err) != ERR_OK)
+		lose(v, err.text);
+}
+
+bool vip_link_ready(struct vip *v, int64_t now_ms, int64_t *wake_ms)
+{
+	struct vip_link *l = &v->link;
+	if ((v->g->welcome.poolers & WELCOME_VIP_KNOWN) == 0) {
+		set_failure(v, "the running supervisor is of an earlier release");
+		return false;
+	}
+	if (l->op != 0 && now_ms >= l->ordered_ms + RESPONSE_MS)
+		lose(v, "pgregent-vip does not respond");
+	if (!l->connected && now_ms >= l->start_ms) {
+		l->start_ms = now_ms + START_MS;
+		(void)link_send(v->g, MSG_VIP_START, 0, NULL, NULL, 0, NULL, 0);
+	}
+	if (l->connected && l->op == 0)
+		return true;
+	int64_t end_ms = l->connected ? l->ordered_ms + RESPONSE_MS : l->start_ms;
+	*wake_ms = end_ms < *wake_ms ? end_ms : *wake_ms;
+	return false;
+}
+
+void vip_link_order(struct vip *v, uint32_t op, int64_t until_ms)
+{
+	struct msg_vip order = { .op = op, .until_ms = until_ms };
+	struct err err = ERR_INIT;
+	memcpy(order.address, v->set.address, sizeof(order.address));
+	memcpy(order.interface, v->set.interface, sizeof(order.interface));
+	v->link.op = op;
+	v->link.ordered_ms = clock_boot_ms();
+	if (ipc_send(v->link.fd, MSG_VIP_ORDER, 0, &order, NULL, 0, NULL, 0, &err) != ERR_OK)
+		lose(v, "pgregent-vip has exited");
+}
