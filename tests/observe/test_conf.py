@@ -109,7 +109,10 @@ def test_dashboard_shows_something(cluster, prometheus):
 def test_alerts_look_at_something(prometheus):
     """Conditions are false here, so nothing is found by them: 0 and 1 instead show that both sides of each comparison have series."""
     conditions = prometheus.conditions()
-    assert len(conditions) == 12
+    assert len(conditions) == 17
+    # This cluster has no embedded etcd, pooler or backups. test_rest_cluster.py checks that the metrics of all alerts exist.
+    for name in ("EtcdVoterDown", "PoolerClientsWait", "ArchivingFails", "BackupAtRisk", "BackupNotVerified"):
+        del conditions["Pgregent" + name]
     for name, condition in conditions.items():
         # There is no yesterday. And where one side takes away from the other, each of them is asked.
         for part in re.sub(r"(==|!=|[<>]=?) ", r"\1 bool ", condition.replace("offset 5m", "offset 2s")).split(" unless on (scope) "):
