@@ -152,7 +152,7 @@ race: a broken watchdog does not matter (D8, and G1 behind it) | worker/ha/elect
 bootstrap: a published cluster is taken for a failed one (X45, twice) | worker/ha/bootstrap/bootstrap.c | if (s->m->bootstrap.publish_tried) | if (false) | worker/ha/bootstrap/bootstrap.c | ||@@NL@@		       cluster_init_valid(s->c); | ;
 ~ bootstrap: members do not wait while it is not published (X46) | worker/ha/bootstrap/bootstrap.c | bool unpublished = s->c->init_present && s->c->init[0] == '\0'; | bool unpublished = false;
 bootstrap: a directory is compared with an unfinished cluster (X46) | worker/ha/bootstrap/data_directory.c | if (bootstrap_awaited(s)) | if (false)
-bootstrap: reinit copies a cluster that is not published (O) | worker/ha/requests/requests.c | if (!cluster_init_valid(s->c)) | if (false)
+~ bootstrap: reinit copies a cluster that is not published (O) | worker/ha/requests/requests.c | if (!cluster_init_valid(s->c)) | if (false)
 ~ bootstrap: initialize is put over whatever is there (X49) | worker/ha/bootstrap/bootstrap.c | a->write_init.version = s->c->init_present ? s->c->init_version : 0; | a->write_init.version = 0;
 ~ bootstrap: a primary in use is taken for an unfinished one (X61) | worker/ha/bootstrap/interrupted.c | (bootstrap_open(s) && (!f->valid || marked(f) || !leads)); | bootstrap_open(s);
 bootstrap: a voter is made from an old backup (X62) | worker/ha/bootstrap/bootstrap.c | if (s->sync_active && cluster_sync_matches(s->c, s->v->name)) | if (false)
