@@ -174,23 +174,29 @@ void pooler_settings_done(struct pooler_settings *set)
 	*set = (struct pooler_settings){ .drain_ms = POOLER_DEFAULT_DRAIN_S * 1000 };
 }
 
+void pooler_certificate_rule(const char *role, struct buf *out)
+{
+	buf_adds(out, "hostssl all ");
+	buf_add_quoted(out, '"', role);
+	buf_adds(out, " all cert");
+}
+
 void pooler_amend_pg_hba(const json_t *tree, json_t *postgresql)
 {
+	static const char *const lists[] = { "pg_hba", "pg_hba_primary", "pg_hba_replica",
+		"pg_hba_standby_leader" };
+	AUTO(buf) rule = BUF_INIT(LIMIT_PATH);
 	struct pooler_settings set;
 	struct err err = ERR_INIT;
-	json_t *rules = json_object_get(postgresql, "pg_hba");
-	if (pooler_settings_read(tree, &set, &err) == ERR_OK && set.by_certificate &&
-		json_array_size(rules) > 0) {
-		AUTO(buf) rule = BUF_INIT(LIMIT_PATH);
-		buf_adds(&rule, "hostssl all ");
-		buf_add_quoted(&rule, '"', set.user);
-		buf_adds(&rule, " all cert");
-		json_t *amended = json_pack("[s]", buf_str(&rule));
-		if (json_array_extend(amended, rules) == 0)
-			json_object_set(postgresql, "pg_hba", amended);
-		json_decref(amended);
-	}
+	if (pooler_settings_read(tree, &set, &err) == ERR_OK && set.by_certificate)
+		pooler_certificate_rule(set.user, &rule);
 	pooler_settings_done(&set);
+	for (unsigned i = 0; rule.len > 0 && i < ARRAY_LEN(lists); i++) {
+		json_t *rules = json_object_get(postgresql, lists[i]);
+		json_auto_t *amended = json_pack("[s]", buf_str(&rule));
+		if (json_array_size(rules) > 0 && json_array_extend(amended, rules) == 0)
+			json_object_set(postgresql, lists[i], amended);
+	}
 }
 
 enum err_code pooler_find_program(const json_t *tree, char out[static LIMIT_PATH], struct err *err)

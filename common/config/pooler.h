@@ -4,6 +4,7 @@
 #include <stdint.h>
 #include <jansson.h>
 
+#include "common/core/buf.h"
 #include "common/core/err.h"
 #include "common/core/limits.h"
 #include "common/core/pooler_contract.h"
@@ -35,7 +36,9 @@ MUST_USE enum err_code pooler_settings_read(
 void pooler_settings_done(struct pooler_settings *set);
 MUST_USE enum err_code pooler_find_program(
 	const json_t *tree, char out[static LIMIT_PATH], struct err *err);
-/* Puts the rule for a pooler that logs in with a certificate first in pg_hba of the section. */
+void pooler_certificate_rule(const char *role, struct buf *out); /* a line of pg_hba */
+/* For a pooler that logs in with a certificate, puts that rule first in each list of the section.
+ */
 void pooler_amend_pg_hba(const json_t *tree, json_t *postgresql);
 /* A value of pooler.parameters as PgBouncer reads it. False: it is no scalar, or too long. */
 MUST_USE bool pooler_parameter_text(const json_t *value, char out[static LIMIT_PATH]);

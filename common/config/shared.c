@@ -161,6 +161,19 @@ static void merge_section(
 	json_object_set_new(tree, name, section);
 }
 
+/* Such keys complete a shared section, and mean nothing once that has been removed. */
+static bool has_only_own_keys(json_t *section)
+{
+	const char *key;
+	json_t *value;
+	json_object_foreach(section, key, value)
+	{
+		if (!may_differ(key))
+			return false;
+	}
+	return true;
+}
+
 void shared_apply(json_t *tree, const json_t *shared)
 {
 	static const char *const names[] = { "backup", "pooler", "vip" };
@@ -175,11 +188,27 @@ void shared_apply(json_t *tree, const json_t *shared)
 							   : json_deep_copy(section),
 				json_object_get(json_object_get(shared, "replaced"), names[i]),
 				&differ);
+		else if (shared != NULL && has_only_own_keys(json_object_get(tree, names[i])))
+			json_object_del(tree, names[i]);
 	}
 	if (differ.len > 0)
 		json_object_set_new(raft, "overridden", json_string(buf_str(&differ)));
 	listen_for_vip(tree);
 	fill_names(tree, shared);
+}
+
+/* Until pgregent-store has written a missing file again, archiving goes on by the node's copy of
+ * the registry. The pooler waits for its password. */
+static json_t *backup_of_registry(const char *dir)
+{
+	char path[LIMIT_PATH];
+	json_auto_t *registry = str_format(path, sizeof(path), "%s/" REGISTRY_FILE, dir)
+					? json_load_file(path, 0, NULL)
+					: NULL;
+	json_t *settings = json_incref(json_object_get(registry, "settings"));
+	json_object_del(settings, "pooler");
+	json_object_del(settings, "vip");
+	return settings;
 }
 
 /* Without its section backup a node would stop archiving, so a damaged file is an error. Other
@@ -193,7 +222,7 @@ enum err_code shared_fill(json_t *tree, struct err *err)
 		return ERR_OK;
 	bool missing =
 		access(path, F_OK) != 0 && (errno == ENOENT || errno == EACCES || errno == ENOTDIR);
-	json_auto_t *shared = missing ? NULL : json_load_file(path, 0, NULL);
+	json_auto_t *shared = missing ? backup_of_registry(dir) : json_load_file(path, 0, NULL);
 	if (!missing && !json_is_object(shared))
 		return err_set(err, ERR_PARSE, 0,
 			"%s is unreadable or damaged: remove it, and the agent writes it again",

@@ -7,6 +7,8 @@
 #define RAFT_PARTNERS_FILE "partners.json"
 /* In raft.data_dir: the settings of pgregent set; see common/config/shared.h. */
 #define SHARED_FILE "shared.json"
+/* In raft.data_dir: this node's copy of worker/programs/etcd/managed/registry.h. */
+#define REGISTRY_FILE "registry.json"
 /* In raft.data_dir, from pgregent init --adopt until the agent has first read the DCS. */
 #define MANAGED_ADOPTING_FILE "adopt-running"
 

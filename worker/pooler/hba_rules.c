@@ -3,6 +3,7 @@
  * admits nobody, and if it keeps a password out, it rejects every client that it might match.
  * Worker process. */
 #include <arpa/inet.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "common/core/str.h"
@@ -72,6 +73,23 @@ static const char *method_of(const char *method, bool has_options)
 						: NULL;
 }
 
+/* Removes that keyword, for which PgBouncer would skip the rule. False: no database is left. */
+static bool without_replication(struct hba_field *f)
+{
+	char words[sizeof(f->text)], *rest = words;
+	size_t len = 0;
+	if (f->has_quotes)
+		return true;
+	memcpy(words, f->text, sizeof(words));
+	f->text[0] = '\0';
+	for (const char *word; (word = strsep(&rest, ",")) != NULL;) {
+		if (!str_eq(word, "replication"))
+			len += (size_t)snprintf(f->text + len, sizeof(f->text) - len, "%s%s",
+				len > 0 ? "," : "", word);
+	}
+	return len > 0;
+}
+
 /* No client of the pooler uses a Unix socket, GSSAPI encryption or physical replication. */
 static void translate_line(const char *line, struct buf *out)
 {
@@ -80,7 +98,7 @@ static void translate_line(const char *line, struct buf *out)
 	char head[3 * sizeof(f[0].text)], network[64];
 	unsigned count = hba_split(line, f);
 	if (count == 0 || str_eq(f[0].text, "local") || str_eq(f[0].text, "hostgssenc") ||
-		(count > 1 && !f[1].has_quotes && str_eq(f[1].text, "replication")))
+		(count > 1 && !without_replication(&f[1])))
 		return;
 	unsigned at = count > 5 && ip_bytes(f[3].text, unused) != 0 ? 5 : 4;
 	if (count <= at || !str_starts(f[0].text, "host")) {
@@ -101,9 +119,7 @@ static void translate_line(const char *line, struct buf *out)
 void hba_translate(const json_t *rules, const char *own_role, struct buf *out)
 {
 	AUTO(buf) own = BUF_INIT(LIMIT_PATH);
-	buf_adds(&own, "hostssl all ");
-	buf_add_quoted(&own, '"', own_role);
-	buf_adds(&own, " all cert");
+	pooler_certificate_rule(own_role, &own);
 	buf_addf(out, "# The agent writes this file from postgresql.pg_hba.\n");
 	for (unsigned i = 0; i < 2; i++) {
 		buf_adds(out, "host all ");

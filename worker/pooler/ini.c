@@ -16,6 +16,7 @@
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
 #include "worker/pooler/parts.h"
+#include "worker/postgres/config/file_text.h"
 
 #define USERS_FILE	  "pgbouncer-users.txt"
 #define HBA_FILE	  "pgbouncer-hba.conf"
@@ -168,8 +169,13 @@ static void add_limits_and_rules(const struct pool *pool, struct buf *out)
 static void render_hba(const struct pool *pool, struct buf *out)
 {
 	const struct pooler *pl = pool->pooler;
+	const char *role =
+		!str_eq(pool->route.server.member, pl->pools[POOL_WRITE].route.server.member)
+			? "replica"
+		: pl->g->set.standby_cluster ? "standby_leader"
+					     : "primary";
 	if (pl->set.use_pg_hba)
-		hba_translate(json_object_get(pl->pg->pg, "pg_hba"), pl->set.user, out);
+		hba_translate(conf_role_list(pl->pg->pg, "pg_hba", role), pl->set.user, out);
 }
 
 static void render_ini(const struct pool *pool, struct buf *out)

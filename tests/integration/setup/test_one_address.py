@@ -2,13 +2,14 @@
 import json
 import os
 import re
+import shutil
 
 import psycopg2
 import pytest
 
 from basics.util import give_to_pg_user, wait_until
 from features.one_address import VIP, AddressLog, Application, holders, install_authorities, printed_string, wait_holder
-from namespaces.machines import CONFIG, connect, create_application, machines_on_bridge, three_commands, wait_cluster
+from namespaces.machines import CONFIG, STATE, connect, create_application, machines_on_bridge, three_commands, wait_cluster
 from namespaces.own_network import ip
 
 pytestmark = pytest.mark.root
@@ -131,11 +132,14 @@ def test_each_part_is_added_to_a_running_cluster(machines, work):
                           (("--pooler", "pooler.drain_timeout=999"), "1 to 60 s"), (("--backup", "/nowhere"), "cannot write")]:
         done = first.run("pgregent", "set", *words)
         assert done.returncode == 1 and reason in done.stderr, (words, done.stderr)
+    os.makedirs(work + "/repository/backup/main")
+    give_to_pg_user(work + "/repository")
+    open(work + "/repository/backup/main/backup.info", "w").close()
+    assert "of another cluster" in first.run("pgregent", "set", "--backup", work + "/repository").stderr
+    shutil.rmtree(work + "/repository/backup")
     assert "settings" not in first.registry()
 
     # A node that is down gets the settings when it returns.
-    os.makedirs(work + "/repository")
-    give_to_pg_user(work + "/repository")
     second.write("/etc/backup.yml", f"backup: {{repository: {work}/repository, cipher_pass: never-shown}}\n")
     third.power_off()
     done = second.run("pgregent", "set", "--vip", VIP, "--hostname", "db.example.org", "--backup", "/etc/backup.yml")
@@ -160,11 +164,38 @@ def test_each_part_is_added_to_a_running_cluster(machines, work):
 
     assert "vip.follows=pooler" in first.ok("pgregent", "set", "--pooler", "pooler.drain_timeout=5")
     wait_until(lambda: refusal(machines, host=VIP, port=6432) == "", 60, lambda: refusal(machines, host=VIP, port=6432), every=0.5)
-    third.write(CONFIG, third.read(CONFIG) + "pooler: {drain_timeout: 9}\n")
+    third.write(CONFIG, third.read(CONFIG) + "pooler: {drain_timeout: 9}\nvip: {interface: eth0}\n")
     third.ok("pgregentctl", "reload", "main", "node3", "--force")
     wait_until(lambda: "pooler.drain_timeout" in conditions(first).get(("shared_setting_overridden", "node3"), ""), 30, "the condition", every=1)
     first.ok("pgregent", "set", "--vip", "none")
     wait_until(lambda: holders(machines) == [], 10, "the address is removed")
+
+    # This file's section is incomplete without the shared one.
+    done = first.run("pgregent", "set", "--no-pooler")
+    assert done.returncode == 1 and "on: node3." in done.stderr and ("config_file_invalid", "node3") in conditions(first)
+
+
+def test_the_backup_of_init_is_changed_once(machines, work):
+    os.makedirs(work + "/repository")
+    give_to_pg_user(work + "/repository")
+    first, second, third = machines
+    token = first.init_cluster("--backup", work + "/repository")
+    second.join(token)
+    wait_cluster(machines[:2])
+    assert "no longer applies" in first.ok("pgregent", "set", "backup.verify_interval=3d")
+    third.join(token)
+    wait_cluster(machines, "Quorum Standby")
+    assert "verify_interval: 7d" in second.read(CONFIG) and "backup" not in third.read(CONFIG).replace("basebackup", "")
+    for m in machines:
+        assert "3d" in m.ok("pgregent", "--explain-config", CONFIG)
+    wait_ok(first)
+
+    # PostgreSQL starts with archiving, although the node has lost its copy of the settings.
+    os.remove(third.disk + STATE + "/shared.json")
+    assert "3d" in third.ok("pgregent", "--explain-config", CONFIG)
+    wait_until(lambda: os.path.exists(third.disk + STATE + "/shared.json"), 30, "the file is written again")
+    third.ok("pgregent", "leave", "--force")
+    wait_until(lambda: "settings" not in third.registry() and not os.path.exists(third.disk + STATE + "/shared.json"), 30, "the settings are deleted")
 
 
 @pytest.mark.parametrize("address", [VIP, "fd00:78::100"])

@@ -183,6 +183,29 @@ static enum err_code check_section(struct setup *s, struct err *err)
 	return rc;
 }
 
+enum err_code backup_check_first(struct setup *s, json_t *section, struct err *err)
+{
+	struct backup_settings set;
+	json_auto_t *dynamic = dynamic_configuration(s);
+	json_auto_t *tree = json_pack("{s:s,s:O}", "scope", s->node.scope, "backup", section);
+	const char *rival = backup_rival_setting(json_object_get(dynamic, "postgresql"));
+	if (rival == NULL)
+		rival = backup_rival_setting(json_object_get(s->tree, "postgresql"));
+	if (rival != NULL)
+		return err_set(err, ERR_CONFLICT, 0,
+			"the cluster's configuration sets %s, which --backup must set: remove that "
+			"setting first",
+			rival);
+	enum err_code rc = backup_settings_read(tree, &set, err);
+	if (rc == ERR_OK && check_stanza_is_free(s, &set.own, err) != ERR_OK)
+		rc = err_set(err, ERR_CONFLICT, 0,
+			"the repository has the stanza %s of another cluster: also give "
+			"backup.stanza=NAME",
+			set.own.stanza);
+	backup_settings_done(&set);
+	return rc;
+}
+
 enum err_code backup_section_make(struct setup *s, struct err *err)
 {
 	const struct options *o = &s->o;

@@ -18,8 +18,7 @@ void print_warnings(const json_t *texts)
 	}
 }
 
-/* Before the DCS has a configuration, the cluster has the ttl of init. */
-static int64_t ttl_ms(struct setup *s)
+json_t *dynamic_configuration(struct setup *s)
 {
 	char key[4 * LIMIT_NAME], base[LIMIT_URL];
 	AUTO(entry) config = { .doc = NULL };
@@ -27,8 +26,15 @@ static int64_t ttl_ms(struct setup *s)
 	bool read = node_store_pid(s) != 0 &&
 		    str_format(key, sizeof(key), "%sconfig", s->node.prefix) &&
 		    entry_get(&s->node, base, key, &config);
-	int64_t ttl_s = read ? json_path_int(config.doc, "ttl") : 0;
-	return 1000 * (ttl_s > 0 ? ttl_s : INIT_TTL_S);
+	return read ? json_incref(config.doc) : NULL;
+}
+
+/* Before the DCS has a configuration, the cluster has the ttl of init. */
+static int64_t ttl_ms(struct setup *s)
+{
+	json_auto_t *config = dynamic_configuration(s);
+	return 1000 *
+	       (json_path_int(config, "ttl") > 0 ? json_path_int(config, "ttl") : INIT_TTL_S);
 }
 
 void print_connection(struct setup *s, const json_t *registry)

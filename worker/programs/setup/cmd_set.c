@@ -100,6 +100,12 @@ static enum err_code take_word(
 	return ERR_OK;
 }
 
+static bool is_first_backup(const json_t *before, const json_t *after)
+{
+	return json_path(before, "backup") == NULL && json_path(after, "backup") != NULL &&
+	       json_path(after, "replaced.backup") == NULL;
+}
+
 static bool section_changes(const json_t *before, const json_t *after, const char *path)
 {
 	return json_path(after, path) != NULL &&
@@ -107,7 +113,7 @@ static bool section_changes(const json_t *before, const json_t *after, const cha
 }
 
 static enum err_code check_here(
-	const struct setup *s, const json_t *before, const json_t *after, struct err *err)
+	struct setup *s, const json_t *before, const json_t *after, struct err *err)
 {
 	json_auto_t *changed = json_object();
 	if (s->o.witness)
@@ -120,12 +126,15 @@ static enum err_code check_here(
 	if (section_changes(before, after, "backup") &&
 		backup_check_machine(s, json_object_get(after, "backup"), err) != ERR_OK)
 		return err->code;
+	if (is_first_backup(before, after) &&
+		backup_check_first(s, json_object_get(after, "backup"), err) != ERR_OK)
+		return err->code;
 	return shared_check_machine(s, changed, new_address, err);
 }
 
 static enum err_code change(json_t *registry, void *arg, struct err *err)
 {
-	const struct setup *s = arg;
+	struct setup *s = arg;
 	json_t *stored = json_object_get(registry, "settings");
 	json_auto_t *before = stored != NULL ? json_incref(stored) : json_object();
 	json_auto_t *after = json_deep_copy(before);
@@ -179,7 +188,7 @@ static enum err_code await_nodes(struct setup *s, struct entry *e, struct err *e
 	return err_set(err, ERR_TIMEOUT, 0,
 		"the settings are stored, but not applied after %d s on: %s. A node that is down "
 		"applies them when it returns, and one with a release before 0.3.0 after its "
-		"upgrade",
+		"upgrade. Otherwise pgregentctl status names what contradicts them",
 		APPLIED_MS / 1000, buf_str(&behind));
 }
 
@@ -189,9 +198,7 @@ static void print_next_steps(const json_t *before, const json_t *after)
 	bool was_direct = json_path(before, "vip") != NULL &&
 			  !str_eq_nocase(json_path_str(before, "vip.follows"), "pooler");
 	bool is_direct = json_path(after, "vip") != NULL && !by_pooler;
-	if (was_direct != is_direct ||
-		(json_path(before, "backup") == NULL && json_path(after, "backup") != NULL &&
-			json_path(after, "replaced.backup") == NULL))
+	if (was_direct != is_direct || is_first_backup(before, after))
 		printf("PostgreSQL must be restarted for this: pgregentctl restart --rolling\n");
 	if (is_direct && json_path(before, "pooler") == NULL && json_path(after, "pooler") != NULL)
 		printf("The virtual IP still moves at each switchover. When all applications use "

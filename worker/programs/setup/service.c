@@ -67,6 +67,9 @@ static enum err_code find_unit(const struct setup *s, char out[static UNIT_MAX])
 	return status == 0 && strstr(buf_str(&command), wanted) != NULL ? ERR_OK : ERR_NOTFOUND;
 }
 
+#define DROP_IN_DIR  "/etc/systemd/system/%s.d"
+#define DROP_IN_FILE DROP_IN_DIR "/virtual-ip.conf"
+
 /* With this file a virtual IP can be added without a restart of the agent. A unit that asks for a
  * capability which its container lacks would not start. */
 static enum err_code grant_capabilities(const struct setup *s, const char *unit, struct err *err)
@@ -78,8 +81,8 @@ static enum err_code grant_capabilities(const struct setup *s, const char *unit,
 	if (s->o.witness || prctl(PR_CAPBSET_READ, CAP_NET_ADMIN, 0, 0, 0) != 1 ||
 		prctl(PR_CAPBSET_READ, CAP_NET_RAW, 0, 0, 0) != 1)
 		return ERR_OK;
-	snprintf(dir, sizeof(dir), "/etc/systemd/system/%s.d", unit);
-	snprintf(path, sizeof(path), "%s/virtual-ip.conf", dir);
+	snprintf(dir, sizeof(dir), DROP_IN_DIR, unit);
+	snprintf(path, sizeof(path), DROP_IN_FILE, unit);
 	if (access(path, F_OK) == 0)
 		return ERR_OK;
 	if (mkdir(dir, 0755) < 0 && errno != EEXIST)
@@ -142,7 +145,12 @@ enum err_code service_disable(const struct setup *s, struct err *err)
 {
 	char unit[UNIT_MAX];
 	char *argv[] = { "systemctl", "--quiet", "disable", "--now", unit, NULL };
+	char path[UNIT_MAX + 64];
 	enum err_code found = find_unit(s, unit);
+	/* An agent with another configuration would pass the capabilities on to PostgreSQL. */
+	snprintf(path, sizeof(path), DROP_IN_FILE, unit);
+	if (found == ERR_OK && unlink(path) < 0 && errno != ENOENT)
+		fprintf(stderr, "Warning: could not remove %s: %s\n", path, strerror(errno));
 	if (found == ERR_NOTFOUND || (found == ERR_OK && systemctl(argv, UNIT_STOP_MS, NULL) == 0))
 		return ERR_OK;
 	return err_set(err, ERR_STATE, 0,

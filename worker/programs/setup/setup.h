@@ -111,6 +111,10 @@ MUST_USE enum err_code backup_check_machine(
 /* The section of --backup WHERE, as a new reference. */
 json_t *backup_section_read(const char *where, struct err *err);
 
+/* For a cluster that gets its first section backup: its stanza is free, and nothing else archives.
+ */
+MUST_USE enum err_code backup_check_first(struct setup *s, json_t *section, struct err *err);
+
 /* shared_settings.c: none of these changes anything on the machine. */
 /* Applies --vip, --hostname, --pooler and --no-pooler to the registry's "settings". */
 MUST_USE enum err_code shared_take_options(
@@ -169,4 +173,5 @@ MUST_USE enum err_code command_authority(struct setup *s, struct err *err);
 MUST_USE enum err_code token_create(struct setup *s, bool in_dcs, struct buf *out, struct err *err);
 /* cmd_nodes.c */
 void print_warnings(const json_t *texts);
+json_t *dynamic_configuration(struct setup *s); /* from this node's etcd; NULL = not read */
 void print_connection(struct setup *s, const json_t *registry);

@@ -225,6 +225,12 @@ void authorities_remove_keys(const struct raft_settings *s)
 	char name[32];
 	private_remove(s->base, AUTHORITIES_FILE);
 	private_remove(s->base, IDENTITY_FILE);
+	private_remove(s->base, SHARED_FILE);
+	/* The shared settings have the keys of the backup repository. */
+	json_auto_t *registry = private_read_json(s->base, REGISTRY_FILE, NULL);
+	if (json_object_del(registry, "settings") == 0 &&
+		private_write_json(s->base, REGISTRY_FILE, registry, NULL, NULL) != ERR_OK)
+		private_remove(s->base, REGISTRY_FILE);
 	for (unsigned i = 0; i < ARRAY_LEN(leaves); i++) {
 		snprintf(name, sizeof(name), "%s.key", leaves[i].file);
 		private_remove(leaves[i].for_etcd ? s->dir : s->base, name);

@@ -143,6 +143,24 @@ static void keep_shared(struct node *n)
 	want_reload(n);
 }
 
+/* The shared settings may contradict this node's file. */
+static bool configuration_works(struct node *n)
+{
+	struct local_config c;
+	struct err err = ERR_INIT;
+	enum err_code rc = local_load(&c, n->config, &err);
+	if (rc == ERR_OK && n->name[0] != '\0') {
+		local_fit(&c, NULL);
+		rc = local_check(&c, &err);
+	}
+	local_done(&c);
+	if (rc != ERR_OK) {
+		err_wrap(&err, "the shared settings are not applied");
+		managed_warn(n, err.text);
+	}
+	return rc == ERR_OK;
+}
+
 /* pgregent set waits for this. */
 static void report_applied(struct node *n, struct entry *e)
 {
@@ -150,7 +168,8 @@ static void report_applied(struct node *n, struct entry *e)
 	const char *name = registry_find(e->doc, "nodes", "key", m->key);
 	json_t *serial = json_path(e->doc, "settings.serial");
 	if (name == NULL || serial == NULL || !m->shared_kept || n->reload || m->reload_due ||
-		json_equal(json_object_get(json_object_get(e->doc, "applied"), name), serial))
+		json_equal(json_object_get(json_object_get(e->doc, "applied"), name), serial) ||
+		!configuration_works(n))
 		return;
 	json_object_set(json_map_at(e->doc, "applied"), name, serial);
 	/* Other nodes report at the same time, so a conflict is usual. */

@@ -11,9 +11,9 @@
  * trusted recovered   when --recover-store last ran; a higher value replaces the etcd cluster of a
  * lower one scope, superuser, postgres_major, quorum_commit, adopted */
 #pragma once
+#include "common/model/managed.h"
 #include "worker/programs/etcd/node.h"
 
-#define REGISTRY_FILE	   "registry.json"
 #define LEFT_FILE	   "left" /* this node has left the cluster */
 #define REGISTRY_NODES_MAX (RAFT_PARTNERS_MAX + 1)
 #define REGISTRY_CALL_MS   3000

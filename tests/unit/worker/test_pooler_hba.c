@@ -1,0 +1,55 @@
+/* worker/pooler/hba_rules: PgBouncer must never admit a client that pg_hba keeps out. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "worker/pooler/parts.h"
+
+#define EVERYWHERE(head, method) head " 0.0.0.0/0 " method "\n" head " ::/0 " method "\n"
+
+static const char *const rows[][2] = {
+	{ "hostssl all all all scram-sha-256", EVERYWHERE("hostssl all all", "scram-sha-256") },
+	{ "host shop,crm app 10.1.2.3/16 md5 # note", "host shop,crm app 10.1.0.0/16 md5\n" },
+	{ "hostnossl all app 10.1.0.0 255.255.240.0 password",
+		"hostnossl all app 10.1.0.0/20 md5\n" },
+	{ "host sameuser all fd00::1/64 trust", "host sameuser all fd00::/64 md5\n" },
+	{ "host all,replication bob ::1/128 reject", "host all bob ::1/128 reject\n" },
+	{ "local all all peer", "" },
+	{ "hostssl replication r all cert", "" },
+	{ "hostssl all \"pool\" all cert", "" },
+	{ "  # only a comment", "" },
+	/* Other methods, and options. */
+	{ "hostssl all dba 10.0.0.0/8 ldap ldapserver=x", "hostssl all dba 10.0.0.0/8 reject\n" },
+	{ "hostssl all dba 10.0.0.0/8 md5 clientcert=verify-ca",
+		"hostssl all dba 10.0.0.0/8 reject\n" },
+	/* What PgBouncer cannot match admits nobody, and rejects all that it might match. */
+	{ "host all +staff all md5", "" },
+	{ "host all app .example.org md5", "" },
+	{ "host all app 10.0.0.0 255.0.255.0 md5", "" },
+	{ "host shop +banned 10.0.0.0/8 reject", "host shop all 10.0.0.0/8 reject\n" },
+	{ "host \"all\" bob samenet reject", EVERYWHERE("host all bob", "reject") },
+	{ "include more.conf", EVERYWHERE("host all all", "reject") },
+};
+
+static void translations(void **state)
+{
+	static const char own[] = EVERYWHERE("host all \"pool\"", "md5");
+	(void)state;
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		AUTO(buf) text = BUF_INIT(4096);
+		json_auto_t *rules = json_pack("[s]", rows[i][0]);
+		hba_translate(rules, "pool", &text);
+		const char *start = strstr(buf_str(&text), own);
+		assert_non_null(start);
+		assert_string_equal(start + strlen(own), rows[i][1]);
+	}
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = { cmocka_unit_test(translations) };
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
