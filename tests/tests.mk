@@ -182,8 +182,9 @@ bench-pg-upgrade-faults: deps-install ## each fault in each phase of a major upg
 	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pg17.ready
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/pg_upgrade_faults.py $(if $(PHASES),--phases $(PHASES)) $(if $(FAULTS),--faults $(FAULTS))
 .PHONY: bench-pg-upgrade bench-pg-upgrade-faults
-bench-node-loss: ## time without writes when the leader's machine of a cluster of pgregent init is lost; as root; RUNS=100 VIP=1 POOLER=1 TTL=10 REPLICA=1 REST=60
+bench-node-loss: ## each driver's time without writes when the leader's machine of a cluster of init is lost; as root; RUNS=100 VIP=1 POOLER=1 TTL=10 REPLICA=1 REST=60
 	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) deps-install
+	@$(MAKE) --no-print-directory -s $(DEBS)/drivers.ready
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/node_loss.py $(if $(RUNS),--runs $(RUNS)) $(if $(TTL),--ttl $(TTL)) $(if $(REPLICA),--replica) \
 		$(if $(REST),--rest $(REST)) $(if $(VIP),--vip) $(if $(POOLER),--pooler)
 .PHONY: bench-node-loss

@@ -1,9 +1,10 @@
 #!/usr/bin/python3
 """Time without writes when the leader's machine loses power, in a cluster that pgregent init and join have made on three machines.
-A client on a fourth host has an open connection with the printed string; --vip and --pooler are passed to pgregent init.
+On a fourth host, one client for each driver has an open connection with the printed string; --vip and --pooler are passed to pgregent init.
+With --pooler, as many switchovers as runs follow, in which the errors of each client are counted.
 With --replica the machine of the etcd leader, a replica, is lost instead, and the primary must keep its leader key.
 Root is needed. PGREGENT_BUILD names the directory of the programs. The exit status is 1 if a commit is lost,
-two machines had the virtual IP, or a bound after the promotion is missed."""
+two machines had the virtual IP, a bound after the promotion is missed, or a switchover costs a client of the pooler an error."""
 import argparse
 import contextlib
 import datetime
@@ -19,8 +20,9 @@ import time
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 sys.path.insert(0, os.path.join(ROOT, "tests", "integration", "lib"))
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
-from features.one_address import VIP, AddressLog, Application, install_authorities, printed_string  # noqa: E402
-from namespaces.machines import CONFIG, Machine, create_application, etcdctl, leader_key, machines_on_bridge, wait_cluster  # noqa: E402
+from features.drivers import PROGRAMS, Client, lost_commits, pgx_deadline_s, printed_strings, running_clients, wait_commits  # noqa: E402
+from features.one_address import VIP, AddressLog, install_authorities, printed_string  # noqa: E402
+from namespaces.machines import CONFIG, STATE, Machine, create_application, etcdctl, leader_key, machines_on_bridge, wait_cluster  # noqa: E402
 from basics.util import remove_tree, wait_until  # noqa: E402
 
 BOUNDS_S = {"first commit after the promotion": 3, "address after the promotion": 0.5}
@@ -57,14 +59,19 @@ def last_promotion(machines: list[Machine]) -> float:
     return datetime.datetime.fromisoformat(max(times) + "+00:00").timestamp()
 
 
-def lose_machine(machines: list[Machine], replica: bool, app: Application, addresses: AddressLog) -> dict[str, float]:
+def wait_whole_cluster(machines: list[Machine]) -> Machine:
     leader = wait_cluster(machines, "Quorum Standby")
     wait_until(lambda: leader.run("pgregent", "nodes").stdout.count("yes   runs") == 3, 120, "all etcd members run", every=0.5)
+    return leader
+
+
+def lose_machine(machines: list[Machine], replica: bool, clients: list[Client], addresses: AddressLog) -> dict[str, float]:
+    leader = wait_whole_cluster(machines)
     # The agents move the etcd leadership off the primary's machine, at most once a minute.
     wait_until(lambda: not is_etcd_leader(leader), 120, "the etcd leader is on another machine", every=0.5)
     lost = next(m for m in machines if is_etcd_leader(m)) if replica else leader
     key = leader_key(leader)
-    app.wait_commit()
+    wait_commits(clients)
     # The loss falls on a random moment between two renewals of the lease.
     time.sleep(random.uniform(1, 3))
     start = time.time()
@@ -72,18 +79,32 @@ def lose_machine(machines: list[Machine], replica: bool, app: Application, addre
     if replica:
         wait_until(lambda: len(leader.members()) == 2, 120, "the member key of the replica expires", every=0.5)
         assert leader_key(leader) == key, "the primary has lost its leader key"
-    app.wait_commit(120)
-    commits = [start] + [t for t in app.commits if t > start]
-    gap, resumed = max((after - before, after) for before, after in zip(commits, commits[1:]))
-    result = {"without writes": gap}
-    if not replica:
-        result["first commit after the promotion"] = resumed - last_promotion(machines)
+    wait_commits(clients, bound=120)
+    result = {}
+    for c in clients:
+        result[f"{c.driver}: without writes"], resumed = c.longest_gap(start)
+        if not replica:
+            result[f"{c.driver}: first commit after the promotion"] = resumed - last_promotion(machines)
     if not replica and addresses.spans and addresses.spans[-1][1] > start:
         result["address after the promotion"] = addresses.spans[-1][1] - last_promotion(machines)
     lost.power_on()
     addresses.watch(lost)
     lost.start("pgregent", CONFIG)
     return result
+
+
+def switchovers_cost_no_error(machines: list[Machine], clients: list[Client], count: int) -> bool:
+    before = {c: len(c.errors) for c in clients}
+    for _ in range(count):
+        leader = wait_whole_cluster(machines)
+        wait_until(lambda: leader.run("pgregentctl", "status").returncode == 0, 120, lambda: leader.run("pgregentctl", "status").stdout, every=1)
+        successor = machines[leader.number % len(machines)]
+        assert "Successfully" in (said := leader.ok("pgregentctl", "switchover", "--candidate", successor.name, "--force")), said
+        wait_commits(clients)
+    errors = {c: c.errors[before[c]:] for c in clients}
+    for c in clients:
+        print(f"{c.driver}: {len(errors[c])} errors in {count} switchovers", *errors[c][:3], sep="\n    ")
+    return not any(errors.values())
 
 
 def summarize(results: list[dict[str, float]]) -> bool:
@@ -93,7 +114,7 @@ def summarize(results: list[dict[str, float]]) -> bool:
         times = sorted(result[name] for result in results if name in result)
         p50, p99 = (times[math.ceil(len(times) * share) - 1] for share in (0.5, 0.99))
         print(f"{name}, {len(times)} runs: min {times[0]:.2f} s, p50 {p50:.2f} s, p99 {p99:.2f} s, max {times[-1]:.2f} s")
-        within = within and times[-1] <= BOUNDS_S.get(name, math.inf)
+        within = within and times[-1] <= BOUNDS_S.get(name.split(": ")[-1], math.inf)
     return within
 
 
@@ -126,14 +147,19 @@ def main() -> int:
         if args.ttl:
             leader.ok("pgregentctl", "edit-config", "--force", "--set", f"ttl={args.ttl}")
             wait_until(lambda: f"tcp_user_timeout={args.ttl * 375}&" in printed_string(leader), 30, "the string has the new ttl")
-        with Application(printed_string(leader)) as app:
+        strings = printed_strings(leader)
+        for driver in PROGRAMS:
+            print(f"{driver}: {strings.get(driver, 'not measured, because it has no string for this cluster')}")
+        with running_clients(strings, leader.disk + STATE, pgx_deadline_s(leader)) as clients:
             for run in range(args.runs):
-                results.append(lose_machine(machines, args.replica, app, addresses))
+                results.append(lose_machine(machines, args.replica, clients, addresses))
                 print(f"run {run + 1}: " + ", ".join(f"{name} {seconds:.2f} s" for name, seconds in results[-1].items()), flush=True)
-        lost = set(app.written) - set(map(int, wait_cluster(machines, "Quorum Standby").sql("SELECT n FROM t").split()))
+            within = summarize(results)
+            if args.pooler:
+                within &= switchovers_cost_no_error(machines, clients, args.runs)
+        lost = lost_commits(clients, wait_cluster(machines, "Quorum Standby"))
         overlaps = addresses.overlaps()
-    within = summarize(results)
-    print(f"{len(lost)} of {len(app.written)} commits lost" + f"; {len(overlaps)} times two machines had the address" * args.vip)
+    print(f"{len(lost)} of {sum(len(c.written) for c in clients)} commits lost" + f"; {len(overlaps)} times two machines had the address" * args.vip)
     if not within or lost or overlaps:
         return 1
     remove_tree(base)

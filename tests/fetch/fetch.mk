@@ -46,6 +46,11 @@ integration-debs-full: $(DEBS)/pgbackrest.ready $(DEBS)/pgbackrest-newest.ready 
 $(DEBS)/seaweedfs.ready: tests/fetch/conda-seaweedfs.sh
 	@tests/fetch/conda-seaweedfs.sh $(DEBS)/seaweedfs
 	@[ -e $(DEBS)/seaweedfs.unavailable ] || touch $@
+# The drivers whose connection strings are tested.
+integration-debs-full: $(DEBS)/drivers.ready
+$(DEBS)/drivers.ready: tests/fetch/build-clients.sh tests/integration/drivers/Client.java tests/integration/drivers/client.go
+	@tests/fetch/build-clients.sh $(DEBS)/drivers
+	@[ -e $(DEBS)/drivers.unavailable ] || touch $@
 # The compiler and libraries for make el9-test.
 $(DEBS)/el9.ready: tests/fetch/el9-toolchain.sh
 	@tests/fetch/el9-toolchain.sh $(DEBS)/el9
