@@ -214,6 +214,10 @@ static void check_poolers(struct doctor *d)
 		if (version != NULL && strverscmp(version, "1.21") < 0)
 			checks_found(d->doc, FINDING_NO_PREPARED_STATEMENTS, member_str(m, "name"),
 				"PgBouncer %s cannot serve prepared statements", version);
+		if (json_is_object(json_object_get(m, "pooler")) &&
+			strverscmp(member_str(m, "version"), "0.3.0") < 0)
+			checks_skipped(d->doc, member_str(m, "name"), "the pooler's settings",
+				"it runs a release before 0.3.0; run pgregentctl upgrade there");
 	}
 }
 

@@ -74,6 +74,7 @@ static void check_nodes(struct doctor *d)
 	if (d->node != NULL) {
 		doctor_check_files(d);
 		doctor_check_memory(d);
+		doctor_check_address(d);
 	} else if (json_array_size(members) == 0) {
 		checks_skipped(d->doc, NULL, check, "no member's configuration was found here");
 	}

@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/config/params.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/status/catalogue.h"
@@ -14,6 +15,10 @@
 
 #define SHARED_BUFFERS_PERCENT 60
 #define SMALL_FILE_BYTES       16384
+#define MB		       (1024 * 1024)
+#define INITDB_SHARED_BYTES    (128 * MB)
+#define LARGE_MEMORY_BYTES     (4096LL * MB)
+#define NODES_TOGETHER	       3 /* as pgregent init assumes for a node with a loopback address */
 
 bool doctor_path(const struct doctor *d, const char *name, char out[static LIMIT_PATH])
 {
@@ -72,6 +77,26 @@ void doctor_find_node(struct doctor *d)
 	d->config_file = c->store ? c->local.path : json_path_text(d->facts, "config_file");
 }
 
+static bool is_on_loopback(const struct doctor *d)
+{
+	const char *address = json_path_or_empty(d->tree, "postgresql.connect_address");
+	return str_starts(address, "127.") || str_starts(address, "[::1]") ||
+	       str_starts(address, "localhost");
+}
+
+/* Other clusters usually have a balancer of which no setting tells. raft.names has the virtual IP
+ * and the names of pgregent set --hostname. */
+void doctor_check_address(struct doctor *d)
+{
+	if (json_is_true(json_path(d->tree, "raft.managed")) && !is_on_loopback(d) &&
+		json_array_size(json_object_get(d->status, "members")) > 1 &&
+		json_path_text(d->tree, "raft.names") == NULL &&
+		json_path_text(d->tree, "postgresql.proxy_address") == NULL)
+		checks_found(d->doc, FINDING_NO_SINGLE_ADDRESS, NULL,
+			"applications have no single address: the cluster has neither a virtual IP "
+			"nor the host name of a load balancer");
+}
+
 /* ---- memory ---- */
 
 /* The lowest limit of a cgroup and its ancestors; group is shortened on the way. */
@@ -125,6 +150,25 @@ static double setting_of(const json_t *settings, const char *name)
 	return strtod(member_str(settings, name), NULL);
 }
 
+/* A size in this node's file was chosen for this machine, as with pgregent init --memory. */
+static void check_default_memory(struct doctor *d, double shared, int64_t limit, bool of_cgroup)
+{
+	AUTO(buf) memory = BUF_INIT(ENTRY_TEXT_BYTES);
+	int64_t share = limit / (is_on_loopback(d) ? NODES_TOGETHER : 1);
+	if (shared != INITDB_SHARED_BYTES || share < LARGE_MEMORY_BYTES ||
+		params_get(json_path(d->tree, "postgresql.parameters"), "shared_buffers") != NULL ||
+		params_get(json_path(d->tree, "postgresql.default_parameters"), "shared_buffers") !=
+			NULL)
+		return;
+	text_of_bytes(limit, &memory);
+	checks_found(d->doc, FINDING_MEMORY_UNUSED, d->node,
+		"shared_buffers is 128 MB, and %s is %s%s; shared_buffers: %lldMB and "
+		"effective_cache_size: %lldMB would fit",
+		of_cgroup ? "the cgroup's memory limit" : "the RAM", buf_str(&memory),
+		share < limit ? ", perhaps for three nodes" : "", (long long)(share / 4 / MB),
+		(long long)(share / 4 * 3 / MB));
+}
+
 void doctor_check_memory(struct doctor *d)
 {
 	const json_t *s = json_object_get(d->facts, "settings");
@@ -143,6 +187,7 @@ void doctor_check_memory(struct doctor *d)
 				   : setting_of(s, "maintenance_work_mem");
 	double backends = 1024 * (setting_of(s, "max_connections") * setting_of(s, "work_mem") +
 					 setting_of(s, "autovacuum_max_workers") * vacuum_kb);
+	check_default_memory(d, shared, limit, limit < ram);
 	/* Huge pages are not charged to a cgroup's memory limit. */
 	if (limit < ram && str_eq(member_str(s, "huge_pages"), "on"))
 		shared = 0;

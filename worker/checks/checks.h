@@ -55,6 +55,9 @@ void checks_probe_ended(struct check_probe *probe);
 const char *checks_probe_label(const struct check_probe *probe, char out[static LIMIT_URL + 40]);
 void checks_probe_begin(struct check_probe *probe, int64_t deadline_ms);
 
+/* pooler.c */
+void checks_of_pooler(struct checks *ck, json_t *result); /* of checks_settings_query */
+
 /* settings.c */
 extern const char checks_settings_query[];
 void checks_of_agent(struct checks *ck);

@@ -16,7 +16,8 @@
 #define LATENCY_SHARE 4 /* of retry_timeout */
 
 /* Sizes are in the unit of pg_settings: kB, and blocks for shared_buffers. A rule of pg_hba.conf
- * that has a type is loaded even if it has an error, as a hostssl rule has while ssl is off. */
+ * that has a type is loaded even if it has an error, as a hostssl rule has while ssl is off.
+ * remote_rules and roles are those that concern a client of the pooler on another machine. */
 const char checks_settings_query[] =
 	"SELECT pg_catalog.json_build_object('settings',"
 	" (SELECT pg_catalog.json_object_agg(name, setting) FROM pg_catalog.pg_settings"
@@ -26,7 +27,19 @@ const char checks_settings_query[] =
 	" 'max_connections', 'ssl', 'ssl_cert_file', 'ssl_key_file', 'ssl_ca_file',"
 	" 'idle_replication_slot_timeout')),"
 	" 'hba', (SELECT pg_catalog.json_agg(r) FROM (SELECT line_number, error"
-	" FROM pg_catalog.pg_hba_file_rules WHERE type IS NULL LIMIT 10) r))";
+	" FROM pg_catalog.pg_hba_file_rules WHERE type IS NULL LIMIT 10) r),"
+	" 'remote_rules', (SELECT pg_catalog.json_agg(r) FROM (SELECT line_number, type,"
+	" auth_method = 'reject' AS rejects,"
+	" 'all' = ANY (database) AND 'all' = ANY (user_name) AS everyone,"
+	" address = 'all' OR netmask IN ('0.0.0.0', '::') AS anywhere,"
+	" pg_catalog.concat_ws('/', address, netmask) AS network"
+	" FROM pg_catalog.pg_hba_file_rules WHERE type NOT IN ('local', 'hostgssenc')"
+	" AND database <> '{replication}' AND address NOT LIKE '127.%'"
+	" AND address NOT IN ('::1', 'localhost') LIMIT 1000) r),"
+	" 'databases', (SELECT pg_catalog.count(*) FROM pg_catalog.pg_database"
+	" WHERE datallowconn AND NOT datistemplate),"
+	" 'roles', (SELECT pg_catalog.count(*) FROM pg_catalog.pg_authid WHERE rolcanlogin"
+	" AND rolpassword IS NOT NULL AND NOT rolsuper AND NOT rolreplication))";
 
 /* A replica also gets the supervisor's state, which then says nothing about the device. */
 static bool watchdog_opened(const struct server *srv)
@@ -166,6 +179,7 @@ void checks_of_postgres(struct checks *ck, json_t *result)
 		checks_found(ck->doc, FINDING_COMMIT_NOT_SYNCHRONOUS, self,
 			"synchronous_mode is on, but synchronous_commit is %s", commit);
 	check_slot_idle_timeout(ck, settings);
+	checks_of_pooler(ck, result);
 	for (size_t i = 0; i < json_array_size(hba); i++) {
 		const json_t *row = json_array_get(hba, i);
 		const char *error = json_path_str(row, "error");

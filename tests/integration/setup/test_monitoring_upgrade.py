@@ -1,22 +1,14 @@
 """A node that pgregent 0.2.0 has set up gets its certificate for monitoring with the upgrade of its agent."""
-import glob
 import os
-import shutil
 
 import pytest
 
 from basics.util import BUILD, wait_until
-from members.released import BUILT, require_release
+from members.released import BUILT, install, require_release
 from namespaces.machines import STATE, machines_on_bridge, wait_cluster
 
 pytestmark = pytest.mark.root
 RELEASE = "2c97f47"
-
-
-def install(source, target):
-    for path in glob.glob(source + "/pgregent*"):
-        shutil.copy(path, target + "/new")
-        os.rename(target + "/new", f"{target}/{os.path.basename(path)}")
 
 
 def test_upgrade_adds_the_certificate_for_monitoring(work):

@@ -1,4 +1,5 @@
 """Members that run the programs of a released commit."""
+import glob
 import json
 import os
 import shutil
@@ -17,6 +18,12 @@ def require_release(name: str) -> None:
     if os.path.exists("%s/%s.unavailable" % (BUILT, name)):
         pytest.skip("upgrade from %s IS NOT TESTED: this copy of the repository does not have it" % name)
     assert os.path.exists("%s/%s.ready" % (BUILT, name)), name + " is not built: make integration builds it"
+
+
+def install(source: str, target: str) -> None:
+    for path in glob.glob(source + "/pgregent*"):
+        shutil.copy(path, target + "/new")
+        os.rename(target + "/new", f"{target}/{os.path.basename(path)}")
 
 
 class Released(Installed):
