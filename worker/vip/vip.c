@@ -42,7 +42,8 @@ static int64_t renewal_ms(const struct vip *v)
 
 static bool has_address(const struct vip *v, int64_t now_ms)
 {
-	return v->link.present && v->link.usable && v->set_until_ms > now_ms + VIP_MARGIN_MS;
+	int64_t until_ms = v->store->fresh ? v->set_until_ms : v->kept_until_ms;
+	return v->link.present && v->link.usable && until_ms > now_ms + VIP_MARGIN_MS;
 }
 
 /* ---- who should have the address ---- */
@@ -250,6 +251,23 @@ static void step(struct vip *v, int64_t now_ms, int64_t *wake_ms)
 		wait_for_lease(v, wants && leads(v, now_ms), now_ms, wake_ms);
 }
 
+/* A worker that starts in failsafe mode cannot read the key. The address on this machine shows that
+ * the previous worker had the lease, and no other member takes that while failsafe mode lasts. */
+static void step_without_key(struct vip *v, int64_t now_ms, int64_t *wake_ms)
+{
+	const struct keeper *keeper = &v->store->keeper;
+	int64_t until_ms = keeper_in_failsafe(keeper) ? keeper_lease_until_ms(keeper) : 0;
+	if (v->shutting_down || !vip_link_ready(v, now_ms, wake_ms))
+		return;
+	if (!v->link.answered) {
+		vip_link_order(v, VIP_ASK, 0);
+	} else if (v->link.present && until_ms > v->kept_until_ms &&
+		   until_ms > now_ms + 2 * VIP_MARGIN_MS) {
+		v->kept_until_ms = until_ms;
+		vip_link_order(v, VIP_SET, until_ms);
+	}
+}
+
 /* The loop calls vip_follow after each of its turns. */
 static void on_timer(struct loop *l, void *arg)
 {
@@ -268,10 +286,14 @@ void vip_follow(struct vip *v)
 	int64_t now_ms = clock_boot_ms(), wake_ms = INT64_MAX;
 	if (settings_differ(v) && !vip_holds(v))
 		take_settings(v);
-	if (v->set.address[0] == '\0' || !v->store->fresh)
+	if (v->set.address[0] == '\0')
 		return;
-	observe_key(v, now_ms);
-	step(v, now_ms, &wake_ms);
+	if (v->store->fresh) {
+		observe_key(v, now_ms);
+		step(v, now_ms, &wake_ms);
+	} else if (heir_stands(v->store)) {
+		step_without_key(v, now_ms, &wake_ms);
+	}
 	if (v->link.op != 0)
 		wake_by(&wake_ms, now_ms + RECHECK_MS);
 	if (wake_ms != INT64_MAX)

@@ -40,11 +40,12 @@ struct vip {
 	struct vip_link link;
 	struct loop_timer timer;
 
-	int64_t holder_id;    /* as in the key */
-	bool may_adopt;	      /* a previous worker may have left the address and its lease */
-	int64_t version;      /* of the last write, if that succeeded and held the lease; else 0 */
-	int64_t until_ms;     /* the end of this member's lease; 0 = it has none */
-	int64_t set_until_ms; /* as pgregent-vip was last told; 0 = the address is not ours */
+	int64_t holder_id;     /* as in the key */
+	bool may_adopt;	       /* a previous worker may have left the address and its lease */
+	int64_t version;       /* of the last write, if that succeeded and held the lease; else 0 */
+	int64_t until_ms;      /* the end of this member's lease; 0 = it has none */
+	int64_t set_until_ms;  /* as pgregent-vip was last told; 0 = the address is not ours */
+	int64_t kept_until_ms; /* the same before this worker has read the DCS */
 	bool writing, releasing, told_served;
 	int64_t write_ms, sent_ms, sent_lease_ms; /* when the next write is due; of the last one */
 	int64_t unserved_ms; /* since when the pooler cannot serve; 0 = it can */
