@@ -212,7 +212,7 @@ chaos-network: ## 500 network faults and power cuts on three hosts, on every DCS
 	@PGREGENT_BUILD=$(or $(PGREGENT_BUILD),$(CURDIR)/build/release) PYTHONDONTWRITEBYTECODE=1 tests/chaos/network_faults.py \
 		$(if $(STORE),--store $(STORE)) $(if $(MODE),--mode $(MODE)) $(if $(FAULTS),--faults $(FAULTS)) $(if $(SEED),--seed $(SEED)) \
 		$(if $(FAILSAFE),--failsafe $(FAILSAFE)) $(if $(KIND),--kind $(KIND)) $(if $(FIRST),--first $(FIRST)) $(if $(TTL),--ttl $(TTL)) \
-		$(if $(CLUSTERS),--jobs $(CLUSTERS))
+		$(if $(CLUSTERS),--jobs $(CLUSTERS)) $(if $(filter-out 0,$(VIP)),--vip)
 # Needs root. tests/life/README.md describes it. A given PGREGENT_BUILD is used as it is.
 LIFE_NEEDS := $(patsubst %,$(DEBS)/%.ready,pg13 pg17 pg18 pgbackrest-newest seaweedfs)
 run_life = PGREGENT_BUILD=$(1) tests/life/run.py $(if $(JOBS),--jobs $(JOBS)) $(if $(TTL),--ttl $(TTL)) $(if $(V),--verbose)

@@ -9,6 +9,7 @@ import os
 import random
 import shutil
 import signal
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -32,7 +33,7 @@ def title(setup: Setup) -> str:
 
 
 def plan(stores: list[str], modes: list[str], count: int, seed: int, lease: int, failsafe: str = "", kinds: Iterable[str] = (),
-         first: int = 1) -> list[Setup]:
+         first: int = 1, vip: bool = False) -> list[Setup]:
     """One cluster for each DCS and mode, with equal shares of the faults. Every second one has failsafe_mode, unless that is given."""
     pairs = [(store, mode) for mode in modes for store in stores]
     served = random.Random(seed).sample(pairs, count % len(pairs))
@@ -41,7 +42,7 @@ def plan(stores: list[str], modes: list[str], count: int, seed: int, lease: int,
         share = count // len(pairs) + ((store, mode) in served)
         on = failsafe == "on" if failsafe else (seed + list(dcs.KINDS).index(store) + list(MODES).index(mode)) % 2 == 1
         if share:
-            setups.append(Setup(store, mode, on, lease, seed, list(kinds), first, first + share - 1))
+            setups.append(Setup(store, mode, on, lease, seed, list(kinds), first, first + share - 1, vip))
     return setups
 
 
@@ -124,13 +125,16 @@ def describe(setup: Setup, r: Result) -> str:
              + ("not healed" if r["unhealed"] else f"healthy after {r['heal_s']:.1f} s, {r['leader']} leads")]
     if r["elections"]:
         lines[0] += f"; DCS elections during stalls: {r['elections']}, {r['leaderless_s']:.1f} s without a DCS leader"
+    if setup.vip:
+        lines[0] += "; virtual IP " + ("stays" if not r["holders"] else "on " + ", then ".join(" and ".join(h) or "none" for h in r["holders"]))
+        lines[0] += "".join(f", served {s:.2f} s after the promotion" for s in r["served_after_s"])
     if r["delay_s"] >= NOTABLE_DELAY_S:
         lines[0] += f"; scheduling delays of up to {r['delay_s']:.1f} s"
     lines += [f"  {'OVERLOAD, no verdict' if f['overload'] else 'VIOLATION'}: {f['kind']} at {f['at']}: {f['text']}" for f in r["findings"]]
     if r["findings"]:
-        kinds = " KIND=" + ",".join(setup.kinds) if setup.kinds else ""
+        options = (" KIND=" + ",".join(setup.kinds) if setup.kinds else "") + (" VIP=1" if setup.vip else "")
         lines.append(f"  logs: {setup.logs}\n  again: make chaos-network STORE={setup.store} MODE={setup.mode} SEED={setup.seed} "
-                     f"FAILSAFE={'on' if setup.failsafe else 'off'} TTL={setup.lease}{kinds} FIRST={r['number']} FAULTS=1")
+                     f"FAILSAFE={'on' if setup.failsafe else 'off'} TTL={setup.lease}{options} FIRST={r['number']} FAULTS=1")
     return "\n".join(lines)
 
 
@@ -153,6 +157,13 @@ def table(results: list[tuple[Setup, Result]]) -> str:
     return "\n".join(["| DCS | mode | ttl | faults | seconds of two writers | acknowledged values lost | failures to heal | wrong /primary | "
                       "worst stall | with a DCS election | stalls over the bound | worst scheduling delay |", "| --- | --- |" + " ---: |" * 10,
                       *(row(*key, rs) for key, rs in sorted(groups.items())), row("all", "", "", [r for _, r in results])])
+
+
+def address_summary(results: list[Result]) -> str:
+    times = sorted(s for r in results for s in r["served_after_s"])
+    twice = sum(f["kind"] == "two holders" for r in results for f in r["findings"])
+    return f"virtual IP: added {sum(bool(h) for r in results for h in r['holders'])} times, {twice} times beside another holder; " + (
+        f"{len(times)} promotions, served after {statistics.median(times):.2f} s (median), {times[-1]:.2f} s (worst)" if times else "no promotion")
 
 
 def names_of(allowed: Iterable[str]) -> Callable[[str], list[str]]:
@@ -181,7 +192,8 @@ def arguments() -> argparse.Namespace:
     p.add_argument("--faults", type=number(1, 10**6), default=500, help="in all clusters together; default: 500")
     p.add_argument("--first", type=number(1, 10**6), default=1, help="the number of the first fault of each cluster")
     p.add_argument("--seed", type=number(0, 10**12), default=random.randrange(10**6), help="default: a new one")
-    p.add_argument("--ttl", type=number(4, 60), default=6, help="Consul gets twice as much; default: 6")
+    p.add_argument("--ttl", type=number(4, 60), help="Consul gets twice as much; default: 6, and 8 with --vip")
+    p.add_argument("--vip", action="store_true", help="with a virtual IP, its verdicts, and the faults " + ",".join(faults.WITH_VIP))
     p.add_argument("--jobs", type=number(1, 64), default=6, help="clusters at a time; default: 6")
     p.add_argument("--keep", action="store_true", help="also keep the logs of clusters without findings")
     p.add_argument("--cluster", help=argparse.SUPPRESS)
@@ -204,7 +216,7 @@ def main() -> int:
     os.chmod(run.base, 0o755)
     print(f"seed {a.seed}, {a.faults} faults, logs in {run.base}", flush=True)
     try:
-        run.all(plan(a.store, a.mode, a.faults, a.seed, a.ttl, a.failsafe, a.kind, a.first), a.jobs)
+        run.all(plan(a.store, a.mode, a.faults, a.seed, a.ttl or (8 if a.vip else 6), a.failsafe, a.kind, a.first, a.vip), a.jobs)
     except KeyboardInterrupt:
         print("interrupted")
     if not os.listdir(run.base):
@@ -212,6 +224,8 @@ def main() -> int:
     findings = [f for _, r in run.results for f in r["findings"]]
     violations = sum(not f["overload"] for f in findings)
     print("", table(run.results), "", *(describe(s, r) for s, r in run.results if r["findings"]), *run.errors, sep="\n")
+    if a.vip:
+        print(address_summary([r for _, r in run.results]))
     print(f"seed {a.seed}: {len(run.results)} of {a.faults} faults in {(time.monotonic() - begin) / 60:.0f} min, {violations} violations, "
           f"{len(findings) - violations} findings without a verdict because the machine was overloaded")
     return 130 if run.cancelled else int(bool(violations or run.errors))

@@ -6,6 +6,8 @@ import threading
 import time
 from typing import Iterator
 
+from basics import util
+
 from .clients import PG_PORT, REST_PORT, health_of
 from .dcs import request
 from .hosts import Drop, Host
@@ -14,7 +16,9 @@ from .members import Cluster
 
 # The name of each fault, which is a method of Fault, and how often it is drawn.
 WEIGHTS = {"isolation": 3, "one_direction": 2, "bridge": 2, "port": 5, "loss": 2, "flapping": 2, "power_cut": 3, "freeze": 2, "switchover": 3,
-           "dcs_outage": 1, "power_cut_and_dcs_outage": 1, "blackout": 0.5}
+           "dcs_outage": 1, "power_cut_and_dcs_outage": 1, "blackout": 0.5, "kill": 6, "kill_in_dcs_outage": 1, "maintenance": 1}
+WITH_VIP = ("kill", "kill_in_dcs_outage", "maintenance")  # without a virtual IP, only if they are asked for
+HELPERS = ["pgregent-worker", "pgregent-vip", "pgregent-api", "pgregent-files", "pgregent-deadman"]
 NO_STANDBY = "the leader has no reliable connection to any standby"
 NO_MAJORITY = "the DCS has no majority"
 FAILSAFE_WAIT = "in failsafe mode the former leader waits for one ttl after its boot"
@@ -30,7 +34,7 @@ class Fault:
     def __init__(self, cluster: Cluster, number: int) -> None:
         self.cluster, self.setup = cluster, cluster.setup
         self.rng = random.Random(f"{self.setup.seed} {self.setup.store} {self.setup.mode} {number}")
-        kinds = self.setup.kinds or list(WEIGHTS)
+        kinds = self.setup.kinds or [kind for kind in WEIGHTS if self.setup.vip or kind not in WITH_VIP]
         self.kind = self.rng.choices(kinds, [WEIGHTS[k] for k in kinds])[0]
         self.leader, *self.standbys = cluster.roles
         self.host = self.rng.choices(cluster.roles, (5, 3, 2))[0]
@@ -41,6 +45,7 @@ class Fault:
         self.promise: Promise | None = None
         self.request: threading.Thread | None = None
         self.response = ""
+        self.keeps_address = False
 
     def inject(self) -> str:
         """Returns a description."""
@@ -94,9 +99,12 @@ class Fault:
         while not all(self.cluster.dcs.serves(host) for host in running) and time.monotonic() < end:
             time.sleep(0.2)
 
+    def drop_dcs(self) -> None:
+        self.cluster.switch.drop([Drop(a, b, self.cluster.dcs.ports) for a in self.cluster.hosts for b in self.cluster.hosts if a is not b])
+
     def cut_dcs(self, reason: str) -> None:
         with self.excuse(reason):
-            self.cluster.switch.drop([Drop(a, b, self.cluster.dcs.ports) for a in self.cluster.hosts for b in self.cluster.hosts if a is not b])
+            self.drop_dcs()
             self.hold(bool(reason))
             self.cluster.switch.drop([])
             self.wait_for_dcs()
@@ -182,8 +190,47 @@ class Fault:
         return f"switchover to {candidate.name} with {service} port of {self.name(self.host)} cut"
 
     def dcs_outage(self) -> str:
+        self.keeps_address = self.setup.failsafe
         self.cut_dcs("" if self.setup.failsafe else NO_MAJORITY)
         return "DCS ports cut between all hosts"
+
+    def kill(self) -> str:
+        """The machine keeps running, so only the kernel can remove the address of an agent that stays dead."""
+        programs = self.rng.choice([["pgregent-worker"], ["pgregent-vip"], self.rng.sample(HELPERS, 2), ["pgregent"], ["pgregent", *HELPERS],
+                                    ["pgregent", *HELPERS]])
+        self.keeps_address = programs in (["pgregent-worker"], ["pgregent-vip"])
+        self.host.kill(programs)
+        self.hold()
+        if "pgregent" in programs:
+            self.host.restart_agent()
+        return f"kill of {'the whole agent' if len(programs) > 2 else ' and '.join(programs)} on {self.name(self.host)}"
+
+    def kill_in_dcs_outage(self) -> str:
+        """In failsafe mode the next worker has to keep the primary and its address without having read the DCS."""
+        self.short_s, self.keeps_address = 0.0, self.setup.failsafe
+        program = self.rng.choice(["pgregent-worker", "pgregent-worker", "pgregent-vip"])
+        with self.excuse("" if self.setup.failsafe else NO_MAJORITY):
+            self.drop_dcs()
+            time.sleep(self.setup.lease)
+            self.leader.kill([program])
+            self.cut_dcs("" if self.setup.failsafe else NO_MAJORITY)
+        return f"DCS ports cut between all hosts, and then kill of {program} on {self.name(self.leader)}"
+
+    def set_pause(self, on: bool) -> None:
+        """A server of the DCS may still be catching up after an outage."""
+        def applied() -> bool:
+            request(self.leader, REST_PORT, "/config", {"pause": on}, "PATCH", timeout=10)
+            answers = [request(host, REST_PORT, "/patroni", timeout=5)[1] for host in self.cluster.members]
+            return all(isinstance(answer, dict) and answer.get("pause", False) == on for answer in answers)
+        util.wait_until(applied, DCS_BACK_S, f"all members have pause: {on}", every=0.3)
+
+    def maintenance(self) -> str:
+        self.short_s, self.keeps_address = 0.0, True
+        self.set_pause(True)
+        self.cut_dcs("")
+        time.sleep(self.setup.lease / 2)  # a primary that is resumed before it has the leader key again is demoted
+        self.set_pause(False)
+        return "DCS ports cut between all hosts in maintenance mode"
 
     def power_cut_and_dcs_outage(self) -> str:
         """The leader has to stop while a standby is dead, and to start again without it. Failsafe mode needs every member."""

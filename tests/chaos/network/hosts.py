@@ -7,12 +7,14 @@ import signal
 import socket
 import subprocess
 from dataclasses import dataclass
+from typing import Callable
 
 from basics import util
 
 OBSERVER = "10.77.0.254"  # the address of the bridge; no rule drops its packets
 UNSHARE = ["unshare", "--net", "--ipc", "--pid", "--fork", "--kill-child", "--mount-proc"]
 AS_POSTGRES = ["setpriv", "--reuid", util.PG_USER, "--regid", util.PG_USER, "--init-groups"]
+NETWORK_CAPABILITIES = ["--inh-caps", "+net_admin,+net_raw", "--ambient-caps", "+net_admin,+net_raw"]  # as the packaged unit grants them
 
 
 def run(argv: list[str], text: str = "") -> None:
@@ -41,6 +43,7 @@ class Host:
         self.unshare: subprocess.Popen[bytes] | None = None
         self.init = 0
         self.stopped: list[int] = []
+        self.on_boot: Callable[[Host], None] = lambda _: None
 
     def power_on(self, with_agent: bool = True) -> None:
         util.remove_tree(self.runtime)
@@ -48,9 +51,11 @@ class Host:
         script = ["echo", "read -r _", "ip link set lo up", f"ip address add {self.address}/24 dev eth0", "ip link set eth0 up"]
         for name, argv in self.services.items():
             log = shlex.quote(f"{self.logs}/{self.name}-{name}.log")
+            command = f"setsid {shlex.join(AS_POSTGRES + argv)}"
             if name == "pgregent":
                 script.append("read -r _")
-            script.append(f"setsid {shlex.join(AS_POSTGRES + argv)} </dev/null >>{log} 2>&1 &")
+                command = f"while :; do {command} || :; until rm restart 2>/dev/null; do sleep 0.1; done; done"
+            script.append(f"{command} </dev/null >>{log} 2>&1 &")
         self.unshare = subprocess.Popen(UNSHARE + ["sh", "-ec", "\n".join(script + ["wait", "read -r _"])], stdin=subprocess.PIPE,
                                         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=self.env, cwd=self.disk, bufsize=0)
         assert self.unshare.stdin and self.unshare.stdout
@@ -59,6 +64,7 @@ class Host:
         (self.init,) = util.descendants(self.unshare.pid)
         run(["ip", "-batch", "-"], f"link add name {self.name} type veth peer name eth0 address 02:77:00:00:00:{self.number:02x} netns {self.init}\n"
                                    f"link set dev {self.name} master switch up\n")
+        self.on_boot(self)
         self.unshare.stdin.write(b"\n")
         if with_agent and "pgregent" in self.services:
             self.start_agent()
@@ -66,6 +72,17 @@ class Host:
     def start_agent(self) -> None:
         assert self.unshare and self.unshare.stdin
         self.unshare.stdin.write(b"\n")
+
+    def kill(self, programs: list[str]) -> None:
+        """Kills those of this host's processes that run one of the programs."""
+        for pid in sorted(util.descendants(self.init)):
+            with contextlib.suppress(OSError), open(f"/proc/{pid}/comm") as f:
+                if f.read().strip() in [name[:15] for name in programs]:
+                    os.kill(pid, signal.SIGKILL)
+
+    def restart_agent(self) -> None:
+        """As a service manager does after the supervisor's exit."""
+        open(self.disk + "/restart", "w").close()
 
     def power_off(self) -> None:
         """The link goes first, so that no peer gets a FIN or RST. The kernel kills the other processes together with their PID 1."""
@@ -97,19 +114,21 @@ class Drop:
     ports: tuple[int, ...] = ()
     percent: int = 100
 
-    def rules(self) -> list[str]:
+    def rules(self, with_arp: bool) -> list[str]:
         hosts = f"ip saddr {self.source.address} ip daddr {self.target.address}"
         verdict = "drop" if self.percent == 100 else f"numgen random mod 100 < {self.percent} drop"
         if not self.ports:
-            return [f"{hosts} {verdict}"]
+            return [f"{hosts} {verdict}"] + [f"iifname {self.source.name} oifname {self.target.name} ether type arp {verdict}"] * with_arp
         ports = ", ".join(map(str, self.ports))
         return [f"{hosts} meta l4proto {{ tcp, udp }} th {end} {{ {ports} }} {verdict}" for end in ("sport", "dport")]
 
 
 class Switch:
-    """The bridge. It drops packets in transit, so the sender gets no error."""
+    """The bridge. It drops packets in transit, so the sender gets no error. A member does not add a virtual IP for which another host
+    answers ARP, so only a fault that drops ARP too puts the lease of that address to the test."""
 
-    def __init__(self) -> None:
+    def __init__(self, drops_arp: bool) -> None:
+        self.drops_arp = drops_arp
         if os.getpid() != 1 or any(name.startswith(("eth", "en", "wl")) for _, name in socket.if_nameindex()):
             raise RuntimeError("refusing to create a bridge outside of the namespaces that network_faults.py creates")
         run(["ip", "-batch", "-"], "link set dev lo up\nlink add name switch address 02:77:00:00:00:fe type bridge\n"
@@ -118,5 +137,5 @@ class Switch:
 
     def drop(self, drops: list[Drop]) -> None:
         """Replaces all rules in one transaction."""
-        rules = [f"add rule bridge chaos faults {rule}\n" for d in drops for rule in d.rules()]
+        rules = [f"add rule bridge chaos faults {rule}\n" for d in drops for rule in d.rules(self.drops_arp)]
         run(["nft", "-f", "-"], "flush chain bridge chaos faults\n" + "".join(rules))

@@ -10,6 +10,7 @@ ELECTION = "the DCS elected a leader, and started the ttl again"
 THAW_S = 1.0  # a frozen primary is killed within this time after it continues
 HEALTH_LAG_S = 1.0  # /primary may lag behind PostgreSQL by this time
 FALSE_CLAIM_S = 30.0  # status may say "Writes: yes" for this long after the last commit
+SERVED_S = 0.5  # a new primary answers on the virtual IP within this time
 OVERLOAD_S = 1.0  # a process that is this late can miss a lease renewal or start an election of the DCS
 
 
@@ -57,6 +58,26 @@ class Promise(NamedTuple):
     lossless: bool
 
 
+class Moment(NamedTuple):
+    host: str
+    at: float
+
+
+class AddressChange(NamedTuple):
+    """The host has got or lost the virtual IP, and `holders` have it now."""
+    host: str
+    at: float
+    holders: list[str]
+
+
+@dataclass
+class AddressEvents:
+    changes: list[AddressChange] = field(default_factory=list)
+    answers: list[Moment] = field(default_factory=list)  # a primary has answered a query on the virtual IP
+    promotions: list[Moment] = field(default_factory=list)
+    must_stay: bool = False  # the fault is one through which a primary keeps the address
+
+
 @dataclass
 class Events:
     """From the last commit before a fault until the cluster is healthy again, or until the wait for that has timed out."""
@@ -71,6 +92,7 @@ class Events:
     unhealed: str = ""
     writes_claimed: list[Span] = field(default_factory=list)  # a request for the status that got "Writes: yes", with the host
     promise: Promise | None = None
+    address: AddressEvents = field(default_factory=AddressEvents)
 
 
 class Finding(NamedTuple):
@@ -89,6 +111,7 @@ class Verdict:
     stall_s: float = 0.0
     excused_s: float = 0.0
     delay_s: float = 0.0
+    served_after_s: list[float] = field(default_factory=list)  # for each promotion
 
 
 def stall_bound(store: str, ttl: int, dcs_elected: bool) -> float:
@@ -192,6 +215,28 @@ def judge_status(events: Events, verdict: Verdict) -> None:
         verdict.findings.append(Finding("wrong status", p.begin, f'status promised no loss, and {len(events.lost)} commits were lost'))
 
 
+def judge_address(events: Events, verdict: Verdict) -> None:
+    """A primary that stops again without having answered is judged by how long it acknowledged commits."""
+    seen = events.address
+    for c in seen.changes:
+        if len(c.holders) > 1:
+            verdict.findings.append(Finding("two holders", c.at, f"{' and '.join(c.holders)} have the virtual IP"))
+    if seen.must_stay and seen.changes and not seen.promotions:
+        c = seen.changes[0]
+        overload = max(delay_within(events.delays, c.at - MARGIN_S, c.at), default=0.0) >= OVERLOAD_S
+        verdict.findings.append(Finding("address lost", c.at, f"{c.host} lost the virtual IP, and stayed the primary", overload))
+    for p in seen.promotions:
+        until = min((q.at for q in seen.promotions if q.at > p.at), default=events.end)
+        answered = min((a.at for a in seen.answers if a.host == p.host and p.at <= a.at <= until), default=None)
+        end = answered or max((c.got for c in events.commits if c.host == p.host and p.at <= c.got <= until), default=p.at)
+        if answered or end - p.at > SERVED_S:
+            verdict.served_after_s.append(end - p.at)
+        if end - p.at > SERVED_S:
+            late = sum(delay_within(events.delays, p.at, end))
+            verdict.findings.append(Finding("address late", p.at, f"{p.host} did not answer on the virtual IP for {end - p.at:.2f} s after its "
+                                            f"promotion; scheduling delays in that time: {late:.2f} s", end - p.at - late <= SERVED_S))
+
+
 def unexcused(begin: float, end: float, excused: list[Span]) -> Span:
     """The longest part of a stall in which a member could have accepted commits."""
     parts = []
@@ -218,7 +263,7 @@ def judge_stalls(events: Events, bound_s: float, verdict: Verdict) -> None:
 
 
 def judge(events: Events, synchronous: bool, bound_s: float) -> Verdict:
-    """Overload never excuses split brain, a lost commit or a failure to heal."""
+    """Overload never excuses split brain, two holders of the virtual IP, a lost commit or a failure to heal."""
     verdict = Verdict(delay_s=max((d.end - d.begin for d in events.delays), default=0.0))
     judge_split_brain(events, synchronous, verdict)
     if events.lost and (synchronous or len(terms(events.commits)) == 1):
@@ -228,5 +273,6 @@ def judge(events: Events, synchronous: bool, bound_s: float) -> Verdict:
         verdict.findings.append(Finding("not healed", events.end, events.unhealed))
     judge_health(events, verdict)
     judge_status(events, verdict)
+    judge_address(events, verdict)
     judge_stalls(events, bound_s, verdict)
     return verdict

@@ -10,9 +10,10 @@ import psycopg2
 from basics import util
 
 from . import dcs
+from .address import VIP, AddressWatch
 from .clients import PG_PORT, REST_PORT, Clients, connect
 from .dcs_watch import DcsWatch
-from .hosts import Host, Switch, run
+from .hosts import NETWORK_CAPABILITIES, Host, Switch, run
 
 MODES: dict[str, dict[str, Any]] = {
     "async": {},
@@ -36,6 +37,7 @@ class Setup:
     kinds: list[str]
     first: int
     last: int
+    vip: bool = False
     logs: str = ""
 
     @property
@@ -57,16 +59,18 @@ def sql(host: Host, text: str) -> list[tuple[Any, ...]]:
 
 class Cluster:
     def __init__(self, setup: Setup) -> None:
-        self.setup, self.switch = setup, Switch()
+        self.setup, self.switch = setup, Switch(setup.vip)
         disks = setup.logs + "/disks"
         os.mkdir(disks)
         run(["mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", disks])
         self.hosts = [Host(n, disks, setup.logs) for n in range(1, 5 if setup.store == "kubernetes" else 4)]
         self.members = self.hosts[:3]
         self.dcs = dcs.KINDS[setup.store](self.hosts[3:] or self.members)
+        self.address = AddressWatch(self.members) if setup.vip else None
         self.dcs.prepare(self.members)
         for host in self.members:
-            host.services["pgregent"] = [util.program("pgregent"), dcs.write(host.disk + "/pgregent.yml", self.configuration(host))]
+            host.services["pgregent"] = [*(NETWORK_CAPABILITIES if setup.vip else []), util.program("pgregent"),
+                                         dcs.write(host.disk + "/pgregent.yml", self.configuration(host))]
             host.power_on(with_agent=False)
         if setup.store != "raft":
             util.wait_until(self.dcs.whole, START_S, "the DCS has started", every=0.3)
@@ -88,14 +92,16 @@ class Cluster:
         rest, postgres = f"{host.address}:{REST_PORT}", f"{host.address}:{PG_PORT}"
         return {"scope": "chaos", "name": host.name, s.store: self.dcs.section(host), "restapi": {"listen": rest, "connect_address": rest},
                 "bootstrap": {"dcs": dynamic, "initdb": ["data-checksums", "no-sync", {"wal-segsize": "1"}, {"locale": "C"}]},
-                "postgresql": {"listen": postgres, "connect_address": postgres, "data_dir": host.disk + "/data", "pgpass": host.disk + "/pgpass",
+                **({"vip": {"address": VIP}} if s.vip else {}),
+                "postgresql": {"listen": f"*:{PG_PORT}" if s.vip else postgres, "connect_address": postgres,
+                               "data_dir": host.disk + "/data", "pgpass": host.disk + "/pgpass",
                                "bin_dir": os.path.dirname(util.pg_bin("postgres")),
                                "pg_hba": ["local all all trust", "local replication all trust", "host all all 10.77.0.0/24 trust",
-                                          "host replication all 10.77.0.0/24 trust"],
+                                          "host replication all 10.77.0.0/24 trust", "host all,replication all samehost trust"],
                                "authentication": {"superuser": {"username": "postgres"},
                                                   "replication": {"username": "replicator", "password": "repl-pass"}},
                                "parameters": {"unix_socket_directories": host.runtime, "shared_buffers": "16MB", "autovacuum": "off",
-                                              "dynamic_shared_memory_type": "sysv", "logging_collector": "off"}}}
+                                              "dynamic_shared_memory_type": "sysv", "logging_collector": "off", "log_timezone": "UTC"}}}
 
     def create_table(self) -> bool:
         for host in self.members:
@@ -132,6 +138,8 @@ class Cluster:
             path = "/primary" if host is leader else "/replica"
             if (status := dcs.request(host, REST_PORT, path, timeout=5)[0]) != 200:
                 return f"{host.name} answers {path} with {status}"
+        if self.address and self.address.served_by() != leader.name:
+            return f"{leader.name} does not answer on the virtual IP"
         if not self.dcs.whole():
             return "a server of the DCS is not part of the majority"
         self.roles = [leader, *standbys]

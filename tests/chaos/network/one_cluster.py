@@ -44,6 +44,8 @@ def run_cluster(setup: Setup) -> None:
         elections = cluster.dcs_watch.elections_since(judged_until)
         events.lost, events.excused, events.frozen = sorted(lost - known_lost), fault.excused + elections, fault.frozen
         events.promise = fault.promise
+        if cluster.address:
+            events.address = cluster.address.since(judged_until, fault.keeps_address)
         events.unhealed = problem and (f"{events.end - removed:.0f} s after the fault: {problem}; scheduling delays in that time: "
                                        f"{sum(delay_within(events.delays, removed, events.end)):.0f} s")
         known_lost, judged_until = known_lost | lost, max(c.got for c in events.commits)
@@ -58,6 +60,7 @@ def run_cluster(setup: Setup) -> None:
                           "findings": [{**f._asdict(), "at": time_of_day(f.at)} for f in verdict.findings], "heal_s": events.end - removed,
                           "commits": len(events.commits) - 1, "lost": len(events.lost), "unhealed": bool(problem),
                           "elections": len(elections), "leaderless_s": sum(e.end - e.begin for e in elections),
+                          "holders": [c.holders for c in events.address.changes],
                           "excuse": events.excused[0].what if events.excused else "", "leader": cluster.roles[0].name}), flush=True)
         if problem:
             return

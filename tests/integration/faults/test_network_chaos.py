@@ -8,7 +8,8 @@ from basics import util
 
 sys.path.insert(0, os.path.join(util.ROOT, "tests", "chaos"))
 import network_faults  # noqa: E402
-from network.judge import Claim, Commit, Events, Health, Promise, Refusal, Span, elections, judge, stall_bound  # noqa: E402
+from network.judge import (AddressChange, AddressEvents, Claim, Commit, Events, Health, Moment, Promise, Refusal, Span,  # noqa: E402
+                           elections, judge, stall_bound)
 
 
 @pytest.mark.root
@@ -48,6 +49,12 @@ def dcs_led_by(*terms):
                       for t in ticks(3, 40) for host in ("n1", "n2", "n3")])
 
 
+def moved(first_answer, beside=(), **recorded):
+    """n2 is promoted at second 9.9, and has the virtual IP from second 10 on."""
+    return failover(address=AddressEvents([AddressChange("n2", 10, [*beside, "n2"])], [Moment("n2", t) for t in ticks(first_answer, 40)],
+                                          [Moment("n2", 9.9)]), **recorded)
+
+
 SERIES = [("n1", 0, 4), ("n2", 6, 12), ("n2", 14, 20), ("n3", 22, 40)]
 LATE = Commit("n1", 2.99, 12, 7, 1)
 # The events, whether replication is synchronous, and the findings. A question mark means overload.
@@ -76,6 +83,13 @@ CASES = {
     "a promised failover": (failover(promise=Promise("n1", 3, 12, True)), True, []),
     "a promised failover that comes after the fault": (failover(13, promise=Promise("n1", 3, 12, False)), False, ["wrong status"]),
     "more loss than promised": (failover(lost=[1029], promise=Promise("n1", 3, 12, True)), False, ["wrong status"]),
+    "the address moves in time": (moved(10.3), False, []),
+    "the address moves late": (moved(10.5), False, ["address late"]),
+    "the address is never served": (moved(40), False, ["address late"]),
+    "the address moves late on a slow machine": (moved(10.5, delays=[Span(10, 10.3)]), False, ["address late?"]),
+    "two holders on a slow machine": (moved(10.3, ["n1"], delays=[Span(5, 11)]), False, ["two holders"]),
+    "the address does not stay": (Events(3, commits("n1", 1, 0, 3), address=AddressEvents([AddressChange("n1", 2, [])], must_stay=True)),
+                                  False, ["address lost"]),
     "a stall": (failover(14.1), False, ["stall"]),
     "a stall within the bound": (failover(13.8), False, []),
     "a stall without an end": (Events(40, commits("n1", 1, 0, 3)), False, ["stall"]),
