@@ -28,6 +28,7 @@ struct etcd_tries {
 	bool maybe_done; /* by an attempt that has no clear answer */
 	bool waits;	 /* for a first endpoint */
 	bool failed_over;
+	bool unlisted; /* the attempt under way went to an endpoint that has since left the list */
 	struct http_call *http;
 	struct loop_timer timer;
 	char last_error[200];

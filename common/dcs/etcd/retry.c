@@ -57,16 +57,19 @@ void etcd_client_renumber(struct etcd_client *c, char (*list)[LIMIT_URL], unsign
 	if (h->count == count && memcmp(h->list, list, count * sizeof(*list)) == 0)
 		return;
 	for (unsigned i = 0; i < h->count; i++) {
-		place[i] = 0;
+		place[i] = count;
 		for (unsigned k = 0; k < count; k++) {
 			if (strcmp(h->list[i], list[k]) == 0)
 				place[i] = k;
 		}
 	}
-	for (struct etcd_tries *t = c->tries; t != NULL; t = t->next)
-		t->endpoint = place[t->endpoint % h->count];
-	h->current = place[h->current % h->count];
-	c->renewed_at = place[c->renewed_at % h->count];
+	for (struct etcd_tries *t = c->tries; t != NULL; t = t->next) {
+		t->unlisted |= t->http != NULL && place[t->endpoint % h->count] == count;
+		t->endpoint = place[t->endpoint % h->count] % count;
+		t->tried = 0;
+	}
+	h->current = place[h->current % h->count] % count;
+	c->renewed_at = place[c->renewed_at % h->count] % count;
 	memcpy(h->list, list, count * sizeof(*list));
 	h->count = count;
 	log_debug("etcd: using %u endpoints", count);
@@ -178,6 +181,7 @@ void etcd_tries_send(struct etcd_tries *t, struct http_request *req, http_done_f
 {
 	const struct etcd_hosts *h = t->client->hosts;
 	bool patient = http_needs_patience(h->http, req->url);
+	t->unlisted = false;
 	t->sent_at_ms = clock_boot_ms();
 	if (req->deadline_ms == 0)
 		req->deadline_ms = t->sent_at_ms +
@@ -193,7 +197,7 @@ void etcd_tries_again(struct etcd_tries *t, bool next_endpoint, const char *why)
 	struct etcd_client *c = t->client;
 	int64_t now_ms = clock_boot_ms(), pause_ms = 0;
 	keep_error(t, why);
-	if (next_endpoint) {
+	if (next_endpoint && !t->unlisted) {
 		bool was_current = t->endpoint == c->hosts->current;
 		t->endpoint = (t->endpoint + 1) % c->hosts->count;
 		/* With a short retry_timeout one attempt takes all the time. The next request must

@@ -6,6 +6,7 @@ import signal
 import socket
 import subprocess
 import threading
+import threading
 import time
 
 import pytest
@@ -212,6 +213,26 @@ def test_learner(etcd, tool, gate, version):  # noqa: F811
         got = a.op(line)
         assert got["outcome"] == "ok", (line, got)
     assert len([p for p in g.asked if "/kv/" in p or "/lease/" in p]) <= 3, g.asked
+
+
+def test_an_endpoint_that_has_left_the_list_is_no_failed_attempt(etcd, tool, gate):  # noqa: F811
+    """The list of members arrives while a repeated renewal waits for an endpoint that is not in it."""
+    renewing = threading.Event()
+
+    def member(path, body):
+        if path.endswith("/list"):
+            renewing.wait(20)
+
+    def learner(path, body):
+        if path == "/version" or path.endswith("/list"):
+            return member(path, body)
+        if path.endswith("/keepalive"):
+            renewing.set()
+            time.sleep(0.5)
+        return LEARNER["3.6"]
+    a = tool({"hosts": [f"127.0.0.1:{gate(etcd, say).port}" for say in (learner, member)]}, retry=20000)
+    assert a.op("acquire")["outcome"] == a.op("renew")["outcome"] == "ok"
+    assert a.op("renew other")["outcome"] == "ok" and renewing.is_set()
 
 
 @pytest.mark.parametrize("said", [(408, '{"error":"grpc: the client connection is closing","code":1}'),
