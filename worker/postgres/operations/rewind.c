@@ -123,6 +123,14 @@ static bool past_the_leader(const struct seq_rewind_check *s)
 	return s->in_recovery ? s->local_lsn > s->leader_lsn : s->local_lsn >= s->leader_lsn;
 }
 
+/* Such a standby may only lag, so its WAL proves nothing. The next check asks the next host. */
+static bool ahead_of_remote_standby(const struct seq_rewind_check *s)
+{
+	return s->leader_recovers && s->local_timeline == s->leader_timeline &&
+	       s->leader_lsn != 0 &&
+	       s->local_lsn + (s->was_shutdown ? RECORD_HEADER : 0) > s->leader_lsn;
+}
+
 /* Numbers and switch points say that we are an ancestor of the leader. Do the records? One that was
  * shut down as a primary has a last record of its own there. */
 static void prepare_wal(struct seq_rewind_check *s)
@@ -221,6 +229,11 @@ void seq_rewind_check_step(struct co *co)
 		} else if (s->out_state == 2) {
 			s->out_state = 1;
 		}
+	}
+	if (s->out_state == 0 && ahead_of_remote_standby(s)) {
+		s->out_state = -1;
+		CO_RETURN(
+			co, false, "the remote member is a standby that lacks the last local WAL");
 	}
 	s->fresh = false;
 	if (s->out_state == 0 && s->in_recovery) {
