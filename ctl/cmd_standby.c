@@ -8,6 +8,7 @@
 #include "common/model/defaults.h"
 #include "ctl/ctl.h"
 #include "ctl/operations.h"
+#include "ctl/other_site.h"
 
 #define PATCH_WAIT_MS	40000
 #define STATUS_WAIT_MS	5000
@@ -213,6 +214,8 @@ static void change_role(struct role_change *r, const struct args *a, json_t *sta
 	printf("Current cluster topology\n");
 	members_print(&v, TABLE_PRETTY, false, false);
 	if (!r->demote)
+		other_site_check_promotion(r->c, &v);
+	if (!r->demote)
 		printf("If no member wins the leader race within ttl, this command fails over to "
 		       "the member with the most WAL.\n");
 	put_format(question, sizeof(question), "Are you sure you want to %s %s cluster?", r->verb,
@@ -243,9 +246,12 @@ void cmd_demote_cluster(struct ctl *c, const struct args *a)
 	int64_t n = 0;
 	if (port != NULL && (!str_to_i64(port, &n) || n < 0 || n > 65535))
 		fail_usage("Invalid value for '--port': '%s' is not a port number.", port);
-	if (host == NULL && port == NULL && restore == NULL)
+	bool has_source = host != NULL || port != NULL || restore != NULL;
+	json_t *standby = has_source		   ? json_object()
+			  : source_is_available(c) ? other_site_section(c, source_scope_of(c, a))
+						   : NULL;
+	if (standby == NULL)
 		fail("At least --host, --port or --restore-command should be specified");
-	json_t *standby = json_object();
 	if (host != NULL)
 		(void)json_object_set_new(standby, "host", json_string(host));
 	if (port != NULL)

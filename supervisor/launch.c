@@ -58,7 +58,7 @@ static bool take_ignored(int argc, char **argv, int *i)
 static bool is_setup_command(const char *word)
 {
 	static const char *const commands[] = { "init", "join", "leave", "nodes", "token",
-		"authority", "set" };
+		"authority", "set", "move" };
 	for (unsigned i = 0; i < ARRAY_LEN(commands); i++) {
 		if (str_eq(word, commands[i]))
 			return true;

@@ -1,7 +1,12 @@
 /* See managed.h. */
 #include "common/config/managed.h"
 
+#include <arpa/inet.h>
+#include <errno.h>
+
+#include "common/config/local.h"
 #include "common/config/quantity.h"
+#include "common/core/fd.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -27,7 +32,49 @@ void managed_fill_raft(json_t *tree)
 		json_object_set(raft, "voters", json_object_get(known, "voters"));
 		if (json_is_object(json_object_get(known, "nodes")))
 			json_object_set(raft, "nodes", json_object_get(known, "nodes"));
+		json_object_set(raft, "site", json_object_get(known, "site"));
+		json_object_set(
+			raft, "certificate_unused", json_object_get(known, "certificate_unused"));
 		if (json_is_true(json_object_get(known, "learner")))
 			json_object_set_new(raft, "learner", json_true());
 	}
+}
+
+static bool machine_lacks(const char *host)
+{
+	struct sockaddr_in four = { .sin_family = AF_INET };
+	struct sockaddr_in6 six = { .sin6_family = AF_INET6 };
+	bool is_four = inet_pton(AF_INET, host, &four.sin_addr) == 1;
+	if (!is_four && inet_pton(AF_INET6, host, &six.sin6_addr) != 1)
+		return false;
+	AUTO_FD fd = socket(is_four ? AF_INET : AF_INET6, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+	return fd >= 0 &&
+	       (is_four ? bind(fd, (struct sockaddr *)&four, sizeof(four))
+			: bind(fd, (struct sockaddr *)&six, sizeof(six))) < 0 &&
+	       errno == EADDRNOTAVAIL;
+}
+
+bool managed_address_changed(const json_t *tree, struct buf *out_reason)
+{
+	const char *own = json_path_or_empty(tree, "raft.self_addr"), *place;
+	char host[LIMIT_URL];
+	json_t *node;
+	int port;
+	if (!json_is_true(json_path(tree, "raft.managed")) ||
+		!local_split_address(own, 0, host, sizeof(host), &port))
+		return false;
+	if (machine_lacks(host)) {
+		buf_addf(out_reason, "its machine no longer has %s", host);
+		return true;
+	}
+	json_object_foreach(json_path(tree, "raft.nodes"), place, node)
+	{
+		if (!json_equal(json_object_get(node, "name"), json_object_get(tree, "name")) ||
+			str_eq(place, own))
+			continue;
+		buf_addf(out_reason, "raft.self_addr is %s, but the cluster knows it at %s", own,
+			place);
+		return true;
+	}
+	return false;
 }

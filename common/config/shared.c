@@ -120,17 +120,19 @@ static void listen_for_vip(json_t *tree)
 
 /* ---- sections ---- */
 
+/* Without client_tls_ca_file, PgBouncer needs the system's authorities in order to start. */
 static json_t *pooler_section(const json_t *tree, const json_t *shared)
 {
 	const char *dir = json_path_or_empty(tree, "raft.data_dir");
 	bool has_vip =
 		json_object_get(shared, "vip") != NULL || json_object_get(tree, "vip") != NULL;
-	json_t *pooler = json_pack("{s:{s:s,s:s,s:s,s:s+,s:s+,s:s+},s:b,s:b,s:b,s:{s:s}}",
+	json_t *pooler = json_pack("{s:{s:s,s:s,s:s,s:s+,s:s+,s:s+},s:b,s:b,s:b,s:{s:s,s:s+}}",
 		"authentication", "method", "cert", "password",
 		json_path_or_empty(shared, "pooler_password"), "sslmode", "verify-full",
 		"sslrootcert", dir, "/postgres-ca.crt", "sslcert", dir, "/pooler.crt", "sslkey",
 		dir, "/pooler.key", "use_pg_hba", true, "limit_connections", true, "list_databases",
-		true, "parameters", "client_tls_sslmode", "require");
+		true, "parameters", "client_tls_sslmode", "require", "client_tls_ca_file", dir,
+		"/postgres-client-ca.crt");
 	json_auto_t *chosen = json_deep_copy(json_object_get(shared, "pooler"));
 	json_patch(pooler, chosen);
 	complete_port(pooler, "listen", tree, has_vip);

@@ -2,8 +2,9 @@
 #pragma once
 
 /* In raft.data_dir: {"partner_addrs": [HOST:PORT, ...], "voters": N, "learner": BOOL,
- * "nodes": {HOST:PORT: {"name": NAME, "witness": BOOL, "postgres": PORT}}}. pgregent-store writes
- * it. */
+ * "nodes": {HOST:PORT: {"name": NAME, "witness": BOOL, "postgres": PORT}}}. With a second site also
+ * "site": {"name", "standby_cluster"}, and "certificate_unused" is the reason why this node does
+ * not serve the user's certificate. pgregent-store writes it. */
 #define RAFT_PARTNERS_FILE "partners.json"
 /* In raft.data_dir: the settings of pgregent set; see common/config/shared.h. */
 #define SHARED_FILE "shared.json"

@@ -31,7 +31,7 @@ help() {
 	help pgregent "" | roff help
 	echo .SH DESCRIPTION
 	sed -n '3,/^$/p' "$here/../../README.md" | roff page
-	for command in init join token nodes set leave authority; do
+	for command in init join token nodes set move leave authority; do
 		printf '.SH %s\n' "$command" | tr '[:lower:]' '[:upper:]'
 		help pgregent "$command" | roff command
 	done

@@ -7,7 +7,9 @@
 #include "common/config/citus.h"
 #include "common/config/dynamic.h"
 #include "common/core/clock.h"
+#include "common/config/managed.h"
 #include "common/core/str.h"
+#include "common/model/managed.h"
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/ext/json.h"
 #include "common/status/status.h"
@@ -179,9 +181,22 @@ static json_t *status_with_dcs(struct ctl *c, const json_t *reports)
 	return NULL;
 }
 
+/* No condition can report it while the agent is down. */
+static void warn_of_changed_address(const struct ctl *c)
+{
+	AUTO(buf) reason = BUF_INIT(GATHER_ERROR_BYTES);
+	if (str_eq(c->config_path, AGENT_CONFIG) && managed_address_changed(c->tree, &reason))
+		fprintf(stderr,
+			"Warning: the address of this node has changed: %s. Restore the old "
+			"address, or "
+			"run pgregent move.\n",
+			buf_str(&reason));
+}
+
 json_t *gather_status(struct ctl *c, const char *scope)
 {
 	AUTO(buf) error = BUF_INIT(GATHER_ERROR_BYTES);
+	warn_of_changed_address(c);
 	json_t *status = gather_try_status(c, scope, &error);
 	if (status == NULL)
 		fail("%s", buf_str(&error));

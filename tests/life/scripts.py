@@ -24,4 +24,5 @@ REGRESSIONS = {
     "settings_after_a_disaster": script("edit_config", "all_machines_lost"),
 }
 STOPS = script(("stop_and_start", {"whole": True, "reboot": True}), ("stop_and_start", {"whole": False, "reboot": False}), unlogged=True)
-SCRIPTS = {"short": SHORT, "stops": STOPS, **REGRESSIONS}
+PLACES = script(("new_addresses", {"whole": True}), "second_site", ("new_addresses", {"whole": False}), witness=True, subscriber=True)
+SCRIPTS = {"short": SHORT, "stops": STOPS, "places": PLACES, **REGRESSIONS}

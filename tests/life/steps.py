@@ -74,7 +74,7 @@ class Life:
             "node_stays_away": 3,
             "repository_unreachable": 2, "repository_full": 1, "repository_emptied": 1, "repository_moved": 1, "mistyped_retention": 1,
             "create_database": 3, "drop_database": 2, "dropped_database_restored": 2, "all_machines_lost": 1.5, "majority_lost": 0.7,
-            "standby_cluster_and_back": 0.7, "stop_and_start": 3}
+            "standby_cluster_and_back": 0.7, "stop_and_start": 3, "new_addresses": 2.5, "second_site": 1.5}
 
     def some_order(self, fits: Callable[[Maker, float], bool] = lambda maker, weight: True) -> tuple[str, Order]:
         weights = {maker: weight for maker, weight in commands.weights(self.site).items() if fits(maker, weight)}
@@ -261,6 +261,58 @@ class Life:
         host = self.rng.choice(site.nodes)
         host.cut()
         site.away[host] = site.step + self.rng.randint(3, 9)
+        self.judge.settle()
+        return True
+
+    def new_addresses(self, whole: bool | None = None) -> bool:
+        """One machine or all boot with other addresses. A first pgregent move may be killed at any point."""
+        site = self.site
+        if site.away:
+            return False
+        self.wait_for_votes()
+        hosts = list(site.nodes) if (self.rng.random() < 0.5 if whole is None else whole) else [self.rng.choice(site.nodes)]
+        for host in hosts:
+            host.cut()
+        for host in hosts:
+            host.address = f"10.78.0.{host.number + 100 * host.address.endswith(f'.{host.number}')}"
+            host.boot(agent=False)
+        words = ["pgregent", "move", "--no-start"] + [f"{h.name}={h.address}" for h in hosts]
+        moves = {host: host.begin(*words) for host in hosts}
+        if self.rng.random() < 0.5:
+            time.sleep(self.rng.choice([0.1, 0.5, 1, 2, 4]))
+            moves[host := self.rng.choice(hosts)].signal(signal.SIGKILL)
+            moves[host].wait()
+            moves[host] = host.begin(*words)
+
+        def all_moved() -> bool:
+            for host in [h for h in moves if not moves[h].runs()]:
+                if not (command := moves.pop(host).wait()).ok:
+                    raise Violation(f"{command.line} failed on {host.name}: {command.output[-500:]}")
+                host.start_agent()
+            return not moves
+        wait_until(all_moved, COMMAND_BOUND, "pgregent move ends on each node", 0.2)
+        self.judge.settle()
+        return True
+
+    def second_site(self) -> bool:
+        """A second site has to follow a switchover, and is then removed."""
+        site = self.site
+        if not site.undisturbed():
+            return False
+        host = site.new_machine()
+        host.must("pgregent", "init", "--standby-of", site.token(), "--no-start", "--bin-dir", commands.programs_of(site.major))
+        host.start_agent()
+
+        def has_all_wal() -> None:
+            lsn = site.leader.sql("SELECT pg_current_wal_flush_lsn()")
+            query = f"SELECT pg_last_wal_replay_lsn() >= '{lsn}' FROM pg_stat_wal_receiver WHERE status = 'streaming'"
+            wait_until(lambda: host.run("setpriv", "--reuid", "postgres", "psql", "-XAth", "/run/postgresql", "-c", query).stdout == "t\n", 180,
+                       lambda: "the second site streams: " + host.look("status"), 1)
+        has_all_wal()
+        self.alone("switchover", commands.switchover)
+        has_all_wal()
+        site.any_node().must("pgregent", "leave", "--site", "site2", "--force")
+        site.discard(host)
         self.judge.settle()
         return True
 

@@ -2,6 +2,7 @@
  * process. */
 #include <string.h>
 
+#include "common/config/managed.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/dcs/etcd/embedded/embedded.h"
@@ -199,9 +200,18 @@ static void detect_stop(struct explain *ex)
 					 : "");
 }
 
+static void detect_address_change(struct explain *ex)
+{
+	AUTO(buf) reason = BUF_INIT(ENTRY_TEXT_BYTES);
+	if (managed_address_changed(ex->g->tree, &reason))
+		condition_holds(
+			&ex->conditions, CONDITION_ADDRESS_CHANGED, .reason = buf_str(&reason));
+}
+
 void detect_cluster(struct explain *ex)
 {
 	const struct cluster *c = ex->store->c;
+	detect_address_change(ex);
 	if (ex->g->set.pause)
 		condition_holds(&ex->conditions, CONDITION_MAINTENANCE_MODE, .count = 0);
 	detect_stop(ex);

@@ -75,6 +75,9 @@ void detect_config(struct explain *ex)
 	if (json_path_text(ex->g->tree, "raft.overridden") != NULL)
 		condition_holds(&ex->conditions, CONDITION_SHARED_SETTING_OVERRIDDEN,
 			.setting = json_path_text(ex->g->tree, "raft.overridden"));
+	if (json_path_text(ex->g->tree, "raft.certificate_unused") != NULL)
+		condition_holds(&ex->conditions, CONDITION_SERVER_CERTIFICATE_UNUSED,
+			.reason = json_path_text(ex->g->tree, "raft.certificate_unused"));
 	if (cf->file_error[0] != '\0')
 		condition_holds(
 			&ex->conditions, CONDITION_CONFIG_FILE_INVALID, .reason = cf->file_error);

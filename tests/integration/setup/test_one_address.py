@@ -9,7 +9,7 @@ import pytest
 
 from basics.util import give_to_pg_user, wait_until
 from features.one_address import VIP, AddressLog, Application, holders, install_authorities, printed_string, wait_holder
-from namespaces.machines import CONFIG, STATE, connect, create_application, machines_on_bridge, three_commands, wait_cluster
+from namespaces.machines import CONFIG, STATE, connect, create_application, machines_on_bridge, three_commands, wait_cluster, wait_ok
 from namespaces.own_network import ip
 
 pytestmark = pytest.mark.root
@@ -26,10 +26,6 @@ def machines(work):
 
 def conditions(m):
     return {(c["name"], c["member"]): c["message"] for c in json.loads(m.run("pgregentctl", "status", "--format", "json").stdout)["conditions"]}
-
-
-def wait_ok(m):
-    wait_until(lambda: m.run("pgregentctl", "status").returncode == 0, 90, lambda: m.run("pgregentctl", "status").stdout, every=1)
 
 
 def switch_over(machines, leader):

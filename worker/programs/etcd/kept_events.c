@@ -1,6 +1,7 @@
 /* The worker saves its events in the runtime directory, which a reboot empties. The copy beside the
  * etcd data is made here, so that a slow disk delays no promotion or demotion. pgregent-store
  * process. */
+#include <stdio.h>
 #include <sys/stat.h>
 
 #include "common/core/str.h"
@@ -27,4 +28,12 @@ void events_keep(struct node *n)
 		log_warning("could not copy the events, so a reboot loses them: %s", err.text);
 	n->events_failed = !kept;
 	n->events_changed_ns = kept ? changed_ns : 0;
+}
+
+void events_move(const struct raft_settings *from, const struct raft_settings *to)
+{
+	char old[LIMIT_PATH], next[LIMIT_PATH];
+	if (raft_file(from, EVENTS_FILE, old, sizeof(old)) &&
+		raft_file(to, EVENTS_FILE, next, sizeof(next)))
+		(void)rename(old, next);
 }

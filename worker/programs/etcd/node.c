@@ -24,6 +24,7 @@
 #include "worker/programs/etcd/state_files.h"
 #include "worker/programs/etcd/certificates.h"
 #include "worker/programs/etcd/managed/managed.h"
+#include "worker/programs/etcd/managed/site.h"
 
 #define STEP_MS		 1000
 #define REST_MS		 10000
@@ -185,7 +186,8 @@ static void reap(struct node *n)
 			n->care_ms = 0;
 			if (n->managed != NULL)
 				managed_hurry(n);
-		} else if (!greeter_reaped(n, pid) && !admission_reaped(n, pid)) {
+		} else if (!greeter_reaped(n, pid) && !admission_reaped(n, pid) &&
+			   !site_reaped(n, pid, status)) {
 			log_debug("reaped an orphaned process pid=%d", pid);
 		}
 	}

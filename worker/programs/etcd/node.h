@@ -147,3 +147,4 @@ void node_says(struct node *n, enum log_level level, const char *fmt, ...) PRINT
 
 /* kept_events.c */
 void events_keep(struct node *n);
+void events_move(const struct raft_settings *from, const struct raft_settings *to);

@@ -64,6 +64,18 @@ static bool clean_environment(const void *unused)
 	return true;
 }
 
+struct proxy {
+	const char *url, *own_host;
+};
+
+/* etcd's JSON gateway connects to etcd's own address, and must not use the proxy for that. */
+static bool use_proxy(const void *arg)
+{
+	const struct proxy *p = arg;
+	return clean_environment(NULL) && setenv("HTTPS_PROXY", p->url, 1) == 0 &&
+	       setenv("NO_PROXY", p->own_host, 1) == 0;
+}
+
 /* It dies with this process, because the next one must find the ports free. */
 static struct child etcd_process(const char *const *argv, int out)
 {
@@ -306,6 +318,11 @@ enum err_code etcd_start(struct etcd *e, const struct raft_settings *s, const ch
 	e->silent_ms = 0;
 	rc = loop_fd_set(e->loop, e->out_fd, POLLIN, on_out, e, err);
 	struct child c = etcd_process((const char *const *)args.argv, fds[1]);
+	struct proxy proxy = { e->proxy, s->self.host };
+	if (e->proxy[0] != '\0') {
+		c.prepare = use_proxy;
+		c.arg = &proxy;
+	}
 	if (rc == ERR_OK)
 		rc = child_start(&c, err);
 	close(fds[1]);

@@ -25,6 +25,7 @@ struct etcd {
 	char program[LIMIT_PATH], version[32];
 	char warned[32]; /* the version whose known bugs were logged */
 	bool after_35;	 /* its flags have other names from 3.6 on */
+	char proxy[32];	 /* the URL of an HTTP proxy to its peers; "" = none */
 	pid_t pid;	 /* 0 = none runs */
 	int out_fd;	 /* what it says; -1 = closed */
 	char line[4096];

@@ -17,20 +17,24 @@ static enum err_code choose_shared(struct setup *s, struct err *err)
 
 static enum err_code check_machine(struct setup *s, struct err *err)
 {
-	const char *scope = s->o.cluster != NULL ? s->o.cluster : "main";
+	const char *scope = s->o.cluster != NULL      ? s->o.cluster
+			    : s->o.standby_of != NULL ? "site2"
+						      : "main";
 	if (!registry_name_ok(scope))
 		return err_set(err, ERR_INVAL, 0,
 			"--cluster %s: allowed are up to 63 letters, digits, \".\", \"_\" and "
 			"\"-\"",
 			scope);
 	snprintf(s->node.scope, sizeof(s->node.scope), "%s", scope);
-	enum err_code rc = machine_identity(s, NULL, err);
+	enum err_code rc = machine_identity(s, s->o.standby_of != NULL ? s->token.host : NULL, err);
 	if (rc == ERR_OK)
 		rc = machine_etcd(s, err);
 	if (rc == ERR_OK)
 		rc = machine_hold_ports(s, err);
 	if (rc == ERR_OK && s->o.from_backup == NULL)
-		rc = s->o.adopt ? adopt_inspect(s, err) : machine_postgres(s, 0, err);
+		rc = s->o.adopt		       ? adopt_inspect(s, err)
+		     : s->o.standby_of != NULL ? second_site_check(s, err)
+					       : machine_postgres(s, 0, err);
 	if (rc == ERR_OK)
 		rc = backup_section_make(s, err);
 	if (rc == ERR_OK && s->o.from_backup != NULL)
@@ -71,6 +75,7 @@ static enum err_code create_node(struct setup *s, struct err *err)
 	json_auto_t *identity = node_files_identity(s, err);
 	if (identity == NULL || create_registry(s, identity, err) != ERR_OK ||
 		node_files_begin(s, identity, err) != ERR_OK ||
+		(s->o.standby_of != NULL && second_site_link(s, identity, err) != ERR_OK) ||
 		node_files_write(s, err) != ERR_OK ||
 		(s->o.adopt && adopt_prepare(s, err) != ERR_OK) ||
 		config_file_write(s, err) != ERR_OK || adopt_reset_moved(s, err) != ERR_OK)
@@ -104,12 +109,36 @@ static enum err_code first_token(struct setup *s, struct buf *out, struct err *e
 	return rc;
 }
 
+static void print_first_step(const struct setup *s)
+{
+	if (s->o.standby_of != NULL)
+		printf("This cluster is a read-only standby of %s. pgregentctl status shows when "
+		       "it "
+		       "has copied the data and streams.\n\n",
+			json_path_or_empty(s->registry, "site.scope"));
+	else if (s->o.from_backup != NULL)
+		printf("The agent restores the data with its roles; pgregentctl status shows when "
+		       "that has ended.\n\n");
+	else if (s->o.adopt)
+		printf("The rules of the old pg_hba.conf stay in force. If they do not admit the "
+		       "applications' hosts, add one to postgresql.pg_hba with pgregentctl "
+		       "edit-config.\n\n");
+	else
+		printf("Create a role for it with: %s%s%screateuser -h %s -p %lld --pwprompt "
+		       "USER\n\n",
+			geteuid() == 0 ? "sudo -u " : "", geteuid() == 0 ? s->user : "",
+			geteuid() == 0 ? " " : "", s->socket_dir,
+			(long long)json_path_int(registry_node(s->registry, s->name), "postgres"));
+}
+
 enum err_code command_init(struct setup *s, struct err *err)
 {
 	AUTO(buf) token = BUF_INIT(TOKEN_TEXT_MAX);
 	AUTO(entry) registry = { .doc = NULL };
 	bool exists = access(s->config, F_OK) == 0, runs = false;
 	s->first = true;
+	if (s->o.standby_of != NULL && join_read_token(s, s->o.standby_of, err) != ERR_OK)
+		return err->code;
 	if (machine_user(s, err) != ERR_OK || (!exists && create_node(s, err) != ERR_OK) ||
 		node_files_open(s, err) != ERR_OK || node_files_match(s, err) != ERR_OK ||
 		authority_match(s, err) != ERR_OK)
@@ -120,6 +149,8 @@ enum err_code command_init(struct setup *s, struct err *err)
 		printf("This machine is the node %s of cluster %s already.\n", s->name,
 			s->node.scope);
 	if (first_token(s, &token, err) != ERR_OK || adopt_finish(s, err) != ERR_OK ||
+		(s->o.standby_of != NULL && token.len > 0 &&
+			second_site_await_login(s, err) != ERR_OK) ||
 		service_start(s, &runs, err) != ERR_OK)
 		return err->code;
 	/* A provisioning tool may repeat the command for years, and log its output. */
@@ -136,18 +167,6 @@ enum err_code command_init(struct setup *s, struct err *err)
 	else
 		printf("pgregent token prints a join command while the agent runs.\n");
 	print_connection(s, s->registry);
-	if (s->o.from_backup != NULL)
-		printf("The agent restores the data with its roles; pgregentctl status shows when "
-		       "that has ended.\n\n");
-	else if (s->o.adopt)
-		printf("The rules of the old pg_hba.conf stay in force. If they do not admit the "
-		       "applications' hosts, add one to postgresql.pg_hba with pgregentctl "
-		       "edit-config.\n\n");
-	else
-		printf("Create a role for it with: %s%s%screateuser -h %s -p %lld --pwprompt "
-		       "USER\n\n",
-			geteuid() == 0 ? "sudo -u " : "", geteuid() == 0 ? s->user : "",
-			geteuid() == 0 ? " " : "", s->socket_dir,
-			(long long)json_path_int(registry_node(s->registry, s->name), "postgres"));
+	print_first_step(s);
 	return runs ? ERR_OK : service_foreground(s, err);
 }

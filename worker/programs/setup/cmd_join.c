@@ -17,10 +17,10 @@
 #define MEMBER_MS   60000
 #define POLL_MS	    200
 
-static enum err_code read_token(const struct setup *s, struct token *out, struct err *err)
+enum err_code join_read_token(struct setup *s, const char *given, struct err *err)
 {
 	char text[2 * TOKEN_TEXT_MAX] = "";
-	char *argument = (char *)s->o.words[0];
+	char *argument = (char *)given;
 	if (argument != NULL && !str_eq(argument, "-")) {
 		snprintf(text, sizeof(text), "%s", argument);
 		memset(argument, 'x', strlen(argument)); /* Other users can read the arguments. */
@@ -37,12 +37,13 @@ static enum err_code read_token(const struct setup *s, struct token *out, struct
 	if (str_starts(word, "pgregent join "))
 		word += strlen("pgregent join ");
 	word[strcspn(word, " \t\r\n")] = '\0';
-	return token_parse(word, out, err);
+	return token_parse(word, &s->token, err);
 }
 
-static json_t *call(const struct setup *s, const struct token *t, const json_t *identity,
-	const char *op, struct err *err)
+json_t *join_call(const struct setup *s, const json_t *identity, const char *op, json_t *more,
+	struct err *err)
 {
+	const struct token *t = &s->token;
 	char key[PKI_HASH_TEXT];
 	struct wire_client client = {
 		.host = t->host, .port = t->port, .pins = t->pin, .timeout_ms = CALL_MS
@@ -54,6 +55,7 @@ static json_t *call(const struct setup *s, const struct token *t, const json_t *
 		json_auto_t *request = json_pack("{s:s,s:s,s:s,s:s,s:I,s:O}", "op", op, "secret",
 			t->secret, "name", s->name, "user", s->user, "time",
 			(json_int_t)(clock_wall_us() / 1000000), "node", node);
+		json_object_update(request, more);
 		json_t *response = wire_call(&client, request, err);
 		if (response != NULL)
 			return response;
@@ -105,13 +107,14 @@ static enum err_code take_response(struct setup *s, const json_t *response, stru
 	return ERR_OK;
 }
 
-static enum err_code create_node(struct setup *s, const struct token *t, struct err *err)
+static enum err_code create_node(struct setup *s, struct err *err)
 {
+	const struct token *t = &s->token;
 	if (machine_identity(s, t->host, err) != ERR_OK || machine_etcd(s, err) != ERR_OK ||
 		machine_hold_ports(s, err) != ERR_OK)
 		return err->code;
 	json_auto_t *identity = node_files_identity(s, err);
-	json_auto_t *facts = identity != NULL ? call(s, t, identity, "check", err) : NULL;
+	json_auto_t *facts = identity != NULL ? join_call(s, identity, "check", NULL, err) : NULL;
 	print_warnings(json_object_get(facts, "warnings"));
 	if (facts == NULL ||
 		check_their_ports(t->host, json_object_get(facts, "ports"), err) != ERR_OK ||
@@ -123,7 +126,7 @@ static enum err_code create_node(struct setup *s, const struct token *t, struct 
 		node_files_check(s, err) != ERR_OK || node_files_begin(s, identity, err) != ERR_OK)
 		return err->code;
 	sizing_choose(s);
-	json_auto_t *response = call(s, t, identity, "join", err);
+	json_auto_t *response = join_call(s, identity, "join", NULL, err);
 	if (response == NULL || take_response(s, response, err) != ERR_OK ||
 		node_files_write(s, err) != ERR_OK || config_file_write(s, err) != ERR_OK)
 		return err->code;
@@ -168,12 +171,10 @@ static enum err_code await_membership(struct setup *s, struct err *err)
 
 enum err_code command_join(struct setup *s, struct err *err)
 {
-	struct token token;
 	bool exists = access(s->config, F_OK) == 0, witness = s->o.witness, runs = false;
-	if (read_token(s, &token, err) != ERR_OK || machine_user(s, err) != ERR_OK ||
-		(!exists && create_node(s, &token, err) != ERR_OK) ||
-		node_files_open(s, err) != ERR_OK ||
-		check_repeated(s, &token, witness, err) != ERR_OK)
+	if (join_read_token(s, s->o.words[0], err) != ERR_OK || machine_user(s, err) != ERR_OK ||
+		(!exists && create_node(s, err) != ERR_OK) || node_files_open(s, err) != ERR_OK ||
+		check_repeated(s, &s->token, witness, err) != ERR_OK)
 		return err->code;
 	if (exists)
 		printf("This machine is the node %s of cluster %s already.\n", s->name,

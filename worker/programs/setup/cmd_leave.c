@@ -13,6 +13,7 @@
 #include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/etcd/managed/node_lock.h"
 #include "worker/programs/etcd/managed/private_files.h"
+#include "worker/programs/etcd/managed/site.h"
 #include "worker/programs/setup/setup.h"
 
 #define WAIT_MS	 120000
@@ -104,12 +105,9 @@ static enum err_code check_leave(
 	return ERR_OK;
 }
 
-static enum err_code confirm(
-	const struct setup *s, const json_t *registry, const char *name, struct err *err)
+static enum err_code confirm(const struct setup *s, const char *name, struct err *err)
 {
 	char answer[16] = "";
-	if (json_object_size(json_object_get(registry, "nodes")) == 3)
-		printf("Two nodes will remain, which have no automatic failover.\n");
 	printf("Remove %s from the cluster %s? It can only return with a new base backup. [y/N] ",
 		name, s->node.scope);
 	fflush(stdout);
@@ -135,8 +133,10 @@ static enum err_code check_and_confirm(
 	print_warnings(warnings);
 	if (rc != ERR_OK || s->o.force)
 		return rc;
+	if (json_object_size(json_object_get(e->doc, "nodes")) == 3)
+		printf("Two nodes will remain, which have no automatic failover.\n");
 	/* The prompt may stay open for hours, during which the leader changes or a node fails. */
-	if (confirm(s, e->doc, name, err) != ERR_OK ||
+	if (confirm(s, name, err) != ERR_OK ||
 		registry_change(&s->node, s->registry, DCS_PATIENCE_MS, NULL, NULL, e, err) !=
 			ERR_OK)
 		return err->code;
@@ -176,23 +176,12 @@ static enum err_code end_sessions(const struct setup *s, const json_t *registry,
 		" WHERE (client_addr <> ALL ($1::inet[]) OR application_name = $2)"
 		" AND pid <> pg_backend_pid()"
 		" AND '/CN=" CLIENT_NAME "' IN (to_json(s)->>'client_dn', to_json(s)->>'clientdn')";
-	char port[16], ca[LIMIT_PATH + 32], crt[LIMIT_PATH + 32], key[LIMIT_PATH + 32];
+	char port[16];
 	snprintf(port, sizeof(port), "%lld", (long long)json_path_int(server, "postgres"));
-	snprintf(ca, sizeof(ca), "%s/postgres-ca.crt", s->state_dir);
-	snprintf(crt, sizeof(crt), "%s/postgres-client.crt", s->state_dir);
-	snprintf(key, sizeof(key), "%s/postgres-client.key", s->state_dir);
 	const char *role = json_is_true(json_object_get(registry, "adopted"))
 				   ? ADMIN_ROLE
 				   : json_path_str(registry, "superuser");
-	const struct sql_word words[] = { { "host", json_path_str(server, "host") },
-		{ "port", port }, { "user", role }, { "dbname", "postgres" },
-		{ "sslmode", "verify-full" }, { "sslrootcert", ca }, { "sslcert", crt },
-		{ "sslkey", key },
-		{ "options", "-c search_path=pg_catalog -c statement_timeout=10s" }, { 0 } };
-	alive_say(ALIVE_S);
-	become_user(s);
-	PGconn *conn = sql_open(NULL, words);
-	become_caller();
+	PGconn *conn = node_login(s, json_path_str(server, "host"), port, role, NULL);
 	PGresult *result = PQstatus(conn) == CONNECTION_OK
 				   ? PQexecParams(conn, sql, 2, NULL, arguments, NULL, NULL, 0)
 				   : NULL;
@@ -251,6 +240,17 @@ static enum err_code end_sessions_unless_stopped(struct setup *s, const struct e
 	}
 }
 
+static void add_hosts(const json_t *site, struct buf *out)
+{
+	const char *name;
+	json_t *node;
+	json_object_foreach(json_object_get(site, "nodes"), name, node)
+	{
+		if (json_path_str(node, "host") != NULL)
+			buf_addf(out, ",%s", json_path_str(node, "host"));
+	}
+}
+
 static enum err_code end_all_sessions(
 	struct setup *s, const struct entry *e, const char *leaving, struct err *err)
 {
@@ -260,11 +260,8 @@ static enum err_code end_all_sessions(
 	json_t *node;
 	enum err_code rc = ERR_OK;
 	buf_adds(&hosts, "{127.0.0.1,::1");
-	json_object_foreach(json_object_get(registry, "nodes"), name, node)
-	{
-		if (json_path_str(node, "host") != NULL)
-			buf_addf(&hosts, ",%s", json_path_str(node, "host"));
-	}
+	add_hosts(registry, &hosts);
+	add_hosts(json_object_get(registry, "site"), &hosts);
 	buf_adds(&hosts, "}");
 	const char *const arguments[] = { buf_str(&hosts), leaving };
 	json_object_foreach(json_object_get(registry, "nodes"), name, node)
@@ -374,6 +371,41 @@ static enum err_code leave_here(struct setup *s, const char *name, struct err *e
 	return rc;
 }
 
+/* ---- the second site ---- */
+
+static enum err_code remove_site(json_t *registry, void *name, struct err *err)
+{
+	(void)err;
+	if (!str_eq(json_path_str(registry, "site.scope"), name))
+		return ERR_OK;
+	json_object_del(registry, "site");
+	json_object_set_new(registry, "former_site", json_string(name));
+	settings_count_change(registry);
+	return ERR_OK;
+}
+
+static enum err_code leave_site(struct setup *s, struct entry *e, struct err *err)
+{
+	const char *name = s->o.site, *linked = json_path_str(e->doc, "site.scope");
+	json_auto_t *config = NULL;
+	if (!str_eq(linked, name) && !str_eq(json_path_str(e->doc, "former_site"), name))
+		return err_set(err, ERR_NOTFOUND, 0, "the cluster is not linked to a site %s%s%s",
+			name, linked != NULL ? ", but to " : "", linked != NULL ? linked : "");
+	if ((str_eq(linked, name) && !s->o.force && confirm(s, name, err) != ERR_OK) ||
+		registry_change(&s->node, s->registry, DCS_PATIENCE_MS, remove_site, (void *)name,
+			e, err) != ERR_OK ||
+		site_set_slot(&s->node, name, false, s->registry, &config, err) != ERR_OK ||
+		settings_await_nodes(s, e, err) != ERR_OK ||
+		end_all_sessions(s, e, name, err) != ERR_OK)
+		return err->code;
+	printf("The access of the site %s has ended, and the leader drops its slot. If that site "
+	       "stays in use, run there: pgregent leave --site %s\n",
+		name, s->node.scope);
+	if (json_object_get(config, "standby_cluster") != NULL)
+		printf("This is still a standby cluster; pgregentctl promote-cluster ends that.\n");
+	return ERR_OK;
+}
+
 enum err_code command_leave(struct setup *s, struct err *err)
 {
 	AUTO(entry) e = { .doc = NULL };
@@ -381,6 +413,8 @@ enum err_code command_leave(struct setup *s, struct err *err)
 		registry_change(&s->node, s->registry, DCS_PATIENCE_MS, NULL, NULL, &e, err) !=
 			ERR_OK)
 		return err->code;
+	if (s->o.site != NULL)
+		return leave_site(s, &e, err);
 	const char *own = json_path_str(s->tree, "name");
 	const char *name = s->o.words[0] != NULL ? s->o.words[0] : own != NULL ? own : s->name;
 	if (!has_left(e.doc, name) &&

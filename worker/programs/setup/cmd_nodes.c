@@ -6,6 +6,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/programs/etcd/managed/managed.h"
+#include "worker/programs/etcd/managed/site.h"
 #include "worker/programs/setup/setup.h"
 
 void print_warnings(const json_t *texts)
@@ -93,6 +94,11 @@ enum err_code command_nodes(struct setup *s, struct err *err)
 	{
 		print_node(s, name, node, json_object_get(list, "members"));
 	}
+	json_auto_t *section = site_standby_section(registry);
+	if (section != NULL)
+		printf("\nThe cluster is linked to the site %s, at %s.\n",
+			json_path_or_empty(registry, "site.scope"),
+			json_path_or_empty(section, "host"));
 	if (registry_rotating(registry))
 		printf("\nA node is leaving, and its access has not ended yet. That needs all "
 		       "nodes "

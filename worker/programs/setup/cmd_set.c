@@ -18,13 +18,15 @@
 static bool changes_anything(const struct options *o)
 {
 	return o->words[0] != NULL || o->vip != NULL || o->hostname != NULL || o->backup != NULL ||
-	       o->pooler || o->no_pooler;
+	       o->pooler || o->no_pooler || o->certificate != NULL;
 }
 
 static void print_settings(const json_t *settings)
 {
 	AUTO(buf) text = BUF_INIT(TEXT_MAX);
-	json_auto_t *shown = settings != NULL ? show_without_secrets(settings) : NULL;
+	json_auto_t *copy = json_deep_copy(settings);
+	server_certificate_summarize(copy);
+	json_auto_t *shown = copy != NULL ? show_without_secrets(copy) : NULL;
 	json_object_del(shown, "serial");
 	json_object_del(shown, "replaced");
 	if (json_object_size(shown) > 0 && yaml_write(shown, &text))
@@ -132,6 +134,23 @@ static enum err_code check_here(
 	return shared_check_machine(s, changed, new_address, err);
 }
 
+void settings_count_change(json_t *registry)
+{
+	json_object_set_new(json_map_at(registry, "settings"), "serial",
+		json_integer(json_path_int(registry, "settings.serial") + 1));
+}
+
+static enum err_code change_trust(json_t *registry, void *coming, struct err *err)
+{
+	json_t *settings = json_map_at(registry, "settings");
+	json_auto_t *before = json_deep_copy(settings);
+	(void)err;
+	server_certificate_trust(settings, coming);
+	if (!json_equal(before, settings))
+		settings_count_change(registry);
+	return ERR_OK;
+}
+
 static enum err_code change(json_t *registry, void *arg, struct err *err)
 {
 	struct setup *s = arg;
@@ -143,6 +162,13 @@ static enum err_code change(json_t *registry, void *arg, struct err *err)
 		rc = take_backup(s, after, err);
 	for (unsigned i = 0; rc == ERR_OK && i < WORDS_MAX && s->o.words[i] != NULL; i++)
 		rc = take_word(s, s->o.words[i], after, err);
+	if (s->o.certificate != NULL) {
+		server_certificate_trust(after, s->certificate);
+		if (s->certificate == NULL)
+			json_object_del(after, "certificate");
+		else
+			json_object_set(after, "certificate", s->certificate);
+	}
 	if (rc != ERR_OK || json_equal(before, after))
 		return rc;
 	/* Only a node with data knows the section that the files have. */
@@ -152,9 +178,9 @@ static enum err_code change(json_t *registry, void *arg, struct err *err)
 			err, ERR_STATE, 0, "run the first change of backup on a node with data");
 	if (shared_check(after, err) != ERR_OK || check_here(s, before, after, err) != ERR_OK)
 		return err->code;
-	json_object_set_new(after, "serial", json_integer(json_path_int(before, "serial") + 1));
 	if (json_object_set(registry, "settings", after) < 0)
 		return err_set(err, ERR_NOMEM, 0, "out of memory");
+	settings_count_change(registry);
 	return ERR_OK;
 }
 
@@ -173,7 +199,7 @@ static void list_behind(const json_t *registry, int64_t serial, struct buf *out)
 	}
 }
 
-static enum err_code await_nodes(struct setup *s, struct entry *e, struct err *err)
+enum err_code settings_await_nodes(struct setup *s, struct entry *e, struct err *err)
 {
 	AUTO(buf) behind = BUF_INIT(TEXT_MAX);
 	int64_t serial = json_path_int(e->doc, "settings.serial");
@@ -210,6 +236,38 @@ static void print_next_steps(const json_t *before, const json_t *after)
 		       "removed.\n");
 }
 
+/* The nodes verify each other, so all must trust a new root before the first one uses it. The old
+ * root is dropped when none uses it any more. */
+static enum err_code trust_root(struct setup *s, json_t *coming, struct entry *e, struct err *err)
+{
+	int64_t serial = json_path_int(e->doc, "settings.serial");
+	if (registry_change(&s->node, s->registry, DCS_PATIENCE_MS, change_trust, coming, e, err) !=
+		ERR_OK)
+		return err->code;
+	bool is_new = !str_eq(
+		json_path_str(coming, "root"), json_path_str(e->doc, "settings.certificate.root"));
+	if (coming != NULL ? !is_new : serial == json_path_int(e->doc, "settings.serial"))
+		return ERR_OK;
+	if (settings_await_nodes(s, e, err) == ERR_OK)
+		return ERR_OK;
+	return coming != NULL
+		       ? err_wrap(err, "the certificate is not in use yet, because each node "
+				       "must trust its authority first; repeat this command")
+		       : err->code;
+}
+
+static enum err_code prepare_certificate(struct setup *s, struct entry *e, struct err *err)
+{
+	if (s->o.certificate == NULL || str_eq_nocase(s->o.certificate, "none"))
+		return ERR_OK;
+	s->certificate = server_certificate_read(s->o.certificate, e->doc, err);
+	/* A refusal of another argument must come before the first change. */
+	json_auto_t *trial = json_deep_copy(e->doc);
+	if (s->certificate == NULL || change(trial, s, err) != ERR_OK)
+		return err->code;
+	return trust_root(s, s->certificate, e, err);
+}
+
 enum err_code command_set(struct setup *s, struct err *err)
 {
 	AUTO(entry) e = { .doc = NULL };
@@ -224,13 +282,15 @@ enum err_code command_set(struct setup *s, struct err *err)
 		return ERR_OK;
 	}
 	if (node_lock_ask(&s->node, &e, CMD_SET, s->name, false, warnings, err) != ERR_OK ||
+		prepare_certificate(s, &e, err) != ERR_OK ||
 		registry_change(&s->node, s->registry, DCS_PATIENCE_MS, change, s, &e, err) !=
 			ERR_OK)
 		return err->code;
 	print_warnings(warnings);
 	print_settings(json_object_get(e.doc, "settings"));
 	print_next_steps(before, json_object_get(e.doc, "settings"));
-	if (await_nodes(s, &e, err) != ERR_OK)
+	if (settings_await_nodes(s, &e, err) != ERR_OK ||
+		(s->o.certificate != NULL && trust_root(s, NULL, &e, err) != ERR_OK))
 		return err->code;
 	printf("All nodes have reloaded these settings; pgregentctl status shows their effect.\n");
 	return ERR_OK;

@@ -15,7 +15,7 @@
 #define TEXT_MAX       (1024 * 1024)
 
 /* A text is quoted unless YAML reads it back as it is. */
-static void add_text(struct buf *out, const char *text)
+void config_add_text(struct buf *out, const char *text)
 {
 	static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 				    "0123456789/._-:,= ";
@@ -40,7 +40,7 @@ static void line(struct buf *out, const char *head, const char *text, const char
 	size_t start = out->len + (head[0] == '\n');
 	buf_addf(out, "%s%s", head, text != NULL ? " " : "");
 	if (text != NULL)
-		add_text(out, text);
+		config_add_text(out, text);
 	int pad = COMMENT_COLUMN - (int)(out->len - start);
 	if (comment != NULL)
 		buf_addf(out, "%*s# %s", pad > 2 ? pad : 2, "", comment);
@@ -208,7 +208,7 @@ static void write_parameters(const struct setup *s, struct buf *out)
 	json_object_foreach(json_object_get(s->adopted, "parameters"), name, value)
 	{
 		buf_adds(out, "        ");
-		add_text(out, name);
+		config_add_text(out, name);
 		line(out, ":", json_string_value(value), NULL);
 	}
 }
@@ -219,6 +219,13 @@ static void write_bootstrap(const struct setup *s, struct buf *out)
 	const json_t *slots = json_object_get(s->adopted, "slots");
 	if (!s->first)
 		return;
+	if (s->standby_config != NULL) {
+		json_auto_t *tree = json_pack("{s:{s:O}}", "bootstrap", "dcs", s->standby_config);
+		buf_adds(out, "\n# Used once, for the new cluster; afterwards: pgregentctl "
+			      "edit-config.\n");
+		out->failed |= tree == NULL || !yaml_write(tree, out);
+		return;
+	}
 	line(out, "\nbootstrap:", NULL, "used once, for the new cluster");
 	if (s->wal_dir[0] != '\0')
 		line(out, "  initdb:\n  - data-checksums\n  - encoding: UTF8\n  - waldir:",

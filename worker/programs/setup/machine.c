@@ -47,6 +47,16 @@ enum err_code machine_user(struct setup *s, struct err *err)
 	return ERR_OK;
 }
 
+enum err_code machine_owner(struct setup *s, struct err *err)
+{
+	const struct passwd *p = getpwuid(s->uid);
+	if (p == NULL || p->pw_uid == 0)
+		return err_set(
+			err, ERR_NOTFOUND, 0, "%s must belong to the agent's user", s->state_dir);
+	snprintf(s->user, sizeof(s->user), "%s", p->pw_name);
+	return ERR_OK;
+}
+
 /* ---- paths ---- */
 
 static enum err_code absolute(
@@ -157,13 +167,17 @@ static enum err_code only_address(struct setup *s, struct err *err)
 	return ERR_OK;
 }
 
-static enum err_code given_address(struct setup *s, struct err *err)
+bool address_normalize(const char *text, char out[static 46])
 {
 	unsigned char ip[16];
-	int family = strchr(s->o.address, ':') != NULL ? AF_INET6 : AF_INET;
-	if (inet_pton(family, s->o.address, ip) != 1 ||
-		inet_ntop(family, ip, s->host, sizeof(s->host)) == NULL ||
-		str_eq(s->host, "0.0.0.0") || str_eq(s->host, "::"))
+	int family = strchr(text, ':') != NULL ? AF_INET6 : AF_INET;
+	return inet_pton(family, text, ip) == 1 && inet_ntop(family, ip, out, 46) != NULL &&
+	       !str_eq(out, "0.0.0.0") && !str_eq(out, "::");
+}
+
+static enum err_code given_address(struct setup *s, struct err *err)
+{
+	if (!address_normalize(s->o.address, s->host))
 		return err_set(err, ERR_INVAL, 0,
 			"--address %s: one IPv4 or IPv6 address of this machine is needed",
 			s->o.address);

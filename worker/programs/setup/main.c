@@ -20,8 +20,8 @@ static const struct {
 	enum cluster_command row;
 } handlers[] = { { "init", command_init, CMD_INIT }, { "join", command_join, CMD_JOIN },
 	{ "token", command_token, CMD_TOKEN }, { "nodes", command_nodes, CMD_NONE },
-	{ "set", command_set, CMD_SET }, { "leave", command_leave, CMD_LEAVE },
-	{ "authority", command_authority, CMD_NONE } };
+	{ "set", command_set, CMD_SET }, { "move", command_move, CMD_MOVE },
+	{ "leave", command_leave, CMD_LEAVE }, { "authority", command_authority, CMD_NONE } };
 #pragma GCC diagnostic pop
 
 /* In the build directory, or in PREFIX/bin beside PREFIX/lib/pgregent, or else in PATH. */

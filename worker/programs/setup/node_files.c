@@ -283,6 +283,12 @@ enum err_code node_files_match(const struct setup *s, struct err *err)
 			"node "
 			"%s of cluster %s already. Give them to pgregent set",
 			s->name, s->node.scope);
+	if (o->standby_of != NULL && json_path(s->tree, "bootstrap.dcs.standby_cluster") == NULL)
+		return err_set(err, ERR_CONFLICT, 0,
+			"--standby-of would have no effect: this machine is the node %s of cluster "
+			"%s "
+			"already, and a second site begins on an empty machine",
+			s->name, s->node.scope);
 	if (option_without_effect(s) != NULL)
 		return err_set(err, ERR_CONFLICT, 0,
 			"%s would have no effect: this machine is the node %s of cluster %s "
@@ -299,6 +305,25 @@ enum err_code node_files_match(const struct setup *s, struct err *err)
 	return err_set(err, ERR_CONFLICT, 0,
 		"this machine is the node %s of cluster %s already, and %s is left as it is",
 		s->name, s->node.scope, s->config);
+}
+
+PGconn *node_login(const struct setup *s, const char *hosts, const char *ports, const char *role,
+	const char *attributes)
+{
+	char ca[LIMIT_PATH + 32], crt[LIMIT_PATH + 32], key[LIMIT_PATH + 32];
+	snprintf(ca, sizeof(ca), "%s/postgres-ca.crt", s->state_dir);
+	snprintf(crt, sizeof(crt), "%s/postgres-client.crt", s->state_dir);
+	snprintf(key, sizeof(key), "%s/postgres-client.key", s->state_dir);
+	const struct sql_word words[] = { { "host", hosts }, { "port", ports }, { "user", role },
+		{ "dbname", "postgres" }, { "sslmode", "verify-full" }, { "sslrootcert", ca },
+		{ "sslcert", crt }, { "sslkey", key }, { "target_session_attrs", attributes },
+		{ "options", "-c search_path=pg_catalog -c statement_timeout=10s" }, { 0 } };
+	alive_say(0); /* Each host has a timeout of its own. */
+	become_user(s);
+	PGconn *conn = sql_open(NULL, words);
+	become_caller();
+	alive_say(ALIVE_S);
+	return conn;
 }
 
 pid_t node_store_pid(const struct setup *s)

@@ -17,8 +17,9 @@ enum {
 	LEAVE = 16,
 	AUTHORITY = 32,
 	SET = 64,
+	MOVE = 128,
 	BOTH = INIT | JOIN,
-	ALL = 127
+	ALL = 255
 };
 
 static const struct command {
@@ -37,9 +38,12 @@ static const struct command {
 	{ "nodes", NODES, 0, "[OPTIONS]",
 		"Lists the nodes with their votes, and prints a connection string." },
 	{ "set", SET, WORDS_MAX, "[OPTIONS] [KEY=VALUE]...",
-		"Changes the backup, pooler, virtual IP and host names of all nodes, or shows "
-		"them.\n"
-		"KEY is a setting of the section backup, pooler or vip; KEY= removes it." },
+		"Changes the backup, pooler, virtual IP, host names and certificate of all nodes,\n"
+		"or shows them. KEY is a setting of the section backup, pooler or vip; KEY=\n"
+		"removes it." },
+	{ "move", MOVE, WORDS_MAX, "[OPTIONS] [NAME=IP]...",
+		"Gives this node, whose agent is stopped, a new address, and starts the agent.\n"
+		"If several nodes move at once, run it on each, with NAME=IP for all of them." },
 	{ "leave", LEAVE, 1, "[OPTIONS] [NAME]",
 		"Removes the node NAME, by default this one, and replaces the certificate\n"
 		"authorities that it knows. Its data directory is kept." },
@@ -58,10 +62,11 @@ static const struct option {
 	size_t offset;
 	const char *about;
 } known[] = {
-	{ "cluster", "NAME", INIT, TEXT, AT(cluster), "the cluster's name (default: main)" },
+	{ "cluster", "NAME", INIT, TEXT, AT(cluster),
+		"the cluster's name (default: main, or site2)" },
 	{ "witness", "", JOIN, FLAG, AT(witness), "only vote, and run no PostgreSQL" },
 	{ "name", "NAME", BOTH, TEXT, AT(name), "this node's name (default: the host name)" },
-	{ "address", "IP", BOTH, TEXT, AT(address), "where the other nodes reach this one" },
+	{ "address", "IP", BOTH | MOVE, TEXT, AT(address), "where the other nodes reach this one" },
 	{ "port", "N", BOTH, PORT, AT(port), "PostgreSQL's port (default: 5432)" },
 	{ "rest-port", "N", BOTH, PORT, AT(rest_port), "the REST API's port (default: 8008)" },
 	{ "raft-port", "N", BOTH, PORT, AT(raft_port),
@@ -80,10 +85,14 @@ static const struct option {
 	{ "vip", "IP", INIT | SET, TEXT, AT(vip), "a virtual IP for the applications, or none" },
 	{ "hostname", "NAMES", INIT | SET, TEXT, AT(hostname),
 		"further names in the certificates, with commas, or none" },
+	{ "certificate", "FILE", SET, TEXT, AT(certificate),
+		"your own key and certificate chain for PostgreSQL, or none" },
 	{ "pooler", "", INIT | SET, FLAG, AT(pooler), "run PgBouncer on the ports 6432 and 6433" },
 	{ "no-pooler", "", SET, FLAG, AT(no_pooler), "stop PgBouncer on all nodes" },
 	{ "backup", "WHERE", INIT | SET, TEXT, AT(backup),
 		"back up to this shared directory, or as this YAML file says" },
+	{ "standby-of", "TOKEN", INIT, TEXT, AT(standby_of),
+		"become the second site of the cluster that printed TOKEN" },
 	{ "from-backup", "WHERE", INIT, TEXT, AT(from_backup),
 		"restore the data from this directory, or as this file says" },
 	{ "from-stanza", "NAME", INIT, TEXT, AT(from_stanza),
@@ -96,8 +105,11 @@ static const struct option {
 		"a time with its zone, an LSN, a backup's label, or latest (default)" },
 	{ "expires", "TIME", INIT | TOKEN, SECONDS, AT(expires_s),
 		"how long the token is valid, such as 10min (default: 1h)" },
-	{ "foreground", "", BOTH, FLAG, AT(foreground), "run the agent here, not as a service" },
-	{ "no-start", "", BOTH, FLAG, AT(no_start), "write the files, and do not start the agent" },
+	{ "foreground", "", BOTH | MOVE, FLAG, AT(foreground),
+		"run the agent here, not as a service" },
+	{ "no-start", "", BOTH | MOVE, FLAG, AT(no_start),
+		"write the files, and do not start the agent" },
+	{ "site", "NAME", LEAVE, TEXT, AT(site), "remove the linked site, not a node" },
 	{ "force", "", LEAVE, FLAG, AT(force), "do not prompt" },
 	{ "config", "FILE", ALL, TEXT, AT(config), "default: /etc/pgregent/pgregent.yml" },
 	{ "dir", "DIR", ALL, TEXT, AT(dir), "all files of the node are below DIR" },
@@ -198,6 +210,14 @@ static enum err_code check_together(const struct options *o, struct err *err)
 		return err_set(err, ERR_INVAL, 0, "--from-stanza and --to need --from-backup");
 	if (o->from_version != NULL && o->from_backup == NULL)
 		return err_set(err, ERR_INVAL, 0, "--from-version needs --from-backup");
+	if (o->standby_of != NULL &&
+		(o->adopt || o->from_backup != NULL || o->backup != NULL || o->authority != NULL))
+		return err_set(err, ERR_INVAL, 0,
+			"--standby-of is not possible with --adopt, --from-backup, --backup or "
+			"--authority");
+	if (o->site != NULL && o->words[0] != NULL)
+		return err_set(
+			err, ERR_INVAL, 0, "--site and the name of a node exclude each other");
 	if (o->pooler && o->no_pooler)
 		return err_set(err, ERR_INVAL, 0, "--pooler and --no-pooler exclude each other");
 	if (o->wal_dir != NULL && (o->adopt || o->from_backup != NULL || o->witness))
@@ -217,7 +237,7 @@ enum err_code options_read(struct options *o, int argc, char **argv, struct err 
 	unsigned words = 0;
 	if (c == NULL)
 		return err_set(err, ERR_INVAL, 0,
-			"the commands are init, join, token, nodes, set, leave, authority");
+			"the commands are init, join, token, nodes, set, move, leave, authority");
 	*o = (struct options){ .command = c->name,
 		.port = 5432,
 		.rest_port = 8008,

@@ -18,7 +18,7 @@
 #define SYSTEMCTL_MS 120000
 #define UNIT_STOP_MS 3600000 /* it includes the shutdown checkpoint */
 
-static bool drop_to_user(const void *setup)
+bool drop_to_user(const void *setup)
 {
 	const struct setup *s = setup;
 	return geteuid() != 0 || (chdir("/") == 0 && initgroups(s->user, s->gid) == 0 &&

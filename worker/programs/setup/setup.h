@@ -1,9 +1,11 @@
-/* pgregent-setup: the commands init, join, token, nodes, set, leave and authority of pgregent. It
- * prepares a node and exits, or executes the agent. It never runs beside the agent as a part of it.
+/* pgregent-setup: the commands init, join, token, nodes, set, move, leave and authority of
+ * pgregent. It prepares a node and exits, or executes the agent. It never runs beside the agent as
+ * a part of it.
  */
 #pragma once
 #include <sys/types.h>
 
+#include "common/ext/sql.h"
 #include "worker/programs/etcd/managed/authorities.h"
 #include "worker/programs/etcd/managed/registry.h"
 #include "worker/programs/etcd/managed/tokens.h"
@@ -22,7 +24,7 @@ struct options {
 	const char *cluster, *name, *address, *config, *dir, *data_dir, *bin_dir, *user,
 		*socket_dir;
 	const char *backup, *from_backup, *from_stanza, *from_version, *to, *authority;
-	const char *vip, *hostname, *wal_dir;
+	const char *vip, *hostname, *wal_dir, *certificate, *standby_of, *site;
 	bool pooler, no_pooler;
 	int64_t memory_mb; /* 0 = not given */
 	int port, rest_port, raft_port;
@@ -51,6 +53,9 @@ struct setup {
 	char wal_dir[LIMIT_PATH];	/* "" = in the data directory */
 	json_t *sizes;			/* postgresql.default_parameters; NULL = none */
 	json_t *original;		/* --from-backup: the response of pgregent-backup inspect */
+	struct token token;		/* of join and --standby-of */
+	json_t *standby_config;		/* --standby-of: the first dynamic configuration */
+	json_t *certificate;		/* --certificate: as given_certificate_read returns it */
 	struct node node;		/* scope, the section raft, and the connection to etcd */
 	json_t *tree;			/* the configuration, once it exists */
 	json_t *registry, *authorities; /* this node's copies */
@@ -62,6 +67,8 @@ void options_print_help(const char *command);
 
 /* machine.c: none of these changes anything. */
 MUST_USE enum err_code machine_user(struct setup *s, struct err *err);
+/* The user of a node that is set up, after node_files_open. */
+MUST_USE enum err_code machine_owner(struct setup *s, struct err *err);
 MUST_USE enum err_code machine_paths(struct setup *s, struct err *err);
 /* peer: an address that this node must reach; NULL = none is known. */
 MUST_USE enum err_code machine_identity(struct setup *s, const char *peer, struct err *err);
@@ -72,6 +79,8 @@ MUST_USE enum err_code machine_etcd(struct setup *s, struct err *err);
 MUST_USE enum err_code machine_postgres(struct setup *s, int major, struct err *err);
 /* This node as the registry has it, without its key. */
 json_t *machine_entry(const struct setup *s);
+/* False: the text is no IP address of one machine. */
+bool address_normalize(const char *text, char out[static 46]);
 /* "HOST:PORT" in a static buffer. */
 const char *address_text(const char *host, int port);
 
@@ -95,11 +104,29 @@ MUST_USE enum err_code node_files_write(struct setup *s, struct err *err);
 MUST_USE enum err_code node_files_open(struct setup *s, struct err *err);
 /* The options of a repeated command do not contradict the configuration. */
 MUST_USE enum err_code node_files_match(const struct setup *s, struct err *err);
+/* Connects to PostgreSQL with this node's certificate. attributes: target_session_attrs or NULL. */
+PGconn *node_login(const struct setup *s, const char *hosts, const char *ports, const char *role,
+	const char *attributes);
 /* The PID of this node's pgregent-store; 0 = it does not run, -1 = it has no PID here. */
 pid_t node_store_pid(const struct setup *s);
 
 /* config_file.c. The file appears complete or not at all, and never replaces another. */
 MUST_USE enum err_code config_file_write(const struct setup *s, struct err *err);
+void config_add_text(struct buf *out, const char *text); /* as a YAML scalar */
+
+/* config_address.c */
+/* The text of the configuration with s->host for each of `old`, which ends with NULL. */
+MUST_USE enum err_code config_address_replace(
+	const struct setup *s, const char *const *old, struct buf *out, struct err *err);
+MUST_USE enum err_code config_address_write(
+	const struct setup *s, const struct buf *text, struct err *err);
+
+/* move_member.c. addresses: {NAME: IP}, with this node. */
+MUST_USE enum err_code move_member(struct setup *s, const json_t *addresses, struct err *err);
+
+/* peer_proxy.c. It connects to the nodes of the registry only, and ends with this process. */
+MUST_USE enum err_code peer_proxy_start(
+	const json_t *registry, char out_url[static 32], struct err *err);
 
 /* backup_section.c: neither changes anything on the machine. */
 /* Sets s->backup from --backup and --from-backup. */
@@ -126,6 +153,19 @@ MUST_USE enum err_code shared_check(const json_t *settings, struct err *err);
 MUST_USE enum err_code shared_check_machine(
 	const struct setup *s, const json_t *settings, bool is_new, struct err *err);
 
+/* server_certificate.c */
+json_t *server_certificate_read(const char *path, const json_t *registry, struct err *err);
+/* Lets the nodes trust the root of the present certificate, and of `coming`, which may be NULL. */
+void server_certificate_trust(json_t *settings, const json_t *coming);
+void server_certificate_summarize(json_t *settings); /* replaces it with one line */
+
+/* second_site.c */
+MUST_USE enum err_code second_site_check(struct setup *s, struct err *err); /* changes nothing */
+/* Registers this site at the first one, and completes s->registry and s->authorities. */
+MUST_USE enum err_code second_site_link(struct setup *s, const json_t *identity, struct err *err);
+/* An agent whose first base backup is refused would exit. */
+MUST_USE enum err_code second_site_await_login(struct setup *s, struct err *err);
+
 /* sizing.c. Sets s->sizes, from the memory and the WAL volume of this machine. */
 void sizing_choose(struct setup *s);
 void sizing_print(const struct setup *s);
@@ -145,6 +185,7 @@ bool authority_is_original(const struct setup *s);
 MUST_USE enum err_code authority_match(const struct setup *s, struct err *err);
 
 /* service.c */
+bool drop_to_user(const void *setup); /* for good; false with errno */
 /* Runs a program that has a time limit of its own as PostgreSQL's user. Returns its exit status, or
  * -1. out: NULL, or its standard output. */
 int run_as_user(const struct setup *s, char *const argv[], struct buf *out);
@@ -167,8 +208,17 @@ MUST_USE enum err_code command_join(struct setup *s, struct err *err);
 MUST_USE enum err_code command_token(struct setup *s, struct err *err);
 MUST_USE enum err_code command_nodes(struct setup *s, struct err *err);
 MUST_USE enum err_code command_set(struct setup *s, struct err *err);
+MUST_USE enum err_code command_move(struct setup *s, struct err *err);
 MUST_USE enum err_code command_leave(struct setup *s, struct err *err);
 MUST_USE enum err_code command_authority(struct setup *s, struct err *err);
+/* cmd_join.c. Sets s->token from an argument, or from standard input if that is NULL or "-". */
+MUST_USE enum err_code join_read_token(struct setup *s, const char *given, struct err *err);
+/* A request at the join port of s->token. more: further fields, or NULL. */
+json_t *join_call(const struct setup *s, const json_t *identity, const char *op, json_t *more,
+	struct err *err);
+/* cmd_set.c. Counts a change of the registry that the nodes must reload, and waits for that. */
+void settings_count_change(json_t *registry);
+MUST_USE enum err_code settings_await_nodes(struct setup *s, struct entry *e, struct err *err);
 /* cmd_token.c. Adds a token to the registry in the DCS, or else to s->registry. */
 MUST_USE enum err_code token_create(struct setup *s, bool in_dcs, struct buf *out, struct err *err);
 /* cmd_nodes.c */

@@ -146,6 +146,10 @@ def wait_cluster(machines, standby="Replica", bound=90):
     return wait_until(leader, bound, lambda: f"a leader and streaming replicas: {machines[0].members()}", every=0.3)
 
 
+def wait_ok(m):
+    wait_until(lambda: m.run("pgregentctl", "status").returncode == 0, 90, lambda: m.run("pgregentctl", "status").stdout, every=1)
+
+
 def wait_voters(asked, machines, bound=90):
     wait_until(lambda: asked.voters() == {m.name for m in machines}, bound, lambda: asked.run("pgregent", "nodes").stdout, every=0.5)
 

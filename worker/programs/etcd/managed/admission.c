@@ -1,11 +1,9 @@
-/* The join port: admits a node that has a token, and gives new authorities to nodes of the
- * registry. A process of its own serves each connection, so a slow client delays nothing else.
- * pgregent-store process. */
+/* The join port: admits a node or a second site that has a token, and gives new authorities to
+ * nodes of the registry. A process of its own serves each connection, so a slow client delays
+ * nothing else. pgregent-store process. */
 #include <errno.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -15,6 +13,7 @@
 #include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/etcd/managed/node_lock.h"
 #include "worker/programs/etcd/managed/private_files.h"
+#include "worker/programs/etcd/managed/site.h"
 #include "worker/programs/etcd/managed/tokens.h"
 #include "worker/programs/etcd/managed/wire.h"
 
@@ -66,6 +65,11 @@ static enum err_code check_newcomer(
 			"the name %s is in use by the node at %s: choose another with --name, or "
 			"remove that node first with pgregent leave %s",
 			name, json_path_str(registry_node(registry, taken), "host"), taken);
+	/* The primary could take the other site's node of that name for a synchronous standby. */
+	if (registry_node(json_object_get(registry, "site"), name) != NULL)
+		return err_set(err, ERR_CONFLICT, 0,
+			"the name %s is in use at the site %s: choose another with --name", name,
+			json_path_or_empty(registry, "site.scope"));
 	taken = registry_find(registry, "nodes", "raft", json_path_str(node, "raft"));
 	if (taken == NULL)
 		taken = registry_find(registry, "nodes", "key", json_path_str(node, "key"));
@@ -80,8 +84,8 @@ static enum err_code check_newcomer(
 	return registry_allows(registry, CMD_JOIN, err);
 }
 
-enum err_code admission_decide(
-	json_t *registry, const json_t *request, int64_t now_s, struct err *err)
+static enum err_code check_request(
+	const json_t *registry, const json_t *request, int64_t now_s, struct err *err)
 {
 	const char *name = json_path_str(request, "name"),
 		   *secret = json_path_str(request, "secret");
@@ -103,6 +107,17 @@ enum err_code admission_decide(
 		return err_set(err, ERR_STATE, 0,
 			"the cluster runs as user %s: join as that user, or as root with --user %s",
 			superuser, superuser);
+	return ERR_OK;
+}
+
+enum err_code admission_decide(
+	json_t *registry, const json_t *request, int64_t now_s, struct err *err)
+{
+	const char *name = json_path_str(request, "name");
+	const json_t *node = json_object_get(request, "node");
+	enum err_code rc = check_request(registry, request, now_s, err);
+	if (rc != ERR_OK)
+		return rc;
 	json_auto_t *entry = json_deep_copy(node);
 	json_t *known = registry_node(registry, name);
 	json_object_set(entry, "epoch", json_object_get(known != NULL ? known : registry, "epoch"));
@@ -129,10 +144,14 @@ static enum err_code admit(json_t *registry, void *request, struct err *err)
 	return admission_decide(registry, request, clock_wall_us() / 1000000, err);
 }
 
-static enum err_code connect_back(const struct node *n, const json_t *node, struct err *err)
+/* Another site needs only the join port and PostgreSQL's. */
+static enum err_code connect_back(
+	const struct node *n, const json_t *node, bool is_site, struct err *err)
 {
-	int ports[WIRE_PORTS_MAX] = { 0 }, errors[WIRE_PORTS_MAX];
-	unsigned count = wire_ports(node, ports);
+	int all[WIRE_PORTS_MAX] = { 0 }, errors[WIRE_PORTS_MAX];
+	unsigned count = wire_ports(node, all);
+	const int *ports = is_site ? &all[WIRE_JOIN_PORT] : all;
+	count = is_site ? 2 : count;
 	const char *host = json_path_str(node, "host");
 	wire_probe(host, ports, count, errors);
 	for (unsigned i = 0; i < count; i++) {
@@ -204,7 +223,7 @@ static json_t *join(struct node *n, const json_t *request, bool commit, struct e
 	AUTO(entry) e = { .doc = NULL };
 	if (registry_change(n, m->registry, DCS_MS, NULL, NULL, &e, err) != ERR_OK ||
 		admit(e.doc, (void *)request, err) != ERR_OK ||
-		connect_back(n, json_object_get(request, "node"), err) != ERR_OK ||
+		connect_back(n, json_object_get(request, "node"), false, err) != ERR_OK ||
 		node_lock_ask(n, &e, CMD_JOIN, name, false, warnings, err) != ERR_OK)
 		return NULL;
 	if (!commit)
@@ -232,6 +251,49 @@ static json_t *join(struct node *n, const json_t *request, bool commit, struct e
 		"backup", witness ? NULL : backup_section(n, true));
 }
 
+static enum err_code check_site(json_t *registry, void *request, struct err *err)
+{
+	if (check_request(registry, request, clock_wall_us() / 1000000, err) != ERR_OK ||
+		registry_allows(registry, CMD_LINK_SITE, err) != ERR_OK)
+		return err->code;
+	return site_may_link(registry, json_path_str(request, "scope"),
+		json_path_str(request, "name"), json_path_str(request, "node.key"), err);
+}
+
+static enum err_code admit_site(json_t *registry, void *request, struct err *err)
+{
+	if (check_site(registry, request, err) != ERR_OK)
+		return err->code;
+	if (!str_eq(json_path_str(request, "scope"), json_path_str(request, "site.scope")))
+		return err_set(err, ERR_PROTO, 0, "the request of the second site is malformed");
+	return site_store(registry, json_object_get(request, "site"), err);
+}
+
+/* As join(), for the first node of a second site. The registry is written before the slot, so that
+ * pgregent leave --site can remove whatever an interruption leaves. */
+static json_t *link_site(struct node *n, json_t *request, bool commit, struct err *err)
+{
+	const struct managed *m = n->managed;
+	const char *scope = json_path_str(request, "scope");
+	json_auto_t *warnings = json_array(), *config = NULL;
+	AUTO(entry) e = { .doc = NULL };
+	if (registry_change(n, m->registry, DCS_MS, check_site, request, &e, err) != ERR_OK ||
+		connect_back(n, json_object_get(request, "node"), true, err) != ERR_OK ||
+		node_lock_ask(n, &e, CMD_LINK_SITE, scope, false, warnings, err) != ERR_OK)
+		return NULL;
+	if (!commit)
+		return json_pack("{s:O,s:I}", "warnings", warnings, "postgres_major",
+			(json_int_t)postgres_major(n, &e));
+	if (registry_change(n, m->registry, DCS_MS, admit_site, request, &e, err) != ERR_OK ||
+		site_set_slot(n, scope, true, m->registry, &config, err) != ERR_OK)
+		return NULL;
+	log_info("linked a second site name=%s address=%s", scope,
+		json_path_str(request, "node.host"));
+	return json_pack("{s:o,s:O,s:O*,s:O*}", "site", site_describe(e.doc, m->authorities),
+		"config", config, "authority", json_object_get(m->authorities, "postgres"),
+		"adopted", json_object_get(e.doc, "adopted"));
+}
+
 /* A node that has left can issue itself any certificate of the old authorities. So only the key
  * counts here, and only the registry in the DCS, because the copy may be from before the leave. */
 static json_t *give_authorities(struct node *n, const char *peer_key, struct err *err)
@@ -256,6 +318,10 @@ static json_t *handle(const json_t *request, const char *peer_key, void *arg)
 		return NULL;
 	if (str_eq(op, "check") || str_eq(op, "join"))
 		response = join(n, request, str_eq(op, "join"), &err);
+	else if (str_eq(op, "site-check") || str_eq(op, "site-link"))
+		response = link_site(n, (json_t *)request, str_eq(op, "site-link"), &err);
+	else if (str_eq(op, "site-update"))
+		response = site_receive(n, request, peer_key, &err);
 	else if (str_eq(op, "authorities"))
 		response = give_authorities(n, peer_key, &err);
 	else
@@ -276,14 +342,7 @@ static void serve(struct node *n, int fd)
 	const char *authority = json_path_str(
 		authorities_generation(m->authorities, json_path_str(m->registry, "signing")),
 		"dcs.crt");
-	sigset_t none;
-	sigemptyset(&none);
-	sigprocmask(SIG_SETMASK, &none, NULL);
-	prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0);
-	alive_say(ALIVE_S);
-	/* etcd, or the next pgregent-store, may need these ports while this process lives. */
-	fd_close(&n->greeter.fd);
-	fd_close(&n->managed->listen_fd);
+	managed_in_child(n);
 	if (authority == NULL || private_read(n->set.dir, "node.crt", &chain, NULL) != ERR_OK ||
 		private_read(n->set.dir, "node.key", &key, NULL) != ERR_OK)
 		return;
@@ -318,7 +377,13 @@ void admission_open(struct node *n)
 	if (n->managed->listen_fd >= 0)
 		return;
 	int fd = wire_listen(n->set.self.host, port);
-	if (fd < 0)
+	if (fd < 0 && errno == EADDRNOTAVAIL)
+		err_set(&err, ERR_SYS, 0,
+			"%s is not an address of this machine: restore it, or stop the agent and "
+			"run "
+			"pgregent move",
+			n->set.self.host);
+	else if (fd < 0)
 		err_set(&err, ERR_SYS, errno, "could not listen on the join port %d", port);
 	else if (loop_fd_set(&n->loop, fd, POLLIN, on_client, n, &err) != ERR_OK)
 		fd_close(&fd);

@@ -15,6 +15,9 @@
 #include "common/ext/json.h"
 #include "common/model/managed.h"
 #include "worker/programs/etcd/managed/private_files.h"
+#include "worker/programs/etcd/managed/given_certificate.h"
+
+#define GIVEN_KEY_FILE "postgres.given" /* postgres.key is the user's */
 
 static const char *const purposes[] = { "dcs", "rest", "clients" };
 
@@ -97,28 +100,46 @@ void authorities_pin(
 	pki_fingerprint(json_path_str(signer(authorities, registry, "dcs"), "crt"), out);
 }
 
+void authorities_add_trusted(
+	const json_t *authorities, const json_t *registry, const char *purpose, struct buf *out)
+{
+	const json_t *trusted = json_object_get(registry, "trusted");
+	for (size_t i = 0; i < json_array_size(trusted); i++) {
+		const json_t *generation = authorities_generation(
+			authorities, json_string_value(json_array_get(trusted, i)));
+		buf_adds(out, json_path_or_empty(json_object_get(generation, purpose), "crt"));
+	}
+}
+
 static enum err_code write_trust(const struct raft_settings *s, const json_t *authorities,
 	const json_t *registry, bool *changed, struct err *err)
 {
-	static const char *const files[] = { "ca.crt", "rest-ca.crt", "postgres-client-ca.crt" };
-	const json_t *trusted = json_object_get(registry, "trusted");
+	static const struct {
+		const char *name, *purpose;
+		const char *further[3]; /* authorities in the registry */
+	} files[] = {
+		{ "postgres-ca.crt", "postgres",
+			{ "settings.server_authorities", "site.servers" } },
+		{ "ca.crt", "dcs", { NULL } },
+		{ "rest-ca.crt", "rest", { NULL } },
+		{ "postgres-client-ca.crt", "clients", { "site.clients" } },
+	};
 	const char *postgres = json_path_str(authorities, "postgres.crt");
 	if (postgres == NULL || !authorities_complete(authorities, registry))
 		return err_set(
 			err, ERR_STATE, 0, "%s/" AUTHORITIES_FILE " lacks an authority", s->base);
-	enum err_code rc = private_write(s->base, "postgres-ca.crt", postgres, changed, err);
-	for (unsigned p = 0; rc == ERR_OK && p < ARRAY_LEN(purposes); p++) {
+	enum err_code rc = ERR_OK;
+	for (unsigned i = 0; rc == ERR_OK && i < ARRAY_LEN(files); i++) {
 		AUTO(buf) all = BUF_INIT(PRIVATE_FILE_MAX);
-		for (size_t i = 0; i < json_array_size(trusted); i++) {
-			const json_t *generation = authorities_generation(
-				authorities, json_string_value(json_array_get(trusted, i)));
-			const char *crt =
-				json_path_str(json_object_get(generation, purposes[p]), "crt");
-			buf_adds(&all, crt != NULL ? crt : "");
-		}
-		rc = all.failed ? err_set(err, ERR_NOMEM, 0, "could not write %s", files[p])
-				: private_write(p == 0 ? s->dir : s->base, files[p], buf_str(&all),
-					  changed, err);
+		if (str_eq(files[i].purpose, "postgres"))
+			buf_adds(&all, postgres);
+		else
+			authorities_add_trusted(authorities, registry, files[i].purpose, &all);
+		for (const char *const *path = files[i].further; *path != NULL; path++)
+			buf_adds(&all, json_path_or_empty(registry, *path));
+		rc = all.failed ? err_set(err, ERR_NOMEM, 0, "could not write %s", files[i].name)
+				: private_write(str_eq(files[i].purpose, "dcs") ? s->dir : s->base,
+					  files[i].name, buf_str(&all), changed, err);
 	}
 	return rc;
 }
@@ -207,6 +228,27 @@ static enum err_code write_leaf(const struct raft_settings *s, const struct leaf
 	return rc;
 }
 
+/* PostgreSQL gets the user's certificate while the other nodes can verify this one by it. */
+static enum err_code write_server(const struct raft_settings *s, const struct leaf *leaf,
+	const json_t *authority, const json_t *given, struct tls_refresh *out, struct err *err)
+{
+	if (given == NULL || given_certificate_obstacle(
+				     given, s->self.host, clock_wall_us() / 1000000) != NULL) {
+		if (private_exists(s->base, GIVEN_KEY_FILE))
+			private_remove(s->base, "postgres.key");
+		private_remove(s->base, GIVEN_KEY_FILE);
+		return write_leaf(s, leaf, authority, out, err);
+	}
+	if (given_certificate_end_s(given) < out->renewal_s)
+		out->renewal_s = given_certificate_end_s(given);
+	if (private_write(s->base, GIVEN_KEY_FILE, "", NULL, err) != ERR_OK ||
+		private_write(s->base, "postgres.key", json_path_or_empty(given, "key"),
+			&out->changed, err) != ERR_OK)
+		return err->code;
+	return private_write(
+		s->base, "postgres.crt", json_path_or_empty(given, "crt"), &out->changed, err);
+}
+
 enum err_code authorities_write_files(const struct raft_settings *s, const json_t *authorities,
 	const json_t *registry, struct tls_refresh *out, struct err *err)
 {
@@ -214,9 +256,13 @@ enum err_code authorities_write_files(const struct raft_settings *s, const json_
 	if (mkdir(s->dir, 0700) < 0 && errno != EEXIST)
 		return err_set(err, ERR_SYS, errno, "could not create %s", s->dir);
 	enum err_code rc = write_trust(s, authorities, registry, &out->changed, err);
-	for (unsigned i = 0; rc == ERR_OK && i < ARRAY_LEN(leaves); i++)
-		rc = write_leaf(
-			s, &leaves[i], signer(authorities, registry, leaves[i].purpose), out, err);
+	for (unsigned i = 0; rc == ERR_OK && i < ARRAY_LEN(leaves); i++) {
+		const json_t *authority = signer(authorities, registry, leaves[i].purpose);
+		rc = str_eq(leaves[i].file, "postgres")
+			     ? write_server(s, &leaves[i], authority,
+				       json_path(registry, "settings.certificate"), out, err)
+			     : write_leaf(s, &leaves[i], authority, out, err);
+	}
 	return rc;
 }
 

@@ -21,6 +21,9 @@ void authorities_generation_id(const json_t *generation, char out[static PKI_HAS
 const json_t *authorities_generation(const json_t *authorities, const char *id);
 /* Whether all generations that the registry trusts are there. */
 bool authorities_complete(const json_t *authorities, const json_t *registry);
+/* Appends the certificate of that purpose of each trusted generation. */
+void authorities_add_trusted(
+	const json_t *authorities, const json_t *registry, const char *purpose, struct buf *out);
 /* Of the DCS authority that signs at present; a token pins it. */
 void authorities_pin(
 	const json_t *authorities, const json_t *registry, char out[static PKI_HASH_TEXT]);

@@ -5,13 +5,16 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/prctl.h>
 #include <sys/wait.h>
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/programs/etcd/formation.h"
+#include "worker/programs/etcd/managed/moves.h"
 #include "worker/programs/etcd/managed/private_files.h"
+#include "worker/programs/etcd/managed/site.h"
 #include "worker/programs/etcd/state_files.h"
 
 #define ROUND_MS       5000
@@ -46,6 +49,18 @@ void managed_stop_etcd(struct node *n)
 	 * the DCS is down until it runs again. */
 	etcd_stop(&n->etcd, n->managed->voters > 1 ? SIGTERM : SIGKILL);
 	managed_hurry(n);
+}
+
+void managed_in_child(struct node *n)
+{
+	sigset_t none;
+	sigemptyset(&none);
+	sigprocmask(SIG_SETMASK, &none, NULL);
+	prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0);
+	alive_say(ALIVE_S);
+	/* etcd, or the next pgregent-store, may need these ports while this process lives. */
+	fd_close(&n->greeter.fd);
+	fd_close(&n->managed->listen_fd);
 }
 
 void managed_trust(const struct node *n, char out[static PKI_HASH_TEXT])
@@ -189,6 +204,7 @@ static bool keep_registry(struct node *n, const json_t *doc)
 	}
 	json_decref(m->registry);
 	m->registry = json_deep_copy(doc);
+	m->checked_s = 0; /* The TLS files depend on the registry. */
 	m->busy_ms = clock_boot_ms() + BUSY_MS;
 	return true;
 }
@@ -292,6 +308,18 @@ static void enter_cluster(struct node *n, const char *base, const json_t *member
 	struct err err = ERR_INIT;
 	AUTO(buf) list = BUF_INIT(16384);
 	const json_t *own = member_at(members, n->set.self.text);
+	const char *registered = json_path_str(
+		registry_node(n->managed->registry,
+			registry_find(n->managed->registry, "nodes", "key", n->managed->key)),
+		"raft");
+	/* The etcd data is in the directory of the other address, and must not be replaced. */
+	if (registered != NULL && !str_eq(registered, n->set.self.text)) {
+		node_waits(n,
+			"raft.self_addr is %s, but the cluster knows this node at %s: "
+			"stop the agent, and run pgregent move",
+			n->set.self.text, registered);
+		return;
+	}
 	if (members == NULL && found_cluster(n))
 		return;
 	if (greeter_open(n, &err) != ERR_OK) {
@@ -411,6 +439,10 @@ static bool run_round(struct node *n)
 		finish_leaving(n);
 		return true;
 	}
+	if (members != NULL && moves_step(n, &e, members)) {
+		managed_hurry(n);
+		return false;
+	}
 	if (members != NULL) {
 		keep_members(n, members);
 		rotation_fetch(n);
@@ -425,6 +457,7 @@ static bool run_round(struct node *n)
 		enter_cluster(n, e.base, members);
 	if (members == NULL)
 		return false;
+	site_step(n, &e);
 	bool settled = coordinator_is_settled(e.doc, members) && !registry_rotating(e.doc);
 	if (registry_rotating(e.doc)) {
 		rotation_apply(n, &e);

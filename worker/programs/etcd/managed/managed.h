@@ -32,6 +32,13 @@ struct managed {
 	int listen_fd; /* admission.c */
 	pid_t admissions[ADMISSIONS_MAX];
 
+	struct { /* site_exchange.c */
+		pid_t pid;
+		json_t *sent; /* the last description */
+		int64_t next_ms;
+		bool failed;
+	} site;
+
 	struct { /* coordinator.c: since when each node has had its role and state */
 		char place[280];
 		enum vote_role role;
@@ -52,6 +59,7 @@ bool managed_restart_due(const struct node *n);
 void managed_warn(struct node *n, const char *text); /* once for each text */
 void managed_hurry(struct node *n);		     /* the next rounds come soon */
 void managed_stop_etcd(struct node *n);		     /* it is started again */
+void managed_in_child(struct node *n);		     /* first thing after a fork */
 /* A hash of the authorities that an etcd would trust if it started now. */
 void managed_trust(const struct node *n, char out[static PKI_HASH_TEXT]);
 

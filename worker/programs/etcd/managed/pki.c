@@ -206,6 +206,19 @@ int64_t pki_renewal_s(const char *crt, const json_t *authority, const char *key,
 	return issued_s + lives_s / 2;
 }
 
+bool pki_are_certificates(const char *pem)
+{
+	gnutls_datum_t data = pki_datum(pem);
+	gnutls_x509_crt_t *list = NULL;
+	unsigned count = 0;
+	if (gnutls_x509_crt_list_import2(&list, &count, &data, GNUTLS_X509_FMT_PEM, 0) < 0)
+		return false;
+	for (unsigned i = 0; i < count; i++)
+		gnutls_x509_crt_deinit(list[i]);
+	gnutls_free(list);
+	return count > 0;
+}
+
 void pki_hash(const void *bytes, size_t len, char out[static PKI_HASH_TEXT])
 {
 	unsigned char hash[PKI_HASH_BYTES] = { 0 };

@@ -35,6 +35,8 @@ int64_t pki_renewal_s(const char *crt, const json_t *authority, const char *key,
 /* Whether the certificate has exactly the names that pki_issue would give it. */
 bool pki_has_names(const char *crt, const struct pki_subject *subject);
 
+bool pki_are_certificates(const char *pem); /* one or more, and all can be read */
+
 /* SHA-256 in hexadecimal digits; "" when the input cannot be read. */
 void pki_hash(const void *bytes, size_t len, char out[static PKI_HASH_TEXT]);
 void pki_fingerprint(const char *crt, char out[static PKI_HASH_TEXT]);

@@ -5,12 +5,15 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/core/wait.h"
 #include "common/ext/b64.h"
 #include "common/ext/json.h"
 #include "worker/programs/etcd/managed/authorities.h"
 #include "worker/programs/etcd/managed/private_files.h"
+#include "worker/programs/etcd/managed/given_certificate.h"
+#include "worker/programs/etcd/managed/site.h"
 
 #define KEY_MAX	 (4 * LIMIT_NAME)
 #define READ_MS	 2000
@@ -233,6 +236,7 @@ json_t *registry_shared(const json_t *settings, const char *identity_key)
 	char password[PKI_HASH_TEXT];
 	json_t *shared = settings != NULL ? json_deep_copy(settings) : json_object();
 	pki_hash(identity_key, strlen(identity_key), password);
+	json_object_del(shared, "certificate");
 	json_object_set_new(shared, "pooler_password", json_string(password));
 	return shared;
 }
@@ -277,5 +281,14 @@ enum err_code registry_write_partners(const struct raft_settings *s, const json_
 			json_array_append(json_object_get(doc, "partner_addrs"),
 				json_object_get(node, "raft"));
 	}
+	const char *obstacle =
+		given_certificate_obstacle(json_path(registry, "settings.certificate"),
+			s->self.host, clock_wall_us() / 1000000);
+	if (obstacle != NULL)
+		json_object_set_new(doc, "certificate_unused", json_string(obstacle));
+	if (json_object_get(registry, "site") != NULL)
+		json_object_set_new(doc, "site",
+			json_pack("{s:O*,s:o*}", "name", json_path(registry, "site.scope"),
+				"standby_cluster", site_standby_section(registry)));
 	return private_write_json(s->base, RAFT_PARTNERS_FILE, doc, changed, err);
 }

@@ -1,15 +1,22 @@
 /* The registry of a managed cluster: one JSON document in the DCS, changed by compare-and-swap.
- * Each node has a copy in REGISTRY_FILE. Its only secrets are those of a backup repository in
- * "settings", which common/config/shared.h describes; "applied" has the serial of those settings
- * for each node that has reloaded them. pgregent-store and pgregent-setup.
+ * Each node has a copy in REGISTRY_FILE. Its only secrets are those of a backup repository and a
+ * server certificate in "settings", which common/config/shared.h describes; "applied" has the
+ * serial of those settings for each node that has reloaded them. pgregent-store and pgregent-setup.
  *
- * nodes       {NAME: {raft: HOST:PORT, host, postgres: PORT, rest: PORT, key, epoch}}; a witness
- * has no postgres and rest. key identifies the node; epoch is the last one that it applied left
- * {NAME: the same}, of the nodes that were removed tokens      {ID: {hash, expires}} trusted the
- * IDs of the generations of authorities that all nodes accept; signing is one of them epoch counts
- * the changes of trusted and signing rotate      true from a leave until a new generation is in
- * trusted recovered   when --recover-store last ran; a higher value replaces the etcd cluster of a
- * lower one scope, superuser, postgres_major, quorum_commit, adopted */
+ *   nodes      {NAME: {raft: HOST:PORT, host, postgres: PORT, rest: PORT, key, epoch}}.
+ *              A witness has no postgres and rest. key identifies the node, and epoch is
+ *              the last one that it has applied. moves.h describes "former".
+ *   left       the same, of the nodes that were removed
+ *   tokens     {ID: {hash, expires}}
+ *   trusted    the IDs of the generations of authorities that all nodes accept
+ *   signing    the one of them that signs
+ *   epoch      counts the changes of trusted and signing
+ *   rotate     true from a leave until a new generation is in trusted
+ *   recovered  when --recover-store last ran; a higher value replaces the etcd cluster of
+ *              a lower one
+ *   site       the linked site (site.h); former_site is the name of the last removed one
+ *
+ * It also has scope, superuser, postgres_major, quorum_commit and adopted. */
 #pragma once
 #include "common/model/managed.h"
 #include "worker/programs/etcd/node.h"

@@ -63,6 +63,17 @@ static int connect_begin(const char *host, int port)
 	return result;
 }
 
+int wire_connect(const char *host, int port, struct err *err)
+{
+	struct wait w = wait_begin(CONNECT_MS, 0);
+	int fd = connect_begin(host, port), error = fd < 0 ? errno : wait_connected(&w, fd);
+	if (error != 0) {
+		err_set(err, ERR_SYS, error, "could not connect to %s port %d", host, port);
+		fd_close(&fd);
+	}
+	return fd;
+}
+
 void wire_probe(const char *host, const int *ports, unsigned count, int *out_errors)
 {
 	int fds[WIRE_PORTS_MAX];
@@ -86,7 +97,7 @@ unsigned wire_ports(const json_t *node, int out[static WIRE_PORTS_MAX])
 		return 0;
 	out[0] = at.port;
 	out[1] = at.port + RAFT_CLIENT_PORT;
-	out[2] = at.port + RAFT_JOIN_PORT;
+	out[WIRE_JOIN_PORT] = at.port + RAFT_JOIN_PORT;
 	out[3] = (int)json_path_int(node, "postgres");
 	out[4] = (int)json_path_int(node, "rest");
 	return out[3] != 0 ? 5 : 3;
@@ -204,21 +215,15 @@ static json_t *exchange(
 
 json_t *wire_call(const struct wire_client *c, const json_t *request, struct err *err)
 {
-	AUTO_FD fd = connect_begin(c->host, c->port);
-	int error =
-		fd < 0 ? errno
-		       : wait_connected(
-				 &(struct wait){ .until_ms = clock_boot_ms() + CONNECT_MS }, fd);
-	if (error != 0) {
-		err_set(err, ERR_SYS, error, "could not connect to %s port %d", c->host, c->port);
+	AUTO_FD fd = wire_connect(c->host, c->port, err);
+	if (fd < 0)
 		return NULL;
-	}
 	AUTO(tls_link) l = { .fd = fd, .until_ms = clock_boot_ms() + c->timeout_ms };
 	int rc = handshake(&l, GNUTLS_CLIENT, c->crt, c->key);
 	if (rc < 0)
 		err_set(err, ERR_PROTO, 0, "could not set up TLS with %s port %d: %s", c->host,
 			c->port, rc == GNUTLS_E_AGAIN ? "no response" : gnutls_strerror(rc));
-	else if (!is_pinned(&l, c->pins))
+	else if (!c->any_server && !is_pinned(&l, c->pins))
 		err_set(err, ERR_DENIED, 0, "%s port %d has a certificate of another authority",
 			c->host, c->port);
 	else

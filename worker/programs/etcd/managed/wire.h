@@ -5,11 +5,13 @@
 #include "worker/programs/etcd/managed/pki.h"
 
 #define WIRE_PORTS_MAX 5
+#define WIRE_JOIN_PORT 2 /* its index in wire_ports; PostgreSQL's port follows */
 
 struct wire_client {
 	const char *host; /* an IP address */
 	int port;
 	const char *pins;      /* fingerprints of the authorities that may have signed the server */
+	bool any_server;       /* instead of pins, for a request without a secret */
 	const char *crt, *key; /* PEM of a client certificate; NULL = none */
 	int timeout_ms;
 };
@@ -24,6 +26,8 @@ void wire_serve(int fd, const char *chain, const char *key, wire_handler handler
 
 /* A listening socket, or -1 with errno. */
 int wire_listen(const char *host, int port);
+/* A connected socket that does not block, or -1 with err, which may be NULL. */
+int wire_connect(const char *host, int port, struct err *err);
 /* Connects to all ports at once. out_errors[i] is 0 or an errno. */
 void wire_probe(const char *host, const int *ports, unsigned count, int *out_errors);
 /* The ports of a node of the registry; returns their number. */

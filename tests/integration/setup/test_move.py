@@ -1,0 +1,116 @@
+"""pgregent move: one node or all nodes get new addresses, and keep their data directories and their etcd members."""
+import json
+
+import pytest
+
+from basics.util import wait_until
+from namespaces.machines import (CONFIG, STATE, create_application, etcdctl, insert, machines_on_bridge, three_commands, wait_cluster, wait_ok,
+                                 wait_voters)
+
+pytestmark = pytest.mark.root
+
+
+@pytest.fixture
+def machines(work):
+    with machines_on_bridge(work, 3) as all_three:
+        yield all_three
+
+
+def boot_at(m, address):
+    m.power_off()
+    m.address = address
+    m.power_on()
+
+
+def member_ids(m):
+    return sorted(member["ID"] for member in etcdctl(m, "member", "list")["members"])
+
+
+def data_inode(m):
+    return m.ok("stat", "-c", "%i %W", m.sql("SHOW data_directory") + "/PG_VERSION")
+
+
+def refusal(m, *words):
+    done = m.run("pgregent", "move", *words)
+    assert done.returncode == 1, done.stdout
+    return done.stderr
+
+
+def test_the_leader_loses_its_address(machines):
+    first, second, third = machines
+    create_application(three_commands(machines))
+    members, inode = member_ids(first), data_inode(first)
+    assert "already" in third.ok("pgregent", "move")
+    first.write(CONFIG, first.read(CONFIG) + "# 10.78.0.1 was the first address\n")
+
+    first.ok("sh", "-ec", "ip address flush dev eth0; ip address add 10.78.0.11/24 dev eth0")
+    first.address = "10.78.0.11"
+    wait_until(lambda: "its machine no longer has 10.78.0.1" in first.run("pgregentctl", "status").stdout, 60,
+               lambda: first.run("pgregentctl", "status").stdout, every=1)
+    wait_until(lambda: insert([second, third], 1), 60, "a failover", every=0.5)
+    assert "the agent of this node runs" in refusal(first)
+
+    boot_at(first, "10.78.0.11")
+    assert "pgregent move" in first.run("pgregentctl", "status").stderr
+    before = first.read(CONFIG), first.registry()
+    for words, reason in [(("--address", "10.78.0.99"), "not an address of this machine"), (("node1",), "NAME=IP"),
+                          (("node9=10.78.0.19",), "no node node9"), (("node1=10.78.0.2",), "the address of node2"),
+                          (("node2=10.78.0.12",), "node2 still runs at 10.78.0.2")]:
+        assert reason in refusal(first, *words)
+    assert (first.read(CONFIG), first.registry()) == before
+
+    first.start("pgregent", "move")
+    assert "now has the address 10.78.0.11" in first.printed()
+    assert first.read(CONFIG) == before[0].replace("10.78.0.1:", "10.78.0.11:")
+    wait_cluster(machines, "Quorum Standby")
+    wait_ok(second)
+    assert "Successfully" in second.ok("pgregentctl", "switchover", "--candidate", "node1", "--force")
+    wait_until(lambda: insert([first], 2), 30, "verify-full at the new address", every=0.5)
+    assert (member_ids(first), data_inode(first), first.sql("SELECT count(*) FROM t")) == (members, inode, "2")
+
+
+def test_all_nodes_move(machines):
+    first, second, third = machines
+    create_application(three_commands(machines))
+    members, inodes = member_ids(first), [data_inode(m) for m in machines]
+    # The first node misses a failover and a commit, so its etcd data must not decide anything alone.
+    first.power_off()
+    wait_until(lambda: insert([second, third], 1), 60, "a failover", every=0.5)
+    for m in machines:
+        boot_at(m, f"10.78.0.2{m.number}")
+    words = [f"{m.name}={m.address}" for m in machines]
+    second.write(CONFIG, second.read(CONFIG).replace("self_addr: 10.78.0.2:", "self_addr: 10.78.0.22:").replace("\n", "\r\n"))
+
+    first.start("pgregent", "move", *words)
+    wait_until(lambda: "Waiting up to" in first.read("/stdout"), 60, "the first node waits for a majority")
+    boot_at(first, first.address)
+    assert "10.78.0.1:2222" in first.read(CONFIG)
+    for m in (first, second):
+        m.start("pgregent", "move", *words)
+    for m in (first, second):
+        m.printed()
+    third.start("pgregent", "move", *words)
+    third.printed()
+    leader = wait_cluster(machines, "Quorum Standby")
+    wait_voters(first, machines)
+    wait_ok(first)
+    assert insert(machines, 2) and leader.sql("SELECT count(*) FROM t") == "2"
+    assert (member_ids(first), [data_inode(m) for m in machines]) == (members, inodes)
+    assert "former" not in json.dumps(first.registry()) and first.ok("sh", "-c", f"cd {STATE}; echo *.etcd") == "10.78.0.21_2222.etcd\n"
+
+
+def test_a_single_node_with_an_edited_file(work):
+    with machines_on_bridge(work, 1) as (only,):
+        only.init_cluster()
+        wait_cluster([only])
+        only.ok("pgregentctl", "edit-config", "--force", "--set", "ttl=9")
+        boot_at(only, "10.78.0.31")
+        only.write(CONFIG, only.read(CONFIG).replace("10.78.0.1:", "10.78.0.31:"))
+        only.start("pgregent", CONFIG)
+        wait_until(lambda: "the cluster knows this node at 10.78.0.1:2222" in only.logged(), 60, "the cause is logged")
+        boot_at(only, "10.78.0.31")
+        only.ok("ip", "address", "add", "fd78::1/64", "dev", "eth0", "nodad")
+        only.ok("pgregent", "move", "--address", "fd78::1", "--no-start")
+        only.start("pgregent", CONFIG)
+        wait_cluster([only])
+        assert "ttl: 9" in only.ok("pgregentctl", "show-config") and "[fd78::1]:2222" in only.ok("pgregent", "nodes")

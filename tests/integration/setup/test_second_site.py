@@ -1,0 +1,121 @@
+"""pgregent init --standby-of: a second site that streams through changes at both sites, and exchanges roles with the first."""
+import pytest
+
+from basics.util import wait_until
+from namespaces.machines import CONFIG, STATE, create_application, insert, machines_on_bridge, token_in, wait_cluster
+
+pytestmark = pytest.mark.root
+
+
+def wait_standby_site(site):
+    wanted = sorted([("Standby Leader", "streaming")] + [("Replica", "streaming")] * (len(site) - 1))
+    wait_until(lambda: sorted(site[0].members().values()) == wanted, 120, lambda: site[0].run("pgregentctl", "status").stdout, every=1)
+
+
+class Writes:
+    def __init__(self):
+        self.count = 0
+
+    def reach(self, primary_site, standby_site):
+        self.count += 1
+        wait_until(lambda: insert(primary_site, self.count), 60, "a commit", every=0.5)
+        for m in standby_site:
+            wait_until(lambda: rows(m) == self.count, 90,
+                       lambda: m.run("pgregentctl", "status").stdout, every=0.5)
+
+
+def rows(m):
+    done = m.run("setpriv", "--reuid", "postgres", "psql", "-XAtq", "-h", "/run/postgresql", "-c", "SELECT count(DISTINCT n) FROM t")
+    return done.returncode == 0 and int(done.stdout)
+
+
+def reconnect(site):
+    """Replication that goes on proves nothing about the certificates."""
+    for m in site:
+        m.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name NOT IN ('%s')" % "','".join(n.name for n in site))
+
+
+def switch_to(m):
+    wait_until(lambda: "Successfully" in m.run("pgregentctl", "switchover", "--candidate", m.name, "--force").stdout
+               or "Leader" in m.members()[m.name][0], 60, lambda: m.run("pgregentctl", "status").stdout, every=2)
+
+
+def exchange(primary_site, standby_site):
+    assert "successfully demoted" in primary_site[0].ok("pgregentctl", "demote-cluster", "--force")
+    said = standby_site[0].ok("pgregentctl", "promote-cluster", "--force")
+    assert "has all of its WAL" in said and "successfully promoted" in said
+
+
+def test_two_sites(work):
+    with machines_on_bridge(work, 6) as (a1, a2, a3, b1, b2, b3):
+        token, writes = a1.init_cluster(), Writes()
+        a2.join(token)
+        create_application(wait_cluster([a1, a2]))
+        a1.ok("pgregentctl", "edit-config", "--force", "--pg", "max_connections=120")
+        for words, reason in [(("--cluster", "main"), "another with --cluster"), (("--name", "node2"), "in use at the first site")]:
+            assert reason in b1.run("pgregent", "init", "--standby-of", token, *words).stderr
+        assert "site" not in a1.registry()
+
+        own_token = b1.init_cluster("--standby-of", token)
+        assert "one is the limit" in b3.run("pgregent", "init", "--standby-of", token, "--cluster", "third").stderr
+        b2.join(own_token)
+        wait_standby_site([b1, b2])
+        writes.reach([a1], [b1, b2])
+        assert b1.read(STATE + "/postgres-ca.crt") == a1.read(STATE + "/postgres-ca.crt")
+        assert "split brain" in b1.run("pgregentctl", "promote-cluster", "--force").stderr
+
+        # A node that joins the first site later becomes its primary, and both sites replace their authorities.
+        a3.join(token)
+        b3.join(own_token, "--witness")
+        wait_cluster([a1, a2, a3], "Quorum Standby")
+        switch_to(a3)
+        switch_to(b2)
+        writes.reach([a3], [b1, b2])
+        a3.ok("pgregent", "leave", "node2", "--force")
+        b2.ok("pgregent", "leave", "node6", "--force")
+        for m in (a2, b3):
+            m.power_off()
+        first, second = [a3, a1], [b2, b1]
+        reconnect(first)
+        writes.reach(first, second)
+        wait_until(lambda: "host: 10.78.0.1,10.78.0.3\n" in b1.ok("pgregentctl", "show-config"), 30, "the hosts follow", every=1)
+
+        for primary_site, standby_site in [(first, second), (second, first)]:
+            writes.reach(primary_site, [])
+            exchange(primary_site, standby_site)
+            wait_standby_site(primary_site)
+            writes.reach(standby_site, primary_site)
+            assert not insert(primary_site, 0)
+
+        assert "The access of the site site2 has ended" in a1.ok("pgregent", "leave", "--site", "site2", "--force")
+        wait_until(lambda: a3.sql("SELECT count(*) FROM pg_replication_slots WHERE slot_name LIKE 'site%'") == "0", 30, "the slot is dropped")
+        assert insert(first, 100) and rows(b2) == writes.count
+
+
+def test_renewal_a_lagging_site_and_a_lost_site(work):
+    with machines_on_bridge(work, 2) as (first, second):
+        first.init_cluster()
+        create_application(wait_cluster([first]))
+        second.init_cluster("--standby-of", token_in(first.ok("pgregent", "token")))
+        wait_standby_site([second])
+        writes, old = Writes(), [m.read(STATE + "/postgres-client.crt") for m in (first, second)]
+        for m in (first, second):
+            m.write(CONFIG, m.read(CONFIG).replace("# certificate_lifetime: 90d", "certificate_lifetime: 1h"))
+            m.ok("sh", "-c", "kill -HUP $(pgrep -xo pgregent)")
+        wait_until(lambda: not {m.read(STATE + "/postgres-client.crt") for m in (first, second)} & set(old), 60, "both sites renew")
+        reconnect([first])
+        writes.reach([first], [second])
+
+        second.power_off()
+        writes.reach([first], [])
+        first.ok("pgregentctl", "demote-cluster", "--force")
+        second.reboot()
+        wait_until(lambda: second.members().get("node2", [""])[0] == "Standby Leader" and rows(second), 90, "the second site is back", every=1)
+        assert "Promote main again" in second.run("pgregentctl", "promote-cluster", "--force").stderr
+        first.ok("pgregentctl", "promote-cluster", "--force")
+        writes.reach([first], [second])
+
+        first.power_off()
+        assert "Warning: could not ask 10.78.0.1" in second.ok("pgregentctl", "promote-cluster", "--force")
+        writes.reach([second], [])
+        assert rows(second) == writes.count

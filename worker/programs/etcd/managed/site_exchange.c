@@ -1,0 +1,182 @@
+/* Keeps the two sites of site.h informed of each other. pgregent-store process; pgregent-setup
+ * removes the slot. */
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <unistd.h>
+
+#include "common/core/clock.h"
+#include "common/core/str.h"
+#include "common/core/wait.h"
+#include "common/ext/json.h"
+#include "worker/programs/etcd/managed/managed.h"
+#include "worker/programs/etcd/managed/private_files.h"
+#include "worker/programs/etcd/managed/site.h"
+#include "worker/programs/etcd/managed/wire.h"
+
+#define DCS_MS	  8000
+#define RETRY_MS  200
+#define CALL_MS	  15000
+#define FAILED_MS 5000
+#define REPEAT_MS 60000 /* in case the other site has lost the description with its DCS */
+
+/* ---- the dynamic configuration ---- */
+
+static const char *config_key(const struct node *n, char out[static 4 * LIMIT_NAME])
+{
+	snprintf(out, 4 * LIMIT_NAME, "%sconfig", n->prefix);
+	return out;
+}
+
+enum err_code site_set_slot(struct node *n, const char *scope, bool wanted, const json_t *known,
+	json_t **out_config, struct err *err)
+{
+	char key[4 * LIMIT_NAME], slot[64];
+	AUTO(entry) registry = { .doc = NULL };
+	AUTO(entry) config = { .doc = NULL };
+	site_slot_name(scope, slot);
+	for (struct wait w = wait_begin(DCS_MS, RETRY_MS); wait_more(&w);) {
+		if (!registry_get(n, known, false, &registry) ||
+			!entry_get(n, registry.base, config_key(n, key), &config) ||
+			json_object_size(config.doc) == 0)
+			continue;
+		bool has = json_object_get(json_object_get(config.doc, "slots"), slot) != NULL;
+		if (wanted && !has)
+			json_object_set_new(json_map_at(config.doc, "slots"), slot, site_slot());
+		if (!wanted)
+			json_object_del(json_object_get(config.doc, "slots"), slot);
+		if (has == wanted || entry_put(n, key, &config, NULL) == ERR_OK) {
+			*out_config = json_incref(config.doc);
+			return ERR_OK;
+		}
+	}
+	return err_set(err, ERR_TIMEOUT, 0,
+		"could not change the slot %s in the dynamic configuration of %s: see pgregentctl "
+		"status there, and repeat this command",
+		slot, n->scope);
+}
+
+/* A section with another slot is the user's, and may name any server. */
+static void follow_nodes(struct node *n, const struct entry *registry)
+{
+	char key[4 * LIMIT_NAME];
+	AUTO(entry) config = { .doc = NULL };
+	json_auto_t *wanted = site_standby_section(registry->doc);
+	if (wanted == NULL || !entry_get(n, registry->base, config_key(n, key), &config))
+		return;
+	json_t *section = json_object_get(config.doc, "standby_cluster");
+	if (json_equal(json_object_get(section, "primary_slot_name"),
+		    json_object_get(wanted, "primary_slot_name")) &&
+		json_patch(section, wanted) && entry_put(n, key, &config, NULL) == ERR_OK)
+		log_info("standby_cluster now names the nodes of the other site host=%s",
+			json_path_or_empty(wanted, "host"));
+}
+
+/* ---- receiving ---- */
+
+struct update {
+	const json_t *description;
+	const char *peer_key;
+};
+
+static enum err_code check_sender(const json_t *registry, const char *peer_key, struct err *err)
+{
+	return registry_find(json_object_get(registry, "site"), "nodes", "key", peer_key) != NULL
+		       ? ERR_OK
+		       : err_set(err, ERR_DENIED, 0, "the client is not a node of a linked site");
+}
+
+static enum err_code take_update(json_t *registry, void *arg, struct err *err)
+{
+	const struct update *u = arg;
+	return check_sender(registry, u->peer_key, err) == ERR_OK
+		       ? site_store(registry, u->description, err)
+		       : err->code;
+}
+
+json_t *site_receive(struct node *n, const json_t *request, const char *peer_key, struct err *err)
+{
+	const json_t *known = n->managed->registry;
+	struct update u = { json_object_get(request, "site"), peer_key };
+	AUTO(entry) e = { .doc = NULL };
+	return check_sender(known, peer_key, err) == ERR_OK &&
+			       registry_change(n, known, DCS_MS, take_update, &u, &e, err) == ERR_OK
+		       ? json_object()
+		       : NULL;
+}
+
+/* ---- sending ---- */
+
+/* The description has no secret, and the receiver's authority may have been replaced since it was
+ * last heard of. So the receiver's certificate is not checked. */
+static bool send_description(const struct node *n, const json_t *description)
+{
+	AUTO(buf) crt = BUF_INIT(PRIVATE_FILE_MAX);
+	AUTO(buf) key = BUF_INIT(PRIVATE_FILE_MAX);
+	json_auto_t *request = json_pack("{s:s,s:O}", "op", "site-update", "site", description);
+	const char *name;
+	json_t *node;
+	if (private_read(n->set.dir, "client.crt", &crt, NULL) != ERR_OK ||
+		private_read(n->set.dir, "client.key", &key, NULL) != ERR_OK)
+		return false;
+	json_object_foreach(json_path(n->managed->registry, "site.nodes"), name, node)
+	{
+		struct raft_place at;
+		struct err err = ERR_INIT;
+		if (!registry_place(node, &at))
+			continue;
+		struct wire_client client = { .host = at.host,
+			.port = at.port + RAFT_JOIN_PORT,
+			.any_server = true,
+			.crt = buf_str(&crt),
+			.key = buf_str(&key),
+			.timeout_ms = CALL_MS };
+		alive_say(ALIVE_S);
+		json_auto_t *response = wire_call(&client, request, &err);
+		if (response != NULL)
+			return true;
+		log_debug("could not inform the other site: %s", err.text);
+	}
+	return false;
+}
+
+/* A child process sends, because a site that is down must not delay the rounds. */
+void site_step(struct node *n, const struct entry *registry)
+{
+	struct managed *m = n->managed;
+	if (json_object_get(registry->doc, "site") == NULL)
+		return;
+	follow_nodes(n, registry);
+	if (m->site.pid != 0 || !authorities_complete(m->authorities, registry->doc))
+		return;
+	json_t *description = site_describe(registry->doc, m->authorities);
+	bool is_due = !json_equal(description, m->site.sent) || clock_boot_ms() >= m->site.next_ms;
+	json_decref(m->site.sent);
+	m->site.sent = description;
+	pid_t pid = is_due ? fork() : -1;
+	if (pid == 0) {
+		managed_in_child(n);
+		_exit(!send_description(n, description));
+	}
+	m->site.pid = pid > 0 ? pid : 0;
+}
+
+bool site_reaped(struct node *n, pid_t pid, int status)
+{
+	struct managed *m = n->managed;
+	if (m == NULL || m->site.pid != pid)
+		return false;
+	if (status != 0 && !m->site.failed)
+		log_warning(
+			"no node of the site %s accepts this site's addresses and authorities at "
+			"its join port: after a join, leave or move, replication between the "
+			"sites can fail until one does",
+			json_path_or_empty(m->registry, "site.scope"));
+	if (status == 0 && m->site.failed)
+		log_info("the other site accepts this site's addresses and authorities again");
+	m->site.pid = 0;
+	m->site.failed = status != 0;
+	m->site.next_ms = clock_boot_ms() + (m->site.failed ? FAILED_MS : REPEAT_MS);
+	return true;
+}
