@@ -215,10 +215,11 @@ static json_t *backup_of_registry(const char *dir)
 
 /* Without its section backup a node would stop archiving, so a damaged file is an error. Other
  * users may read the configuration, and cannot enter the directory. */
-enum err_code shared_fill(json_t *tree, struct err *err)
+enum err_code shared_read(const json_t *tree, json_t **out, struct err *err)
 {
 	const char *dir = json_path_text(tree, "raft.data_dir");
 	char path[LIMIT_PATH];
+	*out = NULL;
 	if (!json_is_true(json_path(tree, "raft.managed")) || dir == NULL ||
 		!str_format(path, sizeof(path), "%s/" SHARED_FILE, dir))
 		return ERR_OK;
@@ -229,6 +230,16 @@ enum err_code shared_fill(json_t *tree, struct err *err)
 		return err_set(err, ERR_PARSE, 0,
 			"%s is unreadable or damaged: remove it, and the agent writes it again",
 			path);
-	shared_apply(tree, shared);
+	*out = json_incref(shared);
 	return ERR_OK;
+}
+
+enum err_code shared_fill(json_t *tree, struct err *err)
+{
+	json_auto_t *shared = NULL;
+	enum err_code rc = shared_read(tree, &shared, err);
+	if (rc == ERR_OK && json_is_true(json_path(tree, "raft.managed")) &&
+		json_path_text(tree, "raft.data_dir") != NULL)
+		shared_apply(tree, shared);
+	return rc;
 }

@@ -19,6 +19,8 @@
 
 #define SHARED_NAMES_MAX 16
 
+/* *out: NULL, or a new reference. */
+MUST_USE enum err_code shared_read(const json_t *tree, json_t **out, struct err *err);
 /* Applies the file of a node with raft.managed, if there is one. */
 MUST_USE enum err_code shared_fill(json_t *tree, struct err *err);
 /* shared may be NULL. Also turns raft.names into one text with commas, with the virtual IP last. */

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # shellcheck disable=SC2154 # run.sh sets them
-# Sourced by run.sh: README's three commands on three hosts. Each is a copy of $root with its own systemd and network namespace.
+# Sourced by run.sh: README's three commands, with their options, on three hosts. Each is a copy of $root with its own systemd and network namespace.
 declare -A network_of boot_of
 
 new_network() { # name
@@ -20,6 +20,7 @@ make_host() { # number
 	mkdir -p "$disk"/{files,work,root} &&
 		mount -t overlay overlay -o "lowerdir=$root,upperdir=$disk/files,workdir=$disk/work" "$disk/root" || return 1
 	echo "$name" >"$disk/root/etc/hostname"
+	mount --bind "$dir/backups" "$disk/root/mnt/backups" || return 1
 	mkdir -p "$disk/root/etc/systemd/system/deb-test.service.d"
 	printf '[Unit]\nWants=multi-user.target\n' >"$disk/root/etc/systemd/system/deb-test.service.d/boot.conf"
 	new_network "$name" && ip_of switch link add "$name" type veth peer name eth0 netns "${network_of[$name]}" &&
@@ -42,21 +43,26 @@ power_off() {
 
 is_whole() { [ "$(on node1 pgregentctl list -f tsv | grep -cE 'Leader.running|Quorum Standby.streaming')" -eq 3 ]; }
 all_vote() { [ "$(on node1 pgregent nodes | grep -c 'yes   runs')" -eq 3 ]; }
+# As an application on another host: through the virtual IP and the pooler, with the host name verified.
 insert_elsewhere() { # the lost host, a number
-	local name
-	for name in node1 node2 node3; do
-		[ "$name" != "$1" ] && sql_on "$name" "INSERT INTO t VALUES ($2)" && return
-	done
-	return 1
+	on "node$((${1#node} % 3 + 1))" psql -XAtq -c "INSERT INTO t VALUES ($2)" "host=db.example.org hostaddr=10.0.0.10 port=6432 dbname=postgres \
+		user=app password=secret connect_timeout=2 sslmode=verify-full sslrootcert=/var/lib/pgregent/pgregent/postgres-ca.crt"
+}
+has_backup() { on node1 pgregentctl backup list | grep -qE '[0-9]{8}-[0-9]{6}F'; }
+move_node3() {
+	on node3 systemctl stop pgregent && ip_of node3 address flush dev eth0 && ip_of node3 address add 10.0.0.33/24 dev eth0 &&
+		on node3 pgregent move && within_s 120 is_whole && on node1 pgregentctl list | grep -q 10.0.0.33
 }
 three_commands() {
 	local start=$SECONDS token
-	token=$(on node1 pgregent init | grep -o 'pgr1[a-z0-9]*') && on node2 pgregent join "$token" && on node3 pgregent join "$token" &&
+	token=$(on node1 pgregent init --vip 10.0.0.10 --hostname db.example.org --pooler --backup /mnt/backups | grep -o 'pgr1[a-z0-9]*') &&
+		on node2 pgregent join "$token" && on node3 pgregent join "$token" &&
 		within_s 120 is_whole && took=$((SECONDS - start))
 }
 lose_each_host() {
 	local n
-	check "no table can be created" sql_on node1 "CREATE TABLE t AS SELECT 0 AS n"
+	check "no table can be created" sql_on node1 "CREATE TABLE t AS SELECT 0 AS n; CREATE ROLE app LOGIN PASSWORD 'secret'; GRANT ALL ON t TO app"
+	check "there is no first backup" within_s 120 has_backup
 	for n in 1 2 3; do
 		check "not all etcd members run" within_s 120 all_vote
 		power_off "node$n"
@@ -65,10 +71,14 @@ lose_each_host() {
 		check "node$n does not come back by itself" within_s 120 is_whole
 	done
 	check "rows are lost" within_s 30 eval '[ "$(sql_on node3 "SELECT count(DISTINCT n) FROM t")" = 4 ]'
+	check "a node cannot change its address" move_node3
+	check "status is not OK" within_s 120 on node1 pgregentctl status
 }
 
 three_hosts() {
 	local name before=$failed took
+	check "PgBouncer and pgBackRest cannot be installed" eval 'install_there pgbouncer pgbackrest && online systemctl --quiet disable pgbouncer'
+	check "no repository can be made" eval 'online install -d -o postgres /mnt/backups && cp -a "$root/mnt/backups" "$dir/backups"'
 	check "no bridge can be made" eval 'new_network switch && ip_of switch link add switch up type bridge'
 	check "the hosts do not boot" eval 'make_host 1 && make_host 2 && make_host 3'
 	[ "$failed" -ne "$before" ] || check "three commands make no cluster" three_commands

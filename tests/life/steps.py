@@ -280,7 +280,8 @@ class Life:
         moves = {host: host.begin(*words) for host in hosts}
         if self.rng.random() < 0.5:
             time.sleep(self.rng.choice([0.1, 0.5, 1, 2, 4]))
-            moves[host := self.rng.choice(hosts)].signal(signal.SIGKILL)
+            moves[host := self.rng.choice(hosts)].interrupted = True
+            moves[host].signal(signal.SIGKILL)
             moves[host].wait()
             moves[host] = host.begin(*words)
 

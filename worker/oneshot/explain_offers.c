@@ -6,6 +6,7 @@
 
 #include "common/config/dynamic.h"
 #include "common/config/env.h"
+#include "common/config/shared.h"
 #include "common/config/show.h"
 #include "common/core/str.h"
 #include "common/dcs/dcs.h"
@@ -276,13 +277,36 @@ static json_t *read_layers(const struct explanation *x, struct err *err)
 	return layers;
 }
 
+static void add_shared(struct explanation *x, const json_t *shared)
+{
+	json_auto_t *layer = json_pack("{s:s,s:{s:O*,s:O*,s:O*}}", "name", "pgregent set", "tree",
+		"backup", json_object_get(shared, "backup"), "pooler",
+		json_object_get(shared, "pooler"), "vip", json_object_get(shared, "vip"));
+	add_layer(x, layer, false);
+}
+
+static void ignore_replaced(struct explanation *x, const json_t *shared)
+{
+	json_auto_t *values = json_object();
+	const char *key;
+	json_t *value;
+	offers_flatten("", json_object_get(shared, "replaced"), values);
+	json_object_foreach(values, key, value)
+	{
+		json_t *offer = offers_winner(x, key);
+		if (json_same(json_object_get(offer, "value"), value) &&
+			!str_eq(json_path_str(offer, "source"), "pgregent set"))
+			offers_ignore(offer, "pgregent set has replaced the file's section");
+	}
+}
+
 enum err_code offers_collect(struct explanation *x, struct err *err)
 {
-	json_auto_t *layers = read_layers(x, err), *values = json_object();
+	json_auto_t *layers = read_layers(x, err), *values = json_object(), *shared = NULL;
 	const char *key;
 	json_t *item;
 	size_t i;
-	if (layers == NULL)
+	if (layers == NULL || shared_read(x->local.tree, &shared, err) != ERR_OK)
 		return err->code;
 	if (x->dynamic_source != NULL) {
 		offers_flatten("", x->dynamic, values);
@@ -290,6 +314,8 @@ enum err_code offers_collect(struct explanation *x, struct err *err)
 	} else {
 		json_array_foreach(layers, i, item) add_layer(x, item, true);
 	}
+	add_shared(x, shared);
 	json_array_foreach(layers, i, item) add_layer(x, item, false);
+	ignore_replaced(x, shared);
 	return ERR_OK;
 }

@@ -171,6 +171,10 @@ def test_each_part_is_added_to_a_running_cluster(machines, work):
     assert done.returncode == 1 and "on: node3." in done.stderr and ("config_file_invalid", "node3") in conditions(first)
 
 
+def verify_interval(m):
+    return re.search(r"(?m)^backup.verify_interval += (\w+) +([^;]+)", m.ok("pgregent", "--explain-config", CONFIG)).groups()
+
+
 def test_the_backup_of_init_is_changed_once(machines, work):
     os.makedirs(work + "/repository")
     give_to_pg_user(work + "/repository")
@@ -183,12 +187,12 @@ def test_the_backup_of_init_is_changed_once(machines, work):
     wait_cluster(machines, "Quorum Standby")
     assert "verify_interval: 7d" in second.read(CONFIG) and "backup" not in third.read(CONFIG).replace("basebackup", "")
     for m in machines:
-        assert "3d" in m.ok("pgregent", "--explain-config", CONFIG)
+        assert verify_interval(m) == ("259200", "pgregent set")
     wait_ok(first)
 
     # PostgreSQL starts with archiving, although the node has lost its copy of the settings.
     os.remove(third.disk + STATE + "/shared.json")
-    assert "3d" in third.ok("pgregent", "--explain-config", CONFIG)
+    assert verify_interval(third) == ("259200", "pgregent set")
     wait_until(lambda: os.path.exists(third.disk + STATE + "/shared.json"), 30, "the file is written again")
     third.ok("pgregent", "leave", "--force")
     wait_until(lambda: "settings" not in third.registry() and not os.path.exists(third.disk + STATE + "/shared.json"), 30, "the settings are deleted")
