@@ -19,6 +19,7 @@ struct role_change {
 	const char *verb, *noun, *past; /* demote, demotion, demoted */
 	const char *target;		/* role that the leader's member key says at the end */
 	bool demote;
+	bool to_other_site;    /* a demotion without options */
 	int64_t leaderless_ms; /* since when the promoted cluster has no leader; 0 = it has one */
 };
 
@@ -213,6 +214,8 @@ static void change_role(struct role_change *r, const struct args *a, json_t *sta
 	operations_ask(&v, r->c->command, NULL);
 	printf("Current cluster topology\n");
 	members_print(&v, TABLE_PRETTY, false, false);
+	if (r->to_other_site)
+		other_site_check_demotion(r->c, &v);
 	if (!r->demote)
 		other_site_check_promotion(r->c, &v);
 	if (!r->demote)
@@ -265,7 +268,8 @@ void cmd_demote_cluster(struct ctl *c, const struct args *a)
 			    .noun = "demotion",
 			    .past = "demoted",
 			    .target = "standby_leader",
-			    .demote = true },
+			    .demote = true,
+			    .to_other_site = !has_source },
 		a, standby);
 	json_decref(standby);
 }

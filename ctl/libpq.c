@@ -7,6 +7,7 @@
 #include "ctl/forward.h"
 
 FORWARD(PGconn *, PQconnectdbParams, (const char *const *k, const char *const *v, int e), (k, v, e))
+FORWARD(PGPing, PQpingParams, (const char *const *k, const char *const *v, int e), (k, v, e))
 FORWARD(ConnStatusType, PQstatus, (const PGconn *c), (c))
 FORWARD(char *, PQerrorMessage, (const PGconn *c), (c))
 FORWARD(void, PQfinish, (PGconn * c), (c))

@@ -3,8 +3,8 @@
 
 /* In raft.data_dir: {"partner_addrs": [HOST:PORT, ...], "voters": N, "learner": BOOL,
  * "nodes": {HOST:PORT: {"name": NAME, "witness": BOOL, "postgres": PORT}}}. With a second site also
- * "site": {"name", "standby_cluster"}, and "certificate_unused" is the reason why this node does
- * not serve the user's certificate. pgregent-store writes it. */
+ * "site": {"name", "slot", "standby_cluster"}, and "certificate_unused" is the reason why this node
+ * does not serve the user's certificate. pgregent-store writes it. */
 #define RAFT_PARTNERS_FILE "partners.json"
 /* In raft.data_dir: the settings of pgregent set; see common/config/shared.h. */
 #define SHARED_FILE "shared.json"
@@ -18,6 +18,9 @@
  * raft.data_dir instead. The authority of PostgreSQL's servers signs it, and never changes. */
 #define MONITORING_NAME "monitoring.pgregent.internal"
 #define MONITORING_FILE "monitoring"
+
+/* With the scope of a linked site: the slot from which that site streams. */
+#define SITE_SLOT_PREFIX "site_"
 
 #define CONFIG_DIR     "/etc/pgregent"
 #define AGENT_CONFIG   CONFIG_DIR "/pgregent.yml"

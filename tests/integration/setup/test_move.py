@@ -1,5 +1,6 @@
 """pgregent move: one node or all nodes get new addresses, and keep their data directories and their etcd members."""
 import json
+import re
 
 import pytest
 
@@ -114,3 +115,19 @@ def test_a_single_node_with_an_edited_file(work):
         only.start("pgregent", CONFIG)
         wait_cluster([only])
         assert "ttl: 9" in only.ok("pgregentctl", "show-config") and "[fd78::1]:2222" in only.ok("pgregent", "nodes")
+
+
+def test_two_nodes_whose_primary_has_no_vote(work):
+    with machines_on_bridge(work, 2) as pair:
+        voter, learner = pair
+        learner.join(voter.init_cluster())
+        create_application(wait_cluster(pair))
+        wait_until(lambda: "Successfully" in voter.run("pgregentctl", "switchover", "--candidate", "node2", "--force").stdout, 60, "a switchover",
+                   every=2)
+        for m in pair:
+            boot_at(m, f"10.78.0.4{m.number}")
+        for m in pair:
+            m.start("pgregent", "move", "node1=10.78.0.41", "node2=10.78.0.42")
+        wait_cluster(pair)
+        wait_until(lambda: re.search("node2 .* no +runs", voter.ok("pgregent", "nodes")), 60, "the learner has joined again", every=1)
+        assert voter.voters() == {"node1"} and insert(pair, 1)

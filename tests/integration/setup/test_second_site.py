@@ -1,4 +1,6 @@
 """pgregent init --standby-of: a second site that streams through changes at both sites, and exchanges roles with the first."""
+import json
+
 import pytest
 
 from basics.util import wait_until
@@ -115,7 +117,30 @@ def test_renewal_a_lagging_site_and_a_lost_site(work):
         first.ok("pgregentctl", "promote-cluster", "--force")
         writes.reach([first], [second])
 
+        first.ok("pgregentctl", "edit-config", "--force", "--set", "postgresql.pg_hba=" + json.dumps(["local all all peer"]))
+        wait_until(lambda: first.sql("SELECT count(*) FROM pg_hba_file_rules") == "1", 30, "only local logins are left")
+        assert "Could not ask a running server" in second.run("pgregentctl", "promote-cluster", "--force").stderr
+
         first.power_off()
         assert "Warning: could not ask 10.78.0.1" in second.ok("pgregentctl", "promote-cluster", "--force")
         writes.reach([second], [])
         assert rows(second) == writes.count
+
+
+def test_a_site_without_its_dcs_is_not_a_standby(work):
+    with machines_on_bridge(work, 3) as (voter, primary, second):
+        token = voter.init_cluster()
+        primary.join(token)
+        wait_cluster([voter, primary])
+        switch_to(primary)
+        second.init_cluster("--standby-of", token)
+        wait_standby_site([second])
+        second.sql("ALTER SYSTEM SET primary_conninfo = 'host=/nowhere'")
+        second.sql("SELECT pg_reload_conf()")
+        wait_until(lambda: primary.sql("SELECT active FROM pg_replication_slots WHERE slot_name = 'site_site2'") == "f", 30, "streaming ends")
+        assert "does not stream" in primary.run("pgregentctl", "demote-cluster", "--force").stderr
+
+        voter.power_off()
+        wait_until(lambda: primary.run("setpriv", "--reuid", "postgres", "psql", "-XAth", "/run/postgresql", "-c",
+                                       "SELECT pg_is_in_recovery()").stdout == "t\n", 60, "the primary is read-only", every=0.5)
+        assert "does not follow this one" in second.run("pgregentctl", "promote-cluster", "--force").stderr

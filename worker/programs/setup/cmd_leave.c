@@ -105,11 +105,10 @@ static enum err_code check_leave(
 	return ERR_OK;
 }
 
-static enum err_code confirm(const struct setup *s, const char *name, struct err *err)
+static enum err_code confirm(struct err *err)
 {
 	char answer[16] = "";
-	printf("Remove %s from the cluster %s? It can only return with a new base backup. [y/N] ",
-		name, s->node.scope);
+	printf(" [y/N] ");
 	fflush(stdout);
 	alive_say(0);
 	if (fgets(answer, sizeof(answer), stdin) != NULL &&
@@ -135,10 +134,11 @@ static enum err_code check_and_confirm(
 		return rc;
 	if (json_object_size(json_object_get(e->doc, "nodes")) == 3)
 		printf("Two nodes will remain, which have no automatic failover.\n");
+	printf("Remove %s from the cluster %s? It can only return with a new base backup.", name,
+		s->node.scope);
 	/* The prompt may stay open for hours, during which the leader changes or a node fails. */
-	if (confirm(s, name, err) != ERR_OK ||
-		registry_change(&s->node, s->registry, DCS_PATIENCE_MS, NULL, NULL, e, err) !=
-			ERR_OK)
+	if (confirm(err) != ERR_OK || registry_change(&s->node, s->registry, DCS_PATIENCE_MS, NULL,
+					      NULL, e, err) != ERR_OK)
 		return err->code;
 	return has_left(e->doc, name) ? ERR_OK : check_leave(s, e, name, err);
 }
@@ -391,13 +391,25 @@ static enum err_code leave_site(struct setup *s, struct entry *e, struct err *er
 	if (!str_eq(linked, name) && !str_eq(json_path_str(e->doc, "former_site"), name))
 		return err_set(err, ERR_NOTFOUND, 0, "the cluster is not linked to a site %s%s%s",
 			name, linked != NULL ? ", but to " : "", linked != NULL ? linked : "");
-	if ((str_eq(linked, name) && !s->o.force && confirm(s, name, err) != ERR_OK) ||
+	bool asks = str_eq(linked, name) && !s->o.force;
+	if (asks)
+		printf("End the replication between %s and %s? No data is deleted, but a new link "
+		       "needs a "
+		       "new base backup.",
+			s->node.scope, name);
+	if ((asks && confirm(err) != ERR_OK) ||
 		registry_change(&s->node, s->registry, DCS_PATIENCE_MS, remove_site, (void *)name,
 			e, err) != ERR_OK ||
-		site_set_slot(&s->node, name, false, s->registry, &config, err) != ERR_OK ||
-		settings_await_nodes(s, e, err) != ERR_OK ||
-		end_all_sessions(s, e, name, err) != ERR_OK)
+		site_set_slot(&s->node, name, false, s->registry, &config, err) != ERR_OK)
 		return err->code;
+	/* A node that is down must not keep the sessions on the others open. */
+	struct err waited = ERR_INIT;
+	bool all_reloaded = settings_await_nodes(s, e, &waited) == ERR_OK;
+	if (end_all_sessions(s, e, name, err) != ERR_OK)
+		return err->code;
+	if (!all_reloaded)
+		return err_set(err, waited.code, 0,
+			"%s is removed, and its sessions are ended, but %s", name, waited.text);
 	printf("The access of the site %s has ended, and the leader drops its slot. If that site "
 	       "stays in use, run there: pgregent leave --site %s\n",
 		name, s->node.scope);

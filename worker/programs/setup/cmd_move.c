@@ -137,6 +137,9 @@ static void print_next_steps(const struct setup *s)
 	json_auto_t *vip = json_pack("{s:O*}", "vip", json_path(s->registry, "settings.vip"));
 	if (!s->o.witness && shared_check_machine(s, vip, false, &err) != ERR_OK)
 		fprintf(stderr, "Warning: %s. Change it with pgregent set --vip\n", err.text);
+	if (!s->o.witness && json_path_text(s->tree, "raft.certificate_unused") != NULL)
+		fprintf(stderr, "Warning: this node does not serve your certificate, because %s.\n",
+			json_path_text(s->tree, "raft.certificate_unused"));
 	printf("Connection strings, tokens and the files of pgregentctl generate that name the old "
 	       "address must be made again.\n");
 }

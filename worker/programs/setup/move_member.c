@@ -105,12 +105,47 @@ static void stop_etcd(struct etcd *e)
 		continue;
 }
 
-/* Makes the next write. *out_done: the DCS has all addresses, as *e shows. */
+/* Another node that has moved since this one last ran keeps the address that it has given itself.
+ */
+static json_t *still_due(const struct setup *s, const json_t *addresses, const json_t *registry)
+{
+	json_t *due = json_object(), *address;
+	const char *name;
+	json_object_foreach((json_t *)addresses, name, address)
+	{
+		if (str_eq(name, s->name) ||
+			json_equal(json_path(registry_node(registry, name), "raft"),
+				json_path(registry_node(s->registry, name), "raft")))
+			json_object_set(due, name, address);
+	}
+	return due;
+}
+
+static enum err_code check_free(const json_t *registry, const json_t *members, struct err *err)
+{
+	const char *name;
+	json_t *node;
+	json_object_foreach(json_object_get(registry, "nodes"), name, node)
+	{
+		if (json_path(node, "former") != NULL &&
+			member_at(members, json_path_or_empty(node, "raft")) != NULL)
+			return err_set(err, ERR_CONFLICT, 0,
+				"%s still belongs to the etcd member of a removed node: repeat its "
+				"pgregent "
+				"leave first",
+				json_path_or_empty(node, "host"));
+	}
+	return ERR_OK;
+}
+
+enum progress { MOVE_GOES_ON, MOVE_DONE, MOVE_DONE_WITHOUT_MEMBER };
+
+/* Makes the next write. When the DCS has all addresses, *e shows them. */
 static enum err_code advance(struct setup *s, const json_t *moved, const json_t *addresses,
-	struct entry *e, bool *out_done, struct err *err)
+	struct entry *e, enum progress *out, struct err *err)
 {
 	struct node *n = &s->node;
-	*out_done = false;
+	*out = MOVE_GOES_ON;
 	if (!registry_get(n, moved, false, e) || e->doc == NULL)
 		return ERR_OK;
 	if (!json_equal(json_path(registry_node(e->doc, s->name), "key"),
@@ -118,13 +153,16 @@ static enum err_code advance(struct setup *s, const json_t *moved, const json_t 
 		return err_set(err, ERR_STATE, 0, "%s was removed from the cluster", s->name);
 	json_auto_t *list =
 		ask_etcd(n, e->base, "/cluster/member/list", NULL, REGISTRY_CALL_MS, NULL, 0);
-	if (list == NULL || moves_step(n, e, json_object_get(list, "members")))
+	const json_t *members = json_object_get(list, "members");
+	if (members == NULL || moves_step(n, e, members))
 		return ERR_OK;
-	json_auto_t *before = json_deep_copy(e->doc);
-	if (moves_enter(e->doc, addresses, err) != ERR_OK)
+	json_auto_t *before = json_deep_copy(e->doc), *due = still_due(s, addresses, e->doc);
+	if (moves_enter(e->doc, due, err) != ERR_OK || check_free(e->doc, members, err) != ERR_OK)
 		return err->code;
-	*out_done = json_equal(before, e->doc);
-	if (!*out_done)
+	if (json_equal(before, e->doc))
+		*out = member_at(members, n->set.self.text) != NULL ? MOVE_DONE
+								    : MOVE_DONE_WITHOUT_MEMBER;
+	else
 		(void)!registry_put(n, e, NULL);
 	return ERR_OK;
 }
@@ -132,18 +170,18 @@ static enum err_code advance(struct setup *s, const json_t *moved, const json_t 
 /* This node's etcd must have applied the new peer URLs before it stops, or a majority of the
  * members could start with the old ones. An etcd that is damaged or was replaced never does. */
 static enum err_code register_addresses(struct setup *s, const json_t *moved,
-	const json_t *addresses, struct entry *e, struct err *err)
+	const json_t *addresses, struct entry *e, enum progress *out, struct err *err)
 {
 	struct etcd *etcd = &s->node.etcd;
-	bool votes = !json_is_true(json_path(s->tree, "raft.learner")), done;
 	int64_t tell_ms = clock_boot_ms() + TELL_MS, own_until_ms = 0;
 	for (struct wait w = wait_begin(MAJORITY_MS, POLL_MS); wait_more(&w);) {
-		if (advance(s, moved, addresses, e, &done, err) != ERR_OK)
+		if (advance(s, moved, addresses, e, out, err) != ERR_OK)
 			return err->code;
+		bool done = *out != MOVE_GOES_ON;
 		if (done && own_until_ms == 0)
 			own_until_ms = clock_boot_ms() + OWN_ETCD_MS;
-		if (done &&
-			(e->own || !votes || !etcd_runs(etcd) || clock_boot_ms() > own_until_ms))
+		if (done && (e->own || *out == MOVE_DONE_WITHOUT_MEMBER || !etcd_runs(etcd) ||
+				    clock_boot_ms() > own_until_ms))
 			return ERR_OK;
 		if (e->doc != NULL || clock_boot_ms() < tell_ms)
 			continue;
@@ -202,6 +240,7 @@ enum err_code move_member(struct setup *s, const json_t *addresses, struct err *
 	struct node *n = &s->node;
 	AUTO(entry) e = { .doc = NULL };
 	bool has_data = false;
+	enum progress progress = MOVE_GOES_ON;
 	json_auto_t *moved = json_deep_copy(s->registry);
 	json_auto_t *section = json_deep_copy(json_object_get(s->tree, "raft"));
 	if (moves_enter(moved, addresses, err) != ERR_OK)
@@ -225,9 +264,15 @@ enum err_code move_member(struct setup *s, const json_t *addresses, struct err *
 	}
 	enum err_code rc = has_data ? start_etcd(s, moved, err) : ERR_OK;
 	if (rc == ERR_OK)
-		rc = register_addresses(s, moved, addresses, &e, err);
+		rc = register_addresses(s, moved, addresses, &e, &progress, err);
 	if (rc == ERR_OK && json_object_size(addresses) > 1)
 		wait_sleep(LINGER_MS);
 	stop_etcd(&n->etcd);
+	/* The data of a removed member is of no use, and its etcd might never learn of the removal.
+	 */
+	if (rc == ERR_OK && has_data && progress == MOVE_DONE_WITHOUT_MEMBER) {
+		rc = files_put_aside(&n->set, err);
+		has_data = false;
+	}
 	return rc == ERR_OK ? write_files(s, &next, e.doc, has_data, err) : rc;
 }

@@ -65,11 +65,12 @@ enum err_code second_site_await_login(struct setup *s, struct err *err)
 					   ? ERR_OK
 					   : err_set(err, ERR_STATE, 0,
 						     "this node is set up, but could not log in to "
-						     "the primary of "
-						     "%s within %d s. Correct that, and repeat "
-						     "this command: %.600s",
+						     "the primary of %s within %d s. Correct that, "
+						     "and repeat this command. That site keeps WAL "
+						     "for this one until you run there: pgregent "
+						     "leave --site %s. The cause: %.500s",
 						     json_path_or_empty(s->registry, "site.scope"),
-						     LOGIN_MS / 1000, why);
+						     LOGIN_MS / 1000, s->node.scope, why);
 		PQfinish(conn);
 		if (rc == ERR_OK || !wait_more(&w))
 			return rc;

@@ -50,7 +50,14 @@ bool moves_step(struct node *n, struct entry *registry, const json_t *members)
 		const char *former = json_path_str(node, "former");
 		if (former == NULL)
 			continue;
-		const char *id = json_path_str(member_at(members, former), "ID");
+		const json_t *member = member_at(members, former);
+		const char *id = json_path_str(member, "ID");
+		/* After an update etcd would list a learner as a voting member, which it is not. */
+		if (id != NULL && json_is_true(json_object_get(member, "isLearner"))) {
+			json_decref(ask_etcd(n, registry->base, "/cluster/member/remove",
+				json_pack("{s:s}", "ID", id), REGISTRY_CALL_MS, NULL, 0));
+			return true;
+		}
 		if (id != NULL) {
 			json_decref(ask_etcd(n, registry->base, "/cluster/member/update",
 				json_pack("{s:s,s:[o]}", "ID", id, "peerURLs",

@@ -1,7 +1,8 @@
 /* A change of a node's address. It takes three writes to the DCS: the registry gets the new address
  * with the old one in "former", the etcd member gets the new peer URL, and "former" is removed.
- * Any node can make the last two, so an interrupted change is completed. The member keeps its data
- * and its vote throughout. pgregent-store and pgregent-setup. */
+ * Any node can make the last two, so an interrupted change is completed. A voting member keeps its
+ * data and its vote throughout; a learner is removed, and joins again. pgregent-store and
+ * pgregent-setup. */
 #pragma once
 #include "worker/programs/etcd/managed/registry.h"
 

@@ -286,9 +286,11 @@ enum err_code registry_write_partners(const struct raft_settings *s, const json_
 			s->self.host, clock_wall_us() / 1000000);
 	if (obstacle != NULL)
 		json_object_set_new(doc, "certificate_unused", json_string(obstacle));
+	char slot[64];
+	site_slot_name(json_path_or_empty(registry, "site.scope"), slot);
 	if (json_object_get(registry, "site") != NULL)
 		json_object_set_new(doc, "site",
-			json_pack("{s:O*,s:o*}", "name", json_path(registry, "site.scope"),
-				"standby_cluster", site_standby_section(registry)));
+			json_pack("{s:O*,s:s,s:o*}", "name", json_path(registry, "site.scope"),
+				"slot", slot, "standby_cluster", site_standby_section(registry)));
 	return private_write_json(s->base, RAFT_PARTNERS_FILE, doc, changed, err);
 }

@@ -35,7 +35,7 @@ json_t *site_describe(const json_t *registry, const json_t *authorities)
 void site_slot_name(const char *scope, char out[static 64])
 {
 	char name[LIMIT_NAME];
-	snprintf(name, sizeof(name), "site_%s", scope);
+	snprintf(name, sizeof(name), SITE_SLOT_PREFIX "%s", scope);
 	str_slot_name(name, out);
 }
 
