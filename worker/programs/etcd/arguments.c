@@ -93,6 +93,9 @@ enum err_code etcd_args_make(struct etcd_args *a, const struct raft_settings *s,
 	add(b, "--election-timeout=%d", single ? 500 : 1500);
 	add(b, "--pre-vote=true");
 	add(b, "--snapshot-count=%d", begin == ETCD_SNAPSHOTS ? 1 : 10000);
+	/* Each commit of etcd's database rewrites several pages. A write is durable before that, in
+	 * the Raft log. */
+	add(b, "--backend-batch-interval=5s");
 	add(b, "--auto-compaction-mode=periodic");
 	add(b, "--auto-compaction-retention=30m");
 	add(b, "--logger=zap");
