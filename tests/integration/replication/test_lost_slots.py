@@ -90,6 +90,22 @@ def directory(work, name):
     return os.path.join(work, name)
 
 
+def test_the_slot_of_a_table_synchronization_stays_as_long_as_a_subscription_may(work):
+    c = Cluster(work, 1, postgresql=LOGICAL, slots=defined("orders"))
+    try:
+        c.start()
+        n0, table_sync = c.leader(), "pg_16391_sync_16386_7725239132527916084"
+        wait_until(lambda: slots(n0).get("orders"), BOUND, "the agent creates the slot")
+        for name in (table_sync, table_sync + "_stray"):
+            n0.sql("SELECT pg_create_logical_replication_slot('%s', 'pgoutput')" % name)
+        wait_until(lambda: table_sync + "_stray" not in slots(n0), BOUND, "an unknown slot is dropped")
+        assert table_sync in slots(n0)
+        assert n0.status("/config", "PATCH", {"slots": None})[0] == 200
+        wait_until(lambda: not slots(n0), BOUND, "both slots are dropped")
+    finally:
+        c.stop()
+
+
 def test_a_subscriber_fails_after_a_restore_and_after_its_undo(work):
     with contextlib.ExitStack() as stack:
         b = Backups(work, n=1, postgresql=LOGICAL, slots={**defined("orders", plugin="pgoutput"), **defined("idle"), "site2": {"type": "physical"}})

@@ -1,6 +1,7 @@
 /* Replication slots of this server: the plan of worker/ha/slots/slots_plan against what is there.
  * One statement at a time, on a connection of its own. Worker process. */
 #include <stdlib.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "common/core/clock.h"
@@ -201,6 +202,27 @@ static bool drop_diverged(struct server *srv)
 	return false;
 }
 
+static bool has_table_sync_name(const struct pg_slot *s)
+{
+	int length = 0;
+	(void)sscanf(s->name, "pg_%*[0-9]_sync_%*[0-9]_%*[0-9]%n", &length);
+	return s->logical && length > 0 && s->name[length] == '\0';
+}
+
+/* A subscriber creates such a slot for the first copy of each table, and does not stream from it
+ * during that copy. If the slot is dropped, the table is never synchronized. The slot is left over
+ * only when its database has no slot of a subscription any more. */
+static bool serves_table_sync(const struct pg_sql *f, const struct pg_slot *s)
+{
+	for (unsigned i = 0; has_table_sync_name(s) && i < f->slot_count; i++) {
+		const struct pg_slot *other = &f->slots[i];
+		if (other->logical && !has_table_sync_name(other) &&
+			str_eq(other->database, s->database))
+			return true;
+	}
+	return false;
+}
+
 /* What has to go; true = a statement was sent. */
 static bool drop_one(struct server *srv)
 {
@@ -216,7 +238,8 @@ static bool drop_one(struct server *srv)
 				(want->logical && (strcmp(want->database, s->database) != 0 ||
 							  strcmp(want->plugin, s->plugin) != 0)));
 		/* A recreated logical slot would let its consumer skip changes without an error. */
-		bool unwanted = want == NULL || (s->invalidated && !s->logical);
+		bool unwanted = (want == NULL && !serves_table_sync(f, s)) ||
+				(s->invalidated && !s->logical);
 		bool drop =
 			differs ||
 			(unwanted && !srv->slots->plan.overflow && !srv->g->set.pause &&
