@@ -5,7 +5,7 @@
 #   network   with the machine's network, to install packages
 #   systemd   as alone, and with what systemd needs as the first process: a control group, which is the root of all that it sees
 set -e
-mount --bind "$1" "$1"
+mount --rbind "$1" "$1"
 cd "$1"
 how=$2
 shift 2

@@ -20,7 +20,7 @@ make_host() { # number
 	mkdir -p "$disk"/{files,work,root} &&
 		mount -t overlay overlay -o "lowerdir=$root,upperdir=$disk/files,workdir=$disk/work" "$disk/root" || return 1
 	echo "$name" >"$disk/root/etc/hostname"
-	mount --bind "$dir/backups" "$disk/root/mnt/backups" || return 1
+	mount --bind "$dir/backups" "$disk/root/srv/backups" || return 1
 	mkdir -p "$disk/root/etc/systemd/system/deb-test.service.d"
 	printf '[Unit]\nWants=multi-user.target\n' >"$disk/root/etc/systemd/system/deb-test.service.d/boot.conf"
 	new_network "$name" && ip_of switch link add "$name" type veth peer name eth0 netns "${network_of[$name]}" &&
@@ -55,7 +55,7 @@ move_node3() {
 }
 three_commands() {
 	local start=$SECONDS token
-	token=$(on node1 pgregent init --vip 10.0.0.10 --hostname db.example.org --pooler --backup /mnt/backups | grep -o 'pgr1[a-z0-9]*') &&
+	token=$(on node1 pgregent init --vip 10.0.0.10 --hostname db.example.org --pooler --backup /srv/backups | grep -o 'pgr1[a-z0-9]*') &&
 		on node2 pgregent join "$token" && on node3 pgregent join "$token" &&
 		within_s 120 is_whole && took=$((SECONDS - start))
 }
@@ -78,7 +78,7 @@ lose_each_host() {
 three_hosts() {
 	local name before=$failed took
 	check "PgBouncer and pgBackRest cannot be installed" eval 'install_there pgbouncer pgbackrest && online systemctl --quiet disable pgbouncer'
-	check "no repository can be made" eval 'online install -d -o postgres /mnt/backups && cp -a "$root/mnt/backups" "$dir/backups"'
+	check "no repository can be made" eval 'online install -d -o postgres /srv/backups && cp -a "$root/srv/backups" "$dir/backups"'
 	check "no bridge can be made" eval 'new_network switch && ip_of switch link add switch up type bridge'
 	check "the hosts do not boot" eval 'make_host 1 && make_host 2 && make_host 3'
 	[ "$failed" -ne "$before" ] || check "three commands make no cluster" three_commands
