@@ -197,6 +197,14 @@ static void find_leader(struct role_change *r, const struct view *v)
 	answer_done(&ans);
 }
 
+static void check_other_site(const struct role_change *r, const struct view *v)
+{
+	if (r->to_other_site)
+		other_site_check_demotion(r->c, v);
+	if (!r->demote)
+		other_site_check_promotion(r->c, v);
+}
+
 static void change_role(struct role_change *r, const struct args *a, json_t *standby)
 {
 	struct view v;
@@ -214,10 +222,7 @@ static void change_role(struct role_change *r, const struct args *a, json_t *sta
 	operations_ask(&v, r->c->command, NULL);
 	printf("Current cluster topology\n");
 	members_print(&v, TABLE_PRETTY, false, false);
-	if (r->to_other_site)
-		other_site_check_demotion(r->c, &v);
-	if (!r->demote)
-		other_site_check_promotion(r->c, &v);
+	check_other_site(r, &v);
 	if (!r->demote)
 		printf("If no member wins the leader race within ttl, this command fails over to "
 		       "the member with the most WAL.\n");
@@ -225,6 +230,9 @@ static void change_role(struct role_change *r, const struct args *a, json_t *sta
 		v.scope);
 	if (!args_has(a, "force") && !prompt_confirm(question))
 		fail("Aborted cluster %s", r->noun);
+	/* The prompt may stay open for hours, during which the other site can be promoted. */
+	if (!args_has(a, "force"))
+		check_other_site(r, &v);
 	send_patch(r, &v, standby);
 	/* A stop or a promotion is awaited without a bound, as in Patroni. */
 	int64_t at_us = clock_monotonic_us();

@@ -1,5 +1,6 @@
 """pgregent init --standby-of: a second site that streams through changes at both sites, and exchanges roles with the first."""
 import json
+import subprocess
 
 import pytest
 
@@ -144,3 +145,21 @@ def test_a_site_without_its_dcs_is_not_a_standby(work):
         wait_until(lambda: primary.run("setpriv", "--reuid", "postgres", "psql", "-XAth", "/run/postgresql", "-c",
                                        "SELECT pg_is_in_recovery()").stdout == "t\n", 60, "the primary is read-only", every=0.5)
         assert "does not follow this one" in second.run("pgregentctl", "promote-cluster", "--force").stderr
+
+
+def test_the_other_site_is_promoted_while_the_prompt_is_open(work):
+    with machines_on_bridge(work, 2) as (first, second):
+        token = first.init_cluster()
+        wait_cluster([first])
+        second.init_cluster("--standby-of", token)
+        wait_standby_site([second])
+        first.ok("pgregentctl", "demote-cluster", "--force")
+        with open(second.disk + "/prompt", "w") as out:
+            waiting = subprocess.Popen(second.inside(["pgregentctl", "promote-cluster"]), env=second.env, stdin=subprocess.PIPE, stdout=out,
+                                       stderr=subprocess.STDOUT, text=True)
+        second.children.append(waiting)
+        wait_until(lambda: "Are you sure" in second.read("/prompt"), 60, lambda: second.read("/prompt"))
+        first.ok("pgregentctl", "promote-cluster", "--force")
+        waiting.communicate("y\n", timeout=60)
+        assert waiting.returncode == 1 and "has a primary at 10.78.0.1" in second.read("/prompt")
+        assert second.sql("SELECT pg_is_in_recovery()") == "t"
