@@ -17,6 +17,7 @@
 #define CHECK_MS       10000
 #define RECHECK_MS     1000
 #define UNSERVED_MS    5000
+#define REGAIN_MS      3000 /* for a leader in maintenance mode to create its expired key again */
 
 static void wake_by(int64_t *wake_ms, int64_t at_ms)
 {
@@ -55,9 +56,21 @@ static bool leads_unfenced(const struct vip *v)
 	       str_eq(v->store->c->leader, v->g->welcome.name);
 }
 
+/* A DCS outage in maintenance mode lets the leader key expire while the primary keeps running. The
+ * address stays while that member creates the key again, unless another member takes it. */
+static void observe_leader(struct vip *v, int64_t now_ms)
+{
+	if (leads_unfenced(v))
+		v->unfenced_until_ms = INT64_MAX;
+	else if (!v->store->keeper.paused || !cluster_unlocked(v->store->c))
+		v->unfenced_until_ms = 0;
+	else if (v->unfenced_until_ms == INT64_MAX)
+		v->unfenced_until_ms = now_ms + REGAIN_MS;
+}
+
 static bool leads(const struct vip *v, int64_t now_ms)
 {
-	return keeper_lease_until_ms(&v->store->keeper) > now_ms || leads_unfenced(v);
+	return keeper_lease_until_ms(&v->store->keeper) > now_ms || v->unfenced_until_ms > now_ms;
 }
 
 /* While no primary runs, the clients wait at this pooler as well as at any other. */
@@ -290,6 +303,7 @@ void vip_follow(struct vip *v)
 		return;
 	if (v->store->fresh) {
 		observe_key(v, now_ms);
+		observe_leader(v, now_ms);
 		step(v, now_ms, &wake_ms);
 	} else if (heir_stands(v->store)) {
 		step_without_key(v, now_ms, &wake_ms);

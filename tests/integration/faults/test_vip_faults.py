@@ -37,6 +37,8 @@ def test_failsafe_mode_keeps_the_address_without_the_dcs(work):
     assert [r["holders"] for r in results if not r["served_after_s"]] in ([[]], [[], []]), "the primary did not outlast either fault"
 
 
-def test_maintenance_mode_keeps_the_address_without_the_dcs(work):
-    (result,) = run_faults(work, "etcd3", 1, ["maintenance"], ["in maintenance mode"])
+@pytest.mark.parametrize("store", ["etcd3", "etcd"])
+def test_maintenance_mode_keeps_the_address_without_the_dcs(work, store):
+    """With the v2 API the leader key has expired when the DCS returns."""
+    (result,) = run_faults(work, store, 1, ["maintenance"], ["in maintenance mode"])
     assert result["holders"] == []

@@ -407,6 +407,28 @@ static void test_priority_strict(void **state)
 	free(f);
 }
 
+/* X97 keeps a standby in /sync while it reconnects, but not the leader that this member replaced. */
+static void test_lost_leader_is_not_awaited(void **state)
+{
+	(void)state;
+	const char *const roles[] = { "replica", "primary" };
+	for (unsigned i = 0; i < 2; i++) {
+		struct fx *f = leader(SYNC_PRIORITY);
+		f->set.sync_strict = true;
+		sender(f, "b", 1000);
+		assert_true(settle(f, 10));
+		expect(f, "1 (b)", "a", 0, "b");
+		f->sql.walsender_count = 0;
+		sender(f, "c", 1000);
+		assert_string_equal(f->members[1].name, "b");
+		FX_SET(f->members[1].role, roles[i]);
+		f->m.promote.promoted_ms = f->v.now_ms;
+		assert_true(settle(f, 10));
+		expect(f, i == 0 ? "1 (b)" : "1 (c)", "a", 0, i == 0 ? "b" : "c");
+		free(f);
+	}
+}
+
 /* A leader that took over finds the old promise and makes it its own before anything else. */
 static void test_priority_foreign(void **state)
 {
@@ -762,6 +784,7 @@ int main(void)
 		cmocka_unit_test(test_older_than_the_promise),
 		cmocka_unit_test(test_names),
 		cmocka_unit_test(test_priority_strict),
+		cmocka_unit_test(test_lost_leader_is_not_awaited),
 		cmocka_unit_test(test_priority_foreign),
 		cmocka_unit_test(test_conflict),
 		cmocka_unit_test(test_off),

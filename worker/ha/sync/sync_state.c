@@ -379,7 +379,8 @@ bool sync_lacks_standbys(const struct step *s)
 }
 
 /* Finds the healthy standbys in /sync that have not yet reconnected after a recent start, crash
- * recovery or promotion of this primary (X97). */
+ * recovery or promotion of this primary (X97). A lost leader is not among them, although its
+ * member key can still say "running": on Kubernetes that key does not expire. */
 static void find_reconnecting(const struct step *s, struct sync_state *st)
 {
 	int64_t since_ms = s->v->sql->connected_at_ms > s->m->promote.promoted_ms
@@ -394,7 +395,7 @@ static void find_reconnecting(const struct step *s, struct sync_state *st)
 	for (int i = 0; i < (int)st->name_count; i++) {
 		const struct member *m = sync_member_named(s, st->names[i]);
 		if (qset_has(&st->voters, i) && qset_has(&st->listed, i) && may_be_sync(s, m) &&
-			!streams_from_me(s, m))
+			!member_reports_leading(m) && !streams_from_me(s, m))
 			qset_add(&st->reconnecting, i);
 	}
 }
