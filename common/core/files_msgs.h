@@ -157,7 +157,8 @@ struct files_stat {
 	int64_t size;
 	int64_t mtime_us; /* since 1970 */
 	uint64_t inode;
-	uint32_t mode;	   /* type and permission bits; 0 = not there */
+	uint16_t mode;	   /* type and permission bits; 0 = not there */
+	uint16_t own;	   /* 1 = the file belongs to the agent's user */
 	int32_t sys_errno; /* why it could not be looked at; ENOENT = not there */
 };
 _Static_assert(sizeof(struct files_stat) == 32, "layout is the contract");

@@ -48,8 +48,9 @@ struct vip {
 	int64_t kept_until_ms; /* the same before this worker has read the DCS */
 	bool writing, releasing, told_served;
 	int64_t write_ms, sent_ms, sent_lease_ms; /* when the next write is due; of the last one */
-	int64_t unserved_ms; /* since when the pooler cannot serve; 0 = it can */
-	int64_t unfenced_until_ms; /* until when this member counts as the leader in maintenance mode */
+	int64_t unserved_ms;	   /* since when the pooler cannot serve; 0 = it can */
+	int64_t unfenced_until_ms; /* until when this member counts as the leader in maintenance
+				      mode */
 
 	int64_t seen_version, seen_ms; /* since when the key is unchanged; 0 = not read yet */
 	unsigned seen_epoch;

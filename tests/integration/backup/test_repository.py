@@ -133,6 +133,20 @@ def test_archiving_names_its_fault_and_passes_a_file_of_an_earlier_timeline(back
     b.operator.gone("archiving_fails")
 
 
+def test_a_segment_that_vanishes_is_archived_again_from_pg_wal(backups, work):
+    b = backups(n=1, ignore_slots=[{"name": "keeps_wal"}]).start()
+    n0, = b.c.members
+    n0.sql("SELECT pg_create_physical_replication_slot('keeps_wal', true)")
+    b.back_up()
+    lost, last = ("%s/repo/archive/it/*/*/%s-*" % (work, write_segment(b, value)) for value in (1, 2))
+    wait_archived(last)
+    os.unlink(glob.glob(lost)[0])
+    # A restart makes the primary read the repository before its ten minutes are over.
+    assert n0.post_when_free("/restart", bound=BOUND)[0] == 200
+    wait_archived(lost)
+    assert len(b.listed()["backups"]) == 1 and "archive_incomplete" not in b.ctl("events")
+
+
 def test_an_own_archive_command_is_not_blocked_by_an_earlier_timeline(backups, work):
     archive = work + "/archive"
     os.mkdir(archive)

@@ -288,6 +288,8 @@ def test_unlogged_tables_and_tls_files_are_named_before_they_do_harm(make, pki, 
     for how in (["n1"], ["--rolling"]):
         refused = op.run("restart", "--force", "it", *how)
         assert b"ssl_key_file has mode 0644" in refused.stdout + refused.stderr
+    os.chmod(key, 0o640)
+    assert b"ssl_key_file has mode 0640" in op.run("restart", "--force", "it", "n1").stdout
     os.chmod(key, 0)
     assert b"ssl_key_file cannot be opened: Permission denied" in op.run("restart", "--force", "it", "n1").stdout
     os.chmod(key, 0o600)

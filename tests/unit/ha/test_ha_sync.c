@@ -407,7 +407,8 @@ static void test_priority_strict(void **state)
 	free(f);
 }
 
-/* X97 keeps a standby in /sync while it reconnects, but not the leader that this member replaced. */
+/* X97 keeps a standby in /sync while it reconnects, but not the leader that this member replaced.
+ */
 static void test_lost_leader_is_not_awaited(void **state)
 {
 	(void)state;

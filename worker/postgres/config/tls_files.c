@@ -57,9 +57,9 @@ void seq_tls_files_step(struct co *co)
 				strerror(files[i].sys_errno));
 	}
 	/* The group may read a key that belongs to root. */
-	if ((files[0].mode & (S_IWGRP | S_IXGRP | S_IRWXO)) != 0)
+	if ((files[0].mode & ((files[0].own ? S_IRWXG : S_IWGRP | S_IXGRP) | S_IRWXO)) != 0)
 		CO_RETURN(co, false, "the file of %s has mode %04o instead of 0600", settings[0],
-			files[0].mode & 0777);
+			files[0].mode & 0777U);
 	/* A renewed file often belongs to root. */
 	for (s->at = 0; s->at < ARRAY_LEN(settings) && !co->cancelled; s->at++) {
 		co_sql(co, s->conn, open_sql, &settings[s->at], 1, WAIT_MS);

@@ -274,7 +274,8 @@ static enum err_code op_stat(
 		else
 			row = (struct files_stat){ .size = st.st_size,
 				.inode = st.st_ino,
-				.mode = st.st_mode,
+				.mode = (uint16_t)st.st_mode,
+				.own = st.st_uid == geteuid(),
 				.mtime_us = (int64_t)st.st_mtim.tv_sec * 1000000 +
 					    st.st_mtim.tv_nsec / 1000 };
 		buf_add(&out->data, &row, sizeof(row));
