@@ -10,9 +10,10 @@
 #include "ctl/operations.h"
 #include "ctl/other_site.h"
 
-#define PATCH_WAIT_MS	40000
-#define STATUS_WAIT_MS	5000
-#define LEADERLESS_TTLS 4
+#define PATCH_WAIT_MS	    40000
+#define STATUS_WAIT_MS	    5000
+#define LEADERLESS_TTLS	    4
+#define LOST_SITE_TIMELINES 10
 
 struct role_change {
 	struct ctl *c;
@@ -20,7 +21,8 @@ struct role_change {
 	const char *target;		/* role that the leader's member key says at the end */
 	bool demote;
 	bool to_other_site;    /* a demotion without options */
-	int64_t leaderless_ms; /* since when the promoted cluster has no leader; 0 = it has one */
+	bool other_site_lost;  /* it has servers that do not respond */
+	int64_t leaderless_ms; /* since when the cluster has no leader; 0 = it has one */
 };
 
 /* Role and state as a member publishes them; "" = not known. */
@@ -75,10 +77,28 @@ static const json_t *responsive(struct ctl *c, const struct view *v)
 	return NULL;
 }
 
+/* A lost site that returns promotes a member too. pg_rewind and the WAL archive cannot tell two
+ * timelines with the same ID apart, so the next IDs are left to that site. */
+static int64_t timeline_after_lost_site(const struct view *v)
+{
+	int64_t highest = 1;
+	size_t index;
+	json_t *m;
+	json_array_foreach(json_object_get(v->doc, "members"), index, m)
+	{
+		int64_t timeline = json_path_int(m, "timeline");
+		highest = timeline > highest && timeline <= UINT32_MAX ? timeline : highest;
+	}
+	return highest + LOST_SITE_TIMELINES + 1;
+}
+
 static void send_patch(const struct role_change *r, const struct view *v, json_t *standby)
 {
 	struct answer ans;
 	json_t *body = json_pack("{s:O}", "standby_cluster", standby);
+	if (r->other_site_lost)
+		(void)json_object_set_new(
+			body, "minimum_timeline", json_integer(timeline_after_lost_site(v)));
 	const json_t *to = v->leader[0] != '\0' ? member_find(v, v->leader) : responsive(r->c, v);
 	if (to == NULL && v->leader[0] == '\0')
 		fail("Failed to %s %s cluster: it has no leader, and no member responds", r->verb,
@@ -161,25 +181,33 @@ static int64_t timing_ms(const struct ctl *c, const struct view *v, const char *
 			   : source_timing_ms(c, key, default_s * 1000LL);
 }
 
-/* The leader race measures the members against /sync, /status and /history, which may describe the
- * data that the cluster had before it became a standby cluster. A manual failover does not. */
-static void find_leader(struct role_change *r, const struct view *v)
+/* For how long the cluster has had no leader. Ends the command if that is too long. */
+static int64_t leaderless_for_ms(struct role_change *r, const struct view *v)
 {
-	int64_t now_ms = clock_boot_ms(), ttl_ms = timing_ms(r->c, v, "ttl", DEFAULT_TTL_S);
+	int64_t now_ms = clock_boot_ms();
+	int64_t limit_ms = LEADERLESS_TTLS * timing_ms(r->c, v, "ttl", DEFAULT_TTL_S);
 	if (v->leader[0] != '\0' || r->leaderless_ms == 0) {
 		r->leaderless_ms = v->leader[0] != '\0' ? 0 : now_ms;
-		return;
+		return 0;
 	}
-	if (now_ms - r->leaderless_ms > LEADERLESS_TTLS * ttl_ms) {
+	if (now_ms - r->leaderless_ms > limit_ms) {
 		members_print(v, TABLE_PRETTY, false, false);
-		fail("standby_cluster was removed, but no member has become the leader within "
-		     "%lld s. A member may still be promoted later. For the cause, run: %s why",
-			(long long)(LEADERLESS_TTLS * ttl_ms / 1000), r->c->prog);
+		fail("standby_cluster was %s, but no member has become the leader within %lld s. "
+		     "A member may still %s later. For the cause, run: %s why",
+			r->demote ? "set" : "removed", (long long)(limit_ms / 1000),
+			r->demote ? "become the standby leader" : "be promoted", r->c->prog);
 	}
+	return now_ms - r->leaderless_ms;
+}
+
+/* The leader race measures the members against /sync, /status and /history, which may describe the
+ * data that the cluster had before it became a standby cluster. A manual failover does not. */
+static void find_leader(const struct role_change *r, const struct view *v, int64_t leaderless_ms)
+{
 	/* The members may wait one ttl for the last standby leader (X81). */
 	if (document_paused(v->config) ||
-		now_ms - r->leaderless_ms <
-			ttl_ms + timing_ms(r->c, v, "loop_wait", DEFAULT_LOOP_WAIT_S))
+		leaderless_ms < timing_ms(r->c, v, "ttl", DEFAULT_TTL_S) +
+					timing_ms(r->c, v, "loop_wait", DEFAULT_LOOP_WAIT_S))
 		return;
 	const json_t *best = most_advanced(r->c, v);
 	if (best == NULL)
@@ -197,12 +225,12 @@ static void find_leader(struct role_change *r, const struct view *v)
 	answer_done(&ans);
 }
 
-static void check_other_site(const struct role_change *r, const struct view *v)
+static void check_other_site(struct role_change *r, const struct view *v)
 {
 	if (r->to_other_site)
 		other_site_check_demotion(r->c, v);
 	if (!r->demote)
-		other_site_check_promotion(r->c, v);
+		r->other_site_lost = other_site_check_promotion(r->c, v);
 }
 
 static void change_role(struct role_change *r, const struct args *a, json_t *standby)
@@ -240,8 +268,9 @@ static void change_role(struct role_change *r, const struct args *a, json_t *sta
 		source_done(&v);
 		source_read(r->c, scope, &v);
 		done = progress(r, &v, old_leader);
+		int64_t leaderless_ms = leaderless_for_ms(r, &v);
 		if (!done && !r->demote)
-			find_leader(r, &v);
+			find_leader(r, &v, leaderless_ms);
 		if (!done)
 			watch_sleep(1, &at_us);
 	}

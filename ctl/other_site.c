@@ -227,7 +227,7 @@ static void print_outcome(const json_t *tree, const struct site *s)
 		       "promotion.\n");
 }
 
-void other_site_check_promotion(struct ctl *c, const struct view *v)
+bool other_site_check_promotion(struct ctl *c, const struct view *v)
 {
 	json_auto_t *tree = node_configuration(c, v->scope);
 	if (json_path(tree, "raft.site") == NULL) {
@@ -236,7 +236,7 @@ void other_site_check_promotion(struct ctl *c, const struct view *v)
 			printf("Warning: the other site is not checked, because it is not linked, "
 			       "or "
 			       "this user cannot read the node's files.\n");
-		return;
+		return false;
 	}
 	for (struct wait w = wait_begin(CATCH_UP_MS, POLL_MS);;) {
 		AUTO(buf) obstacle = BUF_INIT(2 * TEXT_BYTES);
@@ -250,7 +250,7 @@ void other_site_check_promotion(struct ctl *c, const struct view *v)
 		find_obstacle(tree, v, &s, &obstacle);
 		if (obstacle.len == 0) {
 			print_outcome(tree, &s);
-			return;
+			return s.silent.len > 0;
 		}
 		if (!wait_more(&w))
 			fail("%s", buf_str(&obstacle));

@@ -407,6 +407,7 @@ enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_
 	s.max_timelines_history = (int)within(
 		(double)get_int(doc, "max_timelines_history", DEFAULT_MAX_TIMELINES_HISTORY),
 		INT32_MAX);
+	s.minimum_timeline = get_int(doc, "minimum_timeline", 0);
 	s.check_timeline = dynamic_bool(doc, "check_timeline", false);
 	primary_timeouts(doc, loud, &s);
 	sync_settings(doc, &s);

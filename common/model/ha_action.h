@@ -126,7 +126,6 @@ struct ha_task_args {
 		/* TASK_PROMOTE */
 		struct {
 			uint64_t lsn_limit; /* no promotion past this LSN; 0 = no limit (X44) */
-			int64_t taken_tli;  /* the highest timeline ID that is in use (X80) */
 		} promote;
 		/* TASK_DEMOTE; the names of the action are the members that may take over. */
 		struct {

@@ -25,6 +25,7 @@ struct settings {
 	int64_t ttl_ms, loop_wait_ms, retry_timeout_ms;
 	int64_t maximum_lag_on_failover; /* bytes */
 	int64_t maximum_lag_on_syncnode; /* bytes; <= 0 off */
+	int64_t minimum_timeline;	 /* the lowest ID that a promotion may give its timeline */
 	int max_timelines_history;	 /* 0 = all */
 	bool check_timeline;
 	int64_t primary_start_timeout_ms; /* 0 = fail over at once */

@@ -16,7 +16,7 @@ build=${BUILD:-build/release}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 tar -cf - --exclude=./build --exclude=./.git . | tar -xf - -C "$work"
-mkdir -p "$work/original" && cp -a --parents worker/ha supervisor "$work/original"
+mkdir -p "$work/original" && cp -a --parents worker/ha supervisor common/model "$work/original"
 mkdir -p "$work/build" && [ -d "$build" ] && cp -a "$build" "$work/build/"
 
 table() {
@@ -172,7 +172,7 @@ sync: strict mode waits for an answered renewal (X63) | worker/ha/sync/sync.c | 
 sync: the wait for a first standby outlasts the DCS (X97) | worker/ha/lease/dcs_outage.c | 	sync_end_first_wait(s); | 	(void)0;
 ~ crash: the same number is the same timeline (X43) | worker/ha/repair/rewind.c | bool twin = s->m->rewind.twin && s->m->rewind.state == REWIND_CHECK; | bool twin = false;
 ~ crash: a copy of a leader that is not promoted is begun (X65) | worker/ha/repair/rewind.c | if (failed || !rewind_source_is_primary(s) || !cluster_init_valid(s->c)) | if (false)
-promote: a number that others took is given again (X80) | worker/ha/leader/leader.c | a->task.promote.taken_tli = cluster_known_timeline(s->c); | a->task.promote.taken_tli = 0;
+promote: a number that others took is given again (X80) | common/model/cluster.c | return cluster_known_timeline(&others); | return 0;
 race: the last leader is not waited for (X81) | worker/ha/election/race.c | if (last_leader_awaited(s)) | if (false)
 race: the last leader is waited for without end (X81) | worker/ha/election/last_leader.c | if (now_ms >= until_ms) | if (false)
 ~ crash: a diverged member is not shown (X82) | worker/ha/repair/divergence.c | timeline_diverged(s, NULL) && | false &&

@@ -507,10 +507,7 @@ static void take_arguments(struct sim_task *t, const struct ha_task_args *args)
 		target = args->start.target;
 		t->role = args->start.role;
 		break;
-	case TASK_PROMOTE:
-		t->lsn_limit = args->promote.lsn_limit;
-		t->taken_tli = args->promote.taken_tli;
-		break;
+	case TASK_PROMOTE: t->lsn_limit = args->promote.lsn_limit; break;
 	default: break;
 	}
 	t->target = (int8_t)(target[0] ? remote_target(target) : -1);

@@ -66,7 +66,8 @@ def test_reinit_of_a_cluster_that_has_the_timeline_id_of_the_remote(sites):
     a.members[0].sql("INSERT INTO t VALUES (9)")
     Ctl(a).ok("switchover", "--candidate", "n1", "--force")
     wait_until(remote.is_primary, 60, "the remote cluster has a timeline 2 of its own")
-    ctl.ok("edit-config", "--force", "-s", "standby_cluster.host=127.0.0.1", "-s", "standby_cluster.port=%d" % remote.pg)
+    done = ctl.run("demote-cluster", "--force", "--host", "127.0.0.1", "--port", str(remote.pg))
+    assert done.returncode == 1 and b"standby_cluster was set, but no member has become the leader" in done.stderr
     wait_until(lambda: all("rule=X43" in m.proc.text() for m in b.members) and b.store.get("leader") is None, 90, "no member can lead", 0.5)
     assert "Success" in ctl.ok("reinit", "it", "n1", "--force")
     wait_until(lambda: b.store.get("leader") == "n1" and has(b.members[1], 9) and "Standby Leader" in ctl.ok("list"), 90, "n1 leads", 0.5)

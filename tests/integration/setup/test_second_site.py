@@ -1,11 +1,13 @@
 """pgregent init --standby-of: a second site that streams through changes at both sites, and exchanges roles with the first."""
 import json
+import os
+import re
 import subprocess
 
 import pytest
 
-from basics.util import wait_until
-from namespaces.machines import CONFIG, STATE, create_application, insert, machines_on_bridge, token_in, wait_cluster
+from basics.util import give_to_pg_user, wait_until
+from namespaces.machines import CONFIG, STATE, connect, create_application, insert, machines_on_bridge, token_in, wait_cluster
 
 pytestmark = pytest.mark.root
 
@@ -13,6 +15,12 @@ pytestmark = pytest.mark.root
 def wait_standby_site(site):
     wanted = sorted([("Standby Leader", "streaming")] + [("Replica", "streaming")] * (len(site) - 1))
     wait_until(lambda: sorted(site[0].members().values()) == wanted, 120, lambda: site[0].run("pgregentctl", "status").stdout, every=1)
+
+
+def wait_single_node_ok(m):
+    def status():
+        return m.run("pgregentctl", "status").stdout
+    wait_until(lambda: re.findall(r"condition=(\w+)", status()) == ["no_automatic_failover"], 60, status, every=1)
 
 
 class Writes:
@@ -126,6 +134,56 @@ def test_renewal_a_lagging_site_and_a_lost_site(work):
         assert "Warning: could not ask 10.78.0.1" in second.ok("pgregentctl", "promote-cluster", "--force")
         writes.reach([second], [])
         assert rows(second) == writes.count
+
+
+def test_a_lost_site_with_backups_and_poolers_returns_and_moves(work):
+    repositories = [work + "/first-repository", work + "/second-repository"]
+    for repository in repositories:
+        os.mkdir(repository)
+        give_to_pg_user(repository)
+    with machines_on_bridge(work, 2) as (first, second):
+        token, writes = first.init_cluster("--pooler", "--backup", repositories[0]), Writes()
+        create_application(wait_cluster([first]))
+        second.init_cluster("--standby-of", token, "--pooler")
+        wait_standby_site([second])
+        second.ok("pgregent", "set", "--backup", repositories[1])
+        wait_until(lambda: "archive_mode" in second.run("pgregentctl", "status").stdout, 30, "a restart is pending", every=0.5)
+        second.ok("pgregentctl", "restart", "site2", "--pending", "--force")
+        writes.reach([first], [second])
+        wait_single_node_ok(second)
+
+        # Only the first site gets this commit.
+        second.power_off()
+        assert insert([first], 100)
+        first.power_off()
+        second.reboot()
+        wait_until(lambda: second.members().get("node2", [""])[0] == "Standby Leader" and rows(second), 90, "the second site is back", every=1)
+        second.ok("pgregentctl", "promote-cluster", "--force")
+        writes.reach([second], [])
+        second.ok("pgregentctl", "backup", "now")
+        assert "Recoverable from" in second.ok("pgregentctl", "backup", "list")
+
+        first.reboot()
+        wait_until(lambda: insert([first], 100), 90, "the lost site has a primary again", every=0.5)
+        assert [m.sql("SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)") for m in (first, second)] == ["00000002", "0000000C"]
+        first.ok("pgregentctl", "demote-cluster", "--force")
+        wait_standby_site([first])
+        writes.reach([second], [first])
+        assert first.sql("SELECT count(*) FROM t WHERE n = 100") == "0"
+
+        first.power_off()
+        first.address = "10.78.0.11"
+        first.power_on()
+        first.start("pgregent", "move")
+        writes.reach([second], [first])
+        wait_standby_site([first])
+        exchange([second], [first])
+        writes.reach([first], [second])
+        with connect([first], port=6432) as pooled:
+            pooled.cursor().execute("INSERT INTO t VALUES (1)")
+        first.ok("pgregentctl", "backup", "now")
+        for m in (first, second):
+            wait_single_node_ok(m)
 
 
 def test_a_site_without_its_dcs_is_not_a_standby(work):

@@ -185,7 +185,7 @@ static void test_status_far_beyond(void **state)
 	f->c.status_timeline = 4000000;
 	fx_run(f);
 	fx_expect_task(f, TASK_PROMOTE);
-	assert_int_equal(fx_task(f)->task.promote.taken_tli, 1);
+	assert_int_equal(cluster_known_timeline(&f->c), 1);
 	assert_non_null(strstr(f->notes, "ignoring timeline 4000000"));
 	free(f);
 }
@@ -246,8 +246,7 @@ static void test_wait(void **state)
 	f->v.now_ms += 1;
 	fx_run(f);
 	fx_expect_task(f, TASK_PROMOTE);
-	assert_int_equal(
-		fx_task(f)->task.promote.taken_tli, 2); /* the number that is passed over */
+	assert_int_equal(cluster_known_timeline(&f->c), 2); /* the number that is passed over */
 	assert_non_null(
 		strstr(f->notes, "promoting without timeline 2 from 0/3E8 on, which b wrote"));
 	assert_non_null(strstr(f->m.timeline.reason, "given up: timeline 2 from 0/3E8 on, of b"));

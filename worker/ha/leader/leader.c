@@ -208,9 +208,8 @@ static bool promote_now(struct step *s)
 	a->task.promote.lsn_limit = race_timeline_end(s);
 	/* Give the new timeline an unused ID, as pg_rewind and standbys confuse timelines that
 	 * share one. PostgreSQL picks the first ID without a history file. So the task creates such
-	 * files for all IDs up to taken_tli, and reserves its own ID in the DCS (X80). */
-	a->task.promote.taken_tli = cluster_known_timeline(s->c);
-	if (s->c->status_timeline > a->task.promote.taken_tli)
+	 * files for all IDs that are in use, and reserves its own ID in the DCS (X80). */
+	if (s->c->status_timeline > cluster_known_timeline(s->c))
 		plan_note(s, HA_LOG_WARNING,
 			"ignoring timeline %lld in /status: it is far higher than all other "
 			"timeline IDs rule=X80",

@@ -11,7 +11,8 @@
 #include "worker/ha/lease/keeper_state.h"
 #include "worker/postgres/operations/control.h"
 
-#define CLAIM_MS 3000 /* the store has that long to take the number of a timeline */
+#define SKIPPED_MAX 64
+#define CLAIM_MS    3000 /* the store has that long to take the number of a timeline */
 
 static void put_at_least(const struct server *srv, json_t *status, int64_t least_tli)
 {
@@ -63,12 +64,24 @@ static void on_claimed(const struct dcs_event *e, void *arg)
 					   : "no answer");
 }
 
+/* Another cluster may use the IDs below minimum_timeline. Each skipped ID costs a file, so a
+ * mistyped value is not followed all the way. */
+static int64_t with_minimum(const struct server *srv, int64_t taken)
+{
+	int64_t minimum = srv->g->set.minimum_timeline;
+	taken = max64(taken, srv->probe.facts.timeline);
+	if (minimum <= taken)
+		return taken;
+	return minimum - 1 < taken + SKIPPED_MAX ? minimum - 1 : taken + SKIPPED_MAX;
+}
+
 /* Tries that end before the promote file follow each other by the second. While nobody else can
  * have taken the key they go on with one number. */
 int64_t timeline_taken(const struct server *srv)
 {
 	bool mine = srv->claim_unused && srv->claim_epoch == srv->store->keeper.epoch;
-	return cluster_taken_by_others(srv->store->c, mine ? srv->claimed_tli : 0);
+	return with_minimum(
+		srv, cluster_taken_by_others(srv->store->c, mine ? srv->claimed_tli : 0));
 }
 
 /* The stored /status with tli reserved. The caller frees it; NULL = no memory. */
@@ -135,8 +148,7 @@ void timeline_claim_with_key(struct server *srv)
 {
 	if (!promotion_follows(srv))
 		return;
-	srv->tli_with_key =
-		max64(cluster_known_timeline(srv->store->c), srv->probe.facts.timeline) + 1;
+	srv->tli_with_key = with_minimum(srv, cluster_known_timeline(srv->store->c)) + 1;
 	AUTO_FREE char *text = status_with_claim(srv, srv->tli_with_key);
 	if (text != NULL)
 		store_claim_with_acquire(srv->store, text, on_claimed_with_key, srv);
