@@ -86,6 +86,11 @@ sim-mutations: ## break each HA rule, and see whether the simulator notices
 	@$(MAKE) --no-print-directory SAN=0 sim-bin
 	@tests/sim/mutations.sh $(N_HISTORIES)
 
+model: ## check the Promela model of the short lease with Spin; STEP=NAME shows why that step is needed
+	@tests/deps-install.sh spin
+	@tests/model/check.sh $(STEP)
+.PHONY: model
+
 # The life of a cluster on each version; VERSIONS="17" and ETCDS="" for some of them.
 integration-versions: ## a cluster on other versions of PostgreSQL and etcd; VERSIONS="17"
 	@$(MAKE) --no-print-directory SAN=1 all integration-bins $(VERSIONS:%=$(DEBS)/pg%.ready) $(ETCDS:%=$(DEBS)/etcd%.ready)

@@ -86,12 +86,13 @@ test)
 	;;
 full)
 	GUARD_SEARCH_DEPTH=10 tests_of_a_release 4500 integration-debs-full
+	step model "${make[@]}" model
 	step "integration tests" tests/run/integration.sh
 	;;
 nightly)
 	GUARD_SEARCH_DEPTH=11 UNIT_TIMEOUT=3600 tests_of_a_release 4500 integration-debs-full
 	step "integration tests" tests/run/integration.sh
-	for target in integration-versions integration-stores-all "sim-nightly N=100000" sim-mutations guard-mutations guard-bound \
+	for target in model integration-versions integration-stores-all "sim-nightly N=100000" sim-mutations guard-mutations guard-bound \
 		"fuzz SECONDS=120" chaos chaos-faults chaos-network life-regressions "life LIVES=10" \
 		docker-test deb-test rpm-test el9-test observe-test; do
 		# shellcheck disable=SC2086
