@@ -188,8 +188,22 @@ COMPAT     ?= 0
 install: install-programs $(B)/man/pgregent.8 ## programs, units and manual, below PREFIX
 	@DESTDIR=$(DESTDIR) PREFIX=$(PREFIX) SYSCONFDIR=$(SYSCONFDIR) UNITDIR=$(UNITDIR) ZSHDIR=$(ZSHDIR) COMPAT=$(COMPAT) conf/packaging/install.sh $(B)/man
 
+# The server module of protect_commits is built for one major version of PostgreSQL.
+PG_CONFIG  ?= pg_config
+MODULE_DIR ?= build/module/$(shell $(PG_CONFIG) --version | sed -E 's/^PostgreSQL ([0-9]+).*/\1/')
+pgxs = @test -e "$(or $(includedir_server),$$($(PG_CONFIG) --includedir-server))/postgres.h" || \
+		{ echo "PG_CONFIG=$(PG_CONFIG): the headers of that server are not installed (Debian: postgresql-server-dev-VERSION)" >&2; exit 1; }; \
+	mkdir -p $(MODULE_DIR) && $(MAKE) --no-print-directory -s -C $(MODULE_DIR) -f $(CURDIR)/worker/programs/module/Makefile PG_CONFIG=$(PG_CONFIG) $(1)
+module: ## the server module for protect_commits; PG_CONFIG=PATH chooses the version of PostgreSQL
+	+$(call pgxs,all)
+install-module: ## install that module into PostgreSQL's directory
+	+$(call pgxs,install DESTDIR=$(DESTDIR))
+
 deb: ## Debian packages, in build/deb
 	@conf/packaging/debian/build.sh $(VERSION)
+
+deb-module: ## the Debian package of the server module, in build/deb-module; PG_MAJOR=15
+	@conf/packaging/debian-module/build.sh $(VERSION) $(PG_MAJOR)
 
 rpm: ## RPM packages, in build/rpm; BUILT=DIR packages the programs that DIR already has
 	@ZOOKEEPER=$(ZOOKEEPER) BUILT=$(BUILT) conf/packaging/rpm/build.sh $(VERSION)
@@ -212,7 +226,7 @@ help: ## this list
 	@awk '/^## / {printf "%s%s\n", n++ ? "\n" : "", substr($$0, 4)} /^[a-z-]+:.* ## / {what = $$0; sub(/.* ## /, "", what); \
 		sub(/:.*/, ""); printf "  %-24s%s\n", $$0, what}' $(filter-out %.d,$(MAKEFILE_LIST))
 
-.PHONY: all demo install install-programs deb rpm dist site clean help packages
+.PHONY: all demo install install-programs module install-module deb deb-module rpm dist site clean help packages
 
 # The container image and the Debian package are built from a tree without tests.
 -include tests/tests.mk

@@ -180,7 +180,8 @@ void view_facts(struct view *v, int64_t now_ms, const json_t *query, struct heal
 	}
 	const json_t *member = view_doc(v, DOC_MEMBER);
 	f.diverged = json_is_true(json_object_get(member, "diverged")) ||
-		     json_is_true(json_object_get(member, "broken"));
+		     json_is_true(json_object_get(member, "broken")) ||
+		     json_is_true(json_object_get(member, "refuses_clients"));
 	const json_t *tags = json_object_get(member, "filter_tags");
 	f.filter_tags = tags != NULL ? tags : json_object_get(member, "tags");
 	*out = f;

@@ -42,8 +42,20 @@ RUN sed -i 's/^passwd:.*/passwd: files extrausers/; s/^group:.*/group: files ext
 	&& mkdir -p /home/postgres/pgdata /run/postgresql && chown -R postgres:0 /home/postgres && chmod -R g=u /home/postgres \
 	&& chmod 1777 /run /run/postgresql
 
+# The server module of protect_commits, for each version that can have it.
+FROM postgres AS module
+ARG PG_MAJOR=15
+ARG PG_NEXT=""
+WORKDIR /src
+COPY Makefile ./
+COPY worker/programs/module worker/programs/module
+RUN apt-get update -q && mkdir /out && for v in $PG_MAJOR $PG_NEXT; do [ "$v" -ge 14 ] || continue; \
+	DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends gcc libc6-dev make libkrb5-dev "postgresql-server-dev-$v" \
+	&& make install-module PG_CONFIG="/usr/lib/postgresql/$v/bin/pg_config" DESTDIR=/out || exit 1; done
+
 FROM postgres
 ARG PACKAGES=""
+COPY --from=module /out/ /
 COPY --from=build /out/packages /usr/local/lib/pgregent/
 # ZooKeeper's library is loaded when that is the store; etcd is started when the members bring theirs along (section raft),
 # and PgBouncer with a section pooler.

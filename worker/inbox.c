@@ -289,6 +289,7 @@ void inbox_open(struct worker *w)
 		.server = &w->server,
 		.requests = &w->requests,
 		.conditions = &w->explain.conditions,
+		.has_commit_module = &w->explain.vitals.has_commit_module,
 		.etcd_nodes = &w->etcd_nodes,
 		.view = &w->view };
 }

@@ -4,10 +4,12 @@
 #include <stdint.h>
 #include <string.h>
 
+#include "common/config/dynamic.h"
 #include "common/config/params.h"
 #include "common/config/show.h"
 #include "common/core/limits.h"
 #include "common/ext/json.h"
+#include "common/model/commit_module.h"
 
 /* The worker renews the lease in the same loop. PostgreSQL has about 400 parameters. */
 #define PARAMETERS_MAX 1000
@@ -61,4 +63,24 @@ void change_check_parameters(const json_t *before, const json_t *after, struct b
 		buf_add_shown(out, buf_str(&objection));
 		buf_adds(out, "\n");
 	}
+}
+
+enum err_code change_check_members(
+	const json_t *before, const json_t *after, const struct cluster *c, struct err *err)
+{
+	AUTO(buf) names = BUF_INIT(LIMIT_MEMBERS * (LIMIT_NAME + 2));
+	if (dynamic_bool(before, COMMIT_MODULE_SETTING, false) ||
+		!dynamic_bool(after, COMMIT_MODULE_SETTING, false))
+		return ERR_OK;
+	for (unsigned i = 0; i < c->member_count; i++) {
+		if (!c->members[i].has_commit_module)
+			buf_addf(&names, "%s%s", names.len > 0 ? ", " : "", c->members[i].name);
+	}
+	if (names.len == 0)
+		return ERR_OK;
+	return err_set(err, ERR_STATE, 0,
+		COMMIT_MODULE_SETTING " needs PostgreSQL %d or later and the module " COMMIT_MODULE
+				      " on each member. Install it, run pgregentctl status, and "
+				      "try again. It is not reported by: %s",
+		COMMIT_MODULE_MAJOR_MIN, buf_str(&names));
 }

@@ -5,6 +5,7 @@
 
 #include "common/core/buf.h"
 #include "common/core/err.h"
+#include "common/model/cluster.h"
 
 /* The bytes that count against LIMIT_DYNAMIC: compact JSON without the key "pause", so that every
  * cluster can be paused. SIZE_MAX: out of memory. */
@@ -13,6 +14,10 @@ size_t change_size(const json_t *config);
  * may be larger already, and may change as long as it does not grow. before may be NULL. */
 MUST_USE enum err_code change_check_size(
 	const json_t *before, const json_t *after, struct err *err);
+/* ERR_STATE if the change turns protect_commits on, and a member is not known to have the module.
+ * Its PostgreSQL would not start again. */
+MUST_USE enum err_code change_check_members(
+	const json_t *before, const json_t *after, const struct cluster *c, struct err *err);
 /* Adds a line for each changed parameter that every supported PostgreSQL rejects, until out is
  * full. before may be NULL. */
 void change_check_parameters(const json_t *before, const json_t *after, struct buf *out);

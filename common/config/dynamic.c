@@ -13,6 +13,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/ext/stop_keys.h"
+#include "common/model/commit_module.h"
 #include "common/model/defaults.h"
 
 bool dynamic_bool(const json_t *map, const char *key, bool def)
@@ -408,6 +409,7 @@ enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_
 		(double)get_int(doc, "max_timelines_history", DEFAULT_MAX_TIMELINES_HISTORY),
 		INT32_MAX);
 	s.minimum_timeline = get_int(doc, "minimum_timeline", 0);
+	s.protect_commits = dynamic_bool(doc, COMMIT_MODULE_SETTING, false);
 	s.check_timeline = dynamic_bool(doc, "check_timeline", false);
 	primary_timeouts(doc, loud, &s);
 	sync_settings(doc, &s);

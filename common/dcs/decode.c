@@ -493,6 +493,7 @@ static void decode_member(struct member *m, const char *name, const struct dcs_k
 	m->is_pgregent = json_object_get(v, "pgregent") != NULL;
 	m->is_patroni = !m->is_pgregent && (m->conn_url[0] != '\0' || m->api_url[0] != '\0');
 	m->pooler_port = (uint16_t)json_path_int(v, "pooler_port");
+	m->has_commit_module = json_is_true(json_object_get(v, "commit_module"));
 	m->has_pooler = json_is_true(json_object_get(v, "pooler"));
 	m->reports_switchover = json_is_boolean(json_object_get(v, "switchover_seen"));
 	m->switchover_seen = json_is_true(json_object_get(v, "switchover_seen"));

@@ -7,14 +7,15 @@
 PGconn *sql_open(const char *conninfo, const struct sql_word *words)
 {
 	/* libpq takes the last value of a word, and expands only the first dbname. While a client
-	 * only waits for a result, tcp_user_timeout needs keepalives to find a dead server. */
-	const char *keys[SQL_WORDS_MAX + 6] = { "connect_timeout", "tcp_user_timeout",
-		"keepalives_idle", "keepalives_interval", "dbname" };
-	const char *values[SQL_WORDS_MAX + 6] = { getenv("PGCONNECT_TIMEOUT") == NULL ? "10" : NULL,
-		"30000", "10", "5", conninfo };
+	 * only waits for a result, tcp_user_timeout needs keepalives to find a dead server. With
+	 * protect_commits, the name admits the session while applications are refused. */
+	const char *keys[SQL_WORDS_MAX + 7] = { "connect_timeout", "tcp_user_timeout",
+		"keepalives_idle", "keepalives_interval", "fallback_application_name", "dbname" };
+	const char *values[SQL_WORDS_MAX + 7] = { getenv("PGCONNECT_TIMEOUT") == NULL ? "10" : NULL,
+		"30000", "10", "5", "pgregent", conninfo };
 	for (unsigned i = 0; i < SQL_WORDS_MAX && words[i].key != NULL; i++) {
-		keys[5 + i] = words[i].key;
-		values[5 + i] = words[i].value;
+		keys[6 + i] = words[i].key;
+		values[6 + i] = words[i].value;
 	}
 	return PQconnectdbParams(keys, values, conninfo != NULL && conninfo[0] != '\0');
 }

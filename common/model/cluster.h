@@ -39,8 +39,9 @@ struct member {
 	bool knows_stop, stopped;
 	bool is_pgregent; /* the field "pgregent" is there: low ttl allowed */
 	bool is_patroni;  /* looks like a running Patroni: it has an address, and no such field */
-	uint16_t pooler_port; /* for writes, on the host of conn_url; 0 = none */
-	bool has_pooler;      /* a PgBouncer of its agent runs, and is paused for a planned stop */
+	uint16_t pooler_port;	/* for writes, on the host of conn_url; 0 = none */
+	bool has_commit_module; /* its PostgreSQL could load the module of protect_commits */
+	bool has_pooler; /* a PgBouncer of its agent runs, and is paused for a planned stop */
 	struct tags tags;
 	/* The field "switchover_seen" is there, and its value: the member has read the switchover
 	 * request in /failover, and can write to the DCS (X50). */

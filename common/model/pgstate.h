@@ -143,6 +143,7 @@ struct pg_sql {
 	 * Until that scan has finished, the standby may have more WAL than these LSNs say. */
 	bool wal_end_unknown;
 	bool replay_paused;
+	bool refuses_clients; /* protect_commits: other servers may lack the end of its WAL */
 	/* The settings in effect that a standby needs at least as high as its primary. */
 	struct {
 		int32_t max_connections, max_prepared_xacts, max_locks_per_xact,

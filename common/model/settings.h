@@ -40,6 +40,7 @@ struct settings {
 	bool sync_strict;
 	int sync_node_count; /* >= 1 */
 	bool failsafe_mode;
+	bool protect_commits; /* PostgreSQL loads the server module */
 	bool pause, pause_enforce;
 	/* pgregentctl stop was run for the whole cluster, and for this member by its name. */
 	bool stopped_cluster, stopped_member;

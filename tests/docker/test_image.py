@@ -100,3 +100,10 @@ def test_reaps_orphans(box):
         return b.execute("sh", "-c", "cat /proc/[0-9]*/stat 2>/dev/null | grep -c ') Z ' || true")
     rig.wait_for("no dead process is left", 10, lambda: left() == "0")
     assert "Leader" in b.execute("pgregentctl", "list")
+
+
+def test_has_the_server_module(box):
+    b = box("module")
+    b.wait_leader()
+    rig.wait_for("the member reports the module", 60, lambda: "Configuration changed" in b.execute(
+        "sh", "-c", "pgregentctl status; pgregentctl edit-config --force --set protect_commits=on; true"), every=1)

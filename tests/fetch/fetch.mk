@@ -65,3 +65,23 @@ build/released-optimized/%.ready:
 	@tests/fetch/build-released.sh $* build/released-optimized/$* --optimize
 	@[ -e build/released-optimized/$*.unavailable ] || touch $@
 .PHONY: integration-debs integration-debs-full integration-released
+# The server module, for the installed PostgreSQL and for the versions that tests upgrade to. Debian's package of the headers would
+# install a compiler for JIT, so it is only unpacked.
+MODULE_FILES  := $(wildcard worker/programs/module/*)
+INSTALLED_PG  := $(shell ls /usr/lib/postgresql 2>/dev/null | sort -n | tail -n 1)
+SUITE_OF_PG    = $(or $(firstword $(DEBS_pg$(1))),$(shell . /etc/os-release && echo $$VERSION_CODENAME))
+$(DEBS)/headers%/ready:
+	@mkdir -p $(DEBS)
+	@tests/fetch/unpack-deb.sh $(call SUITE_OF_PG,$*) $(@D) postgresql-server-dev-$* krb5-multidev comerr-dev >$(@D).log 2>&1 || \
+		{ tail -n 20 $(@D).log >&2; exit 1; }
+	@touch $@
+build/module/%/pgregent_commits.so: $(DEBS)/headers%/ready $(MODULE_FILES)
+	@tests/fetch/build-module.sh $*
+integration-debs: build/module/$(INSTALLED_PG)/pgregent_commits.so
+integration-debs-full: build/module/17/pgregent_commits.so build/module/18/pgregent_commits.so
+build/module/17/pgregent_commits.so: | $(DEBS)/pg17.ready
+build/module/18/pgregent_commits.so: | $(DEBS)/pg18.ready
+build/module/19/pgregent_commits.so: | $(DEBS)/pg19.ready
+# conda-forge's packages have their headers.
+$(patsubst %,build/module/%/pgregent_commits.so,14 16): build/module/%/pgregent_commits.so: $(DEBS)/pg%.ready $(MODULE_FILES)
+	@tests/fetch/build-module.sh $*

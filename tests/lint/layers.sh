@@ -30,6 +30,7 @@ allowed() { # file -> regular expressions, separated by spaces, for the start of
 		;;
 	worker/ha/*) echo "$pure worker/ha/" ;;
 	worker/programs/files/*) echo "common/core/ common/model/ worker/programs/files/" ;;
+	worker/programs/module/*) echo "worker/programs/module/" ;;
 	worker/programs/vip/*) echo "common/core/ worker/programs/vip/" ;;
 	worker/programs/step/*) echo "common/ worker/programs/(files|step)/" ;;
 	worker/programs/pg_upgrade/*) echo "common/ worker/programs/(files|step|pg_upgrade)/" ;;

@@ -77,6 +77,20 @@ static void detect_stalled_standby(struct explain *ex)
 	}
 }
 
+static void detect_commit_protection(struct explain *ex, bool leads)
+{
+	const struct pg_sql *f = &ex->server->probe.facts;
+	if (f->valid && f->refuses_clients && !f->in_recovery)
+		condition_holds(&ex->conditions, CONDITION_LEADER_AWAITS_STANDBYS,
+			.setting = f->synchronous_standby_names);
+	else if (f->valid && f->refuses_clients && (!leads || ex->g->set.standby_cluster))
+		condition_holds(
+			&ex->conditions, CONDITION_FORMER_PRIMARY_AWAITS_LEADER, .count = 0);
+	if (f->valid && ex->g->set.protect_commits && ex->vitals.sample != NULL &&
+		!ex->vitals.has_commit_module)
+		condition_holds(&ex->conditions, CONDITION_COMMIT_MODULE_MISSING, .count = 0);
+}
+
 static void detect_wrong_ignore(struct explain *ex)
 {
 	const json_t *names = json_object_get(ex->g->dynamic, "ignore_conditions");
@@ -120,6 +134,7 @@ void detect_service(struct explain *ex)
 	detect_inodes(ex);
 	detect_unconfirmed_wal(ex);
 	detect_stalled_standby(ex);
+	detect_commit_protection(ex, leads);
 	detect_wrong_ignore(ex);
 }
 

@@ -40,8 +40,9 @@ struct race_notes {
 
 /* A sample of PostgreSQL's statistics that no HA decision needs (vitals.c). */
 struct vitals {
-	json_t *sample;	  /* owned; NULL = none of the running postmaster */
-	json_t *activity; /* the same for the query of activity.c */
+	bool has_commit_module; /* PostgreSQL could load it */
+	json_t *sample;		/* owned; NULL = none of the running postmaster */
+	json_t *activity;	/* the same for the query of activity.c */
 	int64_t sampled_ms, asked_ms;
 	int64_t checkpointer_pid, crashed_ms, crashes; /* of backends, in close succession */
 	uint64_t checkpointer_generation;

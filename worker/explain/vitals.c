@@ -4,6 +4,7 @@
 #include "common/config/backup.h"
 #include "common/core/clock.h"
 #include "common/ext/json.h"
+#include "common/model/commit_module.h"
 #include "worker/explain/explain.h"
 #include "worker/server/backup/archive_queue.h"
 #include "worker/server/backup/backup.h"
@@ -51,6 +52,13 @@ static const char query[] =
 	" AND pg_catalog.lower(s.name) = pg_catalog.lower(f.name)) AND f.sourcefile IS NOT NULL"
 	" LIMIT 1))";
 
+/* A query of its own, because it fails for a directory that PostgreSQL cannot read. */
+static const char module_query[] =
+	"SELECT FROM pg_catalog.pg_config c, pg_catalog.unnest(pg_catalog.string_to_array("
+	"pg_catalog.current_setting('dynamic_library_path'), ':')) d WHERE c.name = 'PKGLIBDIR'"
+	" AND (pg_catalog.pg_stat_file(pg_catalog.replace(d, '$libdir', c.setting)"
+	" || '/" COMMIT_MODULE ".so', true)).size > 0";
+
 static json_t *sample_of(
 	struct vitals *v, enum pgc_failure f, const PGresult *res, const char *text)
 {
@@ -63,20 +71,35 @@ static json_t *sample_of(
 		       : NULL;
 }
 
-static void end_sampling(struct explain *ex, json_t *activity)
+static void end_sampling(struct explain *ex)
 {
 	ex->vitals.runs = false;
-	ex->vitals.error_logged &= activity == NULL;
-	activity_take(ex, activity);
 	explain_checked(ex);
+}
+
+static void on_module(struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
+{
+	struct explain *ex = arg;
+	(void)c;
+	(void)text;
+	if (f == PGC_OK && ex->vitals.has_commit_module != (PQntuples(res) > 0)) {
+		ex->vitals.has_commit_module = PQntuples(res) > 0;
+		stale_member(ex->g);
+	}
+	end_sampling(ex);
 }
 
 static void on_activity(
 	struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
 {
 	struct explain *ex = arg;
-	(void)c;
-	end_sampling(ex, sample_of(&ex->vitals, f, res, text));
+	json_t *activity = sample_of(&ex->vitals, f, res, text);
+	bool goes_on = activity != NULL && ex->server->pg.major >= COMMIT_MODULE_MAJOR_MIN;
+	ex->vitals.error_logged &= activity == NULL;
+	activity_take(ex, activity);
+	if (!goes_on || pgc_exec(c, module_query, NULL, 0, clock_boot_ms() + QUERY_MS, on_module,
+				ex, NULL) != ERR_OK)
+		end_sampling(ex);
 }
 
 static void on_result(struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
@@ -92,8 +115,10 @@ static void on_result(struct pgc *c, enum pgc_failure f, PGresult *res, const ch
 	v->sampled_ms = v->asked_ms;
 	archive_queue_unblock(ex->server, json_path_str(sample, "archive.failed_wal"));
 	if (sample == NULL || pgc_exec(c, activity_query, NULL, 0, clock_boot_ms() + QUERY_MS,
-				      on_activity, ex, NULL) != ERR_OK)
-		end_sampling(ex, NULL);
+				      on_activity, ex, NULL) != ERR_OK) {
+		activity_take(ex, NULL);
+		end_sampling(ex);
+	}
 }
 
 void vitals_ask(struct explain *ex)

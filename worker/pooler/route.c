@@ -8,6 +8,7 @@
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
+#include "common/model/commit_module.h"
 #include "worker/pooler/parts.h"
 
 #define CHECK_MS	 1000 /* between the checks of a usable server */
@@ -24,7 +25,8 @@
 
 #define CHECK_SQL                                                                                  \
 	"SELECT pg_catalog.pg_is_in_recovery(),"                                                   \
-	" (extract(epoch FROM pg_catalog.pg_postmaster_start_time()) * 1000000)::bigint"
+	" (extract(epoch FROM pg_catalog.pg_postmaster_start_time()) * 1000000)::bigint,"          \
+	" " ADMITS_CLIENTS_SQL
 #define CHECK_WITH_DATABASES_SQL                                                                   \
 	CHECK_SQL ", pg_catalog.current_setting('max_connections'), (SELECT"                       \
 		  " pg_catalog.json_agg(datname ORDER BY datname) FROM pg_catalog.pg_database"     \
@@ -248,9 +250,9 @@ static void take_databases(struct pool *pool, const PGresult *res)
 {
 	struct route *r = &pool->route;
 	int64_t max_connections = 0;
-	if (PQnfields(res) != 4 || !str_to_i64(PQgetvalue(res, 0, 2), &max_connections))
+	if (PQnfields(res) != 5 || !str_to_i64(PQgetvalue(res, 0, 3), &max_connections))
 		return;
-	json_t *databases = json_read_str(PQgetvalue(res, 0, 3));
+	json_t *databases = json_read_str(PQgetvalue(res, 0, 4));
 	if (max_connections != r->max_connections || !json_equal(databases, r->databases))
 		pool_wake(pool);
 	json_decref(r->databases);
@@ -374,10 +376,11 @@ static void on_checked(
 		return;
 	}
 	forget_refusals(pool);
-	bool answered = f == PGC_OK && PQntuples(res) == 1 && PQnfields(res) >= 2 &&
+	bool answered = f == PGC_OK && PQntuples(res) == 1 && PQnfields(res) >= 3 &&
 			str_to_i64(PQgetvalue(res, 0, 1), &started_us);
 	bool needs_primary = pool->kind == POOL_WRITE && !pool->pooler->g->set.standby_cluster;
-	bool good = answered ? !needs_primary || str_eq(PQgetvalue(res, 0, 0), "f")
+	bool admits = answered && str_eq(PQgetvalue(res, 0, 2), "t");
+	bool good = answered ? admits && (!needs_primary || str_eq(PQgetvalue(res, 0, 0), "f"))
 			     : f == PGC_REFUSED && serves_regardless(pool);
 	if (f == PGC_REFUSED || answered) {
 		if (r->login_error[0] != '\0' && answered)
@@ -391,7 +394,8 @@ static void on_checked(
 		passed(pool, started_us);
 	else
 		failed(pool, held	? "a restore is in progress"
-			     : answered ? "PostgreSQL is in recovery"
+			     : admits	? "PostgreSQL is in recovery"
+			     : answered ? "other servers may lack the end of its WAL"
 					: text);
 	check_in(pool, next_check_ms(pool, f, good && !held));
 	route_choose(pool);

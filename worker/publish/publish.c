@@ -234,6 +234,8 @@ static json_t *member_doc(const struct publish *pb)
 		json_object_set_new(o, "scheduled_restart", scheduled_json(pb, false));
 	if (pb->g->mem->timeline.diverged)
 		json_object_set_new(o, "diverged", json_true());
+	if (pb->server->probe.facts.valid && pb->server->probe.facts.refuses_clients)
+		json_object_set_new(o, "refuses_clients", json_true());
 	if (ha_repair_needed(pb->g->mem))
 		json_object_set_new(o, "broken", json_true());
 	requests_lasting_facts(pb->requests, o);
@@ -414,6 +416,13 @@ static void add_modes(const struct publish *pb, json_t *o)
 	json_object_set_new(o, "stopped", json_boolean(pb->g->mem->stop.done));
 }
 
+static void add_software(const struct publish *pb, json_t *o)
+{
+	installed_describe(pb->server, o);
+	if (*pb->has_commit_module)
+		json_object_set_new(o, "commit_module", json_true());
+}
+
 void publish_member(struct publish *pb)
 {
 	if (!pb->store->fresh || pb->store->dcs == NULL || !pb->server->peers->name_checked)
@@ -436,7 +445,7 @@ void publish_member(struct publish *pb)
 		json_object_set_new(o, "pending_restart", json_true());
 		json_object_set(o, "pending_restart_reason", pb->server->pg.pending_restart);
 	}
-	installed_describe(pb->server, o);
+	add_software(pb, o);
 	add_positions(pb, o);
 	if (pb->g->mem->space.published_room > 0)
 		json_object_set_new(o, "wal_room", json_integer(pb->g->mem->space.published_room));

@@ -11,6 +11,7 @@ struct publish {
 	const struct server *server;
 	const struct requests *requests;
 	const struct conditions *conditions;
+	const bool *has_commit_module;
 	const struct etcd_nodes *etcd_nodes;
 	const struct ha_view *view; /* of the last decision */
 

@@ -160,6 +160,11 @@ static void change(struct config_write *c)
 		done(c, err.code == ERR_LIMIT ? 413 : 502, API_PAGE, err.text);
 		return;
 	}
+	if (change_check_members(stored, next, now, &err) != ERR_OK) {
+		if (!ask_store(c))
+			done(c, 412, API_PAGE, err.text);
+		return;
+	}
 	struct dcs_op op = { .kind = DCS_SET_CONFIG,
 		.value = c->text,
 		.when = c->put	   ? DCS_ANY

@@ -10,6 +10,7 @@
 #include "common/core/limits.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/commit_module.h"
 #include "common/model/defaults.h"
 #include "worker/postgres/config/sync_names.h"
 
@@ -296,26 +297,33 @@ static bool apply_max_locks(json_t *set, int32_t major)
 	       params_set_new(set, "max_locks_per_transaction", json_integer(value));
 }
 
-/* citus stands first in shared_preload_libraries, once. */
-static bool apply_citus_libraries(json_t *set)
+/* Puts the library first into shared_preload_libraries, once. */
+static bool preload_first(json_t *set, const char *library)
 {
 	AUTO(buf) have = BUF_INIT(VALUE_MAX);
 	AUTO(buf) libraries = BUF_INIT(VALUE_MAX);
 	const char *p = text_of(set, "shared_preload_libraries", &have);
-	buf_adds(&libraries, "citus");
+	buf_adds(&libraries, library);
 	while (p != NULL && *p != '\0') {
 		p += strspn(p, " \t\n,");
 		size_t n = strcspn(p, ",");
 		size_t word = n;
 		while (word > 0 && strchr(" \t\n", p[word - 1]) != NULL)
 			word--;
-		if (word > 0 && !(word == 5 && strncmp(p, "citus", 5) == 0))
+		if (word > 0 && !(word == strlen(library) && strncmp(p, library, word) == 0))
 			buf_addf(&libraries, ",%.*s", (int)word, p);
 		p += n;
 	}
 	return !libraries.failed && set_text(set, "shared_preload_libraries", buf_str(&libraries));
 }
 
+static bool apply_commit_module(json_t *set, const struct params_env *e)
+{
+	return !e->protect_commits || e->major < COMMIT_MODULE_MAJOR_MIN ||
+	       preload_first(set, COMMIT_MODULE);
+}
+
+/* Citus refuses to load after another library. */
 static bool apply_citus(json_t *set, const struct params_env *e)
 {
 	if (!e->citus)
@@ -327,7 +335,7 @@ static bool apply_citus(json_t *set, const struct params_env *e)
 	s = text_of(set, "max_connections", &text);
 	if (s != NULL && !value_parse_int(s, NULL, &connections))
 		connections = 100;
-	return apply_citus_libraries(set) &&
+	return preload_first(set, "citus") &&
 	       (!zero || params_set_new(set, "max_prepared_transactions",
 				 json_integer(connections * 2))) &&
 	       set_text(set, "wal_level", "logical") &&
@@ -408,7 +416,7 @@ enum err_code params_compute(const json_t *pg, const struct params_env *e, json_
 	     set_text(set, "listen_addresses", buf_str(&hosts)) && set_text(set, "port", port_text);
 	ok = ok && apply_ssn(set, e) && apply_wal_level(set, e->major) &&
 	     apply_wal_keep(set, e->major) && apply_slot_budget(set, e) &&
-	     apply_max_locks(set, e->major) && apply_citus(set, e);
+	     apply_max_locks(set, e->major) && apply_commit_module(set, e) && apply_citus(set, e);
 	if (ok)
 		drop_newer(set, e->major);
 	ok = ok && make_absolute(set, "hba_file", e->config_dir) &&

@@ -220,6 +220,7 @@ static void params_env_of(
 	env->ssn = p->ssn_managed ? p->ssn : NULL;
 	if (str_format(overlay, len, "parameters_%s", role_suffix(role)))
 		env->overlay = overlay;
+	env->protect_commits = p->set->protect_commits;
 	env->citus = p->set->citus;
 	env->citus_host = p->local_host[0] != '\0' ? p->local_host : NULL;
 	env->hot_standby_feedback = p->hot_standby_feedback;

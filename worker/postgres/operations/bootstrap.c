@@ -419,6 +419,9 @@ static void run_script(struct seq_post_bootstrap *s)
 	host_cmd_arg(&cmd, buf_str(&where));
 	host_cmd_env(&cmd, "PGPASSFILE", p->pgpass);
 	host_cmd_env(&cmd, "PGOPTIONS", "-c synchronous_commit=local -c statement_timeout=0");
+	/* In strict mode no application is admitted before the first standby streams. */
+	if (p->set->protect_commits)
+		host_cmd_env(&cmd, "PGAPPNAME", "pgregent post_bootstrap");
 	if (ok)
 		co_job(&s->co, "post_bootstrap", &cmd, JOB_LOG_OUTPUT | JOB_DIES_WITH_US, 0, 10000);
 	else

@@ -45,6 +45,7 @@ static bool source_dsn(const struct seq_places *s, struct buf *out)
 	bool ok = conninfo_set(&c, "host", s->source.host) &&
 		  conninfo_set(&c, "port", s->source.port) &&
 		  conninfo_set(&c, "dbname", s->p->database) &&
+		  conninfo_set(&c, "application_name", "pgregent clone") &&
 		  conninfo_set(&c, "user", pgctx_auth(s->p, "rewind", "username")) &&
 		  conninfo_set(&c, "krbsrvname", json_path_text(s->p->pg, "krbsrvname"));
 	for (unsigned i = 0; ok && i < ARRAY_LEN(words); i++)

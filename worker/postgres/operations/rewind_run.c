@@ -43,6 +43,8 @@ static bool source_conninfo(const struct seq_rewind_run *s, struct buf *out)
 		  conninfo_set(&c, "port", s->leader.port) &&
 		  conninfo_set(&c, "dbname", p->database);
 	conninfo_del(&c, "password");
+	/* With protect_commits the source may refuse applications until this member streams. */
+	ok = ok && conninfo_set(&c, "application_name", "pgregent rewind");
 	if (ok && p->major >= 10 && strchr(s->leader.host, ',') != NULL)
 		ok = conninfo_set(&c, "target_session_attrs", "read-write");
 	conninfo_format(&c, p->major, out);

@@ -122,6 +122,7 @@ static enum err_code create_node(struct setup *s, struct err *err)
 					  err) != ERR_OK) ||
 		(!s->o.witness &&
 			backup_check_machine(s, json_object_get(facts, "backup"), err) != ERR_OK) ||
+		(!s->o.witness && machine_check_commit_module(s, facts, err) != ERR_OK) ||
 		(!s->o.witness && shared_check_machine(s, facts, false, err) != ERR_OK) ||
 		node_files_check(s, err) != ERR_OK || node_files_begin(s, identity, err) != ERR_OK)
 		return err->code;

@@ -14,6 +14,7 @@
 #include "common/model/managed.h"
 #include "common/config/program.h"
 #include "common/core/str.h"
+#include "common/model/commit_module.h"
 #include "worker/programs/etcd/known_bugs.h"
 #include "worker/programs/setup/setup.h"
 
@@ -362,4 +363,31 @@ enum err_code machine_postgres(struct setup *s, int major, struct err *err)
 	if (rc == ERR_OK && s->o.wal_dir != NULL)
 		rc = choose_wal_dir(s, err);
 	return rc == ERR_OK ? check_empty(s, s->data_dir, err) : rc;
+}
+
+/* Where Debian, a build from source and Enterprise Linux keep the server's modules. */
+bool machine_has_commit_module(const struct setup *s)
+{
+	static const char *const places[] = { "lib", "lib/postgresql", "lib64/pgsql" };
+	char path[LIMIT_PATH];
+	for (unsigned i = 0; i < ARRAY_LEN(places); i++) {
+		if (str_format(path, sizeof(path), "%s/../%s/" COMMIT_MODULE ".so", s->bin_dir,
+			    places[i]) &&
+			access(path, R_OK) == 0)
+			return s->major >= COMMIT_MODULE_MAJOR_MIN;
+	}
+	return false;
+}
+
+enum err_code machine_check_commit_module(
+	const struct setup *s, const json_t *facts, struct err *err)
+{
+	if (!json_is_true(json_object_get(facts, COMMIT_MODULE_SETTING)) ||
+		machine_has_commit_module(s))
+		return ERR_OK;
+	return err_set(err, ERR_NOTFOUND, 0,
+		"the cluster has " COMMIT_MODULE_SETTING
+		" on, and PostgreSQL %d of this machine lacks the module " COMMIT_MODULE
+		": install it (Debian: postgresql-%d-pgregent)",
+		s->major, s->major);
 }

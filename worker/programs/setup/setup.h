@@ -77,6 +77,11 @@ void machine_release_ports(struct setup *s);
 MUST_USE enum err_code machine_etcd(struct setup *s, struct err *err);
 /* major 0: the newest. Also chooses the data directory, which must be empty without --adopt. */
 MUST_USE enum err_code machine_postgres(struct setup *s, int major, struct err *err);
+/* Both need machine_postgres() first. facts: what the cluster has told a node that wants to join.
+ */
+bool machine_has_commit_module(const struct setup *s);
+MUST_USE enum err_code machine_check_commit_module(
+	const struct setup *s, const json_t *facts, struct err *err);
 /* This node as the registry has it, without its key. */
 json_t *machine_entry(const struct setup *s);
 /* False: the text is no IP address of one machine. */

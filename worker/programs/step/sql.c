@@ -70,6 +70,9 @@ json_t *sql_databases(const struct job *j)
 void sql_export(const json_t *words)
 {
 	PQconninfoOption *options = PQconndefaults();
+	/* With protect_commits, this name admits a program while applications are refused. */
+	if (setenv("PGAPPNAME", "pgregent", 1) < 0)
+		fail("could not set PGAPPNAME: %m");
 	for (const PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++) {
 		const char *value = json_string_value(json_object_get(words, o->keyword));
 		if (o->envvar != NULL && value != NULL && setenv(o->envvar, value, 1) < 0)

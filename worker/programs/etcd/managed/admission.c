@@ -7,9 +7,11 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "common/config/dynamic.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/commit_module.h"
 #include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/etcd/managed/node_lock.h"
 #include "worker/programs/etcd/managed/private_files.h"
@@ -196,6 +198,23 @@ static int64_t postgres_major(struct node *n, const struct entry *registry)
 	return major != 0 ? major : json_path_int(registry->doc, "postgres_major");
 }
 
+/* A node can join before the first one has written the dynamic configuration. */
+static bool protects_commits(struct node *n, const struct entry *registry)
+{
+	char key[4 * LIMIT_NAME];
+	AUTO(entry) config = { .doc = NULL };
+	if (str_format(key, sizeof(key), "%sconfig", n->prefix) &&
+		entry_get(n, registry->base, key, &config) && json_object_size(config.doc) > 0)
+		return dynamic_bool(config.doc, COMMIT_MODULE_SETTING, false);
+	struct local_config own;
+	struct err err = ERR_INIT;
+	bool protects =
+		local_load(&own, n->config, &err) == ERR_OK &&
+		dynamic_bool(json_path(own.tree, "bootstrap.dcs"), COMMIT_MODULE_SETTING, false);
+	local_done(&own);
+	return protects;
+}
+
 /* Every member must archive into the same repository, so a new one gets this node's section backup.
  * NULL: there is none. */
 static json_t *backup_section(const struct node *n, bool with_secrets)
@@ -227,11 +246,11 @@ static json_t *join(struct node *n, const json_t *request, bool commit, struct e
 		node_lock_ask(n, &e, CMD_JOIN, name, false, warnings, err) != ERR_OK)
 		return NULL;
 	if (!commit)
-		return json_pack("{s:O*,s:O*,s:O,s:I,s:o,s:o*}", "pooler",
-			json_path(e.doc, "settings.pooler"), "vip",
-			json_path(e.doc, "settings.vip"), "warnings", warnings, "postgres_major",
-			(json_int_t)postgres_major(n, &e), "ports", open_ports(n, e.doc), "backup",
-			backup_section(n, false));
+		return json_pack("{s:b,s:O*,s:O*,s:O,s:I,s:o,s:o*}", COMMIT_MODULE_SETTING,
+			protects_commits(n, &e), "pooler", json_path(e.doc, "settings.pooler"),
+			"vip", json_path(e.doc, "settings.vip"), "warnings", warnings,
+			"postgres_major", (json_int_t)postgres_major(n, &e), "ports",
+			open_ports(n, e.doc), "backup", backup_section(n, false));
 	if (!authorities_complete(m->authorities, e.doc)) {
 		err_set(err, ERR_STATE, 0, "%s lacks the cluster's current authorities: try again",
 			n->set.self.host);

@@ -1,0 +1,19 @@
+#!/bin/sh
+# Builds the packages of a prepared tree, beside that tree. usage, at the top of the source: conf/packaging/debian/build-tree.sh TREE NAME VERSION
+set -eu
+tree=$1
+out=$(dirname "$tree")
+when=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
+printf '%s (%s) unstable; urgency=medium\n\n  * Built from the source tree.\n\n -- %s  %s\n' "$2" "$3" \
+	"$(sed -n 's/^Maintainer: //p' conf/packaging/debian/control)" "$(date -R -d "@$when")" >"$tree/debian/changelog"
+
+command -v dpkg-checkbuilddeps >/dev/null || tests/deps-install.sh dpkg-dev
+# "dpkg-checkbuilddeps: error: Unmet build dependencies: debhelper-compat (= 13) libpq-dev"
+missing=$(dpkg-checkbuilddeps "$tree/debian/control" 2>&1 | sed -n 's/.*Unmet build dependencies: //p' | sed 's/([^)]*)//g; s/debhelper-compat/debhelper/')
+# shellcheck disable=SC2086
+[ -z "$missing" ] || tests/deps-install.sh $missing
+(cd "$tree" && dpkg-buildpackage -b -us -uc) >"$out/log" 2>&1 || {
+	tail -n 30 "$out/log" >&2
+	exit 1
+}
+ls "$out"/*.deb

@@ -1,0 +1,211 @@
+/* A former primary may have commits that no standby has, and recovery makes them visible. So after
+ * each start or crash it admits applications only once other servers have the end of its WAL:
+ *
+ * - as a primary, when the standbys that a commit would wait for have flushed that WAL;
+ * - as a standby, when its upstream has that WAL, or when it has replayed onto a later timeline.
+ *
+ * The state is in shared memory, which the postmaster creates again after the crash of a backend.
+ */
+#include <postgres.h>
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <access/xlog.h>
+#if PG_VERSION_NUM >= 150000
+#include <access/xlogrecovery.h>
+#endif
+#include <catalog/pg_control.h>
+#include <common/controldata_utils.h>
+#include <libpq/auth.h>
+#include <miscadmin.h>
+#include <port/atomics.h>
+#include <replication/syncrep.h>
+#include <replication/walreceiver.h>
+#include <replication/walsender.h>
+#include <storage/fd.h>
+#include <storage/ipc.h>
+#include <storage/lwlock.h>
+#include <storage/shmem.h>
+#include <storage/spin.h>
+#include <utils/guc.h>
+
+#include "worker/programs/module/module.h"
+
+/* In the data directory. Once a former primary has run as a standby, pg_control no longer shows
+ * that it wrote the end of its WAL itself. */
+#define UNCONFIRMED_FILE "pgregent_commits.unconfirmed"
+
+struct admission {
+	pg_atomic_uint32 admits;
+	pg_atomic_uint64 end_lsn; /* of a primary, when it was first asked; 0 = not yet */
+	TimeLineID start_timeline;
+};
+
+static struct admission *admission;
+static bool admits_setting; /* never read: the setting has a show hook */
+static ClientAuthentication_hook_type next_authentication;
+static shmem_startup_hook_type next_shmem_startup;
+
+static bool was_primary(const ControlFileData *control)
+{
+	return control->state != DB_IN_ARCHIVE_RECOVERY &&
+	       control->state != DB_SHUTDOWNED_IN_RECOVERY;
+}
+
+static bool exists(const char *file)
+{
+	return access(file, F_OK) == 0;
+}
+
+/* A base backup or pg_rewind has brought the WAL from another server. Before version 15, a primary
+ * also has a backup label during an exclusive backup. */
+static bool is_copy(void)
+{
+	return exists(BACKUP_LABEL_FILE) &&
+	       (exists(STANDBY_SIGNAL_FILE) || exists(RECOVERY_SIGNAL_FILE));
+}
+
+/* A full disk must not keep the server from starting, and this run does not need the file. */
+static void record_unconfirmed(void)
+{
+	int fd = BasicOpenFile(UNCONFIRMED_FILE, O_WRONLY | O_CREAT);
+	if (fd < 0) {
+		ereport(WARNING,
+			(errcode_for_file_access(),
+				errmsg("could not create file \"%s\": %m", UNCONFIRMED_FILE)));
+		return;
+	}
+	close(fd);
+	(void)fsync_fname_ext(UNCONFIRMED_FILE, false, false, WARNING);
+	(void)fsync_fname_ext(".", true, false, WARNING);
+}
+
+static void start_admission(void)
+{
+	bool found, checksum_ok;
+	if (next_shmem_startup != NULL)
+		next_shmem_startup();
+	admission = ShmemInitStruct("pgregent_commits", sizeof(*admission), &found);
+	if (found)
+		return;
+	ControlFileData *control = get_controlfile(DataDir, &checksum_ok);
+	bool copied = is_copy();
+	if (copied)
+		(void)unlink(UNCONFIRMED_FILE);
+	else if (!checksum_ok || was_primary(control))
+		record_unconfirmed();
+	bool confirmed = copied || (!was_primary(control) && !exists(UNCONFIRMED_FILE));
+	pg_atomic_init_u32(&admission->admits, confirmed);
+	pg_atomic_init_u64(&admission->end_lsn, InvalidXLogRecPtr);
+	admission->start_timeline =
+		Max(control->checkPointCopy.ThisTimeLineID, control->minRecoveryPointTLI);
+	pfree(control);
+}
+
+/* The WAL receiver starts only after all local WAL has been replayed. An upstream that has left the
+ * timeline reports the switch point as its end. */
+static bool upstream_has_wal(void)
+{
+	TimeLineID timeline;
+	SpinLockAcquire(&WalRcv->mutex);
+	XLogRecPtr upstream_lsn = WalRcv->latestWalEnd;
+	SpinLockRelease(&WalRcv->mutex);
+	XLogRecPtr replayed_lsn = GetXLogReplayRecPtr(&timeline);
+	return timeline > admission->start_timeline ||
+	       (upstream_lsn != InvalidXLogRecPtr && upstream_lsn >= replayed_lsn);
+}
+
+static XLogRecPtr end_of_wal(void)
+{
+	uint64 recorded = InvalidXLogRecPtr;
+#if PG_VERSION_NUM >= 150000
+	XLogRecPtr flushed = GetFlushRecPtr(NULL);
+#else
+	XLogRecPtr flushed = GetFlushRecPtr();
+#endif
+	return pg_atomic_compare_exchange_u64(&admission->end_lsn, &recorded, flushed) ? flushed
+										       : recorded;
+}
+
+/* The agent removes a standby from /sync before it removes it from synchronous_standby_names. */
+static bool standbys_have_wal(void)
+{
+	SyncRepStandbyData *standbys;
+	int confirming = 0;
+	if (SyncRepConfig == NULL)
+		return true;
+	XLogRecPtr end_lsn = end_of_wal();
+	int count = SyncRepGetCandidateStandbys(&standbys);
+	for (int i = 0; i < count; i++)
+		confirming += standbys[i].flush >= end_lsn;
+	pfree(standbys);
+	return confirming >= SyncRepConfig->num_sync;
+}
+
+static bool admits_clients(void)
+{
+	if (pg_atomic_read_u32(&admission->admits))
+		return true;
+	if (!(RecoveryInProgress() ? upstream_has_wal() : standbys_have_wal()))
+		return false;
+	(void)unlink(UNCONFIRMED_FILE);
+	pg_atomic_write_u32(&admission->admits, true);
+	return true;
+}
+
+static const char *show_admits_clients(void)
+{
+	return admission != NULL && admits_clients() ? "on" : "off";
+}
+
+/* The agent and the standbys must get in, because they end this state. The name is no secret, and
+ * need not be: this check protects applications, not data. */
+static bool is_application(const Port *port)
+{
+	const char *name = port->application_name != NULL ? port->application_name : "";
+	return !am_walsender && strncmp(name, "Patroni", 7) != 0 &&
+	       strncmp(name, "pgregent", 8) != 0 && strncmp(name, "pgBackRest", 10) != 0;
+}
+
+/* This error, before the end of the authentication, makes a client try its next host. */
+static void check_client(Port *port, int status)
+{
+	if (next_authentication != NULL)
+		next_authentication(port, status);
+	if (status == STATUS_OK && !admits_clients() && is_application(port))
+		ereport(FATAL,
+			(errcode(ERRCODE_CANNOT_CONNECT_NOW),
+				errmsg("the database system is not yet accepting connections"),
+				errdetail("This server may have commits that its synchronous "
+					  "standbys lack.")));
+}
+
+#if PG_VERSION_NUM >= 150000
+static shmem_request_hook_type next_shmem_request;
+
+static void request_memory(void)
+{
+	if (next_shmem_request != NULL)
+		next_shmem_request();
+	RequestAddinShmemSpace(sizeof(*admission));
+}
+#endif
+
+void admission_init(void)
+{
+	DefineCustomBoolVariable("pgregent_commits.admits_clients",
+		"Shows whether applications can connect.", NULL, &admits_setting, false,
+		PGC_INTERNAL, GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE, NULL, NULL,
+		show_admits_clients);
+#if PG_VERSION_NUM >= 150000
+	next_shmem_request = shmem_request_hook;
+	shmem_request_hook = request_memory;
+#else
+	RequestAddinShmemSpace(sizeof(*admission));
+#endif
+	next_shmem_startup = shmem_startup_hook;
+	shmem_startup_hook = start_admission;
+	next_authentication = ClientAuthentication_hook;
+	ClientAuthentication_hook = check_client;
+}
