@@ -50,6 +50,52 @@ static void test_standby_cluster_promoted(void **state)
 	free(f);
 }
 
+/* X93: the /sync of the last primary goes once the standby leader streams from the remote primary.
+ */
+static void test_standby_leader_deletes_sync(void **state)
+{
+	(void)state;
+	for (int streams = 0; streams < 2; streams++) {
+		struct fx *f = fx_new();
+		fx_pg(f, 'R');
+		fx_leader(f, "a");
+		fx_lock(f, LOCK_HELD);
+		f->set.standby_cluster = true;
+		FX_SET(f->set.standby_host, "remote");
+		FX_SET(f->v.following, HA_TARGET_REMOTE);
+		FX_SET(f->c.sync_leader, "b");
+		f->v.role = PG_ROLE_STANDBY_LEADER;
+		f->sql.receiver_streaming = streams;
+		fx_run(f);
+		assert_int_equal(fx_find(f, HA_DELETE_SYNC) != NULL, streams);
+		free(f);
+	}
+}
+
+/* F5: the standby leader may have been rewound on the same timeline. */
+static void test_replica_of_a_streaming_standby_leader_is_checked(void **state)
+{
+	(void)state;
+	for (int leader_streams = 0; leader_streams < 2; leader_streams++) {
+		struct fx *f = fx_new();
+		fx_pg(f, 'R');
+		fx_leader(f, "b");
+		f->set.standby_cluster = true;
+		FX_SET(f->set.standby_host, "remote");
+		FX_SET(f->v.following, "b");
+		FX_SET(f->members[1].role, "standby_leader");
+		FX_SET(f->members[1].replication_state, leader_streams ? "streaming" : "");
+		f->v.can_rewind = true;
+		f->sql.receiver_streaming = false;
+		f->m.rewind.state = REWIND_NOT_NEED;
+		f->m.rewind.checked_ms = f->v.now_ms - f->set.ttl_ms;
+		fx_run(f);
+		assert_int_equal(fx_task(f) != NULL && fx_task(f)->task.kind == TASK_REWIND_CHECK,
+			leader_streams);
+		free(f);
+	}
+}
+
 /* X84: this site led once, until 500 of timeline 1, and stood by then; the remote primary's
  * timeline 1 went on. Its leader writes /history before it is measured by it, also when the section
  * is gone before its next look, and only while the key stays its own. */
@@ -531,6 +577,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_rewind_disagrees),
 		cmocka_unit_test(test_standby_cluster_promoted),
+		cmocka_unit_test(test_standby_leader_deletes_sync),
+		cmocka_unit_test(test_replica_of_a_streaming_standby_leader_is_checked),
 		cmocka_unit_test(test_history_of_the_remote),
 		cmocka_unit_test(test_promoted_just_after_a_rewind),
 		cmocka_unit_test(test_promoted_without_a_standby_leader),

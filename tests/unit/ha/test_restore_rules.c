@@ -173,6 +173,24 @@ static void test_rows(void **state)
 	}
 }
 
+/* X152: a second restore would delete the only copy that can lead. */
+static void test_activation_comes_before_the_next_restore(void **state)
+{
+	(void)state;
+	struct fx *f = fx_new();
+	describe(f, &(struct row){ .phase = RESTORE_RESTORED,
+			    .member = "a",
+			    .leader = "a",
+			    .pg = 'E',
+			    .twists = COPY | KEYS });
+	f->c.restore.phase = RESTORE_PREPARING;
+	f->c.restore.id = ID + 1;
+	fx_run(f);
+	fx_expect_task(f, TASK_RESTORE);
+	assert_int_equal(fx_task(f)->task.op_step, RESTORE_STEP_ACTIVATE);
+	free(f);
+}
+
 static void test_foreign_or_contradictory_key_is_no_restore(void **state)
 {
 	struct fx *f = fx_new();
@@ -224,6 +242,7 @@ static void test_schedule(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(test_rows),
+		cmocka_unit_test(test_activation_comes_before_the_next_restore),
 		cmocka_unit_test(test_foreign_or_contradictory_key_is_no_restore),
 		cmocka_unit_test(test_copy_of_an_earlier_attempt_is_not_ready),
 		cmocka_unit_test(test_schedule) };

@@ -153,7 +153,9 @@ static void test_claim_again(void **state)
 	struct cluster c = { .members = &m, .member_count = 1, .status_timeline = 6 };
 	struct store *st = calloc(1, sizeof(*st));
 	struct server *srv = calloc(1, sizeof(*srv));
+	static struct worker_base base;
 	assert_true(st != NULL && srv != NULL);
+	srv->g = &base;
 	srv->store = st;
 	st->c = &c;
 	st->keeper.epoch = srv->claim_epoch = 3;
@@ -171,6 +173,12 @@ static void test_claim_again(void **state)
 	st->keeper.epoch = 3;
 	timeline_used(srv); /* a promote file was made */
 	assert_int_equal(timeline_taken(srv), 6);
+	base.set.minimum_timeline = 3;
+	assert_int_equal(timeline_taken(srv), 6);
+	base.set.minimum_timeline = 12;
+	assert_int_equal(timeline_taken(srv), 11);
+	base.set.minimum_timeline = INT64_MAX;
+	assert_int_equal(timeline_taken(srv), 6 + 64);
 	free(srv);
 	free(st);
 }
