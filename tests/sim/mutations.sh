@@ -46,7 +46,7 @@ sync: older commits do not count for the votes (X25) | worker/ha/sync/quorum.c |
 handover: a peer that may not lead is waited for (X26, in list and answers; X57 behind it) | worker/ha/eligibility/successors.c | if (s->unlocked && failsafe_excludes(s, p->name)) | if (false) | worker/ha/eligibility/successors.c | else if ((s->unlocked || s->v->hung) && race_peer_barred(s, p)) | else if (false) | worker/ha/election/manual_race.c | if (s->v->now_ms - m->race.left_to_ms < turns * turn_ms) | if (turn_ms)
 sync: strict mode waits for /sync (X27; X63 behind it) | worker/ha/sync/sync.c | if (s->set->sync_strict && st.ssn.n == 0) | if (false) | worker/ha/lease/dcs_outage.c | 	sync_keep_strict(s);@@NL@@ | 	(void)s;@@NL@@
 race: /sync is read by the mode of the moment (X28) | worker/ha/base/facts.c | (s->sync == SYNC_QUORUM || v->c->sync_quorum > 0) | s->sync == SYNC_QUORUM
-leader: nobody looks for a dead end (X44, before the task and in it) | worker/ha/leader/leader.c | a->task.promote.lsn_limit = race_timeline_end(s); |  | worker/ha/leader/leader.c | if (race_diverged(s)) | if (false) | worker/ha/leader/leader.c | if (race_diverged(s)) | if (false)
+~ leader: nobody looks for a dead end (X44, before the task and in it) | worker/ha/leader/leader.c | a->task.promote.lsn_limit = race_timeline_end(s); |  | worker/ha/leader/leader.c | if (race_diverged(s)) | if (false) | worker/ha/leader/leader.c | if (race_diverged(s)) | if (false)
 ~ leader: a standby on an ended timeline keeps its upstream (X56) | worker/ha/leader/leader.c | if (race_timeline_end(s) == 0 || | if (true || race_timeline_end(s) == 0 ||
 failsafe: the mode, not the map, keeps others out (X71) | worker/ha/failsafe/failsafe.c | return s->set->failsafe_mode || s->failsafe_void == 0 | return s->set->failsafe_mode; return s->failsafe_void == 0
 failsafe: a primary stands on a map to be emptied (X71) | worker/ha/failsafe/failsafe.c | if (asked_to_empty(s) || !m->failsafe.lock_was_held) | if (!m->failsafe.lock_was_held)
@@ -178,10 +178,10 @@ race: the last leader is waited for without end (X81) | worker/ha/election/last_
 ~ crash: a diverged member is not shown (X82) | worker/ha/repair/divergence.c | timeline_diverged(s, NULL) && | false &&
 ~ keeper: an adopted key is kept instead of released (X48) | worker/ha/lease/keeper_rules.c | if (k->phase == KEEPER_ADOPTING && k->key_version == 0)@@NL@@			k->key_version = k->adopt_version; | 
 standby: a primary goes on in failsafe mode (F4) | worker/ha/lease/dcs_outage.c | if (s->standby)@@NL@@		return standby_demote_cut_off(s); | 
-standby: a replica that is left behind never checks (F5) | worker/ha/replica/follow.c | remote_moved_on(s) || left_behind(s) | remote_moved_on(s)
+~ standby: a replica that is left behind never checks (F5) | worker/ha/replica/follow.c | remote_moved_on(s) || left_behind(s) | remote_moved_on(s)
 standby: /failsafe loses a member of the old /sync (X93) | worker/ha/failsafe/failsafe.c | if (standby_keeps_failsafe(s)) | if (false)
-standby: /sync of the old primary stays (X93) | worker/ha/leader/leader.c | standby_drop_sync(s); | 
-standby: the old /history counts against the remote primary's data (X84) | worker/ha/eligibility/history_key.c | if (!m->rewind.before_remote.noted) | if (true)
+~ standby: /sync of the old primary stays (X93) | worker/ha/leader/leader.c | standby_drop_sync(s); | 
+~ standby: the old /history counts against the remote primary's data (X84) | worker/ha/eligibility/history_key.c | if (!m->rewind.before_remote.noted) | if (true)
 upgrade: the old /history counts (X94) | worker/ha/bootstrap/manual_upgrade.c | !upgraded(s)) | true)
 promotion: a stalled one keeps the key (X95) | worker/ha/outage/outage.c | if (promotion_hand_over(s)) | if (false)
 outage: the limits never grow (X95, X98) | worker/ha/base/step_down.c | << s->m->leader.gave_way_count | << (s->m->leader.gave_way_count & 0)
@@ -201,7 +201,7 @@ replica: an upstream that is down is followed (F2) | worker/ha/replica/follow.c 
 restore: the primary stops although a failover has overtaken latest (X150) | worker/ha/cluster_ops/restore_rules.c | || r->timeline_fixed || | || !r->timeline_fixed ||
 restore: the recovery of the copy ends while the primary runs (X151) | worker/ha/cluster_ops/restore_rules.c | if (op_step_aside(s, RULE_X151, false) || | if (
 restore: the old data is used again (X153) | worker/ha/cluster_ops/restore_rules.c | if (part == RESTORE_PART_NEW || | if ((part == RESTORE_PART_OLD && !restore_has_copy(v, r)) || part == RESTORE_PART_NEW ||
-restore: a second restore removes the copy that is to lead (X152) | worker/ha/cluster_ops/restore_rules.c | !op_gave_up(s, RESTORE_STEP_ACTIVATE, ACTIVATE_MS) | false
+~ restore: a second restore removes the copy that is to lead (X152) | worker/ha/cluster_ops/restore_rules.c | !op_gave_up(s, RESTORE_STEP_ACTIVATE, ACTIVATE_MS) | false
 upgrade: a replica without the shutdown checkpoint aborts (X130) | worker/ha/cluster_ops/pg_upgrade_rules.c | if (complete || s->has_lock) | if (true)
 upgrade: the kept replica follows at once (X132) | worker/ha/cluster_ops/pg_upgrade_rules.c | if (pgu_keeps(s->c, s->v->name)) | if (false)
 operations: an abort in maintenance mode leaves the primary stopped | worker/ha/cluster_ops/driver.c | if (s->m->leader.stopped_by != s->op->task || | if (s->paused || s->m->leader.stopped_by != s->op->task ||
