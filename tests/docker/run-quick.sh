@@ -32,10 +32,10 @@ start_engine || {
 	missing "no Docker Engine can be started here"
 }
 
-# The instructions of a stage that need no network, and no package's user.
+# The instructions of a stage that need no network, and no package's user. Building the server module needs a network.
 offline() { # file, stage
-	sed -e ':a' -e '/\\$/{N;s/\\\n//;ta}' "$1" | awk -v stage="$2" '/^FROM/ { on = $NF == stage || (on && $2 == stage) } on' |
-		grep -vE '^RUN.* apt-get |^USER |/out/packages' | sed 's,--from=build /out/,,'
+	sed -e ':a' -e '/\\$/{N;s/\\\n//;ta}' "$1" | awk -v stage="$2" '/^FROM/ { on = $NF == stage || (on && $2 == stage && $NF != "module") } on' |
+		grep -vE '^RUN.* apt-get |^USER |/out/packages|--from=module' | sed 's,--from=build /out/,,'
 }
 major=$(find /usr/lib/postgresql -mindepth 1 -maxdepth 1 -printf '%f\n' | sort -n | tail -n 1)
 build() { # name, file, stage
