@@ -82,7 +82,7 @@ stop_all() {
 	# A second signal, or a terminal that is gone, must not end this script before its processes.
 	trap : "${signals[@]}"
 	trap - EXIT
-	local i
+	local i program file
 	printf '\nstopping\n'
 	for i in "${!member_pid[@]}"; do
 		# A supervisor that has just been killed has left PostgreSQL running, and only the next one stops it.
@@ -93,7 +93,10 @@ stop_all() {
 	done
 	[ ${#member_pid[@]} -eq 0 ] || kill "${member_pid[@]}" 2>/dev/null
 	until wait_ended "${member_pid[@]}"; do :; done
-	# In maintenance mode an agent leaves PostgreSQL running.
+	# In maintenance mode an agent leaves PostgreSQL and PgBouncer running.
+	while read -r i program file; do
+		[[ $program != *pgbouncer || $file != "$base"/run* ]] || kill -KILL "$i"
+	done < <(pgrep -ax pgbouncer)
 	for i in "${!member_pid[@]}"; do
 		[ ! -e "$base/data/pgregent$i/postmaster.pid" ] || run "$pgbin/pg_ctl" stop -s -m fast -D "$base/data/pgregent$i" 2>/dev/null
 	done

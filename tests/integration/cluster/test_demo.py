@@ -11,7 +11,7 @@ import pytest
 from dcs_servers import store_consul
 from dcs_servers import store_kubernetes
 from dcs_servers import store_zookeeper
-from basics.util import Process, alive, as_pg_user, pg_bin, program, wait_until
+from basics.util import Process, alive, as_pg_user, pg_bin, processes_with, program, wait_until
 
 DEMO = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../conf/demo/demo.sh")
 
@@ -83,6 +83,7 @@ def test_demo(work, store):
             demo.kill()
     assert code == 0 and "stopped; logs: " in demo.text()
     assert [pid for pid in pids if alive(pid)] == []
+    wait_until(lambda: not processes_with(work + "/demo/"), 5, lambda: "no process is left: %s" % processes_with(work + "/demo/"))
 
 
 @pytest.mark.parametrize("store, words", [("exhibitor", "STORE=zookeeper"), ("redis", "raft, etcd3, etcd, consul, zookeeper or kubernetes")])
