@@ -40,7 +40,7 @@ def load_on(*hosts):
 
 
 def main(directory):
-    cluster = Cluster(members.Setup("etcd3", "strict", False, 12, 0, [], 0, 0, directory))
+    cluster = Cluster(members.Setup("etcd3", "strict", False, 12, 0, [], 0, 0, logs=directory))
     members.sql(cluster.roles[0], "CREATE ROLE app LOGIN PASSWORD '%s'" % poolers.PASSWORD)
     members.sql(cluster.roles[0], "CREATE TABLE written (id bigint); GRANT ALL ON written TO app")
     leader, standby, other = cluster.healthy()
