@@ -18,7 +18,7 @@ verdict() { # an option for Spin, then options for the compiler
 	timeout 600 ./pan -E -n -w22 -m2000000 >log 2>&1
 	if grep -q 'assertion violated.*primary_runs' log; then
 		echo "two primaries"
-	elif grep -q 'assertion violated.*sync.epoch' log; then
+	elif grep -q 'assertion violated.*version' log; then
 		echo "a takeover"
 	elif grep -q 'errors: 0$' log && ! grep -qE 'max search depth too small|Search not completed' log; then
 		echo holds
