@@ -9,7 +9,7 @@ PREFIX   ?= /usr/local
 DESTDIR  ?=
 CC       ?= gcc
 PKG      := pkg-config
-PACKAGES := jansson yaml-0.1 libcurl libcares libpq libmicrohttpd gnutls libcap
+PACKAGES := jansson yaml-0.1 libcurl libcares libpq libmicrohttpd gnutls hogweed nettle libcap
 SAN      ?= 0
 
 ifeq ($(COVERAGE),1)
@@ -51,7 +51,8 @@ LIBS_EXT  := $(call pkg,--libs jansson yaml-0.1 libcurl libcares) -Wl,--export-d
 LIBS_PQ   := $(call pkg,--libs libpq)
 LIBS_MHD  := $(call pkg,--libs libmicrohttpd gnutls)
 LIBS_TLS  := $(call pkg,--libs gnutls)
-CFLAGS_EXT := $(call pkg,--cflags jansson yaml-0.1 libcurl libcares libpq libmicrohttpd libcap)
+LIBS_NETTLE := $(call pkg,--libs hogweed nettle)
+CFLAGS_EXT := $(call pkg,--cflags jansson yaml-0.1 libcurl libcares libpq libmicrohttpd nettle libcap)
 CPPFLAGS += $(CFLAGS_EXT)
 
 has_header = $(shell $(CC) $(CPPFLAGS) -E -include $(1) -x c /dev/null >/dev/null 2>&1 && echo 1 || echo 0)
@@ -79,6 +80,7 @@ HA_SRC     := $(call src,worker/ha)
 FILES_SRC  := $(call src,worker/programs/files)
 ETCD_SRC   := $(call src,worker/programs/etcd)
 VIP_SRC    := $(call src,worker/programs/vip)
+HEARTBEAT_SRC := $(call src,worker/programs/heartbeat)
 SETUP_SRC  := $(call src,worker/programs/setup)
 STEP_SRC   := $(call src,worker/programs/step)
 PGUP_SRC   := $(call src,worker/programs/pg_upgrade)
@@ -96,13 +98,13 @@ $(B)/lib$(1).a: $$(call obj,$$($(1)_SRC))
 	@rm -f $$@
 	@ar rcsTP $$@ $$(filter %.o,$$^)
 endef
-$(foreach n,CORE EXT MODEL CONFIG STATUS DCS HA FILES WORKER FENCE SUP API ETCD SETUP VIP STEP PGUP BACKUP CTL,$(eval $(call archive,$(n))))
+$(foreach n,CORE EXT MODEL CONFIG STATUS DCS HA FILES WORKER FENCE SUP API ETCD SETUP VIP HEARTBEAT STEP PGUP BACKUP CTL,$(eval $(call archive,$(n))))
 
 # Later archives first: the linker resolves from left to right.
 A_EXT    := $(STATUS_A) $(EXT_A) $(MODEL_A) $(CORE_A)
 A_WORKER := $(WORKER_A) $(HA_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
 
-PROGRAMS := $(addprefix $(B)/,pgregent pgregent-deadman pgregent-worker pgregent-files pgregent-api pgregent-store pgregent-setup pgregent-pgupgrade pgregent-backup pgregent-vip pgregentctl)
+PROGRAMS := $(addprefix $(B)/,pgregent pgregent-deadman pgregent-worker pgregent-files pgregent-api pgregent-store pgregent-setup pgregent-pgupgrade pgregent-backup pgregent-vip pgregent-heartbeat pgregentctl)
 
 ## Build and install
 all: $(PROGRAMS) ## the programs, in build/release; with SAN=1 in build/san, with sanitizers
@@ -142,6 +144,8 @@ $(B)/pgregent-files: $(B)/worker/programs/files/main.o $(FILES_A) $(MODEL_A) $(C
 	$(call link,$^,)
 $(B)/pgregent-vip: $(B)/worker/programs/vip/main.o $(VIP_A) $(CORE_A)
 	$(call link,$^,)
+$(B)/pgregent-heartbeat: $(B)/worker/programs/heartbeat/main.o $(HEARTBEAT_A) $(MODEL_A) $(CORE_A)
+	$(call link,$^,$(LIBS_NETTLE))
 $(B)/pgregent-api: $(B)/api/main.o $(API_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
 	$(call link,$^,$(LIBS_EXT) $(LIBS_MHD) -lm)
 $(B)/pgregent-store: $(B)/worker/programs/etcd/main.o $(ETCD_A) $(CONFIG_A) $(DCS_A) $(A_EXT)

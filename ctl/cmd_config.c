@@ -300,6 +300,7 @@ void cmd_edit_config(struct ctl *c, const struct args *a)
 		str_eq(args_value(a, "apply"), "-") || str_eq(args_value(a, "replace"), "-");
 	struct err err = ERR_INIT;
 	if (config != NULL && (change_check_size(v.config, config, &err) != ERR_OK ||
+				      change_check_values(v.config, config, &err) != ERR_OK ||
 				      (v.c != NULL && change_check_members(v.config, config, v.c,
 							      &err) != ERR_OK)))
 		fail("Config modification refused: %s", err.text);

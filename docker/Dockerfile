@@ -7,7 +7,7 @@ ARG BASE=debian:bookworm-slim
 
 FROM ${BASE} AS build
 RUN apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends gcc make pkg-config dpkg-dev \
-	libpq-dev libyaml-dev libjansson-dev libcurl4-openssl-dev libcap-dev libmicrohttpd-dev libgnutls28-dev libc-ares-dev \
+	libpq-dev libyaml-dev libjansson-dev libcurl4-openssl-dev libcap-dev libmicrohttpd-dev libgnutls28-dev nettle-dev libc-ares-dev \
 	libzookeeper-st-dev
 WORKDIR /src
 COPY Makefile ./

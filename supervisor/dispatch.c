@@ -189,6 +189,21 @@ static void on_lease(struct sup *s, const struct ipc_msg *m)
 	helper_send(s, HELPER_WORKER, MSG_LEASE_ACK, m->id, &h.ack, NULL, 0, NULL, 0);
 }
 
+static void on_short_lease(struct sup *s, const struct ipc_msg *m)
+{
+	const struct msg_short_lease *q = m->payload;
+	struct guard_actions a = sup_guard(s, (struct guard_event){ .kind = GUARD_EV_SHORT_LEASE,
+						      .epoch = q->epoch,
+						      .timeout_ms = q->lease_ms });
+	if ((a.flags & GUARD_REFUSED) != 0)
+		helper_answer(s, HELPER_WORKER, m->id, ANSWER_REFUSED, "%s", a.reason);
+	else
+		hold_answer(s, (struct hold){ .seq = a.hold_seq,
+				       .id = m->id,
+				       .type = MSG_ANSWER,
+				       .deadline_ms = s->now_ms + HOLD_MS });
+}
+
 static void on_proof(struct sup *s, const struct ipc_msg *m)
 {
 	struct guard_event ev = { .kind = GUARD_EV_PROOF, .proof = m->payload };
@@ -348,6 +363,8 @@ static void dispatch(struct sup *s, struct helper *h, struct ipc_msg *m)
 	case MSG_SHUTDOWN_DONE: ending_worker_done(s, m->payload); break;
 	case MSG_POOLER_ORDER: poolers_order(s, m); break;
 	case MSG_VIP_START: vip_process_order(s); break;
+	case MSG_HEARTBEAT_PROCESS: heartbeat_process_order(s, m); break;
+	case MSG_SHORT_LEASE: on_short_lease(s, m); break;
 	case MSG_UPGRADE: upgrade_order(s, m); break;
 	default: helper_kill(s, h, "a message that is not for the supervisor"); break;
 	}

@@ -69,7 +69,8 @@ void ending_worker_done(struct sup *s, const struct msg_shutdown_done *m)
 	s->end.exit_code = m->exit_code <= 255 ? (int)m->exit_code : 1;
 	/* Left alone only where nobody would miss an enforcer: in pause, or a standby; or where
 	 * another agent is one, and ours has changed nothing yet. */
-	bool harmless = s->want.fence_at_ms == INT64_MAX || s->guard.policy == POLICY_PAUSED ||
+	bool harmless = s->want.fence_at_ms == INT64_MAX ||
+			(s->guard.policy == POLICY_PAUSED && s->guard.short_epoch == 0) ||
 			(s->guard.kind == PG_START_STANDBY && !s->guard.promote_sent) ||
 			(m->leave_postgres == LEAVE_AS_FOUND && s->pm.foreign && s->pm.as_found);
 	if (m->leave_postgres != 0 && !harmless)

@@ -13,6 +13,7 @@
 
 #include "common/core/buf.h"
 #include "common/core/clock.h"
+#include "common/core/heartbeat_contract.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/vip_contract.h"
@@ -44,6 +45,7 @@ const char *exit_class_name(uint32_t cls)
 
 void helpers_init(struct sup *s)
 {
+	s->heartbeat.fd = -1;
 	static const enum ipc_role roles[HELPER_COUNT] = { ROLE_WORKER, ROLE_FILES, ROLE_API };
 	for (unsigned i = 0; i < HELPER_COUNT; i++)
 		s->helpers[i] = (struct helper){
@@ -59,8 +61,9 @@ static void set_state(struct helper *h, enum helper_state state, int64_t now_ms)
 
 bool sup_is_related(const struct sup *s, pid_t pid)
 {
-	bool related = pid == getpid() || pid == getppid() || pid == s->dm.pid ||
-		       (pid != 0 && (pid == s->kept.pid || pid == s->vip.pid));
+	bool related =
+		pid == getpid() || pid == getppid() || pid == s->dm.pid ||
+		(pid != 0 && (pid == s->kept.pid || pid == s->vip.pid || pid == s->heartbeat.pid));
 	for (unsigned i = 0; i < HELPER_COUNT; i++)
 		related = related || s->helpers[i].pid == pid;
 	for (unsigned i = 0; i < POOL_COUNT; i++)
@@ -399,7 +402,7 @@ void helper_welcome(struct sup *s, struct helper *h, int64_t now_ms)
 		.is_pid1 = getpid() == 1,
 		.started_ms = s->started_ms,
 		.upgrade = upgrade_outcome(),
-		.poolers = WELCOME_POOLERS_KNOWN | WELCOME_VIP_KNOWN |
+		.poolers = WELCOME_POOLERS_KNOWN | WELCOME_VIP_KNOWN | WELCOME_HEARTBEAT_KNOWN |
 			   (poolers_running(&s->poolers) ? WELCOME_POOLERS_RUN : 0) };
 	if (!str_copy(w.data_dir, sizeof(w.data_dir), s->launch.data_dir) ||
 		!str_copy(w.runtime_dir, sizeof(w.runtime_dir), s->launch.runtime_dir) ||

@@ -29,7 +29,8 @@ void sup_publish(struct sup *s)
 	set(s, SUP_PG_KIND, g->kind);
 	set(s, SUP_PG_STARTED_MS, s->pm.started_at_ms);
 	set(s, SUP_PG_PROMOTE_SENT, g->promote_sent);
-	set(s, SUP_LEASE_UNTIL_MS, g->lease_until_ms);
+	bool short_ends_first = g->short_epoch != 0 && g->short_until_ms < g->lease_until_ms;
+	set(s, SUP_LEASE_UNTIL_MS, short_ends_first ? g->short_until_ms : g->lease_until_ms);
 	set(s, SUP_LEASE_TTL_MS, g->ttl_ms);
 	set(s, SUP_POLICY, g->policy);
 	set(s, SUP_PAUSE_ENFORCE, g->pause_enforce);

@@ -27,6 +27,7 @@ enum slot {
 	SLOT_POSTMASTER,
 	SLOT_DEADMAN,
 	SLOT_DEADMAN_OLD,
+	SLOT_HEARTBEAT,
 	SLOT_POOLERS,
 	SLOT_HELPERS = SLOT_POOLERS + POOL_COUNT,
 	SLOT_HELPER_TIMERS = SLOT_HELPERS + HELPER_COUNT,
@@ -43,6 +44,7 @@ static void fill(const struct sup *s, struct pollfd *p)
 	p[SLOT_POSTMASTER].fd = s->pm.is_child ? -1 : s->pm.pidfd;
 	p[SLOT_DEADMAN].fd = s->dm.fd;
 	p[SLOT_DEADMAN_OLD].fd = s->dm.old_fd;
+	p[SLOT_HEARTBEAT].fd = s->heartbeat.fd;
 	for (unsigned i = 0; i < POOL_COUNT; i++)
 		p[SLOT_POOLERS + i].fd = poolers_watched_fd(&s->poolers, i);
 	for (unsigned i = 0; i < HELPER_COUNT; i++) {
@@ -101,7 +103,8 @@ static void reap(struct sup *s)
 		if (!postmaster_reaped(s, pid, status) && !deadlink_reaped(s, pid, status) &&
 			!helpers_reaped(s, pid, status, s->now_ms) &&
 			!kept_reaped(s, pid, status, s->now_ms) && !vip_process_reaped(s, pid) &&
-			!poolers_reaped(s, pid, status) && !jobs_reaped(s, pid, status, s->now_ms))
+			!heartbeat_process_reaped(s, pid) && !poolers_reaped(s, pid, status) &&
+			!jobs_reaped(s, pid, status, s->now_ms))
 			log_debug("reaped an orphaned process pid=%d status=%d", pid, status);
 	}
 }
@@ -133,6 +136,8 @@ static void read_all(struct sup *s, const struct pollfd *p)
 		deadlink_receive(s);
 	if (p[SLOT_DEADMAN_OLD].revents != 0)
 		deadlink_receive_old(s);
+	if (p[SLOT_HEARTBEAT].revents != 0)
+		heartbeat_process_receive(s);
 	for (unsigned i = 0; i < HELPER_COUNT; i++) {
 		if (p[SLOT_HELPER_TIMERS + i].revents != 0)
 			helper_timer_ran_out(s, i);

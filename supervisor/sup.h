@@ -12,6 +12,7 @@
 #include "supervisor/helpers.h"
 #include "supervisor/deadlink.h"
 #include "supervisor/fence/guard.h"
+#include "supervisor/heartbeat_process.h"
 #include "supervisor/job.h"
 #include "supervisor/kept.h"
 #include "supervisor/launch.h"
@@ -82,6 +83,7 @@ struct sup {
 	struct kept kept;
 	struct poolers poolers;
 	struct vip_process vip;
+	struct heartbeat_process heartbeat;
 	struct watchdog watchdog;
 	int64_t watchdog_again_ms; /* a device that could not be opened: not before this */
 	struct notify notify;

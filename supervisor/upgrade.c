@@ -144,6 +144,8 @@ static const char *why_not_now(const struct sup *s)
 		return why_job(j);
 	if (poolers_paused(&s->poolers))
 		return "PgBouncer is paused, and the deadline of that pause would be lost";
+	if (s->guard.short_epoch != 0)
+		return "the short lease of fast_failover has not ended, which needs the DCS";
 	if (!guard_synced(&s->guard, s->guard.state_seq))
 		return "the dead-man has not acknowledged the latest state";
 	return NULL;

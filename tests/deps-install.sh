@@ -3,7 +3,7 @@
 # usage: deps-install.sh [--build | --demo | --web | PACKAGE...]: less than all, what test-full adds, or the packages that are named
 set -u
 build=(build-essential pkg-config libpq-dev libyaml-dev libjansson-dev libcurl4-openssl-dev libcap-dev
-	libmicrohttpd-dev libgnutls28-dev libc-ares-dev libzookeeper-st-dev)
+	libmicrohttpd-dev libgnutls28-dev nettle-dev libc-ares-dev libzookeeper-st-dev)
 demo=(postgresql pgbouncer etcd-server openssl curl procps util-linux)
 case ${1:-} in
 --build) packages=("${build[@]}") ;;

@@ -3,8 +3,8 @@
 include tests/fetch/fetch.mk
 
 # Test programs are offered every archive, and the linker takes what they use.
-ALL_A    := $(SUP_A) $(FENCE_A) $(API_A) $(SETUP_A) $(VIP_A) $(ETCD_A) $(CTL_A) $(FILES_A) $(A_WORKER)
-ALL_LIBS  = -Wl$(comma)--start-group $(ALL_A) -Wl$(comma)--end-group $(LIBS_EXT) $(LIBS_PQ) $(LIBS_MHD) $(LIBS_CAP) -lm
+ALL_A    := $(SUP_A) $(FENCE_A) $(API_A) $(SETUP_A) $(VIP_A) $(HEARTBEAT_A) $(ETCD_A) $(CTL_A) $(FILES_A) $(A_WORKER)
+ALL_LIBS  = -Wl$(comma)--start-group $(ALL_A) -Wl$(comma)--end-group $(LIBS_EXT) $(LIBS_PQ) $(LIBS_MHD) $(LIBS_NETTLE) $(LIBS_CAP) -lm
 
 # Each tests/unit/AREA/test_NAME.c becomes the program build/san/tests/unit/test_NAME.
 UNIT_SRC := $(wildcard tests/unit/*/test_*.c)
@@ -29,7 +29,7 @@ $(B)/$(IT_PRELOAD).so: $(IT_PRELOAD).c
 	@mkdir -p $(@D) && $(CC) -O2 -shared -fPIC -o $@ $<
 
 SIM_BIN := $(B)/tests/sim/sim
-$(SIM_BIN): $(call obj,$(wildcard tests/sim/*.c) common/dcs/versions.c) $(HA_A) $(FENCE_A) $(MODEL_A) $(CORE_A)
+$(SIM_BIN): $(call obj,$(wildcard tests/sim/*.c) common/dcs/versions.c worker/programs/heartbeat/exchange.c) $(HA_A) $(FENCE_A) $(MODEL_A) $(CORE_A)
 	$(call link,$^,-lm)
 
 ## Tests in tiers; each ends with "N passed, N failed, N skipped"
@@ -198,11 +198,12 @@ bench-pg-upgrade-faults: deps-install ## each fault in each phase of a major upg
 	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pg17.ready
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/pg_upgrade_faults.py $(if $(PHASES),--phases $(PHASES)) $(if $(FAULTS),--faults $(FAULTS))
 .PHONY: bench-pg-upgrade bench-pg-upgrade-faults
-bench-node-loss: ## each driver's time without writes when the leader's machine of a cluster of init is lost; as root; RUNS=100 VIP=1 POOLER=1 TTL=10 REPLICA=1 REST=60
+bench-node-loss: ## each driver's time without writes when the leader's machine of a cluster of init is lost; as root; RUNS=100 VIP=1 POOLER=1 TTL=10 REPLICA=1 REST=60 FAST=1500ms ETCD_LEADER=1 DRIVER=libpq
 	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) deps-install
 	@$(MAKE) --no-print-directory -s $(DEBS)/drivers.ready
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/node_loss.py $(if $(RUNS),--runs $(RUNS)) $(if $(TTL),--ttl $(TTL)) $(if $(REPLICA),--replica) \
-		$(if $(REST),--rest $(REST)) $(if $(VIP),--vip) $(if $(POOLER),--pooler)
+		$(if $(REST),--rest $(REST)) $(if $(VIP),--vip) $(if $(POOLER),--pooler) \
+		$(if $(FAST),--fast-failover $(FAST) --no-switchovers) $(if $(ETCD_LEADER),--etcd-leader) $(if $(DRIVER),--driver $(DRIVER))
 .PHONY: bench-node-loss
 bench-restore: deps-install ## a restore of three members beside pgBackRest alone; MEGABYTES=1000
 	@$(MAKE) --no-print-directory SAN=0 all
@@ -228,10 +229,11 @@ chaos-network: ## 500 network faults and power cuts on three hosts, on every DCS
 	@PGREGENT_BUILD=$(or $(PGREGENT_BUILD),$(CURDIR)/build/release) PYTHONDONTWRITEBYTECODE=1 tests/chaos/network_faults.py \
 		$(if $(STORE),--store $(STORE)) $(if $(MODE),--mode $(MODE)) $(if $(FAULTS),--faults $(FAULTS)) $(if $(SEED),--seed $(SEED)) \
 		$(if $(FAILSAFE),--failsafe $(FAILSAFE)) $(if $(KIND),--kind $(KIND)) $(if $(FIRST),--first $(FIRST)) $(if $(TTL),--ttl $(TTL)) \
-		$(if $(CLUSTERS),--jobs $(CLUSTERS)) $(if $(filter-out 0,$(VIP)),--vip)
+		$(if $(CLUSTERS),--jobs $(CLUSTERS)) $(if $(filter-out 0,$(VIP)),--vip) $(if $(FAST),--fast-failover $(FAST))
 # Needs root. tests/life/README.md describes it. A given PGREGENT_BUILD is used as it is.
 LIFE_NEEDS := $(patsubst %,$(DEBS)/%.ready,pg13 pg17 pg18 pgbackrest-newest seaweedfs)
-run_life = PGREGENT_BUILD=$(1) tests/life/run.py $(if $(JOBS),--jobs $(JOBS)) $(if $(TTL),--ttl $(TTL)) $(if $(V),--verbose)
+LIFE_NEEDS += $(if $(FAST),$(patsubst %,build/module/%/pgregent_commits.so,15 17 18))
+run_life = PGREGENT_BUILD=$(1) tests/life/run.py $(if $(JOBS),--jobs $(JOBS)) $(if $(TTL),--ttl $(TTL)) $(if $(V),--verbose) $(if $(FAST),--fast-failover $(FAST))
 life: deps-install ## random commands and faults on a cluster of pgregent init; as root; SEED=n LIVES=30 STEPS=30 V=1
 	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) $(LIFE_NEEDS)
 	@$(call run_life,$(or $(PGREGENT_BUILD),$(CURDIR)/build/release)) $(if $(SEED),--seed $(SEED)) $(if $(LIVES),--lives $(LIVES)) $(if $(STEPS),--steps $(STEPS))
@@ -244,9 +246,9 @@ life-regressions: deps-install ## fixed lives that must fail on the release 2c97
 soak: ## an hour at ttl 5 with busy processors
 	@$(MAKE) --no-print-directory SAN=0 all
 	@PYTHONDONTWRITEBYTECODE=1 tests/chaos/soak.py $(if $(STORE),--store $(STORE)) $(if $(MINUTES),--minutes $(MINUTES))
-soak-pressure: ## a cluster of pgregent init under processor, memory and disk pressure; as root; MINUTES=360 MEMORY=95
+soak-pressure: ## a cluster of pgregent init under processor, memory and disk pressure; as root; MINUTES=360 MEMORY=95 FAST=3s
 	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) deps-install
-	@PYTHONDONTWRITEBYTECODE=1 tests/chaos/soak_pressure.py $(if $(MINUTES),--minutes $(MINUTES)) $(if $(MEMORY),--memory $(MEMORY))
+	@PYTHONDONTWRITEBYTECODE=1 tests/chaos/soak_pressure.py $(if $(MINUTES),--minutes $(MINUTES)) $(if $(MEMORY),--memory $(MEMORY)) $(if $(FAST),--fast-failover $(FAST))
 .PHONY: chaos chaos-enforcers chaos-faults chaos-network soak soak-pressure
 
 # The image and the compose cluster, on a Docker Engine of the test's own.

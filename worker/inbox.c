@@ -35,6 +35,7 @@ static void take_peer(struct worker *w, struct ipc_msg *m)
 		config_send_api(&w->config);
 		break;
 	case ROLE_VIP: vip_link_take(&w->vip, fd); break;
+	case ROLE_HEARTBEAT: heartbeat_link_take(&w->fast_failover, fd); break;
 	default: close(fd); break;
 	}
 }
@@ -228,6 +229,14 @@ static void on_pooler_response(uint64_t id, unsigned status, const char *json, v
 	requests_answer(&w->requests, id, status, API_JSON, json);
 }
 
+/* ---- fast_failover ---- */
+
+static void on_revoked(int64_t epoch, void *arg)
+{
+	struct worker *w = arg;
+	vip_leader_fenced(&w->vip, epoch);
+}
+
 /* ---- Citus ---- */
 
 static void on_citus_response(uint64_t id, unsigned status, const char *text, void *arg)
@@ -266,12 +275,22 @@ void inbox_open(struct worker *w)
 		.respond = on_pooler_response,
 		.arg = w };
 	w->server.pooler = &w->pooler;
-	w->vip = (struct vip){ .g = &w->g, .store = &w->store, .pooler = &w->pooler };
+	w->fast_failover = (struct fast_failover){ .g = &w->g,
+		.store = &w->store,
+		.host = &w->server.host,
+		.on_revoked = on_revoked,
+		.arg = w };
+	w->vip = (struct vip){ .g = &w->g,
+		.store = &w->store,
+		.pooler = &w->pooler,
+		.arming = &w->fast_failover.arming };
 	w->explain.vip = &w->vip;
+	w->explain.fast_failover = &w->fast_failover;
 	w->checks = (struct checks){ .g = &w->g,
 		.store = &w->store,
 		.server = &w->server,
 		.config = &w->config,
+		.fast_failover = &w->fast_failover,
 		.requests = &w->requests };
 	w->explain.g = &w->g;
 	w->explain.store = &w->store;
@@ -291,5 +310,6 @@ void inbox_open(struct worker *w)
 		.conditions = &w->explain.conditions,
 		.has_commit_module = &w->explain.vitals.has_commit_module,
 		.etcd_nodes = &w->etcd_nodes,
+		.fast_failover = &w->fast_failover,
 		.view = &w->view };
 }

@@ -42,10 +42,18 @@ static enum verify_demand demand_of(const struct requests *rq)
 	return rq->pg_upgrade_checks ? DEMAND_QUIET : DEMAND_NONE;
 }
 
+static bool primary_serves(const struct server *srv)
+{
+	return srv->pg.role == PG_ROLE_PRIMARY && srv->pg.state == PG_STATE_RUNNING &&
+	       srv->task == TASK_NONE;
+}
+
 static void after_turn(struct loop *l, void *arg)
 {
 	struct worker *w = arg;
 	(void)l;
+	fast_failover_follow(
+		&w->fast_failover, primary_serves(&w->server), w->requests.upgrade_id != 0);
 	logfile_check(&w->config);
 	tls_watch_follow(&w->config);
 	if (w->store.fresh && !w->peers.name_checked)

@@ -134,6 +134,8 @@ void view_build(struct worker *w)
 	v->slots_to_copy = slots_to_copy(srv);
 	view_task(srv, v);
 	view_others(&w->peers, &w->store, v);
+	str_copy_or_empty(v->fenced_leader, sizeof(v->fenced_leader),
+		revocation_fenced_leader(&w->fast_failover.revocation, v->now_ms));
 	v->request = w->requests.asked;
 	v->request.shutdown = w->shutdown_asked;
 	if (w->requests.scheduled.set) {

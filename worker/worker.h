@@ -27,6 +27,7 @@ struct worker {
 	struct peers peers;
 	struct etcd_nodes etcd_nodes;
 	struct pooler pooler;
+	struct fast_failover fast_failover;
 	struct vip vip;
 	struct server server;
 	struct config config;

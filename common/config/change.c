@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/config/dynamic.h"
+#include "common/config/fast_failover.h"
 #include "common/config/params.h"
 #include "common/config/show.h"
 #include "common/core/limits.h"
@@ -63,6 +64,19 @@ void change_check_parameters(const json_t *before, const json_t *after, struct b
 		buf_add_shown(out, buf_str(&objection));
 		buf_adds(out, "\n");
 	}
+}
+
+enum err_code change_check_values(const json_t *before, const json_t *after, struct err *err)
+{
+	struct fast_failover_setting setting;
+	const json_t *value = json_object_get(after, FAST_FAILOVER_SETTING);
+	if (fast_failover_read(value, &setting) ||
+		json_equal(value, json_object_get(before, FAST_FAILOVER_SETTING)))
+		return ERR_OK;
+	AUTO_FREE char *text = json_dumps(value, JSON_COMPACT | JSON_ENCODE_ANY);
+	return err_set(err, ERR_INVAL, 0,
+		FAST_FAILOVER_SETTING " is %.60s; allowed are " FAST_FAILOVER_VALUES,
+		text != NULL ? text : "");
 }
 
 enum err_code change_check_members(

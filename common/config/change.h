@@ -14,6 +14,9 @@ size_t change_size(const json_t *config);
  * may be larger already, and may change as long as it does not grow. before may be NULL. */
 MUST_USE enum err_code change_check_size(
 	const json_t *before, const json_t *after, struct err *err);
+/* ERR_INVAL if the change gives fast_failover a value that would be treated as off. */
+MUST_USE enum err_code change_check_values(
+	const json_t *before, const json_t *after, struct err *err);
 /* ERR_STATE if the change turns protect_commits on, and a member is not known to have the module.
  * Its PostgreSQL would not start again. */
 MUST_USE enum err_code change_check_members(

@@ -13,6 +13,7 @@
 
 #include "common/config/dynamic.h"
 #include "common/config/program.h"
+#include "common/config/fast_failover.h"
 #include "common/config/quantity.h"
 #include "common/config/validate.h"
 #include "common/config/retention.h"
@@ -120,6 +121,14 @@ CHECK(hang_timeout)
 		validate_fail(v, path, value,
 			"Wrong value (allowed: 0 for never, or %d to %d seconds)", LIMIT_HANG_MIN_S,
 			LIMIT_HANG_MAX_S);
+}
+
+CHECK(fast_failover)
+{
+	(void)row;
+	struct fast_failover_setting setting;
+	if (!fast_failover_read(value, &setting))
+		validate_fail(v, path, value, "Wrong value (allowed: " FAST_FAILOVER_VALUES ")");
 }
 
 CHECK(watchdog_mode)

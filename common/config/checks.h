@@ -20,6 +20,7 @@ CHECK(log_format);
 CHECK(synchronous_mode);
 CHECK(watchdog_mode);
 CHECK(hang_timeout);
+CHECK(fast_failover);
 CHECK(retention);
 CHECK(pod_namespace);
 CHECK(pod_ip);

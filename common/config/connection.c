@@ -26,7 +26,7 @@ struct target {
 	struct vip_settings vip;
 	int vip_port;
 	bool is_vip, through_pooler, verifies;
-	int64_t ttl_s;
+	int64_t ttl_s, short_lease_ms;
 };
 
 static void target_done(struct target *t)
@@ -130,12 +130,16 @@ static long long response_s(const struct target *t)
  * for. That also bounds each attempt to connect. */
 static json_t *for_libpq(const struct target *t)
 {
+	int64_t silence_ms = t->ttl_s * 375, idle_s = (t->ttl_s + 7) / 8;
+	if (t->short_lease_ms != 0 && t->short_lease_ms < silence_ms) {
+		silence_ms = t->short_lease_ms;
+		idle_s = (silence_ms + 2999) / 3000;
+	}
 	return json_sprintf(
 		"postgresql://USER@%s/postgres?%sconnect_timeout=%d&tcp_user_timeout=%lld"
 		"&keepalives_idle=%lld&keepalives_interval=1%s",
 		buf_str(&t->hosts), t->through_pooler ? "" : "target_session_attrs=read-write&",
-		connect_s(t), (long long)t->ttl_s * 375, (long long)(t->ttl_s + 7) / 8,
-		t->verifies ? VERIFY : "");
+		connect_s(t), (long long)silence_ms, (long long)idle_s, t->verifies ? VERIFY : "");
 }
 
 /* After socketTimeout, Java waits as long again when it closes a TLS 1.3 connection. */
@@ -208,13 +212,15 @@ static const struct driver {
 		"PGPASSWORD or into the string." },
 };
 
-json_t *connection_describe(const json_t *tree, const struct cluster *c, int64_t ttl_ms)
+json_t *connection_describe(
+	const json_t *tree, const struct cluster *c, int64_t ttl_ms, int64_t short_lease_ms)
 {
 	AUTO(target)
 	t = { .hosts = BUF_INIT(HOSTS_BYTES),
 		.java_hosts = BUF_INIT(HOSTS_BYTES),
 		.verifies = json_is_true(json_path(tree, "raft.managed")),
-		.ttl_s = ttl_ms / 1000 };
+		.ttl_s = ttl_ms / 1000,
+		.short_lease_ms = short_lease_ms };
 	json_t *strings = json_array();
 	find_hosts(&t, tree, c);
 	for (unsigned i = 0; t.count > 0 && i < ARRAY_LEN(drivers); i++)

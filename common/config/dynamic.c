@@ -7,6 +7,7 @@
 #include <strings.h>
 
 #include "common/config/citus.h"
+#include "common/config/fast_failover.h"
 #include "common/config/quantity.h"
 #include "common/config/value.h"
 #include "common/core/log.h"
@@ -378,6 +379,16 @@ static void primary_timeouts(const json_t *doc, bool loud, struct settings *s)
 		doc, "service_check_interval", check_ms, LIMIT_HANG_MIN_S * 1000, loud);
 }
 
+static void fast_failover(const json_t *doc, bool loud, struct settings *s)
+{
+	struct fast_failover_setting setting;
+	if (!fast_failover_read(json_object_get(doc, FAST_FAILOVER_SETTING), &setting) && loud)
+		log_warning(FAST_FAILOVER_SETTING
+			" is treated as off; allowed are " FAST_FAILOVER_VALUES);
+	s->fast_failover_ms = setting.lease_ms;
+	s->fast_failover_observes = setting.observes;
+}
+
 static void pause_and_stop(const json_t *doc, const json_t *local, struct settings *s)
 {
 	s->pause = dynamic_bool(doc, "pause", false);
@@ -414,6 +425,7 @@ enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_
 	primary_timeouts(doc, loud, &s);
 	sync_settings(doc, &s);
 	s.failsafe_mode = dynamic_bool(doc, "failsafe_mode", false);
+	fast_failover(doc, loud, &s);
 	pause_and_stop(doc, local, &s);
 	s.member_slots_ttl_ms = member_slots_ttl_ms(doc);
 	s.slot_wal_budget_bytes = slot_wal_budget_bytes(doc, loud);

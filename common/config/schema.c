@@ -255,6 +255,7 @@ const struct schema_row schema_rows[] = {
 	OPT(DCS ".synchronous_mode_strict", BOOL, ABOUT(RELOAD, "commits wait if there is no synchronous standby")),
 	OPT(DCS ".synchronous_node_count", NUMBER, .min = 1, ABOUT(RELOAD, "how many synchronous standbys", .by_default = DEFAULT_AS_TEXT(DEFAULT_SYNCHRONOUS_NODE_COUNT))),
 	OPT(DCS ".protect_commits", BOOL, ABOUT(RESTART, "clients see [no commit that the synchronous standbys lack](protect-commits.md)")),
+	OPT(DCS ".fast_failover", ANY, .check = check_fast_failover, ABOUT(RELOAD, "a lost leader is [replaced after this time](fast-failover.md), before its key expires", .values = "off, `observe`, or 1s to 10s, such as `1500ms`", .by_default = "off")),
 	OPT(DCS ".minimum_timeline", NUMBER, ABOUT(RELOAD, "the lowest ID that a promotion gives its timeline; one promotion skips at most 64 IDs for it. `promote-cluster` sets it when [a site is lost](second-site.md#when-a-site-is-lost)", .by_default = "0")),
 	ALSO(DCS ".max_timelines_history", NUMBER, ABOUT(RELOAD, "promotions that `pgregentctl history` keeps; 0: all", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_TIMELINES_HISTORY))),
 	ALSO(DCS ".check_timeline", BOOL, ABOUT(RELOAD, "only members on the newest timeline may become leader")),

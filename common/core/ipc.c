@@ -37,7 +37,7 @@ bool msg_allows_tail(enum msg_type type)
 const char *ipc_role_name(enum ipc_role role)
 {
 	static const char *const names[] = { "none", "supervisor", "deadman", "worker", "files",
-		"api", "vip" };
+		"api", "vip", "heartbeat" };
 	return (unsigned)role < ARRAY_LEN(names) ? names[role] : "?";
 }
 

@@ -12,6 +12,7 @@ enum ipc_role {
 	ROLE_FILES,
 	ROLE_API,
 	ROLE_VIP,
+	ROLE_HEARTBEAT,
 	ROLE_COUNT,
 };
 
@@ -316,6 +317,19 @@ struct msg_vip {
 	char address[48], interface[16];
 	char failure[240]; /* "" = none */
 };
+/* Worker -> supervisor: start, replace or stop pgregent-heartbeat (heartbeat_contract.h). */
+struct msg_heartbeat_process {
+	uint32_t op, pad;
+};
+/* Worker -> supervisor: PostgreSQL also needs this short lease from now on; epoch 0 ends that.
+ * Answer: MSG_ANSWER, when the dead-man enforces it too. */
+struct msg_short_lease {
+	int64_t epoch, lease_ms;
+};
+/* Heartbeat -> supervisor: a voter has granted the request that was sent at that time. */
+struct msg_grant {
+	int64_t epoch, sent_at_ms;
+};
 /* An order for one PgBouncer, or its state. Values: pooler_contract.h. */
 struct msg_pooler {
 	uint32_t pool, op;
@@ -432,7 +446,8 @@ struct msg_empty {
 		RM_HELPERS | RM(ROLE_DEADMAN) | RM(ROLE_SUPERVISOR), struct msg_ping, 0)           \
 	X(ANSWER, RM(ROLE_SUPERVISOR) | RM_HELPERS, RM(ROLE_SUPERVISOR) | RM_HELPERS,              \
 		struct msg_answer, 0)                                                              \
-	X(PEER, RM(ROLE_SUPERVISOR), RM_HELPERS | RM(ROLE_DEADMAN), struct msg_peer, 0)            \
+	X(PEER, RM(ROLE_SUPERVISOR), RM_HELPERS | RM(ROLE_DEADMAN) | RM(ROLE_HEARTBEAT),           \
+		struct msg_peer, 0)                                                                \
 	X(PAGE, RM(ROLE_SUPERVISOR) | RM(ROLE_WORKER) | RM(ROLE_API),                              \
 		RM(ROLE_SUPERVISOR) | RM_HELPERS, struct msg_page, 0)                              \
 	X(LEASE, RM(ROLE_WORKER), RM(ROLE_SUPERVISOR), struct msg_lease, 0)                        \
@@ -481,7 +496,15 @@ struct msg_empty {
 	X(POOLER_STATE, RM(ROLE_SUPERVISOR), RM(ROLE_WORKER), struct msg_pooler, 0)                \
 	X(VIP_START, RM(ROLE_WORKER), RM(ROLE_SUPERVISOR), MSG_NO_PAYLOAD, 0)                      \
 	X(VIP_ORDER, RM(ROLE_WORKER), RM(ROLE_VIP), struct msg_vip, 0)                             \
-	X(VIP_STATE, RM(ROLE_VIP), RM(ROLE_WORKER), struct msg_vip, 0)
+	X(VIP_STATE, RM(ROLE_VIP), RM(ROLE_WORKER), struct msg_vip, 0)                             \
+	X(HEARTBEAT_PROCESS, RM(ROLE_WORKER), RM(ROLE_SUPERVISOR), struct msg_heartbeat_process,   \
+		0)                                                                                 \
+	X(SHORT_LEASE, RM(ROLE_WORKER), RM(ROLE_SUPERVISOR), struct msg_short_lease, 0)            \
+	X(GRANT, RM(ROLE_HEARTBEAT), RM(ROLE_SUPERVISOR), struct msg_grant, 0)                     \
+	/* The tail of each of these three is a struct of common/model/short_lease.h. */           \
+	X(HEARTBEAT_ROSTER, RM(ROLE_WORKER), RM(ROLE_HEARTBEAT), MSG_NO_PAYLOAD, 1)                \
+	X(HEARTBEAT_LEASE, RM(ROLE_WORKER), RM(ROLE_HEARTBEAT), MSG_NO_PAYLOAD, 1)                 \
+	X(HEARTBEAT_REPORT, RM(ROLE_HEARTBEAT), RM(ROLE_WORKER), MSG_NO_PAYLOAD, 1)
 
 enum msg_type {
 	MSG_NONE = 0,

@@ -37,6 +37,7 @@ static const struct row {
 	[DCS_SET_VIP] = { "vip", "vip", DCS_ACT_PUT },
 	[DCS_SET_RESTORE] = { "restore", "restore", DCS_ACT_PUT },
 	[DCS_SET_OPERATION] = { "operation", "operation", DCS_ACT_PUT },
+	[DCS_REVOKE] = { "revoke leader", "leader", DCS_ACT_DELETE, DCS_WHEN_AT },
 	[DCS_DELETE_CLUSTER] = { "delete cluster", "", DCS_ACT_CLEAR },
 };
 

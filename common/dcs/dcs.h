@@ -67,6 +67,9 @@ enum dcs_op_kind {
 	DCS_SET_OPERATION,
 	DCS_SET_REPOSITORY,
 	DCS_SET_VIP,
+	/* Delete the leader key of the member .value at its version, and that member's key. Only
+	 * where dcs_writes_two() holds. The view learns of it from the watch, so it is complete. */
+	DCS_REVOKE,
 	DCS_DELETE_CLUSTER, /* ctl remove: every key below the prefix */
 	DCS_OP_COUNT,
 };
@@ -106,8 +109,8 @@ struct dcs_op {
 	/* Only if nobody has written the key since this process read or wrote it last: then a
 	 * request that was on its way for long changes nothing any more. */
 	bool if_unchanged;
-	bool other_endpoint; /* RENEW again: not where the previous one went, and on a connection of
-				its own */
+	bool other_endpoint; /* RENEW or REVOKE again: not where the previous one went, and on a
+				connection of its own */
 	bool leads; /* this process may lead right now, by its lease or a failsafe round: nobody
 		       else does */
 	int64_t deadline_ms; /* budget end; 0 = now + retry_timeout */
@@ -129,7 +132,7 @@ struct dcs_call {
 	/* of the leader key that is put on my lease */
 	bool leads;	  /* as in struct dcs_op, or by what the store has answered */
 	int64_t lease_ms; /* no renewal of mine counts for longer */
-	/* A PUT of another key: both writes happen, or neither. NULL = none. */
+	/* A write of another key: both writes happen, or neither. NULL = none. */
 	const struct dcs_call *also;
 };
 /* member: my name. The strings of op and member are borrowed. */

@@ -12,6 +12,7 @@
 #include "common/dcs/operation_key.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/dcs/restore_key.h"
+#include "common/ext/b64.h"
 #include "common/ext/json.h"
 #include "common/ext/stop_keys.h"
 #include "common/model/defaults.h"
@@ -413,11 +414,31 @@ static void decode_vip(struct cluster *c, const struct dcs_kv *kv)
 	struct vip_key key = { .released = json_is_true(json_object_get(v, "released")),
 		.served = json_is_true(json_object_get(v, "served")),
 		.holder_id = key_number(v, "id", INT64_MAX),
+		.epoch = key_number(v, "epoch", INT64_MAX),
 		.lease_ms = key_number(v, "lease_ms", VIP_LEASE_MAX_MS) };
 	if (key_text(v, "member", key.member, sizeof(key.member)) &&
 		key_text(v, "address", key.address, sizeof(key.address)))
 		c->vip = key;
 	c->vip.version = kv->version;
+}
+
+static void decode_heartbeat(struct member *m, const char *text)
+{
+	size_t size = 0;
+	AUTO_FREE char *key = text != NULL ? b64_decode(text, &size) : NULL;
+	m->has_heartbeat = key != NULL && size == sizeof(m->heartbeat_key);
+	if (m->has_heartbeat)
+		memcpy(m->heartbeat_key, key, size);
+}
+
+static void decode_member_checks(struct member *m, const json_t *v)
+{
+	const char *checks = json_path_str(v, "service_checks"),
+		   *leader = json_path_str(v, "cannot_reach");
+	m->service = str_eq(checks, "passed")	? SERVICE_PASSED
+		     : str_eq(checks, "failed") ? SERVICE_FAILED
+						: SERVICE_UNREPORTED;
+	str_copy_or_empty(m->cannot_reach, sizeof(m->cannot_reach), leader);
 }
 
 static void decode_member_slots(struct member *m, const json_t *value)
@@ -494,15 +515,11 @@ static void decode_member(struct member *m, const char *name, const struct dcs_k
 	m->is_patroni = !m->is_pgregent && (m->conn_url[0] != '\0' || m->api_url[0] != '\0');
 	m->pooler_port = (uint16_t)json_path_int(v, "pooler_port");
 	m->has_commit_module = json_is_true(json_object_get(v, "commit_module"));
+	decode_heartbeat(m, json_path_str(v, "heartbeat"));
 	m->has_pooler = json_is_true(json_object_get(v, "pooler"));
 	m->reports_switchover = json_is_boolean(json_object_get(v, "switchover_seen"));
 	m->switchover_seen = json_is_true(json_object_get(v, "switchover_seen"));
-	const char *checks = json_path_str(v, "service_checks"),
-		   *leader = json_path_str(v, "cannot_reach");
-	m->service = str_eq(checks, "passed")	? SERVICE_PASSED
-		     : str_eq(checks, "failed") ? SERVICE_FAILED
-						: SERVICE_UNREPORTED;
-	str_copy_or_empty(m->cannot_reach, sizeof(m->cannot_reach), leader);
+	decode_member_checks(m, v);
 	decode_member_slots(m, v);
 	pgu_decode_part(json_object_get(v, "pg_upgrade"), m);
 	restore_decode_member(v, m);

@@ -406,6 +406,35 @@ static bool guard_by_version(struct dcs_task *t)
 	return true;
 }
 
+/* Several members send this at once, so a conflict says nothing against the view. */
+static void on_revoked(struct dcs_layer *l, const struct dcs_said *said, void *arg)
+{
+	(void)l;
+	task_finish(arg,
+		said->reply == DCS_REPLY_OK			   ? DCS_OK
+		: said->before || said->reply == DCS_REPLY_UNKNOWN ? DCS_UNKNOWN
+		: said->reply == DCS_REPLY_COMPARE		   ? DCS_CONFLICT
+								   : DCS_DENIED,
+		said->text, NULL);
+}
+
+static void send_revoke(struct dcs_task *t)
+{
+	if (t->op.other_endpoint)
+		t->endpoint = t->l->transport->route(t->l, true);
+	struct dcs_way way = task_way(t, on_revoked);
+	INVARIANT(t->l->base.ops->writes_two);
+	/* The versions of a restored DCS are not those that the voters knew. */
+	if (t->l->former_until_ms > clock_boot_ms()) {
+		tell_former(t, DCS_DENIED);
+		return;
+	}
+	dcs_call_of(&(struct dcs_op){ .kind = DCS_TOUCH_MEMBER }, t->value, &t->second_call);
+	t->second_call.act = DCS_ACT_DELETE;
+	t->call.also = &t->second_call;
+	t->l->transport->write(t->l, &t->call, NULL, NULL, &way);
+}
+
 /* First or next step of an operation. */
 void task_run(struct dcs_task *t)
 {
@@ -413,6 +442,10 @@ void task_run(struct dcs_task *t)
 	struct dcs_way way;
 	if (t->call.leased) {
 		run_with_lease(t);
+		return;
+	}
+	if (t->op.kind == DCS_REVOKE) {
+		send_revoke(t);
 		return;
 	}
 	switch (t->call.act) {
@@ -457,8 +490,8 @@ static void add_status(struct dcs_task *t, const struct dcs_op *op)
 	struct dcs_op write = {
 		.kind = DCS_SET_STATUS, .value = t->status, .when = op->status_when
 	};
-	dcs_call_of(&write, t->l->name, &t->status_call);
-	t->call.also = &t->status_call;
+	dcs_call_of(&write, t->l->name, &t->second_call);
+	t->call.also = &t->second_call;
 }
 
 uint64_t layer_submit(struct dcs *d, const struct dcs_op *op, dcs_done_fn fn, void *arg)

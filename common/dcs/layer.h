@@ -109,7 +109,7 @@ struct dcs_task {
 	struct dcs_op op;
 	struct dcs_call call;
 	char *value;
-	struct dcs_call status_call; /* what call.also points to */
+	struct dcs_call second_call; /* what call.also points to */
 	char *status;
 	dcs_done_fn fn;
 	void *arg;

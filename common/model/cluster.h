@@ -10,6 +10,7 @@
 #include "common/model/pg_upgrade.h"
 #include "common/model/restore.h"
 #include "common/model/service.h"
+#include "common/model/short_lease.h"
 #include "common/model/slot_state.h"
 #include "common/model/vip_key.h"
 
@@ -41,7 +42,9 @@ struct member {
 	bool is_patroni;  /* looks like a running Patroni: it has an address, and no such field */
 	uint16_t pooler_port;	/* for writes, on the host of conn_url; 0 = none */
 	bool has_commit_module; /* its PostgreSQL could load the module of protect_commits */
-	bool has_pooler; /* a PgBouncer of its agent runs, and is paused for a planned stop */
+	bool has_pooler;    /* a PgBouncer of its agent runs, and is paused for a planned stop */
+	bool has_heartbeat; /* it runs pgregent-heartbeat, which has this public key */
+	uint8_t heartbeat_key[HEARTBEAT_KEY_BYTES];
 	struct tags tags;
 	/* The field "switchover_seen" is there, and its value: the member has read the switchover
 	 * request in /failover, and can write to the DCS (X50). */

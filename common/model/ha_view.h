@@ -219,6 +219,9 @@ struct ha_view {
 	const struct ha_peer *peers;
 	unsigned peer_count;
 
+	/* The short lease of this member has just ended, so its PostgreSQL is dead; "" = none. */
+	char fenced_leader[LIMIT_NAME];
+
 	/* failsafe mode */
 	char failsafe_leader[LIMIT_NAME]; /* last sender of POST /failsafe, "" = none */
 	char failsafe_conn_url[LIMIT_URL];

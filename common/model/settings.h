@@ -40,6 +40,8 @@ struct settings {
 	bool sync_strict;
 	int sync_node_count; /* >= 1 */
 	bool failsafe_mode;
+	int64_t fast_failover_ms; /* the short lease; 0 = none */
+	bool fast_failover_observes;
 	bool protect_commits; /* PostgreSQL loads the server module */
 	bool pause, pause_enforce;
 	/* pgregentctl stop was run for the whole cluster, and for this member by its name. */

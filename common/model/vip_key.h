@@ -18,5 +18,7 @@ struct vip_key {
 	int64_t holder_id; /* random; two machines may have the same member name */
 	int64_t lease_ms;
 	char address[VIP_ADDRESS_BYTES];
+	/* The holder removes the address when the short lease of this epoch expires; 0 = none. */
+	int64_t epoch;
 	bool served; /* the address was on the holder's interface when it wrote this */
 };

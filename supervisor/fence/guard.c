@@ -64,7 +64,8 @@ int64_t guard_lease_fence_ms(const struct guard *g)
 		return 0;
 	/* The dead-man comes second, so that the two do not race in the ordinary case. */
 	int64_t margin = fence_margin_ms(ttl_of(g));
-	return g->lease_until_ms - (g->role == GUARD_DEADMAN ? margin / 2 : margin);
+	int64_t at_ms = g->lease_until_ms - (g->role == GUARD_DEADMAN ? margin / 2 : margin);
+	return min64(at_ms, short_fence_ms(g));
 }
 
 /* A late proof is asked for again for ttl/2; then the standby is stopped; this is how long it may
@@ -160,19 +161,25 @@ static void notice_thaw(struct guard *g, int64_t now_ms, struct guard_actions *o
 /* The wall clock ran ahead of the boot clock: time may have passed that the boot clock did not see
  * (a guest that was suspended). Nothing new rests on this lease, and it ends earlier by the whole
  * jump. */
-static void notice_wall_jump(struct guard *g, int64_t wall_offset_ms, struct guard_actions *out)
+static void notice_wall_jump(
+	struct guard *g, int64_t wall_offset_ms, int64_t now_ms, struct guard_actions *out)
 {
 	if (wall_offset_ms == 0 || g->wall_offset_ms == 0)
 		return;
 	int64_t jump_ms = wall_offset_ms - g->wall_offset_ms;
 	if (jump_ms < 0)
 		g->wall_offset_ms = wall_offset_ms;
-	if (jump_ms <= fence_margin_ms(ttl_of(g)))
+	if (jump_ms <= (g->short_epoch != 0 ? short_lease_margin_ms(g->short_lease_ms)
+					    : fence_margin_ms(ttl_of(g))))
 		return;
 	g->wall_offset_ms = wall_offset_ms;
 	if (g->lease_until_ms <= 0)
 		return;
 	g->lease_until_ms = max64(1, g->lease_until_ms - jump_ms);
+	if (g->short_epoch != 0) {
+		g->short_until_ms -= jump_ms;
+		g->short_since_ms = now_ms + 1;
+	}
 	g->voided = 1;
 	out->flags |= GUARD_WALL_JUMP;
 }
@@ -246,6 +253,8 @@ static const char *fence_reason(const struct guard *g, int64_t now_ms)
 {
 	if (g->orphan_until_ms > 0 && now_ms >= g->orphan_until_ms)
 		return "no supervisor took over";
+	if (g->lease_until_ms > 0 && now_ms >= short_fence_ms(g) && !g->voided)
+		return "the short lease is expiring: no voter has granted it";
 	if (g->lease_until_ms > 0)
 		return g->voided ? "the lease is expiring: the wall clock jumped"
 				 : "the lease is expiring";
@@ -317,6 +326,16 @@ void guard_init(struct guard *g, enum guard_role role, int64_t now_ms)
 	g->peer_seen_ms = now_ms;
 }
 
+/* The dead-man, also one of an earlier release, knows of one lease only. It gets the one with which
+ * it fences half of the short lease's margin after the supervisor. */
+static int64_t exported_lease_ms(const struct guard *g)
+{
+	if (g->short_epoch == 0)
+		return g->lease_until_ms;
+	int64_t fence_ms = g->short_until_ms - short_lease_margin_ms(g->short_lease_ms) / 2;
+	return min64(g->lease_until_ms, max64(1, fence_ms + fence_margin_ms(ttl_of(g)) / 2));
+}
+
 void guard_export(const struct guard *g, int64_t now_ms, struct msg_dm_state *out)
 {
 	*out = (struct msg_dm_state){
@@ -324,7 +343,7 @@ void guard_export(const struct guard *g, int64_t now_ms, struct msg_dm_state *ou
 		.lease_seq = g->lease_seq,
 		.now_ms = now_ms,
 		.sent_at_ms = g->sent_at_ms,
-		.lease_until_ms = g->lease_until_ms,
+		.lease_until_ms = exported_lease_ms(g),
 		.ttl_ms = g->ttl_ms,
 		.wall_offset_ms = g->wall_offset_ms,
 		.generation = g->generation,
@@ -334,7 +353,7 @@ void guard_export(const struct guard *g, int64_t now_ms, struct msg_dm_state *ou
 		.proof_until_ms = g->proof_until_ms,
 		.grace_until_ms = g->grace_until_ms,
 		.policy = g->policy,
-		.pause_enforce = g->pause_enforce,
+		.pause_enforce = g->pause_enforce || g->short_epoch != 0,
 		.voided = g->voided,
 		.pm_state = g->pm_state,
 		.kind = g->kind,
@@ -369,7 +388,7 @@ struct guard_actions guard_step(struct guard *g, const struct guard_event *ev, i
 	struct msg_dm_state before;
 	guard_export(g, 0, &before);
 	notice_thaw(g, now_ms, &out);
-	notice_wall_jump(g, ev->wall_offset_ms, &out);
+	notice_wall_jump(g, ev->wall_offset_ms, now_ms, &out);
 	const char *refused = guard_take_event(g, ev, now_ms, &out);
 	if (ev->kind == GUARD_EV_TICK)
 		tick(g, now_ms, &out);
@@ -415,6 +434,8 @@ const char *guard_event_name(enum guard_event_kind kind)
 		[GUARD_EV_PEER_DEAD] = "peer dead",
 		[GUARD_EV_STATE] = "state",
 		[GUARD_EV_WATCHDOG] = "watchdog",
+		[GUARD_EV_SHORT_LEASE] = "short lease",
+		[GUARD_EV_GRANT] = "grant",
 	};
 	unsigned k = kind;
 	return k < sizeof(names) / sizeof(names[0]) && names[k] != NULL ? names[k] : "?";

@@ -58,6 +58,10 @@ enum guard_event_kind {
 	GUARD_EV_STATE,
 	/* timeout_ms: read back after opening; 0 = closed, or mode off. */
 	GUARD_EV_WATCHDOG,
+	/* epoch, timeout_ms: MSG_SHORT_LEASE. Accept or refuse; hold_seq when the lease begins. */
+	GUARD_EV_SHORT_LEASE,
+	/* epoch, sent_at_ms: MSG_GRANT. */
+	GUARD_EV_GRANT,
 };
 
 struct guard_event {
@@ -70,6 +74,7 @@ struct guard_event {
 	int64_t deadline_ms;
 	int64_t lease_until_ms;
 	int64_t timeout_ms;
+	int64_t epoch, sent_at_ms;
 	int64_t wall_offset_ms; /* wall - boot clock, with every event; 0 = not known */
 	const struct msg_lease *lease;
 	const struct msg_proof *proof;

@@ -19,6 +19,8 @@ static const char *lease_unfit(const struct guard *g, int64_t lease_until_ms, in
 		return "depends on a lease that is not valid";
 	if (now_ms >= lease_until_ms - fence_margin_ms(ttl_of(g)))
 		return "the lease is expiring";
+	if (now_ms >= short_fence_ms(g))
+		return "the short lease is expiring";
 	return NULL;
 }
 
@@ -109,6 +111,42 @@ static const char *take_lease(
 	/* A shorter lease must be known to both enforcers before the worker acts on the answer. */
 	if (shorter || was_enforced != is_enforced(g))
 		out->hold_seq = 1;
+	return NULL;
+}
+
+/* A voter votes no earlier than one lease after a request, and the worker has none sent before this
+ * is confirmed. So the first lease needs no grant. */
+static const char *take_short_lease(
+	struct guard *g, const struct guard_event *ev, int64_t now_ms, struct guard_actions *out)
+{
+	if (ev->epoch == 0) {
+		g->short_epoch = g->short_lease_ms = g->short_until_ms = g->short_since_ms = 0;
+		return NULL;
+	}
+	if (g->short_epoch != 0)
+		return "another short lease is in force";
+	if (ev->timeout_ms < LIMIT_SHORT_LEASE_MIN_MS || ev->timeout_ms > LIMIT_SHORT_LEASE_MAX_MS)
+		return "short lease out of range";
+	if (g->policy != POLICY_ENFORCE || g->grace_until_ms != 0)
+		return "the DCS lease is not what is enforced";
+	const char *why = lease_unfit(g, g->lease_until_ms, now_ms);
+	if (why != NULL)
+		return why;
+	g->short_epoch = ev->epoch;
+	g->short_lease_ms = ev->timeout_ms;
+	g->short_since_ms = now_ms;
+	g->short_until_ms = now_ms + ev->timeout_ms;
+	out->hold_seq = 1;
+	return NULL;
+}
+
+static const char *take_grant(struct guard *g, const struct guard_event *ev, int64_t now_ms)
+{
+	if (g->short_epoch == 0 || ev->epoch != g->short_epoch)
+		return "another epoch of the short lease";
+	if (ev->sent_at_ms < g->short_since_ms || ev->sent_at_ms > now_ms)
+		return "the request is too old or from the future";
+	g->short_until_ms = max64(g->short_until_ms, ev->sent_at_ms + g->short_lease_ms);
 	return NULL;
 }
 
@@ -222,7 +260,7 @@ static const char *take_adopt(struct guard *g, const struct guard_event *ev, int
 	new_postmaster(g, ev, now_ms);
 	g->kind = 0;
 	guard_move(g, PG_PROC_RUNNING, false);
-	g->grace_until_ms = now_ms + GUARD_ADOPT_GRACE_MS;
+	g->grace_until_ms = g->short_epoch == 0 ? now_ms + GUARD_ADOPT_GRACE_MS : 0;
 	return NULL;
 }
 
@@ -439,6 +477,8 @@ const char *guard_take_event(
 	case GUARD_EV_PEER_SEEN: take_peer_seen(g, ev, now_ms, out); return NULL;
 	case GUARD_EV_PEER_DEAD: take_peer_dead(g, now_ms, out); return NULL;
 	case GUARD_EV_STATE: return take_state(g, ev, now_ms, out);
+	case GUARD_EV_SHORT_LEASE: return take_short_lease(g, ev, now_ms, out);
+	case GUARD_EV_GRANT: return take_grant(g, ev, now_ms);
 	case GUARD_EV_WATCHDOG:
 		g->wd_timeout_ms = max64(0, ev->timeout_ms);
 		g->wd_fed_ms = 0;

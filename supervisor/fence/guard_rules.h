@@ -23,7 +23,13 @@ static inline int64_t ttl_of(const struct guard *g)
 
 static inline bool is_enforced(const struct guard *g)
 {
-	return g->policy != POLICY_PAUSED || g->pause_enforce;
+	return g->policy != POLICY_PAUSED || g->pause_enforce || g->short_epoch != 0;
+}
+
+static inline int64_t short_fence_ms(const struct guard *g)
+{
+	return g->short_epoch != 0 ? g->short_until_ms - short_lease_margin_ms(g->short_lease_ms)
+				   : NEVER;
 }
 
 /* A process of this generation may be running and has not been killed. At the gate too: the

@@ -31,6 +31,12 @@ struct guard {
 	int64_t ttl_ms;		/* 0 = no report yet */
 	int64_t wall_offset_ms; /* lowest wall - boot since the renewal was sent; 0 = not known */
 	uint32_t voided;	/* wall clock jumped: nothing new rests on this lease */
+	/* The short lease of fast_failover. Only the supervisor has it: guard_export() gives the
+	 * dead-man a lease that ends no later. */
+	int64_t short_epoch; /* 0 = none */
+	int64_t short_lease_ms;
+	int64_t short_until_ms; /* from then on the voters may have voted */
+	int64_t short_since_ms; /* grants of earlier requests do not count */
 	/* The postmaster. */
 	uint32_t pm_state; /* enum pg_proc_state */
 	uint32_t kind;	   /* enum pg_start_kind; 0 = adopted, not proven yet */

@@ -1,7 +1,7 @@
 # Fuzz targets: each tests/fuzz/fuzz_NAME.c becomes a program that has its inputs in tests/fuzz/corpus/NAME. See README.md.
 FUZZ_BIN := $(patsubst %.c,$(B)/%,$(wildcard tests/fuzz/fuzz_*.c))
 FUZZ_LIB := $(B)/tests/fuzz/lib
-FUZZ_A   := $(SUP_A) $(FENCE_A) $(API_A) $(FILES_A) $(A_WORKER)
+FUZZ_A   := $(SUP_A) $(FENCE_A) $(API_A) $(FILES_A) $(HEARTBEAT_A) $(A_WORKER)
 
 $(patsubst %,%.linked.o,$(filter $(B)/tests/fuzz/fuzz_ipc_%,$(FUZZ_BIN))): $(FUZZ_LIB)/conversation.o
 $(patsubst %,%.linked.o,$(filter $(B)/tests/fuzz/fuzz_dcs_%,$(FUZZ_BIN))): $(FUZZ_LIB)/dcs_script.o
@@ -12,7 +12,7 @@ $(FUZZ_BIN:%=%.linked.o): %.linked.o: %.o $(FUZZ_LIB)/fuzz.o $(FUZZ_LIB)/sandbox
 	@$(LD) -r -o $@ --allow-multiple-definition $$(nm --defined-only $(filter %.o,$^) | sed -n 's/.* T __wrap_/--wrap=/p') \
 		$(filter %.o,$^) --start-group $(FUZZ_A) --end-group
 $(FUZZ_BIN): %: %.linked.o $(if $(LIBFUZZER),,$(FUZZ_LIB)/replay.o)
-	$(call link,$^,$(LIBS_EXT) $(LIBS_PQ) $(LIBS_MHD) $(LIBS_CAP) -lm)
+	$(call link,$^,$(LIBS_EXT) $(LIBS_PQ) $(LIBS_MHD) $(LIBS_NETTLE) $(LIBS_CAP) -lm)
 
 # A release build is no use here: it has no sanitizers, and _FORTIFY_SOURCE renames calls that the sandbox wraps.
 fuzz-bins: $(if $(filter build/release,$(B)),,$(FUZZ_BIN))

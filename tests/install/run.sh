@@ -23,7 +23,7 @@ has() { # regex, file whose dynamic part and headers are searched
 
 check "make install fails" make -s --no-print-directory SAN=1 install DESTDIR="$dest" PREFIX=/usr
 expected="lib/pgregent/pgregent-api lib/pgregent/pgregent-backup lib/pgregent/pgregent-deadman lib/pgregent/pgregent-files"
-expected="$expected lib/pgregent/pgregent-pgupgrade lib/pgregent/pgregent-setup lib/pgregent/pgregent-store"
+expected="$expected lib/pgregent/pgregent-heartbeat lib/pgregent/pgregent-pgupgrade lib/pgregent/pgregent-setup lib/pgregent/pgregent-store"
 expected="bin/pgregent bin/pgregentctl $expected lib/pgregent/pgregent-vip lib/pgregent/pgregent-worker"
 found=$(cd "$dest/usr" 2>/dev/null && find . -type f -perm 755 | sed 's,^\./,,' | sort | paste -sd ' ')
 check "found \"$found\", expected \"$expected\"" [ "$found" = "$expected" ]
@@ -112,7 +112,8 @@ check "an ordinary user gets no note on the sample: $note" grep -q "^note: $user
 check "an ordinary user gets no sample" [ -e "$user/prefix/share/doc/pgregent/conf/pgregent.yml.sample" ]
 
 for dir in build/san build/release; do
-	for p in pgregent pgregentctl pgregent-worker pgregent-files pgregent-api pgregent-store pgregent-setup pgregent-pgupgrade pgregent-backup pgregent-vip pgregent-deadman; do
+	for p in pgregent pgregentctl pgregent-worker pgregent-files pgregent-api pgregent-store pgregent-setup pgregent-pgupgrade pgregent-backup pgregent-vip pgregent-heartbeat \
+		pgregent-deadman; do
 		[ -x "$dir/$p" ] || continue
 		check "$dir/$p is not position independent" has 'FLAGS_1.*PIE' "$dir/$p"
 		check "$dir/$p has no RELRO" has 'GNU_RELRO' "$dir/$p"

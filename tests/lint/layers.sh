@@ -32,6 +32,7 @@ allowed() { # file -> regular expressions, separated by spaces, for the start of
 	worker/programs/files/*) echo "common/core/ common/model/ worker/programs/files/" ;;
 	worker/programs/module/*) echo "worker/programs/module/" ;;
 	worker/programs/vip/*) echo "common/core/ worker/programs/vip/" ;;
+	worker/programs/heartbeat/*) echo "common/core/ common/model/ worker/programs/heartbeat/" ;;
 	worker/programs/step/*) echo "common/ worker/programs/(files|step)/" ;;
 	worker/programs/pg_upgrade/*) echo "common/ worker/programs/(files|step|pg_upgrade)/" ;;
 	worker/programs/setup/*) echo "common/ worker/programs/(etcd|setup|vip)/" ;;
@@ -44,15 +45,16 @@ allowed() { # file -> regular expressions, separated by spaces, for the start of
 	worker/store/*) echo "common/ worker/base/ worker/ha/ worker/store/" ;;
 	worker/peers/*) echo "common/ worker/base/ worker/store/ worker/peers/" ;;
 	worker/pooler/*) echo "common/ worker/(base|store|peers|postgres|pooler)/" ;;
-	worker/vip/*) echo "common/ worker/(base|store|pooler|vip)/ worker/ha/lease/keeper_state.h" ;;
+	worker/fast_failover/*) echo "common/ worker/(base|store|fast_failover)/ worker/ha/lease/" ;;
+	worker/vip/*) echo "common/ worker/(base|store|pooler|vip)/ worker/ha/lease/" ;;
 	worker/citus/*) echo "common/ worker/(base|store|peers|ha|postgres|citus)/" ;;
 	worker/server/cluster_ops/*) echo "common/ worker/(base|store|pooler|ha|postgres|server)/" ;;
 	worker/server/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/pooler/ worker/citus/ worker/ha/ worker/postgres/ worker/server/" ;;
 	worker/config/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/server/ worker/postgres/ worker/config/" ;;
 	worker/requests/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/server/ worker/ha/ worker/postgres/ worker/pooler/ worker/requests/" ;;
-	worker/checks/*) echo "common/ worker/(base|store|peers|server|config|postgres|requests|checks)/" ;;
-	worker/explain/*) echo "common/ worker/(base|store|peers|server|config|ha|postgres|requests|vip|explain)/" ;;
-	worker/publish/*) echo "common/ worker/(base|store|peers|server|ha|postgres|requests|explain|publish)/" ;;
+	worker/checks/*) echo "common/ worker/(base|store|peers|server|config|postgres|requests|fast_failover|checks)/" ;;
+	worker/explain/*) echo "common/ worker/(base|store|peers|server|config|ha|postgres|requests|fast_failover|vip|explain)/" ;;
+	worker/publish/*) echo "common/ worker/(base|store|peers|server|ha|postgres|requests|fast_failover|explain|publish)/" ;;
 	worker/oneshot/*) echo "common/ worker/config/config.h worker/postgres/ worker/oneshot/" ;;
 	worker/*) echo "common/ worker/[^/]*$ worker/(base|store|peers|pooler|server|config|requests|checks|explain|publish|oneshot|ha|postgres)/" ;;
 	api/*) echo "common/ api/" ;;
@@ -95,6 +97,7 @@ check_libs pgregent '^libcap\.so'
 check_libs pgregent-deadman '^$'
 check_libs pgregent-files '^$'
 check_libs pgregent-vip '^$'
+check_libs pgregent-heartbeat '^lib(hogweed|nettle)\.so'
 check_libs pgregent-worker '^lib(pq|yaml|jansson|curl|cares).*\.so'
 check_libs pgregent-api '^lib(microhttpd|gnutls|yaml|jansson|cares).*\.so'
 check_libs pgregent-store '^lib(gnutls|yaml|jansson|curl|cares).*\.so'
@@ -136,7 +139,7 @@ resolve='getaddrinfo|gethostby[a-z0-9_]*|res_n?(search|query)'
 users='get(pw|gr)[a-z_]*'
 for b in build/release build/san; do
 	check_calls "$resolve|pthread_create|fopen" $b/pgregent
-	check_calls "$run|$resolve|$users" $b/pgregent-deadman $b/pgregent-vip
+	check_calls "$run|$resolve|$users" $b/pgregent-deadman $b/pgregent-vip $b/pgregent-heartbeat
 	check_calls "f?exec(v|l)[a-z]*|posix_spawnp?|connect|$resolve" $b/pgregent-files
 	check_calls "$run|$resolve|connect" $b/pgregent-api
 	# The worker's program also serves --validate-config and --generate-config, which end by themselves.

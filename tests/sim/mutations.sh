@@ -16,7 +16,7 @@ build=${BUILD:-build/release}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 tar -cf - --exclude=./build --exclude=./.git . | tar -xf - -C "$work"
-mkdir -p "$work/original" && cp -a --parents worker/ha supervisor common/model "$work/original"
+mkdir -p "$work/original" && cp -a --parents worker/ha worker/programs/heartbeat supervisor common/model "$work/original"
 mkdir -p "$work/build" && [ -d "$build" ] && cp -a "$build" "$work/build/"
 
 table() {
@@ -84,6 +84,10 @@ sync: an unanswered write is taken for not done (X12) | worker/ha/sync/sync.c | 
 sync: strict mode lets commits through alone | worker/ha/sync/sync.c | if (strict_step(s, st)) | if (false)
 sync: the new leader promises nothing before it writes | worker/ha/sync/sync.c | n = n < least ? least : n; | n = 0; (void)least;
 keeper: a key of my name is mine, whoever took it (X83) | worker/ha/lease/keeper_rules.c | } else if (!ev->namesake) { | } else if (true) {
+short lease: it is not enforced | supervisor/fence/guard.c | return min64(at_ms, short_fence_ms(g)); | return at_ms;
+short lease: a voter votes early | worker/programs/heartbeat/exchange.c | .until_ms = now_ms + d->lease.lease_ms | .until_ms = now_ms + d->lease.lease_ms / 4
+short lease: it ends without the DCS | worker/ha/lease/arming.c | return held > epoch || | return held > epoch || a->phase == ARMING_DISARMING ||
+short lease: the leader cannot leave it | worker/ha/lease/arming.c | plan->rewrites_key = true; | plan->rewrites_key = false;
 keeper: the lease counts from the answer | worker/ha/lease/keeper_rules.c | k->lease_until_ms = ev->sent_at_ms + ttl; | k->lease_until_ms = now_ms + ttl + 2000;
 keeper: unknown counts as renewed | worker/ha/lease/keeper_rules.c | if (k->open)@@NL@@		k->open--;@@NL@@ | 	struct keeper_event yes = *ev;@@NL@@	yes.outcome = yes.outcome == HA_OUT_UNKNOWN ? HA_OUT_OK : yes.outcome;@@NL@@	ev = &yes;@@NL@@
 ~ keeper: a conflict is not a loss | worker/ha/lease/keeper_rules.c | 		if (ev->lease_gone && k->phase == KEEPER_HOLDING) | 		break;@@NL@@		if (ev->lease_gone && k->phase == KEEPER_HOLDING)

@@ -63,6 +63,12 @@ enum sim_kind {
 	EV_JOB_ENDS,	 /* a: slot; b: serial */
 	EV_JOB_REPORTED, /* at the worker; a: slot */
 	EV_PG_UPGRADE,	 /* the next stage of pg_upgrade; a: serial */
+	/* fast_failover */
+	EV_DATAGRAM,	     /* ptr sim_message, at pgregent-heartbeat */
+	EV_HEARTBEAT_TICK,   /* a: its time (local) */
+	EV_HEARTBEAT_REPORT, /* at the worker */
+	EV_SHORT_LEASE,	     /* at the worker: a time of its rules has come */
+	EV_GRANT,	     /* at the supervisor; a: epoch; b: when the request was sent */
 };
 
 struct sim_config {
@@ -113,7 +119,7 @@ struct sim {
 	struct sim_ops ops;
 	struct sim_stop stop;
 	bool healed;
-	uint64_t events, turns, commits, acks, promotions;
+	uint64_t events, turns, commits, acks, promotions, revocations;
 };
 
 /* sim_run.c */
@@ -177,6 +183,18 @@ void stop_profile(struct sim *s, uint64_t seed);
 void stop_fault(struct sim *s, const struct sim_fault *f, bool begin);
 bool stop_names(const struct sim *s, int node); /* in the settings that its worker knows */
 void stop_check_plan(struct sim *s, int node, const struct ha_plan *plan);
+
+/* sim_short_lease.c: fast_failover */
+#define SHORT_LEASE_SEEDS_FROM 3100000000ull
+#define SHORT_LEASE_SEEDS_TO   3199999999ull
+void short_lease_profile(struct sim *s, uint64_t seed);
+void short_lease_fault(struct sim *s, const struct sim_fault *f, bool begin);
+void short_lease_follow(struct sim *s, int node); /* after each event of its worker */
+void short_lease_take_report(struct sim *s, int node);
+void short_lease_describe_member(const struct sim_node *n, struct member *m);
+enum dcs_outcome short_lease_revoke(struct sim *s, const struct sim_op *op);
+void heartbeat_start(struct sim *s, int node);
+void heartbeat_event(struct sim *s, const struct sim_event *ev);
 
 /* sim_unkind.c: steps that never end, connections that linger, facts that are not true */
 void unkind_profile(struct sim *s, uint64_t seed);

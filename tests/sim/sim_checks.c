@@ -193,6 +193,8 @@ void check_node_off(struct sim *s, int node)
 	const struct sim_node *n = &s->nodes[node];
 	const struct guard *g = &n->sup.guard;
 	int64_t until_ms = g->lease_until_ms - fence_margin_ms(g->ttl_ms);
+	if (g->short_epoch != 0)
+		until_ms = guard_lease_fence_ms(g);
 	/* Alone in failsafe mode it would go on for ever: there is nobody to ask. */
 	bool alone = keeper_in_failsafe(&n->w.keeper) && worker_cluster(n)->failsafe_count <= 1;
 	/* The lease from its last such round stays when the DCS answers again. */

@@ -275,7 +275,9 @@ void fault_event(struct sim *s, unsigned index, bool begin)
 	} else {
 		sim_log(s, f->hit, "fault %u %s ends", index, fault_name(f->kind));
 	}
-	if (f->kind >= FAULT_OP_STOP)
+	if (f->kind >= FAULT_KILL_HEARTBEAT)
+		short_lease_fault(s, f, begin);
+	else if (f->kind >= FAULT_OP_STOP)
 		stop_fault(s, f, begin);
 	else if (f->kind >= FAULT_VOLUME_FAILS)
 		service_fault(s, f, begin);
@@ -346,6 +348,7 @@ bool fault_is_instant(enum sim_fault_kind k)
 	case FAULT_KILL_SUPERVISOR:
 	case FAULT_KILL_DEADMAN:
 	case FAULT_KILL_API:
+	case FAULT_KILL_HEARTBEAT:
 	case FAULT_PG_CRASH:
 	case FAULT_STORE_LEADER:
 	case FAULT_STORE_REVOKES:

@@ -9,15 +9,16 @@
 
 /* What --short runs besides corpus and scenarios: a range that is clean, so that a failure
  * is the last change's. --fresh takes seeds that nobody has run before. */
-#define SHORT_FIRST_SEED 30005001ull
-#define SHORT_SEEDS	 4500u
-#define OPERATIONS_SHARE 10 /* one in so many of these seeds also runs with --operations */
+#define SHORT_FIRST_SEED  30005001ull
+#define SHORT_SEEDS	  4500u
+#define OPERATIONS_SHARE  10 /* one in so many of these seeds also runs with --operations */
+#define SHORT_LEASE_SHARE 25 /* and for one in so many, a seed with fast_failover runs */
 
 struct run {
 	struct sim *sim;
 	bool stop_at_first;
 	char first[280]; /* the first violation */
-	uint64_t passed, failed, events, turns, acks, promotions;
+	uint64_t passed, failed, events, turns, acks, promotions, revocations;
 	uint64_t fingerprint; /* of all decisions of all histories */
 	bool quiet;
 	bool brief; /* a failure gets one line, and is not shrunk */
@@ -145,6 +146,7 @@ static bool history(struct run *r, uint64_t seed, const struct sim_scenario *sce
 	r->turns += s->turns;
 	r->acks += s->acks;
 	r->promotions += s->promotions;
+	r->revocations += s->revocations;
 	r->fingerprint = r->fingerprint * 1099511628211u + (s->checks.trace_hash ^ s->events);
 	if (ok) {
 		r->passed++;
@@ -179,6 +181,8 @@ static int finish(struct run *r, double began)
 		(unsigned long long)r->events, (unsigned long long)r->turns,
 		(unsigned long long)r->acks, (unsigned long long)r->promotions,
 		(double)(r->passed + r->failed) * 60 / (took > 0.01 ? took : 0.01));
+	printf("%llu leader keys were deleted after a short lease\n",
+		(unsigned long long)r->revocations);
 	printf("fingerprint %016llx: the same seeds by the same rules give the same\n",
 		(unsigned long long)r->fingerprint);
 	bool failed = r->failed || (all_rules && unreached);
@@ -218,6 +222,11 @@ static bool corpus_history(struct run *r, uint64_t seed, const char *option)
 	return good;
 }
 
+static uint64_t short_lease_seed(uint64_t seed)
+{
+	return SHORT_LEASE_SEEDS_FROM + seed % (SHORT_LEASE_SEEDS_TO - SHORT_LEASE_SEEDS_FROM + 1);
+}
+
 /* Every scenario, the corpus, then a number of seeds. The first seed is printed: --from repeats the
  * run. */
 static int run_short(struct run *r, uint64_t seeds, uint64_t from)
@@ -233,6 +242,8 @@ static int run_short(struct run *r, uint64_t seeds, uint64_t from)
 		history(r, seed + i, NULL);
 	for (uint64_t i = 0; i < seeds / OPERATIONS_SHARE && r->failed < 50; i++)
 		corpus_history(r, seed + i, profiles[PROFILE_OPERATIONS].option);
+	for (uint64_t i = 0; i < seeds / SHORT_LEASE_SHARE && r->failed < 50; i++)
+		history(r, short_lease_seed(seed + i), NULL);
 	printf("base seed %llu (again: --short --from %llu): %llu fresh histories after %llu of "
 	       "scenarios and corpus\n",
 		(unsigned long long)seed, (unsigned long long)seed,
@@ -265,7 +276,9 @@ static int run_nightly(struct run *r, uint64_t count, uint64_t from)
 	for (int profile = PROFILE_PLAIN; profile < PROFILE_COUNT && r->failed < 50; profile++) {
 		chosen_profile = (enum profile)profile;
 		for (uint64_t i = 0; i < count / PROFILE_COUNT && r->failed < 50; i++)
-			history(r, from + i, NULL);
+			history(r,
+				i % SHORT_LEASE_SHARE == 0 ? short_lease_seed(from + i) : from + i,
+				NULL);
 		printf("profile %s from %llu: %llu failed so far\n", profiles[profile].name,
 			(unsigned long long)from, (unsigned long long)r->failed);
 		fflush(stdout);

@@ -68,6 +68,8 @@ static void start_proc(struct sim *s, int node, enum sim_proc proc)
 		dm_start(s, node);
 	else if (proc == PROC_WORKER)
 		worker_start(s, node);
+	else if (proc == PROC_HEARTBEAT)
+		heartbeat_start(s, node);
 }
 
 void node_power(struct sim *s, int node, bool on)
@@ -106,7 +108,8 @@ static void release_kept(struct sim *s, struct sim_process *p)
 		for (unsigned i = 0; i < count; i++) {
 			struct sim_event ev = p->kept[i];
 			bool timer = ev.kind == EV_GUARD_TICK || ev.kind == EV_KEEPER ||
-				     ev.kind == EV_TURN;
+				     ev.kind == EV_TURN || ev.kind == EV_HEARTBEAT_TICK ||
+				     ev.kind == EV_SHORT_LEASE;
 			if (timer != (timers == 1))
 				continue;
 			ev.at_ms = s->now_ms;
@@ -152,11 +155,12 @@ void node_kill(struct sim *s, int node, enum sim_proc proc)
 			n->heir.there = false; /* it held the page */
 			process_down(&n->procs[PROC_WORKER]);
 			process_down(&n->procs[PROC_API]);
+			process_down(&n->procs[PROC_HEARTBEAT]);
 			restart_later(s, node, PROC_SUP, sim_range(&s->rng, 100, 8000));
 		}
 		return;
 	}
-	if (n->procs[PROC_SUP].alive)
+	if (n->procs[PROC_SUP].alive && proc != PROC_HEARTBEAT)
 		restart_later(s, node, proc, sim_range(&s->rng, 30, 300));
 }
 
@@ -255,6 +259,8 @@ void node_event(struct sim *s, struct sim_event *ev)
 		dm_event(s, ev);
 	else if (ev->proc == PROC_WORKER)
 		worker_event(s, ev);
+	else if (ev->proc == PROC_HEARTBEAT)
+		heartbeat_event(s, ev);
 	else
 		peer_event(s, ev);
 }

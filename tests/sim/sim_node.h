@@ -7,9 +7,18 @@
 #include "tests/sim/sim_pg.h"
 #include "tests/sim/sim_traits.h"
 #include "worker/ha/switchover/demotion.h"
-#include "worker/ha/lease/keeper_rules.h"
+#include "worker/ha/lease/revocation.h"
+#include "worker/programs/heartbeat/exchange.h"
 
-enum sim_proc { PROC_NONE = 0, PROC_SUP, PROC_DM, PROC_WORKER, PROC_API, PROC_COUNT };
+enum sim_proc {
+	PROC_NONE = 0,
+	PROC_SUP,
+	PROC_DM,
+	PROC_WORKER,
+	PROC_API,
+	PROC_HEARTBEAT,
+	PROC_COUNT
+};
 
 struct sim_process {
 	bool alive, frozen;
@@ -36,7 +45,8 @@ enum sim_message_kind {
 	SM_DM_ACK,
 	SM_PING, /* enforcers */
 	SM_POLL,
-	SM_FAILSAFE, /* members */
+	SM_FAILSAFE,	/* members */
+	SM_SHORT_LEASE, /* to the supervisor, and back as its answer */
 };
 struct sim_message {
 	enum sim_message_kind kind;
@@ -54,6 +64,7 @@ struct sim_message {
 		struct msg_proof proof;
 		struct msg_dm_state state;
 		struct ha_peer peer;
+		struct datagram datagram;
 	};
 };
 
@@ -138,7 +149,23 @@ struct sim_hearing {
 	int64_t asked_ms, looked_ms;
 };
 
+struct sim_heartbeat {
+	struct exchange exchange;
+	struct heartbeat_report reported;
+	int64_t tick_ms, report_at_ms; /* local */
+};
+
+struct sim_short_lease {
+	struct arming arming;
+	struct revocation revocation;
+	struct heartbeat_report report;
+	int64_t heard_ms, start_at_ms, wake_ms; /* local */
+	uint64_t roster_hash;
+	uint32_t order_id;
+};
+
 struct sim_worker {
+	struct sim_short_lease short_lease;
 	struct sim_layer layer;
 	struct sim_hearing hearing;
 	struct sim_patroni pat;
@@ -255,6 +282,7 @@ struct sim_node {
 	int64_t pre_promote_ms, clone_ms;
 	struct sim_process procs[PROC_COUNT];
 	struct sim_enforcer sup, dm;
+	struct sim_heartbeat heartbeat;
 	struct sim_pg pg;
 	struct sim_op_node ops;
 	enum exit_class exit_class;

@@ -161,6 +161,7 @@ void sim_build(struct sim *s, uint64_t seed, const struct sim_fault_mask *drop)
 	hang_profile(s, seed);
 	service_profile(s, seed);
 	stop_profile(s, seed);
+	short_lease_profile(s, seed);
 	traits_draw(s, seed);
 	s->cfg.short_copies = seed >= SHORT_COPIES_FROM && seed % 4 == 0;
 	if (drop)

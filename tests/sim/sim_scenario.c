@@ -107,6 +107,7 @@ static bool read_setting(struct sim_scenario *sc, const char *key, const char *v
 		{ "start_timeout", &set->primary_start_timeout_ms }, { "heal", &sc->heal_ms },
 		{ "end", &sc->end_ms }, { "race_backoff", &set->primary_race_backoff_ms },
 		{ "stop_timeout", &set->primary_stop_timeout_ms },
+		{ "fast_failover", &set->fast_failover_ms },
 		{ "hang_timeout", &set->primary_hang_timeout_ms },
 		{ "outage_timeout", &set->primary_outage_timeout_ms },
 		{ "last_leader_timeout", &set->last_leader_timeout_ms } };

@@ -98,8 +98,8 @@ static void answer(struct sim *s, int node, struct sim_message *m)
 		start_gate(s, node, m);
 		return;
 	}
-	bool lease = m->kind == SM_LEASE;
-	m->kind = lease ? SM_ACK : SM_ANSWER;
+	if (m->kind != SM_SHORT_LEASE)
+		m->kind = m->kind == SM_LEASE ? SM_ACK : SM_ANSWER;
 	to_worker(s, node, m);
 }
 
@@ -158,6 +158,15 @@ static void start_gate(struct sim *s, int node, struct sim_message *m)
 	to_worker(s, node, m);
 }
 
+static void order_short_lease(struct sim *s, int node, struct sim_message *m)
+{
+	struct guard_actions a = step(s, node, false,
+		(struct guard_event){ .kind = GUARD_EV_SHORT_LEASE,
+			.epoch = m->datagram.lease.epoch,
+			.timeout_ms = m->datagram.lease.lease_ms });
+	answer_when_synced(s, node, m, &a);
+}
+
 static void order(struct sim *s, int node, struct sim_message *m)
 {
 	struct sim_node *n = &s->nodes[node];
@@ -176,6 +185,7 @@ static void order(struct sim *s, int node, struct sim_message *m)
 		step(s, node, false,
 			(struct guard_event){ .kind = GUARD_EV_PROOF, .proof = &m->proof });
 		return;
+	case SM_SHORT_LEASE: order_short_lease(s, node, m); return;
 	case SM_START:
 		ev.kind = GUARD_EV_START;
 		ev.pm_kind = m->mode;
@@ -287,6 +297,11 @@ void sup_event(struct sim *s, const struct sim_event *ev)
 		return; /* there is none */
 	switch (ev->kind) {
 	case EV_SUP_MSG: order(s, ev->node, ev->ptr); break;
+	case EV_GRANT:
+		step(s, ev->node, false,
+			(struct guard_event){
+				.kind = GUARD_EV_GRANT, .epoch = ev->a, .sent_at_ms = ev->b });
+		break;
 	case EV_PG_EXIT:
 		sim_log(s, ev->node, "postmaster ended");
 		step(s, ev->node, false,
@@ -308,7 +323,7 @@ static void lifeline(struct sim *s, int node)
 {
 	struct sim_node *n = &s->nodes[node];
 	const struct guard *g = &n->sup.guard;
-	if (g->policy == POLICY_PAUSED && !g->pause_enforce)
+	if (g->policy == POLICY_PAUSED && !g->pause_enforce && g->short_epoch == 0)
 		return;
 	pg_kill(s, node, EXIT_CLASS_UNKNOWN, "both enforcers are gone");
 }

@@ -293,6 +293,8 @@ void view_build(struct sim *s, int node, struct ha_view *v, const struct ha_resu
 	v->peers = w->peers;
 	v->peer_count = w->peer_count;
 	view_failsafe(w, v);
+	sim_put(v->fenced_leader, sizeof(v->fenced_leader),
+		revocation_fenced_leader(&w->short_lease.revocation, now));
 	hang_view(s, node, v);
 	if (w->service.generation == n->pg.generation)
 		v->service = w->service.facts;

@@ -37,6 +37,7 @@ static enum dcs_op_kind dcs_kind(enum keeper_op op)
 {
 	switch (op) {
 	case KEEPER_OP_ACQUIRE: return DCS_ACQUIRE;
+	case KEEPER_OP_REWRITE:
 	case KEEPER_OP_ADOPT: return DCS_ADOPT;
 	case KEEPER_OP_RELEASE: return DCS_RELEASE;
 	case KEEPER_OP_TAKE:
@@ -380,6 +381,10 @@ static void from_sup(struct sim *s, int node, struct sim_message *m)
 			(struct keeper_event){ .kind = KEEPER_SUPERVISOR, .alive = m->ok });
 		break;
 	case SM_ANSWER: task_message(s, node, m); break;
+	case SM_SHORT_LEASE:
+		if (m->id == s->nodes[node].w.short_lease.order_id)
+			arming_take_answer(&s->nodes[node].w.short_lease.arming, m->ok);
+		break;
 	default: break;
 	}
 }
@@ -430,8 +435,10 @@ void worker_event(struct sim *s, const struct sim_event *ev)
 	case EV_EXEC: exec_plan(s, ev->node); break;
 	case EV_PEER_ANSWER:
 	case EV_PEER_REQUEST: peer_event(s, ev); break;
+	case EV_HEARTBEAT_REPORT: short_lease_take_report(s, ev->node); break;
 	default: break;
 	}
+	short_lease_follow(s, ev->node);
 }
 
 void worker_start(struct sim *s, int node)

@@ -448,6 +448,14 @@ uint64_t host_pg_promote(
 	return submit(h, h->sup_fd, r, &m, NULL, 0);
 }
 
+uint64_t host_short_lease(struct host *h, int64_t epoch, int64_t lease_ms, host_fn fn, void *arg)
+{
+	struct host_request *r =
+		reserve(h, MSG_SHORT_LEASE, clock_boot_ms() + ORDER_ANSWER_MS, fn, arg);
+	struct msg_short_lease m = { .epoch = epoch, .lease_ms = lease_ms };
+	return submit(h, h->sup_fd, r, &m, NULL, 0);
+}
+
 uint64_t host_upgrade(struct host *h, host_fn fn, void *arg)
 {
 	struct host_request *r =

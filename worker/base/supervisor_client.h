@@ -118,6 +118,8 @@ uint64_t host_pg_stop(
 uint64_t host_pg_signal(struct host *h, int signo, int64_t lease_until_ms, host_fn fn, void *arg);
 uint64_t host_pg_promote(
 	struct host *h, int64_t lease_until_ms, int64_t deadline_ms, host_fn fn, void *arg);
+/* PostgreSQL also needs that short lease from now on; epoch 0 ends this. fn may be NULL. */
+uint64_t host_short_lease(struct host *h, int64_t epoch, int64_t lease_ms, host_fn fn, void *arg);
 /* Execute the supervisor's program anew, as it is on disk now. An answer OK is the last word of the
  * old one. */
 uint64_t host_upgrade(struct host *h, host_fn fn, void *arg);

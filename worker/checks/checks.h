@@ -4,6 +4,7 @@
 #pragma once
 #include "common/status/checks.h"
 #include "worker/config/config.h"
+#include "worker/fast_failover/fast_failover.h"
 #include "worker/requests/requests.h"
 
 #define CHECKS_WAITERS 8
@@ -32,6 +33,7 @@ struct checks {
 	const struct store *store;
 	struct server *server; /* only to start a job */
 	const struct config *config;
+	const struct fast_failover *fast_failover;
 	struct requests *requests;
 
 	/* The run in progress. Requests that arrive meanwhile get its result too. */
@@ -57,6 +59,9 @@ void checks_probe_begin(struct check_probe *probe, int64_t deadline_ms);
 
 /* pooler.c */
 void checks_of_pooler(struct checks *ck, json_t *result); /* of checks_settings_query */
+
+/* fast_failover.c */
+void checks_of_fast_failover(struct checks *ck);
 
 /* settings.c */
 extern const char checks_settings_query[];

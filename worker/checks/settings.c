@@ -122,6 +122,7 @@ void checks_of_agent(struct checks *ck)
 	check_watchdog(ck);
 	check_dcs_latency(ck);
 	check_replication_settings(ck);
+	checks_of_fast_failover(ck);
 	if (backup_configured(ck->server) && ck->server->backup->set.verify_interval_s == 0)
 		checks_found(ck->doc, FINDING_BACKUPS_NOT_VERIFIED, self,
 			"backups are not verified by a restore, because backup.verify_interval is "

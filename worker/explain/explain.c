@@ -40,6 +40,7 @@ void explain_update(struct explain *ex)
 	detect_config(ex);
 	detect_pooler(ex);
 	detect_vip(ex);
+	detect_fast_failover(ex);
 	detect_citus(ex);
 	detect_backup(ex);
 	detect_verification(ex);

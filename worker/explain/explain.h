@@ -5,6 +5,7 @@
 #include "common/status/catalogue.h"
 #include "worker/config/config.h"
 #include "worker/explain/conditions.h"
+#include "worker/fast_failover/fast_failover.h"
 #include "worker/peers/etcd_nodes.h"
 #include "worker/peers/reports.h"
 #include "worker/requests/requests.h"
@@ -80,6 +81,7 @@ struct explain {
 	struct requests *requests;
 	struct etcd_nodes *etcd_nodes;
 	const struct vip *vip;
+	const struct fast_failover *fast_failover;
 	const struct ha_view *view; /* of the last decision */
 
 	struct conditions conditions;
@@ -136,6 +138,7 @@ void detect_etcd_nodes(struct explain *ex);
 void detect_citus(struct explain *ex);
 void detect_pooler(struct explain *ex);
 void detect_vip(struct explain *ex);
+void detect_fast_failover(struct explain *ex);
 bool detect_pg_upgrade(struct explain *ex); /* true: it is why PostgreSQL does not serve */
 void pg_upgrade_changes(struct explain *ex, const struct cluster *c, bool first);
 bool detect_restore(struct explain *ex); /* the same */

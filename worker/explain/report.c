@@ -188,8 +188,10 @@ static json_t *member_report(const struct explain *ex)
 	json_object_set_new(out, "etcd_nodes", etcd_nodes_describe(ex->etcd_nodes));
 	json_object_set_new(out, "pooler", pooler_describe(ex->server->pooler));
 	json_object_set_new(out, "vip", vip_describe(ex->vip));
+	json_object_set_new(out, "fast_failover", fast_failover_describe(ex->fast_failover));
 	json_object_set_new(out, "connection",
-		connection_describe(ex->g->tree, ex->store->c, ex->g->set.ttl_ms));
+		connection_describe(
+			ex->g->tree, ex->store->c, ex->g->set.ttl_ms, ex->g->set.fast_failover_ms));
 	return out;
 }
 

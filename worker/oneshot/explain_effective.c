@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "common/config/dynamic.h"
+#include "common/config/fast_failover.h"
 #include "common/config/show.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -77,6 +78,10 @@ static void add_settings(struct explanation *x)
 		x->effective, "tags.sync_priority", json_integer(s->tags.sync_priority));
 	if (settings_sync_mode(s) == SYNC_QUORUM)
 		json_object_set_new(x->effective, "synchronous_mode", json_string("quorum"));
+	json_object_set_new(x->effective, FAST_FAILOVER_SETTING,
+		s->fast_failover_ms != 0    ? json_sprintf("%lldms", (long long)s->fast_failover_ms)
+		: s->fast_failover_observes ? json_string("observe")
+					    : json_false());
 	if (s->slot_wal_budget_bytes == 0)
 		json_object_del(x->effective, "slot_wal_budget");
 	if (s->standby_cluster && s->sync_mode != SYNC_OFF)

@@ -112,7 +112,10 @@ static void add_tls(const struct pool *pool, struct buf *out)
  * promotion of the next leader. */
 static void add_timeouts(const struct pool *pool, struct buf *out)
 {
-	int64_t timeout_ms = pool->pooler->g->set.ttl_ms * 2 / 3;
+	const struct settings *set = &pool->pooler->g->set;
+	int64_t timeout_ms = set->ttl_ms * 2 / 3;
+	if (set->fast_failover_ms != 0 && set->fast_failover_ms < timeout_ms)
+		timeout_ms = set->fast_failover_ms;
 	buf_addf(out, "tcp_user_timeout = %lld\ntcp_keepidle = %lld\n", (long long)timeout_ms,
 		(long long)(timeout_ms / 2000 + 1));
 }

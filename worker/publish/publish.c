@@ -446,6 +446,7 @@ void publish_member(struct publish *pb)
 		json_object_set(o, "pending_restart_reason", pb->server->pg.pending_restart);
 	}
 	add_software(pb, o);
+	fast_failover_describe_in_key(pb->fast_failover, o);
 	add_positions(pb, o);
 	if (pb->g->mem->space.published_room > 0)
 		json_object_set_new(o, "wal_room", json_integer(pb->g->mem->space.published_room));

@@ -2,6 +2,7 @@
  * other rooms, and changes nothing in them. Worker process. */
 #pragma once
 #include "worker/explain/conditions.h"
+#include "worker/fast_failover/fast_failover.h"
 #include "worker/peers/etcd_nodes.h"
 #include "worker/requests/requests.h"
 
@@ -13,6 +14,7 @@ struct publish {
 	const struct conditions *conditions;
 	const bool *has_commit_module;
 	const struct etcd_nodes *etcd_nodes;
+	const struct fast_failover *fast_failover;
 	const struct ha_view *view; /* of the last decision */
 
 	uint64_t page_serial;	     /* of the snapshot that the page has */

@@ -160,6 +160,10 @@ static void change(struct config_write *c)
 		done(c, err.code == ERR_LIMIT ? 413 : 502, API_PAGE, err.text);
 		return;
 	}
+	if (change_check_values(stored, next, &err) != ERR_OK) {
+		done(c, 400, API_PAGE, err.text);
+		return;
+	}
 	if (change_check_members(stored, next, now, &err) != ERR_OK) {
 		if (!ask_store(c))
 			done(c, 412, API_PAGE, err.text);

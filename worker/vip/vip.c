@@ -95,7 +95,8 @@ static bool settings_differ(const struct vip *v)
 static bool wants_address(struct vip *v, int64_t now_ms)
 {
 	bool serves = v->wanted.follows_pooler && pooler_serves(v, now_ms) && v->link.usable;
-	return !v->shutting_down && !settings_differ(v) && (serves || leads(v, now_ms));
+	return !v->shutting_down && !settings_differ(v) && !v->arming->expired &&
+	       (serves || leads(v, now_ms));
 }
 
 /* ---- the key ---- */
@@ -156,6 +157,16 @@ static void on_written(const struct dcs_event *e, void *arg)
 }
 
 /* The time makes each value different: Kubernetes ignores a write that changes nothing. */
+static char *encode_key(const struct vip_key *key)
+{
+	json_auto_t *value = json_pack("{s:s,s:s,s:I,s:I,s:b,s:b,s:I,s:o*}", "member", key->member,
+		"address", key->address, "id", (json_int_t)key->holder_id, "lease_ms",
+		(json_int_t)key->lease_ms, "served", key->served, "released", key->released,
+		"written", (json_int_t)(clock_wall_us() / 1000), "epoch",
+		key->epoch != 0 ? json_integer(key->epoch) : NULL);
+	return value != NULL ? json_compact(value) : NULL;
+}
+
 static void write_key(struct vip *v, bool releases, int64_t now_ms)
 {
 	int64_t version = v->version != 0 ? v->version : v->store->c->vip.version;
@@ -164,17 +175,44 @@ static void write_key(struct vip *v, bool releases, int64_t now_ms)
 	v->sent_ms = now_ms;
 	v->sent_lease_ms = lease_ms(v);
 	v->write_ms = now_ms + AGAIN_MS;
-	json_auto_t *value = json_pack("{s:s,s:s,s:I,s:I,s:b,s:b,s:I}", "member",
-		v->g->welcome.name, "address", v->set.address, "id", (json_int_t)v->holder_id,
-		"lease_ms", (json_int_t)v->sent_lease_ms, "served", v->told_served, "released",
-		releases, "written", (json_int_t)(clock_wall_us() / 1000));
-	AUTO_FREE char *text = value != NULL ? json_compact(value) : NULL;
+	v->told_epoch = v->arming->lease.epoch;
+	struct vip_key key = { .holder_id = v->holder_id,
+		.lease_ms = v->sent_lease_ms,
+		.served = v->told_served,
+		.released = releases,
+		.epoch = v->told_epoch };
+	memcpy(key.member, v->g->welcome.name, sizeof(key.member));
+	memcpy(key.address, v->set.address, sizeof(key.address));
+	AUTO_FREE char *text = encode_key(&key);
 	struct dcs_op op = { .kind = DCS_SET_VIP,
 		.value = text,
 		.when = version != 0 ? dcs_at(version) : DCS_ABSENT };
 	v->writing = text != NULL;
 	if (v->writing)
 		dcs_submit(v->store->dcs, &op, on_written, v);
+}
+
+/* It waits for the snapshot that has all writes of the fenced leader. A write that fails is not
+ * repeated: the lease expires. */
+static void release_for_fenced_leader(struct vip *v)
+{
+	struct vip_key key = v->store->c->vip;
+	if (v->fenced_epoch == 0 || v->store->c->leader_version == v->fenced_epoch)
+		return;
+	bool has_promised = key.epoch == v->fenced_epoch && !key.released;
+	v->fenced_epoch = 0;
+	key.released = true;
+	key.served = false;
+	AUTO_FREE char *text = has_promised ? encode_key(&key) : NULL;
+	if (text != NULL)
+		store_submit(v->store,
+			&(struct dcs_op){
+				.kind = DCS_SET_VIP, .value = text, .when = dcs_at(key.version) });
+}
+
+void vip_leader_fenced(struct vip *v, int64_t epoch)
+{
+	v->fenced_epoch = epoch;
 }
 
 /* ---- the steps ---- */
@@ -194,7 +232,8 @@ static int64_t address_until_ms(const struct vip *v, int64_t now_ms)
 static void hold(struct vip *v, bool ready, int64_t now_ms, int64_t *wake_ms)
 {
 	int64_t until_ms = address_until_ms(v, now_ms);
-	bool news = v->version != 0 && !v->told_served && has_address(v, now_ms);
+	bool news = v->version != 0 && ((!v->told_served && has_address(v, now_ms)) ||
+					       v->told_epoch != v->arming->lease.epoch);
 	if (ready && until_ms > v->set_until_ms && until_ms > now_ms + 2 * VIP_MARGIN_MS) {
 		v->set_until_ms = until_ms;
 		vip_link_order(v, VIP_SET, until_ms);
@@ -304,6 +343,7 @@ void vip_follow(struct vip *v)
 	if (v->store->fresh) {
 		observe_key(v, now_ms);
 		observe_leader(v, now_ms);
+		release_for_fenced_leader(v);
 		step(v, now_ms, &wake_ms);
 	} else if (heir_stands(v->store)) {
 		step_without_key(v, now_ms, &wake_ms);

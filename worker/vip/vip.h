@@ -15,6 +15,7 @@
  * leader that runs without the DCS, in failsafe or maintenance mode, may keep the address. */
 #pragma once
 #include "common/config/vip.h"
+#include "worker/ha/lease/arming.h"
 #include "worker/pooler/pooler.h"
 
 /* process.c: the connection to pgregent-vip. */
@@ -35,6 +36,7 @@ struct vip {
 	struct worker_base *g;
 	struct store *store;
 	const struct pooler *pooler;
+	const struct arming *arming;
 	struct vip_settings wanted;
 	struct vip_settings set; /* in force; it changes only while this member holds nothing */
 	struct vip_link link;
@@ -55,6 +57,9 @@ struct vip {
 	int64_t seen_version, seen_ms; /* since when the key is unchanged; 0 = not read yet */
 	unsigned seen_epoch;
 
+	int64_t told_epoch;   /* as in the last write of the key */
+	int64_t fenced_epoch; /* this member has deleted the leader key of that epoch; 0 = none */
+
 	bool shutting_down;
 	void (*on_released)(void *arg);
 	void *on_released_arg;
@@ -62,6 +67,9 @@ struct vip {
 
 void vip_configure(struct vip *v);
 void vip_follow(struct vip *v); /* after each turn of the loop */
+/* The leader of that epoch is fenced. If it has promised to remove the address then, its lease is
+ * released for it. */
+void vip_leader_fenced(struct vip *v, int64_t epoch);
 /* Gives the address up. While vip_holds() is true, fn is still to be called. */
 void vip_shutdown(struct vip *v, void (*fn)(void *arg), void *arg);
 bool vip_holds(const struct vip *v);

@@ -1,24 +1,15 @@
 """protect_commits in a cluster of pgregent init: it is on where the module is installed, and works with the pooler, a restore and an upgrade."""
 import os
-import shutil
 import threading
 
 import pytest
 
 from basics.util import ROOT, give_to_pg_user, pg_bin, wait_until
-from features.commit_module import module_file
+from features.commit_module import install, module_file
 from features.pg_upgrade_rig import programs_of
 from namespaces.machines import connect, create_application, insert, machines_on_bridge, wait_cluster
 
 pytestmark = pytest.mark.root
-
-
-def install(m, bin_dir, module):
-    """Only this machine sees the file."""
-    lib, extra = os.path.normpath(bin_dir + "/../lib"), m.disk + "/module-" + os.path.basename(os.path.dirname(module))
-    os.mkdir(extra)
-    shutil.copy(module, extra)
-    m.ok("mount", "-t", "overlay", "-o", f"lowerdir={extra}:{lib}", "overlay", lib)
 
 
 def is_protected(m):

@@ -66,6 +66,8 @@ static const struct {
 		"restore", "{}", { DCS_WHEN_AT, 4 }, PLAIN },
 	{ { .kind = DCS_SET_OPERATION, .value = "{}", .when = { DCS_WHEN_AT, 4 } }, DCS_ACT_PUT,
 		"operation", "{}", { DCS_WHEN_AT, 4 }, PLAIN },
+	{ { .kind = DCS_REVOKE, .value = "n2", .when = { DCS_WHEN_AT, 4 } }, DCS_ACT_DELETE,
+		"leader", "n2", { DCS_WHEN_AT, 4 }, PLAIN },
 	{ { .kind = DCS_DELETE_CLUSTER }, DCS_ACT_CLEAR, "", "", DCS_ANY, PLAIN },
 };
 

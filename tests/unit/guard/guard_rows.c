@@ -125,6 +125,8 @@ static void do_event(struct run *r, const struct row *w)
 		.lease_until_ms = abs_time(w->a),
 		.deadline_ms = w->b != 0 ? abs_time(w->b) : r->now + 5000,
 		.timeout_ms = w->a,
+		.epoch = (int64_t)w->gen,
+		.sent_at_ms = abs_time(w->a),
 		.peer_fencing = w->n,
 		.acked_seq = (uint64_t)w->a };
 	struct msg_lease lease = { .seq = ++r->seq,

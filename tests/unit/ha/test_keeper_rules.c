@@ -527,7 +527,7 @@ static void test_regain(void **state)
 	static const struct {
 		const char *what;
 		enum ha_outcome outcome; /* NONE: no answer comes */
-		bool by_renewal, paused, late, stale, taken, regains;
+		bool by_renewal, paused, late, stale, taken, armed, regains;
 	} rows[] = {
 		{ "seen, created again", HA_OUT_OK, .regains = true },
 		{ "told by a renewal", HA_OUT_OK, .by_renewal = true, .regains = true },
@@ -539,12 +539,15 @@ static void test_regain(void **state)
 		{ "too late in the lease", HA_OUT_OK, .late = true },
 		{ "nobody decides", HA_OUT_OK, .stale = true },
 		{ "in pause", HA_OUT_OK, .paused = true },
+		{ "under a short lease", HA_OUT_OK, .armed = true },
 	};
 	for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
 		struct fix f;
 		held(&f);
 		config(&f, 2600, rows[i].paused);
 		ack(&f, 2601);
+		step(&f, 2602,
+			(struct keeper_event){ .kind = KEEPER_ARMED, .armed = rows[i].armed });
 		int64_t now = rows[i].late ? 25100 : 3000;
 		if (!rows[i].stale)
 			step(&f, now - 1,
@@ -568,7 +571,7 @@ static void test_regain(void **state)
 				(struct keeper_event){ .kind = KEEPER_SNAPSHOT,
 					.no_leader = true,
 					.revision = 20 });
-		bool tries = !rows[i].late && !rows[i].stale && !rows[i].paused;
+		bool tries = !rows[i].late && !rows[i].stale && !rows[i].paused && !rows[i].armed;
 		if (tries) {
 			assert_int_equal(find(&f, KEEPER_SEND)->op, KEEPER_OP_ACQUIRE);
 			assert_int_equal(find(&f, KEEPER_SEND)->deadline_ms, now + 500);

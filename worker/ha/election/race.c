@@ -137,7 +137,8 @@ static bool race_backoff(struct step *s)
 {
 	const struct settings *set = s->set;
 	if (s->paused || s->standby || s->c->failover_candidate[0] != '\0' ||
-		set->primary_race_backoff_ms <= 0 || s->m->wal.prev_lsn == 0)
+		s->v->fenced_leader[0] != '\0' || set->primary_race_backoff_ms <= 0 ||
+		s->m->wal.prev_lsn == 0)
 		return false;
 	if (s->m->race.backoff_ms == 0)
 		s->m->race.backoff_ms = s->v->now_ms;

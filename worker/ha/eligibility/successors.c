@@ -23,7 +23,7 @@ bool poll_outdated(const struct step *s)
 
 bool race_polls_member(const struct step *s, const char *name, const char *api_url, bool nofailover)
 {
-	if (str_eq(name, s->v->name) || api_url[0] == '\0')
+	if (str_eq(name, s->v->name) || api_url[0] == '\0' || str_eq(name, s->v->fenced_leader))
 		return false;
 	return !nofailover || (s->quorum_active && cluster_sync_matches(s->c, name));
 }

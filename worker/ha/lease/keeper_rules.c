@@ -33,6 +33,7 @@ static void report(struct keeper *k, struct keeper_plan *plan, int64_t sent_at_m
 	k->report_until_ms = until_ms;
 	k->report_made_ms = now_ms;
 	k->report_policy = keeper_policy(k);
+	k->supervisor_has_none = false;
 	a->seq = ++k->seq;
 	a->sent_at_ms = k->report_sent_at_ms;
 	a->lease_until_ms = until_ms;
@@ -98,7 +99,7 @@ static void send_op(struct keeper *k, struct keeper_plan *plan, enum keeper_op o
 	a->deadline_ms = deadline_ms;
 	if (op == KEEPER_OP_ADOPT)
 		a->version = k->adopt_version;
-	if (op == KEEPER_OP_RELEASE)
+	if (op == KEEPER_OP_RELEASE || op == KEEPER_OP_REWRITE)
 		a->version = k->key_version;
 }
 
@@ -269,6 +270,23 @@ static void on_config(
 	set_pause(k, ev, plan, now_ms);
 }
 
+static void on_snapshot_while_holding(struct keeper *k, const struct keeper_event *ev,
+	struct keeper_plan *plan, bool promoted_since, int64_t now_ms)
+{
+	/* Only a snapshot newer than this worker's write of the key shows a loss. */
+	if (ev->no_leader && ev->revision > k->key_version && k->key_version && !promoted_since)
+		regain_or_lose(k, plan, false, now_ms);
+	else if (!ev->session_is_mine && ev->revision > k->key_version)
+		lose(k, plan, now_ms);
+	else if (ev->session_is_mine && !k->key_version)
+		/* Take the key's revision from the snapshot, as a renewal returns none. A
+		 * release must name it, or it could delete a later key (S2). */
+		k->key_version = ev->leader_version;
+	else if (ev->session_is_mine && k->rewrites_sent)
+		/* A rewrite may have succeeded without a response. */
+		k->key_version = max64(k->key_version, ev->leader_version);
+}
+
 static void on_snapshot(
 	struct keeper *k, const struct keeper_event *ev, struct keeper_plan *plan, int64_t now_ms)
 {
@@ -306,18 +324,7 @@ static void on_snapshot(
 			k->adopt_version = ev->leader_version;
 		}
 		break;
-	case KEEPER_HOLDING:
-		/* Only a snapshot newer than this worker's write of the key shows a loss. */
-		if (ev->no_leader && ev->revision > k->key_version && k->key_version &&
-			!promoted_since)
-			regain_or_lose(k, plan, false, now_ms);
-		else if (!ev->session_is_mine && ev->revision > k->key_version)
-			lose(k, plan, now_ms);
-		else if (ev->session_is_mine && !k->key_version)
-			/* Take the key's revision from the snapshot, as a renewal returns none. A
-			 * release must name it, or it could delete a later key (S2). */
-			k->key_version = ev->leader_version;
-		break;
+	case KEEPER_HOLDING: on_snapshot_while_holding(k, ev, plan, promoted_since, now_ms); break;
 	case KEEPER_REGAINING:
 		if ((!ev->no_leader && !ev->leader_is_me) || promoted_since) {
 			lose(k, plan, now_ms);
@@ -436,6 +443,28 @@ static void on_renew_answer(
 	}
 }
 
+static void rewrite(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
+{
+	if (k->phase != KEEPER_HOLDING || !k->key_version || !keeper_may_renew(k, now_ms))
+		return;
+	k->rewrites_sent++;
+	send_op(k, plan, KEEPER_OP_REWRITE, k->rewrites_sent > k->rewrites + 1,
+		now_ms + KEEPER_REPEAT_BUDGET_MS);
+}
+
+/* The renewals that are outstanding may report the previous revision, so they are dropped. A failed
+ * rewrite changes nothing: the next renewal or snapshot shows who has the key. */
+static void on_rewrite_answer(
+	struct keeper *k, const struct keeper_event *ev, struct keeper_plan *plan, int64_t now_ms)
+{
+	if (ev->outcome != HA_OUT_OK || k->phase != KEEPER_HOLDING)
+		return;
+	new_epoch(k);
+	k->rewrites = k->rewrites_sent;
+	hold(k, ev->version);
+	extend(k, plan, ev, now_ms);
+}
+
 static void on_command_answer(
 	struct keeper *k, const struct keeper_event *ev, struct keeper_plan *plan, int64_t now_ms)
 {
@@ -484,6 +513,7 @@ static void on_ack(
 		return;
 	}
 	k->acked_until_ms = k->report_until_ms;
+	k->supervisor_has_none = k->report_until_ms == 0;
 	if (k->ttl_seq) {
 		k->ttl_seq = 0;
 		k->store_ttl_ms = k->ttl_ms;
@@ -554,6 +584,8 @@ void keeper_step(
 			break;
 		if (ev->op == KEEPER_OP_RENEW || ev->op == KEEPER_OP_ADOPT)
 			on_renew_answer(k, ev, plan, now_ms);
+		else if (ev->op == KEEPER_OP_REWRITE)
+			on_rewrite_answer(k, ev, plan, now_ms);
 		else
 			on_command_answer(k, ev, plan, now_ms);
 		break;
@@ -564,6 +596,8 @@ void keeper_step(
 		if (k->phase == KEEPER_HOLDING)
 			k->renew_at_ms = now_ms;
 		break;
+	case KEEPER_REWRITE: rewrite(k, plan, now_ms); break;
+	case KEEPER_ARMED: k->armed = ev->armed; break;
 	case KEEPER_PROOF:
 		if (k->resume_at_ms) {
 			take_pause(k);

@@ -16,6 +16,7 @@ enum keeper_op {
 	KEEPER_OP_ACQUIRE, /* create the key with this worker's lease */
 	KEEPER_OP_ADOPT,   /* move the key to this lease by compare-and-swap on .version */
 	KEEPER_OP_TAKE,	   /* after a bootstrap: RENEW if the key is held, else ACQUIRE */
+	KEEPER_OP_REWRITE, /* as ADOPT, of a key that this lease holds already */
 	KEEPER_OP_RELEASE, /* delete the key if this lease holds it at revision .version */
 };
 
@@ -33,6 +34,8 @@ enum keeper_event_kind {
 	KEEPER_SUPERVISOR, /* the supervisor stopped responding, or responds again */
 	KEEPER_PROOF,	   /* the supervisor was just told that PostgreSQL is in recovery */
 	KEEPER_DOUBT,	   /* HA_RENEW: renew now, as the supervisor may have no valid lease */
+	KEEPER_REWRITE,	   /* give the key a new revision, which ends a short lease (arming.h) */
+	KEEPER_ARMED,	   /* a short lease begins or ends, as .armed says */
 };
 
 struct keeper_event {
@@ -63,6 +66,8 @@ struct keeper_event {
 	bool accepted;
 	/* SUPERVISOR */
 	bool alive;
+	/* ARMED */
+	bool armed;
 };
 
 enum keeper_action_kind {
@@ -136,6 +141,9 @@ struct keeper {
 	uint32_t report_policy;
 	int64_t store_ttl_ms; /* the ttl last passed to the DCS; 0 = none */
 	uint64_t ttl_seq; /* the DCS gets a shorter ttl once this report is accepted; 0 = none */
+	bool supervisor_has_none; /* it has accepted lease 0, and no report was sent since */
+	bool armed; /* other members may delete the key, and then the leader race decides */
+	unsigned rewrites_sent, rewrites; /* the latter counts those that the DCS has confirmed */
 	/* renewals */
 	int64_t renew_at_ms, resend_at_ms, unanswered_since_ms;
 	int64_t regain_until_ms; /* REGAINING: the key is lost if no response comes by then */

@@ -17,6 +17,7 @@ void keeper_init(struct keeper *k, uint64_t lease_seq, int64_t inherited_until_m
 		.verdict_at_ms = now_ms,
 		.lease_until_ms = inherited_until_ms,
 		.acked_until_ms = inherited_until_ms,
+		.supervisor_has_none = inherited_until_ms == 0,
 	};
 	k->lease_ttl_ms = k->ttl_ms;
 }
@@ -101,7 +102,7 @@ bool keeper_may_regain(const struct keeper *k, int64_t now_ms, int64_t until_ms)
 	bool lasts = lease_until_ms > now_ms &&
 		     until_ms < keeper_gentle_of(lease_until_ms, k->lease_ttl_ms);
 	return lasts && !keeper_in_failsafe(k) && !k->paused && !k->supervisor_silent &&
-	       !k->pending && keeper_verdict_holds(k, now_ms);
+	       !k->pending && !k->armed && keeper_verdict_holds(k, now_ms);
 }
 
 /* An unanswered renewal is repeated quickly until the demotion is due, or during an adoption. */

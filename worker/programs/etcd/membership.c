@@ -8,6 +8,7 @@
 #include "common/core/str.h"
 #include "common/dcs/etcd/v3/etcd3.h"
 #include "common/ext/json.h"
+#include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/etcd/state_files.h"
 #include "worker/programs/etcd/node.h"
 
@@ -172,13 +173,35 @@ bool care_aside_due(int64_t *next_ms, int64_t now_ms)
 	return true;
 }
 
+/* False: that node cannot lead etcd now. */
+static bool hand_over(
+	struct node *n, const char *base, const struct raft_place *to, const char *why)
+{
+	char other[LIMIT_URL];
+	struct member_state m;
+	raft_client_url(to, other);
+	if (!member_state(n, other, &m) || m.learner)
+		return false;
+	if (!care_aside_due(&n->aside_ms, clock_boot_ms()))
+		return true;
+	json_auto_t *done = ask_etcd(n, base, "/maintenance/transfer-leadership",
+		json_pack("{s:s}", "targetID", m.id), CALL_MS, NULL, 0);
+	if (done != NULL)
+		log_info("%s is now the etcd leader, because %s", to->text, why);
+	return true;
+}
+
 /* After the loss of its own leader etcd gives each lease its whole time again. So that one is
  * better on another machine than the primary, which is lost with it: then nobody need wait longer.
  */
 static void step_aside(struct node *n, const char *base)
 {
 	struct member_state m;
+	struct raft_place witness;
 	if (n->name[0] == '\0' || !member_state(n, base, &m) || !str_eq(m.id, m.leader))
+		return;
+	if (witness_should_lead(n, base, &witness) &&
+		hand_over(n, base, &witness, "fast_failover is on, and it is the witness"))
 		return;
 	AUTO_FREE char *key = b64_encode(n->leader_key, strlen(n->leader_key));
 	AUTO_FREE char *name = b64_encode(n->name, strlen(n->name));
@@ -188,20 +211,9 @@ static void step_aside(struct node *n, const char *base)
 	if (!str_eq(json_path_str(kv, "value"), name))
 		return;
 	for (unsigned i = 0; i < n->set.partner_count; i++) {
-		char other[LIMIT_URL];
-		const struct raft_place *to =
-			&n->set.partners[n->aside_turn++ % n->set.partner_count];
-		raft_client_url(to, other);
-		if (!member_state(n, other, &m) || m.learner)
-			continue;
-		if (!care_aside_due(&n->aside_ms, clock_boot_ms()))
+		if (hand_over(n, base, &n->set.partners[n->aside_turn++ % n->set.partner_count],
+			    "the primary runs on this node"))
 			return;
-		json_auto_t *done = ask_etcd(n, base, "/maintenance/transfer-leadership",
-			json_pack("{s:s}", "targetID", m.id), CALL_MS, NULL, 0);
-		if (done != NULL)
-			log_info("%s is now the etcd leader, because the primary runs on this node",
-				to->text);
-		return;
 	}
 }
 

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "common/config/connection.h"
+#include "common/config/fast_failover.h"
 #include "common/config/shared.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -30,12 +31,16 @@ json_t *dynamic_configuration(struct setup *s)
 	return read ? json_incref(config.doc) : NULL;
 }
 
-/* Before the DCS has a configuration, the cluster has the ttl of init. */
-static int64_t ttl_ms(struct setup *s)
+/* Before the DCS has a configuration, the cluster has the settings of init. */
+static json_t *describe_connection(struct setup *s, const json_t *tree)
 {
+	struct fast_failover_setting fast;
 	json_auto_t *config = dynamic_configuration(s);
-	return 1000 *
-	       (json_path_int(config, "ttl") > 0 ? json_path_int(config, "ttl") : INIT_TTL_S);
+	int64_t ttl_s =
+		json_path_int(config, "ttl") > 0 ? json_path_int(config, "ttl") : INIT_TTL_S;
+	const json_t *settings = config != NULL ? config : json_path(tree, "bootstrap.dcs");
+	(void)fast_failover_read(json_object_get(settings, FAST_FAILOVER_SETTING), &fast);
+	return connection_describe(tree, NULL, ttl_s * 1000, fast.lease_ms);
 }
 
 void print_connection(struct setup *s, const json_t *registry)
@@ -48,7 +53,7 @@ void print_connection(struct setup *s, const json_t *registry)
 	}
 	json_object_set_new(
 		json_object_get(tree, "raft"), "nodes", registry_nodes_by_address(registry));
-	json_auto_t *all = connection_describe(tree, NULL, ttl_ms(s));
+	json_auto_t *all = describe_connection(s, tree);
 	printf("\nApplications connect with a copy of %s/postgres-ca.crt:\n\n    %s\n\n"
 	       "pgregentctl connect prints the string for each driver%s.\n",
 		s->state_dir,

@@ -238,6 +238,9 @@ static void write_bootstrap(const struct setup *s, struct buf *out)
 	line(out, "    ttl: " DEFAULT_AS_TEXT(INIT_TTL_S), NULL,
 		"seconds until a lost leader is replaced");
 	buf_adds(out, "    loop_wait: 1\n    retry_timeout: 3\n");
+	if (s->o.fast_failover != NULL)
+		line(out, "    fast_failover:", s->o.fast_failover,
+			"needs UDP on the REST API's port");
 	if (machine_has_commit_module(s))
 		line(out, "    protect_commits: true", NULL,
 			"each node needs the module pgregent_commits");

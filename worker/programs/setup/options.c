@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/config/fast_failover.h"
 #include "common/config/quantity.h"
 #include "common/core/str.h"
 #include "worker/programs/setup/setup.h"
@@ -89,6 +90,8 @@ static const struct option {
 		"your own key and certificate chain for PostgreSQL, or none" },
 	{ "pooler", "", INIT | SET, FLAG, AT(pooler), "run PgBouncer on the ports 6432 and 6433" },
 	{ "no-pooler", "", SET, FLAG, AT(no_pooler), "stop PgBouncer on all nodes" },
+	{ "fast-failover", "TIME", INIT, TEXT, AT(fast_failover),
+		"replace a lost leader after 1s to 10s, such as 1500ms; or observe" },
 	{ "backup", "WHERE", INIT | SET, TEXT, AT(backup),
 		"back up to this shared directory, or as this YAML file says" },
 	{ "standby-of", "TOKEN", INIT, TEXT, AT(standby_of),
@@ -197,6 +200,14 @@ static enum err_code take_option(
 
 static enum err_code check_together(const struct options *o, struct err *err)
 {
+	struct fast_failover_setting fast;
+	if (!fast_failover_parse(o->fast_failover, &fast))
+		return err_set(err, ERR_INVAL, 0,
+			"--fast-failover %s: allowed are " FAST_FAILOVER_VALUES, o->fast_failover);
+	if (o->fast_failover != NULL && (o->standby_of != NULL || o->from_backup != NULL))
+		return err_set(err, ERR_INVAL, 0,
+			"--fast-failover is not possible with --standby-of or --from-backup, which "
+			"take the original's settings: use pgregentctl edit-config afterwards");
 	if (o->dir != NULL && o->config != NULL)
 		return err_set(err, ERR_INVAL, 0, "--dir and --config exclude each other");
 	if (o->foreground && o->no_start)

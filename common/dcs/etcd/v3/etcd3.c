@@ -190,6 +190,11 @@ static json_t *write_json(const struct etcd3 *e, const struct dcs_call *c, const
 	return what;
 }
 
+static const char *request_name(const struct dcs_call *c)
+{
+	return c->act == DCS_ACT_DELETE ? "request_delete_range" : "request_put";
+}
+
 static void write_key(struct dcs_layer *l, const struct dcs_call *c, const char *guard,
 	const char *lease, const struct dcs_way *way)
 {
@@ -204,12 +209,11 @@ static void write_key(struct dcs_layer *l, const struct dcs_call *c, const char 
 		send(l, is_delete ? "/kv/deleterange" : "/kv/put", what, WHAT_PLAIN, way);
 		return;
 	}
-	json_t *writes =
-		json_pack("[{s:o}]", is_delete ? "request_delete_range" : "request_put", what);
+	json_t *writes = json_pack("[{s:o}]", request_name(c), what);
 	if (c->also != NULL) {
 		add_condition(e, c->also, compare);
-		json_array_append_new(
-			writes, json_pack("{s:o}", "request_put", write_json(e, c->also, NULL)));
+		json_array_append_new(writes,
+			json_pack("{s:o}", request_name(c->also), write_json(e, c->also, NULL)));
 	}
 	send(l, "/kv/txn", txn(compare, writes), WHAT_TXN, way);
 }

@@ -1,5 +1,6 @@
 """The server module of protect_commits, which the tests load from build/module instead of installing it."""
 import os
+import shutil
 import subprocess
 
 from basics.util import ROOT, pg_bin
@@ -10,6 +11,14 @@ def module_file(major=None):
     path = f"{ROOT}/build/module/{major}/pgregent_commits.so"
     assert os.path.exists(path), f"make build/module/{major}/pgregent_commits.so builds it"
     return path
+
+
+def install(m, bin_dir, module):
+    """Only this machine sees the file, until it is switched off."""
+    lib, extra = os.path.normpath(bin_dir + "/../lib"), m.disk + "/module-" + os.path.basename(os.path.dirname(module))
+    os.makedirs(extra, exist_ok=True)
+    shutil.copy(module, extra)
+    m.ok("mount", "-t", "overlay", "-o", f"lowerdir={extra}:{lib}", "overlay", lib)
 
 
 def finds_module():

@@ -155,7 +155,8 @@ def wait_voters(asked, machines, bound=90):
 
 
 def etcdctl(m, *words):
-    files = f"{STATE}/{m.address}_2222.etcd"
+    state = STATE if os.path.isdir(m.disk + STATE) else os.path.dirname(STATE) + "/witness"
+    files = f"{state}/{m.address}_2222.etcd"
     return json.loads(m.ok("etcdctl", "--endpoints", f"https://{m.address}:2322", "--cacert", files + "/ca.crt", "--cert", files + "/client.crt",
                            "--key", files + "/client.key", "--command-timeout", "30s", "-w", "json", *words))
 

@@ -78,6 +78,9 @@ bool coordinator_all_run(struct node *n, const json_t *registry);
 void coordinator_probe(
 	struct node *n, const char *const *places, unsigned count, enum vote_state *out);
 
+/* witness_lead.c. True: etcd should be led by the witness at *out. */
+bool witness_should_lead(struct node *n, const char *base, struct raft_place *out);
+
 /* rotation.c: replaces the authorities after a leave. */
 void rotation_fetch(struct node *n);
 void rotation_apply(struct node *n, struct entry *registry);
