@@ -2,6 +2,7 @@
 """Time without writes when the leader's machine loses power, in a cluster that pgregent init and join have made on three machines.
 On a fourth host, one client for each driver has an open connection with the printed string; --vip and --pooler are passed to pgregent init.
 With --pooler, as many switchovers as runs follow, in which the errors of each client are counted.
+With --fast-failover each loss waits for the short lease, and with --etcd-leader the lost leader also leads etcd.
 With --replica the machine of the etcd leader, a replica, is lost instead, and the primary must keep its leader key.
 Root is needed. PGREGENT_BUILD names the directory of the programs. The exit status is 1 if a commit is lost,
 two machines had the virtual IP, a bound after the promotion is missed, or a switchover costs a client of the pooler an error."""
@@ -22,17 +23,13 @@ sys.path.insert(0, os.path.join(ROOT, "tests", "integration", "lib"))
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
 from features.drivers import PROGRAMS, Client, lost_commits, pgx_deadline_s, printed_strings, running_clients, wait_commits  # noqa: E402
 from features.one_address import VIP, AddressLog, install_authorities, printed_string  # noqa: E402
+from features.short_lease import is_etcd_leader, short_lease_of, wait_short_lease  # noqa: E402
 from namespaces.machines import CONFIG, STATE, Machine, create_application, etcdctl, leader_key, machines_on_bridge, wait_cluster  # noqa: E402
 from basics.util import remove_tree, wait_until  # noqa: E402
 
 BOUNDS_S = {"first commit after the promotion": 3, "address after the promotion": 0.5}
 # A new cluster has work that does not recur, so the measurement at rest begins later.
 SETTLE_S = 30
-
-
-def is_etcd_leader(m: Machine) -> bool:
-    status = etcdctl(m, "endpoint", "status")[0]["Status"]
-    return status["header"]["member_id"] == status.get("leader")
 
 
 def cpu_ms(m: Machine, program: str) -> float:
@@ -65,15 +62,30 @@ def wait_whole_cluster(machines: list[Machine]) -> Machine:
     return leader
 
 
-def lose_machine(machines: list[Machine], replica: bool, clients: list[Client], addresses: AddressLog) -> dict[str, float]:
-    leader = wait_whole_cluster(machines)
-    # The agents move the etcd leadership off the primary's machine, at most once a minute.
-    wait_until(lambda: not is_etcd_leader(leader), 120, "the etcd leader is on another machine", every=0.5)
+def move_etcd_leader(machines: list[Machine], to: Machine) -> bool:
+    """True: it was there already."""
+    present = next((m for m in machines if is_etcd_leader(m)), None)
+    if present not in (None, to):
+        files, target = f"{STATE}/{present.address}_2222.etcd", etcdctl(to, "endpoint", "status")[0]["Status"]["header"]["member_id"]
+        present.run("etcdctl", "--endpoints", f"https://{present.address}:2322", "--cacert", files + "/ca.crt", "--cert", files + "/client.crt",
+                    "--key", files + "/client.key", "move-leader", f"{target:x}")
+    return present is to
+
+
+def lose_machine(machines: list[Machine], args: argparse.Namespace, clients: list[Client], addresses: AddressLog) -> dict[str, float]:
+    leader, replica = wait_whole_cluster(machines), args.replica
+    # The agents would move the etcd leadership off the primary's machine too, but at most once a minute.
+    if not args.etcd_leader and is_etcd_leader(leader):
+        wait_until(lambda: move_etcd_leader(machines, machines[leader.number % len(machines)]), 120, "etcd has another leader", every=0.2)
+    if short_lease_of(leader):
+        wait_short_lease(leader, 2)
     lost = next(m for m in machines if is_etcd_leader(m)) if replica else leader
     key = leader_key(leader)
     wait_commits(clients)
     # The loss falls on a random moment between two renewals of the lease.
-    time.sleep(random.uniform(1, 3))
+    time.sleep(random.uniform(0.2, 1.2))
+    if args.etcd_leader:
+        wait_until(lambda: move_etcd_leader(machines, leader), 120, "the primary's machine leads etcd", every=0.2)
     start = time.time()
     lost.power_off()
     if replica:
@@ -125,6 +137,10 @@ def main() -> int:
     parser.add_argument("--replica", action="store_true")
     parser.add_argument("--vip", action="store_true")
     parser.add_argument("--pooler", action="store_true")
+    parser.add_argument("--fast-failover", metavar="TIME")
+    parser.add_argument("--etcd-leader", action="store_true")
+    parser.add_argument("--driver", choices=PROGRAMS, help="only this one")
+    parser.add_argument("--no-switchovers", action="store_true")
     parser.add_argument("--rest", type=int, metavar="SECONDS", help="first measure the CPU time of the idle cluster for this long")
     args = parser.parse_args()
     base = tempfile.mkdtemp(prefix="pgregent-node-loss.", dir="/tmp")
@@ -136,7 +152,8 @@ def main() -> int:
             install_authorities(m)
             addresses.watch(m)
         began = time.monotonic()
-        token = machines[0].init_cluster(*["--vip", VIP] * args.vip, *["--pooler"] * args.pooler)
+        token = machines[0].init_cluster(*["--vip", VIP] * args.vip, *["--pooler"] * args.pooler,
+                                         *["--fast-failover", args.fast_failover] * bool(args.fast_failover))
         for m in machines[1:]:
             m.join(token)
         leader = wait_cluster(machines, "Quorum Standby")
@@ -147,15 +164,15 @@ def main() -> int:
         if args.ttl:
             leader.ok("pgregentctl", "edit-config", "--force", "--set", f"ttl={args.ttl}")
             wait_until(lambda: f"tcp_user_timeout={args.ttl * 375}&" in printed_string(leader), 30, "the string has the new ttl")
-        strings = printed_strings(leader)
-        for driver in PROGRAMS:
+        strings = {driver: text for driver, text in printed_strings(leader).items() if args.driver in (None, driver)}
+        for driver in [args.driver] if args.driver else PROGRAMS:
             print(f"{driver}: {strings.get(driver, 'not measured, because it has no string for this cluster')}")
         with running_clients(strings, leader.disk + STATE, pgx_deadline_s(leader)) as clients:
             for run in range(args.runs):
-                results.append(lose_machine(machines, args.replica, clients, addresses))
+                results.append(lose_machine(machines, args, clients, addresses))
                 print(f"run {run + 1}: " + ", ".join(f"{name} {seconds:.2f} s" for name, seconds in results[-1].items()), flush=True)
             within = summarize(results)
-            if args.pooler:
+            if args.pooler and not args.no_switchovers:
                 within &= switchovers_cost_no_error(machines, clients, args.runs)
         lost = lost_commits(clients, wait_cluster(machines, "Quorum Standby"))
         overlaps = addresses.overlaps()

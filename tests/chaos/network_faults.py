@@ -33,7 +33,7 @@ def title(setup: Setup) -> str:
 
 
 def plan(stores: list[str], modes: list[str], count: int, seed: int, lease: int, failsafe: str = "", kinds: Iterable[str] = (),
-         first: int = 1, vip: bool = False) -> list[Setup]:
+         first: int = 1, vip: bool = False, fast_failover: str = "") -> list[Setup]:
     """One cluster for each DCS and mode, with equal shares of the faults. Every second one has failsafe_mode, unless that is given."""
     pairs = [(store, mode) for mode in modes for store in stores]
     served = random.Random(seed).sample(pairs, count % len(pairs))
@@ -42,7 +42,7 @@ def plan(stores: list[str], modes: list[str], count: int, seed: int, lease: int,
         share = count // len(pairs) + ((store, mode) in served)
         on = failsafe == "on" if failsafe else (seed + list(dcs.KINDS).index(store) + list(MODES).index(mode)) % 2 == 1
         if share:
-            setups.append(Setup(store, mode, on, lease, seed, list(kinds), first, first + share - 1, vip))
+            setups.append(Setup(store, mode, on, lease, seed, list(kinds), first, first + share - 1, vip, fast_failover))
     return setups
 
 
@@ -133,6 +133,7 @@ def describe(setup: Setup, r: Result) -> str:
     lines += [f"  {'OVERLOAD, no verdict' if f['overload'] else 'VIOLATION'}: {f['kind']} at {f['at']}: {f['text']}" for f in r["findings"]]
     if r["findings"]:
         options = (" KIND=" + ",".join(setup.kinds) if setup.kinds else "") + (" VIP=1" if setup.vip else "")
+        options += " FAST=" + setup.fast_failover if setup.fast_failover else ""
         lines.append(f"  logs: {setup.logs}\n  again: make chaos-network STORE={setup.store} MODE={setup.mode} SEED={setup.seed} "
                      f"FAILSAFE={'on' if setup.failsafe else 'off'} TTL={setup.lease}{options} FIRST={r['number']} FAULTS=1")
     return "\n".join(lines)
@@ -194,10 +195,16 @@ def arguments() -> argparse.Namespace:
     p.add_argument("--seed", type=number(0, 10**12), default=random.randrange(10**6), help="default: a new one")
     p.add_argument("--ttl", type=number(4, 60), help="Consul gets twice as much; default: 6, and 8 with --vip")
     p.add_argument("--vip", action="store_true", help="with a virtual IP, its verdicts, and the faults " + ",".join(faults.WITH_VIP))
+    p.add_argument("--fast-failover", default="", metavar="TIME", help="with that short lease, and a reader and a local writer on each host")
     p.add_argument("--jobs", type=number(1, 64), default=6, help="clusters at a time; default: 6")
     p.add_argument("--keep", action="store_true", help="also keep the logs of clusters without findings")
     p.add_argument("--cluster", help=argparse.SUPPRESS)
-    return p.parse_args()
+    a = p.parse_args()
+    if a.fast_failover:
+        a.store, a.mode, a.failsafe = [s for s in a.store if s in ("etcd3", "raft")], [m for m in a.mode if m != "async"], "off"
+        if not a.store or not a.mode:
+            p.error("--fast-failover needs the store etcd3 or raft, and a synchronous mode")
+    return a
 
 
 def main() -> int:
@@ -216,7 +223,7 @@ def main() -> int:
     os.chmod(run.base, 0o755)
     print(f"seed {a.seed}, {a.faults} faults, logs in {run.base}", flush=True)
     try:
-        run.all(plan(a.store, a.mode, a.faults, a.seed, a.ttl or (8 if a.vip else 6), a.failsafe, a.kind, a.first, a.vip), a.jobs)
+        run.all(plan(a.store, a.mode, a.faults, a.seed, a.ttl or (8 if a.vip else 6), a.failsafe, a.kind, a.first, a.vip, a.fast_failover), a.jobs)
     except KeyboardInterrupt:
         print("interrupted")
     if not os.listdir(run.base):

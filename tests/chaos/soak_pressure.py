@@ -12,6 +12,7 @@ import time
 from soak import ALARMS
 
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
+from features.short_lease import short_lease_of, wait_short_lease  # noqa: E402
 from namespaces.machines import Machine, leader_key, machines_on_bridge, three_commands  # noqa: E402
 from basics.util import remove_tree  # noqa: E402
 
@@ -47,6 +48,9 @@ def facts(machines: list[Machine]) -> dict[str, object]:
 
 def soak(machines: list[Machine], base: str, args: argparse.Namespace) -> list[str]:
     leader = three_commands(machines)
+    if args.fast_failover:
+        leader.ok("pgregentctl", "edit-config", "--force", "--set", "fast_failover=" + args.fast_failover)
+        wait_short_lease(leader, 2)
     leader.as_postgres("pgbench", "-i", "-q", "-s", "10")
     before, since = facts(machines), [len(m.logged()) for m in machines]
 
@@ -69,6 +73,9 @@ def soak(machines: list[Machine], base: str, args: argparse.Namespace) -> list[s
         os.unlink(base + "/pressure")
     print("\n".join(line for line in leader.read("/stdout").splitlines() if re.match("tps|latency average|number of failed", line)))
     print("the lease was renewed late %d times" % leader.logged()[since[0]:].count("DCS is not accessible"))
+    if args.fast_failover:
+        print("the short lease was suspended %d times" % leader.logged()[since[0]:].count("short_lease_ungranted"))
+        print("leases that would have expired:", short_lease_of(leader).get("expiries"))
     if bad := bad + alarms():
         return bad
     now = facts(machines)
@@ -81,6 +88,7 @@ def main() -> int:
     parser.add_argument("--busy", type=int, default=2 * (os.cpu_count() or 1), help="busy loops")
     parser.add_argument("--memory", type=int, default=90, help="percent of the available memory")
     parser.add_argument("--burst", type=int, default=512, help="MB between two calls of fsync")
+    parser.add_argument("--fast-failover", metavar="TIME")
     args = parser.parse_args()
     base = tempfile.mkdtemp(prefix="pgregent-soak.", dir="/var/tmp")
     print("logs: " + base)

@@ -21,6 +21,7 @@ from life.subscriber import Subscriber
 from life.variation import Variation
 from namespaces.machines import CONFIG, PASSWORD, token_in
 from namespaces.own_network import ip, own_network
+from features import commit_module
 from features.pg_upgrade_rig import programs_of
 from basics.util import wait_until
 
@@ -119,6 +120,8 @@ class Site:
             if wanted:
                 host.make_directory(path)
                 host.ok("mount", "--bind", path, path)
+        for major in self.variation.majors if self.variation.protect_commits else ():
+            commit_module.install(host, programs_of(major), commit_module.module_file(major))
 
     def new_machine(self) -> Host:
         self.machines += 1
@@ -168,6 +171,7 @@ class Site:
         self.stack.callback(self.repository.close)
         self.leader = first = self.new_machine()
         words = ["pgregent", "init", "--no-start", "--bin-dir", self.variation.first_programs(), "--backup", self.repository.option(first)]
+        words += ["--fast-failover", self.variation.fast_failover] * bool(self.variation.fast_failover)
         if self.variation.adopted:
             self.start_server_to_adopt(first)
             first.must(*words, "--adopt", "--restart")

@@ -1,7 +1,7 @@
 """What a seed chooses before the first step."""
 import os
 import random
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 
 from features.backup_rig import fetched
 from features.pg_upgrade_rig import programs_of
@@ -19,6 +19,8 @@ class Variation:
     witness: bool = False
     s3: bool = False
     oldest_pgbackrest: bool = False
+    protect_commits: bool = False
+    fast_failover: str = ""
     majors: tuple[int, ...] = (15, 17)  # the first version, and those that upgrades go to
 
     @staticmethod
@@ -29,6 +31,10 @@ class Variation:
         # pgBackRest 2.45 cannot read PostgreSQL 17, so that upgrade has to be refused.
         v.majors = (13, 15, 17) if v.oldest_pgbackrest else (15, 17, 18)
         return v
+
+    def with_both_options(self, fast_failover: str) -> "Variation":
+        """PostgreSQL 13 has no module for protect_commits."""
+        return replace(self, fast_failover=fast_failover, protect_commits=self.majors[0] >= 14)
 
     def path(self) -> list[str]:
         return [] if self.oldest_pgbackrest else [os.path.dirname(fetched("pgbackrest-newest", "usr/bin/pgbackrest"))]
@@ -41,4 +47,4 @@ class Variation:
 
     def __str__(self) -> str:
         chosen = [f.name for f in fields(self) if getattr(self, f.name) is True]
-        return ", ".join([f"PostgreSQL {self.majors[0]}"] + chosen)
+        return ", ".join([f"PostgreSQL {self.majors[0]}"] + chosen + [f"fast_failover {self.fast_failover}"] * bool(self.fast_failover))

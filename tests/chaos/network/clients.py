@@ -17,6 +17,8 @@ REST_PORT, PG_PORT = 8008, 5432
 WRITE_EVERY_S, RETRY_EVERY_S, HEALTH_EVERY_S, STATUS_EVERY_S = 0.1, 0.2, 0.4, 3
 TICK_S, LATE_S, SAMPLE_EVERY_S = 0.05, 0.03, 0.5
 INSERT = "INSERT INTO probe VALUES (%s) RETURNING substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)"
+# Neither waits for a standby, and a standby refuses both.
+AS_PRIMARY = ["SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)", INSERT.replace("probe", "local_probe") % 0]
 
 
 def connect(host: Host, options: str = "") -> Any:
@@ -47,8 +49,9 @@ def run_queue_waits() -> dict[str, float]:
 class Clients:
     """The threads run until the process exits. They only append to the lists."""
 
-    def __init__(self, hosts: list[Host]) -> None:
+    def __init__(self, hosts: list[Host], with_readers: bool = False) -> None:
         self.commits: list[Commit] = []
+        self.answers: list[Commit] = []
         self.refusals: list[Refusal] = []
         self.health: list[Health] = []
         self.writes_claimed: list[Span] = []
@@ -56,7 +59,7 @@ class Clients:
         self.slow_healing = False
         self.values = itertools.count(1)
         self.threads = [threading.Thread(target=job, args=(host,), daemon=True)
-                        for host in hosts for job in (self.write, self.check_health, self.read_status)]
+                        for host in hosts for job in (self.write, self.check_health, self.read_status, *[self.ask_primary] * with_readers)]
         self.threads += [threading.Thread(target=job, daemon=True) for job in (self.measure_own_delay, self.measure_server_delay)]
         for thread in self.threads:
             thread.start()
@@ -77,6 +80,17 @@ class Clients:
                 if conn is not None and conn.closed:
                     conn = None
             time.sleep(pause)
+
+    def ask_primary(self, host: Host) -> None:
+        conn = None
+        for statement in itertools.cycle(AS_PRIMARY):
+            sent = time.monotonic()
+            with contextlib.suppress(psycopg2.Error):
+                conn = conn if conn is not None and not conn.closed else connect(host, "-c synchronous_commit=local")
+                cursor = conn.cursor()
+                cursor.execute(statement)
+                self.answers.append(Commit(host.name, sent, time.monotonic(), 0, int(cursor.fetchone()[0], 16)))
+            time.sleep(TICK_S if conn is not None and not conn.closed else RETRY_EVERY_S)
 
     def check_health(self, host: Host) -> None:
         conn = http.client.HTTPConnection(host.address, REST_PORT, timeout=2)
@@ -134,4 +148,5 @@ class Clients:
         end = time.monotonic()
         return Events(end, [c for c in self.commits if begin <= c.got <= end], [r for r in self.refusals if begin <= r.got <= end],
                       [h for h in self.health if begin <= h.sent and h.got <= end], delays=[d for d in self.delays if d.end >= begin],
+                      answers=[a for a in self.answers if begin <= a.got <= end],
                       writes_claimed=[c for c in self.writes_claimed if begin <= c.begin and c.end <= end])

@@ -91,6 +91,7 @@ class Events:
     delays: list[Span] = field(default_factory=list)  # a process that was ready to run had to wait
     unhealed: str = ""
     writes_claimed: list[Span] = field(default_factory=list)  # a request for the status that got "Writes: yes", with the host
+    answers: list[Commit] = field(default_factory=list)  # reads and local commits that only a primary answers
     promise: Promise | None = None
     address: AddressEvents = field(default_factory=AddressEvents)
 
@@ -162,6 +163,19 @@ def judge_split_brain(events: Events, synchronous: bool, verdict: Verdict) -> No
             verdict.split_s += wrong[-1].got - new.got
             verdict.findings.append(Finding("split brain", wrong[0].got, f"{old[0].host} acknowledged {len(wrong)} commits on timeline "
                                             f"{old[0].timeline} after {new.host} had begun on timeline {new.timeline}"))
+
+
+def judge_old_primary(events: Events, verdict: Verdict) -> None:
+    primaries = terms(events.answers)
+    for i, old in enumerate(primaries):
+        new = next((term[0] for term in primaries[i + 1:] if term[0].host != old[0].host), None)
+        late = [a for a in old if new and a.sent > new.got]
+        thaws = [f.end for f in events.frozen if f.what == old[0].host]
+        wrong = [a for a in late if not any(0 <= a.got - t <= THAW_S for t in thaws)]
+        verdict.after_thaw += len(late) - len(wrong)
+        if new and wrong:
+            verdict.findings.append(Finding("old primary", wrong[0].got, f"{old[0].host} answered {len(wrong)} times as a primary after "
+                                            f"{new.host} had begun on timeline {new.timeline}"))
 
 
 def health_error(h: Health, events: Events, primaries: list[list[Commit]]) -> str:
@@ -266,6 +280,7 @@ def judge(events: Events, synchronous: bool, bound_s: float) -> Verdict:
     """Overload never excuses split brain, two holders of the virtual IP, a lost commit or a failure to heal."""
     verdict = Verdict(delay_s=max((d.end - d.begin for d in events.delays), default=0.0))
     judge_split_brain(events, synchronous, verdict)
+    judge_old_primary(events, verdict)
     if events.lost and (synchronous or len(terms(events.commits)) == 1):
         at = min((c.got for c in events.commits if c.value in events.lost), default=events.end)
         verdict.findings.append(Finding("lost commits", at, f"{len(events.lost)} acknowledged values are missing, first {events.lost[:5]}"))

@@ -38,6 +38,7 @@ class Setup:
     first: int
     last: int
     vip: bool = False
+    fast_failover: str = ""
     logs: str = ""
 
     @property
@@ -55,6 +56,11 @@ def sql(host: Host, text: str) -> list[tuple[Any, ...]]:
         cursor = conn.cursor()
         cursor.execute(text)
         return cursor.fetchall() if cursor.description else []
+
+
+def has_two_voters(leader: Host) -> bool:
+    status, report = dcs.request(leader, REST_PORT, "/pgregent/member", timeout=5)
+    return status == 200 and report["fast_failover"]["active"] and len(report["fast_failover"]["voters"]) == 2
 
 
 class Cluster:
@@ -76,7 +82,7 @@ class Cluster:
             util.wait_until(self.dcs.whole, START_S, "the DCS has started", every=0.3)
         for host in self.members:
             host.start_agent()
-        self.clients = Clients(self.members)
+        self.clients = Clients(self.members, with_readers=bool(setup.fast_failover))
         self.dcs_watch = DcsWatch(setup.store, self.dcs, self.clients)
         # The leader, then the standby that is synchronous or first by name, then the other standby.
         self.roles: list[Host] = []
@@ -88,6 +94,7 @@ class Cluster:
         """The timeouts of PostgreSQL and TCP keep their defaults, because stalls come from them. Small WAL segments save processor time."""
         s = self.setup
         dynamic = {"ttl": s.ttl, "loop_wait": max(1, s.lease // 4), "retry_timeout": s.lease // 3, "failsafe_mode": s.failsafe, **MODES[s.mode],
+                   **({"fast_failover": s.fast_failover} if s.fast_failover else {}),
                    "postgresql": {"use_pg_rewind": True, "remove_data_directory_on_rewind_failure": True, "parameters": {"max_connections": 30}}}
         rest, postgres = f"{host.address}:{REST_PORT}", f"{host.address}:{PG_PORT}"
         return {"scope": "chaos", "name": host.name, s.store: self.dcs.section(host), "restapi": {"listen": rest, "connect_address": rest},
@@ -107,7 +114,7 @@ class Cluster:
         for host in self.members:
             with contextlib.suppress(psycopg2.Error):
                 if dcs.request(host, REST_PORT, "/primary")[0] == 200:
-                    sql(host, "CREATE TABLE IF NOT EXISTS probe (value int)")
+                    sql(host, "CREATE TABLE IF NOT EXISTS probe (value int); CREATE TABLE IF NOT EXISTS local_probe (value int)")
                     return True
         return False
 
@@ -140,6 +147,8 @@ class Cluster:
                 return f"{host.name} answers {path} with {status}"
         if self.address and self.address.served_by() != leader.name:
             return f"{leader.name} does not answer on the virtual IP"
+        if self.setup.fast_failover and not has_two_voters(leader):
+            return f"{leader.name} has no short lease with two voters"
         if not self.dcs.whole():
             return "a server of the DCS is not part of the majority"
         self.roles = [leader, *standbys]
