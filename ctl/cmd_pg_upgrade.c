@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/core/clock.h"
+#include "common/core/iso8601.h"
 #include "common/core/str.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/ext/json.h"

@@ -12,6 +12,7 @@
 
 #include "common/config/quantity.h"
 #include "common/core/clock.h"
+#include "common/core/iso8601.h"
 #include "common/core/str.h"
 #include "common/model/timestamp.h"
 #include "ctl/ctl.h"

@@ -16,6 +16,7 @@
 #include "common/core/heartbeat_contract.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/core/supervisor_contract.h"
 #include "common/core/vip_contract.h"
 #include "supervisor/spawn.h"
 #include "supervisor/sup.h"

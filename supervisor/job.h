@@ -7,6 +7,7 @@
 #include <sys/types.h>
 
 #include "common/core/ipc.h"
+#include "common/core/supervisor_contract.h"
 #include "supervisor/background.h"
 #include "supervisor/helpers.h"
 

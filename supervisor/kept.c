@@ -7,6 +7,7 @@
 
 #include "common/core/log.h"
 #include "common/core/store_exit.h"
+#include "common/core/supervisor_contract.h"
 #include "supervisor/ending.h"
 #include "supervisor/spawn.h"
 #include "supervisor/sup.h"

@@ -12,9 +12,9 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/core/duty_watch.h"
 #include "common/core/fd.h"
 #include "common/core/clock.h"
-#include "common/core/duty.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "supervisor/sup.h"

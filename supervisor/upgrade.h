@@ -5,6 +5,7 @@
 #include <sys/types.h>
 
 #include "common/core/ipc.h"
+#include "common/core/supervisor_contract.h"
 
 struct sup;
 struct job;

@@ -1,7 +1,6 @@
 /* The only readers of a clock. See clock.h. */
 #include "common/core/clock.h"
 
-#include <stdio.h>
 #include <sys/timerfd.h>
 #include <time.h>
 
@@ -54,16 +53,6 @@ int clock_wall_set_fd_new(void)
 		timerfd_settime(fd, TFD_TIMER_ABSTIME | TFD_TIMER_CANCEL_ON_SET, &never, NULL) < 0)
 		timerfd_settime(fd, 0, &often, NULL);
 	return fd;
-}
-
-void clock_iso8601(int64_t wall_us, char *out, size_t out_len)
-{
-	time_t sec = (time_t)(wall_us / 1000000);
-	struct tm tm;
-	gmtime_r(&sec, &tm);
-	snprintf(out, out_len, "%04d-%02d-%02dT%02d:%02d:%02d.%06d+00:00", tm.tm_year + 1900,
-		tm.tm_mon + 1, tm.tm_mday, tm.tm_hour, tm.tm_min, tm.tm_sec,
-		(int)(wall_us % 1000000));
 }
 
 int clock_timerfd_new(void)

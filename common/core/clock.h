@@ -18,8 +18,6 @@ int64_t clock_monotonic_us(void);
 /* A descriptor whose read fails with ECANCELED after somebody has set the wall clock; or -1 with
  * errno. Where the kernel cannot tell that (a sandbox), it wakes its reader every 3 s instead. */
 int clock_wall_set_fd_new(void);
-/* ISO 8601 with microseconds and zone "+00:00" (UTC), at most 33 bytes with the final zero. */
-void clock_iso8601(int64_t wall_us, char *out, size_t out_len);
 /* Set *spec (struct itimerspec) is left to callers; this arms a CLOCK_BOOTTIME timerfd at an
  * absolute time (0 disarms). A time that has passed fires at once. Returns 0 or -1 with errno. */
 int clock_timerfd_arm(int fd, int64_t at_ms);

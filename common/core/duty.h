@@ -7,18 +7,12 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+#define DUTY_ENFORCER_AT 0
+
+/* A read lock on one byte. The result is as for duty_enforce. */
+int duty_take(const char *lock_path, off_t at);
 /* A supervisor lives: it holds the same file with flock. */
 bool duty_supervised(const char *lock_path);
 /* A dead-man is on duty. The descriptor that holds it until it is closed; -1 and errno: it could
  * not be had. */
 int duty_enforce(const char *lock_path);
-/* One is, the caller included. A file that cannot be asked is held by nobody, here and below. */
-bool duty_enforced(const char *lock_path);
-/* A supervisor that an upgrade has replaced in place has the same pid and another program, begun at
- * another time. */
-int64_t duty_supervisor(pid_t pid, int64_t started_ms);
-/* A helper of this supervisor would notice the end of the enforcers. As duty_enforce. */
-int duty_watch(const char *lock_path, int64_t supervisor);
-/* A helper of another supervisor would. Those of the same one do not count: they may be ending, or
- * be stopped, with the locks still theirs. supervisor 0: a helper of any. */
-bool duty_watched(const char *lock_path, int64_t but_of_supervisor);

@@ -44,14 +44,6 @@ enum pg_proc_state {
 	PG_PROC_FENCING = 4,  /* the fence runs, or its proof is not in yet */
 };
 
-enum exit_class {
-	EXIT_CLASS_NONE = 0,
-	EXIT_CLASS_CODE = 1,	/* exited with status n */
-	EXIT_CLASS_SIGNAL = 2,	/* killed by signal n */
-	EXIT_CLASS_UNKNOWN = 3, /* not our child: pg_control alone tells */
-	EXIT_CLASS_FENCED = 4,	/* killed by our fence */
-};
-
 enum proof_kind {
 	PROOF_RECOVERY_SQL = 1,	    /* pg_is_in_recovery() was true */
 	PROOF_RECOVERY_CONTROL = 2, /* pg_control: in archive recovery | shut down in recovery,
@@ -61,7 +53,7 @@ enum proof_kind {
 
 enum answer_code { ANSWER_OK = 0, ANSWER_REFUSED = 1, ANSWER_FAILED = 2, ANSWER_TIMEOUT = 3 };
 
-/* ---- payloads ---- */
+/* ---- payloads; supervisor_contract.h has the other enums ---- */
 
 /* First message of a helper; `proto` must be IPC_VERSION. `ready` in MSG_READY arms its PING watch.
  */
@@ -81,11 +73,6 @@ struct msg_answer {
 };
 
 /* What the supervisor tells a helper at its start: everything it needs besides its command line. */
-enum upgrade_end {
-	UPGRADE_NONE = 0,
-	UPGRADE_DONE,	     /* executed in place by the program before it */
-	UPGRADE_ROLLED_BACK, /* the program before it, as the new one did not come up */
-};
 struct msg_welcome {
 	int64_t now_ms;
 	uint64_t incarnation; /* of this helper, counts from 1 */
@@ -239,15 +226,6 @@ struct msg_job_start {
 	char name[32];	     /* for logs: "pg_basebackup", "on_role_change" */
 	char cwd[1024];
 };
-enum job_flags {
-	JOB_LOG_OUTPUT = 1u << 0,   /* lines of its output go to the log as well */
-	JOB_STDERR_ONLY = 1u << 1,  /* only stderr is kept */
-	JOB_KEEP_STDOUT = 1u << 2,  /* stdout and stderr in rings of their own */
-	JOB_DIES_WITH_US = 1u << 3, /* killed when the supervisor ends: the next one begins it anew,
-				       and never beside it */
-	JOB_DATA_DIR = 1u << 4, /* fills or changes the data directory: nobody else may meanwhile.
-				   Dies with us as well */
-};
 struct msg_job_id {
 	uint64_t job; /* = header id of MSG_JOB_START */
 };
@@ -289,16 +267,6 @@ struct msg_order {
 	uint32_t kind; /* enum order_kind */
 	uint32_t pad;
 	int64_t deadline_ms;
-};
-enum order_kind {
-	ORDER_RELOAD = 1,   /* SIGHUP */
-	ORDER_SHUTDOWN = 2, /* SIGTERM, SIGINT, SIGQUIT: stop PostgreSQL (not in pause), release,
-			       MSG_SHUTDOWN_DONE */
-};
-enum leave_postgres {
-	LEAVE_NOT = 0,
-	LEAVE_HARMLESS = 1, /* pause, or a standby: PostgreSQL goes on without us */
-	LEAVE_AS_FOUND = 2, /* another agent runs it: ours was started by mistake */
 };
 struct msg_shutdown_done {
 	uint32_t leave_postgres; /* enum leave_postgres */

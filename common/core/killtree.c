@@ -541,22 +541,3 @@ unsigned killtree_kill_holders(struct killtree *kt, const struct killtree_target
 	leave_proc(t);
 	return alive;
 }
-
-bool killtree_run_blocking(struct killtree *kt, const struct killtree_target *t,
-	int64_t deadline_ms, struct killtree_report *out)
-{
-	killtree_run(kt, t, true, out);
-	struct killtree_target rest = *t;
-	rest.root = 0; /* it has its SIGKILL; its number may become another's */
-	rest.root_pidfd = -1;
-	while (clock_boot_ms() < deadline_ms) {
-		struct killtree_report more;
-		if (killtree_kill_holders(kt, &rest, NULL, 0, &more) == 0 && !more.overflow)
-			return true;
-		out->found += more.found;
-		out->signalled += more.signalled;
-		out->passes++;
-		pause_us(5000);
-	}
-	return false;
-}

@@ -81,11 +81,6 @@ void killtree_run(struct killtree *kt, const struct killtree_target *t, bool by_
  * Returns how many live ones there were. */
 unsigned killtree_kill_holders(struct killtree *kt, const struct killtree_target *t,
 	const pid_t *spare, unsigned spare_count, struct killtree_report *out);
-/* killtree_run and then holders until none is left; sleeps 5 ms between passes. For worker, files
- * and api when both enforcers are gone: they have nothing else to do any more. True when nothing
- * was left. */
-bool killtree_run_blocking(struct killtree *kt, const struct killtree_target *t,
-	int64_t deadline_ms, struct killtree_report *out);
 
 /* What /proc/<pid>/stat says. */
 struct killtree_stat {

@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 #include "common/core/clock.h"
-#include "common/core/duty.h"
+#include "common/core/duty_watch.h"
 #include "common/core/killtree.h"
 #include "common/core/limits.h"
 #include "common/core/log.h"
@@ -123,18 +123,37 @@ void last_fence_run(last_fence_root_fn root)
 	log_error("supervisor and dead-man are gone: killing PostgreSQL");
 	/* These first: that needs no disk. */
 	bool clean = (target.life_ino == 0 && target.data_dir == NULL) ||
-		     killtree_run_blocking(&last.kt, &target, deadline_ms, &report);
+		     last_fence_kill(&last.kt, &target, deadline_ms, &report);
 	unsigned signalled = report.signalled;
 	pid_t pid = root != NULL ? root(last.data_dir) : postgres_in_data_dir();
 	if (pid > 0) {
 		target.root = pid;
 		target.root_pidfd = (int)syscall(SYS_pidfd_open, pid, 0);
 		killtree_learn_exe(&target);
-		clean = killtree_run_blocking(&last.kt, &target, deadline_ms, &report);
+		clean = last_fence_kill(&last.kt, &target, deadline_ms, &report);
 		signalled += report.signalled;
 		if (target.root_pidfd >= 0)
 			close(target.root_pidfd);
 	}
 	log_error("last fence signalled=%u denied=%u result=\"%s\"", signalled, report.denied,
 		clean ? "nothing left" : "processes left");
+}
+
+bool last_fence_kill(struct killtree *kt, const struct killtree_target *t, int64_t deadline_ms,
+	struct killtree_report *out)
+{
+	killtree_run(kt, t, true, out);
+	struct killtree_target rest = *t;
+	rest.root = 0; /* it has its SIGKILL; its number may become another's */
+	rest.root_pidfd = -1;
+	while (clock_boot_ms() < deadline_ms) {
+		struct killtree_report more;
+		if (killtree_kill_holders(kt, &rest, NULL, 0, &more) == 0 && !more.overflow)
+			return true;
+		out->found += more.found;
+		out->signalled += more.signalled;
+		out->passes++;
+		nanosleep(&(struct timespec){ .tv_nsec = 5000000 }, NULL);
+	}
+	return false;
 }

@@ -5,6 +5,7 @@
 #include <sys/types.h>
 
 #include "common/core/err.h"
+#include "common/core/killtree.h"
 
 /* What is needed later, looked up while disks still answer. Both directories from WELCOME; sup_fd:
  * the supervisor's socket; started_ms: when its program began. */
@@ -22,3 +23,7 @@ typedef pid_t (*last_fence_root_fn)(const char *data_dir);
  * in /proc alone, by working directory, for those who do not touch the data directory.
  * Blocks for some seconds at most. */
 void last_fence_run(last_fence_root_fn root);
+/* killtree_run, and then the holders of the life file until none is left. True if that succeeded.
+ */
+bool last_fence_kill(struct killtree *kt, const struct killtree_target *t, int64_t deadline_ms,
+	struct killtree_report *out);

@@ -10,6 +10,7 @@
 #include "common/core/log.h"
 #include "common/core/shm_layout.h"
 #include "common/core/str.h"
+#include "common/core/supervisor_contract.h"
 
 #define SLEEP_BEATS 10 /* at most: a helper that is frozen in its sleep is missed after it */
 #define BATCH	    16 /* messages in one go, so that a flood does not keep the loop from turning */

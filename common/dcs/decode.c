@@ -7,6 +7,7 @@
 #include <strings.h>
 
 #include "common/core/clock.h"
+#include "common/core/iso8601.h"
 #include "common/core/str.h"
 #include "common/dcs/groups.h"
 #include "common/dcs/operation_key.h"

@@ -12,6 +12,7 @@
 #include "common/config/secrets.h"
 #include "common/core/clock.h"
 #include "common/core/file.h"
+#include "common/core/iso8601.h"
 
 #define BLOCK	  512
 #define DIRECTORY "pgregent-report"

@@ -176,11 +176,11 @@ static void notice_wall_jump(
 	if (g->lease_until_ms <= 0)
 		return;
 	g->lease_until_ms = max64(1, g->lease_until_ms - jump_ms);
+	g->voided = 1;
 	if (g->short_epoch != 0) {
 		g->short_until_ms -= jump_ms;
 		g->short_since_ms = now_ms + 1;
 	}
-	g->voided = 1;
 	out->flags |= GUARD_WALL_JUMP;
 }
 

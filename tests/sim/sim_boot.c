@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/core/supervisor_contract.h"
 #include "tests/sim/sim.h"
 
 #define CUSTOM_SYSID 77 /* of the cluster whose backup a custom bootstrap restores */

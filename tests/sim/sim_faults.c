@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "common/core/supervisor_contract.h"
 #include "tests/sim/sim.h"
 
 static const char *const names[FAULT_KINDS] = {

@@ -1,5 +1,6 @@
 /* A node: its processes (supervisor, dead-man, worker, api), their messages, the worker's state. */
 #pragma once
+#include "common/core/supervisor_contract.h"
 #include "common/model/ha_plan.h"
 #include "common/model/pulse_state.h"
 #include "supervisor/fence/guard.h"

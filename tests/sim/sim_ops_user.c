@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "common/core/str.h"
+#include "common/core/supervisor_contract.h"
 #include "tests/sim/sim.h"
 
 #define ACTS_EVERY_MS	   500

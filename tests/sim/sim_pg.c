@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "common/core/supervisor_contract.h"
 #include "tests/sim/sim.h"
 
 uint64_t pg_position(const struct sim_pg *p)

@@ -1,6 +1,7 @@
 /* The simulated PostgreSQL: a data directory with its lineage, a postmaster, replication, commits
  * that wait. */
 #pragma once
+#include "common/core/supervisor_contract.h"
 #include "common/model/pgstate.h"
 #include "tests/sim/sim_dcs.h"
 

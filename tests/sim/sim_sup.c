@@ -2,6 +2,7 @@
  * out. */
 #include <string.h>
 
+#include "common/core/supervisor_contract.h"
 #include "tests/sim/sim.h"
 
 static struct sim_message *message(struct sim *s, enum sim_message_kind kind)

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/core/supervisor_contract.h"
 #include "tests/sim/sim.h"
 
 #define FOREIGN_SYSID 900 /* of clusters that are none of ours */

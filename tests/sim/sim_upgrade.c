@@ -1,5 +1,6 @@
 /* The model of pg_upgrade --link, which the supervisor runs in place of a postmaster, and of the
  * other steps of pgregent-pgupgrade. */
+#include "common/core/supervisor_contract.h"
 #include "tests/sim/sim.h"
 
 #define DONE	    ((struct sim_op_result){ .outcome = STEP_OK })

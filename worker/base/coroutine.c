@@ -8,6 +8,7 @@
 #include "common/core/invariant.h"
 #include "common/core/str.h"
 #include "common/core/files_msgs.h"
+#include "common/core/supervisor_contract.h"
 
 static void unwatch_pg(struct co *co)
 {

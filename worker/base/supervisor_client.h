@@ -10,6 +10,7 @@
 #include "common/core/buf.h"
 #include "common/core/ipc.h"
 #include "common/core/loop.h"
+#include "common/core/supervisor_contract.h"
 
 #define HOST_REQUESTS_MAX 64
 

@@ -4,6 +4,7 @@
 
 #include "common/core/shm_layout.h"
 #include "common/core/str.h"
+#include "common/core/supervisor_contract.h"
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
 #include "common/status/eligibility.h"

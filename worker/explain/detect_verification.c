@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "common/core/clock.h"
+#include "common/core/iso8601.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/explain/explain.h"

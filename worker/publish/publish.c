@@ -10,6 +10,7 @@
 
 #include "common/config/dynamic.h"
 #include "common/core/clock.h"
+#include "common/core/iso8601.h"
 #include "common/core/killtree.h"
 #include "common/core/log.h"
 #include "common/core/shm_layout.h"

@@ -8,6 +8,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/invariant.h"
+#include "common/core/iso8601.h"
 #include "common/core/str.h"
 
 /* ---- leases: nobody has to be asked ---- */

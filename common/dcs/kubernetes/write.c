@@ -7,6 +7,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/invariant.h"
+#include "common/core/iso8601.h"
 #include "common/core/str.h"
 #include "common/dcs/kubernetes/kubernetes.h"
 #include "common/ext/json.h"

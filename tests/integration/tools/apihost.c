@@ -17,6 +17,7 @@
 #include "common/core/shm.h"
 #include "common/core/shm_layout.h"
 #include "common/core/str.h"
+#include "common/core/supervisor_contract.h"
 
 #define ANSWERS 20
 

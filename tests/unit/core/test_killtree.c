@@ -21,6 +21,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/killtree.h"
+#include "common/core/last_fence.h"
 
 static struct killtree kt;
 
@@ -224,7 +225,7 @@ static void test_blocking(void **state)
 	struct killtree_report r;
 	make_family(&f);
 	struct killtree_target t = target_of(&f);
-	assert_true(killtree_run_blocking(&kt, &t, clock_boot_ms() + 5000, &r));
+	assert_true(last_fence_kill(&kt, &t, clock_boot_ms() + 5000, &r));
 	wait_gone(&f);
 	close(t.root_pidfd);
 	end_family(&f);

@@ -12,6 +12,7 @@
 #include "common/core/clock.h"
 #include "common/core/shm_layout.h"
 #include "common/core/supervised.h"
+#include "common/core/supervisor_contract.h"
 
 #define DIR "/nonexistent/test_supervised"
 

@@ -12,6 +12,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/core/files_msgs.h"
+#include "common/core/supervisor_contract.h"
 #include "worker/postgres/operations/bootstrap.h"
 #include "worker/postgres/operations/controldata_job.h"
 #include "worker/postgres/operations/socket_locks.h"

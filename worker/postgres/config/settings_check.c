@@ -11,6 +11,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/files_msgs.h"
+#include "common/core/supervisor_contract.h"
 #include "worker/postgres/config/file_text.h"
 #include "worker/postgres/config/render.h"
 

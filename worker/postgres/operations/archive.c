@@ -10,6 +10,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/files_msgs.h"
+#include "common/core/supervisor_contract.h"
 #include "worker/postgres/operations/argv.h"
 
 #define FILES_MS   30000

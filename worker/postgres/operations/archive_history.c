@@ -9,6 +9,7 @@
 #include "common/core/files_msgs.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/core/supervisor_contract.h"
 #include "common/ext/json.h"
 #include "common/model/timeline_placeholder.h"
 #include "worker/postgres/operations/archive.h"

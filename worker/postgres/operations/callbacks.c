@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "common/core/log.h"
+#include "common/core/supervisor_contract.h"
 #include "worker/postgres/operations/control.h"
 #include "worker/base/supervisor_client.h"
 

@@ -14,6 +14,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/files_msgs.h"
+#include "common/core/supervisor_contract.h"
 #include "common/model/defaults.h"
 #include "common/model/pgstate.h"
 #include "worker/postgres/operations/argv.h"

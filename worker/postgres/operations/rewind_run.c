@@ -4,6 +4,7 @@
 
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/core/supervisor_contract.h"
 #include "common/ext/json.h"
 #include "common/core/files_msgs.h"
 #include "worker/postgres/operations/argv.h"

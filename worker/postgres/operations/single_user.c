@@ -6,6 +6,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/files_msgs.h"
+#include "common/core/supervisor_contract.h"
 #include "worker/postgres/operations/archive.h"
 #include "worker/postgres/operations/argv.h"
 #include "worker/postgres/operations/bootstrap.h"

@@ -1,6 +1,7 @@
 /* See trial_start.h. Worker process. */
 #include "worker/postgres/operations/trial_start.h"
 
+#include "common/core/supervisor_contract.h"
 #include "worker/postgres/config/render.h"
 #include "worker/postgres/operations/damage.h"
 

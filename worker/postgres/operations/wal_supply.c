@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/core/str.h"
+#include "common/core/supervisor_contract.h"
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
 #include "worker/postgres/operations/argv.h"

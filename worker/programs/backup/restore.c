@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "common/core/clock.h"
+#include "common/core/iso8601.h"
 #include "common/dcs/restore_key.h"
 #include "common/ext/json.h"
 #include "worker/programs/backup/backup.h"

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "common/core/clock.h"
+#include "common/core/iso8601.h"
 #include "common/ext/json.h"
 #include "worker/programs/backup/wal_reader.h"
 

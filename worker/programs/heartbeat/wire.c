@@ -39,7 +39,7 @@ bool wire_peer_init(struct wire_peer *out, const struct wire_identity *self,
 	uint8_t shared[CURVE25519_SIZE], both[2][HEARTBEAT_KEY_BYTES];
 	int order = memcmp(self->public_key, key, HEARTBEAT_KEY_BYTES);
 	curve25519_mul(shared, self->private_key, key);
-	/* A point of small order gives a secret that everybody knows (RFC 7748, section 6.1). */
+	/* A point of small order gives a secret that everybody knows (RFC 7748). */
 	if (order == 0 || memeql_sec(shared, zero, sizeof(shared)))
 		return false;
 	memcpy(both[order > 0], self->public_key, HEARTBEAT_KEY_BYTES);

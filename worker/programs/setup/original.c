@@ -11,6 +11,7 @@
 #include "common/config/saved_settings.h"
 #include "common/config/secrets.h"
 #include "common/core/clock.h"
+#include "common/core/iso8601.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/programs/setup/setup.h"

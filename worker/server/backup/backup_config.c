@@ -10,6 +10,7 @@
 #include "common/config/secrets.h"
 #include "common/core/runfile.h"
 #include "common/core/str.h"
+#include "common/core/supervisor_contract.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/dcs/restore_key.h"
 #include "common/ext/json.h"

@@ -7,6 +7,7 @@
 #include "common/config/container.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
+#include "common/core/supervisor_contract.h"
 #include "common/ext/json.h"
 #include "worker/server/backup/backup.h"
 

@@ -8,6 +8,7 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/core/supervisor_contract.h"
 #include "common/core/utf8.h"
 #include "worker/postgres/operations/clone_check.h"
 #include "worker/postgres/operations/control.h"
