@@ -3,6 +3,7 @@
 On a fourth host, one client for each driver has an open connection with the printed string; --vip and --pooler are passed to pgregent init.
 With --pooler, as many switchovers as runs follow, in which the errors of each client are counted.
 With --fast-failover each loss waits for the short lease, and with --etcd-leader the lost leader also leads etcd.
+With --pooler and --fast-failover, one more client uses only the pooler of each machine; the slower one of the surviving two counts.
 With --replica the machine of the etcd leader, a replica, is lost instead, and the primary must keep its leader key.
 Root is needed. PGREGENT_BUILD names the directory of the programs. The exit status is 1 if a commit is lost,
 two machines had the virtual IP, a bound after the promotion is missed, or a switchover costs a client of the pooler an error."""
@@ -21,6 +22,7 @@ import time
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 sys.path.insert(0, os.path.join(ROOT, "tests", "integration", "lib"))
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
+import patroni_node_loss  # noqa: E402
 from features.drivers import PROGRAMS, Client, lost_commits, pgx_deadline_s, printed_strings, running_clients, wait_commits  # noqa: E402
 from features.one_address import VIP, AddressLog, install_authorities, printed_string  # noqa: E402
 from features.short_lease import is_etcd_leader, short_lease_of, wait_short_lease  # noqa: E402
@@ -72,6 +74,10 @@ def move_etcd_leader(machines: list[Machine], to: Machine) -> bool:
     return present is to
 
 
+def strings_for_each_pooler(machines: list[Machine], string: str) -> dict[str, str]:
+    return {"libpq " + m.name: re.sub("@[^/]*", f"@{m.address}:6432", string) for m in machines}
+
+
 def lose_machine(machines: list[Machine], args: argparse.Namespace, clients: list[Client], addresses: AddressLog) -> dict[str, float]:
     leader, replica = wait_whole_cluster(machines), args.replica
     # The agents would move the etcd leadership off the primary's machine too, but at most once a minute.
@@ -91,9 +97,12 @@ def lose_machine(machines: list[Machine], args: argparse.Namespace, clients: lis
     if replica:
         wait_until(lambda: len(leader.members()) == 2, 120, "the member key of the replica expires", every=0.5)
         assert leader_key(leader) == key, "the primary has lost its leader key"
+    clients = [c for c in clients if c.driver != "libpq " + lost.name]
     wait_commits(clients, bound=120)
     result = {}
-    for c in clients:
+    if gaps := [c.longest_gap(start)[0] for c in clients if c.driver not in PROGRAMS]:
+        result["libpq through a surviving pooler: without writes"] = max(gaps)
+    for c in (c for c in clients if c.driver in PROGRAMS):
         result[f"{c.driver}: without writes"], resumed = c.longest_gap(start)
         if not replica:
             result[f"{c.driver}: first commit after the promotion"] = resumed - last_promotion(machines)
@@ -141,6 +150,7 @@ def main() -> int:
     parser.add_argument("--etcd-leader", action="store_true")
     parser.add_argument("--driver", choices=PROGRAMS, help="only this one")
     parser.add_argument("--no-switchovers", action="store_true")
+    parser.add_argument("--patroni", type=int, metavar="RUNS", help="afterwards, so many losses in a cluster of Patroni")
     parser.add_argument("--rest", type=int, metavar="SECONDS", help="first measure the CPU time of the idle cluster for this long")
     args = parser.parse_args()
     base = tempfile.mkdtemp(prefix="pgregent-node-loss.", dir="/tmp")
@@ -167,6 +177,8 @@ def main() -> int:
         strings = {driver: text for driver, text in printed_strings(leader).items() if args.driver in (None, driver)}
         for driver in [args.driver] if args.driver else PROGRAMS:
             print(f"{driver}: {strings.get(driver, 'not measured, because it has no string for this cluster')}")
+        if args.pooler and args.fast_failover:
+            strings |= strings_for_each_pooler(machines, printed_string(leader))
         with running_clients(strings, leader.disk + STATE, pgx_deadline_s(leader)) as clients:
             for run in range(args.runs):
                 results.append(lose_machine(machines, args, clients, addresses))
@@ -177,6 +189,9 @@ def main() -> int:
         lost = lost_commits(clients, wait_cluster(machines, "Quorum Standby"))
         overlaps = addresses.overlaps()
     print(f"{len(lost)} of {sum(len(c.written) for c in clients)} commits lost" + f"; {len(overlaps)} times two machines had the address" * args.vip)
+    if args.patroni:
+        os.mkdir(base + "/patroni")
+        summarize([{"Patroni, libpq: without writes": t} for t in patroni_node_loss.times_without_writes(base + "/patroni", args.patroni)])
     if not within or lost or overlaps:
         return 1
     remove_tree(base)

@@ -41,12 +41,13 @@ def pgx_deadline_s(m: Machine) -> float:
 
 class Client:
     def __init__(self, driver: str, string: str, directory: str, deadline_s: float) -> None:
+        """After the name of the driver, more words may tell two clients apart."""
         self.driver, self.string = driver, string
         self.commits: list[float] = []
         self.written: list[int] = []
         self.errors: list[str] = []
         self.other_lines: list[str] = []
-        argv = PROGRAMS[driver] + [string, str(next(FIRST_NUMBERS))] + [str(deadline_s)] * (driver == "pgx")
+        argv = PROGRAMS[driver.split()[0]] + [string, str(next(FIRST_NUMBERS))] + [str(deadline_s)] * (driver == "pgx")
         env = {"PATH": os.environ["PATH"], "PGPASSWORD": PASSWORD, "NODE_PATH": BUILT + "/usr/share/nodejs"}
         self.process = subprocess.Popen(argv, cwd=directory, env=env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                                         text=True)
