@@ -117,6 +117,28 @@ static void test_which_answers_are_grants(void **state)
 	}
 }
 
+static int64_t asked_epoch(int64_t now_ms)
+{
+	exchange_tick(&x, now_ms, &out);
+	assert_int_equal(out.count, 3);
+	return out.datagrams[0].lease.epoch;
+}
+
+static void test_a_fenced_leader_asks_for_no_grant(void **state)
+{
+	(void)state;
+	begin_as(LEADER);
+	exchange_set_lease(&x, &lease);
+	assert_int_equal(asked_epoch(1000), 7);
+	assert_int_equal(asked_epoch(1500), 7);
+	receive(DATAGRAM_ANSWER, C, lease, 1500, 1501);
+	assert_int_equal(asked_epoch(2400), 7);
+	assert_int_equal(asked_epoch(2600), 0);
+	exchange_set_lease(&x, &lease);
+	assert_int_equal(exchange_next_ms(&x), 2601);
+	assert_int_equal(asked_epoch(2601), 7);
+}
+
 static void test_observing_counts_the_leases_that_would_have_expired(void **state)
 {
 	(void)state;
@@ -172,6 +194,7 @@ int main(void)
 		cmocka_unit_test(test_only_a_listed_process_grants),
 		cmocka_unit_test(test_the_lease_ends_with_all_votes_of_one_epoch),
 		cmocka_unit_test(test_which_answers_are_grants),
+		cmocka_unit_test(test_a_fenced_leader_asks_for_no_grant),
 		cmocka_unit_test(test_observing_counts_the_leases_that_would_have_expired),
 		cmocka_unit_test(test_a_datagram_needs_the_secret_of_both_processes),
 	};

@@ -56,6 +56,7 @@ void exchange_set_peers(
 void exchange_set_lease(struct exchange *x, const struct short_lease *lease)
 {
 	x->own = *lease;
+	x->first_request_ms = 0;
 	/* A voter takes a second request of the same millisecond for a duplicate. */
 	x->request_at_ms = x->requested_ms + 1;
 	x->report.epoch = lease->epoch;
@@ -108,14 +109,26 @@ static void take_answer(struct exchange *x, struct heartbeat_peer *peer, const s
 	out->reports = true;
 }
 
+/* PostgreSQL is fenced by then. If only the answers are lost, further requests would keep the
+ * voters from voting until the DCS lease ends. */
+static bool has_expired(const struct exchange *x, int64_t now_ms)
+{
+	int64_t from_ms = x->first_request_ms;
+	for (unsigned i = 0; i < SHORT_LEASE_VOTERS; i++)
+		from_ms = x->report.granted_ms[i] > from_ms ? x->report.granted_ms[i] : from_ms;
+	return now_ms >= from_ms + short_lease_usable_ms(x->own.lease_ms);
+}
+
 static void request(struct exchange *x, int64_t now_ms, struct exchange_output *out)
 {
 	x->requested_ms = now_ms;
+	if (x->first_request_ms == 0)
+		x->first_request_ms = now_ms;
 	x->request_at_ms = now_ms + short_lease_interval_ms(pace_ms(x));
 	send_to_all(x,
 		(struct datagram){ .kind = DATAGRAM_REQUEST,
 			.leader = x->report.id,
-			.lease = x->own,
+			.lease = has_expired(x, now_ms) ? (struct short_lease){ 0 } : x->own,
 			.sent_at_ms = now_ms },
 		out);
 	out->reports |= x->own.epoch == 0;

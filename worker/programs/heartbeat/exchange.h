@@ -32,6 +32,7 @@ struct exchange {
 	int64_t last_request_ms[HEARTBEAT_PEERS]; /* of each of report.peers, on its own clock */
 	/* As the leader. */
 	struct short_lease own;
+	int64_t first_request_ms; /* for that lease; 0 = none yet */
 	int64_t pace_lease_ms, requested_ms, request_at_ms;
 	int64_t answered_ms; /* the newest of all peers */
 	/* As a voter. The epoch only grows. */
