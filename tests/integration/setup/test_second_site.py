@@ -194,10 +194,14 @@ def test_a_site_without_its_dcs_is_not_a_standby(work):
         switch_to(primary)
         second.init_cluster("--standby-of", token)
         wait_standby_site([second])
+        # Outside of maintenance mode the agent would repair the setting in its next HA cycle.
+        second.ok("pgregentctl", "pause", "--wait")
         second.sql("ALTER SYSTEM SET primary_conninfo = 'host=/nowhere'")
         second.sql("SELECT pg_reload_conf()")
         wait_until(lambda: primary.sql("SELECT active FROM pg_replication_slots WHERE slot_name = 'site_site2'") == "f", 30, "streaming ends")
         assert "does not stream" in primary.run("pgregentctl", "demote-cluster", "--force").stderr
+        second.ok("pgregentctl", "resume", "--wait")
+        wait_standby_site([second])
 
         voter.power_off()
         wait_until(lambda: primary.run("setpriv", "--reuid", "postgres", "psql", "-XAth", "/run/postgresql", "-c",
