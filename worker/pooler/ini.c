@@ -15,6 +15,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
+#include "common/model/short_lease.h"
 #include "worker/pooler/parts.h"
 #include "worker/postgres/config/file_text.h"
 
@@ -114,8 +115,9 @@ static void add_timeouts(const struct pool *pool, struct buf *out)
 {
 	const struct settings *set = &pool->pooler->g->set;
 	int64_t timeout_ms = set->ttl_ms * 2 / 3;
-	if (set->fast_failover_ms != 0 && set->fast_failover_ms < timeout_ms)
-		timeout_ms = set->fast_failover_ms;
+	/* The kernel counts from its first retransmission, which takes about the lease's margin. */
+	if (set->fast_failover_ms != 0 && short_lease_usable_ms(set->fast_failover_ms) < timeout_ms)
+		timeout_ms = short_lease_usable_ms(set->fast_failover_ms);
 	buf_addf(out, "tcp_user_timeout = %lld\ntcp_keepidle = %lld\n", (long long)timeout_ms,
 		(long long)(timeout_ms / 2000 + 1));
 }
