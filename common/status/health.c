@@ -174,11 +174,12 @@ static json_t *assess_primary(const json_t *leader, const json_t *conditions)
 	AUTO(buf) text = BUF_INIT(2 * ENTRY_TEXT_BYTES);
 	const json_t *limit = limit_of_writes(conditions);
 	const char *unchecked = failure_to_check(leader);
+	bool unknown = unchecked != NULL || json_path_int(leader, "missing_standbys") > 0;
 	if (limit == NULL)
 		limit = condition_with(leader, 0, CONDITION_DATABASE_LACKS_SOFTWARE);
-	buf_adds(&text, limit != NULL	    ? "not for all clients: the primary is "
-			: unchecked != NULL ? "unknown: the primary is "
-					    : "yes, on ");
+	buf_adds(&text, limit != NULL ? "not for all clients: the primary is "
+			: unknown     ? "unknown: the primary is "
+				      : "yes, on ");
 	add_name(&text, leader);
 	if (limit != NULL) {
 		buf_adds(&text, "; see the condition ");
@@ -186,8 +187,11 @@ static json_t *assess_primary(const json_t *leader, const json_t *conditions)
 	} else if (unchecked != NULL) {
 		buf_adds(&text, ", and its agent could not check it: ");
 		buf_add_shown(&text, unchecked);
+	} else if (unknown) {
+		buf_adds(&text, ", and commits wait until more of the standbys in its "
+				"synchronous_standby_names stream");
 	}
-	return answer(limit == NULL && unchecked == NULL ? json_true() : json_null(), &text);
+	return answer(limit == NULL && !unknown ? json_true() : json_null(), &text);
 }
 
 /* Without the DCS, or if it has lost /config, only the members' conditions tell of the stop. */

@@ -10,6 +10,7 @@
 #include "worker/explain/explain.h"
 #include "worker/ha/base/app_name.h"
 #include "worker/ha/slots/slot_budget.h"
+#include "worker/ha/sync/ssn.h"
 #include "worker/requests/parts.h"
 #include "worker/server/installed.h"
 #include "worker/server/task/progress.h"
@@ -130,6 +131,21 @@ bool explain_delays_replay(const struct server *srv)
 	       strpbrk(value, "123456789") != NULL;
 }
 
+/* How many more standbys must stream before this primary can confirm a commit. */
+static int missing_standbys(const struct pg_sql *f)
+{
+	struct ssn ssn;
+	if (!f->valid || f->in_recovery || str_eq(f->synchronous_commit, "off") ||
+		str_eq(f->synchronous_commit, "local") ||
+		!ssn_parse(f->synchronous_standby_names, &ssn))
+		return 0;
+	int missing = ssn.n;
+	for (unsigned i = 0; missing > 0 && i < f->walsender_count; i++)
+		missing -= str_eq(f->walsenders[i].sync_state, "sync") ||
+			   str_eq(f->walsenders[i].sync_state, "quorum");
+	return missing;
+}
+
 static void add_postgres(const struct explain *ex, json_t *out)
 {
 	const struct server *srv = ex->server;
@@ -157,6 +173,7 @@ static void add_postgres(const struct explain *ex, json_t *out)
 		out, "replay_delayed", json_boolean(standby && explain_delays_replay(srv)));
 	json_object_set_new(out, "reloading", json_boolean(upkeep_reloading(srv)));
 	json_object_set_new(out, "standbys", standbys_of(ex->store->c, f));
+	json_object_set_new(out, "missing_standbys", json_integer(missing_standbys(f)));
 	json_object_set_new(out, "slots", slots_of(f));
 	json_object_set_new(out, "archive", archive_of(ex));
 	json_object_set_new(out, "verification", verification_report(srv));

@@ -110,6 +110,23 @@ def test_a_claim_is_unknown_while_its_check_cannot_run(make):
     assert c.leader() is n0 and n1.postmaster()
 
 
+def test_writes_need_the_synchronous_standby_before_a_commit_waits(make):
+    c, op = start(make, 2)
+    n0 = c.members[0]
+
+    def claim_with(names, level):
+        op.edit("-p", "synchronous_standby_names=" + names, "-p", "synchronous_commit=" + level)
+        in_effect = "SELECT 1 WHERE current_setting('synchronous_standby_names') = '%s' AND current_setting('synchronous_commit') = '%s'"
+        wait_until(lambda: n0.sql(in_effect % (names, level)), BOUND, "the settings are in effect")
+        return lambda: health(op)["writes"]["text"]
+
+    for names, level, expected in (("absent", "on", "unknown: the primary is n0, and commits wait"), ("absent", "local", "yes, on n0"),
+                                   ("ANY 2 (n1, absent)", "remote_write", "unknown: the primary is n0, and commits wait"),
+                                   ("ANY 1 (n1, absent)", "remote_write", "yes, on n0")):
+        claim = claim_with(names, level)
+        wait_until(lambda claim=claim, expected=expected: claim().startswith(expected), BOUND, claim, 0.5)
+
+
 def test_a_leader_whose_address_opens_no_session(make, pki, work):  # noqa: F811
     class WithTls(FastMember):
         def __init__(self, cluster, name):
