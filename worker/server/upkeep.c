@@ -63,8 +63,9 @@ void upkeep_catch_up(struct server *srv)
 static void on_reload(struct co *co, void *arg)
 {
 	struct server *srv = arg;
-	srv->upkeep->reload_failed_ms = co->result_ok ? 0 : clock_boot_ms();
-	if (!co->result_ok)
+	bool failed = !co->result_ok && !co->cancelled;
+	srv->upkeep->reload_failed_ms = failed ? clock_boot_ms() : 0;
+	if (failed)
 		log_warning("could not reload PostgreSQL: %s", co->result_text);
 	srv->upkeep->reload_ended_ms = clock_boot_ms();
 	probe_ask(&srv->probe);
@@ -188,11 +189,17 @@ void upkeep_set_ssn(struct server *srv, const struct ha_ssn *ssn, const char (*n
 	 * failed). */
 	bool differs = ssn->managed && srv->probe.facts.valid &&
 		       strcmp(srv->probe.facts.synchronous_standby_names, srv->pg.ssn) != 0;
-	if (was_managed == srv->pg.ssn_managed && strcmp(was, srv->pg.ssn) == 0 && !differs)
+	bool changed = was_managed != srv->pg.ssn_managed || strcmp(was, srv->pg.ssn) != 0;
+	if (!changed && !differs)
 		return;
 	log_info("synchronous_standby_names = '%s'%s", srv->pg.ssn,
 		ssn->managed ? "" : " (the user's own)");
-	upkeep_reload(srv, false);
+	/* Commits may wait for the new value, so it does not wait for the end of the last reload.
+	 * The next reload is forced, because it must then look for pending restarts for both. */
+	bool supersedes = changed && srv->upkeep->reload.sleeps;
+	upkeep_reload(srv, supersedes);
+	if (supersedes)
+		co_cancel(&srv->upkeep->reload.co);
 }
 
 bool upkeep_ssn_on_its_way(const struct server *srv)

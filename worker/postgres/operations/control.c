@@ -399,8 +399,12 @@ void seq_reload_step(struct co *co)
 	/* What waits for a restart is marked when the server has read its files, which takes a busy
 	 * machine more than a moment. */
 	for (s->tries = 1; s->tries <= PENDING_TRIES && !co->cancelled; s->tries++) {
+		s->sleeps = true;
 		co_sleep(co, 1000);
 		CO_WAIT(co);
+		s->sleeps = false;
+		if (co->cancelled)
+			break;
 		pgctx_params_local(p, &p->sql, "2000");
 		ask_pending(co, p);
 		CO_WAIT(co);

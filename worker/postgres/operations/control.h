@@ -143,6 +143,7 @@ struct seq_reload {
 	bool force; /* SIGHUP: reload even if nothing changed */
 	bool no_callback;
 	struct seq_render render;
+	bool sleeps; /* out: after the signal, before it asks which settings need a restart */
 	/* private */
 	bool first; /* of this worker, for a server that it has not started */
 	int64_t signalled_ms;
