@@ -232,6 +232,12 @@ static void on_pooler_response(uint64_t id, unsigned status, const char *json, v
 
 /* ---- fast_failover ---- */
 
+static void on_expired(const char *leader, void *arg)
+{
+	struct worker *w = arg;
+	pooler_member_was_fenced(&w->pooler, leader);
+}
+
 static void on_revoked(int64_t epoch, void *arg)
 {
 	struct worker *w = arg;
@@ -279,6 +285,7 @@ void inbox_open(struct worker *w)
 	w->fast_failover = (struct fast_failover){ .g = &w->g,
 		.store = &w->store,
 		.host = &w->server.host,
+		.on_expired = on_expired,
 		.on_revoked = on_revoked,
 		.arg = w };
 	w->vip = (struct vip){ .g = &w->g,

@@ -142,9 +142,11 @@ static int64_t follow_revocation(
 		tell_revoked(ff, r->version);
 	if (!is_due)
 		return wake_ms;
-	if (!was_sent)
+	if (!was_sent) {
 		log_info("all voters have voted that the short lease of %s has expired epoch=%lld",
 			r->leader, (long long)r->version);
+		ff->on_expired(r->leader, ff->arg);
+	}
 	struct dcs_op op = { .kind = DCS_REVOKE,
 		.value = ff->revocation.leader,
 		.when = dcs_at(ff->revocation.version),

@@ -30,6 +30,8 @@ struct fast_failover {
 	struct worker_base *g;
 	struct store *store;
 	struct host *host;
+	/* The short lease of this member has expired, so its PostgreSQL is fenced. */
+	void (*on_expired)(const char *leader, void *arg);
 	/* The leader key with this version was deleted. */
 	void (*on_revoked)(int64_t epoch, void *arg);
 	void *arg;

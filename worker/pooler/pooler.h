@@ -155,6 +155,8 @@ static inline bool pool_wanted(const struct pool *pool)
 	return pool->pooler->set.listen[pool->kind].port != 0;
 }
 
+/* route.c. The write port pauses at once if it leads to this member. */
+void pooler_member_was_fenced(struct pooler *pl, const char *member);
 /* limits.c. The least max_connections that the poolers cannot use up; 0 = not known. */
 int pooler_connections_needed(const struct pooler *pl);
 /* hold.c: this member or another one runs a pooler. */

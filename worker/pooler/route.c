@@ -233,6 +233,18 @@ void route_choose(struct pool *pool)
 	begin_checking(pool, &server);
 }
 
+/* The DCS may tell of the next leader only after a client has come back. PgBouncer would then open
+ * a connection to the lost machine, and that client would wait for one more TCP timeout. */
+void pooler_member_was_fenced(struct pooler *pl, const char *member)
+{
+	struct pool *pool = &pl->pools[POOL_WRITE];
+	char why[sizeof(pool->route.why_not)];
+	if (!pool->route.usable || !str_eq(pool->route.server.member, member))
+		return;
+	snprintf(why, sizeof(why), "the short lease of %s has expired", member);
+	set_unusable(pool, why);
+}
+
 static void passed(struct pool *pool, int64_t started_us)
 {
 	struct route *r = &pool->route;
