@@ -4,7 +4,7 @@ import pytest
 from basics.util import wait_until
 from features.one_address import VIP, AddressLog, Application, install_authorities, printed_string, wait_holder
 from features.short_lease import is_etcd_leader, wait_short_lease
-from namespaces.machines import create_application, leader_key, machines_on_bridge, wait_cluster, wait_voters
+from namespaces.machines import create_application, etcdctl, leader_key, machines_on_bridge, wait_cluster, wait_voters
 from namespaces.own_network import ip
 
 pytestmark = pytest.mark.root
@@ -18,6 +18,15 @@ def machines(work):
         yield all_three
 
 
+def lengthen_dcs_lease(leader):
+    """The leader writes its key again for the new ttl, which also ends the short lease for a moment."""
+    def granted():
+        lease = etcdctl(leader, "get", "/service/main/leader")["kvs"][0]["lease"]
+        return etcdctl(leader, "lease", "timetolive", f"{lease:x}")["granted-ttl"]
+    leader.ok("pgregentctl", "edit-config", "--force", "--set", "ttl=120")
+    wait_until(lambda: granted() > 60, 30, "the leader key has the new ttl", every=0.5)
+
+
 def test_the_virtual_ip_and_the_pooler_follow_the_short_lease(machines):
     first, log = machines[0], AddressLog()
     assert "allowed are off, observe, or a duration" in first.run("pgregent", "init", "--fast-failover", "20s").stderr
@@ -29,7 +38,7 @@ def test_the_virtual_ip_and_the_pooler_follow_the_short_lease(machines):
         m.join(token)
     leader = wait_cluster(machines, "Quorum Standby")
     create_application(leader)
-    leader.ok("pgregentctl", "edit-config", "--force", "--set", "ttl=120")
+    lengthen_dcs_lease(leader)
     wait_voters(leader, machines)
     wait_holder(machines, leader)
     wait_short_lease(leader, 2)
@@ -52,14 +61,17 @@ def test_two_data_nodes_and_a_witness(machines):
     second.join(token)
     witness.join(token, "--witness")
     wait_voters(first, machines)
-    first.ok("pgregentctl", "edit-config", "--force", "--set", "synchronous_mode=on", "--set", "ttl=120")
+    first.ok("pgregentctl", "edit-config", "--force", "--set", "synchronous_mode=on")
+    lengthen_dcs_lease(first)
     wait_cluster([first, second], "Sync Standby")
     wait_until(lambda: is_etcd_leader(witness), 150, "the witness leads etcd", every=1)
     wait_short_lease(first, 1)
 
     key, started = leader_key(first), first.sql("SELECT pg_postmaster_start_time()")
+    disarmed = first.logged().count("short lease ends")
     second.reboot()
-    wait_until(lambda: "short lease ends" in first.logged(), 30, "the leader has disarmed")
+    wait_until(lambda: first.logged().count("short lease ends") > disarmed, 30, "the leader has disarmed")
+    wait_cluster([first, second], "Sync Standby")
     wait_short_lease(first, 1)
     assert (leader_key(first), first.sql("SELECT pg_postmaster_start_time()")) == (key, started)
 
