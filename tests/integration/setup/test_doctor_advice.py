@@ -100,6 +100,7 @@ def test_a_cluster_of_0_2_0_gets_what_it_lacks(work):
         # The same advice for a pooler that the nodes share.
         pooler.clear()
         reload()
+        wait_login(machines, "Connection refused")
         first.ok("pgregent", "set", "--pooler", "pooler.use_pg_hba=false", "pooler.parameters.client_tls_sslmode=allow",
                  "pooler.authentication.sslmode=require", "pooler.limit_connections=false", "pooler.parameters.default_pool_size=50")
         found = finds(first, POOLER | {"no_single_address"})
