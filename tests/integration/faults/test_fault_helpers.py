@@ -90,18 +90,7 @@ def replaced(m, helper, old, bound=15):
     return m.helper(helper)
 
 
-def test_worker_killed_every_two_seconds(cluster):
-    with Undisturbed(cluster) as around, RestWatch(around.m, around.w.stalls) as rest:
-        n0 = around.m
-        for _ in range(AGAIN_S // 2):
-            old, killed = n0.helper("worker"), time.monotonic()
-            kill(old)
-            replaced(n0, "worker", old)
-            # Never less than two seconds, also after the machine stood still.
-            wait_until(lambda: time.monotonic() > killed + 2, 3, every=0.05)
-    assert rest.bad == [] and rest.count > 100
-
-
+# This test comes first, because the supervisor delays the next worker by up to 1 s after a series of failures.
 def test_worker_stopped(cluster):
     """Its successor is there after ttl/6, and what had to be renewed meanwhile is renewed."""
     with Undisturbed(cluster) as around, RestWatch(around.m, around.w.stalls) as rest:
@@ -113,6 +102,18 @@ def test_worker_stopped(cluster):
         assert not alive(old)
         wait_until(lambda: time.monotonic() > stopped + TTL + 1, TTL + 2, "longer than the lease", every=0.1)
     assert rest.bad == []
+
+
+def test_worker_killed_every_two_seconds(cluster):
+    with Undisturbed(cluster) as around, RestWatch(around.m, around.w.stalls) as rest:
+        n0 = around.m
+        for _ in range(AGAIN_S // 2):
+            old, killed = n0.helper("worker"), time.monotonic()
+            kill(old)
+            replaced(n0, "worker", old)
+            # Never less than two seconds, also after the machine stood still.
+            wait_until(lambda: time.monotonic() > killed + 2, 3, every=0.05)
+    assert rest.bad == [] and rest.count > 100
 
 
 def test_api_killed(cluster):

@@ -53,7 +53,8 @@ def test_leave_ends_the_access_of_a_lost_node(work):
                     "SELECT pg_sleep(600)")
         wait_until(lambda: first.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") == "1", 30, "the session is open")
         assert "The access of node3 has ended" in second.ok("pgregent", "leave", "node3", stdin="y\n")
-        assert "node3" not in first.ok("pgregentctl", "list")
+        # The etcd of the first node has just been restarted, and until it responds the agent lists the last known members.
+        wait_until(lambda: "node3" not in first.ok("pgregentctl", "list"), 30, "node3 is no longer listed", every=0.5)
         assert third.agent.wait(30) != 0 and "terminating connection" in third.logged()
         for m in (first, second):
             assert has_access(third, m, keys) == [False] * 3
