@@ -188,8 +188,7 @@ static json_t *assess_primary(const json_t *leader, const json_t *conditions)
 		buf_adds(&text, ", and its agent could not check it: ");
 		buf_add_shown(&text, unchecked);
 	} else if (unknown) {
-		buf_adds(&text, ", and commits wait until more of the standbys in its "
-				"synchronous_standby_names stream");
+		buf_adds(&text, ", and commits wait: too few synchronous standbys are streaming");
 	}
 	return answer(limit == NULL && !unknown ? json_true() : json_null(), &text);
 }

@@ -194,8 +194,8 @@ void upkeep_set_ssn(struct server *srv, const struct ha_ssn *ssn, const char (*n
 		return;
 	log_info("synchronous_standby_names = '%s'%s", srv->pg.ssn,
 		ssn->managed ? "" : " (the user's own)");
-	/* Commits may wait for the new value, so it does not wait for the end of the last reload.
-	 * The next reload is forced, because it must then look for pending restarts for both. */
+	/* Commits may wait for the new value, so a reload that only sleeps is cancelled. The next
+	 * reload is forced, so that the check for pending restarts is not lost. */
 	bool supersedes = changed && srv->upkeep->reload.sleeps;
 	upkeep_reload(srv, supersedes);
 	if (supersedes)
