@@ -17,6 +17,7 @@
 #define PEER_MS	   2000
 #define LEAVING_MS 300
 #define EXPIRED_MS 500
+#define AGAIN_MS   100
 
 struct question {
 	struct peers *ps;
@@ -27,6 +28,8 @@ struct question {
 	char name[LIMIT_NAME];
 	char url[LIMIT_URL];
 	char *body;
+	int64_t deadline_ms; /* for the LSN, however often the member is asked */
+	struct loop_timer again;
 };
 
 void peers_access(const json_t *tree, struct http_request *req)
@@ -126,6 +129,28 @@ static bool is_on_its_way(const struct peers *ps, const char *name, const json_t
 	       str_eq(state, "restarting") || str_eq(state, "creating replica");
 }
 
+static void send_position_question(struct question *q);
+
+static void on_again(struct loop *l, void *arg)
+{
+	struct question *q = arg;
+	(void)l;
+	if (still_asked(q))
+		send_position_question(q);
+	else
+		answered(q);
+}
+
+/* A replica whose PostgreSQL needs more than API_FACTS_MS for its state responds with "unknown" and
+ * no LSN. Leaving it out of the leader race at once would discard WAL that only it has. */
+static bool lsn_may_follow(const struct question *q, const json_t *answer)
+{
+	return q->round == &q->ps->round && str_eq(json_path_str(answer, "state"), "unknown") &&
+	       str_eq(json_path_str(answer, "role"), "replica") &&
+	       json_object_get(answer, "not_answering_since") == NULL &&
+	       clock_boot_ms() + 2 * AGAIN_MS < q->deadline_ms;
+}
+
 static void on_position(const struct http_reply *r, void *arg)
 {
 	struct question *q = arg;
@@ -142,6 +167,11 @@ static void on_position(const struct http_reply *r, void *arg)
 			     (scope != NULL && !cluster_scope_same(scope, q->ps->g->welcome.scope));
 		if (json_is_object(doc) && !other)
 			read_peer(p, doc);
+		if (!p->answered && !other && lsn_may_follow(q, doc)) {
+			loop_timer_set(&q->ps->g->loop, &q->again, clock_boot_ms() + AGAIN_MS,
+				on_again, q);
+			return;
+		}
 		if (!p->answered) {
 			char *why = q->round->silent[q->index];
 			snprintf(why, PEER_WHY, "%.110s: %.120s", q->url,
@@ -157,6 +187,14 @@ static void on_position(const struct http_reply *r, void *arg)
 		}
 	}
 	answered(q);
+}
+
+static void send_position_question(struct question *q)
+{
+	struct http_request req = { .method = "GET", .url = q->url };
+	prepare(q->ps, &req);
+	req.deadline_ms = q->deadline_ms;
+	http_send(q->ps->g->http, &req, on_position, NULL, q);
 }
 
 static const char *api_url_of(const struct peers *ps, const char *name)
@@ -250,11 +288,9 @@ static void ask_positions(
 		r->count++;
 		if (q == NULL)
 			continue;
-		struct http_request req = { .method = "GET", .url = q->url };
-		prepare(ps, &req);
-		req.deadline_ms = clock_boot_ms() + patience_ms(ps, names[i]);
+		q->deadline_ms = clock_boot_ms() + patience_ms(ps, names[i]);
 		r->due++;
-		http_send(ps->g->http, &req, on_position, NULL, q);
+		send_position_question(q);
 	}
 	end_if_nobody(ps, r);
 }

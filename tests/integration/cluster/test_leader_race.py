@@ -62,3 +62,24 @@ def test_without_a_synchronous_standby_only_the_last_leader_leads_again(make):
     assert c.leader() is None and not n1.is_primary()
     n0.start()
     assert c.wait_leader(40) is n0
+
+
+def test_a_replica_that_is_slow_to_report_its_lsn_still_counts(make):
+    """The REST API of n2 responds without an LSN after 0.5 s. n1 has less WAL, and must ask again instead of taking the leader key."""
+    c = make()
+    n0, n1, n2 = c.members
+    c.wait_followed(n0)
+    freeze(n0.sql("SELECT pid FROM pg_stat_replication WHERE application_name = 'n1'")[0][0])
+    n0.sql("INSERT INTO probe VALUES (1, 'only on n2')")
+    wait_until(lambda: n2.sql("SELECT count(*) FROM probe") == [(1,)], 20, "n2 has the row")
+    n0.kill_all()
+    overdue = "PostgreSQL's state is overdue"
+    before, worker = n2.proc.text().count(overdue), n2.helper("worker")
+    freeze(worker)
+    try:
+        c.store.delete("leader")
+        wait_until(lambda: n2.proc.text().count(overdue) > before, 10, "n2 has responded without an LSN", every=0.02)
+    finally:
+        kill(worker, signo=signal.SIGCONT)
+    assert c.wait_leader(40, but=n0) is n2
+    assert n2.sql("SELECT count(*) FROM probe") == [(1,)]
