@@ -194,12 +194,13 @@ def test_a_site_without_its_dcs_is_not_a_standby(work):
         switch_to(primary)
         second.init_cluster("--standby-of", token)
         wait_standby_site([second])
-        # Outside of maintenance mode the agent would repair the setting in its next HA cycle.
+        # Only the startup process starts a new walreceiver, and in maintenance mode the agent does not restart the standby.
         second.ok("pgregentctl", "pause", "--wait")
-        second.sql("ALTER SYSTEM SET primary_conninfo = 'host=/nowhere'")
-        second.sql("SELECT pg_reload_conf()")
+        startup = second.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'")
+        second.ok("sh", "-c", "kill -STOP %s && kill -TERM %s" % (startup, second.sql("SELECT pid FROM pg_stat_wal_receiver")))
         wait_until(lambda: primary.sql("SELECT active FROM pg_replication_slots WHERE slot_name = 'site_site2'") == "f", 30, "streaming ends")
         assert "does not stream" in primary.run("pgregentctl", "demote-cluster", "--force").stderr
+        second.ok("sh", "-c", "kill -CONT " + startup)
         second.ok("pgregentctl", "resume", "--wait")
         wait_standby_site([second])
 
