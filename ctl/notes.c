@@ -76,7 +76,9 @@ static const struct {
 	{ "status", "The exit status is 0 for OK, 1 for WARNING, 2 for CRITICAL, and 3 if the "
 		    "status is\n"
 		    "unknown. Without the DCS, the members' own reports are shown." },
-	{ "events", "Each member keeps its last few hundred events until its node is rebooted." },
+	{ "events",
+		"Each member keeps its last few hundred events. They outlast a reboot only on a\n"
+		"node with an embedded etcd, as in a cluster of `pgregent init`." },
 	{ "doctor",
 		"Every member checks its settings and its connections to the others. Files,\n"
 		"certificates and memory are checked on this node only, so run it on each node.\n"
