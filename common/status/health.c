@@ -174,7 +174,10 @@ static json_t *assess_primary(const json_t *leader, const json_t *conditions)
 	AUTO(buf) text = BUF_INIT(2 * ENTRY_TEXT_BYTES);
 	const json_t *limit = limit_of_writes(conditions);
 	const char *unchecked = failure_to_check(leader);
-	bool unknown = unchecked != NULL || json_path_int(leader, "missing_standbys") > 0;
+	bool commits_wait = json_path_int(leader, "missing_standbys") > 0;
+	/* A PgBouncer that has not been started yet has no condition of its own. */
+	bool pooler_closed = str_eq(json_path_str(leader, "pooler.write.state"), "down");
+	bool unknown = unchecked != NULL || commits_wait || pooler_closed;
 	if (limit == NULL)
 		limit = condition_with(leader, 0, CONDITION_DATABASE_LACKS_SOFTWARE);
 	buf_adds(&text, limit != NULL ? "not for all clients: the primary is "
@@ -187,8 +190,10 @@ static json_t *assess_primary(const json_t *leader, const json_t *conditions)
 	} else if (unchecked != NULL) {
 		buf_adds(&text, ", and its agent could not check it: ");
 		buf_add_shown(&text, unchecked);
-	} else if (unknown) {
+	} else if (commits_wait) {
 		buf_adds(&text, ", and commits wait: too few synchronous standbys are streaming");
+	} else if (pooler_closed) {
+		buf_adds(&text, ", and the write port of its pooler is not open");
 	}
 	return answer(limit == NULL && !unknown ? json_true() : json_null(), &text);
 }

@@ -64,3 +64,18 @@ def test_a_port_that_is_closed_is_found_from_another_member(work):
             assert not n1.condition("cannot_reach_pooler")
         finally:
             cluster.stop()
+
+
+def test_writes_are_unknown_until_the_pooler_has_started(work):
+    """The agent starts PgBouncer only when the pooler's role can log in, so the port of a healthy primary can be closed."""
+    cluster = poolers.new_cluster(work, n=1, postgresql={"pg_hba": ["host all pgregent_pooler all reject"] + poolers.HBA})
+    try:
+        cluster.start()
+        member = cluster.wait_leader(BOUND)
+        wait_until(lambda: "write port of its pooler is not open" in writes(member)["text"], BOUND, lambda: writes(member), 0.5)
+        assert writes(member)["ok"] is None and member.pgbouncer() is None
+        assert member.status("/config", "PATCH", {"postgresql": {"pg_hba": poolers.HBA}})[0] == 200
+        wait_until(lambda: writes(member)["ok"], BOUND, lambda: writes(member), 0.5)
+        assert member.pgbouncer() is not None
+    finally:
+        cluster.stop()
