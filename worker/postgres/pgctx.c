@@ -55,7 +55,11 @@ void pgctx_set_state(struct pgctx *p, enum pg_state state)
 
 void pgctx_set_major(struct pgctx *p, int32_t major)
 {
+	/* A data directory that cannot be read has version 0, and must not close open sessions. */
+	bool is_new = major != 0 && major != p->major;
 	p->major = major;
+	if (is_new && p->on_address != NULL)
+		p->on_address(p, p->on_address_arg);
 }
 
 void pgctx_set_target(struct pgctx *p, const struct pg_target *target)

@@ -50,7 +50,8 @@ struct pgctx {
 	int64_t pass_kept_ms;
 	/* address.c: in force, and what the next start of the server brings */
 	struct pg_address address, configured;
-	void (*on_address)(struct pgctx *p, void *arg); /* another one is in force */
+	/* Called when the address or the major version changes: sessions need new parameters. */
+	void (*on_address)(struct pgctx *p, void *arg);
 	void *on_address_arg;
 	/* where we connect to our own server: parts of address, as the configuration wants it */
 	char local_host[LIMIT_URL], local_repl_host[LIMIT_URL], local_port[16];

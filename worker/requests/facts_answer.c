@@ -124,6 +124,15 @@ static void ask_probe(struct requests *rq, uint64_t id)
 	probe_ask(&rq->server->probe);
 }
 
+/* PostgreSQL may have started on another port or with another version since the last session. */
+static bool ask_status(struct requests *rq)
+{
+	int32_t major = rq->server->probe.major;
+	if (rq->status.conn.state == PGC_CLOSED || rq->status.major != major)
+		requests_settings(rq);
+	return status_ask(&rq->status, major, clock_boot_ms() + FACTS_MS);
+}
+
 void requests_facts(struct requests *rq)
 {
 	const struct pg_sql *f = &rq->server->probe.facts;
@@ -157,8 +166,7 @@ void requests_facts(struct requests *rq)
 	}
 	/* The status query has its connection before the first check needs it: a login takes longer
 	 * than a role question waits. */
-	if (f->valid && rq->status.conn.state == PGC_CLOSED &&
-		status_ask(&rq->status, rq->server->probe.major, clock_boot_ms() + FACTS_MS))
+	if (f->valid && rq->status.conn.state == PGC_CLOSED && ask_status(rq))
 		rq->status_id = 0;
 }
 
@@ -200,7 +208,7 @@ void requests_ask_facts(struct requests *rq, uint64_t id)
 		return;
 	}
 	bool status = f->valid && told_by_status(f->in_recovery, f->receiver_streaming);
-	if (status && status_ask(&rq->status, rq->server->probe.major, clock_boot_ms() + FACTS_MS))
+	if (status && ask_status(rq))
 		rq->status_id = id;
 	else
 		ask_probe(rq, id);

@@ -382,6 +382,20 @@ def test_worker_ends_between_files_and_signal(work):
         c.stop()
 
 
+def agent_sessions(m):
+    return dict(m.sql("SELECT application_name, pid FROM pg_stat_activity WHERE application_name IN ('Patroni restapi', 'Patroni heartbeat')"))
+
+
+def test_a_new_member_keeps_its_sessions_at_a_change_of_the_configuration(make):
+    """The options of a session depend on the major version, which an empty data directory does not have."""
+    c = make(n=2)
+    wait_until(lambda: all(len(agent_sessions(m)) == 2 for m in c.members), 20, "the sessions are open")
+    before = [agent_sessions(m) for m in c.members]
+    assert c.leader().status("/config", "PATCH", {"postgresql": {"parameters": {"work_mem": "7MB"}}})[0] == 200
+    wait_until(lambda: all(m.sql("SHOW work_mem") == [("7MB",)] for m in c.members), 20, "the change is in effect")
+    assert [agent_sessions(m) for m in c.members] == before
+
+
 def test_another_port(work):
     """A new port is for the next start of PostgreSQL: until then the agent, also a new worker, reaches it and publishes it where it is."""
     c = Cluster(work, 1)
@@ -406,6 +420,9 @@ def test_another_port(work):
         wait_until(lambda: says(m.pg) and patroni(m).get("pending_restart"), 20, "it finds the server")
         assert m.post_when_free("/restart")[0] == 200
         wait_until(lambda: says(port), 20, "the new port is in use")
+        first_port, m.pg = m.pg, port
+        wait_until(lambda: "Patroni restapi" in agent_sessions(m), 20, "the session of the REST API follows")
+        m.pg = first_port
         # Started by hand meanwhile, with another one again.
         assert m.status("/config", "PATCH", {"pause": True})[0] == 200
         wait_until(lambda: patroni(m).get("pause"), 20, "the cluster is paused")

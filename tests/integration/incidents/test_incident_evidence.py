@@ -100,9 +100,6 @@ def test_each_claim_follows_its_evidence(make):
 def test_a_claim_is_unknown_while_its_check_cannot_run(make):
     c, op = start(make, 2)
     n0, n1 = c.members
-    # A new member opens its sessions again at the first change of the configuration.
-    op.edit("-s", "maximum_lag_on_failover=2000000")
-    wait_until(lambda: all("has changed: maximum_lag_on_failover" in m.proc.text() for m in c.members), BOUND, "both have the change")
     wait_until(lambda: all(m.status("/patroni")[0] == 200 for m in c.members), BOUND, "both have a session")
     wait_until(lambda: health(op)["level"] == "ok", BOUND, "the checks have passed", 0.5)
     # The agents keep their open sessions, but can open no new one.
