@@ -7,6 +7,7 @@
 #include "common/core/clock.h"
 #include "common/core/iso8601.h"
 #include "common/core/str.h"
+#include "common/core/wait.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/ext/json.h"
 #include "ctl/ctl.h"
@@ -14,11 +15,13 @@
 #include "ctl/operations.h"
 #include "ctl/pg_upgrade_leader.h"
 
-#define ROUTE	       "/pgregent/pg-upgrade"
-#define SHOW_MS	       3000
-#define ANALYSIS_MS    30000
-#define TIMEOUT_MIN_S  600
-#define TIMEOUT_FACTOR 10
+#define ROUTE		  "/pgregent/pg-upgrade"
+#define SHOW_MS		  3000
+#define CONFLICT_MS	  5000
+#define CONFLICT_PAUSE_MS 200
+#define ANALYSIS_MS	  30000
+#define TIMEOUT_MIN_S	  600
+#define TIMEOUT_FACTOR	  10
 
 struct run {
 	struct ctl *c;
@@ -56,13 +59,32 @@ static void decode(const json_t *state, void *arg)
 	pgu_decode(json_object_get(state, "upgrade"), &r->u);
 }
 
-/* Returns the upgrade as the member has written it. */
+/* Returns the upgrade as the member has written it. The leader also writes /pg_upgrade within a
+ * phase, for example when ANALYZE ends. The user's confirmation holds only as long as the upgrade
+ * and its phase are the same. */
 static struct pg_upgrade request(struct run *r, const json_t *member, const json_t *body)
 {
-	struct pg_upgrade written;
-	json_auto_t *doc = follow_request(&r->f, member, body);
-	pgu_decode(json_object_get(doc, "upgrade"), &written);
-	return written;
+	struct pg_upgrade confirmed = r->u, written;
+	for (struct wait w = wait_begin(CONFLICT_MS, CONFLICT_PAUSE_MS);;) {
+		struct answer a;
+		json_auto_t *doc = post(r, member, body, FOLLOW_REQUEST_MS, &a);
+		bool conflict = a.code == REPLY_CHANGED_MEANWHILE;
+		buf_reset(&r->f.why);
+		buf_add_shown(&r->f.why, refusal(&a));
+		answer_done(&a);
+		if (doc != NULL) {
+			pgu_decode(json_object_get(doc, "upgrade"), &written);
+			return written;
+		}
+		if (!conflict || !wait_more(&w))
+			fail("%s: %s", member_str(member, "name"), buf_str(&r->f.why));
+		if (!follow_read(&r->f))
+			fail("Nothing was changed: no member responds");
+		if (r->u.id != confirmed.id || r->u.phase != confirmed.phase)
+			fail("Nothing was changed: the upgrade has changed meanwhile. `%s "
+			     "pg-upgrade` shows its phase",
+				r->c->prog);
+	}
 }
 
 static const json_t *leader(const struct run *r)
@@ -396,7 +418,7 @@ static void back(struct run *r)
 	if (loses)
 		confirm(r, "Go back to the old version?");
 	json_auto_t *body = json_pack("{s:s,s:b}", "action", "back", "lose_writes", loses);
-	follow_back(r, request(r, NULL, body), before);
+	follow_back(r, request(r, json_array_get(members(r), r->f.asked), body), before);
 }
 
 static void finish(struct run *r)

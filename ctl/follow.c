@@ -7,7 +7,6 @@
 #include "ctl/groups.h"
 #include "ctl/interrupt.h"
 
-#define REQUEST_MS  40000
 #define PATIENCE_MS 120000 /* without any change, while no member reports work */
 #define POLL_MIN_MS 100
 #define POLL_MAX_MS 10000
@@ -69,7 +68,7 @@ json_t *follow_request(struct follower *f, const json_t *member, const json_t *b
 {
 	if (member == NULL)
 		member = json_array_get(members(f), f->asked);
-	json_t *doc = follow_post(f, member, body, REQUEST_MS);
+	json_t *doc = follow_post(f, member, body, FOLLOW_REQUEST_MS);
 	if (doc == NULL)
 		fail("%s: %s", member_str(member, "name"), buf_str(&f->why));
 	return doc;

@@ -3,6 +3,8 @@
 #pragma once
 #include "ctl/ctl.h"
 
+#define FOLLOW_REQUEST_MS 40000
+
 struct follower {
 	/* Set by the command. Both functions get arg. */
 	const char *route;

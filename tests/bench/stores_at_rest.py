@@ -26,7 +26,7 @@ def counting_relay(port):
             self.asking = set()  # the connections on which the member spoke last
             super().__init__(port)
 
-        def passes(self, source, target):
+        def passes(self, source, target, data):
             with self.lock:
                 if source.getsockname()[1] != self.port:
                     self.asking.discard(target)

@@ -163,7 +163,8 @@ static void on_written(const struct dcs_event *e, void *arg)
 	if (e->outcome == DCS_OK)
 		answer(p->rq, p->id, json_pack("{s:o}", "restore", restore_encode(&p->restore)));
 	else if (e->outcome == DCS_CONFLICT)
-		refuse(p->rq, p->id, 409, "the restore has changed meanwhile: try again");
+		requests_refuse(p->rq, p->id, 409, REPLY_CHANGED_MEANWHILE,
+			"the restore has changed meanwhile: try again");
 	else
 		refuse(p->rq, p->id, 503,
 			"the DCS did not confirm the request: it may still take effect");

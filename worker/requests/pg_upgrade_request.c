@@ -55,11 +55,12 @@ static void on_written(const struct dcs_event *e, void *arg)
 		lock_release(p->rq, &p->holder, NULL, NULL);
 	if (e->outcome == DCS_OK)
 		requests_answer_json(p->rq, p->id, doc);
+	else if (e->outcome == DCS_CONFLICT)
+		requests_refuse(p->rq, p->id, 409, REPLY_CHANGED_MEANWHILE,
+			"the upgrade or the leader has changed meanwhile: try again");
 	else
-		refuse(p->rq, p->id, e->outcome == DCS_CONFLICT ? 409 : 503,
-			e->outcome == DCS_CONFLICT
-				? "the upgrade or the leader has changed meanwhile: try again"
-				: "the DCS did not confirm the request: it may still take effect");
+		refuse(p->rq, p->id, 503,
+			"the DCS did not confirm the request: it may still take effect");
 }
 
 static void submit(struct requests *rq, uint64_t id, const struct pg_upgrade *u, bool leader_only)

@@ -115,8 +115,6 @@ def test_a_major_upgrade_of_the_release(work):
         u.request("n0")
         u.wait_serving(u.to, [n1, n2]).sql("INSERT INTO probe VALUES (-1, 'on the new version')")
         wait_until(lambda: '"kept"' in u.c.store.get("members/n0"), BOUND, "n0 is kept")
-        # A request is refused if the leader records the end of ANALYZE at the same moment.
-        wait_until(lambda: u.stored()["analyzed"], BOUND, "ANALYZE has run")
         u.ctl("pg-upgrade", "--back", "--force")
         assert u.wait_serving(u.old, u.c.members) is n0 and n0.content() == before
 

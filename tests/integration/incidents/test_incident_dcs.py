@@ -46,7 +46,7 @@ def test_a_dcs_that_is_slow_or_refuses(make, work):
     c, op = start(make, 2, retry_timeout=3, store=through_proxies(stores.new(work)))
     n0, n1 = c.members
     proxy = c.store.proxies["n1"]
-    proxy.passes = lambda source, target: time.sleep(1.7 if target.getpeername()[1] == proxy.to else 0)
+    proxy.passes = lambda source, target, data: time.sleep(1.7 if target.getpeername()[1] == proxy.to else 0)
     # The latency is measured on writes, and a replica writes its member key only when its LSN changes.
     with WriteProbe(c):
         op.finds("dcs_slow", n1, r"took [\d.]+ m?s, and retry_timeout is 3", "raise retry_timeout")

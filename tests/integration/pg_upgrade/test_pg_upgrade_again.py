@@ -18,8 +18,6 @@ def test_member_that_was_down_across_back_and_a_second_upgrade_returns(upgrade, 
     u.wait_serving(17, [n0, n1])
     n0.sql("INSERT INTO probe VALUES (1, 'taken back'); SELECT pg_switch_wal()")
     wait_until(lambda: os.path.isdir(archive + "/17") and os.listdir(archive + "/17"), BOUND, "the new version archives")
-    # A request is refused if the leader records the end of ANALYZE at the same moment.
-    wait_until(lambda: u.stored()["analyzed"], BOUND, "ANALYZE has run")
     power_off(n1)
     u.ctl("pg-upgrade", "--back", "--force")
     assert u.wait_serving(u.old, [n0, n2]) is n2

@@ -224,7 +224,7 @@ class Proxy:
             for x, y in ((a, b), (b, a)):
                 threading.Thread(target=self.pump, args=(x, y), daemon=True).start()
 
-    def passes(self, source, target):
+    def passes(self, source, target, data):
         """Bytes are about to go from one socket to the other: for whoever counts them."""
 
     def pump(self, x, y):
@@ -234,7 +234,7 @@ class Proxy:
                 if not data:
                     break
                 if self.how is None or (self.how == "one_way" and y.getpeername()[1] == self.to):
-                    self.passes(x, y)
+                    self.passes(x, y, data)
                     y.sendall(data)
         except OSError:
             pass
