@@ -72,3 +72,21 @@ def test_a_demoted_site_does_not_keep_the_other_from_its_promotion(work):
             new.ok("pgregentctl", "promote-cluster", "--force")
             wait_until(lambda: insert([new], 1), 60, "a commit", every=0.5)
         assert is_protected(first)
+
+
+def test_from_backup_needs_the_module_of_the_original(work):
+    programs, repository = os.path.dirname(pg_bin("postgres")), work + "/repository"
+    os.mkdir(repository)
+    give_to_pg_user(repository)
+    with machines_on_bridge(work, 2) as (original, new):
+        install(original, programs, module_file())
+        original.init_cluster("--backup", repository)
+        wait_until(lambda: "Recoverable from" in original.run("pgregentctl", "backup", "list").stdout, 120, "the first backup", every=1)
+        original.ok("pgregentctl", "backup", "now")
+        original.power_off()
+        refused = new.run("pgregent", "init", "--no-start", "--from-backup", repository)
+        assert refused.returncode == 1 and "lacks the module pgregent_commits" in refused.stderr
+        install(new, programs, module_file())
+        new.init_cluster("--from-backup", repository)
+        assert "protect_commits: true" in wait_cluster([new]).ok("pgregentctl", "show-config")
+        assert is_protected(new)

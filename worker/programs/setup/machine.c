@@ -14,6 +14,7 @@
 #include "common/model/managed.h"
 #include "common/config/program.h"
 #include "common/core/str.h"
+#include "common/config/dynamic.h"
 #include "common/model/commit_module.h"
 #include "worker/programs/etcd/known_bugs.h"
 #include "worker/programs/setup/setup.h"
@@ -382,8 +383,7 @@ bool machine_has_commit_module(const struct setup *s)
 enum err_code machine_check_commit_module(
 	const struct setup *s, const json_t *facts, struct err *err)
 {
-	if (!json_is_true(json_object_get(facts, COMMIT_MODULE_SETTING)) ||
-		machine_has_commit_module(s))
+	if (!dynamic_bool(facts, COMMIT_MODULE_SETTING, false) || machine_has_commit_module(s))
 		return ERR_OK;
 	return err_set(err, ERR_NOTFOUND, 0,
 		"the cluster has " COMMIT_MODULE_SETTING

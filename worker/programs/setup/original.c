@@ -120,6 +120,9 @@ enum err_code original_find_postgres(struct setup *s, struct err *err)
 	int major = (int)json_path_int(s->original, "major");
 	const char *stanza = json_path_str(s->backup, "bootstrap_from.stanza");
 	enum err_code rc = machine_postgres(s, major, err);
+	if (rc == ERR_OK)
+		return machine_check_commit_module(
+			s, json_path(s->original, "settings.dynamic"), err);
 	if (rc != ERR_NOTFOUND)
 		return rc;
 	if (s->o.bin_dir != NULL && s->major != 0)
