@@ -135,7 +135,9 @@ static enum err_code check_pooler(const struct setup *s, const json_t *settings,
 			return err_set(err, ERR_CONFLICT, 0,
 				"the pooler's port %d is in use: if the package's own PgBouncer "
 				"runs, "
-				"stop it with systemctl disable --now pgbouncer",
+				"stop it with systemctl disable --now pgbouncer. If you have just "
+				"removed this node's pooler, reload the agent and wait until it "
+				"has stopped",
 				port);
 	}
 	warn_of_old_pgbouncer(program);
