@@ -168,16 +168,26 @@ static const char *failure_to_check(const json_t *member)
 	return NULL;
 }
 
+/* A PgBouncer that has not been started yet has no condition of its own. */
+static const json_t *member_with_closed_pooler(const json_t *members)
+{
+	for (size_t i = 0; i < json_array_size(members); i++) {
+		const json_t *m = json_array_get(members, i);
+		if (str_eq(json_path_str(m, "pooler.write.state"), "down"))
+			return m;
+	}
+	return NULL;
+}
+
 /* The leader is a running primary, and nothing stops all writes. */
-static json_t *assess_primary(const json_t *leader, const json_t *conditions)
+static json_t *assess_primary(const json_t *members, const json_t *leader, const json_t *conditions)
 {
 	AUTO(buf) text = BUF_INIT(2 * ENTRY_TEXT_BYTES);
 	const json_t *limit = limit_of_writes(conditions);
 	const char *unchecked = failure_to_check(leader);
 	bool commits_wait = json_path_int(leader, "missing_standbys") > 0;
-	/* A PgBouncer that has not been started yet has no condition of its own. */
-	bool pooler_closed = str_eq(json_path_str(leader, "pooler.write.state"), "down");
-	bool unknown = unchecked != NULL || commits_wait || pooler_closed;
+	const json_t *closed = member_with_closed_pooler(members);
+	bool unknown = unchecked != NULL || commits_wait || closed != NULL;
 	if (limit == NULL)
 		limit = condition_with(leader, 0, CONDITION_DATABASE_LACKS_SOFTWARE);
 	buf_adds(&text, limit != NULL ? "not for all clients: the primary is "
@@ -192,8 +202,9 @@ static json_t *assess_primary(const json_t *leader, const json_t *conditions)
 		buf_add_shown(&text, unchecked);
 	} else if (commits_wait) {
 		buf_adds(&text, ", and commits wait: too few synchronous standbys are streaming");
-	} else if (pooler_closed) {
-		buf_adds(&text, ", and the write port of its pooler is not open");
+	} else if (closed != NULL) {
+		buf_adds(&text, ", and the pooler's write port is not open on ");
+		add_name(&text, closed);
 	}
 	return answer(limit == NULL && !unknown ? json_true() : json_null(), &text);
 }
@@ -258,7 +269,7 @@ static json_t *assess_writes(
 	}
 	*out_serves = writes;
 	if (writes)
-		return assess_primary(leader, conditions);
+		return assess_primary(json_object_get(status, "members"), leader, conditions);
 	const char *why = json_path_str(
 		blocked != NULL ? blocked : leader, blocked != NULL ? "message" : "state");
 	buf_adds(&text, "no: ");

@@ -11,7 +11,7 @@ static bool detect_outage(struct conditions *cs, const struct pool *pool)
 	if (pool->failure[0] != '\0')
 		condition_holds(cs, CONDITION_POOLER_DOWN, .pool = name, .reason = pool->failure);
 	else if (pool->route.login_error[0] != '\0')
-		condition_holds(cs, CONDITION_POOLER_LOGIN_REFUSED,
+		condition_holds(cs, CONDITION_POOLER_LOGIN_REFUSED, .pool = name,
 			.member = pool->route.checked.member, .reason = pool->route.login_error);
 	else if (pool->route.known && !pool->route.usable)
 		condition_holds(cs, CONDITION_POOLER_WITHOUT_SERVER, .pool = name,
@@ -33,8 +33,8 @@ static bool detect_outage(struct conditions *cs, const struct pool *pool)
 			.count = pool->queue.waiting,
 			.duration_ms = pool->queue.longest_s * 1000LL);
 	else if (pool->route.avoided[0] != '\0')
-		condition_holds(cs, CONDITION_POOLER_LOGIN_REFUSED, .member = pool->route.avoided,
-			.reason = pool->route.avoided_error);
+		condition_holds(cs, CONDITION_POOLER_LOGIN_REFUSED, .pool = name,
+			.member = pool->route.avoided, .reason = pool->route.avoided_error);
 	else
 		return false;
 	return true;

@@ -72,10 +72,29 @@ def test_writes_are_unknown_until_the_pooler_has_started(work):
     try:
         cluster.start()
         member = cluster.wait_leader(BOUND)
-        wait_until(lambda: "write port of its pooler is not open" in writes(member)["text"], BOUND, lambda: writes(member), 0.5)
-        assert writes(member)["ok"] is None and member.pgbouncer() is None
+        claims = []
+        wait_until(lambda: claims.append(writes(member)) or "pooler_login_refused" in claims[-1]["text"], BOUND, lambda: claims[-1], 0.2)
+        assert not any(claim["ok"] for claim in claims) and member.pgbouncer() is None
         assert member.status("/config", "PATCH", {"postgresql": {"pg_hba": poolers.HBA}})[0] == 200
         wait_until(lambda: writes(member)["ok"], BOUND, lambda: writes(member), 0.5)
         assert member.pgbouncer() is not None
+    finally:
+        cluster.stop()
+
+
+def test_writes_need_the_pooler_of_each_member(work):
+    cluster = poolers.new_cluster(work, n=2)
+    try:
+        n0, n1 = cluster.members
+        n1.section["authentication"] = {"password": "mistyped"}
+        n1.save()
+        cluster.start()
+        wait_until(lambda: "pooler_login_refused" in writes(n0)["text"], BOUND, lambda: writes(n0), 0.5)
+        assert writes(n0)["ok"] is None and n1.pgbouncer() is None
+        n1.section["authentication"] = n0.section["authentication"]
+        n1.save()
+        n1.proc.signal(signal.SIGHUP)
+        wait_until(lambda: writes(n0)["ok"], BOUND, lambda: writes(n0), 0.5)
+        assert n1.pgbouncer() is not None
     finally:
         cluster.stop()
