@@ -33,7 +33,7 @@ def test_no_failover_is_promised_without_the_witness(work):
         for asked in (first, second):
             seen = wait_status(asked, lambda seen: "etcd_node_down" in str(seen["conditions"]), "the witness is missed")
             assert seen["health"]["level"] == "warning" and "would lose its majority" in seen["health"]["failover"]["text"]
-            assert "node3 (10.78.0.3:2222) does not respond; 2 of the 3" in seen["conditions"][0]["message"]
+            assert "node3 (10.78.0.3:2222) does not respond; voting nodes that respond: 2 of 3" in seen["conditions"][0]["message"]
         shown = first.run("pgregentctl", "status")
         assert shown.returncode == 1 and [line for line in shown.stdout.splitlines() if line.split()[1:6:2] == ["node3", "witness", "down"]]
         metrics = first.ok("curl", "-sk", f"https://{first.address}:8008/metrics")
