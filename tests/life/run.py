@@ -7,10 +7,12 @@ import multiprocessing
 import os
 import random
 import shutil
+import signal
 import sys
 import tempfile
 import time
 import traceback
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 TESTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
@@ -73,6 +75,35 @@ def live(seed: int, script: str | None, options: argparse.Namespace) -> Result:
     return result
 
 
+def exit_at_first_signal() -> None:
+    """A life can get the signal both from the terminal and from the main process, and the second must not interrupt its clean-up."""
+    received = []
+
+    def handler(number: int, _) -> None:
+        received.append(number)
+        if len(received) == 1:
+            sys.exit(128 + number)
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, handler)
+
+
+def results_of(lives: list[tuple[int, str | None]], options: argparse.Namespace) -> Iterator[Result]:
+    """The pool cannot cancel what it has queued, so a life is submitted only when it can begin."""
+    waiting, running = list(lives), set()
+    with concurrent.futures.ProcessPoolExecutor(options.jobs, multiprocessing.get_context("spawn"), exit_at_first_signal,
+                                                max_tasks_per_child=1) as pool:
+        try:
+            while waiting or running:
+                while waiting and len(running) < options.jobs:
+                    running.add(pool.submit(live, *waiting.pop(0), options))
+                done, running = concurrent.futures.wait(running, return_when=concurrent.futures.FIRST_COMPLETED)
+                yield from (future.result() for future in done)
+        except BaseException:
+            for child in multiprocessing.active_children():
+                child.terminate()
+            raise
+
+
 def print_counts(counts: collections.Counter) -> None:
     print(f"\n{'step':36}" + "".join(f"{outcome:>13}" for outcome in OUTCOMES))
     for name in sorted({name for name, _ in counts}):
@@ -103,14 +134,13 @@ def main() -> int:
     options, counts, bad = parse(), collections.Counter(), 0
     scripts = [name for word in options.script or [] for name in (REGRESSIONS if word == "regressions" else [word])]
     lives = [(options.seed, script) for script in scripts] or [(options.seed + i, None) for i in range(options.lives)]
-    with concurrent.futures.ProcessPoolExecutor(options.jobs, multiprocessing.get_context("spawn"), max_tasks_per_child=1) as pool:
-        for future in concurrent.futures.as_completed([pool.submit(live, seed, script, options) for seed, script in lives]):
-            result = future.result()
-            counts += result.counts
-            wrong = bool(result.error) or bool(result.violation) != options.must_fail
-            bad += wrong
-            text = result.summary if wrong or not result.violation else "as expected, " + result.violation
-            print(f"{result.name}: {'FAILED' if wrong else 'ok'}: {text}", flush=True)
+    exit_at_first_signal()
+    for result in results_of(lives, options):
+        counts += result.counts
+        wrong = bool(result.error) or bool(result.violation) != options.must_fail
+        bad += wrong
+        text = result.summary if wrong or not result.violation else "as expected, " + result.violation
+        print(f"{result.name}: {'FAILED' if wrong else 'ok'}: {text}", flush=True)
     print_counts(counts)
     print(f"{len(lives) - bad} passed, {bad} failed, 0 skipped")
     return int(bad > 0)
