@@ -196,8 +196,10 @@ class Fault:
 
     def kill(self) -> str:
         """The machine keeps running, so only the kernel can remove the address of an agent that stays dead."""
-        programs = self.rng.choice([["pgregent-worker"], ["pgregent-vip"], self.rng.sample(HELPERS, 2), ["pgregent"], ["pgregent", *HELPERS],
-                                    ["pgregent", *HELPERS]])
+        helpers, alone = HELPERS, [["pgregent-worker"], ["pgregent-vip"]]
+        if self.setup.fast_failover:
+            helpers, alone = [*helpers, "pgregent-heartbeat"], [*alone, ["pgregent-heartbeat"]]
+        programs = self.rng.choice([*alone, self.rng.sample(helpers, 2), ["pgregent"], ["pgregent", *helpers], ["pgregent", *helpers]])
         self.keeps_address = programs in (["pgregent-worker"], ["pgregent-vip"])
         self.host.kill(programs)
         self.hold()
