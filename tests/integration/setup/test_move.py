@@ -131,3 +131,38 @@ def test_two_nodes_whose_primary_has_no_vote(work):
         wait_cluster(pair)
         wait_until(lambda: re.search("node2 .* no +runs", voter.ok("pgregent", "nodes")), 60, "the learner has joined again", every=1)
         assert voter.voters() == {"node1"} and insert(pair, 1)
+
+
+def test_the_only_voting_node_moves(work):
+    with machines_on_bridge(work, 2) as pair:
+        voter, learner = pair
+        learner.join(voter.init_cluster())
+        create_application(wait_cluster(pair))
+
+        def move_voter(address):
+            boot_at(voter, address)
+            voter.start("pgregent", "move")
+            assert "now has the address " + address in voter.printed()
+
+        def wait_replicated(row):
+            query = ("setpriv", "--reuid", "postgres", "psql", "-XAth", "/run/postgresql", "-c", "SELECT max(n) FROM t")
+            wait_until(lambda: insert(pair, row), 90, "a commit", every=0.5)
+            wait_until(lambda: all(m.run(*query).stdout == f"{row}\n" for m in pair), 90, "both nodes have the row", every=0.5)
+            wait_cluster(pair)
+            assert learner.registry()["nodes"]["node1"]["host"] == voter.address
+
+        wait_until(lambda: re.search("node2 .* no +runs", voter.ok("pgregent", "nodes")), 60, "the learner's etcd runs", every=1)
+        move_voter("10.78.0.51")
+        wait_replicated(1)
+
+        learner.power_off()
+        move_voter("10.78.0.52")
+        learner.reboot()
+        wait_replicated(2)
+
+        # Without its etcd data, the other node must be given the new address.
+        boot_at(learner, learner.address)
+        learner.ok("rm", "-r", STATE + "/10.78.0.2_2222.etcd/data")
+        move_voter("10.78.0.53")
+        learner.start("pgregent", "move", "node1=10.78.0.53")
+        wait_replicated(3)

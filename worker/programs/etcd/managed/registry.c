@@ -127,6 +127,24 @@ static void get_from_others(struct node *n, const json_t *known, struct entry *o
 	}
 }
 
+/* A learner does not serve the registry. So when the only voting member has a new address, only the
+ * member list of this node's etcd has that address. */
+static void get_from_moved(struct node *n, const json_t *known, struct entry *out)
+{
+	struct ask own = { 0 };
+	snprintf(own.url, sizeof(own.url), "https://%s/members", n->set.self.text);
+	ask_all(n, &own, 1, READ_MS);
+	json_auto_t *members = own.answer, *moved = json_object();
+	for (size_t i = 0; i < json_array_size(members); i++) {
+		const char *place = member_place(json_array_get(members, i));
+		if (registry_find(known, "nodes", "raft", place) == NULL)
+			json_object_set_new(json_map_at(moved, "nodes"), place,
+				json_pack("{s:s}", "raft", place));
+	}
+	if (json_object_size(moved) > 0)
+		get_from_others(n, moved, out);
+}
+
 bool registry_get(struct node *n, const json_t *known, bool ask_others, struct entry *out)
 {
 	char base[LIMIT_URL], key[KEY_MAX];
@@ -135,6 +153,8 @@ bool registry_get(struct node *n, const json_t *known, bool ask_others, struct e
 	out->own = entry_get(n, base, registry_key(n, key), out);
 	if (!out->own || ask_others)
 		get_from_others(n, known, out);
+	if (out->base[0] == '\0' && n->etcd.pid != 0)
+		get_from_moved(n, known, out);
 	return out->base[0] != '\0';
 }
 
