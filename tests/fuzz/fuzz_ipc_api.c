@@ -57,6 +57,13 @@ void reply_doc(
 	answered(r, body, len);
 }
 
+void reply_header(struct request *r, const char *name, const char *value)
+{
+	INVARIANT(!r->started);
+	fuzz_touch(name, strlen(name));
+	fuzz_touch(value, strlen(value));
+}
+
 void serve_with_facts(struct request *r, const json_t *facts)
 {
 	INVARIANT(facts == NULL || json_is_object(facts));
