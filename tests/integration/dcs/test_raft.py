@@ -212,11 +212,15 @@ def test_space_is_used_up(votes):
     def put(v, what):
         return v.files.ask("/v3/kv/put", {"key": "eA==", "value": what}, 30) is not None
     written = 0
-    while all(put(v, value) for v in three):
+    while written < 30 and all(put(v, value) for v in three):
         written += 3
-        assert written < 60, "etcd takes more than its quota"
     assert written > 6
-    wait_until(lambda: any("disk quota is exceeded: compacting old revisions" in v.proc.text() for v in three), 30, "a node ends the alarm")
+
+    # At each write etcd compares its quota with the size at the last commit of its database, which can be 5 s old.
+    def alarm_is_handled():
+        put(three[0], "eA==")
+        return any("disk quota is exceeded: compacting old revisions" in v.proc.text() for v in three)
+    wait_until(alarm_is_handled, 60, "a node ends the alarm", every=0.2)
 
     def all_write():
         return all(put(v, "eA==") for v in three) and not three[0].files.ask("/v3/maintenance/alarm", {"action": "GET"}).get("alarms")
