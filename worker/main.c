@@ -27,6 +27,7 @@
 #include "worker/server/slots/slots.h"
 #include "worker/server/slots/standby_slots_apply.h"
 #include "worker/server/backup/verification.h"
+#include "worker/server/upkeep.h"
 #include "worker/server/watchdog_orders.h"
 #include "worker/store/keeper.h"
 #include "worker/worker.h"
@@ -58,6 +59,9 @@ static void after_turn(struct loop *l, void *arg)
 	tls_watch_follow(&w->config);
 	if (w->store.fresh && !w->peers.name_checked)
 		peers_check_name(&w->peers);
+	/* The end of a bootstrap has a reload of its own. */
+	if (!w->server.pg.bootstrapping)
+		upkeep_catch_up(&w->server);
 	slots_sync_again(&w->server);
 	slot_report_follow(&w->server);
 	standby_slots_follow(&w->server);
