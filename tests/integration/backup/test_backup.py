@@ -10,7 +10,7 @@ import subprocess
 import tarfile
 
 from features.backup_rig import BOUND, aside, fetched, kill_node, set_section
-from members.incidents import edit_file, power_off, settings, stop
+from members.incidents import FastMember, edit_file, power_off, settings, stop
 from features.pg_upgrade_rig import Upgrade
 from basics.pki import openssl
 from basics.util import Process, free_port, give_to_pg_user, wait_until
@@ -54,6 +54,17 @@ def test_the_schedule_follows_the_leader_and_applies_retention(backups):
     begun = n0.proc.text().count("backup begins")
     wait_until(lambda: b.listed()["backups"][-1]["timeline"] == 2, BOUND, "the new leader takes a backup", 0.5)
     assert n0.proc.text().count("backup begins") == begun
+
+
+class LateSupervisor(FastMember):
+    binary = "tests/integration/tools/latesup"
+
+
+def test_the_schedule_runs_on_a_member_whose_dcs_responded_before_its_supervisor(backups):
+    b = backups(member=LateSupervisor, section={"interval": 4}).start()
+    b.c.wait_followed(b.c.members[0], BOUND)
+    b.ctl("switchover", "--candidate", "n1", "--force")
+    wait_until(lambda: "backup begins" in b.c.members[1].proc.text(), 60, "the new leader takes a backup", 0.5)
 
 
 def test_conditions_name_what_keeps_backups_from_working(backups, work):

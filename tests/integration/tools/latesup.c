@@ -1,5 +1,4 @@
-/* A supervisor that has no time for a new worker at first: from the second one on it tells half a
- * second late what runs. */
+/* A supervisor that reports the jobs and the postmaster to each new worker half a second late. */
 #include <unistd.h>
 
 #include "supervisor/job.h"
@@ -7,8 +6,7 @@
 
 static void report_late(struct sup *s)
 {
-	if (s->helpers[HELPER_WORKER].incarnation > 1)
-		usleep(500000);
+	usleep(500000);
 	jobs_report(s);
 }
 
