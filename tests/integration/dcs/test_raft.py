@@ -220,7 +220,7 @@ def test_space_is_used_up(votes):
     def alarm_is_handled():
         put(three[0], "eA==")
         return any("disk quota is exceeded: compacting old revisions" in v.proc.text() for v in three)
-    wait_until(alarm_is_handled, 60, "a node ends the alarm", every=0.2)
+    wait_until(alarm_is_handled, 30, "a node ends the alarm", every=0.2)
 
     def all_write():
         return all(put(v, "eA==") for v in three) and not three[0].files.ask("/v3/maintenance/alarm", {"action": "GET"}).get("alarms")

@@ -40,7 +40,8 @@ MUST_USE enum err_code entry_put(
 /* The JSON values of all keys with this prefix, as an array. */
 json_t *entry_list(struct node *n, const char *base, const char *prefix);
 
-/* Asks this node's etcd, then those of the nodes in `known`; with ask_others, those in any case. */
+/* Asks this node's etcd, then those of the nodes in `known`; with ask_others, those in any case.
+ * If none responds, asks the members that this node's etcd lists at other addresses. */
 bool registry_get(struct node *n, const json_t *known, bool ask_others, struct entry *out);
 MUST_USE enum err_code registry_put(struct node *n, const struct entry *e, struct err *err);
 /* Reads, calls change, and writes if the document differs; again after a conflict, and while the
