@@ -170,8 +170,12 @@ static void take_postmaster(struct sup *s, struct ipc_msg *m)
 	}
 }
 
-static void take_state(struct sup *s, const struct msg_dm_state *st)
+static void take_state(struct sup *s, struct msg_dm_state *st)
 {
+	/* Only the previous supervisor could let a forked postmaster begin, and may have done so
+	 * without telling the dead-man. If it has not, the process exits, which the pidfd shows. */
+	if (st->pm_state == PG_PROC_STARTING)
+		st->pm_state = PG_PROC_RUNNING;
 	struct guard_event ev = { .kind = GUARD_EV_STATE, .state = st };
 	s->now_ms = clock_boot_ms();
 	sup_guard(s, ev);
