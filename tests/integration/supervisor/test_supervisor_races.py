@@ -10,7 +10,7 @@ import pytest
 
 from basics import util
 from basics.pace import Pace, undisturbed
-from doubles.sup import FAST, FENCED, PG_NONE, PG_RUNNING, PRIMARY, STANDBY, Supervisor
+from doubles.sup import FAST, FENCED, PG_NONE, PG_RUNNING, PG_STARTING, PRIMARY, STANDBY, Supervisor
 
 
 @pytest.fixture
@@ -213,6 +213,38 @@ def test_sigterm_while_postgres_starts(sup):
     sup.worker.done(0, 0)
     assert sup.proc.wait(20) == 0
     assert mid and sup.pg.pid() is None and not util.processes_with(sup.pg.data)
+
+
+@pytest.mark.parametrize("released", [True, False])
+def test_sigkill_while_postgres_starts(sup, released):
+    """The dead-man knows the postmaster only as forked. The next supervisor must manage it if it runs, and else start another."""
+    sup.start()
+    assert sup.lease(60000)[0]
+    deadman = sup.wait_status(deadman_acked=1)["deadman"]
+    util.freeze(deadman)
+    sup.worker.do("start", PRIMARY, 8000, 0o77, *sup.pg.argv())
+    pid = sup.wait_status(pg_state=PG_STARTING)["pg_pid"]
+    # The response to a renewal comes from a later turn of the supervisor's loop, so the state has been sent to the dead-man.
+    assert sup.lease(60000)[0]
+    if released:
+        # The forked process changes its directory, and then waits for the supervisor's byte on descriptor 5.
+        util.wait_until(lambda: os.path.samefile(f"/proc/{pid}/cwd", sup.pg.data), 10, "the forked process waits")
+        with open(f"/proc/{pid}/fd/5", "wb") as pipe:
+            pipe.write(b"\0")
+    sup.proc.signal(signal.SIGKILL)
+    sup.proc.wait(10)
+    os.kill(deadman, signal.SIGCONT)
+    sup.worker.close()
+    sup.start(wait=False)
+    if released:
+        sup.wait_status(pid=sup.proc.pid, pg_pid=pid, pg_state=PG_RUNNING)
+        sup.pg.wait_up()
+    else:
+        sup.wait_status(pid=sup.proc.pid, pg_state=PG_NONE)
+        assert sup.start_pg(ttl=60000) != pid
+    code, text = sup.worker.answer(sup.worker.do("signal", int(signal.SIGHUP), 0))
+    assert code == 0, text
+    assert sup.status()["fences"] == 0
 
 
 def test_sigterm_while_postgres_stops_and_while_it_is_fenced(sup):
