@@ -316,6 +316,9 @@ void deadlink_receive(struct sup *s)
 		if (rc != ERR_OK) {
 			bool up = d->state == DEADLINK_UP;
 			deadlink_replace(s, err.text);
+			/* During the shutdown the dead-man is not replaced, and its closed socket
+			 * would end each poll at once. */
+			fd_close(&d->fd);
 			if (up)
 				sup_guard_fact(
 					s, (struct guard_event){ .kind = GUARD_EV_PEER_DEAD });

@@ -380,6 +380,10 @@ void sup_receive(struct sup *s, struct helper *h)
 			return;
 		if (rc != ERR_OK) {
 			helper_kill(s, h, err.text);
+			/* A helper that is already exiting is not killed. Its closed socket would
+			 * end each poll at once, and a real-time supervisor would occupy the CPU.
+			 */
+			fd_close(&h->fd);
 			return;
 		}
 		/* It may have been sent since the turn began: then its time would lie in the

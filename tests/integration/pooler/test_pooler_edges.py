@@ -7,7 +7,7 @@ import pytest
 
 from features import poolers
 from features.poolers import BOUND, ask, ask_once, connect, refusal, wait_settled
-from basics.util import alive, free_port, wait_until
+from basics.util import alive, free_port, processor_ticks, wait_until
 
 
 @pytest.fixture
@@ -63,11 +63,6 @@ def test_pooler_keeps_no_connection_to_template1(build, section):
     assert refusal(member.write_port, dbname="template1", password="wrong") and refusal(member.write_port, dbname="template1")
     member.sql("CREATE DATABASE shop", BOUND)
     assert refusal(member.write_port, dbname="shop") is None
-
-
-def processor_ticks(pid):
-    with open("/proc/%d/stat" % pid) as f:
-        return sum(int(field) for field in f.read().rsplit(")", 1)[1].split()[11:13])
 
 
 def test_pooler_worker_sleeps_while_pgbouncer_stops(build):

@@ -261,6 +261,26 @@ def test_sigterm_while_postgres_stops_and_while_it_is_fenced(sup):
     assert "FENCE" in sup.proc.text()
 
 
+@pytest.mark.parametrize("role", ["files", "deadman"])
+def test_shutdown_sleeps_while_a_process_with_a_closed_socket_exits(sup, role):
+    """A busy loop at real-time priority would keep that process, and every other one, off the CPU."""
+    path = os.path.join(sup.libexec, "pgregent-" + role)
+    program = os.readlink(path)
+    os.unlink(path)
+    with open(path, "w") as f:
+        f.write(f"""#!/bin/sh\ntrap 'kill $!' TERM\n{program} "$@" &\nexec 3>&-\nwait\nexec sleep 60\n""")
+    os.chmod(path, 0o755)
+    sup.start()
+    sup.wait_status(deadman_acked=1)
+    sup.worker.wait("PG_EVENT")  # pgregent-files has read postmaster.pid.
+    ticks, began = util.processor_ticks(sup.proc.pid), time.monotonic()
+    sup.worker.done()
+    util.wait_until(lambda: util.pid_state(sup.proc.pid) == "Z", 20, "the supervisor exits")
+    assert time.monotonic() - began > 2.9, "the supervisor did not have to wait for the process"
+    assert util.processor_ticks(sup.proc.pid) - ticks < os.sysconf("SC_CLK_TCK") / 4
+    assert sup.proc.wait(1) == 0
+
+
 def test_ttl_that_is_cut_short(sup):
     """Helpers show that they live as the ttl asks for, within five seconds with 30: when it becomes 3, they hear of
     it before their silence counts."""

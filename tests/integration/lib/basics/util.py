@@ -92,6 +92,11 @@ def run_pg(args, **kw):
                           **as_pg_user(), **kw)
 
 
+def processor_ticks(pid):
+    with open("/proc/%d/stat" % pid) as f:
+        return sum(int(field) for field in f.read().rsplit(")", 1)[1].split()[11:13])
+
+
 def pid_state(pid):
     """The state letter of /proc/<pid>/stat, None when there is no such process."""
     try:
