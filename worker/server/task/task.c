@@ -25,6 +25,8 @@
 #include "worker/server/upkeep.h"
 #include "worker/store/keeper.h"
 
+#define RENEWAL_POLL_MS 50
+
 /* All tasks share one place: one runs at a time. */
 struct tasks {
 	struct seq_start start;
@@ -43,6 +45,7 @@ struct tasks {
 		struct co co;
 		struct server *srv;
 		enum pg_state state_before;
+		int64_t wait_until_ms;
 		bool terminates;
 	} restart;
 	struct co failed;  /* of a task that cannot even begin */
@@ -429,6 +432,17 @@ static void prepare_second_start(struct server *srv)
 		.lease_until_ms = primary ? lease_until(srv) : 0 };
 }
 
+/* A primary may not start while a renewal of its lease is overdue, and a failed start would cause a
+ * failover. The wait ends at the latest with the lease that was in force after the stop. */
+static bool restart_awaits_renewal(const struct server *srv)
+{
+	const struct restart *r = &srv->tasks->restart;
+	int64_t now_ms = clock_boot_ms();
+	return !r->co.cancelled && !srv->tasks->stop.abandoned && srv->pg.role == PG_ROLE_PRIMARY &&
+	       now_ms < r->wait_until_ms &&
+	       keeper_lock(&srv->store->keeper, now_ms) == LOCK_UNCERTAIN;
+}
+
 /* Restart in the present role: fast stop after a checkpoint, start, on_restart (N1). */
 static void restart_step(struct co *co)
 {
@@ -458,6 +472,13 @@ static void restart_step(struct co *co)
 	CO_WAIT(co);
 	if (srv->tasks->stop.abandoned)
 		pgctx_set_state(&srv->pg, srv->tasks->restart.state_before);
+	srv->tasks->restart.wait_until_ms = keeper_lease_until_ms(&srv->store->keeper);
+	if (restart_awaits_renewal(srv))
+		log_info("the restart waits for the DCS to renew the leader lease");
+	while (restart_awaits_renewal(srv)) {
+		co_sleep(co, RENEWAL_POLL_MS);
+		CO_WAIT(co);
+	}
 	if (co->cancelled)
 		CO_RETURN(co, false, "cancelled");
 	srv->tasks->kept_running = srv->tasks->stop.abandoned;
