@@ -6,9 +6,9 @@ include tests/fetch/fetch.mk
 ALL_A    := $(SUP_A) $(FENCE_A) $(API_A) $(SETUP_A) $(VIP_A) $(HEARTBEAT_A) $(ETCD_A) $(CTL_A) $(FILES_A) $(A_WORKER)
 ALL_LIBS  = -Wl$(comma)--start-group $(ALL_A) -Wl$(comma)--end-group $(LIBS_EXT) $(LIBS_PQ) $(LIBS_MHD) $(LIBS_NETTLE) $(LIBS_CAP) -lm
 
-# Each tests/unit/AREA/test_NAME.c becomes the program build/san/tests/unit/test_NAME.
 build/san/pgregent build/san/pgregent-deadman build/san/pgregent-heartbeat: build/san/tests/run/leak_check_priority.o
 
+# Each tests/unit/AREA/test_NAME.c becomes the program build/san/tests/unit/test_NAME.
 UNIT_SRC := $(wildcard tests/unit/*/test_*.c)
 unit_bin  = $(addprefix $(B)/tests/unit/,$(notdir $(basename $(1))))
 UNIT_BIN := $(call unit_bin,$(UNIT_SRC))
