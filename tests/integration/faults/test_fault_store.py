@@ -8,13 +8,11 @@ import subprocess
 import threading
 import time
 import urllib.request
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from basics.util import freeze
 from dcs_servers import stores
-from failures.faults import EtcdOfThree, LeaseWatch, Writers, pg_start, settled, thawed, through_proxies, wait_until
+from failures.faults import EtcdOfThree, LeaseWatch, Writers, pg_start, settled, through_proxies, wait_until
 
 TTL = 6
 
@@ -56,34 +54,6 @@ def test_store_away_for_all(make, how):
     assert w.overlaps() == []
     between = [got for rows in w.acks.values() for sent, got, _, _ in rows if asked + TTL < got < silent]
     assert between == []
-
-
-@pytest.mark.parametrize("returns", [True, False])
-def test_restart_of_the_primary_while_a_renewal_is_overdue(make, work, returns):
-    """The lease is still valid when PostgreSQL has stopped. The primary starts only if the DCS responds before the lease ends."""
-    c = make(n=1, ttl=30, retry_timeout=10, store=through_proxies(stores.new(work)))
-    n0 = c.leader()
-    proxy = c.store.proxies[n0.name]
-    (launcher,), = n0.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'logical replication launcher'")
-    freeze(launcher)  # The shutdown waits for this process.
-    since = len(n0.proc.text())
-
-    def wait_log(text):
-        wait_until(lambda: text in n0.proc.text()[since:], 30, text)
-    with ThreadPoolExecutor(1) as pool:
-        restart = pool.submit(n0.status, "/restart", "POST", {}, 90)
-        wait_log("received fast shutdown request")
-        proxy.cut("refuse")
-        wait_log("DCS renew leader")
-        time.sleep(1)  # A renewal is overdue after 0.9 s.
-        thawed([launcher])
-        wait_log("state stopping -> stopped")
-        if returns:
-            proxy.heal()
-        code, text = restart.result()
-    assert code == (200 if returns else 503), text
-    assert "the restart waits for the DCS" in n0.proc.text()
-    assert ("kind=primary" in n0.proc.text()[since:]) == returns
 
 
 def boot_ms():

@@ -510,6 +510,10 @@ static void seq_own_step(struct co *co)
 	s->u.stop = (struct seq_stop){ .p = p, .mode = PG_STOP_FAST, .no_callback = true };
 	co_call(co, &s->u.stop.co, seq_stop_step);
 	CO_WAIT(co);
+	s->u.renewal = (struct seq_renewal){ .overdue_lease_until = s->overdue_lease_until,
+		.arg = s->arg };
+	co_call(co, &s->u.renewal.co, seq_renewal_step);
+	CO_WAIT(co);
 	if (co->cancelled)
 		CO_RETURN(co, false, "cancelled");
 	memset(&s->u, 0, sizeof(s->u));
@@ -530,6 +534,7 @@ void seq_post_bootstrap_step(struct co *co)
 	CO_BEGIN(co);
 	s->own.p = p;
 	s->own.lease_until = s->lease_until;
+	s->own.overdue_lease_until = s->overdue_lease_until;
 	s->own.arg = s->arg;
 	if (json_object_get(p->bootstrap, "users") != NULL)
 		log_error("bootstrap.users is not supported any more: nothing is created; use "

@@ -5,6 +5,7 @@
 #include "worker/postgres/operations/archive.h"
 #include "worker/postgres/operations/control.h"
 #include "worker/postgres/operations/previous_worker.h"
+#include "worker/postgres/operations/renewal.h"
 #include "worker/postgres/operations/rewind_space.h"
 
 /* initdb, first configuration, then start as primary under the lease that `lease` obtains. */
@@ -34,6 +35,7 @@ struct seq_own {
 	struct co co;
 	struct pgctx *p;
 	int64_t (*lease_until)(void *arg);
+	int64_t (*overdue_lease_until)(void *arg);
 	void *arg;
 	bool hidden; /* it was started with hot_standby off */
 	unsigned file;
@@ -41,6 +43,7 @@ struct seq_own {
 		struct seq_found found;
 		struct seq_reload reload;
 		struct seq_stop stop;
+		struct seq_renewal renewal;
 		struct seq_start start;
 	} u;
 };
@@ -50,6 +53,7 @@ struct seq_post_bootstrap {
 	struct co co;
 	struct pgctx *p;
 	int64_t (*lease_until)(void *arg);
+	int64_t (*overdue_lease_until)(void *arg); /* See struct seq_renewal. */
 	void *arg;
 	/* private */
 	unsigned user;

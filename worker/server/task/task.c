@@ -25,8 +25,6 @@
 #include "worker/server/upkeep.h"
 #include "worker/store/keeper.h"
 
-#define RENEWAL_POLL_MS 50
-
 /* All tasks share one place: one runs at a time. */
 struct tasks {
 	struct seq_start start;
@@ -41,11 +39,11 @@ struct tasks {
 	struct seq_crash crash;
 	struct seq_copy_slots copy;
 	struct seq_preload preload;
+	struct seq_renewal renewal;
 	struct restart {
 		struct co co;
 		struct server *srv;
 		enum pg_state state_before;
-		int64_t wait_until_ms;
 		bool terminates;
 	} restart;
 	struct co failed;  /* of a task that cannot even begin */
@@ -242,6 +240,12 @@ static int64_t lease_until(void *arg)
 		       : 0;
 }
 
+static int64_t overdue_lease_until(void *arg)
+{
+	const struct keeper *k = &((struct server *)arg)->store->keeper;
+	return keeper_lock(k, clock_boot_ms()) == LOCK_UNCERTAIN ? keeper_lease_until_ms(k) : 0;
+}
+
 /* ---- tasks that talk to the leader ---- */
 
 static void on_leader_address(const struct dns_answer *a, void *arg)
@@ -432,17 +436,6 @@ static void prepare_second_start(struct server *srv)
 		.lease_until_ms = primary ? lease_until(srv) : 0 };
 }
 
-/* A primary may not start while a renewal of its lease is overdue, and a failed start would cause a
- * failover. The wait ends at the latest with the lease that was in force after the stop. */
-static bool restart_awaits_renewal(const struct server *srv)
-{
-	const struct restart *r = &srv->tasks->restart;
-	int64_t now_ms = clock_boot_ms();
-	return !r->co.cancelled && !srv->tasks->stop.abandoned && srv->pg.role == PG_ROLE_PRIMARY &&
-	       now_ms < r->wait_until_ms &&
-	       keeper_lock(&srv->store->keeper, now_ms) == LOCK_UNCERTAIN;
-}
-
 /* Restart in the present role: fast stop after a checkpoint, start, on_restart (N1). */
 static void restart_step(struct co *co)
 {
@@ -472,11 +465,11 @@ static void restart_step(struct co *co)
 	CO_WAIT(co);
 	if (srv->tasks->stop.abandoned)
 		pgctx_set_state(&srv->pg, srv->tasks->restart.state_before);
-	srv->tasks->restart.wait_until_ms = keeper_lease_until_ms(&srv->store->keeper);
-	if (restart_awaits_renewal(srv))
-		log_info("the restart waits for the DCS to renew the leader lease");
-	while (restart_awaits_renewal(srv)) {
-		co_sleep(co, RENEWAL_POLL_MS);
+	if (!srv->tasks->stop.abandoned && srv->pg.role == PG_ROLE_PRIMARY) {
+		srv->tasks->renewal =
+			(struct seq_renewal){ .overdue_lease_until = overdue_lease_until,
+				.arg = srv };
+		co_call(co, &srv->tasks->renewal.co, seq_renewal_step);
 		CO_WAIT(co);
 	}
 	if (co->cancelled)
@@ -541,9 +534,10 @@ void task_start(struct server *srv, const struct task_order *o)
 		start(srv, &srv->tasks->bootstrap.co, seq_bootstrap_step);
 		break;
 	case TASK_POST_BOOTSTRAP:
-		srv->tasks->post = (struct seq_post_bootstrap){
-			.p = &srv->pg, .lease_until = lease_until, .arg = srv
-		};
+		srv->tasks->post = (struct seq_post_bootstrap){ .p = &srv->pg,
+			.lease_until = lease_until,
+			.overdue_lease_until = overdue_lease_until,
+			.arg = srv };
 		start(srv, &srv->tasks->post.co, seq_post_bootstrap_step);
 		break;
 	case TASK_BOOTSTRAP_STANDBY_LEADER:
