@@ -235,6 +235,8 @@ def test_the_address_never_outlives_its_lease(machines, address):
         # The machine keeps running, so only the kernel can remove the address.
         former = leader
         former.ok("pkill", "-KILL", "^pgregent")
+        # PostgreSQL is killed when the agent's processes have finished exiting, and commits under its lease until then.
+        wait_until(lambda: app.errors, 30, "the session on the former leader has ended")
         app.wait_commit()
         assert holders(machines, address) not in ([], [former])
         former.start(*unit)
