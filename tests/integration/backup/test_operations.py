@@ -5,6 +5,7 @@ import shutil
 import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
@@ -101,6 +102,19 @@ def test_no_backup_expires_under_a_restore(backups):
         b.ctl("restore", "--undo")
     b.back_up("--type", "full")
     assert len(b.listed()["backups"]) == 1
+
+
+def test_a_wrapper_of_pgbackrest(backups):
+    """Its standard error is not parsed. It does not run in the directory of restores, which the end of a restore removes."""
+    b = backups(n=1, holds=True, **PATIENT)
+    wrapper, directories = Path(b.section["program"]), Path(b.holds, "directories")
+    before = 'pwd >>%s; case "$*" in *" info "*|*" repo-"*) echo notice >&2;; esac; ' % directories
+    wrapper.write_text(wrapper.read_text().replace("exec ", before + "exec "))
+    (n0,) = b.start().c.members
+    Path(n0.dir, "data.restore", "kept").mkdir(parents=True)
+    b.back_up()
+    assert len(b.listed()["backups"]) == 1
+    assert set(directories.read_text().split()) == {"/", n0.dir + "/data"}
 
 
 def rolling(m, owner, phase="running"):

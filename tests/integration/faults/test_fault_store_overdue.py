@@ -79,7 +79,7 @@ def test_restart(make, work, returns):
 
 
 def test_restart_at_the_end_of_a_custom_bootstrap(work):
-    """A failed start would discard the data directory, whose restore may have taken hours."""
+    """A failed start would fail the bootstrap, whose restore may have taken hours."""
     c = Cluster(work, n=1, store=through_proxies(stores.new(work)), **TIMINGS)
     try:
         n0, = c.members

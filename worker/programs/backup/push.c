@@ -65,7 +65,7 @@ void step_push(struct job *j, const char *file)
 		.stanza = request_text(j, "own.stanza") };
 	const char *slash = strrchr(file, '/');
 	/* pgBackRest takes a relative path only in the data directory. */
-	if (getcwd(j->work.s, sizeof(j->work.s)) == NULL)
+	if (getcwd(j->cwd.s, sizeof(j->cwd.s)) == NULL)
 		fail("could not read the current directory: %m");
 	check_directory(j);
 	if (repo_try_warned(&r, 0, (const char *[]){ "archive-push", file, NULL }, &output))

@@ -22,29 +22,28 @@ struct path repo_program(const struct job *j)
 	return program;
 }
 
-static bool run(const struct repo *r, int64_t seconds, const char *log_level,
-	const char *const *args, struct buf *output)
+static bool run(const struct repo *r, int64_t seconds, bool warned, const char *const *args,
+	struct buf *output)
 {
 	struct path program = repo_program(r->j), dir = program;
 	const char *const common[] = { basename(program.s), "--config", r->config, "--stanza",
-		r->stanza, log_level };
+		r->stanza, warned ? "--log-level-stderr=warn" : "--log-level-stderr=error" };
 	AUTO_FREE const char **argv = process_arguments(common, ARRAY_LEN(common), args);
 	time_limit(seconds, path_of("pgbackrest %s", args[0]).s);
-	bool ok = process_run(r->j, dirname(dir.s), argv, output);
+	bool ok = (warned ? process_run : process_query)(r->j, dirname(dir.s), argv, output);
 	time_limit(0, "");
 	return ok;
 }
 
-/* A warning would be mixed into the output that the caller parses. */
 bool repo_try(const struct repo *r, int64_t seconds, const char *const *args, struct buf *output)
 {
-	return run(r, seconds, "--log-level-stderr=error", args, output);
+	return run(r, seconds, false, args, output);
 }
 
 bool repo_try_warned(
 	const struct repo *r, int64_t seconds, const char *const *args, struct buf *output)
 {
-	return run(r, seconds, "--log-level-stderr=warn", args, output);
+	return run(r, seconds, true, args, output);
 }
 
 /* Some errors only say that nothing usable was found, and the warning before them has the cause.

@@ -28,7 +28,7 @@ static void end_when_late(void)
 static bool run(const struct check *k, const char *dir, const char *const *argv, struct buf *output)
 {
 	struct job j = *k->j;
-	j.work = k->scratch;
+	j.cwd = k->scratch;
 	j.while_waiting = end_when_late;
 	return process_run(&j, dir, argv, output);
 }

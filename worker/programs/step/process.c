@@ -71,13 +71,12 @@ void process_own_descendants(void)
 }
 
 /* The buffer grows beyond its maximum, because a part of the output could be misread. */
-static void read_output(int fd, const char *program, struct buf *output)
+static void append_output(int fd, const char *program, struct buf *output)
 {
 	char block[65536];
 	off_t size = lseek(fd, 0, SEEK_END), at = 0;
-	buf_reset(output);
-	if (size > 0 && (size_t)size >= output->max)
-		output->max = (size_t)size + 1;
+	if (size > 0 && output->len + (size_t)size >= output->max)
+		output->max = output->len + (size_t)size + 1;
 	for (ssize_t n; at < size && (n = pread(fd, block, sizeof(block), at)) > 0; at += n)
 		buf_add(output, block, (size_t)(n < size - at ? n : size - at));
 	if (output->failed || at < size)
@@ -98,26 +97,28 @@ const char **process_arguments(const char *const *first, size_t count, const cha
 	return all;
 }
 
-static bool enter_work_dir(const void *job)
+static bool enter_cwd(const void *job)
 {
-	return chdir(((const struct job *)job)->work.s) == 0 || chdir("/") == 0;
+	return chdir(((const struct job *)job)->cwd.s) == 0 || chdir("/") == 0;
 }
 
 /* The output goes to a file, because a server that the program starts would keep a pipe open. The
  * wait also reaps such servers, which become children of this process. */
-bool process_run(const struct job *j, const char *dir, const char *const *argv, struct buf *output)
+static bool run(const struct job *j, const char *dir, const char *const *argv, bool errors_apart,
+	struct buf *output)
 {
 	struct path program = path_of("%s/%s", dir, argv[0]);
 	AUTO_FREE const char **args = process_arguments((const char *[]){ program.s }, 1, argv + 1);
 	struct err err = ERR_INIT;
 	int status = 0;
 	AUTO_FD log = memfd_create("output", MFD_CLOEXEC);
+	AUTO_FD errors = memfd_create("errors", MFD_CLOEXEC);
 	struct child c = { .argv = args,
 		.output = log,
-		.errors_to_output = true,
-		.prepare = enter_work_dir,
+		.errors = errors_apart ? errors : log,
+		.prepare = enter_cwd,
 		.arg = j };
-	enum err_code rc = log >= 0
+	enum err_code rc = log >= 0 && errors >= 0
 				   ? child_start(&c, &err)
 				   : err_set(&err, ERR_SYS, errno, "could not start %s", program.s);
 	if (rc == ERR_SYS)
@@ -137,9 +138,24 @@ bool process_run(const struct job *j, const char *dir, const char *const *argv, 
 			fail("could not wait for %s: %m", program.s);
 	}
 	if (WIFSIGNALED(status))
-		dprintf(log, "\n%s was killed by signal %d\n", argv[0], WTERMSIG(status));
-	read_output(log, argv[0], output);
-	return WIFEXITED(status) && WEXITSTATUS(status) == 0;
+		dprintf(errors, "\n%s was killed by signal %d\n", argv[0], WTERMSIG(status));
+	bool ok = WIFEXITED(status) && WEXITSTATUS(status) == 0;
+	buf_reset(output);
+	append_output(log, argv[0], output);
+	if (!ok)
+		append_output(errors, argv[0], output);
+	return ok;
+}
+
+bool process_run(const struct job *j, const char *dir, const char *const *argv, struct buf *output)
+{
+	return run(j, dir, argv, false, output);
+}
+
+bool process_query(
+	const struct job *j, const char *dir, const char *const *argv, struct buf *output)
+{
+	return run(j, dir, argv, true, output);
 }
 
 const char *output_end(const struct buf *output)

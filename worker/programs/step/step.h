@@ -24,6 +24,7 @@ struct job {
 	json_t *response;
 	struct path data, work, other; /* other: work/new */
 	struct path sockets;	       /* of the servers that are started here */
+	struct path cwd;	       /* of the programs that are run; "" or missing = "/" */
 	struct path old_bin, new_bin;
 	void (*while_waiting)(void); /* called often while a program runs; may be NULL */
 };
@@ -45,8 +46,11 @@ void process_own_descendants(void); /* they are killed when this process is told
 void process_kill_descendants(void);
 /* The first words, and then those up to NULL. The caller frees the list, which ends with NULL. */
 const char **process_arguments(const char *const *first, size_t count, const char *const *more);
-/* Runs dir/argv[0] in the work directory. True: it exited with 0. */
+/* Runs dir/argv[0] in j->cwd. True: it exited with 0. */
 bool process_run(const struct job *j, const char *dir, const char *const *argv, struct buf *output);
+/* The same for output that is parsed: standard error is appended only after a failure. */
+bool process_query(
+	const struct job *j, const char *dir, const char *const *argv, struct buf *output);
 const char *output_end(const struct buf *output);
 
 /* sql.c */
