@@ -71,7 +71,7 @@ def test_a_replica_that_is_slow_to_report_its_lsn_still_counts(make):
     c.wait_followed(n0)
     freeze(n0.sql("SELECT pid FROM pg_stat_replication WHERE application_name = 'n1'")[0][0])
     n0.sql("INSERT INTO probe VALUES (1, 'only on n2')")
-    wait_until(lambda: n2.sql("SELECT count(*) FROM probe") == [(1,)], 20, "n2 has the row")
+    wait_until(lambda: n2.try_sql("SELECT count(*) FROM probe") == [(1,)], 20, "n2 has the row")
     n0.kill_all()
     overdue = "PostgreSQL's state is overdue"
     before, worker = n2.proc.text().count(overdue), n2.helper("worker")
