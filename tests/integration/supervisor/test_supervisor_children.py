@@ -36,6 +36,19 @@ def descriptors(pid):
     return names
 
 
+def socket_protocols(pid):
+    """Asks each socket, because a read of /proc/net/unix skips entries while other processes close sockets."""
+    protocols = set()
+    for fd in os.listdir(f"/proc/{pid}/fd"):
+        path = f"/proc/{pid}/fd/{fd}"
+        try:
+            if os.readlink(path).startswith("socket:["):
+                protocols.add(os.getxattr(path, "system.sockprotoname").rstrip(b"\0").decode())
+        except FileNotFoundError:
+            pass
+    return protocols
+
+
 def replace_helper(sup, role, text):
     """The program of this role is this script from now on. Returns what puts the old one back."""
     link = os.path.join(sup.libexec, f"pgregent-{role}")
@@ -99,11 +112,9 @@ def test_children_begin_clean_whatever_the_supervisor_was_started_with(work, pos
 def test_supervisor_has_no_network_and_no_name_service(sup):
     sup.start()
     st = sup.wait_status(deadman_acked=1)
-    with open("/proc/net/unix") as f:
-        unix = {line.split()[6] for line in f.readlines()[1:]}
     for p in (st["pid"], st["deadman"]):
-        sockets = [d[8:-1] for d in descriptors(p) if d.startswith("socket:[")]
-        assert sockets and not set(sockets) - unix
+        protocols = socket_protocols(p)
+        assert protocols and protocols <= {"UNIX", "UNIX-STREAM"}
         with open(f"/proc/{p}/maps") as f:
             libraries = {os.path.basename(line.split()[-1]) for line in f if ".so" in line}
         known = ("libc.", "libcap.", "ld-linux", "libasan.", "libubsan.", "libm.", "libgcc_s.", "libstdc++.")
