@@ -14,6 +14,7 @@
 #undef curl_easy_setopt
 #undef curl_easy_getinfo
 #undef curl_multi_setopt
+#undef curl_share_setopt
 
 /* One more argument, a number or a pointer of the width of a register. */
 #define FORWARD_OPTION(result, name, handle, option)                                               \
@@ -49,6 +50,10 @@ FORWARD(CURLMcode, curl_multi_socket_action, (CURLM * m, curl_socket_t s, int ev
 FORWARD(CURLMsg *, curl_multi_info_read, (CURLM * m, int *left), (m, left))
 FORWARD(const char *, curl_multi_strerror, (CURLMcode c), (c))
 FORWARD_OPTION(CURLMcode, curl_multi_setopt, CURLM *, CURLMoption)
+
+FORWARD(CURLSH *, curl_share_init, (void), ())
+FORWARD(CURLSHcode, curl_share_cleanup, (CURLSH * s), (s))
+FORWARD_OPTION(CURLSHcode, curl_share_setopt, CURLSH *, CURLSHoption)
 
 FORWARD(CURLU *, curl_url, (void), ())
 FORWARD(void, curl_url_cleanup, (CURLU * u), (u))

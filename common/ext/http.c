@@ -312,10 +312,12 @@ bool http_stream_header(const struct http_call *c, const char *name, char *out, 
 
 void http_unanswered(struct http *h, const struct http_reply *r)
 {
-	if (r->unsent && r->timed_out)
+	if (r->unsent && r->timed_out) {
 		h->patient_until_ms = clock_boot_ms() + PATIENT_MS;
-	else
-		h->dropped_at_ms = clock_boot_ms();
+		return;
+	}
+	h->dropped_at_ms = clock_boot_ms();
+	http_curl_drop_pool(h);
 }
 
 bool http_needs_patience(const struct http *h, const char *url)

@@ -11,6 +11,7 @@ struct http_call {
 	struct http_call *next, **prev_next;
 	struct plain *plain; /* instead of libcurl */
 	CURL *easy;
+	CURLSH *pool; /* NULL: the call has a connection of its own */
 	struct curl_slist *headers, *resolve, *connect;
 	struct buf body, reply, reply_headers;
 	char host[256], port[8];
@@ -36,8 +37,9 @@ struct http {
 	struct dns *dns;
 	struct http_call *calls;
 	struct loop_timer patience, sweep; /* of libcurl; of what is to be freed */
-	struct http_idle idle;		   /* of plain HTTP; libcurl has its own */
-	int64_t dropped_at_ms;	  /* connections idle since before that are not used again */
+	struct http_idle idle;		   /* of plain HTTP */
+	CURLSH *pool;			   /* libcurl's kept connections; NULL: none yet */
+	int64_t dropped_at_ms;	  /* plain connections idle since before that are not used again */
 	int64_t patient_until_ms; /* see http_needs_patience */
 };
 
@@ -55,5 +57,6 @@ void http_curl_start(struct http_call *c, const struct dns_answer *addrs);
 bool http_curl_unsent(const struct http_call *c); /* not a byte of the request has left */
 void http_curl_stop(struct http_call *c);	  /* it may be started again */
 void http_curl_soon(struct http *h);		  /* what is cancelled goes in the next turn */
+void http_curl_drop_pool(struct http *h); /* later calls use none of the present connections */
 void http_curl_call_done(struct http_call *c);
 void http_curl_done(struct http *h);

@@ -30,8 +30,34 @@ int _gnutls_global_init_skip(void)  /* NOLINT(bugprone-reserved-identifier,cert-
 	return 1;
 }
 
+/* libcurl cannot close the idle connections of a pool, so the next call gets a new pool.
+ * curl_share_cleanup() refuses while a call uses the old one, and the last such call frees it. */
+void http_curl_drop_pool(struct http *h)
+{
+	if (h->pool != NULL)
+		(void)curl_share_cleanup(h->pool);
+	h->pool = NULL;
+}
+
+/* Without a pool, as for lack of memory, the call keeps no connection: nothing could drop it. */
+static void use_pool(struct http_call *c, bool fresh)
+{
+	struct http *h = c->h;
+	if (!fresh && h->pool == NULL && (h->pool = curl_share_init()) != NULL &&
+		curl_share_setopt(h->pool, CURLSHOPT_SHARE, CURL_LOCK_DATA_CONNECT) != CURLSHE_OK)
+		http_curl_drop_pool(h);
+	c->pool = fresh ? NULL : h->pool;
+	if (c->pool != NULL) {
+		curl_easy_setopt(c->easy, CURLOPT_SHARE, c->pool);
+		return;
+	}
+	curl_easy_setopt(c->easy, CURLOPT_FRESH_CONNECT, 1L);
+	curl_easy_setopt(c->easy, CURLOPT_FORBID_REUSE, 1L);
+}
+
 void http_curl_done(struct http *h)
 {
+	http_curl_drop_pool(h);
 	if (h->multi != NULL)
 		curl_multi_cleanup(h->multi);
 	loop_timer_stop(h->loop, &h->patience);
@@ -58,6 +84,8 @@ void http_curl_call_done(struct http_call *c)
 		return;
 	http_curl_stop(c);
 	curl_easy_cleanup(c->easy);
+	if (c->pool != NULL && c->pool != c->h->pool)
+		(void)curl_share_cleanup(c->pool);
 	curl_slist_free_all(c->headers);
 	curl_slist_free_all(c->resolve);
 	curl_slist_free_all(c->connect);
@@ -391,18 +419,8 @@ static void set_options(struct http_call *c, const struct http_request *req)
 #else
 	curl_easy_setopt(e, CURLOPT_PROTOCOLS, (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS));
 #endif
-	/* libcurl cannot be told to close its pool; the age of idle connections is counted in whole
-	 * seconds. */
-	int64_t age_s = (clock_boot_ms() - c->h->dropped_at_ms) / 1000 - 1;
-	if (c->h->dropped_at_ms != 0 && age_s < 1)
-		curl_easy_setopt(e, CURLOPT_FRESH_CONNECT, 1L);
-	else if (c->h->dropped_at_ms != 0 && age_s < 100)
-		curl_easy_setopt(e, CURLOPT_MAXAGE_CONN, (long)age_s);
-	if (req->fresh) {
-		c->shakes_hands = c->chunk == NULL && str_starts(req->url, "https:");
-		curl_easy_setopt(e, CURLOPT_FRESH_CONNECT, 1L);
-		curl_easy_setopt(e, CURLOPT_FORBID_REUSE, 1L);
-	}
+	use_pool(c, req->fresh);
+	c->shakes_hands = req->fresh && c->chunk == NULL && str_starts(req->url, "https:");
 	if (req->once)
 		send_only_once(c);
 	if (req->unix_socket != NULL)

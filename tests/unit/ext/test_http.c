@@ -26,6 +26,7 @@ static struct rig {
 	struct loop loop;
 	struct http *http;
 	int server, place; /* place: keeps the port ours when nobody listens there */
+	int client;	   /* the connection that was accepted last */
 	char url[64];
 	unsigned requests, silent; /* silent: the number of the one that gets no answer */
 	bool dies;		   /* with that one */
@@ -89,6 +90,7 @@ static void on_server(struct loop *l, int fd, short revents, void *arg)
 	struct err err = ERR_INIT;
 	int c = accept4(fd, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
 	r.connections += c >= 0;
+	r.client = c;
 	if (c >= 0 && r.narrow)
 		shrink_other_end(c);
 	if (c >= 0)
@@ -376,6 +378,49 @@ static void what_works_is_kept_beside_a_slow_connection(void **state)
 	assert_int_equal(r.connections, 1);
 }
 
+static void what_is_idle_at_a_failure_is_replaced_once(void **state)
+{
+	(void)state;
+	put(true);
+	http_unanswered(r.http, &(struct http_reply){ .timed_out = true });
+	int64_t now_ms = clock_boot_ms();
+	while (clock_boot_ms() == now_ms) /* Our own client compares milliseconds. */
+		;
+	for (unsigned i = 0; i < 3; i++) {
+		put(true);
+		assert_int_equal(r.status, 200);
+	}
+	assert_int_equal(r.requests, 4);
+	assert_int_equal(r.connections, 2);
+}
+
+static void what_is_under_way_at_a_failure_gets_its_response(void **state)
+{
+	(void)state;
+	struct err err = ERR_INIT;
+	int64_t end_ms = clock_boot_ms() + BOUND_MS;
+	struct http_request req = { .method = "GET",
+		.url = r.url,
+		.deadline_ms = end_ms,
+		.once = true,
+		.redirects_max = r.libcurl };
+	put(true);
+	r.answer = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{";
+	r.done = false;
+	(void)http_send(r.http, &req, on_done, NULL, NULL);
+	while (r.requests < 2 && clock_boot_ms() < end_ms)
+		assert_int_equal(loop_turn(&r.loop, 100, &err), ERR_OK);
+	http_unanswered(r.http, &(struct http_reply){ .timed_out = true });
+	for (unsigned i = 0; i < 3; i++)
+		assert_int_equal(loop_turn(&r.loop, 0, &err), ERR_OK);
+	assert_false(r.done);
+	assert_int_equal(write(r.client, "}", 1), 1);
+	while (!r.done && clock_boot_ms() < end_ms)
+		assert_int_equal(loop_turn(&r.loop, 100, &err), ERR_OK);
+	assert_string_equal(r.body, "{}");
+	assert_int_equal(r.connections, 1);
+}
+
 static bool is_open(int fd)
 {
 	return fcntl(fd, F_GETFD) >= 0;
@@ -417,6 +462,8 @@ int main(void)
 		T(what_comes_too_late_is_not_sent),
 		T(what_is_large_is_sent_in_parts),
 		T(what_works_is_kept_beside_a_slow_connection),
+		T(what_is_idle_at_a_failure_is_replaced_once),
+		T(what_is_under_way_at_a_failure_gets_its_response),
 		cmocka_unit_test_setup_teardown(what_ends_an_answer, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(what_is_announced_too_large, set_up, tear_down),
 		cmocka_unit_test(what_nobody_asks_for_again),
