@@ -22,13 +22,14 @@ export PGREGENT_CITUS := $(CITUS)
 endif
 
 # Small programs that the integration tests start.
-IT_PRELOAD := tests/integration/tools/slowpoll
-IT_BIN := $(patsubst %.c,$(B)/%,$(filter-out $(IT_PRELOAD).c,$(wildcard tests/integration/tools/*.c)))
+IT_PRELOAD := tests/integration/tools/slowpoll tests/integration/tools/slowconnect
+IT_BIN := $(patsubst %.c,$(B)/%,$(filter-out $(IT_PRELOAD:=.c),$(wildcard tests/integration/tools/*.c)))
 $(IT_BIN): %: %.o $(ALL_A)
 	$(call link,$<,$(ALL_LIBS))
-# It is loaded into PgBouncer, which has no sanitizers.
-$(B)/$(IT_PRELOAD).so: $(IT_PRELOAD).c
-	@mkdir -p $(@D) && $(CC) -O2 -shared -fPIC -o $@ $<
+# These are also loaded into programs without sanitizers.
+IT_PRELOAD_SO := $(IT_PRELOAD:%=$(B)/%.so)
+$(IT_PRELOAD_SO): $(B)/%.so: %.c
+	@mkdir -p $(@D) && $(CC) -D_GNU_SOURCE -O2 -shared -fPIC -o $@ $<
 
 SIM_BIN := $(B)/tests/sim/sim
 $(SIM_BIN): $(call obj,$(wildcard tests/sim/*.c) common/dcs/versions.c worker/programs/heartbeat/exchange.c) $(HA_A) $(FENCE_A) $(MODEL_A) $(CORE_A)
@@ -61,7 +62,7 @@ unit-run: all $(UNIT_BIN)
 	@tests/run/unit.sh $(UNIT_BIN)
 
 unit-bins: all $(UNIT_BIN)
-integration-bins: all $(IT_BIN) $(B)/$(IT_PRELOAD).so
+integration-bins: all $(IT_BIN) $(IT_PRELOAD_SO)
 # A disk that stalls.
 $(B)/tests/integration/tools/stallfs: CPPFLAGS += $(call pkg,--cflags fuse3)
 $(B)/tests/integration/tools/stallfs: LIBS_EXT += $(call pkg,--libs fuse3)

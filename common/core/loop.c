@@ -192,14 +192,17 @@ enum err_code loop_turn(struct loop *l, int max_wait_ms, struct err *err)
 	struct epoll_event ready[READY_MAX];
 	uint32_t serial = l->serial;
 	int timeout_ms = wait_length(l, max_wait_ms);
+	int64_t began_ms = clock_boot_ms();
 	if (l->works_at != NULL && timeout_ms > 0)
-		l->works_at(clock_boot_ms() + timeout_ms, l->works_arg);
+		l->works_at(began_ms + timeout_ms, l->works_arg);
 	int got = l->epoll_fd >= 0 ? epoll_wait(l->epoll_fd, ready, READY_MAX, timeout_ms)
 				   : poll(NULL, 0, timeout_ms);
 	if (got < 0 && errno != EINTR)
 		return err_set(err, ERR_SYS, errno, "loop: wait");
+	int64_t now_ms = clock_boot_ms();
+	l->waited_ms += now_ms - began_ms;
 	if (l->works_at != NULL)
-		l->works_at(clock_boot_ms(), l->works_arg);
+		l->works_at(now_ms, l->works_arg);
 	run_fds(l, ready, got, serial);
 	run_timers(l);
 	if (l->after_turn != NULL)

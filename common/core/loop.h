@@ -38,6 +38,7 @@ struct loop {
 	/* Before and after each wait: when the loop works next, at the latest. May be NULL. */
 	void (*works_at)(int64_t at_ms, void *arg);
 	void *works_arg;
+	int64_t waited_ms; /* the sum of all waits for descriptors and timers */
 	uint32_t serial;
 	bool stop;
 };

@@ -161,7 +161,9 @@ static void run(struct store *st, const struct keeper_event *ev)
 	int64_t now_ms = clock_boot_ms();
 	enum ha_lock before = keeper_lock(&st->keeper, now_ms);
 	enum keeper_phase was = st->keeper.phase;
-	keeper_step(&st->keeper, ev, now_ms, &plan);
+	struct keeper_event timed = *ev;
+	timed.busy_ms = now_ms - st->g->loop.waited_ms;
+	keeper_step(&st->keeper, &timed, now_ms, &plan);
 	link_set_paused(st->g, unenforced(st));
 	for (unsigned i = 0; i < plan.count; i++) {
 		const struct keeper_action *a = &plan.actions[i];

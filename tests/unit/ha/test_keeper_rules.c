@@ -94,6 +94,29 @@ static void test_renew(void **state)
 	assert_int_equal(keeper_gentle_ms(&f.k), 42000 - 1500 - 5000);
 }
 
+/* The renewal is sent at 12000, and its repeat is due after 300 ms of waiting. */
+static void test_repeat_of_a_busy_worker(void **state)
+{
+	(void)state;
+	static const struct {
+		int64_t busy_ms, due_ms;
+	} rows[] = { { 0, 12300 }, { 250, 12550 }, { 2000, 14300 }, { 3200, 15300 } };
+	for (unsigned i = 0; i < sizeof(rows) / sizeof(*rows); i++) {
+		struct fix f;
+		struct keeper_event tick = { .kind = KEEPER_TICK, .busy_ms = 700 };
+		held(&f);
+		step(&f, 12000, tick);
+		tick.busy_ms += rows[i].busy_ms;
+		step(&f, rows[i].due_ms - 1, tick);
+		assert_null(find(&f, KEEPER_SEND));
+		assert_int_equal(keeper_next_ms(&f.k, rows[i].due_ms - 1), rows[i].due_ms);
+		step(&f, rows[i].due_ms, tick);
+		assert_true(find(&f, KEEPER_SEND)->other);
+		assert_int_equal(
+			keeper_next_ms(&f.k, rows[i].due_ms), rows[i].due_ms + KEEPER_REPEAT_MS);
+	}
+}
+
 struct open_sends {
 	unsigned repeats, usual, open;
 	int64_t ends[KEEPER_OPEN_MAX], last_ms, longest_ms;
@@ -691,6 +714,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_renew),
+		cmocka_unit_test(test_repeat_of_a_busy_worker),
 		cmocka_unit_test(test_repeats),
 		cmocka_unit_test(test_repeated_adoption),
 		cmocka_unit_test(test_unknown_and_lost),

@@ -186,8 +186,10 @@ static void renew(struct keeper *k, struct keeper_plan *plan, bool other, int64_
 	int64_t gap = k->unanswered_since_ms ? min64(keeper_first_gap_ms(k), KEEPER_REPEAT_MS)
 					     : keeper_first_gap_ms(k);
 	int64_t budget = max64(min64(k->ttl_ms / 6, k->retry_timeout_ms), 500);
-	if (other || !k->unanswered_since_ms || !k->resend_at_ms)
+	if (other || !k->unanswered_since_ms || !k->resend_at_ms) {
 		k->resend_at_ms = now_ms + gap;
+		k->resend_busy_ms = k->busy_ms;
+	}
 	if (!other)
 		k->renew_at_ms = now_ms + keeper_renew_interval_ms(k);
 	if (k->open >= KEEPER_OPEN_MAX)
@@ -233,7 +235,7 @@ static void tick(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
 		report(k, plan, k->report_sent_at_ms, k->report_until_ms, now_ms);
 	if (!keeper_may_renew(k, now_ms))
 		return;
-	if (keeper_may_resend(k, now_ms) && now_ms >= k->resend_at_ms)
+	if (keeper_may_resend(k, now_ms) && now_ms >= keeper_resend_due_ms(k))
 		renew(k, plan, true, now_ms);
 	else if (now_ms >= k->renew_at_ms)
 		renew(k, plan, false, now_ms);
@@ -568,6 +570,7 @@ void keeper_step(
 	struct keeper *k, const struct keeper_event *ev, int64_t now_ms, struct keeper_plan *plan)
 {
 	plan->count = 0;
+	k->busy_ms = ev->busy_ms;
 	switch (ev->kind) {
 	case KEEPER_TICK: break;
 	case KEEPER_CONFIG: on_config(k, ev, plan, now_ms); break;

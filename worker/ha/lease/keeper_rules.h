@@ -40,6 +40,7 @@ enum keeper_event_kind {
 
 struct keeper_event {
 	enum keeper_event_kind kind;
+	int64_t busy_ms; /* a clock that runs only while the worker is not waiting for events */
 	/* CONFIG */
 	int64_t ttl_ms, loop_wait_ms, retry_timeout_ms;
 	bool paused, pause_enforce;
@@ -146,6 +147,8 @@ struct keeper {
 	unsigned rewrites_sent, rewrites; /* the latter counts those that the DCS has confirmed */
 	/* renewals */
 	int64_t renew_at_ms, resend_at_ms, unanswered_since_ms;
+	int64_t busy_ms;	 /* from the last event */
+	int64_t resend_busy_ms;	 /* busy_ms at the time when resend_at_ms was set */
 	int64_t regain_until_ms; /* REGAINING: the key is lost if no response comes by then */
 	bool regain_reads;	 /* REGAINING: the DCS is read before the key is recreated */
 	int64_t timeline;	 /* of the last snapshot in which the key was ours */

@@ -113,6 +113,14 @@ bool keeper_may_resend(const struct keeper *k, int64_t now_ms)
 	       (!gentle || now_ms < gentle || k->phase == KEEPER_ADOPTING);
 }
 
+/* Only the time that the worker has spent waiting counts as the DCS's delay. A repeat costs TLS
+ * handshakes, so on a busy machine repeats by the wall clock would leave the worker no time to read
+ * a response. The limit lets a worker that is never idle leave a silent endpoint. */
+int64_t keeper_resend_due_ms(const struct keeper *k)
+{
+	return k->resend_at_ms + min64(k->busy_ms - k->resend_busy_ms, k->ttl_ms / 10);
+}
+
 /* Whether the last lease report must be sent again: it is unanswered, or the supervisor has yet to
  * accept lease 0. The supervisor refuses lease 0 while PostgreSQL may still write. */
 bool keeper_report_open(const struct keeper *k)
@@ -135,7 +143,7 @@ int64_t keeper_next_ms(const struct keeper *k, int64_t now_ms)
 	if (keeper_may_renew(k, now_ms)) {
 		next = min64(next, k->renew_at_ms);
 		if (keeper_may_resend(k, now_ms))
-			next = min64(next, k->resend_at_ms);
+			next = min64(next, keeper_resend_due_ms(k));
 	}
 	return max64(next, now_ms + 1);
 }

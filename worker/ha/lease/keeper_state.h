@@ -20,6 +20,7 @@ int64_t keeper_first_gap_ms(const struct keeper *k);
 uint32_t keeper_policy(const struct keeper *k); /* the fencing policy for the supervisor */
 bool keeper_may_renew(const struct keeper *k, int64_t now_ms);
 bool keeper_may_resend(const struct keeper *k, int64_t now_ms);
+int64_t keeper_resend_due_ms(const struct keeper *k);
 bool keeper_report_open(const struct keeper *k);
 /* Whether a deleted leader key may be created again, if the answer comes before until_ms. */
 bool keeper_may_regain(const struct keeper *k, int64_t now_ms, int64_t until_ms);

@@ -1,0 +1,47 @@
+"""On a busy machine, a new connection to the DCS occupies the worker for longer than the interval between two repeats of a renewal."""
+import os
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+from basics.util import program, wait_until
+from dcs_servers import stores
+from failures.faults import through_proxies
+from members.cluster import Member
+
+pytestmark = pytest.mark.etcd3
+CONNECTIONS = 20
+
+
+class SlowToConnect(Member):
+    def slow_port(self):
+        return self.cluster.store.proxies[self.name].port
+
+    def start(self):
+        with mock.patch.dict(os.environ, LD_PRELOAD=program("tests/integration/tools/slowconnect.so"),
+                             ASAN_OPTIONS=os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0",
+                             SLOW_PORT=str(self.slow_port()), SLOW_LOG=self.dir + "/connections"):
+            super().start()
+
+    def connections(self):
+        """The start and the end of each."""
+        return [tuple(map(float, line.split())) for line in Path(self.dir, "connections").read_text().splitlines()]
+
+
+def test_repeats_leave_the_worker_time_for_responses(make, work):
+    """A worker that opens connections without a pause reads no response in time, and loses the lease although the DCS is back."""
+    c = make(n=1, store=through_proxies(stores.new(work)), member=SlowToConnect, ttl=90, loop_wait=5, retry_timeout=10)
+    n0, = c.members
+    proxy = c.store.proxies[n0.name]
+    since = len(n0.proc.text())
+    proxy.cut("mute")
+    wait_until(lambda: "DCS is not accessible" in n0.proc.text()[since:], 30, "a renewal is overdue")
+    before = len(n0.connections())
+    wait_until(lambda: len(n0.connections()) > before + CONNECTIONS, 30, "the renewal is repeated")
+    opened = n0.connections()[before:]
+    proxy.heal()
+    pauses = [began - ended for (_, ended), (began, _) in zip(opened, opened[1:])]
+    assert sum(pauses) > 0.3, pauses
+    wait_until(lambda: "the DCS responds again" in n0.proc.text()[since:], 30, "the lease is renewed")
+    assert "demoting" not in n0.proc.text()[since:]
