@@ -168,6 +168,10 @@ void etcd_nodes_follow(struct etcd_nodes *en)
 	if (!en->store->fresh)
 		return;
 	read_settings(en);
+	/* On a busy machine, the TLS handshakes would delay a new worker's first renewal. */
+	if (en->store->keeper.phase == KEEPER_ADOPTING &&
+		!store_failing(en->store, clock_boot_ms()))
+		return;
 	ask_due(en, interval_ms - interval_ms / 10);
 	for (unsigned i = 0; i < en->count; i++) {
 		int64_t next_ms = due_ms(&en->rows[i], interval_ms + interval_ms / 10);

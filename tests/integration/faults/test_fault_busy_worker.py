@@ -1,5 +1,7 @@
 """On a busy machine, a new connection to the DCS occupies the worker for longer than the interval between two repeats of a renewal."""
 import os
+import re
+from datetime import datetime
 from pathlib import Path
 from unittest import mock
 
@@ -7,7 +9,7 @@ import pytest
 
 from basics.util import program, wait_until
 from dcs_servers import stores
-from failures.faults import through_proxies
+from failures.faults import kill, through_proxies
 from members.cluster import Member
 
 pytestmark = pytest.mark.etcd3
@@ -29,6 +31,11 @@ class SlowToConnect(Member):
         return [tuple(map(float, line.split())) for line in Path(self.dir, "connections").read_text().splitlines()]
 
 
+class SlowToCheckEtcd(SlowToConnect):
+    def slow_port(self):
+        return self.cluster.store.votes[self.name]
+
+
 def test_repeats_leave_the_worker_time_for_responses(make, work):
     """A worker that opens connections without a pause reads no response in time, and loses the lease although the DCS is back."""
     c = make(n=1, store=through_proxies(stores.new(work)), member=SlowToConnect, ttl=90, loop_wait=5, retry_timeout=10)
@@ -45,3 +52,19 @@ def test_repeats_leave_the_worker_time_for_responses(make, work):
     assert sum(pauses) > 0.3, pauses
     wait_until(lambda: "the DCS responds again" in n0.proc.text()[since:], 30, "the lease is renewed")
     assert "demoting" not in n0.proc.text()[since:]
+
+
+def test_a_new_worker_renews_the_lease_before_it_checks_etcd(make, work):
+    c = make(store=stores.new(work, "votes"), member=SlowToCheckEtcd, ttl=30, retry_timeout=10)
+    leader = c.leader()
+    wait_until(lambda: Path(leader.dir, "connections").exists(), 30, "the first check")
+    since = len(leader.proc.text())
+    kill(leader.helper("worker"))
+
+    def logged_at(text):
+        line = wait_until(lambda: re.search(r"(?m)^(\S+ \S+) INFO: " + text, leader.proc.text()[since:]), 30, text)
+        return datetime.strptime(line[1], "%Y-%m-%d %H:%M:%S,%f").timestamp()
+
+    started = logged_at("supervisor: worker started")
+    checks = wait_until(lambda: [began for began, _ in leader.connections() if began > started], 30, "the new worker's check")
+    assert logged_at("lease (held|uncertain)") <= checks[0]
