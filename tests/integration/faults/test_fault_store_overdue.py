@@ -29,6 +29,13 @@ def make_renewal_overdue(m):
     return proxy
 
 
+def lone_primary(make, work):
+    """An outage during the last DCS writes of the bootstrap would hold up the HA cycle for retry_timeout."""
+    c = make(n=1, store=through_proxies(stores.new(work)), **TIMINGS)
+    wait_log(c.leader(), "initialized a new cluster")
+    return c
+
+
 def script(m, name, text):
     path = Path(m.dir, name)
     path.write_text("#!/bin/sh\n%s\n" % text)
@@ -60,7 +67,7 @@ class GatedPromotion(Member):
 @pytest.mark.parametrize("returns", [True, False])
 def test_restart(make, work, returns):
     """The primary starts only if the DCS responds before the lease ends."""
-    c = make(n=1, store=through_proxies(stores.new(work)), **TIMINGS)
+    c = lone_primary(make, work)
     n0 = c.leader()
     (launcher,), = n0.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'logical replication launcher'")
     freeze(launcher)  # The shutdown waits for this process.
@@ -114,7 +121,7 @@ def test_promotion_is_tried_again(make, work):
 
 
 def test_start_after_a_crash(make, work):
-    c = make(n=1, store=through_proxies(stores.new(work)), **TIMINGS)
+    c = lone_primary(make, work)
     n0 = c.leader()
     n0.sql("INSERT INTO probe VALUES (1, 'acknowledged')")
     proxy, since = make_renewal_overdue(n0), len(n0.proc.text())
