@@ -1,4 +1,5 @@
 """A renewal of the leader lease is overdue, but the lease is valid, when PostgreSQL is about to become a primary."""
+import json
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -130,3 +131,17 @@ def test_start_after_a_crash(make, work):
     assert "kind=primary" not in n0.proc.text()[since:]
     proxy.heal()
     assert c.wait_leader(30) is n0 and n0.sql("SELECT v FROM probe") == [(1,)]
+
+
+def test_a_crash_is_reported_while_the_dcs_is_unreachable(make, work):
+    c = lone_primary(make, work)
+    n0 = c.leader()
+    proxy, since = c.store.proxies[n0.name], len(n0.proc.text())
+    n0.sql("INSERT INTO probe VALUES (1, 'acknowledged')")
+    proxy.cut("refuse")
+    wait_log(n0, "DCS is not accessible", since)
+    kill(n0.postmaster())
+    wait_log(n0, "state running -> crashed", since)
+    assert json.loads(n0.status("/primary")[1])["state"] == "crashed"
+    proxy.heal()
+    assert c.wait_leader(60) is n0 and n0.sql("SELECT v FROM probe") == [(1,)]

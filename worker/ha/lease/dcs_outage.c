@@ -118,10 +118,12 @@ bool rule_dcs_unreachable(struct step *s)
 		return plan_done(s, RULE_J2, "demoted self because %s", why_lease_ends(s));
 	}
 	s->plan->log_level = 0; /* The start of a standby is not logged as an error. */
+	bool down = !s->pg_there && s->v->task == TASK_NONE && s->v->proc != PG_PROC_FENCING &&
+		    !s->paused && !s->stopped;
+	if (down && s->v->state == PG_STATE_RUNNING)
+		plan_add(s, HA_SET_STATE)->set_state.state = PG_STATE_CRASHED;
 	/* An interrupted pg_rewind is detected from the data directory, without the DCS (X42). */
-	if (!s->pg_there && s->v->task == TASK_NONE && s->v->proc != PG_PROC_FENCING &&
-		s->v->files->valid && !s->paused && !s->stopped &&
-		(rule_rewind_interrupted(s) || rule_after_demotion(s)))
+	if (down && s->v->files->valid && (rule_rewind_interrupted(s) || rule_after_demotion(s)))
 		return true;
 	s->plan->log_level = HA_LOG_ERROR;
 	if (s->pg_there && s->v->task == TASK_NONE && s->set->failsafe_mode && !s->primary &&
