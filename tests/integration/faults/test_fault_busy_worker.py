@@ -40,6 +40,7 @@ def test_repeats_leave_the_worker_time_for_responses(make, work):
     """A worker that opens connections without a pause reads no response in time, and loses the lease although the DCS is back."""
     c = make(n=1, store=through_proxies(stores.new(work)), member=SlowToConnect, ttl=90, loop_wait=5, retry_timeout=10)
     n0, = c.members
+    wait_until(lambda: "initialized a new cluster" in n0.proc.text(), 30, "the end of the bootstrap")
     proxy = c.store.proxies[n0.name]
     since = len(n0.proc.text())
     proxy.cut("mute")

@@ -142,6 +142,6 @@ def test_a_crash_is_reported_while_the_dcs_is_unreachable(make, work):
     wait_log(n0, "DCS is not accessible", since)
     kill(n0.postmaster())
     wait_log(n0, "state running -> crashed", since)
-    assert json.loads(n0.status("/primary")[1])["state"] == "crashed"
+    wait_until(lambda: json.loads(n0.status("/primary")[1])["state"] == "crashed", 5, "the REST API has the new state")
     proxy.heal()
     assert c.wait_leader(60) is n0 and n0.sql("SELECT v FROM probe") == [(1,)]
