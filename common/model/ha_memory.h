@@ -72,6 +72,7 @@ struct ha_wal_memory {
 struct ha_race_memory {
 	int64_t backoff_ms;   /* when primary_race_backoff began; 0 = it has not */
 	int64_t wait_ms;      /* since when other members get time to take the leader key (C4) */
+	int64_t unfit_ms;     /* since when failed service checks delay this member (X204) */
 	int64_t sync_version; /* of /sync when the key was requested; -1 = no /sync */
 	/* The version of /failover that is left to other members, and since when (X57). */
 	int64_t left_to_version, left_to_ms;

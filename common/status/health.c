@@ -75,9 +75,15 @@ static const json_t *condition_with(const json_t *member, unsigned flags, enum e
 	return NULL;
 }
 
-/* What the leader lacks too makes a standby no worse than the leader. */
+/* Why a standby could not serve what the leader serves. Software that the leader lacks too makes a
+ * standby no worse than the leader. */
 static const json_t *lack_of_standby(const json_t *member, const json_t *leader)
 {
+	const json_t *failed = condition_with(member, 0, CONDITION_STANDBY_CANNOT_WRITE);
+	if (failed == NULL)
+		failed = condition_with(member, 0, CONDITION_STANDBY_SESSIONS_FAIL);
+	if (failed != NULL)
+		return failed;
 	const json_t *own = condition_with(member, 0, CONDITION_DATABASE_LACKS_SOFTWARE);
 	const json_t *shared = condition_with(leader, 0, CONDITION_DATABASE_LACKS_SOFTWARE);
 	return json_equal(json_object_get(own, "message"), json_object_get(shared, "message"))
@@ -91,7 +97,6 @@ static void correct_obstacles(const json_t *members, const json_t *leader)
 {
 	static const enum entry_id obstacles[] = { CONDITION_CLUSTER_STOPPED,
 		CONDITION_MEMBER_STOPPED, CONDITION_DIVERGED, CONDITION_WATCHDOG_UNUSABLE,
-		CONDITION_STANDBY_CANNOT_WRITE, CONDITION_STANDBY_SESSIONS_FAIL,
 		CONDITION_INELIGIBLE_NOFAILOVER, CONDITION_INELIGIBLE_NOT_SYNCHRONOUS,
 		CONDITION_INELIGIBLE_LAG, CONDITION_INELIGIBLE_TIMELINE,
 		CONDITION_WAITS_FOR_LAST_LEADER, CONDITION_INELIGIBLE, CONDITION_DCS_UNREACHABLE,
@@ -368,14 +373,14 @@ static void add_equals(
 		buf_addf(text, " or one of %u more", equals - 2);
 }
 
-/* The leader race knows nothing of a missing library, so such a standby can still win it. */
+/* A standby that could not serve still wins the leader race if it has the most WAL. */
 static const json_t *unfit_rival(const json_t *members, const json_t *leader)
 {
 	for (size_t i = 0; i < json_array_size(members); i++) {
 		const json_t *m = json_array_get(members, i);
 		if (m != leader && json_path_int(m, "failover_priority") > 0 &&
-			str_eq(json_path_str(m, "failover_obstacle.name"),
-				entry_of(CONDITION_DATABASE_LACKS_SOFTWARE)->name))
+			json_equal(json_object_get(m, "failover_obstacle"),
+				lack_of_standby(m, leader)))
 			return m;
 	}
 	return NULL;
@@ -392,7 +397,8 @@ static json_t *assess_failover(const json_t *status, const json_t *leader, const
 	if (happens && rival != NULL) {
 		buf_adds(&text, "unknown: the leader race could be won by ");
 		add_name(&text, rival);
-		buf_adds(&text, "; see the condition database_lacks_software");
+		buf_adds(&text, "; see the condition ");
+		buf_adds(&text, json_path_str(rival, "failover_obstacle.name"));
 	} else if (happens && unchecked != NULL) {
 		buf_adds(&text, "unknown: the candidate is ");
 		add_name(&text, best);

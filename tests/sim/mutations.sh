@@ -55,6 +55,7 @@ failsafe: the next worker asks nobody beside the map (X74) | worker/ha/failsafe/
 failsafe: nobody empties the map (X71) | worker/ha/failsafe/failsafe.c | plan_add(s, HA_EMPTY_FAILSAFE)->cas.version = s->c->failsafe_version; | (void)s;
 service: a leader that fails its checks stays (X196) | worker/ha/outage/unfit_leader.c | return unfit_may_step_down(s) && s->m->unfit.cause != UNFIT_NONE | return false && s->m->unfit.cause != UNFIT_NONE
 service: a standby need not pass its checks (X196) | worker/ha/outage/unfit_leader.c | m->service == SERVICE_PASSED && | true &&
+service: a standby that fails its checks is not delayed (X204) | worker/ha/election/race.c | s->m->race.unfit_ms + UNFIT_DELAY_MS | s->m->race.unfit_ms
 service: a leader that nobody reaches empties /sync (X197) | worker/ha/sync/sync.c | if (unfit_holds_sync( | if (false && unfit_holds_sync(
 hang: nobody gives way (X90) | worker/ha/outage/hung_primary.c | return v->hung && s->primary | return false && s->primary
 hang: silence is enough (X90) | worker/ha/outage/pulse.c | if (first || at_work(p, l)) { | if (first) { (void)at_work;

@@ -3,7 +3,9 @@
  * 1. Wait while WAL of the old primary still arrives (C1).
  * 2. Check this member: tags, /failsafe, /sync, its own data (rules D).
  * 3. Poll the other members, and yield to one with more WAL or a higher priority (D11).
+ *    race_peers_allow() in eligibility/peers.c compares them.
  * 4. Wait for the last leader if this member lacks its WAL (X81), or after a stop (X202).
+ *    Wait briefly for another standby if this member fails its service checks (X204).
  * 5. Request the leader key (C2). The DCS grants it to one member, which leader/ then promotes.
  *
  * A member that fails a step follows the winner. While /failover holds a request, manual_race.c

@@ -5,6 +5,8 @@
 #include "worker/ha/leader/leader.h"
 #include "worker/ha/replica/replica.h"
 
+#define UNFIT_DELAY_MS 3000 /* longer than another member's poll can take */
+
 /* Whether a running primary may take the free leader key: yes, unless another member was promoted
  * meanwhile. In maintenance mode it only needs the cluster's system identifier (D4). */
 static enum may primary_may(struct step *s)
@@ -175,15 +177,31 @@ static bool not_eligible(struct step *s)
 			   : "following a different leader because i am not the healthiest node");
 }
 
+/* Gives an equally good standby that passes its service checks the time to take the leader key.
+ * This member is only delayed, because it may be the only one that has every commit (X204). */
+static bool fit_standby_awaited(struct step *s)
+{
+	if (s->v->service.fault == SERVICE_FAULT_NONE || s->primary ||
+		str_eq(s->c->failover_candidate, s->v->name))
+		return false;
+	if (s->m->race.unfit_ms == 0)
+		s->m->race.unfit_ms = s->v->now_ms;
+	int64_t until_ms = s->m->race.unfit_ms + UNFIT_DELAY_MS;
+	if (s->v->now_ms >= until_ms)
+		return false;
+	plan_wake(s, until_ms);
+	return plan_done(s, RULE_X204,
+		"delaying the leader race by %d seconds: this member fails its service checks",
+		UNFIT_DELAY_MS / 1000);
+}
+
 bool race_answer(struct step *s, bool yes)
 {
 	if (!yes) {
 		s->m->timeline.waits_for[0] = '\0'; /* Another member comes first. */
 		return not_eligible(s);
 	}
-	if (stopped_leader_awaited(s))
-		return true;
-	if (last_leader_awaited(s))
+	if (stopped_leader_awaited(s) || last_leader_awaited(s) || fit_standby_awaited(s))
 		return true;
 	s->m->leader.race_decided = true;
 	s->m->race.sync_version = s->c->sync_key_exists ? s->c->sync_version : -1;
@@ -194,7 +212,8 @@ bool race_answer(struct step *s, bool yes)
 void race_remember(struct step *s)
 {
 	if (!s->unlocked)
-		s->m->race.backoff_ms = s->m->race.wait_ms = s->m->race.left_to_ms = 0;
+		s->m->race.backoff_ms = s->m->race.wait_ms = s->m->race.unfit_ms =
+			s->m->race.left_to_ms = 0;
 }
 
 bool rule_no_leader(struct step *s)

@@ -1,4 +1,5 @@
-/* Before a switchover stops PostgreSQL, a candidate has to receive WAL and reach the DCS (X50). */
+/* Before a switchover stops PostgreSQL, a candidate has to receive WAL, reach the DCS and pass its
+ * service checks (X50). */
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/switchover/switchover.h"
 
@@ -80,9 +81,12 @@ const char *candidates_lack(struct step *s)
 			(race_peer_obstacles(s, p) & (LEAD_SILENT | LEAD_NOFAILOVER)) != 0 ||
 			!receives_wal(s, p))
 			continue;
-		if (reaches_dcs(s, m))
+		if (s->c->failover_leader[0] != '\0' && m->service == SERVICE_FAILED)
+			lack = "no candidate has passed its service checks";
+		else if (!reaches_dcs(s, m))
+			lack = "no candidate has confirmed the request in the DCS";
+		else
 			return NULL;
-		lack = "no candidate has confirmed the request in the DCS";
 	}
 	return lack;
 }
