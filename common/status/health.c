@@ -161,7 +161,8 @@ static const json_t *limit_of_writes(const json_t *conditions)
  * password is wrong. NULL also for a member that runs no checks. */
 static const char *failure_to_check(const json_t *member)
 {
-	static const char *const checks[] = { "service_checks.session", "service_checks.volumes" };
+	static const char *const checks[] = { "service_checks.session", "service_checks.volumes",
+		"service_checks.statistics" };
 	for (unsigned i = 0; i < ARRAY_LEN(checks); i++) {
 		const json_t *check = json_path(member, checks[i]);
 		const char *reason = json_path_str(check, "reason");

@@ -116,12 +116,12 @@ static void detect_synchronous(struct explain *ex)
 	if (mem->switchover.stream_wait_version != 0 && ex->store->c->failover_present &&
 		mem->switchover.stream_wait_version == ex->store->c->failover_version)
 		condition_holds(&ex->conditions, CONDITION_SWITCHOVER_WAITS, .count = 0);
-	if (settings_sync_mode(set) == SYNC_OFF || set->pause)
+	if (settings_sync_mode(set) == SYNC_OFF)
 		return;
 	if (mem->sync.commit_level_warned)
 		condition_holds(&ex->conditions, CONDITION_COMMITS_NOT_SYNCHRONOUS,
 			.setting = ex->server->probe.facts.synchronous_commit);
-	if (!set->sync_strict && ex->store->c->sync_voter_count == 0)
+	if (!set->pause && !set->sync_strict && ex->store->c->sync_voter_count == 0)
 		condition_holds(&ex->conditions, CONDITION_NO_SYNCHRONOUS_STANDBY, .count = 0);
 }
 

@@ -69,6 +69,7 @@ struct vitals {
 	unsigned settings_serial;
 	int64_t settings_changed_ms;
 	bool runs, error_logged;
+	bool failed;	    /* the last sample ended with an error of PostgreSQL, or a timeout */
 	bool archiver_idle; /* it archived nothing between the last two samples */
 	bool watched;	    /* a condition depends on the sample, so each cycle takes a new one */
 };
@@ -153,6 +154,7 @@ void decision_fields(const struct explain *ex, const char *decision,
 
 /* vitals.c */
 void vitals_follow(struct explain *ex); /* takes a sample if one is due */
+void vitals_report_failure(const struct explain *ex, json_t *service_checks);
 void vitals_ask(struct explain *ex);
 bool explain_delays_replay(const struct server *srv); /* by recovery_min_apply_delay */
 void detect_vitals(struct explain *ex);

@@ -202,6 +202,7 @@ static json_t *member_report(const struct explain *ex)
 	progress_describe(ex->server, out);
 	add_postgres(ex, out);
 	json_object_set_new(out, "service_checks", service_checks_report(ex->server));
+	vitals_report_failure(ex, json_object_get(out, "service_checks"));
 	json_object_set_new(out, "etcd_nodes", etcd_nodes_describe(ex->etcd_nodes));
 	json_object_set_new(out, "pooler", pooler_describe(ex->server->pooler));
 	json_object_set_new(out, "vip", vip_describe(ex->vip));

@@ -31,9 +31,11 @@ static const char query[] =
 	" WHERE backend_type = 'startup' AND (wait_event_type = 'Lock'"
 	" OR wait_event_type LIKE 'Buffer%' OR wait_event LIKE 'RecoveryConflict%')),"
 	"'standby_delay', pg_catalog.current_setting('max_standby_streaming_delay'),"
-	"'read_only', (SELECT pg_catalog.lower(setting) IN ('on', 'true', 'yes', '1')"
-	" FROM files WHERE applied"
-	" AND pg_catalog.lower(name) = 'default_transaction_read_only' LIMIT 1),"
+	"'read_only', COALESCE((SELECT pg_catalog.split_part(s, '=', 2)"
+	" FROM pg_catalog.pg_db_role_setting, pg_catalog.unnest(setconfig) s"
+	" WHERE setrole = 0 AND setdatabase = 0 AND s ~* '^default_transaction_read_only='),"
+	" (SELECT setting FROM files WHERE applied"
+	" AND pg_catalog.lower(name) = 'default_transaction_read_only' LIMIT 1)) ~* '^(on|t|y|1)',"
 	"'archive_rival', " BACKUP_RIVAL_SQL ","
 	"'archive', (SELECT pg_catalog.json_build_object("
 	"'mode', pg_catalog.current_setting('archive_mode'), 'count', archived_count,"
@@ -66,6 +68,7 @@ static json_t *sample_of(
 		log_warning(
 			"could not read the statistics and file errors of PostgreSQL: %s", text);
 	v->error_logged |= f == PGC_STATEMENT;
+	v->failed |= f == PGC_STATEMENT || f == PGC_TIMEOUT;
 	return f == PGC_OK && PQntuples(res) == 1
 		       ? json_read(PQgetvalue(res, 0, 0), (size_t)PQgetlength(res, 0, 0), NULL)
 		       : NULL;
@@ -96,6 +99,7 @@ static void on_activity(
 	json_t *activity = sample_of(&ex->vitals, f, res, text);
 	bool goes_on = activity != NULL && ex->server->pg.major >= COMMIT_MODULE_MAJOR_MIN;
 	ex->vitals.error_logged &= activity == NULL;
+	ex->vitals.failed &= activity == NULL;
 	activity_take(ex, activity);
 	if (!goes_on || pgc_exec(c, module_query, NULL, 0, clock_boot_ms() + QUERY_MS, on_module,
 				ex, NULL) != ERR_OK)
@@ -147,6 +151,16 @@ void vitals_follow(struct explain *ex)
 		       v->asked_ms < ex->server->probe.facts.connected_at_ms;
 	if (now_ms - v->asked_ms >= (closely ? 0 : (INTERVAL_CYCLES - 1) * loop_ms) + loop_ms / 2)
 		vitals_ask(ex);
+}
+
+/* Without a sample the conditions that limit writes cannot be found, so their absence proves
+ * nothing. PostgreSQL's message stays in the log, because it can quote a setting. */
+void vitals_report_failure(const struct explain *ex, json_t *service_checks)
+{
+	if (ex->vitals.failed && json_is_object(service_checks))
+		json_object_set_new(service_checks, "statistics",
+			json_pack("{s:s,s:n,s:s}", "result", "unknown", "age_ms", "reason",
+				"the query for locks and settings has failed or timed out"));
 }
 
 static void detect_archiving(struct explain *ex, const json_t *sample)

@@ -7,6 +7,7 @@ import shutil
 import signal
 
 import psycopg2
+import pytest
 
 from features.pg_upgrade_rig import programs_of
 from members.incidents import BOUND, FastMember, aside, connect, edit_file, frozen, pid_of, power_off, settings, start
@@ -59,6 +60,35 @@ def a_database_that_takes_no_session(c, op):
     op.all_clear()
 
 
+def all_roles_read_only(c, op):
+    n0 = c.members[0]
+    n0.sql("ALTER ROLE ALL SET default_transaction_read_only = t")
+    read_only = op.finds("primary_read_only", n0, "default_transaction_read_only is on", "BEGIN READ WRITE")
+    assert health(op)["writes"]["ok"] is None
+    n0.sql("BEGIN READ WRITE; %s; COMMIT" % read_only.advised("ALTER ROLE ALL RESET default_transaction_read_only"))
+    op.all_clear()
+
+
+def statistics_that_cannot_be_read(c, op):
+    for view in ("pg_stat_archiver", "pg_prepared_xacts"):
+        with contextlib.closing(connect(c.members[0])) as session:
+            session.cursor().execute("BEGIN; ALTER VIEW %s OWNER TO postgres" % view)
+            writes = wait_until(lambda: "the query for locks" in (w := health(op)["writes"])["text"] and w, BOUND, "no claim", 0.5)
+            assert writes["ok"] is None
+        op.all_clear()
+
+
+def asynchronous_commits_in_maintenance_mode(c, op):
+    op.ok("pause", "--wait")
+    op.edit("-p", "synchronous_commit=off")
+    op.finds("commits_not_synchronous", c.members[0], "synchronous_commit is off", "can lose acknowledged commits")
+    assert not health(op)["data_loss"]["synchronous"]
+    op.edit("-p", "synchronous_commit=on")
+    op.gone("commits_not_synchronous")
+    op.ok("resume", "--wait")
+    op.all_clear()
+
+
 def a_slot_that_was_made_by_hand(c, op):
     c.members[0].sql("SELECT pg_create_physical_replication_slot('by_hand')")
     wait_until(lambda: any(e["name"] == "slot_dropped" and "by_hand" in e["message"] for e in op.events()), BOUND, "the event", 0.5)
@@ -95,6 +125,11 @@ def test_each_claim_follows_its_evidence(make):
     for incident in (a_commit_whose_wait_was_cancelled, a_standby_that_cannot_write, a_database_that_takes_no_session,
                      a_slot_that_was_made_by_hand, a_rule_that_was_added_by_hand, checks_that_are_turned_off):
         incident(c, op)
+
+
+@pytest.mark.parametrize("incident", [all_roles_read_only, statistics_that_cannot_be_read, asynchronous_commits_in_maintenance_mode])
+def test_a_claim_is_withdrawn(make, incident):
+    incident(*start(make, 2, synchronous_mode=True))
 
 
 @contextlib.contextmanager
