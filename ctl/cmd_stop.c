@@ -198,6 +198,20 @@ static void refuse_unaware(const struct order *o)
 	}
 }
 
+static void refuse_unstartable(const struct order *o)
+{
+	for (size_t i = 0; i < json_array_size(o->names); i++) {
+		const json_t *obstacle =
+			status_start_obstacle(status_member(o->status, name_at(o, i)));
+		if (obstacle != NULL && !stop_names_member(o->v.config, name_at(o, i)))
+			fail("The command is refused, and nothing was changed: PostgreSQL on %s "
+			     "would not start again: %s\n%s\n"
+			     "To stop PostgreSQL nevertheless, stop the agent",
+				name_at(o, i), member_str(obstacle, "message"),
+				member_str(obstacle, "hint"));
+	}
+}
+
 static void check_standbys_left(const struct order *o)
 {
 	int64_t left = 0, wanted = json_path_int(o->status, "settings.synchronous_node_count");
@@ -261,6 +275,7 @@ void cmd_stop(struct ctl *c, const struct args *a)
 		o.whole ? ", which is the whole cluster" : "");
 	/* A second stop only waits: it must not replace the name of the former leader. */
 	if (!o.whole || stop_of_cluster(o.v.config) == NULL) {
+		refuse_unstartable(&o);
 		if (!args_has(a, "force") && !prompt_confirm(buf_str(&question)))
 			fail("Aborted stop");
 		order_send(&o, stop_value(&o));

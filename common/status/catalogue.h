@@ -33,6 +33,7 @@ enum entry_flag {
 	/* That field can hold the value of a setting without quotes; see withhold.h. */
 	VALUE_IN_REASON = 1u << 7,
 	VALUE_IN_SETTING = 1u << 8,
+	BLOCKS_START = 1u << 9, /* PostgreSQL runs, and would not start again */
 };
 
 struct entry {

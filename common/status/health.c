@@ -75,6 +75,11 @@ static const json_t *condition_with(const json_t *member, unsigned flags, enum e
 	return NULL;
 }
 
+const json_t *status_start_obstacle(const json_t *member)
+{
+	return condition_with(member, BLOCKS_START, ENTRY_NONE);
+}
+
 /* Why a standby could not serve what the leader serves. Software that the leader lacks too makes a
  * standby no worse than the leader. */
 static const json_t *lack_of_standby(const json_t *member, const json_t *leader)

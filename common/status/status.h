@@ -25,6 +25,8 @@ void status_merge_report(json_t *status, const json_t *report);
 void status_mark_unreachable(json_t *status, const char *member, const char *reason);
 /* Sets "health" and "conditions". It may be called again after more reports were merged. */
 void status_assess(json_t *status);
+/* The condition for which the member's PostgreSQL would not start again; borrowed, NULL = none. */
+const json_t *status_start_obstacle(const json_t *member);
 
 json_t *status_member(const json_t *status, const char *name); /* borrowed; NULL = none */
 json_t *status_time(int64_t wall_us);			       /* ISO 8601 in UTC */

@@ -79,8 +79,6 @@ static void read_pending(const json_t *own, struct rolling_member *m)
 
 static void read_status(const json_t *entry, struct rolling_member *m)
 {
-	static const char *const obstacles[] = { "hba_invalid", "settings_file_invalid",
-		"tls_file_unusable", "other_major_installed" };
 	SET_TEXT(m->name, member_str(entry, "name"));
 	SET_TEXT(m->api_url, member_str(entry, "api_url"));
 	SET_TEXT(m->upstream, member_str(entry, "upstream"));
@@ -92,9 +90,7 @@ static void read_status(const json_t *entry, struct rolling_member *m)
 	m->lacks_slot = condition_named(entry, "slot_copy_unusable") != NULL;
 	m->failover_priority = json_path_int(entry, "failover_priority");
 	m->installed = m->reports ? (int32_t)json_path_int(entry, "installed_server_version") : 0;
-	for (size_t i = 0; i < ARRAY_LEN(obstacles) && m->start_obstacle[0] == '\0'; i++)
-		SET_TEXT(m->start_obstacle,
-			member_str(condition_named(entry, obstacles[i]), "message"));
+	SET_TEXT(m->start_obstacle, member_str(status_start_obstacle(entry), "message"));
 	read_tags(json_object_get(entry, "tags"), m);
 }
 

@@ -274,3 +274,20 @@ def test_restart_keeps_a_server_that_the_installed_programs_cannot_start(make):
     os.symlink(usual, n0.dir + "/bin")
     op.gone("other_major_installed")
     assert "No member needs a restart" in op.ok("restart", "it", "--rolling", "--force", "--step-timeout", "5m")
+
+
+def test_stop_keeps_a_server_that_would_not_start_again(make):
+    c, op = start(make, 2)
+    n1 = c.members[1]
+    hba = pathlib.Path(n1.dir, "data/pg_hba.conf")
+    valid = hba.read_text()
+    hba.write_text(valid + "host all all all trsut\n")
+    op.finds("hba_invalid", n1, "trsut", "would not start")
+    configuration = c.store.get("config")
+    for members in ([], ["n1"]):
+        refused = op.run("stop", "it", *members, "--force")
+        assert refused.returncode == 1 and b"PostgreSQL on n1 would not start again: pg_hba.conf" in refused.stderr, refused
+    assert c.store.get("config") == configuration
+    hba.write_text(valid)
+    op.gone("hba_invalid")
+    assert "PostgreSQL is stopped on n1" in op.ok("stop", "it", "n1", "--force")
