@@ -35,7 +35,9 @@ double watch_interval(const struct args *a)
 	if (end == text || *end != '\0')
 		s = duration_parse(text, &ms) ? (double)ms / 1000 : NAN;
 	if (!isfinite(s) || s < 0 || s > INTERVAL_MAX_S)
-		fail_usage("Invalid value for '-w' / '--watch': '%s' is not a valid float.", text);
+		fail_usage(
+			"Invalid value for '-w' / '--watch': '%s' is not a valid float. Write %s.",
+			text, quantity_forms("s"));
 	return s;
 }
 

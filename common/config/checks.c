@@ -119,8 +119,8 @@ CHECK(hang_timeout)
 	if (!json_text(value, text, sizeof(text)) || !quantity_parse(text, "s", &n) ||
 		(n != 0 && (n < LIMIT_HANG_MIN_S || n > LIMIT_HANG_MAX_S)))
 		validate_fail(v, path, value,
-			"Wrong value (allowed: 0 for never, or %d to %d seconds)", LIMIT_HANG_MIN_S,
-			LIMIT_HANG_MAX_S);
+			"Wrong value (allowed: 0 for never, or %d to %d seconds); write %s",
+			LIMIT_HANG_MIN_S, LIMIT_HANG_MAX_S, quantity_forms("s"));
 }
 
 CHECK(fast_failover)

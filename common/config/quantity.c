@@ -76,14 +76,15 @@ bool quantity_parse(const char *text, const char *base_unit, int64_t *out)
 	double bytes = 0;
 	int64_t ms = 0;
 	bool is_size = str_eq(base_unit, "MB") && size_parse(text, &bytes);
-	/* 0 turns a limit off, so a small size is not rounded to it. */
-	if (is_size && bytes > 0 && bytes < MB)
+	bool is_duration = str_eq(base_unit, "s") && duration_parse(text, &ms);
+	/* 0 turns a limit off, so a small value is not rounded to it. */
+	if ((is_size && bytes > 0 && bytes < MB) || (is_duration && ms > 0 && ms < 1000))
 		*out = 1;
 	else if (value_parse_int(text, base_unit, out))
 		return true;
 	else if (is_size)
 		*out = (int64_t)rint(bytes / MB);
-	else if (str_eq(base_unit, "s") && duration_parse(text, &ms))
+	else if (is_duration)
 		*out = (int64_t)rint((double)ms / 1000);
 	else
 		return false;

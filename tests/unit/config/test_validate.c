@@ -224,7 +224,8 @@ static void test_dynamic(void **state)
 		{ "{bootstrap: {dcs: {primary_hang_timeout: 5}}}", "" },
 		{ "{bootstrap: {dcs: {primary_hang_timeout: 4}}}",
 			"bootstrap.dcs.primary_hang_timeout 4 didn't pass validation: Wrong value "
-			"(allowed: 0 for never, or 5 to 86400 seconds)\n" },
+			"(allowed: 0 for never, or 5 to 86400 seconds); write a number of seconds, "
+			"or a duration such as 90s, 30min, 6h, 2d or 1w\n" },
 		{ "{bootstrap: {dcs: {synchronous_mode: Quorum}}}", "" },
 		{ "{bootstrap: {dcs: {synchronous_mode: two}}}",
 			"bootstrap.dcs.synchronous_mode two didn't pass validation: invalid value "

@@ -88,7 +88,8 @@ static void test_quantities(void **state)
 		{ "1..5h", "s", -1 }, { "h", "s", -1 }, { "16MB", "s", -1 },
 		{ "999999999999999w", "s", -1 }, { "16", "MB", 16 }, { "16mb", "MB", 16 },
 		{ "16M", "MB", 16 }, { "1.5 GiB", "MB", 1536 }, { "100kB", "MB", 1 },
-		{ "0kB", "MB", 0 }, { "1h", "MB", -1 }, { "1h", NULL, -1 } };
+		{ "0kB", "MB", 0 }, { "500ms", "s", 1 }, { "0.2 s", "s", 1 }, { "0ms", "s", 0 },
+		{ "1h", "MB", -1 }, { "1h", NULL, -1 } };
 	(void)state;
 	for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
 		int64_t value;
