@@ -52,6 +52,46 @@ def test_a_full_pool_and_a_pause_by_hand(work):
         cluster.stop()
 
 
+def test_a_pause_of_one_database(work):
+    """The agent's own check uses another database, so only the waiting client shows the pause."""
+    cluster = poolers.new_cluster(work, n=1)
+    try:
+        member = poolers.started(cluster).members[0]
+        member.sql("CREATE DATABASE shop")
+        with contextlib.closing(connect((member.run + "/it.n0", member.write_port), "pgbouncer", None, "pgbouncer")) as console, \
+                contextlib.closing(connect(member.write_port, dbname="shop")) as client:
+            ask(console, "PAUSE shop")
+            waiter = aside(ask, client, "SELECT 1")
+            stalled = wait_until(lambda: member.condition("pool_stalled"), BOUND, "the condition", 0.5)
+            assert "role app in database shop" in stalled["message"] and "RESUME" in stalled["hint"] and writes(member)["ok"] is None
+            ask(console, "RESUME shop")
+            waiter.join(BOUND)
+        wait_until(lambda: writes(member)["ok"], BOUND, "the pool serves again", 0.5)
+    finally:
+        cluster.stop()
+
+
+def test_read_ports_on_the_leader_count_against_max_connections(work):
+    """40 connections are shared among three poolers, also while only one exists."""
+    cluster = poolers.new_cluster(work, n=1, section={"limit_connections": True},
+                                  postgresql={"pg_hba": poolers.HBA, "parameters": {"max_connections": 60}})
+    try:
+        member = poolers.started(cluster).members[0]
+
+        def limit(port):
+            with contextlib.closing(connect((member.run + "/it.n0", port), "pgbouncer", None, "pgbouncer")) as console:
+                return next(int(row[1]) for row in ask(console, "SHOW CONFIG") if row[0] == "max_db_connections")
+        for n in range(4):
+            member.sql(f"CREATE DATABASE db{n}")
+        wait_until(lambda: 3 * 5 * (limit(member.write_port) + limit(member.read_port)) <= 40, BOUND, "five databases fit", 0.5)
+        for n in range(4, 6):
+            member.sql(f"CREATE DATABASE db{n}")
+        exhausted = wait_until(lambda: member.condition("pooler_can_exhaust_connections"), BOUND, "the condition", 0.5)
+        assert "they need 62, and it is 60" in exhausted["message"]
+    finally:
+        cluster.stop()
+
+
 @pytest.mark.root
 def test_a_port_that_is_closed_is_found_from_another_member(work):
     with own_network() as network:
