@@ -157,6 +157,21 @@ static void test_observing_counts_the_leases_that_would_have_expired(void **stat
 	assert_int_equal(short_lease_recommended_ms(&x.report), 0);
 }
 
+static void test_observing_allows_for_the_interval_of_each_lease(void **state)
+{
+	(void)state;
+	const struct short_lease none = { .epoch = 0 };
+	begin_as(LEADER);
+	receive(DATAGRAM_ANSWER, B, none, 1000, 1001);
+	receive(DATAGRAM_ANSWER, B, none, 9200, 9201);
+	assert_int_equal(x.report.expiries[OBSERVED_LEASES - 1], 1);
+	begin_as(LEADER);
+	x.pace_lease_ms = 10000;
+	receive(DATAGRAM_ANSWER, B, none, 1000, 1001);
+	receive(DATAGRAM_ANSWER, B, none, 2250, 2251);
+	assert_int_equal(x.report.expiries[0], 0);
+}
+
 static void test_a_datagram_needs_the_secret_of_both_processes(void **state)
 {
 	(void)state;
@@ -196,6 +211,7 @@ int main(void)
 		cmocka_unit_test(test_which_answers_are_grants),
 		cmocka_unit_test(test_a_fenced_leader_asks_for_no_grant),
 		cmocka_unit_test(test_observing_counts_the_leases_that_would_have_expired),
+		cmocka_unit_test(test_observing_allows_for_the_interval_of_each_lease),
 		cmocka_unit_test(test_a_datagram_needs_the_secret_of_both_processes),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

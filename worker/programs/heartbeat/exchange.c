@@ -79,12 +79,15 @@ static int64_t pace_ms(const struct exchange *x)
 	return x->own.epoch != 0 ? x->own.lease_ms : x->pace_lease_ms;
 }
 
-/* Counts the leases that would have expired since the previous answer of any peer. */
+/* Counts the leases that would have expired since the previous answer of any peer. Each lease has
+ * its own interval between requests, and a silence can begin at the end of that interval. */
 static void observe(struct exchange *x, int64_t sent_at_ms, int64_t now_ms)
 {
-	int64_t age_ms = now_ms - x->answered_ms;
-	for (unsigned i = 0; i < OBSERVED_LEASES; i++)
+	int64_t silence_ms = now_ms - x->answered_ms - short_lease_interval_ms(pace_ms(x));
+	for (unsigned i = 0; i < OBSERVED_LEASES; i++) {
+		int64_t age_ms = silence_ms + short_lease_interval_ms(observed_leases_ms[i]);
 		x->report.expiries[i] += age_ms > short_lease_usable_ms(observed_leases_ms[i]);
+	}
 	x->report.observed_ms += sent_at_ms - x->answered_ms;
 }
 
