@@ -3,8 +3,10 @@ import {$, el, show, bytes, duration, clock, leads} from './dom.js';
 
 const SLOTS_SHOWN = 10;
 
+const shortLease = ({fast_failover: f}) => f?.active ? `; fast_failover after ${f.lease_ms} ms, voted by ${f.voters.join(' and ')}` : '';
+
 const lease = (m, {settings}) => Number.isFinite(m.lease_left_ms) &&
-  `${duration(m.lease_left_ms / 1000)} left of ${duration(settings.ttl_ms / 1000)}`;
+  `${duration(m.lease_left_ms / 1000)} left of ${duration(settings.ttl_ms / 1000)}${shortLease(m)}`;
 
 const dcs = ({dcs: d}) => d && (d.reachable === false ? 'does not respond' : Number.isFinite(d.latency_ms) && `responds in ${d.latency_ms} ms`);
 

@@ -177,3 +177,10 @@ def test_web_page(make, page):
         step(c, page)
         assert page.errors() == [], step.__name__
     check_another_site_is_refused(c, page)
+
+
+@pytest.mark.etcd3
+def test_the_lease_names_the_voters_of_fast_failover(make, page):
+    c = make(n=2, ttl=60, fast_failover="10s", synchronous_mode="quorum")
+    page.open(c.leader())
+    page.wait_text("#details", "fast_failover after 10000 ms, voted by n1")
