@@ -17,8 +17,8 @@ def make(work):
     """A cluster whose first member has its data directory on what `mount(path)` makes; it has `close` and is handed out too."""
     undo = []
 
-    def of(mount, n=3):
-        c = Cluster(work, n=n, switchover_on_low_wal_space=False)
+    def of(mount, n=3, **dcs):
+        c = Cluster(work, n=n, switchover_on_low_wal_space=False, **dcs)
         disk = mount(c.members[0].dir + "/data")
         undo.extend((c.stop, disk.close))
         return made(c), disk
@@ -51,6 +51,23 @@ def test_disk_stalled(make):
         w.wait_ack(n0)
     assert w.overlaps() == [] and w.missing_on(n0) == []
     assert [name for name, rows in w.acks.items() if rows] == [n0.name]
+
+
+@pytest.mark.etcd3
+def test_disk_stalled_under_the_short_lease(make):
+    c, disk = make(StallingDisk, n=2, ttl=60, fast_failover="8s", synchronous_mode="quorum")
+    n0 = c.leader()
+    wait_until(lambda: "short lease begins" in n0.proc.text(), 60, "the short lease")
+    postmaster = n0.postmaster()
+    with Writers(c) as w:
+        try:
+            disk.stall()
+            wait_until(lambda: time.monotonic() - w.acks[n0.name][-1][1] > STALL_S, 3 * STALL_S, "no commit for over two short leases", 0.5)
+            assert c.leader() is n0 and n0.proc.text().rfind("short lease begins") > n0.proc.text().rfind("short lease ends")
+        finally:
+            disk.resume()
+        w.wait_ack(n0)
+    assert n0.postmaster() == postmaster and "FENCE" not in n0.proc.text()
 
 
 def grows(m, text):

@@ -63,6 +63,9 @@ def test_three_commands_with_all_options(machines):
     create_application(leader)
     wait_ok(leader)
     assert f"Virtual IP: {VIP} on node1 (eth0)" in leader.ok("pgregentctl", "status")
+    old_pgbouncer = int(re.search(r"PgBouncer 1\.(\d+)", first.ok("pgbouncer", "--version"))[1]) < 21
+    for output in (first.printed() + first.logged(), leader.run("pgregentctl", "doctor").stdout):
+        assert ("cannot serve prepared statements" in output) == old_pgbouncer, output
     assert with_network_capabilities(first, "CapEff") == {"pgregent-vip"}
     assert with_network_capabilities(first, "CapPrm") == {"pgregent", "pgregent-vip"}
 

@@ -102,6 +102,26 @@ static void test_each_obstacle_disarms_and_prevents_arming(void **state)
 	}
 }
 
+static void assert_obstacle(void **state, const char *text)
+{
+	const char *member, *obstacle = arming_obstacle(&scene.f, &member);
+	assert_true(obstacle != NULL && strstr(obstacle, text) != NULL);
+	assert_false(step(0).tells_supervisor);
+	set_up(state);
+}
+
+static void test_operations_and_members_that_suspend_the_lease(void **state)
+{
+	scene.c.restore.phase = RESTORE_PREPARING;
+	assert_obstacle(state, "a restore");
+	scene.c.pg_upgrade.phase = PGU_PREPARING;
+	assert_obstacle(state, "a major upgrade");
+	scene.set.watchdog_mode = WATCHDOG_REQUIRED;
+	assert_obstacle(state, "watchdog.mode");
+	scene.members[2] = (struct member){ .name = "c", .is_patroni = true };
+	assert_obstacle(state, "runs Patroni");
+}
+
 static void test_one_silent_voter_is_replaced_and_two_cause_a_rest(void **state)
 {
 	(void)state;
@@ -194,6 +214,7 @@ int main(void)
 		cmocka_unit_test_setup(
 			test_one_silent_voter_is_replaced_and_two_cause_a_rest, set_up),
 		cmocka_unit_test_setup(test_a_voter_that_has_left_is_not_waited_for, set_up),
+		cmocka_unit_test_setup(test_operations_and_members_that_suspend_the_lease, set_up),
 		cmocka_unit_test_setup(test_only_proof_disarms, set_up),
 		cmocka_unit_test_setup(test_a_new_worker_disarms_after_the_adoption, set_up),
 		cmocka_unit_test_setup(test_which_votes_delete_the_key, set_up),
