@@ -22,6 +22,7 @@ from life.variation import Variation
 from namespaces.machines import CONFIG, PASSWORD, token_in
 from namespaces.own_network import ip, own_network
 from features import commit_module
+from features.one_address import install_authorities
 from features.pg_upgrade_rig import programs_of
 from basics.util import wait_until
 
@@ -127,6 +128,8 @@ class Site:
         self.machines += 1
         host = Host(self.machines, self.base, self.transcript, self.variation.path(), self.mount)
         self.stack.callback(host.power_off)
+        if self.variation.one_address:
+            install_authorities(host)
         return host
 
     def discard(self, host: Host) -> None:
@@ -147,7 +150,7 @@ class Site:
         return words + ["--bin-dir", programs_of(self.major)] + ["--data-dir", MOUNT_POINT] * (self.variation.mount_point and host.number == 3)
 
     def start_node(self, host: Host) -> None:
-        if not host.witness:
+        if not host.witness and not self.variation.one_address:
             host.shell(f"echo '{POOLER_SECTION}' >>{CONFIG}")
         host.start_agent()
         self.nodes.append(host)
@@ -171,7 +174,7 @@ class Site:
         self.stack.callback(self.repository.close)
         self.leader = first = self.new_machine()
         words = ["pgregent", "init", "--no-start", "--bin-dir", self.variation.first_programs(), "--backup", self.repository.option(first)]
-        words += ["--fast-failover", self.variation.fast_failover] * bool(self.variation.fast_failover)
+        words += ["--fast-failover", self.variation.fast_failover] * bool(self.variation.fast_failover) + self.variation.address_options()
         if self.variation.adopted:
             self.start_server_to_adopt(first)
             first.must(*words, "--adopt", "--restart")

@@ -14,6 +14,7 @@ from life.cluster_site import Site
 from life.hosts import Host
 from life.ledger import ABSENT, Violation, difference
 from basics.util import wait_until
+from features.one_address import VIP
 
 PATIENCE, BOUND = 25, 240  # seconds beyond ttl: until the advice of `why` is followed, and until the life fails
 AGENT_RESTARTS_MAX = 3
@@ -220,8 +221,9 @@ class Judge:
     def write(self, databases: list[str]) -> None:
         """To every table of every database, and through every pooler."""
         site = self.site
-        for host, database, port in [(site.leader, d, application.DIRECT) for d in databases] + [(h, DATABASE, POOLER) for h in site.data_nodes()]:
-            with Session(host.address, database, port, "app") as s:
+        poolers = [h.address for h in site.data_nodes()] + [VIP] * site.variation.one_address
+        for address, database, port in [(site.leader.address, d, application.DIRECT) for d in databases] + [(a, DATABASE, POOLER) for a in poolers]:
+            with Session(address, database, port, "app") as s:
                 transact(s, self.ledger, TABLES, site.variation.large_objects)
         if site.step % 2 == 0 or site.upgrade_open:
             # Replay after a rewind begins at a checkpoint, and would write the later changes again.

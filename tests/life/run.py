@@ -50,6 +50,7 @@ def live(seed: int, script: str | None, options: argparse.Namespace) -> Result:
     os.chmod(base, 0o755)
     variation, steps = SCRIPTS[script] if script else (Variation.of(rng), [(step, {}) for step in options.do or [None] * options.steps])
     variation = variation.with_both_options(options.fast_failover) if options.fast_failover else variation
+    variation.one_address = options.vip
     with Site(base, variation, rng, options.ttl, options.verbose) as site:
         result, life = Result(name, "", site.counts), Life(site)
         try:
@@ -120,6 +121,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--must-fail", action="store_true", help="each life has to end with a violation")
     parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="lives at a time")
     parser.add_argument("--ttl", type=int, default=12)
+    parser.add_argument("--vip", action="store_true", help="with the pooler and the virtual IP of init")
     parser.add_argument("--fast-failover", metavar="TIME", help="with that short lease, and with protect_commits")
     parser.add_argument("--dir", default="/dev/shm" if shutil.disk_usage("/dev/shm").free > 8 << 30 else "/tmp")
     parser.add_argument("--keep", action="store_true", help="keep the disks of a failed life, not only its logs")

@@ -353,6 +353,7 @@ class Life:
         site.ledger.losses.append(Loss("the loss of all machines", lost, lambda database: site.ledger.heads_between(database, archived, gone), True))
         site.leader = first = site.new_machine()
         words = ["pgregent", "init", "--no-start", "--from-backup", site.repository.option(first), "--from-stanza", stanza]
+        words += site.variation.address_options()
         # A user may not remember the version. The command then has to find its programs, or to name it.
         if site.variation.s3 or not (command := first.type(*words)).ok:
             if not site.variation.s3 and str(major) not in command.output:

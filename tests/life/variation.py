@@ -4,6 +4,7 @@ import random
 from dataclasses import dataclass, fields, replace
 
 from features.backup_rig import fetched
+from features.one_address import VIP
 from features.pg_upgrade_rig import programs_of
 
 
@@ -20,6 +21,7 @@ class Variation:
     s3: bool = False
     oldest_pgbackrest: bool = False
     protect_commits: bool = False
+    one_address: bool = False  # init --pooler --vip, instead of a pooler section in each node's file
     fast_failover: str = ""
     majors: tuple[int, ...] = (15, 17)  # the first version, and those that upgrades go to
 
@@ -35,6 +37,9 @@ class Variation:
     def with_both_options(self, fast_failover: str) -> "Variation":
         """PostgreSQL 13 has no module for protect_commits."""
         return replace(self, fast_failover=fast_failover, protect_commits=self.majors[0] >= 14)
+
+    def address_options(self) -> list[str]:
+        return ["--pooler", "--vip", VIP] if self.one_address else []
 
     def path(self) -> list[str]:
         return [] if self.oldest_pgbackrest else [os.path.dirname(fetched("pgbackrest-newest", "usr/bin/pgbackrest"))]
