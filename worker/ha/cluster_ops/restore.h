@@ -9,9 +9,11 @@ struct restore restore_next_value(
 bool restore_needs_leader(const struct restore *r); /* only the leader may write this value */
 
 bool restore_dir_is_empty(const struct pg_files *f);
-/* These three refer to the last restore that reached the phase "restored". */
+/* Whether this member has the copy of the last restore that reached the phase "restored". */
 bool restore_has_copy(const struct ha_view *v, const struct restore *r);
+/* Whether this member is taking a base backup that began after that restore. */
 bool restore_clones(const struct ha_view *v, const struct restore *r);
+/* Whether this member's data directory is from before or after that restore. */
 enum restore_part restore_data_part(const struct ha_view *v, const struct restore *r);
 
 enum restore_part restore_part_of(const struct ha_view *v);

@@ -16,7 +16,7 @@ enum op_method {
 
 struct op_step {
 	enum op_method method;
-	const char *mode;   /* the argument of the program */
+	const char *mode;   /* the step's name for pgregent-backup or pgregent-pgupgrade */
 	unsigned phases;    /* OP_PHASE bits in which the job may keep running; 0 = all */
 	unsigned tries_max; /* the step fails after this many tries; 0 = no limit */
 	int64_t retry_ms;   /* delay before a retry; 0 = one second */

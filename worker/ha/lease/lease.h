@@ -9,7 +9,10 @@
  *
  * In maintenance mode a primary keeps running without the key. Otherwise the supervisor fences
  * at the end of the lease, so these rules only make the stop earlier and cleaner. The key is
- * released only after PostgreSQL has stopped writing (S2). */
+ * released only after PostgreSQL has stopped writing (S2).
+ *
+ * With fast_failover, arming.c begins and ends the short lease, programs/heartbeat/exchange.c
+ * counts the votes, and revocation.c decides when another member deletes the leader key. */
 #pragma once
 #include "worker/ha/base/base.h"
 

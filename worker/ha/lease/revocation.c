@@ -9,7 +9,8 @@
 #define DELETE_MS      200
 #define EAGER_FOR_MS   10000
 #define LATE_DELETE_MS 2000
-/* A later race may need the quorum vote of the former leader, if that member has returned. */
+/* How long the leader race does not poll the fenced leader. The time is short, because that member
+ * may return, and a later race may need its quorum vote. */
 #define SKIPPED_FOR_MS 2000
 
 static void remember_leader(struct revocation *r, const struct cluster *c, int64_t now_ms)

@@ -315,7 +315,8 @@ static const char *cluster_obstacle(const struct step *s)
 	return NULL;
 }
 
-/* Whether replay has stalled for loop_wait. Diverged members are handled separately (X82). */
+/* Whether this standby should get WAL from its upstream, but has replayed none for loop_wait. It is
+ * false if the stall has a known cause other than missing WAL, such as divergence (X82). */
 static bool waits_for_wal(const struct step *s)
 {
 	const struct ha_repair *r = &s->m->repair;

@@ -243,8 +243,10 @@ static void resume_replay(struct step *s)
 
 static bool follow_as_standby(struct step *s, enum follow_why why, const char *target)
 {
+	/* In a standby cluster, a failover at the remote site can cause divergence (F5). */
 	if (remote_moved_on(s) || left_behind(s))
-		rewind_trigger(s); /* F5 */
+		rewind_trigger(s);
+	/* The last divergence check does not cover this member's present WAL or upstream. */
 	if (cluster_was_promoted(s) || not_compared(s) || replayed_past_the_check(s))
 		rewind_trigger(s);
 	if (rewind_step(s)) /* F6 */
