@@ -132,20 +132,10 @@ def test_a_claim_is_withdrawn(make, incident):
     incident(*start(make, 2, synchronous_mode=True))
 
 
-@contextlib.contextmanager
-def tablespace_without_write_access(c, op, standby):
+def lose_a_tablespace(op, standby):
     """The standby keeps streaming and can be promoted, because nothing is stored in the tablespace."""
-    with contextlib.closing(connect(c.leader(), options="-c allow_in_place_tablespaces=on")) as session:
-        session.cursor().execute("CREATE TABLESPACE far LOCATION ''")
-    directory, = wait_until(lambda: list(pathlib.Path(standby.dir).glob("data/pg_tblspc/*/PG_*")), BOUND, "the tablespace is replayed")
-    for path in (directory, directory.parent):
-        path.chmod(0o500)
-    try:
-        op.finds("standby_cannot_write", standby, "Permission denied", "df -i")
-        yield
-    finally:
-        for path in (directory, directory.parent):
-            path.chmod(0o700)
+    os.symlink(standby.dir + "/unmounted", standby.dir + "/data/pg_tblspc/99999")
+    op.finds("standby_cannot_write", standby, "No such file", "df -i")
 
 
 def test_a_switchover_avoids_a_standby_that_cannot_write(make):
@@ -153,22 +143,22 @@ def test_a_switchover_avoids_a_standby_that_cannot_write(make):
     leader = c.leader()
     unfit, fit = c.others(leader)
     postmaster = leader.postmaster()
-    with tablespace_without_write_access(c, op, unfit):
-        claim = "unknown: the leader race could be won by %s; see the condition standby_cannot_write" % unfit.name
-        wait_until(lambda: health(op)["failover"]["text"] == claim, BOUND, lambda: str(health(op)), 0.5)
-        refused = op.run("switchover", "it", "--candidate", unfit.name, "--force")
-        assert b"Switchover failed" in refused.stdout and b"a volume takes no new file" in refused.stderr, refused
-        assert leader.postmaster() == postmaster and leader.is_primary()
-        assert 'Successfully switched over to "%s"' % fit.name in op.ok("switchover", "it", "--force")
+    lose_a_tablespace(op, unfit)
+    claim = "unknown: the leader race could be won by %s; see the condition standby_cannot_write" % unfit.name
+    wait_until(lambda: health(op)["failover"]["text"] == claim, BOUND, lambda: str(health(op)), 0.5)
+    refused = op.run("switchover", "it", "--candidate", unfit.name, "--force")
+    assert b"Switchover failed" in refused.stdout and b"a volume takes no new file" in refused.stderr, refused
+    assert leader.postmaster() == postmaster and leader.is_primary()
+    assert 'Successfully switched over to "%s"' % fit.name in op.ok("switchover", "it", "--force")
 
 
 def test_the_only_standby_takes_over_although_it_cannot_write(make):
     c, op = start(make, 2)
     n0, n1 = c.members
-    with tablespace_without_write_access(c, op, n1):
-        power_off(n0)
-        assert c.wait_leader(BOUND, but=n0) is n1
-        assert "rule=X204" in n1.proc.text()
+    lose_a_tablespace(op, n1)
+    power_off(n0)
+    assert c.wait_leader(BOUND, but=n0) is n1
+    assert "rule=X204" in n1.proc.text()
 
 
 def test_a_claim_is_unknown_while_its_check_cannot_run(make):
