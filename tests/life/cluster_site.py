@@ -22,7 +22,6 @@ from life.variation import Variation
 from namespaces.machines import CONFIG, PASSWORD, token_in
 from namespaces.own_network import ip, own_network
 from features import commit_module
-from features.one_address import install_authorities
 from features.pg_upgrade_rig import programs_of
 from basics.util import wait_until
 
@@ -128,8 +127,6 @@ class Site:
         self.machines += 1
         host = Host(self.machines, self.base, self.transcript, self.variation.path(), self.mount)
         self.stack.callback(host.power_off)
-        if self.variation.one_address:
-            install_authorities(host)
         return host
 
     def discard(self, host: Host) -> None:
