@@ -201,7 +201,11 @@ bool race_answer(struct step *s, bool yes)
 		s->m->timeline.waits_for[0] = '\0'; /* Another member comes first. */
 		return not_eligible(s);
 	}
-	if (stopped_leader_awaited(s) || last_leader_awaited(s) || fit_standby_awaited(s))
+	if (stopped_leader_awaited(s))
+		return true;
+	if (last_leader_awaited(s))
+		return true;
+	if (fit_standby_awaited(s))
 		return true;
 	s->m->leader.race_decided = true;
 	s->m->race.sync_version = s->c->sync_key_exists ? s->c->sync_version : -1;
