@@ -42,9 +42,9 @@ static void copy_slots(struct step *s)
 	plan_done(s, RULE_A18, "Copying logical slots from the primary");
 }
 
-/* Whether a new leader delays writing /failsafe until it is promoted, as readers expect a primary
- * by then. The delay is one loop_wait at most: if the leader died before the write, members missing
- * from the old list could never lead (D9, V1). */
+/* Whether a new leader delays writing /failsafe until it is promoted. Readers of that key take a
+ * new list to mean that the leader accepts writes. The delay is one loop_wait at most: if the
+ * leader died before the write, members missing from the old list could never lead (D9, V1). */
 static bool map_waits(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -75,7 +75,7 @@ bool finish_cycle(struct step *s)
 		return true;
 	if (leader) {
 		failsafe_deactivate(s);
-		/* Write no /status during a bootstrap: it marks the cluster as complete (X40). */
+		/* A bootstrap counts as complete once /status exists, so that key waits (X40). */
 		bool leads =
 			s->pg_there && !s->m->bootstrap.running && s->plan->verdict != VERDICT_DROP;
 		/* A promotion task writes /status too, and two writes would conflict (X80). */

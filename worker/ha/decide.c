@@ -167,8 +167,8 @@ static void remember_cluster(struct step *s)
 	const struct cluster *c = s->c;
 	if (s->has_lock)
 		m->leader.held_ms = s->v->now_ms;
-	/* A primary or standby leader with the key counts as the race winner, even if the key came
-	 * from a bootstrap (L4). */
+	/* lock_won allows a promotion under the key (X18). A running primary or standby leader gets
+	 * it even without a leader race, for example after a bootstrap (L4). */
 	if (s->v->lock == LOCK_NONE || s->v->lock == LOCK_LOST)
 		m->leader.lock_won = false;
 	else if (s->has_lock &&

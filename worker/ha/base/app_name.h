@@ -4,7 +4,7 @@
 #include <stdint.h>
 
 #define APP_NAME_MAX	   128
-#define APP_NAME_SHOWN_MAX 63 /* pg_stat_activity truncates the escaped name again. */
+#define APP_NAME_SHOWN_MAX 63 /* pg_stat_activity truncates the escaped name to this length. */
 
 /* Copies the first 63 bytes of `member`. A byte that is not printable ASCII becomes \xNN, or '?'
  * before PostgreSQL 16. Returns false if the result does not fit. */

@@ -31,7 +31,7 @@ struct step {
 	bool pg_there;	      /* A postmaster exists. */
 	bool primary;	      /* PostgreSQL is a primary, or may be one. */
 	bool starting;
-	int64_t failsafe_void; /* /failsafe is ignored at this version (X71). */
+	int64_t failsafe_void; /* version of /failsafe that is ignored; 0 = none (X71) */
 	bool history_is_older; /* /history predates this member's data (X84). */
 	enum sync_mode sync;
 	bool sync_active, quorum_active;
@@ -67,7 +67,7 @@ enum ha_stage {
 	STAGE_GIVE_WAY,	      /* /sync was written after a stuck promotion (X95) */
 	STAGE_OP_ACQUIRE,     /* a cluster operation has requested the leader key */
 	STAGE_RESUME_ACQUIRE, /* the former leader has requested the leader key (X203) */
-	STAGE_RESUME_READ,    /* the DCS was read again under that key (X203) */
+	STAGE_RESUME_READ,    /* the DCS was read again after taking the leader key (X203) */
 	STAGE_COUNT,
 };
 

@@ -84,7 +84,7 @@ void step_init(struct step *s, const struct ha_view *v, struct ha_memory *m,
 	} else {
 		assume_failsafe_leader(s);
 	}
-	/* A stop of one member never causes a failover, so it waits while that member leads. */
+	/* pgregentctl stop of one member waits while that member leads, to avoid a failover. */
 	s->stopped =
 		v->set->stopped_cluster || (v->set->stopped_member && !s->has_lock && !s->primary);
 }

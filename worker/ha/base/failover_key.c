@@ -102,7 +102,7 @@ void switchover_remove_late(struct step *s)
 		     m->failover_key.void_since_ms != 0 &&
 		     s->v->now_ms - m->failover_key.void_since_ms < s->set->loop_wait_ms;
 	bool mine = lease_is_usable(s) || str_eq(c->leader, s->v->name);
-	/* A stop for a manual failover cannot serve a switchover: the candidate may lack WAL. */
+	/* A stop begun for a manual failover lacks a switchover's guarantee that no WAL is lost. */
 	bool weaker = m->demote.for_failover && c->failover_leader[0] != '\0';
 	bool for_them = m->demote.mode != DEMOTE_SHUTDOWN && !weaker &&
 			str_eq(c->failover_candidate, m->demote.candidate);

@@ -17,7 +17,8 @@ void iso_time(int64_t wall_us, char out[static 40])
 	INVARIANT(fits);
 }
 
-/* Whether a scheduled time is due or stale. Sets a timer if it comes within one loop_wait. */
+/* Whether a scheduled time is due, or stale: invalid (`bad`), or over 1.5 loop_wait in the past.
+ * Schedules an HA cycle for a time that comes within one loop_wait. */
 enum due schedule_due(struct step *s, const char *what, int64_t at_wall_us, bool bad)
 {
 	if (s->paused)

@@ -1,21 +1,22 @@
-/* Changes of this member's state that several subjects make. Each field has one subject that writes
- * it directly, and all others call these functions. make deps checks that. */
+/* Setters for the fields of struct ha_memory that several folders of worker/ha change. One folder
+ * owns each field and writes it directly. The others must call these functions (make deps). */
 #include "common/core/utf8.h"
 #include "worker/ha/base/base.h"
 
-/* The member may promote under the key that it holds, or may not (X18). */
+/* Sets whether this member may promote under the leader key that it holds (X18). */
 void leader_key_won(struct step *s, bool won)
 {
 	s->m->leader.lock_won = won;
 }
 
-/* The stage after a write of /sync goes on as for a leader that has held the key before. */
+/* Makes stage_sync() treat the leader key as held before this HA cycle, not as just acquired. */
 void leader_key_was_held(struct step *s)
 {
 	s->m->cycle.act_why = ACT_HAD_LOCK;
 }
 
-/* A primary runs under the key, or a cluster operation has taken it without a race (X51). */
+/* Ends the check that releases a newly won leader key if /sync has changed since the leader race.
+ * Call it when a primary runs under the key, or the key was taken without a race (X51). */
 void race_is_over(struct step *s)
 {
 	s->m->leader.race_decided = false;
@@ -32,7 +33,7 @@ void promotion_has_reason(struct step *s, const char *reason)
 	utf8_copy(s->m->timeline.reason, sizeof(s->m->timeline.reason), reason);
 }
 
-/* The leader race has given the reason to a promotion that has not happened yet. */
+/* Keeps the promotion's reason for /history from being cleared as that of an earlier promotion. */
 void promotion_reason_is_unused(struct step *s)
 {
 	s->m->timeline.reason_generation = 0;
@@ -50,7 +51,7 @@ void demotion_forget(struct step *s)
 	s->m->demote.ended_ms = 0;
 }
 
-/* The release of the leader key is not repeated for this long (X48). */
+/* Delays the next attempt to release the leader key by wait_ms (X48). */
 void release_waits(struct step *s, int64_t wait_ms)
 {
 	s->m->demote.release_again_ms = s->v->now_ms + wait_ms;
@@ -97,19 +98,19 @@ void rewind_source_is_ready(struct step *s)
 	s->m->rewind.state = REWIND_CHECKPOINT;
 }
 
-/* A standby that streams has not diverged, however far it replayed after the last check. */
+/* Cancels the second divergence check after a crash: a standby that streams has not diverged. */
 void rewind_check_confirmed(struct step *s)
 {
 	s->m->rewind.checked_before_replay = false;
 }
 
-/* The data may now come from another leader than the remote primary (X84). */
+/* Forgets that the data came from the remote primary, because another member leads now (X84). */
 void remote_origin_forget(struct step *s)
 {
 	s->m->rewind.before_remote.noted = false;
 }
 
-/* A restore or a major upgrade has replaced the data directory. */
+/* Resets the state of a data directory that a restore or a major upgrade has replaced. */
 void old_data_forget(struct step *s)
 {
 	struct ha_memory *m = s->m;

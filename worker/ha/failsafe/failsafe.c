@@ -183,7 +183,7 @@ static void sent_to(struct step *s, const struct member *p)
 	while (i < m->failsafe.sent_count && !str_eq(m->failsafe.sent[i].name, p->name))
 		i++;
 	if (i == LIMIT_MEMBERS)
-		return; /* Not reached: map_written() keeps no more than that. */
+		return; /* The list is full, so this member is not remembered. */
 	memcpy(m->failsafe.sent[i].name, p->name, LIMIT_NAME);
 	memcpy(m->failsafe.sent[i].api_url, p->api_url, LIMIT_URL);
 	m->failsafe.sent[i].sent_ms = s->v->now_ms;
@@ -210,9 +210,9 @@ static void map_written(struct step *s)
 	}
 }
 
-/* Writes /failsafe, or empties it if failsafe_mode is off (E3, X71). After a request to empty it,
- * even an unchanged list is written. That changes the key's version, so the request fails if it
- * reaches the DCS late. */
+/* Writes /failsafe, or empties it if failsafe_mode is off. If the mode is turned on again, a
+ * request to empty the key may still be under way. So the list is then written even if unchanged:
+ * the new version makes that request fail (E3, X71). */
 void failsafe_map_step(struct step *s)
 {
 	struct ha_memory *m = s->m;

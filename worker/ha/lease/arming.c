@@ -1,13 +1,12 @@
-/* See arming.h. Pure. */
 #include "worker/ha/lease/arming.h"
 
 #include "common/core/str.h"
 #include "worker/ha/lease/keeper_state.h"
 
 #define STEADY_MS	3000 /* a member must have answered for this long to become a voter */
-#define REST_LEASES	20   /* without the short lease, after all voters were silent */
+#define REST_LEASES	20   /* lease lengths without arming, after a refusal or silence */
 #define REWRITE_MS	200
-#define LATE_REWRITE_MS 1000 /* once the lease has expired */
+#define LATE_REWRITE_MS 1000 /* replaces REWRITE_MS once the short lease has expired */
 
 static bool operation_runs(const struct short_lease_facts *f)
 {
@@ -79,7 +78,7 @@ static bool is_steady(const struct short_lease_facts *f, uint64_t id, int64_t no
 	return false;
 }
 
-/* The synchronous standbys come first. Returns the number of voters. */
+/* Picks voters from the members that respond steadily, synchronous first. Returns their number. */
 static unsigned choose_voters(
 	const struct short_lease_facts *f, int64_t now_ms, uint64_t out[static SHORT_LEASE_VOTERS])
 {
@@ -104,7 +103,7 @@ static unsigned voter_count(const struct short_lease *lease)
 	return count;
 }
 
-/* The last grant of the voter that has been silent for the longest time, or for the shortest. */
+/* Returns the earliest (`oldest`) or the latest of the times at which each voter last granted. */
 static int64_t granted_ms(const struct arming *a, bool oldest)
 {
 	int64_t at_ms = a->granted_ms[0];
@@ -131,9 +130,11 @@ static int64_t held_version(const struct short_lease_facts *f, int64_t now_ms)
 	return keeper_lock(f->keeper, now_ms) == LOCK_HELD ? f->keeper->key_version : 0;
 }
 
-/* Whether votes can no longer harm this member's primary. That is so if it holds another version of
- * the key. It is also so if the key has changed and the supervisor has no lease: the version of the
- * next lease is a new one. A DCS that was restored may count from a lower version. */
+/* Whether votes for the short lease's epoch can no longer delete a key that this member relies on.
+ * If it holds the leader key, the version must be higher than the epoch. A lower one counts after a
+ * confirmed rewrite, because a restored DCS may count from a lower version. Otherwise the
+ * supervisor must have no lease, and the key must have changed or this worker be new: the next
+ * lease then has a new version. */
 static bool votes_are_void(
 	const struct arming *a, const struct short_lease_facts *f, int64_t now_ms)
 {
@@ -175,7 +176,7 @@ static void arm(struct arming *a, const struct short_lease_facts *f, int64_t now
 	plan->wake_ms = doubt_at_ms(a, true);
 }
 
-/* A voter whose member key is gone, or names another process, is no longer asked. */
+/* Whether a member key still names each voter's heartbeat process. Others get no requests. */
 static bool voters_are_members(const struct short_lease *lease, const struct cluster *c)
 {
 	unsigned found = 0;
@@ -201,7 +202,8 @@ static void rest(struct arming *a, int64_t now_ms)
 	a->rest_until_ms = now_ms + REST_LEASES * a->lease.lease_ms;
 }
 
-/* No voter knows the epoch yet, so this phase can end without the DCS. */
+/* Waits for the supervisor to accept the short lease. No voter knows the epoch yet, so the leader
+ * can disarm without writing the leader key. */
 static void step_fencing(struct arming *a, const struct short_lease_facts *f, int64_t now_ms,
 	struct arming_plan *plan)
 {

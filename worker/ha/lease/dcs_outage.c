@@ -146,7 +146,7 @@ bool stage_failsafe(struct step *s)
 {
 	if (!dcs_fails(s) || !s->primary || s->paused || s->standby || s->v->task == TASK_DEMOTE)
 		return cycle_again(s);
-	/* A round that has timed out counts as refused. */
+	/* A failsafe round that has timed out counts as refused. */
 	if (s->r->outcome == HA_OUT_OK && s->r->failsafe_ok)
 		return failsafe_round_accepted(s);
 	return failsafe_repeat_round(s) || demote_without_dcs(s);

@@ -1,5 +1,5 @@
 /* The lease manager (see keeper_rules.h). A lease starts when its renewal is sent, not when the DCS
- * responds. The key is released only after the supervisor has accepted lease 0 (no lease). */
+ * responds. The key is released only after the supervisor has accepted the end of the lease. */
 #include "worker/ha/lease/keeper_rules.h"
 
 #include <string.h>
@@ -110,8 +110,8 @@ static void new_epoch(struct keeper *k)
 	k->unanswered_since_ms = k->resend_at_ms = k->renew_at_ms = 0;
 }
 
-/* Handles the loss of the key, and reports lease 0 at once because another member may promote. A
- * valid failsafe round prevents that report: the round does not depend on the key. */
+/* Handles the loss of the leader key. Another member may promote, so the supervisor is told at once
+ * that the lease has ended, unless a failsafe round is still valid: a round needs no key. */
 static void lose(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
 {
 	bool told = k->lease_until_ms || k->acked_until_ms;
@@ -174,7 +174,7 @@ static void extend(
 	k->unanswered_since_ms = k->resend_at_ms = 0;
 	k->renew_at_ms = ev->sent_at_ms + keeper_renew_interval_ms(k);
 	if (k->resume_at_ms)
-		take_pause(k); /* The new lease prevents fencing, so stop waiting. */
+		take_pause(k); /* With a lease, maintenance mode can end without fencing. */
 	report(k, plan, ev->sent_at_ms, k->lease_until_ms, now_ms);
 }
 
@@ -219,7 +219,7 @@ static void tick(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
 		if (k->phase == KEEPER_RELEASING || k->phase == KEEPER_ACQUIRING)
 			k->phase = KEEPER_IDLE;
 		else if (k->phase == KEEPER_ZEROING)
-			k->phase = KEEPER_IDLE; /* Lease 0 was not accepted: let the key expire. */
+			k->phase = KEEPER_IDLE; /* No release was sent: let the key expire. */
 		if (k->phase == KEEPER_IDLE)
 			new_epoch(k);
 		done(k, plan, HA_OUT_UNKNOWN);
@@ -285,7 +285,7 @@ static void on_snapshot_while_holding(struct keeper *k, const struct keeper_even
 		 * release must name it, or it could delete a later key (S2). */
 		k->key_version = ev->leader_version;
 	else if (ev->session_is_mine && k->rewrites_sent)
-		/* A rewrite may have succeeded without a response. */
+		/* A KEEPER_OP_REWRITE without a response may have given the key a new revision. */
 		k->key_version = max64(k->key_version, ev->leader_version);
 }
 
@@ -359,7 +359,8 @@ static void on_command(
 	}
 	if (ev->kind == KEEPER_RELEASE && k->phase == KEEPER_ADOPTING && !k->ttl_seq &&
 		k->refused_version != 0 && k->adopt_version == k->refused_version) {
-		/* The DCS refused this release before: only the owner may delete. Adopt first. */
+		/* The DCS refused this release before: only the session that holds the key may
+		 * delete it. So move the key to this worker's session first. */
 		refuse(plan, KEEPER_OP_RELEASE);
 		renew(k, plan, false, now_ms);
 		return;
@@ -454,8 +455,9 @@ static void rewrite(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
 		now_ms + KEEPER_REPEAT_BUDGET_MS);
 }
 
-/* The renewals that are outstanding may report the previous revision, so they are dropped. A failed
- * rewrite changes nothing: the next renewal or snapshot shows who has the key. */
+/* Handles the response to a rewrite of the leader key. After a success, outstanding renewals are
+ * ignored, because they may report the previous revision. A failure changes nothing: the next
+ * renewal or snapshot shows who has the key. */
 static void on_rewrite_answer(
 	struct keeper *k, const struct keeper_event *ev, struct keeper_plan *plan, int64_t now_ms)
 {
@@ -522,7 +524,7 @@ static void on_ack(
 		add(plan, KEEPER_SET_TTL)->ttl_ms = k->ttl_ms;
 	}
 	if (k->lost && k->report_until_ms == 0)
-		k->lost = false; /* Lease 0 is accepted: PostgreSQL can no longer write. */
+		k->lost = false; /* The supervisor has accepted the end of the lease. */
 	if (k->phase == KEEPER_ZEROING && k->report_until_ms == 0) {
 		if (k->key_version != 0) {
 			k->phase = KEEPER_RELEASING;
@@ -551,7 +553,7 @@ static void on_failsafe(
 	if (keeper_in_failsafe(k))
 		report(k, plan, ev->at_ms, k->failsafe_until_ms, now_ms);
 	else
-		k->failsafe_until_ms = 0; /* the lease itself reaches further */
+		k->failsafe_until_ms = 0; /* The DCS lease lasts at least as long as the round. */
 }
 
 static void on_supervisor(

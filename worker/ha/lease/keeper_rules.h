@@ -1,7 +1,7 @@
 /* The lease manager ("keeper") decides when the leader key is renewed, released, or adopted (moved
- * from a previous worker's lease to this one's). It reports each lease to the supervisor; "lease 0"
- * reports that there is none. A "recovery report" tells the supervisor that PostgreSQL is a
- * standby, which needs no lease. This code does no I/O and reads no clock, so tests/sim can run it.
+ * from a previous worker's lease to this one's). It reports each lease to the supervisor, and its
+ * end as lease_until_ms = 0. A "recovery report" tells the supervisor that PostgreSQL is a standby,
+ * which needs no lease. This code does no I/O and reads no clock, so tests/sim can run it.
  * worker/store/keeper.c carries out its actions in order. */
 #pragma once
 #include <stdbool.h>
@@ -16,17 +16,17 @@ enum keeper_op {
 	KEEPER_OP_ACQUIRE, /* create the key with this worker's lease */
 	KEEPER_OP_ADOPT,   /* move the key to this lease by compare-and-swap on .version */
 	KEEPER_OP_TAKE,	   /* after a bootstrap: RENEW if the key is held, else ACQUIRE */
-	KEEPER_OP_REWRITE, /* as ADOPT, of a key that this lease holds already */
+	KEEPER_OP_REWRITE, /* write the held key again if at .version, to get a new revision */
 	KEEPER_OP_RELEASE, /* delete the key if this lease holds it at revision .version */
 };
 
 enum keeper_event_kind {
 	KEEPER_TICK = 0,   /* the time keeper_next_ms() named has come */
-	KEEPER_CONFIG,	   /* timings, pause */
+	KEEPER_CONFIG,	   /* the current ttl, loop_wait, retry_timeout and maintenance mode */
 	KEEPER_VERDICT,	   /* whether the HA cycle at .at_ms wants to keep the key */
 	KEEPER_SNAPSHOT,   /* a current snapshot of the DCS */
-	KEEPER_ACQUIRE,	   /* HA_ACQUIRE */
-	KEEPER_TAKE,	   /* HA_TAKE_LEADER */
+	KEEPER_ACQUIRE,	   /* HA_ACQUIRE: create the key, or adopt it if .leader_version is set */
+	KEEPER_TAKE,	   /* HA_TAKE_LEADER: take the key after a bootstrap */
 	KEEPER_RELEASE,	   /* HA_RELEASE; PostgreSQL can no longer write */
 	KEEPER_ANSWER,	   /* outcome of a KEEPER_SEND */
 	KEEPER_ACK,	   /* the supervisor's answer to a KEEPER_REPORT */
@@ -58,7 +58,7 @@ struct keeper_event {
 	int64_t deadline_ms;
 	/* ANSWER */
 	enum keeper_op op;
-	uint32_t epoch; /* as in the KEEPER_SEND */
+	uint32_t epoch; /* copied from the KEEPER_SEND action that is answered */
 	enum ha_outcome outcome;
 	int64_t sent_at_ms, lease_ttl_ms, version;
 	bool lease_gone;
@@ -111,7 +111,7 @@ enum keeper_phase {
 	KEEPER_ADOPTING,
 	KEEPER_ACQUIRING,
 	KEEPER_HOLDING,	  /* the key was ours at the last check */
-	KEEPER_ZEROING,	  /* before a release: the supervisor has yet to accept lease 0 */
+	KEEPER_ZEROING,	  /* a release waits for the supervisor to accept the lease's end */
 	KEEPER_RELEASING, /* the release has been sent to the DCS */
 	KEEPER_REGAINING, /* the key vanished before its lease ended, and is being recreated */
 };
@@ -122,13 +122,13 @@ struct keeper {
 	int64_t ttl_ms, loop_wait_ms, retry_timeout_ms;
 	bool paused, pause_enforce, supervisor_silent;
 	/* When maintenance mode ends, fencing resumes after a recovery report, or at this time. */
-	int64_t resume_at_ms; /* 0 = nothing waits */
+	int64_t resume_at_ms; /* 0 = no change of the mode is pending */
 	bool next_paused, next_pause_enforce;
 	bool lost; /* the key is lost, and the supervisor has not confirmed the lease's end */
 	enum ha_verdict verdict;
 	int64_t verdict_at_ms;
 	uint32_t epoch;	     /* responses to requests of an earlier epoch are ignored */
-	int64_t key_version; /* revision of the key when it became ours */
+	int64_t key_version; /* revision of this worker's last write of the key; 0 = unknown */
 	int64_t adopt_version;
 	int64_t given_up_version; /* a release of this revision may still arrive; 0 = none */
 	int64_t refused_version;  /* the DCS refused to delete this revision; 0 = none */
@@ -142,16 +142,16 @@ struct keeper {
 	uint32_t report_policy;
 	int64_t store_ttl_ms; /* the ttl last passed to the DCS; 0 = none */
 	uint64_t ttl_seq; /* the DCS gets a shorter ttl once this report is accepted; 0 = none */
-	bool supervisor_has_none; /* it has accepted lease 0, and no report was sent since */
-	bool armed; /* other members may delete the key, and then the leader race decides */
-	unsigned rewrites_sent, rewrites; /* the latter counts those that the DCS has confirmed */
+	bool supervisor_has_none; /* the supervisor accepted the last report, which had no lease */
+	bool armed; /* a short lease is in effect, so a deleted key is not recreated */
+	unsigned rewrites_sent, rewrites; /* rewrites sent so far; that count at the last success */
 	/* renewals */
 	int64_t renew_at_ms, resend_at_ms, unanswered_since_ms;
-	int64_t busy_ms;	 /* from the last event */
+	int64_t busy_ms;	 /* keeper_event.busy_ms of the last event */
 	int64_t resend_busy_ms;	 /* busy_ms at the time when resend_at_ms was set */
 	int64_t regain_until_ms; /* REGAINING: the key is lost if no response comes by then */
 	bool regain_reads;	 /* REGAINING: the DCS is read before the key is recreated */
-	int64_t timeline;	 /* of the last snapshot in which the key was ours */
+	int64_t timeline;	 /* highest timeline ID in the DCS when the key was last ours */
 	unsigned open;
 	/* the acquire, adoption or release whose result is outstanding */
 	enum keeper_op pending;

@@ -113,16 +113,18 @@ bool keeper_may_resend(const struct keeper *k, int64_t now_ms)
 	       (!gentle || now_ms < gentle || k->phase == KEEPER_ADOPTING);
 }
 
-/* Only the time that the worker has spent waiting counts as the DCS's delay. A repeat costs TLS
- * handshakes, so on a busy machine repeats by the wall clock would leave the worker no time to read
- * a response. The limit lets a worker that is never idle leave a silent endpoint. */
+/* When an unanswered renewal is repeated. Time in which the worker was busy postpones the repeat:
+ * each costs TLS handshakes, which could leave a busy worker no time to read a response. The extra
+ * delay is ttl/10 at most, so that a worker that is never idle still tries another DCS endpoint. */
 int64_t keeper_resend_due_ms(const struct keeper *k)
 {
 	return k->resend_at_ms + min64(k->busy_ms - k->resend_busy_ms, k->ttl_ms / 10);
 }
 
-/* Whether the last lease report must be sent again: it is unanswered, or the supervisor has yet to
- * accept lease 0. The supervisor refuses lease 0 while PostgreSQL may still write. */
+/* Whether to send the last lease report to the supervisor again, because it has no response. After
+ * a loss or before a release of the leader key, the report says that the lease has ended. That one
+ * is repeated until accepted, because the supervisor refuses it while PostgreSQL may still
+ * write. */
 bool keeper_report_open(const struct keeper *k)
 {
 	bool zero_wanted = k->phase == KEEPER_ZEROING || k->lost;

@@ -5,7 +5,7 @@
 /* Adoption of the leader key is given up after this many awaited requests in one HA cycle. */
 #define ADOPT_STAGES_MAX 6
 
-/* A failed request ends the HA cycle (J4). keeper_rules.c decides what it means for the lease. */
+/* Ends the HA cycle after a failed DCS request (J4). keeper_rules.c decides about the lease. */
 static bool dcs_error(struct step *s)
 {
 	s->plan->log_level = HA_LOG_ERROR;

@@ -1,11 +1,11 @@
-/* See revocation.h. Pure. */
 #include "worker/ha/lease/revocation.h"
 
 #include <string.h>
 
 #include "common/core/str.h"
 
-/* etcd drops requests during an election, so the deletion is repeated without waiting for one. */
+/* etcd drops requests during its elections, so the leader key's deletion is repeated without
+ * waiting for a response: every DELETE_MS, and after EAGER_FOR_MS every LATE_DELETE_MS. */
 #define DELETE_MS      200
 #define EAGER_FOR_MS   10000
 #define LATE_DELETE_MS 2000

@@ -1,6 +1,6 @@
-/* When a member deletes the key of a leader whose short lease has ended. All voters have voted
- * then, so that leader's PostgreSQL is dead. The ordinary leader race follows. This code does no
- * I/O and reads no clock. */
+/* Decides when a member deletes the leader key under fast_failover: after all voters have voted
+ * that the leader's short lease has ended, so that its PostgreSQL is fenced. The ordinary leader
+ * race follows. This code does no I/O and reads no clock. */
 #pragma once
 #include "worker/ha/lease/arming.h"
 
@@ -10,8 +10,8 @@ struct revocation {
 	char leader[LIMIT_NAME];
 	int64_t version;
 	uint64_t heartbeat_id;
-	int64_t ended_ms; /* when its votes were complete; 0 = they are not */
-	int64_t freed_ms; /* when its key was seen to be gone; 0 = it is there */
+	int64_t ended_ms; /* when all voters had voted that the short lease ended; 0 = not yet */
+	int64_t freed_ms; /* when the leader key was first seen to be gone; 0 = it exists */
 	int64_t delete_at_ms;
 };
 
@@ -19,5 +19,5 @@ struct revocation {
  * INT64_MAX. */
 bool revocation_step(struct revocation *r, const struct short_lease_facts *f, int64_t now_ms,
 	int64_t *out_wake_ms);
-/* The leader that the race need not wait for, or "". */
+/* Returns the leader whose short lease has just ended, or "". The leader race need not poll it. */
 const char *revocation_fenced_leader(const struct revocation *r, int64_t now_ms);
