@@ -95,8 +95,8 @@ bool bootstrap_empty(struct step *s)
 	if (!s->unlocked && !cluster_init_valid(c))
 		return plan_done(s, RULE_K2, "waiting for %sleader '%s' to finish its bootstrap",
 			kind_word(s), s->leader);
-	/* Wait until the leader is promoted. Until then it may lack acknowledged commits. If it
-	 * stepped down, /sync could let this clone be promoted without them (S4, X53). */
+	/* Clone the leader only once it is promoted: until then it may lack acknowledged commits.
+	 * If it stepped down, /sync could let the clone be promoted without them (S4, X53). */
 	const struct member *leader = s->unlocked ? NULL : cluster_leader_peek(c);
 	if (leader != NULL && !s->injected && str_eq(leader->role, "replica"))
 		return plan_done(s, RULE_K2, "waiting for %sleader '%s' to be promoted",
@@ -283,8 +283,9 @@ bool stage_boot_leader(struct step *s)
 	s->m->bootstrap.running = false;
 	s->m->bootstrap.result = TASK_RESULT_NONE;
 	plan_add(s, HA_CLEAR_MARK);
-	/* A failed bootstrap may have left a /sync with another leader. Rewrite it in an immediate
-	 * next cycle, or it bars this member, the only one with data, from leader races (V1). */
+	/* An earlier, failed bootstrap may have left a /sync that names another leader. That would
+	 * bar this member, the only one with data, from leader races. So run the next HA cycle at
+	 * once, which rewrites /sync (V1). */
 	if (s->c->sync_leader[0] != '\0' && !str_eq(s->c->sync_leader, s->v->name))
 		plan_wake(s, s->v->now_ms + 1);
 	if (s->sync != SYNC_OFF && !s->standby)
@@ -308,13 +309,13 @@ void bootstrap_clone_ended(struct step *s, bool succeeded)
 void bootstrap_task_ended(struct step *s, enum ha_task_result result)
 {
 	struct ha_bootstrap_memory *b = &s->m->bootstrap;
-	/* After a demotion the server would start as a standby without an upstream, and wait for
-	 * ever to be promoted (X30, L2). */
+	/* A demotion during a bootstrap fails the bootstrap. Otherwise the server would start as a
+	 * standby without an upstream, and wait for ever to be promoted (X30, L2). */
 	if (s->v->task_ended == TASK_DEMOTE && !b->running)
 		return;
 	if (s->v->task_ended == TASK_DEMOTE || result != TASK_RESULT_TRUE)
 		b->result = TASK_RESULT_FALSE;
-	else /* The clone of a standby leader needs no post_bootstrap. */
+	else /* NONE makes post_bootstrap run next. A standby leader's clone skips it. */
 		b->result =
 			s->v->task_ended == TASK_BOOTSTRAP ? TASK_RESULT_NONE : TASK_RESULT_TRUE;
 }

@@ -15,8 +15,8 @@ bool bootstrap_open(const struct step *s)
 }
 
 /* Whether /initialize vanished during this member's bootstrap. An earlier, failed bootstrap can
- * cause that if its delete arrives late (L1). This does not apply to a standby leader, which writes
- * /initialize before it takes the leader key. */
+ * cause that if its delete arrives late (L1). Always false in a standby cluster, whose leader
+ * writes /initialize before it takes the leader key. */
 bool bootstrap_lost_its_key(const struct step *s)
 {
 	return !s->c->init_present && !s->standby && marked(s->v->files);
@@ -63,7 +63,8 @@ static bool started_again(const struct step *s)
  * /initialize. Roles may be missing, so post_bootstrap, which is repeatable, runs again (X40). */
 bool rule_resume(struct step *s)
 {
-	/* Is this our bootstrap? A standby leader has no leader key yet, only the marker file. */
+	/* The bootstrap is this member's if it holds the leader key. A standby leader takes the key
+	 * only at the end, so in a standby cluster the marker file decides. */
 	bool mine =
 		s->standby ? s->unlocked && s->v->files->valid && s->v->files->mark == PG_MARK_ROLES
 			   : s->has_lock && s->v->lock == LOCK_HELD;
@@ -85,7 +86,7 @@ static bool bootstrap_again(struct step *s, bool resume)
 	s->m->bootstrap.running = true;
 	s->m->bootstrap.init_cancelled = s->m->bootstrap.publish_tried = false;
 	s->m->bootstrap.result = TASK_RESULT_NONE;
-	demotion_forget(s); /* Forget any demotion from the interrupted attempt. */
+	demotion_forget(s);
 	struct ha_action *a =
 		plan_task(s, s->standby ? TASK_BOOTSTRAP_STANDBY_LEADER : TASK_BOOTSTRAP);
 	a->task.bootstrap.resume = resume;

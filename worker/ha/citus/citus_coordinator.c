@@ -217,8 +217,8 @@ static struct citus_step begin(struct citus_coordinator *c, const struct citus_g
 	return step;
 }
 
-/* Begins a transaction for the first group whose primary row needs an update. Groups that ask for a
- * hold come last, because the queries of the other groups are already failing. */
+/* Begins a transaction for the first group whose primary row needs an update. Groups that only ask
+ * to hold queries come last: queries to a group with an outdated row are already failing. */
 static struct citus_step move_primaries(struct citus_coordinator *c, const struct citus_groups *all,
 	const struct settings *set, int64_t now_ms)
 {

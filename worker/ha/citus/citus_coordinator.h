@@ -9,7 +9,7 @@
  *
  * 1. Its leader announces the stop (citus_notice.h), and the coordinator holds the queries.
  * 2. The new primary announces its promotion. The coordinator writes its address and commits.
- * 3. Without that notice the hold ends at its time limit, and the coordinator rolls back.
+ * 3. If neither a notice nor the DCS shows a new primary in time, the coordinator rolls back.
  *
  * Between such transactions the coordinator makes pg_dist_node match the DCS (citus_nodes.h). */
 #pragma once
@@ -30,7 +30,8 @@ struct citus_notice {
 struct citus_group_state {
 	int id;
 	struct citus_notice notice;
-	/* before_demote had no row to lock, so the stop need not wait. None is added meanwhile. */
+	/* before_demote found no row in pg_dist_node to lock, so the group's primary may stop at
+	 * once. No row is added for the group while that notice lasts. */
 	bool unregistered;
 	bool expired; /* the last notice timed out or failed */
 	char failure[CITUS_REASON_BYTES];

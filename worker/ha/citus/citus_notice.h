@@ -25,7 +25,7 @@ struct citus_member {
 
 struct citus_announcer {
 	enum citus_event event; /* the event that matches the member's current state */
-	bool settled;		/* that event need not be sent again */
+	bool settled;		/* `event` need not be sent again */
 	int64_t retry_at_ms;
 };
 

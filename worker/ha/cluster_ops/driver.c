@@ -128,8 +128,8 @@ void op_lead_other_data(struct step *s)
 			.placeholder = strict };
 }
 
-/* Records which operation stopped the primary, so that only that one restarts it. The rules of the
- * other operation may run too, because its DCS key remains after it has finished. */
+/* Records whether the restore or the major upgrade stopped the primary, so that only that operation
+ * restarts it. The rules of both may run, because the DCS key of a finished one remains. */
 void op_keeps_primary_stopped(struct step *s)
 {
 	s->m->leader.stopped_by = s->op->task;
@@ -141,8 +141,8 @@ void op_remember(struct step *s)
 		s->m->leader.stopped_by = TASK_NONE;
 }
 
-/* Also applies in maintenance mode, because no user stopped the server. If the leader key was lost
- * meanwhile, the ordinary rules start a standby for the leader race instead. */
+/* Restarts the primary even in maintenance mode, because the agent stopped it, not a user. If the
+ * leader key was lost meanwhile, the ordinary rules start a standby for the leader race. */
 bool op_resume_primary(struct step *s, enum rule rule)
 {
 	const struct pg_files *f = s->v->files;

@@ -5,7 +5,7 @@
  * 2. The leader stops the primary, and completes the new data.
  * 3. One compare-and-swap by the leader decides for the new data. Before that write an abort
  *    restarts the old primary. After it, every member moves to the new data.
- * 4. The old data stays on disk until the user finishes the operation, or takes it back.
+ * 4. The old data stays on disk until the user finishes the operation, or reverts it.
  *
  * No member directs another. Each derives its next step from the phase and its own files, so every
  * step must be repeatable. These rules come before all rules that start PostgreSQL.

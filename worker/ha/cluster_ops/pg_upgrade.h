@@ -7,9 +7,9 @@ extern const struct op_kind pgu_kind;
 enum pgu_data {
 	PGU_DATA_NONE = 0, /* empty, unfinished or foreign: the ordinary rules apply */
 	PGU_DATA_OLD,
-	PGU_DATA_LINKED, /* the old system, after pg_upgrade --link renamed its pg_control */
+	PGU_DATA_LINKED, /* old data, whose pg_control pg_upgrade --link has renamed */
 	PGU_DATA_NEW,
-	PGU_DATA_EARLIER, /* the member was down during an earlier upgrade; it is cloned */
+	PGU_DATA_EARLIER, /* data that missed an earlier upgrade; a clone replaces it */
 };
 enum pgu_data pgu_data_of(const struct ha_view *v, const struct pg_upgrade *u);
 enum pgu_part pgu_part_of(const struct ha_view *v);

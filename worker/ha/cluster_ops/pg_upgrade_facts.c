@@ -116,7 +116,7 @@ static bool streams(const struct member *m)
 	return str_eq(m->state, "running") && str_eq(m->replication_state, "streaming");
 }
 
-/* Prefers an asynchronous replica: the kept one is stopped, and cannot acknowledge commits. */
+/* Prefers an asynchronous replica: the --keep replica is stopped and acknowledges no commits. */
 const char *pgu_default_keep(const struct cluster *c)
 {
 	const struct member *best = NULL;

@@ -3,9 +3,9 @@
 #include "worker/ha/cluster_ops/driver.h"
 #include "worker/ha/cluster_ops/pg_upgrade.h"
 
-#define MEMBERS_MS 20000 /* for all members to report that they are ready */
-#define REPLAY_MS  30000 /* for a replica to replay what it has received */
-#define PACK_MS	   60000 /* for a replica to reach the leader */
+#define MEMBERS_MS 20000 /* time limit for all members to report that they are ready */
+#define REPLAY_MS  30000 /* time limit for a replica to replay the WAL it has received */
+#define PACK_MS	   60000 /* time limit for a replica to reach the upgraded leader */
 
 static enum pgu_part part_of(const struct step *s, const char *name)
 {
@@ -17,7 +17,7 @@ static enum pgu_part part_of(const struct step *s, const char *name)
 /* ---- until the cluster switches to the new version (X130) ---- */
 
 /* Whether all members are ready. Aborts the upgrade if a member lacks the new binaries, or has not
- * reported MEMBERS_MS after the leader became ready. That allows for a worker's restart. */
+ * reported MEMBERS_MS after the leader became ready, which is time for a worker to restart. */
 static bool members_ready(struct step *s)
 {
 	bool late =
@@ -179,14 +179,15 @@ static bool still_replays(const struct step *s, const struct pg_upgrade *u)
 	       !op_phase_older(s, REPLAY_MS);
 }
 
-/* Whether to try hard links instead of a clone. pgregent-pgupgrade then checks pg_control. */
+/* Whether to try to build this replica's new data directory from hard links to its old files,
+ * instead of a clone. pgregent-pgupgrade makes the final check, from pg_control. */
 static bool may_link(const struct step *s, const struct pg_upgrade *u, enum pgu_data data)
 {
 	return data == PGU_DATA_OLD && u->phase != PGU_FINISHED &&
 	       s->v->files->mark == PG_MARK_NONE && !op_gave_up(s, PGU_STEP_FOLLOW, PACK_MS);
 }
 
-/* Brings this member to the cluster's version, by hard links or a clone, once its primary runs. */
+/* Once the leader runs, brings this member to the cluster's version by hard links or a clone. */
 static bool catch_up(struct step *s, const struct pg_upgrade *u, enum pgu_data data)
 {
 	const struct member *leader = s->unlocked ? NULL : cluster_leader_peek(s->c);

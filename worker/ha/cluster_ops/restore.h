@@ -6,14 +6,17 @@ extern const struct op_kind restore_kind;
 
 struct restore restore_next_value(
 	const struct restore *now, const struct restore_facts *f, const struct ha_action *a);
-bool restore_needs_leader(const struct restore *r); /* only the leader may write this value */
+bool restore_needs_leader(const struct restore *r); /* whether only the leader may write r */
 
 bool restore_dir_is_empty(const struct pg_files *f);
-/* Whether this member has the copy of the last restore that reached the phase "restored". */
+/* Whether this member has a restored copy ready beside its data directory, made by the last restore
+ * that reached the phase "restored" (r->data_id). */
 bool restore_has_copy(const struct ha_view *v, const struct restore *r);
-/* Whether this member is taking a base backup that began after that restore. */
+/* Whether this member is taking a base backup, and no restore has completed since it began. */
 bool restore_clones(const struct ha_view *v, const struct restore *r);
-/* Whether this member's data directory is from before or after that restore. */
+/* Which data this member has, relative to the last restore that reached the phase "restored". OLD:
+ * the restored data is not in place yet. NEW: nothing needs replacing. CLONING: a base backup is
+ * running or needed. NONE: not known yet. */
 enum restore_part restore_data_part(const struct ha_view *v, const struct restore *r);
 
 enum restore_part restore_part_of(const struct ha_view *v);
@@ -23,7 +26,7 @@ bool restore_holds_back(const struct ha_view *v);
 void restore_obstacle(
 	const struct cluster *c, const struct settings *set, char out[static OP_TEXT_BYTES]);
 
-/* All times are wall-clock seconds. */
+/* In seconds. Backups are due at start_s after midnight UTC, plus any multiple of interval_s. */
 struct backup_schedule {
 	int64_t interval_s, full_interval_s, start_s;
 };

@@ -125,7 +125,8 @@ static bool switching(struct step *s, const struct restore *r)
 
 /* ---- after the switch to the restored data (X152, X153) ---- */
 
-/* Takes the key and activates the copy, without a leader race: no other member can lead yet. */
+/* Takes the leader key and moves the restored copy into place. There is no leader race, because no
+ * other member can lead yet. */
 static bool lead(struct step *s)
 {
 	if (op_needs_leader_key(s, RULE_X152, true))
@@ -162,8 +163,9 @@ static enum rule unless_reinit_waits(const struct step *s, enum rule rule)
 	return waits ? RULE_O : rule;
 }
 
-/* Renames the old data directory. If that fails, for example on a mount point, a clone overwrites
- * it. The clone needs pgregentctl reinit, unless the backup repository has all the old commits. */
+/* Renames the old data directory. If that fails, for example on a mount point, a clone of the
+ * leader must overwrite the old data. The clone starts automatically if the backup repository has
+ * all the old commits, and otherwise only after pgregentctl reinit. */
 static bool set_aside(struct step *s, const struct restore *r)
 {
 	const struct restore_facts *f = &s->v->restore;

@@ -14,8 +14,8 @@ int64_t slot_retained_bytes(const struct pg_sql *sql, const struct pg_slot *slot
 	return (int64_t)(end - slot->restart_lsn);
 }
 
-/* Returns the smaller of two sizes: half the budget, and the free space of the WAL volume. A slot
- * that retains 5 GB while 5 GB are free has used half of what it can get. */
+/* Returns the smaller of half of slot_wal_budget and the free space of the WAL volume. The latter
+ * is also a halfway mark: a slot that retains 5 GB while 5 GB are free can only double. */
 int64_t slot_warning_bytes(const struct slot_budget_in *in)
 {
 	int64_t half = in->set->slot_wal_budget_bytes / 2;

@@ -14,8 +14,8 @@ struct slot_place {
 /* What is remembered about a permanent logical slot, even after the slot is lost. */
 struct slot_record {
 	char name[LIMIT_SLOT_NAME];
-	/* Where the consumer last confirmed. LSN 0 = the slot existed only in the cluster from
-	 * whose backup this one was created. */
+	/* The last LSN that the consumer confirmed. LSN 0 = this cluster was created from a backup,
+	 * and the slot existed only in the original cluster. */
 	struct slot_place consumed;
 	struct slot_place missing; /* the last timeline on which the slot was missing, if any */
 };
@@ -24,7 +24,7 @@ struct slot_primary {
 	const struct cluster *c;
 	int64_t timeline;
 	bool history_known;
-	const struct history_row *history; /* the rows of that timeline's history file */
+	const struct history_row *history; /* the rows of the history file of `timeline` */
 	unsigned history_count;
 };
 

@@ -23,7 +23,7 @@ enum slot_state slot_copy_state(
 		return kind == SLOT_FAILOVER ? SLOT_NOT_SYNCED : SLOT_NOT_COPIED;
 	if (copy->invalidated)
 		return SLOT_INVALIDATED;
-	if (copy->synced) /* a synced slot is listed only once it is usable */
+	if (copy->synced) /* synced slots are temporary, and not listed, until usable */
 		return SLOT_READY;
 	if (!copy->logical || copy->failover || kind == SLOT_FAILOVER)
 		return SLOT_LEFT_OVER;

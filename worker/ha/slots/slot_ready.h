@@ -9,7 +9,7 @@
  * the slot is invalidated, or is not meant to survive a change of leader. */
 enum slot_state slot_kind(const struct settings *set, const struct pg_slot *slot);
 
-/* Returns the state of a standby's copy of a slot; copy is NULL if there is none. kind is what the
- * primary reports for the slot. wal_begin is the LSN of the oldest segment in pg_wal, or 0. */
+/* Returns the state of a standby's copy of a slot; copy is NULL if there is none. kind is the
+ * primary's slot_kind(). wal_begin is the LSN of the oldest segment in pg_wal; 0 = not known. */
 enum slot_state slot_copy_state(
 	const struct pg_slot *copy, enum slot_state kind, uint64_t wal_begin);

@@ -8,8 +8,10 @@
  * A standby's copy of a logical slot passes through these states:
  *
  * 1. Missing. The standby copies the slot from the primary, which takes a restart (A18).
- * 2. Copied, but not usable while the primary may still remove catalog rows that it needs.
- * 3. Usable (slot_ready.h). A switchover waits for this state.
+ * 2. Ready, if the standby has the WAL that the copy needs (slot_ready.h). A switchover waits for
+ *    this state.
+ * 3. Safe: the primary can no longer remove catalog rows that the copy needs. A promotion before
+ *    then only logs a warning.
  *
  * A logical slot that would begin after its consumer's position is never created, because the
  * consumer would skip changes without an error (slot_continuity.h). slot_budget.h limits the WAL
@@ -28,7 +30,7 @@ struct slots_in {
 	bool leads;	    /* this node is a primary, a standby leader, or just promoted */
 	const struct cluster *c;
 	const struct settings *set;
-	int32_t server_version; /* 150020 */
+	int32_t server_version; /* server_version_num, for example 150020 */
 	/* Slot LSNs received in failsafe mode. They override lower LSNs from the DCS. */
 	const struct slot_lsn *said;
 	unsigned said_count;

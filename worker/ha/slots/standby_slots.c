@@ -58,9 +58,9 @@ static const struct pg_slot *candidate_slot(
 	return slot != NULL && !slot->invalidated ? slot : NULL;
 }
 
-/* Whether the slot was caught up or has advanced within the last ttl. If not, it leaves the list.
- * The wait is ttl because a primary that is cut off from its standbys and the DCS is fenced by
- * then. So its logical consumers never get changes that the next leader lacks. */
+/* Whether the slot was caught up or has advanced within the last ttl. If not, it is removed from
+ * synchronized_standby_slots. A primary that is cut off from its standbys and the DCS is fenced
+ * within ttl, so its logical consumers never get changes that the next leader lacks. */
 static bool keeps_up(const struct slots_in *in, const struct pg_sql *f, const struct pg_slot *slot,
 	int64_t now_ms, const struct standby_slots_memory *m, struct standby_slot_progress *p)
 {
@@ -74,8 +74,8 @@ static bool keeps_up(const struct slots_in *in, const struct pg_sql *f, const st
 	return now_ms - p->at_ms < in->set->ttl_ms;
 }
 
-/* Whether the slot may be added to the list. A standby that is still catching up may not, because
- * it would delay the logical consumers and could not be promoted. */
+/* Whether the slot may be added to synchronized_standby_slots. A standby that is still catching up
+ * is left out, because it would delay the logical consumers and could not be promoted. */
 static bool may_join(const struct slots_in *in, const struct pg_slot *slot)
 {
 	uint64_t last = in->c->last_lsn;
@@ -127,8 +127,8 @@ void standby_slots_next(const struct slots_in *in, const struct pg_sql *f, const
 			append(out, slot->name);
 	}
 	*m = next;
-	/* In strict mode, replace an empty list by the slots of the standbys in /sync. A logical
-	 * consumer must not get a change that a failover can lose. */
+	/* With synchronous_mode_strict, replace an empty list by the slots of the standbys in
+	 * /sync. A logical consumer must not get a change that a failover can lose. */
 	if (out[0] != '\0' || f->in_recovery || !follows_sync(in) || !in->set->sync_strict)
 		return;
 	for (unsigned i = 0; i < c->sync_voter_count; i++) {

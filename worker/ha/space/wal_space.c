@@ -9,13 +9,13 @@
  * is rounded up, or a single new WAL segment would give a very high rate. */
 #define RATE_WINDOW_MS	 15000
 #define RATE_SPAN_MIN_MS 5000
-/* Free space is critical below CRITICAL_SEGMENTS plus the WAL written in CRITICAL_S seconds. That
- * is enough for a switchover and its checkpoints. LOW_* likewise set the warning level. */
+/* Free space is critical below CRITICAL_SEGMENTS plus the WAL written in CRITICAL_S seconds, enough
+ * for a switchover and its checkpoints. LOW_SEGMENTS and LOW_S give the warning level. */
 #define CRITICAL_SEGMENTS (2 * SPACE_CHECKPOINT_SEGMENTS)
 #define CRITICAL_S	  60
 #define LOW_SEGMENTS	  (2 * CRITICAL_SEGMENTS)
 #define LOW_S		  600
-#define LOW_RESERVE_MAX	  (2048 * SPACE_MB) /* low also means under 10% free, up to this size */
+#define LOW_RESERVE_MAX	  (2048 * SPACE_MB) /* also warn below 10% free, capped at this size */
 #define WARN_AGAIN_MS	  600000
 #define RETRY_MS	  5000	 /* before a second switchover request; doubles each time */
 #define HOLD_OFF_MS	  600000 /* no switchover back to the requesting member for this long */
@@ -197,7 +197,7 @@ static const char *obstacle(const struct step *s, const struct member *candidate
 	return NULL;
 }
 
-/* Writes /failover if space is critical. An ordinary, checked switchover follows (E-M). */
+/* Requests an ordinary switchover through /failover if the free WAL space is critical (X111). */
 void space_request_switchover(struct step *s)
 {
 	struct ha_space_memory *m = &s->m->space;

@@ -27,7 +27,8 @@ static bool nobody_has_led_since(const struct step *s)
 	       (c->sync_leader[0] == '\0' || str_eq(c->sync_leader, s->v->name));
 }
 
-/* Anything unusual is left to the leader race, which has the rules for it. */
+/* Whether this member led before pgregentctl stop, and may start directly as the primary. Special
+ * cases, such as a pending failover or a required watchdog, are left to the leader race. */
 static bool may_resume(const struct step *s)
 {
 	if (!str_eq(s->m->stop.leader, s->v->name) || s->m->stop.resume_tried || s->stopped ||
@@ -39,7 +40,7 @@ static bool may_resume(const struct step *s)
 	return stopped_cleanly_as_primary(s->v->files) && nobody_has_led_since(s);
 }
 
-/* Takes the leader key, and then reads the DCS: another member may have led just before. */
+/* Takes the leader key, then rereads the DCS in case another member led since the last read. */
 bool rule_resume_leader(struct step *s)
 {
 	if (!may_resume(s))
@@ -63,7 +64,8 @@ bool stage_resume_read(struct step *s)
 		return cycle_again(s);
 	if (s->r->outcome != HA_OUT_OK || s->v->lock != LOCK_HELD)
 		return plan_done(s, RULE_X203, "waiting for the leader lease to be confirmed");
-	/* /sync still names standbys, so commits wait until the primary has checked them (S4). */
+	/* /sync still names standbys, so no commit may be acknowledged without them. A placeholder
+	 * in synchronous_standby_names blocks commits until they are checked (S4). */
 	if (s->sync != SYNC_OFF)
 		plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){ .managed = true,
 			.quorum = s->sync == SYNC_QUORUM,

@@ -4,11 +4,12 @@
 #include "worker/ha/postgres/postgres.h"
 #include "worker/ha/requests/requests.h"
 
-#define LAST_WAL_MS	 5000 /* for the leader's last WAL to reach a cascading standby */
+#define LAST_WAL_MS	 5000 /* time limit for the last WAL to reach a cascading standby */
 #define LAST_WAL_LOOK_MS 200
 #define RELEASE_AGAIN_MS 1000
 
-/* A start may come while the former leader still holds the key for its shutdown. */
+/* Whether the cluster has a leader again after pgregentctl start. The former leader counts only if
+ * it reports that it runs and leads, because it may still hold the key for its shutdown. */
 static bool has_leader_again(const struct step *s)
 {
 	const struct member *leader = cluster_leader_peek(s->c);
@@ -38,7 +39,8 @@ void stop_remember(struct step *s)
 	}
 }
 
-/* An interrupted pg_rewind or crash recovery would have to be repeated, so those two finish. */
+/* Cancels the running task, except a demotion, pg_rewind or crash recovery. The last two would have
+ * to be repeated if they were interrupted. */
 static bool end_task(struct step *s)
 {
 	enum ha_task task = s->v->task;
@@ -47,7 +49,8 @@ static bool end_task(struct step *s)
 	return rule_task_running(s);
 }
 
-/* /status has the LSN at which the leader's shutdown checkpoint begins. */
+/* Delays a standby's stop until it has the leader's shutdown checkpoint, for up to LAST_WAL_MS.
+ * last_lsn in /status is where that record begins, so the standby must be past it (X201). */
 static bool awaits_last_wal(struct step *s)
 {
 	if (!s->v->sql->valid || my_position(s) > s->c->last_lsn || s->standby ||
@@ -60,7 +63,7 @@ static bool awaits_last_wal(struct step *s)
 
 static bool stop_postgres(struct step *s)
 {
-	/* The ordinary rules demote such a primary at once, or get it the key back. */
+	/* The ordinary rules demote a primary without the leader key, or reacquire the key. */
 	if (s->primary && !s->has_lock)
 		return false;
 	if (s->set->stopped_cluster && !s->has_lock) {
@@ -94,7 +97,7 @@ static bool release_key(struct step *s)
 
 static bool stay_stopped(struct step *s)
 {
-	/* A start that was cancelled for the stop has not failed (A11). */
+	/* A start that pgregentctl stop has cancelled must not count as a failed start (A11). */
 	start_is_awaited(s, false);
 	crash_recovery_forget(s);
 	plan_on_stop(s);

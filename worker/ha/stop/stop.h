@@ -1,4 +1,4 @@
-/* pgregentctl stop and start. The order is in the dynamic configuration, the state in memory.stop.
+/* pgregentctl stop and start. They set the dynamic configuration. The state is in memory.stop.
  *
  * The whole cluster stops in this order, so that every standby that streams gets all commits:
  *
@@ -10,7 +10,7 @@
  *
  * After the start the other members let the former leader go first (X202). It starts as the
  * primary if the DCS proves that no member has led since (X203). Otherwise an ordinary leader race
- * follows. So no guarantee depends on what is remembered here. */
+ * follows. So no guarantee depends on memory.stop. */
 #pragma once
 #include "worker/ha/base/base.h"
 
