@@ -36,8 +36,9 @@ static bool lacks_timeline(const struct step *s, struct lack *out)
 	return true;
 }
 
-/* Whether this standby streamed until the leader failed, or was started before this worker. Both
- * count as an ordinary failover, where maximum_lag_on_failover limits the loss of WAL. */
+/* Whether this standby has streamed from the last leader, or PostgreSQL is older than this worker,
+ * which then cannot know. Missing WAL then counts as ordinary lag: maximum_lag_on_failover limits
+ * it, and the member does not wait for the last leader. */
 static bool was_there(const struct step *s)
 {
 	const struct ha_timeline *t = &s->m->timeline;
@@ -75,7 +76,8 @@ static void no_longer_waits(struct step *s)
 	s->m->timeline.waits_for[0] = '\0';
 }
 
-/* Whether the upstream may supply the missing WAL: it is on the latest timeline, or unknown. */
+/* Whether the upstream may supply the last leader's WAL: it is on the cluster's latest timeline, or
+ * this worker does not know which upstream is configured. */
 static bool upstream_may_feed(const struct step *s)
 {
 	const struct member *m = cluster_member_peek(s->c, s->v->following);

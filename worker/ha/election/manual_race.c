@@ -14,18 +14,18 @@ static bool health_wanted(const struct step *s)
 	return switchover_needs_votes(s) || gone;
 }
 
-/* Whether `name` is a quorum voter, and not the leader in /sync. If so, the old leader in /failover
- * is polled too: another member has led since, and the quorum may need its vote (V1). */
+/* Whether `name` is a quorum voter in /sync, and not its leader. The old leader in /failover is
+ * polled only in this case: another member has led since, and the vote may be needed (V1). */
 static bool vote_counts(const struct step *s, const char *name)
 {
 	return s->quorum_active && cluster_sync_is_voter(s->c, name) &&
 	       !str_eq_nocase(s->c->sync_leader, name);
 }
 
-/* Whether the request has waited `turns` periods (one ttl each, by default) for a new leader. Even
- * a healthy candidate may never take the key, for example if it cannot reach the DCS. So only the
- * first period is reserved for it. In the second, any standby but the old leader may win, and after
- * that any member (X57, V1, V5). */
+/* Whether the request in /failover has waited `turns` periods (one ttl each, by default) for a new
+ * leader. Even a healthy candidate may never take the key, for example if it cannot reach the DCS.
+ * So only the first period is reserved for it. In the second, any standby but the old leader may
+ * win, and after that any member (X57, V1, V5). */
 static bool left_long_enough(struct step *s, int turns)
 {
 	struct ha_memory *m = s->m;
@@ -85,7 +85,7 @@ static enum may manual_rest(struct step *s, bool candidate_failed)
 	if (!led_last(s))
 		return manual_race(s);
 	if (race_diverged(s))
-		return MAY_NO; /* S9 */
+		return MAY_NO; /* A diverged member never leads (S9). */
 	if (successors_poll(s, POLL_MANUAL_LEADER, candidate_failed))
 		return MAY_AWAIT;
 	return MAY_YES; /* No other member could take over. */
@@ -100,15 +100,16 @@ enum may manual_race_begin(struct step *s)
 	if (str_eq(candidate, s->v->name)) {
 		if (health_wanted(s))
 			return manual_race(s);
-		/* Maintenance mode skips the /sync check of rule D7, so check here (X69, S15). */
+		/* /sync must name the candidate of a switchover. standby_may() checks that too, but
+		 * maintenance mode gets here without it (X69, S15). */
 		if (s->c->failover_leader[0] != '\0' && s->sync_active &&
 			!cluster_sync_matches(s->c, s->v->name))
 			return MAY_NO;
-		/* If this candidate is behind the old leader's final LSN in /status, it may lack
-		 * commits and must win a leader race. (It was named after the stop began.) */
+		/* A switchover candidate that was named after the leader began to stop can be
+		 * behind the final LSN in /status. It may lack commits, so it must win a race. */
 		if (s->c->failover_leader[0] != '\0' && my_position(s) < race_last_position(s))
 			return manual_race(s);
-		return race_diverged(s) && !s->quorum_active ? MAY_NO : MAY_YES; /* S9 */
+		return race_diverged(s) && !s->quorum_active ? MAY_NO : MAY_YES;
 	}
 	const struct member *target = cluster_member_peek(c, candidate);
 	if (s->paused) {
@@ -127,7 +128,7 @@ enum may manual_race_begin(struct step *s)
 	/* Do not wait for a candidate that /sync or /failsafe bars from leading (D7, V5). */
 	bool barred = (c->failover_leader[0] != '\0' && s->sync_active &&
 			      !cluster_sync_matches(c, candidate)) ||
-		      failsafe_excludes(s, candidate); /* X26 */
+		      failsafe_excludes(s, candidate);
 	if (target == NULL || target->api_url[0] == '\0' || barred)
 		return manual_rest(s, true);
 	struct ha_action *a;
@@ -153,7 +154,8 @@ static enum may target_polled(struct step *s)
 			failover_request_name(s), p->name, its, mine);
 		return manual_rest(s, true);
 	}
-	/* A quorum-mode switchover does not wait for a barred (say, diverged) candidate (X26). */
+	/* In quorum mode the candidate of a switchover must win a leader race. Do not wait for it
+	 * if /failsafe, divergence or check_timeline prevents that (X26). */
 	unsigned unable = p != NULL ? race_peer_obstacles(s, p) & LEAD_UNABLE : LEAD_SILENT;
 	if (p != NULL && switchover_needs_votes(s) && race_peer_barred(s, p))
 		unable |= LEAD_NOFAILOVER;
@@ -170,7 +172,8 @@ static enum may target_polled(struct step *s)
 	return manual_rest(s, true);
 }
 
-/* Whether the former leader may lead again. A possible successor first gets two periods. */
+/* Whether this member, the old leader in /failover, may lead again. If another member could take
+ * over, this one first waits two periods of left_long_enough(), then runs a leader race. */
 static enum may leader_polled(struct step *s)
 {
 	if (!successor_exists(s, s->m->poll.exclude_candidate))

@@ -198,7 +198,7 @@ static bool fit_standby_awaited(struct step *s)
 bool race_answer(struct step *s, bool yes)
 {
 	if (!yes) {
-		s->m->timeline.waits_for[0] = '\0'; /* Another member comes first. */
+		s->m->timeline.waits_for[0] = '\0'; /* It no longer waits for the last leader. */
 		return not_eligible(s);
 	}
 	if (stopped_leader_awaited(s))
@@ -277,8 +277,8 @@ bool stage_acquire(struct step *s)
 		return cycle_again(s); /* The key has already been lost again. */
 	s->m->leader.lock_won = true;
 	promotion_attempts_forget(s);
-	/* Write /history before the promotion only if it predates this member's data, as after a
-	 * major upgrade. Otherwise it may record the promotions of other members (X84). */
+	/* If /history is older than this member's data, as after a major upgrade, rewrite it before
+	 * the promotion. Otherwise keep it: it may record other members' promotions (X84). */
 	history_is_due_first(s, s->history_is_older);
 	last_leader_replaced(s);
 	acquired_failover_key(s);

@@ -66,8 +66,8 @@ static bool of_older_version(const struct cluster *c)
 	       c->history[c->history_count - 1].lsn <= u->checkpoint;
 }
 
-/* Whether /history is older than this member's data. That is so after a major upgrade (see above).
- * It is also so if the data came from the remote primary, and no member was promoted since. */
+/* Whether /history is older than this member's data. Either /history dates from before a major
+ * upgrade, or the data came from the remote primary and no member was promoted since. */
 bool history_predates_data(const struct cluster *c, const struct ha_memory *m)
 {
 	if (of_older_version(c))

@@ -34,7 +34,8 @@ bool race_diverged(const struct step *s)
 	uint64_t end = race_timeline_end(s);
 	if (end == 0)
 		end = same_id_switch_point(s);
-	/* rewind.twin is a divergence that /history cannot show: same timeline ID, other WAL. */
+	/* rewind.twin is set if the upstream had other WAL under this member's timeline ID.
+	 * /history cannot show that kind of divergence. */
 	return (end != 0 && my_position(s) > end) || (s->m != NULL && s->m->rewind.twin);
 }
 
@@ -77,8 +78,8 @@ static bool nobody_else_may_lead(const struct step *s)
 }
 
 /* Whether this member won the last leader race, failed before its promotion, and is now the only
- * one allowed to lead. The caller then ignores its lag and timeline. /status still has the previous
- * leader's LSN, and a manual failover may have chosen this member despite its lag (X73, V1). */
+ * one allowed to lead. Its lag and timeline are then ignored. Otherwise a lagging member that a
+ * manual failover chose could never lead: /status still has the old leader's LSN (X73, V1). */
 static bool took_over(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -108,7 +109,10 @@ unsigned race_own_obstacles(const struct step *s)
 		.lsn = my_position(s),
 		.leader_lsn = race_last_position(s),
 		.timeline = my_timeline(s) };
-	unsigned waived = LEAD_NO_VOTERS; /* The last leader may still vote for this member. */
+	/* In quorum mode, a /sync without standbys does not exclude this member. The leader in
+	 * /sync may be running as a standby now and vote for it; race_peers_allow() counts
+	 * votes. */
+	unsigned waived = LEAD_NO_VOTERS;
 	if (took_over(s))
 		waived |= LEAD_LAG | LEAD_TIMELINE;
 	if (!history_applies(s))
@@ -146,7 +150,7 @@ const char *ha_nofailover_reason(const struct ha_view *view, const struct ha_mem
 	if (view->set->tags.nofailover)
 		return "it is set in this member's configuration";
 	struct step s;
-	/* The NULLs are safe: nothing below writes to the memory or to a plan. */
+	/* Memory, result and plan may be NULL, because the checks below work without them. */
 	step_init(&s, view, NULL, NULL, NULL);
 	if (!s.has_lock && pgu_holds_back(view))
 		return "a major upgrade keeps it from serving";

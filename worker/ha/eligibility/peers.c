@@ -18,8 +18,8 @@ static bool past_the_end(const struct step *s, int64_t timeline, uint64_t positi
 }
 
 /* Whether the peer cannot lead because of /failsafe, divergence or check_timeline. Its higher LSN
- * is then ignored. Such a peer does not always report nofailover: pgregent does not in quorum mode,
- * where its vote is needed, and Patroni does not for check_timeline (X26, V1). */
+ * is then ignored. The nofailover tag in its response does not cover these cases: pgregent does not
+ * set it in quorum mode, where the vote is needed, nor Patroni for check_timeline (X26, V1). */
 bool race_peer_barred(const struct step *s, const struct ha_peer *p)
 {
 	if (failsafe_excludes(s, p->name))
@@ -35,9 +35,9 @@ static bool comes_first(struct step *s, const struct ha_peer *p, const char *for
 	int mine = s->set->tags.failover_priority;
 	if (p->position != my_position(s) || mine >= p->failover_priority)
 		return false;
+	/* The peer waits for this member, which led before pgregentctl stop (X202). */
 	if (str_eq(s->m->stop.leader, s->v->name))
-		return false; /* The peer waits for this member, which led before the stop (X202).
-			       */
+		return false;
 	if (former[0] != '\0' && str_eq(former, p->name)) {
 		plan_note(s, HA_LOG_INFO,
 			"Ignoring former leader %s having priority %d higher than this nodes %d "
@@ -54,7 +54,8 @@ static bool comes_first(struct step *s, const struct ha_peer *p, const char *for
 	return true;
 }
 
-/* Counts the quorum vote of a peer that is not ahead. Returns false if it wins by priority. */
+/* Counts the quorum vote of a peer that is not ahead. Returns false if this member must yield to
+ * the peer's higher failover_priority. */
 static bool peer_level(struct step *s, const struct ha_peer *p, const char *former, int *votes)
 {
 	if (comes_first(s, p, former))
@@ -105,9 +106,11 @@ static bool peer_on_ended_timeline(const struct step *s, const struct ha_peer *p
 	return end != 0 ? p->position > end : past_the_end(s, p->timeline, p->position);
 }
 
-/* Whether the peer has a higher LSN. In quorum mode a later timeline also counts as ahead, because
- * it may hold commits of a later leader (X68, S4). Other modes ignore the timeline: every member in
- * /sync has all commits, and two members could end up waiting for each other. */
+/* Whether the peer is ahead of this member: it has a higher LSN or, in quorum mode, a later
+ * timeline, which may hold commits of a later leader (X68, S4).
+ * Other modes compare only LSNs, so that a member with the higher LSN and one with the later
+ * timeline do not wait for each other. With synchronous_mode: on that loses no commit, because
+ * every member in /sync has them all. */
 static bool peer_ahead(struct step *s, const struct ha_peer *p)
 {
 	if (s->quorum_active && p->timeline > my_timeline(s)) {
@@ -168,7 +171,7 @@ bool race_peers_allow(struct step *s, const char *former)
 	return false;
 }
 
-/* Only logs: if a peer took the key during the poll, reports that it had the higher priority. */
+/* For a peer that took the leader key during the poll, logs its higher LSN or priority, if any. */
 void race_tell_who_was_first(struct step *s)
 {
 	for (unsigned i = 0; i < s->peer_count; i++) {

@@ -36,8 +36,8 @@ bool switchover_needs_votes(const struct step *s)
 	return s->quorum_active && s->c->failover_leader[0] != '\0';
 }
 
-/* Whether the leader polls this voter before it stops for a named candidate. The candidate will
- * need votes: without them the cluster has no leader until the request times out (X57, X59). */
+/* Whether p is a quorum voter that the leader polls before a switchover to a named candidate. If
+ * the candidate lacked votes, there would be no leader until the request times out (X57, X59). */
 static bool vote_asked(const struct step *s, const struct member *p)
 {
 	const struct cluster *c = s->c;

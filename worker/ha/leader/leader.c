@@ -191,7 +191,7 @@ static bool promote_now(struct step *s)
 		return release_key_diverged(s);
 	if (detach(s))
 		return true;
-	/* Wait before retrying if the supervisor refused the promotion or did not respond. The
+	/* Wait before retrying a failed promotion, such as one that the supervisor refused. The
 	 * lease needs time to be renewed, and each attempt would run pre_promote again (X47). */
 	int64_t again_ms = s->m->promote.refused_ms + PROMOTE_AGAIN_MS;
 	if (s->m->promote.refused_ms != 0 && s->v->now_ms < again_ms) {
@@ -206,9 +206,9 @@ static bool promote_now(struct step *s)
 	struct ha_action *a = plan_task(s, TASK_PROMOTE);
 	a->task.timeout_ms = s->set->loop_wait_ms;
 	a->task.promote.lsn_limit = race_timeline_end(s);
-	/* Give the new timeline an unused ID, as pg_rewind and standbys confuse timelines that
-	 * share one. PostgreSQL picks the first ID without a history file. So the task creates such
-	 * files for all IDs that are in use, and reserves its own ID in the DCS (X80). */
+	/* The promotion task picks a timeline ID above all known ones and reserves it in /status,
+	 * because pg_rewind and standbys confuse timelines that share an ID. Warn if the ID in
+	 * /status is so high that cluster_known_timeline() ignores it (X80). */
 	if (s->c->status_timeline > cluster_known_timeline(s->c))
 		plan_note(s, HA_LOG_WARNING,
 			"ignoring timeline %lld in /status: it is far higher than all other "
@@ -281,7 +281,7 @@ static bool act_armed(struct step *s, enum act_why why)
 		return plan_done(s, RULE_X10, "not promoting while PostgreSQL does not answer");
 	if (promotion_left_to_others(s) || history_comes_first(s))
 		return true;
-	/* Check for divergence first. Once /sync names this member, no other member may lead. */
+	/* Check for divergence before /sync is rewritten, which can bar all other members. */
 	if (race_diverged(s))
 		return release_key_diverged(s);
 	return sync_prepromote(s) || promote_now(s);
@@ -290,7 +290,8 @@ static bool act_armed(struct step *s, enum act_why why)
 void promotion_ended(struct step *s, enum ha_task_result result)
 {
 	struct ha_promote_memory *p = &s->m->promote;
-	/* FALSE means that pre_promote refused. Any other failure is retried (E4). */
+	/* Only a refusal by pre_promote (TASK_RESULT_FALSE) is final; other failures are
+	 * retried. */
 	p->result = result == TASK_RESULT_FALSE ? TASK_RESULT_FALSE : TASK_RESULT_NONE;
 	p->refused_ms =
 		result == TASK_RESULT_NONE || result == TASK_RESULT_UNABLE ? s->v->now_ms : 0;

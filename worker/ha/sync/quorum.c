@@ -168,9 +168,10 @@ static void sync_update(struct work *w, int numsync, struct qset sync)
 	emit(w, QUORUM_STEP_SYNC, s->numsync, &s->sync);
 }
 
-/* The lowest quorum that protects commits acknowledged under earlier settings (X25). It is the
- * smaller of two safe values. One is the number of lagging voters: every election then includes a
- * member with all commits. The other is the old quorum plus the newly added lagging voters. */
+/* The lowest quorum that protects commits acknowledged under an earlier synchronous_standby_names.
+ * Two values are safe, and the smaller is returned. One is the number of voters that may lack those
+ * commits: every election then includes a member that has them. The other is the old quorum, plus
+ * one for each such voter that is new in /sync (X25). */
 static int votes_for_older(const struct work *w, const struct qset *voters)
 {
 	const struct quorum_state *f = w->found;
@@ -241,7 +242,8 @@ static void phase_leader(struct work *w)
 		w->stop = true; /* give the standbys one HA cycle to reconnect */
 }
 
-/* Phases 3a, 3b: makes /sync and the setting name the same standbys after an interrupted change. */
+/* Phases 3a, 3b: after an interrupted change, makes /sync and synchronous_standby_names name the
+ * same standbys. */
 static void phase_equal(struct work *w)
 {
 	struct quorum_state *s = &w->s;

@@ -17,8 +17,8 @@ struct quorum_state {
 	int quorum;	    /* `quorum` of /sync: votes that a candidate needs besides its own */
 	struct qset voters; /* the standbys that /sync names */
 	int numsync;	    /* how many standbys a commit waits for */
-	struct qset sync;   /* the standbys that the setting names */
-	int confirmed;	    /* how many of those have caught up under the setting */
+	struct qset sync;   /* the standbys in synchronous_standby_names */
+	int confirmed;	    /* how many standbys in `sync` have caught up */
 	/* Counts the streaming standbys as caught up if `confirmed` is 0, as Patroni does. Only
 	 * tests set this. It is unsafe after a promotion, when the standbys may still lack commits:
 	 * one of them could then be elected without votes (X14, S5). */

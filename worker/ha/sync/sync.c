@@ -78,7 +78,8 @@ static void ask_ssn_none(struct step *s, const struct sync_state *st)
 	ask_ssn(s, st, &none, 0, false);
 }
 
-/* Writes /sync with this member as leader. Remembers the value, since the snapshot lags behind. */
+/* Writes /sync with this member as leader. Keeps a copy, because the cluster snapshot shows the
+ * write only later. */
 static enum pass write_sync(struct step *s, const struct sync_state *st, const struct qset *voters,
 	int quorum, enum ha_stage stage)
 {
@@ -116,9 +117,10 @@ static bool is_being_cloned(const struct step *s, const char *name)
 	return m != NULL && str_eq(m->state, pg_state_word(PG_STATE_CREATING_REPLICA));
 }
 
-/* Whether a standby in /sync is being cloned, and so has lost its data. Only strict mode keeps such
- * a standby in /sync. *out_kept gets the standbys that may stay. With a quorum above 0 none may,
- * because the cloned one may have had the only copy of a commit (X62). */
+/* Whether a standby in /sync is being cloned, and so has lost its data. This is checked only in
+ * strict mode without an active standby, where disconnected standbys stay in /sync. *out_kept gets
+ * the standbys that may stay. If the quorum in /sync is above 0, none may: the one being cloned may
+ * have been the only standby with some commit (X62). */
 static bool voters_lost_data(
 	const struct step *s, const struct sync_state *st, struct qset *out_kept)
 {
@@ -170,9 +172,10 @@ static bool impostor_acknowledges(const struct sync_state *st)
 	return st->leader == st->me && !qset_empty(&counted);
 }
 
-/* Empties /sync, then removes from the setting a member's name that another client is using. That
- * client may have acknowledged commits that no real standby has. The real standbys return to /sync
- * after they have caught up again (X92, S4, S5). */
+/* Handles a replication client that uses the name of a synchronous standby, and may have
+ * acknowledged commits that no real standby has. First removes all standbys from /sync. The next
+ * call removes that name from synchronous_standby_names. The real standbys return to /sync after
+ * they have caught up again (X92, S4, S5). */
 static enum pass drop_impostors(struct step *s, const struct sync_state *st)
 {
 	struct qset none = { { 0 } };
@@ -188,7 +191,7 @@ static enum pass drop_impostors(struct step *s, const struct sync_state *st)
 	return PASS_DONE;
 }
 
-/* With synchronous_mode: on, makes the next change to /sync or the setting. */
+/* With synchronous_mode: on, makes the next change to /sync or synchronous_standby_names. */
 static enum pass priority_pass(struct step *s, const struct sync_state *st)
 {
 	struct qset none = { { 0 } };
@@ -217,11 +220,12 @@ static enum pass priority_pass(struct step *s, const struct sync_state *st)
 		return PASS_DONE;
 	}
 	struct qset common = qset_and(st->voters, *ok);
-	if (!qset_equal(&common, &st->voters)) /* /sync shrinks before the setting */
+	/* A standby must leave /sync before it leaves synchronous_standby_names. */
+	if (!qset_equal(&common, &st->voters))
 		return write_sync(s, st, &common, 0, STAGE_SYNC);
 	if (!set || st->ssn.quorum) {
 		ask_ssn(s, st, picked, count, false);
-		return PASS_DONE; /* /sync grows only once PostgreSQL reports the setting. */
+		return PASS_DONE; /* Standbys enter /sync only after this is in effect. */
 	}
 	if (count > 0 && !qset_equal(ok, picked)) /* recheck a standby that is catching up */
 		plan_wake(s, s->v->now_ms + 2000);
@@ -234,7 +238,7 @@ static enum pass priority_pass(struct step *s, const struct sync_state *st)
 	return PASS_DONE;
 }
 
-/* All members except those that have caught up under the current setting (X25). */
+/* The other members that may lack commits: all that are not known to have caught up (X25). */
 static struct qset lagging(const struct sync_state *st)
 {
 	struct qset set = { { 0 } };
@@ -296,14 +300,15 @@ static enum pass quorum_pass(struct step *s, const struct sync_state *st)
 	return PASS_DONE;
 }
 
-/* Turns synchronous replication off. Deletes /sync first, as it is valid only with the setting. */
+/* Turns synchronous replication off. Deletes /sync before it resets synchronous_standby_names, so
+ * that /sync does not name standbys that commits no longer wait for. */
 static void sync_off(struct step *s)
 {
 	if (s->c->sync_leader[0] != '\0') {
 		plan_add(s, HA_DELETE_SYNC)->cas.version = s->c->sync_version;
 		plan_note(s, HA_LOG_INFO, "Disabled synchronous replication");
 	}
-	/* Forget the setting, so that a later start in strict mode writes the placeholder (X63). */
+	/* Clear last_ssn, so that sync_start_strict() acts if strict mode is turned on (X63). */
 	s->m->sync.last_ssn[0] = '\0';
 	s->m->sync.ready_count = 0;
 	plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){ .managed = false };
@@ -325,8 +330,8 @@ bool sync_continue(struct step *s)
 			LIMIT_SYNC_NAMES);
 		return false;
 	}
-	/* Leave /sync alone until PostgreSQL has applied the new setting. Otherwise /sync could
-	 * gain a standby that is about to leave the setting (X86, S7). */
+	/* Leave /sync alone until PostgreSQL has applied the new synchronous_standby_names.
+	 * Otherwise /sync could gain a standby that commits will no longer wait for (X86, S7). */
 	if (s->v->ssn_on_its_way) {
 		plan_wake(s, s->v->now_ms + 100);
 		return false;
@@ -337,7 +342,7 @@ bool sync_continue(struct step *s)
 		ask_ssn(s, &st, &(struct qset){ { 0 } }, 1, true);
 	/* If a write of /sync got no response, rewrite /sync with its current content. That raises
 	 * the key's version, so the old write can no longer succeed. Otherwise it could arrive late
-	 * and name a standby that has since left the setting (X12, S7). */
+	 * and name a standby that commits no longer wait for (X12, S7). */
 	if (s->m->sync.unknown && st.leader == st.me)
 		return write_sync(s, &st, &st.voters, st.key_quorum, STAGE_SYNC) == PASS_AWAITS;
 	if (impostor_acknowledges(&st))
@@ -367,8 +372,8 @@ bool sync_continue(struct step *s)
 	return pass == PASS_AWAITS;
 }
 
-/* In strict mode a primary without synchronous standbys gets a placeholder that blocks all commits.
- * That needs neither the DCS nor a confirmed lease (X63, S6). */
+/* In strict mode, blocks the commits of a primary whose synchronous_standby_names is empty, by
+ * setting a name that never connects. This needs neither the DCS nor a lease (X63, S6). */
 void sync_keep_strict(struct step *s)
 {
 	if (s->sync == SYNC_OFF || !s->set->sync_strict || !s->v->sql->valid ||
@@ -381,8 +386,9 @@ void sync_keep_strict(struct step *s)
 	};
 }
 
-/* Stops a new leader's commits from waiting for its first standby, by removing the placeholder.
- * Without the DCS no standby can become synchronous. This is safe while /sync names none (X97). */
+/* Outside strict mode, removes the placeholder name that makes a new leader's commits wait for its
+ * first standby. Called while the DCS is unreachable or the lease unconfirmed, because no standby
+ * can become synchronous then. This is safe while /sync names no standby (X97). */
 void sync_end_first_wait(struct step *s)
 {
 	struct sync_state st;
@@ -394,8 +400,9 @@ void sync_end_first_wait(struct step *s)
 	ask_ssn_none(s, &st);
 }
 
-/* In strict mode, sets the placeholder before PostgreSQL starts, unless the setting is known.
- * Otherwise commits would not wait for a standby until the agent's first query (X63). */
+/* Call before a primary starts. In strict mode, sets synchronous_standby_names to a name that never
+ * connects, unless this worker last saw a non-empty value there. Otherwise PostgreSQL could
+ * acknowledge commits without a standby until the worker first queries it (X63). */
 void sync_start_strict(struct step *s)
 {
 	if (s->sync == SYNC_OFF || !s->set->sync_strict || s->m->sync.last_ssn[0] != '\0')
@@ -422,7 +429,7 @@ bool sync_step(struct step *s)
 	return sync_continue(s);
 }
 
-/* A write of /sync by the previous worker may still be applied (X12). */
+/* A new worker treats /sync as unknown: the previous worker's write may still apply (X12). */
 void ha_memory_begin(struct ha_memory *m)
 {
 	m->sync.unknown = true;
@@ -468,15 +475,15 @@ static enum pass prepromote_priority(struct step *s, const struct sync_state *st
 	ask_ssn(s, st, &old, qset_empty(&old) ? 1 : qset_count(&old), qset_empty(&old));
 	if (st->leader == st->me && qset_equal(&st->voters, &old) && !s->m->sync.unknown)
 		return PASS_DONE;
-	/* Keep the quorum if the previous leader ran in quorum mode. Only some of these members
-	 * have all its commits, and quorum 0 would let any of them succeed this member (S4). */
+	/* Keep the quorum if the previous leader ran in quorum mode. Only some members of the old
+	 * /sync have all its commits, and quorum 0 would let any of them lead next (S4). */
 	int most = qset_empty(&old) ? 0 : qset_count(&old) - 1;
 	return write_sync(
 		s, st, &old, st->key_quorum < most ? st->key_quorum : most, STAGE_PREPROMOTE);
 }
 
-/* In quorum mode, writes the setting and /sync before the promotion. If /sync still named the old
- * leader, that member could win the next race without votes, and lose newer commits (S5). */
+/* In quorum mode, writes synchronous_standby_names and /sync before the promotion. If /sync kept
+ * the old leader, that member could win the next race without votes, and lose commits (S5). */
 static enum pass prepromote_quorum(struct step *s, const struct sync_state *st)
 {
 	struct qset old = old_members(st), none = { { 0 } };
@@ -521,7 +528,7 @@ bool sync_prepromote(struct step *s)
 {
 	struct sync_state st;
 	s->m->sync.pass_writes = 0;
-	s->m->sync.ssn_asked_hash = 0; /* Before a promotion the setting is always written. */
+	s->m->sync.ssn_asked_hash = 0; /* Makes ask_ssn() write even a value that it just wrote. */
 	if (s->sync == SYNC_OFF) {
 		sync_off(s);
 		return false;

@@ -126,7 +126,7 @@ static const struct member *member_of_sender(const struct step *s, const struct 
 	return NULL;
 }
 
-/* Replaces the application names in the setting by member names, which /sync and the rules use. */
+/* Replaces the application names in *ssn by member names, which /sync and the rules use. */
 static void ssn_to_members(const struct step *s, struct ssn *ssn)
 {
 	char name[128];
@@ -285,7 +285,8 @@ static unsigned candidates_read(const struct step *s, const struct sync_state *s
 	return count;
 }
 
-/* Finds when the standby stalled, that is, stopped advancing while behind `top` or the primary. */
+/* Returns since when the standby has been behind without advancing; 0 = it is not behind. since_ms
+ * compares it with `top`, the highest LSN of the standbys, and flush_since_ms with the primary. */
 static struct ha_standby_behind behind_since(
 	const struct step *s, const struct candidate *c, uint64_t top)
 {
@@ -379,8 +380,8 @@ bool sync_lacks_standbys(const struct step *s)
 }
 
 /* Finds the healthy standbys in /sync that have not yet reconnected after a recent start, crash
- * recovery or promotion of this primary (X97). A lost leader is not among them, although its
- * member key can still say "running": on Kubernetes that key does not expire. */
+ * recovery or promotion of this primary. Skips a member that still reports a leader's role: on
+ * Kubernetes the member key of a failed leader does not expire, and says "running" (X97). */
 static void find_reconnecting(const struct step *s, struct sync_state *st)
 {
 	int64_t since_ms = s->v->sql->connected_at_ms > s->m->promote.promoted_ms
@@ -388,7 +389,8 @@ static void find_reconnecting(const struct step *s, struct sync_state *st)
 				   : s->m->promote.promoted_ms;
 	if (since_ms == 0 || s->v->now_ms - since_ms >= RECONNECT_MS)
 		return;
-	/* Skip this after a cancelled switchover, whose candidate has proved unreachable. */
+	/* Wait for no standby if this start cancelled a switchover: the candidate did not confirm
+	 * the shutdown checkpoint, so it is probably unreachable. */
 	if (s->m->failover_key.undone_ms != 0 &&
 		since_ms - s->m->failover_key.undone_ms < RECONNECT_MS)
 		return;
@@ -443,8 +445,8 @@ static void ssn_changed(struct step *s, const struct ssn *ssn)
 	struct ha_memory *m = s->m;
 	if (str_eq(m->sync.last_ssn, s->v->sql->synchronous_standby_names))
 		return;
-	/* After a setting like ANY 1 (a, b), each standby may have missed commits. It must catch up
-	 * again, because in priority mode every standby in /sync needs all commits (X29). */
+	/* Under a value like ANY 1 (a, b), each standby may have missed commits. It must catch up
+	 * again: with synchronous_mode: on, every standby in /sync needs all commits (X29). */
 	struct ssn before;
 	bool partly = ssn_parse(m->sync.last_ssn, &before) && before.quorum &&
 		      before.n < (int)before.count;
@@ -453,9 +455,8 @@ static void ssn_changed(struct step *s, const struct ssn *ssn)
 	INVARIANT(fits); /* both arrays have one size */
 	unsigned kept = 0;
 	for (unsigned i = 0; i < m->sync.ready_count; i++) {
-		/* In quorum mode all standbys must catch up again. Each may lack commits that
-		 * others acknowledged, and the new setting may lower the votes it needs (X15,
-		 * S5). */
+		/* In quorum mode every standby must catch up again. It may lack commits that others
+		 * acknowledged, and could now be elected with fewer votes (X15, S5). */
 		if (s->sync == SYNC_QUORUM || partly || !ssn_lists(ssn, m->sync.ready[i]))
 			continue;
 		if (kept != i)

@@ -16,8 +16,8 @@ struct sync_state {
 	int64_t version; /* of /sync; -1 = the key does not exist */
 	struct qset voters, listed, active, confirmed;
 	struct qset impersonated; /* members whose name another client is using (X92) */
-	struct qset reconnecting; /* in /sync, but not reconnected since a restart (X97) */
-	int max_n;		  /* standbys wanted; at least 1 in strict mode */
+	struct qset reconnecting; /* in /sync, not yet back after this primary's start (X97) */
+	int max_n;		  /* synchronous_node_count; at least 1 in strict mode */
 };
 
 /* Finds a member by name, ignoring case as PostgreSQL does for standby names. NULL = none. */

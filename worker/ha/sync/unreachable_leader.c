@@ -4,8 +4,9 @@
 #define OWN_CHECK_MS 4000
 #define HOLD_MORE_MS 5000 /* extra time to poll the standbys, and for their own checks */
 
-/* The time until which /sync must stay unchanged, or 0. A leader that has just lost all standbys
- * waits for a connection test of its own address, because that address may be the cause. */
+/* The time until which /sync must stay unchanged; 0 = it may change now. A leader that has just
+ * lost all standbys waits for a connection test of its own address, which may be the cause. If that
+ * test fails, the wait lasts until the leader has had time to step down. */
 static int64_t hold_until_ms(const struct step *s)
 {
 	const struct service_facts *f = &s->v->service;
