@@ -19,8 +19,8 @@ static void end_smart_shutdown(struct step *s)
 		"changing to a fast shutdown rule=X185");
 }
 
-/* Whether the leader, in strict synchronous mode, has no standby but this member. Strict mode keeps
- * a lost standby in /sync, so names without a member key are ignored. */
+/* Whether the leader, in strict synchronous mode, has no standby but this member. Names in /sync
+ * without a member key are ignored, because strict mode keeps a lost standby listed. */
 static bool is_the_only_standby(const struct step *s)
 {
 	if (s->sync == SYNC_OFF || !s->set->sync_strict || s->standby || s->unlocked ||

@@ -15,8 +15,8 @@ static bool runs(const struct step *s)
 	return s->v->proc == PG_PROC_RUNNING && !s->starting && !s->v->hung;
 }
 
-/* Whether the running demotion belongs to a switchover. A manual failover interrupts only that
- * kind. Other demotions take precedence, and nothing but before_stop can delay them. */
+/* Whether the running demotion is a clean one that no manual failover began, as in a switchover. A
+ * manual failover interrupts no other kind: only before_stop can delay the others. */
 static bool demotes_for_switchover(const struct step *s)
 {
 	return s->m->demote.mode == DEMOTE_GRACEFUL && !s->m->demote.for_failover;
@@ -36,8 +36,8 @@ static bool request_waits(const struct step *s)
 	return v->task != TASK_NONE || !s->pg_there;
 }
 
-/* How long the request waits for the current task. A task that only prepares a stop is cancelled at
- * once. Other tasks get time to finish, so that PostgreSQL can then stop cleanly. */
+/* How long a manual failover waits for the current task. A task that only prepares a stop is
+ * cancelled at once. Other tasks get time to finish, so that PostgreSQL can then stop cleanly. */
 static int64_t patience_ms(const struct step *s)
 {
 	enum ha_task task = s->v->task;
@@ -79,7 +79,7 @@ bool rule_failover_interrupts(struct step *s)
 	return false;
 }
 
-/* If the candidate cannot take over, the request is removed and the task goes on. */
+/* Steps down for the manual failover, or removes it if the poll found no possible successor. */
 bool failover_interrupt_polled(struct step *s, bool possible)
 {
 	struct ha_memory *m = s->m;
@@ -90,7 +90,7 @@ bool failover_interrupt_polled(struct step *s, bool possible)
 		failover_request_refuse(s);
 		return cycle_again(s);
 	}
-	/* Clear the flag, or the cancelled restart would be reported as a failed start (A11). */
+	/* Expect no start any more, or a cancelled restart would count as a failed start (A11). */
 	start_is_awaited(s, false);
 	m->stall.busy_since_ms = 0;
 	if (runs(s))

@@ -48,8 +48,8 @@ bool hung_polled(struct step *s, bool possible)
 		(int)((s->v->now_ms - s->v->silent_since_ms + 500) / 1000));
 }
 
-/* A hung server never finishes its shutdown. It is killed, and the restart or the demotion
- * continues (X91). */
+/* Kills a hung server during a restart or demotion, because its shutdown would never finish. The
+ * task then continues (X91). */
 void hung_while_stopping(struct step *s)
 {
 	enum ha_task task = s->v->task;

@@ -63,8 +63,8 @@ static enum ha_outage_cause cause_now(const struct step *s)
 		return OUTAGE_NONE;
 	if (s->set->sync_strict && s->m->sync.strict_warned)
 		return OUTAGE_NO_STANDBY;
-	/* An outage continues while the standbys get time to reconnect (X97). Otherwise each
-	 * restart of PostgreSQL would reset the outage timer. */
+	/* The wait for synchronous standbys to reconnect begins no outage, but prolongs one.
+	 * Otherwise each restart of PostgreSQL would reset the outage timer (X97). */
 	return s->m->outage.cause != OUTAGE_NONE ? OUTAGE_RECONNECT : OUTAGE_NONE;
 }
 
@@ -89,8 +89,8 @@ void outage_remember(struct step *s)
 		o->recovery_ms += v->now_ms - o->counted_ms;
 	else
 		o->waited_ms += v->now_ms - o->counted_ms;
-	/* Count the wait for standbys as recovery time too. A crash loop alternates between the
-	 * two, and only recovery_ms limits it. */
+	/* Add the wait for standbys to recovery_ms too. A crash loop alternates between WAL
+	 * recovery and this wait, and only the limit on recovery_ms ends the loop. */
 	if (o->cause == OUTAGE_RECONNECT)
 		o->recovery_ms += v->now_ms - o->counted_ms;
 	/* Time without a lease is not outage time: nothing can be promoted or started then. */
@@ -108,8 +108,8 @@ void outage_remember(struct step *s)
 }
 
 /* Time left until the leader must step down. The limit is primary_outage_timeout, plus
- * primary_start_timeout during WAL recovery. Unlike H1 and I3, which limit a single start, this
- * also covers a series of starts, and a recovery that the postmaster began by itself. */
+ * primary_start_timeout during WAL recovery. Unlike the timeout of a single start (H1, I3), it also
+ * covers a series of starts, and a recovery that the postmaster began by itself. */
 static int64_t time_left_ms(const struct step *s)
 {
 	const struct ha_outage_memory *o = &s->m->outage;
@@ -132,10 +132,10 @@ static int lasted_s(const struct step *s)
 	return (int)((s->v->now_ms - s->m->outage.since_ms) / 1000);
 }
 
-/* Whether to stop renewing the leader key after the lease has expired. If renewals arrive but their
- * responses are lost, they keep the key for a member that cannot serve. After a DCS outage,
- * however, a renewal is the fastest way back. So while the DCS can be read, the member alternates
- * between renewing and pausing long enough for the key to expire (X100). */
+/* Whether to stop renewing the leader key after the lease has expired. Renewals whose responses are
+ * lost would keep the key for a member that cannot serve. After a DCS outage, however, a renewal
+ * restores service fastest. So while the DCS can be read, the member alternates: it renews for
+ * retry_timeout, then pauses long enough for the key to expire (X100). */
 bool outage_lets_key_expire(struct step *s)
 {
 	struct ha_outage_memory *o = &s->m->outage;
@@ -168,9 +168,9 @@ static bool may_act(const struct step *s)
 	       (!s->v->request.shutdown || s->m->outage.cause == OUTAGE_STOPPING);
 }
 
-/* Whether a manual failover must be handled here and now. If PostgreSQL can stop cleanly, the
- * ordinary rules handle it (E-M, I5). Otherwise it is due after a short delay, because the request
- * may be the one that has just made this member leader, and is about to be removed. */
+/* Whether to act on a manual failover during the outage. If PostgreSQL can stop cleanly,
+ * switchover.c does that instead (E-M, I5). The request is not due in the first seconds of the
+ * outage: it may be the one that has just made this member leader, and is about to be removed. */
 static bool failover_due(struct step *s)
 {
 	const struct ha_outage_memory *o = &s->m->outage;
@@ -191,7 +191,7 @@ static bool may_be_standby(const struct member *m)
 }
 
 /* Polls possible successors; returns false if there are too few. Members outside /sync are polled
- * too, because this leader removed them from /sync for its own promotion. */
+ * too, because this leader may have removed them from /sync for its own promotion. */
 static bool poll_members(struct step *s)
 {
 	struct ha_action *a;
@@ -209,7 +209,8 @@ static bool poll_members(struct step *s)
 	return false;
 }
 
-/* Whether the poll found a successor. In strict mode it may also need a standby of its own. */
+/* Whether the poll found a successor. If commits wait for a standby in strict synchronous mode, two
+ * usable standbys must respond: the successor will need a synchronous standby too. */
 static bool somebody_can_serve(struct step *s)
 {
 	unsigned standbys = 0;
@@ -256,8 +257,8 @@ static bool cut_stop_short(struct step *s)
 		lasted_s(s), cause_words[OUTAGE_STOPPING]);
 }
 
-/* Plans an immediate demotion, which releases the key after PostgreSQL has exited (S2). If no
- * postmaster runs, it may only release the key, so that a pg_rewind or clone can go on. */
+/* Plans an immediate demotion, which releases the leader key after PostgreSQL has exited (S2). If
+ * no postmaster runs, a pg_rewind, clone or demotion goes on, and only the key is released. */
 void outage_step_down(struct step *s)
 {
 	enum ha_task task = s->v->task;
@@ -315,8 +316,7 @@ bool rule_outage(struct step *s)
 		return false;
 	if (end_finished_shutdown(s) || promotion_stopping(s))
 		return true;
-	/* No member takes over from a cluster that is being stopped, so its shutdown may be slow.
-	 */
+	/* After `pgregentctl stop` no member takes over, so a slow shutdown is not cut short. */
 	if (s->stopped)
 		return false;
 	if (s->set->primary_outage_timeout_ms != 0 && !overdue(s))

@@ -29,7 +29,7 @@ static int64_t clamp(int64_t v, int64_t min, int64_t max)
 	return v < min ? min : v > max ? max : v;
 }
 
-/* Reserves WATCH_MIN_MS of the timeout for sampling; the probe interval is half of the rest. */
+/* Reserves WATCH_MIN_MS of primary_hang_timeout for sampling; the interval is half of the rest. */
 int64_t pulse_ask_every_ms(int64_t timeout_ms)
 {
 	return clamp((timeout_ms - WATCH_MIN_MS) / 2, ASK_MIN_MS, ASK_MAX_MS);
@@ -82,8 +82,8 @@ static void judge(struct pulse *p, const struct pulse_look *l, int64_t limit_ms)
 	int64_t need_ms = limit_ms - FIRST_LOOK_MS;
 	if ((p->disk || !readable) && need_ms < DISK_MS)
 		need_ms = DISK_MS;
-	/* A new connection without a response is no proof: a catalog lock may block only logins. So
-	 * an established one (l->held) must hang too, or all processes must be stopped. */
+	/* An unanswered new connection proves no hang: a catalog lock may block only logins. So an
+	 * established connection must hang too (l->held), or all processes be stopped. */
 	p->hung = p->lasting && (all_stopped || l->held) && l->at_ms - p->still_ms >= need_ms;
 }
 

@@ -30,7 +30,7 @@ void promotion_remember(struct step *s)
 		v->generation != p->end_generation)
 		p->end_lsn = 0;
 	if (s->has_lock && !s->standby && v->sql->valid && v->sql->in_recovery) {
-		/* Keep the timeline from before the promotion request. Late in a promotion,
+		/* Do not update end_tli after the promotion request: late in a promotion,
 		 * PostgreSQL reports the new timeline with the old LSN. */
 		if (!v->promote_sent || p->end_lsn == 0)
 			p->end_tli = my_timeline(s);
@@ -63,7 +63,8 @@ void promotion_remember(struct step *s)
 	}
 }
 
-/* A promotion is stalled after 2/5 of ttl without replay, so that writes resume within ttl/2. */
+/* When the promotion counts as stalled: after 2/5 of ttl without WAL replay, so that another member
+ * can accept writes within ttl/2. Repeated step-downs double the limit. */
 static int64_t stalled_at_ms(const struct step *s)
 {
 	int64_t limit_ms = s->set->ttl_ms * 2 / 5;
@@ -103,7 +104,7 @@ bool promotion_stopping(struct step *s)
 		return plan_done(s, RULE_X95, "stopping PostgreSQL so that %s can take over",
 			p->successors[0]);
 	}
-	/* Before version 13 the promotion signal does not end a pause of replay (F7). */
+	/* Resume paused WAL replay: before PostgreSQL 13, a promotion request does not (F7). */
 	if (under_way(s) && s->v->sql->replay_paused && s->m->cycle.stage_count == 0) {
 		plan_note(s, HA_LOG_INFO, "resuming WAL replay for the promotion rule=F7");
 		plan_add(s, HA_RESUME_REPLAY);
@@ -138,7 +139,7 @@ bool promotion_hand_over(struct step *s)
 	int64_t since_ms = stalled ? p->replayed_ms : s->m->outage.since_ms;
 	if (!p->second_try)
 		outage_count_attempt(s, p->end_tli);
-	/* Set stop_generation here, because a stop by HA_FENCE would not set it. */
+	/* Record which postmaster is being stopped, because HA_FENCE would not record it. */
 	s->m->postgres.stop_generation = s->v->generation;
 	stop_for_successor(s);
 	s->plan->log_level = HA_LOG_ERROR;
@@ -162,7 +163,8 @@ static bool give_way(struct step *s)
 		s, RULE_X95, "releasing the leader key after a promotion that did not finish");
 }
 
-/* Whether no write was accepted: a promotion first removes standby.signal or recovery.conf. */
+/* Whether the stopped server is still a standby, and so has accepted no write. A promotion removes
+ * standby.signal or recovery.conf before it accepts writes. */
 static bool never_promoted(const struct pg_files *f)
 {
 	return f->control.valid && f->control.state == PG_DB_IN_ARCHIVE_RECOVERY &&
@@ -194,7 +196,7 @@ bool promotion_stopped(struct step *s)
 	a->write_sync.version = s->c->sync_key_exists ? s->c->sync_version : -1;
 	for (unsigned i = 0; i < p->successor_count; i++)
 		plan_name(s, a, p->successors[i]);
-	/* The write may arrive late, so make the next promotion here rewrite /sync (X12). */
+	/* This write may arrive late, so this member's next promotion must rewrite /sync (X12). */
 	sync_write_may_apply(s);
 	return plan_await(s, STAGE_GIVE_WAY, AWAIT_DCS, s->set->retry_timeout_ms, RULE_X95);
 }

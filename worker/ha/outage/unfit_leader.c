@@ -28,9 +28,9 @@ bool unfit_leader_is_in_doubt(const struct cluster *c)
 	return leader != NULL && leader->service == SERVICE_FAILED;
 }
 
-/* Whether the standbys report that they cannot connect to this leader, and the reports suffice. All
- * direct standbys must agree. If the leader can connect to its own address, clients may be able to
- * as well. Then at least two standbys must report, and a failover must lose no commit. */
+/* Whether all running direct standbys report that they cannot connect to this leader. If the leader
+ * can still connect to its own address, clients may be able to as well. In that case at least two
+ * standbys must report the failure, and a failover must lose no commit. */
 static bool nobody_reaches_me(const struct step *s)
 {
 	unsigned failing = 0, streaming = 0;

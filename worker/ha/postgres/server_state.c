@@ -116,8 +116,8 @@ bool rule_not_running(struct step *s)
 	       rule_crashed(s);
 }
 
-/* Waits until the first query to a postmaster has succeeded or failed, because its role is unknown
- * before. After a failed query, the last known role applies (X8). */
+/* Waits until the first query to a postmaster has succeeded or failed, because the server's role is
+ * unknown until then. After a failed query, the last known role applies (X8). */
 bool rule_facts_unknown(struct step *s)
 {
 	if (s->v->sql->valid || s->v->sql->failed_since_ms != 0)

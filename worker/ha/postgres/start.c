@@ -1,4 +1,4 @@
-/* The start of PostgreSQL after a crash (rules B) or a demotion (4.2). */
+/* Decides how PostgreSQL is started after a crash (rules B) or a demotion (rule 4.2). */
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/postgres/postgres.h"
 #include "worker/ha/repair/repair.h"
@@ -18,8 +18,8 @@ static bool control_unclean(const struct step *s)
 }
 
 /* Whether the data is a base backup that was never started. Single-user recovery must not run on
- * it, because that writes WAL and makes it diverge. Before version 15, standby.signal is required
- * too: a primary that crashed during an exclusive backup also has a backup_label. */
+ * it: that would write diverging WAL. Before PostgreSQL 15, backup_label counts only with
+ * standby.signal, because a primary that crashed during an exclusive backup has a label too. */
 static bool fresh_copy(const struct pg_files *f)
 {
 	return f->backup_label && (f->major >= 15 || f->standby_signal);
@@ -85,7 +85,8 @@ bool recover_as_standby(struct step *s)
 	return plan_done(s, rule, "%s", reason);
 }
 
-/* Starts a crashed primary again, or prepares a start as a standby (B2 to B5). */
+/* Starts a crashed primary again if it holds the leader key and timeout_ms is not 0. Otherwise
+ * prepares a start as a standby (B2 to B5). */
 static bool recover(struct step *s, int64_t timeout_ms)
 {
 	const struct pg_files *f = s->v->files;
@@ -166,9 +167,9 @@ static bool undo_switchover(struct step *s)
 		failover_request_name(s));
 }
 
-/* Whether a switchover must be undone because the standbys may lack commits. The sign is that the
- * key is still held after a clean stop or, in asynchronous mode, after a forced one (X98). A manual
- * failover accepts the loss, and a standby cluster has no commits of its own. */
+/* Whether to undo a switchover because the standbys may lack commits. The sign is that the demotion
+ * kept the leader key after a clean stop. In asynchronous mode, a forced stop counts too (X98). A
+ * manual failover accepts the loss, and a standby cluster has no commits of its own. */
 static bool switchover_failed(const struct step *s)
 {
 	const struct pg_control *k = &s->v->files->control;
@@ -212,7 +213,7 @@ bool rule_after_demotion(struct step *s)
 	enum ha_demote_mode mode = s->m->demote.mode;
 	if (mode == 0 || mode == DEMOTE_SHUTDOWN)
 		return false;
-	/* After a failed bootstrap, do not start a standby. If the worker restarted, it would
+	/* After a failed bootstrap, do not start PostgreSQL as a standby. A restarted worker would
 	 * mistake that standby for a bootstrap that is still in recovery (X30). */
 	if (s->m->bootstrap.running && !s->m->bootstrap.publish_tried &&
 		s->m->bootstrap.result == TASK_RESULT_FALSE) {
@@ -254,8 +255,8 @@ bool rule_after_demotion(struct step *s)
 	}
 	int64_t until_ms = s->m->demote.ended_ms + 2000;
 	if (releases && s->unlocked && s->v->now_ms < until_ms) {
-		/* Other members get two seconds to take the key, so that this one starts with the
-		 * right upstream. */
+		/* Wait up to two seconds for another member to take the leader key, so that
+		 * PostgreSQL starts with the new leader as its upstream. */
 		plan_wake(s, until_ms);
 		return plan_done(s, RULE_4_2, "waiting for a new leader after demotion");
 	}

@@ -104,8 +104,8 @@ static bool task_without_lock(struct step *s)
 	return plan_done(s, RULE_H4, "lost leader lock during %s", ha_task_word(task));
 }
 
-/* Cancels the start task, but leaves PostgreSQL running, if the standby should now follow another
- * upstream. It could otherwise wait for ever for the WAL it needs to become consistent (X77). */
+/* Cancels the start task, but leaves PostgreSQL running, if the upstream should change. The standby
+ * could otherwise wait for ever for the WAL that it needs to become consistent (X77). */
 static bool start_outdated(struct step *s)
 {
 	char target[LIMIT_NAME];
@@ -187,7 +187,7 @@ static bool still_starting(struct step *s)
 
 static bool start_timed_out(struct step *s)
 {
-	/* Drop a request whose candidate cannot take over, so that other members get polled. */
+	/* Remove /failover if its candidate cannot take over, so that other members get polled. */
 	if (failover_request_is_open(s) && s->c->failover_candidate[0] != '\0')
 		failover_request_refuse(s);
 	return plan_done(s, RULE_I4,

@@ -11,18 +11,16 @@
 #define TRIAL_AGAIN_CYCLES    10
 #define TRIAL_MIN_MS	      5000
 #define TRIAL_MAX_MS	      600000
-#define SURVIVED_MS                                                                                \
-	2000 /* The count of failures resets when the uptime exceeds that of the last failed       \
-		postmaster by this much, or reaches ttl. */
-#define CLONE_PAUSE_MAX_MS 3600000
+#define SURVIVED_MS	      2000
+#define CLONE_PAUSE_MAX_MS    3600000
 
 static bool clone_helps(enum repair_fault fault)
 {
 	return fault != FAULT_NONE && fault < FAULT_START;
 }
 
-/* Whether the settings allow an automatic clone. remove_data_directory_on_diverged_timelines
- * implies it, since that permits even losing WAL. As in Patroni, a standby cluster never clones. */
+/* Whether the settings allow an automatic clone. remove_data_directory_on_diverged_timelines does
+ * too, since it even permits losing WAL. As in Patroni, a standby cluster never clones. */
 static bool clone_allowed(const struct settings *set, enum repair_fault fault)
 {
 	bool rewind = fault == FAULT_HALF_REWOUND && set->remove_on_rewind_failure;
@@ -126,8 +124,9 @@ static void trial_ended(struct step *s)
 			f->trial_error[0] != '\0' ? f->trial_error : "its log has the cause");
 }
 
-/* Resets the count of failed starts once the postmaster has run longer than the last one that
- * failed. Accepting connections is not enough: a bad WAL record may crash the server later. */
+/* Resets the count of failed starts once the postmaster has run SURVIVED_MS longer than the last
+ * one that failed, or for ttl if that is shorter. Accepting connections is not enough: a bad WAL
+ * record may crash the server later. */
 static void watch_survival(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;
@@ -158,7 +157,7 @@ static void watch_starts(struct step *s)
 		r->lifetime_ms = v->now_ms - v->proc_started_at_ms;
 		r->failures++;
 	}
-	/* The start failed before a postmaster ran, so the agent already knows the error. */
+	/* start_error is the agent's own error. It is empty if the postmaster exited by itself. */
 	if (is_start(v->task_ended) && v->task_result == TASK_RESULT_FALSE &&
 		v->repair->start_error[0] != '\0' && r->fault != FAULT_CONTROL_FILE)
 		set_fault(s, FAULT_START, "PostgreSQL does not start: %s", v->repair->start_error);
@@ -194,7 +193,7 @@ static bool restore_hangs(const struct step *s)
 	return since_ms != 0 && s->v->now_ms - since_ms >= s->set->ttl_ms;
 }
 
-/* Tracks progress by the replay LSN, because even a failing WAL receiver briefly "streams". */
+/* Tracks progress by the replay LSN: even a failing WAL receiver briefly reports "streaming". */
 static void watch_replay(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;
@@ -220,8 +219,8 @@ static void watch_replay(struct step *s)
 		r->clones = 0;
 }
 
-/* Turns restore_command on again once the standby streams or has stopped. Before version 14 this
- * waits for a stop: there the change needs a restart, and the command would hang again. */
+/* Re-enables restore_command once the standby streams or has stopped. Before PostgreSQL 14 only a
+ * stop counts: the change needs a restart, after which the command would hang again. */
 static void resume_restore(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;
@@ -243,8 +242,8 @@ static int64_t clone_due_ms(const struct step *s)
 }
 
 /* Handles the result of the search for the next WAL that replay needs. Returns true if two searches
- * found that WAL removed. With an archive they must be one ttl apart, because an unreachable
- * archive looks like one that lacks the WAL. */
+ * found that this WAL was removed. With a WAL archive the searches must be one ttl apart, because
+ * an unreachable archive looks like one that lacks the WAL. */
 static bool take_supply(struct step *s)
 {
 	const struct repair_facts *f = s->v->repair;
@@ -342,8 +341,8 @@ static void order_check(struct step *s)
 	const char *obstacle = considered ? cluster_obstacle(s) : NULL;
 	if (obstacle != NULL)
 		set_obstacle(s, obstacle);
-	/* Clone only if the leader has all of this member's WAL. Skip that check after an
-	 * interrupted pg_rewind, which was discarding the extra WAL anyway. */
+	/* order.leader requests a check that the leader has all of this member's WAL. Skip it after
+	 * an interrupted pg_rewind, which was discarding the extra WAL anyway. */
 	else if (considered && clone_source(s, false, order.source) &&
 		 r->fault != FAULT_HALF_REWOUND)
 		memcpy(order.leader, s->leader, LIMIT_NAME);

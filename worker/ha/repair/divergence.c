@@ -6,7 +6,7 @@
 #include "worker/ha/repair/repair.h"
 
 /* After a standby cluster is promoted, a member that had diverged from the remote primary may not
- * lead. If no leader appears for two ttl, this clears the divergence so that it may (X43). */
+ * lead. This lifts that ban once the cluster has had no leader for twice ttl (X43). */
 static void expire_remote_divergence(struct step *s)
 {
 	struct ha_rewind_memory *r = &s->m->rewind;
@@ -23,7 +23,7 @@ static void expire_remote_divergence(struct step *s)
 void divergence_remember(struct step *s)
 {
 	struct ha_timeline *t = &s->m->timeline;
-	/* When a standby cluster is promoted, all members follow its leader's WAL. So the leader
+	/* Once a standby cluster is promoted, its leader's WAL is authoritative. So the leader
 	 * forgets its divergence from the remote primary, even if its key has just expired. */
 	bool led = s->has_lock || (s->unlocked && str_eq(s->m->seen.leader, s->v->name));
 	if (led && !s->standby && s->m->rewind.twin_of_remote)
@@ -34,7 +34,8 @@ void divergence_remember(struct step *s)
 	if (!s->has_lock || !s->primary || leader_key_just_won(s))
 		return;
 	t->diverged = t->told = s->m->rewind.recovered_unchecked = false;
-	/* A user has promoted this member in maintenance mode, so its WAL is the cluster's now. */
+	/* A primary that holds the leader key defines the cluster's history, even if it had
+	 * diverged and a user promoted it in maintenance mode. */
 	if (s->v->sql->valid)
 		s->m->rewind.twin = false;
 }
@@ -116,7 +117,7 @@ void rewind_check_ended(struct step *s, enum ha_task_result result)
 	if (result != TASK_RESULT_TRUE)
 		return;
 	enum ha_rewind_state now = s->v->rewind_check_result;
-	/* A "twin" has the leader's timeline ID but another history. It stays in state CHECK. */
+	/* A "twin" has the source's timeline ID but another history. rewind.state stays CHECK. */
 	m->rewind.twin = s->v->rewind_twin;
 	m->rewind.twin_of_remote = m->rewind.twin && s->standby;
 	m->rewind.need_of_remote = now == REWIND_NEED && s->standby;
@@ -150,8 +151,8 @@ void rewind_ended(struct step *s, enum ha_task_result result)
 		if (!removes)
 			timeline_diverged(s, "pg_rewind failed");
 	} else if (s->v->rewind_check_again) {
-		/* Repeat the divergence check before following. Otherwise the leader's WAL could be
-		 * appended to diverged WAL (X76). */
+		/* pg_rewind contradicted the divergence check, so repeat the check. Otherwise the
+		 * leader's WAL could be appended to diverged WAL (X76). */
 		m->rewind.state = REWIND_CHECK;
 		m->rewind.checked_ms = 0;
 	}

@@ -38,8 +38,9 @@ bool rewind_source_is_primary(const struct step *s)
 	return m == NULL || str_eq(m->role, "primary") || str_eq(m->role, "master");
 }
 
-/* Whether streaming must wait for the divergence check. After a disk rollback, crash recovery
- * writes diverged WAL. Streaming would overwrite that WAL before the check has seen it (X43). */
+/* Whether streaming must wait until the leader is promoted and divergence can be checked. If the
+ * disk was rolled back to an older state, single-user crash recovery has written diverged WAL.
+ * Streaming would overwrite that WAL before the check has seen it (X43). */
 bool rewind_check_comes_first(const struct step *s)
 {
 	return s->m->rewind.recovered_unchecked && !s->unlocked && !rewind_source_is_primary(s);
@@ -84,15 +85,15 @@ static bool standby_leader_goes_first(struct step *s)
 	if (str_eq(m->state, "running") &&
 		(arrived || s->v->now_ms - s->m->rewind.checked_ms >= s->set->ttl_ms))
 		return false;
-	/* Show this wait in the member list, because the leader's rewind has no time limit. */
+	/* plan_stuck() shows the wait in the member list; the leader's rewind has no time limit. */
 	return plan_stuck(s, RULE_6_5,
 		"pg_rewind is needed, waiting until the standby leader %s follows the remote "
 		"member",
 		s->leader);
 }
 
-/* Plans the divergence check, pg_rewind or a new base backup, if one is due (rule 6.5). With rewind
- * off, the check still runs to report divergence (X82), but does not delay a start. */
+/* Plans the divergence check, pg_rewind or a new base backup, if one is due (rule 6.5). If neither
+ * repair is allowed, the check still runs to report divergence, but only after the start (X82). */
 bool rewind_step(struct step *s)
 {
 	char source[LIMIT_NAME];
@@ -103,8 +104,8 @@ bool rewind_step(struct step *s)
 		rewind_trigger(s);
 		open = true;
 	}
-	/* The cluster was promoted after the check against the remote primary. Check again rather
-	 * than stop for pg_rewind: this standby may have to take over if the leader fails. */
+	/* The standby cluster was promoted after the check against the remote primary. Check again
+	 * rather than stop for pg_rewind: this standby may be needed if the leader fails. */
 	if (s->m->rewind.state == REWIND_NEED && s->m->rewind.need_of_remote && !s->standby &&
 		s->pg_there) {
 		s->m->rewind.state = REWIND_CHECK;
@@ -234,7 +235,7 @@ bool rule_rewind_interrupted(struct step *s)
 	const struct pg_files *f = s->v->files;
 	if (!f->valid || f->mark != PG_MARK_REWIND || s->m->rewind.state == REWIND_SUCCESS)
 		return false;
-	/* pg_rewind writes pg_control and backup_label last, and then syncs. If both are there, the
+	/* pg_rewind writes pg_control and backup_label last, and then syncs. If it wrote both, the
 	 * rewind is complete, unless it failed or a reboot may have lost unsynced files. */
 	bool written = f->control.valid && f->control.state == PG_DB_IN_ARCHIVE_RECOVERY &&
 		       f->backup_label;

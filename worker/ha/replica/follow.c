@@ -160,8 +160,8 @@ static bool remote_moved_on(struct step *s)
 	return true;
 }
 
-/* Whether a new worker must check for divergence because the standby does not stream, although it
- * is on the leader's timeline. The previous worker's result of that check is lost (X43). */
+/* Whether a new worker must check for divergence, because the previous worker's result is lost. A
+ * standby that has the leader's timeline ID but does not stream may have another history (X43). */
 static bool not_compared(const struct step *s)
 {
 	return s->m->rewind.state == REWIND_INITIAL && !s->v->follow_known && s->v->sql->valid &&
@@ -191,9 +191,8 @@ static bool cluster_was_promoted(struct step *s)
 	return was_standby && !s->standby;
 }
 
-/* Whether the standby leader streams but this replica does not. The caller then checks for
- * divergence, once per ttl: the leader may have been rewound without getting a higher timeline ID
- * (F5). */
+/* Whether the standby leader streams but this replica does not. The standby leader may have been
+ * rewound without getting a higher timeline ID, so divergence is then checked once per ttl (F5). */
 static bool left_behind(const struct step *s)
 {
 	const struct member *leader = cluster_leader_peek(s->c);
@@ -206,8 +205,8 @@ static bool left_behind(const struct step *s)
 	       s->v->now_ms - s->m->rewind.checked_ms >= s->set->ttl_ms;
 }
 
-/* Whether PostgreSQL (14 or later) paused replay because one of these settings is higher on the
- * primary. It writes the primary's values to pg_control before it pauses. */
+/* Whether PostgreSQL (14 or later) paused replay because a setting such as max_connections is
+ * higher on the primary. The standby writes the primary's values to pg_control before it pauses. */
 static bool paused_for_settings(const struct ha_view *v)
 {
 	const struct pg_control *k = &v->files->control;
@@ -246,7 +245,7 @@ static bool follow_as_standby(struct step *s, enum follow_why why, const char *t
 	/* In a standby cluster, a failover at the remote site can cause divergence (F5). */
 	if (remote_moved_on(s) || left_behind(s))
 		rewind_trigger(s);
-	/* The last divergence check does not cover this member's present WAL or upstream. */
+	/* Check for divergence again if the last result is lost or may be outdated. */
 	if (cluster_was_promoted(s) || not_compared(s) || replayed_past_the_check(s))
 		rewind_trigger(s);
 	if (rewind_step(s)) /* F6 */
@@ -309,8 +308,8 @@ static bool follow_now(struct step *s, enum follow_why why)
 	return follow_as_standby(s, why, have_target ? target : "");
 }
 
-/* Follows the upstream. After a leader race the DCS is reread first: the winner often has the
- * leader key by then, which avoids interrupting replication (F1). */
+/* Follows the upstream. After a lost leader race the DCS is reread first. The winner often has the
+ * leader key by then, so the standby is not left without an upstream meanwhile (F1). */
 bool follow(struct step *s, enum follow_why why)
 {
 	bool leads = why == FOLLOW_STANDBY_LEADER || why == FOLLOW_STANDBY_PROMOTED;

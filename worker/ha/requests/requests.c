@@ -39,8 +39,8 @@ static bool shutdown_done(struct step *s, bool leave)
 	return plan_done(s, RULE_1_15, "PostgreSQL is stopped, the agent is exiting");
 }
 
-/* Removes a pending switchover request before a shutdown. A shutdown releases the leader key in any
- * case, so the candidate could otherwise take over without having all WAL (X72, S15). */
+/* Removes a pending switchover before the agent shuts down. That shutdown always releases the
+ * leader key, so the candidate could otherwise take over without having all WAL (X72, S15). */
 static bool removes_switchover(struct step *s)
 {
 	return s->has_lock && lease_is_usable(s) && s->v->store == STORE_OK &&
@@ -141,9 +141,9 @@ bool stage_reinit(struct step *s)
 	return plan_done(s, RULE_O, "reinitialize started");
 }
 
-/* Refuses a restart or reinit request if a rule of higher priority ended the HA cycle. It could
- * otherwise run hours later. A request stays pending if it is new in this cycle, or if the rule is
- * one of `moments`, which block only briefly. */
+/* Refuses a restart or reinit request if a rule of higher priority ended the HA cycle. The request
+ * could otherwise run hours later. It stays pending if it arrived during this cycle, or if the rule
+ * blocks only briefly (the list `moments`). */
 void refuse_unreached(struct step *s)
 {
 	static const enum rule moments[] = { RULE_X0, RULE_X2, RULE_X8, RULE_N1, RULE_O };
@@ -159,13 +159,13 @@ void refuse_unreached(struct step *s)
 		plan_add(s, HA_REQUEST_REFUSED)->refused.task = TASK_RESTART;
 }
 
-/* Restarts PostgreSQL to follow `upstream`; "" keeps the configured upstream. The caller names one
- * after pg_rewind, because the server may then have none and needs WAL to become consistent. */
+/* Restarts PostgreSQL to follow `upstream`; "" keeps the configured upstream. A rewound server
+ * needs a name here: it may have no upstream configured, and needs WAL to become consistent. */
 static bool restart_now(struct step *s, int64_t timeout_ms, enum rule rule, const char *upstream)
 {
 	if (wait_not_sync(s))
 		return true;
-	/* Enforce strict mode now: a new primary may not have set it up yet (X63). */
+	/* Apply synchronous_mode_strict first: a new primary may not have done so yet (X63). */
 	if (s->primary && s->has_lock && !s->paused) {
 		if (s->v->sql->valid)
 			sync_keep_strict(s);

@@ -7,8 +7,8 @@
 #define NEW_WAL_MS	  1000 /* longest wait for the primary to write WAL; its disk may be full */
 #define LOOK_AGAIN_MS	  20
 
-/* Returns how long the request has waited. The first call makes the primary write WAL, so that a
- * candidate's LSN shows whether replication works now. */
+/* Returns how long the request in /failover has waited. For a switchover, the first call makes the
+ * primary write WAL, so that a candidate's LSN shows whether replication works now. */
 int64_t candidate_begin_wait(struct step *s)
 {
 	struct ha_switchover_memory *m = &s->m->switchover;
@@ -37,9 +37,9 @@ static bool reaches_dcs(const struct step *s, const struct member *m)
 	return s->c->failover_leader[0] == '\0' || !m->reports_switchover || m->switchover_seen;
 }
 
-/* Whether the candidate has received WAL since the request. A walsender is no proof, because it can
- * outlive its connection (X50). If the candidate then missed the shutdown checkpoint, the primary
- * would have been stopped for nothing (X6). */
+/* Whether the candidate has received WAL since the switchover was requested. A walsender is no
+ * proof, because it can outlive its connection. A disconnected candidate would miss the shutdown
+ * checkpoint, and the primary would have been stopped for nothing (X50, X6). */
 static bool receives_wal(struct step *s, const struct ha_peer *p)
 {
 	uint64_t asked_lsn = s->m->switchover.stream_wait_lsn;

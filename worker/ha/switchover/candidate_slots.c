@@ -84,8 +84,8 @@ static void name_candidate(struct step *s, const char *name)
 		name);
 }
 
-/* Whether to keep waiting for the slots. The wait shares the timer of candidate_begin_wait(),
- * because a scheduled request is not removed as stale while that timer runs (X50). */
+/* Whether to keep waiting for a candidate to report the slots. This uses stream_wait_ms, because a
+ * scheduled switchover is not removed as stale while that timer runs (X50). */
 static bool waits_for_reports(struct step *s, bool log)
 {
 	struct ha_switchover_memory *m = &s->m->switchover;

@@ -3,7 +3,7 @@
 
 #define CONFIRM_MS 3000 /* the wait for candidates ends after this long without progress */
 /* Limits the CHECKPOINT before an agent shutdown (a container usually has 10 s to stop) or a manual
- * failover (it may never finish). Even a partial CHECKPOINT shortens the shutdown. */
+ * failover (the CHECKPOINT may hang). Even a partial CHECKPOINT shortens the shutdown. */
 #define CHECKPOINT_MS 4000
 #define SOON_MS	      10 /* poll interval at first, while the shutdown checkpoint is in transit */
 #define SOON_FOR_MS   300
@@ -27,9 +27,9 @@ int64_t demotion_patience_ms(const struct settings *set)
 	return set->ttl_ms / 3 > PATIENCE_MIN_MS ? set->ttl_ms / 3 : PATIENCE_MIN_MS;
 }
 
-/* The timeout of the stop. When the cluster becomes a standby cluster, the default is
- * primary_outage_timeout, because outage.c does not limit that stop. Without a limit, a backend
- * that ignores the stop could go on committing alongside the remote primary (S16). */
+/* The timeout of the stop: primary_stop_timeout in synchronous mode, or else 0 (none). A demotion
+ * to a standby cluster, which outage.c does not limit, falls back to primary_outage_timeout.
+ * Otherwise a backend that ignores the stop could commit alongside the remote primary (S16). */
 static int64_t stop_timeout_ms(const struct demotion *d, const struct settings *set)
 {
 	int64_t sync_ms = settings_sync_mode(set) != SYNC_OFF ? set->primary_stop_timeout_ms : 0;
@@ -49,7 +49,7 @@ struct demotion_stop demotion_stop_of(const struct demotion *d, const struct set
 		 * plain restart of the service is not delayed. */
 		.checkpoint = graceful || (exits && d->candidates > 0),
 		.checkpoint_ms = exits || failover ? CHECKPOINT_MS : 0,
-		/* Limit before_stop if a task was cancelled: that task may have hung in it. */
+		/* If a failover cancels a task, limit before_stop: the script may be what hung. */
 		.script_ms = failover && d->interrupts ? demotion_patience_ms(set) : 0,
 		.planned = graceful || exits || d->mode == DEMOTE_CLUSTER,
 		.abandonable = graceful,
@@ -71,8 +71,8 @@ void demotion_shut_down(struct demotion *d, uint64_t lsn, int64_t ordered_ms, in
 	d->shut_down_ms = d->progress_ms = now_ms;
 }
 
-/* A candidate has the shutdown checkpoint if its LSN is past checkpoint_lsn. One is enough, even in
- * quorum mode: the leader race counts the votes, and a dead member must not cause a delay. */
+/* A candidate has the shutdown checkpoint if its LSN is past checkpoint_lsn. One candidate is
+ * enough, so a dead member causes no delay. In quorum mode the leader race counts the votes. */
 void demotion_heard(struct demotion *d, const struct ha_peer *peers, unsigned count,
 	int64_t asked_ms, int64_t now_ms)
 {

@@ -3,7 +3,7 @@
  *
  * A postmaster whose pg_control says "shut down" writes no more, but it may archive for minutes. So
  * the key is released as soon as a candidate has the shutdown checkpoint (V11). If none gets it, a
- * switchover keeps the key (S15), and any other demotion releases it all the same. */
+ * switchover (S15) or a demotion to a standby cluster keeps the key; the others release it. */
 #pragma once
 #include "common/model/ha_action.h"
 
@@ -11,7 +11,7 @@ struct demotion {
 	enum ha_demote_mode mode;
 	bool release_regardless, kill;
 	bool interrupts;	 /* the demotion cancels any running task */
-	unsigned candidates;	 /* members that may take over */
+	unsigned candidates;	 /* number of members that may take over */
 	uint64_t checkpoint_lsn; /* where the shutdown checkpoint begins; 0 = not known */
 	int64_t ordered_ms;	 /* when PostgreSQL was told to stop */
 	int64_t shut_down_ms;	 /* when the checkpoint was seen, or the stop ended without one */
@@ -24,14 +24,14 @@ struct demotion {
 
 struct demotion_stop {
 	enum pg_stop_mode mode;
-	bool checkpoint;       /* a CHECKPOINT first, while writes are still accepted */
+	bool checkpoint;       /* run a CHECKPOINT first, while writes are still accepted */
 	int64_t checkpoint_ms; /* how long to wait for the CHECKPOINT; 0 = the default */
 	int64_t script_ms;     /* how long before_stop may run; 0 = the default of a stop */
-	bool planned;	       /* no fault is the cause, so the poolers are paused first */
+	bool planned;	       /* the stop is planned, so the poolers are paused first */
 	bool abandonable;      /* a cancellation before the stop leaves PostgreSQL running */
 	int64_t timeout_ms;    /* until the stop is escalated; 0 = never */
 	bool releases_early;   /* the key may be released before the postmaster has exited */
-	bool restarts_here;    /* this member restarts next, so skip the archive backlog */
+	bool restarts_here;    /* PostgreSQL starts again, and archives its backlog then */
 };
 
 enum demotion_next {

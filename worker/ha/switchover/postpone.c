@@ -10,7 +10,7 @@ static bool holds_key(const struct cluster *c, const char *name)
 	return !cluster_unlocked(c) && str_eq(c->leader, name);
 }
 
-/* The switchover's phase. On other members it is NONE until the leader releases the key. */
+/* The switchover's phase. Except on the old leader, it is NONE until the leader key is released. */
 static enum postpone_phase phase_of(const struct postpone_facts *f)
 {
 	if (!cluster_switchover_due(f->c, f->wall_us))
@@ -30,8 +30,8 @@ static bool has_ended(const struct postpone *p, const struct postpone_facts *f)
 	return holds_key(c, f->name) ? f->serves : member_reports_leading(cluster_leader_peek(c));
 }
 
-/* Whether the switchover's next step is up to another member. With synchronous replication that
- * ends once there is a new leader: its first commit waits until this standby follows it. */
+/* Whether the switchover's next step is up to another member. With synchronous replication this is
+ * false once there is a new leader, whose first commit waits until this standby follows it. */
 static bool next_step_is_elsewhere(const struct postpone_facts *f)
 {
 	const struct cluster *c = f->c;

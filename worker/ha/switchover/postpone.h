@@ -15,7 +15,7 @@ enum postpone_phase {
 
 struct postpone_facts {
 	const struct cluster *c;
-	const char *name; /* of this member */
+	const char *name; /* this member's name */
 	int64_t now_ms, wall_us;
 	int64_t state_asked_ms; /* when PostgreSQL was last asked for its state */
 	uint64_t standby_lsn;	/* LSN from that query; 0 = no result, or not a standby */
@@ -29,11 +29,11 @@ struct postpone_facts {
 };
 
 struct postpone {
-	int64_t request_version; /* of /failover */
+	int64_t request_version; /* DCS version of the switchover's /failover key */
 	enum postpone_phase phase;
-	int64_t until_ms; /* 0 = nothing is postponed */
+	int64_t until_ms; /* when the delay ends; 0 = nothing is postponed */
 	char former_leader[LIMIT_NAME];
-	bool member_key, cycle, state_query; /* what is postponed now */
+	bool member_key, cycle, state_query; /* whether each kind of work is postponed now */
 };
 
 void postpone_update(struct postpone *p, const struct postpone_facts *f);

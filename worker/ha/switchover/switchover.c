@@ -2,7 +2,7 @@
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/switchover/switchover.h"
 
-/* The word with which Patroni begins these log lines. */
+/* The capitalized name of the request, as Patroni's log line has it. */
 static const char *title_word(const struct step *s)
 {
 	return s->c->failover_leader[0] != '\0' ? "Switchover" : "Manual Failover";
@@ -12,8 +12,8 @@ bool switchover_demote(struct step *s)
 {
 	struct ha_action *a = plan_demote(s, DEMOTE_GRACEFUL);
 	a->task.force = s->v->task != TASK_NONE;
-	/* A switchover keeps the key if no candidate gets the shutdown checkpoint (S15). A manual
-	 * failover releases it in any case. */
+	/* A switchover keeps the leader key if no candidate gets the shutdown checkpoint (S15). A
+	 * manual failover, and a standby leader, release the key in any case. */
 	a->task.demote.release_regardless = s->c->failover_leader[0] == '\0' || s->standby;
 	a->task.timeout_ms = s->sync != SYNC_OFF ? s->set->primary_stop_timeout_ms : 0;
 	successors_name(s, a);
