@@ -710,6 +710,26 @@ static void test_no_spin(void **state)
 	assert_in_range(sends, 10, 80);
 }
 
+/* The supervisor still enforces the longer lease, so the DCS must keep the longer ttl. */
+static void test_reload_before_a_shorter_ttl_is_accepted(void **state)
+{
+	(void)state;
+	for (int64_t second_ttl_ms = 5000; second_ttl_ms <= 20000; second_ttl_ms *= 2) {
+		struct fix f;
+		held(&f);
+		struct keeper_event reload = { .kind = KEEPER_CONFIG,
+			.ttl_ms = 10000,
+			.loop_wait_ms = 1000,
+			.retry_timeout_ms = 2000 };
+		step(&f, 5000, reload);
+		reload.ttl_ms = second_ttl_ms;
+		step(&f, 5100, reload);
+		assert_null(find(&f, KEEPER_SET_TTL));
+		ack(&f, 5200);
+		assert_int_equal(find(&f, KEEPER_SET_TTL)->ttl_ms, second_ttl_ms);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -725,6 +745,7 @@ int main(void)
 		cmocka_unit_test(test_failsafe_and_pause),
 		cmocka_unit_test(test_loss_is_told),
 		cmocka_unit_test(test_ttl_shrinks),
+		cmocka_unit_test(test_reload_before_a_shorter_ttl_is_accepted),
 		cmocka_unit_test(test_late_answer_after_a_move),
 		cmocka_unit_test(test_short_promise),
 		cmocka_unit_test(test_adopt_by_command),

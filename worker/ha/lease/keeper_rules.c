@@ -254,9 +254,9 @@ static void set_ttl(struct keeper *k, int64_t ttl_ms, struct keeper_plan *plan, 
 		if (k->phase != KEEPER_ZEROING)
 			report(k, plan, now_ms, keeper_lease_until_ms(k), now_ms);
 		k->ttl_seq = k->seq;
-		return;
 	}
-	k->ttl_seq = 0;
+	if (k->ttl_seq)
+		return; /* on_ack() passes the ttl to the DCS. */
 	k->store_ttl_ms = ttl_ms;
 	add(plan, KEEPER_SET_TTL)->ttl_ms = ttl_ms;
 }
