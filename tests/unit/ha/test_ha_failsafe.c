@@ -360,6 +360,24 @@ static void test_standby_leader_keeps_members_of_sync(void **state)
 	}
 }
 
+/* The DCS returns before a failed round is repeated. The next outage still has a retry (X75). */
+static void test_each_outage_has_its_retry(void **state)
+{
+	(void)state;
+	struct fx *f = leader(true);
+	for (int outage = 0; outage < 2; outage++) {
+		f->v.store = STORE_FAILING;
+		fx_lock(f, LOCK_UNCERTAIN);
+		fx_run(f);
+		fx_expect(f, "X75");
+		f->v.store = STORE_OK;
+		fx_lock(f, LOCK_HELD);
+		fx_run(f);
+		f->v.now_ms += 60000;
+	}
+	free(f);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -374,6 +392,7 @@ int main(void)
 		cmocka_unit_test(test_heir_of_nothing),
 		cmocka_unit_test(test_what_is_left),
 		cmocka_unit_test(test_asked_once_more),
+		cmocka_unit_test(test_each_outage_has_its_retry),
 		cmocka_unit_test(test_waits_for_the_ttl_of_the_primary),
 		cmocka_unit_test(test_holds_for_the_published_ttl),
 		cmocka_unit_test(test_standby_leader_keeps_members_of_sync),

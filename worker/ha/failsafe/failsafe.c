@@ -327,10 +327,5 @@ bool failsafe_inherit_sent(
 
 void failsafe_deactivate(struct step *s)
 {
-	s->m->failsafe.active_until_ms = 0;
-}
-
-void failsafe_give_up(struct step *s)
-{
 	s->m->failsafe.again_ms = s->m->failsafe.active_until_ms = 0;
 }

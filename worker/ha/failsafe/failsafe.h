@@ -22,6 +22,6 @@ bool failsafe_round_accepted(struct step *s);
 bool failsafe_repeat_round(struct step *s);
 void failsafe_map_step(struct step *s);
 bool failsafe_round(struct step *s);
-void failsafe_deactivate(struct step *s); /* Stops relying on the last round. */
-void failsafe_give_up(struct step *s);	  /* Stops relying on the last round; cancels a retry. */
+/* Stops relying on the last failsafe round, and cancels the retry of a failed one. */
+void failsafe_deactivate(struct step *s);
 void failsafe_wake(struct step *s);

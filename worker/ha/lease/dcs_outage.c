@@ -9,7 +9,7 @@
  * beside the remote primary (S16). Without the DCS the leader key is left to expire (F4). */
 static bool standby_demote_cut_off(struct step *s)
 {
-	failsafe_give_up(s);
+	failsafe_deactivate(s);
 	plan_demote(s, DEMOTE_OFFLINE);
 	return plan_done(s, RULE_F4, "cannot be a real primary in a standby cluster");
 }
@@ -31,7 +31,7 @@ static const char *why_lease_ends(const struct step *s)
 static bool demote_without_dcs(struct step *s)
 {
 	const char *why = why_lease_ends(s);
-	failsafe_give_up(s);
+	failsafe_deactivate(s);
 	plan_note(s, HA_LOG_INFO, "demoting self because %s", why);
 	plan_demote(s, DEMOTE_OFFLINE);
 	s->plan->log_level = HA_LOG_ERROR;
