@@ -300,6 +300,7 @@ struct ha_space_memory {
 	/* What the last attempt to rewind lacked, and when that ended. */
 	struct space_need rewind_need;
 	int64_t rewind_measured_ms;
+	int64_t unlocked_ms; /* since when the leader key is free; 0 = a member holds it */
 };
 
 /* The bootstrap of a new cluster, and the way of a new member into an existing one. */

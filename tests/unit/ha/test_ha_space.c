@@ -307,6 +307,33 @@ static void test_warning_rows(void **state)
 	}
 }
 
+/* The replicas run, but may be unable to win the leader race, for example because they lag. */
+static void test_crash_recovery_if_no_member_takes_over(void **state)
+{
+	(void)state;
+	for (int taken = 0; taken < 2; taken++) {
+		struct fx *f = fx_new();
+		fx_pg(f, 'D');
+		fx_leader(f, "");
+		f->v.can_rewind = true;
+		f->v.space = (struct pg_space){ 31 * MB, 1024 * MB, 0, 16 * MB, 16 * MB, 0, false };
+		fx_run(f);
+		assert_null(fx_task(f));
+		f->v.now_ms += f->set.ttl_ms - 1;
+		fx_leader(f, taken ? "b" : "");
+		fx_run(f);
+		assert_null(fx_task(f));
+		f->v.now_ms += 1;
+		fx_leader(f, "");
+		fx_run(f);
+		if (taken)
+			assert_null(fx_task(f));
+		else
+			fx_expect_task(f, TASK_CRASH_RECOVERY);
+		free(f);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -314,6 +341,7 @@ int main(void)
 		cmocka_unit_test(test_fill_rate),
 		cmocka_unit_test(test_requests_back_off_and_do_not_return),
 		cmocka_unit_test(test_crash_recovery_rows),
+		cmocka_unit_test(test_crash_recovery_if_no_member_takes_over),
 		cmocka_unit_test(test_rewind_waits_for_space),
 		cmocka_unit_test(test_budget_order),
 		cmocka_unit_test(test_warning_rows),

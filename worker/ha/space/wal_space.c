@@ -119,6 +119,10 @@ void space_remember(struct step *s)
 {
 	struct ha_space_memory *m = &s->m->space;
 	int64_t room = space_wal_room(&s->v->space);
+	if (!s->unlocked)
+		m->unlocked_ms = 0;
+	else if (m->unlocked_ms == 0)
+		m->unlocked_ms = s->v->now_ms;
 	if (s->v->task_ended == TASK_REWIND) {
 		m->rewind_need = s->v->rewind_need;
 		m->rewind_measured_ms = s->v->now_ms;
@@ -257,13 +261,17 @@ static bool wait_for_space(
 		lack.needed_bytes);
 }
 
-static bool another_may_lead(const struct step *s)
+/* Whether another member can be expected to take the free leader key. Member keys do not show every
+ * obstacle, such as the current lag, so the answer is no once the key has been free for one ttl. */
+static bool another_may_lead(struct step *s)
 {
+	int64_t until_ms = s->m->space.unlocked_ms + s->set->ttl_ms;
+	if (s->v->now_ms >= until_ms)
+		return false;
+	plan_wake(s, until_ms);
 	for (unsigned i = 0; i < s->c->member_count; i++) {
 		const struct member *p = &s->c->members[i];
-		if (!str_eq(p->name, s->v->name) && str_eq(p->state, "running") &&
-			!p->tags.nofailover &&
-			(!s->sync_active || cluster_sync_is_voter(s->c, p->name)))
+		if (str_eq(p->state, "running") && may_take_over(s, p, false))
 			return true;
 	}
 	return false;
