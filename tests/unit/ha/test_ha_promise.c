@@ -724,6 +724,44 @@ static void test_jobs_on_the_directory_go_on(void **state)
 	}
 }
 
+/* In maintenance mode, the candidate of a switchover already runs as a primary. It takes the leader
+ * key if the other voter is a standby that is not ahead. */
+static void test_promoted_candidate_in_pause(void **state)
+{
+	(void)state;
+	enum { LEVEL, AHEAD, PRIMARY, SILENT };
+	for (int voter = LEVEL; voter <= SILENT; voter++) {
+		struct fx *f = racer(SYNC_QUORUM, "b", 1, "a", "c");
+		f->set.pause = true;
+		fx_pg(f, 'P');
+		request(f, "b", "a");
+		fx_peer(f, "c", voter == AHEAD ? 5000 : 1000);
+		f->peers[0].in_recovery = voter != PRIMARY;
+		f->peers[0].answered = voter != SILENT;
+		assert_int_equal(wins(f), voter == LEVEL);
+	}
+}
+
+static void test_log_names_what_bars_a_peer(void **state)
+{
+	(void)state;
+	static const char *const lines[] = { "b is not in /failsafe and",
+		"b is on an earlier timeline and", "b is on a diverged timeline and" };
+	for (unsigned i = 0; i < ARRAY_LEN(lines); i++) {
+		struct fx *f = racer(SYNC_QUORUM, "c", 0, "a", "b");
+		map(f, "a", i == 0 ? "c" : "b");
+		f->set.check_timeline = true;
+		f->sql.timeline = 2;
+		f->c.history_count = 1;
+		f->history[0] = (struct history_row){ .timeline = 1, .lsn = i == 2 ? 900 : 6000 };
+		fx_peer(f, "b", 5000);
+		fx_run(f);
+		if (strstr(f->notes, lines[i]) == NULL)
+			fail_msg("row %u: %s", i, f->notes);
+		free(f);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -732,6 +770,7 @@ int main(void)
 		cmocka_unit_test(test_ready_anew),
 		cmocka_unit_test(test_strict_first),
 		cmocka_unit_test(test_barred_peer),
+		cmocka_unit_test(test_log_names_what_bars_a_peer),
 		cmocka_unit_test(test_dead_end),
 		cmocka_unit_test(test_late_key),
 		cmocka_unit_test(test_late_key_in_a_pause),
@@ -749,6 +788,7 @@ int main(void)
 		cmocka_unit_test(test_skipped_timeline_ahead),
 		cmocka_unit_test(test_promotion_keeps_the_key_in_pause),
 		cmocka_unit_test(test_named_in_pause),
+		cmocka_unit_test(test_promoted_candidate_in_pause),
 		cmocka_unit_test(test_led_last),
 		cmocka_unit_test(test_asks_the_voters_first),
 		cmocka_unit_test(test_vote_of_the_former),

@@ -192,8 +192,9 @@ static void withdraw_as_candidate(struct step *s)
 
 bool manual_race_polled(struct step *s, enum poll_use use)
 {
-	if (!s->unlocked || s->primary || s->starting || !s->c->failover_present ||
-		poll_outdated(s))
+	/* In maintenance mode the named candidate may already be a primary when it polls (D2). */
+	bool promoted = s->primary && !(s->paused && use == POLL_MANUAL_RACE);
+	if (!s->unlocked || promoted || s->starting || !s->c->failover_present || poll_outdated(s))
 		return cycle_again(s);
 	enum may may = MAY_NO;
 	if (use == POLL_MANUAL_TARGET)

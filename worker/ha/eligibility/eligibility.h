@@ -32,6 +32,7 @@ bool race_own_data_allows(struct step *s, bool with_lag);
 /* peers.c */
 unsigned race_peer_obstacles(const struct step *s, const struct ha_peer *p);
 bool race_peer_barred(const struct step *s, const struct ha_peer *p);
+const char *race_barred_text(const struct step *s, const struct ha_peer *p);
 bool race_peers_allow(struct step *s, const char *former);
 void race_tell_who_was_first(struct step *s);
 

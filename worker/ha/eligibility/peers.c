@@ -29,6 +29,15 @@ bool race_peer_barred(const struct step *s, const struct ha_peer *p)
 	return s->set->check_timeline || past_the_end(s, p->timeline, p->position);
 }
 
+/* The reason for which a peer's LSN is ignored, as words that follow "MEMBER is" in the log. */
+const char *race_barred_text(const struct step *s, const struct ha_peer *p)
+{
+	if (failsafe_excludes(s, p->name))
+		return "not in /failsafe";
+	bool only_behind = race_peer_barred(s, p) && !past_the_end(s, p->timeline, p->position);
+	return only_behind ? "on an earlier timeline" : "on a diverged timeline";
+}
+
 /* Whether the peer takes precedence: it has the same LSN and a higher failover_priority. */
 static bool comes_first(struct step *s, const struct ha_peer *p, const char *former)
 {
@@ -150,9 +159,8 @@ bool race_peers_allow(struct step *s, const char *former)
 			ahead++;
 			if (race_peer_barred(s, p) || peer_waits_for_my_timeline(s, p))
 				plan_note(s, HA_LOG_INFO,
-					"%s is on a diverged timeline and cannot be promoted "
-					"rule=X26",
-					p->name);
+					"%s is %s and cannot be promoted rule=X26", p->name,
+					race_barred_text(s, p));
 			else if (!s->sync_active || !str_eq_nocase(s->c->sync_leader, p->name))
 				return false;
 			else

@@ -124,7 +124,8 @@ static bool peer_can(struct step *s, const struct ha_peer *p)
 	if (found & LEAD_UNABLE)
 		plan_note(s, HA_LOG_INFO, "Member %s is %s", p->name, race_unable_text(found));
 	else if ((s->unlocked || s->v->hung) && race_peer_barred(s, p))
-		plan_note(s, HA_LOG_INFO, "Member %s is on a diverged timeline rule=X26", p->name);
+		plan_note(s, HA_LOG_INFO, "Member %s is %s rule=X26", p->name,
+			race_barred_text(s, p));
 	else if (found & LEAD_LAG)
 		plan_note(s, HA_LOG_INFO, "Member %s exceeds maximum replication lag", p->name);
 	else if (found & LEAD_TIMELINE)
