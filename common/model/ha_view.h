@@ -148,7 +148,7 @@ struct ha_view {
 	enum ha_lock lock;
 	bool namesake;	  /* the leader key has my name, and a process of another node took it */
 	bool first_lease; /* no worker before this one had reported a lease */
-	bool lock_busy;	  /* the keeper acquires, adopts or releases right now */
+	bool lock_busy;	  /* the leader key is being acquired, adopted or recreated */
 	int64_t lease_until_ms; /* 0 = none */
 	int64_t gentle_at_ms;	/* lease_until - fence_margin - ttl/6: gentle demotion at the latest
 				 */
@@ -202,7 +202,7 @@ struct ha_view {
 	 */
 	bool rewind_twin;
 	uint64_t rewind_fork; /* where the check saw the histories part; 0 = nowhere, not known */
-	bool rewind_check_again; /* TASK_REWIND ended: it does not agree with the check (X76) */
+	bool rewind_check_again; /* TASK_REWIND ended: it does not agree with the check (X43) */
 	unsigned slots_to_copy;	 /* logical slots that HA_SYNC_SLOTS found to be copied from the
 				    leader */
 

@@ -132,7 +132,7 @@ crash: a handover that nobody confirmed goes on (X6; X72 behind it) | worker/ha/
 ~ crash: the key of one that stepped down stays (X7) | worker/ha/postgres/start.c | if (releases && s->has_lock) { | if (false) {
 ~ crash: nobody looks whether it diverged (B7) | worker/ha/postgres/start.c | if (rewind_check_wanted(s))@@NL@@			rewind_trigger(s); | (void)rewind_check_wanted;
 pause: what is down is started (A16) | worker/ha/postgres/server_state.c | if (s->paused && pause_not_running(s))@@NL@@		return true; | (void)pause_not_running;
-~ pause: a primary without the key is stopped (F3) | worker/ha/replica/follow.c | if (s->primary) {@@NL@@		plan_set_role(s, PG_ROLE_PRIMARY);@@NL@@		*out | if (false) {@@NL@@		plan_set_role(s, PG_ROLE_PRIMARY);@@NL@@		*out
+~ pause: a primary without the key is stopped (F3) | worker/ha/replica/follow.c | if (s->primary) {@@NL@@		plan_set_role(s, PG_ROLE_PRIMARY);@@NL@@		return | if (false) {@@NL@@		plan_set_role(s, PG_ROLE_PRIMARY);@@NL@@		return
 sync: a list that is on its way is not waited for (X86) | worker/ha/sync/sync.c | if (s->v->ssn_on_its_way) { | if (false) {
 sync: node_count is off by one | worker/ha/sync/sync_state.c | if ((priority || c->member->tags.nofailover) && taken >= st->max_n) | if ((priority || c->member->tags.nofailover) && taken > st->max_n)
 sync: one that caught up later counts as ready | worker/ha/sync/sync_state.c | bool ready = c->lsn >= m->sync.primary_flush_lsn; | bool ready = true;

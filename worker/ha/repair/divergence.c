@@ -152,7 +152,7 @@ void rewind_ended(struct step *s, enum ha_task_result result)
 			timeline_diverged(s, "pg_rewind failed");
 	} else if (s->v->rewind_check_again) {
 		/* pg_rewind contradicted the divergence check, so repeat the check. Otherwise the
-		 * leader's WAL could be appended to diverged WAL (X76). */
+		 * leader's WAL could be appended to diverged WAL (X43). */
 		m->rewind.state = REWIND_CHECK;
 		m->rewind.checked_ms = 0;
 	}

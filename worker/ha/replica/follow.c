@@ -3,23 +3,19 @@
 #include "worker/ha/repair/repair.h"
 #include "worker/ha/replica/replica.h"
 
-/* Updates the reported role in maintenance mode, where a primary is not demoted (F3). */
-static bool pause_follow(struct step *s, bool have_target, bool *out_decided)
+/* Updates the reported role in maintenance mode, where a primary is not demoted. Returns whether
+ * the HA cycle is decided (F3). */
+static bool pause_follow(struct step *s, bool have_target)
 {
-	bool rewinding = rewind_is_pending(s);
-	*out_decided = false;
-	if (!s->unlocked && rewinding)
+	if (!s->unlocked && rewind_is_pending(s))
 		return false;
 	if (s->primary) {
 		plan_set_role(s, PG_ROLE_PRIMARY);
-		*out_decided = plan_done(s, RULE_F3, "continue to run as primary without lock");
-		return true;
+		return plan_done(s, RULE_F3, "continue to run as primary without lock");
 	}
 	if (s->v->role != PG_ROLE_STANDBY_LEADER)
 		plan_set_role(s, PG_ROLE_REPLICA);
-	if (!have_target)
-		*out_decided = plan_done(s, RULE_F3, "no action. I am (%s)", s->v->name);
-	return true;
+	return !have_target && plan_done(s, RULE_F3, "no action. I am (%s)", s->v->name);
 }
 
 /* Falls back to the leader once the member in replicatefrom has been down for one ttl. A new worker
@@ -299,8 +295,7 @@ static bool follow_now(struct step *s, enum follow_why why)
 	char target[LIMIT_NAME];
 	bool have_target = follow_target(s, target);
 	if (s->paused) {
-		bool decided = false;
-		if (pause_follow(s, have_target, &decided) && decided)
+		if (pause_follow(s, have_target))
 			return true;
 	} else if (s->primary) {
 		return follow_demote(s, why); /* F4 */
