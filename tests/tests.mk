@@ -285,9 +285,9 @@ rpm-test: ## the RPM packages: rpmlint, their contents beside Debian's, installa
 	@tests/deb/run.sh rpm
 el9-test: deps-install ## a build with Enterprise Linux 9's compiler and libraries, tests on it, and clang
 	@K="$(K)" tests/rpm/el9.sh
-# Parses all sources of the programs with $(CC), and writes no file.
+# Parses all sources of the programs with $(CC), and writes no file. The server module is left out: it needs PostgreSQL's headers and flags.
 syntax:
-	@printf '%s\n' $(filter-out $(LEFT_OUT),$(foreach d,api common ctl supervisor worker,$(call below,$(d),*.c) $(wildcard $(d)/*/*/*/*.c))) | \
+	@printf '%s\n' $(filter-out $(LEFT_OUT) worker/programs/module/%,$(foreach d,api common ctl supervisor worker,$(call below,$(d),*.c) $(wildcard $(d)/*/*/*/*.c))) | \
 		xargs -n 50 $(CC) $(CPPFLAGS) $(filter-out -MMD -MP,$(CFLAGS)) -fsyntax-only
 .PHONY: rpm-test el9-test syntax
 
