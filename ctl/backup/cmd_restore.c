@@ -271,10 +271,10 @@ static const json_t *member_to_lead(struct run *r, const char *target)
 		leader = most_wal(r, body, &primary);
 	}
 	for (size_t i = 0; leader == NULL && i < json_array_size(members(r)); i++) {
-		if (!json_truthy(json_path(json_array_get(members(r), i), "tags.nofailover")))
+		if (member_may_lead(json_array_get(members(r), i)))
 			return json_array_get(members(r), i);
 	}
-	/* A member also shows that tag while an earlier restore keeps it from serving. */
+	/* A member also shows nofailover while an earlier restore keeps it from serving. */
 	return leader != NULL ? leader : json_array_get(members(r), r->f.asked);
 }
 

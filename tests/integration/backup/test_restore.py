@@ -8,7 +8,7 @@ import pytest
 
 from features.backup_rig import BOUND, aside, kill_node, set_section
 from members.cluster import WriteProbe
-from members.incidents import stop
+from members.incidents import edit_file, stop
 from namespaces.mounts import SmallDisk
 from features.pg_upgrade_rig import PlacedMember
 from basics.util import ROOT, Process, as_pg_user, wait_until
@@ -278,6 +278,19 @@ def test_latest_reads_pg_wal_without_pg_control(backups):
     lose_data_directories(b, "/global/pg_control")
     b.ctl("restore", "--to", "latest", "--force")
     b.wait_rows([1])
+
+
+def test_a_member_with_priority_zero_does_not_lead_a_restore(backups):
+    b = backups().start()
+    n0, n1 = b.c.members
+    b.back_up()
+    target = b.insert(1)
+    b.insert(2)
+    b.ctl("backup", "now", "--type", "incr")  # It archives the WAL past the target.
+    edit_file(n0, "tags: {}", "tags: {failover_priority: 0}")
+    lose_data_directories(b, "")
+    b.ctl("restore", "--to", target, "--force")
+    assert b.wait_rows([1]) is n1
 
 
 def test_members_that_cannot_take_part_refuse_the_restore(backups):
