@@ -3,8 +3,8 @@
 #include "worker/ha/outage/outage.h"
 #include "worker/ha/sync/sync_state.h"
 
-/* Turns a smart shutdown into a fast one, because it would wait for the agent's own sessions
- * (X185). No timeout is set here: outage.c limits the shutdown of a leader (X98). */
+/* Turns a smart shutdown into a fast one, because a smart one would wait for the agent's sessions.
+ * No timeout is set here: outage.c limits the shutdown of a leader (X185, X98). */
 static void end_smart_shutdown(struct step *s)
 {
 	const struct ha_view *v = s->v;
@@ -35,9 +35,9 @@ static bool is_the_only_standby(const struct step *s)
 	return true;
 }
 
-/* Ends a former leader's wait for its archiver by an immediate shutdown. The wait is normally
- * unlimited, because no other member archives that WAL. It ends once commits on the new leader have
- * waited primary_outage_timeout for this member as their standby (X186, V16). */
+/* A former leader's shutdown normally waits for the archiver without a limit, because no other
+ * member archives that WAL. This function forces an immediate shutdown once commits on the new
+ * leader have waited primary_outage_timeout for this member, its only standby (X186, V16). */
 static void end_archiving(struct step *s)
 {
 	const struct ha_view *v = s->v;

@@ -1,6 +1,6 @@
-/* Handles a manual failover that arrives while the leader runs a task, such as a restart (E-M).
- * This applies if the leader still accepts commits, in maintenance mode, and in a standby cluster.
- * In all other cases the leader is in an outage, and outage.c handles the request. */
+/* Handles a manual failover that arrives while the leader runs a task, such as a restart. If the
+ * leader accepts no commits, outage.c handles the request instead, except in maintenance mode and
+ * in a standby cluster (E-M). */
 #include "worker/ha/cluster_ops/pg_upgrade.h"
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/ha/eligibility/eligibility.h"
@@ -8,15 +8,17 @@
 #include "worker/ha/switchover/demotion.h"
 #include "worker/ha/switchover/switchover.h"
 
-#define POLL_AGAIN_MS 2000 /* Removing a refused request from the DCS takes a moment. */
+/* Minimum time between two polls. It lets the DCS finish deleting a refused /failover request. */
+#define POLL_AGAIN_MS 2000
 
 static bool runs(const struct step *s)
 {
 	return s->v->proc == PG_PROC_RUNNING && !s->starting && !s->v->hung;
 }
 
-/* Whether the running demotion is a clean one that no manual failover began, as in a switchover. A
- * manual failover interrupts no other kind: only before_stop can delay the others. */
+/* Whether the running demotion is graceful, as in a switchover, and not itself a manual failover.
+ * While PostgreSQL still runs, a manual failover interrupts only a demotion of this kind. The other
+ * kinds stop PostgreSQL soon anyway, unless before_stop is slow. */
 static bool demotes_for_switchover(const struct step *s)
 {
 	return s->m->demote.mode == DEMOTE_GRACEFUL && !s->m->demote.for_failover;
@@ -36,8 +38,8 @@ static bool request_waits(const struct step *s)
 	return v->task != TASK_NONE || !s->pg_there;
 }
 
-/* How long a manual failover waits for the current task. A task that only prepares a stop is
- * cancelled at once. Other tasks get time to finish, so that PostgreSQL can then stop cleanly. */
+/* How long a manual failover waits for the current task. A restart or demotion that has not begun
+ * its stop is cancelled at once. Other tasks get time to finish, so that the stop can be clean. */
 static int64_t patience_ms(const struct step *s)
 {
 	enum ha_task task = s->v->task;
@@ -79,7 +81,7 @@ bool rule_failover_interrupts(struct step *s)
 	return false;
 }
 
-/* Steps down for the manual failover, or removes it if the poll found no possible successor. */
+/* Steps down for the manual failover, or deletes /failover if the poll found no successor. */
 bool failover_interrupt_polled(struct step *s, bool possible)
 {
 	struct ha_memory *m = s->m;
@@ -90,7 +92,7 @@ bool failover_interrupt_polled(struct step *s, bool possible)
 		failover_request_refuse(s);
 		return cycle_again(s);
 	}
-	/* Expect no start any more, or a cancelled restart would count as a failed start (A11). */
+	/* Stop expecting a start, or a cancelled restart would count as a failed start (A11). */
 	start_is_awaited(s, false);
 	m->stall.busy_since_ms = 0;
 	if (runs(s))

@@ -1,8 +1,8 @@
-/* A primary whose PostgreSQL hangs (X90, X91). pulse.c decides whether it hangs or is only slow. */
+/* Kills a PostgreSQL that hangs. pulse.c decides whether it hangs or is only slow (X90, X91). */
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/outage/outage.h"
 
-#define ASK_AGAIN_MS 2000 /* A member that can take over may appear at any moment. */
+#define ASK_AGAIN_MS 2000 /* interval between polls for a member that can take over */
 
 static bool may_step_down(const struct step *s)
 {
@@ -30,11 +30,11 @@ bool rule_hung(struct step *s)
 }
 
 /* Kills the hung primary if the poll found a successor; a frozen process would ignore a shutdown
- * signal. The leader key is released after the confirmed exit (S2). */
+ * signal. The leader key is released only after all PostgreSQL processes have exited (S2). */
 bool hung_polled(struct step *s, bool possible)
 {
 	if (!possible || !may_step_down(s)) {
-		/* Count the interval from the end of the poll, which may have been slow. */
+		/* Count ASK_AGAIN_MS from the end of the poll, which may have been slow. */
 		s->m->stall.hung_asked_ms = s->v->now_ms;
 		return cycle_again(s);
 	}
@@ -54,7 +54,7 @@ void hung_while_stopping(struct step *s)
 {
 	enum ha_task task = s->v->task;
 	bool stops = task == TASK_RESTART || task == TASK_DEMOTE;
-	/* Also kill before the stop has begun, because the preceding CHECKPOINT hangs too. */
+	/* Also kill a server that is not stopping yet: the CHECKPOINT before a stop hangs too. */
 	bool before = s->v->proc == PG_PROC_RUNNING && !s->starting;
 	if (!s->v->hung || !stops || (s->v->proc != PG_PROC_STOPPING && !before) || s->paused)
 		return;

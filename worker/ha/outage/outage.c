@@ -1,4 +1,5 @@
-/* Measures how long the leader key is held without commits, and ends that state (X98 to X100). */
+/* An outage is a period in which this member holds the leader key but cannot accept commits. This
+ * file times the outage, and makes the leader step down if it lasts too long (X98 to X100). */
 #include "worker/ha/cluster_ops/pg_upgrade.h"
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/ha/eligibility/eligibility.h"
@@ -6,9 +7,9 @@
 #include "worker/ha/switchover/demotion.h"
 #include "worker/ha/sync/sync_state.h"
 
-#define POLL_AGAIN_MS  2000 /* A member that can take over may appear at any moment. */
-#define STOP_LOOK_MS   1000 /* No event reports that the shutdown checkpoint is written. */
-#define STRICT_MEMBERS 2    /* a new leader and its synchronous standby */
+#define POLL_AGAIN_MS  2000 /* interval between polls for a member that can take over */
+#define STOP_LOOK_MS   1000 /* how often to check whether the shutdown checkpoint is written */
+#define STRICT_MEMBERS 2    /* synchronous_mode_strict needs a new leader and a standby for it */
 
 static const char *const cause_words[] = {
 	[OUTAGE_NONE] = "nothing is wrong",
@@ -29,7 +30,7 @@ static bool stopped_by_hand(const struct step *s)
 	       f->open_pid == 0 && f->control.valid && f->control.state != PG_DB_IN_CRASH_RECOVERY;
 }
 
-/* Whether PostgreSQL does not respond, and a recent read of pg_control shows it in recovery.
+/* Whether the state query has no result, but a recent read of pg_control shows archive recovery.
  * Without this test, a server that was asked to promote would be taken for a primary. */
 bool still_in_recovery(const struct step *s)
 {
@@ -39,8 +40,8 @@ bool still_in_recovery(const struct step *s)
 	       s->v->now_ms - f->read_at_ms <= 2 * s->set->loop_wait_ms;
 }
 
-/* Why this leader accepts no commits; OUTAGE_NONE without clear evidence. A primary that is slow,
- * or has no free connection for the agent, may still be serving its clients (V12). */
+/* Returns why this leader accepts no commits, or OUTAGE_NONE unless the evidence is clear. A slow
+ * primary, or one without a free connection for the agent, may still serve its clients (V12). */
 static enum ha_outage_cause cause_now(const struct step *s)
 {
 	const struct ha_view *v = s->v;
@@ -63,8 +64,8 @@ static enum ha_outage_cause cause_now(const struct step *s)
 		return OUTAGE_NONE;
 	if (s->set->sync_strict && s->m->sync.strict_warned)
 		return OUTAGE_NO_STANDBY;
-	/* The wait for synchronous standbys to reconnect begins no outage, but prolongs one.
-	 * Otherwise each restart of PostgreSQL would reset the outage timer (X97). */
+	/* Commits wait for synchronous standbys to reconnect. This only continues an outage that
+	 * has already begun, so that a restart of PostgreSQL does not reset the timer (X97). */
 	return s->m->outage.cause != OUTAGE_NONE ? OUTAGE_RECONNECT : OUTAGE_NONE;
 }
 
@@ -89,11 +90,12 @@ void outage_remember(struct step *s)
 		o->recovery_ms += v->now_ms - o->counted_ms;
 	else
 		o->waited_ms += v->now_ms - o->counted_ms;
-	/* Add the wait for standbys to recovery_ms too. A crash loop alternates between WAL
-	 * recovery and this wait, and only the limit on recovery_ms ends the loop. */
+	/* The wait for synchronous standbys to reconnect also counts as recovery time. A primary in
+	 * a crash loop alternates between WAL recovery and that wait, and only the limit on
+	 * recovery_ms makes it step down. */
 	if (o->cause == OUTAGE_RECONNECT)
 		o->recovery_ms += v->now_ms - o->counted_ms;
-	/* Time without a lease is not outage time: nothing can be promoted or started then. */
+	/* Pause the outage timer while the lease is expired: no primary may run without a lease. */
 	o->unconfirmed = v->lock == LOCK_UNCERTAIN && v->now_ms >= v->lease_until_ms && !s->primary;
 	o->store_ok = v->store == STORE_OK;
 	if (v->lock == LOCK_HELD)
@@ -107,9 +109,9 @@ void outage_remember(struct step *s)
 		o->shut_down_ms = shut_down ? v->now_ms : 0;
 }
 
-/* Time left until the leader must step down. The limit is primary_outage_timeout, plus
- * primary_start_timeout during WAL recovery. Unlike the timeout of a single start (H1, I3), it also
- * covers a series of starts, and a recovery that the postmaster began by itself. */
+/* Returns the time left until the leader must step down. The limit is primary_outage_timeout; WAL
+ * recovery gets primary_start_timeout on top. The time adds up over repeated starts and over crash
+ * recoveries that the postmaster begins by itself, unlike the timeout of one start (H1, I3). */
 static int64_t time_left_ms(const struct step *s)
 {
 	const struct ha_outage_memory *o = &s->m->outage;
@@ -132,10 +134,11 @@ static int lasted_s(const struct step *s)
 	return (int)((s->v->now_ms - s->m->outage.since_ms) / 1000);
 }
 
-/* Whether to stop renewing the leader key after the lease has expired. Renewals whose responses are
- * lost would keep the key for a member that cannot serve. After a DCS outage, however, a renewal
- * restores service fastest. So while the DCS can be read, the member alternates: it renews for
- * retry_timeout, then pauses long enough for the key to expire (X100). */
+/* Whether to stop renewing the leader key, after the lease has expired without a DCS response. If
+ * only the responses are lost, the renewals keep the key alive for a member that cannot serve. But
+ * if the DCS was down, a renewal restores service fastest. So while the DCS can be read, the member
+ * alternates: it renews for retry_timeout, then pauses long enough for the key to expire. While the
+ * DCS cannot be read, the member does not renew (X100). */
 bool outage_lets_key_expire(struct step *s)
 {
 	struct ha_outage_memory *o = &s->m->outage;
@@ -168,9 +171,9 @@ static bool may_act(const struct step *s)
 	       (!s->v->request.shutdown || s->m->outage.cause == OUTAGE_STOPPING);
 }
 
-/* Whether to act on a manual failover during the outage. If PostgreSQL can stop cleanly,
- * switchover.c does that instead (E-M, I5). The request is not due in the first seconds of the
- * outage: it may be the one that has just made this member leader, and is about to be removed. */
+/* Whether to step down for a manual failover during the outage. If PostgreSQL can stop cleanly,
+ * switchover.c handles the request instead (E-M, I5). /failover is ignored in the first seconds of
+ * the outage, because it may still hold the request that has just made this member the leader. */
 static bool failover_due(struct step *s)
 {
 	const struct ha_outage_memory *o = &s->m->outage;
@@ -190,8 +193,8 @@ static bool may_be_standby(const struct member *m)
 	return m != NULL && !m->tags.nosync && !m->tags.nostream;
 }
 
-/* Polls possible successors; returns false if there are too few. Members outside /sync are polled
- * too, because this leader may have removed them from /sync for its own promotion. */
+/* Polls possible successors, or returns false if there are too few. Members not listed in /sync are
+ * polled too, because this leader may have removed them from that key when its promotion began. */
 static bool poll_members(struct step *s)
 {
 	struct ha_action *a;
@@ -258,7 +261,8 @@ static bool cut_stop_short(struct step *s)
 }
 
 /* Plans an immediate demotion, which releases the leader key after PostgreSQL has exited (S2). If
- * no postmaster runs, a pg_rewind, clone or demotion goes on, and only the key is released. */
+ * no postmaster runs, a running pg_rewind, clone or demotion is left to finish, and the key is
+ * released at once. */
 void outage_step_down(struct step *s)
 {
 	enum ha_task task = s->v->task;
@@ -269,7 +273,8 @@ void outage_step_down(struct step *s)
 		plan_release(s);
 		return;
 	}
-	/* Force the stop here: a task that is stopping PostgreSQL ends only after the exit. */
+	/* The demotion begins only after the current task has ended, and a task that is stopping
+	 * PostgreSQL waits for the postmaster's exit. So force that exit now. */
 	if (s->m->outage.cause == OUTAGE_HUNG)
 		plan_add(s, HA_FENCE);
 	else if (s->m->outage.cause == OUTAGE_STOPPING || s->v->proc == PG_PROC_STOPPING)
@@ -279,7 +284,7 @@ void outage_step_down(struct step *s)
 			s->m->outage.cause == OUTAGE_HUNG;
 }
 
-/* Steps down after an overdue outage, and stays out of the leader race for one ttl (D1). */
+/* Steps down because the outage lasted too long, and skips the leader race for one ttl (D1). */
 static bool give_way(struct step *s)
 {
 	if (switchover_removal_pending(s))
@@ -288,7 +293,7 @@ static bool give_way(struct step *s)
 		outage_count_attempt(
 			s, my_timeline(s) > 0 ? my_timeline(s) : cluster_timeline(s->c));
 	race_stay_out(s, true);
-	/* Keep the outage overdue, so that a later cycle releases the key if the demotion hangs. */
+	/* Set the timer to its limit, so a later cycle releases the key if the demotion hangs. */
 	s->m->outage.waited_ms = outage_doubled_ms(s, s->set->primary_outage_timeout_ms);
 	outage_step_down(s);
 	s->plan->log_level = HA_LOG_ERROR;
@@ -357,7 +362,8 @@ bool outage_polled(struct step *s)
 	return give_way(s);
 }
 
-/* Steps down for a manual failover, by immediate shutdown: a clean one would block too. */
+/* Steps down for a manual failover if the poll found a successor. The shutdown is immediate,
+ * because the cause of the outage could block a clean shutdown. */
 bool outage_failover_polled(struct step *s, bool possible)
 {
 	s->m->outage.polled_ms = s->v->now_ms;

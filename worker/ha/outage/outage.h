@@ -1,14 +1,14 @@
-/* A leader that holds the key and cannot serve. Its state is in memory.outage and memory.unfit.
+/* Makes a leader step down if it cannot serve. The state is in memory.outage and memory.unfit.
  *
  * Each cause has its own evidence and time limit, and then the same steps follow:
  *
- * 1. Measure how long the cause has lasted. A server that is only slow is no cause (V12).
+ * 1. Measure how long the cause has lasted. A server that is only slow does not count (V12).
  * 2. At the limit, poll the other members. Without a successor, log a warning and keep the key.
  * 3. Remove a pending switchover (X72), stop PostgreSQL, and then release the leader key (S2).
  *
  * After an outage or failed service checks, the member stays out of the leader race for one ttl
- * (D1), and its limit doubles. So a cause that all members share does not pass the key around
- * for ever. */
+ * (D1), and its time limit doubles. Otherwise members that all have the same fault would take
+ * turns as the leader for ever. */
 #pragma once
 #include "worker/ha/base/base.h"
 

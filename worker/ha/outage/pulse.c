@@ -8,19 +8,20 @@
 #include "common/core/invariant.h"
 
 #define ASK_MIN_MS     1000
-#define ASK_MAX_MS     5100 /* with default settings, one probe between two HA cycles */
+#define ASK_MAX_MS     5100 /* over half the default loop_wait: one probe between two HA cycles */
 #define WATCH_MIN_MS   4000
 #define RESERVE_MIN_MS 500
 #define RESERVE_MAX_MS 2000
 /* The first sample of the processes is taken up to this long after the probe query. */
 #define FIRST_LOOK_MS 1000
-/* A longer gap between samples restarts the timer: the machine was frozen or overloaded, so
- * PostgreSQL could not respond either. */
+/* If two samples are further apart than this, the hang timer restarts: the whole machine was frozen
+ * or overloaded, which explains why PostgreSQL did not respond. */
 #define LOOK_GAP_MS 3000
 /* Up to 1/50 of a CPU counts as idle, because timers and new connections use some CPU time. */
 #define IDLE_SHARE   50
 #define IDLE_MORE_US 20000
-/* The minimum wait for a stalled disk: it usually recovers, and the standbys may share it. */
+/* While the disk is stalled, PostgreSQL counts as hung only after at least this long. A disk
+ * usually recovers, and a failover does not help if the standbys use the same storage. */
 #define DISK_MS		60000
 #define FILES_SILENT_MS 1500
 
@@ -29,7 +30,7 @@ static int64_t clamp(int64_t v, int64_t min, int64_t max)
 	return v < min ? min : v > max ? max : v;
 }
 
-/* Reserves WATCH_MIN_MS of primary_hang_timeout for sampling; the interval is half of the rest. */
+/* Returns the probe interval. WATCH_MIN_MS of the timeout is set apart for sampling processes. */
 int64_t pulse_ask_every_ms(int64_t timeout_ms)
 {
 	return clamp((timeout_ms - WATCH_MIN_MS) / 2, ASK_MIN_MS, ASK_MAX_MS);
@@ -67,7 +68,7 @@ static void begin_anew(struct pulse *p, const struct pulse_look *l)
 	p->still_worked_us = l->worked_us;
 }
 
-/* Whether the processes were active. That includes an exit, which lowers the total CPU time. */
+/* Whether PostgreSQL was active since still_ms. A drop in CPU time counts: a process has exited. */
 static bool at_work(const struct pulse *p, const struct pulse_look *l)
 {
 	int64_t idle_us = (l->at_ms - p->still_ms) * 1000 / IDLE_SHARE + IDLE_MORE_US;
@@ -82,8 +83,8 @@ static void judge(struct pulse *p, const struct pulse_look *l, int64_t limit_ms)
 	int64_t need_ms = limit_ms - FIRST_LOOK_MS;
 	if ((p->disk || !readable) && need_ms < DISK_MS)
 		need_ms = DISK_MS;
-	/* An unanswered new connection proves no hang: a catalog lock may block only logins. So an
-	 * established connection must hang too (l->held), or all processes be stopped. */
+	/* A new connection that hangs is not enough, as a catalog lock may block only logins. An
+	 * established connection must hang too (l->held), or all processes must be suspended. */
 	p->hung = p->lasting && (all_stopped || l->held) && l->at_ms - p->still_ms >= need_ms;
 }
 

@@ -1,18 +1,20 @@
-/* A promotion that does not finish, for instance because restore_command blocks (G4, X95). */
+/* Abandons a promotion that does not finish, such as when restore_command blocks (G4, X95). */
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/outage/outage.h"
 #include "worker/ha/sync/sync.h"
 
 #define STALLED_MIN_MS 3000
-#define CATCH_UP_MS    8000 /* longer than a walreceiver sleeps between two connections */
+/* How long standbys get to catch up before a promotion is tried again. It is longer than a
+ * walreceiver's pause between two connection attempts. */
+#define CATCH_UP_MS 8000
 
 static bool under_way(const struct step *s)
 {
 	return s->has_lock && s->pg_there && s->v->promote_sent && !s->primary;
 }
 
-/* Clears the promotion's reason for /history once the promoted postmaster has exited. After a crash
- * this member may be promoted again without a leader race, and must not reuse that reason. */
+/* timeline.reason says why this member was promoted, and is written to /history. Clears it once
+ * PostgreSQL has restarted: a second promotion after a crash must not reuse the old reason. */
 static void forget_used_reason(struct step *s)
 {
 	struct ha_timeline *t = &s->m->timeline;
@@ -63,8 +65,8 @@ void promotion_remember(struct step *s)
 	}
 }
 
-/* When the promotion counts as stalled: after 2/5 of ttl without WAL replay, so that another member
- * can accept writes within ttl/2. Repeated step-downs double the limit. */
+/* Returns the time at which the promotion counts as stalled: after 2/5 of ttl without WAL replay,
+ * so that another member can accept writes within ttl/2. Each step-down doubles the limit. */
 static int64_t stalled_at_ms(const struct step *s)
 {
 	int64_t limit_ms = s->set->ttl_ms * 2 / 5;
@@ -104,7 +106,7 @@ bool promotion_stopping(struct step *s)
 		return plan_done(s, RULE_X95, "stopping PostgreSQL so that %s can take over",
 			p->successors[0]);
 	}
-	/* Resume paused WAL replay: before PostgreSQL 13, a promotion request does not (F7). */
+	/* Before PostgreSQL 13, a promotion request does not resume paused WAL replay (F7). */
 	if (under_way(s) && s->v->sql->replay_paused && s->m->cycle.stage_count == 0) {
 		plan_note(s, HA_LOG_INFO, "resuming WAL replay for the promotion rule=F7");
 		plan_add(s, HA_RESUME_REPLAY);
@@ -121,8 +123,8 @@ static bool can_take_over(struct step *s, const struct ha_peer *p)
 	       p->position >= m->end_lsn && !race_peer_barred(s, p);
 }
 
-/* Stops PostgreSQL if a peer can take over, but keeps the leader key for now: the promotion may
- * finish at any moment, and only the stopped data directory shows that it has not (X95). */
+/* Stops PostgreSQL if a peer can take over, but keeps the leader key for now. The promotion may
+ * still finish, so promotion_stopped() checks the data directory after the stop (X95). */
 bool promotion_hand_over(struct step *s)
 {
 	struct ha_promote_memory *p = &s->m->promote;
@@ -139,7 +141,7 @@ bool promotion_hand_over(struct step *s)
 	int64_t since_ms = stalled ? p->replayed_ms : s->m->outage.since_ms;
 	if (!p->second_try)
 		outage_count_attempt(s, p->end_tli);
-	/* Record which postmaster is being stopped, because HA_FENCE would not record it. */
+	/* Record which postmaster is being stopped. stop_for_successor() omits that if it kills. */
 	s->m->postgres.stop_generation = s->v->generation;
 	stop_for_successor(s);
 	s->plan->log_level = HA_LOG_ERROR;
@@ -171,8 +173,8 @@ static bool never_promoted(const struct pg_files *f)
 	       (f->standby_signal || f->recovery_conf);
 }
 
-/* Releases the leader key after PostgreSQL was stopped for a successor. If the promotion had
- * finished after all, the key is kept and PostgreSQL is started again (B). */
+/* Releases the leader key after promotion_hand_over() has stopped PostgreSQL. If the promotion may
+ * have finished after all, the key is kept, and rule_crashed() starts PostgreSQL again. */
 bool promotion_stopped(struct step *s)
 {
 	struct ha_promote_memory *p = &s->m->promote;
@@ -191,12 +193,14 @@ bool promotion_stopped(struct step *s)
 		return true;
 	if (s->sync == SYNC_OFF)
 		return give_way(s);
-	/* List the successors in /sync. Quorum 0 is safe: each has every acknowledged commit. */
+	/* List the successors in /sync, so that they may win the leader race. The field quorum
+	 * stays 0 (no other standby's vote is needed): each has every acknowledged commit. */
 	struct ha_action *a = plan_add(s, HA_WRITE_SYNC);
 	a->write_sync.version = s->c->sync_key_exists ? s->c->sync_version : -1;
 	for (unsigned i = 0; i < p->successor_count; i++)
 		plan_name(s, a, p->successors[i]);
-	/* This write may arrive late, so this member's next promotion must rewrite /sync (X12). */
+	/* The DCS may apply this write even after a timeout. So this member must write /sync again
+	 * before it relies on that key for another promotion (X12). */
 	sync_write_may_apply(s);
 	return plan_await(s, STAGE_GIVE_WAY, AWAIT_DCS, s->set->retry_timeout_ms, RULE_X95);
 }

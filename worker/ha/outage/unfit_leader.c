@@ -1,12 +1,12 @@
-/* A leader whose PostgreSQL responds to the agent, but cannot serve new clients because of a fault
- * of its own machine (V17). The service checks supply the evidence:
+/* Demotes a leader whose PostgreSQL responds to the agent, but cannot serve new clients because of
+ * a fault of its own machine (V17). The service checks supply the evidence:
  *
  * 1. The leader or a standby writes a failure to its member key.
  * 2. Each standby repeats its own checks, and writes `passed` to its key unless it fails too.
  * 3. When the failure has lasted for half of primary_outage_timeout, and a standby that passed
  *    could win the leader race, the leader stops cleanly and releases its key (X196).
  *
- * A single success of the failing check ends the sequence. */
+ * A single success of the failing check cancels these steps. */
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/outage/outage.h"
 #include "worker/ha/outage/unfit_leader.h"
@@ -28,9 +28,10 @@ bool unfit_leader_is_in_doubt(const struct cluster *c)
 	return leader != NULL && leader->service == SERVICE_FAILED;
 }
 
-/* Whether all running direct standbys report that they cannot connect to this leader. If the leader
- * can still connect to its own address, clients may be able to as well. In that case at least two
- * standbys must report the failure, and a failover must lose no commit. */
+/* Whether this leader counts as unreachable. All running standbys that stream directly from it must
+ * report that they cannot connect. If the leader can still connect to its own address, clients may
+ * be able to as well, so two more conditions apply: there are at least two of these standbys, and a
+ * failover would lose no commit. */
 static bool nobody_reaches_me(const struct step *s)
 {
 	unsigned failing = 0, streaming = 0;
@@ -110,7 +111,7 @@ bool rule_unfit_leader(struct step *s)
 	if (!may_step_down(s))
 		return false;
 	int64_t at_ms = u->polled_ms != 0 ? u->polled_ms + POLL_AGAIN_MS : unfit_step_down_ms(s);
-	/* A cycle that has polled already, for any rule, does not poll again. */
+	/* Poll at most once per HA cycle: peer_count > 0 means that a rule has already polled. */
 	if (s->v->now_ms < at_ms || s->peer_count > 0) {
 		plan_wake(s, at_ms > s->v->now_ms ? at_ms : s->v->now_ms + 1);
 		return false;
@@ -125,8 +126,8 @@ bool rule_unfit_leader(struct step *s)
 	return false;
 }
 
-/* Steps down if the poll found a fit successor. The shutdown is clean, so that streaming standbys
- * get every commit. The member then stays out of the leader race for one ttl (D1). */
+/* Steps down if a polled successor has passed its service checks. The shutdown is clean, so that
+ * streaming standbys get every commit. This member then skips the leader race for one ttl (D1). */
 bool unfit_polled(struct step *s, bool possible)
 {
 	bool successor = false;

@@ -1,4 +1,5 @@
-/* Starts, stops and the background task. The state is in memory.postgres and memory.demote.
+/* Decides when PostgreSQL starts, and what the HA cycle does while a task (a long-running
+ * operation, such as a restart) runs. The state is in memory.postgres and memory.demote.
  *
  * When no postmaster runs, in this order:
  *

@@ -42,12 +42,13 @@ void remember_fence(struct step *s)
 	} else if (s->m->postgres.fencing_ms == 0) {
 		s->m->postgres.fencing_ms = s->v->now_ms;
 		if (s->has_lock)
-			plan_add(s, HA_RENEW); /* Fencing may have discarded the lease (X67). */
+			/* Renew now: the supervisor may discard the lease when it fences (X67). */
+			plan_add(s, HA_RENEW);
 	}
 }
 
-/* Runs on_stop after fencing, or after an immediate stop outside a task (a task runs it itself).
- * The callback must not be missed, because it may remove a virtual IP address from this node. */
+/* Runs the on_stop callback after fencing, or after an immediate shutdown that no task ordered
+ * (tasks run on_stop themselves). It must not be missed: it may remove a virtual IP address. */
 void remember_stop(struct step *s)
 {
 	const struct ha_view *v = s->v;
@@ -101,7 +102,6 @@ static bool pause_not_running(struct step *s)
 	return plan_done(s, RULE_A16, "postgres is not running");
 }
 
-/* Decides the HA cycle when no postmaster runs (A16). */
 bool rule_not_running(struct step *s)
 {
 	if (s->pg_there)

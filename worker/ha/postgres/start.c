@@ -17,15 +17,15 @@ static bool control_unclean(const struct step *s)
 				   k->state == PG_DB_IN_CRASH_RECOVERY);
 }
 
-/* Whether the data is a base backup that was never started. Single-user recovery must not run on
- * it: that would write diverging WAL. Before PostgreSQL 15, backup_label counts only with
- * standby.signal, because a primary that crashed during an exclusive backup has a label too. */
+/* Whether the data is a base backup that was never started. Single-user recovery would write
+ * diverging WAL to it. Before PostgreSQL 15, standby.signal is required as well, because a primary
+ * that crashed during an exclusive backup also has a backup_label. */
 static bool fresh_copy(const struct pg_files *f)
 {
 	return f->backup_label && (f->major >= 15 || f->standby_signal);
 }
 
-/* Starts PostgreSQL as a standby, which also ends a demotion (B8). */
+/* Starts PostgreSQL as a standby of `target`, and marks any demotion as finished (B8). */
 static bool start_in_recovery(struct step *s, enum ha_task task, enum pg_role role,
 	const char *target, int64_t timeout_ms)
 {
@@ -45,8 +45,8 @@ static void drop_ssn(struct step *s)
 	plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){ .managed = true };
 }
 
-/* Starts PostgreSQL as a standby, even without the DCS. Unless this member leads, it first checks
- * for divergence (B6 to B8). */
+/* Starts PostgreSQL as a standby, even if the DCS is unreachable. A replica or a standby leader is
+ * first checked for divergence (B6 to B8). */
 bool recover_as_standby(struct step *s)
 {
 	char target[LIMIT_NAME] = "";
@@ -128,7 +128,8 @@ bool crashed_polled(struct step *s, bool possible)
 		return true;
 	plan_note(s, HA_LOG_INFO, "Primary crashed. Failing over.");
 	plan_add(s, HA_WATCHDOG_OFF);
-	plan_on_stop(s); /* The demotion finds no postmaster, and would not run on_stop. */
+	/* Run on_stop here, because a demotion skips it if PostgreSQL is already down. */
+	plan_on_stop(s);
 	plan_demote(s, DEMOTE_IMMEDIATE);
 	return plan_done(s, RULE_B1, "stopped PostgreSQL to fail over after a crash");
 }
@@ -145,7 +146,7 @@ bool rule_crashed(struct step *s)
 	return recover(s, s->set->primary_start_timeout_ms);
 }
 
-/* Cancels a switchover after the stop: keeps the key and starts as the primary again. No standby
+/* Cancels a switchover after the shutdown, and starts PostgreSQL as the primary again. No standby
  * received the shutdown checkpoint, so the candidate might lack acknowledged commits (X6, S15). */
 static bool undo_switchover(struct step *s)
 {
@@ -167,9 +168,11 @@ static bool undo_switchover(struct step *s)
 		failover_request_name(s));
 }
 
-/* Whether to undo a switchover because the standbys may lack commits. The sign is that the demotion
- * kept the leader key after a clean stop. In asynchronous mode, a forced stop counts too (X98). A
- * manual failover accepts the loss, and a standby cluster has no commits of its own. */
+/* Whether to undo a switchover because the standbys may lack commits. If the leader key is still
+ * held after a clean shutdown, no candidate confirmed the shutdown checkpoint. With asynchronous
+ * replication, commits may also be missing if outage.c forced an immediate shutdown (X98). Nothing
+ * is undone for a manual failover, which accepts the loss, or in a standby cluster, which has no
+ * commits of its own. */
 static bool switchover_failed(const struct step *s)
 {
 	const struct pg_control *k = &s->v->files->control;
@@ -246,8 +249,8 @@ bool rule_after_demotion(struct step *s)
 		if (s->v->watchdog_armed)
 			plan_add(s, HA_WATCHDOG_OFF);
 		drop_ssn(s);
-		/* The leader is unknown, so start without an upstream, except in a standby cluster,
-		 * which follows the remote primary. */
+		/* The leader is unknown without the DCS, so start without an upstream. In a standby
+		 * cluster, the remote primary can still be the upstream. */
 		start_in_recovery(s, TASK_FOLLOW_AFTER_DEMOTION,
 			leads ? PG_ROLE_STANDBY_LEADER : PG_ROLE_REPLICA,
 			standby_target(s) ? HA_TARGET_REMOTE : "", 0);

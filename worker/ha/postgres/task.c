@@ -1,4 +1,4 @@
-/* The result of the background task, and the rules while it runs (H) or PostgreSQL starts (I). */
+/* Handles a finished task, and the HA cycle while a task runs or PostgreSQL starts (rules H, I). */
 #include "worker/ha/bootstrap/bootstrap.h"
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/leader/leader.h"
@@ -73,8 +73,8 @@ bool task_crash_polled(struct step *s, bool possible)
 	return plan_done(s, RULE_H1, "terminated crash recovery because of startup timeout");
 }
 
-/* Handles a task that runs without the leader key: cancels a promotion that has not created the
- * promote file yet, and stops any server that may accept writes (H3, H4, S3). */
+/* Handles a running task while this member lacks the leader key. Cancels a promotion that has not
+ * been sent to PostgreSQL yet, and stops any server that may accept writes (H3, H4, S3). */
 static bool task_without_lock(struct step *s)
 {
 	enum ha_task task = s->v->task;
@@ -187,7 +187,7 @@ static bool still_starting(struct step *s)
 
 static bool start_timed_out(struct step *s)
 {
-	/* Remove /failover if its candidate cannot take over, so that other members get polled. */
+	/* The candidate in /failover cannot take over. Delete that key, to poll the others next. */
 	if (failover_request_is_open(s) && s->c->failover_candidate[0] != '\0')
 		failover_request_refuse(s);
 	return plan_done(s, RULE_I4,

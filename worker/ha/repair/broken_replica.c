@@ -1,5 +1,6 @@
-/* Detects broken replicas, never by a timeout alone, and may clone them (X107). Faults: removed WAL
- * (X105), failed starts or damage (X106), hung restore_command (X108), refused login (X109). */
+/* Detects a broken replica, and reinitializes it if that helps and is allowed (X107). The faults
+ * are removed WAL (X105), failed starts or damaged data (X106), a hung restore_command (X108) and a
+ * refused replication login (X109). A timeout alone never causes a reinit. */
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -19,8 +20,9 @@ static bool clone_helps(enum repair_fault fault)
 	return fault != FAULT_NONE && fault < FAULT_START;
 }
 
-/* Whether the settings allow an automatic clone. remove_data_directory_on_diverged_timelines does
- * too, since it even permits losing WAL. As in Patroni, a standby cluster never clones. */
+/* Whether the settings allow an automatic clone for this fault. reinit_broken_replica allows it. So
+ * does remove_data_directory_on_diverged_timelines, which even permits losing WAL. As in Patroni, a
+ * member of a standby cluster is never cloned automatically. */
 static bool clone_allowed(const struct settings *set, enum repair_fault fault)
 {
 	bool rewind = fault == FAULT_HALF_REWOUND && set->remove_on_rewind_failure;
@@ -92,7 +94,7 @@ static void watch_directory(struct step *s)
 		set_fault(s, FAULT_START, "the data directory is not accessible");
 	else if (f->mark == PG_MARK_REWIND && s->m->rewind.state == REWIND_FAILED)
 		set_fault(s, FAULT_HALF_REWOUND, "pg_rewind did not finish and cannot be repeated");
-	/* A user's base backup or restore may still be running: it writes pg_control last. */
+	/* This is not damage: a user's base backup may be running, and writes pg_control last. */
 	else if (control == PG_CONTROL_ABSENT && f->backup_label)
 		set_fault(s, FAULT_START,
 			"the data directory holds an incomplete base backup: finish it, or run "
@@ -124,8 +126,8 @@ static void trial_ended(struct step *s)
 			f->trial_error[0] != '\0' ? f->trial_error : "its log has the cause");
 }
 
-/* Resets the count of failed starts once the postmaster has run SURVIVED_MS longer than the last
- * one that failed, or for ttl if that is shorter. Accepting connections is not enough: a bad WAL
+/* Resets the count of failed starts once the postmaster's uptime exceeds that of the last failed
+ * postmaster by SURVIVED_MS, or reaches ttl. Accepting connections is not enough, because a bad WAL
  * record may crash the server later. */
 static void watch_survival(struct step *s)
 {
@@ -157,7 +159,8 @@ static void watch_starts(struct step *s)
 		r->lifetime_ms = v->now_ms - v->proc_started_at_ms;
 		r->failures++;
 	}
-	/* start_error is the agent's own error. It is empty if the postmaster exited by itself. */
+	/* start_error says why the agent could not start PostgreSQL. It is empty if the postmaster
+	 * was started and then exited. */
 	if (is_start(v->task_ended) && v->task_result == TASK_RESULT_FALSE &&
 		v->repair->start_error[0] != '\0' && r->fault != FAULT_CONTROL_FILE)
 		set_fault(s, FAULT_START, "PostgreSQL does not start: %s", v->repair->start_error);
@@ -219,8 +222,9 @@ static void watch_replay(struct step *s)
 		r->clones = 0;
 }
 
-/* Re-enables restore_command once the standby streams or has stopped. Before PostgreSQL 14 only a
- * stop counts: the change needs a restart, after which the command would hang again. */
+/* Re-enables a restore_command that was disabled because it hung, once the standby streams or has
+ * stopped. Before PostgreSQL 14 it stays disabled until the standby stops: the change needs a
+ * restart, after which the command would hang again. */
 static void resume_restore(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;
@@ -231,7 +235,7 @@ static void resume_restore(struct step *s)
 		r->restore_suspended = false;
 }
 
-/* When the next automatic clone may start. Each one that did not help doubles the delay. */
+/* Returns the earliest time of the next automatic clone. Each futile clone doubles the delay. */
 static int64_t clone_due_ms(const struct step *s)
 {
 	const struct ha_repair *r = &s->m->repair;
@@ -251,7 +255,8 @@ static bool take_supply(struct step *s)
 	if (f->supply == SUPPLY_UNKNOWN || (clone_helps(r->fault) && !is_about_wal(r->fault)))
 		return false;
 	if (f->supply != SUPPLY_UPSTREAM && f->supply != SUPPLY_LOCAL && r->restore_suspended) {
-		r->restore_suspended = false; /* the archive may be the only source */
+		/* Re-enable restore_command, because only the archive may have the needed WAL. */
+		r->restore_suspended = false;
 	} else if (f->supply == SUPPLY_NONE && f->needed_lsn >= r->replay_lsn) {
 		bool again = r->fault == FAULT_WAL_REMOVED && r->needed_lsn == f->needed_lsn;
 		set_fault(s, FAULT_WAL_REMOVED, "cannot catch up: %s", f->detail);
@@ -285,8 +290,8 @@ static void take_response(struct step *s)
 	bool confirmed = about_wal ? take_supply(s) : r->fault != FAULT_WAL_REMOVED;
 	if (!clone_helps(r->fault) || r->order.source[0] == '\0')
 		return;
-	/* An obstacle to the clone has just gone, such as an unmounted volume. It may also have
-	 * caused the failed start, so try another start before deleting the data. */
+	/* The previous check found an obstacle to cloning, such as an unmounted volume, and it is
+	 * gone now. It may also have made the start fail, so retry before deleting the data. */
 	if (f->clone_safe && r->fault == FAULT_DAMAGE_AT_START && r->obstacle[0] != '\0') {
 		clear_fault(s);
 		r->trial_ms = 0;
@@ -341,8 +346,8 @@ static void order_check(struct step *s)
 	const char *obstacle = considered ? cluster_obstacle(s) : NULL;
 	if (obstacle != NULL)
 		set_obstacle(s, obstacle);
-	/* order.leader requests a check that the leader has all of this member's WAL. Skip it after
-	 * an interrupted pg_rewind, which was discarding the extra WAL anyway. */
+	/* Setting order.leader allows the clone only if the leader has all of this member's WAL.
+	 * That is not required after an interrupted pg_rewind, which was discarding WAL anyway. */
 	else if (considered && clone_source(s, false, order.source) &&
 		 r->fault != FAULT_HALF_REWOUND)
 		memcpy(order.leader, s->leader, LIMIT_NAME);
@@ -357,7 +362,7 @@ static void order_check(struct step *s)
 	r->pending = true;
 }
 
-/* Whether faults are tracked: not on a leader, nor while the data directory is being replaced. */
+/* Faults are tracked only on a replica whose data directory is neither empty nor being replaced. */
 static bool is_replica_with_data(const struct step *s)
 {
 	const struct pg_files *f = s->v->files;
@@ -415,7 +420,7 @@ static bool restart_without_restore(struct step *s)
 		r->order.upstream);
 }
 
-/* Whether the running task only starts PostgreSQL, as a clone or restart does in its last step. */
+/* Whether the running task has nothing left to do but start PostgreSQL. */
 static bool task_only_starts(const struct step *s)
 {
 	enum ha_task task = s->v->task;
@@ -429,8 +434,8 @@ bool repair_start_is_futile(const struct step *s)
 	return (clone_helps(s->m->repair.fault) || (t->diverged && t->told)) && task_only_starts(s);
 }
 
-/* Clones a broken replica, or restarts it without a hung restore_command. This precedes the rules
- * for a running task, because a start may wait forever for removed WAL. */
+/* Clones a broken replica, or restarts it with restore_command disabled if that command hangs. This
+ * rule precedes rule_task_running(), because a start task may wait for ever for removed WAL. */
 bool rule_repair(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;
@@ -455,8 +460,8 @@ bool rule_repair(struct step *s)
 	return plan_done(s, RULE_X107, "reinitializing from %s: %s", r->order.source, r->reason);
 }
 
-/* After repeated failed starts, plans a trial start, whose error the agent reads directly instead
- * of from the server log. The trial is repeated periodically, as the cause may change. */
+/* After repeated failed starts, plans a trial start: PostgreSQL runs without clients, and the agent
+ * captures its error message. The trial is repeated periodically, as the cause may change. */
 bool repair_before_start(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;
@@ -471,7 +476,7 @@ bool repair_before_start(struct step *s)
 	int64_t limit_ms = TRIAL_MIN_MS + 2 * r->lifetime_ms;
 	plan_task(s, TASK_TRIAL_START)->task.timeout_ms =
 		limit_ms < TRIAL_MAX_MS ? limit_ms : TRIAL_MAX_MS;
-	r->failures = FAILURES_BEFORE_TRIAL - 1; /* a real start comes between two trials */
+	r->failures = FAILURES_BEFORE_TRIAL - 1; /* The next trial needs another failed start. */
 	return plan_done(s, RULE_X106,
 		"PostgreSQL failed repeatedly: starting it without clients to read its error");
 }

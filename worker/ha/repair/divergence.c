@@ -40,8 +40,8 @@ void divergence_remember(struct step *s)
 		s->m->rewind.twin = false;
 }
 
-/* Returns why a diverged member needs a manual reinit. NULL: it will be rewound or cloned, or that
- * is not known yet. */
+/* Returns why a diverged member needs a manual reinit. Returns NULL if it will be rewound or cloned
+ * automatically, or if pg_control is needed to decide and has not been read. */
 static const char *why_not_repaired(const struct step *s)
 {
 	const struct pg_files *f = s->v->files;
@@ -113,11 +113,12 @@ void rewind_check_ended(struct step *s, enum ha_task_result result)
 		!s->v->sql->valid && s->v->files->control.state == PG_DB_IN_ARCHIVE_RECOVERY;
 	if (!s->pg_there)
 		m->rewind.checked_generation = s->v->generation;
-	/* If the check failed, keep any known divergence, so that this member does not follow. */
+	/* After a failed check the previous result stands, so a diverged member stays diverged. */
 	if (result != TASK_RESULT_TRUE)
 		return;
 	enum ha_rewind_state now = s->v->rewind_check_result;
-	/* A "twin" has the source's timeline ID but another history. rewind.state stays CHECK. */
+	/* "twin" means that this member has the same timeline ID as the server it was compared
+	 * with, but a different history. rewind.state then stays REWIND_CHECK. */
 	m->rewind.twin = s->v->rewind_twin;
 	m->rewind.twin_of_remote = m->rewind.twin && s->standby;
 	m->rewind.need_of_remote = now == REWIND_NEED && s->standby;
@@ -139,20 +140,21 @@ void rewind_ended(struct step *s, enum ha_task_result result)
 		m->rewind.state = REWIND_SUCCESS;
 		start_failures_forget(s);
 		data_replaced(m);
-		/* Record now that the data came from the remote primary, because the standby
-		 * cluster may be promoted before streaming starts (X84). */
+		/* After a rewind from the remote primary, /history may be older than the data.
+		 * Record that now: the cluster may be promoted before streaming starts (X84). */
 		if (str_eq(m->rewind.source, HA_TARGET_REMOTE)) {
 			if (s->has_lock)
 				history_is_due_first(s, true);
 			history_data_from_remote(s);
 		}
-	} else if (result == TASK_RESULT_FALSE) { /* A removed directory is cloned (A12). */
+	} else if (result == TASK_RESULT_FALSE) {
+		/* If the failure removed the data directory, a later cycle clones it (A12). */
 		m->rewind.state = removes ? REWIND_INITIAL : REWIND_FAILED;
 		if (!removes)
 			timeline_diverged(s, "pg_rewind failed");
 	} else if (s->v->rewind_check_again) {
-		/* pg_rewind contradicted the divergence check, so repeat the check. Otherwise the
-		 * leader's WAL could be appended to diverged WAL (X43). */
+		/* pg_rewind saw no divergence, although the divergence check did. Check again, or
+		 * the leader's WAL could be appended to diverged WAL (X43). */
 		m->rewind.state = REWIND_CHECK;
 		m->rewind.checked_ms = 0;
 	}

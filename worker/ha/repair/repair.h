@@ -1,4 +1,4 @@
-/* A replica that cannot follow the leader. Its state is in memory.rewind and memory.repair.
+/* Repairs a replica that cannot follow the leader. State is in memory.rewind and memory.repair.
  *
  * The states of memory.rewind, in their order:
  *

@@ -3,8 +3,8 @@
 #include "worker/ha/repair/repair.h"
 #include "worker/ha/space/space.h"
 
-/* Plans crash recovery in single-user mode, at most once between two starts. Skips it unless
- * pg_rewind may run or the cluster has no leader (B4). */
+/* Plans crash recovery in single-user mode, at most once between two starts of PostgreSQL. It runs
+ * only if pg_rewind, which needs a clean shutdown, is usable, or if there is no leader (B4). */
 bool plan_crash_recovery(struct step *s, enum rule rule)
 {
 	if (s->m->postgres.crash_recovery_started_ms != 0 || !(s->unlocked || s->v->can_rewind))
@@ -30,17 +30,17 @@ bool rewind_source(const struct step *s, char out[static LIMIT_NAME])
 	return str_copy(out, LIMIT_NAME, s->leader);
 }
 
-/* False while the leader's member key shows that it is not promoted yet. Divergence cannot be
- * checked until the leader's new timeline exists (rule 6.3). */
+/* Returns false while the leader's member key does not show the role primary. Divergence cannot be
+ * checked until the leader's promotion has created its new timeline (rule 6.3). */
 bool rewind_source_is_primary(const struct step *s)
 {
 	const struct member *m = s->standby ? NULL : cluster_member_peek(s->c, s->leader);
 	return m == NULL || str_eq(m->role, "primary") || str_eq(m->role, "master");
 }
 
-/* Whether streaming must wait until the leader is promoted and divergence can be checked. If the
- * disk was rolled back to an older state, single-user crash recovery has written diverged WAL.
- * Streaming would overwrite that WAL before the check has seen it (X43). */
+/* Whether streaming must wait until the leader is promoted and divergence can be checked. This
+ * applies after single-user crash recovery, which writes diverged WAL if the disk was rolled back
+ * to an older state. Streaming would overwrite that WAL before the check has seen it (X43). */
 bool rewind_check_comes_first(const struct step *s)
 {
 	return s->m->rewind.recovered_unchecked && !s->unlocked && !rewind_source_is_primary(s);
@@ -54,8 +54,9 @@ static bool check_due(const struct step *s)
 		       s->v->now_ms - s->m->rewind.checked_ms >= s->set->loop_wait_ms);
 }
 
-/* Disconnects from the upstream, whose WAL must not be appended to different local WAL (X43). A
- * standby leader also releases the key, so that it can be reinitialized while another leads. */
+/* Disconnects from an upstream with the same timeline ID but a different history, so that its WAL
+ * is not appended to the local WAL. A standby leader also releases the leader key, because a leader
+ * cannot be reinitialized (X43). */
 static bool refuse_to_follow(struct step *s, const char *leader)
 {
 	if (s->has_lock && s->standby && !s->primary && !s->paused) {
@@ -85,15 +86,16 @@ static bool standby_leader_goes_first(struct step *s)
 	if (str_eq(m->state, "running") &&
 		(arrived || s->v->now_ms - s->m->rewind.checked_ms >= s->set->ttl_ms))
 		return false;
-	/* plan_stuck() shows the wait in the member list; the leader's rewind has no time limit. */
+	/* This wait has no time limit, so plan_stuck() shows it in the member list. */
 	return plan_stuck(s, RULE_6_5,
 		"pg_rewind is needed, waiting until the standby leader %s follows the remote "
 		"member",
 		s->leader);
 }
 
-/* Plans the divergence check, pg_rewind or a new base backup, if one is due (rule 6.5). If neither
- * repair is allowed, the check still runs to report divergence, but only after the start (X82). */
+/* Plans the divergence check, pg_rewind or a reinit, if one is due (rule 6.5). If the settings
+ * allow neither pg_rewind nor a reinit, the check only serves to report divergence, and waits until
+ * PostgreSQL runs (X82). */
 bool rewind_step(struct step *s)
 {
 	char source[LIMIT_NAME];
@@ -104,8 +106,9 @@ bool rewind_step(struct step *s)
 		rewind_trigger(s);
 		open = true;
 	}
-	/* The standby cluster was promoted after the check against the remote primary. Check again
-	 * rather than stop for pg_rewind: this standby may be needed if the leader fails. */
+	/* The member diverged from the remote primary, but the standby cluster has been promoted
+	 * since. Compare with the leader before stopping for a pg_rewind that may be needless: this
+	 * standby may have to take over if the leader fails. */
 	if (s->m->rewind.state == REWIND_NEED && s->m->rewind.need_of_remote && !s->standby &&
 		s->pg_there) {
 		s->m->rewind.state = REWIND_CHECK;
@@ -201,7 +204,8 @@ bool rewind_check_wanted(const struct step *s)
 	return true;
 }
 
-/* Takes over, or waits for, a previous worker's job that still uses the data directory (X41). */
+/* Takes over, or waits for, an external command such as pg_rewind that the previous worker started
+ * and that still uses the data directory (X41). */
 bool rule_orphan_job(struct step *s)
 {
 	if (!s->v->orphan_job || s->pg_there)
@@ -215,7 +219,7 @@ bool rule_orphan_job(struct step *s)
 	if (s->v->orphan_task == TASK_REWIND && !s->unlocked && s->leader_conn_url[0] != '\0' &&
 		!str_eq(s->leader, s->v->name)) {
 		s->m->rewind.state = REWIND_NEED;
-		s->m->rewind.source[0] = '\0'; /* The job's source is not known. */
+		s->m->rewind.source[0] = '\0'; /* The source server of this pg_rewind is unknown. */
 		struct ha_action *a = plan_task(s, TASK_REWIND);
 		a->task.rewind.remove_on_failure = settings_failed_rewind_removes(s->set);
 		bool fits = str_copy(a->task.rewind.source, LIMIT_NAME, s->leader);
@@ -235,8 +239,9 @@ bool rule_rewind_interrupted(struct step *s)
 	const struct pg_files *f = s->v->files;
 	if (!f->valid || f->mark != PG_MARK_REWIND || s->m->rewind.state == REWIND_SUCCESS)
 		return false;
-	/* pg_rewind writes pg_control and backup_label last, and then syncs. If it wrote both, the
-	 * rewind is complete, unless it failed or a reboot may have lost unsynced files. */
+	/* pg_rewind writes pg_control and backup_label last, and then runs fsync. So the rewind is
+	 * complete if both are written, unless pg_rewind reported a failure or the machine has
+	 * rebooted since (mark_from_before), which may have lost unsynced files. */
 	bool written = f->control.valid && f->control.state == PG_DB_IN_ARCHIVE_RECOVERY &&
 		       f->backup_label;
 	if (written && s->m->rewind.state != REWIND_FAILED && !f->mark_from_before) {

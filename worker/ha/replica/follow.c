@@ -3,8 +3,8 @@
 #include "worker/ha/repair/repair.h"
 #include "worker/ha/replica/replica.h"
 
-/* Updates the reported role in maintenance mode, where a primary is not demoted. Returns whether
- * the HA cycle is decided (F3). */
+/* Updates the reported role in maintenance mode, where a primary is not demoted. Returns false if
+ * the caller should go on to rewind or follow the upstream (F3). */
 static bool pause_follow(struct step *s, bool have_target)
 {
 	if (!s->unlocked && rewind_is_pending(s))
@@ -18,8 +18,8 @@ static bool pause_follow(struct step *s, bool have_target)
 	return !have_target && plan_done(s, RULE_F3, "no action. I am (%s)", s->v->name);
 }
 
-/* Falls back to the leader once the member in replicatefrom has been down for one ttl. A new worker
- * does not wait if the standby is streaming, which shows that it had already fallen back (F2). */
+/* Falls back to the leader once the member in replicatefrom has been down for one ttl. A restarted
+ * worker skips the wait if the standby streams, because it must have fallen back already (F2). */
 void follow_remember(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -53,7 +53,7 @@ bool follow_target(const struct step *s, char out[static LIMIT_NAME])
 	const char *name = NULL;
 	const char *named = upstream_named(s->c, s->leader, s->v->name, t->replicatefrom);
 	out[0] = '\0';
-	/* A member that may have diverged must not stream before a check against a leader (X43). */
+	/* A possibly diverged member gets no upstream until it is compared with a leader (X43). */
 	if (t->nostream || (s->m->rewind.twin && s->unlocked) || rewind_check_comes_first(s))
 		return false;
 	if (standby_target(s))
@@ -140,8 +140,8 @@ void follow_while_starting(struct step *s)
 		change_target(s, target, PG_ROLE_STANDBY_LEADER);
 }
 
-/* Whether the remote primary is on a newer timeline than the standby leader, as a history file
- * shows. The caller then checks for divergence, so this is true only once per loop_wait (F5). */
+/* Whether a timeline history file shows that the remote primary is on a newer timeline than the
+ * standby leader. Returns true at most once per loop_wait, to limit the divergence checks (F5). */
 static bool remote_moved_on(struct step *s)
 {
 	int64_t next = s->m->seen.leader_timeline + 1;
@@ -166,7 +166,7 @@ static bool not_compared(const struct step *s)
 }
 
 /* Whether to repeat the divergence check on a standby that has crashed and still does not stream.
- * The first check used pg_control, but replay may have gone further since (rule 6.3). */
+ * The first check took the LSN from pg_control, but replay may have passed that LSN (rule 6.3). */
 static bool replayed_past_the_check(struct step *s)
 {
 	const struct ha_rewind_memory *r = &s->m->rewind;
@@ -303,8 +303,8 @@ static bool follow_now(struct step *s, enum follow_why why)
 	return follow_as_standby(s, why, have_target ? target : "");
 }
 
-/* Follows the upstream. After a lost leader race the DCS is reread first. The winner often has the
- * leader key by then, so the standby is not left without an upstream meanwhile (F1). */
+/* Follows the upstream. A standby that has lost the leader race rereads the DCS first. The winner
+ * often has the leader key by then, and the standby can follow it at once (F1). */
 bool follow(struct step *s, enum follow_why why)
 {
 	bool leads = why == FOLLOW_STANDBY_LEADER || why == FOLLOW_STANDBY_PROMOTED;

@@ -1,4 +1,4 @@
-/* A member that must not be a primary, and the leader of a standby cluster.
+/* The rules for a member whose PostgreSQL must be a standby: a replica or a standby leader.
  *
  * In each HA cycle, in this order:
  *

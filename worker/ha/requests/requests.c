@@ -1,4 +1,4 @@
-/* The shutdown of the agent (rule 1.15), a restart (N) and a reinit (O). */
+/* Handles requests to stop the agent, restart PostgreSQL or reinitialize (rules 1.15, N, O). */
 #include "worker/ha/bootstrap/bootstrap.h"
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/repair/repair.h"
@@ -11,8 +11,8 @@ bool ha_effective_nosync(const struct ha_view *view, const struct ha_memory *mem
 	return view->set->tags.nosync || memory->request.nosync_until_ms != 0;
 }
 
-/* Delays the stop of a synchronous standby, which would block commits. The member publishes the tag
- * nosync, and waits up to twice loop_wait for the leader to remove it from /sync (N1). */
+/* Delays the stop of a synchronous standby, so that commits do not block. The member publishes the
+ * tag nosync, and waits up to twice loop_wait for the leader to remove it from /sync (N1). */
 bool wait_not_sync(struct step *s)
 {
 	if (s->has_lock || s->primary || s->sync == SYNC_OFF || s->set->tags.nosync || s->paused ||
@@ -54,7 +54,7 @@ bool rule_shutdown(struct step *s)
 	s->m->request.shutdown_seen = true;
 	if (s->v->task == TASK_DEMOTE && s->m->demote.mode == DEMOTE_SHUTDOWN &&
 		s->v->lock == LOCK_LOST && s->primary)
-		return false; /* The key is lost: a later rule forces an immediate stop (H4). */
+		return false; /* rule_task_running() then forces an immediate shutdown (H4). */
 	if (s->v->task != TASK_NONE) {
 		switchover_remove_late(s);
 		if (s->v->task != TASK_DEMOTE)
@@ -80,7 +80,7 @@ bool rule_shutdown(struct step *s)
 	}
 	if (s->v->proc == PG_PROC_FENCING)
 		return plan_done(s, RULE_X4, "waiting for the killed PostgreSQL processes to exit");
-	plan_on_stop(s); /* PostgreSQL may have crashed. */
+	plan_on_stop(s); /* If PostgreSQL has crashed, on_stop has not run yet. */
 	if (removes_switchover(s))
 		return true;
 	if (s->has_lock)
@@ -113,8 +113,8 @@ bool stage_reinit(struct step *s)
 			s, TASK_REINIT, RULE_O, "Cluster has no leader, can not reinitialize");
 	if (s->has_lock || str_eq(s->leader, s->v->name))
 		return refuse(s, TASK_REINIT, RULE_O, "I am the leader, can not reinitialize");
-	/* The leader has not finished its bootstrap. If it failed now, a clone could be promoted
-	 * without the results of post_bootstrap (S12). */
+	/* Refuse until the leader has finished its bootstrap. If the leader failed before that, the
+	 * clone could be promoted without the results of post_bootstrap (S12). */
 	if (!cluster_init_valid(s->c))
 		return refuse(s, TASK_REINIT, RULE_O,
 			"Cluster is not initialized yet, can not reinitialize");
@@ -142,8 +142,8 @@ bool stage_reinit(struct step *s)
 }
 
 /* Refuses a restart or reinit request if a rule of higher priority ended the HA cycle. The request
- * could otherwise run hours later. It stays pending if it arrived during this cycle, or if the rule
- * blocks only briefly (the list `moments`). */
+ * could otherwise run hours later. It stays pending if it arrived during this cycle, or if the
+ * cycle was ended by one of the rules in `moments`, which apply only briefly. */
 void refuse_unreached(struct step *s)
 {
 	static const enum rule moments[] = { RULE_X0, RULE_X2, RULE_X8, RULE_N1, RULE_O };
@@ -159,13 +159,14 @@ void refuse_unreached(struct step *s)
 		plan_add(s, HA_REQUEST_REFUSED)->refused.task = TASK_RESTART;
 }
 
-/* Restarts PostgreSQL to follow `upstream`; "" keeps the configured upstream. A rewound server
- * needs a name here: it may have no upstream configured, and needs WAL to become consistent. */
+/* Restarts PostgreSQL to follow `upstream`; "" keeps the configured upstream. Pass a name after
+ * pg_rewind: the server may then have no upstream, but needs WAL to become consistent. */
 static bool restart_now(struct step *s, int64_t timeout_ms, enum rule rule, const char *upstream)
 {
 	if (wait_not_sync(s))
 		return true;
-	/* Apply synchronous_mode_strict first: a new primary may not have done so yet (X63). */
+	/* With synchronous_mode_strict, set synchronous_standby_names before the restart. On a new
+	 * primary it may still be empty, and commits would not wait for a standby (X63). */
 	if (s->primary && s->has_lock && !s->paused) {
 		if (s->v->sql->valid)
 			sync_keep_strict(s);
@@ -181,7 +182,7 @@ static bool restart_now(struct step *s, int64_t timeout_ms, enum rule rule, cons
 	return plan_done(s, rule, "restart initiated");
 }
 
-/* Whether a scheduled restart is due. As in Patroni, it needs a leader (N3). */
+/* Whether a scheduled restart is due. As in Patroni, the cluster must have a leader (N3). */
 static bool scheduled_restart(struct step *s)
 {
 	const struct ha_request *r = &s->v->request;
@@ -194,12 +195,12 @@ static bool scheduled_restart(struct step *s)
 		plan_add(s, HA_DROP_SCHEDULED_RESTART);
 		return false;
 	}
-	/* A restart that was due stays due while this member waits to be removed from /sync. */
+	/* Do not drop a due restart as stale while this standby waits to be removed from /sync. */
 	if (s->m->request.nosync_until_ms != 0 && !s->paused &&
 		s->m->request.restart_due_wall_us == r->scheduled_restart_at_wall_us)
 		return true;
 	enum due due = schedule_due(s, "restart", r->scheduled_restart_at_wall_us, false);
-	/* The conditions of a scheduled restart are checked once, when it is due. */
+	/* The conditions (role, version, pending_restart) are checked only at the due time. */
 	bool unmet = due == DUE_NOW && r->scheduled_restart_unmet;
 	if (unmet)
 		plan_note(s, HA_LOG_WARNING,

@@ -3,7 +3,8 @@
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/switchover/switchover.h"
 
-#define CANDIDATE_WAIT_MS 10000 /* longer than a walreceiver sleeps between two connections */
+/* How long to wait for a candidate: longer than a walreceiver sleeps before it reconnects. */
+#define CANDIDATE_WAIT_MS 10000
 #define NEW_WAL_MS	  1000 /* longest wait for the primary to write WAL; its disk may be full */
 #define LOOK_AGAIN_MS	  20
 
@@ -37,9 +38,9 @@ static bool reaches_dcs(const struct step *s, const struct member *m)
 	return s->c->failover_leader[0] == '\0' || !m->reports_switchover || m->switchover_seen;
 }
 
-/* Whether the candidate has received WAL since the switchover was requested. A walsender is no
- * proof, because it can outlive its connection. A disconnected candidate would miss the shutdown
- * checkpoint, and the primary would have been stopped for nothing (X50, X6). */
+/* Whether the candidate has received WAL since the switchover was requested. Its walsender proves
+ * nothing, because that process can outlive the connection. A disconnected candidate would miss the
+ * shutdown checkpoint, and the primary would have been stopped for nothing (X50, X6). */
 static bool receives_wal(struct step *s, const struct ha_peer *p)
 {
 	uint64_t asked_lsn = s->m->switchover.stream_wait_lsn;

@@ -3,8 +3,9 @@
 #include "worker/ha/slots/slot_ready.h"
 #include "worker/ha/switchover/switchover.h"
 
-/* How long to wait until a candidate reports that it has the slots. Its report can be one HA cycle
- * old, and a former primary must first copy them. The REST API waits twice as long. */
+/* How long to wait until a candidate reports that it has the logical slots. Its report can be one
+ * HA cycle old, and a former primary must first copy the slots. The REST API waits twice as long
+ * for the result of the switchover. */
 #define REPORT_WAIT_MS	10000
 #define REPORT_AGAIN_MS 500
 
@@ -20,7 +21,8 @@ static const char *first_lacking(const struct step *s, const struct member *m)
 	return NULL;
 }
 
-/* The polled peer's member entry, or NULL if it was polled only for its quorum vote (X59). */
+/* Returns the member for a polled peer, or NULL if /failover names another candidate. In that case
+ * the peer was polled only for its quorum vote (X59). */
 static const struct member *candidate_peek(const struct step *s, unsigned peer)
 {
 	const char *name = s->v->peers[peer].name, *named = s->c->failover_candidate;
@@ -74,7 +76,7 @@ static unsigned note_lacking(struct step *s, int level, const char *prefix)
 	return count;
 }
 
-/* Writes the chosen candidate to /failover, because the leader race ignores slots (X116). */
+/* Names the candidate in /failover, or a member without the slots could win the race (X116). */
 static void name_candidate(struct step *s, const char *name)
 {
 	struct ha_action *a = plan_add(s, HA_REWRITE_FAILOVER);
@@ -84,8 +86,8 @@ static void name_candidate(struct step *s, const char *name)
 		name);
 }
 
-/* Whether to keep waiting for a candidate to report the slots. This uses stream_wait_ms, because a
- * scheduled switchover is not removed as stale while that timer runs (X50). */
+/* Whether to keep waiting for a candidate to report the logical slots. The wait shares the timer of
+ * candidate_begin_wait(), which keeps a scheduled switchover from being removed as stale (X50). */
 static bool waits_for_reports(struct step *s, bool log)
 {
 	struct ha_switchover_memory *m = &s->m->switchover;

@@ -1,17 +1,18 @@
 /* Decides how a demotion stops PostgreSQL, and when it releases the leader key. Pure. */
 #include "worker/ha/switchover/demotion.h"
 
-#define CONFIRM_MS 3000 /* the wait for candidates ends after this long without progress */
-/* Limits the CHECKPOINT before an agent shutdown (a container usually has 10 s to stop) or a manual
- * failover (the CHECKPOINT may hang). Even a partial CHECKPOINT shortens the shutdown. */
+#define CONFIRM_MS 3000 /* the wait for the candidates ends if their LSN stalls this long */
+/* Time limit of the CHECKPOINT that precedes the stop in two cases: an agent shutdown, because a
+ * container usually has 10 s to stop, and a manual failover, because the CHECKPOINT may hang. Even
+ * a partial CHECKPOINT shortens the shutdown. */
 #define CHECKPOINT_MS 4000
-#define SOON_MS	      10 /* poll interval at first, while the shutdown checkpoint is in transit */
+#define SOON_MS	      10 /* interval between polls of the candidates in the first SOON_FOR_MS */
 #define SOON_FOR_MS   300
 #define ASK_AGAIN_MS  100
 /* Time for WAL to reach a cascading standby after the postmaster has exited. */
 #define IN_FLIGHT_MS	200
 #define STOP_MIN_MS	2000
-#define PATIENCE_MIN_MS 5000 /* a normal stop on a busy machine must never be cut short */
+#define PATIENCE_MIN_MS 5000 /* long enough for a normal shutdown on a busy machine */
 
 struct demotion demotion_of(const struct ha_task_args *args, unsigned candidates)
 {
@@ -27,9 +28,9 @@ int64_t demotion_patience_ms(const struct settings *set)
 	return set->ttl_ms / 3 > PATIENCE_MIN_MS ? set->ttl_ms / 3 : PATIENCE_MIN_MS;
 }
 
-/* The timeout of the stop: primary_stop_timeout in synchronous mode, or else 0 (none). A demotion
- * to a standby cluster, which outage.c does not limit, falls back to primary_outage_timeout.
- * Otherwise a backend that ignores the stop could commit alongside the remote primary (S16). */
+/* Returns the shutdown's timeout: primary_stop_timeout in synchronous mode, or else 0 (none). When
+ * the cluster becomes a standby cluster, primary_outage_timeout replaces 0. outage.c does not limit
+ * that shutdown, and a backend that ignores it could commit alongside the remote primary (S16). */
 static int64_t stop_timeout_ms(const struct demotion *d, const struct settings *set)
 {
 	int64_t sync_ms = settings_sync_mode(set) != SYNC_OFF ? set->primary_stop_timeout_ms : 0;
@@ -72,7 +73,7 @@ void demotion_shut_down(struct demotion *d, uint64_t lsn, int64_t ordered_ms, in
 }
 
 /* A candidate has the shutdown checkpoint if its LSN is past checkpoint_lsn. One candidate is
- * enough, so a dead member causes no delay. In quorum mode the leader race counts the votes. */
+ * enough, so a dead member causes no delay. Quorum votes are checked later, in the leader race. */
 void demotion_heard(struct demotion *d, const struct ha_peer *peers, unsigned count,
 	int64_t asked_ms, int64_t now_ms)
 {

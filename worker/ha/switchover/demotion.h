@@ -1,9 +1,9 @@
 /* The decisions within a demotion: how PostgreSQL is stopped, and when the leader key is released.
  * The worker and the simulator carry them out. Pure.
  *
- * A postmaster whose pg_control says "shut down" writes no more, but it may archive for minutes. So
- * the key is released as soon as a candidate has the shutdown checkpoint (V11). If none gets it, a
- * switchover (S15) or a demotion to a standby cluster keeps the key; the others release it. */
+ * After the shutdown checkpoint PostgreSQL writes no more WAL, but it may archive for minutes. So
+ * the key is released as soon as a candidate has that checkpoint (V11). If no candidate gets it,
+ * only a switchover (S15) or a demotion to a standby cluster keeps the key. */
 #pragma once
 #include "common/model/ha_action.h"
 
@@ -26,24 +26,24 @@ struct demotion_stop {
 	enum pg_stop_mode mode;
 	bool checkpoint;       /* run a CHECKPOINT first, while writes are still accepted */
 	int64_t checkpoint_ms; /* how long to wait for the CHECKPOINT; 0 = the default */
-	int64_t script_ms;     /* how long before_stop may run; 0 = the default of a stop */
+	int64_t script_ms;     /* how long before_stop may run; 0 = ttl */
 	bool planned;	       /* the stop is planned, so the poolers are paused first */
-	bool abandonable;      /* a cancellation before the stop leaves PostgreSQL running */
-	int64_t timeout_ms;    /* until the stop is escalated; 0 = never */
+	bool abandonable;      /* if cancelled before the shutdown, PostgreSQL keeps running */
+	int64_t timeout_ms;    /* time limit after which the shutdown is forced; 0 = none */
 	bool releases_early;   /* the key may be released before the postmaster has exited */
-	bool restarts_here;    /* PostgreSQL starts again, and archives its backlog then */
+	bool restarts_here;    /* a start follows, so the stop skips the WAL archive backlog */
 };
 
 enum demotion_next {
 	DEMOTION_ASK,	  /* poll the candidates, and decide again at demotion_look_ms() */
-	DEMOTION_RELEASE, /* write the last LSN, then release the leader key */
+	DEMOTION_RELEASE, /* write the last LSN to /status, then release the leader key */
 	DEMOTION_KEEP,	  /* keep the key, and stop a postmaster that still runs */
 };
 
 struct demotion demotion_of(const struct ha_task_args *args, unsigned candidates);
 struct demotion_stop demotion_stop_of(const struct demotion *d, const struct settings *set);
-/* The time limit for three waits: a manual failover's wait for before_stop, its wait for a shutdown
- * in progress, and the wait for the postmaster's exit after the shutdown checkpoint. */
+/* Returns how long a manual failover waits for before_stop, or for a shutdown in progress. A leader
+ * also waits this long for the postmaster's exit after the shutdown checkpoint. */
 int64_t demotion_patience_ms(const struct settings *set);
 bool demotion_releases(const struct demotion *d);
 void demotion_shut_down(struct demotion *d, uint64_t lsn, int64_t ordered_ms, int64_t now_ms);

@@ -10,7 +10,7 @@ static bool holds_key(const struct cluster *c, const char *name)
 	return !cluster_unlocked(c) && str_eq(c->leader, name);
 }
 
-/* The switchover's phase. Except on the old leader, it is NONE until the leader key is released. */
+/* Returns the switchover's phase. Replicas get POSTPONE_NONE until the leader key is released. */
 static enum postpone_phase phase_of(const struct postpone_facts *f)
 {
 	if (!cluster_switchover_due(f->c, f->wall_us))

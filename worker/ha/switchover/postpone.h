@@ -4,12 +4,12 @@
 #pragma once
 #include "common/model/cluster.h"
 
-#define POSTPONE_MS    300 /* longest delay in each phase of a switchover */
-#define STATE_LASTS_MS 100 /* how long a candidate may reuse the last state query */
+#define POSTPONE_MS    300 /* how long work may be postponed in each phase of a switchover */
+#define STATE_LASTS_MS 100 /* how long a candidate may reuse PostgreSQL's last known state */
 
 enum postpone_phase {
 	POSTPONE_NONE,
-	POSTPONE_PREPARING, /* the leader runs the CHECKPOINT, and has the poolers paused */
+	POSTPONE_PREPARING, /* the leader runs a CHECKPOINT and pauses the poolers */
 	POSTPONE_CHANGING,  /* from the stop of the leader until the promotion has ended */
 };
 
@@ -20,9 +20,9 @@ struct postpone_facts {
 	int64_t state_asked_ms; /* when PostgreSQL was last asked for its state */
 	uint64_t standby_lsn;	/* LSN from that query; 0 = no result, or not a standby */
 	bool demoting, promoting;
-	bool awaits_leader_key; /* the HA cycle has asked the DCS for the key */
+	bool awaits_leader_key; /* this member's attempt to take the leader key is in flight */
 	bool stopping;		/* PostgreSQL is shutting down */
-	bool idle_standby;	/* a replica or a demoted leader, without a task */
+	bool idle_standby;	/* this member is a replica or was demoted, and runs no task */
 	bool serves;		/* PostgreSQL runs as primary or standby leader */
 	bool synchronous;
 	bool urgent; /* the agent is shutting down, or the lease is lost */
@@ -33,7 +33,8 @@ struct postpone {
 	enum postpone_phase phase;
 	int64_t until_ms; /* when the delay ends; 0 = nothing is postponed */
 	char former_leader[LIMIT_NAME];
-	bool member_key, cycle, state_query; /* whether each kind of work is postponed now */
+	/* What is postponed now: writing the member key, the HA cycle, querying PostgreSQL. */
+	bool member_key, cycle, state_query;
 };
 
 void postpone_update(struct postpone *p, const struct postpone_facts *f);

@@ -25,9 +25,9 @@ bool switchover_begin(struct step *s, enum poll_use use)
 	const struct cluster *c = s->c;
 	if (!c->failover_present || (s->paused && !s->primary))
 		return false;
-	/* A leader that is still a standby is promoted first, because only the clean stop of a
-	 * primary shows that a candidate has all commits (X11, S15). outage.c handles a manual
-	 * failover in that state. */
+	/* If this leader is not promoted yet, the switchover waits for the promotion. Only a
+	 * primary's shutdown checkpoint can show that a candidate has all commits (X11, S15). A
+	 * manual failover before the promotion is handled in outage.c. */
 	if (!s->primary && !s->starting && !s->standby)
 		return false;
 	/* A scheduled request is not removed as stale while it waits for its candidate. */
@@ -79,8 +79,8 @@ bool switchover_polled(struct step *s, bool possible)
 		return !slots_hold_switchover(s) && switchover_demote(s);
 	if (possible && candidate_wait(s, lack))
 		return false;
-	/* Wait for missing quorum votes: a standby that has just started, or that lags, will soon
-	 * respond or leave /sync (X59). */
+	/* In quorum mode, wait if too few standbys in /sync vote for the candidate. A standby that
+	 * has just started, or that lags, will soon respond or leave /sync (X59). */
 	if (switchover_lacks_votes(s) &&
 		candidate_wait(s, "the candidate does not have enough quorum votes"))
 		return false;

@@ -1,6 +1,6 @@
 /* A manual switchover or failover, on the leader. Its state is in memory.switchover.
  *
- * 1. The request in /failover is due and names this leader, or no leader.
+ * 1. The request in /failover is due and its field `leader` is this member or empty.
  * 2. A poll finds a candidate that may lead.
  * 3. For a switchover, the candidate receives new WAL, has confirmed the request in the DCS,
  *    and has the logical slots. The leader waits up to 10 s for that, and still accepts
@@ -8,8 +8,8 @@
  * 4. The leader stops PostgreSQL. demotion.h decides when the leader key is released.
  *
  * A request that fails before step 4 is removed, and PostgreSQL is not stopped. A switchover
- * loses no acknowledged commit (S15); a manual failover may. election/ has the part of the
- * other members. */
+ * loses no acknowledged commit (S15); a manual failover may. The rules for the other members
+ * are in election/. */
 #pragma once
 #include "worker/ha/base/base.h"
 
