@@ -1,16 +1,16 @@
 /* The leader race, while the cluster has no leader. Its state is in memory.race.
  *
  * 1. Wait while WAL of the old primary still arrives (C1).
- * 2. Check this member: tags, /failsafe, /sync, its own data (rules D).
+ * 2. Check that this member's tags and WAL, /failsafe and /sync allow it to lead (rules D).
  * 3. Poll the other members, and yield to one with more WAL or a higher priority (D11).
  *    race_peers_allow() in eligibility/peers.c compares them.
- * 4. Wait for the last leader if this member lacks its WAL (X81), or after a stop (X202).
- *    Wait briefly for another standby if this member fails its service checks (X204).
- * 5. Request the leader key (C2). The DCS grants it to one member, which leader/ then promotes.
+ * 4. Wait for the last leader if this member lacks its WAL (X81), or after pgregentctl start
+ *    (X202). Wait briefly for another standby if this member fails its service checks (X204).
+ * 5. Request the leader key (C2). The DCS grants it to one member, which leader.c then promotes.
  *
- * A member that fails a step follows the winner. While /failover holds a request, manual_race.c
- * replaces step 3 and the lag limit, for a bounded time (X57). If unsure, a member does not
- * lead. */
+ * A member that fails a step, or cannot tell whether it may lead, follows the winner. During a
+ * manual switchover or failover, manual_race.c replaces step 3, and maximum_lag_on_failover does
+ * not apply. The other members wait only a limited time for the named candidate (X57). */
 #pragma once
 #include "worker/ha/base/base.h"
 

@@ -1,4 +1,5 @@
-/* Waits for the last leader if this member lacks its WAL (X81), and records promotion reasons. */
+/* Delays the leader race if this member lacks WAL that the last leader wrote, so that the last
+ * leader can return (X81). Also records the reason for each promotion, for /history. */
 #include <stdio.h>
 
 #include "common/core/utf8.h"
@@ -6,12 +7,12 @@
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/leader/leader.h"
 
-#define LOOK_SOON_MS  200 /* a short interval at first, while local WAL may still replay */
+#define LOOK_SOON_MS  200 /* first interval between LSN checks; local WAL may still be replaying */
 #define LOOK_SOON_FOR 2000
 #define LOOK_MS	      1000
 
 struct lack {
-	char leader[LIMIT_NAME]; /* the member that has this WAL; "" = unknown */
+	char leader[LIMIT_NAME]; /* the member that wrote the missing WAL; "" = unknown */
 	char what[160];
 };
 
@@ -36,9 +37,9 @@ static bool lacks_timeline(const struct step *s, struct lack *out)
 	return true;
 }
 
-/* Whether this standby has streamed from the last leader, or PostgreSQL is older than this worker,
- * which then cannot know. Missing WAL then counts as ordinary lag: maximum_lag_on_failover limits
- * it, and the member does not wait for the last leader. */
+/* Whether this standby has streamed from the last leader. This is assumed if PostgreSQL started
+ * before this worker, because the worker cannot know. Such a standby does not wait for the last
+ * leader: the WAL that it lacks is ordinary lag, which maximum_lag_on_failover limits. */
 static bool was_there(const struct step *s)
 {
 	const struct ha_timeline *t = &s->m->timeline;
@@ -76,8 +77,8 @@ static void no_longer_waits(struct step *s)
 	s->m->timeline.waits_for[0] = '\0';
 }
 
-/* Whether the upstream may supply the last leader's WAL: it is on the cluster's latest timeline, or
- * this worker does not know which upstream is configured. */
+/* Whether this standby's upstream might still send the last leader's WAL. That is so if the
+ * upstream is on the cluster's latest timeline, and is assumed if the upstream is unknown. */
 static bool upstream_may_feed(const struct step *s)
 {
 	const struct member *m = cluster_member_peek(s->c, s->v->following);
@@ -102,7 +103,8 @@ bool last_leader_awaited(struct step *s)
 	int64_t until_ms = t->behind_since_ms + timeout_ms;
 	if (now_ms >= until_ms)
 		return false;
-	/* Disconnect from an outdated upstream: it could return and send diverged WAL (X56). */
+	/* Disconnect from an upstream that is gone or on an old timeline, because it could later
+	 * send diverged WAL (X56). */
 	if (!upstream_may_feed(s))
 		leave_upstream(s);
 	const char *leader = lack.leader[0] != '\0' ? lack.leader : "the last leader";
@@ -140,7 +142,8 @@ bool stopped_leader_awaited(struct step *s)
 		(int)(limit_ms / 1000), stop->leader);
 }
 
-/* Writes to `out` why the leader changed. Returns why the old leader stepped down, or "". */
+/* Writes the reason for this promotion to `out`. Returns the reason for stepping down that the old
+ * leader reports in its member key, or "". */
 static const char *promotion_cause(const struct step *s, char *out, size_t size)
 {
 	const char *old = s->m->seen.leader;
@@ -169,7 +172,8 @@ static const char *promotion_cause(const struct step *s, char *out, size_t size)
 	return "";
 }
 
-/* After winning the leader key, records the reason for /history, and logs any lost WAL. */
+/* Call after winning the leader key. Records the reason for the promotion, for /history, and logs a
+ * warning if this member lacks WAL that the last leader wrote. */
 void last_leader_replaced(struct step *s)
 {
 	struct lack lack;
@@ -190,8 +194,9 @@ void last_leader_replaced(struct step *s)
 	no_longer_waits(s);
 }
 
-/* Remembers whether this standby streams from the leader, for was_there(). A member with the tag
- * nostream counts as streaming, because its lag is intended. */
+/* Remembers whether this standby has streamed from the current leader. If so, it will not wait for
+ * that leader after a failure. The tag nostream counts as streaming, because the lag is
+ * intended. */
 void last_leader_remember(struct step *s)
 {
 	struct ha_timeline *t = &s->m->timeline;

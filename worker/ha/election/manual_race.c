@@ -5,8 +5,9 @@
 
 #define TURN_MIN_MS 3000
 
-/* Whether a switchover's named candidate must still win a leader race. It must in quorum mode, and
- * in asynchronous mode if the leader may have crashed (its member key is gone). */
+/* Whether the named candidate of a switchover must win a leader race before it takes the key. In
+ * quorum mode it must, to get its votes. In asynchronous mode it must if the old leader's member
+ * key is gone: that leader may have crashed before the candidate had all WAL. */
 static bool health_wanted(const struct step *s)
 {
 	bool gone = !s->sync_active && !s->paused && s->c->failover_leader[0] != '\0' &&
@@ -14,18 +15,19 @@ static bool health_wanted(const struct step *s)
 	return switchover_needs_votes(s) || gone;
 }
 
-/* Whether `name` is a quorum voter in /sync, and not its leader. The old leader in /failover is
- * polled only in this case: another member has led since, and the vote may be needed (V1). */
+/* Whether, in quorum mode, /sync lists `name` as a standby and not as the leader. manual_race()
+ * normally does not poll the old leader of a switchover. But if /sync lists it as a standby,
+ * another member has led since, and the old leader's vote may be needed (V1). */
 static bool vote_counts(const struct step *s, const char *name)
 {
 	return s->quorum_active && cluster_sync_is_voter(s->c, name) &&
 	       !str_eq_nocase(s->c->sync_leader, name);
 }
 
-/* Whether the request in /failover has waited `turns` periods (one ttl each, by default) for a new
- * leader. Even a healthy candidate may never take the key, for example if it cannot reach the DCS.
- * So only the first period is reserved for it. In the second, any standby but the old leader may
- * win, and after that any member (X57, V1, V5). */
+/* Whether the leader key has stayed free for `turns` periods during the request in /failover. A
+ * period is normally one ttl. Only the first period is reserved for the candidate, because even a
+ * healthy candidate may never take the key, for example if it cannot reach the DCS. From the second
+ * period on the other standbys may win, and from the third also the old leader (X57, V1, V5). */
 static bool left_long_enough(struct step *s, int turns)
 {
 	struct ha_memory *m = s->m;
@@ -33,7 +35,8 @@ static bool left_long_enough(struct step *s, int turns)
 		m->race.left_to_version = s->c->failover_version;
 		m->race.left_to_ms = s->v->now_ms;
 	}
-	/* A candidate that has confirmed the request needs little time, so shorten the period. */
+	/* Shorten the period if the candidate reports in its member key that it has seen the
+	 * switchover request. It can then reach the DCS, and should take the key quickly. */
 	const struct member *named = cluster_member_peek(s->c, s->c->failover_candidate);
 	int64_t turn_ms = s->set->ttl_ms;
 	if (named != NULL && named->switchover_seen)
@@ -48,8 +51,8 @@ static bool left_long_enough(struct step *s, int turns)
 	return true;
 }
 
-/* Whether this member is the leader named in /failover, and no other member has led since. In
- * quorum mode /sync must still name it as the leader; otherwise it needs votes (X58, S4). */
+/* Whether this member is the old leader named in /failover. In quorum mode /sync must also name it
+ * as the leader. If not, another member has led since, and this member needs votes (X58, S4). */
 static bool led_last(const struct step *s)
 {
 	return str_eq(s->c->failover_leader, s->v->name) &&
@@ -79,13 +82,13 @@ static enum may manual_race(struct step *s)
 	return MAY_AWAIT;
 }
 
-/* Whether this member may lead if the request names no candidate, or one that cannot take over. */
+/* Whether this member may lead when /failover names no candidate, or one that cannot take over. */
 static enum may manual_rest(struct step *s, bool candidate_failed)
 {
 	if (!led_last(s))
 		return manual_race(s);
 	if (race_diverged(s))
-		return MAY_NO; /* A diverged member never leads (S9). */
+		return MAY_NO;
 	if (successors_poll(s, POLL_MANUAL_LEADER, candidate_failed))
 		return MAY_AWAIT;
 	return MAY_YES; /* No other member could take over. */
@@ -100,13 +103,14 @@ enum may manual_race_begin(struct step *s)
 	if (str_eq(candidate, s->v->name)) {
 		if (health_wanted(s))
 			return manual_race(s);
-		/* /sync must name the candidate of a switchover. standby_may() checks that too, but
-		 * maintenance mode gets here without it (X69, S15). */
+		/* In synchronous mode, a switchover candidate must be in /sync. standby_may()
+		 * checks that too, but is not called first in maintenance mode (X69, S15). */
 		if (s->c->failover_leader[0] != '\0' && s->sync_active &&
 			!cluster_sync_matches(s->c, s->v->name))
 			return MAY_NO;
-		/* A switchover candidate that was named after the leader began to stop can be
-		 * behind the final LSN in /status. It may lack commits, so it must win a race. */
+		/* A switchover candidate can be behind the old leader's final LSN in /status, if it
+		 * was named after the shutdown began. It may then lack commits, so it must win a
+		 * leader race. */
 		if (s->c->failover_leader[0] != '\0' && my_position(s) < race_last_position(s))
 			return manual_race(s);
 		return race_diverged(s) && !s->quorum_active ? MAY_NO : MAY_YES;
@@ -154,8 +158,8 @@ static enum may target_polled(struct step *s)
 			failover_request_name(s), p->name, its, mine);
 		return manual_rest(s, true);
 	}
-	/* In quorum mode the candidate of a switchover must win a leader race. Do not wait for it
-	 * if /failsafe, divergence or check_timeline prevents that (X26). */
+	/* In quorum mode the candidate of a switchover must win a leader race. Do not wait for a
+	 * candidate that cannot win because of /failsafe, divergence or check_timeline (X26). */
 	unsigned unable = p != NULL ? race_peer_obstacles(s, p) & LEAD_UNABLE : LEAD_SILENT;
 	if (p != NULL && switchover_needs_votes(s) && race_peer_barred(s, p))
 		unable |= LEAD_NOFAILOVER;
@@ -172,8 +176,9 @@ static enum may target_polled(struct step *s)
 	return manual_rest(s, true);
 }
 
-/* Whether this member, the old leader in /failover, may lead again. If another member could take
- * over, this one first waits two periods of left_long_enough(), then runs a leader race. */
+/* Whether this member, the old leader of a switchover, may lead again. It may at once if no other
+ * member can take over. Otherwise it waits one period (normally ttl) for the candidate and one for
+ * the other standbys, and then takes part in a leader race. */
 static enum may leader_polled(struct step *s)
 {
 	if (!successor_exists(s, s->m->poll.exclude_candidate))
@@ -192,7 +197,8 @@ static void withdraw_as_candidate(struct step *s)
 
 bool manual_race_polled(struct step *s, enum poll_use use)
 {
-	/* In maintenance mode the named candidate may already be a primary when it polls (D2). */
+	/* Discard the poll if this member is now a primary. The exception is maintenance mode, in
+	 * which the named candidate may run the leader race as a primary (D2). */
 	bool promoted = s->primary && !(s->paused && use == POLL_MANUAL_RACE);
 	if (!s->unlocked || promoted || s->starting || !s->c->failover_present || poll_outdated(s))
 		return cycle_again(s);

@@ -1,11 +1,11 @@
-/* The leader race: whether this member takes part (rules D), and its request for the key (C). */
+/* Decides whether this member may lead (rules D), and requests the free leader key (rules C). */
 #include "worker/ha/election/election.h"
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/failsafe/failsafe.h"
 #include "worker/ha/leader/leader.h"
 #include "worker/ha/replica/replica.h"
 
-#define UNFIT_DELAY_MS 3000 /* longer than another member's poll can take */
+#define UNFIT_DELAY_MS 3000 /* head start for healthy standbys; exceeds their poll timeout */
 
 /* Whether a running primary may take the free leader key: yes, unless another member was promoted
  * meanwhile. In maintenance mode it only needs the cluster's system identifier (D4). */
@@ -21,7 +21,7 @@ static enum may primary_may(struct step *s)
 			(int)cluster_timeline(s->c));
 		return MAY_NO;
 	}
-	/* A primary whose timeline is unknown may be behind the cluster (S10). */
+	/* Refuse if the timeline is unknown (0), since it may be older than the cluster's (S10). */
 	return tli > 0 ? MAY_YES : MAY_NO;
 }
 
@@ -74,8 +74,9 @@ static enum may standby_may(struct step *s)
 		return MAY_NO; /* D5, D6 */
 	if (failsafe_promise_forgotten(s))
 		return MAY_NO;
-	/* A member missing from /failsafe may not lead, even by a manual failover: a primary
-	 * without DCS access would not contact it, and so miss its promotion (D9, X16, S1). */
+	/* A member missing from /failsafe may not lead, even by a manual failover. A primary
+	 * without DCS access contacts only the members in that key, so it would not notice the
+	 * promotion and would keep running (D9, X16, S1). */
 	if (found & LEAD_OUTSIDE_FAILSAFE) {
 		const char *advice =
 			", and failsafe mode was turned off while no leader could clear that key: "
@@ -86,9 +87,9 @@ static enum may standby_may(struct step *s)
 			s->set->failsafe_mode ? "" : advice);
 		return MAY_NO;
 	}
-	/* A member that does not know its LSN stays out, even as the named candidate. If it won, it
-	 * would remove all other members from /failsafe, and then release the key without a
-	 * promotion. No other member could then lead (X55, V1). */
+	/* A member that does not know its LSN is ineligible, even as the named candidate. If it
+	 * won, it would remove all other members from /failsafe, and then release the leader key
+	 * without a promotion. No other member could then lead (X55, V1). */
 	if (found & LEAD_SILENT) {
 		plan_note(s, HA_LOG_INFO, "not taking part in the leader race: %s rule=X55",
 			s->v->sql->valid ? "the end of the WAL in pg_wal is not known yet"
@@ -134,7 +135,7 @@ static enum may eligible(struct step *s)
 }
 
 /* Delays the leader race, by up to primary_race_backoff, while WAL still arrives from the old
- * primary: only its agent may have failed (C1). */
+ * primary. That server is then still running, and perhaps only its agent has failed (C1). */
 static bool race_backoff(struct step *s)
 {
 	const struct settings *set = s->set;
@@ -177,8 +178,9 @@ static bool not_eligible(struct step *s)
 			   : "following a different leader because i am not the healthiest node");
 }
 
-/* Gives an equally good standby that passes its service checks the time to take the leader key.
- * This member is only delayed, because it may be the only one that has every commit (X204). */
+/* Delays this member if it fails its service checks, so that an equally good standby can take the
+ * leader key first. It stays eligible, because it may be the only member with every commit
+ * (X204). */
 static bool fit_standby_awaited(struct step *s)
 {
 	if (s->v->service.fault == SERVICE_FAULT_NONE || s->primary ||
@@ -198,7 +200,7 @@ static bool fit_standby_awaited(struct step *s)
 bool race_answer(struct step *s, bool yes)
 {
 	if (!yes) {
-		s->m->timeline.waits_for[0] = '\0'; /* It no longer waits for the last leader. */
+		s->m->timeline.waits_for[0] = '\0'; /* Stop reporting a wait for the last leader. */
 		return not_eligible(s);
 	}
 	if (stopped_leader_awaited(s))
@@ -269,12 +271,12 @@ bool stage_acquire(struct step *s)
 	case HA_OUT_DENIED: return follow(s, FOLLOW_LOST_RACE);
 	case HA_OUT_NONE:
 	case HA_OUT_UNKNOWN:
-		/* If the write was applied after all, a later HA cycle adopts the key (X2). */
+		/* If the DCS granted the leader key after all, a later HA cycle adopts it (X2). */
 		s->plan->log_level = HA_LOG_ERROR;
 		return plan_done(s, RULE_J3, "DCS is not accessible");
 	}
 	if (!s->has_lock)
-		return cycle_again(s); /* The key has already been lost again. */
+		return cycle_again(s);
 	s->m->leader.lock_won = true;
 	promotion_attempts_forget(s);
 	/* If /history is older than this member's data, as after a major upgrade, rewrite it before

@@ -1,14 +1,14 @@
-/* Who may lead. The state is in memory.poll, and docs/leader-race.md lists the conditions.
+/* Decides which members may lead; see docs/leader-race.md. The state is in memory.poll.
  *
- * The leader race, a switchover and a leader that steps down all ask three questions here:
+ * The leader race, a switchover and a leader that steps down share three checks:
  *
  * 1. Does anything, such as lag, keep this member from leading? (own_data.c)
  * 2. Is another member a better candidate, and are there enough quorum votes? (peers.c)
  * 3. Could another member take over from this one? (successors.c)
  *
- * For questions 2 and 3 the HA cycle awaits a poll of the other members. The responses are
+ * For checks 2 and 3 the HA cycle polls the other members over the REST API. The responses are
  * discarded if the synchronous mode, /sync or /failover has changed meanwhile (X52). A member on a
- * diverged timeline never leads, and its higher LSN holds no other member back (S9, X26). */
+ * diverged timeline never leads, and the other members ignore its higher LSN (S9, X26). */
 #pragma once
 #include "common/model/may_lead.h"
 #include "worker/ha/base/base.h"

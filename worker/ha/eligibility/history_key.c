@@ -1,4 +1,4 @@
-/* When /history is written, and whether it describes this member's data. */
+/* Decides when /history is written, and whether that key applies to this member's data. */
 #include "common/model/history.h"
 #include "worker/ha/eligibility/eligibility.h"
 
@@ -19,7 +19,7 @@ static bool outdated(const struct step *s)
 						      c->history, c->history_count) != 0;
 }
 
-/* Rewrites /history from the local history file if it is outdated or its last row has no time. */
+/* If /history is outdated or its last row has no time, rewrites it from the local history file. */
 void history_step(struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -29,7 +29,8 @@ void history_step(struct step *s)
 		plan_add(s, HA_WRITE_HISTORY);
 }
 
-/* Writes the remote primary's timelines to /history once this member streams from it (X84). */
+/* In a standby cluster, writes the remote primary's timelines to /history once this standby leader
+ * streams from that primary (X84). */
 void history_of_remote(struct step *s)
 {
 	const struct ha_view *v = s->v;
@@ -48,9 +49,9 @@ static struct ha_last_promotion last_promotion(const struct cluster *c)
 		.lsn = c->history_count > 0 ? c->history[c->history_count - 1].lsn : 0 };
 }
 
-/* Call after a rewind or clone from the remote primary. Remembers the last promotion in the DCS, so
- * that history_predates_data() can detect a later one. Does nothing once the standby cluster is
- * promoted, because /history may then be newer than the data (X84). */
+/* Call after a rewind or clone from a standby cluster's remote primary. Notes the latest promotion
+ * that /history and /status show, so that history_predates_data() can detect a later one. Does
+ * nothing once the standby cluster is promoted: /history may then be newer than the data (X84). */
 void history_data_from_remote(struct step *s)
 {
 	if (s->standby)
@@ -66,8 +67,9 @@ static bool of_older_version(const struct cluster *c)
 	       c->history[c->history_count - 1].lsn <= u->checkpoint;
 }
 
-/* Whether /history is older than this member's data. Either /history dates from before a major
- * upgrade, or the data came from the remote primary and no member was promoted since. */
+/* Whether /history is older than this member's data. That is so if /history dates from before a
+ * major upgrade. It is also so if the data came from a standby cluster's remote primary, and no
+ * member has been promoted since. */
 bool history_predates_data(const struct cluster *c, const struct ha_memory *m)
 {
 	if (of_older_version(c))
@@ -86,7 +88,8 @@ bool history_applies(const struct step *s)
 }
 
 /* Delays the promotion of a former standby leader until /history lists the remote primary's
- * timelines. Overwriting /history is safe, because no other member can have led meanwhile (X84). */
+ * timelines. Overwriting /history is safe, because no other member can have been promoted since
+ * this member got its data from the remote primary (X84). */
 bool history_comes_first(struct step *s)
 {
 	const struct ha_view *v = s->v;

@@ -34,14 +34,14 @@ bool race_diverged(const struct step *s)
 	uint64_t end = race_timeline_end(s);
 	if (end == 0)
 		end = same_id_switch_point(s);
-	/* rewind.twin is set if the upstream had other WAL under this member's timeline ID.
-	 * /history cannot show that kind of divergence. */
+	/* rewind.twin is set if the divergence check found that the upstream has this member's
+	 * timeline ID but a different history. /history cannot show that kind of divergence. */
 	return (end != 0 && my_position(s) > end) || (s->m != NULL && s->m->rewind.twin);
 }
 
-/* The LSN against which lag is measured if this member's data came from the remote primary. It is
- * the last leader's LSN, or the point where the two timelines fork if that is lower. This member
- * can never receive the leader's WAL past the fork, so that is not lag (V1). */
+/* Returns the LSN against which lag is measured if this member's data came from a standby cluster's
+ * remote primary. That is the last leader's LSN, capped where that leader's timeline forks from
+ * this member's. WAL past the fork is not lag, because this member can never receive it (V1). */
 static uint64_t last_of_the_remote(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -68,7 +68,7 @@ bool race_lagging(const struct step *s, uint64_t position)
 	return (lead_obstacles(s->c, s->set, &m) & LEAD_LAG) != 0;
 }
 
-/* Whether /sync or /failsafe names only this member. If so, it was the last to hold the key. */
+/* Whether /sync or /failsafe names only this member, which then held the leader key last. */
 static bool nobody_else_may_lead(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -78,8 +78,9 @@ static bool nobody_else_may_lead(const struct step *s)
 }
 
 /* Whether this member won the last leader race, failed before its promotion, and is now the only
- * one allowed to lead. Its lag and timeline are then ignored. Otherwise a lagging member that a
- * manual failover chose could never lead: /status still has the old leader's LSN (X73, V1). */
+ * one allowed to lead. Its lag and check_timeline are then ignored. Otherwise a manual failover to
+ * a lagging member could leave the cluster without a leader for ever, because the lag is still
+ * measured against the old leader's LSN in /status (X73, V1). */
 static bool took_over(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -109,9 +110,8 @@ unsigned race_own_obstacles(const struct step *s)
 		.lsn = my_position(s),
 		.leader_lsn = race_last_position(s),
 		.timeline = my_timeline(s) };
-	/* In quorum mode, a /sync without standbys does not exclude this member. The leader in
-	 * /sync may be running as a standby now and vote for it; race_peers_allow() counts
-	 * votes. */
+	/* In quorum mode this member stays eligible even if /sync names only the last leader. That
+	 * leader may now run as a standby and vote for this member in race_peers_allow(). */
 	unsigned waived = LEAD_NO_VOTERS;
 	if (took_over(s))
 		waived |= LEAD_LAG | LEAD_TIMELINE;
@@ -150,7 +150,7 @@ const char *ha_nofailover_reason(const struct ha_view *view, const struct ha_mem
 	if (view->set->tags.nofailover)
 		return "it is set in this member's configuration";
 	struct step s;
-	/* Memory, result and plan may be NULL, because the checks below work without them. */
+	/* The step gets no memory, result or plan (the NULLs): the checks below need none. */
 	step_init(&s, view, NULL, NULL, NULL);
 	if (!s.has_lock && pgu_holds_back(view))
 		return "a major upgrade keeps it from serving";

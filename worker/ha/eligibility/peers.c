@@ -3,7 +3,8 @@
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/failsafe/failsafe.h"
 
-/* Why this peer cannot lead, ignoring /sync membership, which is checked before polling. */
+/* Returns why the peer cannot lead, as a set of enum lead_obstacle. Absence from /sync is left out,
+ * because the callers check /sync before they poll a peer. */
 unsigned race_peer_obstacles(const struct step *s, const struct ha_peer *p)
 {
 	struct candidate m = candidate_of_peer(p);
@@ -18,8 +19,9 @@ static bool past_the_end(const struct step *s, int64_t timeline, uint64_t positi
 }
 
 /* Whether the peer cannot lead because of /failsafe, divergence or check_timeline. Its higher LSN
- * is then ignored. The nofailover tag in its response does not cover these cases: pgregent does not
- * set it in quorum mode, where the vote is needed, nor Patroni for check_timeline (X26, V1). */
+ * is then ignored. Such a peer does not always report the tag nofailover. pgregent omits the tag in
+ * quorum mode, so that the peer can still vote, and Patroni omits it for check_timeline (X26,
+ * V1). */
 bool race_peer_barred(const struct step *s, const struct ha_peer *p)
 {
 	if (failsafe_excludes(s, p->name))
@@ -44,7 +46,8 @@ static bool comes_first(struct step *s, const struct ha_peer *p, const char *for
 	int mine = s->set->tags.failover_priority;
 	if (p->position != my_position(s) || mine >= p->failover_priority)
 		return false;
-	/* The peer waits for this member, which led before pgregentctl stop (X202). */
+	/* Ignore priorities if this member led before pgregentctl stop, because the peer then waits
+	 * for this member to take the leader key (X202). */
 	if (str_eq(s->m->stop.leader, s->v->name))
 		return false;
 	if (former[0] != '\0' && str_eq(former, p->name)) {
@@ -76,8 +79,9 @@ static bool peer_level(struct step *s, const struct ha_peer *p, const char *form
 	return true;
 }
 
-/* The LSN at which the given earlier timeline ends, according to this member's history file; 0 =
- * unknown. If the file lists timelines 1 and 3, then 2 counts as ending where 1 ends. */
+/* Returns the LSN at which an earlier timeline ends according to this member's history file, or 0
+ * if unknown. If this member went from timeline 1 to 3, timeline 2 counts as ending where 1
+ * ends. */
 static uint64_t left_by_my_branch(const struct step *s, int64_t timeline)
 {
 	const struct ha_view *v = s->v;
@@ -90,19 +94,19 @@ static uint64_t left_by_my_branch(const struct step *s, int64_t timeline)
 		       : history_left_at(v->local_history, v->local_history_count, timeline);
 }
 
-/* Whether, in quorum mode, the peer has WAL past the end of its timeline in the local history file.
- * Its LSN and vote are then ignored. Otherwise this member would wait for the peer's higher LSN,
- * while the peer waits for this member's later timeline (X68, X26). */
+/* Whether, in quorum mode, the peer has WAL past the point where this member's history file ends
+ * the peer's timeline. Its LSN and vote are then ignored. Otherwise neither would lead: this member
+ * would yield to the higher LSN, and the peer to the later timeline (X68, X26). */
 static bool peer_waits_for_my_timeline(const struct step *s, const struct ha_peer *p)
 {
 	uint64_t end = left_by_my_branch(s, p->timeline);
 	return s->quorum_active && end != 0 && p->position > end;
 }
 
-/* Whether the peer's higher LSN is ignored because it lies past the end of an earlier timeline
- * (X20, S9). This requires quorum mode, and that /sync names this member as the last leader: then
- * the peer's extra WAL holds no acknowledged commit. In other cases the LSN counts, because the
- * peer may have reported an outdated timeline. */
+/* Whether to ignore the peer because its LSN is past the end of its timeline, which is older than
+ * this member's. This applies only in quorum mode, and only if /sync names this member as the last
+ * leader, because the peer's extra WAL then holds no acknowledged commit. In other cases it would
+ * be unsafe: the timeline that the peer reported may be out of date (X20, S9). */
 static bool peer_on_ended_timeline(const struct step *s, const struct ha_peer *p)
 {
 	const struct ha_view *v = s->v;
@@ -115,11 +119,11 @@ static bool peer_on_ended_timeline(const struct step *s, const struct ha_peer *p
 	return end != 0 ? p->position > end : past_the_end(s, p->timeline, p->position);
 }
 
-/* Whether the peer is ahead of this member: it has a higher LSN or, in quorum mode, a later
- * timeline, which may hold commits of a later leader (X68, S4).
- * Other modes compare only LSNs, so that a member with the higher LSN and one with the later
- * timeline do not wait for each other. With synchronous_mode: on that loses no commit, because
- * every member in /sync has them all. */
+/* Whether the peer is ahead of this member, that is, has a higher LSN. In quorum mode a later
+ * timeline also counts as ahead, because it may hold commits of a later leader (X68, S4). Other
+ * modes ignore the timeline, so that a member with a higher LSN and one with a later timeline do
+ * not yield to each other. With synchronous_mode: on, ignoring the timeline is safe, because every
+ * member in /sync has all acknowledged commits. */
 static bool peer_ahead(struct step *s, const struct ha_peer *p)
 {
 	if (s->quorum_active && p->timeline > my_timeline(s)) {
@@ -179,7 +183,7 @@ bool race_peers_allow(struct step *s, const char *former)
 	return false;
 }
 
-/* For a peer that took the leader key during the poll, logs its higher LSN or priority, if any. */
+/* If a peer took the leader key during the poll, logs whether its LSN or priority was higher. */
 void race_tell_who_was_first(struct step *s)
 {
 	for (unsigned i = 0; i < s->peer_count; i++) {

@@ -28,16 +28,18 @@ bool race_polls_member(const struct step *s, const char *name, const char *api_u
 	return !nofailover || (s->quorum_active && cluster_sync_matches(s->c, name));
 }
 
-/* Whether the candidate needs quorum votes. It does in a switchover, which must lose no
- * acknowledged commit (S15), but not in a manual failover. The leader may die before it has checked
- * the candidate, and then only the votes prove that no commit is missing (X19). */
+/* Whether the candidate in /failover needs quorum votes. In quorum mode it does for a switchover,
+ * which must lose no acknowledged commit. The old leader may die before it has checked the
+ * candidate's WAL, and then only the votes show that no commit is missing (X19, S15). The candidate
+ * of a manual failover needs no votes. */
 bool switchover_needs_votes(const struct step *s)
 {
 	return s->quorum_active && s->c->failover_leader[0] != '\0';
 }
 
-/* Whether p is a quorum voter that the leader polls before a switchover to a named candidate. If
- * the candidate lacked votes, there would be no leader until the request times out (X57, X59). */
+/* Whether the leader polls p as a quorum voter before a switchover to a named candidate. The leader
+ * stops only if enough voters respond. Otherwise the candidate could not win the leader race, and
+ * the cluster would have no leader until the wait for the candidate times out (X57, X59). */
 static bool vote_asked(const struct step *s, const struct member *p)
 {
 	const struct cluster *c = s->c;
@@ -76,8 +78,8 @@ bool may_take_over(const struct step *s, const struct member *p, bool exclude_ca
 			return false;
 	}
 	bool any = c->failover_present && c->failover_leader[0] == '\0';
-	/* If this leader is still starting, /sync still names the previous leader. That member has
-	 * every commit, so it may take over. */
+	/* While this leader's PostgreSQL is starting, /sync may still name the previous leader.
+	 * That member then has every commit, so it may take over. */
 	bool predecessor = s->has_lock && s->starting && str_eq(c->sync_leader, p->name);
 	return !s->sync_active || any || predecessor || cluster_sync_is_voter(c, p->name);
 }
@@ -142,7 +144,7 @@ bool successor_exists(struct step *s, bool exclude_candidate)
 	unsigned able = 0;
 	for (unsigned i = 0; i < s->peer_count; i++) {
 		const struct member *m = cluster_member_peek(s->c, s->v->peers[i].name);
-		/* Check again, because /failover may have changed during the poll. */
+		/* Repeat may_take_over(), because /failover may have changed during the poll. */
 		if (m != NULL && may_take_over(s, m, exclude_candidate) &&
 			peer_can(s, &s->v->peers[i]))
 			able++;

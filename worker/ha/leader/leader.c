@@ -1,4 +1,4 @@
-/* The rules for a cluster that has a leader (E), and for the member that holds the key (G). */
+/* The HA cycle while the cluster has a leader (rules E), and this member's promotion (rules G). */
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/failsafe/failsafe.h"
 #include "worker/ha/leader/leader.h"
@@ -9,7 +9,7 @@
 #include "worker/ha/sync/sync.h"
 
 #define PROMOTE_AGAIN_MS 1000
-#define PROMOTE_TRIES	 2 /* A busy machine may just be too slow for the first try (X85). */
+#define PROMOTE_TRIES	 2 /* On a busy machine the first promotion attempt may time out (X85). */
 
 /* In maintenance mode, a standby releases the key unless it is being promoted (E1, E2). */
 static bool pause_lock_not_primary(struct step *s)
@@ -18,8 +18,9 @@ static bool pause_lock_not_primary(struct step *s)
 		return false;
 	if (s->c->failover_present && str_eq(s->c->failover_candidate, s->v->name))
 		return plan_done(s, RULE_E1, "waiting to become primary after promote...");
-	/* Keep the key once PostgreSQL was told to promote. Maintenance mode has no fencing, so a
-	 * release could cause split brain (S1). For a manual failover, stop PostgreSQL first. */
+	/* Keep the leader key once the promotion was requested: without fencing in maintenance
+	 * mode, releasing it could cause split brain (S1). If a manual failover names another
+	 * member, demote instead, which stops PostgreSQL before the key is released. */
 	if (s->v->promote_sent && s->pg_there) {
 		if (!failover_is_manual(s))
 			return plan_done(s, RULE_E1, "waiting to become primary after promote...");
@@ -34,7 +35,8 @@ static bool pause_lock_not_primary(struct step *s)
 		s, RULE_E2, "removed leader lock because postgres is not running as primary");
 }
 
-/* Requests a checkpoint after a promotion. Until then, this server is no safe pg_rewind source. */
+/* Requests a checkpoint after a promotion. pg_rewind cannot safely use this server as its source
+ * until a checkpoint has written the new timeline to pg_control. */
 static void checkpoint_step(struct step *s)
 {
 	if (!s->primary || !s->v->sql->valid || s->m->rewind.state == REWIND_CHECKPOINT)
@@ -113,8 +115,8 @@ static bool leader_end_cycle(struct step *s, enum act_why why)
 	return promotion_report(s) || leader_reason(s, why);
 }
 
-/* Releases the leader key instead of promoting. A server that was already told to promote may still
- * do so, so it is stopped first, and that demotion releases the key (S2). */
+/* Releases the leader key instead of promoting. If the promotion was already requested, PostgreSQL
+ * may still become a primary, so a demotion first stops it and then releases the key (S2). */
 static bool release_key(struct step *s, enum rule rule, const char *why)
 {
 	if (s->v->promote_sent && s->pg_there) {
@@ -136,8 +138,9 @@ static bool release_key_diverged(struct step *s)
 		"the cluster's timeline history");
 }
 
-/* Releases the key after repeated failed promotions, even if no other member can lead. Forcing the
- * promotion could lose commits, as synchronous_standby_names may not be in effect (X85, S4). */
+/* Releases the leader key after repeated failed promotions, even if no other member can lead. The
+ * usual cause is that PostgreSQL does not apply synchronous_standby_names, so forcing the promotion
+ * could lose commits (X85, S4). */
 static bool release_key_unpromotable(struct step *s)
 {
 	if (switchover_removal_pending(s))
@@ -149,8 +152,9 @@ static bool release_key_unpromotable(struct step *s)
 		"the previous attempts");
 }
 
-/* Stops replication if /history shows that this standby's timeline has ended. The old primary could
- * return and send WAL past the switch point (X56, S9). Returns whether a change was planned. */
+/* Stops replication if /history shows that this standby's timeline has ended. Otherwise the old
+ * primary could return and send WAL past the switch point (X56, S9). Returns whether it added an
+ * action to the plan. */
 bool leave_upstream(struct step *s)
 {
 	const struct ha_view *v = s->v;
@@ -191,8 +195,8 @@ static bool promote_now(struct step *s)
 		return release_key_diverged(s);
 	if (detach(s))
 		return true;
-	/* Wait before retrying a failed promotion, such as one that the supervisor refused. The
-	 * lease needs time to be renewed, and each attempt would run pre_promote again (X47). */
+	/* Wait before retrying a failed promotion. If the supervisor refused it, the lease must be
+	 * renewed first, and immediate retries would only keep running pre_promote (X47). */
 	int64_t again_ms = s->m->promote.refused_ms + PROMOTE_AGAIN_MS;
 	if (s->m->promote.refused_ms != 0 && s->v->now_ms < again_ms) {
 		plan_wake(s, again_ms);
@@ -206,9 +210,9 @@ static bool promote_now(struct step *s)
 	struct ha_action *a = plan_task(s, TASK_PROMOTE);
 	a->task.timeout_ms = s->set->loop_wait_ms;
 	a->task.promote.lsn_limit = race_timeline_end(s);
-	/* The promotion task picks a timeline ID above all known ones and reserves it in /status,
-	 * because pg_rewind and standbys confuse timelines that share an ID. Warn if the ID in
-	 * /status is so high that cluster_known_timeline() ignores it (X80). */
+	/* /status holds the timeline ID that the last promotion reserved. The promotion task picks
+	 * a higher ID, because pg_rewind and standbys confuse timelines that share one. Warn if the
+	 * reserved ID is implausibly high, so that cluster_known_timeline() ignores it (X80). */
 	if (s->c->status_timeline > cluster_known_timeline(s->c))
 		plan_note(s, HA_LOG_WARNING,
 			"ignoring timeline %lld in /status: it is far higher than all other "
@@ -219,8 +223,9 @@ static bool promote_now(struct step *s)
 	return plan_done(s, RULE_G5, "promoted self to leader because I had the session lock");
 }
 
-/* Whether another member may have led while this member's request for the key was under way. Every
- * leader writes /sync before its first commit, so a new version of /sync reveals it (X51). */
+/* Whether another member may have led since this member requested the leader key. In synchronous
+ * mode every leader writes /sync before its first commit, which changes that key's version
+ * (X51). */
 static bool promise_moved(const struct step *s)
 {
 	int64_t version = s->c->sync_key_exists ? s->c->sync_version : -1;
@@ -234,7 +239,7 @@ static bool promise_moved(const struct step *s)
 static bool stray_key(struct step *s)
 {
 	bool decided = s->m->leader.lock_won && !promise_moved(s);
-	/* In maintenance mode the key is released only if another member has led. */
+	/* In maintenance mode, release the key only if another member has led since the race. */
 	if (decided || s->primary || (s->paused && !promise_moved(s)) || !s->v->sql->valid)
 		return false;
 	return release_key(s, RULE_X18,
@@ -267,7 +272,8 @@ static bool act_armed(struct step *s, enum act_why why)
 		return true;
 	if (s->primary) {
 		race_is_over(s);
-		/* During a slow promotion, a failed query is no proof that recovery has ended. */
+		/* Set the role to primary, unless the promotion is still running: PostgreSQL does
+		 * not respond to queries, and pg_control shows it in recovery. */
 		if (s->v->role != PG_ROLE_PROMOTED || !still_in_recovery(s))
 			plan_set_role(s, PG_ROLE_PRIMARY);
 		demotion_forget(s);
@@ -281,7 +287,8 @@ static bool act_armed(struct step *s, enum act_why why)
 		return plan_done(s, RULE_X10, "not promoting while PostgreSQL does not answer");
 	if (promotion_left_to_others(s) || history_comes_first(s))
 		return true;
-	/* Check for divergence before /sync is rewritten, which can bar all other members. */
+	/* Check for divergence before sync_prepromote() rewrites /sync. If this member released the
+	 * leader key after that write, /sync might allow no other member to lead. */
 	if (race_diverged(s))
 		return release_key_diverged(s);
 	return sync_prepromote(s) || promote_now(s);
@@ -290,14 +297,13 @@ static bool act_armed(struct step *s, enum act_why why)
 void promotion_ended(struct step *s, enum ha_task_result result)
 {
 	struct ha_promote_memory *p = &s->m->promote;
-	/* Only a refusal by pre_promote (TASK_RESULT_FALSE) is final; other failures are
-	 * retried. */
+	/* A failed promotion is retried, unless pre_promote refused it (TASK_RESULT_FALSE). */
 	p->result = result == TASK_RESULT_FALSE ? TASK_RESULT_FALSE : TASK_RESULT_NONE;
 	p->refused_ms =
 		result == TASK_RESULT_NONE || result == TASK_RESULT_UNABLE ? s->v->now_ms : 0;
 	p->unable_count = result == TASK_RESULT_UNABLE ? p->unable_count + 1 : 0;
-	/* Renew the lease now: if the supervisor dropped it after a jump of the wall clock, it
-	 * refuses every promotion until the next renewal (X67). */
+	/* Renew the lease now. The supervisor may have discarded the lease after a jump of the wall
+	 * clock, and then refuses every promotion until the next renewal (X67). */
 	if (p->refused_ms != 0 && s->has_lock)
 		plan_add(s, HA_RENEW);
 }

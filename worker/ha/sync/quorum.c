@@ -1,7 +1,8 @@
 /* Computes the steps that bring /sync and synchronous_standby_names to their target values. It is
- * safe to stop after any step. The phases are numbered as in Patroni's resolver, but two changes
- * make this one always converge (V8). First, a step that would break an invariant raises `quorum`
- * or `numsync`, which is always safe. Second, phase 3b removes no standby from /sync. */
+ * safe to stop after any step. The phases are numbered as in Patroni's QuorumStateResolver. Two
+ * differences from Patroni ensure that the target is always reached (V8):
+ * - If a step would break an invariant, its `quorum` or `numsync` is raised, which is always safe.
+ * - Phase 3b, in phase_equal(), never removes a standby from /sync. */
 #include "worker/ha/sync/quorum.h"
 
 #include <string.h>
@@ -85,7 +86,7 @@ static bool qset_within(const struct qset *a, const struct qset *b)
 	return qset_empty(&outside);
 }
 
-/* The n first or last names in sort order; all of them when there are fewer. */
+/* Returns up to n members of `from`: the first in sort order, or the last if `last` is set. */
 static struct qset qset_pick(const struct qset *from, int n, bool last)
 {
 	struct qset out = { { 0 } };
@@ -133,8 +134,8 @@ struct work {
 	bool stop;
 };
 
-/* Appends a step, or stops if the step would violate the invariants. Two steps of one kind in a row
- * write the same place, so only the second is kept. */
+/* Appends a step to w->out, or sets w->stop if the step would violate quorum_invariants(). A step
+ * replaces the previous step if both are of the same kind, because it overwrites the same value. */
 static void emit(struct work *w, enum quorum_step_kind kind, int num, const struct qset *set)
 {
 	if (w->stop)
@@ -168,10 +169,11 @@ static void sync_update(struct work *w, int numsync, struct qset sync)
 	emit(w, QUORUM_STEP_SYNC, s->numsync, &s->sync);
 }
 
-/* The lowest quorum that protects commits acknowledged under an earlier synchronous_standby_names.
- * Two values are safe, and the smaller is returned. One is the number of voters that may lack those
- * commits: every election then includes a member that has them. The other is the old quorum, plus
- * one for each such voter that is new in /sync (X25). */
+/* Returns the lowest quorum that protects commits acknowledged under an earlier value of
+ * synchronous_standby_names. A voter is "lagging" if it may lack such commits. Two quorums are
+ * safe, and the smaller is returned (X25):
+ * - the number of lagging voters, because every election then includes a member with the commits;
+ * - the old quorum, plus the number of lagging voters that the old /sync did not name. */
 static int votes_for_older(const struct work *w, const struct qset *voters)
 {
 	const struct quorum_state *f = w->found;
@@ -375,7 +377,8 @@ void quorum_resolve(const struct quorum_state *state, struct quorum_steps *out)
 	INVARIANT(s->wanted >= 1);
 	s->numsync = min(s->numsync, qset_count(&s->sync));
 	phase_leader(&w);
-	/* Phase 2: assumes that streaming standbys have caught up. Unsafe, so tests only (X14). */
+	/* Phase 2: counts streaming standbys as caught up. They may still lack commits, so only
+	 * tests set assume_confirmed (X14). */
 	struct qset streaming = qset_and(s->sync, s->active);
 	if (s->assume_confirmed && s->confirmed == 0 && !qset_empty(&streaming))
 		s->confirmed =

@@ -1,10 +1,11 @@
-/* Quorum commit: the safe order of changes to /sync and synchronous_standby_names ("the setting").
- * A set of members is a bitmap, in which bit i is the i-th name in sort order. Pure. */
+/* Quorum commit: computes a safe order of changes to /sync and synchronous_standby_names, without
+ * I/O. A set of members (qset) is a bitmap, in which bit i is the i-th name in sort order. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
 
-/* 3 * LIMIT_MEMBERS, because /sync, the setting and the member list may share no name. */
+/* A qset has 3 * LIMIT_MEMBERS bits, because /sync, synchronous_standby_names and the member list
+ * can each hold LIMIT_MEMBERS different names. */
 #define QUORUM_NAMES	 384
 #define QUORUM_STEPS_MAX 24
 
@@ -13,7 +14,7 @@ struct qset {
 };
 
 struct quorum_state {
-	int leader, me;	    /* bits of /sync's leader and of this node */
+	int leader, me;	    /* qset bit indexes of the leader in /sync and of this member */
 	int quorum;	    /* `quorum` of /sync: votes that a candidate needs besides its own */
 	struct qset voters; /* the standbys that /sync names */
 	int numsync;	    /* how many standbys a commit waits for */
@@ -23,10 +24,11 @@ struct quorum_state {
 	 * tests set this. It is unsafe after a promotion, when the standbys may still lack commits:
 	 * one of them could then be elected without votes (X14, S5). */
 	bool assume_confirmed;
-	/* Standbys that may lack commits acknowledged under an earlier setting. They must not
-	 * become electable with fewer votes than /sync now requires (X25). Patroni ignores this. */
+	/* The standbys that may lack commits acknowledged under an earlier value of
+	 * synchronous_standby_names. No step may let them win a leader race with fewer votes than
+	 * /sync now requires. Patroni has no such check (X25). */
 	struct qset lagging;
-	struct qset active; /* the connected standbys that should be in the setting */
+	struct qset active; /* connected standbys that belong in synchronous_standby_names */
 	int wanted;	    /* synchronous_node_count, at least 1 */
 };
 
@@ -50,9 +52,10 @@ struct quorum_steps {
 };
 
 void quorum_resolve(const struct quorum_state *state, struct quorum_steps *out);
-/* Whether both invariants hold. 1: any group that can elect a leader shares a member with any group
- * that can acknowledge a commit. 2: counting the leader, /sync names a subset or a superset of the
- * members in the setting. */
+/* Whether both invariants hold:
+ * 1. Any group that can elect a leader shares a member with any that can acknowledge a commit.
+ * 2. The members in /sync are a subset or a superset of those in synchronous_standby_names. Both
+ *    sets include their leader. */
 bool quorum_invariants(const struct quorum_state *state);
 
 void qset_add(struct qset *s, int bit);

@@ -1,4 +1,4 @@
-/* Parses synchronous_standby_names as PostgreSQL does. Pure. */
+/* Parses synchronous_standby_names as PostgreSQL does. */
 #include "worker/ha/sync/ssn.h"
 
 #include <string.h>
@@ -81,7 +81,7 @@ static const char *token_next(const char *p, struct token *t)
 		t->text[used++] = *p++;
 	}
 	int64_t value;
-	/* Cap a huge number instead of rejecting it, because it may be a standby's name. */
+	/* A standby's name may consist of digits, so a huge number is capped, not rejected. */
 	if (number)
 		t->number = str_to_i64(t->text, &value) && value < SSN_COUNT_MAX ? (int)value
 										 : SSN_COUNT_MAX;

@@ -1,11 +1,11 @@
-/* The parser of synchronous_standby_names. Pure. */
+/* The parser of synchronous_standby_names ("ssn"). It does no I/O. */
 #pragma once
 #include <stdbool.h>
 
 #include "common/core/limits.h"
 
 #define SSN_PLACEHOLDER "__patroni_strict_sync_replica_placeholder__"
-#define SSN_COUNT_MAX	1000000 /* a larger count of standbys is read as this one */
+#define SSN_COUNT_MAX	1000000 /* a larger n in "ANY n" or "FIRST n" is reduced to this value */
 
 struct ssn {
 	bool quorum; /* ANY, as opposed to FIRST */
@@ -13,6 +13,7 @@ struct ssn {
 	char names[LIMIT_SYNC_NAMES][LIMIT_NAME];
 	unsigned count;
 };
-/* Returns false, with *out set to "off", if the text is invalid. SSN_PLACEHOLDER alone yields no
- * names. A list that contains "*" yields SSN_PLACEHOLDER as its only name. */
+/* Parses a value of synchronous_standby_names. If it is invalid, zeroes *out and returns false.
+ * SSN_PLACEHOLDER is a standby name that never connects. A list of only that name yields no names.
+ * A list that contains "*" yields SSN_PLACEHOLDER as its only name. */
 bool ssn_parse(const char *text, struct ssn *out);

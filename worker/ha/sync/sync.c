@@ -1,10 +1,10 @@
-/* Changes /sync and synchronous_standby_names ("the setting"), on a primary or before promotion. */
+/* Changes /sync and synchronous_standby_names, on a primary or before a promotion. */
 #include "worker/ha/sync/sync.h"
 #include "worker/ha/sync/sync_state.h"
 
-#define SYNC_WRITES_MAX 8    /* writes of /sync in one HA cycle; more than any change needs */
-#define SSN_LOOK_MS	200  /* interval between checks that the new setting is in effect */
-#define SSN_LOOK_MAX_MS 1000 /* how long those frequent checks go on */
+#define SYNC_WRITES_MAX 8    /* limit on /sync writes per HA cycle; any change needs fewer */
+#define SSN_LOOK_MS	200  /* how often to check that synchronous_standby_names was applied */
+#define SSN_LOOK_MAX_MS 1000 /* for how long after a change to check every SSN_LOOK_MS */
 /* If the new synchronous_standby_names is not in effect after this time, it is written again. */
 #define SSN_RETRY_MS	      9000
 #define RECONNECT_LOOK_MS     500
@@ -78,8 +78,8 @@ static void ask_ssn_none(struct step *s, const struct sync_state *st)
 	ask_ssn(s, st, &none, 0, false);
 }
 
-/* Writes /sync with this member as leader. Keeps a copy, because the cluster snapshot shows the
- * write only later. */
+/* Writes /sync with this member as leader. Keeps a copy of the new content in memory.sync, because
+ * the cluster snapshot shows the write only later. */
 static enum pass write_sync(struct step *s, const struct sync_state *st, const struct qset *voters,
 	int quorum, enum ha_stage stage)
 {
@@ -102,7 +102,7 @@ static enum pass write_sync(struct step *s, const struct sync_state *st, const s
 	memcpy(m->sync.voters, names, count * sizeof(names[0]));
 	m->sync.voter_count = count;
 	m->sync.written = false;
-	m->sync.unknown = true; /* until the response arrives */
+	m->sync.unknown = true; /* The content of /sync is unknown until the write succeeds. */
 	m->sync.quorum = quorum;
 	memcpy(m->sync.leader, s->v->name, LIMIT_NAME);
 	m->sync.pass_writes++;
@@ -118,9 +118,10 @@ static bool is_being_cloned(const struct step *s, const char *name)
 }
 
 /* Whether a standby in /sync is being cloned, and so has lost its data. This is checked only in
- * strict mode without an active standby, where disconnected standbys stay in /sync. *out_kept gets
- * the standbys that may stay. If the quorum in /sync is above 0, none may: the one being cloned may
- * have been the only standby with some commit (X62). */
+ * strict mode without an active standby, because disconnected standbys then stay in /sync. Sets
+ * *out_kept to the standbys that may remain in /sync. If one is being cloned and the quorum is
+ * above 0, that set is empty: a commit may have reached only the standby that lost its data
+ * (X62). */
 static bool voters_lost_data(
 	const struct step *s, const struct sync_state *st, struct qset *out_kept)
 {
@@ -172,10 +173,10 @@ static bool impostor_acknowledges(const struct sync_state *st)
 	return st->leader == st->me && !qset_empty(&counted);
 }
 
-/* Handles a replication client that uses the name of a synchronous standby, and may have
- * acknowledged commits that no real standby has. First removes all standbys from /sync. The next
- * call removes that name from synchronous_standby_names. The real standbys return to /sync after
- * they have caught up again (X92, S4, S5). */
+/* Handles an impostor: a replication client that uses the name of a synchronous standby. It may
+ * have acknowledged commits that no real standby has, so the first call removes all standbys from
+ * /sync. The next call removes the misused name from synchronous_standby_names. The real standbys
+ * return to /sync after they have caught up again (X92, S4, S5). */
 static enum pass drop_impostors(struct step *s, const struct sync_state *st)
 {
 	struct qset none = { { 0 } };
@@ -225,7 +226,8 @@ static enum pass priority_pass(struct step *s, const struct sync_state *st)
 		return write_sync(s, st, &common, 0, STAGE_SYNC);
 	if (!set || st->ssn.quorum) {
 		ask_ssn(s, st, picked, count, false);
-		return PASS_DONE; /* Standbys enter /sync only after this is in effect. */
+		/* Standbys enter /sync only after PostgreSQL has applied the new names. */
+		return PASS_DONE;
 	}
 	if (count > 0 && !qset_equal(ok, picked)) /* recheck a standby that is catching up */
 		plan_wake(s, s->v->now_ms + 2000);
@@ -293,22 +295,24 @@ static enum pass quorum_pass(struct step *s, const struct sync_state *st)
 			st->names[step->leader], step->num, text);
 		if (step->leader == st->me)
 			return write_sync(s, st, &step->set, step->num, STAGE_SYNC);
-		break; /* This member never writes another leader into /sync. */
+		break; /* A step that names another member as the leader of /sync is skipped. */
 	case QUORUM_STEP_SYNC: ask_ssn(s, st, &step->set, step->num, false); break;
 	case QUORUM_STEP_RESTART: plan_wake(s, s->v->now_ms + 1000); break;
 	}
 	return PASS_DONE;
 }
 
-/* Turns synchronous replication off. Deletes /sync before it resets synchronous_standby_names, so
- * that /sync does not name standbys that commits no longer wait for. */
+/* Turns synchronous replication off. Requests the deletion of /sync first, because that key should
+ * not name standbys that commits no longer wait for. Then resets synchronous_standby_names, without
+ * waiting for the response of the DCS. */
 static void sync_off(struct step *s)
 {
 	if (s->c->sync_leader[0] != '\0') {
 		plan_add(s, HA_DELETE_SYNC)->cas.version = s->c->sync_version;
 		plan_note(s, HA_LOG_INFO, "Disabled synchronous replication");
 	}
-	/* Clear last_ssn, so that sync_start_strict() acts if strict mode is turned on (X63). */
+	/* Forget the last seen synchronous_standby_names. Otherwise sync_start_strict() would
+	 * assume that commits still wait for a standby, if strict mode is turned on later (X63). */
 	s->m->sync.last_ssn[0] = '\0';
 	s->m->sync.ready_count = 0;
 	plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){ .managed = false };
@@ -336,8 +340,8 @@ bool sync_continue(struct step *s)
 		plan_wake(s, s->v->now_ms + 100);
 		return false;
 	}
-	/* In strict mode, first block commits by setting a standby name that never connects (the
-	 * placeholder). Writing /sync can take long if the DCS is unreachable (X27, S6). */
+	/* In strict mode, block commits by setting a standby name that never connects. Do so before
+	 * writing /sync, which can take long if the DCS is unreachable (X27, S6). */
 	if (s->set->sync_strict && st.ssn.n == 0)
 		ask_ssn(s, &st, &(struct qset){ { 0 } }, 1, true);
 	/* If a write of /sync got no response, rewrite /sync with its current content. That raises
@@ -347,8 +351,8 @@ bool sync_continue(struct step *s)
 		return write_sync(s, &st, &st.voters, st.key_quorum, STAGE_SYNC) == PASS_AWAITS;
 	if (impostor_acknowledges(&st))
 		return drop_impostors(s, &st) == PASS_AWAITS;
-	/* Keep standbys in /sync while they reconnect to a restarted primary. If it fails again,
-	 * only they can take over. They miss no commit, because commits wait for them (X97). */
+	/* Keep standbys in /sync while they reconnect to this restarted or promoted primary, so
+	 * that they can take over if it fails. Commits wait for them, so they miss none (X97). */
 	if (st.leader == st.me && !qset_empty(&st.reconnecting)) {
 		char text[200];
 		print_set(&st, &st.reconnecting, text, sizeof(text));
@@ -429,7 +433,8 @@ bool sync_step(struct step *s)
 	return sync_continue(s);
 }
 
-/* A new worker treats /sync as unknown: the previous worker's write may still apply (X12). */
+/* A new worker treats the content of /sync as unknown, because the DCS may still apply a write that
+ * the previous worker sent (X12). */
 void ha_memory_begin(struct ha_memory *m)
 {
 	m->sync.unknown = true;
@@ -452,7 +457,7 @@ bool sync_written(struct step *s)
 	return true;
 }
 
-/* The other members of the old /sync, which may have the commits of the last leader. */
+/* Returns the members in /sync, except this one. They may have the last leader's commits. */
 static struct qset old_members(const struct sync_state *st)
 {
 	struct qset set = st->voters;
@@ -475,8 +480,8 @@ static enum pass prepromote_priority(struct step *s, const struct sync_state *st
 	ask_ssn(s, st, &old, qset_empty(&old) ? 1 : qset_count(&old), qset_empty(&old));
 	if (st->leader == st->me && qset_equal(&st->voters, &old) && !s->m->sync.unknown)
 		return PASS_DONE;
-	/* Keep the quorum if the previous leader ran in quorum mode. Only some members of the old
-	 * /sync have all its commits, and quorum 0 would let any of them lead next (S4). */
+	/* Keep the quorum in /sync if the previous leader ran in quorum mode. Some members in /sync
+	 * may then lack commits, and with quorum 0 they could lead without any vote (S4). */
 	int most = qset_empty(&old) ? 0 : qset_count(&old) - 1;
 	return write_sync(
 		s, st, &old, st->key_quorum < most ? st->key_quorum : most, STAGE_PREPROMOTE);
@@ -505,7 +510,8 @@ static enum pass prepromote_quorum(struct step *s, const struct sync_state *st)
 	struct quorum_steps steps;
 	state.sync = old;
 	state.numsync = most > 0 ? n : 0;
-	state.active = none; /* Only the leader of /sync changes in this step. */
+	/* Without active standbys, quorum_resolve() stops after changing the leader in /sync. */
+	state.active = none;
 	state.confirmed = 0;
 	quorum_resolve(&state, &steps);
 	for (unsigned i = 0; i < steps.count; i++) {

@@ -1,26 +1,24 @@
 /* Synchronous replication. Its state is in memory.sync.
  *
- * Two places name the synchronous standbys: /sync tells the leader race which members have
- * every acknowledged commit, and synchronous_standby_names makes PostgreSQL wait for them. They
- * cannot change together, so the leader changes one at a time and keeps this invariant (S4,
- * S7):
+ * Two places name the synchronous standbys. /sync tells the leader race which members have every
+ * acknowledged commit. The setting synchronous_standby_names makes PostgreSQL wait for them. The
+ * two cannot change atomically, so the leader orders its changes such that /sync never promises
+ * more than PostgreSQL enforces (S4, S7):
  *
- *     /sync never claims more than the setting in effect enforces.
- *
- * 1. To add a standby: change the setting, wait until the standby has caught up, then write
- *    /sync.
+ * 1. To add a standby: change the setting, wait until the standby has caught up, then write /sync.
  * 2. To remove a standby: write /sync, then change the setting.
  * 3. Before a promotion: change the setting, and write /sync with this member as leader (S5).
  *
- * Each step starts from what the DCS and PostgreSQL report, never from what was requested. A
- * write of /sync without a response may still apply, so it is repeated before anything else
- * (X12). */
+ * Each step starts from what the DCS and PostgreSQL report, never from what was requested. If a
+ * write of /sync gets no response, the leader first rewrites the key with its current content, so
+ * that the DCS can no longer apply the unanswered write (X12). */
 #pragma once
 #include "worker/ha/base/base.h"
 
 /* sync.c */
 void sync_forget_standbys(struct step *s); /* Call after the data directory was replaced. */
-void sync_write_may_apply(struct step *s); /* Call when other code writes /sync (X12). */
+/* Marks the content of /sync as unknown. Call when code outside sync.c writes that key (X12). */
+void sync_write_may_apply(struct step *s);
 bool sync_continue(struct step *s);
 void sync_keep_strict(struct step *s);
 void sync_end_first_wait(struct step *s);

@@ -1,9 +1,9 @@
-/* Reads the state of synchronous replication, and chooses the synchronous standbys. Pure. */
+/* Reads the state of synchronous replication, and chooses the synchronous standbys, without I/O. */
 #include "worker/ha/sync/sync_state.h"
 
 #include "worker/ha/base/app_name.h"
 
-#define STALLED_MIN_MS 3000 /* shorter stalls can come from a healthy standby's busy disk */
+#define STALLED_MIN_MS 3000 /* minimum stall timeout; a busy disk can cause shorter stalls */
 #define LOOK_MIN_MS    2000 /* shortest interval between checks for stalled standbys */
 #define RECONNECT_MS   7000 /* the default wal_retrieve_retry_interval, plus time to log in */
 
@@ -126,7 +126,8 @@ static const struct member *member_of_sender(const struct step *s, const struct 
 	return NULL;
 }
 
-/* Replaces the application names in *ssn by member names, which /sync and the rules use. */
+/* Replaces each application_name in *ssn by the member's name, which /sync and the HA rules use.
+ * The two differ if PostgreSQL has truncated or escaped the name. */
 static void ssn_to_members(const struct step *s, struct ssn *ssn)
 {
 	char name[128];
@@ -160,8 +161,9 @@ static void tell_names(struct step *s)
 }
 
 /* Returns the walsender of another client that uses the member's application_name, or NULL.
- * PostgreSQL would count its acknowledgements as the member's. With use_slots, it is a walsender
- * that does not hold the member's slot. Otherwise it is the second one of that name (X92). */
+ * PostgreSQL would count that client's acknowledgements as the member's. With use_slots, any
+ * walsender of that name without the member's slot is such an impostor. Without use_slots, the
+ * second walsender of that name is taken for the impostor (X92). */
 static const struct pg_walsender *impostor_of(const struct step *s, const char *name)
 {
 	const struct pg_sql *sql = s->v->sql;
@@ -244,8 +246,8 @@ static bool should_cascade(const struct step *s, const struct member *m)
 
 /* Whether a is a better synchronous standby than b. The criteria are, in order: no nofailover tag,
  * higher sync_priority, sync_state (sync > quorum > potential > async), named in /sync, higher LSN.
- * /sync ranks above the LSN because the highest LSN moves between standbys under load. Each switch
- * of the synchronous standby can leave no member electable for a while. */
+ * The LSN comes last because, under load, the standbys keep overtaking each other, and each change
+ * of the synchronous standby can leave no member eligible for a while. */
 static bool better(const struct candidate *a, const struct candidate *b)
 {
 	if (a->member->tags.nofailover != b->member->tags.nofailover)
@@ -285,8 +287,9 @@ static unsigned candidates_read(const struct step *s, const struct sync_state *s
 	return count;
 }
 
-/* Returns since when the standby has been behind without advancing; 0 = it is not behind. since_ms
- * compares it with `top`, the highest LSN of the standbys, and flush_since_ms with the primary. */
+/* Returns the standby's LSNs, and the times since which it has been behind without advancing.
+ * since_ms is for being behind `top`, the highest LSN of all standbys. flush_since_ms is for being
+ * behind the primary's flush LSN. A time of 0 means that the standby is not behind. */
 static struct ha_standby_behind behind_since(
 	const struct step *s, const struct candidate *c, uint64_t top)
 {
@@ -309,7 +312,8 @@ static struct ha_standby_behind behind_since(
 	return b;
 }
 
-/* Whether the standby has been stalled for limit_ms; 0 = no limit. Warns if it is in /sync. */
+/* Whether a stall that began at since_ms has lasted limit_ms. Returns false if since_ms is 0 (no
+ * stall) or limit_ms is 0 (no limit). Logs a warning for a stalled standby that is in /sync. */
 static bool stalled(struct step *s, const struct candidate *c, int64_t since_ms, int64_t limit_ms,
 	const char *why)
 {
@@ -326,8 +330,9 @@ static bool stalled(struct step *s, const struct candidate *c, int64_t since_ms,
 }
 
 /* Removes stalled standbys from the list, and returns how many remain. Commits would otherwise wait
- * for them until wal_sender_timeout. The timeout is short if another standby is ahead and can take
- * over. Otherwise it is longer, because commits may then go on without a standby (X96). */
+ * for them until wal_sender_timeout. With synchronous_mode: on, a standby may stall for replace_ms
+ * if another standby is ahead and can replace it. Otherwise it may stall for half of
+ * primary_outage_timeout, because its removal can leave commits without any standby (X96). */
 static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned count)
 {
 	struct ha_standby_behind behind[LIMIT_MEMBERS];
@@ -349,7 +354,8 @@ static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned co
 	}
 	memcpy(s->m->sync.behind, behind, count * sizeof(behind[0]));
 	s->m->sync.behind_count = count;
-	/* Check again before loop_wait, so that a stall blocks commits for ttl/3 at most. */
+	/* Check for stalls more often than every loop_wait, so that a stalled standby is replaced
+	 * within about ttl/3. With a short ttl, the limit is LOOK_MIN_MS plus STALLED_MIN_MS. */
 	int64_t look_ms = s->set->ttl_ms / 6 >= STALLED_MIN_MS ? s->set->ttl_ms / 6 : LOOK_MIN_MS;
 	if (s->sync == SYNC_PRIORITY && count > 1 && look_ms < s->set->loop_wait_ms)
 		plan_wake(s, s->v->now_ms + look_ms);
@@ -389,8 +395,8 @@ static void find_reconnecting(const struct step *s, struct sync_state *st)
 				   : s->m->promote.promoted_ms;
 	if (since_ms == 0 || s->v->now_ms - since_ms >= RECONNECT_MS)
 		return;
-	/* Wait for no standby if this start cancelled a switchover: the candidate did not confirm
-	 * the shutdown checkpoint, so it is probably unreachable. */
+	/* Do not wait if this primary was restarted after a cancelled switchover. The candidate did
+	 * not confirm the shutdown checkpoint, so it is probably unreachable. */
 	if (s->m->failover_key.undone_ms != 0 &&
 		since_ms - s->m->failover_key.undone_ms < RECONNECT_MS)
 		return;
@@ -445,18 +451,20 @@ static void ssn_changed(struct step *s, const struct ssn *ssn)
 	struct ha_memory *m = s->m;
 	if (str_eq(m->sync.last_ssn, s->v->sql->synchronous_standby_names))
 		return;
-	/* Under a value like ANY 1 (a, b), each standby may have missed commits. It must catch up
-	 * again: with synchronous_mode: on, every standby in /sync needs all commits (X29). */
+	/* If the previous value was like ANY 1 (a, b), any standby may have missed commits, so all
+	 * must catch up again. With synchronous_mode: on, a standby in /sync must have every commit
+	 * (X29). */
 	struct ssn before;
 	bool partly = ssn_parse(m->sync.last_ssn, &before) && before.quorum &&
 		      before.n < (int)before.count;
 	bool fits = str_copy(
 		m->sync.last_ssn, sizeof(m->sync.last_ssn), s->v->sql->synchronous_standby_names);
-	INVARIANT(fits); /* both arrays have one size */
+	INVARIANT(fits);
 	unsigned kept = 0;
 	for (unsigned i = 0; i < m->sync.ready_count; i++) {
 		/* In quorum mode every standby must catch up again. It may lack commits that others
-		 * acknowledged, and could now be elected with fewer votes (X15, S5). */
+		 * acknowledged, and the new value may lower the votes it needs to lead (X15,
+		 * S5). */
 		if (s->sync == SYNC_QUORUM || partly || !ssn_lists(ssn, m->sync.ready[i]))
 			continue;
 		if (kept != i)
@@ -483,7 +491,7 @@ static void ready_learn(struct step *s, const struct ssn *ssn, const struct sync
 						 !str_eq(c->sender->sync_state, "async")));
 	} else {
 		ready = ready && str_eq(c->sender->sync_state, "sync");
-		/* A standby in /sync is known to have all commits only if the quorum is 0 (X29). */
+		/* If the quorum in /sync is 0, each standby in that key has all commits (X29). */
 		ready |= key->quorum == 0 && c->voter;
 	}
 	if (ready)

@@ -1,6 +1,6 @@
 /* The current state of synchronous replication: /sync, synchronous_standby_names and the
- * walsenders. Bit i of each set stands for names[i]. The names are sorted, and point into the
- * caller's data, so do not keep the state across calls. Private to worker/ha. */
+ * walsenders. Bit i of each qset stands for names[i]. The names are sorted. They point into the
+ * caller's data, so a sync_state must be read again for each use. Private to worker/ha. */
 #pragma once
 #include "worker/ha/sync/quorum.h"
 #include "worker/ha/sync/ssn.h"
@@ -13,10 +13,10 @@ struct sync_state {
 	int me, leader; /* indexes into names; leader is -1 if /sync is empty */
 	int quorum;
 	int key_quorum;	 /* the quorum stored in /sync, even outside quorum mode */
-	int64_t version; /* of /sync; -1 = the key does not exist */
+	int64_t version; /* the DCS version of /sync; -1 = the key does not exist */
 	struct qset voters, listed, active, confirmed;
 	struct qset impersonated; /* members whose name another client is using (X92) */
-	struct qset reconnecting; /* in /sync, not yet back after this primary's start (X97) */
+	struct qset reconnecting; /* standbys in /sync that still get time to reconnect (X97) */
 	int max_n;		  /* synchronous_node_count; at least 1 in strict mode */
 };
 

@@ -2,11 +2,12 @@
 #include "worker/ha/sync/sync.h"
 
 #define OWN_CHECK_MS 4000
-#define HOLD_MORE_MS 5000 /* extra time to poll the standbys, and for their own checks */
+#define HOLD_MORE_MS 5000 /* extra time for the standbys' service checks, and for polling them */
 
-/* The time until which /sync must stay unchanged; 0 = it may change now. A leader that has just
- * lost all standbys waits for a connection test of its own address, which may be the cause. If that
- * test fails, the wait lasts until the leader has had time to step down. */
+/* Returns the time until which /sync must stay unchanged; 0 = it may change now. If all standbys
+ * have just disconnected, this leader's own address may be unreachable. So /sync is kept until the
+ * leader has tested a connection to that address. If the test fails, /sync is kept until the leader
+ * has had time to step down. */
 static int64_t hold_until_ms(const struct step *s)
 {
 	const struct service_facts *f = &s->v->service;
@@ -20,8 +21,8 @@ static int64_t hold_until_ms(const struct step *s)
 	return 0;
 }
 
-/* Whether /sync must stay unchanged because this leader may be unreachable. Removing the
- * disconnected standbys would leave none that may take over. Commits wait meanwhile (X197). */
+/* Whether /sync must stay unchanged because this leader may be unreachable. If the disconnected
+ * standbys were removed from /sync, none of them could take over. Commits wait meanwhile (X197). */
 bool unfit_holds_sync(struct step *s, bool has_voters, bool has_standbys)
 {
 	if (!has_voters || has_standbys)
