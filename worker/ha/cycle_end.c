@@ -1,9 +1,11 @@
-/* Ends every HA cycle: replication slots, on_start, and routine DCS writes (A18, A19, E3). */
+/* Adds the routine work at the end of every HA cycle: slot maintenance, the on_start callback, and
+ * the writes of /status, /failsafe and the member key (A18, A19, E3). */
 #include "worker/ha/cycle_end.h"
 #include "worker/ha/failsafe/failsafe.h"
 
-/* Whether slot maintenance and on_start may run: PostgreSQL responds and no stop is planned (A18).
- * Both wait for the first DCS read, which shows whether the cluster is initialized (A15). */
+/* Whether slot maintenance and the on_start callback may run. PostgreSQL must respond, and no stop
+ * may be planned (A18). The DCS must have been read too, because it shows whether the cluster is
+ * initialized (A15). */
 static bool slots_may_run(const struct step *s)
 {
 	if (!s->v->c_fresh || !s->pg_there || s->starting || s->m->bootstrap.running ||
@@ -42,9 +44,10 @@ static void copy_slots(struct step *s)
 	plan_done(s, RULE_A18, "Copying logical slots from the primary");
 }
 
-/* Whether a new leader delays writing /failsafe until it is promoted. Readers of that key take a
- * new list to mean that the leader accepts writes. The delay is one loop_wait at most: if the
- * leader died before the write, members missing from the old list could never lead (D9, V1). */
+/* Whether a new leader delays writing /failsafe because its promotion has not finished. Readers of
+ * /failsafe assume that a leader that has written it accepts writes. The delay is one loop_wait at
+ * most, because only members in /failsafe may lead: if the leader died before the write, a member
+ * that is not yet listed could never take over (D9, V1). */
 static bool map_waits(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -75,17 +78,19 @@ bool finish_cycle(struct step *s)
 		return true;
 	if (leader) {
 		failsafe_deactivate(s);
-		/* A bootstrap counts as complete once /status exists, so that key waits (X40). */
+		/* Do not write /status during a bootstrap: once that key exists, the bootstrap
+		 * counts as complete (X40). */
 		bool leads =
 			s->pg_there && !s->m->bootstrap.running && s->plan->verdict != VERDICT_DROP;
-		/* A promotion task writes /status too, and two writes would conflict (X80). */
+		/* Do not write /status while a task runs. The promotion task writes that key
+		 * itself, and the two writes would conflict (X80). */
 		if (leads && s->v->task == TASK_NONE && !plan_has(s, HA_TASK_START))
 			plan_add(s, HA_WRITE_STATUS);
 		if (leads && (s->v->task == TASK_NONE || s->v->task == TASK_PROMOTE) && !map_late)
 			failsafe_map_step(s);
 	}
-	/* Skip the member key while the leader key must expire. If both keys share one DCS session,
-	 * the write would renew the leader key too. */
+	/* Do not write the member key while the leader key is being left to expire. If both keys
+	 * share one DCS session, the write would renew the leader key too. */
 	bool running_out = (s->has_lock || fence_overdue(s)) && s->plan->verdict == VERDICT_DROP &&
 			   !plan_has(s, HA_RELEASE);
 	if (!running_out)

@@ -29,49 +29,57 @@ static void pause_changed(struct step *s)
 	if (!s->m->cycle.was_paused)
 		return;
 	s->m->cycle.was_paused = false;
-	/* Keep a pending divergence check: on a standby leader nothing would trigger it again. */
+	/* If a check for divergence or a rewind was pending, request the check again after the
+	 * reset. On a standby leader nothing else would request it. */
 	bool open = s->m->rewind.state == REWIND_CHECK || s->m->rewind.state == REWIND_NEED;
 	rewind_forget(s);
 	if (open && !s->primary)
 		rewind_trigger(s);
 }
 
-/* The first rule that decides ends the HA cycle. The numbers are those of docs/rules.md. */
+/* The rules run in this order until one decides. docs/rules.md explains the rule numbers.
+ *
+ * rule_outage and rule_failover_interrupts end waits of the leader, so they must precede every rule
+ * that can wait while it holds the leader key. rule_pg_upgrade, rule_restore and rule_stop must
+ * precede the rules that start PostgreSQL, and rule_stop also those that take the leader key.
+ * rule_resume and rule_manual_upgrade must precede rule_keys and rule_system_id, which write
+ * /initialize. rule_hung must precede rule_starting, because a new worker sees a hung server as one
+ * that is starting. */
 static bool (*const cycle_rules[])(struct step *) = {
 	rule_dcs_not_read,	  /* X0 */
 	rule_endless_shutdown,	  /* X185, X186 */
-	rule_outage,		  /* X98: before all rules that may wait with the key held */
-	rule_failover_interrupts, /* E-M: before all rules that may wait with the key held */
+	rule_outage,		  /* X98 */
+	rule_failover_interrupts, /* E-M */
 	rule_shutdown,		  /* 1.15 */
 	rule_adopt_key,		  /* X2 */
-	rule_pg_upgrade,	  /* X130 to X133: before every rule that starts PostgreSQL */
-	rule_restore,		  /* X150 to X153: before every rule that starts PostgreSQL */
+	rule_pg_upgrade,	  /* X130 to X133 */
+	rule_restore,		  /* X150 to X153 */
 	rule_lock_lost,		  /* X1, E5 */
 	rule_dcs_unreachable,	  /* J */
 	rule_foreign_key,	  /* X3 */
-	rule_stop,   /* X200, X201: before the rules that start PostgreSQL or take the key */
-	rule_resume, /* X40: before A6 writes /initialize */
-	rule_manual_upgrade,   /* X94: before A6 and A15 write /initialize */
-	rule_keys,	       /* A6, A7 */
-	plan_requested_reinit, /* O */
-	rule_repair,	       /* X107, X108 */
-	rule_task_running,     /* H */
-	rule_hung,	    /* X90: before I, because a new worker sees a hung server as starting */
-	rule_unfit_leader,  /* X196 */
-	rule_starting,	    /* I */
-	rule_bootstrapping, /* L */
-	rule_recovered,	    /* A11 */
-	rule_fencing,	    /* X4 */
-	rule_interrupted,   /* X40 */
-	rule_orphan_job,    /* X41 */
-	rule_data_dir,	    /* A12, K */
-	rule_system_id,	    /* A13 to A15 */
-	rule_resume_leader, /* X203 */
-	rule_not_running,   /* A16, B */
-	rule_facts_unknown, /* X8 */
-	rule_restart,	    /* N */
-	rule_no_leader,	    /* C, D */
-	rule_leader_exists, /* E, F, G */
+	rule_stop,		  /* X200, X201 */
+	rule_resume,		  /* X40 */
+	rule_manual_upgrade,	  /* X94 */
+	rule_keys,		  /* A6, A7 */
+	plan_requested_reinit,	  /* O */
+	rule_repair,		  /* X107, X108 */
+	rule_task_running,	  /* H */
+	rule_hung,		  /* X90 */
+	rule_unfit_leader,	  /* X196 */
+	rule_starting,		  /* I */
+	rule_bootstrapping,	  /* L */
+	rule_recovered,		  /* A11 */
+	rule_fencing,		  /* X4 */
+	rule_interrupted,	  /* X40 */
+	rule_orphan_job,	  /* X41 */
+	rule_data_dir,		  /* A12, K */
+	rule_system_id,		  /* A13 to A15 */
+	rule_resume_leader,	  /* X203 */
+	rule_not_running,	  /* A16, B */
+	rule_facts_unknown,	  /* X8 */
+	rule_restart,		  /* N */
+	rule_no_leader,		  /* C, D */
+	rule_leader_exists,	  /* E, F, G */
 };
 
 static bool cycle_run(struct step *s)
@@ -151,7 +159,7 @@ static bool stage_is_stale(const struct step *s)
 	if ((s->v->lock == LOCK_LOST && !m->cycle.began.lock_lost) ||
 		(s->v->request.shutdown && !m->request.shutdown_seen))
 		return true;
-	/* Maintenance mode began during the wait, so PostgreSQL must not be started (A16). */
+	/* Do not start PostgreSQL if maintenance mode began while the DCS was being read (A16). */
 	if (m->cycle.stage == STAGE_RECOVER && s->paused && !m->cycle.began.paused)
 		return true;
 	if (s->stopped && !m->cycle.began.stopped)
@@ -167,8 +175,9 @@ static void remember_cluster(struct step *s)
 	const struct cluster *c = s->c;
 	if (s->has_lock)
 		m->leader.held_ms = s->v->now_ms;
-	/* lock_won allows a promotion under the key (X18). A running primary or standby leader gets
-	 * it even without a leader race, for example after a bootstrap (L4). */
+	/* A member may promote only if lock_won is set, normally by winning the leader race (X18).
+	 * Set it also for a primary or standby leader that holds the leader key without a race, for
+	 * example after a bootstrap (L4). */
 	if (s->v->lock == LOCK_NONE || s->v->lock == LOCK_LOST)
 		m->leader.lock_won = false;
 	else if (s->has_lock &&

@@ -1,8 +1,9 @@
 /* The state and the helpers that all HA rules share during one call of ha_step().
  *
- * A rule returns true if it has decided. It has then either finished the plan or added a request.
- * The function that memory.cycle.stage selects handles the response to that request. The HA cycle
- * may start over without calling that function, so safety must not depend on it. */
+ * A rule returns true if it has decided. It has then either ended the HA cycle with plan_done(), or
+ * planned a request and called plan_await(). In the second case, a later ha_step() passes the
+ * response to the handler that memory.cycle.stage selects. If the situation changes meanwhile, the
+ * HA cycle starts over and skips the handler, so safety must not depend on the handler running. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
@@ -21,8 +22,9 @@ struct step {
 	const struct ha_result *r;
 	struct ha_memory *m;
 	struct ha_plan *plan;
-	/* Facts that many rules use. */
-	char leader[LIMIT_NAME];     /* the key's holder, or a failsafe primary; "" = none */
+	/* The holder of the leader key; "" = none. If the key is free, this is the primary whose
+	 * failsafe request this member has recently acknowledged, and `injected` is set. */
+	char leader[LIMIT_NAME];
 	const char *leader_conn_url; /* never NULL */
 	bool unlocked, injected;
 	bool has_lock;	      /* This member holds the leader key. */
@@ -31,13 +33,16 @@ struct step {
 	bool pg_there;	      /* A postmaster exists. */
 	bool primary;	      /* PostgreSQL is a primary, or may be one. */
 	bool starting;
-	int64_t failsafe_void; /* version of /failsafe that is ignored; 0 = none (X71) */
-	bool history_is_older; /* /history predates this member's data (X84). */
+	/* /failsafe is obsolete and ignored while it has this version; 0 = not ignored (X71). */
+	int64_t failsafe_void;
+	/* /history is outdated, because this member's data comes from a later major upgrade or from
+	 * the remote primary of a standby cluster (X84). */
+	bool history_is_older;
 	enum sync_mode sync;
 	bool sync_active, quorum_active;
 	bool key_must_expire; /* No rule may renew the lease (X4, X100). */
 	bool again;	      /* The table of rules must run again. */
-	unsigned peer_count;  /* responses in view.peers; 0 unless a poll has just ended */
+	unsigned peer_count;  /* number of responses in v->peers; 0 except in STAGE_POLL */
 	/* The restore or major upgrade whose rules are running (cluster_ops/driver.h). */
 	const struct op_kind *op;
 	const struct op_steps *op_steps;
@@ -48,7 +53,7 @@ enum ha_stage {
 	STAGE_START = 0,
 	STAGE_ADOPT,	    /* the leader key was moved to this worker's lease (X2) */
 	STAGE_CONFIRM_LOST, /* the DCS was read again, to see who holds the key (X3) */
-	STAGE_POLL,	    /* members were polled, for the rule in memory.poll.use */
+	STAGE_POLL,	    /* other members were polled; memory.poll.use says why */
 	STAGE_ACQUIRE,
 	STAGE_FOLLOW,	  /* the DCS was read again, before following a leader (F1) */
 	STAGE_RECOVER,	  /* the DCS was read again, before a start as a standby (B5) */
@@ -56,28 +61,29 @@ enum ha_stage {
 	STAGE_SYNC,	  /* the primary wrote /sync (G3) */
 	STAGE_PREPROMOTE, /* /sync was written before a promotion (G5) */
 	STAGE_FAILSAFE,	  /* the members in /failsafe were contacted (J1) */
-	STAGE_INIT_RACE,  /* /initialize was requested, to bootstrap (K1) */
+	STAGE_INIT_RACE,  /* this member tried to create /initialize, to bootstrap (K1) */
 	STAGE_BOOT_WATCHDOG,
 	STAGE_BOOT_LEADER,    /* the leader key was requested after a bootstrap (L4) */
 	STAGE_BOOT_CANCEL,    /* /initialize was deleted after a failed bootstrap (L1) */
-	STAGE_BOOT_PUBLISHED, /* the DCS was read to see if the bootstrap is in it (X45) */
+	STAGE_BOOT_PUBLISHED, /* the DCS was read to see if it has the new cluster (X45) */
 	STAGE_REINIT,	      /* the DCS was read again, before a reinit (O) */
-	STAGE_ADOPTED,	      /* the leader key was requested for adopted data (X195) */
+	STAGE_ADOPTED,	      /* the leader key was requested for a pre-existing server (X195) */
 	STAGE_MANUAL_UPGRADE, /* the leader key was requested after pg_upgrade (X94) */
-	STAGE_GIVE_WAY,	      /* /sync was written after a stuck promotion (X95) */
-	STAGE_OP_ACQUIRE,     /* a cluster operation has requested the leader key */
-	STAGE_RESUME_ACQUIRE, /* the former leader has requested the leader key (X203) */
+	STAGE_GIVE_WAY,	      /* a successor was written to /sync, as a promotion stalled (X95) */
+	STAGE_OP_ACQUIRE,     /* a restore or major upgrade has requested the leader key */
+	STAGE_RESUME_ACQUIRE, /* the leader key was requested after pgregentctl start (X203) */
 	STAGE_RESUME_READ,    /* the DCS was read again after taking the leader key (X203) */
 	STAGE_COUNT,
 };
 
+/* Why the other members are polled over their REST API. */
 enum poll_use {
 	POLL_RACE = 1,	       /* the ordinary leader race (D11) */
-	POLL_MANUAL_TARGET,    /* whether the named candidate can lead (D-M) */
-	POLL_MANUAL_LEADER,    /* whether the former leader has a successor (D-M) */
-	POLL_MANUAL_RACE,      /* the leader race during a manual request (D-M) */
-	POLL_SWITCHOVER,       /* a switchover or failover on a running leader */
-	POLL_SWITCHOVER_START, /* a switchover or failover on a starting leader */
+	POLL_MANUAL_TARGET,    /* checks if the candidate in /failover can lead (D-M) */
+	POLL_MANUAL_LEADER,    /* the former leader checks if another member can lead (D-M) */
+	POLL_MANUAL_RACE,      /* the leader race while /failover holds a request (D-M) */
+	POLL_SWITCHOVER,       /* a running leader has found a request in /failover */
+	POLL_SWITCHOVER_START, /* a leader that is starting has found a request in /failover */
 	POLL_START_TIMEOUT,    /* the start of the leader has timed out (I3) */
 	POLL_CRASH_TASK,       /* the crash recovery of the leader has timed out (H1) */
 	POLL_CRASHED,	       /* the primary has crashed (B1) */
@@ -131,7 +137,7 @@ bool plan_requested_reinit(struct step *s);
 struct ha_action *plan_task(struct step *s, enum ha_task task);
 struct ha_follow *plan_follow(struct step *s, bool restart);
 struct ha_action *plan_demote(struct step *s, enum ha_demote_mode mode);
-void plan_hold_key(struct step *s, bool hold); /* whether the lease is renewed */
+void plan_hold_key(struct step *s, bool hold); /* sets whether to keep renewing the lease */
 void plan_release(struct step *s);
 void plan_wake(struct step *s, int64_t at_ms);
 void plan_set_role(struct step *s, enum pg_role role);
@@ -172,7 +178,7 @@ bool unfit_may_step_down(const struct step *s);
 const char *failover_request_name(const struct step *s);
 const char *failover_request_noun(const struct step *s);
 bool failover_request_is_open(const struct step *s);
-void failover_request_undone(struct step *s); /* records a cancelled switchover (X6) */
+void failover_request_undone(struct step *s); /* records when a switchover was abandoned (X6) */
 void failover_request_clear(struct step *s);
 bool failover_is_manual(const struct step *s);
 void failover_request_refuse(struct step *s);

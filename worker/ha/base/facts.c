@@ -26,8 +26,8 @@ static bool taken_for_primary(const struct ha_view *v)
 }
 
 /* Whether this member acknowledged another primary's failsafe request less than one ttl ago. If so,
- * it treats that primary as the leader. The ttl is the one in the request, because a primary
- * without the DCS cannot see later changes of ttl or failsafe_mode (X23). */
+ * this member treats that primary as the leader. The ttl comes from the request, and the current
+ * ttl and failsafe_mode are ignored: a primary without the DCS cannot see them change (X23). */
 bool failsafe_acknowledged(const struct step *s)
 {
 	const struct ha_view *v = s->v;
@@ -61,8 +61,9 @@ void step_init(struct step *s, const struct ha_view *v, struct ha_memory *m,
 	s->standby = v->set->standby_cluster;
 	s->sync = settings_sync_mode(v->set);
 	s->sync_active = s->sync != SYNC_OFF && v->c->sync_leader[0] != '\0';
-	/* Keep the quorum rules while /sync has a quorum, even if synchronous_mode has changed
-	 * since. No single standby in such a /sync is known to have every commit (X28). */
+	/* Apply the rules of quorum mode while the quorum in /sync is above 0, even if
+	 * synchronous_mode is no longer "quorum". With a quorum above 0, no single standby is known
+	 * to have every commit (X28). */
 	s->quorum_active = s->sync_active && (s->sync == SYNC_QUORUM || v->c->sync_quorum > 0);
 	s->pg_there = postmaster_there(v);
 	s->primary = taken_for_primary(v);
@@ -77,14 +78,15 @@ void step_init(struct step *s, const struct ha_view *v, struct ha_memory *m,
 			s->leader_conn_url = leader->conn_url;
 		s->has_lock = held && str_eq(s->leader, v->name);
 	} else if (held) {
-		/* This member has just taken the leader key, and the snapshot is older. */
+		/* This member has just taken the leader key; the DCS snapshot predates that. */
 		s->has_lock = true;
 		s->unlocked = false;
 		memcpy(s->leader, v->name, sizeof(s->leader));
 	} else {
 		assume_failsafe_leader(s);
 	}
-	/* pgregentctl stop of one member waits while that member leads, to avoid a failover. */
+	/* If pgregentctl stop names only this member, it has no effect while the member is the
+	 * leader or a primary, because stopping it would cause a failover. */
 	s->stopped =
 		v->set->stopped_cluster || (v->set->stopped_member && !s->has_lock && !s->primary);
 }
@@ -134,16 +136,17 @@ bool lease_is_usable(const struct step *s)
 }
 
 /* Whether killed PostgreSQL processes have still not exited after one ttl. The leader key is then
- * left to expire: releasing it needs their exit (S2), and renewing it would block a failover (V2).
- * That is safe, because a process with a pending SIGKILL never responds to a client again (S1). */
+ * left to expire: it may be released only after they have exited (S2), and renewing it would block
+ * a failover (V2). The expiry is safe, because a process with a pending SIGKILL never responds to a
+ * client again (S1). */
 bool fence_overdue(const struct step *s)
 {
 	return s->v->proc == PG_PROC_FENCING && s->m->postgres.fencing_ms != 0 &&
 	       s->v->now_ms - s->m->postgres.fencing_ms >= s->set->ttl_ms;
 }
 
-/* Whether this member has won the leader key, but stage_acquire() has not run yet. That function
- * still needs the remembered state of the previous leader, so callers must not overwrite it. */
+/* Whether this member has won the leader key, but stage_acquire() has not run yet. While this is
+ * true, keep what s->m records about the previous leader, because stage_acquire() needs it. */
 bool leader_key_just_won(const struct step *s)
 {
 	return s->r->present && s->m->cycle.stage == STAGE_ACQUIRE && s->has_lock;

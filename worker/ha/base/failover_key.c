@@ -13,8 +13,8 @@ const char *failover_request_noun(const struct step *s)
 	return s->c->failover_leader[0] != '\0' ? "switchover" : "failover";
 }
 
-/* Whether /failover holds a request that is unscheduled, or due within one loop_wait. A later one
- * has no effect yet: if the leader fails before then, an ordinary leader race follows. */
+/* Whether /failover holds a request that is unscheduled, or due within one loop_wait. A request for
+ * a later time has no effect yet: if the leader fails first, an ordinary leader race follows. */
 bool failover_request_is_open(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -44,9 +44,10 @@ void failover_request_refuse(struct step *s)
 	failover_request_clear(s);
 }
 
-/* Removes a pending switchover from this leader to a named candidate, and returns whether there was
- * one. Call it before releasing the key for any other reason. Otherwise the candidate would assume
- * a clean switchover, and could promote without all acknowledged commits (S15, X72). */
+/* Removes from /failover a request for a switchover from this leader to a named candidate, and
+ * returns whether there was one. Call it before the leader key is released for a reason other than
+ * that switchover. Otherwise the candidate would assume a clean switchover, and could promote
+ * without all acknowledged commits (S15, X72). */
 bool switchover_remove(struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -58,8 +59,9 @@ bool switchover_remove(struct step *s)
 	return true;
 }
 
-/* Delays the release of the leader key, by one loop_wait at most, until a pending switchover is
- * removed from the DCS. Returns true if it has ended the HA cycle for that (X72). */
+/* Removes a pending switchover request from /failover before the leader key is released for another
+ * reason. Returns true, and ends the HA cycle, while the release must wait for the removal. The
+ * wait lasts one loop_wait at most (X72). */
 bool switchover_removal_pending(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -81,8 +83,9 @@ bool switchover_removal_pending(struct step *s)
 		failover_request_name(s));
 }
 
-/* After a DCS failure, lets switchover_removal_pending() wait another loop_wait, once per request.
- * Without that limit, a DCS that always fails the removal would block the key's release. */
+/* After a DCS failure, gives switchover_removal_pending() another loop_wait to remove the request
+ * from /failover. This happens only once per request. Otherwise a DCS that always fails the removal
+ * would block the release of the leader key. */
 void switchover_removal_failed(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -92,8 +95,9 @@ void switchover_removal_failed(struct step *s)
 	m->failover_key.void_unheard = true;
 }
 
-/* Removes a switchover request while PostgreSQL is already stopping for another reason. Such a stop
- * does not wait until the candidate has received the shutdown checkpoint (X72). */
+/* Removes a switchover request that arrives while PostgreSQL is stopping for another reason. The
+ * switchover could lose commits, because the running demotion does not wait until the candidate has
+ * received the shutdown checkpoint (X72). */
 void switchover_remove_late(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -102,7 +106,8 @@ void switchover_remove_late(struct step *s)
 		     m->failover_key.void_since_ms != 0 &&
 		     s->v->now_ms - m->failover_key.void_since_ms < s->set->loop_wait_ms;
 	bool mine = lease_is_usable(s) || str_eq(c->leader, s->v->name);
-	/* A stop begun for a manual failover lacks a switchover's guarantee that no WAL is lost. */
+	/* A demotion that began for a manual failover may lose WAL, so it cannot serve a switchover
+	 * request, even one for the same candidate. */
 	bool weaker = m->demote.for_failover && c->failover_leader[0] != '\0';
 	bool for_them = m->demote.mode != DEMOTE_SHUTDOWN && !weaker &&
 			str_eq(c->failover_candidate, m->demote.candidate);

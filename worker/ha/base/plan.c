@@ -1,4 +1,4 @@
-/* Building the plan of an HA cycle: actions, log lines, and the end of the cycle or of a stage. */
+/* Builds the plan of an HA cycle: its actions, its log lines, and whether it awaits a response. */
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -37,7 +37,7 @@ static void print_cut(char *dst, size_t size, const char *fmt, va_list ap)
 void plan_note(struct step *s, int level, const char *fmt, ...)
 {
 	unsigned max = sizeof(s->plan->notes) / sizeof(s->plan->notes[0]);
-	/* When the list is full, overwrite the last note: the newest one has the outcome. */
+	/* If notes[] is full, replace its last log line, because the newest reports the outcome. */
 	if (s->plan->note_count >= max)
 		s->plan->note_count = max - 1;
 	va_list ap;
@@ -202,7 +202,8 @@ bool plan_task_continues(struct step *s)
 	return plan_done(s, RULE_H2, "updated leader lock during %s", ha_task_word(s->v->task));
 }
 
-/* Delays the next start until one loop_wait after a failed one, to avoid a tight loop (X78). */
+/* Ends the HA cycle and returns true if a start of PostgreSQL failed less than one loop_wait ago.
+ * This keeps the start from being retried in a tight loop (X78). */
 bool start_failed_lately(struct step *s)
 {
 	int64_t again_ms = s->m->postgres.start_failed_ms + s->set->loop_wait_ms;

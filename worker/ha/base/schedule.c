@@ -1,4 +1,4 @@
-/* When a scheduled restart or switchover is due. */
+/* Decides when a scheduled restart or switchover is due. */
 #include <inttypes.h>
 
 #include "worker/ha/base/base.h"
@@ -17,8 +17,9 @@ void iso_time(int64_t wall_us, char out[static 40])
 	INVARIANT(fits);
 }
 
-/* Whether a scheduled time is due, or stale: invalid (`bad`), or over 1.5 loop_wait in the past.
- * Schedules an HA cycle for a time that comes within one loop_wait. */
+/* Checks the time of a scheduled restart or switchover. Returns DUE_STALE if the time is invalid
+ * (`bad`) or more than 1.5 * loop_wait in the past. If it is at most one loop_wait ahead, an HA
+ * cycle is scheduled for it. */
 enum due schedule_due(struct step *s, const char *what, int64_t at_wall_us, bool bad)
 {
 	if (s->paused)

@@ -4,7 +4,7 @@
 #define DOUBLINGS_MAX 10
 
 /* Returns limit_ms, doubled for each time this member has stepped down since replication last
- * worked. With a fixed limit, members that all have the same fault would take turns for ever. */
+ * worked. With a fixed limit, members with the same fault would keep failing over to each other. */
 int64_t outage_doubled_ms(const struct step *s, int64_t limit_ms)
 {
 	return limit_ms << s->m->leader.gave_way_count;

@@ -1,9 +1,10 @@
-/* Setters for the fields of struct ha_memory that several folders of worker/ha change. One folder
- * owns each field and writes it directly. The others must call these functions (make deps). */
+/* Setters for the fields of struct ha_memory that several folders of worker/ha change. Only the
+ * folder that owns a field may write it directly. `make deps` checks that the others do not. */
 #include "common/core/utf8.h"
 #include "worker/ha/base/base.h"
 
-/* Sets whether this member may promote under the leader key that it holds (X18). */
+/* Records whether this member has won its leader key, and so may promote. A standby that got the
+ * key only through an outdated request must release it instead (X18). */
 void leader_key_won(struct step *s, bool won)
 {
 	s->m->leader.lock_won = won;
@@ -15,14 +16,15 @@ void leader_key_was_held(struct step *s)
 	s->m->cycle.act_why = ACT_HAD_LOCK;
 }
 
-/* Ends the check that releases a newly won leader key if /sync has changed since the leader race.
- * Call it when a primary runs under the key, or the key was taken without a race (X51). */
+/* The winner of a leader race releases the leader key if /sync changes before its promotion (X51).
+ * This function turns that check off. Call it once the leader runs a primary, or if it took the key
+ * without a race. */
 void race_is_over(struct step *s)
 {
 	s->m->leader.race_decided = false;
 }
 
-/* Whether /history is written before the next promotion (X84). */
+/* Sets whether the next promotion waits until /history has the remote primary's timelines (X84). */
 void history_is_due_first(struct step *s, bool due)
 {
 	s->m->leader.history_first = due;
@@ -33,7 +35,8 @@ void promotion_has_reason(struct step *s, const char *reason)
 	utf8_copy(s->m->timeline.reason, sizeof(s->m->timeline.reason), reason);
 }
 
-/* Keeps the promotion's reason for /history from being cleared as that of an earlier promotion. */
+/* Marks the reason stored by promotion_has_reason() as belonging to a promotion that is yet to
+ * come. A reason that was already used is cleared when PostgreSQL restarts. */
 void promotion_reason_is_unused(struct step *s)
 {
 	s->m->timeline.reason_generation = 0;
@@ -57,7 +60,7 @@ void release_waits(struct step *s, int64_t wait_ms)
 	s->m->demote.release_again_ms = s->v->now_ms + wait_ms;
 }
 
-/* Whether a later HA cycle must check the outcome of a start (A11). */
+/* Sets whether a later HA cycle must check that PostgreSQL has started successfully (A11). */
 void start_is_awaited(struct step *s, bool awaited)
 {
 	s->m->postgres.recovering = awaited;
@@ -98,19 +101,22 @@ void rewind_source_is_ready(struct step *s)
 	s->m->rewind.state = REWIND_CHECKPOINT;
 }
 
-/* Cancels the second divergence check after a crash: a standby that streams has not diverged. */
+/* Records that this standby streams, and so has not diverged. A divergence check that could only
+ * read pg_control after a crash then need not be repeated. */
 void rewind_check_confirmed(struct step *s)
 {
 	s->m->rewind.checked_before_replay = false;
 }
 
-/* Forgets that the data came from the remote primary, because another member leads now (X84). */
+/* Forgets that this member's data came from the remote primary of a standby cluster, so that
+ * /history no longer counts as outdated for that reason. Call it when another member leads
+ * (X84). */
 void remote_origin_forget(struct step *s)
 {
 	s->m->rewind.before_remote.noted = false;
 }
 
-/* Resets the state of a data directory that a restore or a major upgrade has replaced. */
+/* Forgets what is known about the old data after a restore or a major upgrade has replaced it. */
 void old_data_forget(struct step *s)
 {
 	struct ha_memory *m = s->m;

@@ -1,22 +1,25 @@
 /* The key /failsafe, and the requests that a primary without the DCS sends to the members in it. */
 #include "worker/ha/failsafe/failsafe.h"
 
-/* Delay before a failed round is repeated: time for a member's crashed worker to restart (X75). */
+/* A failed round of failsafe requests is repeated after this delay, in which another member's
+ * crashed worker can restart (X75). */
 #define FAILSAFE_AGAIN_MS 1000
-/* A round is repeated only if this much time is left for it before the demotion is due. */
+/* A failed round is repeated only if it can start this long before the primary must be demoted. */
 #define FAILSAFE_SHORT_MS 1000
-/* After failsafe_mode is turned off, /failsafe applies until it is emptied: a primary without the
- * DCS may still rely on it. A Patroni leader never empties it. So /failsafe is ignored once a
- * Patroni leader has led for LED_TTLS ttls and written its member key LED_WRITES times. By then
- * that leader has seen the setting, which it reads before each write (X71). */
+/* After failsafe_mode is turned off, /failsafe still limits who may lead until the leader empties
+ * it, because a primary that cannot reach the DCS may not know of the change. Patroni never empties
+ * the key. So /failsafe is ignored once a Patroni member has led for LED_TTLS * ttl with the mode
+ * off, and has written its member key LED_WRITES times. Patroni reads the setting before each of
+ * these writes, so by then it knows that the mode is off (X71). */
 #define LED_TTLS   3
 #define LED_WRITES 3
 /* The longest delay with which a DCS may still apply a write (X21). */
 #define FAILSAFE_WRITE_MS 60000
 #define EMPTY_AGAIN_MS	  5000
 
-/* Whether a standby cluster must not rewrite /failsafe, as that would drop an absent member that
- * /sync names. After the cluster's promotion, a leader must be in both keys (X93, D9). */
+/* Whether the standby leader must leave /failsafe unchanged, because a write would drop a member
+ * that is in /sync but has no member key now. That member could then not lead after the cluster's
+ * promotion, when a leader must be listed in both /sync and /failsafe (X93, D9). */
 static bool standby_keeps_failsafe(const struct step *s)
 {
 	for (unsigned i = 0; s->standby && i < s->c->failsafe_count; i++) {
@@ -99,8 +102,9 @@ bool failsafe_names_only_me(const struct step *s)
 	return map_counts(s) && s->c->failsafe_count == 1 && in_map(s, s->v->name);
 }
 
-/* The longest time for which a primary may rely on this member's acknowledgement. The primary may
- * still use an older, longer ttl, so the ttl that it wrote to /status counts too. */
+/* Returns how long a primary may rely on a failsafe acknowledgement from this member. The primary
+ * may still use an old ttl, so this is the longest ttl that this worker has seen, or the ttl in
+ * /status if that is longer. */
 static int64_t longest_promise_ms(const struct step *s)
 {
 	return s->c->failsafe_ttl_ms > s->m->ttl_most_ms ? s->c->failsafe_ttl_ms
@@ -108,7 +112,8 @@ static int64_t longest_promise_ms(const struct step *s)
 }
 
 /* Whether this member must not lead because its worker started less than one ttl ago. The previous
- * worker may have acknowledged a round, and acknowledgements are not saved (X13, S1). */
+ * worker may have acknowledged a primary's failsafe request, which forbids leading for one ttl.
+ * Acknowledgements are not saved, so this worker cannot know (X13, S1). */
 bool failsafe_promise_forgotten(struct step *s)
 {
 	int64_t until_ms = s->m->started_ms + longest_promise_ms(s);
@@ -123,8 +128,9 @@ bool failsafe_promise_forgotten(struct step *s)
 	return true;
 }
 
-/* Whether this member must not promote, because it may have acknowledged another primary's round.
- * This holds even if a delayed request has since won it the leader key (X17, S1, S18). */
+/* Whether this member must not promote, because it may have acknowledged another primary's failsafe
+ * request. This applies even if this member has since got the leader key through a delayed DCS
+ * request (X17, S1, S18). */
 bool failsafe_forbids_promotion(struct step *s)
 {
 	return failsafe_acknowledged(s) || failsafe_promise_forgotten(s);
@@ -164,8 +170,8 @@ static bool asking_again(struct step *s)
 		s, RULE_X75, "not all members acknowledged the failsafe request, trying once more");
 }
 
-/* Repeats a failed round once, if the lease leaves time for it. A member whose worker is just
- * restarting then causes no demotion (X75). */
+/* Schedules one retry of a failed failsafe round, if the lease leaves time for it. Without the
+ * retry, a restart of another member's worker could demote the primary (X75). */
 bool failsafe_repeat_round(struct step *s)
 {
 	int64_t at_ms = s->v->now_ms + FAILSAFE_AGAIN_MS;
@@ -191,8 +197,9 @@ static void sent_to(struct step *s, const struct member *p)
 		m->failsafe.sent_count++;
 }
 
-/* Remembers the members in this and other recent writes of /failsafe. The DCS may apply an
- * unanswered write late, and a round must reach every member that may be listed (S18, X21). */
+/* Remembers which members the planned write of /failsafe lists, and keeps those of recent writes.
+ * The DCS may apply a write late and without a response, and failsafe requests must go to every
+ * member that may be listed in the key (S18, X21). */
 static void map_written(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -210,9 +217,10 @@ static void map_written(struct step *s)
 	}
 }
 
-/* Writes /failsafe, or empties it if failsafe_mode is off. If the mode is turned on again, a
- * request to empty the key may still be under way. So the list is then written even if unchanged:
- * the new version makes that request fail (E3, X71). */
+/* Writes the member list to /failsafe, or empties the key if failsafe_mode is off. After the mode
+ * is turned on again, an earlier request to empty the key may still reach the DCS. In that case
+ * even an unchanged list is written: the key gets a new version, so the compare-and-swap of the
+ * earlier request fails (E3, X71). */
 void failsafe_map_step(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -240,8 +248,8 @@ static bool mapped(const struct step *s, const char *name)
 	return in_map(s, name) || str_eq(name, s->v->name);
 }
 
-/* Adds to a round the known members that the snapshot's /failsafe lacks. A delayed write by this
- * leader or the previous one may have added them to the key (X21). */
+/* Adds recipients to the failsafe round `a`: the known members that were not in /failsafe when it
+ * was last read. A delayed write by this leader or the previous one may have listed them (X21). */
 static void name_unmapped(struct step *s, struct ha_action *a)
 {
 	const struct ha_memory *m = s->m;
@@ -257,22 +265,24 @@ static void name_unmapped(struct step *s, struct ha_action *a)
 	}
 }
 
-/* How long a round is valid: ttl, or the ttl in /status if that is shorter. A restarted member
- * reads from /status how long it must not lead, so the primary cannot rely on more (X13). */
+/* Returns how long the primary may rely on an acknowledged failsafe round: ttl, or the ttl in
+ * /status if that is shorter. A member that restarts forgets its acknowledgement, and is only
+ * guaranteed to stay out of the leader race for the ttl in /status (X13). */
 static int64_t round_ttl_ms(const struct step *s)
 {
 	int64_t published_ms = s->c->failsafe_ttl_ms;
 	return published_ms > 0 && published_ms < s->set->ttl_ms ? published_ms : s->set->ttl_ms;
 }
 
-/* Sends a round if one is due. Returns false if failsafe mode does not apply (J1). */
+/* Sends the failsafe requests if they are due. Returns false if failsafe mode cannot keep this
+ * primary running (J1). */
 bool failsafe_round(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	if (!s->set->failsafe_mode || !map_there(s) || !in_map(s, s->v->name))
 		return false;
 	if (asked_to_empty(s) || !m->failsafe.lock_was_held)
-		return false; /* /failsafe may have been emptied since the snapshot (X71). */
+		return false; /* /failsafe may have been emptied since it was last read (X71). */
 	if (m->failsafe.again_ms > s->v->now_ms)
 		return asking_again(s);
 	if (m->failsafe.again_ms == 0 && m->failsafe.active_until_ms > s->v->now_ms &&
@@ -292,7 +302,8 @@ bool failsafe_round(struct step *s)
 		s, STAGE_FAILSAFE, AWAIT_FAILSAFE, hurry ? left_ms : FAILSAFE_ROUND_MS, RULE_J1);
 }
 
-/* Schedules an HA cycle for when the demotion is due, or early enough for a failsafe round. */
+/* Schedules an HA cycle for the time at which the primary must be demoted unless its lease is
+ * renewed. In failsafe mode the cycle runs earlier, to leave time for the failsafe requests. */
 void failsafe_wake(struct step *s)
 {
 	int64_t at_ms = s->v->gentle_at_ms - (s->set->failsafe_mode ? FAILSAFE_ROUND_MS : 0);

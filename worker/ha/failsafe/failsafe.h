@@ -10,7 +10,7 @@
 #pragma once
 #include "worker/ha/base/base.h"
 
-/* Timeout of a round. It allows two attempts of 2 s for each member. */
+/* The timeout for a round of POST /failsafe requests. It allows two attempts of 2 s per member. */
 #define FAILSAFE_ROUND_MS 4500
 
 void failsafe_remember(struct step *s);

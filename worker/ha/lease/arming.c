@@ -3,10 +3,14 @@
 #include "common/core/str.h"
 #include "worker/ha/lease/keeper_state.h"
 
-#define STEADY_MS	3000 /* a member must have answered for this long to become a voter */
-#define REST_LEASES	20   /* lease lengths without arming, after a refusal or silence */
-#define REWRITE_MS	200
-#define LATE_REWRITE_MS 1000 /* replaces REWRITE_MS once the short lease has expired */
+/* A member must have responded to heartbeats for this long to become a voter. */
+#define STEADY_MS 3000
+/* If the supervisor does not accept the short lease, or all voters stop responding, no new short
+ * lease begins for this many times its length. */
+#define REST_LEASES 20
+#define REWRITE_MS  200
+/* The interval between rewrites of the leader key once the short lease has expired. */
+#define LATE_REWRITE_MS 1000
 
 static bool operation_runs(const struct short_lease_facts *f)
 {
@@ -78,7 +82,8 @@ static bool is_steady(const struct short_lease_facts *f, uint64_t id, int64_t no
 	return false;
 }
 
-/* Picks voters from the members that respond steadily, synchronous first. Returns their number. */
+/* Chooses the voters among the members that have responded to heartbeats for STEADY_MS, and prefers
+ * synchronous standbys. Returns the number of voters. */
 static unsigned choose_voters(
 	const struct short_lease_facts *f, int64_t now_ms, uint64_t out[static SHORT_LEASE_VOTERS])
 {
@@ -103,7 +108,8 @@ static unsigned voter_count(const struct short_lease *lease)
 	return count;
 }
 
-/* Returns the earliest (`oldest`) or the latest of the times at which each voter last granted. */
+/* Each voter last extended the short lease at some time. Returns the earliest of these times if
+ * `oldest` is set, and otherwise the latest. */
 static int64_t granted_ms(const struct arming *a, bool oldest)
 {
 	int64_t at_ms = a->granted_ms[0];
@@ -130,11 +136,14 @@ static int64_t held_version(const struct short_lease_facts *f, int64_t now_ms)
 	return keeper_lock(f->keeper, now_ms) == LOCK_HELD ? f->keeper->key_version : 0;
 }
 
-/* Whether votes for the short lease's epoch can no longer delete a key that this member relies on.
- * If it holds the leader key, the version must be higher than the epoch. A lower one counts after a
- * confirmed rewrite, because a restored DCS may count from a lower version. Otherwise the
- * supervisor must have no lease, and the key must have changed or this worker be new: the next
- * lease then has a new version. */
+/* Whether the short lease can safely be dropped. Its voters can delete only version lease.epoch of
+ * the leader key, so this member must no longer rely on that version.
+ *
+ * If this member holds the key, the key must have a higher version. After a confirmed rewrite a
+ * lower version is enough too, because a DCS restored from a backup may assign lower versions.
+ *
+ * If this member does not hold the key, the supervisor must have no lease. Also, the key must have
+ * changed, or this worker must be new. In both cases its next leader key has a new version. */
 static bool votes_are_void(
 	const struct arming *a, const struct short_lease_facts *f, int64_t now_ms)
 {
@@ -176,7 +185,8 @@ static void arm(struct arming *a, const struct short_lease_facts *f, int64_t now
 	plan->wake_ms = doubt_at_ms(a, true);
 }
 
-/* Whether a member key still names each voter's heartbeat process. Others get no requests. */
+/* Whether each voter's heartbeat process is still published in a member key. The leader sends
+ * heartbeat requests only to published processes. */
 static bool voters_are_members(const struct short_lease *lease, const struct cluster *c)
 {
 	unsigned found = 0;
@@ -202,8 +212,8 @@ static void rest(struct arming *a, int64_t now_ms)
 	a->rest_until_ms = now_ms + REST_LEASES * a->lease.lease_ms;
 }
 
-/* Waits for the supervisor to accept the short lease. No voter knows the epoch yet, so the leader
- * can disarm without writing the leader key. */
+/* Waits for the supervisor to accept the short lease. No voter knows of this lease yet, so the
+ * leader can abandon it without rewriting the leader key. */
 static void step_fencing(struct arming *a, const struct short_lease_facts *f, int64_t now_ms,
 	struct arming_plan *plan)
 {

@@ -1,10 +1,11 @@
-/* Decides when the leader begins (arms) and ends (disarms) the short lease of fast_failover.
+/* Decides when the leader begins (arms) and ends (disarms) the short lease of fast_failover. Up to
+ * two other members, the voters, keep extending that lease by "grants", or vote that it has ended.
  * tests/model/README.md describes the protocol. This code does no I/O and reads no clock.
  *
- * A short lease belongs to one version of the leader key, its epoch, and the other members can
- * delete only that version. So the leader disarms by writing the key again.
+ * A short lease belongs to one version of the leader key, called its epoch. The other members can
+ * delete only that version, so the leader disarms by writing the key again. The phases are:
  *
- *     INHERITED  the previous worker may have armed. Adopting the key disarms
+ *     INHERITED  the previous worker may have armed. Moving the key to this worker's lease disarms
  *     OFF        only the DCS lease is enforced
  *     FENCING    the supervisor has yet to accept the short lease. No voter knows the epoch
  *     ARMED      pgregent-heartbeat asks the voters for grants
@@ -33,28 +34,33 @@ struct arming {
 	uint64_t heartbeat_id;	      /* ID of this member's pgregent-heartbeat when arming began */
 	unsigned dcs_epoch, rewrites; /* cluster.epoch and keeper.rewrites when arming began */
 	int64_t since_ms;
-	int64_t granted_ms[SHORT_LEASE_VOTERS]; /* each voter's last grant; at first since_ms */
-	bool confirmed, refused;		/* the supervisor's response to the short lease */
-	bool expired;				/* arming_fence_ms() had passed at the last step */
+	/* When each voter last extended the short lease, or when arming began if it has not yet. */
+	int64_t granted_ms[SHORT_LEASE_VOTERS];
+	bool confirmed, refused; /* the supervisor's response to the short lease */
+	bool expired;		 /* the last arming_step() ran at or after arming_fence_ms() */
 	int64_t rewrite_at_ms;
 	int64_t rest_until_ms; /* no new short lease begins before this time */
 };
 
-/* What the caller must do, in this order. tells_supervisor also asks for a KEEPER_ARMED event. */
+/* What the caller of arming_step() must do, in this order. If tells_supervisor is set, the caller
+ * must also pass KEEPER_ARMED to the lease manager. */
 struct arming_plan {
 	bool tells_supervisor, tells_heartbeat; /* send arming.lease to that process */
 	bool rewrites_key;			/* pass KEEPER_REWRITE to the lease manager */
-	bool voters_are_silent;			/* disarming begins because no voter grants */
-	int64_t wake_ms;			/* INT64_MAX = only after an event */
+	bool voters_are_silent; /* disarming begins, as no voter extends the lease */
+	int64_t wake_ms;	/* when to call again; INT64_MAX = no timer */
 };
 
-/* Call after each change of the facts, and at plan.wake_ms. */
+/* Call this whenever anything in *f has changed, and at the wake_ms of the last returned plan. */
 struct arming_plan arming_step(struct arming *a, const struct short_lease_facts *f, int64_t now_ms);
-void arming_take_answer(struct arming *a, bool accepted); /* the supervisor accepted or refused */
-/* When the supervisor kills PostgreSQL unless another grant comes; INT64_MAX = not armed. */
+/* Records whether the supervisor has accepted the short lease. */
+void arming_take_answer(struct arming *a, bool accepted);
+/* Returns when the supervisor kills PostgreSQL unless a voter extends the short lease first, or
+ * INT64_MAX if there is no short lease. */
 int64_t arming_fence_ms(const struct arming *a);
 
 /* Returns why no short lease is allowed, or NULL. *out_member is the member at fault, or "". */
 const char *arming_obstacle(const struct short_lease_facts *f, const char **out_member);
-/* The lease length that sets the interval of heartbeat requests; 0 = this member does not lead. */
+/* Returns the length of the short lease from which pgregent-heartbeat computes how often to send
+ * requests. Returns 0 if this member is not the leader. */
 int64_t arming_pace_ms(const struct short_lease_facts *f, int64_t now_ms);

@@ -5,8 +5,9 @@
 #include "worker/ha/repair/repair.h"
 #include "worker/ha/sync/sync.h"
 
-/* Demotes a primary in a standby cluster, whatever its lease or failsafe mode: it must not write
- * beside the remote primary (S16). Without the DCS the leader key is left to expire (F4). */
+/* Demotes a primary that runs in a standby cluster while the DCS is unreachable. Neither a valid
+ * lease nor failsafe mode prevents this, because only the remote primary may accept writes (S16).
+ * The leader key cannot be released, so it is left to expire (F4). */
 static bool standby_demote_cut_off(struct step *s)
 {
 	failsafe_deactivate(s);
@@ -51,14 +52,15 @@ static bool dcs_fails(const struct step *s)
 	 * later rules must run to delete /initialize (L1). */
 	if (s->v->lock != LOCK_UNCERTAIN || (s->m->bootstrap.running && !s->pg_there))
 		return false;
-	/* Reads work, but the lease is unconfirmed. That counts as an outage once the demotion is
-	 * due, or earlier in failsafe mode to leave time for a round. */
+	/* DCS reads work, but the renewal of the lease is unconfirmed. Treat that as a DCS outage
+	 * once the lease is so near its end that the primary must be demoted. In failsafe mode do
+	 * so earlier, to leave time for the failsafe requests. */
 	int64_t ahead_ms = s->set->failsafe_mode ? FAILSAFE_ROUND_MS : 0;
 	return s->v->now_ms >= s->v->gentle_at_ms - ahead_ms;
 }
 
-/* Whether a new worker must send a failsafe round before its first DCS read, because the demotion
- * is nearly due. The round uses the state that the previous worker saved (X74). */
+/* Whether a new worker must send failsafe requests before it has read the DCS, because the
+ * primary's lease is about to end. It then uses the state that the previous worker saved (X74). */
 bool failsafe_continues_without_snapshot(struct step *s)
 {
 	if (!s->m->failsafe.lock_was_held || !s->set->failsafe_mode || !s->primary || s->paused ||
@@ -76,7 +78,7 @@ static bool primary_cut_off(struct step *s)
 		return standby_demote_cut_off(s);
 	sync_keep_strict(s);
 	if (s->v->lock == LOCK_HELD && lease_allows(s)) {
-		/* Only reads fail. The leader key is confirmed, so the primary keeps running. */
+		/* Only DCS reads fail. Lease renewals work, so the primary keeps running. */
 		plan_wake(s, s->v->gentle_at_ms);
 		return plan_done(s, RULE_J4, "DCS is not accessible");
 	}
@@ -99,7 +101,7 @@ static void read_dcs_again(struct step *s)
 		s->v->now_ms - s->m->lease.store_asked_ms < s->set->loop_wait_ms)
 		return;
 	s->m->lease.store_asked_ms = s->v->now_ms;
-	plan_add(s, HA_REREAD); /* Not awaited. The response starts the next HA cycle. */
+	plan_add(s, HA_REREAD); /* No need to wait: the response starts a new HA cycle. */
 }
 
 bool rule_dcs_unreachable(struct step *s)
@@ -114,15 +116,17 @@ bool rule_dcs_unreachable(struct step *s)
 	if (!s->paused && s->primary && !stopping)
 		return primary_cut_off(s);
 	if (!s->paused && s->v->task == TASK_PROMOTE && !lease_allows(s)) {
-		plan_demote(s, DEMOTE_OFFLINE); /* The promotion may finish at any moment (S3). */
+		/* The lease is ending, and the promotion may finish at any moment (S3). */
+		plan_demote(s, DEMOTE_OFFLINE);
 		return plan_done(s, RULE_J2, "demoted self because %s", why_lease_ends(s));
 	}
-	s->plan->log_level = 0; /* The start of a standby is not logged as an error. */
+	s->plan->log_level = 0; /* Use the default level in case a standby is started below. */
 	bool down = !s->pg_there && s->v->task == TASK_NONE && s->v->proc != PG_PROC_FENCING &&
 		    !s->paused && !s->stopped;
 	if (down && s->v->state == PG_STATE_RUNNING)
 		plan_add(s, HA_SET_STATE)->set_state.state = PG_STATE_CRASHED;
-	/* An interrupted pg_rewind is detected from the data directory, without the DCS (X42). */
+	/* After a demotion, start PostgreSQL as a standby, unless pg_rewind was interrupted. The
+	 * data directory shows such an interruption, so the check needs no DCS (X42). */
 	if (down && s->v->files->valid && (rule_rewind_interrupted(s) || rule_after_demotion(s)))
 		return true;
 	s->plan->log_level = HA_LOG_ERROR;
@@ -137,7 +141,8 @@ bool rule_dcs_unreachable(struct step *s)
 	enum rule rule = s->pg_there ? RULE_J3 : RULE_J4;
 	if (!dcs_responds(s))
 		return plan_done(s, rule, "DCS is not accessible");
-	/* The key is being taken over, or the supervisor has not confirmed the lease. */
+	/* The DCS responds. Either this worker is still moving the leader key to its own lease, or
+	 * the supervisor has not confirmed the lease. */
 	s->plan->log_level = HA_LOG_INFO;
 	return plan_done(s, rule, "waiting for the lease to be confirmed");
 }

@@ -23,7 +23,8 @@ static void wake(struct keeper_plan *plan)
 	add(plan, KEEPER_WAKE);
 }
 
-/* Reports the lease to the supervisor, which refuses a send time earlier than the last one. */
+/* Reports the lease to the supervisor. sent_at_ms is when the renewal was sent. It is raised to the
+ * value in the previous report if needed, because the supervisor refuses an earlier time. */
 static void report(struct keeper *k, struct keeper_plan *plan, int64_t sent_at_ms, int64_t until_ms,
 	int64_t now_ms)
 {
@@ -110,8 +111,9 @@ static void new_epoch(struct keeper *k)
 	k->unanswered_since_ms = k->resend_at_ms = k->renew_at_ms = 0;
 }
 
-/* Handles the loss of the leader key. Another member may promote, so the supervisor is told at once
- * that the lease has ended, unless a failsafe round is still valid: a round needs no key. */
+/* Handles the loss of the leader key. Another member may promote, so the end of the lease is
+ * reported to the supervisor at once. The exception is a primary whose failsafe acknowledgements
+ * are still valid, because they allow it to run without the key. */
 static void lose(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
 {
 	bool told = k->lease_until_ms || k->acked_until_ms;
@@ -129,10 +131,11 @@ static void lose(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
 	wake(plan);
 }
 
-/* Tries once to recreate a key that vanished before its lease ended. A user may have deleted it, or
- * etcd 3.4 revoked the lease after its own leader froze. Meanwhile the other members see a live
- * primary and do not take over. A failure or timeout means that the key is lost. With `read`, the
- * DCS is read first, because another member may have led while this one was cut off (S10). */
+/* Tries once to recreate a leader key that was deleted before its lease ended. A user may have
+ * deleted it, or etcd 3.4 may have revoked the lease after the etcd leader froze. Meanwhile the
+ * other members see a live primary and do not take over. If the attempt fails or times out, the key
+ * is lost. If `read` is set, the DCS is read first, because another member may have led while this
+ * one could not reach the DCS (S10). */
 static void regain_or_lose(struct keeper *k, struct keeper_plan *plan, bool read, int64_t now_ms)
 {
 	int64_t until_ms = now_ms + min64(k->ttl_ms / 10, KEEPER_REGAIN_MS);
@@ -174,13 +177,14 @@ static void extend(
 	k->unanswered_since_ms = k->resend_at_ms = 0;
 	k->renew_at_ms = ev->sent_at_ms + keeper_renew_interval_ms(k);
 	if (k->resume_at_ms)
-		take_pause(k); /* With a lease, maintenance mode can end without fencing. */
+		take_pause(k); /* Fencing can resume now, because there is a valid lease. */
 	report(k, plan, ev->sent_at_ms, k->lease_until_ms, now_ms);
 }
 
-/* Sends a renewal. With `other` it is a quick retry on the next endpoint, because an endpoint may
- * be frozen or drop requests during a DCS election. Retries have no backoff, which could outlast
- * the lease. Regular renewals continue meanwhile, and their longer timeout suits a slow DCS. */
+/* Sends a lease renewal. If `other` is set, this is a quick retry on the next DCS endpoint, because
+ * an endpoint may be frozen or drop requests during an election. Retries do not back off, because
+ * the lease could expire during a long delay. Regular renewals continue between the retries, with a
+ * longer timeout, so that a slow DCS can still respond. */
 static void renew(struct keeper *k, struct keeper_plan *plan, bool other, int64_t now_ms)
 {
 	int64_t gap = k->unanswered_since_ms ? min64(keeper_first_gap_ms(k), KEEPER_REPEAT_MS)
@@ -201,8 +205,9 @@ static void renew(struct keeper *k, struct keeper_plan *plan, bool other, int64_
 		now_ms + (other ? min64(budget, KEEPER_REPEAT_BUDGET_MS) : budget));
 }
 
-/* Records the outcome of a release. An unanswered release may still delete this revision of the
- * key. So before the key is held again, it must be adopted, which gives it a new revision. */
+/* Records the outcome of a release of the leader key. A release without a response may still delete
+ * the key's current revision later. So this worker relies on the key again only after
+ * KEEPER_OP_ADOPT has given it a new revision. */
 static void give_up(struct keeper *k, enum ha_outcome outcome)
 {
 	bool open_end = outcome != HA_OUT_OK && outcome != HA_OUT_CONFLICT;
@@ -275,14 +280,15 @@ static void on_config(
 static void on_snapshot_while_holding(struct keeper *k, const struct keeper_event *ev,
 	struct keeper_plan *plan, bool promoted_since, int64_t now_ms)
 {
-	/* Only a snapshot newer than this worker's write of the key shows a loss. */
+	/* Treat the leader key as deleted or lost only if the DCS snapshot is newer than this
+	 * worker's last write of the key. */
 	if (ev->no_leader && ev->revision > k->key_version && k->key_version && !promoted_since)
 		regain_or_lose(k, plan, false, now_ms);
 	else if (!ev->session_is_mine && ev->revision > k->key_version)
 		lose(k, plan, now_ms);
 	else if (ev->session_is_mine && !k->key_version)
-		/* Take the key's revision from the snapshot, as a renewal returns none. A
-		 * release must name it, or it could delete a later key (S2). */
+		/* Take the leader key's revision from the snapshot, as a renewal returns none. A
+		 * release without the revision could delete a key that is acquired later (S2). */
 		k->key_version = ev->leader_version;
 	else if (ev->session_is_mine && k->rewrites_sent)
 		/* A KEEPER_OP_REWRITE without a response may have given the key a new revision. */
@@ -298,16 +304,17 @@ static void on_snapshot(
 	switch (k->phase) {
 	case KEEPER_START:
 	case KEEPER_IDLE:
-		/* Ignore a snapshot from before the release. */
+		/* Ignore an outdated snapshot that still shows the released leader key. */
 		if (k->released_version && ev->leader_version == k->released_version)
 			break;
 		if (!ev->leader_is_me) {
-			/* The key is free or another member's: drop the inherited lease. */
+			/* This member is not the leader, so end the previous worker's lease. */
 			if (k->phase == KEEPER_START && k->lease_until_ms)
 				lose(k, plan, now_ms);
 			k->phase = KEEPER_IDLE;
 		} else if (ev->session_is_mine && ev->leader_version != k->given_up_version) {
-			/* An unanswered acquire succeeded. Renew now to confirm the lease. */
+			/* The leader key is attached to this worker's lease, so a request for it
+			 * succeeded without a response. Renew now to confirm the lease. */
 			hold(k, ev->leader_version);
 			k->renew_at_ms = now_ms;
 		} else if (!ev->namesake) {
@@ -353,7 +360,6 @@ static void on_command(
 {
 	bool adopt = ev->kind == KEEPER_ACQUIRE && ev->leader_version != 0;
 	if (adopt && (k->phase == KEEPER_ZEROING || k->phase == KEEPER_RELEASING)) {
-		/* Refuse to adopt the key while it is being released. */
 		refuse(plan, KEEPER_OP_ADOPT);
 		return;
 	}
@@ -378,13 +384,15 @@ static void on_command(
 			    : ev->kind == KEEPER_TAKE	 ? KEEPER_OP_TAKE
 							 : KEEPER_OP_RELEASE;
 	if (k->pending)
-		done(k, plan, HA_OUT_UNKNOWN); /* Superseded. A snapshot will show the outcome. */
+		/* The new command replaces the pending one, whose outcome a DCS read will show. */
+		done(k, plan, HA_OUT_UNKNOWN);
 	new_epoch(k);
 	k->pending = op;
 	k->pending_deadline_ms = ev->deadline_ms;
 	if (op == KEEPER_OP_RELEASE) {
-		/* After an unanswered release, release the same revision again (X48). Do not adopt
-		 * the key first: each adoption renews it, so it might never expire. */
+		/* If an earlier release got no response and the leader key still exists, release
+		 * the same revision again (X48). Do not move the key to this worker's lease first:
+		 * each move renews the key, so it might never expire. */
 		if (k->phase == KEEPER_ADOPTING && k->key_version == 0)
 			k->key_version = k->adopt_version;
 		k->phase = KEEPER_ZEROING;
@@ -400,9 +408,9 @@ static void on_command(
 		return;
 	}
 	k->phase = KEEPER_ACQUIRING;
-	k->released_version = 0; /* Forget it: the DCS may reuse revision numbers. */
-	/* Never overwrite an existing key, even at the end of a bootstrap: a delayed request would
-	 * take the key from a later leader (X64, S3). */
+	k->released_version = 0; /* The new key may reuse the revision of the released one. */
+	/* Create the leader key only if it does not exist, even for KEEPER_TAKE after a bootstrap.
+	 * An overwrite could arrive late and take the key from a later leader (X64, S3). */
 	send_op(k, plan, KEEPER_OP_ACQUIRE, false, ev->deadline_ms);
 }
 
@@ -419,12 +427,15 @@ static void on_renew_answer(
 		break;
 	case HA_OUT_CONFLICT:
 		if (ev->op == KEEPER_OP_ADOPT && !ev->lease_gone && k->phase == KEEPER_HOLDING) {
-			/* An earlier attempt probably adopted the key. Renew to check. */
+			/* The compare-and-swap probably failed because an earlier attempt has moved
+			 * the leader key to this worker's lease. Renew to check. */
 			k->renew_at_ms = now_ms;
 			break;
 		}
 		if (ev->op == KEEPER_OP_ADOPT && !ev->lease_gone) {
-			/* An unanswered attempt may have adopted the key. Renew to check. */
+			/* An earlier attempt without a response may have moved the leader key to
+			 * this worker's lease. Renew to check, unless a delayed release could still
+			 * delete the key. */
 			k->phase = k->given_up_version ? KEEPER_IDLE : KEEPER_HOLDING;
 			k->key_version = 0;
 			k->renew_at_ms = now_ms;
@@ -473,7 +484,7 @@ static void on_command_answer(
 	struct keeper *k, const struct keeper_event *ev, struct keeper_plan *plan, int64_t now_ms)
 {
 	if (ev->op == KEEPER_OP_RELEASE) {
-		/* An unknown outcome counts as released: this node no longer relies on the key. */
+		/* Stop relying on the leader key, even if the release failed or got no response. */
 		give_up(k, ev->outcome);
 		k->phase = KEEPER_IDLE;
 		k->lost = false;
@@ -485,7 +496,7 @@ static void on_command_answer(
 	switch (ev->outcome) {
 	case HA_OUT_OK:
 		hold(k, ev->version);
-		extend(k, plan, ev, now_ms); /* KEEPER_DONE follows in on_ack(). */
+		extend(k, plan, ev, now_ms); /* on_ack() will report the success. */
 		break;
 	case HA_OUT_CONFLICT:
 	case HA_OUT_DENIED:
@@ -509,7 +520,7 @@ static void on_ack(
 		return;
 	k->ack_seq = ev->seq;
 	if (!ev->accepted) {
-		/* The supervisor refused the lease, as after a clock jump. Renew it soon. */
+		/* The supervisor refused the lease, for example after a clock jump. Renew soon. */
 		k->acked_until_ms = 0;
 		if (k->phase == KEEPER_HOLDING)
 			k->renew_at_ms = min64(k->renew_at_ms, now_ms + keeper_first_gap_ms(k));
@@ -524,16 +535,17 @@ static void on_ack(
 		add(plan, KEEPER_SET_TTL)->ttl_ms = k->ttl_ms;
 	}
 	if (k->lost && k->report_until_ms == 0)
-		k->lost = false; /* The supervisor has accepted the end of the lease. */
+		k->lost = false;
 	if (k->phase == KEEPER_ZEROING && k->report_until_ms == 0) {
 		if (k->key_version != 0) {
 			k->phase = KEEPER_RELEASING;
 			send_op(k, plan, KEEPER_OP_RELEASE, false, k->pending_deadline_ms);
 			return;
 		}
-		/* Without the key's revision, send no release and let the lease expire. A delayed
-		 * release could delete a key that this member acquires later (X24, S2). Do not
-		 * start an HA cycle either: it would request the release again in a tight loop. */
+		/* The leader key's revision is unknown, so let the key expire. A release without a
+		 * revision could arrive late and delete a key that this member acquires later (X24,
+		 * S2). Do not call wake(): the HA cycle would request the release again, in a tight
+		 * loop. */
 		k->phase = KEEPER_IDLE;
 		new_epoch(k);
 		done(k, plan, HA_OUT_UNKNOWN);
@@ -553,7 +565,7 @@ static void on_failsafe(
 	if (keeper_in_failsafe(k))
 		report(k, plan, ev->at_ms, k->failsafe_until_ms, now_ms);
 	else
-		k->failsafe_until_ms = 0; /* The DCS lease lasts at least as long as the round. */
+		k->failsafe_until_ms = 0; /* The failsafe round does not outlast the DCS lease. */
 }
 
 static void on_supervisor(

@@ -12,25 +12,25 @@
 
 enum keeper_op {
 	KEEPER_OP_NONE = 0,
-	KEEPER_OP_RENEW,   /* renew the lease, then check that it holds the key */
+	KEEPER_OP_RENEW,   /* renew the lease, then check that the leader key is attached to it */
 	KEEPER_OP_ACQUIRE, /* create the key with this worker's lease */
 	KEEPER_OP_ADOPT,   /* move the key to this lease by compare-and-swap on .version */
 	KEEPER_OP_TAKE,	   /* after a bootstrap: RENEW if the key is held, else ACQUIRE */
-	KEEPER_OP_REWRITE, /* write the held key again if at .version, to get a new revision */
+	KEEPER_OP_REWRITE, /* give the held key a new revision, by compare-and-swap on .version */
 	KEEPER_OP_RELEASE, /* delete the key if this lease holds it at revision .version */
 };
 
 enum keeper_event_kind {
-	KEEPER_TICK = 0,   /* the time keeper_next_ms() named has come */
+	KEEPER_TICK = 0,   /* the time returned by keeper_next_ms() has come */
 	KEEPER_CONFIG,	   /* the current ttl, loop_wait, retry_timeout and maintenance mode */
 	KEEPER_VERDICT,	   /* whether the HA cycle at .at_ms wants to keep the key */
 	KEEPER_SNAPSHOT,   /* a current snapshot of the DCS */
 	KEEPER_ACQUIRE,	   /* HA_ACQUIRE: create the key, or adopt it if .leader_version is set */
 	KEEPER_TAKE,	   /* HA_TAKE_LEADER: take the key after a bootstrap */
-	KEEPER_RELEASE,	   /* HA_RELEASE; PostgreSQL can no longer write */
+	KEEPER_RELEASE,	   /* HA_RELEASE: release the key, as PostgreSQL can no longer write */
 	KEEPER_ANSWER,	   /* outcome of a KEEPER_SEND */
 	KEEPER_ACK,	   /* the supervisor's answer to a KEEPER_REPORT */
-	KEEPER_FAILSAFE,   /* all members acknowledged the failsafe round sent at .at_ms */
+	KEEPER_FAILSAFE,   /* a failsafe round succeeded, and is valid until .at_ms + ttl */
 	KEEPER_SUPERVISOR, /* the supervisor stopped responding, or responds again */
 	KEEPER_PROOF,	   /* the supervisor was just told that PostgreSQL is in recovery */
 	KEEPER_DOUBT,	   /* HA_RENEW: renew now, as the supervisor may have no valid lease */
@@ -40,17 +40,17 @@ enum keeper_event_kind {
 
 struct keeper_event {
 	enum keeper_event_kind kind;
-	int64_t busy_ms; /* a clock that runs only while the worker is not waiting for events */
+	int64_t busy_ms; /* total time that the worker has spent working, not waiting for events */
 	/* CONFIG */
 	int64_t ttl_ms, loop_wait_ms, retry_timeout_ms;
 	bool paused, pause_enforce;
-	bool unproven; /* a standby runs, but the supervisor was not told so recently */
+	bool unproven; /* a standby runs, but was not recently reported to be in recovery */
 	/* VERDICT */
 	enum ha_verdict verdict;
 	int64_t at_ms; /* VERDICT, FAILSAFE */
 	/* SNAPSHOT */
-	bool leader_is_me, session_is_mine, no_leader; /* no_leader: the key is not there at all */
-	bool namesake;	   /* leader_is_me, but a process of another node took the key */
+	bool leader_is_me, session_is_mine, no_leader; /* no_leader: there is no leader key */
+	bool namesake;	   /* the leader key has this member's name, but another node took it */
 	bool other_holder; /* the key's holder has changed since the previous snapshot */
 	int64_t leader_version, revision;
 	int64_t timeline; /* the highest timeline ID that the DCS shows */
@@ -72,10 +72,10 @@ struct keeper_event {
 };
 
 enum keeper_action_kind {
-	KEEPER_SEND = 1, /* send .op to the DCS; with .other, on another endpoint and connection */
-	KEEPER_REPORT,	 /* MSG_LEASE to the supervisor */
-	KEEPER_DONE,	 /* result of KEEPER_ACQUIRE, TAKE, RELEASE: hand it to ha_step */
-	KEEPER_SET_TTL,	 /* use .ttl_ms in the DCS; the local lease is no longer than that */
+	KEEPER_SEND = 1, /* send .op to the DCS; if .other, use another endpoint and connection */
+	KEEPER_REPORT,	 /* report the lease to the supervisor with MSG_LEASE */
+	KEEPER_DONE,	 /* pass the result of KEEPER_ACQUIRE, TAKE or RELEASE to ha_step() */
+	KEEPER_SET_TTL,	 /* use .ttl_ms in the DCS; the supervisor's lease does not exceed it */
 	KEEPER_WAKE,	 /* the state of the leader key has changed: run an HA cycle now */
 	KEEPER_READ,	 /* read the DCS now; on success, KEEPER_SNAPSHOT follows */
 	KEEPER_PROVE,	 /* check that PostgreSQL is a standby; if so, KEEPER_PROOF follows */
@@ -94,11 +94,11 @@ struct keeper_action {
 };
 
 #define KEEPER_ACTIONS_MAX	8
-#define KEEPER_OPEN_MAX		8    /* most renewals outstanding at a time */
-#define KEEPER_REGAIN_MS	500  /* longest wait when recreating a vanished key */
-#define KEEPER_REPEAT_MS	200  /* between repeats of an unanswered renewal */
+#define KEEPER_OPEN_MAX		8    /* maximum number of renewals that await a response */
+#define KEEPER_REGAIN_MS	500  /* longest wait to recreate a deleted leader key */
+#define KEEPER_REPEAT_MS	200  /* interval between retries of a renewal without a response */
 #define KEEPER_REPEAT_BUDGET_MS 1000 /* longest timeout of a repeated renewal */
-#define KEEPER_ACK_WAIT_MS	500  /* until an unacknowledged report is sent again */
+#define KEEPER_ACK_WAIT_MS	500  /* wait for the supervisor before a lease report is resent */
 
 struct keeper_plan {
 	struct keeper_action actions[KEEPER_ACTIONS_MAX];
@@ -106,33 +106,34 @@ struct keeper_plan {
 };
 
 enum keeper_phase {
-	KEEPER_START = 0, /* this worker has seen no snapshot yet */
-	KEEPER_IDLE,	  /* the key is not ours */
+	KEEPER_START = 0, /* this worker has not read the DCS yet */
+	KEEPER_IDLE,	  /* this worker does not hold the leader key */
 	KEEPER_ADOPTING,
 	KEEPER_ACQUIRING,
-	KEEPER_HOLDING,	  /* the key was ours at the last check */
-	KEEPER_ZEROING,	  /* a release waits for the supervisor to accept the lease's end */
+	KEEPER_HOLDING,	  /* this worker held the leader key at the last check */
+	KEEPER_ZEROING,	  /* before a release: the supervisor has yet to accept the lease's end */
 	KEEPER_RELEASING, /* the release has been sent to the DCS */
 	KEEPER_REGAINING, /* the key vanished before its lease ended, and is being recreated */
 };
 
-/* Plain data, copied freely. Zero it, then keeper_init(). */
+/* The lease manager's state. It has no pointers, so it can be copied. */
 struct keeper {
 	enum keeper_phase phase;
 	int64_t ttl_ms, loop_wait_ms, retry_timeout_ms;
 	bool paused, pause_enforce, supervisor_silent;
-	/* When maintenance mode ends, fencing resumes after a recovery report, or at this time. */
-	int64_t resume_at_ms; /* 0 = no change of the mode is pending */
+	/* The end of maintenance mode takes effect once the standby is reported to be in recovery,
+	 * but at this time at the latest; 0 = no change of the mode is pending. */
+	int64_t resume_at_ms;
 	bool next_paused, next_pause_enforce;
 	bool lost; /* the key is lost, and the supervisor has not confirmed the lease's end */
 	enum ha_verdict verdict;
 	int64_t verdict_at_ms;
-	uint32_t epoch;	     /* responses to requests of an earlier epoch are ignored */
+	uint32_t epoch;	     /* tags DCS requests; incremented to ignore outstanding responses */
 	int64_t key_version; /* revision of this worker's last write of the key; 0 = unknown */
 	int64_t adopt_version;
-	int64_t given_up_version; /* a release of this revision may still arrive; 0 = none */
-	int64_t refused_version;  /* the DCS refused to delete this revision; 0 = none */
-	int64_t released_version; /* this revision was deleted by us; 0 = none */
+	int64_t given_up_version; /* key revision that a delayed release may yet delete; 0 = none */
+	int64_t refused_version;  /* key revision that the DCS refused to delete; 0 = none */
+	int64_t released_version; /* key revision that this worker has deleted; 0 = none */
 	/* the lease that the DCS last confirmed, and the one from the last failsafe round */
 	int64_t lease_sent_ms, lease_until_ms, lease_ttl_ms;
 	int64_t failsafe_sent_ms, failsafe_until_ms;
@@ -141,17 +142,20 @@ struct keeper {
 	int64_t report_sent_at_ms, report_until_ms, report_made_ms, acked_until_ms, last_sent_at_ms;
 	uint32_t report_policy;
 	int64_t store_ttl_ms; /* the ttl last passed to the DCS; 0 = none */
-	uint64_t ttl_seq; /* the DCS gets a shorter ttl once this report is accepted; 0 = none */
-	bool supervisor_has_none; /* the supervisor accepted the last report, which had no lease */
-	bool armed; /* a short lease is in effect, so a deleted key is not recreated */
-	unsigned rewrites_sent, rewrites; /* rewrites sent so far; that count at the last success */
+	/* The seq of the lease report that announced a lowered ttl; 0 = none. The DCS gets that ttl
+	 * only after the supervisor has accepted the shorter lease. */
+	uint64_t ttl_seq;
+	bool supervisor_has_none; /* the supervisor has accepted that there is no lease */
+	bool armed; /* fast_failover's short lease is on, so a deleted key is not recreated */
+	/* The number of KEEPER_OP_REWRITEs sent so far, and up to the last successful one. */
+	unsigned rewrites_sent, rewrites;
 	/* renewals */
 	int64_t renew_at_ms, resend_at_ms, unanswered_since_ms;
 	int64_t busy_ms;	 /* keeper_event.busy_ms of the last event */
 	int64_t resend_busy_ms;	 /* busy_ms at the time when resend_at_ms was set */
 	int64_t regain_until_ms; /* REGAINING: the key is lost if no response comes by then */
 	bool regain_reads;	 /* REGAINING: the DCS is read before the key is recreated */
-	int64_t timeline;	 /* highest timeline ID in the DCS when the key was last ours */
+	int64_t timeline;	 /* highest timeline ID in the DCS while the key was last held */
 	unsigned open;
 	/* the acquire, adoption or release whose result is outstanding */
 	enum keeper_op pending;
@@ -162,17 +166,18 @@ struct keeper {
 void keeper_init(struct keeper *k, uint64_t lease_seq, int64_t inherited_until_ms, int64_t now_ms);
 void keeper_step(
 	struct keeper *k, const struct keeper_event *ev, int64_t now_ms, struct keeper_plan *plan);
-/* When to call with KEEPER_TICK; INT64_MAX = not before another event. */
+/* Returns when to call keeper_step() with KEEPER_TICK, or INT64_MAX if no timer is needed. */
 int64_t keeper_next_ms(const struct keeper *k, int64_t now_ms);
 
 /* The state of the leader key, as the HA rules see it. */
 enum ha_lock keeper_lock(const struct keeper *k, int64_t now_ms);
-bool keeper_busy(const struct keeper *k); /* an acquire or adoption is under way */
+bool keeper_busy(const struct keeper *k); /* whether a request to get the leader key is running */
 /* Tells a bootstrap whether it holds the leader key, may request it, or must wait. */
 enum keeper_key { KEEPER_KEY_MINE, KEEPER_KEY_ASK, KEEPER_KEY_WAIT };
 enum keeper_key keeper_key_of(const struct keeper *k, int64_t now_ms);
 int64_t keeper_lease_until_ms(const struct keeper *k);
-int64_t keeper_gentle_ms(const struct keeper *k); /* when the demotion is due; 0 = no lease */
+/* Returns when the primary must be demoted unless its lease is renewed, or 0 without a lease. */
+int64_t keeper_gentle_ms(const struct keeper *k);
 /* Whether an HA cycle chose to keep the key within the last 2 * loop_wait + retry_timeout. A worker
  * whose HA cycles have stopped must not keep the key. */
 bool keeper_verdict_holds(const struct keeper *k, int64_t now_ms);

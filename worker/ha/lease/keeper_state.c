@@ -1,4 +1,4 @@
-/* The lease manager's initial state, and the functions that only read its state. Pure. */
+/* The lease manager's initial state, and the functions that only read its state. */
 #include "worker/ha/lease/keeper_state.h"
 
 #include "common/model/defaults.h"
@@ -12,7 +12,7 @@ void keeper_init(struct keeper *k, uint64_t lease_seq, int64_t inherited_until_m
 		.ttl_ms = DEFAULT_TTL_S * 1000,
 		.loop_wait_ms = DEFAULT_LOOP_WAIT_S * 1000,
 		.retry_timeout_ms = DEFAULT_RETRY_TIMEOUT_S * 1000,
-		/* Keep the previous worker's key until the first HA cycle has decided. */
+		/* Keep the previous worker's leader key until the first HA cycle has run. */
 		.verdict = VERDICT_HOLD,
 		.verdict_at_ms = now_ms,
 		.lease_until_ms = inherited_until_ms,
@@ -49,7 +49,8 @@ enum keeper_key keeper_key_of(const struct keeper *k, int64_t now_ms)
 	enum ha_lock lock = keeper_lock(k, now_ms);
 	if (lock == LOCK_HELD)
 		return KEEPER_KEY_MINE;
-	/* Wait, because each new request would cancel a running adoption of the key. */
+	/* The caller must wait, because a new request for the leader key would cancel the one in
+	 * progress, such as the move of the key to this worker's lease. */
 	if (lock == LOCK_UNCERTAIN || keeper_busy(k) || k->phase == KEEPER_ZEROING ||
 		k->phase == KEEPER_RELEASING)
 		return KEEPER_KEY_WAIT;
@@ -90,7 +91,8 @@ bool keeper_may_renew(const struct keeper *k, int64_t now_ms)
 {
 	if (k->phase != KEEPER_HOLDING && k->phase != KEEPER_ADOPTING)
 		return false;
-	/* Adoption with a shorter ttl waits until the supervisor has acknowledged that ttl. */
+	/* After ttl was lowered, moving the leader key to this worker's lease waits until the
+	 * supervisor has accepted the shorter lease. */
 	if (k->phase == KEEPER_ADOPTING && k->ttl_seq)
 		return false;
 	return keeper_verdict_holds(k, now_ms) && !k->supervisor_silent;
@@ -105,7 +107,8 @@ bool keeper_may_regain(const struct keeper *k, int64_t now_ms, int64_t until_ms)
 	       !k->pending && !k->armed && keeper_verdict_holds(k, now_ms);
 }
 
-/* An unanswered renewal is repeated quickly until the demotion is due, or during an adoption. */
+/* Whether to retry a renewal that has no response. Retries stop when the primary's demotion is due,
+ * unless the leader key is still being moved to this worker's lease. */
 bool keeper_may_resend(const struct keeper *k, int64_t now_ms)
 {
 	int64_t gentle = keeper_gentle_ms(k);
@@ -113,18 +116,19 @@ bool keeper_may_resend(const struct keeper *k, int64_t now_ms)
 	       (!gentle || now_ms < gentle || k->phase == KEEPER_ADOPTING);
 }
 
-/* When an unanswered renewal is repeated. Time in which the worker was busy postpones the repeat:
- * each costs TLS handshakes, which could leave a busy worker no time to read a response. The extra
- * delay is ttl/10 at most, so that a worker that is never idle still tries another DCS endpoint. */
+/* Returns when to retry a renewal that has no response. The retry is postponed by the time for
+ * which the worker was busy, because the TLS handshakes of retries could leave it no time to read a
+ * response. The extra delay is ttl/10 at most, so that a worker that is never idle still tries
+ * another DCS endpoint. */
 int64_t keeper_resend_due_ms(const struct keeper *k)
 {
 	return k->resend_at_ms + min64(k->busy_ms - k->resend_busy_ms, k->ttl_ms / 10);
 }
 
-/* Whether to send the last lease report to the supervisor again, because it has no response. After
- * a loss or before a release of the leader key, the report says that the lease has ended. That one
- * is repeated until accepted, because the supervisor refuses it while PostgreSQL may still
- * write. */
+/* Whether to send the last lease report to the supervisor again. Any report is repeated until the
+ * supervisor responds. A report that the lease has ended (the leader key is lost or about to be
+ * released) is repeated until it is accepted, because the supervisor refuses it while PostgreSQL
+ * may still write. */
 bool keeper_report_open(const struct keeper *k)
 {
 	bool zero_wanted = k->phase == KEEPER_ZEROING || k->lost;

@@ -1,4 +1,4 @@
-/* Read-only functions of keeper_state.c that keeper_rules.c uses. Pure. */
+/* The functions of keeper_state.c with which keeper_rules.c reads the lease manager's state. */
 #pragma once
 #include "worker/ha/lease/keeper_rules.h"
 
@@ -12,15 +12,16 @@ static inline int64_t max64(int64_t a, int64_t b)
 	return a > b ? a : b;
 }
 
-/* Whether the primary relies on a failsafe round that outlasts its lease. */
+/* Whether failsafe acknowledgements allow the primary to run beyond the end of its DCS lease. */
 bool keeper_in_failsafe(const struct keeper *k);
 int64_t keeper_renew_interval_ms(const struct keeper *k);
-/* Delay before the first retry of a renewal. After three times as long, the key is uncertain. */
+/* Returns the delay before a renewal without a response is first retried. After three times this
+ * delay without a response, keeper_lock() returns LOCK_UNCERTAIN. */
 int64_t keeper_first_gap_ms(const struct keeper *k);
 uint32_t keeper_policy(const struct keeper *k); /* the fencing policy for the supervisor */
 bool keeper_may_renew(const struct keeper *k, int64_t now_ms);
 bool keeper_may_resend(const struct keeper *k, int64_t now_ms);
 int64_t keeper_resend_due_ms(const struct keeper *k);
 bool keeper_report_open(const struct keeper *k);
-/* Whether a deleted leader key may be created again, if the answer comes before until_ms. */
+/* Whether this worker may try to recreate its deleted leader key, with until_ms as the deadline. */
 bool keeper_may_regain(const struct keeper *k, int64_t now_ms, int64_t until_ms);

@@ -1,11 +1,11 @@
-/* Taking over and losing the leader key, and the keys that its holder must write. */
+/* The rules for taking over and losing the leader key, and for writing /initialize and /config. */
 #include "worker/ha/bootstrap/bootstrap.h"
 #include "worker/ha/lease/lease.h"
 
-/* Adoption of the leader key is given up after this many awaited requests in one HA cycle. */
+/* An HA cycle stops trying to take over the leader key once it has awaited this many requests. */
 #define ADOPT_STAGES_MAX 6
 
-/* Ends the HA cycle after a failed DCS request (J4). keeper_rules.c decides about the lease. */
+/* Ends the HA cycle after a failed DCS request (J4). */
 static bool dcs_error(struct step *s)
 {
 	s->plan->log_level = HA_LOG_ERROR;
@@ -23,8 +23,8 @@ bool rule_dcs_not_read(struct step *s)
 	return plan_done(s, RULE_X0, "waiting for the first response from the DCS");
 }
 
-/* Whether this member was leading before the agent started, for instance under Patroni. The leader
- * key with its name is then its own. */
+/* Whether this member was leading before the agent started, for instance under Patroni. If so, a
+ * leader key with this member's name belongs to this node, not to another with the same name. */
 static bool led_before_the_agent(const struct step *s)
 {
 	bool leads = s->primary || (s->standby && s->paused && s->pg_there);
@@ -54,7 +54,8 @@ bool rule_adopt_key(struct step *s)
 		!str_eq(s->c->leader, s->v->name) || !s->c->leader_present)
 		return false;
 	if (s->v->lock_busy) {
-		/* The watch already shows the key, but the request for it has no response yet. */
+		/* The DCS watch already shows this member as the leader, but this worker's request
+		 * to acquire the leader key has no response yet. */
 		plan_hold_key(s, true);
 		plan_wake(s, s->v->now_ms + 200);
 		return plan_done(
@@ -75,8 +76,8 @@ bool rule_adopt_key(struct step *s)
 	if (s->v->namesake && !led_before_the_agent(s))
 		return rule_duplicate_name(s);
 	if (s->m->leader.held_ms != 0 && s->v->now_ms - s->m->leader.held_ms < s->set->ttl_ms) {
-		/* This worker has just released the key, and the snapshot is older. Taking it over
-		 * would undo the release. */
+		/* This worker has just released the leader key, but an outdated DCS snapshot still
+		 * shows it. Adopting the key would undo the release. */
 		if (s->m->cycle.stage_count == 0)
 			return plan_reread(s, STAGE_CONFIRM_LOST, RULE_X2);
 		plan_wake(s, s->v->now_ms + 1000);
@@ -140,7 +141,7 @@ bool rule_keys(struct step *s)
 {
 	if (!s->has_lock || s->v->lock != LOCK_HELD)
 		return false;
-	/* During a bootstrap, /initialize is written only once the roles exist (L4). */
+	/* A bootstrap writes /initialize itself, after it has created the database roles (L4). */
 	bool init_missing = !cluster_init_valid(s->c) && strlen(s->v->system_id) >= 10 &&
 			    !s->m->bootstrap.running && !bootstrap_unfinished(s);
 	if (key_write_due(s, init_missing, &s->m->lease.init_written_ms))

@@ -4,13 +4,14 @@
 
 #include "common/core/str.h"
 
-/* etcd drops requests during its elections, so the leader key's deletion is repeated without
- * waiting for a response: every DELETE_MS, and after EAGER_FOR_MS every LATE_DELETE_MS. */
+/* etcd drops requests during its elections, so the request to delete the leader key is repeated
+ * without waiting for a response. The interval is DELETE_MS during the first EAGER_FOR_MS, and then
+ * LATE_DELETE_MS. */
 #define DELETE_MS      200
 #define EAGER_FOR_MS   10000
 #define LATE_DELETE_MS 2000
-/* How long the leader race does not poll the fenced leader. The time is short, because that member
- * may return, and a later race may need its quorum vote. */
+/* For this long after the leader key is deleted, the leader race does not poll the fenced leader.
+ * The time is short, because that member may return, and a later race may need it for a quorum. */
 #define SKIPPED_FOR_MS 2000
 
 static void remember_leader(struct revocation *r, const struct cluster *c, int64_t now_ms)

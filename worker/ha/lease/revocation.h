@@ -4,7 +4,6 @@
 #pragma once
 #include "worker/ha/lease/arming.h"
 
-/* Plain data. A new worker begins with zeros. */
 struct revocation {
 	/* The last leader that a snapshot has shown. */
 	char leader[LIMIT_NAME];
@@ -15,8 +14,8 @@ struct revocation {
 	int64_t delete_at_ms;
 };
 
-/* True: delete the leader key now, if it is at r->version. *out_wake_ms: when to call again, or
- * INT64_MAX. */
+/* Returns true if the caller must now delete the leader key, by compare-and-swap on r->version.
+ * Sets *out_wake_ms to the time of the next call, or to INT64_MAX if no timer is needed. */
 bool revocation_step(struct revocation *r, const struct short_lease_facts *f, int64_t now_ms,
 	int64_t *out_wake_ms);
 /* Returns the leader whose short lease has just ended, or "". The leader race need not poll it. */
