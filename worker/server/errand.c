@@ -12,7 +12,7 @@ static void on_checkpoint(
 	srv->checkpoint_running = false;
 	if (f != PGC_OK)
 		log_warning("could not run the checkpoint after promotion: %s", text);
-	pgc_close(c); /* once for each promotion: its place belongs to the clients */
+	pgc_close(c); /* needed once per promotion, so free the connection slot for clients */
 	turn_want(srv->g, "checkpoint");
 }
 
@@ -38,7 +38,7 @@ static void on_small_sql(
 		log_warning("%s: %s", (const char *)arg, text);
 }
 
-/* A statement that nobody waits for. False: the connection is busy with a sequence. */
+/* Sends a statement and only logs its failure. Returns false if the shared connection is busy. */
 static bool small_sql(struct server *srv, const char *sql, const char *what)
 {
 	struct err err = ERR_INIT;
@@ -53,15 +53,14 @@ static bool small_sql(struct server *srv, const char *sql, const char *what)
 
 void errand_resume_replay(struct server *srv)
 {
-	/* busy: ha_step asks again in the next cycle */
+	/* If the connection is busy, ha_step() orders this again in the next HA cycle. */
 	(void)small_sql(srv, "SELECT pg_catalog.pg_wal_replay_resume()", "resume of WAL replay");
 }
 
-/* A little WAL, so that a standby named just now has something to confirm; asked for once
- * per setting, so it is kept until the connection is free. */
 void errand_poke_wal(struct server *srv)
 {
-	/* A stop needs the connection for its checkpoint, and then closes it. */
+	/* Skip the write during a demotion or a restart: stopping PostgreSQL needs the same
+	 * connection for its CHECKPOINT, and then closes it. */
 	srv->poke_due = srv->task != TASK_DEMOTE && srv->task != TASK_RESTART &&
 			!small_sql(srv,
 				"SELECT pg_catalog.set_config('synchronous_commit', 'off', true),"

@@ -1,13 +1,14 @@
-/* Statements to the own server that no sequence waits for. Worker process. */
+/* Fire-and-forget SQL statements to the local PostgreSQL. Worker process. */
 #pragma once
 #include "worker/server/server.h"
 
 void errand_init(struct server *srv);
-void errand_checkpoint(struct server *srv); /* after a promotion */
+void errand_checkpoint(struct server *srv); /* starts the CHECKPOINT that follows a promotion */
 void errand_resume_replay(struct server *srv);
-/* A little WAL, so that a standby named just now has something to confirm; kept until the
- * connection is free, for which errand_again is called before each plan. */
+/* Writes a WAL record, so that a new synchronous standby or a switchover candidate has something to
+ * acknowledge. The HA rules order this only once. So if the connection is busy, errand_again()
+ * retries before each plan is executed. */
 void errand_poke_wal(struct server *srv);
 void errand_again(struct server *srv);
-void errand_new_server(
-	struct server *srv); /* another postmaster: what ran on the last one is over */
+/* Call for a new postmaster: forgets a CHECKPOINT that was sent to the previous one. */
+void errand_new_server(struct server *srv);

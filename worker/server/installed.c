@@ -1,5 +1,5 @@
-/* See installed.h. As long as the program is the file that the postmaster runs, a stat() tells its
- * version. Any other file is run once with --version. Worker process. */
+/* See installed.h. If stat() shows that the installed postgres binary is the file that the
+ * postmaster runs, its version is already known. Otherwise it is run once with --version. */
 #include "worker/server/installed.h"
 
 #include <stdlib.h>
@@ -14,7 +14,7 @@
 
 #define STAT_MS	      5000
 #define PROGRAM_MS    10000
-#define RETRY_MS      60000 /* for a program that did not report its version */
+#define RETRY_MS      60000 /* delay before a failed `postgres --version` is repeated */
 #define GRACE_MS      200
 #define PATH_DIRS_MAX 32
 
@@ -24,7 +24,9 @@ struct installed {
 	int32_t version, running;
 	uint64_t generation; /* of the postmaster whose version is `running` */
 	int64_t checked_ms, retry_ms;
-	struct files_stat program, known; /* `version` is that of the file `known` */
+	/* The postgres binary as the latest stat() found it, and the binary that `version`
+	 * describes. */
+	struct files_stat program, known;
 	bool is_running_file, error_logged;
 	void (*done)(void *arg);
 	void *arg;
@@ -38,7 +40,8 @@ struct installed *installed_new(struct server *srv)
 	return in;
 }
 
-/* The postmaster's file comes first, then each place where the program may be. */
+/* Requests stat() of the running postmaster's executable, followed by each path at which the
+ * installed postgres binary may be. */
 static void ask_stat(struct installed *in)
 {
 	AUTO(buf) tail = BUF_INIT(LIMIT_IPC_FRAME - 512);
@@ -160,12 +163,13 @@ bool installed_checking(const struct server *srv)
 int32_t installed_version(const struct server *srv)
 {
 	const struct installed *in = srv->installed;
-	/* What was found under an earlier postmaster may be older than what has started since. */
+	/* PostgreSQL may have been upgraded and restarted since the last check, so ignore a result
+	 * from before the restart. */
 	bool restarted = srv->probe.facts.valid && in->generation != srv->host.pg.generation;
 	return restarted ? 0 : in->version;
 }
 
-/* The last versions stay while PostgreSQL is down, so that a stop causes no further write. */
+/* The versions are kept while PostgreSQL is down, to avoid an extra write of the member key. */
 void installed_describe(const struct server *srv, json_t *out)
 {
 	const struct installed *in = srv->installed;

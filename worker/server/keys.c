@@ -1,5 +1,4 @@
-/* The keys that a leader writes: its position and slots, the map of members for failsafe mode, the
- * history of timelines. Worker process. */
+/* See keys.h. Worker process. */
 #include "worker/server/keys.h"
 
 #include <stdlib.h>
@@ -33,7 +32,8 @@ json_t *keys_slots(const struct server *srv)
 	return slots;
 }
 
-/* On which timeline a position lies; 0 = not known. The last one is that of a checkpoint. */
+/* Returns the timeline ID of the LSN that is written to /status, or 0 if it is unknown. A nonzero
+ * release_lsn is the shutdown checkpoint, so its timeline comes from pg_control. */
 static int64_t position_timeline(
 	const struct pg_sql *f, uint64_t release_lsn, const struct pg_control *c)
 {
@@ -42,7 +42,7 @@ static int64_t position_timeline(
 	return f->valid && !f->in_recovery ? f->timeline : 0;
 }
 
-/* That part of /status as the store has it, or NULL. The caller owns it. */
+/* Returns a new reference to the field `part` of /status in the cluster snapshot, or NULL. */
 static json_t *stored(const struct server *srv, const char *part)
 {
 	const char *text = srv->store->c->status_json;
@@ -58,7 +58,7 @@ char *keys_new_status(struct server *srv, uint64_t release_lsn, const struct pg_
 		return NULL;
 	json_auto_t *o = json_pack("{s:I}", "optime", (json_int_t)lsn);
 	json_t *slots = release_lsn == 0 ? keys_slots(srv) : NULL;
-	/* Only the position is known: what was there of slots stays. */
+	/* If the slots' current LSNs are unknown, keep those that /status already has. */
 	if (slots == NULL)
 		slots = stored(srv, "slots");
 	if (json_object_size(slots) > 0)
@@ -71,7 +71,8 @@ char *keys_new_status(struct server *srv, uint64_t release_lsn, const struct pg_
 	if (json_array_size(retain) > 0)
 		json_object_set(o, "retain_slots", retain);
 	json_decref(retain);
-	/* A primary that is cut off does not learn of a lower ttl, so the others need its own. */
+	/* Publish the ttl that this primary uses. If ttl is lowered while it is cut off from the
+	 * DCS, the other members must still wait for the old ttl before they may lead (X13). */
 	if (srv->g->set.failsafe_mode)
 		json_object_set_new(o, "failsafe_ttl", json_integer(srv->g->set.ttl_ms / 1000));
 	timeline_put(srv, o);
@@ -123,7 +124,9 @@ void keys_failsafe(struct server *srv, bool equal_too)
 	store_submit(srv->store, &op);
 }
 
-/* The words of PostgreSQL's file, which others look for, and then why the leader changed. */
+/* Returns the reason for a row of /history. A reason that is already in the DCS is kept. A new one
+ * starts with the text from PostgreSQL's history file, which other tools search for. In the newest
+ * row, a primary appends why the leader changed. */
 static const char *history_reason(const struct server *srv, const struct history_row *r,
 	bool newest, char out[static REASON_BYTES])
 {
@@ -133,7 +136,7 @@ static const char *history_reason(const struct server *srv, const struct history
 			return k->reason;
 	}
 	const char *why = srv->g->mem->timeline.reason;
-	/* A number that was left out has no file of PostgreSQL's. */
+	/* A skipped timeline ID is not in the history file, so use PostgreSQL's usual text. */
 	const char *file = r->reason[0] != '\0' ? r->reason : "no recovery target specified";
 	if (newest && why[0] != '\0' && !srv->probe.facts.in_recovery &&
 		str_format(out, REASON_BYTES, "%s; %s", file, why))
@@ -158,7 +161,8 @@ static json_t *history_row_json(const struct server *srv, const struct history_r
 		char text[40];
 		clock_iso8601(clock_wall_us(), text, sizeof(text));
 		json_array_append_new(row, json_string(r->time[0] != '\0' ? r->time : text));
-		/* What a standby leader follows was promoted elsewhere. */
+		/* A standby leader leaves the new leader's name empty, because the promotion
+		 * happened in the remote cluster. */
 		json_array_append_new(
 			row, json_string(srv->probe.facts.in_recovery ? "" : srv->g->welcome.name));
 	}
@@ -170,7 +174,7 @@ void keys_history(struct server *srv)
 	int64_t tli = srv->probe.facts.valid ? srv->probe.facts.timeline : 0;
 	json_auto_t *list = json_array();
 	if (tli > 1 && srv->history_tli != tli)
-		return; /* the file was asked for; next cycle */
+		return; /* the history file has not been read yet; a later HA cycle retries */
 	static struct history_row rows[LIMIT_HISTORY];
 	unsigned count = tli > 1 ? history_fill(srv->history, srv->history_count, tli,
 					   srv->store->c->history, srv->store->c->history_count,

@@ -1,15 +1,19 @@
-/* The keys that a leader writes. Worker process. */
+/* Writes the leader's DCS keys: /status (its LSN and slots), /failsafe (the members' API URLs) and
+ * /history (the timelines). Worker process. */
 #pragma once
 #include "worker/server/server.h"
 
-json_t *keys_slots(const struct server *srv); /* name -> LSN of a primary; NULL when not known */
-/* /status. True: a write is on its way; store_on_position tells the end of one with release_lsn.
- * control is the pg_control from which release_lsn was taken. */
+/* Returns an object that maps slot names to LSNs, or NULL on a standby or if they are unknown. */
+json_t *keys_slots(const struct server *srv);
+/* Writes /status if it has changed, and returns whether a write was started. release_lsn is 0 for a
+ * routine update. Before the leader key is released, it is the final LSN, taken from `control`. The
+ * callback of store_on_position() runs when that final write has finished. */
 bool keys_status(struct server *srv, uint64_t release_lsn, const struct pg_control *control);
 /* What keys_status() would write; NULL = nothing. The caller frees it. */
 char *keys_new_status(struct server *srv, uint64_t release_lsn, const struct pg_control *control);
 void keys_failsafe(struct server *srv, bool equal_too);
 void keys_history(struct server *srv);
-/* /status after a restore or a major upgrade: without the LSNs of the old data, but with the
- * logical slots that it had. timeline 0 = none. The caller frees it; NULL = no memory. */
+/* Returns the value of /status after a restore or a major upgrade. It omits the old LSNs, but keeps
+ * the records of logical slots. A timeline of 0 is omitted. The caller frees it; NULL = no
+ * memory. */
 char *keys_status_of_new_data(struct server *srv, int64_t timeline);

@@ -19,9 +19,11 @@
 #include "worker/server/wal_end.h"
 #include "worker/store/keeper.h"
 
-#define FACTS_MS	 60000 /* a slow disk: the answer still counts when it comes */
+#define FACTS_MS	 60000 /* timeout for pgregent-files; long, as the disk may be slow */
 #define PROMOTION_ASK_MS 200
-#define CYCLE_LATE_MS	 100 /* a cycle does not begin while the one before awaits an answer */
+/* The proof timer fires this long after an HA cycle is due. It covers a cycle that cannot start
+ * because the previous one still waits for a response. */
+#define CYCLE_LATE_MS 100
 
 static bool has_postmaster(const struct server *srv)
 {
@@ -37,7 +39,9 @@ static void send_proof(struct server *srv, enum proof_kind kind, int64_t at_ms)
 	link_send(srv->g, MSG_PROOF, 0, &m, NULL, 0, NULL, 0);
 	srv->last_proof_ms = at_ms;
 	srv->last_proof_generation = m.generation;
-	keeper_event(srv->store, &proof); /* after the proof: what waits for it is sent behind it */
+	/* Notify the lease manager last. It may now report the end of maintenance mode, and the
+	 * supervisor must have the proof before it resumes fencing. */
+	keeper_event(srv->store, &proof);
 }
 
 /* ---- files ---- */
@@ -74,7 +78,6 @@ static void ask_history(struct server *srv)
 		srv);
 }
 
-/* Told to stop, and "shut down" in pg_control: it writes no more, whatever it was before. */
 void observe_shut_down(struct server *srv, const struct pg_files *f)
 {
 	if (srv->host.pg.state == PG_PROC_STOPPING && f->control.valid &&
@@ -93,9 +96,9 @@ static void on_next_history(struct host *h, const struct host_reply *r, void *ar
 	turn_want(srv->g, "next timeline");
 }
 
-/* F5: the walreceiver fetches the history files of its sender before it finds that it cannot stream
- * from it. So the file of a timeline that our leader is not on tells of a remote primary that was
- * replaced, also by one that lacks the end of what we have. */
+/* In a standby cluster, checks pg_wal for the history file of the timeline after the leader's. That
+ * file shows that the remote primary was replaced. It appears even if this member has diverged,
+ * because the walreceiver fetches history files before it tries to stream (F5). */
 static void ask_next_history(struct server *srv)
 {
 	const struct member *leader = cluster_leader_peek(srv->store->c);
@@ -108,7 +111,8 @@ static void ask_next_history(struct server *srv)
 		0, FACTS_MS, on_next_history, srv);
 }
 
-/* A standby that takes no connections yet is proven by pg_control . */
+/* While PostgreSQL cannot be queried, uses pg_control to prove to the supervisor that the server is
+ * in recovery or has shut down. */
 static void prove_by_control(struct server *srv, int64_t at_ms)
 {
 	const struct pg_files *f = &srv->files;
@@ -117,7 +121,8 @@ static void prove_by_control(struct server *srv, int64_t at_ms)
 	observe_shut_down(srv, f);
 	if (srv->host.pg.promote_sent)
 		return;
-	/* Somebody told it to promote: pg_control will say so only when it has. */
+	/* A promote file rules out the proof: pg_control shows recovery until the promotion
+	 * ends. */
 	bool recovery = (f->control.state == PG_DB_IN_ARCHIVE_RECOVERY ||
 				f->control.state == PG_DB_SHUTDOWNED_IN_RECOVERY) &&
 			!f->promote;
@@ -127,12 +132,14 @@ static void prove_by_control(struct server *srv, int64_t at_ms)
 
 static void take_files(struct server *srv, const struct pg_files *f)
 {
-	/* A major upgrade has replaced the database system, and with it all timelines. */
+	/* If the system identifier has changed, as in a major upgrade, forget the old timelines. */
 	uint64_t known_id;
 	if (f->control.valid && str_to_u64(srv->system_id, &known_id) &&
 		known_id != f->control.system_id)
 		srv->history_tli = srv->history_count = srv->claimed_tli = 0;
-	/* A clone may be of another system too, and by then the old identifier is forgotten. */
+	/* Also forget the history if the data directory is empty. The next clone may have another
+	 * system identifier, which the check above would miss because system_id is cleared
+	 * below. */
 	if (f->dir_empty || !f->dir_exists)
 		srv->history_tli = srv->history_count = 0;
 	srv->files = *f;
@@ -173,8 +180,9 @@ static void on_files(struct host *h, const struct host_reply *r, void *arg)
 	if (r->code == ANSWER_OK && r->data_len == sizeof(f)) {
 		memcpy(&f, r->data, sizeof(f));
 		f.read_at_ms = srv->files_asked_ms;
-		/* Not yet told: pg_controldata knows the rest. A second answer beside a running one
-		 * is dropped: what the program says would be dated later than it looked. */
+		/* If pg_control has an unknown format version, run pg_controldata before using this
+		 * response. If pg_controldata is already running, drop the response: the program's
+		 * output must not get this newer read_at_ms. */
 		if (control_job_due(&f)) {
 			if (srv->control_runs)
 				return;
@@ -186,14 +194,13 @@ static void on_files(struct host *h, const struct host_reply *r, void *arg)
 		}
 		take_files(srv, &f);
 	} else if (r->code != ANSWER_TIMEOUT) {
-		if (!r->no_helper) /* the next one is asked as soon as it is there */
+		if (!r->no_helper) /* a restart of pgregent-files needs no warning here */
 			turn_note(srv->g, LOG_WARNING, "data directory: %s", r->text);
 		srv->files.valid = false;
 	}
 	files_told(srv);
 }
 
-/* Whoever was asked before is gone. */
 void observe_files_new(struct server *srv)
 {
 	disk_watch_files_new(srv);
@@ -211,18 +218,18 @@ static void ask_files(struct server *srv)
 
 /* ---- PostgreSQL ---- */
 
-/* Whatever was said of its start: it runs. */
+/* Records that PostgreSQL is running, even if its start was earlier reported as failed. */
 static void accepts_connections(struct server *srv)
 {
 	enum pg_state state = srv->pg.state;
-	if (srv->pg.accept_due) /* its task has ended before */
+	if (srv->pg.accept_due) /* the starting task ended before PostgreSQL was ready */
 		control_accepted(&srv->pg);
 	else if (state == PG_STATE_STARTING || state == PG_STATE_START_FAILED ||
 		 state == PG_STATE_RESTART_FAILED)
 		pgctx_set_state(&srv->pg, PG_STATE_RUNNING);
 }
 
-/* Adopted, or found by a new worker. */
+/* Sets role and state for a running PostgreSQL that this worker did not start. */
 static void take_over(struct server *srv, bool in_recovery)
 {
 	srv->pg_seen = true;
@@ -232,9 +239,10 @@ static void take_over(struct server *srv, bool in_recovery)
 	upkeep_found(srv);
 }
 
-/* That we get no connection says nothing of the server: all of them may be used, a password may be
- * wrong. A primary that runs must never count as one that starts, whose time runs out (I3). What it
- * answers proves it, or else what it writes into its own files; pg_control has the role. */
+/* Recognizes a running PostgreSQL that the worker cannot log in to, for example because of
+ * max_connections or a wrong password. The evidence is the server's refusal of the login, or the
+ * status in postmaster.pid. The role comes from pg_control. Without this, a running primary would
+ * count as starting, and be stopped after primary_start_timeout (I3). */
 static void runs_without_us(struct server *srv)
 {
 	const struct pg_sql *f = &srv->probe.facts;
@@ -259,8 +267,8 @@ static void on_promotion_due(struct loop *l, void *arg)
 	probe_ask(&srv->probe);
 }
 
-/* A promotion that takes longer than its task waits: its end is news, not something for the next
- * cycle to find. */
+/* Polls PostgreSQL while a promotion continues after its task has ended, so that an HA cycle runs
+ * as soon as the promotion finishes. */
 static void follow_promotion(struct server *srv)
 {
 	bool before = srv->promotion_lasts;
@@ -292,7 +300,8 @@ static void on_probe(struct probe *p, void *arg)
 		follow_promotion(srv);
 		upkeep_role(srv);
 	} else if (f->failed_since_ms != 0 && has_postmaster(srv)) {
-		/* No connection: pg_control may still prove a standby. */
+		/* The query failed, but pg_control may still show that the server is in
+		 * recovery. */
 		ask_files(srv);
 		runs_without_us(srv);
 	}
@@ -317,9 +326,10 @@ static void on_pg(struct host *h, void *arg)
 	if (e->generation != srv->seen_generation) {
 		srv->seen_generation = e->generation;
 		errand_new_server(srv);
-		srv->next_history_tli = 0; /* a rewind may have removed the file */
-		/* What a task starts, the task follows. A postmaster that was only found, or that
-		 * comes into sight during a check, is nobody's. */
+		srv->next_history_tli = 0; /* a rewind may have removed the history file */
+		/* A task tracks the startup of a postmaster that it has started. take_over()
+		 * handles the others: an adopted postmaster (kind 0), and one that appears while no
+		 * task or only the divergence check runs. */
 		srv->pg_seen =
 			srv->task != TASK_NONE && srv->task != TASK_REWIND_CHECK && e->kind != 0;
 		if (!srv->pg_seen)
@@ -350,8 +360,9 @@ bool observe_unproven(const struct server *srv)
 		       clock_boot_ms() - srv->last_proof_ms >= link_ttl_ms(srv->g) / 4);
 }
 
-/* The next cycle asks as well, and comes in time: a proof must not be older than half a ttl. Should
- * that stay without an answer, the timer asks again. */
+/* Whether the next HA cycle queries PostgreSQL early enough to renew the proof of recovery, which
+ * the supervisor needs every ttl/2. If that cycle yields no proof, proof_timer repeats the
+ * query. */
 static bool cycle_proves(const struct server *srv, int64_t now_ms)
 {
 	return srv->last_proof_generation == srv->host.pg.generation &&
@@ -384,11 +395,13 @@ void observe_ask(struct server *srv)
 	bool asked = has_postmaster(srv) && srv->probe.conn.params.count > 0 &&
 		     srv->probe.generation != 0;
 	hang_watch(srv);
-	/* A hung server is asked, but not waited for. With a running server the disk is not waited
-	 * for: a stalled one must not cost a decision. */
+	/* Choose which responses the HA cycle waits for. It does not wait for a hung PostgreSQL. It
+	 * waits for pgregent-files only if PostgreSQL is down or no earlier result is valid, so
+	 * that a stalled disk does not block decisions. */
 	wake_due(srv->g, asked && !srv->hang.pulse.hung, !has_postmaster(srv) || !srv->files.valid);
-	disk_watch_ask(srv); /* first, so that its answer is there with that of ask_files */
-	/* In every cycle: a server whose directory is gone goes on answering (A12). */
+	disk_watch_ask(srv); /* before ask_files(), so that the free space is known first */
+	/* Check the data directory in every HA cycle, because PostgreSQL keeps responding after the
+	 * directory has disappeared (A12). */
 	ask_files(srv);
 	if (asked) {
 		const struct cluster *c = srv->store->c;
@@ -408,7 +421,7 @@ void observe_known(struct server *srv)
 
 void observe_mark_cleared(struct server *srv)
 {
-	srv->files.mark = PG_MARK_NONE; /* until the next look */
+	srv->files.mark = PG_MARK_NONE;
 }
 
 void observe_init(struct server *srv)

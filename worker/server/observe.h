@@ -1,15 +1,23 @@
-/* What is known of the server: facts asked of PostgreSQL and of pgregent-files, and the proofs to
- * the supervisor that a standby is one. Worker process. */
+/* Collects the state of the local PostgreSQL through SQL and pgregent-files. Also sends the
+ * supervisor proofs: reports that PostgreSQL is in recovery or shut down, and so needs no fencing.
+ * Worker process. */
 #pragma once
 #include "worker/server/server.h"
 
 void observe_init(struct server *srv);
-void observe_ask(struct server *srv);		 /* SQL and files facts for the next decision */
-void observe_keep_proving(struct server *srv);	 /* after each turn: a proof is due every ttl/2 */
-bool observe_unproven(const struct server *srv); /* a standby runs without a fresh proof */
-/* Files that were read while PostgreSQL stops: the proof that it writes no more, if they are one.
- */
+/* Requests the state of PostgreSQL and of its data directory for the next HA cycle. */
+void observe_ask(struct server *srv);
+/* Call after each event-loop iteration. Schedules queries so that the supervisor gets a proof that
+ * the standby is in recovery at least every ttl/2. */
+void observe_keep_proving(struct server *srv);
+/* Whether a standby is running and has no proof of recovery from the last ttl/4. */
+bool observe_unproven(const struct server *srv);
+/* If PostgreSQL is being stopped and pg_control in `f` shows "shut down", reports to the supervisor
+ * that the server can no longer write. */
 void observe_shut_down(struct server *srv, const struct pg_files *f);
-void observe_files_new(struct server *srv);    /* pgregent-files was started anew */
-void observe_known(struct server *srv);	       /* a task has followed the start of this server */
-void observe_mark_cleared(struct server *srv); /* of the data directory */
+/* Call when pgregent-files has restarted: forgets the requests sent to the old process. */
+void observe_files_new(struct server *srv);
+/* Records that a task has started or promoted this postmaster, so its role is known. */
+void observe_known(struct server *srv);
+/* Clears the cached progress marker of the data directory, without waiting for the next read. */
+void observe_mark_cleared(struct server *srv);

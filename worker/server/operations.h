@@ -1,4 +1,5 @@
-/* The table of operations for the work that a member starts by itself. Worker process. */
+/* Checks whether the running cluster operations allow work that this member starts without a user's
+ * request (common/model/operations.def). Worker process. */
 #pragma once
 #include "common/model/operations.h"
 #include "worker/server/server.h"

@@ -24,7 +24,8 @@ static void ask(struct loop *l, void *arg)
 		srv->recovering.generation = 0;
 }
 
-/* The postmaster ends every session before a crash recovery. */
+/* The postmaster closes all sessions before a crash recovery. So query PostgreSQL at once when the
+ * idle monitoring connection is lost. */
 static void on_lost(void *arg)
 {
 	struct server *srv = arg;

@@ -5,5 +5,5 @@
 #include "worker/server/server.h"
 
 void recovering_init(struct server *srv);
-void recovering_probed(struct server *srv); /* after each result of the state query */
+void recovering_probed(struct server *srv); /* call after each query for PostgreSQL's state */
 bool recovering_now(const struct server *srv);

@@ -7,9 +7,9 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 
-#define LOOK_MS                                                                                    \
-	200 /* an ordinary promotion has finished by then, and needs no session for this           \
-	     */
+/* Delay before each search for conflicting queries during the first EAGER_MS. A normal promotion
+ * finishes sooner, so it causes no extra connection. */
+#define LOOK_MS	 200
 #define IDLE_MS	 1000
 #define EAGER_MS 10000
 #define QUERY_MS 3000
@@ -18,11 +18,13 @@ struct replay_conflicts {
 	struct server *srv;
 	struct pgc conn;
 	struct loop_timer timer;
-	int64_t since_ms; /* 0 = replay is not urgent */
+	int64_t since_ms; /* since when the cluster has waited for WAL replay; 0 = it does not */
 };
 
-/* PostgreSQL names the holders of a lock, but not those of a snapshot or a buffer pin.
- * pg_blocking_pids() does not know the startup process. */
+/* Terminates the sessions that may block the startup process. Lock holders come from pg_locks,
+ * because pg_blocking_pids() does not work for that process. PostgreSQL does not show who causes
+ * other conflicts, so a snapshot conflict terminates all sessions with a snapshot, and any other,
+ * such as a buffer pin, all sessions in a transaction. */
 static const char terminate_sql[] =
 	"SELECT count(*) FILTER (WHERE pg_terminate_backend(pid)) FROM (SELECT a.pid"
 	" FROM pg_stat_activity s, pg_stat_activity a"
@@ -45,7 +47,7 @@ struct replay_conflicts *replay_conflicts_new(struct server *srv)
 	return r;
 }
 
-/* NULL: nothing waits for this standby. */
+/* Returns the name of the operation that waits for this standby's WAL replay, or NULL if none. */
 static const char *what_waits(const struct server *srv)
 {
 	const struct cluster *c = srv->store->c;

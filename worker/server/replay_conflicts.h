@@ -4,4 +4,4 @@
 #include "worker/server/server.h"
 
 struct replay_conflicts *replay_conflicts_new(struct server *srv);
-void replay_conflicts_follow(struct server *srv); /* after each turn of the loop */
+void replay_conflicts_follow(struct server *srv); /* call after each event-loop iteration */

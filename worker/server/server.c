@@ -1,4 +1,4 @@
-/* The room of the own server: its parts, ready to be used. Worker process. */
+/* Initializes all parts of struct server. Worker process. */
 #include "worker/server/server.h"
 
 #include "worker/server/backup/archive_check.h"

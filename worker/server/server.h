@@ -1,6 +1,6 @@
-/* The room of the own PostgreSQL server: what is known of it, the one task that changes it, and
- * what is done beside that. Above worker/postgres, whose sequences it starts. Others read this
- * struct and change nothing in it; they call. Worker process. */
+/* The module that observes and controls the local PostgreSQL, using the coroutines of
+ * worker/postgres. It runs one task (a long operation, such as a start or a rewind) at a time.
+ * Other modules may read struct server, but change it only through functions. Worker process. */
 #pragma once
 #include "common/model/pulse_state.h"
 #include "common/status/reply_code.h"
@@ -15,29 +15,31 @@
 #include "worker/postgres/client/state_query.h"
 #include "worker/store/store.h"
 
-/* What is reported upwards. */
+/* Callbacks to the modules above this one, filled in by worker/inbox.c. */
 struct server_events {
-	void (*probed)(void *arg);			  /* the fact query has ended */
-	void (*task_taken)(enum ha_task task, void *arg); /* it begins: whoever asked for it ... */
+	void (*probed)(void *arg);			  /* the SQL state query has finished */
+	void (*task_taken)(enum ha_task task, void *arg); /* `task` is about to start */
 	void (*restarted)(bool ok, enum reply_code code, const char *text, void *arg);
 	void (*set_aside)(void *arg); /* the data directory was renamed, or could not be */
-	/* The patroni.dynamic.json of a bootstrap from the repository. */
+	/* Passes on the patroni.dynamic.json that a bootstrap restored from the backup
+	 * repository. */
 	void (*settings_restored)(const char *text, size_t len, void *arg);
 };
 
-/* The server that leads is asked whether it lives (hang.c). */
+/* State of the hang detection for the leader's PostgreSQL (health/hang.c). */
 struct hang {
 	struct pulse pulse;
-	struct pgc conn[2];    /* one is held open, the other is for new connections */
-	struct look_file stat; /* of the postmaster */
+	struct pgc conn[2];    /* conn[held] stays open; the other tests new connections */
+	struct look_file stat; /* the postmaster's /proc/PID/stat */
 	unsigned held;
-	bool held_good; /* it has answered before */
-	bool spared;	/* the last question was left out */
+	bool held_good; /* the last finished liveness query on conn[held] succeeded */
+	bool spared;	/* the next liveness query was already postponed once */
 	uint64_t generation;
-	int64_t asked_ms; /* the open question; 0 = none */
-	/* The postmaster is stopped: an answer on the held connection is none for those outside. */
+	int64_t asked_ms; /* when the wait for a response began; 0 = not waiting */
+	/* The postmaster is suspended, as by SIGSTOP. No new client can connect, so a response on
+	 * an open connection does not count as a sign of life. */
 	bool deaf;
-	bool alone; /* ... and nobody else is connected */
+	bool alone; /* the postmaster is suspended, and only the agent has sessions */
 	int64_t deaf_asked_ms;
 	int64_t files_asked_ms, files_answered_ms;
 	bool files_open;
@@ -50,62 +52,69 @@ struct server {
 	struct store *store;
 	struct peers *peers;
 	struct pooler *pooler;
-	struct citus *citus; /* NULL without the section citus */
+	struct citus *citus; /* NULL if the configuration has no section `citus` */
 	const struct server_events *up;
 	void *arg;
 
 	struct host host;
-	struct pgctx pg; /* what the sequences of worker/postgres need */
+	struct pgctx pg; /* context for the coroutines of worker/postgres */
 	struct probe probe;
 
 	/* observe.c */
 	struct pg_files files;
 	char system_id[32];
-	bool promotion_lasts; /* its task has ended before it */
+	bool promotion_lasts; /* the promote task has ended, but PostgreSQL is still in recovery */
 	struct loop_timer promotion_timer, proof_timer;
 	struct {
 		uint64_t generation; /* of the postmaster that rejects connections; 0 = none */
 		struct loop_timer timer;
 	} recovering;
-	bool pg_seen; /* somebody follows its start: a task, or we since it accepts connections */
+	/* This postmaster was started by a task, or the worker has since found out its role. */
+	bool pg_seen;
 	bool files_asked, control_runs;
 	int64_t files_asked_ms;
-	struct seq_control control; /* pg_controldata, where files cannot read pg_control */
+	/* Runs pg_controldata if pgregent-files does not know the format version of pg_control. */
+	struct seq_control control;
 	uint32_t seen_state;
 	uint64_t seen_generation;
 	int64_t last_proof_ms;
 	uint64_t last_proof_generation;
-	struct history_row *history; /* local history file; owned */
+	struct history_row *history; /* rows of the local history file of history_tli; owned */
 	unsigned history_count;
 	bool history_asked;
 	int64_t history_tli, history_asked_tli;
 	bool next_history_asked;
-	int64_t next_history_tli, next_history_asked_tli; /* F5: found, asked for */
+	/* A standby cluster's member checks for the history file of the timeline after the
+	 * leader's. These are the timeline IDs whose file was last found and last requested
+	 * (F5). */
+	int64_t next_history_tli, next_history_asked_tli;
 
 	struct hang hang;
 
 	/* wal_end.c */
 	struct {
 		bool runs;
-		uint32_t epoch; /* of probe.wal_end, when the scan began */
+		uint32_t epoch; /* value of probe.wal_end.epoch when the scan began */
 	} wal_scan;
 
 	/* disk_watch.c */
 	struct disk_watch {
 		struct pg_space space;
 		bool asked;
-		int64_t decided_room; /* that the rules have seen, or were woken for */
+		/* Bytes available for WAL when an HA cycle last ran or was requested. The value is
+		 * also raised when space is freed. */
+		int64_t decided_room;
 		struct loop_timer timer;
 	} disk;
 	struct slot_retention *retention; /* slot_retention.c */
 
 	/* opening.c */
 	struct opening {
-		uint64_t generation; /* of the postmaster that all this is about */
+		uint64_t generation; /* identifies the postmaster whose startup is watched */
 		int64_t until_ms;
 		struct loop_timer timer;
 		bool asked;
-		bool runs, writes; /* it was seen to */
+		bool runs, writes; /* it has been seen running; it has been seen out of recovery */
 	} opening;
 
 	/* task.c */
@@ -116,25 +125,28 @@ struct server {
 	bool rewind_twin, rewind_check_again;
 	uint64_t rewind_fork;
 	struct space_need rewind_need;
-	unsigned remote_turn; /* which of several remote hosts is asked next for a rewind */
+	unsigned remote_turn; /* selects which of several remote hosts a rewind tries next */
 	struct tasks *tasks;
 	struct {
-		enum ha_task task; /* TASK_NONE = the last operation on the data did not fail */
+		enum ha_task task; /* the last task, if it failed; otherwise TASK_NONE */
 		char reason[480];
 	} failure;
 
 	/* task_demote.c */
-	char stepped_down[CAUSE_BYTES]; /* why, if the last task was a demotion; else "" */
+	char stepped_down[CAUSE_BYTES]; /* cause of the demotion if that was the last task, or "" */
 	struct seq_demote *demotion;
 
 	/* task_timeline.c */
-	int64_t claimed_tli;  /* X80: told to the store */
-	uint32_t claim_epoch; /* the keeper's then: the same one, the key was held all the time */
-	bool claim_unused;    /* the DCS accepted it, and no promote file was made since */
-	int64_t tli_with_key; /* sent with the last request for the leader key */
+	/* Highest timeline ID that this worker has claimed in the DCS for a promotion (X80). */
+	int64_t claimed_tli;
+	/* Lease epoch at the time of the claim. If unchanged, the leader key was held
+	 * throughout. */
+	uint32_t claim_epoch;
+	bool claim_unused;    /* the DCS accepted the claim, and no promotion has used it yet */
+	int64_t tli_with_key; /* timeline ID claimed in the last request for the leader key */
 	struct co *claim_waits;
 	uint32_t claim_ticket;
-	char check_told[200]; /* how the last check for divergence ended */
+	char check_told[200]; /* last result of the divergence check, to detect a repetition */
 
 	struct upkeep *upkeep; /* upkeep.c */
 
@@ -152,16 +164,16 @@ struct server {
 	struct backup *backup;	/* backup.c */
 
 	/* errand.c */
-	bool checkpoint_running; /* the one after a promotion */
+	bool checkpoint_running; /* the CHECKPOINT that follows a promotion is running */
 	struct pgc checkpoint;
-	bool poke_due; /* it waits for the connection */
+	bool poke_due; /* errand_poke_wal() found the connection busy and must be retried */
 
 	/* watchdog_orders.c */
 	bool watchdog_awaited, watchdog_wanted, watchdog_known;
 	struct msg_watchdog_config watchdog_sent;
 
 	/* slots.c, slots_logical.c */
-	bool slots_again; /* the list has changed: look again */
+	bool slots_again; /* run slots_sync() again after the next state query */
 	struct slots_work *slots;
 	struct slots_logical *logical;
 	struct slot_records *slot_records;   /* slot_records.c */
@@ -169,5 +181,5 @@ struct server {
 	struct standby_slots *standby_slots; /* standby_slots_apply.c */
 };
 
-/* Everything above .host is set. */
+/* The caller must first set the fields of struct server that precede `host`. */
 MUST_USE enum err_code server_init(struct server *srv, struct err *err);

@@ -1,4 +1,4 @@
-/* Builds a part of the request to a step's program, and reads its response. Worker process. */
+/* See step_program.h. Worker process. */
 #include "worker/server/step_program.h"
 
 #include "common/core/str.h"

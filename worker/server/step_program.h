@@ -4,9 +4,10 @@
 #include "common/model/cluster_op.h"
 #include "worker/server/server.h"
 
-/* The parameters of a connection as the user of that section of postgresql.authentication. */
+/* Returns libpq parameters with the credentials from postgresql.authentication.<section>. */
 json_t *step_connection(
 	const struct pgctx *p, const char *section, const char *host, const char *port);
-/* The document that the program printed, a new reference. It always has "outcome" and "error". */
+/* Parses the program's output and returns a new reference, which always has "outcome" and "error".
+ * Invalid output gives the outcome "try_again". */
 json_t *step_response(const char *program, const char *output, size_t len, const char *errors);
 enum step_outcome step_outcome_of(const json_t *response);

@@ -1,5 +1,4 @@
-/* What is done with a running server and its directory beside the one task: settings and a new
- * upstream by reload, synchronous_standby_names, the mark of the data directory. Worker process. */
+/* See upkeep.h. Worker process. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -16,8 +15,8 @@
 
 struct upkeep {
 	struct seq_reload reload;
-	bool reload_again, reload_forced; /* the one that follows it */
-	int64_t reload_failed_ms;	  /* 0 = the last one did not */
+	bool reload_again, reload_forced; /* a reload was deferred; it must run with `force` */
+	int64_t reload_failed_ms;	  /* when the last reload failed; 0 = it did not fail */
 	struct seq_follow follow;
 	int64_t reload_ended_ms;
 	bool setting_aside; /* the data directory is being renamed */
@@ -74,7 +73,7 @@ static void on_reload(struct co *co, void *arg)
 	upkeep_catch_up(srv);
 }
 
-/* A new worker hears of the server first, and later, when that answers, which role it has. */
+/* Whether a new worker has yet to learn if PostgreSQL is running, or in which role. */
 static bool server_open(const struct server *srv)
 {
 	return !srv->host.told ||
@@ -83,9 +82,9 @@ static bool server_open(const struct server *srv)
 
 static void reload(struct server *srv, bool force, bool quiet)
 {
-	/* A new cluster is left alone until it is whole, and so is what may be the server of
-	 * another agent: Patroni, say, which was not stopped before. What changed meanwhile is
-	 * caught up. */
+	/* Defer the reload while another reload or a bootstrap runs, or while the role is unknown.
+	 * Also wait for the check for a duplicate member name: the server may belong to another
+	 * agent, such as a Patroni that was not stopped. upkeep_catch_up() retries. */
 	if (co_busy(&srv->upkeep->reload.co) || srv->task == TASK_BOOTSTRAP ||
 		srv->task == TASK_POST_BOOTSTRAP || peers_name_open(srv->peers) ||
 		server_open(srv)) {
@@ -93,7 +92,8 @@ static void reload(struct server *srv, bool force, bool quiet)
 		srv->upkeep->reload_forced |= force;
 		return;
 	}
-	/* A sequence that starts the server writes the configuration itself. */
+	/* Skip the reload if PostgreSQL is down or in a major upgrade. The next start writes the
+	 * configuration anyway. */
 	if (srv->host.pg.state != PG_PROC_RUNNING || pgu_runs(srv))
 		return;
 	srv->upkeep->reload =
@@ -113,8 +113,8 @@ bool upkeep_reloading(const struct server *srv)
 
 void upkeep_found(struct server *srv)
 {
-	/* It gets our files; nothing changes when they are what it has. During a pause it gets them
-	 * only if somebody asked for it. */
+	/* Apply this agent's configuration, which changes nothing if the files already match. In
+	 * maintenance mode, only run a reload that was already requested. */
 	srv->upkeep->reload_again |= !srv->g->set.pause;
 	upkeep_catch_up(srv);
 }
@@ -123,20 +123,19 @@ void upkeep_reload_new(struct server *srv)
 {
 	bool force = srv->upkeep->reload_again;
 	srv->upkeep->reload_again = srv->upkeep->reload_forced = false;
-	/* Part of the bootstrap: on_start was called, on_reload is not. */
+	/* Skip the on_reload callback: this reload is part of the bootstrap, which ran on_start. */
 	reload(srv, force, true);
 }
 
-/* Each answer of PostgreSQL leads here, and each reload ends with a question: what keeps the files
- * from being written, a full disk say, takes its time. */
+/* Whether a reload failed within the last loop_wait. Each reload triggers a state query, whose
+ * result calls upkeep_role(). A lasting error, such as a full disk, would otherwise be retried in a
+ * tight loop. */
 static bool reload_failed_now(const struct server *srv)
 {
 	int64_t failed_ms = srv->upkeep->reload_failed_ms;
 	return failed_ms != 0 && clock_boot_ms() - failed_ms < srv->g->set.loop_wait_ms;
 }
 
-/* A promotion writes no files, and a standby becomes standby_leader without one. What both roles
- * have in common stays as it is. */
 void upkeep_role(struct server *srv)
 {
 	const struct pgctx *p = &srv->pg;
@@ -147,10 +146,11 @@ void upkeep_role(struct server *srv)
 		!render_roles_differ(p, p->written_role, p->role))
 		return;
 	log_info("wrote the settings for role %s", pg_role_word(p->role));
-	reload(srv, false, true); /* on_role_change was called, on_reload is not */
+	reload(srv, false, true); /* skips the on_reload callback, as on_role_change has run */
 }
 
-/* Members by the names that PostgreSQL has for them. */
+/* Formats synchronous_standby_names. Member names are converted as PostgreSQL converts
+ * application_name, which replaces non-ASCII bytes. */
 static bool write_ssn(struct server *srv, const struct ha_ssn *ssn, const char (*names)[LIMIT_NAME],
 	unsigned count, struct buf *out)
 {
@@ -185,8 +185,8 @@ void upkeep_set_ssn(struct server *srv, const struct ha_ssn *ssn, const char (*n
 		log_error("synchronous_standby_names: the list is too long");
 		return;
 	}
-	/* The same again is no news, unless the server shows something else (edited by hand, reload
-	 * failed). */
+	/* An unchanged value needs no reload, unless PostgreSQL reports a different one, as after a
+	 * manual edit or a failed reload. */
 	bool differs = ssn->managed && srv->probe.facts.valid &&
 		       strcmp(srv->probe.facts.synchronous_standby_names, srv->pg.ssn) != 0;
 	bool changed = was_managed != srv->pg.ssn_managed || strcmp(was, srv->pg.ssn) != 0;
@@ -194,8 +194,9 @@ void upkeep_set_ssn(struct server *srv, const struct ha_ssn *ssn, const char (*n
 		return;
 	log_info("synchronous_standby_names = '%s'%s", srv->pg.ssn,
 		ssn->managed ? "" : " (the user's own)");
-	/* Commits may wait for the new value, so a reload that only sleeps is cancelled. The next
-	 * reload is forced, so that the check for pending restarts is not lost. */
+	/* Commits may be waiting for the new value. So cancel a running reload that has sent its
+	 * SIGHUP and only waits to read pending_restart. Force the next reload, so that
+	 * pending_restart is still read. */
 	bool supersedes = changed && srv->upkeep->reload.sleeps;
 	upkeep_reload(srv, supersedes);
 	if (supersedes)
@@ -221,7 +222,8 @@ static void on_mark_written(struct host *h, const struct host_reply *r, void *ar
 
 void upkeep_clear_mark(struct server *srv)
 {
-	/* What such a job has done is done: it must not pass for a later one of its name. */
+	/* Forget the previous worker's finished commands on the data directory, such as pg_rewind.
+	 * A later run of the same command would otherwise adopt the old result. */
 	host_jobs_forget(&srv->host);
 	host_files(&srv->host, FILES_MARK, 0, 0, 0, PG_MARK_NONE, NULL, 0, 30000, on_mark_written,
 		srv);
@@ -242,7 +244,8 @@ static void on_set_aside(struct host *h, const struct host_reply *r, void *arg)
 	if (r->code == ANSWER_OK)
 		upkeep_clear_mark(srv);
 	else
-		/* The mark stays: the next start knows what the directory is. */
+		/* Keep the progress marker, so that the next start sees that the data is
+		 * incomplete. */
 		log_error("could not rename the data directory: %s", r->text);
 	srv->up->set_aside(srv->arg);
 }

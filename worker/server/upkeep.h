@@ -1,22 +1,27 @@
-/* What is done with a running server and its directory beside the one task. Worker process. */
+/* Changes that need no background task: reloading settings, switching the upstream, setting
+ * synchronous_standby_names, and updating the data directory's progress marker. Worker process. */
 #pragma once
 #include "worker/server/server.h"
 
 struct upkeep *upkeep_new(void); /* NULL = no memory */
-void upkeep_reload(
-	struct server *srv, bool force);    /* write configuration, reload when it changed */
-void upkeep_reload_new(struct server *srv); /* what was left for the end of a bootstrap */
-void upkeep_catch_up(struct server *srv);   /* a reload that had to wait */
-/* pending_restart may not yet show the last change of the configuration. */
+/* Writes the configuration files, and reloads PostgreSQL if they changed or `force` is set. */
+void upkeep_reload(struct server *srv, bool force);
+void upkeep_reload_new(struct server *srv); /* runs the reload at the end of a bootstrap */
+void upkeep_catch_up(struct server *srv);   /* retries a deferred reload, if there is one */
+/* Whether a reload is running or deferred. If so, pending_restart may be out of date. */
 bool upkeep_reloading(const struct server *srv);
-void upkeep_found(struct server *srv); /* a server that no task of ours started, with its role */
-void upkeep_role(struct server *srv);  /* the files are those of another role: written anew */
+/* Call once the role is known of a running PostgreSQL that this worker did not start. */
+void upkeep_found(struct server *srv);
+/* Rewrites and reloads the configuration if it was written for a role with different settings.
+ * Neither a promotion nor the change from replica to standby leader rewrites the files itself. */
+void upkeep_role(struct server *srv);
 void upkeep_follow(struct server *srv, const struct ha_follow *to);
 void upkeep_set_ssn(struct server *srv, const struct ha_ssn *ssn, const char (*names)[LIMIT_NAME],
 	unsigned count);
-/* The last of these may come into force at any moment: what the server shows is not what counts. */
+/* Whether the value from the last upkeep_set_ssn() may take effect at any moment. If so, do not
+ * rely on the synchronous_standby_names that PostgreSQL last reported. */
 bool upkeep_ssn_on_its_way(const struct server *srv);
-void upkeep_set_aside(struct server *srv); /* the data directory, to <dir>.failed */
+void upkeep_set_aside(struct server *srv); /* renames the data directory to DIR.failed */
 bool upkeep_setting_aside(const struct server *srv);
 void upkeep_clear_mark(struct server *srv);
 void upkeep_mark_failed(struct server *srv);

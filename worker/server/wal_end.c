@@ -1,4 +1,5 @@
-/* Has pgregent-files scan pg_wal slice by slice, and gives the result to the state query. */
+/* See wal_end.h. pgregent-files scans pg_wal, one slice per request. The end LSN that it finds is
+ * then reported as the standby's received LSN. */
 #include "worker/server/wal_end.h"
 
 #include <string.h>
@@ -7,7 +8,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 
-#define SLICE_MS 60000 /* a slow disk: the answer still counts when it comes */
+#define SLICE_MS 60000 /* timeout of one scan request; long, as the disk may be slow */
 
 static void ask_slice(struct server *srv, const struct files_wal_scan *scan);
 
@@ -60,7 +61,9 @@ void wal_end_find(struct server *srv)
 	const struct pg_control *c = &srv->files.control;
 	if (srv->wal_scan.runs || !probe_needs_wal_end(&srv->probe) || !c->valid)
 		return;
-	/* The last replayed record does not start before the restart point. */
+	/* The scan rejects leftovers in recycled segments by their link to the previous record.
+	 * last_start is the lower bound for that link: the last replayed record cannot start before
+	 * the restartpoint's redo LSN. */
 	struct files_wal_scan scan = { .end = f->replay_lsn,
 		.last_start = c->checkpoint_redo < f->replay_lsn ? c->checkpoint_redo : 0,
 		.timeline = (uint32_t)srv->probe.replay_timeline,

@@ -5,5 +5,5 @@
 #pragma once
 #include "worker/server/server.h"
 
-/* Call after each state query: starts a scan when the result of the query needs one. */
+/* Call after each state query. Starts a scan of pg_wal if the end of WAL has to be found. */
 void wal_end_find(struct server *srv);

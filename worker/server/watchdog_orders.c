@@ -8,11 +8,11 @@
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
 
-#define MARGIN_MIN_MS 1000 /* the supervisor opens no device with less */
+#define MARGIN_MIN_MS 1000 /* the supervisor refuses a watchdog with a smaller safety margin */
 
-/* By the lease that the store gives, which may be shorter than the ttl: the supervisor never opens
- * a device that would bite after it. Of such a lease the margin takes half at most, so that the
- * next renewal comes in time. */
+/* Returns the watchdog timeout. It is based on the lease, not on ttl, because the supervisor
+ * refuses a watchdog that would fire after the lease expires. If the DCS grants less than ttl, the
+ * safety margin is limited to half the lease, so that the next renewal comes in time. */
 static int64_t timeout_ms(const struct server *srv)
 {
 	int64_t lease_ms = srv->store->keeper.lease_ttl_ms,
@@ -37,8 +37,8 @@ static void order(const struct server *srv, struct msg_watchdog_config *out)
 		log_error("watchdog.device is too long: %s", device);
 }
 
-/* Before the device was ever asked for the supervisor knows none, which is no failure: else a
- * member that starts with data would never race, and its peers would count it out. */
+/* The supervisor reports the watchdog as unusable until it is first asked to arm it. That must not
+ * count as a failure, or a newly started member could never take part in the leader race. */
 bool watchdog_failed(const struct server *srv)
 {
 	return srv->g->set.watchdog_mode == WATCHDOG_REQUIRED && srv->watchdog_wanted &&
@@ -52,7 +52,7 @@ void watchdog_on_state(struct server *srv)
 		return;
 	srv->watchdog_awaited = false;
 	bool good = srv->host.watchdog.usable || srv->g->set.watchdog_mode != WATCHDOG_REQUIRED;
-	/* Without a text the supervisor has not tried to open it. */
+	/* An empty text means that the supervisor has not tried to open the device. */
 	if (!srv->host.watchdog.usable && (!good || srv->host.watchdog.text[0] != '\0'))
 		log_line(good ? LOG_INFO : LOG_ERROR, "watchdog: %s",
 			srv->host.watchdog.text[0] != '\0' ? srv->host.watchdog.text
@@ -65,7 +65,7 @@ void watchdog_order_arm(struct server *srv, bool awaited)
 	struct msg_watchdog_config m;
 	order(srv, &m);
 	srv->watchdog_awaited |= awaited;
-	/* The same order again would only be answered the same way. */
+	/* If the supervisor has already responded to an identical request, reuse that response. */
 	bool same = srv->watchdog_wanted && memcmp(&m, &srv->watchdog_sent, sizeof(m)) == 0 &&
 		    srv->watchdog_known;
 	srv->watchdog_wanted = true;
@@ -96,7 +96,8 @@ void watchdog_settings(struct server *srv)
 
 void watchdog_follow_lease(struct server *srv)
 {
-	/* What the worker before has armed is ours once we know the lease from the store. */
+	/* Take over a watchdog that the previous worker armed, once this worker knows its lease.
+	 * driver is 0 until this worker has sent a watchdog request. */
 	bool inherited = srv->host.watchdog.armed && srv->watchdog_sent.driver == 0;
 	if (inherited && srv->store->keeper.lease_sent_ms != 0)
 		srv->watchdog_wanted = true;

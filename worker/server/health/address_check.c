@@ -10,8 +10,8 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 
-/* The kernel of the other side responds, however busy PostgreSQL is. This allows for two lost
- * packets. */
+/* The connect timeout allows for two lost SYN packets. Load on PostgreSQL does not matter, because
+ * the remote kernel completes the handshake. */
 #define CONNECT_MS 3300
 
 static void on_addresses(const struct dns_answer *a, void *arg)
@@ -44,7 +44,7 @@ static void on_writable(struct loop *l, int fd, short revents, void *arg)
 	end_attempt(arg, error);
 }
 
-/* The worker may have stood still, so the socket is asked once more. */
+/* Polls the socket once more, because it may have connected while the worker was stalled. */
 static void on_timeout(struct loop *l, void *arg)
 {
 	struct address_check *c = arg;

@@ -4,7 +4,8 @@
 #include "common/ext/dns.h"
 #include "worker/base/coroutine.h"
 
-/* Succeeds if one address of the host does, and otherwise fails with the cause. */
+/* This coroutine succeeds if any IP address of `host` accepts a connection. Otherwise it fails with
+ * the last error. */
 struct address_check {
 	struct co co;
 	struct dns *names;

@@ -12,19 +12,19 @@
 #include "worker/server/health/service_checks.h"
 
 #define RUN_EVERY_MS 600000
-#define AGAIN_MS     30000 /* while something is missing, and while somebody asks for the status */
-#define FIRST_MS     30000 /* after a start, when other work is more urgent */
+#define AGAIN_MS     30000 /* shorter interval, used after a failure or on a status request */
+#define FIRST_MS     30000 /* delay after PostgreSQL starts, when other work is more urgent */
 #define SQL_MS	     5000
-#define UNPAUSED     16 /* databases; BETWEEN_MS comes before each further one */
+#define UNPAUSED     16 /* after this many databases, sleep BETWEEN_MS before each further one */
 #define BETWEEN_MS   100
 #define FROM_12_0    120000
 
 static const char names_sql[] = "SELECT datname FROM pg_database WHERE datallowconn"
 				" AND NOT datistemplate AND datconnlimit <> -2 ORDER BY oid";
 
-/* The libraries of C functions are looked for as PostgreSQL does, but not loaded. The second column
- * is a statement that uses each collation on which something depends. The third counts the unlogged
- * tables that no extension owns. */
+/* The first column lists the missing libraries of C functions. It searches the same paths as
+ * PostgreSQL, but loads nothing. The second is an SQL statement that tests each collation in use.
+ * The third counts the unlogged tables that no extension owns. */
 static const char needs_sql[] =
 	"WITH lib AS (SELECT setting AS dir FROM pg_config WHERE name = 'PKGLIBDIR'),"
 	" wanted AS (SELECT DISTINCT probin FROM pg_proc WHERE oid >= 16384 AND prolang = 13)"
@@ -58,8 +58,8 @@ static bool is_wanted(const struct database_check *dc)
 	       dc->generation == srv->host.pg.generation;
 }
 
-/* A missing file, or a locale that the system does not know. Any other error, such as that of a
- * database that was just dropped, says nothing about the machine. */
+/* Whether the query failed because a file or a locale is missing on this machine. Other errors,
+ * such as that of a database that was just dropped, do not count. */
 static bool lacks_something(const struct co *co)
 {
 	return !co->ok && (str_starts(co->sqlstate, "58") || str_eq(co->sqlstate, "XX000") ||
@@ -89,8 +89,9 @@ static void count_unlogged(struct database_check *dc)
 	dc->counted.count += strtoll(PQgetvalue(dc->co.res, 0, 2), NULL, 10);
 }
 
-/* Ends badly if a database lacks something: dc->at is that database, and result_text the reason.
- * Otherwise dc->cleared says whether the database of the last result was checked, or is gone. */
+/* Fails if a database lacks a library or a locale. dc->at is then its row in dc->names, and
+ * result_text the reason. On success, dc->cleared is true if the database that failed earlier
+ * (dc->database) has now passed or no longer exists. */
 static void run_step(struct co *co)
 {
 	struct database_check *dc =
@@ -164,7 +165,7 @@ static void begin_after(struct database_check *dc, int64_t age_ms)
 	co_start(&dc->co, &dc->srv->host, run_step, on_run, dc);
 }
 
-/* The HA cycles turn the loop often enough for these intervals, so there is no timer. */
+/* No timer is needed, because the HA cycles wake the event loop often enough. */
 void database_check_follow(struct server *srv, void (*changed)(void *arg), void *arg)
 {
 	struct database_check *dc = srv->database_check;

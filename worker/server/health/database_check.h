@@ -6,20 +6,20 @@
 #include "worker/server/server.h"
 
 struct database_check {
-	char database[LIMIT_NAME]; /* the first one that lacks something; "" = none */
+	char database[LIMIT_NAME]; /* first database that lacks a library or locale; "" = none */
 	char reason[400];
-	char tls_fault[200]; /* "" = none */
+	char tls_fault[200]; /* why the TLS files would prevent a start; "" = no problem */
 	struct unlogged_tables {
-		char database[LIMIT_NAME]; /* the first one that has any */
-		int64_t count;		   /* in all databases */
+		char database[LIMIT_NAME]; /* first database with unlogged tables */
+		int64_t count;		   /* total over all databases */
 	} unlogged;
 	/* private */
 	struct server *srv;
 	struct co co;
 	struct pgc conn;
-	PGresult *names; /* of the databases, during a run; owned */
+	PGresult *names; /* names of the databases that the current run checks; owned */
 	struct seq_tls_files tls;
-	struct unlogged_tables counted; /* so far in this run */
+	struct unlogged_tables counted; /* unlogged tables found so far in the current run */
 	int at;
 	bool cleared;
 	bool runs;
@@ -30,9 +30,9 @@ struct database_check {
 };
 
 struct database_check *database_check_new(struct server *srv);
-/* After each turn of the loop. `changed` is called whenever a run has ended. */
+/* Call after each event-loop iteration to start a due check. `changed` runs when it finishes. */
 void database_check_follow(struct server *srv, void (*changed)(void *arg), void *arg);
-/* Somebody asks for the status, so an older result is renewed. */
+/* Call on a status request: repeats the check if its result is more than 30 s old. */
 void database_check_refresh(struct server *srv);
-/* A run is under way that is short enough to wait for. */
+/* Whether a check is running, on so few databases that a status request can wait for it. */
 bool database_check_ends_soon(const struct server *srv);

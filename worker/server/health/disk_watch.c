@@ -9,7 +9,7 @@
 
 #define ANSWER_MS	   60000
 #define INTERVAL_MIN_MS	   1000
-#define FASTEST_FILL_PER_S (256 * SPACE_MB) /* that the interval allows for */
+#define FASTEST_FILL_PER_S (256 * SPACE_MB) /* highest assumed WAL rate, in bytes per second */
 
 static void on_timer(struct loop *l, void *arg)
 {
@@ -17,7 +17,9 @@ static void on_timer(struct loop *l, void *arg)
 	disk_watch_ask(arg);
 }
 
-/* The rules decide what too little room is. They only have to run when it has shrunk. */
+/* On a primary whose WAL volume could fill soon, measures again before the next HA cycle. It also
+ * requests a cycle whenever another segment's worth of space is gone. The HA rules then decide
+ * whether too little is left. */
 static void follow_closely(struct server *srv)
 {
 	struct disk_watch *d = &srv->disk;
@@ -40,7 +42,7 @@ static void follow_closely(struct server *srv)
 			&srv->g->loop, &d->timer, clock_boot_ms() + interval_ms, on_timer, srv);
 }
 
-/* A failure is not logged: a data directory without pg_wal is reported by other rules. */
+/* A failed measurement is not logged, because the HA rules already report a missing pg_wal. */
 static void on_answer(struct host *h, const struct host_reply *r, void *arg)
 {
 	struct server *srv = arg;

@@ -1,11 +1,11 @@
-/* Has pgregent-files measure the disk space in every HA cycle, and between cycles while the WAL
- * volume could fill before the next one. Worker process. */
+/* Measures the free disk space through pgregent-files in every HA cycle, and more often while the
+ * WAL volume could fill before the next cycle. Worker process. */
 #pragma once
 #include <jansson.h>
 
 #include "worker/server/server.h"
 
 void disk_watch_ask(struct server *srv);
-void disk_watch_files_new(struct server *srv); /* the process that was asked is gone */
-/* Adds "wal_space" to the document from which api makes its metrics. */
+void disk_watch_files_new(struct server *srv); /* call when pgregent-files has restarted */
+/* Adds "wal_space" to the status from which pgregent-api builds its metrics. */
 void disk_watch_describe(const struct server *srv, json_t *out);

@@ -1,6 +1,6 @@
-/* Does the PostgreSQL that leads live? (V12) It is asked on a connection that is
- * held open; while the answer is out a new connection is tried and its processes are looked at.
- * What follows is for worker/ha/outage/pulse to say. Worker process; nothing here waits. */
+/* Sends the leader's PostgreSQL a liveness query on a connection that is held open. While the
+ * response is overdue, it also tries a new connection and samples the server's processes in /proc.
+ * pulse_looked() decides whether the server hangs (V12). Worker process; nothing here blocks. */
 #include <errno.h>
 #include <string.h>
 
@@ -13,13 +13,13 @@
 #include "worker/postgres/process_state.h"
 #include "worker/server/health/hang.h"
 
-#define OPEN_MS	    3600000 /* the question stays open: a late answer is one, too */
-#define PATIENCE_MS 1000    /* without an answer for so long: look */
-#define NEW_TRY_MS  30000   /* under load a new connection takes its time */
+#define OPEN_MS	    3600000 /* request timeout; long, as a late response still shows liveness */
+#define PATIENCE_MS 1000    /* sample the processes after this long without a response */
+#define NEW_TRY_MS  30000   /* timeout of a new connection, which can be slow under load */
 
 static void on_timer(struct loop *l, void *arg);
 
-/* Whoever does not lead is not needed by anybody's writes. */
+/* Whether hang detection applies. Only the leader is checked, since clients write only there. */
 static bool is_asked(const struct server *srv)
 {
 	enum ha_lock lock = keeper_lock(&srv->store->keeper, clock_boot_ms());
@@ -33,7 +33,7 @@ static bool postmaster_is_stopped(struct server *srv)
 	return look_stopped(&srv->hang.stat, (pid_t)srv->host.pg.pid);
 }
 
-/* ---- what is concluded ---- */
+/* ---- reporting the result ---- */
 
 static void tell(struct server *srv, const struct pulse *was)
 {
@@ -52,7 +52,7 @@ static void tell(struct server *srv, const struct pulse *was)
 		return;
 	stale_page(srv->g);
 	stale_member(srv->g);
-	/* The facts that a decision waits for will not come. */
+	/* A hung server will not respond to the state query, so the HA cycle must stop waiting. */
 	if (p->hung)
 		turn_facts(srv->g, FACT_SQL);
 	turn_want(srv->g, "PostgreSQL does not answer, or does again");
@@ -67,7 +67,7 @@ void hang_answered(struct server *srv)
 	tell(srv, &was);
 }
 
-/* ---- questions ---- */
+/* ---- liveness queries ---- */
 
 static void ask_later(struct server *srv)
 {
@@ -75,8 +75,8 @@ static void ask_later(struct server *srv)
 	loop_timer_set(&srv->g->loop, &srv->hang.timer, clock_boot_ms() + every_ms, on_timer, srv);
 }
 
-/* At rest it is waking up that costs. Every other question is asked all the same, which keeps the
- * held connection in use. */
+/* Postponing the liveness query saves a wakeup, the main CPU cost of an idle worker. Each query is
+ * postponed only once, so that the held connection stays in use. */
 void hang_spare_question(struct server *srv)
 {
 	struct hang *h = &srv->hang;
@@ -86,7 +86,7 @@ void hang_spare_question(struct server *srv)
 	ask_later(srv);
 }
 
-/* Our own sessions serve nobody. */
+/* Counts the client sessions, except the agent's own, whose names start with "Patroni ". */
 static const char others_sql[] =
 	"SELECT count(*) FROM pg_catalog.pg_stat_get_activity(NULL) a"
 	" WHERE a.backend_type = 'client backend' AND a.application_name !~ '^Patroni '";
@@ -101,7 +101,7 @@ static void on_others(struct pgc *c, enum pgc_failure f, PGresult *res, const ch
 	if (srv->hang.deaf || f != PGC_OK)
 		return;
 	srv->hang.asked_ms = 0;
-	hang_answered(srv); /* it was woken in between */
+	hang_answered(srv); /* the postmaster was resumed while the query ran */
 	ask_later(srv);
 }
 
@@ -110,10 +110,10 @@ static void on_held(struct pgc *c, enum pgc_failure f, PGresult *res, const char
 	struct server *srv = arg;
 	(void)res;
 	if (c != &srv->hang.conn[srv->hang.held])
-		return; /* given up for a new one */
+		return; /* on_new() has replaced this connection */
 	srv->hang.held_good = f == PGC_OK;
-	/* The queue of its socket is full, so nobody takes connections out of it: that is silence.
-	 */
+	/* EAGAIN means that the listen queue is full because the postmaster accepts no connections.
+	 * Treat the query as still unanswered. */
 	if (f == PGC_CONNECT && strstr(text, strerror(EAGAIN)) != NULL)
 		return;
 	srv->hang.asked_ms = 0;
@@ -123,8 +123,8 @@ static void on_held(struct pgc *c, enum pgc_failure f, PGresult *res, const char
 	ask_later(srv);
 }
 
-/* A new connection was let in, or refused in words: the server lives, and what is silent is the
- * session that was held. */
+/* Handles the result of the new connection. Success or an error message from the server shows that
+ * only the held session is stuck. On success, the new connection replaces the held one. */
 static void on_new(struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
 {
 	struct server *srv = arg;
@@ -162,8 +162,8 @@ static void on_files(struct host *host, const struct host_reply *r, void *arg)
 		srv->hang.files_answered_ms = srv->hang.files_asked_ms;
 }
 
-/* Whoever waits for a file system in user space or on the net may look idle: pgregent-files asks
- * the same one. */
+/* Tests through pgregent-files whether the data directory's file system responds. /proc is not
+ * enough, because a process that waits for FUSE or a network file system can appear idle. */
 static void ask_files(struct server *srv, int64_t now_ms)
 {
 	if (srv->hang.files_open)
@@ -173,9 +173,10 @@ static void ask_files(struct server *srv, int64_t now_ms)
 	host_files(&srv->host, FILES_PROBE, 0, 0, 0, 0, NULL, 0, OPEN_MS, on_files, srv);
 }
 
-/* ---- looks ---- */
+/* ---- sampling the server's processes ---- */
 
-/* Silent itself, or the only one that is heard? */
+/* Whether existing sessions appear to get no service either. That is so if the held connection
+ * worked before and is now silent, or if the postmaster is suspended and has no client sessions. */
 static bool nobody_heard(const struct hang *h, int64_t now_ms)
 {
 	if (!h->deaf)
@@ -193,7 +194,8 @@ static void ask_others(struct server *srv, int64_t now_ms)
 	ask(srv, &h->conn[h->held], others_sql, OPEN_MS, on_others);
 }
 
-/* A stopped postmaster is seen at once; a question would find nothing wrong. */
+/* Checks in /proc whether the postmaster is suspended, as by SIGSTOP. The liveness query would miss
+ * that, because existing backends keep responding. */
 static void check_deaf(struct server *srv)
 {
 	struct hang *h = &srv->hang;
@@ -204,7 +206,7 @@ static void check_deaf(struct server *srv)
 	h->alone = false;
 	h->deaf_asked_ms = 0;
 	if (!deaf)
-		h->asked_ms = 0; /* it is asked anew */
+		h->asked_ms = 0; /* makes on_timer() send a new liveness query */
 }
 
 static void look(struct server *srv, int64_t now_ms)
@@ -227,8 +229,8 @@ static void begin(struct server *srv)
 {
 	struct hang *h = &srv->hang;
 	h->deaf = false;
-	hang_answered(srv);		 /* of another postmaster nothing is known */
-	(void)look_stopped(&h->stat, 0); /* the next one may have the same number */
+	hang_answered(srv);		 /* clears any hang that was detected earlier */
+	(void)look_stopped(&h->stat, 0); /* closes /proc/PID/stat, as the PID may be reused */
 	h->generation = srv->host.pg.generation;
 	h->held_good = h->deaf = h->alone = false;
 	h->asked_ms = h->deaf_asked_ms = 0;
@@ -244,7 +246,7 @@ static void on_timer(struct loop *l, void *arg)
 	if (h->generation != srv->host.pg.generation || !is_asked(srv))
 		begin(srv);
 	if (!is_asked(srv))
-		return; /* hang_watch begins it again */
+		return; /* hang_watch() restarts the timer when needed */
 	check_deaf(srv);
 	if (h->asked_ms == 0) {
 		h->asked_ms = now_ms;
@@ -263,8 +265,9 @@ void hang_watch(struct server *srv)
 {
 	if (srv->hang.generation != srv->host.pg.generation)
 		begin(srv);
-	/* A decision is due, and it was woken since the last look. Not else: our own question makes
-	 * a session run. */
+	/* If a suspended postmaster counts as hung but has been resumed, sample it again before the
+	 * HA cycle acts. Take no extra sample in other cases: the worker's own query makes a
+	 * backend run, which would count as activity. */
 	if (srv->hang.pulse.hung && srv->hang.deaf && !postmaster_is_stopped(srv))
 		look(srv, clock_boot_ms());
 	if (srv->hang.timer.at_ms == 0 && is_asked(srv))

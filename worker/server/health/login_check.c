@@ -6,7 +6,8 @@
 #include "common/core/utf8.h"
 #include "worker/server/server.h"
 
-/* A login costs both machines a TLS handshake and a SCRAM exchange, so it is rare at rest. */
+/* A login costs both machines a TLS handshake and a SCRAM exchange, so it is normally rare. The
+ * interval drops to WATCHED_MS after a status request, and to AGAIN_MS after a failure. */
 #define AT_REST_MS   300000
 #define WATCHED_MS   20000
 #define AGAIN_MS     2000
@@ -19,7 +20,8 @@ static void on_login(
 	struct login_check *c = arg;
 	bool failed_before = login_check_fails(c);
 	(void)res;
-	/* A server that refuses the replication role has responded, and may admit other roles. */
+	/* Count only connection failures and timeouts. A server that refuses the replication role
+	 * has responded, and may admit other roles. */
 	c->failures = (f == PGC_CONNECT && !conn->lacked_password) || f == PGC_TIMEOUT
 			      ? c->failures + 1
 			      : 0;

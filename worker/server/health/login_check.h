@@ -1,7 +1,7 @@
-/* Does a new session open at the leader's published address? A TCP connection also succeeds if the
- * leader's certificate has expired, or if a proxy in front of it forwards nothing. A standby logs
- * in with the replication role, the only one that pg_hba.conf must admit from there. The result is
- * reported, and causes no failover. Worker process. */
+/* Checks that a standby can log in at the leader's published address. A TCP check would miss an
+ * expired certificate, or a proxy that forwards nothing. The login uses the replication role, the
+ * only role that pg_hba.conf must admit from a standby. A failure is reported, but causes no
+ * failover. Worker process. */
 #pragma once
 #include "worker/postgres/operations/identify.h"
 
@@ -13,11 +13,13 @@ struct login_check {
 	/* private */
 	struct server *srv;
 	struct pgc conn;
-	unsigned failures; /* in a row */
+	unsigned failures; /* number of consecutive failed logins */
 	int64_t ended_ms, wanted_ms;
 };
 
-/* leader NULL: there is none whose address takes a TCP connection from here. */
+/* Starts a login if one is due. Pass NULL, which resets the check, if no leader is reachable by
+ * TCP. */
 void login_check_follow(struct login_check *c, struct server *srv, const struct member *leader);
-void login_check_refresh(struct login_check *c); /* somebody asks for the status */
+/* Call on a status request: shortens the wait for the next login. */
+void login_check_refresh(struct login_check *c);
 bool login_check_fails(const struct login_check *c);

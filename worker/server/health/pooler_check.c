@@ -12,7 +12,8 @@
 #define AGAIN_MS     2000
 #define FAILURES_MIN 3 /* a pooler that restarts refuses connections for a moment */
 
-/* The members are sorted by name. */
+/* Returns the next member after this one that has a pooler, wrapping around at the end, or NULL. It
+ * relies on c->members being sorted by name. */
 static const struct member *next_with_pooler(const struct server *srv)
 {
 	const struct cluster *c = srv->store->c;
@@ -28,7 +29,8 @@ static const struct member *next_with_pooler(const struct server *srv)
 	return first;
 }
 
-/* Ends badly only if the pooler's port fails and PostgreSQL's works. */
+/* Fails only if the member's pooler is unreachable while its PostgreSQL port accepts a
+ * connection. */
 static void run_step(struct co *co)
 {
 	struct pooler_check *c = (struct pooler_check *)co;

@@ -1,6 +1,6 @@
-/* Does another member's pooler take a connection from this node? A firewall usually lets the node's
- * own connections through, so the pooler's own check does not show it. Each member checks the next
- * one that has a pooler. Worker process. */
+/* Checks that another member's pooler accepts a TCP connection from this node. That member's local
+ * check would miss a firewall, which usually lets local connections through. Each member checks the
+ * next member, by name, that has a pooler. Worker process. */
 #pragma once
 #include "worker/server/health/address_check.h"
 
@@ -8,8 +8,8 @@ struct server;
 
 struct pooler_check {
 	struct co co;
-	char member[LIMIT_NAME], reason[400]; /* of the last run */
-	unsigned failures; /* in a row, while that member's PostgreSQL took a connection */
+	char member[LIMIT_NAME], reason[400]; /* the member last checked, and the last error */
+	unsigned failures; /* consecutive checks that reached its PostgreSQL but not its pooler */
 	/* private */
 	struct server *srv;
 	struct address_check connect;
@@ -18,6 +18,7 @@ struct pooler_check {
 	int64_t ended_ms;
 };
 
-/* After each turn of the loop. The HA cycles turn it often enough, so there is no timer. */
+/* Call after each event-loop iteration. HA cycles wake the loop often enough, so there is no
+ * timer. */
 void pooler_check_follow(struct pooler_check *c, struct server *srv);
 bool pooler_check_fails(const struct pooler_check *c);

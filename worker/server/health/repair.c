@@ -21,14 +21,14 @@ struct repair {
 	struct co co;
 	struct server *srv;
 	struct pgc conn;
-	struct repair_order order; /* the last one that was begun */
-	uint64_t generation;	   /* of the postmaster at that time */
+	struct repair_order order; /* parameters of the last check that was started */
+	uint64_t generation;	   /* the postmaster's generation when that check started */
 	struct repair_facts facts;
 	struct seq_wal_supply supply;
 	struct seq_clone_check clone;
 	struct seq_trial_start trial;
 	pid_t restore_pid;
-	char finding[480]; /* of the last check of the upstream */
+	char finding[480]; /* result of the last check of the upstream, as text */
 };
 
 struct repair *repair_new(struct server *srv)
@@ -41,7 +41,7 @@ struct repair *repair_new(struct server *srv)
 	return r;
 }
 
-/* ---- the ordered check ---- */
+/* ---- checks of the upstream and of the source for a clone ---- */
 
 static bool prepare_supply(struct repair *r)
 {
@@ -154,15 +154,15 @@ void repair_follow(struct server *srv)
 	co_start(&r->co, &srv->host, check_step, on_checked, r);
 }
 
-/* ---- the present state ---- */
+/* ---- the current state of the local standby ---- */
 
 static void take_child(pid_t child, void *out)
 {
 	*(pid_t *)out = child;
 }
 
-/* In recovery the startup process has no other child than restore_command. Reading the title of a
- * process that waits for the disk could block. */
+/* If `pid` is the startup process, stores the PID of its child, which can only be restore_command.
+ * A process that waits for the disk is skipped, because reading its title could block. */
 static void find_restore_command(pid_t pid, void *out)
 {
 	char title[256];
@@ -188,7 +188,8 @@ static void watch_restore_command(struct repair *r)
 	r->restore_pid = pid;
 }
 
-/* The message of libpq names the address first, and then has "FATAL:  " and the server's text. */
+/* Saves the error of a refused login if it indicates damaged data. libpq's prefix, which has the
+ * server's address and "FATAL:", is removed. */
 static void take_login_damage(struct repair *r)
 {
 	const struct probe *probe = &r->srv->probe;

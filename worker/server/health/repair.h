@@ -1,14 +1,14 @@
-/* Gathers the facts for the rules about broken replicas (common/model/ha_repair.h). Its checks run
- * beside the one task and change nothing. Worker process. */
+/* Gathers the input for the rules about broken replicas (common/model/ha_repair.h). The checks are
+ * read-only, and may run while a background task does. Worker process. */
 #pragma once
 #include "worker/server/server.h"
 
 struct repair *repair_new(struct server *srv); /* NULL = no memory */
 /* After each iteration of the event loop: starts or cancels the check that the rules ordered. */
 void repair_follow(struct server *srv);
-/* For the next decision. */
+/* Updates and returns the input of the repair rules for the next HA cycle. */
 const struct repair_facts *repair_facts_peek(struct server *srv);
-/* What the last check of the upstream found, for a standby that does not stream. */
+/* Returns a text that explains why this standby does not stream, from the last upstream check. */
 const char *repair_last_finding(const struct server *srv);
-/* The sequence of TASK_TRIAL_START, to be run with seq_trial_start_step. */
+/* Prepares and returns the coroutine of TASK_TRIAL_START. Run it with seq_trial_start_step(). */
 struct co *repair_prepare_trial(struct server *srv, int64_t timeout_ms);

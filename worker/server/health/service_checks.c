@@ -1,4 +1,5 @@
-/* See service_checks.h. The three checks run beside each other, and no HA cycle waits for one. */
+/* See service_checks.h. The checks of a new session, the volumes and the leader's address run
+ * concurrently, and no HA cycle waits for them. */
 #include "worker/server/health/service_checks.h"
 
 #include <errno.h>
@@ -11,14 +12,14 @@
 #include "worker/ha/outage/unfit_leader.h"
 
 #define SESSION_MS	 8000
-#define SYNC_MS		 10000 /* a write test that takes longer is reported while it goes on */
+#define SYNC_MS		 10000 /* an unfinished write test counts as failed after this long */
 #define FILES_MS	 30000
 #define POLL_FIRST_MS	 20
 #define POLL_LONGEST_MS	 1000
-#define AGAIN_MS	 2000 /* between the runs of a check that fails */
+#define AGAIN_MS	 2000 /* check interval after a failure, here or on the leader */
 #define RARE_INTERVALS	 4
 #define REFRESH_MS	 3000
-#define FIRST_MS	 1000 /* the first run does not compete with a start or a promotion */
+#define FIRST_MS	 1000 /* delays the first check, so as not to slow a start or promotion */
 #define SILENT_FROM_12_0 120000
 
 struct service_checks *service_checks_new(struct server *srv)
@@ -36,7 +37,8 @@ static bool leads(const struct server *srv)
 	return !cluster_unlocked(srv->store->c) && str_eq(srv->store->c->leader, srv->pg.name);
 }
 
-/* A server that starts, stops or is being promoted has conditions of its own. */
+/* Whether the checks should run now. They pause while PostgreSQL starts, stops or is promoted,
+ * because problems in those states are reported separately. */
 static bool are_wanted(const struct server *srv)
 {
 	return srv->g->set.service_check_interval_ms != 0 && srv->store->fresh &&
@@ -55,7 +57,8 @@ static void derive_facts(struct service_checks *sc)
 		own && sc->address.outcome == CHECK_PASSED ? sc->address.proved_ms : 0;
 }
 
-/* A leader that has lost all of its standbys waits for a new check of its own address (X197). */
+/* Whether the HA rules need a newer run of `c` than the one begun at run_ms. A leader that has lost
+ * all its standbys needs a check of its own address from after that loss (X197). */
 static bool is_awaited(
 	const struct service_checks *sc, const struct service_check *c, int64_t run_ms)
 {
@@ -90,8 +93,9 @@ static void end_run(struct service_checks *sc, struct service_check *c)
 
 /* ---- a new session ---- */
 
-/* Errors of the file system and damaged data. PostgreSQL reports EROFS and EACCES as 42501. A lock,
- * a limit or a wrong password would be the same on a standby after its promotion. */
+/* Whether the error is specific to this machine: a file system error or damaged data. PostgreSQL
+ * reports EROFS and EACCES as 42501. Locks, limits and wrong passwords do not count, because a
+ * failover would not fix them. */
 static bool is_fault_of_machine(const char *sqlstate)
 {
 	return str_starts(sqlstate, "58") || str_eq(sqlstate, "XX001") ||
@@ -107,7 +111,8 @@ static void on_session(
 		record(sc, &sc->session, CHECK_FAILED, c->full);
 	else if (f == PGC_OK)
 		record(sc, &sc->session, CHECK_PASSED, "");
-	/* The agent's own password or socket says nothing about the sessions of others. */
+	/* These errors do not show that clients are affected: the agent's own socket or password
+	 * (class 28) may be wrong, or the server is starting or stopping (57P). */
 	else if (f == PGC_CONNECT || f == PGC_REJECTING || str_starts(c->sqlstate, "28") ||
 		 str_starts(c->sqlstate, "57P"))
 		record(sc, &sc->session, CHECK_UNKNOWN, text);
@@ -129,7 +134,7 @@ static bool begin_session(struct service_checks *sc)
 
 /* ---- the volumes ---- */
 
-/* False: the test goes on. */
+/* Records the result of the write test. Returns false if the test is still running. */
 static bool take_write_test(struct service_checks *sc, const struct buf *answer)
 {
 	struct files_write_test t;
@@ -187,8 +192,8 @@ static void on_volumes(struct co *co, void *arg)
 
 /* ---- the leader's address ---- */
 
-/* NULL: there is none that this member could be expected to reach. Before version 12, PostgreSQL
- * logs each connection that sends nothing. */
+/* Returns the leader if this member should be able to connect to it, otherwise NULL. Also returns
+ * NULL before PostgreSQL 12, which would log each of the check's empty connections. */
 static const struct member *leader_to_check(const struct server *srv)
 {
 	const struct member *leader = cluster_leader_peek(srv->store->c);
@@ -210,7 +215,8 @@ static bool connect_to(struct service_checks *sc, const struct member *m)
 	return true;
 }
 
-/* Behind some kinds of NAT a machine can never reach its own published address. */
+/* Records the result of connecting to the leader. A failure to reach this member's own address
+ * counts only if that has worked before, because some kinds of NAT never allow it. */
 static void take_address(struct service_checks *sc, const struct co *co)
 {
 	const struct member *leader = leader_to_check(sc->srv);
@@ -239,7 +245,8 @@ static void address_step(struct co *co)
 		CO_RETURN(co, false, "no address");
 	CO_WAIT(co);
 	take_address(sc, co);
-	/* If a firewall has closed the port on all nodes, another leader would be no better. */
+	/* A leader with a reported failure also tests whether it can reach a healthy member. If a
+	 * firewall has closed the port on all nodes, a failover would not help. */
 	for (sc->member_at = 0;
 		leads(sc->srv) && sc->doubt_since_ms != 0 && sc->member_at < c->member_count;
 		sc->member_at++) {
@@ -269,7 +276,9 @@ bool service_checks_run(const struct server *srv)
 	return sc->session.runs || sc->volumes.runs || sc->address.runs;
 }
 
-/* The other checks decide nothing until one of these has failed, and then they run at once. */
+/* Whether `c` can detect a failing leader: the session and volume checks on the leader, and the
+ * address check on a replica. The remaining checks run less often, because their results matter
+ * only after such a failure, which starts them at once. */
 static bool finds_unfit_leader(const struct service_checks *sc, const struct service_check *c)
 {
 	return leads(sc->srv) != (c == &sc->address);
@@ -318,7 +327,7 @@ static void on_timer(struct loop *l, void *arg)
 	begin_due(sc, sc->srv->g->set.service_check_interval_ms);
 }
 
-/* The next run of the check is FIRST_MS away. */
+/* Discards the check's result, and backdates began_ms so that the next run is due in FIRST_MS. */
 static void forget(struct service_checks *sc, struct service_check *c)
 {
 	if (c->outcome >= CHECK_FAILED)
@@ -328,7 +337,7 @@ static void forget(struct service_checks *sc, struct service_check *c)
 	derive_facts(sc);
 }
 
-/* A result holds for one postmaster, and that of the address for one leader. */
+/* Discards all results when the postmaster changes, and the address result when the leader does. */
 static void forget_outdated(struct service_checks *sc)
 {
 	struct server *srv = sc->srv;
@@ -376,7 +385,7 @@ void service_checks_follow(struct server *srv, void (*changed)(void *arg), void 
 	pooler_check_follow(&sc->pooler, srv);
 	bool reached = are_wanted(srv) && !leads(srv) && sc->address.outcome == CHECK_PASSED;
 	login_check_follow(&sc->login, srv, reached ? leader_to_check(srv) : NULL);
-	/* At rest it is waking up that costs, so a check that is almost due joins this turn. */
+	/* Also start the checks that are almost due, which saves the worker a separate wakeup. */
 	begin_due(sc, interval_ms - interval_ms / 10);
 	for (unsigned i = 0; are_wanted(srv) && !sc->stale && i < ARRAY_LEN(all); i++) {
 		int64_t next_ms = due_ms(sc, all[i], interval_ms + interval_ms / 10);
@@ -394,7 +403,7 @@ void service_checks_refresh(struct server *srv)
 	login_check_refresh(&srv->service->login);
 }
 
-/* ---- what others are told ---- */
+/* ---- results for the member key and the status report ---- */
 
 static bool passed_since(const struct service_check *c, int64_t since_ms, int64_t limit_ms)
 {

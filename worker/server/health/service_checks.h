@@ -1,6 +1,6 @@
-/* The service checks (docs/service-checks.md): recent evidence that a new client could use this
- * member's PostgreSQL. The agent's other sessions were opened long ago, and prove nothing of the
- * kind. Others read this struct and change nothing in it. Worker process. */
+/* The service checks (docs/service-checks.md) test whether a new client could use this member's
+ * PostgreSQL. The agent's long-lived sessions cannot show that. Other modules may read struct
+ * service_checks, but not change it. Worker process. */
 #pragma once
 #include <jansson.h>
 
@@ -12,25 +12,25 @@
 #include "worker/server/server.h"
 
 enum check_outcome {
-	CHECK_UNKNOWN = 0, /* it has not run, or has proved nothing */
+	CHECK_UNKNOWN = 0, /* the check has not run, or was inconclusive */
 	CHECK_PASSED,
 	CHECK_FAILED,
-	CHECK_FAULT, /* it has failed for a cause of this machine */
+	CHECK_FAULT, /* the check failed, and the cause is specific to this machine */
 };
 
 struct service_check {
 	enum check_outcome outcome;
 	char reason[400];
 	int64_t began_ms, ended_ms; /* of the last run */
-	int64_t proved_ms;	    /* when the run began that gave the outcome */
+	int64_t proved_ms;	    /* start time of the run that produced `outcome` */
 	bool runs;
 };
 
 struct service_checks {
 	struct service_check session, volumes;
-	struct service_check address; /* the leader's, from here */
+	struct service_check address; /* TCP connection from this node to the leader */
 	char address_of[LIMIT_NAME];
-	struct files_write_test write_test; /* the last one that has ended */
+	struct files_write_test write_test; /* result of the last finished write test */
 	struct pooler_check pooler;
 	struct login_check login;
 	struct service_facts facts;
@@ -43,20 +43,24 @@ struct service_checks {
 	struct co address_co;
 	struct address_check connect;
 	unsigned member_at;
-	char reached_url[LIMIT_URL]; /* this member's own address, once it has taken a connection */
-	int64_t doubt_since_ms;	     /* since when the leader is in doubt; 0 = it is not */
-	bool stale;		     /* the running checks began under other circumstances */
+	char reached_url[LIMIT_URL]; /* this member's conn_url when it last connected to itself */
+	/* Since when the member keys show that the leader fails its service checks, or that a
+	 * member cannot reach it; 0 = they show neither. */
+	int64_t doubt_since_ms;
+	/* The postmaster changed, or checks were turned on or off, during a run: ignore its
+	 * results. */
+	bool stale;
 	struct loop_timer timer;
 	void (*changed)(void *arg);
 	void *arg;
 };
 
 struct service_checks *service_checks_new(struct server *srv);
-/* After each turn of the loop. `changed` is called whenever a check has ended. */
+/* Call after each event-loop iteration to start due checks. `changed` runs when one finishes. */
 void service_checks_follow(struct server *srv, void (*changed)(void *arg), void *arg);
-/* Somebody asks for the status, so results older than a few seconds are renewed. */
+/* Call on a status request: repeats the checks whose results are more than a few seconds old. */
 void service_checks_refresh(struct server *srv);
 bool service_checks_run(const struct server *srv);
 void service_checks_describe_in_key(const struct server *srv, json_t *out);
-/* For the member's report: how old the evidence is, or null if the checks are off. */
+/* Returns each check's result and age for the status report, or JSON null if checks are off. */
 json_t *service_checks_report(const struct server *srv);
