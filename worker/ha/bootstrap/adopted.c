@@ -3,8 +3,9 @@
 #include "worker/ha/bootstrap/bootstrap.h"
 #include "worker/ha/sync/sync.h"
 
-/* Whether this member has the only data, so that it needs no leader race and no new timeline. It
- * must be a cleanly stopped primary that no agent has run, and no other member may have led. */
+/* Whether this member is the only one with data, so that it needs no leader race and no new
+ * timeline. Its data directory must be that of a cleanly stopped primary that no agent has ever
+ * managed, and the DCS must show no trace of another leader. */
 static bool is_only_copy(const struct step *s)
 {
 	const struct cluster *c = s->c;

@@ -1,4 +1,5 @@
-/* Initializes or clones an empty data directory (rules K), and finishes a bootstrap (rules L). */
+/* Fills an empty data directory by a bootstrap or a clone (K1 to K4), and completes the bootstrap
+ * or cleans up after its failure (L1 to L4). */
 #include "worker/ha/base/upstream.h"
 #include "worker/ha/bootstrap/bootstrap.h"
 
@@ -7,8 +8,8 @@ static const char *kind_word(const struct step *s)
 	return s->standby ? "standby_" : "";
 }
 
-/* Chooses the source of a base backup: one of the running members with the tag clonefrom, or else
- * the leader. The clock serves as a random number (K2). */
+/* Chooses the source of a base backup: a random running member with the tag clonefrom, or else the
+ * leader. The current time takes the place of a random number (K2). */
 bool clone_source(const struct step *s, bool from_leader, char out[static LIMIT_NAME])
 {
 	const struct cluster *c = s->c;
@@ -35,8 +36,9 @@ bool clone_source(const struct step *s, bool from_leader, char out[static LIMIT_
 	return str_copy(out, LIMIT_NAME, s->leader);
 }
 
-/* Whether only the remote primary has data: every member that may lead is empty, and none is being
- * cloned. False for one ttl after the agent's start, so that the other members can register. */
+/* Whether a standby cluster must be cloned from its remote primary again: no member that may lead
+ * has data or is being cloned. Returns false for one ttl after the agent's start, so that the other
+ * members have time to write their member keys. */
 static bool only_the_remote_has_data(const struct step *s)
 {
 	if (!s->standby || s->set->standby_host[0] == '\0' || !s->unlocked ||
@@ -57,8 +59,9 @@ static bool clone_without_leader(struct step *s)
 {
 	bool unpublished = s->c->init_present && s->c->init[0] == '\0';
 	if (s->set->no_leader_methods && !unpublished && s->unlocked) {
-		/* A replica created without a leader is only as new as its backup. If /sync names
-		 * this member, it could be promoted without acknowledged commits (S4, X62). */
+		/* Without a leader, the replica is created from a backup and may lack acknowledged
+		 * commits. Wait if /sync names this member, because it could then be promoted and
+		 * lose those commits (S4, X62). */
 		if (s->sync_active && cluster_sync_matches(s->c, s->v->name))
 			return plan_done(s, RULE_X62,
 				"waiting for leader to bootstrap: /sync names this member, and a "
@@ -90,13 +93,15 @@ bool bootstrap_empty(struct step *s)
 		return plan_done(s, RULE_K2, "bootstrap failed, trying again in %d seconds",
 			(int)((again_ms - s->v->now_ms + 999) / 1000));
 	}
-	/* The leader has not finished its bootstrap, so the replication role may not exist yet
-	 * (X46). If /initialize was only lost, the leader writes it again at once (A6). */
+	/* Do not clone before /initialize has a system identifier: the leader may still be
+	 * bootstrapping and lack the replication role (X46). If the DCS has merely lost
+	 * /initialize, the wait is short, because the leader rewrites the key at once (A6). */
 	if (!s->unlocked && !cluster_init_valid(c))
 		return plan_done(s, RULE_K2, "waiting for %sleader '%s' to finish its bootstrap",
 			kind_word(s), s->leader);
-	/* Clone the leader only once it is promoted: until then it may lack acknowledged commits.
-	 * If it stepped down, /sync could let the clone be promoted without them (S4, X53). */
+	/* Clone the leader only once it is promoted. Until then it may lack acknowledged commits,
+	 * and may still release the leader key. If /sync names this member, it could then be
+	 * promoted with a clone that lacks those commits (S4, X53). */
 	const struct member *leader = s->unlocked ? NULL : cluster_leader_peek(c);
 	if (leader != NULL && !s->injected && str_eq(leader->role, "replica"))
 		return plan_done(s, RULE_K2, "waiting for %sleader '%s' to be promoted",
@@ -146,14 +151,14 @@ static bool bootstrap_clean_up(struct step *s)
 		return plan_done(s, RULE_L1, "stopping PostgreSQL after a failed bootstrap");
 	}
 	plan_add(s, HA_RENAME_FAILED);
-	plan_add(s, HA_EXIT)->exit.code = 1; /* The agent exits after the rename. */
+	plan_add(s, HA_EXIT)->exit.code = 1;
 	s->m->bootstrap.running = false;
 	s->plan->log_level = HA_LOG_CRITICAL;
 	return plan_done(s, RULE_L1, "Failed to bootstrap cluster");
 }
 
 /* After a failed bootstrap, deletes /initialize and waits for the response before the agent exits.
- * A leftover key would keep every member from bootstrapping (L1). */
+ * If the empty /initialize remained, no member could bootstrap (L1). */
 static bool bootstrap_failed(struct step *s)
 {
 	s->m->bootstrap.result = TASK_RESULT_FALSE;
@@ -167,9 +172,10 @@ static bool bootstrap_failed(struct step *s)
 	plan_note(s, HA_LOG_INFO,
 		"removing initialize key after failed attempt to bootstrap the cluster");
 	s->plan->verdict = VERDICT_DROP;
-	/* Mark the directory as failed now, in case power is lost before its rename. Otherwise it
-	 * could join a cluster that another member bootstraps from the same backup, since the
-	 * system identifiers match. In a standby cluster that would be harmless. */
+	/* Mark the data directory as failed now, in case power is lost before it is renamed. If
+	 * another member then bootstrapped from the same backup, the system identifiers would
+	 * match, and this member could join with its failed data. A standby cluster needs no mark,
+	 * because joining is harmless there. */
 	if (!s->standby && s->v->files->valid && s->v->files->mark == PG_MARK_ROLES)
 		plan_add(s, HA_MARK_FAILED);
 	plan_add(s, HA_CANCEL_INIT);
@@ -222,7 +228,7 @@ bool stage_boot_cancel(struct step *s)
 	return bootstrap_clean_up(s);
 }
 
-/* Writes the keys that complete a new cluster, and the leader key last (L4). */
+/* Registers the new cluster: writes /initialize and /config, then takes the leader key (L4). */
 static bool bootstrap_publish(struct step *s)
 {
 	s->m->bootstrap.publish_tried = true;
@@ -315,7 +321,7 @@ void bootstrap_task_ended(struct step *s, enum ha_task_result result)
 		return;
 	if (s->v->task_ended == TASK_DEMOTE || result != TASK_RESULT_TRUE)
 		b->result = TASK_RESULT_FALSE;
-	else /* NONE makes post_bootstrap run next. A standby leader's clone skips it. */
+	else /* TASK_RESULT_NONE makes post_bootstrap run next; a standby leader needs none. */
 		b->result =
 			s->v->task_ended == TASK_BOOTSTRAP ? TASK_RESULT_NONE : TASK_RESULT_TRUE;
 }

@@ -1,8 +1,8 @@
-/* How a member gets its first data directory. Its state is in memory.bootstrap.
+/* How a member gets its first data directory. The state is in ha_memory.bootstrap.
  *
  * A new cluster is created in this order:
  *
- * 1. A member creates an empty /initialize. Only one member can (K1).
+ * 1. A member creates an empty /initialize. The DCS lets only one member succeed (K1).
  * 2. It runs initdb or the custom method, and then post_bootstrap (L3).
  * 3. It writes the system identifier to /initialize, writes /config, and takes the leader key
  *    (L4).

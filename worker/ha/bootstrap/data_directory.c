@@ -54,8 +54,8 @@ static bool sysid_valid(const char *id)
 	return strlen(id) >= 10 && strspn(id, "0123456789") == strlen(id);
 }
 
-/* In maintenance mode the leader key is released although PostgreSQL keeps running, because that
- * server has another cluster's data (A14, S11). */
+/* Handles a system identifier that differs from /initialize in maintenance mode. PostgreSQL keeps
+ * running, but the leader key is released, because the data is another cluster's (A14, S11). */
 static bool pause_sysid_mismatch(struct step *s)
 {
 	plan_note(s, HA_LOG_WARNING,

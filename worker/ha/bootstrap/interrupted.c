@@ -9,22 +9,25 @@ static bool marked(const struct pg_files *f)
 bool bootstrap_open(const struct step *s)
 {
 	const struct pg_files *f = s->v->files;
-	/* An empty /initialize means that a bootstrap is in progress. The exception: if /status
-	 * exists and this member has no marker file, a user has emptied the key (A6). */
+	/* An empty /initialize normally means that a bootstrap is in progress. But if /status
+	 * exists and this member has no bootstrap marker file, the cluster has run before, and a
+	 * user has emptied /initialize (A6). */
 	return s->c->init_present && s->c->init[0] == '\0' && (marked(f) || !s->c->status_present);
 }
 
-/* Whether /initialize vanished during this member's bootstrap. An earlier, failed bootstrap can
- * cause that if its delete arrives late (L1). Always false in a standby cluster, whose leader
- * writes /initialize before it takes the leader key. */
+/* Whether /initialize was deleted during this member's bootstrap, for example by the delayed
+ * cleanup of an earlier, failed bootstrap (L1). Always false in a standby cluster, where the member
+ * writes /initialize before it holds the leader key. */
 bool bootstrap_lost_its_key(const struct step *s)
 {
 	return !s->c->init_present && !s->standby && marked(s->v->files);
 }
 
-/* Whether a bootstrap is unfinished, so that the leader must not write /initialize yet. False on a
- * running leader without the marker file: its cluster is complete, but the DCS lost the keys and an
- * empty member began a new bootstrap. post_bootstrap must not run on such live data (X61). */
+/* Whether a bootstrap is unfinished, so that the leader must not write /initialize yet.
+ *
+ * An empty /initialize does not count on a running leader that has no bootstrap marker file. In
+ * that case the DCS has lost the keys of a complete cluster, and a member without data has begun a
+ * new bootstrap. post_bootstrap must not run on the leader's live data (X61). */
 bool bootstrap_unfinished(const struct step *s)
 {
 	const struct pg_files *f = s->v->files;
@@ -41,7 +44,7 @@ bool data_dir_unfinished(const struct step *s)
 	switch (f->mark) {
 	case PG_MARK_REPLACING:
 	case PG_MARK_BOOTSTRAP:
-	/* A valid pg_control does not show that the other files are complete. */
+	/* An interrupted base backup may have a valid pg_control and still lack other files. */
 	case PG_MARK_COPYING: return true;
 	case PG_MARK_ROLES: return !cluster_init_valid(s->c);
 	case PG_MARK_REWIND: /* The directory is kept, and pg_rewind runs again (X42). */
@@ -59,12 +62,13 @@ static bool started_again(const struct step *s)
 	       (!s->set->custom_stands_by || s->v->follow_known);
 }
 
-/* Resumes a bootstrap whose worker died after it started PostgreSQL, but before it completed
- * /initialize. Roles may be missing, so post_bootstrap, which is repeatable, runs again (X40). */
+/* Resumes a bootstrap whose worker died after starting PostgreSQL, but before writing the system
+ * identifier to /initialize. Database roles may still be missing, so post_bootstrap runs again; it
+ * is safe to repeat (X40). */
 bool rule_resume(struct step *s)
 {
-	/* The bootstrap is this member's if it holds the leader key. A standby leader takes the key
-	 * only at the end, so in a standby cluster the marker file decides. */
+	/* Normally the member that bootstraps holds the leader key. In a standby cluster it takes
+	 * the key only at the end, so there the bootstrap's marker file identifies that member. */
 	bool mine =
 		s->standby ? s->unlocked && s->v->files->valid && s->v->files->mark == PG_MARK_ROLES
 			   : s->has_lock && s->v->lock == LOCK_HELD;
@@ -98,11 +102,12 @@ static bool bootstrap_again(struct step *s, bool resume)
 }
 
 /* Resumes or repeats an interrupted bootstrap while PostgreSQL is down. Keeps /initialize, so that
- * no other member bootstraps. A custom method starts over, as its progress is unknown (X40). */
+ * no other member bootstraps. A custom bootstrap method starts over, because its progress is
+ * unknown (X40). */
 bool rule_interrupted(struct step *s)
 {
 	const struct pg_files *f = s->v->files;
-	/* PostgreSQL accepts connections, so the base backup was complete. */
+	/* Remove a leftover base backup marker: the backup is complete if PostgreSQL responds. */
 	if (f->valid && s->pg_there && f->mark == PG_MARK_COPYING && s->v->sql->valid)
 		plan_add(s, HA_CLEAR_MARK);
 	if (!f->valid || s->pg_there || s->paused || !bootstrap_open(s) ||
@@ -127,8 +132,8 @@ bool bootstrap_unclaimed(struct step *s)
 		"remove it too");
 }
 
-/* Keeps this member stopped until the leader's bootstrap finishes. Otherwise the divergence check
- * could delete this member's data, which is the only copy if that bootstrap fails (X46). */
+/* Keeps PostgreSQL stopped while another member bootstraps. Otherwise this member's data could be
+ * deleted as diverged from that leader, and no data would remain if the bootstrap failed (X46). */
 bool bootstrap_awaited(struct step *s)
 {
 	if (s->pg_there || s->paused || s->unlocked || s->has_lock ||

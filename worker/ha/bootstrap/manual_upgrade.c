@@ -1,13 +1,13 @@
-/* The first start after a manual pg_upgrade (X94). Patroni's manual has the operator delete only
- * /initialize, so /history and /sync still describe the old database system. */
+/* Handles the first start after a manual pg_upgrade. Patroni's documented procedure deletes only
+ * /initialize, so /history and /sync still describe the old data and must be cleared (X94). */
 #include "worker/ha/bootstrap/bootstrap.h"
 #include "worker/ha/failsafe/failsafe.h"
 
 #define CHECK_AGAIN_MS 1000
 
-/* Whether the data looks as pg_upgrade leaves it: a primary on timeline 1, past every LSN in the
- * DCS. A missing /initialize is not proof enough. Without an upgrade /history is still valid, and
- * clearing it could let a stale member lead. */
+/* Whether the data directory is as pg_upgrade leaves it: a primary on timeline 1, past every LSN in
+ * the DCS. /initialize can also be missing without an upgrade. In that case /history is still
+ * valid, and clearing it could let a stale member lead. */
 static bool upgraded(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -34,7 +34,8 @@ static const char *running_member(const struct step *s)
 
 static bool take_key(struct step *s)
 {
-	/* Wait while a peer runs on the old data: it could be elected and write /initialize. */
+	/* Wait while another member runs on the data from before pg_upgrade. That member could
+	 * become leader and write the old system identifier to /initialize. */
 	const char *other = running_member(s);
 	if (other != NULL)
 		return plan_stuck(s, RULE_X94,
@@ -46,8 +47,9 @@ static bool take_key(struct step *s)
 	return plan_await(s, STAGE_MANUAL_UPGRADE, AWAIT_DCS, s->set->retry_timeout_ms, RULE_X94);
 }
 
-/* Takes the leader key, deletes /sync, and then clears /history, one step per HA cycle. /initialize
- * is written only afterwards (A6), so a new worker can resume at any step (X94). */
+/* Takes the leader key, deletes /sync, and then clears /history, one step per HA cycle. The leader
+ * writes /initialize only afterwards (A6). Until then a restarted worker still detects the upgrade,
+ * and continues with the remaining steps (X94). */
 bool rule_manual_upgrade(struct step *s)
 {
 	if (s->paused || s->standby || s->v->task != TASK_NONE || s->v->proc == PG_PROC_FENCING ||

@@ -8,9 +8,10 @@
 #include "common/core/utf8.h"
 
 #define FIRST_RETRY_MS 200
-#define UNSYNCED_MS    1000 /* reread interval while Citus syncs metadata in the background */
-/* How long the add or remove of a node may delay a primary's update before it is interrupted.
- * Interrupting is safe, because Citus recovers its two-phase commits. */
+/* How often pg_dist_node is reread while Citus syncs its metadata in the background. */
+#define UNSYNCED_MS 1000
+/* A statement that adds or removes a node is interrupted after this long if a primary's row needs
+ * an update. Interrupting is safe, because Citus recovers its two-phase commits. */
 #define RESIZE_MS      1000
 #define IDLE_MARGIN_MS 5000
 
@@ -53,9 +54,10 @@ static bool asks_to_hold(const struct citus_notice *n)
 	return n->event == CITUS_BEFORE_DEMOTE || n->event == CITUS_BEFORE_PROMOTE;
 }
 
-/* Ends a notice when it times out, or when the DCS shows a running primary for the group. The DCS
- * is checked because after_promote may be late or lost. Only a different leader's primary ends
- * before_demote, because the sender still appears as the primary while it stops. */
+/* Clears a group's last POST /citus request when it times out, or when the DCS shows a running
+ * primary for the group. The DCS is checked because after_promote may be late or lost. For
+ * before_demote that primary must be another member than the sender, because the DCS still shows
+ * the sender as the primary while it stops. */
 static void review_notice(struct citus_group_state *s, const struct citus_group *g, int64_t now_ms)
 {
 	const struct citus_notice *n = &s->notice;
@@ -106,7 +108,7 @@ enum citus_hold citus_hold_of(const struct citus_coordinator *c, int group, cons
 			       ? CITUS_HOLD_OK
 			       : CITUS_HOLD_PENDING;
 	if (s == NULL || !s->expired)
-		return CITUS_HOLD_OK; /* The notice has ended normally: nothing is left to hold. */
+		return CITUS_HOLD_OK; /* before_demote has neither failed nor timed out. */
 	*out_reason = c->load_failure[0] != '\0' ? c->load_failure
 		      : s->failure[0] != '\0'	 ? s->failure
 					      : "another change of pg_dist_node has taken too long";
@@ -128,7 +130,8 @@ static struct citus_change primary_change(const struct citus_coordinator *c,
 	const struct citus_address *address = primary_of(s, citus_group_peek(all, s->id));
 	if (s->notice.event == CITUS_BEFORE_DEMOTE)
 		return citus_demote_primary(&c->table, s->id);
-	/* A group without a row has no queries to hold, and is added when it has a primary. */
+	/* A group that is not in pg_dist_node gets no queries, so there are none to block before
+	 * its promotion. Its row is added once its primary runs. */
 	if (address == NULL ||
 		(asks_to_hold(&s->notice) && citus_primary_peek(&c->table, s->id) == NULL))
 		return (struct citus_change){ .kind = CITUS_KEEP };
@@ -175,10 +178,10 @@ static struct citus_step continue_transaction(struct citus_coordinator *c,
 	const struct citus_address *address = primary_of(s, citus_group_peek(all, s->id));
 	if (tx->holds && !asks_to_hold(&s->notice)) {
 		if (s->expired || address == NULL)
-			return step_of(CITUS_ROLLBACK, s->id, now_ms); /* no primary (X182) */
+			return step_of(CITUS_ROLLBACK, s->id, now_ms); /* no new primary (X182) */
 		tx->holds = false;
 	}
-	/* The leader may have changed while a statement waited for its locks. */
+	/* Refresh the address: the group's leader may have changed during the last statement. */
 	if (!tx->holds && !asks_to_hold(&s->notice) && address != NULL)
 		tx->address = *address;
 	struct citus_change change =
@@ -192,7 +195,8 @@ static struct citus_step continue_transaction(struct citus_coordinator *c,
 	}
 	if (!tx->holds)
 		return step_of(CITUS_COMMIT, s->id, now_ms);
-	/* Queries are held from now on, so start the timeout for the new primary now. */
+	/* The updates are done, and their locks now block queries to the group. The timeout for the
+	 * group's new primary counts from this moment. */
 	if (tx->held_ms == 0) {
 		tx->held_ms = now_ms;
 		tx->limit_ms = now_ms + 2 * s->notice.timeout_ms;
@@ -217,8 +221,9 @@ static struct citus_step begin(struct citus_coordinator *c, const struct citus_g
 	return step;
 }
 
-/* Begins a transaction for the first group whose primary row needs an update. Groups that only ask
- * to hold queries come last: queries to a group with an outdated row are already failing. */
+/* Begins a transaction for the first group whose primary's row in pg_dist_node needs an update.
+ * Groups that already have a new primary come first, because queries to them fail until the update.
+ * Groups that have only announced a stop or promotion come second. */
 static struct citus_step move_primaries(struct citus_coordinator *c, const struct citus_groups *all,
 	const struct settings *set, int64_t now_ms)
 {

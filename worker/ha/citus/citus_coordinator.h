@@ -9,7 +9,7 @@
  *
  * 1. Its leader announces the stop (citus_notice.h), and the coordinator holds the queries.
  * 2. The new primary announces its promotion. The coordinator writes its address and commits.
- * 3. If neither a notice nor the DCS shows a new primary in time, the coordinator rolls back.
+ * 3. If neither POST /citus nor the DCS shows a new primary in time, the coordinator rolls back.
  *
  * Between such transactions the coordinator makes pg_dist_node match the DCS (citus_nodes.h). */
 #pragma once
@@ -30,10 +30,10 @@ struct citus_notice {
 struct citus_group_state {
 	int id;
 	struct citus_notice notice;
-	/* before_demote found no row in pg_dist_node to lock, so the group's primary may stop at
-	 * once. No row is added for the group while that notice lasts. */
+	/* The group sent before_demote, but has no primary's row in pg_dist_node to rename. Its
+	 * primary may therefore stop at once. No row is added while that request is in effect. */
 	bool unregistered;
-	bool expired; /* the last notice timed out or failed */
+	bool expired; /* the group's last POST /citus request timed out or failed */
 	char failure[CITUS_REASON_BYTES];
 	int64_t retry_at_ms;
 };
@@ -41,17 +41,18 @@ struct citus_group_state {
 struct citus_transaction {
 	bool open;
 	int group;
-	bool holds;		      /* stay open until the group has a new primary */
+	/* The transaction stays open, and so blocks queries, until the group has a new primary. */
+	bool holds;
 	struct citus_address address; /* the new primary's address; set once `holds` is false */
 	int64_t cooldown_ms;
-	int64_t held_ms;  /* when the transaction began to hold queries; 0 = not yet */
-	int64_t limit_ms; /* later notices cannot extend the hold beyond this time */
+	int64_t held_ms;  /* when the transaction began to block queries; 0 = not yet */
+	int64_t limit_ms; /* the latest time to which a POST /citus can extend the blocking */
 };
 
 struct citus_step {
 	enum {
 		CITUS_WAIT = 0,
-		CITUS_LOAD, /* read pg_dist_node into `table` */
+		CITUS_LOAD, /* read pg_dist_node into citus_coordinator.table */
 		CITUS_BEGIN,
 		CITUS_CHANGE,
 		CITUS_COMMIT,
@@ -61,7 +62,9 @@ struct citus_step {
 	struct citus_change change;
 	int64_t cooldown_ms; /* how long an update waits before Citus kills blocking sessions */
 	int64_t idle_ms;     /* for BEGIN: idle_in_transaction_session_timeout */
-	int64_t at_ms;	     /* start time; for WAIT, when to call again (0 = on the next event) */
+	/* When the step starts. For CITUS_WAIT it is when to call citus_next() again; 0 = no timer
+	 * is needed. */
+	int64_t at_ms;
 };
 
 /* The coordinator's state. It is zeroed at the start, and when this member stops being primary. */
@@ -78,7 +81,8 @@ struct citus_coordinator {
 
 /* Schedules a reread of pg_dist_node. Call it after the groups were reread from the DCS. */
 void citus_refresh(struct citus_coordinator *c);
-/* Records a notice. Returns false if its sender is not the leader of that worker group. */
+/* Records a POST /citus request, in which a worker group announces a stop or promotion. Returns
+ * false if the DCS does not show the sender as that group's leader. */
 bool citus_take_notice(struct citus_coordinator *c, const struct citus_groups *all, int group,
 	const struct citus_notice *notice, int64_t now_ms);
 
@@ -88,8 +92,8 @@ struct citus_step citus_next(struct citus_coordinator *c, const struct citus_gro
  * error. After a failure the caller closes the connection. */
 void citus_done(struct citus_coordinator *c, const struct citus_step *step, const char *failure,
 	const struct settings *set, int64_t now_ms);
-/* When to interrupt the running add or remove of a node, because a primary's row is waiting for an
- * update. 0 = do not interrupt it (X183). */
+/* Returns when to interrupt a running statement that adds or removes a node, so that a primary's
+ * row can be updated. Returns 0 if no interruption is needed (X183). */
 int64_t citus_interrupt_at_ms(struct citus_coordinator *c, const struct citus_groups *all,
 	const struct citus_step *running);
 

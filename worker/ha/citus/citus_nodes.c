@@ -90,9 +90,9 @@ static bool is_secondary_of(const struct citus_group *g, const struct citus_addr
 	return false;
 }
 
-/* Whether this row of another group may be renamed to free its address, as needed when a pod
- * address is reused. The DCS must no longer list the address for that group. If the row is a
- * primary's, its group must also have a running primary, whose address the row gets next. */
+/* Whether `row` may be renamed because another group's primary now has its address, as when
+ * Kubernetes reuses a pod's IP. The DCS must no longer list the address for the row's own group. A
+ * primary's row is renamed only if its group has a running primary to point the row at. */
 static bool may_displace(const struct citus_groups *all, const struct citus_row *row)
 {
 	const struct citus_group *g = citus_group_peek(all, row->group);
@@ -102,9 +102,9 @@ static bool may_displace(const struct citus_groups *all, const struct citus_row 
 	return !row->primary || (g != NULL && g->serves);
 }
 
-/* The next update that swaps the addresses of the primary's row and the promoted secondary's row.
- * Removing the secondary's row is no option: the first update leaves the metadata out of sync, and
- * Citus then refuses to remove a node. */
+/* Returns the next of the updates that swap the addresses in the rows of the old primary and the
+ * promoted secondary. The secondary's row cannot simply be removed: any update of a row marks the
+ * metadata as out of sync, and Citus then refuses to remove a node. */
 static struct citus_change exchange(const struct citus_table *t, const struct citus_row *primary,
 	const struct citus_row *promoted)
 {

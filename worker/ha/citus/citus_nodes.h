@@ -9,7 +9,7 @@
 #include "common/core/limits.h"
 
 #define CITUS_COORDINATOR 0   /* the group ID of the coordinator */
-#define CITUS_HOST_BYTES  256 /* the limit of Citus */
+#define CITUS_HOST_BYTES  256 /* Citus's size limit for a host name */
 #define CITUS_ROWS_MAX	  2048
 #define CITUS_GROUPS_MAX  512
 
@@ -51,7 +51,7 @@ struct citus_change {
 		CITUS_UPDATE,	/* row `node` gets the address */
 		CITUS_ADD,
 		CITUS_REMOVE,
-		CITUS_CONFLICT, /* the address is in use by another group, `group` */
+		CITUS_CONFLICT, /* a row of group `group` already has the wanted address */
 	} kind;
 	int node, group;
 	bool primary;
@@ -63,10 +63,11 @@ bool citus_is_demoted(const struct citus_address *a);
 const struct citus_group *citus_group_peek(const struct citus_groups *all, int id);
 const struct citus_row *citus_primary_peek(const struct citus_table *t, int group);
 
-/* The next change that registers this address as the group's primary (X180). */
+/* Returns the next change to pg_dist_node that makes `address` the group's primary (X180). */
 struct citus_change citus_place_primary(const struct citus_table *t, const struct citus_groups *all,
 	int group, const struct citus_address *address);
-/* Renames the group's primary to HOST-demoted. Queries then wait for the update's locks (X181). */
+/* Returns the update that changes the host in the row of the group's primary to HOST-demoted. The
+ * update's locks block queries to the group until its transaction ends (X181). */
 struct citus_change citus_demote_primary(const struct citus_table *t, int group);
 /* The next secondary to add or remove, once the group's primary is registered (X183). */
 struct citus_change citus_place_secondaries(

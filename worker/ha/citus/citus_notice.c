@@ -5,7 +5,9 @@
 
 #include "common/core/str.h"
 
-#define SHUTDOWN_WAIT_MS 5000 /* short, because the service manager limits the shutdown time */
+/* When the agent exits, it waits only this long for the Citus coordinator's response, because the
+ * service manager limits the shutdown time. */
+#define SHUTDOWN_WAIT_MS 5000
 
 static const char *const words[] = { [CITUS_NO_EVENT] = "",
 	[CITUS_BEFORE_DEMOTE] = "before_demote",
@@ -39,8 +41,9 @@ enum citus_event citus_announce(
 	return a->settled || now_ms < a->retry_at_ms ? CITUS_NO_EVENT : event;
 }
 
-/* Records the outcome of a request. Only after_promote is retried, because the other events ask the
- * coordinator to hold queries, which is useless once it is late. */
+/* Records the outcome of a POST /citus request. Only after_promote is retried. before_demote and
+ * before_promote ask the coordinator to block queries during a stop or promotion, and a retry would
+ * come too late for that. */
 void citus_announced(
 	struct citus_announcer *a, enum citus_event event, bool confirmed, int64_t retry_at_ms)
 {

@@ -6,7 +6,7 @@
 
 #include "common/model/settings.h"
 
-/* The "type" of POST /citus. */
+/* The values of the field "type" in the body of POST /citus. */
 enum citus_event {
 	CITUS_NO_EVENT = 0,
 	CITUS_BEFORE_DEMOTE,
@@ -14,7 +14,7 @@ enum citus_event {
 	CITUS_AFTER_PROMOTE,
 };
 const char *citus_event_word(enum citus_event event);
-enum citus_event citus_event_of_word(const char *word); /* NULL is allowed */
+enum citus_event citus_event_of_word(const char *word); /* word may be NULL */
 
 struct citus_member {
 	bool leads;	/* this member holds the leader key */
@@ -24,7 +24,7 @@ struct citus_member {
 };
 
 struct citus_announcer {
-	enum citus_event event; /* the event that matches the member's current state */
+	enum citus_event event; /* the POST /citus type for the member's current state */
 	bool settled;		/* `event` need not be sent again */
 	int64_t retry_at_ms;
 };
@@ -35,7 +35,8 @@ void citus_announced(
 	struct citus_announcer *a, enum citus_event event, bool confirmed, int64_t retry_at_ms);
 
 enum citus_stop { CITUS_STOP_PLANNED, CITUS_STOP_SHUTDOWN, CITUS_STOP_FAILOVER };
-/* How long a worker's primary waits for the response to before_demote before it stops (X184). */
+/* How long the leader of a Citus worker group delays the stop of PostgreSQL, at most, for the
+ * coordinator's response to before_demote (X184). */
 int64_t citus_stop_wait_ms(enum citus_stop stop, const struct settings *set);
 
 /* Whether Citus has created this logical slot to move or split a shard. */

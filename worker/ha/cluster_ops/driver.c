@@ -128,8 +128,9 @@ void op_lead_other_data(struct step *s)
 			.placeholder = strict };
 }
 
-/* Records whether the restore or the major upgrade stopped the primary, so that only that operation
- * restarts it. The rules of both may run, because the DCS key of a finished one remains. */
+/* Records which operation stopped the primary, the restore or the major upgrade, so that only that
+ * one restarts it. The rules of the other may run too, because /restore and /pg_upgrade stay in the
+ * DCS after their operation has finished. */
 void op_keeps_primary_stopped(struct step *s)
 {
 	s->m->leader.stopped_by = s->op->task;

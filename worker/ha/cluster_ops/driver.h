@@ -3,21 +3,22 @@
  *
  * 1. The members prepare the new data beside the old, while the primary serves.
  * 2. The leader stops the primary, and completes the new data.
- * 3. One compare-and-swap by the leader decides for the new data. Before that write an abort
- *    restarts the old primary. After it, every member moves to the new data.
+ * 3. One compare-and-swap of the phase switches to the new data. Until the leader writes it,
+ *    an abort restarts the old primary. Afterwards every member moves to the new data.
  * 4. The old data stays on disk until the user finishes the operation, or reverts it.
  *
  * No member directs another. Each derives its next step from the phase and its own files, so every
  * step must be repeatable. These rules come before all rules that start PostgreSQL.
  *
- * This file has the helpers of both operations. Those that plan an action return true if the HA
- * cycle is decided. */
+ * This file has the helpers of both operations. Those that plan an action return true if no
+ * further rule may run in this HA cycle. */
 #pragma once
 #include "worker/ha/cluster_ops/tracker.h"
 #include "worker/ha/base/base.h"
 
 #define OP_LOOK_MS 1000
-/* Poll faster early in a phase: clients are waiting, and no event reports a peer's progress. */
+/* Poll every OP_LOOK_SOON_MS during the first OP_LOOK_SOON_FOR_MS of a phase. Clients are waiting
+ * then, and another member's progress does not trigger an HA cycle. */
 #define OP_LOOK_SOON_MS	    50
 #define OP_LOOK_SOON_FOR_MS 5000
 
@@ -49,7 +50,8 @@ bool op_step_aside(struct step *s, enum rule rule, bool release);
 bool op_needs_leader_key(struct step *s, enum rule rule, bool may_take);
 
 void op_forget_data(struct step *s);
-/* Prepares to lead with the replacement data, without a leader race and without standbys. */
+/* Prepares this member to lead after a restore or major upgrade has replaced the cluster's data.
+ * Skips the leader race, and forgets the former synchronous standbys. */
 void op_lead_other_data(struct step *s);
 /* Call while the leader stops its primary for this operation, or keeps it stopped. */
 void op_keeps_primary_stopped(struct step *s);

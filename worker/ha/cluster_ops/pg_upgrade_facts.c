@@ -51,9 +51,9 @@ struct pg_upgrade pgu_analyzed_value(const struct pg_upgrade *now, const struct 
 	return u;
 }
 
-/* The shutdown may take the upgrade's whole --timeout, because a kill would abort the upgrade or
- * force a clone. During --back it gets only retry_timeout. On the leader, primary_outage_timeout
- * may end it sooner. */
+/* PostgreSQL's shutdown may take the upgrade's whole --timeout, because killing the server would
+ * abort the upgrade or force a clone. During pg-upgrade --back the limit is retry_timeout. On the
+ * leader, primary_outage_timeout may cut the shutdown short. */
 int64_t pgu_stop_timeout_ms(const struct pg_upgrade *u, const struct settings *set)
 {
 	return u->phase == PGU_REVERTING ? set->retry_timeout_ms : u->timeout_ms;
@@ -116,7 +116,8 @@ static bool streams(const struct member *m)
 	return str_eq(m->state, "running") && str_eq(m->replication_state, "streaming");
 }
 
-/* Prefers an asynchronous replica: the --keep replica is stopped and acknowledges no commits. */
+/* Prefers an asynchronous replica, because the kept replica stays stopped after the upgrade and
+ * cannot acknowledge commits. */
 const char *pgu_default_keep(const struct cluster *c)
 {
 	const struct member *best = NULL;

@@ -1,11 +1,11 @@
-/* Decides this member's next step in pgregentctl pg-upgrade. A failure before the phase "upgraded"
- * is written leaves the cluster on the old version, a later one on the new version. Pure. */
+/* Decides this member's next step in pgregentctl pg-upgrade. After a failure the cluster stays on
+ * the old version, unless the phase "upgraded" was already written to /pg_upgrade. Pure. */
 #include "worker/ha/cluster_ops/driver.h"
 #include "worker/ha/cluster_ops/pg_upgrade.h"
 
 #define MEMBERS_MS 20000 /* time limit for all members to report that they are ready */
 #define REPLAY_MS  30000 /* time limit for a replica to replay the WAL it has received */
-#define PACK_MS	   60000 /* time limit for a replica to reach the upgraded leader */
+#define PACK_MS	   60000 /* time limit for a replica to connect to the upgraded leader */
 
 static enum pgu_part part_of(const struct step *s, const char *name)
 {
@@ -16,8 +16,9 @@ static enum pgu_part part_of(const struct step *s, const char *name)
 
 /* ---- until the cluster switches to the new version (X130) ---- */
 
-/* Whether all members are ready. Aborts the upgrade if a member lacks the new binaries, or has not
- * reported MEMBERS_MS after the leader became ready, which is time for a worker to restart. */
+/* Whether all members report that they are ready for the upgrade. Aborts the upgrade if a member
+ * lacks the new binaries, or has not reported within MEMBERS_MS after the leader's step "prepare".
+ * That delay is long enough for a member's worker to restart. */
 static bool members_ready(struct step *s)
 {
 	bool late =
@@ -77,8 +78,8 @@ static bool aborts(struct step *s, const char *reason)
 	return op_waits(s, RULE_X130, "going back to the old version");
 }
 
-/* The leader runs pg_upgrade, then commits to the new version or aborts. If the lease expires
- * meanwhile, the supervisor fences pg_upgrade and its servers. */
+/* The leader runs pg_upgrade, and then writes the phase "upgraded" or "aborted". If the lease
+ * expires meanwhile, the supervisor kills pg_upgrade and the servers that it has started. */
 static bool upgrading_leader(struct step *s, const struct pg_upgrade *u)
 {
 	const struct pgu_facts *f = &s->v->pg_upgrade;
@@ -138,7 +139,8 @@ static bool upgrading_replica(struct step *s, const struct pg_upgrade *u)
 
 /* ---- after the decision for the new or the old version (X131 to X133) ---- */
 
-/* Takes the leader key and rewrites the DCS keys. No leader race: no peer has this data yet. */
+/* Takes the leader key, and rewrites /sync, /history, /status and /initialize for this member's
+ * data. There is no leader race, because no other member has data of this major version yet. */
 static bool rewrite_keys(struct step *s, enum rule rule)
 {
 	if (op_step_aside(s, rule, false) || op_needs_leader_key(s, rule, true))
@@ -156,7 +158,8 @@ static bool reverting(struct step *s, const struct pg_upgrade *u, enum pgu_data 
 		op_set_phase(s, PGU_UPGRADED, "the kept replica no longer has the old data");
 	else if (!mine && cluster_member_peek(s->c, u->keep) == NULL)
 		op_set_phase(s, PGU_UPGRADED, "the kept replica left before it took over");
-	/* A replica streams until the primary has stopped: it may have to lead if --back fails. */
+	/* The other replicas keep streaming until the primary has stopped, because one of them may
+	 * have to lead if pg-upgrade --back fails. */
 	if (!mine && !s->has_lock && !s->unlocked && s->pg_there && !s->primary)
 		return op_waits(s, RULE_X133, "waiting for the primary to stop");
 	if (op_step_aside(s, RULE_X133, !mine))
@@ -187,7 +190,8 @@ static bool may_link(const struct step *s, const struct pg_upgrade *u, enum pgu_
 	       s->v->files->mark == PG_MARK_NONE && !op_gave_up(s, PGU_STEP_FOLLOW, PACK_MS);
 }
 
-/* Once the leader runs, brings this member to the cluster's version by hard links or a clone. */
+/* Once the leader's primary runs, replaces this member's data with data of the cluster's major
+ * version. The new data is hard-linked from the old files if possible, and otherwise cloned. */
 static bool catch_up(struct step *s, const struct pg_upgrade *u, enum pgu_data data)
 {
 	const struct member *leader = s->unlocked ? NULL : cluster_leader_peek(s->c);
@@ -242,7 +246,8 @@ static bool afterwards(struct step *s, const struct pg_upgrade *u)
 		return false;
 	if (op_resume_primary(s, RULE_X131))
 		return true;
-	/* Wake often until a standby streams: commits may wait for it, and no event reports it. */
+	/* Poll until /sync names a standby again. Commits may be blocked until then, and a standby
+	 * that begins to stream does not trigger an HA cycle. */
 	if (serves && s->sync != SYNC_OFF && s->c->sync_voter_count == 0 &&
 		u->phase == PGU_UPGRADED && !op_phase_older(s, PACK_MS))
 		plan_wake(s, s->v->now_ms + 2 * OP_LOOK_SOON_MS);
@@ -303,7 +308,7 @@ bool rule_pg_upgrade(struct step *s)
 	op_enter(s, &pgu_kind, &f->steps);
 	if (f->runs && s->v->c_fresh && (u == NULL || u->phase != PGU_UPGRADING)) {
 		plan_add(s, HA_STOP_PG)->stop.mode = PG_STOP_KILL;
-		plan_wake(s, s->v->now_ms + OP_LOOK_MS); /* pg_upgrade's exit also starts a cycle */
+		plan_wake(s, s->v->now_ms + OP_LOOK_MS);
 		return plan_done(s, RULE_X130, "major upgrade: killing pg_upgrade");
 	}
 	if (f->runs && u == NULL)

@@ -8,9 +8,9 @@
 #define UNLESS_ABORTED                                                                             \
 	(OP_PHASE(RESTORE_PREPARING) | OP_PHASE(RESTORE_SWITCHING) | OP_PHASE(RESTORE_RESTORED))
 
-/* The side jobs "prepare" and "discard" are retried in case they were killed. "promote" may run
- * only in the phase "switching", so an abort cancels it, even if a previous worker started it.
- * Otherwise it would block the start of PostgreSQL on the old data (X41). */
+/* The steps "prepare" and "discard" get several tries, in case their process was killed. "promote"
+ * is limited to the phase "switching", so that aborting the restore cancels it, even if a previous
+ * worker started it. While it runs, PostgreSQL cannot start on the old data (X41). */
 static const struct op_step steps[RESTORE_STEP_COUNT] = {
 	[RESTORE_STEP_PREPARE] = { OP_SIDE_JOB, "prepare", UNLESS_ABORTED, .tries_max = 3,
 		.retry_ms = 5000 },
@@ -111,7 +111,7 @@ enum restore_part restore_part_of(const struct ha_view *v)
 	enum step_outcome prepared = v->restore.steps.of[RESTORE_STEP_PREPARE].outcome;
 	if (!restore_runs(r))
 		return r != NULL && r->data_id != 0 ? restore_data_part(v, r) : RESTORE_PART_NONE;
-	/* Until an HA cycle has seen restore r, the step outcomes are an earlier restore's. */
+	/* `prepared` may still be the result of an earlier restore. The next HA cycle resets it. */
 	if (v->restore.steps.id != r->id)
 		return RESTORE_PART_RESTORING;
 	return prepared == STEP_OK	 ? RESTORE_PART_READY

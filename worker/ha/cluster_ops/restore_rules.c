@@ -7,9 +7,13 @@
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/ha/failsafe/failsafe.h"
 
-#define ARCHIVE_MS  60000 /* wait for the leader to archive its new timeline */
-#define ACTIVATE_MS 60000 /* retry activating a copy this long; then a new restore may begin */
-#define KEY_TTLS    3	  /* wait this many ttl for the old leader to stop and lose its key */
+/* How long a replica waits for the leader to archive the new timeline before it clones instead. */
+#define ARCHIVE_MS 60000
+/* How long a new restore waits while this member fails to move the previous restore's copy into
+ * place. */
+#define ACTIVATE_MS 60000
+/* The restore is aborted if its designated leader lacks the leader key after this many ttl. */
+#define KEY_TTLS 3
 
 /* ---- until the cluster switches to the restored data (X150, X151) ---- */
 
@@ -19,8 +23,9 @@ static bool aborts(struct step *s, const char *reason)
 	return op_waits(s, RULE_X151, "going back to the old data");
 }
 
-/* Whether the leader or timeline changed since a restore to `latest` began. Such a restore would
- * miss commits: it replays only one timeline and the original leader's pg_wal. */
+/* Whether the restore has the target `latest`, and the leader or timeline has changed since it
+ * began. The restore would then miss commits, because it replays only the original timeline and the
+ * original leader's pg_wal. */
 static bool overtaken(const struct step *s, const struct restore *r, char why[static OP_TEXT_BYTES])
 {
 	const struct member *m = s->unlocked ? NULL : cluster_leader_peek(s->c);
@@ -46,7 +51,7 @@ static bool overtaken(const struct step *s, const struct restore *r, char why[st
 	return true;
 }
 
-/* Restores a copy next to the data directory. PostgreSQL keeps serving meanwhile (X150). */
+/* Restores the backup into a directory beside the data directory, while PostgreSQL runs (X150). */
 static void preparing(struct step *s, const struct restore *r)
 {
 	char why[OP_TEXT_BYTES];
@@ -57,15 +62,16 @@ static void preparing(struct step *s, const struct restore *r)
 	op_run_beside(s, RESTORE_STEP_PREPARE);
 	if (op_outcome(s, RESTORE_STEP_PREPARE) != STEP_FAILED)
 		return;
-	/* The step has failed. The member that was to lead aborts the restore. Any other member
-	 * deletes its partial copy, which may have filled the volume. */
+	/* Restoring the copy has failed. The designated leader, r->member, aborts the restore. Any
+	 * other member deletes its partial copy, which may have filled the volume. */
 	if (str_eq(r->member, s->v->name))
 		op_set_phase(s, RESTORE_ABORTED, s->v->restore.steps.error);
 	else if (s->v->restore.known && !restore_has_copy(s->v, r))
 		op_run_beside(s, RESTORE_STEP_CLEAN);
 }
 
-/* Whether the switch must be aborted. Every member checks this before it stops PostgreSQL. */
+/* Whether the restore must be aborted instead of switching to the restored data. Every member
+ * checks this before it stops PostgreSQL. */
 static bool cannot_switch(
 	const struct step *s, const struct restore *r, char why[static OP_TEXT_BYTES])
 {
@@ -77,8 +83,8 @@ static bool cannot_switch(
 	return true;
 }
 
-/* On members that will not lead, only a primary stops. Standbys keep streaming, so that they have
- * every commit if the restore is aborted. */
+/* Handles the phase "switching" on all members but the restore's designated leader. A primary
+ * stops. A standby keeps streaming, so that it has every commit if the restore is aborted. */
 static bool switching_other(struct step *s)
 {
 	if ((s->has_lock || s->primary) && op_step_aside(s, RULE_X151, true))
@@ -86,8 +92,9 @@ static bool switching_other(struct step *s)
 	return op_waits(s, RULE_X151, "waiting for the switch to the restored data");
 }
 
-/* Stops the primary. The member named in /restore then takes the leader key and promotes its copy,
- * but not while the old primary may still be running under failsafe_mode (S1). */
+/* Handles the phase "switching". The primary stops, and then the member named in /restore takes the
+ * leader key and promotes its restored copy. That member waits as long as failsafe_mode may keep
+ * the old primary running (S1). */
 static bool switching(struct step *s, const struct restore *r)
 {
 	const struct restore_facts *f = &s->v->restore;
@@ -96,7 +103,8 @@ static bool switching(struct step *s, const struct restore *r)
 	if ((serves || s->v->store != STORE_FAILING) && cannot_switch(s, r, why)) {
 		if (!serves)
 			return aborts(s, why);
-		/* The primary keeps serving, so the ordinary rules must run. */
+		/* The primary keeps running, so return false to let the other HA rules manage
+		 * it. */
 		op_set_phase(s, RESTORE_ABORTED, why);
 		return false;
 	}
@@ -155,8 +163,9 @@ static bool follow_leader(struct step *s)
 	return op_run(s, RESTORE_STEP_FOLLOW, RULE_X153, "moving the restored data into place");
 }
 
-/* Returns RULE_O if a reinit request waits for set_aside(), and `rule` otherwise. An HA cycle that
- * ends with RULE_O keeps the request pending; one that ends with `rule` would refuse it. */
+/* Chooses the rule that the HA cycle reports. If the old data directory could not be renamed,
+ * set_aside() will execute a pending pgregentctl reinit. Until then this returns RULE_O, which
+ * keeps that request pending. Reporting `rule` would refuse the request. */
 static enum rule unless_reinit_waits(const struct step *s, enum rule rule)
 {
 	bool waits = s->v->request.reinit && op_outcome(s, RESTORE_STEP_SET_ASIDE) == STEP_FAILED;
@@ -187,8 +196,9 @@ static bool set_aside(struct step *s, const struct restore *r)
 		s, RULE_X153, "restore: could not set the old data aside: %s", f->steps.error);
 }
 
-/* Whether this member must still move its restored copy into place, to lead with it. A new restore
- * must wait: it would delete that copy, so aborting it would leave no data at all. */
+/* Whether this member is the designated leader of the last restore, and has yet to move its
+ * restored copy into place. A new restore waits for that, because it deletes the copy: if it were
+ * then aborted, no data would be left. */
 static bool activation_due(const struct step *s, const struct restore *r)
 {
 	return str_eq(r->data_member, s->v->name) && restore_has_copy(s->v, r) &&
@@ -246,8 +256,9 @@ bool rule_restore(struct step *s)
 		return false;
 	if (r->phase == RESTORE_SWITCHING)
 		return switching(s, r);
-	/* A new restore waits until this member has finished the previous one: it must know which
-	 * data it has, set old data aside, and activate its copy if it is to lead. */
+	/* This member prepares a new restore only after it has finished the previous one. It must
+	 * know whether its data is old or restored, and must have renamed an old data directory.
+	 * The previous restore's leader must also have moved its restored copy into place. */
 	enum restore_part part = restore_data_part(v, r);
 	bool in_the_way = part == RESTORE_PART_NONE ||
 			  (part == RESTORE_PART_OLD &&

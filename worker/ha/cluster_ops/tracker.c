@@ -22,8 +22,8 @@ enum op_change op_key_seen(
 	steps->id = id;
 	t->phase = phase;
 	t->version = version;
-	/* Forget written_version once the key has changed. Otherwise it could block a later write,
-	 * because version numbers start again after pgregentctl remove. */
+	/* Reset written_version once the DCS shows another version. Key versions start over after
+	 * pgregentctl remove, so the same number could recur and op_write_begins() would refuse. */
 	if (version != t->written_version)
 		t->written_version = 0;
 	return change;
@@ -65,8 +65,8 @@ bool op_step_wanted(const struct op_tracker *t, unsigned step)
 	return phases == 0 || (phases & OP_PHASE(t->phase)) != 0;
 }
 
-/* `inherited` means that a previous worker started the job, perhaps for an earlier attempt. Its
- * result is therefore ignored, and the step runs again. */
+/* `inherited` means that a previous worker started the job, perhaps for an earlier restore or
+ * upgrade. The job's result is then ignored, and the step runs again. */
 void op_side_job_begins(struct op_tracker *t, unsigned step, bool inherited)
 {
 	t->side.runs = true;

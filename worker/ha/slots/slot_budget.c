@@ -3,7 +3,8 @@
 
 #include "common/core/str.h"
 
-/* Never warn below this size, because even a healthy slot retains a segment or two. */
+/* A slot that retains fewer WAL segments than this gets no warning for lack of free space, because
+ * even a healthy slot retains one or two. */
 #define WARNING_SEGMENTS_MIN 4
 
 int64_t slot_retained_bytes(const struct pg_sql *sql, const struct pg_slot *slot)
@@ -14,8 +15,8 @@ int64_t slot_retained_bytes(const struct pg_sql *sql, const struct pg_slot *slot
 	return (int64_t)(end - slot->restart_lsn);
 }
 
-/* Returns the smaller of half of slot_wal_budget and the free space of the WAL volume. The latter
- * is also a halfway mark: a slot that retains 5 GB while 5 GB are free can only double. */
+/* Warns when a slot is halfway to either limit. For slot_wal_budget that is half the budget. For
+ * the WAL volume it is when the slot retains as many bytes as are still free. */
 int64_t slot_warning_bytes(const struct slot_budget_in *in)
 {
 	int64_t half = in->set->slot_wal_budget_bytes / 2;
@@ -71,8 +72,9 @@ static enum slot_rank rank_of(const struct slot_budget_in *in, const struct pg_s
 						      : SLOT_RANK_INACTIVE;
 }
 
-/* Whether the slot exceeds the budget and giving it up would free WAL. PostgreSQL keeps the WAL
- * since the last checkpoint anyway, so dropping a slot that needs only that WAL gains nothing. */
+/* Whether the slot exceeds slot_wal_budget, and dropping or invalidating it would free WAL.
+ * Dropping a slot that needs only WAL since the last checkpoint frees none, because PostgreSQL
+ * keeps that WAL anyway. */
 static bool is_over_budget(const struct slot_budget_in *in, const struct pg_slot *slot)
 {
 	enum slot_remedy remedy = slot_remedy_of(in, slot);

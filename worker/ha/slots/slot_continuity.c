@@ -7,13 +7,14 @@ enum slot_fate slot_fate(const struct slot_record *r, const struct slot_primary 
 {
 	const struct slot_place *at = &r->consumed;
 	const struct pg_upgrade *u = &p->c->pg_upgrade;
-	/* The slot is new, or it was missing on this timeline and a user has recreated it. */
+	/* There is nothing to check if no consumer position is recorded, or if a user has recreated
+	 * the slot after it was found missing on the current timeline. */
 	if (at->system_id[0] == '\0' ||
 		(r->missing.timeline == p->timeline && str_eq(r->missing.system_id, p->c->init)))
 		return SLOT_CONTINUES;
-	/* A new system identifier normally means pg_upgrade, which keeps only fully read slots and
-	 * so is safe. But if the upgrade was rolled back, the consumer has read changes from the
-	 * new cluster that the old one lacks. */
+	/* The system identifier has changed, normally by pg_upgrade. That leaves no gap, because
+	 * pg_upgrade keeps only slots whose changes were all consumed. But after pg-upgrade --back,
+	 * a consumer that has read from the new version has changes that the old version lacks. */
 	if (!str_eq(at->system_id, p->c->init))
 		return str_eq(at->system_id, u->new_system_id) &&
 				       str_eq(p->c->init, u->old_system_id)

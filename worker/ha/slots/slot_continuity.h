@@ -14,8 +14,8 @@ struct slot_place {
 /* What is remembered about a permanent logical slot, even after the slot is lost. */
 struct slot_record {
 	char name[LIMIT_SLOT_NAME];
-	/* The last LSN that the consumer confirmed. LSN 0 = this cluster was created from a backup,
-	 * and the slot existed only in the original cluster. */
+	/* The last LSN that the consumer confirmed. The LSN is 0 if this cluster was bootstrapped
+	 * from another cluster's backup, and the slot existed only in that other cluster. */
 	struct slot_place consumed;
 	struct slot_place missing; /* the last timeline on which the slot was missing, if any */
 };

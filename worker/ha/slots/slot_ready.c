@@ -23,12 +23,15 @@ enum slot_state slot_copy_state(
 		return kind == SLOT_FAILOVER ? SLOT_NOT_SYNCED : SLOT_NOT_COPIED;
 	if (copy->invalidated)
 		return SLOT_INVALIDATED;
-	if (copy->synced) /* synced slots are temporary, and not listed, until usable */
+	/* PostgreSQL keeps a synchronized slot temporary until it is usable, and the agent's query
+	 * skips temporary slots. So a synchronized slot that gets here is ready. */
+	if (copy->synced)
 		return SLOT_READY;
 	if (!copy->logical || copy->failover || kind == SLOT_FAILOVER)
 		return SLOT_LEFT_OVER;
 	if (wal_begin == 0)
 		return SLOT_UNREPORTED;
-	/* wal_status cannot be used: it says "reserved" even for WAL that this clone never had. */
+	/* pg_replication_slots.wal_status is of no use here: it shows "reserved" even for WAL from
+	 * before this standby was cloned. */
 	return copy->restart_lsn < wal_begin ? SLOT_WAL_MISSING : SLOT_READY;
 }

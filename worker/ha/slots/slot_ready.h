@@ -9,7 +9,8 @@
  * the slot is invalidated, or is not meant to survive a change of leader. */
 enum slot_state slot_kind(const struct settings *set, const struct pg_slot *slot);
 
-/* Returns the state of a standby's copy of a slot; copy is NULL if there is none. kind is the
- * primary's slot_kind(). wal_begin is the LSN of the oldest segment in pg_wal; 0 = not known. */
+/* Returns the state of a standby's copy of a logical slot. `copy` is NULL if the standby has none.
+ * `kind` is slot_kind() of the slot on the primary. `wal_begin` is the LSN of the oldest segment in
+ * the standby's pg_wal; 0 = not known. */
 enum slot_state slot_copy_state(
 	const struct pg_slot *copy, enum slot_state kind, uint64_t wal_begin);

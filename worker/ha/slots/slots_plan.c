@@ -121,7 +121,9 @@ static void plan_members(const struct slots_in *in, struct slots_plan *out)
 			continue;
 		slot->expected_active = member_expected_active(in, m);
 		slot->lsn = status_lsn(in, name);
-		/* Use the member's own LSN if it cascades, or the leader publishes none for it. */
+		/* The leader's LSN for this slot may be old or missing if m has replicatefrom, or
+		 * if the leader runs Patroni before 4.0. Then also use the LSN in m's member
+		 * key. */
 		bool own = m->tags.replicatefrom[0] != '\0' || !status_is_enough;
 		if (own && m->xlog_location > slot->lsn)
 			slot->lsn = m->xlog_location;
@@ -183,7 +185,8 @@ static bool cascades_elsewhere(const struct slots_in *in, const char *slot)
 	return false;
 }
 
-/* Whether the slot's cluster_type fits this cluster. Patroni checks it only in standby clusters. */
+/* Whether the permanent slot's cluster_type is unset or matches this cluster. Unlike Patroni, which
+ * checks it only in a standby cluster, this also checks it in a primary cluster. */
 static bool type_fits(const struct slots_in *in, const struct permanent_slot *p)
 {
 	const char *here = in->set->standby_cluster ? "standby" : "primary";
@@ -227,7 +230,7 @@ static void plan_permanent(const struct slots_in *in, struct slots_plan *out)
 
 void slots_plan_make(const struct slots_in *in, struct slots_plan *out)
 {
-	out->count = 0; /* slot_new() initializes each entry when it is used */
+	out->count = 0; /* the array is not cleared: slot_new() initializes each entry */
 	out->overflow = false;
 	memset(out->collision, 0, sizeof(out->collision));
 	if (!slots_supported(in))

@@ -1,5 +1,5 @@
-/* Replication slots. This subject has no state in memory: it computes from the DCS and the settings
- * which slots should exist, and worker/server/slots makes PostgreSQL match.
+/* Computes from the DCS and the settings which replication slots should exist. It keeps no state.
+ * The code in worker/server/slots makes PostgreSQL match.
  *
  * A node has a physical slot for each member that streams from it, one for each member that has
  * left less than member_slots_ttl ago, and the permanent slots of the configuration. The leader
@@ -7,7 +7,7 @@
  *
  * A standby's copy of a logical slot passes through these states:
  *
- * 1. Missing. The standby copies the slot from the primary, which takes a restart (A18).
+ * 1. Missing. The standby copies the slot from the primary, which needs a restart (A18).
  * 2. Ready, if the standby has the WAL that the copy needs (slot_ready.h). A switchover waits for
  *    this state.
  * 3. Safe: the primary can no longer remove catalog rows that the copy needs. A promotion before
@@ -26,12 +26,13 @@
 
 struct slots_in {
 	const char *me;
-	const char *leader; /* from the DCS, or from failsafe mode; "" = none */
+	const char *leader; /* the leader's name, from the DCS or POST /failsafe; "" = none */
 	bool leads;	    /* this node is a primary, a standby leader, or just promoted */
 	const struct cluster *c;
 	const struct settings *set;
 	int32_t server_version; /* server_version_num, for example 150020 */
-	/* Slot LSNs received in failsafe mode. They override lower LSNs from the DCS. */
+	/* The slot LSNs received in POST /failsafe or its responses. They override lower LSNs in
+	 * /status. */
 	const struct slot_lsn *said;
 	unsigned said_count;
 };
@@ -42,13 +43,15 @@ struct slot_wanted {
 	bool retained;		       /* belongs to an absent member that may return */
 	bool expected_active;	       /* a client should be streaming from it on this node */
 	uint64_t lsn;		       /* the LSN to advance it to; 0 = do not advance */
-	const char *database, *plugin; /* of a logical slot, else ""; borrowed from the settings */
+	const char *database, *plugin; /* point into the settings; "" for a physical slot */
 };
 
 struct slots_plan {
 	struct slot_wanted slot[LIMIT_SLOTS];
 	unsigned count;
-	bool overflow;		       /* more than LIMIT_SLOTS are wanted, so drop no slot */
+	/* More than LIMIT_SLOTS slots are wanted, so `slot` is incomplete. No slot may then be
+	 * dropped for being absent from it. */
+	bool overflow;
 	char collision[2][LIMIT_NAME]; /* the first two members that share a slot name, or "" */
 };
 

@@ -5,7 +5,7 @@
 
 #include "common/core/str.h"
 
-/* Reads the next name of a list as PostgreSQL does: lower case unless it is quoted. */
+/* Reads the next name of a comma-separated list. Like PostgreSQL, lowercases unquoted names. */
 static bool next_name(const char **at, char out[static LIMIT_SLOT_NAME])
 {
 	const char *p = *at + strspn(*at, ", \t\n");
@@ -43,7 +43,8 @@ static bool follows_sync(const struct slots_in *in)
 	return settings_sync_mode(in->set) != SYNC_OFF && in->c->sync_leader[0] != '\0';
 }
 
-/* The slot through which a member that could be promoted gets its WAL; NULL = none. */
+/* Returns the local physical slot through which `member` gets its WAL while this node leads,
+ * directly or through a cascade. Returns NULL if there is no valid one. */
 static const struct pg_slot *candidate_slot(
 	const struct slots_in *in, const struct pg_sql *f, const char *member)
 {
@@ -59,8 +60,9 @@ static const struct pg_slot *candidate_slot(
 }
 
 /* Whether the slot was caught up or has advanced within the last ttl. If not, it is removed from
- * synchronized_standby_slots. A primary that is cut off from its standbys and the DCS is fenced
- * within ttl, so its logical consumers never get changes that the next leader lacks. */
+ * synchronized_standby_slots. The delay of one ttl ensures that a primary cut off from its standbys
+ * and the DCS is fenced before the removal. Otherwise its logical consumers could get changes that
+ * the next leader lacks. */
 static bool keeps_up(const struct slots_in *in, const struct pg_sql *f, const struct pg_slot *slot,
 	int64_t now_ms, const struct standby_slots_memory *m, struct standby_slot_progress *p)
 {
@@ -85,7 +87,7 @@ static bool may_join(const struct slots_in *in, const struct pg_slot *slot)
 		       (max_lag > 0 && last - slot->restart_lsn <= (uint64_t)max_lag));
 }
 
-/* Whether the slot was handled already, as happens when cascading standbys share it. */
+/* Whether m already has the slot. A standby and those that cascade from it map to one slot. */
 static bool was_seen(const struct standby_slots_memory *m, const char *name)
 {
 	for (unsigned i = 0; i < m->count; i++) {

@@ -4,8 +4,8 @@
 #pragma once
 #include "worker/ha/slots/slots_plan.h"
 
-/* For each slot that is eligible for synchronized_standby_slots: its restart_lsn, and when it last
- * advanced or was caught up. */
+/* Stores, for each slot that is eligible for synchronized_standby_slots, its restart_lsn and the
+ * last time at which the slot advanced or was caught up. */
 struct standby_slots_memory {
 	struct standby_slot_progress {
 		char name[LIMIT_SLOT_NAME];
@@ -15,12 +15,13 @@ struct standby_slots_memory {
 	unsigned count;
 };
 
-/* Computes the comma-separated list that should replace `current` (X117). A standby gets a list
- * too, so that the right one is already in effect when it is promoted. */
+/* Computes the next value of synchronized_standby_slots from its `current` value. It is also set on
+ * a standby, so that it is already in effect when that standby is promoted (X117). */
 void standby_slots_next(const struct slots_in *in, const struct pg_sql *f, const char *current,
 	int64_t now_ms, struct standby_slots_memory *m, char out[static LIMIT_STANDBY_SLOTS]);
 
 enum standby_slots_fault { STANDBY_SLOTS_GOOD = 0, STANDBY_SLOTS_OWN, STANDBY_SLOTS_ABSENT };
-/* Finds a listed slot that would block consumers for ever: this node's own, or a missing one. */
+/* Finds a slot in synchronized_standby_slots that would block logical consumers for ever: one that
+ * is named after this member, or one that does not exist on the primary. */
 enum standby_slots_fault standby_slots_check(
 	const char *me, const struct pg_sql *f, char out_name[static LIMIT_SLOT_NAME]);

@@ -1,6 +1,6 @@
-/* A WAL volume that fills up. Its state is in memory.space.
+/* Decides what to do when the WAL volume fills up. The state is in ha_memory.space.
  *
- * The state follows from the free space and the fill rate. When the space is low, the member
+ * Two thresholds of free space depend on the fill rate. When the space is low, the member
  * logs a warning (X110). When it is critical, the leader requests an ordinary switchover to a
  * member with clearly more space (X111). A crash recovery or pg_rewind that would fill the
  * volume waits, unless the cluster depends on this member for writes (X112). Nothing here

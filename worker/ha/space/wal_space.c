@@ -5,23 +5,29 @@
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/space/space.h"
 
-/* The fill rate is averaged over the last one to two RATE_WINDOW_MS. A span below RATE_SPAN_MIN_MS
- * is rounded up, or a single new WAL segment would give a very high rate. */
+/* The WAL volume's fill rate is averaged over a period of one to two times RATE_WINDOW_MS. A period
+ * that has just begun counts as at least RATE_SPAN_MIN_MS, because a single new WAL segment would
+ * otherwise give a very high rate. */
 #define RATE_WINDOW_MS	 15000
 #define RATE_SPAN_MIN_MS 5000
-/* Free space is critical below CRITICAL_SEGMENTS plus the WAL written in CRITICAL_S seconds, enough
- * for a switchover and its checkpoints. LOW_SEGMENTS and LOW_S give the warning level. */
+/* Free space is critical below CRITICAL_SEGMENTS WAL segments plus the WAL of CRITICAL_S seconds.
+ * That much is enough for a switchover and its checkpoints. The threshold for the warning is
+ * computed in the same way from LOW_SEGMENTS and LOW_S. */
 #define CRITICAL_SEGMENTS (2 * SPACE_CHECKPOINT_SEGMENTS)
 #define CRITICAL_S	  60
 #define LOW_SEGMENTS	  (2 * CRITICAL_SEGMENTS)
 #define LOW_S		  600
-#define LOW_RESERVE_MAX	  (2048 * SPACE_MB) /* also warn below 10% free, capped at this size */
-#define WARN_AGAIN_MS	  600000
-#define RETRY_MS	  5000	 /* before a second switchover request; doubles each time */
-#define HOLD_OFF_MS	  600000 /* no switchover back to the requesting member for this long */
-/* The most unreplayed WAL that a candidate may have: writes wait while its promotion replays it. */
+/* Free space is also low below 10% of the volume or below this size, whichever is smaller. */
+#define LOW_RESERVE_MAX (2048 * SPACE_MB)
+#define WARN_AGAIN_MS	600000
+/* The first delay before a switchover is requested again. It doubles with each request. */
+#define RETRY_MS 5000
+/* After requesting a switchover for lack of space, a member reports 0 bytes free for this long. */
+#define HOLD_OFF_MS 600000
+/* A switchover candidate may have at most this many bytes of WAL left to replay, because clients
+ * cannot write until it has replayed them. */
 #define REPLAY_LAG_MAX	 (1024 * SPACE_MB)
-#define MEASURE_AGAIN_MS 60000 /* how long an estimate of pg_rewind's space is valid */
+#define MEASURE_AGAIN_MS 60000 /* how long to trust the estimated disk space for pg_rewind */
 
 static int64_t min_of(int64_t a, int64_t b)
 {
@@ -33,8 +39,9 @@ static int64_t max_of(int64_t a, int64_t b)
 	return a > b ? a : b;
 }
 
-/* The size of `segments` WAL segments plus the WAL written in `seconds` at the fill rate. The
- * latter is capped at a quarter of the volume, because a burst usually ends at max_wal_size. */
+/* Returns the size of `segments` WAL segments, plus the growth expected in `seconds` at the current
+ * fill rate. The growth is capped at a quarter of the volume, because pg_wal usually stops growing
+ * at max_wal_size. */
 static int64_t threshold(const struct step *s, int segments, int seconds)
 {
 	const struct pg_space *space = &s->v->space;
@@ -47,7 +54,8 @@ static int64_t critical_threshold(const struct step *s)
 	return threshold(s, CRITICAL_SEGMENTS, CRITICAL_S);
 }
 
-/* The warning level: at most half of the volume, but never below the critical level. */
+/* Returns the free space below which a warning is logged. It is capped at half of the volume, but
+ * is never less than critical_threshold(). */
 static int64_t low_threshold(const struct step *s)
 {
 	int64_t total = s->v->space.wal_total;
@@ -60,7 +68,7 @@ static void measure_rate(struct step *s, int64_t room)
 {
 	struct ha_space_memory *m = &s->m->space;
 	struct ha_space_sample now = { s->v->now_ms, room };
-	/* Restart the measurement when space was freed, which would hide the fill rate. */
+	/* Restart the measurement if the free space has grown, or the rate would be too low. */
 	if (m->older.at_ms == 0 || room > m->older.room)
 		m->older = m->newer = now;
 	if (now.at_ms - m->newer.at_ms >= RATE_WINDOW_MS) {
@@ -94,7 +102,7 @@ static void judge_room(struct step *s, int64_t room)
 {
 	struct ha_space_memory *m = &s->m->space;
 	char text[HA_SPACE_TEXT_LEN];
-	/* The warning ends only 25% above its threshold, so that it does not flap. */
+	/* To avoid flapping, the warning ends only when free space is 25% above the threshold. */
 	int64_t limit = low_threshold(s) + (m->low ? low_threshold(s) / 4 : 0);
 	bool was_low = m->low;
 	m->low = room < limit;
@@ -129,7 +137,8 @@ void space_remember(struct step *s)
 	} else if (s->m->rewind.state != REWIND_NEED) {
 		m->rewind_need = (struct space_need){ 0 };
 	}
-	/* No rate is measured while PostgreSQL is down: a clone or rewind writes only briefly. */
+	/* Do not measure the fill rate while PostgreSQL is down. The writes of a clone or pg_rewind
+	 * end soon, so they do not predict when the volume will be full. */
 	if (s->v->space.wal_total == 0 || !s->pg_there) {
 		m->older.at_ms = m->fill_rate = m->published_room = 0;
 		m->low = m->low && s->v->space.wal_total != 0 && room < low_threshold(s);
@@ -137,8 +146,9 @@ void space_remember(struct step *s)
 	}
 	measure_rate(s, room);
 	judge_room(s, room);
-	/* Publish the free space only after a large change, to save DCS writes. A member that has
-	 * just requested a switchover publishes 0, so that the new leader does not switch back. */
+	/* Update the free space in the member key only after a large change, to save DCS writes.
+	 * For HOLD_OFF_MS after requesting a switchover, report 0 bytes free, so that the new
+	 * leader does not switch back to this member. */
 	int64_t change = max_of(room - m->published_room, m->published_room - room);
 	if (m->requested_ms != 0 && s->v->now_ms - m->requested_ms < HOLD_OFF_MS)
 		m->published_room = 0;
@@ -157,7 +167,8 @@ static bool keeps_up(const struct step *s, const struct member *p)
 	return false;
 }
 
-/* A candidate needs twice the critical free space, or it would soon request a switchover itself. */
+/* Whether p can take over from a leader that is short of WAL space. p needs twice the critical
+ * threshold free, or it would soon request a switchover itself. */
 static bool is_candidate(const struct step *s, const struct member *p)
 {
 	return !str_eq(p->name, s->v->name) && p->wal_room >= 2 * critical_threshold(s) &&
@@ -165,7 +176,8 @@ static bool is_candidate(const struct step *s, const struct member *p)
 	       (!s->sync_active || cluster_sync_is_voter(s->c, p->name)) && keeps_up(s, p);
 }
 
-/* Whether a is a better candidate than b. The candidate of the last failed request ranks last. */
+/* Whether a is a better switchover candidate than b. If a switchover was already requested without
+ * success, its candidate ranks last. */
 static bool is_better(const struct step *s, const struct member *a, const struct member *b)
 {
 	const char *tried = s->m->space.request_count > 0 ? s->m->space.candidate : "";
@@ -261,8 +273,9 @@ static bool wait_for_space(
 		lack.needed_bytes);
 }
 
-/* Whether another member can be expected to take the free leader key. Member keys do not show every
- * obstacle, such as the current lag, so the answer is no once the key has been free for one ttl. */
+/* Whether another member can be expected to take the free leader key. Returns false once the key
+ * has been free for one ttl: a member may be ineligible for a reason that its member key does not
+ * show, such as its current lag. */
 static bool another_may_lead(struct step *s)
 {
 	int64_t until_ms = s->m->space.unlocked_ms + s->set->ttl_ms;
@@ -287,7 +300,7 @@ bool space_recovery_waits(struct step *s, enum rule rule)
 	return wait_for_space(s, rule, "crash recovery", &need);
 }
 
-/* Whether pg_rewind must wait for disk space. The previous attempt estimated how much it needs. */
+/* Whether pg_rewind must wait for disk space, judged by the estimate from its previous attempt. */
 bool space_rewind_waits(struct step *s)
 {
 	const struct ha_space_memory *m = &s->m->space;

@@ -10,8 +10,9 @@ static bool stopped_cleanly_as_primary(const struct pg_files *f)
 	       !f->recovery_conf && !f->backup_label;
 }
 
-/* Whether the DCS proves that no other member has led since this one's shutdown checkpoint. A
- * member reserves its timeline ID in /status before its promotion (X80); Patroni does not. */
+/* Whether the DCS proves that no other member has led since this member's shutdown checkpoint. A
+ * promotion would show in /status, where pgregent first reserves the new timeline ID (X80). Patroni
+ * reserves none, so the result is false if any member runs Patroni. */
 static bool nobody_has_led_since(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -20,7 +21,7 @@ static bool nobody_has_led_since(const struct step *s)
 		if (c->members[i].is_patroni)
 			return false;
 	}
-	/* /status has no timeline before the cluster's first promotion. */
+	/* last_lsn_timeline is 0 until the cluster's first promotion writes it to /status. */
 	return c->last_lsn == control->checkpoint_lsn &&
 	       (c->last_lsn_timeline == 0 || c->last_lsn_timeline == control->checkpoint_tli) &&
 	       cluster_known_timeline(c) <= control->checkpoint_tli &&
@@ -64,8 +65,9 @@ bool stage_resume_read(struct step *s)
 		return cycle_again(s);
 	if (s->r->outcome != HA_OUT_OK || s->v->lock != LOCK_HELD)
 		return plan_done(s, RULE_X203, "waiting for the leader lease to be confirmed");
-	/* /sync still names standbys, so no commit may be acknowledged without them. A placeholder
-	 * in synchronous_standby_names blocks commits until they are checked (S4). */
+	/* The standbys in /sync may win a failover, so no commit may be acknowledged without them.
+	 * Start with a name in synchronous_standby_names that matches no standby. It blocks commits
+	 * until a later HA cycle sets the real names (S4). */
 	if (s->sync != SYNC_OFF)
 		plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){ .managed = true,
 			.quorum = s->sync == SYNC_QUORUM,

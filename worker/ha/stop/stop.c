@@ -4,12 +4,15 @@
 #include "worker/ha/postgres/postgres.h"
 #include "worker/ha/requests/requests.h"
 
-#define LAST_WAL_MS	 5000 /* time limit for the last WAL to reach a cascading standby */
+/* How long a standby waits for the leader's shutdown checkpoint after the leader key is free. A
+ * cascading standby may receive it late. */
+#define LAST_WAL_MS	 5000
 #define LAST_WAL_LOOK_MS 200
 #define RELEASE_AGAIN_MS 1000
 
-/* Whether the cluster has a leader again after pgregentctl start. The former leader counts only if
- * it reports that it runs and leads, because it may still hold the key for its shutdown. */
+/* Whether the cluster has a leader again after pgregentctl start. The former leader may hold the
+ * leader key only because it is still shutting down. So it counts only if its member key shows a
+ * running leader. */
 static bool has_leader_again(const struct step *s)
 {
 	const struct member *leader = cluster_leader_peek(s->c);
@@ -39,8 +42,8 @@ void stop_remember(struct step *s)
 	}
 }
 
-/* Cancels the running task, except a demotion, pg_rewind or crash recovery. The last two would have
- * to be repeated if they were interrupted. */
+/* Cancels the running task, unless it is a demotion, pg_rewind or crash recovery. An interrupted
+ * pg_rewind or crash recovery would have to be repeated. */
 static bool end_task(struct step *s)
 {
 	enum ha_task task = s->v->task;
@@ -49,8 +52,9 @@ static bool end_task(struct step *s)
 	return rule_task_running(s);
 }
 
-/* Delays a standby's stop until it has the leader's shutdown checkpoint, for up to LAST_WAL_MS.
- * last_lsn in /status is where that record begins, so the standby must be past it (X201). */
+/* Delays a standby's stop for up to LAST_WAL_MS, until it has the leader's shutdown checkpoint. The
+ * LSN in /status is the start of that checkpoint record, so the standby's LSN must be greater
+ * (X201). */
 static bool awaits_last_wal(struct step *s)
 {
 	if (!s->v->sql->valid || my_position(s) > s->c->last_lsn || s->standby ||
@@ -63,7 +67,8 @@ static bool awaits_last_wal(struct step *s)
 
 static bool stop_postgres(struct step *s)
 {
-	/* The ordinary rules demote a primary without the leader key, or reacquire the key. */
+	/* Leave a primary that lacks the leader key to the later HA rules. They either demote it or
+	 * reacquire the key. */
 	if (s->primary && !s->has_lock)
 		return false;
 	if (s->set->stopped_cluster && !s->has_lock) {
@@ -75,7 +80,8 @@ static bool stop_postgres(struct step *s)
 	} else if (wait_not_sync(s) || (s->has_lock && switchover_removal_pending(s))) {
 		return true;
 	}
-	/* No successor is named, so the key is held until all walsenders have exited. */
+	/* This demotion names no candidate to take over. It therefore releases the leader key only
+	 * after PostgreSQL, including its walsenders, has exited. */
 	struct ha_action *a = plan_demote(s, DEMOTE_SHUTDOWN);
 	a->task.demote.release_regardless = true;
 	a->task.timeout_ms = s->sync != SYNC_OFF ? s->set->primary_stop_timeout_ms : 0;

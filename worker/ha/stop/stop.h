@@ -1,4 +1,4 @@
-/* pgregentctl stop and start. They set the dynamic configuration. The state is in memory.stop.
+/* Carries out pgregentctl stop and start, which write their request to the dynamic configuration.
  *
  * The whole cluster stops in this order, so that every standby that streams gets all commits:
  *
@@ -8,9 +8,9 @@
  *
  * A single member stops only while it does not lead, and first leaves the synchronous standbys.
  *
- * After the start the other members let the former leader go first (X202). It starts as the
- * primary if the DCS proves that no member has led since (X203). Otherwise an ordinary leader race
- * follows. So no guarantee depends on memory.stop. */
+ * After pgregentctl start the other members leave the leader key to the former leader (X202). It
+ * starts as the primary if the DCS proves that no member has led since (X203). Otherwise an
+ * ordinary leader race follows. So it is safe for a worker to lose its state, ha_memory.stop. */
 #pragma once
 #include "worker/ha/base/base.h"
 
