@@ -34,7 +34,8 @@ enum err_code file_sync_dir_of(const char *path, struct err *err)
 	return ERR_OK;
 }
 
-/* NFS has no RENAME_NOREPLACE, and some other file systems have no hard links. */
+/* Renames the temporary file `next` to `path`. no_replace needs two methods, because NFS has no
+ * RENAME_NOREPLACE, and some other file systems have no hard links. */
 static bool publish(const char *next, const char *path, bool no_replace)
 {
 	if (!no_replace)
@@ -49,7 +50,7 @@ enum err_code file_write(
 	char next[LIMIT_PATH + 32];
 	snprintf(next, sizeof(next), o.many_writers ? "%s.pgregent-%d" : "%s.pgregent-new", path,
 		(int)getpid());
-	/* A writer that was killed may have left it, with another mode or owner. */
+	/* A killed writer may have left the temporary file, with another mode or owner. */
 	(void)unlink(next);
 	AUTO_FD fd = open(next, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600);
 	if (fd >= 0 && (o.uid == 0 || geteuid() != 0 || fchown(fd, o.uid, o.gid) == 0) &&

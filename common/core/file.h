@@ -12,7 +12,7 @@ struct file_options {
 	bool no_sync;	   /* for a file that does not have to outlast a power cut */
 	bool no_replace;   /* fail with EEXIST if the file exists */
 	bool many_writers; /* other processes may write this file at the same time */
-	uid_t uid;	   /* with gid, the owner if this process is root; 0 = root */
+	uid_t uid; /* the file's owner, applied with gid only when run as root; 0 = no chown */
 	gid_t gid;
 };
 
@@ -21,5 +21,5 @@ MUST_USE enum err_code file_write(
 	const char *path, const void *bytes, size_t len, struct file_options o, struct err *err);
 /* Syncs the directory that holds path. */
 MUST_USE enum err_code file_sync_dir_of(const char *path, struct err *err);
-/* False, with errno: not all bytes were written. */
+/* Returns false and sets errno unless all bytes were written. */
 MUST_USE bool file_write_all(int fd, const void *bytes, size_t len);

@@ -1,9 +1,9 @@
-/* Waiting with a bound, for programs that may block. The supervisor and the worker's event loop
- * never wait; they use timers. */
+/* Blocking waits with a timeout. The supervisor and the worker's event loop must not block, and use
+ * timers instead. */
 #pragma once
 #include "common/core/loop.h"
 
-#define WAIT_FOREVER INT64_C(-1) /* as a timeout, where something else bounds the wait */
+#define WAIT_FOREVER INT64_C(-1) /* no timeout; use it only if something else limits the wait */
 
 /* for (struct wait w = wait_begin(5000, 50); !ready();)
  *         if (!wait_more(&w))
@@ -17,7 +17,7 @@ struct wait wait_begin(int64_t timeout_ms, int64_t every_ms);
 MUST_USE bool wait_more(const struct wait *w);
 /* A signal with a handler ends this sleep early. */
 void wait_sleep(int64_t ms);
-/* Both return false when the timeout has passed. `events` are those of poll(). */
+/* These two functions poll() fd, and return false if the timeout passes first. */
 MUST_USE bool wait_ready(const struct wait *w, int fd, short events);
 MUST_USE bool wait_readable(const struct wait *w, int fd);
 /* Waits for a connect() that is in progress. Returns 0, its error, or ETIMEDOUT. */

@@ -6,9 +6,11 @@
 
 PGconn *sql_open(const char *conninfo, const struct sql_word *words)
 {
-	/* libpq takes the last value of a word, and expands only the first dbname. While a client
-	 * only waits for a result, tcp_user_timeout needs keepalives to find a dead server. With
-	 * protect_commits, the name admits the session while applications are refused. */
+	/* The defaults come first, because libpq uses a parameter's last value. conninfo is passed
+	 * as the first dbname, the only one that libpq expands. Without keepalives,
+	 * tcp_user_timeout would not detect a dead server during the wait for a result. The
+	 * application name "pgregent" is admitted even while protect_commits refuses other
+	 * sessions. */
 	const char *keys[SQL_WORDS_MAX + 7] = { "connect_timeout", "tcp_user_timeout",
 		"keepalives_idle", "keepalives_interval", "fallback_application_name", "dbname" };
 	const char *values[SQL_WORDS_MAX + 7] = { getenv("PGCONNECT_TIMEOUT") == NULL ? "10" : NULL,

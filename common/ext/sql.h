@@ -6,13 +6,13 @@
 
 #define SQL_WORDS_MAX 80
 
-/* A parameter of libpq. Without a value it is left to libpq's defaults. */
+/* A libpq connection parameter. libpq ignores a parameter whose value is NULL. */
 struct sql_word {
 	const char *key, *value;
 };
 
-/* Connects with conninfo, which may be NULL, overridden by the parameters in words, which end at a
- * NULL key. The defaults are connect_timeout 10 s, unless PGCONNECT_TIMEOUT is set, and
+/* Connects with conninfo, which may be NULL. The parameters in `words` override it; that array ends
+ * with a NULL key. The defaults are connect_timeout 10 s, unless PGCONNECT_TIMEOUT is set, and
  * tcp_user_timeout 30 s with keepalives. The caller checks PQstatus, and calls PQfinish. */
 PGconn *sql_open(const char *conninfo, const struct sql_word *words);
 /* The result of one statement. NULL: there was none within the timeout, or the connection broke. */

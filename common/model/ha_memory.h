@@ -1,6 +1,7 @@
-/* What the HA rules remember between two calls of ha_step, by subject. Only worker/ha writes it;
- * the rest of the worker may read it. All zero is a fresh start. It must stay plain data without
- * pointers, because the simulator copies it. Times named _ms are on the boot-time clock. */
+/* The state that the HA rules keep between two calls of ha_step(). Only worker/ha writes it; the
+ * rest of the worker may read it. Its initial value is all zero. It must have no pointers, because
+ * the simulator copies it. Times named _ms are on the boot-time clock. A "task" is a long-running
+ * operation, such as a start or pg_rewind. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
@@ -18,36 +19,39 @@ enum ha_await {
 	AWAIT_WATCHDOG
 };
 
-/* The HA cycle in progress. A stage is the part of a cycle that follows an awaited operation. */
+/* The HA cycle in progress. A cycle may wait, for example for the DCS, and then resumes at
+ * `stage`. */
 struct ha_cycle_memory {
 	uint16_t stage;	      /* enum ha_stage of worker/ha; 0 = start of a cycle */
 	uint16_t stage_count; /* stages of this cycle so far, at most LIMIT_HA_STAGES */
 	enum ha_await awaiting;
 	int64_t await_deadline_ms;
-	int follow_why; /* enum follow_why of worker/ha: why this member is to follow */
-	int act_why;	/* enum act_why of worker/ha: the leader key is new, or was held */
-	int op_rule;	/* enum rule: by which a cluster operation has asked for the leader key */
-	/* The state when the wait began. If it has changed, the cycle starts again. */
+	int follow_why; /* enum follow_why: why this member follows instead of leading */
+	int act_why;	/* enum act_why: whether the leader key was just taken or already held */
+	int op_rule; /* enum rule: the rule of a restore or upgrade that requests the leader key */
+	/* The state when the cycle began to wait. If it differs afterwards, the cycle restarts. */
 	struct {
 		bool pg_there; /* a postmaster existed */
 		uint64_t generation;
 		bool lock_lost, store_failing, paused, stopped;
 	} began;
-	bool restart_seen, reinit_seen; /* the request was there when the rules last began */
-	bool was_paused; /* the last cycle ran in pause: the end of pause is still to be handled */
+	/* Whether a request to restart or to reinitialize was pending when this cycle began. */
+	bool restart_seen, reinit_seen;
+	bool was_paused; /* maintenance mode was on, and its end has not been handled yet */
 };
 
 /* The last request for the status of other members. */
 struct ha_poll_memory {
-	int use;		/* enum poll_use of worker/ha: the rule that takes the responses */
-	bool exclude_candidate; /* the candidate named in /failover does not count */
-	/* The responses are discarded if one of these has changed since the request (X52). */
+	int use;		/* enum poll_use: which rule evaluates the responses */
+	bool exclude_candidate; /* the candidate in /failover is not considered as a successor */
+	/* The responses are discarded if a value below has changed since the request (X52). */
 	enum sync_mode sync_mode;
 	bool quorum;
 	int64_t sync_version, failover_version;
 };
 
-/* The cluster as last read while it had a leader: the leader race uses it after keys expire. */
+/* The cluster as last read with a leader. The leader race uses it after the DCS keys have
+ * expired. */
 struct ha_seen_memory {
 	char leader[LIMIT_NAME];
 	struct {
@@ -62,38 +66,48 @@ struct ha_seen_memory {
 
 /* This member's own progress in the WAL. */
 struct ha_wal_memory {
-	int64_t timeline;	/* last seen while in recovery; 0 = not known */
+	int64_t timeline;	/* last timeline seen as a standby; 0 = not known */
 	uint64_t lsn, prev_lsn; /* the last two samples, at least loop_wait apart */
 	int64_t sampled_ms;	/* when lsn was sampled */
-	bool pause_logged;	/* that replay is paused by a user has been logged (F7) */
+	bool pause_logged;	/* the message that a user has paused WAL replay was logged (F7) */
 };
 
 /* The leader race. */
 struct ha_race_memory {
-	int64_t backoff_ms;   /* when primary_race_backoff began; 0 = it has not */
-	int64_t wait_ms;      /* since when other members get time to take the leader key (C4) */
-	int64_t unfit_ms;     /* since when failed service checks delay this member (X204) */
-	int64_t sync_version; /* of /sync when the key was requested; -1 = no /sync */
-	/* The version of /failover that is left to other members, and since when (X57). */
+	int64_t backoff_ms; /* when primary_race_backoff began; 0 = it has not */
+	int64_t wait_ms;    /* since when this member has waited for another one to win (C4) */
+	/* Since when this member has delayed its own attempt because its service checks fail
+	 * (X204). */
+	int64_t unfit_ms;
+	int64_t sync_version; /* version of /sync when the leader key was requested, or -1 */
+	/* During a manual switchover or failover: the version of /failover, and since when this
+	 * member has waited for another member to take the leader key (X57). */
 	int64_t left_to_version, left_to_ms;
 };
 
 /* This member as the holder of the leader key. */
 struct ha_leader_memory {
 	int64_t held_ms; /* when this worker last saw that it holds the key */
-	/* The key that is held now was won in a leader race, or a primary runs under it (X18). */
+	/* This member won its leader key in a leader race, or ran a primary while holding it
+	 * (X18). */
 	bool lock_won;
-	int64_t released_ms;   /* when the key was released unpromoted: no race for one ttl (D1) */
-	bool released_unable;  /* this member could not serve; false = pre_promote refused */
-	bool race_decided;     /* the key was requested, and no primary ran under it yet (X51) */
-	int64_t unpromoted_ms; /* since when the key is held without a primary; 0 = it is not */
-	bool history_first;    /* write /history before the promotion (X84) */
+	/* When this member gave up the leader key. It skips leader races for one ttl after that
+	 * (D1). */
+	int64_t released_ms;
+	bool released_unable; /* the cause: true = unable to serve, false = pre_promote failed */
+	/* This member requested the leader key in a leader race, and is not a primary yet (X51). */
+	bool race_decided;
+	/* Since when this member has held the leader key without running a primary; 0 = it does
+	 * not. */
+	int64_t unpromoted_ms;
+	bool history_first;	  /* write /history before the promotion (X84) */
 	int64_t history_asked_ms; /* when /history was last written before a promotion (X84) */
-	/* How often this member gave up the key during an outage, and on which timeline. */
+	/* How often this member stepped down during an outage, and the highest timeline on which it
+	 * did. Each step-down doubles the outage timeouts. */
 	int gave_way_count;
 	int64_t gave_way_tli;
-	/* The task of the cluster operation that has stopped the primary, if the key was held
-	 * since. */
+	/* The task type of the restore or major upgrade that stopped the primary and must restart
+	 * it. It is reset when the leader key is lost. */
 	enum ha_task stopped_by;
 };
 
@@ -104,33 +118,42 @@ enum ha_outage_cause {
 	OUTAGE_DOWN,
 	OUTAGE_UNPROMOTED,
 	OUTAGE_HUNG,
-	OUTAGE_NO_STANDBY, /* in strict synchronous mode */
-	OUTAGE_RECONNECT,  /* after another cause; the time counts, but no rule acts on it */
+	OUTAGE_NO_STANDBY, /* commits wait for a standby in strict synchronous mode */
+	/* The synchronous standbys have not reconnected yet. This only prolongs an outage that had
+	 * another cause, and does not itself make the leader step down. */
+	OUTAGE_RECONNECT,
 };
 
-/* The leader key is held, and PostgreSQL accepts no commits (X98). All zero while it does. */
+/* An outage: this member holds the leader key, but commits are impossible. Otherwise all fields are
+ * zero (X98). */
 struct ha_outage_memory {
 	enum ha_outage_cause cause;
 	int64_t since_ms;
-	/* The time up to counted_ms: in WAL recovery, and for any other cause. */
+	/* The outage's duration so far: recovery_ms in WAL recovery, and waited_ms for other
+	 * causes. counted_ms is when these sums were last updated. */
 	int64_t recovery_ms, waited_ms, counted_ms;
-	int64_t shut_down_ms; /* since when only the postmaster's exit is awaited; 0 = it is not */
+	int64_t shut_down_ms; /* when a stopping PostgreSQL's shutdown checkpoint was seen, or 0 */
 	int64_t polled_ms;    /* when other members were last polled for a successor */
-	/* The lease has expired without a response, and for how long reads worked meanwhile (X100).
-	 */
+	/* unconfirmed is set while the lease has expired because the DCS confirmed no renewal.
+	 * unconfirmed_ms sums the part of that time in which the DCS was readable (store_ok).
+	 * rested is set once the member has logged that it stops renewing (X100). */
 	bool unconfirmed, store_ok, rested;
 	int64_t unconfirmed_ms;
 	bool stop_cut; /* a fast shutdown was made immediate */
 	bool gave_way; /* a demotion was ordered */
-	bool warned;   /* that nobody can take over has been logged */
+	bool warned;   /* the warning that no member can take over was logged */
 };
 
 /* A leader that is stuck in a task, in a shutdown, or in a PostgreSQL that does not respond. */
 struct ha_stall_memory {
-	int64_t hung_asked_ms;	      /* when a hung primary last polled for a successor (X90) */
-	uint64_t smart_generation;    /* the postmaster whose smart shutdown was made fast (X185) */
-	int64_t needed_as_standby_ms; /* since when commits wait for its shutdown; 0 = no (X186) */
-	/* Since when a manual failover waits for a task, and when its candidate was last polled. */
+	int64_t hung_asked_ms; /* when a hung primary last polled for a successor (X90) */
+	/* The postmaster whose smart shutdown the agent has changed to a fast one (X185). */
+	uint64_t smart_generation;
+	/* Since when the new leader has needed this former leader as its only synchronous standby,
+	 * while PostgreSQL here is still shutting down; 0 = it does not (X186). */
+	int64_t needed_as_standby_ms;
+	/* Since when a running task, such as a restart, has blocked a manual failover, and when the
+	 * failover's candidate was last polled. */
 	int64_t busy_since_ms, busy_polled_ms;
 };
 
@@ -141,29 +164,32 @@ struct ha_unfit_memory {
 	enum ha_unfit_cause cause;
 	int64_t since_ms;
 	int64_t polled_ms; /* when a successor was last looked for; 0 = not yet */
-	bool warned;	   /* that nobody can take over has been logged */
+	bool warned;	   /* the warning that no member can take over was logged */
 };
 
 struct ha_promote_memory {
 	enum ha_task_result result; /* FALSE = pre_promote failed */
-	int64_t refused_ms;	    /* when the last attempt ended without a promotion (X47) */
-	int unable_count;	    /* attempts in a row that failed for a local cause (X85) */
-	bool detaching;		    /* the standby leaves its upstream before the promotion (X56) */
-	int64_t promoted_ms;	    /* when this member was last seen to be promoted (X97) */
-	bool promotion_seen;	    /* it holds the leader key, and was still a standby */
-	/* A promotion that was signalled and has not finished (G4, X95). */
-	uint64_t generation; /* of its postmaster; 0 = there is none */
+	int64_t refused_ms;	    /* when a promotion task last ended without promoting (X47) */
+	int unable_count;	    /* promotions in a row that failed for a local cause (X85) */
+	bool detaching;	     /* the standby is stopping replication before it promotes (X56) */
+	int64_t promoted_ms; /* when this member's last promotion finished (X97) */
+	bool promotion_seen; /* at the last query, this leader was still in recovery */
+	/* The next four fields track a promotion that was signalled and has not finished (G4,
+	 * X95). */
+	uint64_t generation; /* the postmaster being promoted; 0 = none */
 	int64_t since_wall_us;
-	uint64_t replay_lsn; /* as last seen */
+	uint64_t replay_lsn;
 	int64_t replayed_ms; /* when replay_lsn last changed */
-	/* The end of this standby's WAL as last seen under the leader key; 0 = not known. */
+	/* The end of this standby's WAL, as last seen while it held the leader key; 0 = not
+	 * known. */
 	uint64_t end_lsn, end_generation;
 	int64_t end_tli;
-	/* The members that take over once PostgreSQL is stopped. */
+	/* The members that can take over once a stalled promotion has been stopped (X95). */
 	char successors[LIMIT_SYNC_NAMES][LIMIT_NAME];
 	unsigned successor_count;
-	/* The promotion was stopped on its new timeline. Once PostgreSQL is a standby again, other
-	 * members have until second_try_ms to catch up and take over. */
+	/* A stalled promotion was stopped after it may have switched timelines. Once PostgreSQL is
+	 * a standby again, the next promotion waits until second_try_ms, so that other members can
+	 * catch up and take over. */
 	bool second_try;
 	int64_t second_try_ms;
 };
@@ -171,47 +197,51 @@ struct ha_promote_memory {
 /* A demotion, from its beginning until PostgreSQL is started again. */
 struct ha_demote_memory {
 	enum ha_demote_mode mode;   /* 0 = no demotion */
-	int64_t ended_ms;	    /* 0 = the task still runs */
+	int64_t ended_ms;	    /* when the demotion task ended; 0 = it still runs */
 	char candidate[LIMIT_NAME]; /* named in /failover when the demotion began */
-	int64_t release_again_ms;   /* the release of the key is not repeated before (X48) */
-	bool for_failover;	    /* a manual failover was requested when the demotion began */
+	int64_t release_again_ms; /* earliest time to repeat the release of the leader key (X48) */
+	bool for_failover;	  /* a manual failover was requested when the demotion began */
 };
 
-/* The key /failover. Each of its versions identifies a request. */
+/* The DCS key /failover. Its version identifies a manual switchover or failover request. */
 struct ha_failover_key_memory {
-	/* The request that is being removed from the DCS, and since when (X72). */
+	/* The version of /failover that this member is deleting, and since when (X72). */
 	int64_t void_version, void_since_ms;
-	int64_t void_repeated_version; /* the request whose removal got a second loop_wait */
-	bool void_unheard; /* the DCS was unreachable at the last attempt to remove it */
-	int64_t undone_ms; /* when a switchover was last cancelled after its stop (X6) */
+	/* The version whose failed deletion has restarted the loop_wait timeout, which is done
+	 * once. */
+	int64_t void_repeated_version;
+	bool void_unheard; /* deleting /failover failed, or the DCS was unreachable */
+	int64_t undone_ms; /* when a switchover was last cancelled after PostgreSQL stopped (X6) */
 };
 
 /* A manual switchover or failover, on the leader. */
 struct ha_switchover_memory {
-	/* The request that waits for its candidate, and since when; 0 = none (X50, X59). */
+	/* The version of /failover for which the leader waits until the candidate is ready, and
+	 * since when; 0 = no wait (X50, X59). */
 	int64_t stream_wait_version, stream_wait_ms;
-	uint64_t stream_wait_lsn; /* the primary's LSN at that time */
+	uint64_t stream_wait_lsn; /* the primary's LSN when the wait began */
 	bool stream_wait_logged, slot_wait_logged;
 };
 
 /* Synchronous replication. */
 struct ha_sync_memory {
 	char last_ssn[4096];	    /* synchronous_standby_names as PostgreSQL last reported it */
-	uint64_t primary_flush_lsn; /* when that setting changed */
-	/* The standbys that have caught up under that setting, and so may be named in /sync. */
+	uint64_t primary_flush_lsn; /* flush LSN when synchronous_standby_names last changed */
+	/* The synchronous standbys that have reached primary_flush_lsn, so /sync may list them. */
 	char ready[LIMIT_SYNC_NAMES][LIMIT_NAME];
 	unsigned ready_count;
-	/* The standbys that are behind the primary, and since when their LSN has not moved (X96).
-	 */
+	/* The progress of each standby, to detect one that is behind and does not advance (X96). */
 	struct ha_standby_behind {
 		int32_t walsender_pid;
 		uint64_t lsn, flush_lsn;
-		int64_t since_ms;	/* lsn is behind another standby's; 0 = it is not */
-		int64_t flush_since_ms; /* flush_lsn is behind the primary's; 0 = it is not */
+		int64_t since_ms;	/* since when lsn is stuck behind another standby, or 0 */
+		int64_t flush_since_ms; /* since when flush_lsn is stuck behind the primary, or 0 */
 	} behind[LIMIT_MEMBERS];
 	unsigned behind_count;
-	int64_t alone_since_ms; /* /sync names standbys and none is connected; 0 = not so (X197) */
-	/* The value of synchronous_standby_names that was last requested, and when. */
+	/* Since when no standby has been connected although /sync lists some; otherwise 0
+	 * (X197). */
+	int64_t alone_since_ms;
+	/* Hash of the synchronous_standby_names that the rules last asked to set, and when. */
 	uint64_t ssn_asked_hash;
 	int64_t ssn_asked_ms;
 	/* /sync as this member last wrote it. */
@@ -220,11 +250,12 @@ struct ha_sync_memory {
 	int quorum;
 	char voters[LIMIT_SYNC_NAMES][LIMIT_NAME];
 	unsigned voter_count;
-	bool written;		  /* that write succeeded, and the cluster snapshot is older */
-	bool unknown;		  /* a write of /sync got no response and may still apply (X12) */
-	int pass_writes;	  /* writes of /sync in this cycle */
-	bool commit_level_warned; /* a synchronous_commit that waits for no standby was logged */
-	bool strict_warned;	  /* the lack of a standby in strict mode has been logged */
+	bool written;	 /* the write of /sync succeeded, but is not in the snapshot yet */
+	bool unknown;	 /* a write of /sync got no response and may still apply (X12) */
+	int pass_writes; /* writes of /sync in this cycle */
+	/* The warning that synchronous_commit waits for no standby was logged. */
+	bool commit_level_warned;
+	bool strict_warned; /* the lack of a standby in strict mode has been logged */
 };
 
 /* DCS failsafe mode. */
@@ -232,7 +263,8 @@ struct ha_failsafe_memory {
 	/* This worker held the leader key, or took over the saved state of a worker that did. So
 	 * every write of /failsafe that may still apply is known (X74). */
 	bool lock_was_held;
-	/* The members that /failsafe may name once a write in flight applies (X21). */
+	/* The members in recent writes of /failsafe. The DCS may still apply an unanswered write,
+	 * so the primary polls these members too (X21). */
 	struct {
 		char name[LIMIT_NAME];
 		char api_url[LIMIT_URL];
@@ -241,129 +273,140 @@ struct ha_failsafe_memory {
 	unsigned sent_count;
 	/* A round is one POST /failsafe from the primary to every other member. */
 	int64_t round_ms;	 /* when the last round was sent */
-	int64_t round_ttl_ms;	 /* the ttl at that time */
-	int64_t active_until_ms; /* the last complete round keeps the primary up until then */
+	int64_t round_ttl_ms;	 /* the setting ttl when the last round was sent */
+	int64_t active_until_ms; /* until when the last successful round lets the primary run */
 	int64_t again_ms;	 /* when a failed round is repeated; 0 = none failed (X75) */
 	/* The version of /failsafe that this member asked the DCS to empty, and when (X71). */
 	int64_t emptied_version, emptied_ms;
-	int64_t void_version; /* of /failsafe, on which no primary can still rely (X71) */
-	/* A Patroni leader with failsafe_mode off, which never empties /failsafe (X71). */
+	int64_t void_version; /* a version of /failsafe on which no primary can still rely (X71) */
+	/* The leader, if it runs Patroni with failsafe_mode off. Patroni never empties /failsafe,
+	 * so that key is ignored once this leader has been active for long enough (X71). */
 	char led_by[LIMIT_NAME];
-	int64_t led_ms;	     /* since when it leads; 0 = there is no such leader */
-	int64_t led_version; /* of its member key, as last seen */
-	int led_writes;	     /* changes of that key since led_ms */
+	int64_t led_ms;	     /* since when led_by has led; 0 = no such leader */
+	int64_t led_version; /* last seen version of led_by's member key */
+	int led_writes;	     /* changes of that member key since led_ms */
 };
 
-/* pg_rewind, and the check whether it is needed. */
+/* pg_rewind, and the divergence check that decides whether it is needed. */
 struct ha_rewind_memory {
 	enum ha_rewind_state state;
 	/* The leader has the same timeline ID with a different history. Only a new base backup
 	 * helps while that member leads (X43). */
 	bool twin;
-	bool twin_of_remote;	    /* that was found in a standby cluster */
-	int64_t twin_until_ms;	    /* after that cluster's promotion; 0 = not counting */
-	bool recovered_unchecked;   /* no check has followed the last single-user crash recovery */
-	bool checked_before_replay; /* the last check saw only pg_control of a crashed standby */
-	bool in_standby_cluster;    /* as of the last cycle as a standby */
-	bool need_of_remote;	    /* REWIND_NEED was found against the remote primary */
-	char source[LIMIT_NAME];    /* of the last pg_rewind; "" = not known */
-	/* The last promotion in the DCS at the time when the data was last taken from the remote
-	 * primary (X84). */
+	bool twin_of_remote; /* `twin` was set while this was a standby cluster */
+	/* When `twin` is cleared if the promoted standby cluster stays without a leader; 0 =
+	 * never. */
+	int64_t twin_until_ms;
+	bool recovered_unchecked; /* no divergence check ran since single-user crash recovery */
+	/* The last divergence check read a crashed standby's pg_control before WAL replay. It is
+	 * repeated after the start, unless the standby streams. */
+	bool checked_before_replay;
+	bool in_standby_cluster; /* this was a standby cluster when the replica last checked */
+	bool need_of_remote;	 /* REWIND_NEED was set while this was a standby cluster */
+	char source[LIMIT_NAME]; /* source server of the last pg_rewind; "" = not known */
+	/* In a standby cluster: the last promotion that the DCS showed when this member last took
+	 * data from the remote primary. While the DCS shows no other, /history is older than the
+	 * data (X84). */
 	struct ha_last_promotion {
 		bool noted;
 		int64_t timeline, claimed_timeline;
 		uint64_t lsn;
 	} before_remote;
 	int64_t failed_ms;	     /* when pg_rewind last failed: the retry waits loop_wait */
-	uint64_t checked_generation; /* a check was made after this postmaster exited */
-	int64_t checked_ms;	     /* when the last check ended; 0 = the next is due at once */
-	/* The leader's timeline for which a replica behind it was last checked, and when (F10). */
+	uint64_t checked_generation; /* the postmaster after whose exit divergence was checked */
+	int64_t checked_ms;	     /* when the last divergence check ended; 0 = one is due now */
+	/* A replica on an older timeline than the leader checks for divergence once per loop_wait.
+	 * These are the leader's timeline and the time of the last such check (F10). */
 	int64_t behind_checked_tli, behind_checked_ms;
-	/* The same for the next timeline of the remote primary of a standby cluster (F5). */
+	/* In a standby cluster, a new timeline of the remote primary triggers a divergence check.
+	 * These are that timeline and the time of the last such check (F5). */
 	int64_t next_checked_tli, next_checked_ms;
 };
 
-/* Disk space (X110 to X112). Room is the WAL that can still be written, in bytes. */
+/* Disk space. `room` is the number of bytes of WAL that can still be written (X110 to X112). */
 struct ha_space_memory {
 	struct ha_space_sample {
 		int64_t at_ms, room;
 	} older, newer;
-	int64_t fill_rate;	/* bytes a second since the older sample */
-	int64_t published_room; /* for the member key; 0 = none */
+	int64_t fill_rate;	/* bytes of WAL space used per second since the older sample */
+	int64_t published_room; /* free WAL space as published in the member key; 0 = none */
 	bool low;
 	int64_t warned_ms;
-	/* The switchovers that this member has requested since the room became low. */
+	/* The switchovers that this member has requested since WAL space became low. */
 	int request_count;
 	int64_t requested_ms, retry_ms;
 	char candidate[LIMIT_NAME];
 	bool obstacle_logged;
-	/* What the last attempt to rewind lacked, and when that ended. */
+	/* The disk space that the last pg_rewind attempt needed, and when that attempt ended. */
 	struct space_need rewind_need;
 	int64_t rewind_measured_ms;
 	int64_t unlocked_ms; /* since when the leader key is free; 0 = a member holds it */
 };
 
-/* The bootstrap of a new cluster, and the way of a new member into an existing one. */
+/* The bootstrap of a new cluster, or the joining of an existing one. */
 struct ha_bootstrap_memory {
 	bool running;		    /* this member bootstraps the cluster */
 	enum ha_task_result result; /* NONE = post_bootstrap is still to run; FALSE = failed */
 	bool init_cancelled;	    /* /initialize was removed after a failure (L1) */
-	bool publish_tried;	    /* /initialize was written and may exist in the DCS (X45) */
-	bool join_aborted;	    /* the agent exits and leaves a running standby as it is */
-	int64_t clone_failed_ms;    /* when a base backup last failed: the retry waits loop_wait */
+	bool publish_tried;	    /* a write of /initialize was sent and may have applied (X45) */
+	bool join_aborted; /* joining failed: the agent exits, and its standby keeps running */
+	int64_t clone_failed_ms; /* when a base backup last failed: the retry waits loop_wait */
 };
 
 /* Starts and stops of PostgreSQL. */
 struct ha_postgres_memory {
 	bool recovering; /* a start was ordered, and its outcome is still to be checked */
-	int64_t crash_recovery_started_ms; /* in single-user mode; 0 = not run */
-	int64_t start_timeout_ms;	   /* of a restart; 0 = primary_start_timeout */
-	int64_t start_failed_ms; /* when a standby failed to start; 0 = it did not (X78) */
+	int64_t crash_recovery_started_ms; /* when single-user crash recovery began, or 0 */
+	int64_t start_timeout_ms; /* timeout of a requested restart; 0 = primary_start_timeout */
+	int64_t start_failed_ms;  /* when a standby failed to start; 0 = it did not (X78) */
 	/* The postmaster whose immediate stop was ordered, and when (A12, L1). */
 	uint64_t stop_generation;
 	int64_t stop_ordered_ms;
-	enum pg_role ran_as; /* the last role of a running postmaster, for on_stop */
-	int64_t fencing_ms;  /* since when fencing waits for the confirmed exit; 0 = no fencing */
+	enum pg_role ran_as; /* the role in which PostgreSQL last ran, for the on_stop callback */
+	int64_t fencing_ms;  /* since when fencing has waited for PostgreSQL to exit, or 0 */
 };
 
 /* Requests to restart, reinitialize or shut down. */
 struct ha_request_memory {
-	bool shutdown_seen;	     /* the rules have begun the shutdown */
-	int64_t restart_due_wall_us; /* the scheduled restart that is being carried out (N3) */
-	/* Before a restart the member shows nosync, and waits until then at most to be removed
-	 * from the synchronous standbys; 0 = it does not wait. */
+	bool shutdown_seen;	     /* the HA rules have begun to shut the agent down */
+	int64_t restart_due_wall_us; /* time of the scheduled restart that is in progress (N3) */
+	/* Before a restart, a standby publishes the tag nosync and waits to be removed from /sync.
+	 * This is the deadline of that wait; 0 = it is not waiting. */
 	int64_t nosync_until_ms;
 };
 
 /* pgregentctl stop and start. */
 struct ha_stop_memory {
-	/* Who led when the cluster was stopped, until it has a leader again; "" = nobody. */
+	/* The leader at the time of pgregentctl stop, kept until a member leads again; "" =
+	 * none. */
 	char leader[LIMIT_NAME];
 	int64_t started_ms;  /* when the start of the cluster was seen; 0 = it is still stopped */
 	int64_t unlocked_ms; /* since when the stopped cluster has no leader; 0 = it has one */
 	bool done;	     /* PostgreSQL is down, and stays down until pgregentctl start */
-	bool resume_tried; /* the former leader was started as the primary; that is done once (X203)
-			    */
+	/* After pgregentctl start, the former leader has made its one attempt to start directly as
+	 * the primary (X203). */
+	bool resume_tried;
 };
 
 struct ha_lease_memory {
-	/* When a missing /initialize or /config was last written (A6, A7); 0 = it is there. */
+	/* When this member last tried to recreate /initialize or /config; 0 = the key exists (A6,
+	 * A7). */
 	int64_t init_written_ms, config_written_ms;
-	int64_t store_asked_ms; /* when the unreachable DCS was last read again (X54) */
+	int64_t store_asked_ms; /* when a read of the unreachable DCS was last retried (X54) */
 };
 
 struct ha_follow_memory {
 	/* Since when PostgreSQL does not run on the member named by replicatefrom; 0 = it runs. */
 	int64_t upstream_down_ms;
-	bool upstream_left; /* the leader is followed in its place (F2) */
+	bool upstream_left; /* this replica follows the leader because that member is down (F2) */
 };
 
 struct ha_memory {
-	int64_t started_ms;  /* the first decision of this worker */
+	int64_t started_ms;  /* time of this worker's first HA cycle */
 	int64_t ttl_most_ms; /* the longest ttl that this worker has seen */
 
-	/* The state of this member. One subject writes each field directly, and the others use
-	 * worker/ha/base/transitions.c; make deps checks it. */
+	/* State that several folders of worker/ha share. Only one folder writes each field
+	 * directly; the others call worker/ha/base/transitions.c. `make deps` checks this. */
 	struct ha_cycle_memory cycle;
 	struct ha_seen_memory seen;
 	struct ha_wal_memory wal;
@@ -374,7 +417,7 @@ struct ha_memory {
 	struct ha_rewind_memory rewind;
 	struct ha_timeline timeline;
 
-	/* Only the folder of worker/ha that is named writes each of these; make deps checks it. */
+	/* A field marked "of NAME" is written only in worker/ha/NAME. `make deps` checks this. */
 	struct ha_failover_key_memory failover_key; /* of base */
 	struct ha_sync_memory sync;		    /* of sync */
 	struct ha_failsafe_memory failsafe;	    /* of failsafe */

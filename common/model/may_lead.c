@@ -7,7 +7,8 @@ static unsigned sync_obstacle(const struct cluster *c, const struct settings *se
 	enum sync_mode mode = settings_sync_mode(set);
 	if (mode == SYNC_OFF || c->sync_leader[0] == '\0' || cluster_sync_matches(c, name))
 		return 0;
-	/* /sync may still have a quorum after synchronous_mode has left quorum mode (X28). */
+	/* In quorum mode a member that /sync does not list may lead too. That also holds after
+	 * synchronous_mode was changed, as long as /sync still has a quorum above 0 (X28). */
 	if (mode != SYNC_QUORUM && c->sync_quorum == 0)
 		return LEAD_NOT_SYNCHRONOUS;
 	return c->sync_voter_count == 0 ? LEAD_NO_VOTERS : 0;

@@ -1,20 +1,23 @@
-/* The obstacles that keep a member from leading, whatever the other members do. The leader race, a
- * switchover, a step-down and the commands `status` and `why` all use lead_obstacles(), each with
- * its own source of facts and its own exceptions. docs/leader-race.md has the list. */
+/* The obstacles that make a member ineligible as the leader, however it compares with the others.
+ * The leader race, a switchover, a step-down and pgregentctl status and why all call
+ * lead_obstacles(). Each fills struct candidate from its own data, and may ignore some obstacles.
+ * docs/leader-race.md lists them. */
 #pragma once
 #include "common/model/cluster.h"
 #include "common/model/settings.h"
 
 struct candidate {
 	const char *name;
-	bool silent;	       /* its agent or its PostgreSQL does not respond */
-	bool nofailover;       /* it has the tag nofailover */
-	bool outside_failsafe; /* /failsafe applies, and does not name it */
+	bool silent; /* its agent or its PostgreSQL does not respond */
+	bool nofailover;
+	bool outside_failsafe; /* only members in /failsafe may lead, and this one is not listed */
 	bool watchdog_failed;  /* it requires a watchdog, and has none that works */
 	bool diverged;
 	uint64_t lsn;
-	uint64_t leader_lsn; /* the last leader's LSN, capped where their timelines fork */
-	int64_t timeline;    /* 0 = not known */
+	/* The last leader's LSN, against which the lag is measured. If the cluster has left that
+	 * leader's timeline, the LSN is capped at the timeline switch. */
+	uint64_t leader_lsn;
+	int64_t timeline; /* 0 = not known */
 };
 
 enum lead_obstacle {
@@ -31,7 +34,7 @@ enum lead_obstacle {
 	LEAD_TIMELINE_UNKNOWN = 1 << 8,
 	LEAD_TIMELINE_OLD = 1 << 9,
 
-	/* The obstacles that a poll of the member shows without any comparison. */
+	/* The obstacles that follow from the member's own status response, or the lack of one. */
 	LEAD_UNABLE = LEAD_SILENT | LEAD_NOFAILOVER | LEAD_NO_WATCHDOG,
 	LEAD_TIMELINE = LEAD_TIMELINE_UNKNOWN | LEAD_TIMELINE_OLD,
 };

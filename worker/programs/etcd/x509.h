@@ -20,7 +20,7 @@ struct x509_request {
 	bool ipv4_as_name;	  /* also list IPv4 addresses as DNS names, for libpq < 15 */
 };
 
-/* Whether the certificate has these names and no others, as x509_make would have written them. */
+/* Whether the certificate lists exactly the names that x509_make() would write for `hosts`. */
 bool x509_has_hosts(gnutls_x509_crt_t crt, const char *const *hosts, bool ipv4_as_name);
 /* Returns a GnuTLS error code. The caller frees *out, even after a failure. */
 int x509_make(const struct x509_request *r, gnutls_x509_crt_t *out);

@@ -30,7 +30,6 @@ struct pg_control data_control(const char *dir)
 	return control;
 }
 
-/* Everything else at the top of a data directory is configuration, certificates or logs. */
 bool data_belongs_to_version(const char *name)
 {
 	static const char *const names[] = { "PG_VERSION", "base", "global", "pg_commit_ts",
@@ -44,7 +43,8 @@ bool data_belongs_to_version(const char *name)
 	       str_starts(name, "tablespace_map") || str_starts(name, "pgsql_tmp");
 }
 
-/* PostgreSQL refuses a key of its own user that the group may read, although root's may be. */
+/* The copy of another user's file gets no group or world permissions. PostgreSQL accepts a
+ * group-readable TLS key only if root owns it, and the copy belongs to PostgreSQL's user. */
 static void copy_file(const char *from, const char *to, const struct stat *st)
 {
 	char block[65536];
@@ -69,15 +69,16 @@ static void copy_symlink(const char *from, const char *to)
 		fail("could not copy the symbolic link %s: %m", from);
 }
 
-/* pg_rewind and editors write into a file, and so into every link to it. Only large files, such as
- * logs, and tablespaces inside the data directory are linked, because clients wait meanwhile. */
+/* Whether a file is copied instead of hard-linked. With a link, a write by pg_rewind or an editor
+ * would change both data directories. Large files, such as logs, and tablespaces inside the data
+ * directory are still linked, because copying them would prolong the downtime. */
 static bool is_copied(const char *name, const struct stat *st)
 {
 	return S_ISREG(st->st_mode) && st->st_size <= COPY_BYTES_MAX &&
 	       strstr(name, "/PG_") == NULL;
 }
 
-/* The kernel refuses a hard link to another user's file. */
+/* Recreates one entry in j->other. A file is copied if link() fails, as for another user's file. */
 static void carry(const char *path, const char *name, const struct stat *st, void *arg)
 {
 	const struct job *j = arg;

@@ -115,7 +115,7 @@ void files_make_dir(const char *path, mode_t mode)
 		fail("could not create the directory %s: %m", path);
 }
 
-/* One call for the file system is faster than one for each of thousands of files. */
+/* Syncs the whole file system, which is faster than an fsync() for each of thousands of files. */
 void files_sync(const char *path)
 {
 	AUTO_FD fd = open(path, O_RDONLY | O_CLOEXEC);

@@ -1,4 +1,4 @@
-/* Running programs of PostgreSQL, and ending what they leave behind. */
+/* Runs PostgreSQL's programs, and kills the processes that they leave behind. */
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -16,8 +16,8 @@
 #define LOOK_MS		10
 #define OUTPUT_END	700
 
-/* Orphans become children of this process, so the passes reach every descendant. Only calls that
- * are safe in a signal handler. */
+/* Kills this process's children until none is left. That reaches all descendants, because this
+ * process is a subreaper and adopts the orphans. Must stay async-signal-safe. */
 void process_kill_descendants(void)
 {
 	for (int pass = 0; pass < KILL_PASSES_MAX; pass++) {
@@ -47,8 +47,9 @@ static void on_term(int signo)
 	_exit(128 + signo);
 }
 
-/* The supervisor's death kills this process without warning, so a child does the work. If that one
- * is killed instead, its servers become children of this one. */
+/* Forks, and returns only in the child, which does the work. If the supervisor dies, the parent is
+ * killed and cannot clean up, but the child gets SIGTERM and kills its descendants. If the child is
+ * killed instead, the parent adopts and kills them. */
 void process_own_descendants(void)
 {
 	pid_t parent = getpid();
@@ -70,7 +71,7 @@ void process_own_descendants(void)
 	_exit(WIFEXITED(status) ? WEXITSTATUS(status) : 1);
 }
 
-/* The buffer grows beyond its maximum, because a part of the output could be misread. */
+/* Raises the buffer's size limit to fit all output, because truncated output could be misread. */
 static void append_output(int fd, const char *program, struct buf *output)
 {
 	char block[65536];
@@ -102,8 +103,8 @@ static bool enter_cwd(const void *job)
 	return chdir(((const struct job *)job)->cwd.s) == 0 || chdir("/") == 0;
 }
 
-/* The output goes to a file, because a server that the program starts would keep a pipe open. The
- * wait also reaps such servers, which become children of this process. */
+/* The output goes to a memory file, because a PostgreSQL server started by the program would keep a
+ * pipe open. This process adopts those servers, so waitpid(-1) is used to reap them too. */
 static bool run(const struct job *j, const char *dir, const char *const *argv, bool errors_apart,
 	struct buf *output)
 {

@@ -70,7 +70,7 @@ json_t *sql_databases(const struct job *j)
 void sql_export(const json_t *words)
 {
 	PQconninfoOption *options = PQconndefaults();
-	/* With protect_commits, this name admits a program while applications are refused. */
+	/* This application name is admitted even while protect_commits refuses other sessions. */
 	if (setenv("PGAPPNAME", "pgregent", 1) < 0)
 		fail("could not set PGAPPNAME: %m");
 	for (const PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++) {

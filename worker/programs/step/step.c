@@ -1,4 +1,4 @@
-/* How a step ends, and the texts that it works with. */
+/* Ends a step with an error, and formats paths and the strings of the step's response. */
 #include <stdio.h>
 #include <string.h>
 
@@ -6,7 +6,8 @@
 #include "common/ext/json.h"
 #include "worker/programs/step/step.h"
 
-#define TEXT_MAX 1200 /* the supervisor keeps 16 kB of the response */
+/* Limit for one string in a step's response. The supervisor keeps only 16 kB of a response. */
+#define TEXT_MAX 1200
 
 json_t *text_json(const char *text)
 {

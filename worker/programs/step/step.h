@@ -11,8 +11,10 @@
 #include "common/model/pg_upgrade.h"
 #include "common/model/pgstate.h"
 
-#define PRIVATE_PORT "50432"	   /* only the name of a socket in a directory of our own */
-#define OUTPUT_MAX   (1024 * 1024) /* of a text file; process_run raises it as needed */
+/* Port of the temporary PostgreSQL servers. It only names a Unix socket in a private directory. */
+#define PRIVATE_PORT "50432"
+/* Size limit of a buffer for a text file or a program's output. process_run() may exceed it. */
+#define OUTPUT_MAX (1024 * 1024)
 
 struct path {
 	char s[LIMIT_PATH];
@@ -22,14 +24,14 @@ struct job {
 	const json_t *request;
 	struct pg_upgrade u;
 	json_t *response;
-	struct path data, work, other; /* other: work/new */
-	struct path sockets;	       /* of the servers that are started here */
-	struct path cwd;	       /* of the programs that are run; "" or missing = "/" */
+	struct path data, work, other; /* data directory; the operation's directory; work/new */
+	struct path sockets;	       /* socket directory of the temporary PostgreSQL servers */
+	struct path cwd; /* working directory of child programs; "/" is the fallback */
 	struct path old_bin, new_bin;
 	void (*while_waiting)(void); /* called often while a program runs; may be NULL */
 };
 
-/* Each program defines this in its main.c. */
+/* Reports the outcome of the step and exits. Each program defines it in its main.c. */
 _Noreturn void step_respond(const char *outcome, const char *error);
 
 /* step.c */
@@ -37,18 +39,21 @@ _Noreturn void fail(const char *fmt, ...) PRINTF(1, 2);
 _Noreturn void fail_for_now(const char *fmt, ...) PRINTF(1, 2); /* a later attempt may succeed */
 struct path path_of(const char *fmt, ...) PRINTF(1, 2);
 const char *request_text(const struct job *j, const char *key); /* "" = none */
-/* From the first error of a program on, because a long statement may follow that. */
+/* Returns a program's output from its error message on, or the last lines if it has none. The last
+ * lines alone could miss the error, because a long SQL statement may follow it. */
 const char *output_cause(const struct buf *output);
 json_t *text_json(const char *text); /* one line of valid UTF-8, cut if it is long */
 
 /* process.c */
-void process_own_descendants(void); /* they are killed when this process is told to end */
+/* Makes sure that all descendants are killed when this program exits or is killed. */
+void process_own_descendants(void);
 void process_kill_descendants(void);
-/* The first words, and then those up to NULL. The caller frees the list, which ends with NULL. */
+/* Returns a NULL-terminated argv: `count` strings of `first`, then the NULL-terminated list `more`.
+ * The caller frees the array. */
 const char **process_arguments(const char *const *first, size_t count, const char *const *more);
-/* Runs dir/argv[0] in j->cwd. True: it exited with 0. */
+/* Runs dir/argv[0] in j->cwd, and returns whether it exited with status 0. */
 bool process_run(const struct job *j, const char *dir, const char *const *argv, struct buf *output);
-/* The same for output that is parsed: standard error is appended only after a failure. */
+/* Like process_run(), but omits stderr unless the program fails, so the output can be parsed. */
 bool process_query(
 	const struct job *j, const char *dir, const char *const *argv, struct buf *output);
 const char *output_end(const struct buf *output);
@@ -59,19 +64,22 @@ PGconn *sql_connect(const json_t *words, const char *dbname);
 PGresult *sql_rows(PGconn *conn, const char *query);
 int64_t sql_number(PGconn *conn, const char *query); /* the first value of the result */
 json_t *sql_databases(const struct job *j);
-void sql_export(const json_t *words); /* as PGHOST and the like, for other programs */
-/* A connection on which the leader's files can be read; NULL with the cause. */
+/* Exports connection parameters as environment variables, such as PGHOST, for child programs. */
+void sql_export(const json_t *words);
+/* Connects to the leader as a user who may read its files. Returns NULL and sets `why` on
+ * failure. */
 PGconn *sql_leader(const struct job *j, struct buf *why);
 
 /* files.c */
 typedef void (*visit_fn)(const char *path, const char *name, const struct stat *st, void *arg);
-/* Parents first. name counts from root. Only root/below itself may be a symbolic link. */
+/* Calls fn for each entry of the tree root/below, for a directory before its contents. fn's `name`
+ * is relative to root. No symbolic link is followed, except root/below itself. */
 void files_walk(const char *root, const char *below, visit_fn fn, void *arg);
 json_t *files_list(const char *dir); /* names; empty if there is no such directory */
 bool files_exist(const char *path);
-/* False also if the file does not fit; out then has its beginning. */
+/* Returns false on an error, or if the file is too large; `out` then holds its beginning. */
 bool files_read(const char *path, struct buf *out);
-void files_read_end(const char *path, struct buf *out); /* as much of a log as fits */
+void files_read_end(const char *path, struct buf *out); /* reads as much of the tail as fits */
 void files_write(const char *path, const char *text);	/* durably */
 void files_remove(const char *path);			/* a file or a tree */
 void files_make_dir(const char *path, mode_t mode);
@@ -81,5 +89,8 @@ void write_all(int fd, const void *bytes, size_t len, const char *path);
 /* data_dir.c */
 int data_major(const char *dir); /* 0 = none */
 struct pg_control data_control(const char *dir);
-bool data_belongs_to_version(const char *name);	 /* at the top of a data directory */
-void data_carry_user_files(const struct job *j); /* from .data to .other */
+/* Whether this top-level entry of a data directory belongs to PostgreSQL's data. All others are
+ * user files: configuration, certificates or logs. */
+bool data_belongs_to_version(const char *name);
+/* Copies or hard-links the user files of the data directory j->data into j->other. */
+void data_carry_user_files(const struct job *j);

@@ -1,4 +1,4 @@
-/* When the archive's history files are checked. Worker process. See archive_check.h. */
+/* Schedules the check of the WAL archive's timeline history files. Worker process. */
 #include "worker/server/backup/archive_check.h"
 
 #include <stdlib.h>
@@ -9,9 +9,10 @@
 #include "worker/postgres/operations/archive_history.h"
 
 #define PAUSE_MAX_MS 600000
-/* After this many failed checks a restore_command that does not work is taken for none. */
+/* After this many failed checks, a failing restore_command is treated as if none were set. */
 #define RESTORE_TRIES 3
-/* Without restore_command a refusal may only mean that the file is archived, so retries end. */
+/* Limit of failed checks without a working restore_command. The archive cannot be read then, and
+ * archive_command may be failing only because the file is archived already. */
 #define BLIND_TRIES 3
 
 struct archive_check {
@@ -60,7 +61,8 @@ void archive_check_follow(struct server *srv)
 			co_cancel(&c->seq.co);
 		return;
 	}
-	/* Timeline 1 has no history file, so timeline 3 is the first that a gap can hide. */
+	/* The check looks for the history files of earlier timelines. Timeline 1 has none, so there
+	 * is nothing to check before timeline 3. */
 	if (!primary || !f->valid || f->in_recovery || f->timeline < 3 || srv->task != TASK_NONE ||
 		srv->pg.bootstrapping)
 		return;

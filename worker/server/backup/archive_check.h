@@ -1,5 +1,6 @@
-/* Runs the check of the archive's history files (worker/postgres/operations/archive_history.h)
- * once for each timeline of a primary, beside the tasks and never in their way. Worker process. */
+/* Checks that the WAL archive has all timeline history files, once for each timeline of a primary
+ * (worker/postgres/operations/archive_history.h). The check runs in the background, and delays no
+ * other operation on PostgreSQL. Worker process. */
 #pragma once
 #include "worker/server/server.h"
 

@@ -34,7 +34,8 @@ static bool is_past_end_of_timeline(const struct server *srv, const char *name)
 	return false;
 }
 
-/* The statistics name the file until the next one is archived, so it may have left the queue. */
+/* Errors are ignored, because the segment may have been marked as archived before: pg_stat_archiver
+ * shows the failure until the next segment is archived. */
 static void on_marked(struct host *h, const struct host_reply *r, void *arg)
 {
 	(void)h;

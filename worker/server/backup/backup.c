@@ -1,5 +1,5 @@
-/* When the repository is read, and when a backup runs. Only the primary that holds the leader key
- * writes to the repository. See backup.h. Worker process. */
+/* Schedules backups and the periodic reads of the repository. Only the primary that holds the
+ * leader key takes and deletes backups. See backup.h. Worker process. */
 #include "worker/server/backup/backup.h"
 
 #include <stdlib.h>
@@ -16,7 +16,7 @@
 #include "worker/server/backup/verification.h"
 
 #define READ_EVERY_MS	 600000
-#define READ_SOON_MS	 15000 /* while the repository cannot be used, or archiving fails */
+#define READ_SOON_MS	 15000 /* read interval while the repository or WAL archiving fails */
 #define RETRY_FIRST_MS	 10000
 #define RETRY_LONGEST_MS 3600000
 
@@ -33,7 +33,7 @@ struct backup *backup_new(struct server *srv)
 	}
 	b->srv = srv;
 	b->retention_doubt = "";
-	b->fetch_paused = true; /* perhaps, by the previous worker */
+	b->fetch_paused = true; /* the previous worker may have left the file fetch.paused */
 	b->backup.b = b->verify.b = b;
 	return b;
 }
@@ -90,7 +90,8 @@ static void on_read(struct host *h, const struct host_reply *r, void *arg)
 			b->seen.next_ms = clock_boot_ms() + b->seen.pause_ms;
 		return;
 	}
-	/* A backup has ended meanwhile, or the role or the settings have changed. */
+	/* Discard an outdated result. next_ms is 0 if a backup ended during the read, or if this
+	 * member's role or settings changed. */
 	if (b->seen.next_ms == 0)
 		return;
 	utf8_copy(b->seen.label, sizeof(b->seen.label), json_path_or_empty(doc, "label"));
@@ -115,12 +116,14 @@ static void read_when_due(struct backup *b, bool primary)
 	bool other = primary != b->seen.as_primary || timeline != b->seen.timeline ||
 		     srv->host.pg.generation != b->seen.generation ||
 		     srv->pg.settings_serial != b->seen.settings_serial;
-	/* A reading that runs is not cancelled, because it may be creating the stanza. */
+	/* After a change, read the repository again. A read in progress is not cancelled, because
+	 * its job may be creating the stanza. */
 	if (other) {
 		b->seen.known = false;
 		b->seen.next_ms = b->seen.pause_ms = b->retry_ms = 0;
 	}
-	/* A replica only checks that it can see the leader's backups. */
+	/* A replica reads the repository only to check that it finds the leader's last backup, so
+	 * it waits until the leader reports one. */
 	if (b->seen.job != 0 || (!primary && leader_last_s == 0) ||
 		(!other && leader_last_s == b->seen.leader_last_s &&
 			clock_boot_ms() < b->seen.next_ms))
@@ -195,7 +198,8 @@ static void on_expired(struct host *h, const struct host_reply *r, void *arg)
 	end_run(&b->backup, result);
 }
 
-/* After a failover the leader may be a member that was cloned, and has no old data itself. */
+/* Whether any member still keeps its data from before a restore. Checking the leader is not enough:
+ * after a failover it may be a member that was cloned and has no old data. */
 static bool any_keeps_old_data(const struct server *srv)
 {
 	const struct cluster *c = srv->store->c;
@@ -205,8 +209,9 @@ static bool any_keeps_old_data(const struct server *srv)
 	return keeps;
 }
 
-/* The expiry is a job of its own, because the settings may have changed during the backup, and a
- * restore or an upgrade may have begun. False: nothing is to expire now. */
+/* Starts the job that deletes expired backups, or returns false if none may be deleted now. This is
+ * decided only after the backup, because the retention settings may have changed during it, and a
+ * restore or an upgrade may have begun. */
 static bool begin_expiry(struct backup *b, json_t *result)
 {
 	struct server *srv = b->srv;
@@ -310,7 +315,8 @@ void backup_follow(struct server *srv)
 		!(srv->host.pg.promote_sent && leads(srv) && !backup_is_primary(srv)))
 		backup_pause_fetch(srv, false);
 	adopt(&b->backup, b->script.on ? BACKUP_SCRIPT_JOB : "pgregent-backup backup");
-	/* A restore that has begun during the expiry must find its backup and WAL. */
+	/* Cancel the job if this member no longer leads. Also cancel the deletion of old backups if
+	 * an operation such as a restore has begun, which may need those backups and their WAL. */
 	bool unwanted = !leads(srv) || (b->taken != NULL && !server_may_run(srv, CMD_EXPIRE));
 	if (b->backup.job != 0 && unwanted && b->cancelled_job != b->backup.job) {
 		b->cancelled_job = b->backup.job;
@@ -325,7 +331,7 @@ void backup_follow(struct server *srv)
 		follow_schedule(b);
 }
 
-/* The member key has only what the replicas need. */
+/* Adds the backup status to `out`. for_key selects the short form for the member key in the DCS. */
 void backup_describe(const struct server *srv, bool for_key, json_t *out)
 {
 	const struct backup *b = srv->backup;

@@ -11,59 +11,70 @@
 #define BACKUP_TEXT_BYTES 480
 #define BACKUP_SCRIPT_JOB "wal-g backup-push"
 
-/* A backup or a verification: one of each runs at a time. */
+/* The current or last run of a backup, or of a manual verification. */
 struct backup_run {
 	struct backup *b;
-	uint64_t job;	/* 0 = none runs */
-	int64_t id;	/* wall clock of its start in milliseconds */
-	json_t *result; /* of that one, once it has ended; owned */
+	uint64_t job;	/* ID of the running job; 0 = none runs */
+	int64_t id;	/* identifies the run: its wall-clock start time in milliseconds */
+	json_t *result; /* the job's response; owned; NULL until the run has ended */
 	int64_t began_ms;
-	char error[BACKUP_TEXT_BYTES]; /* of the last one that has ended */
+	char error[BACKUP_TEXT_BYTES]; /* error message of the last finished run */
 };
 
 struct backup {
 	struct server *srv;
 	struct backup_settings set;
 	/* backup_config.c */
-	json_t *bootstrap;  /* the section with our method; owned; NULL = as in the file */
-	const char *rival;  /* a dynamic setting that keeps archiving from us; NULL = none */
-	bool clones;	    /* the repository is the first replica method */
-	bool files_written; /* in the runtime directory */
+	/* A copy of the section `bootstrap` whose method restores from a backup repository; owned.
+	 * NULL = the section of the configuration file applies unchanged. */
+	json_t *bootstrap;
+	/* Name of a parameter, such as archive_command, that the dynamic configuration sets and
+	 * that keeps the agent from setting up WAL archiving; NULL = none. */
+	const char *rival;
+	bool clones;	    /* a new replica tries the repository before pg_basebackup */
+	bool files_written; /* the files for pgregent-backup in the runtime directory are current */
 	bool fetch_paused;
-	const char *retention_doubt; /* the mistake that suspends expiry; "" = none; borrowed */
-	/* backup.c: what the repository had when it was last read */
+	/* The configuration error that suspends the deletion of old backups; "" = none;
+	 * borrowed. */
+	const char *retention_doubt;
+	/* backup.c: the last read of the repository, and its result */
 	struct {
 		uint64_t job;
 		bool as_primary, known;
 		int64_t timeline, began_ms, next_ms, pause_ms;
 		uint64_t generation;
 		unsigned settings_serial;
-		int64_t leader_last_s; /* in the leader's member key before the reading began */
+		int64_t leader_last_s; /* last backup's time in the leader's key before the read */
 		int64_t last_s, last_start_s;
-		bool lacks_backup; /* of the leader */
+		bool lacks_backup; /* this replica does not find the leader's last backup */
 		char error[BACKUP_TEXT_BYTES], rival[BACKUP_TEXT_BYTES];
-		char lost[BACKUP_TEXT_BYTES];	 /* what it lacks of the remembered repository */
-		char label[RESTORE_LABEL_BYTES]; /* of the newest backup of any version */
-		char damaged[BACKUP_TEXT_BYTES]; /* files of the last backup */
+		/* What is missing from the repository, compared with the DCS key /repository. */
+		char lost[BACKUP_TEXT_BYTES];
+		char label[RESTORE_LABEL_BYTES]; /* newest backup, of any PostgreSQL version */
+		char damaged[BACKUP_TEXT_BYTES]; /* list of the last backup's damaged files */
 	} seen;
 	struct backup_run backup, verify;
-	int64_t retry_ms, retry_pause_ms; /* of the schedule, after a failure */
+	int64_t retry_ms, retry_pause_ms; /* when a failed backup may be retried, and the backoff */
 	uint64_t cancelled_job;
-	json_t *taken; /* the result of the backup while its expiry runs; owned */
+	json_t *taken; /* result of a finished backup, kept while old backups are deleted; owned */
 	char expiry_error[BACKUP_TEXT_BYTES];
 	struct verification *verification; /* verification.h */
 	/* backup_repository.c */
 	struct {
-		int64_t replaced_version; /* of /repository, whose content the user has given up */
-		int64_t next_ms;	  /* of a write */
+		/* Version of /repository that is ignored after pgregentctl backup
+		 * new-repository. */
+		int64_t replaced_version;
+		int64_t next_ms; /* earliest time for the next write of /repository */
 		char label_in_files[RESTORE_LABEL_BYTES];
 	} key;
 	/* backup_script.c */
 	struct {
 		bool on;
 		struct cron schedule;
-		int64_t minute, due_s, max_age_s; /* the last two are computed once a minute */
-		int64_t timeline;		  /* of the last backup that was started */
+		/* due_s is the latest scheduled time that has passed. A last backup older than
+		 * max_age_s is too old. Both are recomputed when `minute` changes. */
+		int64_t minute, due_s, max_age_s;
+		int64_t timeline; /* timeline on which the last backup was started */
 	} script;
 	/* restore.c */
 	struct restore_work *restore;
@@ -85,31 +96,33 @@ bool backup_script_due(struct backup *b);
 uint64_t backup_script_job(struct server *srv, const char *step, host_fn fn, void *arg);
 
 /* backup_repository.c */
-void backup_repository_describe(const struct server *srv, json_t *request); /* adds to it */
+/* Adds the repository's location and the content of /repository to a pgregent-backup request. */
+void backup_repository_describe(const struct server *srv, json_t *request);
 void backup_repository_follow(struct server *srv);
-void backup_repository_replaced(struct server *srv); /* by the user's command */
-/* Why the agent's archive_command has failed. Adds nothing if another one is in effect. */
+/* Called after pgregentctl backup new-repository has replaced a lost repository. */
+void backup_repository_replaced(struct server *srv);
+/* Appends the last error of the agent's archive_command, unless a user's setting overrides it. */
 void backup_push_error(const struct server *srv, struct buf *out);
 
 /* backup_config.c */
-/* Reads the section, and adds what it needs to the effective section postgresql. */
+/* Reads the section `backup`, and adds archive_command and related settings to `postgresql`. */
 void backup_configure(struct server *srv, json_t *postgresql);
-const json_t *backup_bootstrap_peek(const struct server *srv); /* the section bootstrap */
+const json_t *backup_bootstrap_peek(const struct server *srv);
 void backup_write_files(struct server *srv);
-/* False: a new replica takes a base backup without trying the repository. */
+/* Returns false if this member must be cloned with pg_basebackup, without trying the repository. */
 bool backup_prepare_clone(struct server *srv);
 void backup_pause_fetch(struct server *srv, bool pause);
-/* restore and options may be NULL. */
+/* Builds the command that runs one step of pgregent-backup. restore and options may be NULL. */
 void backup_command(struct server *srv, const char *step, const struct restore *restore,
 	const json_t *options, struct host_cmd *out);
 int64_t backup_job_timeout_ms(const struct server *srv);
-/* A job beside the HA cycle. */
+/* Runs one step of pgregent-backup in the background, and calls fn when it has ended. */
 uint64_t backup_job(struct server *srv, const char *step, const struct restore *restore,
 	const json_t *options, host_fn fn, void *arg);
-/* grace_ms: for the job to end after it is cancelled. */
+/* Like backup_job(), but a cancelled job has grace_ms to exit before it is killed. */
 uint64_t backup_job_with_grace(struct server *srv, const char *step, const struct restore *restore,
 	const json_t *options, uint32_t grace_ms, host_fn fn, void *arg);
-/* As step_response, without secrets. */
+/* Parses a job's output as JSON, and masks secrets in its "error". Returns a new reference. */
 json_t *backup_response(
 	const struct server *srv, const char *output, size_t len, const char *errors);
 
@@ -117,23 +130,28 @@ json_t *backup_response(
 struct backup *backup_new(struct server *srv); /* NULL = no memory */
 bool backup_is_primary(const struct server *srv);
 void backup_follow(struct server *srv); /* after each iteration of the event loop */
-/* type NULL: as the schedule would choose. Returns the run, which may be an earlier one. */
+/* Starts a backup, or returns the running one. If type is NULL, the schedule chooses the type. */
 const struct backup_run *backup_start(struct server *srv, const char *type);
 void backup_run_begin(struct backup_run *run, uint64_t job);
-void backup_suspend_expiry(struct server *srv, const char *why); /* "" = resume; borrowed */
-void backup_read_soon(struct server *srv); /* there is reason to doubt the last reading */
+/* Suspends the deletion of old backups for the reason `why`, which is borrowed; "" resumes it. */
+void backup_suspend_expiry(struct server *srv, const char *why);
+/* Brings the next read of the repository forward. Called while WAL archiving fails. */
+void backup_read_soon(struct server *srv);
 void backup_describe(const struct server *srv, bool for_key, json_t *out);
 
 /* cluster_ops/restore.c */
 struct restore_work *restore_work_new(struct server *srv);
-const struct restore_facts *restore_facts_peek(struct server *srv); /* before each decision */
-void restore_snapshot(struct server *srv);			    /* there is a new one */
-void restore_look_again(struct server *srv);			    /* the files have changed */
-int64_t restore_clone_begins(struct server *srv);		    /* the mark for it; 0 = none */
+const struct restore_facts *restore_facts_peek(struct server *srv); /* for each HA cycle */
+void restore_snapshot(struct server *srv);   /* called for each new cluster snapshot from the DCS */
+void restore_look_again(struct server *srv); /* marks what is known of the files as outdated */
+/* Records and returns the ID of the restore whose data the new clone will have; 0 = none. */
+int64_t restore_clone_begins(struct server *srv);
 void restore_set_phase(struct server *srv, const struct ha_action *a);
 void restore_run_beside(struct server *srv, enum restore_step step);
-const json_t *restore_result_peek(const struct server *srv); /* of the preparation; may be NULL */
-const char *restore_kept_peek(const struct server *srv);     /* where old data is; NULL = none */
-/* Compare-and-swap on r->version. */
+/* Returns the response of RESTORE_STEP_PREPARE, or NULL. */
+const json_t *restore_result_peek(const struct server *srv);
+/* Returns the directory that keeps the data from before the restore, or NULL. */
+const char *restore_kept_peek(const struct server *srv);
+/* Writes r to the DCS key /restore, if that key still has the version r->version. */
 void restore_write(struct server *srv, const struct restore *r, dcs_done_fn fn, void *arg);
 struct co *restore_task_prepare(struct server *srv, enum restore_step step);

@@ -1,6 +1,6 @@
-/* What follows from the section `backup`: PostgreSQL's settings, the files in the runtime
- * directory, and the requests to pgregent-backup. Secrets are only in files that the agent's user
- * alone can read. Worker process. */
+/* Derives from the section `backup` PostgreSQL's settings, the files in the runtime directory, and
+ * the requests to pgregent-backup. The repository's secrets are written only to files that no other
+ * user can read. Worker process. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -50,7 +50,8 @@ static json_t *method(const struct server *srv, const char *step)
 	return json_pack("{s:o,s:b}", "command", step_command(srv, step, ""), "no_params", true);
 }
 
-/* A copy, because the map may be shared with the configuration that it came from. */
+/* Replaces pg[key] by a copy that may be changed. The original may be shared with other
+ * settings. */
 static json_t *own_map(json_t *pg, const char *key)
 {
 	json_t *map = json_object_get(pg, key);
@@ -58,7 +59,8 @@ static json_t *own_map(json_t *pg, const char *key)
 	return json_object_get(pg, key);
 }
 
-/* pgBackRest would put the WAL and the tablespaces elsewhere than these options ask. */
+/* Whether postgresql.basebackup sets waldir or tablespace-mapping. A clone from the repository
+ * would ignore these options. */
 static bool basebackup_places_files(const json_t *pg)
 {
 	json_auto_t *wrapped = json_pack("[O?]", json_object_get(pg, "basebackup"));
@@ -98,7 +100,7 @@ void backup_configure(struct server *srv, json_t *postgresql)
 	struct err err = ERR_INIT;
 	if (b == NULL)
 		return;
-	/* The reload has reported the error. Archiving goes on as before. */
+	/* If the section `backup` is invalid, keep its old settings. The reload logs the error. */
 	if (backup_settings_read(srv->g->tree, &set, &err) == ERR_OK) {
 		backup_settings_done(&b->set);
 		b->set = set;
@@ -126,7 +128,8 @@ const json_t *backup_bootstrap_peek(const struct server *srv)
 
 /* ---- requests ---- */
 
-/* A private server writes WAL too, and must not turn off what the cluster relies on. */
+/* Returns the cluster's parameters for the temporary PostgreSQL that recovers a backup. That server
+ * writes WAL too, so it must not turn off settings such as wal_log_hints. */
 static json_t *replay_settings(const struct pgctx *p)
 {
 	static const char *const names[] = { "wal_level", "wal_log_hints", "track_commit_timestamp",
@@ -165,7 +168,7 @@ static int64_t leader_timeline(const struct server *srv)
 				      : 0;
 }
 
-/* It has no secret. */
+/* Builds the part of a pgregent-backup request that all steps share. It contains no secrets. */
 static json_t *request_of(const struct server *srv)
 {
 	const struct backup_settings *set = &srv->backup->set;
@@ -224,7 +227,8 @@ static bool write_confs(struct server *srv, const struct backup_repository *repo
 	return written;
 }
 
-/* The leader saves them in the repository, and a bootstrap merges them with the original's. */
+/* Writes this member's settings to settings.json. The leader saves them in the repository. A
+ * bootstrap from a backup merges them with the saved settings of the original cluster. */
 static bool write_settings(struct server *srv)
 {
 	const json_t *tree = srv->g->tree;
@@ -249,8 +253,8 @@ void backup_write_files(struct server *srv)
 			   write_file(srv, "backup.json", text) && write_settings(srv);
 }
 
-/* A copy from the repository lacks the last commits, which /sync may promise of this member (S4).
- */
+/* A member that /sync lists is not cloned from the repository. The clone would lack the last
+ * commits, while a failover relies on that member having them all (S4). */
 bool backup_prepare_clone(struct server *srv)
 {
 	const struct cluster *c = srv->store->c;
@@ -296,7 +300,8 @@ void backup_command(struct server *srv, const char *step, const struct restore *
 	host_cmd_env(out, "PGREGENT_BACKUP", text != NULL ? text : "");
 }
 
-/* The program bounds each of its waits. The supervisor's limit is for a program that hangs. */
+/* pgregent-backup enforces its own timeouts. This longer one lets the supervisor kill a hung
+ * job. */
 int64_t backup_job_timeout_ms(const struct server *srv)
 {
 	return (3 * srv->backup->set.timeout_s + 3600) * 1000;
@@ -314,7 +319,7 @@ uint64_t backup_job_with_grace(struct server *srv, const char *step, const struc
 	uint64_t job = host_job(&srv->host, name, &cmd, "/", JOB_KEEP_STDOUT | JOB_DIES_WITH_US,
 		backup_job_timeout_ms(srv), grace_ms, fn, arg);
 	host_cmd_done(&cmd);
-	return job != 0 ? job : UINT64_MAX; /* fn is called in any case */
+	return job != 0 ? job : UINT64_MAX; /* never 0 (no job): fn is called after a failure too */
 }
 
 uint64_t backup_job(struct server *srv, const char *step, const struct restore *restore,
@@ -323,7 +328,7 @@ uint64_t backup_job(struct server *srv, const char *step, const struct restore *
 	return backup_job_with_grace(srv, step, restore, options, GRACE_MS, fn, arg);
 }
 
-/* Takes doc, which may name the file that has the real response. */
+/* If doc names a "response_file", frees doc and returns that file's JSON. Otherwise returns doc. */
 static json_t *whole_response(const struct server *srv, json_t *doc)
 {
 	AUTO(buf) text = BUF_INIT(LIMIT_API_ANSWER);

@@ -1,5 +1,5 @@
-/* The DCS key /repository: where the cluster's backups are, and which is the last. With it a
- * repository that has vanished is told from one that was never made. Worker process. */
+/* The DCS key /repository records the repository's location and its newest backup. This lets the
+ * agent distinguish a lost repository from one that was never created. Worker process. */
 
 #include "common/core/clock.h"
 #include "common/core/runfile.h"
@@ -11,7 +11,8 @@
 
 #define WRITE_AGAIN_MS 2000
 
-/* The key outlasts a cluster that is bootstrapped again, or upgraded by hand. */
+/* Returns the content of /repository, or NULL if it does not apply. The system identifier is
+ * compared, because the key remains when a cluster is bootstrapped again or upgraded manually. */
 static const struct cluster_repository *remembered(const struct server *srv)
 {
 	const struct cluster *c = srv->store->c;

@@ -1,5 +1,6 @@
-/* The base backups of a container that archives with WAL-G. The image's script docker/backup takes
- * the place of pgregent-backup, and BACKUP_SCHEDULE that of the section backup. Worker process. */
+/* Base backups in a container that archives with WAL-G. They are taken by the image's script
+ * docker/backup instead of pgregent-backup, and scheduled by the environment variable
+ * BACKUP_SCHEDULE instead of the section `backup`. Worker process. */
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -32,7 +33,8 @@ bool backup_script_due(struct backup *b)
 		int64_t missed_s = now_s - cron_previous(&b->script.schedule, b->script.due_s - 1);
 		b->script.max_age_s = missed_s > 2 * DAY_S ? missed_s : 2 * DAY_S;
 	}
-	/* The archive's clock may be behind ours, which must not cause one backup after another. */
+	/* Also check this worker's own record of its last backup. If the archive's clock is behind,
+	 * the backup would seem older than its scheduled time and be taken again and again. */
 	bool taken = step_outcome_of(b->backup.result) == STEP_OK &&
 		     b->script.timeline == b->seen.timeline &&
 		     b->backup.id / 1000 >= b->script.due_s;
@@ -72,5 +74,5 @@ uint64_t backup_script_job(struct server *srv, const char *step, host_fn fn, voi
 		"/", JOB_KEEP_STDOUT | JOB_DIES_WITH_US, backup ? BACKUP_MS : SURVEY_MS, GRACE_MS,
 		fn, arg);
 	host_cmd_done(&cmd);
-	return job != 0 ? job : UINT64_MAX; /* fn is called in any case */
+	return job != 0 ? job : UINT64_MAX; /* never 0 (no job): fn is called after a failure too */
 }

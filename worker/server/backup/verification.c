@@ -1,5 +1,5 @@
-/* The jobs of verification, and when an automatic one gives way. See verification.h. Worker
- * process. */
+/* Starts the jobs that verify backups, and cancels an automatic verification when another operation
+ * takes precedence. See verification.h. Worker process. */
 #include "worker/server/backup/verification.h"
 
 #include <stdio.h>
@@ -17,10 +17,11 @@
 #define OPERATION	 "verification of the backup"
 #define READ_EVERY_MS	 600000
 #define RETRY_LONGEST_MS INT64_C(86400000)
-/* After a failure the member rests for this many times the length of the run. */
+/* After a failed verification, the retry waits at least this many times the failed run's
+ * duration. */
 #define REST_FACTOR 3
-/* For a cancelled run to remove its copy; a later job removes the rest. An upgrade of the agent
- * waits 5 s for all jobs. */
+/* Time that a cancelled verification gets to remove its scratch copy; a later job removes the rest.
+ * It must be below the 5 s for which an upgrade of the agent waits for all jobs. */
 #define GRACE_MS 2000
 
 struct verification *verification_new(struct server *srv)
@@ -69,7 +70,7 @@ static void cancel_job(struct verification *v)
 	v->job_cancelled = true;
 }
 
-/* ---- the record in the repository ---- */
+/* ---- reading the verification results from the repository ---- */
 
 static void on_state(struct host *h, const struct host_reply *r, void *arg)
 {
@@ -95,7 +96,8 @@ static void on_state(struct host *h, const struct host_reply *r, void *arg)
 	v->record.pause_ms = 0;
 }
 
-/* A reload or a new backup may also have removed the cause of a failure. */
+/* Has the results read again after a new system identifier, a new backup or a reload. Also retries
+ * a failed verification sooner, because the change may have removed the cause. */
 static void notice_changes(struct verification *v)
 {
 	const struct cluster *c = v->srv->store->c;
@@ -133,7 +135,8 @@ static void note_verdict(struct verification *v, const json_t *result, bool auto
 	utf8_copy(v->last.error, sizeof(v->last.error), json_path_str(result, "error"));
 	if (v->last.verdict != RUN_GOOD || unrecorded == NULL)
 		return;
-	/* Without the record the next verification would be due at once. */
+	/* Treat a success that was not recorded in the repository as a failure, so that the retry
+	 * delay applies. Otherwise the next verification would be due at once. */
 	AUTO(buf) text = BUF_INIT(LIMIT_JOB_OUTPUT);
 	buf_adds(&text, "the restore succeeded, but its result could not be written to the "
 			"repository: ");
@@ -171,7 +174,8 @@ static void run_ended(
 		v->last.error);
 }
 
-/* A run that ends by itself, however, has removed its copy. */
+/* Parses the job's response. A job that did not exit normally may have left its scratch copy, so a
+ * cleanup is scheduled then. */
 static json_t *take_result(struct verification *v, const struct host_reply *r)
 {
 	if (r->code != ANSWER_OK)
@@ -261,7 +265,8 @@ static bool is_steady(const struct server *srv)
 	       cluster_init_valid(c) && (!c->failover_present || c->failover_scheduled);
 }
 
-/* A primary whose WAL volume seems to fill would switch over (X111). */
+/* Whether another operation, or low disk space on the primary, forbids an automatic verification.
+ * The scratch copy could fill the WAL volume further and so cause a switchover (X111). */
 static bool is_in_the_way(const struct server *srv)
 {
 	const struct cluster *c = srv->store->c;
@@ -269,7 +274,7 @@ static bool is_in_the_way(const struct server *srv)
 	       (srv->g->mem->space.low && backup_is_primary(srv) && c->member_count > 1);
 }
 
-/* A member that cannot verify at present leaves the work to the others, also to the primary. */
+/* Returns this member's availability. With OFFER_NONE another member verifies, even the primary. */
 static enum verify_offer offer_of(const struct verification *v)
 {
 	const struct server *srv = v->srv;
@@ -312,7 +317,8 @@ static void publish_offer(struct verification *v)
 void verification_follow(struct server *srv, enum verify_demand demand)
 {
 	struct verification *v = srv->backup->verification;
-	/* A power failure may have left a copy. Its removal is not to delay the agent's start. */
+	/* A power failure may have left a scratch copy. Remove it only after loop_wait, so that the
+	 * removal does not delay the agent's start. */
 	if (!v->seen_section && backup_configured(srv)) {
 		v->seen_section = true;
 		v->clean_at_ms = clock_boot_ms() + srv->g->set.loop_wait_ms;

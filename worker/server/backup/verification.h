@@ -5,22 +5,24 @@
 #pragma once
 #include "worker/server/backup/backup.h"
 
-/* What a member offers in its member key. */
+/* A member's availability for a verification, as published in its member key. */
 enum verify_offer { OFFER_NONE = 0, OFFER_AVAILABLE, OFFER_RUNNING, OFFER_RETRIES_LATER };
 
 struct verification {
 	struct server *srv;
-	/* Apart from the run of a user (backup.verify), there is one job at a time. */
+	/* The one running job; 0 = none. A manual verification is tracked in
+	 * srv->backup->verify. */
 	uint64_t job;
 	enum { VERIFY_JOB_STATE, VERIFY_JOB_RUN, VERIFY_JOB_CLEAN } job_kind;
 	bool job_cancelled;
 	int64_t began_ms;
 	bool seen_section;
-	int64_t clean_at_ms; /* a copy may be left; 0 = none is */
-	int64_t calm_at_ms;  /* no automatic run begins before */
+	int64_t clean_at_ms; /* when to remove a leftover scratch copy; 0 = there is none */
+	int64_t calm_at_ms;  /* earliest start of the next automatic verification */
 	int64_t retry_at_ms, retry_pause_ms;
 	enum verify_offer offer;
-	/* The response of the step verify-state, and what it was read for. */
+	/* The verification results in the repository, as read by pgregent-backup verify-state. They
+	 * are read again when last_backup_s, settings_serial or system_id changes. */
 	struct {
 		json_t *doc; /* owned; NULL = not known */
 		bool current, failed;
@@ -28,7 +30,7 @@ struct verification {
 		unsigned settings_serial;
 		char system_id[32];
 	} record;
-	/* The member keys, parsed when one has changed. */
+	/* The verification state in all member keys. It is parsed again when a key changes. */
 	struct {
 		uint64_t versions, ended;
 		enum verify_offer offers[LIMIT_MEMBERS];
@@ -41,25 +43,27 @@ struct verification {
 	} last;
 };
 
-/* What the operator's commands need of this member at present. */
+/* How far a user's command that is in progress restricts verification on this member. */
 enum verify_demand {
 	DEMAND_NONE = 0,
 	DEMAND_QUIET,  /* no automatic verification */
-	DEMAND_NO_JOB, /* the supervisor is about to be replaced, and waits for all jobs */
+	DEMAND_NO_JOB, /* no automatic job at all: an agent upgrade waits for all jobs to end */
 };
 
 struct verification *verification_new(struct server *srv); /* NULL = no memory */
-/* After each iteration of the event loop. */
+/* Starts and cancels verification jobs. Called after each iteration of the event loop. */
 void verification_follow(struct server *srv, enum verify_demand demand);
-/* For pgregentctl backup verify. Returns the run, which may be an earlier one. */
+/* Starts a manual verification (pgregentctl backup verify), or returns the running one. */
 const struct backup_run *verification_start(struct server *srv);
-void verification_give_way(struct server *srv); /* an automatic run is cancelled, and waits */
+/* Cancels a running automatic verification, and delays the next one by ttl. */
+void verification_give_way(struct server *srv);
 
 /* verification_state.c */
 void verification_read_keys(struct verification *v);
 bool verification_is_my_turn(const struct verification *v);
 bool verification_is_due(const struct verification *v);
-/* For how long no restore has succeeded; 0 unless that is longer than allowed. */
+/* Returns 0 unless verification is overdue. Then returns the time since the last success, or since
+ * the oldest backup if none has succeeded. */
 int64_t verification_overdue_ms(const struct verification *v);
 int64_t verification_recorded(const struct verification *v, const char *key);
 void verification_describe_in_key(const struct server *srv, json_t *out);

@@ -1,5 +1,5 @@
-/* What follows from the record of verifications and from the member keys: whether a verification is
- * due, and on which member. See verification.h. Worker process. */
+/* Decides whether a verification is due, from the results in the repository, and which member runs
+ * it, from the member keys. See verification.h. Worker process. */
 #include <string.h>
 
 #include "common/core/clock.h"
@@ -8,7 +8,8 @@
 #include "common/status/status.h"
 #include "worker/server/backup/verification.h"
 
-#define GRACE_MAX_MS INT64_C(86400000) /* for a verification that is due to succeed */
+/* A verification is overdue at most this long after it became due. */
+#define GRACE_MAX_MS INT64_C(86400000)
 
 static const char *const offer_words[] = { [OFFER_NONE] = "none",
 	[OFFER_AVAILABLE] = "available",
@@ -30,7 +31,7 @@ static int64_t age_ms(const struct verification *v, const char *key)
 	return clock_wall_us() / 1000 - verification_recorded(v, key);
 }
 
-/* A time far in the future, from a wrong clock, must not end the verifications. */
+/* A verification is also due if a wrong clock has dated the last success far in the future. */
 bool verification_is_due(const struct verification *v)
 {
 	int64_t age = age_ms(v, "succeeded_ms");
@@ -86,8 +87,9 @@ static const char *running_on(const struct verification *v)
 	return NULL;
 }
 
-/* The first available replica; one for which commits may wait comes last. The primary leaves the
- * work to a replica that is down or being cloned too, until the verification is overdue. */
+/* The first available replica verifies, preferably one that is not a synchronous standby. The
+ * primary verifies only if no replica offers to. It waits even for a replica that is down or being
+ * cloned, until the verification is overdue. */
 bool verification_is_my_turn(const struct verification *v)
 {
 	const struct cluster *c = v->srv->store->c;
