@@ -1,5 +1,5 @@
-/* The writes of an operation's key, its side jobs, and the jobs that a previous worker has left.
- * Worker process. */
+/* Writes the DCS key of a restore or major upgrade, runs its side jobs (external commands that run
+ * while the HA cycles go on), and handles the jobs that a previous worker left. Worker process. */
 #include "worker/server/cluster_ops/driver.h"
 
 #include <stdio.h>
@@ -34,7 +34,7 @@ enum op_change op_snapshot(struct op_driver *d, int64_t id, unsigned phase, int6
 	return change;
 }
 
-/* ---- the operation's key ---- */
+/* ---- writing /restore or /pg_upgrade ---- */
 
 uint64_t op_write(struct server *srv, enum dcs_op_kind key, json_t *value, int64_t version,
 	bool leader_only, dcs_done_fn fn, void *arg)
@@ -88,7 +88,8 @@ static void on_side_job(struct host *h, const struct host_reply *r, void *arg)
 	stale_member(d->srv->g);
 }
 
-/* Two side jobs would work on the same files, so that of a previous worker has to end first. */
+/* Adopts a side job that a previous worker left, and returns true if there is one. No new side job
+ * may start before it ends, because both would work on the same files. */
 static bool inherit_side_job(struct op_driver *d)
 {
 	const struct op_kind *kind = d->tracker.kind;
@@ -123,7 +124,7 @@ void op_start_side_job(struct op_driver *d, unsigned step)
 
 /* ---- steps of a previous worker ---- */
 
-/* The HA rules wait for such a job (X41), and then repeat the step if it is still due. */
+/* The HA rules wait for a previous worker's job, then repeat its step if it is still due (X41). */
 bool op_inherited_job_runs(struct op_driver *d)
 {
 	const struct op_kind *kind = d->tracker.kind;

@@ -7,20 +7,21 @@
 
 struct op_driver;
 
-/* What differs between the kinds. */
+/* The settings and callbacks that differ between a restore and a major upgrade. */
 struct op_effects {
-	/* With the mode of a step, it names the step's job. The supervisor keeps jobs across a
-	 * change of the worker and of its release, so these names are fixed. */
+	/* The job (external command) of a step is named "<job_prefix> <op_step.mode>". Do not
+	 * change these names: a new worker, even of a later release, finds running jobs by them. */
 	const char *job_prefix;
-	int64_t grace_ms; /* between SIGTERM and SIGKILL for a job */
+	int64_t grace_ms; /* time between SIGTERM and SIGKILL when a job is stopped */
 	void (*command)(struct op_driver *d, unsigned step, struct host_cmd *out);
 	int64_t (*timeout_ms)(const struct op_driver *d, unsigned step); /* 0 = none */
 	json_t *(*response)(
 		const struct server *srv, const char *output, size_t len, const char *errors);
-	/* A job has ended. response is NULL if it is of no use to the present attempt. */
+	/* Called when a job has ended. response is NULL if the job belongs to an earlier restore or
+	 * upgrade, or is a side job that was cancelled. */
 	void (*job_ended)(struct op_driver *d, unsigned step, json_t *response);
 	void (*adjust_stop)(struct op_driver *d, struct seq_stop *stop);
-	co_fn own_step; /* for OP_OWN; may be NULL */
+	co_fn own_step; /* runs the steps with the method OP_OWN; NULL if there are none */
 };
 
 struct op_task {
@@ -31,13 +32,13 @@ struct op_task {
 	uint32_t ticket;
 	uint64_t write_id;
 	enum op_key key;
-	/* For OP_KEYS: the timeline ID for /status, and the value of /initialize. 0 and "" leave
-	 * out the ID and the key. */
+	/* The values that an OP_KEYS step writes. timeline goes into /status, unless it is 0.
+	 * system_id goes into /initialize, unless it is "". */
 	int64_t timeline;
 	char system_id[32];
 };
 
-/* The first member of the struct of each kind. */
+/* Must be the first member of struct pgu and struct restore_work: callbacks cast its address. */
 struct op_driver {
 	struct server *srv;
 	const struct op_effects *effects;
@@ -51,25 +52,29 @@ void op_driver_init(struct op_driver *d, struct server *srv, const struct op_kin
 /* Call with each snapshot of the cluster. */
 enum op_change op_snapshot(struct op_driver *d, int64_t id, unsigned phase, int64_t version);
 
-/* Compare-and-swap of an operation's key; version 0 creates it. Takes the reference of value. */
+/* Writes /restore or /pg_upgrade by compare-and-swap; version 0 creates the key. Takes ownership of
+ * value. */
 uint64_t op_write(struct server *srv, enum dcs_op_kind key, json_t *value, int64_t version,
 	bool leader_only, dcs_done_fn fn, void *arg);
-/* The same for the rules, which ask again in each HA cycle until they see the new value. */
+/* Calls op_write(), unless a write is in flight or has already replaced this version. The HA rules
+ * request the same write in each cycle until they see the new value. */
 void op_change_key(struct op_driver *d, enum dcs_op_kind key, json_t *value, int64_t version,
 	bool leader_only);
 
 void op_start_side_job(struct op_driver *d, unsigned step);
-/* A step that a previous worker began may still change the data directory. Cancels that step if the
- * phase has no use for it. */
+/* Returns true while a previous worker's job, which may change the data directory, still runs.
+ * Cancels the job if the operation's current phase does not need it. */
 bool op_inherited_job_runs(struct op_driver *d);
 
 /* driver_task.c */
 struct op_task *op_task_prepare(struct op_driver *d, unsigned step);
 void op_task_step(struct co *co);
-/* The parts of a step of OP_OWN. A CO_WAIT follows each of the first three. */
+/* Helpers for op_effects.own_step. Use CO_WAIT after op_task_stop(), after op_task_start_job(), and
+ * after a DCS write whose callback is op_task_on_written(). */
 void op_task_stop(struct op_task *t);
 void op_task_start_job(struct op_task *t);
-void op_task_on_written(const struct dcs_event *e, void *task); /* needs .ticket and .write_id */
+/* Wakes the task after a DCS write. The writer must have set the task's ticket and write_id. */
+void op_task_on_written(const struct dcs_event *e, void *task);
 void op_task_finish_job(struct op_task *t);
 void op_task_finish(struct op_task *t, enum step_outcome outcome, const char *text);
 

@@ -61,8 +61,9 @@ void op_task_on_written(const struct dcs_event *e, void *task)
 		co_wake(&t->co, t->ticket, e->outcome == DCS_OK, text);
 }
 
-/* The LSNs and the timeline history of the replaced data would keep the other data from leading.
- * /sync names this member alone, because no other member runs that data yet (S4). */
+/* Rewrites one DCS key after the cluster's data was replaced. /status and /history are reset,
+ * because the old LSNs and timelines would make a member with the new data ineligible to lead.
+ * /sync names only this member, because no other member runs on the new data yet (S4). */
 static void write_key(struct op_task *t)
 {
 	struct server *srv = t->d->srv;

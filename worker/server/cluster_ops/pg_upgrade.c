@@ -1,4 +1,5 @@
-/* What the rules see of a major upgrade, and the writes of /pg_upgrade. Worker process. */
+/* Collects the facts about a major upgrade for the HA rules, and writes /pg_upgrade. Worker
+ * process. */
 #include "worker/server/cluster_ops/pg_upgrade.h"
 
 #include <errno.h>
@@ -61,7 +62,8 @@ static void on_kept_file_changed(struct host *h, const struct host_reply *r, voi
 		log_warning("could not write or remove " PGU_KEPT_FILE ": %s", r->text);
 }
 
-/* The file is read again while it exists, because a base backup or the user may remove it. */
+/* Writes PGU_KEPT_FILE on the kept replica, and removes it when the upgrade is reverted. While the
+ * file exists it is read again and again, because a base backup or the user may remove it. */
 static void update_kept_file(struct pgu *pgu, const struct pg_upgrade *u)
 {
 	struct server *srv = pgu->srv;
@@ -81,7 +83,7 @@ static void update_kept_file(struct pgu *pgu, const struct pg_upgrade *u)
 	read_kept_file(pgu);
 }
 
-/* ---- the programs ---- */
+/* ---- locating the PostgreSQL binaries ---- */
 
 static void on_marker(struct host *h, const struct host_reply *r, void *arg)
 {
@@ -90,7 +92,8 @@ static void on_marker(struct host *h, const struct host_reply *r, void *arg)
 	pgu->upgraded_before |= r->code == ANSWER_OK;
 }
 
-/* Requests are answered in order, so these are known before the state of the data directory. */
+/* pgregent-files responds in order, so both marker files are read before the worker learns the
+ * state of the data directory. */
 void pgu_files_new(struct server *srv)
 {
 	host_files(&srv->host, FILES_READ, 0, 0, LIMIT_PATH, FILES_F_PARTIAL, PGU_BIN_DIR_FILE,
@@ -120,7 +123,8 @@ static void locate(struct pgu *pgu, const struct pg_upgrade *u)
 	char wanted[sizeof(pgu->located_for)];
 	pgu->facts.programs_found = u != NULL && pgctx_programs_peek(&srv->pg, u->to) != NULL;
 	pgctx_set_cluster_major(&srv->pg, u == NULL ? 0 : pgu_is_new(u) ? u->to : u->from);
-	/* A reload may follow the installation of what was missing. */
+	/* Including settings_serial repeats the search after a reload, because the user may have
+	 * installed the missing binaries. */
 	snprintf(wanted, sizeof(wanted), "%" PRId64 " %u %s", u != NULL ? u->id : 0,
 		srv->pg.settings_serial, srv->pg.bin_dir);
 	bool again = pgu->locate_again_ms != 0 && clock_boot_ms() >= pgu->locate_again_ms;
@@ -189,7 +193,8 @@ static bool task_runs(const struct pgu *pgu, enum pgu_step step)
 	return pgu->driver.task.co.active && pgu->driver.task.step == step;
 }
 
-/* A new worker has not started the process itself. The kernel keeps 15 bytes of its name. */
+/* Returns true if the supervisor runs pgregent-pgupgrade in place of a postmaster. If a previous
+ * worker started the process, it is recognized by its name, which the kernel cuts to 15 bytes. */
 static bool pg_upgrade_runs(struct pgu *pgu, const struct pg_upgrade *u)
 {
 	const struct msg_pg_event *pg = &pgu->srv->host.pg;
@@ -210,7 +215,8 @@ static void resume_poolers(struct pgu *pgu)
 	bool open = srv->task == TASK_NONE && srv->pg.state == PG_STATE_RUNNING;
 	if (!pgu->pauses_poolers || (!open && str_eq(srv->store->c->leader, srv->pg.name)))
 		return;
-	/* A hold that is still being made belongs to the task that waits for it. */
+	/* Do not resume yet: the task that stops the leader may still wait for the poolers to
+	 * pause. */
 	if (task_runs(pgu, PGU_STEP_STOP_LEADER))
 		return;
 	pgu->pauses_poolers = false;

@@ -14,7 +14,8 @@
 #include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/task/task.h"
 
-/* The rewind user may read files, and pg_hba.conf often admits no other from a replica. */
+/* Returns the logins to try on the leader. The rewind user comes first: it has the right to read
+ * files, and is often the only user that pg_hba.conf admits from a replica. */
 static json_t *leader_connections(struct server *srv)
 {
 	struct pg_target leader;
@@ -35,7 +36,8 @@ static json_t *member_names(const struct cluster *c)
 	return list;
 }
 
-/* As in postgresql.conf, which has no line for a null or an invalid name. */
+/* Returns the parameters that postgresql.conf would get for this major version. Parameters with a
+ * null value or an invalid name are left out. */
 static json_t *new_parameters(const struct pgctx *p, int32_t major)
 {
 	struct err err = ERR_INIT;
@@ -53,7 +55,7 @@ static json_t *new_parameters(const struct pgctx *p, int32_t major)
 		AUTO(buf) note = BUF_INIT(LIMIT_IPC_FRAME);
 		if (json_is_null(value) || !conf_name_ok(name))
 			continue;
-		/* A value beyond a limit is written as that limit. */
+		/* params_check() clamps a value that is out of range to the parameter's limit. */
 		(void)params_check(name, value, major * 10000 + 99, false, &text, &note);
 		json_object_set_new(texts, name, json_string(buf_str(&text)));
 	}

@@ -1,5 +1,5 @@
-/* What the driver needs for the steps of a major upgrade, and the two steps that only an upgrade
- * has: the stop of the leader, and pg_upgrade. Worker process. */
+/* Implements the driver's callbacks for a major upgrade, and the two steps that only an upgrade
+ * has: stopping the leader and running pg_upgrade. Worker process. */
 #include <string.h>
 
 #include "common/core/clock.h"
@@ -10,9 +10,10 @@
 #include "worker/server/cluster_ops/pg_upgrade.h"
 
 #define START_ORDER_MS 10000
-#define STEP_MS	       3600000 /* a step may read the catalogs of every database, or link every file */
-#define GRACE_MS       2000
-#define LOOK_MS	       1000
+/* Timeout of a step, which may read the catalogs of every database or link every file. */
+#define STEP_MS	 3600000
+#define GRACE_MS 2000
+#define LOOK_MS	 1000
 
 static struct pgu *pgu_of(struct op_driver *d)
 {
@@ -66,7 +67,8 @@ static void job_ended(struct op_driver *d, unsigned step, json_t *doc)
 		str_copy_or_empty(f->new_system_id, sizeof(f->new_system_id), id);
 		f->upgrade_ms = json_path_int(doc, "upgrade_ms");
 	}
-	/* After a change of leader the next one runs ANALYZE again. */
+	/* ANALYZE is recorded as finished even if it failed, unless PostgreSQL no longer responds.
+	 * In that case the leader may be changing, and the next leader runs ANALYZE again. */
 	pgu->analysis_unrecorded |=
 		step == PGU_STEP_ANALYZE &&
 		(outcome == STEP_OK || (outcome == STEP_FAILED && d->srv->probe.facts.valid));
@@ -74,7 +76,8 @@ static void job_ended(struct op_driver *d, unsigned step, json_t *doc)
 
 /* ---- stops ---- */
 
-/* The pause lasts until a postmaster of either version accepts connections (pg_upgrade.c). */
+/* The poolers stay paused until PostgreSQL of either version runs again, or this member no longer
+ * leads. See resume_poolers() in pg_upgrade.c. */
 static void pause_poolers(struct co *co, void *arg)
 {
 	struct pgu *pgu = arg;
@@ -83,7 +86,8 @@ static void pause_poolers(struct co *co, void *arg)
 		pgu->task_upgrade.terminate_transactions ? HOLD_TERMINATE : HOLD_REFUSE);
 }
 
-/* A fast shutdown ends with the checkpoint, or restartpoint, that the upgrade needs. */
+/* The stop remains a fast shutdown, because the upgrade needs the shutdown checkpoint, or on a
+ * replica the restartpoint. */
 static void adjust_stop(struct op_driver *d, struct seq_stop *stop)
 {
 	bool leader = d->task.step == PGU_STEP_STOP_LEADER;
@@ -127,8 +131,9 @@ static void stop_leader(struct op_task *t)
 
 /* ---- pg_upgrade ---- */
 
-/* Started like a primary, pg_upgrade needs the lease. The servers that it starts inherit the lock
- * by which the supervisor and the dead-man find every process that they have to kill (S1). */
+/* The supervisor starts and fences pg_upgrade like a primary, so a valid lease is required. The
+ * servers that pg_upgrade starts inherit the file lock by which the supervisor and the dead-man
+ * find the processes to kill (S1). */
 static void start_fenced(struct op_task *t)
 {
 	struct server *srv = t->d->srv;
@@ -140,7 +145,8 @@ static void start_fenced(struct op_task *t)
 		now_ms + START_ORDER_MS);
 }
 
-/* The program keeps its result, so a second run after a restart of the worker only confirms it. */
+/* Runs pg_upgrade, then fetches its result with a second job. pgregent-pgupgrade saves the result,
+ * so if a restarted worker repeats this step, a finished upgrade is only confirmed. */
 static void run(struct op_task *t)
 {
 	struct co *co = &t->co;

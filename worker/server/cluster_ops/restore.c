@@ -1,5 +1,5 @@
-/* What the rules see of a restore, the writes of /restore, and what the driver needs for the steps
- * that the program pgregent-backup does. Worker process. */
+/* Collects the facts about a restore for the HA rules, writes /restore, and implements the driver's
+ * callbacks for the steps that pgregent-backup runs. Worker process. */
 #include <stdlib.h>
 
 #include "common/core/clock.h"
@@ -14,18 +14,18 @@
 #define GRACE_MS	5000
 
 struct restore_work {
-	struct op_driver driver; /* first, so that the driver's callbacks can convert its address */
+	struct op_driver driver; /* must be first: callbacks cast its address to this struct */
 	struct server *srv;
 	struct restore_facts facts;
-	/* The survey of the files. */
+	/* State of the job "survey", which reads what a restore has left on this node's disk. */
 	bool surveying, survey_outdated;
 	int64_t survey_again_ms;
 	char kept_in[LIMIT_PATH];
-	json_t *prepared;	     /* the response of the preparation; owned */
-	struct restore task_restore; /* as it was when the last task began */
+	json_t *prepared;	     /* JSON output of RESTORE_STEP_PREPARE; owned */
+	struct restore task_restore; /* value of /restore when the last task began */
 };
 
-/* ---- what the files say ---- */
+/* ---- reading the state of a restore from disk ---- */
 
 static void on_survey(struct host *h, const struct host_reply *r, void *arg)
 {
@@ -54,7 +54,8 @@ void restore_look_again(struct server *srv)
 	srv->backup->restore->survey_outdated = true;
 }
 
-/* Data that was set aside outlasts a major upgrade, after which restore_peek() finds nothing. */
+/* This tests /restore directly, because restore_peek() returns NULL after a major upgrade. The old
+ * data directory that a restore has kept may still be on disk then, and must be found. */
 const struct restore_facts *restore_facts_peek(struct server *srv)
 {
 	struct restore_work *w = srv->backup->restore;
@@ -157,7 +158,7 @@ static void job_ended(struct op_driver *d, unsigned step, json_t *doc)
 	}
 }
 
-/* A primary archives its last WAL while it shuts down, unless that takes too long. */
+/* A primary archives its last WAL while it shuts down. The stop waits at most ttl for that. */
 static void adjust_stop(struct op_driver *d, struct seq_stop *stop)
 {
 	stop->checkpoint = work_of(d)->task_restore.phase == RESTORE_SWITCHING;

@@ -15,19 +15,20 @@
 
 struct known_slot {
 	struct slot_record record;
-	/* The postmaster in which it existed as a primary's slot. If it is missing in the same one,
-	 * a user has dropped it, or its definition has changed. */
+	/* Generation of the postmaster in which this primary last had the slot. If the slot
+	 * disappears within that generation, it was dropped on purpose: by a user, or because its
+	 * definition changed. */
 	uint64_t seen_generation;
 	bool lost, diverged;
-	uint64_t ahead_lsn; /* confirmed, but past the end of WAL; 0 = none was */
-	int64_t ahead_ms;   /* of the query that found it */
+	uint64_t ahead_lsn; /* confirmed_flush_lsn if it was past the end of WAL, else 0 */
+	int64_t ahead_ms;   /* start time of the query that read ahead_lsn */
 };
 
 struct slot_records {
 	struct known_slot entries[LIMIT_SLOTS];
 	unsigned count;
-	bool leads;	/* when the records were last loaded */
-	uint32_t epoch; /* of the leader key then */
+	bool leads;	/* this member was the leader at the last update */
+	uint32_t epoch; /* lease epoch at the last update */
 };
 
 struct slot_records *slot_records_new(void)
@@ -44,7 +45,7 @@ static struct known_slot *find(struct slot_records *all, const char *name)
 	return NULL;
 }
 
-/* NULL = no room. */
+/* Returns NULL if the table is full or the name is too long. */
 static struct known_slot *add(struct slot_records *all, const char *name)
 {
 	if (all->count == LIMIT_SLOTS)
@@ -94,8 +95,10 @@ static json_t *place_json(const struct slot_place *place)
 		place->lsn != 0 ? json_integer((json_int_t)place->lsn) : NULL);
 }
 
-/* Patroni and earlier releases write only the positions. The slots of a cluster that has just been
- * made from a backup may have had consumers in the original. */
+/* Adds records for configured slots that logical_slots in /status does not list. Patroni and
+ * earlier releases write only a slot's LSN, in the field "slots". In a cluster just bootstrapped
+ * from a backup every configured logical slot gets a record, because it may have had a consumer in
+ * the original cluster. */
 static void add_unrecorded(const struct server *srv)
 {
 	const struct cluster *c = srv->store->c;
@@ -116,7 +119,7 @@ static void add_unrecorded(const struct server *srv)
 	}
 }
 
-/* A /status that the DCS has lost leaves the records as they are. */
+/* Loads the records from /status. If the DCS has lost /status, the records in memory are kept. */
 static void load(struct server *srv)
 {
 	const struct cluster *c = srv->store->c;
@@ -159,7 +162,9 @@ void slot_records_put(struct server *srv, json_t *status)
 
 static void note_missing(const struct server *srv, struct known_slot *e)
 {
-	/* With the tag nostream the agent itself drops logical slots. */
+	/* A slot that vanished while PostgreSQL kept running was dropped on purpose: forget it, so
+	 * that it is recreated. With the tag nostream the agent drops logical slots itself, and the
+	 * slot counts as lost. */
 	if (e->seen_generation == srv->probe.generation && !e->lost && !srv->g->set.tags.nostream) {
 		forget(srv->slot_records, e);
 		return;
@@ -170,8 +175,9 @@ static void note_missing(const struct server *srv, struct known_slot *e)
 	e->record.missing = place_at(srv->store->c->init, srv->probe.facts.timeline, 0);
 }
 
-/* A consumer that resumes at an LSN of WAL that the cluster has lost confirms that LSN. One query
- * reads the end of WAL and the slots at different moments, so a second one must agree. */
+/* Returns true if the slot's confirmed_flush_lsn is past the end of WAL. That happens when the
+ * consumer resumes after WAL that the cluster has lost. A query reads the end of WAL and the slots
+ * at different moments, so a second query must confirm the finding. */
 static bool confirms_unwritten_wal(
 	struct server *srv, struct known_slot *e, const struct pg_slot *slot)
 {
@@ -224,8 +230,8 @@ static void follow_primary(struct server *srv)
 {
 	const struct settings *set = &srv->g->set;
 	struct slot_records *all = srv->slot_records;
-	/* A configuration that is unreadable or has a mistake is no decision to remove a slot.
-	 */
+	/* Forget the slots that are no longer configured, unless the configuration is unreadable or
+	 * invalid: then the user may not have meant to remove them. */
 	for (unsigned i = all->count; i-- > 0;) {
 		if (is_configured(set, all->entries[i].record.name))
 			continue;
@@ -239,7 +245,8 @@ static void follow_primary(struct server *srv)
 		struct known_slot *e = find(all, name);
 		if (!set->permanent[i].logical)
 			continue;
-		/* A slot that is still being created has no position, and no consumer. */
+		/* A slot that is still being created has no LSN and no consumer, and so gets no
+		 * record yet. */
 		if (e == NULL && slot != NULL && slot->confirmed_flush_lsn != 0)
 			e = add(all, name);
 		if (e != NULL && slot != NULL)
@@ -249,7 +256,8 @@ static void follow_primary(struct server *srv)
 	}
 }
 
-/* The leader's own records are newer than the /status that it has last read. */
+/* The leader loads /status only when it has newly taken the leader key. After that its records in
+ * memory are newer than /status. */
 void slot_records_update(struct server *srv)
 {
 	const struct cluster *c = srv->store->c;

@@ -7,10 +7,14 @@
 #include "worker/server/server.h"
 
 struct slot_records *slot_records_new(void); /* NULL = no memory */
-/* Follows /status on a replica, and the slots of PostgreSQL on the primary. */
+/* Updates the records: a replica reads them from /status, the primary from its own slots. */
 void slot_records_update(struct server *srv);
-void slot_records_put(struct server *srv, json_t *status); /* into a new value of /status */
+/* Adds the field logical_slots to a new value of /status. */
+void slot_records_put(struct server *srv, json_t *status);
 /* The record of a slot that this primary lacks and must not create; else NULL. */
 const struct slot_record *slot_records_lost_peek(const struct server *srv, const char *name);
-bool slot_records_diverged(const struct server *srv, const char *name); /* it must be dropped */
-bool slot_records_current(const struct server *srv); /* they are about the running primary */
+/* Returns true if the slot must be dropped, because its consumer got WAL that this primary
+ * lacks. */
+bool slot_records_diverged(const struct server *srv, const char *name);
+/* Returns true if this member runs the cluster's primary and has a valid list of its slots. */
+bool slot_records_current(const struct server *srv);

@@ -11,12 +11,13 @@
 
 #define SQL_MS 5000
 
-/* A copy is installed while PostgreSQL is stopped, and from then on retains its WAL or is
- * invalidated. So pg_wal is listed once for each postmaster. */
+/* Finds the oldest WAL on a standby, to check that the copied logical slots have the WAL they need.
+ * Listing pg_wal once per postmaster is enough: a slot is copied in while PostgreSQL is stopped,
+ * and from then on either retains its WAL or is invalidated. */
 struct slot_reporter {
 	struct pgc conn;
-	uint64_t generation; /* of the postmaster that was asked last */
-	uint64_t wal_begin;  /* 0 = it has not answered */
+	uint64_t generation; /* generation of the postmaster to which wal_begin applies */
+	uint64_t wal_begin;  /* start LSN of the oldest segment in pg_wal; 0 = not known yet */
 	int64_t retry_ms;
 	bool warned;
 };
@@ -85,8 +86,8 @@ static void put(json_t *map, const char *slot, enum slot_state state)
 	json_object_set_new(map, slot, json_string(slot_state_word(state)));
 }
 
-/* Ready copies are listed also before the leader's key names their slots, since a switchover may be
- * waiting for them. Any other state is listed only for a slot that the leader has. */
+/* Reports the state of this standby's copy of each slot in the leader's member key. A ready copy is
+ * reported even if the leader does not list the slot yet, because a switchover may wait for it. */
 static void describe_copies(const struct server *srv, const struct member *leader, json_t *map)
 {
 	const struct pg_sql *f = &srv->probe.facts;
@@ -106,7 +107,9 @@ static void describe_copies(const struct server *srv, const struct member *leade
 	}
 }
 
-/* An empty report differs from none: a member without a report is never refused. */
+/* Returns true if the member key needs a slot report, even an empty one. An empty report means "no
+ * usable copies", whereas a member without a report is never refused as a switchover candidate
+ * because of slots. */
 static bool report_matters(const struct server *srv, const struct member *leader)
 {
 	bool matters = srv->pg.major >= 17 || (leader != NULL && leader->slot_count > 0 &&

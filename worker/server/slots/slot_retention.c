@@ -15,11 +15,12 @@
 #define SQL_MS	      5000
 #define CHECKPOINT_MS 3600000
 #define WARN_AGAIN_MS 600000
-/* A terminated walsender releases its slot within milliseconds, and its client may be back soon. */
+/* Pause between attempts to drop an active slot. It is short, because a terminated walsender
+ * releases its slot within milliseconds, and its client may reconnect soon. */
 #define DROP_PAUSE_MS 20
 #define DROP_TRIES    50
-/* After a checkpoint the next one waits for WAL of this part of the budget. A slot may outlast a
- * checkpoint, by wal_keep_size for example. */
+/* A checkpoint may fail to invalidate a slot, for example because of wal_keep_size. It is repeated
+ * only after slot_wal_budget / CHECKPOINT_PART bytes of new WAL. */
 #define CHECKPOINT_PART 20
 
 struct warned_slot {
@@ -31,12 +32,14 @@ struct slot_retention {
 	struct co co;
 	struct server *srv;
 	struct pgc conn;
-	char slot[LIMIT_SLOT_NAME], restart_lsn[20]; /* of the slot that is being dropped */
+	/* The slot to drop, and the LSN below which its restart_lsn exceeds the budget. */
+	char slot[LIMIT_SLOT_NAME], restart_lsn[20];
 	unsigned tries;
-	char dropped[LIMIT_SLOTS][LIMIT_SLOT_NAME]; /* since the last checkpoint of ours */
+	/* Slots that were dropped since this module last ran CHECKPOINT. */
+	char dropped[LIMIT_SLOTS][LIMIT_SLOT_NAME];
 	unsigned dropped_count;
-	uint64_t checkpoint_lsn; /* the end of WAL when the last checkpoint was asked for */
-	int64_t next_ms;	 /* after a failure */
+	uint64_t checkpoint_lsn; /* end of WAL when this module last started a CHECKPOINT */
+	int64_t next_ms; /* the budget is enforced only on a slot list read after this time */
 	struct warned_slot warned[LIMIT_SLOTS];
 	unsigned warned_count;
 };
@@ -51,7 +54,7 @@ struct slot_retention *slot_retention_new(struct server *srv)
 	return r;
 }
 
-/* ---- X113 ---- */
+/* ---- warning of retained WAL (X113) ---- */
 
 static void warn(const struct slot_budget_in *in, const struct pg_slot *slot)
 {
@@ -86,7 +89,8 @@ static int64_t warned_ms(const struct slot_retention *r, const char *name)
 	return 0;
 }
 
-/* A slot is forgotten well below the limit, so that one which hovers around it is logged once. */
+/* The time of a slot's last warning is kept until the slot retains less than half the limit. So a
+ * slot that hovers around the limit is not logged each time it crosses it. */
 static void warn_of_slots(struct slot_retention *r, const struct slot_budget_in *in)
 {
 	struct warned_slot kept[LIMIT_SLOTS];
@@ -109,7 +113,7 @@ static void warn_of_slots(struct slot_retention *r, const struct slot_budget_in 
 	r->warned_count = count;
 }
 
-/* ---- X114 ---- */
+/* ---- enforcing slot_wal_budget (X114) ---- */
 
 /* The condition on restart_lsn spares a slot that has been recreated or has advanced meanwhile. */
 static void drop_or_terminate(struct slot_retention *r)
@@ -169,7 +173,7 @@ static void on_done(struct co *co, void *arg)
 		r->dropped_count = 0;
 		return;
 	}
-	/* The list of slots that was read before this moment is outdated. */
+	/* The slots may have changed, so ignore any slot list that was read before now. */
 	r->next_ms = clock_boot_ms();
 	turn_want(r->srv->g, "slot budget");
 }

@@ -1,5 +1,6 @@
-/* Replication slots of this server: the plan of worker/ha/slots/slots_plan against what is there.
- * One statement at a time, on a connection of its own. Worker process. */
+/* Creates, advances and drops the local replication slots until they match the plan from
+ * worker/ha/slots/slots_plan.h. Runs one statement at a time, on its own connection. Worker
+ * process. */
 #include <stdlib.h>
 #include <stdio.h>
 #include <string.h>
@@ -20,20 +21,21 @@ struct slots_work {
 	struct slots_plan plan;
 	struct slots_failover *failover;
 	char last_error[200];
-	char moving[LIMIT_SLOT_NAME]; /* the statement under way advances this one; "" = another */
+	char moving[LIMIT_SLOT_NAME]; /* slot that the running statement advances; "" = none */
 	uint64_t moving_to;
-	char collision[2][LIMIT_NAME]; /* that was told */
+	char collision[2][LIMIT_NAME]; /* the two members last logged as sharing a slot name */
 	char dropping[LIMIT_SLOT_NAME];
-	const char *drop_reason; /* NULL = the last statement drops no slot */
-	/* members whose slots are kept */
+	const char *drop_reason; /* why the last statement drops a slot; NULL = record no event */
+	/* The slots for retain_slots in /status, and when each slot's member was last seen. */
 	struct {
 		char name[LIMIT_SLOT_NAME];
 		int64_t seen_ms;
 	} retained[LIMIT_SLOTS];
 	unsigned retained_count;
-	uint32_t retain_epoch; /* of the leader key */
-	/* What was said outside of the store while it does not answer: by the leader with its
-	 * failsafe word (all its slots), by the others to the leader's (their own position). */
+	uint32_t retain_epoch; /* lease epoch in which retain_slots was last read from /status */
+	/* Slot LSNs received in failsafe mode while the DCS is unreachable. A replica gets all of
+	 * the leader's slots with the failsafe request. The leader gets each member's LSN with its
+	 * response. */
 	struct slot_lsn said[LIMIT_SLOTS];
 	unsigned said_count;
 	int64_t said_ms;
@@ -78,7 +80,7 @@ static void say(struct slots_work *k, const char *slot, int64_t lsn)
 		k->said[k->said_count++].lsn = (uint64_t)lsn;
 }
 
-/* Old words count for nothing: the list begins anew. */
+/* Call before storing LSNs from a failsafe message. Clears the list if none has arrived for ttl. */
 static void say_anew(const struct server *srv)
 {
 	struct slots_work *k = srv->slots;
@@ -129,8 +131,8 @@ struct slots_in slots_input(const struct server *srv)
 		.said_count = heard ? k->said_count : 0 };
 }
 
-/* Logical slots on a standby need it: without feedback the primary removes rows of
- * its catalog that they still need. The configuration files are written from it. */
+/* Logical slots on a standby need hot_standby_feedback, or the primary removes catalog rows that
+ * they still need. The reload writes srv->pg.hot_standby_feedback to PostgreSQL's configuration. */
 void slots_feedback(struct server *srv)
 {
 	if (!srv->store->fresh)
@@ -153,12 +155,13 @@ static void on_done(struct pgc *c, enum pgc_failure f, PGresult *res, const char
 	if (f == PGC_OK)
 		k->last_error[0] = '\0';
 	if (f == PGC_OK && k->moving[0] != '\0') {
-		/* What it did is known, and it is done all the time where rows are written. */
+		/* Update the cached slot without a new query: the new LSN is known, and a busy
+		 * cluster advances slots constantly. */
 		probe_slot_moved(&srv->probe, k->moving, k->moving_to);
 		k->moving[0] = '\0';
 		slots_sync(srv);
 	} else if (f == PGC_OK) {
-		/* The list has changed: look again and go on with the next difference. */
+		/* The slots have changed. Query them again before making the next change. */
 		slots_look_again(srv);
 		probe_ask(&srv->probe);
 	} else if (strcmp(text, k->last_error) != 0) {
@@ -180,7 +183,8 @@ static void run(struct server *srv, const char *sql, const char *const *args, un
 		log_warning("could not update a replication slot: %s", err.text);
 }
 
-/* Its consumer may have reconnected already. True = a statement was sent. */
+/* Drops one diverged logical slot. If the consumer has already reconnected, terminates its
+ * walsender instead, and a later call drops the slot. Returns true if a statement was sent. */
 static bool drop_diverged(struct server *srv)
 {
 	const struct pg_sql *f = &srv->probe.facts;
@@ -209,9 +213,10 @@ static bool has_table_sync_name(const struct pg_slot *s)
 	return s->logical && length > 0 && s->name[length] == '\0';
 }
 
-/* A subscriber creates such a slot for the first copy of each table, and does not stream from it
- * during that copy. If the slot is dropped, the table is never synchronized. The slot is left over
- * only when its database has no slot of a subscription any more. */
+/* Returns true for a table synchronization slot that may still be needed. A subscriber creates one
+ * for the initial copy of each table, and leaves it inactive during the copy. If it is dropped, the
+ * table is never synchronized. So it is kept while its database has an ordinary logical slot, which
+ * may be the subscription's. */
 static bool serves_table_sync(const struct pg_sql *f, const struct pg_slot *s)
 {
 	for (unsigned i = 0; has_table_sync_name(s) && i < f->slot_count; i++) {
@@ -223,21 +228,23 @@ static bool serves_table_sync(const struct pg_sql *f, const struct pg_slot *s)
 	return false;
 }
 
-/* What has to go; true = a statement was sent. */
+/* Drops one slot that is unwanted or differs from the plan. Returns true if a statement was
+ * sent. */
 static bool drop_one(struct server *srv)
 {
 	const struct pg_sql *f = &srv->probe.facts;
 	for (unsigned i = 0; i < f->slot_count; i++) {
 		const struct pg_slot *s = &f->slots[i];
 		const struct slot_wanted *want = slots_plan_find(&srv->slots->plan, s->name);
-		if (s->synced) /* PostgreSQL's own affair */
+		if (s->synced) /* managed by PostgreSQL's slot synchronization */
 			continue;
 		bool differs =
 			want != NULL &&
 			(want->logical != s->logical ||
 				(want->logical && (strcmp(want->database, s->database) != 0 ||
 							  strcmp(want->plugin, s->plugin) != 0)));
-		/* A recreated logical slot would let its consumer skip changes without an error. */
+		/* An invalidated slot is dropped for recreation only if it is physical. A recreated
+		 * logical slot would let its consumer skip changes without an error. */
 		bool unwanted = (want == NULL && !serves_table_sync(f, s)) ||
 				(s->invalidated && !s->logical);
 		bool drop =
@@ -299,7 +306,8 @@ static bool physical_one(struct server *srv, const struct slots_in *in,
 	return false;
 }
 
-/* Only one of the two can stream; the other hears "slot is active" from PostgreSQL for ever. */
+/* Warns once if two member names map to the same slot name. Only one of the members can stream; the
+ * other keeps getting PostgreSQL's error that the slot is active. */
 static void tell_collision(struct server *srv)
 {
 	char(*told)[LIMIT_NAME] = srv->slots->collision;
@@ -318,11 +326,13 @@ static void tell_collision(struct server *srv)
 void slots_sync(struct server *srv)
 {
 	const struct pg_sql *f = &srv->probe.facts;
-	/* The list of slots is older than our last change; slots_sync_again() follows its query. */
+	/* The cached slot list predates the last change to a slot. slots_sync_again() calls this
+	 * function again when the pending query has finished. */
 	if (srv->slots_again && srv->probe.pending)
 		return;
 	srv->slots_again = false;
-	/* Before the first view nobody is known, and every slot would be unwanted. */
+	/* Until this worker has read the DCS it knows no members, and would drop all their
+	 * slots. */
 	if (!srv->store->fresh || !srv->g->set.use_slots || !f->valid || !f->slots_valid ||
 		pgc_busy(&srv->slots->conn) || srv->pg.state != PG_STATE_RUNNING)
 		return;
@@ -343,7 +353,7 @@ void slots_sync(struct server *srv)
 	}
 }
 
-/* A member that is there: its slot is kept from now on. */
+/* Adds a member's slot to the retained slots, or restarts its member_slots_ttl. */
 static void retain(struct slots_work *k, const char *name, int64_t now_ms)
 {
 	for (unsigned i = 0; i < k->retained_count; i++) {
@@ -364,8 +374,8 @@ json_t *slots_retain(struct server *srv)
 	if (!srv->g->set.use_slots || srv->g->set.member_slots_ttl_ms <= 0 ||
 		srv->probe.facts.server_version < 110000)
 		return NULL;
-	/* Whoever takes the lock does not know since when a member is away: the clock begins anew
-	 * for all names in the key. */
+	/* A new leader does not know how long a member has been absent, so member_slots_ttl
+	 * restarts for every slot in retain_slots of /status. */
 	bool fresh = k->retain_epoch != srv->store->keeper.epoch;
 	k->retain_epoch = srv->store->keeper.epoch;
 	for (unsigned i = 0; fresh && i < srv->store->c->retain_count; i++)
@@ -377,11 +387,13 @@ json_t *slots_retain(struct server *srv)
 		bool permanent = false;
 		for (unsigned j = 0; j < srv->g->set.permanent_count; j++)
 			permanent |= strcmp(srv->g->set.permanent[j].name, name) == 0;
-		/* Mine too: whoever leads next keeps it for me until I am back. */
+		/* The leader lists its own slot too, so that the next leader keeps that slot while
+		 * this member is down. */
 		if (!permanent && !m->tags.nostream)
 			retain(k, name, now_ms);
 	}
-	/* The slot of a replica that stays on the old version would retain WAL for nobody. */
+	/* Omit the slot of the kept replica of a major upgrade. That replica stays stopped on the
+	 * old version, so its slot would retain WAL that is never read. */
 	const char *stays = srv->store->c->pg_upgrade.keep;
 	char unused[64] = "";
 	if (pgu_keeps(srv->store->c, stays))

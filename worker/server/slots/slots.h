@@ -6,13 +6,19 @@
 struct slots_work *slots_new(struct server *srv); /* NULL = no memory */
 void slots_sync(struct server *srv);
 struct slots_in slots_input(const struct server *srv);
-void slots_sync_again(struct server *srv); /* when a change of ours has been looked at */
-void slots_look_again(struct server *srv); /* there was one */
-void slots_disconnect(struct server *srv); /* if idle; the next change connects again */
-void slots_feedback(struct server *srv);   /* hot_standby_feedback is forced on, or no more */
-void slots_said_leader(struct server *srv, const json_t *slots); /* with its failsafe word */
-void slots_said_member(struct server *srv, const char *member, int64_t lsn); /* answer to ours */
-json_t *slots_retain(struct server *srv); /* list for /status, NULL = keep what is there */
+/* Runs slots_sync() if slots_look_again() was called and the slots have been queried again. */
+void slots_sync_again(struct server *srv);
+void slots_look_again(struct server *srv); /* marks the cached slot list as outdated */
+/* Closes the connection for slot changes if it is idle. The next change reconnects. */
+void slots_disconnect(struct server *srv);
+/* Starts or stops forcing hot_standby_feedback on, as the logical slots require. */
+void slots_feedback(struct server *srv);
+/* Stores the slot LSNs from the leader's failsafe request, and runs slots_sync(). */
+void slots_said_leader(struct server *srv, const json_t *slots);
+/* Stores the LSN from a member's response to this leader's failsafe request. */
+void slots_said_member(struct server *srv, const char *member, int64_t lsn);
+/* Returns the new list retain_slots for /status, or NULL if the stored list is to be kept. */
+json_t *slots_retain(struct server *srv);
 
 /* ---- slots_logical.c ---- */
 
@@ -21,6 +27,7 @@ struct slots_logical *slots_logical_new(struct server *srv); /* NULL = no memory
 void slots_logical_sync(
 	struct server *srv, const struct slots_in *in, const struct slots_plan *plan);
 unsigned slots_to_copy(const struct server *srv);
-void slots_copy_begin(struct server *srv, struct seq_copy_slots *s); /* which ones */
+/* Fills s with the slots to copy. */
+void slots_copy_begin(struct server *srv, struct seq_copy_slots *s);
 void slots_copy_ended(struct server *srv);
 void slots_promoting(struct server *srv);

@@ -10,7 +10,7 @@
 #include "worker/server/task/task.h"
 
 #define SQL_MS	      5000
-#define WARN_AGAIN_MS 600000 /* a slot that is kept retains WAL */
+#define WARN_AGAIN_MS 600000 /* the warning is repeated, because a kept slot retains WAL */
 
 struct slots_failover {
 	struct co co;
@@ -20,7 +20,7 @@ struct slots_failover {
 	char names[LIMIT_SLOTS][LIMIT_SLOT_NAME];
 	unsigned count, at;
 	bool synchronized; /* sync_replication_slots is on */
-	bool warn;	   /* this check may log warnings */
+	bool warn;	   /* no warning was logged in the last WARN_AGAIN_MS */
 	int64_t next_ms, warned_ms;
 };
 
@@ -35,7 +35,8 @@ struct slots_failover *slots_failover_new(struct server *srv)
 	return f;
 }
 
-/* Logs in as PostgreSQL's slot synchronization does. A leader in recovery returns no row. */
+/* Queries whether the leader has the slot. Connects as the replication user, as PostgreSQL's slot
+ * synchronization does. A leader that is still in recovery returns no row. */
 static void query_leader(struct slots_failover *f)
 {
 	const char *args[] = { f->names[f->at] };
@@ -75,7 +76,7 @@ static bool leader_has_it(struct slots_failover *f)
 	return false;
 }
 
-/* This member may have been promoted since the check began. */
+/* Drops the slot, unless a promotion of this member has begun or finished in the meantime. */
 static void drop(struct slots_failover *f)
 {
 	const char *args[] = { f->names[f->at] };
@@ -103,8 +104,8 @@ static void check_step(struct co *co)
 	CO_WAIT(co);
 	if (!co->ok || PQntuples(co->res) != 1)
 		CO_RETURN(co, false, "%s", co->note);
-	/* Without synchronization no leader ever gets the slot, and nobody expects it to survive.
-	 */
+	/* With sync_replication_slots off, the slots are dropped without querying the leader: it
+	 * never got a copy, and the user cannot expect them to survive a failover. */
 	f->synchronized = str_eq(PQgetvalue(co->res, 0, 0), "on");
 	for (f->at = 0; f->at < f->count; f->at++) {
 		if (f->synchronized) {

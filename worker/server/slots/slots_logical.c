@@ -1,7 +1,7 @@
-/* Logical slots of the configuration: created on the primary; on a standby
- * copied from the primary, advanced behind it, and watched until they are safe to be used after a
- * promotion. Statements go over connections of their own: creating waits for running transactions,
- * advancing reads WAL, and neither may hold back the physical slots. Worker process. */
+/* Maintains the permanent logical slots. The primary creates them. A standby copies them from the
+ * primary, advances them, and checks when they become safe to use after a promotion. Creating a
+ * slot waits for running transactions, and advancing it reads WAL, so each has its own connection
+ * and does not delay the work on physical slots. Worker process. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,46 +14,51 @@
 #include "worker/server/slots/slots.h"
 #include "worker/server/task/task.h"
 
-#define CREATE_MS  30000  /* until all transactions that run now have ended */
-#define ADVANCE_MS 600000 /* decodes what lies in between */
+#define CREATE_MS  30000  /* timeout; creating a slot waits for all running transactions */
+#define ADVANCE_MS 600000 /* timeout; advancing a slot decodes all WAL up to the new LSN */
 #define LEADER_MS  2000
 
-/* A slot on this standby that a promotion might make unusable: the primary's catalog rows that it
- * needs may be gone here. */
+/* A logical slot on this standby that is not yet known to be safe after a promotion: the primary
+ * may have removed catalog rows that the slot needs. */
 struct unproven {
 	char name[LIMIT_SLOT_NAME];
-	bool seen; /* primary_xmin was taken when our own slot there held an xmin */
+	/* True once primary_xmin holds the slot's catalog_xmin on the primary. It is read once, as
+	 * soon as this standby's physical slot on the primary has a catalog_xmin. */
+	bool seen;
 	uint32_t primary_xmin;
 };
 
-/* An invalidated slot that was dealt with: reported on a primary, offered for a copy on a standby.
- */
+/* An invalidated slot that has been handled: a primary has logged a warning, or a standby has tried
+ * to copy the slot again. */
 struct invalid {
 	char name[LIMIT_SLOT_NAME];
-	uint64_t lsn; /* what the consumer had confirmed on the primary */
+	uint64_t lsn; /* the slot's confirmed_flush_lsn on the primary at that time */
 	bool on_standby;
 };
 
 struct slots_logical {
 	struct pgc create, advance, leader;
 	char advancing[LIMIT_SLOT_NAME];
-	unsigned advance_next; /* whose turn it is: one that fails must not starve the others */
+	/* Round-robin index of the next slot to advance, so that a failing slot starves no
+	 * other. */
+	unsigned advance_next;
 	char create_error[200], advance_error[200], leader_error[200];
-	/* to be copied by the task */
+	/* The slots that TASK_COPY_SLOTS is to copy from the primary. */
 	struct slot_to_copy copy[LIMIT_SLOTS];
-	uint64_t copy_lsn[LIMIT_SLOTS]; /* of each on the primary */
+	uint64_t copy_lsn[LIMIT_SLOTS]; /* LSN of each of these slots on the primary */
 	unsigned copy_count;
-	char again[LIMIT_SLOT_NAME]; /* could not be advanced: its WAL is gone here */
+	char again[LIMIT_SLOT_NAME]; /* slot to copy again, because it cannot be advanced */
 	int64_t copy_after_ms;
 	struct invalid invalid[LIMIT_SLOTS];
 	unsigned invalid_count;
-	/* readiness */
+	/* The slots that are not yet known to be safe after a promotion. */
 	struct unproven queue[LIMIT_SLOTS];
 	unsigned queue_count;
-	uint64_t generation; /* of the server that the queue was made for */
+	uint64_t generation; /* generation of the postmaster for which queue was filled */
 	int64_t asked_ms;
 	bool asking;
-	char own_slot[LIMIT_SLOT_NAME]; /* through which our feedback reaches the primary */
+	/* The physical slot on the primary that receives this standby's hot_standby_feedback. */
+	char own_slot[LIMIT_SLOT_NAME];
 	struct pg_target target;
 };
 
@@ -68,7 +73,7 @@ struct slots_logical *slots_logical_new(struct server *srv)
 	return l;
 }
 
-/* One line for one reason, not one for each try. */
+/* Logs an error unless it equals the previous one in last, so that retries do not flood the log. */
 static void complain(char last[static 200], const char *what, const char *name, const char *text)
 {
 	char line[200];
@@ -110,7 +115,8 @@ static void invalid_remember(struct server *srv, const char *name, uint64_t lsn)
 	l->invalid_count += i == l->invalid_count;
 }
 
-/* Forgets slots that were replaced, and all of them after a change of role. */
+/* Removes the entries of slots that are no longer invalidated, and all entries after a promotion or
+ * demotion. */
 static void invalid_forget(struct server *srv)
 {
 	struct slots_logical *l = srv->logical;
@@ -156,15 +162,16 @@ static void on_created(
 		return;
 	}
 	srv->logical->create_error[0] = '\0';
-	/* It was there already: the next cycle is soon enough to see it. */
+	/* No row means that the slot already existed. The next HA cycle will see it. */
 	if (PQntuples(res) == 0)
 		return;
 	slots_look_again(srv);
 	probe_ask(&srv->probe);
-	turn_want(srv->g, "slot created"); /* standbys wait for its position in /status */
+	turn_want(srv->g, "slot created"); /* standbys need the slot's LSN in /status */
 }
 
-/* A slot that the cluster has lost stays missing, so that its consumer fails. */
+/* Creates one missing logical slot. A slot that the cluster once had and has lost is not recreated,
+ * so that its consumer fails instead of silently skipping changes. */
 static void create_one(struct server *srv, const struct slots_plan *plan)
 {
 	struct err err = ERR_INIT;
@@ -202,12 +209,14 @@ static void on_advanced(
 	}
 	complain(srv->logical->advance_error, "Failed to advance logical replication slot",
 		srv->logical->advancing, text);
-	/* The WAL file is gone, or the slot was invalidated: only a new copy helps. */
+	/* If a WAL file is missing (58P01) or the slot is invalidated (55000), the slot must be
+	 * copied from the primary again. */
 	if (strcmp(c->sqlstate, "58P01") == 0 || strcmp(c->sqlstate, "55000") == 0)
 		memcpy(srv->logical->again, srv->logical->advancing, sizeof(srv->logical->again));
 }
 
-/* S19: never past what the consumer confirmed on the primary, nor past what is replayed here. */
+/* A standby's slot is never advanced past the LSN that the consumer confirmed on the primary, nor
+ * past the local replay LSN (S19). */
 static uint64_t advance_to(const struct server *srv, const struct slot_wanted *want)
 {
 	uint64_t replayed = srv->probe.facts.replay_lsn;
@@ -238,7 +247,7 @@ static void advance_one(struct server *srv, const struct slots_plan *plan)
 	}
 }
 
-/* ---- on a standby: what is to be copied ---- */
+/* ---- on a standby: choosing the slots to copy ---- */
 
 static void list_copies(struct server *srv, const struct slots_plan *plan)
 {
@@ -246,11 +255,13 @@ static void list_copies(struct server *srv, const struct slots_plan *plan)
 	srv->logical->copy_count = 0;
 	for (unsigned i = 0; i < plan->count; i++) {
 		const struct slot_wanted *want = &plan->slot[i];
-		/* The primary's slot may be invalid too, so it is asked once for each position. */
+		/* An invalidated slot is copied again. The primary's slot may be invalidated too,
+		 * so the copy is retried only when that slot's LSN has changed. */
 		bool invalid = is_invalid(srv, want->name);
 		bool again = invalid ? !invalid_known(srv, want->name, want->lsn)
 				     : str_eq(srv->logical->again, want->name);
-		/* Without a position the primary does not have it either. */
+		/* If want->lsn is 0, the primary does not have the slot, so there is nothing to
+		 * copy. */
 		if (!want->logical || want->lsn == 0 ||
 			(pg_sql_slot_peek(&srv->probe.facts, want->name) != NULL && !again))
 			continue;
@@ -282,7 +293,8 @@ void slots_copy_begin(struct server *srv, struct seq_copy_slots *s)
 		invalid_remember(srv, s->want[i].name, srv->logical->copy_lsn[i]);
 }
 
-/* A failed copy costs a restart of the server at worst: not oftener than Patroni does. */
+/* Even a failed copy may restart PostgreSQL, so the next attempt waits for loop_wait, as in
+ * Patroni. */
 void slots_copy_ended(struct server *srv)
 {
 	srv->logical->copy_count = 0;
@@ -290,9 +302,9 @@ void slots_copy_ended(struct server *srv)
 	srv->logical->copy_after_ms = clock_boot_ms() + srv->g->set.loop_wait_ms;
 }
 
-/* ---- on a standby: safe to be used after a promotion? ---- */
+/* ---- on a standby: checking that slots are safe after a promotion ---- */
 
-/* xids turn over; a transaction precedes those of the half circle after it. */
+/* Compares transaction IDs modulo 2^32, because they wrap around. */
 static bool xid_at_or_before(uint32_t a, uint32_t b)
 {
 	return (int32_t)(a - b) <= 0;
@@ -315,8 +327,10 @@ static void queue_new(struct server *srv)
 	}
 }
 
-/* Safe once our slot on the primary (hot_standby_feedback) holds back the catalog from where the
- * primary's logical slot stood then, and the copy needs nothing older. */
+/* Removes the slots that have become safe from the queue. held_xmin is the catalog_xmin that
+ * hot_standby_feedback has set in this standby's physical slot on the primary. A slot is safe when
+ * held_xmin has reached its primary_xmin, and the local copy needs no catalog rows older than
+ * held_xmin. */
 static void prove(struct server *srv, uint32_t held_xmin)
 {
 	unsigned left = 0;

@@ -13,13 +13,13 @@
 
 struct standby_slots {
 	struct standby_slots_memory memory;
-	int64_t connected_ms; /* the memory is about the server that was reached then */
-	int64_t asked_ms;     /* of the facts that were used last */
-	uint64_t serial;      /* of the cluster snapshot that was used last */
+	int64_t connected_ms; /* start of the SQL connection to which .memory applies */
+	int64_t asked_ms;     /* time of the last processed query of PostgreSQL's state */
+	uint64_t serial;      /* serial of the last processed cluster snapshot */
 	int64_t reloaded_ms;
 	enum standby_slots_fault fault;
 	char fault_name[LIMIT_SLOT_NAME];
-	enum pg_role role; /* the warning is repeated after a promotion */
+	enum pg_role role; /* role at the last check; a change of role repeats the warning */
 	int64_t fault_since_ms;
 	bool fault_logged, unusable_logged;
 };
@@ -29,7 +29,8 @@ struct standby_slots *standby_slots_new(void)
 	return calloc(1, sizeof(struct standby_slots));
 }
 
-/* A new leader may need one HA cycle to create the slots of its members. */
+/* Warns if the user's synchronized_standby_slots names an unusable slot. The fault must last for
+ * loop_wait, because a new leader may need one HA cycle to create the members' slots. */
 static void check_own_value(struct server *srv, int64_t now_ms)
 {
 	struct standby_slots *k = srv->standby_slots;
@@ -61,10 +62,12 @@ static void manage(struct server *srv, int64_t now_ms)
 	const struct pg_sql *f = &srv->probe.facts;
 	struct slots_in in = slots_input(srv);
 	char next[LIMIT_STANDBY_SLOTS];
-	/* Without a leader a standby keeps the list that it prepared for its promotion. */
+	/* A standby leaves synchronized_standby_slots unchanged while there is no leader or it
+	 * leads itself. The value was prepared for its promotion. */
 	if (!f->slots_valid || (f->in_recovery && (in.leader[0] == '\0' || in.leads)))
 		return;
-	/* Standbys get ttl to reconnect after a restart or crash recovery. */
+	/* A new connection may mean a restart or crash recovery. Forget when each slot last
+	 * advanced, so that the standbys get a full ttl to reconnect. */
 	if (k->connected_ms != f->connected_at_ms)
 		k->memory.count = 0;
 	k->connected_ms = f->connected_at_ms;
@@ -72,7 +75,8 @@ static void manage(struct server *srv, int64_t now_ms)
 		srv->pg.standby_slots_known ? srv->pg.standby_slots : f->synchronized_standby_slots;
 	standby_slots_next(&in, f, current, now_ms, &k->memory, next);
 	bool changed = !str_eq(next, current) || !srv->pg.standby_slots_known;
-	/* ALTER SYSTEM may have overridden the value, and the reload removes that. */
+	/* If PostgreSQL uses a different value, ALTER SYSTEM may have overridden the agent's.
+	 * upkeep_reload() removes the override. */
 	bool overridden = !str_eq(next, f->synchronized_standby_slots) &&
 			  now_ms - k->reloaded_ms >= srv->g->set.loop_wait_ms;
 	if (!changed && !overridden)

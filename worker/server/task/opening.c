@@ -1,5 +1,6 @@
-/* See opening.h. The sequences try to connect at growing distances, because each try costs the
- * server a process and a line in its log. postmaster.pid tells for less when a try is worth it. */
+/* Tasks try to connect at growing intervals, because each attempt costs PostgreSQL a process and a
+ * log line. Reading postmaster.pid is cheaper, so this file polls it and queries PostgreSQL as soon
+ * as it shows that connections are accepted. */
 #include "worker/server/task/opening.h"
 
 #include <string.h>
@@ -8,8 +9,10 @@
 #include "common/core/files_msgs.h"
 
 #define LOOK_MS	    10
-#define LOOK_FOR_MS 3000  /* a recovery that takes longer is not waited for by the millisecond */
-#define ANSWER_MS   60000 /* a slow disk is not asked twice */
+#define LOOK_FOR_MS 3000 /* postmaster.pid is polled for this long after a start */
+/* Timeout of one read of postmaster.pid. It is long, so that reads do not pile up on a slow
+ * disk. */
+#define ANSWER_MS 60000
 
 static bool is_closed(const struct server *srv)
 {
@@ -60,7 +63,8 @@ void opening_watch(struct server *srv)
 	look_soon(srv);
 }
 
-/* Only news wakes a sequence: each of them asks again when it wakes. */
+/* Wakes the coroutines that wait for PostgreSQL, but only when it first responds and when it first
+ * is a primary. A woken coroutine queries again, so waking it after every query would loop. */
 void opening_probed(struct server *srv)
 {
 	struct opening *o = &srv->opening;

@@ -1,7 +1,10 @@
-/* Sees at once that the own server opens, after a start or a promotion. Whoever could log in there
- * expects "running" of the REST API. Worker process. */
+/* Detects without delay that the local PostgreSQL accepts connections after a start, or writes
+ * after a promotion. A client that can log in expects the REST API to report "running". Worker
+ * process. */
 #pragma once
 #include "worker/server/server.h"
 
-void opening_watch(struct server *srv);	 /* after each word of the supervisor on the postmaster */
-void opening_probed(struct server *srv); /* after each answer of the fact query */
+/* Call whenever the supervisor reports the state of the postmaster. */
+void opening_watch(struct server *srv);
+/* Call after each result of the query that reads PostgreSQL's state. */
+void opening_probed(struct server *srv);

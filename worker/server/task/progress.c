@@ -17,12 +17,15 @@
 #include "worker/server/recovering.h"
 #include "worker/server/task/source_watch.h"
 
-#define SAMPLE_MS    1000
-#define LONG_MS	     2000 /* shorter work causes no query and no write to the DCS */
+#define SAMPLE_MS 1000
+/* An operation's total size is requested, and its progress put into the member key, only after it
+ * has run this long. */
+#define LONG_MS	     2000
 #define FIRST_LOG_MS 10000
 #define NEXT_LOG_MS  60000
-#define TOTAL_MS     60000 /* for the sizes of all databases, or for the end of the WAL */
-/* Before it copies files, pg_basebackup or pg_rewind writes only a few messages. */
+#define TOTAL_MS     60000 /* timeout of the request for the database sizes or the end of WAL */
+/* pg_basebackup or pg_rewind counts as copying files once it has written this much. Before the copy
+ * it writes only a few messages. */
 #define COPYING_BYTES (16 * 1024)
 
 enum work_kind {
@@ -38,7 +41,7 @@ enum work_kind {
 
 struct work {
 	enum work_kind kind;
-	uint64_t id; /* tells it from the next work of its kind */
+	uint64_t id; /* job ID, generation or version of /failover; identifies one run */
 	pid_t pid;
 };
 
@@ -48,14 +51,14 @@ struct progress {
 	bool measured; /* the meter has something to report */
 	struct loop_timer timer;
 	int64_t log_at_ms;
-	uint64_t start_lsn, end_lsn; /* of the WAL to replay or to send; 0 = not known */
+	uint64_t start_lsn, end_lsn; /* range of WAL to replay or to send; 0 = not known */
 
 	bool total_asked, as_superuser;
 	struct pgc source;
-	uint64_t end_request; /* to pgregent-files; 0 = none */
+	uint64_t end_request; /* ID of the pending FILES_WAL_LAST request; 0 = none */
 
-	json_t *in_key;	   /* owned; NULL = nothing */
-	int64_t key_at_ms; /* when the value may change again */
+	json_t *in_key;	   /* value of "progress" in the member key; owned; NULL = none */
+	int64_t key_at_ms; /* earliest time of the next update of in_key */
 };
 
 struct progress *progress_new(struct server *srv)
@@ -112,7 +115,7 @@ static void set_phase(struct progress *p, const char *phase)
 	snprintf(p->meter.phase, sizeof(p->meter.phase), "%s", phase);
 }
 
-/* True once for each work, when it has lasted long enough to be worth a request for its size. */
+/* Returns true once per operation, when it has run long enough to request its total size. */
 static bool total_is_due(struct progress *p, int64_t now_ms)
 {
 	bool due = !p->total_asked && now_ms - p->meter.began_ms >= LONG_MS;
@@ -132,7 +135,7 @@ static void on_source_size(
 		p->meter.total_bytes = bytes;
 	else
 		log_debug("could not get the size of the base backup from its source: %s", text);
-	/* The rewind user may lack the CONNECT privilege for one of the databases. */
+	/* Retry as superuser: the rewind user may lack CONNECT on one of the databases. */
 	if (f == PGC_STATEMENT && !p->as_superuser) {
 		p->as_superuser = true;
 		p->total_asked = false;
@@ -141,7 +144,8 @@ static void on_source_size(
 
 static void ask_source_size(struct server *srv, int64_t now_ms)
 {
-	/* A statement without parameters could take a walsender that pg_basebackup needs. */
+	/* This is a dummy parameter. If the source is at max_connections, pgc_exec() sends a
+	 * statement without parameters through a walsender, which pg_basebackup may need. */
 	static const char *const args[] = { "0" };
 	struct progress *p = srv->progress;
 	struct pg_target source = srv->pg.long_job.source;
@@ -190,7 +194,8 @@ static void measure_wal(struct progress *p, uint64_t lsn, int64_t now_ms)
 	if (p->start_lsn == 0)
 		p->start_lsn = lsn;
 	meter_add_sample(&p->meter, lsn > p->start_lsn ? (int64_t)(lsn - p->start_lsn) : 0, now_ms);
-	/* WAL beyond the known end comes from the archive or from the upstream. */
+	/* The total is unknown once lsn passes end_lsn, as happens when more WAL comes from the
+	 * archive or the upstream. */
 	p->meter.total_bytes = p->end_lsn > p->start_lsn && p->end_lsn >= lsn
 				       ? (int64_t)(p->end_lsn - p->start_lsn)
 				       : METER_UNKNOWN;
@@ -208,8 +213,9 @@ static void on_wal_end(struct host *h, const struct host_reply *r, void *arg)
 	p->end_lsn = last.end;
 }
 
-/* A server in recovery accepts no query, and reading the title of its startup process could block.
- * The segment that it has open shows the position, in single-user mode too. */
+/* Estimates the replay LSN from the WAL segment that PostgreSQL has open, which also works in
+ * single-user mode. The server accepts no queries yet, and reading the title of its startup process
+ * could block. */
 static bool measure_recovery(struct server *srv, int64_t now_ms)
 {
 	struct progress *p = srv->progress;
@@ -245,7 +251,8 @@ static void measure_promotion(struct server *srv, int64_t now_ms)
 
 /* ---- switchover ---- */
 
-/* What the named candidate has flushed, or else the most advanced standby. 0: none streams. */
+/* Returns the flush LSN of the switchover candidate, or the highest of all standbys if /failover
+ * names no candidate. Returns 0 if no matching standby streams. */
 static uint64_t candidate_lsn(const struct server *srv)
 {
 	const struct pg_sql *f = &srv->probe.facts;
@@ -300,7 +307,7 @@ static bool measure(struct server *srv, int64_t now_ms)
 	switch (p->work.kind) {
 	case WORK_NONE: return false;
 	case WORK_BASEBACKUP: measure_basebackup(srv, now_ms); break;
-	case WORK_METHOD: break; /* Only the script knows what it copies. */
+	case WORK_METHOD: break; /* a custom replica method cannot be measured */
 	case WORK_REWIND: measure_copy(srv, "finding the changed blocks", now_ms); break;
 	case WORK_RECOVERY: return measure_recovery(srv, now_ms);
 	case WORK_PROMOTION: measure_promotion(srv, now_ms); break;
@@ -350,7 +357,7 @@ static void write_log(struct progress *p, int64_t now_ms)
 		log_info("progress of %s", buf_str(&text));
 }
 
-/* The HA cycle writes the member key when it has changed, so no write is requested here. */
+/* Updates the progress for the member key. The next HA cycle sees the change and writes the key. */
 static void update_key(struct server *srv, int64_t now_ms)
 {
 	struct progress *p = srv->progress;
@@ -382,7 +389,8 @@ void progress_follow(struct server *srv)
 	struct work work = current_work(srv);
 	if (!is_same_work(work, p->work))
 		change_work(srv, work, clock_boot_ms());
-	/* A task may start its job or its postmaster between two decisions. */
+	/* The timer runs during every task, even with nothing to measure yet, because the task may
+	 * start an external command or a postmaster before the next HA cycle. */
 	if (p->timer.at_ms == 0 && (work.kind != WORK_NONE || srv->task != TASK_NONE))
 		loop_timer_set(
 			&srv->g->loop, &p->timer, clock_boot_ms() + SAMPLE_MS, on_timer, srv);

@@ -6,7 +6,7 @@
 #include "common/status/catalogue.h"
 
 #define STALLED_MS 10000
-/* An estimate that is exceeded by a tenth and by this much more was wrong. */
+/* The estimated total is reported as unknown once done_bytes exceeds it by 10% plus this much. */
 #define ESTIMATE_SLACK_BYTES (16 * 1024 * 1024)
 #define REMAINING_MAX_S	     (1000 * 86400)
 
@@ -23,7 +23,7 @@ void meter_add_sample(struct meter *m, int64_t done_bytes, int64_t now_ms)
 	if (done_bytes < 0)
 		return;
 	if (done_bytes < before)
-		m->sample_count = 0; /* The work has begun again. */
+		m->sample_count = 0; /* the operation has restarted, so the samples are obsolete */
 	if (done_bytes != before)
 		m->advanced_ms = now_ms;
 	if (m->sample_count == METER_SAMPLES)

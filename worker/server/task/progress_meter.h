@@ -1,5 +1,5 @@
-/* The arithmetic and the wording of a progress report: done of total, speed and time left. It does
- * no I/O and reads no clock. Worker process. */
+/* Computes and formats a progress report: bytes done, total, speed and time left. This code does no
+ * I/O and reads no clock. Worker process. */
 #pragma once
 #include <stdint.h>
 #include <jansson.h>
@@ -7,13 +7,13 @@
 #include "common/core/buf.h"
 
 #define METER_UNKNOWN (-1)
-#define METER_SAMPLES 30 /* the speed is the average over these */
+#define METER_SAMPLES 30 /* the speed is averaged over this many samples */
 
 struct meter {
-	const char *operation; /* static */
+	const char *operation; /* name in the report; a static string */
 	int64_t began_ms;
 	int64_t total_bytes; /* may be an estimate, or METER_UNKNOWN */
-	/* While it is not "", the operation waits for something that has no size. */
+	/* Text that is shown in place of byte counts, such as "preparing"; "" = show the counts. */
 	char phase[160];
 	struct meter_sample {
 		int64_t at_ms, done_bytes;
@@ -22,7 +22,7 @@ struct meter {
 	int64_t advanced_ms; /* when done_bytes last changed */
 };
 
-/* Each may be METER_UNKNOWN. */
+/* Each field may be METER_UNKNOWN. */
 struct meter_reading {
 	int64_t done_bytes, total_bytes, bytes_per_s, remaining_s;
 };
@@ -30,6 +30,6 @@ struct meter_reading {
 void meter_init(struct meter *m, const char *operation, int64_t now_ms);
 void meter_add_sample(struct meter *m, int64_t done_bytes, int64_t now_ms);
 struct meter_reading meter_read(const struct meter *m, int64_t now_ms);
-/* "base backup: 1.2 GB of 4 GB (30%), 85 MB/s, 35 s left" */
+/* Appends a text such as "base backup: 1.2 GB of 4 GB (30%), 85 MB/s, 35 s left". */
 void meter_text(const struct meter *m, int64_t now_ms, struct buf *out);
 json_t *meter_json(const struct meter *m, int64_t now_ms); /* NULL: no memory */

@@ -5,9 +5,10 @@
 #include "common/core/log.h"
 #include "worker/server/task/task.h"
 
-/* Neither sign is enough alone: a spread checkpoint takes minutes, and a server can outlive its
- * agent and finish the copy. The task is cancelled and not failed, because a failed pg_rewind may
- * cost the data directory. */
+/* Cancels the task if nothing was copied for ttl and the source's member key is gone. Both are
+ * required: a spread checkpoint delays the copy for minutes, and PostgreSQL can outlive its agent
+ * and finish the copy. The task does not count as failed, because after a failed pg_rewind the data
+ * directory may be removed. */
 void source_watch(struct server *srv, int64_t idle_ms)
 {
 	const struct pg_target *source = &srv->pg.long_job.source;

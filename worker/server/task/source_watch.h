@@ -3,5 +3,5 @@
 #pragma once
 #include "worker/server/server.h"
 
-/* Called with each measurement of the job; idle_ms is how long it has written nothing. */
+/* Call after each progress measurement. idle_ms is the time since the program last copied data. */
 void source_watch(struct server *srv, int64_t idle_ms);

@@ -1,5 +1,4 @@
-/* The one background task: from a decision to a sequence, and its end back to the rules. Worker
- * process. */
+/* See task.h. Worker process. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,7 +24,7 @@
 #include "worker/server/upkeep.h"
 #include "worker/store/keeper.h"
 
-/* All tasks share one place: one runs at a time. */
+/* The state of the coroutines of the tasks. Only one task runs at a time. */
 struct tasks {
 	struct seq_start start;
 	struct seq_stop stop;
@@ -46,13 +45,15 @@ struct tasks {
 		enum pg_state state_before;
 		bool terminates;
 	} restart;
-	struct co failed;  /* of a task that cannot even begin */
-	bool kept_running; /* the restart was not even tried */
+	/* Coroutine that only reports the error of a task that cannot start. */
+	struct co failed;
+	bool kept_running; /* the restart was given up before PostgreSQL was stopped */
 	char hostaddr[DNS_LIST_LEN];
 	struct co *running;
 	struct ha_task_args args;
-	uint32_t key_ticket;	/* the bootstrap waits for the leader key */
-	struct task_order next; /* a forced start waits for the end of the cancelled one */
+	/* Ticket that wakes the bootstrap when its request for the leader key has a result. */
+	uint32_t key_ticket;
+	struct task_order next; /* forced task that starts when the cancelled task has ended */
 	bool next_set;
 };
 
@@ -72,8 +73,8 @@ static enum ha_task_result result_of(struct server *srv, const struct co *co)
 		return TASK_RESULT_CANCELLED;
 	switch (srv->task) {
 	case TASK_PROMOTE:
-		/* FALSE is the script's "no" alone; anything else leaves the next try to the rules.
-		 */
+		/* TASK_RESULT_FALSE means only that the pre_promote script refused. After other
+		 * failures the HA rules decide whether to try again. */
 		return srv->tasks->promote.refused_by_script ? TASK_RESULT_FALSE
 		       : co->result_ok			     ? TASK_RESULT_TRUE
 		       : srv->tasks->promote.unable	     ? TASK_RESULT_UNABLE
@@ -127,13 +128,14 @@ static void on_done(struct co *co, void *arg)
 					   : srv->tasks->check.out_state == 0 ? REWIND_NOT_NEED
 									      : REWIND_CHECK;
 	}
-	/* Else each standby would keep one of the leader's connections for good. */
+	/* Close the connection to the leader, or each standby would occupy one permanently. */
 	pgc_close(&srv->pg.remote);
 	if (srv->pg.promote_committed)
 		timeline_used(srv);
 	srv->rewind_check_again = ended == TASK_REWIND && srv->tasks->rewind.check_again;
 	srv->rewind_need = srv->tasks->rewind.lacks;
-	/* Of several remote hosts one is the primary. */
+	/* The setting standby_cluster.host may list several hosts, of which only one is the
+	 * primary. After an inconclusive check or a failed rewind, try the next host. */
 	if ((ended == TASK_REWIND_CHECK && srv->rewind_check_result == REWIND_CHECK) ||
 		(ended == TASK_REWIND && !co->result_ok))
 		srv->remote_turn++;
@@ -207,15 +209,15 @@ static void acquire_for_bootstrap(struct co *co, uint32_t ticket, void *arg)
 	struct server *srv = arg;
 	switch (keeper_key_of(&srv->store->keeper, clock_boot_ms())) {
 	case KEEPER_KEY_MINE:
-		/* An interrupted bootstrap: the key of its first life was moved to our lease (X2).
-		 */
+		/* This worker has already taken over the leader key that an interrupted bootstrap
+		 * on this node had acquired (X2). */
 		co_wake(co, ticket, true, "");
 		return;
 	case KEEPER_KEY_WAIT: co_wake(co, ticket, false, "being taken over"); return;
 	case KEEPER_KEY_ASK: break;
 	}
 	if (srv->store->watch_current && !cluster_unlocked(srv->store->c)) {
-		/* The view is current: the store would say no, each time. */
+		/* The up-to-date snapshot shows a leader, so the DCS would refuse the request. */
 		co_wake(co, ticket, false, "another member holds it");
 		return;
 	}
@@ -300,7 +302,7 @@ static void start_with_leader(struct server *srv, const struct ha_task_args *a)
 	const char *name = named ? a->rewind.source : srv->store->c->leader;
 	if (a->kind == TASK_REWIND)
 		srv->tasks->rewind =
-			(struct seq_rewind){ .ready = false }; /* nothing was tried so far */
+			(struct seq_rewind){ .ready = false }; /* pg_rewind has not been tried */
 	if (!task_target_of(srv, name, &leader) || leader.kind == TARGET_NONE) {
 		fail_now(srv, "the leader has no address");
 		return;
@@ -373,7 +375,8 @@ static void start_clone(struct server *srv, const struct ha_task_args *a, bool r
 		.mark = a->kind == TASK_BOOTSTRAP_STANDBY_LEADER ? PG_MARK_BOOTSTRAP
 								 : PG_MARK_COPYING,
 		.role = remote ? PG_ROLE_STANDBY_LEADER : PG_ROLE_REPLICA };
-	/* Cloned from a replica: stream from whom the rules say, usually the leader. */
+	/* Even if the source is a replica, the clone streams from its normal upstream: the member
+	 * in the tag replicatefrom, or else the leader. */
 	const char *upstream = upstream_named(srv->store->c, srv->store->c->leader,
 		srv->g->welcome.name, srv->g->set.tags.replicatefrom);
 	if (upstream[0] == '\0')
@@ -397,7 +400,8 @@ static void start_follow(struct server *srv, const struct ha_task_args *a)
 	start(srv, &srv->tasks->follow.co, seq_follow_step);
 }
 
-/* A query on a replica does not keep it from restarting. */
+/* Pauses client traffic before the restart. A long transaction makes a leader refuse the restart,
+ * unless the request says to terminate it. A replica restarts regardless. */
 static void drain_for_restart(struct co *co, void *arg)
 {
 	struct server *srv = arg;
@@ -436,7 +440,8 @@ static void prepare_second_start(struct server *srv)
 		.lease_until_ms = primary ? lease_until(srv) : 0 };
 }
 
-/* Restart in the present role: fast stop after a checkpoint, start, on_restart (N1). */
+/* Restarts PostgreSQL in its present role: runs a checkpoint, a fast shutdown, the start and the
+ * on_restart callback (N1). */
 static void restart_step(struct co *co)
 {
 	struct server *srv = ((struct restart *)co)->srv;
@@ -481,7 +486,8 @@ static void restart_step(struct co *co)
 	prepare_second_start(srv);
 	co_call(co, &srv->tasks->start.co, seq_start_step);
 	CO_WAIT(co);
-	/* The wait has ended, not the start: by its time limit, or by X77. */
+	/* If PostgreSQL is still starting, its state stays "starting". Only the wait for it has
+	 * ended, by a timeout or because the upstream has changed (X77). */
 	if (!co->ok && srv->pg.state != PG_STATE_STARTING)
 		pgctx_set_state(&srv->pg, PG_STATE_RESTART_FAILED);
 	CO_RETURN(co, co->ok, "%s", co->note);

@@ -17,17 +17,21 @@
 #include "worker/server/slots/slots.h"
 #include "worker/store/keeper.h"
 
-#define POSITION_MS	  300 /* for the write of the last position */
-#define POSITION_WAITS_MS 50  /* for the release, which can write it in the same transaction */
+/* The release of the leader key waits at most this long for the write of the last LSN. */
+#define POSITION_MS 300
+/* The write of the last LSN is delayed this long, so that it can share the release's
+ * transaction. */
+#define POSITION_WAITS_MS 50
 #define REFUSAL_LOOK_MS	  10
 
-/* Gives the key away; runs beside the stop. */
+/* Coroutine that polls the candidates and releases the leader key. It may run while PostgreSQL is
+ * still stopping. */
 struct seq_hand {
 	struct co co;
 	struct seq_demote *d;
 	bool begun, ended;
-	bool position_runs;		  /* the write of the last position has no response yet */
-	struct loop_timer position_timer; /* armed while the position waits for the release */
+	bool position_runs;		  /* a write of the last LSN to /status is in flight */
+	struct loop_timer position_timer; /* armed while the write of the last LSN is delayed */
 	enum demotion_next next;
 	uint32_t ticket;
 	int64_t asked_ms;
@@ -37,11 +41,13 @@ struct seq_demote {
 	struct co co;
 	struct server *srv;
 	struct demotion state;
-	char names[LIMIT_MEMBERS][LIMIT_NAME]; /* of the candidates */
+	char names[LIMIT_MEMBERS][LIMIT_NAME]; /* member names of the candidates */
 	uint32_t ticket;
 	enum pg_state state_before;
 	enum hold_policy hold_policy;
-	int64_t request_version, refusal_until_ms; /* of the switchover request in /failover */
+	/* The version of /failover when the demotion began, and the deadline for seeing a refusal
+	 * of the switchover in that key. */
+	int64_t request_version, refusal_until_ms;
 	struct seq_stop stop;
 	struct seq_archive_last archive;
 	struct seq_hand hand;
@@ -66,7 +72,7 @@ static void now_demoted(struct server *srv)
 		pgctx_set_role(&srv->pg, PG_ROLE_DEMOTED);
 }
 
-/* ---- the key ---- */
+/* ---- releasing the leader key ---- */
 
 static void on_released(enum keeper_op op, enum ha_outcome outcome, void *arg)
 {
@@ -74,7 +80,7 @@ static void on_released(enum keeper_op op, enum ha_outcome outcome, void *arg)
 	if (op != KEEPER_OP_RELEASE)
 		return;
 	keeper_on_done(h->d->srv->store, NULL, NULL);
-	/* An unknown outcome counts as released: the key runs out. */
+	/* An unknown outcome counts as released: the leader key expires in any case. */
 	co_wake(&h->co, h->ticket, true, outcome == HA_OUT_OK ? "" : "released, outcome unknown");
 }
 
@@ -86,8 +92,9 @@ static void on_status(void *arg)
 		co_wake(&h->co, h->ticket, true, "");
 }
 
-/* The last position goes before the key: it can be written by its holder alone. Nothing is sent
- * while a write of it is in flight, or if the DCS has it. */
+/* Writes the LSN of the shutdown checkpoint to /status. Only the leader may write /status, so this
+ * happens before or together with the release of the leader key. Nothing is sent if an earlier
+ * write is in flight or /status is up to date. */
 static void write_position(struct seq_hand *h)
 {
 	struct server *srv = h->d->srv;
@@ -115,8 +122,9 @@ static void on_position_due(struct loop *l, void *arg)
 	write_position(arg);
 }
 
-/* The position is true whether or not the key is released, so its write need not wait for the
- * candidates. It waits a moment where that saves a write. */
+/* Schedules the write of the last LSN to /status. The LSN is correct even if the leader key is
+ * kept, so the write need not wait for the candidates. It is delayed briefly if the DCS can combine
+ * it with the release of the key in one transaction. */
 static void plan_position(struct seq_hand *h)
 {
 	struct server *srv = h->d->srv;
@@ -130,10 +138,12 @@ static void plan_position(struct seq_hand *h)
 static void release_key(struct seq_hand *h)
 {
 	struct server *srv = h->d->srv;
-	/* The last position may still be on its way: its answer is not that of the release. */
+	/* The write of the last LSN may still be in flight. Remove its callback, so that its
+	 * response is not mistaken for the response to the release. */
 	store_on_position(srv->store, NULL, NULL);
-	/* Health checks show the demotion before the leader key is free. In a switchover the member
-	 * key follows later (worker/ha/switchover/postpone.h). */
+	/* Publish the status now, so that health checks show the demotion before the leader key is
+	 * free. In a switchover the member key is written later
+	 * (worker/ha/switchover/postpone.h). */
 	stale_publish(srv->g);
 	h->ticket = co_ticket(&h->co);
 	if (keeper_lock(&srv->store->keeper, clock_boot_ms()) == LOCK_NONE) {
@@ -146,7 +156,8 @@ static void release_key(struct seq_hand *h)
 	keeper_event(srv->store, &ev);
 }
 
-/* True ends the poll before all have responded. */
+/* Evaluates the candidates' responses so far. Returns true, which ends the poll early, once a
+ * candidate has confirmed the shutdown checkpoint. */
 static bool heard(void *arg)
 {
 	struct seq_hand *h = arg;
@@ -165,7 +176,7 @@ static void polled(void *arg)
 		co_wake(&h->co, h->ticket, true, "");
 }
 
-/* False: another poll is in flight. */
+/* Asks the candidates for their LSNs. Returns false if another poll is still in flight. */
 static bool poll_candidates(struct seq_hand *h)
 {
 	struct seq_demote *d = h->d;
@@ -245,9 +256,9 @@ static void hand_begin(struct seq_demote *d, uint64_t lsn)
 	co_start(&d->hand.co, &d->srv->host, hand_step, on_hand_done, d);
 }
 
-/* ---- the stop ---- */
+/* ---- stopping PostgreSQL ---- */
 
-/* pg_control says "shut down" while the postmaster is still there. */
+/* Called when pg_control shows "shut down" although the postmaster has not exited yet. */
 static void on_shut_down(struct seq_stop *s, uint64_t lsn, void *arg)
 {
 	struct seq_demote *d = arg;
@@ -255,7 +266,8 @@ static void on_shut_down(struct seq_stop *s, uint64_t lsn, void *arg)
 	hand_begin(d, lsn);
 }
 
-/* A Citus cluster has no poolers. */
+/* Pauses client traffic before the stop. A Citus cluster has no poolers to pause, so there the
+ * coordinator is notified instead. */
 static void drain(struct co *co, void *arg)
 {
 	struct seq_demote *d = arg;
@@ -268,7 +280,8 @@ static void drain(struct co *co, void *arg)
 		co_hold(co, d->srv->pooler, d->hold_policy);
 }
 
-/* The reason takes the place of the request, so any member can give it to whoever asked. */
+/* Replaces the request in /failover by the reason for the refusal, so that any member can report
+ * the reason to the client that requested the switchover. */
 static void refuse_switchover(struct seq_demote *d)
 {
 	struct server *srv = d->srv;
@@ -281,7 +294,8 @@ static void refuse_switchover(struct seq_demote *d)
 	d->refusal_until_ms = clock_boot_ms() + srv->g->set.retry_timeout_ms;
 }
 
-/* The rules would begin the same switchover again as long as they see its request. */
+/* Returns true while the cluster snapshot still has the refused request in /failover. The task
+ * waits meanwhile, or the HA rules would start the same switchover again. */
 static bool refusal_pending(const struct seq_demote *d)
 {
 	return d->stop.refused && !d->co.cancelled && clock_boot_ms() < d->refusal_until_ms &&
@@ -325,9 +339,11 @@ void demote_step(struct co *co)
 	}
 	now_demoted(d->srv);
 	if (d->state.mode == DEMOTE_CLUSTER) {
-		/* The other cluster may read from the archive alone: without our last record it
-		 * forks off before it, and we would have to be rewound. With archiving the key is
-		 * kept: no election is wanted, we lead on as a standby. */
+		/* This cluster becomes a standby cluster, and the cluster that takes over may read
+		 * WAL only from the archive. Archive the shutdown checkpoint, or the new timeline
+		 * would fork before it and this member would need pg_rewind. With archiving, this
+		 * member keeps the leader key and becomes the standby leader without a leader
+		 * race. */
 		d->archive = (struct seq_archive_last){ .p = &d->srv->pg };
 		co_call(co, &d->archive.co, seq_archive_last_step);
 		CO_WAIT(co);
@@ -359,14 +375,15 @@ struct co *demote_prepare(struct server *srv, const struct task_order *o)
 	struct seq_demote *d = srv->demotion;
 	const struct cluster *c = srv->store->c;
 	d->state = demotion_of(&o->args, o->name_count);
-	/* A manual failover and the end of the agent are never refused. */
+	/* Only a switchover can be refused because of a long transaction. A manual failover and a
+	 * shutdown of the agent always proceed. */
 	bool switchover = d->state.mode == DEMOTE_GRACEFUL && c->failover_present &&
 			  c->failover_leader[0] != '\0';
 	d->hold_policy = !switchover		  ? HOLD_PROCEED
 			 : c->failover_terminates ? HOLD_TERMINATE
 						  : HOLD_REFUSE;
-	/* A fast shutdown waits for each backend to exit. These two exit during the CHECKPOINT,
-	 * while commits are still accepted. */
+	/* A fast shutdown waits for each backend to exit. Close two of the agent's connections now,
+	 * so that their backends exit during the CHECKPOINT, while clients can still commit. */
 	if (switchover) {
 		slots_disconnect(srv);
 		probe_disconnect(&srv->probe);

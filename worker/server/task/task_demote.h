@@ -1,9 +1,9 @@
-/* The demotion: stop PostgreSQL, and give the leader key to whoever has its last record. Worker
+/* The demotion task stops PostgreSQL and, depending on the mode, releases the leader key. Worker
  * process. */
 #pragma once
 #include "worker/server/task/task.h"
 
 struct seq_demote *demotion_new(struct server *srv); /* NULL = no memory */
-/* The one demotion, made ready to be started with demote_step. */
+/* Prepares srv->demotion and returns its coroutine, which the caller starts with demote_step(). */
 struct co *demote_prepare(struct server *srv, const struct task_order *o);
 void demote_step(struct co *co);

@@ -29,7 +29,7 @@ const char *task_label(enum ha_task task)
 	return labels[task];
 }
 
-/* These only gather facts, and may run in every cycle. */
+/* These tasks record no events, because they only gather facts and may run in every HA cycle. */
 static bool is_check(enum ha_task task)
 {
 	return task == TASK_REWIND_CHECK || task == TASK_TRIAL_START;
@@ -54,11 +54,12 @@ void task_record_end(struct server *srv, const struct co *co)
 		.duration_ms = clock_boot_ms() - srv->task_since_ms);
 	if (co->cancelled)
 		return;
-	/* A rewind that waits for disk space has not failed, and its rule reports the wait (X112).
-	 */
+	/* A rewind that waits for disk space has not failed. The HA cycle reports that wait
+	 * (X112). */
 	bool postponed = srv->task == TASK_REWIND &&
 			 (srv->rewind_need.wal_bytes != 0 || srv->rewind_need.data_bytes != 0);
-	/* A restart that was refused has left the server running, and explains no later outage. */
+	/* A refused restart leaves PostgreSQL running. It is not stored as a failure, because it
+	 * would be shown as the cause of a later outage. */
 	bool refused = srv->task == TASK_RESTART && srv->pg.state == PG_STATE_RUNNING;
 	srv->failure.task = co->result_ok || postponed || refused ? TASK_NONE : srv->task;
 	utf8_copy(srv->failure.reason, sizeof(srv->failure.reason), co->result_text);

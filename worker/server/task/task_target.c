@@ -1,4 +1,4 @@
-/* The address of the server that a task follows or copies. Worker process. */
+/* Finds the address of the server that a task streams or copies from. Worker process. */
 #include <string.h>
 
 #include "common/core/str.h"

@@ -1,4 +1,4 @@
-/* Numbers of timelines in /status, and how much is said of checks. See task_timeline.h. */
+/* See task_timeline.h. Worker process. */
 #include "worker/server/task/task_timeline.h"
 
 #include <inttypes.h>
@@ -12,7 +12,7 @@
 #include "worker/postgres/operations/control.h"
 
 #define SKIPPED_MAX 64
-#define CLAIM_MS    3000 /* the store has that long to take the number of a timeline */
+#define CLAIM_MS    3000 /* timeout of the DCS write that reserves a timeline ID */
 
 static void put_at_least(const struct server *srv, json_t *status, int64_t least_tli)
 {
@@ -31,7 +31,8 @@ void timeline_put(const struct server *srv, json_t *status)
 	put_at_least(srv, status, 0);
 }
 
-/* Until somebody has taken a second number, /status looks as Patroni writes it. */
+/* While the cluster is on timeline 1, status has no field "timeline". Nothing is added then, so
+ * that /status has the same form as with Patroni. */
 void timeline_put_position(json_t *status, int64_t tli, uint64_t lsn)
 {
 	char text[48];
@@ -54,9 +55,10 @@ static void on_claimed(const struct dcs_event *e, void *arg)
 {
 	struct server *srv = arg;
 	store_answered(srv->store, e->outcome);
-	/* After any other outcome, that number in /status may be another member's (S22). */
+	/* The reserved ID may be reused only if the DCS confirmed the write. Otherwise another
+	 * member may have written the same ID to /status (S22). */
 	srv->claim_unused |= e->outcome == DCS_OK;
-	/* Its sequence ignores an answer that belongs to an earlier one. */
+	/* co_wake() does nothing if the promotion no longer waits on this ticket. */
 	co_wake(srv->claim_waits, srv->claim_ticket, e->outcome == DCS_OK,
 		e->outcome == DCS_CONFLICT
 			? "the leader key or /status was written by another member"
@@ -64,8 +66,9 @@ static void on_claimed(const struct dcs_event *e, void *arg)
 					   : "no answer");
 }
 
-/* Another cluster may use the IDs below minimum_timeline. Each skipped ID costs a file, so a
- * mistyped value is not followed all the way. */
+/* Raises the highest used timeline ID so that the next ID is at least minimum_timeline; another
+ * cluster may use the lower IDs. Each skipped ID needs a history file, so at most SKIPPED_MAX are
+ * skipped, in case the setting is mistyped. */
 static int64_t with_minimum(const struct server *srv, int64_t taken)
 {
 	int64_t minimum = srv->g->set.minimum_timeline;
@@ -75,8 +78,8 @@ static int64_t with_minimum(const struct server *srv, int64_t taken)
 	return minimum - 1 < taken + SKIPPED_MAX ? minimum - 1 : taken + SKIPPED_MAX;
 }
 
-/* Tries that end before the promote file follow each other by the second. While nobody else can
- * have taken the key they go on with one number. */
+/* A promotion that fails before it creates the promote file may be retried every second. The
+ * retries reuse the reserved ID, provided that this member has held the leader key throughout. */
 int64_t timeline_taken(const struct server *srv)
 {
 	bool mine = srv->claim_unused && srv->claim_epoch == srv->store->keeper.epoch;
@@ -84,7 +87,8 @@ int64_t timeline_taken(const struct server *srv)
 		srv, cluster_taken_by_others(srv->store->c, mine ? srv->claimed_tli : 0));
 }
 
-/* The stored /status with tli reserved. The caller frees it; NULL = no memory. */
+/* Returns the JSON of /status with timeline ID tli reserved. The caller frees it; NULL = no
+ * memory. */
 static char *status_with_claim(const struct server *srv, int64_t tli)
 {
 	const struct cluster *c = srv->store->c;
@@ -108,8 +112,8 @@ static void remember_claim(struct server *srv, int64_t tli)
 	srv->claim_epoch = srv->store->keeper.epoch;
 }
 
-/* Until the new leader has written /history, and that takes a moment after the promotion, nobody
- * else could know of its timeline. */
+/* A new leader writes /history only after its promotion. Without the reservation, other members
+ * would not know until then that its timeline ID is in use. */
 void timeline_claim(struct co *co, uint32_t ticket, int64_t tli, void *arg)
 {
 	struct server *srv = arg;
@@ -134,8 +138,8 @@ static void on_claimed_with_key(void *arg)
 	srv->claim_unused = true;
 }
 
-/* A reserved ID is skipped if no promotion follows, so it is reserved early only where one is
- * almost certain. */
+/* A reserved timeline ID is wasted if no promotion follows. So the ID is reserved together with the
+ * leader key only if the promotion is almost certain. */
 static bool promotion_follows(const struct server *srv)
 {
 	const struct pg_sql *f = &srv->probe.facts;
@@ -154,13 +158,13 @@ void timeline_claim_with_key(struct server *srv)
 		store_claim_with_acquire(srv->store, text, on_claimed_with_key, srv);
 }
 
-/* A promote file was made with the number that was claimed. */
 void timeline_used(struct server *srv)
 {
 	srv->claim_unused = false;
 }
 
-/* A member that cannot follow its leader is checked once a loop_wait: only what is new is said. */
+/* A member that cannot follow its leader checks for divergence every loop_wait, so a repeated
+ * result is logged only at debug level. */
 enum log_level timeline_end_level(struct server *srv, enum ha_task ended, const struct co *co)
 {
 	enum log_level level = co->result_ok || co->cancelled ? LOG_INFO : LOG_WARNING;

@@ -1,22 +1,26 @@
-/* Numbers of timelines in /status (X80 in docs/rules.md), and how much is said
- * of checks for divergence. Worker process. */
+/* Reserves timeline IDs in /status, so that no two promotions use the same ID (X80). Also chooses
+ * the log level for the end of a task. Worker process. */
 #pragma once
 #include "worker/server/server.h"
 
-/* The number that every write of /status keeps. */
+/* Sets "timeline" in a new value of /status to the highest used or reserved ID, if that is above 1.
+ * Every write of /status must preserve this field. */
 void timeline_put(const struct server *srv, json_t *status);
-/* On which timeline its position lies; 0 = not known. After timeline_put. */
+/* Sets "optime_timeline", which records that the leader's LSN is on timeline tli. Does nothing if
+ * tli is 0 (unknown). Call after timeline_put(). */
 void timeline_put_position(json_t *status, int64_t tli, uint64_t lsn);
-/* A standby leader adds its name: see cluster_position_superseded(). */
+/* Sets "optime_timeline" for a standby leader. The value includes the member's name, which
+ * cluster_position_superseded() needs. */
 void timeline_put_standby_position(const struct server *srv, json_t *status);
-/* The highest number that is taken, for the next promotion. */
+/* Returns the highest timeline ID that counts as used. The next promotion takes the ID after it. */
 int64_t timeline_taken(const struct server *srv);
-/* Writes down that tli is taken, and wakes co with the answer: seq_promote.claim. arg: the server.
- */
+/* Reserves timeline ID tli in /status, and wakes co with the result. This is the callback
+ * seq_promote.claim; arg is the struct server. */
 void timeline_claim(struct co *co, uint32_t ticket, int64_t tli, void *arg);
 /* Call it before asking for the leader key. In a switchover the next timeline ID is then reserved
  * in the same transaction, and timeline_claim() has nothing left to write. */
 void timeline_claim_with_key(struct server *srv);
-void timeline_used(struct server *srv); /* a promote file was made */
-/* Of the line about a task that has ended. */
+/* Call once the promote file exists, so that the reserved timeline ID is not used again. */
+void timeline_used(struct server *srv);
+/* Returns the log level for the line "task ... ended". */
 enum log_level timeline_end_level(struct server *srv, enum ha_task ended, const struct co *co);
