@@ -7,8 +7,8 @@
  * 2. After a demotion, release the leader key, or keep leading if the switchover failed (X6, X7).
  * 3. A crashed primary that still holds the key starts as a primary, unless primary_start_timeout
  *    is 0 (B1, B2).
- * 4. Any other server finishes crash recovery and starts as a standby. Unless it holds the key, it
- *    is checked for divergence first (B4 to B8). Only the rules in leader/ promote it.
+ * 4. Any other server finishes crash recovery and starts as a standby. A replica or standby leader
+ *    is checked for divergence first (B4 to B8). Only the rules in leader/ promote a standby.
  *
  * One task runs at a time; a demotion or a forced reinit cancels it. A primary that loses the key
  * during a task is demoted (H4). */
