@@ -177,8 +177,7 @@ static void arm(struct arming *a, const struct short_lease_facts *f, int64_t now
 		.lease = lease,
 		.heartbeat_id = f->heartbeat->id,
 		.dcs_epoch = f->c->epoch,
-		.rewrites = f->keeper->rewrites,
-		.since_ms = now_ms };
+		.rewrites = f->keeper->rewrites };
 	for (unsigned i = 0; i < SHORT_LEASE_VOTERS; i++)
 		a->granted_ms[i] = now_ms;
 	plan->tells_supervisor = true;

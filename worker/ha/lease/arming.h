@@ -33,7 +33,6 @@ struct arming {
 	struct short_lease lease;
 	uint64_t heartbeat_id;	      /* ID of this member's pgregent-heartbeat when arming began */
 	unsigned dcs_epoch, rewrites; /* cluster.epoch and keeper.rewrites when arming began */
-	int64_t since_ms;
 	/* When each voter last extended the short lease, or when arming began if it has not yet. */
 	int64_t granted_ms[SHORT_LEASE_VOTERS];
 	bool confirmed, refused; /* the supervisor's response to the short lease */

@@ -151,7 +151,6 @@ bool unfit_polled(struct step *s, bool possible)
 	race_stay_out(s, true);
 	struct ha_action *a = plan_demote(s, DEMOTE_GRACEFUL);
 	a->task.demote.release_regardless = true;
-	a->task.timeout_ms = s->sync != SYNC_OFF ? s->set->primary_stop_timeout_ms : 0;
 	successors_name(s, a);
 	s->plan->log_level = HA_LOG_ERROR;
 	return plan_done(

@@ -73,7 +73,6 @@ bool rule_shutdown(struct step *s)
 		struct ha_action *a = plan_demote(s, DEMOTE_SHUTDOWN);
 		/* Always release the key: the agent exits, so this primary cannot resume. */
 		a->task.demote.release_regardless = true;
-		a->task.timeout_ms = s->sync != SYNC_OFF ? s->set->primary_stop_timeout_ms : 0;
 		if (s->has_lock)
 			successors_name(s, a);
 		return plan_done(s, RULE_1_15, "shutting down, stopping PostgreSQL");

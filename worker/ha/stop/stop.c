@@ -84,7 +84,6 @@ static bool stop_postgres(struct step *s)
 	 * after PostgreSQL, including its walsenders, has exited. */
 	struct ha_action *a = plan_demote(s, DEMOTE_SHUTDOWN);
 	a->task.demote.release_regardless = true;
-	a->task.timeout_ms = s->sync != SYNC_OFF ? s->set->primary_stop_timeout_ms : 0;
 	return plan_done(s, RULE_X200, "stopping PostgreSQL for pgregentctl stop");
 }
 

@@ -15,7 +15,6 @@ bool switchover_demote(struct step *s)
 	/* A switchover keeps the leader key if no candidate gets the shutdown checkpoint (S15). A
 	 * manual failover, and a standby leader, release the key in any case. */
 	a->task.demote.release_regardless = s->c->failover_leader[0] == '\0' || s->standby;
-	a->task.timeout_ms = s->sync != SYNC_OFF ? s->set->primary_stop_timeout_ms : 0;
 	successors_name(s, a);
 	return plan_done(s, RULE_E_M, "%s: demoting myself", failover_request_name(s));
 }

@@ -176,7 +176,6 @@ static void start(struct server *srv, struct co *co, co_fn step)
 	co_start(co, &srv->host, step, on_done, srv);
 }
 
-static void fail_now(struct server *srv, const char *why);
 static void failed_step(struct co *co)
 {
 	co_finish(co, false, "%s", co->result_text);
