@@ -1,4 +1,5 @@
-/* The steps of a cluster operation that run as the background task. Worker process. */
+/* Runs a step of a restore or major upgrade as a task (worker/server/task/task.h). Worker
+ * process. */
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -92,8 +92,8 @@ static void on_marker(struct host *h, const struct host_reply *r, void *arg)
 	pgu->upgraded_before |= r->code == ANSWER_OK;
 }
 
-/* pgregent-files responds in order, so both marker files are read before the worker learns the
- * state of the data directory. */
+/* Reads PGU_BIN_DIR_FILE and PGU_KEPT_FILE. pgregent-files handles requests in order, so the worker
+ * has both results before it learns the state of the data directory. */
 void pgu_files_new(struct server *srv)
 {
 	host_files(&srv->host, FILES_READ, 0, 0, LIMIT_PATH, FILES_F_PARTIAL, PGU_BIN_DIR_FILE,
@@ -123,8 +123,8 @@ static void locate(struct pgu *pgu, const struct pg_upgrade *u)
 	char wanted[sizeof(pgu->located_for)];
 	pgu->facts.programs_found = u != NULL && pgctx_programs_peek(&srv->pg, u->to) != NULL;
 	pgctx_set_cluster_major(&srv->pg, u == NULL ? 0 : pgu_is_new(u) ? u->to : u->from);
-	/* Including settings_serial repeats the search after a reload, because the user may have
-	 * installed the missing binaries. */
+	/* The search for the binaries is repeated whenever this string changes. The string includes
+	 * settings_serial, because the user may install missing binaries and then reload. */
 	snprintf(wanted, sizeof(wanted), "%" PRId64 " %u %s", u != NULL ? u->id : 0,
 		srv->pg.settings_serial, srv->pg.bin_dir);
 	bool again = pgu->locate_again_ms != 0 && clock_boot_ms() >= pgu->locate_again_ms;

@@ -1,6 +1,5 @@
-/* This member's part of a major upgrade: it carries out what
- * worker/ha/cluster_ops/pg_upgrade_rules.c decides, with the program pgregent-pgupgrade. Worker
- * process. */
+/* Carries out this member's part of a major upgrade by running pgregent-pgupgrade. The decisions
+ * are made in worker/ha/cluster_ops/pg_upgrade_rules.c. Worker process. */
 #pragma once
 #include "worker/server/cluster_ops/driver.h"
 
@@ -12,12 +11,12 @@ struct pgu {
 	/* The next four fields control the search for each version's PostgreSQL binaries. */
 	bool upgraded_before; /* the data directory has PGU_BIN_DIR_FILE */
 	bool locating;
-	int64_t locate_again_ms; /* when to retry a failed search; 0 = it did not fail */
+	int64_t locate_again_ms; /* when to retry a failed search for the binaries; 0 = no retry */
 	char located_for[LIMIT_PATH + 64];
 	bool analysis_unrecorded;
 	bool pauses_poolers;
-	/* The generation that the supervisor gave pg_upgrade, as if it were a postmaster; 0 =
-	 * none. */
+	/* The supervisor runs pg_upgrade in place of a postmaster, so the run has a generation.
+	 * This field holds that generation, or 0 if this worker has seen no run. */
 	uint64_t generation;
 	/* The value of /pg_upgrade and the postmaster's generation when the last task began. */
 	struct pg_upgrade task_upgrade;

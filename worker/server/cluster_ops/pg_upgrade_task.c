@@ -76,8 +76,8 @@ static void job_ended(struct op_driver *d, unsigned step, json_t *doc)
 
 /* ---- stops ---- */
 
-/* The poolers stay paused until PostgreSQL of either version runs again, or this member no longer
- * leads. See resume_poolers() in pg_upgrade.c. */
+/* resume_poolers() in pg_upgrade.c ends this pause when the old or the new PostgreSQL runs, or when
+ * this member is no longer the leader. */
 static void pause_poolers(struct co *co, void *arg)
 {
 	struct pgu *pgu = arg;
@@ -86,8 +86,8 @@ static void pause_poolers(struct co *co, void *arg)
 		pgu->task_upgrade.terminate_transactions ? HOLD_TERMINATE : HOLD_REFUSE);
 }
 
-/* The stop remains a fast shutdown, because the upgrade needs the shutdown checkpoint, or on a
- * replica the restartpoint. */
+/* Leaves stop->mode at its default, a fast shutdown. The upgrade needs the leader's shutdown
+ * checkpoint and each replica's shutdown restartpoint. */
 static void adjust_stop(struct op_driver *d, struct seq_stop *stop)
 {
 	bool leader = d->task.step == PGU_STEP_STOP_LEADER;

@@ -54,8 +54,9 @@ void restore_look_again(struct server *srv)
 	srv->backup->restore->survey_outdated = true;
 }
 
-/* This tests /restore directly, because restore_peek() returns NULL after a major upgrade. The old
- * data directory that a restore has kept may still be on disk then, and must be found. */
+/* A restore keeps the old data directory on disk, and the job "survey" must find that directory
+ * even after a later major upgrade. restore_peek() returns NULL then, because the system identifier
+ * has changed. So this function reads the phase of /restore directly. */
 const struct restore_facts *restore_facts_peek(struct server *srv)
 {
 	struct restore_work *w = srv->backup->restore;

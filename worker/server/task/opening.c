@@ -1,6 +1,7 @@
-/* Tasks try to connect at growing intervals, because each attempt costs PostgreSQL a process and a
- * log line. Reading postmaster.pid is cheaper, so this file polls it and queries PostgreSQL as soon
- * as it shows that connections are accepted. */
+/* A task that waits for PostgreSQL to start tries to connect at growing intervals, because each
+ * attempt costs PostgreSQL a process and a log line. Reading postmaster.pid is cheaper, so this
+ * module polls that file. When the file shows that PostgreSQL accepts connections, the module
+ * queries PostgreSQL at once. */
 #include "worker/server/task/opening.h"
 
 #include <string.h>
@@ -63,8 +64,9 @@ void opening_watch(struct server *srv)
 	look_soon(srv);
 }
 
-/* Wakes the coroutines that wait for PostgreSQL, but only when it first responds and when it first
- * is a primary. A woken coroutine queries again, so waking it after every query would loop. */
+/* Wakes the coroutines that wait for PostgreSQL, at most twice per start: when PostgreSQL first
+ * responds, and when it first reports that it is a primary. A woken coroutine queries PostgreSQL
+ * again, so a wakeup after every query would cause a busy loop. */
 void opening_probed(struct server *srv)
 {
 	struct opening *o = &srv->opening;

@@ -41,7 +41,9 @@ enum work_kind {
 
 struct work {
 	enum work_kind kind;
-	uint64_t id; /* job ID, generation or version of /failover; identifies one run */
+	/* Distinguishes two runs of the same kind of work. Depending on kind, this is a job ID, the
+	 * postmaster's generation or the version of /failover. */
+	uint64_t id;
 	pid_t pid;
 };
 
@@ -144,8 +146,9 @@ static void on_source_size(
 
 static void ask_source_size(struct server *srv, int64_t now_ms)
 {
-	/* This is a dummy parameter. If the source is at max_connections, pgc_exec() sends a
-	 * statement without parameters through a walsender, which pg_basebackup may need. */
+	/* The dummy parameter keeps this query off a replication connection. If the source is at
+	 * max_connections, pgc_exec() uses a replication connection for queries without parameters.
+	 * That would occupy a walsender that pg_basebackup may need. */
 	static const char *const args[] = { "0" };
 	struct progress *p = srv->progress;
 	struct pg_target source = srv->pg.long_job.source;

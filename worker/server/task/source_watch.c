@@ -5,10 +5,11 @@
 #include "common/core/log.h"
 #include "worker/server/task/task.h"
 
-/* Cancels the task if nothing was copied for ttl and the source's member key is gone. Both are
- * required: a spread checkpoint delays the copy for minutes, and PostgreSQL can outlive its agent
- * and finish the copy. The task does not count as failed, because after a failed pg_rewind the data
- * directory may be removed. */
+/* Cancels the task if nothing was copied for ttl and the source's member key is gone. An idle copy
+ * alone is not enough, because a spread checkpoint can delay the copy for minutes. A missing key
+ * alone is not enough, because the source's PostgreSQL can outlive its agent. The task counts as
+ * cancelled rather than failed, because a failed pg_rewind can lead to the removal of the data
+ * directory. */
 void source_watch(struct server *srv, int64_t idle_ms)
 {
 	const struct pg_target *source = &srv->pg.long_job.source;

@@ -3,5 +3,6 @@
 #pragma once
 #include "worker/server/server.h"
 
-/* Call after each progress measurement. idle_ms is the time since the program last copied data. */
+/* Call after each progress measurement. idle_ms is the time since pg_basebackup or pg_rewind last
+ * copied data. */
 void source_watch(struct server *srv, int64_t idle_ms);

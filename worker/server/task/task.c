@@ -53,7 +53,8 @@ struct tasks {
 	struct ha_task_args args;
 	/* Ticket that wakes the bootstrap when its request for the leader key has a result. */
 	uint32_t key_ticket;
-	struct task_order next; /* forced task that starts when the cancelled task has ended */
+	/* A task with args.force cancels the running task, and waits here until that task ends. */
+	struct task_order next;
 	bool next_set;
 };
 
@@ -73,8 +74,8 @@ static enum ha_task_result result_of(struct server *srv, const struct co *co)
 		return TASK_RESULT_CANCELLED;
 	switch (srv->task) {
 	case TASK_PROMOTE:
-		/* TASK_RESULT_FALSE means only that the pre_promote script refused. After other
-		 * failures the HA rules decide whether to try again. */
+		/* TASK_RESULT_FALSE is reserved for a refusal by the pre_promote script. After
+		 * other failures the HA rules decide whether to try again. */
 		return srv->tasks->promote.refused_by_script ? TASK_RESULT_FALSE
 		       : co->result_ok			     ? TASK_RESULT_TRUE
 		       : srv->tasks->promote.unable	     ? TASK_RESULT_UNABLE
@@ -208,8 +209,8 @@ static void acquire_for_bootstrap(struct co *co, uint32_t ticket, void *arg)
 	struct server *srv = arg;
 	switch (keeper_key_of(&srv->store->keeper, clock_boot_ms())) {
 	case KEEPER_KEY_MINE:
-		/* This worker has already taken over the leader key that an interrupted bootstrap
-		 * on this node had acquired (X2). */
+		/* An earlier bootstrap on this node acquired the leader key and was then
+		 * interrupted. This worker has already taken over that key (X2). */
 		co_wake(co, ticket, true, "");
 		return;
 	case KEEPER_KEY_WAIT: co_wake(co, ticket, false, "being taken over"); return;
@@ -399,8 +400,9 @@ static void start_follow(struct server *srv, const struct ha_task_args *a)
 	start(srv, &srv->tasks->follow.co, seq_follow_step);
 }
 
-/* Pauses client traffic before the restart. A long transaction makes a leader refuse the restart,
- * unless the request says to terminate it. A replica restarts regardless. */
+/* Pauses client traffic before the restart. A long transaction can keep the poolers from pausing.
+ * The transaction is terminated if the restart request allows that. Otherwise a leader refuses the
+ * restart, and a replica restarts anyway. */
 static void drain_for_restart(struct co *co, void *arg)
 {
 	struct server *srv = arg;
@@ -419,8 +421,9 @@ void task_restart_terminates(struct server *srv, bool terminates)
 	srv->tasks->restart.terminates = terminates;
 }
 
-/* A server whose promotion has not finished starts as a standby, and is promoted again. Started as
- * a primary, it would write on the timeline of the former primary (S22). */
+/* Prepares the start that follows the stop in a restart. If a promotion has not finished,
+ * PostgreSQL starts as a standby and is promoted again. If it started as a primary, it would write
+ * on the timeline of the former primary (S22). */
 static void prepare_second_start(struct server *srv)
 {
 	const struct ha_task_args *a = &srv->tasks->args;

@@ -19,8 +19,8 @@
 
 /* The release of the leader key waits at most this long for the write of the last LSN. */
 #define POSITION_MS 300
-/* The write of the last LSN is delayed this long, so that it can share the release's
- * transaction. */
+/* The write of the last LSN is delayed this long, so that one DCS transaction can both write the
+ * LSN and release the leader key. */
 #define POSITION_WAITS_MS 50
 #define REFUSAL_LOOK_MS	  10
 
@@ -45,8 +45,9 @@ struct seq_demote {
 	uint32_t ticket;
 	enum pg_state state_before;
 	enum hold_policy hold_policy;
-	/* The version of /failover when the demotion began, and the deadline for seeing a refusal
-	 * of the switchover in that key. */
+	/* request_version is the version of /failover when the demotion began. After the task has
+	 * refused a switchover, it waits for that version to change, at most until
+	 * refusal_until_ms. */
 	int64_t request_version, refusal_until_ms;
 	struct seq_stop stop;
 	struct seq_archive_last archive;
@@ -122,9 +123,9 @@ static void on_position_due(struct loop *l, void *arg)
 	write_position(arg);
 }
 
-/* Schedules the write of the last LSN to /status. The LSN is correct even if the leader key is
- * kept, so the write need not wait for the candidates. It is delayed briefly if the DCS can combine
- * it with the release of the key in one transaction. */
+/* Schedules the write of the shutdown checkpoint's LSN to /status. The write need not wait for the
+ * candidates, because the LSN is correct even if this member keeps the leader key. If the DCS can
+ * write /status and release the key in one transaction, the write waits briefly for the release. */
 static void plan_position(struct seq_hand *h)
 {
 	struct server *srv = h->d->srv;
@@ -141,9 +142,9 @@ static void release_key(struct seq_hand *h)
 	/* The write of the last LSN may still be in flight. Remove its callback, so that its
 	 * response is not mistaken for the response to the release. */
 	store_on_position(srv->store, NULL, NULL);
-	/* Publish the status now, so that health checks show the demotion before the leader key is
-	 * free. In a switchover the member key is written later
-	 * (worker/ha/switchover/postpone.h). */
+	/* Publish this member's state now, so that the REST API's health checks show the demotion
+	 * before the leader key is free. During a switchover, the write of the member key is
+	 * postponed (worker/ha/switchover/postpone.h). */
 	stale_publish(srv->g);
 	h->ticket = co_ticket(&h->co);
 	if (keeper_lock(&srv->store->keeper, clock_boot_ms()) == LOCK_NONE) {
@@ -156,8 +157,8 @@ static void release_key(struct seq_hand *h)
 	keeper_event(srv->store, &ev);
 }
 
-/* Evaluates the candidates' responses so far. Returns true, which ends the poll early, once a
- * candidate has confirmed the shutdown checkpoint. */
+/* Evaluates the candidates' responses so far. Returns true once a candidate reports an LSN past the
+ * shutdown checkpoint. The poll then ends early. */
 static bool heard(void *arg)
 {
 	struct seq_hand *h = arg;
@@ -339,11 +340,11 @@ void demote_step(struct co *co)
 	}
 	now_demoted(d->srv);
 	if (d->state.mode == DEMOTE_CLUSTER) {
-		/* This cluster becomes a standby cluster, and the cluster that takes over may read
-		 * WAL only from the archive. Archive the shutdown checkpoint, or the new timeline
-		 * would fork before it and this member would need pg_rewind. With archiving, this
-		 * member keeps the leader key and becomes the standby leader without a leader
-		 * race. */
+		/* This cluster becomes a standby cluster. The archive might be the only source of
+		 * WAL for the cluster that takes over, so archive the shutdown checkpoint.
+		 * Otherwise the new timeline would fork before the checkpoint, and this member
+		 * would need pg_rewind. If archiving is configured, this member keeps the leader
+		 * key and becomes the standby leader without a leader race. */
 		d->archive = (struct seq_archive_last){ .p = &d->srv->pg };
 		co_call(co, &d->archive.co, seq_archive_last_step);
 		CO_WAIT(co);

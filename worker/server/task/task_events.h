@@ -1,5 +1,5 @@
-/* Records an event when a task starts or ends. Keeps the last failure in srv->failure for status
- * reports, until a task succeeds. Worker process. */
+/* Adds the start and end of a task to this member's list of recent events. Keeps the most recent
+ * task failure in srv->failure for status reports, until a task succeeds. Worker process. */
 #pragma once
 #include "worker/server/task/task.h"
 

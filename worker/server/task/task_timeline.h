@@ -17,8 +17,8 @@ int64_t timeline_taken(const struct server *srv);
 /* Reserves timeline ID tli in /status, and wakes co with the result. This is the callback
  * seq_promote.claim; arg is the struct server. */
 void timeline_claim(struct co *co, uint32_t ticket, int64_t tli, void *arg);
-/* Call it before asking for the leader key. In a switchover the next timeline ID is then reserved
- * in the same transaction, and timeline_claim() has nothing left to write. */
+/* Call before acquiring the leader key. In a switchover, the DCS transaction that acquires the key
+ * then also reserves the next timeline ID, so timeline_claim() has nothing left to write. */
 void timeline_claim_with_key(struct server *srv);
 /* Call once the promote file exists, so that the reserved timeline ID is not used again. */
 void timeline_used(struct server *srv);
