@@ -119,8 +119,8 @@ bool last_leader_awaited(struct step *s)
 		leader, lack.what, (int)(timeout_ms / 1000));
 }
 
-/* After pgregentctl start, leaves the leader key to the member that led before the stop. That
- * member gets more time while its agent reports that PostgreSQL is starting (X202). */
+/* After pgregentctl start, waits a limited time for the previous leader to take the leader key.
+ * Waits longer while that member reports that its PostgreSQL is starting (X202). */
 bool stopped_leader_awaited(struct step *s)
 {
 	const struct ha_stop_memory *stop = &s->m->stop;
@@ -142,8 +142,8 @@ bool stopped_leader_awaited(struct step *s)
 		(int)(limit_ms / 1000), stop->leader);
 }
 
-/* Writes the reason for this promotion to `out`. Returns the reason for stepping down that the old
- * leader reports in its member key, or "". */
+/* Writes the reason for this promotion to `out`. The old leader's member key may say why that
+ * member stepped down. Returns that text, or "". */
 static const char *promotion_cause(const struct step *s, char *out, size_t size)
 {
 	const char *old = s->m->seen.leader;
@@ -194,9 +194,9 @@ void last_leader_replaced(struct step *s)
 	no_longer_waits(s);
 }
 
-/* Remembers whether this standby has streamed from the current leader. If so, it will not wait for
- * that leader after a failure. The tag nostream counts as streaming, because the lag is
- * intended. */
+/* Remembers whether this standby has streamed from the current leader. If it has, and the leader
+ * fails, the standby does not wait for the leader's return. A standby with the tag nostream does
+ * not wait either, because its lag is intended. */
 void last_leader_remember(struct step *s)
 {
 	struct ha_timeline *t = &s->m->timeline;

@@ -6,8 +6,8 @@
 #define TURN_MIN_MS 3000
 
 /* Whether the named candidate of a switchover must win a leader race before it takes the key. In
- * quorum mode it must, to get its votes. In asynchronous mode it must if the old leader's member
- * key is gone: that leader may have crashed before the candidate had all WAL. */
+ * quorum mode it needs the race to collect votes. In asynchronous mode it needs the race if the old
+ * leader's member key is gone. That leader may have crashed before the candidate had all WAL. */
 static bool health_wanted(const struct step *s)
 {
 	bool gone = !s->sync_active && !s->paused && s->c->failover_leader[0] != '\0' &&
@@ -35,8 +35,8 @@ static bool left_long_enough(struct step *s, int turns)
 		m->race.left_to_version = s->c->failover_version;
 		m->race.left_to_ms = s->v->now_ms;
 	}
-	/* Shorten the period if the candidate reports in its member key that it has seen the
-	 * switchover request. It can then reach the DCS, and should take the key quickly. */
+	/* Wait less if the candidate reports in its member key that it has seen the switchover
+	 * request. Such a candidate can reach the DCS, and should take the leader key quickly. */
 	const struct member *named = cluster_member_peek(s->c, s->c->failover_candidate);
 	int64_t turn_ms = s->set->ttl_ms;
 	if (named != NULL && named->switchover_seen)
@@ -125,8 +125,8 @@ enum may manual_race_begin(struct step *s)
 		plan_add(s, HA_CLEAR_FAILOVER)->cas.version = c->failover_version;
 		return MAY_GO_ON;
 	}
-	/* Only a member in /sync may lead. An empty /sync bars no member, because the leader may
-	 * have died just after synchronous mode was turned on (V5). */
+	/* Only a member in /sync may lead, unless /sync is empty. It is empty, for example, if the
+	 * leader died just after synchronous mode was turned on (V5). */
 	if (s->sync_active && s->sync == SYNC_PRIORITY && !cluster_sync_matches(c, s->v->name))
 		return MAY_NO;
 	/* Do not wait for a candidate that /sync or /failsafe bars from leading (D7, V5). */

@@ -5,7 +5,7 @@
 #include "worker/ha/leader/leader.h"
 #include "worker/ha/replica/replica.h"
 
-#define UNFIT_DELAY_MS 3000 /* head start for healthy standbys; exceeds their poll timeout */
+#define UNFIT_DELAY_MS 3000 /* long enough for a healthy standby to poll the other members */
 
 /* Whether a running primary may take the free leader key: yes, unless another member was promoted
  * meanwhile. In maintenance mode it only needs the cluster's system identifier (D4). */
@@ -179,7 +179,7 @@ static bool not_eligible(struct step *s)
 }
 
 /* Delays this member if it fails its service checks, so that an equally good standby can take the
- * leader key first. It stays eligible, because it may be the only member with every commit
+ * leader key first. This member stays eligible, because it may be the only one with every commit
  * (X204). */
 static bool fit_standby_awaited(struct step *s)
 {

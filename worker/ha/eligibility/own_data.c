@@ -68,7 +68,7 @@ bool race_lagging(const struct step *s, uint64_t position)
 	return (lead_obstacles(s->c, s->set, &m) & LEAD_LAG) != 0;
 }
 
-/* Whether /sync or /failsafe names only this member, which then held the leader key last. */
+/* Whether /sync or /failsafe names only this member. If so, this member was the last leader. */
 static bool nobody_else_may_lead(const struct step *s)
 {
 	const struct cluster *c = s->c;

@@ -19,9 +19,9 @@ static bool past_the_end(const struct step *s, int64_t timeline, uint64_t positi
 }
 
 /* Whether the peer cannot lead because of /failsafe, divergence or check_timeline. Its higher LSN
- * is then ignored. Such a peer does not always report the tag nofailover. pgregent omits the tag in
- * quorum mode, so that the peer can still vote, and Patroni omits it for check_timeline (X26,
- * V1). */
+ * is then ignored. An ineligible pgregent member normally adds the tag nofailover itself, but
+ * checking that tag is not enough. In quorum mode the member does not add it, so that it can still
+ * vote. A Patroni member does not add it when check_timeline bars the member (X26, V1). */
 bool race_peer_barred(const struct step *s, const struct ha_peer *p)
 {
 	if (failsafe_excludes(s, p->name))
@@ -80,8 +80,8 @@ static bool peer_level(struct step *s, const struct ha_peer *p, const char *form
 }
 
 /* Returns the LSN at which an earlier timeline ends according to this member's history file, or 0
- * if unknown. If this member went from timeline 1 to 3, timeline 2 counts as ending where 1
- * ends. */
+ * if unknown. That file may skip timelines. If this member went from timeline 1 directly to 3, the
+ * result for timeline 2 is the end of timeline 1. */
 static uint64_t left_by_my_branch(const struct step *s, int64_t timeline)
 {
 	const struct ha_view *v = s->v;
@@ -94,19 +94,20 @@ static uint64_t left_by_my_branch(const struct step *s, int64_t timeline)
 		       : history_left_at(v->local_history, v->local_history_count, timeline);
 }
 
-/* Whether, in quorum mode, the peer has WAL past the point where this member's history file ends
- * the peer's timeline. Its LSN and vote are then ignored. Otherwise neither would lead: this member
- * would yield to the higher LSN, and the peer to the later timeline (X68, X26). */
+/* Whether, in quorum mode, the peer has WAL past the end of its timeline, according to this
+ * member's history file. The peer's LSN and vote are then ignored. Otherwise each member would
+ * yield to the other: the peer has the higher LSN, and this member has the later timeline (X68,
+ * X26). */
 static bool peer_waits_for_my_timeline(const struct step *s, const struct ha_peer *p)
 {
 	uint64_t end = left_by_my_branch(s, p->timeline);
 	return s->quorum_active && end != 0 && p->position > end;
 }
 
-/* Whether to ignore the peer because its LSN is past the end of its timeline, which is older than
- * this member's. This applies only in quorum mode, and only if /sync names this member as the last
- * leader, because the peer's extra WAL then holds no acknowledged commit. In other cases it would
- * be unsafe: the timeline that the peer reported may be out of date (X20, S9). */
+/* Whether to ignore the peer because it is on an older timeline and has WAL past that timeline's
+ * end. This applies only in quorum mode, and only if /sync names this member as the last leader.
+ * The peer's extra WAL then holds no acknowledged commit. In other cases ignoring the peer would be
+ * unsafe, because it may have reported an outdated timeline (X20, S9). */
 static bool peer_on_ended_timeline(const struct step *s, const struct ha_peer *p)
 {
 	const struct ha_view *v = s->v;

@@ -38,8 +38,9 @@ bool switchover_needs_votes(const struct step *s)
 }
 
 /* Whether the leader polls p as a quorum voter before a switchover to a named candidate. The leader
- * stops only if enough voters respond. Otherwise the candidate could not win the leader race, and
- * the cluster would have no leader until the wait for the candidate times out (X57, X59). */
+ * shuts PostgreSQL down only if enough voters respond. With too few voters the candidate could not
+ * win the leader race. The cluster would then have no leader until the wait for the candidate times
+ * out (X57, X59). */
 static bool vote_asked(const struct step *s, const struct member *p)
 {
 	const struct cluster *c = s->c;
@@ -68,8 +69,8 @@ bool may_take_over(const struct step *s, const struct member *p, bool exclude_ca
 	const char *candidate = failover_request_is_open(s) ? c->failover_candidate : "";
 	if (str_eq(p->name, s->v->name) || p->tags.nofailover || p->api_url[0] == '\0')
 		return false;
-	/* A member missing from /failsafe cannot win the leader race (D9, X26). While there is a
-	 * leader this is no obstacle, because the leader can still add the member. */
+	/* A member missing from /failsafe cannot win the leader race. Check this only while the
+	 * leader key is free, because a leader can still add the member to /failsafe (D9, X26). */
 	if (s->unlocked && failsafe_excludes(s, p->name))
 		return false;
 	if (candidate[0] != '\0') {

@@ -211,8 +211,9 @@ static bool promote_now(struct step *s)
 	a->task.timeout_ms = s->set->loop_wait_ms;
 	a->task.promote.lsn_limit = race_timeline_end(s);
 	/* /status holds the timeline ID that the last promotion reserved. The promotion task picks
-	 * a higher ID, because pg_rewind and standbys confuse timelines that share one. Warn if the
-	 * reserved ID is implausibly high, so that cluster_known_timeline() ignores it (X80). */
+	 * a higher ID, because pg_rewind and standbys confuse timelines with the same ID.
+	 * cluster_known_timeline() ignores an implausibly high ID in /status. Log a warning in that
+	 * case (X80). */
 	if (s->c->status_timeline > cluster_known_timeline(s->c))
 		plan_note(s, HA_LOG_WARNING,
 			"ignoring timeline %lld in /status: it is far higher than all other "
@@ -272,8 +273,9 @@ static bool act_armed(struct step *s, enum act_why why)
 		return true;
 	if (s->primary) {
 		race_is_over(s);
-		/* Set the role to primary, unless the promotion is still running: PostgreSQL does
-		 * not respond to queries, and pg_control shows it in recovery. */
+		/* While PostgreSQL does not respond to queries, s->primary can be true before the
+		 * promotion has finished. Keep PG_ROLE_PROMOTED in that case if pg_control shows
+		 * that PostgreSQL is still in recovery. */
 		if (s->v->role != PG_ROLE_PROMOTED || !still_in_recovery(s))
 			plan_set_role(s, PG_ROLE_PRIMARY);
 		demotion_forget(s);

@@ -160,7 +160,7 @@ static void sync_update(struct work *w, int numsync, struct qset sync)
 	struct quorum_state *s = &w->s;
 	if (w->stop)
 		return;
-	if (!qset_empty(&s->voters)) /* raise numsync to keep the invariants, unlike Patroni */
+	if (!qset_empty(&s->voters)) /* raise numsync until quorum_invariants() holds */
 		numsync = max(numsync, everybody(s, &s->voters, &sync) - s->quorum - 1);
 	int count = qset_count(&sync);
 	/* PostgreSQL rejects ANY 0 (...), and would not start with it. */
@@ -200,7 +200,7 @@ static void quorum_update(
 	} else if (adjust == ADJUST) {
 		quorum += max(s->numsync - s->confirmed, 0);
 	}
-	if (!qset_empty(&voters)) /* raise the quorum to keep the invariants, unlike Patroni */
+	if (!qset_empty(&voters)) /* raise the quorum until quorum_invariants() holds */
 		quorum = max(quorum, everybody(s, &voters, &s->sync) - s->numsync - 1);
 	quorum = max(quorum, votes_for_older(w, &voters));
 	if (s->leader == old_leader && quorum == s->quorum && qset_equal(&voters, &s->voters)) {

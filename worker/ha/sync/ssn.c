@@ -81,7 +81,7 @@ static const char *token_next(const char *p, struct token *t)
 		t->text[used++] = *p++;
 	}
 	int64_t value;
-	/* A standby's name may consist of digits, so a huge number is capped, not rejected. */
+	/* Do not reject a huge number, because the digits may be a standby's name. */
 	if (number)
 		t->number = str_to_i64(t->text, &value) && value < SSN_COUNT_MAX ? (int)value
 										 : SSN_COUNT_MAX;

@@ -119,9 +119,8 @@ static bool is_being_cloned(const struct step *s, const char *name)
 
 /* Whether a standby in /sync is being cloned, and so has lost its data. This is checked only in
  * strict mode without an active standby, because disconnected standbys then stay in /sync. Sets
- * *out_kept to the standbys that may remain in /sync. If one is being cloned and the quorum is
- * above 0, that set is empty: a commit may have reached only the standby that lost its data
- * (X62). */
+ * *out_kept to the standbys that may remain in /sync. If the quorum is above 0, a commit may have
+ * reached only the standby that lost its data. No standby may remain in that case (X62). */
 static bool voters_lost_data(
 	const struct step *s, const struct sync_state *st, struct qset *out_kept)
 {
@@ -215,7 +214,8 @@ static enum pass priority_pass(struct step *s, const struct sync_state *st)
 	if (qset_equal(picked, &st->voters) && set) {
 		if (st->ssn.quorum && count > 0)
 			ask_ssn(s, st, picked, count, false);
-		/* Reset a quorum left over from quorum mode: all standbys have caught up (X28). */
+		/* All standbys in /sync have caught up, so a quorum left over from quorum mode can
+		 * be reset to 0 (X28). */
 		else if (st->key_quorum > 0)
 			return write_sync(s, st, ok, 0, STAGE_SYNC);
 		return PASS_DONE;
@@ -404,9 +404,9 @@ void sync_end_first_wait(struct step *s)
 	ask_ssn_none(s, &st);
 }
 
-/* Call before a primary starts. In strict mode, sets synchronous_standby_names to a name that never
- * connects, unless this worker last saw a non-empty value there. Otherwise PostgreSQL could
- * acknowledge commits without a standby until the worker first queries it (X63). */
+/* Call before a primary starts. In strict mode, commits must wait even before the worker first
+ * queries PostgreSQL. So this sets synchronous_standby_names to a name that never connects. Does
+ * nothing if that setting was non-empty when this worker last read it (X63). */
 void sync_start_strict(struct step *s)
 {
 	if (s->sync == SYNC_OFF || !s->set->sync_strict || s->m->sync.last_ssn[0] != '\0')
@@ -487,8 +487,9 @@ static enum pass prepromote_priority(struct step *s, const struct sync_state *st
 		s, st, &old, st->key_quorum < most ? st->key_quorum : most, STAGE_PREPROMOTE);
 }
 
-/* In quorum mode, writes synchronous_standby_names and /sync before the promotion. If /sync kept
- * the old leader, that member could win the next race without votes, and lose commits (S5). */
+/* In quorum mode, writes synchronous_standby_names and /sync before the promotion. The member that
+ * /sync names as leader needs no votes in a leader race. If that were still the old leader, it
+ * could win the next race without the new leader's commits (S5). */
 static enum pass prepromote_quorum(struct step *s, const struct sync_state *st)
 {
 	struct qset old = old_members(st), none = { { 0 } };

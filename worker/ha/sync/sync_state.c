@@ -54,8 +54,9 @@ static struct sync_key sync_key(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	const struct cluster *c = s->c;
-	/* Return what this member last wrote to /sync until the cluster snapshot has caught up with
-	 * that write. A newer revision of some other key does not prove that it has (S7). */
+	/* The cluster snapshot may not yet include this member's last write of /sync. Until it
+	 * does, return the written content. A newer revision of another key does not prove that the
+	 * snapshot includes the write (S7). */
 	if (m->sync.written && (c->whole_to >= m->sync.version ||
 				       (c->sync_key_exists && c->sync_version >= m->sync.version)))
 		m->sync.written = false;
@@ -230,8 +231,9 @@ static bool streams_from_me(const struct step *s, const struct member *m)
 	return false;
 }
 
-/* Whether m should stream from another standby: its replicatefrom tags lead to a member that
- * streams from this node. The loop is bounded because the tags can form a cycle. */
+/* Whether m should stream from another standby. That is so if the chain of replicatefrom tags that
+ * starts at m ends at a standby of this primary. The tags can form a cycle, so the loop is
+ * bounded. */
 static bool should_cascade(const struct step *s, const struct member *m)
 {
 	for (unsigned hops = 0; hops <= s->c->member_count; hops++) {
@@ -287,9 +289,9 @@ static unsigned candidates_read(const struct step *s, const struct sync_state *s
 	return count;
 }
 
-/* Returns the standby's LSNs, and the times since which it has been behind without advancing.
- * since_ms is for being behind `top`, the highest LSN of all standbys. flush_since_ms is for being
- * behind the primary's flush LSN. A time of 0 means that the standby is not behind. */
+/* Returns the standby's LSNs, and when it stalled. A standby stalls if it is behind and does not
+ * advance. since_ms is when it stalled behind `top`, the highest LSN of all standbys.
+ * flush_since_ms is when it stalled behind the primary's flush LSN. 0 = it is not behind. */
 static struct ha_standby_behind behind_since(
 	const struct step *s, const struct candidate *c, uint64_t top)
 {
@@ -329,10 +331,10 @@ static bool stalled(struct step *s, const struct candidate *c, int64_t since_ms,
 	return over;
 }
 
-/* Removes stalled standbys from the list, and returns how many remain. Commits would otherwise wait
- * for them until wal_sender_timeout. With synchronous_mode: on, a standby may stall for replace_ms
- * if another standby is ahead and can replace it. Otherwise it may stall for half of
- * primary_outage_timeout, because its removal can leave commits without any standby (X96). */
+/* Removes stalled standbys from the list, so that commits do not wait for them until
+ * wal_sender_timeout. Returns how many standbys remain. A standby may normally stall for half of
+ * primary_outage_timeout, because its removal can leave commits without any standby. With
+ * synchronous_mode: on, it may stall for at most replace_ms if another standby is ahead (X96). */
 static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned count)
 {
 	struct ha_standby_behind behind[LIMIT_MEMBERS];
@@ -355,7 +357,8 @@ static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned co
 	memcpy(s->m->sync.behind, behind, count * sizeof(behind[0]));
 	s->m->sync.behind_count = count;
 	/* Check for stalls more often than every loop_wait, so that a stalled standby is replaced
-	 * within about ttl/3. With a short ttl, the limit is LOOK_MIN_MS plus STALLED_MIN_MS. */
+	 * within about ttl/3. With a short ttl, the replacement takes up to LOOK_MIN_MS plus
+	 * STALLED_MIN_MS. */
 	int64_t look_ms = s->set->ttl_ms / 6 >= STALLED_MIN_MS ? s->set->ttl_ms / 6 : LOOK_MIN_MS;
 	if (s->sync == SYNC_PRIORITY && count > 1 && look_ms < s->set->loop_wait_ms)
 		plan_wake(s, s->v->now_ms + look_ms);
@@ -386,8 +389,8 @@ bool sync_lacks_standbys(const struct step *s)
 }
 
 /* Finds the healthy standbys in /sync that have not yet reconnected after a recent start, crash
- * recovery or promotion of this primary. Skips a member that still reports a leader's role: on
- * Kubernetes the member key of a failed leader does not expire, and says "running" (X97). */
+ * recovery or promotion of this primary. Skips a member that still reports itself as the leader,
+ * because it may have failed. On Kubernetes its member key would keep saying "running" (X97). */
 static void find_reconnecting(const struct step *s, struct sync_state *st)
 {
 	int64_t since_ms = s->v->sql->connected_at_ms > s->m->promote.promoted_ms
@@ -451,9 +454,9 @@ static void ssn_changed(struct step *s, const struct ssn *ssn)
 	struct ha_memory *m = s->m;
 	if (str_eq(m->sync.last_ssn, s->v->sql->synchronous_standby_names))
 		return;
-	/* If the previous value was like ANY 1 (a, b), any standby may have missed commits, so all
-	 * must catch up again. With synchronous_mode: on, a standby in /sync must have every commit
-	 * (X29). */
+	/* With synchronous_mode: on, a standby in /sync must have every commit. If
+	 * synchronous_standby_names was like ANY 1 (a, b) until now, any standby may have missed
+	 * commits. All standbys must then catch up again (X29). */
 	struct ssn before;
 	bool partly = ssn_parse(m->sync.last_ssn, &before) && before.quorum &&
 		      before.n < (int)before.count;
@@ -462,9 +465,9 @@ static void ssn_changed(struct step *s, const struct ssn *ssn)
 	INVARIANT(fits);
 	unsigned kept = 0;
 	for (unsigned i = 0; i < m->sync.ready_count; i++) {
-		/* In quorum mode every standby must catch up again. It may lack commits that others
-		 * acknowledged, and the new value may lower the votes it needs to lead (X15,
-		 * S5). */
+		/* In quorum mode every standby must catch up again. A standby may lack commits that
+		 * other standbys acknowledged. After synchronous_standby_names has changed, it may
+		 * need fewer votes to win a leader race (X15, S5). */
 		if (s->sync == SYNC_QUORUM || partly || !ssn_lists(ssn, m->sync.ready[i]))
 			continue;
 		if (kept != i)
@@ -491,7 +494,8 @@ static void ready_learn(struct step *s, const struct ssn *ssn, const struct sync
 						 !str_eq(c->sender->sync_state, "async")));
 	} else {
 		ready = ready && str_eq(c->sender->sync_state, "sync");
-		/* If the quorum in /sync is 0, each standby in that key has all commits (X29). */
+		/* A standby that /sync names already has all acknowledged commits, provided that
+		 * the quorum in /sync is 0 (X29). */
 		ready |= key->quorum == 0 && c->voter;
 	}
 	if (ready)
