@@ -15,5 +15,5 @@ struct sql_word {
  * with a NULL key. The defaults are connect_timeout 10 s, unless PGCONNECT_TIMEOUT is set, and
  * tcp_user_timeout 30 s with keepalives. The caller checks PQstatus, and calls PQfinish. */
 PGconn *sql_open(const char *conninfo, const struct sql_word *words);
-/* The result of one statement. NULL: there was none within the timeout, or the connection broke. */
+/* Runs one statement. Returns NULL if the timeout passes or the connection breaks. */
 PGresult *sql_result_within(PGconn *conn, const char *statement, int64_t timeout_ms);

@@ -28,14 +28,16 @@ struct ha_cycle_memory {
 	int64_t await_deadline_ms;
 	int follow_why; /* enum follow_why: why this member follows instead of leading */
 	int act_why;	/* enum act_why: whether the leader key was just taken or already held */
-	int op_rule; /* enum rule: the rule of a restore or upgrade that requests the leader key */
+	/* When a restore or a major upgrade requests the leader key, this is the enum rule to log
+	 * if the request fails. */
+	int op_rule;
 	/* The state when the cycle began to wait. If it differs afterwards, the cycle restarts. */
 	struct {
 		bool pg_there; /* a postmaster existed */
 		uint64_t generation;
 		bool lock_lost, store_failing, paused, stopped;
 	} began;
-	/* Whether a request to restart or to reinitialize was pending when this cycle began. */
+	/* Whether each of these requests was already pending when this cycle began. */
 	bool restart_seen, reinit_seen;
 	bool was_paused; /* maintenance mode was on, and its end has not been handled yet */
 };
@@ -50,8 +52,8 @@ struct ha_poll_memory {
 	int64_t sync_version, failover_version;
 };
 
-/* The cluster as last read with a leader. The leader race uses it after the DCS keys have
- * expired. */
+/* The leader and the members, as last read while the cluster had a leader. The leader race uses
+ * this copy after their keys in the DCS have expired. */
 struct ha_seen_memory {
 	char leader[LIMIT_NAME];
 	struct {
@@ -94,7 +96,9 @@ struct ha_leader_memory {
 	/* When this member gave up the leader key. It skips leader races for one ttl after that
 	 * (D1). */
 	int64_t released_ms;
-	bool released_unable; /* the cause: true = unable to serve, false = pre_promote failed */
+	/* Why the leader key was released: true = this member could not serve, false = its
+	 * pre_promote script failed. */
+	bool released_unable;
 	/* This member requested the leader key in a leader race, and is not a primary yet (X51). */
 	bool race_decided;
 	/* Since when this member has held the leader key without running a primary; 0 = it does
@@ -106,14 +110,15 @@ struct ha_leader_memory {
 	 * did. Each step-down doubles the outage timeouts. */
 	int gave_way_count;
 	int64_t gave_way_tli;
-	/* The task type of the restore or major upgrade that stopped the primary and must restart
-	 * it. It is reset when the leader key is lost. */
+	/* A restore or a major upgrade that stops the primary stores its task type here. Only that
+	 * operation restarts the primary. The field is reset when the leader key is lost. */
 	enum ha_task stopped_by;
 };
 
 enum ha_outage_cause {
 	OUTAGE_NONE = 0,
-	OUTAGE_RECOVERY, /* PostgreSQL starts, or replays WAL before its promotion */
+	/* PostgreSQL is starting or in crash recovery, or its promotion waits for WAL replay. */
+	OUTAGE_RECOVERY,
 	OUTAGE_STOPPING,
 	OUTAGE_DOWN,
 	OUTAGE_UNPROMOTED,
@@ -124,8 +129,8 @@ enum ha_outage_cause {
 	OUTAGE_RECONNECT,
 };
 
-/* An outage: this member holds the leader key, but commits are impossible. Otherwise all fields are
- * zero (X98). */
+/* During an outage, this member holds the leader key but commits are impossible. All fields are
+ * zero while there is no outage (X98). */
 struct ha_outage_memory {
 	enum ha_outage_cause cause;
 	int64_t since_ms;
@@ -134,9 +139,10 @@ struct ha_outage_memory {
 	int64_t recovery_ms, waited_ms, counted_ms;
 	int64_t shut_down_ms; /* when a stopping PostgreSQL's shutdown checkpoint was seen, or 0 */
 	int64_t polled_ms;    /* when other members were last polled for a successor */
-	/* unconfirmed is set while the lease has expired because the DCS confirmed no renewal.
-	 * unconfirmed_ms sums the part of that time in which the DCS was readable (store_ok).
-	 * rested is set once the member has logged that it stops renewing (X100). */
+	/* `unconfirmed` means that the lease has expired because the DCS confirmed no renewal.
+	 * `store_ok` means that the DCS is readable. unconfirmed_ms is the total time for which
+	 * both were true. `rested` is set once the warning "no longer renewing the leader key" was
+	 * logged (X100). */
 	bool unconfirmed, store_ok, rested;
 	int64_t unconfirmed_ms;
 	bool stop_cut; /* a fast shutdown was made immediate */
@@ -173,7 +179,9 @@ struct ha_promote_memory {
 	int unable_count;	    /* promotions in a row that failed for a local cause (X85) */
 	bool detaching;	     /* the standby is stopping replication before it promotes (X56) */
 	int64_t promoted_ms; /* when this member's last promotion finished (X97) */
-	bool promotion_seen; /* at the last query, this leader was still in recovery */
+	/* This member holds the leader key, and its PostgreSQL was still in recovery when it was
+	 * last queried. */
+	bool promotion_seen;
 	/* The next four fields track a promotion that was signalled and has not finished (G4,
 	 * X95). */
 	uint64_t generation; /* the postmaster being promoted; 0 = none */
@@ -187,9 +195,9 @@ struct ha_promote_memory {
 	/* The members that can take over once a stalled promotion has been stopped (X95). */
 	char successors[LIMIT_SYNC_NAMES][LIMIT_NAME];
 	unsigned successor_count;
-	/* A stalled promotion was stopped after it may have switched timelines. Once PostgreSQL is
-	 * a standby again, the next promotion waits until second_try_ms, so that other members can
-	 * catch up and take over. */
+	/* PostgreSQL was stopped because its promotion stalled, possibly after the timeline switch.
+	 * Once PostgreSQL is a standby again, the next promotion waits until second_try_ms, so that
+	 * other members can catch up and take over. */
 	bool second_try;
 	int64_t second_try_ms;
 };
@@ -207,8 +215,8 @@ struct ha_demote_memory {
 struct ha_failover_key_memory {
 	/* The version of /failover that this member is deleting, and since when (X72). */
 	int64_t void_version, void_since_ms;
-	/* The version whose failed deletion has restarted the loop_wait timeout, which is done
-	 * once. */
+	/* The leader waits up to loop_wait for the deletion of /failover. A failed deletion
+	 * restarts the wait, but only once per version. This version has had its restart. */
 	int64_t void_repeated_version;
 	bool void_unheard; /* deleting /failover failed, or the DCS was unreachable */
 	int64_t undone_ms; /* when a switchover was last cancelled after PostgreSQL stopped (X6) */
@@ -216,8 +224,8 @@ struct ha_failover_key_memory {
 
 /* A manual switchover or failover, on the leader. */
 struct ha_switchover_memory {
-	/* The version of /failover for which the leader waits until the candidate is ready, and
-	 * since when; 0 = no wait (X50, X59). */
+	/* The leader waits until the candidate is ready. These are the version of /failover and the
+	 * time when the wait began; 0 = no wait (X50, X59). */
 	int64_t stream_wait_version, stream_wait_ms;
 	uint64_t stream_wait_lsn; /* the primary's LSN when the wait began */
 	bool stream_wait_logged, slot_wait_logged;
@@ -253,15 +261,15 @@ struct ha_sync_memory {
 	bool written;	 /* the write of /sync succeeded, but is not in the snapshot yet */
 	bool unknown;	 /* a write of /sync got no response and may still apply (X12) */
 	int pass_writes; /* writes of /sync in this cycle */
-	/* The warning that synchronous_commit waits for no standby was logged. */
+	/* The warning that synchronous_commit is off or local was logged. */
 	bool commit_level_warned;
 	bool strict_warned; /* the lack of a standby in strict mode has been logged */
 };
 
 /* DCS failsafe mode. */
 struct ha_failsafe_memory {
-	/* This worker held the leader key, or took over the saved state of a worker that did. So
-	 * every write of /failsafe that may still apply is known (X74). */
+	/* This worker has held the leader key, or has loaded the saved state of a worker that held
+	 * it. It therefore knows every write of /failsafe that the DCS may still apply (X74). */
 	bool lock_was_held;
 	/* The members in recent writes of /failsafe. The DCS may still apply an unanswered write,
 	 * so the primary polls these members too (X21). */
@@ -278,7 +286,9 @@ struct ha_failsafe_memory {
 	int64_t again_ms;	 /* when a failed round is repeated; 0 = none failed (X75) */
 	/* The version of /failsafe that this member asked the DCS to empty, and when (X71). */
 	int64_t emptied_version, emptied_ms;
-	int64_t void_version; /* a version of /failsafe on which no primary can still rely (X71) */
+	/* This version of /failsafe is ignored, because it can no longer keep a primary running in
+	 * failsafe mode (X71). */
+	int64_t void_version;
 	/* The leader, if it runs Patroni with failsafe_mode off. Patroni never empties /failsafe,
 	 * so that key is ignored once this leader has been active for long enough (X71). */
 	char led_by[LIMIT_NAME];
@@ -294,27 +304,31 @@ struct ha_rewind_memory {
 	 * helps while that member leads (X43). */
 	bool twin;
 	bool twin_of_remote; /* `twin` was set while this was a standby cluster */
-	/* When `twin` is cleared if the promoted standby cluster stays without a leader; 0 =
-	 * never. */
+	/* If a standby cluster stays without a leader after its promotion, `twin` is cleared at
+	 * this time; 0 = never. */
 	int64_t twin_until_ms;
 	bool recovered_unchecked; /* no divergence check ran since single-user crash recovery */
-	/* The last divergence check read a crashed standby's pg_control before WAL replay. It is
-	 * repeated after the start, unless the standby streams. */
+	/* The last divergence check read a crashed standby's pg_control before WAL replay. The
+	 * check is repeated after PostgreSQL has started, unless the standby streams. */
 	bool checked_before_replay;
-	bool in_standby_cluster; /* this was a standby cluster when the replica last checked */
+	/* Whether the cluster was last seen as a standby cluster. A replica uses this to detect the
+	 * cluster's promotion. */
+	bool in_standby_cluster;
 	bool need_of_remote;	 /* REWIND_NEED was set while this was a standby cluster */
 	char source[LIMIT_NAME]; /* source server of the last pg_rewind; "" = not known */
-	/* In a standby cluster: the last promotion that the DCS showed when this member last took
-	 * data from the remote primary. While the DCS shows no other, /history is older than the
-	 * data (X84). */
+	/* When a member of a standby cluster takes data from the remote primary, it notes here the
+	 * latest promotion that the DCS records. Until the DCS records a different promotion,
+	 * /history is older than this member's data (X84). */
 	struct ha_last_promotion {
 		bool noted;
 		int64_t timeline, claimed_timeline;
 		uint64_t lsn;
 	} before_remote;
-	int64_t failed_ms;	     /* when pg_rewind last failed: the retry waits loop_wait */
-	uint64_t checked_generation; /* the postmaster after whose exit divergence was checked */
-	int64_t checked_ms;	     /* when the last divergence check ended; 0 = one is due now */
+	int64_t failed_ms; /* when pg_rewind last failed: the retry waits loop_wait */
+	/* The generation of PostgreSQL at the last divergence check that ran while PostgreSQL was
+	 * down. */
+	uint64_t checked_generation;
+	int64_t checked_ms; /* when the last divergence check ended; 0 = one is due now */
 	/* A replica on an older timeline than the leader checks for divergence once per loop_wait.
 	 * These are the leader's timeline and the time of the last such check (F10). */
 	int64_t behind_checked_tli, behind_checked_ms;
@@ -398,7 +412,8 @@ struct ha_lease_memory {
 struct ha_follow_memory {
 	/* Since when PostgreSQL does not run on the member named by replicatefrom; 0 = it runs. */
 	int64_t upstream_down_ms;
-	bool upstream_left; /* this replica follows the leader because that member is down (F2) */
+	/* This replica follows the leader, because the member in replicatefrom is down (F2). */
+	bool upstream_left;
 };
 
 struct ha_memory {

@@ -1,7 +1,7 @@
-/* The obstacles that make a member ineligible as the leader, however it compares with the others.
- * The leader race, a switchover, a step-down and pgregentctl status and why all call
- * lead_obstacles(). Each fills struct candidate from its own data, and may ignore some obstacles.
- * docs/leader-race.md lists them. */
+/* The obstacles that keep a member from leading, even if no other member is a better candidate.
+ * docs/leader-race.md lists them. lead_obstacles() is called for the leader race, a switchover, a
+ * step-down, `pgregentctl status` and `pgregentctl why`. Each caller fills struct candidate from
+ * its own data, and may ignore some obstacles. */
 #pragma once
 #include "common/model/cluster.h"
 #include "common/model/settings.h"
@@ -26,7 +26,7 @@ enum lead_obstacle {
 	LEAD_OUTSIDE_FAILSAFE = 1 << 2, /* not listed in /failsafe (D9) */
 	LEAD_NO_WATCHDOG = 1 << 3,	/* a required watchdog does not work (D8) */
 	LEAD_NOT_SYNCHRONOUS = 1 << 4,	/* not listed in /sync (D10) */
-	/* Quorum mode is on and /sync lists only the last leader, so there are no voters. */
+	/* Quorum mode is on, and /sync lists the last leader but no synchronous standby. */
 	LEAD_NO_VOTERS = 1 << 5,
 	LEAD_LAG = 1 << 6,	/* over maximum_lag_on_failover (S14) */
 	LEAD_DIVERGED = 1 << 7, /* on a diverged timeline (S9) */

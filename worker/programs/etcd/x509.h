@@ -9,8 +9,9 @@ struct x509_request {
 	const char *name; /* the common name */
 	gnutls_x509_privkey_t key;
 	time_t from, until;
-	/* The serial number; NULL = random. Setting it also omits optional extensions, so that all
-	 * nodes and releases derive an identical certificate from the same password. */
+	/* The serial number; NULL = random. If it is set, optional extensions are omitted. The
+	 * embedded etcd derives its certificates from a password, and they must be identical on all
+	 * nodes and in all releases. */
 	const unsigned char *serial;
 	gnutls_digest_algorithm_t digest;
 	gnutls_x509_crt_t issuer; /* NULL = create a self-signed CA */

@@ -70,15 +70,16 @@ static void copy_symlink(const char *from, const char *to)
 }
 
 /* Whether a file is copied instead of hard-linked. With a link, a write by pg_rewind or an editor
- * would change both data directories. Large files, such as logs, and tablespaces inside the data
- * directory are still linked, because copying them would prolong the downtime. */
+ * would change both data directories. Large files are still linked, because copying them would
+ * prolong the downtime. So are the files of a tablespace inside the data directory. */
 static bool is_copied(const char *name, const struct stat *st)
 {
 	return S_ISREG(st->st_mode) && st->st_size <= COPY_BYTES_MAX &&
 	       strstr(name, "/PG_") == NULL;
 }
 
-/* Recreates one entry in j->other. A file is copied if link() fails, as for another user's file. */
+/* Recreates one entry in j->other. If link() fails, for example because another user owns the file,
+ * the file is copied. */
 static void carry(const char *path, const char *name, const struct stat *st, void *arg)
 {
 	const struct job *j = arg;

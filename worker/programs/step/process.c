@@ -48,8 +48,8 @@ static void on_term(int signo)
 }
 
 /* Forks, and returns only in the child, which does the work. If the supervisor dies, the parent is
- * killed and cannot clean up, but the child gets SIGTERM and kills its descendants. If the child is
- * killed instead, the parent adopts and kills them. */
+ * killed and cannot clean up. The child then gets SIGTERM and kills its own descendants. If the
+ * child is killed instead, the parent adopts the child's descendants and kills them. */
 void process_own_descendants(void)
 {
 	pid_t parent = getpid();
@@ -103,8 +103,9 @@ static bool enter_cwd(const void *job)
 	return chdir(((const struct job *)job)->cwd.s) == 0 || chdir("/") == 0;
 }
 
-/* The output goes to a memory file, because a PostgreSQL server started by the program would keep a
- * pipe open. This process adopts those servers, so waitpid(-1) is used to reap them too. */
+/* The program may start a PostgreSQL server, which would keep an output pipe open. So the output
+ * goes to a memfd instead. This process is a subreaper and adopts such a server, so it calls
+ * waitpid(-1) to reap the server too. */
 static bool run(const struct job *j, const char *dir, const char *const *argv, bool errors_apart,
 	struct buf *output)
 {

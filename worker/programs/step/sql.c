@@ -1,4 +1,4 @@
-/* Blocking connections, with the parameters that the worker has sent. */
+/* Blocking connections to PostgreSQL. The worker supplies the connection parameters. */
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* Ends a step with an error, and formats paths and the strings of the step's response. */
+/* Helpers that end a step with an error, build paths, and format text for the step's response. */
 #include <stdio.h>
 #include <string.h>
 

@@ -1,6 +1,6 @@
-/* What pgregent-pgupgrade and pgregent-backup share. Each of these programs does one step of an
- * operation and exits. It may block, and runs other programs. A step that cannot continue ends the
- * process with fail(), so each step must be safe to kill, and to repeat. */
+/* Code that pgregent-pgupgrade and pgregent-backup share. Each of these programs does one step of
+ * an operation and exits. A step may block and may run other programs. A step that cannot continue
+ * calls fail(), which exits at once. So each step must be safe to kill and to repeat. */
 #pragma once
 #include <libpq-fe.h>
 #include <jansson.h>
@@ -13,7 +13,8 @@
 
 /* Port of the temporary PostgreSQL servers. It only names a Unix socket in a private directory. */
 #define PRIVATE_PORT "50432"
-/* Size limit of a buffer for a text file or a program's output. process_run() may exceed it. */
+/* Size limit of a buffer that holds a text file or a program's output. process_run() raises the
+ * buffer's limit if the output is larger. */
 #define OUTPUT_MAX (1024 * 1024)
 
 struct path {
@@ -24,9 +25,11 @@ struct job {
 	const json_t *request;
 	struct pg_upgrade u;
 	json_t *response;
-	struct path data, work, other; /* data directory; the operation's directory; work/new */
-	struct path sockets;	       /* socket directory of the temporary PostgreSQL servers */
-	struct path cwd; /* working directory of child programs; "/" is the fallback */
+	/* `data` is the data directory. `work` is the operation's own directory. `other` is
+	 * work/new, where the new data directory is built. */
+	struct path data, work, other;
+	struct path sockets; /* socket directory of the temporary PostgreSQL servers */
+	struct path cwd;     /* working directory of child programs; "/" is the fallback */
 	struct path old_bin, new_bin;
 	void (*while_waiting)(void); /* called often while a program runs; may be NULL */
 };
@@ -39,8 +42,9 @@ _Noreturn void fail(const char *fmt, ...) PRINTF(1, 2);
 _Noreturn void fail_for_now(const char *fmt, ...) PRINTF(1, 2); /* a later attempt may succeed */
 struct path path_of(const char *fmt, ...) PRINTF(1, 2);
 const char *request_text(const struct job *j, const char *key); /* "" = none */
-/* Returns a program's output from its error message on, or the last lines if it has none. The last
- * lines alone could miss the error, because a long SQL statement may follow it. */
+/* Returns the part of a program's output that starts at the error message. If there is no error
+ * message, returns the last lines. The last lines alone could miss the error, because a long SQL
+ * statement may follow it. */
 const char *output_cause(const struct buf *output);
 json_t *text_json(const char *text); /* one line of valid UTF-8, cut if it is long */
 
@@ -72,8 +76,9 @@ PGconn *sql_leader(const struct job *j, struct buf *why);
 
 /* files.c */
 typedef void (*visit_fn)(const char *path, const char *name, const struct stat *st, void *arg);
-/* Calls fn for each entry of the tree root/below, for a directory before its contents. fn's `name`
- * is relative to root. No symbolic link is followed, except root/below itself. */
+/* Calls fn for each entry under the path `root`/`below`. A directory is visited before its
+ * contents. fn's `name` is relative to `root`. No symbolic link is followed, except the starting
+ * path itself. */
 void files_walk(const char *root, const char *below, visit_fn fn, void *arg);
 json_t *files_list(const char *dir); /* names; empty if there is no such directory */
 bool files_exist(const char *path);
@@ -89,8 +94,8 @@ void write_all(int fd, const void *bytes, size_t len, const char *path);
 /* data_dir.c */
 int data_major(const char *dir); /* 0 = none */
 struct pg_control data_control(const char *dir);
-/* Whether this top-level entry of a data directory belongs to PostgreSQL's data. All others are
- * user files: configuration, certificates or logs. */
+/* Whether PostgreSQL manages this top-level entry of a data directory. All other entries are user
+ * files, such as configuration, certificates or logs. */
 bool data_belongs_to_version(const char *name);
 /* Copies or hard-links the user files of the data directory j->data into j->other. */
 void data_carry_user_files(const struct job *j);
