@@ -11,8 +11,9 @@
 #define PAUSE_MAX_MS 600000
 /* After this many failed checks, a failing restore_command is treated as if none were set. */
 #define RESTORE_TRIES 3
-/* Limit of failed checks without a working restore_command. The archive cannot be read then, and
- * archive_command may be failing only because the file is archived already. */
+/* Without a working restore_command, the check is given up after this many failures. The agent
+ * cannot read the archive then, so it runs archive_command on each history file. That command may
+ * fail only because the archive already has the file. */
 #define BLIND_TRIES 3
 
 struct archive_check {
@@ -61,8 +62,8 @@ void archive_check_follow(struct server *srv)
 			co_cancel(&c->seq.co);
 		return;
 	}
-	/* The check looks for the history files of earlier timelines. Timeline 1 has none, so there
-	 * is nothing to check before timeline 3. */
+	/* The check covers only the timelines before the current one. The first timeline with a
+	 * history file is timeline 2. So the check is needed only from timeline 3 on. */
 	if (!primary || !f->valid || f->in_recovery || f->timeline < 3 || srv->task != TASK_NONE ||
 		srv->pg.bootstrapping)
 		return;

@@ -1,10 +1,11 @@
-/* Takes a segment that is no part of the primary's history out of the archiver's queue. Worker
+/* Unblocks the archiver when it fails on a WAL segment that is not in the primary's history. Worker
  * process.
  *
- * A standby that did not stream up to the end of a timeline keeps its own version of the last
- * segment, and queues it when it is promoted later. If a former primary has archived another
- * version, archive_command refuses the file for ever, and no later WAL is archived. No recovery
- * needs that segment, because the next timeline begins with a copy of its valid part. */
+ * A standby that did not stream up to the end of a timeline keeps its own version of that
+ * timeline's last segment. If the standby is promoted later, it queues the segment for archiving.
+ * If a former primary has archived another version, archive_command refuses the file for ever, and
+ * no later WAL is archived. No recovery needs the segment, because the next timeline begins with a
+ * copy of the segment's valid part. */
 #include "worker/server/backup/archive_queue.h"
 
 #include <string.h>
@@ -34,8 +35,8 @@ static bool is_past_end_of_timeline(const struct server *srv, const char *name)
 	return false;
 }
 
-/* Errors are ignored, because the segment may have been marked as archived before: pg_stat_archiver
- * shows the failure until the next segment is archived. */
+/* pg_stat_archiver shows a failed segment until the next segment is archived. The agent may
+ * therefore try to mark the same segment as archived twice, so errors are ignored here. */
 static void on_marked(struct host *h, const struct host_reply *r, void *arg)
 {
 	(void)h;

@@ -2,6 +2,7 @@
 #pragma once
 #include "worker/server/server.h"
 
-/* `failed` is the file on which archive_command keeps failing, or NULL. It is marked as archived if
- * it is a WAL segment that reaches past the end of an earlier timeline. */
+/* `failed` names the file on which archive_command keeps failing, and may be NULL. If the file is a
+ * WAL segment of an earlier timeline and reaches past that timeline's end, this function marks it
+ * as archived. */
 void archive_queue_unblock(struct server *srv, const char *failed);

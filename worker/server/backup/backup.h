@@ -44,7 +44,9 @@ struct backup {
 		int64_t timeline, began_ms, next_ms, pause_ms;
 		uint64_t generation;
 		unsigned settings_serial;
-		int64_t leader_last_s; /* last backup's time in the leader's key before the read */
+		/* The time of the last backup, according to the leader's member key. It is copied
+		 * when the read starts. */
+		int64_t leader_last_s;
 		int64_t last_s, last_start_s;
 		bool lacks_backup; /* this replica does not find the leader's last backup */
 		char error[BACKUP_TEXT_BYTES], rival[BACKUP_TEXT_BYTES];
@@ -61,8 +63,8 @@ struct backup {
 	struct verification *verification; /* verification.h */
 	/* backup_repository.c */
 	struct {
-		/* Version of /repository that is ignored after pgregentctl backup
-		 * new-repository. */
+		/* The version of /repository that still describes the old repository after
+		 * pgregentctl backup new-repository. The agent ignores this version. */
 		int64_t replaced_version;
 		int64_t next_ms; /* earliest time for the next write of /repository */
 		char label_in_files[RESTORE_LABEL_BYTES];
@@ -71,8 +73,9 @@ struct backup {
 	struct {
 		bool on;
 		struct cron schedule;
-		/* due_s is the latest scheduled time that has passed. A last backup older than
-		 * max_age_s is too old. Both are recomputed when `minute` changes. */
+		/* due_s is the latest scheduled time that has passed. The agent reports a problem
+		 * if the newest backup is older than max_age_s. Both fields are recomputed once per
+		 * minute. */
 		int64_t minute, due_s, max_age_s;
 		int64_t timeline; /* timeline on which the last backup was started */
 	} script;
@@ -101,7 +104,8 @@ void backup_repository_describe(const struct server *srv, json_t *request);
 void backup_repository_follow(struct server *srv);
 /* Called after pgregentctl backup new-repository has replaced a lost repository. */
 void backup_repository_replaced(struct server *srv);
-/* Appends the last error of the agent's archive_command, unless a user's setting overrides it. */
+/* Appends the last error of the agent's archive_command to `out`. Appends nothing if a user's
+ * setting keeps the agent from archiving WAL. */
 void backup_push_error(const struct server *srv, struct buf *out);
 
 /* backup_config.c */
@@ -142,8 +146,9 @@ void backup_describe(const struct server *srv, bool for_key, json_t *out);
 /* cluster_ops/restore.c */
 struct restore_work *restore_work_new(struct server *srv);
 const struct restore_facts *restore_facts_peek(struct server *srv); /* for each HA cycle */
-void restore_snapshot(struct server *srv);   /* called for each new cluster snapshot from the DCS */
-void restore_look_again(struct server *srv); /* marks what is known of the files as outdated */
+void restore_snapshot(struct server *srv); /* called for each new cluster snapshot from the DCS */
+/* Makes restore_facts_peek() inspect the files on disk again. */
+void restore_look_again(struct server *srv);
 /* Records and returns the ID of the restore whose data the new clone will have; 0 = none. */
 int64_t restore_clone_begins(struct server *srv);
 void restore_set_phase(struct server *srv, const struct ha_action *a);

@@ -1,5 +1,5 @@
-/* Derives from the section `backup` PostgreSQL's settings, the files in the runtime directory, and
- * the requests to pgregent-backup. The repository's secrets are written only to files that no other
+/* Turns the section `backup` into settings for PostgreSQL, files in the runtime directory, and
+ * requests to pgregent-backup. The repository's secrets are written only to files that no other
  * user can read. Worker process. */
 #include <stdio.h>
 #include <stdlib.h>
@@ -319,7 +319,9 @@ uint64_t backup_job_with_grace(struct server *srv, const char *step, const struc
 	uint64_t job = host_job(&srv->host, name, &cmd, "/", JOB_KEEP_STDOUT | JOB_DIES_WITH_US,
 		backup_job_timeout_ms(srv), grace_ms, fn, arg);
 	host_cmd_done(&cmd);
-	return job != 0 ? job : UINT64_MAX; /* never 0 (no job): fn is called after a failure too */
+	/* fn is called even if the job could not be started. So do not return 0, which callers take
+	 * to mean that no job is pending. */
+	return job != 0 ? job : UINT64_MAX;
 }
 
 uint64_t backup_job(struct server *srv, const char *step, const struct restore *restore,

@@ -33,8 +33,9 @@ bool backup_script_due(struct backup *b)
 		int64_t missed_s = now_s - cron_previous(&b->script.schedule, b->script.due_s - 1);
 		b->script.max_age_s = missed_s > 2 * DAY_S ? missed_s : 2 * DAY_S;
 	}
-	/* Also check this worker's own record of its last backup. If the archive's clock is behind,
-	 * the backup would seem older than its scheduled time and be taken again and again. */
+	/* last_start_s comes from the archive, whose clock may be behind. A new backup would then
+	 * seem older than its scheduled time, and be taken again and again. So also check when this
+	 * worker started its last backup. */
 	bool taken = step_outcome_of(b->backup.result) == STEP_OK &&
 		     b->script.timeline == b->seen.timeline &&
 		     b->backup.id / 1000 >= b->script.due_s;
@@ -74,5 +75,7 @@ uint64_t backup_script_job(struct server *srv, const char *step, host_fn fn, voi
 		"/", JOB_KEEP_STDOUT | JOB_DIES_WITH_US, backup ? BACKUP_MS : SURVEY_MS, GRACE_MS,
 		fn, arg);
 	host_cmd_done(&cmd);
-	return job != 0 ? job : UINT64_MAX; /* never 0 (no job): fn is called after a failure too */
+	/* fn is called even if the job could not be started. So do not return 0, which callers take
+	 * to mean that no job is pending. */
+	return job != 0 ? job : UINT64_MAX;
 }

@@ -20,8 +20,9 @@
 /* After a failed verification, the retry waits at least this many times the failed run's
  * duration. */
 #define REST_FACTOR 3
-/* Time that a cancelled verification gets to remove its scratch copy; a later job removes the rest.
- * It must be below the 5 s for which an upgrade of the agent waits for all jobs. */
+/* A cancelled verification has this long to remove its scratch copy. A later job removes any files
+ * that remain. The value must be below 5 s, because an upgrade of the agent waits only that long
+ * for all jobs to end. */
 #define GRACE_MS 2000
 
 struct verification *verification_new(struct server *srv)
@@ -96,8 +97,9 @@ static void on_state(struct host *h, const struct host_reply *r, void *arg)
 	v->record.pause_ms = 0;
 }
 
-/* Has the results read again after a new system identifier, a new backup or a reload. Also retries
- * a failed verification sooner, because the change may have removed the cause. */
+/* Schedules a new read of the verification results if the system identifier, the last backup or the
+ * settings have changed. A failed verification is then retried sooner, because the change may have
+ * removed the cause. */
 static void notice_changes(struct verification *v)
 {
 	const struct cluster *c = v->srv->store->c;
@@ -274,7 +276,8 @@ static bool is_in_the_way(const struct server *srv)
 	       (srv->g->mem->space.low && backup_is_primary(srv) && c->member_count > 1);
 }
 
-/* Returns this member's availability. With OFFER_NONE another member verifies, even the primary. */
+/* Returns whether this member is available for a verification. OFFER_NONE leaves the verification
+ * to the other members. If all replicas publish OFFER_NONE, the primary verifies. */
 static enum verify_offer offer_of(const struct verification *v)
 {
 	const struct server *srv = v->srv;

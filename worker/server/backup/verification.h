@@ -30,7 +30,8 @@ struct verification {
 		unsigned settings_serial;
 		char system_id[32];
 	} record;
-	/* The verification state in all member keys. It is parsed again when a key changes. */
+	/* A cache of the field "verification" of every member key. It is rebuilt when a member key
+	 * changes. */
 	struct {
 		uint64_t versions, ended;
 		enum verify_offer offers[LIMIT_MEMBERS];
@@ -62,8 +63,9 @@ void verification_give_way(struct server *srv);
 void verification_read_keys(struct verification *v);
 bool verification_is_my_turn(const struct verification *v);
 bool verification_is_due(const struct verification *v);
-/* Returns 0 unless verification is overdue. Then returns the time since the last success, or since
- * the oldest backup if none has succeeded. */
+/* If a verification is overdue, returns the time since the last successful verification. If no
+ * verification has ever succeeded, the time counts from the oldest backup. Returns 0 if no
+ * verification is overdue. */
 int64_t verification_overdue_ms(const struct verification *v);
 int64_t verification_recorded(const struct verification *v, const char *key);
 void verification_describe_in_key(const struct server *srv, json_t *out);

@@ -87,9 +87,9 @@ static const char *running_on(const struct verification *v)
 	return NULL;
 }
 
-/* The first available replica verifies, preferably one that is not a synchronous standby. The
- * primary verifies only if no replica offers to. It waits even for a replica that is down or being
- * cloned, until the verification is overdue. */
+/* The first available replica runs the verification. Replicas that are not synchronous standbys are
+ * preferred. The primary runs it only if no replica offers to. The offer of a replica that is down
+ * or being cloned counts too, but only until the verification is overdue. */
 bool verification_is_my_turn(const struct verification *v)
 {
 	const struct cluster *c = v->srv->store->c;

@@ -20,8 +20,9 @@ struct known_slot {
 	 * definition changed. */
 	uint64_t seen_generation;
 	bool lost, diverged;
-	uint64_t ahead_lsn; /* confirmed_flush_lsn if it was past the end of WAL, else 0 */
-	int64_t ahead_ms;   /* start time of the query that read ahead_lsn */
+	/* The slot's confirmed_flush_lsn, if that LSN was past the end of WAL. Otherwise 0. */
+	uint64_t ahead_lsn;
+	int64_t ahead_ms; /* start time of the query that read ahead_lsn */
 };
 
 struct slot_records {
@@ -175,9 +176,10 @@ static void note_missing(const struct server *srv, struct known_slot *e)
 	e->record.missing = place_at(srv->store->c->init, srv->probe.facts.timeline, 0);
 }
 
-/* Returns true if the slot's confirmed_flush_lsn is past the end of WAL. That happens when the
- * consumer resumes after WAL that the cluster has lost. A query reads the end of WAL and the slots
- * at different moments, so a second query must confirm the finding. */
+/* Returns true if the slot's confirmed_flush_lsn is past the end of WAL. The cluster can lose WAL
+ * that a consumer has already received. When the consumer reconnects, it confirms an LSN that this
+ * primary has not reached. One query reads the end of WAL and the slots at different moments, so
+ * the function returns true only after a second query agrees. */
 static bool confirms_unwritten_wal(
 	struct server *srv, struct known_slot *e, const struct pg_slot *slot)
 {

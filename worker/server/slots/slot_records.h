@@ -11,7 +11,8 @@ struct slot_records *slot_records_new(void); /* NULL = no memory */
 void slot_records_update(struct server *srv);
 /* Adds the field logical_slots to a new value of /status. */
 void slot_records_put(struct server *srv, json_t *status);
-/* The record of a slot that this primary lacks and must not create; else NULL. */
+/* Returns the slot's record if the slot is lost, and NULL otherwise. A lost slot once existed in
+ * the cluster, but is missing on this primary. The agent must not recreate it. */
 const struct slot_record *slot_records_lost_peek(const struct server *srv, const char *name);
 /* Returns true if the slot must be dropped, because its consumer got WAL that this primary
  * lacks. */

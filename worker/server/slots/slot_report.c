@@ -86,8 +86,9 @@ static void put(json_t *map, const char *slot, enum slot_state state)
 	json_object_set_new(map, slot, json_string(slot_state_word(state)));
 }
 
-/* Reports the state of this standby's copy of each slot in the leader's member key. A ready copy is
- * reported even if the leader does not list the slot yet, because a switchover may wait for it. */
+/* The leader's member key lists the leader's logical slots. For each failover or permanent slot in
+ * that list, this function reports the state of the local copy. It also reports a ready copy of a
+ * slot that the leader does not list yet, because a switchover may wait for that copy. */
 static void describe_copies(const struct server *srv, const struct member *leader, json_t *map)
 {
 	const struct pg_sql *f = &srv->probe.facts;

@@ -3,7 +3,8 @@
 #include "worker/server/server.h"
 
 struct slot_reporter *slot_reporter_new(struct server *srv); /* NULL = no memory */
-/* Call after each event-loop iteration. On a standby with copied slots, finds the oldest WAL. */
+/* Call after each event-loop iteration. If this standby has copied logical slots from the primary,
+ * finds the oldest segment in pg_wal. */
 void slot_report_follow(struct server *srv);
 /* Adds logical_slots or slot_copies to the value of the member key. */
 void slot_report_describe(const struct server *srv, json_t *out);

@@ -32,14 +32,15 @@ struct slot_retention {
 	struct co co;
 	struct server *srv;
 	struct pgc conn;
-	/* The slot to drop, and the LSN below which its restart_lsn exceeds the budget. */
+	/* The slot to drop. It is dropped only if its restart_lsn is still below this LSN. */
 	char slot[LIMIT_SLOT_NAME], restart_lsn[20];
 	unsigned tries;
 	/* Slots that were dropped since this module last ran CHECKPOINT. */
 	char dropped[LIMIT_SLOTS][LIMIT_SLOT_NAME];
 	unsigned dropped_count;
 	uint64_t checkpoint_lsn; /* end of WAL when this module last started a CHECKPOINT */
-	int64_t next_ms; /* the budget is enforced only on a slot list read after this time */
+	/* enforce_budget() ignores a slot list that was read before this time. */
+	int64_t next_ms;
 	struct warned_slot warned[LIMIT_SLOTS];
 	unsigned warned_count;
 };

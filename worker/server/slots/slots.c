@@ -25,7 +25,9 @@ struct slots_work {
 	uint64_t moving_to;
 	char collision[2][LIMIT_NAME]; /* the two members last logged as sharing a slot name */
 	char dropping[LIMIT_SLOT_NAME];
-	const char *drop_reason; /* why the last statement drops a slot; NULL = record no event */
+	/* If the running statement drops a slot, this reason is recorded in the event slot_dropped
+	 * (docs/events.md). With NULL, the drop is not recorded. */
+	const char *drop_reason;
 	/* The slots for retain_slots in /status, and when each slot's member was last seen. */
 	struct {
 		char name[LIMIT_SLOT_NAME];
@@ -33,9 +35,9 @@ struct slots_work {
 	} retained[LIMIT_SLOTS];
 	unsigned retained_count;
 	uint32_t retain_epoch; /* lease epoch in which retain_slots was last read from /status */
-	/* Slot LSNs received in failsafe mode while the DCS is unreachable. A replica gets all of
-	 * the leader's slots with the failsafe request. The leader gets each member's LSN with its
-	 * response. */
+	/* Slot LSNs received in failsafe mode while the DCS is unreachable. The leader's failsafe
+	 * request carries the LSNs of all its slots. A replica's response carries that replica's
+	 * LSN. */
 	struct slot_lsn said[LIMIT_SLOTS];
 	unsigned said_count;
 	int64_t said_ms;
@@ -80,7 +82,8 @@ static void say(struct slots_work *k, const char *slot, int64_t lsn)
 		k->said[k->said_count++].lsn = (uint64_t)lsn;
 }
 
-/* Call before storing LSNs from a failsafe message. Clears the list if none has arrived for ttl. */
+/* Call before storing LSNs from a failsafe message. Discards the stored LSNs if the previous
+ * message is older than ttl. */
 static void say_anew(const struct server *srv)
 {
 	struct slots_work *k = srv->slots;
@@ -131,8 +134,8 @@ struct slots_in slots_input(const struct server *srv)
 		.said_count = heard ? k->said_count : 0 };
 }
 
-/* Logical slots on a standby need hot_standby_feedback, or the primary removes catalog rows that
- * they still need. The reload writes srv->pg.hot_standby_feedback to PostgreSQL's configuration. */
+/* Logical slots on a standby need hot_standby_feedback. Without it, the primary removes catalog
+ * rows that the slots still need. */
 void slots_feedback(struct server *srv)
 {
 	if (!srv->store->fresh)
@@ -213,10 +216,10 @@ static bool has_table_sync_name(const struct pg_slot *s)
 	return s->logical && length > 0 && s->name[length] == '\0';
 }
 
-/* Returns true for a table synchronization slot that may still be needed. A subscriber creates one
- * for the initial copy of each table, and leaves it inactive during the copy. If it is dropped, the
- * table is never synchronized. So it is kept while its database has an ordinary logical slot, which
- * may be the subscription's. */
+/* Returns true for a table synchronization slot that may still be needed. A subscriber creates such
+ * a slot for the initial copy of each table. The slot is inactive during the copy, but if it is
+ * dropped, the table is never synchronized. The slot is therefore kept while the same database has
+ * an ordinary logical slot, which may belong to the subscription. */
 static bool serves_table_sync(const struct pg_sql *f, const struct pg_slot *s)
 {
 	for (unsigned i = 0; has_table_sync_name(s) && i < f->slot_count; i++) {
@@ -387,8 +390,8 @@ json_t *slots_retain(struct server *srv)
 		bool permanent = false;
 		for (unsigned j = 0; j < srv->g->set.permanent_count; j++)
 			permanent |= strcmp(srv->g->set.permanent[j].name, name) == 0;
-		/* The leader lists its own slot too, so that the next leader keeps that slot while
-		 * this member is down. */
+		/* The list includes the slot that is named after this leader. After a failover, the
+		 * next leader then keeps that slot while this member is down. */
 		if (!permanent && !m->tags.nostream)
 			retain(k, name, now_ms);
 	}

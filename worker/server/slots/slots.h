@@ -15,7 +15,7 @@ void slots_disconnect(struct server *srv);
 void slots_feedback(struct server *srv);
 /* Stores the slot LSNs from the leader's failsafe request, and runs slots_sync(). */
 void slots_said_leader(struct server *srv, const json_t *slots);
-/* Stores the LSN from a member's response to this leader's failsafe request. */
+/* Stores the LSN that a member returned when it responded to this leader's failsafe request. */
 void slots_said_member(struct server *srv, const char *member, int64_t lsn);
 /* Returns the new list retain_slots for /status, or NULL if the stored list is to be kept. */
 json_t *slots_retain(struct server *srv);

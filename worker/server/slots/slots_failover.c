@@ -10,7 +10,7 @@
 #include "worker/server/task/task.h"
 
 #define SQL_MS	      5000
-#define WARN_AGAIN_MS 600000 /* the warning is repeated, because a kept slot retains WAL */
+#define WARN_AGAIN_MS 600000
 
 struct slots_failover {
 	struct co co;
@@ -104,8 +104,9 @@ static void check_step(struct co *co)
 	CO_WAIT(co);
 	if (!co->ok || PQntuples(co->res) != 1)
 		CO_RETURN(co, false, "%s", co->note);
-	/* With sync_replication_slots off, the slots are dropped without querying the leader: it
-	 * never got a copy, and the user cannot expect them to survive a failover. */
+	/* With sync_replication_slots off, the leader never got a copy of the slots, and the user
+	 * cannot expect them to survive a failover. So they are dropped without querying the
+	 * leader. */
 	f->synchronized = str_eq(PQgetvalue(co->res, 0, 0), "on");
 	for (f->at = 0; f->at < f->count; f->at++) {
 		if (f->synchronized) {

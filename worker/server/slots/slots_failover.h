@@ -1,7 +1,9 @@
-/* Drops the failover slots (PostgreSQL 17 and later) that a former primary still has as a standby,
- * because they keep PostgreSQL from synchronizing the leader's slots of the same names. A slot that
- * the leader lacks is the last copy, and is kept with a warning if sync_replication_slots is on.
- * Worker process. */
+/* Drops leftover failover slots (PostgreSQL 17 and later). Worker process.
+ *
+ * A former primary still has its failover slots when it becomes a standby. They keep PostgreSQL
+ * from synchronizing the leader's slots of the same names. If sync_replication_slots is on and the
+ * leader lacks a slot, the local slot is the only copy. That slot is kept. It retains WAL, so a
+ * warning is logged repeatedly. */
 #pragma once
 #include "worker/server/server.h"
 

@@ -22,8 +22,9 @@
  * may have removed catalog rows that the slot needs. */
 struct unproven {
 	char name[LIMIT_SLOT_NAME];
-	/* True once primary_xmin holds the slot's catalog_xmin on the primary. It is read once, as
-	 * soon as this standby's physical slot on the primary has a catalog_xmin. */
+	/* primary_xmin is the catalog_xmin that this logical slot has on the primary. It is valid
+	 * if `seen` is true. It is read only once, as soon as this standby's physical slot on the
+	 * primary has a catalog_xmin. */
 	bool seen;
 	uint32_t primary_xmin;
 };
@@ -32,7 +33,8 @@ struct unproven {
  * to copy the slot again. */
 struct invalid {
 	char name[LIMIT_SLOT_NAME];
-	uint64_t lsn; /* the slot's confirmed_flush_lsn on the primary at that time */
+	/* The confirmed_flush_lsn of the primary's slot at the time of the warning or the copy. */
+	uint64_t lsn;
 	bool on_standby;
 };
 
@@ -327,10 +329,10 @@ static void queue_new(struct server *srv)
 	}
 }
 
-/* Removes the slots that have become safe from the queue. held_xmin is the catalog_xmin that
- * hot_standby_feedback has set in this standby's physical slot on the primary. A slot is safe when
- * held_xmin has reached its primary_xmin, and the local copy needs no catalog rows older than
- * held_xmin. */
+/* Takes each slot out of the queue once it is safe to use after a promotion. held_xmin is the
+ * catalog_xmin that hot_standby_feedback has set in this standby's physical slot on the primary. A
+ * slot is safe when held_xmin has reached the slot's primary_xmin, and the local copy needs no
+ * catalog rows older than held_xmin. */
 static void prove(struct server *srv, uint32_t held_xmin)
 {
 	unsigned left = 0;

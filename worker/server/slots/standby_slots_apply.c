@@ -13,9 +13,12 @@
 
 struct standby_slots {
 	struct standby_slots_memory memory;
-	int64_t connected_ms; /* start of the SQL connection to which .memory applies */
-	int64_t asked_ms;     /* time of the last processed query of PostgreSQL's state */
-	uint64_t serial;      /* serial of the last processed cluster snapshot */
+	/* When the SQL connection was opened. A new connection resets `memory`. */
+	int64_t connected_ms;
+	/* These identify the query result and the cluster snapshot that standby_slots_follow() last
+	 * used. That function does nothing until one of them changes. */
+	int64_t asked_ms;
+	uint64_t serial;
 	int64_t reloaded_ms;
 	enum standby_slots_fault fault;
 	char fault_name[LIMIT_SLOT_NAME];
@@ -62,8 +65,9 @@ static void manage(struct server *srv, int64_t now_ms)
 	const struct pg_sql *f = &srv->probe.facts;
 	struct slots_in in = slots_input(srv);
 	char next[LIMIT_STANDBY_SLOTS];
-	/* A standby leaves synchronized_standby_slots unchanged while there is no leader or it
-	 * leads itself. The value was prepared for its promotion. */
+	/* A standby may be about to be promoted if the cluster has no leader, or if this member
+	 * holds the leader key. It then leaves synchronized_standby_slots unchanged, because the
+	 * value was prepared for the promotion. */
 	if (!f->slots_valid || (f->in_recovery && (in.leader[0] == '\0' || in.leads)))
 		return;
 	/* A new connection may mean a restart or crash recovery. Forget when each slot last
