@@ -36,9 +36,9 @@ bool clone_source(const struct step *s, bool from_leader, char out[static LIMIT_
 	return str_copy(out, LIMIT_NAME, s->leader);
 }
 
-/* Whether a standby cluster must be cloned from its remote primary again: no member that may lead
- * has data or is being cloned. Returns false for one ttl after the agent's start, so that the other
- * members have time to write their member keys. */
+/* Whether a standby cluster must be cloned from its remote primary again. That is the case if every
+ * member that may lead is without data, and none of them is being cloned. Returns false for one ttl
+ * after the agent's start, so that the other members have time to write their member keys. */
 static bool only_the_remote_has_data(const struct step *s)
 {
 	if (!s->standby || s->set->standby_host[0] == '\0' || !s->unlocked ||
@@ -99,9 +99,9 @@ bool bootstrap_empty(struct step *s)
 	if (!s->unlocked && !cluster_init_valid(c))
 		return plan_done(s, RULE_K2, "waiting for %sleader '%s' to finish its bootstrap",
 			kind_word(s), s->leader);
-	/* Clone the leader only once it is promoted. Until then it may lack acknowledged commits,
-	 * and may still release the leader key. If /sync names this member, it could then be
-	 * promoted with a clone that lacks those commits (S4, X53). */
+	/* Clone the leader only after its promotion. Before that, the leader may lack acknowledged
+	 * commits, and may still release the leader key. A clone would lack those commits too, but
+	 * could win the next leader race if /sync names this member (S4, X53). */
 	const struct member *leader = s->unlocked ? NULL : cluster_leader_peek(c);
 	if (leader != NULL && !s->injected && str_eq(leader->role, "replica"))
 		return plan_done(s, RULE_K2, "waiting for %sleader '%s' to be promoted",
@@ -172,10 +172,10 @@ static bool bootstrap_failed(struct step *s)
 	plan_note(s, HA_LOG_INFO,
 		"removing initialize key after failed attempt to bootstrap the cluster");
 	s->plan->verdict = VERDICT_DROP;
-	/* Mark the data directory as failed now, in case power is lost before it is renamed. If
-	 * another member then bootstrapped from the same backup, the system identifiers would
-	 * match, and this member could join with its failed data. A standby cluster needs no mark,
-	 * because joining is harmless there. */
+	/* Mark the data directory as failed now, because a power loss could prevent its renaming.
+	 * Another member may later bootstrap from the same backup, and so get the same system
+	 * identifier. Without the mark, this member could join that cluster with its failed data. A
+	 * standby cluster needs no mark, because joining is harmless there. */
 	if (!s->standby && s->v->files->valid && s->v->files->mark == PG_MARK_ROLES)
 		plan_add(s, HA_MARK_FAILED);
 	plan_add(s, HA_CANCEL_INIT);
@@ -190,8 +190,9 @@ static bool bootstrap_over(struct step *s, const char *why)
 	return plan_done(s, RULE_X45, "%s", why);
 }
 
-/* Handles a bootstrap whose final DCS writes got no response before PostgreSQL exited. Keeps the
- * cluster if the writes were applied, because clients and replicas may have used it (X45). */
+/* The bootstrap's final DCS writes got no response, and then PostgreSQL exited. This stage checks
+ * whether the DCS has applied the writes. If so, it keeps the new cluster, because clients and
+ * replicas may already have used it (X45). */
 bool stage_boot_published(struct step *s)
 {
 	if (!s->m->bootstrap.running)

@@ -7,10 +7,11 @@
  * 3. It writes the system identifier to /initialize, writes /config, and takes the leader key
  *    (L4).
  *
- * After a failure it deletes /initialize and renames the directory (L1). Other members clone
- * the leader only after step 3 and after its promotion (S12, X53). A marker file beside the
- * data directory records the step, so a new worker can resume or repeat it (X40). A data
- * directory with another system identifier is never started (S11). */
+ * After a failure the member deletes /initialize and renames its data directory (L1). A marker file
+ * beside the data directory records the current step, so a new worker can resume or repeat it
+ * (X40). Other members clone the leader only after step 3 (S12). They never clone a leader that
+ * still awaits its promotion (X53). A data directory is never started if its system identifier
+ * differs from /initialize (S11). */
 #pragma once
 #include "worker/ha/base/base.h"
 

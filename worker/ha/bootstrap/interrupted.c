@@ -132,8 +132,9 @@ bool bootstrap_unclaimed(struct step *s)
 		"remove it too");
 }
 
-/* Keeps PostgreSQL stopped while another member bootstraps. Otherwise this member's data could be
- * deleted as diverged from that leader, and no data would remain if the bootstrap failed (X46). */
+/* Keeps PostgreSQL stopped while another member bootstraps. Otherwise this member could find that
+ * its data has diverged from the new leader, and delete the data. If the bootstrap then failed, no
+ * member would have data (X46). */
 bool bootstrap_awaited(struct step *s)
 {
 	if (s->pg_there || s->paused || s->unlocked || s->has_lock ||

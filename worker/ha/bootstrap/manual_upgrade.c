@@ -6,8 +6,8 @@
 #define CHECK_AGAIN_MS 1000
 
 /* Whether the data directory is as pg_upgrade leaves it: a primary on timeline 1, past every LSN in
- * the DCS. /initialize can also be missing without an upgrade. In that case /history is still
- * valid, and clearing it could let a stale member lead. */
+ * the DCS. A missing /initialize alone does not prove an upgrade. Without an upgrade /history is
+ * still valid, and clearing it could let a stale member lead. */
 static bool upgraded(const struct step *s)
 {
 	const struct cluster *c = s->c;

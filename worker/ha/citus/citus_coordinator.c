@@ -54,10 +54,10 @@ static bool asks_to_hold(const struct citus_notice *n)
 	return n->event == CITUS_BEFORE_DEMOTE || n->event == CITUS_BEFORE_PROMOTE;
 }
 
-/* Clears a group's last POST /citus request when it times out, or when the DCS shows a running
- * primary for the group. The DCS is checked because after_promote may be late or lost. For
- * before_demote that primary must be another member than the sender, because the DCS still shows
- * the sender as the primary while it stops. */
+/* Clears a group's last POST /citus request when the request times out. Also clears it when the DCS
+ * shows a running primary for the group, because after_promote may be late or lost. The sender of
+ * before_demote does not count as a running primary, although the DCS shows it as one during its
+ * shutdown. */
 static void review_notice(struct citus_group_state *s, const struct citus_group *g, int64_t now_ms)
 {
 	const struct citus_notice *n = &s->notice;
@@ -195,8 +195,8 @@ static struct citus_step continue_transaction(struct citus_coordinator *c,
 	}
 	if (!tx->holds)
 		return step_of(CITUS_COMMIT, s->id, now_ms);
-	/* The updates are done, and their locks now block queries to the group. The timeout for the
-	 * group's new primary counts from this moment. */
+	/* The updates are done, and their locks now block queries to the group. From now on, the
+	 * group has timeout_ms to get a new primary. */
 	if (tx->held_ms == 0) {
 		tx->held_ms = now_ms;
 		tx->limit_ms = now_ms + 2 * s->notice.timeout_ms;

@@ -30,8 +30,9 @@ struct citus_notice {
 struct citus_group_state {
 	int id;
 	struct citus_notice notice;
-	/* The group sent before_demote, but has no primary's row in pg_dist_node to rename. Its
-	 * primary may therefore stop at once. No row is added while that request is in effect. */
+	/* The group sent before_demote, but its primary is not in pg_dist_node. There are no
+	 * queries to block, so the primary may stop at once. The primary is not added to
+	 * pg_dist_node while that request is in effect. */
 	bool unregistered;
 	bool expired; /* the group's last POST /citus request timed out or failed */
 	char failure[CITUS_REASON_BYTES];

@@ -90,9 +90,10 @@ static bool is_secondary_of(const struct citus_group *g, const struct citus_addr
 	return false;
 }
 
-/* Whether `row` may be renamed because another group's primary now has its address, as when
- * Kubernetes reuses a pod's IP. The DCS must no longer list the address for the row's own group. A
- * primary's row is renamed only if its group has a running primary to point the row at. */
+/* Another group's primary now has the address in `row`, for example because Kubernetes reused a
+ * pod's IP. Returns whether the row's host may be renamed to free the address. The DCS must no
+ * longer list the address for the row's own group. If it is a primary's row, its group must also
+ * have a running primary, whose address the row will get. */
 static bool may_displace(const struct citus_groups *all, const struct citus_row *row)
 {
 	const struct citus_group *g = citus_group_peek(all, row->group);

@@ -35,8 +35,8 @@ void citus_announced(
 	struct citus_announcer *a, enum citus_event event, bool confirmed, int64_t retry_at_ms);
 
 enum citus_stop { CITUS_STOP_PLANNED, CITUS_STOP_SHUTDOWN, CITUS_STOP_FAILOVER };
-/* How long the leader of a Citus worker group delays the stop of PostgreSQL, at most, for the
- * coordinator's response to before_demote (X184). */
+/* The leader of a Citus worker group sends before_demote before it stops PostgreSQL. Returns the
+ * longest time that it waits for the coordinator's response (X184). */
 int64_t citus_stop_wait_ms(enum citus_stop stop, const struct settings *set);
 
 /* Whether Citus has created this logical slot to move or split a shard. */

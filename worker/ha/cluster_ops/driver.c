@@ -128,9 +128,9 @@ void op_lead_other_data(struct step *s)
 			.placeholder = strict };
 }
 
-/* Records which operation stopped the primary, the restore or the major upgrade, so that only that
- * one restarts it. The rules of the other may run too, because /restore and /pg_upgrade stay in the
- * DCS after their operation has finished. */
+/* Records whether a restore or a major upgrade stopped the primary. Only the same operation may
+ * restart it. The rules of both operations can run in one HA cycle, because /restore and
+ * /pg_upgrade stay in the DCS after their operation has finished. */
 void op_keeps_primary_stopped(struct step *s)
 {
 	s->m->leader.stopped_by = s->op->task;

@@ -43,8 +43,8 @@ bool op_run(struct step *s, unsigned step, enum rule rule, const char *what);
 /* Starts the step in parallel to the HA cycles, unless it has finished or awaits a retry. */
 void op_run_beside(struct step *s, unsigned step);
 
-/* Cancels the running task, stops PostgreSQL, and releases the leader key if `release` is set.
- * Returns false once all of that is done. */
+/* Cancels the running task and stops PostgreSQL. If `release` is set, it then releases the leader
+ * key. Returns false once all of that is done. */
 bool op_step_aside(struct step *s, enum rule rule, bool release);
 /* Acquires the leader key if may_take, or waits for it. Returns false once the key is held. */
 bool op_needs_leader_key(struct step *s, enum rule rule, bool may_take);

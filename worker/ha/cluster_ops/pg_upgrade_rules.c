@@ -139,7 +139,7 @@ static bool upgrading_replica(struct step *s, const struct pg_upgrade *u)
 
 /* ---- after the decision for the new or the old version (X131 to X133) ---- */
 
-/* Takes the leader key, and rewrites /sync, /history, /status and /initialize for this member's
+/* Takes the leader key, and makes /sync, /history, /status and /initialize match this member's
  * data. There is no leader race, because no other member has data of this major version yet. */
 static bool rewrite_keys(struct step *s, enum rule rule)
 {
@@ -246,8 +246,8 @@ static bool afterwards(struct step *s, const struct pg_upgrade *u)
 		return false;
 	if (op_resume_primary(s, RULE_X131))
 		return true;
-	/* Poll until /sync names a standby again. Commits may be blocked until then, and a standby
-	 * that begins to stream does not trigger an HA cycle. */
+	/* The upgrade has cleared /sync, and commits may block until it names a standby again.
+	 * Poll, because no HA cycle is triggered when a standby begins to stream. */
 	if (serves && s->sync != SYNC_OFF && s->c->sync_voter_count == 0 &&
 		u->phase == PGU_UPGRADED && !op_phase_older(s, PACK_MS))
 		plan_wake(s, s->v->now_ms + 2 * OP_LOOK_SOON_MS);

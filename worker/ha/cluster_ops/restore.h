@@ -12,7 +12,7 @@ bool restore_dir_is_empty(const struct pg_files *f);
 /* Whether this member has a restored copy ready beside its data directory, made by the last restore
  * that reached the phase "restored" (r->data_id). */
 bool restore_has_copy(const struct ha_view *v, const struct restore *r);
-/* Whether this member is taking a base backup, and no restore has completed since it began. */
+/* Whether this member is being cloned, and no restore has completed since the clone began. */
 bool restore_clones(const struct ha_view *v, const struct restore *r);
 /* Classifies this member's data relative to the last restore that reached the phase "restored":
  * - RESTORE_PART_OLD: the restored data is not in place yet.

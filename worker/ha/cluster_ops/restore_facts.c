@@ -8,9 +8,9 @@
 #define UNLESS_ABORTED                                                                             \
 	(OP_PHASE(RESTORE_PREPARING) | OP_PHASE(RESTORE_SWITCHING) | OP_PHASE(RESTORE_RESTORED))
 
-/* The steps "prepare" and "discard" get several tries, in case their process was killed. "promote"
- * is limited to the phase "switching", so that aborting the restore cancels it, even if a previous
- * worker started it. While it runs, PostgreSQL cannot start on the old data (X41). */
+/* The steps "prepare" and "discard" get several tries, in case their process was killed. A running
+ * "promote" job keeps PostgreSQL from starting on the old data (X41). So that job is limited to the
+ * phase "switching". An abort then cancels the job, even if a previous worker started it. */
 static const struct op_step steps[RESTORE_STEP_COUNT] = {
 	[RESTORE_STEP_PREPARE] = { OP_SIDE_JOB, "prepare", UNLESS_ABORTED, .tries_max = 3,
 		.retry_ms = 5000 },

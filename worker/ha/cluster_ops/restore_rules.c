@@ -1,5 +1,5 @@
-/* Decides this member's next step in pgregentctl restore. A failure before the phase "restored" is
- * written leaves the old data in use; afterwards no member starts the old data again. Pure. */
+/* Decides this member's next step in pgregentctl restore. Until /restore has the phase "restored",
+ * a failure leaves the old data in use. From that phase on, no member starts the old data. Pure. */
 #include <stdio.h>
 
 #include "common/core/utf8.h"
@@ -7,12 +7,14 @@
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/ha/failsafe/failsafe.h"
 
-/* How long a replica waits for the leader to archive the new timeline before it clones instead. */
+/* A replica can use its restored copy only after the leader has archived the new timeline. The
+ * replica waits this long, and then clones the leader instead. */
 #define ARCHIVE_MS 60000
 /* How long a new restore waits while this member fails to move the previous restore's copy into
  * place. */
 #define ACTIVATE_MS 60000
-/* The restore is aborted if its designated leader lacks the leader key after this many ttl. */
+/* /restore names the member that will lead. If that member does not get the leader key within
+ * KEY_TTLS * ttl in the phase "switching", it aborts the restore. */
 #define KEY_TTLS 3
 
 /* ---- until the cluster switches to the restored data (X150, X151) ---- */
@@ -92,9 +94,9 @@ static bool switching_other(struct step *s)
 	return op_waits(s, RULE_X151, "waiting for the switch to the restored data");
 }
 
-/* Handles the phase "switching". The primary stops, and then the member named in /restore takes the
- * leader key and promotes its restored copy. That member waits as long as failsafe_mode may keep
- * the old primary running (S1). */
+/* Handles the phase "switching". The primary stops. Then the member named in /restore takes the
+ * leader key and promotes its restored copy. It does not take the key while the old primary may
+ * still be running in failsafe mode (S1). */
 static bool switching(struct step *s, const struct restore *r)
 {
 	const struct restore_facts *f = &s->v->restore;
@@ -163,9 +165,9 @@ static bool follow_leader(struct step *s)
 	return op_run(s, RESTORE_STEP_FOLLOW, RULE_X153, "moving the restored data into place");
 }
 
-/* Chooses the rule that the HA cycle reports. If the old data directory could not be renamed,
- * set_aside() will execute a pending pgregentctl reinit. Until then this returns RULE_O, which
- * keeps that request pending. Reporting `rule` would refuse the request. */
+/* Returns the rule for the HA cycle to report. Reporting `rule` refuses a pending pgregentctl
+ * reinit. But set_aside() needs that request if it has failed to rename the old data directory. In
+ * that case the result is RULE_O, which keeps the request pending. */
 static enum rule unless_reinit_waits(const struct step *s, enum rule rule)
 {
 	bool waits = s->v->request.reinit && op_outcome(s, RESTORE_STEP_SET_ASIDE) == STEP_FAILED;
@@ -197,8 +199,8 @@ static bool set_aside(struct step *s, const struct restore *r)
 }
 
 /* Whether this member is the designated leader of the last restore, and has yet to move its
- * restored copy into place. A new restore waits for that, because it deletes the copy: if it were
- * then aborted, no data would be left. */
+ * restored copy into place. A new restore must wait for the move, because it would delete the copy.
+ * Aborting the new restore would then leave no data. */
 static bool activation_due(const struct step *s, const struct restore *r)
 {
 	return str_eq(r->data_member, s->v->name) && restore_has_copy(s->v, r) &&
@@ -256,9 +258,9 @@ bool rule_restore(struct step *s)
 		return false;
 	if (r->phase == RESTORE_SWITCHING)
 		return switching(s, r);
-	/* This member prepares a new restore only after it has finished the previous one. It must
-	 * know whether its data is old or restored, and must have renamed an old data directory.
-	 * The previous restore's leader must also have moved its restored copy into place. */
+	/* This member prepares a new restore only after it has finished the previous one. So it
+	 * waits while its data directory may still hold data from before the previous restore. If
+	 * it is the leader of that restore, it also waits until its restored copy is in place. */
 	enum restore_part part = restore_data_part(v, r);
 	bool in_the_way = part == RESTORE_PART_NONE ||
 			  (part == RESTORE_PART_OLD &&

@@ -53,8 +53,9 @@ struct op_tracker {
 	int64_t task_id; /* ID of the restore or upgrade that started the background task */
 };
 
-/* What has changed in /restore or /pg_upgrade since the last read. OP_NEW_ATTEMPT means a restore
- * or upgrade with another ID. The highest value that applies is used. */
+/* What has changed in /restore or /pg_upgrade since the last read: the version of the DCS key, the
+ * phase, or the operation's ID (OP_NEW_ATTEMPT). If several have changed, the highest enum value
+ * applies. */
 enum op_change { OP_SAME = 0, OP_NEW_VERSION, OP_NEW_PHASE, OP_NEW_ATTEMPT };
 
 /* Call after each read of the DCS. Resets the outcomes of steps that must run again. */

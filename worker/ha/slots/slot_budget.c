@@ -3,8 +3,8 @@
 
 #include "common/core/str.h"
 
-/* A slot that retains fewer WAL segments than this gets no warning for lack of free space, because
- * even a healthy slot retains one or two. */
+/* When free space is low, only slots that retain at least this many WAL segments get a warning.
+ * Even a healthy slot retains one or two. */
 #define WARNING_SEGMENTS_MIN 4
 
 int64_t slot_retained_bytes(const struct pg_sql *sql, const struct pg_slot *slot)

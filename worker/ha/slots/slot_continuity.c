@@ -12,9 +12,10 @@ enum slot_fate slot_fate(const struct slot_record *r, const struct slot_primary 
 	if (at->system_id[0] == '\0' ||
 		(r->missing.timeline == p->timeline && str_eq(r->missing.system_id, p->c->init)))
 		return SLOT_CONTINUES;
-	/* The system identifier has changed, normally by pg_upgrade. That leaves no gap, because
-	 * pg_upgrade keeps only slots whose changes were all consumed. But after pg-upgrade --back,
-	 * a consumer that has read from the new version has changes that the old version lacks. */
+	/* A different system identifier normally means that pg_upgrade has run. The consumer can
+	 * continue, because pg_upgrade keeps only slots whose changes were all consumed. The
+	 * exception is pgregentctl pg-upgrade --back. A consumer that has read from the new major
+	 * version then has changes that the old version lacks. */
 	if (!str_eq(at->system_id, p->c->init))
 		return str_eq(at->system_id, u->new_system_id) &&
 				       str_eq(p->c->init, u->old_system_id)

@@ -77,8 +77,8 @@ static bool member_expected_active(const struct slots_in *in, const struct membe
 	       cluster_member_peek(in->c, from) == NULL || upstream_is_down(in->c, from);
 }
 
-/* Whether this node should have a slot for m. Every node that may become leader keeps the members'
- * slots, so that it still has the WAL that they need after a failover. */
+/* Whether this node should have a slot for m. Every node that may become leader has slots for the
+ * other members. After a failover, the new leader then has the WAL that those members need. */
 static bool member_wanted(const struct slots_in *in, const struct member *m)
 {
 	if (str_eq(m->name, in->me) || m->tags.nostream)
@@ -130,7 +130,8 @@ static void plan_members(const struct slots_in *in, struct slots_plan *out)
 	}
 }
 
-/* Keeps the slots of absent members. The leader lists them in /status for member_slots_ttl. */
+/* Keeps the slots of absent members. The leader lists such a slot in /status until the member has
+ * been absent for member_slots_ttl. */
 static void plan_retained(const struct slots_in *in, struct slots_plan *out)
 {
 	char mine[LIMIT_SLOT_NAME];

@@ -1,9 +1,9 @@
 /* Computes from the DCS and the settings which replication slots should exist. It keeps no state.
  * The code in worker/server/slots makes PostgreSQL match.
  *
- * A node has a physical slot for each member that streams from it, one for each member that has
- * left less than member_slots_ttl ago, and the permanent slots of the configuration. The leader
- * publishes their LSNs in /status, and each standby advances its own copies to those LSNs.
+ * A node has a physical slot for each member that streams from it, and the permanent slots of the
+ * configuration. When a member leaves, its slot is kept for member_slots_ttl. The leader publishes
+ * the slots' LSNs in /status, and each standby advances its own copies to those LSNs.
  *
  * A standby's copy of a logical slot passes through these states:
  *
@@ -15,7 +15,7 @@
  *
  * A logical slot that would begin after its consumer's position is never created, because the
  * consumer would skip changes without an error (slot_continuity.h). slot_budget.h limits the WAL
- * that slots retain, and standby_slots.h keeps consumers from passing the standbys. */
+ * that slots retain. standby_slots.h keeps consumers from getting ahead of the standbys. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
@@ -31,8 +31,8 @@ struct slots_in {
 	const struct cluster *c;
 	const struct settings *set;
 	int32_t server_version; /* server_version_num, for example 150020 */
-	/* The slot LSNs received in POST /failsafe or its responses. They override lower LSNs in
-	 * /status. */
+	/* The slot LSNs received in POST /failsafe or its responses. If /status also has an LSN for
+	 * a slot, the higher LSN is used. */
 	const struct slot_lsn *said;
 	unsigned said_count;
 };

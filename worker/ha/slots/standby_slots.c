@@ -87,7 +87,8 @@ static bool may_join(const struct slots_in *in, const struct pg_slot *slot)
 		       (max_lag > 0 && last - slot->restart_lsn <= (uint64_t)max_lag));
 }
 
-/* Whether m already has the slot. A standby and those that cascade from it map to one slot. */
+/* Whether `m` already lists the slot. A slot can come up more than once, because a cascading
+ * standby is represented by the slot of its upstream standby. */
 static bool was_seen(const struct standby_slots_memory *m, const char *name)
 {
 	for (unsigned i = 0; i < m->count; i++) {

@@ -10,9 +10,9 @@
  * otherwise give a very high rate. */
 #define RATE_WINDOW_MS	 15000
 #define RATE_SPAN_MIN_MS 5000
-/* Free space is critical below CRITICAL_SEGMENTS WAL segments plus the WAL of CRITICAL_S seconds.
- * That much is enough for a switchover and its checkpoints. The threshold for the warning is
- * computed in the same way from LOW_SEGMENTS and LOW_S. */
+/* Free space is critical if it cannot hold CRITICAL_SEGMENTS WAL segments plus CRITICAL_S seconds
+ * of growth at the current fill rate. That much is enough for a switchover and its checkpoints. The
+ * threshold for the warning is computed in the same way from LOW_SEGMENTS and LOW_S. */
 #define CRITICAL_SEGMENTS (2 * SPACE_CHECKPOINT_SEGMENTS)
 #define CRITICAL_S	  60
 #define LOW_SEGMENTS	  (2 * CRITICAL_SEGMENTS)
@@ -68,7 +68,8 @@ static void measure_rate(struct step *s, int64_t room)
 {
 	struct ha_space_memory *m = &s->m->space;
 	struct ha_space_sample now = { s->v->now_ms, room };
-	/* Restart the measurement if the free space has grown, or the rate would be too low. */
+	/* Restart the measurement if the free space has grown. Keeping the older sample would
+	 * underestimate the fill rate. */
 	if (m->older.at_ms == 0 || room > m->older.room)
 		m->older = m->newer = now;
 	if (now.at_ms - m->newer.at_ms >= RATE_WINDOW_MS) {
@@ -300,7 +301,8 @@ bool space_recovery_waits(struct step *s, enum rule rule)
 	return wait_for_space(s, rule, "crash recovery", &need);
 }
 
-/* Whether pg_rewind must wait for disk space, judged by the estimate from its previous attempt. */
+/* Whether pg_rewind must wait for disk space. The previous attempt to rewind has estimated how much
+ * space is needed. */
 bool space_rewind_waits(struct step *s)
 {
 	const struct ha_space_memory *m = &s->m->space;

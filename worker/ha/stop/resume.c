@@ -28,8 +28,8 @@ static bool nobody_has_led_since(const struct step *s)
 	       (c->sync_leader[0] == '\0' || str_eq(c->sync_leader, s->v->name));
 }
 
-/* Whether this member led before pgregentctl stop, and may start directly as the primary. Special
- * cases, such as a pending failover or a required watchdog, are left to the leader race. */
+/* Whether this member led before pgregentctl stop, and may start directly as the primary. Otherwise
+ * it takes the usual way through the leader race. */
 static bool may_resume(const struct step *s)
 {
 	if (!str_eq(s->m->stop.leader, s->v->name) || s->m->stop.resume_tried || s->stopped ||

@@ -10,9 +10,9 @@
 #define LAST_WAL_LOOK_MS 200
 #define RELEASE_AGAIN_MS 1000
 
-/* Whether the cluster has a leader again after pgregentctl start. The former leader may hold the
- * leader key only because it is still shutting down. So it counts only if its member key shows a
- * running leader. */
+/* Whether the cluster has a leader again after pgregentctl start. The former leader might still be
+ * shutting down, and not have released the leader key yet. So that member counts as the leader only
+ * if its member key shows a leader's role and the state "running". */
 static bool has_leader_again(const struct step *s)
 {
 	const struct member *leader = cluster_leader_peek(s->c);
