@@ -12,7 +12,7 @@ static void on_checkpoint(
 	srv->checkpoint_running = false;
 	if (f != PGC_OK)
 		log_warning("could not run the checkpoint after promotion: %s", text);
-	pgc_close(c); /* needed once per promotion, so free the connection slot for clients */
+	pgc_close(c); /* frees a connection slot for clients */
 	turn_want(srv->g, "checkpoint");
 }
 
@@ -38,7 +38,8 @@ static void on_small_sql(
 		log_warning("%s: %s", (const char *)arg, text);
 }
 
-/* Sends a statement and only logs its failure. Returns false if the shared connection is busy. */
+/* Sends a statement without waiting for the result. A failure is logged and otherwise ignored.
+ * Returns false if the shared connection is busy. */
 static bool small_sql(struct server *srv, const char *sql, const char *what)
 {
 	struct err err = ERR_INIT;

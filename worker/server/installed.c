@@ -1,5 +1,5 @@
-/* See installed.h. If stat() shows that the installed postgres binary is the file that the
- * postmaster runs, its version is already known. Otherwise it is run once with --version. */
+/* See installed.h. If stat() shows that the postmaster runs the installed binary, the installed
+ * version equals the running version. Otherwise the worker runs `postgres --version` once. */
 #include "worker/server/installed.h"
 
 #include <stdlib.h>
@@ -24,8 +24,8 @@ struct installed {
 	int32_t version, running;
 	uint64_t generation; /* of the postmaster whose version is `running` */
 	int64_t checked_ms, retry_ms;
-	/* The postgres binary as the latest stat() found it, and the binary that `version`
-	 * describes. */
+	/* Two stat() results of the installed postgres binary. `program` is the latest result.
+	 * `known` is the result from when `version` was determined. */
 	struct files_stat program, known;
 	bool is_running_file, error_logged;
 	void (*done)(void *arg);
@@ -40,8 +40,8 @@ struct installed *installed_new(struct server *srv)
 	return in;
 }
 
-/* Requests stat() of the running postmaster's executable, followed by each path at which the
- * installed postgres binary may be. */
+/* Asks pgregent-files to stat() a list of paths. The first path is the running postmaster's
+ * executable. The others are the possible locations of the installed postgres binary. */
 static void ask_stat(struct installed *in)
 {
 	AUTO(buf) tail = BUF_INIT(LIMIT_IPC_FRAME - 512);

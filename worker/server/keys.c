@@ -71,8 +71,9 @@ char *keys_new_status(struct server *srv, uint64_t release_lsn, const struct pg_
 	if (json_array_size(retain) > 0)
 		json_object_set(o, "retain_slots", retain);
 	json_decref(retain);
-	/* Publish the ttl that this primary uses. If ttl is lowered while it is cut off from the
-	 * DCS, the other members must still wait for the old ttl before they may lead (X13). */
+	/* Publish the ttl that this primary uses. A primary that is cut off from the DCS does not
+	 * learn that ttl was lowered. So the other members must wait for the published ttl before
+	 * they may lead (X13). */
 	if (srv->g->set.failsafe_mode)
 		json_object_set_new(o, "failsafe_ttl", json_integer(srv->g->set.ttl_ms / 1000));
 	timeline_put(srv, o);
@@ -124,9 +125,10 @@ void keys_failsafe(struct server *srv, bool equal_too)
 	store_submit(srv->store, &op);
 }
 
-/* Returns the reason for a row of /history. A reason that is already in the DCS is kept. A new one
- * starts with the text from PostgreSQL's history file, which other tools search for. In the newest
- * row, a primary appends why the leader changed. */
+/* Returns the column "reason" for a row of /history. If the row already has a reason in the DCS,
+ * that reason is kept. Otherwise the reason starts with the text from PostgreSQL's history file,
+ * because other tools search for that text. In the newest row, a primary appends why the leader
+ * changed. */
 static const char *history_reason(const struct server *srv, const struct history_row *r,
 	bool newest, char out[static REASON_BYTES])
 {
@@ -136,7 +138,8 @@ static const char *history_reason(const struct server *srv, const struct history
 			return k->reason;
 	}
 	const char *why = srv->g->mem->timeline.reason;
-	/* A skipped timeline ID is not in the history file, so use PostgreSQL's usual text. */
+	/* A promotion can skip timeline IDs. The history file has no reason for a skipped ID, so
+	 * use PostgreSQL's usual text. */
 	const char *file = r->reason[0] != '\0' ? r->reason : "no recovery target specified";
 	if (newest && why[0] != '\0' && !srv->probe.facts.in_recovery &&
 		str_format(out, REASON_BYTES, "%s; %s", file, why))

@@ -21,8 +21,8 @@
 
 #define FACTS_MS	 60000 /* timeout for pgregent-files; long, as the disk may be slow */
 #define PROMOTION_ASK_MS 200
-/* The proof timer fires this long after an HA cycle is due. It covers a cycle that cannot start
- * because the previous one still waits for a response. */
+/* proof_timer fires this long after an HA cycle is due. The cycle may be late, because the previous
+ * cycle still waits for a response. The timer then queries PostgreSQL instead. */
 #define CYCLE_LATE_MS 100
 
 static bool has_postmaster(const struct server *srv)
@@ -39,8 +39,9 @@ static void send_proof(struct server *srv, enum proof_kind kind, int64_t at_ms)
 	link_send(srv->g, MSG_PROOF, 0, &m, NULL, 0, NULL, 0);
 	srv->last_proof_ms = at_ms;
 	srv->last_proof_generation = m.generation;
-	/* Notify the lease manager last. It may now report the end of maintenance mode, and the
-	 * supervisor must have the proof before it resumes fencing. */
+	/* Notify the lease manager only after the proof was sent. The lease manager may now tell
+	 * the supervisor that maintenance mode has ended. The supervisor then resumes fencing, so
+	 * it must already have the proof. */
 	keeper_event(srv->store, &proof);
 }
 
@@ -137,9 +138,9 @@ static void take_files(struct server *srv, const struct pg_files *f)
 	if (f->control.valid && str_to_u64(srv->system_id, &known_id) &&
 		known_id != f->control.system_id)
 		srv->history_tli = srv->history_count = srv->claimed_tli = 0;
-	/* Also forget the history if the data directory is empty. The next clone may have another
-	 * system identifier, which the check above would miss because system_id is cleared
-	 * below. */
+	/* Forget the history if the data directory is empty, because the next clone may have
+	 * another system identifier. The comparison with system_id would miss that change, because
+	 * an empty directory clears system_id. */
 	if (f->dir_empty || !f->dir_exists)
 		srv->history_tli = srv->history_count = 0;
 	srv->files = *f;
@@ -180,9 +181,10 @@ static void on_files(struct host *h, const struct host_reply *r, void *arg)
 	if (r->code == ANSWER_OK && r->data_len == sizeof(f)) {
 		memcpy(&f, r->data, sizeof(f));
 		f.read_at_ms = srv->files_asked_ms;
-		/* If pg_control has an unknown format version, run pg_controldata before using this
-		 * response. If pg_controldata is already running, drop the response: the program's
-		 * output must not get this newer read_at_ms. */
+		/* If pg_control has an unknown format version, pg_controldata must read it first.
+		 * If pg_controldata is still running for an earlier response, drop this response.
+		 * Otherwise the program's output would get this response's read_at_ms and appear
+		 * newer than it is. */
 		if (control_job_due(&f)) {
 			if (srv->control_runs)
 				return;
@@ -222,7 +224,7 @@ static void ask_files(struct server *srv)
 static void accepts_connections(struct server *srv)
 {
 	enum pg_state state = srv->pg.state;
-	if (srv->pg.accept_due) /* the starting task ended before PostgreSQL was ready */
+	if (srv->pg.accept_due) /* the task that started PostgreSQL did not see it become ready */
 		control_accepted(&srv->pg);
 	else if (state == PG_STATE_STARTING || state == PG_STATE_START_FAILED ||
 		 state == PG_STATE_RESTART_FAILED)
@@ -327,9 +329,9 @@ static void on_pg(struct host *h, void *arg)
 		srv->seen_generation = e->generation;
 		errand_new_server(srv);
 		srv->next_history_tli = 0; /* a rewind may have removed the history file */
-		/* A task tracks the startup of a postmaster that it has started. take_over()
-		 * handles the others: an adopted postmaster (kind 0), and one that appears while no
-		 * task or only the divergence check runs. */
+		/* If a task started this postmaster, that task sets the role and state. Otherwise
+		 * take_over() sets them. No task started the postmaster if the supervisor adopted
+		 * it (kind 0), if no task runs, or if the task is only the divergence check. */
 		srv->pg_seen =
 			srv->task != TASK_NONE && srv->task != TASK_REWIND_CHECK && e->kind != 0;
 		if (!srv->pg_seen)
@@ -360,9 +362,9 @@ bool observe_unproven(const struct server *srv)
 		       clock_boot_ms() - srv->last_proof_ms >= link_ttl_ms(srv->g) / 4);
 }
 
-/* Whether the next HA cycle queries PostgreSQL early enough to renew the proof of recovery, which
- * the supervisor needs every ttl/2. If that cycle yields no proof, proof_timer repeats the
- * query. */
+/* Every ttl/2, the supervisor needs a proof that the local standby is still in recovery. Returns
+ * whether the next HA cycle queries PostgreSQL early enough to provide the proof. If that query
+ * yields no proof, proof_timer repeats it. */
 static bool cycle_proves(const struct server *srv, int64_t now_ms)
 {
 	return srv->last_proof_generation == srv->host.pg.generation &&

@@ -10,7 +10,8 @@ void observe_ask(struct server *srv);
 /* Call after each event-loop iteration. Schedules queries so that the supervisor gets a proof that
  * the standby is in recovery at least every ttl/2. */
 void observe_keep_proving(struct server *srv);
-/* Whether a standby is running and has no proof of recovery from the last ttl/4. */
+/* Whether the local PostgreSQL runs as a standby, and the worker has not confirmed within the last
+ * ttl/4 that it is still in recovery. */
 bool observe_unproven(const struct server *srv);
 /* If PostgreSQL is being stopped and pg_control in `f` shows "shut down", reports to the supervisor
  * that the server can no longer write. */
@@ -19,5 +20,4 @@ void observe_shut_down(struct server *srv, const struct pg_files *f);
 void observe_files_new(struct server *srv);
 /* Records that a task has started or promoted this postmaster, so its role is known. */
 void observe_known(struct server *srv);
-/* Clears the cached progress marker of the data directory, without waiting for the next read. */
 void observe_mark_cleared(struct server *srv);

@@ -1,6 +1,7 @@
-/* Notices that the postmaster of a running primary rejects connections, as it does during the crash
- * recovery after one of its children has died. The postmaster survives that, so the supervisor
- * reports nothing. Only health checks use the result (S21). Worker process. */
+/* Notices that a running primary rejects connections. This happens during crash recovery, after a
+ * child of the postmaster has died. The postmaster keeps running, so the supervisor reports
+ * nothing. The REST API's health checks and the progress report use the result (S21). Worker
+ * process. */
 #pragma once
 #include "worker/server/server.h"
 

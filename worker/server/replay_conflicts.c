@@ -7,8 +7,9 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 
-/* Delay before each search for conflicting queries during the first EAGER_MS. A normal promotion
- * finishes sooner, so it causes no extra connection. */
+/* While the cluster waits for WAL replay, the worker looks for conflicting queries every LOOK_MS.
+ * After EAGER_MS, it looks every IDLE_MS. A normal promotion takes less than LOOK_MS, so the worker
+ * opens no connection for it. */
 #define LOOK_MS	 200
 #define IDLE_MS	 1000
 #define EAGER_MS 10000
@@ -18,7 +19,7 @@ struct replay_conflicts {
 	struct server *srv;
 	struct pgc conn;
 	struct loop_timer timer;
-	int64_t since_ms; /* since when the cluster has waited for WAL replay; 0 = it does not */
+	int64_t since_ms; /* when the cluster began to wait for WAL replay; 0 = not waiting */
 };
 
 /* Terminates the sessions that may block the startup process. Lock holders come from pg_locks,

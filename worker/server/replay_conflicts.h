@@ -1,5 +1,6 @@
-/* Ends the queries on this standby that hold up WAL replay, while the cluster's writes depend on
- * that replay. At other times max_standby_streaming_delay decides. Worker process. */
+/* Terminates the sessions that block WAL replay on the local standby. This happens only while a
+ * promotion, a switchover or synchronous replication waits for the replay. At other times,
+ * max_standby_streaming_delay applies. Worker process. */
 #pragma once
 #include "worker/server/server.h"
 

@@ -69,7 +69,8 @@ struct server {
 		uint64_t generation; /* of the postmaster that rejects connections; 0 = none */
 		struct loop_timer timer;
 	} recovering;
-	/* This postmaster was started by a task, or the worker has since found out its role. */
+	/* Whether the worker knows this postmaster's role. If a task started the postmaster, the
+	 * role is known from the start. */
 	bool pg_seen;
 	bool files_asked, control_runs;
 	int64_t files_asked_ms;
@@ -84,9 +85,9 @@ struct server {
 	bool history_asked;
 	int64_t history_tli, history_asked_tli;
 	bool next_history_asked;
-	/* A standby cluster's member checks for the history file of the timeline after the
-	 * leader's. These are the timeline IDs whose file was last found and last requested
-	 * (F5). */
+	/* ask_next_history() looks for the history file of the timeline that follows the standby
+	 * leader's timeline. next_history_asked_tli is the last timeline ID that it looked for.
+	 * next_history_tli is the last timeline ID whose file it found (F5). */
 	int64_t next_history_tli, next_history_asked_tli;
 
 	struct hang hang;
@@ -101,8 +102,8 @@ struct server {
 	struct disk_watch {
 		struct pg_space space;
 		bool asked;
-		/* Bytes available for WAL when an HA cycle last ran or was requested. The value is
-		 * also raised when space is freed. */
+		/* Bytes that were available for WAL when an HA cycle last ran or was requested. A
+		 * larger measurement replaces the value at once. */
 		int64_t decided_room;
 		struct loop_timer timer;
 	} disk;
@@ -114,7 +115,7 @@ struct server {
 		int64_t until_ms;
 		struct loop_timer timer;
 		bool asked;
-		bool runs, writes; /* it has been seen running; it has been seen out of recovery */
+		bool runs, writes; /* PostgreSQL was seen running; it was seen out of recovery */
 	} opening;
 
 	/* task.c */
@@ -133,16 +134,16 @@ struct server {
 	} failure;
 
 	/* task_demote.c */
-	char stepped_down[CAUSE_BYTES]; /* cause of the demotion if that was the last task, or "" */
+	char stepped_down[CAUSE_BYTES]; /* the cause, if the latest task is a demotion; else "" */
 	struct seq_demote *demotion;
 
 	/* task_timeline.c */
 	/* Highest timeline ID that this worker has claimed in the DCS for a promotion (X80). */
 	int64_t claimed_tli;
-	/* Lease epoch at the time of the claim. If unchanged, the leader key was held
-	 * throughout. */
+	/* The lease manager's epoch when claimed_tli was claimed. If the epoch is still the same,
+	 * this member has held the leader key ever since. */
 	uint32_t claim_epoch;
-	bool claim_unused;    /* the DCS accepted the claim, and no promotion has used it yet */
+	bool claim_unused;    /* claimed_tli is stored in the DCS, and no promotion has used it */
 	int64_t tli_with_key; /* timeline ID claimed in the last request for the leader key */
 	struct co *claim_waits;
 	uint32_t claim_ticket;

@@ -15,7 +15,7 @@
 
 struct upkeep {
 	struct seq_reload reload;
-	bool reload_again, reload_forced; /* a reload was deferred; it must run with `force` */
+	bool reload_again, reload_forced; /* whether a reload is deferred, and its `force` flag */
 	int64_t reload_failed_ms;	  /* when the last reload failed; 0 = it did not fail */
 	struct seq_follow follow;
 	int64_t reload_ended_ms;

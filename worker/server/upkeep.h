@@ -10,10 +10,11 @@ void upkeep_reload_new(struct server *srv); /* runs the reload at the end of a b
 void upkeep_catch_up(struct server *srv);   /* retries a deferred reload, if there is one */
 /* Whether a reload is running or deferred. If so, pending_restart may be out of date. */
 bool upkeep_reloading(const struct server *srv);
-/* Call once the role is known of a running PostgreSQL that this worker did not start. */
+/* Call when the worker has learned the role of a running PostgreSQL that it did not start. */
 void upkeep_found(struct server *srv);
-/* Rewrites and reloads the configuration if it was written for a role with different settings.
- * Neither a promotion nor the change from replica to standby leader rewrites the files itself. */
+/* Some settings depend on the role. If a role change has made the configuration files out of date,
+ * rewrites them and reloads PostgreSQL. A promotion does not rewrite the files itself, nor does the
+ * change from replica to standby leader. */
 void upkeep_role(struct server *srv);
 void upkeep_follow(struct server *srv, const struct ha_follow *to);
 void upkeep_set_ssn(struct server *srv, const struct ha_ssn *ssn, const char (*names)[LIMIT_NAME],

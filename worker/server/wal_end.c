@@ -61,9 +61,9 @@ void wal_end_find(struct server *srv)
 	const struct pg_control *c = &srv->files.control;
 	if (srv->wal_scan.runs || !probe_needs_wal_end(&srv->probe) || !c->valid)
 		return;
-	/* The scan rejects leftovers in recycled segments by their link to the previous record.
-	 * last_start is the lower bound for that link: the last replayed record cannot start before
-	 * the restartpoint's redo LSN. */
+	/* A recycled segment can contain old records. The scan rejects a record as old if its
+	 * xl_prev is below last_start. The restartpoint's redo LSN is a safe bound, because the
+	 * last replayed record cannot start before that LSN. */
 	struct files_wal_scan scan = { .end = f->replay_lsn,
 		.last_start = c->checkpoint_redo < f->replay_lsn ? c->checkpoint_redo : 0,
 		.timeline = (uint32_t)srv->probe.replay_timeline,

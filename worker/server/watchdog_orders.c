@@ -37,8 +37,9 @@ static void order(const struct server *srv, struct msg_watchdog_config *out)
 		log_error("watchdog.device is too long: %s", device);
 }
 
-/* The supervisor reports the watchdog as unusable until it is first asked to arm it. That must not
- * count as a failure, or a newly started member could never take part in the leader race. */
+/* Until the worker first asks to arm the watchdog, the supervisor reports the device as unusable.
+ * This report must not count as a failure. Otherwise a newly started member could never take part
+ * in the leader race. */
 bool watchdog_failed(const struct server *srv)
 {
 	return srv->g->set.watchdog_mode == WATCHDOG_REQUIRED && srv->watchdog_wanted &&

@@ -89,9 +89,9 @@ static void count_unlogged(struct database_check *dc)
 	dc->counted.count += strtoll(PQgetvalue(dc->co.res, 0, 2), NULL, 10);
 }
 
-/* Fails if a database lacks a library or a locale. dc->at is then its row in dc->names, and
- * result_text the reason. On success, dc->cleared is true if the database that failed earlier
- * (dc->database) has now passed or no longer exists. */
+/* Fails if a database lacks a library or a locale. dc->at is then the database's row in dc->names,
+ * and result_text holds the reason. On success, dc->cleared is true if the database that failed
+ * earlier (dc->database) has now passed or no longer exists. */
 static void run_step(struct co *co)
 {
 	struct database_check *dc =

@@ -30,7 +30,8 @@ struct database_check {
 };
 
 struct database_check *database_check_new(struct server *srv);
-/* Call after each event-loop iteration to start a due check. `changed` runs when it finishes. */
+/* Call after each event-loop iteration to start a due check. `changed` is called when the check
+ * finishes. */
 void database_check_follow(struct server *srv, void (*changed)(void *arg), void *arg);
 /* Call on a status request: repeats the check if its result is more than 30 s old. */
 void database_check_refresh(struct server *srv);

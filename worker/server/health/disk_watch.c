@@ -17,9 +17,9 @@ static void on_timer(struct loop *l, void *arg)
 	disk_watch_ask(arg);
 }
 
-/* On a primary whose WAL volume could fill soon, measures again before the next HA cycle. It also
- * requests a cycle whenever another segment's worth of space is gone. The HA rules then decide
- * whether too little is left. */
+/* If a primary's WAL volume could fill soon, measures the free space again before the next HA
+ * cycle. Also requests a cycle each time the space has shrunk by the size of a WAL segment. The HA
+ * rules then decide whether enough space is left. */
 static void follow_closely(struct server *srv)
 {
 	struct disk_watch *d = &srv->disk;

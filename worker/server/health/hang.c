@@ -86,7 +86,7 @@ void hang_spare_question(struct server *srv)
 	ask_later(srv);
 }
 
-/* Counts the client sessions, except the agent's own, whose names start with "Patroni ". */
+/* Counts the client sessions. The agent's own sessions are excluded by their application_name. */
 static const char others_sql[] =
 	"SELECT count(*) FROM pg_catalog.pg_stat_get_activity(NULL) a"
 	" WHERE a.backend_type = 'client backend' AND a.application_name !~ '^Patroni '";
@@ -175,8 +175,9 @@ static void ask_files(struct server *srv, int64_t now_ms)
 
 /* ---- sampling the server's processes ---- */
 
-/* Whether existing sessions appear to get no service either. That is so if the held connection
- * worked before and is now silent, or if the postmaster is suspended and has no client sessions. */
+/* Whether PostgreSQL appears not to serve its existing sessions. This is true if the liveness
+ * connection worked before and no longer responds. It is also true if the postmaster is suspended
+ * and no client has a session. */
 static bool nobody_heard(const struct hang *h, int64_t now_ms)
 {
 	if (!h->deaf)
@@ -265,9 +266,9 @@ void hang_watch(struct server *srv)
 {
 	if (srv->hang.generation != srv->host.pg.generation)
 		begin(srv);
-	/* If a suspended postmaster counts as hung but has been resumed, sample it again before the
-	 * HA cycle acts. Take no extra sample in other cases: the worker's own query makes a
-	 * backend run, which would count as activity. */
+	/* A postmaster that was resumed after SIGSTOP may still count as hung. So sample its
+	 * processes again before the HA cycle acts. Take no extra sample in other cases: the
+	 * worker's own query wakes a backend, and a hung server would then appear active. */
 	if (srv->hang.pulse.hung && srv->hang.deaf && !postmaster_is_stopped(srv))
 		look(srv, clock_boot_ms());
 	if (srv->hang.timer.at_ms == 0 && is_asked(srv))

@@ -17,8 +17,8 @@ struct login_check {
 	int64_t ended_ms, wanted_ms;
 };
 
-/* Starts a login if one is due. Pass NULL, which resets the check, if no leader is reachable by
- * TCP. */
+/* Starts a login if one is due. Pass NULL as `leader` if no leader is reachable by TCP. NULL resets
+ * the count of failures. */
 void login_check_follow(struct login_check *c, struct server *srv, const struct member *leader);
 /* Call on a status request: shortens the wait for the next login. */
 void login_check_refresh(struct login_check *c);

@@ -9,7 +9,9 @@ struct server;
 struct pooler_check {
 	struct co co;
 	char member[LIMIT_NAME], reason[400]; /* the member last checked, and the last error */
-	unsigned failures; /* consecutive checks that reached its PostgreSQL but not its pooler */
+	/* Number of consecutive checks that reached the PostgreSQL of `member`, but not its
+	 * pooler. */
+	unsigned failures;
 	/* private */
 	struct server *srv;
 	struct address_check connect;

@@ -16,7 +16,7 @@
 #define FILES_MS	 30000
 #define POLL_FIRST_MS	 20
 #define POLL_LONGEST_MS	 1000
-#define AGAIN_MS	 2000 /* check interval after a failure, here or on the leader */
+#define AGAIN_MS	 2000 /* interval while a check fails or the leader is reported as failing */
 #define RARE_INTERVALS	 4
 #define REFRESH_MS	 3000
 #define FIRST_MS	 1000 /* delays the first check, so as not to slow a start or promotion */
@@ -57,8 +57,8 @@ static void derive_facts(struct service_checks *sc)
 		own && sc->address.outcome == CHECK_PASSED ? sc->address.proved_ms : 0;
 }
 
-/* Whether the HA rules need a newer run of `c` than the one begun at run_ms. A leader that has lost
- * all its standbys needs a check of its own address from after that loss (X197). */
+/* Whether the HA rules wait for a run of `c` that starts later than run_ms. After a leader has lost
+ * all its standbys, it must check its own address again before it commits without them (X197). */
 static bool is_awaited(
 	const struct service_checks *sc, const struct service_check *c, int64_t run_ms)
 {
@@ -215,8 +215,9 @@ static bool connect_to(struct service_checks *sc, const struct member *m)
 	return true;
 }
 
-/* Records the result of connecting to the leader. A failure to reach this member's own address
- * counts only if that has worked before, because some kinds of NAT never allow it. */
+/* Records the result of connecting to the leader. The leader itself connects to its own address,
+ * which some kinds of NAT never allow. So the leader records a failure only if it has reached the
+ * same address before. */
 static void take_address(struct service_checks *sc, const struct co *co)
 {
 	const struct member *leader = leader_to_check(sc->srv);
@@ -245,8 +246,9 @@ static void address_step(struct co *co)
 		CO_RETURN(co, false, "no address");
 	CO_WAIT(co);
 	take_address(sc, co);
-	/* A leader with a reported failure also tests whether it can reach a healthy member. If a
-	 * firewall has closed the port on all nodes, a failover would not help. */
+	/* If this member is the leader and is reported as failing, test whether it can reach a
+	 * healthy member. If it cannot, a firewall may have closed PostgreSQL's port on all nodes,
+	 * and a failover would not help. */
 	for (sc->member_at = 0;
 		leads(sc->srv) && sc->doubt_since_ms != 0 && sc->member_at < c->member_count;
 		sc->member_at++) {
@@ -276,9 +278,9 @@ bool service_checks_run(const struct server *srv)
 	return sc->session.runs || sc->volumes.runs || sc->address.runs;
 }
 
-/* Whether `c` can detect a failing leader: the session and volume checks on the leader, and the
- * address check on a replica. The remaining checks run less often, because their results matter
- * only after such a failure, which starts them at once. */
+/* Whether `c` can detect a failing leader. On the leader, the session and volume checks can. On a
+ * replica, the address check can. The other checks run less often, because their results matter
+ * only when the leader fails. They start at once when a member reports a failing leader. */
 static bool finds_unfit_leader(const struct service_checks *sc, const struct service_check *c)
 {
 	return leads(sc->srv) != (c == &sc->address);
@@ -337,7 +339,8 @@ static void forget(struct service_checks *sc, struct service_check *c)
 	derive_facts(sc);
 }
 
-/* Discards all results when the postmaster changes, and the address result when the leader does. */
+/* Discards all results when the postmaster changes. Discards the result of the address check when
+ * the leader changes. */
 static void forget_outdated(struct service_checks *sc)
 {
 	struct server *srv = sc->srv;

@@ -43,9 +43,10 @@ struct service_checks {
 	struct co address_co;
 	struct address_check connect;
 	unsigned member_at;
-	char reached_url[LIMIT_URL]; /* this member's conn_url when it last connected to itself */
-	/* Since when the member keys show that the leader fails its service checks, or that a
-	 * member cannot reach it; 0 = they show neither. */
+	char reached_url[LIMIT_URL]; /* the last conn_url at which this member reached itself */
+	/* When the leader came into doubt; 0 = it is not in doubt. The leader is in doubt while its
+	 * member key reports failed service checks, or another member reports that it cannot reach
+	 * the leader. */
 	int64_t doubt_since_ms;
 	/* The postmaster changed, or checks were turned on or off, during a run: ignore its
 	 * results. */
