@@ -44,10 +44,10 @@ static void copy_slots(struct step *s)
 	plan_done(s, RULE_A18, "Copying logical slots from the primary");
 }
 
-/* Whether a new leader delays writing /failsafe because its promotion has not finished. Readers of
- * /failsafe assume that a leader that has written it accepts writes. The delay is one loop_wait at
- * most, because only members in /failsafe may lead: if the leader died before the write, a member
- * that is not yet listed could never take over (D9, V1). */
+/* Whether a new leader delays writing /failsafe until its promotion has finished. Readers take that
+ * write as a sign that the leader's PostgreSQL is writable. The delay is one loop_wait at most,
+ * because only members in /failsafe may lead. If the leader died before the write, an unlisted
+ * member could never take over (D9, V1). */
 static bool map_waits(struct step *s)
 {
 	struct ha_memory *m = s->m;

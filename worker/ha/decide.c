@@ -39,12 +39,14 @@ static void pause_changed(struct step *s)
 
 /* The rules run in this order until one decides. docs/rules.md explains the rule numbers.
  *
- * rule_outage and rule_failover_interrupts end waits of the leader, so they must precede every rule
- * that can wait while it holds the leader key. rule_pg_upgrade, rule_restore and rule_stop must
- * precede the rules that start PostgreSQL, and rule_stop also those that take the leader key.
- * rule_resume and rule_manual_upgrade must precede rule_keys and rule_system_id, which write
- * /initialize. rule_hung must precede rule_starting, because a new worker sees a hung server as one
- * that is starting. */
+ * - rule_outage and rule_failover_interrupts interrupt a waiting leader. They must precede every
+ *   rule that can wait while this member holds the leader key.
+ * - rule_pg_upgrade, rule_restore and rule_stop must precede the rules that start PostgreSQL.
+ * - rule_stop must also precede the rules that take the leader key.
+ * - rule_resume and rule_manual_upgrade must precede rule_keys and rule_system_id, which write
+ *   /initialize.
+ * - rule_hung must precede rule_starting, because a new worker sees a hung server as one that is
+ *   starting. */
 static bool (*const cycle_rules[])(struct step *) = {
 	rule_dcs_not_read,	  /* X0 */
 	rule_endless_shutdown,	  /* X185, X186 */

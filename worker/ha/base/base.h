@@ -33,10 +33,11 @@ struct step {
 	bool pg_there;	      /* A postmaster exists. */
 	bool primary;	      /* PostgreSQL is a primary, or may be one. */
 	bool starting;
-	/* /failsafe is obsolete and ignored while it has this version; 0 = not ignored (X71). */
+	/* A version of /failsafe on which no primary relies any more; 0 = none. The leader race
+	 * ignores /failsafe while the key has this version (X71). */
 	int64_t failsafe_void;
-	/* /history is outdated, because this member's data comes from a later major upgrade or from
-	 * the remote primary of a standby cluster (X84). */
+	/* /history is older than this member's data. Since /history was written, the data has had a
+	 * major upgrade, or was replicated from a standby cluster's remote primary (X84). */
 	bool history_is_older;
 	enum sync_mode sync;
 	bool sync_active, quorum_active;

@@ -3,8 +3,9 @@
 #include "common/core/utf8.h"
 #include "worker/ha/base/base.h"
 
-/* Records whether this member has won its leader key, and so may promote. A standby that got the
- * key only through an outdated request must release it instead (X18). */
+/* Records whether this member has won the leader key, and so may promote. The key is not won if the
+ * DCS applied the request for it long after it was sent. A replica must then release the key
+ * (X18). */
 void leader_key_won(struct step *s, bool won)
 {
 	s->m->leader.lock_won = won;
@@ -35,8 +36,8 @@ void promotion_has_reason(struct step *s, const char *reason)
 	utf8_copy(s->m->timeline.reason, sizeof(s->m->timeline.reason), reason);
 }
 
-/* Marks the reason stored by promotion_has_reason() as belonging to a promotion that is yet to
- * come. A reason that was already used is cleared when PostgreSQL restarts. */
+/* Keeps the text from promotion_has_reason() until the next promotion, even if PostgreSQL restarts
+ * first. */
 void promotion_reason_is_unused(struct step *s)
 {
 	s->m->timeline.reason_generation = 0;
@@ -101,22 +102,21 @@ void rewind_source_is_ready(struct step *s)
 	s->m->rewind.state = REWIND_CHECKPOINT;
 }
 
-/* Records that this standby streams, and so has not diverged. A divergence check that could only
- * read pg_control after a crash then need not be repeated. */
+/* Records that this member's PostgreSQL streams WAL, and so has not diverged. The divergence check
+ * then need not be repeated, even if it used an outdated LSN from pg_control. */
 void rewind_check_confirmed(struct step *s)
 {
 	s->m->rewind.checked_before_replay = false;
 }
 
-/* Forgets that this member's data came from the remote primary of a standby cluster, so that
- * /history no longer counts as outdated for that reason. Call it when another member leads
- * (X84). */
+/* A member ignores /history after it has got its data from a standby cluster's remote primary. This
+ * function ends that exception. Call it when another member leads (X84). */
 void remote_origin_forget(struct step *s)
 {
 	s->m->rewind.before_remote.noted = false;
 }
 
-/* Forgets what is known about the old data after a restore or a major upgrade has replaced it. */
+/* Call this after a restore or a major upgrade has replaced the data directory. */
 void old_data_forget(struct step *s)
 {
 	struct ha_memory *m = s->m;

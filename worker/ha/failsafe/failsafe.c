@@ -17,9 +17,9 @@
 #define FAILSAFE_WRITE_MS 60000
 #define EMPTY_AGAIN_MS	  5000
 
-/* Whether the standby leader must leave /failsafe unchanged, because a write would drop a member
- * that is in /sync but has no member key now. That member could then not lead after the cluster's
- * promotion, when a leader must be listed in both /sync and /failsafe (X93, D9). */
+/* Whether the standby leader must leave /failsafe unchanged. A write drops every member that has no
+ * member key now. It must not drop a member that is in /sync: once the standby cluster is promoted,
+ * only a member that is in both /sync and /failsafe may lead (X93, D9). */
 static bool standby_keeps_failsafe(const struct step *s)
 {
 	for (unsigned i = 0; s->standby && i < s->c->failsafe_count; i++) {
@@ -197,9 +197,9 @@ static void sent_to(struct step *s, const struct member *p)
 		m->failsafe.sent_count++;
 }
 
-/* Remembers which members the planned write of /failsafe lists, and keeps those of recent writes.
- * The DCS may apply a write late and without a response, and failsafe requests must go to every
- * member that may be listed in the key (S18, X21). */
+/* Remembers the members that are about to be written to /failsafe. Members from earlier writes stay
+ * remembered for FAILSAFE_WRITE_MS, because the DCS may apply a write late. Failsafe requests must
+ * go to every member that the key may list (S18, X21). */
 static void map_written(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -248,8 +248,9 @@ static bool mapped(const struct step *s, const char *name)
 	return in_map(s, name) || str_eq(name, s->v->name);
 }
 
-/* Adds recipients to the failsafe round `a`: the known members that were not in /failsafe when it
- * was last read. A delayed write by this leader or the previous one may have listed them (X21). */
+/* Makes action `a` send failsafe requests also to the known members that were not in /failsafe at
+ * the last read. A delayed write by this leader or its predecessor may have added them to the key
+ * since (X21). */
 static void name_unmapped(struct step *s, struct ha_action *a)
 {
 	const struct ha_memory *m = s->m;

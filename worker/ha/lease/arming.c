@@ -3,10 +3,11 @@
 #include "common/core/str.h"
 #include "worker/ha/lease/keeper_state.h"
 
-/* A member must have responded to heartbeats for this long to become a voter. */
+/* The leader chooses up to two other members, the voters, to extend its short lease. It chooses
+ * only members that have been responding to its heartbeats for this long. */
 #define STEADY_MS 3000
-/* If the supervisor does not accept the short lease, or all voters stop responding, no new short
- * lease begins for this many times its length. */
+/* A short lease fails if the supervisor does not accept it, or if no member extends it. The leader
+ * then waits REST_LEASES * lease_ms before it begins a new short lease. */
 #define REST_LEASES 20
 #define REWRITE_MS  200
 /* The interval between rewrites of the leader key once the short lease has expired. */
@@ -82,8 +83,8 @@ static bool is_steady(const struct short_lease_facts *f, uint64_t id, int64_t no
 	return false;
 }
 
-/* Chooses the voters among the members that have responded to heartbeats for STEADY_MS, and prefers
- * synchronous standbys. Returns the number of voters. */
+/* Chooses the members that will extend the short lease, and returns their number. Synchronous
+ * standbys are preferred. */
 static unsigned choose_voters(
 	const struct short_lease_facts *f, int64_t now_ms, uint64_t out[static SHORT_LEASE_VOTERS])
 {
@@ -108,8 +109,7 @@ static unsigned voter_count(const struct short_lease *lease)
 	return count;
 }
 
-/* Each voter last extended the short lease at some time. Returns the earliest of these times if
- * `oldest` is set, and otherwise the latest. */
+/* Returns the earliest time in a->granted_ms if `oldest` is set, and otherwise the latest. */
 static int64_t granted_ms(const struct arming *a, bool oldest)
 {
 	int64_t at_ms = a->granted_ms[0];
@@ -136,14 +136,16 @@ static int64_t held_version(const struct short_lease_facts *f, int64_t now_ms)
 	return keeper_lock(f->keeper, now_ms) == LOCK_HELD ? f->keeper->key_version : 0;
 }
 
-/* Whether the short lease can safely be dropped. Its voters can delete only version lease.epoch of
- * the leader key, so this member must no longer rely on that version.
+/* Whether the short lease can safely be dropped. When it ends, the other members may delete the
+ * leader key, but only at version lease.epoch. So this member must no longer rely on that version.
  *
- * If this member holds the key, the key must have a higher version. After a confirmed rewrite a
- * lower version is enough too, because a DCS restored from a backup may assign lower versions.
+ * If this member holds the key, the key's version must be above lease.epoch. After a confirmed
+ * rewrite of the key, a lower version is accepted too, because a DCS that was restored from a
+ * backup may assign lower versions.
  *
- * If this member does not hold the key, the supervisor must have no lease. Also, the key must have
- * changed, or this worker must be new. In both cases its next leader key has a new version. */
+ * If this member does not hold the key, the supervisor must have no DCS lease. Also, the key must
+ * have changed, or this worker must be new. Either condition ensures that the key gets a new
+ * version before this member leads again. */
 static bool votes_are_void(
 	const struct arming *a, const struct short_lease_facts *f, int64_t now_ms)
 {
@@ -184,8 +186,8 @@ static void arm(struct arming *a, const struct short_lease_facts *f, int64_t now
 	plan->wake_ms = doubt_at_ms(a, true);
 }
 
-/* Whether each voter's heartbeat process is still published in a member key. The leader sends
- * heartbeat requests only to published processes. */
+/* Whether the member keys still list every heartbeat process that was chosen to extend the short
+ * lease. The leader sends heartbeat requests only to listed processes. */
 static bool voters_are_members(const struct short_lease *lease, const struct cluster *c)
 {
 	unsigned found = 0;
@@ -211,8 +213,8 @@ static void rest(struct arming *a, int64_t now_ms)
 	a->rest_until_ms = now_ms + REST_LEASES * a->lease.lease_ms;
 }
 
-/* Waits for the supervisor to accept the short lease. No voter knows of this lease yet, so the
- * leader can abandon it without rewriting the leader key. */
+/* Waits for the supervisor to accept the short lease. No other member knows of this lease yet, so
+ * the leader can abandon it without rewriting the leader key. */
 static void step_fencing(struct arming *a, const struct short_lease_facts *f, int64_t now_ms,
 	struct arming_plan *plan)
 {

@@ -1,11 +1,13 @@
 /* Decides when the leader begins (arms) and ends (disarms) the short lease of fast_failover. Up to
- * two other members, the voters, keep extending that lease by "grants", or vote that it has ended.
- * tests/model/README.md describes the protocol. This code does no I/O and reads no clock.
+ * two other members, the voters, either extend that lease or vote that it has ended. An extension
+ * is called a grant. tests/model/README.md describes the protocol. This code does no I/O and reads
+ * no clock.
  *
  * A short lease belongs to one version of the leader key, called its epoch. The other members can
  * delete only that version, so the leader disarms by writing the key again. The phases are:
  *
- *     INHERITED  the previous worker may have armed. Moving the key to this worker's lease disarms
+ *     INHERITED  the previous worker may have left a short lease. This worker ends it by moving
+ *                the leader key to its own DCS lease
  *     OFF        only the DCS lease is enforced
  *     FENCING    the supervisor has yet to accept the short lease. No voter knows the epoch
  *     ARMED      pgregent-heartbeat asks the voters for grants
@@ -31,9 +33,12 @@ enum arming_phase { ARMING_INHERITED, ARMING_OFF, ARMING_FENCING, ARMING_ARMED, 
 struct arming {
 	enum arming_phase phase;
 	struct short_lease lease;
-	uint64_t heartbeat_id;	      /* ID of this member's pgregent-heartbeat when arming began */
-	unsigned dcs_epoch, rewrites; /* cluster.epoch and keeper.rewrites when arming began */
-	/* When each voter last extended the short lease, or when arming began if it has not yet. */
+	/* Copied from heartbeat_report.id, cluster.epoch and keeper.rewrites when the short lease
+	 * begins. */
+	uint64_t heartbeat_id;
+	unsigned dcs_epoch, rewrites;
+	/* When each member in lease.voters last extended the short lease. The initial value is the
+	 * start of the lease. */
 	int64_t granted_ms[SHORT_LEASE_VOTERS];
 	bool confirmed, refused; /* the supervisor's response to the short lease */
 	bool expired;		 /* the last arming_step() ran at or after arming_fence_ms() */
@@ -46,7 +51,7 @@ struct arming {
 struct arming_plan {
 	bool tells_supervisor, tells_heartbeat; /* send arming.lease to that process */
 	bool rewrites_key;			/* pass KEEPER_REWRITE to the lease manager */
-	bool voters_are_silent; /* disarming begins, as no voter extends the lease */
+	bool voters_are_silent; /* the leader gives up the short lease, as no member extends it */
 	int64_t wake_ms;	/* when to call again; INT64_MAX = no timer */
 };
 
@@ -54,12 +59,12 @@ struct arming_plan {
 struct arming_plan arming_step(struct arming *a, const struct short_lease_facts *f, int64_t now_ms);
 /* Records whether the supervisor has accepted the short lease. */
 void arming_take_answer(struct arming *a, bool accepted);
-/* Returns when the supervisor kills PostgreSQL unless a voter extends the short lease first, or
- * INT64_MAX if there is no short lease. */
+/* Returns the time at which the supervisor will kill PostgreSQL if the short lease is not extended.
+ * Returns INT64_MAX if there is no short lease. */
 int64_t arming_fence_ms(const struct arming *a);
 
 /* Returns why no short lease is allowed, or NULL. *out_member is the member at fault, or "". */
 const char *arming_obstacle(const struct short_lease_facts *f, const char **out_member);
-/* Returns the length of the short lease from which pgregent-heartbeat computes how often to send
- * requests. Returns 0 if this member is not the leader. */
+/* Returns the length of the short lease, or 0 if this member is not the leader. pgregent-heartbeat
+ * derives the interval between its requests from this value. */
 int64_t arming_pace_ms(const struct short_lease_facts *f, int64_t now_ms);

@@ -20,8 +20,7 @@ static bool dcs_responds(const struct step *s)
 	return s->v->store == STORE_OK && s->v->store_failing_since_ms == 0;
 }
 
-/* Returns the reason to log for a demotion. If the DCS responds, the supervisor must have failed to
- * confirm a renewal, for example because it was frozen. */
+/* The lease can end even though the DCS responds, for example if the supervisor was frozen. */
 static const char *why_lease_ends(const struct step *s)
 {
 	return dcs_responds(s)

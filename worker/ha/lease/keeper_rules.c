@@ -50,7 +50,7 @@ static void take_pause(struct keeper *k)
 	k->resume_at_ms = 0;
 }
 
-/* Reports a change of maintenance mode to the supervisor, even when no lease is renewed. */
+/* Reports a changed fencing policy to the supervisor, without waiting for a lease renewal. */
 static void report_pause(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
 {
 	if (keeper_policy(k) != k->report_policy && k->phase != KEEPER_ZEROING)
@@ -58,9 +58,10 @@ static void report_pause(struct keeper *k, struct keeper_plan *plan, int64_t now
 			keeper_lease_until_ms(k), now_ms);
 }
 
-/* Applies a change of maintenance mode. When the mode ends, the supervisor would at once fence a
- * standby that was not recently reported to be in recovery. So the change waits for a query that
- * confirms recovery. The wait is limited, because an unresponsive server must be fenced. */
+/* Applies a change of maintenance mode. Outside that mode, the supervisor fences PostgreSQL unless
+ * it has a lease or a recent report that PostgreSQL is in recovery. If this member runs a standby
+ * and both are missing, fencing stays off until a query confirms recovery. The wait is limited,
+ * because an unresponsive server must be fenced. */
 static void set_pause(
 	struct keeper *k, const struct keeper_event *ev, struct keeper_plan *plan, int64_t now_ms)
 {
@@ -162,8 +163,9 @@ static void hold(struct keeper *k, int64_t version)
 		k->key_version = version;
 }
 
-/* Extends the lease from the time at which the confirmed request was sent. The newest request takes
- * precedence even if its lease is shorter, because ttl may just have been lowered. */
+/* Extends the lease after the DCS has confirmed a request. The lease counts from when that request
+ * was sent. A newer request replaces the lease even with a shorter one, because ttl may just have
+ * been lowered. */
 static void extend(
 	struct keeper *k, struct keeper_plan *plan, const struct keeper_event *ev, int64_t now_ms)
 {
@@ -287,8 +289,9 @@ static void on_snapshot_while_holding(struct keeper *k, const struct keeper_even
 	else if (!ev->session_is_mine && ev->revision > k->key_version)
 		lose(k, plan, now_ms);
 	else if (ev->session_is_mine && !k->key_version)
-		/* Take the leader key's revision from the snapshot, as a renewal returns none. A
-		 * release without the revision could delete a key that is acquired later (S2). */
+		/* A renewal does not return the leader key's revision, so take it from the
+		 * snapshot. A release needs the revision. Otherwise a delayed release could delete
+		 * a newer leader key (S2). */
 		k->key_version = ev->leader_version;
 	else if (ev->session_is_mine && k->rewrites_sent)
 		/* A KEEPER_OP_REWRITE without a response may have given the key a new revision. */
@@ -313,8 +316,9 @@ static void on_snapshot(
 				lose(k, plan, now_ms);
 			k->phase = KEEPER_IDLE;
 		} else if (ev->session_is_mine && ev->leader_version != k->given_up_version) {
-			/* The leader key is attached to this worker's lease, so a request for it
-			 * succeeded without a response. Renew now to confirm the lease. */
+			/* The leader key is attached to this worker's lease. So an earlier request
+			 * for the key succeeded, although no response arrived. Renew now to confirm
+			 * the lease. */
 			hold(k, ev->leader_version);
 			k->renew_at_ms = now_ms;
 		} else if (!ev->namesake) {
@@ -365,8 +369,9 @@ static void on_command(
 	}
 	if (ev->kind == KEEPER_RELEASE && k->phase == KEEPER_ADOPTING && !k->ttl_seq &&
 		k->refused_version != 0 && k->adopt_version == k->refused_version) {
-		/* The DCS refused this release before: only the session that holds the key may
-		 * delete it. So move the key to this worker's session first. */
+		/* The DCS has already refused to delete this revision of the leader key. Only the
+		 * session that holds the key may delete it, so move the key to this worker's
+		 * session first. */
 		refuse(plan, KEEPER_OP_RELEASE);
 		renew(k, plan, false, now_ms);
 		return;
@@ -384,7 +389,7 @@ static void on_command(
 			    : ev->kind == KEEPER_TAKE	 ? KEEPER_OP_TAKE
 							 : KEEPER_OP_RELEASE;
 	if (k->pending)
-		/* The new command replaces the pending one, whose outcome a DCS read will show. */
+		/* Abandon the pending request. A later DCS read shows whether it succeeded. */
 		done(k, plan, HA_OUT_UNKNOWN);
 	new_epoch(k);
 	k->pending = op;

@@ -1,8 +1,7 @@
 /* The lease manager ("keeper") decides when the leader key is renewed, released, or adopted (moved
- * from a previous worker's lease to this one's). It reports each lease to the supervisor, and its
- * end as lease_until_ms = 0. A "recovery report" tells the supervisor that PostgreSQL is a standby,
- * which needs no lease. This code does no I/O and reads no clock, so tests/sim can run it.
- * worker/store/keeper.c carries out its actions in order. */
+ * from a previous worker's lease to this one's). It reports each lease to the supervisor. A report
+ * with lease_until_ms = 0 means that the lease has ended. This code does no I/O and reads no clock,
+ * so tests/sim can run it. worker/store/keeper.c carries out the planned actions in order. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
@@ -44,7 +43,7 @@ struct keeper_event {
 	/* CONFIG */
 	int64_t ttl_ms, loop_wait_ms, retry_timeout_ms;
 	bool paused, pause_enforce;
-	bool unproven; /* a standby runs, but was not recently reported to be in recovery */
+	bool unproven; /* PostgreSQL is a standby, but the supervisor was not told so recently */
 	/* VERDICT */
 	enum ha_verdict verdict;
 	int64_t at_ms; /* VERDICT, FAILSAFE */
@@ -72,10 +71,10 @@ struct keeper_event {
 };
 
 enum keeper_action_kind {
-	KEEPER_SEND = 1, /* send .op to the DCS; if .other, use another endpoint and connection */
+	KEEPER_SEND = 1, /* send .op to the DCS; .other selects another endpoint and connection */
 	KEEPER_REPORT,	 /* report the lease to the supervisor with MSG_LEASE */
 	KEEPER_DONE,	 /* pass the result of KEEPER_ACQUIRE, TAKE or RELEASE to ha_step() */
-	KEEPER_SET_TTL,	 /* use .ttl_ms in the DCS; the supervisor's lease does not exceed it */
+	KEEPER_SET_TTL,	 /* set the ttl of the DCS lease to .ttl_ms */
 	KEEPER_WAKE,	 /* the state of the leader key has changed: run an HA cycle now */
 	KEEPER_READ,	 /* read the DCS now; on success, KEEPER_SNAPSHOT follows */
 	KEEPER_PROVE,	 /* check that PostgreSQL is a standby; if so, KEEPER_PROOF follows */
@@ -98,7 +97,7 @@ struct keeper_action {
 #define KEEPER_REGAIN_MS	500  /* longest wait to recreate a deleted leader key */
 #define KEEPER_REPEAT_MS	200  /* interval between retries of a renewal without a response */
 #define KEEPER_REPEAT_BUDGET_MS 1000 /* longest timeout of a repeated renewal */
-#define KEEPER_ACK_WAIT_MS	500  /* wait for the supervisor before a lease report is resent */
+#define KEEPER_ACK_WAIT_MS	500  /* delay before a lease report is resent to the supervisor */
 
 struct keeper_plan {
 	struct keeper_action actions[KEEPER_ACTIONS_MAX];
@@ -121,8 +120,9 @@ struct keeper {
 	enum keeper_phase phase;
 	int64_t ttl_ms, loop_wait_ms, retry_timeout_ms;
 	bool paused, pause_enforce, supervisor_silent;
-	/* The end of maintenance mode takes effect once the standby is reported to be in recovery,
-	 * but at this time at the latest; 0 = no change of the mode is pending. */
+	/* When maintenance mode ends, fencing may stay off until a query confirms that this
+	 * member's PostgreSQL is in recovery. This is the deadline of that wait; 0 = not
+	 * waiting. */
 	int64_t resume_at_ms;
 	bool next_paused, next_pause_enforce;
 	bool lost; /* the key is lost, and the supervisor has not confirmed the lease's end */
@@ -134,8 +134,9 @@ struct keeper {
 	int64_t given_up_version; /* key revision that a delayed release may yet delete; 0 = none */
 	int64_t refused_version;  /* key revision that the DCS refused to delete; 0 = none */
 	int64_t released_version; /* key revision that this worker has deleted; 0 = none */
-	/* the lease that the DCS last confirmed, and the one from the last failsafe round */
+	/* the last lease that the DCS confirmed */
 	int64_t lease_sent_ms, lease_until_ms, lease_ttl_ms;
+	/* the last successful round of failsafe requests */
 	int64_t failsafe_sent_ms, failsafe_until_ms;
 	/* lease reports to the supervisor */
 	uint64_t seq, ack_seq;
@@ -147,7 +148,8 @@ struct keeper {
 	uint64_t ttl_seq;
 	bool supervisor_has_none; /* the supervisor has accepted that there is no lease */
 	bool armed; /* fast_failover's short lease is on, so a deleted key is not recreated */
-	/* The number of KEEPER_OP_REWRITEs sent so far, and up to the last successful one. */
+	/* rewrites_sent counts the KEEPER_OP_REWRITE requests. Each success copies that count to
+	 * `rewrites`. */
 	unsigned rewrites_sent, rewrites;
 	/* renewals */
 	int64_t renew_at_ms, resend_at_ms, unanswered_since_ms;

@@ -91,8 +91,8 @@ bool keeper_may_renew(const struct keeper *k, int64_t now_ms)
 {
 	if (k->phase != KEEPER_HOLDING && k->phase != KEEPER_ADOPTING)
 		return false;
-	/* After ttl was lowered, moving the leader key to this worker's lease waits until the
-	 * supervisor has accepted the shorter lease. */
+	/* If ttl was lowered, the supervisor must accept the shortened lease first. Only then may
+	 * this worker move the leader key to its own lease. */
 	if (k->phase == KEEPER_ADOPTING && k->ttl_seq)
 		return false;
 	return keeper_verdict_holds(k, now_ms) && !k->supervisor_silent;
@@ -116,9 +116,9 @@ bool keeper_may_resend(const struct keeper *k, int64_t now_ms)
 	       (!gentle || now_ms < gentle || k->phase == KEEPER_ADOPTING);
 }
 
-/* Returns when to retry a renewal that has no response. The retry is postponed by the time for
- * which the worker was busy, because the TLS handshakes of retries could leave it no time to read a
- * response. The extra delay is ttl/10 at most, so that a worker that is never idle still tries
+/* Returns when to retry a renewal that has no response. Only the worker's idle time counts toward
+ * the delay. Otherwise the TLS handshakes of the retries could keep the worker too busy to read a
+ * response. This postpones the retry by ttl/10 at most, so a worker that is never idle still tries
  * another DCS endpoint. */
 int64_t keeper_resend_due_ms(const struct keeper *k)
 {

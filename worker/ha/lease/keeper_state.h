@@ -15,8 +15,8 @@ static inline int64_t max64(int64_t a, int64_t b)
 /* Whether failsafe acknowledgements allow the primary to run beyond the end of its DCS lease. */
 bool keeper_in_failsafe(const struct keeper *k);
 int64_t keeper_renew_interval_ms(const struct keeper *k);
-/* Returns the delay before a renewal without a response is first retried. After three times this
- * delay without a response, keeper_lock() returns LOCK_UNCERTAIN. */
+/* Returns how long to wait for the response to a renewal before the first retry. If the response
+ * takes three times as long, keeper_lock() returns LOCK_UNCERTAIN. */
 int64_t keeper_first_gap_ms(const struct keeper *k);
 uint32_t keeper_policy(const struct keeper *k); /* the fencing policy for the supervisor */
 bool keeper_may_renew(const struct keeper *k, int64_t now_ms);

@@ -45,9 +45,9 @@ static bool rule_duplicate_name(struct step *s)
 		s->v->name);
 }
 
-/* Adopts a leader key with this member's name: moves it from the previous worker's lease to this
- * worker's. This rule runs early, because later rules would demote a primary without the key (X2).
- * It does not adopt a key that another member's session holds. */
+/* If the leader key names this member, moves the key from the previous worker's lease to this
+ * worker's. A key that another member's session holds is left alone. This rule runs early, because
+ * later rules demote the primary if this worker does not hold the key (X2). */
 bool rule_adopt_key(struct step *s)
 {
 	if (s->v->lock != LOCK_NONE || s->v->store == STORE_FAILING ||

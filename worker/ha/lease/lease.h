@@ -1,7 +1,8 @@
 /* The leader key and its lease, as the HA rules see them. keeper_rules.h renews the lease.
  * keeper_gentle_of() in keeper_state.c computes when a primary without the DCS begins its demotion.
  *
- *     LOCK_NONE       not held. A key with this member's name is taken over first (X2)
+ *     LOCK_NONE       this worker does not hold the key. If the key names this member, the
+ *                     worker moves it to its own lease (X2)
  *     LOCK_HELD       the DCS has confirmed the key
  *     LOCK_UNCERTAIN  a renewal has no response. The primary runs until its demotion is due, or
  *                     longer in failsafe mode (J1, J2)

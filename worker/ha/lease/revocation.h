@@ -1,6 +1,7 @@
-/* Decides when a member deletes the leader key under fast_failover: after all voters have voted
- * that the leader's short lease has ended, so that its PostgreSQL is fenced. The ordinary leader
- * race follows. This code does no I/O and reads no clock. */
+/* Decides when a replica deletes the leader key under fast_failover. The leader has chosen members
+ * to extend its short lease, the voters. Once all voters have voted that the lease has ended, the
+ * leader's PostgreSQL is known to be fenced, and the key is deleted. The ordinary leader race
+ * follows. This code does no I/O and reads no clock. */
 #pragma once
 #include "worker/ha/lease/arming.h"
 
@@ -18,5 +19,6 @@ struct revocation {
  * Sets *out_wake_ms to the time of the next call, or to INT64_MAX if no timer is needed. */
 bool revocation_step(struct revocation *r, const struct short_lease_facts *f, int64_t now_ms,
 	int64_t *out_wake_ms);
-/* Returns the leader whose short lease has just ended, or "". The leader race need not poll it. */
+/* Returns the name of the leader if its short lease has just ended, and otherwise "". That member
+ * is fenced, so the leader race need not poll it. */
 const char *revocation_fenced_leader(const struct revocation *r, int64_t now_ms);
