@@ -36,8 +36,8 @@ static bool is_the_only_standby(const struct step *s)
 }
 
 /* A former leader's shutdown normally waits for the archiver without a limit, because no other
- * member archives that WAL. This function forces an immediate shutdown once commits on the new
- * leader have waited primary_outage_timeout for this member, its only standby (X186, V16). */
+ * member archives the remaining WAL. But if this member is the new leader's only standby, commits
+ * may wait for it. The shutdown then becomes immediate after primary_outage_timeout (X186, V16). */
 static void end_archiving(struct step *s)
 {
 	const struct ha_view *v = s->v;

@@ -1,6 +1,6 @@
-/* Handles a manual failover that arrives while the leader runs a task, such as a restart. If the
- * leader accepts no commits, outage.c handles the request instead, except in maintenance mode and
- * in a standby cluster (E-M). */
+/* Handles a manual failover that arrives while the leader runs a task, such as a restart (E-M). If
+ * the leader accepts no commits, outage.c handles the request instead. But outage.c does not act in
+ * maintenance mode or in a standby cluster. */
 #include "worker/ha/cluster_ops/pg_upgrade.h"
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/ha/eligibility/eligibility.h"

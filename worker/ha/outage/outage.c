@@ -30,8 +30,8 @@ static bool stopped_by_hand(const struct step *s)
 	       f->open_pid == 0 && f->control.valid && f->control.state != PG_DB_IN_CRASH_RECOVERY;
 }
 
-/* Whether the state query has no result, but a recent read of pg_control shows archive recovery.
- * Without this test, a server that was asked to promote would be taken for a primary. */
+/* Whether PostgreSQL cannot be queried, but a recent read of pg_control shows archive recovery.
+ * Without this test, the server would count as a primary as soon as it was asked to promote. */
 bool still_in_recovery(const struct step *s)
 {
 	const struct pg_files *f = s->v->files;
@@ -40,8 +40,8 @@ bool still_in_recovery(const struct step *s)
 	       s->v->now_ms - f->read_at_ms <= 2 * s->set->loop_wait_ms;
 }
 
-/* Returns why this leader accepts no commits, or OUTAGE_NONE unless the evidence is clear. A slow
- * primary, or one without a free connection for the agent, may still serve its clients (V12). */
+/* Returns why this leader accepts no commits. In case of doubt, returns OUTAGE_NONE. A primary may
+ * still serve its clients although it is slow or has no free connection for the agent (V12). */
 static enum ha_outage_cause cause_now(const struct step *s)
 {
 	const struct ha_view *v = s->v;
@@ -91,8 +91,8 @@ void outage_remember(struct step *s)
 	else
 		o->waited_ms += v->now_ms - o->counted_ms;
 	/* The wait for synchronous standbys to reconnect also counts as recovery time. A primary in
-	 * a crash loop alternates between WAL recovery and that wait, and only the limit on
-	 * recovery_ms makes it step down. */
+	 * a crash loop alternates between WAL recovery and this wait. It steps down only when
+	 * recovery_ms reaches its limit. */
 	if (o->cause == OUTAGE_RECONNECT)
 		o->recovery_ms += v->now_ms - o->counted_ms;
 	/* Pause the outage timer while the lease is expired: no primary may run without a lease. */
@@ -109,9 +109,9 @@ void outage_remember(struct step *s)
 		o->shut_down_ms = shut_down ? v->now_ms : 0;
 }
 
-/* Returns the time left until the leader must step down. The limit is primary_outage_timeout; WAL
- * recovery gets primary_start_timeout on top. The time adds up over repeated starts and over crash
- * recoveries that the postmaster begins by itself, unlike the timeout of one start (H1, I3). */
+/* Returns the time left until the leader must step down. The limit is primary_outage_timeout. For
+ * WAL recovery, primary_start_timeout is added to the limit. The timers cover the whole outage:
+ * neither another start of PostgreSQL nor another crash recovery resets them. */
 static int64_t time_left_ms(const struct step *s)
 {
 	const struct ha_outage_memory *o = &s->m->outage;
@@ -134,11 +134,13 @@ static int lasted_s(const struct step *s)
 	return (int)((s->v->now_ms - s->m->outage.since_ms) / 1000);
 }
 
-/* Whether to stop renewing the leader key, after the lease has expired without a DCS response. If
- * only the responses are lost, the renewals keep the key alive for a member that cannot serve. But
- * if the DCS was down, a renewal restores service fastest. So while the DCS can be read, the member
- * alternates: it renews for retry_timeout, then pauses long enough for the key to expire. While the
- * DCS cannot be read, the member does not renew (X100). */
+/* Whether to stop renewing the leader key. This applies once the lease has expired because the DCS
+ * confirmed no renewal. There are two possible causes:
+ * - The renewals arrive, but their responses are lost. More renewals would keep the key alive
+ *   for a member that cannot serve.
+ * - The DCS was down. A renewal is then the fastest way to restore service.
+ * So while the DCS can be read, the member alternates: it renews for retry_timeout, then pauses
+ * long enough for the key to expire. While the DCS cannot be read, it does not renew (X100). */
 bool outage_lets_key_expire(struct step *s)
 {
 	struct ha_outage_memory *o = &s->m->outage;

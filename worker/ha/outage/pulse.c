@@ -8,7 +8,7 @@
 #include "common/core/invariant.h"
 
 #define ASK_MIN_MS     1000
-#define ASK_MAX_MS     5100 /* over half the default loop_wait: one probe between two HA cycles */
+#define ASK_MAX_MS     5100 /* only one probe fits between two HA cycles that are 10 s apart */
 #define WATCH_MIN_MS   4000
 #define RESERVE_MIN_MS 500
 #define RESERVE_MAX_MS 2000
@@ -30,7 +30,7 @@ static int64_t clamp(int64_t v, int64_t min, int64_t max)
 	return v < min ? min : v > max ? max : v;
 }
 
-/* Returns the probe interval. WATCH_MIN_MS of the timeout is set apart for sampling processes. */
+/* Leaves WATCH_MIN_MS of the timeout for observing the processes of an unresponsive PostgreSQL. */
 int64_t pulse_ask_every_ms(int64_t timeout_ms)
 {
 	return clamp((timeout_ms - WATCH_MIN_MS) / 2, ASK_MIN_MS, ASK_MAX_MS);

@@ -65,8 +65,9 @@ void promotion_remember(struct step *s)
 	}
 }
 
-/* Returns the time at which the promotion counts as stalled: after 2/5 of ttl without WAL replay,
- * so that another member can accept writes within ttl/2. Each step-down doubles the limit. */
+/* Returns the time at which the promotion counts as stalled. The limit is 2/5 of ttl without WAL
+ * replay, so that another member can accept writes within ttl/2. The limit doubles each time this
+ * member steps down because it cannot serve. */
 static int64_t stalled_at_ms(const struct step *s)
 {
 	int64_t limit_ms = s->set->ttl_ms * 2 / 5;
@@ -141,7 +142,8 @@ bool promotion_hand_over(struct step *s)
 	int64_t since_ms = stalled ? p->replayed_ms : s->m->outage.since_ms;
 	if (!p->second_try)
 		outage_count_attempt(s, p->end_tli);
-	/* Record which postmaster is being stopped. stop_for_successor() omits that if it kills. */
+	/* The next HA cycle forgets the successors unless stop_generation identifies the running
+	 * postmaster. stop_for_successor() does not set this field when it fences a hung server. */
 	s->m->postgres.stop_generation = s->v->generation;
 	stop_for_successor(s);
 	s->plan->log_level = HA_LOG_ERROR;
@@ -193,8 +195,8 @@ bool promotion_stopped(struct step *s)
 		return true;
 	if (s->sync == SYNC_OFF)
 		return give_way(s);
-	/* List the successors in /sync, so that they may win the leader race. The field quorum
-	 * stays 0 (no other standby's vote is needed): each has every acknowledged commit. */
+	/* List the successors in /sync, so that they may win the leader race. Each successor has
+	 * every acknowledged commit and needs no votes, so the field `quorum` stays 0. */
 	struct ha_action *a = plan_add(s, HA_WRITE_SYNC);
 	a->write_sync.version = s->c->sync_key_exists ? s->c->sync_version : -1;
 	for (unsigned i = 0; i < p->successor_count; i++)

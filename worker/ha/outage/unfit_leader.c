@@ -1,8 +1,8 @@
 /* Demotes a leader whose PostgreSQL responds to the agent, but cannot serve new clients because of
  * a fault of its own machine (V17). The service checks supply the evidence:
  *
- * 1. The leader or a standby writes a failure to its member key.
- * 2. Each standby repeats its own checks, and writes `passed` to its key unless it fails too.
+ * 1. The leader or a standby reports a failed check in its own member key.
+ * 2. Each standby repeats its own checks. If they succeed, it writes `passed` to its member key.
  * 3. When the failure has lasted for half of primary_outage_timeout, and a standby that passed
  *    could win the leader race, the leader stops cleanly and releases its key (X196).
  *

@@ -18,8 +18,8 @@ static bool control_unclean(const struct step *s)
 }
 
 /* Whether the data is a base backup that was never started. Single-user recovery would write
- * diverging WAL to it. Before PostgreSQL 15, standby.signal is required as well, because a primary
- * that crashed during an exclusive backup also has a backup_label. */
+ * diverging WAL to it. Before PostgreSQL 15, a primary that crashed during an exclusive backup also
+ * has a backup_label. So on those versions the function checks for standby.signal too. */
 static bool fresh_copy(const struct pg_files *f)
 {
 	return f->backup_label && (f->major >= 15 || f->standby_signal);
@@ -168,11 +168,12 @@ static bool undo_switchover(struct step *s)
 		failover_request_name(s));
 }
 
-/* Whether to undo a switchover because the standbys may lack commits. If the leader key is still
- * held after a clean shutdown, no candidate confirmed the shutdown checkpoint. With asynchronous
- * replication, commits may also be missing if outage.c forced an immediate shutdown (X98). Nothing
- * is undone for a manual failover, which accepts the loss, or in a standby cluster, which has no
- * commits of its own. */
+/* Whether to undo a switchover because the standbys may lack commits. There are two cases:
+ * - The shutdown was clean, but no candidate confirmed the shutdown checkpoint. This is why
+ *   the member still holds the leader key.
+ * - Replication is asynchronous, and outage.c forced an immediate shutdown (X98).
+ * A manual failover is never undone, because it accepts the loss of commits. Nothing is undone in a
+ * standby cluster either, because that cluster has no commits of its own. */
 static bool switchover_failed(const struct step *s)
 {
 	const struct pg_control *k = &s->v->files->control;

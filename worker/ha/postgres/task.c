@@ -46,7 +46,7 @@ void task_ended(struct step *s)
 	}
 }
 
-/* Polls for a successor if crash recovery takes longer than primary_start_timeout (H1). */
+/* If crash recovery exceeds primary_start_timeout, asks whether a member can take over (H1). */
 static bool crash_task_late(struct step *s)
 {
 	if (s->v->task != TASK_CRASH_RECOVERY)
@@ -104,8 +104,8 @@ static bool task_without_lock(struct step *s)
 	return plan_done(s, RULE_H4, "lost leader lock during %s", ha_task_word(task));
 }
 
-/* Cancels the start task, but leaves PostgreSQL running, if the upstream should change. The standby
- * could otherwise wait for ever for the WAL that it needs to become consistent (X77). */
+/* Cancels the start task if the starting standby needs a different upstream. PostgreSQL keeps
+ * running. With the old upstream, it might never get enough WAL to become consistent (X77). */
 static bool start_outdated(struct step *s)
 {
 	char target[LIMIT_NAME];
@@ -187,7 +187,8 @@ static bool still_starting(struct step *s)
 
 static bool start_timed_out(struct step *s)
 {
-	/* The candidate in /failover cannot take over. Delete that key, to poll the others next. */
+	/* The candidate named in /failover cannot take over. Delete /failover, so that the next
+	 * poll includes the other members. */
 	if (failover_request_is_open(s) && s->c->failover_candidate[0] != '\0')
 		failover_request_refuse(s);
 	return plan_done(s, RULE_I4,

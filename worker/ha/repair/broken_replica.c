@@ -94,7 +94,8 @@ static void watch_directory(struct step *s)
 		set_fault(s, FAULT_START, "the data directory is not accessible");
 	else if (f->mark == PG_MARK_REWIND && s->m->rewind.state == REWIND_FAILED)
 		set_fault(s, FAULT_HALF_REWOUND, "pg_rewind did not finish and cannot be repeated");
-	/* This is not damage: a user's base backup may be running, and writes pg_control last. */
+	/* If backup_label exists, a missing pg_control does not count as damage. A user may still
+	 * be running pg_basebackup, which writes pg_control last. */
 	else if (control == PG_CONTROL_ABSENT && f->backup_label)
 		set_fault(s, FAULT_START,
 			"the data directory holds an incomplete base backup: finish it, or run "
@@ -126,9 +127,9 @@ static void trial_ended(struct step *s)
 			f->trial_error[0] != '\0' ? f->trial_error : "its log has the cause");
 }
 
-/* Resets the count of failed starts once the postmaster's uptime exceeds that of the last failed
- * postmaster by SURVIVED_MS, or reaches ttl. Accepting connections is not enough, because a bad WAL
- * record may crash the server later. */
+/* Resets the count of failed starts once PostgreSQL has run long enough. It must run SURVIVED_MS
+ * longer than it did before its last failure, but one ttl is always enough. Accepting connections
+ * proves nothing, because a bad WAL record may crash the server later. */
 static void watch_survival(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;
@@ -222,9 +223,9 @@ static void watch_replay(struct step *s)
 		r->clones = 0;
 }
 
-/* Re-enables a restore_command that was disabled because it hung, once the standby streams or has
- * stopped. Before PostgreSQL 14 it stays disabled until the standby stops: the change needs a
- * restart, after which the command would hang again. */
+/* The agent disables a restore_command that hangs. This function enables the command again once
+ * PostgreSQL streams or has stopped. Before PostgreSQL 14, it always waits for a stop. Enabling the
+ * command needs a restart on those versions, and the command would then hang again. */
 static void resume_restore(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;
@@ -290,8 +291,9 @@ static void take_response(struct step *s)
 	bool confirmed = about_wal ? take_supply(s) : r->fault != FAULT_WAL_REMOVED;
 	if (!clone_helps(r->fault) || r->order.source[0] == '\0')
 		return;
-	/* The previous check found an obstacle to cloning, such as an unmounted volume, and it is
-	 * gone now. It may also have made the start fail, so retry before deleting the data. */
+	/* The previous check found an obstacle to cloning, such as an unmounted volume. The
+	 * obstacle is gone now, and it may have been the cause of the failed start. So try to start
+	 * PostgreSQL again before deleting the data. */
 	if (f->clone_safe && r->fault == FAULT_DAMAGE_AT_START && r->obstacle[0] != '\0') {
 		clear_fault(s);
 		r->trial_ms = 0;
@@ -346,8 +348,9 @@ static void order_check(struct step *s)
 	const char *obstacle = considered ? cluster_obstacle(s) : NULL;
 	if (obstacle != NULL)
 		set_obstacle(s, obstacle);
-	/* Setting order.leader allows the clone only if the leader has all of this member's WAL.
-	 * That is not required after an interrupted pg_rewind, which was discarding WAL anyway. */
+	/* If order.leader is set, the check approves a clone only if the leader has all of this
+	 * member's WAL. The field stays empty after an interrupted pg_rewind, because pg_rewind was
+	 * discarding WAL anyway. */
 	else if (considered && clone_source(s, false, order.source) &&
 		 r->fault != FAULT_HALF_REWOUND)
 		memcpy(order.leader, s->leader, LIMIT_NAME);

@@ -5,8 +5,8 @@
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/repair/repair.h"
 
-/* After a standby cluster is promoted, a member that had diverged from the remote primary may not
- * lead. This lifts that ban once the cluster has had no leader for twice ttl (X43). */
+/* A member that diverged from the remote primary stays ineligible after the standby cluster is
+ * promoted. It becomes eligible once the promoted cluster has had no leader for twice ttl (X43). */
 static void expire_remote_divergence(struct step *s)
 {
 	struct ha_rewind_memory *r = &s->m->rewind;
@@ -57,7 +57,7 @@ static const char *why_not_repaired(const struct step *s)
 }
 
 /* Marks this member as diverged. Its health checks then fail, because it has rows that the cluster
- * lacks. If only a reinit can repair it, logs that once and returns true (X82). */
+ * lacks. Returns true if the member needs a manual reinit, and then logs an error once (X82). */
 static bool timeline_diverged(struct step *s, const char *failure)
 {
 	struct ha_timeline *t = &s->m->timeline;
@@ -140,15 +140,17 @@ void rewind_ended(struct step *s, enum ha_task_result result)
 		m->rewind.state = REWIND_SUCCESS;
 		start_failures_forget(s);
 		data_replaced(m);
-		/* After a rewind from the remote primary, /history may be older than the data.
-		 * Record that now: the cluster may be promoted before streaming starts (X84). */
+		/* The data now has the remote primary's timelines, which /history may lack.
+		 * Remember this at once, because the standby cluster may be promoted before this
+		 * member starts streaming (X84). */
 		if (str_eq(m->rewind.source, HA_TARGET_REMOTE)) {
 			if (s->has_lock)
 				history_is_due_first(s, true);
 			history_data_from_remote(s);
 		}
 	} else if (result == TASK_RESULT_FALSE) {
-		/* If the failure removed the data directory, a later cycle clones it (A12). */
+		/* If the settings delete the data directory after a failed pg_rewind, a later HA
+		 * cycle takes a new base backup (A12). */
 		m->rewind.state = removes ? REWIND_INITIAL : REWIND_FAILED;
 		if (!removes)
 			timeline_diverged(s, "pg_rewind failed");

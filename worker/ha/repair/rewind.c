@@ -1,10 +1,12 @@
-/* Plans divergence checks and pg_rewind, also after an interruption (rules 6.3, 6.5, X41, X42). */
+/* Plans divergence checks and pg_rewind (rules 6.3, 6.5). Also handles a pg_rewind that was
+ * interrupted, or that the previous worker left running (X41, X42). */
 #include "worker/ha/bootstrap/bootstrap.h"
 #include "worker/ha/repair/repair.h"
 #include "worker/ha/space/space.h"
 
-/* Plans crash recovery in single-user mode, at most once between two starts of PostgreSQL. It runs
- * only if pg_rewind, which needs a clean shutdown, is usable, or if there is no leader (B4). */
+/* Plans crash recovery in single-user mode, because pg_rewind needs a clean shutdown. The recovery
+ * runs only if pg_rewind is usable or the cluster has no leader. It runs at most once between two
+ * starts of PostgreSQL (B4). */
 bool plan_crash_recovery(struct step *s, enum rule rule)
 {
 	if (s->m->postgres.crash_recovery_started_ms != 0 || !(s->unlocked || s->v->can_rewind))
@@ -72,9 +74,10 @@ static bool refuse_to_follow(struct step *s, const char *leader)
 		leader);
 }
 
-/* In a standby cluster, delays a replica's pg_rewind until the leader is rewound, or has kept
- * running for one ttl. A rewound server needs the remote primary's WAL to accept connections. So if
- * all members were rewound at once and that primary failed, none would come up. */
+/* In a standby cluster, a replica delays its pg_rewind until the leader is rewound. After one ttl
+ * it is enough that the leader's PostgreSQL runs. A rewound server needs the remote primary's WAL
+ * before it accepts connections. So if all members were rewound at once and the remote primary
+ * failed, no member would come up. */
 static bool standby_leader_goes_first(struct step *s)
 {
 	const struct member *m = s->unlocked ? NULL : cluster_member_peek(s->c, s->leader);

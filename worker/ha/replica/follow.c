@@ -18,8 +18,9 @@ static bool pause_follow(struct step *s, bool have_target)
 	return !have_target && plan_done(s, RULE_F3, "no action. I am (%s)", s->v->name);
 }
 
-/* Falls back to the leader once the member in replicatefrom has been down for one ttl. A restarted
- * worker skips the wait if the standby streams, because it must have fallen back already (F2). */
+/* Makes the leader the upstream once the member in replicatefrom has been down for one ttl. A
+ * restarted worker does not wait if the local PostgreSQL is streaming. In that case the previous
+ * worker must have changed the upstream already (F2). */
 void follow_remember(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -187,8 +188,9 @@ static bool cluster_was_promoted(struct step *s)
 	return was_standby && !s->standby;
 }
 
-/* Whether the standby leader streams but this replica does not. The standby leader may have been
- * rewound without getting a higher timeline ID, so divergence is then checked once per ttl (F5). */
+/* Whether a divergence check is due because the standby leader streams but this replica does not.
+ * The standby leader may have been rewound, even if its timeline ID has not grown. The check is
+ * repeated once per ttl (F5). */
 static bool left_behind(const struct step *s)
 {
 	const struct member *leader = cluster_leader_peek(s->c);
@@ -304,7 +306,7 @@ static bool follow_now(struct step *s, enum follow_why why)
 }
 
 /* Follows the upstream. A standby that has lost the leader race rereads the DCS first. The winner
- * often has the leader key by then, and the standby can follow it at once (F1). */
+ * often has the leader key by then, so the standby can follow the winner at once (F1). */
 bool follow(struct step *s, enum follow_why why)
 {
 	bool leads = why == FOLLOW_STANDBY_LEADER || why == FOLLOW_STANDBY_PROMOTED;

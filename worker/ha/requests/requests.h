@@ -1,9 +1,10 @@
 /* Requests to shut down, reinitialize or restart this member. Their state is in memory.request.
  *
- * A shutdown comes before most rules and cancels the running task. A reinit first rereads the DCS,
- * and is refused on the leader. A restart needs a running server and no task. Before it stops, a
- * synchronous standby sets the tag nosync and waits to be removed from /sync (N1). If a rule of
- * higher priority blocks a restart or reinit for more than a moment, the request is refused. */
+ * A shutdown takes priority over most rules, and cancels the running task. A reinit first rereads
+ * the DCS, and is refused on the leader. A restart is possible only if PostgreSQL runs and no task
+ * is in progress. A synchronous standby sets the tag nosync before it stops, and waits to be
+ * removed from /sync (N1). If a rule of higher priority blocks a restart or reinit for more than a
+ * moment, the request is refused. */
 #pragma once
 #include "worker/ha/base/base.h"
 

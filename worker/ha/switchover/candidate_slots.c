@@ -1,4 +1,5 @@
-/* Before a switchover stops PostgreSQL, a candidate has to have the logical slots (X115, X116). */
+/* A switchover stops the primary only once a candidate has copies of the primary's logical
+ * replication slots (X115, X116). */
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/slots/slot_ready.h"
 #include "worker/ha/switchover/switchover.h"
@@ -76,7 +77,8 @@ static unsigned note_lacking(struct step *s, int level, const char *prefix)
 	return count;
 }
 
-/* Names the candidate in /failover, or a member without the slots could win the race (X116). */
+/* Writes `name` to /failover as the candidate. Otherwise a member that lacks the logical slots
+ * could win the leader race (X116). */
 static void name_candidate(struct step *s, const char *name)
 {
 	struct ha_action *a = plan_add(s, HA_REWRITE_FAILOVER);
@@ -86,8 +88,8 @@ static void name_candidate(struct step *s, const char *name)
 		name);
 }
 
-/* Whether to keep waiting for a candidate to report the logical slots. The wait shares the timer of
- * candidate_begin_wait(), which keeps a scheduled switchover from being removed as stale (X50). */
+/* Whether to keep waiting for a candidate to report the logical slots. The wait is measured from
+ * stream_wait_ms, which candidate_begin_wait() sets (X50). */
 static bool waits_for_reports(struct step *s, bool log)
 {
 	struct ha_switchover_memory *m = &s->m->switchover;

@@ -28,9 +28,10 @@ int64_t demotion_patience_ms(const struct settings *set)
 	return set->ttl_ms / 3 > PATIENCE_MIN_MS ? set->ttl_ms / 3 : PATIENCE_MIN_MS;
 }
 
-/* Returns the shutdown's timeout: primary_stop_timeout in synchronous mode, or else 0 (none). When
- * the cluster becomes a standby cluster, primary_outage_timeout replaces 0. outage.c does not limit
- * that shutdown, and a backend that ignores it could commit alongside the remote primary (S16). */
+/* Returns the shutdown's timeout, or 0 for no limit. primary_stop_timeout applies only in
+ * synchronous mode. A demotion to a standby cluster falls back to primary_outage_timeout, because
+ * outage.c does not act in a standby cluster. Without a limit, a backend that ignores the shutdown
+ * could keep committing alongside the remote primary (S16). */
 static int64_t stop_timeout_ms(const struct demotion *d, const struct settings *set)
 {
 	int64_t sync_ms = settings_sync_mode(set) != SYNC_OFF ? set->primary_stop_timeout_ms : 0;
@@ -46,8 +47,8 @@ struct demotion_stop demotion_stop_of(const struct demotion *d, const struct set
 		.mode = d->kill	    ? PG_STOP_KILL
 			: immediate ? PG_STOP_IMMEDIATE
 				    : PG_STOP_FAST,
-		/* An agent shutdown runs a CHECKPOINT only if a member can take over, so that a
-		 * plain restart of the service is not delayed. */
+		/* An agent that exits runs a CHECKPOINT only if another member can take over.
+		 * Without a successor, the CHECKPOINT would only delay a restart of the agent. */
 		.checkpoint = graceful || (exits && d->candidates > 0),
 		.checkpoint_ms = exits || failover ? CHECKPOINT_MS : 0,
 		/* If a failover cancels a task, limit before_stop: the script may be what hung. */

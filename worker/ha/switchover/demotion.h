@@ -42,8 +42,10 @@ enum demotion_next {
 
 struct demotion demotion_of(const struct ha_task_args *args, unsigned candidates);
 struct demotion_stop demotion_stop_of(const struct demotion *d, const struct settings *set);
-/* Returns how long a manual failover waits for before_stop, or for a shutdown in progress. A leader
- * also waits this long for the postmaster's exit after the shutdown checkpoint. */
+/* Returns the time limit of three waits:
+ * - A manual failover waits for before_stop.
+ * - A manual failover waits for a shutdown that is already in progress.
+ * - A leader waits for the postmaster to exit after the shutdown checkpoint. */
 int64_t demotion_patience_ms(const struct settings *set);
 bool demotion_releases(const struct demotion *d);
 void demotion_shut_down(struct demotion *d, uint64_t lsn, int64_t ordered_ms, int64_t now_ms);

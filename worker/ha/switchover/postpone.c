@@ -10,7 +10,6 @@ static bool holds_key(const struct cluster *c, const char *name)
 	return !cluster_unlocked(c) && str_eq(c->leader, name);
 }
 
-/* Returns the switchover's phase. Replicas get POSTPONE_NONE until the leader key is released. */
 static enum postpone_phase phase_of(const struct postpone_facts *f)
 {
 	if (!cluster_switchover_due(f->c, f->wall_us))
@@ -30,8 +29,9 @@ static bool has_ended(const struct postpone *p, const struct postpone_facts *f)
 	return holds_key(c, f->name) ? f->serves : member_reports_leading(cluster_leader_peek(c));
 }
 
-/* Whether the switchover's next step is up to another member. With synchronous replication this is
- * false once there is a new leader, whose first commit waits until this standby follows it. */
+/* Whether the switchover's next step is up to another member. With synchronous replication, returns
+ * false once there is a new leader. The new leader's commits may wait for this member, so this
+ * member must start streaming without delay. */
 static bool next_step_is_elsewhere(const struct postpone_facts *f)
 {
 	const struct cluster *c = f->c;
@@ -47,8 +47,9 @@ static bool nothing_to_decide(const struct postpone_facts *f)
 	       (f->idle_standby && next_step_is_elsewhere(f));
 }
 
-/* Whether the candidate may reuse its last query of PostgreSQL's state. It may if its LSN is past
- * the old leader's shutdown checkpoint in /status, because no more WAL will arrive. */
+/* Whether the candidate can skip querying its PostgreSQL, and use the previous result. The LSN in
+ * that result must be past the old leader's shutdown checkpoint, whose LSN is in /status. No more
+ * WAL can arrive after that checkpoint. */
 static bool state_is_known(const struct postpone_facts *f)
 {
 	const struct cluster *c = f->c;

@@ -2,9 +2,9 @@
  *
  * 1. The request in /failover is due and its field `leader` is this member or empty.
  * 2. A poll finds a candidate that may lead.
- * 3. For a switchover, the candidate receives new WAL, has confirmed the request in the DCS,
- *    and has the logical slots. The leader waits up to 10 s for that, and still accepts
- *    commits.
+ * 3. For a switchover, the leader waits up to 10 s for the candidate to be ready, and keeps
+ *    accepting commits. The candidate must receive new WAL, confirm the request in its member
+ *    key, and have the logical slots.
  * 4. The leader stops PostgreSQL. demotion.h decides when the leader key is released.
  *
  * A request that fails before step 4 is removed, and PostgreSQL is not stopped. A switchover
