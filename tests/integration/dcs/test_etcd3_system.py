@@ -20,7 +20,7 @@ def authority(work, name):
 
 
 def test_cacert_alone_is_trusted(work, world, tool):  # noqa: F811
-    """An authority that the whole system trusts is none for a store with a cacert of its own; a new file there counts at once."""
+    """An authority that the whole system trusts is none for a store with a cacert of its own; each new connection reads that file."""
     ca, key = authority(work, "known")
     other, _ = authority(work, "other")
     pem = {n: os.path.join(work, n) for n in ("s.pem", "s.key", "s.csr", "ext")}
@@ -50,9 +50,13 @@ def test_cacert_alone_is_trusted(work, world, tool):  # noqa: F811
         assert refused["outcome"] == "unknown" and "cacert" in refused["text"], refused
         shutil.copy(ca, own)
         wait_until(lambda: strict.op("read budget=2000")["outcome"] == "ok", 20, "the new file is trusted")
-        # Back again: nothing of the old file is kept.
+        # A certificate is verified only when a connection opens, so etcd is restarted to close the kept ones.
         shutil.copy(other, own)
-        wait_until(lambda: strict.op("read budget=2000")["outcome"] == "unknown", 20, "the old file is forgotten")
+        e.stop()
+        e.start()
+        wait_until(lambda: by_system.op("read")["outcome"] == "ok", 30, "etcd is back")
+        wait_until(lambda: "cacert" in strict.op("read budget=2000").get("text", ""), 20, "the old file is forgotten")
+        assert strict.op("read budget=2000")["outcome"] == "unknown"
     finally:
         mounts.unmount("/etc/ssl/certs")
 
