@@ -71,9 +71,10 @@ char *keys_new_status(struct server *srv, uint64_t release_lsn, const struct pg_
 	if (json_array_size(retain) > 0)
 		json_object_set(o, "retain_slots", retain);
 	json_decref(retain);
-	/* Publish the ttl that this primary uses. A primary that is cut off from the DCS does not
-	 * learn that ttl was lowered. So the other members must wait for the published ttl before
-	 * they may lead (X13). */
+	/* Publish this primary's ttl. In failsafe mode, the primary keeps running for that long
+	 * after the other members acknowledge it, so they must not lead meanwhile. Their own ttl
+	 * may be too short: a primary that is cut off from the DCS does not learn that the setting
+	 * was lowered (X13). */
 	if (srv->g->set.failsafe_mode)
 		json_object_set_new(o, "failsafe_ttl", json_integer(srv->g->set.ttl_ms / 1000));
 	timeline_put(srv, o);

@@ -21,8 +21,9 @@
 
 #define FACTS_MS	 60000 /* timeout for pgregent-files; long, as the disk may be slow */
 #define PROMOTION_ASK_MS 200
-/* proof_timer fires this long after an HA cycle is due. The cycle may be late, because the previous
- * cycle still waits for a response. The timer then queries PostgreSQL instead. */
+/* A standby must regularly prove to the supervisor that it is in recovery, normally with the HA
+ * cycle's query. If the cycle is this late, for example because the previous cycle still waits for
+ * a response, proof_timer sends the query instead. */
 #define CYCLE_LATE_MS 100
 
 static bool has_postmaster(const struct server *srv)
@@ -39,9 +40,9 @@ static void send_proof(struct server *srv, enum proof_kind kind, int64_t at_ms)
 	link_send(srv->g, MSG_PROOF, 0, &m, NULL, 0, NULL, 0);
 	srv->last_proof_ms = at_ms;
 	srv->last_proof_generation = m.generation;
-	/* Notify the lease manager only after the proof was sent. The lease manager may now tell
-	 * the supervisor that maintenance mode has ended. The supervisor then resumes fencing, so
-	 * it must already have the proof. */
+	/* Notify the lease manager last. It may be waiting for this proof before it tells the
+	 * supervisor that maintenance mode has ended. From then on, the supervisor stops or fences
+	 * a PostgreSQL that has neither a lease nor a recent proof. */
 	keeper_event(srv->store, &proof);
 }
 
@@ -181,11 +182,10 @@ static void on_files(struct host *h, const struct host_reply *r, void *arg)
 	if (r->code == ANSWER_OK && r->data_len == sizeof(f)) {
 		memcpy(&f, r->data, sizeof(f));
 		f.read_at_ms = srv->files_asked_ms;
-		/* If pg_control has an unknown format version, pg_controldata must read it first.
-		 * If pg_controldata is still running for an earlier response, drop this response.
-		 * Otherwise the program's output would get this response's read_at_ms and appear
-		 * newer than it is. */
+		/* Run pg_controldata if pgregent-files does not know the format of pg_control. */
 		if (control_job_due(&f)) {
+			/* Drop this response if pg_controldata still runs for an earlier one. Its
+			 * output would otherwise get this read_at_ms and seem newer than it is. */
 			if (srv->control_runs)
 				return;
 			srv->control_runs = true;

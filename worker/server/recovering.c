@@ -4,8 +4,9 @@
 #include "common/core/clock.h"
 
 #define ASK_AGAIN_MS 200
-/* A connection that is opened just as the postmaster ends its children is closed without an error
- * code, so a failed connection is tried again for this long. */
+/* A connection that fails without an error code is retried for this long, to learn whether crash
+ * recovery has begun. After a crash, the postmaster first terminates its children, and a connection
+ * that is opened just then is closed without an error code. */
 #define UNCLEAR_MS 1000
 
 static bool runs_as_primary(const struct server *srv)

@@ -102,8 +102,9 @@ struct server {
 	struct disk_watch {
 		struct pg_space space;
 		bool asked;
-		/* Bytes that were available for WAL when an HA cycle last ran or was requested. A
-		 * larger measurement replaces the value at once. */
+		/* The most bytes that were available for WAL since an HA cycle last ran or was
+		 * requested. If space is scarce, a drop of one WAL segment below this value
+		 * requests a new cycle. */
 		int64_t decided_room;
 		struct loop_timer timer;
 	} disk;

@@ -82,9 +82,9 @@ static bool server_open(const struct server *srv)
 
 static void reload(struct server *srv, bool force, bool quiet)
 {
-	/* Defer the reload while another reload or a bootstrap runs, or while the role is unknown.
-	 * Also wait for the check for a duplicate member name: the server may belong to another
-	 * agent, such as a Patroni that was not stopped. upkeep_catch_up() retries. */
+	/* Leave the reload to upkeep_catch_up() if it cannot run yet. In particular, a new agent
+	 * must first check that no other agent uses its member name. Otherwise it could overwrite
+	 * the configuration of a server that another agent, such as Patroni, still manages. */
 	if (co_busy(&srv->upkeep->reload.co) || srv->task == TASK_BOOTSTRAP ||
 		srv->task == TASK_POST_BOOTSTRAP || peers_name_open(srv->peers) ||
 		server_open(srv)) {
@@ -194,9 +194,9 @@ void upkeep_set_ssn(struct server *srv, const struct ha_ssn *ssn, const char (*n
 		return;
 	log_info("synchronous_standby_names = '%s'%s", srv->pg.ssn,
 		ssn->managed ? "" : " (the user's own)");
-	/* Commits may be waiting for the new value. So cancel a running reload that has sent its
-	 * SIGHUP and only waits to read pending_restart. Force the next reload, so that
-	 * pending_restart is still read. */
+	/* Reload without delay, because commits may be waiting for the new value. Only one reload
+	 * runs at a time, and each sleeps after its SIGHUP before it reads pending_restart. So
+	 * cancel a sleeping reload, and force the new one, which reads pending_restart instead. */
 	bool supersedes = changed && srv->upkeep->reload.sleeps;
 	upkeep_reload(srv, supersedes);
 	if (supersedes)
@@ -222,8 +222,9 @@ static void on_mark_written(struct host *h, const struct host_reply *r, void *ar
 
 void upkeep_clear_mark(struct server *srv)
 {
-	/* Forget the previous worker's finished commands on the data directory, such as pg_rewind.
-	 * A later run of the same command would otherwise adopt the old result. */
+	/* Discard the results of commands that a previous worker ran on the data directory, such as
+	 * pg_rewind. A new worker adopts such a result instead of running the command again, so a
+	 * later operation would otherwise get an outdated result. */
 	host_jobs_forget(&srv->host);
 	host_files(&srv->host, FILES_MARK, 0, 0, 0, PG_MARK_NONE, NULL, 0, 30000, on_mark_written,
 		srv);

@@ -10,9 +10,10 @@
 
 #define MARGIN_MIN_MS 1000 /* the supervisor refuses a watchdog with a smaller safety margin */
 
-/* Returns the watchdog timeout. It is based on the lease, not on ttl, because the supervisor
- * refuses a watchdog that would fire after the lease expires. If the DCS grants less than ttl, the
- * safety margin is limited to half the lease, so that the next renewal comes in time. */
+/* Returns the watchdog timeout: the lease minus the safety margin. The supervisor refuses a
+ * watchdog that would fire after the lease expires. If the lease is shorter than ttl, as with
+ * Consul, the margin is limited to half the lease. Otherwise the watchdog could fire between two
+ * renewals. */
 static int64_t timeout_ms(const struct server *srv)
 {
 	int64_t lease_ms = srv->store->keeper.lease_ttl_ms,
@@ -37,9 +38,9 @@ static void order(const struct server *srv, struct msg_watchdog_config *out)
 		log_error("watchdog.device is too long: %s", device);
 }
 
-/* Until the worker first asks to arm the watchdog, the supervisor reports the device as unusable.
- * This report must not count as a failure. Otherwise a newly started member could never take part
- * in the leader race. */
+/* Reports a failure only after the worker has asked to arm the watchdog. Until then, the supervisor
+ * always reports the device as unusable. A member whose required watchdog has failed stays out of
+ * the leader race, so a newly started member could otherwise never lead. */
 bool watchdog_failed(const struct server *srv)
 {
 	return srv->g->set.watchdog_mode == WATCHDOG_REQUIRED && srv->watchdog_wanted &&

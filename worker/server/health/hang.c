@@ -75,8 +75,10 @@ static void ask_later(struct server *srv)
 	loop_timer_set(&srv->g->loop, &srv->hang.timer, clock_boot_ms() + every_ms, on_timer, srv);
 }
 
-/* Postponing the liveness query saves a wakeup, the main CPU cost of an idle worker. Each query is
- * postponed only once, so that the held connection stays in use. */
+/* Restarts the wait for the next liveness query, because another query has just shown that
+ * PostgreSQL responds. This saves a wakeup, the main CPU cost of an idle worker. Each liveness
+ * query is postponed only once; otherwise frequent HA cycles would leave its connection
+ * untested. */
 void hang_spare_question(struct server *srv)
 {
 	struct hang *h = &srv->hang;
@@ -123,8 +125,9 @@ static void on_held(struct pgc *c, enum pgc_failure f, PGresult *res, const char
 	ask_later(srv);
 }
 
-/* Handles the result of the new connection. Success or an error message from the server shows that
- * only the held session is stuck. On success, the new connection replaces the held one. */
+/* Handles the result of the second connection, which is tried while the liveness query on the held
+ * connection is overdue. Any response, even an error, shows that only the held session is stuck. On
+ * success, the second connection replaces the held one. */
 static void on_new(struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
 {
 	struct server *srv = arg;
@@ -175,13 +178,15 @@ static void ask_files(struct server *srv, int64_t now_ms)
 
 /* ---- sampling the server's processes ---- */
 
-/* Whether PostgreSQL appears not to serve its existing sessions. This is true if the liveness
- * connection worked before and no longer responds. It is also true if the postmaster is suspended
- * and no client has a session. */
+/* Whether existing sessions seem to get no service. Call only while a response is overdue. An
+ * overdue response counts only on a connection that has worked before, because a catalog lock may
+ * block just the logins. */
 static bool nobody_heard(const struct hang *h, int64_t now_ms)
 {
 	if (!h->deaf)
 		return h->held_good;
+	/* The backends of a suspended postmaster may still serve clients. So require that no client
+	 * has a session, or that the query that counts the sessions is overdue too. */
 	return h->alone ||
 	       (h->held_good && h->deaf_asked_ms != 0 && now_ms - h->deaf_asked_ms >= PATIENCE_MS);
 }
@@ -266,9 +271,9 @@ void hang_watch(struct server *srv)
 {
 	if (srv->hang.generation != srv->host.pg.generation)
 		begin(srv);
-	/* A postmaster that was resumed after SIGSTOP may still count as hung. So sample its
-	 * processes again before the HA cycle acts. Take no extra sample in other cases: the
-	 * worker's own query wakes a backend, and a hung server would then appear active. */
+	/* Sample the processes at once if the postmaster was resumed after SIGSTOP. Otherwise the
+	 * HA cycle would act on a hang that is over. Other hangs get no extra sample: it could
+	 * catch a backend that the worker's own query woke, and any activity clears the hang. */
 	if (srv->hang.pulse.hung && srv->hang.deaf && !postmaster_is_stopped(srv))
 		look(srv, clock_boot_ms());
 	if (srv->hang.timer.at_ms == 0 && is_asked(srv))

@@ -57,8 +57,9 @@ static void derive_facts(struct service_checks *sc)
 		own && sc->address.outcome == CHECK_PASSED ? sc->address.proved_ms : 0;
 }
 
-/* Whether the HA rules wait for a run of `c` that starts later than run_ms. After a leader has lost
- * all its standbys, it must check its own address again before it commits without them (X197). */
+/* Whether the HA rules wait for a run of `c` that starts later than run_ms. A leader that has lost
+ * all its standbys may itself be unreachable, so it checks its own address again before it removes
+ * them from /sync. Once removed, none of them could take over (X197). */
 static bool is_awaited(
 	const struct service_checks *sc, const struct service_check *c, int64_t run_ms)
 {
@@ -278,9 +279,9 @@ bool service_checks_run(const struct server *srv)
 	return sc->session.runs || sc->volumes.runs || sc->address.runs;
 }
 
-/* Whether `c` can detect a failing leader. On the leader, the session and volume checks can. On a
- * replica, the address check can. The other checks run less often, because their results matter
- * only when the leader fails. They start at once when a member reports a failing leader. */
+/* Whether check `c` is one that first detects a failing leader: the leader's session and volume
+ * checks, or a replica's check of the leader's address. The other checks matter only once the
+ * leader is reported as failing, so they run less often until then. */
 static bool finds_unfit_leader(const struct service_checks *sc, const struct service_check *c)
 {
 	return leads(sc->srv) != (c == &sc->address);

@@ -421,9 +421,9 @@ void task_restart_terminates(struct server *srv, bool terminates)
 	srv->tasks->restart.terminates = terminates;
 }
 
-/* Prepares the start that follows the stop in a restart. If a promotion has not finished,
- * PostgreSQL starts as a standby and is promoted again. If it started as a primary, it would write
- * on the timeline of the former primary (S22). */
+/* Prepares the start that follows the stop in a restart. A server whose promotion has not finished
+ * starts as a standby and is promoted again. It has no timeline of its own yet, so a start as a
+ * primary would write on the former primary's timeline (S22). */
 static void prepare_second_start(struct server *srv)
 {
 	const struct ha_task_args *a = &srv->tasks->args;
@@ -488,8 +488,8 @@ static void restart_step(struct co *co)
 	prepare_second_start(srv);
 	co_call(co, &srv->tasks->start.co, seq_start_step);
 	CO_WAIT(co);
-	/* If PostgreSQL is still starting, its state stays "starting". Only the wait for it has
-	 * ended, by a timeout or because the upstream has changed (X77). */
+	/* Keep the state "starting" if the task merely stopped waiting for PostgreSQL. It does so
+	 * after a timeout, or when a starting replica needs another upstream (X77). */
 	if (!co->ok && srv->pg.state != PG_STATE_STARTING)
 		pgctx_set_state(&srv->pg, PG_STATE_RESTART_FAILED);
 	CO_RETURN(co, co->ok, "%s", co->note);

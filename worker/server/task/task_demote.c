@@ -123,9 +123,9 @@ static void on_position_due(struct loop *l, void *arg)
 	write_position(arg);
 }
 
-/* Schedules the write of the shutdown checkpoint's LSN to /status. The write need not wait for the
- * candidates, because the LSN is correct even if this member keeps the leader key. If the DCS can
- * write /status and release the key in one transaction, the write waits briefly for the release. */
+/* Schedules the write of the shutdown checkpoint's LSN to /status. It is not yet decided whether
+ * the leader key will be released, but the LSN is correct either way. If the DCS can write /status
+ * and release the key in one transaction, the write waits briefly for the release. */
 static void plan_position(struct seq_hand *h)
 {
 	struct server *srv = h->d->srv;
@@ -143,8 +143,8 @@ static void release_key(struct seq_hand *h)
 	 * response is not mistaken for the response to the release. */
 	store_on_position(srv->store, NULL, NULL);
 	/* Publish this member's state now, so that the REST API's health checks show the demotion
-	 * before the leader key is free. During a switchover, the write of the member key is
-	 * postponed (worker/ha/switchover/postpone.h). */
+	 * before the leader key is free. In a switchover, the member key may be written later, so
+	 * as not to delay the release (worker/ha/switchover/postpone.h). */
 	stale_publish(srv->g);
 	h->ticket = co_ticket(&h->co);
 	if (keeper_lock(&srv->store->keeper, clock_boot_ms()) == LOCK_NONE) {
@@ -340,16 +340,15 @@ void demote_step(struct co *co)
 	}
 	now_demoted(d->srv);
 	if (d->state.mode == DEMOTE_CLUSTER) {
-		/* This cluster becomes a standby cluster. The archive might be the only source of
-		 * WAL for the cluster that takes over, so archive the shutdown checkpoint.
-		 * Otherwise the new timeline would fork before the checkpoint, and this member
-		 * would need pg_rewind. If archiving is configured, this member keeps the leader
-		 * key and becomes the standby leader without a leader race. */
+		/* Archive the shutdown checkpoint. This cluster becomes a standby of another
+		 * cluster, which may get its WAL only from the archive. If that cluster were
+		 * promoted without the checkpoint, this member would need pg_rewind. */
 		d->archive = (struct seq_archive_last){ .p = &d->srv->pg };
 		co_call(co, &d->archive.co, seq_archive_last_step);
 		CO_WAIT(co);
 		if (!co->ok || !d->archive.configured)
 			log_info("could not archive the shutdown checkpoint: %s", co->note);
+		/* With an archive, this member becomes the standby leader without a leader race. */
 		if (d->archive.configured)
 			CO_RETURN(co, true, "the leader key is kept");
 	}
@@ -376,15 +375,15 @@ struct co *demote_prepare(struct server *srv, const struct task_order *o)
 	struct seq_demote *d = srv->demotion;
 	const struct cluster *c = srv->store->c;
 	d->state = demotion_of(&o->args, o->name_count);
-	/* Only a switchover can be refused because of a long transaction. A manual failover and a
-	 * shutdown of the agent always proceed. */
+	/* Choose what happens if a long transaction keeps the poolers from pausing before the stop.
+	 * Only a switchover may be refused; a manual failover or a shutdown proceeds. */
 	bool switchover = d->state.mode == DEMOTE_GRACEFUL && c->failover_present &&
 			  c->failover_leader[0] != '\0';
 	d->hold_policy = !switchover		  ? HOLD_PROCEED
 			 : c->failover_terminates ? HOLD_TERMINATE
 						  : HOLD_REFUSE;
-	/* A fast shutdown waits for each backend to exit. Close two of the agent's connections now,
-	 * so that their backends exit during the CHECKPOINT, while clients can still commit. */
+	/* Close two of the agent's connections now, so that their backends exit while clients can
+	 * still commit. Otherwise the fast shutdown would have to wait for these backends. */
 	if (switchover) {
 		slots_disconnect(srv);
 		probe_disconnect(&srv->probe);

@@ -58,8 +58,9 @@ void task_record_end(struct server *srv, const struct co *co)
 	 * (X112). */
 	bool postponed = srv->task == TASK_REWIND &&
 			 (srv->rewind_need.wal_bytes != 0 || srv->rewind_need.data_bytes != 0);
-	/* A refused restart leaves PostgreSQL running. It is not stored as a failure, because it
-	 * would be shown as the cause of a later outage. */
+	/* Do not store a failure for a restart that was refused and left PostgreSQL running. The
+	 * failure would be kept until a task succeeds, and be shown as the cause of a later
+	 * outage. */
 	bool refused = srv->task == TASK_RESTART && srv->pg.state == PG_STATE_RUNNING;
 	srv->failure.task = co->result_ok || postponed || refused ? TASK_NONE : srv->task;
 	utf8_copy(srv->failure.reason, sizeof(srv->failure.reason), co->result_text);

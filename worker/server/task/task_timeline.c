@@ -55,8 +55,9 @@ static void on_claimed(const struct dcs_event *e, void *arg)
 {
 	struct server *srv = arg;
 	store_answered(srv->store, e->outcome);
-	/* The reserved ID may be reused only if the DCS confirmed the write. Otherwise another
-	 * member may have written the same ID to /status (S22). */
+	/* Let a retry of the promotion reuse the timeline ID only if the DCS confirmed the
+	 * reservation. Without that confirmation, the same ID in /status may be another member's
+	 * reservation (S22). */
 	srv->claim_unused |= e->outcome == DCS_OK;
 	/* co_wake() does nothing if the promotion no longer waits on this ticket. */
 	co_wake(srv->claim_waits, srv->claim_ticket, e->outcome == DCS_OK,
@@ -66,9 +67,9 @@ static void on_claimed(const struct dcs_event *e, void *arg)
 					   : "no answer");
 }
 
-/* Raises the highest used timeline ID so that the next ID is at least minimum_timeline; another
- * cluster may use the lower IDs. Each skipped ID needs a history file, so at most SKIPPED_MAX are
- * skipped, in case the setting is mistyped. */
+/* Returns `taken`, the highest used timeline ID, raised so that the next ID is at least
+ * minimum_timeline. That setting leaves the lower IDs to another cluster. The promotion creates a
+ * history file for each ID that it skips, so SKIPPED_MAX limits the effect of a mistyped value. */
 static int64_t with_minimum(const struct server *srv, int64_t taken)
 {
 	int64_t minimum = srv->g->set.minimum_timeline;
