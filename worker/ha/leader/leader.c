@@ -18,12 +18,12 @@ static bool pause_lock_not_primary(struct step *s)
 		return false;
 	if (s->c->failover_present && str_eq(s->c->failover_candidate, s->v->name))
 		return plan_done(s, RULE_E1, "waiting to become primary after promote...");
-	/* Keep the leader key once the promotion was requested: without fencing in maintenance
-	 * mode, releasing it could cause split brain (S1). If a manual failover names another
-	 * member, demote instead, which stops PostgreSQL before the key is released. */
+	/* Keep the leader key if PostgreSQL may still act on a request to promote. Maintenance mode
+	 * has no fencing by default, so a release could cause split brain (S1). */
 	if (s->v->promote_sent && s->pg_there) {
 		if (!failover_is_manual(s))
 			return plan_done(s, RULE_E1, "waiting to become primary after promote...");
+		/* Another member is to lead. Stop PostgreSQL before the key is released. */
 		plan_demote(s, DEMOTE_IMMEDIATE);
 		return plan_done(s, RULE_E_M, "%s: demoting myself", failover_request_name(s));
 	}
@@ -138,9 +138,9 @@ static bool release_key_diverged(struct step *s)
 		"the cluster's timeline history");
 }
 
-/* Releases the leader key after repeated failed promotions, even if no other member can lead. The
- * usual cause is that PostgreSQL does not apply synchronous_standby_names, so forcing the promotion
- * could lose commits (X85, S4). */
+/* Releases the leader key after repeated failed promotions, even if no other member can lead. They
+ * usually fail because PostgreSQL does not apply the new synchronous_standby_names. If it were
+ * promoted anyway, commits might not wait for the standbys in /sync (X85, S4). */
 static bool release_key_unpromotable(struct step *s)
 {
 	if (switchover_removal_pending(s))
@@ -195,8 +195,9 @@ static bool promote_now(struct step *s)
 		return release_key_diverged(s);
 	if (detach(s))
 		return true;
-	/* Wait before retrying a failed promotion. If the supervisor refused it, the lease must be
-	 * renewed first, and immediate retries would only keep running pre_promote (X47). */
+	/* Wait before retrying a failed promotion. Each attempt runs pre_promote and then needs the
+	 * supervisor's approval, which requires a valid lease. If the lease is invalid, immediate
+	 * retries would only rerun the script until the next renewal (X47). */
 	int64_t again_ms = s->m->promote.refused_ms + PROMOTE_AGAIN_MS;
 	if (s->m->promote.refused_ms != 0 && s->v->now_ms < again_ms) {
 		plan_wake(s, again_ms);
@@ -210,10 +211,9 @@ static bool promote_now(struct step *s)
 	struct ha_action *a = plan_task(s, TASK_PROMOTE);
 	a->task.timeout_ms = s->set->loop_wait_ms;
 	a->task.promote.lsn_limit = race_timeline_end(s);
-	/* /status holds the timeline ID that the last promotion reserved. The promotion task picks
-	 * a higher ID, because pg_rewind and standbys confuse timelines with the same ID.
-	 * cluster_known_timeline() ignores an implausibly high ID in /status. Log a warning in that
-	 * case (X80). */
+	/* Warn if the timeline ID in /status is ignored as implausibly high. Each promotion records
+	 * its ID there, and the next normally picks a higher one, because pg_rewind and standbys
+	 * confuse timelines with the same ID (X80). */
 	if (s->c->status_timeline > cluster_known_timeline(s->c))
 		plan_note(s, HA_LOG_WARNING,
 			"ignoring timeline %lld in /status: it is far higher than all other "
@@ -273,9 +273,9 @@ static bool act_armed(struct step *s, enum act_why why)
 		return true;
 	if (s->primary) {
 		race_is_over(s);
-		/* While PostgreSQL does not respond to queries, s->primary can be true before the
-		 * promotion has finished. Keep PG_ROLE_PROMOTED in that case if pg_control shows
-		 * that PostgreSQL is still in recovery. */
+		/* Keep PG_ROLE_PROMOTED while pg_control shows that the promotion is unfinished.
+		 * s->primary does not prove that it has finished: a server that cannot be queried
+		 * counts as a primary as soon as it was asked to promote. */
 		if (s->v->role != PG_ROLE_PROMOTED || !still_in_recovery(s))
 			plan_set_role(s, PG_ROLE_PRIMARY);
 		demotion_forget(s);
@@ -289,8 +289,8 @@ static bool act_armed(struct step *s, enum act_why why)
 		return plan_done(s, RULE_X10, "not promoting while PostgreSQL does not answer");
 	if (promotion_left_to_others(s) || history_comes_first(s))
 		return true;
-	/* Check for divergence before sync_prepromote() rewrites /sync. If this member released the
-	 * leader key after that write, /sync might allow no other member to lead. */
+	/* A diverged member must release the leader key before sync_prepromote(), which can remove
+	 * all other members from /sync. None of them could then take over. */
 	if (race_diverged(s))
 		return release_key_diverged(s);
 	return sync_prepromote(s) || promote_now(s);
@@ -304,8 +304,8 @@ void promotion_ended(struct step *s, enum ha_task_result result)
 	p->refused_ms =
 		result == TASK_RESULT_NONE || result == TASK_RESULT_UNABLE ? s->v->now_ms : 0;
 	p->unable_count = result == TASK_RESULT_UNABLE ? p->unable_count + 1 : 0;
-	/* Renew the lease now. The supervisor may have discarded the lease after a jump of the wall
-	 * clock, and then refuses every promotion until the next renewal (X67). */
+	/* Renew the lease before the retry. The supervisor must approve each promotion, and after a
+	 * jump of the wall clock it refuses until the lease is renewed (X67). */
 	if (p->refused_ms != 0 && s->has_lock)
 		plan_add(s, HA_RENEW);
 }

@@ -170,15 +170,15 @@ static void sync_update(struct work *w, int numsync, struct qset sync)
 }
 
 /* Returns the lowest quorum that protects commits acknowledged under an earlier value of
- * synchronous_standby_names. A voter is "lagging" if it may lack such commits. Two quorums are
- * safe, and the smaller is returned (X25):
- * - the number of lagging voters, because every election then includes a member with the commits;
- * - the old quorum, plus the number of lagging voters that the old /sync did not name. */
+ * synchronous_standby_names. A voter is "lagging" if it may lack such commits (X25). */
 static int votes_for_older(const struct work *w, const struct qset *voters)
 {
 	const struct quorum_state *f = w->found;
 	struct qset x = qset_and(*voters, f->lagging), old = qset_with(f->voters, f->leader);
 	struct qset strangers = qset_minus(x, old);
+	/* Both values are safe. An election takes quorum + 1 members. With the first value, one of
+	 * them is not lagging. With the second, lagging voters that are new in /sync cannot replace
+	 * any of the votes that the old /sync required. */
 	return min(qset_count(&x), f->quorum + qset_count(&strangers));
 }
 

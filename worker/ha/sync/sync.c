@@ -117,14 +117,13 @@ static bool is_being_cloned(const struct step *s, const char *name)
 	return m != NULL && str_eq(m->state, pg_state_word(PG_STATE_CREATING_REPLICA));
 }
 
-/* Whether a standby in /sync is being cloned, and so has lost its data. This is checked only in
- * strict mode without an active standby, because disconnected standbys then stay in /sync. Sets
- * *out_kept to the standbys that may remain in /sync. If the quorum is above 0, a commit may have
- * reached only the standby that lost its data. No standby may remain in that case (X62). */
+/* Whether a standby must leave /sync because it is being cloned, and so has lost its commits. Sets
+ * *out_kept to the standbys that may stay (X62). */
 static bool voters_lost_data(
 	const struct step *s, const struct sync_state *st, struct qset *out_kept)
 {
 	*out_kept = st->voters;
+	/* A disconnected standby leaves /sync anyway, except in strict mode with none active. */
 	for (int i = 0; s->set->sync_strict && qset_empty(&st->active) && i < (int)st->name_count;
 		i++) {
 		if (is_being_cloned(s, st->names[i]))
@@ -132,6 +131,8 @@ static bool voters_lost_data(
 	}
 	if (qset_equal(out_kept, &st->voters))
 		return false;
+	/* Keep no standby if the quorum is above 0. Commits then waited for only some of the
+	 * standbys in /sync, so a commit may have reached only the one that lost its data. */
 	if (st->key_quorum > 0)
 		*out_kept = (struct qset){ { 0 } };
 	return true;
@@ -390,9 +391,9 @@ void sync_keep_strict(struct step *s)
 	};
 }
 
-/* Outside strict mode, removes the placeholder name that makes a new leader's commits wait for its
- * first standby. Called while the DCS is unreachable or the lease unconfirmed, because no standby
- * can become synchronous then. This is safe while /sync names no standby (X97). */
+/* Outside strict mode, stops a new leader's commits from waiting for its first standby. Called
+ * while the DCS is unreachable or the lease unconfirmed: no standby is made synchronous then, so
+ * the wait would not end. Commits need not wait as long as /sync names no standby (X97). */
 void sync_end_first_wait(struct step *s)
 {
 	struct sync_state st;
@@ -480,8 +481,9 @@ static enum pass prepromote_priority(struct step *s, const struct sync_state *st
 	ask_ssn(s, st, &old, qset_empty(&old) ? 1 : qset_count(&old), qset_empty(&old));
 	if (st->leader == st->me && qset_equal(&st->voters, &old) && !s->m->sync.unknown)
 		return PASS_DONE;
-	/* Keep the quorum in /sync if the previous leader ran in quorum mode. Some members in /sync
-	 * may then lack commits, and with quorum 0 they could lead without any vote (S4). */
+	/* Keep a quorum left over from quorum mode, where a commit waits for only some standbys.
+	 * Quorum 0 would claim that each member in /sync has every commit, so a member that lacks
+	 * some could win a leader race without votes (S4). */
 	int most = qset_empty(&old) ? 0 : qset_count(&old) - 1;
 	return write_sync(
 		s, st, &old, st->key_quorum < most ? st->key_quorum : most, STAGE_PREPROMOTE);

@@ -54,9 +54,9 @@ static struct sync_key sync_key(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	const struct cluster *c = s->c;
-	/* The cluster snapshot may not yet include this member's last write of /sync. Until it
-	 * does, return the written content. A newer revision of another key does not prove that the
-	 * snapshot includes the write (S7). */
+	/* Return what this member last wrote to /sync until the cluster snapshot includes that
+	 * write. The snapshot can get a later change of another key first, so test whole_to, the
+	 * revision up to which it is complete (S7). */
 	if (m->sync.written && (c->whole_to >= m->sync.version ||
 				       (c->sync_key_exists && c->sync_version >= m->sync.version)))
 		m->sync.written = false;
@@ -246,21 +246,21 @@ static bool should_cascade(const struct step *s, const struct member *m)
 	return false;
 }
 
-/* Whether a is a better synchronous standby than b. The criteria are, in order: no nofailover tag,
- * higher sync_priority, sync_state (sync > quorum > potential > async), named in /sync, higher LSN.
- * The LSN comes last because, under load, the standbys keep overtaking each other, and each change
- * of the synchronous standby can leave no member eligible for a while. */
+/* Whether a is a better synchronous standby than b. */
 static bool better(const struct candidate *a, const struct candidate *b)
 {
 	if (a->member->tags.nofailover != b->member->tags.nofailover)
 		return b->member->tags.nofailover;
 	if (a->member->tags.sync_priority != b->member->tags.sync_priority)
 		return a->member->tags.sync_priority > b->member->tags.sync_priority;
+	/* Alphabetical order gives sync > quorum > potential > async. */
 	int state = strcmp(a->sender->sync_state, b->sender->sync_state);
 	if (state != 0)
 		return state > 0;
 	if (a->voter != b->voter)
 		return a->voter;
+	/* The LSN comes last, or standbys that overtake each other would keep being swapped. In a
+	 * swap, one leaves /sync before the other enters, so for a while neither can take over. */
 	return a->lsn > b->lsn;
 }
 
@@ -331,10 +331,8 @@ static bool stalled(struct step *s, const struct candidate *c, int64_t since_ms,
 	return over;
 }
 
-/* Removes stalled standbys from the list, so that commits do not wait for them until
- * wal_sender_timeout. Returns how many standbys remain. A standby may normally stall for half of
- * primary_outage_timeout, because its removal can leave commits without any standby. With
- * synchronous_mode: on, it may stall for at most replace_ms if another standby is ahead (X96). */
+/* Removes stalled standbys from the list, and returns how many remain. Otherwise commits would wait
+ * for them until wal_sender_timeout (X96). */
 static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned count)
 {
 	struct ha_standby_behind behind[LIMIT_MEMBERS];
@@ -347,6 +345,9 @@ static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned co
 	for (unsigned i = 0; i < count; i++) {
 		const struct candidate *c = &list[i];
 		behind[i] = behind_since(s, c, top);
+		/* With synchronous_mode: on, drop a stalled standby early if another is ahead and
+		 * can replace it. Otherwise wait longer, as commits may be left without a
+		 * standby. */
 		if (!stalled(s, c, behind[i].since_ms, replace_ms,
 			    "another standby is ahead: replacing it") &&
 			!stalled(s, c, behind[i].flush_since_ms,
@@ -356,9 +357,8 @@ static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned co
 	}
 	memcpy(s->m->sync.behind, behind, count * sizeof(behind[0]));
 	s->m->sync.behind_count = count;
-	/* Check for stalls more often than every loop_wait, so that a stalled standby is replaced
-	 * within about ttl/3. With a short ttl, the replacement takes up to LOOK_MIN_MS plus
-	 * STALLED_MIN_MS. */
+	/* Check for stalls every look_ms. A stall is timed from the check that first sees it, so a
+	 * replacement takes up to look_ms plus replace_ms: under ttl/3, unless ttl is short. */
 	int64_t look_ms = s->set->ttl_ms / 6 >= STALLED_MIN_MS ? s->set->ttl_ms / 6 : LOOK_MIN_MS;
 	if (s->sync == SYNC_PRIORITY && count > 1 && look_ms < s->set->loop_wait_ms)
 		plan_wake(s, s->v->now_ms + look_ms);
@@ -389,8 +389,7 @@ bool sync_lacks_standbys(const struct step *s)
 }
 
 /* Finds the healthy standbys in /sync that have not yet reconnected after a recent start, crash
- * recovery or promotion of this primary. Skips a member that still reports itself as the leader,
- * because it may have failed. On Kubernetes its member key would keep saying "running" (X97). */
+ * recovery or promotion of this primary (X97). */
 static void find_reconnecting(const struct step *s, struct sync_state *st)
 {
 	int64_t since_ms = s->v->sql->connected_at_ms > s->m->promote.promoted_ms
@@ -398,13 +397,15 @@ static void find_reconnecting(const struct step *s, struct sync_state *st)
 				   : s->m->promote.promoted_ms;
 	if (since_ms == 0 || s->v->now_ms - since_ms >= RECONNECT_MS)
 		return;
-	/* Do not wait if this primary was restarted after a cancelled switchover. The candidate did
-	 * not confirm the shutdown checkpoint, so it is probably unreachable. */
+	/* Wait for no standby if this primary restarted to cancel a switchover. It does that when
+	 * no standby confirms the shutdown checkpoint, so they are probably unreachable. */
 	if (s->m->failover_key.undone_ms != 0 &&
 		since_ms - s->m->failover_key.undone_ms < RECONNECT_MS)
 		return;
 	for (int i = 0; i < (int)st->name_count; i++) {
 		const struct member *m = sync_member_named(s, st->names[i]);
+		/* Skip a former leader whose member key still shows that role. It may have failed,
+		 * and on Kubernetes the key of a failed member keeps saying "running". */
 		if (qset_has(&st->voters, i) && qset_has(&st->listed, i) && may_be_sync(s, m) &&
 			!member_reports_leading(m) && !streams_from_me(s, m))
 			qset_add(&st->reconnecting, i);
@@ -465,9 +466,9 @@ static void ssn_changed(struct step *s, const struct ssn *ssn)
 	INVARIANT(fits);
 	unsigned kept = 0;
 	for (unsigned i = 0; i < m->sync.ready_count; i++) {
-		/* In quorum mode every standby must catch up again. A standby may lack commits that
-		 * other standbys acknowledged. After synchronous_standby_names has changed, it may
-		 * need fewer votes to win a leader race (X15, S5). */
+		/* In quorum mode every standby must catch up again, as it may lack commits that
+		 * others acknowledged. If commits now wait for more standbys, the quorum in /sync
+		 * drops, and it could win a leader race without those commits (X15, S5). */
 		if (s->sync == SYNC_QUORUM || partly || !ssn_lists(ssn, m->sync.ready[i]))
 			continue;
 		if (kept != i)

@@ -21,8 +21,9 @@ static int64_t hold_until_ms(const struct step *s)
 	return 0;
 }
 
-/* Whether /sync must stay unchanged because this leader may be unreachable. If the disconnected
- * standbys were removed from /sync, none of them could take over. Commits wait meanwhile (X197). */
+/* Whether to keep disconnected standbys in /sync, although commits wait for them meanwhile. They
+ * may have disconnected because this leader's address is unreachable. The leader must then step
+ * down, and only a standby in /sync can take over (X197). */
 bool unfit_holds_sync(struct step *s, bool has_voters, bool has_standbys)
 {
 	if (!has_voters || has_standbys)
