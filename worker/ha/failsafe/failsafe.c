@@ -6,11 +6,11 @@
 #define FAILSAFE_AGAIN_MS 1000
 /* A failed round is repeated only if it can start this long before the primary must be demoted. */
 #define FAILSAFE_SHORT_MS 1000
-/* After failsafe_mode is turned off, /failsafe still limits who may lead until the leader empties
- * it, because a primary that cannot reach the DCS may not know of the change. Patroni never empties
- * the key. So /failsafe is ignored once a Patroni member has led for LED_TTLS * ttl with the mode
- * off, and has written its member key LED_WRITES times. Patroni reads the setting before each of
- * these writes, so by then it knows that the mode is off (X71). */
+/* Only members in /failsafe may lead, even after failsafe_mode is turned off, because a primary
+ * that cannot reach the DCS may not know of the change. A pgregent leader lifts that limit by
+ * emptying the key, but Patroni never does. Patroni does read the setting before each write of its
+ * member key. So /failsafe is ignored once a Patroni leader has made LED_WRITES such writes and has
+ * led for LED_TTLS * ttl with the mode off (X71). */
 #define LED_TTLS   3
 #define LED_WRITES 3
 /* The longest delay with which a DCS may still apply a write (X21). */
@@ -102,9 +102,9 @@ bool failsafe_names_only_me(const struct step *s)
 	return map_counts(s) && s->c->failsafe_count == 1 && in_map(s, s->v->name);
 }
 
-/* Returns how long a primary may rely on a failsafe acknowledgement from this member. The primary
- * may still use an old ttl, so this is the longest ttl that this worker has seen, or the ttl in
- * /status if that is longer. */
+/* Returns how long a primary may rely on a failsafe acknowledgement from this member. A primary
+ * without the DCS does not learn that ttl was lowered. So this is the longest ttl that this worker
+ * has seen, or the ttl that the leader published in /status if that is longer. */
 static int64_t longest_promise_ms(const struct step *s)
 {
 	return s->c->failsafe_ttl_ms > s->m->ttl_most_ms ? s->c->failsafe_ttl_ms
@@ -170,8 +170,9 @@ static bool asking_again(struct step *s)
 		s, RULE_X75, "not all members acknowledged the failsafe request, trying once more");
 }
 
-/* Schedules one retry of a failed failsafe round, if the lease leaves time for it. Without the
- * retry, a restart of another member's worker could demote the primary (X75). */
+/* Schedules one retry of a failed round of failsafe requests, if the lease leaves time for it.
+ * Every member must acknowledge a round, and a member cannot while its worker restarts. Without the
+ * retry, such a restart would demote the primary (X75). */
 bool failsafe_repeat_round(struct step *s)
 {
 	int64_t at_ms = s->v->now_ms + FAILSAFE_AGAIN_MS;
@@ -217,10 +218,7 @@ static void map_written(struct step *s)
 	}
 }
 
-/* Writes the member list to /failsafe, or empties the key if failsafe_mode is off. After the mode
- * is turned on again, an earlier request to empty the key may still reach the DCS. In that case
- * even an unchanged list is written: the key gets a new version, so the compare-and-swap of the
- * earlier request fails (E3, X71). */
+/* Writes the member list to /failsafe, or empties the key if failsafe_mode is off (E3, X71). */
 void failsafe_map_step(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -228,6 +226,9 @@ void failsafe_map_step(struct step *s)
 		if (standby_keeps_failsafe(s))
 			return;
 		struct ha_action *a = plan_add(s, HA_WRITE_FAILSAFE);
+		/* A request to empty the key, sent while the mode was off, may still reach the DCS.
+		 * Then write even an unchanged list: the key's new version makes that request's
+		 * compare-and-swap fail. */
 		a->write_failsafe.even_if_equal = asked_to_empty(s);
 		map_written(s);
 		return;
@@ -250,7 +251,7 @@ static bool mapped(const struct step *s, const char *name)
 
 /* Makes action `a` send failsafe requests also to the known members that were not in /failsafe at
  * the last read. A delayed write by this leader or its predecessor may have added them to the key
- * since (X21). */
+ * since, which would allow them to win the leader race (X21). */
 static void name_unmapped(struct step *s, struct ha_action *a)
 {
 	const struct ha_memory *m = s->m;
@@ -266,9 +267,9 @@ static void name_unmapped(struct step *s, struct ha_action *a)
 	}
 }
 
-/* Returns how long the primary may rely on an acknowledged failsafe round: ttl, or the ttl in
- * /status if that is shorter. A member that restarts forgets its acknowledgement, and is only
- * guaranteed to stay out of the leader race for the ttl in /status (X13). */
+/* Returns how long the primary may rely on an acknowledged failsafe round: ttl, but no longer than
+ * the ttl that the leader has published in /status. A member that restarts forgets its
+ * acknowledgement, and is only sure to stay out of the leader race for the published ttl (X13). */
 static int64_t round_ttl_ms(const struct step *s)
 {
 	int64_t published_ms = s->c->failsafe_ttl_ms;

@@ -136,23 +136,21 @@ static int64_t held_version(const struct short_lease_facts *f, int64_t now_ms)
 	return keeper_lock(f->keeper, now_ms) == LOCK_HELD ? f->keeper->key_version : 0;
 }
 
-/* Whether the short lease can safely be dropped. When it ends, the other members may delete the
- * leader key, but only at version lease.epoch. So this member must no longer rely on that version.
- *
- * If this member holds the key, the key's version must be above lease.epoch. After a confirmed
- * rewrite of the key, a lower version is accepted too, because a DCS that was restored from a
- * backup may assign lower versions.
- *
- * If this member does not hold the key, the supervisor must have no DCS lease. Also, the key must
- * have changed, or this worker must be new. Either condition ensures that the key gets a new
- * version before this member leads again. */
+/* Whether the supervisor can safely stop enforcing the short lease. Once that lease expires, the
+ * other members may delete the leader key, but only at version lease.epoch. So this member must
+ * never again run a primary under that version of the key. */
 static bool votes_are_void(
 	const struct arming *a, const struct short_lease_facts *f, int64_t now_ms)
 {
 	const struct keeper *k = f->keeper;
 	int64_t held = held_version(f, now_ms), epoch = a->lease.epoch;
+	/* A write of the key raises its version, unless the DCS was restored from a backup. So a
+	 * lower version counts as new too, but only after a confirmed rewrite. */
 	if (held != 0)
 		return held > epoch || (held != epoch && k->rewrites != a->rewrites);
+	/* Without a DCS lease, this member must get the key again before it leads. That key has a
+	 * new version if it has changed already, or if this worker is new (ARMING_INHERITED) and so
+	 * must write the key to move it to its own lease. */
 	bool has_no_lease = k->phase == KEEPER_IDLE && k->supervisor_has_none;
 	bool key_changed = (!f->c->leader_present || f->c->leader_version != epoch) &&
 			   (f->c->whole_to > epoch || f->c->epoch != a->dcs_epoch);
@@ -186,8 +184,8 @@ static void arm(struct arming *a, const struct short_lease_facts *f, int64_t now
 	plan->wake_ms = doubt_at_ms(a, true);
 }
 
-/* Whether the member keys still list every heartbeat process that was chosen to extend the short
- * lease. The leader sends heartbeat requests only to listed processes. */
+/* Whether every voter, a heartbeat process chosen to extend the short lease, is still published in
+ * a member key. If one is not, the leader no longer asks it for extensions. */
 static bool voters_are_members(const struct short_lease *lease, const struct cluster *c)
 {
 	unsigned found = 0;

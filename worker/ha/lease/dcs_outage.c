@@ -47,8 +47,8 @@ static bool dcs_fails(const struct step *s)
 {
 	if (s->v->store == STORE_FAILING)
 		return true;
-	/* Ignore an unconfirmed lease after a failed bootstrap. No server depends on it, and the
-	 * later rules must run to delete /initialize (L1). */
+	/* After a failed bootstrap, an unconfirmed lease is no DCS outage, as PostgreSQL is down.
+	 * An outage would end the HA cycle before the rule that deletes /initialize (L1). */
 	if (s->v->lock != LOCK_UNCERTAIN || (s->m->bootstrap.running && !s->pg_there))
 		return false;
 	/* DCS reads work, but the renewal of the lease is unconfirmed. Treat that as a DCS outage
@@ -58,8 +58,9 @@ static bool dcs_fails(const struct step *s)
 	return s->v->now_ms >= s->v->gentle_at_ms - ahead_ms;
 }
 
-/* Whether a new worker must send failsafe requests before it has read the DCS, because the
- * primary's lease is about to end. It then uses the state that the previous worker saved (X74). */
+/* Whether a new worker must stop waiting for its first DCS read and send failsafe requests, because
+ * the primary's lease is about to end. It then uses the copy of /failsafe that the previous worker
+ * saved (X74). */
 bool failsafe_continues_without_snapshot(struct step *s)
 {
 	if (!s->m->failsafe.lock_was_held || !s->set->failsafe_mode || !s->primary || s->paused ||
@@ -92,8 +93,9 @@ static bool primary_cut_off(struct step *s)
 		(int)((s->v->gentle_at_ms - s->v->now_ms + 999) / 1000));
 }
 
-/* Retries a read of the unreachable DCS every loop_wait. A primary in failsafe mode sends the DCS
- * no other request, so it would not notice otherwise that the DCS is back (X54, V1). */
+/* Reads the unreachable DCS every loop_wait, to notice when it is back. There may be no other
+ * request to show that: a primary in failsafe mode that has lost the leader key sends no renewals
+ * (X54, V1). */
 static void read_dcs_again(struct step *s)
 {
 	if (s->v->store != STORE_FAILING ||
@@ -124,8 +126,8 @@ bool rule_dcs_unreachable(struct step *s)
 		    !s->paused && !s->stopped;
 	if (down && s->v->state == PG_STATE_RUNNING)
 		plan_add(s, HA_SET_STATE)->set_state.state = PG_STATE_CRASHED;
-	/* After a demotion, start PostgreSQL as a standby, unless pg_rewind was interrupted. The
-	 * data directory shows such an interruption, so the check needs no DCS (X42). */
+	/* After a demotion, start PostgreSQL as a standby, unless an interrupted pg_rewind has left
+	 * the data directory inconsistent. That check needs only local files (X42). */
 	if (down && s->v->files->valid && (rule_rewind_interrupted(s) || rule_after_demotion(s)))
 		return true;
 	s->plan->log_level = HA_LOG_ERROR;

@@ -58,10 +58,7 @@ static void report_pause(struct keeper *k, struct keeper_plan *plan, int64_t now
 			keeper_lease_until_ms(k), now_ms);
 }
 
-/* Applies a change of maintenance mode. Outside that mode, the supervisor fences PostgreSQL unless
- * it has a lease or a recent report that PostgreSQL is in recovery. If this member runs a standby
- * and both are missing, fencing stays off until a query confirms recovery. The wait is limited,
- * because an unresponsive server must be fenced. */
+/* Applies a change of maintenance mode, which turns fencing off or on. */
 static void set_pause(
 	struct keeper *k, const struct keeper_event *ev, struct keeper_plan *plan, int64_t now_ms)
 {
@@ -69,6 +66,9 @@ static void set_pause(
 	bool is_free = ev->paused && !ev->pause_enforce;
 	k->next_paused = ev->paused;
 	k->next_pause_enforce = ev->pause_enforce;
+	/* Keep fencing off until a query confirms that this standby is in recovery. Without a lease
+	 * or a recent confirmation, the supervisor would kill it as a possible primary. The wait is
+	 * limited, because an unresponsive server must be fenced. */
 	if (was_free && !is_free && ev->unproven && keeper_lease_until_ms(k) <= now_ms) {
 		if (k->resume_at_ms)
 			return;
@@ -132,11 +132,9 @@ static void lose(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
 	wake(plan);
 }
 
-/* Tries once to recreate a leader key that was deleted before its lease ended. A user may have
- * deleted it, or etcd 3.4 may have revoked the lease after the etcd leader froze. Meanwhile the
- * other members see a live primary and do not take over. If the attempt fails or times out, the key
- * is lost. If `read` is set, the DCS is read first, because another member may have led while this
- * one could not reach the DCS (S10). */
+/* Tries once to recreate a leader key that was deleted before its lease ended, by a user or by etcd
+ * 3.4 after its leader froze. This avoids a failover, as the other members do not take a free key
+ * while they see a running primary. If the attempt fails or times out, the key is lost. */
 static void regain_or_lose(struct keeper *k, struct keeper_plan *plan, bool read, int64_t now_ms)
 {
 	int64_t until_ms = now_ms + min64(k->ttl_ms / 10, KEEPER_REGAIN_MS);
@@ -150,6 +148,8 @@ static void regain_or_lose(struct keeper *k, struct keeper_plan *plan, bool read
 	k->regain_until_ms = until_ms;
 	k->regain_reads = read;
 	if (read)
+		/* The DCS may have been unreachable. Check that no other member was promoted
+		 * meanwhile (S10). */
 		add(plan, KEEPER_READ);
 	else
 		send_op(k, plan, KEEPER_OP_ACQUIRE, false, until_ms);
@@ -183,9 +183,9 @@ static void extend(
 	report(k, plan, ev->sent_at_ms, k->lease_until_ms, now_ms);
 }
 
-/* Sends a lease renewal. If `other` is set, this is a quick retry on the next DCS endpoint, because
- * an endpoint may be frozen or drop requests during an election. Retries do not back off, because
- * the lease could expire during a long delay. Regular renewals continue between the retries, with a
+/* Sends a lease renewal. `other` marks the retry of a renewal that has no response. It goes to the
+ * next DCS endpoint, as the last one may be frozen or in an election. Retries have a short timeout
+ * and no backoff, because the lease is running out. Regular renewals continue between them with a
  * longer timeout, so that a slow DCS can still respond. */
 static void renew(struct keeper *k, struct keeper_plan *plan, bool other, int64_t now_ms)
 {
@@ -289,9 +289,9 @@ static void on_snapshot_while_holding(struct keeper *k, const struct keeper_even
 	else if (!ev->session_is_mine && ev->revision > k->key_version)
 		lose(k, plan, now_ms);
 	else if (ev->session_is_mine && !k->key_version)
-		/* A renewal does not return the leader key's revision, so take it from the
-		 * snapshot. A release needs the revision. Otherwise a delayed release could delete
-		 * a newer leader key (S2). */
+		/* Take the leader key's unknown revision from the snapshot. A release must name the
+		 * revision to delete, or it could arrive late and delete a newer leader key
+		 * (S2). */
 		k->key_version = ev->leader_version;
 	else if (ev->session_is_mine && k->rewrites_sent)
 		/* A KEEPER_OP_REWRITE without a response may have given the key a new revision. */
@@ -395,9 +395,9 @@ static void on_command(
 	k->pending = op;
 	k->pending_deadline_ms = ev->deadline_ms;
 	if (op == KEEPER_OP_RELEASE) {
-		/* If an earlier release got no response and the leader key still exists, release
-		 * the same revision again (X48). Do not move the key to this worker's lease first:
-		 * each move renews the key, so it might never expire. */
+		/* Release the revision that the DCS shows, without first moving the key to this
+		 * worker's lease. The key may be left over from a release that got no response. A
+		 * move before each retry would renew it, so it might never expire (X48). */
 		if (k->phase == KEEPER_ADOPTING && k->key_version == 0)
 			k->key_version = k->adopt_version;
 		k->phase = KEEPER_ZEROING;
@@ -438,9 +438,9 @@ static void on_renew_answer(
 			break;
 		}
 		if (ev->op == KEEPER_OP_ADOPT && !ev->lease_gone) {
-			/* An earlier attempt without a response may have moved the leader key to
-			 * this worker's lease. Renew to check, unless a delayed release could still
-			 * delete the key. */
+			/* The compare-and-swap may have failed because an earlier attempt has moved
+			 * the leader key to this worker's lease. Renew to check. But give up if a
+			 * release of the key got no response: it may yet delete the key. */
 			k->phase = k->given_up_version ? KEEPER_IDLE : KEEPER_HOLDING;
 			k->key_version = 0;
 			k->renew_at_ms = now_ms;
@@ -471,9 +471,9 @@ static void rewrite(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
 		now_ms + KEEPER_REPEAT_BUDGET_MS);
 }
 
-/* Handles the response to a rewrite of the leader key. After a success, outstanding renewals are
- * ignored, because they may report the previous revision. A failure changes nothing: the next
- * renewal or snapshot shows who has the key. */
+/* Handles the response to a write that gives the held leader key a new revision. After a success,
+ * outstanding renewals are ignored, because they may report the previous revision. A failure
+ * changes nothing: the next renewal or snapshot shows who has the key. */
 static void on_rewrite_answer(
 	struct keeper *k, const struct keeper_event *ev, struct keeper_plan *plan, int64_t now_ms)
 {

@@ -91,8 +91,9 @@ bool keeper_may_renew(const struct keeper *k, int64_t now_ms)
 {
 	if (k->phase != KEEPER_HOLDING && k->phase != KEEPER_ADOPTING)
 		return false;
-	/* If ttl was lowered, the supervisor must accept the shortened lease first. Only then may
-	 * this worker move the leader key to its own lease. */
+	/* After ttl was lowered, do not move the leader key to this worker's lease until the
+	 * supervisor has accepted the shorter lease. The moved key could otherwise expire before
+	 * the supervisor fences PostgreSQL. */
 	if (k->phase == KEEPER_ADOPTING && k->ttl_seq)
 		return false;
 	return keeper_verdict_holds(k, now_ms) && !k->supervisor_silent;
@@ -116,10 +117,9 @@ bool keeper_may_resend(const struct keeper *k, int64_t now_ms)
 	       (!gentle || now_ms < gentle || k->phase == KEEPER_ADOPTING);
 }
 
-/* Returns when to retry a renewal that has no response. Only the worker's idle time counts toward
- * the delay. Otherwise the TLS handshakes of the retries could keep the worker too busy to read a
- * response. This postpones the retry by ttl/10 at most, so a worker that is never idle still tries
- * another DCS endpoint. */
+/* Returns when to retry a renewal that has no response. Time in which the worker was busy postpones
+ * the retry: each retry opens a new connection, and the TLS handshakes could leave no time to read
+ * a response. The limit of ttl/10 ensures that a worker that is never idle still retries. */
 int64_t keeper_resend_due_ms(const struct keeper *k)
 {
 	return k->resend_at_ms + min64(k->busy_ms - k->resend_busy_ms, k->ttl_ms / 10);

@@ -23,8 +23,9 @@ bool rule_dcs_not_read(struct step *s)
 	return plan_done(s, RULE_X0, "waiting for the first response from the DCS");
 }
 
-/* Whether this member was leading before the agent started, for instance under Patroni. If so, a
- * leader key with this member's name belongs to this node, not to another with the same name. */
+/* Whether the agent found its PostgreSQL already leading when it started, for instance under
+ * Patroni. A leader key with this member's name then belongs to this node, although the agent did
+ * not take it. Otherwise such a key may belong to another node with the same name. */
 static bool led_before_the_agent(const struct step *s)
 {
 	bool leads = s->primary || (s->standby && s->paused && s->pg_there);
@@ -123,8 +124,8 @@ bool stage_confirm_lost(struct step *s)
 	return cycle_again(s);
 }
 
-/* Whether to write a missing key now. Writes are loop_wait/4 apart, because a lagging watch still
- * shows the key as missing, and HA cycles can be only milliseconds apart. */
+/* Whether to write a missing key now. Writes are loop_wait/4 apart. After a write, the key looks
+ * missing until the DCS watch reports it, so every HA cycle until then would write it again. */
 static bool key_write_due(struct step *s, bool missing, int64_t *written_ms)
 {
 	int64_t again_ms = *written_ms + s->set->loop_wait_ms / 4;
@@ -146,8 +147,8 @@ bool rule_keys(struct step *s)
 			    !s->m->bootstrap.running && !bootstrap_unfinished(s);
 	if (key_write_due(s, init_missing, &s->m->lease.init_written_ms))
 		plan_add(s, HA_WRITE_INIT)->write_init.create = !s->c->init_present;
-	/* Remove the bootstrap's marker file once /initialize is valid. A later worker would
-	 * otherwise treat the data directory as a failed bootstrap. */
+	/* Once /initialize is valid, remove the file that marks the bootstrap as unfinished. A
+	 * later worker would otherwise treat the data directory as a failed bootstrap. */
 	enum pg_mark mark = s->v->files->valid ? s->v->files->mark : PG_MARK_NONE;
 	bool outdated = mark == PG_MARK_ROLES ||
 			(mark == PG_MARK_BOOTSTRAP && s->primary && !s->m->bootstrap.running);
@@ -159,7 +160,8 @@ bool rule_keys(struct step *s)
 }
 
 /* Whether the leader key was lost during a promotion that may still finish. The caller then stops
- * PostgreSQL even in maintenance mode, because the agent began that promotion (S1, S22). */
+ * PostgreSQL, even in maintenance mode: the agent's own promotion must not create a second primary
+ * (S1, S22). */
 static bool promotion_lost_its_key(struct step *s)
 {
 	const struct ha_view *v = s->v;

@@ -10,8 +10,9 @@
 #define DELETE_MS      200
 #define EAGER_FOR_MS   10000
 #define LATE_DELETE_MS 2000
-/* For this long after the leader key is deleted, the leader race does not poll the fenced leader.
- * The time is short, because that member may return, and a later race may need it for a quorum. */
+/* For this long after the leader key is deleted, the leader race does not poll the former leader,
+ * which is known to be fenced. The time is short, because that member may return as a replica, and
+ * in quorum mode a later race may need its vote. */
 #define SKIPPED_FOR_MS 2000
 
 static void remember_leader(struct revocation *r, const struct cluster *c, int64_t now_ms)
