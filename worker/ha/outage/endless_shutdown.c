@@ -35,9 +35,10 @@ static bool is_the_only_standby(const struct step *s)
 	return true;
 }
 
-/* A former leader's shutdown normally waits for the archiver without a limit, because no other
- * member archives the remaining WAL. But if this member is the new leader's only standby, commits
- * may wait for it. The shutdown then becomes immediate after primary_outage_timeout (X186, V16). */
+/* Changes a former leader's shutdown to an immediate one after the new leader has needed it as its
+ * only synchronous standby for primary_outage_timeout. The shutdown normally waits for the archiver
+ * without a limit, because no other member archives the remaining WAL. But this member cannot
+ * stream until it has restarted, so the new leader's commits would wait too (X186, V16). */
 static void end_archiving(struct step *s)
 {
 	const struct ha_view *v = s->v;

@@ -1,6 +1,6 @@
-/* Handles a manual failover that arrives while the leader runs a task, such as a restart (E-M). If
- * the leader accepts no commits, outage.c handles the request instead. But outage.c does not act in
- * maintenance mode or in a standby cluster. */
+/* Handles a manual failover that arrives while the leader runs a task, such as a restart, or while
+ * its PostgreSQL is down (E-M). Outside maintenance mode and standby clusters, outage.c handles the
+ * request instead if the leader accepts no commits. */
 #include "worker/ha/cluster_ops/pg_upgrade.h"
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/ha/eligibility/eligibility.h"

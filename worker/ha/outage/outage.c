@@ -30,8 +30,9 @@ static bool stopped_by_hand(const struct step *s)
 	       f->open_pid == 0 && f->control.valid && f->control.state != PG_DB_IN_CRASH_RECOVERY;
 }
 
-/* Whether PostgreSQL cannot be queried, but a recent read of pg_control shows archive recovery.
- * Without this test, the server would count as a primary as soon as it was asked to promote. */
+/* Whether PostgreSQL cannot be queried, but a recent read of pg_control shows archive recovery. For
+ * a server that cannot be queried, s->primary is true as soon as the promotion is requested. This
+ * test shows that the promotion has not finished. */
 bool still_in_recovery(const struct step *s)
 {
 	const struct pg_files *f = s->v->files;
@@ -64,8 +65,9 @@ static enum ha_outage_cause cause_now(const struct step *s)
 		return OUTAGE_NONE;
 	if (s->set->sync_strict && s->m->sync.strict_warned)
 		return OUTAGE_NO_STANDBY;
-	/* Commits wait for synchronous standbys to reconnect. This only continues an outage that
-	 * has already begun, so that a restart of PostgreSQL does not reset the timer (X97). */
+	/* After a start of PostgreSQL, commits wait for the synchronous standbys to reconnect
+	 * (X97). This wait begins no outage, but continues one. Otherwise each start in a crash
+	 * loop would end the outage and reset its timers. */
 	return s->m->outage.cause != OUTAGE_NONE ? OUTAGE_RECONNECT : OUTAGE_NONE;
 }
 
@@ -90,9 +92,9 @@ void outage_remember(struct step *s)
 		o->recovery_ms += v->now_ms - o->counted_ms;
 	else
 		o->waited_ms += v->now_ms - o->counted_ms;
-	/* The wait for synchronous standbys to reconnect also counts as recovery time. A primary in
-	 * a crash loop alternates between WAL recovery and this wait. It steps down only when
-	 * recovery_ms reaches its limit. */
+	/* Count the wait for synchronous standbys to reconnect as recovery time too. A primary in a
+	 * crash loop alternates between WAL recovery and this wait, and never steps down during the
+	 * wait. If the recoveries are short, they alone would take long to reach the limit. */
 	if (o->cause == OUTAGE_RECONNECT)
 		o->recovery_ms += v->now_ms - o->counted_ms;
 	/* Pause the outage timer while the lease is expired: no primary may run without a lease. */
@@ -134,10 +136,10 @@ static int lasted_s(const struct step *s)
 	return (int)((s->v->now_ms - s->m->outage.since_ms) / 1000);
 }
 
-/* Whether to stop renewing the leader key. This applies once the lease has expired because the DCS
- * confirmed no renewal. There are two possible causes:
- * - The renewals arrive, but their responses are lost. More renewals would keep the key alive
- *   for a member that cannot serve.
+/* Whether to stop renewing the leader key. When the lease expires because the DCS confirmed no
+ * renewal, this member may not run a primary, and cannot tell which of two things has happened:
+ * - The renewals arrive, but their responses are lost. More renewals would keep the key alive,
+ *   and no other member could take over.
  * - The DCS was down. A renewal is then the fastest way to restore service.
  * So while the DCS can be read, the member alternates: it renews for retry_timeout, then pauses
  * long enough for the key to expire. While the DCS cannot be read, it does not renew (X100). */
@@ -195,8 +197,9 @@ static bool may_be_standby(const struct member *m)
 	return m != NULL && !m->tags.nosync && !m->tags.nostream;
 }
 
-/* Polls possible successors, or returns false if there are too few. Members not listed in /sync are
- * polled too, because this leader may have removed them from that key when its promotion began. */
+/* Polls possible successors, or returns false if there are too few. Members missing from /sync are
+ * polled too: a new leader rewrites /sync before its promotion, and may drop standbys that have all
+ * its WAL. If the promotion stalls, they can still take over (X95). */
 static bool poll_members(struct step *s)
 {
 	struct ha_action *a;

@@ -13,8 +13,8 @@ static bool under_way(const struct step *s)
 	return s->has_lock && s->pg_there && s->v->promote_sent && !s->primary;
 }
 
-/* timeline.reason says why this member was promoted, and is written to /history. Clears it once
- * PostgreSQL has restarted: a second promotion after a crash must not reuse the old reason. */
+/* Clears timeline.reason, which explains this member's promotion in /history, once PostgreSQL has
+ * restarted. Otherwise a second promotion after a crash would be recorded with the old reason. */
 static void forget_used_reason(struct step *s)
 {
 	struct ha_timeline *t = &s->m->timeline;
@@ -124,8 +124,9 @@ static bool can_take_over(struct step *s, const struct ha_peer *p)
 	       p->position >= m->end_lsn && !race_peer_barred(s, p);
 }
 
-/* Stops PostgreSQL if a peer can take over, but keeps the leader key for now. The promotion may
- * still finish, so promotion_stopped() checks the data directory after the stop (X95). */
+/* Abandons the promotion by stopping PostgreSQL, if a peer can take over. The promotion may still
+ * finish before the stop, and accept commits that the peer lacks. So the leader key is kept until
+ * promotion_stopped() has ruled that out (X95). */
 bool promotion_hand_over(struct step *s)
 {
 	struct ha_promote_memory *p = &s->m->promote;
@@ -142,8 +143,8 @@ bool promotion_hand_over(struct step *s)
 	int64_t since_ms = stalled ? p->replayed_ms : s->m->outage.since_ms;
 	if (!p->second_try)
 		outage_count_attempt(s, p->end_tli);
-	/* The next HA cycle forgets the successors unless stop_generation identifies the running
-	 * postmaster. stop_for_successor() does not set this field when it fences a hung server. */
+	/* Record that this postmaster is being stopped; fencing a hung server does not record it.
+	 * Otherwise promotion_remember() would assume a new start, and clear p->successors. */
 	s->m->postgres.stop_generation = s->v->generation;
 	stop_for_successor(s);
 	s->plan->log_level = HA_LOG_ERROR;
@@ -183,9 +184,9 @@ bool promotion_stopped(struct step *s)
 	if (p->successor_count == 0)
 		return false;
 	if (s->paused || s->v->lock != LOCK_HELD || !never_promoted(s->v->files)) {
-		/* If pg_control still shows archive recovery, the promotion may have hung after its
-		 * timeline switch, for example in recovery_end_command. Delay the next try, so that
-		 * other members can catch up. */
+		/* A promotion that hangs late, such as in recovery_end_command, has removed
+		 * standby.signal while pg_control still shows archive recovery. It would probably
+		 * hang again, so delay the next try: another member may catch up and take over. */
 		p->second_try = s->v->files->control.state == PG_DB_IN_ARCHIVE_RECOVERY;
 		p->second_try_ms = 0;
 		p->successor_count = 0;
@@ -195,8 +196,9 @@ bool promotion_stopped(struct step *s)
 		return true;
 	if (s->sync == SYNC_OFF)
 		return give_way(s);
-	/* List the successors in /sync, so that they may win the leader race. Each successor has
-	 * every acknowledged commit and needs no votes, so the field `quorum` stays 0. */
+	/* In synchronous mode only members in /sync may win the leader race, so list the successors
+	 * there. Each has every acknowledged commit. The field `quorum` therefore stays 0, which
+	 * lets one win without the vote of another member. */
 	struct ha_action *a = plan_add(s, HA_WRITE_SYNC);
 	a->write_sync.version = s->c->sync_key_exists ? s->c->sync_version : -1;
 	for (unsigned i = 0; i < p->successor_count; i++)

@@ -1,5 +1,6 @@
 /* Demotes a leader whose PostgreSQL responds to the agent, but cannot serve new clients because of
- * a fault of its own machine (V17). The service checks supply the evidence:
+ * a fault of its own machine (V17). Each member regularly runs service checks: it opens a new
+ * session, writes a file on each volume, and connects to the leader's address.
  *
  * 1. The leader or a standby reports a failed check in its own member key.
  * 2. Each standby repeats its own checks. If they succeed, it writes `passed` to its member key.

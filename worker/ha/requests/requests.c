@@ -39,8 +39,9 @@ static bool shutdown_done(struct step *s, bool leave)
 	return plan_done(s, RULE_1_15, "PostgreSQL is stopped, the agent is exiting");
 }
 
-/* Removes a pending switchover before the agent shuts down. That shutdown always releases the
- * leader key, so the candidate could otherwise take over without having all WAL (X72, S15). */
+/* Removes a pending switchover from /failover before the agent exits. An exiting agent releases the
+ * leader key even if the candidate lacks WAL. If the request remained, that candidate could take
+ * over, although a switchover must lose no commit (X72, S15). */
 static bool removes_switchover(struct step *s)
 {
 	return s->has_lock && lease_is_usable(s) && s->v->store == STORE_OK &&
@@ -158,8 +159,7 @@ void refuse_unreached(struct step *s)
 		plan_add(s, HA_REQUEST_REFUSED)->refused.task = TASK_RESTART;
 }
 
-/* Restarts PostgreSQL to follow `upstream`; "" keeps the configured upstream. Pass a name after
- * pg_rewind: the server may then have no upstream, but needs WAL to become consistent. */
+/* Restarts PostgreSQL. `upstream` names the member to stream from; "" keeps the current one. */
 static bool restart_now(struct step *s, int64_t timeout_ms, enum rule rule, const char *upstream)
 {
 	if (wait_not_sync(s))
@@ -228,6 +228,8 @@ bool restart_while_down(struct step *s)
 	bool checked = rewound_for_leader(s) ||
 		       (s->m->rewind.state == REWIND_NOT_NEED &&
 			       s->m->rewind.checked_generation == s->v->generation);
+	/* Choose an upstream if the data directory was rewound, or needs no rewind. A rewound
+	 * server may have none configured, and needs WAL from one to become consistent. */
 	const char *upstream =
 		checked && follow_target(s, target) && target_has_address(s, target) ? target : "";
 	return restart_now(s, s->v->request.restart_timeout_ms, RULE_N1, upstream);

@@ -4,9 +4,9 @@
 #include "worker/ha/slots/slot_ready.h"
 #include "worker/ha/switchover/switchover.h"
 
-/* How long to wait until a candidate reports that it has the logical slots. Its report can be one
- * HA cycle old, and a former primary must first copy the slots. The REST API waits twice as long
- * for the result of the switchover. */
+/* How long to wait until a candidate's member key lists the logical slots. That key can be one HA
+ * cycle old, and a candidate that was recently the primary must first copy the slots. The REST API
+ * waits twice as long for the result of the switchover. */
 #define REPORT_WAIT_MS	10000
 #define REPORT_AGAIN_MS 500
 
@@ -22,8 +22,8 @@ static const char *first_lacking(const struct step *s, const struct member *m)
 	return NULL;
 }
 
-/* Returns the member for a polled peer, or NULL if /failover names another candidate. In that case
- * the peer was polled only for its quorum vote (X59). */
+/* Returns the member for a polled peer, or NULL if the peer is not a candidate. In quorum mode the
+ * poll also covers standbys that only vote for the candidate named in /failover (X59). */
 static const struct member *candidate_peek(const struct step *s, unsigned peer)
 {
 	const char *name = s->v->peers[peer].name, *named = s->c->failover_candidate;

@@ -2,9 +2,9 @@
 #include "worker/ha/switchover/demotion.h"
 
 #define CONFIRM_MS 3000 /* the wait for the candidates ends if their LSN stalls this long */
-/* Time limit of the CHECKPOINT that precedes the stop in two cases: an agent shutdown, because a
- * container usually has 10 s to stop, and a manual failover, because the CHECKPOINT may hang. Even
- * a partial CHECKPOINT shortens the shutdown. */
+/* How long an exiting agent or a manual failover waits for the CHECKPOINT that it runs to shorten
+ * PostgreSQL's shutdown. Even a partial CHECKPOINT helps. The wait is short because a container
+ * usually has only 10 s to stop, and a failover must proceed even if the CHECKPOINT hangs. */
 #define CHECKPOINT_MS 4000
 #define SOON_MS	      10 /* interval between polls of the candidates in the first SOON_FOR_MS */
 #define SOON_FOR_MS   300
@@ -28,10 +28,10 @@ int64_t demotion_patience_ms(const struct settings *set)
 	return set->ttl_ms / 3 > PATIENCE_MIN_MS ? set->ttl_ms / 3 : PATIENCE_MIN_MS;
 }
 
-/* Returns the shutdown's timeout, or 0 for no limit. primary_stop_timeout applies only in
- * synchronous mode. A demotion to a standby cluster falls back to primary_outage_timeout, because
- * outage.c does not act in a standby cluster. Without a limit, a backend that ignores the shutdown
- * could keep committing alongside the remote primary (S16). */
+/* Returns the shutdown's timeout, or 0 for no limit. When the cluster becomes a standby cluster,
+ * outage.c no longer limits a slow shutdown, so primary_outage_timeout is the fallback here.
+ * Otherwise a backend that ignores the shutdown could keep committing while the remote primary
+ * accepts writes too (S16). */
 static int64_t stop_timeout_ms(const struct demotion *d, const struct settings *set)
 {
 	int64_t sync_ms = settings_sync_mode(set) != SYNC_OFF ? set->primary_stop_timeout_ms : 0;
@@ -51,7 +51,9 @@ struct demotion_stop demotion_stop_of(const struct demotion *d, const struct set
 		 * Without a successor, the CHECKPOINT would only delay a restart of the agent. */
 		.checkpoint = graceful || (exits && d->candidates > 0),
 		.checkpoint_ms = exits || failover ? CHECKPOINT_MS : 0,
-		/* If a failover cancels a task, limit before_stop: the script may be what hung. */
+		/* Give the before_stop script less time if a manual failover cancels a task, such
+		 * as a restart. That task may be stuck in before_stop, and this stop runs the same
+		 * script again. */
 		.script_ms = failover && d->interrupts ? demotion_patience_ms(set) : 0,
 		.planned = graceful || exits || d->mode == DEMOTE_CLUSTER,
 		.abandonable = graceful,
@@ -73,8 +75,8 @@ void demotion_shut_down(struct demotion *d, uint64_t lsn, int64_t ordered_ms, in
 	d->shut_down_ms = d->progress_ms = now_ms;
 }
 
-/* A candidate has the shutdown checkpoint if its LSN is past checkpoint_lsn. One candidate is
- * enough, so a dead member causes no delay. Quorum votes are checked later, in the leader race. */
+/* Checks whether a candidate has received the shutdown checkpoint. One is enough to release the
+ * leader key, so a dead member causes no delay. Quorum votes are left to the leader race. */
 void demotion_heard(struct demotion *d, const struct ha_peer *peers, unsigned count,
 	int64_t asked_ms, int64_t now_ms)
 {

@@ -29,9 +29,9 @@ static bool has_ended(const struct postpone *p, const struct postpone_facts *f)
 	return holds_key(c, f->name) ? f->serves : member_reports_leading(cluster_leader_peek(c));
 }
 
-/* Whether the switchover's next step is up to another member. With synchronous replication, returns
- * false once there is a new leader. The new leader's commits may wait for this member, so this
- * member must start streaming without delay. */
+/* Whether this standby can postpone its HA cycle while another member takes the leader key or is
+ * promoted. In synchronous mode it must follow a new leader at once, because that leader's commits
+ * may wait for this standby. */
 static bool next_step_is_elsewhere(const struct postpone_facts *f)
 {
 	const struct cluster *c = f->c;
@@ -47,9 +47,10 @@ static bool nothing_to_decide(const struct postpone_facts *f)
 	       (f->idle_standby && next_step_is_elsewhere(f));
 }
 
-/* Whether the candidate can skip querying its PostgreSQL, and use the previous result. The LSN in
- * that result must be past the old leader's shutdown checkpoint, whose LSN is in /status. No more
- * WAL can arrive after that checkpoint. */
+/* Whether the candidate can reuse its last query result instead of querying PostgreSQL again. The
+ * old leader writes the LSN of its shutdown checkpoint to /status (last_lsn), and no WAL follows
+ * that checkpoint. So once the candidate's LSN is past it, a new query would return the same
+ * LSN. */
 static bool state_is_known(const struct postpone_facts *f)
 {
 	const struct cluster *c = f->c;

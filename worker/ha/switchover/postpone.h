@@ -4,8 +4,10 @@
 #pragma once
 #include "common/model/cluster.h"
 
-#define POSTPONE_MS    300 /* how long work may be postponed in each phase of a switchover */
-#define STATE_LASTS_MS 100 /* how long a candidate may reuse PostgreSQL's last known state */
+#define POSTPONE_MS 300 /* how long work may be postponed in each phase of a switchover */
+/* An HA cycle normally begins by querying PostgreSQL for its role and LSN. A candidate that is
+ * taking the leader key may use the previous result instead, if it is younger than this. */
+#define STATE_LASTS_MS 100
 
 enum postpone_phase {
 	POSTPONE_NONE,

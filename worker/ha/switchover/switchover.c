@@ -78,8 +78,8 @@ bool switchover_polled(struct step *s, bool possible)
 		return !slots_hold_switchover(s) && switchover_demote(s);
 	if (possible && candidate_wait(s, lack))
 		return false;
-	/* In quorum mode, wait if too few standbys in /sync vote for the candidate. A standby that
-	 * has just started, or that lags, will soon respond or leave /sync (X59). */
+	/* In quorum mode the candidate needs votes from standbys in /sync to win the leader race.
+	 * Wait if too few responded: a missing standby will soon respond or leave /sync (X59). */
 	if (switchover_lacks_votes(s) &&
 		candidate_wait(s, "the candidate does not have enough quorum votes"))
 		return false;
