@@ -59,9 +59,9 @@ static bool clone_without_leader(struct step *s)
 {
 	bool unpublished = s->c->init_present && s->c->init[0] == '\0';
 	if (s->set->no_leader_methods && !unpublished && s->unlocked) {
-		/* Without a leader, the replica is created from a backup and may lack acknowledged
-		 * commits. Wait if /sync names this member, because it could then be promoted and
-		 * lose those commits (S4, X62). */
+		/* Wait if /sync names this member, which tells the leader race that it has all
+		 * acknowledged commits. Without a leader, the replica is created from a backup that
+		 * may lack some, and its promotion would lose them (S4, X62). */
 		if (s->sync_active && cluster_sync_matches(s->c, s->v->name))
 			return plan_done(s, RULE_X62,
 				"waiting for leader to bootstrap: /sync names this member, and a "
@@ -99,9 +99,10 @@ bool bootstrap_empty(struct step *s)
 	if (!s->unlocked && !cluster_init_valid(c))
 		return plan_done(s, RULE_K2, "waiting for %sleader '%s' to finish its bootstrap",
 			kind_word(s), s->leader);
-	/* Clone the leader only after its promotion. Before that, the leader may lack acknowledged
-	 * commits, and may still release the leader key. A clone would lack those commits too, but
-	 * could win the next leader race if /sync names this member (S4, X53). */
+	/* Clone the leader only after its promotion. A member that has just taken the leader key
+	 * may still turn out to lack acknowledged commits, and release the key. Its clone would
+	 * lack them too, but could win the next leader race if /sync names this member (S4,
+	 * X53). */
 	const struct member *leader = s->unlocked ? NULL : cluster_leader_peek(c);
 	if (leader != NULL && !s->injected && str_eq(leader->role, "replica"))
 		return plan_done(s, RULE_K2, "waiting for %sleader '%s' to be promoted",
@@ -172,10 +173,10 @@ static bool bootstrap_failed(struct step *s)
 	plan_note(s, HA_LOG_INFO,
 		"removing initialize key after failed attempt to bootstrap the cluster");
 	s->plan->verdict = VERDICT_DROP;
-	/* Mark the data directory as failed now, because a power loss could prevent its renaming.
-	 * Another member may later bootstrap from the same backup, and so get the same system
+	/* Mark the data directory as failed, in case a power loss keeps the cleanup from renaming
+	 * it. Another member may later bootstrap from the same backup, and so get the same system
 	 * identifier. Without the mark, this member could join that cluster with its failed data. A
-	 * standby cluster needs no mark, because joining is harmless there. */
+	 * standby cluster needs no mark: all its data is a copy of the remote primary's. */
 	if (!s->standby && s->v->files->valid && s->v->files->mark == PG_MARK_ROLES)
 		plan_add(s, HA_MARK_FAILED);
 	plan_add(s, HA_CANCEL_INIT);
@@ -190,9 +191,9 @@ static bool bootstrap_over(struct step *s, const char *why)
 	return plan_done(s, RULE_X45, "%s", why);
 }
 
-/* The bootstrap's final DCS writes got no response, and then PostgreSQL exited. This stage checks
- * whether the DCS has applied the writes. If so, it keeps the new cluster, because clients and
- * replicas may already have used it (X45). */
+/* Keeps the cluster of a failed bootstrap if /initialize holds its system identifier. The
+ * bootstrap's write of that key got no response, and then PostgreSQL exited. If the DCS did apply
+ * the write, clients and replicas may already have used the cluster (X45). */
 bool stage_boot_published(struct step *s)
 {
 	if (!s->m->bootstrap.running)

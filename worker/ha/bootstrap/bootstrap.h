@@ -3,9 +3,10 @@
  * A new cluster is created in this order:
  *
  * 1. A member creates an empty /initialize. The DCS lets only one member succeed (K1).
- * 2. It runs initdb or the custom method, and then post_bootstrap (L3).
- * 3. It writes the system identifier to /initialize, writes /config, and takes the leader key
- *    (L4).
+ * 2. It runs initdb or the custom method, takes the leader key, starts PostgreSQL, and runs
+ *    post_bootstrap (L3).
+ * 3. It writes the system identifier to /initialize, and writes /config. In a standby cluster it
+ *    takes the leader key only now (L4).
  *
  * After a failure the member deletes /initialize and renames its data directory (L1). A marker file
  * beside the data directory records the current step, so a new worker can resume or repeat it

@@ -9,28 +9,28 @@ static bool marked(const struct pg_files *f)
 bool bootstrap_open(const struct step *s)
 {
 	const struct pg_files *f = s->v->files;
-	/* An empty /initialize normally means that a bootstrap is in progress. But if /status
-	 * exists and this member has no bootstrap marker file, the cluster has run before, and a
-	 * user has emptied /initialize (A6). */
+	/* A bootstrap keeps /initialize empty until it finishes, but a user may also have emptied
+	 * the key. Assume the latter if /status shows that the cluster has run before, and this
+	 * member has no bootstrap marker file (A6). */
 	return s->c->init_present && s->c->init[0] == '\0' && (marked(f) || !s->c->status_present);
 }
 
 /* Whether /initialize was deleted during this member's bootstrap, for example by the delayed
- * cleanup of an earlier, failed bootstrap (L1). Always false in a standby cluster, where the member
- * writes /initialize before it holds the leader key. */
+ * cleanup of an earlier, failed bootstrap (L1). Callers then leave it to the bootstrap to rewrite
+ * the key. A standby cluster is exempt: its bootstrap takes the leader key only after writing the
+ * system identifier, so its leader has always finished bootstrapping. */
 bool bootstrap_lost_its_key(const struct step *s)
 {
 	return !s->c->init_present && !s->standby && marked(s->v->files);
 }
 
-/* Whether a bootstrap is unfinished, so that the leader must not write /initialize yet.
- *
- * An empty /initialize does not count on a running leader that has no bootstrap marker file. In
- * that case the DCS has lost the keys of a complete cluster, and a member without data has begun a
- * new bootstrap. post_bootstrap must not run on the leader's live data (X61). */
+/* Whether a bootstrap is unfinished, so that the leader must not write /initialize yet. */
 bool bootstrap_unfinished(const struct step *s)
 {
 	const struct pg_files *f = s->v->files;
+	/* A running leader without a bootstrap marker file has a complete cluster, even if
+	 * /initialize is empty. That happens if the DCS loses its keys, and a member without data
+	 * begins a new bootstrap. post_bootstrap must not run on the leader's live data (X61). */
 	bool leads = s->primary || (s->standby && s->has_lock && s->pg_there);
 	return bootstrap_lost_its_key(s) ||
 	       (bootstrap_open(s) && (!f->valid || marked(f) || !leads));
@@ -132,9 +132,9 @@ bool bootstrap_unclaimed(struct step *s)
 		"remove it too");
 }
 
-/* Keeps PostgreSQL stopped while another member bootstraps. Otherwise this member could find that
- * its data has diverged from the new leader, and delete the data. If the bootstrap then failed, no
- * member would have data (X46). */
+/* Keeps PostgreSQL stopped if this member has data while another bootstraps, as after the DCS has
+ * lost its keys. Otherwise this member could find that it has diverged from the new leader, and
+ * delete its data for a clone. If the bootstrap then failed, no member would have data (X46). */
 bool bootstrap_awaited(struct step *s)
 {
 	if (s->pg_there || s->paused || s->unlocked || s->has_lock ||

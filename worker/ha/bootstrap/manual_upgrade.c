@@ -5,9 +5,9 @@
 
 #define CHECK_AGAIN_MS 1000
 
-/* Whether the data directory is as pg_upgrade leaves it: a primary on timeline 1, past every LSN in
- * the DCS. A missing /initialize alone does not prove an upgrade. Without an upgrade /history is
- * still valid, and clearing it could let a stale member lead. */
+/* Whether /initialize is missing and the data directory is as pg_upgrade leaves it: a primary on
+ * timeline 1, past every LSN in the DCS. The caller then clears /history, which keeps stale members
+ * from leading. That would be unsafe if /initialize had been deleted without an upgrade. */
 static bool upgraded(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -48,8 +48,8 @@ static bool take_key(struct step *s)
 }
 
 /* Takes the leader key, deletes /sync, and then clears /history, one step per HA cycle. The leader
- * writes /initialize only afterwards (A6). Until then a restarted worker still detects the upgrade,
- * and continues with the remaining steps (X94). */
+ * writes /initialize only afterwards (A6). upgraded() needs the old /history and a missing
+ * /initialize, so this order lets a restarted worker finish the remaining steps (X94). */
 bool rule_manual_upgrade(struct step *s)
 {
 	if (s->paused || s->standby || s->v->task != TASK_NONE || s->v->proc == PG_PROC_FENCING ||

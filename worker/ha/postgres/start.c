@@ -17,11 +17,11 @@ static bool control_unclean(const struct step *s)
 				   k->state == PG_DB_IN_CRASH_RECOVERY);
 }
 
-/* Whether the data is a base backup that was never started. Single-user recovery would write
- * diverging WAL to it. Before PostgreSQL 15, a primary that crashed during an exclusive backup also
- * has a backup_label. So on those versions the function checks for standby.signal too. */
+/* Whether the data is a base backup that was never started. Its pg_control may look like a crashed
+ * primary's, but single-user crash recovery would write WAL that diverges from the source's. */
 static bool fresh_copy(const struct pg_files *f)
 {
+	/* Before PostgreSQL 15, a crash during an exclusive backup also leaves a backup_label. */
 	return f->backup_label && (f->major >= 15 || f->standby_signal);
 }
 
@@ -168,15 +168,15 @@ static bool undo_switchover(struct step *s)
 		failover_request_name(s));
 }
 
-/* Whether to undo a switchover because the standbys may lack commits. There are two cases:
- * - The shutdown was clean, but no candidate confirmed the shutdown checkpoint. This is why
- *   the member still holds the leader key.
- * - Replication is asynchronous, and outage.c forced an immediate shutdown (X98).
- * A manual failover is never undone, because it accepts the loss of commits. Nothing is undone in a
- * standby cluster either, because that cluster has no commits of its own. */
+/* Whether to undo a switchover after the shutdown, because the standbys may lack commits. The
+ * leader releases its key once a candidate confirms the shutdown checkpoint, so a key that is still
+ * held means that none did. A manual failover is never undone, because it accepts the loss of
+ * commits. Nor is a switchover in a standby cluster, which has no commits of its own. */
 static bool switchover_failed(const struct step *s)
 {
 	const struct pg_control *k = &s->v->files->control;
+	/* A shutdown that took too long was changed to an immediate one, which does not wait for
+	 * WAL to be sent. With asynchronous replication that may lose commits too (X98). */
 	bool cut = s->m->outage.stop_cut && !s->sync_active && !s->v->files->standby_signal &&
 		   !s->v->files->recovery_conf;
 	return lease_is_usable(s) && !s->standby && !failover_is_manual(s) && k->valid &&
@@ -217,8 +217,9 @@ bool rule_after_demotion(struct step *s)
 	enum ha_demote_mode mode = s->m->demote.mode;
 	if (mode == 0 || mode == DEMOTE_SHUTDOWN)
 		return false;
-	/* After a failed bootstrap, do not start PostgreSQL as a standby. A restarted worker would
-	 * mistake that standby for a bootstrap that is still in recovery (X30). */
+	/* Keep PostgreSQL stopped after a failed bootstrap. A bootstrap from a backup begins in
+	 * recovery, so a restarted worker could mistake a running standby for a bootstrap that is
+	 * still in progress (X30). */
 	if (s->m->bootstrap.running && !s->m->bootstrap.publish_tried &&
 		s->m->bootstrap.result == TASK_RESULT_FALSE) {
 		s->plan->verdict = VERDICT_DROP;

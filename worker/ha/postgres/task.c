@@ -104,8 +104,9 @@ static bool task_without_lock(struct step *s)
 	return plan_done(s, RULE_H4, "lost leader lock during %s", ha_task_word(task));
 }
 
-/* Cancels the start task if the starting standby needs a different upstream. PostgreSQL keeps
- * running. With the old upstream, it might never get enough WAL to become consistent (X77). */
+/* Cancels the start task, but leaves PostgreSQL running, if a starting standby needs a different
+ * upstream. The upstream cannot be changed while the task waits for the standby to accept
+ * connections, and the old upstream may never send enough WAL for that (X77). */
 static bool start_outdated(struct step *s)
 {
 	char target[LIMIT_NAME];
@@ -116,8 +117,9 @@ static bool start_outdated(struct step *s)
 	/* A leader has an upstream only in a standby cluster. */
 	if (s->has_lock && !s->standby)
 		return false;
-	/* Cancel only after the supervisor has confirmed that the postmaster runs. An earlier
-	 * cancellation would look as if the supervisor had refused the start. */
+	/* The task asks the supervisor to start the postmaster. Cancel only once the postmaster
+	 * runs: a task that is cancelled while it awaits the response treats the start as
+	 * failed. */
 	if (!start || !s->starting || s->v->proc != PG_PROC_RUNNING || s->primary || s->paused ||
 		!follow_target(s, target) || str_eq(target, s->v->following) ||
 		!target_has_address(s, target))

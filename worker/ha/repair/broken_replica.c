@@ -20,9 +20,9 @@ static bool clone_helps(enum repair_fault fault)
 	return fault != FAULT_NONE && fault < FAULT_START;
 }
 
-/* Whether the settings allow an automatic clone for this fault. reinit_broken_replica allows it. So
- * does remove_data_directory_on_diverged_timelines, which even permits losing WAL. As in Patroni, a
- * member of a standby cluster is never cloned automatically. */
+/* Whether the settings allow an automatic clone for this fault. A user who sets
+ * remove_data_directory_on_diverged_timelines accepts even clones that lose WAL, so that setting
+ * implies reinit_broken_replica. As in Patroni, standby clusters get no automatic clone. */
 static bool clone_allowed(const struct settings *set, enum repair_fault fault)
 {
 	bool rewind = fault == FAULT_HALF_REWOUND && set->remove_on_rewind_failure;
@@ -127,9 +127,9 @@ static void trial_ended(struct step *s)
 			f->trial_error[0] != '\0' ? f->trial_error : "its log has the cause");
 }
 
-/* Resets the count of failed starts once PostgreSQL has run long enough. It must run SURVIVED_MS
- * longer than it did before its last failure, but one ttl is always enough. Accepting connections
- * proves nothing, because a bad WAL record may crash the server later. */
+/* Resets the count of failed starts once PostgreSQL has outlasted its last failed run by
+ * SURVIVED_MS, or has run for one ttl. A standby may accept connections and crash only when replay
+ * reaches a bad WAL record. An earlier reset would hide such a crash loop. */
 static void watch_survival(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;
@@ -223,15 +223,16 @@ static void watch_replay(struct step *s)
 		r->clones = 0;
 }
 
-/* The agent disables a restore_command that hangs. This function enables the command again once
- * PostgreSQL streams or has stopped. Before PostgreSQL 14, it always waits for a stop. Enabling the
- * command needs a restart on those versions, and the command would then hang again. */
+/* Re-enables a restore_command that was disabled because it hung, once PostgreSQL streams or has
+ * stopped. */
 static void resume_restore(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;
 	if (!r->restore_suspended || s->v->generation == r->suspended_generation ||
 		s->v->task != TASK_NONE)
 		return;
+	/* Before PostgreSQL 14, wait for a stop. The change needs a restart there, and a restarted
+	 * standby would run the command, and hang again, before it tries to stream. */
 	if (!s->pg_there || (streams(s) && s->v->sql->server_version >= 140000))
 		r->restore_suspended = false;
 }
@@ -246,9 +247,9 @@ static int64_t clone_due_ms(const struct step *s)
 	return r->cloned_ms + (pause_ms < CLONE_PAUSE_MAX_MS ? pause_ms : CLONE_PAUSE_MAX_MS);
 }
 
-/* Handles the result of the search for the next WAL that replay needs. Returns true if two searches
- * found that this WAL was removed. With a WAL archive the searches must be one ttl apart, because
- * an unreachable archive looks like one that lacks the WAL. */
+/* Handles the result of the periodic search for the WAL that a stalled standby needs next. Returns
+ * true if two searches found that this WAL was removed. With a WAL archive they must be one ttl
+ * apart, because a briefly unreachable archive looks like one that lacks the WAL. */
 static bool take_supply(struct step *s)
 {
 	const struct repair_facts *f = s->v->repair;
@@ -291,9 +292,9 @@ static void take_response(struct step *s)
 	bool confirmed = about_wal ? take_supply(s) : r->fault != FAULT_WAL_REMOVED;
 	if (!clone_helps(r->fault) || r->order.source[0] == '\0')
 		return;
-	/* The previous check found an obstacle to cloning, such as an unmounted volume. The
-	 * obstacle is gone now, and it may have been the cause of the failed start. So try to start
-	 * PostgreSQL again before deleting the data. */
+	/* Try another start before deleting the data if an obstacle to cloning, such as an
+	 * unmounted volume, has just gone. That obstacle may also have made the last start fail,
+	 * and the data may be intact. */
 	if (f->clone_safe && r->fault == FAULT_DAMAGE_AT_START && r->obstacle[0] != '\0') {
 		clear_fault(s);
 		r->trial_ms = 0;
@@ -348,9 +349,9 @@ static void order_check(struct step *s)
 	const char *obstacle = considered ? cluster_obstacle(s) : NULL;
 	if (obstacle != NULL)
 		set_obstacle(s, obstacle);
-	/* If order.leader is set, the check approves a clone only if the leader has all of this
-	 * member's WAL. The field stays empty after an interrupted pg_rewind, because pg_rewind was
-	 * discarding WAL anyway. */
+	/* Ask for a check that a clone is safe. Setting order.leader adds the condition that the
+	 * leader has all of this member's WAL, which the clone deletes. Omit that condition after
+	 * an interrupted pg_rewind, which was discarding WAL anyway. */
 	else if (considered && clone_source(s, false, order.source) &&
 		 r->fault != FAULT_HALF_REWOUND)
 		memcpy(order.leader, s->leader, LIMIT_NAME);
@@ -437,8 +438,9 @@ bool repair_start_is_futile(const struct step *s)
 	return (clone_helps(s->m->repair.fault) || (t->diverged && t->told)) && task_only_starts(s);
 }
 
-/* Clones a broken replica, or restarts it with restore_command disabled if that command hangs. This
- * rule precedes rule_task_running(), because a start task may wait for ever for removed WAL. */
+/* Clones a broken replica, or restarts it with restore_command disabled if that command hangs. A
+ * start task may wait for ever for removed WAL, so this rule must precede rule_task_running(),
+ * which ends the HA cycle while any task runs. */
 bool rule_repair(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;

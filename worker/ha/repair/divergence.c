@@ -5,8 +5,9 @@
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/repair/repair.h"
 
-/* A member that diverged from the remote primary stays ineligible after the standby cluster is
- * promoted. It becomes eligible once the promoted cluster has had no leader for twice ttl (X43). */
+/* Forgets a divergence from the remote primary once the promoted standby cluster has had no leader
+ * for twice ttl. The divergence bars this member from the leader race, and a new check needs a
+ * leader to compare with. So if all members had diverged, none would ever lead (X43). */
 static void expire_remote_divergence(struct step *s)
 {
 	struct ha_rewind_memory *r = &s->m->rewind;
@@ -140,9 +141,9 @@ void rewind_ended(struct step *s, enum ha_task_result result)
 		m->rewind.state = REWIND_SUCCESS;
 		start_failures_forget(s);
 		data_replaced(m);
-		/* The data now has the remote primary's timelines, which /history may lack.
-		 * Remember this at once, because the standby cluster may be promoted before this
-		 * member starts streaming (X84). */
+		/* Record that the data came from the remote primary, whose timelines /history may
+		 * lack. Otherwise, if the standby cluster is promoted before that key is updated,
+		 * the comparison with /history could bar this member from leading (X84). */
 		if (str_eq(m->rewind.source, HA_TARGET_REMOTE)) {
 			if (s->has_lock)
 				history_is_due_first(s, true);

@@ -40,9 +40,10 @@ bool rewind_source_is_primary(const struct step *s)
 	return m == NULL || str_eq(m->role, "primary") || str_eq(m->role, "master");
 }
 
-/* Whether streaming must wait until the leader is promoted and divergence can be checked. This
- * applies after single-user crash recovery, which writes diverged WAL if the disk was rolled back
- * to an older state. Streaming would overwrite that WAL before the check has seen it (X43). */
+/* Whether streaming must wait for the divergence check, which needs a promoted leader. This applies
+ * after single-user crash recovery, which appends a checkpoint to the local WAL. If the disk was
+ * rolled back to an older state, the leader has different WAL at that LSN. Streaming would
+ * overwrite the checkpoint, and so hide the divergence from the check (X43). */
 bool rewind_check_comes_first(const struct step *s)
 {
 	return s->m->rewind.recovered_unchecked && !s->unlocked && !rewind_source_is_primary(s);
@@ -74,10 +75,9 @@ static bool refuse_to_follow(struct step *s, const char *leader)
 		leader);
 }
 
-/* In a standby cluster, a replica delays its pg_rewind until the leader is rewound. After one ttl
- * it is enough that the leader's PostgreSQL runs. A rewound server needs the remote primary's WAL
- * before it accepts connections. So if all members were rewound at once and the remote primary
- * failed, no member would come up. */
+/* In a standby cluster, delays a replica's pg_rewind until the leader is rewound. A rewound server
+ * needs the remote primary's WAL before it accepts connections. So if all members were rewound at
+ * once and the remote primary failed, no member would come up. */
 static bool standby_leader_goes_first(struct step *s)
 {
 	const struct member *m = s->unlocked ? NULL : cluster_member_peek(s->c, s->leader);
@@ -86,6 +86,7 @@ static bool standby_leader_goes_first(struct step *s)
 		return false;
 	bool arrived =
 		m->timeline > s->v->sql->timeline || str_eq(m->replication_state, "streaming");
+	/* One ttl after the divergence check, it is enough that the leader's PostgreSQL runs. */
 	if (str_eq(m->state, "running") &&
 		(arrived || s->v->now_ms - s->m->rewind.checked_ms >= s->set->ttl_ms))
 		return false;
@@ -96,9 +97,7 @@ static bool standby_leader_goes_first(struct step *s)
 		s->leader);
 }
 
-/* Plans the divergence check, pg_rewind or a reinit, if one is due (rule 6.5). If the settings
- * allow neither pg_rewind nor a reinit, the check only serves to report divergence, and waits until
- * PostgreSQL runs (X82). */
+/* Plans the divergence check, pg_rewind or a reinit, if one is due (rule 6.5). */
 bool rewind_step(struct step *s)
 {
 	char source[LIMIT_NAME];
@@ -109,14 +108,16 @@ bool rewind_step(struct step *s)
 		rewind_trigger(s);
 		open = true;
 	}
-	/* The member diverged from the remote primary, but the standby cluster has been promoted
-	 * since. Compare with the leader before stopping for a pg_rewind that may be needless: this
-	 * standby may have to take over if the leader fails. */
+	/* Check again if a rewind from the remote primary is pending, but the standby cluster has
+	 * been promoted since. The source is now the leader, from which this member may not have
+	 * diverged. A needless pg_rewind would stop a standby that a failover may need. */
 	if (s->m->rewind.state == REWIND_NEED && s->m->rewind.need_of_remote && !s->standby &&
 		s->pg_there) {
 		s->m->rewind.state = REWIND_CHECK;
 		s->m->rewind.need_of_remote = false;
 	}
+	/* If the settings allow neither pg_rewind nor a reinit, divergence can only be reported. So
+	 * let PostgreSQL start first, and check afterwards (X82). */
 	bool starts = !rewind_allowed(s) && !s->pg_there && !s->m->rewind.twin;
 	if (!open || !rewind_source(s, source) || starts)
 		return false;

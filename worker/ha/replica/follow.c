@@ -18,9 +18,7 @@ static bool pause_follow(struct step *s, bool have_target)
 	return !have_target && plan_done(s, RULE_F3, "no action. I am (%s)", s->v->name);
 }
 
-/* Makes the leader the upstream once the member in replicatefrom has been down for one ttl. A
- * restarted worker does not wait if the local PostgreSQL is streaming. In that case the previous
- * worker must have changed the upstream already (F2). */
+/* Makes the leader the upstream once the member in replicatefrom has been down for ttl (F2). */
 void follow_remember(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -33,6 +31,8 @@ void follow_remember(struct step *s)
 	}
 	if (m->follow.upstream_down_ms == 0)
 		m->follow.upstream_down_ms = v->now_ms;
+	/* A new worker does not know the upstream. If PostgreSQL streams although the named member
+	 * is down, the previous worker has already changed the upstream, so skip the wait. */
 	bool left_before = !v->follow_known && v->sql->valid && v->sql->receiver_streaming;
 	if (m->follow.upstream_left || s->unlocked || s->paused ||
 		(!left_before && v->now_ms - m->follow.upstream_down_ms < s->set->ttl_ms))
@@ -157,8 +157,9 @@ static bool remote_moved_on(struct step *s)
 	return true;
 }
 
-/* Whether a new worker must check for divergence, because the previous worker's result is lost. A
- * standby that has the leader's timeline ID but does not stream may have another history (X43). */
+/* Whether a new worker must repeat the divergence check, whose result was lost with the previous
+ * worker. Two promotions can choose the same timeline ID, so a standby that does not stream may
+ * have diverged even though it has the leader's timeline ID (X43). */
 static bool not_compared(const struct step *s)
 {
 	return s->m->rewind.state == REWIND_INITIAL && !s->v->follow_known && s->v->sql->valid &&
@@ -166,8 +167,9 @@ static bool not_compared(const struct step *s)
 	       my_timeline(s) == s->m->seen.leader_timeline;
 }
 
-/* Whether to repeat the divergence check on a standby that has crashed and still does not stream.
- * The first check took the LSN from pg_control, but replay may have passed that LSN (rule 6.3). */
+/* Whether to repeat the divergence check on a standby that was started after a crash and does not
+ * stream. A check before the start has only the LSN in pg_control. The standby may since have
+ * replayed local WAL past that LSN, and that WAL may have diverged (rule 6.3). */
 static bool replayed_past_the_check(struct step *s)
 {
 	const struct ha_rewind_memory *r = &s->m->rewind;
@@ -188,9 +190,9 @@ static bool cluster_was_promoted(struct step *s)
 	return was_standby && !s->standby;
 }
 
-/* Whether a divergence check is due because the standby leader streams but this replica does not.
- * The standby leader may have been rewound, even if its timeline ID has not grown. The check is
- * repeated once per ttl (F5). */
+/* Whether this replica must check for divergence, once per ttl, because the standby leader streams
+ * but the replica does not. A rewind of the standby leader may have discarded WAL that the replica
+ * has. Unless the leader's timeline ID has grown, nothing else triggers a check (F5). */
 static bool left_behind(const struct step *s)
 {
 	const struct member *leader = cluster_leader_peek(s->c);

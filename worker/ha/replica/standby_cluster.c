@@ -22,8 +22,9 @@ bool standby_demote(struct step *s, const char *reason)
 	return plan_done(s, RULE_F4, "%s", reason);
 }
 
-/* Deletes /sync once the standby leader follows the remote primary. After the cluster's promotion,
- * an old /sync could exclude the members with the most WAL from the leader race (X93). */
+/* Deletes /sync once the standby leader follows the remote primary. A standby cluster does not
+ * update that key, but after its promotion only the members named there could win the leader race.
+ * Those may no longer be the members with the most WAL (X93). */
 void standby_drop_sync(struct step *s)
 {
 	const struct ha_view *v = s->v;
