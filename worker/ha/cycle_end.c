@@ -3,9 +3,8 @@
 #include "worker/ha/cycle_end.h"
 #include "worker/ha/failsafe/failsafe.h"
 
-/* Whether slot maintenance and the on_start callback may run. PostgreSQL must respond, and no stop
- * may be planned (A18). The DCS must have been read too, because it shows whether the cluster is
- * initialized (A15). */
+/* Whether slot maintenance and the on_start callback may run (A18). Both wait until the DCS has
+ * been read, because a replica's agent exits if it finds no /initialize there (A15). */
 static bool slots_may_run(const struct step *s)
 {
 	if (!s->v->c_fresh || !s->pg_there || s->starting || s->m->bootstrap.running ||
@@ -44,10 +43,9 @@ static void copy_slots(struct step *s)
 	plan_done(s, RULE_A18, "Copying logical slots from the primary");
 }
 
-/* Whether a new leader delays writing /failsafe until its promotion has finished. Readers take that
- * write as a sign that the leader's PostgreSQL is writable. The delay is one loop_wait at most,
- * because only members in /failsafe may lead. If the leader died before the write, an unlisted
- * member could never take over (D9, V1). */
+/* Whether a new leader postpones writing the member list to /failsafe until it is promoted. A
+ * script may poll GET /failsafe and use the leader as soon as the new list appears. Without the
+ * delay, that script would find PostgreSQL still in recovery. */
 static bool map_waits(struct step *s)
 {
 	struct ha_memory *m = s->m;
@@ -55,6 +53,8 @@ static bool map_waits(struct step *s)
 		m->leader.unpromoted_ms = 0;
 	else if (m->leader.unpromoted_ms == 0)
 		m->leader.unpromoted_ms = s->v->now_ms;
+	/* Limit the delay. Only members in /failsafe may lead, so if this leader died before the
+	 * write, a member missing from the old list could never take over (D9, V1). */
 	return m->leader.unpromoted_ms != 0 &&
 	       s->v->now_ms - m->leader.unpromoted_ms < s->set->loop_wait_ms;
 }

@@ -25,9 +25,9 @@ static bool taken_for_primary(const struct ha_view *v)
 	       !v->files->recovery_signal;
 }
 
-/* Whether this member acknowledged another primary's failsafe request less than one ttl ago. If so,
- * this member treats that primary as the leader. The ttl comes from the request, and the current
- * ttl and failsafe_mode are ignored: a primary without the DCS cannot see them change (X23). */
+/* Whether this member acknowledged another primary's failsafe request less than one ttl ago, and so
+ * treats that primary as the leader. The ttl is the one in the request. The primary cannot read the
+ * DCS, so it relies on the acknowledgement even if ttl or failsafe_mode has changed there (X23). */
 bool failsafe_acknowledged(const struct step *s)
 {
 	const struct ha_view *v = s->v;
@@ -61,9 +61,9 @@ void step_init(struct step *s, const struct ha_view *v, struct ha_memory *m,
 	s->standby = v->set->standby_cluster;
 	s->sync = settings_sync_mode(v->set);
 	s->sync_active = s->sync != SYNC_OFF && v->c->sync_leader[0] != '\0';
-	/* Apply the rules of quorum mode while the quorum in /sync is above 0, even if
-	 * synchronous_mode is no longer "quorum". With a quorum above 0, no single standby is known
-	 * to have every commit (X28). */
+	/* Keep the rules of quorum mode while the quorum in /sync is above 0, even if
+	 * synchronous_mode has changed. That number says how many of the listed standbys may lack
+	 * an acknowledged commit, so being listed is not enough to lead (X28). */
 	s->quorum_active = s->sync_active && (s->sync == SYNC_QUORUM || v->c->sync_quorum > 0);
 	s->pg_there = postmaster_there(v);
 	s->primary = taken_for_primary(v);

@@ -95,9 +95,9 @@ void switchover_removal_failed(struct step *s)
 	m->failover_key.void_unheard = true;
 }
 
-/* Removes a switchover request that arrives while PostgreSQL is stopping for another reason. The
- * switchover could lose commits, because the running demotion does not wait until the candidate has
- * received the shutdown checkpoint (X72). */
+/* Removes a switchover request that arrives while PostgreSQL is stopping for another reason. In a
+ * switchover the leader keeps its key until the candidate has received the shutdown checkpoint. The
+ * demotion in progress does not wait for that, so the candidate could lack commits (X72). */
 void switchover_remove_late(struct step *s)
 {
 	struct ha_memory *m = s->m;

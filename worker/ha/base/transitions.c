@@ -3,9 +3,9 @@
 #include "common/core/utf8.h"
 #include "worker/ha/base/base.h"
 
-/* Records whether this member has won the leader key, and so may promote. The key is not won if the
- * DCS applied the request for it long after it was sent. A replica must then release the key
- * (X18). */
+/* Records whether this member may promote while it holds the leader key. Holding the key is not
+ * enough, because the DCS may grant an old request for it after other members have led. A replica
+ * that holds the key without `won` releases it (X18). */
 void leader_key_won(struct step *s, bool won)
 {
 	s->m->leader.lock_won = won;
@@ -102,15 +102,17 @@ void rewind_source_is_ready(struct step *s)
 	s->m->rewind.state = REWIND_CHECKPOINT;
 }
 
-/* Records that this member's PostgreSQL streams WAL, and so has not diverged. The divergence check
- * then need not be repeated, even if it used an outdated LSN from pg_control. */
+/* Cancels the repetition of the divergence check. A check that took a standby's LSN from pg_control
+ * is normally repeated, because replay may pass that LSN. Call this once PostgreSQL streams WAL,
+ * which shows that it has not diverged. */
 void rewind_check_confirmed(struct step *s)
 {
 	s->m->rewind.checked_before_replay = false;
 }
 
-/* A member ignores /history after it has got its data from a standby cluster's remote primary. This
- * function ends that exception. Call it when another member leads (X84). */
+/* Makes /history apply to this member again. The key is ignored after a clone or rewind from a
+ * standby cluster's remote primary, whose timelines it may lack. Call this when another member
+ * leads (X84). */
 void remote_origin_forget(struct step *s)
 {
 	s->m->rewind.before_remote.noted = false;

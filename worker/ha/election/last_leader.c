@@ -37,12 +37,12 @@ static bool lacks_timeline(const struct step *s, struct lack *out)
 	return true;
 }
 
-/* Whether this standby has streamed from the last leader. This is assumed if PostgreSQL started
- * before this worker, because the worker cannot know. Such a standby does not wait for the last
- * leader: the WAL that it lacks is ordinary lag, which maximum_lag_on_failover limits. */
+/* Whether this standby has streamed from the last leader. If so, any WAL that it lacks is ordinary
+ * lag, which maximum_lag_on_failover limits, and it does not wait for that leader to return. */
 static bool was_there(const struct step *s)
 {
 	const struct ha_timeline *t = &s->m->timeline;
+	/* A worker that started after PostgreSQL may have missed the streaming, so assume it. */
 	return (t->followed && str_eq(t->followed_leader, s->m->seen.leader)) ||
 	       s->v->proc_started_at_ms < s->m->started_ms;
 }
@@ -142,8 +142,8 @@ bool stopped_leader_awaited(struct step *s)
 		(int)(limit_ms / 1000), stop->leader);
 }
 
-/* Writes the reason for this promotion to `out`. The old leader's member key may say why that
- * member stepped down. Returns that text, or "". */
+/* Writes the reason for this promotion to `out`. Returns a detail to append: why the old leader
+ * stepped down, according to its member key, or "". */
 static const char *promotion_cause(const struct step *s, char *out, size_t size)
 {
 	const char *old = s->m->seen.leader;

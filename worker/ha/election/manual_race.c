@@ -51,8 +51,9 @@ static bool left_long_enough(struct step *s, int turns)
 	return true;
 }
 
-/* Whether this member is the old leader named in /failover. In quorum mode /sync must also name it
- * as the leader. If not, another member has led since, and this member needs votes (X58, S4). */
+/* Whether this member is the old leader named in /failover, which may take the leader key back
+ * without a race if no other member can take over. In quorum mode /sync must name it as the leader
+ * too. Otherwise another member has led since, and this member may lack commits (X58, S4). */
 static bool led_last(const struct step *s)
 {
 	return str_eq(s->c->failover_leader, s->v->name) &&

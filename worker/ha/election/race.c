@@ -87,9 +87,9 @@ static enum may standby_may(struct step *s)
 			s->set->failsafe_mode ? "" : advice);
 		return MAY_NO;
 	}
-	/* A member that does not know its LSN is ineligible, even as the named candidate. If it
-	 * won, it would remove all other members from /failsafe, and then release the leader key
-	 * without a promotion. No other member could then lead (X55, V1). */
+	/* A member that does not know its LSN is ineligible, even as the named candidate. It could
+	 * win, and then release the leader key without a promotion. As the leader it would
+	 * meanwhile drop absent members from /failsafe, which bars them from leading (X55, V1). */
 	if (found & LEAD_SILENT) {
 		plan_note(s, HA_LOG_INFO, "not taking part in the leader race: %s rule=X55",
 			s->v->sql->valid ? "the end of the WAL in pg_wal is not known yet"
@@ -245,7 +245,8 @@ bool race_polled(struct step *s, enum poll_use use)
 }
 
 /* Clears the request in /failover after this member has won the leader key. In maintenance mode a
- * switchover request stays, with its candidate but without the old leader (C2). */
+ * switchover request only loses the old leader's name. In that mode a standby normally releases the
+ * leader key, but keeps it while /failover names it as the candidate (C2, E1). */
 static void acquired_failover_key(struct step *s)
 {
 	if (!s->c->failover_key_exists || !s->c->failover_present)

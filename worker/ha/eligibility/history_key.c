@@ -88,8 +88,9 @@ bool history_applies(const struct step *s)
 }
 
 /* Delays the promotion of a former standby leader until /history lists the remote primary's
- * timelines. Overwriting /history is safe, because no other member can have been promoted since
- * this member got its data from the remote primary (X84). */
+ * timelines. Members detect divergence by comparing their WAL with /history, so an outdated key
+ * could make valid WAL look diverged. Overwriting the key is safe: no other member has been
+ * promoted since this member got its data from the remote primary (X84). */
 bool history_comes_first(struct step *s)
 {
 	const struct ha_view *v = s->v;

@@ -39,9 +39,10 @@ bool race_diverged(const struct step *s)
 	return (end != 0 && my_position(s) > end) || (s->m != NULL && s->m->rewind.twin);
 }
 
-/* Returns the LSN against which lag is measured if this member's data came from a standby cluster's
- * remote primary. That is the last leader's LSN, capped where that leader's timeline forks from
- * this member's. WAL past the fork is not lag, because this member can never receive it (V1). */
+/* Returns the LSN against which lag is measured: the last leader's LSN in /status or, if lower, the
+ * LSN at which that leader's timeline and this member's fork. They can fork in a standby cluster,
+ * where this member may have got another timeline from the remote primary. Without the cap, WAL
+ * that this member can never receive would count as lag and could keep it from leading (V1). */
 static uint64_t last_of_the_remote(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -78,17 +79,17 @@ static bool nobody_else_may_lead(const struct step *s)
 }
 
 /* Whether this member won the last leader race, failed before its promotion, and is now the only
- * one allowed to lead. Its lag and check_timeline are then ignored. Otherwise a manual failover to
- * a lagging member could leave the cluster without a leader for ever, because the lag is still
- * measured against the old leader's LSN in /status (X73, V1). */
+ * one allowed to lead. The caller then ignores lag and check_timeline. A lagging member can win by
+ * a manual failover, and its lag is still measured against the old leader's LSN in /status. That
+ * lag would bar it from every later race, and leave the cluster without a leader (X73, V1). */
 static bool took_over(const struct step *s)
 {
 	const struct cluster *c = s->c;
 	int64_t tli = my_timeline(s);
 	if (!nobody_else_may_lead(s))
 		return false;
-	/* A promotion began and did not finish: /status reserves a new timeline ID (X80), but this
-	 * member is still on the last leader's timeline. */
+	/* A promotion first records its new timeline ID in /status (X80). If that ID is there but
+	 * this member is still on the last leader's timeline, the promotion did not finish. */
 	if (tli > 0 && tli == c->last_lsn_timeline && c->status_timeline > 0 &&
 		c->status_timeline != tli)
 		return true;

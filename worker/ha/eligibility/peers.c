@@ -18,10 +18,10 @@ static bool past_the_end(const struct step *s, int64_t timeline, uint64_t positi
 	return end != 0 && position > end;
 }
 
-/* Whether the peer cannot lead because of /failsafe, divergence or check_timeline. Its higher LSN
- * is then ignored. An ineligible pgregent member normally adds the tag nofailover itself, but
- * checking that tag is not enough. In quorum mode the member does not add it, so that it can still
- * vote. A Patroni member does not add it when check_timeline bars the member (X26, V1). */
+/* Whether /failsafe, divergence or check_timeline keeps the peer from leading, so that this member
+ * must not yield to it. Such a peer normally reports the tag nofailover, but there are two
+ * exceptions. In quorum mode pgregent does not add the tag, so that the peer can still vote.
+ * Patroni does not add it for check_timeline (X26, V1). */
 bool race_peer_barred(const struct step *s, const struct ha_peer *p)
 {
 	if (failsafe_excludes(s, p->name))
@@ -94,20 +94,20 @@ static uint64_t left_by_my_branch(const struct step *s, int64_t timeline)
 		       : history_left_at(v->local_history, v->local_history_count, timeline);
 }
 
-/* Whether, in quorum mode, the peer has WAL past the end of its timeline, according to this
- * member's history file. The peer's LSN and vote are then ignored. Otherwise each member would
- * yield to the other: the peer has the higher LSN, and this member has the later timeline (X68,
- * X26). */
+/* Whether to ignore the LSN and vote of a peer that has WAL past the end of its timeline, according
+ * to this member's history file. In quorum mode a member yields both to a higher LSN and to a later
+ * timeline. The peer thus yields to this member, and if this member yielded to the peer's LSN,
+ * neither would lead (X68, X26). */
 static bool peer_waits_for_my_timeline(const struct step *s, const struct ha_peer *p)
 {
 	uint64_t end = left_by_my_branch(s, p->timeline);
 	return s->quorum_active && end != 0 && p->position > end;
 }
 
-/* Whether to ignore the peer because it is on an older timeline and has WAL past that timeline's
- * end. This applies only in quorum mode, and only if /sync names this member as the last leader.
- * The peer's extra WAL then holds no acknowledged commit. In other cases ignoring the peer would be
- * unsafe, because it may have reported an outdated timeline (X20, S9). */
+/* Whether this member, as the last leader in quorum mode, ignores a peer with WAL past the end of
+ * an older timeline. The last leader has every acknowledged commit, so it needs none of that WAL.
+ * Other members cannot be sure: the peer may have reported an outdated timeline ID, and in fact
+ * have commits that they lack (X20, S9). */
 static bool peer_on_ended_timeline(const struct step *s, const struct ha_peer *p)
 {
 	const struct ha_view *v = s->v;
