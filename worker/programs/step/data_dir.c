@@ -43,8 +43,9 @@ bool data_belongs_to_version(const char *name)
 	       str_starts(name, "tablespace_map") || str_starts(name, "pgsql_tmp");
 }
 
-/* The copy of another user's file gets no group or world permissions. PostgreSQL accepts a
- * group-readable TLS key only if root owns it, and the copy belongs to PostgreSQL's user. */
+/* Copies a file, without its group and world permissions if another user owns it. The file may be a
+ * group-readable TLS key, which PostgreSQL accepts only if root owns it. The copy belongs to
+ * PostgreSQL's user, and would be refused with the same permissions. */
 static void copy_file(const char *from, const char *to, const struct stat *st)
 {
 	char block[65536];
@@ -69,9 +70,9 @@ static void copy_symlink(const char *from, const char *to)
 		fail("could not copy the symbolic link %s: %m", from);
 }
 
-/* Whether a file is copied instead of hard-linked. With a link, a write by pg_rewind or an editor
- * would change both data directories. Large files are still linked, because copying them would
- * prolong the downtime. So are the files of a tablespace inside the data directory. */
+/* Whether a user file is copied into the other data directory, instead of hard-linked. Copying is
+ * preferred, because a write to a linked file, by pg_rewind or an editor, changes both directories.
+ * But it prolongs the downtime, so large files and those of a tablespace ("/PG_") are linked. */
 static bool is_copied(const char *name, const struct stat *st)
 {
 	return S_ISREG(st->st_mode) && st->st_size <= COPY_BYTES_MAX &&

@@ -47,9 +47,10 @@ static void on_term(int signo)
 	_exit(128 + signo);
 }
 
-/* Forks, and returns only in the child, which does the work. If the supervisor dies, the parent is
- * killed and cannot clean up. The child then gets SIGTERM and kills its own descendants. If the
- * child is killed instead, the parent adopts the child's descendants and kills them. */
+/* Forks, and returns only in the child, which does the work. A process that gets SIGKILL cannot
+ * kill its descendants, so each of the two does that for the other. If the parent is killed, as
+ * happens when the supervisor dies, the child gets SIGTERM and kills them. If the child is killed,
+ * the parent adopts and kills them. */
 void process_own_descendants(void)
 {
 	pid_t parent = getpid();
@@ -103,9 +104,8 @@ static bool enter_cwd(const void *job)
 	return chdir(((const struct job *)job)->cwd.s) == 0 || chdir("/") == 0;
 }
 
-/* The program may start a PostgreSQL server, which would keep an output pipe open. So the output
- * goes to a memfd instead. This process is a subreaper and adopts such a server, so it calls
- * waitpid(-1) to reap the server too. */
+/* Runs a program and collects its output in a memfd. A pipe might never reach EOF, because the
+ * program may start a PostgreSQL server that inherits the pipe and keeps running. */
 static bool run(const struct job *j, const char *dir, const char *const *argv, bool errors_apart,
 	struct buf *output)
 {
@@ -130,6 +130,7 @@ static bool run(const struct job *j, const char *dir, const char *const *argv, b
 		buf_addf(output, "%s\n", err.text);
 		return false;
 	}
+	/* Reap any child: as a subreaper, this process adopts the servers that pg_ctl detaches. */
 	for (pid_t ended;
 		(ended = waitpid(-1, &status, j->while_waiting != NULL ? WNOHANG : 0)) != c.pid;) {
 		if (ended == 0 && j->while_waiting != NULL) {

@@ -11,9 +11,9 @@
 #define PAUSE_MAX_MS 600000
 /* After this many failed checks, a failing restore_command is treated as if none were set. */
 #define RESTORE_TRIES 3
-/* Without a working restore_command, the check is given up after this many failures. The agent
- * cannot read the archive then, so it runs archive_command on each history file. That command may
- * fail only because the archive already has the file. */
+/* Limits the checks without a working restore_command. The agent then cannot see which history
+ * files the archive has, and runs archive_command on each. A command that refuses to overwrite an
+ * archived file fails every time, so the retries would otherwise never end. */
 #define BLIND_TRIES 3
 
 struct archive_check {

@@ -35,8 +35,9 @@ static bool is_past_end_of_timeline(const struct server *srv, const char *name)
 	return false;
 }
 
-/* pg_stat_archiver shows a failed segment until the next segment is archived. The agent may
- * therefore try to mark the same segment as archived twice, so errors are ignored here. */
+/* Called after the attempt to rename the segment's .ready file to .done. Errors are ignored,
+ * because the file may have been renamed before: the agent takes the segment's name from
+ * pg_stat_archiver, which shows the failure until another segment is archived. */
 static void on_marked(struct host *h, const struct host_reply *r, void *arg)
 {
 	(void)h;

@@ -116,8 +116,8 @@ static void read_when_due(struct backup *b, bool primary)
 	bool other = primary != b->seen.as_primary || timeline != b->seen.timeline ||
 		     srv->host.pg.generation != b->seen.generation ||
 		     srv->pg.settings_serial != b->seen.settings_serial;
-	/* After a change, read the repository again. A read in progress is not cancelled, because
-	 * its job may be creating the stanza. */
+	/* Read the repository again after a change of role, timeline, postmaster or settings. Let a
+	 * running read finish first: on a primary, the same job creates a missing stanza. */
 	if (other) {
 		b->seen.known = false;
 		b->seen.next_ms = b->seen.pause_ms = b->retry_ms = 0;
@@ -198,8 +198,9 @@ static void on_expired(struct host *h, const struct host_reply *r, void *arg)
 	end_run(&b->backup, result);
 }
 
-/* Whether any member still keeps its data from before a restore. Checking the leader is not enough:
- * after a failover it may be a member that was cloned and has no old data. */
+/* Whether any member still has its data directory from before a restore, so that the restore may
+ * yet be undone. Checking the leader is not enough: after a failover, the leader may be a member
+ * that was cloned and has no old data. */
 static bool any_keeps_old_data(const struct server *srv)
 {
 	const struct cluster *c = srv->store->c;

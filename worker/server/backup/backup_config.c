@@ -128,8 +128,9 @@ const json_t *backup_bootstrap_peek(const struct server *srv)
 
 /* ---- requests ---- */
 
-/* Returns the cluster's parameters for the temporary PostgreSQL that recovers a backup. That server
- * writes WAL too, so it must not turn off settings such as wal_log_hints. */
+/* Returns the parameters that the temporary PostgreSQL, which recovers a backup, takes over from
+ * the cluster. In a restore that server is promoted, and its WAL becomes part of the cluster's
+ * history. So it needs the cluster's values of settings such as wal_log_hints. */
 static json_t *replay_settings(const struct pgctx *p)
 {
 	static const char *const names[] = { "wal_level", "wal_log_hints", "track_commit_timestamp",
@@ -253,8 +254,6 @@ void backup_write_files(struct server *srv)
 			   write_file(srv, "backup.json", text) && write_settings(srv);
 }
 
-/* A member that /sync lists is not cloned from the repository. The clone would lack the last
- * commits, while a failover relies on that member having them all (S4). */
 bool backup_prepare_clone(struct server *srv)
 {
 	const struct cluster *c = srv->store->c;
@@ -263,6 +262,8 @@ bool backup_prepare_clone(struct server *srv)
 		host_job_there(&srv->host, REPOSITORY_METHOD))
 		return true;
 	backup_write_files(srv);
+	/* Do not clone a member that /sync lists from the repository. A failover assumes that such
+	 * a member has all acknowledged commits, but the latest may not be archived yet (S4). */
 	return leader != NULL && leader->last_backup_s != 0 &&
 	       !cluster_sync_matches(c, srv->pg.name);
 }

@@ -11,8 +11,9 @@
 
 #define WRITE_AGAIN_MS 2000
 
-/* Returns the content of /repository, or NULL if it does not apply. The system identifier is
- * compared, because the key remains when a cluster is bootstrapped again or upgraded manually. */
+/* Returns the content of /repository, or NULL if the key is missing or outdated. The key survives a
+ * new bootstrap or a manual pg_upgrade, and then describes the former cluster's backups. The system
+ * identifier in the key reveals that. */
 static const struct cluster_repository *remembered(const struct server *srv)
 {
 	const struct cluster *c = srv->store->c;

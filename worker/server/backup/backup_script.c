@@ -33,9 +33,9 @@ bool backup_script_due(struct backup *b)
 		int64_t missed_s = now_s - cron_previous(&b->script.schedule, b->script.due_s - 1);
 		b->script.max_age_s = missed_s > 2 * DAY_S ? missed_s : 2 * DAY_S;
 	}
-	/* last_start_s comes from the archive, whose clock may be behind. A new backup would then
-	 * seem older than its scheduled time, and be taken again and again. So also check when this
-	 * worker started its last backup. */
+	/* No backup is due if this worker has taken one since the scheduled time. last_start_s, the
+	 * newest backup's time in WAL-G's list, is not enough: it may come from the storage's
+	 * clock. If that clock is behind, a new backup would seem too old and be repeated. */
 	bool taken = step_outcome_of(b->backup.result) == STEP_OK &&
 		     b->script.timeline == b->seen.timeline &&
 		     b->backup.id / 1000 >= b->script.due_s;

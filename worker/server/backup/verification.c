@@ -137,8 +137,9 @@ static void note_verdict(struct verification *v, const json_t *result, bool auto
 	utf8_copy(v->last.error, sizeof(v->last.error), json_path_str(result, "error"));
 	if (v->last.verdict != RUN_GOOD || unrecorded == NULL)
 		return;
-	/* Treat a success that was not recorded in the repository as a failure, so that the retry
-	 * delay applies. Otherwise the next verification would be due at once. */
+	/* Treat a success that could not be written to the repository as a failure, so that the
+	 * retry delay applies. The schedule counts from the last success in the repository, so the
+	 * next verification would otherwise start at once. */
 	AUTO(buf) text = BUF_INIT(LIMIT_JOB_OUTPUT);
 	buf_adds(&text, "the restore succeeded, but its result could not be written to the "
 			"repository: ");
@@ -267,8 +268,9 @@ static bool is_steady(const struct server *srv)
 	       cluster_init_valid(c) && (!c->failover_present || c->failover_scheduled);
 }
 
-/* Whether another operation, or low disk space on the primary, forbids an automatic verification.
- * The scratch copy could fill the WAL volume further and so cause a switchover (X111). */
+/* Whether another operation, or low disk space on this primary, forbids an automatic verification.
+ * A verification restores a backup to a local disk, which may also hold the WAL. A primary whose
+ * WAL volume is about to fill up requests a switchover (X111). */
 static bool is_in_the_way(const struct server *srv)
 {
 	const struct cluster *c = srv->store->c;

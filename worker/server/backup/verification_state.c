@@ -87,9 +87,9 @@ static const char *running_on(const struct verification *v)
 	return NULL;
 }
 
-/* The first available replica runs the verification. Replicas that are not synchronous standbys are
- * preferred. The primary runs it only if no replica offers to. The offer of a replica that is down
- * or being cloned counts too, but only until the verification is overdue. */
+/* Returns true if this member should run the next verification. Each member publishes in its member
+ * key whether it offers to. The first available replica is chosen, preferably one that is not a
+ * synchronous standby. The leader is chosen only if no replica offers. */
 bool verification_is_my_turn(const struct verification *v)
 {
 	const struct cluster *c = v->srv->store->c;
@@ -100,6 +100,8 @@ bool verification_is_my_turn(const struct verification *v)
 		bool runs = str_eq(m->state, "running");
 		if (v->keys.offers[i] == OFFER_NONE || str_eq(m->name, c->leader))
 			continue;
+		/* The leader also waits for a replica that is down or being cloned, but only until
+		 * the verification is overdue. */
 		has_replica = has_replica || runs || verification_overdue_ms(v) == 0;
 		if (runs && v->keys.offers[i] == OFFER_AVAILABLE &&
 			(chosen == NULL || (cluster_sync_matches(c, chosen) &&

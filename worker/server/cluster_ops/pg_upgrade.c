@@ -62,8 +62,8 @@ static void on_kept_file_changed(struct host *h, const struct host_reply *r, voi
 		log_warning("could not write or remove " PGU_KEPT_FILE ": %s", r->text);
 }
 
-/* Writes PGU_KEPT_FILE on the kept replica, and removes it when the upgrade is reverted. While the
- * file exists it is read again and again, because a base backup or the user may remove it. */
+/* Marks the kept replica's data directory with PGU_KEPT_FILE, so that the replica stays stopped
+ * even if the DCS loses /pg_upgrade. Removes the file when the upgrade is reverted. */
 static void update_kept_file(struct pgu *pgu, const struct pg_upgrade *u)
 {
 	struct server *srv = pgu->srv;
@@ -80,6 +80,7 @@ static void update_kept_file(struct pgu *pgu, const struct pg_upgrade *u)
 		host_files(&srv->host, FILES_REMOVE, 0, 0, 0, 0, PGU_KEPT_FILE,
 			sizeof(PGU_KEPT_FILE), FILES_MS, on_kept_file_changed, pgu);
 	}
+	/* Keep reading the file while it exists: a new base backup or the user may remove it. */
 	read_kept_file(pgu);
 }
 
@@ -92,8 +93,10 @@ static void on_marker(struct host *h, const struct host_reply *r, void *arg)
 	pgu->upgraded_before |= r->code == ANSWER_OK;
 }
 
-/* Reads PGU_BIN_DIR_FILE and PGU_KEPT_FILE. pgregent-files handles requests in order, so the worker
- * has both results before it learns the state of the data directory. */
+/* Called for each new connection to pgregent-files. Reads the files that a major upgrade leaves in
+ * the data directory, which decide whether PostgreSQL may start and with which binaries. Both
+ * results arrive before any start: pgregent-files responds in order, and the worker requests the
+ * state of the data directory only later. */
 void pgu_files_new(struct server *srv)
 {
 	host_files(&srv->host, FILES_READ, 0, 0, LIMIT_PATH, FILES_F_PARTIAL, PGU_BIN_DIR_FILE,

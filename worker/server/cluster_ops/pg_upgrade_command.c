@@ -14,8 +14,9 @@
 #include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/task/task.h"
 
-/* Returns the logins to try on the leader. The rewind user comes first: it has the right to read
- * files, and is often the only user that pg_hba.conf admits from a replica. */
+/* Returns the logins with which a replica tries to fetch the upgraded files from the leader. The
+ * rewind user comes first: it may call pg_read_binary_file(), and is often the only user that
+ * pg_hba.conf admits from a replica. */
 static json_t *leader_connections(struct server *srv)
 {
 	struct pg_target leader;

@@ -67,8 +67,9 @@ static void job_ended(struct op_driver *d, unsigned step, json_t *doc)
 		str_copy_or_empty(f->new_system_id, sizeof(f->new_system_id), id);
 		f->upgrade_ms = json_path_int(doc, "upgrade_ms");
 	}
-	/* ANALYZE is recorded as finished even if it failed, unless PostgreSQL no longer responds.
-	 * In that case the leader may be changing, and the next leader runs ANALYZE again. */
+	/* After an upgrade, the leader runs ANALYZE unless /pg_upgrade records it as finished.
+	 * Record even a failed run, except if PostgreSQL no longer responds: the leader may be
+	 * changing then, and the next leader should try again. */
 	pgu->analysis_unrecorded |=
 		step == PGU_STEP_ANALYZE &&
 		(outcome == STEP_OK || (outcome == STEP_FAILED && d->srv->probe.facts.valid));
@@ -131,9 +132,9 @@ static void stop_leader(struct op_task *t)
 
 /* ---- pg_upgrade ---- */
 
-/* The supervisor starts and fences pg_upgrade like a primary, so a valid lease is required. The
- * servers that pg_upgrade starts inherit the file lock by which the supervisor and the dead-man
- * find the processes to kill (S1). */
+/* Asks the supervisor to run pg_upgrade in place of a primary's postmaster, so that it needs a
+ * valid lease and is fenced before the lease expires. Fencing also reaches the servers that
+ * pg_upgrade starts: it finds processes by a file lock that all descendants inherit (S1). */
 static void start_fenced(struct op_task *t)
 {
 	struct server *srv = t->d->srv;
@@ -145,8 +146,9 @@ static void start_fenced(struct op_task *t)
 		now_ms + START_ORDER_MS);
 }
 
-/* Runs pg_upgrade, then fetches its result with a second job. pgregent-pgupgrade saves the result,
- * so if a restarted worker repeats this step, a finished upgrade is only confirmed. */
+/* Runs pgregent-pgupgrade twice: first to run pg_upgrade and save the result in a file, then to
+ * read that file. A restarted worker may repeat this step. pg_upgrade is then not run again, and
+ * the saved result is returned. */
 static void run(struct op_task *t)
 {
 	struct co *co = &t->co;

@@ -54,9 +54,10 @@ void restore_look_again(struct server *srv)
 	srv->backup->restore->survey_outdated = true;
 }
 
-/* A restore keeps the old data directory on disk, and the job "survey" must find that directory
- * even after a later major upgrade. restore_peek() returns NULL then, because the system identifier
- * has changed. So this function reads the phase of /restore directly. */
+/* Returns what a restore has left on this node's disk, and starts the job "survey" if that is not
+ * known. Reads /restore without restore_peek(), which hides the key once a major upgrade has
+ * changed the system identifier. The data directory from before the restore may still be on disk
+ * then, and must be found. */
 const struct restore_facts *restore_facts_peek(struct server *srv)
 {
 	struct restore_work *w = srv->backup->restore;

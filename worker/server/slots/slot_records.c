@@ -96,10 +96,8 @@ static json_t *place_json(const struct slot_place *place)
 		place->lsn != 0 ? json_integer((json_int_t)place->lsn) : NULL);
 }
 
-/* Adds records for configured slots that logical_slots in /status does not list. Patroni and
- * earlier releases write only a slot's LSN, in the field "slots". In a cluster just bootstrapped
- * from a backup every configured logical slot gets a record, because it may have had a consumer in
- * the original cluster. */
+/* Adds records for configured slots that may have a consumer, but that the field logical_slots of
+ * /status does not list. Without a record, the loss of such a slot would go unnoticed. */
 static void add_unrecorded(const struct server *srv)
 {
 	const struct cluster *c = srv->store->c;
@@ -108,12 +106,15 @@ static void add_unrecorded(const struct server *srv)
 	bool from_backup = srv->backup->set.source.options != NULL && c->last_lsn == 0 &&
 			   restore_peek(c) == NULL && pgu_peek(c) == NULL;
 	struct known_slot *e;
+	/* Patroni and earlier releases of pgregent write only the field "slots". */
 	for (unsigned i = 0; i < c->slot_count; i++) {
 		const struct slot_lsn *s = &c->slots[i];
 		if (s->lsn != 0 && is_configured(set, s->name) && find(all, s->name) == NULL &&
 			(e = add(all, s->name)) != NULL)
 			e->record.consumed = place_at(c->init, c->last_lsn_timeline, s->lsn);
 	}
+	/* After a bootstrap from a backup, any slot may have had a consumer in the original
+	 * cluster. */
 	for (unsigned i = 0; from_backup && i < set->permanent_count; i++) {
 		if (set->permanent[i].logical && find(all, set->permanent[i].name) == NULL)
 			add(all, set->permanent[i].name);
@@ -163,9 +164,10 @@ void slot_records_put(struct server *srv, json_t *status)
 
 static void note_missing(const struct server *srv, struct known_slot *e)
 {
-	/* A slot that vanished while PostgreSQL kept running was dropped on purpose: forget it, so
-	 * that it is recreated. With the tag nostream the agent drops logical slots itself, and the
-	 * slot counts as lost. */
+	/* Forget a slot that vanished while PostgreSQL kept running: it was dropped on purpose, and
+	 * the agent recreates only slots without a record. The exception is a primary with the tag
+	 * nostream, whose agent drops all permanent logical slots. The user has not asked for a new
+	 * slot then, and recreating it later would make its consumer skip changes. */
 	if (e->seen_generation == srv->probe.generation && !e->lost && !srv->g->set.tags.nostream) {
 		forget(srv->slot_records, e);
 		return;
@@ -176,10 +178,9 @@ static void note_missing(const struct server *srv, struct known_slot *e)
 	e->record.missing = place_at(srv->store->c->init, srv->probe.facts.timeline, 0);
 }
 
-/* Returns true if the slot's confirmed_flush_lsn is past the end of WAL. The cluster can lose WAL
- * that a consumer has already received. When the consumer reconnects, it confirms an LSN that this
- * primary has not reached. One query reads the end of WAL and the slots at different moments, so
- * the function returns true only after a second query agrees. */
+/* Returns true if the slot's confirmed_flush_lsn is past this primary's end of WAL. That happens
+ * when a failover loses WAL that the consumer has already received, and the consumer then
+ * reconnects and confirms its last LSN. */
 static bool confirms_unwritten_wal(
 	struct server *srv, struct known_slot *e, const struct pg_slot *slot)
 {
@@ -189,6 +190,8 @@ static bool confirms_unwritten_wal(
 		return e->diverged && e->ahead_lsn != 0;
 	if (e->ahead_lsn > f->flush_lsn)
 		return true;
+	/* Even a healthy slot can seem to be ahead, because a query reads the end of WAL and the
+	 * slots at different moments. So compare this LSN with the next query's end of WAL. */
 	e->ahead_lsn = slot->confirmed_flush_lsn > f->flush_lsn ? slot->confirmed_flush_lsn : 0;
 	e->ahead_ms = f->asked_at_ms;
 	if (e->ahead_lsn != 0) {
@@ -258,8 +261,6 @@ static void follow_primary(struct server *srv)
 	}
 }
 
-/* The leader loads /status only when it has newly taken the leader key. After that its records in
- * memory are newer than /status. */
 void slot_records_update(struct server *srv)
 {
 	const struct cluster *c = srv->store->c;
@@ -267,6 +268,8 @@ void slot_records_update(struct server *srv)
 	bool leads = !cluster_unlocked(c) && str_eq(c->leader, srv->pg.name);
 	if (!srv->store->fresh)
 		return;
+	/* The leader loads the records only after it has taken the leader key. From then on it
+	 * writes them to /status itself, and loading them would undo changes not yet written. */
 	if (!leads || !all->leads || all->epoch != srv->store->keeper.epoch)
 		load(srv);
 	all->leads = leads;

@@ -1,7 +1,8 @@
-/* The permanent logical slots that have existed in this cluster, and how far their consumers got.
- * The leader keeps them in the field logical_slots of /status, also across a restore and a major
- * upgrade. A slot with a record is never created by the agent (worker/ha/slots/slot_continuity.h).
- * Worker process. */
+/* Keeps a record of each permanent logical slot that has existed in this cluster, and of how far
+ * its consumer got. If the primary lacks a recorded slot, the agent does not recreate it, because
+ * the consumer would silently skip changes (worker/ha/slots/slot_continuity.h). The leader stores
+ * the records in the field logical_slots of /status, where they survive a restore and a major
+ * upgrade. Worker process. */
 #pragma once
 #include "worker/ha/slots/slot_continuity.h"
 #include "worker/server/server.h"

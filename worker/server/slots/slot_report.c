@@ -11,9 +11,10 @@
 
 #define SQL_MS 5000
 
-/* Finds the oldest WAL on a standby, to check that the copied logical slots have the WAL they need.
- * Listing pg_wal once per postmaster is enough: a slot is copied in while PostgreSQL is stopped,
- * and from then on either retains its WAL or is invalidated. */
+/* State of the query for a standby's oldest WAL segment. A logical slot that the agent has copied
+ * from the primary is unusable if it needs older WAL. One query per postmaster is enough: the agent
+ * installs a copy only while PostgreSQL is stopped, and PostgreSQL then either retains the slot's
+ * WAL or invalidates the slot. */
 struct slot_reporter {
 	struct pgc conn;
 	uint64_t generation; /* generation of the postmaster to which wal_begin applies */

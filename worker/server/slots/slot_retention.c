@@ -19,8 +19,9 @@
  * releases its slot within milliseconds, and its client may reconnect soon. */
 #define DROP_PAUSE_MS 20
 #define DROP_TRIES    50
-/* A checkpoint may fail to invalidate a slot, for example because of wal_keep_size. It is repeated
- * only after slot_wal_budget / CHECKPOINT_PART bytes of new WAL. */
+/* The agent runs CHECKPOINT to make PostgreSQL invalidate a slot that exceeds slot_wal_budget. The
+ * slot may survive, for example because of wal_keep_size. To avoid constant checkpoints, the next
+ * attempt waits for slot_wal_budget / CHECKPOINT_PART bytes of new WAL. */
 #define CHECKPOINT_PART 20
 
 struct warned_slot {
@@ -90,8 +91,7 @@ static int64_t warned_ms(const struct slot_retention *r, const char *name)
 	return 0;
 }
 
-/* The time of a slot's last warning is kept until the slot retains less than half the limit. So a
- * slot that hovers around the limit is not logged each time it crosses it. */
+/* Warns, once per WARN_AGAIN_MS, of each slot that retains too much WAL. */
 static void warn_of_slots(struct slot_retention *r, const struct slot_budget_in *in)
 {
 	struct warned_slot kept[LIMIT_SLOTS];
@@ -100,6 +100,8 @@ static void warn_of_slots(struct slot_retention *r, const struct slot_budget_in 
 	for (unsigned i = 0; limit > 0 && i < in->sql->slot_count; i++) {
 		const struct pg_slot *slot = &in->sql->slots[i];
 		int64_t retained = slot_retained_bytes(in->sql, slot);
+		/* Forget the last warning only well below the limit. Otherwise a slot that hovers
+		 * around the limit would be logged at each crossing. */
 		if (retained < limit / 2)
 			continue;
 		int64_t at_ms = warned_ms(r, slot->name);

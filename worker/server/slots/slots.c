@@ -329,8 +329,8 @@ static void tell_collision(struct server *srv)
 void slots_sync(struct server *srv)
 {
 	const struct pg_sql *f = &srv->probe.facts;
-	/* The cached slot list predates the last change to a slot. slots_sync_again() calls this
-	 * function again when the pending query has finished. */
+	/* After a change to a slot, wait for the query that refreshes the cached slot list, or the
+	 * change would be repeated. slots_sync_again() then calls this function again. */
 	if (srv->slots_again && srv->probe.pending)
 		return;
 	srv->slots_again = false;
@@ -377,8 +377,8 @@ json_t *slots_retain(struct server *srv)
 	if (!srv->g->set.use_slots || srv->g->set.member_slots_ttl_ms <= 0 ||
 		srv->probe.facts.server_version < 110000)
 		return NULL;
-	/* A new leader does not know how long a member has been absent, so member_slots_ttl
-	 * restarts for every slot in retain_slots of /status. */
+	/* retain_slots in /status names the slots to keep until their member has been absent for
+	 * member_slots_ttl. It stores no times, so a new leader restarts each slot's timer. */
 	bool fresh = k->retain_epoch != srv->store->keeper.epoch;
 	k->retain_epoch = srv->store->keeper.epoch;
 	for (unsigned i = 0; fresh && i < srv->store->c->retain_count; i++)

@@ -1,9 +1,9 @@
 /* Drops leftover failover slots (PostgreSQL 17 and later). Worker process.
  *
  * A former primary still has its failover slots when it becomes a standby. They keep PostgreSQL
- * from synchronizing the leader's slots of the same names. If sync_replication_slots is on and the
- * leader lacks a slot, the local slot is the only copy. That slot is kept. It retains WAL, so a
- * warning is logged repeatedly. */
+ * from synchronizing the leader's slots of the same names. With sync_replication_slots on, a slot
+ * is dropped only if the leader has it too, so that its last copy is not lost. A slot that stays
+ * retains WAL, so a warning is logged repeatedly. */
 #pragma once
 #include "worker/server/server.h"
 

@@ -22,9 +22,9 @@
  * may have removed catalog rows that the slot needs. */
 struct unproven {
 	char name[LIMIT_SLOT_NAME];
-	/* primary_xmin is the catalog_xmin that this logical slot has on the primary. It is valid
-	 * if `seen` is true. It is read only once, as soon as this standby's physical slot on the
-	 * primary has a catalog_xmin. */
+	/* primary_xmin is this logical slot's catalog_xmin on the primary, from the first query
+	 * that showed this standby's hot_standby_feedback in effect there. `seen` is false until
+	 * then. */
 	bool seen;
 	uint32_t primary_xmin;
 };
@@ -257,8 +257,9 @@ static void list_copies(struct server *srv, const struct slots_plan *plan)
 	srv->logical->copy_count = 0;
 	for (unsigned i = 0; i < plan->count; i++) {
 		const struct slot_wanted *want = &plan->slot[i];
-		/* An invalidated slot is copied again. The primary's slot may be invalidated too,
-		 * so the copy is retried only when that slot's LSN has changed. */
+		/* Replace an invalidated slot by a new copy from the primary, but try only once for
+		 * each LSN of the primary's slot. If that slot is invalidated too, its LSN stays
+		 * the same, and further attempts would be useless. */
 		bool invalid = is_invalid(srv, want->name);
 		bool again = invalid ? !invalid_known(srv, want->name, want->lsn)
 				     : str_eq(srv->logical->again, want->name);
@@ -329,10 +330,10 @@ static void queue_new(struct server *srv)
 	}
 }
 
-/* Takes each slot out of the queue once it is safe to use after a promotion. held_xmin is the
- * catalog_xmin that hot_standby_feedback has set in this standby's physical slot on the primary. A
- * slot is safe when held_xmin has reached the slot's primary_xmin, and the local copy needs no
- * catalog rows older than held_xmin. */
+/* Removes the slots that have become safe to use after a promotion from the queue of unproven
+ * slots. The primary keeps catalog rows for this standby from held_xmin on, as hot_standby_feedback
+ * has requested. But before the feedback took effect, it may have removed rows older than a slot's
+ * primary_xmin. So a slot is safe if primary_xmin <= held_xmin <= the local copy's catalog_xmin. */
 static void prove(struct server *srv, uint32_t held_xmin)
 {
 	unsigned left = 0;

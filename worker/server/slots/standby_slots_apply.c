@@ -65,13 +65,14 @@ static void manage(struct server *srv, int64_t now_ms)
 	const struct pg_sql *f = &srv->probe.facts;
 	struct slots_in in = slots_input(srv);
 	char next[LIMIT_STANDBY_SLOTS];
-	/* A standby may be about to be promoted if the cluster has no leader, or if this member
-	 * holds the leader key. It then leaves synchronized_standby_slots unchanged, because the
-	 * value was prepared for the promotion. */
+	/* A standby sets synchronized_standby_slots in advance, so that it is in effect from the
+	 * moment of a promotion. Keep that value while a promotion may be near: the cluster has no
+	 * leader, or this member already leads. */
 	if (!f->slots_valid || (f->in_recovery && (in.leader[0] == '\0' || in.leads)))
 		return;
-	/* A new connection may mean a restart or crash recovery. Forget when each slot last
-	 * advanced, so that the standbys get a full ttl to reconnect. */
+	/* A slot that makes no progress for ttl is removed from synchronized_standby_slots. Restart
+	 * those timers when the agent has reconnected to PostgreSQL: the server may have restarted,
+	 * and then its standbys need time to reconnect too. */
 	if (k->connected_ms != f->connected_at_ms)
 		k->memory.count = 0;
 	k->connected_ms = f->connected_at_ms;
