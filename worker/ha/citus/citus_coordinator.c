@@ -10,8 +10,9 @@
 #define FIRST_RETRY_MS 200
 /* How often pg_dist_node is reread while Citus syncs its metadata in the background. */
 #define UNSYNCED_MS 1000
-/* A statement that adds or removes a node is interrupted after this long if a primary's row needs
- * an update. Interrupting is safe, because Citus recovers its two-phase commits. */
+/* A statement that adds or removes a node is interrupted after this long if it delays the update of
+ * a primary's address. Such a statement runs on all primaries with two-phase commit, and can hang.
+ * Interrupting is safe, because Citus resolves the prepared transactions that remain. */
 #define RESIZE_MS      1000
 #define IDLE_MARGIN_MS 5000
 
@@ -54,16 +55,16 @@ static bool asks_to_hold(const struct citus_notice *n)
 	return n->event == CITUS_BEFORE_DEMOTE || n->event == CITUS_BEFORE_PROMOTE;
 }
 
-/* Clears a group's last POST /citus request when the request times out. Also clears it when the DCS
- * shows a running primary for the group, because after_promote may be late or lost. The sender of
- * before_demote does not count as a running primary, although the DCS shows it as one during its
- * shutdown. */
+/* Ends the stop or promotion that a group has announced with POST /citus, once it times out or the
+ * DCS shows a running primary for the group. The new primary also reports itself with
+ * after_promote, but that request may be late or lost. */
 static void review_notice(struct citus_group_state *s, const struct citus_group *g, int64_t now_ms)
 {
 	const struct citus_notice *n = &s->notice;
 	bool same = g != NULL && str_eq(g->leader, n->leader), serves = g != NULL && g->serves;
 	if (n->event == CITUS_NO_EVENT)
 		return;
+	/* Ignore the primary that sent before_demote: the DCS still shows it as running. */
 	if ((serves && (!same || n->event != CITUS_BEFORE_DEMOTE)) ||
 		(!same && n->event == CITUS_AFTER_PROMOTE))
 		end_notice(s, false);

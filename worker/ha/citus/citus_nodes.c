@@ -90,22 +90,21 @@ static bool is_secondary_of(const struct citus_group *g, const struct citus_addr
 	return false;
 }
 
-/* Another group's primary now has the address in `row`, for example because Kubernetes reused a
- * pod's IP. Returns whether the row's host may be renamed to free the address. The DCS must no
- * longer list the address for the row's own group. If it is a primary's row, its group must also
- * have a running primary, whose address the row will get. */
+/* Whether the host in `row` may be renamed to free its address for another group's primary.
+ * Addresses in pg_dist_node must be unique, but Kubernetes, for example, reuses the IPs of pods. */
 static bool may_displace(const struct citus_groups *all, const struct citus_row *row)
 {
 	const struct citus_group *g = citus_group_peek(all, row->group);
 	if (g != NULL && (citus_same_address(&g->address, &row->address) ||
 				 is_secondary_of(g, &row->address)))
 		return false;
+	/* A renamed primary's row needs a new address, so its group must have a running primary. */
 	return !row->primary || (g != NULL && g->serves);
 }
 
-/* Returns the next of the updates that swap the addresses in the rows of the old primary and the
- * promoted secondary. The secondary's row cannot simply be removed: any update of a row marks the
- * metadata as out of sync, and Citus then refuses to remove a node. */
+/* Returns the next update in swapping the addresses of two rows. The primary's row needs the
+ * promoted secondary's address, and addresses must be unique. Removing the secondary's row instead
+ * would fail: after any update Citus refuses to remove a node until it has synced its metadata. */
 static struct citus_change exchange(const struct citus_table *t, const struct citus_row *primary,
 	const struct citus_row *promoted)
 {

@@ -128,9 +128,9 @@ void op_lead_other_data(struct step *s)
 			.placeholder = strict };
 }
 
-/* Records whether a restore or a major upgrade stopped the primary. Only the same operation may
- * restart it. The rules of both operations can run in one HA cycle, because /restore and
- * /pg_upgrade stay in the DCS after their operation has finished. */
+/* Records which operation stopped the primary: a restore or a major upgrade. A finished operation
+ * keeps its DCS key, so its rules still run and call op_resume_primary(). They must not restart a
+ * primary that the other operation has stopped. */
 void op_keeps_primary_stopped(struct step *s)
 {
 	s->m->leader.stopped_by = s->op->task;

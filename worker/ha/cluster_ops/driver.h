@@ -16,9 +16,10 @@
 #include "worker/ha/cluster_ops/tracker.h"
 #include "worker/ha/base/base.h"
 
-#define OP_LOOK_MS 1000
-/* Poll every OP_LOOK_SOON_MS during the first OP_LOOK_SOON_FOR_MS of a phase. Clients are waiting
- * then, and another member's progress does not trigger an HA cycle. */
+/* A waiting member polls every OP_LOOK_MS, because another member's progress triggers no HA cycle.
+ * During the first OP_LOOK_SOON_FOR_MS of a phase it polls every OP_LOOK_SOON_MS, to shorten the
+ * time for which the primary is down. */
+#define OP_LOOK_MS	    1000
 #define OP_LOOK_SOON_MS	    50
 #define OP_LOOK_SOON_FOR_MS 5000
 

@@ -51,9 +51,9 @@ struct pg_upgrade pgu_analyzed_value(const struct pg_upgrade *now, const struct 
 	return u;
 }
 
-/* PostgreSQL's shutdown may take the upgrade's whole --timeout, because killing the server would
- * abort the upgrade or force a clone. During pg-upgrade --back the limit is retry_timeout. On the
- * leader, primary_outage_timeout may cut the shutdown short. */
+/* An upgrade allows its whole --timeout, because it needs clean shutdowns: pg_upgrade refuses a
+ * killed primary, and a killed replica must be cloned. On the leader, primary_outage_timeout may
+ * still cut the shutdown short. */
 int64_t pgu_stop_timeout_ms(const struct pg_upgrade *u, const struct settings *set)
 {
 	return u->phase == PGU_REVERTING ? set->retry_timeout_ms : u->timeout_ms;

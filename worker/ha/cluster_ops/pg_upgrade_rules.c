@@ -115,8 +115,9 @@ static bool upgrading_leader(struct step *s, const struct pg_upgrade *u)
 	return op_waits(s, RULE_X131, "making the new version the cluster");
 }
 
-/* If the leader is lost during pg_upgrade, a replica aborts the upgrade so that it can take over.
- * It does so only if it has received the shutdown checkpoint, and so has every commit. */
+/* Handles a replica while the leader runs pg_upgrade. If the leader is lost, the replica aborts the
+ * upgrade, which allows a failover on the old version. It does so only if it has received the
+ * primary's shutdown checkpoint, because the failover could otherwise lose commits. */
 static bool upgrading_replica(struct step *s, const struct pg_upgrade *u)
 {
 	bool complete = s->v->sql->valid && my_position(s) > u->checkpoint;
@@ -158,8 +159,8 @@ static bool reverting(struct step *s, const struct pg_upgrade *u, enum pgu_data 
 		op_set_phase(s, PGU_UPGRADED, "the kept replica no longer has the old data");
 	else if (!mine && cluster_member_peek(s->c, u->keep) == NULL)
 		op_set_phase(s, PGU_UPGRADED, "the kept replica left before it took over");
-	/* The other replicas keep streaming until the primary has stopped, because one of them may
-	 * have to lead if pg-upgrade --back fails. */
+	/* A replica on the new version keeps streaming until the primary has stopped. If pg-upgrade
+	 * --back fails, this replica may have to lead, and then needs every commit. */
 	if (!mine && !s->has_lock && !s->unlocked && s->pg_there && !s->primary)
 		return op_waits(s, RULE_X133, "waiting for the primary to stop");
 	if (op_step_aside(s, RULE_X133, !mine))
@@ -246,8 +247,9 @@ static bool afterwards(struct step *s, const struct pg_upgrade *u)
 		return false;
 	if (op_resume_primary(s, RULE_X131))
 		return true;
-	/* The upgrade has cleared /sync, and commits may block until it names a standby again.
-	 * Poll, because no HA cycle is triggered when a standby begins to stream. */
+	/* Poll for a standby that can be made synchronous, because the start of streaming triggers
+	 * no HA cycle. The upgrade has cleared /sync, and with synchronous_mode_strict commits
+	 * block until there is a synchronous standby again. */
 	if (serves && s->sync != SYNC_OFF && s->c->sync_voter_count == 0 &&
 		u->phase == PGU_UPGRADED && !op_phase_older(s, PACK_MS))
 		plan_wake(s, s->v->now_ms + 2 * OP_LOOK_SOON_MS);

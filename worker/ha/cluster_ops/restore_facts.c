@@ -8,14 +8,15 @@
 #define UNLESS_ABORTED                                                                             \
 	(OP_PHASE(RESTORE_PREPARING) | OP_PHASE(RESTORE_SWITCHING) | OP_PHASE(RESTORE_RESTORED))
 
-/* The steps "prepare" and "discard" get several tries, in case their process was killed. A running
- * "promote" job keeps PostgreSQL from starting on the old data (X41). So that job is limited to the
- * phase "switching". An abort then cancels the job, even if a previous worker started it. */
+/* The side jobs get several tries, in case their process was killed. */
 static const struct op_step steps[RESTORE_STEP_COUNT] = {
 	[RESTORE_STEP_PREPARE] = { OP_SIDE_JOB, "prepare", UNLESS_ABORTED, .tries_max = 3,
 		.retry_ms = 5000 },
 	[RESTORE_STEP_CLEAN] = { OP_SIDE_JOB, "discard", .tries_max = 3, .retry_ms = 5000 },
 	[RESTORE_STEP_STOP] = { OP_STOP },
+	/* Limited to the phase "switching", so that an abort cancels this job even if a previous
+	 * worker started it. PostgreSQL is not restarted on the old data while the job runs
+	 * (X41). */
 	[RESTORE_STEP_PROMOTE] = { OP_JOB, "promote", OP_PHASE(RESTORE_SWITCHING) },
 	[RESTORE_STEP_SET_ASIDE] = { OP_JOB, "set-aside" },
 	[RESTORE_STEP_KEYS] = { OP_KEYS },
@@ -80,8 +81,9 @@ static bool beyond_doubt(const struct ha_view *v, const struct restore *r)
 		       !str_eq(v->system_id, r->system_id));
 }
 
-/* Whether the data directory holds data from before the restore. An unfinished directory, such as a
- * partial clone, is left to the ordinary rules unless a restored copy is ready to replace it. */
+/* Whether the data directory must be set aside as data from before the restore. An unfinished
+ * directory, such as a partial clone, counts only if a restored copy is ready to replace it.
+ * Without a copy, the ordinary HA rules deal with it. */
 static bool has_old_data(const struct ha_view *v, const struct restore *r)
 {
 	const struct pg_files *f = v->files;

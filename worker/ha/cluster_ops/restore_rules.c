@@ -7,8 +7,9 @@
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/ha/failsafe/failsafe.h"
 
-/* A replica can use its restored copy only after the leader has archived the new timeline. The
- * replica waits this long, and then clones the leader instead. */
+/* How long a replica waits for the leader to archive the timeline that a restore has begun. Each
+ * replica restores its own copy of the backup, and needs the start of that timeline to follow the
+ * leader. After this time it discards its copy and clones the leader. */
 #define ARCHIVE_MS 60000
 /* How long a new restore waits while this member fails to move the previous restore's copy into
  * place. */
@@ -25,9 +26,9 @@ static bool aborts(struct step *s, const char *reason)
 	return op_waits(s, RULE_X151, "going back to the old data");
 }
 
-/* Whether the restore has the target `latest`, and the leader or timeline has changed since it
- * began. The restore would then miss commits, because it replays only the original timeline and the
- * original leader's pg_wal. */
+/* Whether a restore with --to latest would miss commits. It replays the timeline that was the
+ * newest when it began, from the archive and from the pg_wal of r->member. So it misses the commits
+ * of any other leader or later timeline. */
 static bool overtaken(const struct step *s, const struct restore *r, char why[static OP_TEXT_BYTES])
 {
 	const struct member *m = s->unlocked ? NULL : cluster_leader_peek(s->c);
@@ -94,9 +95,8 @@ static bool switching_other(struct step *s)
 	return op_waits(s, RULE_X151, "waiting for the switch to the restored data");
 }
 
-/* Handles the phase "switching". The primary stops. Then the member named in /restore takes the
- * leader key and promotes its restored copy. It does not take the key while the old primary may
- * still be running in failsafe mode (S1). */
+/* Handles the phase "switching". The primary stops. Then the restore's designated leader,
+ * r->member, takes the leader key and promotes its restored copy of the backup. */
 static bool switching(struct step *s, const struct restore *r)
 {
 	const struct restore_facts *f = &s->v->restore;
@@ -117,6 +117,8 @@ static bool switching(struct step *s, const struct restore *r)
 	if (!s->has_lock && op_phase_older(s, KEY_TTLS * s->set->ttl_ms) && !s->pg_there &&
 		s->v->store != STORE_FAILING)
 		return aborts(s, "the member that was to lead did not get the leader key");
+	/* In failsafe mode the old primary can keep running after its leader key has expired. Do
+	 * not take the key while that is possible (S1). */
 	if (op_step_aside(s, RULE_X151, false) ||
 		op_needs_leader_key(s, RULE_X151,
 			s->has_lock || (!failsafe_forbids_promotion(s) &&
@@ -135,8 +137,8 @@ static bool switching(struct step *s, const struct restore *r)
 
 /* ---- after the switch to the restored data (X152, X153) ---- */
 
-/* Takes the leader key and moves the restored copy into place. There is no leader race, because no
- * other member can lead yet. */
+/* Takes the leader key and makes the restored copy the data directory. There is no leader race,
+ * because only this member's copy has been promoted to the new timeline. */
 static bool lead(struct step *s)
 {
 	if (op_needs_leader_key(s, RULE_X152, true))
@@ -165,18 +167,18 @@ static bool follow_leader(struct step *s)
 	return op_run(s, RESTORE_STEP_FOLLOW, RULE_X153, "moving the restored data into place");
 }
 
-/* Returns the rule for the HA cycle to report. Reporting `rule` refuses a pending pgregentctl
- * reinit. But set_aside() needs that request if it has failed to rename the old data directory. In
- * that case the result is RULE_O, which keeps the request pending. */
+/* Returns `rule`, or RULE_O to keep a pgregentctl reinit request pending. If set_aside() could not
+ * rename the old data directory, that request allows it to overwrite the data. An HA cycle that
+ * ended with `rule` would refuse the request before set_aside() sees it (refuse_unreached()). */
 static enum rule unless_reinit_waits(const struct step *s, enum rule rule)
 {
 	bool waits = s->v->request.reinit && op_outcome(s, RESTORE_STEP_SET_ASIDE) == STEP_FAILED;
 	return waits ? RULE_O : rule;
 }
 
-/* Renames the old data directory. If that fails, for example on a mount point, a clone of the
- * leader must overwrite the old data. The clone starts automatically if the backup repository has
- * all the old commits, and otherwise only after pgregentctl reinit. */
+/* Renames the data directory, to keep the data from before the restore. If that fails, for example
+ * on a mount point, the directory must be overwritten with a clone of the leader. That destroys any
+ * commits that are not archived, so it waits for pgregentctl reinit if there may be some. */
 static bool set_aside(struct step *s, const struct restore *r)
 {
 	const struct restore_facts *f = &s->v->restore;
@@ -198,9 +200,9 @@ static bool set_aside(struct step *s, const struct restore *r)
 		s, RULE_X153, "restore: could not set the old data aside: %s", f->steps.error);
 }
 
-/* Whether this member is the designated leader of the last restore, and has yet to move its
- * restored copy into place. A new restore must wait for the move, because it would delete the copy.
- * Aborting the new restore would then leave no data. */
+/* Whether this member is the designated leader of the last restore, and has yet to make its
+ * restored copy the data directory. A new restore must wait for that, because it begins by deleting
+ * any earlier copy. If it were then aborted, the cluster would have no data to return to. */
 static bool activation_due(const struct step *s, const struct restore *r)
 {
 	return str_eq(r->data_member, s->v->name) && restore_has_copy(s->v, r) &&

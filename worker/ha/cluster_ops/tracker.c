@@ -22,8 +22,9 @@ enum op_change op_key_seen(
 	steps->id = id;
 	t->phase = phase;
 	t->version = version;
-	/* Reset written_version once the DCS shows another version. Key versions start over after
-	 * pgregentctl remove, so the same number could recur and op_write_begins() would refuse. */
+	/* written_version blocks a second write based on the same version of the DCS key. Clear it
+	 * once the key has changed. Versions can start over after pgregentctl remove, so an old
+	 * number could block a valid write. */
 	if (version != t->written_version)
 		t->written_version = 0;
 	return change;

@@ -15,8 +15,8 @@ int64_t slot_retained_bytes(const struct pg_sql *sql, const struct pg_slot *slot
 	return (int64_t)(end - slot->restart_lsn);
 }
 
-/* Warns when a slot is halfway to either limit. For slot_wal_budget that is half the budget. For
- * the WAL volume it is when the slot retains as many bytes as are still free. */
+/* A slot gets a warning when it is halfway to exceeding slot_wal_budget or to filling the WAL
+ * volume. It is halfway to filling the volume when it retains as many bytes as are still free. */
 int64_t slot_warning_bytes(const struct slot_budget_in *in)
 {
 	int64_t half = in->set->slot_wal_budget_bytes / 2;
@@ -36,8 +36,9 @@ static bool is_permanent(const struct settings *set, const char *name)
 	return false;
 }
 
-/* Never drops a permanent logical slot: the agent would recreate it, and its consumer would skip
- * changes unnoticed. Dropping a physical slot is safe, because its consumer gets an error. */
+/* Never drops a permanent logical slot: the agent would recreate it at the current LSN, and its
+ * consumer would skip changes unnoticed. Dropping a physical slot is safe, because its consumer
+ * gets an error if WAL is missing. Invalidation needs PostgreSQL 13. */
 enum slot_remedy slot_remedy_of(const struct slot_budget_in *in, const struct pg_slot *slot)
 {
 	if (in->sql->server_version >= 130000)

@@ -7,8 +7,8 @@ enum slot_fate slot_fate(const struct slot_record *r, const struct slot_primary 
 {
 	const struct slot_place *at = &r->consumed;
 	const struct pg_upgrade *u = &p->c->pg_upgrade;
-	/* There is nothing to check if no consumer position is recorded, or if a user has recreated
-	 * the slot after it was found missing on the current timeline. */
+	/* Accept the slot if no consumer position is recorded, or if the slot was missing earlier
+	 * on this timeline. The agent never recreates a lost slot, so a user has done that. */
 	if (at->system_id[0] == '\0' ||
 		(r->missing.timeline == p->timeline && str_eq(r->missing.system_id, p->c->init)))
 		return SLOT_CONTINUES;

@@ -23,8 +23,8 @@ enum slot_state slot_copy_state(
 		return kind == SLOT_FAILOVER ? SLOT_NOT_SYNCED : SLOT_NOT_COPIED;
 	if (copy->invalidated)
 		return SLOT_INVALIDATED;
-	/* PostgreSQL keeps a synchronized slot temporary until it is usable, and the agent's query
-	 * skips temporary slots. So a synchronized slot that gets here is ready. */
+	/* A copy made by PostgreSQL's slot synchronization is ready. Such a copy is temporary until
+	 * it is usable, and the agent leaves out temporary slots when it lists the slots. */
 	if (copy->synced)
 		return SLOT_READY;
 	if (!copy->logical || copy->failover || kind == SLOT_FAILOVER)

@@ -121,9 +121,9 @@ static void plan_members(const struct slots_in *in, struct slots_plan *out)
 			continue;
 		slot->expected_active = member_expected_active(in, m);
 		slot->lsn = status_lsn(in, name);
-		/* The leader's LSN for this slot may be old or missing if m has replicatefrom, or
-		 * if the leader runs Patroni before 4.0. Then also use the LSN in m's member
-		 * key. */
+		/* Also use the LSN in m's member key if the slot's LSN in /status may be old or
+		 * missing. The leader writes /status, but with replicatefrom m streams from another
+		 * member. Patroni before 4.0 does not publish member slots. */
 		bool own = m->tags.replicatefrom[0] != '\0' || !status_is_enough;
 		if (own && m->xlog_location > slot->lsn)
 			slot->lsn = m->xlog_location;
@@ -244,6 +244,9 @@ void slots_plan_make(const struct slots_in *in, struct slots_plan *out)
 bool slots_stale_xmin(const struct slots_in *in, const struct slot_wanted *want,
 	const struct pg_slot *slot, bool in_recovery)
 {
+	/* Recreating a slot releases its WAL. So keep the slot of an absent member, which may
+	 * return. Keep all slots during a change of leader, when a standby may be about to
+	 * connect. */
 	bool promoting = in_recovery && str_eq(in->c->leader, in->me);
 	return !want->expected_active && !want->retained && !slot->active && slot->xmin != 0 &&
 	       !cluster_unlocked(in->c) && !promoting;

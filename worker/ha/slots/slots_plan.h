@@ -58,9 +58,8 @@ struct slots_plan {
 void slots_plan_make(const struct slots_in *in, struct slots_plan *out);
 const struct slot_wanted *slots_plan_find(const struct slots_plan *plan, const char *name);
 
-/* Whether to recreate an inactive slot because its xmin would hold back vacuum for ever. The slot
- * of an absent member is kept, because that member needs the WAL. All slots are kept while there is
- * no leader or this node is being promoted, because a standby may be about to connect. */
+/* Whether to recreate a physical slot to clear its xmin. When a standby moves to another upstream,
+ * its old slot keeps the xmin from hot_standby_feedback, which would hold back vacuum for ever. */
 bool slots_stale_xmin(const struct slots_in *in, const struct slot_wanted *want,
 	const struct pg_slot *slot, bool in_recovery);
 

@@ -59,10 +59,10 @@ static const struct pg_slot *candidate_slot(
 	return slot != NULL && !slot->invalidated ? slot : NULL;
 }
 
-/* Whether the slot was caught up or has advanced within the last ttl. If not, it is removed from
- * synchronized_standby_slots. The delay of one ttl ensures that a primary cut off from its standbys
- * and the DCS is fenced before the removal. Otherwise its logical consumers could get changes that
- * the next leader lacks. */
+/* Whether the slot may stay in synchronized_standby_slots: it was caught up or has advanced within
+ * the last ttl. On a primary that is cut off from its standbys and the DCS, all slots stall, and
+ * fencing follows within ttl. Removing the slots sooner would let logical consumers get changes
+ * that the next leader lacks. */
 static bool keeps_up(const struct slots_in *in, const struct pg_sql *f, const struct pg_slot *slot,
 	int64_t now_ms, const struct standby_slots_memory *m, struct standby_slot_progress *p)
 {
@@ -131,7 +131,8 @@ void standby_slots_next(const struct slots_in *in, const struct pg_sql *f, const
 	}
 	*m = next;
 	/* With synchronous_mode_strict, replace an empty list by the slots of the standbys in
-	 * /sync. A logical consumer must not get a change that a failover can lose. */
+	 * /sync. With an empty list, logical consumers wait for no standby, and could get a change
+	 * that a failover then loses. */
 	if (out[0] != '\0' || f->in_recovery || !follows_sync(in) || !in->set->sync_strict)
 		return;
 	for (unsigned i = 0; i < c->sync_voter_count; i++) {

@@ -21,7 +21,8 @@ void standby_slots_next(const struct slots_in *in, const struct pg_sql *f, const
 	int64_t now_ms, struct standby_slots_memory *m, char out[static LIMIT_STANDBY_SLOTS]);
 
 enum standby_slots_fault { STANDBY_SLOTS_GOOD = 0, STANDBY_SLOTS_OWN, STANDBY_SLOTS_ABSENT };
-/* Finds a slot in synchronized_standby_slots that would block logical consumers for ever: one that
- * is named after this member, or one that does not exist on the primary. */
+/* Finds a name in synchronized_standby_slots that would block logical consumers for ever, because
+ * the primary has no such slot. This member's own slot name is reported even on a standby, because
+ * a member keeps no slot for itself. */
 enum standby_slots_fault standby_slots_check(
 	const char *me, const struct pg_sql *f, char out_name[static LIMIT_SLOT_NAME]);

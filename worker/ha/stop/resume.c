@@ -10,9 +10,9 @@ static bool stopped_cleanly_as_primary(const struct pg_files *f)
 	       !f->recovery_conf && !f->backup_label;
 }
 
-/* Whether the DCS proves that no other member has led since this member's shutdown checkpoint. A
- * promotion would show in /status, where pgregent first reserves the new timeline ID (X80). Patroni
- * reserves none, so the result is false if any member runs Patroni. */
+/* Whether the DCS proves that no other member has led since this member's shutdown checkpoint.
+ * pgregent writes the new timeline ID to /status before every promotion (X80). Patroni does not, so
+ * there is no proof if any member runs Patroni. */
 static bool nobody_has_led_since(const struct step *s)
 {
 	const struct cluster *c = s->c;
@@ -65,9 +65,9 @@ bool stage_resume_read(struct step *s)
 		return cycle_again(s);
 	if (s->r->outcome != HA_OUT_OK || s->v->lock != LOCK_HELD)
 		return plan_done(s, RULE_X203, "waiting for the leader lease to be confirmed");
-	/* The standbys in /sync may win a failover, so no commit may be acknowledged without them.
-	 * Start with a name in synchronous_standby_names that matches no standby. It blocks commits
-	 * until a later HA cycle sets the real names (S4). */
+	/* Block commits until a later HA cycle sets the real synchronous_standby_names, by starting
+	 * with a name that matches no standby. /sync may still list standbys from before the stop.
+	 * A failover to one of them could lose a commit that had not waited for it (S4). */
 	if (s->sync != SYNC_OFF)
 		plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){ .managed = true,
 			.quorum = s->sync == SYNC_QUORUM,

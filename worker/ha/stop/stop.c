@@ -10,9 +10,9 @@
 #define LAST_WAL_LOOK_MS 200
 #define RELEASE_AGAIN_MS 1000
 
-/* Whether the cluster has a leader again after pgregentctl start. The former leader might still be
- * shutting down, and not have released the leader key yet. So that member counts as the leader only
- * if its member key shows a leader's role and the state "running". */
+/* Whether the cluster has a leader again after pgregentctl start. If the start closely follows
+ * pgregentctl stop, the former leader may still hold the leader key while it shuts down. So that
+ * member counts only if its member key also shows it running as the leader. */
 static bool has_leader_again(const struct step *s)
 {
 	const struct member *leader = cluster_leader_peek(s->c);
@@ -53,8 +53,8 @@ static bool end_task(struct step *s)
 }
 
 /* Delays a standby's stop for up to LAST_WAL_MS, until it has the leader's shutdown checkpoint. The
- * LSN in /status is the start of that checkpoint record, so the standby's LSN must be greater
- * (X201). */
+ * leader writes the LSN at which that record starts to /status (last_lsn). A standby has the record
+ * only if its own LSN is greater (X201). */
 static bool awaits_last_wal(struct step *s)
 {
 	if (!s->v->sql->valid || my_position(s) > s->c->last_lsn || s->standby ||
@@ -80,8 +80,9 @@ static bool stop_postgres(struct step *s)
 	} else if (wait_not_sync(s) || (s->has_lock && switchover_removal_pending(s))) {
 		return true;
 	}
-	/* This demotion names no candidate to take over. It therefore releases the leader key only
-	 * after PostgreSQL, including its walsenders, has exited. */
+	/* Name no candidate to take over, so that the leader key is released only after PostgreSQL
+	 * and its walsenders have exited. When the whole cluster stops, the free key is the signal
+	 * for the standbys to stop, so an earlier release could cut off their WAL. */
 	struct ha_action *a = plan_demote(s, DEMOTE_SHUTDOWN);
 	a->task.demote.release_regardless = true;
 	return plan_done(s, RULE_X200, "stopping PostgreSQL for pgregentctl stop");

@@ -10,7 +10,8 @@
  *
  * After pgregentctl start the other members leave the leader key to the former leader (X202). It
  * starts as the primary if the DCS proves that no member has led since (X203). Otherwise an
- * ordinary leader race follows. So it is safe for a worker to lose its state, ha_memory.stop. */
+ * ordinary leader race follows. A restarted worker may have forgotten who the former leader was
+ * (ha_memory.stop). That is safe, because it also leads to an ordinary leader race. */
 #pragma once
 #include "worker/ha/base/base.h"
 
