@@ -363,7 +363,9 @@ struct ha_bootstrap_memory {
 	enum ha_task_result result; /* NONE = post_bootstrap is still to run; FALSE = failed */
 	bool init_cancelled;	    /* /initialize was removed after a failure (L1) */
 	bool publish_tried;	    /* a write of /initialize was sent and may have applied (X45) */
-	bool join_aborted; /* joining failed: the agent exits, and its standby keeps running */
+	/* The agent started beside a running standby, but the DCS had no leader and no valid
+	 * /initialize. The agent exits, and leaves the standby running (A15). */
+	bool join_aborted;
 	int64_t clone_failed_ms; /* when a base backup last failed: the retry waits loop_wait */
 };
 

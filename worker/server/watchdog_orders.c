@@ -38,9 +38,9 @@ static void order(const struct server *srv, struct msg_watchdog_config *out)
 		log_error("watchdog.device is too long: %s", device);
 }
 
-/* Reports a failure only after the worker has asked to arm the watchdog. Until then, the supervisor
- * always reports the device as unusable. A member whose required watchdog has failed stays out of
- * the leader race, so a newly started member could otherwise never lead. */
+/* Returns false until the supervisor has responded to a request to arm the watchdog, because
+ * `usable` is false even for a working device before the first request. If that counted as a
+ * failure, a newly started member with a required watchdog could never enter the leader race. */
 bool watchdog_failed(const struct server *srv)
 {
 	return srv->g->set.watchdog_mode == WATCHDOG_REQUIRED && srv->watchdog_wanted &&

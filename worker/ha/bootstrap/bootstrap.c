@@ -99,10 +99,9 @@ bool bootstrap_empty(struct step *s)
 	if (!s->unlocked && !cluster_init_valid(c))
 		return plan_done(s, RULE_K2, "waiting for %sleader '%s' to finish its bootstrap",
 			kind_word(s), s->leader);
-	/* Clone the leader only after its promotion. A member that has just taken the leader key
-	 * may still turn out to lack acknowledged commits, and release the key. Its clone would
-	 * lack them too, but could win the next leader race if /sync names this member (S4,
-	 * X53). */
+	/* Clone the leader only after its promotion. Until then, the leader may turn out to lack
+	 * acknowledged commits, and release the leader key. The new replica would lack them too,
+	 * but could win the next leader race if its name is still in /sync (S4, X53). */
 	const struct member *leader = s->unlocked ? NULL : cluster_leader_peek(c);
 	if (leader != NULL && !s->injected && str_eq(leader->role, "replica"))
 		return plan_done(s, RULE_K2, "waiting for %sleader '%s' to be promoted",

@@ -28,9 +28,10 @@ bool bootstrap_lost_its_key(const struct step *s)
 bool bootstrap_unfinished(const struct step *s)
 {
 	const struct pg_files *f = s->v->files;
-	/* A running leader without a bootstrap marker file has a complete cluster, even if
-	 * /initialize is empty. That happens if the DCS loses its keys, and a member without data
-	 * begins a new bootstrap. post_bootstrap must not run on the leader's live data (X61). */
+	/* If the DCS loses its keys, a member without data may begin a new bootstrap, which creates
+	 * an empty /initialize. A running leader without a bootstrap marker file still has a
+	 * complete cluster. So return false for that leader: it only has to write its system
+	 * identifier to /initialize again (X61). */
 	bool leads = s->primary || (s->standby && s->has_lock && s->pg_there);
 	return bootstrap_lost_its_key(s) ||
 	       (bootstrap_open(s) && (!f->valid || marked(f) || !leads));

@@ -11,8 +11,8 @@
  * replica restores its own copy of the backup, and needs the start of that timeline to follow the
  * leader. After this time it discards its copy and clones the leader. */
 #define ARCHIVE_MS 60000
-/* How long a new restore waits while this member fails to move the previous restore's copy into
- * place. */
+/* A new restore waits until the previous restore's leader has made its restored copy the data
+ * directory. If that step keeps failing for this long, the new restore proceeds anyway. */
 #define ACTIVATE_MS 60000
 /* /restore names the member that will lead. If that member does not get the leader key within
  * KEY_TTLS * ttl in the phase "switching", it aborts the restore. */

@@ -104,8 +104,9 @@ enum may manual_race_begin(struct step *s)
 	if (str_eq(candidate, s->v->name)) {
 		if (health_wanted(s))
 			return manual_race(s);
-		/* In synchronous mode, a switchover candidate must be in /sync. standby_may()
-		 * checks that too, but is not called first in maintenance mode (X69, S15). */
+		/* In synchronous mode, a switchover candidate must be in /sync. standby_may() has
+		 * the same check, but in maintenance mode the leader race gets here without going
+		 * through standby_may() (X69, S15). */
 		if (s->c->failover_leader[0] != '\0' && s->sync_active &&
 			!cluster_sync_matches(s->c, s->v->name))
 			return MAY_NO;

@@ -87,9 +87,11 @@ static enum may standby_may(struct step *s)
 			s->set->failsafe_mode ? "" : advice);
 		return MAY_NO;
 	}
-	/* A member that does not know its LSN is ineligible, even as the named candidate. It could
-	 * win, and then release the leader key without a promotion. As the leader it would
-	 * meanwhile drop absent members from /failsafe, which bars them from leading (X55, V1). */
+	/* A member that does not know its LSN is ineligible, even as the named candidate. If it
+	 * won, it could drop absent members from /failsafe, which bars them from leading. It might
+	 * then have to release the leader key unpromoted, because its PostgreSQL still does not
+	 * respond or its WAL turns out to have diverged. Possibly no member could lead after that
+	 * (X55, V1). */
 	if (found & LEAD_SILENT) {
 		plan_note(s, HA_LOG_INFO, "not taking part in the leader race: %s rule=X55",
 			s->v->sql->valid ? "the end of the WAL in pg_wal is not known yet"

@@ -289,9 +289,9 @@ static void on_snapshot_while_holding(struct keeper *k, const struct keeper_even
 	else if (!ev->session_is_mine && ev->revision > k->key_version)
 		lose(k, plan, now_ms);
 	else if (ev->session_is_mine && !k->key_version)
-		/* Take the leader key's unknown revision from the snapshot. A release must name the
-		 * revision to delete, or it could arrive late and delete a newer leader key
-		 * (S2). */
+		/* This worker does not know its leader key's revision yet, so copy it from the
+		 * snapshot. A release must name the revision to delete, or it could arrive late and
+		 * delete a newer leader key (S2). */
 		k->key_version = ev->leader_version;
 	else if (ev->session_is_mine && k->rewrites_sent)
 		/* A KEEPER_OP_REWRITE without a response may have given the key a new revision. */

@@ -91,9 +91,9 @@ bool keeper_may_renew(const struct keeper *k, int64_t now_ms)
 {
 	if (k->phase != KEEPER_HOLDING && k->phase != KEEPER_ADOPTING)
 		return false;
-	/* After ttl was lowered, do not move the leader key to this worker's lease until the
-	 * supervisor has accepted the shorter lease. The moved key could otherwise expire before
-	 * the supervisor fences PostgreSQL. */
+	/* In KEEPER_ADOPTING, a renewal moves the leader key from the previous worker's DCS lease
+	 * to this worker's. If ttl was lowered, wait until the supervisor has accepted the shorter
+	 * lease. The moved key could otherwise expire before the supervisor fences PostgreSQL. */
 	if (k->phase == KEEPER_ADOPTING && k->ttl_seq)
 		return false;
 	return keeper_verdict_holds(k, now_ms) && !k->supervisor_silent;
@@ -109,7 +109,8 @@ bool keeper_may_regain(const struct keeper *k, int64_t now_ms, int64_t until_ms)
 }
 
 /* Whether to retry a renewal that has no response. Retries stop when the primary's demotion is due,
- * unless the leader key is still being moved to this worker's lease. */
+ * except in KEEPER_ADOPTING. In that phase a new worker is still trying to move the leader key from
+ * the previous worker's DCS lease to its own. */
 bool keeper_may_resend(const struct keeper *k, int64_t now_ms)
 {
 	int64_t gentle = keeper_gentle_ms(k);

@@ -197,9 +197,10 @@ static bool may_be_standby(const struct member *m)
 	return m != NULL && !m->tags.nosync && !m->tags.nostream;
 }
 
-/* Polls possible successors, or returns false if there are too few. Members missing from /sync are
- * polled too: a new leader rewrites /sync before its promotion, and may drop standbys that have all
- * its WAL. If the promotion stalls, they can still take over (X95). */
+/* Polls the members that might take over. Returns false without a poll if there is none, or only
+ * one while commits wait for a standby in strict synchronous mode. Members missing from /sync are
+ * polled too: this leader rewrites /sync before its own promotion, and may drop standbys that have
+ * all its WAL. If the promotion stalls, those standbys can still take over (X95). */
 static bool poll_members(struct step *s)
 {
 	struct ha_action *a;

@@ -175,8 +175,9 @@ static bool undo_switchover(struct step *s)
 static bool switchover_failed(const struct step *s)
 {
 	const struct pg_control *k = &s->v->files->control;
-	/* A shutdown that took too long was changed to an immediate one, which does not wait for
-	 * WAL to be sent. With asynchronous replication that may lose commits too (X98). */
+	/* If a slow shutdown was changed to an immediate one, PostgreSQL did not wait for its WAL
+	 * to be sent. With asynchronous replication the standbys may then lack commits, so undo the
+	 * switchover even without a clean shutdown in pg_control (X98). */
 	bool cut = s->m->outage.stop_cut && !s->sync_active && !s->v->files->standby_signal &&
 		   !s->v->files->recovery_conf;
 	return lease_is_usable(s) && !s->standby && !failover_is_manual(s) && k->valid &&

@@ -14,8 +14,8 @@ struct slot_place {
 /* What is remembered about a permanent logical slot, even after the slot is lost. */
 struct slot_record {
 	char name[LIMIT_SLOT_NAME];
-	/* The last LSN that the consumer confirmed. The LSN is 0 if this cluster was bootstrapped
-	 * from another cluster's backup, and the slot existed only in that other cluster. */
+	/* The last LSN that the consumer confirmed. consumed.lsn is 0 if this cluster was
+	 * bootstrapped from another cluster's backup, and the slot existed only there. */
 	struct slot_place consumed;
 	struct slot_place missing; /* the last timeline on which the slot was missing, if any */
 };

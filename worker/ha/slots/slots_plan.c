@@ -121,9 +121,10 @@ static void plan_members(const struct slots_in *in, struct slots_plan *out)
 			continue;
 		slot->expected_active = member_expected_active(in, m);
 		slot->lsn = status_lsn(in, name);
-		/* Also use the LSN in m's member key if the slot's LSN in /status may be old or
-		 * missing. The leader writes /status, but with replicatefrom m streams from another
-		 * member. Patroni before 4.0 does not publish member slots. */
+		/* In two cases, use the LSN in m's member key if it is ahead of /status. With
+		 * replicatefrom, m streams from another member, so the leader, which writes
+		 * /status, does not see m's progress in its own slots. And a leader that runs
+		 * Patroni before 4.0 writes no member slots to /status. */
 		bool own = m->tags.replicatefrom[0] != '\0' || !status_is_enough;
 		if (own && m->xlog_location > slot->lsn)
 			slot->lsn = m->xlog_location;

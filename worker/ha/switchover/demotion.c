@@ -28,10 +28,10 @@ int64_t demotion_patience_ms(const struct settings *set)
 	return set->ttl_ms / 3 > PATIENCE_MIN_MS ? set->ttl_ms / 3 : PATIENCE_MIN_MS;
 }
 
-/* Returns the shutdown's timeout, or 0 for no limit. When the cluster becomes a standby cluster,
- * outage.c no longer limits a slow shutdown, so primary_outage_timeout is the fallback here.
- * Otherwise a backend that ignores the shutdown could keep committing while the remote primary
- * accepts writes too (S16). */
+/* Returns the shutdown's timeout, or 0 for no limit. In synchronous mode, primary_stop_timeout
+ * applies if it is set. Failing that, a demotion to a standby cluster uses primary_outage_timeout,
+ * because outage.c limits no shutdown in a standby cluster. Without a limit, a backend that ignores
+ * the shutdown could keep committing while the remote primary accepts writes too (S16). */
 static int64_t stop_timeout_ms(const struct demotion *d, const struct settings *set)
 {
 	int64_t sync_ms = settings_sync_mode(set) != SYNC_OFF ? set->primary_stop_timeout_ms : 0;

@@ -397,8 +397,9 @@ static void find_reconnecting(const struct step *s, struct sync_state *st)
 				   : s->m->promote.promoted_ms;
 	if (since_ms == 0 || s->v->now_ms - since_ms >= RECONNECT_MS)
 		return;
-	/* Wait for no standby if this primary restarted to cancel a switchover. It does that when
-	 * no standby confirms the shutdown checkpoint, so they are probably unreachable. */
+	/* Give the standbys no time to reconnect if this primary restarted to cancel a switchover.
+	 * The switchover was cancelled because no standby confirmed the shutdown checkpoint, so the
+	 * standbys are probably unreachable. */
 	if (s->m->failover_key.undone_ms != 0 &&
 		since_ms - s->m->failover_key.undone_ms < RECONNECT_MS)
 		return;

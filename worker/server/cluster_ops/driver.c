@@ -124,7 +124,8 @@ void op_start_side_job(struct op_driver *d, unsigned step)
 
 /* ---- steps of a previous worker ---- */
 
-/* The HA rules wait for a previous worker's job, then repeat its step if it is still due (X41). */
+/* Returns true while a previous worker's job for a step of this operation still runs. The HA rules
+ * wait for that job, then repeat its step if it is still due (X41). */
 bool op_inherited_job_runs(struct op_driver *d)
 {
 	const struct op_kind *kind = d->tracker.kind;

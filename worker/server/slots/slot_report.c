@@ -109,9 +109,9 @@ static void describe_copies(const struct server *srv, const struct member *leade
 	}
 }
 
-/* Returns true if the member key needs a slot report, even an empty one. An empty report means "no
- * usable copies", whereas a member without a report is never refused as a switchover candidate
- * because of slots. */
+/* Returns true if the member key needs a slot report, even an empty one. A standby's empty report
+ * means that it has no usable copy of any of the leader's logical slots. A member without a report,
+ * in contrast, is never refused as a switchover candidate because of slots. */
 static bool report_matters(const struct server *srv, const struct member *leader)
 {
 	bool matters = srv->pg.major >= 17 || (leader != NULL && leader->slot_count > 0 &&

@@ -330,10 +330,10 @@ static void queue_new(struct server *srv)
 	}
 }
 
-/* Removes the slots that have become safe to use after a promotion from the queue of unproven
- * slots. The primary keeps catalog rows for this standby from held_xmin on, as hot_standby_feedback
- * has requested. But before the feedback took effect, it may have removed rows older than a slot's
- * primary_xmin. So a slot is safe if primary_xmin <= held_xmin <= the local copy's catalog_xmin. */
+/* Dequeues each unproven slot that is now safe to use after a promotion. The primary keeps catalog
+ * rows for this standby from held_xmin on, as hot_standby_feedback has requested. primary_xmin is
+ * the slot's catalog_xmin on the primary when that feedback was first seen in effect, so older rows
+ * may be gone. A slot is safe if primary_xmin <= held_xmin <= the local copy's catalog_xmin. */
 static void prove(struct server *srv, uint32_t held_xmin)
 {
 	unsigned left = 0;
