@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Installs what building and testing need (Debian packages) when run as root; else says what is missing.
 # usage: deps-install.sh [--build | --demo | --web | PACKAGE...]: less than all, what test-full adds, or the packages that are named
+# With KEEP_POSTGRESQL=1 it installs nothing if apt would also upgrade or remove an installed PostgreSQL server.
 set -u
 build=(build-essential pkg-config libpq-dev libyaml-dev libjansson-dev libcurl4-openssl-dev libcap-dev
 	libmicrohttpd-dev libgnutls28-dev nettle-dev libc-ares-dev libzookeeper-st-dev)
@@ -34,8 +35,17 @@ made_policy=
 if [ ! -e $policy ]; then
 	printf '#!/bin/sh\nexit 101\n' >$policy && chmod +x $policy && made_policy=1
 fi
+keeps_postgresql() {
+	[ -n "${KEEP_POSTGRESQL:-}" ] || return 0
+	local servers
+	servers=$(apt-get install -s --no-install-recommends "${missing[@]}" | sed -nE 's/^(Inst|Remv) (postgresql-[0-9]+) \[.*/\2/p' | xargs)
+	[ -n "$servers" ] || return 0
+	echo "Nothing was installed: apt would also replace the installed server $servers."
+	echo "Build on another machine, or run this when the server may be updated: apt-get install ${missing[*]}"
+	return 1
+}
 log=$(mktemp)
-if ! { apt-get update -q && apt-get install -y -q --no-install-recommends "${missing[@]}"; } >"$log" 2>&1; then
+if ! { apt-get update -q && keeps_postgresql && apt-get install -y -q --no-install-recommends "${missing[@]}"; } >"$log" 2>&1; then
 	tail -n 30 "$log" >&2
 	rc=1
 fi

@@ -111,6 +111,22 @@ check "the installation by an ordinary user fails: $note" [ $? -eq 0 ]
 check "an ordinary user gets no note on the sample: $note" grep -q "^note: $user/etc is not writable" <<<"$note"
 check "an ordinary user gets no sample" [ -e "$user/prefix/share/doc/pgregent/conf/pgregent.yml.sample" ]
 
+# A package build must not update the machine's PostgreSQL. This apt-get prints $PLAN for a simulation, and records a real installation.
+mkdir "$dest/apt"
+cat >"$dest/apt/apt-get" <<'APT'
+#!/bin/sh
+case $2 in -s) echo "$PLAN" ;; -y) echo "apt has installed" && exit 1 ;; esac
+APT
+printf '#!/bin/sh\necho 0\n' >"$dest/apt/id"
+chmod +x "$dest"/apt/*
+install_with() { PLAN=$1 PATH=$dest/apt:$PATH KEEP_POSTGRESQL=1 tests/deps-install.sh pgregent-no-such-package 2>&1 | tail -n 1; }
+for plan in "Inst postgresql-15 [15.18] (15.20 Debian [amd64])" "Remv postgresql-15 [15.18]"; do
+	check "apt may do this for a package build: $plan" grep -q "^Build on another machine" <<<"$(install_with "$plan")"
+done
+for plan in "Inst postgresql-17 (17.2 Debian [amd64])" "Inst libpq5 [15.18] (15.20 Debian [amd64])"; do
+	check "apt may not do this for a package build: $plan" grep -q "^apt has installed" <<<"$(install_with "$plan")"
+done
+
 for dir in build/san build/release; do
 	for p in pgregent pgregentctl pgregent-worker pgregent-files pgregent-api pgregent-store pgregent-setup pgregent-pgupgrade pgregent-backup pgregent-vip pgregent-heartbeat \
 		pgregent-deadman; do

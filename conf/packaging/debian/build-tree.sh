@@ -10,8 +10,9 @@ printf '%s (%s) unstable; urgency=medium\n\n  * Built from the source tree.\n\n 
 command -v dpkg-checkbuilddeps >/dev/null || tests/deps-install.sh dpkg-dev
 # "dpkg-checkbuilddeps: error: Unmet build dependencies: debhelper-compat (= 13) libpq-dev"
 missing=$(dpkg-checkbuilddeps "$tree/debian/control" 2>&1 | sed -n 's/.*Unmet build dependencies: //p' | sed 's/([^)]*)//g; s/debhelper-compat/debhelper/')
+# The server's headers require the same minor version of PostgreSQL, and this machine may run a database.
 # shellcheck disable=SC2086
-[ -z "$missing" ] || tests/deps-install.sh $missing
+[ -z "$missing" ] || KEEP_POSTGRESQL=1 tests/deps-install.sh $missing
 (cd "$tree" && dpkg-buildpackage -b -us -uc) >"$out/log" 2>&1 || {
 	tail -n 30 "$out/log" >&2
 	exit 1
