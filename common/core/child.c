@@ -57,23 +57,28 @@ enum err_code child_start(struct child *c, struct err *err)
 	return err_set(err, ERR_NOTFOUND, error, "could not execute %s", c->argv[0]);
 }
 
-bool child_wait(struct child *c, int64_t timeout_ms)
+static bool reap(struct child *c, const struct wait *w)
 {
-	int status = 0, flags = timeout_ms == WAIT_FOREVER ? 0 : WNOHANG;
+	int status = 0, flags = w->until_ms == INT64_MAX ? 0 : WNOHANG;
 	pid_t ended;
-	struct wait w = wait_begin(timeout_ms, LOOK_MS);
 	while ((ended = TEMP_FAILURE_RETRY(waitpid(c->pid, &status, flags))) == 0) {
-		if (!wait_more(&w))
+		if (!wait_more(w))
 			return false;
 	}
 	c->status = ended < 0 ? 127 : WIFEXITED(status) ? WEXITSTATUS(status) : -WTERMSIG(status);
 	return true;
 }
 
-static enum err_code read_all(int fd, int64_t timeout_ms, struct buf *out)
+bool child_wait(struct child *c, int64_t timeout_ms)
+{
+	struct wait w = wait_begin(timeout_ms, LOOK_MS);
+	return reap(c, &w);
+}
+
+static enum err_code read_all(int fd, const struct wait *w, struct buf *out)
 {
 	char chunk[16384];
-	for (struct wait w = wait_begin(timeout_ms, 0); wait_readable(&w, fd);) {
+	while (wait_readable(w, fd)) {
 		ssize_t n = TEMP_FAILURE_RETRY(read(fd, chunk, sizeof(chunk)));
 		if (n <= 0)
 			return n == 0 ? ERR_OK : ERR_SYS;
@@ -96,8 +101,9 @@ enum err_code child_run(struct child *c, int64_t timeout_ms, struct buf *out, st
 	close(fds[1]);
 	if (rc != ERR_OK)
 		return rc;
-	rc = read_all(reader, timeout_ms, out);
-	if (rc == ERR_OK && !child_wait(c, timeout_ms))
+	struct wait w = wait_begin(timeout_ms, LOOK_MS);
+	rc = read_all(reader, &w, out);
+	if (rc == ERR_OK && !reap(c, &w))
 		rc = ERR_TIMEOUT;
 	if (rc == ERR_OK && c->status != 0)
 		return err_set(err, ERR_STATE, 0,

@@ -32,6 +32,9 @@ static void test_each_end_of_a_program_is_told(void **state)
 			-SIGKILL },
 		{ "exec sleep 600 >&- 2>&-", "", "sh did not finish within 0 s", 100, ERR_TIMEOUT,
 			-SIGKILL },
+		/* One timeout covers the output and the exit together. */
+		{ "sleep 1.7; exec sleep 1.8 >&- 2>&-", "", "sh did not finish within 2 s", 2000,
+			ERR_TIMEOUT, -SIGKILL },
 		{ "exec yes", "", "the output of sh is too long, or cannot be read", 60000,
 			ERR_LIMIT, -SIGKILL },
 	};
