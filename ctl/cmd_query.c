@@ -181,7 +181,7 @@ static bool role_agrees(const struct query *q, PGconn *conn)
 {
 	if (q->role == NULL || strcmp(q->role, "any") == 0 || strcmp(q->role, "leader") == 0)
 		return true;
-	PGresult *r = PQexec(conn, "SELECT pg_catalog.pg_is_in_recovery()");
+	PGresult *r = sql_run(conn, "SELECT pg_catalog.pg_is_in_recovery()", SQL_SHORT_MS);
 	bool known = PQresultStatus(r) == PGRES_TUPLES_OK && PQntuples(r) == 1;
 	bool recovers = !known || PQgetvalue(r, 0, 0)[0] == 't';
 	PQclear(r);
@@ -217,14 +217,14 @@ static void query_once(const struct query *q, const char *format, const char *de
 	} else if (!role_agrees(q, conn)) {
 		print_note(note, format, delimiter);
 	} else {
-		PGresult *r = PQexec(conn, q->sql);
+		PGresult *r = sql_run(conn, q->sql, WAIT_FOREVER);
 		const char *state = PQresultErrorField(r, PG_DIAG_SQLSTATE);
 		if (PQresultStatus(r) == PGRES_TUPLES_OK)
 			print_rows(r, format, delimiter);
 		else if (PQresultStatus(r) == PGRES_COMMAND_OK)
 			note_error("no results to fetch", format, delimiter);
 		else
-			note_error(state != NULL ? state : PQerrorMessage(conn), format, delimiter);
+			note_error(state != NULL ? state : sql_error(conn), format, delimiter);
 		PQclear(r);
 	}
 	PQfinish(conn);

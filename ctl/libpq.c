@@ -11,8 +11,11 @@ FORWARD(PGPing, PQpingParams, (const char *const *k, const char *const *v, int e
 FORWARD(ConnStatusType, PQstatus, (const PGconn *c), (c))
 FORWARD(char *, PQerrorMessage, (const PGconn *c), (c))
 FORWARD(void, PQfinish, (PGconn * c), (c))
-FORWARD(PGresult *, PQexec, (PGconn * c, const char *sql), (c, sql))
 FORWARD(int, PQsendQuery, (PGconn * c, const char *sql), (c, sql))
+FORWARD(int, PQsendQueryParams,
+	(PGconn * c, const char *sql, int count, const Oid *types, const char *const *values,
+		const int *lengths, const int *formats, int result_format),
+	(c, sql, count, types, values, lengths, formats, result_format))
 FORWARD(int, PQsocket, (const PGconn *c), (c))
 FORWARD(int, PQconsumeInput, (PGconn * c), (c))
 FORWARD(int, PQisBusy, (PGconn * c), (c))

@@ -69,10 +69,9 @@ static PGresult *ask(const json_t *tree, struct address at, const char *role, co
 		{ "sslcert", json_path_str(login, "sslcert") },
 		{ "sslkey", json_path_str(login, "sslkey") }, { 0 } };
 	PGconn *conn = sql_open(NULL, words);
-	PGresult *r =
-		PQstatus(conn) == CONNECTION_OK ? sql_result_within(conn, sql, QUERY_MS) : NULL;
+	PGresult *r = sql_run(conn, sql, QUERY_MS);
 	if (PQresultStatus(r) != PGRES_TUPLES_OK || PQntuples(r) != 1) {
-		const char *why = PQerrorMessage(conn);
+		const char *why = sql_error(conn);
 		if (out_error != NULL)
 			buf_addf(out_error, "%s (%.*s)", at.host, (int)strcspn(why, "\n"), why);
 		PQclear(r);

@@ -2,8 +2,6 @@
 
 #include <stdlib.h>
 
-#include "common/core/wait.h"
-
 PGconn *sql_open(const char *conninfo, const struct sql_word *words)
 {
 	/* The defaults come first, because libpq uses a parameter's last value. conninfo is passed
@@ -22,13 +20,52 @@ PGconn *sql_open(const char *conninfo, const struct sql_word *words)
 	return PQconnectdbParams(keys, values, conninfo != NULL && conninfo[0] != '\0');
 }
 
-PGresult *sql_result_within(PGconn *conn, const char *statement, int64_t timeout_ms)
+/* Returns false if the timeout passes or the connection breaks. */
+static bool result_arrives(PGconn *conn, const struct wait *w)
 {
-	if (PQsendQuery(conn, statement) != 1)
-		return NULL;
-	for (struct wait w = wait_begin(timeout_ms, 0); PQisBusy(conn);) {
-		if (!wait_readable(&w, PQsocket(conn)) || PQconsumeInput(conn) != 1)
-			return NULL;
+	while (PQisBusy(conn)) {
+		if (!wait_readable(w, PQsocket(conn)) || PQconsumeInput(conn) != 1)
+			return false;
 	}
-	return PQgetResult(conn);
+	return true;
+}
+
+static PGresult *last_result(PGconn *conn, int64_t timeout_ms)
+{
+	PGresult *last = NULL;
+	for (struct wait w = wait_begin(timeout_ms, 0); result_arrives(conn, &w);) {
+		PGresult *next = PQgetResult(conn);
+		if (next == NULL)
+			return last;
+		PQclear(last);
+		last = next;
+		/* During a COPY, libpq returns the same result again and again. */
+		ExecStatusType status = PQresultStatus(last);
+		if (status == PGRES_COPY_IN || status == PGRES_COPY_OUT ||
+			status == PGRES_COPY_BOTH)
+			return last;
+	}
+	PQclear(last);
+	return NULL;
+}
+
+PGresult *sql_run(PGconn *conn, const char *statements, int64_t timeout_ms)
+{
+	bool sent = PQstatus(conn) == CONNECTION_OK && PQsendQuery(conn, statements) == 1;
+	return sent ? last_result(conn, timeout_ms) : NULL;
+}
+
+PGresult *sql_run_params(
+	PGconn *conn, const char *statement, struct sql_params params, int64_t timeout_ms)
+{
+	bool sent = PQstatus(conn) == CONNECTION_OK &&
+		    PQsendQueryParams(conn, statement, params.count, NULL, params.values, NULL,
+			    NULL, params.binary_result) == 1;
+	return sent ? last_result(conn, timeout_ms) : NULL;
+}
+
+const char *sql_error(PGconn *conn)
+{
+	bool timed_out = PQstatus(conn) == CONNECTION_OK && PQisBusy(conn);
+	return timed_out ? "no response from the server" : PQerrorMessage(conn);
 }

@@ -14,8 +14,7 @@ enum err_code leader_position(const char *connstring, uint64_t *out_lsn, struct 
 {
 	enum err_code rc = ERR_OK;
 	PGconn *conn = sql_open(connstring, &(struct sql_word){ 0 });
-	PGresult *r = PQstatus(conn) == CONNECTION_OK ? sql_result_within(conn, question, ANSWER_MS)
-						      : NULL;
+	PGresult *r = sql_run(conn, question, ANSWER_MS);
 	if (PQstatus(conn) != CONNECTION_OK)
 		rc = err_set(err, ERR_AGAIN, 0, "%.400s", PQerrorMessage(conn));
 	else if (r == NULL)

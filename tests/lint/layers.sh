@@ -160,7 +160,7 @@ only_in common/core/wait.h '(nanosleep|u?sleep)\(|poll\(NULL' 'core/(wait|loop|k
 # The exceptions are event loops, or look at a descriptor without waiting.
 only_in common/core/wait.h '(p?poll|p?select)\(' 'core/(wait|loop|supervised|ipc_helpers)\.c|files/logwriter\.c|base/link\.c|health/address_check\.c'
 only_in common/core/child.h '(system|popen)\(' '^$'
-only_in common/ext/sql.h 'PQ(connect(db|Start)\w*|sendQuery\w*)\(' 'ext/sql\.c|postgres/client/connection\.c'
+only_in common/ext/sql.h 'PQ(connect(db|Start)\w*|sendQuery\w*|exec\w*)\(' 'ext/sql\.c|postgres/client/connection\.c'
 only_in worker/programs/etcd/x509.h 'gnutls_x509_crt_(privkey_)?sign2?\(' 'etcd/x509\.c'
 # A container's self-signed certificate is made by the worker, which does not link GnuTLS.
 only_in worker/programs/etcd/x509.h 'openssl"' 'config/container_tls\.c'

@@ -163,11 +163,12 @@ static enum err_code take_settings(
 	for (unsigned i = 0; i < params_ours_count; i++)
 		buf_addf(&always, ",%s", params_ours[i].name);
 	const char *args[] = { buf_str(&always) };
-	PGresult *res = PQexecParams(conn, query, 1, NULL, args, NULL, NULL, 0);
+	PGresult *res = sql_run_params(
+		conn, query, (struct sql_params){ .values = args, .count = 1 }, SQL_SHORT_MS);
 	if (PQresultStatus(res) != PGRES_TUPLES_OK) {
 		PQclear(res);
 		return err_set(err, ERR_STATE, 0, "Failed to establish PostgreSQL connection: %s",
-			PQerrorMessage(conn));
+			sql_error(conn));
 	}
 	json_t *pg = json_object_get(config, "postgresql");
 	struct found f = { .listen = "", .port = "5432" };

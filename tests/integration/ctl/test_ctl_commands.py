@@ -40,6 +40,10 @@ def check_query(ctl):
         assert query(ctl, "-c", recovery, "-r", role) == "r\n%s\n" % value
     assert query(ctl, "-c", recovery, "-m", "n1") == "r\nTrue\n"
     assert query(ctl, "-c", "SELECT 1/0").endswith("\tERROR, SQLSTATE: 22012\n")
+    assert query(ctl, "-c", "SELECT 1 AS a; SELECT 2 AS b") == "b\n2\n"
+    assert query(ctl, "-c", "SELECT 1; SELECT 1/0; SELECT 2").endswith("\tERROR, SQLSTATE: 22012\n")
+    assert "\tERROR" in query(ctl, "-c", "COPY (SELECT 1) TO STDOUT")
+    assert "terminating connection" in query(ctl, "-c", "SELECT 1; SELECT pg_terminate_backend(pg_backend_pid())")
     assert query(ctl, "-c", "CHECKPOINT").endswith("\tERROR, SQLSTATE: no results to fetch\n")
     assert query(ctl, "-c", "SELECT 1", "-m", "n9").endswith("\tNo connection to member n9 is available\n")
     assert "| Field 1 " in query(ctl, "-c", "SELECT 1/0", "--format", "pretty")

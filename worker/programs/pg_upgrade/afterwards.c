@@ -3,7 +3,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/ext/sql.h"
 #include "worker/programs/pg_upgrade/upgrade.h"
 
 #define COMMIT_MS 3000
@@ -14,7 +13,7 @@ void step_commit(struct job *j)
 {
 	char ignored[256];
 	PGconn *conn = sql_connect(json_object_get(j->request, "local"), NULL);
-	PGresult *result = sql_result_within(conn, "SELECT lo_unlink(lo_create(0))", COMMIT_MS);
+	PGresult *result = sql_run(conn, "SELECT lo_unlink(lo_create(0))", COMMIT_MS);
 	if (PQstatus(conn) == CONNECTION_OK && PQisBusy(conn)) {
 		/* The wait would otherwise outlast this connection. */
 		PQcancel(PQgetCancel(conn), ignored, sizeof(ignored));
@@ -29,7 +28,7 @@ static void execute_each(PGconn *conn, const char *query, struct buf *failed)
 {
 	PGresult *rows = sql_rows(conn, query);
 	for (int i = 0; i < PQntuples(rows) && PQstatus(conn) == CONNECTION_OK; i++) {
-		PGresult *res = PQexec(conn, PQgetvalue(rows, i, 0));
+		PGresult *res = sql_run(conn, PQgetvalue(rows, i, 0), WAIT_FOREVER);
 		if (PQresultStatus(res) != PGRES_COMMAND_OK)
 			buf_addf(failed, "%s in database %s: %s", PQgetvalue(rows, i, 0),
 				PQdb(conn), PQerrorMessage(conn));
@@ -84,7 +83,7 @@ void step_analyze(struct job *j)
 	if (!process_run(j, j->new_bin.s, argv, &output))
 		buf_addf(&failed, "vacuumdb --all --analyze-in-stages: %.700s",
 			output_cause(&output));
-	PQclear(PQexec(idle, "SELECT 1"));
+	PQclear(sql_run(idle, "SELECT 1", SQL_SHORT_MS));
 	if (failed.len > 0 && PQstatus(idle) != CONNECTION_OK)
 		fail_for_now("%s", buf_str(&failed));
 	PQfinish(idle);

@@ -44,7 +44,7 @@ static struct path users_of(const json_t *use)
 
 static void check_library(struct check *k, PGconn *scratch, const char *load, const json_t *use)
 {
-	PGresult *res = PQexec(scratch, load);
+	PGresult *res = sql_run(scratch, load, WAIT_FOREVER);
 	if (PQresultStatus(res) != PGRES_COMMAND_OK)
 		report(k, LEVEL_ERROR, "%s needs a library that PostgreSQL %d lacks: %s",
 			users_of(use).s, (int)k->j->u.to, PQerrorMessage(scratch));
@@ -54,11 +54,11 @@ static void check_library(struct check *k, PGconn *scratch, const char *load, co
 static void check_extension(struct check *k, PGconn *scratch, const json_t *use)
 {
 	const char *const args[] = { json_path_str(use, "name"), json_path_str(use, "version") };
-	PGresult *rows = PQexecParams(scratch,
+	PGresult *rows = sql_run_params(scratch,
 		"SELECT default_version, EXISTS (SELECT FROM pg_extension_update_paths(name) WHERE "
 		"source = $2 AND target = default_version AND path IS NOT NULL) "
 		"FROM pg_available_extensions WHERE name = $1",
-		2, NULL, args, NULL, NULL, 0);
+		(struct sql_params){ .values = args, .count = 2 }, WAIT_FOREVER);
 	if (PQresultStatus(rows) != PGRES_TUPLES_OK)
 		fail("could not read the extensions of PostgreSQL %d: %s", (int)k->j->u.to,
 			PQerrorMessage(scratch));
@@ -163,9 +163,9 @@ static int64_t time_large_objects(struct check *k)
 	int64_t began_ms = clock_boot_ms();
 	for (int64_t i = 0; i < sample; i++) {
 		int64_t oid = sql_number(scratch, "SELECT lo_create(0)");
-		PQclear(PQexec(scratch,
-			path_of("ALTER LARGE OBJECT %lld OWNER TO CURRENT_USER", (long long)oid)
-				.s));
+		struct path alter =
+			path_of("ALTER LARGE OBJECT %lld OWNER TO CURRENT_USER", (long long)oid);
+		PQclear(sql_run(scratch, alter.s, WAIT_FOREVER));
 	}
 	PQfinish(scratch);
 	return LARGE_OBJECT_FACTOR * (clock_boot_ms() - began_ms) * k->large_objects / sample;

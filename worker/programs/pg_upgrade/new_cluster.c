@@ -249,7 +249,7 @@ void step_prepare(struct job *j)
 		fail("pg_upgrade --check: %s", buf_str(&why));
 	/* What is written now is not written while clients wait. */
 	PGconn *conn = sql_connect(json_object_get(j->request, "local"), NULL);
-	PQclear(PQexec(conn, "CHECKPOINT"));
+	PQclear(sql_run(conn, "CHECKPOINT", WAIT_FOREVER));
 	PQfinish(conn);
 	files_sync(j->other.s);
 	json_object_set_new(old, "id", json_integer(j->u.id));

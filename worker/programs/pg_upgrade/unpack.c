@@ -68,7 +68,8 @@ static PGconn *connect_leader(const struct job *j)
 
 static PGresult *ask(PGconn *conn, const char *query, const char *argument)
 {
-	PGresult *res = PQexecParams(conn, query, 1, NULL, &argument, NULL, NULL, 1);
+	struct sql_params params = { .values = &argument, .count = 1, .binary_result = true };
+	PGresult *res = sql_run_params(conn, query, params, WAIT_FOREVER);
 	if (PQresultStatus(res) != PGRES_TUPLES_OK || PQntuples(res) != 1)
 		fail_for_now("could not read files on the leader: %s", PQerrorMessage(conn));
 	return res;

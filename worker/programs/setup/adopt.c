@@ -78,9 +78,8 @@ static enum err_code query(const struct setup *s, const char *sql, json_t **out,
 	PGconn *conn = sql_open(NULL, words);
 	become_caller();
 	bool by_password = PQconnectionUsedPassword(conn);
-	PGresult *result =
-		PQstatus(conn) == CONNECTION_OK && !by_password ? PQexec(conn, sql) : NULL;
-	const char *why = by_password ? "pg_hba.conf asks for a password" : PQerrorMessage(conn);
+	PGresult *result = by_password ? NULL : sql_run(conn, sql, SQL_SHORT_MS);
+	const char *why = by_password ? "pg_hba.conf asks for a password" : sql_error(conn);
 	enum err_code rc = ERR_OK;
 	if (PQresultStatus(result) != (out != NULL ? PGRES_TUPLES_OK : PGRES_COMMAND_OK))
 		rc = err_set(err, ERR_STATE, 0,

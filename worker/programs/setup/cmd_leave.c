@@ -182,14 +182,14 @@ static enum err_code end_sessions(const struct setup *s, const json_t *registry,
 				   ? ADMIN_ROLE
 				   : json_path_str(registry, "superuser");
 	PGconn *conn = node_login(s, json_path_str(server, "host"), port, role, NULL);
-	PGresult *result = PQstatus(conn) == CONNECTION_OK
-				   ? PQexecParams(conn, sql, 2, NULL, arguments, NULL, NULL, 0)
-				   : NULL;
-	const char *why = PQerrorMessage(conn);
+	bool connected = PQstatus(conn) == CONNECTION_OK;
+	PGresult *result = sql_run_params(
+		conn, sql, (struct sql_params){ .values = arguments, .count = 2 }, SQL_SHORT_MS);
+	const char *why = sql_error(conn);
 	enum err_code rc = PQresultStatus(result) == PGRES_TUPLES_OK
 				   ? ERR_OK
-				   : err_set(err, result == NULL ? ERR_NOTFOUND : ERR_STATE, 0,
-					     "%.*s", (int)strcspn(why, "\n"), why);
+				   : err_set(err, connected ? ERR_STATE : ERR_NOTFOUND, 0, "%.*s",
+					     (int)strcspn(why, "\n"), why);
 	PQclear(result);
 	PQfinish(conn);
 	return rc;

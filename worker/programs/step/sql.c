@@ -2,7 +2,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/ext/sql.h"
 #include "worker/programs/step/step.h"
 
 static void drop_notice(void *arg, const char *message)
@@ -40,7 +39,7 @@ PGconn *sql_connect(const json_t *words, const char *dbname)
 
 PGresult *sql_rows(PGconn *conn, const char *query)
 {
-	PGresult *rows = PQexec(conn, query);
+	PGresult *rows = sql_run(conn, query, WAIT_FOREVER);
 	if (PQresultStatus(rows) != PGRES_TUPLES_OK)
 		fail("could not query database %s: %s", PQdb(conn), PQerrorMessage(conn));
 	return rows;
@@ -88,17 +87,16 @@ PGconn *sql_leader(const struct job *j, struct buf *why)
 	json_array_foreach(json_object_get(j->request, "leader"), index, words)
 	{
 		PGconn *conn = sql_try_connect(words, NULL);
-		PGresult *res =
-			PQstatus(conn) != CONNECTION_OK
-				? NULL
-				: PQexec(conn, "SELECT pg_read_binary_file('PG_VERSION', 0, 1, "
-					       "true), pg_stat_file('PG_VERSION', true)");
+		PGresult *res = sql_run(conn,
+			"SELECT pg_read_binary_file('PG_VERSION', 0, 1, true), "
+			"pg_stat_file('PG_VERSION', true)",
+			SQL_SHORT_MS);
 		bool reads = PQresultStatus(res) == PGRES_TUPLES_OK;
 		PQclear(res);
 		if (reads)
 			return conn;
 		buf_reset(why);
-		buf_adds(why, PQerrorMessage(conn));
+		buf_adds(why, sql_error(conn));
 		PQfinish(conn);
 	}
 	return NULL;

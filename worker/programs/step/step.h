@@ -2,12 +2,12 @@
  * an operation and exits. A step may block and may run other programs. A step that cannot continue
  * calls fail(), which exits at once. So each step must be safe to kill and to repeat. */
 #pragma once
-#include <libpq-fe.h>
 #include <jansson.h>
 #include <sys/stat.h>
 
 #include "common/core/buf.h"
 #include "common/core/str.h"
+#include "common/ext/sql.h"
 #include "common/model/pg_upgrade.h"
 #include "common/model/pgstate.h"
 
