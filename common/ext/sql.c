@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 
+#define READ_AGAIN_MS 50
+
 PGconn *sql_open(const char *conninfo, const struct sql_word *words)
 {
 	/* The defaults come first, because libpq uses a parameter's last value. conninfo is passed
@@ -24,7 +26,11 @@ PGconn *sql_open(const char *conninfo, const struct sql_word *words)
 static bool result_arrives(PGconn *conn, const struct wait *w)
 {
 	while (PQisBusy(conn)) {
-		if (!wait_readable(w, PQsocket(conn)) || PQconsumeInput(conn) != 1)
+		/* Read even if the socket is empty. PQconsumeInput can leave the end of a large
+		 * TLS record in OpenSSL's buffer, which does not make the socket readable. */
+		struct wait interval = wait_begin(READ_AGAIN_MS, 0);
+		(void)!wait_readable(&interval, PQsocket(conn));
+		if (!wait_more(w) || PQconsumeInput(conn) != 1)
 			return false;
 	}
 	return true;
