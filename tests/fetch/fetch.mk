@@ -56,7 +56,7 @@ $(DEBS)/el9.ready: tests/fetch/el9-toolchain.sh
 	@tests/fetch/el9-toolchain.sh $(DEBS)/el9
 	@touch $@
 # Released commits, built as they are: whoever runs one comes from there to this tree.
-RELEASED := ef0ced8 49ce6f8 2c97f47
+RELEASED := ef0ced8 49ce6f8 2c97f47 3bb1fa84
 integration-released: $(RELEASED:%=build/released/%.ready)
 build/released/%.ready:
 	@tests/fetch/build-released.sh $* build/released/$*
