@@ -1,6 +1,6 @@
-/* The primary creates the role with which PgBouncer looks up passwords, and the one function that
- * this role may call. PgBouncer calls it in the database that the client names, so each database
- * gets it; a new one inherits it from template1. Worker process. */
+/* The primary creates the role with which PgBouncer looks up passwords, and in each database the
+ * view that this role reads. A new database inherits the view from template1. lookup.h has the SQL.
+ * Worker process. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,6 +8,8 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/core/utf8.h"
+#include "common/ext/json.h"
+#include "worker/pooler/lookup.h"
 #include "worker/pooler/parts.h"
 #include "worker/postgres/client/sql_text.h"
 #include "worker/postgres/client/state_query.h"
@@ -15,11 +17,12 @@
 #define STATEMENT_MS 10000
 #define RETRY_MS     1000
 #define SQL_BYTES    8192
-/* No synchronous standby may be there yet, and a database may be read-only by default or set
- * another role. */
+/* No synchronous standby may be there yet. Citus must not send the statements to other groups, and
+ * the event triggers of a database are not for them. */
 #define BEGIN_SQL                                                                                  \
-	"BEGIN READ WRITE; SET LOCAL synchronous_commit = local; SET LOCAL lock_timeout = 2000; "  \
-	"SET LOCAL ROLE NONE; DO "
+	"BEGIN READ WRITE; SET LOCAL synchronous_commit = local; SET LOCAL lock_timeout = 2000;"   \
+	" SET LOCAL ROLE NONE; SET LOCAL session_replication_role = replica;"                      \
+	" SET LOCAL citus.enable_ddl_propagation = off; DO "
 
 struct auth_role {
 	struct co co;
@@ -28,16 +31,20 @@ struct auth_role {
 	uint64_t generation; /* of the postmaster that the following is about */
 	unsigned serial, pass_serial;
 	bool role_made, role_enabled;
-	json_t *installed; /* an object with the OIDs of databases as keys */
+	bool drops_old_function;
+	int64_t unneeded_since_ms; /* of that function; 0 = a pooler may need it */
+	json_t *installed;	   /* an object with the OIDs of databases as keys */
 	PGresult *databases;
 	int row;
 	int64_t next_ms;
 	char failure[400], pass_failure[400];
 };
 
+/* The route check relies on the agent's database, so that one comes last, and is checked always. */
 static const char databases_sql[] =
-	"SELECT oid, datname, has_database_privilege($1::name, oid, 'CONNECT') FROM pg_database"
-	" WHERE datallowconn AND datconnlimit <> -2";
+	"SELECT oid, datname, has_database_privilege($1::name, oid, 'CONNECT') AND (datname <>"
+	" current_database() OR to_regnamespace('" LOOKUP_SCHEMA "') IS NOT NULL) FROM pg_database"
+	" WHERE datallowconn AND datconnlimit <> -2 ORDER BY datname = current_database()";
 
 static void run_block(struct auth_role *a, struct pgc *conn, const struct buf *block)
 {
@@ -51,82 +58,22 @@ static void run_block(struct auth_role *a, struct pgc *conn, const struct buf *b
 		co_sql(&a->co, conn, buf_str(&sql), NULL, 0, STATEMENT_MS);
 }
 
-static void declare_role(const struct auth_role *a, struct buf *block)
-{
-	buf_adds(block, "DECLARE r name := ");
-	sql_add_literal(block, a->pooler->set.user);
-	buf_adds(block, "; ");
-}
-
-/* The role can log in only when the function exists, because its first login opens the ports. */
-static void make_role(struct auth_role *a)
+static void change_role(
+	struct auth_role *a, void (*add_sql)(const struct pooler_settings *set, struct buf *block))
 {
 	AUTO(buf) block = BUF_INIT(SQL_BYTES);
-	declare_role(a, &block);
-	buf_adds(&block,
-		"BEGIN IF EXISTS (SELECT FROM pg_roles WHERE rolname = r AND (rolsuper OR"
-		" rolreplication)) THEN RAISE 'the role % is a superuser or a replication role', r;"
-		" ELSIF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = r) THEN"
-		" EXECUTE format('CREATE ROLE %I NOLOGIN', r); END IF; END");
+	add_sql(&a->pooler->set, &block);
 	run_block(a, &a->catalog, &block);
 }
 
-/* The role's own search_path takes precedence over one that the owner of a database sets. */
-static void enable_role(struct auth_role *a)
+static void prepare_database(struct auth_role *a)
 {
 	AUTO(buf) block = BUF_INIT(SQL_BYTES);
-	declare_role(a, &block);
-	buf_adds(&block, "BEGIN EXECUTE format('ALTER ROLE %I SET search_path = pg_catalog', r);"
-			 " EXECUTE format('ALTER ROLE %I LOGIN PASSWORD %L', r, ");
-	if (a->pooler->set.by_certificate)
-		buf_adds(&block, "NULL::text");
-	else
-		sql_add_literal(&block, a->pooler->set.password);
-	buf_adds(&block, "); END");
-	run_block(a, &a->catalog, &block);
-}
-
-/* Nothing is written where all is in place, which is the rule after a promotion. The function shows
- * password hashes, so grants that come from ALTER DEFAULT PRIVILEGES are revoked. */
-static void install_function(struct auth_role *a)
-{
-	AUTO(buf) block = BUF_INIT(SQL_BYTES);
-	declare_role(a, &block);
-	buf_addf(&block,
-		"other text;"
-		" body text := 'SELECT rolname, CASE WHEN rolvaliduntil < now() THEN NULL ELSE"
-		" rolpassword END FROM pg_authid WHERE rolname = $1::name AND rolcanlogin%s';"
-		" BEGIN IF NOT has_database_privilege(r, current_database(), 'CONNECT') THEN"
-		" EXECUTE format('GRANT CONNECT ON DATABASE %%I TO %%I', current_database(), r); "
-		"END IF;"
-		" IF EXISTS (SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace"
-		" WHERE p.oid = to_regprocedure('" AUTH_FUNCTION "(text)') AND prosrc = body"
-		" AND pg_get_userbyid(proowner) = current_user AND nspowner = proowner"
-		" AND has_schema_privilege(r, n.oid, 'USAGE')"
-		" AND has_function_privilege(r, p.oid, 'EXECUTE')"
-		" AND NOT EXISTS (SELECT FROM aclexplode(proacl) WHERE grantee <> proowner"
-		" AND pg_get_userbyid(grantee) <> r)"
-		" AND NOT has_function_privilege('public', p.oid, 'EXECUTE')) THEN RETURN; END IF;"
-		" SET LOCAL client_min_messages = warning;"
-		" CREATE SCHEMA IF NOT EXISTS pgregent; ALTER SCHEMA pgregent OWNER TO "
-		"CURRENT_USER;"
-		" DROP FUNCTION IF EXISTS " AUTH_FUNCTION "(text);"
-		" EXECUTE format('CREATE FUNCTION " AUTH_FUNCTION "(text, OUT username name,"
-		" OUT password text) RETURNS SETOF record LANGUAGE sql STABLE SECURITY DEFINER"
-		" SET search_path = pg_catalog, pg_temp AS %%L', body);"
-		" REVOKE ALL ON FUNCTION " AUTH_FUNCTION "(text) FROM PUBLIC;"
-		" FOR other IN SELECT grantee::regrole FROM pg_proc p, aclexplode(proacl)"
-		" WHERE p.oid = to_regprocedure('" AUTH_FUNCTION "(text)') AND grantee <> proowner"
-		" LOOP EXECUTE 'REVOKE ALL ON FUNCTION " AUTH_FUNCTION "(text) FROM ' || other;"
-		" END LOOP;"
-		" EXECUTE format('GRANT USAGE ON SCHEMA pgregent TO %%I', r);"
-		" EXECUTE format('GRANT EXECUTE ON FUNCTION " AUTH_FUNCTION
-		"(text) TO %%I', r); END",
-		a->pooler->set.allow_superusers ? "" : " AND NOT rolsuper AND NOT rolreplication");
+	lookup_prepare_database(&a->pooler->set, a->drops_old_function, &block);
 	run_block(a, &a->database, &block);
 }
 
-static bool needs_function(struct auth_role *a)
+static bool needs_preparing(struct auth_role *a)
 {
 	return (json_object_get(a->installed, PQgetvalue(a->databases, a->row, 0)) == NULL ||
 		       !str_eq(PQgetvalue(a->databases, a->row, 2), "t")) &&
@@ -134,7 +81,7 @@ static bool needs_function(struct auth_role *a)
 		       a->pooler->pg, &a->database, PQgetvalue(a->databases, a->row, 1));
 }
 
-/* One database that cannot take the function must not keep the others from getting it. */
+/* One database that cannot take the view must not keep the others from getting it. */
 static void take_result(struct auth_role *a)
 {
 	char text[sizeof(a->pass_failure) + sizeof(a->co.note)];
@@ -162,7 +109,7 @@ static void pass_step(struct co *co)
 	CO_BEGIN(co);
 	pgctx_params_secret(a->pooler->pg, &a->catalog);
 	if (!a->role_made) {
-		make_role(a);
+		change_role(a, lookup_make_role);
 		CO_WAIT(co);
 		if (!pass_holds(a))
 			CO_RETURN(co, false, "no role");
@@ -174,16 +121,16 @@ static void pass_step(struct co *co)
 		CO_RETURN(co, false, "no list of databases");
 	a->databases = co_take_rows(co);
 	for (a->row = 0; a->row < PQntuples(a->databases); a->row++) {
-		if (!needs_function(a))
+		if (!needs_preparing(a))
 			continue;
-		install_function(a);
+		prepare_database(a);
 		CO_WAIT(co);
 		take_result(a);
 		if (a->pass_serial != a->serial)
 			CO_RETURN(co, false, "the settings have changed");
 	}
 	if (!a->role_enabled) {
-		enable_role(a);
+		change_role(a, lookup_enable_role);
 		CO_WAIT(co);
 		if (!pass_holds(a))
 			CO_RETURN(co, false, "no login");
@@ -194,8 +141,41 @@ static void pass_step(struct co *co)
 
 static void start_over(struct auth_role *a)
 {
-	a->role_made = a->role_enabled = false;
+	a->role_made = a->role_enabled = a->drops_old_function = false;
 	json_object_clear(a->installed);
+}
+
+/* A member that is missing, and whose slot is still kept, may return with any release. */
+static bool old_release_may_run(const struct cluster *c)
+{
+	unsigned slots_of_present = 0;
+	for (unsigned i = 0; i < c->member_count; i++) {
+		char slot[LIMIT_SLOT_NAME];
+		json_auto_t *key = json_read_str(c->members[i].json);
+		const char *release = json_path_str(key, "pgregent");
+		if (release != NULL && strverscmp(release, "0.4") < 0)
+			return true;
+		str_slot_name(c->members[i].name, slot);
+		for (unsigned k = 0; k < c->retain_count; k++)
+			slots_of_present += str_eq(slot, c->retain_slots[k]);
+	}
+	return slots_of_present < c->retain_count;
+}
+
+/* The poolers of this release get one ttl to move from the function to the views. */
+static void decide_on_old_function(struct auth_role *a)
+{
+	int64_t now_ms = clock_boot_ms();
+	if (a->drops_old_function)
+		return;
+	if (!a->role_enabled || old_release_may_run(a->pooler->store->c))
+		a->unneeded_since_ms = 0;
+	else if (a->unneeded_since_ms == 0)
+		a->unneeded_since_ms = now_ms;
+	else if (now_ms - a->unneeded_since_ms >= a->pooler->g->set.ttl_ms) {
+		a->drops_old_function = true;
+		json_object_clear(a->installed);
+	}
 }
 
 static void on_pass_done(struct co *co, void *arg)
@@ -244,6 +224,7 @@ void auth_role_follow(struct pooler *pl)
 		start_over(a);
 	else if (clock_boot_ms() < a->next_ms)
 		return;
+	decide_on_old_function(a);
 	a->generation = pg->h->pg.generation;
 	a->pass_serial = a->serial;
 	a->pass_failure[0] = '\0';

@@ -16,6 +16,7 @@
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
 #include "common/model/short_lease.h"
+#include "worker/pooler/lookup.h"
 #include "worker/pooler/parts.h"
 #include "worker/postgres/config/file_text.h"
 
@@ -26,14 +27,6 @@
 #define MARK_PREFIX	  "pgregent-"
 #define MARK_DATA	  "_"
 #define MARK_RESTART_PART (sizeof(MARK_PREFIX) - 1 + 8)
-
-/* The owner of a database could create a function of this name before the agent does. Each name has
- * its schema, because PgBouncer before 1.25.1 can run the query with a client's search_path. */
-static const char auth_query[] =
-	"SELECT username, password FROM " AUTH_FUNCTION "($1::pg_catalog.text) WHERE (SELECT"
-	" r.rolsuper FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_roles r"
-	" ON r.oid OPERATOR(pg_catalog.=) p.proowner WHERE p.oid OPERATOR(pg_catalog.=)"
-	" '" AUTH_FUNCTION "(pg_catalog.text)'::pg_catalog.regprocedure::pg_catalog.oid)";
 
 /* pooler.parameters may change each of these. */
 static const char *const defaults[][2] = {
@@ -196,7 +189,7 @@ static void render_ini(const struct pool *pool, struct buf *out)
 		"\n\n[pgbouncer]\nlisten_addr = %s\nlisten_port = %d\nunix_socket_dir = %s\n"
 		"auth_file = %s/" USERS_FILE "\n",
 		pl->set.listen[pool->kind].hosts, pl->set.listen[pool->kind].port, dir, dir);
-	add_setting(out, "auth_query", auth_query);
+	add_setting(out, "auth_query", lookup_query(pool->route.has_only_old_function));
 	for (unsigned i = 0; i < ARRAY_LEN(defaults); i++)
 		add_setting(out, defaults[i][0], defaults[i][1]);
 	add_timeouts(pool, out);

@@ -2,8 +2,7 @@
 #pragma once
 #include "worker/pooler/pooler.h"
 
-#define AUTH_FUNCTION "pgregent.pooler_login"
-#define COUNT_MS      5000 /* between two counts of a pool's clients, which also show that it lives */
+#define COUNT_MS 5000 /* between two counts of a pool's clients, which also show that it lives */
 
 /* route.c */
 void route_init(struct pool *pool);

@@ -11,7 +11,8 @@
  *   limits.c     shares max_connections among the poolers and the databases
  *   notices.c    a server has announced that it stops; this member's response
  *   hold.c       announces the stop of the local server, and waits for all members' responses
- *   auth_role.c  the role and the function through which PgBouncer looks up passwords */
+ *   auth_role.c  creates the role and the views through which PgBouncer looks up passwords
+ *   lookup.c     the SQL for that */
 #pragma once
 #include "common/config/pooler.h"
 #include "worker/base/base.h"
@@ -40,6 +41,7 @@ struct route {
 	char login_error[300];	   /* the server runs, and refuses the pooler's role */
 	char avoided[LIMIT_NAME];  /* the replica that the read port leaves out for that reason */
 	char avoided_error[300];
+	bool has_only_old_function; /* `server` lacks the views of lookup.h */
 	/* Of `server`, with limit_connections or list_databases. */
 	json_t *databases; /* their names, sorted; NULL = not known */
 	int max_connections;
@@ -163,5 +165,5 @@ int pooler_connections_needed(const struct pooler *pl);
 bool pooler_anywhere(const struct pooler *pl);
 /* notices.c: POST /pgregent/pooler */
 void pooler_request(struct pooler *pl, uint64_t id, const json_t *body);
-/* auth_role.c: why the role or its function could not be created; "" = no failure. */
+/* auth_role.c: why the role or a view could not be created; "" = no failure. */
 const char *auth_role_failure(const struct pooler *pl);

@@ -9,6 +9,7 @@
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
 #include "common/model/commit_module.h"
+#include "worker/pooler/lookup.h"
 #include "worker/pooler/parts.h"
 
 #define CHECK_MS	 1000 /* between the checks of a usable server */
@@ -26,7 +27,7 @@
 #define CHECK_SQL                                                                                  \
 	"SELECT pg_catalog.pg_is_in_recovery(),"                                                   \
 	" (extract(epoch FROM pg_catalog.pg_postmaster_start_time()) * 1000000)::bigint,"          \
-	" " ADMITS_CLIENTS_SQL
+	" " ADMITS_CLIENTS_SQL ", " LOOKUP_KIND_SQL
 #define CHECK_WITH_DATABASES_SQL                                                                   \
 	CHECK_SQL ", pg_catalog.current_setting('max_connections'), (SELECT"                       \
 		  " pg_catalog.json_agg(datname ORDER BY datname) FROM pg_catalog.pg_database"     \
@@ -262,14 +263,22 @@ static void take_databases(struct pool *pool, const PGresult *res)
 {
 	struct route *r = &pool->route;
 	int64_t max_connections = 0;
-	if (PQnfields(res) != 5 || !str_to_i64(PQgetvalue(res, 0, 3), &max_connections))
+	if (PQnfields(res) != 6 || !str_to_i64(PQgetvalue(res, 0, 4), &max_connections))
 		return;
-	json_t *databases = json_read_str(PQgetvalue(res, 0, 4));
+	json_t *databases = json_read_str(PQgetvalue(res, 0, 5));
 	if (max_connections != r->max_connections || !json_equal(databases, r->databases))
 		pool_wake(pool);
 	json_decref(r->databases);
 	r->databases = databases;
 	r->max_connections = (int)max_connections;
+}
+
+static void take_lookup(struct pool *pool, const PGresult *res)
+{
+	bool old = str_eq(PQgetvalue(res, 0, 3), "function");
+	if (old != pool->route.has_only_old_function)
+		pool_wake(pool);
+	pool->route.has_only_old_function = old;
 }
 
 static void failed(struct pool *pool, const char *cause)
@@ -366,6 +375,18 @@ static bool awaits_restore(struct pool *pool, int64_t started_us)
 	       (!store->watch_current && store->serial == r->held_serial);
 }
 
+/* NULL: there is no reason. A major upgrade does not carry the views over, so the clients wait
+ * until the new server has them. A server that has clients already is never paused for that. */
+static const char *why_clients_wait(struct pool *pool, const PGresult *res, int64_t started_us)
+{
+	if (awaits_restore(pool, started_us))
+		return "a restore is in progress";
+	if (PQgetisnull(res, 0, 3) && started_us != pool->route.server.started_us)
+		return "the leader has not created the schema " LOOKUP_SCHEMA
+		       " for the lookup of passwords; it needs the section pooler";
+	return NULL;
+}
+
 static void on_checked(
 	struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
 {
@@ -388,7 +409,7 @@ static void on_checked(
 		return;
 	}
 	forget_refusals(pool);
-	bool answered = f == PGC_OK && PQntuples(res) == 1 && PQnfields(res) >= 3 &&
+	bool answered = f == PGC_OK && PQntuples(res) == 1 && PQnfields(res) >= 4 &&
 			str_to_i64(PQgetvalue(res, 0, 1), &started_us);
 	bool needs_primary = pool->kind == POOL_WRITE && !pool->pooler->g->set.standby_cluster;
 	bool admits = answered && str_eq(PQgetvalue(res, 0, 2), "t");
@@ -399,17 +420,19 @@ static void on_checked(
 			pool_wake(pool);
 		utf8_copy(r->login_error, sizeof(r->login_error), answered ? "" : text);
 	}
-	bool held = good && answered && awaits_restore(pool, started_us);
-	if (good && !held && answered)
+	const char *held = good && answered ? why_clients_wait(pool, res, started_us) : NULL;
+	if (good && held == NULL && answered) {
+		take_lookup(pool, res);
 		take_databases(pool, res);
-	if (good && !held)
+	}
+	if (good && held == NULL)
 		passed(pool, started_us);
 	else
-		failed(pool, held	? "a restore is in progress"
-			     : admits	? "PostgreSQL is in recovery"
-			     : answered ? "other servers may lack the end of its WAL"
-					: text);
-	check_in(pool, next_check_ms(pool, f, good && !held));
+		failed(pool, held != NULL ? held
+			     : admits	  ? "PostgreSQL is in recovery"
+			     : answered	  ? "other servers may lack the end of its WAL"
+					  : text);
+	check_in(pool, next_check_ms(pool, f, good && held == NULL));
 	route_choose(pool);
 }
 

@@ -26,18 +26,18 @@ def as_superuser(member, dbname, sql):
     return ask_once(member.pg, sql, user="postgres", dbname=dbname)
 
 
-def test_pooler_function_ignores_the_defaults_of_a_database(build):
+def test_pooler_view_ignores_the_defaults_of_a_database(build):
     member = build(n=1).members[0]
     for sql in ("CREATE DATABASE shop TEMPLATE template0 OWNER app", "CREATE DATABASE generous TEMPLATE template0"):
         member.sql(sql)
     wait_until(lambda: refusal(member.write_port, dbname="shop") is None and refusal(member.write_port, dbname="generous") is None, BOUND, "", 0.2)
-    as_superuser(member, "shop", "DROP SCHEMA pgregent CASCADE; ALTER DATABASE shop SET role = app")
-    as_superuser(member, "generous", "DROP SCHEMA pgregent CASCADE; ALTER DEFAULT PRIVILEGES GRANT USAGE ON SCHEMAS TO app;"
-                 " ALTER DEFAULT PRIVILEGES GRANT EXECUTE ON FUNCTIONS TO app")
+    as_superuser(member, "shop", "DROP SCHEMA pg_pgregent CASCADE; ALTER DATABASE shop SET role = app")
+    as_superuser(member, "generous", "DROP SCHEMA pg_pgregent CASCADE; ALTER DEFAULT PRIVILEGES GRANT USAGE ON SCHEMAS TO app;"
+                 " ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO app")
     member.reload()
-    wait_until(lambda: refusal(member.write_port, dbname="generous") is None, BOUND, "a reload brings the function back", 0.2)
+    wait_until(lambda: refusal(member.write_port, dbname="generous") is None, BOUND, "a reload brings the view back", 0.2)
     with pytest.raises(psycopg2.errors.InsufficientPrivilege):
-        ask_once(member.pg, "SELECT * FROM pgregent.pooler_login('app')", dbname="generous")
+        ask_once(member.pg, "SELECT * FROM pg_pgregent.pooler_logins", dbname="generous")
     wait_until(lambda: refusal(member.write_port, dbname="shop") is None, BOUND, lambda: refusal(member.write_port, dbname="shop"), 0.2)
 
 

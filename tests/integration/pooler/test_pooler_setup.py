@@ -27,10 +27,6 @@ def prepare(work):
         cluster.stop()
 
 
-def as_superuser(member, dbname, sql):
-    return ask_once(member.pg, sql, user="postgres", dbname=dbname)
-
-
 def test_pooler_logins_go_through_a_restricted_role(prepare):
     cluster = poolers.started(prepare())
     member = cluster.members[0]
@@ -40,8 +36,8 @@ def test_pooler_logins_go_through_a_restricted_role(prepare):
     assert refusal(port, user="postgres", password="super-pass") and refusal(port, user="replicator", password="repl-pass")
     assert refusal(port, user="pgbouncer", dbname="pgbouncer")
     assert member.sql("SELECT rolsuper, rolcreaterole, rolcreatedb, rolreplication FROM pg_roles WHERE rolname = 'pgregent_pooler'") == [(False,) * 4]
-    assert ask_once(member.pg, "SELECT * FROM pgregent.pooler_login('postgres')", **role) == []
-    for sql, words in (("SELECT * FROM pg_authid", role), ("SELECT * FROM pgregent.pooler_login('app')", {})):
+    assert ask_once(member.pg, "SELECT * FROM pg_pgregent.pooler_logins WHERE username IN ('postgres', 'replicator')", **role) == []
+    for sql, words in (("SELECT * FROM pg_authid", role), ("SELECT * FROM pg_pgregent.pooler_logins", {})):
         with pytest.raises(psycopg2.errors.InsufficientPrivilege):
             ask_once(member.pg, sql, **words)
     member.sql("CREATE ROLE expired LOGIN PASSWORD 'app-pass' VALID UNTIL '2001-01-01'")
@@ -51,10 +47,7 @@ def test_pooler_logins_go_through_a_restricted_role(prepare):
     assert refusal(port, dbname="inherited") is None
     member.sql('CREATE DATABASE "Odd name" TEMPLATE template0 OWNER app')
     member.sql('REVOKE CONNECT ON DATABASE "Odd name" FROM PUBLIC')
-    wait_until(lambda: refusal(port, dbname="Odd name") is None, BOUND, "a database from template0 gets the function", 0.2)
-    # A function of the database's owner is never believed.
-    as_superuser(member, "Odd name", "ALTER FUNCTION pgregent.pooler_login(text) OWNER TO app; GRANT SELECT ON pg_authid TO app")
-    assert refusal(port, dbname="Odd name")
+    wait_until(lambda: refusal(port, dbname="Odd name") is None, BOUND, "a database from template0 gets the view", 0.2)
 
     member.section["allow_superusers"] = True
     member.reload()
@@ -68,8 +61,8 @@ def test_pooler_logins_go_through_a_restricted_role(prepare):
     (ini,) = [name for name in os.listdir(directory) if "write" in name and name.endswith(".ini")]
     with open(os.path.join(directory, ini)) as f:
         (query,) = [line.split(" = ", 1)[1] for line in f if line.startswith("auth_query")]
-    member.sql("CREATE SCHEMA other; CREATE TABLE other.pg_proc (); CREATE TABLE other.pg_roles (); CREATE TABLE other.text ();"
-               "CREATE OPERATOR other.= (LEFTARG = oid, RIGHTARG = oid, FUNCTION = oidne)")
+    member.sql("CREATE SCHEMA other; GRANT USAGE ON SCHEMA other TO PUBLIC; CREATE TABLE other.name ();"
+               "CREATE OPERATOR other.= (LEFTARG = name, RIGHTARG = name, FUNCTION = namene)")
     found = ask_once(member.pg, query.replace("$1", "'app'"), options="-c search_path=other,pg_catalog", **role)
     assert [row[0] for row in found] == ["app"]
 
@@ -162,7 +155,7 @@ def test_pooler_names_a_leader_without_the_section(prepare):
     cluster.start()
     condition = wait_until(lambda: replica.condition("pooler_login_refused"), BOUND)
     assert 'password authentication failed for user "pgregent_pooler"' in condition["message"] and replica.pgbouncer() is None
-    assert leader.sql("SELECT count(*) FROM pg_namespace WHERE nspname = 'pgregent'") == [(0,)] and leader.pgbouncer() is None
+    assert leader.sql("SELECT count(*) FROM pg_namespace WHERE nspname = 'pg_pgregent'") == [(0,)] and leader.pgbouncer() is None
     leader.section = section
     leader.reload()
     poolers.wait_settled(cluster)
