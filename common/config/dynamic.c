@@ -213,7 +213,9 @@ bool dynamic_sync_mode_valid(const json_t *value)
 	       (value_parse_bool(text, &on) || strcasecmp(text, "quorum") == 0);
 }
 
-static void sync_settings(const json_t *doc, struct settings *s)
+/* A managed cluster has its own default for the quorum. It is not written to the dynamic
+ * configuration, so a value there is always the user's, and means the same to every release. */
+static void sync_settings(const json_t *doc, const json_t *local, struct settings *s)
 {
 	const json_t *mode = json_object_get(doc, "synchronous_mode");
 	bool quorum = json_is_string(mode) && strcasecmp(json_string_value(mode), "quorum") == 0;
@@ -221,7 +223,9 @@ static void sync_settings(const json_t *doc, struct settings *s)
 		       : dynamic_bool(doc, "synchronous_mode", false) ? SYNC_PRIORITY
 								      : SYNC_OFF;
 	s->sync_strict = dynamic_bool(doc, "synchronous_mode_strict", false);
-	int64_t n = get_int(doc, "synchronous_node_count", DEFAULT_SYNCHRONOUS_NODE_COUNT);
+	int64_t of_nodes = quorum ? json_path_int(local, "raft.quorum") : 0;
+	int64_t n = get_int(doc, "synchronous_node_count",
+		of_nodes > 0 ? of_nodes : DEFAULT_SYNCHRONOUS_NODE_COUNT);
 	s->sync_node_count = n < 1 ? 1 : n > LIMIT_MEMBERS ? LIMIT_MEMBERS : (int)n;
 }
 
@@ -423,7 +427,7 @@ enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_
 	s.protect_commits = dynamic_bool(doc, COMMIT_MODULE_SETTING, false);
 	s.check_timeline = dynamic_bool(doc, "check_timeline", false);
 	primary_timeouts(doc, loud, &s);
-	sync_settings(doc, &s);
+	sync_settings(doc, local, &s);
 	s.failsafe_mode = dynamic_bool(doc, "failsafe_mode", false);
 	fast_failover(doc, loud, &s);
 	pause_and_stop(doc, local, &s);

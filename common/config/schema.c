@@ -253,7 +253,7 @@ const struct schema_row schema_rows[] = {
 	OPT(DCS ".standby_cluster.recovery_min_apply_delay", TEXT, ABOUT(RELOAD, "the standby leader stays that far behind")),
 	OPT(DCS ".synchronous_mode", ANY, .check = check_synchronous_mode, ABOUT(RELOAD, "a commit is acknowledged when a standby has it, and only such a standby becomes leader", .values = "on, off, `quorum`", .by_default = "off")),
 	OPT(DCS ".synchronous_mode_strict", BOOL, ABOUT(RELOAD, "commits wait if there is no synchronous standby")),
-	OPT(DCS ".synchronous_node_count", NUMBER, .min = 1, ABOUT(RELOAD, "how many synchronous standbys", .by_default = DEFAULT_AS_TEXT(DEFAULT_SYNCHRONOUS_NODE_COUNT))),
+	OPT(DCS ".synchronous_node_count", NUMBER, .min = 1, ABOUT(RELOAD, "how many synchronous standbys. In quorum mode, the default of a cluster of `pgregent init` [follows its nodes](nodes.md#how-many-nodes-may-be-lost)", .by_default = DEFAULT_AS_TEXT(DEFAULT_SYNCHRONOUS_NODE_COUNT))),
 	OPT(DCS ".protect_commits", BOOL, ABOUT(RESTART, "clients see [no commit that the synchronous standbys lack](protect-commits.md)")),
 	OPT(DCS ".fast_failover", ANY, .check = check_fast_failover, ABOUT(RELOAD, "a lost leader is [replaced after this time](fast-failover.md), before its key expires", .values = "off, `observe`, or 1s to 10s, such as `1500ms`", .by_default = "off")),
 	OPT(DCS ".minimum_timeline", NUMBER, ABOUT(RELOAD, "the lowest ID that a promotion gives its timeline; one promotion skips at most 64 IDs for it. `promote-cluster` sets it when [a site is lost](second-site.md#when-a-site-is-lost)", .by_default = "0")),
@@ -356,6 +356,7 @@ const struct schema_row schema_rows[] = {
 	ALSO("raft.voters", INT, .old = true), /* set by managed_fill_raft() */
 	ALSO("raft.learner", BOOL, .old = true), /* the same */
 	ALSO("raft.nodes", MAP, .old = true), /* the same */
+	ALSO("raft.quorum", INT, .old = true), /* the same */
 	ALSO("raft.site", MAP, .old = true), /* the same */
 	ALSO("raft.certificate_unused", TEXT, .old = true), /* the same */
 	OPT("raft.min_timeout", REAL, .above = true, ABOUT(NEVER, "the same")),

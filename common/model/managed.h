@@ -4,7 +4,8 @@
 /* In raft.data_dir: {"partner_addrs": [HOST:PORT, ...], "voters": N, "learner": BOOL,
  * "nodes": {HOST:PORT: {"name": NAME, "witness": BOOL, "postgres": PORT}}}. With a second site also
  * "site": {"name", "slot", "standby_cluster"}, and "certificate_unused" is the reason why this node
- * does not serve the user's certificate. pgregent-store writes it. */
+ * does not serve the user's certificate. "quorum" is the default of synchronous_node_count in
+ * quorum mode. pgregent-store writes it. */
 #define RAFT_PARTNERS_FILE "partners.json"
 /* In raft.data_dir: the settings of pgregent set; see common/config/shared.h. */
 #define SHARED_FILE "shared.json"

@@ -171,6 +171,21 @@ static bool has_tag(const json_t *member, const char *tag)
 	return json_truthy(json_object_get(json_object_get(member, "tags"), tag));
 }
 
+/* Where the nodes of the DCS are not known, the members are taken to be as many. */
+static void check_quorum(struct doctor *d, long long standbys)
+{
+	long long nodes = json_path_int(d->status, "dcs.embedded_nodes");
+	long long count = json_path_int(d->status, "settings.synchronous_node_count");
+	nodes = nodes > 0 ? nodes : standbys + 1;
+	long long wanted = (nodes - 1) / 2 < standbys ? (nodes - 1) / 2 : standbys;
+	if (count > 0 && count < wanted)
+		checks_found(d->doc, FINDING_QUORUM_TOO_LOW, NULL,
+			"synchronous_node_count is %lld; to survive the loss of any %lld of the "
+			"%lld "
+			"nodes, it must be %lld",
+			count, wanted, nodes, wanted);
+}
+
 static void check_replicas(struct doctor *d, bool synchronous)
 {
 	const char *leader = json_path_str(d->status, "leader");
@@ -196,6 +211,8 @@ static void check_replicas(struct doctor *d, bool synchronous)
 	else if (candidates == 0)
 		checks_found(d->doc, FINDING_ALL_NOFAILOVER, NULL,
 			"the tags of every replica forbid its promotion");
+	if (synchronous)
+		check_quorum(d, standbys);
 	if (synchronous && standbys < 2 &&
 		json_is_true(json_path(d->status, "settings.synchronous_mode_strict")))
 		checks_found(d->doc, FINDING_STRICT_TOO_FEW, NULL,

@@ -44,8 +44,10 @@ static json_t *status_from_dcs(struct ctl *c, const char *scope, struct err *err
 						    : json_object();
 	/* A value that cannot be used keeps its default, as it does on the members. */
 	json_auto_t *empty = json_object();
+	json_auto_t *local =
+		json_pack("{s:{s:O*}}", "raft", "quorum", json_path(c->tree, "raft.quorum"));
 	if (dynamic_settings(empty, empty, true, false, &set, err) != ERR_OK ||
-		dynamic_settings(config, empty, true, false, &set, err) == ERR_NOMEM)
+		dynamic_settings(config, local, true, false, &set, err) == ERR_NOMEM)
 		fail("%s", err->text);
 	set.citus = c->dcs_group >= 0;
 	set.citus_group = c->dcs_group;

@@ -176,9 +176,30 @@ static void when_a_certificate_is_renewed(void **state)
 	assert_int_equal(pki_renewal_s("damaged", ca, key, 1000, now_s), 0);
 }
 
+static void the_quorum_follows_the_nodes(void **state)
+{
+	static const unsigned rows[][3] = { /* data nodes, witnesses, quorum */
+		{ 1, 0, 1 }, { 2, 1, 1 }, { 3, 0, 1 }, { 4, 0, 1 }, { 5, 0, 2 }, { 6, 0, 2 },
+		{ 7, 0, 3 }, { 9, 0, 4 }, { 3, 1, 1 }, { 4, 1, 2 }, { 3, 2, 2 }, { 2, 3, 1 },
+		{ 3, 4, 2 }
+	};
+	(void)state;
+	for (unsigned r = 0; r < ARRAY_LEN(rows); r++) {
+		json_auto_t *registry = json_pack("{s:{}}", "nodes");
+		for (unsigned i = 0; i < rows[r][0] + rows[r][1]; i++)
+			json_object_set_new(json_object_get(registry, "nodes"),
+				(char[]){ (char)('a' + i), '\0' },
+				json_pack("{s:i}", "postgres", i < rows[r][0] ? 5432 : 0));
+		assert_int_equal(registry_quorum(registry), 0);
+		json_object_set_new(registry, "quorum_follows", json_true());
+		assert_int_equal(registry_quorum(registry), rows[r][2]);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(votes),
+		cmocka_unit_test(the_quorum_follows_the_nodes),
 		cmocka_unit_test(a_token_survives_its_text_and_no_typo_does),
 		cmocka_unit_test(admission), cmocka_unit_test(when_a_certificate_is_renewed) };
 	if (gnutls_global_init() != 0)

@@ -191,6 +191,7 @@ static void begin_quorum_commit(struct node *n, struct entry *registry)
 			"set synchronous_mode to quorum, because the cluster has three data nodes");
 	}
 	json_object_set_new(registry->doc, "quorum_commit", json_true());
+	json_object_set_new(registry->doc, "quorum_follows", json_true());
 	if (registry_put(n, registry, NULL) == ERR_OK)
 		managed_hurry(n);
 }

@@ -232,6 +232,19 @@ unsigned registry_data_nodes(const json_t *registry)
 	return count;
 }
 
+/* After the loss of the leader and k - 1 standbys, a commit that waited for k standbys is still on
+ * one of the others. A witness raises the number of nodes that may be lost, but is no standby. */
+unsigned registry_quorum(const json_t *registry)
+{
+	unsigned nodes = (unsigned)json_object_size(json_object_get(registry, "nodes"));
+	unsigned data_nodes = registry_data_nodes(registry);
+	if (!json_is_true(json_object_get(registry, "quorum_follows")))
+		return 0;
+	if (data_nodes < 3)
+		return 1;
+	return (nodes - 1) / 2 < data_nodes - 1 ? (nodes - 1) / 2 : data_nodes - 1;
+}
+
 const char *registry_behind(const json_t *registry)
 {
 	const char *name;
@@ -301,6 +314,8 @@ enum err_code registry_write_partners(const struct raft_settings *s, const json_
 			json_array_append(json_object_get(doc, "partner_addrs"),
 				json_object_get(node, "raft"));
 	}
+	if (registry_quorum(registry) != 0)
+		json_object_set_new(doc, "quorum", json_integer(registry_quorum(registry)));
 	const char *obstacle =
 		given_certificate_obstacle(json_path(registry, "settings.certificate"),
 			s->self.host, clock_wall_us() / 1000000);

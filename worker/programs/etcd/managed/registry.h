@@ -16,6 +16,9 @@
  *              a lower one
  *   site       the linked site (site.h); former_site is the name of the last removed one
  *
+ *   quorum_follows  the default of synchronous_node_count follows the nodes. A cluster that
+ *              got its third data node before 0.4.0 lacks it, and keeps the default 1
+ *
  * It also has scope, superuser, postgres_major, quorum_commit and adopted. */
 #pragma once
 #include "common/model/managed.h"
@@ -58,6 +61,9 @@ const char *registry_find(
 	const json_t *registry, const char *list, const char *field, const char *value);
 bool registry_place(const json_t *node, struct raft_place *out);
 unsigned registry_data_nodes(const json_t *registry);
+/* The synchronous_node_count with which quorum commit survives the loss of as many nodes as etcd
+ * does. 0 = this cluster keeps the usual default. */
+unsigned registry_quorum(const json_t *registry);
 /* The first node that has not applied the current epoch, or NULL. */
 const char *registry_behind(const json_t *registry);
 /* Authorities that a removed node knows are still accepted somewhere. */
