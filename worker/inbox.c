@@ -136,9 +136,16 @@ static void on_unproven(void *arg)
 	probe_ask(&w->server.probe);
 }
 
-static const struct store_events store_events = {
-	.view = on_view, .settled = on_settled, .unproven = on_unproven
-};
+static void on_write_tested(void *arg)
+{
+	struct worker *w = arg;
+	report_facts_arrived(&w->explain);
+}
+
+static const struct store_events store_events = { .view = on_view,
+	.settled = on_settled,
+	.unproven = on_unproven,
+	.write_tested = on_write_tested };
 
 /* ---- the other members ---- */
 

@@ -15,7 +15,8 @@ function showHealth({health, settings, members, leader}) {
   show($('answers'),
     answer('Accepts writes', health.writes),
     answer('Survives the loss of the leader', health.failover),
-    answer('A failover could lose', health.data_loss));
+    answer('A failover could lose', health.data_loss),
+    answer('Nodes that may fail', health.may_fail));
   show($('cluster-actions'),
     settings.pause ? button('resume', 'Resume…') : button('pause', 'Pause…'),
     leader != null && members.length > 1 && button('switchover', 'Switch over…'));

@@ -34,6 +34,13 @@ enum entry_flag {
 	VALUE_IN_REASON = 1u << 7,
 	VALUE_IN_SETTING = 1u << 8,
 	BLOCKS_START = 1u << 9, /* PostgreSQL runs, and would not start again */
+	/* What the condition means for a failover. The lines of status follow from these flags, so
+	 * a condition whose text denies a promotion or a failover needs one (assessment.h). */
+	BARS_PROMOTION = 1u << 10, /* the member is not promoted */
+	CANNOT_SERVE = 1u << 11,   /* it could win the leader race, and would then not serve */
+	GETS_NO_WAL = 1u << 12, /* it could win the leader race, but does not follow the leader */
+	/* No member would take over. Unless it is CLUSTER_WIDE, only the leader's counts. */
+	BARS_FAILOVER = 1u << 13,
 };
 
 struct entry {

@@ -72,6 +72,28 @@ void votes_collect(json_t *status, const json_t *leader)
 	json_object_set_new(json_object_get(status, "dcs"), "nodes", nodes);
 }
 
+/* pgregentctl notices a lost machine some seconds before the members do. */
+static bool vote_counts(const json_t *status, const json_t *node)
+{
+	const json_t *member = status_member(status, json_path_str(node, "name"));
+	return json_is_true(json_object_get(node, "votes")) &&
+	       json_is_true(json_object_get(node, "responds")) &&
+	       !json_is_true(json_object_get(member, "unreachable"));
+}
+
+int votes_margin(const json_t *status)
+{
+	const json_t *nodes = json_path(status, "dcs.nodes");
+	int voters = 0, responding = 0;
+	if (!json_is_array(nodes))
+		return -1;
+	for (size_t i = 0; i < json_array_size(nodes); i++) {
+		voters += json_is_true(json_object_get(json_array_get(nodes, i), "votes"));
+		responding += vote_counts(status, json_array_get(nodes, i));
+	}
+	return responding > voters / 2 ? responding - voters / 2 - 1 : 0;
+}
+
 bool votes_outlast_leader(const json_t *status)
 {
 	const json_t *nodes = json_path(status, "dcs.nodes");
@@ -82,10 +104,7 @@ bool votes_outlast_leader(const json_t *status)
 		const char *name = json_path_str(n, "name");
 		bool of_leader = name != NULL && str_eq(name, json_path_str(status, "leader"));
 		bool votes = json_is_true(json_object_get(n, "votes"));
-		/* pgregentctl notices a lost machine some seconds before the members do. */
-		bool counts =
-			votes && json_is_true(json_object_get(n, "responds")) &&
-			!json_is_true(json_object_get(status_member(status, name), "unreachable"));
+		bool counts = vote_counts(status, n);
 		leader_known |= of_leader;
 		unnamed |= name == NULL && counts;
 		voters += votes;

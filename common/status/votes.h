@@ -8,3 +8,5 @@
 void votes_collect(json_t *status, const json_t *leader);
 /* Whether a majority of the voters responds without the leader's node. True without dcs.nodes. */
 bool votes_outlast_leader(const json_t *status);
+/* How many more voters may fail before the majority is lost. -1 without dcs.nodes. */
+int votes_margin(const json_t *status);

@@ -139,6 +139,8 @@ void text_print_health(const json_t *status)
 		member_str(json_object_get(health, "failover"), "text"));
 	text_paragraph(COLOUR_NONE, "Could lose:", INDENT,
 		member_str(json_object_get(health, "data_loss"), "text"));
+	text_paragraph(COLOUR_NONE, "May fail:", INDENT,
+		member_str(json_object_get(health, "may_fail"), "text"));
 }
 
 void text_print_json(const json_t *doc, bool one_line)

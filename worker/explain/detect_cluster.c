@@ -42,7 +42,7 @@ static bool detect_dcs(struct explain *ex)
 	const struct settings *set = &ex->g->set;
 	int64_t now_ms = clock_boot_ms();
 	bool failing = store_failing(st, now_ms);
-	if (st->refused != 0 && !st->silent)
+	if (store_refuses(st, now_ms))
 		condition_holds(&ex->conditions, CONDITION_DCS_REFUSES, .reason = dcs_error(st));
 	else if (failing && !store_forming(st, now_ms))
 		detect_dcs_failure(ex);

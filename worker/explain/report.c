@@ -266,7 +266,8 @@ void report_facts_arrived(struct explain *ex)
 {
 	if (ex->report_timer.at_ms != 0 && !ex->vitals.runs && !ex->server->probe.pending &&
 		!installed_checking(ex->server) && !service_checks_run(ex->server) &&
-		!database_check_ends_soon(ex->server) && !etcd_nodes_are_asked(ex->etcd_nodes))
+		!database_check_ends_soon(ex->server) && !etcd_nodes_are_asked(ex->etcd_nodes) &&
+		!ex->store->write_test_due)
 		respond_to_all(&ex->g->loop, ex);
 }
 
@@ -300,6 +301,7 @@ bool report_request(struct explain *ex, const struct ipc_msg *m)
 	service_checks_refresh(ex->server);
 	database_check_refresh(ex->server);
 	etcd_nodes_refresh(ex->etcd_nodes);
+	store_test_write(ex->server->store);
 	loop_timer_set(&ex->g->loop, &ex->report_timer, now_ms + QUERY_WAIT_MS, respond_to_all, ex);
 	report_facts_arrived(ex);
 	return true;

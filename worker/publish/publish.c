@@ -424,6 +424,17 @@ static void add_software(const struct publish *pb, json_t *o)
 		json_object_set_new(o, "commit_module", json_true());
 }
 
+/* A key that is unchanged, and under this worker's lease, is written only to learn whether the DCS
+ * takes writes, or takes them again. */
+static bool key_is_due(const struct publish *pb, const char *text)
+{
+	const struct store *st = pb->store;
+	const struct member *m = cluster_member_peek(st->c, pb->g->welcome.name);
+	const char *session = dcs_session(st->dcs);
+	return st->write_test_due || (st->refused & (1u << DCS_TOUCH_MEMBER)) != 0 || m == NULL ||
+	       session[0] == '\0' || !str_eq(m->session, session) || !decode_same(m->json, text);
+}
+
 void publish_member(struct publish *pb)
 {
 	if (!pb->store->fresh || pb->store->dcs == NULL || !pb->server->peers->name_checked)
@@ -477,13 +488,7 @@ void publish_member(struct publish *pb)
 	if (pb->requests->scheduled.set)
 		json_object_set_new(o, "scheduled_restart", scheduled_json(pb, true));
 	add_modes(pb, o);
-	const struct member *m = cluster_member_peek(pb->store->c, pb->g->welcome.name);
-	const char *session = dcs_session(pb->store->dcs);
 	AUTO_FREE char *text = json_compact(o);
-	/* Unchanged, and under my living lease: nothing to write. */
-	if (m != NULL && session[0] != '\0' && str_eq(m->session, session) &&
-		decode_same(m->json, text))
-		return;
-	if (text != NULL)
+	if (text != NULL && key_is_due(pb, text))
 		store_touch(pb->store, text);
 }

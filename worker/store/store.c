@@ -13,6 +13,8 @@
 #include "worker/store/keeper.h"
 #include "worker/store/lineage.h"
 
+#define WRITE_TEST_MS 5000
+
 static void on_store_timer(struct loop *l, void *arg);
 
 /* The store counts as failing when nothing was answered for retry_timeout. */
@@ -272,6 +274,9 @@ void store_complain(struct store *st, const struct dcs_event *e)
 	case DCS_DENIED:
 		log_line(told ? LOG_DEBUG : LOG_WARNING, "DCS %s: denied %s", name, e->text);
 		st->refused |= bit;
+		/* Consul refuses a free leader key for some seconds, which is no fault. */
+		if (e->again_ms == 0)
+			st->refused_ms = clock_boot_ms();
 		if (!told)
 			set_words(st, name, "denied", e->text);
 		break;
@@ -289,6 +294,24 @@ void store_complain(struct store *st, const struct dcs_event *e)
 	}
 	if (st->refused == 0 && !st->silent)
 		st->words[0] = '\0';
+}
+
+bool store_refuses(const struct store *st, int64_t now_ms)
+{
+	return st->refused != 0 && st->refused_ms != 0 && !st->silent &&
+	       now_ms - st->refused_ms < st->g->set.ttl_ms;
+}
+
+void store_test_write(struct store *st)
+{
+	int64_t now_ms = clock_boot_ms();
+	if (!st->fresh || st->silent ||
+		(st->write_test_ms != 0 && now_ms - st->write_test_ms < WRITE_TEST_MS))
+		return;
+	st->write_test_ms = now_ms;
+	st->write_test_due = true;
+	stale_member(st->g);
+	stale_publish(st->g);
 }
 
 static void on_write(const struct dcs_event *e, void *arg)
@@ -309,6 +332,10 @@ static void on_touched(const struct dcs_event *e, void *arg)
 	bool again = st->touch_again;
 	st->touch_running = st->touch_again = false;
 	on_write(e, arg);
+	if (st->write_test_due) {
+		st->write_test_due = false;
+		st->up->write_tested(st->arg);
+	}
 	if (again) {
 		/* At once: whoever waits for the last write waits for this one, too. */
 		stale_member(st->g);

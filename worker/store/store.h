@@ -12,6 +12,7 @@ struct store_events {
 	void (*view)(void *arg);     /* a new view is there: settings may have changed with it */
 	void (*settled)(void *arg);  /* ... and the keeper knows it, too */
 	void (*unproven)(void *arg); /* the keeper waits for a proof that this is a standby */
+	void (*write_tested)(void *arg); /* the write of store_test_write() has ended */
 };
 
 /* The number of a new timeline, on its way to /status. */
@@ -59,6 +60,7 @@ struct store {
 	int64_t failing_ms; /* first unanswered operation in a row; 0 = answers */
 	int64_t ok_ms;	    /* last time that an operation was answered, or the watch alive */
 	uint32_t refused;   /* kinds of operations, a bit each, whose refusal was told */
+	int64_t refused_ms; /* the last refusal that a failover would meet too; 0 = none */
 	int64_t patient_ms; /* until then the built-in store may wait for its other nodes */
 	int64_t latency_ms, latency_at_ms; /* of the last write or renewal, and when it ended */
 	bool silent;			   /* told that there is no answer */
@@ -77,6 +79,8 @@ struct store {
 	void (*on_position)(void *arg);
 	void *on_position_arg;
 	bool touch_running, touch_again; /* the member key is written; it has changed meanwhile */
+	bool write_test_due;		 /* the member key is written although it has not changed */
+	int64_t write_test_ms;
 	void (*on_touched)(void *arg);
 	void *on_touched_arg;
 	bool failover_running;
@@ -108,7 +112,13 @@ void store_want_members(struct store *st, bool want);
 /* The built-in store has not answered yet, and its other nodes may still be started. */
 bool store_forming(const struct store *st, int64_t now_ms);
 bool store_failing(const struct store *st, int64_t now_ms); /* for longer than retry_timeout */
-int64_t store_seen_s(struct store *st);			    /* wall clock of the last sign of it */
+/* Whether the DCS refuses this member's requests. A refusal of a request that is not repeated
+ * counts for one ttl. */
+bool store_refuses(const struct store *st, int64_t now_ms);
+/* An idle member writes nothing, and would not notice that the DCS refuses writes. This writes its
+ * member key again, unless that was tested in the last seconds. */
+void store_test_write(struct store *st);
+int64_t store_seen_s(struct store *st); /* wall clock of the last sign of it */
 
 void store_answered(struct store *st, enum dcs_outcome outcome); /* for the failing-since clock */
 void store_complain(struct store *st, const struct dcs_event *e);

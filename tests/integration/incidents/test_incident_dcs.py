@@ -1,7 +1,9 @@
 """Incidents of the DCS and of the network between members: answered by `pgregentctl why`, cured as its hint says."""
+import json
 import os
 import signal
 import time
+import urllib.request
 
 import pytest
 
@@ -58,6 +60,23 @@ def test_a_dcs_that_is_slow_or_refuses(make, work):
     op.finds("dcs_refuses", n0, "user name is empty", "credentials")
     assert c.store.ctl("--user", "root:etcd-pass", "auth", "disable")
     op.all_clear()
+
+
+@pytest.mark.etcd3
+def test_a_dcs_without_space_allows_no_failover(make):
+    c, op = start(make, 2, ttl=60)
+    op.reads("a failover is possible", "^Failover: +yes")
+    # The cluster is idle, so no member has a reason of its own to write.
+    alarm = json.dumps({"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": 1}).encode()
+    urllib.request.urlopen(f"http://{c.store.url}/v3/maintenance/alarm", alarm, BOUND).close()
+    for m in c.members:
+        op.finds("dcs_refuses", m, "database space exceeded", "free space")
+    shown = op.run("status")
+    assert shown.returncode == 2 and b"Failover:   no: the DCS refuses" in shown.stdout and b"eligible" not in shown.stdout, shown
+    assert b"Writes:     yes" in shown.stdout and b"May fail:   none" in shown.stdout, shown
+    assert c.store.ctl("alarm", "disarm")
+    op.all_clear()
+    op.reads("a failover is possible again", "^Failover: +yes")
 
 
 def test_an_embedded_etcd_without_its_quorum(make, work):

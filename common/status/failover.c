@@ -1,0 +1,259 @@
+/* Whether the cluster of a status document would survive the loss of its leader, how much it could
+ * lose, and how many nodes may be lost. See assessment.h. */
+#include "common/status/assessment.h"
+#include "common/status/votes.h"
+
+#define EMBEDDED_NODES_MIN 3 /* fewer lose their quorum with any one node */
+#define NAMES_SHOWN	   4
+
+/* ---- the candidates ---- */
+
+static bool is_synchronous(const json_t *member)
+{
+	const char *role = json_path_str(member, "role");
+	return str_eq(role, "sync_standby") || str_eq(role, "quorum_standby");
+}
+
+static bool is_candidate(const struct assessment *a, const json_t *member)
+{
+	return member != a->leader && json_is_null(json_object_get(member, "failover_obstacle"));
+}
+
+/* The leader race is won by the highest LSN, and among equals by the highest priority. */
+static bool wins_against(const json_t *a, const json_t *b)
+{
+	if (json_path_int(a, "lag_bytes") != json_path_int(b, "lag_bytes"))
+		return json_path_int(a, "lag_bytes") < json_path_int(b, "lag_bytes");
+	return json_path_int(a, "failover_priority") > json_path_int(b, "failover_priority");
+}
+
+static const json_t *best_candidate(const struct assessment *a)
+{
+	const json_t *best = NULL;
+	for (size_t i = 0; i < json_array_size(a->members); i++) {
+		const json_t *m = json_array_get(a->members, i);
+		if (is_candidate(a, m) && (best == NULL || wins_against(m, best)))
+			best = m;
+	}
+	return best;
+}
+
+/* A standby that could not serve still wins the leader race if it has the most WAL. One that gets
+ * no WAL matters only if it has WAL that the leader lacks, or if there is no better one. */
+static const json_t *unfit_rival(const struct assessment *a, const json_t *best)
+{
+	for (size_t i = 0; i < json_array_size(a->members); i++) {
+		const json_t *m = json_array_get(a->members, i);
+		const json_t *obstacle = json_object_get(m, "failover_obstacle");
+		if (best != NULL && condition_has_flag(obstacle, CANNOT_SERVE))
+			return m;
+		if (condition_has_flag(obstacle, GETS_NO_WAL) &&
+			(best == NULL || json_is_null(json_object_get(m, "lag_bytes"))))
+			return m;
+	}
+	return NULL;
+}
+
+/* How many of the standbys in /sync respond, beyond those that a leader race needs. Negative: too
+ * few respond. INT64_MAX: the race needs no votes. */
+static int64_t spare_voters(const struct assessment *a)
+{
+	int64_t voters = 0, quorum = json_path_int(a->status, "settings.quorum");
+	const char *mode = json_path_str(a->status, "settings.synchronous_mode");
+	for (size_t i = 0; i < json_array_size(a->members); i++) {
+		const json_t *m = json_array_get(a->members, i);
+		voters += is_synchronous(m) && !is_true(m, "unreachable") &&
+			  json_is_string(json_object_get(m, "lsn"));
+	}
+	bool votes =
+		quorum > 0 ? !str_eq(mode, "off") : str_eq(mode, "quorum") && a->leader != NULL;
+	return votes ? voters - quorum - 1 : INT64_MAX;
+}
+
+/* ---- Failover ---- */
+
+/* NULL: nothing but the conditions and the candidates decides. */
+static const char *cluster_obstacle(const struct assessment *a)
+{
+	const json_t *status = a->status, *leader = a->leader;
+	int64_t nodes = json_path_int(status, "dcs.embedded_nodes");
+	if (!is_true(status, "dcs.reachable"))
+		return "no: a failover needs the DCS";
+	if (a->stopped)
+		return "no: the cluster is stopped";
+	if (is_true(status, "settings.pause"))
+		return "no: the cluster is in maintenance mode";
+	if (condition_with(leader, 0, CONDITION_DCS_REFUSES) != NULL)
+		return "no: the DCS refuses requests, and a failover has to write to it";
+	if (leader != NULL && json_array_size(a->members) == 1)
+		return "no: the cluster has no replica";
+	if (leader != NULL && nodes > 0 && nodes < EMBEDDED_NODES_MIN)
+		return "no: the embedded etcd has fewer than three nodes, and would lose its "
+		       "quorum";
+	if (leader != NULL && !votes_outlast_leader(status))
+		return "no: a node is down or its agent does not respond, and without that node "
+		       "the embedded etcd would lose its majority with the leader's node";
+	if (spare_voters(a) < 0)
+		return "no: too few quorum standbys run to tell which of them has every commit";
+	return NULL;
+}
+
+static const json_t *barring_condition(const struct assessment *a)
+{
+	for (size_t i = 0; i < json_array_size(a->conditions); i++) {
+		const json_t *c = json_array_get(a->conditions, i);
+		if (condition_has_flag(c, BARS_FAILOVER) && condition_has_flag(c, CLUSTER_WIDE))
+			return c;
+	}
+	return condition_with(a->leader, BARS_FAILOVER, ENTRY_NONE);
+}
+
+/* Replicas that are equally good race for the leader key, so all of them are named. */
+static void add_winners(const struct assessment *a, const json_t *best, struct buf *text)
+{
+	const json_t *shown[NAMES_SHOWN] = { best };
+	unsigned count = 1;
+	for (size_t i = 0; i < json_array_size(a->members); i++) {
+		const json_t *m = json_array_get(a->members, i);
+		if (m == best || !is_candidate(a, m) || wins_against(best, m))
+			continue;
+		if (count < NAMES_SHOWN)
+			shown[count] = m;
+		count++;
+	}
+	unsigned named = count > NAMES_SHOWN ? NAMES_SHOWN - 1 : count;
+	for (unsigned i = 0; i < named; i++) {
+		buf_adds(text, i == 0 ? "" : i + 1 == count ? " or " : ", ");
+		assessment_add_name(text, shown[i]);
+	}
+	if (count > named)
+		buf_addf(text, " or one of %u others", count - named);
+}
+
+/* Returns true, false, or null for not known. */
+static json_t *describe_failover(const struct assessment *a, const json_t *best, struct buf *text)
+{
+	const char *obstacle = cluster_obstacle(a);
+	const char *unchecked = a->leader != NULL ? failure_to_check(best) : NULL;
+	const json_t *rival = unfit_rival(a, best), *barring = barring_condition(a);
+	if (obstacle != NULL || (best == NULL && rival == NULL)) {
+		buf_adds(text, obstacle != NULL ? obstacle : "no: no replica can be promoted");
+		return json_false();
+	}
+	if (barring != NULL) {
+		buf_addf(text, "no: see the condition %s", json_path_or_empty(barring, "name"));
+		return json_false();
+	}
+	if (rival != NULL) {
+		buf_adds(text, "unknown: the leader race could be won by ");
+		assessment_add_name(text, rival);
+		buf_addf(text, "; see the condition %s",
+			json_path_or_empty(rival, "failover_obstacle.name"));
+		return json_null();
+	}
+	if (unchecked != NULL) {
+		buf_adds(text, "unknown: the candidate is ");
+		assessment_add_name(text, best);
+		buf_adds(text, ", and its agent could not check it: ");
+		buf_add_shown(text, unchecked);
+		return json_null();
+	}
+	buf_adds(text, a->leader != NULL ? "yes, " : "");
+	add_winners(a, best, text);
+	buf_adds(text, a->leader != NULL ? " would take over" : " looks eligible");
+	if (condition_with(best, 0, CONDITION_REPLAY_BLOCKED) != NULL)
+		buf_adds(text, ", after ending the queries that block its replay");
+	return json_true();
+}
+
+/* ---- what may be lost ---- */
+
+static json_t *assess_data_loss(const struct assessment *a, const json_t *best)
+{
+	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
+	const json_t *status = a->status, *members = a->members, *leader = a->leader;
+	bool synchronous = false;
+	for (size_t i = 0; i < json_array_size(members); i++)
+		synchronous |= is_synchronous(json_array_get(members, i));
+	synchronous &= condition_with(leader, 0, CONDITION_COMMITS_NOT_SYNCHRONOUS) == NULL;
+	const json_t *weaker = condition_with(leader, 0, CONDITION_SOME_COMMITS_NOT_SYNCHRONOUS);
+	const json_t *unconfirmed = condition_with(leader, 0, CONDITION_WAL_UNCONFIRMED);
+	if (best == NULL) {
+		buf_adds(&text, "unknown: there is no candidate to compare with");
+	} else if (synchronous && (unconfirmed != NULL || weaker != NULL)) {
+		buf_adds(&text, unconfirmed != NULL ? "commits whose wait was cancelled: "
+						    : "some commits: ");
+		buf_adds(&text,
+			json_path_str(unconfirmed != NULL ? unconfirmed : weaker, "message"));
+		synchronous = false;
+	} else if (synchronous) {
+		buf_adds(&text, "no acknowledged commit: replication is synchronous");
+	} else {
+		text_of_bytes(json_path_int(best, "lag_bytes"), &text);
+		buf_adds(&text, " of WAL now; replication is asynchronous, so up to ");
+		text_of_bytes(json_path_int(status, "settings.maximum_lag_on_failover"), &text);
+		buf_adds(&text, " plus the last ");
+		text_of_duration(json_path_int(status, "settings.ttl_ms"), &text);
+	}
+	if (best != NULL && condition_with(leader, 0, CONDITION_UNLOGGED_TABLES) != NULL)
+		buf_adds(&text, "; but all rows of unlogged tables");
+	return json_pack("{s:o,s:b,s:s}", "bytes",
+		best == NULL ? json_null()
+			     : json_integer(synchronous ? 0 : json_path_int(best, "lag_bytes")),
+		"synchronous", synchronous, "text", buf_str(&text));
+}
+
+/* The worst case is the loss of the leader together with the standbys that a failover needs. */
+static int64_t margin_of_replication(const struct assessment *a)
+{
+	int64_t candidates = 0, standbys = 0, spare = spare_voters(a);
+	for (size_t i = 0; i < json_array_size(a->members); i++) {
+		const json_t *m = json_array_get(a->members, i);
+		candidates += is_candidate(a, m);
+		standbys += m != a->leader && !is_true(m, "unreachable") &&
+			    json_is_string(json_object_get(m, "lsn")) &&
+			    !json_truthy(json_path(m, "tags.nosync"));
+	}
+	int64_t margin = spare < candidates ? spare + 1 : candidates;
+	/* In strict mode the new leader needs a standby of its own. */
+	if (is_true(a->status, "settings.synchronous_mode_strict") &&
+		!str_eq(json_path_str(a->status, "settings.synchronous_mode"), "off") &&
+		standbys <= margin)
+		return standbys > 0 ? standbys - 1 : 0;
+	return margin;
+}
+
+/* How many nodes, whichever they are, may be lost at once without a manual failover. */
+static json_t *assess_margin(const struct assessment *a, const json_t *failover_ok)
+{
+	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
+	int64_t of_dcs = votes_margin(a->status), nodes = 0;
+	if (json_is_null(failover_ok))
+		return json_pack("{s:n,s:s}", "nodes", "text", "unknown, as the failover is");
+	if (a->leader != NULL && json_is_true(failover_ok))
+		nodes = margin_of_replication(a);
+	if (of_dcs >= 0 && of_dcs < nodes)
+		nodes = of_dcs;
+	if (nodes == 0)
+		buf_adds(&text, "none: the loss of one node can stop writes");
+	else if (nodes == 1)
+		buf_adds(&text, "any one node");
+	else
+		buf_addf(&text, "any %lld nodes at once", (long long)nodes);
+	if (nodes > 0 && of_dcs < 0)
+		buf_adds(&text, ", as long as the DCS works");
+	return json_pack("{s:I,s:s}", "nodes", (json_int_t)nodes, "text",
+		a->leader != NULL ? buf_str(&text) : "none: the cluster has no leader");
+}
+
+void failover_assess(const struct assessment *a, json_t *health)
+{
+	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
+	const json_t *best = best_candidate(a);
+	json_t *ok = describe_failover(a, best, &text), *failover = assessment_answer(ok, &text);
+	json_object_set(failover, "candidate",
+		json_is_true(ok) ? json_object_get(best, "name") : json_null());
+	json_object_set_new(health, "failover", failover);
+	json_object_set_new(health, "data_loss", assess_data_loss(a, best));
+	json_object_set_new(health, "may_fail", assess_margin(a, ok));
+}
