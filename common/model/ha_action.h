@@ -99,6 +99,8 @@ struct ha_follow {
 	char target[LIMIT_NAME]; /* a member, HA_TARGET_REMOTE, or "" = no upstream */
 };
 
+enum ha_reinit_cause { REINIT_DIVERGED = 1, REINIT_BROKEN, REINIT_ORDERED };
+
 /* The arguments of HA_TASK_START: a tagged union too. */
 struct ha_task_args {
 	enum ha_task kind;
@@ -114,6 +116,10 @@ struct ha_task_args {
 		struct {
 			char source[LIMIT_NAME]; /* a member, HA_TARGET_REMOTE, or "" = none */
 			bool from_leader;	 /* as reinit --from-leader asks */
+			/* TASK_REINIT: why the data is replaced, and when REINIT_BROKEN was seen.
+			 */
+			enum ha_reinit_cause cause;
+			int64_t seen_ms;
 		} clone;
 		/* TASK_REWIND, TASK_REWIND_CHECK */
 		struct {

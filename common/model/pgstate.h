@@ -142,6 +142,10 @@ struct pg_sql {
 	/* A standby that has not streamed since its start gets receive_lsn from a scan of pg_wal.
 	 * Until that scan has finished, the standby may have more WAL than these LSNs say. */
 	bool wal_end_unknown;
+	/* A standby's timeline comes from other sources than its replay LSN, and they may lag.
+	 * While this is set, the standby may be on a later timeline, so the pair shows no
+	 * divergence. */
+	bool timeline_unconfirmed;
 	bool replay_paused;
 	bool refuses_clients; /* protect_commits: other servers may lack the end of its WAL */
 	/* The settings in effect that a standby needs at least as high as its primary. */
@@ -179,6 +183,20 @@ static inline uint64_t pg_sql_position(const struct pg_sql *s)
 }
 
 const struct pg_slot *pg_sql_slot_peek(const struct pg_sql *s, const char *name); /* NULL = none */
+
+static inline bool pg_control_shows_crash(const struct pg_control *c)
+{
+	return c->valid && (c->state == PG_DB_IN_PRODUCTION || c->state == PG_DB_SHUTDOWNING ||
+				   c->state == PG_DB_IN_CRASH_RECOVERY);
+}
+
+/* Whether the data is a base backup that was never started. Its pg_control may look like a crashed
+ * primary's, but single-user crash recovery would write WAL that diverges from the source's. */
+static inline bool pg_files_are_unstarted_copy(const struct pg_files *f)
+{
+	/* Before PostgreSQL 15, a crash during an exclusive backup also leaves a backup_label. */
+	return f->backup_label && (f->major >= 15 || f->standby_signal);
+}
 
 /* The newest timeline that pg_control names. */
 static inline uint32_t pg_control_timeline(const struct pg_control *c)

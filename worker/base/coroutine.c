@@ -39,6 +39,7 @@ static void prepare(struct co *co)
 	co->data.max = LIMIT_SHM_DOC;
 	co->ok = false;
 	co->code = ANSWER_OK;
+	co->sys_errno = 0;
 	co->note[0] = '\0';
 	co->sqlstate[0] = '\0';
 }

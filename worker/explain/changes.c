@@ -10,6 +10,7 @@
 #include "common/status/eligibility.h"
 #include "worker/explain/explain.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
+#include "worker/server/observe.h"
 
 /* ---- the cluster ---- */
 
@@ -254,7 +255,7 @@ static void remember_race(struct explain *ex)
 			.fields.state = state_without_facts(ex) };
 	else
 		eligibility_of_standby(ex->store->c, set, ex->g->welcome.name, pg_sql_position(f),
-			f->timeline, &obstacle);
+			observe_timeline(ex->server), &obstacle);
 	if (obstacle.id != ENTRY_NONE) {
 		json_auto_t *fields = entry_fields(obstacle.id, &obstacle.fields);
 		entry_render(entry_of(obstacle.id)->message, fields, "", "", &text);

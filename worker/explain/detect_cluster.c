@@ -9,6 +9,7 @@
 #include "common/ext/json.h"
 #include "common/status/eligibility.h"
 #include "worker/explain/explain.h"
+#include "worker/server/observe.h"
 
 /* The DCS's own error, without the name of the request that happened to fail first. */
 static const char *dcs_error(const struct store *st)
@@ -73,7 +74,7 @@ static void detect_own_obstacle(struct explain *ex)
 			.member = last_leader, .limit_ms = set->last_leader_timeout_ms);
 	} else {
 		eligibility_of_standby(ex->store->c, set, ex->g->welcome.name, pg_sql_position(f),
-			f->timeline, &obstacle);
+			observe_timeline(ex->server), &obstacle);
 		if (obstacle.id == ENTRY_NONE) {
 			obstacle.id = CONDITION_INELIGIBLE;
 			decision_fields(ex,

@@ -13,6 +13,7 @@
 #include "worker/ha/sync/ssn.h"
 #include "worker/requests/parts.h"
 #include "worker/server/installed.h"
+#include "worker/server/observe.h"
 #include "worker/server/task/progress.h"
 #include "worker/server/health/database_check.h"
 #include "worker/server/health/service_checks.h"
@@ -159,7 +160,8 @@ static void add_postgres(const struct explain *ex, json_t *out)
 		json_boolean(runs && srv->pg.role == PG_ROLE_PRIMARY && !standby && !f->rejecting));
 	json_object_set_new(out, "lsn", json_string_or_null(f->valid ? lsn : NULL));
 	json_object_set_new(out, "timeline",
-		f->valid && f->timeline != 0 ? json_integer(f->timeline) : json_null());
+		f->valid && observe_timeline(ex->server) != 0 ? json_integer(f->timeline)
+							      : json_null());
 	json_object_set_new(
 		out, "upstream", json_string_or_null(standby ? srv->pg.following : NULL));
 	json_object_set_new(out, "replay_lag_bytes",

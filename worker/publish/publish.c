@@ -28,6 +28,7 @@
 #include "worker/server/health/disk_watch.h"
 #include "worker/server/health/hang.h"
 #include "worker/server/installed.h"
+#include "worker/server/observe.h"
 #include "worker/server/task/progress.h"
 #include "worker/server/recovering.h"
 #include "worker/server/health/service_checks.h"
@@ -393,7 +394,7 @@ static void add_positions(const struct publish *pb, json_t *o)
 		if (replication_state(pb, note)[0] != '\0')
 			json_object_set_new(o, "replication_state", json_string(note));
 	}
-	if (f->timeline != 0)
+	if (observe_timeline(pb->server) != 0)
 		json_object_set_new(o, "timeline", json_integer(f->timeline));
 }
 

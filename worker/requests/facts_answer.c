@@ -9,6 +9,7 @@
 #include "common/core/iso8601.h"
 #include "common/ext/json.h"
 #include "worker/requests/parts.h"
+#include "worker/server/observe.h"
 
 #define FACTS_MS 3000
 
@@ -31,7 +32,7 @@ void requests_lasting_facts(const struct requests *rq, json_t *out)
 	time_text(f->start_time_us, start, sizeof(start));
 	json_object_set_new(out, "postmaster_start_time", json_string(start));
 	json_object_set_new(out, "server_version", json_integer(f->server_version));
-	if (f->timeline != 0)
+	if (observe_timeline(rq->server) != 0)
 		json_object_set_new(out, "timeline", json_integer((json_int_t)f->timeline));
 }
 
@@ -141,7 +142,7 @@ void requests_facts(struct requests *rq)
 		.receiver_streaming = f->receiver_streaming,
 		.has_restore_command = f->has_restore_command,
 		.server_version = f->server_version,
-		.timeline = f->timeline,
+		.timeline = observe_timeline(rq->server),
 		.start_time_us = f->start_time_us,
 		.replay_time_us = f->replay_time_us,
 		.flush_lsn = f->flush_lsn,
@@ -192,7 +193,7 @@ void requests_on_status(
 		struct pg_status known = *s;
 		/* A receiver that has heard nothing yet does not know its timeline. */
 		if (s->in_recovery && (s->latest_end_lsn == 0 || s->timeline == 0))
-			known.timeline = rq->server->probe.facts.timeline;
+			known.timeline = observe_timeline(rq->server);
 		answer(rq, id, &known);
 	} else if (f == PGC_TIMEOUT || rq->server->probe.generation == 0)
 		requests_answer(rq, id, 503, API_TEXT, "");

@@ -195,7 +195,9 @@ static void on_files(struct host *h, const struct host_reply *r, void *arg)
 			return;
 		}
 		take_files(srv, &f);
-	} else if (r->code != ANSWER_TIMEOUT) {
+	} else if (r->code != ANSWER_TIMEOUT || !has_postmaster(srv)) {
+		/* Only a running server keeps the last result, so that a stalled disk blocks no HA
+		 * cycle. Without one, a task may have changed the directory since. */
 		if (!r->no_helper) /* a restart of pgregent-files needs no warning here */
 			turn_note(srv->g, LOG_WARNING, "data directory: %s", r->text);
 		srv->files.valid = false;
@@ -414,6 +416,15 @@ void observe_ask(struct server *srv)
 	}
 	ask_history(srv);
 	ask_next_history(srv);
+}
+
+int64_t observe_timeline(const struct server *srv)
+{
+	const struct pg_sql *f = &srv->probe.facts;
+	const struct cluster *c = srv->store->c;
+	return f->timeline_unconfirmed && c != NULL && f->timeline < cluster_timeline(c)
+		       ? 0
+		       : f->timeline;
 }
 
 void observe_known(struct server *srv)

@@ -21,3 +21,6 @@ void observe_files_new(struct server *srv);
 /* Records that a task has started or promoted this postmaster, so its role is known. */
 void observe_known(struct server *srv);
 void observe_mark_cleared(struct server *srv);
+/* The timeline to report beside the LSN. It is 0, for unknown, while a standby may have moved on to
+ * a later timeline of the cluster, because the pair would then look like diverged WAL. */
+int64_t observe_timeline(const struct server *srv);

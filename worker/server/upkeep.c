@@ -6,7 +6,7 @@
 #include "common/core/log.h"
 #include "common/core/files_msgs.h"
 #include "worker/ha/base/app_name.h"
-#include "worker/postgres/operations/control.h"
+#include "worker/postgres/operations/bootstrap.h"
 #include "worker/postgres/config/sync_names.h"
 #include "worker/server/observe.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
@@ -253,6 +253,11 @@ static void on_set_aside(struct host *h, const struct host_reply *r, void *arg)
 
 void upkeep_set_aside(struct server *srv)
 {
+	struct err err = ERR_INIT;
+	if (!bootstrap_may_set_aside(&srv->pg, "the bootstrap has failed", &err)) {
+		log_error("could not rename the data directory: %s", err.text);
+		return;
+	}
 	srv->upkeep->setting_aside = true;
 	host_files(&srv->host, FILES_RENAME_FAILED, 0, 0, 0, 0, NULL, 0, 60000, on_set_aside, srv);
 }

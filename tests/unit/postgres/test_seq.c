@@ -1,6 +1,7 @@
 /* Sequences of worker/postgres (seq_rig.h): archive, sockets, pg_rewind, crash recovery,
  * pg_controldata. */
 #include "tests/unit/lib/seq_rig.h"
+#include "worker/postgres/client/state_query.h"
 
 /* Between the end of a sequence and the call of its done the loop still has its timer: whoever
  * cleared it then to start it anew left a timer without a function behind. */
@@ -53,7 +54,7 @@ static void test_archive(void **state)
 		{ .op = FILES_ARCHIVE_DONE, .words = S1 },
 		STAT(absent, S2),
 	};
-	struct seq_archive s = { .p = &r.pg };
+	struct seq_archive s = { .p = &r.pg, .last_timeline = 1, .why = "has ended" };
 	PLAY(&s.co, seq_archive_step, steps, true, "1 segments archived");
 }
 
@@ -71,7 +72,7 @@ static void test_archive_refused(void **state)
 		{ .job = "archive_command" },
 		{ .op = FILES_ARCHIVE_DONE, .words = S2 },
 	};
-	struct seq_archive s = { .p = &r.pg };
+	struct seq_archive s = { .p = &r.pg, .last_timeline = 1, .why = "has ended" };
 	PLAY(&s.co, seq_archive_step, steps, true, "1 segments archived");
 	assert_int_equal(s.failed, 1);
 }
@@ -83,8 +84,43 @@ static void test_archive_off(void **state)
 		{ .op = FILES_ARCHIVE_LIST, .tail = S1, .tail_len = 25, .value = 1 },
 		{ .job = "postgres -C", .out = "off\n" },
 	};
-	struct seq_archive s = { .p = &r.pg };
+	struct seq_archive s = { .p = &r.pg, .last_timeline = 1, .why = "has ended" };
 	PLAY(&s.co, seq_archive_step, steps, true, "archive_mode is off");
+}
+
+/* Timeline 2 is the leader's present one, or one that no leader wrote. */
+static void test_archive_withholds(void **state)
+{
+	(void)state;
+	static const char names[] = S1 "\0" S2 ".partial\0"
+				       "000000020000000000000002";
+	static const struct step steps[] = {
+		{ .op = FILES_ARCHIVE_LIST, .tail = names, .tail_len = sizeof(names), .value = 3 },
+		{ .job = "postgres -C", .out = "on\n" },
+		{ .job = "postgres -C", .out = "true\n" },
+		STAT(there, S1),
+		{ .job = "archive_command" },
+		{ .op = FILES_ARCHIVE_DONE, .words = S1 },
+	};
+	struct seq_archive s = { .p = &r.pg, .last_timeline = 1, .why = "has ended" };
+	PLAY(&s.co, seq_archive_step, steps, true, "1 segments archived");
+	assert_int_equal(s.withheld, 2);
+	assert_false(s.all_done);
+}
+
+/* A segment that could not be looked at is not a missing one. */
+static void test_archive_unknown(void **state)
+{
+	(void)state;
+	static const struct step steps[] = {
+		{ .op = FILES_ARCHIVE_LIST, .tail = S1, .tail_len = 25, .value = 1 },
+		{ .job = "postgres -C", .status = 1 },
+		{ .job = "postgres -C", .out = "on\n" },
+		{ .job = "postgres -C", .out = "true\n" },
+		{ .op = FILES_STAT, .sys_errno = 5 },
+	};
+	struct seq_archive s = { .p = &r.pg, .last_timeline = 1, .why = "has ended" };
+	PLAY(&s.co, seq_archive_step, steps, false, S1);
 }
 
 /* Then no program is started to ask for a command. */
@@ -92,7 +128,7 @@ static void test_nothing_to_archive(void **state)
 {
 	(void)state;
 	static const struct step steps[] = { { .op = FILES_ARCHIVE_LIST } };
-	struct seq_archive s = { .p = &r.pg };
+	struct seq_archive s = { .p = &r.pg, .last_timeline = 1, .why = "has ended" };
 	PLAY(&s.co, seq_archive_step, steps, true, "0 segments archived");
 }
 
@@ -212,6 +248,39 @@ static void test_rewind_restores_itself(void **state)
 	PLAY(&s.co, seq_rewind_run_step, steps, false, "pg_rewind failed");
 }
 
+/* Only an archive that says "no such file" makes the failure one of this data directory. */
+static void test_rewind_verdicts(void **state)
+{
+	(void)state;
+	static const struct {
+		int status;
+		bool verdict;
+	} rows[] = { { 1, true }, { 74, true }, { 49, false }, { 127, false }, { 255, false } };
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		const struct step steps[] = {
+			{ .job = "postgres -C", .out = "fetch %f %p\n" },
+			{ .job = "pg_rewind",
+				.status = 1,
+				.out = "pg_rewind: error: could not restore file \"" S2
+				       "\" from archive\n" },
+			{ .job = "restore_command", .words = S2, .status = rows[i].status },
+		};
+		struct seq_rewind_run s = { .p = &r.pg, .leader = { .host = "h", .port = "1" } };
+		r.at = r.ended = 0;
+		PLAY(&s.co, seq_rewind_run_step, steps, false, S2);
+		assert_int_equal(s.ran, rows[i].verdict);
+	}
+}
+
+static void test_rewind_needs_its_setting(void **state)
+{
+	(void)state;
+	static const struct step steps[] = { { .job = "postgres -C", .status = 137 } };
+	struct seq_rewind_run s = { .p = &r.pg, .leader = { .host = "h", .port = "1" } };
+	PLAY(&s.co, seq_rewind_run_step, steps, false, "restore_command");
+	assert_false(s.ran);
+}
+
 /* 13 and 14 look into the data directory alone. */
 static void test_rewind_14_outside(void **state)
 {
@@ -233,19 +302,22 @@ static void test_rewind_14_outside(void **state)
 
 /* ---- crash recovery ---- */
 
+#define PROBE(files)                                                                               \
+	{                                                                                          \
+		.op = FILES_PROBE, .tail = (const char *)&(files), .tail_len = sizeof(files)       \
+	}
+static const struct pg_files crashed = {
+	.control = { .valid = true, .state = PG_DB_IN_PRODUCTION, .checkpoint_tli = 2 }
+};
+
 static void test_crash(void **state)
 {
 	(void)state;
 	static const char opts[] = "/usr/bin/postgres \"-D\" \"/data\" \"--max_connections=60\"\n";
-	static const struct pg_files was_primary = {
-		.control = { .valid = true, .state = PG_DB_IN_PRODUCTION, .checkpoint_tli = 2 }
-	};
 	static const struct step steps[] = {
 		{ .op = FILES_ARCHIVE_LIST },
+		PROBE(crashed),
 		{ .op = FILES_CLEAR_DIR, .words = "pg_wal/archive_status" },
-		{ .op = FILES_PROBE,
-			.tail = (const char *)&was_primary,
-			.tail_len = sizeof(was_primary) },
 		{ .op = FILES_REMOVE, .words = "recovery.conf" },
 		{ .op = FILES_REMOVE, .words = "recovery.signal" },
 		{ .op = FILES_REMOVE, .words = "standby.signal" },
@@ -262,31 +334,78 @@ static void test_crash(void **state)
 	PLAY(&s.co, seq_crash_step, steps, true, "done");
 }
 
-/* A standby's directory is good for pg_rewind only afterwards: the mark comes first (X42). */
-static void test_crash_standby(void **state)
+/* Single-user mode would write on the timeline of another server. */
+static void test_crash_needs_a_crashed_primary(void **state)
 {
 	(void)state;
-	static const struct pg_files was_standby = {
-		.control = { .valid = true,
-			.state = PG_DB_SHUTDOWNED_IN_RECOVERY,
-			.checkpoint_tli = 2,
-			.min_recovery_tli = 3 },
+	static const struct pg_files others[] = {
+		{ .control = { .valid = true, .state = PG_DB_IN_ARCHIVE_RECOVERY } },
+		{ .control = { .valid = true, .state = PG_DB_SHUTDOWNED } },
+		{ .control = { .fault = PG_CONTROL_UNREADABLE } },
+		{ .backup_label = true,
+			.major = 15,
+			.control = { .valid = true, .state = PG_DB_IN_PRODUCTION } },
 	};
+	for (unsigned i = 0; i < ARRAY_LEN(others); i++) {
+		const struct step steps[] = { { .op = FILES_ARCHIVE_LIST }, PROBE(others[i]) };
+		struct seq_crash s = { .p = &r.pg };
+		r.at = r.ended = 0;
+		PLAY(&s.co, seq_crash_step, steps, false, "\"crashed\" is missing");
+	}
+}
+
+/* A list that could not be read is not an empty one. */
+static void test_crash_keeps_what_waits(void **state)
+{
+	(void)state;
+	static const char marks[] = "f" S1 ".done\0f" S2 ".ready";
 	static const struct step steps[] = {
-		{ .op = FILES_ARCHIVE_LIST },
-		{ .op = FILES_CLEAR_DIR, .words = "pg_wal/archive_status" },
-		{ .op = FILES_PROBE,
-			.tail = (const char *)&was_standby,
-			.tail_len = sizeof(was_standby) },
-		{ .op = FILES_MARK },
+		{ .op = FILES_ARCHIVE_LIST, .sys_errno = 5 },
+		PROBE(crashed),
+		{ .op = FILES_LIST,
+			.words = "pg_wal/archive_status",
+			.tail = marks,
+			.tail_len = sizeof(marks) },
+		{ .op = FILES_REMOVE, .words = "pg_wal/archive_status/" S1 ".done" },
 		{ .op = FILES_REMOVE, .words = "recovery.conf" },
 		{ .op = FILES_REMOVE, .words = "recovery.signal" },
 		{ .op = FILES_REMOVE, .words = "standby.signal" },
 		{ .op = FILES_READ, .words = "postmaster.opts", .tail = "", .tail_len = 0 },
-		{ .job = "crash recovery", .words = "/bin/postgres|--single|-D|/data|" },
+		{ .job = "crash recovery" },
 	};
 	struct seq_crash s = { .p = &r.pg };
 	PLAY(&s.co, seq_crash_step, steps, true, "done");
+}
+
+/* ---- the local position ---- */
+
+/* The replay LSN is new, and the timeline is that of pg_control. */
+static void test_unconfirmed_timeline(void **state)
+{
+	(void)state;
+	static const struct {
+		uint32_t last_in_pg_wal;
+		int sys_errno;
+		bool known;
+	} rows[] = { { 1, 0, true }, { 2, 0, false }, { 0, 0, false }, { 1, 5, false } };
+	static const struct pg_files standby = { .control = { .valid = true } };
+	static struct probe probe = { .facts = { .valid = true,
+					      .in_recovery = true,
+					      .timeline = 1,
+					      .replay_lsn = 0x7000108,
+					      .timeline_unconfirmed = true } };
+	r.pg.probe = &probe;
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		const struct files_wal_last last = { .timeline = rows[i].last_in_pg_wal };
+		const struct step steps[] = { PROBE(standby),
+			{ .op = FILES_WAL_LAST,
+				.tail = (const char *)&last,
+				.tail_len = sizeof(last),
+				.sys_errno = rows[i].sys_errno } };
+		struct seq_local_position s = { .p = &r.pg };
+		r.at = r.ended = 0;
+		PLAY(&s.co, seq_local_position_step, steps, rows[i].known, "");
+	}
 }
 
 /* ---- pg_controldata ---- */
@@ -388,7 +507,13 @@ int main(void)
 		T(test_rewind_restores_itself),
 		T(test_rewind_14_outside),
 		T(test_crash),
-		T(test_crash_standby),
+		T(test_crash_needs_a_crashed_primary),
+		T(test_crash_keeps_what_waits),
+		T(test_unconfirmed_timeline),
+		T(test_archive_withholds),
+		T(test_archive_unknown),
+		T(test_rewind_verdicts),
+		T(test_rewind_needs_its_setting),
 		T(test_control),
 		T(test_control_refused),
 	};

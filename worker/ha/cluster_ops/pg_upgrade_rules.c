@@ -225,6 +225,7 @@ static bool catch_up(struct step *s, const struct pg_upgrade *u, enum pgu_data d
 	if (s->m->bootstrap.clone_failed_ms != 0 && s->v->now_ms < again_ms)
 		return op_waits(s, rule, "waiting to repeat the base backup");
 	struct ha_action *a = plan_task(s, TASK_REINIT);
+	a->task.clone.cause = REINIT_ORDERED;
 	a->task.clone.from_leader = true;
 	memcpy(a->task.clone.source, leader->name, LIMIT_NAME);
 	return plan_done(s, rule, "major upgrade: taking a new base backup from %s", leader->name);

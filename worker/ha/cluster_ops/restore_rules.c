@@ -189,6 +189,7 @@ static bool set_aside(struct step *s, const struct restore *r)
 		return true;
 	if (may_clone && f->old_is_archived && s->m->bootstrap.clone_failed_ms < last->ended_ms) {
 		struct ha_action *a = plan_task(s, TASK_REINIT);
+		a->task.clone.cause = REINIT_ORDERED;
 		utf8_copy(a->task.clone.source, sizeof(a->task.clone.source), s->leader);
 		return plan_done(s, RULE_X153, "restore: replacing the old data by a clone of %s",
 			s->leader);

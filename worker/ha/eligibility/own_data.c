@@ -133,6 +133,8 @@ bool race_own_data_allows(struct step *s, bool with_lag)
 			"not taking part in the leader race: timeline %d of this member differs "
 			"from that of its former upstream rule=X43",
 			tli);
+	else if ((found & LEAD_DIVERGED) && s->v->sql->timeline_unconfirmed)
+		plan_note(s, HA_LOG_INFO, "Can not figure out my timeline");
 	else if (found & LEAD_DIVERGED)
 		plan_note(s, HA_LOG_WARNING,
 			"My wal position is past the end of timeline %d in the history of the "
@@ -170,6 +172,8 @@ const char *ha_nofailover_reason(const struct ha_view *view, const struct ha_mem
 	if (found & LEAD_OUTSIDE_FAILSAFE)
 		return "it is not in /failsafe, so a primary without DCS access does not contact "
 		       "it";
+	if ((found & LEAD_DIVERGED) && view->sql->timeline_unconfirmed && !memory->rewind.twin)
+		return "its timeline could not be read yet";
 	if ((found & LEAD_DIVERGED) || memory->rewind.twin)
 		return "its WAL has diverged from the cluster's timeline history";
 	if (found & LEAD_TIMELINE_OLD)

@@ -10,21 +10,6 @@
 #define SUCCESSOR_MS 1000 /* after a switchover */
 #define PROMOTION_MS 5000 /* after any other demotion */
 
-static bool control_unclean(const struct step *s)
-{
-	const struct pg_control *k = &s->v->files->control;
-	return k->valid && (k->state == PG_DB_IN_PRODUCTION || k->state == PG_DB_SHUTDOWNING ||
-				   k->state == PG_DB_IN_CRASH_RECOVERY);
-}
-
-/* Whether the data is a base backup that was never started. Its pg_control may look like a crashed
- * primary's, but single-user crash recovery would write WAL that diverges from the source's. */
-static bool fresh_copy(const struct pg_files *f)
-{
-	/* Before PostgreSQL 15, a crash during an exclusive backup also leaves a backup_label. */
-	return f->backup_label && (f->major >= 15 || f->standby_signal);
-}
-
 /* Starts PostgreSQL as a standby of `target`, and marks any demotion as finished (B8). */
 static bool start_in_recovery(struct step *s, enum ha_task task, enum pg_role role,
 	const char *target, int64_t timeout_ms)
@@ -109,12 +94,12 @@ static bool recover(struct step *s, int64_t timeout_ms)
 	}
 	if (s->v->watchdog_armed)
 		plan_add(s, HA_WATCHDOG_OFF);
-	if (control_unclean(s)) {
-		if (fresh_copy(f))
+	if (pg_control_shows_crash(&s->v->files->control)) {
+		if (pg_files_are_unstarted_copy(f))
 			plan_note(s, HA_LOG_INFO,
 				"Skipping single-user crash recovery because backup_label exists "
 				"rule=B4");
-		else if (plan_crash_recovery(s, RULE_B4))
+		else if (plan_crash_recovery(s))
 			return true;
 	}
 	return plan_reread(s, STAGE_RECOVER, RULE_B5);
@@ -266,8 +251,8 @@ bool rule_after_demotion(struct step *s)
 		plan_wake(s, until_ms);
 		return plan_done(s, RULE_4_2, "waiting for a new leader after demotion");
 	}
-	if (control_unclean(s) && s->v->can_rewind && !fresh_copy(s->v->files) &&
-		plan_crash_recovery(s, RULE_B4))
+	if (pg_control_shows_crash(&s->v->files->control) && s->v->can_rewind &&
+		!pg_files_are_unstarted_copy(s->v->files) && plan_crash_recovery(s))
 		return true;
 	if (rewind_step(s) || waits_for_promotion(s) || lets_successor_go_first(s))
 		return true;

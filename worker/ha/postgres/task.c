@@ -31,6 +31,8 @@ void task_ended(struct step *s)
 		rewind_forget(s);
 		if (result == TASK_RESULT_TRUE)
 			data_replaced(m);
+		else if (m->timeline.diverged) /* The data may still be there. */
+			rewind_trigger(s);
 		if (result == TASK_RESULT_TRUE && s->v->follow_known &&
 			str_eq(s->v->following, HA_TARGET_REMOTE))
 			history_data_from_remote(s);

@@ -455,6 +455,8 @@ bool rule_repair(struct step *s)
 		replay_paused || (r->fault == FAULT_DAMAGE_AT_START && s->pg_there))
 		return false;
 	struct ha_action *a = plan_task(s, TASK_REINIT);
+	a->task.clone.cause = REINIT_BROKEN;
+	a->task.clone.seen_ms = r->approved_ms;
 	a->task.force = true;
 	a->task.timeout_ms = s->set->retry_timeout_ms;
 	memcpy(a->task.clone.source, r->order.source, LIMIT_NAME);

@@ -101,7 +101,7 @@ void ha_replication_note(const struct ha_memory *m, char out[static HA_NOTE_LEN]
 
 void data_replaced(struct ha_memory *m)
 {
-	m->rewind.twin = false;
+	m->rewind.twin = m->rewind.recovered_unchecked = false;
 	m->timeline.diverged = m->timeline.told = false;
 }
 
@@ -109,7 +109,6 @@ void rewind_check_ended(struct step *s, enum ha_task_result result)
 {
 	struct ha_memory *m = s->m;
 	m->rewind.checked_ms = s->v->now_ms;
-	m->rewind.recovered_unchecked = false;
 	m->rewind.checked_before_replay =
 		!s->v->sql->valid && s->v->files->control.state == PG_DB_IN_ARCHIVE_RECOVERY;
 	if (!s->pg_there)
@@ -117,6 +116,7 @@ void rewind_check_ended(struct step *s, enum ha_task_result result)
 	/* After a failed check the previous result stands, so a diverged member stays diverged. */
 	if (result != TASK_RESULT_TRUE)
 		return;
+	m->rewind.recovered_unchecked = false;
 	enum ha_rewind_state now = s->v->rewind_check_result;
 	/* "twin" means that this member has the same timeline ID as the server it was compared
 	 * with, but a different history. rewind.state then stays REWIND_CHECK. */

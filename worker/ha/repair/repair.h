@@ -10,8 +10,8 @@
  *     FAILED      only a new base backup helps
  *     CHECKPOINT  this primary has run a checkpoint, so others may rewind from it
  *
- * The check itself is in worker/postgres/operations/rewind.c. A diverged member is never a
- * healthy replica (X82). The directory of an interrupted pg_rewind is never started (X42). Data
+ * The check itself is in worker/postgres/operations/divergence_check.c. A diverged member is never
+ * a healthy replica (X82). The directory of an interrupted pg_rewind is never started (X42). Data
  * is deleted only if a setting or the user allows it (X107). */
 #pragma once
 #include "worker/ha/base/base.h"
@@ -23,7 +23,7 @@ void rewind_check_ended(struct step *s, enum ha_task_result result);
 void rewind_ended(struct step *s, enum ha_task_result result);
 
 /* rewind.c */
-bool plan_crash_recovery(struct step *s, enum rule rule);
+bool plan_crash_recovery(struct step *s);
 bool rewind_source(const struct step *s, char out[static LIMIT_NAME]);
 bool rewind_source_is_primary(const struct step *s);
 bool rewind_check_comes_first(const struct step *s);

@@ -7,16 +7,16 @@
 /* Plans crash recovery in single-user mode, because pg_rewind needs a clean shutdown. The recovery
  * runs only if pg_rewind is usable or the cluster has no leader. It runs at most once between two
  * starts of PostgreSQL (B4). */
-bool plan_crash_recovery(struct step *s, enum rule rule)
+bool plan_crash_recovery(struct step *s)
 {
 	if (s->m->postgres.crash_recovery_started_ms != 0 || !(s->unlocked || s->v->can_rewind))
 		return false;
-	if (space_recovery_waits(s, rule))
+	if (space_recovery_waits(s, RULE_B4))
 		return true;
 	s->m->postgres.crash_recovery_started_ms = s->v->now_ms;
-	s->m->rewind.recovered_unchecked = rule == RULE_B4;
+	s->m->rewind.recovered_unchecked = true;
 	plan_task(s, TASK_CRASH_RECOVERY);
-	return plan_done(s, rule, "doing crash recovery in a single user mode");
+	return plan_done(s, RULE_B4, "doing crash recovery in a single user mode");
 }
 
 /* Chooses the server to compare with and rewind from: the remote primary or the leader. */
@@ -40,13 +40,16 @@ bool rewind_source_is_primary(const struct step *s)
 	return m == NULL || str_eq(m->role, "primary") || str_eq(m->role, "master");
 }
 
-/* Whether streaming must wait for the divergence check, which needs a promoted leader. This applies
+/* Whether streaming must wait for a result of the divergence check. This applies
  * after single-user crash recovery, which appends a checkpoint to the local WAL. If the disk was
  * rolled back to an older state, the leader has different WAL at that LSN. Streaming would
  * overwrite the checkpoint, and so hide the divergence from the check (X43). */
 bool rewind_check_comes_first(const struct step *s)
 {
-	return s->m->rewind.recovered_unchecked && !s->unlocked && !rewind_source_is_primary(s);
+	char source[LIMIT_NAME];
+	/* A remote primary may never allow the logins of the check. */
+	return s->m->rewind.recovered_unchecked && !s->unlocked && !s->standby &&
+	       rewind_source(s, source);
 }
 
 /* Whether the divergence check is due. If it gave no result, it is repeated after loop_wait. */
@@ -148,10 +151,6 @@ bool rewind_step(struct step *s)
 	if (s->v->can_rewind && !twin) {
 		if (standby_leader_goes_first(s))
 			return true;
-		const struct pg_control *k = &s->v->files->control;
-		if (!s->pg_there && k->valid && k->state == PG_DB_IN_ARCHIVE_RECOVERY &&
-			plan_crash_recovery(s, RULE_6_5))
-			return true;
 		struct ha_action *a = plan_task(s, TASK_REWIND);
 		a->task.rewind.remove_on_failure = settings_failed_rewind_removes(s->set);
 		fits = str_copy(a->task.rewind.source, LIMIT_NAME, source) &&
@@ -172,6 +171,7 @@ bool rewind_step(struct step *s)
 				"possible",
 				shown);
 		struct ha_action *a = plan_task(s, TASK_REINIT);
+		a->task.clone.cause = REINIT_DIVERGED;
 		a->task.timeout_ms = s->set->retry_timeout_ms;
 		if (!clone_source(s, false, a->task.clone.source)) {
 			fits = str_copy(a->task.clone.source, LIMIT_NAME, source);

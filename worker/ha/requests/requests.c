@@ -128,6 +128,7 @@ bool stage_reinit(struct step *s)
 		return refuse(s, TASK_REINIT, RULE_O, text);
 	}
 	struct ha_action *a = plan_task(s, TASK_REINIT);
+	a->task.clone.cause = REINIT_ORDERED;
 	a->task.force = force;
 	a->task.clone.from_leader = s->v->request.reinit_from_leader;
 	a->task.timeout_ms = s->set->retry_timeout_ms;

@@ -11,6 +11,7 @@
 
 /* It answers from memory; a proof of recovery waits for it. */
 #define IDENTIFY_MS	  500
+#define IDENTIFY_LATE_MS  10000 /* nothing waits for it then */
 #define IDENTIFY_AGAIN_MS 2000	/* after a failure */
 #define START_QUIET_MS	  10000 /* a server that starts or stops is no news for so long */
 #define SAY_AGAIN_MS	  60000
@@ -53,6 +54,7 @@ void probe_set_generation(struct probe *p, uint64_t generation)
 	p->backend_pid = 0;
 	forget_wal_end(p);
 	p->identified = false;
+	p->confirmed_lsn = 0;
 	p->identify_failed_ms = 0;
 	probe_facts_done(&p->facts);
 	memset(&p->facts, 0, sizeof(p->facts));
@@ -116,22 +118,43 @@ static void add_wal_end(struct probe *p)
 	}
 }
 
+/* The receiver's row is read apart from the replay LSN. It covers only what its sender had. */
+static void judge_timeline(struct probe *p)
+{
+	struct pg_sql *f = &p->facts;
+	if (f->receiver_streaming && f->latest_end_lsn >= f->replay_lsn)
+		p->confirmed_lsn = f->replay_lsn;
+	f->timeline_unconfirmed = f->in_recovery && f->replay_lsn != p->confirmed_lsn;
+}
+
 static void on_identity(
 	struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
 {
 	struct probe *p = arg;
 	int64_t tli = 0;
-	if (p->asked_generation == p->generation) {
-		p->identified = f == PGC_OK && PQntuples(res) == 1 &&
+	if (p->identity.generation == p->generation) {
+		p->identified = f == PGC_OK && PQntuples(res) == 1 && PQnfields(res) >= 2 &&
 				str_to_i64(PQgetvalue(res, 0, 1), &tli);
-		p->identified_lsn = p->facts.replay_lsn;
+		p->identified_lsn = p->identity.lsn;
 		if (!p->identified && p->identify_failed_ms == 0)
 			log_warning("timeline of the standby: IDENTIFY_SYSTEM: %s", text);
 		p->identify_failed_ms = p->identified ? 0 : clock_boot_ms();
 		know_timeline(p, tli);
+		if (p->identified && p->identity.lsn > p->confirmed_lsn)
+			p->confirmed_lsn = p->identity.lsn;
+		judge_timeline(p);
 	}
 	pgc_close(c); /* a walsender of its own */
-	finish(p);
+	if (p->identity.patience.at_ms != 0) {
+		loop_timer_stop(c->loop, &p->identity.patience);
+		finish(p);
+	}
+}
+
+static void on_identity_late(struct loop *l, void *arg)
+{
+	(void)l;
+	finish(arg);
 }
 
 static void on_prepared(
@@ -175,8 +198,14 @@ static bool identify(struct probe *p)
 		(p->identify_failed_ms != 0 &&
 			clock_boot_ms() - p->identify_failed_ms < IDENTIFY_AGAIN_MS))
 		return false;
-	return pgc_exec(&p->repl, "IDENTIFY_SYSTEM", NULL, 0, clock_boot_ms() + IDENTIFY_MS,
-		       on_identity, p, &err) == ERR_OK;
+	if (pgc_exec(&p->repl, "IDENTIFY_SYSTEM", NULL, 0, clock_boot_ms() + IDENTIFY_LATE_MS,
+		    on_identity, p, &err) != ERR_OK)
+		return false; /* The last one is still out. */
+	p->identity.generation = p->generation;
+	p->identity.lsn = p->facts.replay_lsn;
+	loop_timer_set(p->repl.loop, &p->identity.patience, clock_boot_ms() + IDENTIFY_MS,
+		on_identity_late, p);
+	return true;
 }
 
 void probe_disconnect(struct probe *p)
@@ -257,6 +286,7 @@ static void on_answer(struct pgc *c, enum pgc_failure f, PGresult *res, const ch
 		trouble_over(p);
 		notice_new_connection(p);
 		add_wal_end(p);
+		judge_timeline(p);
 		if (identify(p) || prepare_identity(p))
 			return;
 	} else if (!stale) {

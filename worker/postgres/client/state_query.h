@@ -47,6 +47,12 @@ struct probe {
 	/* IDENTIFY_SYSTEM was asked of this postmaster when it had replayed up to there. */
 	bool identified;
 	uint64_t identified_lsn;
+	uint64_t confirmed_lsn; /* a replay LSN that is known not to be past known_tli */
+	/* The IDENTIFY_SYSTEM that is out. It outlasts the query if the login is slow. */
+	struct {
+		uint64_t generation, lsn;
+		struct loop_timer patience; /* runs while the query waits for it */
+	} identity;
 	int64_t identify_failed_ms; /* 0 = it did not */
 	int64_t asked_at_ms;	    /* just before the query that is out was sent */
 	char trouble[360];	    /* why it cannot be asked, for people; "" = it can */

@@ -4,6 +4,7 @@
 #include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/core/clock.h"
@@ -12,9 +13,12 @@
 #include "common/core/files_msgs.h"
 #include "common/core/supervisor_contract.h"
 #include "worker/postgres/operations/argv.h"
+#include "worker/postgres/operations/control.h"
 
-#define FILES_MS   30000
-#define SETTING_MS 20000
+#define FILES_MS	30000
+#define SETTING_MS	20000
+#define SETTING_RETRIES 2
+#define RETRY_MS	500
 #define COMMAND_MS                                                                                 \
 	(10 * 60000) /* one segment; a command that hangs for ever must not hold the node */
 #define LOST_MAX_MS                                                                                \
@@ -43,6 +47,12 @@ static void ask_setting(struct seq_setting *s)
 		co_wake(&s->co, co_ticket(&s->co), false, "path of postgres is too long");
 }
 
+bool archive_job_exited(const struct co *co)
+{
+	/* The statuses from 126 on stand for a program that could not be run, or for a signal. */
+	return !co->cancelled && !co->timed_out && co->exit_code > 0 && co->exit_code < 126;
+}
+
 void seq_setting_step(struct co *co)
 {
 	struct seq_setting *s = (struct seq_setting *)co;
@@ -50,6 +60,13 @@ void seq_setting_step(struct co *co)
 	s->value[0] = '\0';
 	ask_setting(s);
 	CO_WAIT(co);
+	for (; !co->ok && !co->cancelled && s->retries > 0; s->retries--) {
+		co_sleep(co, RETRY_MS);
+		CO_WAIT(co);
+		ask_setting(s);
+		CO_WAIT(co);
+	}
+	s->refused = !co->ok && archive_job_exited(co);
 	if (!co->ok)
 		CO_RETURN(co, false, "%s: postgres -C: %s", s->name, co->note);
 	size_t n = co->data.len;
@@ -99,6 +116,21 @@ static bool is_segment(const char *s, size_t n)
 	return n == 24 && hex == n;
 }
 
+bool archive_unrestored_segment(const char *output, char out[static 25])
+{
+	static const char mark[] = "could not restore file \"";
+	const char *name = strstr(output, mark);
+	if (name == NULL)
+		return false;
+	name += sizeof(mark) - 1;
+	return is_segment(name, strcspn(name, "\"")) && str_copy_n(out, 25, name, 24);
+}
+
+bool archive_says_missing(const struct co *co)
+{
+	return archive_job_exited(co) && (co->exit_code == 1 || co->exit_code == 74);
+}
+
 bool archive_missing_segment(const char *output, char out[static 25])
 {
 	static const char mark[] = "could not open file \"";
@@ -126,13 +158,14 @@ static void look_at_segment(struct seq_archive *s)
 	co_files(&s->co, FILES_STAT, 0, 0, 0, path, (size_t)n + 1, FILES_MS);
 }
 
-static bool segment_there(const struct seq_archive *s)
+/* Returns 0 if the segment is there, ENOENT if it is not, and another number if that is unknown. */
+static int segment_errno(const struct seq_archive *s)
 {
 	struct files_stat st;
 	if (!s->co.ok || s->co.data.len != sizeof(st))
-		return false;
+		return EIO;
 	memcpy(&st, s->co.data.data, sizeof(st));
-	return st.mode != 0;
+	return st.mode != 0 ? 0 : st.sys_errno;
 }
 
 static bool take_names(struct seq_archive *s)
@@ -140,22 +173,54 @@ static bool take_names(struct seq_archive *s)
 	s->at = 0;
 	s->total = s->co.value;
 	s->before = s->archived;
-	s->skipped = s->failed = 0;
+	s->skipped = s->failed = s->withheld = 0;
 	buf_reset(&s->names);
 	s->names.max = FILES_ARCHIVE_MAX * sizeof(s->segment);
 	buf_add(&s->names, s->co.data.data, s->co.data.len);
 	return !s->names.failed;
 }
 
-/* The next name into s->segment; false: all were tried. */
+/* A partial segment is written by the promotion that ends its timeline, so it belongs to the next.
+ */
+static bool belongs_in_archive(const struct seq_archive *s)
+{
+	char timeline[9];
+	snprintf(timeline, sizeof(timeline), "%.8s", s->segment);
+	return strtoull(timeline, NULL, 16) + str_ends(s->segment, ".partial") <= s->last_timeline;
+}
+
+/* The next name that may be archived into s->segment; false: all were tried. */
 static bool next_segment(struct seq_archive *s)
 {
-	if (s->at >= s->names.len)
-		return false;
-	const char *name = s->names.data + s->at;
-	size_t n = strnlen(name, s->names.len - s->at);
-	s->at += n + 1;
-	return str_copy_n(s->segment, sizeof(s->segment), name, n);
+	while (s->at < s->names.len) {
+		const char *name = s->names.data + s->at;
+		size_t n = strnlen(name, s->names.len - s->at);
+		s->at += n + 1;
+		if (!str_copy_n(s->segment, sizeof(s->segment), name, n))
+			return false;
+		if (belongs_in_archive(s))
+			return true;
+		if (s->withheld++ == 0)
+			log_warning(
+				"not archiving segment %s and later ones: their timeline is not "
+				"known to be part of the cluster's history",
+				s->segment);
+	}
+	return false;
+}
+
+static bool permitted(struct seq_archive *s)
+{
+	struct evidence e = { 0 };
+	struct err err = ERR_INIT;
+	if (s->permitted)
+		return true;
+	control_add_stopped(s->p, &e);
+	evidence_add(&e, EVIDENCE_TIMELINE_LED, clock_boot_ms(), "timeline %u %s", s->last_timeline,
+		s->why);
+	s->permitted = evidence_permits(&e, IRREVERSIBLE_ARCHIVE, clock_boot_ms(), &err);
+	co_say(&s->co, "%s", err.text);
+	return s->permitted;
 }
 
 static void told(struct seq_archive *s)
@@ -182,7 +247,7 @@ void seq_archive_step(struct co *co)
 	CO_BEGIN(co);
 	s->archived = 0;
 	s->lost_ms = 0;
-	s->asked = false;
+	s->asked = s->permitted = s->all_done = false;
 	s->command[0] = '\0';
 	/* Never two at a time: an earlier worker's command may still copy. */
 	if (co_job_adopt(co, "archive_command"))
@@ -200,11 +265,14 @@ void seq_archive_step(struct co *co)
 		 * on a busy machine. */
 		if (s->total > 0 && !s->asked) {
 			s->asked = true;
-			s->setting = (struct seq_setting){ .p = p, .name = "archive_mode" };
+			s->setting = (struct seq_setting){
+				.p = p, .name = "archive_mode", .retries = SETTING_RETRIES
+			};
 			co_call(co, &s->setting.co, seq_setting_step);
 			CO_WAIT(co);
 			if (co->ok && is_on(s->setting.value)) {
 				s->setting.name = "archive_command";
+				s->setting.retries = SETTING_RETRIES;
 				co_call(co, &s->setting.co, seq_setting_step);
 				CO_WAIT(co);
 				if (co->ok)
@@ -215,7 +283,11 @@ void seq_archive_step(struct co *co)
 			}
 			if (!co->ok) {
 				buf_done(&s->names);
-				CO_RETURN(co, false, "%s", co->note);
+				/* No later attempt could read a configuration that is invalid. */
+				if (s->setting.refused)
+					log_error("could not archive the waiting WAL segments: %s",
+						co->note);
+				CO_RETURN(co, s->setting.refused, "%s", co->note);
 			}
 		}
 		if (s->total > 0 && s->command[0] == '\0') {
@@ -228,11 +300,16 @@ void seq_archive_step(struct co *co)
 		while (!co->cancelled && s->lost_ms < LOST_MAX_MS && next_segment(s)) {
 			look_at_segment(s);
 			CO_WAIT(co);
-			if (!segment_there(s)) {
+			if (segment_errno(s) == ENOENT) {
 				s->skipped++;
-				log_warning("could not find WAL segment %s to archive it: %s",
-					s->segment, co->note);
+				log_warning(
+					"could not find WAL segment %s to archive it", s->segment);
 				continue;
+			}
+			if (segment_errno(s) != 0 || !permitted(s)) {
+				buf_done(&s->names);
+				CO_RETURN(co, false, "WAL segment %s: %s", s->segment,
+					co->note[0] != '\0' ? co->note : "it cannot be read");
 			}
 			log_info("archiving segment %s before it can be lost", s->segment);
 			s->began_ms = clock_boot_ms();
@@ -253,6 +330,8 @@ void seq_archive_step(struct co *co)
 	if (co->cancelled)
 		CO_RETURN(co, false, "cancelled");
 	s->total -= (int64_t)(s->archived - s->before) + s->skipped;
+	s->all_done = s->total == 0;
+	s->total -= s->withheld;
 	if (s->total > 0)
 		log_error("%lld WAL segments are still not archived, and may be lost unless "
 			  "another member has archived them",

@@ -11,20 +11,29 @@ struct seq_setting {
 	struct pgctx *p;
 	const char *name;
 	int64_t timeout_ms; /* 0 = long enough for any machine */
+	unsigned retries;   /* after a failure */
+	bool refused;	    /* false result: PostgreSQL ran, and rejects its configuration */
 	char value[LIMIT_CONNINFO];
 };
 void seq_setting_step(struct co *co);
 
-/* Each segment that waits to be archived goes through archive_command; one that got there is marked
- * done. Result true also when some did not: what then is lost is said in the log, and a node that
- * never comes back would be no better. */
+/* Each segment that waits to be archived goes through archive_command, unless its timeline is later
+ * than last_timeline; one that got there is marked done. Result true also when some did not: what
+ * then is lost is said in the log, and a node that never comes back would be no better. Result
+ * false: it is not known which segments wait, or how they are archived. */
 struct seq_archive {
 	struct co co;
 	struct pgctx *p;
-	unsigned archived, failed;
+	/* Later timelines may be ones that no leader wrote, or that the leader still writes. A
+	 * segment of ours under such a name would make the archive refuse the true one. */
+	uint32_t last_timeline;
+	const char *why; /* completes "timeline N ..." in the log */
+	unsigned archived, failed, withheld;
+	bool all_done; /* no segment waits any more */
 	/* private */
 	struct seq_setting setting;
 	bool asked; /* which command */
+	bool permitted;
 	char command[LIMIT_CONNINFO], segment[40];
 	struct buf names;
 	size_t at;
@@ -57,5 +66,13 @@ void archive_fetch(
 	struct co *co, const struct pgctx *p, const char *restore_command, const char *segment);
 /* The segment that pg_rewind could not open, by its output; false: it names none. */
 MUST_USE bool archive_missing_segment(const char *output, char out[static 25]);
+/* The same for a segment that pg_rewind's own run of restore_command did not deliver. */
+MUST_USE bool archive_unrestored_segment(const char *output, char out[static 25]);
+/* After a job that failed: did the program run, and exit with an error of its own? */
+bool archive_job_exited(const struct co *co);
+/* After a restore_command that failed. cp, pgBackRest and Barman exit with 1 for a file that they
+ * do not have, and WAL-G with 74. Any other end may be that of an archive that cannot be reached.
+ */
+bool archive_says_missing(const struct co *co);
 /* pg_wal, before 10 pg_xlog. */
 const char *archive_wal_dir(const struct pgctx *p);

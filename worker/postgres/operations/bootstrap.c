@@ -34,6 +34,14 @@ void mark_data_dir(struct co *co, enum pg_mark mark)
 	co_files(co, FILES_MARK, 0, 0, mark, NULL, 0, FILES_MS);
 }
 
+bool bootstrap_may_set_aside(const struct pgctx *p, const char *why, struct err *err)
+{
+	struct evidence e = { 0 };
+	control_add_stopped(p, &e);
+	evidence_add(&e, EVIDENCE_UNFINISHED, clock_boot_ms(), "%s", why);
+	return evidence_permits(&e, IRREVERSIBLE_SET_ASIDE, clock_boot_ms(), err);
+}
+
 static void write_pwfile(struct seq_bootstrap *s, const char *password)
 {
 	AUTO(buf) tail = BUF_INIT(LIMIT_CONNINFO * 2);
@@ -203,6 +211,9 @@ void seq_bootstrap_step(struct co *co)
 		goto ended;
 	}
 	if (s->set_aside) {
+		struct err err = ERR_INIT;
+		if (!bootstrap_may_set_aside(p, "the bootstrap was interrupted", &err))
+			CO_RETURN(co, false, "%s", err.text);
 		log_warning("renaming the data directory of an interrupted bootstrap to %s.failed",
 			p->data_dir);
 		co_files(co, FILES_RENAME_FAILED, 0, 0, 0, NULL, 0, SET_ASIDE_MS);

@@ -1,7 +1,7 @@
 /* A new cluster and a new replica, pg_rewind: sequences. Worker process. */
 #pragma once
 #include "worker/postgres/operations/citus_bootstrap.h"
-#include "worker/postgres/operations/wal_compare.h"
+#include "worker/postgres/operations/divergence_check.h"
 #include "worker/postgres/operations/archive.h"
 #include "worker/postgres/operations/control.h"
 #include "worker/postgres/operations/previous_worker.h"
@@ -68,6 +68,9 @@ void bootstrap_recall(struct pgctx *p, const struct pg_files *files);
 /* The store names the cluster, or does not: a mark beside the data directory counts no more. */
 void bootstrap_published(struct pgctx *p, bool published);
 
+/* The gate for FILES_RENAME_FAILED. `why` says how the bootstrap has ended. */
+MUST_USE bool bootstrap_may_set_aside(const struct pgctx *p, const char *why, struct err *err);
+
 /* Remember what is being done with the data directory (enum pg_mark): durable when it is answered.
  */
 void mark_data_dir(struct co *co, enum pg_mark mark);
@@ -124,42 +127,18 @@ struct seq_clone {
 };
 void seq_clone_step(struct co *co);
 
-/* 6.3: is a rewind needed? out_state: REWIND_NEED, NOT_NEED, or CHECK when it cannot be told (as
- * numbers of the model). */
-struct seq_rewind_check {
-	struct co co;
-	struct pgctx *p;
-	struct pg_target leader;
-	const char *hostaddr; /* numeric */
-	/* local facts */
-	int64_t local_timeline;
-	uint64_t local_lsn;
-	bool in_recovery, was_shutdown;
-	bool was_twin; /* the check before found 3 */
-	int out_state; /* -1 cannot tell, 0 not needed, 1 needed, 3 needed, but pg_rewind cannot */
-	uint32_t segment; /* size of a WAL segment; 0 = not known */
-	int64_t leader_timeline;
-	uint64_t leader_lsn;
-	uint64_t fork; /* result: where the histories part; 0 = nowhere, or not known */
-	bool other_branch, leader_recovers;
-	bool fresh; /* not started since it was rewound or copied */
-	struct seq_same_wal wal;
-	struct buf leader_history; /* the caller ends it */
-	struct pgc repl;	   /* replication connection; the caller inits and ends it */
-};
-void seq_rewind_check_step(struct co *co);
-
-/* pg_rewind itself, until it ends for another reason than a segment that restore_command brings. */
+/* pg_rewind itself, until it ends for another reason than a segment that restore_command brings.
+ * The caller clears the struct. */
 struct seq_rewind_run {
 	struct co co;
 	struct pgctx *p;
 	struct pg_target leader;
-	bool adopted;		      /* it runs already, begun by an earlier worker */
-	bool ran;		      /* result: it came to a verdict of its own */
-	bool touched;		      /* ... it may have changed the data directory */
+	bool adopted; /* it runs already, begun by an earlier worker */
+	bool ran;     /* result: it exited by itself, and the archive responded if it was asked */
+	bool touched; /* ... it may have changed the data directory */
 	bool unneeded, same_timeline; /* what it says of a run that had nothing to do */
 	/* Result: the source is to blame, not this data directory. */
-	bool source_lost, source_refused;
+	bool source_lost, source_refused, lacks_privilege;
 	bool out_of_space; /* result: a local volume was full */
 	/* private */
 	struct seq_setting setting;
@@ -169,35 +148,49 @@ struct seq_rewind_run {
 };
 void seq_rewind_run_step(struct co *co);
 
-/* Single-user crash recovery. The directory of a standby is marked before: it is good for pg_rewind
- * only. */
+/* Single-user crash recovery of a former primary. */
 struct seq_crash {
 	struct co co;
 	struct pgctx *p;
+	uint32_t led_timeline; /* the latest that this member is known to have led */
+	/* Also for a standby, whose directory is good only for pg_rewind afterwards. The caller has
+	 * the evidence for pg_rewind, has archived what waited, and has marked the directory (X42).
+	 */
+	bool for_rewind;
 	/* private */
 	struct seq_archive archive;
 	struct seq_control control;
+	struct co status;
+	struct buf names;
+	size_t at;
 	unsigned file;
 };
 void seq_crash_step(struct co *co);
 
+/* The caller clears the struct, and sets the first group of fields. */
 struct seq_rewind {
 	struct co co;
 	struct pgctx *p;
 	struct pg_target leader;
-	const char *hostaddr;
 	bool leader_checkpointed; /* its member key has no checkpoint_after_promote */
-	bool ready;		  /* false result: try again later, nothing was tried */
-	bool check_again; /* false result: the check (6.3) and pg_rewind do not agree (X76) */
-	struct seq_rewind_space space; /* the caller prepares it */
-	struct space_need lacks; /* false result: this much disk space is needed first (X112) */
+	bool remove_failed;	  /* the settings allow the removal of the data directory */
+	bool failed_before;	  /* failed_by_itself of the attempt before */
+	struct seq_rewind_space space;
+	/* with a false result */
+	bool failed_by_itself;	 /* pg_rewind reported an error, and nothing else is to blame */
+	bool gave_up;		 /* otherwise a later attempt may succeed */
+	bool check_again;	 /* the check (6.3) of the HA rules is outdated or wrong (X76) */
+	struct space_need lacks; /* this much disk space is needed first (X112) */
 	/* private */
+	struct co part;
 	struct seq_stop stop;
+	struct seq_divergence_check check;
+	struct evidence evidence;
 	struct seq_archive archive;
-	struct seq_control control;
 	struct seq_crash crash;
 	struct seq_rewind_run run;
-	bool remove_failed, marked, recovered, rewound;
+	unsigned pass;
+	bool marked, recovered, rewound;
 	char failure[480];
 };
 void seq_rewind_step(struct co *co);

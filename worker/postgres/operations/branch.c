@@ -28,6 +28,16 @@ uint64_t branch_begin(const char *history, int64_t tli)
 	return begin;
 }
 
+int64_t branch_timeline_at(const char *history, int64_t latest, uint64_t lsn)
+{
+	struct history_reader reader = { .text = history, .len = strlen(history) };
+	struct history_row row;
+	while (history_next_row(&reader, &row))
+		if (lsn < row.lsn)
+			return row.timeline;
+	return latest;
+}
+
 bool branch_same(
 	const struct history_row *own, unsigned own_count, const char *history, int64_t tli)
 {

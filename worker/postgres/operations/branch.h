@@ -10,6 +10,8 @@
 bool branch_switch_point(const char *history, int64_t tli, uint64_t *out_lsn);
 /* Where timeline `tli` begins in a history that leads to it; 0 = it does not say. */
 uint64_t branch_begin(const char *history, int64_t tli);
+/* The timeline that has this LSN in the history of timeline `latest`. */
+int64_t branch_timeline_at(const char *history, int64_t latest, uint64_t lsn);
 /* Do both histories tell the same of all timelines below `tli`? A number can be given twice, by two
  * promotions that did not know of each other; the switch points then differ. `own` is ascending. */
 bool branch_same(

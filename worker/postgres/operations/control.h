@@ -1,6 +1,7 @@
 /* Sequences that change the local server: write its configuration, start, stop, restart, reload,
  * follow, promote. Each is a struct that begins with struct co; see worker/base/coroutine.h. */
 #pragma once
+#include "common/model/evidence.h"
 #include "common/core/files_msgs.h"
 #include "worker/postgres/operations/controldata_job.h"
 #include "worker/postgres/operations/previous_worker.h"
@@ -179,3 +180,5 @@ static inline bool control_gone(const struct pgctx *p)
 {
 	return p->h->pg.state == PG_PROC_NONE;
 }
+/* Adds EVIDENCE_STOPPED if the supervisor has confirmed that PostgreSQL has exited. */
+void control_add_stopped(const struct pgctx *p, struct evidence *e);

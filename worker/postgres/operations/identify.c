@@ -4,7 +4,6 @@
 #include <stdio.h>
 
 #include "common/core/str.h"
-#include "common/model/history.h"
 #include "worker/postgres/operations/branch.h"
 
 #define SQL_MS 5000
@@ -33,12 +32,7 @@ bool identify_has_wal(const struct seq_identify *s, int64_t timeline, uint64_t l
 
 int64_t identify_timeline_at(const struct seq_identify *s, uint64_t lsn)
 {
-	struct history_reader reader = { .text = buf_str(&s->history), .len = s->history.len };
-	struct history_row row;
-	while (history_next_row(&reader, &row))
-		if (lsn < row.lsn)
-			return row.timeline;
-	return s->timeline;
+	return branch_timeline_at(buf_str(&s->history), s->timeline, lsn);
 }
 
 static bool take_identity(struct seq_identify *s)

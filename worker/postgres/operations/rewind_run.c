@@ -32,7 +32,7 @@ static bool restores_itself(const struct pgctx *p)
 /* We bring the segments that it does not find. */
 static bool fetches(const struct seq_rewind_run *s)
 {
-	return s->restore[0] != '\0' && !restores_itself(s->p);
+	return s->restore[0] != '\0';
 }
 
 static bool source_conninfo(const struct seq_rewind_run *s, struct buf *out)
@@ -120,7 +120,10 @@ static void take_restore(struct seq_rewind_run *s)
  * and is missing again would be missing for ever. */
 static bool segment_to_fetch(struct seq_rewind_run *s)
 {
-	if (!archive_missing_segment(buf_str(&s->co.data), s->missing))
+	const char *output = buf_str(&s->co.data);
+	/* pg_rewind does not say whether the archive lacks a segment or could not be reached. */
+	if (restores_itself(s->p) ? !archive_unrestored_segment(output, s->missing)
+				  : !archive_missing_segment(output, s->missing))
 		return false;
 	if (strcmp(s->missing, s->fetched_name) == 0 || s->fetched >= FETCH_MAX) {
 		log_error("segment %s was fetched, and pg_rewind does not find it", s->missing);
@@ -143,10 +146,11 @@ static const char *const connection_lost[] = { "could not receive data from serv
 	"could not send data to server", "server closed the connection unexpectedly",
 	"SSL SYSCALL error", "SSL connection has been closed unexpectedly",
 	"terminating connection", "no connection to the server", "timeout expired",
-	"Is the server running", NULL };
+	"canceling statement", "timed out", "Is the server running", NULL };
 static const char *const source_errors[] = { "could not fetch file list",
 	"could not fetch remote file", "unexpected result while fetching remote files",
 	"error running query", "connection to server", "could not connect to server", NULL };
+static const char *const privilege_errors[] = { "permission denied for", NULL };
 static const char *const space_errors[] = { "No space left on device", "Disk quota exceeded",
 	NULL };
 /* pg_rewind lists the source's files and reads the local WAL before it changes anything. */
@@ -155,8 +159,7 @@ static const char *const before_changes[] = { "could not fetch file list",
 
 static void look(struct seq_rewind_run *s)
 {
-	/* 126 and 127: there is no such program. One that was killed has said something before. */
-	s->ran |= s->co.exit_code >= 0 ? s->co.exit_code < 126 : s->co.data.len > 0;
+	s->ran = s->co.ok || archive_job_exited(&s->co);
 	/* This line is its last before the first change. A process that was killed may have printed
 	 * nothing, and the beginning of a long output is not kept. */
 	s->touched |=
@@ -165,6 +168,7 @@ static void look(struct seq_rewind_run *s)
 			(s->co.ok || !printed(s, before_changes)));
 	s->source_lost = !s->co.ok && printed(s, connection_lost);
 	s->source_refused = !s->co.ok && printed(s, source_errors);
+	s->lacks_privilege = !s->co.ok && printed(s, privilege_errors);
 	s->out_of_space = !s->co.ok && printed(s, space_errors);
 	s->missing[0] = '\0';
 	s->unneeded = strstr(buf_str(&s->co.data), "no rewind required") != NULL;
@@ -184,10 +188,6 @@ void seq_rewind_run_step(struct co *co)
 	struct seq_rewind_run *s = (struct seq_rewind_run *)co;
 	struct pgctx *p = s->p;
 	CO_BEGIN(co);
-	s->touched = s->good = s->unneeded = s->same_timeline = false;
-	s->source_lost = s->source_refused = s->out_of_space = false;
-	s->fetched = 0;
-	s->restore[0] = s->fetched_name[0] = '\0';
 	if (s->adopted && co_job_adopt(co, "pg_rewind")) {
 		pgctx_set_long_job(p, LONG_REWIND, co->request, &s->leader);
 		CO_WAIT(co);
@@ -195,6 +195,7 @@ void seq_rewind_run_step(struct co *co)
 		if (s->good || s->missing[0] == '\0')
 			goto ended;
 	}
+	s->ran = false;
 	write_passfile(s);
 	CO_WAIT(co);
 	if (!co->ok)
@@ -204,6 +205,9 @@ void seq_rewind_run_step(struct co *co)
 		s->setting.name = "restore_command";
 		co_call(co, &s->setting.co, seq_setting_step);
 		CO_WAIT(co);
+		/* Without the archive pg_rewind could fail for a segment that is there. */
+		if (!co->ok && !s->setting.refused)
+			CO_RETURN(co, false, "%s", co->note);
 		take_restore(s);
 	} else {
 		restore_of_section(s);
@@ -214,6 +218,7 @@ void seq_rewind_run_step(struct co *co)
 		if (s->missing[0] != '\0') {
 			archive_fetch(co, p, s->restore, s->missing);
 			CO_WAIT(co);
+			s->ran = !co->ok && archive_says_missing(co);
 			if (!co->ok)
 				CO_RETURN(co, false,
 					"could not fetch WAL segment %s, which pg_rewind needs: %s",

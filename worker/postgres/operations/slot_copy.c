@@ -113,8 +113,7 @@ void seq_copy_slots_step(struct co *co)
 	struct seq_copy_slots *s = (struct seq_copy_slots *)co;
 	struct pgctx *p = s->p;
 	CO_BEGIN(co);
-	if (!pgctx_params_remote(
-		    p, &p->remote, "rewind", s->hostaddr, s->leader.host, s->leader.port))
+	if (!pgctx_params_remote(p, &p->remote, "rewind", "", s->leader.host, s->leader.port))
 		CO_RETURN(co, false, "connection parameters");
 	ask_states(s);
 	CO_WAIT(co);

@@ -10,7 +10,6 @@ struct seq_copy_slots {
 	struct co co;
 	struct pgctx *p;
 	struct pg_target leader;
-	const char *hostaddr;
 	struct slot_to_copy {
 		char name[LIMIT_SLOT_NAME], database[LIMIT_SLOT_NAME], plugin[LIMIT_SLOT_NAME];
 		bool invalid_here; /* only a valid slot of the primary is worth a restart then */

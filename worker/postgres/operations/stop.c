@@ -12,6 +12,12 @@
 #define BUSY_MAX_MS	  3000
 #define CHECKPOINT_MAX_MS 3600000
 
+void control_add_stopped(const struct pgctx *p, struct evidence *e)
+{
+	if (control_gone(p))
+		evidence_add(e, EVIDENCE_STOPPED, clock_boot_ms(), "no postmaster");
+}
+
 static void on_control(struct seq_stop *s)
 {
 	const struct pg_control *c = &s->control.files.control;

@@ -1,11 +1,14 @@
 /* Are our last records the leader's? See wal_compare.h. */
 #include "worker/postgres/operations/wal_compare.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "common/core/log.h"
+#include "common/core/str.h"
+#include "worker/postgres/operations/branch.h"
 
 #define LOOK_MS 5000
 
@@ -69,26 +72,73 @@ static void ask_leader(struct seq_same_wal *s)
 		args, 3, LOOK_MS);
 }
 
+static bool local_read_failed(const struct co *co)
+{
+	return !co->ok && co->sys_errno != ENOENT;
+}
+
+/* Class 42 is a missing privilege or function, which would be missing at every attempt. */
+static bool leader_read_failed(const struct co *co)
+{
+	return !co->ok && !str_starts(co->sqlstate, "42");
+}
+
+/* Requests the local bytes of this look from that timeline's file. False: there are none. */
+static bool read_ours(struct seq_same_wal *s, uint32_t timeline)
+{
+	struct wal_window w;
+	if ((s->look == 0 && s->begin == 0) ||
+		!samewal_window(timeline, s->segment, s->begin, s->end, s->look == 1, &w))
+		return false;
+	memcpy(s->path, w.path, sizeof(s->path));
+	snprintf(s->offset, sizeof(s->offset), "%" PRId64, w.offset);
+	snprintf(s->length, sizeof(s->length), "%" PRId64, w.length);
+	co_read(&s->co, s->path, w.offset, w.length, LOOK_MS);
+	return true;
+}
+
+/* The segment in which a timeline ends is also stored under the next timeline's ID. A server that
+ * replayed it from there may have anything in the file with the old ID. */
+static uint32_t owner_of_segment(const struct seq_same_wal *s)
+{
+	uint64_t lsn = s->look == 1 ? s->end - 1 : s->begin;
+	uint64_t last_byte = (lsn / s->segment + 1) * s->segment - 1;
+	return (uint32_t)branch_timeline_at(s->history, s->latest_timeline, last_byte);
+}
+
 void seq_same_wal_step(struct co *co)
 {
 	struct seq_same_wal *s = (struct seq_same_wal *)co;
-	struct wal_window w;
 	CO_BEGIN(co);
 	s->result = SAMEWAL_UNKNOWN;
 	for (s->look = 0; s->look < 2 && s->result != SAMEWAL_OTHER; s->look++) {
 		s->result = SAMEWAL_UNKNOWN; /* the end decides */
-		if ((s->look == 0 && s->begin == 0) || !samewal_window(s->timeline, s->segment,
-							       s->begin, s->end, s->look == 1, &w))
+		if (!read_ours(s, s->timeline))
 			continue;
-		memcpy(s->path, w.path, sizeof(s->path));
-		snprintf(s->offset, sizeof(s->offset), "%" PRId64, w.offset);
-		snprintf(s->length, sizeof(s->length), "%" PRId64, w.length);
-		co_read(co, s->path, w.offset, w.length, LOOK_MS);
 		CO_WAIT(co);
+		if (local_read_failed(co))
+			CO_RETURN(co, false, "%s: %s", s->path, co->note);
 		if (!take_ours(s))
 			continue;
 		ask_leader(s);
 		CO_WAIT(co);
+		if (leader_read_failed(co))
+			CO_RETURN(co, false, "%s", co->note);
+		compare(s);
+		if (s->result != SAMEWAL_OTHER || owner_of_segment(s) <= s->timeline ||
+			!read_ours(s, owner_of_segment(s)))
+			continue;
+		CO_WAIT(co);
+		if (local_read_failed(co))
+			CO_RETURN(co, false, "%s: %s", s->path, co->note);
+		if (co->ok && s->in_recovery) {
+			s->result = SAMEWAL_UNKNOWN;
+			continue;
+		}
+		ask_leader(s);
+		CO_WAIT(co);
+		if (leader_read_failed(co))
+			CO_RETURN(co, false, "%s", co->note);
 		compare(s);
 	}
 	CO_END(co);

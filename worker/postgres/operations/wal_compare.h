@@ -15,12 +15,17 @@ struct seq_same_wal {
 	uint32_t timeline;   /* whose records are compared, on both sides */
 	uint64_t begin, end; /* of ours on it; begin 0 = not known */
 	uint32_t segment;    /* size of a WAL segment */
+	const char *history; /* of the leader's timeline, which is latest_timeline */
+	uint32_t latest_timeline;
+	bool in_recovery; /* the local server is a standby */
 	enum same_wal result;
 	/* private */
 	unsigned look;
 	char path[48], offset[24], length[24];
 	char ours[2 * SAMEWAL_BYTES + 1];
 };
+/* Result false: a read has failed that may succeed later. SAMEWAL_UNKNOWN with result true means
+ * that there is nothing to compare, or no privilege for it. */
 void seq_same_wal_step(struct co *co);
 
 struct wal_window {

@@ -6,7 +6,6 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/utf8.h"
-#include "common/ext/dns.h"
 #include "worker/ha/base/upstream.h"
 #include "worker/pooler/hold.h"
 #include "worker/postgres/operations/bootstrap.h"
@@ -18,6 +17,7 @@
 #include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/health/repair.h"
 #include "worker/server/slots/slots.h"
+#include "worker/server/task/clone_gate.h"
 #include "worker/server/task/task_demote.h"
 #include "worker/server/task/task_events.h"
 #include "worker/server/task/task_timeline.h"
@@ -33,7 +33,8 @@ struct tasks {
 	struct seq_bootstrap bootstrap;
 	struct seq_post_bootstrap post;
 	struct seq_clone clone;
-	struct seq_rewind_check check;
+	struct clone_gate gate;
+	struct seq_divergence_check check;
 	struct seq_rewind rewind;
 	struct seq_crash crash;
 	struct seq_copy_slots copy;
@@ -47,8 +48,8 @@ struct tasks {
 	} restart;
 	/* Coroutine that only reports the error of a task that cannot start. */
 	struct co failed;
-	bool kept_running; /* the restart was given up before PostgreSQL was stopped */
-	char hostaddr[DNS_LIST_LEN];
+	bool kept_running;  /* the restart was given up before PostgreSQL was stopped */
+	bool rewind_failed; /* the last task was a pg_rewind that failed for the first time */
 	struct co *running;
 	struct ha_task_args args;
 	/* Ticket that wakes the bootstrap when its request for the leader key has a result. */
@@ -81,9 +82,9 @@ static enum ha_task_result result_of(struct server *srv, const struct co *co)
 		       : srv->tasks->promote.unable	     ? TASK_RESULT_UNABLE
 							     : TASK_RESULT_NONE;
 	case TASK_REWIND:
-		return co->result_ok		  ? TASK_RESULT_TRUE
-		       : srv->tasks->rewind.ready ? TASK_RESULT_FALSE
-						  : TASK_RESULT_NONE;
+		return co->result_ok		    ? TASK_RESULT_TRUE
+		       : srv->tasks->rewind.gave_up ? TASK_RESULT_FALSE
+						    : TASK_RESULT_NONE;
 	case TASK_RESTART:
 	case TASK_START_PRIMARY:
 		return !co->result_ok			  ? TASK_RESULT_FALSE
@@ -121,14 +122,15 @@ static void on_done(struct co *co, void *arg)
 		hold_end(srv->pooler);
 	citus_stop_ended(srv->citus);
 	if (ended == TASK_REWIND_CHECK) {
-		pgc_done(&srv->tasks->check.repl);
-		buf_done(&srv->tasks->check.leader_history);
-		srv->rewind_twin = srv->tasks->check.out_state == 3;
+		enum divergence verdict = srv->tasks->check.verdict;
+		srv->rewind_twin = verdict == DIVERGENCE_TWIN;
 		srv->rewind_fork = srv->tasks->check.fork;
-		srv->rewind_check_result = srv->tasks->check.out_state == 1   ? REWIND_NEED
-					   : srv->tasks->check.out_state == 0 ? REWIND_NOT_NEED
-									      : REWIND_CHECK;
+		srv->rewind_check_result = verdict == DIVERGENCE_REWINDABLE ? REWIND_NEED
+					   : verdict == DIVERGENCE_NONE	    ? REWIND_NOT_NEED
+									    : REWIND_CHECK;
 	}
+	srv->tasks->rewind_failed = ended == TASK_REWIND && srv->tasks->rewind.failed_by_itself &&
+				    !srv->tasks->rewind.gave_up;
 	/* Close the connection to the leader, or each standby would occupy one permanently. */
 	pgc_close(&srv->pg.remote);
 	if (srv->pg.promote_committed)
@@ -250,59 +252,28 @@ static int64_t overdue_lease_until(void *arg)
 
 /* ---- tasks that talk to the leader ---- */
 
-static void on_leader_address(const struct dns_answer *a, void *arg)
+static void start_rewind(struct server *srv, const struct pg_target *leader, bool remove_failed)
 {
-	struct server *srv = arg;
-	if (srv->task != TASK_REWIND && srv->task != TASK_REWIND_CHECK &&
-		srv->task != TASK_COPY_SLOTS)
-		return;
-	if (a->count == 0) {
-		fail_now(srv, "the leader's name cannot be resolved");
-		return;
-	}
-	dns_list(a, srv->tasks->hostaddr);
-	if (srv->task == TASK_REWIND)
-		start(srv, &srv->tasks->rewind.co, seq_rewind_step);
-	else if (srv->task == TASK_COPY_SLOTS)
-		start(srv, &srv->tasks->copy.co, seq_copy_slots_step);
-	else
-		start(srv, &srv->tasks->check.co, seq_rewind_check_step);
+	const struct member *m = cluster_member_peek(srv->store->c, leader->name);
+	srv->tasks->rewind = (struct seq_rewind){ .p = &srv->pg,
+		.leader = *leader,
+		.leader_checkpointed = m != NULL && !m->checkpoint_pending,
+		.space = { .p = &srv->pg, .local_lsn = srv->files.control.checkpoint_redo },
+		.remove_failed = remove_failed,
+		.failed_before = srv->tasks->rewind_failed };
+	start(srv, &srv->tasks->rewind.co, seq_rewind_step);
 }
 
-static void local_position(struct server *srv, struct seq_rewind_check *s)
-{
-	const struct pg_sql *f = &srv->probe.facts;
-	const struct pg_control *c = &srv->files.control;
-	s->segment = c->valid ? c->wal_segment_size : 0;
-	if (f->valid) {
-		s->local_timeline = f->timeline;
-		s->local_lsn = f->in_recovery ? f->replay_lsn : f->flush_lsn;
-		s->in_recovery = f->in_recovery;
-		return;
-	}
-	if (!srv->files.valid || !c->valid)
-		return;
-	bool recovery =
-		c->state == PG_DB_SHUTDOWNED_IN_RECOVERY || c->state == PG_DB_IN_ARCHIVE_RECOVERY;
-	if (recovery && c->min_recovery_lsn != 0 && c->min_recovery_tli != 0) {
-		s->in_recovery = true;
-		s->local_timeline = c->min_recovery_tli;
-		s->local_lsn = c->min_recovery_lsn;
-	} else if (recovery || c->state == PG_DB_SHUTDOWNED) {
-		s->was_shutdown = true;
-		s->local_timeline = c->checkpoint_tli;
-		s->local_lsn = c->checkpoint_lsn;
-	}
-}
-
+/* Each connection resolves the leader's name itself, so the task can be cancelled from the start.
+ */
 static void start_with_leader(struct server *srv, const struct ha_task_args *a)
 {
+	struct tasks *t = srv->tasks;
 	struct pg_target leader;
 	bool named = a->kind != TASK_COPY_SLOTS && a->rewind.source[0] != '\0';
 	const char *name = named ? a->rewind.source : srv->store->c->leader;
-	if (a->kind == TASK_REWIND)
-		srv->tasks->rewind =
-			(struct seq_rewind){ .ready = false }; /* pg_rewind has not been tried */
+	t->rewind = (struct seq_rewind){ .gave_up = false };
+	t->check = (struct seq_divergence_check){ .verdict = DIVERGENCE_UNKNOWN };
 	if (!task_target_of(srv, name, &leader) || leader.kind == TARGET_NONE) {
 		fail_now(srv, "the leader has no address");
 		return;
@@ -310,29 +281,17 @@ static void start_with_leader(struct server *srv, const struct ha_task_args *a)
 	if (leader.kind == TARGET_REMOTE)
 		pgctx_one_host(&leader, srv->remote_turn);
 	if (a->kind == TASK_REWIND) {
-		const struct member *m = cluster_member_peek(srv->store->c, leader.name);
-		srv->tasks->rewind = (struct seq_rewind){ .p = &srv->pg,
-			.leader = leader,
-			.hostaddr = srv->tasks->hostaddr,
-			.leader_checkpointed = m != NULL && !m->checkpoint_pending,
-			.space = { .p = &srv->pg, .local_lsn = srv->files.control.checkpoint_redo },
-			.remove_failed = a->rewind.remove_on_failure };
+		start_rewind(srv, &leader, a->rewind.remove_on_failure);
 	} else if (a->kind == TASK_COPY_SLOTS) {
-		srv->tasks->copy = (struct seq_copy_slots){
-			.p = &srv->pg, .leader = leader, .hostaddr = srv->tasks->hostaddr
-		};
-		slots_copy_begin(srv, &srv->tasks->copy);
+		t->copy = (struct seq_copy_slots){ .p = &srv->pg, .leader = leader };
+		slots_copy_begin(srv, &t->copy);
+		start(srv, &t->copy.co, seq_copy_slots_step);
 	} else {
-		srv->tasks->check = (struct seq_rewind_check){ .p = &srv->pg,
-			.leader = leader,
-			.hostaddr = srv->tasks->hostaddr,
-			.out_state = -1,
-			.was_twin = srv->g->mem->rewind.twin,
-			.leader_history = BUF_INIT(LIMIT_HISTORY * 128) };
-		pgc_init(&srv->tasks->check.repl, &srv->g->loop, "leader replication");
-		local_position(srv, &srv->tasks->check);
+		t->check = (struct seq_divergence_check){
+			.p = &srv->pg, .leader = leader, .was_twin = srv->g->mem->rewind.twin
+		};
+		start(srv, &t->check.co, seq_divergence_check_step);
 	}
-	dns_lookup(http_dns(srv->g->http), leader.host, on_leader_address, srv);
 }
 
 /* ---- start ---- */
@@ -353,8 +312,10 @@ static bool named_in_sync(struct pg_target *out_leader, void *arg)
 	       task_target_of(srv, cluster_unlocked(c) ? c->sync_leader : c->leader, out_leader);
 }
 
-static void start_clone(struct server *srv, const struct ha_task_args *a, bool reinit)
+static void start_clone(struct server *srv, const struct task_order *o)
 {
+	const struct ha_task_args *a = &o->args;
+	bool reinit = a->kind == TASK_REINIT;
 	struct pg_target source;
 	bool remote = a->kind == TASK_BOOTSTRAP_STANDBY_LEADER;
 	if (!task_target_of(srv, remote ? HA_TARGET_REMOTE : a->clone.source, &source)) {
@@ -387,7 +348,8 @@ static void start_clone(struct server *srv, const struct ha_task_args *a, bool r
 		srv->tasks->clone.follow = follow;
 	memcpy(srv->tasks->clone.system_id, srv->store->c->init,
 		sizeof(srv->tasks->clone.system_id));
-	start(srv, &srv->tasks->clone.co, seq_clone_step);
+	clone_gate_init(&srv->tasks->gate, srv, o, &srv->tasks->clone);
+	start(srv, &srv->tasks->gate.co, clone_gate_step);
 }
 
 static void start_follow(struct server *srv, const struct ha_task_args *a)
@@ -549,10 +511,11 @@ void task_start(struct server *srv, const struct task_order *o)
 		start(srv, &srv->tasks->post.co, seq_post_bootstrap_step);
 		break;
 	case TASK_BOOTSTRAP_STANDBY_LEADER:
-	case TASK_CLONE: start_clone(srv, a, false); break;
-	case TASK_REINIT: start_clone(srv, a, true); break;
+	case TASK_CLONE:
+	case TASK_REINIT: start_clone(srv, o); break;
 	case TASK_CRASH_RECOVERY:
-		srv->tasks->crash = (struct seq_crash){ .p = &srv->pg };
+		srv->tasks->crash =
+			(struct seq_crash){ .p = &srv->pg, .led_timeline = timeline_last_led(srv) };
 		start(srv, &srv->tasks->crash.co, seq_crash_step);
 		break;
 	case TASK_REWIND:

@@ -164,6 +164,17 @@ void timeline_used(struct server *srv)
 	srv->claim_unused = false;
 }
 
+uint32_t timeline_last_led(const struct server *srv)
+{
+	const struct cluster *c = srv->store->c;
+	uint32_t led = 1;
+	for (unsigned i = 0; c != NULL && c->history_valid && i < c->history_count; i++) {
+		if (str_eq(c->history[i].new_leader, srv->pg.name))
+			led = (uint32_t)c->history[i].timeline + 1;
+	}
+	return led;
+}
+
 /* A member that cannot follow its leader checks for divergence every loop_wait, so a repeated
  * result is logged only at debug level. */
 enum log_level timeline_end_level(struct server *srv, enum ha_task ended, const struct co *co)

@@ -24,3 +24,6 @@ void timeline_claim_with_key(struct server *srv);
 void timeline_used(struct server *srv);
 /* Returns the log level for the line "task ... ended". */
 enum log_level timeline_end_level(struct server *srv, enum ha_task ended, const struct co *co);
+/* The latest timeline that /history attributes to this member. At least 1, because a server that
+ * was promoted by hand never writes on timeline 1. */
+uint32_t timeline_last_led(const struct server *srv);
