@@ -1,11 +1,18 @@
-"""Blocking SQL against a mock of PostgreSQL, which controls how a response is divided into TLS records."""
+"""Blocking SQL, and the worker's connections, against a mock of PostgreSQL, which controls how a response is divided into TLS records."""
+import os
 import socket
 import ssl
 import struct
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from basics.run_pgregent import run
+from basics.util import ROOT, program
+
+# Newer releases of libpq read the rest of a record by themselves.
+OLD_LIBPQ = os.path.join(ROOT, "build/debs/pg15.8/env/lib/libpq.so.5")
 
 
 def message(kind, body):
@@ -31,7 +38,8 @@ def respond_in_two_records(listener, tls):
         client.recv(16384)  # An earlier close would make the client's socket readable.
 
 
-def test_a_response_that_ends_in_a_large_tls_record(work):
+@pytest.fixture
+def dsn(work):
     subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=server",
                     "-keyout", f"{work}/key", "-out", f"{work}/crt"], check=True, capture_output=True, timeout=30)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -39,7 +47,17 @@ def test_a_response_that_ends_in_a_large_tls_record(work):
     with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor(1) as pool:
         listener.settimeout(30)
         server = pool.submit(respond_in_two_records, listener, tls)
-        dsn = f"host=127.0.0.1 port={listener.getsockname()[1]} user=u password=p sslmode=require gssencmode=disable"
-        code, _, error = run("--generate-config", "--dsn", dsn)
-        assert code == 1 and "the whole response was read" in error
+        yield f"host=127.0.0.1 port={listener.getsockname()[1]} user=u password=p sslmode=require gssencmode=disable"
         server.result()
+
+
+def test_a_response_that_ends_in_a_large_tls_record(dsn):
+    code, _, error = run("--generate-config", "--dsn", dsn)
+    assert code == 1 and "the whole response was read" in error
+
+
+@pytest.mark.skipif(not os.path.exists(OLD_LIBPQ), reason="the worker's TLS reads ARE NOT TESTED: they need libpq 15.8 from conda-forge")
+def test_the_worker_reads_the_rest_of_a_large_tls_record(dsn):
+    env = dict(os.environ, LD_PRELOAD=OLD_LIBPQ, ASAN_OPTIONS=os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0")
+    done = subprocess.run([program("tests/integration/tools/pgquery"), *dsn.split()], env=env, capture_output=True, text=True, timeout=60)
+    assert done.stdout == "the whole response was read\n", done.stderr

@@ -12,6 +12,9 @@
 #include "common/core/str.h"
 #include "common/ext/dns.h"
 
+#define READ_AGAIN_FIRST_MS 20
+#define READ_AGAIN_LAST_MS  1000
+
 void pgc_init(struct pgc *c, struct loop *loop, const char *purpose)
 {
 	memset(c, 0, sizeof(*c));
@@ -41,6 +44,7 @@ static void drop_connection(struct pgc *c)
 	c->lookup = NULL;
 	PQclear(c->res);
 	c->res = NULL;
+	loop_timer_stop(c->loop, &c->read_timer);
 	unwatch_socket(c);
 	if (c->conn != NULL) {
 		PQfinish(c->conn);
@@ -58,6 +62,7 @@ static void drop_statement(struct pgc *c)
 		free(c->args[i]);
 	c->arg_count = 0;
 	loop_timer_stop(c->loop, &c->timer);
+	loop_timer_stop(c->loop, &c->read_timer);
 	c->want_reply = false;
 }
 
@@ -455,6 +460,27 @@ static void read_results(struct pgc *c)
 		drop_connection(c);
 }
 
+static void on_read_due(struct loop *l, void *arg);
+
+/* An older libpq can leave the end of a large TLS record in OpenSSL's buffer. That does not make
+ * the socket readable, and libpq has no call that reports it. The timer is set before the read,
+ * because the end of the statement stops it. */
+static void read_now_and_after(struct pgc *c, int64_t after_ms)
+{
+	c->read_after_ms = after_ms < READ_AGAIN_LAST_MS ? after_ms : READ_AGAIN_LAST_MS;
+	if (c->state == PGC_BUSY && PQsslInUse(c->conn))
+		loop_timer_set(c->loop, &c->read_timer, clock_boot_ms() + c->read_after_ms,
+			on_read_due, c);
+	read_results(c);
+}
+
+static void on_read_due(struct loop *l, void *arg)
+{
+	struct pgc *c = arg;
+	(void)l;
+	read_now_and_after(c, 2 * c->read_after_ms);
+}
+
 static void on_socket(struct loop *l, int fd, short revents, void *arg)
 {
 	(void)l;
@@ -467,7 +493,7 @@ static void on_socket(struct loop *l, int fd, short revents, void *arg)
 	if (c->state == PGC_CONNECTING)
 		poll_connect(c);
 	else
-		read_results(c);
+		read_now_and_after(c, READ_AGAIN_FIRST_MS);
 	if (was_idle && c->state == PGC_CLOSED && c->on_idle_lost != NULL)
 		c->on_idle_lost(c->on_idle_lost_arg);
 }

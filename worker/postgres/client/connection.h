@@ -69,7 +69,8 @@ struct pgc {
 	pgc_fn fn;
 	void *arg;
 	int64_t deadline_ms;
-	struct loop_timer timer;
+	struct loop_timer timer, read_timer;
+	int64_t read_after_ms; /* the present interval of read_timer */
 	char sqlstate[6];
 	bool lacked_password; /* the last login that failed was asked for one, and had none */
 	char detail[160];     /* the DETAIL line of the last login that failed */
