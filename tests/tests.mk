@@ -22,14 +22,14 @@ export PGREGENT_CITUS := $(CITUS)
 endif
 
 # Small programs that the integration tests start.
-IT_PRELOAD := tests/integration/tools/slowpoll tests/integration/tools/slowconnect
+IT_PRELOAD := tests/integration/tools/slowpoll tests/integration/tools/slowconnect tests/integration/tools/failcall
 IT_BIN := $(patsubst %.c,$(B)/%,$(filter-out $(IT_PRELOAD:=.c),$(wildcard tests/integration/tools/*.c)))
 $(IT_BIN): %: %.o $(ALL_A)
 	$(call link,$<,$(ALL_LIBS))
 # These are also loaded into programs without sanitizers.
 IT_PRELOAD_SO := $(IT_PRELOAD:%=$(B)/%.so)
 $(IT_PRELOAD_SO): $(B)/%.so: %.c
-	@mkdir -p $(@D) && $(CC) -D_GNU_SOURCE -O2 -shared -fPIC -o $@ $<
+	@mkdir -p $(@D) && $(CC) $(CPPFLAGS) -O2 -shared -fPIC -o $@ $<
 
 SIM_BIN := $(B)/tests/sim/sim
 $(SIM_BIN): $(call obj,$(wildcard tests/sim/*.c) common/dcs/versions.c worker/programs/heartbeat/exchange.c) $(HA_A) $(FENCE_A) $(MODEL_A) $(CORE_A)
