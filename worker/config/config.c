@@ -424,6 +424,11 @@ static void on_cached(struct host *h, const struct host_reply *r, void *arg)
 			    cf->server->pg.state != PG_STATE_RUNNING;
 	if (r->code == ANSWER_OK && !cf->dynamic_from_store)
 		take_cached(cf, r->data, r->data_len);
+	/* No response does not mean that there is no file. The next pgregent-files is asked when it
+	 * connects. */
+	cf->cache_asked = r->code != ANSWER_TIMEOUT && !r->no_helper;
+	if (r->code == ANSWER_TIMEOUT)
+		config_load_cache(cf);
 }
 
 void config_take_restored(struct config *cf, const char *text, size_t len)

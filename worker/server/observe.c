@@ -10,6 +10,7 @@
 #include "common/core/str.h"
 #include "common/core/files_msgs.h"
 #include "worker/postgres/operations/control.h"
+#include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/health/disk_watch.h"
 #include "worker/server/errand.h"
 #include "worker/server/health/hang.h"
@@ -145,7 +146,8 @@ static void take_files(struct server *srv, const struct pg_files *f)
 	if (f->dir_empty || !f->dir_exists)
 		srv->history_tli = srv->history_count = 0;
 	srv->files = *f;
-	srv->files.valid = true;
+	/* A stopped server must not start while it may be the kept replica of a major upgrade. */
+	srv->files.valid = !f->control.valid || pgu_files_known(srv) || has_postmaster(srv);
 	srv->probe.major = srv->files.major;
 	pgctx_set_major(&srv->pg, srv->files.major);
 	if (srv->files.control.valid && srv->files.control.system_id != 0)

@@ -155,8 +155,10 @@ static void lookup_step(struct co *co)
 		co, s->parent->p, JOB_LOOKUP, s->parent->restore_command, STATUS_DIR, s->timeline);
 	CO_WAIT(co);
 	s->found = co->ok;
+	s->missing = !co->ok && archive_job_exited(co);
 	on_file(co, FILES_REMOVE, s->timeline, "");
 	CO_WAIT(co);
+	s->missing |= s->found && co->ok && co->value == 0;
 	CO_RETURN(co, s->found && co->ok && co->value == 1, "restore_command failed");
 	CO_END(co);
 }
@@ -250,6 +252,8 @@ static void archive_checked_step(struct co *co)
 				CO_RETURN(co, false, "%s", co->note);
 			look_up(co, h, s->timeline);
 			CO_WAIT(co);
+			if (!co->ok && !h->lookup.missing)
+				CO_RETURN(co, false, "restore_command did not finish");
 		}
 		if (co->ok || co->cancelled)
 			goto archived;

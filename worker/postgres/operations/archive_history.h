@@ -25,6 +25,7 @@ struct seq_archive_lookup {
 	struct seq_archive_history *parent;
 	uint32_t timeline;
 	bool found;
+	bool missing; /* restore_command has run, and exited with an error of its own */
 };
 
 /* Makes sure that the archive has the history file of one earlier timeline. */

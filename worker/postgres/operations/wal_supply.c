@@ -1,6 +1,7 @@
 /* See wal_supply.h. Worker process. */
 #include "worker/postgres/operations/wal_supply.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stddef.h>
 #include <stdio.h>
@@ -102,8 +103,7 @@ static void say(
 	utf8_copy(out, REPAIR_TEXT_BYTES, text);
 }
 
-/* cp, pgBackRest and Barman exit with 1 for a file that they do not have, and WAL-G with 74. Any
- * other status may come from an archive that has the segment and cannot be reached. */
+/* With an archive, this follows the failure of restore_command. */
 static void report_removed(struct seq_wal_supply *s)
 {
 	char what[64];
@@ -111,7 +111,7 @@ static void report_removed(struct seq_wal_supply *s)
 	snprintf(what, sizeof(what), "has removed WAL segment %s", s->segment);
 	say(s->out->detail, s->upstream.name, what,
 		s->out->has_archive ? ", and restore_command does not deliver it" : "");
-	if (s->out->has_archive && s->exit_code != 1 && s->exit_code != 74)
+	if (s->out->has_archive && !archive_says_missing(&s->sources))
 		snprintf(s->out->obstacle, sizeof(s->out->obstacle),
 			"restore_command exits with status %d, so the archive may have the segment",
 			s->exit_code);
@@ -186,6 +186,8 @@ void seq_wal_supply_step(struct co *co)
 		CO_RETURN(co, false, "pg_control is not known");
 	co_read(co, "backup_label", 0, LABEL_BYTES, FILES_MS);
 	CO_WAIT(co);
+	if (!co->ok && co->sys_errno != ENOENT)
+		CO_RETURN(co, false, "could not read backup_label: %s", co->note);
 	begin_scan(s, co->ok ? buf_str(&co->data) : "");
 	while (!s->scan.finished) {
 		co_files(co, FILES_WAL_SCAN, 0, 0, 0, &s->scan, sizeof(s->scan), FILES_MS);

@@ -34,12 +34,22 @@ struct pgu *pgu_new(struct server *srv)
 
 /* ---- the file that marks the kept replica ---- */
 
+static void note_failure(struct pgu *pgu, const char *file, const struct host_reply *r)
+{
+	if (r->code == ANSWER_OK || r->sys_errno == ENOENT)
+		return;
+	pgu->read_failed = true;
+	if (!r->no_helper && pgu->srv->files.control.valid)
+		turn_note(pgu->srv->g, LOG_WARNING, "could not read %s: %s", file, r->text);
+}
+
 static void on_kept_file(struct host *h, const struct host_reply *r, void *arg)
 {
 	struct pgu *pgu = arg;
 	char text[24];
 	(void)h;
 	pgu->reads_kept_file = false;
+	note_failure(pgu, PGU_KEPT_FILE, r);
 	if (r->code != ANSWER_OK && r->sys_errno == ENOENT)
 		pgu->facts.kept_id = 0;
 	else if (r->code == ANSWER_OK && r->data_len > 0 &&
@@ -91,6 +101,7 @@ static void on_marker(struct host *h, const struct host_reply *r, void *arg)
 	struct pgu *pgu = arg;
 	(void)h;
 	pgu->upgraded_before |= r->code == ANSWER_OK;
+	note_failure(pgu, PGU_BIN_DIR_FILE, r);
 }
 
 /* Called for each new connection to pgregent-files. Reads the files that a major upgrade leaves in
@@ -99,9 +110,18 @@ static void on_marker(struct host *h, const struct host_reply *r, void *arg)
  * state of the data directory only later. */
 void pgu_files_new(struct server *srv)
 {
+	srv->pg_upgrade->read_failed = false;
 	host_files(&srv->host, FILES_READ, 0, 0, LIMIT_PATH, FILES_F_PARTIAL, PGU_BIN_DIR_FILE,
 		sizeof(PGU_BIN_DIR_FILE), FILES_MS, on_marker, srv->pg_upgrade);
 	read_kept_file(srv->pg_upgrade);
+}
+
+bool pgu_files_known(struct server *srv)
+{
+	bool failed = srv->pg_upgrade->read_failed;
+	if (failed)
+		pgu_files_new(srv);
+	return !failed;
 }
 
 static void on_located(struct host *h, const struct host_reply *r, void *arg)

@@ -8,6 +8,7 @@ struct pgu {
 	struct server *srv;
 	struct pgu_facts facts;
 	bool reads_kept_file;
+	bool read_failed; /* it is not known whether one of the upgrade's files exists */
 	/* The next four fields control the search for each version's PostgreSQL binaries. */
 	bool upgraded_before; /* the data directory has PGU_BIN_DIR_FILE */
 	bool locating;
@@ -30,8 +31,11 @@ static inline bool pgu_runs(const struct server *srv)
 }
 
 /* pg_upgrade.c */
-struct pgu *pgu_new(struct server *srv);		    /* NULL = no memory */
-void pgu_files_new(struct server *srv);			    /* call when pgregent-files connects */
+struct pgu *pgu_new(struct server *srv); /* NULL = no memory */
+void pgu_files_new(struct server *srv);	 /* call when pgregent-files connects */
+/* Call after each look at the data directory. If a file of pgu_files_new() could not be read,
+ * returns false and reads the files again. */
+bool pgu_files_known(struct server *srv);
 void pgu_snapshot(struct server *srv);			    /* call for each new cluster snapshot */
 const struct pgu_facts *pgu_facts_peek(struct server *srv); /* call before each HA cycle */
 void pgu_set_phase(struct server *srv, const struct ha_action *a);
