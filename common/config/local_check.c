@@ -10,6 +10,7 @@
 #include "common/config/citus.h"
 #include "common/config/container.h"
 #include "common/config/local.h"
+#include "common/config/managed.h"
 #include "common/config/pooler.h"
 #include "common/config/shared.h"
 #include "common/config/vip.h"
@@ -250,7 +251,12 @@ enum err_code local_check(const struct local_config *c, struct err *err)
 	check_addresses(c->tree, &found);
 	check_users(c->tree, &found);
 	check_passfile(c->tree, &found);
+	size_t before = found.len;
 	check_certificates(c->tree, &found);
+	if (found.len > before && managed_has_left(c->tree))
+		return err_set(err, ERR_INVAL, 0,
+			"this node has left its cluster, and its keys are deleted: disable its "
+			"service, or see docs/nodes.md for how it joins again");
 	check_store(c->tree, &found);
 	check_citus(c->tree, &found);
 	check_pooler(c->tree, &found);

@@ -3,6 +3,7 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
+#include <unistd.h>
 
 #include "common/config/local.h"
 #include "common/config/quantity.h"
@@ -39,6 +40,14 @@ void managed_fill_raft(json_t *tree)
 		if (json_is_true(json_object_get(known, "learner")))
 			json_object_set_new(raft, "learner", json_true());
 	}
+}
+
+bool managed_has_left(const json_t *tree)
+{
+	const char *dir = json_path_text(tree, "raft.data_dir");
+	char path[LIMIT_PATH];
+	return json_is_true(json_path(tree, "raft.managed")) && dir != NULL &&
+	       str_format(path, sizeof(path), "%s/" LEFT_FILE, dir) && access(path, F_OK) == 0;
 }
 
 static bool machine_lacks(const char *host)

@@ -7,5 +7,7 @@
 /* With raft.managed: takes partner_addrs and voters from the file that pgregent-store keeps, and
  * converts certificate_lifetime to seconds. Without that file the configuration's values stay. */
 void managed_fill_raft(json_t *tree);
+/* Whether pgregent leave has removed this node, and so deleted its keys. */
+bool managed_has_left(const json_t *tree);
 /* Whether the machine has lost the node's address, or the cluster knows the node at another one. */
 bool managed_address_changed(const json_t *tree, struct buf *out_reason);

@@ -34,6 +34,20 @@ enum err_code file_sync_dir_of(const char *path, struct err *err)
 	return ERR_OK;
 }
 
+enum err_code file_make_dir(const char *path, mode_t mode, struct err *err)
+{
+	if (mkdir(path, mode) == 0)
+		return file_sync_dir_of(path, err);
+	return errno == EEXIST ? ERR_OK : err_set(err, ERR_SYS, errno, "could not create %s", path);
+}
+
+enum err_code file_remove(const char *path, struct err *err)
+{
+	if (unlink(path) == 0)
+		return file_sync_dir_of(path, err);
+	return errno == ENOENT ? ERR_OK : err_set(err, ERR_SYS, errno, "could not remove %s", path);
+}
+
 /* Renames the temporary file `next` to `path`. no_replace needs two methods, because NFS has no
  * RENAME_NOREPLACE, and some other file systems have no hard links. */
 static bool publish(const char *next, const char *path, bool no_replace)

@@ -21,5 +21,9 @@ MUST_USE enum err_code file_write(
 	const char *path, const void *bytes, size_t len, struct file_options o, struct err *err);
 /* Syncs the directory that holds path. */
 MUST_USE enum err_code file_sync_dir_of(const char *path, struct err *err);
+/* Creates one directory unless it exists, and syncs its parent. */
+MUST_USE enum err_code file_make_dir(const char *path, mode_t mode, struct err *err);
+/* Removes a file if it exists, and syncs its directory. */
+MUST_USE enum err_code file_remove(const char *path, struct err *err);
 /* Returns false and sets errno unless all bytes were written. */
 MUST_USE bool file_write_all(int fd, const void *bytes, size_t len);

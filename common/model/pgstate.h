@@ -100,6 +100,8 @@ struct pg_files {
 	bool mark_from_before;
 	bool dir_mode_ok; /* own user, 0700 or 0750: PostgreSQL refuses anything else */
 	bool stopping;	  /* postmaster.pid says so */
+	/* A reboot would lose the mark: this layout has no durable place for it. */
+	bool mark_is_volatile;
 	int32_t major;	  /* PG_VERSION: 15; 0 = absent */
 	int32_t open_pid; /* postmaster that says in postmaster.pid that it takes connections */
 	struct pg_control control;

@@ -132,6 +132,9 @@ void detect_service(struct explain *ex)
 			.member = sc->pooler.member, .reason = sc->pooler.reason);
 	detect_address(ex);
 	detect_inodes(ex);
+	if (ex->server->files.mark_is_volatile)
+		condition_holds(&ex->conditions, CONDITION_MARKER_NOT_DURABLE,
+			.setting = ex->server->pg.data_dir);
 	detect_unconfirmed_wal(ex);
 	detect_stalled_standby(ex);
 	detect_commit_protection(ex, leads);

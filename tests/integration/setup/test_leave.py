@@ -7,7 +7,7 @@ import psycopg2
 import psycopg2.extras
 import pytest
 
-from namespaces.machines import STATE, create_application, insert, machines_on_bridge, three_commands, token_in, wait_cluster, wait_voters
+from namespaces.machines import CONFIG, STATE, create_application, insert, machines_on_bridge, three_commands, token_in, wait_cluster, wait_voters
 from basics.util import wait_until
 
 pytestmark = pytest.mark.root
@@ -74,5 +74,6 @@ def test_leave_ends_the_access_of_a_lost_node(work):
         kept = [os.path.basename(path) for path in first.files()]
         assert "PG_VERSION" in kept and not [name for name in kept if name.endswith(".key") or name == "authorities.json"]
         assert "has left its cluster" in first.run("pgregent", "init").stderr
+        assert "has left its cluster" in first.run("pgregent", CONFIG).stderr
         assert "The access of node1 has ended" in second.ok("pgregent", "leave", "node1")
         assert second.voters() == {"node2"} and insert([second], 2)

@@ -149,6 +149,7 @@ static void test_copy_method(void **state)
 				.words = "/bin/pg_basebackup|--version",
 				.out = version },
 			{ .job = "pg_basebackup", .words = rows[i].words },
+			{ .job = "sync", .words = "/pgregent-files|--sync|/data" },
 			{ .op = FILES_SETTLE_COPY, .sys_errno = EIO },
 		};
 		static struct seq_clone s;
@@ -192,6 +193,7 @@ static void test_a_member_that_stays_in_sync_copies_the_leader(void **state)
 		{ .op = FILES_COPY_PLACES, .tail = "?", .tail_len = 1 },
 		{ .job = "version", .out = "pg_basebackup (PostgreSQL) 15.1\n" },
 		{ .job = "pg_basebackup", .words = "host=lead" },
+		{ .job = "sync", .words = "/pgregent-files|--sync|/data" },
 		{ .op = FILES_SETTLE_COPY, .sys_errno = EIO },
 	};
 	static const struct settings set = { .loop_wait_ms = 50, .retry_timeout_ms = 50 };

@@ -217,10 +217,10 @@ static void test_mark(void **state)
 	assert_int_equal(request(REQ(.op = FILES_MARK), NULL, NULL), ERR_OK);
 	assert_int_equal(
 		request(REQ(.op = FILES_MARK, .arg = PG_MARK_COUNT), NULL, NULL), ERR_INVAL);
-	/* The parent takes no file of that name: the run-time directory does. */
+	/* The parent takes no file of that name: the directory's extended attribute does. */
 	make("data.unfinished");
 	assert_int_equal(request(REQ(.op = FILES_MARK, .arg = PG_MARK_ROLES), NULL, NULL), ERR_OK);
-	assert_true(there("run/unfinished"));
+	assert_false(there("run/unfinished"));
 	assert_int_equal(probed_mark(), PG_MARK_ROLES);
 	assert_int_equal(rmdir(at("data.unfinished")), 0);
 	/* The better place again: the old word must not come back. */

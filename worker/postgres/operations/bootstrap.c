@@ -15,12 +15,14 @@
 #include "worker/postgres/client/sql_text.h"
 #include "worker/postgres/operations/argv.h"
 #include "worker/postgres/config/render.h"
+#include "worker/postgres/config/syncfs.h"
 #include "worker/postgres/operations/control.h"
 
 #define ACQUIRE_PAUSE_MS 200
 #define BUSY_PAUSE_MS	 20
 #define FILES_MS	 30000
 #define SET_ASIDE_MS	 3600000
+#define SYNC_MS		 3600000
 #define DYNAMIC_FILE	 "patroni.dynamic.json"
 #define INITDB_MS	 0 /* no limit: a slow disk may take long, and cancel ends it */
 
@@ -40,6 +42,20 @@ bool bootstrap_may_set_aside(const struct pgctx *p, const char *why, struct err 
 	control_add_stopped(p, &e);
 	evidence_add(&e, EVIDENCE_UNFINISHED, clock_boot_ms(), "%s", why);
 	return evidence_permits(&e, IRREVERSIBLE_SET_ASIDE, clock_boot_ms(), err);
+}
+
+void sync_data_files(struct co *co, const struct pgctx *p)
+{
+	AUTO(host_cmd) cmd = HOST_CMD_INIT;
+	char program[LIMIT_PATH];
+	if (!syncfs_program(program, sizeof(program))) {
+		co_wake(co, co_ticket(co), false, "could not find the program pgregent-files");
+		return;
+	}
+	host_cmd_arg(&cmd, program);
+	host_cmd_arg(&cmd, "--sync");
+	host_cmd_arg(&cmd, p->data_dir);
+	co_job(co, "sync", &cmd, JOB_DIES_WITH_US, SYNC_MS, 1000);
 }
 
 static void write_pwfile(struct seq_bootstrap *s, const char *password)
@@ -224,9 +240,7 @@ void seq_bootstrap_step(struct co *co)
 	mark_data_dir(co, PG_MARK_BOOTSTRAP);
 	CO_WAIT(co);
 	if (!co->ok)
-		log_warning("could not mark the bootstrap as in progress, so an interruption will "
-			    "not be detected: %s",
-			co->note);
+		CO_RETURN(co, false, "could not mark the bootstrap as in progress: %s", co->note);
 	if (command != NULL) {
 		run_method(s, method);
 		CO_WAIT(co);
@@ -292,13 +306,16 @@ ended:
 	}
 	backup_configs(co, p, FILES_BACKUP_CONFIGS);
 	CO_WAIT(co);
+	sync_data_files(co, p);
+	CO_WAIT(co);
+	if (!co->ok)
+		CO_RETURN(co, false, "could not sync the new data directory: %s", co->note);
 	/* From here on the directory is worth something: roles come next, and L4 removes the mark.
 	 */
 	mark_data_dir(co, PG_MARK_ROLES);
 	CO_WAIT(co);
 	if (!co->ok)
-		log_warning("could not mark the bootstrap as in progress, so an interruption will "
-			    "not be detected: %s",
+		CO_RETURN(co, false, "could not update the data directory's progress marker: %s",
 			co->note);
 made:
 	if (str_eq(method, REPOSITORY_METHOD)) {

@@ -74,6 +74,9 @@ MUST_USE bool bootstrap_may_set_aside(const struct pgctx *p, const char *why, st
 /* Remember what is being done with the data directory (enum pg_mark): durable when it is answered.
  */
 void mark_data_dir(struct co *co, enum pg_mark mark);
+/* Writes the files of the data directory to disk on all their volumes. A marker may call them
+ * complete only afterwards, because a script, or a program with --no-sync, has not done so. */
+void sync_data_files(struct co *co, const struct pgctx *p);
 
 /* Before pg_basebackup, when the data directory is empty (clone_places.c). */
 struct seq_places {

@@ -307,9 +307,7 @@ void seq_clone_step(struct co *co)
 			mark_data_dir(co, PG_MARK_REPLACING);
 			CO_WAIT(co);
 			if (!co->ok)
-				log_warning("could not mark the clone as in progress, so an "
-					    "interruption will not be detected: %s",
-					co->note);
+				goto unmarked;
 			if (!s->keep_data) {
 				remove_data(co);
 				CO_WAIT(co);
@@ -323,6 +321,8 @@ void seq_clone_step(struct co *co)
 				}
 				mark_data_dir(co, s->mark);
 				CO_WAIT(co);
+				if (!co->ok && !co->cancelled)
+					goto unmarked;
 			}
 			if (co->cancelled)
 				break;
@@ -381,8 +381,16 @@ void seq_clone_step(struct co *co)
 	pgctx_set_state(p, PG_STATE_STOPPED);
 	CO_RETURN(co, false, "no method succeeded%s%s", p->last_error[0] != '\0' ? ": " : "",
 		p->last_error);
+unmarked:
+	pgctx_set_error(p, co->note);
+	pgctx_set_state(p, PG_STATE_STOPPED);
+	CO_RETURN(co, false, "could not mark the clone as in progress: %s", p->last_error);
 copied:
 	pgctx_set_error(p, "");
+	sync_data_files(co, p);
+	CO_WAIT(co);
+	if (!co->ok)
+		CO_RETURN(co, false, "could not sync the cloned files: %s", co->note);
 	co_files(co, FILES_SETTLE_COPY, 0, 0, 0, NULL, 0, FILES_MS);
 	CO_WAIT(co);
 	if (!co->ok && co->sys_errno != ENOSYS)

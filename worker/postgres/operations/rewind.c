@@ -8,6 +8,7 @@
 #include "common/core/files_msgs.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/ext/json.h"
 #include "worker/postgres/operations/bootstrap.h"
 
 #define FILES_MS       30000
@@ -207,10 +208,25 @@ postponed:
 	CO_END(co);
 }
 
+/* pg_rewind syncs every volume itself, unless postgresql.rewind has --no-sync or an abbreviation.
+ * A needless sync could only do harm: if it is cancelled, the replica has to be cloned. */
+static bool sync_is_turned_off(const struct pgctx *p)
+{
+	const json_t *options = json_object_get(p->pg, "rewind");
+	AUTO_FREE char *text = options != NULL ? json_compact(options) : NULL;
+	return options != NULL && (text == NULL || strstr(text, "no-s") != NULL);
+}
+
 static void succeeded_step(struct co *co)
 {
 	struct seq_rewind *s = rewind_of(co);
 	CO_BEGIN(co);
+	if (sync_is_turned_off(s->p)) {
+		sync_data_files(co, s->p);
+		CO_WAIT(co);
+		if (!co->ok)
+			CO_RETURN(co, false, "could not sync the rewound files: %s", co->note);
+	}
 	mark_data_dir(co, PG_MARK_NONE);
 	CO_WAIT(co);
 	if (!co->ok)

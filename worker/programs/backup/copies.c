@@ -121,6 +121,7 @@ static void move_outside(const char *dir, const char *name, const char *from, co
 	files_remove(next.s);
 	if (symlink(to, next.s) < 0 || rename(next.s, link.s) < 0)
 		fail("could not change the symbolic link %s: %m", link.s);
+	files_sync_dir_of(link.s);
 	if (is_ours(from) && rmdir(from) == 0)
 		rmdir(top_of(from).s);
 }
@@ -210,11 +211,10 @@ struct path copies_before(const struct job *j, int64_t id)
 
 static void rename_durably(const char *from, const char *to)
 {
-	struct err err = ERR_INIT;
 	if (rename(from, to) < 0)
 		fail("could not rename %s to %s: %m", from, to);
-	if (file_sync_dir_of(from, &err) != ERR_OK || file_sync_dir_of(to, &err) != ERR_OK)
-		fail("could not sync the directory of %s: %s", to, err.text);
+	files_sync_dir_of(from);
+	files_sync_dir_of(to);
 }
 
 /* The rename is last: until then the rules see the old data, and order this step again. */
@@ -291,6 +291,7 @@ static void clear_the_way(const struct job *j, const char *name, const char *fro
 		struct path kept = make_place(top.s);
 		if (symlink(kept.s, link.s) < 0 && errno != EEXIST)
 			fail("could not create the symbolic link %s: %m", link.s);
+		files_sync_dir_of(link.s);
 		rename_durably(old.s, path_of("%s/%s", kept.s, json_string_value(entry)).s);
 	}
 }
@@ -315,7 +316,7 @@ void copies_activate(const struct job *j, const char *dir, int64_t id)
 		clear_the_way(j, name, from, id);
 		move_outside(dir, name, from, parent_of(top_of(from).s).s);
 	}
-	files_sync(dir);
+	files_sync_data(dir);
 	files_remove(path_of("%s/patroni.dynamic.json", j->data.s).s);
 	rename_durably(dir, j->data.s);
 }

@@ -62,6 +62,8 @@ static void write_note(const struct job *j, const json_t *note)
 	AUTO_FREE char *text = json_compact(note);
 	if (text == NULL)
 		fail("out of memory");
+	/* After a power cut the copy must be in the state that the note reports. */
+	files_sync_data(dir_of(j, note).s);
 	files_write(path_of("%s/copy", j->work.s).s, text);
 }
 

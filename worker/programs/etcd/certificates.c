@@ -178,11 +178,11 @@ static enum err_code make_dir(const char *dir, struct err *err)
 		if (*c != '/')
 			continue;
 		*c = '\0';
-		(void)mkdir(path, 0755); /* the last one tells */
+		(void)!file_make_dir(path, 0755, err); /* the last one tells */
 		*c = '/';
 	}
-	if (mkdir(path, 0700) < 0 && errno != EEXIST)
-		return err_set(err, ERR_SYS, errno,
+	if (file_make_dir(path, 0700, err) != ERR_OK)
+		return err_set(err, ERR_SYS, err->sys_errno,
 			"raft.data_dir: a directory writable by this user is needed: %s", path);
 	return ERR_OK;
 }
@@ -228,8 +228,8 @@ enum err_code identity_write(
 		return rc;
 	/* Files of two passwords may stand there until all are written. */
 	char path[LIMIT_PATH];
-	if (raft_file(s, "mark", path, sizeof(path)) && unlink(path) < 0 && errno != ENOENT)
-		return err_set(err, ERR_SYS, errno, "%s", path);
+	if (raft_file(s, "mark", path, sizeof(path)) && file_remove(path, err) != ERR_OK)
+		return err->code;
 	int tls = make_authority(&a, s->password, scope);
 	if (tls != 0)
 		rc = err_set(err, ERR_STATE, 0,

@@ -12,6 +12,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/core/file.h"
+#include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/wait.h"
 #include "worker/programs/etcd/process.h"
@@ -103,7 +105,7 @@ enum err_code files_put_aside(const struct raft_settings *s, struct err *err)
 	(void)nftw(aside, remove_one, 16, FTW_DEPTH | FTW_PHYS);
 	if (rename(data, aside) < 0 && errno != ENOENT)
 		return err_set(err, ERR_SYS, errno, "%s", data);
-	return ERR_OK;
+	return file_sync_dir_of(data, err);
 }
 
 bool files_recovery_wanted(const struct raft_settings *s)
@@ -112,11 +114,13 @@ bool files_recovery_wanted(const struct raft_settings *s)
 	return raft_file(s, "recover", path, sizeof(path)) && access(path, F_OK) == 0;
 }
 
+/* If a power cut brought the file back, this node would leave the others and continue alone. */
 void files_recovery_done(const struct raft_settings *s)
 {
 	char path[LIMIT_PATH];
-	if (raft_file(s, "recover", path, sizeof(path)))
-		(void)unlink(path);
+	struct err err = ERR_INIT;
+	if (raft_file(s, "recover", path, sizeof(path)) && file_remove(path, &err) != ERR_OK)
+		log_error("%s", err.text);
 }
 
 /* In nanoseconds; 0 = there is no such file. */
@@ -164,15 +168,14 @@ int files_recover(const struct raft_settings *s)
 	}
 	if (!raft_file(s, "recover", path, sizeof(path)))
 		return 1;
-	int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
-	if (fd < 0) {
-		fprintf(stderr, "pgregent: %s: %s\n", path, strerror(errno));
+	if (file_write(path, "", 0, (struct file_options){ .many_writers = true }, &err) !=
+		ERR_OK) {
+		fprintf(stderr, "pgregent: %s\n", err.text);
 		return 1;
 	}
-	close(fd);
 	if (!raft_file(s, "lock", path, sizeof(path)))
 		return 1;
-	fd = open(path, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
+	int fd = open(path, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
 	if (fd < 0 || fcntl(fd, F_GETLK, &l) < 0 || l.l_type == F_UNLCK) {
 		printf("The agent of this node is not running: at its next start, etcd continues "
 		       "with this node's data and without the lost members.\n");

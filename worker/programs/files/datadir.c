@@ -16,6 +16,7 @@
 #include "worker/programs/files/pgcontrol.h"
 #include "worker/programs/files/postmaster_pid.h"
 #include "worker/programs/files/rewind_dirs.h"
+#include "worker/programs/files/unfinished_mark.h"
 
 #define SLICE_ENTRIES 200 /* some milliseconds on a disk that works */
 #define FAILED_SUFFIX ".failed"
@@ -260,9 +261,18 @@ static void fall_back(struct slow *s, const struct err *why)
 {
 	log_warning("%s; renaming it to *" FAILED_SUFFIX, why->text);
 	s->kind = SLOW_SET_ASIDE;
+	s->removal_failed = true;
 	s->value = 1;
 	s->next = 0;
 	s->walking = false;
+}
+
+/* The marker may be on another volume, and a power cut must not bring back what it says is gone. */
+static enum err_code sync_removal(const char *target, struct err *err)
+{
+	char inside[LIMIT_PATH + 2];
+	snprintf(inside, sizeof(inside), "%s/x", target);
+	return file_sync_dir_of(access(target, F_OK) == 0 ? inside : target, err);
 }
 
 static enum tree_step slice_remove(struct slow *s, struct err *err)
@@ -302,6 +312,8 @@ static enum tree_step slice_remove(struct slow *s, struct err *err)
 	}
 	if (step == TREE_FAILED && err->sys_errno == ENOTEMPTY && *part == PART_WAL)
 		log_warning("%s contains files that are not WAL: keeping them", target);
+	if (sync_removal(target, err) != ERR_OK)
+		return TREE_FAILED;
 	s->value += leftovers;
 	advance(s);
 	return TREE_MORE;
@@ -367,6 +379,37 @@ static void link_target(const char *part, const char *path, char out[static LIMI
 		out[0] = '\0';
 }
 
+static bool has_file(const struct fs *fs, const char *name)
+{
+	char path[LIMIT_PATH];
+	return !str_format(path, sizeof(path), "%s/%s", fs->data_dir, name) ||
+	       access(path, F_OK) == 0 || errno != ENOENT;
+}
+
+/* Whether the directory has only what an unfinished initdb or copy put there. That is certain if no
+ * server was started in it, or if the first one has not ended its recovery. */
+static bool has_no_commits_of_its_own(const struct fs *fs)
+{
+	enum pg_mark mark = mark_get(fs);
+	return (mark == PG_MARK_BOOTSTRAP || mark == PG_MARK_COPYING || mark == PG_MARK_ROLES) &&
+	       (!has_file(fs, "postmaster.opts") || has_file(fs, "recovery.signal"));
+}
+
+/* A mount point cannot be renamed, nor can a directory whose parent belongs to another user. */
+static enum tree_step empty_instead(struct slow *s, struct err *err)
+{
+	int e = err->sys_errno;
+	if (s->removal_failed || (e != EBUSY && e != EACCES && e != EPERM && e != EROFS))
+		return TREE_FAILED;
+	if (!has_no_commits_of_its_own(s->fs)) {
+		err_wrap(err, "empty the directory by hand if its data is not needed");
+		return TREE_FAILED;
+	}
+	log_warning("%s; emptying it instead, because no primary has run in it", err->text);
+	s->kind = SLOW_REMOVE;
+	return TREE_MORE;
+}
+
 static enum tree_step set_aside(
 	struct slow *s, const char *part, const char *failed, struct err *err)
 {
@@ -385,13 +428,14 @@ static enum tree_step set_aside(
 		/* A tablespace that stays is a nuisance; a data directory that stays is a failure.
 		 */
 		if (*part == PART_DATA)
-			return TREE_FAILED;
+			return empty_instead(s, err);
 		log_error("%s", err->text);
 	} else {
 		log_info("renamed %s to %s", target, failed);
 		if (*part != PART_DATA)
 			relink_all(s, from, to);
-		else if (file_sync_dir_of(failed, err) != ERR_OK)
+		if (file_sync_dir_of(failed, err) != ERR_OK ||
+			file_sync_dir_of(target, err) != ERR_OK)
 			return TREE_FAILED;
 	}
 	advance(s);

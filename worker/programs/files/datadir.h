@@ -32,6 +32,7 @@ enum slow_kind {
 struct slow {
 	enum slow_kind kind; /* NONE: idle */
 	bool walking;
+	bool removal_failed; /* so the targets are being set aside instead */
 	struct tree tree;
 	const struct fs *fs;
 	struct buf targets; /* a letter and an absolute name, each with its zero; the data

@@ -14,6 +14,7 @@
 #include "common/core/log.h"
 #include "common/core/pgproc.h"
 #include "common/core/str.h"
+#include "worker/programs/files/dir_record.h"
 
 #define RECORD_MAX    (DATADIR_TARGETS_MAX * LIMIT_PATH)
 #define WAL_DEPTH_MAX 9 /* of the subdirectories pg_wal; the answer has one digit for it */
@@ -110,39 +111,13 @@ static uint64_t wal_system_id(const char *path)
 
 /* ---- the record ---- */
 
-/* What outlives the data directory, beside it or else in the run-time directory:
+/* What outlives the data directory's files (dir_record.h):
  * - SPACES: tablespace locations and the WAL directory that a copy of ours was to fill, one a line;
  * there before the copy begins, and until one has succeeded. From then on they belong to a cluster,
  * also while its data directory looks empty, because its disk is not mounted;
  * - WAL: where pg_wal led when the data directory was removed, until a copy has succeeded. */
 #define SPACES "tablespaces"
 #define WAL    "waldir"
-static bool record_place(const struct fs *fs, const char *what, int i, char out[static LIMIT_PATH])
-{
-	if (i == 0)
-		return str_format(out, LIMIT_PATH, "%s.%s", fs->data_dir, what);
-	return fs->runtime_dir[0] != '\0' &&
-	       str_format(out, LIMIT_PATH, "%s/%s", fs->runtime_dir, what);
-}
-
-static enum err_code write_record(
-	const struct fs *fs, const char *what, const struct buf *lines, struct err *err)
-{
-	char path[LIMIT_PATH];
-	enum err_code rc = ERR_OK;
-	bool written = lines->len == 0;
-	for (int i = 0; i < 2; i++) {
-		if (!record_place(fs, what, i, path))
-			continue;
-		if (written) {
-			unlink(path);
-			continue;
-		}
-		rc = fs_write(fs, path, lines->data, lines->len, 0600, err);
-		written = rc == ERR_OK;
-	}
-	return written ? ERR_OK : rc;
-}
 
 static bool has_line(const struct buf *lines, const char *line)
 {
@@ -158,19 +133,6 @@ static bool has_line(const struct buf *lines, const char *line)
 	return false;
 }
 
-static void read_record(const struct fs *fs, const char *what, struct buf *out)
-{
-	char path[LIMIT_PATH];
-	for (int i = 0; i < 2 && out->len == 0; i++) {
-		struct err err = ERR_INIT;
-		if (record_place(fs, what, i, path) &&
-			fs_read(path, 0, RECORD_MAX, out, NULL, &err) != ERR_OK &&
-			err.sys_errno != ENOENT)
-			log_warning("%s", err.text);
-	}
-	buf_add(out, "", 1);
-}
-
 void outside_wal_link(const struct fs *fs, struct buf *out)
 {
 	char path[LIMIT_PATH], target[4];
@@ -179,15 +141,14 @@ void outside_wal_link(const struct fs *fs, struct buf *out)
 		return;
 	/* Removed, perhaps in part, and no copy has succeeded since. */
 	if (access(path, F_OK) < 0) {
-		read_record(fs, WAL, out);
-		out->len = strlen(buf_str(out));
+		dir_record_read(fs, WAL, out);
 		return;
 	}
 	AUTO_FREE char *real =
 		readlink(path, target, sizeof(target)) > 0 ? realpath(path, NULL) : NULL;
 	if (real != NULL && outside_user(real) == 0)
 		buf_adds(out, real);
-	if (write_record(fs, WAL, out, &err) != ERR_OK)
+	if (dir_record_write(fs, WAL, buf_str(out), &err) != ERR_OK)
 		log_warning("could not record the target of the pg_wal link: %s", err.text);
 }
 
@@ -252,7 +213,7 @@ enum err_code outside_leftovers(struct slow *s, const char *strings, size_t len,
 		return err_set(err, ERR_STATE, ENOTEMPTY, "%s is not empty", s->fs->data_dir);
 	AUTO(buf) below = BUF_INIT(LIMIT_PATH);
 	AUTO(buf) record = BUF_INIT(RECORD_MAX + 1);
-	read_record(s->fs, SPACES, &record);
+	dir_record_read(s->fs, SPACES, &record);
 	enum err_code rc = add_wal(s, wal, system_id, &record, err);
 	buf_adds(&below, wal);
 	for (int depth = 1; rc == ERR_OK && depth <= WAL_DEPTH_MAX; depth++) {
@@ -338,8 +299,7 @@ enum err_code outside_places(
 		return err_set(err, ERR_INVAL, EINVAL, "WAL directory and version are expected");
 	/* What an earlier copy was to fill may still be there. */
 	AUTO(buf) record = BUF_INIT(RECORD_MAX);
-	read_record(fs, SPACES, &record);
-	record.len = strlen(buf_str(&record));
+	dir_record_read(fs, SPACES, &record);
 	char state = place_wal(wal, &record);
 	buf_add(out, &state, 1);
 	const char *location = version;
@@ -350,7 +310,7 @@ enum err_code outside_places(
 			remember(&record, location);
 	}
 	return record.failed ? err_set(err, ERR_LIMIT, 0, "too many tablespaces")
-			     : write_record(fs, SPACES, &record, err);
+			     : dir_record_write(fs, SPACES, buf_str(&record), err);
 }
 
 /* ---- after a copy ---- */
@@ -408,8 +368,7 @@ enum err_code outside_settle(const struct fs *fs, int64_t *out_count, struct err
 	}
 	if (dir != NULL)
 		closedir(dir);
-	const struct buf nothing = BUF_INIT(0);
 	if (rc == ERR_OK)
-		rc = write_record(fs, SPACES, &nothing, err);
-	return rc == ERR_OK ? write_record(fs, WAL, &nothing, err) : rc;
+		rc = dir_record_write(fs, SPACES, "", err);
+	return rc == ERR_OK ? dir_record_write(fs, WAL, "", err) : rc;
 }

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "common/core/clock.h"
+#include "worker/programs/files/dir_record.h"
 #include "worker/programs/files/unfinished_mark.h"
 #include "worker/programs/files/pgcontrol.h"
 #include "worker/programs/files/postmaster_pid.h"
@@ -57,6 +58,7 @@ void probe_data_dir(const struct fs *fs, struct pg_files *out)
 	struct stat st;
 	out->dir_exists = true;
 	out->dir_readable = faccessat(dir, ".", R_OK | X_OK, AT_EACCESS) == 0;
+	out->mark_is_volatile = dir_record_lacks_durable_place(fs);
 	out->dir_mode_ok = fstat(dir, &st) == 0 && mode_ok(&st);
 	out->standby_signal = there(dir, "standby.signal");
 	out->recovery_signal = there(dir, "recovery.signal");

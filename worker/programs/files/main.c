@@ -26,6 +26,7 @@
 #include "worker/programs/files/ops.h"
 #include "worker/programs/files/worker_connection.h"
 #include "worker/programs/files/postmaster_pid.h"
+#include "worker/programs/files/sync_data.h"
 
 static struct files {
 	struct loop loop;
@@ -188,6 +189,15 @@ static enum err_code setup(struct err *err)
 	return rc == ERR_OK ? open_supervisor(err) : rc;
 }
 
+static int sync_main(const char *data_dir)
+{
+	struct err err = ERR_INIT;
+	if (sync_data_dir(data_dir, &err) == ERR_OK)
+		return 0;
+	fprintf(stderr, "%s\n", err.text);
+	return 1;
+}
+
 int main(int argc, char **argv)
 {
 	if (argc == 2 && strcmp(argv[1], "--version") == 0) {
@@ -196,6 +206,8 @@ int main(int argc, char **argv)
 	}
 	if (argc >= 2 && strcmp(argv[1], "--log-writer") == 0)
 		return logwriter_main(argc, argv);
+	if (argc == 3 && strcmp(argv[1], "--sync") == 0)
+		return sync_main(argv[2]);
 	struct stat st;
 	if (argc != 1 || fstat(SUPERVISOR_FD, &st) < 0 || !S_ISSOCK(st.st_mode)) {
 		fprintf(stderr,

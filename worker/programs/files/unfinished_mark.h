@@ -1,12 +1,5 @@
-/* What is being done with the data directory (enum pg_mark), kept where it outlives this process,
- * the agent and, if it can, the machine: the file <data directory>.unfinished. Not inside, because
- * initdb and pg_basebackup want the directory empty. Where the parent cannot be written, the file
- * `unfinished` of the run-time directory.
- *
- * A mount point may be mounted elsewhere next time, by another pod for example, and what lies
- * beside it does not come along. There the mark is an extended attribute of the directory, which
- * nobody can remove while it is mounted; a file where the file system has no such attributes. Run
- * by pgregent-files. */
+/* What is being done with the data directory (enum pg_mark). It is the record "unfinished" of
+ * dir_record.h, so it outlasts this process, the agent and a power cut. Run by pgregent-files. */
 #pragma once
 #include "common/model/pgstate.h"
 #include "worker/programs/files/fs.h"

@@ -79,33 +79,15 @@ void data_refuse_mounts(const struct job *j)
 
 void data_complete(const struct job *j)
 {
-	json_auto_t *tablespaces = data_tablespaces(j->other.s, j->u.to);
-	json_t *name;
-	size_t i;
 	struct stat st;
 	data_carry_user_files(j);
 	if (stat(j->data.s, &st) < 0 || chmod(j->other.s, st.st_mode & 07777) < 0)
 		fail("could not set the mode of %s: %m", j->other.s);
 	files_write(path_of("%s/" PGU_BIN_DIR_FILE, j->other.s).s, path_of("%s\n", j->new_bin.s).s);
-	json_array_append_new(tablespaces, json_string("pg_wal"));
-	json_array_foreach(tablespaces, i, name)
-	{
-		struct path dir = path_of("%s/%s", j->other.s, json_string_value(name));
-		struct stat there;
-		if (stat(dir.s, &there) < 0 || there.st_dev != st.st_dev)
-			files_sync(dir.s);
-	}
-	files_sync(j->other.s);
+	files_sync_data(j->other.s);
 }
 
 /* ---- the exchange ---- */
-
-static void sync_dir_of(const char *path)
-{
-	struct err err = ERR_INIT;
-	if (file_sync_dir_of(path, &err) != ERR_OK)
-		fail("could not sync the directory of %s: %s", path, err.text);
-}
 
 /* One atomic rename, so the data directory is wholly old or wholly new at every moment. */
 void data_exchange(const struct job *j)
@@ -115,8 +97,8 @@ void data_exchange(const struct job *j)
 		fail_for_now("process %d still uses %s", (int)user, j->data.s);
 	if (renameat2(AT_FDCWD, j->other.s, AT_FDCWD, j->data.s, RENAME_EXCHANGE) < 0)
 		fail("could not exchange %s and %s: %m", j->other.s, j->data.s);
-	sync_dir_of(j->data.s);
-	sync_dir_of(j->other.s);
+	files_sync_dir_of(j->data.s);
+	files_sync_dir_of(j->other.s);
 }
 
 void step_activate(struct job *j)
@@ -146,7 +128,7 @@ void step_undo(struct job *j)
 			control.s, j->other.s);
 	if (!files_exist(control.s) && rename(path_of("%s.old", control.s).s, control.s) < 0)
 		fail("could not restore %s: %m", control.s);
-	sync_dir_of(control.s);
+	files_sync_dir_of(control.s);
 	json_object_set_new(j->response, "done", json_string("the old data directory is usable"));
 }
 
@@ -206,6 +188,7 @@ static void move_old_wal(const struct job *j)
 	files_remove(next.s);
 	if (symlink(to.s, next.s) < 0 || rename(next.s, link.s) < 0)
 		fail("could not change the symbolic link %s: %m", link.s);
+	files_sync_dir_of(link.s);
 }
 
 /* Once the new version has run, the old one cannot use the linked files any more. In a tablespace

@@ -225,7 +225,8 @@ static enum err_code write_files(struct setup *s, const struct raft_settings *ne
 		return err->code;
 	if (has_data && rename(from, to) < 0)
 		return err_set(err, ERR_SYS, errno, "could not rename %s to %s", from, to);
-	if (file_sync_dir_of(to, err) != ERR_OK)
+	if (file_sync_dir_of(to, err) != ERR_OK ||
+		(has_data && file_sync_dir_of(from, err) != ERR_OK))
 		return err->code;
 	events_move(old, next);
 	for (unsigned i = 0; i < ARRAY_LEN(tls_files); i++)

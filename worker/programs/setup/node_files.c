@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/core/file.h"
 #include "common/config/shared.h"
 #include "common/core/invariant.h"
 #include "common/core/str.h"
@@ -115,13 +116,14 @@ json_t *node_files_identity(const struct setup *s, struct err *err)
 static bool make_one(const struct setup *s, const char *path, mode_t mode, bool for_agent)
 {
 	char next[LIMIT_PATH + 16];
+	struct err err = ERR_INIT;
 	if (access(path, F_OK) == 0)
 		return true;
 	snprintf(next, sizeof(next), "%s.pgregent-new", path);
 	(void)rmdir(next);
 	return mkdir(next, mode) == 0 &&
 	       (!for_agent || geteuid() != 0 || lchown(next, s->uid, s->gid) == 0) &&
-	       rename(next, path) == 0;
+	       rename(next, path) == 0 && file_sync_dir_of(path, &err) == ERR_OK;
 }
 
 static enum err_code make_dir(

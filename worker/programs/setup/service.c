@@ -1,5 +1,6 @@
 /* Starts and stops the agent of a node, with systemd or without. pgregent-setup. */
 #include <errno.h>
+#include <fcntl.h>
 #include <grp.h>
 #include <linux/capability.h>
 #include <signal.h>
@@ -10,6 +11,7 @@
 #include <unistd.h>
 
 #include "common/core/child.h"
+#include "common/core/fd.h"
 #include "common/core/file.h"
 #include "common/core/str.h"
 #include "worker/programs/setup/setup.h"
@@ -85,9 +87,18 @@ static enum err_code grant_capabilities(const struct setup *s, const char *unit,
 	snprintf(path, sizeof(path), DROP_IN_FILE, unit);
 	if (access(path, F_OK) == 0)
 		return ERR_OK;
-	if (mkdir(dir, 0755) < 0 && errno != EEXIST)
-		return err_set(err, ERR_SYS, errno, "could not create %s", dir);
+	if (file_make_dir(dir, 0755, err) != ERR_OK)
+		return err->code;
 	return file_write(path, text, strlen(text), (struct file_options){ .mode = 0644 }, err);
+}
+
+/* systemctl does not sync the links that enable a unit, so a power cut could undo its work. */
+static enum err_code sync_units(struct err *err)
+{
+	AUTO_FD dir = open("/etc/systemd/system", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	return dir < 0 || syncfs(dir) == 0
+		       ? ERR_OK
+		       : err_set(err, ERR_SYS, errno, "could not sync /etc/systemd/system");
 }
 
 enum err_code service_start(const struct setup *s, bool *out_runs, struct err *err)
@@ -113,7 +124,7 @@ enum err_code service_start(const struct setup *s, bool *out_runs, struct err *e
 			unit);
 	printf("Started %s; its log: journalctl -u %s\n", unit, unit);
 	*out_runs = true;
-	return ERR_OK;
+	return sync_units(err);
 }
 
 enum err_code service_foreground(struct setup *s, struct err *err)
@@ -151,8 +162,10 @@ enum err_code service_disable(const struct setup *s, struct err *err)
 	snprintf(path, sizeof(path), DROP_IN_FILE, unit);
 	if (found == ERR_OK && unlink(path) < 0 && errno != ENOENT)
 		fprintf(stderr, "Warning: could not remove %s: %s\n", path, strerror(errno));
-	if (found == ERR_NOTFOUND || (found == ERR_OK && systemctl(argv, UNIT_STOP_MS, NULL) == 0))
+	if (found == ERR_NOTFOUND)
 		return ERR_OK;
+	if (found == ERR_OK && systemctl(argv, UNIT_STOP_MS, NULL) == 0)
+		return sync_units(err);
 	return err_set(err, ERR_STATE, 0,
 		"could not disable the service: run systemctl disable --now %s", unit);
 }

@@ -8,6 +8,7 @@
 
 #include "worker/programs/files/fs.h"
 #include "worker/programs/files/tree.h"
+#include "worker/programs/files/sync_data.h"
 #include "worker/programs/step/step.h"
 
 #define REMOVE_SLICE 4096
@@ -91,15 +92,22 @@ void files_write(const char *path, const char *text)
 		fail("%s", err.text);
 }
 
+void files_sync_dir_of(const char *path)
+{
+	struct err err = ERR_INIT;
+	if (file_sync_dir_of(path, &err) != ERR_OK)
+		fail("%s", err.text);
+}
+
 void files_remove(const char *path)
 {
 	static struct tree tree; /* large */
 	struct err err = ERR_INIT;
 	enum tree_step step = TREE_MORE;
-	if (unlink(path) == 0 || errno == ENOENT)
+	if (file_remove(path, &err) == ERR_OK)
 		return;
-	if (errno != EISDIR && errno != EPERM)
-		fail("could not remove %s: %m", path);
+	if (err.sys_errno != EISDIR && err.sys_errno != EPERM)
+		fail("%s", err.text);
 	if (tree_open(&tree, path, TREE_REMOVE, &err) != ERR_OK)
 		step = TREE_FAILED;
 	while (step == TREE_MORE)
@@ -107,12 +115,14 @@ void files_remove(const char *path)
 	tree_done(&tree);
 	if (step == TREE_FAILED)
 		fail("could not remove %s: %s", path, err.text);
+	files_sync_dir_of(path);
 }
 
 void files_make_dir(const char *path, mode_t mode)
 {
-	if (mkdir(path, mode) < 0 && errno != EEXIST)
-		fail("could not create the directory %s: %m", path);
+	struct err err = ERR_INIT;
+	if (file_make_dir(path, mode, &err) != ERR_OK)
+		fail("could not create the directory %s: %s", path, strerror(err.sys_errno));
 }
 
 /* Syncs the whole file system, which is faster than an fsync() for each of thousands of files. */
@@ -121,6 +131,13 @@ void files_sync(const char *path)
 	AUTO_FD fd = open(path, O_RDONLY | O_CLOEXEC);
 	if (fd < 0 || syncfs(fd) < 0)
 		fail("could not sync the file system of %s: %m", path);
+}
+
+void files_sync_data(const char *data_dir)
+{
+	struct err err = ERR_INIT;
+	if (sync_data_dir(data_dir, &err) != ERR_OK)
+		fail("%s", err.text);
 }
 
 void write_all(int fd, const void *bytes, size_t len, const char *path)

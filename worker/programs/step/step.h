@@ -89,6 +89,8 @@ void files_write(const char *path, const char *text);	/* durably */
 void files_remove(const char *path);			/* a file or a tree */
 void files_make_dir(const char *path, mode_t mode);
 void files_sync(const char *path);
+void files_sync_dir_of(const char *path);
+void files_sync_data(const char *data_dir); /* with the volumes of its WAL and tablespaces */
 void write_all(int fd, const void *bytes, size_t len, const char *path);
 
 /* data_dir.c */

@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/core/file.h"
 #include "common/config/pooler.h"
 #include "common/config/shared.h"
 #include "common/core/clock.h"
@@ -253,8 +254,8 @@ enum err_code authorities_write_files(const struct raft_settings *s, const json_
 	const json_t *registry, struct tls_refresh *out, struct err *err)
 {
 	*out = (struct tls_refresh){ .renewal_s = INT64_MAX };
-	if (mkdir(s->dir, 0700) < 0 && errno != EEXIST)
-		return err_set(err, ERR_SYS, errno, "could not create %s", s->dir);
+	if (file_make_dir(s->dir, 0700, err) != ERR_OK)
+		return err->code;
 	enum err_code rc = write_trust(s, authorities, registry, &out->changed, err);
 	for (unsigned i = 0; rc == ERR_OK && i < ARRAY_LEN(leaves); i++) {
 		const json_t *authority = signer(authorities, registry, leaves[i].purpose);

@@ -77,6 +77,7 @@ bool private_exists(const char *dir, const char *name)
 void private_remove(const char *dir, const char *name)
 {
 	char path[LIMIT_PATH];
+	struct err err = ERR_INIT;
 	if (str_format(path, sizeof(path), "%s/%s", dir, name))
-		(void)unlink(path);
+		(void)!file_remove(path, &err);
 }

@@ -24,7 +24,6 @@
 #include "common/model/managed.h"
 #include "worker/programs/etcd/node.h"
 
-#define LEFT_FILE	   "left" /* this node has left the cluster */
 #define REGISTRY_NODES_MAX (RAFT_PARTNERS_MAX + 1)
 #define REGISTRY_CALL_MS   3000
 
