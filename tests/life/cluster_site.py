@@ -12,7 +12,7 @@ from dataclasses import dataclass
 import psycopg2
 import yaml
 
-from life import application
+from life import application, disks
 from life.application import DATABASE, TEMPLATE, Session, Writer
 from life.hosts import Host, Transcript
 from life.ledger import EMPTY, Ledger, Loss, Violation
@@ -26,6 +26,7 @@ from features.pg_upgrade_rig import programs_of
 from basics.util import wait_until
 
 TABLESPACE, WAL_VOLUME, MOUNT_POINT = "/var/lib/tablespace", "/var/lib/wal", "/var/lib/volume"
+DATA_VOLUME, PARENT_OF_ROOT = "/var/lib/postgresql", "/var/lib/srv"
 ADOPTED = "/var/lib/postgresql/old"
 POOLER_SECTION = "pooler: {listen: 0.0.0.0:6432, read_listen: 0.0.0.0:6433, authentication: {password: pooler-secret}}"
 # A role that pg_hba shuts out, to show that the rules survive.
@@ -45,7 +46,7 @@ class Site:
         self.base, self.variation, self.rng, self.ttl = base, variation, rng, ttl
         self.transcript, self.ledger, self.stack = Transcript(base + "/transcript.txt", echo), Ledger(), contextlib.ExitStack()
         self.counts: collections.Counter[tuple[str, str]] = collections.Counter()
-        self.machines = 0
+        self.machines, self.disks_obstacle = 0, disks.obstacle(variation.file_system)
         self.nodes: list[Host] = []
         self.away: dict[Host, int] = {}  # the step in which it returns
         self.repository_fault_until: int | None = None
@@ -80,8 +81,14 @@ class Site:
     def undisturbed(self) -> bool:
         return not self.away and self.repository_fault_until is None
 
-    def has_mount_point(self) -> bool:
-        return self.variation.mount_point and any(h.number == 3 and not h.witness for h in self.nodes)
+    def fixed_data_directory(self, host: Host) -> str | None:
+        """One that cannot be renamed, so that a restore or a major upgrade may be refused."""
+        if host.witness:
+            return None
+        return {2: self.variation.parent_of_root and PARENT_OF_ROOT + "/pg", 3: self.variation.mount_point and MOUNT_POINT}.get(host.number) or None
+
+    def has_fixed_data_directory(self) -> bool:
+        return any(self.fixed_data_directory(h) for h in self.nodes)
 
     def sql(self, query: str, database: str = "postgres") -> None:
         self.transcript.add(f"{self.leader.name}$ psql {database} -c {shlex.quote(query)}")
@@ -116,16 +123,19 @@ class Site:
     def mount(self, host: Host) -> None:
         self.repository.mount(host)
         for path, wanted in ((TABLESPACE, self.variation.tablespace), (WAL_VOLUME, self.variation.wal_volume),
-                             (MOUNT_POINT, self.variation.mount_point and host.number == 3)):
+                             (DATA_VOLUME, self.variation.data_volume), (MOUNT_POINT, self.variation.mount_point and host.number == 3)):
             if wanted:
                 host.make_directory(path)
-                host.ok("mount", "--bind", path, path)
+                host.disks.mount(path)
+        if self.variation.parent_of_root:
+            host.shell(f"mkdir -p {PARENT_OF_ROOT}; sync /var/lib")
         for major in self.variation.majors if self.variation.protect_commits else ():
             commit_module.install(host, programs_of(major), commit_module.module_file(major))
 
     def new_machine(self) -> Host:
         self.machines += 1
-        host = Host(self.machines, self.base, self.transcript, self.variation.path(), self.mount)
+        host = Host(self.machines, self.base, self.transcript, self.variation.path(), self.mount,
+                    None if self.disks_obstacle else self.variation.file_system)
         self.stack.callback(host.power_off)
         return host
 
@@ -135,6 +145,7 @@ class Site:
         self.away.pop(host, None)
         if host in self.nodes:
             self.nodes.remove(host)
+        host.disks.remove()
         shutil.rmtree(host.disk + "/var/lib/postgresql")
 
     def token(self) -> str:
@@ -144,7 +155,8 @@ class Site:
         words = ["pgregent", "join", token, "--no-start"]
         if host.witness:
             return words + ["--witness"]
-        return words + ["--bin-dir", programs_of(self.major)] + ["--data-dir", MOUNT_POINT] * (self.variation.mount_point and host.number == 3)
+        directory = self.fixed_data_directory(host)
+        return words + ["--bin-dir", programs_of(self.major)] + ["--data-dir", directory] * bool(directory)
 
     def start_node(self, host: Host) -> None:
         if not host.witness and not self.variation.one_address:
@@ -162,7 +174,7 @@ class Site:
 
     def open(self) -> None:
         self.transcript.note(f"{self.variation}; ttl {self.ttl}")
-        self.transcript.note(f"nodeN is 10.78.0.N. Where they are used, {TABLESPACE}, {WAL_VOLUME} and {MOUNT_POINT} are mount points")
+        self.transcript.note(f"nodeN is 10.78.0.N. Where they are used, {TABLESPACE}, {WAL_VOLUME}, {DATA_VOLUME} and {MOUNT_POINT} are volumes")
         self.stack.enter_context(own_network())
         ip("link", "add", "name", "switch", "address", "02:78:00:00:00:fe", "type", "bridge")
         ip("address", "add", BRIDGE + "/24", "dev", "switch")
@@ -222,6 +234,7 @@ class Site:
                                f"echo 'hostssl all all all scram-sha-256' >>{ADOPTED}/pg_hba.conf; "
                                f"{programs}/pg_ctl start -s -D {ADOPTED} -l {ADOPTED}.log")
         self.create_application(host)
+        host.ok("sync", "-f", ADOPTED, ADOPTED + "/pg_wal")
 
     def create_application(self, host: Host) -> None:
         def psql(database: str, *queries: str) -> None:

@@ -154,7 +154,7 @@ def backup(site: Site, kind: str | None = None) -> Order:
 
 
 def verify(site: Site) -> Order:
-    return ctl(site, "backup", "verify", promised=site.undisturbed() and not site.has_mount_point(), keeps_unlogged=True)
+    return ctl(site, "backup", "verify", promised=site.undisturbed() and not site.has_fixed_data_directory(), keeps_unlogged=True)
 
 
 def recoverable_time(site: Site) -> float | None:
@@ -168,7 +168,7 @@ def stamp(at: float) -> str:
 
 
 def can_restore(site: Site) -> bool:
-    return site.undisturbed() and not site.upgrade_open and not site.has_mount_point()
+    return site.undisturbed() and not site.upgrade_open and not site.has_fixed_data_directory()
 
 
 def record_switch(site: Site, command: Command, allowed: Callable[[str], set[int]]) -> None:
@@ -226,7 +226,7 @@ def pg_upgrade(site: Site, keep: str | None = None, check: bool = False) -> Orde
     if (to := next_major(site)) is None:
         return None
     keep = keep or site.rng.choice([h.name for h in site.standbys()] * 3 + ["none"])
-    possible = site.undisturbed() and not site.upgrade_open and not site.has_mount_point() and site.variation.can_back_up(to) and \
+    possible = site.undisturbed() and not site.upgrade_open and not site.has_fixed_data_directory() and site.variation.can_back_up(to) and \
         not site.variation.subscriber and "restore_keeps_old_data" not in site.leader.look("status")
 
     def record(command: Command) -> None:

@@ -1,18 +1,22 @@
 """The machines of a life, the commands that are typed on them, and the transcript with which a person can repeat those."""
 import contextlib
 import os
+import re
 import shlex
 import signal
 import subprocess
 import time
 from collections.abc import Callable
 
+from life.disks import Disks
 from life.ledger import Violation
 from namespaces.machines import CONFIG, Machine
 from basics.util import PG_USER, descendants
 
 WITNESS_CONFIG = "/etc/pgregent/witness.yml"
 AUTHORITIES = "/etc/ssl/certs/ca-certificates.crt"
+RANDOM = "/proc/sys/kernel/random"
+SYSTEM_VOLUMES = ("/etc", "/var/lib")
 COMMAND_BOUND = 420
 
 
@@ -94,15 +98,44 @@ class Command:
 
 
 class Host(Machine):
-    def __init__(self, number: int, base: str, transcript: Transcript, path: list[str], mount: Callable[["Host"], None]) -> None:
+    def __init__(self, number: int, base: str, transcript: Transcript, path: list[str], mount: Callable[["Host"], None],
+                 file_system: str | None) -> None:
         self.transcript, self.mount, self.commands, self.witness = transcript, mount, 0, False
+        self.base, self.disks = base, Disks(self, file_system)
         super().__init__(number, base)
         self.env["PATH"] = ":".join(path + [self.env["PATH"]])
         # PgBouncer does not start without the system's certificate authorities. It reads them at each reload, so one has to do.
         os.makedirs(self.disk + os.path.dirname(AUTHORITIES))
         with open(AUTHORITIES) as f:
             self.write(AUTHORITIES, "".join(f.read().partition("-----END CERTIFICATE-----\n")[:2]))
-        mount(self)
+        self.mount_all()
+
+    def mount_all(self) -> None:
+        """Each boot has its own ID and /dev/shm. The files of the life stay visible, although they may be in the real /dev/shm."""
+        keep = f"mount -m --rbind {self.base} /run{self.base[4:]}; " * self.base.startswith("/dev/shm/")
+        self.ok("sh", "-ec", f"mount -m -t tmpfs shm /run/shm; {keep}mount --rbind /run/shm /dev/shm; "
+                             f"cat {RANDOM}/uuid >/run/boot_id; mount --bind /run/boot_id {RANDOM}/boot_id")
+        for path in SYSTEM_VOLUMES if self.disks.file_system else ():
+            self.disks.mount(path)
+        self.mount(self)
+
+    def path_of(self, path: str) -> str:
+        """Where the test finds a file of the running machine."""
+        return f"/proc/{self.init}/root{path}"
+
+    def read(self, path: str) -> str:
+        with open(self.path_of(path)) as f:
+            return f.read()
+
+    def write(self, path: str, text: str) -> None:
+        with open(self.path_of(path), "w") as f:
+            f.write(text)
+            f.flush()
+            os.fsync(f.fileno())
+
+    def empty_shared_memory(self) -> None:
+        assert os.stat(self.path_of("/dev/shm")).st_dev != os.stat("/dev/shm").st_dev, "the machine has no /dev/shm of its own"
+        self.shell("find /dev/shm -maxdepth 1 -type f -delete")
 
     @property
     def up(self) -> bool:
@@ -123,8 +156,10 @@ class Host(Machine):
         return command.output
 
     def shell(self, script: str) -> None:
+        """The files in /etc that it names are synced, as an editor would do."""
         self.transcript.add(f"{self.name}# {script}")
-        self.ok("sh", "-ec", script)
+        edited = " ".join(re.findall(r"/etc/[\w./]+", script))
+        self.ok("sh", "-ec", script + f"\nsync {edited} $(dirname {edited})" * bool(edited))
 
     def shell_as_postgres(self, script: str) -> None:
         self.transcript.add(f"{self.name}$ {script}")
@@ -146,11 +181,12 @@ class Host(Machine):
 
     def cut(self) -> None:
         self.transcript.note(f"{self.name} loses power")
-        self.power_off()
+        with self.disks.losing_unsynced_data():
+            self.power_off()
 
     def boot(self, agent: bool = True) -> None:
         self.transcript.note(f"{self.name} boots")
         self.power_on()
-        self.mount(self)
+        self.mount_all()
         if agent:
             self.start_agent()

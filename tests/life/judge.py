@@ -101,9 +101,6 @@ class Judge:
     def end_faults(self, all_of_them: bool = False) -> None:
         site = self.site
         if site.repository_fault_until is not None and (all_of_them or site.step >= site.repository_fault_until):
-            for host in site.nodes:
-                if stray := site.repository.stray_files(host):
-                    raise Violation(f"while the repository was not mounted, {host.name} wrote {len(stray)} files into the mount point: {stray[0]}")
             site.repository.repair([h for h in site.nodes if h.up])
             site.repository_fault_until = None
         for host, step in list(site.away.items()):

@@ -5,6 +5,7 @@ import shutil
 import subprocess
 
 from life.hosts import Host, Transcript
+from life.ledger import Violation
 from namespaces.mounts import SmallDisk
 from features.s3_server import S3Server
 
@@ -23,6 +24,7 @@ class Directory:
     def mount(self, host: Host) -> None:
         host.make_directory(self.place)
         if host.name not in self.unmounted:
+            self.check_mount_point(host)
             host.ok("mount", "--bind", self.disk.path, self.place)
 
     def disconnect(self, hosts: list[Host]) -> None:
@@ -46,9 +48,9 @@ class Directory:
             os.rename(f"{self.disk.path}/{name}", f"{self.disk.path}/deleted/{name}")
         shutil.rmtree(self.disk.path + "/deleted", ignore_errors=True)
 
-    def stray_files(self, host: Host) -> list[str]:
-        """What was written into the mount point, on the machine's own disk."""
-        return [os.path.join(d, n) for d, _, names in os.walk(host.disk + self.place) for n in names]
+    def check_mount_point(self, host: Host) -> None:
+        if stray := [n for _, _, names in os.walk(host.path_of(self.place)) for n in names]:
+            raise Violation(f"while the repository was not mounted, {host.name} wrote {len(stray)} files into the mount point: {stray[0]}")
 
     def repair(self, hosts: list[Host]) -> None:
         if os.path.exists(self.disk.path + "/filler"):
@@ -57,6 +59,7 @@ class Directory:
             self.resize(SIZE)
         for host in hosts:
             if host.name in self.unmounted:
+                self.check_mount_point(host)
                 host.shell(f"mount --bind {self.disk.path} {self.place}")
         self.unmounted = set()
 
@@ -87,9 +90,6 @@ class Bucket:
     def empty(self) -> None:
         self.transcript.note("all objects of the bucket are deleted")
         self.server.empty()
-
-    def stray_files(self, host: Host) -> list[str]:
-        return []
 
     def repair(self, hosts: list[Host]) -> None:
         if self.stopped:

@@ -66,6 +66,8 @@ def live(seed: int, script: str | None, options: argparse.Namespace) -> Result:
             describe_state(site)
             site.transcript.note(f"FAILED in step {site.step}: {problem}")
     result.summary = f"{site.step} steps, {site.ledger.acknowledged} commits, {time.monotonic() - began:.0f} s; {variation}"
+    if site.disks_obstacle:
+        result.summary += f"; WARNING: power cuts lost no data, because {site.disks_obstacle}"
     if problem:
         commands = "\n".join(line for line in site.transcript.text().splitlines() if not line.startswith("#     "))
         result.summary += f"\n{commands}\nThe output of each command, and the logs: {base}"

@@ -1,4 +1,5 @@
 """Lives with fixed steps: the one of `make test`, and sequences that lost data or left the cluster stuck in the release 2c97f47."""
+from life import mistakes
 from life.variation import Variation
 
 Script = tuple[Variation, list[tuple[str, dict]]]
@@ -25,4 +26,7 @@ REGRESSIONS = {
 }
 STOPS = script(("stop_and_start", {"whole": True, "reboot": True}), ("stop_and_start", {"whole": False, "reboot": False}), unlogged=True)
 PLACES = script(("new_addresses", {"whole": True}), "second_site", ("new_addresses", {"whole": False}), witness=True, subscriber=True)
-SCRIPTS = {"short": SHORT, "stops": STOPS, "places": PLACES, **REGRESSIONS}
+CUTS = script("cut_during_clone", "blackout", "cut_during_clone", ("power_cut", {"until_failover": True}), parent_of_root=True, mount_point=True,
+              wal_volume=True, tablespace=True, file_system="xfs")
+MISTAKES = script(*mistakes.WEIGHTS)
+SCRIPTS = {"short": SHORT, "cuts": CUTS, "mistakes": MISTAKES, "stops": STOPS, "places": PLACES, **REGRESSIONS}

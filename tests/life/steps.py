@@ -1,5 +1,6 @@
 """The steps of a life: a command alone, interrupted or during another; faults; and procedures of several commands."""
 import contextlib
+import os
 import re
 import signal
 import subprocess
@@ -9,7 +10,7 @@ from collections.abc import Callable
 import psycopg2
 import yaml
 
-from life import commands
+from life import commands, mistakes
 from life.application import DATABASE, TEMPLATE
 from life.cluster_site import Site
 from life.commands import Order, was_refused
@@ -23,7 +24,7 @@ Maker = Callable[[Site], Order | None]
 DATABASES_MAX = 3
 
 
-class Life:
+class Life(mistakes.Mistakes):
     def __init__(self, site: Site) -> None:
         self.site, self.rng, self.judge, self.note = site, site.rng, Judge(site), site.transcript.note
 
@@ -74,7 +75,8 @@ class Life:
             "node_stays_away": 3,
             "repository_unreachable": 2, "repository_full": 1, "repository_emptied": 1, "repository_moved": 1, "mistyped_retention": 1,
             "create_database": 3, "drop_database": 2, "dropped_database_restored": 2, "all_machines_lost": 1.5, "majority_lost": 0.7,
-            "standby_cluster_and_back": 0.7, "stop_and_start": 3, "new_addresses": 2.5, "second_site": 1.5}
+            "standby_cluster_and_back": 0.7, "stop_and_start": 3, "new_addresses": 2.5, "second_site": 1.5,
+            "cut_during_clone": 3} | mistakes.WEIGHTS
 
     def some_order(self, fits: Callable[[Maker, float], bool] = lambda maker, weight: True) -> tuple[str, Order]:
         weights = {maker: weight for maker, weight in commands.weights(self.site).items() if fits(maker, weight)}
@@ -234,6 +236,24 @@ class Life:
         else:
             self.cut_and_boot([self.rng.choice([leader, self.rng.choice([h for h in site.nodes if h.up])])])
         self.judge.settle()
+
+    def cut_during_clone(self) -> bool:
+        """The cut comes shortly after the base backup has written a certain file, the last of which is pg_control."""
+        site = self.site
+        if not (member := self.some_member(may_lead=False)):
+            return False
+        host, directory = member
+        clones, file = host.logged().count("creating replica"), self.rng.choice(["backup_label", "PG_VERSION", "global/pg_control"])
+        if not commands.says_success(site.leader.type("pgregentctl", "reinit", "main", host.name, "--force")):
+            return False
+        with contextlib.suppress(AssertionError):
+            wait_until(lambda: host.logged().count("creating replica") > clones, 60, "the clone begins", 0.1)
+            wait_until(lambda: os.path.exists(host.path_of(f"{directory}/{file}")), 60, file, 0.01)
+        time.sleep(delay := self.rng.choice([0, 0, 0.05, 0.3, 1]))
+        self.note(f"{delay} s after {file} has appeared:")
+        self.cut_and_boot([host])
+        self.judge.settle()
+        return True
 
     def promised_failover(self) -> bool:
         """The ledger requires every commit afterwards, as "Could lose" promises with quorum commit."""

@@ -13,6 +13,9 @@ class Variation:
     tablespace: bool = False
     wal_volume: bool = False
     mount_point: bool = False  # the data directory of the third machine is one
+    parent_of_root: bool = False  # the agent of the second machine cannot write beside its data directory
+    data_volume: bool = False  # /var/lib/postgresql is not on the volume of etcd
+    file_system: str = "ext4"
     unlogged: bool = False
     large_objects: bool = False
     subscriber: bool = False
@@ -28,8 +31,9 @@ class Variation:
     @staticmethod
     def of(rng: random.Random) -> "Variation":
         shares = {"tablespace": 0.5, "wal_volume": 0.4, "mount_point": 0.15, "unlogged": 0.5, "large_objects": 0.5, "subscriber": 0.3,
-                  "adopted": 0.3, "witness": 0.25, "s3": 0.2, "oldest_pgbackrest": 0.4}
+                  "adopted": 0.3, "witness": 0.25, "s3": 0.2, "oldest_pgbackrest": 0.4, "parent_of_root": 0.25, "data_volume": 0.5}
         v = Variation(**{name: rng.random() < share for name, share in shares.items()})
+        v.file_system = rng.choice(["ext4", "xfs"])
         # pgBackRest 2.45 cannot read PostgreSQL 17, so that upgrade has to be refused.
         v.majors = (13, 15, 17) if v.oldest_pgbackrest else (15, 17, 18)
         return v
@@ -52,4 +56,5 @@ class Variation:
 
     def __str__(self) -> str:
         chosen = [f.name for f in fields(self) if getattr(self, f.name) is True]
-        return ", ".join([f"PostgreSQL {self.majors[0]}"] + chosen + [f"fast_failover {self.fast_failover}"] * bool(self.fast_failover))
+        chosen += [f"fast_failover {self.fast_failover}"] * bool(self.fast_failover)
+        return ", ".join([f"PostgreSQL {self.majors[0]}", self.file_system] + chosen)

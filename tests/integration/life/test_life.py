@@ -2,6 +2,7 @@
 import os
 import subprocess
 import sys
+import warnings
 
 import pytest
 
@@ -19,6 +20,8 @@ def test_a_rolling_restart_a_major_upgrade_and_a_restore(work):
     done = subprocess.run([util.ROOT + "/tests/life/run.py", "--script", "short", "--ttl", "40", "--dir", work],
                           env=dict(os.environ, PGREGENT_BUILD=util.BUILD), capture_output=True, text=True, timeout=900)
     assert done.returncode == 0 and "short: ok: 4 steps" in done.stdout, done.stdout + done.stderr
+    if "WARNING" in done.stdout:
+        warnings.warn(done.stdout.splitlines()[0])
 
 
 def history(acknowledged):
