@@ -9,6 +9,7 @@
 #define NOBODY 65534
 
 static bool no_attributes, was_root;
+static int read_error;
 static char home[128];
 
 /* These three replace the C library's functions. */
@@ -20,8 +21,9 @@ int fsetxattr(int fd, const char *name, const void *value, size_t size, int flag
 
 ssize_t getxattr(const char *path, const char *name, void *value, size_t size)
 {
-	errno = ENOTSUP;
-	return no_attributes ? -1 : syscall(SYS_getxattr, path, name, value, size);
+	errno = read_error != 0 ? read_error : ENOTSUP;
+	return no_attributes || read_error != 0 ? -1
+						: syscall(SYS_getxattr, path, name, value, size);
 }
 
 struct passwd *getpwuid(uid_t uid)
@@ -51,6 +53,7 @@ static int locked_parent(void **state)
 	assert_true(str_copy(home, sizeof(home), at("home")));
 	use("srv/pg", "main.n1");
 	no_attributes = false;
+	read_error = 0;
 	return 0;
 }
 
@@ -133,6 +136,14 @@ static void test_no_durable_place(void **state)
 	assert_non_null(strstr(err.text, "srv/pg.unfinished: Permission denied"));
 }
 
+static void test_unreadable_marker_is_not_absent(void **state)
+{
+	(void)state;
+	mark(PG_MARK_COPYING);
+	read_error = EIO;
+	assert_int_equal(request(REQ(.op = FILES_PROBE), NULL, NULL), ERR_SYS);
+}
+
 static void test_markers_of_release_0_3(void **state)
 {
 	(void)state;
@@ -196,6 +207,7 @@ int main(void)
 		LOCKED(test_missing_parent),
 		LOCKED(test_no_extended_attributes),
 		LOCKED(test_no_durable_place),
+		LOCKED(test_unreadable_marker_is_not_absent),
 		LOCKED(test_markers_of_release_0_3),
 		LOCKED(test_wal_directory_is_remembered),
 		LOCKED(test_directory_that_cannot_be_renamed),

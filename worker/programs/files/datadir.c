@@ -390,8 +390,10 @@ static bool has_file(const struct fs *fs, const char *name)
  * server was started in it, or if the first one has not ended its recovery. */
 static bool has_no_commits_of_its_own(const struct fs *fs)
 {
-	enum pg_mark mark = mark_get(fs);
-	return (mark == PG_MARK_BOOTSTRAP || mark == PG_MARK_COPYING || mark == PG_MARK_ROLES) &&
+	enum pg_mark mark;
+	struct err err = ERR_INIT;
+	return mark_get(fs, &mark, &err) == ERR_OK &&
+	       (mark == PG_MARK_BOOTSTRAP || mark == PG_MARK_COPYING || mark == PG_MARK_ROLES) &&
 	       (!has_file(fs, "postmaster.opts") || has_file(fs, "recovery.signal"));
 }
 

@@ -191,20 +191,45 @@ enum err_code dir_record_write(
 
 /* ---- reading ---- */
 
-void dir_record_read(const struct fs *fs, const char *name, struct buf *out)
+/* The agent cannot have written to a place that it may not read. */
+static bool means_absent(int error)
+{
+	return error == ENOENT || error == ENOTDIR || error == ENAMETOOLONG || error == EACCES ||
+	       error == EPERM || error == ENODATA || error == ENOTSUP;
+}
+
+static enum err_code read_attribute(
+	const struct fs *fs, const char *attribute, struct buf *out, struct err *err)
+{
+	char value[ATTRIBUTE_MAX];
+	ssize_t n = getxattr(fs->data_dir, attribute, value, sizeof(value));
+	if (n < 0)
+		return err_set(err, ERR_SYS, errno,
+			"could not read the extended attribute %s of %s", attribute, fs->data_dir);
+	if ((size_t)n < out->max)
+		buf_add(out, value, (size_t)n);
+	return ERR_OK;
+}
+
+enum err_code dir_record_read(
+	const struct fs *fs, const char *name, struct buf *out, struct err *err)
 {
 	for (enum place place = 0; place < PLACE_COUNT && out->len == 0; place++) {
-		char where[LIMIT_PATH], value[ATTRIBUTE_MAX];
+		char where[LIMIT_PATH];
+		struct err why = ERR_INIT;
 		if (!locate(fs, place, name, where))
 			continue;
-		if (place == ON_DIR) {
-			ssize_t n = getxattr(fs->data_dir, where, value, sizeof(value));
-			if (n > 0 && (size_t)n < out->max)
-				buf_add(out, value, (size_t)n);
-		} else if (fs_read(where, 0, out->max - 1, out, NULL, NULL) != ERR_OK) {
+		enum err_code rc = place == ON_DIR
+					   ? read_attribute(fs, where, out, &why)
+					   : fs_read(where, 0, out->max - 1, out, NULL, &why);
+		/* ERR_INVAL: something else has that name, such as a directory. */
+		if (rc != ERR_OK && rc != ERR_INVAL && !means_absent(why.sys_errno)) {
 			buf_reset(out);
+			*err = why;
+			return rc;
 		}
 	}
+	return ERR_OK;
 }
 
 static bool is_writable(const char *dir)

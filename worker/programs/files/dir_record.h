@@ -15,7 +15,9 @@
 /* An empty text removes the record. */
 MUST_USE enum err_code dir_record_write(
 	const struct fs *fs, const char *name, const char *text, struct err *err);
-/* Appends the record to an empty buffer, or nothing if there is none. */
-void dir_record_read(const struct fs *fs, const char *name, struct buf *out);
+/* Appends the record to an empty buffer, or nothing if there is none. After an error it is unknown
+ * whether there is one. */
+MUST_USE enum err_code dir_record_read(
+	const struct fs *fs, const char *name, struct buf *out, struct err *err);
 /* Whether this layout leaves only the runtime directory. */
 bool dir_record_lacks_durable_place(const struct fs *fs);

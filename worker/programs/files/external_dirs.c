@@ -141,7 +141,8 @@ void outside_wal_link(const struct fs *fs, struct buf *out)
 		return;
 	/* Removed, perhaps in part, and no copy has succeeded since. */
 	if (access(path, F_OK) < 0) {
-		dir_record_read(fs, WAL, out);
+		if (dir_record_read(fs, WAL, out, &err) != ERR_OK)
+			log_warning("%s", err.text);
 		return;
 	}
 	AUTO_FREE char *real =
@@ -213,8 +214,9 @@ enum err_code outside_leftovers(struct slow *s, const char *strings, size_t len,
 		return err_set(err, ERR_STATE, ENOTEMPTY, "%s is not empty", s->fs->data_dir);
 	AUTO(buf) below = BUF_INIT(LIMIT_PATH);
 	AUTO(buf) record = BUF_INIT(RECORD_MAX + 1);
-	dir_record_read(s->fs, SPACES, &record);
-	enum err_code rc = add_wal(s, wal, system_id, &record, err);
+	enum err_code rc = dir_record_read(s->fs, SPACES, &record, err);
+	if (rc == ERR_OK)
+		rc = add_wal(s, wal, system_id, &record, err);
 	buf_adds(&below, wal);
 	for (int depth = 1; rc == ERR_OK && depth <= WAL_DEPTH_MAX; depth++) {
 		buf_adds(&below, OUTSIDE_WAL_DETOUR);
@@ -299,7 +301,8 @@ enum err_code outside_places(
 		return err_set(err, ERR_INVAL, EINVAL, "WAL directory and version are expected");
 	/* What an earlier copy was to fill may still be there. */
 	AUTO(buf) record = BUF_INIT(RECORD_MAX);
-	dir_record_read(fs, SPACES, &record);
+	if (dir_record_read(fs, SPACES, &record, err) != ERR_OK)
+		return err->code;
 	char state = place_wal(wal, &record);
 	buf_add(out, &state, 1);
 	const char *location = version;

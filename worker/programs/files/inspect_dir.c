@@ -40,12 +40,12 @@ static bool mode_ok(const struct stat *st)
 	return st->st_uid == geteuid() && (st->st_mode & 0027) == 0 && (st->st_mode & 0700) == 0700;
 }
 
-void probe_data_dir(const struct fs *fs, struct pg_files *out)
+enum err_code probe_data_dir(const struct fs *fs, struct pg_files *out, struct err *err)
 {
 	memset(out, 0, sizeof(*out));
 	out->valid = true;
 	out->read_at_ms = out->control.read_at_ms = clock_boot_ms();
-	out->mark = mark_get(fs);
+	enum err_code mark_read = mark_get(fs, &out->mark, err);
 	out->mark_from_before = out->mark == PG_MARK_REWIND && !mark_of_this_boot(fs);
 	AUTO_FD dir = open(fs->data_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (dir < 0) {
@@ -53,7 +53,7 @@ void probe_data_dir(const struct fs *fs, struct pg_files *out)
 		out->dir_exists = errno != ENOENT;
 		out->dir_empty = !out->dir_exists;
 		out->control.fault = out->dir_exists ? PG_CONTROL_UNREADABLE : PG_CONTROL_ABSENT;
-		return;
+		return ERR_OK;
 	}
 	struct stat st;
 	out->dir_exists = true;
@@ -69,6 +69,7 @@ void probe_data_dir(const struct fs *fs, struct pg_files *out)
 	out->open_pid = pmpid_open_pid(dir, &out->stopping);
 	pgcontrol_read(dir, &out->control);
 	out->dir_empty = out->dir_readable && !out->control.valid && fs_data_dir_empty(fs);
+	return out->dir_readable ? mark_read : ERR_OK;
 }
 
 enum err_code probe_check_dir(const struct fs *fs, int64_t *out_mode, struct err *err)

@@ -45,11 +45,11 @@ static enum err_code op_probe(
 	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
 {
 	(void)a;
-	(void)err;
 	struct pg_files p;
-	probe_data_dir(&o->fs, &p);
-	buf_add(&out->data, &p, sizeof(p));
-	return ERR_OK;
+	enum err_code rc = probe_data_dir(&o->fs, &p, err);
+	if (rc == ERR_OK)
+		buf_add(&out->data, &p, sizeof(p));
+	return rc;
 }
 
 static enum err_code op_space(

@@ -52,13 +52,16 @@ enum err_code mark_set(const struct fs *fs, uint64_t mark, struct err *err)
 	return dir_record_write(fs, record, words[mark], err);
 }
 
-enum pg_mark mark_get(const struct fs *fs)
+enum err_code mark_get(const struct fs *fs, enum pg_mark *out_mark, struct err *err)
 {
 	AUTO(buf) word = BUF_INIT(WORD_MAX);
-	dir_record_read(fs, record, &word);
+	enum err_code rc = dir_record_read(fs, record, &word, err);
+	if (rc != ERR_OK)
+		return rc;
+	*out_mark = PG_MARK_NONE;
 	for (unsigned m = PG_MARK_NONE + 1; m < PG_MARK_COUNT; m++) {
 		if (str_eq(buf_str(&word), words[m]))
-			return (enum pg_mark)m;
+			*out_mark = (enum pg_mark)m;
 	}
-	return PG_MARK_NONE;
+	return ERR_OK;
 }

@@ -7,7 +7,7 @@
 /* Durable when it returns. PG_MARK_NONE removes it. */
 MUST_USE enum err_code mark_set(const struct fs *fs, uint64_t mark, struct err *err);
 /* Another word counts as no mark. */
-enum pg_mark mark_get(const struct fs *fs);
+MUST_USE enum err_code mark_get(const struct fs *fs, enum pg_mark *out_mark, struct err *err);
 /* PG_MARK_REWIND was set since the machine was started: what was written then is there, on the disk
  * or not. */
 bool mark_of_this_boot(const struct fs *fs);
