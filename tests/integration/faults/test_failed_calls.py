@@ -2,15 +2,15 @@
 rewound, no data directory is removed, and the archive gets only the cluster's history. An undisturbed first round discovers the calls.
 
 PGREGENT_CALLS=REGEX selects among the rounds, which are named "MODE TASK|CALL"."""
+import contextlib
 import os
 import re
 import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
 
-from basics.util import pg_bin, run_pg, wait_until
+from basics.util import run_pg, wait_until
 from failures.failed_calls import MODES, Disturbed
 from members.cluster import Cluster
 
@@ -139,22 +139,49 @@ def test_rejoin_of_a_healthy_primary(rig):
     disturb_each_call(healthy_rounds(rig, rig.n0))
 
 
-def write_alone_and_crash(rig, m):
-    """Runs the stopped member's PostgreSQL without the agent, and without archiving. Returns the segments that wait for the archive."""
-    run_pg(["pg_ctl", "start", "-D", m.dir + "/data", "-l", rig.work + "/alone", "-o", "-c archive_command=false"])
+@contextlib.contextmanager
+def alone_until_a_crash(rig, m):
+    """Runs the stopped member's PostgreSQL without the agent, an upstream or the archive."""
+    data = m.dir + "/data"
+    run_pg(["pg_ctl", "start", "-D", data, "-l", rig.work + "/alone", "-o", "-c archive_command=false -c restore_command= -c primary_conninfo="])
     try:
-        for number in range(2):
-            m.sql("CREATE TABLE lost%d AS SELECT pg_switch_wal()" % number, 30)
+        yield
     finally:
-        subprocess.run([pg_bin("pg_ctl"), "stop", "-D", m.dir + "/data", "-m", "immediate"], check=True, capture_output=True, timeout=60)
-    return {name.stem for name in Path(m.dir, "data/pg_wal/archive_status").glob("*.ready")}
+        run_pg(["pg_ctl", "stop", "-D", data, "-m", "immediate"])
 
 
-def test_rejoin_of_a_diverged_primary(rig):
+def write_lost_segments(m):
+    """Returns the segments that wait for the archive."""
+    for number in range(2):
+        m.sql("CREATE TABLE lost%d AS SELECT pg_switch_wal()" % number, 30)
+    waiting = {name.stem for name in Path(m.dir, "data/pg_wal/archive_status").glob("?" * 24 + ".ready")}
+    assert len(waiting) == 2
+    return waiting
+
+
+def test_the_timeline_of_a_manual_promotion_is_not_archived(rig):
+    n1 = rig.n1
+    n1.stop()
+    with alone_until_a_crash(rig, n1):
+        n1.sql("SELECT pg_promote()", 30)
+        write_lost_segments(n1)
+    n1.begin_round()
+    n1.start()
+    rig.wait_rejoined(n1)
+    assert [name for name in os.listdir(rig.archive) if not re.fullmatch(r"00000001\w{16}(\.\w{8}\.backup)?", name)] == []
+    assert not REMOVAL.search(n1.round_log())
+
+
+@pytest.mark.parametrize("role", ["primary", "standby"])
+def test_rejoin_of_a_diverged(rig, role):
     n0 = rig.n0
     rig.fail_over(n0, rig.n1)
-    waiting = write_alone_and_crash(rig, n0)
-    assert len(waiting) == 2
+    with alone_until_a_crash(rig, n0):
+        waiting = write_lost_segments(n0)
+    if role == "standby":
+        Path(n0.dir, "data/standby.signal").touch()
+        with alone_until_a_crash(rig, n0):
+            assert n0.sql("SELECT pg_is_in_recovery(), count(*) FROM lost1", 30) == [(True, 1)]
     rig.save(n0)
     rig.archive_all(rig.n1)
 

@@ -123,8 +123,7 @@ static void read_log_line(const void *line, size_t len)
 
 ssize_t write(int fd, const void *bytes, size_t len)
 {
-	if (fd == STDERR_FILENO)
-		read_log_line(bytes, len);
+	read_log_line(bytes, len);
 	return syscall(SYS_write, fd, bytes, len);
 }
 

@@ -16,6 +16,7 @@ class Disturbed(Member):
 
     def start(self) -> None:
         self.calls_dir.mkdir(exist_ok=True)
+        self.prefix = ["env", "PATRONI_LOG_LEVEL=DEBUG"]  # The library reads the tasks from the log.
         with mock.patch.dict(os.environ, LD_PRELOAD=program("tests/integration/tools/failcall.so"), FAILCALL_DIR=str(self.calls_dir),
                              ASAN_OPTIONS=os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"):
             super().start()
