@@ -29,6 +29,46 @@ static void test_rewind_disagrees(void **state)
 	free(f);
 }
 
+/* X43: streaming would overwrite the checkpoint of the crash recovery, which a later check needs.
+ */
+static void test_a_failed_check_is_no_result(void **state)
+{
+	(void)state;
+	struct fx *f = fx_new();
+	fx_pg(f, 'D');
+	fx_leader(f, "b");
+	f->v.can_rewind = true;
+	fx_run(f);
+	fx_expect_task(f, TASK_CRASH_RECOVERY);
+	f->files.control.state = PG_DB_SHUTDOWNED;
+	fx_task_ends(f, TASK_CRASH_RECOVERY, TASK_RESULT_TRUE);
+	fx_run(f);
+	fx_expect_task(f, TASK_REWIND_CHECK);
+	fx_task_ends(f, TASK_REWIND_CHECK, TASK_RESULT_FALSE);
+	fx_run(f);
+	fx_expect_task(f, TASK_RESTART_AFTER_FAILURE);
+	assert_string_equal(fx_task(f)->task.start.target, "");
+	free(f);
+}
+
+/* The task has kept the data, because it could not confirm the divergence. */
+static void test_a_refused_reinit_is_checked_again(void **state)
+{
+	(void)state;
+	struct fx *f = fx_new();
+	fx_pg(f, 'R');
+	fx_leader(f, "b");
+	f->set.remove_on_diverged = f->m.timeline.diverged = true;
+	f->m.rewind.state = REWIND_NEED;
+	fx_run(f);
+	fx_expect_task(f, TASK_REINIT);
+	assert_int_equal(fx_task(f)->task.clone.cause, REINIT_DIVERGED);
+	fx_task_ends(f, TASK_REINIT, TASK_RESULT_FALSE);
+	fx_run(f);
+	fx_expect_task(f, TASK_REWIND_CHECK);
+	free(f);
+}
+
 /* The key of a standby cluster's bootstrap, and no race since: its leader is the one to promote. */
 static void test_standby_cluster_promoted(void **state)
 {
@@ -576,6 +616,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_rewind_disagrees),
+		cmocka_unit_test(test_a_failed_check_is_no_result),
+		cmocka_unit_test(test_a_refused_reinit_is_checked_again),
 		cmocka_unit_test(test_standby_cluster_promoted),
 		cmocka_unit_test(test_standby_leader_deletes_sync),
 		cmocka_unit_test(test_replica_of_a_streaming_standby_leader_is_checked),

@@ -177,7 +177,7 @@ struct seq_rewind {
 	struct pg_target leader;
 	bool leader_checkpointed; /* its member key has no checkpoint_after_promote */
 	bool remove_failed;	  /* the settings allow the removal of the data directory */
-	bool failed_before;	  /* failed_by_itself of the attempt before */
+	bool failed_before;	  /* failed_by_itself of an earlier attempt */
 	struct seq_rewind_space space;
 	/* with a false result */
 	bool failed_by_itself;	 /* pg_rewind reported an error, and nothing else is to blame */

@@ -270,6 +270,11 @@ void seq_clone_step(struct co *co)
 	pgctx_set_state(p, PG_STATE_CREATING_REPLICA);
 	co_files(co, FILES_WAL_LINK, 0, 0, 0, NULL, 0, FILES_MS);
 	CO_WAIT(co);
+	/* Without a response the link would be removed, and the WAL would lose its volume. */
+	if (!co->ok && co->sys_errno == 0) {
+		pgctx_set_state(p, PG_STATE_STOPPED);
+		CO_RETURN(co, false, "could not read the link pg_wal: %s", co->note);
+	}
 	take_wal_dir(s);
 	for (s->method = 0; method_name(s) != NULL; s->method++) {
 		if (co_job_adopt(co, job_name(s))) {

@@ -49,7 +49,7 @@ struct tasks {
 	/* Coroutine that only reports the error of a task that cannot start. */
 	struct co failed;
 	bool kept_running;  /* the restart was given up before PostgreSQL was stopped */
-	bool rewind_failed; /* the last task was a pg_rewind that failed for the first time */
+	bool rewind_failed; /* by itself, and only attempts to repeat it have run since */
 	struct co *running;
 	struct ha_task_args args;
 	/* Ticket that wakes the bootstrap when its request for the leader key has a result. */
@@ -129,8 +129,10 @@ static void on_done(struct co *co, void *arg)
 					   : verdict == DIVERGENCE_NONE	    ? REWIND_NOT_NEED
 									    : REWIND_CHECK;
 	}
-	srv->tasks->rewind_failed = ended == TASK_REWIND && srv->tasks->rewind.failed_by_itself &&
-				    !srv->tasks->rewind.gave_up;
+	if (ended != TASK_REWIND || co->result_ok || srv->tasks->rewind.gave_up)
+		srv->tasks->rewind_failed = false;
+	else
+		srv->tasks->rewind_failed |= srv->tasks->rewind.failed_by_itself;
 	/* Close the connection to the leader, or each standby would occupy one permanently. */
 	pgc_close(&srv->pg.remote);
 	if (srv->pg.promote_committed)
