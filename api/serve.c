@@ -12,7 +12,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 
-#define METRICS_MAX (256 * 1024) /* a line for each of LIMIT_SLOTS slots, too */
+#define METRICS_MAX (256 * 1024 + LIMIT_SLOTS * 1024) /* a line for each slot, with its labels */
 
 static void serve_status(
 	struct request *r, unsigned status, const struct health_facts *f, const json_t *facts)

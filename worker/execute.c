@@ -15,6 +15,7 @@
 #include "worker/server/errand.h"
 #include "worker/server/keys.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
+#include "worker/server/slots/slot_positions.h"
 #include "worker/server/slots/slots.h"
 #include "worker/server/task/task.h"
 #include "worker/server/task/task_timeline.h"
@@ -321,7 +322,7 @@ static void pg_action(struct worker *w, const struct ha_action *a, bool awaited)
 
 static void ask_for_failsafe(struct worker *w, const struct ha_action *a)
 {
-	json_t *slots = keys_slots(&w->server);
+	json_t *slots = slots_positions_for_failsafe(&w->server);
 	peers_failsafe_round(
 		&w->peers, names_of(w, a), a->name_count, w->server.pg.conn_url, slots);
 	json_decref(slots);

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "common/config/dynamic.h"
 #include "common/config/fit.h"
 #include "common/config/near.h"
 #include "common/config/quantity.h"
@@ -87,7 +88,7 @@ static bool slot_is_invalid(const char *name, const json_t *slot)
 	const char *type = json_path_str(slot, "type");
 	bool database = json_truthy(json_object_get(slot, "database"));
 	bool plugin = json_truthy(json_object_get(slot, "plugin"));
-	if (strlen(name) >= LIMIT_SLOT_NAME ||
+	if (strlen(name) >= LIMIT_SLOT_NAME || !dynamic_slot_names_fit(slot) ||
 		name[strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789_")] != '\0')
 		return true;
 	if (!json_is_object(slot))
@@ -114,7 +115,8 @@ static bool permanent_slots_in_doubt(const char *key, const json_t *dynamic, str
 		buf_addf(why, "%s.", key);
 		buf_add_shown(why, name);
 		buf_adds(why, " is invalid: a name of a-z, 0-9 and _ is allowed, with the type "
-			      "physical, or logical with database and plugin");
+			      "physical, or logical with database and plugin; each name has at "
+			      "most 63 bytes");
 		return true;
 	}
 	return false;
@@ -125,14 +127,14 @@ static bool ignored_slots_in_doubt(const json_t *list, struct buf *why)
 	bool bad = json_truthy(list) && !json_is_array(list);
 	for (size_t i = 0; !bad && i < json_array_size(list); i++) {
 		const json_t *entry = json_array_get(list, i), *type = json_path(entry, "type");
-		bad = !json_is_object(entry) || json_is_array(json_path(entry, "name")) ||
+		bad = !json_is_object(entry) || !dynamic_slot_names_fit(entry) ||
 		      (json_truthy(type) && !str_eq(json_string_value(type), "logical") &&
 			      !str_eq(json_string_value(type), "physical"));
 	}
 	if (bad)
 		buf_adds(why,
 			"ignore_slots is invalid: a list of maps with name, type (physical or "
-			"logical), database or plugin is allowed");
+			"logical), database or plugin is allowed; each name has at most 63 bytes");
 	return bad;
 }
 

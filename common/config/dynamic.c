@@ -145,6 +145,18 @@ static void copy_text(char *dst, size_t len, const json_t *v)
 		dst[0] = '\0';
 }
 
+bool dynamic_slot_names_fit(const json_t *entry)
+{
+	static const char *const keys[] = { "name", "database", "plugin" };
+	char text[LIMIT_SLOT_NAME];
+	for (unsigned i = 0; i < ARRAY_LEN(keys); i++) {
+		const json_t *v = json_object_get(entry, keys[i]);
+		if (json_truthy(v) && !json_text(v, text, sizeof(text)))
+			return false;
+	}
+	return true;
+}
+
 static void permanent_slots(const json_t *doc, bool loud, struct settings *s)
 {
 	static const char *const keys[] = { "permanent_replication_slots", "permanent_slots",
@@ -156,15 +168,20 @@ static void permanent_slots(const json_t *doc, bool loud, struct settings *s)
 	s->permanent_count = 0;
 	if (!json_is_object(map))
 		return;
-	s->permanent = calloc(json_object_size(map) + 1, sizeof(*s->permanent));
+	size_t n = json_object_size(map);
+	s->permanent = calloc(
+		n < LIMIT_PERMANENT_SLOTS ? n + 1 : LIMIT_PERMANENT_SLOTS, sizeof(*s->permanent));
 	const char *name;
 	json_t *v;
 	json_object_foreach((json_t *)map, name, v)
 	{
 		struct permanent_slot p = { 0 };
-		if (s->permanent == NULL || s->permanent_count == LIMIT_SLOTS)
-			break;
-		bool ok = str_is_slot_name(name) && str_copy(p.name, sizeof(p.name), name);
+		if (s->permanent == NULL || s->permanent_count == LIMIT_PERMANENT_SLOTS) {
+			s->permanent_omitted++;
+			continue;
+		}
+		bool ok = str_is_slot_name(name) && str_copy(p.name, sizeof(p.name), name) &&
+			  dynamic_slot_names_fit(v);
 		copy_text(p.database, sizeof(p.database), json_object_get(v, "database"));
 		copy_text(p.plugin, sizeof(p.plugin), json_object_get(v, "plugin"));
 		copy_text(
@@ -181,7 +198,7 @@ static void permanent_slots(const json_t *doc, bool loud, struct settings *s)
 		else if (loud)
 			log_error("slots.%s: not a slot: the name must match [a-z0-9_]{1,63}, a "
 				  "logical one needs database "
-				  "and plugin",
+				  "and plugin of at most 63 bytes",
 				name);
 	}
 }
@@ -453,6 +470,7 @@ enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_
 	tag_settings(json_object_get(local, "tags"), &s.tags);
 	permanent_slots(doc, loud, &s);
 	ignore_slots(doc, &s);
+	settings_sort_slots(&s);
 	s.citus = citus_group_of(local) >= 0;
 	if (s.citus) {
 		s.citus_group = citus_group_of(local);

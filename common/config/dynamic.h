@@ -26,3 +26,5 @@ json_t *dynamic_tags(const json_t *tags);
 bool dynamic_bool(const json_t *map, const char *key, bool def);
 /* True for a Boolean value and for "quorum". */
 bool dynamic_sync_mode_valid(const json_t *value);
+/* Whether PostgreSQL could have the names in this entry of slots or ignore_slots. */
+bool dynamic_slot_names_fit(const json_t *entry);

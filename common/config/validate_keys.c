@@ -81,8 +81,12 @@ static json_t *fit(struct validate *v, const char *path, const struct schema_row
 	AUTO(buf) allowed = BUF_INIT(1024);
 	json_t *value = json_object_get(map, key), *better = NULL;
 	enum fit how = fit_value(row, value, &better, &allowed);
+	/* dynamic_bool() takes the default for a word that it does not know. */
+	bool defaults = stored(path) && row->type == SCHEMA_BOOL && json_is_string(value) &&
+			(!str_starts(path, VALIDATE_DYNAMIC ".postgresql.") ||
+				str_ends(path, ".use_slots"));
 	if (how == FIT_BAD && (row->extra || !v->whole))
-		misfit(v, path, row, value, better, &allowed);
+		misfit(v, path, row, value, defaults ? NULL : better, &allowed);
 	if (!v->fit || stored(path) || how == FIT_OK || (how == FIT_BETTER && published(path))) {
 		json_decref(better);
 		return value;

@@ -6,3 +6,6 @@
 size_t utf8_fit(const char *text, size_t n, size_t max);
 /* As much of the beginning of src as fits, with the final zero. */
 void utf8_copy(char *dst, size_t dst_len, const char *src);
+/* Replaces each byte that is not part of valid UTF-8. PostgreSQL returns the names of databases and
+ * roles in whatever encoding they were created, and one such byte makes a JSON document invalid. */
+void utf8_repair(char *text, char replacement);

@@ -1,4 +1,4 @@
-/* Keys and values to struct cluster and back. See decode.h. */
+/* Keys and values to struct cluster. See decode.h. */
 #include "common/dcs/decode.h"
 
 #include <stdio.h>
@@ -7,8 +7,8 @@
 #include <strings.h>
 
 #include "common/core/clock.h"
-#include "common/core/iso8601.h"
 #include "common/core/str.h"
+#include "common/core/utf8.h"
 #include "common/dcs/groups.h"
 #include "common/dcs/operation_key.h"
 #include "common/dcs/pg_upgrade_key.h"
@@ -16,6 +16,7 @@
 #include "common/ext/b64.h"
 #include "common/ext/json.h"
 #include "common/ext/stop_keys.h"
+#include "common/model/by_name.h"
 #include "common/model/defaults.h"
 #include "common/model/timestamp.h"
 
@@ -92,6 +93,13 @@ bool decode_same(const char *a, const char *b)
 
 /* ---- one key each ---- */
 
+static void note_unreadable(struct cluster *c, const struct dcs_kv *kv)
+{
+	/* An empty value is how some kinds of DCS, and Patroni, delete a key. */
+	if (c->unreadable_key[0] == '\0' && kv->value_len > 0)
+		utf8_copy(c->unreadable_key, sizeof(c->unreadable_key), kv->key);
+}
+
 static void decode_leader(struct cluster *c, const struct dcs_kv *kv)
 {
 	c->leader_present = true;
@@ -124,8 +132,10 @@ static void decode_config(struct cluster *c, const struct dcs_kv *kv)
 	struct err err;
 	json_auto_t *v = json_read(kv->value, kv->value_len, &err);
 	c->config_present = true;
-	if (!json_is_object(v))
+	if (!json_is_object(v)) {
+		note_unreadable(c, kv);
 		return;
+	}
 	c->config_valid = true;
 	c->config_version = kv->version;
 	decode_stopped(c, v);
@@ -152,6 +162,7 @@ static void decode_slots(struct cluster *c, const json_t *slots)
 			c->slot_count++;
 		}
 	}
+	BY_NAME_SORT(c->slots, c->slot_count);
 }
 
 static void decode_retain(struct cluster *c, const json_t *list)
@@ -159,8 +170,10 @@ static void decode_retain(struct cluster *c, const json_t *list)
 	size_t n = json_array_size(list);
 	if (n == 0)
 		return;
-	c->retain_slots = calloc(n < LIMIT_SLOTS ? n : LIMIT_SLOTS, sizeof(*c->retain_slots));
-	for (size_t i = 0; i < n && c->retain_slots != NULL && c->retain_count < LIMIT_SLOTS; i++) {
+	size_t most = n < LIMIT_RETAINED_SLOTS ? n : LIMIT_RETAINED_SLOTS;
+	c->retain_slots = calloc(most, sizeof(*c->retain_slots));
+	c->status_unreadable |= c->retain_slots == NULL;
+	for (size_t i = 0; i < n && c->retain_slots != NULL && c->retain_count < most; i++) {
 		const char *s = json_string_value(json_array_get(list, i));
 		if (s != NULL && str_copy(c->retain_slots[c->retain_count], LIMIT_SLOT_NAME, s))
 			c->retain_count++;
@@ -206,6 +219,7 @@ static void decode_status(struct cluster *c, const struct dcs_kv *kv, bool legac
 	c->status_present = true;
 	if (!json_is_object(v)) {
 		c->last_lsn = lsn_of(v);
+		c->status_unreadable = c->last_lsn == 0 && !json_is_number(v) && kv->value_len > 0;
 		return;
 	}
 	if (!legacy) {
@@ -222,6 +236,8 @@ static void decode_status(struct cluster *c, const struct dcs_kv *kv, bool legac
 	json_auto_t *retain = unwrap(json_object_get(v, "retain_slots"));
 	decode_slots(c, slots);
 	decode_retain(c, retain);
+	c->status_unreadable |=
+		json_truthy(json_object_get(v, "retain_slots")) && !json_is_array(retain);
 }
 
 static void decode_failover(struct cluster *c, const struct dcs_kv *kv)
@@ -271,12 +287,32 @@ static int by_name(const void *a, const void *b)
 /* No number of votes reaches it. */
 #define SYNC_QUORUM_MAX LIMIT_MEMBERS
 
+static bool sync_is_readable(const json_t *v)
+{
+	const json_t *leader = json_object_get(v, "leader"), *quorum = json_object_get(v, "quorum");
+	int64_t n;
+	if (!json_is_object(v))
+		return json_is_null(v);
+	if (json_truthy(leader) &&
+		(!json_is_string(leader) || json_string_length(leader) >= LIMIT_NAME))
+		return false;
+	return !json_truthy(quorum) || json_is_number(quorum) ||
+	       (json_is_string(quorum) && str_to_i64(json_string_value(quorum), &n));
+}
+
 static void decode_sync(struct cluster *c, const struct dcs_kv *kv)
 {
 	struct err err;
 	c->sync_key_exists = true;
 	c->sync_version = kv->version;
 	json_auto_t *v = json_read(kv->value, kv->value_len, &err);
+	/* Taken as absent, the key would let a standby be promoted that lacks commits. */
+	if (kv->value_len > 0 && !sync_is_readable(v)) {
+		str_copy_or_empty(c->sync_leader, sizeof(c->sync_leader), SYNC_LEADER_UNREADABLE);
+		c->sync_quorum = SYNC_QUORUM_MAX;
+		note_unreadable(c, kv);
+		return;
+	}
 	str_copy_or_empty(c->sync_leader, sizeof(c->sync_leader),
 		json_string_value(json_object_get(v, "leader")));
 	if (c->sync_leader[0] == '\0')
@@ -302,6 +338,7 @@ static void decode_sync(struct cluster *c, const struct dcs_kv *kv)
 	if (!whole) {
 		c->sync_voter_count = 0;
 		c->sync_quorum = SYNC_QUORUM_MAX;
+		note_unreadable(c, kv);
 	}
 	if (c->sync_voter_count > 1)
 		qsort(c->sync_voters, c->sync_voter_count, sizeof(*c->sync_voters), by_name);
@@ -459,6 +496,7 @@ static void decode_member_slots(struct member *m, const json_t *value)
 			m->slots[m->slot_count++].state =
 				slot_state_of_word(json_string_value(state));
 	}
+	BY_NAME_SORT(m->slots, m->slot_count);
 }
 
 static void decode_member_modes(struct member *m, const json_t *v)
@@ -468,7 +506,20 @@ static void decode_member_modes(struct member *m, const json_t *v)
 	m->stopped = json_is_true(json_object_get(v, "stopped"));
 }
 
-static void decode_member(struct member *m, const char *name, const struct dcs_kv *kv)
+/* The legacy value: the URL of PostgreSQL, then ?application_name=<api_url> */
+static void decode_legacy_member(struct member *m, const char *url)
+{
+	const char *q = strstr(url, "?application_name=");
+	if (q != NULL)
+		str_copy_or_empty(m->api_url, sizeof(m->api_url), q + 18);
+	if (!str_copy_n(m->conn_url, sizeof(m->conn_url), url,
+		    q != NULL ? (size_t)(q - url) : strlen(url)))
+		m->conn_url[0] = '\0';
+	m->is_patroni = true;
+}
+
+/* Returns false if the value, or an address in it, cannot be used. */
+static bool decode_member(struct member *m, const char *name, const struct dcs_kv *kv)
 {
 	struct err err;
 	str_copy_or_empty(m->name, sizeof(m->name), name);
@@ -476,22 +527,12 @@ static void decode_member(struct member *m, const char *name, const struct dcs_k
 	m->version_no = kv->version;
 	decode_tags(NULL, &m->tags);
 	if (str_starts(kv->value, "postgres")) {
-		/* Legacy URL: ?application_name=<api_url> */
-		const char *q = strstr(kv->value, "?application_name=");
-		if (q != NULL) {
-			str_copy_or_empty(m->api_url, sizeof(m->api_url), q + 18);
-			if (!str_copy_n(m->conn_url, sizeof(m->conn_url), kv->value,
-				    (size_t)(q - kv->value)))
-				m->conn_url[0] = '\0';
-		} else {
-			str_copy_or_empty(m->conn_url, sizeof(m->conn_url), kv->value);
-		}
-		m->is_patroni = true;
-		return;
+		decode_legacy_member(m, kv->value);
+		return true;
 	}
 	json_auto_t *v = json_read(kv->value, kv->value_len, &err);
 	if (!json_is_object(v))
-		return;
+		return false;
 	m->json = strdup(kv->value);
 	str_copy_or_empty(m->conn_url, sizeof(m->conn_url), json_path_str(v, "conn_url"));
 	str_copy_or_empty(m->api_url, sizeof(m->api_url), json_path_str(v, "api_url"));
@@ -526,6 +567,8 @@ static void decode_member(struct member *m, const char *name, const struct dcs_k
 	restore_decode_member(v, m);
 	const json_t *tags = json_object_get(v, "tags");
 	decode_tags(json_is_object(tags) ? tags : NULL, &m->tags);
+	return json_string_length(json_object_get(v, "conn_url")) < LIMIT_URL &&
+	       json_string_length(json_object_get(v, "api_url")) < LIMIT_URL;
 }
 
 static int member_order(const void *a, const void *b)
@@ -533,35 +576,48 @@ static int member_order(const void *a, const void *b)
 	return strcmp(((const struct member *)a)->name, ((const struct member *)b)->name);
 }
 
-static void decode_one(struct cluster *c, const struct dcs_kv *kv)
+static bool is_member_key(const char *key)
 {
-	const char *k = kv->key;
+	return str_starts(key, "members/") && strchr(key + 8, '/') == NULL && key[8] != '\0';
+}
+
+/* A value that is too large is not read, but the key is there: no lock is free, no member absent
+ * and no scope new because of its size. */
+static struct dcs_kv within_limit(const struct dcs_kv *kv)
+{
+	static char unreadable[] = "\x01unreadable";
+	struct dcs_kv out = *kv;
 	if (kv->value_len > LIMIT_DCS_VALUE) {
-		/* Not read, but there: no lock is free and no scope is new because of its size. */
-		static char unreadable[] = "\x01unreadable";
-		struct dcs_kv there = *kv;
-		there.value = unreadable;
-		there.value_len = sizeof(unreadable) - 1;
-		if (strcmp(k, "leader") == 0)
-			decode_leader(c, &there);
-		else if (strcmp(k, "initialize") == 0)
-			c->init_present = true;
-		else if (strcmp(k, "sync") == 0)
-			decode_sync(c, &there);
-		else if (strcmp(k, "config") == 0)
-			c->config_present = c->config_unreadable = true;
-		else if (strcmp(k, "operation") == 0)
-			decode_operation(c, &there);
-		else if (strcmp(k, "vip") == 0)
-			decode_vip(c, &there);
-		return;
+		out.value = unreadable;
+		out.value_len = sizeof(unreadable) - 1;
 	}
+	return out;
+}
+
+/* After decode_one(). /config and /sync are noted where they are read. */
+static bool was_understood(const struct cluster *c, const struct dcs_kv *stored)
+{
+	if (str_eq(stored->key, "initialize"))
+		return stored->value_len < sizeof(c->init);
+	if (str_eq(stored->key, "status"))
+		return !c->status_unreadable;
+	if (str_eq(stored->key, "history"))
+		return c->history_valid;
+	return !str_eq(stored->key, "failsafe") || c->failsafe_present;
+}
+
+static void decode_one(struct cluster *c, const struct dcs_kv *stored)
+{
+	const struct dcs_kv cut = within_limit(stored), *kv = &cut;
+	const char *k = kv->key;
+	c->config_unreadable |= stored->value_len > LIMIT_DCS_VALUE && str_eq(k, "config");
 	if (strcmp(k, "leader") == 0)
 		decode_leader(c, kv);
 	else if (strcmp(k, "initialize") == 0) {
 		c->init_present = true;
 		c->init_version = kv->version;
-		str_copy_or_empty(c->init, sizeof(c->init), kv->value);
+		if (stored->value_len < sizeof(c->init))
+			str_copy_or_empty(c->init, sizeof(c->init), kv->value);
 	} else if (strcmp(k, "config") == 0)
 		decode_config(c, kv);
 	else if (strcmp(k, "status") == 0)
@@ -584,12 +640,36 @@ static void decode_one(struct cluster *c, const struct dcs_kv *kv)
 		decode_operation(c, kv);
 	else if (strcmp(k, "vip") == 0)
 		decode_vip(c, kv);
-	else if (str_starts(k, "members/") && strchr(k + 8, '/') == NULL && k[8] != '\0' &&
-		 strlen(k + 8) < LIMIT_NAME) {
-		if (c->member_count < LIMIT_MEMBERS)
-			decode_member(&c->members[c->member_count++], k + 8, kv);
-		else
-			c->members_omitted++;
+	if (!was_understood(c, stored))
+		note_unreadable(c, stored);
+}
+
+static void add_member(struct cluster *c, const struct dcs_kv *stored)
+{
+	const struct dcs_kv kv = within_limit(stored);
+	const char *name = kv.key + 8;
+	if (strlen(name) >= LIMIT_NAME)
+		note_unreadable(c, &kv);
+	if (c->member_count == LIMIT_MEMBERS || strlen(name) >= LIMIT_NAME) {
+		c->members_omitted++;
+		return;
+	}
+	struct member *m = &c->members[c->member_count++];
+	if (!decode_member(m, name, &kv))
+		note_unreadable(c, &kv);
+}
+
+/* Of more than LIMIT_MEMBERS, the leader and the synchronous standbys are among those kept. */
+static void decode_members(struct cluster *c, const struct dcs_kv *kvs, unsigned count)
+{
+	for (int first = 1; first >= 0; first--) {
+		for (unsigned i = 0; i < count; i++) {
+			const char *key = kvs[i].key;
+			if (is_member_key(key) &&
+				(str_eq(key + 8, c->leader) || cluster_sync_matches(c, key + 8)) ==
+					first)
+				add_member(c, &kvs[i]);
+		}
 	}
 }
 
@@ -611,6 +691,7 @@ struct cluster *decode_keys(
 	c->read_at_ms = read_at_ms;
 	for (unsigned i = 0; i < count; i++)
 		decode_one(c, &kvs[i]);
+	decode_members(c, kvs, count);
 	for (unsigned i = 0; i < count; i++) {
 		if (strcmp(kvs[i].key, "optime/leader") == 0 && kvs[i].value_len <= LIMIT_DCS_VALUE)
 			decode_status(c, &kvs[i], true);
@@ -627,47 +708,6 @@ struct cluster *decode_cluster(
 		return c;
 	cluster_free(c);
 	return NULL;
-}
-
-/* ---- writing ---- */
-
-char *encode_sync(const char *leader, int quorum, const char (*voters)[LIMIT_NAME], unsigned count)
-{
-	json_auto_t *o = json_object();
-	AUTO(buf) list = BUF_INIT(LIMIT_NAME * LIMIT_SYNC_NAMES);
-	for (unsigned i = 0; i < count; i++)
-		buf_addf(&list, "%s%s", i > 0 ? "," : "", voters[i]);
-	if (list.failed || json_object_set_new(o, "leader", json_string(leader)) < 0 ||
-		json_object_set_new(o, "quorum", json_integer(quorum)) < 0 ||
-		json_object_set_new(o, "sync_standby",
-			count > 0 ? json_string(buf_str(&list)) : json_null()) < 0)
-		return NULL;
-	return json_compact(o);
-}
-
-char *encode_failover(
-	const char *leader, const char *candidate, int64_t scheduled_wall_us, unsigned options)
-{
-	json_auto_t *o = json_object();
-	int rc = 0;
-	if (leader != NULL && leader[0] != '\0')
-		rc |= json_object_set_new(o, "leader", json_string(leader));
-	if (candidate != NULL && candidate[0] != '\0')
-		rc |= json_object_set_new(o, "member", json_string(candidate));
-	if ((options & FAILOVER_ALLOW_SLOT_LOSS) != 0)
-		rc |= json_object_set_new(o, "allow_slot_loss", json_true());
-	if ((options & FAILOVER_TERMINATE) != 0)
-		rc |= json_object_set_new(o, "terminate_transactions", json_true());
-	if (scheduled_wall_us != 0) {
-		char text[40];
-		clock_iso8601(scheduled_wall_us, text, sizeof(text));
-		/* As Python writes it: no fraction where there is none. */
-		char *fraction = strstr(text, ".000000");
-		if (fraction != NULL)
-			memmove(fraction, fraction + 7, strlen(fraction + 7) + 1);
-		rc |= json_object_set_new(o, "scheduled_at", json_string(text));
-	}
-	return rc == 0 ? json_compact(o) : NULL;
 }
 
 bool decode_time(const char *text, int64_t *out_wall_us, bool *out_no_zone)

@@ -7,6 +7,7 @@
 
 #include "common/core/limits.h"
 #include "common/core/str.h"
+#include "common/core/utf8.h"
 
 static bool depth_ok(const char *text, size_t len)
 {
@@ -47,6 +48,14 @@ json_t *json_read(const char *text, size_t len, struct err *err)
 json_t *json_read_str(const char *text)
 {
 	return text != NULL ? json_read(text, strlen(text), NULL) : NULL;
+}
+
+json_t *json_read_repaired(const char *text)
+{
+	AUTO_FREE char *copy = text != NULL ? strdup(text) : NULL;
+	if (copy != NULL)
+		utf8_repair(copy, '?');
+	return json_read_str(copy);
 }
 
 json_t *json_path(const json_t *root, const char *path)

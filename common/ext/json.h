@@ -11,6 +11,8 @@
 json_t *json_read(const char *text, size_t len, struct err *err);
 /* The same of a string, for a caller that needs no reason. text may be NULL. */
 json_t *json_read_str(const char *text);
+/* The same for JSON from PostgreSQL: a byte that is not UTF-8 becomes a question mark. */
+json_t *json_read_repaired(const char *text);
 /* How often jansson has failed to get memory since the first call. Its copies and merges omit
  * values in that case, so compare the count before and after them. */
 unsigned json_memory_failures(void);

@@ -52,7 +52,7 @@ struct member {
 	enum service_report service;
 	char cannot_reach[LIMIT_NAME]; /* the leader whose address takes no connection from it */
 	bool slots_reported;	       /* logical_slots or slot_copies is there */
-	struct slot_report *slots;     /* their entries; owned by the cluster */
+	struct slot_report *slots;     /* their entries, sorted by name; owned by the cluster */
 	unsigned slot_count;
 	int64_t pg_upgrade_id; /* the major upgrade that the part is about; 0 = none */
 	enum pgu_part pg_upgrade_part;
@@ -100,6 +100,9 @@ struct cluster_repository {
 	char backup[RESTORE_LABEL_BYTES];   /* the last one; "" = none yet */
 };
 
+/* The leader in /sync if that key cannot be read. No member is then known to be synchronous. */
+#define SYNC_LEADER_UNREADABLE "(unreadable)"
+
 struct cluster {
 	/* initialize */
 	bool init_present;
@@ -122,7 +125,7 @@ struct cluster {
 			   epochs say nothing about each other */
 	int64_t leader_version; /* of the holding: changes when somebody takes the key */
 	/* status */
-	bool status_present;
+	bool status_present, status_unreadable;
 	int64_t status_version; /* of status_json */
 	uint64_t last_lsn;
 	int64_t last_lsn_timeline; /* on which it lies; 0 = not told */
@@ -131,7 +134,7 @@ struct cluster {
 	int64_t status_timeline; /* highest number that a leader has taken (X80); 0 = not told */
 	int64_t failsafe_ttl_ms; /* the leader's ttl while failsafe mode is on (X13); 0 = not told
 				  */
-	struct slot_lsn *slots;	 /* owned */
+	struct slot_lsn *slots;	 /* sorted by name; owned */
 	unsigned slot_count;
 	char (*retain_slots)[LIMIT_SLOT_NAME]; /* owned */
 	unsigned retain_count;
@@ -172,7 +175,9 @@ struct cluster {
 	/* members, sorted by name */
 	struct member *members; /* owned */
 	unsigned member_count;
-	unsigned members_omitted; /* keys beyond LIMIT_MEMBERS */
+	unsigned members_omitted; /* keys beyond LIMIT_MEMBERS, or with too long a name */
+	char unreadable_key[LIMIT_NAME +
+			    8]; /* the first key whose value is not understood, or "" */
 	/* The Citus groups below these keys, by ascending number; owned. */
 	struct cluster_group *groups;
 	unsigned group_count;

@@ -233,8 +233,9 @@ struct ha_switchover_memory {
 
 /* Synchronous replication. */
 struct ha_sync_memory {
-	char last_ssn[4096];	    /* synchronous_standby_names as PostgreSQL last reported it */
-	uint64_t primary_flush_lsn; /* flush LSN when synchronous_standby_names last changed */
+	char last_ssn[LIMIT_SYNC_TEXT]; /* synchronous_standby_names as PostgreSQL last reported it
+					 */
+	uint64_t primary_flush_lsn;	/* flush LSN when synchronous_standby_names last changed */
 	/* The synchronous standbys that have reached primary_flush_lsn, so /sync may list them. */
 	char ready[LIMIT_SYNC_NAMES][LIMIT_NAME];
 	unsigned ready_count;

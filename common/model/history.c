@@ -26,6 +26,7 @@ static void copy_reason(struct history_row *row, const char *p, size_t n)
 	n = utf8_fit(p, n, sizeof(row->reason) - 1);
 	if (!str_copy_n(row->reason, sizeof(row->reason), p, n))
 		row->reason[0] = '\0';
+	utf8_repair(row->reason, '?'); /* it can hold the name of a restore point */
 }
 
 /* Copies the field at *p, which ends at white space, and moves *p to the end of the field. */

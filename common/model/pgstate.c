@@ -2,7 +2,7 @@
 #include "common/model/pgstate.h"
 
 #include "common/core/invariant.h"
-#include "common/core/str.h"
+#include "common/model/by_name.h"
 
 const char *pg_role_word(enum pg_role role)
 {
@@ -30,9 +30,5 @@ const char *pg_state_word(enum pg_state state)
 
 const struct pg_slot *pg_sql_slot_peek(const struct pg_sql *s, const char *name)
 {
-	for (unsigned i = 0; i < s->slot_count; i++) {
-		if (str_eq(s->slots[i].name, name))
-			return &s->slots[i];
-	}
-	return NULL;
+	return BY_NAME_FIND(s->slots, s->slot_count, name);
 }

@@ -119,13 +119,14 @@ struct pg_walsender {
 struct pg_slot {
 	char name[LIMIT_SLOT_NAME];
 	bool logical, active, temporary, failover, synced, invalidated;
+	bool foreign_encoding; /* database or plugin is not UTF-8, so no setting can name it */
 	char database[LIMIT_SLOT_NAME], plugin[LIMIT_SLOT_NAME], wal_status[16];
 	uint64_t restart_lsn, confirmed_flush_lsn;
 	uint64_t xmin, catalog_xmin; /* 0 = null */
 };
 
-/* Bytes of synchronized_standby_slots: more than 60 slots with names of the greatest length. */
-#define LIMIT_STANDBY_SLOTS 4096
+/* Bytes of synchronized_standby_slots: the slots of all members fit. */
+#define LIMIT_STANDBY_SLOTS (LIMIT_MEMBERS * LIMIT_SLOT_NAME)
 
 /* One answer of the fact query. */
 struct pg_sql {
@@ -159,14 +160,19 @@ struct pg_sql {
 	char receiver_conninfo[LIMIT_CONNINFO];
 	char receiver_slot[LIMIT_SLOT_NAME];
 	bool has_restore_command;
-	char synchronous_standby_names[4096];
+	/* A longer value has "*" in place of its names: any standby may acknowledge a commit. */
+	char synchronous_standby_names[LIMIT_SYNC_TEXT];
+	uint32_t sync_names_bytes, standby_slots_bytes; /* the real lengths of the two settings */
 	char synchronous_commit[16];
 	char synchronized_standby_slots[LIMIT_STANDBY_SLOTS]; /* "" before 17 */
 	struct pg_walsender
 		*walsenders; /* streaming ones; owned by the probe, borrowed by readers */
 	unsigned walsender_count;
-	struct pg_slot *slots; /* owned by the probe */
+	struct pg_slot *slots; /* sorted by name; owned by the probe */
 	unsigned slot_count;
+	unsigned slots_omitted; /* beyond LIMIT_SLOTS; a slot that is not listed may then exist */
+	uint64_t
+		slots_first_id; /* of the names that the query put first; see probe_slots_first() */
 	bool slots_valid;
 	int64_t start_time_us;	/* pg_postmaster_start_time() */
 	int64_t replay_time_us; /* pg_last_xact_replay_timestamp(); 0 = null */

@@ -2,8 +2,71 @@
 #include "common/model/settings.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "common/core/margin.h"
+#include "common/core/str.h"
+#include "common/model/by_name.h"
+#include "common/model/pgstate.h"
+
+static int ignore_compare(const struct ignore_slot *g, const char *name, const char *database)
+{
+	int order = strcmp(g->name, name);
+	return order != 0 ? order : strcmp(g->database, database);
+}
+
+static int ignore_order(const void *a, const void *b)
+{
+	const struct ignore_slot *other = b;
+	return ignore_compare(a, other->name, other->database);
+}
+
+void settings_sort_slots(struct settings *s)
+{
+	BY_NAME_SORT(s->permanent, s->permanent_count);
+	if (s->ignore_count > 1)
+		qsort(s->ignore, s->ignore_count, sizeof(*s->ignore), ignore_order);
+}
+
+const struct permanent_slot *settings_permanent_peek(const struct settings *s, const char *name)
+{
+	return BY_NAME_FIND(s->permanent, s->permanent_count, name);
+}
+
+bool settings_has_logical_slot(const struct settings *s, const char *name)
+{
+	const struct permanent_slot *p = settings_permanent_peek(s, name);
+	return p != NULL && p->logical;
+}
+
+/* Checks only the entries of ignore_slots that have exactly this name and this database. */
+static bool ignored_as(const struct settings *s, const struct pg_slot *slot, const char *name,
+	const char *database)
+{
+	unsigned at = 0, end = s->ignore_count;
+	while (at < end) {
+		unsigned middle = at + (end - at) / 2;
+		if (ignore_compare(&s->ignore[middle], name, database) < 0)
+			at = middle + 1;
+		else
+			end = middle;
+	}
+	for (; at < s->ignore_count && ignore_compare(&s->ignore[at], name, database) == 0; at++) {
+		const struct ignore_slot *g = &s->ignore[at];
+		if ((g->type[0] == '\0' ||
+			    str_eq(g->type, slot->logical ? "logical" : "physical")) &&
+			(g->plugin[0] == '\0' || str_eq(g->plugin, slot->plugin)))
+			return true;
+	}
+	return false;
+}
+
+bool settings_ignore_slot(const struct settings *s, const struct pg_slot *slot)
+{
+	return ignored_as(s, slot, "", "") || ignored_as(s, slot, "", slot->database) ||
+	       ignored_as(s, slot, slot->name, "") ||
+	       ignored_as(s, slot, slot->name, slot->database);
+}
 
 void settings_done(struct settings *s)
 {
@@ -11,7 +74,7 @@ void settings_done(struct settings *s)
 	free(s->ignore);
 	s->permanent = NULL;
 	s->ignore = NULL;
-	s->permanent_count = s->ignore_count = 0;
+	s->permanent_count = s->permanent_omitted = s->ignore_count = 0;
 }
 
 int64_t settings_fence_margin_ms(int64_t ttl_ms)

@@ -8,6 +8,8 @@
 #include "common/core/limits.h"
 #include "common/model/cluster.h"
 
+struct pg_slot;
+
 enum sync_mode { SYNC_OFF = 0, SYNC_PRIORITY, SYNC_QUORUM };
 enum watchdog_mode { WATCHDOG_OFF = 0, WATCHDOG_AUTOMATIC, WATCHDOG_REQUIRED };
 
@@ -22,6 +24,7 @@ struct ignore_slot {
 };
 
 struct settings {
+	bool from_dcs; /* not from bootstrap.dcs or patroni.dynamic.json */
 	int64_t ttl_ms, loop_wait_ms, retry_timeout_ms;
 	int64_t maximum_lag_on_failover; /* bytes */
 	int64_t maximum_lag_on_syncnode; /* bytes; <= 0 off */
@@ -71,9 +74,10 @@ struct settings {
 	bool have_bootstrap;		  /* local configuration has a bootstrap section */
 	bool no_leader_methods;		  /* some replica method works without a leader (ha K3) */
 	struct tags tags;		  /* of this member */
-	struct permanent_slot *permanent; /* owned */
+	struct permanent_slot *permanent; /* sorted by name; owned */
 	unsigned permanent_count;
-	struct ignore_slot *ignore; /* owned */
+	unsigned permanent_omitted; /* entries beyond LIMIT_PERMANENT_SLOTS */
+	struct ignore_slot *ignore; /* sorted by name, then by database; owned */
 	unsigned ignore_count;
 };
 
@@ -90,6 +94,12 @@ static inline bool settings_manage_standby_slots(const struct settings *s, int32
 {
 	return s->manage_standby_slots && s->use_slots && major >= 17;
 }
+void settings_sort_slots(struct settings *s);
+/* NULL = none */
+const struct permanent_slot *settings_permanent_peek(const struct settings *s, const char *name);
+bool settings_has_logical_slot(const struct settings *s, const char *name);
+/* Whether an entry of ignore_slots matches. */
+bool settings_ignore_slot(const struct settings *s, const struct pg_slot *slot);
 void settings_done(struct settings *s); /* frees the arrays */
 /* The enforcers' own: so long before the end of the lease they kill PostgreSQL. */
 int64_t settings_fence_margin_ms(int64_t ttl_ms);

@@ -2,6 +2,7 @@
 #include "common/model/slot_state.h"
 
 #include "common/core/str.h"
+#include "common/model/by_name.h"
 #include "common/model/cluster.h"
 
 static const struct {
@@ -41,9 +42,6 @@ const char *slot_lack(const struct member *m, const char *slot)
 {
 	if (!m->slots_reported)
 		return NULL;
-	for (unsigned i = 0; i < m->slot_count; i++) {
-		if (str_eq(m->slots[i].name, slot))
-			return slot_state_reason(m->slots[i].state);
-	}
-	return slot_state_reason(SLOT_UNREPORTED);
+	const struct slot_report *report = BY_NAME_FIND(m->slots, m->slot_count, slot);
+	return slot_state_reason(report != NULL ? report->state : SLOT_UNREPORTED);
 }

@@ -132,6 +132,9 @@ const char *failure_to_check(const json_t *member)
 {
 	static const char *const checks[] = { "service_checks.session", "service_checks.volumes",
 		"service_checks.statistics" };
+	/* An agent that cannot read the server's state replaces no lost synchronous standby. */
+	if (is_live(member) && json_is_null(json_object_get(member, "lsn")))
+		return "the query for the server's state has failed";
 	for (unsigned i = 0; i < ARRAY_LEN(checks); i++) {
 		const json_t *check = json_path(member, checks[i]);
 		const char *reason = json_path_str(check, "reason");

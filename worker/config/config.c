@@ -257,6 +257,7 @@ static void apply(struct config *cf)
 		    &err) != ERR_OK &&
 		cf->loud)
 		log_error("%s: keeping the current timing settings", err.text);
+	cf->g->set.from_dcs = cf->dynamic_from_store;
 	cf->g->set.pause |= cf->adoption.pending;
 	suspend_deletions(cf);
 	json_t *pg = dynamic_postgresql(cf->dynamic, cf->local.tree);
@@ -268,6 +269,7 @@ static void apply(struct config *cf)
 	merge_parameters(cf, pg);
 	tell_overridden(cf);
 	tell_one_role(cf, pg);
+	findings_fallback(cf->local.written, cf->dynamic, pg, cf->fallback, sizeof(cf->fallback));
 	warn_of_open_rest(cf);
 	backup_configure(cf->server, pg);
 	pooler_amend_pg_hba(cf->local.tree, pg);

@@ -41,6 +41,7 @@ struct config {
 	struct findings told;
 	char file_error[480]; /* why the next start would refuse the file; "" = it would not */
 	char doubts[DELETION_COUNT][320]; /* why that deletion is suspended; "" = it is not */
+	char fallback[320];		  /* see findings_fallback(); "" = there is none */
 	json_t *first_tree;		  /* local.tree when this worker began; owned */
 	uint64_t api_serial;
 

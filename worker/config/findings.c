@@ -1,4 +1,4 @@
-/* See findings.h. Worker process. No line has a value in it: some are passwords. */
+/* See findings.h. Worker process. No line has a value in it that may be a password. */
 #include "worker/config/findings.h"
 
 #include <stdlib.h>
@@ -6,11 +6,15 @@
 
 #include "common/config/change.h"
 #include "common/config/dynamic.h"
+#include "common/config/fallback.h"
 #include "common/config/params.h"
 #include "common/config/schema.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
+#include "common/core/utf8.h"
 #include "common/ext/json.h"
+#include "worker/postgres/config/file_text.h"
+#include "worker/postgres/config/render.h"
 
 static bool has_line(const char *lines, const char *line, size_t len)
 {
@@ -109,6 +113,32 @@ void findings_one_role(const json_t *section, struct buf *out)
 			"%s.conf, which may be that of a %s; set %s_%s or %s, too\n",
 			file, given, other, file, given, file, other, file);
 	}
+}
+
+/* The rules in the file may admit clients that the configured ones were meant to shut out. */
+static void find_unusable_rules(const json_t *section, struct buf *out)
+{
+	static const char *const keys[] = { "pg_hba", "pg_hba_primary", "pg_hba_replica",
+		"pg_hba_standby_leader", "pg_ident", "pg_ident_primary", "pg_ident_replica",
+		"pg_ident_standby_leader" };
+	for (unsigned i = 0; i < ARRAY_LEN(keys) && out->len == 0; i++) {
+		AUTO(buf) text = BUF_INIT(RENDER_TEXT_MAX);
+		AUTO(buf) why = BUF_INIT(512);
+		if (conf_write_lines(json_object_get(section, keys[i]), false, &text, &why) ==
+			CONF_LINES_BAD)
+			buf_addf(out,
+				"postgresql.%s is invalid, so the previous rules stay in effect",
+				keys[i]);
+	}
+}
+
+void findings_fallback(
+	const json_t *local, const json_t *doc, const json_t *section, char *out, size_t len)
+{
+	AUTO(buf) text = BUF_INIT(4096);
+	if (!fallback_find(local, doc, &text))
+		find_unusable_rules(section, &text);
+	utf8_copy(out, len, buf_str(&text));
 }
 
 void findings_sizes(const struct cluster *c, const json_t *doc, struct buf *out)

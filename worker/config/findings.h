@@ -26,3 +26,6 @@ void findings_one_role(const json_t *section, struct buf *out);
 void findings_sizes(const struct cluster *c, const json_t *doc, struct buf *out);
 /* A line for each setting that differs between two files and that no reload brings into force. */
 void findings_for_restart(const json_t *first, const json_t *now, struct buf *out);
+/* The first mistake for which a default, or an old pg_hba.conf, weakens a guarantee; "" = none. */
+void findings_fallback(
+	const json_t *local, const json_t *doc, const json_t *section, char *out, size_t len);

@@ -64,7 +64,7 @@ const char activity_query[] =
 	" chain AS (SELECT pid, 0 AS depth FROM first WHERE waited > '15 s' UNION ALL"
 	" SELECT (pg_blocking_pids(pid))[1], depth + 1 FROM chain WHERE pid > 0 AND depth < 30),"
 	" settings AS (SELECT setdatabase, setrole, d.datname, r.rolname,"
-	" lower(split_part(s, '=', 1)) AS name, lower(split_part(s, '=', 2)) AS value"
+	" lower(split_part(s, '=', 1)) AS name, lower(split_part(s, '=', 2) COLLATE \"C\") AS value"
 	" FROM pg_db_role_setting LEFT JOIN pg_database d ON d.oid = setdatabase"
 	" LEFT JOIN pg_roles r ON r.oid = setrole, unnest(setconfig) s)"
 	" SELECT json_build_object("

@@ -4,6 +4,7 @@
 #include "common/ext/json.h"
 #include "common/status/server_version.h"
 #include "worker/explain/explain.h"
+#include "worker/postgres/client/conninfo.h"
 #include "worker/server/installed.h"
 
 static void detect_pending_restart(struct explain *ex)
@@ -61,6 +62,39 @@ static void detect_suspended_deletion(struct explain *ex)
 	}
 }
 
+/* A connection parameter that libpq does not know is left out, and with it its protection. */
+static bool find_omitted_parameter(const struct pgctx *pg, struct buf *out)
+{
+	static const char *const sections[] = { "superuser", "replication", "rewind" };
+	static const char *const keys[] = { "channel_binding", "gssencmode", "require_auth",
+		"sslcrldir", "ssl_min_protocol_version", "sslcertmode" };
+	static const char *const harmless[] = { "prefer", "allow", "disable", NULL };
+	for (unsigned i = 0; i < ARRAY_LEN(sections) * ARRAY_LEN(keys); i++) {
+		const char *section = sections[i / ARRAY_LEN(keys)],
+			   *key = keys[i % ARRAY_LEN(keys)];
+		const char *value = pgctx_auth(pg, section, key);
+		bool too_new = str_eq(section, "replication") && pg->major != 0 &&
+			       conninfo_word_from(key) > pg->major;
+		if (value == NULL || str_among(value, harmless) || (!too_new && pgc_knows(key)))
+			continue;
+		buf_addf(out,
+			"postgresql.authentication.%s.%s needs PostgreSQL and libpq %d, so "
+			"connections are made without it",
+			section, key, conninfo_word_from(key));
+		return true;
+	}
+	return false;
+}
+
+static void detect_fallback(struct explain *ex)
+{
+	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
+	buf_adds(&text, ex->config->fallback);
+	if (text.len > 0 || find_omitted_parameter(&ex->server->pg, &text))
+		condition_holds(
+			&ex->conditions, CONDITION_GUARANTEE_WEAKENED, .reason = buf_str(&text));
+}
+
 void detect_config(struct explain *ex)
 {
 	const struct config *cf = ex->config;
@@ -68,6 +102,7 @@ void detect_config(struct explain *ex)
 	detect_pending_restart(ex);
 	detect_update(ex);
 	detect_suspended_deletion(ex);
+	detect_fallback(ex);
 	if (refused != NULL)
 		condition_holds(&ex->conditions, CONDITION_SETTING_REJECTED,
 			.setting = json_object_iter_key(refused),

@@ -37,6 +37,7 @@ void explain_update(struct explain *ex)
 		detect_postgres(ex);
 	detect_service(ex);
 	detect_resources(ex);
+	detect_limits(ex);
 	detect_config(ex);
 	detect_pooler(ex);
 	detect_vip(ex);

@@ -133,6 +133,7 @@ void changes_decided(struct explain *ex, const struct ha_plan *plan);
 void detect_cluster(struct explain *ex);
 void detect_postgres(struct explain *ex);
 void detect_resources(struct explain *ex);
+void detect_limits(struct explain *ex);
 void detect_config(struct explain *ex);
 void detect_service(struct explain *ex);
 void detect_etcd_nodes(struct explain *ex);

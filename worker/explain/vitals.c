@@ -69,9 +69,8 @@ static json_t *sample_of(
 			"could not read the statistics and file errors of PostgreSQL: %s", text);
 	v->error_logged |= f == PGC_STATEMENT;
 	v->failed |= f == PGC_STATEMENT || f == PGC_TIMEOUT;
-	return f == PGC_OK && PQntuples(res) == 1
-		       ? json_read(PQgetvalue(res, 0, 0), (size_t)PQgetlength(res, 0, 0), NULL)
-		       : NULL;
+	return f == PGC_OK && PQntuples(res) == 1 ? json_read_repaired(PQgetvalue(res, 0, 0))
+						  : NULL;
 }
 
 static void end_sampling(struct explain *ex)

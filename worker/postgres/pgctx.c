@@ -231,7 +231,7 @@ static bool set_local(
 }
 
 static void params_local(const struct pgctx *p, struct pgc *conn, const char *database,
-	const char *statement_timeout, const char *more)
+	const char *statement_timeout, const char *more, const char *encoding)
 {
 	struct pgc_params c = { .count = 0 };
 	AUTO(buf) options = BUF_INIT(CONNINFO_VALUE_MAX * 2);
@@ -243,6 +243,7 @@ static void params_local(const struct pgctx *p, struct pgc *conn, const char *da
 		buf_addf(&options, "%s%s%s", pgc_params_get(&c, "options"),
 			p->major >= 11 ? " -c jit=off" : "", more);
 		ok = !options.failed && pgc_params_set(&c, "options", buf_str(&options)) &&
+		     (encoding == NULL || pgc_params_set(&c, "client_encoding", encoding)) &&
 		     pgc_params_set(&c, "dbname", database) && pgc_configure(conn, &c);
 	}
 	if (!ok)
@@ -252,7 +253,8 @@ static void params_local(const struct pgctx *p, struct pgc *conn, const char *da
 
 void pgctx_params_local(const struct pgctx *p, struct pgc *conn, const char *statement_timeout)
 {
-	params_local(p, conn, p->database, statement_timeout, "");
+	/* SQL_ASCII turns the conversion off. One name in another encoding would fail a query. */
+	params_local(p, conn, p->database, statement_timeout, "", "SQL_ASCII");
 }
 
 /* In force before the first statement is read, and after a new connection again. The names with a
@@ -267,7 +269,7 @@ void pgctx_params_database(
 	buf_adds(&quiet, p->major >= 12 ? " -c log_transaction_sample_rate=0" : "");
 	buf_adds(&quiet, p->major >= 13 ? " -c log_min_duration_sample=-1" : "");
 	buf_adds(&quiet, options);
-	params_local(p, conn, database, "0", buf_str(&quiet));
+	params_local(p, conn, database, "0", buf_str(&quiet), NULL);
 }
 
 bool pgctx_params_local_in(const struct pgctx *p, struct pgc *conn, const char *database)

@@ -96,7 +96,7 @@ struct pgctx {
 	/* synchronous_standby_names as decided; used when managed. Until ssn_known it is what the
 	 * file has: a new worker must not take back what the old one promised in /sync (S7). */
 	bool ssn_known, ssn_managed;
-	char ssn[4096];
+	char ssn[LIMIT_SYNC_TEXT];
 	bool hot_standby_feedback; /* forced on */
 	/* standby_slots_apply.c: synchronized_standby_slots where it is managed. Until that file
 	 * has decided, write_files.c keeps what postgresql.conf has. */

@@ -103,6 +103,19 @@ static json_t *cluster_head(const struct cluster *c)
 	return o;
 }
 
+/* With thousands of logical slots, a few members' reports on them would fill the document. Returns
+ * the member's key without that report, or NULL if it can stay. The caller frees it. */
+static char *without_slot_report(const struct cluster *c, const struct member *m)
+{
+	if (m->json == NULL || m->slot_count == 0 ||
+		strlen(m->json) <= LIMIT_PAGE_DOC * 3 / 4 / c->member_count)
+		return NULL;
+	json_auto_t *key = json_read_str(m->json);
+	json_object_del(key, "logical_slots");
+	json_object_del(key, "slot_copies");
+	return key != NULL ? json_compact(key) : NULL;
+}
+
 /* Each key of a member changes in each cycle while WAL is written. Its value was read as a JSON
  * object when it came, so it goes into the document as the text that it is. */
 static void put_cluster(struct publish *pb)
@@ -132,7 +145,8 @@ static void put_cluster(struct publish *pb)
 		AUTO_FREE char *quoted = name != NULL ? json_compact(name) : NULL;
 		if (quoted == NULL)
 			continue; /* not UTF-8 */
-		const char *data = m->json != NULL ? m->json : "{}";
+		AUTO_FREE char *shorter = without_slot_report(c, m);
+		const char *data = shorter != NULL ? shorter : m->json != NULL ? m->json : "{}";
 		size_t frame_bytes = 64; /* around this member, and at the end of the document */
 		if (doc.len + strlen(quoted) + strlen(data) + frame_bytes > LIMIT_PAGE_DOC) {
 			omitted++;

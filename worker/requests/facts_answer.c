@@ -84,7 +84,7 @@ static void add_replication(struct buf *out, const struct requests *rq, const st
 	if (s->latest_end_lsn != 0)
 		buf_addf(out, ", \"latest_end_lsn\": %lld", (long long)s->latest_end_lsn);
 	if (s->replication_json != NULL) {
-		json_t *r = json_read_str(s->replication_json);
+		json_t *r = json_read_repaired(s->replication_json);
 		if (json_array_size(r) > 0) {
 			buf_adds(out, ", \"replication\": ");
 			add_value(out, json_incref(r));

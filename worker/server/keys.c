@@ -10,27 +10,10 @@
 #include "common/dcs/decode.h"
 #include "common/ext/json.h"
 #include "common/model/history.h"
+#include "worker/server/slots/slot_positions.h"
 #include "worker/server/slots/slot_records.h"
 #include "worker/server/slots/slots.h"
 #include "worker/server/task/task_timeline.h"
-
-json_t *keys_slots(const struct server *srv)
-{
-	const struct pg_sql *f = &srv->probe.facts;
-	if (!f->valid || !f->slots_valid || f->in_recovery)
-		return NULL;
-	json_t *slots = json_object();
-	char own[64];
-	for (unsigned i = 0; i < f->slot_count; i++) {
-		const struct pg_slot *s = &f->slots[i];
-		uint64_t lsn = s->logical ? s->confirmed_flush_lsn : s->restart_lsn;
-		if (lsn != 0)
-			json_object_set_new(slots, s->name, json_integer((json_int_t)lsn));
-	}
-	str_slot_name(srv->g->welcome.name, own);
-	json_object_set_new(slots, own, json_integer((json_int_t)f->flush_lsn));
-	return slots;
-}
 
 /* Returns the timeline ID of the LSN that is written to /status, or 0 if it is unknown. A nonzero
  * release_lsn is the shutdown checkpoint, so its timeline comes from pg_control. */
@@ -57,7 +40,7 @@ char *keys_new_status(struct server *srv, uint64_t release_lsn, const struct pg_
 	if (lsn == 0)
 		return NULL;
 	json_auto_t *o = json_pack("{s:I}", "optime", (json_int_t)lsn);
-	json_t *slots = release_lsn == 0 ? keys_slots(srv) : NULL;
+	json_t *slots = release_lsn == 0 ? slots_positions(srv) : NULL;
 	/* If the slots' current LSNs are unknown, keep those that /status already has. */
 	if (slots == NULL)
 		slots = stored(srv, "slots");

@@ -3,8 +3,6 @@
 #pragma once
 #include "worker/server/server.h"
 
-/* Returns an object that maps slot names to LSNs, or NULL on a standby or if they are unknown. */
-json_t *keys_slots(const struct server *srv);
 /* Writes /status if its value has changed, and returns whether a write was started. For a routine
  * update, release_lsn is 0. For the final write before the leader key is released, release_lsn is
  * the LSN of the shutdown checkpoint in `control`. The callback of store_on_position() runs when

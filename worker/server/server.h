@@ -8,6 +8,7 @@
 #include "worker/citus/citus.h"
 #include "worker/peers/peers.h"
 #include "worker/pooler/pooler.h"
+#include "worker/ha/slots/slot_drop.h"
 #include "worker/postgres/operations/controldata_job.h"
 #include "worker/base/supervisor_client.h"
 #include "worker/postgres/process_state.h"
@@ -176,6 +177,12 @@ struct server {
 
 	/* slots.c, slots_logical.c */
 	bool slots_again; /* run slots_sync() again after the next state query */
+	/* For each kind of drop, the missing evidence that was logged last (slot_evidence.c). */
+	struct {
+		const char *lack;
+		int64_t at_ms;
+	} slot_kept[SLOT_DROP_COUNT];
+	unsigned failsafe_slot_next; /* slot_positions.c */
 	struct slots_work *slots;
 	struct slots_logical *logical;
 	struct slot_records *slot_records;   /* slot_records.c */

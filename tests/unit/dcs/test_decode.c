@@ -253,9 +253,16 @@ static void test_sync(void **state)
 	assert_int_equal(c->sync_voter_count, 2);
 	assert_string_equal(c->sync_voters[0], "pg2");
 	cluster_free(c);
-	static const char *const empty[] = { "", "{}", "[]", "x",
-		"{\"leader\":null,\"sync_standby\":\"a\"}", "{\"leader\":5}",
-		"{\"sync_standby\":\"a\"}" };
+	static const char *const unreadable[] = { "[]", "x", "{\"leader\":5}",
+		"{\"leader\":\"a\",\"quorum\":\"two\"}" };
+	for (size_t i = 0; i < sizeof(unreadable) / sizeof(unreadable[0]); i++) {
+		c = one("sync", unreadable[i]);
+		assert_string_equal(c->sync_leader, SYNC_LEADER_UNREADABLE);
+		assert_true(c->sync_voter_count == 0 && c->sync_quorum >= LIMIT_MEMBERS);
+		cluster_free(c);
+	}
+	static const char *const empty[] = { "", "{}", "null",
+		"{\"leader\":null,\"sync_standby\":\"a\"}", "{\"sync_standby\":\"a\"}" };
 	for (size_t i = 0; i < sizeof(empty) / sizeof(empty[0]); i++) {
 		c = one("sync", empty[i]);
 		assert_true(c->sync_key_exists && c->sync_leader[0] == '\0' &&

@@ -49,12 +49,14 @@ static void permanent(struct world *w, const char *name, bool logical, const cha
 		FX_SET(p->database, "postgres");
 		FX_SET(p->plugin, "test_decoding");
 	}
+	settings_sort_slots(&w->set);
 }
 
 /* "b! c@50 x:l": ! expected active, @lsn, :l logical, :p permanent. */
 static void expect_plan(struct world *w, const char *want)
 {
-	static struct slots_plan plan;
+	struct slot_wanted room[16];
+	struct slots_plan plan = { .slot = room };
 	char text[400] = "";
 	slots_plan_make(&w->in, &plan);
 	for (unsigned i = 0; i < plan.count; i++) {
@@ -147,13 +149,13 @@ static void test_permanent(void **state)
 	permanent(w, "only_standby", false, "standby");
 	permanent(w, "logi", true, "");
 	permanent(w, "a", false, "");
-	expect_plan(w, "phys!:p logi:l");
+	expect_plan(w, "logi:l phys!:p");
 	w->set.standby_cluster = true;
-	expect_plan(w, "phys!:p only_standby!:p");
+	expect_plan(w, "only_standby!:p phys!:p");
 	w->set.standby_cluster = false;
 	w->in.leads = false;
 	w->in.leader = "b";
-	expect_plan(w, "phys:p logi:l");
+	expect_plan(w, "logi:l phys:p");
 	w->in.server_version = 100000;
 	expect_plan(w, "");
 	w->in.server_version = 150000;
@@ -216,6 +218,7 @@ static void test_ignored(void **state)
 		{ .type = "logical", .plugin = "pgoutput" } };
 	struct settings set = { .ignore = ignore, .ignore_count = 2 };
 	struct pg_slot slot = { .name = "x" };
+	settings_sort_slots(&set);
 	assert_true(slots_ignored(&set, &slot));
 	slot = (struct pg_slot){ .name = "y", .logical = true, .plugin = "pgoutput" };
 	assert_true(slots_ignored(&set, &slot));
@@ -229,7 +232,8 @@ static void test_ignored(void **state)
 static void test_stale_xmin(void **state)
 {
 	(void)state;
-	static struct slots_plan plan;
+	struct slot_wanted room[16];
+	struct slots_plan plan = { .slot = room };
 	struct world *w = world_new();
 	struct pg_slot slot = { .xmin = 700 };
 	w->c.leader_present = true;
@@ -257,7 +261,8 @@ static void test_stale_xmin(void **state)
 static void test_collision(void **state)
 {
 	(void)state;
-	static struct slots_plan plan;
+	struct slot_wanted room[16];
+	struct slots_plan plan = { .slot = room };
 	struct world *w = world_new();
 	FX_SET(w->members[2].name, "d.1");
 	slots_plan_make(&w->in, &plan);

@@ -27,15 +27,6 @@ int64_t slot_warning_bytes(const struct slot_budget_in *in)
 	return half > 0 && half < room ? half : room;
 }
 
-static bool is_permanent(const struct settings *set, const char *name)
-{
-	for (unsigned i = 0; i < set->permanent_count; i++) {
-		if (str_eq(set->permanent[i].name, name))
-			return true;
-	}
-	return false;
-}
-
 /* Never drops a permanent logical slot: the agent would recreate it at the current LSN, and its
  * consumer would skip changes unnoticed. Dropping a physical slot is safe, because its consumer
  * gets an error if WAL is missing. Invalidation needs PostgreSQL 13. */
@@ -44,8 +35,9 @@ enum slot_remedy slot_remedy_of(const struct slot_budget_in *in, const struct pg
 	if (in->sql->server_version >= 130000)
 		return slot->logical || slots_ignored(in->set, slot) ? SLOT_REMEDY_INVALIDATE
 								     : SLOT_REMEDY_DROP;
-	return slot->logical && is_permanent(in->set, slot->name) ? SLOT_REMEDY_NONE
-								  : SLOT_REMEDY_DROP;
+	return slot->logical && settings_permanent_peek(in->set, slot->name) != NULL
+		       ? SLOT_REMEDY_NONE
+		       : SLOT_REMEDY_DROP;
 }
 
 static bool is_of_absent_member(const struct cluster *c, const char *slot)

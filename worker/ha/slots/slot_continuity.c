@@ -23,7 +23,10 @@ enum slot_fate slot_fate(const struct slot_record *r, const struct slot_primary 
 			       : SLOT_CONTINUES;
 	if (at->timeline == 0 || at->timeline == p->timeline)
 		return SLOT_CONTINUES;
-	if (!p->history_known)
+	/* Of a long history only the newest rows are read, so an older timeline may be part of it.
+	 */
+	if (!p->history_known ||
+		(p->history_count == LIMIT_HISTORY && at->timeline < p->history[0].timeline))
 		return SLOT_UNDECIDED;
 	for (unsigned i = 0; i < p->history_count; i++) {
 		if (p->history[i].timeline == at->timeline)

@@ -30,7 +30,7 @@ struct slot_primary {
 
 enum slot_fate {
 	SLOT_CONTINUES = 0,
-	SLOT_UNDECIDED, /* the history file has not been read yet */
+	SLOT_UNDECIDED, /* the history file has not been read that far */
 	SLOT_DIVERGED,	/* the consumer has read WAL that this primary does not have */
 };
 

@@ -1,7 +1,7 @@
 /* Checks whether a standby's copy of a logical slot would be usable after a promotion. */
 #include "worker/ha/slots/slot_ready.h"
 
-#include "common/core/str.h"
+#include <stddef.h>
 
 enum slot_state slot_kind(const struct settings *set, const struct pg_slot *slot)
 {
@@ -9,11 +9,7 @@ enum slot_state slot_kind(const struct settings *set, const struct pg_slot *slot
 		return SLOT_UNREPORTED;
 	if (slot->failover)
 		return SLOT_FAILOVER;
-	for (unsigned i = 0; i < set->permanent_count; i++) {
-		if (set->permanent[i].logical && str_eq(set->permanent[i].name, slot->name))
-			return SLOT_PERMANENT;
-	}
-	return SLOT_UNREPORTED;
+	return settings_has_logical_slot(set, slot->name) ? SLOT_PERMANENT : SLOT_UNREPORTED;
 }
 
 enum slot_state slot_copy_state(

@@ -5,6 +5,7 @@
 
 #include "common/core/invariant.h"
 #include "common/core/str.h"
+#include "common/model/by_name.h"
 #include "worker/ha/citus/citus_notice.h"
 #include "worker/ha/base/upstream.h"
 
@@ -20,34 +21,34 @@ static bool slots_supported(const struct slots_in *in)
 
 const struct slot_wanted *slots_plan_find(const struct slots_plan *plan, const char *name)
 {
-	for (unsigned i = 0; i < plan->count; i++) {
+	for (unsigned i = 0; i < plan->member_count; i++) {
 		if (str_eq(plan->slot[i].name, name))
 			return &plan->slot[i];
 	}
-	return NULL;
+	return BY_NAME_FIND(
+		plan->slot + plan->member_count, plan->count - plan->member_count, name);
 }
 
-static struct slot_wanted *slot_new(struct slots_plan *plan, const char *name)
+unsigned slots_plan_size(const struct slots_in *in)
 {
-	if (plan->count == LIMIT_SLOTS) {
-		plan->overflow = true;
-		return NULL;
-	}
+	return in->c->member_count + in->c->retain_count + in->set->permanent_count;
+}
+
+static struct slot_wanted *slot_new(struct slots_plan *plan, const char *name, bool permanent)
+{
 	struct slot_wanted *slot = &plan->slot[plan->count];
-	*slot = (struct slot_wanted){ .database = "", .plugin = "" };
+	*slot = (struct slot_wanted){ .permanent = permanent, .database = "", .plugin = "" };
 	if (!str_copy(slot->name, sizeof(slot->name), name))
 		return NULL;
 	plan->count++;
+	plan->member_count += !permanent;
 	return slot;
 }
 
 static uint64_t lsn_of(const struct slot_lsn *list, unsigned count, const char *slot)
 {
-	for (unsigned i = 0; i < count; i++) {
-		if (str_eq(list[i].name, slot))
-			return list[i].lsn;
-	}
-	return 0;
+	const struct slot_lsn *found = BY_NAME_FIND(list, count, slot);
+	return found != NULL ? found->lsn : 0;
 }
 
 static uint64_t status_lsn(const struct slots_in *in, const char *slot)
@@ -116,7 +117,7 @@ static void plan_members(const struct slots_in *in, struct slots_plan *out)
 			note_collision(out, in, m, name);
 			continue;
 		}
-		struct slot_wanted *slot = slot_new(out, name);
+		struct slot_wanted *slot = slot_new(out, name, false);
 		if (slot == NULL)
 			continue;
 		slot->expected_active = member_expected_active(in, m);
@@ -144,7 +145,7 @@ static void plan_retained(const struct slots_in *in, struct slots_plan *out)
 		const char *name = in->c->retain_slots[i];
 		if (str_eq(name, mine) || slots_plan_find(out, name) != NULL)
 			continue;
-		struct slot_wanted *slot = slot_new(out, name);
+		struct slot_wanted *slot = slot_new(out, name, false);
 		if (slot == NULL)
 			continue;
 		slot->retained = true;
@@ -215,10 +216,9 @@ static void plan_permanent(const struct slots_in *in, struct slots_plan *out)
 			continue;
 		if (p->logical ? !logical : !type_fits(in, p) || !(can_advance(in) || in->leads))
 			continue;
-		struct slot_wanted *slot = slot_new(out, p->name);
+		struct slot_wanted *slot = slot_new(out, p->name, true);
 		if (slot == NULL)
 			continue;
-		slot->permanent = true;
 		slot->logical = p->logical;
 		slot->lsn = status_lsn(in, p->name);
 		slot->expected_active =
@@ -232,8 +232,8 @@ static void plan_permanent(const struct slots_in *in, struct slots_plan *out)
 
 void slots_plan_make(const struct slots_in *in, struct slots_plan *out)
 {
-	out->count = 0; /* the array is not cleared: slot_new() initializes each entry */
-	out->overflow = false;
+	out->count = out->member_count =
+		0; /* the array is not cleared: slot_new() initializes each entry */
 	memset(out->collision, 0, sizeof(out->collision));
 	if (!slots_supported(in))
 		return;
@@ -255,19 +255,8 @@ bool slots_stale_xmin(const struct slots_in *in, const struct slot_wanted *want,
 
 bool slots_ignored(const struct settings *set, const struct pg_slot *slot)
 {
-	for (unsigned i = 0; i < set->ignore_count; i++) {
-		const struct ignore_slot *g = &set->ignore[i];
-		if (g->name[0] != '\0' && !str_eq(g->name, slot->name))
-			continue;
-		if (g->type[0] != '\0' && !str_eq(g->type, slot->logical ? "logical" : "physical"))
-			continue;
-		if (g->database[0] != '\0' && !str_eq(g->database, slot->database))
-			continue;
-		if (g->plugin[0] != '\0' && !str_eq(g->plugin, slot->plugin))
-			continue;
-		return true;
-	}
-	return slot->logical && citus_owns_slot(set, slot->name, slot->database, slot->plugin);
+	return slot->foreign_encoding || settings_ignore_slot(set, slot) ||
+	       (slot->logical && citus_owns_slot(set, slot->name, slot->database, slot->plugin));
 }
 
 static bool any_logical(const struct settings *set)

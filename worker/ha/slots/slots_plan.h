@@ -15,7 +15,8 @@
  *
  * A logical slot that would begin after its consumer's position is never created, because the
  * consumer would skip changes without an error (slot_continuity.h). slot_budget.h limits the WAL
- * that slots retain. standby_slots.h keeps consumers from getting ahead of the standbys. */
+ * that slots retain. slot_drop.h lists the evidence that a drop needs. standby_slots.h keeps
+ * consumers from getting ahead of the standbys. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
@@ -32,7 +33,7 @@ struct slots_in {
 	const struct settings *set;
 	int32_t server_version; /* server_version_num, for example 150020 */
 	/* The slot LSNs received in POST /failsafe or its responses. If /status also has an LSN for
-	 * a slot, the higher LSN is used. */
+	 * a slot, the higher LSN is used. Sorted by name. */
 	const struct slot_lsn *said;
 	unsigned said_count;
 };
@@ -46,15 +47,14 @@ struct slot_wanted {
 	const char *database, *plugin; /* point into the settings; "" for a physical slot */
 };
 
+/* The slots of present and absent members come first. The permanent ones follow, sorted by name. */
 struct slots_plan {
-	struct slot_wanted slot[LIMIT_SLOTS];
-	unsigned count;
-	/* More than LIMIT_SLOTS slots are wanted, so `slot` is incomplete. No slot may then be
-	 * dropped for being absent from it. */
-	bool overflow;
+	struct slot_wanted *slot; /* the caller provides slots_plan_size() of them */
+	unsigned count, member_count;
 	char collision[2][LIMIT_NAME]; /* the first two members that share a slot name, or "" */
 };
 
+unsigned slots_plan_size(const struct slots_in *in);
 void slots_plan_make(const struct slots_in *in, struct slots_plan *out);
 const struct slot_wanted *slots_plan_find(const struct slots_plan *plan, const char *name);
 
@@ -63,7 +63,7 @@ const struct slot_wanted *slots_plan_find(const struct slots_plan *plan, const c
 bool slots_stale_xmin(const struct slots_in *in, const struct slot_wanted *want,
 	const struct pg_slot *slot, bool in_recovery);
 
-/* Whether the slot matches an entry of ignore_slots, or belongs to Citus. */
+/* Whether the slot matches an entry of ignore_slots, may do so, or belongs to Citus. */
 bool slots_ignored(const struct settings *set, const struct pg_slot *slot);
 /* Finds the slot on the primary through which `node` gets its WAL. If node c cascades from b, that
  * is b's slot. Returns false if there is none (nostream, or a cycle of replicatefrom tags). */

@@ -19,7 +19,7 @@ enum token_kind {
 
 struct token {
 	enum token_kind kind;
-	bool quoted;
+	bool quoted, too_long;
 	char text[LIMIT_NAME];
 	int number;
 };
@@ -46,9 +46,10 @@ static const char *token_quoted(const char *p, struct token *t)
 		}
 		if (*p == '"')
 			p++;
-		if (used + 1 >= sizeof(t->text))
-			break;
-		t->text[used++] = *p++;
+		t->too_long |= used + 1 >= sizeof(t->text);
+		if (!t->too_long)
+			t->text[used++] = *p;
+		p++;
 	}
 	t->kind = TOKEN_BAD;
 	return p;
@@ -74,11 +75,10 @@ static const char *token_next(const char *p, struct token *t)
 	if (t->kind == TOKEN_BAD)
 		return p + 1;
 	while (number ? *p >= '0' && *p <= '9' : is_name_char(*p, false)) {
-		if (used + 1 >= sizeof(t->text)) {
-			t->kind = TOKEN_BAD;
-			return p;
-		}
-		t->text[used++] = *p++;
+		t->too_long |= used + 1 >= sizeof(t->text);
+		if (!t->too_long)
+			t->text[used++] = *p;
+		p++;
 	}
 	int64_t value;
 	/* Do not reject a huge number, because the digits may be a standby's name. */
@@ -88,26 +88,26 @@ static const char *token_next(const char *p, struct token *t)
 	return p;
 }
 
-static bool ssn_add(struct ssn *out, const struct token *t)
+static bool ssn_add(struct ssn *out, const struct token *t, bool *star)
 {
 	const char *name = t->kind == TOKEN_STAR ? SSN_PLACEHOLDER : t->text;
 	if (t->kind != TOKEN_NAME && t->kind != TOKEN_STAR && t->kind != TOKEN_NUMBER)
 		return false;
-	for (unsigned i = 0; i < out->count; i++) {
+	*star |= t->kind == TOKEN_STAR || t->too_long;
+	for (unsigned i = 0; !*star && i < out->count; i++) {
 		if (str_eq_nocase(out->names[i], name))
 			return true;
 	}
-	return out->count < LIMIT_SYNC_NAMES &&
-	       str_copy(out->names[out->count++], LIMIT_NAME, name);
+	*star |= out->count == LIMIT_SYNC_NAMES;
+	return *star || str_copy(out->names[out->count++], LIMIT_NAME, name);
 }
 
 static bool ssn_list(const char *p, bool in_list, struct ssn *out, bool *star)
 {
 	struct token t;
-	for (unsigned i = 0; i < 2 * LIMIT_SYNC_NAMES; i++) {
+	for (unsigned i = 0; i < LIMIT_SYNC_TEXT; i++) {
 		p = token_next(p, &t);
-		*star |= t.kind == TOKEN_STAR;
-		if (!ssn_add(out, &t))
+		if (!ssn_add(out, &t, star))
 			return false;
 		p = token_next(p, &t);
 		if (t.kind == TOKEN_COMMA)
@@ -145,6 +145,13 @@ static const char *ssn_head(const char *text, struct ssn *out, bool *in_list)
 	return text;
 }
 
+void ssn_to_wildcard(struct ssn *ssn)
+{
+	bool fits = str_copy(ssn->names[0], LIMIT_NAME, SSN_PLACEHOLDER);
+	INVARIANT(fits);
+	ssn->count = 1;
+}
+
 bool ssn_parse(const char *text, struct ssn *out)
 {
 	memset(out, 0, sizeof(*out));
@@ -158,12 +165,9 @@ bool ssn_parse(const char *text, struct ssn *out)
 		memset(out, 0, sizeof(*out));
 		return false;
 	}
-	if (star) {
-		bool fits = str_copy(out->names[0], LIMIT_NAME, SSN_PLACEHOLDER);
-		INVARIANT(fits);
-		out->count = 1;
-	} else if (out->count == 1 && str_eq(out->names[0], SSN_PLACEHOLDER)) {
+	if (star)
+		ssn_to_wildcard(out);
+	else if (out->count == 1 && str_eq(out->names[0], SSN_PLACEHOLDER))
 		out->count = 0;
-	}
 	return true;
 }

@@ -15,5 +15,7 @@ struct ssn {
 };
 /* Parses a value of synchronous_standby_names. If it is invalid, zeroes *out and returns false.
  * SSN_PLACEHOLDER is a standby name that never connects. A list of only that name yields no names.
- * A list that contains "*" yields SSN_PLACEHOLDER as its only name. */
+ * A list that contains "*" yields SSN_PLACEHOLDER as its only name. So does a list with too
+ * many names or too long a name, because standbys that are not known may acknowledge commits. */
 bool ssn_parse(const char *text, struct ssn *out);
+void ssn_to_wildcard(struct ssn *ssn); /* as if the list contained "*" */

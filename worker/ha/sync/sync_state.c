@@ -530,6 +530,17 @@ static void take(
 	}
 }
 
+/* A long list of other standbys in synchronous_standby_names must not keep the agent from
+ * replacing it. */
+static void drop_names_beyond_limit(struct sync_state *st)
+{
+	unsigned others = 0;
+	for (unsigned i = 0; i < st->ssn.count; i++)
+		others += name_bit(st, st->ssn.names[i]) < 0;
+	if (others > 0 && st->name_count + others >= LIMIT_SYNC_NAMES)
+		ssn_to_wildcard(&st->ssn);
+}
+
 bool sync_state_read(struct step *s, struct sync_state *st)
 {
 	memset(st, 0, sizeof(*st));
@@ -543,6 +554,7 @@ bool sync_state_read(struct step *s, struct sync_state *st)
 		fits = name_insert(st, s->c->members[i].name);
 	for (unsigned i = 0; fits && i < key.voter_count; i++)
 		fits = name_insert(st, key.voters[i]);
+	drop_names_beyond_limit(st);
 	for (unsigned i = 0; fits && i < st->ssn.count; i++)
 		fits = name_insert(st, st->ssn.names[i]);
 	if (fits && key.leader[0] != '\0')

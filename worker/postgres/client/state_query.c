@@ -6,8 +6,10 @@
 #include <string.h>
 
 #include "common/core/clock.h"
+#include "common/core/hash.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/model/by_name.h"
 
 /* It answers from memory; a proof of recovery waits for it. */
 #define IDENTIFY_MS	  500
@@ -15,6 +17,7 @@
 #define IDENTIFY_AGAIN_MS 2000	/* after a failure */
 #define START_QUIET_MS	  10000 /* a server that starts or stops is no news for so long */
 #define SAY_AGAIN_MS	  60000
+#define SQL_BYTES	  (8192 + LIMIT_SLOTS * (LIMIT_SLOT_NAME + 2))
 
 void probe_init(struct probe *p, struct loop *loop, probe_fn fn, void *arg)
 {
@@ -281,6 +284,7 @@ static void on_answer(struct pgc *c, enum pgc_failure f, PGresult *res, const ch
 		p->facts.server_version =
 			c->server_version != 0 ? c->server_version : p->facts.server_version;
 		p->facts.asked_at_ms = p->asked_at_ms;
+		p->facts.slots_first_id = p->sql.slots_first_id;
 		p->facts.failed_since_ms = 0;
 		p->facts.rejecting = p->facts.refused = false;
 		trouble_over(p);
@@ -304,10 +308,13 @@ static void on_answer(struct pgc *c, enum pgc_failure f, PGresult *res, const ch
  */
 static bool make_sql(struct probe *p)
 {
-	if (p->sql.text != NULL && p->sql.major == p->major && p->sql.want_slots == p->want_slots)
+	uint64_t first_id = hash_add_str(HASH_START, p->slots_first);
+	if (p->sql.text != NULL && p->sql.major == p->major && p->sql.want_slots == p->want_slots &&
+		p->sql.slots_first_id == first_id)
 		return true;
-	AUTO(buf) sql = BUF_INIT(8192);
-	probe_sql(&sql, p->major, p->want_slots);
+	AUTO(buf) sql = BUF_INIT(SQL_BYTES);
+	probe_sql(&sql, p->major, p->want_slots, p->slots_first);
+	p->sql.slots_first_id = first_id;
 	p->is_prepared = false;
 	free(p->sql.text);
 	p->sql.text = sql.failed ? NULL : strdup(buf_str(&sql));
@@ -318,11 +325,16 @@ static bool make_sql(struct probe *p)
 
 void probe_slot_moved(struct probe *p, const char *slot, uint64_t restart_lsn)
 {
-	for (unsigned i = 0; i < p->facts.slot_count; i++) {
-		struct pg_slot *s = &p->facts.slots[i];
-		if (strcmp(s->name, slot) == 0 && s->restart_lsn < restart_lsn)
-			s->restart_lsn = restart_lsn;
-	}
+	struct pg_slot *s = BY_NAME_FIND(p->facts.slots, p->facts.slot_count, slot);
+	if (s != NULL && s->restart_lsn < restart_lsn)
+		s->restart_lsn = restart_lsn;
+}
+
+uint64_t probe_slots_first(struct probe *p, const char *names)
+{
+	free(p->slots_first);
+	p->slots_first = names != NULL ? strdup(names) : NULL;
+	return hash_add_str(HASH_START, names);
 }
 
 /* Returns the text to send, which may be kept in scratch. */
@@ -353,7 +365,7 @@ void probe_ask(struct probe *p)
 	}
 	struct err err = ERR_INIT;
 	int64_t now_ms = clock_boot_ms();
-	AUTO(buf) scratch = BUF_INIT(16384);
+	AUTO(buf) scratch = BUF_INIT(SQL_BYTES + 128);
 	if (pgc_exec(&p->conn, choose_statement(p, &scratch), NULL, 0, now_ms + p->timeout_ms,
 		    on_answer, p, &err) != ERR_OK) {
 		log_error("fact query: %s", err.text);

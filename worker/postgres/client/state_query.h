@@ -16,6 +16,7 @@ struct probe {
 	struct pg_sql facts; /* arrays owned here */
 	int32_t major;	     /* of the data directory; decides the text of the statement */
 	bool want_slots;
+	char *slots_first; /* see probe_slots_first(); owned */
 	/* A switchover is under way, so clients wait for each query. The statement is then
 	 * prepared, because planning it takes longer than running it, and the connection for
 	 * IDENTIFY_SYSTEM is opened before the stream ends. */
@@ -26,6 +27,7 @@ struct probe {
 		char *text;
 		int32_t major;
 		bool want_slots;
+		uint64_t slots_first_id;
 	} sql;
 	bool pending;	     /* a query is out */
 	bool ask_again;	     /* asked while one was out: its answer would be too old */
@@ -76,8 +78,12 @@ bool probe_needs_wal_end(const struct probe *p);
 void probe_set_wal_end(struct probe *p, uint64_t lsn, int64_t timeline);
 /* A slot was advanced by us: the facts know it without another query. */
 void probe_slot_moved(struct probe *p, const char *slot, uint64_t restart_lsn);
+/* For a server with more than LIMIT_SLOTS slots: the queries from now on list these slots first.
+ * names are valid slot names, each in double quotes, with commas between them; NULL = none. Returns
+ * the slots_first_id of those queries' facts. */
+uint64_t probe_slots_first(struct probe *p, const char *names);
 /* The statement for a major version. */
-void probe_sql(struct buf *out, int32_t major, bool want_slots);
+void probe_sql(struct buf *out, int32_t major, bool want_slots, const char *slots_first);
 /* One row of it into *f (arrays allocated); ERR_PARSE: not the expected shape. */
 MUST_USE enum err_code probe_take_row(const PGresult *res, struct pg_sql *f, struct err *err);
 void probe_facts_done(struct pg_sql *f);

@@ -3,9 +3,14 @@
 #include <string.h>
 
 #include "common/core/str.h"
+#include "common/core/utf8.h"
+#include "common/ext/json.h"
+#include "common/model/by_name.h"
 #include "common/model/commit_module.h"
 #include "worker/postgres/client/state_query.h"
 #include "worker/postgres/config/recovery.h"
+
+#define NOT_UTF8 '\x7f' /* stands for a byte of another encoding; valid in JSON */
 
 enum col {
 	COL_RECOVERY,
@@ -57,7 +62,31 @@ static void settings_sql(struct buf *out, int32_t major)
 	buf_adds(out, ")) END");
 }
 
-void probe_sql(struct buf *out, int32_t major, bool want_slots)
+/* Each row has the number of all slots. The names of `first` are compared by a hash table. */
+static void slots_sql(struct buf *out, int32_t major, const char *first)
+{
+	buf_addf(out,
+		" coalesce((SELECT pg_catalog.json_agg(pg_catalog.json_build_array(slot_name,"
+		" slot_type, active, total, plugin,"
+		" pg_catalog.pg_wal_lsn_diff(restart_lsn, '0/0')::bigint,"
+		" pg_catalog.pg_wal_lsn_diff(confirmed_flush_lsn, '0/0')::bigint,"
+		" xmin::text::bigint, catalog_xmin::text::bigint, %s, %s, %s,"
+		" (SELECT datname FROM pg_catalog.pg_database d WHERE d.oid = datoid)))"
+		" FROM (SELECT *, pg_catalog.count(*) OVER () AS total"
+		" FROM pg_catalog.pg_get_replication_slots() WHERE NOT temporary",
+		major >= 13 ? "wal_status" : "NULL", major >= 17 ? "failover" : "false",
+		/* It stays set after a promotion, when the slot is one as any other. */
+		major >= 17 ? "synced AND r.rec" : "false");
+	if (first != NULL)
+		buf_addf(out,
+			" ORDER BY slot_name::text IN (SELECT pg_catalog.unnest('{%s}'::text[])) "
+			"DESC,"
+			"%s slot_name",
+			first, major >= 17 ? " failover DESC," : "");
+	buf_addf(out, " LIMIT %d) listed), '[]'::json)", LIMIT_SLOTS);
+}
+
+void probe_sql(struct buf *out, int32_t major, bool want_slots, const char *slots_first)
 {
 	buf_adds(out,
 		"SELECT r.rec,"
@@ -98,8 +127,9 @@ void probe_sql(struct buf *out, int32_t major, bool want_slots)
 		      " pg_catalog.pg_wal_lsn_diff(s.write_lsn, '0/0')::bigint, "
 		      "pg_catalog.pg_wal_lsn_diff(s.flush_lsn, '0/0')::bigint,"
 		      " pg_catalog.pg_wal_lsn_diff(s.replay_lsn, '0/0')::bigint, a.client_addr,"
-		      " (SELECT min(slot_name::text) FROM pg_catalog.pg_get_replication_slots()"
-		      " WHERE active_pid = s.pid))) FROM "
+		      " (SELECT pg_catalog.jsonb_object_agg(active_pid, slot_name)"
+		      " FROM pg_catalog.pg_get_replication_slots() WHERE active)"
+		      " ->> s.pid::text)) FROM "
 		      "pg_catalog.pg_stat_get_wal_senders() s"
 		      " JOIN pg_catalog.pg_stat_get_activity(NULL) a ON a.pid = s.pid WHERE "
 		      "s.state = 'streaming') END,"
@@ -113,23 +143,10 @@ void probe_sql(struct buf *out, int32_t major, bool want_slots)
 		      "pg_catalog.pg_stat_get_activity(NULL) a ON a.pid = s.pid"
 		      " LEFT JOIN pg_catalog.pg_authid r ON r.oid = a.usesysid"
 		      " WHERE s.pid <> pg_catalog.pg_backend_pid()),");
-	if (!want_slots)
-		buf_adds(out, " NULL");
+	if (want_slots)
+		slots_sql(out, major, slots_first);
 	else
-		buf_addf(out,
-			" coalesce((SELECT "
-			"pg_catalog.json_agg(pg_catalog.json_build_array(slot_name, slot_type, "
-			"active, NULL, plugin,"
-			" pg_catalog.pg_wal_lsn_diff(restart_lsn, '0/0')::bigint,"
-			" pg_catalog.pg_wal_lsn_diff(confirmed_flush_lsn, '0/0')::bigint, "
-			"xmin::text::bigint, catalog_xmin::text::bigint,"
-			" %s, %s, %s, (SELECT datname FROM pg_catalog.pg_database d WHERE d.oid = "
-			"datoid)))"
-			" FROM pg_catalog.pg_get_replication_slots() WHERE NOT temporary), "
-			"'[]'::json)",
-			major >= 13 ? "wal_status" : "NULL", major >= 17 ? "failover" : "false",
-			/* It stays set after a promotion, when the slot is one as any other. */
-			major >= 17 ? "synced AND r.rec" : "false");
+		buf_adds(out, " NULL");
 	settings_sql(out, major);
 	buf_adds(out, " FROM (SELECT pg_catalog.pg_is_in_recovery() AS rec) r"
 		      " LEFT JOIN pg_catalog.pg_stat_get_wal_receiver() w ON r.rec");
@@ -160,15 +177,36 @@ static uint64_t item_u64(const json_t *row, size_t i)
 	return v > 0 ? (uint64_t)v : 0;
 }
 
-static enum err_code read_senders(const char *text, struct pg_sql *f, struct err *err)
+/* Returns a copy that a JSON parser accepts, or NULL if the column is null. */
+static char *col_json(const PGresult *res, int col, char replacement)
 {
-	json_auto_t *list = json_loads(text, 0, NULL);
+	char *text = PQgetisnull(res, 0, col) ? NULL : strdup(PQgetvalue(res, 0, col));
+	if (text != NULL)
+		utf8_repair(text, replacement);
+	return text;
+}
+
+/* An empty value would mean that commits wait for no standby. So a value that is too long keeps its
+ * beginning, such as "ANY 2 (", and gets a wildcard for its names. */
+static void read_sync_names(const char *text, struct pg_sql *f)
+{
+	char *out = f->synchronous_standby_names;
+	size_t head = strcspn(text, "(\",");
+	f->sync_names_bytes = (uint32_t)strlen(text);
+	if (str_copy(out, LIMIT_SYNC_TEXT, text))
+		return;
+	if (text[head] != '(' || !str_format(out, LIMIT_SYNC_TEXT, "%.*s(*)", (int)head, text))
+		str_copy_or_empty(out, LIMIT_SYNC_TEXT, "*");
+}
+
+/* The list has no limit but max_wal_senders, because a standby that it omits would seem gone. */
+static enum err_code read_senders(const PGresult *res, struct pg_sql *f, struct err *err)
+{
+	json_auto_t *list = json_read_repaired(PQgetvalue(res, 0, COL_SENDERS));
 	if (!json_is_array(list))
 		return err_set(err, ERR_PARSE, 0, "walsenders: not a list");
 	size_t n = json_array_size(list);
-	if (n > LIMIT_SLOTS)
-		return err_set(err, ERR_LIMIT, 0, "%zu walsenders, limit %d", n, LIMIT_SLOTS);
-	f->walsenders = calloc(n, sizeof(*f->walsenders));
+	f->walsenders = calloc(n + 1, sizeof(*f->walsenders));
 	if (f->walsenders == NULL)
 		return err_set(err, ERR_NOMEM, 0, "walsenders");
 	for (size_t i = 0; i < n; i++) {
@@ -190,26 +228,27 @@ static enum err_code read_senders(const char *text, struct pg_sql *f, struct err
 	return ERR_OK;
 }
 
-static enum err_code read_slots(const char *text, struct pg_sql *f, struct err *err)
+static enum err_code read_slots(const PGresult *res, struct pg_sql *f, struct err *err)
 {
-	json_auto_t *list = json_loads(text, 0, NULL);
+	AUTO_FREE char *text = col_json(res, COL_SLOTS, NOT_UTF8);
+	json_auto_t *list = json_read_str(text);
 	if (!json_is_array(list))
 		return err_set(err, ERR_PARSE, 0, "slots: not a list");
 	size_t n = json_array_size(list);
-	if (n > LIMIT_SLOTS)
-		return err_set(
-			err, ERR_LIMIT, 0, "%zu replication slots, limit %d", n, LIMIT_SLOTS);
-	f->slots = calloc(n != 0 ? n : 1, sizeof(*f->slots));
+	f->slots = calloc(n + 1, sizeof(*f->slots));
 	if (f->slots == NULL)
 		return err_set(err, ERR_NOMEM, 0, "slots");
-	for (size_t i = 0; i < n; i++) {
+	for (size_t i = 0; i < n && f->slot_count < LIMIT_SLOTS; i++) {
 		const json_t *row = json_array_get(list, i);
 		struct pg_slot *s = &f->slots[f->slot_count];
+		/* A server that was built with a larger NAMEDATALEN can have longer names. */
 		if (!str_copy(s->name, sizeof(s->name), item_text(row, 0)) ||
 			!str_copy(s->plugin, sizeof(s->plugin), item_text(row, 4)) ||
-			!str_copy(s->wal_status, sizeof(s->wal_status), item_text(row, 9)) ||
 			!str_copy(s->database, sizeof(s->database), item_text(row, 12)))
 			continue;
+		str_copy_or_empty(s->wal_status, sizeof(s->wal_status), item_text(row, 9));
+		s->foreign_encoding = strchr(s->database, NOT_UTF8) != NULL ||
+				      strchr(s->plugin, NOT_UTF8) != NULL;
 		s->logical = strcmp(item_text(row, 1), "logical") == 0;
 		s->active = json_is_true(json_array_get(row, 2));
 		s->restart_lsn = item_u64(row, 5);
@@ -221,6 +260,9 @@ static enum err_code read_slots(const char *text, struct pg_sql *f, struct err *
 		s->invalidated = strcmp(s->wal_status, "lost") == 0;
 		f->slot_count++;
 	}
+	uint64_t total = item_u64(json_array_get(list, 0), 3);
+	f->slots_omitted = (unsigned)(total > n ? total : n) - f->slot_count;
+	BY_NAME_SORT(f->slots, f->slot_count);
 	f->slots_valid = true;
 	return ERR_OK;
 }
@@ -235,7 +277,7 @@ void probe_facts_done(struct pg_sql *f)
 	f->replication_json = NULL;
 	f->walsenders = NULL;
 	f->slots = NULL;
-	f->walsender_count = f->slot_count = 0;
+	f->walsender_count = f->slot_count = f->slots_omitted = 0;
 	f->slots_valid = false;
 }
 
@@ -272,19 +314,18 @@ enum err_code probe_take_row(const PGresult *res, struct pg_sql *f, struct err *
 	col_text(res, COL_STANDBY_SLOTS, f->synchronized_standby_slots,
 		sizeof(f->synchronized_standby_slots));
 	col_text(res, COL_SYNC_COMMIT, f->synchronous_commit, sizeof(f->synchronous_commit));
-	col_text(res, COL_SSN, f->synchronous_standby_names, sizeof(f->synchronous_standby_names));
+	f->standby_slots_bytes = (uint32_t)PQgetlength(res, 0, COL_STANDBY_SLOTS);
+	read_sync_names(PQgetvalue(res, 0, COL_SSN), f);
 	if (!PQgetisnull(res, 0, COL_SENDERS)) {
-		enum err_code rc = read_senders(PQgetvalue(res, 0, COL_SENDERS), f, err);
+		enum err_code rc = read_senders(res, f, err);
 		if (rc != ERR_OK)
 			return rc;
 	}
 	f->replay_time_us = (int64_t)col_u64(res, COL_REPLAY_TIME);
-	if (!PQgetisnull(res, 0, COL_REPLICATION))
-		f->replication_json = strdup(PQgetvalue(res, 0, COL_REPLICATION));
-	if (!PQgetisnull(res, 0, COL_SETTINGS))
-		f->recovery_json = strdup(PQgetvalue(res, 0, COL_SETTINGS));
+	f->replication_json = col_json(res, COL_REPLICATION, '?');
+	f->recovery_json = col_json(res, COL_SETTINGS, '?');
 	if (!PQgetisnull(res, 0, COL_SLOTS)) {
-		enum err_code rc = read_slots(PQgetvalue(res, 0, COL_SLOTS), f, err);
+		enum err_code rc = read_slots(res, f, err);
 		if (rc != ERR_OK)
 			return rc;
 	}

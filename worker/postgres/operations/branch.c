@@ -45,6 +45,9 @@ bool branch_same(
 	struct history_row row;
 	unsigned seen = 0;
 	while (history_next_row(&reader, &row) && row.timeline < tli) {
+		/* Of a long history, `own` has only the newest rows. */
+		if (own_count == LIMIT_HISTORY && row.timeline < own[0].timeline)
+			continue;
 		if (seen >= own_count || own[seen].timeline != row.timeline ||
 			own[seen].lsn != row.lsn)
 			return false;

@@ -349,7 +349,7 @@ void seq_divergence_check_step(struct co *co)
 	CO_WAIT(co);
 	if (co->cancelled || (!co->ok && !interrupted(s)))
 		CO_RETURN(co, false, "local timeline is not known: %s", co->note);
-	s->leader_history = (struct buf)BUF_INIT(LIMIT_HISTORY * 128);
+	s->leader_history = (struct buf)BUF_INIT(LIMIT_HISTORY_TEXT);
 	pgc_init(&s->repl, s->p->loop, "leader replication");
 	co_call(co, &s->part, source_step);
 	CO_WAIT(co);

@@ -51,7 +51,7 @@ void seq_identify_step(struct co *co)
 	CO_BEGIN(co);
 	s->refused = false;
 	buf_done(&s->history);
-	s->history = (struct buf)BUF_INIT(LIMIT_HISTORY * 128);
+	s->history = (struct buf)BUF_INIT(LIMIT_HISTORY_TEXT);
 	if (!identify_configure(s->p, s->conn, s->member))
 		CO_RETURN(co, false, "connection parameters are too long");
 	co_sql(co, s->conn, "IDENTIFY_SYSTEM", NULL, 0, SQL_MS);

@@ -6,6 +6,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/files_msgs.h"
+#include "common/model/by_name.h"
 
 #define SQL_MS	 5000
 #define FILES_MS 30000
@@ -16,10 +17,11 @@ enum col { COL_NAME, COL_DATABASE, COL_PLUGIN, COL_INVALID, COL_STATE };
 static void ask_states(struct seq_copy_slots *s)
 {
 	AUTO(buf) sql = BUF_INIT(2048);
-	AUTO(buf) names = BUF_INIT(LIMIT_SLOTS * (LIMIT_SLOT_NAME + 1) + 16);
+	AUTO(buf) names = BUF_INIT(LIMIT_SLOTS * (LIMIT_SLOT_NAME + 2) + 16);
 	buf_adds(&names, "{");
+	/* Without the quotes, a slot named null would be a null element. */
 	for (unsigned i = 0; i < s->count; i++)
-		buf_addf(&names, "%s%s", i > 0 ? "," : "", s->want[i].name);
+		buf_addf(&names, "%s\"%s\"", i > 0 ? "," : "", s->want[i].name);
 	buf_adds(&names, "}");
 	buf_addf(&sql,
 		"SELECT slot_name, datname, plugin, %s, pg_catalog.encode("
@@ -65,17 +67,14 @@ static bool row_fits(const struct seq_copy_slots *s, int row)
 	const char *name = PQgetvalue(s->rows, row, COL_NAME);
 	const char *database = PQgetvalue(s->rows, row, COL_DATABASE);
 	const char *plugin = PQgetvalue(s->rows, row, COL_PLUGIN);
-	for (unsigned i = 0; i < s->count; i++) {
-		const struct slot_to_copy *want = &s->want[i];
-		if (!str_eq(want->name, name))
-			continue;
-		if (str_eq(want->database, database) && str_eq(want->plugin, plugin))
-			return !want->invalid_here ||
-			       PQgetvalue(s->rows, row, COL_INVALID)[0] != 't';
-		log_warning("Will not copy the logical slot \"%s\" due to the configuration "
-			    "mismatch: configuration=%s/%s, slot on the primary=%s/%s",
-			name, want->database, want->plugin, database, plugin);
-	}
+	const struct slot_to_copy *want = BY_NAME_FIND(s->want, s->count, name);
+	if (want == NULL)
+		return false;
+	if (str_eq(want->database, database) && str_eq(want->plugin, plugin))
+		return !want->invalid_here || PQgetvalue(s->rows, row, COL_INVALID)[0] != 't';
+	log_warning("Will not copy the logical slot \"%s\" due to the configuration "
+		    "mismatch: configuration=%s/%s, slot on the primary=%s/%s",
+		name, want->database, want->plugin, database, plugin);
 	return false;
 }
 

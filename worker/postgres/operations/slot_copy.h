@@ -6,14 +6,17 @@
 
 #define SLOT_STATE_MAX 8192 /* bytes of pg_replslot/<name>/state; it has some 200 */
 
+struct slot_to_copy {
+	char name[LIMIT_SLOT_NAME], database[LIMIT_SLOT_NAME], plugin[LIMIT_SLOT_NAME];
+	uint64_t lsn;	   /* on the primary */
+	bool invalid_here; /* only a valid slot of the primary is worth a restart then */
+};
+
 struct seq_copy_slots {
 	struct co co;
 	struct pgctx *p;
 	struct pg_target leader;
-	struct slot_to_copy {
-		char name[LIMIT_SLOT_NAME], database[LIMIT_SLOT_NAME], plugin[LIMIT_SLOT_NAME];
-		bool invalid_here; /* only a valid slot of the primary is worth a restart then */
-	} want[LIMIT_SLOTS];
+	const struct slot_to_copy *want; /* sorted by name; borrowed until the end */
 	unsigned count;
 	/* private */
 	PGresult *rows;

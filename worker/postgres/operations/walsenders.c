@@ -14,6 +14,7 @@
 
 /* A stop that nothing holds up has finished before the first check. */
 #define CHECK_EVERY_MS 250
+#define SOCKETS_MAX    8 /* of one walsender; it has one or two */
 
 struct check {
 	struct walsenders *w;
@@ -67,6 +68,8 @@ static struct open_files read_open_files(pid_t pid)
 	struct open_files files = { 0 };
 	char path[40], target[LIMIT_PATH];
 	snprintf(path, sizeof(path), "/proc/%d/fd", (int)pid);
+	uint64_t sockets[SOCKETS_MAX];
+	unsigned socket_count = 0;
 	DIR *dir = opendir(path);
 	for (struct dirent *e; dir != NULL && (e = readdir(dir)) != NULL;) {
 		ssize_t n = readlinkat(dirfd(dir), e->d_name, target, sizeof(target) - 1);
@@ -75,13 +78,17 @@ static struct open_files read_open_files(pid_t pid)
 		/* The server's log, which all its processes share, may be a socket or any file. */
 		if (strtol(e->d_name, NULL, 10) <= STDERR_FILENO)
 			continue;
-		if (sscanf(target, "socket:[%llu]", &inode) == 1)
-			files.unsent_bytes += send_queue(inode);
-		else
+		if (sscanf(target, "socket:[%llu]", &inode) != 1)
 			files.has_database |= is_database_file(target);
+		else if (socket_count < SOCKETS_MAX)
+			sockets[socket_count++] = inode;
 	}
 	if (dir != NULL)
 		closedir(dir);
+	/* The table of sockets grows with the number of walsenders, and a logical one is terminated
+	 * whatever it has sent. */
+	for (unsigned i = 0; !files.has_database && i < socket_count; i++)
+		files.unsent_bytes += send_queue(sockets[i]);
 	return files;
 }
 
@@ -146,6 +153,16 @@ static struct walsender_seen *find_seen(struct walsenders *w, pid_t pid, int64_t
 	return &w->seen[w->count++];
 }
 
+static void forget_exited(struct walsenders *w)
+{
+	unsigned kept = 0;
+	for (unsigned i = 0; i < w->count; i++) {
+		if (kill(w->seen[i].pid, 0) == 0 || errno != ESRCH)
+			w->seen[kept++] = w->seen[i];
+	}
+	w->count = kept;
+}
+
 static void check_child(pid_t pid, void *arg)
 {
 	const struct check *c = arg;
@@ -192,6 +209,7 @@ void walsenders_terminate_stalled(struct walsenders *w, pid_t postmaster, int64_
 	if (now_ms - stop_began_ms < CHECK_EVERY_MS || now_ms - w->checked_ms < CHECK_EVERY_MS)
 		return;
 	w->checked_ms = now_ms;
+	forget_exited(w);
 	struct check c = { .w = w,
 		.postmaster = postmaster,
 		.stop_began_ms = stop_began_ms,

@@ -10,6 +10,8 @@
 #include "common/core/limits.h"
 
 #define WALSENDER_GRACE_MS 2000
+#define WALSENDERS_WATCHED                                                                         \
+	256 /* at a time; further ones take the places of those that have ended */
 
 /* What was seen of the walsenders during one stop. Zeroed at first. */
 struct walsenders {
@@ -25,7 +27,7 @@ struct walsenders {
 		uint64_t progress; /* changes when the walsender reads or sends WAL */
 		int64_t since_ms;  /* when the progress last changed */
 		bool terminated;
-	} seen[LIMIT_SLOTS];
+	} seen[WALSENDERS_WATCHED];
 };
 
 /* Call repeatedly while the postmaster shuts down. A logical walsender gets WALSENDER_GRACE_MS from

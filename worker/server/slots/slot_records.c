@@ -7,11 +7,18 @@
 
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/by_name.h"
 #include "common/model/pgstate.h"
 #include "worker/server/backup/backup.h"
 #include "worker/server/slots/slots.h"
 
 #define FIELD "logical_slots"
+/* Kubernetes allows 256 KiB for the annotations that hold /status and the leader key. So more than
+ * SINGLE_RECORDS_MAX records are stored as a list under GROUPS, which is no slot's name. The
+ * records of a group differ only in the LSN, and the group's field "lsns" has that for each slot.
+ * The first group leaves out the slots whose LSN is in the field "slots" of /status. */
+#define SINGLE_RECORDS_MAX 256
+#define GROUPS		   "*"
 
 struct known_slot {
 	struct slot_record record;
@@ -26,7 +33,7 @@ struct known_slot {
 };
 
 struct slot_records {
-	struct known_slot entries[LIMIT_SLOTS];
+	struct known_slot *entries; /* see by_name.h */
 	unsigned count;
 	bool leads;	/* this member was the leader at the last update */
 	uint32_t epoch; /* lease epoch at the last update */
@@ -39,38 +46,19 @@ struct slot_records *slot_records_new(void)
 
 static struct known_slot *find(struct slot_records *all, const char *name)
 {
-	for (unsigned i = 0; i < all->count; i++) {
-		if (str_eq(all->entries[i].record.name, name))
-			return &all->entries[i];
-	}
-	return NULL;
+	return BY_NAME_FIND(all->entries, all->count, name);
 }
 
 /* Returns NULL if the table is full or the name is too long. */
 static struct known_slot *add(struct slot_records *all, const char *name)
 {
-	if (all->count == LIMIT_SLOTS)
-		return NULL;
-	struct known_slot *e = &all->entries[all->count];
-	*e = (struct known_slot){ .lost = false };
-	if (!str_copy(e->record.name, sizeof(e->record.name), name))
-		return NULL;
-	all->count++;
-	return e;
+	return BY_NAME_PUT(all->entries, all->count, name);
 }
 
 static void forget(struct slot_records *all, struct known_slot *e)
 {
-	*e = all->entries[--all->count];
-}
-
-static bool is_configured(const struct settings *set, const char *name)
-{
-	for (unsigned i = 0; i < set->permanent_count; i++) {
-		if (set->permanent[i].logical && str_eq(set->permanent[i].name, name))
-			return true;
-	}
-	return false;
+	all->count--;
+	memmove(e, e + 1, (size_t)(all->entries + all->count - e) * sizeof(*e));
 }
 
 static struct slot_place place_at(const char *system_id, int64_t timeline, uint64_t lsn)
@@ -98,20 +86,23 @@ static json_t *place_json(const struct slot_place *place)
 
 /* Adds records for configured slots that may have a consumer, but that the field logical_slots of
  * /status does not list. Without a record, the loss of such a slot would go unnoticed. */
-static void add_unrecorded(const struct server *srv)
+static void add_unrecorded(const struct server *srv, const json_t *first_group)
 {
 	const struct cluster *c = srv->store->c;
 	const struct settings *set = &srv->g->set;
 	struct slot_records *all = srv->slot_records;
 	bool from_backup = srv->backup->set.source.options != NULL && c->last_lsn == 0 &&
 			   restore_peek(c) == NULL && pgu_peek(c) == NULL;
+	struct slot_place place = first_group != NULL ? place_of(first_group)
+						      : place_at(c->init, c->last_lsn_timeline, 0);
 	struct known_slot *e;
 	/* Patroni and earlier releases of pgregent write only the field "slots". */
 	for (unsigned i = 0; i < c->slot_count; i++) {
 		const struct slot_lsn *s = &c->slots[i];
-		if (s->lsn != 0 && is_configured(set, s->name) && find(all, s->name) == NULL &&
-			(e = add(all, s->name)) != NULL)
-			e->record.consumed = place_at(c->init, c->last_lsn_timeline, s->lsn);
+		place.lsn = s->lsn;
+		if (s->lsn != 0 && settings_has_logical_slot(set, s->name) &&
+			find(all, s->name) == NULL && (e = add(all, s->name)) != NULL)
+			e->record.consumed = place;
 	}
 	/* After a bootstrap from a backup, any slot may have had a consumer in the original
 	 * cluster. */
@@ -119,6 +110,17 @@ static void add_unrecorded(const struct server *srv)
 		if (set->permanent[i].logical && find(all, set->permanent[i].name) == NULL)
 			add(all, set->permanent[i].name);
 	}
+}
+
+static void load_one(struct slot_records *all, const char *name, const json_t *value, int64_t lsn)
+{
+	struct known_slot *e = str_eq(name, GROUPS) ? NULL : add(all, name);
+	if (e == NULL)
+		return;
+	*e = (struct known_slot){ .record = e->record };
+	e->record.consumed = place_of(value);
+	e->record.consumed.lsn = (uint64_t)lsn;
+	e->record.missing = place_of(json_object_get(value, "missing_on"));
 }
 
 /* Loads the records from /status. If the DCS has lost /status, the records in memory are kept. */
@@ -130,17 +132,75 @@ static void load(struct server *srv)
 	json_auto_t *status =
 		text != NULL && strstr(text, FIELD) != NULL ? json_read_str(text) : NULL;
 	json_t *value;
-	if (status != NULL || c->last_lsn != 0)
+	if (status != NULL || (c->last_lsn != 0 && !c->status_unreadable))
 		all->count = 0;
 	json_object_foreach(json_object_get(status, FIELD), name, value)
 	{
-		struct known_slot *e = add(all, name);
-		if (e == NULL)
-			continue;
-		e->record.consumed = place_of(value);
-		e->record.missing = place_of(json_object_get(value, "missing_on"));
+		load_one(all, name, value, json_path_int(value, "lsn"));
 	}
-	add_unrecorded(srv);
+	const json_t *groups = json_object_get(json_object_get(status, FIELD), GROUPS);
+	for (size_t i = 0; i < json_array_size(groups); i++) {
+		const json_t *group = json_array_get(groups, i);
+		json_object_foreach(json_object_get(group, "lsns"), name, value)
+		{
+			load_one(all, name, group, json_integer_value(value));
+		}
+	}
+	add_unrecorded(srv, json_array_get(groups, 0));
+}
+
+static json_t *record_json(const struct slot_record *r)
+{
+	json_t *value = place_json(&r->consumed);
+	if (r->missing.timeline != 0)
+		json_object_set_new(value, "missing_on", place_json(&r->missing));
+	return value;
+}
+
+static bool same_timeline(const struct slot_place *a, const struct slot_place *b)
+{
+	return a->timeline == b->timeline && str_eq(a->system_id, b->system_id);
+}
+
+/* Returns the field "lsns" of the group that the record belongs to, and adds the group if needed.
+ */
+static json_t *group_for(json_t *groups, const struct slot_record *r)
+{
+	for (size_t i = 0; i < json_array_size(groups); i++) {
+		json_t *group = json_array_get(groups, i);
+		struct slot_place consumed = place_of(group);
+		struct slot_place missing = place_of(json_object_get(group, "missing_on"));
+		if (same_timeline(&consumed, &r->consumed) && same_timeline(&missing, &r->missing))
+			return json_object_get(group, "lsns");
+	}
+	json_auto_t *group = record_json(r);
+	json_object_del(group, "lsn");
+	json_array_append(groups, group);
+	return json_map_at(group, "lsns");
+}
+
+static bool is_in_slots(const json_t *status, const struct slot_record *r)
+{
+	const json_t *lsn = json_object_get(json_object_get(status, "slots"), r->name);
+	return r->missing.timeline == 0 && r->consumed.lsn != 0 &&
+	       (uint64_t)json_integer_value(lsn) == r->consumed.lsn;
+}
+
+static json_t *groups_json(const struct slot_records *all, const json_t *status)
+{
+	json_t *groups = json_array(), *first = NULL;
+	for (unsigned i = 0; first == NULL && i < all->count; i++) {
+		if (is_in_slots(status, &all->entries[i].record))
+			first = group_for(groups, &all->entries[i].record);
+	}
+	for (unsigned i = 0; i < all->count; i++) {
+		const struct slot_record *r = &all->entries[i].record;
+		json_t *lsns = group_for(groups, r);
+		if (lsns != first || !is_in_slots(status, r))
+			json_object_set_new(
+				lsns, r->name, json_integer((json_int_t)r->consumed.lsn));
+	}
+	return groups;
 }
 
 void slot_records_put(struct server *srv, json_t *status)
@@ -150,12 +210,11 @@ void slot_records_put(struct server *srv, json_t *status)
 	if (all->count == 0)
 		return;
 	json_t *map = json_object();
-	for (unsigned i = 0; i < all->count; i++) {
+	if (all->count > SINGLE_RECORDS_MAX)
+		json_object_set_new(map, GROUPS, groups_json(all, status));
+	for (unsigned i = 0; all->count <= SINGLE_RECORDS_MAX && i < all->count; i++) {
 		const struct slot_record *r = &all->entries[i].record;
-		json_t *value = place_json(&r->consumed);
-		if (r->missing.timeline != 0)
-			json_object_set_new(value, "missing_on", place_json(&r->missing));
-		json_object_set_new(map, r->name, value);
+		json_object_set_new(map, r->name, record_json(r));
 	}
 	json_object_set_new(status, FIELD, map);
 }
@@ -226,7 +285,7 @@ static void note_present(struct server *srv, struct known_slot *e, const struct 
 bool slot_records_current(const struct server *srv)
 {
 	const struct pg_sql *f = &srv->probe.facts;
-	return srv->slot_records->leads && f->valid && f->slots_valid && !f->in_recovery &&
+	return srv->slot_records->leads && slots_list_has_managed(srv) && !f->in_recovery &&
 	       f->timeline != 0 && cluster_init_valid(srv->store->c) &&
 	       str_eq(srv->system_id, srv->store->c->init);
 }
@@ -238,10 +297,11 @@ static void follow_primary(struct server *srv)
 	/* Forget the slots that are no longer configured, unless the configuration is unreadable or
 	 * invalid: then the user may not have meant to remove them. */
 	for (unsigned i = all->count; i-- > 0;) {
-		if (is_configured(set, all->entries[i].record.name))
+		if (settings_has_logical_slot(set, all->entries[i].record.name))
 			continue;
 		all->entries[i].seen_generation = 0;
-		if (srv->store->c->config_valid && !set->keep_slots)
+		if (srv->store->c->config_valid && set->from_dcs && !set->keep_slots &&
+			set->permanent_omitted == 0)
 			forget(all, &all->entries[i]);
 	}
 	for (unsigned i = 0; i < set->permanent_count; i++) {

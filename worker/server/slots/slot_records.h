@@ -10,7 +10,7 @@
 struct slot_records *slot_records_new(void); /* NULL = no memory */
 /* Updates the records: a replica reads them from /status, the primary from its own slots. */
 void slot_records_update(struct server *srv);
-/* Adds the field logical_slots to a new value of /status. */
+/* Adds the field logical_slots to a new value of /status, which has its field "slots" already. */
 void slot_records_put(struct server *srv, json_t *status);
 /* Returns the slot's record if the slot is lost, and NULL otherwise. A lost slot once existed in
  * the cluster, but is missing on this primary. The agent must not recreate it. */

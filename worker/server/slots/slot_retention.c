@@ -9,8 +9,10 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/model/by_name.h"
 #include "worker/ha/slots/slot_budget.h"
 #include "worker/postgres/client/co_sql.h"
+#include "worker/server/slots/slot_evidence.h"
 
 #define SQL_MS	      5000
 #define CHECKPOINT_MS 3600000
@@ -37,12 +39,12 @@ struct slot_retention {
 	char slot[LIMIT_SLOT_NAME], restart_lsn[20];
 	unsigned tries;
 	/* Slots that were dropped since this module last ran CHECKPOINT. */
-	char dropped[LIMIT_SLOTS][LIMIT_SLOT_NAME];
+	char (*dropped)[LIMIT_SLOT_NAME]; /* see by_name.h */
 	unsigned dropped_count;
 	uint64_t checkpoint_lsn; /* end of WAL when this module last started a CHECKPOINT */
 	/* enforce_budget() ignores a slot list that was read before this time. */
 	int64_t next_ms;
-	struct warned_slot warned[LIMIT_SLOTS];
+	struct warned_slot *warned; /* see by_name.h */
 	unsigned warned_count;
 };
 
@@ -84,17 +86,14 @@ static void warn(const struct slot_budget_in *in, const struct pg_slot *slot)
 
 static int64_t warned_ms(const struct slot_retention *r, const char *name)
 {
-	for (unsigned i = 0; i < r->warned_count; i++) {
-		if (str_eq(r->warned[i].name, name))
-			return r->warned[i].at_ms;
-	}
-	return 0;
+	const struct warned_slot *w = BY_NAME_FIND(r->warned, r->warned_count, name);
+	return w != NULL ? w->at_ms : 0;
 }
 
 /* Warns, once per WARN_AGAIN_MS, of each slot that retains too much WAL. */
 static void warn_of_slots(struct slot_retention *r, const struct slot_budget_in *in)
 {
-	struct warned_slot kept[LIMIT_SLOTS];
+	struct warned_slot *kept = NULL;
 	unsigned count = 0;
 	int64_t limit = slot_warning_bytes(in), now_ms = clock_boot_ms();
 	for (unsigned i = 0; limit > 0 && i < in->sql->slot_count; i++) {
@@ -109,10 +108,12 @@ static void warn_of_slots(struct slot_retention *r, const struct slot_budget_in 
 			warn(in, slot);
 			at_ms = now_ms;
 		}
-		memcpy(kept[count].name, slot->name, LIMIT_SLOT_NAME);
-		kept[count++].at_ms = at_ms;
+		struct warned_slot *w = BY_NAME_PUT(kept, count, slot->name);
+		if (w != NULL)
+			w->at_ms = at_ms;
 	}
-	memcpy(r->warned, kept, count * sizeof(kept[0]));
+	free(r->warned);
+	r->warned = kept;
 	r->warned_count = count;
 }
 
@@ -184,14 +185,16 @@ static void on_done(struct co *co, void *arg)
 static void start_drop(
 	struct slot_retention *r, const struct slot_budget_in *in, const struct pg_slot *slot)
 {
-	log_warning("dropping replication slot %s: it retains %" PRId64
-		    " MB of WAL, more than slot_wal_budget. Its consumer will fail, and needs %s "
-		    "rule=X114",
-		slot->name, slot_retained_bytes(in->sql, slot) / SPACE_MB,
+	char why[200];
+	snprintf(why, sizeof(why),
+		"it retains %" PRId64 " MB of WAL, more than slot_wal_budget. Its consumer will "
+		"fail, and needs %s rule=X114",
+		slot_retained_bytes(in->sql, slot) / SPACE_MB,
 		slot->logical ? "a new snapshot" : "the archive or a new base backup");
+	if (!slots_drop_begins(r->srv, SLOT_DROP_OVER_BUDGET, slot->name, why))
+		return;
 	memcpy(r->slot, slot->name, sizeof(r->slot));
-	if (r->dropped_count < LIMIT_SLOTS)
-		memcpy(r->dropped[r->dropped_count++], slot->name, LIMIT_SLOT_NAME);
+	(void)BY_NAME_PUT(r->dropped, r->dropped_count, slot->name);
 	str_from_lsn(pg_sql_position(in->sql) - (uint64_t)in->set->slot_wal_budget_bytes,
 		r->restart_lsn);
 	co_start(&r->co, &r->srv->host, drop_step, on_done, r);
@@ -225,11 +228,7 @@ static void enforce_budget(struct slot_retention *r, const struct slot_budget_in
 
 bool slot_retention_defers(const struct server *srv, const char *slot)
 {
-	for (unsigned i = 0; i < srv->retention->dropped_count; i++) {
-		if (str_eq(srv->retention->dropped[i], slot))
-			return true;
-	}
-	return false;
+	return BY_NAME_FIND(srv->retention->dropped, srv->retention->dropped_count, slot) != NULL;
 }
 
 void slot_retention_check(struct server *srv)

@@ -1,6 +1,7 @@
 /* Creates, advances and drops the local replication slots until they match the plan from
- * worker/ha/slots/slots_plan.h. Runs one statement at a time, on its own connection. Worker
- * process. */
+ * worker/ha/slots/slots_plan.h. Runs one statement at a time, on its own connection. One plan
+ * and one list of the slots serve a whole pass of statements, so that the work is proportional to
+ * the number of slots. Worker process. */
 #include <stdlib.h>
 #include <stdio.h>
 #include <string.h>
@@ -8,6 +9,8 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/model/by_name.h"
+#include "worker/server/slots/slot_evidence.h"
 #include "worker/server/slots/slot_records.h"
 #include "worker/server/slots/slot_retention.h"
 #include "worker/server/slots/slots.h"
@@ -16,9 +19,33 @@
 
 #define SLOT_MS 5000
 
+/* A pass first drops slots. If it has dropped none, it goes on to create and advance slots. */
+enum pass_phase { PASS_DROP_DIVERGED = 0, PASS_DROP, PASS_PHYSICAL };
+
+struct pass {
+	enum pass_phase phase;
+	unsigned at; /* in the list of slots, or in the plan */
+	/* These identify what the plan was made from. */
+	int64_t asked_ms;
+	uint64_t store_serial, settings_serial;
+	unsigned first_permanent;
+	bool changed, failed, table_full;
+};
+
+struct retained_slot {
+	char name[LIMIT_SLOT_NAME];
+	int64_t seen_ms;
+};
+
 struct slots_work {
 	struct pgc conn;
 	struct slots_plan plan;
+	struct pass pass;
+	/* A pass begins where the last one stopped, so that each permanent slot gets its turn. */
+	unsigned permanent_next;
+	/* With more than LIMIT_SLOTS slots: the names that the query lists first, and the settings
+	 * that they come from. */
+	uint64_t first_id, first_settings_serial;
 	struct slots_failover *failover;
 	char last_error[200];
 	char moving[LIMIT_SLOT_NAME]; /* slot that the running statement advances; "" = none */
@@ -29,16 +56,13 @@ struct slots_work {
 	 * (docs/events.md). With NULL, the drop is not recorded. */
 	const char *drop_reason;
 	/* The slots for retain_slots in /status, and when each slot's member was last seen. */
-	struct {
-		char name[LIMIT_SLOT_NAME];
-		int64_t seen_ms;
-	} retained[LIMIT_SLOTS];
+	struct retained_slot *retained; /* see by_name.h */
 	unsigned retained_count;
 	uint32_t retain_epoch; /* lease epoch in which retain_slots was last read from /status */
 	/* Slot LSNs received in failsafe mode while the DCS is unreachable. The leader's failsafe
 	 * request carries the LSNs of all its slots. A replica's response carries that replica's
 	 * LSN. */
-	struct slot_lsn said[LIMIT_SLOTS];
+	struct slot_lsn *said; /* see by_name.h */
 	unsigned said_count;
 	int64_t said_ms;
 };
@@ -68,18 +92,9 @@ static bool leads(const struct server *srv)
 
 static void say(struct slots_work *k, const char *slot, int64_t lsn)
 {
-	if (lsn <= 0)
-		return;
-	for (unsigned i = 0; i < k->said_count; i++) {
-		if (strcmp(k->said[i].name, slot) == 0) {
-			if ((uint64_t)lsn > k->said[i].lsn)
-				k->said[i].lsn = (uint64_t)lsn;
-			return;
-		}
-	}
-	if (k->said_count < LIMIT_SLOTS &&
-		str_copy(k->said[k->said_count].name, LIMIT_SLOT_NAME, slot))
-		k->said[k->said_count++].lsn = (uint64_t)lsn;
+	struct slot_lsn *s = lsn > 0 ? BY_NAME_PUT(k->said, k->said_count, slot) : NULL;
+	if (s != NULL && (uint64_t)lsn > s->lsn)
+		s->lsn = (uint64_t)lsn;
 }
 
 /* Call before storing LSNs from a failsafe message. Discards the stored LSNs if the previous
@@ -148,31 +163,32 @@ void slots_feedback(struct server *srv)
 	upkeep_reload(srv, false);
 }
 
+static void pass_continue(struct server *srv);
+
 static void on_done(struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
 {
 	struct server *srv = arg;
 	struct slots_work *k = srv->slots;
-	(void)c;
 	if (f == PGC_OK && k->drop_reason != NULL && PQntuples(res) > 0)
 		event(srv->g, EVENT_SLOT_DROPPED, .slot = k->dropping, .reason = k->drop_reason);
-	if (f == PGC_OK)
-		k->last_error[0] = '\0';
-	if (f == PGC_OK && k->moving[0] != '\0') {
-		/* Update the cached slot without a new query: the new LSN is known, and a busy
-		 * cluster advances slots constantly. */
+	/* An advance needs no new query: the new LSN is known, and a busy cluster advances slots
+	 * constantly. */
+	if (f == PGC_OK && k->moving[0] != '\0')
 		probe_slot_moved(&srv->probe, k->moving, k->moving_to);
-		k->moving[0] = '\0';
-		slots_sync(srv);
-	} else if (f == PGC_OK) {
-		/* The slots have changed. Query them again before making the next change. */
-		slots_look_again(srv);
-		probe_ask(&srv->probe);
-	} else if (strcmp(text, k->last_error) != 0) {
+	else if (f == PGC_OK)
+		k->pass.changed = true;
+	if (f != PGC_OK && !k->pass.failed &&
+		strncmp(text, k->last_error, sizeof(k->last_error) - 1) != 0) {
 		log_warning("could not update a replication slot: %s", text);
-		if (!str_copy_n(
-			    k->last_error, sizeof(k->last_error), text, sizeof(k->last_error) - 1))
-			k->last_error[0] = '\0';
+		snprintf(k->last_error, sizeof(k->last_error), "%s", text);
 	}
+	k->pass.failed |= f != PGC_OK;
+	/* With max_replication_slots reached, every other creation would fail too. */
+	k->pass.table_full |= f == PGC_STATEMENT && str_eq(c->sqlstate, "53400");
+	/* An error costs only that slot its turn. Without a connection the next HA cycle retries.
+	 */
+	if (f == PGC_OK || f == PGC_STATEMENT)
+		pass_continue(srv);
 }
 
 static void run(struct server *srv, const char *sql, const char *const *args, unsigned n)
@@ -186,27 +202,22 @@ static void run(struct server *srv, const char *sql, const char *const *args, un
 		log_warning("could not update a replication slot: %s", err.text);
 }
 
-/* Drops one diverged logical slot. If the consumer has already reconnected, terminates its
- * walsender instead, and a later call drops the slot. Returns true if a statement was sent. */
-static bool drop_diverged(struct server *srv)
+/* Drops a diverged logical slot. If the consumer has already reconnected, terminates its walsender
+ * instead, and a later pass drops the slot. Returns true if a statement was sent. */
+static bool drop_diverged(struct server *srv, const struct pg_slot *s)
 {
-	const struct pg_sql *f = &srv->probe.facts;
-	for (unsigned i = 0; i < f->slot_count; i++) {
-		const char *args[] = { f->slots[i].name };
-		if (!slot_records_diverged(srv, args[0]))
-			continue;
-		log_warning("dropping logical replication slot %s: its consumer has received WAL "
-			    "that this primary does not have, and would skip new commits",
-			args[0]);
-		run(srv,
-			"SELECT CASE WHEN active THEN "
-			"pg_catalog.pg_terminate_backend(active_pid)::text"
-			" ELSE pg_catalog.pg_drop_replication_slot($1)::text END"
-			" FROM pg_catalog.pg_replication_slots WHERE slot_name = $1",
-			args, 1);
-		return true;
-	}
-	return false;
+	const char *args[] = { s->name };
+	if (!slot_records_diverged(srv, s->name) ||
+		!slots_drop_begins(srv, SLOT_DROP_DIVERGED, s->name,
+			"its consumer has received WAL that this primary does not have, and would "
+			"skip new commits"))
+		return false;
+	run(srv,
+		"SELECT CASE WHEN active THEN pg_catalog.pg_terminate_backend(active_pid)::text"
+		" ELSE pg_catalog.pg_drop_replication_slot($1)::text END"
+		" FROM pg_catalog.pg_replication_slots WHERE slot_name = $1",
+		args, 1);
+	return true;
 }
 
 static bool has_table_sync_name(const struct pg_slot *s)
@@ -231,54 +242,62 @@ static bool serves_table_sync(const struct pg_sql *f, const struct pg_slot *s)
 	return false;
 }
 
-/* Drops one slot that is unwanted or differs from the plan. Returns true if a statement was
- * sent. */
-static bool drop_one(struct server *srv)
+/* Returns false if the slot stays. */
+static bool reason_to_drop(const struct server *srv, const struct pg_slot *s, enum slot_drop *out)
 {
-	const struct pg_sql *f = &srv->probe.facts;
-	for (unsigned i = 0; i < f->slot_count; i++) {
-		const struct pg_slot *s = &f->slots[i];
-		const struct slot_wanted *want = slots_plan_find(&srv->slots->plan, s->name);
-		if (s->synced) /* managed by PostgreSQL's slot synchronization */
-			continue;
-		bool differs =
-			want != NULL &&
-			(want->logical != s->logical ||
-				(want->logical && (strcmp(want->database, s->database) != 0 ||
-							  strcmp(want->plugin, s->plugin) != 0)));
-		/* An invalidated slot is dropped for recreation only if it is physical. A recreated
-		 * logical slot would let its consumer skip changes without an error. */
-		bool unwanted = (want == NULL && !serves_table_sync(f, s)) ||
-				(s->invalidated && !s->logical);
-		bool drop =
-			differs ||
-			(unwanted && !srv->slots->plan.overflow && !srv->g->set.pause &&
-				!slots_ignored(&srv->g->set, s) && !(s->logical && s->failover));
-		if (!drop || s->active || (srv->g->set.keep_slots && !s->invalidated))
-			continue;
-		const char *why = differs	 ? "its definition differs"
-				  : want == NULL ? "it is not configured for this member"
-						 : "its WAL was removed";
-		log_info("dropping replication slot %s: %s", s->name, why);
-		const char *args[] = { s->name };
-		run(srv,
-			"SELECT pg_catalog.pg_drop_replication_slot($1) FROM "
-			"pg_catalog.pg_replication_slots"
-			" WHERE slot_name = $1 AND NOT active",
-			args, 1);
-		memcpy(srv->slots->dropping, s->name, sizeof(srv->slots->dropping));
-		srv->slots->drop_reason = why;
+	const struct settings *set = &srv->g->set;
+	const struct slot_wanted *want = slots_plan_find(&srv->slots->plan, s->name);
+	/* A synced slot is managed by PostgreSQL's slot synchronization. */
+	if (s->synced || s->active || s->foreign_encoding)
+		return false;
+	*out = SLOT_DROP_REDEFINED;
+	if (want != NULL && (want->logical != s->logical || !str_eq(want->database, s->database) ||
+				    !str_eq(want->plugin, s->plugin)))
 		return true;
-	}
-	return false;
+	if (set->pause || (s->logical && s->failover) || slots_ignored(set, s))
+		return false;
+	/* An invalidated slot is dropped for recreation only if it is physical. A recreated logical
+	 * slot would let its consumer skip changes without an error. */
+	*out = s->invalidated && !s->logical ? SLOT_DROP_INVALIDATED : SLOT_DROP_UNWANTED;
+	return *out == SLOT_DROP_INVALIDATED ||
+	       (want == NULL && !serves_table_sync(&srv->probe.facts, s));
 }
 
-static bool physical_one(struct server *srv, const struct slots_in *in,
-	const struct slot_wanted *want, const struct pg_slot *s)
+/* PostgreSQL refuses if the slot has become active. To check that in pg_replication_slots would
+ * read all slots for each drop. */
+static void drop_inactive(struct server *srv, const char *slot)
 {
+	const char *args[] = { slot };
+	run(srv, "SELECT pg_catalog.pg_drop_replication_slot($1)", args, 1);
+}
+
+/* Drops the slot if it is unwanted or differs from the plan. Returns true if a statement was
+ * sent. */
+static bool drop_one(struct server *srv, const struct pg_slot *s)
+{
+	enum slot_drop drop;
+	if (!reason_to_drop(srv, s, &drop))
+		return false;
+	const char *why = drop == SLOT_DROP_REDEFINED  ? "its definition differs"
+			  : drop == SLOT_DROP_UNWANTED ? "it is not configured for this member"
+						       : "its WAL was removed";
+	if (!slots_drop_begins(srv, drop, s->name, why))
+		return false;
+	drop_inactive(srv, s->name);
+	memcpy(srv->slots->dropping, s->name, sizeof(srv->slots->dropping));
+	srv->slots->drop_reason = why;
+	return true;
+}
+
+/* Creates, recreates or advances a physical slot. Returns true if a statement was sent. */
+static bool physical_one(
+	struct server *srv, const struct slots_in *in, const struct slot_wanted *want)
+{
+	const struct pg_slot *s = pg_sql_slot_peek(&srv->probe.facts, want->name);
 	const char *args[] = { want->name, NULL };
 	char lsn[20];
-	if (slot_retention_defers(srv, want->name))
+	if (want->logical || (s != NULL ? s->logical : srv->slots->pass.table_full) ||
+		slot_retention_defers(srv, want->name))
 		return false;
 	if (s == NULL) {
 		log_info("creating replication slot %s", want->name);
@@ -286,10 +305,11 @@ static bool physical_one(struct server *srv, const struct slots_in *in,
 			1);
 		return true;
 	}
-	if (slots_stale_xmin(in, want, s, srv->probe.facts.in_recovery)) {
-		log_info("recreating replication slot %s: it is inactive and holds back xmin",
-			want->name);
-		run(srv, "SELECT pg_catalog.pg_drop_replication_slot($1)", args, 1);
+	if (srv->slots->pass.store_serial == srv->store->serial &&
+		slots_stale_xmin(in, want, s, srv->probe.facts.in_recovery) &&
+		slots_drop_begins(srv, SLOT_DROP_STALE_XMIN, s->name,
+			"it is inactive and holds back xmin, and is created again")) {
+		drop_inactive(srv, s->name);
 		return true;
 	}
 	if (!want->expected_active && !s->active && want->lsn != 0 && s->restart_lsn != 0 &&
@@ -326,48 +346,170 @@ static void tell_collision(struct server *srv)
 		told[0], told[1], name, srv->g->welcome.name);
 }
 
+/* ---- a pass ---- */
+
+const struct slots_plan *slots_plan_peek(const struct server *srv)
+{
+	const struct slots_work *k = srv->slots;
+	const struct pg_sql *f = &srv->probe.facts;
+	bool current = f->valid && f->slots_valid && f->asked_at_ms == k->pass.asked_ms &&
+		       srv->pg.settings_serial == k->pass.settings_serial &&
+		       srv->pg.state == PG_STATE_RUNNING;
+	return current ? &k->plan : NULL;
+}
+
+/* This and the next two functions return true if it has sent a statement. */
+static bool drop_next(struct server *srv)
+{
+	struct pass *pass = &srv->slots->pass;
+	const struct pg_sql *f = &srv->probe.facts;
+	while (pass->at < f->slot_count) {
+		const struct pg_slot *s = &f->slots[pass->at++];
+		if (pass->phase == PASS_DROP_DIVERGED ? drop_diverged(srv, s) : drop_one(srv, s))
+			return true;
+	}
+	return false;
+}
+
+static bool physical_next(struct server *srv, const struct slots_in *in)
+{
+	struct slots_work *k = srv->slots;
+	unsigned members = k->plan.member_count, permanent = k->plan.count - members;
+	while (k->pass.at < k->plan.count) {
+		unsigned at = k->pass.at++;
+		if (at >= members) {
+			k->permanent_next =
+				(k->pass.first_permanent + at - members) % permanent + 1;
+			at = members + k->permanent_next - 1;
+		}
+		if (physical_one(srv, in, &k->plan.slot[at]))
+			return true;
+	}
+	return false;
+}
+
+static bool send_next(struct server *srv)
+{
+	struct pass *pass = &srv->slots->pass;
+	struct slots_in in = slots_input(srv);
+	while (pass->phase != PASS_PHYSICAL) {
+		if (drop_next(srv))
+			return true;
+		if (pass->changed)
+			return false;
+		pass->at = 0;
+		if (++pass->phase == PASS_PHYSICAL)
+			slots_logical_sync(srv, &in, &srv->slots->plan);
+	}
+	return physical_next(srv, &in);
+}
+
+static void pass_continue(struct server *srv)
+{
+	struct slots_work *k = srv->slots;
+	/* A newer snapshot may have a member whose slot the plan would drop. */
+	bool outdated =
+		slots_plan_peek(srv) == NULL ||
+		(k->pass.phase != PASS_PHYSICAL && k->pass.store_serial != srv->store->serial);
+	if (!outdated && send_next(srv))
+		return;
+	if (!outdated && !k->pass.failed)
+		k->last_error[0] = '\0';
+	/* The slots may have changed. Query them again before making the next change. */
+	if (k->pass.changed || (outdated && !k->pass.failed)) {
+		slots_look_again(srv);
+		probe_ask(&srv->probe);
+	}
+}
+
+/* On a server with more than LIMIT_SLOTS slots, has the query list the agent's own slots first. */
+static void list_managed_first(struct server *srv)
+{
+	struct slots_work *k = srv->slots;
+	const struct settings *set = &srv->g->set;
+	AUTO(buf) names = BUF_INIT(LIMIT_SLOTS * (LIMIT_SLOT_NAME + 2) + 8);
+	if (srv->probe.facts.slots_omitted == 0) {
+		k->first_id = 0;
+		(void)probe_slots_first(&srv->probe, NULL);
+		return;
+	}
+	buf_adds(&names, "\"\"");
+	for (unsigned i = 0; i < k->plan.member_count; i++) {
+		/* The name of a retained slot is whatever /status says, and becomes part of SQL. */
+		if (str_is_slot_name(k->plan.slot[i].name))
+			buf_addf(&names, ",\"%s\"", k->plan.slot[i].name);
+	}
+	for (unsigned i = 0; i < set->permanent_count; i++)
+		buf_addf(&names, ",\"%s\"", set->permanent[i].name);
+	uint64_t before = k->first_id;
+	k->first_id = names.failed ? 0 : probe_slots_first(&srv->probe, buf_str(&names));
+	k->first_settings_serial = srv->pg.settings_serial;
+	if (k->first_id != before) {
+		slots_look_again(srv);
+		probe_ask(&srv->probe);
+	}
+}
+
+bool slots_list_has_managed(const struct server *srv)
+{
+	const struct slots_work *k = srv->slots;
+	const struct pg_sql *f = &srv->probe.facts;
+	return f->valid && f->slots_valid &&
+	       (f->slots_omitted == 0 ||
+		       (f->slots_first_id == k->first_id &&
+			       srv->pg.settings_serial == k->first_settings_serial));
+}
+
+static bool make_plan(struct server *srv, const struct slots_in *in)
+{
+	struct slots_work *k = srv->slots;
+	struct slot_wanted *room = realloc(k->plan.slot, (slots_plan_size(in) + 1) * sizeof(*room));
+	k->pass = (struct pass){ .first_permanent = k->permanent_next };
+	if (room == NULL)
+		return false;
+	k->plan.slot = room;
+	slots_plan_make(in, &k->plan);
+	list_managed_first(srv);
+	if (!slots_list_has_managed(srv))
+		return false;
+	k->pass.asked_ms = srv->probe.facts.asked_at_ms;
+	k->pass.store_serial = srv->store->serial;
+	k->pass.settings_serial = srv->pg.settings_serial;
+	return true;
+}
+
 void slots_sync(struct server *srv)
 {
 	const struct pg_sql *f = &srv->probe.facts;
 	/* After a change to a slot, wait for the query that refreshes the cached slot list, or the
 	 * change would be repeated. slots_sync_again() then calls this function again. */
-	if (srv->slots_again && srv->probe.pending)
+	if ((srv->slots_again && srv->probe.pending) || pgc_busy(&srv->slots->conn))
 		return;
 	srv->slots_again = false;
-	/* Until this worker has read the DCS it knows no members, and would drop all their
-	 * slots. */
+	/* Until this worker has read the DCS it knows no members. */
 	if (!srv->store->fresh || !srv->g->set.use_slots || !f->valid || !f->slots_valid ||
-		pgc_busy(&srv->slots->conn) || srv->pg.state != PG_STATE_RUNNING)
+		srv->pg.state != PG_STATE_RUNNING)
 		return;
 	struct slots_in in = slots_input(srv);
-	slots_plan_make(&in, &srv->slots->plan);
+	if (!make_plan(srv, &in))
+		return;
 	tell_collision(srv);
 	slot_retention_check(srv);
 	slots_failover_sync(srv->slots->failover, in.leader);
 	slot_records_update(srv);
-	if (drop_diverged(srv) || drop_one(srv))
-		return;
-	slots_logical_sync(srv, &in, &srv->slots->plan);
-	for (unsigned i = 0; i < srv->slots->plan.count; i++) {
-		const struct slot_wanted *want = &srv->slots->plan.slot[i];
-		const struct pg_slot *s = pg_sql_slot_peek(&srv->probe.facts, want->name);
-		if (!want->logical && (s == NULL || !s->logical) && physical_one(srv, &in, want, s))
-			return;
-	}
+	pass_continue(srv);
 }
+
+/* ---- slots of absent members ---- */
 
 /* Adds a member's slot to the retained slots, or restarts its member_slots_ttl. */
 static void retain(struct slots_work *k, const char *name, int64_t now_ms)
 {
-	for (unsigned i = 0; i < k->retained_count; i++) {
-		if (strcmp(k->retained[i].name, name) == 0) {
-			k->retained[i].seen_ms = now_ms;
-			return;
-		}
-	}
-	if (k->retained_count < LIMIT_SLOTS &&
-		str_copy(k->retained[k->retained_count].name, LIMIT_SLOT_NAME, name))
-		k->retained[k->retained_count++].seen_ms = now_ms;
+	struct retained_slot *r = k->retained_count < LIMIT_RETAINED_SLOTS
+					  ? BY_NAME_PUT(k->retained, k->retained_count, name)
+					  : BY_NAME_FIND(k->retained, k->retained_count, name);
+	if (r != NULL)
+		r->seen_ms = now_ms;
 }
 
 json_t *slots_retain(struct server *srv)
@@ -387,9 +529,7 @@ json_t *slots_retain(struct server *srv)
 		const struct member *m = &srv->store->c->members[i];
 		char name[64];
 		str_slot_name(m->name, name);
-		bool permanent = false;
-		for (unsigned j = 0; j < srv->g->set.permanent_count; j++)
-			permanent |= strcmp(srv->g->set.permanent[j].name, name) == 0;
+		bool permanent = settings_permanent_peek(&srv->g->set, name) != NULL;
 		/* The list includes the slot that is named after this leader. After a failover, the
 		 * next leader then keeps that slot while this member is down. */
 		if (!permanent && !m->tags.nostream)

@@ -6,6 +6,10 @@
 struct slots_work *slots_new(struct server *srv); /* NULL = no memory */
 void slots_sync(struct server *srv);
 struct slots_in slots_input(const struct server *srv);
+/* The plan of the last slots_sync(); NULL if the settings or the slot list have changed since. */
+const struct slots_plan *slots_plan_peek(const struct server *srv);
+/* Whether a member's or a permanent slot that is not in the cached slot list does not exist. */
+bool slots_list_has_managed(const struct server *srv);
 /* Runs slots_sync() if slots_look_again() was called and the slots have been queried again. */
 void slots_sync_again(struct server *srv);
 void slots_look_again(struct server *srv); /* marks the cached slot list as outdated */

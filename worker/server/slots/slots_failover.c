@@ -7,6 +7,8 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/model/by_name.h"
+#include "worker/server/slots/slot_evidence.h"
 #include "worker/server/task/task.h"
 
 #define SQL_MS	      5000
@@ -17,7 +19,7 @@ struct slots_failover {
 	struct server *srv;
 	struct pgc local, remote;
 	struct pg_target leader;
-	char names[LIMIT_SLOTS][LIMIT_SLOT_NAME];
+	char (*names)[LIMIT_SLOT_NAME]; /* see by_name.h */
 	unsigned count, at;
 	bool synchronized; /* sync_replication_slots is on */
 	bool warn;	   /* no warning was logged in the last WARN_AGAIN_MS */
@@ -80,13 +82,12 @@ static bool leader_has_it(struct slots_failover *f)
 static void drop(struct slots_failover *f)
 {
 	const char *args[] = { f->names[f->at] };
-	if (f->srv->task == TASK_PROMOTE) {
+	if (f->srv->task == TASK_PROMOTE ||
+		!slots_drop_begins(f->srv, SLOT_DROP_OLD_FAILOVER, args[0],
+			"this old failover slot blocks synchronization from the primary")) {
 		co_wake(&f->co, co_ticket(&f->co), true, "");
 		return;
 	}
-	log_info("dropping replication slot %s: this old failover slot blocks synchronization from "
-		 "the primary",
-		args[0]);
 	co_sql(&f->co, &f->local,
 		"SELECT pg_catalog.pg_drop_replication_slot($1) FROM "
 		"pg_catalog.pg_replication_slots"
@@ -146,7 +147,7 @@ void slots_failover_sync(struct slots_failover *f, const char *leader)
 	for (unsigned i = 0; facts->in_recovery && i < facts->slot_count; i++) {
 		const struct pg_slot *s = &facts->slots[i];
 		if (s->logical && s->failover && !s->synced && !s->active)
-			memcpy(f->names[f->count++], s->name, LIMIT_SLOT_NAME);
+			(void)BY_NAME_PUT(f->names, f->count, s->name);
 	}
 	if (f->count == 0)
 		f->warned_ms = 0;

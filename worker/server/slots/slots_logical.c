@@ -9,6 +9,7 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/model/by_name.h"
 #include "worker/postgres/operations/slot_copy.h"
 #include "worker/server/slots/slot_records.h"
 #include "worker/server/slots/slots.h"
@@ -38,23 +39,37 @@ struct invalid {
 	bool on_standby;
 };
 
+/* A round over the plan. It begins where the last one stopped, so a failing slot starves no other.
+ */
+struct round {
+	unsigned next, left;
+	bool changed;
+};
+
+struct failure {
+	char name[LIMIT_SLOT_NAME];
+	char text[200];
+	bool needs_copy; /* it cannot be advanced, so it is copied again */
+};
+
 struct slots_logical {
 	struct pgc create, advance, leader;
 	char advancing[LIMIT_SLOT_NAME];
-	/* Round-robin index of the next slot to advance, so that a failing slot starves no
-	 * other. */
-	unsigned advance_next;
-	char create_error[200], advance_error[200], leader_error[200];
-	/* The slots that TASK_COPY_SLOTS is to copy from the primary. */
-	struct slot_to_copy copy[LIMIT_SLOTS];
-	uint64_t copy_lsn[LIMIT_SLOTS]; /* LSN of each of these slots on the primary */
+	char creating[LIMIT_SLOT_NAME];
+	struct round create_round, advance_round;
+	char leader_error[200];
+	/* The slots whose last creation or advance failed. These arrays are those of by_name.h. */
+	struct failure *failures;
+	unsigned failure_count;
+	/* The slots that TASK_COPY_SLOTS is to copy from the primary, and those that it is copying.
+	 */
+	struct slot_to_copy *copy, *copying;
 	unsigned copy_count;
-	char again[LIMIT_SLOT_NAME]; /* slot to copy again, because it cannot be advanced */
 	int64_t copy_after_ms;
-	struct invalid invalid[LIMIT_SLOTS];
+	struct invalid *invalid;
 	unsigned invalid_count;
 	/* The slots that are not yet known to be safe after a promotion. */
-	struct unproven queue[LIMIT_SLOTS];
+	struct unproven *queue;
 	unsigned queue_count;
 	uint64_t generation; /* generation of the postmaster for which queue was filled */
 	int64_t asked_ms;
@@ -86,6 +101,61 @@ static void complain(char last[static 200], const char *what, const char *name, 
 	log_error("%s", line);
 }
 
+static void slot_failed(struct server *srv, const char *what, const char *name, const char *text)
+{
+	struct failure *f = BY_NAME_PUT(srv->logical->failures, srv->logical->failure_count, name);
+	if (f != NULL)
+		complain(f->text, what, name, text);
+}
+
+static struct failure *failure_of(const struct server *srv, const char *name)
+{
+	return BY_NAME_FIND(srv->logical->failures, srv->logical->failure_count, name);
+}
+
+static void forget_failures(struct server *srv, const struct slots_plan *plan)
+{
+	struct slots_logical *l = srv->logical;
+	unsigned kept = 0;
+	for (unsigned i = 0; i < l->failure_count; i++) {
+		if (l->failures[i].text[0] != '\0' &&
+			slots_plan_find(plan, l->failures[i].name) != NULL)
+			l->failures[kept++] = l->failures[i];
+	}
+	l->failure_count = kept;
+}
+
+static void slot_succeeded(struct server *srv, const char *name)
+{
+	struct failure *f = failure_of(srv, name);
+	if (f != NULL)
+		f->text[0] = '\0';
+}
+
+/* Returns the next logical slot of the round, or NULL at its end or if the plan is outdated. */
+static const struct slot_wanted *round_next(const struct server *srv, struct round *r)
+{
+	const struct slots_plan *plan = slots_plan_peek(srv);
+	while (plan != NULL && plan->count > 0 && r->left > 0) {
+		r->left--;
+		r->next = (r->next + 1) % plan->count;
+		if (plan->slot[r->next].logical)
+			return &plan->slot[r->next];
+	}
+	return NULL;
+}
+
+/* Returns whether the round has changed a slot. The slots are then queried again. */
+static bool round_end(struct server *srv, struct round *r)
+{
+	if (!r->changed)
+		return false;
+	r->changed = false;
+	slots_look_again(srv);
+	probe_ask(&srv->probe);
+	return true;
+}
+
 /* ---- invalidated slots ---- */
 
 static bool is_invalid(const struct server *srv, const char *name)
@@ -96,25 +166,19 @@ static bool is_invalid(const struct server *srv, const char *name)
 
 static bool invalid_known(const struct server *srv, const char *name, uint64_t lsn)
 {
-	for (unsigned i = 0; i < srv->logical->invalid_count; i++) {
-		const struct invalid *known = &srv->logical->invalid[i];
-		if (str_eq(known->name, name) && known->lsn == lsn)
-			return true;
-	}
-	return false;
+	const struct invalid *known =
+		BY_NAME_FIND(srv->logical->invalid, srv->logical->invalid_count, name);
+	return known != NULL && known->lsn == lsn;
 }
 
 static void invalid_remember(struct server *srv, const char *name, uint64_t lsn)
 {
-	struct slots_logical *l = srv->logical;
-	unsigned i = 0;
-	while (i < l->invalid_count && !str_eq(l->invalid[i].name, name))
-		i++;
-	if (i == LIMIT_SLOTS || !str_copy(l->invalid[i].name, LIMIT_SLOT_NAME, name))
+	struct invalid *known =
+		BY_NAME_PUT(srv->logical->invalid, srv->logical->invalid_count, name);
+	if (known == NULL)
 		return;
-	l->invalid[i].lsn = lsn;
-	l->invalid[i].on_standby = srv->probe.facts.in_recovery;
-	l->invalid_count += i == l->invalid_count;
+	known->lsn = lsn;
+	known->on_standby = srv->probe.facts.in_recovery;
 }
 
 /* Removes the entries of slots that are no longer invalidated, and all entries after a promotion or
@@ -153,68 +217,81 @@ static void invalid_report(struct server *srv, const struct slots_plan *plan)
 
 /* ---- on the primary ---- */
 
+static bool create_next(struct server *srv);
+
 static void on_created(
 	struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
 {
 	struct server *srv = arg;
+	struct slots_logical *l = srv->logical;
 	(void)c;
-	if (f != PGC_OK) {
-		complain(srv->logical->create_error, "Failed to create logical replication", "slot",
-			text);
-		return;
-	}
-	srv->logical->create_error[0] = '\0';
+	if (f == PGC_OK)
+		slot_succeeded(srv, l->creating);
+	else
+		slot_failed(srv, "Failed to create logical replication slot", l->creating, text);
 	/* No row means that the slot already existed. The next HA cycle will see it. */
-	if (PQntuples(res) == 0)
-		return;
-	slots_look_again(srv);
-	probe_ask(&srv->probe);
-	turn_want(srv->g, "slot created"); /* standbys need the slot's LSN in /status */
+	l->create_round.changed |= f == PGC_OK && PQntuples(res) > 0;
+	/* A failure ends the round, or each HA cycle could open a connection for every slot. */
+	if ((f != PGC_OK || !create_next(srv)) && round_end(srv, &l->create_round))
+		turn_want(srv->g, "slot created"); /* standbys need the slot's LSN in /status */
 }
 
-/* Creates one missing logical slot. A slot that the cluster once had and has lost is not recreated,
- * so that its consumer fails instead of silently skipping changes. */
-static void create_one(struct server *srv, const struct slots_plan *plan)
+/* Creates the next missing logical slot, and returns true if a statement was sent. A slot that the
+ * cluster once had and has lost is not recreated, so that its consumer fails instead of silently
+ * skipping changes. */
+static bool create_next(struct server *srv)
 {
+	struct slots_logical *l = srv->logical;
 	struct err err = ERR_INIT;
-	for (unsigned i = 0; i < plan->count && !pgc_busy(&srv->logical->create); i++) {
-		const struct slot_wanted *want = &plan->slot[i];
-		if (!want->logical || pg_sql_slot_peek(&srv->probe.facts, want->name) != NULL ||
+	const struct slot_wanted *want;
+	while (slot_records_current(srv) && (want = round_next(srv, &l->create_round)) != NULL) {
+		if (pg_sql_slot_peek(&srv->probe.facts, want->name) != NULL ||
 			slot_records_lost_peek(srv, want->name) != NULL)
 			continue;
 		const char *args[] = { want->name, want->plugin };
-		log_line(srv->logical->create_error[0] == '\0' ? LOG_INFO : LOG_DEBUG,
+		log_line(failure_of(srv, want->name) == NULL ? LOG_INFO : LOG_DEBUG,
 			"creating logical replication slot %s in %s", want->name, want->database);
-		if (!pgctx_params_local_in(&srv->pg, &srv->logical->create, want->database) ||
-			pgc_exec(&srv->logical->create,
+		memcpy(l->creating, want->name, sizeof(l->creating));
+		if (pgctx_params_local_in(&srv->pg, &l->create, want->database) &&
+			pgc_exec(&l->create,
 				"SELECT pg_catalog.pg_create_logical_replication_slot($1, $2)"
 				" WHERE NOT EXISTS (SELECT 1 FROM pg_catalog.pg_replication_slots"
 				" WHERE slot_name = $1)",
 				args, 2, clock_boot_ms() + CREATE_MS, on_created, srv,
-				&err) != ERR_OK)
-			complain(srv->logical->create_error, "logical slot", want->name, err.text);
+				&err) == ERR_OK)
+			return true;
+		slot_failed(srv, "logical slot", want->name, err.text);
 	}
+	return false;
 }
 
 /* ---- on a standby: advance ---- */
+
+static bool advance_next(struct server *srv);
 
 static void on_advanced(
 	struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
 {
 	struct server *srv = arg;
 	(void)res;
+	srv->logical->advance_round.changed |= f == PGC_OK;
 	if (f == PGC_OK) {
-		srv->logical->advance_error[0] = '\0';
-		slots_look_again(srv);
-		probe_ask(&srv->probe);
+		slot_succeeded(srv, srv->logical->advancing);
+		if (!advance_next(srv))
+			round_end(srv, &srv->logical->advance_round);
 		return;
 	}
-	complain(srv->logical->advance_error, "Failed to advance logical replication slot",
-		srv->logical->advancing, text);
+	slot_failed(
+		srv, "Failed to advance logical replication slot", srv->logical->advancing, text);
 	/* If a WAL file is missing (58P01) or the slot is invalidated (55000), the slot must be
 	 * copied from the primary again. */
-	if (strcmp(c->sqlstate, "58P01") == 0 || strcmp(c->sqlstate, "55000") == 0)
-		memcpy(srv->logical->again, srv->logical->advancing, sizeof(srv->logical->again));
+	struct failure *failure = failure_of(srv, srv->logical->advancing);
+	bool copy = str_eq(c->sqlstate, "58P01") || str_eq(c->sqlstate, "55000");
+	if (failure != NULL)
+		failure->needs_copy = copy;
+	/* The round then goes on, so that one restart copies all such slots. */
+	if (!copy || !advance_next(srv))
+		round_end(srv, &srv->logical->advance_round);
 }
 
 /* A standby's slot is never advanced past the LSN that the consumer confirmed on the primary, nor
@@ -225,28 +302,30 @@ static uint64_t advance_to(const struct server *srv, const struct slot_wanted *w
 	return want->lsn < replayed ? want->lsn : replayed;
 }
 
-static void advance_one(struct server *srv, const struct slots_plan *plan)
+/* Returns true if a statement was sent. */
+static bool advance_next(struct server *srv)
 {
+	struct slots_logical *l = srv->logical;
 	struct err err = ERR_INIT;
+	const struct slot_wanted *want;
 	char lsn[20];
-	for (unsigned n = 0; n < plan->count && !pgc_busy(&srv->logical->advance); n++) {
-		const struct slot_wanted *want =
-			&plan->slot[srv->logical->advance_next++ % plan->count];
-		const struct pg_slot *s =
-			want->logical ? pg_sql_slot_peek(&srv->probe.facts, want->name) : NULL;
+	while (srv->task != TASK_PROMOTE && (want = round_next(srv, &l->advance_round)) != NULL) {
+		const struct pg_slot *s = pg_sql_slot_peek(&srv->probe.facts, want->name);
 		if (s == NULL || !s->logical || s->synced || s->failover || s->active ||
 			s->invalidated || s->confirmed_flush_lsn >= advance_to(srv, want))
 			continue;
 		str_from_lsn(advance_to(srv, want), lsn);
 		const char *args[] = { want->name, lsn };
-		memcpy(srv->logical->advancing, want->name, sizeof(srv->logical->advancing));
-		if (!pgctx_params_local_in(&srv->pg, &srv->logical->advance, want->database) ||
-			pgc_exec(&srv->logical->advance,
+		memcpy(l->advancing, want->name, sizeof(l->advancing));
+		if (pgctx_params_local_in(&srv->pg, &l->advance, want->database) &&
+			pgc_exec(&l->advance,
 				"SELECT pg_catalog.pg_replication_slot_advance($1, $2::pg_lsn)",
 				args, 2, clock_boot_ms() + ADVANCE_MS, on_advanced, srv,
-				&err) != ERR_OK)
-			complain(srv->logical->advance_error, "logical slot", want->name, err.text);
+				&err) == ERR_OK)
+			return true;
+		slot_failed(srv, "logical slot", want->name, err.text);
 	}
+	return false;
 }
 
 /* ---- on a standby: choosing the slots to copy ---- */
@@ -261,20 +340,22 @@ static void list_copies(struct server *srv, const struct slots_plan *plan)
 		 * each LSN of the primary's slot. If that slot is invalidated too, its LSN stays
 		 * the same, and further attempts would be useless. */
 		bool invalid = is_invalid(srv, want->name);
+		const struct failure *failure = failure_of(srv, want->name);
 		bool again = invalid ? !invalid_known(srv, want->name, want->lsn)
-				     : str_eq(srv->logical->again, want->name);
+				     : failure != NULL && failure->needs_copy;
 		/* If want->lsn is 0, the primary does not have the slot, so there is nothing to
 		 * copy. */
 		if (!want->logical || want->lsn == 0 ||
 			(pg_sql_slot_peek(&srv->probe.facts, want->name) != NULL && !again))
 			continue;
-		struct slot_to_copy *c = &srv->logical->copy[srv->logical->copy_count];
+		struct slot_to_copy *c =
+			BY_NAME_PUT(srv->logical->copy, srv->logical->copy_count, want->name);
+		if (c == NULL)
+			continue;
 		c->invalid_here = invalid;
-		srv->logical->copy_lsn[srv->logical->copy_count] = want->lsn;
-		if (str_copy(c->name, sizeof(c->name), want->name) &&
-			str_copy(c->database, sizeof(c->database), want->database) &&
-			str_copy(c->plugin, sizeof(c->plugin), want->plugin))
-			srv->logical->copy_count++;
+		c->lsn = want->lsn;
+		str_copy_or_empty(c->database, sizeof(c->database), want->database);
+		str_copy_or_empty(c->plugin, sizeof(c->plugin), want->plugin);
 	}
 	if (before == 0 && srv->logical->copy_count > 0)
 		turn_want(srv->g, "logical slots to copy");
@@ -290,10 +371,14 @@ unsigned slots_to_copy(const struct server *srv)
 
 void slots_copy_begin(struct server *srv, struct seq_copy_slots *s)
 {
-	memcpy(s->want, srv->logical->copy, sizeof(s->want));
-	s->count = srv->logical->copy_count;
+	struct slots_logical *l = srv->logical;
+	free(l->copying);
+	s->want = l->copying = l->copy;
+	s->count = l->copy_count;
+	l->copy = NULL;
+	l->copy_count = 0;
 	for (unsigned i = 0; i < s->count; i++)
-		invalid_remember(srv, s->want[i].name, srv->logical->copy_lsn[i]);
+		invalid_remember(srv, s->want[i].name, s->want[i].lsn);
 }
 
 /* Even a failed copy may restart PostgreSQL, so the next attempt waits for loop_wait, as in
@@ -301,7 +386,8 @@ void slots_copy_begin(struct server *srv, struct seq_copy_slots *s)
 void slots_copy_ended(struct server *srv)
 {
 	srv->logical->copy_count = 0;
-	srv->logical->again[0] = '\0';
+	for (unsigned i = 0; i < srv->logical->failure_count; i++)
+		srv->logical->failures[i].needs_copy = false;
 	srv->logical->copy_after_ms = clock_boot_ms() + srv->g->set.loop_wait_ms;
 }
 
@@ -320,13 +406,11 @@ static void queue_new(struct server *srv)
 		return;
 	srv->logical->generation = srv->host.pg.generation;
 	srv->logical->queue_count = 0;
-	for (unsigned i = 0; i < f->slot_count && srv->logical->queue_count < LIMIT_SLOTS; i++) {
+	for (unsigned i = 0; i < f->slot_count; i++) {
 		const struct pg_slot *s = &f->slots[i];
 		if (!s->logical || s->failover || s->invalidated || slots_ignored(&srv->g->set, s))
 			continue;
-		struct unproven *u = &srv->logical->queue[srv->logical->queue_count++];
-		*u = (struct unproven){ .seen = false };
-		memcpy(u->name, s->name, sizeof(u->name));
+		(void)BY_NAME_PUT(srv->logical->queue, srv->logical->queue_count, s->name);
 	}
 }
 
@@ -353,11 +437,7 @@ static void prove(struct server *srv, uint32_t held_xmin)
 
 static struct unproven *queued(struct server *srv, const char *name)
 {
-	for (unsigned i = 0; i < srv->logical->queue_count; i++) {
-		if (strcmp(srv->logical->queue[i].name, name) == 0)
-			return &srv->logical->queue[i];
-	}
-	return NULL;
+	return BY_NAME_FIND(srv->logical->queue, srv->logical->queue_count, name);
 }
 
 static void on_xmins(struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
@@ -406,13 +486,13 @@ static void on_leader_found(const struct dns_answer *a, void *arg)
 {
 	struct server *srv = arg;
 	struct err err = ERR_INIT;
-	AUTO(buf) names = BUF_INIT(LIMIT_SLOTS * (LIMIT_SLOT_NAME + 1) + LIMIT_SLOT_NAME + 16);
+	AUTO(buf) names = BUF_INIT((LIMIT_SLOTS + 1) * (LIMIT_SLOT_NAME + 2) + 16);
 	srv->logical->asking = false;
 	if (a->count == 0 || pgc_busy(&srv->logical->leader))
 		return;
-	buf_addf(&names, "{%s", srv->logical->own_slot);
+	buf_addf(&names, "{\"%s\"", srv->logical->own_slot);
 	for (unsigned i = 0; i < srv->logical->queue_count; i++)
-		buf_addf(&names, ",%s", srv->logical->queue[i].name);
+		buf_addf(&names, ",\"%s\"", srv->logical->queue[i].name);
 	buf_adds(&names, "}");
 	const char *args[] = { buf_str(&names) };
 	char hostaddr[DNS_LIST_LEN];
@@ -425,7 +505,7 @@ static void on_leader_found(const struct dns_answer *a, void *arg)
 			"SELECT slot_name, catalog_xmin::text::bigint"
 			" FROM pg_catalog.pg_get_replication_slots()"
 			" WHERE NOT pg_catalog.pg_is_in_recovery()"
-			" AND slot_name = ANY($1::pg_catalog.name[])",
+			" AND slot_name IN (SELECT pg_catalog.unnest($1::pg_catalog.name[]))",
 			args, 1, clock_boot_ms() + LEADER_MS, on_xmins, srv, &err) == ERR_OK;
 }
 
@@ -461,15 +541,20 @@ void slots_promoting(struct server *srv)
 void slots_logical_sync(
 	struct server *srv, const struct slots_in *in, const struct slots_plan *plan)
 {
+	struct slots_logical *l = srv->logical;
 	invalid_forget(srv);
+	forget_failures(srv, plan);
 	if (!srv->probe.facts.in_recovery) {
 		invalid_report(srv, plan);
-		srv->logical->queue_count = srv->logical->copy_count = 0;
-		if (slot_records_current(srv))
-			create_one(srv, plan);
+		l->queue_count = l->copy_count = l->advance_round.left = 0;
+		l->create_round.left = plan->count;
+		if (!pgc_busy(&l->create))
+			create_next(srv);
 		return;
 	}
 	check_readiness(srv, in);
-	advance_one(srv, plan);
+	l->advance_round.left = plan->count;
+	if (!pgc_busy(&l->advance))
+		advance_next(srv);
 	list_copies(srv, plan);
 }

@@ -1,0 +1,12 @@
+/* Mistakes in the settings that a guarantee depends on. The agent goes on with a default, as
+ * Patroni does, so the cluster is less safe than its configuration suggests, and the user must be
+ * told. */
+#pragma once
+#include <jansson.h>
+#include <stdbool.h>
+
+#include "common/core/buf.h"
+
+/* True: such a setting is invalid or misspelled. `out` then names the first, and what follows from
+ * it. local is the configuration as it was written, before validate_fit. Either may be NULL. */
+bool fallback_find(const json_t *local, const json_t *dynamic, struct buf *out);
