@@ -183,9 +183,9 @@ static bool role_agrees(const struct query *q, PGconn *conn)
 		return true;
 	PGresult *r = sql_run(conn, "SELECT pg_catalog.pg_is_in_recovery()", SQL_SHORT_MS);
 	bool known = PQresultStatus(r) == PGRES_TUPLES_OK && PQntuples(r) == 1;
-	bool recovers = !known || PQgetvalue(r, 0, 0)[0] == 't';
+	bool recovers = known && PQgetvalue(r, 0, 0)[0] == 't';
 	PQclear(r);
-	return recovers == (strcmp(q->role, "primary") != 0);
+	return known && recovers == (strcmp(q->role, "primary") != 0);
 }
 
 static void note_error(const char *what, const char *format, const char *delimiter)

@@ -39,6 +39,9 @@ def check_query(ctl):
     for role, value in (("leader", "False"), ("primary", "False"), ("replica", "True"), ("standby", "True")):
         assert query(ctl, "-c", recovery, "-r", role) == "r\n%s\n" % value
     assert query(ctl, "-c", recovery, "-m", "n1") == "r\nTrue\n"
+    query(ctl, "-c", "CREATE ROLE limited LOGIN; REVOKE EXECUTE ON FUNCTION pg_is_in_recovery FROM PUBLIC")
+    wait_until(lambda: query(ctl, "-c", "SELECT 1 AS a", "-m", "n1", "-U", "limited") == "a\n1\n", 20, "the role has been replicated")
+    assert query(ctl, "-c", "SELECT 1", "-r", "replica", "-U", "limited").endswith("\tNo connection to role replica is available\n")
     assert query(ctl, "-c", "SELECT 1/0").endswith("\tERROR, SQLSTATE: 22012\n")
     assert query(ctl, "-c", "SELECT 1 AS a; SELECT 2 AS b") == "b\n2\n"
     assert query(ctl, "-c", "SELECT 1; SELECT 1/0; SELECT 2").endswith("\tERROR, SQLSTATE: 22012\n")
