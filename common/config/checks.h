@@ -12,6 +12,7 @@ CHECK(listen_many); /* h1,h2:port or *:port */
 CHECK(reachable);   /* host:port, something must listen there */
 CHECK(hosts);	    /* reachable ones: a list, or a text with commas */
 CHECK(partners);    /* a list of reachable ones */
+CHECK(host_names);
 CHECK(connect_address);
 CHECK(users);
 CHECK(log_dir);

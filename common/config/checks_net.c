@@ -1,5 +1,6 @@
 /* Checks of addresses: they resolve and connect, which blocks. See checks.h. */
 #include "common/config/checks.h"
+#include "common/config/shared.h"
 #include "common/core/wait.h"
 
 #include <errno.h>
@@ -123,6 +124,14 @@ CHECK(reachable)
 {
 	(void)row;
 	(void)check_server(v, path, value, json_string_value(value));
+}
+
+CHECK(host_names)
+{
+	struct err err = ERR_INIT;
+	(void)row;
+	if (shared_check_names("the name", value, &err) != ERR_OK)
+		validate_fail(v, path, value, "%s", err.text);
 }
 
 /* A partner that does not run yet is no mistake: the check comes before the first start. */

@@ -351,7 +351,7 @@ const struct schema_row schema_rows[] = {
 	OPT("raft.password", TEXT, ABOUT(RELOAD, "the same on all nodes: any node that has it can join, read and write. Needed unless all addresses are loopback", .values = "12 characters or more")),
 	OPT("raft.managed", BOOL, ABOUT(AGENT, "written by `pgregent init` and `join`: the partners are read from the DCS, and the node issues its own certificates ([nodes.md](nodes.md)). It replaces `partner_addrs` and `password`")),
 	OPT("raft.certificate_lifetime", NUMBER, .unit = "s", .min = CERTIFICATE_MIN_S, .max = CERTIFICATE_MAX_S, ABOUT(RELOAD, "with `managed`: how long this node's certificates are valid. They are renewed after half of that time", .by_default = DEFAULT_AS_TEXT(CERTIFICATE_DEFAULT_DAYS) "d")),
-	OPT("raft.names", ANY, ABOUT(RELOAD, "with `managed`: further host names and addresses in this node's certificates for PostgreSQL, the pooler and the REST API", .values = "list, or a text with commas")),
+	OPT("raft.names", ANY, .check = check_host_names, ABOUT(RELOAD, "with `managed`: further host names and addresses in this node's certificates for PostgreSQL, the pooler and the REST API", .values = "list, or a text with commas")),
 	ALSO("raft.overridden", TEXT, .old = true), /* set by shared_apply() */
 	ALSO("raft.voters", INT, .old = true), /* set by managed_fill_raft() */
 	ALSO("raft.learner", BOOL, .old = true), /* the same */

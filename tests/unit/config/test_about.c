@@ -35,6 +35,10 @@ static void each_setting_is_described(void **state)
 {
 	(void)state;
 	for (unsigned i = 0; i < schema_row_count; i++) {
+		if ((schema_rows[i].type == SCHEMA_ANY || schema_rows[i].type == SCHEMA_CHECK) &&
+			schema_rows[i].check == NULL && !schema_rows[i].extra)
+			fail_msg("%s has no check, which --validate-config calls",
+				schema_rows[i].path);
 		if (is_described(&schema_rows[i]) && schema_about(schema_rows[i].path) == NULL)
 			fail_msg("common/config/schema.c says nothing of %s", schema_rows[i].path);
 	}
