@@ -9,6 +9,7 @@
 #include <string.h>
 #include <sys/fsuid.h>
 #include <sys/pidfd.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/core/buf.h"
@@ -61,6 +62,12 @@ enum adopt_verdict adopt_judge(
 	/* Not all can be read (another user, a restricted /proc): the start time alone must tell.
 	 */
 	int64_t off_s = f->start_s - file->start_time_s;
+	/* Root would later kill a process that the agent's user has merely named in the file. */
+	if (f->other_user) {
+		*out_why = "it belongs to another user: stop it, or remove postmaster.pid if it is "
+			   "not PostgreSQL";
+		return ADOPT_UNPROVEN;
+	}
 	if (file->pid > 0 && f->start_known && off_s >= -START_SLACK_S && off_s <= START_SLACK_S)
 		return ADOPT_OURS;
 	*out_why = f->start_known ? "its start time differs, executable or directory cannot be read"
@@ -100,6 +107,14 @@ static bool read_link(pid_t pid, const char *what, char *out, size_t size)
 	return n > 0 && n < (ssize_t)size - 1;
 }
 
+static bool belongs_to(pid_t pid, uid_t uid)
+{
+	char path[40];
+	struct stat st;
+	return str_format(path, sizeof(path), "/proc/%d", pid) && stat(path, &st) == 0 &&
+	       st.st_uid == uid;
+}
+
 static bool is_postgres(char *exe)
 {
 	static const char deleted[] = " (deleted)"; /* its package was upgraded while it ran */
@@ -125,6 +140,7 @@ static struct adopt_facts look(struct killtree *scratch, struct killtree_target 
 		setfsuid(uid);
 		setfsgid(gid);
 	}
+	f.other_user = t->as_user && !belongs_to(pid, t->uid);
 	t->root = pid;
 	f.holds_life = killtree_root_holds_life(scratch, t);
 	killtree_learn_exe(t);

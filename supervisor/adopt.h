@@ -21,6 +21,7 @@ struct adopt_facts {
 	bool exe_known, exe_is_postgres; /* the latter by its usual names: it may have any other */
 	bool holds_life;		 /* the life file: a supervisor of ours started it */
 	bool cwd_known, cwd_is_data_dir;
+	bool other_user; /* the supervisor is root, and the process is not of the agent's user */
 	bool start_known;
 	int64_t start_s; /* wall clock, seconds since 1970 */
 };

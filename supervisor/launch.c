@@ -364,6 +364,11 @@ enum err_code launch_instance(struct launch *l, const struct privs *p, const cha
 		if ((rc = take_line(l, line, err)) != ERR_OK)
 			return rc;
 	}
+	/* Root creates a directory there and gives it to the agent's user, who can forge the
+	 * worker's output. So only the previous supervisor may name it. */
+	if (known == NULL && l->runtime_base[0] != '\0')
+		return err_set(
+			err, ERR_PROTO, 0, "pgregent-worker --launch printed a runtime directory");
 	if (l->data_dir_option != NULL &&
 		!str_copy(l->data_dir, sizeof(l->data_dir), l->data_dir_option))
 		return err_set(err, ERR_LIMIT, 0, "--data-dir is over %d bytes", LIMIT_PATH);

@@ -168,6 +168,7 @@ static int prepare(struct sup *s, struct err *err)
 	if (privs_lookup(&s->privs, s->launch.user, err) != ERR_OK ||
 		privs_require(&s->privs, err) != ERR_OK)
 		return status;
+	s->watchdog.agent_uid = s->privs.root ? s->privs.uid : 0;
 	if (launch_environment(&s->launch, &s->privs, err) != ERR_OK)
 		return status;
 	if (prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) < 0) {

@@ -19,6 +19,8 @@
 #include "common/core/str.h"
 #include "supervisor/fence/guard.h"
 
+#define FIRST_DEVICE makedev(10, 130) /* /dev/watchdog, another name of /dev/watchdog0 */
+
 #ifndef SYSFS /* a test has its own */
 #define SYSFS "/sys"
 #endif
@@ -82,14 +84,53 @@ static bool is_for_ever(const struct watchdog *w)
 	char path[80], word[4] = "";
 	if (is_testing(w) || fstat(w->fd, &st) < 0)
 		return false;
-	/* /dev/watchdog is another name of the first device. */
-	bool first = st.st_rdev == makedev(10, 130);
+	bool first = st.st_rdev == FIRST_DEVICE;
 	if (first ? !str_format(path, sizeof(path), "%s/class/watchdog/watchdog0/nowayout", SYSFS)
 		  : !str_format(path, sizeof(path), "%s/dev/char/%u:%u/nowayout", SYSFS,
 			    major(st.st_rdev), minor(st.st_rdev)))
 		return false;
 	AUTO_FD fd = open(path, O_RDONLY | O_CLOEXEC);
 	return fd >= 0 && read(fd, word, sizeof(word) - 1) > 0 && word[0] == '1';
+}
+
+static bool is_watchdog_device(const struct stat *st)
+{
+	char path[80], class[120];
+	if (!S_ISCHR(st->st_mode) || st->st_rdev == FIRST_DEVICE)
+		return S_ISCHR(st->st_mode);
+	ssize_t n = str_format(path, sizeof(path), "%s/dev/char/%u:%u/subsystem", SYSFS,
+			    major(st->st_rdev), minor(st->st_rdev))
+			    ? readlink(path, class, sizeof(class) - 1)
+			    : -1;
+	class[n > 0 ? n : 0] = '\0';
+	return str_ends(class, "/watchdog");
+}
+
+/* The agent's user names the path, and closing writes a byte to it. So the file is examined before
+ * it is opened, through a descriptor that cannot come to mean another file. Returns that
+ * descriptor, or -1 with errno, which is ENODEV for a file that must not be opened. */
+static int find_device(const struct watchdog *w)
+{
+	struct stat st;
+	AUTO_FD fd = open(w->config.device, O_PATH | O_CLOEXEC);
+	if (fd < 0 || fstat(fd, &st) < 0)
+		return -1;
+	bool may_write = w->agent_uid == 0 || st.st_uid == w->agent_uid || is_watchdog_device(&st);
+	errno = ENODEV;
+	if (!may_write || (!is_testing(w) && !S_ISCHR(st.st_mode)))
+		return -1;
+	int found = fd;
+	fd = -1;
+	return found;
+}
+
+static int open_device(const struct watchdog *w)
+{
+	char path[40];
+	AUTO_FD found = find_device(w);
+	if (found < 0 || !str_format(path, sizeof(path), "/proc/self/fd/%d", found))
+		return -1;
+	return open(path, O_WRONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
 }
 
 static int keepalive(const struct watchdog *w)
@@ -169,9 +210,15 @@ bool watchdog_arm(struct watchdog *w, int64_t ttl_ms)
 		w->config.driver == WATCHDOG_DRIVER_NONE || w->unfit_ttl_ms == ttl_ms)
 		return false;
 	bool had_failed = w->failed;
-	w->fd = open(w->config.device, O_WRONLY | O_CLOEXEC | O_NONBLOCK);
+	w->fd = open_device(w);
 	if (w->fd < 0) {
-		give_up(w, w->config.device, errno);
+		char text[sizeof(w->state_text)];
+		int why = errno;
+		if (why == ENODEV && str_format(text, sizeof(text), "%s is not a watchdog device",
+					     w->config.device))
+			give_up(w, text, 0);
+		else
+			give_up(w, w->config.device, why);
 		return !had_failed;
 	}
 	w->can_disarm = !is_for_ever(w);
@@ -236,7 +283,10 @@ void watchdog_state(const struct watchdog *w, struct msg_watchdog_state *out)
 {
 	*out = (struct msg_watchdog_state){ .armed = w->fd >= 0, .timeout_ms = w->timeout_ms };
 	out->usable = w->fd >= 0;
-	if (w->fd < 0 && w->config.mode != WATCHDOG_OFF && w->config.driver != WATCHDOG_DRIVER_NONE)
-		out->usable = !w->failed && access(w->config.device, W_OK) == 0;
+	if (w->fd < 0 && w->config.mode != WATCHDOG_OFF &&
+		w->config.driver != WATCHDOG_DRIVER_NONE) {
+		AUTO_FD found = find_device(w);
+		out->usable = !w->failed && found >= 0 && access(w->config.device, W_OK) == 0;
+	}
 	memcpy(out->text, w->state_text, sizeof(out->text));
 }

@@ -5,6 +5,7 @@
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
+#include <sys/types.h>
 
 #include "common/core/err.h"
 #include "common/core/ipc_msgs.h"
@@ -21,6 +22,7 @@ struct watchdog {
 	int fd;		      /* -1 = closed */
 	int64_t timeout_ms;   /* read back; 0 = closed */
 	int64_t unfit_ttl_ms; /* opened under this ttl and found unfit: not opened again for it */
+	uid_t agent_uid;      /* the agent's user if the supervisor is root, else 0 */
 	bool can_disarm;
 	bool failed; /* the last try to open failed: state_text says why */
 	bool complained;

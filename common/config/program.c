@@ -3,6 +3,7 @@
 
 #include <ctype.h>
 #include <errno.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,6 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/config/agent_user.h"
 #include "common/core/child.h"
 #include "common/core/file.h"
 #include "common/core/limits.h"
@@ -43,15 +45,34 @@ bool program_find(const char *dir, const char *name, char *out, size_t out_len)
 	return false;
 }
 
+/* The agent's user can name the program, so it gets neither root's IDs nor root's terminal. A
+ * caller that has borrowed a user's IDs runs it as that user. */
+static bool prepare_child(const void *unused)
+{
+	struct agent_user user;
+	(void)unused;
+	if (setenv("LC_ALL", "C", 1) < 0)
+		return false;
+	if (getuid() != 0)
+		return setsid() >= 0;
+	if (geteuid() != 0)
+		agent_user_with_id(geteuid(), &user);
+	else
+		agent_user_guess(NULL, NULL, &user);
+	return setsid() >= 0 && agent_user_become(&user);
+}
+
 enum err_code program_run(
 	const char *const *argv, const char *input, struct buf *out, struct err *err)
 {
 	AUTO_FD fd = memfd_create("input", MFD_CLOEXEC);
 	if (fd < 0 || !file_write_all(fd, input, strlen(input)))
 		return err_set(err, ERR_SYS, errno, "input of %s", argv[0]);
-	if (setenv("LC_ALL", "C", 1) < 0)
-		return err_set(err, ERR_SYS, errno, "environment of %s", argv[0]);
-	struct child c = { .argv = argv, .input = fd, .errors_to_output = true };
+	struct child c = { .argv = argv,
+		.input = fd,
+		.errors_to_output = true,
+		.prepare = prepare_child,
+		.death_signal = SIGKILL };
 	return child_run(&c, VERSION_MS, out, err);
 }
 
@@ -80,11 +101,15 @@ enum err_code program_version(
 	if (!program_find(dir, name, path, sizeof(path)))
 		return err_set(err, ERR_NOTFOUND, 0, "%s is not an executable in %s", name,
 			dir != NULL && dir[0] != '\0' ? dir : "PATH");
-	struct child c = { .argv = (const char *[]){ path, "--version", NULL } };
-	enum err_code rc = child_run(&c, VERSION_MS, &text, err);
+	enum err_code rc = program_run((const char *[]){ path, "--version", NULL }, "", &text, err);
+	if (rc == ERR_STATE && text.len > 0)
+		return err_set(err, rc, 0, "%s --version failed: %.*s", path,
+			(int)strcspn(text.data, "\n"), text.data);
 	if (rc != ERR_OK)
 		return rc;
-	if (!major_of(buf_str(&text), out_major, out_len))
+	/* A warning of the loader can precede the version. */
+	const char *line = strstr(buf_str(&text), "(PostgreSQL)");
+	if (!major_of(line != NULL ? line : buf_str(&text), out_major, out_len))
 		return err_set(
 			err, ERR_PARSE, 0, "%s --version printed: %.100s", path, buf_str(&text));
 	return ERR_OK;

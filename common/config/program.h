@@ -13,7 +13,7 @@ MUST_USE bool program_find(const char *dir, const char *name, char *out, size_t 
 MUST_USE enum err_code program_version(
 	const char *dir, const char *name, char *out_major, size_t out_len, struct err *err);
 /* Its output and errors, in English; input is what /dev/stdin holds. Bounded at 5 s; ERR_OK: it
- * ended well. */
+ * ended well. Neither this nor program_version runs a program as root. */
 MUST_USE enum err_code program_run(
 	const char *const *argv, const char *input, struct buf *out, struct err *err);
 /* "15" -> 150000, "9.6" -> 90600; 0 = not understood. */

@@ -3,6 +3,8 @@
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <limits.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -368,6 +370,16 @@ static bool parse_url(struct http_call *c, const char *url)
 	return ok;
 }
 
+/* libcurl takes a name that begins with "pkcs11:" for a key in a library, and loads that library.
+ */
+static void set_file(CURL *e, CURLoption option, const char *name)
+{
+	char path[PATH_MAX];
+	snprintf(
+		path, sizeof(path), "%s%s", strncasecmp(name, "pkcs11:", 7) == 0 ? "./" : "", name);
+	curl_easy_setopt(e, option, path);
+}
+
 static void set_tls(CURL *e, const struct http_tls *t)
 {
 	if (t->cacert != NULL && t->cacert[0] != '\0') {
@@ -379,10 +391,9 @@ static void set_tls(CURL *e, const struct http_tls *t)
 	/* Without a directory it would keep what it has read for a day; a new file must count. */
 	curl_easy_setopt(e, CURLOPT_CA_CACHE_TIMEOUT, 0L);
 	if (t->cert != NULL && t->cert[0] != '\0') {
-		curl_easy_setopt(e, CURLOPT_SSLCERT, t->cert);
+		set_file(e, CURLOPT_SSLCERT, t->cert);
 		/* The key may be inside the certificate file. */
-		curl_easy_setopt(
-			e, CURLOPT_SSLKEY, t->key != NULL && t->key[0] != '\0' ? t->key : t->cert);
+		set_file(e, CURLOPT_SSLKEY, t->key != NULL && t->key[0] != '\0' ? t->key : t->cert);
 		if (t->key_password != NULL && t->key_password[0] != '\0')
 			curl_easy_setopt(e, CURLOPT_KEYPASSWD, t->key_password);
 	}

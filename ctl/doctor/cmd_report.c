@@ -40,7 +40,7 @@ static json_t *dynamic_config(const struct doctor *d, const char **out_source)
 		return config;
 	*out_source = "the dynamic configuration, as last saved in the data directory";
 	put_format(path, sizeof(path), "%s/patroni.dynamic.json", d->data_dir);
-	return doctor_read_tail(path, ARCHIVE_TEXT_BYTES / 2, &text, NULL) == 0
+	return doctor_read_agents_file(d, path, ARCHIVE_TEXT_BYTES / 2, &text, NULL) == 0
 		       ? json_read(buf_str(&text), text.len, NULL)
 		       : NULL;
 }

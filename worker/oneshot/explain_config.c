@@ -211,11 +211,13 @@ static enum err_code print_all(const struct explanation *x, struct err *err)
 				   : err_set(err, ERR_SYS, errno, "could not write the output");
 }
 
-static enum err_code explain(struct explanation *x, const char *path, struct err *err)
+static enum err_code explain(struct explanation *x, const struct options *o, struct err *err)
 {
-	enum err_code rc = local_load(&x->local, path, err);
-	if (rc != ERR_OK)
-		return rc;
+	char user[LIMIT_NAME];
+	enum err_code rc = local_load(&x->local, o->config, err);
+	if (rc != ERR_OK || (x->files = local_files(&x->local, err)) == NULL ||
+		oneshot_leave_root(o, x->local.tree, user, err) != ERR_OK)
+		return err->code;
 	if (json_object_size(x->local.tree) == 0)
 		return config_refused(&x->local, err);
 	local_fit(&x->local, NULL);
@@ -242,12 +244,13 @@ int oneshot_explain(const struct options *o)
 	struct explanation x = {
 		.remarks = BUF_INIT(65536), .offers = json_object(), .effective = json_object()
 	};
-	enum err_code rc = explain(&x, o->config, &err);
+	enum err_code rc = explain(&x, o, &err);
 	if (rc != ERR_OK)
 		fprintf(stderr, "%s\n", err.text);
 	local_done(&x.local);
 	settings_done(&x.settings);
 	buf_done(&x.remarks);
+	json_decref(x.files);
 	json_decref(x.dynamic);
 	json_decref(x.altered);
 	json_decref(x.postgresql);

@@ -8,6 +8,7 @@
 
 struct explanation {
 	struct local_config local;
+	json_t *files; /* of local_files(), read while the process may still be root */
 	/* Set by inputs_read. */
 	json_t *dynamic;	    /* owned */
 	const char *dynamic_source; /* for its values; NULL: they are those of bootstrap.dcs */

@@ -257,9 +257,11 @@ static void add_variable(const struct explanation *x, char *entry, json_t *layer
 /* In the order of common/config/local.c. */
 static json_t *read_layers(const struct explanation *x, struct err *err)
 {
-	json_t *layers = local_files(&x->local, err);
-	if (layers == NULL)
+	json_t *layers = json_copy(x->files);
+	if (layers == NULL) {
+		err_set(err, ERR_NOMEM, 0, "out of memory");
 		return NULL;
+	}
 	bool one_variable = x->local.path[0] == '\0' && json_array_size(layers) > 0;
 	if (x->local.base != NULL)
 		json_array_insert_new(layers, 0,

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/config/agent_user.h"
 #include "common/config/backup.h"
 #include "common/config/container.h"
 #include "common/config/dynamic.h"
@@ -274,16 +275,39 @@ static bool is_good(struct local_config *c, const struct options *o)
 	return count == 0 && rc == ERR_OK;
 }
 
+enum err_code oneshot_leave_root(const struct options *o, const json_t *tree,
+	char out_user[static LIMIT_NAME], struct err *err)
+{
+	struct agent_user user;
+	out_user[0] = '\0';
+	if (getuid() != 0)
+		return ERR_OK;
+	if (o->user == NULL)
+		agent_user_guess(o->config, tree, &user);
+	else if (agent_user_named(o->user, &user, err) != ERR_OK)
+		return err->code;
+	if (!agent_user_become(&user))
+		return err_set(err, ERR_SYS, errno, "could not switch to user %s", user.name);
+	memcpy(out_user, user.name, sizeof(user.name));
+	return ERR_OK;
+}
+
 int oneshot_validate(const struct options *o)
 {
 	struct err err = ERR_INIT;
 	struct local_config c;
+	char user[LIMIT_NAME];
 	int status = 1;
-	if (local_load(&c, o->config, &err) != ERR_OK) {
+	if (local_load(&c, o->config, &err) != ERR_OK ||
+		oneshot_leave_root(o, c.tree, user, &err) != ERR_OK) {
 		fprintf(stderr, "%s\n", err.text);
 	} else if (is_good(&c, o)) {
 		warn(&c);
 		status = o->print ? print_tree(c.tree) : 0;
+	} else if (user[0] != '\0' && o->user == NULL && !str_eq(user, "postgres")) {
+		fprintf(stderr,
+			"Files were checked as the user %s; --user names the agent's user.\n",
+			user);
 	}
 	local_done(&c);
 	return status;

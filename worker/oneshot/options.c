@@ -46,6 +46,7 @@ static const struct {
 	{ "generate-config", '\0', MODE_GENERATE },
 	{ "launch", '\0', MODE_LAUNCH },
 	{ "dsn", '\0', MODE_RUN },
+	{ "user", '\0', MODE_RUN },
 	{ "ignore-listen-port", 'i', MODE_RUN },
 	{ "print", 'p', MODE_RUN },
 };
@@ -106,15 +107,19 @@ static enum err_code long_option(struct options *o, int argc, char **argv, int *
 	int which = find_long(name, len, err);
 	if (which < 0)
 		return err->code;
-	if (strcmp(known[which].name, "dsn") != 0) {
+	const char **value = strcmp(known[which].name, "dsn") == 0    ? &o->dsn
+			     : strcmp(known[which].name, "user") == 0 ? &o->user
+								      : NULL;
+	if (value == NULL) {
 		if (eq != NULL)
 			return err_set(err, ERR_INVAL, 0, "argument --%s: takes no value",
 				known[which].name);
 		return apply(o, which, err);
 	}
 	if (eq == NULL && *i + 1 >= argc)
-		return err_set(err, ERR_INVAL, 0, "argument --dsn: expected one argument");
-	o->dsn = eq != NULL ? eq + 1 : argv[++*i];
+		return err_set(err, ERR_INVAL, 0, "argument --%s: expected one argument",
+			known[which].name);
+	*value = eq != NULL ? eq + 1 : argv[++*i];
 	return ERR_OK;
 }
 

@@ -18,6 +18,7 @@ struct options {
 	enum option_mode mode;
 	bool ignore_listen_port, print;
 	const char *dsn;    /* NULL = not given */
+	const char *user;   /* NULL = not given */
 	const char *config; /* NULL = not given */
 };
 /* Long options may be shortened as long as they stay unique. ERR_INVAL: exit 2 with the usage. */

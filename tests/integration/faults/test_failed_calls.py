@@ -18,6 +18,8 @@ BOUND = 90
 HARM = re.compile(r"irreversible step begins step=(rewind|remove|clone|crash)|job started name=(pg_rewind|pg_basebackup|crash recovery)"
                   r"|removing the data directory|rewind is needed|has diverged")
 REMOVAL = re.compile(r"irreversible step begins step=(remove|clone)|job started name=pg_basebackup|removing the data directory")
+# Every start of PostgreSQL makes the same file requests. test_rejoin_of_a_healthy_primary covers them.
+BEYOND_THE_START = r"^(?!\w+ restarting after failure\|files)"
 
 
 class Rig:
@@ -90,7 +92,7 @@ def rig(work):
 def disturb_each_call(one_round, only=""):
     """one_round(mode, call) plays the situation, checks the outcome, and returns the disturbed member."""
     rounds = [(mode, call) for call in one_round("", "").calls() for mode in MODES]
-    rounds = [r for r in rounds if re.search(only or os.environ.get("PGREGENT_CALLS", ""), " ".join(r))]
+    rounds = [r for r in rounds if re.search(only, " ".join(r)) and re.search(os.environ.get("PGREGENT_CALLS", ""), " ".join(r))]
     hits = 0
     for number, (mode, call) in enumerate(rounds, 1):
         print(f"round {number} of {len(rounds)}: {mode} {call}", flush=True)
@@ -129,7 +131,7 @@ def test_a_slow_login_during_a_catch_up(rig):
 
 
 def test_catch_up_from_the_archive(rig):
-    disturb_each_call(behind_a_slow_archive(rig))
+    disturb_each_call(behind_a_slow_archive(rig), only=BEYOND_THE_START)
 
 
 def test_rejoin_of_a_healthy_primary(rig):
@@ -200,7 +202,7 @@ def test_rejoin_of_a_diverged(rig, role):
         for copy in Path(n0.dir).glob("copy.*"):
             copy.unlink()
         return n0
-    disturb_each_call(one_round)
+    disturb_each_call(one_round, only=BEYOND_THE_START)
 
 
 def test_failover(rig):

@@ -43,7 +43,8 @@ static int setup(void **state)
 		"pg_basebackup", "pg_isready" };
 	(void)state;
 	snprintf(dir, sizeof(dir), "/tmp/test_validate.XXXXXX");
-	if (mkdtemp(dir) == NULL)
+	/* Root runs the programs as another user. */
+	if (mkdtemp(dir) == NULL || chmod(dir, 0755) < 0)
 		return -1;
 	for (unsigned i = 0; i < ARRAY_LEN(programs); i++)
 		write_file(programs[i], "#!/bin/sh\n", 0755);

@@ -129,6 +129,9 @@ static void test_adopt_judge(void **state)
 			ADOPT_UNPROVEN },
 		{ "single-user server, nothing readable but its time", &single,
 			{ .alive = true, .start_known = true, .start_s = 1000 }, ADOPT_UNPROVEN },
+		{ "another user's process that began at the same time", &file,
+			{ .alive = true, .other_user = true, .start_known = true, .start_s = 1000 },
+			ADOPT_UNPROVEN },
 		{ "single-user server that is gone", &single, { .alive = false }, ADOPT_STALE },
 	};
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {

@@ -4,6 +4,7 @@
  * show: that a real device resets the machine. */
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <cmocka.h>
@@ -27,6 +28,7 @@ static struct device {
 	int get_errno, keepalive_errno;
 	uint32_t options;
 	int keepalives, sets;
+	bool is_plain_file;
 } dev;
 
 static int emulated_ioctl(int fd, unsigned long request, void *arg)
@@ -64,6 +66,8 @@ static int emulated_ioctl(int fd, unsigned long request, void *arg)
 static char sysfs[64]; /* made by set_nowayout */
 #define SYSFS			sysfs
 #define ioctl(fd, request, arg) emulated_ioctl(fd, request, (void *)(uintptr_t)(arg))
+#undef S_ISCHR
+#define S_ISCHR(mode) (!dev.is_plain_file)
 #include "supervisor/watchdog.c"
 
 static int new_device(void **state)
@@ -266,6 +270,34 @@ static void test_failed_keepalive(void **state)
 	watchdog_disarm(&w);
 }
 
+static void test_a_file_that_is_no_device_is_not_written(void **state)
+{
+	(void)state;
+	struct watchdog w;
+	struct msg_watchdog_state s;
+	dev.is_plain_file = true;
+	watchdog_init(&w);
+	configure(&w, 25000);
+	watchdog_state(&w, &s);
+	assert_false(s.usable);
+	watchdog_arm(&w, TTL_MS);
+	assert_false(watchdog_disarm(&w));
+	assert_string_equal(written(), "");
+	assert_non_null(strstr(w.state_text, "is not a watchdog device"));
+}
+
+static void test_root_opens_no_other_device(void **state)
+{
+	(void)state;
+	struct watchdog w;
+	watchdog_init(&w);
+	w.agent_uid = geteuid() + 1;
+	configure(&w, 25000);
+	watchdog_arm(&w, TTL_MS);
+	assert_false(watchdog_disarm(&w));
+	assert_string_equal(written(), "");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -275,6 +307,10 @@ int main(void)
 		cmocka_unit_test_setup_teardown(test_refusing_device, new_device, remove_device),
 		cmocka_unit_test_setup_teardown(test_no_way_out, new_device, remove_device),
 		cmocka_unit_test_setup_teardown(test_failed_keepalive, new_device, remove_device),
+		cmocka_unit_test_setup_teardown(
+			test_a_file_that_is_no_device_is_not_written, new_device, remove_device),
+		cmocka_unit_test_setup_teardown(
+			test_root_opens_no_other_device, new_device, remove_device),
 	};
 	log_set_level(LOG_CRITICAL);
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -4,13 +4,12 @@
  * other nodes. */
 #include <errno.h>
 #include <gnutls/gnutls.h>
-#include <grp.h>
-#include <pwd.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/config/agent_user.h"
 #include "common/core/log.h"
 #include "common/core/store_exit.h"
 #include "common/core/str.h"
@@ -46,16 +45,16 @@ static bool parse(struct order *o, int argc, char **argv)
 /* The supervisor starts it as the right user; by hand it may come as root. */
 static enum err_code leave_root(const char *name, struct err *err)
 {
+	struct agent_user user;
 	if (geteuid() != 0)
 		return ERR_OK;
 	name = name != NULL ? name : "postgres";
-	const struct passwd *p = getpwnam(name);
-	if (p == NULL)
+	if (agent_user_named(name, &user, NULL) != ERR_OK)
 		return err_set(err, ERR_NOTFOUND, 0,
 			"the embedded etcd does not run as root, and there is no user %s: name one "
 			"with --user",
 			name);
-	if (initgroups(name, p->pw_gid) < 0 || setgid(p->pw_gid) < 0 || setuid(p->pw_uid) < 0)
+	if (!agent_user_become(&user))
 		return err_set(err, ERR_SYS, errno, "could not switch to user %s", name);
 	return ERR_OK;
 }

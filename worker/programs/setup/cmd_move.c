@@ -150,8 +150,8 @@ enum err_code command_move(struct setup *s, struct err *err)
 	json_auto_t *addresses = json_object();
 	const char *old[3] = { NULL };
 	bool runs = false;
-	if (node_files_open(s, err) != ERR_OK || machine_owner(s, err) != ERR_OK ||
-		find_own_name(s, err) != ERR_OK || read_addresses(s, addresses, err) != ERR_OK)
+	if (node_files_open(s, err) != ERR_OK || find_own_name(s, err) != ERR_OK ||
+		read_addresses(s, addresses, err) != ERR_OK)
 		return err->code;
 	const char *known[] = { s->node.set.self.host,
 		json_path_or_empty(registry_node(s->registry, s->name), "host") };

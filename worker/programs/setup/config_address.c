@@ -133,5 +133,9 @@ enum err_code config_address_write(const struct setup *s, const struct buf *text
 	if (realpath(s->config, path) == NULL || stat(path, &st) < 0)
 		return err_set(err, ERR_SYS, errno, "could not read %s", s->config);
 	struct file_options o = { .mode = st.st_mode & 0777, .uid = st.st_uid, .gid = st.st_gid };
-	return file_write(path, text->data, text->len, o, err);
+	become_user_below_own(s, s->config);
+	become_user_below_own(s, path);
+	enum err_code rc = file_write(path, text->data, text->len, o, err);
+	become_caller();
+	return rc;
 }

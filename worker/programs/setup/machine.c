@@ -49,16 +49,6 @@ enum err_code machine_user(struct setup *s, struct err *err)
 	return ERR_OK;
 }
 
-enum err_code machine_owner(struct setup *s, struct err *err)
-{
-	const struct passwd *p = getpwuid(s->uid);
-	if (p == NULL || p->pw_uid == 0)
-		return err_set(
-			err, ERR_NOTFOUND, 0, "%s must belong to the agent's user", s->state_dir);
-	snprintf(s->user, sizeof(s->user), "%s", p->pw_name);
-	return ERR_OK;
-}
-
 /* ---- paths ---- */
 
 static enum err_code absolute(
@@ -280,8 +270,12 @@ enum err_code machine_etcd(struct setup *s, struct err *err)
 static bool has_postgres(struct setup *s, int wanted)
 {
 	char path[LIMIT_PATH], major[16];
-	if (!program_find(s->bin_dir, "initdb", path, sizeof(path)) ||
-		program_version(s->bin_dir, "postgres", major, sizeof(major), NULL) != ERR_OK)
+	if (!program_find(s->bin_dir, "initdb", path, sizeof(path)))
+		return false;
+	become_user(s);
+	enum err_code rc = program_version(s->bin_dir, "postgres", major, sizeof(major), NULL);
+	become_caller();
+	if (rc != ERR_OK)
 		return false;
 	s->major = program_version_number(major) / 10000;
 	return wanted != 0 ? s->major == wanted : s->major >= MAJOR_MIN;

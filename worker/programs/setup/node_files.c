@@ -11,25 +11,10 @@
 
 #include "common/core/file.h"
 #include "common/config/shared.h"
-#include "common/core/invariant.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/setup/setup.h"
-
-void become_user(const struct setup *s)
-{
-	if (geteuid() == 0 && (setegid(s->gid) < 0 || seteuid(s->uid) < 0)) {
-		fprintf(stderr, "pgregent: could not switch to user %u: %m\n", s->uid);
-		exit(1);
-	}
-}
-
-void become_caller(void)
-{
-	int rc = seteuid(getuid()) == 0 ? setegid(getgid()) : -1;
-	INVARIANT(rc == 0);
-}
 
 /* ---- before anything is written ---- */
 
@@ -126,6 +111,22 @@ static bool make_one(const struct setup *s, const char *path, mode_t mode, bool 
 	       rename(next, path) == 0 && file_sync_dir_of(path, &err) == ERR_OK;
 }
 
+/* A directory of root, such as a mount point, may be below one of the agent's user. Root creates
+ * something in it through a descriptor, and only if no link has led there. */
+static bool make_one_without_links(
+	const struct setup *s, const char *path, mode_t mode, bool for_agent)
+{
+	char parent[LIMIT_PATH], real[LIMIT_PATH] = "", opened[LIMIT_PATH];
+	const char *name = strrchr(path, '/');
+	snprintf(parent, sizeof(parent), "%.*s", (int)(name - path), path);
+	AUTO_FD fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	snprintf(opened, sizeof(opened), "/proc/self/fd/%d", fd);
+	bool direct = readlink(opened, real, sizeof(real) - 1) > 0 && str_eq(real, parent);
+	errno = EACCES;
+	return direct && str_format(opened, sizeof(opened), "/proc/self/fd/%d%s", fd, name) &&
+	       make_one(s, opened, mode, for_agent);
+}
+
 static enum err_code make_dir(
 	const struct setup *s, const char *dir, mode_t mode, bool for_agent, struct err *err)
 {
@@ -136,7 +137,12 @@ static enum err_code make_dir(
 		if (dir[len] != '/' && dir[len] != '\0')
 			continue;
 		snprintf(path, sizeof(path), "%.*s", (int)len, dir);
-		made = make_one(s, path, dir[len] == '\0' ? mode : 0755, for_agent);
+		mode_t its_mode = dir[len] == '\0' ? mode : 0755;
+		become_user_below_own(s, path);
+		made = make_one(s, path, its_mode, for_agent);
+		become_caller();
+		if (!made && errno == EACCES && geteuid() == 0)
+			made = make_one_without_links(s, path, its_mode, for_agent);
 	}
 	umask(mask);
 	return made ? ERR_OK : err_set(err, ERR_SYS, errno, "could not create %s", path);
@@ -149,7 +155,7 @@ enum err_code node_files_begin(struct setup *s, const json_t *identity, struct e
 	enum err_code rc = make_dir(s, dir, 0755, s->o.dir != NULL, err);
 	if (rc == ERR_OK)
 		rc = make_dir(s, s->state_dir, 0700, true, err);
-	if (rc == ERR_OK && !s->o.witness)
+	if (rc == ERR_OK && !s->o.witness && !s->o.adopt)
 		rc = make_dir(s, s->data_dir, 0700, true, err);
 	if (rc == ERR_OK && s->wal_dir[0] != '\0')
 		rc = make_dir(s, s->wal_dir, 0700, true, err);
@@ -218,13 +224,8 @@ static enum err_code read_configuration(struct setup *s, struct err *err)
 enum err_code node_files_open(struct setup *s, struct err *err)
 {
 	const struct raft_settings *set = &s->node.set;
-	struct stat st;
-	if (read_configuration(s, err) != ERR_OK)
+	if (read_configuration(s, err) != ERR_OK || node_user_find(s, set->base, err) != ERR_OK)
 		return err->code;
-	if (stat(set->base, &st) < 0)
-		return err_set(err, ERR_SYS, errno, "could not read %s", set->base);
-	s->uid = st.st_uid;
-	s->gid = st.st_gid;
 	s->o.witness = json_object_get(s->tree, "postgresql") == NULL;
 	snprintf(s->state_dir, sizeof(s->state_dir), "%s", set->base);
 	if (private_exists(set->base, LEFT_FILE)) {

@@ -1,7 +1,6 @@
 /* Starts and stops the agent of a node, with systemd or without. pgregent-setup. */
 #include <errno.h>
 #include <fcntl.h>
-#include <grp.h>
 #include <linux/capability.h>
 #include <signal.h>
 #include <stdio.h>
@@ -20,13 +19,6 @@
 #define SYSTEMCTL_MS 120000
 #define UNIT_STOP_MS 3600000 /* it includes the shutdown checkpoint */
 
-bool drop_to_user(const void *setup)
-{
-	const struct setup *s = setup;
-	return geteuid() != 0 || (chdir("/") == 0 && initgroups(s->user, s->gid) == 0 &&
-					 setgid(s->gid) == 0 && setuid(s->uid) == 0);
-}
-
 static int run_within(int64_t timeout_ms, struct child *c, struct buf *out)
 {
 	enum err_code rc = child_run(c, timeout_ms, out, NULL);
@@ -43,9 +35,18 @@ static int systemctl(char *const argv[], int64_t timeout_ms, struct buf *out)
 	return run_within(timeout_ms, &(struct child){ .argv = (const char *const *)argv }, out);
 }
 
+/* In a session of its own, the program cannot type into root's terminal. */
+static bool drop_and_detach(const void *setup)
+{
+	return setsid() >= 0 && drop_to_user(setup);
+}
+
 int run_as_user(const struct setup *s, char *const argv[], struct buf *out)
 {
-	struct child c = { .argv = (const char *const *)argv, .prepare = drop_to_user, .arg = s };
+	struct child c = { .argv = (const char *const *)argv,
+		.prepare = drop_and_detach,
+		.arg = s,
+		.death_signal = SIGINT };
 	return run_within(WAIT_FOREVER, &c, out);
 }
 

@@ -67,8 +67,6 @@ void options_print_help(const char *command);
 
 /* machine.c: none of these changes anything. */
 MUST_USE enum err_code machine_user(struct setup *s, struct err *err);
-/* The user of a node that is set up, after node_files_open. */
-MUST_USE enum err_code machine_owner(struct setup *s, struct err *err);
 MUST_USE enum err_code machine_paths(struct setup *s, struct err *err);
 /* peer: an address that this node must reach; NULL = none is known. */
 MUST_USE enum err_code machine_identity(struct setup *s, const char *peer, struct err *err);
@@ -95,9 +93,17 @@ const char *layout_data_home(const char *bin_dir);
 /* ERR_STATE: the unit of PostgreSQL's RPM package starts this data directory at boot. */
 MUST_USE enum err_code layout_check_unit(const char *data_dir, int major, struct err *err);
 
-/* node_files.c */
-void become_user(const struct setup *s);
+/* user.c. A caller other than root stays who it is. */
+void become_user(const struct setup *s); /* until become_caller */
+/* The same, if the user owns a directory above `path`, and so could lead root elsewhere by a link.
+ */
+void become_user_below_own(const struct setup *s, const char *path);
 void become_caller(void);
+bool drop_to_user(const void *setup); /* for good; false with errno */
+/* Sets the user of a node that is set up. */
+MUST_USE enum err_code node_user_find(struct setup *s, const char *state_dir, struct err *err);
+
+/* node_files.c */
 /* The state directory holds nothing that init or join could destroy, and all paths are writable. */
 MUST_USE enum err_code node_files_check(const struct setup *s, struct err *err);
 /* The key that an interrupted run has left, or a new one. */
@@ -190,7 +196,6 @@ bool authority_is_original(const struct setup *s);
 MUST_USE enum err_code authority_match(const struct setup *s, struct err *err);
 
 /* service.c */
-bool drop_to_user(const void *setup); /* for good; false with errno */
 /* Runs a program that has a time limit of its own as PostgreSQL's user. Returns its exit status, or
  * -1. out: NULL, or its standard output. */
 int run_as_user(const struct setup *s, char *const argv[], struct buf *out);

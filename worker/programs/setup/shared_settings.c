@@ -140,7 +140,9 @@ static enum err_code check_pooler(const struct setup *s, const json_t *settings,
 				"has stopped",
 				port);
 	}
+	become_user(s);
 	warn_of_old_pgbouncer(program);
+	become_caller();
 	return ERR_OK;
 }
 

@@ -1,0 +1,110 @@
+"""What the user postgres writes into a node's files or settings makes root neither run a program nor write or reveal a file."""
+import json
+import os
+import re
+import tarfile
+
+import pytest
+
+from basics.util import pg_bin, wait_until
+from namespaces.machines import CONFIG, STATE, machines_on_bridge
+
+pytestmark = pytest.mark.root
+HOME = "/var/lib/postgresql"
+
+
+@pytest.fixture
+def node(work):
+    with machines_on_bridge(work, 1) as (m,):
+        m.ok("sh", "-c", "umask 077; echo secret of root >/etc/only-root")
+        yield m
+
+
+def plant(m, name, real):
+    """A program of postgres that notes the real and effective user of each run."""
+    m.as_postgres("sh", "-ec", f"mkdir -p {HOME}/bin; touch {HOME}/ran; rm -f {HOME}/bin/{name}; cat >{HOME}/bin/{name} <<'END'\n"
+                  f"#!/bin/sh -p\nid -run >>{HOME}/ran; id -un >>{HOME}/ran\nexec {real} \"$@\"\nEND\nchmod +x {HOME}/bin/{name}")
+
+
+def users_of_runs(m):
+    users = set(m.read(HOME + "/ran").split())
+    m.write(HOME + "/ran", "")
+    return users
+
+
+def edit(m, pattern, replacement, path=CONFIG):
+    text, count = re.subn(pattern, replacement, m.read(path), count=1)
+    assert count == 1, pattern
+    m.write(path, text)
+
+
+def start(m, extra=""):
+    edit(m, r"ttl: 8\b", "ttl: 60")
+    edit(m, r"\Z", extra)
+    m.start("pgregent", CONFIG)
+    wait_until(lambda: m.members().get(m.name) == ("Leader", "running"), 120, m.logged, every=0.5)
+
+
+def test_checks_of_the_configuration_run_its_programs_as_postgres(node):
+    node.ok("pgregent", "init", "--no-start", "--vip", "10.78.0.100", "--hostname", "db.example.org")
+    node.as_postgres("sh", "-ec", f"mkdir {HOME}/bin; ln -s {pg_bin('')}/* {HOME}/bin")
+    plant(node, "postgres", pg_bin("postgres"))
+    edit(node, r"bin_dir: .*", f"bin_dir: {HOME}/bin")
+    node.ok("install", "-m", "600", CONFIG, "/etc/copy-of-root.yml")
+    for path in CONFIG, "/etc/copy-of-root.yml":
+        for option in "--validate-config", "--explain-config":
+            node.ok("pgregent", option, path)
+            assert users_of_runs(node) == {"postgres"}, (option, path)
+    refused = node.run("pgregent", "--validate-config", "--user", "root", CONFIG)
+    assert refused.returncode == 1 and "--user root" in refused.stderr
+
+
+def test_a_state_directory_of_root_is_refused(node):
+    """Root takes the owner of that directory for the agent's user, and postgres names the directory."""
+    node.ok("pgregent", "init", "--no-start")
+    node.ok("sh", "-ec", f"cp -r {STATE} /var/lib/of-root; touch /var/lib/of-root/left")
+    before = node.files()
+    node.as_postgres("ln", "-s", "/var/lib/of-root", HOME + "/link")
+    for named in "/var/lib/of-root", HOME + "/link":
+        edit(node, r"(?ms)^(raft:.*?data_dir: )\S+", r"\1" + named)
+        done = node.run("pgregent", "nodes")
+        assert done.returncode == 1 and "must belong to the agent's user" in done.stderr, done
+    assert set(before) <= set(node.files())
+
+
+def test_init_follows_no_link_of_postgres(node):
+    node.as_postgres("ln", "-s", "/etc", HOME + "/link")
+    done = node.run("pgregent", "init", "--no-start", "--data-dir", HOME + "/link/new")
+    assert done.returncode == 1 and "could not create" in done.stderr, done
+    assert not os.path.exists(node.disk + "/etc/new")
+    node.ok("mkdir", HOME + "/of-root")
+    node.ok("pgregent", "init", "--no-start", "--data-dir", HOME + "/of-root/new")
+    assert node.ok("stat", "-c", "%U", HOME + "/of-root/new") == "postgres\n"
+
+
+def test_a_running_agent_and_its_commands(node):
+    node.ok("pgregent", "init", "--no-start", "--pooler")
+    start(node, "watchdog: {device: /etc/only-root, driver: testing}\n")
+    wait_until(lambda: "/etc/only-root is not a watchdog device" in node.logged(), 30, node.logged)
+    assert node.read("/etc/only-root") == "secret of root\n"
+
+    plant(node, "pgbouncer", node.ok("sh", "-c", "PATH=$PATH:/usr/sbin; command -v pgbouncer").strip())
+    node.as_postgres("pgregent", "set", f"pooler.program={HOME}/bin/pgbouncer")
+    node.ok("pgregent", "set", "pooler.parameters.default_pool_size=8")
+    assert users_of_runs(node) == {"postgres"}
+
+    data = node.sql("SHOW data_directory")
+    node.as_postgres("sh", "-c", f"echo stderr /etc/only-root >{data}/current_logfiles")
+    node.ok("sh", "-ec", "mkdir /var/lib/report; cd /var/lib/report; pgregentctl report")
+    (name,) = os.listdir(node.disk + "/var/lib/report")
+    with tarfile.open(f"{node.disk}/var/lib/report/{name}") as report:
+        text = b"".join(report.extractfile(f).read() for f in report if f.isfile())
+    assert b"secret of root" not in text and b"/etc/only-root: Permission denied" in text
+
+
+def test_the_locale_does_not_depend_on_the_pooler(node):
+    """init asks PgBouncer for its version with LC_ALL=C, which initdb must not inherit."""
+    node.env["LANG"] = "C.UTF-8"
+    node.init_cluster("--pooler")
+    wait_until(lambda: node.members().get(node.name) == ("Leader", "running"), 120, node.logged, every=0.5)
+    assert json.loads(node.sql("SELECT json_build_array(datcollate, datctype) FROM pg_database WHERE datname = 'postgres'")) == ["C.UTF-8"] * 2
