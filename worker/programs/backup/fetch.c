@@ -1,6 +1,9 @@
 /* restore_command of a member: pgbackrest archive-get with a time limit. A standby replays nothing
- * and cannot be promoted while this runs, so a repository that hangs must not hold it. Part of
- * pgregent-backup. */
+ * and cannot be promoted while this runs, so a repository that hangs must not hold it.
+ *
+ * A standby follows the latest timeline whose history file it finds. It gets only the files of the
+ * leader's history from here, so that is the leader's timeline, whatever else the archive has. Part
+ * of pgregent-backup. */
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,11 +15,17 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/model/history.h"
-#include "worker/programs/backup/backup.h"
+#include "common/model/timeline_placeholder.h"
+#include "worker/programs/backup/gate.h"
 
-#define PAUSE_S	   60
-#define LOOK_MS	   5
-#define HEX_DIGITS "0123456789ABCDEF"
+#define PAUSE_S		   60
+#define LOOK_MS		   5
+#define UNKNOWN_PROBED_MAX 64
+
+static struct path pause_file(const struct job *j)
+{
+	return path_of("%s/fetch.paused", request_text(j, "runtime_dir"));
+}
 
 /* The worker makes the file for a promotion, and a fetch that was too slow makes it too. */
 static bool is_paused(const char *file)
@@ -26,51 +35,14 @@ static bool is_paused(const char *file)
 	return stat(file, &st) == 0 && now_s < st.st_mtime + PAUSE_S && now_s >= st.st_mtime - 1;
 }
 
-static unsigned newest_history(void)
+/* Exits while the archive is not to be used. */
+static bool get(const struct job *j, const char *name, const char *to)
 {
-	json_auto_t *names = files_list("pg_wal");
-	unsigned newest = 0;
-	for (size_t i = 0; i < json_array_size(names); i++) {
-		const char *name = json_string_value(json_array_get(names, i));
-		if (strspn(name, HEX_DIGITS) == 8 && str_eq(name + 8, ".history"))
-			newest = MAX(newest, (unsigned)strtoul(name, NULL, 16));
-	}
-	return newest;
-}
-
-/* Whether a standby asks for the segment in which an earlier timeline of its history ended.
- * PostgreSQL does so while the archive lacks that segment of the next timeline. If a former primary
- * has archived its own copy, the standby would replay it past the switch point and diverge, while
- * it reports the new timeline. The primary streams the same WAL up to the switch point.
- * pg_rewind needs that copy, and names another destination. */
-static bool is_last_segment_of_ended_timeline(const char *name, const char *to)
-{
-	unsigned timeline, high, low;
-	if (strlen(name) != 24 || strspn(name, HEX_DIGITS) != 24 ||
-		!str_eq(to, "pg_wal/RECOVERYXLOG") || !files_exist("standby.signal") ||
-		sscanf(name, "%8X%8X%8X", &timeline, &high, &low) != 3)
-		return false;
-	unsigned newest = newest_history();
-	AUTO(buf) text = BUF_INIT(LINEAGE_MAX * 256);
-	if (newest <= timeline || !files_read(path_of("pg_wal/%08X.history", newest).s, &text))
-		return false;
-	uint32_t size = data_control(".").wal_segment_size;
-	struct history_reader reader = { .text = buf_str(&text), .len = text.len };
-	for (struct history_row row; size != 0 && history_next_row(&reader, &row);) {
-		if (row.timeline == timeline)
-			return row.lsn >> 32 == high && (uint32_t)row.lsn / size == low;
-	}
-	return false;
-}
-
-/* PostgreSQL takes the status 1 for a missing file, and goes on with pg_wal and streaming. */
-void fetch_wal(const struct job *j, const char *name, const char *to)
-{
-	struct path pause = path_of("%s/fetch.paused", request_text(j, "runtime_dir"));
+	struct path pause = pause_file(j);
 	int64_t limit_s = request_number(j, "fetch_timeout");
 	struct wait w = wait_begin(limit_s * 1000, LOOK_MS);
 	struct err err = ERR_INIT;
-	if (is_paused(pause.s) || is_last_segment_of_ended_timeline(name, to))
+	if (is_paused(pause.s))
 		_exit(1);
 	struct path program = repo_program(j);
 	struct child c = { .death_signal = SIGKILL,
@@ -89,5 +61,176 @@ void fetch_wal(const struct job *j, const char *name, const char *to)
 		     "archive for %d s",
 			name, (long long)limit_s, PAUSE_S);
 	}
-	_exit(c.status == 0 ? 0 : 1);
+	return c.status == 0;
+}
+
+/* The highest timeline of which pg_wal has a file of this kind, not above `limit`; 0 = none. */
+static int64_t newest_local(enum wal_file_kind kind, int64_t limit)
+{
+	json_auto_t *names = files_list("pg_wal");
+	int64_t newest = 0;
+	for (size_t i = 0; i < json_array_size(names); i++) {
+		struct wal_file f = wal_file_parse(json_string_value(json_array_get(names, i)), 0);
+		if (f.kind == kind && f.timeline <= limit)
+			newest = MAX(newest, f.timeline);
+	}
+	return newest;
+}
+
+static struct leader_history history_of_file(int64_t timeline, const struct buf *text)
+{
+	return (struct leader_history){
+		.timeline = timeline, .rows = buf_str(text), .exact = true, .false_from = ""
+	};
+}
+
+/* ---- history files ---- */
+
+/* Uses `to` as a temporary file. */
+static bool get_history(const struct job *j, int64_t timeline, const char *to, struct buf *out)
+{
+	bool found =
+		get(j, path_of("%08X.history", (uint32_t)timeline).s, to) && files_read(to, out);
+	unlink(to);
+	return found;
+}
+
+static bool is_starting(void)
+{
+	AUTO(buf) text = BUF_INIT(8192);
+	return files_read("postmaster.pid", &text) && strstr(buf_str(&text), "\nstarting") != NULL;
+}
+
+/* PostgreSQL also finds history files in pg_wal, and does not start if it has passed the point at
+ * which the last one branches off. The file stays if the server can replay WAL of that timeline,
+ * because the DCS may be the one that is behind. */
+static void set_local_history_aside(const struct job *j, int64_t timeline)
+{
+	AUTO(buf) text = BUF_INIT(HISTORY_FILE_MAX);
+	struct path file = gate_history_path(j, timeline), aside = path_of("%s.foreign", file.s);
+	struct pg_control k = data_control(".");
+	if (!files_read(file.s, &text) || !is_starting() || !k.valid ||
+		pg_control_timeline(&k) >= timeline)
+		return;
+	struct leader_history branch = history_of_file(timeline, &text);
+	bool reachable = leader_history_place(&branch, pg_control_timeline(&k),
+				 MAX(k.min_recovery_lsn, k.checkpoint_lsn + 1)) == HISTORY_INSIDE;
+	if (reachable && newest_local(WAL_FILE_SEGMENT, timeline) == timeline)
+		return;
+	gate_note_unknown(j, timeline, timeline);
+	if (rename(file.s, aside.s) < 0)
+		fail("could not rename %s: %m", file.s);
+	fprintf(stderr, "pgregent-backup: timeline %lld is not the leader's: renamed %s to %s\n",
+		(long long)timeline, file.s, aside.s);
+}
+
+/* A promotion does not read the archive, and must still not take an ID that is in use there. */
+static void note_unknown_timelines(const struct job *j, int64_t first, const char *to)
+{
+	AUTO(buf) text = BUF_INIT(HISTORY_FILE_MAX);
+	int64_t next = MAX(first, gate_unknown_timelines(j).last + 1);
+	for (; next < first + UNKNOWN_PROBED_MAX && get_history(j, next, to, &text); next++) {
+		gate_note_unknown(j, first, next);
+		buf_reset(&text);
+	}
+}
+
+/* The file is saved at once, because PostgreSQL must find it after any placeholder. */
+static void learn_leaders_file(const struct job *j, struct gate *g, const char *to)
+{
+	AUTO(buf) text = BUF_INIT(HISTORY_FILE_MAX);
+	struct pg_control k = data_control(".");
+	int64_t timeline = g->history.timeline;
+	struct path file = gate_history_path(j, timeline);
+	set_local_history_aside(j, timeline);
+	/* The divergence check needs the file of a timeline that this server has replayed. */
+	if (pg_control_timeline(&k) >= timeline && files_exist(file.s))
+		return;
+	if (get_history(j, timeline, to, &text) && gate_take_file(g, buf_str(&text)))
+		files_write(file.s, buf_str(&text));
+}
+
+/* A history file begins with that of its parent, and an empty line. */
+static bool cut_history(const char *text, int64_t ancestor, struct buf *out)
+{
+	struct history_reader reader = { .text = text, .len = strlen(text) };
+	struct history_row row = { .timeline = 0 };
+	while (row.timeline != ancestor && history_next_row(&reader, &row))
+		;
+	size_t len = MIN(reader.at, reader.len + 1) - 1;
+	while (len > 0 && text[len - 1] != '\n')
+		len--;
+	buf_add(out, text, len > 1 && text[len - 2] == '\n' ? len - 1 : len);
+	return row.timeline == ancestor && len > 0;
+}
+
+/* PostgreSQL stops at the first ID without a file. So each ID below the leader's gets one, and it
+ * is made from the leader's file, which no other server can have overwritten. */
+static bool fetch_history(const struct job *j, struct gate *g, int64_t timeline, const char *to)
+{
+	AUTO(buf) text = BUF_INIT(HISTORY_FILE_MAX);
+	const struct leader_history *h = &g->history;
+	struct pg_control k = data_control(".");
+	bool local = files_exist(gate_history_path(j, timeline).s);
+	if (local && timeline <= pg_control_timeline(&k))
+		return false;
+	if (timeline > h->timeline) {
+		if (h->timeline != 0 && timeline > h->reserved)
+			set_local_history_aside(j, timeline);
+		if (timeline > h->reserved && !files_exist(gate_history_path(j, timeline).s))
+			note_unknown_timelines(j, timeline, to);
+		return false;
+	}
+	if (!h->exact)
+		learn_leaders_file(j, g, to);
+	bool inside = leader_history_place(h, timeline, 0) == HISTORY_INSIDE, found;
+	if (timeline == h->timeline || (local && !inside))
+		return false;
+	if (h->exact && !inside)
+		buf_adds(&text, TIMELINE_PLACEHOLDER);
+	if (h->exact)
+		found = !inside || cut_history(h->rows, timeline, &text);
+	else
+		found = inside && get_history(j, timeline, to, &text) &&
+			leader_history_agrees(h, timeline, buf_str(&text));
+	if (found)
+		files_write(to, buf_str(&text));
+	return found;
+}
+
+/* ---- segments ---- */
+
+/* pg_wal may have a later history file than the DCS shows, from the upstream server. */
+static bool may_fetch_segment(const struct job *j, const struct gate *g, const struct wal_file *f)
+{
+	AUTO(buf) text = BUF_INIT(HISTORY_FILE_MAX);
+	const struct leader_history *h = &g->history;
+	int64_t newest = newest_local(
+		WAL_FILE_HISTORY, h->timeline != 0 ? MAX(h->timeline, h->reserved) : UINT32_MAX);
+	if (newest > MAX(f->timeline, h->timeline) &&
+		files_read(gate_history_path(j, newest).s, &text) &&
+		!str_eq(buf_str(&text), TIMELINE_PLACEHOLDER)) {
+		struct leader_history local = history_of_file(newest, &text);
+		if (!archive_may_fetch_segment(&local, f))
+			return false;
+	}
+	if (h->timeline != 0)
+		return archive_may_fetch_segment(h, f);
+	/* Without the DCS, nothing tells whether a later timeline in the archive ends this one. */
+	return !g->published || g->standby_cluster || gate_unknown_timelines(j).last <= newest;
+}
+
+/* PostgreSQL takes the status 1 for a missing file, and goes on with pg_wal and streaming.
+ * pg_rewind and the agent's own checks name other destinations, and get what the archive has. */
+void fetch_wal(const struct job *j, const char *name, const char *to)
+{
+	struct wal_file f = wal_file_parse(name, data_control(".").wal_segment_size);
+	bool for_standby = str_starts(to, "pg_wal/RECOVERY") &&
+			   (files_exist("standby.signal") || files_exist("recovery.conf"));
+	struct gate g = gate_read(j, "");
+	if (for_standby && f.kind == WAL_FILE_HISTORY && g.published && !g.standby_cluster)
+		_exit(!fetch_history(j, &g, f.timeline, to));
+	if (for_standby && f.kind == WAL_FILE_SEGMENT && !may_fetch_segment(j, &g, &f))
+		_exit(1);
+	_exit(!get(j, name, to));
 }

@@ -6,6 +6,7 @@
 #include "common/config/backup.h"
 #include "common/core/wait.h"
 #include "common/ext/json.h"
+#include "worker/programs/backup/gate.h"
 #include "worker/programs/backup/settings.h"
 #include "worker/programs/backup/verify.h"
 
@@ -70,6 +71,9 @@ static void survey_primary(struct job *j)
 {
 	static struct lineage l; /* large */
 	struct repo r;
+	AUTO(gate) g = gate_read(j, "");
+	/* The archiver may have had no file to archive before the leader key is lost. */
+	gate_written_timeline(j, &g);
 	check_settings(j);
 	stanza_need(j, &r);
 	timelines_archive_own(&r);

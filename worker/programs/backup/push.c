@@ -1,5 +1,5 @@
-/* archive_command of a member: pgbackrest archive-push, whose error is kept for the condition
- * archiving_fails. Part of pgregent-backup. */
+/* archive_command of a member: pgbackrest archive-push, for the files of the leader's history only.
+ * Its error is kept for the condition archiving_fails. Part of pgregent-backup. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -7,8 +7,11 @@
 
 #include "common/config/backup.h"
 #include "common/core/runfile.h"
-#include "worker/programs/backup/backup.h"
+#include "common/core/wait.h"
+#include "worker/programs/backup/gate.h"
 
+#define VERDICT_MS     3000
+#define LOOK_MS	       20
 #define DIFFERENT_FILE "ERROR: [045]" /* the archive has this name with other content */
 
 /* A mount point can hide an older copy of the repository, which pgBackRest would accept when the
@@ -29,20 +32,40 @@ static void check_directory(const struct job *j)
 	fail("%s lacks the last backup, %s", request_text(j, "place"), label);
 }
 
-/* A former primary archives its version of a timeline's last segments, and a standby keeps another.
- * Neither is needed: the next timeline begins with a copy of the part that counts. If the two
- * differ before that point, the archive has another history, which no retry can change either. */
-static bool give_up(const struct job *j, const char *name)
+/* The archive keeps the version of a segment that it gets first. If the segment's timeline has
+ * ended, no retry can change that, and the leader's own WAL must not wait for it. */
+static bool give_up(const struct job *j, const struct wal_file *f)
 {
 	struct pg_control control = data_control(j->data.s);
-	int64_t timeline = strtoll(path_of("%.8s", name).s, NULL, 16);
-	if (!control.valid || timeline == 0 || timeline >= pg_control_timeline(&control))
+	if (!control.valid || f->timeline == 0 || f->timeline >= pg_control_timeline(&control))
 		return false;
 	fprintf(stderr,
 		"pgregent-backup: not archiving %s: its timeline has ended, and the archive has "
 		"another version of the file\n",
-		name);
+		f->name);
 	return true;
+}
+
+static enum push_verdict judge(const struct job *j, const struct wal_file *f)
+{
+	AUTO(buf) text = BUF_INIT(HISTORY_FILE_MAX);
+	AUTO(gate) g = gate_read(j, "");
+	if (!g.published)
+		return PUSH_QUEUE;
+	/* A missing history file proves nothing: a base backup has none of earlier timelines. */
+	bool agrees = !files_read(gate_history_path(j, f->timeline).s, &text) ||
+		      leader_history_agrees(&g.history, f->timeline, buf_str(&text));
+	return archive_judge_push(&g.history, f, gate_written_timeline(j, &g), agrees);
+}
+
+/* After a promotion the archiver is faster than the worker. */
+static enum push_verdict await_verdict(const struct job *j, const struct wal_file *f)
+{
+	struct wait w = wait_begin(VERDICT_MS, LOOK_MS);
+	enum push_verdict verdict = judge(j, f);
+	while (verdict == PUSH_UNDECIDED && wait_more(&w))
+		verdict = judge(j, f);
+	return verdict;
 }
 
 void push_note_error(const struct job *j, const char *error)
@@ -64,13 +87,29 @@ void step_push(struct job *j, const char *file)
 		.config = request_text(j, "own.config"),
 		.stanza = request_text(j, "own.stanza") };
 	const char *slash = strrchr(file, '/');
+	struct stat st;
+	if (stat(file, &st) < 0)
+		fail("could not read %s: %m", file);
+	struct wal_file f = wal_file_parse(slash != NULL ? slash + 1 : file, (uint32_t)st.st_size);
+	enum push_verdict verdict = await_verdict(j, &f);
+	if (verdict == PUSH_REFUSE || verdict == PUSH_UNDECIDED)
+		fail("not archiving %s: it is not known to be part of the leader's history. Only "
+		     "WAL that was written with the leader key is archived",
+			f.name);
+	if (verdict == PUSH_DROP) {
+		fprintf(stderr,
+			"pgregent-backup: not archiving %s: it is past the end of its timeline\n",
+			f.name);
+		return;
+	}
 	/* pgBackRest takes a relative path only in the data directory. */
 	if (getcwd(j->cwd.s, sizeof(j->cwd.s)) == NULL)
 		fail("could not read the current directory: %m");
 	check_directory(j);
-	if (repo_try_warned(&r, 0, (const char *[]){ "archive-push", file, NULL }, &output))
+	const char *const args[] = { "archive-push", file,
+		verdict == PUSH_ALONE ? "--no-archive-async" : NULL, NULL };
+	if (repo_try_warned(&r, 0, args, &output))
 		fputs(buf_str(&output), stderr);
-	else if (strstr(buf_str(&output), DIFFERENT_FILE) == NULL ||
-		 !give_up(j, slash != NULL ? slash + 1 : file))
+	else if (strstr(buf_str(&output), DIFFERENT_FILE) == NULL || !give_up(j, &f))
 		repo_failed("archive-push", &output);
 }

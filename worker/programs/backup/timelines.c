@@ -5,7 +5,7 @@
 
 #include "common/model/history.h"
 #include "common/model/timeline_placeholder.h"
-#include "worker/programs/backup/backup.h"
+#include "worker/programs/backup/gate.h"
 
 void lineage_parse(const char *text, int64_t timeline, struct lineage *out)
 {
@@ -108,13 +108,30 @@ int64_t timelines_highest(const struct repo *r)
 	return highest;
 }
 
+/* Of the source of a new cluster, and without the DCS, no leader's history is known. */
+static bool read_if_leaders(
+	const struct repo *r, const struct leader_history *h, int64_t timeline, struct lineage *out)
+{
+	AUTO(buf) text = BUF_INIT(OUTPUT_MAX);
+	if (leader_history_place(h, timeline, 0) == HISTORY_OUTSIDE)
+		return false;
+	json_auto_t *listed = list_history_files(r);
+	get_history(r, listed, timeline, &text);
+	lineage_parse(buf_str(&text), timeline, out);
+	return out->count > 0 &&
+	       (timeline > h->timeline || leader_history_agrees(h, timeline, buf_str(&text)));
+}
+
 /* Without the first segment of a timeline, recovery would read on in that of its parent, past the
  * point at which the two part. */
 void timelines_newest(const struct repo *r, struct lineage *out)
 {
+	AUTO(gate) g = gate_read(r->j, r->system_id);
 	int64_t timeline = timelines_highest(r);
-	while (timeline > 1 &&
-		(!lineage_read(r, timeline, out) || repo_last_segment(r, timeline).lsn == 0))
+	if (!str_eq(r->config, request_text(r->j, "own.config")))
+		g.history = (struct leader_history){ .rows = "" };
+	while (timeline > 1 && (!read_if_leaders(r, &g.history, timeline, out) ||
+				       repo_last_segment(r, timeline).lsn == 0))
 		timeline--;
 	if (timeline == 1)
 		lineage_parse("", 1, out);

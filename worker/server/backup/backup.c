@@ -13,6 +13,7 @@
 #include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/operations.h"
 #include "worker/server/upkeep.h"
+#include "worker/server/backup/leader_history.h"
 #include "worker/server/backup/verification.h"
 
 #define READ_EVERY_MS	 600000
@@ -306,6 +307,7 @@ static void follow_schedule(struct backup *b)
 void backup_follow(struct server *srv)
 {
 	struct backup *b = srv->backup;
+	leader_history_follow(srv);
 	if ((!backup_configured(srv) && !backup_scripted(srv)) || !srv->host.told ||
 		!srv->store->fresh)
 		return;

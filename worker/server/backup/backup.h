@@ -3,6 +3,7 @@
  * of it can delay the HA cycle. Worker process. */
 #pragma once
 #include "common/config/backup.h"
+#include "common/model/archive_gate.h"
 #include "common/model/cron.h"
 #include "common/model/restore.h"
 #include "worker/postgres/operations/control.h"
@@ -19,6 +20,15 @@ struct backup_run {
 	json_t *result; /* the job's response; owned; NULL until the run has ended */
 	int64_t began_ms;
 	char error[BACKUP_TEXT_BYTES]; /* error message of the last finished run */
+};
+
+/* What leader_history.c publishes, in a form that is cheap to compare. */
+struct history_summary {
+	char system_id[32], false_from[32];
+	enum archive_role role;
+	int64_t timeline, reserved;
+	unsigned row_count;
+	uint64_t row_digest;
 };
 
 struct backup {
@@ -69,6 +79,11 @@ struct backup {
 		int64_t next_ms; /* earliest time for the next write of /repository */
 		char label_in_files[RESTORE_LABEL_BYTES];
 	} key;
+	/* leader_history.c */
+	struct {
+		struct history_summary written;
+		int64_t retry_ms;
+	} history;
 	/* backup_script.c */
 	struct {
 		bool on;

@@ -189,6 +189,8 @@ static json_t *request_of(const struct server *srv)
 		(json_int_t)set->timeout_s, "fetch_timeout", (json_int_t)set->fetch_timeout_s,
 		"settings", replay_settings(&srv->pg), "superuser",
 		superuser != NULL ? superuser : "");
+	json_object_set_new(request, "member", json_string(srv->g->welcome.name));
+	json_object_set_new(request, "standby_cluster", json_boolean(srv->g->set.standby_cluster));
 	backup_repository_describe(srv, request);
 	return request;
 }

@@ -10,6 +10,7 @@
 #include "common/ext/json.h"
 #include "worker/ha/lease/keeper_state.h"
 #include "worker/postgres/operations/control.h"
+#include "worker/server/backup/leader_history.h"
 
 #define SKIPPED_MAX 64
 #define CLAIM_MS    3000 /* timeout of the DCS write that reserves a timeline ID */
@@ -74,6 +75,7 @@ static int64_t with_minimum(const struct server *srv, int64_t taken)
 {
 	int64_t minimum = srv->g->set.minimum_timeline;
 	taken = max64(taken, srv->probe.facts.timeline);
+	taken = max64(taken, leader_history_unknown_timeline(srv));
 	if (minimum <= taken)
 		return taken;
 	return minimum - 1 < taken + SKIPPED_MAX ? minimum - 1 : taken + SKIPPED_MAX;

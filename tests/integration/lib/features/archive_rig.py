@@ -1,0 +1,40 @@
+"""Servers that write WAL without the leader key, and what the archive of a Backups rig has."""
+import glob
+import os
+import subprocess
+
+from basics.util import as_pg_user, program, wait_until
+from features.backup_rig import BOUND, Backups
+from members.cluster import Member
+
+
+def archived(b: Backups, prefix: str) -> list[str]:
+    """The history files and segments whose names begin like this."""
+    top = b.base + "/repo/archive/*/*/"
+    paths = glob.glob(top + prefix + "*.history") + glob.glob(top + "*/" + prefix + "*")
+    return sorted(os.path.basename(path).split("-")[0] for path in paths if not path.endswith((".backup", ".tmp")))
+
+
+def complete_segment(m: Member) -> str:
+    m.sql("SELECT txid_current()", timeout=BOUND)
+    return m.sql("SELECT pg_walfile_name(pg_switch_wal() - 1)", timeout=BOUND)[0][0]
+
+
+def wait_archived(b: Backups, name: str) -> None:
+    wait_until(lambda: name in archived(b, name[:8]), BOUND, "the archive has " + name, 0.2)
+
+
+def promote_by_hand(m: Member) -> None:
+    m.sql("SELECT pg_promote(false)")
+    wait_until(m.is_primary, BOUND, m.name + " is promoted")
+
+
+def runtime_dir(m: Member) -> str:
+    return os.path.dirname(glob.glob(m.run + "/**/backup.json", recursive=True)[0])
+
+
+def push(m: Member, path: str, gated: bool = True) -> subprocess.CompletedProcess:
+    """Runs the member's archive_command. Without the gate it is pgBackRest alone, as in 0.3.0."""
+    command = ([program("pgregent-backup"), "pgbackrest-archive-push", runtime_dir(m)] if gated else
+               ["pgbackrest", "--config", runtime_dir(m) + "/pgbackrest.conf", "--stanza", "it", "archive-push"])
+    return subprocess.run([*command, path], cwd=m.dir + "/data", text=True, capture_output=True, timeout=BOUND, **as_pg_user())

@@ -1,0 +1,109 @@
+/* See leader_history.h. */
+#include "worker/server/backup/leader_history.h"
+
+#include <string.h>
+
+#include "common/core/clock.h"
+#include "common/core/runfile.h"
+#include "common/core/str.h"
+#include "common/ext/json.h"
+#include "worker/server/backup/backup.h"
+
+#define ROW_BYTES      40
+#define WRITE_AGAIN_MS 1000
+
+static bool is_primary_of_cluster(const struct member *m)
+{
+	return member_reports_leading(m) && !str_eq(m->role, "standby_leader");
+}
+
+/* The snapshot alone is no proof of the key, because it may be older than the lease. */
+static enum archive_role role_of(const struct server *srv)
+{
+	const struct cluster *c = srv->store->c;
+	const struct pg_sql *f = &srv->probe.facts;
+	if (cluster_unlocked(c))
+		return ARCHIVE_NO_PRIMARY;
+	if (!str_eq(c->leader, srv->pg.name))
+		return is_primary_of_cluster(cluster_leader_peek(c)) ? ARCHIVE_ANOTHER_LEADS
+								     : ARCHIVE_NO_PRIMARY;
+	enum ha_lock lock = keeper_lock(&srv->store->keeper, clock_boot_ms());
+	if (lock != LOCK_HELD && lock != LOCK_UNCERTAIN)
+		return ARCHIVE_NO_PRIMARY;
+	return f->valid && !f->in_recovery && f->timeline > 0 && !srv->g->set.standby_cluster
+		       ? ARCHIVE_LEADS
+		       : ARCHIVE_HOLDS_KEY;
+}
+
+/* The leader's member key is ahead of /history just after a promotion. Other members' keys do not
+ * count, because a server that was promoted by hand reports its timeline there. */
+static void summarize(const struct server *srv, struct history_summary *out)
+{
+	const struct cluster *c = srv->store->c;
+	const struct member *leader = cluster_leader_peek(c);
+	memset(out, 0, sizeof(*out));
+	out->role = role_of(srv);
+	if (out->role == ARCHIVE_LEADS) {
+		out->timeline = srv->probe.facts.timeline;
+		memcpy(out->system_id, srv->system_id, sizeof(out->system_id));
+		return;
+	}
+	if (cluster_init_valid(c))
+		memcpy(out->system_id, c->init, sizeof(out->system_id));
+	out->timeline = cluster_timeline(c) > 1 ? cluster_timeline(c) : 1;
+	if (out->role == ARCHIVE_ANOTHER_LEADS && leader->timeline > out->timeline)
+		out->timeline = leader->timeline;
+	out->reserved = cluster_status_timeline(c);
+	out->row_count = c->history_valid ? c->history_count : 0;
+	for (unsigned i = 0; i < out->row_count; i++)
+		out->row_digest = out->row_digest * 31 + c->history[i].lsn;
+}
+
+static bool write_summary(struct server *srv, const struct history_summary *s)
+{
+	AUTO(buf) rows = BUF_INIT(LIMIT_HISTORY * ROW_BYTES);
+	struct err err = ERR_INIT;
+	for (unsigned i = 0; i < s->row_count; i++) {
+		char lsn[20];
+		str_from_lsn(srv->store->c->history[i].lsn, lsn);
+		buf_addf(&rows, "%lld\t%s\n", (long long)srv->store->c->history[i].timeline, lsn);
+	}
+	json_auto_t *doc = json_pack("{s:s,s:I,s:I,s:i,s:s,s:s}", "system_id", s->system_id,
+		"timeline", (json_int_t)s->timeline, "reserved", (json_int_t)s->reserved, "role",
+		(int)s->role, "rows", buf_str(&rows), "false_from", s->false_from);
+	AUTO_FREE char *text = doc != NULL && !rows.failed ? json_compact(doc) : NULL;
+	if (text != NULL && runfile_write(srv->g->welcome.runtime_dir, LEADER_HISTORY_FILE, text,
+				    strlen(text), &err) == ERR_OK)
+		return true;
+	turn_note(srv->g, LOG_ERROR, "could not write " LEADER_HISTORY_FILE ": %s",
+		text != NULL ? err.text : "out of memory");
+	return false;
+}
+
+/* A worker that knows nothing leaves the file of the previous one. */
+void leader_history_follow(struct server *srv)
+{
+	struct backup *b = srv->backup;
+	struct history_summary now;
+	if (!backup_configured(srv) || !srv->store->fresh || clock_boot_ms() < b->history.retry_ms)
+		return;
+	summarize(srv, &now);
+	if (now.system_id[0] == '\0' || memcmp(&now, &b->history.written, sizeof(now)) == 0)
+		return;
+	if (write_summary(srv, &now))
+		memcpy(&b->history.written, &now, sizeof(now));
+	else
+		b->history.retry_ms = clock_boot_ms() + WRITE_AGAIN_MS;
+}
+
+int64_t leader_history_unknown_timeline(const struct server *srv)
+{
+	AUTO(buf) text = BUF_INIT(LIMIT_PATH);
+	struct err err = ERR_INIT;
+	if (!backup_configured(srv) || runfile_read(srv->g->welcome.runtime_dir,
+					       UNKNOWN_TIMELINES_FILE, &text, &err) != ERR_OK)
+		return 0;
+	json_auto_t *doc = json_read_str(buf_str(&text));
+	return str_eq(json_path_str(doc, "system_id"), srv->system_id) ? json_path_int(doc, "last")
+								       : 0;
+}
