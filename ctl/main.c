@@ -144,12 +144,12 @@ static const struct opt pg_upgrade_opts[] = { FORCE, TERMINATE,
 	{ 0, "back", NULL, false, NULL, "Return to the old version" },
 	{ 0, "finish", NULL, false, NULL, "Upgrade the kept replica; remove the old data" }, HELP,
 	END };
-static const struct opt backup_opts[] = { { 0, "type", NULL, true, "full|diff|incr",
-						  "For now: the type, by default as scheduled" },
+static const struct opt backup_opts[] = {
+	{ 0, "type", NULL, true, "full|diff|incr", "For now: the type, by default as scheduled" },
 	{ 'm', "member", NULL, true, NULL, "For list and verify: the member that does it" },
 	{ 'f', "format", NULL, true, "pretty|json", "For list: output format" },
-	{ 0, "force", NULL, false, NULL, "For new-repository: do not ask for confirmation" }, HELP,
-	END };
+	{ 0, "force", NULL, false, NULL, "For new-repository and set-aside: do not ask" }, HELP, END
+};
 static const struct opt restore_opts[] = { FORCE,
 	{ 0, "to", NULL, true, NULL, "The target: a time, an LSN, a backup's label, or latest" },
 	{ 0, "timeline", NULL, true, NULL, "The timeline of the target, if not the usual one" },
@@ -196,8 +196,8 @@ struct command {
 #pragma GCC diagnostic push
 #pragma GCC diagnostic error "-Wmissing-field-initializers"
 static const struct command commands[] = {
-	{ "backup", "{now|list|verify|new-repository} [CLUSTER_NAME]",
-		"Take, list or verify backups, or replace a lost repository", backup_opts, 0, 2,
+	{ "backup", "{now|list|verify|new-repository|set-aside} [CLUSTER_NAME]",
+		"Take, list or verify backups, or repair the repository", backup_opts, 0, 2,
 		cmd_backup, CMD_BACKUP },
 	{ "connect", "[CLUSTER_NAME]", "Print connection strings that survive a failover",
 		connect_opts, 0, 1, cmd_connect, CMD_NONE },

@@ -15,6 +15,7 @@ static const struct {
 	{ API_BACKUP, "list", CMD_NONE },
 	{ API_BACKUP, "verify", CMD_VERIFY },
 	{ API_BACKUP, "new-repository", CMD_NEW_REPOSITORY },
+	{ API_BACKUP, "set-aside", CMD_SET_ASIDE },
 	{ API_BACKUP, "show", CMD_NONE },
 	{ API_RESTORE, "show", CMD_NONE },
 	{ API_RESTORE, "check", CMD_RESTORE },

@@ -1,5 +1,5 @@
-/* backup now, list, verify and new-repository. A member does the work, so the command may be
- * interrupted. Part of pgregentctl. */
+/* backup now, list, verify, new-repository and set-aside. A member does the work, so the command
+ * may be interrupted. Part of pgregentctl. */
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -171,6 +171,50 @@ static void new_repository(struct ctl *c, const json_t *leader, bool force)
 	now(c, leader, "full");
 }
 
+static void set_aside(struct ctl *c, const json_t *leader, bool force)
+{
+	json_auto_t *found =
+		request(c, leader, json_pack("{s:s,s:b}", "action", "set-aside", "check", true), 0);
+	json_t *files = json_object_get(found, "files"), *file;
+	size_t i;
+	if (json_array_size(files) == 0) {
+		printf("Found no foreign WAL in the archive: nothing was moved.\n");
+		return;
+	}
+	printf("These files in the repository are not part of this cluster's history:\n");
+	json_array_foreach(files, i, file)
+	{
+		printf("  %s\n", json_string_value(file));
+	}
+	if (json_path_text(found, "moved_to") == NULL)
+		fail("pgBackRest cannot move files in a repository that is no directory. Move "
+		     "these "
+		     "out of archive/ with the tools of that storage, and run `%s backup now "
+		     "--type "
+		     "full`",
+			c->prog);
+	if (json_path_int(found, "foreign_timeline") != 0)
+		printf("Afterwards no restore can reach the commits of timeline %d.\n",
+			(int)json_path_int(found, "foreign_timeline"));
+	if (!force && !prompt_confirm("Move them aside, and take a full backup?"))
+		fail("Aborted: nothing was moved");
+	json_auto_t *moved = request(c, leader, json_pack("{s:s}", "action", "set-aside"), 0);
+	printf("Moved them to %s.\n", member_str(moved, "moved_to"));
+	now(c, leader, "full");
+}
+
+static void print_foreign(const struct ctl *c, const json_t *doc)
+{
+	if (json_path_int(doc, "foreign_timeline") != 0)
+		printf("Not shown: timeline %d, which is not part of this cluster's history. See "
+		       "`%s why`.\n",
+			(int)json_path_int(doc, "foreign_timeline"), c->prog);
+	if (json_path_str(doc, "false_segment") != NULL)
+		printf("The archive has a false WAL segment, %s, and no recovery gets past it: run "
+		       "`%s backup set-aside`.\n",
+			json_path_str(doc, "false_segment"), c->prog);
+}
+
 static void print_backups(const json_t *doc)
 {
 	static const struct table_column columns[] = { { "Backup", "Backup", false },
@@ -252,6 +296,7 @@ static void list(struct ctl *c, const json_t *member, const char *format)
 		       "to "
 		       "it.\n",
 			json_path_str(doc, "missing"));
+	print_foreign(c, doc);
 	if (!unbroken)
 		printf("Nothing can be recovered up to now: run `%s backup now`.\n", c->prog);
 	if (json_array_size(json_object_get(doc, "backups")) > 0)
@@ -280,22 +325,25 @@ static const json_t *choose(const struct view *v, const char *name, bool replica
 void cmd_backup(struct ctl *c, const struct args *a)
 {
 	static const char *const options[][2] = { { "type", "now" }, { "format", "list" },
-		{ "force", "new-repository" }, { "member", "list|verify" } };
+		{ "force", "new-repository|set-aside" }, { "member", "list|verify" } };
 	const char *action = a->word_count > 0 ? a->words[0] : "";
 	static struct view v;
-	if (!str_in_list(action, "now|list|verify|new-repository", '|'))
-		fail_usage("Missing or invalid argument: now, list, verify or new-repository is "
+	if (!str_in_list(action, "now|list|verify|new-repository|set-aside", '|'))
+		fail_usage("Missing or invalid argument: now, list, verify, new-repository or "
+			   "set-aside is "
 			   "allowed.");
 	for (unsigned i = 0; i < ARRAY_LEN(options); i++) {
 		if (args_has(a, options[i][0]) && !str_in_list(action, options[i][1], '|'))
 			fail_usage("Option '--%s' is not for backup %s.", options[i][0], action);
 	}
 	source_read(c, source_scope(c, a->word_count > 1 ? a->words[1] : NULL), &v);
-	if (str_in_list(action, "now|new-repository", '|') && member_find(&v, v.leader) == NULL)
+	if (str_in_list(action, "now|new-repository|set-aside", '|') &&
+		member_find(&v, v.leader) == NULL)
 		fail("Cluster %s has no leader", v.scope);
 	operations_ask(&v,
 		str_eq(action, "now")		   ? CMD_BACKUP
 		: str_eq(action, "new-repository") ? CMD_NEW_REPOSITORY
+		: str_eq(action, "set-aside")	   ? CMD_SET_ASIDE
 		: str_eq(action, "verify")	   ? CMD_VERIFY
 						   : CMD_NONE,
 		NULL);
@@ -304,6 +352,8 @@ void cmd_backup(struct ctl *c, const struct args *a)
 		now(c, member, args_value(a, "type"));
 	else if (str_eq(action, "new-repository"))
 		new_repository(c, member, args_has(a, "force"));
+	else if (str_eq(action, "set-aside"))
+		set_aside(c, member, args_has(a, "force"));
 	else if (str_eq(action, "list"))
 		list(c, member, args_value(a, "format"));
 	else

@@ -87,12 +87,31 @@ static void detect_settings(struct conditions *cs, const struct backup *b)
 			.duration_ms = set->full_interval_s * 1000);
 }
 
+static void detect_foreign_wal(struct conditions *cs, const struct backup *b, bool primary)
+{
+	char name[32];
+	snprintf(name, sizeof(name), "%08X.history", (uint32_t)b->history.local_foreign);
+	if (b->history.local_foreign != 0)
+		condition_holds(cs, CONDITION_FOREIGN_TIMELINE, .segment = name,
+			.timeline = b->history.local_foreign);
+	if (!primary || !b->seen.as_primary || !backup_configured(b->srv))
+		return;
+	snprintf(name, sizeof(name), "%08X.history", (uint32_t)b->seen.foreign_timeline);
+	if (b->seen.false_segment[0] != '\0')
+		condition_holds(
+			cs, CONDITION_ARCHIVE_HAS_FALSE_WAL, .segment = b->seen.false_segment);
+	if (b->seen.foreign_timeline != 0)
+		condition_holds(cs, CONDITION_ARCHIVE_HAS_FOREIGN_TIMELINE, .segment = name,
+			.timeline = b->seen.foreign_timeline);
+}
+
 void detect_backup(struct explain *ex)
 {
 	const struct backup *b = ex->server->backup;
 	struct conditions *cs = &ex->conditions;
 	bool primary = backup_is_primary(ex->server);
 	char text[80];
+	detect_foreign_wal(cs, b, primary);
 	if (!backup_configured(ex->server) && !backup_scripted(ex->server)) {
 		const struct member *leader = cluster_leader_peek(ex->store->c);
 		if (!primary && leader != NULL && leader->last_backup_s != 0)

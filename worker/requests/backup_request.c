@@ -21,7 +21,7 @@ struct pending {
 	struct restore restore;
 	struct lock_holder holder; /* of a restore that starts; id 0 = none */
 	bool only_check;
-	bool replaces_repository;
+	void (*on_success)(struct server *srv); /* of a step that changes the repository; or NULL */
 };
 
 static void answer(struct requests *rq, uint64_t id, json_t *taken)
@@ -53,8 +53,8 @@ static void on_answered(struct host *h, const struct host_reply *r, void *arg)
 	restore_look_again(p->rq->server);
 	turn_want(p->rq->g, "restore");
 	json_t *doc = backup_response(p->rq->server, r->data, r->data_len, r->text);
-	if (p->replaces_repository && str_eq(json_path_str(doc, "outcome"), "ok"))
-		backup_repository_replaced(p->rq->server);
+	if (p->on_success != NULL && str_eq(json_path_str(doc, "outcome"), "ok"))
+		p->on_success(p->rq->server);
 	answer(p->rq, p->id, doc);
 }
 
@@ -69,8 +69,10 @@ static void ask(struct requests *rq, uint64_t id, const char *step, const struct
 	if (p == NULL)
 		return;
 	rq->backup_questions++;
-	p->replaces_repository =
-		str_eq(step, "new-repository") && !json_is_true(json_object_get(options, "check"));
+	if (!json_is_true(json_object_get(options, "check")))
+		p->on_success = str_eq(step, "new-repository")	    ? backup_repository_replaced
+				: str_eq(step, "set-foreign-aside") ? backup_read_now
+								    : NULL;
 	backup_job(rq->server, step, r, options, on_answered, p);
 }
 
@@ -111,7 +113,8 @@ static void back_up_now(struct requests *rq, uint64_t id, const json_t *body)
 	}
 }
 
-static void new_repository(struct requests *rq, uint64_t id, const json_t *body)
+static void repair_repository(
+	struct requests *rq, uint64_t id, const char *step, const json_t *body)
 {
 	json_auto_t *options =
 		json_pack("{s:b}", "check", json_truthy(json_object_get(body, "check")));
@@ -120,7 +123,7 @@ static void new_repository(struct requests *rq, uint64_t id, const json_t *body)
 	if (!backup_is_primary(rq->server))
 		refuse(rq, id, 409, "this member is not the running primary");
 	else
-		ask(rq, id, "new-repository", NULL, options);
+		ask(rq, id, step, NULL, options);
 }
 
 void requests_backup(struct requests *rq, uint64_t id, const json_t *body)
@@ -128,10 +131,13 @@ void requests_backup(struct requests *rq, uint64_t id, const json_t *body)
 	const char *action = json_path_str(body, "action");
 	const struct backup *b = rq->server->backup;
 	if (str_eq(action, "new-repository"))
-		new_repository(rq, id, body);
+		repair_repository(rq, id, action, body);
+	else if (str_eq(action, "set-aside"))
+		repair_repository(rq, id, "set-foreign-aside", body);
 	else if (!str_eq(action, "now") && !str_eq(action, "list") && !str_eq(action, "verify") &&
 		 !str_eq(action, "show"))
-		refuse(rq, id, 400, "action: now, list, verify, new-repository or show is allowed");
+		refuse(rq, id, 400,
+			"action: now, list, verify, new-repository, set-aside or show is allowed");
 	else if (backup_scripted(rq->server) &&
 		 (str_eq(action, "list") || str_eq(action, "verify") ||
 			 json_object_get(body, "type") != NULL))

@@ -1,12 +1,13 @@
 """The archive takes only what was written with the leader key, and a standby takes only that from it."""
+import glob
 import os
 import shutil
 import signal
 
 from basics.util import give_to_pg_user, wait_until
 from features.archive_rig import archived, complete_segment, promote_by_hand, push, wait_archived
-from features.backup_rig import BOUND, kill_node
-from members.incidents import frozen, settings, stop
+from features.backup_rig import BOUND, kill_node, set_section
+from members.incidents import frozen, power_off, settings, stop
 
 PATIENT = {"ttl": 30, "retry_timeout": 10}
 
@@ -87,3 +88,100 @@ def test_a_former_leader_starts_beside_a_later_timeline_of_the_archive(backups):
     n0.start()
     assert b.wait_rows([1, 2], [n0]) is n0
     assert complete_segment(n0).startswith("00000003"), "the ID of the archive's timeline is not taken again"
+
+
+def spoil_with_a_timeline(b, stray):
+    """Leaves the member stopped and without data. Returns the history file, as it is in the archive now."""
+    b.ctl("pause", "--wait")
+    promote_by_hand(stray)
+    stray.sql("INSERT INTO probe VALUES (99)")
+    segment = complete_segment(stray)
+    for name in ("00000002.history", segment):
+        assert push(stray, "pg_wal/" + name, gated=False).returncode == 0
+    with open(stray.dir + "/data/pg_wal/00000002.history") as f:
+        text = f.read()
+    power_off(stray)
+    shutil.rmtree(stray.dir + "/data")
+    b.ctl("resume", "--wait")
+    return text
+
+
+def put_history(m, text):
+    m.put("data/pg_wal/00000002.history", text)
+    give_to_pg_user(m.dir + "/data/pg_wal/00000002.history")
+
+
+def test_a_foreign_timeline_in_the_archive_stops_no_server(backups):
+    b = backups(**PATIENT).start()
+    n0, n1 = b.c.members
+    b.back_up()
+    text = spoil_with_a_timeline(b, n1)
+    b.insert(1)
+    wait_archived(b, complete_segment(n0))
+    assert [span["timeline"] for span in b.listed()["recoverable"]] == [1]
+    n1.start()
+    b.wait_rows([1])
+
+    # A server that 0.3.0 has tried to start has the file in pg_wal.
+    for m in (n1, n0):
+        stop(m)
+        put_history(m, text)
+    for m in (n0, n1):
+        m.start()
+    b.wait_rows([1])
+    b.insert(2)
+    leader = b.wait_rows([1, 2])
+    assert complete_segment(leader).startswith("00000003")
+    found = b.operator.finds("archive_has_foreign_timeline", leader, "00000002.history", "backup set-aside")
+    assert "is complete" in b.ctl(*found.advised("pgregentctl backup set-aside it").split()[1:], "--force")
+    b.operator.gone("archive_has_foreign_timeline")
+    assert archived(b, "00000002") == ["00000002.history"], "a placeholder is left"
+    kept, = glob.glob(b.base + "/repo/pgregent-foreign/*/archive/it/*")
+    assert sorted(os.listdir(kept)) == ["00000002.history", "0000000200000000"]
+    assert "nothing was moved" in b.ctl("backup", "set-aside")
+
+
+def test_a_false_segment_is_named_passed_over_and_set_aside(backups):
+    b = backups(postgresql=settings({"archive_timeout": "1h"}), **PATIENT).start()
+    n0, n1 = b.c.members
+    b.back_up()
+    wait_archived(b, complete_segment(n0))
+    b.insert(1)
+    b.wait_rows([1])
+    segment = n0.sql("SELECT pg_walfile_name(pg_current_wal_lsn())")[0][0]
+    stop(n1)
+    assert push(n0, n1.dir + "/data/pg_wal/" + segment, gated=False).returncode == 0
+    listed = b.listed()
+    assert listed["false_segment"] == segment and all(span["last_segment"] < segment for span in listed["recoverable"]), listed
+
+    b.insert(2)
+    complete_segment(n0)
+    found = b.operator.finds("archive_has_false_wal", n0, segment, "backup set-aside")
+    n1.start()
+    b.wait_rows([1, 2])
+    assert 'restored log file "%s"' % segment not in n1.proc.text()
+
+    assert "nothing was moved" in b.ctl("backup", "set-aside", text="n\n", status=1)
+    assert "is complete" in b.ctl(*found.advised("pgregentctl backup set-aside it").split()[1:], "--force")
+    b.operator.gone("archive_has_false_wal", "archiving_fails")
+    assert len(glob.glob("%s/repo/pgregent-foreign/*/archive/it/*/*/%s-*" % (b.base, segment))) == 1
+    listed = b.listed()
+    assert len(listed["recoverable"]) == 1 and "missing" not in listed and "false_segment" not in listed, listed
+
+
+def test_a_foreign_timeline_from_an_own_restore_command_is_named(backups, work):
+    archive = work + "/archive"
+    os.mkdir(archive)
+    b = backups(postgresql=settings(recovery_conf={"restore_command": "cp %s/%%f %%p" % archive}), **PATIENT)
+    for m in b.c.members:
+        set_section(m, None)
+    n0, n1 = b.start().c.members
+    with open(archive + "/00000002.history", "w") as f:
+        f.write("1\t0/100028\tno recovery target specified\n")
+    stop(n1)
+    n1.start()
+    b.operator.finds("foreign_timeline", n1, "00000002.history", "out of the WAL archive")
+    os.unlink(archive + "/00000002.history")
+    n1.remove("data/pg_wal/00000002.history")
+    b.wait_rows([])
+    b.operator.gone("foreign_timeline")

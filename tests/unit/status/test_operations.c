@@ -205,7 +205,7 @@ static void test_an_action_without_a_row_is_refused(void **state)
 		{ API_PG_UPGRADE, "commit", "" },
 		{ API_RESTART, NULL, "" },
 		{ API_BACKUP, "start",
-			"action: now, list, verify, new-repository or show is allowed" },
+			"action: now, list, verify, new-repository, set-aside or show is allowed" },
 		{ API_RESTORE, NULL,
 			"action: show, check, start, switch, cancel or finish is allowed" },
 		{ API_PG_UPGRADE, "x",

@@ -11,6 +11,7 @@
 #define LINEAGE_MAX    4096
 #define DB_IDS_MAX     8
 #define ASK_S	       120 /* for a question to the repository */
+#define WHOLE_SEGMENT  "^[0-9A-F]{24}-[0-9a-f]{40}(\\.[a-z0-9]+)?$"
 /* A comment in the history file of a timeline that a restore began: when, and in place of which. */
 #define RESTORE_NOTE "# pgregent restore time_us=%lld replaces_timeline=%lld"
 
@@ -31,6 +32,8 @@ struct repo {
 	struct path archives[DB_IDS_MAX]; /* count from the repository */
 	unsigned db_count;
 	uint32_t segment_size;
+	/* This segment is false. It and the rest of its timeline count as missing; "" = none. */
+	char false_from[32];
 	bool damaged_too; /* plan_make takes the newest backup, also if an older one is sound */
 };
 
@@ -112,6 +115,9 @@ struct backup repo_backup(const struct repo *r, size_t index); /* .json NULL: an
 json_t *repo_tablespaces(const struct repo *r, const char *label); /* OID to location */
 struct path repo_system_id(const json_t *db); /* of an entry of "db" in pgbackrest info */
 json_t *repo_damaged_files(const struct repo *r, const char *label); /* as one text */
+/* The names that match in a directory of the archive, with what is known of each. */
+json_t *repo_list(const struct repo *r, const char *dir, const char *pattern);
+bool repo_backup_needs_false_wal(const struct repo *r, const struct backup *b);
 struct segment repo_last_segment(const struct repo *r, int64_t timeline);
 /* The time in which a later major version ran, before pg-upgrade --back returned to this database
  * system. The index counts those returns from 0, newest first. False: there are no more. If the
@@ -126,6 +132,8 @@ struct path segment_name(const struct repo *r, int64_t timeline, uint64_t lsn);
 void lineage_parse(const char *text, int64_t timeline, struct lineage *out);
 bool lineage_read(const struct repo *r, int64_t timeline, struct lineage *out);
 void lineage_own(const struct repo *r, struct lineage *out); /* of the running primary */
+/* The same, for a step that cannot be undone: it fails if the history is not known. */
+void lineage_need_own(const struct repo *r, struct lineage *out);
 struct path lineage_segment_name(const struct repo *r, const struct lineage *l, uint64_t segment);
 bool lineage_has(const struct lineage *l, int64_t timeline, uint64_t lsn);
 int64_t timelines_highest(const struct repo *r);		  /* ID that the archive knows of */
@@ -211,6 +219,16 @@ void step_new_repository(struct job *j);
 /* push.c */
 void step_push(struct job *j, const char *file);
 void push_note_error(const struct job *j, const char *error); /* "" = it has succeeded */
+
+/* foreign.c, on the primary */
+struct foreign {
+	json_t *paths;	  /* of the files and directories, from the top of the repository */
+	int64_t timeline; /* the first foreign one; 0 = none */
+	char segment[32]; /* the first false one of the cluster's own history; "" = none */
+};
+struct foreign foreign_find(const struct repo *r, const struct lineage *l);
+void foreign_respond(struct job *j, const struct foreign *f);
+void step_set_foreign_aside(struct job *j);
 
 /* expire.c */
 void step_expire(struct job *j);

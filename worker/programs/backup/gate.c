@@ -97,6 +97,14 @@ int64_t gate_written_timeline(const struct job *j, const struct gate *g)
 	return g->history.timeline;
 }
 
+void gate_need_leader(const struct job *j, int64_t timeline)
+{
+	AUTO(gate) g = gate_read(j, "");
+	if (g.published && (g.history.role != ARCHIVE_LEADS || g.history.timeline != timeline))
+		fail("this member is no longer known to be the leader on timeline %lld",
+			(long long)timeline);
+}
+
 struct timeline_range gate_unknown_timelines(const struct job *j)
 {
 	json_auto_t *doc = read_document(j, UNKNOWN_TIMELINES_FILE, own_system_id(j).s);

@@ -26,6 +26,9 @@ struct path gate_history_path(const struct job *j, int64_t timeline); /* in pg_w
  * if this member leads now. */
 int64_t gate_written_timeline(const struct job *j, const struct gate *g);
 
+/* Fails unless this member is, at this moment, the primary with the leader key on this timeline. */
+void gate_need_leader(const struct job *j, int64_t timeline);
+
 /* Timeline IDs that the archive or pg_wal had, and the DCS did not. A promotion skips them. */
 struct timeline_range {
 	int64_t first, last; /* 0 = none */

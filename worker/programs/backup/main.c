@@ -31,6 +31,7 @@ static const struct step {
 	{ "backup", step_backup, "backup", false },
 	{ "expire", step_expire, "backup", false },
 	{ "new-repository", step_new_repository, NULL, false },
+	{ "set-foreign-aside", step_set_foreign_aside, "maintain", false },
 	{ "list", step_list, NULL, false },
 	{ "verify", step_verify, NULL, false },
 	{ "autoverify", step_autoverify, NULL, false },

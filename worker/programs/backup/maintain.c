@@ -1,6 +1,7 @@
 /* The completeness of the archive, backups and their list. Part of pgregent-backup. */
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "common/config/backup.h"
@@ -67,6 +68,25 @@ static bool close_gaps(
 	return true;
 }
 
+/* On the primary. Afterwards the repository hides what is false in it at this moment. */
+static void find_foreign(struct job *j, struct repo *r, const struct lineage *l)
+{
+	struct foreign found = foreign_find(r, l);
+	foreign_respond(j, &found);
+	memcpy(r->false_from, found.segment, sizeof(r->false_from));
+	json_decref(found.paths);
+}
+
+/* A promotion does not read the archive, and must still not take an ID that is in use there. */
+static void note_unknown_timelines(const struct repo *r)
+{
+	int64_t highest = timelines_highest(r);
+	AUTO(gate) g = gate_read(r->j, "");
+	int64_t known = MAX(g.history.timeline, g.history.reserved);
+	if (g.history.timeline != 0 && highest > known)
+		gate_note_unknown(r->j, known + 1, highest);
+}
+
 static void survey_primary(struct job *j)
 {
 	static struct lineage l; /* large */
@@ -79,9 +99,14 @@ static void survey_primary(struct job *j)
 	timelines_archive_own(&r);
 	settings_save(&r);
 	lineage_own(&r, &l);
+	note_unknown_timelines(&r);
+	find_foreign(j, &r, &l);
 	struct backup last = plan_backup(&r, &l, NULL, false);
+	/* The gap at a false segment can be closed only after that segment was moved aside. */
 	bool whole = last.json != NULL &&
-		     close_gaps(j, &r, &l, (struct wal_place){ last.timeline, last.stop_lsn }) &&
+		     (r.false_from[0] != '\0' ||
+			     close_gaps(j, &r, &l,
+				     (struct wal_place){ last.timeline, last.stop_lsn })) &&
 		     plan_new_tablespace(&r, last.label) == NULL;
 	respond_with(j, "label", json_string(stanza_newest_label(&r).s));
 	if (last.damaged)
@@ -101,6 +126,7 @@ void step_maintain(struct job *j)
 	repo_open(j, "own", request_text(j, "system_id"), 0, &r);
 	for (size_t i = 0; i < repo_backup_count(&r); i++)
 		last_s = repo_backup(&r, i).stop_s > last_s ? repo_backup(&r, i).stop_s : last_s;
+	note_unknown_timelines(&r);
 	respond_with(j, "last", json_integer(last_s));
 }
 
@@ -148,7 +174,7 @@ static void add_spans(const struct repo *r, const struct lineage *l, int64_t unt
 		struct backup b = repo_backup(r, i);
 		struct wal_place at = { b.timeline, b.stop_lsn };
 		if (b.json == NULL || !lineage_has(l, b.timeline, b.stop_lsn) ||
-			b.stop_lsn <= gap.lsn)
+			b.stop_lsn <= gap.lsn || repo_backup_needs_false_wal(r, &b))
 			continue;
 		if ((broken = timelines_gap(r, l, &at)))
 			gap = at;
@@ -195,13 +221,34 @@ static json_t *spans_without(json_t *spans, int64_t from_s, int64_t to_s)
 	return rest;
 }
 
+static json_t *recoverable_spans(const struct repo *r)
+{
+	static struct lineage l; /* large */
+	json_t *spans = json_array();
+	int64_t from_s, to_s;
+	timelines_newest(r, &l);
+	for (int64_t until_s = 0; true;) {
+		add_spans(r, &l, until_s, spans);
+		until_s = l.restored_us / 1000000;
+		if (l.replaced == 0 || l.replaced >= l.timeline || !lineage_read(r, l.replaced, &l))
+			break;
+	}
+	for (unsigned i = 0; repo_given_up(r, i, &from_s, &to_s); i++)
+		spans = from_s < to_s ? spans_without(spans, from_s, to_s) : spans;
+	return spans;
+}
+
 void step_list(struct job *j)
 {
 	static struct lineage l; /* large */
 	struct repo r;
-	json_t *backups = json_array(), *spans = json_array();
+	json_t *backups = json_array();
 	size_t others = 0, omitted = 0;
 	repo_need(j, &r);
+	if (json_is_true(json_object_get(j->request, "primary"))) {
+		lineage_own(&r, &l);
+		find_foreign(j, &r, &l);
+	}
 	for (size_t i = 0; i < repo_backup_count(&r); i++) {
 		struct backup b = repo_backup(&r, i);
 		if (b.json == NULL)
@@ -220,21 +267,10 @@ void step_list(struct job *j)
 				repo_damaged_files(&r, b.label)));
 		break;
 	}
-	timelines_newest(&r, &l);
-	for (int64_t until_s = 0; true;) {
-		add_spans(&r, &l, until_s, spans);
-		until_s = l.restored_us / 1000000;
-		if (l.replaced == 0 || l.replaced >= l.timeline ||
-			!lineage_read(&r, l.replaced, &l))
-			break;
-	}
-	int64_t from_s, to_s;
-	for (unsigned i = 0; repo_given_up(&r, i, &from_s, &to_s); i++)
-		spans = from_s < to_s ? spans_without(spans, from_s, to_s) : spans;
 	respond_with(j, "verification", record_read(&r));
 	respond_with(j, "stanza", json_string(r.stanza));
 	respond_with(j, "backups", backups);
-	respond_with(j, "recoverable", spans);
+	respond_with(j, "recoverable", recoverable_spans(&r));
 	respond_with(j, "older_backups", json_integer((json_int_t)omitted));
 	respond_with(j, "backups_of_other_versions", json_integer((json_int_t)others));
 }

@@ -26,7 +26,7 @@ struct backup plan_backup(
 	for (size_t i = repo_backup_count(r); i-- > 0;) {
 		struct backup b = repo_backup(r, i);
 		if (b.json != NULL && lineage_has(l, b.timeline, b.stop_lsn) &&
-			(t == NULL || ended_before(&b, t)) &&
+			!repo_backup_needs_false_wal(r, &b) && (t == NULL || ended_before(&b, t)) &&
 			(!full || str_eq(json_path_str(b.json, "type"), "full")))
 			return b;
 	}

@@ -7,11 +7,10 @@
 #include "common/config/backup.h"
 #include "common/core/clock.h"
 #include "common/ext/json.h"
-#include "worker/programs/backup/backup.h"
+#include "worker/programs/backup/gate.h"
 
 #define HEX		  "0123456789ABCDEF"
 #define FILES_SHOWN_BYTES 160
-#define WHOLE_SEGMENT	  "^[0-9A-F]{24}-[0-9a-f]{40}(\\.[a-z0-9]+)?$"
 
 struct path repo_program(const struct job *j)
 {
@@ -192,6 +191,9 @@ bool repo_open(
 		fail("could not read the repository: %s", json_path_str(status, "message"));
 	find_system(out, system_id, major);
 	out->segment_size = segment_size(out);
+	AUTO(gate) g = gate_read(j, out->system_id);
+	if (str_eq(which, "own"))
+		snprintf(out->false_from, sizeof(out->false_from), "%s", g.history.false_from);
 	return out->db_count > 0;
 }
 
@@ -272,8 +274,18 @@ json_t *repo_damaged_files(const struct repo *r, const char *label)
 	return text_json(path_of("%.*s and more", comma != NULL ? (int)(comma - list) : 0, list).s);
 }
 
-/* The names that match in a directory of the archive, with what is known of each. */
-static json_t *list_archive(const struct repo *r, const char *dir, const char *pattern)
+static bool is_false(const struct repo *r, const char *name)
+{
+	return strncmp(name, r->false_from, 8) == 0 && strspn(name, HEX) == 24 &&
+	       strncmp(name, r->false_from, 24) >= 0;
+}
+
+bool repo_backup_needs_false_wal(const struct repo *r, const struct backup *b)
+{
+	return is_false(r, json_path_or_empty(b->json, "archive.stop"));
+}
+
+json_t *repo_list(const struct repo *r, const char *dir, const char *pattern)
 {
 	json_t *all = json_object();
 	for (unsigned i = 0; i < r->db_count; i++) {
@@ -282,13 +294,21 @@ static json_t *list_archive(const struct repo *r, const char *dir, const char *p
 			all, repo_json(r, (const char *[]){ "repo-ls", "--output=json", "--filter",
 						  pattern, path.s, NULL }));
 	}
+	const char *name;
+	json_t *entry;
+	void *next;
+	json_object_foreach_safe(all, next, name, entry)
+	{
+		if (is_false(r, name))
+			json_object_del(all, name);
+	}
 	return all;
 }
 
 static struct path last_entry(
 	const struct repo *r, const char *dir, const char *pattern, int64_t *out_time_s)
 {
-	json_auto_t *list = list_archive(r, dir, pattern);
+	json_auto_t *list = repo_list(r, dir, pattern);
 	struct path last = { "" };
 	const char *name;
 	json_t *entry;
@@ -331,14 +351,14 @@ static int64_t archived_at_edge(const struct repo *r, unsigned index, bool last)
 	json_t *entry;
 	one.archives[0] = r->archives[index];
 	one.db_count = 1;
-	json_auto_t *dirs = list_archive(&one, "", "^[0-9A-F]{16}$");
+	json_auto_t *dirs = repo_list(&one, "", "^[0-9A-F]{16}$");
 	json_object_foreach(dirs, name, entry)
 	{
 		if (strspn(name, HEX) == 16 &&
 			(dir.s[0] == '\0' || (strcmp(name, dir.s + 1) > 0) == last))
 			dir = path_of("/%s", name);
 	}
-	json_auto_t *files = dir.s[0] != '\0' ? list_archive(&one, dir.s, "^[0-9A-F]{24}") : NULL;
+	json_auto_t *files = dir.s[0] != '\0' ? repo_list(&one, dir.s, "^[0-9A-F]{24}") : NULL;
 	json_object_foreach(files, name, entry)
 	{
 		int64_t at_s = json_path_int(entry, "time");
@@ -365,7 +385,7 @@ uint64_t repo_first_missing(const struct repo *r, int64_t timeline, uint64_t fro
 {
 	while (from < to) {
 		uint32_t high = (uint32_t)(from >> 32);
-		json_auto_t *files = list_archive(
+		json_auto_t *files = repo_list(
 			r, path_of("/%08X%08X", (uint32_t)timeline, high).s, WHOLE_SEGMENT);
 		json_auto_t *segments = json_object();
 		const char *name;

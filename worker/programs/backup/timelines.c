@@ -82,6 +82,15 @@ void lineage_own(const struct repo *r, struct lineage *out)
 		lineage_read(r, timeline, out);
 }
 
+void lineage_need_own(const struct repo *r, struct lineage *out)
+{
+	lineage_own(r, out);
+	if (out->timeline != 1 && out->count == 0)
+		fail("neither pg_wal nor the archive has the history of the primary's timeline "
+		     "%lld",
+			(long long)out->timeline);
+}
+
 bool lineage_has(const struct lineage *l, int64_t timeline, uint64_t lsn)
 {
 	bool found = timeline == l->timeline;

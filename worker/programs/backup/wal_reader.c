@@ -48,8 +48,8 @@ struct path lineage_segment_name(const struct repo *r, const struct lineage *l, 
 	return segment_name(r, timeline, segment);
 }
 
-/* Negative: there is no such segment. pgBackRest prints nothing in that case. */
-static int open_segment(const struct wal_reader *w, uint64_t segment)
+/* pgBackRest prints nothing if the segment is missing. */
+int wal_reader_open_segment(const struct wal_reader *w, uint64_t segment)
 {
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
 	struct path name = lineage_segment_name(w->repo, w->lineage, segment);
@@ -93,7 +93,7 @@ static bool load(struct wal_reader *w, uint64_t lsn)
 	if (w->bytes != NULL && w->loaded == segment)
 		return true;
 	wal_reader_done(w);
-	AUTO_FD fd = open_segment(w, segment);
+	AUTO_FD fd = wal_reader_open_segment(w, segment);
 	if (fd < 0 || fstat(fd, &st) < 0 || st.st_size != size ||
 		pread(fd, &first, sizeof(first), 0) != sizeof(first) ||
 		first.page_size < PAGE_SIZE_MIN || size % first.page_size != 0)

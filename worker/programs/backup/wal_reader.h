@@ -43,6 +43,8 @@ struct wal_reader {
 /* The reader borrows *out_lineage. */
 struct wal_reader wal_reader_of_archive(
 	const struct repo *r, int64_t timeline, const char *dir, struct lineage *out_lineage);
+/* A descriptor of the segment that begins at this LSN; negative if there is no such segment. */
+int wal_reader_open_segment(const struct wal_reader *w, uint64_t segment);
 /* Goes to the first record that begins in the segment of this LSN. */
 void wal_reader_seek(struct wal_reader *w, uint64_t lsn);
 /* False: WAL ends at .next, or the segment that follows is missing. */

@@ -100,6 +100,9 @@ static void on_read(struct host *h, const struct host_reply *r, void *arg)
 	b->seen.last_s = json_path_int(doc, "last");
 	b->seen.last_start_s = json_path_int(doc, "last_start");
 	copy_text(b->seen.damaged, doc, "damaged");
+	utf8_copy(b->seen.false_segment, sizeof(b->seen.false_segment),
+		json_path_or_empty(doc, "false_segment"));
+	b->seen.foreign_timeline = json_path_int(doc, "foreign_timeline");
 	b->seen.lacks_backup = b->seen.last_s < b->seen.leader_last_s;
 	if (json_path_str(doc, "settings_error") != NULL)
 		log_warning("could not save the settings in the backup repository: %s",
@@ -151,6 +154,15 @@ void backup_read_soon(struct server *srv)
 	if (backup_configured(srv) && b->seen.error[0] == '\0' &&
 		b->seen.next_ms > b->seen.began_ms + READ_SOON_MS)
 		b->seen.next_ms = b->seen.began_ms + READ_SOON_MS;
+}
+
+void backup_read_now(struct server *srv)
+{
+	struct backup *b = srv->backup;
+	b->seen.false_segment[0] = '\0';
+	b->seen.foreign_timeline = 0;
+	b->seen.next_ms = b->retry_ms = 0;
+	changed(srv);
 }
 
 /* ---- backups ---- */
@@ -340,11 +352,14 @@ void backup_describe(const struct server *srv, bool for_key, json_t *out)
 	const struct backup *b = srv->backup;
 	bool shown = backup_configured(srv) || (backup_scripted(srv) && !for_key);
 	if (!shown || !b->seen.as_primary || !leads(srv) ||
-		(for_key && b->seen.last_s == 0 && b->backup.job == 0))
+		(for_key && b->seen.last_s == 0 && b->backup.job == 0 &&
+			b->seen.false_segment[0] == '\0'))
 		return;
 	json_t *doc = json_pack("{s:I}", "last", (json_int_t)b->seen.last_s);
 	if (!for_key || b->backup.job != 0)
 		json_object_set_new(doc, "running", json_integer(b->backup.job != 0));
+	if (for_key && b->seen.false_segment[0] != '\0')
+		json_object_set_new(doc, FALSE_SEGMENT_FIELD, json_string(b->seen.false_segment));
 	if (!for_key)
 		verification_describe_metrics(srv, doc);
 	json_object_set_new(out, "backup", doc);

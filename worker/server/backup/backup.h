@@ -64,6 +64,9 @@ struct backup {
 		char lost[BACKUP_TEXT_BYTES];
 		char label[RESTORE_LABEL_BYTES]; /* newest backup, of any PostgreSQL version */
 		char damaged[BACKUP_TEXT_BYTES]; /* list of the last backup's damaged files */
+		/* What the archive has that no leader wrote; "" and 0 = nothing. */
+		char false_segment[32];
+		int64_t foreign_timeline;
 	} seen;
 	struct backup_run backup, verify;
 	int64_t retry_ms, retry_pause_ms; /* when a failed backup may be retried, and the backoff */
@@ -83,6 +86,9 @@ struct backup {
 	struct {
 		struct history_summary written;
 		int64_t retry_ms;
+		/* A timeline after the leader's whose history file is in pg_wal; 0 = none. */
+		int64_t local_foreign, asked_timeline, ask_ms;
+		bool asking;
 	} history;
 	/* backup_script.c */
 	struct {
@@ -156,6 +162,7 @@ void backup_run_begin(struct backup_run *run, uint64_t job);
 void backup_suspend_expiry(struct server *srv, const char *why);
 /* Brings the next read of the repository forward. Called while WAL archiving fails. */
 void backup_read_soon(struct server *srv);
+void backup_read_now(struct server *srv); /* after a command has changed the archive */
 void backup_describe(const struct server *srv, bool for_key, json_t *out);
 
 /* cluster_ops/restore.c */

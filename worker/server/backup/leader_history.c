@@ -2,13 +2,18 @@
 #include "worker/server/backup/leader_history.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #include "common/core/clock.h"
+#include "common/core/files_msgs.h"
 #include "common/core/runfile.h"
 #include "common/core/str.h"
+#include "common/core/utf8.h"
 #include "common/ext/json.h"
 #include "worker/server/backup/backup.h"
 
+#define FILES_MS       30000
+#define LOOK_EVERY_MS  10000
 #define ROW_BYTES      40
 #define WRITE_AGAIN_MS 1000
 
@@ -35,6 +40,22 @@ static enum archive_role role_of(const struct server *srv)
 		       : ARCHIVE_HOLDS_KEY;
 }
 
+/* What the last leader has reported stays in effect until the next one has read the archive. */
+static void find_false_segment(const struct server *srv, struct history_summary *out)
+{
+	const struct backup *b = srv->backup;
+	const struct member *leader = cluster_leader_peek(srv->store->c);
+	const char *name = b->history.written.false_from;
+	bool reported = out->role == ARCHIVE_ANOTHER_LEADS && leader->json != NULL &&
+			strstr(leader->json, FALSE_SEGMENT_FIELD) != NULL;
+	json_auto_t *key = reported ? json_read_str(leader->json) : NULL;
+	if (reported || (out->role == ARCHIVE_ANOTHER_LEADS && leader->last_backup_s != 0))
+		name = json_path_or_empty(key, "backup." FALSE_SEGMENT_FIELD);
+	else if (out->role == ARCHIVE_LEADS && b->seen.as_primary && b->seen.known)
+		name = b->seen.false_segment;
+	utf8_copy(out->false_from, sizeof(out->false_from), name);
+}
+
 /* The leader's member key is ahead of /history just after a promotion. Other members' keys do not
  * count, because a server that was promoted by hand reports its timeline there. */
 static void summarize(const struct server *srv, struct history_summary *out)
@@ -43,6 +64,7 @@ static void summarize(const struct server *srv, struct history_summary *out)
 	const struct member *leader = cluster_leader_peek(c);
 	memset(out, 0, sizeof(*out));
 	out->role = role_of(srv);
+	find_false_segment(srv, out);
 	if (out->role == ARCHIVE_LEADS) {
 		out->timeline = srv->probe.facts.timeline;
 		memcpy(out->system_id, srv->system_id, sizeof(out->system_id));
@@ -80,15 +102,50 @@ static bool write_summary(struct server *srv, const struct history_summary *s)
 	return false;
 }
 
+static void on_local_history(struct host *h, const struct host_reply *r, void *arg)
+{
+	struct backup *b = arg;
+	(void)h;
+	b->history.asking = false;
+	b->history.local_foreign =
+		r->code == ANSWER_OK && r->data_len > 0 ? b->history.asked_timeline : 0;
+}
+
+/* PostgreSQL keeps the history file of the latest timeline that any restore_command gives it, also
+ * if it cannot follow that timeline. Without a leader, the DCS may be older than the data. */
+static void look_for_local_history(struct server *srv, const struct history_summary *s)
+{
+	struct backup *b = srv->backup;
+	const struct pg_control *k = &srv->files.control;
+	int64_t next = MAX(s->timeline, s->reserved) + 1;
+	bool applies = s->role == ARCHIVE_ANOTHER_LEADS ||
+		       (s->role != ARCHIVE_LEADS && k->valid && pg_control_timeline(k) < next);
+	applies &= !srv->g->set.standby_cluster && str_eq(s->system_id, srv->system_id);
+	if (!applies || b->history.local_foreign != next)
+		b->history.local_foreign = 0;
+	if (!applies || b->history.asking || clock_boot_ms() < b->history.ask_ms ||
+		!srv->host.told || srv->task == TASK_PROMOTE)
+		return;
+	b->history.asking = true;
+	b->history.asked_timeline = next;
+	b->history.ask_ms = clock_boot_ms() + LOOK_EVERY_MS;
+	host_files(&srv->host, FILES_HISTORY, 0, 0, 0, (uint64_t)next, NULL, 0, FILES_MS,
+		on_local_history, b);
+}
+
 /* A worker that knows nothing leaves the file of the previous one. */
 void leader_history_follow(struct server *srv)
 {
 	struct backup *b = srv->backup;
 	struct history_summary now;
-	if (!backup_configured(srv) || !srv->store->fresh || clock_boot_ms() < b->history.retry_ms)
+	if (!srv->store->fresh)
 		return;
 	summarize(srv, &now);
-	if (now.system_id[0] == '\0' || memcmp(&now, &b->history.written, sizeof(now)) == 0)
+	if (now.system_id[0] == '\0')
+		return;
+	look_for_local_history(srv, &now);
+	if (!backup_configured(srv) || clock_boot_ms() < b->history.retry_ms ||
+		memcmp(&now, &b->history.written, sizeof(now)) == 0)
 		return;
 	if (write_summary(srv, &now))
 		memcpy(&b->history.written, &now, sizeof(now));

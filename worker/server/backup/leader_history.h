@@ -3,6 +3,9 @@
 #pragma once
 #include "worker/server/server.h"
 
+/* In "backup" of the leader's member key: the first false segment that the archive has. */
+#define FALSE_SEGMENT_FIELD "false_segment"
+
 void leader_history_follow(struct server *srv); /* after each iteration of the event loop */
 /* The highest timeline ID that this member has found in the archive and not in the DCS; 0 = none.
  */

@@ -1,0 +1,276 @@
+/* Files in the archive that no leader of this cluster wrote: the primary finds them, and moves them
+ * aside on request. Releases before 0.4.0, and pgBackRest by hand, archive what any server writes.
+ * Part of pgregent-backup. */
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "common/core/clock.h"
+#include "common/core/runfile.h"
+#include "common/ext/json.h"
+#include "common/model/timeline_placeholder.h"
+#include "worker/programs/backup/gate.h"
+#include "worker/programs/backup/wal_reader.h"
+
+#define ASIDE_DIR      "pgregent-foreign"
+#define TIMELINE_ENTRY "^[0-9A-F]{8}([0-9A-F]{8}|\\.history)$"
+/* With archive-async, the archive has many of the segments that PostgreSQL still has queued. */
+#define COMPARED_MAX 8
+
+static int64_t timeline_of(const char *name)
+{
+	return strtoll(path_of("%.8s", name).s, NULL, 16);
+}
+
+static struct repo one_archive(const struct repo *r, unsigned index)
+{
+	struct repo one = *r;
+	one.archives[0] = r->archives[index];
+	one.db_count = 1;
+	one.false_from[0] = '\0';
+	return one;
+}
+
+static void add_path(struct foreign *out, const struct repo *one, const char *below)
+{
+	json_array_append_new(out->paths, json_sprintf("%s/%s", one->archives[0].s, below));
+}
+
+/* ---- timelines ---- */
+
+/* A timeline below the primary's that is no ancestor may be one that a restore or a failover has
+ * abandoned. It counts only if this member has seen it in the archive while the DCS lacked it. */
+static bool is_foreign_timeline(
+	const struct lineage *l, struct timeline_range unknown, int64_t timeline)
+{
+	return timeline > l->timeline ||
+	       (timeline >= unknown.first && timeline <= unknown.last && timeline > l->replaced &&
+		       !lineage_has(l, timeline, 0));
+}
+
+static void find_timelines(const struct repo *one, const struct lineage *l, struct foreign *out)
+{
+	static struct lineage other; /* large */
+	struct timeline_range unknown = gate_unknown_timelines(one->j);
+	json_auto_t *entries = repo_list(one, "", TIMELINE_ENTRY);
+	const char *name;
+	json_t *entry;
+	json_object_foreach(entries, name, entry)
+	{
+		int64_t timeline = timeline_of(name);
+		bool placeholder = timeline < l->timeline && str_ends(name, ".history") &&
+				   is_foreign_timeline(l, unknown, timeline) &&
+				   !lineage_read(one, timeline, &other);
+		if (placeholder || !is_foreign_timeline(l, unknown, timeline))
+			continue;
+		add_path(out, one, name);
+		if (out->timeline == 0 || timeline < out->timeline)
+			out->timeline = timeline;
+	}
+}
+
+/* ---- segments ---- */
+
+static bool has_status(const struct repo *r, const char *segment, const char *status)
+{
+	return files_exist(
+		path_of("%s/pg_wal/archive_status/%s.%s", r->j->data.s, segment, status).s);
+}
+
+/* False also if one of the two copies is missing. */
+static bool differs_from_own(const struct repo *r, const struct lineage *l, uint64_t segment)
+{
+	struct wal_reader archive = { .repo = r, .lineage = l, .dir = r->j->data.s }, own = archive;
+	struct path name = lineage_segment_name(r, l, segment);
+	char a[65536], b[sizeof(a)];
+	bool differs = false;
+	own.unarchived = true;
+	AUTO_FD mine = wal_reader_open_segment(&own, segment);
+	AUTO_FD theirs = mine >= 0 ? wal_reader_open_segment(&archive, segment) : -1;
+	for (off_t at = 0; theirs >= 0 && !differs && at < r->segment_size;
+		at += (off_t)sizeof(a)) {
+		if (pread(mine, a, sizeof(a), at) != sizeof(a) ||
+			pread(theirs, b, sizeof(b), at) != sizeof(b))
+			fail("could not compare the WAL segment %s with the archive's", name.s);
+		differs = memcmp(a, b, sizeof(a)) != 0;
+	}
+	/* A checkpoint may have recycled the file meanwhile. */
+	return differs && (has_status(r, name.s, "ready") || has_status(r, name.s, "done"));
+}
+
+/* Adds the archive's files of the segments from `from` up to before `to`. */
+static void add_segments(
+	const struct repo *one, int64_t timeline, uint64_t from, uint64_t to, struct foreign *out)
+{
+	json_auto_t *dirs = repo_list(one, "", path_of("^%08X[0-9A-F]{8}$", (uint32_t)timeline).s);
+	struct path first = segment_name(one, timeline, from),
+		    end = segment_name(one, timeline, to);
+	const char *dir, *name;
+	json_t *entry, *file;
+	json_object_foreach(dirs, dir, entry)
+	{
+		bool in_range = strncmp(dir, first.s, 16) >= 0 && strncmp(dir, end.s, 16) <= 0;
+		json_auto_t *files =
+			in_range ? repo_list(one, path_of("/%s", dir).s, WHOLE_SEGMENT) : NULL;
+		json_object_foreach(files, name, file)
+		{
+			if (strncmp(name, first.s, 24) < 0 || strncmp(name, end.s, 24) >= 0)
+				continue;
+			add_path(out, one, path_of("%s/%s", dir, name).s);
+			if (out->segment[0] == '\0' || strncmp(name, out->segment, 24) < 0)
+				snprintf(out->segment, sizeof(out->segment), "%.24s", name);
+		}
+	}
+}
+
+/* The start of the segment that the primary is writing. */
+static uint64_t current_segment(const struct repo *r, const struct lineage *l)
+{
+	uint64_t lsn = 0;
+	time_limit(ASK_S, "a query on the primary");
+	PGconn *conn = sql_connect(json_object_get(r->j->request, "local"), NULL);
+	PGresult *rows =
+		sql_rows(conn, "SELECT lsn, pg_walfile_name(lsn) FROM pg_current_wal_lsn() lsn");
+	if (!str_to_lsn(PQgetvalue(rows, 0, 0), &lsn) ||
+		timeline_of(PQgetvalue(rows, 0, 1)) != l->timeline)
+		fail("the primary is no longer on timeline %lld", (long long)l->timeline);
+	PQclear(rows);
+	PQfinish(conn);
+	time_limit(0, "");
+	return lsn - lsn % r->segment_size;
+}
+
+/* The first segment of the primary's timeline that waits for the archiver, or else `current`. */
+static uint64_t first_queued(const struct repo *r, const struct lineage *l, uint64_t current)
+{
+	json_auto_t *names = files_list(path_of("%s/pg_wal/archive_status", r->j->data.s).s);
+	for (size_t i = 0; i < json_array_size(names); i++) {
+		const char *name = json_string_value(json_array_get(names, i));
+		struct wal_file f = wal_file_parse(path_of("%.24s", name).s, r->segment_size);
+		if (f.kind == WAL_FILE_SEGMENT && f.timeline == l->timeline &&
+			str_eq(name + 24, ".ready"))
+			current = MIN(current, f.end - r->segment_size);
+	}
+	return current;
+}
+
+/* A segment is false if it differs from the primary's, or if the primary has not completed it. The
+ * archive is read before the primary's LSN, so a segment that is archived meanwhile is neither. */
+static void find_segments(const struct repo *one, const struct lineage *l, struct foreign *out)
+{
+	uint64_t size = one->segment_size, last = repo_last_segment(one, l->timeline).lsn;
+	uint64_t current = current_segment(one, l), at = first_queued(one, l, current);
+	for (unsigned same = 0; at < current && at <= last && same < COMPARED_MAX; at += size) {
+		if (differs_from_own(one, l, at))
+			add_segments(one, l->timeline, at, at + size, out);
+		else
+			same++;
+	}
+	if (last >= current)
+		add_segments(one, l->timeline, current, last + size, out);
+}
+
+/* A false segment stops the archiver, so after a failover it is the last one of its timeline. */
+static void find_in_parent(const struct repo *one, const struct lineage *l, struct foreign *out)
+{
+	int64_t parent = l->count > 0 ? l->rows[l->count - 1].timeline : 0;
+	uint64_t last = parent != 0 ? repo_last_segment(one, parent).lsn : 0;
+	if (last != 0 && lineage_has(l, parent, last + one->segment_size) &&
+		differs_from_own(one, l, last))
+		add_segments(one, parent, last, last + one->segment_size, out);
+}
+
+struct foreign foreign_find(const struct repo *r, const struct lineage *l)
+{
+	struct foreign found = { .paths = json_array() };
+	struct repo newest = one_archive(r, 0);
+	for (unsigned i = 0; i < r->db_count; i++) {
+		struct repo one = one_archive(r, i);
+		find_timelines(&one, l, &found);
+	}
+	find_in_parent(&newest, l, &found);
+	find_segments(&newest, l, &found);
+	return found;
+}
+
+void foreign_respond(struct job *j, const struct foreign *f)
+{
+	if (f->segment[0] != '\0')
+		respond_with(j, "false_segment", json_string(f->segment));
+	if (f->timeline != 0)
+		respond_with(j, "foreign_timeline", json_integer(f->timeline));
+}
+
+/* ---- moving them aside ---- */
+
+static void make_parents(const char *top, const char *below)
+{
+	for (const char *slash = below; (slash = strchr(slash, '/')) != NULL; slash++)
+		files_make_dir(path_of("%s/%.*s", top, (int)(slash - below), below).s, 0750);
+}
+
+static void move_aside(const char *top, const char *aside, const char *file)
+{
+	struct path below = path_of("%s/%s", aside, file);
+	struct path from = path_of("%s/%s", top, file), to = path_of("%s/%s", top, below.s);
+	make_parents(top, below.s);
+	if (files_exist(to.s))
+		fail("could not move %s: %s exists", from.s, to.s);
+	if (rename(from.s, to.s) < 0)
+		fail("could not move %s to %s: %m", from.s, to.s);
+	*strrchr(from.s, '/') = *strrchr(to.s, '/') = '\0';
+	files_sync(to.s);
+	files_sync(from.s);
+}
+
+/* A recovery to the latest timeline stops at the first ID without a history file. */
+static void archive_placeholder(const struct repo *r, const char *name)
+{
+	struct path file = path_of("%s/%s", request_text(r->j, "runtime_dir"), name);
+	files_write(file.s, TIMELINE_PLACEHOLDER);
+	repo_run(r, ASK_S, (const char *[]){ "archive-push", "--no-archive-async", file.s, NULL });
+	unlink(file.s);
+}
+
+static struct path aside_dir(void)
+{
+	time_t now = (time_t)(clock_wall_us() / 1000000);
+	char stamp[32] = "";
+	struct tm tm;
+	(void)strftime(stamp, sizeof(stamp), "%Y%m%d-%H%M%S", gmtime_r(&now, &tm));
+	return path_of(ASIDE_DIR "/%s", stamp);
+}
+
+/* pgBackRest has no supported command that moves or removes one file, so this needs a directory. */
+void step_set_foreign_aside(struct job *j)
+{
+	static struct lineage l; /* large */
+	const char *top = request_text(j, "directory");
+	struct path aside = aside_dir();
+	struct repo r;
+	json_t *path;
+	size_t i;
+	repo_need(j, &r);
+	lineage_need_own(&r, &l);
+	struct foreign found = foreign_find(&r, &l);
+	foreign_respond(j, &found);
+	respond_with(j, "files", found.paths);
+	if (top[0] != '\0')
+		respond_with(j, "moved_to", text_json(path_of("%s/%s", top, aside.s).s));
+	if (json_is_true(json_path(j->request, "options.check")))
+		return;
+	if (top[0] == '\0' && json_array_size(found.paths) > 0)
+		fail("files can be moved only in a repository that is a directory");
+	json_array_foreach(found.paths, i, path)
+	{
+		const char *name = strrchr(json_string_value(path), '/') + 1;
+		gate_need_leader(j, l.timeline);
+		move_aside(top, aside.s, json_string_value(path));
+		if (str_ends(name, ".history") && timeline_of(name) < l.timeline)
+			archive_placeholder(&r, name);
+	}
+}
