@@ -62,3 +62,16 @@ def test_verify_finds_a_table_without_its_file(backups):
     os.unlink("%s/data/%s" % (n0.dir, file))
     b.back_up()
     assert "lacks the file %s of public.gone" % file in b.ctl("backup", "verify", status=1)
+
+
+def test_no_setting_of_a_database_fails_a_verification(backups):
+    b = backups(n=1).start()
+    n0, = b.c.members
+    n0.sql("CREATE DATABASE app", timeout=60)
+    for setting in ("idle_session_timeout = 1", "idle_in_transaction_session_timeout = 1", "statement_timeout = 1", "lock_timeout = 1",
+                    "default_transaction_isolation = serializable", "client_encoding = LATIN1", "force_parallel_mode = on",
+                    "jit_above_cost = 0", "standard_conforming_strings = off", "max_stack_depth = 100", "temp_file_limit = 0", "work_mem = 64"):
+        if n0.sql("SELECT 1 FROM pg_settings WHERE name = '%s'" % setting.split()[0]):
+            n0.sql("ALTER DATABASE app SET " + setting)
+    b.back_up()
+    assert "is good" in b.ctl("backup", "verify")

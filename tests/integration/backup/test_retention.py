@@ -1,13 +1,14 @@
 """Which backups expire: never because of a mistake in the settings, a damaged backup, or an upgrade that was undone."""
 import glob
 import os
+import signal
 import subprocess
 
 from features.backup_rig import BOUND, fetched, set_section
 from members.incidents import edit_file, settings
 from features.pg_upgrade_rig import Upgrade
 from features.repository_rig import full_backup, labels, reload_section, set_ages
-from basics.util import program, wait_until
+from basics.util import descendants, program, wait_until
 
 
 def test_retention_by_time_and_mistakes_in_it(backups, work):
@@ -131,3 +132,62 @@ def test_mistakes_in_other_settings_delete_nothing(backups):
     assert "feed" in slots()
     op.edit("-s", "slots.feed=null")
     wait_until(lambda: "feed" not in slots(), BOUND, "the slot is dropped once the settings are valid")
+
+
+def test_nothing_expires_on_what_could_not_be_read(backups):
+    b = backups(n=1, holds=True, section={"retention": 1}).start()
+    n0, = b.c.members
+    with open(b.section["program"]) as f:
+        wrapper = f.read()
+
+    def back_up_while(call, fault):
+        with open(b.section["program"], "w") as f:
+            f.write(wrapper.replace("exec ", 'case "$step $*" in expire*%s*) %s;; esac\nexec ' % (call, fault)))
+        return b.ctl("backup", "now", "--type", "full")
+    first = full_backup(b)
+    assert "is good" in b.ctl("backup", "verify")
+    earlier = b.base + "/earlier.json"
+    with open(earlier, "w") as f:
+        subprocess.run(["pgbackrest", "--config", "%s/it.n0/pgbackrest.conf" % n0.run, "info", "--output=json"], stdout=f, check=True)
+    assert "no backup has expired: the result of the last verification" in back_up_while("repo-get*verified", "exit 41")
+    assert "no backup has expired: pgbackrest info does not show" in back_up_while("info", "exec cat " + earlier)
+    assert "no backup has expired: pgbackrest info failed" in back_up_while("info", "exit 41")
+    assert len(labels(b)) == 4 and first in labels(b)
+    assert "WARNING" not in back_up_while("nothing", ":")
+    last, = labels(b)
+    assert "decided on full_backups=5 expired=4 oldest_kept=" + last in n0.proc.text()
+
+
+def runs_step(m, step):
+    for pid in descendants(m.proc.pid):
+        try:
+            with open("/proc/%d/cmdline" % pid) as f:
+                if "pgregent-backup\0%s\0" % step in f.read():
+                    return True
+        except OSError:
+            pass
+    return False
+
+
+def test_a_backup_and_an_expiry_end_with_their_settings(backups):
+    b = backups(n=1, holds=True, section={"retention": 1}, ttl=30, retry_timeout=10).start()
+    n0, = b.c.members
+    first = full_backup(b)
+
+    def remove_section():
+        set_section(n0, None)
+        n0.proc.signal(signal.SIGHUP)
+    for step, change in (("expire", lambda: reload_section(b, retention=9)), ("expire", lambda: os.kill(n0.helper("worker"), signal.SIGKILL)),
+                         ("backup", remove_section)):
+        assert first in labels(b)
+        reload_section(b)
+        b.hold(step)
+        with b.spawn("backup", "now", "--type", "full") as backup:
+            try:
+                b.wait_held(step)
+                change()
+                wait_until(lambda: not runs_step(n0, step), BOUND, "the step %s is cancelled" % step)
+            finally:
+                backup.kill()
+                b.release(step)
+    wait_until(lambda: "because the section backup was removed" in n0.proc.text(), BOUND, "the log names the cause")

@@ -128,7 +128,7 @@ def test_each_part_is_added_to_a_running_cluster(machines, work):
                           (("--vip", "10.78.0.254"), "02:78:00:00:00:fe answers"), (("--vip", first.address), "in use"),
                           (("--vip", VIP, "vip.interface=eth9"), "no such interface"), (("--hostname", "a_b"), "host names"),
                           (("pooler.drain_timeout=3",), "also give --pooler"), (("--pooler", "pooler.drain_timout=3"), "drain_timeout"),
-                          (("--pooler", "pooler.drain_timeout=999"), "1 to 60 s"), (("--backup", "/nowhere"), "cannot write")]:
+                          (("--pooler", "pooler.drain_timeout=999"), "1 to 60 s"), (("--backup", "/nowhere"), "postgres cannot write")]:
         done = first.run("pgregent", "set", *words)
         assert done.returncode == 1 and reason in done.stderr, (words, done.stderr)
     os.makedirs(work + "/repository/backup/main")

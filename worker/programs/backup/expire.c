@@ -7,6 +7,7 @@
 #include "common/config/retention.h"
 #include "common/core/clock.h"
 #include "common/ext/json.h"
+#include "worker/programs/backup/gate.h"
 #include "worker/programs/backup/verify.h"
 
 /* The retention is applied to each of these kinds separately, and a backup stays if one of them
@@ -106,6 +107,7 @@ static void keep_newest_sound(
 
 static void remove_set(const struct repo *r, const char *label)
 {
+	gate_need_leader(r->j, request_number(r->j, "timeline"));
 	repo_run(r, request_number(r->j, "timeout"),
 		(const char *[]){ "expire", "--set", label, "--repo1-retention-archive-type=full",
 			"--repo1-retention-archive=" RETENTION_FOREVER, NULL });
@@ -131,7 +133,59 @@ static void remove_oldest(const struct repo *r, const struct set *sets, size_t c
 		"--repo1-retention-diff=" RETENTION_FOREVER, NULL };
 	if (usual && !all_wal)
 		args[2] = NULL;
+	gate_need_leader(r->j, request_number(r->j, "timeline"));
 	repo_run(r, request_number(r->j, "timeout"), args);
+}
+
+/* The backup that has just ended proves that the list is of this moment, and of this repository. A
+ * worker of an earlier release does not name it. */
+static void need_complete_list(const struct repo *r)
+{
+	const char *taken = request_text(r->j, "options.after");
+	bool found = taken[0] == '\0';
+	for (size_t i = 0; i < repo_backup_count(r); i++) {
+		const json_t *b = json_array_get(json_object_get(r->info, "backup"), i);
+		if (json_path_text(b, "label") == NULL || json_path_text(b, "type") == NULL ||
+			json_path_int(b, "timestamp.stop") <= 0)
+			fail("pgbackrest info shows a backup without its label, type or time");
+		found |= str_eq(repo_backup(r, i).label, taken);
+	}
+	if (!found)
+		fail("pgbackrest info does not show the new backup %s", taken);
+}
+
+/* Why the newer backups may be unusable, which only a restore would show; "" = no reason. */
+static struct path doubt_about_newer(const struct repo *r, const struct lineage *l)
+{
+	json_auto_t *record = record_read(r);
+	if (json_path_int(record, "failed_ms") != 0)
+		return path_of("the last verification of a backup has failed");
+	if (json_object_get(record, "unreadable") != NULL)
+		return path_of("the result of the last verification could not be read; pgregentctl "
+			       "backup verify writes a new one");
+	struct foreign found = foreign_find(r, l);
+	json_decref(found.paths);
+	return found.segment[0] != '\0'
+		       ? path_of("the archive has a false WAL segment, %s", found.segment)
+		       : path_of("%s", "");
+}
+
+/* The worker logs this, also if a removal fails. */
+static void respond_evidence(struct job *j, const struct set *sets, size_t count)
+{
+	size_t kept = 0;
+	const char *oldest = "none";
+	for (size_t i = count; i-- > 0;) {
+		kept += sets[i].kept;
+		oldest = sets[i].kept ? sets[i].label : oldest;
+	}
+	respond_with(j, "evidence",
+		json_sprintf("full_backups=%zu expired=%zu oldest_kept=%s newest=%s timeline=%lld "
+			     "retention_count=%lld retention_s=%lld",
+			count, count - kept, oldest, request_text(j, "options.after"),
+			(long long)request_number(j, "timeline"),
+			(long long)request_number(j, "options.count"),
+			(long long)request_number(j, "options.span")));
 }
 
 void step_expire(struct job *j)
@@ -143,25 +197,25 @@ void step_expire(struct job *j)
 		fail("the request has no retention");
 	step_lock(j, "expire"); /* A restore chooses and reads its backup only afterwards. */
 	repo_need(j, &r);
-	/* The newer backups may have the same fault, which only a restore shows. */
-	json_auto_t *record = record_read(&r);
-	if (json_path_int(record, "failed_ms") != 0) {
-		respond_with(j, "not_expired",
-			json_string("the last verification of a backup has failed"));
+	need_complete_list(&r);
+	lineage_need_own(&r, &l);
+	struct path doubt = doubt_about_newer(&r, &l);
+	if (doubt.s[0] != '\0') {
+		respond_with(j, "not_expired", json_string(doubt.s));
 		return;
 	}
-	lineage_own(&r, &l);
 	AUTO_FREE struct set *sets = calloc(repo_backup_count(&r) + 1, sizeof(*sets));
 	if (sets == NULL)
 		fail("out of memory");
 	for (size_t i = 0; i < repo_backup_count(&r); i++) {
 		const json_t *json = json_array_get(json_object_get(r.info, "backup"), i);
-		if (str_eq(json_path_str(json, "type"), "full") && json_path_str(json, "label"))
+		if (str_eq(json_path_str(json, "type"), "full"))
 			sets[count++] = set_of(&r, &l, i);
 	}
 	for (unsigned kind = KIND_ANY; kind < KIND_END; kind <<= 1)
 		keep_kind(j, sets, count, kind);
 	keep_newest_sound(&r, &l, sets, count);
+	respond_evidence(j, sets, count);
 	bool after_kept = false;
 	for (size_t i = 0; i < count; i++) {
 		if (after_kept && !sets[i].kept)

@@ -9,7 +9,11 @@
 
 #include "common/core/file.h"
 #include "common/core/runfile.h"
+#include "common/core/wait.h"
 #include "common/ext/json.h"
+
+#define ROLE_MS 30000
+#define LOOK_MS 100
 
 /* It is in pg_wal, because it must outlast a reboot, but no backup, clone or pg_rewind. It names
  * the member, because pg_rewind copies the file of its source. */
@@ -97,12 +101,18 @@ int64_t gate_written_timeline(const struct job *j, const struct gate *g)
 	return g->history.timeline;
 }
 
+/* One late query makes the worker doubt the role of its server, so that doubt is waited for. */
 void gate_need_leader(const struct job *j, int64_t timeline)
 {
-	AUTO(gate) g = gate_read(j, "");
-	if (g.published && (g.history.role != ARCHIVE_LEADS || g.history.timeline != timeline))
-		fail("this member is no longer known to be the leader on timeline %lld",
-			(long long)timeline);
+	for (struct wait w = wait_begin(ROLE_MS, LOOK_MS); true;) {
+		AUTO(gate) g = gate_read(j, "");
+		if (!g.published ||
+			(g.history.role == ARCHIVE_LEADS && g.history.timeline == timeline))
+			return;
+		if (g.history.role != ARCHIVE_HOLDS_KEY || !wait_more(&w))
+			fail("this member is no longer known to be the leader on timeline %lld",
+				(long long)timeline);
+	}
 }
 
 struct timeline_range gate_unknown_timelines(const struct job *j)

@@ -10,18 +10,31 @@
 /* Of commits after the target. DROP DATABASE lasts as long as an immediate checkpoint. */
 #define DROP_LASTS_US (INT64_C(1800) * 1000000)
 
-/* Settings of a database or role must not load libraries, or hide the catalog. */
+/* A database's owner can set most parameters for all its sessions, and none of them may decide a
+ * check. The options override those that act at the login or on this statement, which resets the
+ * others. */
+static const char reset_query[] =
+	"SELECT set_config(name, boot_val, false) FROM pg_settings WHERE source IN ('database', "
+	"'user', 'database user', 'global') AND context IN ('user', 'superuser') AND boot_val IS "
+	"NOT NULL";
+
 PGconn *inspect_log_in(const struct job *j, int major, const char *database)
 {
-	struct path options =
-		path_of("-c search_path=pg_catalog -c statement_timeout=0 -c "
-			"default_transaction_read_only=off "
-			"-c session_preload_libraries= -c local_preload_libraries= -c role=none%s",
-			major >= 17 ? " -c event_triggers=off -c transaction_timeout=0" : "");
+	struct path options = path_of(
+		"-c search_path=pg_catalog -c statement_timeout=0 -c lock_timeout=0 "
+		"-c idle_in_transaction_session_timeout=0 -c default_transaction_read_only=off "
+		"-c default_transaction_isolation=read\\ committed -c client_encoding=SQL_ASCII "
+		"-c jit=off -c work_mem=4MB -c max_parallel_workers_per_gather=0 "
+		"-c session_preload_libraries= -c local_preload_libraries= -c role=none%s%s",
+		major >= 14 ? " -c idle_session_timeout=0" : "",
+		major >= 17 ? " -c event_triggers=off -c transaction_timeout=0" : "");
 	const struct sql_word words[] = { { "host", j->sockets.s }, { "port", PRIVATE_PORT },
 		{ "user", request_text(j, "superuser") }, { "dbname", database },
 		{ "options", options.s }, { "connect_timeout", "0" }, { 0 } };
-	return sql_open(NULL, words);
+	PGconn *conn = sql_open(NULL, words);
+	if (PQstatus(conn) == CONNECTION_OK)
+		PQclear(sql_rows(conn, reset_query));
+	return conn;
 }
 
 static bool follows(uint32_t xid, uint32_t other)

@@ -21,7 +21,8 @@ void scratch_reclaim(const struct job *j);
 void step_verify_clean(struct job *j);
 
 /* verify_record.c */
-json_t *record_read(const struct repo *r); /* an empty object if there is none */
+/* An empty object if there is none. It has "unreadable" if the file exists, and was not read. */
+json_t *record_read(const struct repo *r);
 /* label NULL: a failure. An error is reported as "unrecorded" in the response. */
 void record_write(const struct repo *r, const char *label);
 void step_verify_state(struct job *j);

@@ -20,11 +20,14 @@ static json_t *try_read(const struct repo *r, struct buf *output)
 		NULL };
 	if (!repo_try(r, ASK_S, list, output))
 		return NULL;
-	bool found = output->len > 0 &&
-		     repo_try(r, ASK_S, (const char *[]){ "repo-get", path.s, NULL }, output);
+	bool listed = output->len > 0;
+	bool found =
+		listed && repo_try(r, ASK_S, (const char *[]){ "repo-get", path.s, NULL }, output);
 	json_auto_t *stored = found ? json_read(buf_str(output), output->len, NULL) : NULL;
 	json_t *record = json_object();
-	/* A damaged file counts as none, and the next verification replaces it. */
+	/* The next verification replaces a damaged file. */
+	if (listed && !json_is_object(stored))
+		json_object_set_new(record, "unreadable", json_true());
 	static const char *const times[] = { "succeeded_ms", "failed_ms" };
 	static const char *const texts[] = { "backup", "member", "failed_on" };
 	for (unsigned i = 0; i < ARRAY_LEN(times); i++) {

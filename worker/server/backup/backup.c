@@ -201,6 +201,8 @@ static void on_expired(struct host *h, const struct host_reply *r, void *arg)
 	json_t *result = b->taken;
 	(void)h;
 	b->taken = NULL;
+	if (json_path_str(doc, "evidence") != NULL)
+		log_info("expiry of backups was decided on %s", json_path_str(doc, "evidence"));
 	copy_text(b->expiry_error, r->cancelled ? NULL : doc, "error");
 	if (b->expiry_error[0] != '\0') {
 		log_warning("could not remove the expired backups: %s", b->expiry_error);
@@ -240,19 +242,30 @@ static bool begin_expiry(struct backup *b, json_t *result)
 	if (keep->count == 0 && keep->span_s == 0)
 		return false;
 	bool can_undo = restore != NULL && any_keeps_old_data(srv);
-	json_auto_t *options = json_pack("{s:I,s:I,s:I}", "count", (json_int_t)keep->count, "span",
-		(json_int_t)keep->span_s, "restored_at",
-		(json_int_t)(can_undo ? restore->data_id / 1000 : 0));
+	json_auto_t *options =
+		json_pack("{s:s,s:I,s:I,s:I}", "after", json_path_or_empty(result, "backup.label"),
+			"count", (json_int_t)keep->count, "span", (json_int_t)keep->span_s,
+			"restored_at", (json_int_t)(can_undo ? restore->data_id / 1000 : 0));
 	b->taken = result;
+	b->expiring = *keep;
 	b->backup.job = backup_job(srv, "expire", NULL, options, on_expired, b);
 	return true;
 }
 
+/* A standby leader holds the key too. While PostgreSQL does not answer, its role stays. */
+static bool may_back_up(const struct server *srv)
+{
+	return leads(srv) && !(srv->probe.facts.valid && srv->probe.facts.in_recovery);
+}
+
 static const char *cancel_reason(const struct server *srv)
 {
-	return leads(srv) ? "it was cancelled, because the agent is stopping"
-			  : "it was cancelled, because this member is no longer the primary, as "
-			    "after a switchover, a failover or a restart: take the backup again";
+	if (!backup_configured(srv) && !backup_scripted(srv))
+		return "it was cancelled, because the section backup was removed";
+	return may_back_up(srv)
+		       ? "it was cancelled, because the agent is stopping"
+		       : "it was cancelled, because this member is no longer the primary, as "
+			 "after a switchover, a failover or a restart: take the backup again";
 }
 
 static void on_run(struct host *h, const struct host_reply *r, void *arg)
@@ -316,12 +329,47 @@ static void follow_schedule(struct backup *b)
 		backup_start(srv, NULL);
 }
 
+/* An operation such as a restore may need the old backups and their WAL. */
+static bool expiry_is_outdated(const struct backup *b)
+{
+	return !server_may_run(b->srv, CMD_EXPIRE) || b->retention_doubt[0] != '\0' ||
+	       b->expiring.count != b->set.retention.count ||
+	       b->expiring.span_s != b->set.retention.span_s;
+}
+
+static void on_abandoned(struct host *h, const struct host_reply *r, void *arg)
+{
+	(void)h;
+	(void)r;
+	(void)arg;
+}
+
+/* Nothing tells by which settings the previous worker began an expiry. The next backup repeats it.
+ */
+static void cancel_unwanted(struct backup *b)
+{
+	struct server *srv = b->srv;
+	uint64_t orphan = host_job_adopt(&srv->host, "pgregent-backup expire", on_abandoned, NULL);
+	if (orphan != 0)
+		host_job_cancel(&srv->host, orphan);
+	if (b->backup.job == 0 || b->cancelled_job == b->backup.job)
+		return;
+	if ((backup_configured(srv) || backup_scripted(srv)) && may_back_up(srv) &&
+		(b->taken == NULL || !expiry_is_outdated(b)))
+		return;
+	b->cancelled_job = b->backup.job;
+	host_job_cancel(&srv->host, b->backup.job);
+}
+
 void backup_follow(struct server *srv)
 {
 	struct backup *b = srv->backup;
 	leader_history_follow(srv);
-	if ((!backup_configured(srv) && !backup_scripted(srv)) || !srv->host.told ||
-		!srv->store->fresh)
+	if (!srv->host.told || !srv->store->fresh)
+		return;
+	adopt(&b->backup, b->script.on ? BACKUP_SCRIPT_JOB : "pgregent-backup backup");
+	cancel_unwanted(b);
+	if (!backup_configured(srv) && !backup_scripted(srv))
 		return;
 	if (!b->files_written)
 		backup_write_files(srv);
@@ -329,14 +377,6 @@ void backup_follow(struct server *srv)
 	if (b->fetch_paused && srv->task != TASK_PROMOTE &&
 		!(srv->host.pg.promote_sent && leads(srv) && !backup_is_primary(srv)))
 		backup_pause_fetch(srv, false);
-	adopt(&b->backup, b->script.on ? BACKUP_SCRIPT_JOB : "pgregent-backup backup");
-	/* Cancel the job if this member no longer leads. Also cancel the deletion of old backups if
-	 * an operation such as a restore has begun, which may need those backups and their WAL. */
-	bool unwanted = !leads(srv) || (b->taken != NULL && !server_may_run(srv, CMD_EXPIRE));
-	if (b->backup.job != 0 && unwanted && b->cancelled_job != b->backup.job) {
-		b->cancelled_job = b->backup.job;
-		host_job_cancel(&srv->host, b->backup.job);
-	}
 	if (b->rival != NULL || !srv->probe.facts.valid || srv->task != TASK_NONE ||
 		srv->host.pg.state != PG_PROC_RUNNING || upkeep_reloading(srv))
 		return;

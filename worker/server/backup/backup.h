@@ -72,6 +72,7 @@ struct backup {
 	int64_t retry_ms, retry_pause_ms; /* when a failed backup may be retried, and the backoff */
 	uint64_t cancelled_job;
 	json_t *taken; /* result of a finished backup, kept while old backups are deleted; owned */
+	struct retention expiring; /* the retention by which they are deleted */
 	char expiry_error[BACKUP_TEXT_BYTES];
 	struct verification *verification; /* verification.h */
 	/* backup_repository.c */

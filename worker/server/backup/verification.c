@@ -209,8 +209,10 @@ static void on_manual(struct host *h, const struct host_reply *r, void *arg)
 	run->job = 0;
 	run->result = take_result(v, r);
 	if (r->cancelled)
-		json_object_set_new(
-			run->result, "error", json_string("it was cancelled: the agent stops"));
+		json_object_set_new(run->result, "error",
+			json_string(backup_configured(v->srv)
+					    ? "it was cancelled: the agent stops"
+					    : "it was cancelled: the section backup was removed"));
 	else
 		run_ended(v, run->result, run->began_ms, false);
 }
@@ -331,6 +333,11 @@ void verification_follow(struct server *srv, enum verify_demand demand)
 	if (!v->seen_section || !srv->host.told || !srv->store->fresh)
 		return;
 	adopt_jobs(v);
+	uint64_t manual = srv->backup->verify.job;
+	if (manual != 0 && manual != v->cancelled_manual && !backup_configured(srv)) {
+		v->cancelled_manual = manual;
+		host_job_cancel(&srv->host, manual);
+	}
 	notice_changes(v);
 	publish_offer(v);
 	bool steady = backup_configured(srv) && srv->backup->files_written && is_steady(srv);

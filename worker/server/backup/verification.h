@@ -15,6 +15,7 @@ struct verification {
 	uint64_t job;
 	enum { VERIFY_JOB_STATE, VERIFY_JOB_RUN, VERIFY_JOB_CLEAN } job_kind;
 	bool job_cancelled;
+	uint64_t cancelled_manual; /* the job of the last manual verification that was cancelled */
 	int64_t began_ms;
 	bool seen_section;
 	int64_t clean_at_ms; /* when to remove a leftover scratch copy; 0 = there is none */
