@@ -88,6 +88,10 @@ def test_a_former_leader_starts_beside_a_later_timeline_of_the_archive(backups):
     n0.start()
     assert b.wait_rows([1, 2], [n0]) is n0
     assert complete_segment(n0).startswith("00000003"), "the ID of the archive's timeline is not taken again"
+    found = b.operator.finds("archive_has_foreign_timeline", n0, "00000002.history", "the later commits")
+    b.ctl(*found.advised("restore it --to latest --timeline 2").split(), "--force")
+    b.wait_rows([1, 3], [n0])
+    b.operator.gone("archive_has_foreign_timeline")
 
 
 def spoil_with_a_timeline(b, stray):
@@ -129,6 +133,7 @@ def test_a_foreign_timeline_in_the_archive_stops_no_server(backups):
     for m in (n0, n1):
         m.start()
     b.wait_rows([1])
+    assert all(os.path.exists(m.dir + "/data/pg_wal/00000002.history.foreign") for m in (n0, n1))
     b.insert(2)
     leader = b.wait_rows([1, 2])
     assert complete_segment(leader).startswith("00000003")
@@ -139,6 +144,21 @@ def test_a_foreign_timeline_in_the_archive_stops_no_server(backups):
     kept, = glob.glob(b.base + "/repo/pgregent-foreign/*/archive/it/*")
     assert sorted(os.listdir(kept)) == ["00000002.history", "0000000200000000"]
     assert "nothing was moved" in b.ctl("backup", "set-aside")
+
+
+def test_without_a_primary_a_restore_does_not_guess_the_timeline(backups):
+    b = backups(**PATIENT).start()
+    n0, n1 = b.c.members
+    b.back_up()
+    spoil_with_a_timeline(b, n1)
+    b.insert(1)
+    wait_archived(b, complete_segment(n0))
+    stop(n0)
+    n0.remove("data/global/pg_filenode.map")
+    n0.start()
+    wait_until(lambda: "--timeline 1 if a server" in b.ctl("restore", "--to", "latest", "--check", status=None), BOUND, "the refusal", 1)
+    b.ctl("restore", "--to", "latest", "--timeline", "1", "--force")
+    b.wait_rows([1], [n0])
 
 
 def test_a_false_segment_is_named_passed_over_and_set_aside(backups):

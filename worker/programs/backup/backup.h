@@ -138,6 +138,8 @@ struct path lineage_segment_name(const struct repo *r, const struct lineage *l, 
 bool lineage_has(const struct lineage *l, int64_t timeline, uint64_t lsn);
 int64_t timelines_highest(const struct repo *r);		  /* ID that the archive knows of */
 void timelines_newest(const struct repo *r, struct lineage *out); /* that has archived WAL */
+/* Fails if the archive has a later timeline than the DCS, and no primary shows which one counts. */
+void timelines_refuse_ambiguity(const struct repo *r);
 /* On the primary. PostgreSQL archives a history file only once, so a repository that was added or
  * emptied after a promotion lacks it, and none of its backups could be restored. */
 void timelines_archive_own(const struct repo *r);

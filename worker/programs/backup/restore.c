@@ -181,6 +181,8 @@ void step_plan(struct job *j)
 		return;
 	}
 	if (r.backup[0] == '\0') {
+		if (r.timeline == 0)
+			timelines_refuse_ambiguity(&repo);
 		plan_make(&repo, &r);
 		respond_given_up(j, &repo, r.target);
 	}

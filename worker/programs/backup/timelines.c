@@ -146,6 +146,26 @@ void timelines_newest(const struct repo *r, struct lineage *out)
 		lineage_parse("", 1, out);
 }
 
+void timelines_refuse_ambiguity(const struct repo *r)
+{
+	static struct lineage l; /* large */
+	AUTO(gate) g = gate_read(r->j, r->system_id);
+	if (g.history.role == ARCHIVE_LEADS || g.history.role == ARCHIVE_ANOTHER_LEADS)
+		return;
+	int64_t timeline = timelines_highest(r);
+	while (timeline > 1 && leader_history_place(&g.history, timeline, 0) == HISTORY_OUTSIDE &&
+		repo_last_segment(r, timeline).lsn == 0)
+		timeline--;
+	if (timeline < g.history.timeline ||
+		leader_history_place(&g.history, timeline, 0) != HISTORY_OUTSIDE)
+		return;
+	timelines_newest(r, &l);
+	fail("the archive has timeline %lld, which the DCS does not know. Give --timeline %lld if "
+	     "the DCS was recovered from an older state, or --timeline %lld if a server was "
+	     "promoted by hand",
+		(long long)timeline, (long long)timeline, (long long)l.timeline);
+}
+
 void timelines_archive_own(const struct repo *r)
 {
 	static struct lineage l; /* large */

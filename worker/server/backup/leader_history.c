@@ -120,7 +120,10 @@ static void look_for_local_history(struct server *srv, const struct history_summ
 	int64_t next = MAX(s->timeline, s->reserved) + 1;
 	bool applies = s->role == ARCHIVE_ANOTHER_LEADS ||
 		       (s->role != ARCHIVE_LEADS && k->valid && pg_control_timeline(k) < next);
-	applies &= !srv->g->set.standby_cluster && str_eq(s->system_id, srv->system_id);
+	applies &= !srv->g->set.standby_cluster && str_eq(s->system_id, srv->system_id) &&
+		   !store_failing(srv->store, clock_boot_ms()) &&
+		   (!srv->probe.facts.valid || srv->probe.facts.has_restore_command ||
+			   b->history.local_foreign != 0);
 	if (!applies || b->history.local_foreign != next)
 		b->history.local_foreign = 0;
 	if (!applies || b->history.asking || clock_boot_ms() < b->history.ask_ms ||
