@@ -7,7 +7,7 @@ import signal
 from basics.util import give_to_pg_user, wait_until
 from features.archive_rig import archived, complete_segment, promote_by_hand, push, wait_archived
 from features.backup_rig import BOUND, kill_node, set_section
-from members.incidents import frozen, power_off, settings, stop
+from members.incidents import edit_file, frozen, power_off, settings, stop
 
 PATIENT = {"ttl": 30, "retry_timeout": 10}
 
@@ -84,13 +84,14 @@ def test_a_former_leader_starts_beside_a_later_timeline_of_the_archive(backups):
     stop(n1)
     b.c.store.put("status", status)
     b.c.store.delete("history")
+    b.c.store.delete("members/n1")
 
     n0.start()
     assert b.wait_rows([1, 2], [n0]) is n0
     assert complete_segment(n0).startswith("00000003"), "the ID of the archive's timeline is not taken again"
     found = b.operator.finds("archive_has_foreign_timeline", n0, "00000002.history", "the later commits")
     b.ctl(*found.advised("restore it --to latest --timeline 2").split(), "--force")
-    b.wait_rows([1, 3], [n0])
+    b.wait_rows([1, 2, 3], [n0])
     b.operator.gone("archive_has_foreign_timeline")
 
 
@@ -205,3 +206,28 @@ def test_a_foreign_timeline_from_an_own_restore_command_is_named(backups, work):
     n1.remove("data/pg_wal/00000002.history")
     b.wait_rows([])
     b.operator.gone("foreign_timeline")
+
+
+def test_a_false_segment_does_not_replace_the_true_one_after_a_restart(backups):
+    """No leader runs that could report it."""
+    b = backups(postgresql=settings({"archive_timeout": "1h"}), **PATIENT).start()
+    n0, n1 = b.c.members
+    b.back_up()
+    b.insert(1)
+    b.wait_rows([1])
+    segment = n0.sql("SELECT pg_walfile_name(pg_current_wal_lsn())")[0][0]
+    give_to_pg_user(shutil.copy("%s/data/pg_wal/%s" % (n1.dir, segment), n1.dir))
+    b.insert(2)
+    n0.sql("CHECKPOINT")
+    b.wait_rows([1, 2])
+    power_off(n1)
+    power_off(n0)
+    assert push(n0, "%s/%s" % (n1.dir, segment), gated=False).returncode == 0
+    # A promotion would keep it from reading the archive.
+    edit_file(n1, "tags: {}", "tags: {nofailover: true}")
+    n1.start()
+    wait_until(lambda: "not using " + segment in n1.proc.text(), BOUND, "n1 keeps its own segment")
+    n0.start()
+    b.wait_rows([1, 2])
+    b.insert(3)
+    b.wait_rows([1, 2, 3])

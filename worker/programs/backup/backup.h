@@ -222,6 +222,12 @@ void step_new_repository(struct job *j);
 void step_push(struct job *j, const char *file);
 void push_note_error(const struct job *j, const char *error); /* "" = it has succeeded */
 
+/* own_wal.c */
+bool own_wal_differs(int own, int other, uint64_t bytes); /* in the first bytes of two open files */
+/* Whether pg_wal has valid records in the segment that begins at this LSN, which `file` lacks. */
+bool own_wal_contradicts(
+	const struct repo *r, int64_t timeline, uint64_t segment, const char *file);
+
 /* foreign.c, on the primary */
 struct foreign {
 	json_t *paths;	  /* of the files and directories, from the top of the repository */

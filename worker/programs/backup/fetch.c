@@ -220,17 +220,36 @@ static bool may_fetch_segment(const struct job *j, const struct gate *g, const s
 	return !g->published || g->standby_cluster || gate_unknown_timelines(j).last <= newest;
 }
 
+/* PostgreSQL prefers the archive's segment to its own, and overwrites that. After a restart of all
+ * members, no leader has reported a false segment yet, and pg_wal has the only true one. */
+static bool fetch_segment(
+	const struct job *j, const struct wal_file *f, uint32_t size, const char *to)
+{
+	struct repo r = { .j = j, .segment_size = size };
+	if (!get(j, f->name, to))
+		return false;
+	if (size == 0 || !own_wal_contradicts(&r, f->timeline, f->end - size, to))
+		return true;
+	unlink(to);
+	fprintf(stderr,
+		"pgregent-backup: not using %s of the archive: pg_wal has other WAL under that "
+		"name\n",
+		f->name);
+	return false;
+}
+
 /* PostgreSQL takes the status 1 for a missing file, and goes on with pg_wal and streaming.
  * pg_rewind and the agent's own checks name other destinations, and get what the archive has. */
 void fetch_wal(const struct job *j, const char *name, const char *to)
 {
-	struct wal_file f = wal_file_parse(name, data_control(".").wal_segment_size);
+	uint32_t size = data_control(".").wal_segment_size;
+	struct wal_file f = wal_file_parse(name, size);
 	bool for_standby = str_starts(to, "pg_wal/RECOVERY") &&
 			   (files_exist("standby.signal") || files_exist("recovery.conf"));
 	struct gate g = gate_read(j, "");
 	if (for_standby && f.kind == WAL_FILE_HISTORY && g.published && !g.standby_cluster)
 		_exit(!fetch_history(j, &g, f.timeline, to));
-	if (for_standby && f.kind == WAL_FILE_SEGMENT && !may_fetch_segment(j, &g, &f))
-		_exit(1);
+	if (for_standby && f.kind == WAL_FILE_SEGMENT)
+		_exit(!may_fetch_segment(j, &g, &f) || !fetch_segment(j, &f, size, to));
 	_exit(!get(j, name, to));
 }

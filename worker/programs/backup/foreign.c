@@ -1,7 +1,6 @@
 /* Files in the archive that no leader of this cluster wrote: the primary finds them, and moves them
  * aside on request. Releases before 0.4.0, and pgBackRest by hand, archive what any server writes.
  * Part of pgregent-backup. */
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -86,18 +85,10 @@ static bool differs_from_own(const struct repo *r, const struct lineage *l, uint
 {
 	struct wal_reader archive = { .repo = r, .lineage = l, .dir = r->j->data.s }, own = archive;
 	struct path name = lineage_segment_name(r, l, segment);
-	char a[65536], b[sizeof(a)];
-	bool differs = false;
 	own.unarchived = true;
 	AUTO_FD mine = wal_reader_open_segment(&own, segment);
 	AUTO_FD theirs = mine >= 0 ? wal_reader_open_segment(&archive, segment) : -1;
-	for (off_t at = 0; theirs >= 0 && !differs && at < r->segment_size;
-		at += (off_t)sizeof(a)) {
-		if (pread(mine, a, sizeof(a), at) != sizeof(a) ||
-			pread(theirs, b, sizeof(b), at) != sizeof(b))
-			fail("could not compare the WAL segment %s with the archive's", name.s);
-		differs = memcmp(a, b, sizeof(a)) != 0;
-	}
+	bool differs = theirs >= 0 && own_wal_differs(mine, theirs, r->segment_size);
 	/* A checkpoint may have recycled the file meanwhile. */
 	return differs && (has_status(r, name.s, "ready") || has_status(r, name.s, "done"));
 }
