@@ -8,6 +8,7 @@
 #include "common/ext/json.h"
 #include "common/ext/sql.h"
 #include "common/model/managed.h"
+#include "common/model/session_options.h"
 
 #define QUERY_MS    5000
 #define CATCH_UP_MS 15000
@@ -62,6 +63,7 @@ static PGresult *ask(const json_t *tree, struct address at, const char *role, co
 	const json_t *login = json_object_get(json_path(tree, "postgresql.authentication"), role);
 	const struct sql_word words[] = { { "host", at.host }, { "port", at.port },
 		{ "dbname", "postgres" }, { "connect_timeout", "3" },
+		{ "options", SESSION_OPTIONS },
 		{ "replication", str_eq(role, "replication") ? "true" : NULL },
 		{ "user", json_path_str(login, "username") },
 		{ "sslmode", json_path_str(login, "sslmode") },

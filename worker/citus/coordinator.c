@@ -14,9 +14,7 @@
 #define TIMEOUT_MAX_S  3600
 #define ADD_PRIMARY_MS 3600000 /* Citus copies the definitions of all distributed objects to it */
 
-static const char session_options[] =
-	" -c lock_timeout=0 -c idle_in_transaction_session_timeout=0"
-	" -c default_transaction_read_only=off -c client_min_messages=error";
+static const char session_options[] = " -c client_min_messages=error";
 
 struct request {
 	uint64_t id; /* 0 = free */

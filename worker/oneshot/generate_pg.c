@@ -117,13 +117,14 @@ static enum err_code superuser(json_t **out, const PQconninfoOption *dsn, struct
 
 /* ---- settings ---- */
 
+/* SESSION_OPTIONS would hide the configured search_path, so each operator has its schema. */
 static const char query[] =
 	"SELECT name, pg_catalog.current_setting(name) FROM pg_catalog.pg_settings"
-	" WHERE context <> 'internal'"
-	" AND source IN ('configuration file', 'command line', 'environment variable')"
-	" AND category <> 'Write-Ahead Log / Recovery Target'"
-	" AND setting <> '(disabled)'"
-	" OR name = ANY(pg_catalog.string_to_array($1, ','))";
+	" WHERE context OPERATOR(pg_catalog.<>) 'internal' AND source OPERATOR(pg_catalog.=)"
+	" ANY ('{configuration file,command line,environment variable}')"
+	" AND category OPERATOR(pg_catalog.<>) 'Write-Ahead Log / Recovery Target'"
+	" AND setting OPERATOR(pg_catalog.<>) '(disabled)'"
+	" OR name OPERATOR(pg_catalog.=) ANY (pg_catalog.string_to_array($1, ','))";
 
 /* Commands and places of files stay with the node: what the store says could run programs here. */
 static bool is_local(const char *name)

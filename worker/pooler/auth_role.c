@@ -20,8 +20,8 @@
 /* No synchronous standby may be there yet. Citus must not send the statements to other groups, and
  * the event triggers of a database are not for them. */
 #define BEGIN_SQL                                                                                  \
-	"BEGIN READ WRITE; SET LOCAL synchronous_commit = local; SET LOCAL lock_timeout = 2000;"   \
-	" SET LOCAL ROLE NONE; SET LOCAL session_replication_role = replica;"                      \
+	"BEGIN; SET LOCAL synchronous_commit = local; SET LOCAL lock_timeout = 2000;"              \
+	" SET LOCAL session_replication_role = replica;"                                           \
 	" SET LOCAL citus.enable_ddl_propagation = off; DO "
 
 struct auth_role {

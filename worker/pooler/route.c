@@ -9,6 +9,7 @@
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
 #include "common/model/commit_module.h"
+#include "common/model/session_options.h"
 #include "worker/pooler/lookup.h"
 #include "worker/pooler/parts.h"
 
@@ -444,8 +445,8 @@ static bool set_parameters(struct pool *pool)
 		{ "user", set->user }, { "password", set->password },
 		{ "dbname", pool->pooler->pg->database }, { "sslmode", set->sslmode },
 		{ "sslrootcert", set->sslrootcert }, { "sslcert", set->sslcert },
-		{ "sslkey", set->sslkey }, { "gssencmode", "disable" },
-		{ "application_name", "pgregent pooler check" } };
+		{ "sslkey", set->sslkey }, { "options", SESSION_OPTIONS },
+		{ "gssencmode", "disable" }, { "application_name", "pgregent pooler check" } };
 	struct pgc_params params = { .count = 0 };
 	bool ok = true;
 	for (unsigned i = 0; ok && i < ARRAY_LEN(words); i++)

@@ -12,6 +12,7 @@
 #include "common/core/str.h"
 #include "common/ext/dns.h"
 #include "common/ext/json.h"
+#include "common/model/session_options.h"
 #include "worker/postgres/client/conninfo.h"
 #include "worker/postgres/config/passfile.h"
 #include "worker/postgres/config/render.h"
@@ -213,8 +214,7 @@ static bool set_common(const struct pgctx *p, struct pgc_params *c, const char *
 {
 	char text[CONNINFO_VALUE_MAX + 100];
 	const char *own = pgc_params_get(c, "options");
-	return str_format(text, sizeof(text),
-		       "%s%s-c statement_timeout=%s -c search_path=pg_catalog",
+	return str_format(text, sizeof(text), "%s%s-c statement_timeout=%s " SESSION_OPTIONS,
 		       own != NULL ? own : "", own != NULL ? " " : "", statement_timeout) &&
 	       pgc_params_set(c, "options", text) && pgc_params_set(c, "dbname", p->database) &&
 	       str_format(text, sizeof(text), "Patroni %s", purpose) &&
@@ -230,7 +230,7 @@ static bool set_local(
 	return pgc_params_set(c, "port", p->local_port) && pgc_params_set(c, "host", host);
 }
 
-static void params_local(const struct pgctx *p, struct pgc *conn, const char *database,
+static bool params_local(const struct pgctx *p, struct pgc *conn, const char *database,
 	const char *statement_timeout, const char *more, const char *encoding)
 {
 	struct pgc_params c = { .count = 0 };
@@ -249,6 +249,7 @@ static void params_local(const struct pgctx *p, struct pgc *conn, const char *da
 	if (!ok)
 		log_error("could not build the connection parameters: out of memory");
 	pgc_params_done(&c);
+	return ok;
 }
 
 void pgctx_params_local(const struct pgctx *p, struct pgc *conn, const char *statement_timeout)
@@ -262,24 +263,20 @@ void pgctx_params_local(const struct pgctx *p, struct pgc *conn, const char *sta
 void pgctx_params_database(
 	const struct pgctx *p, struct pgc *conn, const char *database, const char *options)
 {
-	AUTO(buf) quiet = BUF_INIT(1024);
+	AUTO(buf) quiet = BUF_INIT(2048);
 	buf_adds(&quiet, " -c log_statement=none -c log_min_duration_statement=-1"
 			 " -c log_min_error_statement=panic -c log_error_verbosity=terse"
 			 " -c pg_stat_statements.track_utility=off -c pgaudit.log=none");
 	buf_adds(&quiet, p->major >= 12 ? " -c log_transaction_sample_rate=0" : "");
 	buf_adds(&quiet, p->major >= 13 ? " -c log_min_duration_sample=-1" : "");
+	buf_adds(&quiet, user_database_options(p->major));
 	buf_adds(&quiet, options);
 	params_local(p, conn, database, "0", buf_str(&quiet), NULL);
 }
 
 bool pgctx_params_local_in(const struct pgctx *p, struct pgc *conn, const char *database)
 {
-	struct pgc_params params = { .count = 0 };
-	pgctx_params_local(p, conn, "0");
-	bool ok = pgc_params_copy(&params, &conn->params) &&
-		  pgc_params_set(&params, "dbname", database) && pgc_configure(conn, &params);
-	pgc_params_done(&params);
-	return ok;
+	return params_local(p, conn, database, "0", user_database_options(p->major), "SQL_ASCII");
 }
 
 void pgctx_params_secret(const struct pgctx *p, struct pgc *conn)

@@ -58,3 +58,14 @@ def test_a_stop_and_a_failed_start_keep_unlogged_tables(work):
         m.reboot()
         wait_cluster([m])
         assert m.sql("SELECT count(*) FROM cache") == "1000"
+
+
+def test_adopt_grants_nothing_to_a_role_that_somebody_else_has_made(work):
+    with machines_on_bridge(work, 1) as (m,):
+        old_server(m, "listen_addresses = '*'\n", False)
+        m.sql("CREATE ROLE pgregent_rewind ROLE app")
+        refused = m.run("pgregent", "init", "--adopt", "--no-start")
+        assert refused.returncode != 0 and "app is a member of pgregent_rewind" in refused.stderr, refused.stderr
+        assert m.sql("SELECT has_function_privilege('app', 'pg_read_binary_file(text)', 'EXECUTE')") == "f"
+        m.sql("DROP ROLE pgregent_rewind")
+        m.ok("pgregent", "init", "--adopt", "--no-start")

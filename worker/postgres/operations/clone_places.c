@@ -5,12 +5,13 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/core/files_msgs.h"
 #include "common/core/ipc.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/supervisor_contract.h"
 #include "common/ext/json.h"
-#include "common/core/files_msgs.h"
+#include "common/model/session_options.h"
 #include "worker/postgres/config/passfile.h"
 #include "worker/postgres/operations/argv.h"
 #include "worker/postgres/operations/bootstrap.h"
@@ -77,6 +78,7 @@ static void ask_source(struct seq_places *s)
 	}
 	passfile_give(s->p, "rewind", &cmd);
 	host_cmd_env(&cmd, "PGCONNECT_TIMEOUT", "5");
+	host_cmd_env(&cmd, "PGOPTIONS", SESSION_OPTIONS);
 	host_cmd_env(&cmd, "PGCLIENTENCODING", "SQL_ASCII");
 	if (ok)
 		co_job(&s->co, "tablespaces", &cmd, JOB_KEEP_STDOUT | JOB_DIES_WITH_US, ASK_MS,

@@ -2,17 +2,18 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/core/files_msgs.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/supervisor_contract.h"
 #include "common/ext/json.h"
-#include "common/core/files_msgs.h"
+#include "common/model/session_options.h"
+#include "worker/postgres/client/conninfo.h"
+#include "worker/postgres/config/passfile.h"
+#include "worker/postgres/config/render.h"
 #include "worker/postgres/operations/argv.h"
 #include "worker/postgres/operations/bootstrap.h"
 #include "worker/postgres/operations/source_timeouts.h"
-#include "worker/postgres/config/passfile.h"
-#include "worker/postgres/client/conninfo.h"
-#include "worker/postgres/config/render.h"
 
 #define FILES_MS  30000
 #define CLEAR_MS  600000
@@ -73,7 +74,7 @@ static void run_rewind(struct seq_rewind_run *s)
 	host_cmd_take(&cmd, &argv);
 	passfile_give(p, "rewind", &cmd);
 	host_cmd_env(&cmd, "LC_ALL", "C");
-	host_cmd_env(&cmd, "PGOPTIONS", "-c statement_timeout=0");
+	host_cmd_env(&cmd, "PGOPTIONS", "-c statement_timeout=0 " SESSION_OPTIONS);
 	log_info("running pg_rewind from %s%s",
 		s->leader.kind == TARGET_REMOTE ? s->leader.host : s->leader.name,
 		s->restore[0] != '\0' ? " with restore_command" : "");

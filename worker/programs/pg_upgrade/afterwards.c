@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/model/session_options.h"
 #include "worker/programs/pg_upgrade/upgrade.h"
 
 #define COMMIT_MS 3000
@@ -37,6 +38,35 @@ static void execute_each(PGconn *conn, const char *query, struct buf *failed)
 	PQclear(rows);
 }
 
+/* An update script runs as the superuser, and uses the extension's objects. An ordinary role that
+ * owns one of them could have put its own code there, such as a trigger. */
+#define OUTDATED_EXTENSIONS_SQL                                                                    \
+	" FROM pg_available_extensions, LATERAL (SELECT min(r.rolname::text) AS ordinary_owner"    \
+	" FROM pg_extension e JOIN pg_depend d ON d.refclassid = 'pg_extension'::regclass"         \
+	" AND d.refobjid = e.oid AND d.deptype = 'e'"                                              \
+	" JOIN pg_shdepend s ON (s.classid, s.objid, s.deptype) = (d.classid, d.objid, 'o')"       \
+	" JOIN pg_database b ON b.oid = s.dbid AND b.datname = current_database()"                 \
+	" JOIN pg_roles r ON r.oid = s.refobjid AND NOT r.rolsuper WHERE e.extname = name) o"      \
+	" WHERE installed_version <> default_version"
+
+/* A statement that waits for a lock would make the application's statements wait too. */
+static void update_extensions(PGconn *conn, struct buf *failed)
+{
+	PGresult *rows = sql_rows(conn, "SELECT name, ordinary_owner" OUTDATED_EXTENSIONS_SQL
+					" AND ordinary_owner IS NOT NULL");
+	for (int i = 0; i < PQntuples(rows); i++)
+		buf_addf(failed,
+			"extension %s of database %s was not updated, because the update could run "
+			"code of the role %s as a superuser: check that role's objects in it, and "
+			"run ALTER EXTENSION ... UPDATE\n",
+			PQgetvalue(rows, i, 0), PQdb(conn), PQgetvalue(rows, i, 1));
+	PQclear(rows);
+	execute_each(conn,
+		"SET lock_timeout = '2s'; SELECT format('ALTER EXTENSION %I UPDATE', "
+		"name)" OUTDATED_EXTENSIONS_SQL " AND ordinary_owner IS NULL",
+		failed);
+}
+
 /* vacuumdb and autovacuum both skip partitioned tables. Before 18 ANALYZE has no ONLY, and covers
  * all partitions of a root. */
 static void finish_database(const struct job *j, const char *database, struct buf *failed)
@@ -54,12 +84,8 @@ static void finish_database(const struct job *j, const char *database, struct bu
 		failed);
 	if (PQstatus(conn) != CONNECTION_OK)
 		fail_for_now("%s", buf_str(failed));
-	/* A statement that waits for a lock would make the application's statements wait too. */
 	if (!j->u.keep_extensions)
-		execute_each(conn,
-			"SET lock_timeout = '2s'; SELECT format('ALTER EXTENSION %I UPDATE', name) "
-			"FROM pg_available_extensions WHERE installed_version <> default_version",
-			failed);
+		update_extensions(conn, failed);
 	PQfinish(conn);
 }
 
@@ -76,7 +102,10 @@ void step_analyze(struct job *j)
 		fail("could not find the programs of PostgreSQL %d", (int)j->u.to);
 	sql_export(json_object_get(j->request, "local"));
 	/* ANALYZE may take as long as its tables need, but does not wait for a lock for ever. */
-	if (setenv("PGOPTIONS", "-c statement_timeout=0 -c lock_timeout=30s", 1) < 0)
+	struct path options =
+		path_of(SESSION_OPTIONS "%s -c statement_timeout=0 -c lock_timeout=30s",
+			user_database_options((int)j->u.to));
+	if (setenv("PGOPTIONS", options.s, 1) < 0)
 		fail("could not set PGOPTIONS: %m");
 	/* A restart or crash of the server ends this connection too, unlike an error of ANALYZE. */
 	PGconn *idle = sql_try_connect(json_object_get(j->request, "local"), NULL);

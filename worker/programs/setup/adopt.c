@@ -9,6 +9,7 @@
 #include "common/ext/json.h"
 #include "common/ext/sql.h"
 #include "common/model/managed.h"
+#include "common/model/session_options.h"
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/setup/setup.h"
 
@@ -53,8 +54,15 @@ static const char facts_sql[] =
 	"  AND NOT (name IN ('max_wal_senders', 'max_replication_slots') AND length(setting) = "
 	"1)))";
 
+/* A role with CREATEROLE may have created one of these roles first, to get its privileges. */
 static const char roles_sql[] =
-	"DO $$ BEGIN"
+	"DO $$ DECLARE taken text := (SELECT format('%s is a member of %s', member::regrole,"
+	" roleid::regrole) FROM pg_auth_members JOIN pg_roles m ON m.oid = member"
+	" WHERE NOT m.rolsuper AND pg_get_userbyid(roleid) IN ('" REPLICATION_ROLE
+	"', '" REWIND_ROLE "', '" ADMIN_ROLE "') LIMIT 1);"
+	" BEGIN IF taken IS NOT NULL THEN"
+	"  RAISE 'the role %, which is for the agent alone: drop or rename that role', taken; END "
+	"IF;"
 	" IF to_regrole('" REPLICATION_ROLE "') IS NULL THEN"
 	"  CREATE ROLE " REPLICATION_ROLE " LOGIN REPLICATION; END IF;"
 	" IF to_regrole('" REWIND_ROLE "') IS NULL THEN CREATE ROLE " REWIND_ROLE " LOGIN; END IF;"
@@ -73,7 +81,7 @@ static enum err_code query(const struct setup *s, const char *sql, json_t **out,
 									     : s->socket_dir },
 		{ "port", port }, { "user", s->user }, { "dbname", "postgres" },
 		{ "client_encoding", "UTF8" },
-		{ "options", "-c search_path=pg_catalog -c statement_timeout=30s" }, { 0 } };
+		{ "options", SESSION_OPTIONS " -c statement_timeout=30s" }, { 0 } };
 	become_user(s);
 	PGconn *conn = sql_open(NULL, words);
 	become_caller();

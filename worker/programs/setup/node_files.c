@@ -13,6 +13,7 @@
 #include "common/config/shared.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/session_options.h"
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/setup/setup.h"
 
@@ -320,7 +321,7 @@ PGconn *node_login(const struct setup *s, const char *hosts, const char *ports, 
 	const struct sql_word words[] = { { "host", hosts }, { "port", ports }, { "user", role },
 		{ "dbname", "postgres" }, { "sslmode", "verify-full" }, { "sslrootcert", ca },
 		{ "sslcert", crt }, { "sslkey", key }, { "target_session_attrs", attributes },
-		{ "options", "-c search_path=pg_catalog -c statement_timeout=10s" }, { 0 } };
+		{ "options", SESSION_OPTIONS " -c statement_timeout=10s" }, { 0 } };
 	alive_say(0); /* Each host has a timeout of its own. */
 	become_user(s);
 	PGconn *conn = sql_open(NULL, words);

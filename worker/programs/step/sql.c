@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/model/session_options.h"
 #include "worker/programs/step/step.h"
 
 static void drop_notice(void *arg, const char *message)
@@ -10,8 +11,9 @@ static void drop_notice(void *arg, const char *message)
 	(void)message;
 }
 
-PGconn *sql_try_connect(const json_t *words, const char *dbname)
+static PGconn *open_with(const json_t *words, const char *dbname, const char *more_options)
 {
+	struct path options = path_of(SESSION_OPTIONS " -c statement_timeout=0%s", more_options);
 	struct sql_word all[SQL_WORDS_MAX] = { { "application_name", "pgregent pg-upgrade" } };
 	unsigned n = 1;
 	const char *key;
@@ -21,12 +23,22 @@ PGconn *sql_try_connect(const json_t *words, const char *dbname)
 		if (n < SQL_WORDS_MAX - 3)
 			all[n++] = (struct sql_word){ key, json_string_value(value) };
 	}
-	all[n++] = (struct sql_word){ "options", "-c statement_timeout=0 -c search_path=pg_catalog "
-						 "-c default_transaction_read_only=off" };
+	all[n++] = (struct sql_word){ "options", options.s };
 	all[n] = (struct sql_word){ "dbname", dbname };
 	PGconn *conn = sql_open(NULL, all);
 	PQsetNoticeProcessor(conn, drop_notice, NULL);
 	return conn;
+}
+
+/* The options for a user's database depend on the version, which the agent's database tells. */
+PGconn *sql_try_connect(const json_t *words, const char *dbname)
+{
+	PGconn *conn = open_with(words, NULL, " -c default_transaction_read_only=off");
+	if (dbname == NULL || PQstatus(conn) != CONNECTION_OK)
+		return conn;
+	int major = PQserverVersion(conn) / 10000;
+	PQfinish(conn);
+	return open_with(words, dbname, user_database_options(major));
 }
 
 PGconn *sql_connect(const json_t *words, const char *dbname)

@@ -10,11 +10,12 @@
 #include "common/core/files_msgs.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/model/session_options.h"
 #include "common/status/catalogue.h"
 #include "worker/ha/base/app_name.h"
 #include "worker/postgres/process_work.h"
-#include "worker/server/task/progress_meter.h"
 #include "worker/server/recovering.h"
+#include "worker/server/task/progress_meter.h"
 #include "worker/server/task/source_watch.h"
 
 #define SAMPLE_MS 1000
@@ -153,10 +154,9 @@ static void ask_source_size(struct server *srv, int64_t now_ms)
 	struct progress *p = srv->progress;
 	struct pg_target source = srv->pg.long_job.source;
 	struct err err = ERR_INIT;
-	char options[64];
+	char options[128];
 	pgctx_one_host(&source, 0);
-	snprintf(options, sizeof(options), "-c statement_timeout=%d -c search_path=pg_catalog",
-		TOTAL_MS);
+	snprintf(options, sizeof(options), "-c statement_timeout=%d " SESSION_OPTIONS, TOTAL_MS);
 	if (source.kind == TARGET_NONE ||
 		!pgctx_params_remote(&srv->pg, &p->source, p->as_superuser ? "superuser" : "rewind",
 			"", source.host, source.port) ||
