@@ -1,4 +1,4 @@
-"""Rows of "Who can influence whom" in docs/security.md: what the owner of a database, an ordinary role and a local user cannot do."""
+"""Rows of "Who can influence whom" in docs/security.md: what roles, owners, local users and writers of the DCS can do."""
 import contextlib
 import json
 import os
@@ -95,6 +95,18 @@ def test_an_ordinary_role_gets_nothing_from_the_agent(work, clusters):
     assert refusal(member.write_port, dbname="pgbouncer")
     visible = json.dumps(ask_once(member.pg, "SELECT query FROM pg_stat_activity UNION ALL SELECT setting FROM pg_settings"))
     assert not [secret for secret in ("super-pass", "repl-pass", "rewind-pass", "pooler's", "pooler''s") if secret in visible]
+
+
+def test_a_superuser_and_a_writer_of_the_dcs_act_as_the_agents_user(work, clusters):
+    clusters.append(c := Cluster(work, 1, ttl=30, retry_timeout=10))
+    member = c.start().members[0]
+    member.sql("COPY (SELECT) TO PROGRAM 'touch %s/by-superuser'" % member.dir)
+    with open(member.dir + "/callback", "w") as f:
+        f.write("#!/bin/sh\ntouch %s/by-dcs\n" % member.dir)
+        os.fchmod(f.fileno(), 0o755)
+    Ctl(c).ok("edit-config", "--force", "-s", "postgresql.callbacks.on_reload=" + f.name, "-p", "work_mem=5MB")
+    wait_until(lambda: os.path.exists(member.dir + "/by-dcs"), BOUND, "the callback runs")
+    assert {os.stat(member.dir + name).st_uid for name in ("/by-superuser", "/by-dcs")} == {os.stat("/proc/%d" % member.postmaster()).st_uid}
 
 
 @pytest.mark.root

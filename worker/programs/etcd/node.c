@@ -24,6 +24,7 @@
 #include "worker/programs/etcd/state_files.h"
 #include "worker/programs/etcd/certificates.h"
 #include "worker/programs/etcd/managed/managed.h"
+#include "worker/programs/etcd/managed/secrets.h"
 #include "worker/programs/etcd/managed/site.h"
 
 #define STEP_MS		 1000
@@ -424,6 +425,15 @@ static enum err_code need_disk(const struct raft_settings *s, struct err *err)
 	return files_mounted(s, "/etc/fstab", "/proc/self/mounts", err);
 }
 
+/* A failure must not keep the agent of a removed node running. */
+static enum err_code delete_secrets(const struct node *n)
+{
+	struct err err = ERR_INIT;
+	if (secrets_delete(&n->set, n->run_dir, &err) != ERR_OK)
+		log_error("could not delete the secrets of this removed node: %s", err.text);
+	return ERR_OK;
+}
+
 enum err_code node_run(struct node *n, struct err *err)
 {
 	bool changed = false;
@@ -441,7 +451,7 @@ enum err_code node_run(struct node *n, struct err *err)
 	else if (rc == ERR_OK && getenv(ADOPT) == NULL)
 		rc = identity_write(&n->set, n->scope, &changed, err);
 	if (n->left)
-		return rc;
+		return delete_secrets(n); /* It may have been killed before that. */
 	/* Clients without a vote have nothing but certificates there, and may share them. */
 	if (rc == ERR_OK && n->set.self.text[0] != '\0')
 		rc = files_lock(&n->set, err);
@@ -466,5 +476,5 @@ enum err_code node_run(struct node *n, struct err *err)
 	}
 	end(n);
 	events_keep(n);
-	return ERR_OK;
+	return n->left ? delete_secrets(n) : ERR_OK;
 }

@@ -9,10 +9,10 @@
 #include "common/core/wait.h"
 #include "common/ext/b64.h"
 #include "common/ext/json.h"
-#include "common/ext/sql.h"
 #include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/etcd/managed/node_lock.h"
 #include "worker/programs/etcd/managed/private_files.h"
+#include "worker/programs/etcd/managed/secrets.h"
 #include "worker/programs/etcd/managed/site.h"
 #include "worker/programs/setup/setup.h"
 
@@ -164,37 +164,6 @@ static enum err_code remove_node(json_t *registry, void *arg, struct err *err)
 	return ERR_OK;
 }
 
-/* PostgreSQL checks a certificate only at the login, so the sessions that are open must be ended.
- * arguments: the addresses of the remaining nodes, and the name of the one that has left.
- * Returns ERR_NOTFOUND if no session could be opened. */
-static enum err_code end_sessions(const struct setup *s, const json_t *registry,
-	const json_t *server, const char *const arguments[2], struct err *err)
-{
-	static const char sql[] =
-		"SELECT pg_terminate_backend(pid) FROM pg_stat_activity JOIN pg_stat_ssl s USING "
-		"(pid)"
-		" WHERE (client_addr <> ALL ($1::inet[]) OR application_name = $2)"
-		" AND pid <> pg_backend_pid()"
-		" AND '/CN=" CLIENT_NAME "' IN (to_json(s)->>'client_dn', to_json(s)->>'clientdn')";
-	char port[16];
-	snprintf(port, sizeof(port), "%lld", (long long)json_path_int(server, "postgres"));
-	const char *role = json_is_true(json_object_get(registry, "adopted"))
-				   ? ADMIN_ROLE
-				   : json_path_str(registry, "superuser");
-	PGconn *conn = node_login(s, json_path_str(server, "host"), port, role, NULL);
-	bool connected = PQstatus(conn) == CONNECTION_OK;
-	PGresult *result = sql_run_params(
-		conn, sql, (struct sql_params){ .values = arguments, .count = 2 }, SQL_SHORT_MS);
-	const char *why = sql_error(conn);
-	enum err_code rc = PQresultStatus(result) == PGRES_TUPLES_OK
-				   ? ERR_OK
-				   : err_set(err, connected ? ERR_STATE : ERR_NOTFOUND, 0, "%.*s",
-					     (int)strcspn(why, "\n"), why);
-	PQclear(result);
-	PQfinish(conn);
-	return rc;
-}
-
 static json_t *member_key(const struct setup *s, const char *name)
 {
 	char key[5 * LIMIT_NAME];
@@ -225,12 +194,11 @@ static bool reports_no_server(struct setup *s, const char *base, const char *nam
  * sessions of the removed node. A firewall can also refuse a connection, so the member has to
  * confirm that the server does not run. */
 static enum err_code end_sessions_unless_stopped(struct setup *s, const struct entry *e,
-	const char *name, const char *const arguments[2], struct err *err)
+	const char *name, const char *leaving, struct err *err)
 {
 	for (struct wait w = wait_begin(DCS_PATIENCE_MS, POLL_MS);;) {
 		struct err why = { 0 };
-		enum err_code rc =
-			end_sessions(s, e->doc, registry_node(e->doc, name), arguments, &why);
+		enum err_code rc = end_sessions(s, e->doc, name, leaving, &why);
 		if (rc == ERR_OK || (rc == ERR_NOTFOUND && reports_no_server(s, e->base, name)))
 			return ERR_OK;
 		if (rc != ERR_NOTFOUND || !wait_more(&w)) {
@@ -240,34 +208,17 @@ static enum err_code end_sessions_unless_stopped(struct setup *s, const struct e
 	}
 }
 
-static void add_hosts(const json_t *site, struct buf *out)
-{
-	const char *name;
-	json_t *node;
-	json_object_foreach(json_object_get(site, "nodes"), name, node)
-	{
-		if (json_path_str(node, "host") != NULL)
-			buf_addf(out, ",%s", json_path_str(node, "host"));
-	}
-}
-
 static enum err_code end_all_sessions(
 	struct setup *s, const struct entry *e, const char *leaving, struct err *err)
 {
 	const json_t *registry = e->doc;
-	AUTO(buf) hosts = BUF_INIT(4096);
 	const char *name;
 	json_t *node;
 	enum err_code rc = ERR_OK;
-	buf_adds(&hosts, "{127.0.0.1,::1");
-	add_hosts(registry, &hosts);
-	add_hosts(json_object_get(registry, "site"), &hosts);
-	buf_adds(&hosts, "}");
-	const char *const arguments[] = { buf_str(&hosts), leaving };
 	json_object_foreach(json_object_get(registry, "nodes"), name, node)
 	{
 		if (json_path_int(node, "postgres") != 0 &&
-			end_sessions_unless_stopped(s, e, name, arguments, err) != ERR_OK)
+			end_sessions_unless_stopped(s, e, name, leaving, err) != ERR_OK)
 			rc = err_wrap(err,
 				"the access of %s to PostgreSQL on %s may not have ended: see that "
 				"server's log, and repeat this command",
@@ -348,7 +299,7 @@ static enum err_code leave_here(struct setup *s, const char *name, struct err *e
 {
 	struct wait w = wait_begin(WAIT_MS, POLL_MS);
 	alive_say(0);
-	while (node_store_pid(s) != 0 && !private_exists(s->state_dir, LEFT_FILE)) {
+	while (node_store_pid(s) != 0) {
 		if (!wait_more(&w))
 			return err_set(err, ERR_TIMEOUT, 0,
 				"the other nodes have not removed this node's etcd member after %d "
@@ -358,8 +309,14 @@ static enum err_code leave_here(struct setup *s, const char *name, struct err *e
 	}
 	become_user(s);
 	enum err_code rc = private_write(s->state_dir, LEFT_FILE, "", NULL, err);
-	authorities_remove_keys(&s->node.set);
+	/* An agent that ran has emptied its runtime directory, wherever that is. */
+	char run_dir[LIMIT_PATH];
+	bool named =
+		str_format(run_dir, sizeof(run_dir), "/run/pgregent/%s.%s", s->node.scope, name);
+	enum err_code deleted = secrets_delete(&s->node.set, named ? run_dir : NULL, err);
 	become_caller();
+	if (deleted != ERR_OK)
+		return err_wrap(err, "this node has left the cluster, but still has secrets");
 	if (service_disable(s, err) != ERR_OK)
 		rc = ERR_STATE;
 	printf("This node has left the cluster: its agent stops, and its keys are deleted. Its "

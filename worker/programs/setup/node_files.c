@@ -15,6 +15,7 @@
 #include "common/ext/json.h"
 #include "common/model/session_options.h"
 #include "worker/programs/etcd/managed/private_files.h"
+#include "worker/programs/etcd/managed/secrets.h"
 #include "worker/programs/setup/setup.h"
 
 /* ---- before anything is written ---- */
@@ -231,8 +232,12 @@ enum err_code node_files_open(struct setup *s, struct err *err)
 	snprintf(s->state_dir, sizeof(s->state_dir), "%s", set->base);
 	if (private_exists(set->base, LEFT_FILE)) {
 		become_user(s);
-		authorities_remove_keys(set); /* Its leave may have been killed before that. */
+		/* Its leave may have been killed before that. A store that runs does it itself. */
+		enum err_code rc = node_store_pid(s) == 0 ? secrets_delete(set, NULL, err) : ERR_OK;
 		become_caller();
+		if (rc != ERR_OK)
+			return err_wrap(
+				err, "this node has left its cluster, but still has secrets");
 		return err_set(err, ERR_STATE, 0,
 			"this node has left its cluster. To use the machine again, move away %s, "
 			"%s and the data directory",

@@ -118,6 +118,10 @@ MUST_USE enum err_code node_files_match(const struct setup *s, struct err *err);
 /* Connects to PostgreSQL with this node's certificate. attributes: target_session_attrs or NULL. */
 PGconn *node_login(const struct setup *s, const char *hosts, const char *ports, const char *role,
 	const char *attributes);
+/* end_sessions.c: those of the removed node or site `leaving`, on the node `server`. Returns
+ * ERR_NOTFOUND if no session could be opened there. */
+MUST_USE enum err_code end_sessions(const struct setup *s, const json_t *registry,
+	const char *server, const char *leaving, struct err *err);
 /* The PID of this node's pgregent-store; 0 = it does not run, -1 = it has no PID here. */
 pid_t node_store_pid(const struct setup *s);
 

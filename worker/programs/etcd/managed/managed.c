@@ -241,7 +241,6 @@ enum err_code managed_open(struct node *n, struct err *err)
 	m->listen_fd = -1;
 	m->round_first = true; /* The others may have been recovered while this node was down. */
 	if ((n->left = private_exists(n->set.base, LEFT_FILE))) {
-		authorities_remove_keys(&n->set); /* It may have been killed before that. */
 		log_error("this node has left the cluster, so its agent stops: see docs/nodes.md");
 		return ERR_OK;
 	}
