@@ -79,7 +79,7 @@ def test_a_witness_has_full_access_until_it_leaves(work):
         witness.join(token, "--witness")
         set_backup(first, work)
         wait_until(lambda: ".etcd/data/" in str(files_with_secrets(witness)), 60, lambda: files_with_secrets(witness), every=0.5)
-        shutil.copytree(witness.disk + STATE, work + "/keys", ignore=shutil.ignore_patterns("data"))
+        shutil.copytree(witness.disk + "/var/lib/pgregent/witness", work + "/keys", ignore=shutil.ignore_patterns("data"))
         assert has_access(witness, first, work + "/keys") == [True] * 3
         assert "This node has left" in witness.ok("pgregent", "leave", "--force")
         assert files_with_secrets(witness) == []
