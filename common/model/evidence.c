@@ -46,19 +46,30 @@ bool evidence_is_needed(enum irreversible_step step, enum evidence_kind kind)
 	return (steps[step].needs & 1u << kind) != 0;
 }
 
+bool evidence_is_complete(
+	const struct evidence *e, enum irreversible_step step, int64_t now_ms, struct err *err)
+{
+	for (enum evidence_kind kind = 0; kind < EVIDENCE_COUNT; kind++) {
+		if (evidence_is_needed(step, kind) && !evidence_is_fresh(e, kind, now_ms)) {
+			err_set(err, ERR_STATE, 0,
+				"step %s is postponed: its evidence \"%s\" is %s", steps[step].name,
+				keys[kind], e->of[kind].known ? "too old" : "missing");
+			return false;
+		}
+	}
+	return true;
+}
+
 bool evidence_permits(
 	const struct evidence *e, enum irreversible_step step, int64_t now_ms, struct err *err)
 {
 	AUTO(buf) line = BUF_INIT(EVIDENCE_COUNT * (sizeof(e->of[0].text) + 32));
 	int64_t oldest_ms = now_ms;
+	if (!evidence_is_complete(e, step, now_ms, err))
+		return false;
 	for (enum evidence_kind kind = 0; kind < EVIDENCE_COUNT; kind++) {
 		if (!evidence_is_needed(step, kind))
 			continue;
-		if (!evidence_is_fresh(e, kind, now_ms))
-			return err_set(err, ERR_STATE, 0,
-				       "step %s is postponed: its evidence \"%s\" is %s",
-				       steps[step].name, keys[kind],
-				       e->of[kind].known ? "too old" : "missing") == ERR_OK;
 		buf_addf(&line, " %s=\"%s\"", keys[kind], e->of[kind].text);
 		if (e->of[kind].at_ms < oldest_ms)
 			oldest_ms = e->of[kind].at_ms;

@@ -37,6 +37,9 @@ void evidence_add(struct evidence *e, enum evidence_kind kind, int64_t at_ms, co
 	PRINTF(4, 5);
 bool evidence_is_fresh(const struct evidence *e, enum evidence_kind kind, int64_t now_ms);
 bool evidence_is_needed(enum irreversible_step step, enum evidence_kind kind);
+/* As evidence_permits(), for a caller that logs the step in its own words. */
+MUST_USE bool evidence_is_complete(
+	const struct evidence *e, enum irreversible_step step, int64_t now_ms, struct err *err);
 /* Returns true, and logs the step with its evidence, if the step may run now. Otherwise err names
  * what is missing or too old. */
 MUST_USE bool evidence_permits(

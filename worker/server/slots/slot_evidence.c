@@ -5,6 +5,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/log.h"
+#include "common/model/evidence.h"
 
 #define LOG_AGAIN_MS 600000
 
@@ -18,7 +19,13 @@ bool slots_drop_begins(struct server *srv, enum slot_drop drop, const char *slot
 		.dcs_responds = st->fresh && st->failing_ms == 0,
 		.dcs_watched = st->watch_current };
 	const char *lack = slot_drop_lacks(drop, &e);
-	if (lack == NULL) {
+	struct evidence found = { 0 };
+	struct err err = ERR_INIT;
+	if (e.sql->valid && e.sql->slots_valid)
+		evidence_add(&found, EVIDENCE_SLOT_LISTED, e.sql->asked_at_ms, "%s", slot);
+	if (lack == NULL)
+		evidence_add(&found, EVIDENCE_SLOT_REASON, e.now_ms, "%s", why);
+	if (evidence_is_complete(&found, IRREVERSIBLE_DROP_SLOT, e.now_ms, &err)) {
 		bool harms = drop == SLOT_DROP_DIVERGED || drop == SLOT_DROP_OVER_BUDGET;
 		log_line(harms ? LOG_WARNING : LOG_INFO,
 			"dropping %sreplication slot %s: %s slots=%u slots_age_ms=%" PRId64
@@ -30,7 +37,8 @@ bool slots_drop_begins(struct server *srv, enum slot_drop drop, const char *slot
 	}
 	if (srv->slot_kept[drop].lack != lack ||
 		e.now_ms - srv->slot_kept[drop].at_ms >= LOG_AGAIN_MS) {
-		log_info("keeping replication slot %s for now: %s rule=X220", slot, lack);
+		log_info("keeping replication slot %s for now: %s rule=X220", slot,
+			lack != NULL ? lack : err.text);
 		srv->slot_kept[drop].lack = lack;
 		srv->slot_kept[drop].at_ms = e.now_ms;
 	}
