@@ -116,7 +116,7 @@ static void on_result(struct pgc *c, enum pgc_failure f, PGresult *res, const ch
 	const char *value = f == PGC_OK && PQntuples(res) == 1 ? PQgetvalue(res, 0, 0) : "";
 	(void)c;
 	if (probe->kind == CHECK_SETTINGS) {
-		json_auto_t *result = json_read_str(value);
+		json_auto_t *result = json_read_repaired(value);
 		if (result == NULL) {
 			skip(probe,
 				f != PGC_OK ? text : "the result of the query is not valid JSON");

@@ -152,6 +152,7 @@ static void succeed(struct hold *h)
 static void fail(struct hold *h, const char *why)
 {
 	utf8_copy(h->refusal, sizeof(h->refusal), why);
+	utf8_repair(h->refusal, '?'); /* it names a role and a database, and is stored as JSON */
 	hold_end(h->pooler);
 	co_wake(h->waiter, h->ticket, false, h->refusal);
 }

@@ -266,7 +266,7 @@ static void take_databases(struct pool *pool, const PGresult *res)
 	int64_t max_connections = 0;
 	if (PQnfields(res) != 6 || !str_to_i64(PQgetvalue(res, 0, 4), &max_connections))
 		return;
-	json_t *databases = json_read_str(PQgetvalue(res, 0, 5));
+	json_t *databases = json_read_repaired(PQgetvalue(res, 0, 5));
 	if (max_connections != r->max_connections || !json_equal(databases, r->databases))
 		pool_wake(pool);
 	json_decref(r->databases);

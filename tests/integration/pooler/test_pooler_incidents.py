@@ -5,6 +5,7 @@ import os
 import signal
 
 from features import poolers
+import psycopg2
 import pytest
 from members.incidents import aside
 from namespaces.own_network import own_network
@@ -84,8 +85,11 @@ def test_read_ports_on_the_leader_count_against_max_connections(work):
         for n in range(4):
             member.sql(f"CREATE DATABASE db{n}")
         wait_until(lambda: 3 * 5 * (limit(member.write_port) + limit(member.read_port)) <= 40, BOUND, "five databases fit", 0.5)
-        for n in range(4, 6):
-            member.sql(f"CREATE DATABASE db{n}")
+        # A name that is not UTF-8 counts like any other.
+        member.sql("CREATE DATABASE latin ENCODING 'LATIN1' TEMPLATE template0 LC_COLLATE 'C' LC_CTYPE 'C'")
+        with contextlib.closing(psycopg2.connect(host="127.0.0.1", port=member.pg, user="postgres", dbname="latin")) as latin:
+            latin.autocommit = True
+            latin.cursor().execute('CREATE DATABASE "café"')
         exhausted = wait_until(lambda: member.condition("pooler_can_exhaust_connections"), BOUND, "the condition", 0.5)
         assert "they need 62, and it is 60" in exhausted["message"]
     finally:

@@ -1,6 +1,7 @@
 /* Which settings wait for a restart of PostgreSQL. See render.h. Worker process. */
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/core/utf8.h"
 #include "worker/postgres/config/parameters.h"
 #include "worker/postgres/config/render.h"
 
@@ -35,6 +36,14 @@ static bool on_command_line(const char *name)
 	return false;
 }
 
+/* A value in another encoding, such as a path, must not hide that a restart is pending. */
+static json_t *shown(struct buf *value)
+{
+	if (value->len > 0)
+		utf8_repair(value->data, '?');
+	return json_string(buf_str(value));
+}
+
 static void add_pending(json_t *map, const json_t *params, const PGresult *res, int row)
 {
 	const char *name = PQgetvalue(res, row, 0), *vartype = PQgetvalue(res, row, 3);
@@ -56,7 +65,7 @@ static void add_pending(json_t *map, const json_t *params, const PGresult *res, 
 	if (str_eq(buf_str(&old), buf_str(&new_)))
 		return;
 	json_object_set_new(map, name,
-		json_pack("{s:s,s:s}", "old_value", buf_str(&old), "new_value", buf_str(&new_)));
+		json_pack("{s:o,s:o}", "old_value", shown(&old), "new_value", shown(&new_)));
 }
 
 bool render_loaded(const PGresult *res, int64_t since_ms)

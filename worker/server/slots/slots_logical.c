@@ -18,6 +18,7 @@
 #define CREATE_MS  30000  /* timeout; creating a slot waits for all running transactions */
 #define ADVANCE_MS 600000 /* timeout; advancing a slot decodes all WAL up to the new LSN */
 #define LEADER_MS  2000
+#define MANY_SLOTS 16
 
 /* A logical slot on this standby that is not yet known to be safe after a promotion: the primary
  * may have removed catalog rows that the slot needs. */
@@ -66,6 +67,7 @@ struct slots_logical {
 	struct slot_to_copy *copy, *copying;
 	unsigned copy_count;
 	int64_t copy_after_ms;
+	unsigned uncreated; /* logical slots that the primary lacked at the last check */
 	struct invalid *invalid;
 	unsigned invalid_count;
 	/* The slots that are not yet known to be safe after a promotion. */
@@ -330,6 +332,20 @@ static bool advance_next(struct server *srv)
 
 /* ---- on a standby: choosing the slots to copy ---- */
 
+/* Each copy restarts this standby. While the primary is creating many slots, it waits for all. */
+static void wait_for_creations(struct server *srv, const struct slots_plan *plan)
+{
+	struct slots_logical *l = srv->logical;
+	unsigned uncreated = 0;
+	for (unsigned i = 0; i < plan->count; i++)
+		uncreated += plan->slot[i].logical && plan->slot[i].lsn == 0;
+	if (uncreated >= MANY_SLOTS && uncreated < l->uncreated)
+		l->copy_after_ms = clock_boot_ms() + srv->g->set.ttl_ms;
+	else if (uncreated < MANY_SLOTS && l->uncreated >= MANY_SLOTS)
+		l->copy_after_ms = 0;
+	l->uncreated = uncreated;
+}
+
 static void list_copies(struct server *srv, const struct slots_plan *plan)
 {
 	unsigned before = srv->logical->copy_count;
@@ -556,5 +572,6 @@ void slots_logical_sync(
 	l->advance_round.left = plan->count;
 	if (!pgc_busy(&l->advance))
 		advance_next(srv);
+	wait_for_creations(srv, plan);
 	list_copies(srv, plan);
 }
