@@ -7,6 +7,7 @@
 #include "common/core/supervisor_contract.h"
 #include "worker/server/backup/backup.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
+#include "worker/server/health/collation.h"
 #include "worker/server/health/repair.h"
 #include "worker/server/health/service_checks.h"
 #include "worker/server/slots/slots.h"
@@ -59,6 +60,7 @@ static void view_pg(const struct server *srv, struct ha_view *v)
 	v->files = &srv->files;
 	v->space = srv->disk.space;
 	v->service = srv->service->facts;
+	v->service.collation = collations_fitness(srv);
 	v->rewind_need = srv->rewind_need;
 	v->can_rewind =
 		srv->g->set.use_pg_rewind && srv->files.control.valid &&

@@ -476,6 +476,7 @@ static void decode_member_checks(struct member *m, const json_t *v)
 	m->service = str_eq(checks, "passed")	? SERVICE_PASSED
 		     : str_eq(checks, "failed") ? SERVICE_FAILED
 						: SERVICE_UNREPORTED;
+	m->collation_differs = json_is_true(json_object_get(v, "collation_differs"));
 	str_copy_or_empty(m->cannot_reach, sizeof(m->cannot_reach), leader);
 }
 

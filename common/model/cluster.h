@@ -4,6 +4,7 @@
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
+#include <string.h>
 
 #include "common/core/limits.h"
 #include "common/model/operation_lock.h"
@@ -50,6 +51,7 @@ struct member {
 	 * request in /failover, and can write to the DCS (X50). */
 	bool reports_switchover, switchover_seen;
 	enum service_report service;
+	bool collation_differs;	       /* it sorts text differently from the leader (X240) */
 	char cannot_reach[LIMIT_NAME]; /* the leader whose address takes no connection from it */
 	bool slots_reported;	       /* logical_slots or slot_copies is there */
 	struct slot_report *slots;     /* their entries, sorted by name; owned by the cluster */
@@ -209,6 +211,17 @@ const struct member *cluster_leader_peek(
 	const struct cluster *c); /* member entry of the leader, or NULL */
 /* Its key gives the role of a primary or standby leader. m may be NULL. */
 bool member_reports_leading(const struct member *m);
+/* Whether only a manual failover, or not even that, can make this member the leader. */
+static inline bool member_is_never_elected(const struct member *m)
+{
+	return m->tags.nofailover || m->collation_differs;
+}
+/* Whether a manual failover names this member. That request overrides some obstacles. */
+static inline bool cluster_failover_names(const struct cluster *c, const char *name)
+{
+	return c->failover_present && c->failover_leader[0] == '\0' &&
+	       strcmp(c->failover_candidate, name) == 0;
+}
 /* Whose replication slots are kept, and by whom: other names, other nostream or
  * replicatefrom tags. Positions and states may differ. */
 bool cluster_members_differ(const struct cluster *a, const struct cluster *b);

@@ -29,6 +29,8 @@ unsigned lead_obstacles(
 	if (m->leader_lsn > m->lsn &&
 		m->leader_lsn - m->lsn > (uint64_t)set->maximum_lag_on_failover)
 		found |= LEAD_LAG;
+	if (m->collation_differs && !cluster_failover_names(c, m->name))
+		found |= LEAD_COLLATION;
 	if (m->diverged)
 		found |= LEAD_DIVERGED;
 	if (!set->check_timeline || set->standby_cluster)
@@ -38,12 +40,14 @@ unsigned lead_obstacles(
 	return m->timeline < cluster_timeline(c) ? found | LEAD_TIMELINE_OLD : found;
 }
 
-struct candidate candidate_of_peer(const struct ha_peer *p)
+struct candidate candidate_of_peer(const struct cluster *c, const struct ha_peer *p)
 {
+	const struct member *key = cluster_member_peek(c, p->name);
 	return (struct candidate){ .name = p->name,
 		.silent = !p->answered,
 		.nofailover = p->nofailover,
 		.watchdog_failed = p->watchdog_failed,
+		.collation_differs = key != NULL && key->collation_differs,
 		.lsn = p->position,
 		.timeline = p->timeline };
 }

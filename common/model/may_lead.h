@@ -13,6 +13,7 @@ struct candidate {
 	bool outside_failsafe; /* only members in /failsafe may lead, and this one is not listed */
 	bool watchdog_failed;  /* it requires a watchdog, and has none that works */
 	bool diverged;
+	bool collation_differs;
 	uint64_t lsn;
 	/* The last leader's LSN, against which the lag is measured. If the cluster has left that
 	 * leader's timeline, the LSN is capped at the timeline switch. */
@@ -33,6 +34,7 @@ enum lead_obstacle {
 	/* The two timeline obstacles apply only with check_timeline. */
 	LEAD_TIMELINE_UNKNOWN = 1 << 8,
 	LEAD_TIMELINE_OLD = 1 << 9,
+	LEAD_COLLATION = 1 << 10, /* it sorts text differently from the leader (X240) */
 
 	/* The obstacles that follow from the member's own status response, or the lack of one. */
 	LEAD_UNABLE = LEAD_SILENT | LEAD_NOFAILOVER | LEAD_NO_WATCHDOG,
@@ -43,5 +45,5 @@ enum lead_obstacle {
 unsigned lead_obstacles(
 	const struct cluster *c, const struct settings *set, const struct candidate *m);
 struct ha_peer;
-/* Builds a candidate from a member's response to a poll. */
-struct candidate candidate_of_peer(const struct ha_peer *p);
+/* Builds a candidate from a member's response to a poll, and from its member key. */
+struct candidate candidate_of_peer(const struct cluster *c, const struct ha_peer *p);

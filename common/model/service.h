@@ -7,11 +7,21 @@
 enum service_fault {
 	SERVICE_FAULT_NONE = 0,
 	SERVICE_FAULT_VOLUME,	/* a volume of PostgreSQL takes no new file */
-	SERVICE_FAULT_SESSIONS, /* a new session fails because it cannot use a file */
+	SERVICE_FAULT_SESSIONS, /* no new session opens */
+};
+
+/* Whether this machine sorts text as the leader, or the last leader, does. */
+enum collation_fitness {
+	COLLATION_FITS = 0,
+	/* The first check since PostgreSQL's start has no result yet, or this member is the last
+	 * leader and its own library has changed. */
+	COLLATION_IN_DOUBT,
+	COLLATION_DIFFERS,
 };
 
 struct service_facts {
 	enum service_fault fault;
+	enum collation_fitness collation;
 	/* Its own published address takes no connection, and did earlier. */
 	bool own_address_fails;
 	int64_t own_address_passed_ms; /* when the last check of it began, if that passed; else 0 */

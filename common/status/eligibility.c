@@ -50,6 +50,9 @@ static void describe(const struct cluster *c, const struct settings *set, struct
 		out->id = CONDITION_INELIGIBLE_NOFAILOVER;
 	} else if (found & LEAD_NO_WATCHDOG) {
 		out->id = CONDITION_WATCHDOG_UNUSABLE;
+	} else if (found & LEAD_COLLATION) {
+		set_obstacle(
+			out, CONDITION_COLLATION_DIFFERS, (struct fields){ .member = c->leader });
 	} else if (found & (LEAD_NOT_SYNCHRONOUS | LEAD_NO_VOTERS)) {
 		AUTO(buf) holders = BUF_INIT(LIMIT_MEMBERS * (LIMIT_NAME + 2));
 		buf_addf(&holders, "%s%s", c->sync_leader, c->sync_voter_count > 0 ? ", " : "");
@@ -107,6 +110,7 @@ void eligibility_of_member(const struct cluster *c, const struct settings *set,
 				.nofailover = m->tags.nofailover,
 				.watchdog_failed =
 					has_condition(conditions, CONDITION_WATCHDOG_UNUSABLE),
+				.collation_differs = m->collation_differs,
 				.diverged = str_starts(m->replication_state, "diverged"),
 				.lsn = keeps_up ? UINT64_MAX : m->xlog_location,
 				.timeline = m->timeline },

@@ -64,7 +64,8 @@ static void detect_own_obstacle(struct explain *ex)
 	const char *last_leader = ex->g->mem->timeline.waits_for;
 	struct obstacle obstacle = { .id = ENTRY_NONE };
 	/* Each of these is a condition already. */
-	if (set->pause || set->stopped_member || ex->view->watchdog_failed)
+	if (set->pause || set->stopped_member || ex->view->watchdog_failed ||
+		ex->view->service.collation == COLLATION_DIFFERS)
 		return;
 	if (!f->valid) {
 		condition_holds(&ex->conditions, CONDITION_INELIGIBLE_DOWN,

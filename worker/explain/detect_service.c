@@ -91,6 +91,21 @@ static void detect_commit_protection(struct explain *ex, bool leads)
 		condition_holds(&ex->conditions, CONDITION_COMMIT_MODULE_MISSING, .count = 0);
 }
 
+/* A standby that is compared with the leader leaves the catalog's versions to the leader's report.
+ */
+static void detect_collations(struct explain *ex, bool leads)
+{
+	const struct collations *cs = &ex->server->database_check->collations;
+	if (collations_fitness(ex->server) == COLLATION_DIFFERS)
+		condition_holds(&ex->conditions, CONDITION_COLLATION_DIFFERS, .member = cs->leader,
+			.reason = cs->difference);
+	else if (cs->mismatch.database[0] != '\0' &&
+		 (leads || !collations_mismatch_is_compared(cs)))
+		condition_holds(&ex->conditions, CONDITION_COLLATION_VERSION_MISMATCH,
+			.database = cs->mismatch.database, .reason = cs->mismatch.reason,
+			.state = ex->server->probe.facts.in_recovery ? "standby" : NULL);
+}
+
 static void detect_wrong_ignore(struct explain *ex)
 {
 	const json_t *names = json_object_get(ex->g->dynamic, "ignore_conditions");
@@ -130,6 +145,7 @@ void detect_service(struct explain *ex)
 	if (pooler_check_fails(&sc->pooler))
 		condition_holds(&ex->conditions, CONDITION_CANNOT_REACH_POOLER,
 			.member = sc->pooler.member, .reason = sc->pooler.reason);
+	detect_collations(ex, leads);
 	detect_address(ex);
 	detect_inodes(ex);
 	if (ex->server->files.mark_is_volatile)

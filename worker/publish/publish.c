@@ -25,6 +25,7 @@
 #include "worker/ha/cluster_ops/pg_upgrade.h"
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/server/backup/verification.h"
+#include "worker/server/health/collation.h"
 #include "worker/server/health/disk_watch.h"
 #include "worker/server/health/hang.h"
 #include "worker/server/installed.h"
@@ -450,6 +451,17 @@ static bool key_is_due(const struct publish *pb, const char *text)
 	       session[0] == '\0' || !str_eq(m->session, session) || !decode_same(m->json, text);
 }
 
+/* A member confirms a switchover only when it knows that it sorts text as the leader does. */
+static void add_candidacy(const struct publish *pb, json_t *o)
+{
+	enum collation_fitness collation = collations_fitness(pb->server);
+	json_object_set_new(o, "switchover_seen",
+		json_boolean(ha_switchover_seen(pb->store->c, pb->g->welcome.name) &&
+			     collation == COLLATION_FITS));
+	if (collation == COLLATION_DIFFERS)
+		json_object_set_new(o, "collation_differs", json_true());
+}
+
 void publish_member(struct publish *pb)
 {
 	if (!pb->store->fresh || pb->store->dcs == NULL || !pb->server->peers->name_checked)
@@ -477,8 +489,7 @@ void publish_member(struct publish *pb)
 	add_positions(pb, o);
 	if (pb->g->mem->space.published_room > 0)
 		json_object_set_new(o, "wal_room", json_integer(pb->g->mem->space.published_room));
-	json_object_set_new(o, "switchover_seen",
-		json_boolean(ha_switchover_seen(pb->store->c, pb->g->welcome.name)));
+	add_candidacy(pb, o);
 	if (pooler_runs(pb->server->pooler))
 		json_object_set_new(o, "pooler", json_true());
 	if (pooler_public_port(pb->server->pooler) != 0)

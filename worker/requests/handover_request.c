@@ -230,10 +230,12 @@ static void write_key(struct waiter *x)
 	requests_answer(x->rq, id, 503, API_TEXT, "failed to write failover key into DCS");
 }
 
-static bool can_take_over(const struct requests *rq, const struct ha_peer *p)
+/* Returns a set of enum lead_obstacle. A manual failover overrides the collations (X240). */
+static unsigned obstacles_of(const struct waiter *x, const struct ha_peer *p)
 {
-	struct candidate m = candidate_of_peer(p);
-	return (lead_obstacles(rq->store->c, &rq->g->set, &m) & LEAD_UNABLE) == 0;
+	struct candidate m = candidate_of_peer(x->rq->store->c, p);
+	return lead_obstacles(x->rq->store->c, &x->rq->g->set, &m) &
+	       (LEAD_UNABLE | (x->kind == API_SWITCHOVER ? LEAD_COLLATION : 0));
 }
 
 /* Nobody can: each one with its reason, in the log and in the answer. Where tags alone are in the
@@ -253,6 +255,10 @@ static void refuse_handover(struct requests *rq, struct waiter *x)
 				rq->peers->aside.silent[i]);
 		else if (p->nofailover)
 			snprintf(why, sizeof(why), "has a tag that forbids promotion");
+		else if (obstacles_of(x, p) & LEAD_COLLATION)
+			snprintf(why, sizeof(why),
+				"sorts text differently from the leader; see the condition "
+				"collation_differs");
 		else
 			snprintf(why, sizeof(why), "needs a watchdog and has none that works");
 		by_tags = by_tags && p->answered && p->nofailover;
@@ -274,7 +280,7 @@ static void on_candidates(void *arg)
 	if (x->id == 0)
 		return;
 	for (unsigned i = 0; i < rq->peers->aside.count; i++) {
-		if (can_take_over(rq, &rq->peers->aside.peers[i])) {
+		if (obstacles_of(x, &rq->peers->aside.peers[i]) == 0) {
 			write_key(x);
 			return;
 		}

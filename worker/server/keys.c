@@ -11,6 +11,7 @@
 #include "common/ext/json.h"
 #include "common/model/history.h"
 #include "worker/server/slots/slot_positions.h"
+#include "worker/server/health/collation.h"
 #include "worker/server/slots/slot_records.h"
 #include "worker/server/slots/slots.h"
 #include "worker/server/task/task_timeline.h"
@@ -60,6 +61,7 @@ char *keys_new_status(struct server *srv, uint64_t release_lsn, const struct pg_
 	 * was lowered (X13). */
 	if (srv->g->set.failsafe_mode)
 		json_object_set_new(o, "failsafe_ttl", json_integer(srv->g->set.ttl_ms / 1000));
+	collations_put(srv, o);
 	timeline_put(srv, o);
 	if (release_lsn == 0 && f->in_recovery && srv->g->set.standby_cluster)
 		timeline_put_standby_position(srv, o);

@@ -13,14 +13,14 @@ static const struct row {
 	const char *key;
 	enum kube_slot slot;
 	const char *note;      /* NULL: fields */
-	const char *fields[8]; /* ended with NULL */
+	const char *fields[9]; /* ended with NULL */
 	unsigned json;	       /* a bit for each field that is JSON inside a text */
 } rows[] = {
 	{ "leader", KUBE_LEADER, .note = "leader" },
 	{ "status", KUBE_LEADER, NULL,
 		{ "optime", "slots", "retain_slots", "timeline", "optime_timeline", "failsafe_ttl",
-			"logical_slots" },
-		1 << 1 | 1 << 2 | 1 << 6 },
+			"logical_slots", "collations" },
+		1 << 1 | 1 << 2 | 1 << 6 | 1 << 7 },
 	{ "failsafe", KUBE_LEADER, .note = "failsafe" },
 	{ "config", KUBE_CONFIG, .note = "config" },
 	{ "initialize", KUBE_CONFIG, .note = "initialize" },

@@ -158,6 +158,41 @@ static void failover_to(struct fx *f, const char *leader, const char *candidate)
 	FX_SET(f->c.failover_leader, leader);
 	FX_SET(f->c.failover_candidate, candidate);
 }
+static void sorts_differently(struct fx *f)
+{
+	peers_level(f);
+	f->v.service.collation = COLLATION_DIFFERS;
+}
+static void sorts_differently_switchover(struct fx *f)
+{
+	sorts_differently(f);
+	failover_to(f, "b", "a");
+}
+static void sorts_differently_failover(struct fx *f)
+{
+	sorts_differently(f);
+	failover_to(f, "", "a");
+}
+static void sorts_unchecked(struct fx *f)
+{
+	peers_level(f);
+	f->v.service.collation = COLLATION_IN_DOUBT;
+}
+static void peer_ahead_sorts_differently(struct fx *f)
+{
+	fx_peer(f, "c", 5000);
+	f->members[2].collation_differs = true;
+}
+static void switch_to_other_collation(struct fx *f)
+{
+	failover_to(f, "a", "c");
+	peer_ahead_sorts_differently(f);
+}
+static void fail_over_to_other_collation(struct fx *f)
+{
+	failover_to(f, "", "c");
+	peer_ahead_sorts_differently(f);
+}
 static void switch_b_to_me(struct fx *f)
 {
 	failover_to(f, "b", "a");
@@ -1328,6 +1363,20 @@ static const struct row rows[] = {
 		"not the healthiest" },
 	{ "D8 watchdog", "", LOCK_NONE, 'R', watchdog_required_broken, "C5", QUIET, VERDICT_NONE,
 		"not the healthiest" },
+	{ "X240 sorts differently", "", LOCK_NONE, 'R', sorts_differently, "C5", QUIET,
+		VERDICT_NONE, "not the healthiest" },
+	{ "X240 named by a switchover", "", LOCK_NONE, 'R', sorts_differently_switchover, "C4",
+		QUIET, VERDICT_NONE, "not the healthiest" },
+	{ "X240 named by a failover", "", LOCK_NONE, 'R', sorts_differently_failover, "G5",
+		HA_ACQUIRE, 0, VERDICT_HOLD, "promoted self" },
+	{ "X204 collations unchecked", "", LOCK_NONE, 'R', sorts_unchecked, "X204", QUIET,
+		VERDICT_NONE, "may sort text differently" },
+	{ "X240 such a peer is ahead", "", LOCK_NONE, 'R', peer_ahead_sorts_differently, "G5",
+		HA_ACQUIRE, 0, VERDICT_HOLD, "promoted self" },
+	{ "X240 the leader refuses a switchover", "a", LOCK_HELD, 'P', switch_to_other_collation,
+		"E4", HA_CLEAR_FAILOVER, 0, VERDICT_HOLD, "the leader with the lock" },
+	{ "X240 the leader obeys a failover", "a", LOCK_HELD, 'P', fail_over_to_other_collation,
+		"E-M", HA_TASK_START, 100 + DEMOTE_GRACEFUL, VERDICT_HOLD, "demoting myself" },
 	{ "D9 failsafe map", "", LOCK_NONE, 'R', failsafe_map_without_me, "C5", QUIET, VERDICT_NONE,
 		"not the healthiest" },
 	{ "D1 backoff", "", LOCK_NONE, 'R', released_recently, "C5", QUIET, VERDICT_NONE,

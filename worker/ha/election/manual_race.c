@@ -165,6 +165,8 @@ static enum may target_polled(struct step *s)
 	unsigned unable = p != NULL ? race_peer_obstacles(s, p) & LEAD_UNABLE : LEAD_SILENT;
 	if (p != NULL && switchover_needs_votes(s) && race_peer_barred(s, p))
 		unable |= LEAD_NOFAILOVER;
+	if (p != NULL && (race_peer_obstacles(s, p) & LEAD_COLLATION))
+		unable |= LEAD_NOFAILOVER;
 	bool fit = unable == 0;
 	if (fit && left_long_enough(s, 1))
 		return manual_rest(s, true);

@@ -98,6 +98,13 @@ static enum may standby_may(struct step *s)
 					 : "PostgreSQL does not answer");
 		return MAY_NO;
 	}
+	/* As the leader, this member would corrupt every index on text (X240). */
+	if (found & LEAD_COLLATION) {
+		plan_note(s, HA_LOG_WARNING,
+			"not taking part in the leader race: this machine sorts text differently "
+			"from the last leader rule=X240");
+		return MAY_NO;
+	}
 	if (failover_request_is_open(s)) { /* D7 */
 		if (s->c->failover_leader[0] != '\0' && s->sync_active &&
 			!cluster_sync_matches(s->c, s->v->name))
@@ -180,12 +187,13 @@ static bool not_eligible(struct step *s)
 			   : "following a different leader because i am not the healthiest node");
 }
 
-/* Delays this member if it fails its service checks, so that an equally good standby can take the
- * leader key first. This member stays eligible, because it may be the only one with every commit
- * (X204). */
+/* Delays this member if it fails its service checks or its collations are in doubt, so that an
+ * equally good standby can take the leader key first. This member stays eligible, because it may be
+ * the only one with every commit (X204). */
 static bool fit_standby_awaited(struct step *s)
 {
-	if (s->v->service.fault == SERVICE_FAULT_NONE || s->primary ||
+	bool fails = s->v->service.fault != SERVICE_FAULT_NONE;
+	if ((!fails && s->v->service.collation != COLLATION_IN_DOUBT) || s->primary ||
 		str_eq(s->c->failover_candidate, s->v->name))
 		return false;
 	if (s->m->race.unfit_ms == 0)
@@ -194,14 +202,16 @@ static bool fit_standby_awaited(struct step *s)
 	if (s->v->now_ms >= until_ms)
 		return false;
 	plan_wake(s, until_ms);
-	return plan_done(s, RULE_X204,
-		"delaying the leader race by %d seconds: this member fails its service checks",
-		UNFIT_DELAY_MS / 1000);
+	return plan_done(s, RULE_X204, "delaying the leader race by %d seconds: %s",
+		UNFIT_DELAY_MS / 1000,
+		fails ? "this member fails its service checks"
+		      : "this machine may sort text differently from the last leader");
 }
 
 bool race_answer(struct step *s, bool yes)
 {
-	if (!yes) {
+	/* The result of the collation check may have arrived during a poll (X240). */
+	if (!yes || (!s->primary && (race_own_obstacles(s) & LEAD_COLLATION))) {
 		s->m->timeline.waits_for[0] = '\0'; /* Stop reporting a wait for the last leader. */
 		return not_eligible(s);
 	}

@@ -108,6 +108,7 @@ unsigned race_own_obstacles(const struct step *s)
 		.watchdog_failed =
 			s->v->watchdog_failed && s->set->watchdog_mode == WATCHDOG_REQUIRED,
 		.diverged = race_diverged(s),
+		.collation_differs = s->v->service.collation == COLLATION_DIFFERS,
 		.lsn = my_position(s),
 		.leader_lsn = race_last_position(s),
 		.timeline = my_timeline(s) };

@@ -7,7 +7,7 @@
  * because the callers check /sync before they poll a peer. */
 unsigned race_peer_obstacles(const struct step *s, const struct ha_peer *p)
 {
-	struct candidate m = candidate_of_peer(p);
+	struct candidate m = candidate_of_peer(s->c, p);
 	m.leader_lsn = race_last_position(s);
 	return lead_obstacles(s->c, s->set, &m) & ~(LEAD_NOT_SYNCHRONOUS | LEAD_NO_VOTERS);
 }
@@ -18,13 +18,14 @@ static bool past_the_end(const struct step *s, int64_t timeline, uint64_t positi
 	return end != 0 && position > end;
 }
 
-/* Whether /failsafe, divergence or check_timeline keeps the peer from leading, so that this member
- * must not yield to it. Such a peer normally reports the tag nofailover, but there are two
- * exceptions. In quorum mode pgregent does not add the tag, so that the peer can still vote.
- * Patroni does not add it for check_timeline (X26, V1). */
+/* Whether /failsafe, divergence, check_timeline or its collations keep the peer from leading, so
+ * that this member must not yield to it. Such a peer normally reports the tag nofailover, but there
+ * are three exceptions. In quorum mode pgregent does not add the tag, so that the peer can still
+ * vote. Patroni does not add it for check_timeline (X26, V1). For collations it is not added,
+ * because it would also rule out a manual failover (X240). */
 bool race_peer_barred(const struct step *s, const struct ha_peer *p)
 {
-	if (failsafe_excludes(s, p->name))
+	if (failsafe_excludes(s, p->name) || (race_peer_obstacles(s, p) & LEAD_COLLATION))
 		return true;
 	if (!history_applies(s) || p->timeline <= 0 || p->timeline >= cluster_timeline(s->c))
 		return false;
@@ -36,6 +37,8 @@ const char *race_barred_text(const struct step *s, const struct ha_peer *p)
 {
 	if (failsafe_excludes(s, p->name))
 		return "not in /failsafe";
+	if (race_peer_obstacles(s, p) & LEAD_COLLATION)
+		return "on another collation library";
 	bool only_behind = race_peer_barred(s, p) && !past_the_end(s, p->timeline, p->position);
 	return only_behind ? "on an earlier timeline" : "on a diverged timeline";
 }

@@ -69,6 +69,8 @@ bool may_take_over(const struct step *s, const struct member *p, bool exclude_ca
 	const char *candidate = failover_request_is_open(s) ? c->failover_candidate : "";
 	if (str_eq(p->name, s->v->name) || p->tags.nofailover || p->api_url[0] == '\0')
 		return false;
+	if (p->collation_differs && !cluster_failover_names(c, p->name))
+		return false; /* X240 */
 	/* A member missing from /failsafe cannot win the leader race. Check this only while the
 	 * leader key is free, because a leader can still add the member to /failsafe (D9, X26). */
 	if (s->unlocked && failsafe_excludes(s, p->name))

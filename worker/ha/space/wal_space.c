@@ -173,8 +173,9 @@ static bool keeps_up(const struct step *s, const struct member *p)
 static bool is_candidate(const struct step *s, const struct member *p)
 {
 	return !str_eq(p->name, s->v->name) && p->wal_room >= 2 * critical_threshold(s) &&
-	       str_eq(p->state, "running") && !p->tags.nofailover && p->api_url[0] != '\0' &&
-	       (!s->sync_active || cluster_sync_is_voter(s->c, p->name)) && keeps_up(s, p);
+	       str_eq(p->state, "running") && !member_is_never_elected(p) &&
+	       p->api_url[0] != '\0' && (!s->sync_active || cluster_sync_is_voter(s->c, p->name)) &&
+	       keeps_up(s, p);
 }
 
 /* Whether a is a better switchover candidate than b. If a switchover was already requested without

@@ -65,7 +65,7 @@ bool candidate_is_expected(const struct step *s)
 		if (may_take_over(s, m, false))
 			return false;
 		expected |= !str_eq(m->name, s->v->name) && !m->tags.nofailover &&
-			    !m->tags.nosync &&
+			    !m->tags.nosync && !m->collation_differs &&
 			    (c->failover_candidate[0] == '\0' ||
 				    str_eq(c->failover_candidate, m->name));
 	}

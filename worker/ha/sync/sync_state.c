@@ -249,8 +249,8 @@ static bool should_cascade(const struct step *s, const struct member *m)
 /* Whether a is a better synchronous standby than b. */
 static bool better(const struct candidate *a, const struct candidate *b)
 {
-	if (a->member->tags.nofailover != b->member->tags.nofailover)
-		return b->member->tags.nofailover;
+	if (member_is_never_elected(a->member) != member_is_never_elected(b->member))
+		return member_is_never_elected(b->member);
 	if (a->member->tags.sync_priority != b->member->tags.sync_priority)
 		return a->member->tags.sync_priority > b->member->tags.sync_priority;
 	/* Alphabetical order gives sync > quorum > potential > async. */
@@ -518,7 +518,7 @@ static void take(
 		if (limit > 0 && max_lsn > c->lsn && max_lsn - c->lsn > (uint64_t)limit)
 			continue;
 		bool priority = s->sync == SYNC_PRIORITY;
-		if ((priority || c->member->tags.nofailover) && taken >= st->max_n)
+		if ((priority || member_is_never_elected(c->member)) && taken >= st->max_n)
 			continue;
 		int bit = name_bit(st, c->member->name);
 		INVARIANT(bit >= 0);

@@ -2,6 +2,7 @@
 #include "worker/server/health/database_check.h"
 
 #include <stddef.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -17,7 +18,6 @@
 #define SQL_MS	     5000
 #define UNPAUSED     16 /* after this many databases, sleep BETWEEN_MS before each further one */
 #define BETWEEN_MS   100
-#define FROM_12_0    120000
 
 static const char names_sql[] = "SELECT datname FROM pg_database WHERE datallowconn"
 				" AND NOT datistemplate AND datconnlimit <> -2 ORDER BY oid";
@@ -46,6 +46,7 @@ struct database_check *database_check_new(struct server *srv)
 	if (dc != NULL) {
 		dc->srv = srv;
 		pgc_init(&dc->conn, &srv->g->loop, "service check");
+		collations_init(&dc->collations, srv, &dc->conn);
 	}
 	return dc;
 }
@@ -54,8 +55,7 @@ static bool is_wanted(const struct database_check *dc)
 {
 	const struct server *srv = dc->srv;
 	return srv->service->session.outcome == CHECK_PASSED && srv->task == TASK_NONE &&
-	       srv->pg.state == PG_STATE_RUNNING && srv->probe.facts.server_version >= FROM_12_0 &&
-	       dc->generation == srv->host.pg.generation;
+	       srv->pg.state == PG_STATE_RUNNING && dc->generation == srv->host.pg.generation;
 }
 
 /* Whether the query failed because a file or a locale is missing on this machine. Other errors,
@@ -89,9 +89,20 @@ static void count_unlogged(struct database_check *dc)
 	dc->counted.count += strtoll(PQgetvalue(dc->co.res, 0, 2), NULL, 10);
 }
 
-/* Fails if a database lacks a library or a locale. dc->at is then the database's row in dc->names,
- * and result_text holds the reason. On success, dc->cleared is true if the database that failed
- * earlier (dc->database) has now passed or no longer exists. */
+/* Keeps the first fault of a run. The run goes on, because later databases have collations too. */
+static void note_lack(struct database_check *dc, const char *what, const char *text)
+{
+	if (dc->lacking_at >= 0)
+		return;
+	char reason[sizeof(dc->lack) + 64];
+	snprintf(reason, sizeof(reason), "%s%.400s", what, text);
+	utf8_copy(dc->lack, sizeof(dc->lack), reason);
+	dc->lacking_at = dc->at;
+}
+
+/* If a database lacks a library or a locale, dc->lacking_at is its row in dc->names. Otherwise
+ * dc->cleared is true if the database that failed earlier (dc->database) has now passed or no
+ * longer exists. */
 static void run_step(struct co *co)
 {
 	struct database_check *dc =
@@ -108,7 +119,6 @@ static void run_step(struct co *co)
 	CO_WAIT(co);
 	if (!co->ok || dc->tls.checked)
 		utf8_copy(dc->tls_fault, sizeof(dc->tls_fault), co->ok ? "" : co->note);
-	dc->counted.count = 0;
 	for (dc->at = 0; dc->at < PQntuples(dc->names) && is_wanted(dc); dc->at++) {
 		if (dc->at >= UNPAUSED) {
 			pgc_close(&dc->conn);
@@ -120,8 +130,7 @@ static void run_step(struct co *co)
 		if (co->ok)
 			count_unlogged(dc);
 		if (co->ok && !PQgetisnull(co->res, 0, 0))
-			CO_RETURN(co, false, "its functions need the library %s",
-				PQgetvalue(co->res, 0, 0));
+			note_lack(dc, "its functions need the library ", PQgetvalue(co->res, 0, 0));
 		if (co->ok && !PQgetisnull(co->res, 0, 1)) {
 			{
 				AUTO_FREE char *sql = strdup(PQgetvalue(co->res, 0, 1));
@@ -130,24 +139,32 @@ static void run_step(struct co *co)
 			CO_WAIT(co);
 		}
 		if (lacks_something(co))
-			CO_RETURN(co, false, "%s", co->note);
+			note_lack(dc, "", co->note);
 		dc->cleared = dc->cleared || (co->ok && is_named_by_result(dc, dc->at));
+		if (dc->conn.state != PGC_IDLE)
+			continue;
+		collations_read(co, &dc->collations, PQgetvalue(dc->names, dc->at, 0));
+		CO_WAIT(co);
+		dc->collations_read += co->ok;
 	}
-	CO_RETURN(co, true, "nothing is missing");
 	CO_END(co);
 }
 
 static void on_run(struct co *co, void *arg)
 {
 	struct database_check *dc = arg;
-	bool lacks = !co->result_ok && dc->at < PQntuples(dc->names) && is_wanted(dc);
+	bool lacks = dc->lacking_at >= 0 && is_wanted(dc);
+	(void)co;
 	if (lacks || dc->cleared) {
 		utf8_copy(dc->database, sizeof(dc->database),
-			lacks ? PQgetvalue(dc->names, dc->at, 0) : "");
-		utf8_copy(dc->reason, sizeof(dc->reason), lacks ? co->result_text : "");
+			lacks ? PQgetvalue(dc->names, dc->lacking_at, 0) : "");
+		utf8_copy(dc->reason, sizeof(dc->reason), lacks ? dc->lack : "");
 	}
 	if (dc->names != NULL && is_wanted(dc))
 		dc->unlogged = dc->counted;
+	dc->unfinished = dc->names == NULL || dc->collations_read < PQntuples(dc->names);
+	if (dc->run_generation == dc->generation)
+		collations_end_run(&dc->collations, !dc->unfinished);
 	PQclear(dc->names);
 	dc->names = NULL;
 	pgc_close(&dc->conn);
@@ -162,6 +179,10 @@ static void begin_after(struct database_check *dc, int64_t age_ms)
 		clock_boot_ms() - dc->ended_ms < age_ms)
 		return;
 	dc->runs = true;
+	dc->run_generation = dc->generation;
+	dc->lacking_at = -1;
+	dc->counted.count = dc->collations_read = 0;
+	collations_begin_run(&dc->collations);
 	co_start(&dc->co, &dc->srv->host, run_step, on_run, dc);
 }
 
@@ -177,9 +198,12 @@ void database_check_follow(struct server *srv, void (*changed)(void *arg), void 
 		dc->database[0] = dc->tls_fault[0] = '\0';
 		dc->unlogged.count = 0;
 		dc->ended_ms = clock_boot_ms() + FIRST_MS - RUN_EVERY_MS;
+		dc->unfinished = false;
+		collations_restart(&dc->collations);
 	}
-	bool failed = dc->database[0] != '\0' || dc->tls_fault[0] != '\0';
-	begin_after(dc, failed ? AGAIN_MS : RUN_EVERY_MS);
+	collations_follow(&dc->collations);
+	bool failed = dc->database[0] != '\0' || dc->tls_fault[0] != '\0' || dc->unfinished;
+	begin_after(dc, dc->collations.wants_run ? 0 : failed ? AGAIN_MS : RUN_EVERY_MS);
 }
 
 void database_check_refresh(struct server *srv)

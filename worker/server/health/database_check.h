@@ -1,8 +1,10 @@
 /* Does this machine have the libraries and locales that each database needs? A standby replays WAL
  * without them, so their absence would show only after its promotion. The same run finds unlogged
- * tables, and TLS files with which PostgreSQL would not start again. Worker process. */
+ * tables, and TLS files with which PostgreSQL would not start again, and reads the collations for
+ * collation.c. Worker process. */
 #pragma once
 #include "worker/postgres/config/tls_files.h"
+#include "worker/server/health/collation.h"
 #include "worker/server/server.h"
 
 struct database_check {
@@ -13,6 +15,7 @@ struct database_check {
 		char database[LIMIT_NAME]; /* first database with unlogged tables */
 		int64_t count;		   /* total over all databases */
 	} unlogged;
+	struct collations collations;
 	/* private */
 	struct server *srv;
 	struct co co;
@@ -21,9 +24,14 @@ struct database_check {
 	struct seq_tls_files tls;
 	struct unlogged_tables counted; /* unlogged tables found so far in the current run */
 	int at;
+	int lacking_at; /* row of the current run's first database that lacks something; -1 = none
+			 */
+	char lack[400];
+	bool unfinished; /* the last run could not read every database */
 	bool cleared;
+	int collations_read; /* number of databases whose collations this run has read */
 	bool runs;
-	uint64_t generation;
+	uint64_t generation, run_generation;
 	int64_t ended_ms;
 	void (*changed)(void *arg);
 	void *arg;
