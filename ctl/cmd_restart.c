@@ -151,6 +151,8 @@ static enum outcome restart_one(
 		refusal_explain(c, &refusal);
 		result = ans.code == REPLY_CONDITIONS_UNMET ? RESTART_REFUSED : RESTART_FAILED;
 	}
+	if (result == RESTART_FAILED)
+		c->status = 1;
 	(void)fflush(stdout);
 	answer_done(&ans);
 	return result;
@@ -243,10 +245,8 @@ static void restart_in_turn(
 		if (done[i] == 0)
 			buf_addf(&names, "%s%s", left++ > 0 ? ", " : "",
 				member_str(ch->members[i], "name"));
-	if (left == 0)
-		return;
-	printf("Stopped after the first failure; not restarted: %s\n", buf_str(&names));
-	c->status = 1;
+	if (left > 0)
+		printf("Stopped after the first failure; not restarted: %s\n", buf_str(&names));
 }
 
 void cmd_restart(struct ctl *c, const struct args *a)

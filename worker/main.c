@@ -20,6 +20,7 @@
 #include "worker/server/backup/backup.h"
 #include "worker/server/observe.h"
 #include "worker/server/slots/slot_report.h"
+#include "worker/server/health/receiver_check.h"
 #include "worker/server/health/repair.h"
 #include "worker/server/health/database_check.h"
 #include "worker/server/replay_conflicts.h"
@@ -73,6 +74,7 @@ static void after_turn(struct loop *l, void *arg)
 	observe_keep_proving(&w->server);
 	service_checks_follow(&w->server, explain_checked, &w->explain);
 	database_check_follow(&w->server, explain_checked, &w->explain);
+	receiver_check_follow(&w->server, explain_checked, &w->explain);
 	replay_conflicts_follow(&w->server);
 	etcd_nodes_follow(&w->etcd_nodes);
 	pooler_follow(&w->pooler);

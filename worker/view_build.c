@@ -8,7 +8,9 @@
 #include "worker/server/backup/backup.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/health/collation.h"
+#include "worker/server/health/receiver_check.h"
 #include "worker/server/health/repair.h"
+#include "worker/server/installed.h"
 #include "worker/server/health/service_checks.h"
 #include "worker/server/slots/slots.h"
 #include "worker/server/task/task.h"
@@ -61,6 +63,11 @@ static void view_pg(const struct server *srv, struct ha_view *v)
 	v->space = srv->disk.space;
 	v->service = srv->service->facts;
 	v->service.collation = collations_fitness(srv);
+	int32_t installed = installed_version(srv);
+	v->change_pending = srv->pg.pending_restart != NULL ||
+			    (installed != 0 && installed != srv->probe.facts.server_version);
+	v->blocking_update =
+		receiver_check_reached_upstream(srv) ? receiver_check_blocking_update(srv) : 0;
 	v->rewind_need = srv->rewind_need;
 	v->can_rewind =
 		srv->g->set.use_pg_rewind && srv->files.control.valid &&

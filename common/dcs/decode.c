@@ -507,6 +507,35 @@ static void decode_member_modes(struct member *m, const json_t *v)
 	m->stopped = json_is_true(json_object_get(v, "stopped"));
 }
 
+/* Between two attempts to start, the state is "stopped" or "starting", and only the conditions show
+ * the failure. The start after a failed restart is the operation "start as standby". */
+static bool reports_failed_start(const json_t *conditions)
+{
+	for (size_t i = 0; i < json_array_size(conditions); i++) {
+		const json_t *c = json_array_get(conditions, i);
+		const char *name = json_path_str(c, "name");
+		if (str_eq(name, "start_fails") ||
+			(str_eq(name, "operation_fails") &&
+				strstr(json_path_or_empty(c, "fields.operation"), "start") != NULL))
+			return true;
+	}
+	return false;
+}
+
+static void decode_member_restart(struct member *m, const json_t *v)
+{
+	const char *schedule = json_path_str(v, "scheduled_restart.schedule");
+	json_int_t installed = json_path_int(v, "installed_server_version");
+	bool no_zone = false;
+	m->change_pending = json_truthy(json_object_get(v, "pending_restart")) ||
+			    (installed != 0 && installed != json_path_int(v, "server_version"));
+	m->start_fails = str_starts(m->state, "start failed") ||
+			 str_starts(m->state, "restart failed") ||
+			 reports_failed_start(json_object_get(v, "conditions"));
+	if (schedule == NULL || !decode_time(schedule, &m->restart_at_wall_us, &no_zone))
+		m->restart_at_wall_us = 0;
+}
+
 /* The legacy value: the URL of PostgreSQL, then ?application_name=<api_url> */
 static void decode_legacy_member(struct member *m, const char *url)
 {
@@ -554,6 +583,7 @@ static bool decode_member(struct member *m, const char *name, const struct dcs_k
 	const json_t *cp = json_object_get(v, "checkpoint_after_promote");
 	m->checkpoint_pending = cp != NULL && !json_truthy(cp);
 	decode_member_modes(m, v);
+	decode_member_restart(m, v);
 	m->is_pgregent = json_object_get(v, "pgregent") != NULL;
 	m->is_patroni = !m->is_pgregent && (m->conn_url[0] != '\0' || m->api_url[0] != '\0');
 	m->pooler_port = (uint16_t)json_path_int(v, "pooler_port");

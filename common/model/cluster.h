@@ -36,6 +36,9 @@ struct member {
 	int64_t wal_room;	 /* bytes of WAL that its volume can still take; 0 = not given */
 	bool checkpoint_pending; /* "checkpoint_after_promote": false is there */
 	bool pause;
+	bool change_pending;	    /* a restart would bring other settings or another version */
+	bool start_fails;	    /* its PostgreSQL does not run, and the last start has failed */
+	int64_t restart_at_wall_us; /* of its scheduled restart; 0 = none */
 	/* The field "stopped" is there, so its agent obeys pgregentctl stop, and its value:
 	 * PostgreSQL is down for that reason. */
 	bool knows_stop, stopped;

@@ -390,6 +390,10 @@ struct ha_request_memory {
 	/* Before a restart, a standby publishes the tag nosync and waits to be removed from /sync.
 	 * This is the deadline of that wait; 0 = it is not waiting. */
 	int64_t nosync_until_ms;
+	/* A restart with pending changes (X242): when it became due, when the DCS was last read for
+	 * it, and until when it waits for another member. 0 = there is no such restart or wait. */
+	int64_t guarded_since_ms, snapshot_ms, waits_until_ms;
+	int32_t restarted_for_version; /* the last installed version that X241 has acted on */
 };
 
 /* pgregentctl stop and start. */

@@ -173,6 +173,10 @@ struct ha_view {
 	bool recovery_settings_differ; /* wanted for the target below differ from what is
 					  set */
 	bool recovery_needs_restart;
+	bool change_pending; /* a restart would bring other settings or another version */
+	/* The installed version, if only a restart into it lets this standby stream from its
+	 * upstream, which is up (X241). Otherwise 0. */
+	int32_t blocking_update;
 	char following[LIMIT_NAME];	      /* target the last follow() wrote; "" = none */
 	bool follow_known;		      /* following is meaningful */
 	bool watchdog_armed, watchdog_failed; /* failed: mode required and unusable */

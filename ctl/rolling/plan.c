@@ -102,6 +102,13 @@ static bool is_healthy(const struct rolling_cluster *c, const struct rolling_mem
 	       (leads(c, m) || m->streaming || !rolling_keeps_up(c, m));
 }
 
+/* A server may be unable to load the WAL receiver of the version that was installed under it. */
+static bool streams_after_restart(const struct rolling_cluster *c, const struct rolling_member *m)
+{
+	return m != NULL && m->running && !m->replay_paused && !is_healthy(c, m) &&
+	       !m->needs_repair && m->installed != 0 && m->installed != m->version;
+}
+
 /* ---- synchronous replication ---- */
 
 /* Under this leader. The present leader counts only after it has become a replica. */
@@ -308,6 +315,30 @@ static void add_replica(const struct rolling_cluster *c, const struct rolling_op
 	p->steps[p->count++] = (struct rolling_step){ STEP_REPLICA, index, after_leader };
 }
 
+static bool has_step(const struct rolling_plan *p, unsigned index)
+{
+	for (unsigned i = 0; i < p->count; i++) {
+		if (p->steps[i].member == index)
+			return true;
+	}
+	return false;
+}
+
+/* Replicas that stream only after their restart come first. Returns the cluster as it is then. */
+static const struct rolling_cluster *add_stuck_replicas(
+	const struct rolling_cluster *c, const struct rolling_options *o, struct rolling_plan *p)
+{
+	static struct rolling_cluster then;
+	then = *c;
+	for (unsigned i = 0; i < c->count; i++) {
+		if (!streams_after_restart(c, &c->members[i]) || !restarts(o, &c->members[i]))
+			continue;
+		then.members[i].streaming = true;
+		p->steps[p->count++] = (struct rolling_step){ STEP_REPLICA, i, false };
+	}
+	return &then;
+}
+
 /* A standby should never be older than its upstream, so cascading replicas come first. Synchronous
  * standbys come last, which saves a change of /sync. */
 static void add_replicas(const struct rolling_cluster *c, const struct rolling_options *o,
@@ -316,7 +347,7 @@ static void add_replicas(const struct rolling_cluster *c, const struct rolling_o
 	for (unsigned rank = 2 * (c->count + 1); rank-- > 0;) {
 		for (unsigned i = 0; i < c->count; i++) {
 			const struct rolling_member *m = &c->members[i];
-			if (leads(c, m) || !restarts(o, m) ||
+			if (leads(c, m) || !restarts(o, m) || (!after_leader && has_step(p, i)) ||
 				rank != 2 * depth_of(c, m) + !m->synchronous)
 				continue;
 			/* A replica that only lowers a limit gains nothing before the leader. */
@@ -379,8 +410,9 @@ static void add_leader(const struct rolling_cluster *c, const struct rolling_opt
 void rolling_plan(
 	const struct rolling_cluster *c, const struct rolling_options *o, struct rolling_plan *out)
 {
-	const struct rolling_member *leader = rolling_find(c, c->leader);
 	memset(out, 0, sizeof(*out));
+	c = add_stuck_replicas(c, o, out);
+	const struct rolling_member *leader = rolling_find(c, c->leader);
 	check_cluster(c, o, out);
 	for (unsigned i = 0; i < c->count; i++)
 		check_member(c, o, &c->members[i], out);
@@ -460,6 +492,10 @@ bool rolling_may_stop(const struct rolling_cluster *now, const struct rolling_cl
 	if (m->start_obstacle[0] != '\0')
 		buf_addf(out, "PostgreSQL would not start again on %s: %s", m->name,
 			m->start_obstacle);
+	else if (streams_after_restart(first, &first->members[step->member]) && m->busy)
+		buf_addf(out, "%s is not ready (state: %s)", m->name, m->state);
+	else if (streams_after_restart(now, m))
+		return true;
 	else if (step->kind == STEP_SWITCHOVER && next == NULL)
 		buf_adds(out, "no replica that is up to date can take over");
 	for (unsigned i = 0; out->len == 0 && step->kind != STEP_REPLICA && i < now->count; i++) {
@@ -487,7 +523,10 @@ bool rolling_is_ready(const struct rolling_cluster *now, const struct rolling_go
 	for (unsigned i = 0; i < goal->first->count; i++) {
 		const struct rolling_member *m = &goal->first->members[i];
 		*out_member = m->name;
-		if (is_healthy(goal->first, m) && !member_is_ready(now, goal, m->name, out))
+		bool restarted = streams_after_restart(goal->first, m) &&
+				 !streams_after_restart(now, rolling_find(now, m->name));
+		if ((is_healthy(goal->first, m) || restarted) &&
+			!member_is_ready(now, goal, m->name, out))
 			return false;
 	}
 	*out_member = now->leader;

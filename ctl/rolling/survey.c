@@ -79,6 +79,8 @@ static void read_pending(const json_t *own, struct rolling_member *m)
 
 static void read_status(const json_t *entry, struct rolling_member *m)
 {
+	static const char *const repairs[] = { "wal_removed", "data_damaged", "diverged",
+		"replication_login_fails", "replication_hba_missing", "wal_senders_exhausted" };
 	SET_TEXT(m->name, member_str(entry, "name"));
 	SET_TEXT(m->api_url, member_str(entry, "api_url"));
 	SET_TEXT(m->upstream, member_str(entry, "upstream"));
@@ -88,6 +90,8 @@ static void read_status(const json_t *entry, struct rolling_member *m)
 	m->delayed = json_is_true(json_object_get(entry, "replay_delayed"));
 	m->synchronous = str_ends(member_str(entry, "role"), "_standby");
 	m->lacks_slot = condition_named(entry, "slot_copy_unusable") != NULL;
+	for (unsigned i = 0; i < ARRAY_LEN(repairs); i++)
+		m->needs_repair |= condition_named(entry, repairs[i]) != NULL;
 	m->failover_priority = json_path_int(entry, "failover_priority");
 	m->installed = m->reports ? (int32_t)json_path_int(entry, "installed_server_version") : 0;
 	SET_TEXT(m->start_obstacle, member_str(status_start_obstacle(entry), "message"));

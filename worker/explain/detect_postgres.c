@@ -4,8 +4,10 @@
 
 #include "common/core/clock.h"
 #include "common/status/eligibility.h"
+#include "common/status/server_version.h"
 #include "worker/explain/explain.h"
 #include "worker/ha/outage/pulse.h"
+#include "worker/server/health/receiver_check.h"
 #include "worker/server/health/repair.h"
 #include "worker/server/task/task_events.h"
 
@@ -44,6 +46,20 @@ static bool detect_broken_replica(struct explain *ex)
 	return true;
 }
 
+/* A server's own error comes before what the agent has concluded. */
+static void hold_not_streaming(struct explain *ex, const char *upstream, bool remote)
+{
+	const char *reason = receiver_check_error(ex->server);
+	int32_t update = receiver_check_blocking_update(ex->server);
+	char version[SERVER_VERSION_BYTES];
+	if (reason == NULL)
+		reason = remote ? "the WAL receiver is not connected to the remote primary"
+				: repair_last_finding(ex->server);
+	condition_holds(&ex->conditions, CONDITION_NOT_STREAMING, .member = upstream,
+		.reason = reason,
+		.setting = update != 0 ? server_version_text(update, version) : NULL);
+}
+
 static void detect_replication(struct explain *ex)
 {
 	const struct pg_sql *f = &ex->server->probe.facts;
@@ -52,8 +68,8 @@ static void detect_replication(struct explain *ex)
 	const struct pg_target *upstream = &ex->server->pg.target;
 	const char *following = ex->server->pg.following;
 	int64_t now_ms = clock_boot_ms(), lag_bytes = eligibility_lag_bytes(c, pg_sql_position(f));
-	bool restores =
-		f->has_restore_command && now_ms - ex->g->mem->repair.replayed_ms < REPLAY_IDLE_MS;
+	bool restores = receiver_check_blocking_update(ex->server) == 0 && f->has_restore_command &&
+			now_ms - ex->g->mem->repair.replayed_ms < REPLAY_IDLE_MS;
 	bool remote = str_eq(following, HA_TARGET_REMOTE);
 	if (f->replay_paused)
 		condition_holds(&ex->conditions, CONDITION_REPLAY_PAUSED,
@@ -62,10 +78,7 @@ static void detect_replication(struct explain *ex)
 		return;
 	if (!f->receiver_streaming && !set->tags.nostream && !restores && !f->replay_paused &&
 		(remote ? set->standby_host[0] != '\0' : following[0] != '\0'))
-		condition_holds(&ex->conditions, CONDITION_NOT_STREAMING,
-			.member = remote ? upstream->host : following,
-			.reason = remote ? "the WAL receiver is not connected to the remote primary"
-					 : repair_last_finding(ex->server));
+		hold_not_streaming(ex, remote ? upstream->host : following, remote);
 	if (lag_bytes > set->maximum_lag_on_failover && !str_eq(c->leader, ex->g->welcome.name))
 		condition_holds(&ex->conditions, CONDITION_REPLICA_LAGS, .bytes = lag_bytes,
 			.limit_bytes = set->maximum_lag_on_failover);

@@ -148,6 +148,7 @@ static bool (*const stage_rules[STAGE_COUNT])(struct step *) = {
 	[STAGE_OP_ACQUIRE] = stage_op_acquire,
 	[STAGE_RESUME_ACQUIRE] = stage_resume_acquire,
 	[STAGE_RESUME_READ] = stage_resume_read,
+	[STAGE_RESTART_READ] = stage_restart_read,
 };
 
 static bool stage_is_stale(const struct step *s)

@@ -12,6 +12,7 @@
 #include "worker/server/slots/slot_retention.h"
 #include "worker/server/slots/slot_records.h"
 #include "worker/server/slots/slot_report.h"
+#include "worker/server/health/receiver_check.h"
 #include "worker/server/health/repair.h"
 #include "worker/server/health/database_check.h"
 #include "worker/server/replay_conflicts.h"
@@ -49,7 +50,9 @@ enum err_code server_init(struct server *srv, struct err *err)
 	srv->service = service_checks_new(srv);
 	srv->replay_conflicts = replay_conflicts_new(srv);
 	srv->database_check = database_check_new(srv);
-	if (srv->service == NULL || srv->database_check == NULL || srv->replay_conflicts == NULL)
+	srv->receiver_check = receiver_check_new(srv);
+	if (srv->receiver_check == NULL || srv->service == NULL || srv->database_check == NULL ||
+		srv->replay_conflicts == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");
 	if (srv->pg_upgrade == NULL || srv->backup == NULL || srv->slot_records == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");

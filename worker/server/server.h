@@ -160,8 +160,9 @@ struct server {
 	struct database_check *database_check;	   /* database_check.c */
 	struct replay_conflicts *replay_conflicts; /* replay_conflicts.c */
 
-	struct archive_check *archive_check; /* archive_check.c */
-	struct repair *repair;		     /* repair.c */
+	struct archive_check *archive_check;   /* archive_check.c */
+	struct repair *repair;		       /* repair.c */
+	struct receiver_check *receiver_check; /* receiver_check.c */
 
 	struct pgu *pg_upgrade; /* pg_upgrade.c */
 	struct backup *backup;	/* backup.c */

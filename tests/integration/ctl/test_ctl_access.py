@@ -286,8 +286,8 @@ def check_restart(c, ctl):
     assert "Success: restart on member n1" in out and restarted() == ["n1"]
     r = ctl.run("restart", "it", "n1", "--pg-version", "abc", "--force")
     assert r.returncode == 1 and b"PostgreSQL version" in r.stderr
-    out = ctl.ok("restart", "it", "n1", "--timeout", "-1", "--force")
-    assert "status code=400, (Timeout should be a positive number of seconds)" in out
+    r = ctl.run("restart", "it", "n1", "--timeout", "-1", "--force")
+    assert r.returncode == 1 and b"status code=400, (Timeout should be a positive number of seconds)" in r.stdout
     r = ctl.run("restart", "it", text="now\nn\n")
     assert r.returncode == 1 and r.stderr == b"Error: Aborted restart\n"
     # Pending: those whose key says so.

@@ -86,6 +86,6 @@ def test_restart(pair):
     wait_until(lambda: "hba_invalid" in n1.status("/pgregent/member")[1], 30, "n1 has read the file")
     started = n1.postmaster()
     code, out, err = run(c, "restart", "it", "n1")
-    assert code == 0 and re.search(r"Failed: restart for member n1, status code=503, \(restart failed: pg_hba.conf line \d+ has an error", out)
+    assert code == 1 and re.search(r"Failed: restart for member n1, status code=503, \(restart failed: pg_hba.conf line \d+ has an error", out)
     assert re.search(r"Reason: n1: pg_hba.conf has an error in line \d+: .*trusty", err) and "\nTo do:  Correct" in err, err
     assert n1.postmaster() == started

@@ -15,10 +15,13 @@ FILL = "INSERT INTO t SELECT CASE n % 2 WHEN 0 THEN md5(n::text) ELSE upper(md5(
 @pytest.fixture
 def member(work):
     """A member whose PostgreSQL takes the locale en_US.UTF-8 from the folder `old`, or after upgrade() from `new`, where it sorts by bytes."""
-    os.makedirs(work + "/old")
-    subprocess.run(["localedef", "--no-archive", "-i", "en_US", "-f", "UTF-8", work + "/old/en_US.utf8"], check=True, timeout=BOUND)
-    shutil.copytree(work + "/old", work + "/new")
-    shutil.copy("/usr/lib/locale/C.utf8/LC_COLLATE", work + "/new/en_US.utf8")
+    for folder in ("old", "new"):
+        shutil.copytree("/usr/lib/locale/C.utf8", "%s/%s/en_US.utf8" % (work, folder))
+    # The real locale takes ten times as long to compile. localedef exits with 1 because this one has only one category.
+    letters = "".join("<U%04X>\n" % ord(letter) for letter in "0123456789aAbBcCdDeEfF")
+    subprocess.run(["localedef", "--quiet", "--force", "--no-archive", "-f", "UTF-8", work + "/compiled"], timeout=BOUND, text=True,
+                   input="LC_COLLATE\norder_start forward\n%sUNDEFINED\norder_end\nEND LC_COLLATE\n" % letters)
+    shutil.copy(work + "/compiled/LC_COLLATE", work + "/old/en_US.utf8")
     real = os.path.dirname(pg_bin("postgres"))
 
     class WithLocales(FastMember):
@@ -71,8 +74,9 @@ def test_a_replica_that_sorts_differently_leads_only_by_a_manual_failover(make, 
     # An agent that starts without a leader has only the DCS to compare with.
     stop(n2)
     stop(n1)
+    earlier = len(n2.proc.text())
     n2.start()
-    wait_until(lambda: "rule=X240" in n2.proc.text().rsplit("starting as a secondary", 1)[1], BOUND, "n2 stays out of the leader race")
+    wait_until(lambda: "rule=X240" in n2.proc.text()[earlier:], BOUND, "n2 stays out of the leader race")
     assert c.leader() is None
     op = Operator(c, n2)
     op.finds("collation_differs", n2, "from n1", "os-upgrade.md").run("pgregentctl failover it --candidate n2")

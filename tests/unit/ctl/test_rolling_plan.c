@@ -18,7 +18,7 @@ static struct rolling_options options;
  *   v a newer version is installed   p a pending setting   + raises a limit   - lowers one
  *   s synchronous   N nosync   F nofailover   D delayed   x down   ! not selected
  *   c streams from b   P failover_priority 2   L lacks a logical slot   U, u sync_state sync,
- * potential
+ * potential   w runs, and does not stream   R needs a repair
  */
 static void add_member(const char *word)
 {
@@ -26,7 +26,8 @@ static void add_member(const char *word)
 #define HAS(letter) (strchr(word, letter) != NULL)
 	*m = (struct rolling_member){ .name = { (char)('a' + cluster.count++) },
 		.running = !HAS('x'),
-		.streaming = !HAS('x'),
+		.streaming = !HAS('x') && !HAS('w'),
+		.needs_repair = HAS('R'),
 		.version = 150008,
 		.installed = HAS('v') ? 150009 : 150008,
 		.other = HAS('p'),
@@ -93,6 +94,11 @@ static void test_order(void **state)
 		{ .members = "-! - -", "" },
 		{ .members = "v v vx", "c is not streaming" },
 		{ .members = "v v vx!", "bS" },
+		{ .members = "v v vw", "cbS" },
+		{ .members = "v vw vw", "bcS" },
+		{ .members = "v v w", "c is not streaming" },
+		{ .members = "v v vwR", "c is not streaming" },
+		{ "v vsw v", "bcS", SYNC_PRIORITY, 1, true },
 		{ .members = "v v! vF", "no replica that streams and is up to date" },
 		{ .members = "+ + +!", "c must restart before the leader" },
 		{ .members = "v vU v", "synchronous_standby_names lists no other" },

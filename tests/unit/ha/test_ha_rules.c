@@ -193,6 +193,67 @@ static void fail_over_to_other_collation(struct fx *f)
 	failover_to(f, "", "c");
 	peer_ahead_sorts_differently(f);
 }
+static void update_blocks_receiver(struct fx *f)
+{
+	f->v.blocking_update = 150020;
+}
+static void update_blocks_paused(struct fx *f)
+{
+	update_blocks_receiver(f);
+	f->set.pause = true;
+}
+static void update_blocks_again(struct fx *f)
+{
+	update_blocks_receiver(f);
+	f->m.request.restarted_for_version = 150020;
+}
+/* b has not started with a change that c and this member have yet to apply. */
+static void change_failed_on_b(struct fx *f)
+{
+	f->v.request.restart = f->v.change_pending = f->members[2].change_pending = true;
+	f->members[1].start_fails = true;
+	FX_SET(f->members[1].state, "stopped");
+}
+static void change_runs_on_c(struct fx *f)
+{
+	change_failed_on_b(f);
+	f->members[2].change_pending = false;
+}
+static void change_failed_on_stopped_b(struct fx *f)
+{
+	change_failed_on_b(f);
+	f->members[1].stopped = true;
+}
+static void change_failed_on_all(struct fx *f)
+{
+	change_failed_on_b(f);
+	FX_SET(f->members[2].state, "stopped");
+}
+static void change_failed_on_reread(struct fx *f)
+{
+	f->v.request.restart = f->v.change_pending = true;
+	f->members[1].change_pending = f->members[2].change_pending = true;
+	f->on_reread = change_failed_on_b;
+}
+static void change_failed_scheduled(struct fx *f)
+{
+	change_failed_on_b(f);
+	f->v.request.restart = false;
+	f->v.request.scheduled_restart = true;
+	f->v.request.scheduled_restart_at_wall_us = f->v.wall_us;
+}
+static void change_due_on_b(struct fx *f)
+{
+	change_failed_scheduled(f);
+	f->members[1].start_fails = false;
+	f->members[1].restart_at_wall_us = f->v.wall_us;
+}
+static void change_due_on_b_for_long(struct fx *f)
+{
+	change_due_on_b(f);
+	f->m.request.guarded_since_ms = FX_NOW - f->set.primary_start_timeout_ms;
+	f->m.request.restart_due_wall_us = f->v.request.scheduled_restart_at_wall_us -= 300000000;
+}
 static void switch_b_to_me(struct fx *f)
 {
 	failover_to(f, "b", "a");
@@ -1377,6 +1438,32 @@ static const struct row rows[] = {
 		"E4", HA_CLEAR_FAILOVER, 0, VERDICT_HOLD, "the leader with the lock" },
 	{ "X240 the leader obeys a failover", "a", LOCK_HELD, 'P', fail_over_to_other_collation,
 		"E-M", HA_TASK_START, 100 + DEMOTE_GRACEFUL, VERDICT_HOLD, "demoting myself" },
+	{ "X241 restart for an update", "b", LOCK_NONE, 'R', update_blocks_receiver, "X241",
+		HA_TASK_START, TASK_RESTART, VERDICT_NONE, "installed version 15.20" },
+	{ "X241 not in maintenance mode", "b", LOCK_NONE, 'R', update_blocks_paused, "E6", QUIET,
+		VERDICT_NONE, "no action" },
+	{ "X241 once for a version", "b", LOCK_NONE, 'R', update_blocks_again, "E6", QUIET,
+		VERDICT_NONE, "no action" },
+	{ "X241 not during a leader race", "", LOCK_NONE, 'R', update_blocks_receiver, "G5",
+		HA_ACQUIRE, 0, VERDICT_HOLD, "promoted self" },
+	{ "X242 the leader", "a", LOCK_HELD, 'P', change_failed_on_b, "X242", HA_REQUEST_REFUSED, 0,
+		VERDICT_HOLD, "does not start on b" },
+	{ "X242 after a new read", "a", LOCK_HELD, 'P', change_failed_on_reread, "X242",
+		HA_REQUEST_REFUSED, 0, VERDICT_HOLD, "does not start on b" },
+	{ "X242 the last replica", "", LOCK_NONE, 'R', change_failed_on_all, "X242",
+		HA_REQUEST_REFUSED, 0, VERDICT_NONE, "does not start on b" },
+	{ "X242 one of two that run", "c", LOCK_NONE, 'R', change_failed_on_b, "N1", HA_TASK_START,
+		TASK_RESTART, VERDICT_NONE, "restart initiated" },
+	{ "X242 the change works on c", "a", LOCK_HELD, 'P', change_runs_on_c, "N1", HA_TASK_START,
+		TASK_RESTART, VERDICT_HOLD, "restart initiated" },
+	{ "X242 b is left out", "a", LOCK_HELD, 'P', change_failed_on_stopped_b, "N1",
+		HA_TASK_START, TASK_RESTART, VERDICT_HOLD, "restart initiated" },
+	{ "X242 scheduled", "a", LOCK_HELD, 'P', change_failed_scheduled, "E4",
+		HA_DROP_SCHEDULED_RESTART, 0, VERDICT_HOLD, "the leader with the lock" },
+	{ "X242 waits for b", "a", LOCK_HELD, 'P', change_due_on_b, "E4", QUIET, VERDICT_HOLD,
+		"the leader with the lock" },
+	{ "X242 the wait ends", "a", LOCK_HELD, 'P', change_due_on_b_for_long, "N3", HA_TASK_START,
+		TASK_RESTART, VERDICT_HOLD, "restart initiated" },
 	{ "D9 failsafe map", "", LOCK_NONE, 'R', failsafe_map_without_me, "C5", QUIET, VERDICT_NONE,
 		"not the healthiest" },
 	{ "D1 backoff", "", LOCK_NONE, 'R', released_recently, "C5", QUIET, VERDICT_NONE,

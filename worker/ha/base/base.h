@@ -74,6 +74,7 @@ enum ha_stage {
 	STAGE_OP_ACQUIRE,     /* a restore or major upgrade has requested the leader key */
 	STAGE_RESUME_ACQUIRE, /* the leader key was requested after pgregentctl start (X203) */
 	STAGE_RESUME_READ,    /* the DCS was read again after taking the leader key (X203) */
+	STAGE_RESTART_READ,
 	STAGE_COUNT,
 };
 

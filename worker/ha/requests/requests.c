@@ -149,6 +149,8 @@ void refuse_unreached(struct step *s)
 {
 	static const enum rule moments[] = { RULE_X0, RULE_X2, RULE_X8, RULE_N1, RULE_O };
 	bool starts = false;
+	/* A cycle can have several steps, so the wait of X242 is kept in memory. */
+	bool waits = s->v->now_ms < s->m->request.waits_until_ms;
 	for (unsigned i = 0; i < sizeof(moments) / sizeof(moments[0]); i++)
 		if (str_eq(s->plan->rule, rule_name(moments[i])))
 			return;
@@ -156,7 +158,8 @@ void refuse_unreached(struct step *s)
 		starts = starts || s->plan->actions[i].kind == HA_TASK_START;
 	if (s->v->request.reinit && s->m->cycle.reinit_seen)
 		plan_add(s, HA_REQUEST_REFUSED)->refused.task = TASK_REINIT;
-	if (s->v->request.restart && s->m->cycle.restart_seen && s->v->task == TASK_NONE && !starts)
+	if (s->v->request.restart && s->m->cycle.restart_seen && s->v->task == TASK_NONE &&
+		!starts && !waits)
 		plan_add(s, HA_REQUEST_REFUSED)->refused.task = TASK_RESTART;
 }
 
@@ -195,8 +198,10 @@ static bool scheduled_restart(struct step *s)
 		plan_add(s, HA_DROP_SCHEDULED_RESTART);
 		return false;
 	}
-	/* Do not drop a due restart as stale while this standby waits to be removed from /sync. */
-	if (s->m->request.nosync_until_ms != 0 && !s->paused &&
+	/* Do not drop a due restart as stale while it waits for /sync or for another member. */
+	bool waits = s->m->request.nosync_until_ms != 0 ||
+		     (s->m->request.guarded_since_ms != 0 && !r->scheduled_restart_unmet);
+	if (waits && !s->paused &&
 		s->m->request.restart_due_wall_us == r->scheduled_restart_at_wall_us)
 		return true;
 	enum due due = schedule_due(s, "restart", r->scheduled_restart_at_wall_us, false);
@@ -236,17 +241,53 @@ bool restart_while_down(struct step *s)
 	return restart_now(s, s->v->request.restart_timeout_ms, RULE_N1, upstream);
 }
 
+/* Restarts a standby whose running version cannot load the WAL receiver of the installed one. It
+ * waits for a leader, because a restart would delay a failover. One attempt is made for each
+ * installed version, so that there is no loop if the restart is refused or does not help (X241). */
+static bool restart_for_update(struct step *s)
+{
+	int32_t version = s->v->blocking_update;
+	if (version == 0 || version == s->m->request.restarted_for_version || s->paused ||
+		s->primary || s->unlocked || (s->has_lock && !s->standby))
+		return false;
+	s->m->request.restarted_for_version = version;
+	struct ha_action *a = plan_task(s, TASK_RESTART);
+	a->task.start.role = s->v->role;
+	a->task.timeout_ms = s->set->primary_start_timeout_ms;
+	restart_is_awaited(s, a->task.timeout_ms);
+	s->plan->log_level = HA_LOG_WARNING;
+	return plan_done(s, RULE_X241,
+		"restarting PostgreSQL: it cannot load the WAL receiver of the installed version "
+		"%d.%d",
+		version / 10000, version % 10000);
+}
+
 bool rule_restart(struct step *s)
 {
-	if (s->v->request.restart)
-		return restart_now(s, s->v->request.restart_timeout_ms, RULE_N1, "");
-	if (s->v->request.scheduled_restart_due || scheduled_restart(s))
-		return restart_now(s, s->v->request.scheduled_restart_timeout_ms, RULE_N3, "");
-	s->m->request.nosync_until_ms = 0;
-	return false;
+	const struct ha_request *r = &s->v->request;
+	char why[RESTART_WHY_BYTES];
+	if (!r->restart && !r->scheduled_restart_due && !scheduled_restart(s)) {
+		restart_ended(s);
+		return restart_for_update(s);
+	}
+	switch (restart_guard(s, !r->restart, why)) {
+	case RESTART_ALLOWED: break;
+	case RESTART_READS: return true;
+	case RESTART_WAITS: return false;
+	case RESTART_REFUSED:
+		restart_guard_forget(s);
+		if (r->restart)
+			return refuse(s, TASK_RESTART, RULE_X242, why);
+		plan_note(s, HA_LOG_WARNING, "Scheduled %s rule=X242", why);
+		plan_add(s, HA_DROP_SCHEDULED_RESTART);
+		return false;
+	}
+	return r->restart ? restart_now(s, r->restart_timeout_ms, RULE_N1, "")
+			  : restart_now(s, r->scheduled_restart_timeout_ms, RULE_N3, "");
 }
 
 void restart_ended(struct step *s)
 {
 	s->m->request.nosync_until_ms = 0;
+	restart_guard_forget(s);
 }

@@ -15,3 +15,16 @@ void refuse_unreached(struct step *s);
 bool restart_while_down(struct step *s);
 void restart_ended(struct step *s);
 bool rule_restart(struct step *s);
+
+/* restart_guard.c */
+#define RESTART_WHY_BYTES 400
+enum restart_verdict {
+	RESTART_ALLOWED,
+	RESTART_READS, /* the plan waits for a new snapshot of the DCS */
+	RESTART_WAITS, /* for the start of another member; the HA cycle goes on */
+	RESTART_REFUSED,
+};
+enum restart_verdict restart_guard(
+	struct step *s, bool scheduled, char out_why[static RESTART_WHY_BYTES]);
+void restart_guard_forget(struct step *s);
+bool stage_restart_read(struct step *s);
