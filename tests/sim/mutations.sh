@@ -55,6 +55,7 @@ failsafe: the next worker asks nobody beside the map (X74) | worker/ha/failsafe/
 failsafe: nobody empties the map (X71) | worker/ha/failsafe/failsafe.c | plan_add(s, HA_EMPTY_FAILSAFE)->cas.version = s->c->failsafe_version; | (void)s;
 service: a leader that fails its checks stays (X196) | worker/ha/outage/unfit_leader.c | return unfit_may_step_down(s) && s->m->unfit.cause != UNFIT_NONE | return false && s->m->unfit.cause != UNFIT_NONE
 service: a standby need not pass its checks (X196) | worker/ha/outage/unfit_leader.c | m->service == SERVICE_PASSED && | true &&
+race: a member that sorts text differently leads (X240) | common/model/may_lead.c | found |= LEAD_COLLATION; | found |= 0;
 service: a standby that fails its checks is not delayed (X204) | worker/ha/election/race.c | s->m->race.unfit_ms + UNFIT_DELAY_MS | s->m->race.unfit_ms
 service: a leader that nobody reaches empties /sync (X197) | worker/ha/sync/sync.c | if (unfit_holds_sync( | if (false && unfit_holds_sync(
 hang: nobody gives way (X90) | worker/ha/outage/hung_primary.c | return v->hung && s->primary | return false && s->primary
@@ -134,7 +135,7 @@ crash: a handover that nobody confirmed goes on (X6; X72 behind it) | worker/ha/
 pause: what is down is started (A16) | worker/ha/postgres/server_state.c | if (s->paused && pause_not_running(s))@@NL@@		return true; | (void)pause_not_running;
 ~ pause: a primary without the key is stopped (F3) | worker/ha/replica/follow.c | if (s->primary) {@@NL@@		plan_set_role(s, PG_ROLE_PRIMARY);@@NL@@		return | if (false) {@@NL@@		plan_set_role(s, PG_ROLE_PRIMARY);@@NL@@		return
 sync: a list that is on its way is not waited for (X86) | worker/ha/sync/sync.c | if (s->v->ssn_on_its_way) { | if (false) {
-sync: node_count is off by one | worker/ha/sync/sync_state.c | if ((priority || c->member->tags.nofailover) && taken >= st->max_n) | if ((priority || c->member->tags.nofailover) && taken > st->max_n)
+sync: node_count is off by one | worker/ha/sync/sync_state.c | if ((priority || member_is_never_elected(c->member)) && taken >= st->max_n) | if ((priority || member_is_never_elected(c->member)) && taken > st->max_n)
 sync: one that caught up later counts as ready | worker/ha/sync/sync_state.c | bool ready = c->lsn >= m->sync.primary_flush_lsn; | bool ready = true;
 sync: a potential standby counts as confirmed | worker/ha/sync/sync_state.c | (!priority || str_eq(c->sender->sync_state, "sync"))) | true)
 ~ sync: the votes of quorum mode stay for ever (X28) | worker/ha/sync/sync.c | else if (st->key_quorum > 0) | else if (false)

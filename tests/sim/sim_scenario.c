@@ -269,7 +269,8 @@ void scenario_apply(struct sim *s, const struct sim_scenario *sc)
 	memcpy(s->faults.list, sc->faults, sizeof(sc->faults));
 	for (unsigned i = 0; i < sc->fault_count; i++)
 		s->cfg.service_checks |= sc->faults[i].kind == FAULT_VOLUME_FAILS ||
-					 sc->faults[i].kind == FAULT_ADDRESS_LOST;
+					 sc->faults[i].kind == FAULT_ADDRESS_LOST ||
+					 sc->faults[i].kind == FAULT_OTHER_COLLATION;
 }
 
 void scenario_judge(struct sim *s, const struct sim_scenario *sc)

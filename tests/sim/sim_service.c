@@ -31,6 +31,7 @@ static struct sim_service sample(const struct sim *s, int node, const struct clu
 			   : -1;
 	struct sim_service v = { .generation = n->pg.generation };
 	v.facts.fault = n->volume_fails ? SERVICE_FAULT_VOLUME : SERVICE_FAULT_NONE;
+	v.facts.collation = n->other_collation && lead != node ? COLLATION_DIFFERS : COLLATION_FITS;
 	v.facts.own_address_fails = lead == node && n->address_lost;
 	v.facts.own_address_passed_ms = lead == node && !n->address_lost ? node_clock(s, node) : 0;
 	if (lead >= 0 && lead != node && unfit_counts_standby(&n->tags) &&
@@ -77,6 +78,7 @@ void service_tick(struct sim *s)
 void service_describe_member(const struct sim_node *n, struct member *m)
 {
 	m->service = n->w.service.report;
+	m->collation_differs = n->w.service.facts.collation == COLLATION_DIFFERS;
 	if (n->w.service.cannot_reach)
 		sim_put(m->cannot_reach, sizeof(m->cannot_reach),
 			sim_name(n->w.service.cannot_reach - 1));
@@ -86,6 +88,8 @@ void service_fault(struct sim *s, const struct sim_fault *f, bool begin)
 {
 	if (f->kind == FAULT_VOLUME_FAILS)
 		s->nodes[f->hit].volume_fails = begin;
+	else if (f->kind == FAULT_OTHER_COLLATION)
+		s->nodes[f->hit].other_collation = begin;
 	else
 		s->nodes[f->hit].address_lost = begin;
 }

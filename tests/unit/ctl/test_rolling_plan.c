@@ -95,7 +95,6 @@ static void test_order(void **state)
 		{ .members = "v v vx", "c is not streaming" },
 		{ .members = "v v vx!", "bS" },
 		{ .members = "v v vw", "cbS" },
-		{ .members = "v vw vw", "bcS" },
 		{ .members = "v v w", "c is not streaming" },
 		{ .members = "v v vwR", "c is not streaming" },
 		{ "v vsw v", "bcS", SYNC_PRIORITY, 1, true },

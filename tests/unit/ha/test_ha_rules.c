@@ -211,6 +211,7 @@ static void update_blocks_again(struct fx *f)
 static void change_failed_on_b(struct fx *f)
 {
 	f->v.request.restart = f->v.change_pending = f->members[2].change_pending = true;
+	f->members[2].xlog_location = 1000;
 	f->members[1].start_fails = true;
 	FX_SET(f->members[1].state, "stopped");
 }
@@ -247,6 +248,14 @@ static void change_due_on_b(struct fx *f)
 	change_failed_scheduled(f);
 	f->members[1].start_fails = false;
 	f->members[1].restart_at_wall_us = f->v.wall_us;
+	FX_SET(f->members[1].state, "running");
+}
+static void change_begun_on_b(struct fx *f)
+{
+	change_failed_scheduled(f);
+	f->members[1].start_fails = false;
+	f->members[1].change_pending = true;
+	FX_SET(f->members[1].state, "running");
 }
 static void change_due_on_b_for_long(struct fx *f)
 {
@@ -1461,6 +1470,8 @@ static const struct row rows[] = {
 	{ "X242 scheduled", "a", LOCK_HELD, 'P', change_failed_scheduled, "E4",
 		HA_DROP_SCHEDULED_RESTART, 0, VERDICT_HOLD, "the leader with the lock" },
 	{ "X242 waits for b", "a", LOCK_HELD, 'P', change_due_on_b, "E4", QUIET, VERDICT_HOLD,
+		"the leader with the lock" },
+	{ "X242 b has begun", "a", LOCK_HELD, 'P', change_begun_on_b, "E4", QUIET, VERDICT_HOLD,
 		"the leader with the lock" },
 	{ "X242 the wait ends", "a", LOCK_HELD, 'P', change_due_on_b_for_long, "N3", HA_TASK_START,
 		TASK_RESTART, VERDICT_HOLD, "restart initiated" },

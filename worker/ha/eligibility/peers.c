@@ -25,7 +25,9 @@ static bool past_the_end(const struct step *s, int64_t timeline, uint64_t positi
  * because it would also rule out a manual failover (X240). */
 bool race_peer_barred(const struct step *s, const struct ha_peer *p)
 {
-	if (failsafe_excludes(s, p->name) || (race_peer_obstacles(s, p) & LEAD_COLLATION))
+	if (failsafe_excludes(s, p->name))
+		return true;
+	if (race_peer_obstacles(s, p) & LEAD_COLLATION)
 		return true;
 	if (!history_applies(s) || p->timeline <= 0 || p->timeline >= cluster_timeline(s->c))
 		return false;
