@@ -40,8 +40,9 @@ struct hang {
 	/* The postmaster is suspended, as by SIGSTOP. No new client can connect, so a response on
 	 * an open connection does not count as a sign of life. */
 	bool deaf;
-	bool alone; /* the postmaster is suspended, and only the agent has sessions */
-	int64_t deaf_asked_ms;
+	bool alone;	       /* the postmaster is suspended, and only the agent has sessions */
+	int64_t deaf_asked_ms; /* since when a query on conn[held] is open while deaf; 0 = none is
+				*/
 	int64_t files_asked_ms, files_answered_ms;
 	bool files_open;
 	int64_t since_wall_us;

@@ -99,6 +99,37 @@ def test_postmaster_alone(cluster):
     assert gone(pm) and settled(c) is new
 
 
+def has_unread_data(server_port, client_port):
+    with open("/proc/net/tcp") as f:
+        rows = [line.split() for line in f]
+    return any(r[1].endswith(":%04X" % server_port) and r[2].endswith(":%04X" % client_port) and int(r[4].split(":")[1], 16) for r in rows)
+
+
+def test_postmaster_stopped_during_a_liveness_query(cluster):
+    """The late response to that query shows that sessions are served, and a client has one."""
+    c = cluster
+    n0 = c.leader()
+    pm, mark = n0.postmaster(), len(n0.proc.text())
+    client = psycopg2.connect(host="127.0.0.1", port=n0.pg, user="postgres", dbname="postgres")
+    query = "SELECT pid, client_port FROM pg_stat_activity WHERE application_name = 'Patroni pulse' AND query = 'SELECT 1' AND state = 'idle'"
+    ((pid, port),) = wait_until(lambda: len(rows := n0.sql(query)) == 1 and rows, 20, "the session of the liveness query")
+    try:
+        kill(pid, signo=signal.SIGSTOP)
+        wait_until(lambda: has_unread_data(n0.pg, port), 20, "the query is sent")
+        kill(pm, signo=signal.SIGSTOP)
+        late = time.monotonic() + 1.5
+        wait_until(lambda: time.monotonic() > late, 5, "the agent has seen the stopped postmaster")
+        kill(pid, signo=signal.SIGCONT)
+        wait_until(lambda: since(n0), TIMEOUT + 5, "the status tells")
+        until = time.monotonic() + 2 * TIMEOUT
+        wait_until(lambda: time.monotonic() > until, 3 * TIMEOUT, "longer than the time-out")
+        assert "it hangs" not in n0.proc.text()[mark:] and c.store.get("leader") == n0.name
+    finally:
+        thawed([pid, pm])
+        client.close()
+    assert settled(c) is n0
+
+
 def test_no_connection_left(cluster):
     """A server that says so is none that hangs."""
     c = cluster

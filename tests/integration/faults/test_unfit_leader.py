@@ -1,9 +1,11 @@
 """A leader whose PostgreSQL runs, and that new clients cannot use, steps down for a standby that they can use (V17)."""
+import contextlib
 import os
+import resource
 
 import pytest
 
-from members.incidents import BOUND, start
+from members.incidents import BOUND, FastMember, connect, edit_file, start
 from basics.util import wait_until
 
 
@@ -32,3 +34,51 @@ def test_an_idle_leader_steps_down(make, fault, condition, cause):
         os.chmod(n0.dir + "/data", 0o700)
     assert cause in n0.proc.text() and "rule=X196" in n0.proc.text()
     assert n1.sql("SELECT count(*) FROM t") == [(100,)]
+
+
+class BySocket(FastMember):
+    def __init__(self, cluster, name):
+        super().__init__(cluster, name)
+        edit_file(self, "  basebackup:\n", "  use_unix_socket: true\n  basebackup:\n")
+
+
+def lower(member, limit, value):
+    resource.prlimit(member.postmaster(), limit, (value, resource.prlimit(member.postmaster(), limit)[1]))
+
+
+def lose_processes(member):
+    lower(member, resource.RLIMIT_NPROC, 1)
+
+
+def lose_descriptors(member):
+    """accept() fails, so a client gets no response at all."""
+    lower(member, resource.RLIMIT_NOFILE, min(set(range(1000)) - {int(fd) for fd in os.listdir("/proc/%d/fd" % member.postmaster())}))
+
+
+def lose_the_socket(member):
+    member.remove(".s.PGSQL.%d" % member.pg)
+
+
+@pytest.mark.parametrize("fault, error", [(lose_processes, "could not fork"), (lose_descriptors, "no response at all"),
+                                          (lose_the_socket, "No such file")], ids=["fork", "descriptors", "socket"])
+def test_a_leader_that_starts_no_backend_steps_down(make, fault, error):
+    c, op = start(make, 2, member=BySocket, primary_outage_timeout=10, service_check_interval=5)
+    n0, n1 = c.members
+    n0.sql("CREATE TABLE t AS SELECT generate_series(1, 100) n")
+    op.all_clear()
+    fault(n0)
+    wait_until(n1.is_primary, BOUND, "n1 takes over")
+    assert error in next(line for line in n0.proc.text().splitlines() if "condition=leader_sessions_fail" in line)
+    assert "new sessions fail, for" in n0.proc.text() and n1.sql("SELECT count(*) FROM t") == [(100,)]
+    wait_until(n0.streams_from_somebody, BOUND, "n0 follows")
+
+
+def test_logins_that_wait_for_a_lock_are_no_fault_of_the_machine(make):
+    c, op = start(make, 2, primary_outage_timeout=10, service_check_interval=5)
+    n0 = c.members[0]
+    with contextlib.closing(connect(n0)) as session:
+        session.cursor().execute("BEGIN; LOCK pg_db_role_setting")
+        op.finds("leader_sessions_fail", n0, "the login has not finished", "waits for a lock")
+        assert "service_checks" not in c.store.json("members/n0")
+    op.all_clear()
+    assert c.leader() is n0

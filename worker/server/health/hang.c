@@ -28,7 +28,7 @@ static bool is_asked(const struct server *srv)
 	       !srv->g->set.standby_cluster && srv->g->set.primary_hang_timeout_ms != 0;
 }
 
-static bool postmaster_is_stopped(struct server *srv)
+bool hang_postmaster_is_stopped(struct server *srv)
 {
 	return look_stopped(&srv->hang.stat, (pid_t)srv->host.pg.pid);
 }
@@ -82,7 +82,8 @@ static void ask_later(struct server *srv)
 void hang_spare_question(struct server *srv)
 {
 	struct hang *h = &srv->hang;
-	if (h->spared || !h->held_good || h->deaf || h->asked_ms != 0 || postmaster_is_stopped(srv))
+	if (h->spared || !h->held_good || h->deaf || h->asked_ms != 0 ||
+		hang_postmaster_is_stopped(srv))
 		return;
 	h->spared = true;
 	ask_later(srv);
@@ -118,7 +119,7 @@ static void on_held(struct pgc *c, enum pgc_failure f, PGresult *res, const char
 	 * Treat the query as still unanswered. */
 	if (f == PGC_CONNECT && strstr(text, strerror(EAGAIN)) != NULL)
 		return;
-	srv->hang.asked_ms = 0;
+	srv->hang.asked_ms = srv->hang.deaf_asked_ms = 0;
 	if (f == PGC_CONNECT || f == PGC_TIMEOUT)
 		return;
 	hang_answered(srv);
@@ -191,6 +192,8 @@ static bool nobody_heard(const struct hang *h, int64_t now_ms)
 	       (h->held_good && h->deaf_asked_ms != 0 && now_ms - h->deaf_asked_ms >= PATIENCE_MS);
 }
 
+/* If the liveness query is still open, it stands in for the count of the sessions: deaf_asked_ms
+ * then measures its silence, until on_held() clears that field and the count can be sent. */
 static void ask_others(struct server *srv, int64_t now_ms)
 {
 	struct hang *h = &srv->hang;
@@ -205,7 +208,7 @@ static void ask_others(struct server *srv, int64_t now_ms)
 static void check_deaf(struct server *srv)
 {
 	struct hang *h = &srv->hang;
-	bool deaf = postmaster_is_stopped(srv);
+	bool deaf = hang_postmaster_is_stopped(srv);
 	if (deaf == h->deaf)
 		return;
 	h->deaf = deaf;
@@ -274,7 +277,7 @@ void hang_watch(struct server *srv)
 	/* Sample the processes at once if the postmaster was resumed after SIGSTOP. Otherwise the
 	 * HA cycle would act on a hang that is over. Other hangs get no extra sample: it could
 	 * catch a backend that the worker's own query woke, and any activity clears the hang. */
-	if (srv->hang.pulse.hung && srv->hang.deaf && !postmaster_is_stopped(srv))
+	if (srv->hang.pulse.hung && srv->hang.deaf && !hang_postmaster_is_stopped(srv))
 		look(srv, clock_boot_ms());
 	if (srv->hang.timer.at_ms == 0 && is_asked(srv))
 		loop_timer_set(&srv->g->loop, &srv->hang.timer, clock_boot_ms(), on_timer, srv);

@@ -10,4 +10,5 @@ void hang_watch(struct server *srv);
 void hang_answered(struct server *srv); /* call when PostgreSQL responds on any connection */
 /* Call after a successful state query: it shows liveness, so the next liveness query can wait. */
 void hang_spare_question(struct server *srv);
+bool hang_postmaster_is_stopped(struct server *srv); /* as by SIGSTOP */
 void hang_describe(const struct server *srv, json_t *out);

@@ -10,8 +10,10 @@
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 #include "worker/ha/outage/unfit_leader.h"
+#include "worker/server/health/hang.h"
 
 #define SESSION_MS	 8000
+#define GREETING_MS	 4000
 #define SYNC_MS		 10000 /* an unfinished write test counts as failed after this long */
 #define FILES_MS	 30000
 #define POLL_FIRST_MS	 20
@@ -94,36 +96,99 @@ static void end_run(struct service_checks *sc, struct service_check *c)
 
 /* ---- a new session ---- */
 
-/* Whether the error is specific to this machine: a file system error or damaged data. PostgreSQL
- * reports EROFS and EACCES as 42501. Locks, limits and wrong passwords do not count, because a
- * failover would not fix them. */
+/* Whether the error can be specific to this machine: a lack of resources, a file or library that
+ * cannot be used, or damaged data. PostgreSQL reports EROFS and EACCES as 42501. Locks, used-up
+ * connections and wrong passwords do not count, because they would follow the clients to the next
+ * leader. A cause that a standby shares already keeps that standby from passing its own check. */
 static bool is_fault_of_machine(const char *sqlstate)
 {
-	return str_starts(sqlstate, "58") || str_eq(sqlstate, "XX001") ||
-	       str_eq(sqlstate, "XX002") || str_eq(sqlstate, "42501") || str_eq(sqlstate, "53100");
+	return (str_starts(sqlstate, "53") && !str_eq(sqlstate, "53300")) ||
+	       str_starts(sqlstate, "58") || str_starts(sqlstate, "XX") ||
+	       str_starts(sqlstate, "F0") || str_eq(sqlstate, "42501");
+}
+
+static void end_session(struct service_checks *sc, enum check_outcome outcome, const char *reason)
+{
+	record(sc, &sc->session, outcome, reason);
+	pgc_close(&sc->conn);
+	end_run(sc, &sc->session);
+}
+
+/* Whether a failure without an error code is the server's. It is not if the agent's own parameters
+ * have never worked. A server that is suspended, or whose open sessions are silent too, is left to
+ * hang.c. */
+static bool server_is_to_blame(struct service_checks *sc, bool silent)
+{
+	struct server *srv = sc->srv;
+	bool worked = sc->has_logged_in && sc->login_serial == srv->pg.settings_serial;
+	return (srv->probe.facts.valid || (worked && !silent)) && !hang_postmaster_is_stopped(srv);
+}
+
+/* No backend has responded: fork() has failed, the backend has died, or the socket is gone. A
+ * server that is just exiting looks the same, so only the second such failure in a row counts. */
+static void take_lost_connection(struct service_checks *sc, const char *text, bool repeated)
+{
+	sc->session_in_doubt = !sc->conn.lacked_password &&
+			       server_is_to_blame(sc, strstr(text, strerror(EAGAIN)) != NULL &&
+							      strstr(text, "fork") == NULL);
+	end_session(sc, sc->session_in_doubt && repeated ? CHECK_FAULT : CHECK_UNKNOWN, text);
+}
+
+static void on_greeting(
+	struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
+{
+	struct service_checks *sc = arg;
+	(void)c;
+	(void)res;
+	(void)text;
+	if (f == PGC_TIMEOUT && server_is_to_blame(sc, true))
+		end_session(sc, CHECK_FAULT,
+			"a new connection gets no response at all, although open sessions work; "
+			"PostgreSQL's log may say why");
+	else
+		end_session(sc, CHECK_FAILED, "the login has not finished within 8 s");
+}
+
+/* A login may wait for a lock or a disk, or for a postmaster that accepts no connections, as one
+ * without free file descriptors. A backend rejects an invalid value of `replication` before it
+ * reads any catalog, so that request tells the two apart. */
+static bool ask_for_greeting(struct service_checks *sc)
+{
+	struct pgc_params params = { .count = 0 };
+	bool ok = pgc_params_copy(&params, &sc->conn.params) &&
+		  pgc_params_set(&params, "replication", "pgregent service check") &&
+		  pgc_configure(&sc->conn, &params) &&
+		  pgc_exec(&sc->conn, "SELECT 1", NULL, 0, clock_boot_ms() + GREETING_MS,
+			  on_greeting, sc, NULL) == ERR_OK;
+	pgc_params_done(&params);
+	return ok;
 }
 
 static void on_session(
 	struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
 {
 	struct service_checks *sc = arg;
+	bool repeated = sc->session_in_doubt;
 	(void)res;
-	if (f == PGC_OK && c->by_walsender)
-		record(sc, &sc->session, CHECK_FAILED, c->full);
-	else if (f == PGC_OK)
-		record(sc, &sc->session, CHECK_PASSED, "");
-	/* These errors do not show that clients are affected: the agent's own socket or password
-	 * (class 28) may be wrong, or the server is starting or stopping (57P). */
-	else if (f == PGC_CONNECT || f == PGC_REJECTING || str_starts(c->sqlstate, "28") ||
-		 str_starts(c->sqlstate, "57P"))
-		record(sc, &sc->session, CHECK_UNKNOWN, text);
-	else if (f == PGC_TIMEOUT)
-		record(sc, &sc->session, CHECK_FAILED, "the login has not finished within 8 s");
-	else
-		record(sc, &sc->session,
-			is_fault_of_machine(c->sqlstate) ? CHECK_FAULT : CHECK_FAILED, text);
-	pgc_close(c);
-	end_run(sc, &sc->session);
+	sc->session_in_doubt = false;
+	if (f == PGC_OK) {
+		sc->has_logged_in = true;
+		sc->login_serial = sc->srv->pg.settings_serial;
+		end_session(sc, c->by_walsender ? CHECK_FAILED : CHECK_PASSED,
+			c->by_walsender ? c->full : "");
+	} else if (f == PGC_REJECTING || str_starts(c->sqlstate, "28") ||
+		   str_starts(c->sqlstate, "57P")) {
+		/* These errors do not show that clients are affected: the agent's own password may
+		 * be wrong (class 28), or the server is starting or stopping (57P). */
+		end_session(sc, CHECK_UNKNOWN, text);
+	} else if (f == PGC_CONNECT) {
+		take_lost_connection(sc, text, repeated);
+	} else if (f != PGC_TIMEOUT) {
+		end_session(
+			sc, is_fault_of_machine(c->sqlstate) ? CHECK_FAULT : CHECK_FAILED, text);
+	} else if (!ask_for_greeting(sc)) {
+		end_session(sc, CHECK_FAILED, "the login has not finished within 8 s");
+	}
 }
 
 static bool begin_session(struct service_checks *sc)
@@ -294,7 +359,8 @@ static int64_t due_ms(
 		return INT64_MAX;
 	if (c->began_ms < sc->doubt_since_ms || is_awaited(sc, c, c->began_ms))
 		return 0;
-	bool again = c->outcome >= CHECK_FAILED || sc->doubt_since_ms != 0;
+	bool again = c->outcome >= CHECK_FAILED || sc->doubt_since_ms != 0 ||
+		     (c == &sc->session && sc->session_in_doubt);
 	if (!again && c->outcome == CHECK_PASSED && interval_ms > REFRESH_MS &&
 		!finds_unfit_leader(sc, c))
 		interval_ms += (RARE_INTERVALS - 1) * sc->srv->g->set.service_check_interval_ms;
@@ -352,6 +418,7 @@ static void forget_outdated(struct service_checks *sc)
 	if (sc->generation != generation) {
 		sc->generation = generation;
 		sc->stale = true;
+		sc->has_logged_in = sc->session_in_doubt = false;
 		sc->write_test = (struct files_write_test){ 0 };
 		forget(sc, &sc->session);
 		forget(sc, &sc->volumes);

@@ -38,6 +38,9 @@ struct service_checks {
 	struct server *srv;
 	uint64_t generation;
 	struct pgc conn;
+	bool has_logged_in;    /* at this postmaster */
+	unsigned login_serial; /* pgctx.settings_serial at the last login */
+	bool session_in_doubt; /* the last connection was lost without a response */
 	struct co volumes_co;
 	int64_t poll_ms;
 	struct co address_co;
