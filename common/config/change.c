@@ -9,6 +9,7 @@
 #include "common/config/params.h"
 #include "common/config/show.h"
 #include "common/core/limits.h"
+#include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/commit_module.h"
 
@@ -39,6 +40,25 @@ enum err_code change_check_size(const json_t *before, const json_t *after, struc
 		size, LIMIT_DYNAMIC);
 }
 
+/* These settings cancel an application's work, and count milliseconds where most people expect
+ * seconds. */
+static void doubt_timeout(const char *name, const json_t *value, struct buf *out)
+{
+	static const char *const names[] = { "statement_timeout", "lock_timeout",
+		"transaction_timeout", "idle_in_transaction_session_timeout",
+		"idle_session_timeout" };
+	char text[32];
+	int64_t number = 0;
+	if (!json_text(value, text, sizeof(text)) || !str_to_i64(text, &number) || number <= 0 ||
+		number >= 1000)
+		return;
+	for (unsigned i = 0; i < ARRAY_LEN(names); i++) {
+		if (str_eq_nocase(name, names[i]))
+			buf_addf(out, "means %s ms, because it has no unit; for seconds, write %ss",
+				text, text);
+	}
+}
+
 void change_check_parameters(const json_t *before, const json_t *after, struct buf *out)
 {
 	static const char path[] = "postgresql.parameters";
@@ -54,6 +74,8 @@ void change_check_parameters(const json_t *before, const json_t *after, struct b
 		if (out->failed || checked++ == PARAMETERS_MAX)
 			return;
 		params_objection(name, value, &objection);
+		if (objection.len == 0)
+			doubt_timeout(name, value, &objection);
 		if (objection.len == 0)
 			continue;
 		buf_addf(out, "%s.", path);

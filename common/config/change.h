@@ -21,8 +21,8 @@ MUST_USE enum err_code change_check_values(
  * Its PostgreSQL would not start again. */
 MUST_USE enum err_code change_check_members(
 	const json_t *before, const json_t *after, const struct cluster *c, struct err *err);
-/* Adds a line for each changed parameter that every supported PostgreSQL rejects, until out is
- * full. before may be NULL. */
+/* Adds a line for each changed parameter that every supported PostgreSQL rejects, or that is a
+ * timeout of a few milliseconds without a unit, until out is full. before may be NULL. */
 void change_check_parameters(const json_t *before, const json_t *after, struct buf *out);
 
 /* For a configuration that another program has stored. The argument is LIMIT_DCS_VALUE. */

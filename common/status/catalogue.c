@@ -68,7 +68,8 @@ static bool names_field(const char *template, const char *field)
 {
 	size_t len = strlen(field);
 	for (const char *p = strchr(template, '{'); p != NULL; p = strchr(p + 1, '{')) {
-		if (strncmp(p + 1, field, len) == 0 && (p[len + 1] == '}' || p[len + 1] == '|'))
+		const char *name = p + (p[1] == '?' ? 2 : 1);
+		if (strncmp(name, field, len) == 0 && (name[len] == '}' || name[len] == '|'))
 			return true;
 	}
 	return false;

@@ -48,6 +48,21 @@
 	" ORDER BY place LIMIT 1) m ON true WHERE COALESCE(auth_method, 'reject') = 'reject'"      \
 	" AND NOT EXISTS (SELECT FROM r WHERE type IS NULL) ORDER BY usename LIMIT 1"
 
+/* A limit below 100 ms without a unit was meant as seconds, and one below 10 ms cancels ordinary
+ * work in any case. This session has its own statement_timeout, so the server's comes from its
+ * files. */
+#define SHORT_TIMEOUT                                                                              \
+	"SELECT json_build_object('setting', name, 'ms', substring(value FROM '[0-9]+')::int,"     \
+	" 'role', rolname, 'database', datname, 'state', scope) FROM (SELECT name, value, "        \
+	"rolname, datname,"                                                                        \
+	" 'session' AS scope FROM settings UNION ALL SELECT lower(name), setting, NULL, NULL, "    \
+	"NULL"                                                                                     \
+	" FROM pg_file_settings WHERE applied) t WHERE name IN ('statement_timeout', "             \
+	"'transaction_timeout',"                                                                   \
+	" 'idle_in_transaction_session_timeout', 'idle_session_timeout')"                          \
+	" AND value ~ '^ *([1-9][0-9]?|[1-9] *ms) *$' ORDER BY scope NULLS FIRST, rolname, "       \
+	"datname LIMIT 1"
+
 /* Sessions wait for advisory locks on purpose, and CREATE INDEX CONCURRENTLY waits for virtual
  * transactions without keeping anybody out. pg_locks has waitstart from version 14 on. A small
  * CONNECTION LIMIT is meant to be reached, and a NOLOGIN role without sessions is no longer in use.
@@ -85,6 +100,15 @@ const char activity_query[] =
 	" FROM settings WHERE setrole = 0 AND setdatabase <> 0"
 	" AND name = 'default_transaction_read_only' AND value ~ '^(on|t|y|1)' ORDER BY datname "
 	"LIMIT 1),"
+	"'timeout', (" SHORT_TIMEOUT "),"
+	"'checksums', (SELECT json_build_object('database', datname, 'count', n) FROM "
+	"pg_stat_database s,"
+	" CAST(to_jsonb(s)->>'checksum_failures' AS bigint) n WHERE n > 0 ORDER BY n DESC LIMIT 1),"
+	"'connection_limits', (SELECT json_object_agg(owner, n) FROM (SELECT 'role ' || rolname AS "
+	"owner,"
+	" rolconnlimit AS n FROM pg_roles WHERE rolconnlimit >= 0 AND NOT rolsuper UNION ALL"
+	" SELECT 'database ' || datname, datconnlimit FROM pg_database WHERE datconnlimit >= 0"
+	" ORDER BY n LIMIT 1000) l),"
 	"'weak_commit', (SELECT json_build_object('count', count(*) OVER (), 'database', datname,"
 	" 'role', rolname) FROM settings WHERE name = 'synchronous_commit'"
 	" AND value ~ '^(local|of|f|n|0)' ORDER BY rolname, datname LIMIT 1),"
@@ -287,6 +311,7 @@ static void hold_if_found(struct explain *ex, const char *key, enum entry_id id)
 			.pid = number(row, "pid"), .role = json_path_str(row, "role"),
 			.database = json_path_str(row, "database"),
 			.reason = json_path_str(row, "reason"),
+			.setting = json_path_str(row, "setting"),
 			.state = json_path_str(row, "state"), .duration_ms = ms < 0 ? -ms : ms);
 }
 
@@ -309,12 +334,14 @@ void detect_activity(struct explain *ex)
 	const struct vitals *v = &ex->vitals;
 	if (v->crashes > 1 && clock_boot_ms() - v->crashed_ms < CRASHES_MS)
 		condition_holds(&ex->conditions, CONDITION_BACKENDS_CRASH, .count = v->crashes);
+	hold_if_found(ex, "checksums", CONDITION_CHECKSUM_FAILURES);
 	hold_if_found(ex, "idle", CONDITION_IDLE_TRANSACTION);
 	hold_if_found(ex, "long", CONDITION_LONG_TRANSACTION);
 	if (ex->server->probe.facts.in_recovery)
 		return;
 	hold_if_found(ex, "lock", CONDITION_LOCK_QUEUE);
 	hold_if_found(ex, "read_only", CONDITION_DATABASE_READ_ONLY);
+	hold_if_found(ex, "timeout", CONDITION_TIMEOUT_TOO_SHORT);
 	hold_if_found(ex, "closed", CONDITION_DATABASE_REFUSES_SESSIONS);
 	hold_if_found(ex, "login", CONDITION_ROLE_CANNOT_LOG_IN);
 	hold_if_found(ex, "hba", CONDITION_HBA_REJECTS_CLIENTS);

@@ -1,12 +1,53 @@
 /* Conditions of this node's PgBouncer processes. Where both have one, that of the write port is
  * reported. Worker process. */
+#include <stdio.h>
+#include <string.h>
+
 #include "common/core/str.h"
 #include "worker/explain/explain.h"
 
 #define WAIT_MAX_S 10 /* longer than a pause of the agent's own */
 
-static bool detect_outage(struct conditions *cs, const struct pool *pool)
+/* Describes the CONNECTION LIMIT of the waiting role or its database, if the poolers can have
+ * reached it: each node's pooler may have as many server connections as this one. Otherwise returns
+ * NULL. */
+static const char *limit_of_queue(
+	const struct explain *ex, const struct pool_queue *queue, char out[static FIELD_TEXT_BYTES])
 {
+	const char *const owners[][2] = { { "role", queue->role },
+		{ "database", queue->database } };
+	const json_t *limits = json_object_get(ex->vitals.activity, "connection_limits");
+	for (unsigned i = 0; i < ARRAY_LEN(owners); i++) {
+		char key[LIMIT_NAME + 16];
+		snprintf(key, sizeof(key), "%s %s", owners[i][0], owners[i][1]);
+		const json_t *limit = json_object_get(limits, key);
+		json_int_t allowed = json_integer_value(limit);
+		if (limit == NULL ||
+			(queue->busy_servers > 0 && allowed > (json_int_t)queue->busy_servers *
+								      ex->store->c->member_count))
+			continue;
+		snprintf(out, FIELD_TEXT_BYTES, "%s has a CONNECTION LIMIT of %lld", key,
+			(long long)allowed);
+		return out;
+	}
+	return NULL;
+}
+
+static void hold_sessions_fail(struct conditions *cs, const struct pool *pool)
+{
+	const struct pool_holder *holder = &pool->holder;
+	bool full = strstr(pool->check.failure, "max_client_conn") != NULL;
+	bool named = full && holder->count > 0;
+	condition_holds(cs, CONDITION_POOLER_SESSIONS_FAIL, .pool = pool_name(pool->kind),
+		.reason = pool->check.failure, .setting = full ? "max_client_conn" : NULL,
+		.role = named ? holder->role : NULL, .database = named ? holder->database : NULL,
+		.client = named ? holder->address : NULL, .count = named ? holder->count : 0);
+}
+
+static bool detect_outage(struct explain *ex, const struct pool *pool)
+{
+	struct conditions *cs = &ex->conditions;
+	char limit[FIELD_TEXT_BYTES];
 	const char *name = pool_name(pool->kind);
 	if (pool->failure[0] != '\0')
 		condition_holds(cs, CONDITION_POOLER_DOWN, .pool = name, .reason = pool->failure);
@@ -22,14 +63,15 @@ static bool detect_outage(struct conditions *cs, const struct pool *pool)
 	else if (pool->queue.longest_s >= WAIT_MAX_S && pool->queue.busy_servers > 0)
 		condition_holds(cs, CONDITION_POOL_FULL, .pool = name,
 			.database = pool->queue.database, .role = pool->queue.role,
+			.reason = limit_of_queue(ex, &pool->queue, limit),
 			.count = pool->queue.waiting, .limit = pool->queue.busy_servers,
 			.duration_ms = pool->queue.longest_s * 1000LL);
 	else if (pool->check.failure[0] != '\0')
-		condition_holds(cs, CONDITION_POOLER_SESSIONS_FAIL, .pool = name,
-			.reason = pool->check.failure);
+		hold_sessions_fail(cs, pool);
 	else if (pool->queue.longest_s >= WAIT_MAX_S)
 		condition_holds(cs, CONDITION_POOL_STALLED, .pool = name,
 			.database = pool->queue.database, .role = pool->queue.role,
+			.reason = limit_of_queue(ex, &pool->queue, limit),
 			.count = pool->queue.waiting,
 			.duration_ms = pool->queue.longest_s * 1000LL);
 	else if (pool->route.avoided[0] != '\0')
@@ -57,6 +99,6 @@ void detect_pooler(struct explain *ex)
 		condition_holds(&ex->conditions, CONDITION_POOLER_CAN_EXHAUST,
 			.count = pooler_connections_needed(pl),
 			.limit = writes->route.max_connections);
-	if (!detect_outage(&ex->conditions, writes) && pool_wanted(reads))
-		(void)detect_outage(&ex->conditions, reads);
+	if (!detect_outage(ex, writes) && pool_wanted(reads))
+		(void)detect_outage(ex, reads);
 }

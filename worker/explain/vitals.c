@@ -22,6 +22,11 @@ static const char query[] =
 	" files AS (SELECT * FROM pg_catalog.pg_file_settings)"
 	" SELECT pg_catalog.json_build_object("
 	"'clients', (SELECT pg_catalog.count(*) FROM a WHERE backend_type = 'client backend'),"
+	"'holder', (SELECT pg_catalog.json_build_object('role', usename, 'database', datname,"
+	" 'client', COALESCE(pg_catalog.host(client_addr), 'a local socket'), 'count', "
+	"pg_catalog.count(*))"
+	" FROM a WHERE backend_type = 'client backend' GROUP BY usename, datname, client_addr"
+	" ORDER BY pg_catalog.count(*) DESC, usename LIMIT 1),"
 	"'client_limit', pg_catalog.current_setting('max_connections')::int"
 	" - COALESCE(pg_catalog.current_setting('reserved_connections', true)::int, 0)"
 	" - pg_catalog.current_setting('superuser_reserved_connections')::int,"
@@ -183,6 +188,16 @@ static void detect_archiving(struct explain *ex, const json_t *sample)
 		condition_holds(&ex->conditions, CONDITION_ARCHIVING_STALLS, .count = waiting);
 }
 
+/* Adds the role, database and address that have the most sessions. */
+static void hold_with_holder(
+	struct conditions *cs, enum entry_id id, const json_t *sample, struct fields values)
+{
+	values.role = json_path_str(sample, "holder.role");
+	values.database = json_path_str(sample, "holder.database");
+	values.client = json_path_str(sample, "holder.client");
+	conditions_hold(cs, id, &values);
+}
+
 static void detect_primary(struct explain *ex, const json_t *sample)
 {
 	struct conditions *cs = &ex->conditions;
@@ -192,7 +207,8 @@ static void detect_primary(struct explain *ex, const json_t *sample)
 			.count = json_path_int(sample, "waiting_commits"),
 			.setting = ex->server->probe.facts.synchronous_standby_names);
 	if (json_path_int(sample, "clients") >= json_path_int(sample, "client_limit"))
-		condition_holds(cs, CONDITION_CLIENTS_REFUSED, .count = 0);
+		hold_with_holder(cs, CONDITION_CLIENTS_REFUSED, sample,
+			(struct fields){ .count = json_path_int(sample, "holder.count") });
 	if (json_is_true(json_object_get(sample, "read_only")))
 		condition_holds(cs, CONDITION_PRIMARY_READ_ONLY, .count = 0);
 }
@@ -228,9 +244,9 @@ void detect_vitals(struct explain *ex)
 		detect_replay(ex, sample);
 	if (json_path_int(sample, "clients") * 100 >=
 		json_path_int(sample, "client_limit") * CLIENTS_PERCENT)
-		condition_holds(cs, CONDITION_CONNECTIONS_NEARLY_EXHAUSTED,
-			.count = json_path_int(sample, "clients"),
-			.limit = json_path_int(sample, "client_limit"));
+		hold_with_holder(cs, CONDITION_CONNECTIONS_NEARLY_EXHAUSTED, sample,
+			(struct fields){ .count = json_path_int(sample, "clients"),
+				.limit = json_path_int(sample, "client_limit") });
 	if (json_is_object(hba))
 		condition_holds(cs, CONDITION_HBA_INVALID, .count = json_path_int(hba, "line"),
 			.reason = json_path_str(hba, "error") != NULL ? json_path_str(hba, "error")

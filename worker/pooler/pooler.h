@@ -76,6 +76,11 @@ struct pool {
 		char database[LIMIT_NAME], role[LIMIT_NAME];
 		int waiting, busy_servers, longest_s;
 	} queue;
+	/* Who has the most client connections, while max_client_conn is reached. */
+	struct pool_holder {
+		char database[LIMIT_NAME], role[LIMIT_NAME], address[64];
+		int count; /* 0 = not known */
+	} holder;
 	struct pool_check {
 		char failure[300]; /* "" = none */
 		struct pgc conn;

@@ -232,6 +232,28 @@ void pool_inspect_step(struct co *co)
 	CO_END(co);
 }
 
+/* Finds the role, database and address that have the most client connections. */
+static void take_holder(struct pool *pool, const PGresult *rows)
+{
+	struct pool_holder *holder = &pool->holder;
+	json_auto_t *counts = json_object();
+	holder->count = 0;
+	for (int row = 0; row < PQntuples(rows); row++) {
+		const char *role = cell(rows, row, "user"), *database = cell(rows, row, "database");
+		const char *address = cell(rows, row, "addr");
+		char key[4 * LIMIT_NAME];
+		snprintf(key, sizeof(key), "%.64s\n%.64s\n%.64s", role, database, address);
+		int count = (int)json_integer_value(json_object_get(counts, key)) + 1;
+		json_object_set_new_nocheck(counts, key, json_integer(count));
+		if (count <= holder->count || str_eq(database, "pgbouncer"))
+			continue;
+		holder->count = count;
+		utf8_copy(holder->role, sizeof(holder->role), role);
+		utf8_copy(holder->database, sizeof(holder->database), database);
+		utf8_copy(holder->address, sizeof(holder->address), address);
+	}
+}
+
 void pool_count_step(struct co *co)
 {
 	STEP(co);
@@ -240,6 +262,14 @@ void pool_count_step(struct co *co)
 	CO_WAIT(co);
 	REQUIRE_RESPONSE(co);
 	take_counts(pool, co->res);
+	if (strstr(pool->check.failure, "max_client_conn") == NULL) {
+		pool->holder.count = 0;
+		CO_RETURN(co, true, "counted");
+	}
+	command(step, "SHOW CLIENTS");
+	CO_WAIT(co);
+	REQUIRE_RESPONSE(co);
+	take_holder(pool, co->res);
 	CO_END(co);
 }
 

@@ -73,7 +73,7 @@ def connections_that_run_out(c, op):
     with contextlib.ExitStack() as sessions:
         for _ in range(20):
             sessions.callback(connect(n1).close)
-        op.finds("connections_nearly_exhausted", n1, r"2\d of the 22 connections", "End idle sessions")
+        op.finds("connections_nearly_exhausted", n1, r"2\d of the 22 connections.* by role postgres .* from 127.0.0.1", "End idle sessions")
     op.gone("connections_nearly_exhausted")
     n0 = c.members[0]
     n0.sql("CREATE ROLE crowd LOGIN")

@@ -2,6 +2,7 @@
 import contextlib
 import json
 import os
+import re
 import signal
 
 from features import poolers
@@ -140,5 +141,30 @@ def test_writes_need_the_pooler_of_each_member(work):
         n1.proc.signal(signal.SIGHUP)
         wait_until(lambda: writes(n0)["ok"], BOUND, lambda: writes(n0), 0.5)
         assert n1.pgbouncer() is not None
+    finally:
+        cluster.stop()
+
+
+def test_a_connection_limit_and_leaked_clients_are_named(work):
+    cluster = poolers.new_cluster(work, n=1, section={"parameters": {"max_client_conn": 12}})
+    try:
+        member = poolers.started(cluster).members[0]
+        member.sql("ALTER ROLE app CONNECTION LIMIT 1")
+        with contextlib.ExitStack() as stack:
+            first, second = (stack.enter_context(contextlib.closing(connect(member.write_port))) for _ in range(2))
+            ask(first, "BEGIN; SELECT 1")
+            waiter = aside(ask, second, "SELECT 1")
+            full = wait_until(lambda: "CONNECTION LIMIT" in str(found := member.condition("pool_full")) and found, BOUND, "the limit", 0.5)
+            assert "role app has a CONNECTION LIMIT of 1" in full["message"] and "default_pool_size" not in full["hint"]
+            ask(first, "COMMIT")
+            waiter.join(BOUND)
+
+            def leak():
+                with contextlib.suppress(psycopg2.OperationalError):
+                    stack.enter_context(contextlib.closing(connect(member.write_port)))
+                return " holds " in str(found := member.condition("pooler_sessions_fail")) and found
+            refused = wait_until(leak, BOUND, "the holder is named", 0.2)
+            assert re.search("role app holds 1[12] connections to database postgres from 127.0.0.1", refused["message"]), refused
+            assert "max_client_conn" in refused["hint"] and "PAUSE" not in refused["hint"]
     finally:
         cluster.stop()

@@ -1,0 +1,61 @@
+"""Conditions name the cause that the server has reported, or that its settings and statistics show."""
+import contextlib
+import os
+
+import psycopg2.extras
+import pytest
+
+from members.incidents import BOUND, connect, disconnect, frozen, pid_of, start
+from basics.util import wait_until
+
+
+def test_a_timeout_without_a_unit_and_a_damaged_page(make):
+    c, op = start(make, 1)
+    (n0,) = c.members
+    n0.sql("CREATE ROLE app; CREATE TABLE t AS SELECT generate_series(1, 100) n")
+    ((path,),) = n0.sql("SELECT pg_relation_filepath('t')")
+    assert n0.post_when_free("/restart")[0] == 200
+    with open("%s/data/%s" % (n0.dir, path), "r+b") as f:
+        f.seek(8000)
+        f.write(b"damage")
+    with pytest.raises(psycopg2.errors.DataCorrupted):
+        n0.sql("SELECT * FROM t")
+    n0.sql(op.finds("checksum_failures", n0, "wrong checksum in database postgres", "reinit").advised("SELECT pg_stat_reset()"))
+    op.gone("checksum_failures")
+
+    r = op.run("edit-config", "--force", "-p", "statement_timeout=1", "-p", "lock_timeout=5s")
+    assert b"statement_timeout 1 means 1 ms" in r.stderr and b"lock_timeout" not in r.stderr, r.stderr
+    short = op.finds("timeout_too_short", n0, "statement_timeout is only 1 ms, so", "30s")
+    assert op.status()["health"]["writes"]["ok"] is None
+    short.run("pgregentctl edit-config it -p statement_timeout=VALUE", VALUE="1s")
+    op.gone("timeout_too_short")
+    n0.sql("ALTER ROLE app SET statement_timeout = 30")
+    op.finds("timeout_too_short", n0, "only 30 ms for role app", "ALTER ROLE")
+
+
+@pytest.mark.parametrize("ahead", [0, 1], ids=["current", "next"])
+def test_a_wal_segment_that_was_removed_by_hand(make, ahead):
+    c, op = start(make, 2)
+    n0, n1 = c.members
+    n0.sql("CREATE TABLE t (n int)")
+    with frozen(pid_of(n1, "walreceiver")):
+        disconnect(n0, n1)
+        if ahead:
+            n0.sql("SELECT pg_logical_emit_message(true, 'it', repeat('x', 17000000))", 30)
+        n0.sql("INSERT INTO t VALUES (1)")
+        ((segment,),) = n0.sql("SELECT pg_walfile_name(pg_switch_wal() - 1)")
+        n0.sql("INSERT INTO t VALUES (2)")
+        os.unlink("%s/data/pg_wal/%s" % (n0.dir, segment))
+    op.finds("wal_removed", n1, segment, "reinit")
+
+
+def test_the_upstreams_error_about_the_slot_is_quoted(make):
+    c, op = start(make, 2)
+    n0, n1 = c.members
+    with frozen(pid_of(n1, "walreceiver")):
+        disconnect(n0, n1)
+        thief = connect(n0, user="replicator", connection_factory=psycopg2.extras.PhysicalReplicationConnection)
+        thief.cursor().start_replication(slot_name="n1", start_lsn=n0.sql("SELECT pg_current_wal_lsn()")[0][0], timeline=1)
+    with contextlib.closing(thief):
+        op.finds("not_streaming", n1, 'replication slot "n1" is active for PID %d' % thief.get_backend_pid(), "pg_replication_slots on n0")
+    wait_until(n1.streams_from_somebody, BOUND, "n1 streams")
