@@ -33,20 +33,20 @@ def test_a_timeout_without_a_unit_and_a_damaged_page(make):
     op.finds("timeout_too_short", n0, "only 30 ms for role app", "ALTER ROLE")
 
 
-@pytest.mark.parametrize("ahead", [0, 1], ids=["current", "next"])
-def test_a_wal_segment_that_was_removed_by_hand(make, ahead):
+def test_files_of_pg_wal_that_were_removed_by_hand(make):
     c, op = start(make, 2)
     n0, n1 = c.members
-    n0.sql("CREATE TABLE t (n int)")
-    with frozen(pid_of(n1, "walreceiver")):
-        disconnect(n0, n1)
-        if ahead:
-            n0.sql("SELECT pg_logical_emit_message(true, 'it', repeat('x', 17000000))", 30)
-        n0.sql("INSERT INTO t VALUES (1)")
-        ((segment,),) = n0.sql("SELECT pg_walfile_name(pg_switch_wal() - 1)")
-        n0.sql("INSERT INTO t VALUES (2)")
-        os.unlink("%s/data/pg_wal/%s" % (n0.dir, segment))
-    op.finds("wal_removed", n1, segment, "reinit")
+    assert "Successfully" in op.ok("switchover", "--candidate", "n1", "--force")
+    n1.sql("CREATE TABLE t (n int); SELECT pg_switch_wal(); INSERT INTO t VALUES (0)", 30)
+    wait_until(lambda: n0.try_sql("SELECT count(*) FROM t") == [(1,)], BOUND, "n0 is on the new timeline")
+    with frozen(pid_of(n0, "walreceiver")):
+        disconnect(n1, n0)
+        n1.sql("INSERT INTO t VALUES (1)")
+        ((segment,),) = n1.sql("SELECT pg_walfile_name(pg_switch_wal() - 1)")
+        n1.sql("INSERT INTO t VALUES (2)")
+        for name in (segment, "00000002.history"):
+            os.unlink("%s/data/pg_wal/%s" % (n1.dir, name))
+    op.finds("wal_removed", n0, segment, "reinit")
 
 
 def test_the_upstreams_error_about_the_slot_is_quoted(make):

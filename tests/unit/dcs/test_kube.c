@@ -21,47 +21,47 @@ static json_t *json(const char *text)
 
 /* ---- keys ---- */
 
+static const struct {
+	const char *key, *value, *notes;
+} annotated[] = {
+	{ "config", "{\"ttl\":30}", "{'config': '{\"ttl\":30}'}" },
+	{ "initialize", "", "{'initialize': ''}" },
+	{ "status", "{\"optime\":7,\"slots\":{\"a\":5},\"retain_slots\":[\"b\"]}",
+		"{'optime': '7', 'slots': '{\"a\":5}', 'retain_slots': '[\"b\"]', "
+		"'timeline': null, 'optime_timeline': null, 'failsafe_ttl': null, "
+		"'logical_slots': null, 'collations': null}" },
+	{ "status",
+		"{\"optime\":7,\"timeline\":4,\"optime_timeline\":\"3:7\",\"failsafe_ttl\":"
+		"30}",
+		"{'optime': '7', 'slots': null, 'retain_slots': null, 'timeline': '4', "
+		"'optime_timeline': '3:7', 'failsafe_ttl': '30', 'logical_slots': null, "
+		"'collations': null}" },
+	{ "status", "{\"collations\":{\"member\":\"a\"},\"logical_slots\":{\"a\":{\"lsn\":5}}}",
+		"{'optime': null, 'slots': null, 'retain_slots': null, 'timeline': null, "
+		"'optime_timeline': null, 'failsafe_ttl': null, "
+		"'logical_slots': '{\"a\":{\"lsn\":5}}', 'collations': "
+		"'{\"member\":\"a\"}'}" },
+	{ "status", "{\"optime\":7}",
+		"{'optime': '7', 'slots': null, 'retain_slots': null, 'timeline': null, "
+		"'optime_timeline': null, 'failsafe_ttl': null, 'logical_slots': null, "
+		"'collations': null}" },
+	{ "sync", "{\"leader\":\"a\",\"quorum\":1,\"sync_standby\":\"b,c\"}",
+		"{'leader': 'a', 'quorum': '1', 'sync_standby': 'b,c'}" },
+	{ "failover", "{}",
+		"{'leader': null, 'member': null, 'scheduled_at': null, 'allow_slot_loss': "
+		"null, 'terminate_transactions': null, 'refused': null}" },
+	{ "members/a", "{\"state\":\"running\"}", "{'status': '{\"state\":\"running\"}'}" },
+};
+
 static void keys_are_annotations(void **state)
 {
 	(void)state;
-	static const struct {
-		const char *key, *value, *notes;
-	} rows[] = {
-		{ "config", "{\"ttl\":30}", "{'config': '{\"ttl\":30}'}" },
-		{ "initialize", "", "{'initialize': ''}" },
-		{ "status", "{\"optime\":7,\"slots\":{\"a\":5},\"retain_slots\":[\"b\"]}",
-			"{'optime': '7', 'slots': '{\"a\":5}', 'retain_slots': '[\"b\"]', "
-			"'timeline': null, 'optime_timeline': null, 'failsafe_ttl': null, "
-			"'logical_slots': null, 'collations': null}" },
-		{ "status",
-			"{\"optime\":7,\"timeline\":4,\"optime_timeline\":\"3:7\",\"failsafe_ttl\":"
-			"30}",
-			"{'optime': '7', 'slots': null, 'retain_slots': null, 'timeline': '4', "
-			"'optime_timeline': '3:7', 'failsafe_ttl': '30', 'logical_slots': null, "
-			"'collations': null}" },
-		{ "status",
-			"{\"collations\":{\"member\":\"a\"},\"logical_slots\":{\"a\":{\"lsn\":5}}}",
-			"{'optime': null, 'slots': null, 'retain_slots': null, 'timeline': null, "
-			"'optime_timeline': null, 'failsafe_ttl': null, "
-			"'logical_slots': '{\"a\":{\"lsn\":5}}', 'collations': "
-			"'{\"member\":\"a\"}'}" },
-		{ "status", "{\"optime\":7}",
-			"{'optime': '7', 'slots': null, 'retain_slots': null, 'timeline': null, "
-			"'optime_timeline': null, 'failsafe_ttl': null, 'logical_slots': null, "
-			"'collations': null}" },
-		{ "sync", "{\"leader\":\"a\",\"quorum\":1,\"sync_standby\":\"b,c\"}",
-			"{'leader': 'a', 'quorum': '1', 'sync_standby': 'b,c'}" },
-		{ "failover", "{}",
-			"{'leader': null, 'member': null, 'scheduled_at': null, 'allow_slot_loss': "
-			"null, 'terminate_transactions': null, 'refused': null}" },
-		{ "members/a", "{\"state\":\"running\"}", "{'status': '{\"state\":\"running\"}'}" },
-	};
-	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+	for (unsigned i = 0; i < ARRAY_LEN(annotated); i++) {
 		char wanted[400];
-		assert_true(str_copy(wanted, sizeof(wanted), rows[i].notes));
+		assert_true(str_copy(wanted, sizeof(wanted), annotated[i].notes));
 		for (char *p = wanted; *p != '\0'; p++)
 			*p = *p == '"' ? '`' : *p == '\'' ? '"' : *p;
-		json_auto_t *notes = kube_notes(rows[i].key, rows[i].value);
+		json_auto_t *notes = kube_notes(annotated[i].key, annotated[i].value);
 		char *text = json_dumps(notes, JSON_COMPACT);
 		for (char *p = text; *p != '\0'; p++)
 			if (p[0] == '\\' && p[1] == '"') {
@@ -81,9 +81,10 @@ static void keys_are_annotations(void **state)
 				json_object_set(there, name, v);
 		}
 		json_auto_t *doc = json_pack("{s:{s:O}}", "metadata", "annotations", there);
-		char *value = kube_value(doc, rows[i].key);
+		char *value = kube_value(doc, annotated[i].key);
 		assert_non_null(value);
-		assert_true(decode_same(value, rows[i].value) || strcmp(value, rows[i].value) == 0);
+		assert_true(decode_same(value, annotated[i].value) ||
+			    strcmp(value, annotated[i].value) == 0);
 		free(value);
 	}
 }

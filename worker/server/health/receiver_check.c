@@ -108,7 +108,7 @@ static void check_step(struct co *co)
 	co_call(co, &rc->identify.co, seq_identify_step);
 	CO_WAIT(co);
 	if (!co->ok) {
-		note_error(rc, "the replication login fails");
+		note_error(rc, "a replication session there fails");
 		CO_RETURN(co, false, "no login");
 	}
 	rc->in_run.reached_since_ms =
