@@ -156,6 +156,7 @@ def test_nothing_expires_on_what_could_not_be_read(backups):
     assert "WARNING" not in back_up_while("nothing", ":")
     last, = labels(b)
     assert "decided on full_backups=5 expired=4 oldest_kept=" + last in n0.proc.text()
+    assert 'step=expire setting="retention of 1 full backups and 0 s" backed_up="%s"' % last in n0.proc.text()
 
 
 def runs_step(m, step):

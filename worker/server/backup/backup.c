@@ -9,6 +9,7 @@
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
+#include "common/model/evidence.h"
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/operations.h"
@@ -225,6 +226,23 @@ static bool any_keeps_old_data(const struct server *srv)
 	return keeps;
 }
 
+/* The job checks the repository itself (worker/programs/backup/expire.c). */
+static bool expiry_is_permitted(const struct backup *b, json_t *result)
+{
+	struct evidence e = { 0 };
+	struct err err = ERR_INIT;
+	int64_t now_ms = clock_boot_ms();
+	const char *label = json_path_text(result, "backup.label");
+	if (label != NULL)
+		evidence_add(&e, EVIDENCE_BACKED_UP, now_ms, "%s", label);
+	evidence_add(&e, EVIDENCE_SETTING, now_ms, "retention of %lld full backups and %lld s",
+		(long long)b->set.retention.count, (long long)b->set.retention.span_s);
+	if (evidence_permits(&e, IRREVERSIBLE_EXPIRE, now_ms, &err))
+		return true;
+	json_object_set_new(result, "not_expired", json_string(err.text));
+	return false;
+}
+
 /* Starts the job that deletes expired backups, or returns false if none may be deleted now. This is
  * decided only after the backup, because the retention settings may have changed during it, and a
  * restore or an upgrade may have begun. */
@@ -239,7 +257,7 @@ static bool begin_expiry(struct backup *b, json_t *result)
 		json_object_set_new(result, "not_expired", json_string(b->retention_doubt));
 		return false;
 	}
-	if (keep->count == 0 && keep->span_s == 0)
+	if ((keep->count == 0 && keep->span_s == 0) || !expiry_is_permitted(b, result))
 		return false;
 	bool can_undo = restore != NULL && any_keeps_old_data(srv);
 	json_auto_t *options =
